@@ -49,7 +49,7 @@ enum rlog_outcome {
 struct rlog_request {
 	/* The entry, up to 32 MiB; the reference passes to raftlog on submit. */
 	struct rlog_buf *buf;
-	/* Called for REFUSED and UNKNOWN. */
+	/* Called for REFUSED and UNKNOWN. `buf` is NULL by then. */
 	void (*done)(struct rlog_request *req, enum rlog_outcome outcome);
 	/* The level of the entry's form (format.h); 0 is 1. */
 	unsigned format;

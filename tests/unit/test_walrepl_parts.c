@@ -1161,6 +1161,23 @@ static void own_transaction_without_space_in_the_database_is_refused(void **stat
 	close_database(f);
 }
 
+static void discard_that_finds_the_log_full_is_submitted_again(void **state)
+{
+	(void)state;
+	lead();
+	wrep_submit_discard(w, foreign_database("a.db"), w->origin, 1);
+	for (int i = 0; i < 2; i++) {
+		struct rlog_request *req = take();
+
+		req->error = -ENOSPC;
+		end(req, RLOG_REFUSED);
+		while (!waiting())
+			usleep(500);
+		assert_non_null(submitted[taken]->buf);
+	}
+	assert_int_equal(deliver(true), WREP_ENTRY_DISCARD);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -1188,6 +1205,7 @@ int main(void)
 		TEST(rolled_back_transaction_is_discarded),
 		TEST(transaction_that_nobody_goes_on_with_is_discarded),
 		TEST(trouble_with_what_was_sent_ahead_is_not_the_applications),
+		TEST(discard_that_finds_the_log_full_is_submitted_again),
 		TEST_SMALL(parts_wait_for_space),
 		TEST_SMALL(what_waits_for_space_leaves_the_database_as_it_was),
 		TEST_SMALL(dead_parts_do_not_wait_for_space),

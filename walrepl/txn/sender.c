@@ -19,6 +19,8 @@ static void part_done(struct rlog_request *req, enum rlog_outcome outcome);
 struct wrep_discard {
 	struct rlog_request request; /* first */
 	struct wrep *w;
+	uint64_t db_id, origin,
+		sequence; /* to submit it again: raftlog does not give the entry back */
 	struct wrep_discard *next;
 };
 
@@ -28,7 +30,6 @@ static void discard_done(struct rlog_request *req, enum rlog_outcome outcome)
 
 	if (outcome != RLOG_REFUSED || req->error != -ENOSPC) {
 		/* It is in the log, or the next leader submits another. */
-		rlog_buf_unref(req->buf);
 		free(d);
 		return;
 	}
@@ -43,8 +44,8 @@ void wrep_discards_again(struct wrep *w)
 
 	for (; d; d = next) {
 		next = d->next;
-		d->request = (struct rlog_request){.buf = d->request.buf, .done = discard_done};
-		rlog_submit(w->log, &d->request);
+		wrep_submit_discard(w, d->db_id, d->origin, d->sequence);
+		free(d);
 	}
 }
 
@@ -54,7 +55,6 @@ void wrep_discards_free(struct wrep *w)
 
 	for (; d; d = next) {
 		next = d->next;
-		rlog_buf_unref(d->request.buf);
 		free(d);
 	}
 }
@@ -67,11 +67,11 @@ void wrep_submit_discard(struct wrep *w, uint64_t db_id, uint64_t origin, uint64
 		.origin = origin,
 		.sequence = sequence,
 	};
-	struct wrep_discard *d = calloc(1, sizeof *d);
+	struct wrep_discard *d = malloc(sizeof *d);
 
 	if (!d)
 		return;
-	d->w = w;
+	*d = (struct wrep_discard){.w = w, .db_id = db_id, .origin = origin, .sequence = sequence};
 	d->request.buf = wrep_entry_encode(&e);
 	d->request.done = discard_done;
 	if (d->request.buf)
