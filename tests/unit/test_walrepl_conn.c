@@ -699,6 +699,43 @@ static void wal_grows_once_no_former_size_can_come_back(void **state)
 	stop(&f);
 }
 
+static void wal_that_grows_completes_no_refused_transaction(void **state)
+{
+	struct fixture f;
+	struct app app;
+	uint8_t header[96];
+	int shm, wal;
+	(void)state;
+
+	start_wal(&f, 4096);
+	app_open(&app, &f);
+	app_expect_version(&app, 0);
+	shm = openat(f.dir_fd, "b.db-shm", O_RDWR | O_CLOEXEC);
+	wal = openat(f.dir_fd, "b.db-wal", O_RDWR | O_CLOEXEC);
+	/* The last piece of an empty table's page is refused, and the wal-index stays as it was. */
+	wrep_conn_fence_open(f.b);
+	assert_int_equal(pread(shm, header, sizeof(header), 0), sizeof(header));
+	assert_int_equal(app_exec(&app, "CREATE TABLE refused(x)"), SQLITE_OK);
+	assert_int_equal(pwrite(shm, header, sizeof(header), 0), sizeof(header));
+	assert_int_equal(ftruncate(wal, wal_size(&f) - 100), 0);
+	f.settled = wal_size(&f);
+	assert_int_equal(wrep_conn_fence_close(f.b, true), 0);
+
+	a_random(&f);
+	f.settle_error = -EAGAIN;
+	assert_int_equal(wrep_conn_apply_wal(f.b, next_txn(&f, true)), -EBUSY);
+	wrep_wal_index_spoil(shm);
+	assert_int_equal(wrep_conn_fence_close(f.b, true), 0); /* recovers */
+	app_expect(&app, "SELECT count(*) FROM sqlite_schema WHERE name = 'refused'", "0");
+	f.settle_error = 0;
+	assert_int_equal(wrep_conn_apply_wal(f.b, &f.txn), 0);
+	app_expect_version(&app, f.version);
+	close(wal);
+	close(shm);
+	app_stop(&app, 0);
+	stop(&f);
+}
+
 static void wal_of_unknown_size_is_tried_again(void **state)
 {
 	struct fixture f;
@@ -1135,6 +1172,7 @@ int main(void)
 		cmocka_unit_test(apply_smaller_database_truncates_at_checkpoint),
 		cmocka_unit_test(wal_with_checkpoints_starts_over),
 		cmocka_unit_test(wal_grows_once_no_former_size_can_come_back),
+		cmocka_unit_test(wal_that_grows_completes_no_refused_transaction),
 		cmocka_unit_test(wal_of_unknown_size_is_tried_again),
 		cmocka_unit_test(wal_that_goes_while_it_is_opened_is_tried_again),
 		cmocka_unit_test(failure_tells_the_code_and_the_call),

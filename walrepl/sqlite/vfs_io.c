@@ -7,7 +7,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/io.h"
 #include "sqlite/vfs_file.h"
+#include "sqlite/wal_format.h"
 
 int wrep_vfs_read(sqlite3_file *file, void *buf, int len, sqlite3_int64 off)
 {
@@ -35,7 +37,43 @@ int wrep_vfs_read(sqlite3_file *file, void *buf, int len, sqlite3_int64 off)
 #define WAL_GROWTH (1 << 20)
 #define LEARN_TRIES 1000
 
-/* Make the file at least `end` long, and let the kernel know before anybody may need to.
+/* A call that needs room on the disk has failed. `code`: what SQLite is told, unless the disk is full. */
+static int fails_to_write(struct wrep_vfs_file *f, const char *call, int error, int code)
+{
+	return wrep_vfs_fails(f->v, call, error,
+			      error == ENOSPC || error == EDQUOT ? SQLITE_FULL : code);
+}
+
+/* The -wal of `size` bytes is about to become longer, for a write at `off`.
+ *
+ * It may end within the commit frame of an application that was refused, or died. If that page ends in zeros, a longer file
+ * makes the transaction whole, and a recovery takes it for committed. Our frames would overwrite it, but they may be put off
+ * (grow()). So the cut frame loses its page number first: no frame of page 0 is valid. It is not committed, since it is not
+ * whole; and it is not ours unless it begins in front of `off`, since we hold the write lock and only append. */
+static int spoil_cut_frame(struct wrep_vfs_file *f, uint64_t size, uint64_t off)
+{
+	static const uint8_t no_page[4];
+	uint8_t bytes[WREP_WAL_HEADER_BYTES];
+	struct wrep_wal_header header;
+	uint64_t start;
+	int rc;
+
+	if (size <= sizeof bytes)
+		return SQLITE_OK;
+	rc = wrep_vfs_read(&f->base, bytes, sizeof bytes, 0);
+	if (rc || !wrep_wal_header_parse(bytes, &header))
+		return rc;
+	start = size - (size - sizeof bytes) % wrep_wal_frame_bytes(header.page_size);
+	if (start < off || size - start < sizeof no_page)
+		return SQLITE_OK;
+	rc = wrep_write_all(f->fd, no_page, sizeof no_page, start);
+	if (rc)
+		return fails_to_write(f, "pwrite", -rc, SQLITE_IOERR_WRITE);
+	f->v->host.invalidate(f->v->host.ctx, WREP_WAL, start, sizeof no_page);
+	return SQLITE_OK;
+}
+
+/* For a write at `off`, make the file at least `end` long, and let the kernel know before anybody may need to.
  *
  * A reader that reads behind the size that the kernel knows makes it ask for the size; but the answer
  * is dropped when an invalidation came in between, and then the read ends short: of the -wal an I/O
@@ -48,7 +86,7 @@ int wrep_vfs_read(sqlite3_file *file, void *buf, int len, sqlite3_int64 off)
  *
  * The kernel drops every answer while an application's write or truncation of that file is on its way. It is asked
  * a number of times, then the applier does something else and comes back: SQLITE_BUSY, and nothing is written. */
-static int grow(struct wrep_vfs_file *f, sqlite3_int64 end)
+static int grow(struct wrep_vfs_file *f, sqlite3_int64 off, sqlite3_int64 end)
 {
 	sqlite3_int64 want = end;
 	struct statx known = {0};
@@ -61,11 +99,14 @@ static int grow(struct wrep_vfs_file *f, sqlite3_int64 end)
 	if (fstat(f->fd, &st))
 		return wrep_vfs_fails(f->v, "fstat", errno, SQLITE_IOERR_FSTAT);
 	if (st.st_size < want) {
+		int rc = SQLITE_OK;
+
+		if (f->kind == WREP_WAL)
+			rc = spoil_cut_frame(f, (uint64_t)st.st_size, (uint64_t)off);
+		if (rc)
+			return rc;
 		if (ftruncate(f->fd, want))
-			return wrep_vfs_fails(f->v, "ftruncate", errno,
-					      errno == ENOSPC || errno == EDQUOT
-						      ? SQLITE_FULL
-						      : SQLITE_IOERR_TRUNCATE);
+			return fails_to_write(f, "ftruncate", errno, SQLITE_IOERR_TRUNCATE);
 	} else {
 		want = st.st_size;
 	}
@@ -94,7 +135,7 @@ int wrep_vfs_write(sqlite3_file *file, const void *buf, int len, sqlite3_int64 o
 	struct wrep_vfs_file *f = (struct wrep_vfs_file *)file;
 	const char *p = buf;
 	sqlite3_int64 at = off;
-	int left = len, rc = grow(f, off + len);
+	int left = len, rc = grow(f, off, off + len);
 
 	if (rc)
 		return rc;
@@ -104,10 +145,7 @@ int wrep_vfs_write(sqlite3_file *file, const void *buf, int len, sqlite3_int64 o
 		if (n < 0 && errno == EINTR)
 			continue;
 		if (n < 0) {
-			rc = wrep_vfs_fails(f->v, "pwrite", errno,
-					    errno == ENOSPC || errno == EDQUOT
-						    ? SQLITE_FULL
-						    : SQLITE_IOERR_WRITE);
+			rc = fails_to_write(f, "pwrite", errno, SQLITE_IOERR_WRITE);
 			break;
 		}
 		p += n;
