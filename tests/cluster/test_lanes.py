@@ -141,14 +141,18 @@ def test_renamed_database_does_not_wait_for_its_readers(cluster, kept_out):
     cluster.check_sound("c.db")
 
 
-def test_transaction_over_several_databases_waits_for_all_of_them(cluster, kept_out):
-    leader, follower, reader = kept_out
+def write_both(leader):
     with Connection(leader, "a.db", busy_ms=5000) as writer:
         writer.execute("ATTACH ? AS b", str(leader.path("b.db")))
         writer.execute("BEGIN IMMEDIATE")
         writer.execute("INSERT INTO main.t VALUES(2)")
         writer.execute("INSERT INTO b.t VALUES(2)")
         writer.execute("COMMIT")
+
+
+def test_transaction_over_several_databases_waits_for_all_of_them(cluster, kept_out):
+    leader, follower, reader = kept_out
+    write_both(leader)
     sql(leader, "b.db", "INSERT INTO t VALUES(3)", busy_ms=5000)
     goal = leader.status()["commit_index"]
     until("the entries have come", lambda: follower.status()["applied_index"] >= goal)
@@ -158,6 +162,28 @@ def test_transaction_over_several_databases_waits_for_all_of_them(cluster, kept_
     wait_count(follower, "b.db", 3)
     cluster.check_sound("a.db")
     cluster.check_sound("b.db")
+
+
+@pytest.mark.parametrize("command", [["rm"], ["chmod", "600"]], ids=["rm", "chmod"])
+def test_request_does_not_wait_for_a_reader_when_the_lead_has_left(workspace, cluster, kept_out, command):
+    """The kernel keeps the directory, or the file, locked meanwhile, and the reader may wait for that."""
+    leader, follower, reader = kept_out
+    write_both(leader)
+
+    def hand_over(old, new):
+        run([old.program, "transfer", old.mnt, "--to", new.address])
+        return cluster.wait_leader() is new
+
+    until("the reader's node leads", lambda: hand_over(leader, follower))
+    before = follower.status()["commit_index"]
+    request = subprocess.Popen([*command, follower.path("b.db")])
+    workspace.children.append(request)
+    until("it is committed", lambda: follower.status()["commit_index"] > before)
+    until("the lead has left", lambda: hand_over(follower, leader))
+    assert request.wait(60) == 0
+    check_lost(reader)
+    wait_count(follower, "a.db", 3)
+    cluster.check_sound("a.db")
 
 
 def start_with_limit(workspace, seconds):

@@ -117,6 +117,34 @@ static void end(struct wrep_queue *q)
 	wrep_queue_free(q);
 }
 
+static void push_awaited(struct wrep_queue *q, uint64_t lane)
+{
+	struct toy *t = new_toy(0, &plain);
+
+	t->work.is_awaited = true;
+	wrep_work_is_about(&t->work, lane);
+	wrep_queue_push(q, &t->work);
+}
+
+static void request_is_held_up_through_the_lanes_between(void **state)
+{
+	struct wrep_queue *q = new_queue();
+	const struct toy *a = push(q, 1, 7, 0), *b = push(q, 2, 10, 0);
+
+	push_awaited(q, 8); /* before its lane is tied to the first */
+	push(q, 3, 7, 8);
+	push(q, 4, 8, 9);
+	assert_false(wrep_queue_holds_up_request(q, &a->work));
+	push_awaited(q, 9);
+	assert_true(wrep_queue_holds_up_request(q, &a->work));
+	assert_false(wrep_queue_holds_up_request(q, &b->work));
+	push(q, 5, ALL, 0);
+	assert_false(wrep_queue_holds_up_request(q, &b->work));
+	push_awaited(q, 11);
+	assert_true(wrep_queue_holds_up_request(q, &b->work));
+	end(q);
+}
+
 static void lane_keeps_its_order(void **state)
 {
 	struct wrep_queue *q = new_queue();
@@ -700,6 +728,7 @@ int main(void)
 		cmocka_unit_test(lane_keeps_its_order),
 		cmocka_unit_test(lanes_do_not_wait_for_each_other),
 		cmocka_unit_test(barrier_waits_for_its_lanes_and_holds_them),
+		cmocka_unit_test(request_is_held_up_through_the_lanes_between),
 		cmocka_unit_test(lane_named_twice_counts_once),
 		cmocka_unit_test(work_about_all_waits_for_all_and_holds_all),
 		cmocka_unit_test(lanes_go_in_the_order_of_the_pushes),

@@ -5,7 +5,9 @@
  * this database alone. Who keeps it busy for longer than --reader-limit loses it: its files are revoked, reads and writes
  * through them fail, and the database goes on in another incarnation, as after a rename. A node that leads waits a moment
  * only, since nobody can write the database anywhere meanwhile. So does one whose applications merely have a database open
- * that is to leave WAL mode: they may keep it open for ever.
+ * that is to leave WAL mode: they may keep it open for ever. And so does one that has led a moment ago, and still owes
+ * the answer to an `rm` or the like: the kernel keeps the directory locked until then, and the reader may need just that
+ * directory before it can end.
  */
 #include "apply/waiting.h"
 
@@ -51,8 +53,8 @@ static bool is_only_open(struct wrep_db *db)
 }
 
 /* Have applications kept the database busy for long enough? That is a moment where nobody could write it anywhere
- * meanwhile, or where they do not read. */
-static bool is_overdue(struct wrep_db *db, uint64_t waited_ms)
+ * meanwhile, where they do not read, or where a request waits behind `work`. */
+static bool is_overdue(const struct wrep_work *work, struct wrep_db *db, uint64_t waited_ms)
 {
 	struct wrep *w = db->w;
 	bool leads, moving;
@@ -66,7 +68,8 @@ static bool is_overdue(struct wrep_db *db, uint64_t waited_ms)
 	pthread_mutex_unlock(&db->lock);
 	if (moving || waited_ms >= w->config.reader_limit_ms)
 		return true;
-	return waited_ms >= SHORT_LIMIT_MS && (leads || is_only_open(db));
+	return waited_ms >= SHORT_LIMIT_MS &&
+	       (leads || is_only_open(db) || wrep_queue_holds_up_request(w->queue, work));
 }
 
 /* Others may read it for a moment just then, and be found first. So it is asked again and again, and who was found keeps the
@@ -169,7 +172,7 @@ void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc, stru
 		t->logged = true;
 		log_busy(db);
 	}
-	if (is_overdue(db, waited) && !(db->conn && wrep_conn_waits_for_size(db->conn))) {
+	if (is_overdue(work, db, waited) && !(db->conn && wrep_conn_waits_for_size(db->conn))) {
 		take_away(db, waited);
 		t->since = t->looked_ms = 0;
 	}

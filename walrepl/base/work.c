@@ -30,6 +30,7 @@
 struct wrep_lane {
 	uint64_t id;
 	TAILQ_HEAD(, wrep_place) places;
+	uint64_t reached_by; /* the last search that found it held back */
 	UT_hash_handle hh;
 };
 
@@ -49,6 +50,8 @@ struct wrep_queue {
 	struct wrep_lane *lanes GUARDED_BY(lock);
 	uint64_t last_sequence GUARDED_BY(lock);
 	size_t bytes GUARDED_BY(lock);
+	size_t awaited_count GUARDED_BY(lock);
+	uint64_t last_search GUARDED_BY(lock); /* of wrep_queue_holds_up_request() */
 	bool was_full GUARDED_BY(lock), closed GUARDED_BY(lock);
 	uint64_t done_count GUARDED_BY(lock);
 };
@@ -295,6 +298,7 @@ void wrep_queue_push(struct wrep_queue *q, struct wrep_work *work)
 	for (unsigned i = 0; i < work->place_count; i++)
 		work->places_behind += !enter_lane(q, work, &work->places[i]);
 	q->bytes += work->bytes;
+	q->awaited_count += work->is_awaited;
 	look_at(q, work);
 	pthread_mutex_unlock(&q->lock);
 	/* Who wakes while the lock is held sleeps again at once, and has to be woken twice. */
@@ -383,6 +387,7 @@ static void leave(struct wrep_queue *q, struct wrep_work *work) REQUIRES(q->lock
 	if (!TAILQ_EMPTY(&q->works))
 		look_at(q, TAILQ_FIRST(&q->works)); /* perhaps about everything */
 	q->bytes -= work->bytes;
+	q->awaited_count -= work->is_awaited;
 	if (!work->ops->is_no_progress)
 		q->done_count++;
 }
@@ -556,6 +561,38 @@ bool wrep_queue_is_first_in(struct wrep_queue *q, const struct wrep_work *work, 
 			is_first = TAILQ_FIRST(&work->places[i].lane->places) == &work->places[i];
 	pthread_mutex_unlock(&q->lock);
 	return is_first;
+}
+
+static void reach_lanes(const struct wrep_work *work, uint64_t search)
+{
+	for (unsigned i = 0; i < work->place_count; i++)
+		work->places[i].lane->reached_by = search;
+}
+
+static bool is_in_reached_lane(const struct wrep_work *work, uint64_t search)
+{
+	for (unsigned i = 0; i < work->place_count; i++)
+		if (work->places[i].lane->reached_by == search)
+			return true;
+	return false;
+}
+
+/* A work waits for older ones only, so one pass in their order finds all that are held back. */
+bool wrep_queue_holds_up_request(struct wrep_queue *q, const struct wrep_work *work)
+{
+	bool holds_all = false, found = false;
+
+	pthread_mutex_lock(&q->lock);
+	reach_lanes(work, ++q->last_search);
+	while (q->awaited_count && !found && (work = TAILQ_NEXT(work, link))) {
+		holds_all |= work->scope == WREP_WORK_ALL;
+		if (holds_all || is_in_reached_lane(work, q->last_search)) {
+			reach_lanes(work, q->last_search);
+			found = work->is_awaited;
+		}
+	}
+	pthread_mutex_unlock(&q->lock);
+	return found;
 }
 
 void wrep_queue_lighten(struct wrep_queue *q, struct wrep_work *work)

@@ -68,13 +68,14 @@ struct wrep_place {
 	TAILQ_ENTRY(wrep_place) link;
 };
 
-/* Its owner makes it by wrep_work_make(), says what it is about, and fills in `entry` and `bytes`; all other fields are
- * the queue's. */
+/* Its owner makes it by wrep_work_make(), says what it is about, and fills in `entry`, `bytes` and `is_awaited`; all
+ * other fields are the queue's. */
 struct wrep_work {
 	const struct wrep_work_ops *ops;
 	uint64_t
 		entry; /* that it carries out, by its index in the log; 0: none, or it needs the log no more */
-	size_t bytes;	      /* of the entry that it keeps in memory */
+	size_t bytes;	 /* of the entry that it keeps in memory */
+	bool is_awaited; /* by a request for which the kernel keeps a directory or a file locked */
 	uint64_t carries_out; /* `entry`, as it was pushed */
 	uint64_t sequence;
 	enum { WREP_WORK_LANES, WREP_WORK_ALL, WREP_WORK_SWEEP } scope;
@@ -139,6 +140,8 @@ bool wrep_queue_is_heavy(struct wrep_queue *q);
 void wrep_queue_record(struct wrep_queue *q, struct wrep *w);
 /* Has everything before it in that lane been done? It is about it. */
 bool wrep_queue_is_first_in(struct wrep_queue *q, const struct wrep_work *work, uint64_t lane);
+/* Does one that `is_awaited` stand behind this work, in its lanes or in those of others that it holds back? */
+bool wrep_queue_holds_up_request(struct wrep_queue *q, const struct wrep_work *work);
 /* It keeps nothing of its entry in memory any more, and does not need the log. */
 void wrep_queue_lighten(struct wrep_queue *q, struct wrep_work *work);
 

@@ -101,7 +101,7 @@ static void push(struct change_work *c, struct wrep_db *db, uint64_t index, stru
 	c->db = wrep_db_ref(db);
 	c->index = index;
 	c->buf = rlog_buf_ref(buf);
-	c->op = wrep_proposal_take_op(req, &c->open_flags);
+	c->op = wrep_proposal_take_op(req, &c->work, &c->open_flags);
 	c->work.entry = index;
 	c->work.bytes = buf->len;
 	wrep_work_is_about(&c->work, db->id);

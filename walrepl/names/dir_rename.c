@@ -566,7 +566,7 @@ void wrep_dir_rename_delivered(struct wrep *w, uint64_t index, const struct wrep
 	r->replaced = effect.replaced_data; /* with the reference of the state */
 	r->index = index;
 	r->buf = rlog_buf_ref(buf);
-	r->op = wrep_proposal_take_op(req, NULL);
+	r->op = wrep_proposal_take_op(req, &r->work, NULL);
 	r->work.entry = index;
 	r->work.bytes = buf->len;
 	wrep_work_is_about(&r->work, WREP_LANE_NAMES);

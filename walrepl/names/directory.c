@@ -229,7 +229,7 @@ static void push(struct wrep *w, struct dir_work *work, struct rlog_buf *buf,
 		 struct rlog_request *req)
 {
 	work->buf = rlog_buf_ref(buf);
-	work->op = wrep_proposal_take_op(req, NULL);
+	work->op = wrep_proposal_take_op(req, &work->work, NULL);
 	work->work.bytes = buf->len;
 	wrep_queue_push(w->queue, &work->work);
 }

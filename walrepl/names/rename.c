@@ -506,7 +506,7 @@ void wrep_rename_delivered(struct wrep_db *db, uint64_t index, const struct wrep
 	r->replaced = replaced;
 	r->index = index;
 	r->buf = rlog_buf_ref(buf);
-	r->op = wrep_proposal_take_op(req, NULL);
+	r->op = wrep_proposal_take_op(req, &r->work, NULL);
 	r->work.entry = index;
 	r->work.bytes = buf->len;
 	wrep_work_is_about(&r->work, db->id);

@@ -100,6 +100,7 @@ static void finish_lost(struct wrep *w, struct wrep_op *op)
 	struct lost *l = wrep_work_make(sizeof *l, &lost_ops);
 
 	l->op = op;
+	l->work.is_awaited = true;
 	wrep_work_is_about(&l->work, WREP_LANE_NAMES);
 	wrep_queue_push(w->queue, &l->work);
 }
@@ -117,11 +118,13 @@ void wrep_proposal_finish(struct rlog_request *req, int result)
 	free(m);
 }
 
-struct wrep_op *wrep_proposal_take_op(struct rlog_request *req, int *open_flags)
+struct wrep_op *wrep_proposal_take_op(struct rlog_request *req, struct wrep_work *work,
+				      int *open_flags)
 {
 	struct wrep_proposal *m = (struct wrep_proposal *)req;
 	struct wrep_op *op = m ? m->op : NULL;
 
+	work->is_awaited = op != NULL;
 	if (m && open_flags)
 		*open_flags = m->open_flags;
 	free(m);

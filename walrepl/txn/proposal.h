@@ -2,6 +2,7 @@
 #ifndef WALREPL_TXN_PROPOSAL_H
 #define WALREPL_TXN_PROPOSAL_H
 
+#include "base/work.h"
 #include "db/db.h"
 
 /* What a SETATTR of a database or directory says. */
@@ -22,7 +23,9 @@ struct wrep_proposal {
 /* End the request of a CREATE, UNLINK, SETATTR, MKDIR, RMDIR or RENAME; NULL: it was another node's. With -ENOENT it ends when
  * what the log had done to names before is done here. */
 void wrep_proposal_finish(struct rlog_request *req, int result);
-/* What the applier has to end when it has done what the entry says; takes `req`. NULL: it was another node's. */
-struct wrep_op *wrep_proposal_take_op(struct rlog_request *req, int *open_flags);
+/* What the applier has to end when it has done `work`, which is awaited from now on; takes `req`. NULL: the entry was
+ * another node's. */
+struct wrep_op *wrep_proposal_take_op(struct rlog_request *req, struct wrep_work *work,
+				      int *open_flags);
 
 #endif
