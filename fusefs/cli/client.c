@@ -17,6 +17,7 @@
 #include "cli/programs.h"
 #include "node/identity.h"
 #include "node/paths.h"
+#include "node/process.h"
 
 #define LEADER_MS 3000 /* within which a node that has just started hears of one */
 #define LOOK_MS 100
@@ -53,28 +54,6 @@ static void complain_of_none(const char *path, const char *advice)
 			     path);
 }
 
-int fsd_client_find_or(const char *mountpoint, const char *advice, char *path,
-		       struct fsd_mountinfo *out)
-{
-	/* A dead mount's own directory cannot be asked, but the way to it can. */
-	if (fsd_path_resolve(mountpoint, path)) {
-		fsd_complain("no such directory: %s", mountpoint);
-		return -ENOENT;
-	}
-	if (!fsd_mountinfo_at(path, out) && !strcmp(out->fstype, FSD_FSTYPE))
-		return 0;
-	if (access(path, F_OK) && errno == ENOENT)
-		fsd_complain("no such directory: %s", mountpoint);
-	else
-		complain_of_none(path, advice);
-	return -ENOENT;
-}
-
-int fsd_client_find(const char *mountpoint, char *path, struct fsd_mountinfo *out)
-{
-	return fsd_client_find_or(mountpoint, NULL, path, out);
-}
-
 static int dial(const char *data)
 {
 	const struct timeval patience = {.tv_sec = 30};
@@ -101,6 +80,49 @@ static int dial(const char *data)
 		return rv;
 	}
 	return fd;
+}
+
+/* A command that touches the mount of a stopped daemon hangs, and cannot even be killed. 0; else a line and -EAGAIN. */
+static int refuse_stopped(const struct fsd_mountinfo *mount)
+{
+	const int fd = dial(mount->source);
+	struct ucred daemon;
+	socklen_t size = sizeof(daemon);
+	bool stopped;
+
+	if (fd < 0)
+		return 0;
+	stopped = !getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &daemon, &size) &&
+		  fsd_process_state(daemon.pid) == 'T';
+	close(fd);
+	if (!stopped)
+		return 0;
+	fsd_complain("the daemon of %s is stopped by a signal: 'kill -CONT %d' lets it go on, "
+		     "'kill -KILL %d' ends it",
+		     mount->mountpoint, daemon.pid, daemon.pid);
+	return -EAGAIN;
+}
+
+int fsd_client_find_or(const char *mountpoint, const char *advice, char *path,
+		       struct fsd_mountinfo *out)
+{
+	/* A dead mount's own directory cannot be asked, but the way to it can. */
+	if (fsd_path_resolve(mountpoint, path)) {
+		fsd_complain("no such directory: %s", mountpoint);
+		return -ENOENT;
+	}
+	if (!fsd_mountinfo_at(path, out) && !strcmp(out->fstype, FSD_FSTYPE))
+		return refuse_stopped(out);
+	if (access(path, F_OK) && errno == ENOENT)
+		fsd_complain("no such directory: %s", mountpoint);
+	else
+		complain_of_none(path, advice);
+	return -ENOENT;
+}
+
+int fsd_client_find(const char *mountpoint, char *path, struct fsd_mountinfo *out)
+{
+	return fsd_client_find_or(mountpoint, NULL, path, out);
 }
 
 bool fsd_client_is_cut_off(const char *data)

@@ -7,7 +7,7 @@
 #include "node/values.h"
 
 /* The dqlitefs mount at `mountpoint`, which may be dead. `path` (PATH_MAX bytes) gets its absolute
- * name. 0; else a line on stderr and -errno. */
+ * name. 0; else a line on stderr and -errno, also where a signal has stopped its daemon. */
 int fsd_client_find(const char *mountpoint, char *path, struct fsd_mountinfo *out);
 
 /* The same. `advice`: what the line says where something else is; NULL: how a mount is made, or found. */

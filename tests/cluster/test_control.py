@@ -213,3 +213,15 @@ def test_node_whose_data_directory_was_removed_is_unmounted(node):
     assert result.code == 0 and "was removed" in result.err and result.err.count("\n") == 1, result
     assert not is_mounted(node.mnt)
     node.wait_ended()
+
+
+def test_commands_say_that_the_daemon_is_stopped(workspace, tmp_path):
+    node = Node(workspace, "n1").start()
+    node.pause()
+    try:
+        for command, *more in (["status"], ["umount"], ["verify"], ["backup", tmp_path / "backup"]):
+            result = run([PROGRAM, command, node.mnt, *more])
+            assert result.code != 0 and f"kill -CONT {node.process.pid}" in result.err, result
+    finally:
+        node.resume()
+    node.stop()
