@@ -166,8 +166,8 @@ class Reused:
     def close(self):
         self.thing = None
         if self.workspace:
-            self.workspace.close()
-            self.workspace = None
+            workspace, self.workspace = self.workspace, None
+            workspace.close()
 
 
 @pytest.fixture(scope="session")

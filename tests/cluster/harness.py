@@ -13,6 +13,7 @@ import hashlib
 import json
 import os
 import random
+import re
 import select
 import shutil
 import signal
@@ -526,6 +527,7 @@ class Node:
         self.stderr_path = self.dir / "stderr.log"
         self.process = None
         self.paused = False
+        self.crashes_wanted = 0
         workspace.nodes.append(self)
 
     def __repr__(self):
@@ -588,6 +590,20 @@ class Node:
     def kill9(self):
         self.process.kill()
         self.wait_ended(10)
+
+    def crash(self, number):
+        """Sends a signal that dumps core. Any other crash fails the test when its workspace is closed."""
+        self.crashes_wanted += 1
+        self.process.send_signal(number)
+
+    def check_no_crash(self):
+        """Many tests start again whichever node has ended, or do well without one."""
+        text = self.stderr_path.read_text(errors="backslashreplace") if self.stderr_path.exists() else ""
+        crashes = [
+            text[max(0, found.start() - 1000) : found.end() + 2000]
+            for found in re.finditer("a signal ends the daemon", text)
+        ]
+        assert len(crashes) <= self.crashes_wanted, f"{self} has crashed:\n" + "\n...\n".join(crashes)
 
     def lose_power(self):
         """Ends the daemon and what it waits for; its disk has no power from now on."""
@@ -1002,7 +1018,7 @@ class Workspace:
         return found
 
     def close(self):
-        """Ends all processes, then takes away all mounts, then the directory."""
+        """Ends all processes, then takes away all mounts, then the directory. Fails if a daemon has crashed."""
         try:
             processes = [p for p in self.children if p.poll() is None]
             processes += [n.process for n in self.nodes if n.running]
@@ -1031,6 +1047,8 @@ class Workspace:
                             pipe.close()
                         except OSError:
                             pass
+            for node in self.nodes:
+                node.check_no_crash()
         finally:
             for point, _ in reversed(mounts_under(self.base)):
                 run(["umount", "-l", point])

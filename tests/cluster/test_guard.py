@@ -21,6 +21,8 @@ from harness import (
     Cluster,
     Connection,
     Hang,
+    Node,
+    Workspace,
     Writer,
     end_process,
     is_mounted,
@@ -144,7 +146,7 @@ def test_daemon_that_crashes_while_it_waits_for_itself_ends(shared_cluster, db, 
     """The kernel dumps no core before all threads have stopped."""
     node, holder, application = make_it_wait_for_itself(shared_cluster, db)
     # of those that are held nobody could handle a signal: let them run into it
-    node.process.send_signal(number)
+    node.crash(number)
     end_process(holder)
     check_ended(node)
     assert node.process.returncode == -number
@@ -272,3 +274,11 @@ def test_mount_left_aside_by_a_daemon_killed_on_its_way_up_goes_with_the_next_st
     finally:
         run(["umount", "-l", aside])
         run(["rmdir", aside])
+
+
+def test_crash_that_no_test_asked_for_is_noticed():
+    with pytest.raises(AssertionError, match="n1 has crashed"), Workspace() as workspace:
+        node = Node(workspace, "n1").start()
+        node.process.send_signal(signal.SIGSEGV)
+        node.wait_ended()
+        node.start()
