@@ -4,7 +4,7 @@
 #include <fcntl.h>
 #include <string.h>
 #include <unistd.h>
-#include "../rig/replica_rig.h"
+#include "../rig/foreign.h"
 #include "db/db.h"
 #include "sqlite/file_format.h"
 
@@ -191,6 +191,26 @@ static void refused_write_of_another_process_takes_nothing_along(void **state)
 	close_database(file);
 }
 
+/* With synchronous=OFF it writes the next transaction while the last one waits for Raft; and the daemon ends. */
+static void refused_page_leaves_alone_what_waits_for_raft(void **state)
+{
+	struct op o;
+
+	(void)state;
+	begin(1);
+	for (uint32_t pgno = 6; pgno <= PAGES; pgno++)
+		assert_int_equal(write_page(pgno, 2, &o), 0);
+	take_lock_again();
+	while (!waiting())
+		usleep(500);
+	assert_int_equal(refuse(PAGE, &o), -ENOMEM);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	wait_local_version("a.db", 2);
+	expect_content("a.db", PAGES, 2);
+	locker = 0;
+	close_database(file);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -206,6 +226,8 @@ int main(void)
 			refused_page_of_who_keeps_its_lock_costs_all_the_file, setup, teardown),
 		cmocka_unit_test_setup_teardown(
 			refused_write_of_another_process_takes_nothing_along, setup, teardown),
+		cmocka_unit_test_setup_teardown(refused_page_leaves_alone_what_waits_for_raft,
+						setup, teardown),
 	};
 
 	return replica_run("refused_session", tests, sizeof tests / sizeof *tests);

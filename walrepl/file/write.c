@@ -421,7 +421,8 @@ int wrep_file_refuse_bytes(struct wrep_file *f, size_t len, int error, struct wr
 		return error;
 	db = f->db;
 	pthread_mutex_lock(&db->lock);
-	if (db->files[WREP_DB] == f && wrep_is_session_of(db, op->tid))
+	/* What waits for Raft is whole, and nothing of this transaction is in it. */
+	if (db->files[WREP_DB] == f && !db->pending && wrep_is_session_of(db, op->tid))
 		error = wrep_undo(db, error, may_fail(len), op);
 	wrep_txn_unlock(db);
 	return error;
