@@ -74,6 +74,8 @@ bool wrep_db_revoke(struct wrep_db *db, bool lost)
 		wrep_wal_index_spoil(db->files[WREP_SHM]->fd);
 	unlinkat(wrep_dir_fd(w, WREP_SHM), name, 0);
 	wrep_db_forget_file(db, WREP_SHM);
+	if (db->overlay && db->files[WREP_JOURNAL])
+		db->files[WREP_JOURNAL]->lost = true;
 	wrep_db_drop_overlay(db);
 	wrep_db_lose_users(db);
 	wrep_txn_unlock(db);
