@@ -4,6 +4,7 @@
 #include <unistd.h>
 #include "../rig/foreign.h"
 #include "db/db.h"
+#include "sqlite/wal_format.h"
 
 #define PAGES 4u
 #define SQLITE 7
@@ -40,10 +41,53 @@ static void what_was_taken_back_is_not_acknowledged(void **state)
 	close_database(file);
 }
 
+/* Where another node leads by now, the same content was copied over the database. */
+static void commit_without_pages_passes_an_undecided_one(void **state)
+{
+	const struct wrep_new_file new = {.mode = 0644, .flags = O_RDWR | O_CREAT};
+	struct wrep_wal_header header = {.page_size = PAGE, .salt = {1, 2}};
+	struct wrep_wal_frame frame = {.pgno = 2, .page_count = PAGES};
+	struct wrep_entry e = {.type = WREP_ENTRY_COMMIT,
+			       .commit_mode = WREP_COMMIT_REPLACE,
+			       .base_version = 1,
+			       .page_size = PAGE,
+			       .page_count = PAGES};
+	uint8_t bytes[32 + 24 + PAGE];
+	struct wrep_file *file, *wal;
+	struct rlog_buf *buf;
+	struct op o;
+
+	(void)state;
+	lead();
+	file = make_database("a.db");
+	assert_int_equal(write_transaction(file, PAGES, 1, &o), WREP_PENDING);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	assert_int_equal(wait_op(&o), 0);
+	o = (struct op){.op.done = op_done, .result = 1};
+	assert_int_equal(wrep_create(w, "a.db-wal", &new, false, &o.op), 0);
+	wal = o.op.file;
+	wrep_wal_header_encode(&header, bytes);
+	fill_page(bytes + 32 + 24, 2, 2);
+	wrep_wal_frame_encode(&header, header.sum, &frame, bytes + 32 + 24, bytes + 32);
+	assert_int_equal(wrep_file_write(wal, bytes, sizeof bytes, 0, &o.op), WREP_PENDING);
+	e.db_id = file->db->id;
+	e.checksum = file->db->state.sum.sum;
+	buf = wrep_entry_alloc(&e);
+	deliver_buf(buf, NULL);
+	rlog_buf_unref(buf);
+	wait_local_version("a.db", 2);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	assert_int_equal(wait_op(&o), -EIO);
+	close_database(wal);
+	close_database(file);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(what_was_taken_back_is_not_acknowledged, setup,
+						teardown),
+		cmocka_unit_test_setup_teardown(commit_without_pages_passes_an_undecided_one, setup,
 						teardown),
 	};
 

@@ -399,7 +399,7 @@ void wrep_applied(struct wrep_db *db, uint64_t base_version, const struct wrep_g
 	db->half_applied = false;
 	db->touched = db->unsynced = true;
 	wrep_spool_applied(db, spool);
-	if (db->capture)
+	if (db->capture && !db->pending) /* what changes nothing does not wait for that */
 		wrep_capture_forget(db->capture);
 	lags = wrep_db_lags(db);
 	pthread_mutex_unlock(&db->lock);
