@@ -58,7 +58,7 @@ static int fill_open(struct fsd_pend *pend, struct fuse_file_info *fi)
 static void undo_open(struct fsd_pend *pend, const struct fuse_file_info *fi)
 {
 	if (fi && fi->backing_id)
-		fsd_backing_put(pend->req, pend->inode);
+		fsd_backing_put(NULL, pend->inode); /* the answer has freed the request */
 	if (!pend->internal) {
 		fsd_release_app(pend->fs, pend->inode);
 		return;

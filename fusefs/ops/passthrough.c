@@ -26,7 +26,7 @@ int fsd_backing_get(fuse_req_t req, struct fsd_inode *inode)
 void fsd_backing_put(fuse_req_t req, struct fsd_inode *inode)
 {
 	pthread_mutex_lock(&lock);
-	if (!--inode->backing_opens) {
+	if (!--inode->backing_opens && req) {
 		fuse_passthrough_close(req, inode->backing_id);
 		inode->backing_id = 0;
 	}

@@ -15,6 +15,7 @@ unit_tests = {
   'test_fusefs_locktrace': [fusefs],
   'test_fusefs_mountinfo': [fusefs],
   'test_fusefs_numbers': [fusefs],
+  'test_fusefs_open': [fusefs, threads],
   'test_fusefs_paths': [fusefs],
   'test_fusefs_pending': [fusefs, threads],
   'test_fusefs_process': [fusefs, threads],
@@ -112,6 +113,10 @@ raftlog_is_rig = ['-Wl,--wrap=rlog_open,--wrap=rlog_stop,--wrap=rlog_free,--wrap
   '-Wl,--wrap=rlog_status,--wrap=rlog_snapshot']
 wrapped = {
   'test_fusefs_admission': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_reply_err,--wrap=wrep_applier_tid'],
+  'test_fusefs_open': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_req_userdata,--wrap=fuse_reply_open',
+    '-Wl,--wrap=fuse_passthrough_open,--wrap=fuse_passthrough_close,--wrap=wrep_applier_tid',
+    '-Wl,--wrap=wrep_file_host_data,--wrap=wrep_file_kind,--wrap=wrep_file_fd,--wrap=wrep_file_open',
+    '-Wl,--wrap=wrep_file_release'],
   'test_fusefs_pending': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_reply_err,--wrap=wrep_applier_tid',
     '-Wl,--wrap=fuse_req_userdata,--wrap=sysconf'],
   'test_walrepl_backlog': raftlog_is_rig,

@@ -1,0 +1,120 @@
+/* An open whose answer the kernel does not take. The test is libfuse, which frees a request with its answer, and walrepl. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include <errno.h>
+#include "mount/mount.h"
+#include "ops/admission.h"
+#include "ops/again.h"
+#include "ops/inode.h"
+#include "ops/open.h"
+#include "ops/open_queue.h"
+
+#define APPLIER 7
+
+static struct fsd fs;
+static bool answered, released;
+
+const struct fuse_ctx *__wrap_fuse_req_ctx(fuse_req_t req);
+void *__wrap_fuse_req_userdata(fuse_req_t req);
+int __wrap_fuse_reply_open(fuse_req_t req, const struct fuse_file_info *fi);
+int __wrap_fuse_passthrough_open(fuse_req_t req, int fd);
+int __wrap_fuse_passthrough_close(fuse_req_t req, int id);
+pid_t __wrap_wrep_applier_tid(const struct wrep *w);
+_Atomic(void *) *__wrap_wrep_file_host_data(struct wrep_file *f);
+enum wrep_kind __wrap_wrep_file_kind(const struct wrep_file *f);
+int __wrap_wrep_file_fd(struct wrep_file *f);
+int __wrap_wrep_file_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op);
+void __wrap_wrep_file_release(struct wrep_file *f, bool internal);
+
+const struct fuse_ctx *__wrap_fuse_req_ctx(fuse_req_t req)
+{
+	static const struct fuse_ctx ctx = {.pid = APPLIER};
+
+	assert_false(answered);
+	return &ctx;
+}
+
+void *__wrap_fuse_req_userdata(fuse_req_t req)
+{
+	assert_false(answered);
+	return &fs;
+}
+
+int __wrap_fuse_reply_open(fuse_req_t req, const struct fuse_file_info *fi)
+{
+	answered = true;
+	return -ENOENT;
+}
+
+int __wrap_fuse_passthrough_open(fuse_req_t req, int fd)
+{
+	return 1;
+}
+
+int __wrap_fuse_passthrough_close(fuse_req_t req, int id)
+{
+	assert_false(answered);
+	return 0;
+}
+
+pid_t __wrap_wrep_applier_tid(const struct wrep *w)
+{
+	return APPLIER;
+}
+
+_Atomic(void *) *__wrap_wrep_file_host_data(struct wrep_file *f)
+{
+	static _Atomic(void *) number = (void *)2;
+
+	return &number;
+}
+
+enum wrep_kind __wrap_wrep_file_kind(const struct wrep_file *f)
+{
+	return WREP_SHM;
+}
+
+int __wrap_wrep_file_fd(struct wrep_file *f)
+{
+	return -1;
+}
+
+int __wrap_wrep_file_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
+{
+	return 0;
+}
+
+void __wrap_wrep_file_release(struct wrep_file *f, bool internal)
+{
+	released = true;
+}
+
+static void request_is_not_used_behind_its_answer(void **state)
+{
+	struct fuse_file_info fi = {0};
+	struct fsd_inode *inode;
+
+	(void)state;
+	fs.admission = fsd_admission_new();
+	fs.agains = fsd_agains_new();
+	fs.inodes = fsd_inodes_new();
+	fs.open_queue = fsd_open_queue_new();
+	inode = fsd_inode_of(&fs, (struct wrep_file *)&fs); /* neither is looked into */
+	fsd_op_open((fuse_req_t)&fs, inode->id, &fi);
+	assert_true(answered && released);
+	assert_int_equal(inode->backing_opens, 0);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(request_is_not_used_behind_its_answer),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
