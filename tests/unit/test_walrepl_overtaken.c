@@ -82,6 +82,42 @@ static void commit_without_pages_passes_an_undecided_one(void **state)
 	close_database(file);
 }
 
+static _Atomic bool applier_is_held, applier_has_come;
+
+int __real_wrep_fence_last_checkpoint(struct wrep_db *db);
+int __wrap_wrep_fence_last_checkpoint(struct wrep_db *db);
+
+int __wrap_wrep_fence_last_checkpoint(struct wrep_db *db)
+{
+	while (applier_is_held) {
+		applier_has_come = true;
+		usleep(500);
+	}
+	return __real_wrep_fence_last_checkpoint(db);
+}
+
+/* The fence outlasts the last close. The applier is about to give it up, and to write without any lock. */
+static void open_waits_for_an_applier_that_has_found_nobody(void **state)
+{
+	const struct foreign t = {.db_id = foreign_database("a.db"), .pages = PAGES, .content = 1};
+	struct op o = {.op.done = op_done, .result = 1};
+	struct wrep_file *file = open_database("a.db");
+	int rc;
+
+	(void)state;
+	wrep_file_release(file, false);
+	applier_is_held = true;
+	deliver_foreign(&t, 1);
+	while (!applier_has_come)
+		usleep(500);
+	rc = wrep_file_open(file, O_RDWR, false, &o.op);
+	applier_is_held = false;
+	assert_int_equal(rc, WREP_PENDING);
+	assert_int_equal(wait_op(&o), 0);
+	expect_content("a.db", PAGES, 1);
+	close_database(file);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -89,6 +125,8 @@ int main(void)
 						teardown),
 		cmocka_unit_test_setup_teardown(commit_without_pages_passes_an_undecided_one, setup,
 						teardown),
+		cmocka_unit_test_setup_teardown(open_waits_for_an_applier_that_has_found_nobody,
+						setup, teardown),
 	};
 
 	return replica_run("walrepl_overtaken", tests, sizeof tests / sizeof *tests);

@@ -322,6 +322,7 @@ int wrep_apply_make_ready(struct wrep_db *db, const struct wrep_gathered *g)
 	pthread_mutex_lock(&db->lock);
 	open = db->opens > 0;
 	undecided = db->pending;
+	db->found_unused = !open && !undecided && g->mode != WREP_COMMIT_PLAIN;
 	noticed = !open || is_noticed(db, g);
 	pthread_mutex_unlock(&db->lock);
 	if (undecided) /* it will be refused, being built on what was before */
@@ -336,8 +337,11 @@ int wrep_apply_make_ready(struct wrep_db *db, const struct wrep_gathered *g)
 			log_unnoticed(db);
 		open = false;
 	}
-	/* The database lags, so that opens come through this thread (file/open.c): nobody gets in meanwhile. */
 	rc = open ? -EBUSY : wrep_fence_last_checkpoint(db);
+	/* Without a fence, opens of a database that lags come through this thread (file/open.c): nobody gets in. */
+	pthread_mutex_lock(&db->lock);
+	db->found_unused = false;
+	pthread_mutex_unlock(&db->lock);
 	if (rc == 0)
 		return WREP_APPLY_TO_FILE;
 	if (rc == -EBUSY)

@@ -110,7 +110,7 @@ static bool opens_at_once(struct wrep_db *db)
 {
 	bool may_begin = wrep_writers_may_begin(db->w), lags = wrep_db_lags(db);
 
-	if (db->unjournaled.ending || db->last_closing)
+	if (db->unjournaled.ending || db->last_closing || db->found_unused)
 		return false;
 	if (wrep_db_is_plain(db)) /* who reads it where another node leads gets what is there */
 		return !may_begin || !lags;
