@@ -22,6 +22,7 @@ void *cb_ctx;
 static pthread_mutex_t door = PTHREAD_MUTEX_INITIALIZER;
 struct rlog_request *submitted[ROOM];
 unsigned submitted_count, taken;
+void (*_Atomic overtakes_submitter)(void);
 uint64_t index_now, term_now;
 struct rlog_buf *restored;
 uint64_t restored_index, restored_last;
@@ -49,11 +50,15 @@ int __wrap_rlog_open(struct rlog **out, const struct rlog_config *config, char *
 
 void __wrap_rlog_submit(struct rlog *log, struct rlog_request *req)
 {
+	void (*overtakes)(void) = atomic_exchange(&overtakes_submitter, NULL);
+
 	(void)log;
 	pthread_mutex_lock(&door);
 	assert_true(submitted_count < ROOM);
 	submitted[submitted_count++] = req;
 	pthread_mutex_unlock(&door);
+	if (overtakes)
+		overtakes();
 }
 
 void __wrap_rlog_resume(struct rlog *log)

@@ -35,6 +35,8 @@ extern void *cb_ctx;
 /* Submitted, in order; those before `taken` have been dealt with. */
 extern struct rlog_request *submitted[ROOM];
 extern unsigned submitted_count, taken;
+/* What happens, once, before the next one who submits runs again; or NULL. */
+extern void (*_Atomic overtakes_submitter)(void);
 /* Of the last entry that was delivered, and of the next. */
 extern uint64_t index_now, term_now;
 /* What the log begins with; NULL: nothing. */

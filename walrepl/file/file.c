@@ -70,6 +70,8 @@ int wrep_lookup(struct wrep *w, const char *name, struct wrep_file **out)
 
 int wrep_file_cannot_open(struct wrep_db *db, int rc)
 {
+	if (rc == WREP_PENDING) /* it may be answered by now, and the database gone */
+		return rc;
 	wrep_out_of_descriptors(db->w, rc, db->name);
 	if (rc != -ENOENT)
 		return rc;

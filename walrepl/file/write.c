@@ -345,6 +345,18 @@ static int write_wal(const struct write *w)
 	return rc == -EBADMSG ? -EIO : rc;
 }
 
+/* ---- a -journal ------------------------------------------------------------------------------------ */
+
+static int write_journal(const struct write *w)
+{
+	struct wrep *replica = w->file->db->w; /* the file may go when `op` is done */
+	int rc = ask_to_grow(w->file, w->len, w->off);
+
+	if (!rc)
+		rc = wrep_journal_write(w->file, w->buf, w->len, w->off, w->op);
+	return wrep_space_asked(replica, rc);
+}
+
 /* ---- a local file ----------------------------------------------------------------------------------- */
 
 static int write_local(const struct write *w)
@@ -384,7 +396,6 @@ int wrep_file_write(struct wrep_file *f, const void *buf, size_t len, uint64_t o
 		    struct wrep_op *op)
 {
 	struct write w = {.buf = buf, .len = len, .off = off, .op = op};
-	int rc;
 
 	w.file = f = wrep_file_now(f);
 	if (f->kind == WREP_SHM)
@@ -397,9 +408,7 @@ int wrep_file_write(struct wrep_file *f, const void *buf, size_t len, uint64_t o
 	case WREP_WAL:
 		return write_wal(&w);
 	case WREP_JOURNAL:
-		rc = ask_to_grow(f, len, off);
-		return wrep_space_asked(f->db->w,
-					rc ? rc : wrep_journal_write(f, buf, len, off, op));
+		return write_journal(&w);
 	case WREP_SUPER:
 		return wrep_space_asked(f->w, wrep_write_all(f->fd, buf, len, off));
 	case WREP_LOCAL:
