@@ -787,6 +787,18 @@ class Cluster:
 
         return until("all nodes agree on a leader", check, timeout)
 
+    def have_lead(self, node):
+        """Hands the lead to that node, from whichever has it."""
+
+        def leads():
+            leader = self.wait_leader()
+            if leader is not node:
+                run([leader.program, "transfer", leader.mnt, "--to", node.address])
+            return leader is node
+
+        until(f"{node} leads", leads)
+        return node
+
     def followers(self):
         leader = self.wait_follows()
         return [node for node in self.running if node is not leader]

@@ -373,16 +373,7 @@ def test_transaction_that_is_larger_than_the_disk_is_refused_alone(small, db, mo
 
 def have_first_lead(cluster):
     """Another one may have been elected while they started."""
-    first = cluster.nodes[0]
-
-    def leads():
-        leader = cluster.wait_leader()
-        if leader is not first:
-            run([PROGRAM, "transfer", str(leader.mnt), "--to", first.address])
-        return leader is first
-
-    until("the first leads", leads)
-    return first
+    return cluster.have_lead(cluster.nodes[0])
 
 
 def cluster_with(workspace, disks, which):
