@@ -164,22 +164,29 @@ def test_transaction_over_several_databases_waits_for_all_of_them(cluster, kept_
     cluster.check_sound("b.db")
 
 
+def test_database_opens_while_its_transaction_waits_for_the_reader_of_another(cluster, kept_out):
+    leader, follower, reader = kept_out
+    sql(leader, "b.db", "INSERT INTO t VALUES(1)", busy_ms=5000)  # the applier lets go of it for that
+    write_both(leader)
+    goal = leader.status()["commit_index"]
+    until("the entries have come", lambda: follower.status()["applied_index"] >= goal)
+    until("the first is applied", lambda: follower.database("b.db")["behind"] == 1)
+    assert sql(follower, "b.db", "SELECT group_concat(x) FROM t", busy_ms=5000) == "0,1"
+    reader.execute("COMMIT")
+    wait_count(follower, "b.db", 3)
+
+
 @pytest.mark.parametrize("command", [["rm"], ["chmod", "600"]], ids=["rm", "chmod"])
 def test_request_does_not_wait_for_a_reader_when_the_lead_has_left(workspace, cluster, kept_out, command):
     """The kernel keeps the directory, or the file, locked meanwhile, and the reader may wait for that."""
     leader, follower, reader = kept_out
     write_both(leader)
-
-    def hand_over(old, new):
-        run([old.program, "transfer", old.mnt, "--to", new.address])
-        return cluster.wait_leader() is new
-
-    until("the reader's node leads", lambda: hand_over(leader, follower))
+    cluster.have_lead(follower)
     before = follower.status()["commit_index"]
     request = subprocess.Popen([*command, follower.path("b.db")])
     workspace.children.append(request)
     until("it is committed", lambda: follower.status()["commit_index"] > before)
-    until("the lead has left", lambda: hand_over(follower, leader))
+    cluster.have_lead(leader)
     assert request.wait(60) == 0
     check_lost(reader)
     wait_count(follower, "a.db", 3)

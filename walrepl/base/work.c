@@ -30,7 +30,7 @@
 struct wrep_lane {
 	uint64_t id;
 	TAILQ_HEAD(, wrep_place) places;
-	uint64_t reached_by; /* the last search that found it held back */
+	uint64_t reached_by; /* the last search that came here */
 	UT_hash_handle hh;
 };
 
@@ -51,7 +51,7 @@ struct wrep_queue {
 	uint64_t last_sequence GUARDED_BY(lock);
 	size_t bytes GUARDED_BY(lock);
 	size_t awaited_count GUARDED_BY(lock);
-	uint64_t last_search GUARDED_BY(lock); /* of wrep_queue_holds_up_request() */
+	uint64_t last_search GUARDED_BY(lock); /* through the lanes */
 	bool was_full GUARDED_BY(lock), closed GUARDED_BY(lock);
 	uint64_t done_count GUARDED_BY(lock);
 };
@@ -217,13 +217,31 @@ static bool is_kept_waiting(const struct wrep_queue *q, const struct wrep_work *
 	return is_behind_barrier(q, work);
 }
 
+/* Is it put off, or does it wait for one that is, through however many lanes? */
+static bool leads_to_put_off(const struct wrep_work *work, uint64_t search)
+{
+	for (unsigned i = 0; i < work->place_count && work->state == WREP_WORK_HELD; i++) {
+		struct wrep_lane *lane = work->places[i].lane;
+
+		if (lane->reached_by == search)
+			continue;
+		lane->reached_by = search;
+		if (leads_to_put_off(TAILQ_FIRST(&lane->places)->work, search))
+			return true;
+	}
+	return work->state == WREP_WORK_PUT_OFF;
+}
+
 /* The first that goes past what it waits for. */
 static struct wrep_work *find_overtaking(struct wrep_queue *q) REQUIRES(q->lock)
 {
 	struct wrep_work *work;
 
+	if (TAILQ_EMPTY(&q->put_off))
+		return NULL;
 	TAILQ_FOREACH(work, &q->overtaking, overtaking_link)
-		if (work->state == WREP_WORK_HELD && is_kept_waiting(q, work) &&
+		if (work->state == WREP_WORK_HELD &&
+		    (is_behind_barrier(q, work) || leads_to_put_off(work, ++q->last_search)) &&
 		    work->ops->overtakes(work))
 			break;
 	return work;

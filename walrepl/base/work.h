@@ -45,7 +45,7 @@ struct wrep_work_ops {
 	void (*cancel)(struct wrep *w, struct wrep_work *work);
 	/* After one of these, or instead: free it with all that it references. */
 	void (*release)(struct wrep_work *work);
-	/* May it be done now, while one before it in its lane is put off? NULL: never. The queue's lock held. */
+	/* May it be done now, while it waits for one that is put off? NULL: never. The queue's lock held. */
 	bool (*overtakes)(const struct wrep_work *work);
 	void (*run_amid)(struct wrep *w, struct wrep_work *work); /* do it then; NULL: as `run` */
 	/* It has waited for long: put what it needs of its entry where it outlives the process, and call
