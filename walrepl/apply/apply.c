@@ -264,7 +264,8 @@ static bool shows_database(struct wrep_db *db)
 {
 	uint8_t head[WREP_MAGIC_BYTES];
 
-	return wrep_read_exact(db->files[WREP_DB]->fd, head, sizeof head, 0) == 0 &&
+	return db->files[WREP_DB] &&
+	       wrep_read_exact(db->files[WREP_DB]->fd, head, sizeof head, 0) == 0 &&
 	       wrep_first_bytes(head, sizeof head, 0) == WREP_CONTENT_DATABASE;
 }
 
@@ -293,7 +294,7 @@ static bool is_noticed(struct wrep_db *db, const struct wrep_gathered *g)
 	uint32_t pgno;
 
 	if (g->mode != WREP_COMMIT_ROLLBACK || db->local_wal_mode || !g->txn.image_count ||
-	    wrep_read_exact(db->files[WREP_DB]->fd, head, sizeof head, 0))
+	    !db->files[WREP_DB] || wrep_read_exact(db->files[WREP_DB]->fd, head, sizeof head, 0))
 		return true;
 	return wrep_conn_txn_fetch(&g->txn, 0, 1, &pgno, &image) == 0 && pgno == 1 &&
 	       (int32_t)(wrep_db_counter(image) - wrep_db_counter(head)) > 0;
