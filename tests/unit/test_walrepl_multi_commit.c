@@ -29,6 +29,7 @@
 #include "snapshot/snapshotter.h"
 #include "state/state.h"
 #include "txn/commit.h"
+#include "txn/discard.h"
 #include "txn/multi_commit.h"
 #include "txn/streaming.h"
 #include "txn/super_journal.h"
@@ -204,6 +205,38 @@ static void removal_with_one_or_none_to_commit_is_no_group(void **state)
 	assert_true(is_there("b.db-journal"));
 	expect_content("b.db", 2, 8);
 	second_phase("b.db");
+	close_both();
+}
+
+static void removal_commits_nothing_when_a_member_has_lost_its_pages(void **state)
+{
+	struct op o;
+
+	(void)state;
+	two_databases();
+	make_super();
+	write_pages(a, "/somewhere/" SUPER, 3, 7);
+	write_pages(b, "/somewhere/" SUPER, 2, 8);
+	assert_true(wrep_db_revoke(b->db, false));
+	assert_int_equal(unlink_super(&o), -EIO);
+	assert_int_equal(waiting(), 0);
+	/* the rollback */
+	assert_int_equal(wrep_file_truncate(a, 0, true, &o.op), 0);
+	second_phase("a.db");
+	assert_int_equal(unlink_super(&o), 0);
+	assert_int_equal(version("a.db") + version("b.db"), 0);
+	close_both();
+}
+
+static void sync_that_would_commit_lost_pages_fails(void **state)
+{
+	struct op o = {.op.done = op_done, .result = 1};
+
+	(void)state;
+	two_databases();
+	write_pages(b, "/elsewhere/c.db-mj1234AB9CD", 2, 8);
+	assert_true(wrep_db_revoke(b->db, false));
+	assert_int_equal(wrep_file_sync(b, &o.op), -EIO);
 	close_both();
 }
 
@@ -916,6 +949,8 @@ int main(void)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 		TEST(removal_commits_all_that_name_it),
 		TEST(removal_with_one_or_none_to_commit_is_no_group),
+		TEST(removal_commits_nothing_when_a_member_has_lost_its_pages),
+		TEST(sync_that_would_commit_lost_pages_fails),
 		TEST(refused_group_leaves_everything_as_it_is),
 		TEST(rollback_while_newer_ones_wait_is_no_commit),
 		TEST(half_a_rollback_while_newer_ones_wait_is_refused),

@@ -9,11 +9,6 @@
 #define PAGES 4u
 #define SQLITE 7
 
-static bool has_not_open(void *ctx, pid_t tid, struct wrep_file *file)
-{
-	return false;
-}
-
 /* It has written all pages, and has yet to end its journal, in one of three ways. */
 static void what_was_taken_back_is_not_acknowledged(void **state)
 {
@@ -21,6 +16,7 @@ static void what_was_taken_back_is_not_acknowledged(void **state)
 	static const uint8_t zeros[28];
 	struct wrep_file *file, *journal;
 	uint8_t page[PAGE];
+	int rc;
 
 	(void)state;
 	lead();
@@ -31,12 +27,11 @@ static void what_was_taken_back_is_not_acknowledged(void **state)
 	wrep_unmounted(w);
 	while (wrep_file_read(file, page, PAGE, 0) >= 0)
 		usleep(500);
-	w->config.host.may_have_open = has_not_open; /* but the former one */
 	assert_int_equal(wrep_file_truncate(journal, 0, true, &o.op), -EIO);
 	assert_int_equal(wrep_file_write(journal, zeros, sizeof zeros, 0, &o.op), -EIO);
-	assert_int_equal(wrep_unlink(w, "a.db-journal", &o.op), -EIO);
-	w->config.host.may_have_open = w->config.host.has_open; /* the next one rolls back */
-	assert_int_equal(wrep_unlink(w, "a.db-journal", &o.op), 0);
+	while ((rc = wrep_unlink(w, "a.db-journal", &o.op)) == -EIO)
+		usleep(500);
+	assert_int_equal(rc, -ENOENT);
 	close_database(journal);
 	close_database(file);
 }

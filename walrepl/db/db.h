@@ -133,6 +133,12 @@ enum wrep_wal_hold {
 	WREP_WAL_RESETTING, /* the applier may be starting it over, or removing it */
 };
 
+/* A super-journal whose transaction has lost its pages of a database. */
+struct wrep_lost_super {
+	struct wrep_lost_super *next;
+	char path[]; /* as the -journal named it */
+};
+
 /* Its fields stand in parts. A line above each part names the folders whose files alone change it, which
  * tests/layers.py checks; the others ask a function of theirs. Everybody may look, under the lock. */
 struct wrep_db {
@@ -186,7 +192,8 @@ struct wrep_db {
 
 	/* ---- changed by txn/ ---- */
 	/* What is written and not committed. */
-	struct wrep_overlay *overlay; /* of the database file; or NULL */
+	struct wrep_overlay *overlay;	     /* of the database file; or NULL */
+	struct wrep_lost_super *lost_supers; /* see wrep_db_lose_overlay() */
 	struct wrep_intent intent;
 	struct wrep_unjournaled unjournaled;
 	struct wrep_plain plain;

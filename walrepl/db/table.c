@@ -37,6 +37,10 @@ void wrep_db_unref(struct wrep_db *db)
 	if (db->capture)
 		wrep_capture_close(db->capture);
 	db->up->db_freed(db); /* `w` may be gone */
+	for (struct wrep_lost_super *super = db->lost_supers, *next; super; super = next) {
+		next = super->next;
+		free(super);
+	}
 	while (db->unapplied)
 		wrep_spool_applied(db, db->unapplied);
 	while (db->backlog) {

@@ -28,13 +28,6 @@ int wrep_journal_admit_end(struct wrep_db *db, struct wrep_op *op)
 	return -EBUSY;
 }
 
-bool wrep_journal_is_lost(struct wrep_db *db, const struct wrep_op *op)
-{
-	const struct wrep_file *journal = db->files[WREP_JOURNAL];
-
-	return journal && journal->lost && wrep_users_is_stranger(db, op->tid);
-}
-
 int wrep_journal_write(struct wrep_file *f, const uint8_t *buf, size_t len, uint64_t off,
 		       struct wrep_op *op)
 {
@@ -44,7 +37,7 @@ int wrep_journal_write(struct wrep_file *f, const uint8_t *buf, size_t len, uint
 	int rc;
 
 	pthread_mutex_lock(&db->lock);
-	if (wrep_file_is_unlinked(f) || wrep_journal_is_lost(db, op)) {
+	if (wrep_file_is_unlinked(f) || f->lost) {
 		pthread_mutex_unlock(&db->lock);
 		return -EIO;
 	}

@@ -11,9 +11,6 @@ bool wrep_journal_commits(struct wrep_db *db);
 /* Where that commits, may who asks end it? A program that has not the database open would commit half of another one's
  * transaction: -EBUSY, with a line. db->lock held. */
 int wrep_journal_admit_end(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
-/* Were the pages beneath the journal thrown away, and who asks has lost the database? If he could end the journal he would
- * take his transaction for committed. db->lock held. */
-bool wrep_journal_is_lost(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock);
 /* A journal that is zeroed at its start while the overlay holds pages: journal_mode=PERSIST
  * commits. 0, WREP_PENDING, -errno. No lock held. */
 int wrep_journal_write(struct wrep_file *f, const uint8_t *buf, size_t len, uint64_t off,

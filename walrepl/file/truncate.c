@@ -217,7 +217,7 @@ static int truncate_journal(struct wrep_file *f, uint64_t size, struct wrep_op *
 	int rc = 0;
 
 	pthread_mutex_lock(&db->lock);
-	if (wrep_file_is_unlinked(f) || wrep_journal_is_lost(db, op))
+	if (wrep_file_is_unlinked(f) || f->lost)
 		rc = -EIO; /* as wrep_file_write(): it may be a commit */
 	else if (size < WREP_JOURNAL_MAGIC_BYTES && wrep_journal_commits(db))
 		rc = commit_by_truncation(db, size, op);

@@ -19,7 +19,6 @@
 #include "txn/commit.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
-#include "txn/side_files.h"
 #include "txn/super_journal.h"
 #include "txn/unjournaled.h"
 
@@ -62,7 +61,7 @@ static int admit_removal(struct wrep_db *db, enum wrep_kind kind, struct wrep_op
 		return -EBUSY;
 	if (kind == WREP_WAL && !wrep_wal_may_go(db))
 		return -EBUSY;
-	if (kind == WREP_JOURNAL && wrep_journal_is_lost(db, op) && wrep_journal_is_hot(db))
+	if (db->files[kind]->lost)
 		return -EIO;
 	*put_off = kind == WREP_WAL && db->wal_hold == WREP_WAL_HELD;
 	return kind == WREP_JOURNAL && wrep_journal_commits(db) ? commit_by_removal(db, op) : 0;

@@ -65,14 +65,12 @@ static int take_from_all(struct wrep_db *db, struct wrep_former *old)
 		old->capture = wrep_db_take_capture(db);
 		if (old->held && old->files[WREP_DB])
 			wrep_seen_begin(db, old->files[WREP_DB]);
+		wrep_db_lose_overlay(db);
 		for (int k = 0; k < 4; k++) {
 			if (old->files[k])
 				old->files[k]->revoked = true;
 			wrep_db_forget_file(db, k);
 		}
-		if (old->files[WREP_DB] && db->unjournaled.writer)
-			old->files[WREP_DB]->lost = true; /* what was written without a journal */
-		wrep_db_drop_overlay(db);
 		/* Else what readers have cached might be all that they need. */
 		if (old->files[WREP_SHM] && old->files[WREP_SHM]->fd >= 0)
 			wrep_wal_index_spoil(old->files[WREP_SHM]->fd);

@@ -341,7 +341,7 @@ static void retire(struct wrep_db *db)
 	if (db->files[WREP_SHM])
 		wrep_wal_index_spoil(db->files[WREP_SHM]->fd);
 	if (!db->pending) {
-		wrep_db_drop_overlay(db);
+		wrep_db_lose_overlay(db);
 		wrep_db_forget_files(db);
 	}
 	wrep_streaming_forget(db);

@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 #include <xxhash.h>
@@ -15,6 +16,7 @@
 #include "db/users.h"
 #include "pages/overlay.h"
 #include "record/entry.h"
+#include "sqlite/journal_format.h"
 #include "sqlite/wal_index.h"
 #include "txn/intent.h"
 #include "txn/sender.h"
@@ -32,6 +34,52 @@ void wrep_db_drop_overlay(struct wrep_db *db)
 	wrep_db_drop_pages(db);
 	db->unjournaled.writer = WREP_WRITER_NONE;
 	wrep_db_close_unpinned(db);
+}
+
+static void lose_journal(struct wrep_db *db, struct wrep_file *journal)
+{
+	char path[WREP_SUPER_PATH_MAX];
+	struct wrep_lost_super *super;
+
+	journal->lost = true;
+	if (!wrep_journal_super(journal->fd, path))
+		return;
+	super = malloc(sizeof *super + strlen(path) + 1);
+	if (!super)
+		abort(); /* as wrep_work_make() */
+	strcpy(super->path, path);
+	super->next = db->lost_supers;
+	db->lost_supers = super;
+}
+
+void wrep_db_lose_overlay(struct wrep_db *db)
+{
+	struct wrep_file *journal = db->files[WREP_JOURNAL];
+
+	if (db->files[WREP_DB] && (db->overlay || db->unjournaled.writer))
+		db->files[WREP_DB]->lost = true;
+	/* (A writer that lives keeps the files open.) */
+	if (db->overlay && journal && journal->fd >= 0 && wrep_journal_fd_is_hot(journal->fd))
+		lose_journal(db, journal);
+	wrep_db_drop_overlay(db);
+}
+
+/* It goes when the kernel has forgotten the pages: without it a reader would take them for committed. */
+static int remove_lost_journal(struct wrep_db *db)
+{
+	struct wrep_file *journal;
+	int rc = 0;
+
+	pthread_mutex_lock(&db->lock);
+	journal = db->files[WREP_JOURNAL];
+	if (journal && journal->lost) {
+		if (unlinkat(wrep_dir_fd(db->w, WREP_JOURNAL), journal->name, 0) && errno != ENOENT)
+			rc = -errno;
+		else
+			wrep_db_forget_file(db, WREP_JOURNAL);
+	}
+	pthread_mutex_unlock(&db->lock);
+	return rc;
 }
 
 void wrep_db_lose_users(struct wrep_db *db)
@@ -54,13 +102,14 @@ bool wrep_db_revoke(struct wrep_db *db, bool lost)
 		pthread_mutex_unlock(&db->lock);
 		return false;
 	}
+	wrep_db_lose_overlay(db);
 	old[0] = wrep_db_take_file(db, WREP_DB);
 	if (old[0]) {
 		fd = old[0]->fd < 0 ? -1 : fcntl(old[0]->fd, F_DUPFD_CLOEXEC, 0);
 		rc = fd < 0 && old[0]->fd >= 0 ? -errno
 					       : wrep_db_place_file(db, WREP_DB, fd, old[0]->ino);
 		old[0]->revoked = true;
-		old[0]->lost = lost || db->unjournaled.writer;
+		old[0]->lost |= lost;
 		if (!db->pins && old[0]->fd >= 0) {
 			close(old[0]->fd);
 			old[0]->fd = -1;
@@ -74,9 +123,6 @@ bool wrep_db_revoke(struct wrep_db *db, bool lost)
 		wrep_wal_index_spoil(db->files[WREP_SHM]->fd);
 	unlinkat(wrep_dir_fd(w, WREP_SHM), name, 0);
 	wrep_db_forget_file(db, WREP_SHM);
-	if (db->overlay && db->files[WREP_JOURNAL])
-		db->files[WREP_JOURNAL]->lost = true;
-	wrep_db_drop_overlay(db);
 	wrep_db_lose_users(db);
 	wrep_txn_unlock(db);
 	for (int i = 0; i < 2; i++) {
@@ -84,8 +130,10 @@ bool wrep_db_revoke(struct wrep_db *db, bool lost)
 			w->config.host.invalidate(w->config.host_ctx, old[i], 0, 0);
 		wrep_file_unref(old[i]);
 	}
+	if (!rc)
+		rc = remove_lost_journal(db);
 	if (rc)
-		wrep_fatalf(w, "cannot open a database file again name=%s error=%s", db->name,
+		wrep_fatalf(w, "cannot renew the files of a database name=%s error=%s", db->name,
 			    strerror(-rc));
 	return true;
 }

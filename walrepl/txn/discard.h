@@ -8,6 +8,11 @@
 void wrep_db_drop_overlay(struct wrep_db *db);
 /* The same, but a session without a journal is still to be ended. db->lock held. */
 void wrep_db_drop_pages(struct wrep_db *db);
+/* As wrep_db_drop_overlay(), where the writer may live and has not been refused anything. Without an overlay the request by
+ * which he commits would find nothing to do, and succeed. So each of them fails from now on: the sync or close of the
+ * database file, the end of the -journal, the removal of the super-journal. The caller then takes these files from the
+ * database. db->lock held. */
+void wrep_db_lose_overlay(struct wrep_db *db);
 /* Nobody has it open any more, nor holds a lock that counts. db->lock held. */
 void wrep_db_lose_users(struct wrep_db *db);
 /* All who have the database open lose it: the name leads to a new incarnation of its file, and those of

@@ -159,7 +159,7 @@ static int add_member(struct wrep_multi_commit *g, struct wrep_db *db, uint32_t 
 		rc = wrep_commit_overlay(db, c);
 	} else {
 		free(c);
-		rc = 0;
+		rc = -EIO; /* it has been lost since it was found */
 	}
 	if (rc == WREP_PENDING)
 		g->members[at] = c;

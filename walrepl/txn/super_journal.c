@@ -42,6 +42,7 @@
 #include <unistd.h>
 #include "base/attr.h"
 #include "base/io.h"
+#include "base/phase.h"
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/files.h"
@@ -370,13 +371,42 @@ static int by_id(const void *a, const void *b)
 	return x < y ? -1 : x > y;
 }
 
-/* The databases of this mount that the removal of `super` commits: references, in order of their ids. */
-static int find_members(const struct wrep_file *super, struct wrep_db ***out, size_t *count)
+/* Has the transaction of `super` lost its pages of `db`? That is told once: the next removal ends a rollback. db->lock held. */
+static bool take_lost(struct wrep_db *db, const struct wrep_file *super)
+{
+	struct wrep_lost_super **p = &db->lost_supers, *lost;
+
+	while (*p && !is_path_of((*p)->path, super->name))
+		p = &(*p)->next;
+	lost = *p;
+	if (!lost)
+		return false;
+	*p = lost->next;
+	free(lost);
+	return true;
+}
+
+/* A fetch takes the databases out of the table, where they are not found any more, and then the super-journals. */
+static bool is_retired(const struct wrep_file *super)
+{
+	bool is;
+
+	pthread_mutex_lock(&super->w->lock);
+	is = super->super_gone || wrep_fetching(super->w);
+	pthread_mutex_unlock(&super->w->lock);
+	return is;
+}
+
+/* The databases of this mount that the removal of `super` commits: references, in order of their ids. `*whole`: none is
+ * missing because its pages were lost. */
+static int find_members(const struct wrep_file *super, struct wrep_db ***out, size_t *count,
+			bool *whole)
 {
 	char path[WREP_SUPER_PATH_MAX], name[WREP_NAME_MAX + 16];
 	struct wrep_db **all;
 	size_t all_count, len = 0, n = 0;
 	char *content = NULL;
+	bool lost = false;
 	int rc = read_content(super, &content, &len);
 
 	if (rc)
@@ -393,6 +423,7 @@ static int find_members(const struct wrep_file *super, struct wrep_db ***out, si
 		pthread_mutex_lock(&db->lock);
 		wrep_db_backing_name(db, WREP_JOURNAL, name);
 		member = db->overlay && names_super(db, super, path) && lists(content, len, name);
+		lost |= take_lost(db, super);
 		pthread_mutex_unlock(&db->lock);
 		if (member)
 			all[n++] = db;
@@ -404,6 +435,7 @@ static int find_members(const struct wrep_file *super, struct wrep_db ***out, si
 		qsort(all, n, sizeof *all, by_id);
 	*out = all;
 	*count = n;
+	*whole = !lost && !is_retired(super);
 	return 0;
 }
 
@@ -440,7 +472,8 @@ static int commit_members(struct wrep_file *f, struct wrep_op *op)
 	struct removal *r = calloc(1, sizeof *r);
 	struct wrep_db **members;
 	size_t count;
-	int rc = r ? find_members(f, &members, &count) : -ENOMEM;
+	bool whole = false;
+	int rc = r ? find_members(f, &members, &count, &whole) : -ENOMEM;
 
 	if (rc) {
 		free(r);
@@ -449,7 +482,7 @@ static int commit_members(struct wrep_file *f, struct wrep_op *op)
 	r->op.done = removal_done;
 	r->application = op;
 	r->file = wrep_file_ref(f);
-	rc = wrep_multi_commit_start(f->w, members, count, &r->op);
+	rc = whole ? wrep_multi_commit_start(f->w, members, count, &r->op) : -EIO;
 	for (size_t i = 0; i < count; i++)
 		wrep_db_unref(members[i]);
 	free(members);

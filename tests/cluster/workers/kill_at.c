@@ -7,6 +7,7 @@
  *   KILL_SUFFIX  only calls on files whose path ends so; a pattern, as of fnmatch()
  *   KILL_WHEN    before, after: the call itself is made, or not
  *   KILL_N       which of them, from 1; 0: none, only count
+ *   KILL_STOPS   not empty: the process is stopped there instead, until SIGCONT
  *   KILL_COUNT   file that gets the number of calls when the process ends by itself
  *
  * SQLite looks its system calls up as ordinary symbols, so that this stands before libc's.
@@ -87,13 +88,13 @@ static void before(int counts)
 		return;
 	seen++;
 	if (seen == atoi(setting("KILL_N")) && !strcmp(setting("KILL_WHEN"), "before"))
-		kill(getpid(), SIGKILL);
+		kill(getpid(), *setting("KILL_STOPS") ? SIGSTOP : SIGKILL);
 }
 
 static void after(int counts)
 {
 	if (counts && seen == atoi(setting("KILL_N")) && strcmp(setting("KILL_WHEN"), "before"))
-		kill(getpid(), SIGKILL);
+		kill(getpid(), *setting("KILL_STOPS") ? SIGSTOP : SIGKILL);
 }
 
 #define NEXT(name) ((typeof(&name))dlsym(RTLD_NEXT, #name))

@@ -1,0 +1,72 @@
+"""A writer stands still between its last page and its commit, and loses the database meanwhile: it hears of that."""
+
+import signal
+from pathlib import Path
+
+import pytest
+from harness import Cluster, Connection, SqlError, run, sql, until
+
+# The journal mode, the schemas that are written, and the call that commits.
+COMMITS = {
+    "delete": ("DELETE", ["main"], "unlink", "-journal"),
+    "truncate": ("TRUNCATE", ["main"], "ftruncate", "-journal"),
+    "attach": ("DELETE", ["main", "b"], "unlink", "-mj*"),
+}
+
+
+@pytest.fixture
+def cluster(workspace):
+    cluster = Cluster(workspace, options=("--reader-limit", "1")).start()
+    for db in ("a.db", "b.db"):
+        sql(cluster.wait_follows(), db, "CREATE TABLE t(x); INSERT INTO t VALUES('first');", busy_ms=5000)
+    return cluster
+
+
+def stop_at_commit(node, kill_at, how):
+    mode, schemas, call, suffix = COMMITS[how]
+    settings = {"KILL_CALL": call, "KILL_SUFFIX": suffix, "KILL_WHEN": "before", "KILL_N": "1", "KILL_STOPS": "1"}
+    writer = Connection(node, "a.db", busy_ms=5000, env={"LD_PRELOAD": str(kill_at), **settings})
+    writer.execute(f"PRAGMA journal_mode={mode}")
+    writer.execute("ATTACH ? AS b", str(node.path("b.db")))
+    writer.execute("BEGIN")
+    for schema in schemas:
+        writer.execute(f"INSERT INTO {schema}.t VALUES('lost')")
+    writer.send("COMMIT")
+    until("it stands still", lambda: "(stopped)" in Path(f"/proc/{writer.process.pid}/status").read_text())
+    return writer
+
+
+def check_commit_fails(writer):
+    writer.process.send_signal(signal.SIGCONT)
+    with writer, pytest.raises(SqlError, match="disk I/O error"):
+        writer.receive()
+
+
+def check_rows(cluster, db, rows):
+    cluster.check_sound(db)
+    for node in cluster.nodes:
+        assert sql(node, db, "SELECT group_concat(x) FROM t", busy_ms=5000) == rows
+
+
+@pytest.mark.parametrize("how", COMMITS)
+def test_commit_fails_after_another_node_has_written(cluster, kill_at, how):
+    node, other = cluster.wait_follows(), cluster.followers()[0]
+    writer = stop_at_commit(node, kill_at, how)
+    cluster.have_lead(other)
+    sql(other, "a.db", "INSERT INTO t VALUES('other')", busy_ms=10000)
+    until("it is taken away", lambda: "loses the database" in node.log_text())
+    cluster.have_lead(node)
+    check_commit_fails(writer)
+    check_rows(cluster, "a.db", "first,other")
+    check_rows(cluster, "b.db", "first")
+
+
+def test_commit_fails_after_the_mount_has_gone(cluster, kill_at):
+    node = cluster.wait_follows()
+    writer = stop_at_commit(node, kill_at, "truncate")
+    assert run(["umount", "-l", node.mnt]).code == 0
+    until("it is taken back", lambda: "it was taken back" in node.log_text())
+    check_commit_fails(writer)
+    node.wait_ended()
+    node.start()
+    check_rows(cluster, "a.db", "first")
