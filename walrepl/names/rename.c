@@ -133,6 +133,12 @@ static void paired_done(struct wrep_op *op, int result)
 	free(p);
 }
 
+/* db->lock held. */
+static bool is_unused_copy(const struct wrep_db *db)
+{
+	return wrep_unjournaled_is_copy(db, 0) && !db->opens;
+}
+
 static int submit(struct wrep_db *db, const char *to, unsigned flags, struct wrep_op *op)
 {
 	struct wrep *w = db->w;
@@ -143,7 +149,7 @@ static int submit(struct wrep_db *db, const char *to, unsigned flags, struct wre
 	if (!wrep_strays_wait(w, to))
 		return submit_alone(db, to, flags, op);
 	pthread_mutex_lock(&db->lock);
-	is_copy = wrep_unjournaled_is_copy(db, 0) && !db->opens;
+	is_copy = is_unused_copy(db);
 	pthread_mutex_unlock(&db->lock);
 	if (!is_copy) {
 		wrep_logf(w, 'W',
@@ -163,7 +169,7 @@ static int submit(struct wrep_db *db, const char *to, unsigned flags, struct wre
 	rc = wrep_strays_move(w, to, db->name);
 	if (!rc) {
 		pthread_mutex_lock(&db->lock);
-		rc = wrep_unjournaled_take_strays(db, &p->op);
+		rc = is_unused_copy(db) ? wrep_unjournaled_take_strays(db, &p->op) : -EBUSY;
 		wrep_txn_unlock(db);
 	}
 	if (rc != WREP_PENDING)

@@ -532,7 +532,9 @@ int wrep_super_sync(struct wrep_db *db, struct wrep_op *op)
 	inside = find_path(db->w, path);
 	wrep_file_unref(inside);
 	pthread_mutex_lock(&db->lock);
-	if (inside || !db->overlay || db->pending)
+	if (!db->overlay) /* lost meanwhile */
+		return -EIO;
+	if (inside || db->pending)
 		return 0;
 	shape = calloc(1, sizeof *shape);
 	if (!shape)
