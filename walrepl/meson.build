@@ -150,6 +150,7 @@ walrepl_sources = files(
   'txn/intent.c',
   'txn/multi_commit.c',
   'txn/kept_attr.c',
+  'txn/losses.c',
   'txn/plain.c',
   'txn/proposal.c',
   'txn/revert.c',

@@ -1,10 +1,11 @@
-"""A writer stands still between its last page and its commit, and loses the database meanwhile: it hears of that."""
+"""A writer loses the pages that it has written before it comes to commit them: its COMMIT fails."""
 
 import signal
+import textwrap
 from pathlib import Path
 
 import pytest
-from harness import Cluster, Connection, SqlError, run, sql, until
+from harness import PYTHON, Cluster, Connection, SqlError, run, sql, until
 
 # The journal mode, the schemas that are written, and the call that commits.
 COMMITS = {
@@ -48,14 +49,19 @@ def check_rows(cluster, db, rows):
         assert sql(node, db, "SELECT group_concat(x) FROM t", busy_ms=5000) == rows
 
 
-@pytest.mark.parametrize("how", COMMITS)
-def test_commit_fails_after_another_node_has_written(cluster, kill_at, how):
+def overtake(cluster, kill_at, how):
+    """(node, writer): another node has written a.db while the writer stood still; its own leads again."""
     node, other = cluster.wait_follows(), cluster.followers()[0]
     writer = stop_at_commit(node, kill_at, how)
     cluster.have_lead(other)
     sql(other, "a.db", "INSERT INTO t VALUES('other')", busy_ms=10000)
     until("it is taken away", lambda: "loses the database" in node.log_text())
-    cluster.have_lead(node)
+    return cluster.have_lead(node), writer
+
+
+@pytest.mark.parametrize("how", COMMITS)
+def test_commit_fails_after_another_node_has_written(cluster, kill_at, how):
+    _, writer = overtake(cluster, kill_at, how)
     check_commit_fails(writer)
     check_rows(cluster, "a.db", "first,other")
     check_rows(cluster, "b.db", "first")
@@ -70,3 +76,30 @@ def test_commit_fails_after_the_mount_has_gone(cluster, kill_at):
     node.wait_ended()
     node.start()
     check_rows(cluster, "a.db", "first")
+
+
+def test_commit_does_not_remove_the_journal_of_the_next_writer(cluster, kill_at):
+    node, writer = overtake(cluster, kill_at, "delete")
+    with Connection(node, "a.db", busy_ms=10000) as following:
+        following.execute("BEGIN IMMEDIATE")
+        following.execute("INSERT INTO t VALUES('next')")
+        check_commit_fails(writer)
+        following.execute("COMMIT")
+    check_rows(cluster, "a.db", "first,other,next")
+
+
+@pytest.mark.parametrize("mode", ["MEMORY", "OFF"])
+def test_writer_that_closes_another_descriptor_commits_no_half(node, mode):
+    """That ends its locks, as its death would."""
+    sql(node, "a.db", "CREATE TABLE t AS SELECT 0 AS v, zeroblob(1000) FROM generate_series(1, 500)")
+    script = f"""
+        import sqlite3, sys
+        db = sqlite3.connect(sys.argv[1], isolation_level=None)
+        db.executescript("PRAGMA journal_mode={mode}; PRAGMA cache_size=10; BEGIN; UPDATE t SET v = 1")
+        open(sys.argv[1], "rb").close()
+        db.execute("COMMIT")
+        """
+    result = run([PYTHON, "-c", textwrap.dedent(script), node.path("a.db")])
+    assert "disk I/O error" in result.err, result
+    assert sql(node, "a.db", "SELECT count(*), sum(v) FROM t", busy_ms=5000) == "500|0"
+    assert "open the file through SQLite only" in node.log_text()

@@ -585,3 +585,60 @@ def test_power_cuts_leave_what_was_synced(workspace, soak):
             text = run(["cat", node.path(f"f{i % 40}")]).out
             newer = f"{i + 40} " * 3000
             assert text == f"{i} " * 3000 or (text == newer and i + 40 == last + 1), (i, last, text[:40], len(text))
+
+
+# ---- commits that the writer has not asked for ------------------------------------------------------
+
+TOO_MUCH = """
+    import os, subprocess, sys, time
+    def fails(call):
+        try:
+            call(fd)
+        except OSError:
+            return True
+    fd = os.open("notes", os.O_WRONLY | os.O_CREAT)
+    os.write(fd, b"x" * (5 << 20))
+"""
+
+
+@pytest.fixture
+def strict(workspace):
+    """A node that refuses what TOO_MUCH writes, when that is committed."""
+    return Cluster(workspace, count=1, options=("--max-transaction", "4M")).start().wait_leader()
+
+
+def test_writer_hears_of_the_refusal_that_its_child_got(strict):
+    python(strict, "open('notes', 'w').write('old')")
+    script = """
+    for _ in range(2):
+        subprocess.run(["true"])  # closes the descriptor
+    assert fails(os.fsync)
+    os.pwrite(fd, b"new", 0)
+    os.fsync(fd)
+    print(open("notes").read())
+    """
+    assert python(strict, TOO_MUCH + script) == "new"
+
+
+def test_close_of_a_new_file_tells_that_all_of_it_was_taken_back(strict):
+    script = """
+    while "taken back" not in open(sys.argv[1]).read():
+        time.sleep(0.1)
+    assert fails(os.close)
+    """
+    python(strict, TOO_MUCH + script, strict.stderr_path)
+
+
+def test_database_that_is_written_over_a_file_with_its_times_may_stay_open(node):
+    sql(node, "a.db", "CREATE TABLE t(x); INSERT INTO t VALUES('row');")
+    script = """
+        import os, time
+        open("notes", "w").write("old")
+        fd = os.open("notes", os.O_WRONLY)
+        os.write(fd, open("a.db", "rb").read())
+        os.utime(fd, (1, 1))
+        time.sleep(7)  # it is committed meanwhile
+        os.close(fd)
+        """
+    python(node, script)
+    assert sql(node, "notes", "SELECT x FROM t") == "row"

@@ -113,9 +113,47 @@ static void open_waits_for_an_applier_that_has_found_nobody(void **state)
 	close_database(file);
 }
 
+static void stand_still(struct wrep *replica, struct wrep_work *work)
+{
+	while (applier_is_held)
+		usleep(500);
+}
+
+static void refused_session_is_not_committed_before_it_is_taken_back(void **state)
+{
+	static const struct wrep_work_ops ops = {.name = "still",
+						 .run = stand_still,
+						 .release = wrep_work_free};
+	struct op first = {.op.done = op_done, .result = 1},
+		  second = {.op.done = op_done, .result = 1};
+	struct wrep_file *file;
+	unsigned again;
+
+	(void)state;
+	w->config.replicates_files = true;
+	w->config.max_file_bytes = PAGE;
+	lead();
+	file = make_database("a.db");
+	assert_int_equal(wrep_file_write(file, "text", 4, 0, &first.op), 0);
+	assert_int_equal(wrep_file_sync(file, &first.op), WREP_PENDING);
+	applier_is_held = true;
+	wrep_queue_push(w->queue, wrep_work_make(sizeof(struct wrep_work), &ops));
+	end(take(), RLOG_REFUSED);
+	wrep_file_sync(file, &second.op);
+	again = waiting();
+	applier_is_held = false;
+	if (again)
+		deliver(true);
+	assert_int_equal(wait_op(&first), -EIO);
+	assert_int_equal(wait_op(&second), -EIO);
+	close_database(file);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(
+			refused_session_is_not_committed_before_it_is_taken_back, setup, teardown),
 		cmocka_unit_test_setup_teardown(what_was_taken_back_is_not_acknowledged, setup,
 						teardown),
 		cmocka_unit_test_setup_teardown(commit_without_pages_passes_an_undecided_one, setup,

@@ -66,8 +66,8 @@ static void install_end(struct wrep_db *db, const struct wrep_commit *c, int rc)
 
 /* The times of a copy are set again. */
 struct times {
-	struct wrep_op op; /* first */
-	struct wrep_op *application;
+	struct wrep_op op;	     /* first */
+	struct wrep_op *application; /* NULL: it was committed while it stayed open (txn/plain.h) */
 };
 
 static void times_done(struct wrep_op *op, int result)
@@ -75,7 +75,8 @@ static void times_done(struct wrep_op *op, int result)
 	struct times *t = (struct times *)op;
 
 	(void)result; /* the copy is committed, whatever becomes of its times */
-	t->application->done(t->application, 0);
+	if (t->application)
+		t->application->done(t->application, 0);
 	free(t);
 }
 

@@ -84,17 +84,26 @@ enum wrep_writer {
 /* Writes into the database file that no journal covers; txn/unjournaled.c. */
 struct wrep_unjournaled {
 	enum wrep_writer writer;
-	bool ending;	    /* the applier is about to take them back: opens go through its queue */
-	bool written;	    /* since the file was opened with O_TRUNC, which began it */
-	bool broken;	    /* a write of it failed: it will not be committed */
-	bool strays;	    /* ALONE: what was copied beside it is in it */
-	bool failed;	    /* the last one, whose writer still has its lock */
-	bool undoes;	    /* the one before was such: this may be its rollback */
-	uint64_t undone_ms; /* LOCKED: when a write of it failed, and its pages went */
-	pid_t process;	    /* the writer; until `written`, who opened the file */
-	pid_t tid;	    /* ALONE: the thread that wrote last */
-	uint64_t sequence;  /* which of the database's sessions this is */
+	bool ending;  /* the applier is about to take them back: opens go through its queue */
+	bool written; /* since the file was opened with O_TRUNC, which began it */
+	bool broken;  /* a write of it failed: it will not be committed */
+	bool refused; /* its commit was: no sync or close tries again before it is taken back */
+	bool strays;  /* ALONE: what was copied beside it is in it */
+	bool failed;  /* the last one, whose writer still has its lock */
+	bool undoes;  /* the one before was such: this may be its rollback */
+	uint64_t undone_ms;	/* LOCKED: when a write of it failed, and its pages went */
+	pid_t process;		/* the writer; until `written`, who opened the file */
+	pid_t tid;		/* ALONE: the thread that wrote last */
+	uint64_t sequence;	/* which of the database's sessions this is */
 	struct wrep_attr times; /* set meanwhile, to be set again behind the commit */
+};
+
+/* A set of processes: txn/losses.c. */
+#define WREP_PROCESSES_MAX 16
+struct wrep_processes {
+	pid_t pids[WREP_PROCESSES_MAX];
+	unsigned count;
+	bool all; /* there were too many */
 };
 
 /* An ordinary file is written: txn/plain.c. */
@@ -108,6 +117,8 @@ struct wrep_plain {
 	bool attr_is_due; /* ... which has not been submitted yet */
 	/* Something was taken back, and a writer is yet to be told: the next fsync or close is. */
 	bool lost;
+	struct wrep_processes writers; /* of the session */
+	struct wrep_processes untold;  /* of sessions that were taken back */
 };
 
 /* How a commit that changes nothing is told from a rollback: txn/intent.c. */

@@ -37,6 +37,11 @@ void wrep_users_lose(struct wrep_db *db)
 	db->user_tid = 0;
 }
 
+pid_t wrep_users_process_of(struct wrep_db *db, pid_t tid)
+{
+	return tid ? db->w->config.host.process_of(db->w->config.host_ctx, tid) : 0;
+}
+
 void wrep_users_know(struct wrep_db *db, pid_t tid)
 {
 	db->user_tid = tid;

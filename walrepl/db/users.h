@@ -13,6 +13,8 @@ bool wrep_users_remove(struct wrep_db *db);
 /* All lose it: their descriptors are of a former incarnation. */
 void wrep_users_lose(struct wrep_db *db);
 
+/* The process of that thread; 0 of 0, a thread of another pid namespace. */
+pid_t wrep_users_process_of(struct wrep_db *db, pid_t tid);
 /* That thread's process has it open. */
 void wrep_users_know(struct wrep_db *db, pid_t tid);
 /* Is it certain that the process of that thread has not the database open? SQLite opens a database before it goes by its

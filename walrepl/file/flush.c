@@ -101,10 +101,10 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op)
 	pthread_mutex_lock(&db->lock);
 	if (f->kind == WREP_DB) {
 		tells = is_left_empty(f, op, &times);
-		rc = tells ? 0 : wrep_unjournaled_flush(db, f, op);
+		rc = wrep_unjournaled_flush(db, f, op);
 	} else {
 		flush_shm(f, op);
 	}
 	wrep_txn_unlock(db);
-	return tells ? wrep_propose_attr(db, &times, op) : rc;
+	return tells && !rc ? wrep_propose_attr(db, &times, op) : rc;
 }

@@ -306,6 +306,8 @@ static void end_refused(struct wrep_commit *c, int result)
 		wrep_capture_refused(db->capture);
 		db->wal_ended = result;
 	}
+	if (c->refused)
+		db->unjournaled.refused = true;
 	unreserve(c);
 	wrep_db_settled(db);
 }

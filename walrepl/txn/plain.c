@@ -18,6 +18,7 @@
 #include "txn/commit.h"
 #include "txn/discard.h"
 #include "txn/kept_attr.h"
+#include "txn/losses.h"
 #include "txn/revert.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
@@ -100,6 +101,7 @@ static int begin(struct wrep_file *f, pid_t tid)
 	p->since_ms = wrep_now_ms();
 	p->tid = 0;
 	p->several = false;
+	p->writers = (struct wrep_processes){0};
 	if (!p->attr_is_due)
 		p->attr.valid = 0;
 	return wrep_overlay_begin(f);
@@ -113,6 +115,8 @@ static void wrote(struct wrep_db *db, pid_t tid)
 	clock_gettime(CLOCK_REALTIME, &p->mtime);
 	db->unjournaled.times.valid = 0; /* what was set before is outdated */
 	p->several |= p->tid && p->tid != tid;
+	if (p->tid != tid)
+		wrep_losses_add_writer(db, tid);
 	p->tid = tid;
 	atomic_store(&db->w->plain_written, true);
 }

@@ -11,6 +11,7 @@
 #include "db/table.h"
 #include "txn/commit.h"
 #include "txn/discard.h"
+#include "txn/losses.h"
 #include "txn/sender.h"
 #include "txn/take_back.h"
 
@@ -24,7 +25,14 @@ struct revert_work {
  * later. db->lock held. */
 static void take_back_plain(struct wrep_db *db, const struct wrep_revert *what)
 {
-	db->plain.lost |= db->plain.several || (!what->op && !(what->commit && what->commit->op));
+	const struct wrep_op *op = what->commit ? what->commit->op : what->op;
+
+	db->plain.lost |= db->plain.several || !op;
+	wrep_losses_note(db);
+	if (op)
+		wrep_losses_told(db, op->tid);
+	for (op = what->commit ? what->commit->sharers : NULL; op; op = op->next)
+		wrep_losses_told(db, op->tid);
 	wrep_logf(db->w, 'W', "what was written last is not committed, and taken back name=%s",
 		  db->name);
 	wrep_db_drop_overlay(db);

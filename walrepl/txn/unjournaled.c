@@ -62,6 +62,7 @@
 #include "db/departure.h"
 #include "db/pin.h"
 #include "db/table.h"
+#include "db/users.h"
 #include "pages/overlay.h"
 #include "record/entry.h"
 #include "sqlite/file_format.h"
@@ -71,6 +72,7 @@
 #include "txn/exclusive.h"
 #include "txn/intent.h"
 #include "txn/kept_attr.h"
+#include "txn/losses.h"
 #include "txn/revert.h"
 #include "txn/sender.h"
 #include "txn/shape.h"
@@ -80,11 +82,6 @@
 #include "txn/undone.h"
 
 #define PAIR_MS 60000 /* what is closed that long after a copy is not of the same copy */
-
-static pid_t process_of(struct wrep_db *db, pid_t tid)
-{
-	return tid ? db->w->config.host.process_of(db->w->config.host_ctx, tid) : 0;
-}
 
 /* What is not known (-1, 0: of another pid namespace) may be the same. */
 static bool is_same(pid_t holder, pid_t process)
@@ -192,14 +189,14 @@ int wrep_unjournaled_admit(struct wrep_file *f, struct wrep_op *op)
 
 	if (d->writer == WREP_WRITER_ALONE) { /* the one descriptor that there is */
 		if (!d->written || d->tid != tid)
-			d->process = process_of(db, tid);
+			d->process = wrep_users_process_of(db, tid);
 		d->written = true;
 		d->tid = tid;
 		return 0;
 	}
 	if (wrep_is_undone(db) &&
-	    !wrep_undone_forget(db,
-				wrep_exclusive_retaken(db) || process_of(db, tid) != d->process))
+	    !wrep_undone_forget(db, wrep_exclusive_retaken(db) ||
+					    wrep_users_process_of(db, tid) != d->process))
 		return -EIO;
 	if (d->writer && is_at_an_end(db))
 		return WREP_PENDING;
@@ -215,7 +212,7 @@ int wrep_unjournaled_admit(struct wrep_file *f, struct wrep_op *op)
 		/* Of another pid namespace: /proc/locks does not show his locks. The journal tells that he is an SQLite. */
 		process = 0;
 	} else {
-		process = process_of(db, tid);
+		process = wrep_users_process_of(db, tid);
 		holder = lock_holder(db);
 		if (holder && is_same(holder, process) && d->writer &&
 		    !is_same(d->process, process))
@@ -265,7 +262,7 @@ int wrep_unjournaled_admit_open(struct wrep_file *f, int flags, struct wrep_op *
 	if (db->opens || db->overlay)
 		return refuse(db, "an application has the database open; copy into it with: "
 				  "sqlite3 DB '.restore FILE'");
-	rc = begin_alone(db, process_of(db, op->tid));
+	rc = begin_alone(db, wrep_users_process_of(db, op->tid));
 	if (!rc)
 		rc = wrep_overlay_begin(f);
 	if (!rc)
@@ -343,8 +340,10 @@ static int submit(struct wrep_db *db, struct wrep_commit *c, struct wrep_op *op)
 
 	if (rc == 0 && copied) /* the same as before */
 		wrep_unjournaled_copied(db, db->local_index, strays);
-	if (rc < 0)
+	if (rc < 0) {
+		db->unjournaled.refused = true;
 		take_back(db, trigger, op, rc);
+	}
 	return rc < 0 && op ? WREP_PENDING : rc;
 }
 
@@ -404,6 +403,8 @@ int wrep_unjournaled_commit(struct wrep_db *db, enum wrep_trigger trigger, struc
 		db->pending->sharers = op;
 		return WREP_PENDING;
 	}
+	if (d->refused)
+		return op ? take_back(db, trigger, op, -EIO) : -EIO;
 	if (d->broken && !alone)
 		return take_back(db, WREP_TRIGGER_CLOSE, op, -EIO);
 	if (wrep_is_undone(db)) /* SQLite has rolled back */
@@ -550,16 +551,7 @@ static bool is_writer(struct wrep_db *db, pid_t tid)
 	if (tid && tid == db->locker_tid)
 		return true;
 	holder = lock_holder(db);
-	return holder && holder == process_of(db, tid);
-}
-
-/* Was something of an ordinary file taken back, of which nobody has been told? Says so once. db->lock held. */
-static bool was_lost(struct wrep_db *db, const struct wrep_file *f)
-{
-	bool lost = db->plain.lost && db->files[WREP_DB] == f;
-
-	db->plain.lost &= !lost;
-	return lost;
+	return holder && holder == wrep_users_process_of(db, tid);
 }
 
 int wrep_file_sync(struct wrep_file *f, struct wrep_op *op)
@@ -577,11 +569,11 @@ int wrep_file_sync(struct wrep_file *f, struct wrep_op *op)
 	d = &db->unjournaled;
 	wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
-	if (f->lost || was_lost(db, f))
+	if (f->lost || wrep_losses_tell(f, op->tid))
 		rc = -EIO;
 	else if (d->writer && db->files[WREP_DB] == f &&
 		 (d->writer == WREP_WRITER_ALONE || d->writer == WREP_WRITER_PLAIN ||
-		  op->tid == db->locker_tid || process_of(db, op->tid) == d->process))
+		  op->tid == db->locker_tid || wrep_users_process_of(db, op->tid) == d->process))
 		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, op);
 	else if (db->files[WREP_DB] == f && db->overlay && is_writer(db, op->tid))
 		rc = wrep_super_sync(db, op);
@@ -597,7 +589,7 @@ static int flush_alone(struct wrep_db *db, struct wrep_op *op)
 	struct wrep_host *host = &db->w->config.host;
 	void *ctx = db->w->config.host_ctx;
 	struct wrep_unjournaled *d = &db->unjournaled;
-	pid_t process = process_of(db, op->tid);
+	pid_t process = wrep_users_process_of(db, op->tid);
 
 	if (db->pending || !process || !d->process)
 		return wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
@@ -623,15 +615,16 @@ int wrep_unjournaled_flush(struct wrep_db *db, struct wrep_file *f, struct wrep_
 	pid_t holder;
 	bool mine;
 
+	/* (A new file that has lost all of its content is no ordinary one any more.) */
+	if (!op->reads && wrep_losses_tell(f, op->tid))
+		return -EIO;
 	if (wrep_db_is_plain(db) && db->files[WREP_DB] == f) {
 		if (op->reads)
 			return 0;
-		if (was_lost(db, f))
-			return -EIO;
 		return d->writer ? wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op) : 0;
 	}
 	mine = d->writer && db->files[WREP_DB] == f &&
-	       (d->writer == WREP_WRITER_ALONE || process_of(db, op->tid) == d->process);
+	       (d->writer == WREP_WRITER_ALONE || wrep_users_process_of(db, op->tid) == d->process);
 
 	if (!mine)
 		return f->lost ? -EIO : 0;
@@ -641,6 +634,15 @@ int wrep_unjournaled_flush(struct wrep_db *db, struct wrep_file *f, struct wrep_
 	if (!holder || !is_same(holder, d->process) || is_at_an_end(db))
 		return wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
 	d->ending = true;
+	/* It lives, and has closed another descriptor, by which its locks go. It would write the rest, and commit that. */
+	if (db->w->config.host.may_have_open(db->w->config.host_ctx, op->tid, f)) {
+		wrep_logf(
+			db->w, 'W',
+			"a writer without a journal gave up its lock by closing the database in a "
+			"transaction; it is to open the file through SQLite only process=%d database=%s",
+			(int)d->process, db->name);
+		return take_back(db, WREP_TRIGGER_CLOSE, op, 0);
+	}
 	wrep_logf(db->w, 'I',
 		  "a writer without a journal died; its transaction is rolled back database=%s",
 		  db->name);
@@ -653,6 +655,8 @@ int wrep_unjournaled_flush(struct wrep_db *db, struct wrep_file *f, struct wrep_
 void wrep_unjournaled_released(struct wrep_db *db)
 {
 	db->locker_tid = 0;
+	if (!db->opens)
+		wrep_losses_forget(db);
 	if (db->opens || !db->unjournaled.writer || db->unjournaled.ending || db->pending ||
 	    db->unjournaled.writer ==
 		    WREP_WRITER_PLAIN) /* plain.c commits what came by a mapping */
