@@ -22,6 +22,7 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "guarded.h"
+#include "txn/discard.h"
 #include "txn/plain.h"
 #include "txn/unjournaled.h"
 
@@ -44,6 +45,8 @@ int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_
 
 	if (rc)
 		return rc;
+	if (!internal)
+		wrep_db_end_lost(f->db, op->tid);
 	if (f->fd < 0) /* it has lost its name, and the last who had it open is gone */
 		rc = -ESTALE;
 	else if (f->kind == WREP_DB && !internal)

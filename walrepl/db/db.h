@@ -144,10 +144,11 @@ enum wrep_wal_hold {
 	WREP_WAL_RESETTING, /* the applier may be starting it over, or removing it */
 };
 
-/* A super-journal whose transaction has lost its pages of a database. */
-struct wrep_lost_super {
-	struct wrep_lost_super *next;
-	char path[]; /* as the -journal named it */
+/* A transaction that has lost its pages of a database, and may yet try to commit by removing a name. */
+struct wrep_lost_txn {
+	struct wrep_lost_txn *next;
+	pid_t tid;    /* wrote its last page: SQLite commits in the same call. 0: not known */
+	char super[]; /* the super-journal that its -journal named, or "" */
 };
 
 /* Its fields stand in parts. A line above each part names the folders whose files alone change it, which
@@ -203,8 +204,9 @@ struct wrep_db {
 
 	/* ---- changed by txn/ ---- */
 	/* What is written and not committed. */
-	struct wrep_overlay *overlay;	     /* of the database file; or NULL */
-	struct wrep_lost_super *lost_supers; /* see wrep_db_lose_overlay() */
+	struct wrep_overlay *overlay;	 /* of the database file; or NULL */
+	pid_t overlay_tid;		 /* the last thread of an SQLite that wrote there */
+	struct wrep_lost_txn *lost_txns; /* see wrep_db_lose_overlay() */
 	struct wrep_intent intent;
 	struct wrep_unjournaled unjournaled;
 	struct wrep_plain plain;

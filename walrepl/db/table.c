@@ -37,9 +37,9 @@ void wrep_db_unref(struct wrep_db *db)
 	if (db->capture)
 		wrep_capture_close(db->capture);
 	db->up->db_freed(db); /* `w` may be gone */
-	for (struct wrep_lost_super *super = db->lost_supers, *next; super; super = next) {
-		next = super->next;
-		free(super);
+	for (struct wrep_lost_txn *txn = db->lost_txns, *next; txn; txn = next) {
+		next = txn->next;
+		free(txn);
 	}
 	while (db->unapplied)
 		wrep_spool_applied(db, db->unapplied);

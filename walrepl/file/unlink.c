@@ -17,6 +17,7 @@
 #include "record/entry.h"
 #include "snapshot/wal_hold.h"
 #include "txn/commit.h"
+#include "txn/discard.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/super_journal.h"
@@ -52,22 +53,19 @@ static int admit_removal(struct wrep_db *db, enum wrep_kind kind, struct wrep_op
 
 static int admit_removal(struct wrep_db *db, enum wrep_kind kind, struct wrep_op *op, bool *put_off)
 {
-	const bool commits = kind == WREP_JOURNAL && wrep_journal_commits(db);
-
 	/* Under the fence the daemon's SQLite has -wal and -shm open. */
 	if ((db->pending && !(kind == WREP_JOURNAL && wrep_unjournaled_is_ending(db))) ||
 	    (db->fenced && db->local_wal_mode && kind != WREP_JOURNAL))
 		return -EBUSY;
-	/* Who has them open would go on with those, and who opens the database next make new ones. And a writer who has
-	 * lost the database would take the removal of another's -journal for his commit. (commit_by_removal() asks itself.) */
-	if (!commits && db->opens && wrep_users_is_stranger(db, op->tid))
+	/* Who has them open would go on with those, and who opens the database next make new ones. */
+	if (kind != WREP_JOURNAL && db->opens && wrep_users_is_stranger(db, op->tid))
 		return -EBUSY;
 	if (kind == WREP_WAL && !wrep_wal_may_go(db))
 		return -EBUSY;
-	if (db->files[kind]->lost)
+	if (kind == WREP_JOURNAL && (wrep_db_end_lost(db, op->tid) || db->files[kind]->lost))
 		return -EIO;
 	*put_off = kind == WREP_WAL && db->wal_hold == WREP_WAL_HELD;
-	return commits ? commit_by_removal(db, op) : 0;
+	return kind == WREP_JOURNAL && wrep_journal_commits(db) ? commit_by_removal(db, op) : 0;
 }
 
 static int unlink_side_file(struct wrep_db *db, enum wrep_kind kind, const char *name,

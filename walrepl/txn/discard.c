@@ -39,17 +39,30 @@ void wrep_db_drop_overlay(struct wrep_db *db)
 static void lose_journal(struct wrep_db *db, struct wrep_file *journal)
 {
 	char path[WREP_SUPER_PATH_MAX];
-	struct wrep_lost_super *super;
+	struct wrep_lost_txn *txn;
 
 	journal->lost = true;
 	if (!wrep_journal_super(journal->fd, path))
-		return;
-	super = malloc(sizeof *super + strlen(path) + 1);
-	if (!super)
+		path[0] = '\0';
+	txn = malloc(sizeof *txn + strlen(path) + 1);
+	if (!txn)
 		abort(); /* as wrep_work_make() */
-	strcpy(super->path, path);
-	super->next = db->lost_supers;
-	db->lost_supers = super;
+	txn->tid = db->overlay_tid;
+	strcpy(txn->super, path);
+	txn->next = db->lost_txns;
+	db->lost_txns = txn;
+}
+
+bool wrep_db_end_lost(struct wrep_db *db, pid_t tid)
+{
+	for (struct wrep_lost_txn **p = &db->lost_txns, *txn; tid && (txn = *p); p = &txn->next) {
+		if (txn->tid == tid) {
+			*p = txn->next;
+			free(txn);
+			return true;
+		}
+	}
+	return false;
 }
 
 void wrep_db_lose_overlay(struct wrep_db *db)

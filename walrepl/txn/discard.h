@@ -13,6 +13,9 @@ void wrep_db_drop_pages(struct wrep_db *db);
  * database file, the end of the -journal, the removal of the super-journal. The caller then takes these files from the
  * database. db->lock held. */
 void wrep_db_lose_overlay(struct wrep_db *db);
+/* Did that thread lose a transaction so? It is over from now on: the thread opens a file of the database again, or removes a
+ * -journal. That one may be the next writer's by now, and its removal has to fail all the same. db->lock held. */
+bool wrep_db_end_lost(struct wrep_db *db, pid_t tid);
 /* Nobody has it open any more, nor holds a lock that counts. db->lock held. */
 void wrep_db_lose_users(struct wrep_db *db);
 /* All who have the database open lose it: the name leads to a new incarnation of its file, and those of

@@ -19,8 +19,8 @@ static void part_done(struct rlog_request *req, enum rlog_outcome outcome);
 struct wrep_discard {
 	struct rlog_request request; /* first */
 	struct wrep *w;
-	uint64_t db_id, origin,
-		sequence; /* to submit it again: raftlog does not give the entry back */
+	/* To submit it again: raftlog does not give the entry back. */
+	uint64_t db_id, origin, sequence;
 	struct wrep_discard *next;
 };
 

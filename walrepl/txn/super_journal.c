@@ -374,9 +374,9 @@ static int by_id(const void *a, const void *b)
 /* Has the transaction of `super` lost its pages of `db`? That is told once: the next removal ends a rollback. db->lock held. */
 static bool take_lost(struct wrep_db *db, const struct wrep_file *super)
 {
-	struct wrep_lost_super **p = &db->lost_supers, *lost;
+	struct wrep_lost_txn **p = &db->lost_txns, *lost;
 
-	while (*p && !is_path_of((*p)->path, super->name))
+	while (*p && !is_path_of((*p)->super, super->name))
 		p = &(*p)->next;
 	lost = *p;
 	if (!lost)

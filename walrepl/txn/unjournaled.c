@@ -223,8 +223,10 @@ int wrep_unjournaled_admit(struct wrep_file *f, struct wrep_op *op)
 			if (db->opens > 1 || (db->overlay && !hot))
 				return refuse(db, "an application has the database open; copy into "
 						  "it with: sqlite3 DB '.restore FILE'");
-			if (hot)
-				return 0; /* SQLite without locks (nolock=1) */
+			if (hot) { /* SQLite without locks (nolock=1) */
+				db->overlay_tid = tid;
+				return 0;
+			}
 			if (!may_begin(db))
 				return refuse_follower(db);
 			rc = begin_alone(db, process);
@@ -234,6 +236,7 @@ int wrep_unjournaled_admit(struct wrep_file *f, struct wrep_op *op)
 		}
 		db->locker_tid = tid;
 	}
+	db->overlay_tid = tid;
 	if (hot) /* its removal commits what went before as well */
 		d->writer = WREP_WRITER_NONE;
 	else if (!wrep_db_may_write(db))
