@@ -195,16 +195,13 @@ void fsd_op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 
 	if (!fsd_enter(fs, req))
 		return;
+	wrep_paths_hold(fs->wrep);
 	buf = malloc(size);
 	if (!buf)
 		rv = -ENOMEM;
 	else if (!off)
 		rv = listing_fill(fs, listing);
-	if (rv) {
-		fuse_reply_err(req, -rv);
-		goto out;
-	}
-	for (size_t i = (size_t)off; i < listing->count; i++) {
+	for (size_t i = (size_t)off; !rv && i < listing->count; i++) {
 		const char *name = listing->names[i];
 		size_t need;
 
@@ -215,8 +212,11 @@ void fsd_op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 			break;
 		used += need;
 	}
-	fuse_reply_buf(req, buf, used);
-out:
+	wrep_paths_let_go(fs->wrep);
+	if (rv)
+		fuse_reply_err(req, -rv);
+	else
+		fuse_reply_buf(req, buf, used);
 	free(buf);
 	fsd_leave(fs);
 }

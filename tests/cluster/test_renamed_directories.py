@@ -269,12 +269,36 @@ def test_directory_is_renamed_with_all_that_is_in_it_on_every_node(workspace):
         assert " E " not in node.log_text(), node
 
 
-# Makes one of each kind in a directory that is renamed meanwhile, and removes it.
-MAKER = """
+LISTER = """
 import os, subprocess
 os.makedirs("p/in")
 os.chdir("p/in")
+for n in range(100):
+    os.mkdir(f"dir{n}")
+    open(f"{n}.lock", "w").close()
+open("a.db", "w").close()
+names = set(os.listdir("."))
+moves = "for n in $(seq 50); do mv -T p q; mv -T q p; done"
+with subprocess.Popen(["sh", "-ec", moves], cwd="../..") as mover:
+    while mover.poll() is None:
+        wrong = names ^ set(os.listdir("."))
+        assert not wrong, wrong
+print(len(names), mover.returncode)
+"""
+
+
+def test_directory_that_is_renamed_is_listed_whole(node):
+    result = run([PYTHON, "-c", LISTER], timeout=100, cwd=node.mnt)
+    assert result.out == "201 0\n", result
+
+
+# Makes one of each kind in a directory that is renamed meanwhile, and removes it.
+MAKER = """
+import atexit, os, subprocess
+os.makedirs("p/in")
+os.chdir("p/in")
 mover = subprocess.Popen(["sh", "-c", "while mv -T p q && mv -T q p; do :; done"], cwd="../..")
+atexit.register(mover.kill)  # else a failure looks like a hang
 seen = set()
 for n in range(1000):
     for name in ("empty", "text.txt", "new.db", "this.lock"):
