@@ -889,6 +889,8 @@ class Cluster:
     def check_rows(self, db, writers, timeout=30):
         """check_sound, and each node holds every acknowledged row of these writers, and every
         other transaction of theirs wholly or not at all. Returns the number acknowledged."""
+        # Else a table that was never made would look like one that was lost.
+        assert any(writer.acks() for writer in writers), "nothing was acknowledged, so nothing can be checked"
         self.check_sound(db, timeout)
         text = self.wait_same(db, "SELECT writer, seq FROM rows", timeout)
         return check_acknowledged(text, writers)

@@ -244,6 +244,7 @@ def test_whole_cluster_killed_under_load_has_all_that_was_acknowledged(workspace
     for _ in range(20 if soak else 2):
         writer = Writer(cluster.nodes, db, "--busy-ms", 20, "--pause-ms", 1)
         writers.append(writer)
+        writer.wait_acks(5, 30)  # with so short a busy timeout it may get no turn beside the rewriting
         rewrite(cluster.wait_leader(), db, 24, 256)
         for node in cluster.nodes:
             node.kill9()

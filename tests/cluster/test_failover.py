@@ -136,6 +136,8 @@ def test_random_kills_of_one_node_at_a_time_lose_nothing(cluster, db, soak):
     print(f"seed {seed}")
     chance = random.Random(seed)
     writers = [Writer(cluster.nodes, db, "--busy-ms", 50, "--pause-ms", 20) for _ in range(2)]
+    for writer in writers:
+        writer.wait_acks(1, 30)
     for _ in range(300 if soak else 4):
         victim = chance.choice([cluster.leader() or cluster.nodes[0], chance.choice(cluster.nodes)])
         victim.kill9()
