@@ -163,6 +163,7 @@ walrepl_sources = files(
   'txn/take_back.c',
   'txn/undone.c',
   'txn/unjournaled.c',
+  'txn/unseen.c',
 )
 
 walrepl_lib = static_library('walrepl', walrepl_sources,

@@ -46,6 +46,7 @@
 #include "txn/streaming.h"
 #include "txn/super_journal.h"
 #include "txn/unjournaled.h"
+#include "txn/unseen.h"
 
 #define CLOSE_POINT_MS 2000 /* for a last durable point */
 
@@ -183,6 +184,7 @@ static void on_log(void *ctx, char level, const char *line)
 static void release(struct wrep *w)
 {
 	rlog_free(w->log);
+	wrep_unseen_free(w);
 	wrep_unsynced_clear(w);
 	wrep_snapshotter_free(w);
 	wrep_discards_free(w);
@@ -192,6 +194,7 @@ static void release(struct wrep *w)
 	pthread_cond_destroy(&w->peers_gone);
 	pthread_mutex_destroy(&w->delivery);
 	pthread_mutex_destroy(&w->stray_lock);
+	pthread_mutex_destroy(&w->unseen_lock);
 	wrep_phase_destroy(&w->phase);
 	wrep_queue_free(w->queue);
 	pthread_mutex_destroy(&w->lock);
@@ -281,6 +284,7 @@ static struct wrep *make(const struct wrep_config *config)
 	pthread_cond_init(&w->peers_gone, NULL);
 	pthread_mutex_init(&w->delivery, NULL);
 	pthread_mutex_init(&w->stray_lock, NULL);
+	pthread_mutex_init(&w->unseen_lock, NULL);
 	w->fetch_fd = -1;
 	w->state = wrep_state_new();
 	w->queue = wrep_queue_new(on_room, w);

@@ -8,6 +8,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdatomic.h>
 #include <string.h>
 #include "node/log.h"
 #include "node/stop.h"
@@ -114,6 +115,21 @@ static void open_standin(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode
 	}
 }
 
+/* An application opens a file. The kernel names no thread of a pid namespace that the daemon cannot see, so walrepl
+ * cannot tell such applications from each other: a line says so, once. 0 or -errno, as fsd_opens_add(). */
+static int count_open(struct fsd_pend *pend)
+{
+	static atomic_flag warned = ATOMIC_FLAG_INIT;
+
+	if (!pend->tid && !atomic_flag_test_and_set(&warned))
+		fsd_log('W',
+			"a program outside the daemon's pid namespace uses the mount, and cannot "
+			"be told from others: give the daemon's container the processes of the "
+			"host (--pid=host)");
+	fsd_app_opens_add(pend->fs);
+	return fsd_opens_add(pend);
+}
+
 void fsd_op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	struct fsd *fs = fsd_of(req);
@@ -134,11 +150,7 @@ void fsd_op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	pend->op.tid = pend->tid;
 	pend->flags = fi->flags;
 	pend->internal = fsd_is_internal(fs, req);
-	rv = 0;
-	if (!pend->internal) {
-		fsd_app_opens_add(fs);
-		rv = fsd_opens_add(pend);
-	}
+	rv = pend->internal ? 0 : count_open(pend);
 	if (!rv)
 		rv = wrep_file_open(pend->inode->file, fi->flags, pend->internal, &pend->op);
 	if (rv == WREP_PENDING)
@@ -279,11 +291,7 @@ void fsd_op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t m
 	pend->op.tid = pend->tid;
 	pend->flags = fi->flags;
 	pend->internal = fsd_is_internal(fs, req);
-	rv = 0;
-	if (!pend->internal) {
-		fsd_app_opens_add(fs);
-		rv = fsd_opens_add(pend); /* it may be there, and its open wait */
-	}
+	rv = pend->internal ? 0 : count_open(pend); /* it may be there, and its open wait */
 	if (!rv)
 		rv = create(pend, name,
 			    &(struct wrep_new_file){mode & 07777, ctx->uid, gid, fi->flags});

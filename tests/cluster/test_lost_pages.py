@@ -5,7 +5,7 @@ import textwrap
 from pathlib import Path
 
 import pytest
-from harness import PYTHON, Cluster, Connection, SqlError, run, sql, until
+from harness import PYTHON, Cluster, Connection, SqlError, run, sql, sqlite3_command, until
 
 # The journal mode, the schemas that are written, and the call that commits.
 COMMITS = {
@@ -16,8 +16,10 @@ COMMITS = {
 
 
 @pytest.fixture
-def cluster(workspace):
-    cluster = Cluster(workspace, options=("--reader-limit", "1")).start()
+def cluster(workspace, request):
+    """With the parameter "contained" its daemons have processes of their own, and see no application's."""
+    prefix = ["unshare", "--pid", "--fork", "--kill-child"] if getattr(request, "param", "") == "contained" else []
+    cluster = Cluster(workspace, options=("--reader-limit", "1"), prefixes=[prefix] * 3).start()
     for db in ("a.db", "b.db"):
         sql(cluster.wait_follows(), db, "CREATE TABLE t(x); INSERT INTO t VALUES('first');", busy_ms=5000)
     return cluster
@@ -85,6 +87,53 @@ def test_commit_does_not_remove_the_journal_of_the_next_writer(cluster, kill_at)
         following.execute("INSERT INTO t VALUES('next')")
         check_commit_fails(writer)
         following.execute("COMMIT")
+    check_rows(cluster, "a.db", "first,other,next")
+
+
+def lose_by_rename(cluster, kill_at):
+    """(node, writer): another node has renamed a.db, and b.db to that, while the writer stood still; its own leads again."""
+    node, other = cluster.wait_follows(), cluster.followers()[0]
+    writer = stop_at_commit(node, kill_at, "delete")
+    cluster.have_lead(other)
+    sql(other, "b.db", "INSERT INTO t VALUES('other')", busy_ms=10000)
+    for names in (("a.db", "c.db"), ("b.db", "a.db")):
+        assert run(["mv", *map(other.path, names)]).code == 0
+    cluster.wait_shown("a.db")
+    return cluster.have_lead(node), writer
+
+
+@pytest.mark.parametrize("cluster", ["contained"], indirect=True)
+@pytest.mark.parametrize("loss", ["written", "renamed"])
+def test_unseen_writer_that_lost_its_pages_meets_no_journal_of_another(cluster, kill_at, loss):
+    node, writer = overtake(cluster, kill_at, "delete") if loss == "written" else lose_by_rename(cluster, kill_at)
+    with Connection(node, "a.db", busy_ms=10000) as following:
+
+        def writes():
+            try:
+                following.execute("INSERT INTO t VALUES('next')")
+            except SqlError as error:
+                assert error.code == "SQLITE_CANTOPEN", error
+                return False
+            return True
+
+        following.execute("BEGIN IMMEDIATE")
+        has_journal = writes()
+        check_commit_fails(writer)
+        assert not has_journal and "refused a journal" in node.log_text()
+        assert following.value("SELECT group_concat(x) FROM t") == "first,other"
+        until("the next one writes, now that the other has closed the database", writes)
+        following.execute("COMMIT")
+    check_rows(cluster, "a.db", "first,other,next")
+
+
+@pytest.mark.parametrize("cluster", ["contained"], indirect=True)
+def test_unseen_writer_that_lost_its_pages_removes_no_journal_of_one_that_is_seen(cluster, kill_at):
+    node, writer = overtake(cluster, kill_at, "delete")
+    inside = ["nsenter", f"--pid=/proc/{node.process.pid}/ns/pid_for_children"]
+    script = "PRAGMA journal_mode=PERSIST; INSERT INTO t VALUES('next');"  # which leaves its journal there
+    result = run([*inside, *sqlite3_command(node.path("a.db"), 10000)], stdin=script)
+    assert result.code == 0, result
+    check_commit_fails(writer)
     check_rows(cluster, "a.db", "first,other,next")
 
 

@@ -108,6 +108,7 @@ def test_application_in_a_container_works_as_any_other(workspace, container, dae
             assert ask(f"in_{mode}", "SELECT x FROM t; PRAGMA integrity_check") == ["1", "ok"]
             assert other.value("SELECT count(*) FROM big") == 50
     assert {db["name"] for db in node.status()["databases"]} == {f"in_{mode}" for mode in modes}
+    assert node.log_text().count("outside the daemon's pid namespace") == (daemon == "contained")
     node.kill9()
     start()
     for mode in modes:

@@ -26,6 +26,7 @@ struct wrep_exclusive;
 struct wrep_quiesce;
 struct wrep_replicated;
 struct wrep_page_server;
+struct wrep_unseen;
 
 /* What lower floors ask of upper ones: the only calls that go up. replica.c hands them down at open. */
 struct wrep_up {
@@ -129,6 +130,8 @@ struct wrep {
 	_Atomic bool unmounted;	    /* see wrep_unmounted() */
 	_Atomic bool taking_back;   /* a work of that kind is queued */
 	_Atomic bool plain_written; /* an ordinary file was, and may not be committed */
+	pthread_mutex_t unseen_lock; /* a leaf; the next */
+	struct wrep_unseen *unseen;  /* unseen.c */
 
 	/* ---- changed by snapshot/ ---- */
 	struct wrep_snapshotter *snapshotter;

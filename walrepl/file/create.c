@@ -28,6 +28,7 @@
 #include "sqlite/names.h"
 #include "txn/proposal.h"
 #include "txn/super_journal.h"
+#include "txn/unseen.h"
 
 /* A side file springs into being: local to this node. db->lock held. */
 static int create_side_file(struct wrep_db *db, enum wrep_kind kind, const struct wrep_new_file *as,
@@ -186,6 +187,8 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 
 	if (!wrep_name_kind(w, name, &kind))
 		return wrep_name_refusal(name);
+	if (!internal && wrep_unseen_bars(w, name, op->tid))
+		return -EIO;
 	if (kind == WREP_SUPER)
 		return wrep_super_create(w, name, as, op);
 	if (kind == WREP_STRAY)

@@ -22,6 +22,7 @@
 #include "txn/sender.h"
 #include "txn/super_journal.h"
 #include "txn/unjournaled.h"
+#include "txn/unseen.h"
 
 static int unlink_again(struct wrep_wal_request *r)
 {
@@ -127,7 +128,9 @@ int wrep_unlink(struct wrep *w, const char *name, struct wrep_op *op)
 	struct wrep_db *db = wrep_file_db(w, name, &kind);
 	int rc;
 
-	if (!db && wrep_name_may_be_local(w, name))
+	if (wrep_unseen_bars(w, name, op->tid))
+		rc = -EIO;
+	else if (!db && wrep_name_may_be_local(w, name))
 		rc = unlink_of_none(w, name);
 	else if (kind == WREP_SUPER)
 		rc = wrep_super_unlink(w, name, op);

@@ -21,6 +21,7 @@
 #include "txn/intent.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
+#include "txn/unseen.h"
 
 void wrep_db_drop_pages(struct wrep_db *db)
 {
@@ -42,6 +43,8 @@ static void lose_journal(struct wrep_db *db, struct wrep_file *journal)
 	struct wrep_lost_txn *txn;
 
 	journal->lost = true;
+	if (!db->overlay_tid)
+		wrep_unseen_note(db, journal->name);
 	if (!wrep_journal_super(journal->fd, path))
 		path[0] = '\0';
 	txn = malloc(sizeof *txn + strlen(path) + 1);
