@@ -238,6 +238,29 @@ def test_copied_directory_is_what_it_is_on_a_local_disk(
     until("nothing is left", lambda: not list((leader.data / ".dqlitefs").glob("stray-*")))
 
 
+@pytest.mark.parametrize("mode", ["wal", "delete", "same size"])
+@pytest.mark.parametrize("first", ["rsync dir", "cp -a"])
+@pytest.mark.parametrize("when", ["at once", "later"])
+def test_rsync_of_what_was_copied_before_takes_both_files_again(shared_node, workspace, folder, mode, first, when):
+    source = workspace.base / "source"
+    if mode == "same size":  # with its -wal as without
+        source.mkdir()
+        sql_file(source / "x.db", "PRAGMA journal_mode=wal; CREATE TABLE t(x); INSERT INTO t VALUES(10), (11);")
+        sql_file(source / "x.db", ".dbconfig no_ckpt_on_close on\nUPDATE t SET x = x - 9;")
+    else:
+        source_of(source, mode)
+    ok("touch", "-d", "10 hours ago", *source.iterdir())
+    target = shared_node.path(folder)
+    ok("mkdir", target)
+    for command in copied(first, sorted(os.listdir(source), reverse=True), source, target):
+        ok(*command)
+    if when == "later":
+        until("the side files are gone", lambda: ok("ls", target) == "x.db\n")
+    ok("rsync", "-a", f"{source}/", target)
+    assert rows(target / "x.db") == "1,2\nok"
+    ok("rm", "-rf", target)
+
+
 def test_copied_side_file_without_its_database_is_never_passed_over(node, workspace):
     """Nor mixed with what it does not belong to."""
     source = source_of(workspace.base / "source", "wal")

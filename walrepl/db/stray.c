@@ -366,6 +366,8 @@ int wrep_stray_stat(struct wrep_file *f, struct stat *st)
 					       AT_SYMLINK_NOFOLLOW) < 0
 			     ? -ESTALE
 			     : 0;
+	if (!rc && f->stray->played && st->st_size)
+		st->st_mtim = (struct timespec){0}; /* stray.h says why */
 	pthread_mutex_unlock(&f->w->stray_lock);
 	return rc;
 }

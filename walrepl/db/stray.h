@@ -15,6 +15,9 @@
  * stray that is played into nothing waits, and while it does nobody gets the database open: neither is it
  * passed over, nor mixed with what it does not belong to. The remedy stands in a line of the log.
  *
+ * A tool that copies the same again passes over files whose size and time it finds unchanged, and must take both or neither.
+ * So a database that something was played into has the time of that commit, and what was played has none (1970).
+ *
  * The table's lock is a leaf, but for file descriptors: any other may be held.
  */
 #ifndef WALREPL_DB_STRAY_H

@@ -325,7 +325,7 @@ static struct wrep_commit *new_commit(struct wrep_db *db, enum wrep_trigger trig
 	c->refused = refused;
 	if (c->mode == WREP_COMMIT_PLAIN)
 		c->mtime_ns = last_written(db);
-	else
+	else if (!d->strays) /* with them it is not the file whose time the copier has set */
 		c->times = d->times;
 	c->strays = d->strays;
 	db->syncs = trigger == WREP_TRIGGER_SYNC;
@@ -470,7 +470,7 @@ int wrep_unjournaled_take_strays(struct wrep_db *db, struct wrep_op *op)
 	rc = fstat(db->files[WREP_DB]->fd, &st) < 0 ? -errno : begin_alone(db, 0);
 	if (!rc)
 		rc = wrep_overlay_begin(db->files[WREP_DB]);
-	if (!rc) { /* the file keeps its times: they are those of the copy */
+	if (!rc) { /* where they are empty the file keeps the times of the copy */
 		db->unjournaled.times = (struct wrep_attr){.valid = WREP_ATTR_TIMES,
 							   .atime = st.st_atim,
 							   .mtime = st.st_mtim};
