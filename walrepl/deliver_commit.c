@@ -18,6 +18,7 @@
 #include "apply/install.h"
 #include "base/report.h"
 #include "base/wrep.h"
+#include "db/copiers.h"
 #include "db/db.h"
 #include "db/pin.h"
 #include "db/spool.h"
@@ -155,8 +156,11 @@ static int change_all(const struct members *m, struct wrep_log_position at,
 			   : wrep_state_multi_commit(m->w->state, at, m->changes, m->count, bad);
 	for (uint32_t i = 0; i < m->count; i++) {
 		wrep_change_clear(&m->changes[i]);
-		if (rc == WREP_TAKES_EFFECT && wrep_change_concerns(&m->changes[i]))
-			m->of[i].db->touched = m->of[i].db->unsynced = true;
+		if (rc != WREP_TAKES_EFFECT || !wrep_change_concerns(&m->changes[i]))
+			continue;
+		m->of[i].db->touched = m->of[i].db->unsynced = true;
+		if (!m->of[i].own)
+			wrep_copiers_outdate(m->of[i].db);
 	}
 	return rc;
 }

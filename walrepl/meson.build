@@ -55,6 +55,7 @@ walrepl_sources = files(
   'copies/image.c',
   'db/attach.c',
   'db/backlog.c',
+  'db/copiers.c',
   'db/departure.c',
   'db/dir_move.c',
   'db/directory.c',

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -251,6 +252,11 @@ static bool is_killed(void *ctx, pid_t tid)
 	return fsd_process_is_killed(tid);
 }
 
+static bool has_ended(void *ctx, pid_t pid)
+{
+	return kill(pid, 0) && errno == ESRCH;
+}
+
 static void fatal(void *ctx, const char *msg)
 {
 	struct fsd *fs = ctx;
@@ -341,6 +347,7 @@ const struct wrep_host fsd_host_calls = {
 	.has_open = has_open,
 	.may_have_open = may_have_open,
 	.is_killed = is_killed,
+	.has_ended = has_ended,
 	.fatal = fatal,
 	.log = log_line,
 	.view = view,

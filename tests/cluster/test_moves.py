@@ -3,9 +3,10 @@ out is what the same commands leave on a local disk."""
 
 import os
 import shutil
+import subprocess
 
 import pytest
-from harness import PROGRAM, PYTHON, Connection, run, sql, sql_file, until
+from harness import PROGRAM, PYTHON, Cluster, Connection, run, sql, sql_file, until
 
 MODES = ["wal", "delete", "persist"]
 
@@ -125,6 +126,56 @@ def test_copy_on_a_follower_that_was_read_there_is_complete(shared_cluster, work
             sql(leader, db, "INSERT INTO t VALUES(4, 4)", busy_ms=5000)
             shared_cluster.wait_shown(db)
     shared_cluster.check_sound(db)
+
+
+MOVE = """
+import errno, os, shutil, sys
+shutil.copy(sys.argv[1], sys.argv[2])
+print("copied", flush=True)
+input()
+try:
+    os.unlink(sys.argv[1])
+except OSError as error:
+    print(errno.errorcode[error.errno])
+"""
+
+
+@pytest.mark.parametrize("mode", ["wal", "delete", "ordinary"])
+def test_move_from_a_follower_removes_nothing_that_its_copy_lacks(cluster, workspace, mode):
+    """mv has its copy when the commit comes, as it has when that was acknowledged before and is shown a moment later."""
+    leader, follower = cluster.wait_follows(), cluster.followers()[0]
+    name, moved = "x.txt" if mode == "ordinary" else "x.db", workspace.base / "moved"
+
+    def commit(x):
+        if mode == "ordinary":
+            ok("sh", "-c", f"echo {x} >>{leader.path(name)}")
+            until("it is shown", lambda: str(x) in run(["cat", follower.path(name)]).out)
+        else:
+            script = f"PRAGMA journal_mode={mode}; CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES({x});"
+            sql(leader, name, script, busy_ms=5000)
+            cluster.wait_shown(name)
+
+    commit(1)
+    mover = subprocess.Popen(
+        [PYTHON, "-c", MOVE, follower.path(name), moved], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    )
+    workspace.children.append(mover)
+    assert mover.stdout.readline() == "copied\n"
+    ok("cksum", follower.path(name))  # other readers change nothing of that
+    commit(2)
+    cluster.have_lead(follower)
+    assert mover.communicate("\n", 20)[0] == "EBUSY\n"
+    assert "move it again" in follower.log_text()
+    ok("mv", follower.path(name), moved)
+    assert (moved.read_text() == "1\n2\n") if mode == "ordinary" else (rows(moved) == "1,2\nok")
+
+
+def test_move_from_a_follower_of_what_nobody_has_changed_succeeds(workspace):
+    cluster = Cluster(workspace, options=["--follow-writer=on"]).start()
+    sql(cluster.wait_follows(), "x.db", "CREATE TABLE t(x); INSERT INTO t VALUES(1);", busy_ms=5000)
+    cluster.wait_shown("x.db")
+    ok("mv", cluster.followers()[0].path("x.db"), workspace.base / "moved")
+    assert rows(workspace.base / "moved") == "1\nok"
 
 
 # ---- what comes in by copying -----------------------------------------------------------------------

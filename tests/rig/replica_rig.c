@@ -213,6 +213,11 @@ static bool host_has_open(void *ctx, pid_t tid, struct wrep_file *file)
 	return true;
 }
 
+static bool host_has_ended(void *ctx, pid_t pid)
+{
+	return false;
+}
+
 static bool host_is_killed(void *ctx, pid_t tid)
 {
 	return false;
@@ -378,6 +383,7 @@ void start(void)
 			 .has_open = host_has_open,
 			 .may_have_open = host_has_open,
 			 .is_killed = host_is_killed,
+			 .has_ended = host_has_ended,
 			 .lock_holder = host_lock_holder,
 			 .may_hold_lock = host_may_hold_lock,
 			 .watch_locks = host_watch_locks,

@@ -15,6 +15,8 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
+#include "db/attach.h"
+#include "db/copiers.h"
 #include "db/db.h"
 #include "db/files.h"
 #include "db/pin.h"
@@ -31,8 +33,11 @@ static int admit(struct wrep_file *f, int flags, struct wrep_op *op) UNCHECKED;
 
 static int admit(struct wrep_file *f, int flags, struct wrep_op *op)
 {
-	int rc;
+	bool may_lag = !wrep_db_may_write(f->db) || wrep_db_lags(f->db);
+	int rc = wrep_copiers_open(f->db, op->tid, flags, may_lag);
 
+	if (rc)
+		return rc;
 	if (wrep_plain_takes_open(f->db, flags))
 		return wrep_plain_admit_open(f, flags, op->tid);
 	rc = wrep_unjournaled_admit_open(f, flags, op);

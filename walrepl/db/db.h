@@ -32,6 +32,7 @@ struct wrep_spool;
 struct wrep_local;
 struct wrep_backlog;
 struct wrep_watched;
+struct wrep_copier;
 
 struct wrep_file {
 	_Atomic unsigned refs;
@@ -191,6 +192,9 @@ struct wrep_db {
 	unsigned opens;		     /* of the database file */
 	pid_t user_tid;		     /* a thread of a process that has it open, or 0 */
 	uint64_t stranger_logged_ms; /* when a line told last of one that has not */
+	/* Who has read it here while other nodes may write: copiers.c. */
+	struct wrep_copier *copiers;
+	uint64_t foreign_version; /* the last that another node has committed */
 	/* A -wal that grows: long_wal.c. */
 	uint64_t long_wal_bytes;
 	bool long_wal_told;

@@ -14,6 +14,7 @@
 #include <string.h>
 #include "base/wrep.h"
 #include "db/backlog.h"
+#include "db/copiers.h"
 #include "db/db.h"
 #include "db/spool.h"
 #include "pages/capture.h"
@@ -41,6 +42,7 @@ void wrep_db_unref(struct wrep_db *db)
 		next = txn->next;
 		free(txn);
 	}
+	wrep_copiers_free(db);
 	while (db->unapplied)
 		wrep_spool_applied(db, db->unapplied);
 	while (db->backlog) {

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 #include "base/wrep.h"
+#include "db/copiers.h"
 #include "db/db.h"
 #include "db/files.h"
 #include "db/local.h"
@@ -104,14 +105,19 @@ static int unlink_database(struct wrep_db *db, struct wrep_op *op)
 {
 	struct wrep_entry e = {.type = WREP_ENTRY_UNLINK, .db_id = db->id};
 	struct wrep_file *f;
+	int rc;
 
 	pthread_mutex_lock(&db->lock);
 	f = wrep_db_file(db, WREP_DB);
+	if (!f)
+		rc = -ENOENT;
+	else if (!wrep_writers_may_go_on(db->w))
+		rc = -EROFS;
+	else
+		rc = wrep_copiers_admit_removal(db, op->tid);
 	pthread_mutex_unlock(&db->lock);
 	wrep_file_unref(f);
-	if (!f)
-		return -ENOENT;
-	return wrep_writers_may_go_on(db->w) ? wrep_propose(db->w, db, &e, 0, op) : -EROFS;
+	return rc ? rc : wrep_propose(db->w, db, &e, 0, op);
 }
 
 /* No database's: a side file that one has left, or an ordinary one. */

@@ -113,6 +113,8 @@ struct wrep_host {
 	bool (*may_have_open)(void *ctx, pid_t tid, struct wrep_file *file);
 	/* Does a signal end that thread, or has it? [as process_of] */
 	bool (*is_killed)(void *ctx, pid_t tid);
+	/* Is there no such process any more? [as process_of] */
+	bool (*has_ended)(void *ctx, pid_t pid);
 	/* The node cannot go on; `msg` names the remedy. The daemon unmounts and exits. [any] */
 	void (*fatal)(void *ctx, const char *msg);
 	/* One log line. [any] */

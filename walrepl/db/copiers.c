@@ -1,0 +1,77 @@
+/* Processes that may have copied a file while other nodes wrote it. */
+#include "db/copiers.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include "base/report.h"
+#include "base/wrep.h"
+#include "db/users.h"
+
+struct wrep_copier {
+	struct wrep_copier *next;
+	pid_t process;
+	uint64_t version; /* that the files showed at its open */
+};
+
+/* Forget that process, and those that have ended. True: what it has found is outdated. */
+static bool forget(struct wrep_db *db, pid_t process)
+{
+	const struct wrep_config *config = &db->w->config;
+	bool outdated = false;
+
+	for (struct wrep_copier **p = &db->copiers, *c; (c = *p);) {
+		if (c->process == process) {
+			outdated = c->version < db->foreign_version;
+		} else if (!config->host.has_ended(config->host_ctx, c->process)) {
+			p = &c->next;
+			continue;
+		}
+		*p = c->next;
+		free(c);
+	}
+	return outdated;
+}
+
+int wrep_copiers_open(struct wrep_db *db, pid_t tid, int flags, bool may_lag)
+{
+	bool copies = (flags & O_ACCMODE) == O_RDONLY && may_lag;
+	pid_t process = copies || db->copiers ? wrep_users_process_of(db, tid) : 0;
+	struct wrep_copier *c;
+
+	if (!process)
+		return 0;
+	forget(db, process);
+	if (!copies)
+		return 0;
+	c = malloc(sizeof *c);
+	if (!c)
+		return -ENOMEM;
+	*c = (struct wrep_copier){db->copiers, process, db->local_version};
+	db->copiers = c;
+	return 0;
+}
+
+void wrep_copiers_outdate(struct wrep_db *db)
+{
+	db->foreign_version = db->state.version;
+}
+
+int wrep_copiers_admit_removal(struct wrep_db *db, pid_t tid)
+{
+	if (!db->copiers || !forget(db, wrep_users_process_of(db, tid)))
+		return 0;
+	wrep_logf(db->w, 'W',
+		  "refused a removal: another node has committed more than this process has read, "
+		  "so a copy of it lacks that; move it again process=%d name=%s",
+		  (int)tid, db->name);
+	return -EBUSY;
+}
+
+void wrep_copiers_free(struct wrep_db *db)
+{
+	for (struct wrep_copier *c = db->copiers, *next; c; c = next) {
+		next = c->next;
+		free(c);
+	}
+}
