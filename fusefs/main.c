@@ -107,7 +107,7 @@ static const struct {
 	 "      --grace SECONDS          from SIGTERM to SIGKILL (default 10)\n"
 	 "                               Ends as COMMAND does, if that ends by itself\n"},
 	{"transfer", fsd_cmd_transfer,
-	 "  dqlitefs transfer MOUNTPOINT [OPTIONS]               hand leadership over\n"
+	 "  dqlitefs transfer MOUNTPOINT [OPTIONS]               on the leader: hand leadership over\n"
 	 "      --to NODE|HOST:PORT      to this node; default: to who is the most up to date\n"
 	 "      --keep SECONDS           it stays there for so long, wherever a program wants to write\n"
 	 "                               (default 3)\n"},
