@@ -462,7 +462,7 @@ def main():
     for kind in ("unit", "sim", "cluster", "compat", "soak"):
         parser.add_argument(f"--{kind}", action="store_true")
     parser.add_argument("--fuse-uring", choices=["on", "off"])
-    parser.add_argument("-j", type=int, default=2 * len(os.sched_getaffinity(0)), metavar="N")
+    parser.add_argument("-j", type=int, default=3 * len(os.sched_getaffinity(0)) + 1, metavar="N")
     parser.add_argument("-k", metavar="EXPR")
     options = parser.parse_args()
     if options.j < 1:
