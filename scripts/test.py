@@ -419,6 +419,7 @@ def unit_suites(missing):
             missing.append((source.stem, "not built: is it listed in tests/unit/meson.build?"))
     for name in ("layers", "locks"):
         yield Suite(name, ["/usr/bin/python3", "-B", f"tests/{name}.py"], 600, count_summary, 20)
+    yield Suite("lint", ["scripts/lint"], 900, count_summary, 120)
 
 
 def sim_suites(options, missing):
