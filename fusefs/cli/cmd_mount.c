@@ -34,6 +34,8 @@ enum {
 	OPT_FOREGROUND,
 	OPT_MATCH,
 	OPT_URING,
+	OPT_PASSTHROUGH,
+	OPT_IO_URING,
 	OPT_COMMIT,
 	OPT_ELECTION,
 	OPT_TRANSACTION,
@@ -69,6 +71,8 @@ static const struct option long_options[] = {
 	{"foreground", no_argument, NULL, OPT_FOREGROUND},
 	{"match", required_argument, NULL, OPT_MATCH},
 	{"fuse-uring", required_argument, NULL, OPT_URING},
+	{"passthrough", required_argument, NULL, OPT_PASSTHROUGH},
+	{"io-uring", required_argument, NULL, OPT_IO_URING},
 	{"commit-timeout", required_argument, NULL, OPT_COMMIT},
 	{"election-timeout", required_argument, NULL, OPT_ELECTION},
 	{"max-transaction", required_argument, NULL, OPT_TRANSACTION},
@@ -101,17 +105,17 @@ const struct option *fsd_mount_options(void)
 	return long_options;
 }
 
-static bool parse_uring(const char *text, enum fsd_uring *out)
+static bool parse_use(const char *option, const char *text, enum fsd_use *out)
 {
 	static const char *const names[] = {"auto", "on", "off"};
 
 	for (int i = 0; i < 3; i++) {
 		if (!strcmp(text, names[i])) {
-			*out = (enum fsd_uring)i;
+			*out = (enum fsd_use)i;
 			return true;
 		}
 	}
-	fsd_complain("--fuse-uring=%s is none of auto, on, off", text);
+	fsd_complain("--%s=%s is none of auto, on, off", option, text);
 	return false;
 }
 
@@ -161,7 +165,12 @@ static bool parse_switch(int option, const char *text, struct fsd_options *o)
 		return parse_voters(text, &o->voters);
 	if (option == OPT_ZONE)
 		return parse_zone(text, &o->zone);
-	return option == OPT_URING ? parse_uring(text, &o->uring) : parse_follow(text, &o->lead);
+	if (option == OPT_PASSTHROUGH)
+		return parse_use("passthrough", text, &o->passthrough);
+	if (option == OPT_IO_URING)
+		return parse_use("io-uring", text, &o->io_uring);
+	return option == OPT_URING ? parse_use("fuse-uring", text, &o->uring)
+				   : parse_follow(text, &o->lead);
 }
 
 /* A positive number, times `scale`, within what a timeout may be. */
@@ -443,6 +452,8 @@ static bool take(int option, char *text, struct fsd_options *o)
 	case OPT_FILES:
 		return parse_names(option, text, o);
 	case OPT_URING:
+	case OPT_PASSTHROUGH:
+	case OPT_IO_URING:
 	case OPT_FOLLOW:
 	case OPT_ROLE:
 	case OPT_VOTERS:

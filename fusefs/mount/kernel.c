@@ -187,13 +187,13 @@ static bool is_uring_enabled(void)
 	return is;
 }
 
-int fsd_kernel_uring(enum fsd_uring wish, bool *use, char errmsg[FSD_ERRMSG_SIZE])
+int fsd_kernel_uring(enum fsd_use wish, bool *use, char errmsg[FSD_ERRMSG_SIZE])
 {
 	*use = false;
-	if (wish == FSD_URING_OFF)
+	if (wish == FSD_USE_OFF)
 		return 0;
 	*use = is_uring_enabled() || enable_uring();
-	if (wish == FSD_URING_ON && !*use)
+	if (wish == FSD_USE_ON && !*use)
 		return fsd_fail(errmsg, -EOPNOTSUPP,
 				"cannot switch FUSE over io_uring on in " ENABLE_URING
 				": leave --fuse-uring=on out, or boot Linux 6.14 or newer");

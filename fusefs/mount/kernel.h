@@ -5,14 +5,15 @@
 #include <stdbool.h>
 #include "node/errmsg.h"
 
-enum fsd_uring { FSD_URING_AUTO, FSD_URING_ON, FSD_URING_OFF };
+/* Whether to use a kernel feature that has a fallback: where it exists, always (or fail), or never. */
+enum fsd_use { FSD_USE_AUTO, FSD_USE_ON, FSD_USE_OFF };
 
 /* Is /dev/fuse there, and does the kernel have FUSE passthrough? 0, or -errno with one line. */
 int fsd_kernel_check(char errmsg[FSD_ERRMSG_SIZE]);
 
-/* Can requests go over io_uring, as they shall but with FSD_URING_OFF? Where the kernel has it switched off, this switches
- * it on. `*use` gets the answer; 0, or -errno with one line when FSD_URING_ON was asked for and cannot be. */
-int fsd_kernel_uring(enum fsd_uring wish, bool *use, char errmsg[FSD_ERRMSG_SIZE]);
+/* Can requests go over io_uring, as they shall but with FSD_USE_OFF? Where the kernel has it switched off, this switches
+ * it on. `*use` gets the answer; 0, or -errno with one line when FSD_USE_ON was asked for and cannot be. */
+int fsd_kernel_uring(enum fsd_use wish, bool *use, char errmsg[FSD_ERRMSG_SIZE]);
 
 /* A directory on a tmpfs of our own, mounted nowhere: it goes with the process. A descriptor, or
  * -errno with one line. */

@@ -120,7 +120,14 @@ def over_io_uring():
     them a node uses what the machine is set to: most are set to the slower /dev/fuse."""
     os.close(os.open("/dev/fuse", os.O_RDWR))  # loads the module
     there = os.path.exists("/sys/module/fuse/parameters/enable_uring")
-    return ["--fuse-uring=on"] if there else []
+    # Requests cannot go over io_uring where -shm files are cached.
+    return ["--fuse-uring=on"] if there and os.environ.get("DQLITEFS_PASSTHROUGH") != "off" else []
+
+
+def fallbacks():
+    """The options that DQLITEFS_PASSTHROUGH and DQLITEFS_IO_URING ask for, for all nodes of a run."""
+    names = {"passthrough": "DQLITEFS_PASSTHROUGH", "io-uring": "DQLITEFS_IO_URING"}
+    return [f"--{option}={os.environ[name]}" for option, name in names.items() if os.environ.get(name)]
 
 
 def transport():
@@ -544,6 +551,8 @@ class Node:
         command += ["--election-timeout", "3000"]
         if self.program == PROGRAM:  # the former one does not know it
             command += ["--no-protect"]  # its directories will be removed
+            if "--fuse-uring=on" not in self.options:  # that test is about the fast path
+                command += fallbacks()
             if self.follow_writer:
                 command += [f"--follow-writer={self.follow_writer}"]
         command += self.options
