@@ -31,7 +31,7 @@ static void log_line(void *ctx, char level, const char *line)
 static void release(struct rlog *l)
 {
 	/* The disk has not answered, for seconds: whoever writes still has all this, and the process is about to end. */
-	if (l->server != NULL && rlog_server_writing(l->server))
+	if (l->server != NULL && (rlog_server_writing(l->server) || l->probe_job_out))
 		return;
 	rlog_writer_close(l->writer);
 	rlog_helper_close(l->helper);
@@ -170,6 +170,7 @@ int rlog_open(struct rlog **out, const struct rlog_config *config, char errmsg[R
 	l->listen_fd = config->listen_fd;
 	l->peers = config->peers;
 	l->open_until = config->open_until;
+	l->wanted_backend = config->backend;
 	pthread_mutex_init(&l->lock, NULL);
 	pthread_cond_init(&l->has_started, NULL);
 	options.ctx = l;

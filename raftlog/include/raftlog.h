@@ -1,7 +1,7 @@
 /* raftlog: a log of opaque entries, replicated by Raft.
  *
  * The only header of this folder that other folders include; with it come allowance.h, clock.h and format.h. A node
- * owns one `struct rlog`. Its loop thread owns libraft, the io_uring, the segments and the sockets; every callback below is
+ * owns one `struct rlog`. Its loop thread owns libraft, the ring, the segments and the sockets; every callback below is
  * called on that thread, in log order, and must neither block nor call back into rlog except where
  * a function says so. Functions that other threads may call are marked [any thread].
  *
@@ -125,6 +125,20 @@ struct rlog_callbacks {
 
 #define RLOG_ELECTION_TIMEOUT_MS 500
 #define RLOG_COMMIT_TIMEOUT_MS 10000
+#define RLOG_ERRMSG_SIZE 256
+
+/* How the loop performs its I/O. The backends give the same guarantees, and nodes of one cluster may differ. */
+enum rlog_backend {
+	RLOG_BACKEND_AUTO,     /* io_uring where it works, else epoll */
+	RLOG_BACKEND_IO_URING, /* rlog_open() fails where it does not work */
+	RLOG_BACKEND_EPOLL,    /* with a thread for the disk; makes no system call of io_uring */
+};
+
+/* "auto", "io_uring" or "epoll". [any thread] */
+const char *rlog_backend_name(enum rlog_backend backend);
+/* Tests whether this process can use the io_uring backend, by setting up a ring. Returns 0, or -errno with one line in
+ * `why`: the cause, a semicolon, and the remedy. [any thread] */
+int rlog_io_uring_check(char why[RLOG_ERRMSG_SIZE]);
 
 struct rlog_config {
 	const char *dir; /* the log's directory, made by rlog_bootstrap() or rlog_init_member() */
@@ -151,11 +165,11 @@ struct rlog_config {
 	/* Members with the same one may fail together, so voters are spread over these; NULL: it is not known. For clusters
 	 * that want a number of voters (rlog_want_voters()). */
 	const char *zone;
+	enum rlog_backend backend;
 	struct rlog_callbacks cb;
 	void *ctx;
 };
 
-#define RLOG_ERRMSG_SIZE 256
 #define RLOG_ADDRESS_MAX 128 /* with the terminating zero */
 
 /* Split HOST:PORT or [HOST]:PORT at the last colon; the brackets go. Nothing is said of what HOST and PORT are,
@@ -310,6 +324,7 @@ struct rlog_status {
 	bool awaits_change;
 	/* Messages of members, and connections of others, that were refused, since this node was started. */
 	uint64_t refused_messages, refused_connections;
+	enum rlog_backend backend; /* the one in use; never RLOG_BACKEND_AUTO */
 	unsigned voters_wanted; /* see rlog_want_voters() */
 	unsigned member_count;
 	struct rlog_member members[RLOG_MEMBERS_MAX];

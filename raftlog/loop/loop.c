@@ -72,12 +72,38 @@ static void probe_done(struct rlog_op *op, int result)
 	rlog_server_probed(l->server);
 }
 
+static struct rlog *of_probe_job(struct rlog_job *job)
+{
+	return (struct rlog *)((char *)job - offsetof(struct rlog, probe_job));
+}
+
+static void probe_job_run(struct rlog_job *job)
+{
+	struct rlog *l = of_probe_job(job);
+
+	l->disk->pread(l->disk, l->probe_handle, l->probe_page, RLOG_BLOCK, 0);
+}
+
+static void probe_job_done(struct rlog_job *job)
+{
+	struct rlog *l = of_probe_job(job);
+
+	l->probe_job_out = false;
+	rlog_server_probed(l->server);
+}
+
 static void start_probe(void *ctx)
 {
 	struct rlog *l = ctx;
-	struct io_uring_sqe *sqe = rlog_ring_sqe(l->ring, &l->probe_op);
+	const struct rlog_io io = {
+		.kind = RLOG_IO_PREAD, .fd = l->probe_handle, .buf = l->probe_page, .len = RLOG_BLOCK};
 
-	io_uring_prep_read(sqe, l->probe_handle, l->probe_page, RLOG_BLOCK, 0);
+	if (rlog_ring_backend(l->ring) == RLOG_BACKEND_IO_URING) {
+		rlog_ring_queue(l->ring, &l->probe_op, &io);
+		return;
+	}
+	l->probe_job_out = true;
+	rlog_writer_ask(l->writer, &l->probe_job);
 }
 
 /* Without it a leader notices later that its disk hangs. */
@@ -89,6 +115,8 @@ static void open_probe(struct rlog *l)
 	l->probe_page = page == MAP_FAILED ? NULL : page;
 	l->probe_handle = page == MAP_FAILED ? -1 : l->disk->open(l->disk, RLOG_META_NAME, false);
 	l->probe_op.done = probe_done;
+	l->probe_job.run = probe_job_run;
+	l->probe_job.done = probe_job_done;
 }
 
 void rlog_loop_close_probe(struct rlog *l)
@@ -176,10 +204,11 @@ static void take_submissions(struct rlog *l)
 static void event_done(struct rlog_op *op, int result)
 {
 	struct rlog *l = (struct rlog *)((char *)op - offsetof(struct rlog, event_op));
-	struct io_uring_sqe *sqe = rlog_ring_sqe(l->ring, op);
+	const struct rlog_io io = {
+		.kind = RLOG_IO_READ_EVENT, .fd = l->event_fd, .buf = &l->event_value};
 
 	(void)result;
-	io_uring_prep_read(sqe, l->event_fd, &l->event_value, sizeof l->event_value, 0);
+	rlog_ring_queue(l->ring, op, &io);
 }
 
 /* ---- the status --------------------------------------------------------------------------- */
@@ -191,6 +220,7 @@ static void publish_status(struct rlog *l)
 	rlog_server_status(l->server, &status);
 	status.removed = rlog_net_removed(l->net) && status.view.leader_id == 0;
 	status.refused_connections = rlog_net_refused(l->net);
+	status.backend = rlog_ring_backend(l->ring);
 	pthread_mutex_lock(&l->lock);
 	l->status = status;
 	pthread_mutex_unlock(&l->lock);
@@ -222,7 +252,8 @@ static void enter(struct rlog *l, uint64_t until_ms)
 	int rv = rlog_ring_enter(l->ring, until_ms > l->now ? until_ms - l->now : 0);
 
 	if (rv != 0)
-		rlog_server_fail(l->server, "io_uring cannot go on: %s", strerror(-rv));
+		rlog_server_fail(l->server, "%s cannot go on: %s",
+				 rlog_backend_name(rlog_ring_backend(l->ring)), strerror(-rv));
 }
 
 /* What came in from other threads, from the kernel, and with the time. */
@@ -446,14 +477,15 @@ static int make_server(struct rlog *l)
 
 static int loop_start(struct rlog *l)
 {
-	int rv = rlog_ring_open(&l->ring);
+	char why[RLOG_ERRMSG_SIZE];
+	int rv = rlog_ring_open(&l->ring, l->wanted_backend, why);
 
 	if (rv != 0) {
-		snprintf(l->start_errmsg, sizeof l->start_errmsg,
-			 "cannot set up io_uring: %s; allow it (sysctl kernel.io_uring_disabled=0)",
-			 strerror(-rv));
+		snprintf(l->start_errmsg, sizeof l->start_errmsg, "%s", why);
 		return rv;
 	}
+	if (why[0] != 0)
+		rlog_loop_log(l, 'I', "the Raft log and the network use epoll, because %s", why);
 	l->event_op.done = event_done;
 	rlog_writer_use(l->writer, l->ring);
 	rv = make_net(l);
@@ -483,10 +515,11 @@ static void loop_stop(struct rlog *l)
 
 	shutdown(l->listen_fd, SHUT_RDWR);
 	rlog_net_stop(l->net);
-	while ((!rlog_net_idle(l->net) || rlog_server_writing(l->server)) &&
+	while ((!rlog_net_idle(l->net) || rlog_server_writing(l->server) || l->probe_job_out) &&
 	       rlog_clock_ms() < until) {
 		set_now(l);
-		enter(l, l->now + 100);
+		atomic_store(&l->sleeping, true); /* the writer's thread wakes the loop */
+		enter(l, rlog_writer_has_done(l->writer) ? 0 : l->now + 100);
 		rlog_ring_complete(l->ring);
 		rlog_writer_finish(l->writer);
 	}

@@ -23,6 +23,7 @@ struct rlog {
 	int listen_fd;
 	const char *const *peers; /* while it starts */
 	uint64_t open_until;
+	enum rlog_backend wanted_backend;
 	struct rlog_callbacks cb;
 	void *ctx;
 	struct rlog_server_config server_config;
@@ -40,6 +41,8 @@ struct rlog {
 	struct rlog_net *net;
 	uint64_t now;
 	struct rlog_op event_op, probe_op;
+	struct rlog_job probe_job; /* replaces probe_op without io_uring */
+	bool probe_job_out;
 	int probe_handle; /* of a file that is never written through it; negative: none */
 	void *probe_page; /* mapped, so that a read that comes too late finds nobody's memory */
 	uint64_t event_value;

@@ -8,6 +8,7 @@
  * idle it is the slower way by 10 to 60 us, since one more thread has to be woken.
  *
  * So the thread is there for when the ring was slow, for a while. If the ring is slow again the next time, that is longer.
+ * Without io_uring the thread performs every write.
  */
 #include "loop/writer.h"
 
@@ -15,7 +16,6 @@
 #include <stddef.h>
 #include <stdlib.h>
 #include "clock.h"
-#include "ring/helper.h"
 
 #define SLOW_NS (RLOG_NS_PER_MS * 3 / 2)
 #define REST_MS 100u /* of the ring, after one slow write */
@@ -54,11 +54,15 @@ static void end(struct rlog_writer *w, int64_t result)
 
 static void issue(struct rlog_writer *w)
 {
-	struct io_uring_sqe *sqe = rlog_ring_sqe(w->ring, &w->op);
+	const struct rlog_io io = {
+		.kind = RLOG_IO_PWRITEV,
+		.fd = w->write.handle,
+		.iov = w->write.iov + w->first,
+		.len = (size_t)(w->write.iov_count - w->first),
+		.offset = w->write.offset + w->done,
+	};
 
-	io_uring_prep_writev2(sqe, w->write.handle, w->write.iov + w->first,
-			      (unsigned)(w->write.iov_count - w->first), w->write.offset + w->done,
-			      RWF_DSYNC);
+	rlog_ring_queue(w->ring, &w->op, &io);
 }
 
 static void look_at_the_time(struct rlog_writer *w)
@@ -170,13 +174,18 @@ void rlog_writer_begin(struct rlog_writer *w, const struct rlog_log_write *write
 {
 	w->write = *write;
 	w->begun_ns = rlog_clock_ns();
-	if (w->begun_ns < w->rests_until_ns) {
+	if (rlog_ring_backend(w->ring) != RLOG_BACKEND_IO_URING || w->begun_ns < w->rests_until_ns) {
 		rlog_helper_ask(w->thread, &w->job);
 		return;
 	}
 	w->done = 0;
 	w->first = 0;
 	issue(w);
+}
+
+void rlog_writer_ask(struct rlog_writer *w, struct rlog_job *job)
+{
+	rlog_helper_ask(w->thread, job);
 }
 
 bool rlog_writer_has_done(struct rlog_writer *w)

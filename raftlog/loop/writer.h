@@ -7,6 +7,7 @@
 #include "delays.h"
 #include "log/disk.h"
 #include "log/log.h"
+#include "ring/helper.h"
 #include "ring/ring.h"
 
 struct rlog_writer;
@@ -29,6 +30,8 @@ void rlog_writer_close(struct rlog_writer *w);
 
 /* Begin this write, which is the only one. */
 void rlog_writer_begin(struct rlog_writer *w, const struct rlog_log_write *write);
+/* Runs another short request to the disk on the writer's thread. rlog_writer_finish() calls its `done`. */
+void rlog_writer_ask(struct rlog_writer *w, struct rlog_job *job);
 bool rlog_writer_has_done(struct rlog_writer *w);
 /* Call `written`, if that is due. */
 void rlog_writer_finish(struct rlog_writer *w);

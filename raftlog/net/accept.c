@@ -281,10 +281,9 @@ static void accepted_closed(struct rlog_conn *c, int error)
 
 static void accept_next(struct rlog_net *net)
 {
-	struct io_uring_sqe *sqe = rlog_ring_sqe(net->config.ring, &net->accept_op);
-
 	net->accepting = true;
-	io_uring_prep_accept(sqe, net->config.listen_fd, NULL, NULL, SOCK_CLOEXEC);
+	rlog_ring_queue(net->config.ring, &net->accept_op,
+			&(struct rlog_io){.kind = RLOG_IO_ACCEPT, .fd = net->config.listen_fd});
 }
 
 static unsigned accepted_count(const struct rlog_net *net)
@@ -412,13 +411,11 @@ void rlog_accept_start(struct rlog_net *net)
 
 void rlog_accept_stop(struct rlog_net *net)
 {
-	struct io_uring_sqe *sqe;
-
 	net->stopping = true;
 	if (!net->accepting)
 		return;
-	sqe = rlog_ring_sqe(net->config.ring, &net->stop_op);
-	io_uring_prep_cancel(sqe, &net->accept_op, 0);
+	rlog_ring_queue(net->config.ring, &net->stop_op,
+			&(struct rlog_io){.kind = RLOG_IO_CANCEL, .target = &net->accept_op});
 }
 
 void rlog_accept_tick(struct rlog_net *net)

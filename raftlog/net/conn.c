@@ -18,10 +18,11 @@ static struct rlog_conn *conn_of(struct rlog_op *op, size_t offset)
 
 #define CONN_OF(op, member) conn_of(op, offsetof(struct rlog_conn, member))
 
-static struct io_uring_sqe *conn_sqe(struct rlog_conn *c, struct rlog_op *op)
+static void queue(struct rlog_conn *c, struct rlog_op *op, struct rlog_io io)
 {
 	c->ops_count++;
-	return rlog_ring_sqe(c->ring, op);
+	io.fd = c->fd;
+	rlog_ring_queue(c->ring, op, &io);
 }
 
 /* Count an operation down; true: the connection is on its way out, stop. */
@@ -53,8 +54,6 @@ static void cancel_done(struct rlog_op *op, int result)
 
 static void close_with(struct rlog_conn *c, int error)
 {
-	struct io_uring_sqe *sqe;
-
 	if (c->closing)
 		return;
 	c->closing = true;
@@ -63,8 +62,7 @@ static void close_with(struct rlog_conn *c, int error)
 		shutdown(c->fd, SHUT_RDWR);
 	/* A connect() in flight does not mind the shutdown everywhere. */
 	c->cancel_op.done = cancel_done;
-	sqe = conn_sqe(c, &c->cancel_op);
-	io_uring_prep_cancel(sqe, &c->connect_op, 0);
+	queue(c, &c->cancel_op, (struct rlog_io){.kind = RLOG_IO_CANCEL, .target = &c->connect_op});
 }
 
 void rlog_conn_close(struct rlog_conn *c)
@@ -85,7 +83,6 @@ int rlog_conn_detach(struct rlog_conn *c)
 
 static void send_queued(struct rlog_conn *c)
 {
-	struct io_uring_sqe *sqe;
 	unsigned count = 0;
 	size_t skip = c->out_skip;
 
@@ -104,8 +101,7 @@ static void send_queued(struct rlog_conn *c)
 	}
 	c->msg = (struct msghdr){.msg_iov = c->iov, .msg_iovlen = count};
 	c->sending = true;
-	sqe = conn_sqe(c, &c->send_op);
-	io_uring_prep_sendmsg(sqe, c->fd, &c->msg, MSG_NOSIGNAL);
+	queue(c, &c->send_op, (struct rlog_io){.kind = RLOG_IO_SENDMSG, .msg = &c->msg});
 }
 
 static void send_done(struct rlog_op *op, int result)
@@ -220,9 +216,10 @@ static int parse(struct rlog_conn *c)
 
 static void receive(struct rlog_conn *c)
 {
-	struct io_uring_sqe *sqe = conn_sqe(c, &c->recv_op);
-
-	io_uring_prep_recv(sqe, c->fd, c->in + c->in_end, c->in_size - c->in_end, 0);
+	queue(c, &c->recv_op,
+	      (struct rlog_io){.kind = RLOG_IO_RECV,
+			       .buf = c->in + c->in_end,
+			       .len = c->in_size - c->in_end});
 }
 
 static void recv_done(struct rlog_op *op, int result)
@@ -325,10 +322,10 @@ static void connect_done(struct rlog_op *op, int result)
 
 void rlog_conn_dial(struct rlog_conn *c, const struct sockaddr_storage *to, socklen_t len)
 {
-	struct io_uring_sqe *sqe = conn_sqe(c, &c->connect_op);
-
 	c->dialing = true;
 	c->peer = *to;
 	c->connect_op.done = connect_done;
-	io_uring_prep_connect(sqe, c->fd, (struct sockaddr *)&c->peer, len);
+	queue(c, &c->connect_op,
+	      (struct rlog_io){
+		      .kind = RLOG_IO_CONNECT, .address = (struct sockaddr *)&c->peer, .len = len});
 }

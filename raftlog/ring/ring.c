@@ -1,29 +1,55 @@
-/* The io_uring of a loop. */
+/* Selects the backend of a ring, and passes each call on to it. */
 #include "ring/ring.h"
 
-#include <assert.h>
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include "ring/poller.h"
+#include "ring/uring.h"
 
-#define RING_ENTRIES 256
 #define WAIT_MAX_MS 60000
 
+/* Exactly one of the two is set. */
 struct rlog_ring {
-	struct io_uring uring;
-	unsigned prepared; /* entries put into the ring and not yet submitted */
+	struct rlog_uring *uring;
+	struct rlog_poller *poller;
 };
 
-int rlog_ring_open(struct rlog_ring **out)
+const char *rlog_backend_name(enum rlog_backend backend)
+{
+	if (backend == RLOG_BACKEND_AUTO)
+		return "auto";
+	return backend == RLOG_BACKEND_IO_URING ? "io_uring" : "epoll";
+}
+
+static int open_backend(struct rlog_ring *ring, enum rlog_backend wanted,
+			char why[RLOG_ERRMSG_SIZE])
+{
+	int rv;
+
+	if (wanted != RLOG_BACKEND_EPOLL) {
+		rv = rlog_uring_open(&ring->uring, why);
+		if (rv == 0 || wanted == RLOG_BACKEND_IO_URING)
+			return rv;
+	}
+	rv = rlog_poller_open(&ring->poller);
+	if (rv != 0)
+		snprintf(why, RLOG_ERRMSG_SIZE, "cannot set up epoll: %s", strerror(-rv));
+	return rv;
+}
+
+int rlog_ring_open(struct rlog_ring **out, enum rlog_backend wanted, char why[RLOG_ERRMSG_SIZE])
 {
 	struct rlog_ring *ring = calloc(1, sizeof *ring);
 	int rv;
 
-	if (ring == NULL)
+	if (ring == NULL) {
+		snprintf(why, RLOG_ERRMSG_SIZE, "out of memory");
 		return -ENOMEM;
-	rv = io_uring_queue_init(RING_ENTRIES, &ring->uring,
-				 IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_DEFER_TASKRUN);
-	if (rv == -EINVAL) /* a kernel before 6.1 */
-		rv = io_uring_queue_init(RING_ENTRIES, &ring->uring, 0);
+	}
+	why[0] = 0;
+	rv = open_backend(ring, wanted, why);
 	if (rv != 0) {
 		free(ring);
 		return rv;
@@ -36,60 +62,46 @@ void rlog_ring_close(struct rlog_ring *ring)
 {
 	if (ring == NULL)
 		return;
-	io_uring_queue_exit(&ring->uring);
+	if (ring->uring != NULL)
+		rlog_uring_close(ring->uring);
+	else
+		rlog_poller_close(ring->poller);
 	free(ring);
 }
 
-struct io_uring_sqe *rlog_ring_sqe(struct rlog_ring *ring, struct rlog_op *op)
+enum rlog_backend rlog_ring_backend(const struct rlog_ring *ring)
 {
-	struct io_uring_sqe *sqe = io_uring_get_sqe(&ring->uring);
+	return ring->uring != NULL ? RLOG_BACKEND_IO_URING : RLOG_BACKEND_EPOLL;
+}
 
-	while (sqe == NULL) {
-		int rv = io_uring_submit(&ring->uring);
-
-		assert(rv > 0 || rv == -EINTR || rv == -EAGAIN || rv == -EBUSY);
-		sqe = io_uring_get_sqe(&ring->uring);
-	}
-	io_uring_sqe_set_data(sqe, op); /* the io_uring_prep_ functions leave it alone */
-	ring->prepared++;
-	return sqe;
+void rlog_ring_queue(struct rlog_ring *ring, struct rlog_op *op, const struct rlog_io *io)
+{
+	if (ring->uring != NULL)
+		rlog_uring_queue(ring->uring, op, io);
+	else
+		rlog_poller_queue(ring->poller, op, io);
 }
 
 void rlog_ring_submit(struct rlog_ring *ring)
 {
-	if (ring->prepared == 0)
-		return;
-	io_uring_submit(&ring->uring);
-	ring->prepared = 0;
+	if (ring->uring != NULL)
+		rlog_uring_submit(ring->uring);
+	else
+		rlog_poller_submit(ring->poller);
 }
 
 int rlog_ring_enter(struct rlog_ring *ring, uint64_t wait_ms)
 {
-	struct __kernel_timespec ts = {0};
-	struct io_uring_cqe *cqe;
-	int rv;
+	const int ms = wait_ms < WAIT_MAX_MS ? (int)wait_ms : WAIT_MAX_MS;
 
-	if (wait_ms > WAIT_MAX_MS)
-		wait_ms = WAIT_MAX_MS;
-	ts.tv_sec = (long long)(wait_ms / 1000);
-	ts.tv_nsec = (long long)(wait_ms % 1000) * 1000000;
-	rv = io_uring_submit_and_wait_timeout(&ring->uring, &cqe, 1, &ts, NULL);
-	ring->prepared = 0;
-	if (rv < 0 && rv != -ETIME && rv != -EINTR && rv != -EAGAIN && rv != -EBUSY)
-		return rv;
-	return 0;
+	return ring->uring != NULL ? rlog_uring_enter(ring->uring, ms)
+				   : rlog_poller_enter(ring->poller, ms);
 }
 
 void rlog_ring_complete(struct rlog_ring *ring)
 {
-	struct io_uring_cqe *cqe;
-
-	while (io_uring_peek_cqe(&ring->uring, &cqe) == 0) {
-		struct rlog_op *op = io_uring_cqe_get_data(cqe);
-		int result = cqe->res;
-
-		io_uring_cqe_seen(&ring->uring, cqe);
-		if (op != NULL)
-			op->done(op, result);
-	}
+	if (ring->uring != NULL)
+		rlog_uring_complete(ring->uring);
+	else
+		rlog_poller_complete(ring->poller);
 }

@@ -25,6 +25,8 @@
  * because that has ended. */
 #define NO_ELECTION_MS 60000
 
+static enum rlog_backend backend; /* of all nodes; every test runs with each */
+
 struct node {
 	uint64_t id;
 	char base[64], dir[96], address[64];
@@ -268,6 +270,7 @@ static void node_open(struct node *n)
 		.listen_fd = n->listen_fd,
 		.format_reads = n->reads,
 		.election_timeout_ms = NO_ELECTION_MS,
+		.backend = backend,
 		.cb = {on_apply, on_view, on_caught_up, on_fatal, on_log, on_restore,
 		       on_needs_state, on_stream},
 		.ctx = n,
@@ -1107,22 +1110,39 @@ static void join_nobody_there_says_so(void **state)
 	assert_int_equal(rlog_join("nonsense", &self, 300, errmsg), -EPROTO);
 }
 
+static int use_default(void **state)
+{
+	backend = RLOG_BACKEND_AUTO;
+	return 0;
+}
+
+static int use_epoll(void **state)
+{
+	backend = RLOG_BACKEND_EPOLL;
+	return 0;
+}
+
+// clang-format off
+#define ON_BOTH_BACKENDS(test) \
+	{#test, test, use_default, NULL, NULL}, {#test "_with_epoll", test, use_epoll, NULL, NULL}
+// clang-format on
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(one_node_commits_and_finds_all_again),
-		cmocka_unit_test(stopped_log_still_answers),
-		cmocka_unit_test(one_node_receiver_full_delivers_again),
-		cmocka_unit_test(three_nodes_replicate_and_survive_their_leader),
-		cmocka_unit_test(snapshot_shortens_the_log_and_is_restored),
-		cmocka_unit_test(three_nodes_one_left_behind_fetches_the_state_and_follows),
-		cmocka_unit_test(dial_of_a_wrong_node_or_of_nobody_is_refused),
-		cmocka_unit_test(entry_of_a_level_waits_until_all_members_read_it),
-		cmocka_unit_test(member_that_returns_too_old_is_refused_until_it_is_upgraded),
-		cmocka_unit_test(leader_that_ends_is_succeeded_without_an_election_timeout),
-		cmocka_unit_test(leader_whose_connections_break_goes_on),
-		cmocka_unit_test(leader_whose_port_refuses_a_follower_goes_on),
-		cmocka_unit_test(join_nobody_there_says_so),
+		ON_BOTH_BACKENDS(one_node_commits_and_finds_all_again),
+		ON_BOTH_BACKENDS(stopped_log_still_answers),
+		ON_BOTH_BACKENDS(one_node_receiver_full_delivers_again),
+		ON_BOTH_BACKENDS(three_nodes_replicate_and_survive_their_leader),
+		ON_BOTH_BACKENDS(snapshot_shortens_the_log_and_is_restored),
+		ON_BOTH_BACKENDS(three_nodes_one_left_behind_fetches_the_state_and_follows),
+		ON_BOTH_BACKENDS(dial_of_a_wrong_node_or_of_nobody_is_refused),
+		ON_BOTH_BACKENDS(entry_of_a_level_waits_until_all_members_read_it),
+		ON_BOTH_BACKENDS(member_that_returns_too_old_is_refused_until_it_is_upgraded),
+		ON_BOTH_BACKENDS(leader_that_ends_is_succeeded_without_an_election_timeout),
+		ON_BOTH_BACKENDS(leader_whose_connections_break_goes_on),
+		ON_BOTH_BACKENDS(leader_whose_port_refuses_a_follower_goes_on),
+		ON_BOTH_BACKENDS(join_nobody_there_says_so),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -49,23 +49,34 @@ static void wake(void *ctx)
 	assert_int_equal(eventfd_write(((struct rig *)ctx)->event_fd, 1), 0);
 }
 
-static int setup(void **state)
+static int setup_with(void **state, enum rlog_backend backend)
 {
 	static struct rig rig;
 	struct rig *r = &rig;
+	char why[RLOG_ERRMSG_SIZE];
 
 	memset(r, 0, sizeof *r);
 	r->disk.pwritev = disk_pwritev;
 	r->fd = memfd_create("log", MFD_CLOEXEC);
 	r->event_fd = eventfd(0, EFD_CLOEXEC);
 	assert_true(r->fd >= 0 && r->event_fd >= 0);
-	assert_int_equal(rlog_ring_open(&r->ring), 0);
+	assert_int_equal(rlog_ring_open(&r->ring, backend, why), 0);
 	assert_int_equal(rlog_writer_open(&r->writer, &r->disk,
 					  &(struct rlog_writer_owner){r, written, wake}),
 			 0);
 	rlog_writer_use(r->writer, r->ring);
 	*state = r;
 	return 0;
+}
+
+static int setup(void **state)
+{
+	return setup_with(state, RLOG_BACKEND_IO_URING);
+}
+
+static int setup_epoll(void **state)
+{
+	return setup_with(state, RLOG_BACKEND_EPOLL);
 }
 
 static int teardown(void **state)
@@ -159,6 +170,19 @@ static void error_of_the_thread_is_told(void **state)
 	assert_int_equal(r->result, -EIO);
 }
 
+static void without_io_uring_thread_writes_everything(void **state)
+{
+	struct rig *r = *state;
+
+	for (uint8_t i = 0; i < 3; i++) {
+		assert_true(write_block(r, i, (uint64_t)i * BLOCK, 0));
+		assert_byte(r, i, (uint64_t)i * BLOCK);
+	}
+	r->error = -ENOSPC;
+	assert_true(write_block(r, 5, 0, 0));
+	assert_int_equal(r->result, -ENOSPC);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -167,6 +191,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(
 			ring_is_tried_again_and_rests_longer_if_it_is_slow_still, setup, teardown),
 		cmocka_unit_test_setup_teardown(error_of_the_thread_is_told, setup, teardown),
+		cmocka_unit_test_setup_teardown(without_io_uring_thread_writes_everything,
+						setup_epoll, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
