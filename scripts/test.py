@@ -29,6 +29,7 @@ TOP = Path(__file__).resolve().parents[1]
 OUT = TOP / "build" / "test"
 TIMES = TOP / "build" / "test.seconds"
 PYTEST = ["/usr/bin/python3", "-B", "-m", "pytest", "-v", "-rs", "-p", "no:cacheprovider", "--color=no"]
+NO_TESTS = 5  # pytest's exit status when it ran none
 GRACE = 60  # seconds for a suite that was interrupted to unmount what it mounted
 SHOWN = 200  # lines of the output of a suite that failed
 
@@ -57,6 +58,14 @@ SECONDS = {
     "test_without_journal": 130,
 }
 SHARE = 90
+PLACE_SECONDS = 300  # the guess for a file in tests/places: longer than any other suite, so that it starts first
+
+# The options of scripts/test that choose a path for every node, and the variables that tell the harness.
+SWITCHES = {
+    "fuse_uring": "DQLITEFS_FUSE_URING",
+    "passthrough": "DQLITEFS_PASSTHROUGH",
+    "io_uring": "DQLITEFS_IO_URING",
+}
 
 
 # ---- what a suite says ---------------------------------------------------------------------------
@@ -99,9 +108,8 @@ def count_summary(suite, status):
 
 
 def count_pytest(suite, status):
-    """pytest's own report in XML. A suite of which -k, or its being for longer runs, left nothing, is none."""
-    if status == 5:
-        return None
+    """pytest's own report in XML. A suite of which -k, or its being for longer runs, left nothing, is none.
+    A file that skipped itself as a whole has the same exit status, and is counted."""
     try:
         cases = xml.etree.ElementTree.parse(suite.xml()).getroot().iter("testcase")
     except (OSError, xml.etree.ElementTree.ParseError):
@@ -117,7 +125,7 @@ def count_pytest(suite, status):
             result.skipped += 1
         else:
             result.passed += 1
-    return result
+    return None if status == NO_TESTS and not result.skipped else result
 
 
 def count_status(suite, status):
@@ -215,7 +223,7 @@ class Suite:
             problem = "interrupted"
         elif status < 0:
             problem = f"died of {signal.Signals(-status).name}"
-        elif status and not result.failed:
+        elif status and not result.failed and not (self.count is count_pytest and status == NO_TESTS):
             problem = f"exit status {status}, though no test failed"
         if result.passed is None:
             problem = problem or "gave no result"
@@ -409,6 +417,20 @@ def size(source):
     return min(SHARE, source.stat().st_size / 300)
 
 
+def pytest_command(name, source, options):
+    words = [*PYTEST, f"--junitxml={OUT / name}.xml", source.relative_to(TOP)]
+    return words + (["-k", options.k] if options.k else [])
+
+
+def pytest_suites(folder, options, expected):
+    """One suite for each file of tests/FOLDER."""
+    env = {"DQLITEFS_SOAK": "1"} if options.soak else {}
+    for source in sorted(TOP.glob(f"tests/{folder}/test_*.py")):
+        name = f"{folder}/{source.stem}"
+        command = pytest_command(name, source, options)
+        yield Suite(name, command, 7200 if options.soak else 900, count_pytest, expected, env=env)
+
+
 def unit_suites(missing):
     for source in sorted(TOP.glob("tests/unit/test_*.c")):
         program = TOP / "build" / "tests" / "unit" / source.stem
@@ -432,20 +454,21 @@ def sim_suites(options, missing):
         missing.append(("simulator", "build/dqlitefs-sim was not built"))
 
 
-def cluster_suites(options, needs):
-    """`needs`: {file: the suite that it waits for}, "": that of all others."""
+def cluster_suites(options, needs, fallbacks=False):
+    """`needs`: {file: the suite that it waits for}, "": that of all others.
+    `fallbacks`: at their ordinary length, without passthrough and without io_uring."""
     seconds = 7200 if options.soak else 900
     env = {"DQLITEFS_SOAK": "1"} if options.soak else {}
+    if fallbacks:
+        env = dict.fromkeys(SWITCHES.values(), "off") | {"DQLITEFS_SOAK": "0"}
     for source in sorted(TOP.glob("tests/cluster/test_*.py")):
         expected = SECONDS.get(source.stem, size(source))
         shares = 1 if options.k else math.ceil(expected / SHARE)
         for share in range(1, shares + 1):
-            name = f"cluster/{source.stem}" + (f"-{share}" if shares > 1 else "")
-            words = [*PYTEST, f"--junitxml={OUT / name}.xml", source.relative_to(TOP)]
+            name = f"{'fallbacks' if fallbacks else 'cluster'}/{source.stem}" + (f"-{share}" if shares > 1 else "")
+            words = pytest_command(name, source, options)
             if shares > 1:
                 words += ["--share", f"{share}/{shares}"]
-            if options.k:
-                words += ["-k", options.k]
             needed = needs.get(source.stem, needs[""])
             yield Suite(name, words, seconds, count_pytest, expected / shares, needed, env)
 
@@ -458,25 +481,36 @@ def compat_suites(options, programs):
         yield Suite(name, command, seconds, count_summary, expected, programs, {"DQLITEFS_BUILT": "1"})
 
 
-def main():
+def parse_options():
     parser = argparse.ArgumentParser(prog="scripts/test", add_help=False, allow_abbrev=False)
-    for kind in ("unit", "sim", "cluster", "compat", "soak"):
+    for kind in ("unit", "sim", "cluster", "compat", "places", "soak"):
         parser.add_argument(f"--{kind}", action="store_true")
-    parser.add_argument("--fuse-uring", choices=["on", "off"])
+    for switch in SWITCHES:
+        parser.add_argument(f"--{switch.replace('_', '-')}", choices=["on", "off"])
     parser.add_argument("-j", type=int, default=3 * len(os.sched_getaffinity(0)) + 1, metavar="N")
     parser.add_argument("-k", metavar="EXPR")
     options = parser.parse_args()
     if options.j < 1:
         parser.error("-j wants a number of suites, 1 or more")
-    if not (options.unit or options.sim or options.cluster or options.compat):
+    if not (options.unit or options.sim or options.cluster or options.compat or options.places):
         options.cluster = True
-        options.unit = options.sim = options.compat = not options.k
-    if options.fuse_uring:
-        os.environ["DQLITEFS_FUSE_URING"] = options.fuse_uring
+        options.unit = options.sim = options.compat = options.places = not options.k
+    return options
 
-    shutil.rmtree(OUT, ignore_errors=True)
-    OUT.mkdir(parents=True)
-    suites, missing, needs = [], [], {"": None}
+
+def drop_what_cannot_run(options, missing):
+    """The suites that mount are one failure, with its reason, on a machine that cannot run them."""
+    mounting = [kind for kind in ("cluster", "compat", "places") if getattr(options, kind)]
+    if not mounting:
+        return
+    check = subprocess.run([sys.executable, "-B", TOP / "tests/cluster/requirements.py"], stderr=subprocess.PIPE)
+    if check.returncode:
+        missing.append((", ".join(mounting), f"these tests cannot run here: {check.stderr.decode().strip()}"))
+        options.cluster = options.compat = options.places = False
+
+
+def chosen_suites(options, missing):
+    suites, needs = [], {"": None}
     if options.cluster or options.compat:
         # Applications of some tests use this SQLite. To compile it is nothing that a test has time for.
         command = ["/usr/bin/python3", "-B", "tests/compat/programs.py"]
@@ -488,12 +522,30 @@ def main():
     suites += [suite for suite in needs.values() if suite]
     if options.unit:
         suites += unit_suites(missing)
+        suites += pytest_suites("scripts", options, 30)
     if options.sim:
         suites += sim_suites(options, missing)
     if options.cluster:
         suites += cluster_suites(options, needs)
+        if options.soak and not options.passthrough and not options.io_uring:
+            suites += cluster_suites(options, needs, fallbacks=True)
+    if options.places:
+        suites += pytest_suites("places", options, PLACE_SECONDS)
     if options.compat:
         suites += compat_suites(options, needs[""])
+    return suites
+
+
+def main():
+    options = parse_options()
+    for switch, variable in SWITCHES.items():
+        if wish := getattr(options, switch):
+            os.environ[variable] = wish
+    shutil.rmtree(OUT, ignore_errors=True)
+    OUT.mkdir(parents=True)
+    missing = []
+    drop_what_cannot_run(options, missing)
+    suites = chosen_suites(options, missing)
 
     scratch = Scratch(options.soak)
     begun = time.monotonic()
@@ -506,7 +558,7 @@ def main():
         scratch.remove()
     if not options.k and not options.soak:
         run.keep_times()
-    if options.k and not run.count:
+    if options.k and not run.count and not missing:
         run.missing("cluster", "no test matches")
     print(
         f"{run.count} suites, up to {options.j} at once, in {time.monotonic() - begun:.0f} s;"

@@ -9,7 +9,6 @@ I-th of N shares of the tests, in their order: scripts/test runs those of a long
 import faulthandler
 import os
 import re
-import shutil
 import signal
 import sys
 from pathlib import Path
@@ -18,6 +17,7 @@ import pytest
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 import harness  # noqa: E402
+import requirements  # noqa: E402
 
 LIMIT = 120  # seconds, for the test itself; another has `@pytest.mark.limit(seconds)`
 
@@ -38,21 +38,6 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "limit(seconds): the time limit of this test")
 
 
-def cannot_run():
-    if os.geteuid() != 0:
-        return "needs root: mounts, passthrough, network namespaces"
-    if not os.path.exists("/dev/fuse"):
-        return "needs /dev/fuse (modprobe fuse)"
-    if not shutil.which("sqlite3"):
-        return "needs the sqlite3 shell (apt-get install sqlite3)"
-    if not shutil.which("setpriv"):
-        return "needs setpriv (apt-get install util-linux)"
-    kernel = tuple(map(int, re.match(r"(\d+)\.(\d+)", os.uname().release).groups()))
-    if kernel < (6, 9):
-        return f"needs Linux 6.9 or newer for FUSE passthrough, this is {os.uname().release}"
-    return None
-
-
 def share_of(items, share):
     number, count = map(int, share.split("/"))
     assert 1 <= number <= count, f"--share {share}"
@@ -70,10 +55,8 @@ def pytest_collection_modifyitems(config, items):
     mine = share_of(items, config.getoption("--share"))
     config.hook.pytest_deselected(items=[item for item in items if item not in mine])
     items[:] = mine
-    reason = cannot_run()
-    for item in items:
-        if reason:
-            item.add_marker(pytest.mark.skip(reason=reason))
+    if not config.option.collectonly and (reason := requirements.unmet()):
+        pytest.exit(f"the cluster tests cannot run here: {reason}", returncode=1)
 
 
 class limited:

@@ -1,0 +1,86 @@
+"""scripts/test.py, copied into a small tree whose tests have known outcomes."""
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+TOP = Path(__file__).resolve().parents[2]
+PYTHON = ["/usr/bin/python3", "-B"]
+PASSES = "def test_passes(): pass\n"
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, as the cluster tests do")
+
+
+@pytest.fixture
+def tree(tmp_path):
+    for folder in ("scripts", "tests/cluster", "tests/compat", "tests/places"):
+        (tmp_path / folder).mkdir(parents=True)
+    for file in ("scripts/test.py", "tests/cluster/requirements.py"):
+        shutil.copy(TOP / file, tmp_path / file)
+    for file in ("tests/cluster/former.py", "tests/compat/programs.py"):
+        (tmp_path / file).touch()
+    return tmp_path
+
+
+def run(tree, *options, before=()):
+    """(exit status, lines of output)"""
+    env = {name: value for name, value in os.environ.items() if not name.startswith("DQLITEFS_")}
+    command = [*before, *PYTHON, tree / "scripts/test.py", *options]
+    result = subprocess.run(command, env=env | {"DQLITEFS_TMP": str(tree)}, stdout=subprocess.PIPE, text=True)
+    return result.returncode, result.stdout.splitlines()
+
+
+LACKS = {
+    "CAP_SYS_ADMIN": ["setpriv", "--bounding-set=-sys_admin", "--inh-caps=-sys_admin"],
+    "/dev/fuse": ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs none /dev && touch /dev/null && exec "$@"', "sh"],
+}
+
+
+@needs_root
+@pytest.mark.parametrize("lack", LACKS)
+def test_run_that_cannot_mount_fails_with_the_reason(tree, lack):
+    (tree / "tests/cluster/test_a.py").write_text(PASSES)
+    status, lines = run(tree, "--cluster", before=LACKS[lack])
+    assert (status, lines[-1]) == (1, "0 passed, 1 failed")
+    assert f"cannot run here: they need {lack}" in lines[-2]
+
+
+@needs_root
+def test_pytest_alone_that_cannot_mount_fails_with_the_reason():
+    words = ["-m", "pytest", "-p", "no:cacheprovider", "tests/cluster/test_single.py"]
+    command = [*LACKS["CAP_SYS_ADMIN"], *PYTHON, *words]
+    result = subprocess.run(command, cwd=TOP, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    assert result.returncode == 1
+    assert "the cluster tests cannot run here: they need CAP_SYS_ADMIN" in result.stdout
+
+
+@needs_root
+def test_last_line_counts_skipped_tests_and_skipped_files(tree):
+    (tree / "tests/cluster/test_a.py").write_text(f"import pytest\n{PASSES}def test_b(): pytest.skip('no disk')\n")
+    (tree / "tests/places/test_b.py").write_text("import pytest\npytest.skip('no qemu', allow_module_level=True)\n")
+    (tree / "tests/places/test_empty.py").touch()
+    status, lines = run(tree, "--cluster", "--places")
+    assert (status, lines[-1]) == (0, "1 passed, 0 failed, 2 skipped")
+    assert "no disk" in "".join(lines) and "no qemu" in "".join(lines)
+
+
+@needs_root
+@pytest.mark.parametrize(
+    "options, expected",
+    [
+        (["--passthrough=off", "--io-uring=on"], ["None off on"]),
+        (["--soak"], ["0 off off", "1 None None"]),
+        (["--soak", "--io-uring=off"], ["1 None off"]),
+    ],
+)
+def test_switches_reach_the_cluster_tests(tree, options, expected):
+    (tree / "tests/cluster/test_a.py").write_text(
+        "import os\n"
+        "def test_records():\n"
+        "    values = [os.environ.get('DQLITEFS_' + name) for name in ('SOAK', 'PASSTHROUGH', 'IO_URING')]\n"
+        "    with open('seen', 'a') as seen: print(*values, file=seen)\n"
+    )
+    assert run(tree, "--cluster", *options)[0] == 0
+    assert sorted((tree / "seen").read_text().splitlines()) == expected
