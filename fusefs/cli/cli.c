@@ -8,6 +8,7 @@
 #include <string.h>
 #include "node/addr.h"
 #include "node/escape.h"
+#include "node/quantity.h"
 
 static const char *place; /* NULL: the command line */
 
@@ -87,26 +88,9 @@ const char *fsd_shown(const char *bytes, char out[FSD_SHOWN_SIZE])
 
 int fsd_parse_size(const char *text, uint64_t *out)
 {
-	static const char suffixes[] = "KMGT";
-	const char *suffix;
-	unsigned shift = 0;
-	char *end;
-	unsigned long long value;
+	const char *why;
 
-	if (text[0] < '0' || text[0] > '9')
-		return -EINVAL;
-	errno = 0;
-	value = strtoull(text, &end, 10);
-	if (*end) {
-		suffix = strchr(suffixes, *end >= 'a' && *end <= 'z' ? *end - 'a' + 'A' : *end);
-		if (!suffix || end[1])
-			return -EINVAL;
-		shift = 10 * (unsigned)(suffix - suffixes + 1);
-	}
-	if (errno || value > UINT64_MAX >> shift)
-		return -EINVAL;
-	*out = (uint64_t)value << shift;
-	return 0;
+	return fsd_size_parse(text, out, &why);
 }
 
 unsigned fsd_parse_voters(const char *text)

@@ -1,0 +1,86 @@
+/* Lists as people type them. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include "node/list.h"
+
+#define COUNT(array) (sizeof(array) / sizeof((array)[0]))
+#define ITEMS_MAX 3
+
+/* Returns the items, each in angle brackets, or the cause of the refusal. */
+static const char *split(const char *text, enum fsd_list_kind kind)
+{
+	static char joined[128];
+	const char *items[ITEMS_MAX + 1] = {NULL}, *why;
+	char copy[64];
+	size_t len = 0;
+
+	snprintf(copy, sizeof(copy), "%s", text);
+	if (fsd_list_parse(copy, kind, items, ITEMS_MAX, &why))
+		return why;
+	for (const char **item = items; *item; item++)
+		len += (size_t)snprintf(joined + len, sizeof(joined) - len, "<%s>", *item);
+	return joined;
+}
+
+static void words_are_split_at_commas_and_blanks(void **state)
+{
+	(void)state;
+	assert_string_equal(split("a:1", FSD_LIST_WORDS), "<a:1>");
+	assert_string_equal(split("a:1,[::1]:2", FSD_LIST_WORDS), "<a:1><[::1]:2>");
+	assert_string_equal(split(" a , b\tc,\r", FSD_LIST_WORDS), "<a><b><c>");
+	assert_string_equal(split(" , ", FSD_LIST_WORDS), "it is empty");
+	assert_string_equal(split("a,b,c,d", FSD_LIST_WORDS), "it has too many items");
+}
+
+static void patterns_are_split_at_commas(void **state)
+{
+	(void)state;
+	assert_string_equal(split("*.log,*.tmp", FSD_LIST_PATTERNS), "<*.log><*.tmp>");
+	assert_string_equal(split("*.log , a b, *.tmp,", FSD_LIST_PATTERNS), "<*.log><a b><*.tmp>");
+	assert_string_equal(split("[a,*.b", FSD_LIST_PATTERNS), "<[a><*.b>");
+}
+
+static void single_pattern_stays_as_it_is(void **state)
+{
+	static const char *const cases[] = {"*",     " a ",	      "*.a b", "* copy *.txt",
+					    "*,v",   "*,*",	      "a\\,b", "a[,;]b",
+					    "[],]x", "[[:digit:],]x", "{a}*"};
+	char expected[64];
+
+	(void)state;
+	for (size_t i = 0; i < COUNT(cases); i++) {
+		snprintf(expected, sizeof(expected), "<%s>", cases[i]);
+		assert_string_equal(split(cases[i], FSD_LIST_PATTERNS), expected);
+	}
+}
+
+static void list_syntax_of_other_programs_is_refused(void **state)
+{
+	(void)state;
+	assert_non_null(strstr(split("*.{log,tmp}", FSD_LIST_PATTERNS), "braces"));
+	assert_non_null(strstr(split("*.log *.tmp", FSD_LIST_PATTERNS), "only commas"));
+	assert_non_null(strstr(split("*.log;*.tmp", FSD_LIST_PATTERNS), "only commas"));
+	assert_non_null(strstr(split("[\"*.log\", \"*.tmp\"]", FSD_LIST_PATTERNS), "brackets"));
+	assert_string_equal(split("", FSD_LIST_PATTERNS), "it is empty");
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(words_are_split_at_commas_and_blanks),
+		cmocka_unit_test(patterns_are_split_at_commas),
+		cmocka_unit_test(single_pattern_stays_as_it_is),
+		cmocka_unit_test(list_syntax_of_other_programs_is_refused),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
