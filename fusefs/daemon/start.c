@@ -256,6 +256,23 @@ static void spare_only_copy(const struct fsd_start *st)
 		 st->data);
 }
 
+static enum rlog_backend log_backend(const struct fsd_options *options)
+{
+	if (options->io_uring == FSD_USE_AUTO)
+		return RLOG_BACKEND_AUTO;
+	return options->io_uring == FSD_USE_ON ? RLOG_BACKEND_IO_URING : RLOG_BACKEND_EPOLL;
+}
+
+/* A node that cannot open its log must not join first. */
+static int check_log_backend(const struct fsd_start *st)
+{
+	char why[RLOG_ERRMSG_SIZE];
+
+	if (st->options->io_uring != FSD_USE_ON || rlog_io_uring_check(why) == 0)
+		return 0;
+	return fsd_fail(st->errmsg, -EOPNOTSUPP, "%s, or leave --io-uring=on out", why);
+}
+
 static int start_replication(struct fsd_start *st)
 {
 	struct fsd *fs = st->fs;
@@ -284,6 +301,7 @@ static int start_replication(struct fsd_start *st)
 			.commit_timeout_ms = st->options->commit_timeout_ms,
 			.stands_by = st->options->stands_by,
 			.replace_after_ms = replace_after(st->options),
+			.backend = log_backend(st->options),
 			.zone = st->options->zone},
 		.host = fsd_host_calls,
 		.host_ctx = fs,
@@ -403,8 +421,9 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	/* Entries of the log, about a MiB each, go from thread to thread: their memory goes back to the
 	 * system when they go, and not into an arena of whoever allocated them. */
 	mallopt(M_MMAP_THRESHOLD, 256 << 10);
-	if ((rv = fsd_start_check(&st)) || (rv = make_directories(&st)) || (rv = open_log(&st)) ||
-	    (rv = make_node(&st)) || (rv = fsd_top_open(fs, errmsg)))
+	if ((rv = check_log_backend(&st)) || (rv = fsd_start_check(&st)) ||
+	    (rv = make_directories(&st)) || (rv = open_log(&st)) || (rv = make_node(&st)) ||
+	    (rv = fsd_top_open(fs, errmsg)))
 		return rv;
 	*control_fd = fsd_control_listen(fs->state_fd, errmsg);
 	if (*control_fd < 0)

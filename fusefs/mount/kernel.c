@@ -23,6 +23,7 @@
 #include <sys/mman.h>
 #include <sys/mount.h>
 #include <unistd.h>
+#include "raftlog.h"
 
 #define ENABLE_URING "/sys/module/fuse/parameters/enable_uring"
 
@@ -189,9 +190,16 @@ static bool is_uring_enabled(void)
 
 int fsd_kernel_uring(enum fsd_use wish, bool *use, char errmsg[FSD_ERRMSG_SIZE])
 {
+	char why[RLOG_ERRMSG_SIZE];
+
 	*use = false;
 	if (wish == FSD_USE_OFF)
 		return 0;
+	/* The kernel offers the transport even to a process that cannot set up a ring. */
+	if (rlog_io_uring_check(why) != 0)
+		return wish == FSD_USE_ON
+			       ? fsd_fail(errmsg, -EOPNOTSUPP, "%s, or leave --fuse-uring=on out", why)
+			       : 0;
 	*use = is_uring_enabled() || enable_uring();
 	if (wish == FSD_USE_ON && !*use)
 		return fsd_fail(errmsg, -EOPNOTSUPP,

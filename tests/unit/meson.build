@@ -39,6 +39,7 @@ unit_tests = {
   'test_raftlog_note': [raftlog_inside],
   'test_raftlog_places': [raftlog_inside],
   'test_raftlog_regain': [raftlog_inside],
+  'test_raftlog_ring': [raftlog_inside],
   'test_raftlog_segment': [raftlog_inside],
   'test_raftlog_server_snapshot': [raftlog_inside],
   'test_raftlog_snapshot': [raftlog_inside],
