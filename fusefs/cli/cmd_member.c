@@ -5,10 +5,10 @@
 #include <unistd.h>
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/option_value.h"
 
 #define ROLE_S 5
 #define DEFAULT_MINUTES 60
-#define MINUTES_MAX (7 * 24 * 60)
 
 static bool has_zones(json_t *members)
 {
@@ -163,14 +163,17 @@ static int make_token(const char *data, int minutes)
 
 static bool parse_minutes(const char *text, int *out)
 {
-	char *end;
-	const long value = strtol(text, &end, 10);
+	static const struct fsd_duration_range range = {
+		.bare_unit_ms = FSD_MINUTE_MS, .min_ms = FSD_MINUTE_MS, .max_ms = 7 * FSD_DAY_MS};
+	uint64_t ms;
 
-	if (end == text || *end || value < 1 || value > MINUTES_MAX) {
-		fsd_complain("--minutes %s: give a number from 1 to %d", text, MINUTES_MAX);
+	if (!fsd_option_duration("minutes", text, &range, &ms))
+		return false;
+	if (ms % FSD_MINUTE_MS) {
+		fsd_complain("--minutes %s: give a whole number of minutes", text);
 		return false;
 	}
-	*out = (int)value;
+	*out = (int)(ms / FSD_MINUTE_MS);
 	return true;
 }
 

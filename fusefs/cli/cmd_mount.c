@@ -18,13 +18,18 @@
 #include <unistd.h>
 #include "cli/cli.h"
 #include "cli/config.h"
+#include "cli/option_value.h"
 #include "daemon/daemon.h"
 #include "daemon/serve.h"
 #include "daemon/start.h"
 #include "mount/guard.h"
 #include "node/addr.h"
+#include "node/list.h"
 #include "node/log.h"
 #include "node/privileges.h"
+#include "node/text.h"
+
+#define TOKEN_FILE_MAX 4096
 
 enum {
 	OPT_DATA = 256,
@@ -121,8 +126,10 @@ static bool parse_use(const char *option, const char *text, enum fsd_use *out)
 
 static bool parse_follow(const char *text, enum fsd_lead *lead)
 {
-	*lead = strcmp(text, "on") ? FSD_LEAD_STAYS : FSD_LEAD_FOLLOWS;
-	if (*lead == FSD_LEAD_FOLLOWS || !strcmp(text, "off"))
+	const int is_on = fsd_option_boolean(text);
+
+	*lead = is_on > 0 ? FSD_LEAD_FOLLOWS : FSD_LEAD_STAYS;
+	if (is_on >= 0)
 		return true;
 	fsd_complain("--follow-writer=%s is none of on, off", text);
 	return false;
@@ -173,44 +180,31 @@ static bool parse_switch(int option, const char *text, struct fsd_options *o)
 				   : parse_follow(text, &o->lead);
 }
 
-/* A positive number, times `scale`, within what a timeout may be. */
-static bool parse_timeout(const char *option, const char *text, double scale, unsigned min_ms,
+static bool parse_timeout(const char *option, const char *text, uint64_t bare_unit_ms,
 			  unsigned *out_ms)
 {
-	const unsigned max_ms = 3600 * 1000;
-	char *end;
-	double value = strtod(text, &end) * scale;
+	const struct fsd_duration_range range = {
+		.bare_unit_ms = bare_unit_ms, .min_ms = 100, .max_ms = FSD_HOUR_MS};
+	uint64_t ms;
 
-	if (end == text || *end || !(value >= min_ms && value <= max_ms)) {
-		fsd_complain("--%s %s: give a number from %.10g to %.10g", option, text,
-			     min_ms / scale, max_ms / scale);
+	if (!fsd_option_duration(option, text, &range, &ms))
 		return false;
-	}
-	*out_ms = (unsigned)value;
+	*out_ms = (unsigned)ms;
 	return true;
 }
 
 /* 0 is never. */
 static bool parse_limit(const char *option, const char *text, uint64_t *out_ms)
 {
-	unsigned ms = 0;
+	static const struct fsd_duration_range range = {.bare_unit_ms = FSD_SECOND_MS,
+							.min_ms = 100,
+							.max_ms = FSD_HOUR_MS,
+							.may_be_zero = true};
 
-	if (strcmp(text, "0") != 0 && !parse_timeout(option, text, 1000, 100, &ms))
+	if (!fsd_option_duration(option, text, &range, out_ms))
 		return false;
-	*out_ms = ms ? ms : WREP_NEVER;
-	return true;
-}
-
-/* Bytes, within [min, max]; powers of 1024. */
-static bool parse_size(const char *option, const char *text, uint64_t min, uint64_t max,
-		       uint64_t *out)
-{
-	if (fsd_parse_size(text, out) || *out < min || *out > max) {
-		fsd_complain("--%s %s: give a size from %lluM to %lluT, for example 64M", option,
-			     text, (unsigned long long)(min >> 20),
-			     (unsigned long long)(max >> 40));
-		return false;
-	}
+	if (!*out_ms)
+		*out_ms = WREP_NEVER;
 	return true;
 }
 
@@ -250,19 +244,18 @@ static bool parse_own_address(int option, const char *text, struct fsd_options *
 /* One or more, with commas between; the option may be repeated. */
 static bool parse_peers(char *text, const char **list)
 {
-	size_t count = 0;
-	char *rest = text;
+	const char *why;
+	const int rv = fsd_list_parse(text, FSD_LIST_WORDS, list, FSD_PEERS_MAX, &why);
 
-	while (list[count])
-		count++;
-	for (char *one = strsep(&rest, ","); one; one = strsep(&rest, ",")) {
-		if (count == FSD_PEERS_MAX) {
-			fsd_complain("--join takes %d addresses", FSD_PEERS_MAX);
+	if (rv == -E2BIG)
+		fsd_complain("--join takes %d addresses", FSD_PEERS_MAX);
+	else if (rv)
+		fsd_complain("--join '%s': give HOST:PORT[,...] (%s)", text, why);
+	if (rv)
+		return false;
+	for (; *list; list++)
+		if (!parse_address("join", *list, list))
 			return false;
-		}
-		if (!parse_address("join", one, &list[count++]))
-			return false;
-	}
 	return true;
 }
 
@@ -281,23 +274,20 @@ static bool add_mount_options(const char *text, const char **list)
 	return true;
 }
 
-/* One more for the list. */
-static bool parse_glob(const char *option, const char *glob, const char **list)
+/* One or more, with commas between; the option may be repeated. */
+static bool parse_globs(const char *option, char *text, const char **list)
 {
-	size_t count = 0;
+	const char *why = "a file name has no slash";
+	const int rv = strchr(text, '/')
+			       ? -EINVAL
+			       : fsd_list_parse(text, FSD_LIST_PATTERNS, list, FSD_MATCH_MAX, &why);
 
-	while (list[count])
-		count++;
-	if (count == FSD_MATCH_MAX) {
-		fsd_complain("--%s may be given %d times", option, FSD_MATCH_MAX);
-		return false;
-	}
-	if (!glob[0] || strchr(glob, '/')) {
-		fsd_complain("--%s '%s': give a file name pattern such as '*.data'", option, glob);
-		return false;
-	}
-	list[count] = glob;
-	return true;
+	if (rv == -E2BIG)
+		fsd_complain("--%s takes %d patterns", option, FSD_MATCH_MAX);
+	else if (rv)
+		fsd_complain("--%s '%s': give a file name pattern such as '*.data' (%s)", option,
+			     text, why);
+	return !rv;
 }
 
 static bool parse_files(const char *text, struct fsd_options *o)
@@ -315,12 +305,12 @@ static bool parse_files(const char *text, struct fsd_options *o)
 }
 
 /* What is done with files, by their names. */
-static bool parse_names(int option, const char *text, struct fsd_options *o)
+static bool parse_names(int option, char *text, struct fsd_options *o)
 {
 	if (option == OPT_FILES)
 		return parse_files(text, o);
-	return option == OPT_MATCH ? parse_glob("match", text, o->match)
-				   : parse_glob("local", text, o->local);
+	return option == OPT_MATCH ? parse_globs("match", text, o->match)
+				   : parse_globs("local", text, o->local);
 }
 
 /* An option without a value. */
@@ -340,44 +330,54 @@ static void take_flag(int option, struct fsd_options *o)
 
 static bool parse_a_size(int option, const char *text, struct fsd_options *o)
 {
-	const uint64_t max = (uint64_t)1 << 40;
+	struct fsd_size_range range = {.min_bytes = 1u << 20, .max_bytes = (uint64_t)1 << 40};
 
 	if (option == OPT_TRANSACTION)
-		return parse_size("max-transaction", text, 1u << 20, max,
-				  &o->max_transaction_bytes);
+		return fsd_option_size("max-transaction", text, &range, &o->max_transaction_bytes);
 	if (option == OPT_MAX_FILE)
-		return parse_size("max-file", text, 1u << 20, max, &o->max_file_bytes);
-	if (option == OPT_LOG_SIZE)
-		return parse_size("log-size", text, 4u << 20, max, &o->log_bytes);
-	if (strcmp(text, "0") == 0) {
-		o->scrub_rate = WREP_NEVER;
-		return true;
+		return fsd_option_size("max-file", text, &range, &o->max_file_bytes);
+	if (option == OPT_LOG_SIZE) {
+		range.min_bytes = 4u << 20;
+		return fsd_option_size("log-size", text, &range, &o->log_bytes);
 	}
-	return parse_size("scrub-rate", text, 1u << 20, max, &o->scrub_rate);
+	range.is_rate = range.may_be_zero = true;
+	if (!fsd_option_size("scrub-rate", text, &range, &o->scrub_rate))
+		return false;
+	if (!o->scrub_rate)
+		o->scrub_rate = WREP_NEVER;
+	return true;
+}
+
+/* The first word of `text` that is not in a comment; `text` is cut after it. */
+static const char *first_word(char *text)
+{
+	for (text = fsd_text_trim(text); *text == '#' || *text == ';'; text = fsd_text_trim(text))
+		text += strcspn(text, "\n");
+	text[strcspn(text, " \t\n")] = '\0';
+	return fsd_text_trim(text);
 }
 
 /* A token, or the file that one is in: others can read a command line. */
-static bool parse_token(const char *text, struct rlog_token *out)
+static bool parse_token(char *text, struct rlog_token *out)
 {
-	char line[RLOG_TOKEN_TEXT + 1] = "";
-	const bool is_file = strchr(text, '/') != NULL;
-	FILE *file = is_file ? fopen(text, "re") : NULL;
+	char *content = NULL;
+	const int rv = strchr(text, '/') ? fsd_text_read_file(text, TOKEN_FILE_MAX, &content) : 0;
+	const char *token;
+	bool is_token;
 
-	if (is_file && !file) {
-		fsd_complain("--token %s: %s", text, strerror(errno));
+	if (rv) {
+		fsd_complain("--token %s: %s", text, fsd_text_strerror(rv));
 		return false;
 	}
-	if (file) {
-		if (!fgets(line, sizeof(line), file))
-			line[0] = 0;
-		fclose(file);
-		line[strcspn(line, "\n")] = 0;
-	}
-	if (rlog_token_parse(is_file ? line : text, out))
-		return true;
-	fsd_complain("--token: that is none: give what 'dqlitefs member token' has printed, or a "
-		     "file with it, by a path with a slash");
-	return false;
+	token = content ? first_word(content) : fsd_text_trim(text);
+	is_token = rlog_token_parse(token, out);
+	if (!is_token)
+		fsd_complain("--token: that is none (%zu characters; a token is %d digits of 0-9 and "
+			     "a-f): give what 'dqlitefs member token' has printed, or a file with it, "
+			     "by a path with a slash",
+			     strlen(token), (int)RLOG_TOKEN_TEXT - 1);
+	free(content);
+	return is_token;
 }
 
 /* What one option says of another. */
@@ -409,9 +409,9 @@ static bool parse_a_timeout(int option, const char *text, struct fsd_options *o)
 		return parse_limit("reader-limit", text, &o->reader_limit_ms);
 	if (option == OPT_REPLACE)
 		return parse_limit("replace-after", text, &o->replace_after_ms);
-	return option == OPT_COMMIT
-		       ? parse_timeout("commit-timeout", text, 1000, 100, &o->commit_timeout_ms)
-		       : parse_timeout("election-timeout", text, 1, 100, &o->election_timeout_ms);
+	if (option == OPT_COMMIT)
+		return parse_timeout("commit-timeout", text, FSD_SECOND_MS, &o->commit_timeout_ms);
+	return parse_timeout("election-timeout", text, 1, &o->election_timeout_ms);
 }
 
 static bool parse_data(const char *text, struct fsd_options *o)

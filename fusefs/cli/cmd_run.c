@@ -4,6 +4,7 @@
  * daemon ten times a second; one that does not answer serves nothing.
  */
 #include <errno.h>
+#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,6 +15,9 @@
 #include <unistd.h>
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/health.h"
+#include "cli/option_value.h"
+#include "node/identity.h"
 #include "raftlog.h"
 
 #define LOOK_MS 100
@@ -28,7 +32,7 @@ struct run {
 	size_t words;
 	enum place from; /* it runs there, and above */
 	bool on_change;	 /* or at each change */
-	double settle_s, grace_s;
+	uint64_t settle_ms, grace_ms;
 	pid_t child;	/* 0: none */
 	bool is_to_end; /* it was told so by a signal */
 	sigset_t signals;
@@ -94,7 +98,7 @@ static bool has_ended(struct run *r, int *code)
 /* With all that it has started. */
 static int stop(struct run *r)
 {
-	const uint64_t until_ms = rlog_clock_ms() + (uint64_t)(r->grace_s * 1000);
+	const uint64_t until_ms = rlog_clock_ms() + r->grace_ms;
 	const pid_t group = r->child;
 	int code = 0;
 
@@ -110,6 +114,23 @@ static int stop(struct run *r)
 }
 
 /* ---- following the node -------------------------------------------------------------------------- */
+
+/* Prints why the command does not run while the node is at `place`. */
+static void explain_wait(const struct run *r, enum place place)
+{
+	char why[FSD_SHOWN_SIZE] = "the daemon does not answer";
+	json_t *status;
+
+	if (place == PLACE_FOLLOWER) {
+		fsd_complain("%s starts when this node becomes the leader", r->command[0]);
+		return;
+	}
+	status = fsd_client_ask(r->data, json_pack("{s:s}", "command", "status"));
+	if (status && fsd_health_of(status, why) == FSD_HEALTHY)
+		snprintf(why, sizeof(why), "it is about to");
+	json_decref(status);
+	fsd_complain("%s starts when this node serves databases: %s", r->command[0], why);
+}
 
 /* False: not now. */
 static bool act(struct run *r, enum place place)
@@ -132,19 +153,25 @@ static bool act(struct run *r, enum place place)
 
 static int follow(struct run *r)
 {
-	const uint64_t settle_ms = (uint64_t)(r->settle_s * 1000);
 	enum place seen = PLACE_DOWN, acted = PLACE_DOWN;
 	uint64_t since_ms = 0;
+	bool is_explained = false;
 	int code;
 
 	for (;;) {
 		enum place now = look(r);
 
-		if (now != seen)
+		if (now != seen) {
 			since_ms = rlog_clock_ms();
+			is_explained = false;
+		}
 		seen = now;
-		if (seen != acted && rlog_clock_ms() - since_ms >= settle_ms && act(r, seen))
+		if (seen != acted && rlog_clock_ms() - since_ms >= r->settle_ms && act(r, seen))
 			acted = seen;
+		if (!is_explained && !r->child && seen < (r->on_change ? PLACE_FOLLOWER : r->from)) {
+			explain_wait(r, seen);
+			is_explained = true;
+		}
 		take_signal(r, LOOK_MS);
 		if (has_ended(r, &code) && !r->on_change)
 			return code;
@@ -155,14 +182,25 @@ static int follow(struct run *r)
 
 /* ---- the call ------------------------------------------------------------------------------------ */
 
-static bool parse_seconds(const char *option, const char *text, double *out)
+static bool parse_seconds(const char *option, const char *text, uint64_t *out_ms)
 {
-	char *end;
+	static const struct fsd_duration_range range = {.bare_unit_ms = FSD_SECOND_MS,
+							.max_ms = FSD_DAY_MS};
 
-	*out = strtod(text, &end);
-	if (end != text && !*end && *out >= 0 && *out <= 86400)
+	return fsd_option_duration(option, text, &range, out_ms);
+}
+
+/* A daemon that does not answer may come back, but waiting does not bring a permission. */
+static bool may_ask(const char *data)
+{
+	char path[PATH_MAX + 64];
+
+	snprintf(path, sizeof(path), "%s/%s/%s", data, FSD_STATE_DIR, FSD_CONTROL_SOCKET);
+	if (!faccessat(AT_FDCWD, path, W_OK, AT_EACCESS) || errno != EACCES)
 		return true;
-	fsd_complain("--%s %s: give a number of seconds", option, text);
+	fsd_complain("only root may talk to the daemon: start 'dqlitefs run' as root, and change the "
+		     "user in the command: -- setpriv --reuid=USER --regid=GROUP --init-groups "
+		     "COMMAND");
 	return false;
 }
 
@@ -186,14 +224,14 @@ int fsd_cmd_run(int argc, char **argv)
 						{"settle", required_argument, NULL, 's'},
 						{"grace", required_argument, NULL, 'g'},
 						{0}};
-	struct run r = {.from = PLACE_FOLLOWER, .settle_s = 1, .grace_s = 10};
+	struct run r = {.from = PLACE_FOLLOWER, .settle_ms = 1000, .grace_ms = 10000};
 	struct fsd_mountinfo mount;
 	char path[PATH_MAX];
 	int c, code;
 
 	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
-		if (c == '?' || (c == 's' && !parse_seconds("settle", optarg, &r.settle_s)) ||
-		    (c == 'g' && !parse_seconds("grace", optarg, &r.grace_s)))
+		if (c == '?' || (c == 's' && !parse_seconds("settle", optarg, &r.settle_ms)) ||
+		    (c == 'g' && !parse_seconds("grace", optarg, &r.grace_ms)))
 			return FSD_EXIT_USAGE;
 		if (c == 'l')
 			r.from = PLACE_LEADER;
@@ -201,8 +239,8 @@ int fsd_cmd_run(int argc, char **argv)
 	}
 	if (!take_command(&r, argc, argv))
 		return FSD_EXIT_USAGE;
-	code = fsd_client_find(argv[optind], path, &mount) ? FSD_EXIT_FAILED : 0;
-	if (!code) {
+	code = FSD_EXIT_FAILED;
+	if (!fsd_client_find(argv[optind], path, &mount) && may_ask(mount.source)) {
 		r.data = mount.source;
 		sigemptyset(&r.signals);
 		sigaddset(&r.signals, SIGCHLD);

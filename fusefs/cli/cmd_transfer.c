@@ -3,20 +3,12 @@
 #include <stdlib.h>
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/option_value.h"
 
-#define KEEP_S 3 /* less than programs wait that want to write elsewhere */
-#define KEEP_MAX_S 86400
+#define KEEP_MS 3000 /* less than programs wait that want to write elsewhere */
 
-static bool parse_keep(const char *text, long *out)
-{
-	char *end;
-
-	*out = strtol(text, &end, 10);
-	if (end != text && !*end && *out >= 0 && *out <= KEEP_MAX_S)
-		return true;
-	fsd_complain("--keep %s: give a number of seconds from 0 to %d", text, KEEP_MAX_S);
-	return false;
-}
+static const struct fsd_duration_range keep_range = {.bare_unit_ms = FSD_SECOND_MS,
+						     .max_ms = FSD_DAY_MS};
 
 int fsd_cmd_transfer(int argc, char **argv)
 {
@@ -27,11 +19,12 @@ int fsd_cmd_transfer(int argc, char **argv)
 	char path[PATH_MAX], node[FSD_SHOWN_SIZE], address[FSD_SHOWN_SIZE];
 	struct fsd_mountinfo mount;
 	json_t *answer, *leader;
-	long keep = KEEP_S;
+	uint64_t keep_ms = KEEP_MS;
 	int c;
 
 	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
-		if (c == '?' || (c == 'k' && !parse_keep(optarg, &keep)))
+		if (c == '?' ||
+		    (c == 'k' && !fsd_option_duration("keep", optarg, &keep_range, &keep_ms)))
 			return FSD_EXIT_USAGE;
 		if (c == 't')
 			to = optarg;
@@ -42,7 +35,7 @@ int fsd_cmd_transfer(int argc, char **argv)
 	if (fsd_client_find(mountpoint, path, &mount))
 		return FSD_EXIT_FAILED;
 	answer = fsd_client_call(mount.source, json_pack("{s:s, s:i, s:o*}", "command", "transfer",
-							 "keep_ms", (int)(keep * 1000), "to",
+							 "keep_ms", (int)keep_ms, "to",
 							 to ? fsd_bytes_json(to) : NULL));
 	if (!answer)
 		return FSD_EXIT_FAILED;

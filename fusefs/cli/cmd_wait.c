@@ -6,15 +6,16 @@
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/health.h"
+#include "cli/option_value.h"
 
 #define LOOK_MS 50
-#define TIMEOUT_S 30.0
+#define TIMEOUT_MS 30000
 
 struct wish {
 	bool leader;
 	char *database; /* NULL: any version will do */
 	uint64_t version;
-	double timeout_s;
+	uint64_t timeout_ms;
 };
 
 static bool parse_version(char *text, struct wish *w)
@@ -35,13 +36,10 @@ static bool parse_version(char *text, struct wish *w)
 
 static bool parse_timeout(const char *text, struct wish *w)
 {
-	char *end;
+	static const struct fsd_duration_range range = {.bare_unit_ms = FSD_SECOND_MS,
+							.max_ms = 14 * FSD_DAY_MS};
 
-	w->timeout_s = strtod(text, &end);
-	if (end != text && !*end && w->timeout_s >= 0 && w->timeout_s <= 1e6)
-		return true;
-	fsd_complain("--timeout %s: give a number of seconds", text);
-	return false;
+	return fsd_option_duration("timeout", text, &range, &w->timeout_ms);
 }
 
 /* `line` says why not. */
@@ -79,7 +77,7 @@ static int64_t now_ms(void)
 
 static int wait_until(const struct wish *w, const char *data)
 {
-	const int64_t until_ms = now_ms() + (int64_t)(w->timeout_s * 1000);
+	const int64_t until_ms = now_ms() + (int64_t)w->timeout_ms;
 	char line[FSD_SHOWN_SIZE];
 
 	for (;;) {
@@ -95,7 +93,7 @@ static int wait_until(const struct wish *w, const char *data)
 			break;
 		nanosleep(&(struct timespec){.tv_nsec = LOOK_MS * 1000000L}, NULL);
 	}
-	fsd_complain("not within %g s: %s", w->timeout_s, line);
+	fsd_complain("not within %g s: %s", (double)w->timeout_ms / 1000, line);
 	return FSD_EXIT_FAILED;
 }
 
@@ -105,7 +103,7 @@ int fsd_cmd_wait(int argc, char **argv)
 						{"version", required_argument, NULL, 'v'},
 						{"timeout", required_argument, NULL, 't'},
 						{0}};
-	struct wish w = {.timeout_s = TIMEOUT_S};
+	struct wish w = {.timeout_ms = TIMEOUT_MS};
 	struct fsd_mountinfo mount;
 	const char *mountpoint;
 	char path[PATH_MAX];

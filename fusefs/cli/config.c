@@ -5,77 +5,90 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 #include "cli/cli.h"
+#include "cli/option_value.h"
+#include "node/text.h"
 
 #define TEXT_MAX (64u << 10)
 #define NAME_MAX_COMPARED 31 /* of what is called like no option */
 #define WORDS_MAX 256
-#define BYTE_ORDER_MARK "\xef\xbb\xbf"
 
 /* ---- text ---------------------------------------------------------------------------------------- */
 
-/* All of the file. 0 or -errno. */
-static int read_text(const char *path, char **out)
-{
-	static char text[TEXT_MAX + 2]; /* one file is read, and options point into it */
-	FILE *file = fopen(path, "re");
-	size_t len;
-	int rv = 0;
-
-	if (!file)
-		return -errno;
-	errno = 0;
-	len = fread(text, 1, TEXT_MAX + 1, file);
-	text[len] = '\0';
-	if (ferror(file))
-		rv = -errno;
-	else if (len > TEXT_MAX || strlen(text) != len)
-		rv = -EINVAL;
-	fclose(file);
-	*out = strncmp(text, BYTE_ORDER_MARK, strlen(BYTE_ORDER_MARK))
-		       ? text
-		       : text + strlen(BYTE_ORDER_MARK);
-	return rv;
-}
-
-static char *without_blanks(char *text)
-{
-	size_t len;
-
-	text += strspn(text, " \t");
-	len = strlen(text);
-	while (len && isspace((unsigned char)text[len - 1]))
-		text[--len] = '\0';
-	return text;
-}
-
+/* Is all of `text` in quotes, apart from a comment? */
 static bool is_quoted(const char *text)
 {
-	const size_t len = strlen(text);
+	const char *end = text[0] == '"' || text[0] == '\'' ? strchr(text + 1, text[0]) : NULL;
 
-	return len > 1 && (text[0] == '"' || text[0] == '\'') &&
-	       strchr(text + 1, text[0]) == text + len - 1;
+	return end && (!end[1] || (isblank((unsigned char)end[1]) &&
+				   strchr("#;", *fsd_text_skip_blanks(end + 1))));
 }
 
-/* The value that begins at `text`, without its quotes and the comment behind it. NULL: something else is behind the quotes,
- * or they have no end. */
-static char *value_of(char *text)
+/* Cuts off a comment that starts with `mark`, at the start of `text` or after a blank. */
+static char *without_comment(char *text, char mark)
 {
-	char *end;
-
-	if (text[0] != '"' && text[0] != '\'') {
-		end = text;
-		while (*end && (*end != '#' || (end > text && !isblank((unsigned char)end[-1]))))
-			end++;
-		*end = '\0';
-		return without_blanks(text);
+	for (char *at = strchr(text, mark); at; at = strchr(at + 1, mark)) {
+		if (at == text || isblank((unsigned char)at[-1])) {
+			*at = '\0';
+			break;
+		}
 	}
-	end = strchr(text + 1, text[0]);
+	return fsd_text_trim(text);
+}
+
+/* The value between the quotes at `text`. NULL: they have no end, or more than a comment follows. */
+static char *quoted_value(char *text)
+{
+	char *end = strchr(text + 1, text[0]);
+
 	if (!end)
 		return NULL;
-	*end++ = '\0';
-	end += strspn(end, " \t");
-	return *end && *end != '#' ? NULL : text + 1;
+	*end = '\0';
+	return strchr("#;", *fsd_text_skip_blanks(end + 1)) ? text + 1 : NULL;
+}
+
+/* Names what a shell or another file format would read differently in `value`, or returns NULL. */
+static const char *ambiguity_of(const char *value)
+{
+	static const char *const typographic_quotes[] = {"\u201c", "\u201d", "\u201e", "\u2018"};
+	const char *after_name = value + strcspn(value, "/*?[.");
+
+	if (strstr(value, "; ") || strstr(value, ";\t") || strstr(value, "# ") ||
+	    strstr(value, " //") || strstr(value, "\t//") || strstr(value, " /*") ||
+	    (value[0] && value[strlen(value) - 1] == ';'))
+		return "a comment starts with a blank and # or ;";
+	if (!strncmp(value, "~/", 2) || strstr(value, "${") ||
+	    (value[0] == '$' && *after_name == '/'))
+		return "this file expands neither ~ nor variables";
+	for (size_t i = 0; i < sizeof(typographic_quotes) / sizeof(typographic_quotes[0]); i++)
+		if (!strncmp(value, typographic_quotes[i], strlen(typographic_quotes[i])))
+			return "only \" and ' are quotes";
+	return NULL;
+}
+
+/* The value without quotes at `text`. NULL after a complaint.
+ *
+ * Earlier versions read everything up to a # as the value, and may have created a data directory of
+ * that name. A value that names an existing file therefore keeps its meaning. */
+static char *bare_value(const char *name, char *text)
+{
+	char *value = without_comment(text, '#');
+	const char *ambiguity;
+
+	if (!access(value, F_OK)) {
+		if (strstr(value, " ;") || strstr(value, "\t;"))
+			fsd_complain("'%s' exists, so its ; starts no comment: put the value in quotes",
+				     value);
+		return value;
+	}
+	value = without_comment(value, ';');
+	ambiguity = ambiguity_of(value);
+	if (!ambiguity)
+		return value;
+	fsd_complain("%s = %s is ambiguous (%s): correct the value, or put it in quotes", name, value,
+		     ambiguity);
+	return NULL;
 }
 
 /* ---- names --------------------------------------------------------------------------------------- */
@@ -146,6 +159,8 @@ static bool take_words(const struct fsd_config *config, char *rest)
 	while (*(rest += strspn(rest, " \t"))) {
 		char quote = 0;
 
+		if (strchr("#;", rest[0]) && isblank((unsigned char)rest[1]))
+			break;
 		if (count > WORDS_MAX) {
 			fsd_complain("more than %d words", WORDS_MAX);
 			return false;
@@ -156,6 +171,10 @@ static bool take_words(const struct fsd_config *config, char *rest)
 				quote = quote ? 0 : *rest;
 			else
 				*to++ = *rest;
+		}
+		if (quote) {
+			fsd_complain("the quotes of 'OPTIONS' have no end");
+			return false;
 		}
 		rest += *rest != '\0';
 		*to = '\0';
@@ -176,11 +195,12 @@ static bool take_words(const struct fsd_config *config, char *rest)
 static bool take_flag(const struct fsd_config *config, const struct option *option,
 		      const char *value)
 {
+	const int is_on = value ? fsd_option_boolean(value) : 1;
 	char opposite[64];
 
-	if (!value || !strcmp(value, "yes"))
+	if (is_on > 0)
 		return config->take(config->arg, option->val, NULL);
-	if (strcmp(value, "no") != 0) {
+	if (is_on < 0) {
 		fsd_complain("%s = %s is none of yes, no", option->name, value);
 		return false;
 	}
@@ -219,21 +239,25 @@ static bool take_option(const struct fsd_config *config, const char *name, char 
 
 static bool take_line(const struct fsd_config *config, char *line)
 {
-	char *value = line + strcspn(line, "=#"), *name;
+	char *value = line + strcspn(line, "=#;"), *name;
 	const bool has_value = *value == '=';
 
 	if (*value)
 		*value++ = '\0';
-	name = without_blanks(line);
-	value = without_blanks(value);
+	name = fsd_text_trim(line);
+	value = fsd_text_trim(value);
 	if (!name[0] && !has_value)
 		return true;
-	/* Of systemd's EnvironmentFile: all of it may be in quotes, and no comment is behind it. */
+	/* Of systemd's EnvironmentFile: all of it may be in quotes. */
 	if (has_value && !strcmp(name, "OPTIONS"))
-		return take_words(config, is_quoted(value) ? value_of(value) : value);
+		return take_words(config, is_quoted(value) ? quoted_value(value) : value);
 	if (!has_value)
 		return take_option(config, name, NULL);
-	value = value_of(value);
+	if (value[0] != '"' && value[0] != '\'') {
+		value = bare_value(name, value);
+		return value && take_option(config, name, value);
+	}
+	value = quoted_value(value);
 	if (value)
 		return take_option(config, name, value);
 	fsd_complain("the quotes of '%s' have no end, or something is behind them", name);
@@ -243,10 +267,17 @@ static bool take_line(const struct fsd_config *config, char *line)
 /* Ends the line at `text` and returns the next one, or NULL. One that ends with a backslash goes on in the next. */
 static char *end_line(char *text, unsigned *number)
 {
+	const char first = text[strspn(text, " \t")];
 	char *end = strchr(text, '\n');
 
-	while (end && end > text && end[-1] == '\\' && text[strspn(text, " \t")] != '#') {
-		end[-1] = end[0] = ' ';
+	while (end && first != '#' && first != ';') {
+		char *last = end;
+
+		while (last > text && isblank((unsigned char)last[-1]))
+			last--;
+		if (last == text || last[-1] != '\\')
+			break;
+		last[-1] = end[0] = ' ';
 		end = strchr(end, '\n');
 		++*number;
 	}
@@ -259,21 +290,23 @@ static char *end_line(char *text, unsigned *number)
 bool fsd_config_read(const struct fsd_config *config, const char *path)
 {
 	const bool may_be_missing = path[0] == '-' && path[1] == '/';
-	char where[PATH_MAX + 16], *text = NULL, *next;
+	static char *whole; /* one file is read, and options point into it */
+	char where[PATH_MAX + 16], *next;
 	unsigned number = 1, first;
 	bool good = true;
 	int rv;
 
 	path += may_be_missing;
-	rv = read_text(path, &text);
+	free(whole);
+	whole = NULL;
+	rv = fsd_text_read_file(path, TEXT_MAX, &whole);
 	if (rv == -ENOENT && may_be_missing)
 		return true;
 	if (rv) {
-		fsd_complain("--config %s: %s", path,
-			     rv == -EINVAL ? "that is no text, or too long" : strerror(-rv));
+		fsd_complain("--config %s: %s", path, fsd_text_strerror(rv));
 		return false;
 	}
-	for (; text && good; text = next, number++) {
+	for (char *text = whole; text && good; text = next, number++) {
 		first = number;
 		next = end_line(text, &number);
 		snprintf(where, sizeof(where), "%s:%u", path, first);

@@ -3,10 +3,12 @@
  *   # a line for each option, by its name without dashes
  *   data   = /srv/dqlitefs
  *   listen = 10.0.0.1:7000
- *   match  = *.data            # again where the option may be repeated
+ *   match  = *.data            ; again where the option may be repeated
  *   match  = "a #1.data"       # in quotes: as it stands
  *   insecure                   # without a value; or with yes or no
  *   OPTIONS=--log-size 1G      # words of a command line, as the service's file had them before there were others
+ *
+ * A comment starts with # or ; at the start of a line or after a blank. node/text.h lists the accepted encodings.
  */
 #ifndef FUSEFS_CONFIG_H
 #define FUSEFS_CONFIG_H

@@ -25,6 +25,7 @@
 #include <sys/random.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "node/text.h"
 
 #define VERSION 1
 #define FILE_MAX 4096
@@ -107,8 +108,7 @@ out:
 
 int fsd_identity_read(int state_fd, struct fsd_identity *out, char errmsg[FSD_ERRMSG_SIZE])
 {
-	char text[FILE_MAX];
-	ssize_t len;
+	char *text = NULL;
 	int rv, fd = openat(state_fd, FSD_NODE_FILE, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 
 	if (fd < 0) {
@@ -116,11 +116,13 @@ int fsd_identity_read(int state_fd, struct fsd_identity *out, char errmsg[FSD_ER
 		return fsd_fail(errmsg, rv, "cannot open %s/%s: %s", FSD_STATE_DIR, FSD_NODE_FILE,
 				strerror(-rv));
 	}
-	len = read(fd, text, sizeof(text));
-	rv = len < 0 ? -errno : 0;
+	rv = fsd_text_read(fd, FILE_MAX, &text);
 	close(fd);
+	if (rv == -EILSEQ || rv == -EFBIG)
+		rv = -EINVAL;
 	if (!rv)
-		rv = parse(text, (size_t)len, out);
+		rv = parse(text, strlen(text), out);
+	free(text);
 	if (rv == -EPROTONOSUPPORT)
 		return fsd_fail(errmsg, rv, "%s/%s was written by a newer dqlitefs: use that one",
 				FSD_STATE_DIR, FSD_NODE_FILE);
