@@ -98,6 +98,7 @@ fusefs_sources = files(
   'ops/again.c',
   'ops/ahead.c',
   'ops/attr.c',
+  'ops/cached_shm.c',
   'ops/dir.c',
   'ops/file.c',
   'ops/given_up.c',

@@ -534,17 +534,35 @@ static int check_network(struct fsd_start *st)
 	return st->has_raft ? ask_again(st) : check_peer(st);
 }
 
+/* A cached -shm needs the thread pool of /dev/fuse (ops/cached_shm.h). */
+static int choose_paths(struct fsd_start *st, const char *no_passthrough)
+{
+	const struct fsd_options *o = st->options;
+	struct fsd *fs = st->fs;
+
+	if (no_passthrough && o->passthrough == FSD_USE_ON)
+		return fsd_fail(st->errmsg, -EOPNOTSUPP, "%s: or leave --passthrough=on out",
+				no_passthrough);
+	fs->cached_shm = no_passthrough || o->passthrough == FSD_USE_OFF;
+	if (fs->cached_shm && o->uring == FSD_USE_ON)
+		return fsd_fail(st->errmsg, -EOPNOTSUPP,
+				"--fuse-uring=on needs FUSE passthrough (%s): leave it out",
+				no_passthrough ? no_passthrough : "--passthrough=off was given");
+	return fsd_kernel_uring(fs->cached_shm ? FSD_USE_OFF : o->uring, &fs->uring, st->errmsg);
+}
+
 int fsd_start_check(struct fsd_start *st)
 {
 	struct fsd *fs = st->fs;
+	const char *no_passthrough;
 	int rv = 0;
 
 	if (geteuid() != 0)
 		return fsd_fail(st->errmsg, -EPERM, "mount needs root: run it with sudo");
-	if ((rv = fsd_kernel_check(st->errmsg)) || (rv = check_mountpoint(st)) ||
+	if ((rv = fsd_kernel_check(&no_passthrough, st->errmsg)) || (rv = check_mountpoint(st)) ||
 	    (rv = check_paths(st)) || (rv = check_nesting(st)) || (rv = check_data(st)) ||
 	    (rv = check_identity(st)) || (rv = check_network(st)) ||
-	    (rv = fsd_kernel_uring(st->options->uring, &fs->uring, st->errmsg)))
+	    (rv = choose_paths(st, no_passthrough)))
 		return rv;
 	fs->shm_fd = fsd_kernel_tmpfs(st->errmsg);
 	if (fs->shm_fd < 0)

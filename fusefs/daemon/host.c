@@ -15,6 +15,7 @@
 #include "daemon/watch.h"
 #include "daemon/wish.h"
 #include "mount/clone.h"
+#include "mount/forget.h"
 #include "mount/locks.h"
 #include "mount/locktrace.h"
 #include "mount/place.h"
@@ -23,6 +24,7 @@
 #include "node/process.h"
 #include "node/stop.h"
 #include "node/words.h"
+#include "ops/cached_shm.h"
 #include "ops/inode.h"
 #include "ops/moved.h"
 #include "ops/settle.h"
@@ -147,6 +149,26 @@ static int settle(void *ctx, struct wrep_file *file, int fd)
 		fsd_inode_unref(fs, inode);
 	}
 	return rv;
+}
+
+static bool read_cached(void *ctx, struct wrep_file *shm, void *buf, size_t len)
+{
+	struct fsd *fs = ctx;
+
+	return fsd_clone_is_there(fs->clone) &&
+	       fsd_cached_shm_retrieve(fs, fsd_inode_number(fs, shm), buf, len);
+}
+
+static int spoil_cached(void *ctx, struct wrep_file *shm)
+{
+	struct fsd *fs = ctx;
+	int rv = 0;
+
+	if (fsd_clone_is_there(fs->clone))
+		rv = fsd_forget_cached_wal_index(fsd_session_device(fs->session),
+						 fsd_inode_number(fs, shm));
+	report("invalidation of the wal-index", wrep_file_name(shm), rv);
+	return rv == -ENOENT ? 0 : rv;
 }
 
 static void moved(void *ctx, const char *path)
@@ -333,6 +355,8 @@ const struct wrep_host fsd_host_calls = {
 	.mounted_open = mounted_open,
 	.invalidate = invalidate,
 	.settle = settle,
+	.read_cached = read_cached,
+	.spoil_cached = spoil_cached,
 	.appears = appears,
 	.let_go = let_go,
 	.moved = moved,

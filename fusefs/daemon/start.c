@@ -283,6 +283,7 @@ static int start_replication(struct fsd_start *st)
 		.scrub_rate = st->options->scrub_rate,
 		.reader_limit_ms = st->options->reader_limit_ms,
 		.shm_fd = fs->shm_fd,
+		.cached_shm = fs->cached_shm,
 		.max_transaction_bytes = st->options->max_transaction_bytes,
 		.match = st->options->match,
 		.local_names = st->options->local,

@@ -17,19 +17,52 @@
 #define LOOK_NS 200000
 #define LOOKS_MAX 2500 /* without progress, where /proc does not tell what a helper does */
 
-/* Those that nobody has begun with: `*begun` of them somebody has. */
-static void forget_rest(const struct fsd_numbers *numbers, int device, _Atomic uint64_t *begun)
+static int forget_database(int device, uint64_t number)
 {
-	struct {
+	const struct {
 		struct fuse_out_header header;
 		struct fuse_notify_inval_inode_out inode;
-	} message = {.header = {.len = sizeof(message), .error = FUSE_NOTIFY_INVAL_INODE}};
-	uint64_t first, end = fsd_numbers_of_databases(numbers, &first);
+	} message = {.header = {.len = sizeof(message), .error = FUSE_NOTIFY_INVAL_INODE},
+		     .inode = {.ino = number}};
 
-	while ((message.inode.ino = first + atomic_fetch_add(begun, 1)) < end)
-		/* ENOENT: the kernel knows it no more, or never has. */
-		if (write(device, &message, sizeof(message)) < 0 && errno != ENOENT)
+	return write(device, &message, sizeof(message)) < 0 ? -errno : 0;
+}
+
+/* Its pages are changed, not dropped: a process that has them mapped would get SIGBUS. */
+int fsd_forget_cached_wal_index(int device, uint64_t number)
+{
+	struct __attribute__((packed)) {
+		struct fuse_out_header header;
+		struct fuse_notify_store_out store;
+		uint8_t is_init;
+	} message = {.header = {.len = sizeof(message), .error = FUSE_NOTIFY_STORE},
+		     .store = {.nodeid = number, .size = 1}};
+
+	for (unsigned copy = 0; copy < 2; copy++) {
+		message.store.offset = WREP_WAL_INDEX_INIT_BYTE(copy);
+		if (write(device, &message, sizeof(message)) < 0)
+			return -errno;
+	}
+	return 0;
+}
+
+/* The databases, then the cached -shm files, that nobody has begun with: `*begun` of them somebody has. */
+static void forget_rest(const struct fsd_numbers *numbers, int device, _Atomic uint64_t *begun)
+{
+	uint64_t first, shm;
+	const uint64_t end = fsd_numbers_of_databases(numbers, &first), databases = end - first;
+	int rv = 0;
+
+	while (!rv || rv == -ENOENT) { /* the kernel knows it no more, or never has */
+		const uint64_t next = atomic_fetch_add(begun, 1);
+
+		if (next < databases)
+			rv = forget_database(device, first + next);
+		else if (fsd_numbers_get_shm(numbers, next - databases, &shm))
+			rv = shm ? fsd_forget_cached_wal_index(device, shm) : 0;
+		else
 			return;
+	}
 }
 
 /* The helper waits in the kernel, and would until the connection's end. False: it has ended. */

@@ -27,4 +27,8 @@ void fsd_forget_databases_end(const struct fsd_numbers *numbers, int device);
  * -shm invalid. `dir` is the directory of their backing files. */
 void fsd_forget_wal_indexes(int dir);
 
+/* Without passthrough the wal-index is in the kernel's cache: make that of inode `number` invalid there.
+ * fsd_forget_databases() does so for all that are open. 0 or -errno; -ENOENT: the kernel does not know the inode. */
+int fsd_forget_cached_wal_index(int device, uint64_t number);
+
 #endif

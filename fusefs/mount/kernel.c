@@ -132,10 +132,21 @@ out:
 	return rv;
 }
 
-int fsd_kernel_check(char errmsg[FSD_ERRMSG_SIZE])
+static const char *why_no_passthrough(uint64_t flags, int error)
+{
+	if (!(flags & INIT_PASSTHROUGH))
+		return "this kernel has no FUSE passthrough; it needs Linux 6.9 or newer, built with "
+		       "CONFIG_FUSE_PASSTHROUGH";
+	if (error)
+		return "the kernel refuses FUSE passthrough; it needs CAP_SYS_ADMIN outside of a "
+		       "user namespace";
+	return NULL;
+}
+
+int fsd_kernel_check(const char **no_passthrough, char errmsg[FSD_ERRMSG_SIZE])
 {
 	uint64_t flags = 0;
-	int passthrough, rv, device = open("/dev/fuse", O_RDWR | O_CLOEXEC);
+	int passthrough = 0, rv, device = open("/dev/fuse", O_RDWR | O_CLOEXEC);
 
 	if (device < 0) {
 		rv = -errno;
@@ -150,20 +161,10 @@ int fsd_kernel_check(char errmsg[FSD_ERRMSG_SIZE])
 		return fsd_fail(
 			errmsg, rv,
 			"cannot make a FUSE file system (%s): dqlitefs needs the capability "
-			"CAP_SYS_ADMIN and Linux 6.9 or newer",
+			"CAP_SYS_ADMIN and Linux 5.10 or newer",
 			strerror(-rv));
-	if (!(flags & INIT_PASSTHROUGH)) {
-		return fsd_fail(
-			errmsg, -EOPNOTSUPP,
-			"this kernel has no FUSE passthrough: boot Linux 6.9 or newer, built with "
-			"CONFIG_FUSE_PASSTHROUGH");
-	}
-	if (passthrough)
-		snprintf(errmsg, FSD_ERRMSG_SIZE,
-			 "the kernel refuses FUSE passthrough (%s): run dqlitefs outside of user "
-			 "namespaces, with the capability CAP_SYS_ADMIN",
-			 strerror(-passthrough));
-	return passthrough;
+	*no_passthrough = why_no_passthrough(flags, passthrough);
+	return 0;
 }
 
 /* The parameter is the whole machine's, but only says what a file system may ask for. */

@@ -8,8 +8,9 @@
 /* Whether to use a kernel feature that has a fallback: where it exists, always (or fail), or never. */
 enum fsd_use { FSD_USE_AUTO, FSD_USE_ON, FSD_USE_OFF };
 
-/* Is /dev/fuse there, and does the kernel have FUSE passthrough? 0, or -errno with one line. */
-int fsd_kernel_check(char errmsg[FSD_ERRMSG_SIZE]);
+/* Is /dev/fuse there, and may this process make a FUSE file system? 0, or -errno with one line. `*no_passthrough`
+ * gets NULL if FUSE passthrough can be used, or else the cause and the remedy, as a constant string. */
+int fsd_kernel_check(const char **no_passthrough, char errmsg[FSD_ERRMSG_SIZE]);
 
 /* Can requests go over io_uring, as they shall but with FSD_USE_OFF? Where the kernel has it switched off, this switches
  * it on. `*use` gets the answer; 0, or -errno with one line when FSD_USE_ON was asked for and cannot be. */

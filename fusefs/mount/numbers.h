@@ -29,4 +29,10 @@ uint64_t fsd_numbers_of_databases(const struct fsd_numbers *n, uint64_t *first);
  * one of the next mount. */
 uint64_t fsd_numbers_place(uint64_t number);
 
+/* The guard also has to name each -shm that is open without passthrough. Put its number into a slot, which is the
+ * descriptor of its backing file, or 0 when it is closed. 0, or -EMFILE beyond a million. [one thread at a time] */
+int fsd_numbers_set_shm(struct fsd_numbers *n, int slot, uint64_t number);
+/* What is in a slot. False: neither this one nor any later one was used. */
+bool fsd_numbers_get_shm(const struct fsd_numbers *n, uint64_t slot, uint64_t *number);
+
 #endif

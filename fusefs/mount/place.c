@@ -173,8 +173,9 @@ int fsd_place_mount(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 	rv = fsd_clone_open(fs);
 	if (rv)
 		return fsd_fail(errmsg, rv, "cannot clone the mount: %s", strerror(-rv));
-	fsd_log('I', "mounted mountpoint=%s data=%s transport=%s", fs->mountpoint, fs->data_path,
-		fsd_session_is_over_uring(fs->session) ? "io_uring" : "/dev/fuse");
+	fsd_log('I', "mounted mountpoint=%s data=%s transport=%s shm=%s", fs->mountpoint,
+		fs->data_path, fsd_session_is_over_uring(fs->session) ? "io_uring" : "/dev/fuse",
+		fs->cached_shm ? "cached" : "passthrough");
 	return 0;
 }
 

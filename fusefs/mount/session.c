@@ -15,6 +15,7 @@
 #include "node/stop.h"
 
 #define INIT_TIMEOUT_S 10
+#define CACHED_SHM_THREADS 1024
 
 struct fsd_session {
 	struct fuse_session *fuse;
@@ -24,13 +25,13 @@ struct fsd_session {
 	pthread_mutex_t lock;
 	pthread_cond_t changed;
 	bool init_done GUARDED_BY(lock);
-	bool passthrough GUARDED_BY(lock); /* as INIT said */
+	bool serves_shm GUARDED_BY(lock); /* as INIT said */
 };
 
-void fsd_session_init_done(struct fsd_session *s, bool passthrough)
+void fsd_session_init_done(struct fsd_session *s, bool serves_shm)
 {
 	pthread_mutex_lock(&s->lock);
-	s->passthrough = passthrough;
+	s->serves_shm = serves_shm;
 	s->init_done = true;
 	pthread_cond_broadcast(&s->changed);
 	pthread_mutex_unlock(&s->lock);
@@ -49,6 +50,11 @@ bool fsd_session_is_over_uring(struct fsd_session *s)
 int fsd_session_invalidate(struct fsd_session *s, uint64_t number, uint64_t off, uint64_t len)
 {
 	return fuse_lowlevel_notify_inval_inode(s->fuse, number, (off_t)off, (off_t)len);
+}
+
+int fsd_session_retrieve(struct fsd_session *s, uint64_t number, size_t len, void *cookie)
+{
+	return fuse_lowlevel_notify_retrieve(s->fuse, number, len, 0, cookie);
 }
 
 int fsd_session_store_zeros(struct fsd_session *s, uint64_t number, uint64_t off, uint64_t end)
@@ -105,6 +111,9 @@ static void *session_main(void *arg)
 	prctl(PR_SET_NAME, "fsd-session");
 	if (config) {
 		fuse_loop_cfg_set_clone_fd(config, 0);
+		/* Threads start on demand. One has to be left for the -shm while others wait for it. */
+		if (fs->cached_shm)
+			fuse_loop_cfg_set_max_threads(config, CACHED_SHM_THREADS);
 		rv = fuse_session_loop_mt(fs->session->fuse, config);
 		fuse_loop_cfg_destroy(config);
 	}
@@ -200,7 +209,7 @@ static int wait_for_init(struct fsd_session *s)
 	pthread_mutex_lock(&s->lock);
 	while (!s->init_done && !rv)
 		rv = rlog_cond_wait(&s->changed, &s->lock, until_ns);
-	if (!rv && !s->passthrough)
+	if (!rv && !s->serves_shm)
 		rv = -EOPNOTSUPP;
 	pthread_mutex_unlock(&s->lock);
 	return rv;
@@ -219,8 +228,7 @@ int fsd_session_start(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 		return fsd_fail(
 			errmsg, rv,
 			rv == -EOPNOTSUPP
-				? "this kernel has no FUSE passthrough: boot Linux 6.9 or newer, "
-				  "built with CONFIG_FUSE_PASSTHROUGH"
+				? "the kernel refuses FUSE passthrough: mount with --passthrough=off"
 				: "the kernel did not start the file system: see its log (dmesg)");
 	return 0;
 }

@@ -26,8 +26,8 @@ int fsd_session_start(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE]);
  * is not there. [main thread] */
 void fsd_session_stop(struct fsd *fs);
 
-/* Told by the INIT request. [request thread] */
-void fsd_session_init_done(struct fsd_session *s, bool passthrough);
+/* Told by the INIT request. `serves_shm`: there is passthrough, or none is wanted. [request thread] */
+void fsd_session_init_done(struct fsd_session *s, bool serves_shm);
 
 /* Did the last request for the root's attributes come over io_uring? [any thread] */
 void fsd_session_note_uring(struct fsd_session *s, bool uring);
@@ -37,6 +37,10 @@ bool fsd_session_is_over_uring(struct fsd_session *s);
  * on). 0; what the kernel says: -ENOENT, -ENOTCONN and -ENODEV mean that there is nothing of it. Waits for
  * reads of it that are on their way. [any thread that serves no request] */
 int fsd_session_invalidate(struct fsd_session *s, uint64_t number, uint64_t off, uint64_t len);
+
+/* Ask the kernel for the first `len` bytes of the inode that it has cached. They come to the handler of
+ * retrieve_reply, with `cookie`. 0, or -errno: nothing will come. Never waits. [any thread] */
+int fsd_session_retrieve(struct fsd_session *s, uint64_t number, size_t len, void *cookie);
 
 /* Put zeros into the kernel's cache of the inode, from `off` to `end`, both at the beginning of a page. Its file is
  * no shorter than that from then on, for the kernel. Waits as above. [any thread that serves no request] */

@@ -11,6 +11,7 @@
 #include "ops/admission.h"
 #include "ops/again.h"
 #include "ops/ahead.h"
+#include "ops/cached_shm.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
 #include "ops/killpriv.h"
@@ -67,7 +68,11 @@ static void sync_or_flush(fuse_req_t req, struct fuse_file_info *fi,
 void fsd_op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	(void)ino;
-	sync_or_flush(req, fi, wrep_file_flush);
+	/* Before Linux 5.16 the kernel sends it for the daemon's own files, too, although they were opened with `noflush`. */
+	if (fi->fh & (FSD_FH_INTERNAL | FSD_FH_LOCK | FSD_FH_UNCOUNTED))
+		fuse_reply_err(req, 0);
+	else
+		sync_or_flush(req, fi, wrep_file_flush);
 }
 
 void fsd_op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
@@ -95,7 +100,9 @@ void fsd_op_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	if (fsd_enter_to_write_as(fs, req, internal || locks || uncounted)) {
 		struct wrep_file *file = inode->file;
 
-		if (file && wrep_file_kind(file) == WREP_SHM)
+		if (fi->fh & FSD_FH_CACHED_SHM)
+			fsd_cached_shm_release(fs, inode);
+		else if (file && wrep_file_kind(file) == WREP_SHM)
 			fsd_backing_put(req, inode);
 		if (locks) {
 			fsd_standin_release_lock(fs, inode);
@@ -123,6 +130,10 @@ void fsd_op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct 
 	size_t room = sizeof(own_buffer);
 	ssize_t len;
 
+	if (fi->fh & FSD_FH_CACHED_SHM) {
+		fsd_cached_shm_read(req, fi->fh, size, off);
+		return;
+	}
 	if (!fsd_enter(fs, req))
 		return;
 	/* Over io_uring the reply's place in the ring is the buffer: no copy. */
@@ -203,9 +214,14 @@ void fsd_op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t size, 
 {
 	struct fsd *fs = fsd_of(req);
 	struct wrep_file *file = fsd_fh_inode(fi->fh)->file;
-	struct fsd_pend *pend = fsd_pend_new(fs, req), *spare = NULL;
+	struct fsd_pend *pend, *spare = NULL;
 	int rv;
 
+	if (fi->fh & FSD_FH_CACHED_SHM) {
+		fsd_cached_shm_write(req, fi->fh, buf, size, off);
+		return;
+	}
+	pend = fsd_pend_new(fs, req);
 	if (!fi->writepage) /* what is written back from a mapping comes without the lock */
 		fsd_settle_heard(fs, fsd_fh_inode(fi->fh));
 	if (!pend)

@@ -11,7 +11,7 @@
 #include "ops/admission.h"
 #include "ops/handle.h"
 
-#define ALIGNMENT 32u
+#define ALIGNMENT 64u
 _Static_assert(FSD_FH_BITS < ALIGNMENT, "a file handle is an inode's address, with its bits");
 
 struct fsd_inodes {

@@ -15,6 +15,7 @@
 #include "ops/admission.h"
 #include "ops/again.h"
 #include "ops/attr.h"
+#include "ops/cached_shm.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
 #include "ops/lookup.h"
@@ -47,6 +48,8 @@ static int fill_open(struct fsd_pend *pend, struct fuse_file_info *fi)
 		}
 		return 0;
 	}
+	if (pend->fs->cached_shm)
+		return fsd_cached_shm_open(pend->fs, inode, fi);
 	fi->backing_id = fsd_backing_get(pend->req, inode);
 	if (fi->backing_id)
 		return 0;
@@ -58,7 +61,9 @@ static int fill_open(struct fsd_pend *pend, struct fuse_file_info *fi)
 /* The kernel did not take the open file: put everything back. Ends the pend's inode reference. */
 static void undo_open(struct fsd_pend *pend, const struct fuse_file_info *fi)
 {
-	if (fi && fi->backing_id)
+	if (fi && fi->fh & FSD_FH_CACHED_SHM)
+		fsd_cached_shm_release(pend->fs, pend->inode);
+	else if (fi && fi->backing_id)
 		fsd_backing_put(NULL, pend->inode); /* the answer has freed the request */
 	if (!pend->internal) {
 		fsd_release_app(pend->fs, pend->inode);
@@ -81,8 +86,8 @@ static void open_done(struct wrep_op *op, int result)
 		fsd_inode_unref(fs, pend->inode);
 		if (!pend->internal)
 			fsd_app_opens_sub(fs);
-	} else if (fill_open(pend, &fi)) {
-		fuse_reply_err(pend->req, EIO);
+	} else if ((result = fill_open(pend, &fi))) {
+		fuse_reply_err(pend->req, -result);
 		undo_open(pend, NULL);
 	} else if (fuse_reply_open(pend->req, &fi)) {
 		undo_open(pend, &fi);

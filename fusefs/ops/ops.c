@@ -10,7 +10,7 @@
  *
  * The kernel does by itself, since nothing here asks for it: POSIX and flock locks; the page
  * cache of databases and -wal, kept across opens and dropped only by name (EXPLICIT_INVAL_DATA);
- * reads, writes and mappings of -shm, which go straight to the backing file (passthrough). It keeps
+ * reads, writes and mappings of -shm, which go straight to the backing file (passthrough) or to its cache. It keeps
  * names and attributes as lookup.c and attr.c say.
  *
  * fsync is a commit for a database that is written without a journal, and nothing otherwise: what was
@@ -27,6 +27,7 @@
 #include "ops/admission.h"
 #include "ops/again.h"
 #include "ops/attr.h"
+#include "ops/cached_shm.h"
 #include "ops/dir.h"
 #include "ops/file.h"
 #include "ops/lookup.h"
@@ -40,7 +41,7 @@
 static void init(void *userdata, struct fuse_conn_info *conn)
 {
 	struct fsd *fs = userdata;
-	bool passthrough = fuse_set_feature_flag(conn, FUSE_CAP_PASSTHROUGH);
+	bool serves_shm = fs->cached_shm || fuse_set_feature_flag(conn, FUSE_CAP_PASSTHROUGH);
 
 	fuse_set_feature_flag(conn, FUSE_CAP_EXPLICIT_INVAL_DATA);
 	fuse_set_feature_flag(conn, FUSE_CAP_EXPORT_SUPPORT); /* the clone opens by number */
@@ -60,7 +61,7 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 	conn->max_background = 64;
 	/* Interrupted opens are noticed by open_queue.c; commits are waited for. */
 	conn->no_interrupt = 1;
-	fsd_session_init_done(fs->session, passthrough);
+	fsd_session_init_done(fs->session, serves_shm);
 }
 
 static void op_statfs(fuse_req_t req, fuse_ino_t ino)
@@ -251,6 +252,7 @@ const struct fuse_lowlevel_ops fsd_ops = {
 	.readdir = fsd_op_readdir,
 	.releasedir = fsd_op_releasedir,
 	.unlink = op_unlink,
+	.retrieve_reply = fsd_op_retrieve_reply,
 	.statfs = op_statfs,
 	.mknod = fsd_op_mknod,
 	.mkdir = op_mkdir,

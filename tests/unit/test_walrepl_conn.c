@@ -386,11 +386,22 @@ static void expect_equal(struct fixture *f)
 	free(b);
 }
 
+static bool cached_shm; /* all tests run twice: with a mapped wal-index, and with a mirror of it */
+
+static bool index_lags(int shm_fd, uint32_t frames, const uint32_t salt[2])
+{
+	struct wrep_wal_index_head head;
+
+	assert_int_equal(wrep_wal_index_read(shm_fd, &head), 0);
+	return wrep_wal_index_lags(&head, frames, salt);
+}
+
 static void b_open(struct fixture *f)
 {
 	struct wrep_conn_host host = {
 		.data_fd = f->dir_fd,
 		.shm_fd = f->dir_fd,
+		.cached_shm = cached_shm,
 		.mounted_open = mounted_open,
 		.invalidate = invalidate,
 		.settle = settle,
@@ -1113,12 +1124,13 @@ static void dead_writer_is_repaired(bool fence)
 	}
 	if (!fence)
 		wrep_conn_fence_open(f.b);
-	assert_int_equal(wrep_wal_index_repair(shm, frames, salt), 1);
-	assert_int_equal(wrep_wal_index_repair(shm, frames, salt), 0);
+	assert_true(index_lags(shm, frames, salt));
+	assert_int_equal(wrep_wal_index_spoil(shm), 1);
+	assert_false(index_lags(shm, frames, salt));
 	if (fence) /* nobody else can recover it then */
 		assert_int_equal(wrep_conn_fence_close(f.b, true), 0);
 	app_expect_version(&app, f.version);
-	assert_int_equal(wrep_wal_index_repair(shm, frames, salt), 0);
+	assert_false(index_lags(shm, frames, salt));
 	assert_int_equal(wrep_conn_fence_close(f.b, true), 0);
 	apply_random(&f, 10);
 	app_expect_version(&app, f.version);
@@ -1189,6 +1201,7 @@ int main(void)
 		cmocka_unit_test(dead_writer_with_closed_fence_recovered_by_closing_it),
 		cmocka_unit_test(apply_on_invalid_index_recovers_first),
 	};
+	int failed;
 
 	if (!load_stock()) {
 		printf("1..0 # SKIP the applications here need libsqlite3.so.0\n");
@@ -1196,5 +1209,7 @@ int main(void)
 	}
 	if (wrep_conn_init())
 		return 1;
-	return cmocka_run_group_tests_name("walrepl_conn", tests, NULL, NULL);
+	failed = cmocka_run_group_tests_name("walrepl_conn", tests, NULL, NULL);
+	cached_shm = true;
+	return failed + cmocka_run_group_tests_name("walrepl_conn_cached_shm", tests, NULL, NULL);
 }

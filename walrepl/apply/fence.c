@@ -26,6 +26,7 @@
 #include "db/db.h"
 #include "db/files.h"
 #include "db/pin.h"
+#include "db/shm.h"
 #include "db/side_stray.h"
 #include "db/table.h"
 #include "pages/capture.h"
@@ -34,7 +35,6 @@
 #include "snapshot/wal_hold.h"
 #include "sqlite/conn.h"
 #include "sqlite/journal_format.h"
-#include "sqlite/wal_index.h"
 #include "txn/discard.h"
 #include "txn/plain.h"
 #include "txn/sender.h"
@@ -297,8 +297,7 @@ static int64_t frames_in_use(struct wrep_db *db)
 	int64_t frames = -1;
 
 	if (shm && wrep_wal_content_position(db->capture, &at) == 0)
-		frames = wrep_wal_index_copied(shm->fd, at.frame_count, at.salt) ? 0
-										 : at.frame_count;
+		frames = wrep_shm_copied(shm, at.frame_count, at.salt) ? 0 : at.frame_count;
 	wrep_file_unref(shm);
 	return frames;
 }

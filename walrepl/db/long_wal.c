@@ -2,7 +2,7 @@
 
 #include "base/report.h"
 #include "base/wrep.h"
-#include "sqlite/wal_index.h"
+#include "db/shm.h"
 
 #define LONG_BYTES (64u << 20) /* SQLite's default is 1000 pages: 4 MiB of the usual ones */
 
@@ -11,12 +11,14 @@ uint64_t wrep_long_wal(struct wrep_db *db, char process[WREP_PROCESS_SIZE])
 	const struct wrep_host *host = &db->w->config.host;
 	struct wrep_file *shm = db->files[WREP_SHM];
 	bool old[WREP_SHM_READERS_COUNT];
+	struct wrep_wal_index_head head;
 	uint64_t bytes;
 
 	process[0] = '\0';
 	if (!db->opens || !shm || shm->fd < 0)
 		return 0;
-	bytes = (uint64_t)wrep_wal_index_frames(shm->fd, old) * db->state.sum.page_size;
+	wrep_shm_read_head(shm, &head);
+	bytes = (uint64_t)wrep_wal_index_frames(&head, old) * db->state.sum.page_size;
 	if (bytes < LONG_BYTES)
 		return 0;
 	for (uint64_t i = 0; i < WREP_SHM_READERS_COUNT && !process[0]; i++) {

@@ -4,16 +4,26 @@
 #include "base/report.h"
 #include "db/db.h"
 #include "db/local.h"
+#include "db/shm.h"
 #include "db/undecided.h"
 #include "file/becoming.h"
 #include "file/stray.h"
 #include "file/undecided.h"
 #include "pages/wal_content.h"
-#include "sqlite/wal_index.h"
 #include "txn/kept_attr.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/unjournaled.h"
+
+/* The kernel writes a cached -shm back before it tells of a close, so even the backing file has what the closing process
+ * published. db->lock held. */
+static bool index_lags(struct wrep_file *shm, const struct wrep_wal_position *at)
+{
+	struct wrep_wal_index_head head;
+
+	wrep_shm_read_head(shm, &head);
+	return wrep_wal_index_lags(&head, at->frame_count, at->salt);
+}
 
 /* db->lock held. */
 static void flush_shm(struct wrep_file *f, struct wrep_op *op)
@@ -27,13 +37,13 @@ static void flush_shm(struct wrep_file *f, struct wrep_op *op)
 	/* Under the fence only the daemon's SQLite writes, and it does not die half-way alone. */
 	if (db->files[WREP_SHM] != f || db->fenced || !db->capture || db->pending ||
 	    wrep_wal_content_position(db->capture, &at) != 0 || at.frame_count == 0 ||
-	    !wrep_wal_index_lags(f->fd, at.frame_count, at.salt))
+	    !index_lags(f, &at))
 		return;
 	/* Another process that holds the WAL write lock is about to update the wal-index itself. */
 	holder = host->lock_holder(ctx, f, WREP_SHM_WRITE);
 	if (holder && holder != host->process_of(ctx, op->tid)) /* not known: may live */
 		return;
-	if (wrep_wal_index_repair(f->fd, at.frame_count, at.salt) == 1)
+	if (index_lags(f, &at) && wrep_shm_spoil(f) == 0)
 		wrep_logf(db->w, 'I',
 			  "a writer died between its commit and the wal-index; the next "
 			  "reader recovers it database=%s frames=%u",

@@ -9,6 +9,7 @@
 #include "db/db.h"
 #include "db/files.h"
 #include "db/local.h"
+#include "db/shm.h"
 #include "db/undecided.h"
 #include "file/becoming.h"
 #include "file/file.h"
@@ -21,7 +22,6 @@
 #include "pages/overlay.h"
 #include "pages/wal_content.h"
 #include "snapshot/wal_hold.h"
-#include "sqlite/wal_index.h"
 #include "txn/commit.h"
 #include "txn/discard.h"
 #include "txn/intent.h"
@@ -266,13 +266,16 @@ static void log_not_captured(struct wrep_db *db, uint64_t off, int error)
 
 /* Has the writer of the last committed transaction of the -wal yet to publish it? He holds the WAL write lock until
  * he has: what is written to the -wal meanwhile is his, and of that transaction. (Without a wal-index,
- * locking_mode=EXCLUSIVE, nobody can tell.) db->lock held. */
+ * locking_mode=EXCLUSIVE, nobody can tell. Nor by an old one: a new transaction would pass for the last one, and be
+ * acknowledged without a majority.) db->lock held. */
 static bool is_unpublished(struct wrep_db *db)
 {
 	struct wrep_file *shm = wrep_db_file(db, WREP_SHM);
 	struct wrep_wal_position at;
+	struct wrep_wal_index_head head;
 	bool is = shm && wrep_wal_content_position(db->capture, &at) == 0 &&
-		  wrep_wal_index_lags(shm->fd, at.frame_count, at.salt);
+		  wrep_shm_read_head(shm, &head) &&
+		  wrep_wal_index_lags(&head, at.frame_count, at.salt);
 
 	wrep_file_unref(shm);
 	return is;

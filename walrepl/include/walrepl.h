@@ -76,6 +76,11 @@ struct wrep_host {
 	/* `file`, of which `fd` is a descriptor of `mounted_open`, was made longer. When this returns, no answer that
 	 * names a former size can make the kernel take that for the file's any more. 0 or -errno. [applier] */
 	int (*settle)(void *ctx, struct wrep_file *file, int fd);
+	/* With wrep_config.cached_shm only. Copy the first `len` bytes of a -shm out of the kernel's cache; false: it does not
+	 * have them. [any, even under a database's lock] */
+	bool (*read_cached)(void *ctx, struct wrep_file *shm, void *buf, size_t len);
+	/* Do to the kernel's cache of it what wrep_wal_index_spoil() did to the backing file. 0 or -errno. [the same] */
+	int (*spoil_cached)(void *ctx, struct wrep_file *shm);
 	/* `file`, of a database that was just created, is about to be found as `name`. True: applications have it
 	 * open already, since the mount gave them something in its place, and were counted by
 	 * wrep_file_adopt(); they cannot write to it until `let_go` is called, nor as long as `mounted_open`'s next
@@ -137,6 +142,7 @@ struct wrep_config {
 	int data_fd; /* directory of the backing files of *.db, -wal, -journal; stays the caller's */
 	int state_fd; /* directory of what walrepl keeps about them; stays the caller's */
 	int shm_fd;   /* directory, on a tmpfs, of the backing files of -shm; stays the caller's */
+	bool cached_shm; /* there is no passthrough: the kernel's cache of a -shm is newer than its backing file */
 	/* Bytes that a transaction may write; 0: WREP_TRANSACTION_BYTES_DEFAULT. What goes beyond it
 	 * gets -ENOSPC (SQLite: "database or disk is full", and rolls back). */
 	uint64_t max_transaction_bytes;
@@ -351,8 +357,11 @@ int wrep_file_fd(struct wrep_file *f);
 
 /* Make the wal-index invalid, whatever it says. A connection that has it open looks at the -wal
  * before it reads again, and so learns that it has lost that: what it has cached might be all that
- * it needs. 0 or -errno. */
+ * it needs. 1; 0: the file is too short to have one; -errno. */
 int wrep_wal_index_spoil(int shm_fd);
+
+/* The bytes of a -shm that this sets to zero: `isInit` in both copies of the header. */
+#define WREP_WAL_INDEX_INIT_BYTE(copy) (12u + 48u * (copy))
 
 ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off);
 

@@ -16,6 +16,7 @@
 #include "db/files.h"
 #include "db/pin.h"
 #include "db/seen.h"
+#include "db/shm.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "pages/capture.h"
@@ -72,8 +73,7 @@ static int take_from_all(struct wrep_db *db, struct wrep_former *old)
 			wrep_db_forget_file(db, k);
 		}
 		/* Else what readers have cached might be all that they need. */
-		if (old->files[WREP_SHM] && old->files[WREP_SHM]->fd >= 0)
-			wrep_wal_index_spoil(old->files[WREP_SHM]->fd);
+		wrep_shm_spoil(old->files[WREP_SHM]);
 		wrep_db_lose_users(db);
 	}
 	wrep_txn_unlock(db);

@@ -47,6 +47,7 @@
 #include "db/dir_move.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/shm.h"
 #include "db/state_files.h"
 #include "db/table.h"
 #include "pages/pagesum.h"
@@ -338,8 +339,7 @@ static void retire(struct wrep_db *db)
 	file[1] = db->files[WREP_WAL] ? wrep_file_ref(db->files[WREP_WAL]) : NULL;
 	if (file[0] && db->unjournaled.writer)
 		file[0]->lost = true;
-	if (db->files[WREP_SHM])
-		wrep_wal_index_spoil(db->files[WREP_SHM]->fd);
+	wrep_shm_spoil(db->files[WREP_SHM]);
 	if (!db->pending) {
 		wrep_db_lose_overlay(db);
 		wrep_db_forget_files(db);

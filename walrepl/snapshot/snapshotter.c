@@ -55,6 +55,7 @@
 #include "db/files.h"
 #include "db/long_wal.h"
 #include "db/pin.h"
+#include "db/shm.h"
 #include "db/side_stray.h"
 #include "db/spool.h"
 #include "db/sync.h"
@@ -66,7 +67,6 @@
 #include "snapshot/current_manifest.h"
 #include "snapshot/wal_hold.h"
 #include "sqlite/conn.h"
-#include "sqlite/wal_index.h"
 #include "txn/multi_commit.h"
 #include "txn/plain.h"
 #include "txn/sender.h"
@@ -162,7 +162,7 @@ static int note(struct wrep_db *db, struct wrep_manifest_db *d, struct wrep_sync
 			at.frame_count = 0;
 	}
 	shm = at.frame_count ? wrep_db_file(db, WREP_SHM) : NULL;
-	if (at.frame_count && !(shm && wrep_wal_index_copied(shm->fd, at.frame_count, at.salt))) {
+	if (at.frame_count && !wrep_shm_copied(shm, at.frame_count, at.salt)) {
 		d->wal_frames = at.frame_count;
 		memcpy(d->wal_salt, at.salt, sizeof d->wal_salt);
 		wrep_wal_hold(db);

@@ -82,7 +82,10 @@ static int sqlite_errno(int rc)
 static int conn_errno(struct wrep_conn *c, int rc)
 {
 	int transient = (rc & 0xff) == SQLITE_CANTOPEN ? wrep_vfs_transient_error(c->vfs) : 0;
+	const int shm_rc = wrep_vfs_shm_result(c->vfs);
 
+	if (rc == SQLITE_OK)
+		rc = shm_rc;
 	c->code = rc;
 	c->failure = wrep_vfs_take_failure(c->vfs);
 	return transient ? transient : sqlite_errno(rc);
@@ -355,7 +358,10 @@ int wrep_conn_apply_wal(struct wrep_conn *c, const struct wrep_conn_txn *txn)
 	rc = sqlite3_wal_append(c->db, "main", (int)txn->page_size, txn->page_count,
 				(int)txn->image_count, append_fetch, &a);
 	wrep_vfs_keep_wal(c->vfs, false);
-	return a.error ? a.error : conn_errno(c, rc);
+	rc = conn_errno(c, rc);
+	if (a.error)
+		c->code = SQLITE_OK; /* it was not SQLite that failed */
+	return a.error ? a.error : rc;
 }
 
 /* Some images of a transaction, in order. */

@@ -25,12 +25,13 @@ struct wrep_vfs {
 	bool shared;	/* SQLite holds SHARED */
 	unsigned held;	/* WREP_HOLD_*, conn.c's */
 
-	int shm_fd;	 /* backing; -1 while SQLite is not attached to the wal-index */
+	int shm_fd;	 /* backing, or with a mirror mounted; -1 while SQLite is not attached to the wal-index */
 	int shm_lock_fd; /* mounted */
 	unsigned shm_shared, shm_exclusive; /* SQLite's locks, a bit each */
 	bool keep_wal;
 	int transient_error; /* the last open failed for it: -EMFILE, -ENFILE, -EBUSY, or 0 */
 	struct wrep_vfs_failure failure; /* the last one that nobody took */
+	struct wrep_shm_mirror *mirror; /* with host.cached_shm; it owns the regions then */
 	void **regions;
 	int region_count, region_size;
 };

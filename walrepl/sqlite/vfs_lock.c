@@ -1,7 +1,8 @@
 /* The byte locks of a database, and its wal-index.
  *
  * The -shm is one file seen on two ways: its backing file is what we map and size, and its name in
- * the mount, which the kernel passes through to the same backing file, is what we lock.
+ * the mount, which the kernel passes through to the same backing file, is what we lock. Without
+ * passthrough everything goes through the mount, and nothing is mapped (shm_mirror.h).
  *
  *	byte of the -shm    120      121    122      123..127    128
  *	lock                WRITE    CKPT   RECOVER  READ(0..4)  dead-man switch
@@ -24,7 +25,9 @@
 #include <unistd.h>
 
 #include "base/alarm.h"
+#include "base/io.h"
 #include "sqlite/file_format.h"
+#include "sqlite/shm_mirror.h"
 #include "sqlite/vfs_file.h"
 #include "sqlite/wal_index.h"
 
@@ -62,6 +65,19 @@ static int lock_rc(struct wrep_vfs *v, int r, int ioerr)
 	return wrep_vfs_fails(v, "lock", -r, ioerr);
 }
 
+static void took_wal_write_lock(struct wrep_vfs *v)
+{
+	if (v->mirror)
+		wrep_shm_mirror_reload_tables(v->mirror);
+}
+
+static void now_holds(struct wrep_vfs *v, unsigned lock)
+{
+	v->held |= lock;
+	if (lock == WREP_HOLD_WAL_WRITE)
+		took_wal_write_lock(v);
+}
+
 int wrep_vfs_hold(struct wrep_vfs *v, unsigned lock)
 {
 	int r;
@@ -90,7 +106,7 @@ int wrep_vfs_hold(struct wrep_vfs *v, unsigned lock)
 		return -EINVAL;
 	}
 	if (r == 0)
-		v->held |= lock;
+		now_holds(v, lock);
 	return r;
 }
 
@@ -113,7 +129,7 @@ int wrep_vfs_await(struct wrep_vfs *v, unsigned lock, uint64_t ns)
 	r = fcntl(fd, F_OFD_SETLKW, &l) ? -errno : 0;
 	wrep_alarm_end(&alarm);
 	if (r == 0)
-		v->held |= lock;
+		now_holds(v, lock);
 	return r == -EINTR ? -EBUSY : r;
 }
 
@@ -222,10 +238,20 @@ static int shm_dead_man_switch(struct wrep_vfs *v)
 	return lock_rc(v, byte_lock(v->shm_lock_fd, F_RDLCK, SHM_DMS, 1), SQLITE_IOERR_LOCK);
 }
 
+/* A mapping is made of whole pages, which may be larger than a region (os_unix.c, unixShmRegionPerMap()). */
+static int regions_per_map(int region_size)
+{
+	const long page_size = sysconf(_SC_PAGESIZE);
+
+	return page_size > region_size ? (int)(page_size / region_size) : 1;
+}
+
 void wrep_vfs_detach(struct wrep_vfs *v)
 {
-	for (int i = 0; i < v->region_count; i++)
-		munmap(v->regions[i], (size_t)v->region_size);
+	for (int i = 0; !v->mirror && i < v->region_count; i += regions_per_map(v->region_size))
+		munmap(v->regions[i], (size_t)v->region_size * regions_per_map(v->region_size));
+	wrep_shm_mirror_free(v->mirror);
+	v->mirror = NULL;
 	free(v->regions);
 	v->regions = NULL;
 	v->region_count = 0;
@@ -250,30 +276,65 @@ static int shm_open_locked(struct wrep_vfs *v)
 		v->shm_lock_fd = -1;
 		return SQLITE_CANTOPEN;
 	}
-	v->shm_fd = openat(v->host.shm_fd, v->shm_name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
+	v->shm_fd = v->host.cached_shm
+			    ? fcntl(v->shm_lock_fd, F_DUPFD_CLOEXEC, 0)
+			    : openat(v->host.shm_fd, v->shm_name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
 	wrep_vfs_opened(v, "open of the -shm", v->shm_fd < 0 ? -errno : 0);
 	rc = v->shm_fd < 0 ? SQLITE_CANTOPEN : shm_dead_man_switch(v);
+	if (!rc && v->host.cached_shm && !(v->mirror = wrep_shm_mirror_new(v->shm_fd)))
+		rc = SQLITE_IOERR_NOMEM;
 	if (rc)
 		wrep_vfs_detach(v);
 	return rc;
 }
 
-/* Make the -shm at least `size` long. Allocating now is what keeps a full tmpfs from becoming a
+/* Make the -shm, which has `was` bytes, `size` long. Allocating now is what keeps a full tmpfs from becoming a
  * SIGBUS at some later store. The bytes that are there already stay as they are. */
-static int shm_extend(struct wrep_vfs *v, off_t size)
+static int shm_extend(struct wrep_vfs *v, off_t was, off_t size)
 {
 	int r;
 
-	do
-		r = posix_fallocate(v->shm_fd, 0, size);
-	while (r == EINTR);
+	if (v->mirror) { /* the mount has no fallocate(2) */
+		void *zeros = calloc(1, (size_t)(size - was));
+
+		r = zeros ? -wrep_write_all(v->shm_fd, zeros, (size_t)(size - was), (uint64_t)was)
+			  : ENOMEM;
+		free(zeros);
+	} else {
+		do
+			r = posix_fallocate(v->shm_fd, 0, size);
+		while (r == EINTR);
+	}
 	return r ? wrep_vfs_fails(v, "allocate the -shm", r, SQLITE_IOERR_SHMSIZE) : SQLITE_OK;
+}
+
+/* The next region, or all those of the next page. */
+static int add_regions(struct wrep_vfs *v)
+{
+	const size_t size = (size_t)v->region_size;
+	const int count = regions_per_map(v->region_size);
+	char *map;
+
+	if (v->mirror) {
+		int r = wrep_shm_mirror_add(v->mirror, size, &v->regions[v->region_count]);
+
+		if (r)
+			return wrep_vfs_fails(v, "read the -shm", -r, SQLITE_IOERR_SHMMAP);
+		v->region_count++;
+		return SQLITE_OK;
+	}
+	map = mmap(NULL, size * count, PROT_READ | PROT_WRITE, MAP_SHARED, v->shm_fd,
+		   (off_t)(v->region_count * size));
+	if (map == MAP_FAILED)
+		return wrep_vfs_fails(v, "map the -shm", errno, SQLITE_IOERR_SHMMAP);
+	for (int i = 0; i < count; i++)
+		v->regions[v->region_count++] = map + i * size;
+	return SQLITE_OK;
 }
 
 int wrep_vfs_shm_map(sqlite3_file *file, int region, int size, int extend, void volatile **out)
 {
 	struct wrep_vfs *v = ((struct wrep_vfs_file *)file)->v;
-	off_t want = ((off_t)region + 1) * size;
 	struct stat st;
 	void **grown;
 	int rc;
@@ -285,6 +346,9 @@ int wrep_vfs_shm_map(sqlite3_file *file, int region, int size, int extend, void 
 			return rc;
 	}
 	if (region >= v->region_count) {
+		const int per_map = regions_per_map(size), count = (region / per_map + 1) * per_map;
+		const off_t want = (off_t)count * size;
+
 		assert(v->region_count == 0 || v->region_size == size);
 		v->region_size = size;
 		if (fstat(v->shm_fd, &st))
@@ -292,31 +356,26 @@ int wrep_vfs_shm_map(sqlite3_file *file, int region, int size, int extend, void 
 		if (st.st_size < want) {
 			if (!extend)
 				return SQLITE_OK;
-			rc = shm_extend(v, want);
+			rc = shm_extend(v, st.st_size, want);
 			if (rc)
 				return rc;
 		}
-		grown = realloc(v->regions, (size_t)(region + 1) * sizeof(*grown));
+		grown = realloc(v->regions, (size_t)count * sizeof(*grown));
 		if (!grown)
 			return SQLITE_IOERR_NOMEM;
 		v->regions = grown;
-		while (v->region_count <= region) {
-			void *p = mmap(NULL, (size_t)size, PROT_READ | PROT_WRITE, MAP_SHARED,
-				       v->shm_fd, (off_t)v->region_count * size);
-
-			if (p == MAP_FAILED)
-				return wrep_vfs_fails(v, "map the -shm", errno,
-						      SQLITE_IOERR_SHMMAP);
-			v->regions[v->region_count++] = p;
+		while (v->region_count < count) {
+			rc = add_regions(v);
+			if (rc)
+				return rc;
 		}
 	}
 	*out = v->regions[region];
 	return SQLITE_OK;
 }
 
-int wrep_vfs_shm_lock(sqlite3_file *file, int first, int n, int flags)
+static int shm_lock(struct wrep_vfs *v, int first, int n, int flags)
 {
-	struct wrep_vfs *v = ((struct wrep_vfs_file *)file)->v;
 	unsigned mask = (1u << (first + n)) - (1u << first);
 	off_t start = SHM_LOCK_BASE + first;
 	short type = flags & SQLITE_SHM_EXCLUSIVE ? F_WRLCK : F_RDLCK;
@@ -340,6 +399,8 @@ int wrep_vfs_shm_lock(sqlite3_file *file, int first, int n, int flags)
 		r = byte_lock(v->shm_lock_fd, type, start, len);
 	if (r)
 		return lock_rc(v, r, SQLITE_IOERR_SHMLOCK);
+	if (first == SHM_WRITE && type == F_WRLCK && !write_held)
+		took_wal_write_lock(v);
 
 	v->shm_shared &= ~mask;
 	v->shm_exclusive &= ~mask;
@@ -350,10 +411,44 @@ int wrep_vfs_shm_lock(sqlite3_file *file, int first, int n, int flags)
 	return SQLITE_OK;
 }
 
+/* A failure is kept for wrep_vfs_shm_result(), and fails every lock until then. */
+static void store_mirror(struct wrep_vfs *v)
+{
+	if (v->mirror)
+		wrep_shm_mirror_store(v->mirror, v->shm_exclusive & 1u << SHM_WRITE);
+}
+
+int wrep_vfs_shm_lock(sqlite3_file *file, int first, int n, int flags)
+{
+	struct wrep_vfs *v = ((struct wrep_vfs_file *)file)->v;
+	int rc, r;
+
+	store_mirror(v);
+	rc = shm_lock(v, first, n, flags);
+	if (rc || !v->mirror || flags & SQLITE_SHM_UNLOCK)
+		return rc;
+	r = wrep_shm_mirror_load(v->mirror);
+	if (!r)
+		return SQLITE_OK;
+	shm_lock(v, first, n, SQLITE_SHM_UNLOCK);
+	return wrep_vfs_fails(v, "read the -shm", -r, SQLITE_IOERR_SHMLOCK);
+}
+
 void wrep_vfs_shm_barrier(sqlite3_file *file)
 {
-	(void)file;
+	struct wrep_vfs *v = ((struct wrep_vfs_file *)file)->v;
+
 	__sync_synchronize();
+	store_mirror(v);
+	if (v->mirror)
+		wrep_shm_mirror_load(v->mirror);
+}
+
+int wrep_vfs_shm_result(struct wrep_vfs *v)
+{
+	const int r = v->mirror ? wrep_shm_mirror_take_error(v->mirror) : 0;
+
+	return r ? wrep_vfs_fails(v, "use the -shm", -r, SQLITE_IOERR_SHMLOCK) : SQLITE_OK;
 }
 
 /* Never deletes: the last one out is not us, see above. */

@@ -29,6 +29,10 @@ unsigned wrep_vfs_held(const struct wrep_vfs *v);
 /* Has SQLite attached to the wal-index? */
 bool wrep_vfs_in_wal(const struct wrep_vfs *v);
 
+/* SQLite ignores the result of an unlock, so it does not know when its changes did not reach a cached -shm. Ask after
+ * each call of SQLite's: SQLITE_OK, or the error, once. */
+int wrep_vfs_shm_result(struct wrep_vfs *v);
+
 /* From now on SQLite finds the checkpoint lock taken, and so starts no -wal over
  * (sqlite/0002-*.patch). */
 void wrep_vfs_keep_wal(struct wrep_vfs *v, bool keep);

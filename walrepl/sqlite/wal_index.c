@@ -87,83 +87,77 @@ static bool header_lags(const struct shm_header *h, uint32_t frames, const uint3
 	       wrep_get_be32((const uint8_t *)h->salt) != wrep_get_be32((const uint8_t *)salt) + 1;
 }
 
-/* 1: it lags; 0: all is well, or there is none yet; -errno. */
-static int index_lags(int shm_fd, uint32_t frames, const uint32_t salt[2])
-{
+struct shm_head {
 	struct shm_header h[2];
-	ssize_t n = pread(shm_fd, h, sizeof(h), 0);
+	uint32_t backfill, marks[WREP_SHM_READERS_COUNT];
+	uint32_t rest[4];
+};
+_Static_assert(sizeof(struct shm_head) == sizeof(struct wrep_wal_index_head), "its layout");
+_Static_assert(offsetof(struct shm_head, h[1].is_init) == WREP_WAL_INDEX_INIT_BYTE(1), "the same");
 
-	if (n < 0)
-		return -errno;
-	if (n < (ssize_t)sizeof(h))
-		return 0; /* nobody has written one yet */
-	return memcmp(&h[0], &h[1], sizeof(h[0])) == 0 && header_valid(&h[0]) &&
-	       header_lags(&h[0], frames, salt);
+/* False: there is no valid wal-index, or it is being written. */
+static bool parse(const struct wrep_wal_index_head *head, struct shm_head *out)
+{
+	memcpy(out, head->bytes, sizeof(*out));
+	return memcmp(&out->h[0], &out->h[1], sizeof(out->h[0])) == 0 && header_valid(&out->h[0]);
 }
 
-bool wrep_wal_index_lags(int shm_fd, uint32_t frames, const uint32_t salt[2])
+int wrep_wal_index_read(int shm_fd, struct wrep_wal_index_head *out)
 {
-	return index_lags(shm_fd, frames, salt) == 1;
+	memset(out, 0, sizeof(*out));
+	return pread(shm_fd, out->bytes, sizeof(out->bytes), 0) < 0 ? -errno : 0;
 }
 
-uint32_t wrep_wal_index_frames(int shm_fd, bool old[WREP_SHM_READERS_COUNT])
+bool wrep_wal_index_is_valid(const struct wrep_wal_index_head *head)
 {
-	struct {
-		struct shm_header h[2];
-		uint32_t backfill, marks[WREP_SHM_READERS_COUNT];
-	} index;
+	struct shm_head index;
 
-	if (pread(shm_fd, &index, sizeof(index), 0) != sizeof(index) ||
-	    memcmp(&index.h[0], &index.h[1], sizeof(index.h[0])) || !header_valid(&index.h[0]))
+	return parse(head, &index);
+}
+
+bool wrep_wal_index_lags(const struct wrep_wal_index_head *head, uint32_t frames,
+			 const uint32_t salt[2])
+{
+	struct shm_head index;
+
+	return parse(head, &index) && header_lags(&index.h[0], frames, salt);
+}
+
+uint32_t wrep_wal_index_frames(const struct wrep_wal_index_head *head,
+			       bool old[WREP_SHM_READERS_COUNT])
+{
+	struct shm_head index;
+
+	if (!parse(head, &index))
 		return 0;
 	for (size_t i = 0; i < WREP_SHM_READERS_COUNT; i++)
 		old[i] = index.marks[i] < index.h[0].max_frame;
 	return index.h[0].max_frame;
 }
 
-bool wrep_wal_index_copied(int shm_fd, uint32_t frames, const uint32_t salt[2])
+bool wrep_wal_index_copied(const struct wrep_wal_index_head *head, uint32_t frames,
+			   const uint32_t salt[2])
 {
-	struct {
-		struct shm_header h[2];
-		uint32_t backfill;
-	} index;
+	struct shm_head index;
 
-	return pread(shm_fd, &index, sizeof(index), 0) == sizeof(index) &&
-	       memcmp(&index.h[0], &index.h[1], sizeof(index.h[0])) == 0 &&
-	       header_valid(&index.h[0]) &&
-	       memcmp(index.h[0].salt, salt, sizeof(index.h[0].salt)) == 0 &&
+	return parse(head, &index) && memcmp(index.h[0].salt, salt, sizeof(index.h[0].salt)) == 0 &&
 	       index.backfill >= frames;
-}
-
-/* There is a header. */
-static int invalidate(int shm_fd)
-{
-	const uint8_t invalid = 0;
-
-	for (size_t i = 0; i < 2; i++) {
-		off_t at = (off_t)(i * sizeof(struct shm_header) +
-				   offsetof(struct shm_header, is_init));
-		ssize_t n = pwrite(shm_fd, &invalid, 1, at);
-
-		if (n != 1)
-			return n < 0 ? -errno : -EIO;
-	}
-	return 0;
-}
-
-int wrep_wal_index_repair(int shm_fd, uint32_t frames, const uint32_t salt[2])
-{
-	int lags = index_lags(shm_fd, frames, salt);
-	int rc = lags == 1 ? invalidate(shm_fd) : 0;
-
-	return rc ? rc : lags;
 }
 
 int wrep_wal_index_spoil(int shm_fd)
 {
+	const uint8_t invalid = 0;
 	struct stat st;
 
 	if (fstat(shm_fd, &st) < 0)
 		return -errno;
-	return st.st_size < (off_t)(2 * sizeof(struct shm_header)) ? 0 : invalidate(shm_fd);
+	if (st.st_size < (off_t)(2 * sizeof(struct shm_header)))
+		return 0;
+	for (unsigned copy = 0; copy < 2; copy++) {
+		ssize_t n = pwrite(shm_fd, &invalid, 1, WREP_WAL_INDEX_INIT_BYTE(copy));
+
+		if (n != 1)
+			return n < 0 ? -errno : -EIO;
+	}
+	return 1;
 }

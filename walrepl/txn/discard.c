@@ -13,6 +13,7 @@
 #include "db/db.h"
 #include "db/files.h"
 #include "db/pin.h"
+#include "db/shm.h"
 #include "db/users.h"
 #include "pages/overlay.h"
 #include "record/entry.h"
@@ -135,8 +136,7 @@ bool wrep_db_revoke(struct wrep_db *db, bool lost)
 	if (old[1])
 		old[1]->revoked = true;
 	wrep_db_forget_file(db, WREP_WAL);
-	if (db->files[WREP_SHM] && db->files[WREP_SHM]->fd >= 0)
-		wrep_wal_index_spoil(db->files[WREP_SHM]->fd);
+	wrep_shm_spoil(db->files[WREP_SHM]);
 	unlinkat(wrep_dir_fd(w, WREP_SHM), name, 0);
 	wrep_db_forget_file(db, WREP_SHM);
 	wrep_db_lose_users(db);

@@ -1,0 +1,133 @@
+#include "ops/cached_shm.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+#include "guarded.h"
+#include "mount/numbers.h"
+#include "mount/session.h"
+#include "ops/handle.h"
+#include "ops/inode.h"
+
+#define RETRIEVE_TIMEOUT_NS (5 * RLOG_NS_PER_S)
+
+/* A leaf. It guards the inodes' `backing_` fields, too. */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static pthread_cond_t answered = PTHREAD_COND_INITIALIZER;
+
+/* The descriptor is our own: walrepl closes its files while the kernel may still write pages back. */
+static int first_open(struct fsd *fs, struct fsd_inode *inode) REQUIRES(lock)
+{
+	int rv, fd = fcntl(wrep_file_fd(inode->file), F_DUPFD_CLOEXEC, 0);
+
+	if (fd < 0)
+		return -errno;
+	rv = fsd_numbers_set_shm(fs->numbers, fd, inode->id);
+	if (rv)
+		close(fd);
+	else
+		inode->backing_id = fd;
+	return rv;
+}
+
+int fsd_cached_shm_open(struct fsd *fs, struct fsd_inode *inode, struct fuse_file_info *fi)
+{
+	int rv;
+
+	pthread_mutex_lock(&lock);
+	rv = inode->backing_opens ? 0 : first_open(fs, inode);
+	if (!rv)
+		inode->backing_opens++;
+	pthread_mutex_unlock(&lock);
+	if (rv)
+		return rv;
+	fi->fh |= FSD_FH_CACHED_SHM;
+	fi->keep_cache = 1; /* the backing file never has anything newer */
+	return 0;
+}
+
+void fsd_cached_shm_release(struct fsd *fs, struct fsd_inode *inode)
+{
+	pthread_mutex_lock(&lock);
+	if (!--inode->backing_opens) {
+		fsd_numbers_set_shm(fs->numbers, inode->backing_id, 0);
+		close(inode->backing_id);
+		inode->backing_id = 0;
+	}
+	pthread_mutex_unlock(&lock);
+}
+
+void fsd_cached_shm_read(fuse_req_t req, uint64_t fh, size_t size, off_t off)
+{
+	struct fuse_bufvec bytes = FUSE_BUFVEC_INIT(size);
+
+	bytes.buf[0].flags = FUSE_BUF_IS_FD | FUSE_BUF_FD_SEEK;
+	bytes.buf[0].fd = fsd_fh_inode(fh)->backing_id;
+	bytes.buf[0].pos = off;
+	fuse_reply_data(req, &bytes, FUSE_BUF_NO_SPLICE);
+}
+
+void fsd_cached_shm_write(fuse_req_t req, uint64_t fh, const char *buf, size_t size, off_t off)
+{
+	const ssize_t written = pwrite(fsd_fh_inode(fh)->backing_id, buf, size, off);
+
+	if (written < 0)
+		fuse_reply_err(req, errno);
+	else
+		fuse_reply_write(req, (size_t)written);
+}
+
+/* The caller frees it when it is answered. The reply frees it when the caller has given up. */
+struct retrieval {
+	enum { WAITING, ANSWERED, ABANDONED } state;
+	ssize_t len;
+	char bytes[256];
+};
+
+void fsd_op_retrieve_reply(fuse_req_t req, void *cookie, fuse_ino_t ino, off_t off,
+			   struct fuse_bufvec *bytes)
+{
+	struct retrieval *r = cookie;
+	struct fuse_bufvec to = FUSE_BUFVEC_INIT(sizeof(r->bytes));
+
+	to.buf[0].mem = r->bytes;
+	pthread_mutex_lock(&lock);
+	if (r->state == ABANDONED) {
+		free(r);
+	} else {
+		r->len = fuse_buf_copy(&to, bytes, 0);
+		r->state = ANSWERED;
+		pthread_cond_broadcast(&answered);
+	}
+	pthread_mutex_unlock(&lock);
+	fuse_reply_none(req);
+}
+
+bool fsd_cached_shm_retrieve(struct fsd *fs, uint64_t number, void *buf, size_t len)
+{
+	const uint64_t until_ns = rlog_clock_ns() + RETRIEVE_TIMEOUT_NS;
+	struct retrieval *r = calloc(1, sizeof(*r));
+	bool whole;
+
+	assert(len <= sizeof(r->bytes));
+	if (!r || fsd_session_retrieve(fs->session, number, len, r)) {
+		free(r);
+		return false;
+	}
+	pthread_mutex_lock(&lock);
+	while (r->state == WAITING && !rlog_cond_wait(&answered, &lock, until_ns))
+		;
+	whole = r->state == ANSWERED && r->len == (ssize_t)len;
+	if (whole)
+		memcpy(buf, r->bytes, len);
+	if (r->state == ANSWERED)
+		free(r);
+	else
+		r->state = ABANDONED;
+	pthread_mutex_unlock(&lock);
+	return whole;
+}

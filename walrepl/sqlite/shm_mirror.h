@@ -1,0 +1,42 @@
+/* A private copy of a wal-index, kept in step with a -shm that the daemon must not map.
+ *
+ * Without FUSE passthrough the wal-index is the kernel's cache of the mounted -shm. A process that maps a file of its
+ * own FUSE mount can deadlock: a store or munmap(2) waits for writeback while it holds the mmap lock, which the thread
+ * that has to answer the WRITE request may need. A killed daemon would wait for that writeback for ever. So the
+ * daemon's SQLite works on private memory, and the VFS moves the changes with pread(2) and pwrite(2) wherever SQLite's
+ * protocol orders its accesses: at each lock, unlock and memory barrier.
+ *
+ * One thread uses a mirror. Functions return 0 or -errno. After a failure, store and load only repeat the error until
+ * wrep_shm_mirror_take_error() is called.
+ */
+#ifndef WALREPL_SQLITE_SHM_MIRROR_H
+#define WALREPL_SQLITE_SHM_MIRROR_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+struct wrep_shm_mirror;
+
+/* `fd` is the mounted -shm and stays the caller's. NULL: out of memory. */
+struct wrep_shm_mirror *wrep_shm_mirror_new(int fd);
+/* NULL is allowed. */
+void wrep_shm_mirror_free(struct wrep_shm_mirror *m);
+
+/* Read the next region of the file, of `bytes` like all others. `*out` is valid until the mirror is freed. */
+int wrep_shm_mirror_add(struct wrep_shm_mirror *m, size_t bytes, void **out);
+
+/* Write SQLite's changes to the file: before it releases a lock, and at a barrier. `writer`: SQLite holds the WAL write
+ * lock, so the hash tables may have changed. */
+int wrep_shm_mirror_store(struct wrep_shm_mirror *m, bool writer);
+
+/* Read the changes of other processes: after SQLite has taken a lock, and at a barrier. Call store first. */
+int wrep_shm_mirror_load(struct wrep_shm_mirror *m);
+
+/* The WAL write lock was just taken. A writer that rolled back or died has changed the hash tables but not the header,
+ * so the next load reads them again. */
+void wrep_shm_mirror_reload_tables(struct wrep_shm_mirror *m);
+
+/* The failure since the last call, or 0. Changes that were not stored are dropped. Call between SQLite's transactions. */
+int wrep_shm_mirror_take_error(struct wrep_shm_mirror *m);
+
+#endif
