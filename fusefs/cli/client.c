@@ -191,6 +191,12 @@ json_t *fsd_client_call(const char *data, json_t *request)
 	if (!answer) {
 		if (error == -EACCES || error == -EPERM)
 			fsd_complain("only root may talk to the daemon: run it with sudo");
+		else if (error == -ENOENT && !fsd_programs_hold(data))
+			fsd_complain(
+				"cannot reach the daemon: its data directory %s is not visible from "
+				"here; run the command as root in the daemon's container or on its "
+				"host, or mount that directory here at the same path",
+				data);
 		else if (error == -ENOENT)
 			fsd_complain(
 				"the data directory %s, or what the daemon has in it, was removed: "

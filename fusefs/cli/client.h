@@ -24,7 +24,7 @@ json_t *fsd_client_ask(const char *data, json_t *request);
 /* A connection to that daemon for struct wrep_feed, without a line; -ENOTSUP: it is older than this program; -errno. */
 int fsd_client_feed(const char *data);
 
-/* Has the data directory been removed beneath its daemon? Then nobody can ask that any more. */
+/* Is the control socket missing? The data directory was removed beneath its daemon, or this is another container. */
 bool fsd_client_is_cut_off(const char *data);
 
 /* Does that node lead? 0; else a line on stderr that says where to do `what` instead, and -errno. */

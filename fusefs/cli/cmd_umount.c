@@ -100,12 +100,20 @@ static int take_away(const char *path)
 /* The daemon notices by itself, and ends; nobody says which process it is. */
 static int unmount_cut_off(const char *path, const char *data)
 {
+	const bool removed = fsd_programs_hold(data);
+
 	if (take_away(path))
 		return FSD_EXIT_FAILED;
-	fprintf(stderr,
-		"dqlitefs: unmounted; its daemon ends, but cannot be waited for: the data directory "
-		"%s was removed\n",
-		data);
+	if (removed)
+		fprintf(stderr,
+			"dqlitefs: unmounted; its daemon ends, but cannot be waited for: the data "
+			"directory %s was removed\n",
+			data);
+	else
+		fprintf(stderr,
+			"dqlitefs: unmounted here; the daemon may still run, since its data directory "
+			"%s is not visible from here\n",
+			data);
 	return 0;
 }
 

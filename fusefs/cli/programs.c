@@ -163,3 +163,46 @@ pid_t fsd_programs_mounting(const char *mountpoint)
 		closedir(proc);
 	return pid;
 }
+
+/* ---- who has a data directory -------------------------------------------------------------------- */
+
+static bool shares_mounts(pid_t pid)
+{
+	struct stat own, other;
+	char path[32];
+
+	snprintf(path, sizeof(path), "/proc/%d/ns/mnt", pid);
+	return !stat("/proc/self/ns/mnt", &own) && !stat(path, &other) &&
+	       own.st_dev == other.st_dev && own.st_ino == other.st_ino;
+}
+
+static bool has_file_in(pid_t pid, const char *directory)
+{
+	const ssize_t prefix = (ssize_t)strlen(directory);
+	char path[32], target[PATH_MAX];
+	struct dirent *entry;
+	bool has = false;
+	DIR *dir;
+
+	snprintf(path, sizeof(path), "/proc/%d/fd", pid);
+	dir = opendir(path);
+	while (dir && !has && (entry = readdir(dir)))
+		has = readlinkat(dirfd(dir), entry->d_name, target, sizeof(target)) > prefix &&
+		      !memcmp(target, directory, (size_t)prefix) && target[prefix] == '/';
+	if (dir)
+		closedir(dir);
+	return has;
+}
+
+bool fsd_programs_hold(const char *path)
+{
+	DIR *proc = opendir("/proc");
+	pid_t pid = 0;
+
+	while (proc && (pid = next_process(proc)))
+		if (shares_mounts(pid) && has_file_in(pid, path))
+			break;
+	if (proc)
+		closedir(proc);
+	return pid;
+}

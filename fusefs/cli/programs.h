@@ -13,4 +13,8 @@ bool fsd_programs_in(int mount_id, char *out, size_t size);
 /* The `dqlitefs mount` that is on its way to `mountpoint` (absolute, resolved); 0: there is none. */
 pid_t fsd_programs_mounting(const char *mountpoint);
 
+/* Does a process of this mount namespace have a file open in the directory `path` (absolute), or had it one there that was
+ * removed since? */
+bool fsd_programs_hold(const char *path);
+
 #endif
