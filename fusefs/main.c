@@ -92,7 +92,8 @@ static const struct {
 	 "      --check                  one line, and an exit code: 0 it leads, or follows and is up to\n"
 	 "                               date; 1 the daemon does not answer; 3 no leader; 4 it catches\n"
 	 "                               up, or its disk is full; 5 removed from the cluster; 6 a database is damaged; 7 one\n"
-	 "                               is held up by a reader; 8 the certificate expires in 30 days\n"},
+	 "                               is held up by a reader; 8 the certificate expires in 30 days; 9 a database\n"
+	 "                               cannot be opened; 10 a request has been stuck for 10 s\n"},
 	{"events", fsd_cmd_events,
 	 "  dqlitefs events MOUNTPOINT [--recent] [--json]       what happens, a line each, until you end it: the\n"
 	 "                               lead, members, databases, damage, a full disk\n"

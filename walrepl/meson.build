@@ -33,6 +33,7 @@ walrepl_sources = files(
   'apply/apply.c',
   'apply/apply_multi.c',
   'apply/catch_up.c',
+  'apply/evict.c',
   'apply/fence.c',
   'apply/install.c',
   'apply/last_close.c',

@@ -116,6 +116,19 @@ static void print_fetch(json_t *fetch)
 	       number_of(fetch, "compared_bytes") >> 20, number_of(fetch, "fetched_bytes") >> 20);
 }
 
+static void print_trouble(json_t *status)
+{
+	json_t *failure = json_object_get(status, "cannot_open");
+	char name[FSD_SHOWN_SIZE], error[FSD_SHOWN_SIZE];
+
+	if (number_of(status, "stuck_seconds"))
+		printf("STUCK    a request has had no answer for %" PRIu64 " s\n",
+		       number_of(status, "stuck_seconds"));
+	if (json_is_object(failure))
+		printf("FAILING  %s cannot be opened: %s\n", fsd_client_text(failure, "name", name),
+		       fsd_client_text(failure, "error", error));
+}
+
 static void print_node(json_t *status)
 {
 	json_t *leader = json_object_get(status, "leader"), *log = json_object_get(status, "log");
@@ -147,6 +160,7 @@ static void print_node(json_t *status)
 		printf("disk     FULL: this node falls behind, or refuses commits; make room\n");
 	if (json_is_true(json_object_get(status, "removed")))
 		printf("member   no more: removed; mount it again with --join to add it\n");
+	print_trouble(status);
 	printf("state    %s\n", fsd_client_text(status, "state", a));
 	if (json_is_string(json_object_get(status, "waits")))
 		printf("waits    opens wait: %s\n", fsd_client_text(status, "waits", b));
@@ -222,18 +236,28 @@ static void print(json_t *status)
 	print_databases(status);
 }
 
-static int check(json_t *status)
-{
-	char line[FSD_SHOWN_SIZE];
-	int code = fsd_health_of(status, line);
-
-	printf("%s\n", line);
-	return code;
-}
-
 static json_t *ask(const char *data)
 {
 	return fsd_client_call(data, json_pack("{s:s}", "command", "status"));
+}
+
+/* The full status may wait for a stuck request, so the brief one is asked first. */
+static int check(const char *data)
+{
+	json_t *status = fsd_client_call(data, json_pack("{s:s, s:b}", "command", "status", "brief", 1));
+	char line[FSD_SHOWN_SIZE];
+	int code;
+
+	if (status && !number_of(status, "stuck_seconds")) {
+		json_decref(status);
+		status = ask(data);
+	}
+	if (!status)
+		return FSD_EXIT_FAILED;
+	code = fsd_health_of(status, line);
+	json_decref(status);
+	printf("%s\n", line);
+	return fflush(stdout) ? FSD_EXIT_FAILED : code;
 }
 
 /* Every second, until the daemon ends, or whoever watches does. */
@@ -268,7 +292,7 @@ int fsd_cmd_status(int argc, char **argv)
 	struct fsd_mountinfo mount;
 	const char *mountpoint;
 	json_t *status;
-	int c, how = 0, rv = 0;
+	int c, how = 0;
 
 	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
 		if (c == '?')
@@ -282,17 +306,17 @@ int fsd_cmd_status(int argc, char **argv)
 		return FSD_EXIT_FAILED;
 	if (how == 'w')
 		return watch(mount.source);
+	if (how == 'c')
+		return check(mount.source);
 	status = ask(mount.source);
 	if (!status)
 		return FSD_EXIT_FAILED;
 	if (how == 'j') {
 		json_dumpf(status, stdout, JSON_INDENT(2) | JSON_ENSURE_ASCII);
 		putchar('\n');
-	} else if (how == 'c') {
-		rv = check(status);
 	} else {
 		print(status);
 	}
 	json_decref(status);
-	return fflush(stdout) ? FSD_EXIT_FAILED : rv;
+	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
 }

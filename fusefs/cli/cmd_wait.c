@@ -49,7 +49,8 @@ static bool is_so(const struct wish *w, json_t *status, char line[FSD_SHOWN_SIZE
 	char role[FSD_SHOWN_SIZE];
 	json_t *db;
 
-	if (health == FSD_NO_LEADER || health == FSD_NOT_READY || health == FSD_REMOVED)
+	if (health == FSD_NO_LEADER || health == FSD_NOT_READY || health == FSD_REMOVED ||
+	    health == FSD_CANNOT_OPEN || health == FSD_STUCK)
 		return false;
 	if (w->leader && strcmp(fsd_client_text(status, "role", role), "leader")) {
 		snprintf(line, FSD_SHOWN_SIZE, "another node leads");

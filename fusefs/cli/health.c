@@ -48,16 +48,53 @@ static bool expires_within(json_t *tls, uint64_t seconds)
 	       fsd_number_of(json_object_get(tls, "expires")) < (uint64_t)time(NULL) + seconds;
 }
 
+/* A node goes on naming a leader for an election timeout after that one has died, or has removed the node. */
+static bool is_cut_off_from(json_t *status, json_t *leader)
+{
+	json_t *member;
+	size_t i;
+
+	json_array_foreach(json_object_get(status, "members"), i, member)
+	{
+		if (json_equal(json_object_get(member, "node"), json_object_get(leader, "node")))
+			return json_is_false(json_object_get(member, "connected"));
+	}
+	return false;
+}
+
+/* Does the node fail its applications, although the cluster is in order? */
+static enum fsd_health health_of_serving(json_t *status, char line[FSD_SHOWN_SIZE])
+{
+	const uint64_t stuck_s = fsd_number_of(json_object_get(status, "stuck_seconds"));
+	json_t *failure = json_object_get(status, "cannot_open");
+	char name[FSD_SHOWN_SIZE], error[FSD_SHOWN_SIZE];
+
+	if (stuck_s) {
+		snprintf(line, FSD_SHOWN_SIZE,
+			 "a request has been stuck for %" PRIu64 " s: check the disk of the data "
+			 "directory; if it works, kill the daemon and mount again",
+			 stuck_s);
+		return FSD_STUCK;
+	}
+	if (!json_is_object(failure))
+		return FSD_HEALTHY;
+	snprintf(line, FSD_SHOWN_SIZE, "a database cannot be opened (%.100s), see the daemon log: %.7800s",
+		 fsd_client_text(failure, "error", error), fsd_client_text(failure, "name", name));
+	return FSD_CANNOT_OPEN;
+}
+
 enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE])
 {
+	json_t *leader = json_object_get(status, "leader");
 	char text[FSD_SHOWN_SIZE];
+	enum fsd_health serving;
 
 	if (json_is_true(json_object_get(status, "removed"))) {
 		snprintf(line, FSD_SHOWN_SIZE,
 			 "removed from the cluster: mount it again with --join");
 		return FSD_REMOVED;
 	}
-	if (!json_is_object(json_object_get(status, "leader"))) {
+	if (!json_is_object(leader) || is_cut_off_from(status, leader)) {
 		snprintf(line, FSD_SHOWN_SIZE,
 			 "no leader: see that a majority of the members runs, and is reached");
 		return FSD_NO_LEADER;
@@ -75,6 +112,9 @@ enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE])
 		snprintf(line, FSD_SHOWN_SIZE, "damaged, and no other node has it: %.7900s", text);
 		return FSD_DAMAGED;
 	}
+	serving = health_of_serving(status, line);
+	if (serving != FSD_HEALTHY)
+		return serving;
 	if (any_database(status, "backlog_bytes", text)) {
 		snprintf(line, FSD_SHOWN_SIZE, "a reader holds up what other nodes wrote: %.7900s",
 			 text);

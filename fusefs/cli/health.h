@@ -14,6 +14,8 @@ enum fsd_health {
 	FSD_DAMAGED = 6,
 	FSD_BEHIND = 7,
 	FSD_EXPIRES = 8,
+	FSD_CANNOT_OPEN = 9,
+	FSD_STUCK = 10,
 };
 
 /* The worst of what the daemon's answer to "status" says, and one line of it for people. */

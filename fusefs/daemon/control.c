@@ -3,7 +3,7 @@
  * A client connects, sends one line of JSON and gets one line back:
  *
  *   {"command": "status", "ask": true}     the keys of `status --json`; "ask" may be absent: whose disk is full among
- *                                          the others?
+ *                                          the others? With "brief": true, "databases" and "files" are left out
  *   {"command": "pid"}                     {"pid": 4711}
  *   {"command": "transfer", "to": "...",   {"leader": {...}}; "to" may be absent, and so may "keep_ms": for so long
  *    "keep_ms": 10000}                     the lead stays, wherever somebody wants to write
@@ -39,6 +39,7 @@
 #include "daemon/handover.h"
 #include "daemon/hasty.h"
 #include "daemon/questions.h"
+#include "daemon/vitals.h"
 #include "daemon/wish.h"
 #include "mount/former.h"
 #include "node/process.h"
@@ -267,20 +268,18 @@ static json_t *network_json(struct fsd *fs)
 								 : "token");
 }
 
-static json_t *answer_status(struct fsd *fs, bool asks)
+static json_t *node_json(struct fsd *fs, bool asks)
 {
 	static const char *const states[] = {"catching up", "fetching", "serving"};
 	struct rlog_status status;
 	struct wrep_health health;
 	const char *reason = fsd_opens_reason(fs);
-	struct wrep_files_status files;
-	json_t *databases = databases_json(fs, &files);
 
 	rlog_status(wrep_log(fs->wrep), &status);
 	wrep_health(fs->wrep, &health);
 	return json_pack(
 		"{s:o, s:o, s:o, s:s, s:b, s:s, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, "
-		"s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:i, s:b, s:b}",
+		"s:o, s:o, s:o, s:o, s:o, s:o, s:i, s:b, s:b}",
 		"node", fsd_hex_json(8, fs->identity.node), "address",
 		fsd_bytes_json(fs->identity.address), "tls", tls_json(fs), "role",
 		fsd_role_word(status.view.role), "leads", (int)wrep_leads(fs->wrep), "state",
@@ -292,11 +291,25 @@ static json_t *answer_status(struct fsd *fs, bool asks)
 		format_json(&status), "fetch", fetch_json(&health), "damage", damage_json(&health),
 		"refused", refused_json(&status), "network", network_json(fs), "restart",
 		former_json(fs), "hasty", hasty_json(fs), "follow_writer", follow_json(fs),
-		"members", members_json(fs, &status, asks), "databases", databases, "files",
-		json_pack("{s:o, s:o}", "count", fsd_number_json(files.count), "bytes",
-			  fsd_number_json(files.bytes)),
-		"voters_wanted", (int)status.voters_wanted, "disk_full", (int)health.disk_full,
-		"hidden_xattrs", (int)(health.has_xattrs && !fs->xattrs));
+		"members", members_json(fs, &status, asks), "voters_wanted",
+		(int)status.voters_wanted, "disk_full", (int)health.disk_full, "hidden_xattrs",
+		(int)(health.has_xattrs && !fs->xattrs));
+}
+
+/* The list of databases needs the lock of each, which a stuck request may hold: a brief answer does without. */
+static json_t *answer_status(struct fsd *fs, const json_t *request)
+{
+	const bool brief = json_is_true(json_object_get(request, "brief"));
+	struct wrep_files_status files;
+	json_t *databases = brief ? NULL : databases_json(fs, &files);
+	json_t *status = node_json(fs, json_is_true(json_object_get(request, "ask")));
+
+	json_object_update_new(status, fsd_vitals_json(fs->vitals));
+	if (!brief)
+		json_object_update_new(status, json_pack("{s:o, s:{s:o, s:o}}", "databases", databases,
+						 "files", "count", fsd_number_json(files.count),
+						 "bytes", fsd_number_json(files.bytes)));
+	return status;
 }
 
 /* ---- commands ----------------------------------------------------------------------------------- */
@@ -637,7 +650,7 @@ char *fsd_control_answer(struct fsd *fs, const char *line, int fd)
 	    (to_json && !(to = fsd_bytes_of(to_json))))
 		reply = error_answer("not a request");
 	else if (!strcmp(command, "status"))
-		reply = answer_status(fs, json_is_true(json_object_get(request, "ask")));
+		reply = answer_status(fs, request);
 	else if (!strcmp(command, "role"))
 		reply = answer_role(fs);
 	else if (!strcmp(command, "pid"))

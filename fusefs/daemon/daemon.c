@@ -7,6 +7,7 @@
 #include "daemon/history.h"
 #include "daemon/host.h"
 #include "daemon/questions.h"
+#include "daemon/vitals.h"
 #include "daemon/watch.h"
 #include "daemon/wish.h"
 #include "mount/clone.h"
@@ -51,11 +52,12 @@ struct fsd *fsd_new(void)
 	fs->questions = fsd_questions_new(fs);
 	fs->events = fsd_events_new();
 	fs->watch = fsd_watch_new(fs);
+	fs->vitals = fsd_vitals_new(fs);
 	fs->history = fsd_history_new(fs);
 	if (fs->stop && fs->numbers && fs->place && fs->clone && fs->former && fs->admission &&
 	    fs->inodes && fs->handles && fs->open_queue && fs->settling && fs->standins &&
 	    fs->agains && fs->host && fs->hasty && fs->wish && fs->follow && fs->questions &&
-	    fs->events && fs->watch && fs->history)
+	    fs->events && fs->watch && fs->vitals && fs->history)
 		return fs;
 	return NULL; /* and with it the process ends */
 }

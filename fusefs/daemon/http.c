@@ -2,7 +2,7 @@
  *
  *   /          a page for people (page.html), which asks for what follows
  *   /metrics   numbers for Prometheus
- *   /readyz    200 when databases can be opened here, else 503
+ *   /readyz    200 when databases can be opened here and no request is stuck, else 503
  *   /leader    200 when they can be written here, too, else 503 with the leader's address between nodes
  *   /status    what `dqlitefs status --json` prints
  *   /events    what has happened: events.h; ?after=N: since then
@@ -21,6 +21,7 @@
 #include "daemon/history.h"
 #include "daemon/metrics.h"
 #include "daemon/page.h"
+#include "daemon/vitals.h"
 #include "node/log.h"
 
 #define CLIENTS_MAX 256u
@@ -43,12 +44,24 @@ static struct answer plain(unsigned code, const char *text)
 	return (struct answer){code, "text/plain; charset=utf-8", strdup(text)};
 }
 
+/* A node goes on naming a leader for an election timeout after that one has died, or has removed the node. */
+static bool has_leader(const struct rlog_status *status)
+{
+	for (unsigned i = 0; i < status->member_count; i++)
+		if (status->members[i].id == status->view.leader_id)
+			return status->members[i].connected;
+	return status->view.leader_id != 0;
+}
+
 static bool is_ready(struct fsd *fs, const struct rlog_status *status)
 {
+	struct fsd_trouble trouble;
 	struct wrep_health health;
 
+	if (fsd_vitals_trouble(fs->vitals, &trouble) || fs->removed)
+		return false;
 	wrep_health(fs->wrep, &health);
-	return health.state == WREP_SERVING && status->view.leader_id != 0;
+	return health.state == WREP_SERVING && has_leader(status);
 }
 
 static struct answer answer_ready(struct fsd *fs)

@@ -8,6 +8,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 #include "daemon/follow.h"
+#include "daemon/vitals.h"
 #include "daemon/wish.h"
 #include "delays.h"
 #include "node/escape.h"
@@ -48,12 +49,19 @@ static void label(FILE *out, const char *name, const char *bytes)
 
 static void write_node(FILE *out, struct fsd *fs, const struct rlog_status *s)
 {
+	struct fsd_trouble trouble;
+	const bool troubled = fsd_vitals_trouble(fs->vitals, &trouble);
 	struct wrep_health health;
 
 	wrep_health(fs->wrep, &health);
 	number(out, "leader", s->view.role == RLOG_LEADER, "Whether this node leads.");
 	number(out, "leader_known", s->view.leader_id != 0, "Whether it knows a leader.");
-	number(out, "ready", health.state == WREP_SERVING, "Whether databases can be opened.");
+	number(out, "ready", health.state == WREP_SERVING && !troubled && !s->removed,
+	       "Whether databases can be opened.");
+	number(out, "opens_fail", trouble.open_error != 0,
+	       "Whether a fault of this node keeps a database from being opened.");
+	number(out, "stuck_seconds", trouble.stuck_seconds,
+	       "For how long a request has been stuck; 0: none is.");
 	number(out, "disk_full", health.disk_full, "Whether its disk has no room for commits.");
 	number(out, "removed", s->removed, "Whether it is no member any more.");
 	number(out, "term", s->view.term, "Raft's term.");

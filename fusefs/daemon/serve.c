@@ -34,6 +34,7 @@
 #include "daemon/http.h"
 #include "daemon/notify.h"
 #include "daemon/questions.h"
+#include "daemon/vitals.h"
 #include "daemon/watch.h"
 #include "daemon/wish.h"
 #include "mount/place.h"
@@ -59,6 +60,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_follow_start(fs->follow);
 	fsd_questions_start(fs->questions);
 	fsd_watch_start(fs->watch);
+	fsd_vitals_start(fs->vitals);
 	if (fs->http_fd >= 0)
 		s->http = fsd_http_start(fs, fs->http_fd);
 }
@@ -72,6 +74,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_follow_stop(fs->follow);
 	if (!fsd_stop_exit_code(fs->stop))
 		fsd_hand_over(fs, "handed over, since this node ends");
+	fsd_vitals_stop(fs->vitals);
 	fsd_watch_stop(fs->watch);
 	fsd_hasty_stop(fs->hasty);
 	fsd_questions_stop(fs->questions);

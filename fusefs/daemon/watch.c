@@ -10,9 +10,11 @@
 #include "daemon/events.h"
 #include "daemon/history.h"
 #include "daemon/listing.h"
+#include "daemon/vitals.h"
 #include "guarded.h"
 #include "node/log.h"
 #include "node/words.h"
+#include "ops/handle.h"
 #include "tls.h"
 
 #define LOOK_MS 1000
@@ -342,15 +344,37 @@ static void look_at_certificate(struct fsd_watch *w)
 	w->expires = now;
 }
 
+/* A removed node hears of no commit, so whatever it served would be outdated for ever. A leader may also take a member
+ * out for a moment (raftlog/server/amnesia.c): then the node serves again as soon as it follows that leader. */
+static void look_at_membership(struct fsd_watch *w)
+{
+	struct fsd *fs = w->fs;
+
+	if (w->status.removed && !fs->removed) {
+		fs->removed = true;
+		fsd_log('W',
+			"this node was removed from the cluster and stops serving: applications get "
+			"I/O errors; unmount it, or mount it again with --join; its data directory "
+			"is kept data=%s",
+			fs->data_path);
+		tell(w, "removed", "this node belongs to the cluster no more");
+	} else if (!w->status.removed && fs->removed) {
+		fs->removed = false;
+		fsd_log('I', "this node is a member again, and serves");
+	}
+	if (fs->removed && fsd_app_opens(fs))
+		wrep_evict(fs->wrep);
+}
+
 static void look(struct fsd_watch *w)
 {
-	const bool was_full = w->health.disk_full, was_removed = w->status.removed;
+	const bool was_full = w->health.disk_full;
 
 	rlog_status(wrep_log(w->fs->wrep), &w->status);
 	look_at_members(w);
-	if (w->status.removed && !was_removed)
-		tell(w, "removed", "this node belongs to the cluster no more");
+	look_at_membership(w);
 	look_at_databases(w);
+	fsd_vitals_look(w->fs->vitals, &w->status, &w->health);
 	if (w->health.disk_full != was_full)
 		tell(w, was_full ? "disk-free" : "disk-full",
 		     was_full ? "there is room on the disk again"

@@ -1,5 +1,5 @@
 /* Looks at the node every second, and tells what has changed (events.h): who leads, the members, the databases, the disk,
- * damage, the certificate.
+ * damage, the certificate. It also stops a node from serving once that was removed from the cluster.
  *
  * Changes of the lead are told at once. Where it moves many times a minute, as the writers do, one event stands for several.
  */

@@ -49,6 +49,7 @@ struct fsd {
 	_Atomic bool stands_by; /* it can lead only while it votes in the place of another one */
 	_Atomic bool drained;	/* it neither leads nor asks for the lead, if another one can */
 	_Atomic bool unmounted; /* nor when nobody sees its mount any more (umount -l) */
+	_Atomic bool removed;	/* from the cluster: applications get I/O errors */
 
 	struct fsd_stop *stop; /* node/ */
 
@@ -76,6 +77,7 @@ struct fsd {
 	struct fsd_questions *questions;
 	struct fsd_events *events;
 	struct fsd_watch *watch;
+	struct fsd_vitals *vitals;
 	struct fsd_history *history;
 };
 

@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include "ops/inflight.h"
 
 struct fsd_admission {
 	_Atomic enum fsd_admits admits;
@@ -46,6 +47,7 @@ void fsd_admission_set_cleaner(struct fsd *fs, pid_t tid)
 }
 
 static _Thread_local bool is_writing; /* this thread is inside, and entered to write */
+static _Thread_local unsigned depth, ticket; /* how often it is inside; see inflight.h */
 
 /* A handle knows who opened it; otherwise the caller is asked, which needs walrepl, so only once inside. */
 static bool enter(struct fsd *fs, fuse_req_t req, bool internal, bool to_write)
@@ -60,6 +62,8 @@ static bool enter(struct fsd *fs, fuse_req_t req, bool internal, bool to_write)
 		prepared = true;
 	}
 	is_writing = to_write;
+	if (depth++ == 0)
+		ticket = fsd_inflight_begin(FSD_STAGE_HANDLER);
 	atomic_fetch_add(&a->inside, 1);
 	if (to_write)
 		atomic_fetch_add(&a->inside_to_write, 1);
@@ -88,6 +92,8 @@ void fsd_leave(struct fsd *fs)
 	bool last = is_writing && atomic_fetch_sub(&a->inside_to_write, 1) == 1;
 
 	is_writing = false;
+	if (--depth == 0)
+		fsd_inflight_end(FSD_STAGE_HANDLER, ticket);
 	last = atomic_fetch_sub(&a->inside, 1) == 1 || last;
 	if (!last || atomic_load(&a->admits) == FSD_ADMITS_ALL)
 		return;

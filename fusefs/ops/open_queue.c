@@ -22,7 +22,9 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include "guarded.h"
 #include "node/log.h"
 #include "node/process.h"
@@ -42,6 +44,7 @@ struct fsd_open_queue {
 	uint64_t progress GUARDED_BY(lock);    /* wrep_progress() ... */
 	uint64_t progress_ms GUARDED_BY(lock); /* ... and when it was last seen to change */
 	struct fsd_given_up given_up GUARDED_BY(lock);
+	char failed[WREP_PATH_MAX + 1] GUARDED_BY(lock); /* see fsd_opens_take_failure() */
 };
 
 struct fsd_open_queue *fsd_open_queue_new(void)
@@ -120,6 +123,44 @@ int fsd_opens_add(struct fsd_pend *pend)
 	return 0;
 }
 
+bool fsd_opens_is_node_fault(int error)
+{
+	return error == EMFILE || error == ENFILE || error == ENOMEM || error == EPERM ||
+	       error == EACCES || error == EIO || error == ENOSYS || error == EOPNOTSUPP;
+}
+
+/* A side file stands for its database: it may not exist, and the database does. */
+static void note_failure(const struct fsd_pend *pend)
+{
+	struct fsd_open_queue *q = pend->fs->open_queue;
+	struct wrep_file *file = pend->inode ? pend->inode->file : NULL;
+	const char *name = file ? wrep_file_name(file) : pend->name, *end;
+	enum wrep_kind kind;
+
+	if (!name || !wrep_name_kind(pend->fs->wrep, name, &kind))
+		return;
+	if (kind == WREP_WAL || kind == WREP_SHM || kind == WREP_JOURNAL)
+		end = strrchr(name, '-');
+	else
+		end = file && wrep_file_is_database(file) ? strchr(name, '\0') : NULL;
+	if (!end)
+		return;
+	pthread_mutex_lock(&q->lock);
+	snprintf(q->failed, sizeof(q->failed), "%.*s", (int)(end - name), name);
+	pthread_mutex_unlock(&q->lock);
+}
+
+bool fsd_opens_take_failure(struct fsd *fs, char name[WREP_PATH_MAX + 1])
+{
+	struct fsd_open_queue *q = fs->open_queue;
+
+	pthread_mutex_lock(&q->lock);
+	strcpy(name, q->failed);
+	q->failed[0] = '\0';
+	pthread_mutex_unlock(&q->lock);
+	return name[0];
+}
+
 void fsd_opens_remove(struct fsd_pend *pend, int result)
 {
 	static struct fsd_log_limit limit;
@@ -130,6 +171,8 @@ void fsd_opens_remove(struct fsd_pend *pend, int result)
 	if (pend->listed)
 		unlist(q, pend);
 	pthread_mutex_unlock(&q->lock);
+	if (!pend->for_name && !pend->internal && fsd_opens_is_node_fault(-result))
+		note_failure(pend);
 	reason = result == -ETIMEDOUT ? fsd_opens_reason(pend->fs) : NULL;
 	if (!reason)
 		return;

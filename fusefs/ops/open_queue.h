@@ -19,6 +19,12 @@ int fsd_wait_ready(struct fsd_pend *pend);
 int fsd_opens_add(struct fsd_pend *pend);
 void fsd_opens_remove(struct fsd_pend *pend, int result);
 
+/* Does an open that fails with this positive errno point to a fault of the node, rather than of one file or caller? */
+bool fsd_opens_is_node_fault(int error);
+/* Has an open of a database or side file failed with such an error since the last call? Then `name` gets the path of
+ * the latest such database, relative to the mount. [any thread] */
+bool fsd_opens_take_failure(struct fsd *fs, char name[WREP_PATH_MAX + 1]);
+
 /* Interrupt the opens whose callers have a signal to handle, and give up those that have waited long enough.
  * Milliseconds until it wants to be called again, -1 when no open waits. [serve.c's loop] */
 int fsd_opens_tick(struct fsd *fs);

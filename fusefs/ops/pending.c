@@ -7,6 +7,7 @@
 #include <unistd.h>
 #include "ops/admission.h"
 #include "ops/again.h"
+#include "ops/inflight.h"
 #include "ops/inode.h"
 
 static _Atomic unsigned count;
@@ -25,6 +26,7 @@ void fsd_pend_init(struct fsd_pend *pend, struct fsd *fs, fuse_req_t req)
 {
 	atomic_fetch_add(&count, 1);
 	*pend = (struct fsd_pend){.fs = fs, .req = req, .tid = fuse_req_ctx(req)->pid};
+	pend->ticket = fsd_inflight_begin(FSD_STAGE_PENDING);
 	pend->op.in_vain = fsd_again_was_in_vain(fs, pend->tid);
 	atomic_init(&pend->refs, 1);
 }
@@ -43,6 +45,7 @@ void fsd_pend_unref(struct fsd_pend *pend)
 	if (atomic_fetch_sub(&pend->refs, 1) != 1)
 		return;
 	atomic_fetch_sub(&count, 1);
+	fsd_inflight_end(FSD_STAGE_PENDING, pend->ticket);
 	free(pend->name);
 	free(pend->again);
 	if (pend->unused)
@@ -54,14 +57,16 @@ void fsd_pend_unref(struct fsd_pend *pend)
 struct fsd_pend *fsd_pend_begin(fuse_req_t req, void (*done)(struct wrep_op *op, int result))
 {
 	struct fsd *fs = fsd_of(req);
-	struct fsd_pend *pend = fsd_pends_are_too_many(fs, req) ? NULL : fsd_pend_new(fs, req);
+	const bool refused = fs->removed && !fsd_is_internal(fs, req);
+	struct fsd_pend *pend =
+		refused || fsd_pends_are_too_many(fs, req) ? NULL : fsd_pend_new(fs, req);
 
 	if (pend) {
 		pend->op.done = done;
 		pend->again = fsd_again_take();
 		return pend;
 	}
-	fuse_reply_err(req, ENOMEM);
+	fuse_reply_err(req, refused ? EIO : ENOMEM);
 	fsd_leave(fs);
 	return NULL;
 }

@@ -20,6 +20,7 @@ struct fsd_pend {
 	fuse_req_t req;
 	pid_t tid; /* the thread that asks */
 	_Atomic unsigned refs;
+	unsigned ticket; /* inflight.h */
 	void (*unused)(
 		struct fsd_pend *pend); /* instead of free(), with the last reference; or NULL */
 	struct fsd_inode *inode;	/* a reference, or NULL */
@@ -77,7 +78,9 @@ static inline struct fsd_pend *fsd_pend_of(struct wrep_op *op)
  *
  * The request has entered before. Where the beginning fails (NULL, false) it has been answered and has left, and
  * there is no pend. The end leaves, too; it calls `done`, unless `rv` is WREP_PENDING: then another thread does,
- * or already has. */
+ * or already has.
+ *
+ * On a node that was removed from the cluster, the beginning fails for applications, with EIO. */
 struct fsd_pend *fsd_pend_begin(fuse_req_t req, void (*done)(struct wrep_op *op, int result));
 bool fsd_pend_find_inode(struct fsd_pend *pend, uint64_t number);
 bool fsd_pend_set_name(struct fsd_pend *pend, const char *name);

@@ -218,7 +218,7 @@ static void publish_status(struct rlog *l)
 	struct rlog_status status;
 
 	rlog_server_status(l->server, &status);
-	status.removed = rlog_net_removed(l->net) && status.view.leader_id == 0;
+	status.removed = rlog_net_removed(l->net);
 	status.refused_connections = rlog_net_refused(l->net);
 	status.backend = rlog_ring_backend(l->ring);
 	pthread_mutex_lock(&l->lock);

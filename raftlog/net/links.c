@@ -139,6 +139,7 @@ static bool is_removed(struct rlog_conn *c, const struct rlog_message *m)
 			      "more: unmount it, or mount it again with --join %s to add it",
 			      link->address);
 	link->unknown_there = true;
+	net->config.owner.changed(net->config.owner.ctx);
 	link->backoff_ms = BACKOFF_MAX_MS;
 	rlog_conn_close(c);
 	return true;
@@ -495,9 +496,18 @@ bool rlog_net_connected(const struct rlog_net *net, uint64_t id)
 	return link != NULL && link->up;
 }
 
+/* A leader keeps connections of members only. */
+static bool is_member_again(const struct rlog_net *net)
+{
+	const char *address;
+	const uint64_t leader = net->config.owner.leader(net->config.owner.ctx, &address);
+
+	return leader == net->config.self.id || (leader != 0 && rlog_net_connected(net, leader));
+}
+
 bool rlog_net_removed(const struct rlog_net *net)
 {
-	return net->removed;
+	return net->removed && !is_member_again(net);
 }
 
 void rlog_links_lives(struct rlog_net *net, uint64_t id)
@@ -574,6 +584,8 @@ void rlog_links_tick(struct rlog_net *net)
 {
 	struct rlog_link *link, *next;
 
+	if (net->removed && is_member_again(net))
+		net->removed = false;
 	for (link = SLIST_FIRST(&net->links); link != NULL; link = next) {
 		next = SLIST_NEXT(link, entry);
 		if (link->dropped && !is_used(link)) {

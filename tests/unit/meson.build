@@ -20,6 +20,7 @@ unit_tests = {
   'test_fusefs_pending': [fusefs, threads],
   'test_fusefs_process': [fusefs, threads],
   'test_fusefs_quantity': [fusefs],
+  'test_fusefs_stall': [fusefs],
   'test_fusefs_tenure': [fusefs],
   'test_fusefs_text': [fusefs],
   'test_fusefs_timestamp': [fusefs],

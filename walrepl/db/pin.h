@@ -19,8 +19,6 @@ void wrep_db_close_unpinned(struct wrep_db *db);
 void wrep_db_missing(struct wrep_db *db);
 /* Does `error` say that there are no descriptors left? Then a line says so, now and then. */
 bool wrep_out_of_descriptors(struct wrep *w, int error, const char *name);
-/* Is this descriptor one of the last, which applications may not use up? */
-bool wrep_descriptor_is_spare(const struct wrep *w, int fd);
 /* Sync and close some of those that are idle, if they are many. Keeper only. */
 bool wrep_unsynced_many(struct wrep *w);
 void wrep_unsynced_clear(struct wrep *w); /* nothing is enlisted any more */

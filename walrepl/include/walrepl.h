@@ -340,6 +340,11 @@ int wrep_quiesce(struct wrep *w, unsigned patience_ms, unsigned lasts_ms,
 		 struct wrep_quiesced *out);
 /* 0: it has lasted until now; -ETIMEDOUT: it had ended. */
 int wrep_quiesce_end(struct wrep *w, uint64_t ticket);
+/* Is this descriptor one of the last, which applications may not use up? */
+bool wrep_descriptor_is_spare(const struct wrep *w, int fd);
+/* Revoke, soon, the handles of all replicated files that applications have open: their reads and writes fail. A database
+ * with an undecided transaction is skipped, so call it again while files remain open. [any thread] */
+void wrep_evict(struct wrep *w);
 /* When an application of this node last changed something, by rlog_clock_ms(); 0: never. [any thread] */
 uint64_t wrep_wrote_ms(const struct wrep *w);
 /* Of what this node submitted to Raft, until it was committed (delays.h). [any thread] */

@@ -1,0 +1,240 @@
+/* Stuck requests: a watchdog thread ages the requests in flight (ops/inflight.h) once a second, and stall.c judges.
+ * The thread takes no lock of walrepl, so it survives a deadlock there. It counts its own ticks rather than the
+ * clock's: time in which the whole process was stopped, or got no CPU, does not make a request older.
+ *
+ * Failed opens: an application's error is only a suspicion, since the application may have caused it. The daemon
+ * confirms it by opening the same file through the mount, and retries until that works. So the node becomes ready
+ * again even if a load balancer has taken all applications away.
+ */
+#include "daemon/vitals.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+#include "daemon/events.h"
+#include "daemon/stall.h"
+#include "guarded.h"
+#include "mount/clone.h"
+#include "node/log.h"
+#include "node/values.h"
+#include "ops/inflight.h"
+#include "ops/open_queue.h"
+
+#define RETRY_LOOKS 3 /* between two attempts to open a file that could not be opened */
+#define DATABASE_FDS 8
+
+struct fsd_vitals {
+	struct fsd *fs;
+	pthread_t thread;
+	bool running;
+	pthread_mutex_t lock; /* a leaf */
+	pthread_cond_t wake;
+	bool stop GUARDED_BY(lock);
+	struct fsd_trouble trouble GUARDED_BY(lock);
+
+	/* Written by fsd_vitals_look(), read by the watchdog: see struct fsd_stall. */
+	_Atomic unsigned idle_s;
+	_Atomic bool serves;
+
+	/* Private to fsd_vitals_look(). */
+	uint64_t progress;
+	unsigned looks;
+};
+
+struct fsd_vitals *fsd_vitals_new(struct fsd *fs)
+{
+	struct fsd_vitals *v = calloc(1, sizeof(*v));
+
+	if (!v)
+		return NULL;
+	v->fs = fs;
+	pthread_mutex_init(&v->lock, NULL);
+	pthread_cond_init(&v->wake, NULL);
+	return v;
+}
+
+bool fsd_vitals_trouble(struct fsd_vitals *v, struct fsd_trouble *out)
+{
+	pthread_mutex_lock(&v->lock);
+	*out = v->trouble;
+	pthread_mutex_unlock(&v->lock);
+	return out->stuck_seconds || out->open_error;
+}
+
+json_t *fsd_vitals_json(struct fsd_vitals *v)
+{
+	struct fsd_trouble t;
+
+	fsd_vitals_trouble(v, &t);
+	return json_pack("{s:o, s:o}", "stuck_seconds", fsd_number_json(t.stuck_seconds),
+			 "cannot_open",
+			 t.open_error ? json_pack("{s:o, s:s}", "name", fsd_bytes_json(t.name),
+						  "error", strerror(t.open_error))
+				      : json_null());
+}
+
+/* ---- databases that cannot be opened ------------------------------------------------------------- */
+
+/* Opens the file as an application would, while holding as many descriptors as its side files would need. Returns 0 or a positive errno. */
+static int try_open(struct fsd *fs, const char *name)
+{
+	int held[DATABASE_FDS], count = 0, error = EMFILE;
+
+	/* The mount exists, so only the lack of a descriptor makes this fail. */
+	while (count < DATABASE_FDS && (held[count] = fsd_clone_dir(fs->clone)) >= 0)
+		count++;
+	if (count == DATABASE_FDS && !wrep_descriptor_is_spare(fs->wrep, held[count - 1])) {
+		const int fd =
+			openat(held[0], name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+
+		error = fd < 0 ? errno : 0;
+		if (fd >= 0)
+			close(fd);
+	}
+	while (count > 0)
+		close(held[--count]);
+	return error;
+}
+
+static void tell_of_opens(struct fsd *fs, const char *name, int error)
+{
+	const struct fsd_event event = {.kind = error ? "opens-fail" : "opens-work",
+					.database = name};
+
+	if (error) {
+		fsd_log('E',
+			"this node is not ready: a database cannot be opened name=%s error=\"%s\"",
+			name, strerror(error));
+		fsd_events_add(fs->events, &event, "%s cannot be opened on this node: %s", name,
+			       strerror(error));
+	} else {
+		fsd_log('I', "databases can be opened again");
+		fsd_events_add(fs->events, &event, "databases can be opened again");
+	}
+}
+
+static void look_at_opens(struct fsd_vitals *v)
+{
+	struct fsd_trouble known;
+	char suspect[sizeof(known.name)];
+	const bool suspected = fsd_opens_take_failure(v->fs, suspect);
+	const char *name;
+	int error;
+
+	fsd_vitals_trouble(v, &known);
+	if (known.open_error ? ++v->looks % RETRY_LOOKS != 0 : !suspected)
+		return;
+	name = known.open_error ? known.name : suspect;
+	error = try_open(v->fs, name);
+	if (!fsd_opens_is_node_fault(error))
+		error = 0;
+	pthread_mutex_lock(&v->lock);
+	v->trouble.open_error = error;
+	strcpy(v->trouble.name, name);
+	pthread_mutex_unlock(&v->lock);
+	if (!error != !known.open_error)
+		tell_of_opens(v->fs, name, error);
+}
+
+void fsd_vitals_look(struct fsd_vitals *v, const struct rlog_status *status,
+		     const struct wrep_health *health)
+{
+	const uint64_t progress = wrep_progress(v->fs->wrep);
+	const bool serves = health->state == WREP_SERVING && !status->removed;
+	const bool waits = !serves || !status->view.leader_id || health->disk_full ||
+			   status->last_index > status->commit_index;
+
+	atomic_store(&v->serves, serves);
+	atomic_store(&v->idle_s,
+		     waits || progress != v->progress ? 0 : atomic_load(&v->idle_s) + 1);
+	v->progress = progress;
+	if (serves && !v->fs->unmounted)
+		look_at_opens(v);
+}
+
+/* ---- stuck requests ------------------------------------------------------------------------------ */
+
+static void tell_of_requests(struct fsd *fs, unsigned seconds)
+{
+	const struct fsd_event event = {.kind = seconds ? "requests-stuck" : "requests-answered"};
+
+	/* The event comes first: the log may be on the disk that hangs. */
+	if (seconds) {
+		fsd_events_add(fs->events, &event, "a request has had no answer for %u s", seconds);
+		fsd_log('E',
+			"this node is not ready: a request is stuck; check the disk of the data "
+			"directory, and if it works, kill the daemon and mount again seconds=%u",
+			seconds);
+	} else {
+		fsd_events_add(fs->events, &event, "requests are answered again");
+		fsd_log('I', "requests are answered again");
+	}
+}
+
+static void tick(struct fsd_vitals *v)
+{
+	const struct fsd_stall stall = {
+		.handler_s = fsd_inflight_tick(FSD_STAGE_HANDLER),
+		.pending_s = fsd_inflight_tick(FSD_STAGE_PENDING),
+		.idle_s = atomic_load(&v->idle_s),
+		.commit_timeout_s = v->fs->commit_timeout_ms / 1000,
+		.serves = atomic_load(&v->serves),
+	};
+	const unsigned seconds = fsd_stall_seconds(&stall);
+	unsigned before;
+
+	pthread_mutex_lock(&v->lock);
+	before = v->trouble.stuck_seconds;
+	v->trouble.stuck_seconds = seconds;
+	pthread_mutex_unlock(&v->lock);
+	if (!seconds != !before)
+		tell_of_requests(v->fs, seconds);
+}
+
+/* Sleeps for a second. False: the thread is to end. */
+static bool rest(struct fsd_vitals *v)
+{
+	const uint64_t until_ns = rlog_clock_ns() + RLOG_NS_PER_S;
+	bool stop;
+
+	pthread_mutex_lock(&v->lock);
+	while (!v->stop && !rlog_cond_wait(&v->wake, &v->lock, until_ns))
+		;
+	stop = v->stop;
+	pthread_mutex_unlock(&v->lock);
+	return !stop;
+}
+
+static void *watchdog_main(void *arg)
+{
+	prctl(PR_SET_NAME, "fsd-vitals");
+	while (rest(arg))
+		tick(arg);
+	return NULL;
+}
+
+void fsd_vitals_start(struct fsd_vitals *v)
+{
+	const int error = pthread_create(&v->thread, NULL, watchdog_main, v);
+
+	v->running = !error;
+	if (error)
+		fsd_log('W', "stuck requests will not be reported error=\"%s\"", strerror(error));
+}
+
+void fsd_vitals_stop(struct fsd_vitals *v)
+{
+	if (!v->running)
+		return;
+	pthread_mutex_lock(&v->lock);
+	v->stop = true;
+	pthread_cond_signal(&v->wake);
+	pthread_mutex_unlock(&v->lock);
+	pthread_join(v->thread, NULL);
+	v->running = false;
+}

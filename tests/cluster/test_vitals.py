@@ -1,0 +1,130 @@
+"""A node that fails its applications is not ready, whatever Raft thinks of it."""
+
+import contextlib
+import ctypes
+import json
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+from harness import PROGRAM, Cluster, LossyDisk, Node, SqlError, drop_cache, free_port, run, sql, until
+from test_health import check, wait
+from test_http import get
+
+PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_ALL = 17, 0x4206, 0x4207, 0x40000000
+
+
+def with_http(node):
+    node.http = free_port()
+    node.options += ["--http", f"127.0.0.1:{node.http}"]
+    return node
+
+
+def start_alone(node):
+    with_http(node).start()
+    until("it is ready", lambda: check(node)[0] == 0)
+    return node
+
+
+def readyz(node):
+    return get(node.http, "/readyz")[0]
+
+
+def event_kinds(node):
+    return [event["kind"] for event in json.loads(get(node.http, "/events")[1])["events"]]
+
+
+def background(workspace, *command):
+    process = subprocess.Popen([str(word) for word in command], stdout=subprocess.DEVNULL)
+    workspace.children.append(process)
+    return process
+
+
+@contextlib.contextmanager
+def thread_stopped(node, name):
+    """One thread of the daemon stands still, as in a deadlock."""
+    libc = ctypes.CDLL(None, use_errno=True)
+
+    def ptrace(request):
+        assert libc.ptrace(request, tid, None, None) == 0, os.strerror(ctypes.get_errno())
+
+    def is_it(task):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            return (task / "comm").read_text().strip() == name
+
+    [tid] = [int(task.name) for task in Path(f"/proc/{node.process.pid}/task").iterdir() if is_it(task)]
+    ptrace(PTRACE_SEIZE)
+    ptrace(PTRACE_INTERRUPT)
+    os.waitpid(tid, WAIT_ALL)
+    try:
+        yield
+    finally:
+        ptrace(PTRACE_DETACH)
+
+
+def test_stuck_requests_are_reported_and_waiting_ones_are_not(workspace, db):
+    """Three cases at once, since each takes ten seconds."""
+    deadlocked = start_alone(Node(workspace, "deadlocked"))
+    hung = start_alone(Node(workspace, "hung", disk=LossyDisk(workspace, "disk")))
+    pair = Cluster(workspace, 2, ["--commit-timeout", "100", "--election-timeout", "60000"]).start()
+    waiting = pair.leader()
+    for node in (deadlocked, hung, waiting):
+        sql(node, db, "CREATE TABLE t(a)")
+
+    [follower] = pair.followers()
+    follower.pause()
+    commit = background(workspace, "sqlite3", waiting.path(db), "INSERT INTO t VALUES(1)")
+    until("the commit waits", lambda: (s := waiting.status())["log"]["last_index"] > s["commit_index"])
+    drop_cache(hung, db)
+    hung.disk.cut()
+    background(workspace, "cat", hung.path(db))
+    with thread_stopped(deadlocked, "applier"):
+        writer = background(workspace, "sqlite3", deadlocked.path(db), "INSERT INTO t VALUES(1)")
+        until("the deadlock is reported", lambda: check(deadlocked)[0] == 10, 60, 0.5)
+        assert "a request has been stuck for" in check(deadlocked)[1]
+        assert readyz(deadlocked) == 503 and get(deadlocked.http, "/leader")[0] == 503
+        assert deadlocked.status()["stuck_seconds"] >= 10 and "STUCK" in deadlocked.text_status()
+        assert "\ndqlitefs_ready 0\n" in get(deadlocked.http, "/metrics")[1]
+        assert wait(deadlocked, "--timeout", "0").code == 1
+    until("the hung disk is reported", lambda: readyz(hung) == 503, 60, 0.5)
+    assert "a request is stuck" in until("it is logged", hung.log_text)
+    hung.lose_power()
+
+    assert commit.poll() is None and "stuck" not in waiting.log_text()
+    follower.resume()
+    assert commit.wait(30) == 0 and writer.wait(30) == 0
+    until("it is ready again", lambda: "requests-answered" in event_kinds(deadlocked))
+    assert check(deadlocked) == (0, "ok: leader\n") and readyz(deadlocked) == 200
+
+
+def test_node_that_cannot_open_databases_is_not_ready_until_it_can(workspace, db):
+    node = start_alone(Node(workspace, "n1", prefix=["prlimit", "--nofile=400:400"]))
+    sql(node, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
+    script = "import os, sys\ntry:\n  for i in range(400): os.open(f'{sys.argv[1]}/{i}.lock', os.O_CREAT)\n"
+    script += "except OSError: print('full', flush=True); sys.stdin.read()"
+    holder = subprocess.Popen(["python3", "-c", script, node.mnt], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    workspace.children.append(holder)
+    assert holder.stdout.readline() == b"full\n"
+    with pytest.raises(SqlError, match="unable to open"):
+        sql(node, db, "SELECT * FROM t")
+    until("it is reported", lambda: check(node)[0] == 9)
+    assert node.status()["cannot_open"] == {"name": db, "error": "Too many open files"}
+    assert "Too many open files" in check(node)[1] and "FAILING" in node.text_status()
+    assert readyz(node) == 503
+    holder.stdin.close()
+    until("it is ready again, although no application has tried", lambda: "opens-work" in event_kinds(node))
+    assert check(node)[0] == 0 and readyz(node) == 200
+    sql(node, db, "INSERT INTO t VALUES(1)")
+
+
+def test_commands_in_another_container_do_not_call_the_data_directory_removed(node):
+    def beside(command):
+        hide = f'mount -t tmpfs none "{node.data}" && exec "$@"'
+        return run(["unshare", "--mount", "sh", "-c", hide, "sh", PROGRAM, command, node.mnt])
+
+    result = beside("status")
+    assert result.code == 1 and "is not visible from here" in result.err and "removed" not in result.err, result
+    result = beside("umount")
+    assert "may still run" in result.err and "removed" not in result.err, result
+    assert check(node)[0] == 0

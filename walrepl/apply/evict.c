@@ -1,0 +1,55 @@
+/* Takes every replicated file away from the applications that have it open. */
+#include <pthread.h>
+#include <stdlib.h>
+#include "base/work.h"
+#include "base/wrep.h"
+#include "db/attach.h"
+#include "db/db.h"
+#include "db/table.h"
+#include "txn/discard.h"
+
+static void evict_from(struct wrep_db *db)
+{
+	bool can;
+
+	pthread_mutex_lock(&db->lock);
+	can = db->opens && db->life == WREP_LIVE && !db->pending && !db->half_applied;
+	pthread_mutex_unlock(&db->lock);
+	if (!can)
+		return;
+	wrep_db_detach(db);
+	wrep_db_revoke(db, false);
+}
+
+static void run_evict(struct wrep *w, struct wrep_work *work)
+{
+	struct wrep_db **all;
+	size_t count;
+
+	(void)work;
+	if (wrep_db_all(w, &all, &count) < 0)
+		return;
+	for (size_t i = 0; i < count; i++) {
+		evict_from(all[i]);
+		wrep_db_unref(all[i]);
+	}
+	free(all);
+}
+
+static const struct wrep_work_ops evict_ops = {
+	.name = "evict",
+	.run = run_evict,
+	.release = wrep_work_free,
+	.is_no_progress = true,
+};
+
+void wrep_evict(struct wrep *w)
+{
+	struct wrep_work *work;
+
+	if (wrep_queue_holds(w->queue, evict_ops.name))
+		return;
+	work = wrep_work_make(sizeof *work, &evict_ops);
+	wrep_work_is_sweep(work);
+	wrep_queue_push(w->queue, work);
+}
