@@ -1,0 +1,130 @@
+"""A real systemd as process 1 of a systemd-nspawn container, with dqlitefs installed.
+
+The root is an empty directory. Its /usr is the machine's, read-only, overlaid with what `meson install` would add. The
+container has its own network, and its own control group below the one of this process.
+"""
+
+import os
+import shutil
+import signal
+import subprocess
+from pathlib import Path
+
+from debian import TOP
+from harness import PROGRAM, Hang, run, until
+
+PATIENCE = 120
+
+# The new mount namespace gives nspawn a /run of its own, and the cgroup2 tree alone, also on a hybrid system.
+LAUNCH = """set -e
+echo $$ >"$GROUP/cgroup.procs"
+exec unshare --mount sh -ec '
+    mount -t tmpfs run /run
+    mount --bind "$(stat -c %m "$GROUP")" /sys/fs/cgroup
+    exec "$@"' - "$@"
+"""
+
+
+def own_control_group():
+    mount = run(["findmnt", "--first-only", "-n", "-t", "cgroup2", "-o", "TARGET"]).out.strip()
+    assert mount, "systemd-nspawn needs a cgroup2 file system"
+    (path,) = [line[3:] for line in Path("/proc/self/cgroup").read_text().splitlines() if line.startswith("0::")]
+    return Path(mount + path)
+
+
+def install(usr):
+    (usr / "sbin").mkdir(parents=True)
+    shutil.copy(PROGRAM, usr / "sbin" / "dqlitefs")
+    for helper in ("mount.dqlitefs", "mount.fuse.dqlitefs"):
+        (usr / "sbin" / helper).symlink_to("dqlitefs")
+    (usr / "lib/systemd/system").mkdir(parents=True)
+    unit = (TOP / "packaging" / "dqlitefs@.service").read_text().replace("@sbindir@", "/usr/sbin")
+    (usr / "lib/systemd/system/dqlitefs@.service").write_text(unit)
+
+
+def make_root(root):
+    for name in ("usr", "etc/dqlitefs", "etc/systemd/system", "srv", "var/lib", "var/tmp"):
+        (root / name).mkdir(parents=True)
+    for name in ("bin", "sbin", "lib", "lib64"):
+        (root / name).symlink_to(f"usr/{name}")
+    shutil.copy("/etc/os-release", root / "etc")
+    (root / "etc/machine-id").write_text(os.urandom(16).hex() + "\n")  # without it, the first boot enables all units
+    (root / "etc/passwd").write_text("root:x:0:0::/:/bin/sh\n")
+    (root / "etc/group").write_text("root:x:0:\n")
+    for unit in ("console-getty.service", "systemd-logind.service", "timers.target"):
+        (root / "etc/systemd/system" / unit).symlink_to("/dev/null")
+
+
+class Systemd:
+    def __init__(self, directory):
+        assert shutil.which("systemd-nspawn"), "systemd-nspawn is missing: run scripts/setup --for-tests"
+        self.directory = directory
+        self.root = directory / "root"
+        self.group = own_control_group() / directory.name
+        self.nspawn = None
+        make_root(self.root)
+        install(directory / "usr")
+
+    def __enter__(self):
+        self.group.mkdir()
+        return self
+
+    def __exit__(self, *_):
+        if self.nspawn:
+            self.nspawn.kill()
+            self.nspawn.wait()
+        until("the container's processes have ended", self.kill_all, PATIENCE)
+        self.remove_groups(self.group)
+        run(["chattr", "-R", "-f", "-i", self.root], PATIENCE)  # the nodes have protected their mount points
+
+    def kill_all(self):
+        (self.group / "cgroup.kill").write_text("1")
+        return "populated 0" in (self.group / "cgroup.events").read_text()
+
+    def remove_groups(self, top):
+        for path, _, _ in os.walk(top, topdown=False):
+            os.rmdir(path)
+
+    def boot(self):
+        command = ["systemd-nspawn", "--quiet", "--boot", "--register=no", "--keep-unit", "--private-network"]
+        command += ["--machine=dqlitefs-test", "--link-journal=no", "--timezone=off", "--resolv-conf=off"]
+        command += ["--console=read-only", "--bind=/dev/fuse", "--system-call-filter=open_by_handle_at"]
+        command += [f"--directory={self.root}", f"--overlay-ro=/usr:{self.directory}/usr:/usr"]
+        group = self.group / "container"
+        if group.exists():
+            self.remove_groups(group)
+        group.mkdir()
+        with open(self.directory / "console", "ab") as console:
+            self.nspawn = subprocess.Popen(
+                ["setpriv", "--pdeathsig=TERM", "sh", "-c", LAUNCH, "-", *command, "systemd.unit=multi-user.target"],
+                env={**os.environ, "GROUP": str(group), "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"},
+                stdin=subprocess.DEVNULL,
+                stdout=console,
+                stderr=console,
+            )
+        self.init = until("systemd runs", self.find_init, PATIENCE)
+        until("the boot has ended", lambda: self.run("systemctl is-active multi-user.target").code == 0, PATIENCE, 0.2)
+
+    def find_init(self):
+        if self.nspawn.poll() is not None:
+            raise Hang(f"systemd-nspawn has ended: {(self.directory / 'console').read_text()}")
+        pids = [pid for path in self.group.rglob("init.scope/cgroup.procs") for pid in path.read_text().split()]
+        return pids and int(pids[0])
+
+    def power_off(self):
+        os.kill(self.init, signal.SIGRTMIN + 4)
+        assert self.nspawn.wait(PATIENCE) == 0
+
+    def run(self, script):
+        """Runs a shell script in the container, and returns a harness.Result."""
+        inside = ["nsenter", "--all", "-t", self.init, "env", "-i", "PATH=/usr/sbin:/usr/bin"]
+        return run([*inside, "sh", "-c", script], PATIENCE)
+
+    def sh(self, script):
+        """The output of a script that must succeed."""
+        result = self.run(f"set -e\n{script}")
+        assert result.code == 0, f"{script}: {result}\n{self.run('journalctl -n 30').out}"
+        return result.out.strip()
+
+    def write(self, path, text):
+        (self.root / path[1:]).write_text(text)

@@ -1,0 +1,155 @@
+"""The unit dqlitefs@.service, its recipe for applications, and lines of fstab, under a real systemd."""
+
+import re
+
+import pytest
+from booted import PATIENCE, Systemd
+from debian import TOP
+from harness import until
+
+# Inserts a row every 0.2 s through one connection, and ignores errors, as an application does that never reconnects.
+APPLICATION = """
+{
+    echo '.timeout 60000'
+    echo 'PRAGMA journal_mode=WAL; CREATE TABLE IF NOT EXISTS t(pid);'
+    while echo "INSERT INTO t VALUES($$);"; do sleep 0.2; done
+} | sqlite3 /var/lib/app/app.db
+"""
+
+
+@pytest.fixture(scope="module")
+def container(module_directory):
+    with Systemd(module_directory) as container:
+        yield container
+
+
+@pytest.fixture
+def systemd(container):
+    """The tests share one boot, until one of them powers the container off."""
+    if not container.nspawn or container.nspawn.poll() is not None:
+        container.boot()
+    return container
+
+
+def wait(what, check):
+    return until(what, check, PATIENCE, 0.2)
+
+
+def sql(systemd, database, statements):
+    return systemd.sh(f"sqlite3 -cmd '.timeout 60000' {database} '{statements}'")
+
+
+def show(systemd, unit, name):
+    return systemd.sh(f"systemctl show -P {name} '{unit}'")
+
+
+def source_of(systemd, mountpoint):
+    return systemd.sh(f"findmnt -n -o SOURCE '{mountpoint}'")
+
+
+def wait_logged(systemd, words):
+    wait(f"the journal has '{words}'", lambda: words in systemd.sh("journalctl -o cat"))
+
+
+def recipe():
+    """The lines for an application's unit, from the comment at the top of ours."""
+    text = (TOP / "packaging" / "dqlitefs@.service").read_text()
+    return "\n".join(re.findall(r"^#   (\[\w+\]|[A-Z][a-z]\w+=.*)$", text, re.M))
+
+
+def test_application_by_the_recipe_writes_again_after_each_crash(systemd):
+    node = "dqlitefs@var-lib-app.service"
+    systemd.write("/etc/dqlitefs/var-lib-app.conf", "data = /srv/disk/app\n")
+    systemd.write("/srv/app.sh", APPLICATION)
+    systemd.write("/etc/systemd/system/app.service", f"{recipe()}\n[Service]\nExecStart=/bin/sh /srv/app.sh\n")
+    systemd.sh(f"mkdir /var/lib/app /srv/disk; systemctl enable {node} app; systemctl start app")
+
+    def wait_new_application_writes(former):
+        def check():
+            pid = show(systemd, "app", "MainPID")
+            assert pid not in ("0", former)
+            systemd.sh("test -s /var/lib/app/app.db")
+            return sql(systemd, "/var/lib/app/app.db", f"SELECT DISTINCT pid FROM t WHERE pid = {pid}")
+
+        return wait("a new process of the application commits", check)
+
+    first = wait_new_application_writes(None)
+    systemd.sh(f"kill -9 {show(systemd, node, 'MainPID')}")
+    second = wait_new_application_writes(first)
+
+    # All its processes are killed, and then the node fails more often than systemd allows by default.
+    systemd.sh(f"mv /srv/disk /srv/away; systemctl kill -s KILL {node}")
+    wait("seven attempts have failed", lambda: systemd.sh("journalctl -o cat").count("mount the disk that holds") >= 7)
+    systemd.sh("mv /srv/away /srv/disk")
+    third = wait_new_application_writes(second)
+    assert sql(systemd, "/var/lib/app/app.db", "SELECT DISTINCT pid FROM t").split() == [first, second, third]
+
+    systemd.sh(f"systemctl disable {node} app; systemctl stop {node}")
+    assert (show(systemd, node, "Result"), show(systemd, "app", "ActiveState")) == ("success", "inactive")
+    assert systemd.run("findmnt /var/lib/app").code == 1
+
+
+@pytest.mark.parametrize(
+    "mountpoint, name",
+    [("/srv/my-app", "srv-my-app"), ("/srv/old-app", r"srv-old\x2dapp"), ("/srv/café 1", "srv-café 1")],
+)
+def test_configuration_is_found_under_the_plain_and_the_escaped_name(systemd, mountpoint, name):
+    unit = systemd.sh(f"systemd-escape --path --template dqlitefs@.service '{mountpoint}'")
+    systemd.write(f"/etc/dqlitefs/{name}.conf", f"data = {mountpoint}.data\n")
+    systemd.sh(f"mkdir '{mountpoint}'; systemctl start '{unit}'; test -d '{mountpoint}.data/.dqlitefs'")
+    systemd.sh(f"systemctl stop '{unit}'")
+
+
+def test_missing_configuration_is_logged(systemd):
+    unit = r"dqlitefs@srv-no\x2dfile.service"
+    systemd.sh(f"mkdir /srv/no-file; systemctl start '{unit}'")
+    wait_logged(systemd, "there is no configuration file /etc/dqlitefs/srv-no-file.conf")
+    systemd.sh(f"systemctl stop '{unit}'")
+
+
+def test_broken_link_to_the_configuration_starts_no_node_and_is_not_retried(systemd):
+    systemd.sh("mkdir /srv/link; ln -s /nowhere /etc/dqlitefs/srv-link.conf")
+    assert systemd.run("systemctl start dqlitefs@srv-link").code != 0
+    assert show(systemd, "dqlitefs@srv-link", "ActiveState") == "failed"
+    wait_logged(systemd, "/etc/dqlitefs/srv-link.conf: No such file")
+    systemd.sh("test ! -e /var/lib/dqlitefs/srv-link")
+
+
+def test_mount_command_mounts_twice_remounts_and_enters_a_namespace(systemd):
+    systemd.write("/etc/fstab", 'none /srv/plain dqlitefs defaults,relatime,lazytime,log="/srv/a,b",nofail 0 0\n')
+    systemd.sh("mkdir /srv/plain; mount -a; mount -a")
+    assert source_of(systemd, "/srv/plain") == "/var/lib/dqlitefs/srv-plain"
+    assert (systemd.root / "srv/a,b").read_text().count(" I mounted ") == 1
+    systemd.sh("mount -o remount,noexec /srv/plain")
+    assert "noexec" in systemd.sh("findmnt -n -o OPTIONS /srv/plain")
+    systemd.write("/etc/fstab", "")
+    systemd.sh("mount -o remount,exec /srv/plain")
+    assert "noexec" not in systemd.sh("findmnt -n -o OPTIONS /srv/plain")
+    systemd.sh("dqlitefs umount /srv/plain")
+
+    systemd.sh("systemd-run --unit other -p Type=exec -p PrivateMounts=yes sleep 1000")
+    other = show(systemd, "other", "MainPID")
+    systemd.sh(f"mount -N {other} -s -t dqlitefs -o frobnicate none /srv/plain")
+    assert systemd.run("findmnt /srv/plain").code == 1
+    systemd.sh(f"nsenter --mount -t {other} dqlitefs umount /srv/plain; systemctl stop other")
+
+
+def test_line_of_fstab_is_mounted_at_boot_outlives_a_crash_and_ends_in_order(systemd):
+    systemd.write("/etc/fstab", "/srv/boot.data /srv/boot dqlitefs listen=127.0.0.1:7000,_netdev,nofail 0 0\n")
+    systemd.sh("mkdir /srv/boot; systemctl add-wants multi-user.target remote-fs.target")
+    systemd.power_off()
+    systemd.boot()
+    wait("the line is mounted", lambda: show(systemd, "srv-boot.mount", "SubState") == "mounted")
+    sql(systemd, "/srv/boot/a.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES(1)")
+
+    systemd.sh("kill -9 $(cat /srv/boot.data/.dqlitefs/lock)")
+    wait_logged(systemd, "the daemon has died; mounting again mountpoint=/srv/boot")
+    wait("the mount is back", lambda: systemd.sh("dqlitefs status /srv/boot"))
+    assert sql(systemd, "/srv/boot/a.db", "INSERT INTO t VALUES(2); SELECT sum(a) FROM t") == "3"
+    wait("systemd sees the mount", lambda: show(systemd, "srv-boot.mount", "SubState") == "mounted")
+
+    systemd.sh("systemctl restart srv-boot.mount")
+    assert sql(systemd, "/srv/boot/a.db", "SELECT sum(a) FROM t") == "3"
+    systemd.power_off()
+    log = (systemd.root / "srv/boot.data/.dqlitefs/log").read_text()
+    assert log.count("ended exit=0") == 2, log
