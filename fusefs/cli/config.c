@@ -8,6 +8,7 @@
 #include <unistd.h>
 #include "cli/cli.h"
 #include "cli/option_value.h"
+#include "cli/optional_config.h"
 #include "node/text.h"
 
 #define TEXT_MAX (64u << 10)
@@ -296,12 +297,12 @@ bool fsd_config_read(const struct fsd_config *config, const char *path)
 	bool good = true;
 	int rv;
 
-	path += may_be_missing;
+	path = may_be_missing ? fsd_optional_config_find(path + 1) : path;
+	if (!path)
+		return true;
 	free(whole);
 	whole = NULL;
 	rv = fsd_text_read_file(path, TEXT_MAX, &whole);
-	if (rv == -ENOENT && may_be_missing)
-		return true;
 	if (rv) {
 		fsd_complain("--config %s: %s", path, fsd_text_strerror(rv));
 		return false;

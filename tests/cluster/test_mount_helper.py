@@ -65,7 +65,7 @@ def test_options_that_any_file_system_takes_are_accepted(line):
     assert {"rw", "nosuid", "nodev", "nodiratime"} <= line.flags()
 
 
-@pytest.mark.parametrize("patterns", ['local="*.log",local=*.tmp', "local=*.log,*.tmp"])
+@pytest.mark.parametrize("patterns", ['local="*.log,*.tmp"', "local=*.log,*.tmp"])
 def test_lists_with_and_without_quotes_reach_the_node(line, patterns):
     line.mount(f'log="{line.node.dir}/a,b",files=refuse,{patterns}')
     assert "mounted" in (line.node.dir / "a,b").read_text()
