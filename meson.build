@@ -47,6 +47,28 @@ cmocka = dependency('cmocka', required: get_option('tests'))
 # The distribution's, or the static library that scripts/setup made and -Dpkg_config_path names.
 libfuse = dependency('fuse3', version: '>= 3.18')
 
+# SQLite with our patches, in third-party/sqlite of the build directory. A change of one of these
+# files configures the build again, and so applies the patches again.
+foreach input : [
+  'scripts/third_party/pins.py',
+  'walrepl/sqlite/0001-append-a-committed-transaction-to-the-wal.patch',
+  'walrepl/sqlite/0002-restart-the-wal-beside-no-checkpoint.patch',
+]
+  import('fs').read(input)
+endforeach
+prepared = run_command(find_program('python3'), '-B', files('scripts/third_party/prepare_sqlite.py'),
+  meson.current_build_dir(),
+  '--source=' + get_option('sqlite_source'),
+  get_option('wrap_mode') == 'nodownload' ? ['--offline'] : [],
+  check: false)
+if prepared.returncode() != 0
+  error('SQLite could not be prepared. -Dsqlite_source=PATH names its source.\n' + prepared.stderr())
+elif prepared.stderr() != ''
+  message(prepared.stderr().strip())
+endif
+sqlite_source = files(meson.current_build_dir() / 'third-party/sqlite/sqlite3.c')
+sqlite_include = include_directories('third-party/sqlite', is_system: true)
+
 # Each folder is a library with a dependency named after it that publishes its headers to the
 # folders above: fusefs -> walrepl -> raftlog.
 subdir('raftlog')

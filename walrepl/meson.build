@@ -1,8 +1,8 @@
 # SQLite's writes into transactions, and transactions back into SQLite.
 
-# SQLite with walrepl/sqlite/*.patch, as scripts/setup left it. It serves this daemon's own
+# SQLite with walrepl/sqlite/*.patch, as ../meson.build made it. It serves this daemon's own
 # connections only: applications bring theirs.
-sqlite_lib = static_library('sqlite3', files('../build/third-party/sqlite/sqlite3.c'),
+sqlite_lib = static_library('sqlite3', sqlite_source,
   c_args: [
     '-w',
     '-DSQLITE_THREADSAFE=2', # one connection, one thread at a time
@@ -26,7 +26,7 @@ sqlite_lib = static_library('sqlite3', files('../build/third-party/sqlite/sqlite
 
 sqlite = declare_dependency(
   link_with: sqlite_lib,
-  include_directories: include_directories('../build/third-party/sqlite', is_system: true))
+  include_directories: sqlite_include)
 
 walrepl_sources = files(
   'apply/applier.c',

@@ -84,6 +84,8 @@ def program():
         return str(found)
     if not shutil.which("git"):
         raise Unavailable("needs git (apt-get install git)")
+    if not (THIRD / "prefix").exists():
+        raise Unavailable("the former landing needs the patched libfuse (scripts/setup --libfuse=patched)")
     if git("cat-file", "-e", COMMIT + "^{commit}", stderr=subprocess.DEVNULL).returncode != 0:
         raise Unavailable(
             f"the former landing, {COMMIT[:12]}, is not in this clone (git fetch --unshallow)"
