@@ -11,8 +11,10 @@
 #include "pages/capture.h"
 #include "pages/capture_state.h"
 #include "pages/pagesum.h"
+#include "pages/wal_append.h"
 #include "pages/wal_chain.h"
 #include "pages/wal_content.h"
+#include "pages/wal_stamps.h"
 
 struct wrep_capture *wrep_wal_capture(struct wrep_db *db)
 {
@@ -99,6 +101,72 @@ uint64_t wrep_wal_lengthen(const struct wrep_file *f, uint64_t end)
 		return size;
 	wrep_capture_forget(f->db->capture);
 	return 0;
+}
+
+static int refuse_commit(struct wrep_db *db, const char *why)
+{
+	wrep_logf(db->w, 'W', "commit refused: %s database=%s", why, db->name);
+	return -EIO;
+}
+
+/* SQLite writes the header before the first frame. It appends to a -wal without one only after another
+ * program has emptied the file, and would publish frames that no capture can find. */
+static bool lacks_header(struct wrep_capture *c, uint64_t off)
+{
+	return off >= WREP_WAL_HEADER_BYTES && wrep_wal_chain_load(&c->chain) == 0 &&
+	       !c->chain.header_valid;
+}
+
+/* The capture has just accepted `w` as an ordinary write. Would SQLite publish a transaction after it? */
+static bool misses_commit(struct wrep_capture *c, const struct wrep_wal_write *w)
+{
+	return c->chain.header_valid &&
+	       wrep_wal_append_follow(&c->append, &c->chain, w) > c->chain.committed;
+}
+
+/* The capture holds `txn` back. 1, or -errno when it has been dropped. */
+static int check_stamps(struct wrep_db *db, const struct wrep_wal_txn *txn)
+{
+	const struct wrep_file *f = db->files[WREP_DB];
+	const int rc = f ? wrep_wal_stamps_check(db->capture, txn, f->fd) : 0;
+
+	if (!rc)
+		return 1;
+	wrep_capture_refused(db->capture);
+	if (rc != -ENOTSUP)
+		return rc;
+	return refuse_commit(db, "the database has page checksums of SQLite's checksum VFS "
+				 "(cksumvfs), which is not supported in WAL mode; use PRAGMA "
+				 "journal_mode=DELETE");
+}
+
+int wrep_wal_judge(struct wrep_db *db, const void *buf, size_t len, uint64_t off,
+		   const struct wrep_wal_txn **txn)
+{
+	const struct wrep_wal_write w = {.data = buf, .len = len, .off = off};
+	int rc;
+
+	if (lacks_header(db->capture, off))
+		return refuse_commit(db, "another program has emptied the -wal; close all "
+					 "connections and open them again");
+	rc = wrep_capture_write(db->capture, buf, len, off, txn);
+	if (rc == 1)
+		return check_stamps(db, *txn);
+	if (rc == -EBADMSG) /* SQLite before 3.53 after a spill and a ROLLBACK TO: see capture.c */
+		return refuse_commit(db, "this SQLite wrote a transaction that no recovery would "
+					 "find; use a newer SQLite, or a larger PRAGMA cache_size");
+	if (rc == 0 && misses_commit(db->capture, &w)) {
+		wrep_capture_forget(db->capture);
+		return refuse_commit(db, "its WAL frames have wrong checksums; a VFS that changes "
+					 "pages, such as cksumvfs, is not supported in WAL mode; use "
+					 "PRAGMA journal_mode=DELETE");
+	}
+	if (rc == -EPERM)
+		wrep_logf(db->w, 'W',
+			  "write refused: it would change committed frames of "
+			  "the -wal database=%s offset=%llu",
+			  db->name, (unsigned long long)off);
+	return rc;
 }
 
 bool wrep_wal_starts_over(struct wrep_file *f, const uint8_t *buf, size_t len, uint64_t off)

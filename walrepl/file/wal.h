@@ -3,6 +3,7 @@
 #define WALREPL_FILE_WAL_H
 
 #include "db/db.h"
+#include "pages/capture.h"
 
 /* The capture of the -wal, should there be one. db->lock held. */
 struct wrep_capture *wrep_wal_capture(struct wrep_db *db);
@@ -24,6 +25,11 @@ bool wrep_wal_is_cut(struct wrep_db *db, uint64_t size);
  * the kernel can then have pages of it before they are written (fusefs/ops/ahead.c). Its new size, a multiple of 64 KiB,
  * or 0. db->lock held. */
 uint64_t wrep_wal_lengthen(const struct wrep_file *f, uint64_t end);
+/* Judges an application's write to the -wal as wrep_capture_write() does, and also refuses what could not be
+ * replicated although the capture accepts it. Logs the cause of a refusal. Returns 0, 1, -EPERM, -EBUSY, -EFBIG,
+ * -EIO or -ENOMEM. db->lock held. */
+int wrep_wal_judge(struct wrep_db *db, const void *buf, size_t len, uint64_t off,
+		   const struct wrep_wal_txn **txn);
 /* Does the write replace the header of a -wal by another, so that its frames count no more? */
 bool wrep_wal_starts_over(struct wrep_file *f, const uint8_t *buf, size_t len, uint64_t off);
 

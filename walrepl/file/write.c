@@ -247,23 +247,6 @@ static int admit_to_wal(struct wrep_file *f, const uint8_t *buf, size_t len, uin
 	return rc;
 }
 
-/* The capture does not take it. db->lock held. */
-static void log_not_captured(struct wrep_db *db, uint64_t off, int error)
-{
-	if (error == -EBADMSG)
-		/* SQLite before 3.53 after a spill and a ROLLBACK TO: see capture.c */
-		wrep_logf(db->w, 'W',
-			  "commit refused: this SQLite wrote a transaction that no "
-			  "recovery would find; use a newer SQLite, or a larger "
-			  "PRAGMA cache_size database=%s",
-			  db->name);
-	else if (error == -EPERM)
-		wrep_logf(db->w, 'W',
-			  "write refused: it would change committed frames of "
-			  "the -wal database=%s offset=%llu",
-			  db->name, (unsigned long long)off);
-}
-
 /* Has the writer of the last committed transaction of the -wal yet to publish it? He holds the WAL write lock until
  * he has: what is written to the -wal meanwhile is his, and of that transaction. (Without a wal-index,
  * locking_mode=EXCLUSIVE, nobody can tell. Nor by an old one: a new transaction would pass for the last one, and be
@@ -288,7 +271,7 @@ static int capture_wal(const struct write *w, bool *unfit)
 	struct wrep_file *f = w->file;
 	struct wrep_db *db = f->db;
 	const struct wrep_wal_txn *txn;
-	int rc = wrep_capture_write(db->capture, w->buf, w->len, w->off, &txn);
+	int rc = wrep_wal_judge(db, w->buf, w->len, w->off, &txn);
 
 	if (rc == 1 && txn->repeats && is_unpublished(db)) {
 		rc = wrep_space_asked(db->w, wrep_capture_committed(db->capture));
@@ -306,8 +289,6 @@ static int capture_wal(const struct write *w, bool *unfit)
 		}
 		wrep_streaming_wrote_wal(db);
 		w->op->longer = wrep_wal_lengthen(f, w->off + w->len);
-	} else {
-		log_not_captured(db, w->off, rc);
 	}
 	return rc;
 }
@@ -345,7 +326,7 @@ static int write_wal(const struct write *w)
 			"cannot take back a write into the -wal that failed database=%s; repair "
 			"the disk and mount again",
 			db->name);
-	return rc == -EBADMSG ? -EIO : rc;
+	return rc;
 }
 
 /* ---- a -journal ------------------------------------------------------------------------------------ */

@@ -37,6 +37,7 @@
 #include "base/bytes.h"
 #include "base/io.h"
 #include "pages/capture_state.h"
+#include "pages/wal_append.h"
 #include "pages/wal_chain.h"
 #include "sqlite/file_format.h"
 
@@ -288,15 +289,6 @@ static bool concerns_scan(const struct wrep_capture *c, const struct wrep_wal_wr
 	return old_size < end && c->chain.size >= end;
 }
 
-static bool without_checksum(const uint8_t header[WREP_FRAME_HEADER_BYTES])
-{
-	static const uint8_t zeros[16];
-	static const uint8_t no_page[4];
-
-	return memcmp(header + 8, zeros, sizeof(zeros)) == 0 &&
-	       memcmp(header, no_page, sizeof(no_page)) != 0;
-}
-
 static bool covers(const struct wrep_wal_write *w, uint64_t off)
 {
 	return w->off <= off && off < wrep_wal_write_end(w);
@@ -342,7 +334,7 @@ static void follow_overwrites(struct wrep_capture *c, const struct wrep_wal_writ
 			header = w->data + (start - w->off);
 		else if (c->chain.cached >= WREP_FRAME_HEADER_BYTES)
 			header = c->chain.cache;
-		if (header != NULL && !without_checksum(header))
+		if (header != NULL && !wrep_wal_frame_is_unsummed(header))
 			c->overwritten = UINT32_MAX;
 	}
 	if (w->off <= c->append_end && wrep_wal_write_end(w) > c->append_end)
@@ -362,7 +354,7 @@ static int check_checksums_will_come(struct wrep_capture *c, const struct wrep_w
 	uint8_t header[WREP_FRAME_HEADER_BYTES];
 	uint64_t frame = c->chain.scanned;
 
-	if (c->chain.cached < sizeof(header) || !without_checksum(c->chain.cache) ||
+	if (c->chain.cached < sizeof(header) || !wrep_wal_frame_is_unsummed(c->chain.cache) ||
 	    c->overwritten <= c->chain.scanned)
 		return 0;
 	if (w->off > wrep_wal_chain_offset(&c->chain, frame))
@@ -378,7 +370,7 @@ static int check_checksums_will_come(struct wrep_capture *c, const struct wrep_w
 			return -EIO;
 		wrep_wal_write_overlay(w, header, wrep_wal_chain_offset(&c->chain, frame),
 				       sizeof(header));
-		if (without_checksum(header) && memcmp(header + 4, no_commit, 4) != 0)
+		if (wrep_wal_frame_is_unsummed(header) && memcmp(header + 4, no_commit, 4) != 0)
 			return -EBADMSG;
 	}
 	return 0;
@@ -504,8 +496,9 @@ uint32_t wrep_capture_frame_pgno(const struct wrep_capture *c, const uint8_t *he
 {
 	uint32_t pgno = wrep_get_be32(header);
 
-	return without_checksum(header) || memcmp(header + 8, c->chain.header.salt, 8) == 0 ? pgno
-											    : 0;
+	if (wrep_wal_frame_is_unsummed(header) || memcmp(header + 8, c->chain.header.salt, 8) == 0)
+		return pgno;
+	return 0;
 }
 
 /* Behind the end of the file lies the hole that the write leaves. */

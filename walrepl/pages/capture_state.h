@@ -1,8 +1,9 @@
-/* A capture from inside: for capture.c and wal_content.c alone. */
+/* A capture from inside: for capture.c, wal_content.c and file/wal.c alone. */
 #ifndef WALREPL_PAGES_CAPTURE_STATE_H
 #define WALREPL_PAGES_CAPTURE_STATE_H
 
 #include "pages/capture.h"
+#include "pages/wal_append.h"
 #include "pages/wal_chain.h"
 
 struct wrep_capture {
@@ -15,6 +16,9 @@ struct wrep_capture {
 		size_t slot_count;
 		uint32_t indexed;
 	} content;
+
+	/* file/wal.c's: where SQLite ends its transactions. */
+	struct wrep_wal_append append;
 
 	/* ---- capture.c's ---- */
 
