@@ -264,7 +264,7 @@ static bool switch_on(struct fsd_wish *w)
 			"the kernel does not tell this node of file locks error=\"%s\": the lead does not "
 			"follow programs that want to write here, which find the database locked as long as "
 			"another node leads; allow perf_event_open() of filelock:posix_lock_inode "
-			"(CAP_PERFMON, and tracefs) to change that",
+			"(CAP_SYS_ADMIN, and tracefs) to change that",
 			strerror(-rv));
 	w->logged |= rv != 0;
 	w->is_on = !rv;
