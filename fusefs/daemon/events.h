@@ -14,7 +14,7 @@
 struct fsd_events;
 
 struct fsd_event {
-	const char *kind;     /* a constant, for programs: docs/operations.md lists them */
+	const char *kind;     /* a constant, for programs: docs/reference/formats.md lists them */
 	uint64_t node;	      /* whom it is about; 0: no other node */
 	const char *database; /* or NULL */
 };

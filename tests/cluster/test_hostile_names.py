@@ -38,7 +38,7 @@ def as_path(name):
 
 
 def unescape(text):
-    """What docs/operations.md tells of names."""
+    """What docs/reference/formats.md tells of names."""
     special = {"\\\\": b"\\", "\\n": b"\n", "\\t": b"\t"}
     parts = re.split(r"(\\(?:\\|n|t|x[0-9a-f]{2}))", text)
     return b"".join(
