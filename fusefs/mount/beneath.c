@@ -12,10 +12,10 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/ioctl.h>
-#include <sys/mount.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 #include "mount/mountinfo.h"
+#include "mount/syscalls.h"
 
 #define MARK "trusted.dqlitefs.protected"
 #define NAMES_SHOWN 4

@@ -7,11 +7,11 @@
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mount.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include "guarded.h"
 #include "mount/guard.h"
+#include "mount/syscalls.h"
 #include "node/log.h"
 
 /* Awaited -> there -> gone, or awaited -> gone. */

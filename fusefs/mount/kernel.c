@@ -21,8 +21,8 @@
 #include <string.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
-#include <sys/mount.h>
 #include <unistd.h>
+#include "mount/syscalls.h"
 #include "raftlog.h"
 
 #define ENABLE_URING "/sys/module/fuse/parameters/enable_uring"

@@ -28,10 +28,10 @@
 #include <sys/eventfd.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
-#include <sys/mount.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 #include "guarded.h"
+#include "mount/syscalls.h"
 
 #define RING_PAGES \
 	8u /* some 250 calls, on each CPU, before the thread that waits must have read them */

@@ -9,18 +9,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mount.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include "mount/clone.h"
 #include "mount/guard.h"
 #include "mount/mountinfo.h"
 #include "mount/session.h"
+#include "mount/syscalls.h"
 #include "node/log.h"
-
-#ifndef MOVE_MOUNT_BENEATH /* Linux 6.5 */
-#define MOVE_MOUNT_BENEATH 0x200
-#endif
 
 struct fsd_place {
 	bool dead; /* at the mount point is a mount of a daemon that was killed */
