@@ -124,19 +124,21 @@ static bool is_former(struct fsd_former *f, int dir_fd, const char *name, bool c
 	const uint64_t now = f->records[f->count - 1].first;
 	struct statx about;
 	uint64_t place;
+	bool has_id;
 
 	/* The kernel's own knowledge: a file system that does not answer is not asked. */
 	if (statx(dir_fd, name, AT_STATX_DONT_SYNC, STATX_INO | STATX_MNT_ID_UNIQUE, &about) ||
 	    about.stx_dev_major)
 		return false;
 	place = fsd_numbers_place(about.stx_ino);
+	has_id = about.stx_mask & STATX_MNT_ID_UNIQUE; /* older kernels use an id again */
 	for (size_t i = 0; i + 1 < f->count; i++) {
 		struct record *r = &f->records[i];
 
 		if (about.stx_dev_minor != r->device)
 			continue;
-		if (about.stx_mnt_id == r->mount_id ||
-		    (contained && place >= r->first && place < now &&
+		if ((has_id && about.stx_mnt_id == r->mount_id) ||
+		    ((contained || !has_id) && place >= r->first && place < now &&
 		     !fsd_mountinfo_has_device(r->device))) {
 			r->used = true;
 			return true;

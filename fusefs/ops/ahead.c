@@ -25,11 +25,10 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
+#include <unistd.h>
 #include "guarded.h"
 #include "mount/session.h"
 #include "ops/pending.h"
-
-#define PAGE_BYTES 4096u
 
 struct fsd_ahead {
 	struct fsd *fs;
@@ -42,11 +41,12 @@ struct fsd_ahead {
 
 static void store(struct fsd_ahead *a, struct fsd_pend *pend)
 {
+	const uint64_t page_bytes = (uint64_t)getpagesize();
 	uint64_t end = pend->off + pend->size;
 
 	/* Not the page in which the write ends: that is locked until the answer. Should the rest fail, the kernel asks as
 	 * it does without. */
-	end += (PAGE_BYTES - end % PAGE_BYTES) % PAGE_BYTES;
+	end += (page_bytes - end % page_bytes) % page_bytes;
 	fsd_session_store_zeros(a->fs->session, pend->ino, end, pend->op.longer);
 	pend->op.done(&pend->op, 0);
 }

@@ -46,7 +46,7 @@
 #include "ops/pending.h"
 
 #define LATE_MS 1000
-#define PAGE_BYTES 4096u
+#define PAGE_BYTES ((uint64_t)getpagesize())
 
 struct fsd_refusals {
 	struct fsd *fs;
