@@ -84,10 +84,10 @@ static int mounted_open(void *ctx, const char *name, int flags)
 	struct fsd_inode *inode;
 	struct wrep_file *file;
 	bool created = false;
-	int rv, dir_fd = fsd_clone_wait(fs->clone);
+	int rv = fsd_clone_wait(fs->clone);
 
-	if (dir_fd < 0)
-		return dir_fd;
+	if (rv)
+		return rv;
 	rv = wrep_lookup(fs->wrep, name, &file);
 	if (!rv && wrep_file_kind(file) == WREP_STRAY) { /* no database's */
 		wrep_file_unref(file);
@@ -110,8 +110,8 @@ static int mounted_open(void *ctx, const char *name, int flags)
 		fsd_inode_unref(fs, inode);
 		return rv;
 	}
-	rv = fsd_clone_open_within(dir_fd, inode->id,
-				   (flags & ~(O_CREAT | O_EXCL)) | O_CLOEXEC | O_NOFOLLOW);
+	rv = fsd_clone_open_file(fs->clone, inode->id,
+				 (flags & ~(O_CREAT | O_EXCL)) | O_CLOEXEC | O_NOFOLLOW);
 	if (created)
 		wrep_file_release(inode->file, true);
 	fsd_inode_unref(fs, inode);

@@ -194,7 +194,9 @@ int fsd_serve(struct fsd *fs, int control_fd)
 			take_signals(fs, fds[SIGNALS].fd);
 		if ((fds[MOUNTS].revents & (POLLPRI | POLLERR)) && visible) {
 			visible = fsd_place_is_visible(fs);
-			if (!visible) {
+			if (visible) {
+				fsd_place_note_remount(fs);
+			} else {
 				fs->unmounted = true;
 				wrep_unmounted(fs->wrep);
 			}

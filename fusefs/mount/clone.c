@@ -3,11 +3,11 @@
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <pthread.h>
-#include <stddef.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 #include "guarded.h"
 #include "mount/guard.h"
@@ -22,7 +22,7 @@ struct fsd_clone {
 	pthread_cond_t changed;
 	enum clone_state state GUARDED_BY(lock);
 	int fd GUARDED_BY(lock);
-	int dir_fd GUARDED_BY(lock); /* its directory, opened: file handles want that */
+	int by_number_fd GUARDED_BY(lock);
 };
 
 struct fsd_clone *fsd_clone_new(void)
@@ -31,37 +31,34 @@ struct fsd_clone *fsd_clone_new(void)
 
 	if (!c)
 		return NULL;
-	*c = (struct fsd_clone){.state = CLONE_AWAITED, .fd = -1, .dir_fd = -1};
+	*c = (struct fsd_clone){.state = CLONE_AWAITED, .fd = -1, .by_number_fd = -1};
 	pthread_mutex_init(&c->lock, NULL);
 	pthread_cond_init(&c->changed, NULL);
 	return c;
 }
 
-static void is_there(struct fsd_clone *c, int fd, int dir_fd)
+static void is_there(struct fsd_clone *c, int fd, int by_number_fd)
 {
 	pthread_mutex_lock(&c->lock);
 	assert(c->state == CLONE_AWAITED);
 	c->fd = fd;
-	c->dir_fd = dir_fd;
+	c->by_number_fd = by_number_fd;
 	c->state = CLONE_THERE;
 	pthread_cond_broadcast(&c->changed);
 	pthread_mutex_unlock(&c->lock);
 }
 
-int fsd_clone_open(struct fsd *fs)
+int fsd_clone_open(struct fsd *fs, const char *path)
 {
-	struct stat st;
-	int dir_fd = -1, rv = 0;
-	int fd = open_tree(AT_FDCWD, fs->mountpoint, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
+	int rv, by_number_fd;
+	int fd = open_tree(AT_FDCWD, path, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
 
-	if (fd >= 0)
-		dir_fd = openat(fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (dir_fd < 0 || fstat(dir_fd, &st)) {
+	if (fd < 0)
+		return -errno;
+	by_number_fd = openat(fd, FSD_BY_NUMBER_NAME, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	if (by_number_fd < 0) {
 		rv = -errno;
-		if (dir_fd >= 0)
-			close(dir_fd);
-		if (fd >= 0)
-			close(fd);
+		close(fd);
 		return rv;
 	}
 	rv = fsd_guard_hold(fs->guard, FSD_GUARDED_MOUNT, fd);
@@ -70,23 +67,23 @@ int fsd_clone_open(struct fsd *fs)
 			"the guard does not keep the mount error=%s: should the daemon be killed, it "
 			"may hang",
 			strerror(-rv));
-	is_there(fs->clone, fd, dir_fd);
+	is_there(fs->clone, fd, by_number_fd);
 	return 0;
 }
 
 void fsd_clone_drop(struct fsd_clone *c)
 {
-	int fd, dir_fd;
+	int fd, by_number_fd;
 
 	pthread_mutex_lock(&c->lock);
 	fd = c->fd;
-	dir_fd = c->dir_fd;
-	c->fd = c->dir_fd = -1;
+	by_number_fd = c->by_number_fd;
+	c->fd = c->by_number_fd = -1;
 	c->state = CLONE_GONE;
 	pthread_cond_broadcast(&c->changed);
 	pthread_mutex_unlock(&c->lock);
-	if (dir_fd >= 0)
-		close(dir_fd);
+	if (by_number_fd >= 0)
+		close(by_number_fd);
 	if (fd >= 0)
 		close(fd);
 }
@@ -103,30 +100,14 @@ bool fsd_clone_is_there(struct fsd_clone *c)
 
 int fsd_clone_wait(struct fsd_clone *c)
 {
-	int fd;
+	int rv;
 
 	pthread_mutex_lock(&c->lock);
 	while (c->state == CLONE_AWAITED)
 		pthread_cond_wait(&c->changed, &c->lock);
-	fd = c->state == CLONE_THERE ? c->dir_fd : -ENOTCONN;
+	rv = c->state == CLONE_THERE ? 0 : -ENOTCONN;
 	pthread_mutex_unlock(&c->lock);
-	return fd;
-}
-
-/* FUSE's file handle (the kernel's fs/fuse/inode.c, fuse_encode_fh): the node id, high word first,
- * and the generation, which is always 0 here. */
-int fsd_clone_open_within(int dir_fd, uint64_t number, int flags)
-{
-	union {
-		struct file_handle handle;
-		char bytes[sizeof(struct file_handle) + 3 * sizeof(uint32_t)];
-	} h = {.handle = {.handle_bytes = 3 * sizeof(uint32_t), .handle_type = 0x81}};
-	const uint32_t words[3] = {(uint32_t)(number >> 32), (uint32_t)number, 0};
-	int fd;
-
-	memcpy(h.bytes + offsetof(struct file_handle, f_handle), words, sizeof(words));
-	fd = open_by_handle_at(dir_fd, &h.handle, flags);
-	return fd < 0 ? -errno : fd;
+	return rv;
 }
 
 int fsd_clone_dir(struct fsd_clone *c)
@@ -134,18 +115,27 @@ int fsd_clone_dir(struct fsd_clone *c)
 	int dir_fd;
 
 	pthread_mutex_lock(&c->lock);
-	dir_fd = c->state == CLONE_THERE ? fcntl(c->dir_fd, F_DUPFD_CLOEXEC, 0) : -1;
+	dir_fd = c->state == CLONE_THERE ? fcntl(c->fd, F_DUPFD_CLOEXEC, 0) : -1;
 	pthread_mutex_unlock(&c->lock);
 	return dir_fd < 0 ? -ENOTCONN : dir_fd;
 }
 
 int fsd_clone_open_file(struct fsd_clone *c, uint64_t number, int flags)
 {
-	int fd, dir_fd = fsd_clone_dir(c);
+	char name[24];
+	int fd, by_number_fd = -ENOTCONN;
 
-	if (dir_fd < 0)
-		return dir_fd;
-	fd = fsd_clone_open_within(dir_fd, number, flags);
-	close(dir_fd);
+	pthread_mutex_lock(&c->lock);
+	if (c->state == CLONE_THERE &&
+	    (by_number_fd = fcntl(c->by_number_fd, F_DUPFD_CLOEXEC, 0)) < 0)
+		by_number_fd = -errno;
+	pthread_mutex_unlock(&c->lock);
+	if (by_number_fd < 0)
+		return by_number_fd;
+	snprintf(name, sizeof(name), "%" PRIu64, number);
+	fd = openat(by_number_fd, name, flags);
+	if (fd < 0)
+		fd = -errno;
+	close(by_number_fd);
 	return fd;
 }

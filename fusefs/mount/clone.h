@@ -13,24 +13,26 @@ struct fsd_clone;
 /* It is awaited from now on. NULL: out of memory. */
 struct fsd_clone *fsd_clone_new(void);
 
-/* Make it, now that the mount is there: this asks the daemon itself, and so proves that the way is open. 0 or
- * -errno. [main thread] */
-int fsd_clone_open(struct fsd *fs);
+/* The daemon opens its files by number, in a directory that only its main thread can look up, and that nothing else
+ * ever locks. A walk to a file's name may want the lock of its directory, which an application's request holds until the
+ * applier has done its work; open_by_handle_at(2) needs CAP_DAC_READ_SEARCH, which containers lack. */
+#define FSD_BY_NUMBER_NAME FSD_STATE_DIR /* at the top, where applications find no such name */
+#define FSD_BY_NUMBER_ID 2		 /* its inode number, below those of mount/numbers.h */
+
+/* Make it of the mount at `path`, which applications do not see yet: this asks the daemon itself, and so proves that the
+ * way is open. 0 or -errno. [main thread] */
+int fsd_clone_open(struct fsd *fs, const char *path);
 
 /* Let go of those who wait for it, and of it. [main thread] */
 void fsd_clone_drop(struct fsd_clone *c);
 
 bool fsd_clone_is_there(struct fsd_clone *c);
 
-/* Wait until it is there. Its directory, opened, or -ENOTCONN once the mount is gone. [applier] */
+/* Wait until it is there. 0, or -ENOTCONN once the mount is gone. [applier] */
 int fsd_clone_wait(struct fsd_clone *c);
 
-/* Open the file of that number in it, where `dir_fd` is fsd_clone_wait()'s. By number, since a walk to the name
- * may want the directory's lock. A descriptor, -ESTALE (its name is another's by now), -errno. */
-int fsd_clone_open_within(int dir_fd, uint64_t number, int flags);
-
-/* The same, without waiting for it: -ENOTCONN when it is not there. [any thread that the mount does not wait
- * for] */
+/* Open the file of that number in it. A descriptor, -ESTALE (its name is another's by now), -ENOTCONN (the clone is not
+ * there), -errno. [any thread that the mount does not wait for] */
 int fsd_clone_open_file(struct fsd_clone *c, uint64_t number, int flags);
 
 /* Another descriptor of its directory, or -ENOTCONN when it is not there. [any thread] */

@@ -34,6 +34,7 @@ struct fsd {
 	int top_fd; /* has the attributes of the mounted directory: daemon/top.h */
 	bool uring;
 	bool cached_shm; /* there is no passthrough: ops/cached_shm.h */
+	bool read_only;	 /* -o ro: for applications, not for the daemon */
 	bool xattrs; /* it has extended attributes, which the kernel asks for */
 	unsigned commit_timeout_ms;
 	unsigned names_timeout_ms; /* without progress, names are told as of before */

@@ -62,9 +62,10 @@ bool fsd_mountinfo_parse(char *line, struct fsd_mountinfo *out)
 		out->device = 0;    /* a disk's */
 	strtok_r(NULL, " ", &save); /* root */
 	mountpoint = strtok_r(NULL, " ", &save);
-	do
+	field = strtok_r(NULL, " ", &save);
+	out->read_only = field && !strncmp(field, "ro", 2);
+	while (field && strcmp(field, "-"))
 		field = strtok_r(NULL, " ", &save);
-	while (field && strcmp(field, "-"));
 	return copy_field(out->mountpoint, sizeof(out->mountpoint), mountpoint) &&
 	       copy_field(out->fstype, sizeof(out->fstype), strtok_r(NULL, " ", &save)) &&
 	       copy_field(out->source, sizeof(out->source), strtok_r(NULL, " ", &save));
@@ -136,12 +137,17 @@ static bool match_mountpoint(const struct fsd_mountinfo *m, const void *arg)
 	return !strcmp(m->mountpoint, arg);
 }
 
+static bool is_made_from(const char *template, const char *path)
+{
+	const size_t len = strlen(template), common = len - strlen("XXXXXX");
+
+	return strlen(path) == len && !strncmp(path, template, common) && !strchr(path + common, '/');
+}
+
 static bool is_aside(const char *mountpoint)
 {
-	const size_t size = sizeof(FSD_MOUNT_ASIDE), common = size - sizeof("XXXXXX");
-
-	return strlen(mountpoint) == size - 1 && !strncmp(mountpoint, FSD_MOUNT_ASIDE, common) &&
-	       !strchr(mountpoint + common, '/');
+	return is_made_from(FSD_MOUNT_ASIDE, mountpoint) ||
+	       is_made_from(FSD_MOUNT_ASIDE_OTHERWISE, mountpoint);
 }
 
 static bool match_data(const struct fsd_mountinfo *m, const void *arg)
@@ -222,4 +228,11 @@ bool fsd_mountinfo_has(int fd, int id)
 	int rv = fd < 0 ? find(match_id, &id, &m) : find_in(fd, match_id, &id, &m);
 
 	return rv != -ENOENT;
+}
+
+bool fsd_mountinfo_is_read_only(int fd, int id)
+{
+	struct fsd_mountinfo m;
+
+	return !find_in(fd, match_id, &id, &m) && m.read_only;
 }

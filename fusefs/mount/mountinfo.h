@@ -10,6 +10,7 @@
 struct fsd_mountinfo {
 	int id;
 	unsigned device; /* the minor number of one without a disk, whose major is 0; else 0 */
+	bool read_only; /* this mount, whatever its file system is */
 	char mountpoint[PATH_MAX];
 	char fstype[64];
 	char source[PATH_MAX]; /* of ours: the data directory */
@@ -24,8 +25,10 @@ unsigned fsd_mountinfo_count(const char *mountpoint);
 /* Is a file system without a disk mounted anywhere whose device has that minor number? */
 bool fsd_mountinfo_has_device(unsigned minor);
 
-/* Where a mount is made before it takes the place of a dead one, for mkdtemp(). */
+/* Where a mount is made before it is moved to its place, for mkdtemp(). The second is for containers whose root file
+ * system is read-only. */
 #define FSD_MOUNT_ASIDE "/run/dqlitefs-XXXXXX"
+#define FSD_MOUNT_ASIDE_OTHERWISE "/dev/shm/dqlitefs-XXXXXX"
 
 /* A mount of ours whose data directory is `data`, not one that is aside. 0, -ENOENT, -errno. */
 int fsd_mountinfo_of_data(const char *data, struct fsd_mountinfo *out);
@@ -45,5 +48,8 @@ void fsd_mountinfo_unescape(char *field);
 
 /* One line into `out`; false when it is no line of mountinfo. */
 bool fsd_mountinfo_parse(char *line, struct fsd_mountinfo *out);
+
+/* Is that mount read-only? False also where that cannot be told. */
+bool fsd_mountinfo_is_read_only(int fd, int id);
 
 #endif

@@ -1,6 +1,6 @@
-/* In the good case: the session is mounted at the mount point, the guard is told of it, the session starts, and the
- * clone is opened. Where a killed daemon has left its mount, the session is mounted aside first and, once it
- * serves, moved into that one's place.
+/* In the good case: the session is mounted aside, the guard is told of it, the session starts, and the clone is opened.
+ * Only then is the mount moved to the mount point, in place of a killed daemon's if there is one. So no application
+ * holds the lock of its top directory while the clone is made, and none sees a read-only mount writable.
  */
 #include "mount/place.h"
 
@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 #include "mount/clone.h"
 #include "mount/guard.h"
@@ -85,28 +86,50 @@ static void start_guarding(struct fsd *fs, unsigned connection)
 
 /* Take the place of the mount that a killed daemon left: first beneath it, then it goes. At no moment
  * is the bare directory there, in which an application would make itself a new, unreplicated
- * database. `aside`: where the session is mounted so far. */
-static int replace_dead_mount(struct fsd *fs, const char *aside)
+ * database. `fd`: the new mount. */
+static int replace_dead_mount(struct fsd *fs, int fd)
 {
-	int fd = open_tree(AT_FDCWD, aside, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
-	int rv = 0;
+	if (move_mount(fd, "", AT_FDCWD, fs->mountpoint,
+		       MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_BENEATH) == 0)
+		return umount2(fs->mountpoint, MNT_DETACH | UMOUNT_NOFOLLOW) ? -errno : 0;
+	/* Before Linux 6.5, and where mount propagation forbids "beneath", there is a gap of microseconds. */
+	if (umount2(fs->mountpoint, MNT_DETACH | UMOUNT_NOFOLLOW) ||
+	    move_mount(fd, "", AT_FDCWD, fs->mountpoint, MOVE_MOUNT_F_EMPTY_PATH))
+		return -errno;
+	return 0;
+}
 
+/* This mount alone: the file system stays writable for the clone, through which the applier takes SQLite's locks. */
+static int make_read_only(const char *path)
+{
+	struct statvfs st;
+	unsigned long flags = MS_REMOUNT | MS_BIND | MS_RDONLY;
+
+	if (statvfs(path, &st))
+		return -errno;
+	flags |= (st.f_flag & ST_NOSUID ? MS_NOSUID : 0) | (st.f_flag & ST_NODEV ? MS_NODEV : 0) |
+		 (st.f_flag & ST_NOEXEC ? MS_NOEXEC : 0);
+	return mount(NULL, path, NULL, flags, NULL) ? -errno : 0;
+}
+
+static int move_to_mountpoint(struct fsd *fs, const char *aside)
+{
+	int fd, rv = fs->read_only ? make_read_only(aside) : 0;
+
+	if (rv)
+		return rv;
+	fd = open_tree(AT_FDCWD, aside, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
 	if (fd < 0)
 		return -errno;
-	if (move_mount(fd, "", AT_FDCWD, fs->mountpoint,
-		       MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_BENEATH) == 0) {
-		if (umount2(fs->mountpoint, MNT_DETACH | UMOUNT_NOFOLLOW))
-			rv = -errno;
-	} else if (umount2(fs->mountpoint, MNT_DETACH | UMOUNT_NOFOLLOW) ||
-		   /* where mount propagation forbids "beneath", there is a gap of microseconds */
-		   move_mount(fd, "", AT_FDCWD, fs->mountpoint, MOVE_MOUNT_F_EMPTY_PATH)) {
+	if (fs->place->dead)
+		rv = replace_dead_mount(fs, fd);
+	else if (move_mount(fd, "", AT_FDCWD, fs->mountpoint, MOVE_MOUNT_F_EMPTY_PATH))
 		rv = -errno;
-	}
 	close(fd);
 	return rv;
 }
 
-/* Mounts aside, left by daemons of this data directory that were killed before they had replaced a dead one. None
+/* Mounts aside, left by daemons of this data directory that were killed before they had moved them. None
  * of these daemons lives, because we have the lock. */
 static void remove_left_aside(const struct fsd *fs)
 {
@@ -117,58 +140,54 @@ static void remove_left_aside(const struct fsd *fs)
 		rmdir(m.mountpoint);
 }
 
-/* Mount the session at `where`, and serve there. */
-static int mount_at(struct fsd *fs, const char *where, char errmsg[FSD_ERRMSG_SIZE])
+static int mount_by_way_of(struct fsd *fs, const char *aside, char errmsg[FSD_ERRMSG_SIZE])
 {
 	struct fsd_place *p = fs->place;
-	int rv = fsd_session_mount(fs->session, where);
+	int rv = fsd_session_mount(fs->session, aside);
 
 	if (rv)
 		return fsd_fail(errmsg, rv, "cannot mount at %s: %s", fs->mountpoint,
 				fsd_session_complaint("libfuse did not say why"));
-	p->mount_id = read_mount_id(where, &p->device);
+	p->mount_id = read_mount_id(aside, &p->device);
 	start_guarding(fs, p->device);
-	return fsd_session_start(fs, errmsg);
-}
-
-static int mount_in_place_of_dead(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
-{
-	char aside[] = FSD_MOUNT_ASIDE;
-	int rv;
-
-	if (!mkdtemp(aside)) {
-		rv = -errno;
-		return fsd_fail(errmsg, rv, "cannot make a directory in /run: %s", strerror(-rv));
-	}
-	rv = mount_at(fs, aside, errmsg);
-	if (!rv) {
-		rv = replace_dead_mount(fs, aside);
-		if (rv)
-			snprintf(errmsg, FSD_ERRMSG_SIZE,
-				 "cannot replace the dead mount at %s: %s: umount it",
-				 fs->mountpoint, strerror(-rv));
-	}
-	umount2(aside, MNT_DETACH | UMOUNT_NOFOLLOW);
-	rmdir(aside);
+	rv = fsd_session_start(fs, errmsg);
 	if (rv)
 		return rv;
-	fs->place->dead = false;
-	fs->place->mount_id = read_mount_id(fs->mountpoint, NULL);
+	rv = fsd_clone_open(fs, aside);
+	if (rv)
+		return fsd_fail(errmsg, rv, "cannot clone the mount: %s", strerror(-rv));
+	wrep_read_only(fs->wrep, fs->read_only);
+	rv = move_to_mountpoint(fs, aside);
+	if (rv)
+		return fsd_fail(errmsg, rv,
+				p->dead ? "cannot replace the dead mount at %s: %s: umount it"
+					: "cannot mount at %s: %s",
+				fs->mountpoint, strerror(-rv));
+	p->dead = false;
+	p->mount_id = read_mount_id(fs->mountpoint, NULL);
 	return 0;
 }
 
 int fsd_place_mount(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 {
+	char preferred[] = FSD_MOUNT_ASIDE, otherwise[] = FSD_MOUNT_ASIDE_OTHERWISE;
+	const char *aside;
 	int rv;
 
 	remove_left_aside(fs);
-	rv = fs->place->dead ? mount_in_place_of_dead(fs, errmsg)
-			     : mount_at(fs, fs->mountpoint, errmsg);
+	aside = mkdtemp(preferred);
+	if (!aside)
+		aside = mkdtemp(otherwise);
+	if (!aside)
+		return fsd_fail(errmsg, -errno,
+				"cannot make a directory in /run or /dev/shm (%s): make one of them "
+				"writable",
+				strerror(errno));
+	rv = mount_by_way_of(fs, aside, errmsg);
+	umount2(aside, MNT_DETACH | UMOUNT_NOFOLLOW);
+	rmdir(aside);
 	if (rv)
 		return rv;
-	rv = fsd_clone_open(fs);
-	if (rv)
-		return fsd_fail(errmsg, rv, "cannot clone the mount: %s", strerror(-rv));
 	fsd_log('I', "mounted mountpoint=%s data=%s transport=%s shm=%s", fs->mountpoint,
 		fs->data_path, fsd_session_is_over_uring(fs->session) ? "io_uring" : "/dev/fuse",
 		fs->cached_shm ? "cached" : "passthrough");
@@ -178,6 +197,12 @@ int fsd_place_mount(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 bool fsd_place_is_visible(const struct fsd *fs)
 {
 	return fsd_mountinfo_has(fs->place->mounts_fd, fs->place->mount_id);
+}
+
+void fsd_place_note_remount(struct fsd *fs)
+{
+	wrep_read_only(fs->wrep,
+		       fsd_mountinfo_is_read_only(fs->place->mounts_fd, fs->place->mount_id));
 }
 
 void fsd_place_detach(struct fsd *fs)

@@ -1,4 +1,4 @@
-/* Where the mount is seen: at the mount point, at first aside if a dead one is in its place. */
+/* Where the mount is seen: at the mount point, after it was prepared aside. */
 #ifndef FUSEFS_PLACE_H
 #define FUSEFS_PLACE_H
 
@@ -27,6 +27,9 @@ int fsd_place_watch(struct fsd_place *p);
 
 /* Is the mount that users see still there? */
 bool fsd_place_is_visible(const struct fsd *fs);
+
+/* The machine's mounts have changed: tell walrepl whether ours is read-only now. [main thread] */
+void fsd_place_note_remount(struct fsd *fs);
 
 /* Take the visible mount away; files that are open stay usable. */
 void fsd_place_detach(struct fsd *fs);

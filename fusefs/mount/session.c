@@ -143,6 +143,16 @@ static char *fsname_option(const char *path)
 	return option;
 }
 
+/* Take "ro" and "rw" out of the options. They apply to the mount that applications see (place.c). */
+static int take_read_only(struct fuse_args *args, bool *read_only)
+{
+	static const struct fuse_opt words[] = {{"ro", 0, 1}, {"rw", 0, 0}, FUSE_OPT_END};
+	int value = 0, rv = fuse_opt_parse(args, &value, words, NULL);
+
+	*read_only = value;
+	return rv;
+}
+
 static struct fuse_session *session_new(struct fsd *fs, const struct fuse_lowlevel_ops *ops,
 					const char *options)
 {
@@ -155,7 +165,7 @@ static struct fuse_session *session_new(struct fsd *fs, const struct fuse_lowlev
 	/* Ours come last and win: fsname is how the other commands find the data directory. */
 	if (fsname && !fuse_opt_add_arg(&args, "dqlitefs") &&
 	    (!options || (!fuse_opt_add_arg(&args, "-o") && !fuse_opt_add_arg(&args, options))) &&
-	    !fuse_opt_add_arg(&args, fsname) &&
+	    !take_read_only(&args, &fs->read_only) && !fuse_opt_add_arg(&args, fsname) &&
 	    !fuse_opt_add_arg(&args, "-osubtype=dqlitefs,allow_other,default_permissions") &&
 	    (!fs->uring || !fuse_opt_add_arg(&args, uring)))
 		session = fuse_session_new(&args, ops, sizeof(*ops), fs);

@@ -21,7 +21,10 @@
 #include "ops/lookup.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
+#include "mount/clone.h"
 #include "ops/admission.h"
 #include "ops/attr.h"
 #include "ops/inode.h"
@@ -59,8 +62,8 @@ static int look_up_path(struct fsd *fs, fuse_ino_t parent, const char *name, str
 	return *out ? 0 : -ENOMEM;
 }
 
-/* The inode that `name` means now, with a reference. A file's own "." is asked for when it is opened by its
- * number (host.c) and the kernel does not know it. */
+/* The inode that `name` means now, with a reference. A file's own "." is asked for when it is opened by a
+ * file handle and the kernel does not know it. */
 static int look_up(struct fsd *fs, fuse_ino_t parent, const char *name, struct fsd_inode **out)
 {
 	int rv;
@@ -150,6 +153,29 @@ static bool ask_for_side_file(struct fsd *fs, fuse_req_t req, fuse_ino_t parent,
 	return true;
 }
 
+/* The daemon's own directory (mount/clone.h), and the files in it. False: the request is about neither. */
+static bool look_up_by_number(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name)
+{
+	static const struct fuse_entry_param directory = {
+		.ino = FSD_BY_NUMBER_ID,
+		.attr = {.st_ino = FSD_BY_NUMBER_ID, .st_mode = S_IFDIR | 0500, .st_nlink = 2},
+		.attr_timeout = 1e9, /* no GETATTR comes for it */
+	};
+
+	if (parent == FUSE_ROOT_ID && !strcmp(name, FSD_BY_NUMBER_NAME) &&
+	    fuse_req_ctx(req)->pid == getpid()) {
+		fuse_reply_entry(req, &directory);
+		return true;
+	}
+	if (parent != FSD_BY_NUMBER_ID)
+		return false;
+	if (fsd_enter(fs, req)) {
+		fsd_lookup_reply(fs, req, strtoull(name, NULL, 10), ".");
+		fsd_leave(fs);
+	}
+	return true;
+}
+
 /* A node that has not caught up does not know yet which names there are: "no such file" would be a
  * wrong answer, on which SQLite makes a new database. */
 void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
@@ -159,6 +185,8 @@ void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	struct fsd_pend *pend;
 	int rv;
 
+	if (look_up_by_number(fs, req, parent, name))
+		return;
 	if (fsd_is_hidden(parent, name)) {
 		fuse_reply_err(req, ENOENT);
 		return;

@@ -44,7 +44,7 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 	bool serves_shm = fs->cached_shm || fuse_set_feature_flag(conn, FUSE_CAP_PASSTHROUGH);
 
 	fuse_set_feature_flag(conn, FUSE_CAP_EXPLICIT_INVAL_DATA);
-	fuse_set_feature_flag(conn, FUSE_CAP_EXPORT_SUPPORT); /* the clone opens by number */
+	fuse_set_feature_flag(conn, FUSE_CAP_EXPORT_SUPPORT); /* open_by_handle_at(2) */
 	fuse_set_feature_flag(conn, FUSE_CAP_PARALLEL_DIROPS);
 	/* From then on only requests that make a file tell who asks: name.c and open.c need no more. */
 	fuse_set_feature_flag(conn, FSD_CAP_ALLOW_IDMAP);

@@ -12,6 +12,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <malloc.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -397,7 +398,7 @@ static void note_outlasting(struct wrep_db *db, bool is)
 
 static bool settle(struct wrep *w)
 {
-	bool may_write = wrep_writers_may_begin(w), again = false;
+	bool may_write = wrep_writers_need_no_fence(w), again = false;
 	bool short_of_descriptors = false;
 	struct wrep_db **all;
 	size_t count;
@@ -455,4 +456,28 @@ void wrep_fences_settle(struct wrep *w)
 void wrep_fences_settle_later(struct wrep *w)
 {
 	w->fences_unsettled = true;
+}
+
+static void run_settle(struct wrep *w, struct wrep_work *work)
+{
+	(void)work;
+	wrep_fences_settle(w);
+}
+
+static const struct wrep_work_ops settle_ops = {
+	.name = "fences",
+	.run = run_settle,
+	.release = wrep_work_free,
+	.is_no_progress = true,
+};
+
+void wrep_read_only(struct wrep *w, bool on)
+{
+	struct wrep_work *work;
+
+	if (atomic_exchange(&w->read_only, on) == on)
+		return;
+	work = wrep_work_make(sizeof *work, &settle_ops);
+	wrep_work_is_sweep(work);
+	wrep_queue_push(w->queue, work);
 }

@@ -283,7 +283,7 @@ static bool is_fenced_off(struct wrep_db *db)
 	lags = wrep_db_lags(db);
 	plain = wrep_db_is_plain(db);
 	pthread_mutex_unlock(&db->lock);
-	return !plain && (lags || !wrep_writers_may_begin(db->w));
+	return !plain && (lags || !wrep_writers_need_no_fence(db->w));
 }
 
 static void open_database(struct wrep *w, struct wrep_waiter *o, bool may_checkpoint)

@@ -155,6 +155,7 @@ struct wrep {
 	unsigned idle_conn_count;
 	uint64_t fences_not_before_ms;
 	uint64_t fences_await_until_ns; /* writers are waited for when a fence is closed; pause.c */
+	_Atomic bool read_only; /* see wrep_read_only() */
 	bool fences_unsettled;		/* one could not be closed yet */
 	bool writers_paused;		/* `lock`; pause.c */
 	struct wrep_quiesce *quiesce;

@@ -114,7 +114,8 @@ static bool opens_at_once(struct wrep_db *db)
 		return false;
 	if (wrep_db_is_plain(db)) /* who reads it where another node leads gets what is there */
 		return !may_begin || !lags;
-	return ((may_begin && !lags) || db->fenced) && (db->opens || !wrep_last_close_is_due(db));
+	return ((wrep_writers_need_no_fence(db->w) && !lags) || db->fenced) &&
+	       (db->opens || !wrep_last_close_is_due(db));
 }
 
 int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool internal,

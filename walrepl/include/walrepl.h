@@ -173,6 +173,9 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
  * such a one is taken back, and all lose the database. [any thread] */
 void wrep_unmounted(struct wrep *w);
 
+/* Is the mount that applications see read-only? Then they cannot even make a -shm. [any thread] */
+void wrep_read_only(struct wrep *w, bool on);
+
 /* Is this node to lead only where no other one can? [any thread] */
 void wrep_leads_last(struct wrep *w, bool on);
 
