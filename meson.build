@@ -45,7 +45,11 @@ openssl = dependency('openssl', version: '>= 3')
 cmocka = dependency('cmocka', required: get_option('tests'))
 
 # The distribution's, or the static library that scripts/setup made and -Dpkg_config_path names.
-libfuse = dependency('fuse3', version: '>= 3.18')
+libfuse = dependency('fuse3', version: '>= 3.10')
+if cc.has_member('struct fuse_file_info', 'kill_suidgid', dependencies: libfuse,
+    args: '-D_FILE_OFFSET_BITS=64', prefix: '#define FUSE_USE_VERSION 318\n#include <fuse_lowlevel.h>')
+  libfuse = declare_dependency(dependencies: libfuse, compile_args: '-DFSD_LIBFUSE_HAS_KILL_SUIDGID')
+endif
 
 # SQLite with our patches, in third-party/sqlite of the build directory. A change of one of these
 # files configures the build again, and so applies the patches again.

@@ -22,6 +22,7 @@
 #include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <unistd.h>
+#include "mount/fuse.h"
 #include "mount/syscalls.h"
 #include "raftlog.h"
 
@@ -137,6 +138,8 @@ static const char *why_no_passthrough(uint64_t flags, int error)
 	if (!(flags & INIT_PASSTHROUGH))
 		return "this kernel has no FUSE passthrough; it needs Linux 6.9 or newer, built with "
 		       "CONFIG_FUSE_PASSTHROUGH";
+	if (!FSD_LIBFUSE_HAS_PASSTHROUGH)
+		return "this build's libfuse has no passthrough; build with libfuse 3.17 or newer";
 	if (error)
 		return "the kernel refuses FUSE passthrough; it needs CAP_SYS_ADMIN outside of a "
 		       "user namespace";
@@ -189,6 +192,15 @@ static bool is_uring_enabled(void)
 	return is;
 }
 
+static int check_libfuse_uring(char why[RLOG_ERRMSG_SIZE])
+{
+	if (FSD_LIBFUSE_IS_PATCHED)
+		return rlog_io_uring_check(why);
+	snprintf(why, RLOG_ERRMSG_SIZE,
+		 "FUSE over io_uring needs libfuse with our patches; build with scripts/setup");
+	return -EOPNOTSUPP;
+}
+
 int fsd_kernel_uring(enum fsd_use wish, bool *use, char errmsg[FSD_ERRMSG_SIZE])
 {
 	char why[RLOG_ERRMSG_SIZE];
@@ -197,7 +209,7 @@ int fsd_kernel_uring(enum fsd_use wish, bool *use, char errmsg[FSD_ERRMSG_SIZE])
 	if (wish == FSD_USE_OFF)
 		return 0;
 	/* The kernel offers the transport even to a process that cannot set up a ring. */
-	if (rlog_io_uring_check(why) != 0)
+	if (check_libfuse_uring(why) != 0)
 		return wish == FSD_USE_ON
 			       ? fsd_fail(errmsg, -EOPNOTSUPP, "%s, or leave --fuse-uring=on out", why)
 			       : 0;

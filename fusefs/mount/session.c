@@ -102,21 +102,34 @@ const char *fsd_session_complaint(const char *otherwise)
 	return complaint[0] ? complaint : otherwise;
 }
 
+static int serve(struct fsd *fs)
+{
+#if FUSE_VERSION >= 312
+	struct fuse_loop_config *config = fuse_loop_cfg_create();
+	int rv;
+
+	if (!config)
+		return -ENOMEM;
+	fuse_loop_cfg_set_clone_fd(config, 0);
+	/* Threads start on demand. One has to be left for the -shm while others wait for it. */
+	if (fs->cached_shm)
+		fuse_loop_cfg_set_max_threads(config, CACHED_SHM_THREADS);
+	rv = fuse_session_loop_mt(fs->session->fuse, config);
+	fuse_loop_cfg_destroy(config);
+	return rv;
+#else
+	return fuse_session_loop_mt(fs->session->fuse,
+				    &(struct fuse_loop_config){.max_idle_threads = 10});
+#endif
+}
+
 static void *session_main(void *arg)
 {
 	struct fsd *fs = arg;
-	struct fuse_loop_config *config = fuse_loop_cfg_create();
-	int rv = -ENOMEM;
+	int rv;
 
 	prctl(PR_SET_NAME, "fsd-session");
-	if (config) {
-		fuse_loop_cfg_set_clone_fd(config, 0);
-		/* Threads start on demand. One has to be left for the -shm while others wait for it. */
-		if (fs->cached_shm)
-			fuse_loop_cfg_set_max_threads(config, CACHED_SHM_THREADS);
-		rv = fuse_session_loop_mt(fs->session->fuse, config);
-		fuse_loop_cfg_destroy(config);
-	}
+	rv = serve(fs);
 	if (!fsd_stop_is_asked(fs->stop)) {
 		fsd_log('E', "the kernel's connection ended error=%d: mount again", rv);
 		fsd_stop_ask(fs->stop, 1);

@@ -251,7 +251,7 @@ void fsd_op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t size, 
 		fsd_leave(fs);
 		return;
 	}
-	if (fi->kill_suidgid && file)
+	if (fsd_fi_kills_suidgid(fi) && file)
 		fsd_killpriv_write(fs, fsd_fh_inode(fi->fh), pend->tid);
 	/* Writes to a -shm go to its backing file; one that comes here is a mistake. */
 	if (!file)

@@ -35,7 +35,7 @@ static int fill_open(struct fsd_pend *pend, struct fuse_file_info *fi)
 	memset(fi, 0, sizeof(*fi));
 	fi->fh = (uint64_t)(uintptr_t)inode | (pend->internal ? FSD_FH_INTERNAL : 0);
 	/* A killed daemon closes its own files while it no longer answers: no FLUSH for those. */
-	fi->noflush = pend->internal;
+	fsd_fi_set_noflush(fi, pend->internal);
 	if ((pend->flags & (O_ACCMODE | O_TRUNC | O_CREAT)) == O_RDONLY)
 		fi->fh |= FSD_FH_READS;
 	if (wrep_file_kind(inode->file) != WREP_SHM) {
@@ -50,8 +50,7 @@ static int fill_open(struct fsd_pend *pend, struct fuse_file_info *fi)
 	}
 	if (pend->fs->cached_shm)
 		return fsd_cached_shm_open(pend->fs, inode, fi);
-	fi->backing_id = fsd_backing_get(pend->req, inode);
-	if (fi->backing_id)
+	if (fsd_backing_get(pend->req, inode, fi))
 		return 0;
 	fsd_log('E', "cannot open by passthrough file=%s: its backing file must lie on a tmpfs",
 		wrep_file_name(inode->file));
@@ -63,7 +62,7 @@ static void undo_open(struct fsd_pend *pend, const struct fuse_file_info *fi)
 {
 	if (fi && fi->fh & FSD_FH_CACHED_SHM)
 		fsd_cached_shm_release(pend->fs, pend->inode);
-	else if (fi && fi->backing_id)
+	else if (fi && wrep_file_kind(pend->inode->file) == WREP_SHM)
 		fsd_backing_put(NULL, pend->inode); /* the answer has freed the request */
 	if (!pend->internal) {
 		fsd_release_app(pend->fs, pend->inode);
@@ -103,10 +102,10 @@ static void open_standin(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode
 	struct fuse_file_info fi = {
 		.fh = (uint64_t)(uintptr_t)inode | fh_bits,
 		.keep_cache = 1,
-		.noflush = fh_bits !=
-			   0, /* a killed daemon closes its own while it no longer answers */
 	};
 
+	/* A killed daemon closes its own while it no longer answers. */
+	fsd_fi_set_noflush(&fi, fh_bits != 0);
 	if (!rv && !fh_bits)
 		fsd_app_opens_add(fs);
 	if (rv) {

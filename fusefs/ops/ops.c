@@ -49,7 +49,7 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 	/* From then on only requests that make a file tell who asks: name.c and open.c need no more. */
 	fuse_set_feature_flag(conn, FSD_CAP_ALLOW_IDMAP);
 	if (fs->xattrs)
-		fuse_set_feature_flag(conn, FUSE_CAP_HANDLE_KILLPRIV_V2); /* killpriv.c */
+		fuse_set_feature_flag(conn, FSD_CAP_HANDLE_KILLPRIV); /* killpriv.c */
 	fuse_unset_feature_flag(conn, FUSE_CAP_AUTO_INVAL_DATA);
 	fuse_unset_feature_flag(conn, FUSE_CAP_WRITEBACK_CACHE);
 	/* So that walrepl can refuse it before anything is open, and tells it from truncate(2). */
@@ -59,8 +59,10 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 		fuse_unset_feature_flag(conn, FUSE_CAP_OVER_IO_URING);
 	conn->max_write = FSD_MAX_WRITE;
 	conn->max_background = 64;
+#if FUSE_VERSION >= 317
 	/* Interrupted opens are noticed by open_queue.c; commits are waited for. */
 	conn->no_interrupt = 1;
+#endif
 	fsd_session_init_done(fs->session, serves_shm);
 }
 

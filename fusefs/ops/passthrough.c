@@ -3,24 +3,24 @@
 #include <pthread.h>
 #include "ops/inode.h"
 
+#if FSD_LIBFUSE_HAS_PASSTHROUGH
+
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* the inodes' `backing_` fields */
 
 /* All opens of a -shm share one backing id: the kernel wants that. */
-int fsd_backing_get(fuse_req_t req, struct fsd_inode *inode)
+bool fsd_backing_get(fuse_req_t req, struct fsd_inode *inode, struct fuse_file_info *fi)
 {
-	int rv = 0;
-
 	pthread_mutex_lock(&lock);
 	if (!inode->backing_id)
 		inode->backing_id = fuse_passthrough_open(req, wrep_file_fd(inode->file));
 	if (inode->backing_id > 0) {
-		rv = inode->backing_id;
+		fi->backing_id = inode->backing_id;
 		inode->backing_opens++;
 	} else {
 		inode->backing_id = 0;
 	}
 	pthread_mutex_unlock(&lock);
-	return rv;
+	return fi->backing_id;
 }
 
 void fsd_backing_put(fuse_req_t req, struct fsd_inode *inode)
@@ -32,3 +32,16 @@ void fsd_backing_put(fuse_req_t req, struct fsd_inode *inode)
 	}
 	pthread_mutex_unlock(&lock);
 }
+
+#else /* every -shm is cached (mount/kernel.c), so nobody comes here */
+
+bool fsd_backing_get(fuse_req_t req, struct fsd_inode *inode, struct fuse_file_info *fi)
+{
+	return false;
+}
+
+void fsd_backing_put(fuse_req_t req, struct fsd_inode *inode)
+{
+}
+
+#endif

@@ -6,9 +6,9 @@
 
 struct fsd_inode;
 
-/* The backing id with which the open of a -shm is answered. To be given back when the descriptor is closed. 0: the
- * kernel does not want the file. [request threads] */
-int fsd_backing_get(fuse_req_t req, struct fsd_inode *inode);
+/* Put the backing id with which the open of a -shm is answered into `fi`. To be given back when the descriptor is closed.
+ * False: the kernel does not want the file. [request threads] */
+bool fsd_backing_get(fuse_req_t req, struct fsd_inode *inode, struct fuse_file_info *fi);
 /* Without `req` the id stays for the next open, or until the connection ends. */
 void fsd_backing_put(fuse_req_t req, struct fsd_inode *inode);
 

@@ -208,8 +208,12 @@ static struct fuse_entry_param entry_of(uint64_t ino)
 
 static void op_init(void *arg, struct fuse_conn_info *conn)
 {
+#if FUSE_VERSION >= 317
 	fuse_unset_feature_flag(conn, FUSE_CAP_WRITEBACK_CACHE);
 	fuse_unset_feature_flag(conn, FUSE_CAP_SPLICE_READ);
+#else
+	conn->want &= ~(FUSE_CAP_WRITEBACK_CACHE | FUSE_CAP_SPLICE_READ);
+#endif
 }
 
 static void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
