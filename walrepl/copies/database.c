@@ -8,6 +8,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,6 +20,8 @@
 #define BUSY_MS 30000
 #define PIECE_PAGES 1024
 #define RESTARTS 3
+#define DESCRIPTORS "/proc/self/fd/"
+#define BY_DESCRIPTOR "by-descriptor"
 
 static int fail(sqlite3 *db, int rc, char problem[WREP_PROBLEM_SIZE])
 {
@@ -37,9 +40,38 @@ static int fail(sqlite3 *db, int rc, char problem[WREP_PROBLEM_SIZE])
 	}
 }
 
+static int keep_path(sqlite3_vfs *vfs, const char *path, int size, char *out)
+{
+	(void)vfs;
+	return snprintf(out, (size_t)size, "%s", path) < size ? SQLITE_OK : SQLITE_CANTOPEN;
+}
+
+/* SQLite resolves the links in a path once, and opens the database and its side files by the result later. That would turn
+ * /proc/self/fd/N/NAME into a path whose directories another user can swap. This VFS is the default one without that step;
+ * it opens the last part with O_NOFOLLOW, as the default one does. */
+static void register_vfs(void)
+{
+	static sqlite3_vfs vfs;
+
+	vfs = *sqlite3_vfs_find(NULL);
+	vfs.zName = BY_DESCRIPTOR;
+	vfs.xFullPathname = keep_path;
+	sqlite3_vfs_register(&vfs, 0);
+}
+
+static const char *vfs_for(const char *path)
+{
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+	if (strncmp(path, DESCRIPTORS, strlen(DESCRIPTORS)) != 0)
+		return NULL;
+	pthread_once(&once, register_vfs);
+	return BY_DESCRIPTOR;
+}
+
 static int open_at(const char *path, int flags, sqlite3 **db, char problem[WREP_PROBLEM_SIZE])
 {
-	int rc = sqlite3_open_v2(path, db, flags | SQLITE_OPEN_EXRESCODE, NULL), rv;
+	int rc = sqlite3_open_v2(path, db, flags | SQLITE_OPEN_EXRESCODE, vfs_for(path)), rv;
 
 	if (rc == SQLITE_OK) {
 		sqlite3_busy_timeout(*db, BUSY_MS);

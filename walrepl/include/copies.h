@@ -1,5 +1,6 @@
 /* Whole databases, on their way into the mount and out of it. For commands: there is no struct wrep, and the files
- * are reached by their paths, as any program reaches them. One thread at a time for each.
+ * are reached by their paths, as any program reaches them. One thread at a time for each. A path /proc/self/fd/N/NAME is
+ * opened through that descriptor, and so are its side files: no renamed directory and no symbolic link leads elsewhere.
  */
 #ifndef WALREPL_COPIES_H
 #define WALREPL_COPIES_H
