@@ -2,7 +2,9 @@
 
 #include <archive.h>
 #include <archive_entry.h>
+#include <ctype.h>
 #include <errno.h>
+#include <linux/limits.h>
 #include <locale.h>
 #include <openssl/evp.h>
 #include <stdlib.h>
@@ -10,6 +12,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 #include "cli/cli.h"
+#include "cli/vanished.h"
 #include "cli/xattr.h"
 #include "node/values.h"
 
@@ -21,19 +24,25 @@
 struct fsd_tar {
 	struct archive *archive;
 	bool writes;
+	const char *name;	     /* of the file that is written, for messages */
 	struct archive_entry *entry; /* that is being written or read */
 	const char *xattrs_of;	     /* of the next that is written, or NULL */
 	bool has_content;
 	char *key; /* its name, as the list has it; NULL: there is none */
 	EVP_MD_CTX *digest;
 	json_t *sums; /* of those that are done, by name */
+	json_t *true_names; /* of files and directories whose headers have another, by that one */
+	char *path;	    /* of the member that is being read */
 };
 
 static int fail(const struct fsd_tar *t, const char *what)
 {
 	int error = archive_errno(t->archive);
 
-	fsd_complain("cannot %s the backup: %s", what, archive_error_string(t->archive));
+	if (t->writes && error > 0) /* libarchive's own text is "Write error" */
+		fsd_complain("cannot %s %s: %s", what, t->name, strerror(error));
+	else
+		fsd_complain("cannot %s the backup: %s", what, archive_error_string(t->archive));
 	return error > 0 ? -error : -EIO;
 }
 
@@ -41,14 +50,14 @@ static struct fsd_tar *make(struct archive *archive, bool writes)
 {
 	struct fsd_tar *t = calloc(1, sizeof(*t));
 
-	setlocale(LC_CTYPE, "C.UTF-8"); /* names of another encoding are kept as bytes */
 	if (t) {
 		t->archive = archive;
 		t->writes = writes;
 		t->digest = EVP_MD_CTX_new();
 		t->sums = json_object();
+		t->true_names = json_object();
 	}
-	if (t && archive && t->digest && t->sums)
+	if (t && archive && t->digest && t->sums && t->true_names)
 		return t;
 	fsd_complain("out of memory");
 	if (!t && archive)
@@ -67,8 +76,72 @@ void fsd_tar_free(struct fsd_tar *t)
 		archive_free(t->archive);
 	EVP_MD_CTX_free(t->digest);
 	json_decref(t->sums);
+	json_decref(t->true_names);
+	free(t->path);
 	free(t->key);
 	free(t);
+}
+
+/* ---- names are bytes ----------------------------------------------------------------------------
+ *
+ * libarchive converts the names in a pax header between UTF-8 and the encoding of the locale. Where it cannot, it takes
+ * their bytes, and when it writes, it marks the member with hdrcharset=BINARY.
+ *
+ * Headers are written in a UTF-8 locale, since GNU tar warns of that mark. They are read in the C locale: in a UTF-8 locale
+ * libarchive composes what it reads (NFC). Two conversions succeed and still change a name: writing joins a pair of
+ * surrogates (CESU-8) into one character, and reading drops the tag characters U+E0000 to U+E007F. Members with such names
+ * are marked.
+ */
+
+static locale_t enter_locale(const char *name)
+{
+	const locale_t locale = newlocale(LC_CTYPE_MASK, name, (locale_t)0);
+
+	return locale ? uselocale(locale) : (locale_t)0;
+}
+
+static void leave_locale(locale_t previous)
+{
+	if (previous)
+		freelocale(uselocale(previous));
+}
+
+static bool conversion_changes(const char *name)
+{
+	for (const unsigned char *at = (const unsigned char *)name; at && *at; at++)
+		if ((at[0] == 0xed && at[1] >= 0xa0) || (at[0] == 0xf3 && at[1] == 0xa0))
+			return true;
+	return false;
+}
+
+static int write_header(struct fsd_tar *t, const char *path, const char *target)
+{
+	const locale_t previous = enter_locale("C.UTF-8");
+	int result;
+
+	/* There is no call that marks one member, but one text that is not UTF-8 does. No group has this name. */
+	if (conversion_changes(path) || conversion_changes(target))
+		archive_entry_copy_gname(t->entry, "\xff");
+	result = archive_write_header(t->archive, t->entry);
+	leave_locale(previous);
+	return result;
+}
+
+/* libarchive writes the name of an extended attribute with %HH for most bytes, and reads it without undoing that. */
+static void decode_xattr_name(const char *text, char out[XATTR_NAME_MAX + 2])
+{
+	size_t len = 0;
+
+	while (*text && len <= XATTR_NAME_MAX) { /* the kernel refuses a longer one */
+		if (text[0] == '%' && isxdigit((unsigned char)text[1]) &&
+		    isxdigit((unsigned char)text[2])) {
+			out[len++] = (char)strtoul((char[]){text[1], text[2], 0}, NULL, 16);
+			text += 3;
+		} else {
+			out[len++] = *text++;
+		}
+	}
+	out[len] = '\0';
 }
 
 /* ---- sums --------------------------------------------------------------------------------------- */
@@ -130,6 +203,7 @@ struct fsd_tar *fsd_tar_write(int fd, const char *name)
 
 	if (!t)
 		return NULL;
+	t->name = name;
 	archive_write_set_bytes_in_last_block(t->archive,
 					      1); /* no zeros behind it, in pipes either */
 	if (archive_write_set_format_pax(t->archive) == ARCHIVE_OK &&
@@ -182,10 +256,13 @@ int fsd_tar_add(struct fsd_tar *t, const char *path, const struct stat *st, uint
 	archive_entry_set_size(t->entry, (int64_t)size);
 	if (target)
 		archive_entry_copy_symlink(t->entry, target);
-	if (t->xattrs_of) /* it may have gone meanwhile */
-		fsd_xattr_each(t->xattrs_of, take_xattr, t->entry);
+	rv = t->xattrs_of ? fsd_xattr_each(t->xattrs_of, take_xattr, t->entry) : 0;
 	t->xattrs_of = NULL;
-	if (archive_write_header(t->archive, t->entry) < ARCHIVE_WARN)
+	if (rv && !fsd_has_vanished(-rv)) {
+		fsd_complain("cannot read the extended attributes of %s: %s", path, strerror(-rv));
+		return rv;
+	}
+	if (write_header(t, path, target) < ARCHIVE_WARN)
 		return fail(t, "write");
 	return S_ISREG(st->st_mode) ? begin_sum(t, path) : 0;
 }
@@ -222,20 +299,33 @@ int fsd_tar_finish(struct fsd_tar *t, json_t *about)
 
 /* ---- reading ------------------------------------------------------------------------------------- */
 
+static int begin_reading(struct fsd_tar *t, int fd)
+{
+	lseek(fd, 0, SEEK_SET);
+	archive_read_support_filter_all(t->archive);
+	archive_read_support_format_tar(t->archive);
+	return archive_read_open_fd(t->archive, fd, BLOCK) == ARCHIVE_OK ? 0 : fail(t, "read");
+}
+
 struct fsd_tar *fsd_tar_read(int fd)
 {
 	struct fsd_tar *t = make(archive_read_new(), false);
 
-	if (!t)
-		return NULL;
-	lseek(fd, 0, SEEK_SET);
-	archive_read_support_filter_all(t->archive);
-	archive_read_support_format_tar(t->archive);
-	if (archive_read_open_fd(t->archive, fd, BLOCK) == ARCHIVE_OK)
+	if (t && !begin_reading(t, fd))
 		return t;
-	fail(t, "read");
 	fsd_tar_free(t);
 	return NULL;
+}
+
+int fsd_tar_rewind(struct fsd_tar *t, int fd)
+{
+	archive_free(t->archive);
+	json_object_clear(t->sums);
+	t->archive = archive_read_new();
+	if (t->archive)
+		return begin_reading(t, fd);
+	fsd_complain("out of memory");
+	return -ENOMEM;
 }
 
 int fsd_tar_get(struct fsd_tar *t, const void **bytes, size_t *len)
@@ -262,12 +352,68 @@ static int refuse(const char *why)
 /* Nothing is written above, or outside of, where it is unpacked. */
 static bool is_harmless(const char *path)
 {
-	for (const char *part = path; part; part = strchr(part, '/')) {
-		part += *part == '/' && part != path;
+	for (const char *part = path; *part; part += strcspn(part, "/")) {
+		part += strspn(part, "/");
 		if (!strcmp(part, "..") || !strncmp(part, "../", 3))
 			return false;
 	}
 	return path[0] && path[0] != '/';
+}
+
+/* Note that the file `read` is called `listed`, and so for the directories above it. Both are cut on the way. */
+static bool note_true_name(struct fsd_tar *t, char *read, char *listed)
+{
+	for (;;) {
+		char *slash = strrchr(read, '/'), *other = strrchr(listed, '/');
+
+		if (json_object_set_new_nocheck(t->true_names, read, fsd_bytes_json(listed)))
+			return false;
+		if (!slash || !other)
+			return !slash && !other;
+		*slash = *other = '\0';
+	}
+}
+
+/* The first release did not mark the members whose names a conversion changes. Its list has their true names, in the order
+ * of the members. */
+static bool is_as_listed(struct fsd_tar *t, json_t *listed)
+{
+	void *a = json_object_iter(t->sums), *b = json_object_iter(listed);
+	bool same = true;
+
+	if (json_equal(listed, t->sums))
+		return true;
+	for (; a && b && same;
+	     a = json_object_iter_next(t->sums, a), b = json_object_iter_next(listed, b)) {
+		char *read = strdup(json_object_iter_key(a)),
+		     *name = strdup(json_object_iter_key(b));
+
+		same = read && name && !fsd_unescape(read) && !fsd_unescape(name) &&
+		       json_equal(json_object_iter_value(a), json_object_iter_value(b));
+		if (same && strcmp(read, name))
+			same = conversion_changes(name) && is_harmless(name) &&
+			       note_true_name(t, read, name);
+		free(read);
+		free(name);
+	}
+	return same && !a && !b;
+}
+
+int fsd_tar_correct_name(const struct fsd_tar *t, char **path)
+{
+	const size_t len = strlen(*path);
+	const json_t *known;
+	char *name;
+
+	if (len > 1 && (*path)[len - 1] == '/') /* of a directory */
+		(*path)[len - 1] = '\0';
+	known = json_object_get(t->true_names, *path);
+	name = known ? fsd_bytes_of(known) : NULL;
+	if (name) {
+		free(*path);
+		*path = name;
+	}
+	return known && !name ? -ENOMEM : 0;
 }
 
 /* The list is the member at hand: is what came before as it says? */
@@ -295,7 +441,7 @@ static int check_list(struct fsd_tar *t, json_t **about)
 	if (!rv && json_integer_value(json_object_get(list, "format")) != FORMAT)
 		rv = refuse(list ? "the backup was made by a newer version: restore it with that"
 				 : "the backup's list of its files cannot be read: it is damaged");
-	if (!rv && !json_equal(json_object_get(list, "sha256"), t->sums))
+	if (!rv && !is_as_listed(t, json_object_get(list, "sha256")))
 		rv = refuse("the backup is damaged: what is in it is not what its list says; take "
 			    "another one");
 	if (!rv && about)
@@ -304,11 +450,20 @@ static int check_list(struct fsd_tar *t, json_t **about)
 	return rv;
 }
 
-static void fill(struct archive_entry *entry, struct fsd_tar_member *m)
+static int read_header(struct fsd_tar *t, struct fsd_tar_member *m)
 {
-	m->path = archive_entry_pathname(entry);
-	m->target = archive_entry_symlink(entry);
-	m->st = *archive_entry_stat(entry);
+	const locale_t previous = enter_locale("C");
+	const int result = archive_read_next_header(t->archive, &t->entry);
+
+	if (result == ARCHIVE_OK || result == ARCHIVE_WARN) {
+		m->path = archive_entry_pathname(t->entry);
+		m->target = archive_entry_symlink(t->entry);
+		m->st = *archive_entry_stat(t->entry);
+		if (archive_entry_hardlink(t->entry))
+			m->st.st_mode &= ~(mode_t)S_IFMT;
+	}
+	leave_locale(previous);
+	return result;
 }
 
 int fsd_tar_next(struct fsd_tar *t, struct fsd_tar_member *m, json_t **about)
@@ -322,17 +477,27 @@ int fsd_tar_next(struct fsd_tar *t, struct fsd_tar_member *m, json_t **about)
 	if (rv)
 		return rv;
 	end_sum(t);
-	result = archive_read_next_header(t->archive, &t->entry);
+	result = read_header(t, m);
 	if (result == ARCHIVE_EOF)
 		return refuse("the backup ends too soon, or is none of dqlitefs: take another one");
-	if (result < ARCHIVE_WARN)
+	if (result != ARCHIVE_OK && result != ARCHIVE_WARN)
 		return fail(t, "read");
-	fill(t->entry, m);
 	t->has_content = true;
-	if (!m->path || !is_harmless(m->path))
-		return refuse("the backup has a file that would be written outside of the mount");
+	if (!m->path || !is_harmless(m->path)) {
+		fsd_complain("the backup has a file that would be written outside of the mount, "
+			     "%s: 'dqlitefs backup' writes no such name",
+			     m->path ? m->path : "");
+		return -EBADMSG;
+	}
 	if (!strcmp(m->path, FSD_TAR_LIST))
 		return check_list(t, about);
+	free(t->path);
+	t->path = strdup(m->path);
+	if (!t->path || fsd_tar_correct_name(t, &t->path)) {
+		fsd_complain("out of memory");
+		return -ENOMEM;
+	}
+	m->path = t->path;
 	rv = S_ISREG(m->st.st_mode) ? begin_sum(t, m->path) : 0;
 	return rv ? rv : 1;
 }
@@ -345,6 +510,7 @@ struct given {
 static int remove_other(void *arg, const char *name, const void *value, size_t size)
 {
 	const struct given *given = arg;
+	char decoded[XATTR_NAME_MAX + 2];
 	const char *has;
 	const void *its;
 	size_t len;
@@ -352,14 +518,17 @@ static int remove_other(void *arg, const char *name, const void *value, size_t s
 	(void)value;
 	(void)size;
 	archive_entry_xattr_reset(given->entry);
-	while (archive_entry_xattr_next(given->entry, &has, &its, &len) == ARCHIVE_OK)
-		if (!strcmp(has, name))
+	while (archive_entry_xattr_next(given->entry, &has, &its, &len) == ARCHIVE_OK) {
+		decode_xattr_name(has, decoded);
+		if (!strcmp(decoded, name))
 			return 0;
+	}
 	return lremovexattr(given->to, name) && errno != ENODATA ? -errno : 0;
 }
 
 int fsd_tar_give_xattrs(struct fsd_tar *t, const char *to)
 {
+	char decoded[XATTR_NAME_MAX + 2];
 	const char *name;
 	const void *value;
 	size_t size;
@@ -370,8 +539,10 @@ int fsd_tar_give_xattrs(struct fsd_tar *t, const char *to)
 	if (rv)
 		return rv;
 	archive_entry_xattr_reset(t->entry);
-	while (archive_entry_xattr_next(t->entry, &name, &value, &size) == ARCHIVE_OK)
-		if (!strncmp(name, "user.", 5) && lsetxattr(to, name, value, size, 0))
+	while (archive_entry_xattr_next(t->entry, &name, &value, &size) == ARCHIVE_OK) {
+		decode_xattr_name(name, decoded);
+		if (!strncmp(decoded, "user.", 5) && lsetxattr(to, decoded, value, size, 0))
 			return -errno;
+	}
 	return 0;
 }
