@@ -16,6 +16,8 @@
 #include "node/values.h"
 
 #define ENTRIES "entries"
+#define IDLE "%08" PRIx32 "-idle.json"
+#define IDLE_PART "idle.json" FSD_ARCHIVE_PART
 
 /* ---- times --------------------------------------------------------------------------------------- */
 
@@ -38,52 +40,12 @@ const char *fsd_time_text(int64_t ms, char out[FSD_TIME_SIZE])
 	return out;
 }
 
-/* Z, +02:00, -0230, or nothing: local time. */
-static bool parse_zone(const char *text, struct tm *tm, time_t *seconds)
+int64_t fsd_time_now_ms(void)
 {
-	int hours, minutes, end = 0;
+	struct timespec now;
 
-	if (!*text) {
-		tm->tm_isdst = -1;
-		*seconds = mktime(tm);
-		return *seconds != -1;
-	}
-	*seconds = timegm(tm);
-	if (!strcmp(text, "Z"))
-		return true;
-	if ((*text != '+' && *text != '-') ||
-	    (sscanf(text + 1, "%2d:%2d%n", &hours, &minutes, &end) != 2 &&
-	     sscanf(text + 1, "%2d%2d%n", &hours, &minutes, &end) != 2) ||
-	    text[1 + end])
-		return false;
-	*seconds -= (*text == '-' ? -60 : 60) * (hours * 60 + minutes);
-	return true;
-}
-
-bool fsd_time_parse(const char *text, int64_t *ms)
-{
-	static const char *const formats[] = {"%Y-%m-%dT%H:%M:%S", "%Y-%m-%d %H:%M:%S",
-					      "%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M", "%Y-%m-%d"};
-	const char *end = NULL;
-	double fraction = 0;
-	time_t seconds;
-	struct tm tm;
-	char *after;
-	int day;
-
-	for (size_t i = 0; i < sizeof(formats) / sizeof(formats[0]) && !end; i++) {
-		memset(&tm, 0, sizeof(tm));
-		end = strptime(text, formats[i], &tm);
-	}
-	if (end && *end == '.') {
-		fraction = strtod(end, &after);
-		end = after;
-	}
-	day = tm.tm_mday;
-	if (!end || !parse_zone(end, &tm, &seconds) || tm.tm_mday != day) /* 30 February */
-		return false;
-	*ms = (int64_t)seconds * 1000 + (int64_t)(fraction * 1000 + 0.5);
-	return true;
+	clock_gettime(CLOCK_REALTIME, &now);
+	return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
 /* ---- names --------------------------------------------------------------------------------------- */
@@ -241,15 +203,28 @@ void fsd_log_part_clear(struct fsd_log_part *part)
 	*part = (struct fsd_log_part){0};
 }
 
+static json_t *mark_json(const struct fsd_mark *mark)
+{
+	return json_pack("[I, I, I]", (json_int_t)mark->index, (json_int_t)mark->from_ms,
+			 (json_int_t)mark->to_ms);
+}
+
+static bool read_mark(json_t *json, struct fsd_mark *out)
+{
+	json_int_t index, from, to;
+
+	if (!json || json_unpack(json, "[I, I, I]", &index, &from, &to))
+		return false;
+	*out = (struct fsd_mark){(uint64_t)index, from, to};
+	return true;
+}
+
 static json_t *marks_json(const struct fsd_log_part *part)
 {
 	json_t *marks = json_array();
 
 	for (size_t i = 0; i < part->mark_count; i++)
-		json_array_append_new(marks,
-				      json_pack("[I, I, I]", (json_int_t)part->marks[i].index,
-						(json_int_t)part->marks[i].from_ms,
-						(json_int_t)part->marks[i].to_ms));
+		json_array_append_new(marks, mark_json(&part->marks[i]));
 	return marks;
 }
 
@@ -309,11 +284,8 @@ static int read_marks(const json_t *marks, struct fsd_log_part *part)
 	part->mark_count = count;
 	json_array_foreach(marks, i, mark)
 	{
-		json_int_t index, from, to;
-
-		if (json_unpack(mark, "[I, I, I]", &index, &from, &to))
+		if (!read_mark(mark, &more[i]))
 			return -EBADMSG;
-		more[i] = (struct fsd_mark){(uint64_t)index, from, to};
 	}
 	return 0;
 }
@@ -340,4 +312,48 @@ int fsd_log_part_read(int dir_fd, const struct fsd_archived *a, struct fsd_log_p
 	if (fd >= 0)
 		close(fd);
 	return rv;
+}
+
+/* ---- the idle mark ------------------------------------------------------------------------------- */
+
+int fsd_idle_mark_write(int dir_fd, uint32_t cluster, const struct fsd_mark *mark)
+{
+	const int flags = O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW;
+	char name[FSD_ARCHIVED_NAME_SIZE];
+	int rv = 0, fd = openat(dir_fd, IDLE_PART, flags, 0600);
+	json_t *json;
+
+	if (fd < 0)
+		return -errno;
+	json = json_pack("{s:o}", "mark", mark_json(mark));
+	errno = ENOMEM;
+	if (!json || json_dumpfd(json, fd, 0))
+		rv = -errno;
+	json_decref(json);
+	if (close(fd) && !rv)
+		rv = -errno;
+	snprintf(name, sizeof(name), IDLE, cluster);
+	if (!rv && renameat(dir_fd, IDLE_PART, dir_fd, name))
+		rv = -errno;
+	if (rv)
+		unlinkat(dir_fd, IDLE_PART, 0);
+	return rv;
+}
+
+bool fsd_idle_mark_read(int dir_fd, uint32_t cluster, struct fsd_mark *mark)
+{
+	char name[FSD_ARCHIVED_NAME_SIZE];
+	json_t *json;
+	bool found;
+	int fd;
+
+	snprintf(name, sizeof(name), IDLE, cluster);
+	fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+	if (fd < 0)
+		return false;
+	json = json_loadfd(fd, 0, NULL);
+	close(fd);
+	found = read_mark(json_object_get(json, "mark"), mark);
+	json_decref(json);
+	return found;
 }

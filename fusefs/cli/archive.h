@@ -8,6 +8,10 @@
  * what tar.h says. In a log's member "entries" is what wrep_feed_entry() reads, and its list has "marks": [INDEX, FROM, TO], in
  * ms since 1970. At FROM all up to INDEX had been committed, at TO nothing behind it, and nothing is known of the time
  * between two marks.
+ *
+ *   CLUSTER-idle.json   {"mark": [INDEX, FROM, TO]}: the newest mark, when the files above hold everything up to it
+ *
+ * It is replaced while nothing is committed, and so tells how long the last state has lasted. An archive is whole without it.
  */
 #ifndef FUSEFS_ARCHIVE_H
 #define FUSEFS_ARCHIVE_H
@@ -62,13 +66,16 @@ int fsd_log_part_write(int dir_fd, const struct fsd_archived *a, const struct fs
 int fsd_log_part_read(int dir_fd, const struct fsd_archived *a, struct fsd_log_part *part);
 void fsd_log_part_clear(struct fsd_log_part *part);
 
+/* Replace the idle mark of `cluster`. It is not synced: an older one is true as well. 0 or -errno. */
+int fsd_idle_mark_write(int dir_fd, uint32_t cluster, const struct fsd_mark *mark);
+/* False: there is none, or it cannot be read. */
+bool fsd_idle_mark_read(int dir_fd, uint32_t cluster, struct fsd_mark *mark);
+
 /* ---- times --------------------------------------------------------------------------------------- */
 
 #define FSD_TIME_SIZE 40
+int64_t fsd_time_now_ms(void); /* since 1970 */
 /* 2026-12-23T21:04:05.678Z. Returns `out`. */
 const char *fsd_time_text(int64_t ms, char out[FSD_TIME_SIZE]);
-/* As that, or with a space for the T; without a Z, or +02:00, it is local time; parts from the end may be missing.
- * False: it is none. */
-bool fsd_time_parse(const char *text, int64_t *ms);
 
 #endif

@@ -17,10 +17,15 @@
 #include <string.h>
 #include <unistd.h>
 #include "cli/cli.h"
+#include "cli/destination.h"
+#include "cli/tar.h"
+#include "cli/vanished.h"
 #include "cli/xattr.h"
 #include "copies.h"
 #include "node/errmsg.h"
 #include "node/identity.h"
+
+#define DIRECTORY (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
 
 void fsd_carry_left_out(struct fsd_carry *c, const char *path, const char *format, ...)
 {
@@ -40,6 +45,15 @@ const char *fsd_carry_name(const char *path)
 	const char *slash = strrchr(path, '/');
 
 	return slash ? slash + 1 : path;
+}
+
+bool fsd_carry_has_vanished(const struct fsd_carry *c, const char *path)
+{
+	struct stat st;
+
+	return fstatat(c->from_fd, fsd_carry_name(path), &st, AT_SYMLINK_NOFOLLOW)
+		       ? fsd_has_vanished(errno)
+		       : !S_ISREG(st.st_mode);
 }
 
 /* The size of all files. Whoever cannot be read is told of later. */
@@ -77,7 +91,7 @@ static int make_link(const struct fsd_carry *c, const char *name, const struct s
 	ssize_t len = readlinkat(c->from_fd, name, target, sizeof(target) - 1), there_len;
 
 	if (len < 0)
-		return -errno;
+		return fsd_has_vanished(errno) || errno == EINVAL ? 0 : -errno;
 	target[len] = '\0';
 	if (!symlinkat(target, c->to_fd, name))
 		return fchownat(c->to_fd, name, st->st_uid, st->st_gid, AT_SYMLINK_NOFOLLOW)
@@ -89,31 +103,31 @@ static int make_link(const struct fsd_carry *c, const char *name, const struct s
 	return there_len == len && !memcmp(there, target, (size_t)len) ? 0 : -EEXIST;
 }
 
-static int make_directory(const struct fsd_carry *c, const char *name, const struct stat *st)
+/* A descriptor of it, or -errno. */
+static int make_directory(int dir_fd, const char *name, const struct stat *st)
 {
-	struct stat there;
+	const bool made = !mkdirat(dir_fd, name, 0700);
+	int rv, fd = made || errno == EEXIST ? openat(dir_fd, name, DIRECTORY) : -1;
 
-	if (!mkdirat(c->to_fd, name, st->st_mode & 07777))
-		return fchownat(c->to_fd, name, st->st_uid, st->st_gid, AT_SYMLINK_NOFOLLOW)
-			       ? -errno
-			       : 0;
-	if (errno != EEXIST)
+	if (fd < 0)
 		return -errno;
-	return fstatat(c->to_fd, name, &there, AT_SYMLINK_NOFOLLOW) ? -errno
-	       : S_ISDIR(there.st_mode)				    ? 0
-								    : -ENOTDIR;
+	if (!made || (!fchown(fd, st->st_uid, st->st_gid) && !fchmod(fd, st->st_mode & 07777)))
+		return fd;
+	rv = -errno;
+	close(fd);
+	return rv;
 }
 
-/* Of a file or directory that is there now. */
-static void carry_xattrs(struct fsd_carry *c, const char *path)
+/* Of a file or directory that is there now, as `name` in both directories. */
+static void carry_xattrs(struct fsd_carry *c, const char *path, const char *name)
 {
 	char from[NAME_MAX + 32], to[NAME_MAX + 32];
 	int rv;
 
-	snprintf(from, sizeof(from), "/proc/self/fd/%d/%s", c->from_fd, fsd_carry_name(path));
-	snprintf(to, sizeof(to), "/proc/self/fd/%d/%s", c->to_fd, fsd_carry_name(path));
+	snprintf(from, sizeof(from), "/proc/self/fd/%d/%s", c->from_fd, name);
+	snprintf(to, sizeof(to), "/proc/self/fd/%d/%s", c->to_fd, name);
 	rv = fsd_xattr_copy(from, to);
-	if (!rv)
+	if (!rv || fsd_has_vanished(-rv))
 		return;
 	fsd_progress_clear(&c->progress);
 	fsd_xattr_lost(path, rv);
@@ -123,8 +137,16 @@ static void carry_xattrs(struct fsd_carry *c, const char *path)
 
 static int is_entry(const struct dirent *entry)
 {
-	return strcmp(entry->d_name, ".") && strcmp(entry->d_name, "..") &&
-	       strcmp(entry->d_name, "lost+found");
+	return strcmp(entry->d_name, ".") && strcmp(entry->d_name, "..");
+}
+
+/* Of the names at the top of a directory that is imported, some are not the application's: the state of a node whose data
+ * directory this was, the list of an unpacked backup, and the file system's own lost+found. */
+static bool is_passed_over(const struct fsd_carry *c, const char *name)
+{
+	if (strcmp(name, "lost+found"))
+		return !strcmp(name, FSD_STATE_DIR) || !strcmp(name, FSD_TAR_LIST);
+	return c->own_data;
 }
 
 static void carry(struct fsd_carry *c, const char *path, const struct stat *st);
@@ -135,14 +157,14 @@ static void carry_entry(struct fsd_carry *c, const char *path, const char *name)
 	char inside[PATH_MAX];
 	struct stat st;
 
-	if (!path[0] && !strcmp(name, FSD_STATE_DIR)) /* this was the data directory of a node */
+	if (!path[0] && is_passed_over(c, name))
 		return;
 	if (snprintf(inside, sizeof(inside), "%s%s%s", path, path[0] ? "/" : "", name) >=
 	    (int)sizeof(inside))
 		fsd_carry_left_out(c, path, "a path in it is too long");
 	else if (!fstatat(c->from_fd, name, &st, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT))
 		carry(c, inside, &st);
-	else if (errno != ENOENT) /* it has gone meanwhile */
+	else if (!fsd_has_vanished(errno))
 		fsd_carry_left_out(c, inside, "%s", strerror(errno));
 }
 
@@ -153,35 +175,74 @@ static int carry_entries(struct fsd_carry *c, const char *path)
 	int count = scandirat(c->from_fd, ".", &entries, is_entry, alphasort);
 
 	if (count < 0)
-		return -errno;
+		return fsd_has_vanished(errno) ? 0 : -errno;
 	for (int i = 0; i < count; i++) {
 		carry_entry(c, path, entries[i]->d_name);
 		free(entries[i]);
 	}
 	free(entries);
-	return 0;
+	/* Outside of a mount, new directories and links are not durable before this. */
+	return !c->own_data && fsync(c->to_fd) && errno != EINVAL ? -errno : 0;
+}
+
+static bool is_own_data(const struct fsd_carry *c, const struct stat *st)
+{
+	struct stat data;
+
+	return c->own_data && !stat(c->own_data, &data) && data.st_dev == st->st_dev &&
+	       data.st_ino == st->st_ino;
+}
+
+/* Go on into the directory of that name, on both sides. A mount or a data directory may lie beneath the directories that the
+ * command was given. NULL, or why the directory is left out. */
+static const char *enter(struct fsd_carry *c, int to_fd, const char *name)
+{
+	struct stat from, to;
+
+	if (fstat(c->from_fd, &from))
+		return fsd_has_vanished(errno) ? NULL : strerror(errno);
+	if (from.st_dev != c->device)
+		return "another file system is mounted there";
+	if (is_own_data(c, &from))
+		return "it is the data directory of this mount";
+	c->to_fd = make_directory(to_fd, name, &from);
+	if (c->to_fd < 0 || fstat(c->to_fd, &to))
+		return strerror(c->to_fd < 0 ? -c->to_fd : errno);
+	if (to.st_dev == c->device)
+		return "its copy would be written over its own source";
+	if (c->own_data && to.st_dev != c->to_device)
+		return "another file system is mounted in its place in the mount";
+	if (!c->own_data && fsd_is_data_directory(c->to_fd))
+		return "its copy would be written into a node's data directory";
+	return NULL;
 }
 
 /* No link leads into one: who may write there could have put it in the directory's place, to anywhere, and this is root. */
-static int carry_directory(struct fsd_carry *c, const char *path)
+static void carry_directory(struct fsd_carry *c, const char *path)
 {
-	const int flags = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
 	const int from_fd = c->from_fd, to_fd = c->to_fd;
-	int rv = 0;
+	const char *why;
+	int rv;
 
-	c->from_fd = openat(from_fd, fsd_carry_name(path), flags);
+	c->to_fd = -1;
+	c->from_fd = openat(from_fd, fsd_carry_name(path), DIRECTORY);
 	if (c->from_fd < 0)
-		rv = -errno;
-	c->to_fd = rv ? -1 : openat(to_fd, fsd_carry_name(path), flags);
-	if (!rv)
-		rv = c->to_fd < 0 ? -errno : carry_entries(c, path);
+		why = fsd_has_vanished(errno) ? NULL : strerror(errno);
+	else
+		why = enter(c, to_fd, fsd_carry_name(path));
+	if (!why && c->to_fd >= 0) {
+		carry_xattrs(c, path, ".");
+		rv = carry_entries(c, path);
+		why = rv ? strerror(-rv) : NULL;
+	}
+	if (why)
+		fsd_carry_left_out(c, path, "%s", why);
 	if (c->from_fd >= 0)
 		close(c->from_fd);
 	if (c->to_fd >= 0)
 		close(c->to_fd);
 	c->from_fd = from_fd;
 	c->to_fd = to_fd;
-	return rv;
 }
 
 static void carry(struct fsd_carry *c, const char *path, const struct stat *st)
@@ -192,15 +253,10 @@ static void carry(struct fsd_carry *c, const char *path, const struct stat *st)
 	int rv;
 
 	if (S_ISDIR(st->st_mode)) {
-		rv = st->st_dev == c->device ? make_directory(c, name, st) : -EXDEV;
-		if (!rv) {
-			carry_xattrs(c, path);
-			rv = carry_directory(c, path);
-		}
-		if (rv)
-			fsd_carry_left_out(c, path, "%s",
-					   rv == -EXDEV ? "another file system is mounted there"
-							: strerror(-rv));
+		if (st->st_dev == c->device)
+			carry_directory(c, path);
+		else
+			fsd_carry_left_out(c, path, "another file system is mounted there");
 	} else if (S_ISLNK(st->st_mode)) {
 		rv = make_link(c, name, st);
 		if (rv)
@@ -213,7 +269,7 @@ static void carry(struct fsd_carry *c, const char *path, const struct stat *st)
 	} else {
 		c->file(c, path, st);
 		if (c->left_out == left_out)
-			carry_xattrs(c, path);
+			carry_xattrs(c, path, name);
 		c->progress.passed += (uint64_t)st->st_size;
 	}
 	fsd_progress_show(&c->progress, 0);
@@ -234,6 +290,7 @@ int fsd_carry_all(struct fsd_carry *c, const char *verb)
 		return FSD_EXIT_FAILED;
 	}
 	c->device = st.st_dev;
+	c->to_device = to.st_dev;
 	c->progress.shows = isatty(STDERR_FILENO);
 	if (c->progress.shows)
 		c->progress.total = add_up(c->from_fd);

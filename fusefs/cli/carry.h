@@ -18,6 +18,8 @@ struct fsd_carry {
 	 * fsd_carry_left_out() where that is not possible. */
 	void (*file)(struct fsd_carry *c, const char *path, const struct stat *st);
 	void *ctx; /* of that function */
+	/* When `to` is a mount: its data directory, which is not read. Else NULL. */
+	const char *own_data;
 
 	/* results */
 	unsigned databases, files, present, left_out;
@@ -26,7 +28,7 @@ struct fsd_carry {
 
 	struct fsd_progress
 		progress; /* of all files; who carries one tells how far he is with it */
-	dev_t device;	  /* private */
+	dev_t device, to_device; /* private */
 };
 
 /* Go through all of it. The result is the command's exit code: 0 when nothing was left out that matters elsewhere. */
@@ -34,6 +36,9 @@ int fsd_carry_all(struct fsd_carry *c, const char *verb);
 
 /* The last part of a path. */
 const char *fsd_carry_name(const char *path);
+
+/* Has the file been removed from the source since it was listed? Then it is passed over. */
+bool fsd_carry_has_vanished(const struct fsd_carry *c, const char *path);
 
 /* Name what stays behind, and why. */
 void fsd_carry_left_out(struct fsd_carry *c, const char *path, const char *format, ...)

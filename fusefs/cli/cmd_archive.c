@@ -27,6 +27,9 @@
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/courier.h"
+#include "cli/destination.h"
+#include "cli/majority.h"
+#include "cli/option_value.h"
 #include "cli/tar.h"
 #include "feed.h"
 #include "node/identity.h"
@@ -41,6 +44,9 @@
 #define BASE_RETRY_MS 30000 /* the log is kept for ten seconds after each attempt */
 #define UNSURE_MS 30000
 #define MEMBER_MS 5000
+#define TOUCH_MS 1000 /* for a node to get what it has missed, once it knows a leader again */
+#define IDLE_MS 10000 /* between two idle marks, at most */
+#define LOCK_LOOKS 20 /* `restore` takes the lock for a moment, to see whether it is held */
 #define LAST_MS 30000 /* for the command, at the end */
 
 enum trouble { TROUBLE_DAEMON, TROUBLE_DISK, TROUBLE_BASE, TROUBLE_MEMBER, TROUBLES };
@@ -71,6 +77,8 @@ struct archive {
 	bool is_sure;
 	uint64_t unsure_ms; /* since when */
 	bool is_parted;	    /* it is another one */
+	uint64_t trusted_ms; /* from then on the node's silence means that nothing is committed */
+	uint64_t idle_ms;    /* when the next idle mark is due */
 
 	struct fsd_archived base; /* the newest; at_ms 0: there is none */
 	uint64_t member_until_ms; /* not to be looked at again before */
@@ -86,14 +94,6 @@ static void take_signal(struct archive *a, unsigned ms)
 	const int signal = sigtimedwait(&a->signals, NULL, &patience);
 
 	a->is_to_end |= signal == SIGTERM || signal == SIGINT;
-}
-
-static int64_t now_ms(void)
-{
-	struct timespec now;
-
-	clock_gettime(CLOCK_REALTIME, &now);
-	return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
 /* A line when something begins to fail, and one when it works again. */
@@ -119,13 +119,14 @@ static int tell(struct archive *a, enum trouble trouble, int rv)
 
 /* ---- the log ------------------------------------------------------------------------------------- */
 
-static int add_mark(struct fsd_log_part *part, const struct wrep_feed_log *log)
+static int add_mark(struct fsd_log_part *part, const struct fsd_mark *mark)
 {
 	struct fsd_mark *last = part->mark_count ? &part->marks[part->mark_count - 1] : NULL;
 	struct fsd_mark *more;
 
-	if (last && last->index >= log->committed) {
-		last->to_ms = log->before_ms;
+	if (last && last->index >= mark->index) {
+		if (mark->to_ms)
+			last->to_ms = mark->to_ms;
 		return 0;
 	}
 	if (part->mark_count == part->mark_room) {
@@ -135,9 +136,32 @@ static int add_mark(struct fsd_log_part *part, const struct wrep_feed_log *log)
 			return -ENOMEM;
 		part->marks = more;
 	}
-	part->marks[part->mark_count++] =
-		(struct fsd_mark){log->committed, log->after_ms, log->before_ms};
+	part->marks[part->mark_count++] = *mark;
 	return 0;
+}
+
+/* A node that is cut off hears of no commit, though there may be some. Its marks say nothing of TO: that is 0. */
+static struct fsd_mark mark_of(struct archive *a, const struct wrep_feed_log *log)
+{
+	if (!fsd_is_in_touch(a->data))
+		a->trusted_ms = rlog_clock_ms() + TOUCH_MS;
+	return (struct fsd_mark){log->committed, log->after_ms,
+				 rlog_clock_ms() >= a->trusted_ms ? log->before_ms : 0};
+}
+
+/* With a command the directory is only a spool, from which nothing is restored. A mark that cannot be written makes the
+ * archive end sooner, and no more. */
+static void write_idle_mark(struct archive *a)
+{
+	struct fsd_mark mark;
+
+	if (a->courier.command || a->part.bytes || !a->part.mark_count || !a->base.at_ms ||
+	    !a->is_sure || a->is_behind || (rlog_clock_ms() < a->idle_ms && !a->is_to_end))
+		return;
+	mark = a->part.marks[a->part.mark_count - 1];
+	mark.index = a->last > a->base.last ? a->last : a->base.last;
+	fsd_idle_mark_write(a->dir_fd, a->cluster, &mark);
+	a->idle_ms = rlog_clock_ms() + (a->interval_ms < IDLE_MS ? a->interval_ms : IDLE_MS);
 }
 
 static int add_entries(struct fsd_log_part *part, const uint8_t *entries, size_t bytes)
@@ -211,6 +235,7 @@ static void hang_up(struct archive *a)
 {
 	wrep_feed_free(a->feed);
 	a->feed = NULL;
+	a->trusted_ms = rlog_clock_ms() + TOUCH_MS;
 }
 
 /* Is the entry that was taken last still what it was? Not where all nodes were brought back to an earlier state: they go on
@@ -249,6 +274,7 @@ static int compare_last(struct archive *a, struct wrep_feed_log *log)
 
 static int take(struct archive *a, const struct wrep_feed_log *log)
 {
+	const struct fsd_mark mark = mark_of(a, log);
 	struct rlog_kept entry;
 	size_t at = 0;
 	int rv;
@@ -257,7 +283,7 @@ static int take(struct archive *a, const struct wrep_feed_log *log)
 		a->begun_ms = rlog_clock_ms();
 	rv = add_entries(&a->part, log->entries, log->bytes);
 	if (!rv)
-		rv = add_mark(&a->part, log);
+		rv = add_mark(&a->part, &mark);
 	if (rv)
 		return rv;
 	while ((rv = wrep_feed_entry(log->entries, log->bytes, &at, &entry)) > 0)
@@ -304,7 +330,7 @@ static bool base_is_due(const struct archive *a)
 	if (!a->next || !a->base.at_ms)
 		return rlog_clock_ms() >= a->base_not_before_ms;
 	return a->next > a->base.last + 1 && rlog_clock_ms() >= a->base_not_before_ms &&
-	       now_ms() - a->base.at_ms >= (int64_t)a->base_every_ms;
+	       fsd_time_now_ms() - a->base.at_ms >= (int64_t)a->base_every_ms;
 }
 
 /* Was nothing ever written to the mount? Then there is nothing to begin with yet. */
@@ -399,7 +425,7 @@ static int write_base(struct archive *a, struct wrep_feed *feed)
 /* Remove what is in front of the newest base that is so old that it may be needed. */
 static void remove_old(const struct archive *a)
 {
-	const int64_t since_ms = now_ms() - (int64_t)a->keep_ms;
+	const int64_t since_ms = fsd_time_now_ms() - (int64_t)a->keep_ms;
 	const struct fsd_archived *oldest = NULL;
 	char name[FSD_ARCHIVED_NAME_SIZE];
 	struct fsd_archived *all;
@@ -445,6 +471,7 @@ static int take_base(struct archive *a)
 static int find_position(struct archive *a)
 {
 	struct fsd_archived *all;
+	struct fsd_mark idle;
 	size_t count;
 	int rv = fsd_archive_list(a->dir_fd, &all, &count);
 
@@ -466,6 +493,9 @@ static int find_position(struct archive *a)
 		a->base = (struct fsd_archived){0};
 	a->first = a->next = a->last ? a->last + 1 : 0;
 	free(all);
+	/* The next file keeps what was known of the time behind the last one. */
+	if (a->last && fsd_idle_mark_read(a->dir_fd, a->cluster, &idle) && idle.index == a->last)
+		return add_mark(&a->part, &idle);
 	return 0;
 }
 
@@ -514,7 +544,7 @@ static unsigned patience(const struct archive *a)
 		return 0;
 	if (a->courier.child)
 		return COURIER_MS;
-	return a->part.bytes && a->interval_ms < LOOK_MS ? (unsigned)a->interval_ms : LOOK_MS;
+	return a->interval_ms < LOOK_MS ? (unsigned)a->interval_ms : LOOK_MS;
 }
 
 /* What is committed without this node is missing from the archive, until it is mounted again as a member. */
@@ -543,6 +573,7 @@ static void follow(struct archive *a)
 			rv = take_base(a);
 		if (a->feed && a->next)
 			rv = look(a, patience(a));
+		write_idle_mark(a);
 		fsd_courier_turn(&a->courier);
 		take_signal(a, a->told[TROUBLE_DISK] ? DISK_RETRY_MS
 			       : rv || !a->next	     ? RETRY_MS
@@ -560,6 +591,7 @@ static int end(struct archive *a)
 		rv = look(a, 0);
 	if (!rv)
 		rv = finish_part(a);
+	write_idle_mark(a);
 	do {
 		fsd_courier_turn(&a->courier);
 		if (!fsd_courier_rests(&a->courier))
@@ -570,29 +602,23 @@ static int end(struct archive *a)
 
 /* ---- the call ------------------------------------------------------------------------------------ */
 
-static int open_archive(struct archive *a, const char *dir, const char *mountpoint)
+static int open_archive(struct archive *a, const char *dir, const struct fsd_mountinfo *mount)
 {
-	const bool made = !mkdir(dir, 0700);
-	struct stat there, mount;
-	bool is_mount;
+	int rv = fsd_path_resolve(dir, a->dir);
 
-	if ((!made && errno != EEXIST) || fsd_path_resolve(dir, a->dir) ||
-	    (a->dir_fd = open(a->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC)) < 0) {
-		fsd_complain("cannot open the directory %s: %s", dir, strerror(errno));
-		return -errno;
+	if (rv) {
+		fsd_complain("cannot open the directory %s: %s", dir, strerror(-rv));
+		return rv;
 	}
-	is_mount = fstat(a->dir_fd, &there) || stat(mountpoint, &mount) ||
-		   there.st_dev == mount.st_dev;
-	if (is_mount || fsd_path_within(a->dir, a->data)) {
-		fsd_complain("%s is in the %s: give a directory outside of it", dir,
-			     is_mount ? "mount" : "node's data directory");
-		if (made)
-			rmdir(a->dir);
-		return -EINVAL;
-	}
-	if (flock(a->dir_fd, LOCK_EX | LOCK_NB)) {
-		fsd_complain("another 'dqlitefs archive' writes to %s", dir);
-		return -EBUSY;
+	a->dir_fd = fsd_destination_open(dir, 0700, mount);
+	if (a->dir_fd < 0)
+		return a->dir_fd;
+	for (int i = 0; flock(a->dir_fd, LOCK_EX | LOCK_NB); i++) {
+		if (i == LOCK_LOOKS) {
+			fsd_complain("another 'dqlitefs archive' writes to %s", dir);
+			return -EBUSY;
+		}
+		usleep(10000);
 	}
 	a->courier.dir = a->dir;
 	a->courier.dir_fd = a->dir_fd;
@@ -619,15 +645,9 @@ static int run(struct archive *a)
 
 static bool parse_duration(const char *option, uint64_t unit_ms, uint64_t *out)
 {
-	char *after;
-	const double number = strtod(optarg, &after);
+	const struct fsd_duration_range range = {unit_ms, 1, 1000000 * unit_ms, false};
 
-	if (after != optarg && !*after && number > 0 && number <= 1e6) {
-		*out = (uint64_t)(number * (double)unit_ms) + 1;
-		return true;
-	}
-	fsd_complain("--%s %s: give a number above 0", option, optarg);
-	return false;
+	return fsd_option_duration(option, optarg, &range, out);
 }
 
 int fsd_cmd_archive(int argc, char **argv)
@@ -656,7 +676,7 @@ int fsd_cmd_archive(int argc, char **argv)
 	if (fsd_client_find(arguments[0], path, &mount) || fsd_client_wants_member(&mount))
 		return FSD_EXIT_FAILED;
 	a.data = mount.source;
-	if (!open_archive(&a, arguments[1], path))
+	if (!open_archive(&a, arguments[1], &mount))
 		code = run(&a);
 	hang_up(&a);
 	fsd_log_part_clear(&a.part);

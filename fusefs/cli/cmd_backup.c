@@ -18,8 +18,12 @@
 #include <unistd.h>
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/majority.h"
+#include "cli/option_value.h"
+#include "cli/output.h"
 #include "cli/progress.h"
 #include "cli/tar.h"
+#include "cli/vanished.h"
 #include "cli/xattr.h"
 #include "copies.h"
 #include "node/paths.h"
@@ -41,11 +45,11 @@ struct database {
 struct backup {
 	const char *mountpoint, *data;
 	char **wanted; /* names of databases, NULL behind the last; none: all, and the other files */
-	int to_fd;
-	char *to; /* its name while it is written; NULL: standard output */
+	struct fsd_output output;
 	struct fsd_tar *tar;
 	struct database *databases; /* by name */
 	size_t count;
+	json_t *directories; /* those that are written: a set of paths */
 	json_t *local; /* globs of files that are a node's alone */
 	uint64_t index, rate, begun_ms;
 	unsigned files;
@@ -305,6 +309,12 @@ static int put_database(struct backup *b, struct database *d)
 	size_t len = 1;
 	int rv;
 
+	/* Its directories may have gone since it was opened. `restore` makes them. */
+	snprintf(path, sizeof(path), "%s", d->name);
+	for (char *slash; (slash = strrchr(path, '/'));) {
+		*slash = '\0';
+		json_object_set_new_nocheck(b->directories, path, json_true());
+	}
 	snprintf(path, sizeof(path), "%s/%s", b->mountpoint, d->name);
 	fsd_tar_take_xattrs(b->tar, path);
 	rv = fsd_tar_add(b->tar, d->name, &d->st, wrep_view_size(d->view), NULL);
@@ -399,10 +409,10 @@ static int put_file(struct backup *b, const char *path, const char *from)
 	for (int i = 0; i < STALE_TIMES && fd < 0 && errno == ESTALE; i++)
 		fd = fsd_path_open(from, O_RDONLY);
 	if (fd < 0 || fstat(fd, &st)) {
-		rv = errno == ENOENT || errno == ELOOP ? 0 : -errno; /* it has gone meanwhile */
+		rv = errno != ESTALE && fsd_has_vanished(errno) ? 0 : -errno;
 		if (rv)
 			fsd_complain("cannot read %s: %s", path, strerror(-rv));
-	} else if (!is_database(fd, from)) { /* (one of those is newer than the backup) */
+	} else if (S_ISREG(st.st_mode) && !is_database(fd, from)) { /* else it is newer */
 		fsd_tar_take_xattrs(b->tar, from);
 		rv = fsd_tar_add(b->tar, path, &st, (uint64_t)st.st_size, NULL);
 		if (!rv)
@@ -419,8 +429,12 @@ static int put_link(struct backup *b, const char *path, const char *from, const 
 	char target[PATH_MAX];
 	ssize_t len = readlink(from, target, sizeof(target) - 1);
 
-	if (len < 0)
-		return 0; /* it has gone */
+	if (len < 0 && (fsd_has_vanished(errno) || errno == EINVAL))
+		return 0;
+	if (len < 0) {
+		fsd_complain("cannot read %s: %s", path, strerror(errno));
+		return -EIO;
+	}
 	target[len] = '\0';
 	b->files++;
 	return fsd_tar_add(b->tar, path, st, 0, target);
@@ -432,7 +446,8 @@ static bool is_left_out(const struct backup *b, const char *path, const char *na
 	size_t length, i;
 	json_t *glob;
 
-	if (find(b, path) || !strcmp(path, FSD_TAR_LIST) || wrep_is_side_file(path, &length))
+	if (find(b, path) || json_object_get(b->directories, path) || !strcmp(path, FSD_TAR_LIST) ||
+	    wrep_is_side_file(path, &length))
 		return true;
 	json_array_foreach(b->local, i, glob)
 	{
@@ -446,23 +461,34 @@ static bool is_left_out(const struct backup *b, const char *path, const char *na
 	return false;
 }
 
-static int put_rest(struct backup *b, const FTSENT *f, bool directories)
+/* Each directory is written once, by the first walk that meets it. A name is of one kind in the backup, whatever it has
+ * become meanwhile. */
+static int put_directory(struct backup *b, FTS *fts, FTSENT *f, const char *path)
+{
+	if (find(b, path) || !leads_to_wanted(b, path))
+		return fts_set(fts, f, FTS_SKIP);
+	if (json_object_get(b->directories, path))
+		return 0;
+	json_object_set_new_nocheck(b->directories, path, json_true());
+	fsd_tar_take_xattrs(b->tar, f->fts_accpath);
+	return fsd_tar_add(b->tar, path, f->fts_statp, 0, NULL);
+}
+
+static int put_rest(struct backup *b, FTS *fts, FTSENT *f, bool directories)
 {
 	const char *path = f->fts_path + strlen(b->mountpoint);
 
 	path += *path == '/';
+	if (f->fts_info == FTS_DNR || f->fts_info == FTS_ERR || f->fts_info == FTS_NS) {
+		if (*path && fsd_has_vanished(f->fts_errno))
+			return 0;
+		fsd_complain("cannot read %s: %s", f->fts_path, strerror(f->fts_errno));
+		return -EIO;
+	}
 	if (!*path || f->fts_info == FTS_DP)
 		return 0;
-	if (f->fts_info == FTS_DNR || f->fts_info == FTS_ERR) {
-		fsd_complain("cannot read %s: %s", path, strerror(f->fts_errno));
-		return -f->fts_errno;
-	}
-	if (f->fts_info == FTS_D) {
-		if (!directories || !leads_to_wanted(b, path))
-			return 0;
-		fsd_tar_take_xattrs(b->tar, f->fts_accpath);
-		return fsd_tar_add(b->tar, path, f->fts_statp, 0, NULL);
-	}
+	if (f->fts_info == FTS_D)
+		return put_directory(b, fts, f, path);
 	if (directories || is_left_out(b, path, f->fts_name))
 		return 0;
 	if (f->fts_info == FTS_F)
@@ -477,7 +503,7 @@ static int compare_names(const FTSENT **a, const FTSENT **b)
 	return strcmp((*a)->fts_name, (*b)->fts_name);
 }
 
-/* All directories, or all but these and the databases. */
+/* The directories alone, or all that is not written yet. */
 static int walk(struct backup *b, bool directories)
 {
 	char *const roots[] = {(char *)b->mountpoint, NULL};
@@ -489,8 +515,12 @@ static int walk(struct backup *b, bool directories)
 		fsd_complain("cannot read %s: %s", b->mountpoint, strerror(errno));
 		return -EIO;
 	}
-	while (!rv && (f = fts_read(fts)))
-		rv = put_rest(b, f, directories);
+	while (!rv && (errno = 0, f = fts_read(fts)))
+		rv = put_rest(b, fts, f, directories);
+	if (!rv && errno) {
+		rv = -errno;
+		fsd_complain("cannot read %s: %s", b->mountpoint, strerror(-rv));
+	}
 	fts_close(fts);
 	return rv;
 }
@@ -515,74 +545,17 @@ static int write_all(struct backup *b)
 	return rv;
 }
 
-/* ---- where it goes -------------------------------------------------------------------------------- */
+/* ---- the command ---------------------------------------------------------------------------------- */
 
-static int open_target(struct backup *b, const char *file)
-{
-	struct stat to, from;
-
-	if (!strcmp(file, "-")) {
-		if (isatty(STDOUT_FILENO)) {
-			fsd_complain(
-				"standard output is a terminal: name a file, or lead it into a "
-				"pipe");
-			return -EINVAL;
-		}
-		b->to_fd = STDOUT_FILENO;
-		return 0;
-	}
-	if (asprintf(&b->to, "%s.part", file) < 0)
-		return -ENOMEM;
-	b->to_fd = open(b->to, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
-	if (b->to_fd < 0) {
-		fsd_complain("cannot write %s: %s", b->to, strerror(errno));
-		return -EIO;
-	}
-	if (fstat(b->to_fd, &to) || stat(b->mountpoint, &from) || to.st_dev == from.st_dev) {
-		fsd_complain("%s is in the mount: give a file outside of it", file);
-		return -EINVAL;
-	}
-	return 0;
-}
-
-/* It has its name when all of it is on the disk. */
-static int keep(struct backup *b, const char *file)
-{
-	char *slash, *dir;
-	int fd, rv = 0;
-
-	if (!b->to)
-		return 0;
-	if (fsync(b->to_fd) || rename(b->to, file))
-		rv = -errno;
-	dir = strdup(file);
-	slash = dir ? strrchr(dir, '/') : NULL;
-	if (slash)
-		slash[slash == dir] = '\0';
-	fd = open(slash ? dir : ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (!rv && (fd < 0 || fsync(fd)))
-		rv = -errno;
-	if (fd >= 0)
-		close(fd);
-	free(dir);
-	if (rv)
-		fsd_complain("cannot keep %s: %s", file, strerror(-rv));
-	return rv;
-}
-
-static void clear(struct backup *b, bool failed)
+static void clear(struct backup *b)
 {
 	for (size_t i = 0; i < b->count; i++)
 		forget(&b->databases[i]);
 	free(b->databases);
 	json_decref(b->local);
+	json_decref(b->directories);
 	fsd_tar_free(b->tar);
-	if (b->to && b->to_fd >= 0) {
-		close(b->to_fd);
-		if (failed)
-			unlink(b->to);
-	}
-	free(b->to);
+	fsd_output_close(&b->output);
 }
 
 /* Each database takes some descriptors. */
@@ -596,34 +569,39 @@ static void raise_limit(void)
 	setrlimit(RLIMIT_NOFILE, &limit);
 }
 
-static int back_up(struct backup *b, const char *file)
+static int back_up(struct backup *b, const char *file, const struct fsd_mountinfo *mount)
 {
-	int rv = open_target(b, file);
+	int rv = fsd_output_open(&b->output, file, mount);
 
 	raise_limit();
 	if (!rv)
 		rv = begin(b);
 	if (!rv) {
-		b->tar = fsd_tar_write(b->to_fd, file);
+		fsd_warn_without_majority(b->data);
+		b->directories = json_object();
+		b->tar = fsd_tar_write(b->output.fd, b->output.shown);
 		rv = b->tar ? write_all(b) : -EIO;
 	}
 	fsd_progress_clear(&b->progress);
 	if (!rv)
-		rv = keep(b, file);
+		rv = fsd_output_commit(&b->output);
 	if (!rv)
-		fprintf(b->to ? stdout : stderr,
+		fprintf(b->output.is_stdout ? stderr : stdout,
 			"backed up %zu database%s as of log index %" PRIu64
 			", and %u other file%s, %" PRIu64 " MiB\n",
 			b->count, b->count == 1 ? "" : "s", b->index, b->files,
 			b->files == 1 ? "" : "s", b->progress.passed >> 20);
-	clear(b, rv);
+	clear(b);
 	return rv ? FSD_EXIT_FAILED : 0;
 }
 
 int fsd_cmd_backup(int argc, char **argv)
 {
 	static const struct option options[] = {{"rate", required_argument, NULL, 'r'}, {0}};
-	struct backup b = {.to_fd = -1, .begun_ms = rlog_clock_ms()};
+	const struct fsd_size_range rates = {.min_bytes = 1,
+					     .max_bytes = UINT64_MAX,
+					     .is_rate = true};
+	struct backup b = {.begun_ms = rlog_clock_ms()};
 	struct fsd_mountinfo mount;
 	const char *arguments[2];
 	char path[PATH_MAX];
@@ -632,10 +610,8 @@ int fsd_cmd_backup(int argc, char **argv)
 	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
 		if (c == '?')
 			return FSD_EXIT_USAGE;
-		if (fsd_parse_size(optarg, &b.rate) || !b.rate) {
-			fsd_complain("--rate %s: give a size per second, as 20M", optarg);
+		if (!fsd_option_size("rate", optarg, &rates, &b.rate))
 			return FSD_EXIT_USAGE;
-		}
 	}
 	first = optind + 2 < argc ? optind + 2 : argc; /* of the databases' names */
 	b.wanted = argv + first;
@@ -647,5 +623,5 @@ int fsd_cmd_backup(int argc, char **argv)
 	b.data = mount.source;
 	b.progress.shows = isatty(STDERR_FILENO);
 	fsd_xattr_hidden(mount.source);
-	return back_up(&b, arguments[1]);
+	return back_up(&b, arguments[1], &mount);
 }

@@ -7,14 +7,22 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/file.h>
 #include <unistd.h>
 #include "cli/carry.h"
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/destination.h"
+#include "cli/majority.h"
+#include "cli/output.h"
+#include "cli/put.h"
+#include "cli/vanished.h"
 #include "cli/xattr.h"
 #include "copies.h"
 
 #define PART ".dqlitefs-export" /* what is not complete yet; at most one */
+#define STALE_TIMES 20
+#define VANISHED 1
 
 static void shows(void *carry, uint64_t bytes)
 {
@@ -29,9 +37,15 @@ static bool may_replace(struct fsd_carry *c, const char *path, bool is_database)
 	static const char *const sides[] = {"-wal", "-journal"};
 	const char *name = fsd_carry_name(path);
 	char side[NAME_MAX + 16], head[16] = "";
-	int fd = openat(c->to_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+	struct stat st;
 	ssize_t got;
+	int fd;
 
+	if (!fstatat(c->to_fd, name, &st, AT_SYMLINK_NOFOLLOW) && !S_ISREG(st.st_mode)) {
+		fsd_carry_left_out(c, path, "what %s has of that name is no regular file", c->to);
+		return false;
+	}
+	fd = openat(c->to_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
 	if (fd >= 0) {
 		got = read(fd, head, sizeof(head));
 		close(fd);
@@ -56,18 +70,29 @@ static bool may_replace(struct fsd_carry *c, const char *path, bool is_database)
 	return true;
 }
 
+/* The open of a file that is just being replaced fails with ESTALE. */
+static int open_file(const struct fsd_carry *c, const char *path)
+{
+	int fd = -1;
+
+	errno = ESTALE;
+	for (int i = 0; i < STALE_TIMES && fd < 0 && errno == ESTALE; i++)
+		fd = openat(c->from_fd, fsd_carry_name(path),
+			    O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+	return fd;
+}
+
+/* 0, VANISHED or -errno. */
 static int copy_file(const struct fsd_carry *c, const char *path, int to)
 {
 	char bytes[1 << 16];
 	ssize_t got = 0;
-	int fd = openat(c->from_fd, fsd_carry_name(path), O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-	int rv = 0;
+	int rv = 0, fd = open_file(c, path);
 
 	if (fd < 0)
-		return -errno;
+		return errno != ESTALE && fsd_has_vanished(errno) ? VANISHED : -errno;
 	while (!rv && (got = read(fd, bytes, sizeof(bytes))) > 0)
-		if (write(to, bytes, (size_t)got) != got)
-			rv = errno ? -errno : -ENOSPC;
+		rv = fsd_write_all(to, bytes, (size_t)got);
 	if (got < 0)
 		rv = -errno;
 	close(fd);
@@ -86,7 +111,7 @@ static int put_in_place(const struct fsd_carry *c, const char *path, const struc
 
 static bool is_database(const struct fsd_carry *c, const char *path)
 {
-	int fd = openat(c->from_fd, fsd_carry_name(path), O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	int fd = open_file(c, path);
 	char head[16] = "";
 	bool is = fd >= 0 && read(fd, head, sizeof(head)) == sizeof(head) &&
 		  !memcmp(head, "SQLite format 3", sizeof(head));
@@ -106,6 +131,7 @@ static void export_file(struct fsd_carry *c, const char *path, const struct stat
 	if (!may_replace(c, path, database))
 		return;
 	unlinkat(c->to_fd, PART, 0);
+	fsd_remove_on_signal(c->to_fd, PART);
 	fd = openat(c->to_fd, PART, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
 	rv = fd < 0 ? -errno : 0;
 	snprintf(from, sizeof(from), "/proc/self/fd/%d/%s", c->from_fd, fsd_carry_name(path));
@@ -115,8 +141,12 @@ static void export_file(struct fsd_carry *c, const char *path, const struct stat
 			      : copy_file(c, path, fd);
 	if (!rv)
 		rv = put_in_place(c, path, st, fd);
-	if (rv) {
+	if (rv)
 		unlinkat(c->to_fd, PART, 0);
+	fsd_remove_on_signal(-1, NULL);
+	if (rv && (rv == VANISHED || fsd_carry_has_vanished(c, path))) {
+		/* It was removed meanwhile. */
+	} else if (rv) {
 		fsd_carry_left_out(c, path, "%s",
 				   rv == -EBADMSG ? "it is damaged: export again, and if that "
 						    "does not help, restore it from a backup"
@@ -130,24 +160,24 @@ static void export_file(struct fsd_carry *c, const char *path, const struct stat
 		close(fd);
 }
 
-static int export_all(const char *mountpoint, const char *dir)
+static int export_all(const struct fsd_mountinfo *mount, const char *dir)
 {
-	struct fsd_carry c = {.from = mountpoint, .to = dir, .file = export_file};
+	struct fsd_carry c = {.from = mount->mountpoint, .to = dir, .file = export_file};
 	int rv = FSD_EXIT_FAILED;
 
-	c.from_fd = open(mountpoint, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (c.from_fd < 0) {
-		fsd_complain("cannot open %s: %s", mountpoint, strerror(errno));
+	c.from_fd = fsd_mount_root_open(mount);
+	if (c.from_fd < 0)
 		return FSD_EXIT_FAILED;
-	}
-	if (mkdir(dir, 0755) && errno != EEXIST)
-		fsd_complain("cannot make %s: %s", dir, strerror(errno));
-	else if ((c.to_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC)) < 0)
-		fsd_complain("cannot use %s: %s", dir, strerror(errno));
-	else
+	c.to_fd = fsd_destination_open(dir, 0755, mount);
+	/* Two exports would write one PART. */
+	if (c.to_fd >= 0 && flock(c.to_fd, LOCK_EX | LOCK_NB) && errno == EWOULDBLOCK)
+		fsd_complain("another command writes to %s: wait until it has ended, or give "
+			     "another directory",
+			     dir);
+	else if (c.to_fd >= 0)
 		rv = fsd_carry_all(&c, "exported");
 	close(c.from_fd);
-	if (c.to_fd > 0)
+	if (c.to_fd >= 0)
 		close(c.to_fd);
 	return rv;
 }
@@ -165,5 +195,6 @@ int fsd_cmd_export(int argc, char **argv)
 	if (fsd_client_find(arguments[0], path, &mount) || fsd_client_wants_databases(&mount))
 		return FSD_EXIT_FAILED;
 	fsd_xattr_hidden(mount.source);
-	return export_all(path, arguments[1]);
+	fsd_warn_without_majority(mount.source);
+	return export_all(&mount, arguments[1]);
 }

@@ -13,7 +13,9 @@
 #include "cli/carry.h"
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/destination.h"
 #include "cli/put.h"
+#include "cli/staging.h"
 #include "copies.h"
 #include "mount/beneath.h"
 #include "node/paths.h"
@@ -166,7 +168,7 @@ static void import_file(struct fsd_carry *c, const char *path, const struct stat
 				   "again",
 				   rv == -EXDEV ? "is part of a transaction over several databases"
 						: "belongs to another database");
-	} else {
+	} else if (!fsd_carry_has_vanished(c, path)) {
 		fsd_carry_left_out(c, path, "%s", strerror(-rv));
 	}
 }
@@ -194,22 +196,26 @@ static int open_source(const char *dir, const char *mountpoint)
 	return fd;
 }
 
-static int import_all(const char *dir, const char *mountpoint)
+static int import_all(const char *dir, const struct fsd_mountinfo *mount)
 {
-	const char *temp = getenv("TMPDIR");
+	const char *temp = fsd_temporary_directory(), *mountpoint = mount->mountpoint;
 	struct import im = {.a = malloc(PIECE), .b = malloc(PIECE)};
 	struct fsd_carry c = {.from = dir, .to = mountpoint, .file = import_file, .ctx = &im};
 	int rv = FSD_EXIT_FAILED;
 
 	c.from_fd = open_source(dir, mountpoint);
-	c.to_fd = open(mountpoint, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	im.temp_fd = open(temp ? temp : "/var/tmp", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (c.to_fd < 0)
-		fsd_complain("cannot open %s: %s", mountpoint, strerror(errno));
-	else if (im.temp_fd < 0)
-		fsd_complain("cannot open %s for temporary files: %s: set TMPDIR",
-			     temp ? temp : "/var/tmp", strerror(errno));
-	else if (im.a && im.b && c.from_fd >= 0)
+	c.to_fd = fsd_mount_root_open(mount);
+	c.own_data = mount->source;
+	im.temp_fd = open(temp, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (im.temp_fd < 0)
+		fsd_complain("cannot open %s for temporary files: %s: set TMPDIR", temp,
+			     strerror(errno));
+	else if (c.from_fd >= 0 && fsd_directory_is_within(c.from_fd, mount->source))
+		fsd_complain(
+			"%s is in the data directory of this mount, so each file would be "
+			"written over itself: import it into a node with another data directory",
+			dir);
+	else if (im.a && im.b && c.from_fd >= 0 && c.to_fd >= 0)
 		rv = fsd_carry_all(&c, "imported");
 	if (c.from_fd >= 0)
 		close(c.from_fd);
@@ -234,5 +240,5 @@ int fsd_cmd_import(int argc, char **argv)
 		return FSD_EXIT_USAGE;
 	if (fsd_client_find(arguments[1], path, &mount) || fsd_client_wants_lead(&mount, "import"))
 		return FSD_EXIT_FAILED;
-	return import_all(arguments[0], path);
+	return import_all(arguments[0], &mount);
 }

@@ -1,7 +1,8 @@
 /* dqlitefs restore FILE MOUNTPOINT: what `backup` wrote, into a mount. (Of a directory that `archive` wrote see moment.c.)
  *
- * All of the file is read first, so a damaged one changes nothing, nor one with a file that the mount has already. Then each
- * database is one transaction, as if `cp` had written it.
+ * All of the file is read first, and checked against the mount (preflight.c). Then each database is one transaction, as if `cp`
+ * had written it. Every name is reached from a descriptor of the mount's root, without following a symbolic link: whoever can
+ * write to the mount could have made one, to anywhere.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -13,117 +14,81 @@
 #include "cli/archive.h"
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/destination.h"
 #include "cli/moment.h"
+#include "cli/preflight.h"
 #include "cli/put.h"
+#include "cli/staging.h"
 #include "cli/tar.h"
 #include "cli/tree.h"
 #include "cli/xattr.h"
 #include "copies.h"
 #include "node/paths.h"
 
-#define SHOWN 10 /* of the files that are there already */
-
 struct restore {
-	const char *mountpoint;
-	int dir_fd;
+	struct fsd_preflight what;
 	/* Where the member at hand goes: a directory of the mount, and its name in there. */
 	int at_fd;
 	char name[NAME_MAX + 1];
-	bool force;
-	unsigned present, databases, files, unsound;
+	unsigned databases, files, unsound;
 };
 
 /* ---- before anything is changed ------------------------------------------------------------------- */
 
-/* What can be read twice. */
-static int open_source(const char *file)
+/* Copy a pipe into a temporary file. A descriptor, or -1 after a line. */
+static int spool(int from, const char *shown)
 {
-	const char *temp = getenv("TMPDIR");
+	const char *temp = fsd_temporary_directory();
+	int rv = 0, fd = open(temp, O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
 	char bytes[1 << 16];
-	ssize_t got;
-	int fd;
+	ssize_t got = 0;
 
-	if (strcmp(file, "-")) {
-		fd = open(file, O_RDONLY | O_CLOEXEC);
-		if (fd < 0)
-			fsd_complain("cannot read %s: %s", file, strerror(errno));
-		return fd;
-	}
-	fd = open(temp ? temp : "/var/tmp", O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
-	while (fd >= 0 && (got = read(STDIN_FILENO, bytes, sizeof(bytes))) != 0) {
-		if (got > 0 && write(fd, bytes, (size_t)got) == got)
-			continue;
-		fsd_complain("cannot keep what comes from standard input in %s: %s",
-			     temp ? temp : "/var/tmp", strerror(errno));
-		close(fd);
+	if (fd < 0) {
+		fsd_complain("cannot make a temporary file in %s: %s: set TMPDIR", temp,
+			     strerror(errno));
 		return -1;
 	}
-	if (fd < 0)
-		fsd_complain("cannot make a temporary file in %s: %s: set TMPDIR",
-			     temp ? temp : "/var/tmp", strerror(errno));
-	return fd;
+	while (!rv && (got = read(from, bytes, sizeof(bytes))) > 0)
+		rv = fsd_write_all(fd, bytes, (size_t)got);
+	if (!rv && !got)
+		return fd;
+	if (rv)
+		fsd_complain("cannot keep what comes from %s in %s: %s", shown, temp,
+			     strerror(-rv));
+	else
+		fsd_complain("cannot read %s: %s", shown, strerror(errno));
+	close(fd);
+	return -1;
 }
 
-static void look_for(struct restore *r, const struct fsd_tar_member *m)
+/* What can be read twice; -1 after a line. */
+static int open_source(const char *file, const char *shown)
 {
 	struct stat st;
+	int fd, copy;
 
-	if (r->dir_fd < 0 || r->force || S_ISDIR(m->st.st_mode) ||
-	    fstatat(r->dir_fd, m->path, &st, AT_SYMLINK_NOFOLLOW))
-		return;
-	if (r->present++ < SHOWN)
-		fsd_complain("the mount has %s already", m->path);
-}
-
-/* Read all of it. 0, and what it says of itself; or -errno after a line. */
-static int check(struct restore *r, int fd, json_t **about)
-{
-	struct fsd_tar *tar = fsd_tar_read(fd);
-	struct fsd_tar_member m;
-	int rv = tar ? 0 : -EIO;
-
-	while (!rv && (rv = fsd_tar_next(tar, &m, about)) > 0) {
-		look_for(r, &m);
-		rv = 0;
-	}
-	fsd_tar_free(tar);
-	if (!rv && r->present) {
-		fsd_complain(
-			"%u file%s would be replaced, and nothing was changed: remove them, or say "
-			"--force",
-			r->present, r->present == 1 ? "" : "s");
-		rv = -EEXIST;
-	}
-	return rv;
+	if (!strcmp(file, "-"))
+		return spool(STDIN_FILENO, shown);
+	fd = open(file, O_RDONLY | O_NOCTTY | O_CLOEXEC);
+	if (fd < 0)
+		fsd_complain("cannot read %s: %s", file, strerror(errno));
+	if (fd < 0 || (!fstat(fd, &st) && (S_ISREG(st.st_mode) || S_ISBLK(st.st_mode))))
+		return fd;
+	copy = spool(fd, shown);
+	close(fd);
+	return copy;
 }
 
 /* ---- into the mount -------------------------------------------------------------------------------- */
 
-/* No link may lead there: who can write to the mount could have made one, to anywhere. 0; -errno after a line. */
+/* A backup lacks the member of a directory that was made, or renamed, while it was taken. 0; -errno after a line. */
 static int find_place(struct restore *r, const struct fsd_tar_member *m)
 {
-	char path[2 * PATH_MAX];
-	size_t len = strlen(m->path);
-	char *name;
-	int rv = 0;
-
-	while (len && m->path[len - 1] == '/') /* of a directory */
-		len--;
-	snprintf(path, sizeof(path), "%s/%.*s", r->mountpoint, (int)len, m->path);
-	name = strrchr(path, '/');
-	*name++ = '\0';
-	if (snprintf(r->name, sizeof(r->name), "%s", name) >= (int)sizeof(r->name))
-		rv = -ENAMETOOLONG;
-	r->at_fd = rv ? -1 : fsd_path_open(path, O_RDONLY | O_DIRECTORY);
-	if (!rv && r->at_fd < 0)
-		rv = -errno;
-	if (rv == -ELOOP)
-		fsd_complain("cannot restore %s: the mount has a symbolic link where it had a "
-			     "directory: remove that",
-			     m->path);
-	else if (rv)
-		fsd_complain("cannot restore %s: %s", m->path, strerror(-rv));
-	return rv;
+	r->at_fd = fsd_put_place(r->what.mount_fd, m->path, true, r->name);
+	if (r->at_fd >= 0)
+		return 0;
+	fsd_complain("cannot restore %s: %s", m->path, fsd_put_why_not(r->at_fd, false));
+	return r->at_fd;
 }
 
 static int restore_directory(struct restore *r, const struct fsd_tar_member *m)
@@ -142,7 +107,7 @@ static int restore_directory(struct restore *r, const struct fsd_tar_member *m)
 
 static int restore_link(struct restore *r, const struct fsd_tar_member *m)
 {
-	if (r->force)
+	if (r->what.force)
 		unlinkat(r->at_fd, r->name, 0);
 	r->files++;
 	return symlinkat(m->target, r->at_fd, r->name) ||
@@ -174,7 +139,8 @@ static int restore_file(struct restore *r, struct fsd_tar *tar, const struct fsd
 	size_t len = 1;
 	int rv = fsd_put_begin(&put, r->at_fd, r->name, m->st.st_mode);
 
-	if (rv == -EBADMSG && r->force && !unlinkat(r->at_fd, r->name, 0)) /* it is damaged */
+	/* It is damaged, or a symbolic link. */
+	if ((rv == -EBADMSG || rv == -ELOOP) && r->what.force && !unlinkat(r->at_fd, r->name, 0))
 		rv = fsd_put_begin(&put, r->at_fd, r->name, m->st.st_mode);
 	if (rv)
 		goto out;
@@ -226,11 +192,10 @@ static int restore_member(struct restore *r, struct fsd_tar *tar, const struct f
 	return rv;
 }
 
-static int restore_all(struct restore *r, int fd)
+static int restore_all(struct restore *r, struct fsd_tar *tar)
 {
-	struct fsd_tar *tar = fsd_tar_read(fd);
 	struct fsd_tar_member m;
-	int rv = tar ? 0 : -EIO;
+	int rv = fsd_tar_rewind(tar, r->what.source_fd);
 
 	while (!rv && (rv = fsd_tar_next(tar, &m, NULL)) > 0) {
 		rv = find_place(r, &m);
@@ -239,7 +204,6 @@ static int restore_all(struct restore *r, int fd)
 		rv = restore_member(r, tar, &m);
 		close(r->at_fd);
 	}
-	fsd_tar_free(tar);
 	return rv;
 }
 
@@ -264,24 +228,18 @@ static int finish(const struct restore *r, int rv, const json_t *about)
 /* Closes `fd`, which is negative after a line. */
 static int restore(struct restore *r, int fd)
 {
+	struct fsd_tar *tar = fd < 0 ? NULL : fsd_tar_read(fd);
+	int code = FSD_EXIT_FAILED;
 	json_t *about = NULL;
-	int rv;
 
-	r->dir_fd = open(r->mountpoint, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (r->dir_fd < 0) {
-		fsd_complain("cannot open %s: %s", r->mountpoint, strerror(errno));
-		if (fd >= 0)
-			close(fd);
-		return FSD_EXIT_FAILED;
-	}
-	rv = fd < 0 || check(r, fd, &about) ? FSD_EXIT_FAILED : 0;
-	if (!rv)
-		rv = finish(r, restore_all(r, fd), about);
+	r->what.source_fd = fd;
+	if (tar && !fsd_preflight(&r->what, tar, &about))
+		code = finish(r, restore_all(r, tar), about);
 	json_decref(about);
+	fsd_tar_free(tar);
 	if (fd >= 0)
 		close(fd);
-	close(r->dir_fd);
-	return rv;
+	return code;
 }
 
 /* ---- from an archive -------------------------------------------------------------------------------- */
@@ -314,27 +272,17 @@ static int restore_moment(const char *archive, const char *dir, const struct fsd
 static int restore_moment_there(struct restore *r, const char *archive,
 				const struct fsd_moment *moment)
 {
-	const char *temp = getenv("TMPDIR");
-	char dir[PATH_MAX], when[2 * FSD_TIME_SIZE];
+	char when[2 * FSD_TIME_SIZE];
 	struct fsd_restored restored;
-	struct fsd_tree_remover remover;
-	int code = FSD_EXIT_FAILED;
+	struct fsd_staging staging;
+	int fd = -1;
 
-	temp = temp ? temp : "/var/tmp";
-	snprintf(dir, sizeof(dir), "%s/dqlitefs-restore-XXXXXX", temp);
-	if (!mkdtemp(dir)) {
-		fsd_complain("cannot make a directory in %s: %s: set TMPDIR", temp,
-			     strerror(errno));
-		return code;
-	}
-	if (fsd_tree_remover_begin(&remover, dir, true)) {
-		rmdir(dir);
-		return code;
-	}
-	if (!fsd_restore_moment(archive, dir, moment, &restored))
-		code = restore(r, fsd_tree_pack(dir, temp, taken(&restored, when)));
-	fsd_tree_remover_end(&remover, false);
-	return code;
+	if (fsd_staging_begin_temporary(&staging))
+		return FSD_EXIT_FAILED;
+	if (!fsd_restore_moment_in(archive, &staging, moment, &restored))
+		fd = fsd_tree_pack(staging.path, fsd_temporary_directory(), taken(&restored, when));
+	fsd_staging_end(&staging, false);
+	return restore(r, fd);
 }
 
 static bool is_directory(const char *path)
@@ -364,12 +312,12 @@ int fsd_cmd_restore(int argc, char **argv)
 	const char *arguments[2];
 	char path[PATH_MAX];
 	bool archived;
-	int c;
+	int c, code;
 
 	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
 		if (c == '?' || (c == 't' && !fsd_moment_parse(optarg, &moment)))
 			return FSD_EXIT_USAGE;
-		r.force |= c == 'f';
+		r.what.force |= c == 'f';
 	}
 	if (!fsd_two_arguments(argc, argv, "FILE and a MOUNTPOINT", arguments))
 		return FSD_EXIT_USAGE;
@@ -392,7 +340,13 @@ int fsd_cmd_restore(int argc, char **argv)
 		    &mount) ||
 	    fsd_client_wants_lead(&mount, "restore"))
 		return FSD_EXIT_FAILED;
-	r.mountpoint = path;
-	return archived ? restore_moment_there(&r, arguments[0], &moment)
-			: restore(&r, open_source(arguments[0]));
+	r.what.data = mount.source;
+	r.what.source = strcmp(arguments[0], "-") ? arguments[0] : "standard input";
+	r.what.mount_fd = fsd_mount_root_open(&mount);
+	if (r.what.mount_fd < 0)
+		return FSD_EXIT_FAILED;
+	code = archived ? restore_moment_there(&r, arguments[0], &moment)
+			: restore(&r, open_source(arguments[0], r.what.source));
+	close(r.what.mount_fd);
+	return code;
 }

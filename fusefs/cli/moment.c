@@ -5,24 +5,28 @@
 #include "cli/moment.h"
 
 #include <ctype.h>
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include "cli/archive.h"
 #include "cli/cli.h"
+#include "cli/put.h"
 #include "cli/replay.h"
 #include "cli/tar.h"
 #include "cli/tree.h"
 #include "feed.h"
 #include "node/identity.h"
+#include "node/timestamp.h"
 
-#define VAGUE_MS 2000 /* the archive looked so rarely that it is worth a line */
+#define VAGUE_MS 2000  /* marks that are so far apart leave a gap; the archiver looks each second */
+#define AWAIT_MS 30000 /* for a running archiver to get past the moment */
+#define LOOK_MS 200
 
 struct plan {
 	int dir_fd; /* of the archive */
@@ -40,6 +44,7 @@ struct plan {
 
 bool fsd_moment_parse(const char *text, struct fsd_moment *out)
 {
+	const char *why;
 	char *end;
 
 	out->kind = FSD_MOMENT_INDEX;
@@ -47,11 +52,11 @@ bool fsd_moment_parse(const char *text, struct fsd_moment *out)
 	if (isdigit((unsigned char)*text) && !*end)
 		return true;
 	out->kind = FSD_MOMENT_TIME;
-	if (fsd_time_parse(text, &out->ms))
+	if (!fsd_timestamp_parse(text, &out->ms, &why))
 		return true;
 	fsd_complain("--to %s: give a time, as \"2026-12-23 21:04:05\" (local time; UTC with a Z "
-		     "behind it), or the index of an entry of the log",
-		     text);
+		     "behind it), or the index of an entry of the log: %s",
+		     text, why);
 	return false;
 }
 
@@ -60,8 +65,11 @@ bool fsd_moment_parse(const char *text, struct fsd_moment *out)
 static int list(struct plan *p)
 {
 	size_t count = 0;
-	int rv = fsd_archive_list(p->dir_fd, &p->all, &p->count);
+	int rv;
 
+	free(p->all);
+	p->all = NULL;
+	rv = fsd_archive_list(p->dir_fd, &p->all, &p->count);
 	for (size_t i = 0; i < p->count && !rv; i++)
 		if (!p->all[i].is_sent)
 			p->all[count++] = p->all[i];
@@ -78,6 +86,41 @@ static uint32_t newest_cluster(const struct plan *p)
 		if (p->all[i].at_ms > p->all[newest].at_ms)
 			newest = i;
 	return p->count ? p->all[newest].cluster : 0;
+}
+
+static bool archiver_runs(const struct plan *p)
+{
+	if (flock(p->dir_fd, LOCK_SH | LOCK_NB))
+		return errno == EWOULDBLOCK;
+	flock(p->dir_fd, LOCK_UN);
+	return false;
+}
+
+static bool is_past_moment(const struct plan *p)
+{
+	struct fsd_mark idle;
+
+	for (size_t i = 0; i < p->count; i++)
+		if (p->all[i].at_ms >= p->moment->ms + VAGUE_MS)
+			return true;
+	return fsd_idle_mark_read(p->dir_fd, newest_cluster(p), &idle) &&
+	       idle.to_ms >= p->moment->ms;
+}
+
+/* List the files. A running archiver writes what it knows of the last seconds within its --interval: that is waited for. */
+static int list_up_to_moment(struct plan *p)
+{
+	const uint64_t until_ms = rlog_clock_ms() + AWAIT_MS;
+	int rv = list(p);
+
+	if (rv || !p->count || p->moment->kind != FSD_MOMENT_TIME ||
+	    p->moment->ms > fsd_time_now_ms() + VAGUE_MS)
+		return rv;
+	while (!rv && !is_past_moment(p) && archiver_runs(p) && rlog_clock_ms() < until_ms) {
+		usleep(LOOK_MS * 1000);
+		rv = list(p);
+	}
+	return rv ? rv : list(p); /* the idle mark may follow a file that is newer than the list */
 }
 
 static bool is_early_enough(const struct plan *p, const struct fsd_archived *a)
@@ -108,6 +151,10 @@ static int choose_base(struct plan *p)
 	if (first)
 		fsd_complain("the archive begins later: at %s, log index %" PRIu64,
 			     fsd_time_text(first->at_ms, when), first->last);
+	else if (!faccessat(p->dir_fd, FSD_TAR_LIST, F_OK, 0))
+		fsd_complain(
+			"that directory is an unpacked backup, not an archive: 'dqlitefs import' "
+			"takes it into a mount");
 	else
 		fsd_complain(
 			"there is no base in the archive: a directory is wanted into which "
@@ -157,41 +204,66 @@ static int ends(const struct plan *p)
 	return -ENOENT;
 }
 
+/* Does the part that is read, or one before it, hold an entry behind p->index and up to `index`? An election takes an index,
+ * and changes no file. */
+static bool has_entry_up_to(const struct plan *p, uint64_t index)
+{
+	struct rlog_kept entry;
+	size_t at = 0;
+
+	if (p->next > p->index + 1)
+		return index > p->index;
+	while (wrep_feed_entry(p->part.entries, p->part.bytes, &at, &entry) > 0)
+		if (entry.index > p->index)
+			return entry.index <= index;
+	return false;
+}
+
 /* Nothing is known of the time between the mark before the moment and this one, which is behind it. */
-static void find_time(struct plan *p, const struct fsd_mark *behind)
+static int find_time(struct plan *p, const struct fsd_mark *behind)
 {
 	char from[FSD_TIME_SIZE], to[FSD_TIME_SIZE];
 
 	p->is_found = true;
-	if (p->moment->ms <= p->to_ms || behind->from_ms - p->to_ms < VAGUE_MS)
-		return;
-	fsd_complain("nothing was archived from %s to %s: what was committed then is left out, and "
-		     "comes with --to %" PRIu64,
-		     fsd_time_text(p->to_ms, from), fsd_time_text(behind->from_ms, to),
+	if (p->moment->ms <= p->to_ms || behind->from_ms - p->to_ms < VAGUE_MS ||
+	    !has_entry_up_to(p, behind->index))
+		return 0;
+	fsd_complain("the archive does not cover that time: nothing was archived from %s to %s, so "
+		     "the times of the commits in between are unknown; --to %" PRIu64
+		     " restores the state before them, and --to %" PRIu64 " the state after them",
+		     fsd_time_text(p->to_ms, from), fsd_time_text(behind->from_ms, to), p->index,
 		     behind->index);
+	return -ENOENT;
 }
 
 /* Of the part that ends with entry `last`. Behind that, up to a mark, there is nothing that matters here. */
-static void look_at_marks(struct plan *p, uint64_t last)
+static int look_at_mark(struct plan *p, struct fsd_mark mark, uint64_t last)
 {
-	for (size_t i = 0; i < p->part.mark_count && !p->is_found; i++) {
-		const struct fsd_mark *mark = &p->part.marks[i];
-		const uint64_t index = mark->index < last ? mark->index : last;
-		const bool is_wanted = p->moment->kind == FSD_MOMENT_INDEX
-					       ? index <= p->moment->index
-					       : p->moment->kind == FSD_MOMENT_LAST ||
-							 mark->from_ms <= p->moment->ms;
+	const bool is_by_time = p->moment->kind == FSD_MOMENT_TIME;
 
-		if (index < p->index)
-			continue; /* the base is newer */
-		if (is_wanted) {
-			p->index = index;
-			p->from_ms = mark->from_ms;
-			p->to_ms = mark->to_ms;
-		} else if (p->moment->kind == FSD_MOMENT_TIME) {
-			find_time(p, mark);
-		}
-	}
+	mark.index = mark.index < last ? mark.index : last;
+	if (p->is_found || mark.index < p->index) /* the base is newer */
+		return 0;
+	if (is_by_time && mark.from_ms > p->moment->ms)
+		return find_time(p, &mark);
+	if (p->moment->kind == FSD_MOMENT_INDEX && mark.index > p->moment->index)
+		return 0;
+	p->index = mark.index;
+	p->from_ms = mark.from_ms;
+	p->to_ms = mark.to_ms > p->to_ms ? mark.to_ms : p->to_ms;
+	return 0;
+}
+
+/* It counts only behind the very entry with which the files end. */
+static int look_at_idle_mark(struct plan *p)
+{
+	struct fsd_mark idle;
+
+	p->part.bytes = 0;
+	if (p->moment->kind != FSD_MOMENT_TIME || p->next <= p->base->last ||
+	    !fsd_idle_mark_read(p->dir_fd, p->base->cluster, &idle) || idle.index != p->next - 1)
+		return 0;
+	return look_at_mark(p, idle, idle.index);
 }
 
 static int look_at_log(struct plan *p)
@@ -210,11 +282,15 @@ static int look_at_log(struct plan *p)
 		if (!a)
 			break;
 		rv = fsd_log_part_read(p->dir_fd, a, &p->part);
+		for (size_t i = 0; !rv && i < p->part.mark_count; i++)
+			rv = look_at_mark(p, p->part.marks[i], a->last);
 		if (rv)
 			return rv;
-		look_at_marks(p, a->last);
 		p->next = a->last + 1;
 	}
+	rv = look_at_idle_mark(p);
+	if (rv)
+		return rv;
 	if (moment->kind == FSD_MOMENT_TIME && moment->ms <= p->to_ms && p->next > p->base->last)
 		p->is_found = true;
 	rv = p->is_found ? 0 : ends(p);
@@ -228,7 +304,6 @@ static int look_at_log(struct plan *p)
 /* ---- the data directory -------------------------------------------------------------------------- */
 
 struct target {
-	const char *dir;
 	int fd;
 	char log[PATH_MAX];
 };
@@ -244,8 +319,8 @@ static int write_file(const struct target *t, struct fsd_tar *tar, const struct 
 		return -errno;
 	while (!rv && len) {
 		rv = fsd_tar_get(tar, &bytes, &len);
-		if (!rv && len && write(fd, bytes, len) != (ssize_t)len)
-			rv = errno ? -errno : -ENOSPC;
+		if (!rv)
+			rv = fsd_write_all(fd, bytes, len);
 	}
 	if (!rv && (fchown(fd, m->st.st_uid, m->st.st_gid) || fchmod(fd, m->st.st_mode & 07777) ||
 		    futimens(fd, times)))
@@ -257,7 +332,6 @@ static int write_member(const struct target *t, struct fsd_tar *tar, const struc
 {
 	int rv;
 
-	errno = 0;
 	if (!S_ISDIR(m->st.st_mode))
 		rv = write_file(t, tar, m);
 	else
@@ -267,7 +341,7 @@ static int write_member(const struct target *t, struct fsd_tar *tar, const struc
 			     ? -errno
 			     : 0;
 	if (rv)
-		fsd_complain("cannot write %s/%s: %s", t->dir, m->path, strerror(-rv));
+		fsd_complain("cannot write %s: %s", m->path, strerror(-rv));
 	return rv;
 }
 
@@ -279,6 +353,10 @@ static int write_base(const struct plan *p, const struct target *t, json_t **abo
 	struct fsd_tar_member m;
 
 	rv = fd < 0 ? -errno : tar ? 0 : -EIO;
+	while (!rv && (rv = fsd_tar_next(tar, &m, NULL)) > 0) /* nothing damaged is written */
+		rv = 0;
+	if (!rv)
+		rv = fsd_tar_rewind(tar, fd);
 	while (!rv && (rv = fsd_tar_next(tar, &m, about)) > 0)
 		rv = write_member(t, tar, &m);
 	if (rv)
@@ -376,88 +454,77 @@ static int write_log(struct plan *p, const struct target *t, const json_t *about
 
 /* ---- the directory ------------------------------------------------------------------------------- */
 
-static bool is_empty(int fd)
+static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_restored *out)
 {
-	DIR *dir = fdopendir(dup(fd));
-	struct dirent *entry;
-	int others = dir ? 0 : 1;
-
-	while (dir && (entry = readdir(dir)))
-		others += strcmp(entry->d_name, ".") && strcmp(entry->d_name, "..");
-	if (dir)
-		closedir(dir);
-	return !others;
-}
-
-static int open_target(struct target *t, const char *dir)
-{
-	t->dir = dir;
-	if (mkdir(dir, 0700) && errno != EEXIST) {
-		fsd_complain("cannot make the directory %s: %s", dir, strerror(errno));
-		return -errno;
-	}
-	t->fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (t->fd < 0 || !is_empty(t->fd)) {
-		fsd_complain("%s is no empty directory: give one, or a name for a new one", dir);
-		return -ENOTEMPTY;
-	}
-	snprintf(t->log, sizeof(t->log), "%s/%s/%s", dir, FSD_STATE_DIR, FSD_LOG_DIR);
-	return 0;
-}
-
-static int fill(struct plan *p, const struct target *t, struct fsd_restored *out)
-{
-	struct fsd_replay replay = {.dir = t->dir, .log = t->log, .cluster_id = 1};
-	char state[PATH_MAX];
+	struct target t = {.fd = staging->fd};
+	struct fsd_replay replay = {.dir = staging->path, .log = t.log, .cluster_id = 1};
 	json_t *about = NULL;
-	int rv = mkdirat(t->fd, FSD_STATE_DIR, 0700) ? -errno : 0;
+	int rv = mkdirat(t.fd, FSD_STATE_DIR, 0700) ? -errno : 0;
 
+	snprintf(t.log, sizeof(t.log), "%s/%s/%s", staging->path, FSD_STATE_DIR, FSD_LOG_DIR);
 	if (!rv)
-		rv = write_base(p, t, &about);
+		rv = write_base(p, &t, &about);
 	if (!rv)
-		rv = write_log(p, t, about);
+		rv = write_log(p, &t, about);
 	json_decref(about);
 	if (!rv)
 		rv = fsd_replay(&replay);
-	snprintf(state, sizeof(state), "%s/%s", t->dir, FSD_STATE_DIR);
 	if (!rv)
-		rv = fsd_tree_remove(state, true);
-	if (!rv && syncfs(t->fd))
-		rv = -errno;
+		rv = fsd_tree_remove(t.fd, FSD_STATE_DIR);
+	if (rv)
+		fsd_complain("nothing was restored");
 	*out = (struct fsd_restored){p->index, p->from_ms, replay.databases, replay.files};
+	return rv;
+}
+
+static int make_plan(struct plan *p, const char *archive)
+{
+	int rv;
+
+	p->dir_fd = open(archive, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	rv = p->dir_fd < 0 ? -errno : list_up_to_moment(p);
+	if (rv) {
+		fsd_complain("cannot read %s: %s", archive, strerror(-rv));
+		return rv;
+	}
+	rv = choose_base(p);
+	return rv ? rv : look_at_log(p);
+}
+
+static void clear_plan(struct plan *p)
+{
+	fsd_log_part_clear(&p->part);
+	free(p->all);
+	if (p->dir_fd >= 0)
+		close(p->dir_fd);
+}
+
+int fsd_restore_moment_in(const char *archive, const struct fsd_staging *staging,
+			  const struct fsd_moment *moment, struct fsd_restored *out)
+{
+	struct plan p = {.moment = moment};
+	int rv = make_plan(&p, archive);
+
+	if (!rv)
+		rv = fill(&p, staging, out);
+	clear_plan(&p);
 	return rv;
 }
 
 int fsd_restore_moment(const char *archive, const char *dir, const struct fsd_moment *moment,
 		       struct fsd_restored *out)
 {
-	struct plan p = {.moment = moment,
-			 .dir_fd = open(archive, O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
-	struct target t = {.fd = -1};
-	struct fsd_tree_remover remover;
-	int rv = p.dir_fd < 0 ? -errno : list(&p);
+	struct plan p = {.moment = moment};
+	struct fsd_staging staging;
+	int end, rv = make_plan(&p, archive);
 
-	if (rv)
-		fsd_complain("cannot read %s: %s", archive, strerror(-rv));
-	else
-		rv = choose_base(&p);
 	if (!rv)
-		rv = look_at_log(&p);
-	if (!rv)
-		rv = open_target(&t, dir);
-	if (!rv)
-		rv = fsd_tree_remover_begin(&remover, dir, false);
+		rv = fsd_staging_begin(&staging, dir);
 	if (!rv) {
-		rv = fill(&p, &t, out);
-		fsd_tree_remover_end(&remover, !rv);
-		if (rv)
-			fsd_complain("nothing was restored");
+		rv = fill(&p, &staging, out);
+		end = fsd_staging_end(&staging, !rv);
+		rv = rv ? rv : end;
 	}
-	fsd_log_part_clear(&p.part);
-	free(p.all);
-	if (p.dir_fd >= 0)
-		close(p.dir_fd);
-	if (t.fd >= 0)
-		close(t.fd);
+	clear_plan(&p);
 	return rv;
 }

@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include "cli/staging.h"
 
 struct fsd_moment {
 	enum { FSD_MOMENT_LAST, FSD_MOMENT_INDEX, FSD_MOMENT_TIME } kind;
@@ -12,7 +13,7 @@ struct fsd_moment {
 	int64_t ms;	/* since 1970 */
 };
 
-/* An index, or a time as fsd_time_parse() takes it. False after a line. */
+/* An index, or a time as fsd_timestamp_parse() takes it. False after a line. */
 bool fsd_moment_parse(const char *text, struct fsd_moment *out);
 
 struct fsd_restored {
@@ -25,5 +26,9 @@ struct fsd_restored {
  * a line: then nothing is left in there. */
 int fsd_restore_moment(const char *archive, const char *dir, const struct fsd_moment *moment,
 		       struct fsd_restored *out);
+
+/* The same into a staging directory, which the caller begins and ends. */
+int fsd_restore_moment_in(const char *archive, const struct fsd_staging *staging,
+			  const struct fsd_moment *moment, struct fsd_restored *out);
 
 #endif

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -21,10 +22,63 @@ const char *fsd_put_why_not(int result, bool is_database)
 	case ENOSPC:
 		return "there is no space left, or it is larger than --max-transaction (4G)";
 	case EFBIG:
-		return "it is larger than --max-file (4G)";
+		return is_database ? "it is larger than --max-transaction (4G)"
+				   : "it is larger than --max-file (4G)";
+	case ENOTDIR:
+		return "the mount has a symbolic link or a file where it had a directory: remove that";
+	case EXDEV:
+		return "another file system is mounted on the way to it";
 	default:
 		return strerror(-result);
 	}
+}
+
+static int enter(int dir_fd, const char *name, bool create)
+{
+	const int flags = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
+	int rv = 0, fd = openat(dir_fd, name, flags);
+	struct stat above, st;
+	bool made = false;
+
+	if (fd < 0 && errno == ENOENT && create) {
+		made = !mkdirat(dir_fd, name, 0700);
+		fd = made || errno == EEXIST ? openat(dir_fd, name, flags) : -1;
+	}
+	if (fd < 0)
+		return -errno;
+	if (fstat(dir_fd, &above) || fstat(fd, &st))
+		rv = -errno;
+	else if (st.st_dev != above.st_dev)
+		rv = -EXDEV;
+	else if (made &&
+		 (fchown(fd, above.st_uid, above.st_gid) || fchmod(fd, above.st_mode & 07777)))
+		rv = -errno;
+	if (rv)
+		close(fd);
+	return rv ? rv : fd;
+}
+
+int fsd_put_place(int root_fd, const char *path, bool create, char name[NAME_MAX + 1])
+{
+	int fd = fcntl(root_fd, F_DUPFD_CLOEXEC, 0);
+
+	if (fd < 0)
+		return -errno;
+	while (fd >= 0) {
+		const size_t len = strcspn(path, "/");
+		int next = -ENAMETOOLONG;
+
+		if (len <= NAME_MAX) {
+			snprintf(name, NAME_MAX + 1, "%.*s", (int)len, path);
+			path += len + strspn(path + len, "/");
+			if (!*path)
+				break;
+			next = enter(fd, name, create);
+		}
+		close(fd);
+		fd = next;
+	}
+	return fd;
 }
 
 int fsd_put_begin(struct fsd_put *p, int dir_fd, const char *path, mode_t mode)
@@ -39,16 +93,21 @@ int fsd_put_begin(struct fsd_put *p, int dir_fd, const char *path, mode_t mode)
 	return p->fd < 0 ? -errno : 0;
 }
 
-int fsd_put_write(const struct fsd_put *p, const void *bytes, size_t len)
+int fsd_write_all(int fd, const void *bytes, size_t len)
 {
 	for (size_t done = 0; done < len;) {
-		ssize_t n = write(p->fd, (const char *)bytes + done, len - done);
+		ssize_t n = write(fd, (const char *)bytes + done, len - done);
 
 		if (n < 0 && errno != EINTR)
 			return -errno;
 		done += n > 0 ? (size_t)n : 0;
 	}
 	return 0;
+}
+
+int fsd_put_write(const struct fsd_put *p, const void *bytes, size_t len)
+{
+	return fsd_write_all(p->fd, bytes, len);
 }
 
 #define TAKE_BACK_LOOKS 50 /* at what the mount takes back, */

@@ -1,77 +1,50 @@
 #include "cli/tree.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <fts.h>
 #include <limits.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/wait.h>
 #include <unistd.h>
 #include "cli/cli.h"
 #include "cli/tar.h"
 
 #define PIECE (1u << 20)
 
-int fsd_tree_remove(const char *path, bool and_that)
+static int remove_entries(int fd)
 {
-	char *const roots[] = {(char *)path, NULL};
-	FTS *fts = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR | FTS_XDEV, NULL);
-	FTSENT *f;
-	int rv = fts ? 0 : -errno;
+	DIR *dir = fdopendir(fd);
+	struct dirent *entry;
+	int rv = dir ? 0 : -errno;
 
-	while (fts && (f = fts_read(fts)))
-		if (f->fts_info != FTS_D && (f->fts_level || and_that) && remove(f->fts_accpath))
-			rv = -errno;
-	if (fts)
-		fts_close(fts);
+	while (dir && (entry = readdir(dir))) {
+		const bool is_dot = !strcmp(entry->d_name, ".") || !strcmp(entry->d_name, "..");
+		const int result = is_dot ? 0 : fsd_tree_remove(fd, entry->d_name);
+
+		rv = rv ? rv : result;
+	}
+	if (dir)
+		closedir(dir);
+	else
+		close(fd);
 	return rv;
 }
 
-/* The other process. Nothing comes through `fd` but its end. */
-static void wait_and_remove(int fd, const char *path, bool and_that)
+int fsd_tree_remove(int dir_fd, const char *name)
 {
-	char byte;
+	struct stat outer, inner;
+	int rv, fd = openat(dir_fd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 
-	setsid(); /* an interrupt from the terminal is for the other one */
-	signal(SIGTERM, SIG_IGN);
-	while (read(fd, &byte, 1) < 0 && errno == EINTR)
-		;
-	fsd_tree_remove(path, and_that);
-	_exit(0);
-}
-
-int fsd_tree_remover_begin(struct fsd_tree_remover *r, const char *path, bool and_that)
-{
-	int rv, ends[2];
-
-	if (pipe2(ends, O_CLOEXEC)) {
-		rv = -errno;
-		fsd_complain("cannot begin: %s", strerror(-rv));
-		return rv;
+	if (fd < 0)
+		return unlinkat(dir_fd, name, 0) && errno != ENOENT ? -errno : 0;
+	if (fstat(dir_fd, &outer) || fstat(fd, &inner) || outer.st_dev != inner.st_dev) {
+		close(fd);
+		return -EXDEV;
 	}
-	r->pid = fork();
-	if (!r->pid) {
-		close(ends[1]);
-		wait_and_remove(ends[0], path, and_that);
-	}
-	rv = r->pid < 0 ? -errno : 0;
-	close(ends[0]);
-	r->fd = ends[1];
-	if (rv) {
-		close(ends[1]);
-		fsd_complain("cannot begin: %s", strerror(-rv));
-	}
-	return rv;
-}
-
-void fsd_tree_remover_end(const struct fsd_tree_remover *r, bool keep)
-{
-	if (keep)
-		kill(r->pid, SIGKILL);
-	close(r->fd);
-	waitpid(r->pid, NULL, 0);
+	rv = remove_entries(fd);
+	return !rv && unlinkat(dir_fd, name, AT_REMOVEDIR) ? -errno : rv;
 }
 
 static int pack_file(struct fsd_tar *tar, const char *path)
@@ -118,7 +91,7 @@ int fsd_tree_pack(const char *path, const char *temp, const char *taken)
 {
 	char *const roots[] = {(char *)path, NULL};
 	int rv, fd = open(temp, O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
-	struct fsd_tar *tar = fd < 0 ? NULL : fsd_tar_write(fd, "plain.tar");
+	struct fsd_tar *tar = fd < 0 ? NULL : fsd_tar_write(fd, "a temporary .tar");
 	FTS *fts = tar ? fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR | FTS_XDEV, NULL) : NULL;
 	FTSENT *f;
 

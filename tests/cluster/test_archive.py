@@ -1,10 +1,12 @@
 """`dqlitefs archive`, and `dqlitefs restore --to`: any moment comes back as it was."""
 
+import json
 import os
 import re
 import shutil
 import signal
 import subprocess
+import time
 from datetime import datetime, timezone
 
 import pytest
@@ -33,6 +35,15 @@ class Archiver:
 
     def wait_has(self, index):
         until(f"{index} is archived", lambda: any(last >= index for _, last, _ in files(self.folder, "log")), 60)
+
+    def wait_covers(self, seconds):
+        """Until the archive knows that nothing more was committed up to that time."""
+
+        def covers():
+            marks = [json.loads(path.read_text())["mark"] for path in self.folder.glob("*-idle.json")]
+            return any(to_ms > seconds * 1000 + 1 for _, _, to_ms in marks)
+
+        until("the archive covers the time", covers, 60)
 
     def end(self, how=signal.SIGTERM):
         self.process.send_signal(how)
@@ -66,6 +77,7 @@ class Moment:
         index = node.status()["commit_index"]
         archiver.wait_has(index)
         self.to = {"index": str(index), "time": now()}
+        archiver.wait_covers(time.time())
         self.content = self.look(node.mnt, lambda name: sql(node, name, ".dump"))
 
     @staticmethod
@@ -85,8 +97,7 @@ class Moment:
 
     def check(self, archive, folder, by):
         result = restore(archive, folder, "--to", self.to[by])
-        # a busy machine, or an archive that was away, leaves gaps between the times that are known
-        assert result.code == 0 and (not result.err or "nothing was archived from" in result.err), result
+        assert result.code == 0 and not result.err, result
         assert self.look(folder, lambda name: sql_file(folder / name, ".dump")) == self.content
         shutil.rmtree(folder)
 

@@ -1,0 +1,188 @@
+#include "cli/destination.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
+#include <unistd.h>
+#include "cli/cli.h"
+#include "node/identity.h"
+
+#define DIRECTORY (O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+
+static bool is_same(const struct stat *a, const struct stat *b)
+{
+	return a->st_dev == b->st_dev && a->st_ino == b->st_ino;
+}
+
+/* Does `test` hold for the directory, or for one above it? */
+static bool any_ancestor(int dir_fd, bool (*test)(int fd, const void *arg), const void *arg)
+{
+	int fd = openat(dir_fd, ".", O_PATH | O_CLOEXEC);
+	bool found = false, at_top = false;
+
+	while (fd >= 0 && !found && !at_top) {
+		const int parent = openat(fd, "..", O_PATH | O_CLOEXEC);
+		struct stat here, above;
+
+		found = test(fd, arg);
+		at_top = parent < 0 || fstat(fd, &here) || fstat(parent, &above) ||
+			 is_same(&here, &above);
+		close(fd);
+		fd = parent;
+	}
+	if (fd >= 0)
+		close(fd);
+	return found;
+}
+
+bool fsd_is_data_directory(int dir_fd)
+{
+	struct stat st;
+
+	if (fstatat(dir_fd, FSD_STATE_DIR, &st, AT_SYMLINK_NOFOLLOW) || !S_ISDIR(st.st_mode))
+		return false;
+	/* Only root may look inside. */
+	return !fstatat(dir_fd, FSD_STATE_DIR "/" FSD_NODE_FILE, &st, AT_SYMLINK_NOFOLLOW) ||
+	       errno == EACCES;
+}
+
+static bool is_data_directory(int fd, const void *unused)
+{
+	(void)unused;
+	return fsd_is_data_directory(fd);
+}
+
+static bool is_that(int fd, const void *that)
+{
+	struct stat st;
+
+	return !fstat(fd, &st) && is_same(&st, that);
+}
+
+bool fsd_directory_is_within(int dir_fd, const char *path)
+{
+	struct stat that;
+
+	return !stat(path, &that) && any_ancestor(dir_fd, is_that, &that);
+}
+
+static bool is_in_mount(int fd, const struct fsd_mountinfo *mount)
+{
+	struct stat st;
+
+	return !fstat(fd, &st) && st.st_dev == makedev(0, mount->device);
+}
+
+bool fsd_directory_is_in_a_mount(int dir_fd)
+{
+	char link[32], path[PATH_MAX] = "", *slash;
+	struct fsd_mountinfo mount;
+
+	snprintf(link, sizeof(link), "/proc/self/fd/%d", dir_fd);
+	if (readlink(link, path, sizeof(path) - 1) < 0)
+		return false;
+	for (; (slash = strrchr(path, '/')); *slash = '\0')
+		if (!fsd_mountinfo_at(path, &mount) && is_in_mount(dir_fd, &mount))
+			return !strcmp(mount.fstype, FSD_FSTYPE);
+	return false;
+}
+
+int fsd_destination_check(int dir_fd, const char *shown, const struct fsd_mountinfo *source)
+{
+	if (source && is_in_mount(dir_fd, source)) {
+		fsd_complain("%s is in the mount: give a path outside of it", shown);
+		return -EINVAL;
+	}
+	if (any_ancestor(dir_fd, is_data_directory, NULL)) {
+		fsd_complain(
+			"%s is in a node's data directory, which only its daemon may write to: "
+			"give a path outside of it",
+			shown);
+		return -EINVAL;
+	}
+	return 0;
+}
+
+int fsd_parent_open(const char *path, char name[NAME_MAX + 1])
+{
+	char parent[PATH_MAX];
+	size_t len = strlen(path);
+	char *slash;
+	int fd;
+
+	while (len > 1 && path[len - 1] == '/')
+		len--;
+	if (len >= sizeof(parent))
+		return -ENAMETOOLONG;
+	snprintf(parent, sizeof(parent), "%.*s", (int)len, path);
+	slash = strrchr(parent, '/');
+	if (snprintf(name, NAME_MAX + 1, "%s", slash ? slash + 1 : parent) > NAME_MAX)
+		return -ENAMETOOLONG;
+	if (slash)
+		slash[1] = '\0';
+	fd = open(slash ? parent : ".", DIRECTORY);
+	return fd < 0 ? -errno : fd;
+}
+
+/* A descriptor, or -errno after a line. */
+static int create_directory(const char *path, mode_t mode, const struct fsd_mountinfo *source)
+{
+	char name[NAME_MAX + 1];
+	const int parent = fsd_parent_open(path, name);
+	int fd = parent;
+
+	if (parent >= 0) {
+		if (fsd_destination_check(parent, path, source)) {
+			close(parent);
+			return -EINVAL;
+		}
+		if ((mkdirat(parent, name, mode) && errno != EEXIST) ||
+		    (fsync(parent) && errno != EINVAL))
+			fd = -1;
+		else
+			fd = openat(parent, name, DIRECTORY | O_NOFOLLOW);
+		if (fd < 0)
+			fd = -errno;
+		close(parent);
+	}
+	if (fd < 0)
+		fsd_complain("cannot make the directory %s: %s", path, strerror(-fd));
+	return fd;
+}
+
+int fsd_destination_open(const char *path, mode_t mode, const struct fsd_mountinfo *source)
+{
+	int fd = open(path, DIRECTORY);
+
+	if (fd < 0 && errno == ENOENT) {
+		fd = create_directory(path, mode, source);
+	} else if (fd < 0) {
+		fd = -errno;
+		fsd_complain("cannot use the directory %s: %s", path, strerror(-fd));
+	}
+	if (fd >= 0 && fsd_destination_check(fd, path, source)) {
+		close(fd);
+		return -EINVAL;
+	}
+	return fd;
+}
+
+int fsd_mount_root_open(const struct fsd_mountinfo *mount)
+{
+	const int fd = open(mount->mountpoint, DIRECTORY);
+	const int error = fd < 0 ? errno : 0;
+
+	if (error) {
+		fsd_complain("cannot open %s: %s", mount->mountpoint, strerror(error));
+		return -error;
+	}
+	if (is_in_mount(fd, mount))
+		return fd;
+	close(fd);
+	fsd_complain("%s no longer leads to the dqlitefs mount: check the path, and try again",
+		     mount->mountpoint);
+	return -ESTALE;
+}

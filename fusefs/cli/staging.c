@@ -1,0 +1,266 @@
+/* The private directory is PARENT/NAME, and the tree is PARENT/NAME/tree: what is applied to the root of the tree cannot
+ * open the private directory to others.
+ */
+#include "cli/staging.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+#include "cli/cli.h"
+#include "cli/destination.h"
+#include "cli/tree.h"
+#include "node/identity.h"
+
+#define UNFINISHED ".dqlitefs-restore" /* no file of a mount has such a name */
+#define TREE "tree"
+#define DIRECTORY (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+
+const char *fsd_temporary_directory(void)
+{
+	const char *dir = getenv("TMPDIR");
+
+	return dir && *dir ? dir : "/var/tmp";
+}
+
+static int is_entry(const struct dirent *entry)
+{
+	return strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0;
+}
+
+/* Call `each` for all names in a directory, until it returns other than 0. Returns that, 0, or -errno. */
+static int each_name(int dir_fd, int (*each)(const struct fsd_staging *s, const char *name),
+		     const struct fsd_staging *s)
+{
+	struct dirent **entries;
+	const int count = scandirat(dir_fd, ".", &entries, is_entry, NULL);
+	int rv = 0;
+
+	if (count < 0)
+		return -errno;
+	for (int i = 0; i < count; i++) {
+		rv = rv ? rv : each(s, entries[i]->d_name);
+		free(entries[i]);
+	}
+	free(entries);
+	return rv;
+}
+
+/* ---- removal ------------------------------------------------------------------------------------- */
+
+/* The root of a new file system counts as empty. */
+static bool belongs_to_file_system(const char *name)
+{
+	return !strcmp(name, "lost+found");
+}
+
+static int remove_result(const struct fsd_staging *s, const char *name)
+{
+	if (!belongs_to_file_system(name) && strcmp(name, s->name) != 0)
+		fsd_tree_remove(s->parent_fd, name);
+	return 0;
+}
+
+/* The private directory goes last: as long as anything is left, it marks the destination as unfinished. */
+static _Noreturn void wait_and_remove(const struct fsd_staging *s, int fd)
+{
+	char byte;
+
+	setsid(); /* an interrupt from the terminal is for the command */
+	signal(SIGTERM, SIG_IGN);
+	signal(SIGHUP, SIG_IGN);
+	while (read(fd, &byte, 1) < 0 && errno == EINTR)
+		;
+	if (s->is_for_parent)
+		each_name(s->parent_fd, remove_result, s);
+	fsd_tree_remove(s->parent_fd, s->name);
+	_exit(0);
+}
+
+static int start_remover(struct fsd_staging *s)
+{
+	int rv, ends[2];
+
+	if (pipe2(ends, O_CLOEXEC))
+		return -errno;
+	s->remover = fork();
+	if (!s->remover) {
+		close(ends[1]);
+		wait_and_remove(s, ends[0]);
+	}
+	rv = s->remover < 0 ? -errno : 0;
+	close(ends[0]);
+	s->remover_fd = ends[1];
+	if (rv)
+		close(ends[1]);
+	return rv;
+}
+
+static void finish(const struct fsd_staging *s, bool keep)
+{
+	if (s->remover > 0) {
+		if (keep)
+			kill(s->remover, SIGKILL);
+		close(s->remover_fd);
+		waitpid(s->remover, NULL, 0);
+	}
+	if (s->fd >= 0)
+		close(s->fd);
+	if (s->parent_fd >= 0)
+		close(s->parent_fd);
+}
+
+/* ---- beginning ----------------------------------------------------------------------------------- */
+
+/* The owner of the parent can put another directory in the place of the new one: so the one that was opened is checked.
+ * 0 or -errno. */
+static int make_private(struct fsd_staging *s)
+{
+	struct stat st;
+	int fd, rv = 0;
+
+	if (mkdirat(s->parent_fd, s->name, 0700))
+		return -errno;
+	fd = openat(s->parent_fd, s->name, DIRECTORY);
+	if (fd < 0)
+		return -errno;
+	if (fstat(fd, &st) || st.st_uid != geteuid() || (st.st_mode & 022))
+		rv = -EPERM;
+	else if (!mkdirat(fd, TREE, 0700))
+		s->fd = openat(fd, TREE, DIRECTORY);
+	if (!rv && s->fd < 0)
+		rv = -errno;
+	close(fd);
+	snprintf(s->path, sizeof(s->path), "/proc/self/fd/%d/.", s->fd);
+	return rv;
+}
+
+/* `rv`: the result so far, after a line. */
+static int begin(struct fsd_staging *s, const char *dir, int rv)
+{
+	if (!rv) {
+		rv = start_remover(s);
+		rv = rv ? rv : make_private(s);
+		if (rv)
+			fsd_complain("cannot make a private directory in %s: %s", dir,
+				     strerror(-rv));
+	}
+	if (rv)
+		finish(s, false);
+	return rv;
+}
+
+static int is_in_the_way(const struct fsd_staging *s, const char *name)
+{
+	return !belongs_to_file_system(name) && strcmp(name, s->name) != 0;
+}
+
+static bool has(const struct fsd_staging *s, const char *name)
+{
+	return !faccessat(s->parent_fd, name, F_OK, AT_SYMLINK_NOFOLLOW);
+}
+
+/* The lock is inherited by the remover, so this also waits for the cleanup after a restore that was killed. */
+static int claim(const struct fsd_staging *s, const char *dir)
+{
+	int rv;
+
+	if (flock(s->parent_fd, LOCK_EX | LOCK_NB) && errno == EWOULDBLOCK) {
+		if (each_name(s->parent_fd, is_in_the_way, s) > 0 && !has(s, s->name)) {
+			fsd_complain("%s is no empty directory, and another command uses it", dir);
+			return -EBUSY;
+		}
+		fsd_complain("waiting for another command that uses %s", dir);
+		flock(s->parent_fd, LOCK_EX);
+	}
+	rv = each_name(s->parent_fd, is_in_the_way, s);
+	if (rv > 0 && (has(s, s->name) || has(s, FSD_STATE_DIR)))
+		fsd_complain("%s holds the unfinished result of a restore that was interrupted: "
+			     "do not use those files; empty the directory, and restore again",
+			     dir);
+	else if (rv > 0)
+		fsd_complain("%s is no empty directory: give one, or a name for a new one", dir);
+	if (rv > 0)
+		return -ENOTEMPTY;
+	if (!rv && has(s, s->name)) {
+		fsd_complain("removing what an interrupted restore left in %s", dir);
+		rv = fsd_tree_remove(s->parent_fd, s->name);
+	}
+	if (rv)
+		fsd_complain("cannot use the directory %s: %s", dir, strerror(-rv));
+	return rv;
+}
+
+/* A data directory cannot be built in a mount, which takes the databases in it for its own. */
+static int refuse_mount(int fd, const char *dir, const char *remedy)
+{
+	if (!fsd_directory_is_in_a_mount(fd))
+		return 0;
+	fsd_complain("%s is inside a dqlitefs mount: %s", dir, remedy);
+	return -EINVAL;
+}
+
+int fsd_staging_begin(struct fsd_staging *s, const char *dir)
+{
+	char name[NAME_MAX + 1];
+	int rv, fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+	*s = (struct fsd_staging){.fd = -1, .name = UNFINISHED, .is_for_parent = true};
+	if (fd < 0)
+		fd = fsd_parent_open(dir, name);
+	rv = fd < 0 ? 0 : refuse_mount(fd, dir, "give its mount point, or a directory outside");
+	if (fd >= 0)
+		close(fd);
+	if (rv)
+		return rv;
+	s->parent_fd = fsd_destination_open(dir, 0700, NULL);
+	return begin(s, dir, s->parent_fd < 0 ? s->parent_fd : claim(s, dir));
+}
+
+int fsd_staging_begin_temporary(struct fsd_staging *s)
+{
+	const char *dir = fsd_temporary_directory();
+	int rv;
+
+	*s = (struct fsd_staging){.fd = -1};
+	snprintf(s->name, sizeof(s->name), "dqlitefs-restore-%016" PRIx64, fsd_identity_random64());
+	s->parent_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (s->parent_fd < 0) {
+		rv = -errno;
+		fsd_complain("cannot make a directory in %s: %s: set TMPDIR", dir, strerror(-rv));
+		return rv;
+	}
+	rv = refuse_mount(s->parent_fd, dir, "set TMPDIR to a directory outside");
+	return begin(s, dir, rv ? rv : fsd_destination_check(s->parent_fd, dir, NULL));
+}
+
+/* ---- the end ------------------------------------------------------------------------------------- */
+
+/* This replaces an empty lost+found, if the tree has one too. */
+static int move_out(const struct fsd_staging *s, const char *name)
+{
+	return renameat(s->fd, name, s->parent_fd, name) ? -errno : 0;
+}
+
+int fsd_staging_end(struct fsd_staging *s, bool keep)
+{
+	int rv = keep ? each_name(s->fd, move_out, s) : 0;
+
+	/* The mark goes when all else is on the disk. */
+	if (keep && !rv)
+		rv = syncfs(s->parent_fd) ? -errno : fsd_tree_remove(s->parent_fd, s->name);
+	if (keep && !rv && fsync(s->parent_fd))
+		rv = -errno;
+	if (rv)
+		fsd_complain("cannot put the restored files in place: %s", strerror(-rv));
+	finish(s, keep && !rv);
+	return rv;
+}
