@@ -24,6 +24,7 @@ struct verify {
 	const char *data;
 	bool as_json, on_terminal;
 	json_t *found; /* an object for each file on each node */
+	json_t *checksums; /* the first that was seen, by id, version and name */
 	uint64_t other_files;
 	bool damaged, unasked;
 };
@@ -68,22 +69,20 @@ static json_t *read_all(const struct verify *v, const char *node, const char *na
 	}
 }
 
-/* One version has one content. */
-static bool differs(const struct verify *v, const json_t *name, const json_t *answer)
+/* One version of one file has one content. A name may lead to another file at each question, and each file counts its own
+ * versions: so answers are compared by the file's id. */
+static bool differs(struct verify *v, const json_t *name, const json_t *answer)
 {
-	json_t *other;
-	size_t i;
+	json_t *checksum = json_object_get(answer, "checksum"), *first;
+	char key[FSD_ESCAPED_SIZE(WREP_PATH_MAX) + 48];
 
-	json_array_foreach(v->found, i, other)
-	{
-		if (json_equal(json_object_get(other, "name"), name) &&
-		    json_equal(json_object_get(other, "version"),
-			       json_object_get(answer, "version")) &&
-		    !json_equal(json_object_get(other, "checksum"),
-				json_object_get(answer, "checksum")))
-			return true;
-	}
-	return false;
+	snprintf(key, sizeof(key), "%" PRIu64 " %" PRIu64 " %s",
+		 fsd_number_of(json_object_get(answer, "id")),
+		 fsd_number_of(json_object_get(answer, "version")), json_string_value(name));
+	first = json_object_get(v->checksums, key);
+	if (!first)
+		json_object_set(v->checksums, key, checksum);
+	return first && !json_equal(first, checksum);
 }
 
 static const char *result_of(struct verify *v, const json_t *name, const json_t *answer)
@@ -219,6 +218,7 @@ int fsd_cmd_verify(int argc, char **argv)
 		return FSD_EXIT_FAILED;
 	}
 	v.found = json_array();
+	v.checksums = json_object();
 	if (!v.as_json)
 		printf("%-24s %-24s %10s %10s  %s\n", "NAME", "NODE", "VERSION", "PAGES", "RESULT");
 	done = verify_all(&v, status, names);
@@ -231,6 +231,7 @@ int fsd_cmd_verify(int argc, char **argv)
 		putchar('\n');
 	}
 	json_decref(v.found);
+	json_decref(v.checksums);
 	json_decref(names);
 	json_decref(status);
 	return v.damaged ? EXIT_DAMAGED : done && !v.unasked ? 0 : FSD_EXIT_FAILED;

@@ -141,6 +141,7 @@ int wrep_verify_pages(struct wrep *w, const struct rlog_member *node, const char
 	int fd, rc;
 
 	errmsg[0] = 0;
+	v->id = id;
 	if (db) {
 		pthread_mutex_lock(&db->lock);
 		v->plain = wrep_db_is_plain(db);
