@@ -157,7 +157,7 @@ static const struct {
 	 "                               the other files; or these databases alone, by the names that\n"
 	 "                               status has for them. On any node. FILE is a tar file,\n"
 	 "                               compressed as it is called (.tar, .tar.gz, .tar.xz, .tar.lz4,\n"
-	 "                               else by zstd), or - for standard output\n"
+	 "                               else by zstd), a pipe, a device, or - for standard output\n"
 	 "      --rate SIZE              read no more than that per second\n"},
 	{"restore", fsd_cmd_restore,
 	 "  dqlitefs restore FILE MOUNTPOINT [--force]           what backup wrote; - is standard input.\n"
@@ -166,7 +166,8 @@ static const struct {
 	 "  dqlitefs restore ARCHIVE DIR|MOUNTPOINT [--to TIME|INDEX]   what 'archive' wrote, into an\n"
 	 "                               empty directory, or into a mount as a backup\n"
 	 "      --to TIME|INDEX          as of that time (\"2026-12-23 21:04:05\", local time, or UTC with a\n"
-	 "                               Z behind it), or entry of the log; default: all there is\n"},
+	 "                               Z behind it), or entry of the log; default: all there is.\n"
+	 "                               A moment that the archive does not cover is refused\n"},
 	{"archive", fsd_cmd_archive,
 	 "  dqlitefs archive MOUNTPOINT DIR [OPTIONS]            keep whatever is committed, as long as it\n"
 	 "                               runs, and all files now and then, so that 'restore' can go back\n"

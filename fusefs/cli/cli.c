@@ -86,13 +86,6 @@ const char *fsd_shown(const char *bytes, char out[FSD_SHOWN_SIZE])
 	return out;
 }
 
-int fsd_parse_size(const char *text, uint64_t *out)
-{
-	const char *why;
-
-	return fsd_size_parse(text, out, &why);
-}
-
 unsigned fsd_parse_voters(const char *text)
 {
 	const bool is_digit = text[0] && !text[1];

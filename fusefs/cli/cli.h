@@ -58,7 +58,4 @@ const char *fsd_shown(const char *bytes, char out[FSD_SHOWN_SIZE]);
 /* A number of voters that makes sense: 3, 5 or 7. 0: it is none. */
 unsigned fsd_parse_voters(const char *text);
 
-/* A size in bytes, or with a suffix in powers of 1024: K, M, G, T. 0 or -EINVAL. */
-int fsd_parse_size(const char *text, uint64_t *out);
-
 #endif

@@ -13,6 +13,7 @@
 #include <time.h>
 #include <unistd.h>
 #include "cli/cli.h"
+#include "cli/destination.h"
 #include "node/identity.h"
 
 #define DAY_SECONDS (24L * 3600)
@@ -106,10 +107,11 @@ static EVP_PKEY *read_key(const char *dir, const char *name)
 
 static int make_directory(const char *dir)
 {
-	if (!mkdir(dir, 0700) || errno == EEXIST)
-		return 0;
-	fsd_complain("cannot make %s: %s", dir, strerror(errno));
-	return FSD_EXIT_FAILED;
+	const int fd = fsd_destination_open(dir, 0700, NULL);
+
+	if (fd >= 0)
+		close(fd);
+	return fd < 0 ? FSD_EXIT_FAILED : 0;
 }
 
 /* ---- certificates ------------------------------------------------------------------------- */

@@ -360,9 +360,9 @@ static json_t *answer_role(struct fsd *fs)
 
 	rlog_status(wrep_log(fs->wrep), &status);
 	wrep_health(fs->wrep, &health);
-	return json_pack("{s:b, s:b}", "serves",
+	return json_pack("{s:b, s:b, s:b}", "serves",
 			 (int)(health.state == WREP_SERVING && !status.removed), "leads",
-			 (int)wrep_leads(fs->wrep));
+			 (int)wrep_leads(fs->wrep), "has_leader", status.view.leader_id != 0);
 }
 
 /* A member named by its node id or its address, or NULL. */
@@ -578,10 +578,10 @@ static json_t *verify_pages(struct fsd *fs, const char *node, const char *name, 
 	if (rv)
 		return json_pack("{s:o}", "fails",
 				 fsd_bytes_json(reason[0] ? reason : strerror(-rv)));
-	return json_pack("{s:o, s:o, s:b, s:b, s:o, s:o}", "page", fsd_number_json(v.page), "pages",
-			 fsd_number_json(v.page_count), "damaged", (int)v.damaged, "plain",
-			 (int)v.plain, "version", fsd_number_json(v.version), "checksum",
-			 fsd_hex_json(16, v.checksum));
+	return json_pack("{s:o, s:o, s:o, s:b, s:b, s:o, s:o}", "id", fsd_number_json(v.id), "page",
+			 fsd_number_json(v.page), "pages", fsd_number_json(v.page_count), "damaged",
+			 (int)v.damaged, "plain", (int)v.plain, "version",
+			 fsd_number_json(v.version), "checksum", fsd_hex_json(16, v.checksum));
 }
 
 static json_t *answer_verify(struct fsd *fs, const char *node, const json_t *request)
@@ -594,6 +594,14 @@ static json_t *answer_verify(struct fsd *fs, const char *node, const json_t *req
 
 	free(name);
 	return reply;
+}
+
+static json_t *answer_admits(struct fsd *fs, const char *name, const json_t *request)
+{
+	const uint64_t bytes = fsd_number_of(json_object_get(request, "bytes"));
+	const bool is_database = json_is_true(json_object_get(request, "database"));
+
+	return json_pack("{s:i}", "refusal", -wrep_admits_copy(fs->wrep, name, bytes, is_database));
 }
 
 static json_t *answer_token(struct fsd *fs, const json_t *request)
@@ -676,6 +684,8 @@ char *fsd_control_answer(struct fsd *fs, const char *line, int fd)
 	else if (!strcmp(command, "voters"))
 		reply = answer_voters(fs,
 				      (int)json_integer_value(json_object_get(request, "wanted")));
+	else if (!strcmp(command, "admits") && to)
+		reply = answer_admits(fs, to, request);
 	else if (!strcmp(command, "verify"))
 		reply = answer_verify(fs, to, request);
 	else

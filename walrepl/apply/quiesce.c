@@ -15,6 +15,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <time.h>
+#include "apply/fence.h"
 #include "base/phase.h"
 #include "base/work.h"
 #include "base/wrep.h"
@@ -114,9 +115,20 @@ static void rest(struct wrep *w, struct wrep_quiesce *q) REQUIRES(q->lock)
 	q->state = QUIESCE_ENDS;
 }
 
+/* A leader that has lost its majority lets nobody begin to write, but a transaction that has begun goes on. When no such
+ * transaction is left, all fences are closed, as they are in a pause. */
+static bool writers_linger(struct wrep *w)
+{
+	if (!wrep_writers_may_go_on(w) || wrep_writers_may_begin(w))
+		return false;
+	wrep_fences_settle(w);
+	return w->fences_unsettled;
+}
+
 static void run(struct wrep *w, struct wrep_work *work)
 {
 	struct wrep_quiesce *q = w->quiesce;
+	const bool may_begin = wrep_writers_may_begin(w), lingers = writers_linger(w);
 	/* In this order: what comes between the two is queued. */
 	const uint64_t delivered = atomic_load(&w->delivered);
 	const uint64_t undone = wrep_queue_undone_entry(w->queue);
@@ -126,9 +138,9 @@ static void run(struct wrep *w, struct wrep_work *work)
 	pthread_mutex_lock(&q->lock);
 	if (q->state != QUIESCE_COMES || q->ticket != ((struct quiesce_work *)work)->ticket) {
 		/* nobody waits any more */
-	} else if (!q->paused && wrep_writers_may_go_on(w)) {
+	} else if (!q->paused && may_begin) {
 		tell(q, -EAGAIN); /* it leads since a moment ago, or did until then */
-	} else if (!held_up) {
+	} else if (!held_up && (q->paused || !lingers)) {
 		q->index = undone ? undone - 1 : delivered;
 		tell(q, 0);
 		rest(w, q);

@@ -2,6 +2,7 @@
 #include "file/file.h"
 
 #include <errno.h>
+#include <string.h>
 #include "base/io.h"
 #include "base/report.h"
 #include "base/wrep.h"
@@ -100,6 +101,30 @@ bool wrep_leads(struct wrep *w)
 		wrep_writers_may_go_on(w);
 	pthread_mutex_unlock(&w->lock);
 	return leads;
+}
+
+int wrep_admits_copy(struct wrep *w, const char *name, uint64_t bytes, bool is_database)
+{
+	enum wrep_kind kind;
+	struct wrep_db *db;
+	bool in_use = false;
+
+	if (!wrep_names_path_valid(name, strlen(name)) || !wrep_name_kind(w, name, &kind))
+		return wrep_name_refusal(name);
+	if (!is_database && wrep_name_is_local(w, name))
+		return 0;
+	if (!is_database && bytes && !w->config.replicates_files)
+		return -EPERM;
+	if (bytes > (is_database ? w->config.max_transaction_bytes : w->config.max_file_bytes))
+		return -EFBIG;
+	db = wrep_db_by_name(w, name);
+	if (db) {
+		pthread_mutex_lock(&db->lock);
+		in_use = db->opens && !wrep_db_is_plain(db);
+		pthread_mutex_unlock(&db->lock);
+	}
+	wrep_db_unref(db);
+	return in_use ? -EBUSY : 0;
 }
 
 int wrep_file_refuse_write(struct wrep_db *db, const char *what)

@@ -206,6 +206,11 @@ int wrep_name_refusal(const char *name);
 /* The globs of names, without directories, whose files are this node's alone; NULL behind the last. [any thread] */
 const char *wrep_local_glob(const struct wrep *w, size_t i);
 
+/* Would this node accept a copy of `bytes` bytes to the path `name` now? Changes nothing. 0; -EPERM or -ENAMETOOLONG: the
+ * name, or regular files as such, are refused; -EBUSY: an application has that database open; -EFBIG: the copy exceeds the
+ * limit of a transaction or of a regular file. [any thread] */
+int wrep_admits_copy(struct wrep *w, const char *name, uint64_t bytes, bool is_database);
+
 /* One line for what is refused, naming the rule. */
 #define WREP_NAME_RULE                                                                              \
 	"SQLite databases have side files whose names end in -wal, -journal and -shm, and nothing " \
@@ -522,6 +527,7 @@ struct wrep_verified {
 	uint32_t page_count;
 	bool damaged; /* one is, and is on its way to be repaired; so ends the reading */
 	bool plain;   /* it is an ordinary file */
+	uint64_t id;  /* of the file that had the name; a version is unique within one id only */
 	uint64_t version, checksum;
 };
 
