@@ -20,6 +20,7 @@ raftlog_sources = files(
   'log/places.c',
   'log/read.c',
   'log/scan.c',
+  'log/sectors.c',
   'log/segment.c',
   'log/segments.c',
   'log/snapshot.c',

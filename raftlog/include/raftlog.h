@@ -333,6 +333,11 @@ struct rlog_status {
 /* Of the file system that `fd` is on; UINT64_MAX: not known, or without end. [any thread] */
 uint64_t rlog_free_bytes(int fd);
 
+/* Tests whether the disk under the directory `dir_fd` can hold a log, by a direct write to an unnamed file. Returns
+ * -EOPNOTSUPP with one line in `errmsg` if its sectors are larger than 4096 bytes. Returns 0 otherwise, also where
+ * the test cannot be made. [any thread] */
+int rlog_sectors_check(int dir_fd, char errmsg[RLOG_ERRMSG_SIZE]);
+
 /* A copy of the loop's last published status. [any thread] */
 void rlog_status(struct rlog *log, struct rlog_status *out);
 /* Of writes of the log (delays.h), as long as `log` lives. [any thread] */

@@ -3,11 +3,13 @@
  * Its membership, in the snapshot, is one node. So the start takes all of the entries for committed, as it does with the
  * log of a node that was always alone: it leads at once, and its first barrier commits them. */
 #include <errno.h>
+#include <fcntl.h>
 #include <raft.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 #include "base/configuration.h"
 #include "log/open.h"
 #include "log/snapshot.h"
@@ -72,6 +74,18 @@ static void release(struct rlog_composing *c)
 	free(c);
 }
 
+static int check_sectors(const char *dir, char errmsg[RLOG_ERRMSG_SIZE])
+{
+	const int fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	int rv;
+
+	if (fd < 0)
+		return 0;
+	rv = rlog_sectors_check(fd, errmsg);
+	close(fd);
+	return rv;
+}
+
 int rlog_compose(struct rlog_composing **out, const char *dir,
 		 const struct rlog_compose_options *opt, char errmsg[RLOG_ERRMSG_SIZE])
 {
@@ -93,6 +107,8 @@ int rlog_compose(struct rlog_composing **out, const char *dir,
 		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot make a raft log in %.150s: %s", dir,
 			 strerror(-rv));
 	else
+		rv = check_sectors(dir, errmsg);
+	if (!rv)
 		rv = make_log(c, opt, errmsg);
 	if (!rv)
 		*out = c;
