@@ -208,7 +208,7 @@ struct rlog_joiner {
  * up. Asking again with the same id and address is harmless. The cluster's id is set on success; when it
  * was not 0 it must match the peer's cluster, else -EXDEV. Errors: -EHOSTUNREACH (nobody
  * answers at `peer`, or no leader in time), -EADDRINUSE (`address` belongs to another node id),
- * -EXDEV, -EPROTO, -EACCES (it wants a token). `errmsg` says it in one line that names the remedy. [before rlog_open] */
+ * -EXDEV, -EPROTO, -EACCES (it wants a token, or an unused one). `errmsg` says it in one line that names the remedy. [before rlog_open] */
 int rlog_join(const char *peer, struct rlog_joiner *self, unsigned timeout_ms,
 	      char errmsg[RLOG_ERRMSG_SIZE]);
 

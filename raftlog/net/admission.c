@@ -7,6 +7,7 @@
  */
 #include "net/admission.h"
 
+#include <string.h>
 #include <time.h>
 #include "net/inside.h"
 #include "net/links.h"
@@ -20,6 +21,20 @@ static bool is_named(const struct rlog_conn *c)
 	       rlog_links_names(c->net, &from);
 }
 
+const char *rlog_admission_token_user(const struct rlog_conn *c, const struct rlog_message *m)
+{
+	const struct rlog_self *self = &c->net->config.self;
+	const char *address;
+
+	/* A token stays used after it has expired, so the time does not count here. */
+	if (m->join.cluster_id == self->cluster_id || !rlog_net_is_member(c->net, m->join.id) ||
+	    !rlog_token_is_good(&m->join.token, self->cluster_id, m->join.id, 0))
+		return NULL;
+	address = m->join.id == self->id ? self->address : rlog_links_address(c->net, m->join.id);
+	/* The same node may ask again, if the first answer was lost. */
+	return strcmp(address, m->join.address) == 0 ? NULL : address;
+}
+
 const char *rlog_admission_refusal(const struct rlog_conn *c, const struct rlog_message *m)
 {
 	const struct rlog_self *self = &c->net->config.self;
@@ -27,14 +42,10 @@ const char *rlog_admission_refusal(const struct rlog_conn *c, const struct rlog_
 
 	if (self->tls != NULL || c->here || m->join.cluster_id == self->cluster_id)
 		return NULL;
-	if (m->join.token.expires != 0) {
-		if (!rlog_token_is_good(&m->join.token, self->cluster_id, m->join.id, now))
-			return "its token is of another cluster, or has expired";
-		return rlog_net_is_member(c->net, m->join.id) &&
-				       !rlog_links_is_at(c->net, m->join.id, m->join.address)
-			       ? "its token has been used"
-			       : NULL;
-	}
+	if (m->join.token.expires != 0)
+		return rlog_token_is_good(&m->join.token, self->cluster_id, m->join.id, now)
+			       ? NULL
+			       : "its token is of another cluster, or has expired";
 	return now < c->net->config.open_until || is_named(c)
 		       ? NULL
 		       : "it wants to join, and has no token";

@@ -201,6 +201,25 @@ static uint64_t sooner(uint64_t a, uint64_t b)
 	return a < b ? a : b;
 }
 
+static int no_token(const struct rlog_message *reply, const struct rlog_joiner *self, const char *at,
+		    char errmsg[RLOG_ERRMSG_SIZE])
+{
+	if (reply->joined.address[0] != 0)
+		snprintf(errmsg, RLOG_ERRMSG_SIZE,
+			 "this token was already used by the node at %.100s, and a token admits one "
+			 "node: make another on a member with 'dqlitefs member token MOUNTPOINT'",
+			 reply->joined.address);
+	else
+		snprintf(
+			errmsg, RLOG_ERRMSG_SIZE,
+			"%.80s lets nodes of other machines in with a token only, %s: make one there "
+			"with 'dqlitefs member token MOUNTPOINT', and give it to --token",
+			at,
+			self->token == NULL ? "or with TLS"
+					    : "and this one has expired, or was used");
+	return -EACCES;
+}
+
 /* A member's answer to JOIN: 0 (added), -EAGAIN (ask again, at `at`), or another -errno with a line in
  * `errmsg`. */
 static int take_answer(const struct rlog_message *reply, struct rlog_joiner *self,
@@ -234,14 +253,7 @@ static int take_answer(const struct rlog_message *reply, struct rlog_joiner *sel
 			 at, reply->needs, RLOG_FORMAT_LEVEL);
 		return -EPROTO;
 	case RLOG_ANSWER_NO_TOKEN:
-		snprintf(
-			errmsg, RLOG_ERRMSG_SIZE,
-			"%.80s lets nodes of other machines in with a token only, %s: make one there "
-			"with 'dqlitefs member token MOUNTPOINT', and give it to --token",
-			at,
-			self->token == NULL ? "or with TLS"
-					    : "and this one has expired, or was used");
-		return -EACCES;
+		return no_token(reply, self, at, errmsg);
 	case RLOG_ANSWER_LEADER:
 		strcpy(at, reply->joined.address);
 		return -EAGAIN;

@@ -34,7 +34,7 @@ void rlog_join_request(struct rlog_conn *c, const struct rlog_message *m)
 {
 	const struct rlog_net_owner *owner = &c->net->config.owner;
 	const struct rlog_self *self = &c->net->config.self;
-	const char *leader_address, *refusal;
+	const char *leader_address, *refusal, *token_user;
 	uint64_t leader;
 
 	if (m->join.cluster_id != 0 && m->join.cluster_id != self->cluster_id) {
@@ -46,6 +46,12 @@ void rlog_join_request(struct rlog_conn *c, const struct rlog_message *m)
 		answer(c, RLOG_ANSWER_TOO_OLD, "");
 		return;
 	}
+	token_user = rlog_admission_token_user(c, m);
+	if (token_user != NULL && owner->leader(owner->ctx, &leader_address) == self->id) {
+		rlog_net_refuse(c->net, c->fd, m->join.id, "its token has been used");
+		answer(c, RLOG_ANSWER_NO_TOKEN, token_user);
+		return;
+	}
 	refusal = rlog_admission_refusal(c, m);
 	if (refusal != NULL && owner->leader(owner->ctx, &leader_address) == self->id) {
 		rlog_net_refuse(c->net, c->fd, m->join.id, refusal);
@@ -53,7 +59,7 @@ void rlog_join_request(struct rlog_conn *c, const struct rlog_message *m)
 		return;
 	}
 	/* A member that answers where it listens is not the one that asks. */
-	if (m->join.cluster_id == 0 && rlog_net_connected(c->net, m->join.id)) {
+	if (m->join.cluster_id == 0 && token_user == NULL && rlog_net_connected(c->net, m->join.id)) {
 		rlog_net_refuse(c->net, c->fd, m->join.id, "the member that it names is connected");
 		answer(c, RLOG_ANSWER_ADDRESS_USED, m->join.address);
 		return;

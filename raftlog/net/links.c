@@ -454,11 +454,11 @@ static void lead_to(struct rlog_net *net, const struct rlog_member *member)
 		dial_anew(link);
 }
 
-bool rlog_links_is_at(const struct rlog_net *net, uint64_t id, const char *address)
+const char *rlog_links_address(const struct rlog_net *net, uint64_t id)
 {
 	const struct rlog_link *link = link_find(net, id);
 
-	return link != NULL && strcmp(link->address, address) == 0;
+	return link != NULL ? link->address : "";
 }
 
 void rlog_links_ask_at(struct rlog_net *net, const char *const *addresses)

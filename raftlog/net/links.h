@@ -17,8 +17,8 @@ void rlog_links_ask_at(struct rlog_net *net, const char *const *addresses);
 bool rlog_links_names(const struct rlog_net *net, const struct sockaddr_storage *address);
 /* Node `id` listens there, whatever the members' list says. */
 void rlog_links_listens(struct rlog_net *net, uint64_t id, const char *address);
-/* Is that the address of member `id` in the members' list? */
-bool rlog_links_is_at(const struct rlog_net *net, uint64_t id, const char *address);
+/* The address of the other member `id` in the members' list; empty if it is not known. */
+const char *rlog_links_address(const struct rlog_net *net, uint64_t id);
 /* What connections tell of node `id`: it has greeted this node; or all that it made are closed. */
 void rlog_links_lives(struct rlog_net *net, uint64_t id);
 void rlog_links_silent(struct rlog_net *net, uint64_t id);

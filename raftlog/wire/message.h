@@ -74,7 +74,9 @@ enum rlog_answer {
 	RLOG_ANSWER_FULL,	   /* RLOG_MEMBERS_MAX members */
 	RLOG_ANSWER_NO_MEMBER,	   /* the dialler is none */
 	RLOG_ANSWER_TOO_OLD,	   /* the dialler reads less than what the log needs */
-	RLOG_ANSWER_NO_TOKEN,	   /* the dialler has none, or none that is good */
+	/* The dialler has none, or none that is good. If a member has used it, `address` is that member's; builds before
+	 * that neither say nor read it. */
+	RLOG_ANSWER_NO_TOKEN,
 };
 
 struct rlog_message {

@@ -3,6 +3,7 @@
 import json
 import shutil
 
+import pytest
 from harness import PROGRAM, Cluster, Network, Node, run, sql, until
 
 HOSTS = 3
@@ -60,7 +61,7 @@ def test_node_of_another_machine_joins_a_running_cluster_by_a_token(workspace):
     # For one node: another gets nowhere with it.
     fourth = Node(workspace, "fourth", network.hosts[2], third.options, network.prefixes()[2])
     fourth.address = f"{network.hosts[2]}:7002"
-    refused(fourth, leader, "and this one has expired, or was used")
+    refused(fourth, leader, f"this token was already used by the node at {third.address}")
     # A host that the leader was started with comes in without.
     other = second if leader is first else first
     leader.stop()
@@ -78,6 +79,25 @@ def test_node_of_another_machine_joins_a_running_cluster_by_a_token(workspace):
     other.start(join=leader.address)
     cluster.wait_voters(3)
     cluster.check_sound("a.db")
+
+
+@pytest.mark.parametrize("user", ["follows", "leads", "is stopped"])
+def test_used_token_is_refused_as_used_on_one_machine_too(workspace, user):
+    cluster = Cluster(workspace, 2).start()
+    first = cluster.nodes[0]
+    options = ["--token", token(cluster.leader())]
+    third = Node(workspace, "third", options=options).start(join=first.address)
+    cluster.nodes.append(third)
+    cluster.wait_voters(3)
+    if user == "leads":
+        cluster.have_lead(third)
+    elif user == "is stopped":
+        third.stop()
+    members = sorted(member["address"] for member in first.status()["members"])
+    fourth = Node(workspace, "fourth", options=options)
+    refused(fourth, first, f"this token was already used by the node at {third.address}")
+    assert not (fourth.data / ".dqlitefs").exists()
+    assert sorted(member["address"] for member in first.status()["members"]) == members
 
 
 def test_wrong_tokens_are_refused_in_one_line(node):
