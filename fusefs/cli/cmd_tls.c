@@ -1,5 +1,5 @@
 /* dqlitefs tls init|issue|show: an authority for one cluster, and certificates for its nodes. Others' certificates
- * work as well: `mount --tls DIR` wants ca.crt, node.crt and node.key. */
+ * work as well: `mount --tls DIR` wants ca.crt, and node.crt and node.key or tls.crt and tls.key. */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -129,6 +129,15 @@ static bool extend(X509 *cert, X509 *issuer, int nid, const char *value)
 	return good;
 }
 
+static EVP_PKEY *new_key(void)
+{
+	EVP_PKEY *key = EVP_EC_gen("P-256");
+
+	if (!key)
+		complain_of("make", "a key");
+	return key;
+}
+
 static bool set_serial(X509 *cert)
 {
 	BIGNUM *number = BN_new();
@@ -139,7 +148,13 @@ static bool set_serial(X509 *cert)
 	return good;
 }
 
-/* `ca` NULL: of an authority, signed by itself. NULL: out of memory. */
+/* Ed25519 and Ed448 hash by themselves, and take no digest. */
+static const EVP_MD *digest_for(EVP_PKEY *key)
+{
+	return EVP_PKEY_is_a(key, "ED25519") || EVP_PKEY_is_a(key, "ED448") ? NULL : EVP_sha256();
+}
+
+/* `ca` NULL: of an authority, signed by itself. NULL: it failed, and the reason is printed. */
 static X509 *certify(EVP_PKEY *key, const char *name, long days, X509 *ca, EVP_PKEY *ca_key)
 {
 	X509 *cert = X509_new(), *issuer = ca ? ca : cert;
@@ -159,9 +174,10 @@ static X509 *certify(EVP_PKEY *key, const char *name, long days, X509 *ca, EVP_P
 	       extend(cert, issuer, NID_key_usage,
 		      ca ? "critical,digitalSignature" : "critical,keyCertSign,cRLSign") &&
 	       (!ca || extend(cert, issuer, NID_ext_key_usage, "serverAuth,clientAuth")) &&
-	       X509_sign(cert, ca ? ca_key : key, EVP_sha256()) > 0;
+	       X509_sign(cert, ca ? ca_key : key, digest_for(ca ? ca_key : key)) > 0;
 	if (good)
 		return cert;
+	complain_of("make a certificate for", name);
 	X509_free(cert);
 	return NULL;
 }
@@ -182,7 +198,7 @@ static void print_certificate(const char *file, X509 *cert)
 
 static int init(const char *dir)
 {
-	EVP_PKEY *key = EVP_EC_gen("P-256");
+	EVP_PKEY *key = new_key();
 	char name[64]; /* two authorities of one name would be taken for one */
 	X509 *cert;
 	int rv;
@@ -191,8 +207,6 @@ static int init(const char *dir)
 	cert = key ? certify(key, name, CA_DAYS, NULL, NULL) : NULL;
 	rv = cert ? make_directory(dir) : FSD_EXIT_FAILED;
 
-	if (!cert)
-		fsd_complain("cannot make a certificate: out of memory");
 	if (!rv)
 		rv = write_pair(dir, "ca", cert, key);
 	if (!rv) {
@@ -208,15 +222,15 @@ static int init(const char *dir)
 
 static int write_node(const char *dir, const char *name, X509 *ca, EVP_PKEY *ca_key)
 {
-	EVP_PKEY *key = EVP_EC_gen("P-256");
+	EVP_PKEY *key = new_key();
 	X509 *cert = key ? certify(key, name, NODE_DAYS, ca, ca_key) : NULL;
 	FILE *file = cert ? create(dir, "ca.crt", 0644) : NULL;
 	bool good = file && PEM_write_X509(file, ca) == 1;
 	int rv = FSD_EXIT_FAILED;
 
-	if (file && fclose(file))
-		good = false;
-	if (good)
+	if (file && (fclose(file) || !good))
+		complain_of("write in", dir);
+	else if (file)
 		rv = write_pair(dir, "node", cert, key);
 	if (!rv)
 		print_certificate("node.crt", cert);
@@ -233,6 +247,22 @@ static bool has_certificate(const char *dir)
 	return !access(path, F_OK);
 }
 
+/* Nodes would refuse what any other pair signs. */
+static bool can_sign(const char *dir, X509 *ca, EVP_PKEY *key)
+{
+	if (X509_check_private_key(ca, key) != 1)
+		fsd_complain("%s/ca.key is not the key of the first certificate in %s/ca.crt", dir,
+			     dir);
+	else if (!X509_check_ca(ca))
+		fsd_complain("%s/ca.crt is not an authority's certificate: it lacks CA:TRUE", dir);
+	else if (X509_cmp_current_time(X509_get0_notAfter(ca)) < 0)
+		fsd_complain("%s/ca.crt has expired: make a new authority with 'dqlitefs tls init'",
+			     dir);
+	else
+		return true;
+	return false;
+}
+
 static int issue(const char *dir, const char *name)
 {
 	char node_dir[PATH_MAX];
@@ -247,7 +277,7 @@ static int issue(const char *dir, const char *name)
 	ca = read_certificate(dir, "ca.crt");
 	key = ca ? read_key(dir, "ca.key") : NULL;
 	snprintf(node_dir, sizeof(node_dir), "%s/%s", dir, name);
-	rv = key ? make_directory(node_dir) : FSD_EXIT_FAILED;
+	rv = key && can_sign(dir, ca, key) ? make_directory(node_dir) : FSD_EXIT_FAILED;
 	if (!rv && has_certificate(node_dir)) {
 		fsd_complain(
 			"%s has a certificate: to renew it, move that directory away, and issue "
@@ -267,10 +297,10 @@ static int issue(const char *dir, const char *name)
 
 static int show(const char *dir)
 {
-	static const char *const files[] = {"ca.crt", "node.crt"};
+	static const char *const files[] = {"ca.crt", "node.crt", "tls.crt"};
 	int found = 0;
 
-	for (int i = 0; i < 2; i++) {
+	for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++) {
 		char path[PATH_MAX];
 		X509 *cert;
 

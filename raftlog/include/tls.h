@@ -4,9 +4,10 @@
  * its own carries the bytes between that and the network, by OpenSSL. So nothing else has to know. A commit on three
  * nodes pays two more hops between threads for each message.
  *
- * The files are in one directory: ca.crt (whose certificates are accepted), node.crt and node.key (this node's own).
- * They are read again when they have changed; connections that are there go on as they are. Whoever has a certificate
- * of that authority is a node: it has to be the cluster's own.
+ * The files are in one directory: ca.crt (whose certificates are accepted), node.crt and node.key (this node's own;
+ * tls.crt and tls.key where there is no node.crt). They are read again when they have changed, and replace those in use
+ * unless peers would reject them; connections that are there go on as they are. Whoever has a certificate of that
+ * authority is a node: it has to be the cluster's own.
  */
 #ifndef RAFTLOG_TLS_H
 #define RAFTLOG_TLS_H
@@ -18,7 +19,7 @@
 struct rlog_tls;
 
 struct rlog_tls_config {
-	const char *dir;
+	const char *dir; /* its symbolic links are followed again at every read */
 	/* For the time in which a running cluster goes over to TLS, node by node: who does not speak it is a peer, too. */
 	bool also_plain;
 	/* One log line; any thread. */
@@ -31,7 +32,18 @@ int rlog_tls_open(struct rlog_tls **out, const struct rlog_tls_config *config,
 		  char errmsg[RLOG_ERRMSG_SIZE]);
 /* What is wrapped goes on. NULL is allowed. */
 void rlog_tls_free(struct rlog_tls *tls);
-/* Until when this node's certificate is good, in seconds since 1970. [any thread] */
+
+/* Of this node's certificate together with the authorities that it depends on. Times are in seconds since 1970. */
+struct rlog_tls_expiry {
+	int64_t expires; /* the first of them does */
+	/* One of them enters the last quarter of its life, or its last 30 days if that is later. */
+	int64_t warn_from;
+	char warning[96]; /* what needs attention now, as a sentence without a remedy; empty: nothing */
+};
+
+/* [any thread] */
+void rlog_tls_expiry(struct rlog_tls *tls, struct rlog_tls_expiry *out);
+/* Only `expires` of the above. [any thread] */
 int64_t rlog_tls_expires(struct rlog_tls *tls);
 
 /* The plain end of the connected TCP socket `fd`, which is consumed; `accepted`: the other side dialled. Returns at

@@ -17,30 +17,22 @@
 #include <string.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
-#include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
-#include "guarded.h"
+#include "net/credentials.h"
 
 #define HANDSHAKE_MS 3000
 #define BUFFER_BYTES 16384u /* a record */
 #define STACK_BYTES (256u << 10)
 #define RELAY_NICE (-10) /* as the loop's */
 #define LOG_INTERVAL_MS 10000
-#define SOON_SECONDS (30 * 24 * 3600)
 
 struct rlog_tls {
 	_Atomic unsigned refs; /* the owner's, and each relay's */
-	char *ca, *cert, *key;
+	struct rlog_credentials *credentials;
 	bool also_plain;
 	void (*log)(void *ctx, char level, const char *line);
 	void *ctx;
 	_Atomic uint64_t logged_ms;
-
-	pthread_mutex_t lock;
-	SSL_CTX *current GUARDED_BY(lock);
-	int64_t expires GUARDED_BY(lock);
-	struct timespec changed[3] GUARDED_BY(lock); /* of the files */
 };
 
 static void say(struct rlog_tls *tls, char level, const char *format, ...)
@@ -62,151 +54,6 @@ static const char *reason(void)
 	const char *text = ERR_reason_error_string(ERR_peek_last_error());
 
 	return text != NULL ? text : "no reason is given";
-}
-
-/* ---- the certificates --------------------------------------------------------------------- */
-
-static int64_t expiry_of(SSL_CTX *ctx)
-{
-	struct tm tm = {0};
-
-	if (ASN1_TIME_to_tm(X509_get0_notAfter(SSL_CTX_get0_certificate(ctx)), &tm) != 1)
-		return 0;
-	return timegm(&tm);
-}
-
-/* Would the others accept it, but for its age? */
-static bool is_signed(SSL_CTX *ctx)
-{
-	X509_STORE_CTX *check = X509_STORE_CTX_new();
-	STACK_OF(X509) *chain = NULL;
-	bool is = false;
-
-	SSL_CTX_get0_chain_certs(ctx, &chain);
-	if (check != NULL && X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(ctx),
-						 SSL_CTX_get0_certificate(ctx), chain) == 1) {
-		X509_STORE_CTX_set_flags(check, X509_V_FLAG_NO_CHECK_TIME);
-		is = X509_verify_cert(check) == 1;
-	}
-	X509_STORE_CTX_free(check);
-	ERR_clear_error();
-	return is;
-}
-
-/* A group may read a key: some distributions have one for that. */
-static bool is_loose(const char *key)
-{
-	struct stat st;
-
-	return stat(key, &st) == 0 && (st.st_mode & 037) != 0;
-}
-
-static SSL_CTX *read_files(const struct rlog_tls *tls, char errmsg[RLOG_ERRMSG_SIZE])
-{
-	SSL_CTX *ctx = SSL_CTX_new(TLS_method());
-	const char *file = tls->ca;
-	bool good;
-
-	if (ctx == NULL) {
-		snprintf(errmsg, RLOG_ERRMSG_SIZE, "out of memory");
-		return NULL;
-	}
-	ERR_clear_error();
-	SSL_CTX_set_min_proto_version(ctx, TLS1_3_VERSION);
-	SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
-	SSL_CTX_set_mode(ctx, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
-	SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
-	SSL_CTX_set_num_tickets(ctx, 0);
-	for (unsigned i = 0; i < 3; i++) {
-		const char *const files[] = {tls->ca, tls->cert, tls->key};
-
-		if (access(files[i], R_OK) == 0)
-			continue;
-		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot read %.150s: %s", files[i],
-			 strerror(errno));
-		SSL_CTX_free(ctx);
-		return NULL;
-	}
-	if (is_loose(tls->key)) {
-		snprintf(errmsg, RLOG_ERRMSG_SIZE,
-			 "others than its owner and his group can read or write %.90s: chmod 600 "
-			 "it, and if they may have done so make a new one",
-			 tls->key);
-		SSL_CTX_free(ctx);
-		return NULL;
-	}
-	good = SSL_CTX_load_verify_file(ctx, file) == 1;
-	if (good)
-		good = SSL_CTX_use_certificate_chain_file(ctx, file = tls->cert) == 1;
-	if (good)
-		good = SSL_CTX_use_PrivateKey_file(ctx, file = tls->key, SSL_FILETYPE_PEM) == 1;
-	if (good && is_signed(ctx))
-		return ctx;
-	if (good)
-		snprintf(errmsg, RLOG_ERRMSG_SIZE,
-			 "%.100s is not signed by the authority in %.100s", tls->cert, tls->ca);
-	else
-		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot use %.150s: %s", file, reason());
-	SSL_CTX_free(ctx);
-	return NULL;
-}
-
-static void times_of(const struct rlog_tls *tls, struct timespec changed[3])
-{
-	const char *const files[] = {tls->ca, tls->cert, tls->key};
-	struct stat st;
-
-	for (unsigned i = 0; i < 3; i++)
-		changed[i] = stat(files[i], &st) == 0 ? st.st_mtim : (struct timespec){0};
-}
-
-static void take(struct rlog_tls *tls, SSL_CTX *ctx) REQUIRES(tls->lock)
-{
-	const int64_t left = expiry_of(ctx) - time(NULL);
-
-	SSL_CTX_free(tls->current);
-	tls->current = ctx;
-	tls->expires = expiry_of(ctx);
-	if (left < SOON_SECONDS)
-		say(tls, 'W',
-		    "this node's certificate %s file=%s days=%lld: put a new one there, it is read by "
-		    "itself",
-		    left < 0 ? "has expired" : "expires soon", tls->cert,
-		    (long long)(left / (24 * 3600)));
-}
-
-/* What is in the files now, or if that is of no use what was; a reference. */
-static SSL_CTX *context(struct rlog_tls *tls)
-{
-	char errmsg[RLOG_ERRMSG_SIZE];
-	struct timespec changed[3];
-	SSL_CTX *ctx;
-
-	times_of(tls, changed);
-	pthread_mutex_lock(&tls->lock);
-	if (memcmp(changed, tls->changed, sizeof changed) != 0) {
-		memcpy(tls->changed, changed, sizeof changed);
-		ctx = read_files(tls, errmsg);
-		if (ctx != NULL)
-			take(tls, ctx);
-		else
-			say(tls, 'E', "the former certificates stay in use: %s", errmsg);
-	}
-	ctx = tls->current;
-	SSL_CTX_up_ref(ctx);
-	pthread_mutex_unlock(&tls->lock);
-	return ctx;
-}
-
-int64_t rlog_tls_expires(struct rlog_tls *tls)
-{
-	int64_t expires;
-
-	SSL_CTX_free(context(tls));
-	pthread_mutex_lock(&tls->lock);
-	expires = tls->expires;
-	pthread_mutex_unlock(&tls->lock);
-	return expires;
 }
 
 /* ---- one connection ----------------------------------------------------------------------- */
@@ -423,7 +270,7 @@ static bool begins_with_tls(struct relay *r, uint64_t until_ms)
 static bool shake_hands(struct relay *r)
 {
 	const uint64_t until_ms = until(HANDSHAKE_MS);
-	SSL_CTX *ctx = context(r->tls);
+	SSL_CTX *ctx = rlog_credentials_context(r->tls->credentials);
 	bool silent;
 	int rv;
 
@@ -541,67 +388,46 @@ int rlog_tls_wrap(struct rlog_tls *tls, int fd, bool accepted)
 
 /* ---- life --------------------------------------------------------------------------------- */
 
-static char *path_in(const char *dir, const char *name)
-{
-	char *path;
-
-	return asprintf(&path, "%s/%s", dir, name) < 0 ? NULL : path;
-}
-
-/* Nobody else knows it yet. */
-UNCHECKED static int first_read(struct rlog_tls *tls, char errmsg[RLOG_ERRMSG_SIZE])
-{
-	SSL_CTX *ctx;
-
-	times_of(tls, tls->changed);
-	ctx = read_files(tls, errmsg);
-	if (ctx == NULL)
-		return -EINVAL;
-	take(tls, ctx);
-	return 0;
-}
-
 int rlog_tls_open(struct rlog_tls **out, const struct rlog_tls_config *config,
 		  char errmsg[RLOG_ERRMSG_SIZE])
 {
 	struct rlog_tls *tls = calloc(1, sizeof *tls);
-	int rv = -ENOMEM;
+	int rv;
 
 	*out = NULL;
 	snprintf(errmsg, RLOG_ERRMSG_SIZE, "out of memory");
 	if (tls == NULL)
-		return rv;
+		return -ENOMEM;
 	atomic_init(&tls->refs, 1);
-	pthread_mutex_init(&tls->lock, NULL);
-	tls->ca = path_in(config->dir, "ca.crt");
-	tls->cert = path_in(config->dir, "node.crt");
-	tls->key = path_in(config->dir, "node.key");
 	tls->also_plain = config->also_plain;
 	tls->log = config->log;
 	tls->ctx = config->ctx;
-	if (tls->ca != NULL && tls->cert != NULL && tls->key != NULL)
-		rv = first_read(tls, errmsg);
+	rv = rlog_credentials_open(&tls->credentials, config, errmsg);
 	if (rv != 0) {
-		rlog_tls_free(tls);
+		free(tls);
 		return rv;
 	}
 	*out = tls;
 	return 0;
 }
 
-/* Nobody else knows it any more. */
-UNCHECKED static void release(struct rlog_tls *tls)
+void rlog_tls_free(struct rlog_tls *tls)
 {
-	SSL_CTX_free(tls->current);
-	pthread_mutex_destroy(&tls->lock);
-	free(tls->ca);
-	free(tls->cert);
-	free(tls->key);
+	if (tls == NULL || atomic_fetch_sub(&tls->refs, 1) != 1)
+		return;
+	rlog_credentials_free(tls->credentials);
 	free(tls);
 }
 
-void rlog_tls_free(struct rlog_tls *tls)
+void rlog_tls_expiry(struct rlog_tls *tls, struct rlog_tls_expiry *out)
 {
-	if (tls != NULL && atomic_fetch_sub(&tls->refs, 1) == 1)
-		release(tls);
+	rlog_credentials_expiry(tls->credentials, out);
+}
+
+int64_t rlog_tls_expires(struct rlog_tls *tls)
+{
+	struct rlog_tls_expiry expiry;
+
+	rlog_tls_expiry(tls, &expiry);
+	return expiry.expires;
 }

@@ -1,0 +1,397 @@
+/* Reads the certificate files, and reads them again when they change.
+ *
+ * Every use compares the files' stat() with the last one, through any symbolic links. Files that peers would reject never
+ * replace the context in use. They are tried again every second, because time alone can make them valid.
+ */
+#include "net/credentials.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <pthread.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+#include "guarded.h"
+#include "net/chain.h"
+
+#define RETRY_MS 1000
+#define NAME_BYTES 16 /* for a slash and the name of a file */
+
+enum { CA, CERT, KEY, FILE_COUNT };
+
+/* Changes whenever a file is written, replaced, or given another mode. Has no padding. */
+struct stamp {
+	uint64_t device, inode, size, mode;
+	struct timespec changed;
+};
+
+struct files {
+	char paths[FILE_COUNT][PATH_MAX + NAME_BYTES];
+	struct stamp stamps[FILE_COUNT]; /* zeros: missing */
+};
+
+struct rlog_credentials {
+	/* const */
+	char dir[PATH_MAX]; /* absolute, with its symbolic links unresolved */
+	void (*log)(void *ctx, char level, const char *line);
+	void *ctx;
+
+	pthread_mutex_t lock;
+	SSL_CTX *current GUARDED_BY(lock);
+	struct rlog_chain_life life GUARDED_BY(lock);
+	struct stamp seen[FILE_COUNT] GUARDED_BY(lock);
+	uint64_t retry_ms GUARDED_BY(lock); /* 0: the files that were seen are in use */
+	char refusal[RLOG_ERRMSG_SIZE] GUARDED_BY(lock); /* the last one logged of these files */
+};
+
+static void say(const struct rlog_credentials *c, char level, const char *format, ...)
+	__attribute__((format(printf, 3, 4)));
+static void say(const struct rlog_credentials *c, char level, const char *format, ...)
+{
+	char line[512];
+	va_list args;
+
+	va_start(args, format);
+	vsnprintf(line, sizeof line, format, args);
+	va_end(args);
+	c->log(c->ctx, level, line);
+}
+
+/* Writes `errmsg` and returns false. */
+static bool refuse(char errmsg[RLOG_ERRMSG_SIZE], const char *format, ...)
+	__attribute__((format(printf, 2, 3)));
+static bool refuse(char errmsg[RLOG_ERRMSG_SIZE], const char *format, ...)
+{
+	va_list args;
+
+	va_start(args, format);
+	vsnprintf(errmsg, RLOG_ERRMSG_SIZE, format, args);
+	va_end(args);
+	return false;
+}
+
+/* ---- reading ------------------------------------------------------------------------------- */
+
+static void find_named(const char *dir, const char *const names[FILE_COUNT], struct files *f)
+{
+	memset(f->stamps, 0, sizeof f->stamps);
+	for (int i = 0; i < FILE_COUNT; i++) {
+		struct stat st;
+
+		snprintf(f->paths[i], sizeof f->paths[i], "%s/%s", dir, names[i]);
+		if (stat(f->paths[i], &st) == 0)
+			f->stamps[i] = (struct stamp){st.st_dev, st.st_ino, (uint64_t)st.st_size,
+						      st.st_mode, st.st_ctim};
+	}
+}
+
+static void find_files(const char *dir, struct files *f)
+{
+	static const char *const own[] = {"ca.crt", "node.crt", "node.key"};
+	static const char *const kubernetes[] = {"ca.crt", "tls.crt", "tls.key"};
+
+	find_named(dir, own, f);
+	if (f->stamps[CERT].mode != 0)
+		return;
+	find_named(dir, kubernetes, f);
+	if (f->stamps[CERT].mode == 0)
+		find_named(dir, own, f); /* for the error message */
+}
+
+static bool check_access(const struct files *f, char errmsg[RLOG_ERRMSG_SIZE])
+{
+	for (int i = 0; i < FILE_COUNT; i++) {
+		if (access(f->paths[i], R_OK) != 0)
+			return refuse(errmsg, "cannot read %.150s: %s", f->paths[i],
+				      strerror(errno));
+		if (!S_ISREG(f->stamps[i].mode))
+			return refuse(errmsg, "%.150s is not a regular file", f->paths[i]);
+	}
+	/* A group may read a key: some distributions have one for that. */
+	if ((f->stamps[KEY].mode & 037) != 0)
+		return refuse(
+			errmsg,
+			"others than its owner and his group can read or write %.90s: chmod 600 "
+			"it, and if they may have done so make a new one",
+			f->paths[KEY]);
+	return true;
+}
+
+/* OpenSSL would prompt on the terminal. */
+static int no_passphrase(char *buf, int size, int writing, void *asked)
+{
+	*(bool *)asked = true;
+	return -1;
+}
+
+static bool load_key(SSL_CTX *ctx, const struct files *f, char errmsg[RLOG_ERRMSG_SIZE])
+{
+	const X509 *cert = SSL_CTX_get0_certificate(ctx);
+	BIO *file = BIO_new_file(f->paths[KEY], "r");
+	bool encrypted = false, good = false;
+	EVP_PKEY *key = file != NULL
+				? PEM_read_bio_PrivateKey(file, NULL, no_passphrase, &encrypted)
+				: NULL;
+
+	if (key == NULL && encrypted)
+		refuse(errmsg, "%.150s needs a passphrase: remove it with 'openssl pkey'",
+		       f->paths[KEY]);
+	else if (key == NULL)
+		refuse(errmsg, "cannot use %.150s: it holds no private key in PEM format",
+		       f->paths[KEY]);
+	else if (X509_check_private_key(cert, key) != 1 || SSL_CTX_use_PrivateKey(ctx, key) != 1)
+		refuse(errmsg, "%.100s is not the key of %.100s", f->paths[KEY], f->paths[CERT]);
+	else
+		good = true;
+	EVP_PKEY_free(key);
+	BIO_free(file);
+	return good;
+}
+
+static bool load_certificates(SSL_CTX *ctx, const struct files *f, char errmsg[RLOG_ERRMSG_SIZE])
+{
+	const char *path = f->paths[CA], *reason;
+
+	if (SSL_CTX_load_verify_file(ctx, path) == 1) {
+		path = f->paths[CERT];
+		if (SSL_CTX_use_certificate_chain_file(ctx, path) == 1)
+			return true;
+	}
+	reason = ERR_reason_error_string(ERR_peek_error());
+	return refuse(errmsg, "cannot use %.150s as certificates in PEM format: %s", path,
+		      reason != NULL ? reason : "no reason is given");
+}
+
+static bool check_chain(SSL_CTX *ctx, const struct files *f, struct rlog_chain_life *life,
+			char errmsg[RLOG_ERRMSG_SIZE])
+{
+	const int error = rlog_chain_verify(ctx, time(NULL), life);
+
+	switch (error) {
+	case X509_V_OK:
+		return true;
+	case X509_V_ERR_INVALID_PURPOSE:
+		return refuse(errmsg,
+			      "%.100s is not valid for both TLS servers and clients, and a node is "
+			      "both: issue it with the usages serverAuth and clientAuth",
+			      f->paths[CERT]);
+	case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
+		return refuse(
+			errmsg,
+			"no chain leads from %.100s to an authority in ca.crt: if an "
+			"intermediate authority signed it, append that authority's certificate",
+			f->paths[CERT]);
+	default:
+		return refuse(errmsg, "%.100s does not verify against ca.crt: %s", f->paths[CERT],
+			      X509_verify_cert_error_string(error));
+	}
+}
+
+/* Returns NULL with a line in `errmsg` if peers would reject the files at any time. */
+static SSL_CTX *load(const struct files *f, struct rlog_chain_life *life,
+		     char errmsg[RLOG_ERRMSG_SIZE])
+{
+	SSL_CTX *ctx = SSL_CTX_new(TLS_method());
+
+	if (ctx == NULL) {
+		refuse(errmsg, "out of memory");
+		return NULL;
+	}
+	ERR_clear_error();
+	SSL_CTX_set_min_proto_version(ctx, TLS1_3_VERSION);
+	SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+	SSL_CTX_set_mode(ctx, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+	SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
+	SSL_CTX_set_num_tickets(ctx, 0);
+	/* Every certificate in ca.crt is trusted, an intermediate one without its root too. */
+	X509_STORE_set_flags(SSL_CTX_get_cert_store(ctx), X509_V_FLAG_PARTIAL_CHAIN);
+	if (!check_access(f, errmsg) || !load_certificates(ctx, f, errmsg) ||
+	    !load_key(ctx, f, errmsg) || !check_chain(ctx, f, life, errmsg)) {
+		SSL_CTX_free(ctx);
+		ctx = NULL;
+	}
+	ERR_clear_error();
+	return ctx;
+}
+
+/* ---- expiry -------------------------------------------------------------------------------- */
+
+static const char *date_of(int64_t seconds, char text[32])
+{
+	const time_t time = (time_t)seconds;
+	struct tm tm = {0};
+
+	gmtime_r(&time, &tm);
+	strftime(text, 32, "%Y-%m-%d %H:%M:%S UTC", &tm);
+	return text;
+}
+
+static const char *subject(bool is_authority)
+{
+	return is_authority ? "the authority's certificate" : "this node's certificate";
+}
+
+static void describe(const struct rlog_chain_life *life, int64_t now, struct rlog_tls_expiry *out)
+{
+	char date[32];
+
+	*out = (struct rlog_tls_expiry){.expires = life->expires, .warn_from = life->due.from};
+	if (now >= life->expires)
+		snprintf(out->warning, sizeof out->warning, "%s has expired",
+			 subject(life->authority_expires_first));
+	else if (now < life->begins)
+		snprintf(out->warning, sizeof out->warning,
+			 "the certificates are not valid before %s", date_of(life->begins, date));
+	else if (now >= life->due.from)
+		snprintf(out->warning, sizeof out->warning, "%s expires soon, at %s",
+			 subject(life->due.is_authority), date_of(life->due.expires, date));
+}
+
+/* ---- renewal ------------------------------------------------------------------------------- */
+
+static void take(struct rlog_credentials *c, SSL_CTX *ctx, const struct rlog_chain_life *life)
+	REQUIRES(c->lock)
+{
+	struct rlog_tls_expiry expiry;
+	char date[32];
+
+	describe(life, time(NULL), &expiry);
+	if (c->current != NULL)
+		say(c, 'I', "new certificates are in use dir=%s expires=\"%s\"", c->dir,
+		    date_of(life->expires, date));
+	if (expiry.warning[0] != 0)
+		say(c, 'W', "%s dir=%s: put valid ones there, and the node reads them by itself",
+		    expiry.warning, c->dir);
+	SSL_CTX_free(c->current);
+	c->current = ctx;
+	c->life = *life;
+	c->retry_ms = 0;
+}
+
+static bool is_valid(const struct rlog_chain_life *life, int64_t now)
+{
+	return life->begins <= now && now < life->expires;
+}
+
+/* Returns false with a line in `errmsg` if the context in use stays. */
+static bool renew(struct rlog_credentials *c, const struct files *f, char errmsg[RLOG_ERRMSG_SIZE])
+	REQUIRES(c->lock)
+{
+	struct rlog_chain_life life;
+	struct rlog_tls_expiry expiry;
+	SSL_CTX *ctx = load(f, &life, errmsg);
+	const int64_t now = time(NULL);
+
+	if (ctx == NULL)
+		return false;
+	if (c->current != NULL && is_valid(&c->life, now) && !is_valid(&life, now)) {
+		describe(&life, now, &expiry);
+		SSL_CTX_free(ctx);
+		return refuse(errmsg, "in %.100s, %s", c->dir, expiry.warning);
+	}
+	take(c, ctx, &life);
+	return true;
+}
+
+static void follow_files(struct rlog_credentials *c) REQUIRES(c->lock)
+{
+	char errmsg[RLOG_ERRMSG_SIZE];
+	struct files f;
+	bool changed;
+
+	find_files(c->dir, &f);
+	changed = memcmp(f.stamps, c->seen, sizeof f.stamps) != 0;
+	if (!changed && (c->retry_ms == 0 || rlog_clock_ms() < c->retry_ms))
+		return;
+	memcpy(c->seen, f.stamps, sizeof f.stamps);
+	if (renew(c, &f, errmsg))
+		return;
+	c->retry_ms = rlog_clock_ms() + RETRY_MS;
+	/* Files are replaced one at a time, so a mismatch is an error only if it lasts. */
+	if (changed) {
+		c->refusal[0] = 0;
+	} else if (strcmp(errmsg, c->refusal) != 0) {
+		memcpy(c->refusal, errmsg, sizeof errmsg);
+		say(c, 'E', "the former certificates stay in use: %s", errmsg);
+	}
+}
+
+SSL_CTX *rlog_credentials_context(struct rlog_credentials *c)
+{
+	SSL_CTX *ctx;
+
+	pthread_mutex_lock(&c->lock);
+	follow_files(c);
+	ctx = c->current;
+	SSL_CTX_up_ref(ctx);
+	pthread_mutex_unlock(&c->lock);
+	return ctx;
+}
+
+void rlog_credentials_expiry(struct rlog_credentials *c, struct rlog_tls_expiry *out)
+{
+	pthread_mutex_lock(&c->lock);
+	follow_files(c);
+	describe(&c->life, time(NULL), out);
+	pthread_mutex_unlock(&c->lock);
+}
+
+/* ---- life ---------------------------------------------------------------------------------- */
+
+/* The daemon changes its working directory. Links stay unresolved, because a renewal may swap one. */
+static bool make_absolute(const char *dir, char out[PATH_MAX], char errmsg[RLOG_ERRMSG_SIZE])
+{
+	char cwd[PATH_MAX] = "";
+
+	if (dir[0] != '/' && getcwd(cwd, sizeof cwd) == NULL)
+		return refuse(errmsg, "cannot find %.150s: %s", dir, strerror(errno));
+	if (snprintf(out, PATH_MAX, "%s%s%s", cwd, dir[0] != '/' ? "/" : "", dir) >= PATH_MAX)
+		return refuse(errmsg, "cannot find %.150s: %s", dir, strerror(ENAMETOOLONG));
+	return true;
+}
+
+int rlog_credentials_open(struct rlog_credentials **out, const struct rlog_tls_config *config,
+			  char errmsg[RLOG_ERRMSG_SIZE])
+{
+	struct rlog_credentials *c = calloc(1, sizeof *c);
+	struct files f;
+	bool good;
+
+	if (c == NULL) {
+		refuse(errmsg, "out of memory");
+		return -ENOMEM;
+	}
+	pthread_mutex_init(&c->lock, NULL);
+	c->log = config->log;
+	c->ctx = config->ctx;
+	good = make_absolute(config->dir, c->dir, errmsg);
+	if (good) {
+		find_files(c->dir, &f);
+		pthread_mutex_lock(&c->lock);
+		memcpy(c->seen, f.stamps, sizeof f.stamps);
+		good = renew(c, &f, errmsg);
+		pthread_mutex_unlock(&c->lock);
+	}
+	if (!good) {
+		rlog_credentials_free(c);
+		return -EINVAL;
+	}
+	*out = c;
+	return 0;
+}
+
+/* No other thread knows it any more. */
+UNCHECKED void rlog_credentials_free(struct rlog_credentials *c)
+{
+	if (c == NULL)
+		return;
+	SSL_CTX_free(c->current);
+	pthread_mutex_destroy(&c->lock);
+	free(c);
+}

@@ -1,0 +1,22 @@
+/* This node's certificate, its key and the trusted authorities, as an OpenSSL context that follows their files.
+ * tls.h describes the files. All functions may be called from any thread. */
+#ifndef RAFTLOG_CREDENTIALS_H
+#define RAFTLOG_CREDENTIALS_H
+
+#include <openssl/types.h>
+#include "tls.h"
+
+struct rlog_credentials;
+
+/* Reads the files in `config->dir`. Returns 0, or -errno with one line in `errmsg`. */
+int rlog_credentials_open(struct rlog_credentials **out, const struct rlog_tls_config *config,
+			  char errmsg[RLOG_ERRMSG_SIZE]);
+/* NULL is allowed. */
+void rlog_credentials_free(struct rlog_credentials *c);
+
+/* Both functions first read the files again if they have changed. */
+/* The context for a new connection. The caller releases it with SSL_CTX_free(). */
+SSL_CTX *rlog_credentials_context(struct rlog_credentials *c);
+void rlog_credentials_expiry(struct rlog_credentials *c, struct rlog_tls_expiry *out);
+
+#endif
