@@ -13,6 +13,7 @@ sys.path[:0] = [str(TOP / "tests" / "cluster"), str(TOP / "tests" / "bench")]
 import peers  # noqa: E402
 import plot  # noqa: E402
 from curves import CURVES, Curves  # noqa: E402
+from fallbacks import FALLBACK_PARTS, Fallbacks  # noqa: E402
 from figures import machine, ratio  # noqa: E402
 from harness import Workspace, run  # noqa: E402
 from places import DISK  # noqa: E402
@@ -34,21 +35,25 @@ def amount(figure, unit):
     return f"{figure.value:,.{1 if figure.value < 20 else 0}f}" + (" us" if unit == "us" else unit)
 
 
-def cell(row, column):
-    figure = row.run.get(row.places[column], row.statistic)
+def figure_of(row, column):
+    return row.run.get(row.places[column], row.statistic)
+
+
+def cell(row, column, reference):
+    figure = figure_of(row, column)
     if figure is None:
         return "-"
     text = amount(figure, row.unit)
-    if column == DISK:
+    if column == reference:
         return text
-    return f"{text} {ratio(figure, row.run.get(DISK, row.statistic)):5.2f}"
+    return f"{text} {ratio(figure, figure_of(row, reference)):5.2f}"
 
 
 def as_markdown(rows):
     columns = [DISK, *rows.columns()]
     lines = ["| | " + " | ".join(columns) + " |", "|---" * (len(columns) + 1) + "|"]
     for row in rows.rows:
-        lines.append(f"| {row.words} | " + " | ".join(cell(row, c) for c in columns) + " |")
+        lines.append(f"| {row.words} | " + " | ".join(cell(row, c, rows.reference) for c in columns) + " |")
     return aligned(lines)
 
 
@@ -70,17 +75,17 @@ def as_json(rows, about):
     found = []
     for row in rows.rows:
         figures = {c: row.run.get(row.places[c], row.statistic) for c in [DISK, *rows.columns()]}
-        disk = figures[DISK]
+        reference = figures[rows.reference]
         found.append(
             {
                 "row": row.words,
                 "unit": row.unit,
                 "steal": round(row.run.steal, 4),
                 "values": {c: f.value for c, f in figures.items() if f},
-                "ratios": {c: round(ratio(f, disk), 3) for c, f in figures.items() if f},
+                "ratios": {c: round(ratio(f, reference), 3) for c, f in figures.items() if f},
             }
         )
-    return {"machine": about, "rows": found, "failover_seconds": rows.failovers}
+    return {"machine": about, "reference": rows.reference, "rows": found, "failover_seconds": rows.failovers}
 
 
 def save_plot(name, picture):
@@ -104,13 +109,14 @@ def draw(rows, about):
         ]
     if groups:
         title = f"Time it takes, SQLite on the disk = 1 ({about})"
-        save_plot("bench", plot.bars(title, columns, groups))
+        save_plot(rows.plot_name, plot.bars(title, columns, groups))
 
 
 def report(rows, args, about, load):
     if rows.rows:
         print(as_markdown(rows))
-        print(f"\nBehind each figure: its ratio to {DISK} on the same disk, measured by turns.")
+        reference = f"{DISK} on the same disk" if rows.reference == DISK else f"the {rows.reference}"
+        print(f"\nBehind each figure: its ratio to {reference}, measured by turns.")
         steal = [row.run.steal for row in rows.rows]
         stolen = f"CPU steal at most {100 * max(steal):.1f} % in a row"
     else:
@@ -169,13 +175,15 @@ def interrupted(number, _):
 
 def arguments():
     parser = argparse.ArgumentParser(prog="scripts/bench")
-    parser.add_argument("--scaling", action="store_true")
+    kind = parser.add_mutually_exclusive_group()
+    kind.add_argument("--scaling", action="store_true")
+    kind.add_argument("--fallbacks", action="store_true")
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--only", metavar="NAMES")
     parser.add_argument("--json", type=Path, metavar="FILE")
     parser.add_argument("--install-peers", action="store_true")
     args = parser.parse_args()
-    known = CURVES if args.scaling else PARTS
+    known = CURVES if args.scaling else FALLBACK_PARTS if args.fallbacks else PARTS
     wanted = args.only.split(",") if args.only else known
     unknown = set(wanted) - set(known)
     if unknown:
@@ -193,7 +201,7 @@ def measure(args, workspace):
     load = os.getloadavg()[0]
     about = f"{machine()}, SQLite {run(['sqlite3', '--version']).out.split()[0]}"
     note(f"{about}, load {load:.2f}")
-    subject = (Curves if args.scaling else Rows)(workspace, args.quick, note)
+    subject = (Curves if args.scaling else Fallbacks if args.fallbacks else Rows)(workspace, args.quick, note)
     failure = None
     try:
         subject.start()

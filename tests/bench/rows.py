@@ -23,6 +23,9 @@ class Row:
 
 
 class Rows:
+    reference = DISK  # the column that ratios refer to
+    plot_name = "bench"
+
     def __init__(self, workspace, quick, note):
         self.workspace = workspace
         self.quick = quick
@@ -58,10 +61,13 @@ class Rows:
         found |= {f"three nodes, {t}": nodes.folder() for t, nodes in self.three.items()}
         return found | (self.peers if with_peers else {})
 
+    def place(self, column, suffix):
+        return column + suffix
+
     def show(self, words, run, statistic, unit, suffix=""):
         """A row: `suffix` leads from a column to its place."""
         columns = [DISK, *self.columns()]
-        places = {c: c if c == DISK else c + suffix for c in columns}
+        places = {c: c if c == DISK else self.place(c, suffix) for c in columns}
         self.rows.append(Row(words, run, statistic, unit, places))
 
     def settle(self):
@@ -151,16 +157,21 @@ class Rows:
                     60,
                 )
 
-    def reads(self):
-        self.fill()
+    def read_places(self):
         places = self.places()
         for transport, nodes in self.three.items():
             places[f"three nodes, {transport}, a follower"] = nodes.follower()
-        options = ["--file", "read", "--count"]
-        point = self.measure(
-            "point select", ["select", *options, self.scaled(5000, 50000), "--turn", 500], places
-        )
-        scan = self.measure("full scan", ["scan", *options, self.scaled(10, 60)], places)
+        return places
+
+    def point_select(self, places):
+        options = ["select", "--file", "read", "--count", self.scaled(5000, 50000), "--turn", 500]
+        return self.measure("point select", options, places)
+
+    def reads(self):
+        self.fill()
+        places = self.read_places()
+        point = self.point_select(places)
+        scan = self.measure("full scan", ["scan", "--file", "read", "--count", self.scaled(10, 60)], places)
         for words, run in (("point select", point), ("full scan", scan)):
             self.show(words, run, "median", "us")
             self.show(f"{words} on a follower", run, "median", "us", ", a follower")
