@@ -7,6 +7,7 @@ import time
 import pytest
 from harness import PROGRAM, Cluster, Node, run, sql, until
 from pki import DAY, Pki, openssl
+from test_events import Events
 
 STAYS = "the former certificates stay in use"
 
@@ -115,6 +116,37 @@ def test_expiry_is_that_of_the_first_certificate_in_the_chain_to_expire(workspac
     unrelated = pki.authority(life=(-DAY, DAY))
     leaf.install(folder, trusted=[unrelated, authority, pki.authority(renews=authority)])
     assert expires(node) == leaf.expires
+
+
+def test_warning_comes_in_the_last_quarter_of_a_life_and_names_the_certificate(workspace, pki):
+    authority = pki.authority()
+    week = pki.leaf(authority, (-DAY, 6 * DAY))
+    folder = week.install(workspace.base / "tls")
+    node = start(workspace, folder)
+    events = Events(node, "--recent")
+
+    def check():
+        result = run([PROGRAM, "status", node.mnt, "--check"])
+        return result.code, result.out + result.err
+
+    def last_event():
+        return [event["text"] for event in events.all() if event["kind"].startswith("certificate")][-1:]
+
+    until("the node is well", lambda: check()[0] == 0)
+    assert node.status()["tls"] == {"expires": week.expires, "warn_from": week.expires - 42 * 3600, "warning": None}
+    assert "SOON" not in node.text_status() and "expires soon" not in node.log_text()
+    for certificate, warning in (
+        (pki.leaf(authority, (-6 * DAY, DAY)), "this node's certificate expires soon"),
+        (pki.leaf(pki.authority(life=(-3000 * DAY, 29 * DAY))), "the authority's certificate expires soon"),
+    ):
+        certificate.install(folder)
+        code, line = check()
+        assert code == 8 and warning in line, line
+        assert "SOON" in node.text_status() and warning in node.log_text()
+        until("an event warns", lambda: warning in str(last_event()))
+        pki.leaf(authority, (-3000 * DAY, 31 * DAY)).install(folder)
+        assert check()[0] == 0
+        until("an event ends the warning", lambda: "good again" in str(last_event()))
 
 
 def test_intermediate_authority_is_trusted_alone_or_through_its_root(workspace, pki):
