@@ -92,7 +92,7 @@ static const struct {
 	 "      --check                  one line, and an exit code: 0 it leads, or follows and is up to\n"
 	 "                               date; 1 the daemon does not answer; 3 no leader; 4 it catches\n"
 	 "                               up, or its disk is full; 5 removed from the cluster; 6 a database is damaged; 7 one\n"
-	 "                               is held up by a reader; 8 the certificate expires in 30 days; 9 a database\n"
+	 "                               is held up by a reader; 8 a certificate is due for renewal; 9 a database\n"
 	 "                               cannot be opened; 10 a request has been stuck for 10 s\n"},
 	{"events", fsd_cmd_events,
 	 "  dqlitefs events MOUNTPOINT [--recent] [--json]       what happens, a line each, until you end it: the\n"
@@ -141,6 +141,8 @@ static const struct {
 	 "  dqlitefs tls issue DIR NODE  make DIR/NODE with ca.crt, node.crt and node.key, to be copied\n"
 	 "                               to that node, for its --tls\n"
 	 "  dqlitefs tls show DIR        until when the certificates there are good\n"
+	 "                               Those of other tools need serverAuth and clientAuth, and may be\n"
+	 "                               called tls.crt and tls.key. A node reads renewed ones by itself.\n"
 	 "                               A running cluster goes over to TLS in two rounds, each on one\n"
 	 "                               node after the other: umount, mount as before, 'dqlitefs wait'.\n"
 	 "                               The first round mounts with --tls DIR --tls-also-plain besides,\n"

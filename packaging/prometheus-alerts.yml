@@ -104,8 +104,8 @@ groups:
           description: A majority has to write each to its disk. Compare the disks of the nodes in the dashboard, and look at the network.
 
       - alert: DqlitefsCertificateExpires
-        expr: dqlitefs_certificate_expires_seconds - time() < 30 * 86400
+        expr: (dqlitefs_certificate_expires_seconds - time()) and (dqlitefs_certificate_warn_from_seconds < time())
         labels: {severity: warning}
         annotations:
-          summary: The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
+          summary: The certificate of {{ $labels.instance }}, or its authority, expires in {{ $value | humanizeDuration }}
           description: "'dqlitefs tls issue' makes a new one, which the node reads by itself. Without it no connection can be made anew."

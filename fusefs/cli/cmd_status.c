@@ -28,15 +28,16 @@ static void print_format(json_t *format)
 static void print_tls(json_t *tls)
 {
 	time_t expires = (time_t)number_of(tls, "expires");
+	const char *warning = fsd_status_tls_warning(tls);
 	char until[32];
 
 	if (!json_is_object(tls))
 		return;
 	strftime(until, sizeof(until), "%Y-%m-%d", gmtime(&expires));
 	printf("tls      on, this node's certificate is good until %s%s\n", until,
-	       expires < time(NULL)		       ? ": EXPIRED"
-	       : expires < time(NULL) + 30 * 24 * 3600 ? ": SOON"
-						       : "");
+	       expires <= time(NULL) ? ": EXPIRED" : warning ? ": SOON" : "");
+	if (warning)
+		printf("         %s\n", warning);
 }
 
 /* It leads if no other node can: wrep_leads_last(). */

@@ -42,10 +42,17 @@ static bool any_database(json_t *status, const char *key, char name[FSD_SHOWN_SI
 	return false;
 }
 
-static bool expires_within(json_t *tls, uint64_t seconds)
+const char *fsd_status_tls_warning(json_t *tls)
 {
-	return json_is_object(tls) &&
-	       fsd_number_of(json_object_get(tls, "expires")) < (uint64_t)time(NULL) + seconds;
+	const uint64_t expires = fsd_number_of(json_object_get(tls, "expires"));
+	const uint64_t now = (uint64_t)time(NULL);
+
+	if (!json_is_object(tls) || json_object_get(tls, "warning"))
+		return json_string_value(json_object_get(tls, "warning"));
+	/* A daemon of an older version reports only the time. */
+	if (expires < now)
+		return "this node's certificate has expired";
+	return expires < now + SOON_SECONDS ? "this node's certificate expires within 30 days" : NULL;
 }
 
 /* A node goes on naming a leader for an election timeout after that one has died, or has removed the node. */
@@ -120,11 +127,9 @@ enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE])
 			 text);
 		return FSD_BEHIND;
 	}
-	if (expires_within(json_object_get(status, "tls"), SOON_SECONDS)) {
-		snprintf(line, FSD_SHOWN_SIZE, "this node's certificate %s",
-			 expires_within(json_object_get(status, "tls"), 0)
-				 ? "has expired"
-				 : "expires within 30 days");
+	if (fsd_status_tls_warning(json_object_get(status, "tls"))) {
+		snprintf(line, FSD_SHOWN_SIZE, "%s",
+			 fsd_status_tls_warning(json_object_get(status, "tls")));
 		return FSD_EXPIRES;
 	}
 	snprintf(line, FSD_SHOWN_SIZE, "ok: %s", fsd_client_text(status, "role", text));

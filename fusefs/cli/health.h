@@ -23,4 +23,7 @@ enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE]);
 /* The entry of a database, or NULL. `name` may hold any byte. */
 json_t *fsd_status_database(json_t *status, const char *name);
 
+/* What is wrong with the certificates in the status' "tls", which may be null; NULL if nothing is. */
+const char *fsd_status_tls_warning(json_t *tls);
+
 #endif

@@ -294,20 +294,19 @@ static int open_tls(struct fsd_start *st)
 {
 	const struct fsd_options *options = st->options;
 	struct rlog_tls_config config = {.also_plain = options->tls_also_plain, .log = log_tls};
-	char dir[PATH_MAX], reason[RLOG_ERRMSG_SIZE];
+	char reason[RLOG_ERRMSG_SIZE];
 	int rv;
 
 	if (!options->tls)
 		return 0;
-	/* The files are read again later, by a daemon that is somewhere else. */
-	config.dir = realpath(options->tls, dir);
-	if (!config.dir)
+	config.dir = options->tls;
+	if (access(config.dir, F_OK))
 		return fsd_fail(st->errmsg, -errno, "--tls %s: %s", options->tls, strerror(errno));
 	rv = rlog_tls_open(&st->fs->tls, &config, reason);
 	if (rv)
 		return fsd_fail(st->errmsg, rv,
-				"--tls: %s; it wants ca.crt, node.crt and node.key: see 'dqlitefs "
-				"help tls'",
+				"--tls: %s; it wants ca.crt, node.crt and node.key (or tls.crt and "
+				"tls.key): see 'dqlitefs help tls'",
 				reason);
 	return 0;
 }

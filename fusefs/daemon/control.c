@@ -244,9 +244,14 @@ static json_t *follow_json(struct fsd *fs)
 
 static json_t *tls_json(struct fsd *fs)
 {
+	struct rlog_tls_expiry expiry;
+
 	if (!fs->tls)
 		return json_null();
-	return json_pack("{s:o}", "expires", fsd_number_json((uint64_t)rlog_tls_expires(fs->tls)));
+	rlog_tls_expiry(fs->tls, &expiry);
+	return json_pack("{s:o, s:o, s:s?}", "expires", fsd_number_json((uint64_t)expiry.expires),
+			 "warn_from", fsd_number_json((uint64_t)expiry.warn_from), "warning",
+			 expiry.warning[0] ? expiry.warning : NULL);
 }
 
 /* What was refused of other nodes, and of who is none. */

@@ -75,9 +75,15 @@ static void write_node(FILE *out, struct fsd *fs, const struct rlog_status *s)
 	      "Messages of members that cannot be, since the start.");
 	count(out, "refused_connections_total", s->refused_connections,
 	      "Connections refused or closed for what they did, since the start.");
-	if (fs->tls)
-		number(out, "certificate_expires_seconds", (uint64_t)rlog_tls_expires(fs->tls),
-		       "Until when the certificate is good, since 1970.");
+	if (fs->tls) {
+		struct rlog_tls_expiry expiry;
+
+		rlog_tls_expiry(fs->tls, &expiry);
+		number(out, "certificate_expires_seconds", (uint64_t)expiry.expires,
+		       "Until when the certificate and its authority are good, since 1970.");
+		number(out, "certificate_warn_from_seconds", (uint64_t)expiry.warn_from,
+		       "From when one of them is due for renewal, since 1970.");
+	}
 }
 
 static void write_delays(FILE *out, const char *name, const struct rlog_delays *d, const char *help)

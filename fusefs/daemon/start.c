@@ -116,6 +116,17 @@ static void unmake(struct fsd_start *st)
 		rmdir(st->data);
 }
 
+static int check_sectors(struct fsd_start *st)
+{
+	char why[RLOG_ERRMSG_SIZE];
+	const int rv = rlog_sectors_check(st->fs->state_fd, why);
+
+	if (!rv)
+		return 0;
+	unmake(st);
+	return fsd_fail(st->errmsg, rv, "cannot use %s: %s", st->data, why);
+}
+
 static int join(struct fsd_start *st)
 {
 	struct fsd_identity *identity = &st->fs->identity;
@@ -423,8 +434,8 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	 * system when they go, and not into an arena of whoever allocated them. */
 	mallopt(M_MMAP_THRESHOLD, 256 << 10);
 	if ((rv = check_log_backend(&st)) || (rv = fsd_start_check(&st)) ||
-	    (rv = make_directories(&st)) || (rv = open_log(&st)) || (rv = make_node(&st)) ||
-	    (rv = fsd_top_open(fs, errmsg)))
+	    (rv = make_directories(&st)) || (rv = check_sectors(&st)) || (rv = open_log(&st)) ||
+	    (rv = make_node(&st)) || (rv = fsd_top_open(fs, errmsg)))
 		return rv;
 	*control_fd = fsd_control_listen(fs->state_fd, errmsg);
 	if (*control_fd < 0)

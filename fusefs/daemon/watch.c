@@ -315,32 +315,35 @@ static void look_at_databases(struct fsd_watch *w)
 		fsd_listing_look(w->databases);
 }
 
-/* How close the end of the certificate is: 0 is far, EXPIRED is over. */
-static unsigned closeness(struct fsd_watch *w)
+/* How close the end of the certificates is: 0 is far, EXPIRED is over. */
+static unsigned closeness(const struct rlog_tls_expiry *expiry)
 {
-	static const int64_t days[] = {30, 7, 1, 0};
-	const int64_t left = w->fs->tls ? rlog_tls_expires(w->fs->tls) - time(NULL) : INT64_MAX;
-	unsigned close = 0;
+	static const int64_t days[] = {7, 1, 0};
+	const int64_t left = expiry->expires - time(NULL);
+	unsigned close = 1;
 
-	while (close < EXPIRED && left < days[close] * 24 * 3600)
+	if (!expiry->warning[0])
+		return 0;
+	while (close < EXPIRED && left <= days[close - 1] * 24 * 3600)
 		close++;
 	return close;
 }
 
 static void look_at_certificate(struct fsd_watch *w)
 {
-	static const char *const texts[] = {
-		"this node's certificate is good for more than 30 days again",
-		"this node's certificate expires within 30 days: 'dqlitefs help tls' makes a new one",
-		"this node's certificate expires within 7 days: 'dqlitefs help tls' makes a new one",
-		"this node's certificate expires within a day: 'dqlitefs help tls' makes a new one",
-		"this node's certificate has expired, and no connection can be made anew: 'dqlitefs "
-		"help tls' makes a new one",
-	};
-	const unsigned now = closeness(w);
+	struct rlog_tls_expiry expiry;
+	unsigned now;
 
-	if (now > w->expires || (!now && w->expires))
-		tell(w, now ? "certificate-expires" : "certificate-renewed", texts[now]);
+	if (!w->fs->tls)
+		return;
+	rlog_tls_expiry(w->fs->tls, &expiry);
+	now = closeness(&expiry);
+	if (now > w->expires)
+		fsd_events_add(w->fs->events, &(struct fsd_event){.kind = "certificate-expires"},
+			       "%s%s: see 'dqlitefs help tls'", expiry.warning,
+			       now == EXPIRED ? ", and no new connection can be made" : "");
+	else if (!now && w->expires)
+		tell(w, "certificate-renewed", "the certificates are good again");
 	w->expires = now;
 }
 
