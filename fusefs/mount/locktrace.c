@@ -12,6 +12,10 @@
  * returned, a write request for instance, finds the record of the call: the one caused the other, so memory
  * is ordered. Records of different CPUs are told in no order, and those of two processes may even be in the
  * inverse one: what releases a lock is recorded after somebody else may have got it.
+ *
+ * When a CPU goes offline the kernel switches its event off for good, and tells nobody. The event's "time enabled"
+ * stands still from then on. So the waiting thread compares that time once a second, and opens a new event for each CPU
+ * that is online and has no working one.
  */
 #include "mount/locktrace.h"
 
@@ -19,6 +23,7 @@
 #include <fcntl.h>
 #include <linux/perf_event.h>
 #include <pthread.h>
+#include <sched.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -30,6 +35,7 @@
 #include <sys/mman.h>
 #include <sys/syscall.h>
 #include <unistd.h>
+#include "clock.h"
 #include "guarded.h"
 #include "mount/syscalls.h"
 
@@ -37,6 +43,7 @@
 	8u /* some 250 calls, on each CPU, before the thread that waits must have read them */
 #define RECORD_BYTES_MAX 512u
 #define FILTER_BYTES 256u
+#define RENEW_MS 1000
 #define TRACEPOINT "events/filelock/posix_lock_inode"
 #define NOT_A_LOCK 8u /* FL_ACCESS: asks only (the kernel's filelock.h) */
 
@@ -53,10 +60,13 @@ struct layout {
 struct ring {
 	int fd;
 	struct perf_event_mmap_page *head; /* NULL: none */
+	uint64_t enabled_ns;		   /* the event's time at the last look */
 };
 
 struct fsd_lockrings {
 	struct layout layout;
+	char filter[FILTER_BYTES];
+	uint64_t renew_ms; /* when to look for CPUs that have come online */
 	size_t page_bytes;
 	unsigned count;
 	struct ring rings[];
@@ -269,18 +279,6 @@ void fsd_locktrace_read(struct fsd_locktrace *t)
 	pthread_mutex_unlock(&t->lock);
 }
 
-void fsd_locktrace_wait(struct fsd_locktrace *t, int timeout_ms)
-{
-	struct epoll_event events[16];
-	uint64_t count;
-
-	if (epoll_wait(t->waiter, events, 16, timeout_ms) < 0 && errno != EINTR)
-		return;
-	while (read(t->waker, &count, sizeof(count)) < 0 && errno == EINTR)
-		;
-	fsd_locktrace_read(t);
-}
-
 void fsd_locktrace_wake(struct fsd_locktrace *t)
 {
 	const uint64_t one = 1;
@@ -304,8 +302,7 @@ struct fsd_locktrace *fsd_locktrace_new(void)
 }
 
 /* Not on before it is enabled. 0; -ENODEV: there is no such CPU now; -errno. */
-static int open_ring(struct fsd_lockrings *r, int cpu, const char *filter, int waiter,
-		     struct ring *ring)
+static int open_ring(const struct fsd_lockrings *r, int cpu, int waiter, struct ring *ring)
 {
 	struct perf_event_attr attr = {
 		.type = PERF_TYPE_TRACEPOINT,
@@ -313,6 +310,7 @@ static int open_ring(struct fsd_lockrings *r, int cpu, const char *filter, int w
 		.config = r->layout.id,
 		.sample_period = 1,
 		.sample_type = PERF_SAMPLE_TID | PERF_SAMPLE_TIME | PERF_SAMPLE_RAW,
+		.read_format = PERF_FORMAT_TOTAL_TIME_ENABLED,
 		.use_clockid = 1,
 		.clockid = CLOCK_MONOTONIC,
 		.disabled = 1,
@@ -324,7 +322,7 @@ static int open_ring(struct fsd_lockrings *r, int cpu, const char *filter, int w
 	ring->fd = (int)syscall(SYS_perf_event_open, &attr, -1, cpu, -1, PERF_FLAG_FD_CLOEXEC);
 	if (ring->fd < 0)
 		return -errno;
-	if (ioctl(ring->fd, PERF_EVENT_IOC_SET_FILTER, filter) < 0)
+	if (ioctl(ring->fd, PERF_EVENT_IOC_SET_FILTER, r->filter) < 0)
 		return -errno;
 	map = mmap(NULL, (1 + RING_PAGES) * r->page_bytes, PROT_READ | PROT_WRITE, MAP_SHARED,
 		   ring->fd, 0);
@@ -334,14 +332,19 @@ static int open_ring(struct fsd_lockrings *r, int cpu, const char *filter, int w
 	return epoll_ctl(waiter, EPOLL_CTL_ADD, ring->fd, &event) < 0 ? -errno : 0;
 }
 
+static void close_ring(const struct fsd_lockrings *r, struct ring *ring)
+{
+	if (ring->head)
+		munmap(ring->head, (1 + RING_PAGES) * r->page_bytes);
+	if (ring->fd >= 0)
+		close(ring->fd);
+	*ring = (struct ring){.fd = -1};
+}
+
 static void close_rings(struct fsd_lockrings *r)
 {
-	for (unsigned i = 0; r && i < r->count; i++) {
-		if (r->rings[i].head)
-			munmap(r->rings[i].head, (1 + RING_PAGES) * r->page_bytes);
-		if (r->rings[i].fd >= 0)
-			close(r->rings[i].fd);
-	}
+	for (unsigned i = 0; r && i < r->count; i++)
+		close_ring(r, &r->rings[i]);
 	free(r);
 }
 
@@ -355,16 +358,18 @@ static int open_rings(const char *filter, int waiter, struct fsd_lockrings **out
 	if (!r)
 		return -ENOMEM;
 	r->page_bytes = (size_t)sysconf(_SC_PAGESIZE);
+	r->renew_ms = rlog_clock_ms() + RENEW_MS;
+	snprintf(r->filter, sizeof(r->filter), "%s", filter);
 	rv = read_layout(&r->layout);
 	for (long cpu = 0; cpu < cpus && !rv; cpu++) {
 		struct ring *ring = &r->rings[r->count++];
 
 		ring->fd = -1;
-		rv = open_ring(r, (int)cpu, filter, waiter, ring);
+		rv = open_ring(r, (int)cpu, waiter, ring);
 		if (!rv)
 			opened++;
 		else if (rv == -ENODEV)
-			rv = 0; /* Should it come, its calls are not told. */
+			rv = 0; /* renew() notices when it comes */
 	}
 	if (!rv && !opened)
 		rv = -ENODEV;
@@ -448,6 +453,39 @@ void fsd_locktrace_off(struct fsd_locktrace *t)
 	close_rings(rings);
 }
 
+int fsd_locktrace_check(void)
+{
+	struct fsd_lockrings r = {.filter = "s_dev == 0", .page_bytes = (size_t)sysconf(_SC_PAGESIZE)};
+	const int waiter = epoll_create1(EPOLL_CLOEXEC);
+	struct ring ring = {.fd = -1};
+	int rv = waiter < 0 ? -errno : read_layout(&r.layout);
+
+	if (!rv)
+		rv = open_ring(&r, sched_getcpu(), waiter, &ring);
+	close_ring(&r, &ring);
+	if (waiter >= 0)
+		close(waiter);
+	return rv;
+}
+
+int fsd_locktrace_check_rights(void)
+{
+	struct perf_event_attr attr = {.type = PERF_TYPE_SOFTWARE,
+				       .size = sizeof(attr),
+				       .config = PERF_COUNT_SW_DUMMY,
+				       .disabled = 1};
+	struct layout layout;
+	int fd, rv = read_layout(&layout);
+
+	if (rv)
+		return rv;
+	fd = (int)syscall(SYS_perf_event_open, &attr, -1, sched_getcpu(), -1, PERF_FLAG_FD_CLOEXEC);
+	if (fd < 0)
+		return -errno;
+	close(fd);
+	return 0;
+}
+
 void fsd_locktrace_free(struct fsd_locktrace *t)
 {
 	if (!t)
@@ -459,4 +497,74 @@ void fsd_locktrace_free(struct fsd_locktrace *t)
 		close(t->waker);
 	pthread_mutex_destroy(&t->lock);
 	free(t);
+}
+
+/* ---- waiting, and CPUs that come online --------------------------------------------------------- */
+
+static bool is_running(struct ring *ring)
+{
+	const uint64_t before_ns = ring->enabled_ns;
+	struct {
+		uint64_t count, enabled_ns;
+	} now;
+
+	if (!ring->head || read(ring->fd, &now, sizeof(now)) != sizeof(now))
+		return false;
+	ring->enabled_ns = now.enabled_ns;
+	return now.enabled_ns != before_ns;
+}
+
+/* Gives the CPU a new ring, or none while it is offline. */
+static void replace_ring(struct fsd_locktrace *t, struct fsd_lockrings *r, unsigned cpu)
+{
+	struct ring old = r->rings[cpu], fresh = {.fd = -1};
+
+	if (open_ring(r, (int)cpu, t->waiter, &fresh) || ioctl(fresh.fd, PERF_EVENT_IOC_ENABLE, 0) < 0)
+		close_ring(r, &fresh);
+	if (!old.head && !fresh.head)
+		return;
+	pthread_mutex_lock(&t->lock);
+	if (old.head)
+		read_ring(t, &old);
+	r->rings[cpu] = fresh;
+	t->each(t->ctx, NULL); /* the CPU may have run without a ring */
+	pthread_mutex_unlock(&t->lock);
+	close_ring(r, &old);
+}
+
+/* Only this thread changes the rings, so it may use them without the lock. */
+static void renew(struct fsd_locktrace *t)
+{
+	struct fsd_lockrings *r;
+
+	pthread_mutex_lock(&t->lock);
+	r = t->rings;
+	pthread_mutex_unlock(&t->lock);
+	if (!r || rlog_clock_ms() < r->renew_ms)
+		return;
+	for (unsigned cpu = 0; cpu < r->count; cpu++)
+		if (!is_running(&r->rings[cpu]))
+			replace_ring(t, r, cpu);
+	r->renew_ms = rlog_clock_ms() + RENEW_MS;
+}
+
+void fsd_locktrace_wait(struct fsd_locktrace *t, int timeout_ms)
+{
+	struct epoll_event events[16];
+	uint64_t count;
+	int ready;
+
+	do {
+		const int ms = timeout_ms < 0 || timeout_ms > RENEW_MS ? RENEW_MS : timeout_ms;
+
+		renew(t);
+		ready = epoll_wait(t->waiter, events, 16, ms);
+		if (timeout_ms > 0)
+			timeout_ms -= ms;
+	} while (ready == 0 && timeout_ms != 0);
+	if (ready < 0 && errno != EINTR)
+		return;
+	while (read(t->waker, &count, sizeof(count)) < 0 && errno == EINTR)
+		;
+	fsd_locktrace_read(t);
 }

@@ -12,6 +12,12 @@
 
 struct fsd_locktrace;
 
+/* Would the kernel tell this process of lock calls? Returns 0 or -errno. It attaches to the tracepoint, and detaching
+ * makes the kernel wait for all CPUs. */
+int fsd_locktrace_check(void);
+/* The same without that wait: it checks only that the tracepoint exists, and that this process may watch a whole CPU. */
+int fsd_locktrace_check_rights(void);
+
 /* Off. NULL: out of memory. */
 struct fsd_locktrace *fsd_locktrace_new(void);
 void fsd_locktrace_free(struct fsd_locktrace *t);
@@ -32,7 +38,8 @@ void fsd_locktrace_off(struct fsd_locktrace *t);
  * wait but for another reader. [any thread] */
 void fsd_locktrace_read(struct fsd_locktrace *t);
 
-/* The same, after waiting for a call, or for fsd_locktrace_wake(). Negative: without a limit. */
+/* The same, after waiting for a call, or for fsd_locktrace_wake(). Negative: without a limit.
+ * A CPU that comes online is traced from at most two seconds of waiting later; its calls until then count as lost. */
 void fsd_locktrace_wait(struct fsd_locktrace *t, int timeout_ms);
 /* Who waits goes on, or does not begin to wait the next time. [any thread] */
 void fsd_locktrace_wake(struct fsd_locktrace *t);

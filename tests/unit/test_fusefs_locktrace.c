@@ -9,10 +9,12 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/perf_event.h>
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <sys/wait.h>
@@ -252,6 +254,41 @@ static void what_is_off_tells_nothing(void **state)
 	assert_int_equal(call_count, 1);
 }
 
+/* What the kernel does to the event of a CPU that goes offline. Returns the number of events. */
+static unsigned switch_events_off(void)
+{
+	static const char kind[] = "anon_inode:[perf_event]";
+	char link[32], target[sizeof(kind)];
+	unsigned count = 0;
+
+	for (int i = 0; i < 4096; i++) {
+		snprintf(link, sizeof(link), "/proc/self/fd/%d", i);
+		if (readlink(link, target, sizeof(target)) == sizeof(kind) - 1 &&
+		    !memcmp(target, kind, sizeof(kind) - 1))
+			count += ioctl(i, PERF_EVENT_IOC_DISABLE, 0) == 0;
+	}
+	return count;
+}
+
+static void calls_are_told_again_after_a_processor_was_offline(void **state)
+{
+	unsigned events;
+
+	switch_on();
+	fsd_locktrace_wait(trace, 1100);
+	assert_int_equal(lost_count, 0); /* events that work are left alone */
+	events = switch_events_off();
+	assert_true(events > 0);
+	for (unsigned i = 0; i < 300 && lost_count < events; i++)
+		fsd_locktrace_wait(trace, 100);
+	assert_int_equal(lost_count, events);
+	assert_int_equal(lock(F_WRLCK, BYTE), 0);
+	assert_int_equal(lock(F_UNLCK, BYTE), 0);
+	fsd_locktrace_read(trace);
+	assert_int_equal(call_count, 2);
+	assert_int_equal(switch_events_off(), events);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -263,6 +300,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(calls_without_room_are_told_as_lost, begin, end),
 		cmocka_unit_test_setup_teardown(attempts_to_write_are_told, begin, end),
 		cmocka_unit_test_setup_teardown(what_is_off_tells_nothing, begin, end),
+		cmocka_unit_test_setup_teardown(calls_are_told_again_after_a_processor_was_offline,
+						begin, end),
 	};
 
 	return cmocka_run_group_tests(tests, setup, teardown);
