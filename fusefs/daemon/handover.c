@@ -58,9 +58,22 @@ static int transfer(struct fsd *fs, const char *why)
 	return rv == -EALREADY ? 0 : rv;
 }
 
+static bool reaches_a_voter(struct fsd *fs)
+{
+	struct rlog_status status;
+
+	rlog_status(wrep_log(fs->wrep), &status);
+	for (unsigned i = 0; i < status.member_count; i++)
+		if (status.members[i].role == RLOG_VOTER && status.members[i].connected &&
+		    status.members[i].id != fs->identity.node)
+			return true;
+	return false;
+}
+
 void fsd_hand_over(struct fsd *fs, const char *why)
 {
-	int rv = leads_others(fs) ? transfer(fs, why) : 0;
+	/* The last node of a cluster that is shut down has no successor to wait for. */
+	int rv = leads_others(fs) && reaches_a_voter(fs) ? transfer(fs, why) : 0;
 
 	if (rv)
 		fsd_log('W', "leadership was not handed over error=%s: the others elect a leader",
