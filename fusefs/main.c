@@ -94,6 +94,12 @@ static const struct {
 	 "                               up, or its disk is full; 5 removed from the cluster; 6 a database is damaged; 7 one\n"
 	 "                               is held up by a reader; 8 a certificate is due for renewal; 9 a database\n"
 	 "                               cannot be opened; 10 a request has been stuck for 10 s\n"},
+	{"doctor", fsd_cmd_doctor,
+	 "  dqlitefs doctor [--data DIR] [--json]                what this machine offers a node, which paths a mount\n"
+	 "                               would take, their cost, and the remedy. Changes nothing.\n"
+	 "                               Exit code 1 if a node cannot run here, or not as this user\n"
+	 "      --data DIR               the data directory to test; it need not exist yet\n"
+	 "                               (default /var/lib/dqlitefs)\n"},
 	{"events", fsd_cmd_events,
 	 "  dqlitefs events MOUNTPOINT [--recent] [--json]       what happens, a line each, until you end it: the\n"
 	 "                               lead, members, databases, damage, a full disk\n"

@@ -15,6 +15,7 @@
 /* argv[0] is the subcommand's name. */
 int fsd_cmd_archive(int argc, char **argv);
 int fsd_cmd_backup(int argc, char **argv);
+int fsd_cmd_doctor(int argc, char **argv);
 int fsd_cmd_drain(int argc, char **argv);
 int fsd_cmd_events(int argc, char **argv);
 int fsd_cmd_export(int argc, char **argv);

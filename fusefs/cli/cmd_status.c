@@ -117,6 +117,18 @@ static void print_fetch(json_t *fetch)
 	       number_of(fetch, "compared_bytes") >> 20, number_of(fetch, "fetched_bytes") >> 20);
 }
 
+/* An older daemon does not report them. */
+static void print_paths(json_t *paths)
+{
+	char shm[FSD_SHOWN_SIZE], fuse[FSD_SHOWN_SIZE], log[FSD_SHOWN_SIZE];
+
+	if (json_is_object(paths))
+		printf("paths    -shm %s, FUSE over %s, log by %s, %slock tracepoint\n",
+		       fsd_client_text(paths, "shm", shm), fsd_client_text(paths, "fuse", fuse),
+		       fsd_client_text(paths, "log", log),
+		       json_is_true(json_object_get(paths, "lock_tracepoint")) ? "" : "no ");
+}
+
 static void print_trouble(json_t *status)
 {
 	json_t *failure = json_object_get(status, "cannot_open");
@@ -157,6 +169,7 @@ static void print_node(json_t *status)
 	print_follow(json_object_get(status, "follow_writer"),
 		     !strcmp(fsd_client_text(status, "role", a), "leader"));
 	print_format(json_object_get(status, "format"));
+	print_paths(json_object_get(status, "paths"));
 	if (json_is_true(json_object_get(status, "disk_full")))
 		printf("disk     FULL: this node falls behind, or refuses commits; make room\n");
 	if (json_is_true(json_object_get(status, "removed")))

@@ -10,6 +10,8 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "daemon/probe.h"
+#include "daemon/probe_data.h"
 #include "mount/guard.h"
 #include "mount/mountinfo.h"
 #include "mount/place.h"
@@ -550,18 +552,51 @@ static int choose_paths(struct fsd_start *st, const char *no_passthrough)
 	return fsd_kernel_uring(fs->cached_shm ? FSD_USE_OFF : o->uring, &fs->uring, st->errmsg);
 }
 
+/* Refuses by the first finding that rules a node out, and empties the list. With `tolerates`, each is a warning. */
+static int judge(struct fsd_start *st, struct fsd_findings *f, bool tolerates)
+{
+	const unsigned count = f->count;
+
+	f->count = 0;
+	for (const struct fsd_finding *one = f->all; one < f->all + count; one++) {
+		if (one->verdict != FSD_FOUND_MISSING)
+			continue;
+		if (!tolerates)
+			return fsd_fail(st->errmsg, -EOPNOTSUPP, "%s: %s", one->found, one->remedy);
+		fsd_log('W', "%s: %s", one->found, one->remedy);
+	}
+	return 0;
+}
+
+static int check_machine(struct fsd_start *st, struct fsd_findings *f)
+{
+	struct fsd_fuse_support fuse;
+	int rv;
+
+	fsd_probe_needs(f, &fuse);
+	if ((rv = judge(st, f, false)) || (rv = check_mountpoint(st)) || (rv = check_paths(st)))
+		return rv;
+	fsd_probe_data_place(f, st->data);
+	if ((rv = judge(st, f, false)) || (rv = check_nesting(st)) || (rv = check_data(st)) ||
+	    (rv = check_identity(st)))
+		return rv;
+	/* A node that has run here before still starts: it may hold the only copy of its data. */
+	fsd_probe_capabilities(f);
+	fsd_probe_data_features(f, st->data);
+	rv = judge(st, f, st->has_raft);
+	return rv ? rv : choose_paths(st, fuse.no_passthrough);
+}
+
+/* The network comes last: asking the cluster can already make this node a member again. */
 int fsd_start_check(struct fsd_start *st)
 {
+	struct fsd_findings *findings = calloc(1, sizeof(*findings));
 	struct fsd *fs = st->fs;
-	const char *no_passthrough;
-	int rv = 0;
+	int rv = findings ? check_machine(st, findings)
+			  : fsd_fail(st->errmsg, -ENOMEM, "out of memory");
 
-	if (geteuid() != 0)
-		return fsd_fail(st->errmsg, -EPERM, "mount needs root: run it with sudo");
-	if ((rv = fsd_kernel_check(&no_passthrough, st->errmsg)) || (rv = check_mountpoint(st)) ||
-	    (rv = check_paths(st)) || (rv = check_nesting(st)) || (rv = check_data(st)) ||
-	    (rv = check_identity(st)) || (rv = check_network(st)) ||
-	    (rv = choose_paths(st, no_passthrough)))
+	free(findings);
+	if (rv)
 		return rv;
 	fs->shm_fd = fsd_kernel_tmpfs(st->errmsg);
 	if (fs->shm_fd < 0)
@@ -570,5 +605,6 @@ int fsd_start_check(struct fsd_start *st)
 	fs->data_path = strdup(st->data);
 	if (!fs->mountpoint || !fs->data_path)
 		return fsd_fail(st->errmsg, -ENOMEM, "out of memory");
-	return fsd_session_prepare(fs, &fsd_ops, st->options->mount_options, st->errmsg);
+	rv = fsd_session_prepare(fs, &fsd_ops, st->options->mount_options, st->errmsg);
+	return rv ? rv : check_network(st);
 }

@@ -38,6 +38,7 @@
 #include "daemon/follow.h"
 #include "daemon/handover.h"
 #include "daemon/hasty.h"
+#include "daemon/probe.h"
 #include "daemon/questions.h"
 #include "daemon/vitals.h"
 #include "daemon/wish.h"
@@ -310,6 +311,7 @@ static json_t *answer_status(struct fsd *fs, const json_t *request)
 	json_t *status = node_json(fs, json_is_true(json_object_get(request, "ask")));
 
 	json_object_update_new(status, fsd_vitals_json(fs->vitals));
+	json_object_set_new(status, "paths", fsd_paths_in_use(fs));
 	if (!brief)
 		json_object_update_new(status, json_pack("{s:o, s:{s:o, s:o}}", "databases", databases,
 						 "files", "count", fsd_number_json(files.count),

@@ -201,6 +201,20 @@ static int check_libfuse_uring(char why[RLOG_ERRMSG_SIZE])
 	return -EOPNOTSUPP;
 }
 
+int fsd_kernel_uring_check(char why[RLOG_ERRMSG_SIZE])
+{
+	const int rv = check_libfuse_uring(why);
+
+	if (rv || is_uring_enabled() || !access(ENABLE_URING, W_OK))
+		return rv;
+	snprintf(why, RLOG_ERRMSG_SIZE, "%s",
+		 access(ENABLE_URING, F_OK)
+			 ? "this kernel has no FUSE over io_uring; boot Linux 6.14 or newer"
+			 : "FUSE over io_uring is switched off; write Y to " ENABLE_URING
+			   " on the host");
+	return -EOPNOTSUPP;
+}
+
 int fsd_kernel_uring(enum fsd_use wish, bool *use, char errmsg[FSD_ERRMSG_SIZE])
 {
 	char why[RLOG_ERRMSG_SIZE];

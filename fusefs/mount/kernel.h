@@ -4,6 +4,7 @@
 
 #include <stdbool.h>
 #include "node/errmsg.h"
+#include "raftlog.h"
 
 /* Whether to use a kernel feature that has a fallback: where it exists, always (or fail), or never. */
 enum fsd_use { FSD_USE_AUTO, FSD_USE_ON, FSD_USE_OFF };
@@ -11,6 +12,9 @@ enum fsd_use { FSD_USE_AUTO, FSD_USE_ON, FSD_USE_OFF };
 /* Is /dev/fuse there, and may this process make a FUSE file system? 0, or -errno with one line. `*no_passthrough`
  * gets NULL if FUSE passthrough can be used, or else the cause and the remedy, as a constant string. */
 int fsd_kernel_check(const char **no_passthrough, char errmsg[FSD_ERRMSG_SIZE]);
+
+/* Would fsd_kernel_uring() find FUSE over io_uring usable? Changes nothing. 0, or -errno with "cause; remedy". */
+int fsd_kernel_uring_check(char why[RLOG_ERRMSG_SIZE]);
 
 /* Can requests go over io_uring, as they shall but with FSD_USE_OFF? Where the kernel has it switched off, this switches
  * it on. `*use` gets the answer; 0, or -errno with one line when FSD_USE_ON was asked for and cannot be. */

@@ -47,6 +47,11 @@ static int deliver_one(struct rlog_server *s, uint64_t index)
 	return 0;
 }
 
+static bool was_handed_over(const struct rlog_server *s)
+{
+	return s->now < s->transfer_until_ms && s->transfer_result == 0;
+}
+
 static void tell_view(struct rlog_server *s)
 {
 	struct rlog_view view = {.term = s->raft.current_term, .ready = rlog_server_ready(s)};
@@ -65,7 +70,8 @@ static void tell_view(struct rlog_server *s)
 				     (unsigned long long)view.leader_id, address,
 				     (unsigned long long)view.term);
 	else if (view.role != RLOG_LEADER && s->view.role == RLOG_LEADER)
-		rlog_server_log_lead(s, 'W', "this node no longer leads term=%llu",
+		rlog_server_log_lead(s, was_handed_over(s) ? 'I' : 'W',
+				     "this node no longer leads term=%llu",
 				     (unsigned long long)view.term);
 	s->view = view;
 	s->cb.view(s->ctx, &view);
