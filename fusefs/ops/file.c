@@ -30,10 +30,20 @@ static void flush_again(fuse_req_t req, const struct fsd_again *a)
 	fsd_op_flush(req, a->parent, &fi);
 }
 
-/* A file that was made here may have to be told to the other nodes when it is closed, whoever has got the lead since. */
-static struct fsd_again *keep_flush(fuse_req_t req, const struct fuse_file_info *fi)
+static void fsync_again(fuse_req_t req, const struct fsd_again *a)
 {
-	return fsd_again_within(req, &(struct fsd_again){.run = flush_again, .fi = *fi}, "");
+	struct fuse_file_info fi = a->fi;
+
+	fsd_op_fsync(req, a->parent, 0, &fi);
+}
+
+/* A file that was made here may have to be told to the other nodes when it is closed or synced, whoever has got the lead
+ * since. */
+static struct fsd_again *keep_flush(fuse_req_t req, const struct fuse_file_info *fi, bool syncs)
+{
+	const struct fsd_again a = {.run = syncs ? fsync_again : flush_again, .fi = *fi};
+
+	return fsd_again_within(req, &a, "");
 }
 
 /* Closing a descriptor, and fsync: both may be a commit (walrepl's txn/unjournaled.c). */
@@ -59,9 +69,10 @@ static void sync_or_flush(fuse_req_t req, struct fuse_file_info *fi,
 		return;
 	pend->op.tid = pend->tid;
 	pend->op.reads = fi->fh & FSD_FH_READS;
-	if (!pend->again && !pend->op.reads && call == wrep_file_flush &&
-	    wrep_file_is_ordinary(file))
-		pend->again = keep_flush(req, fi);
+	if (!pend->again &&
+	    (call == wrep_file_sync ? wrep_file_kind(file) == WREP_LOCAL
+				    : !pend->op.reads && wrep_file_is_ordinary(file)))
+		pend->again = keep_flush(req, fi, call == wrep_file_sync);
 	fsd_pend_end(fs, pend, call(file, &pend->op));
 }
 

@@ -1,6 +1,7 @@
-/* A descriptor of an application is closed. */
+/* An application closes a descriptor, or calls fsync. */
 #include <errno.h>
 #include <fcntl.h>
+#include <unistd.h>
 #include "base/report.h"
 #include "db/db.h"
 #include "db/local.h"
@@ -56,16 +57,19 @@ static int close_again(struct wrep_postponed *r)
 	return wrep_file_flush(r->file, r->op);
 }
 
-/* A file that was made and is closed without content: `touch`, or a mark. */
-static int flush_local(struct wrep_file *f, struct wrep_op *op)
+static int sync_again(struct wrep_postponed *r)
 {
-	const struct wrep_postponed then = {.again = close_again, .flags = O_RDWR};
-	int rc =
-		op->reads || !wrep_undecided_is_replicated(f) ? 0 : wrep_become(f, &then, NULL, op);
+	return wrep_file_sync(r->file, r->op);
+}
 
-	/* Made while this node led, or by an SQLite. Where it still leads no other node may know of the file. */
-	if (rc == -EROFS && !wrep_writers_may_go_on(f->w))
-		return 0;
+/* A new file is closed or synced without content: `touch`, or a mark. It is created on all nodes, then `again` is called.
+ * -EROFS where another node leads: the mount repeats the request when this one does. */
+static int replicate_empty(struct wrep_file *f, int (*again)(struct wrep_postponed *r),
+			   struct wrep_op *op)
+{
+	const struct wrep_postponed then = {.again = again, .flags = O_RDWR};
+	int rc = wrep_become(f, &then, NULL, op);
+
 	if (rc < 0)
 		wrep_local_refused(f);
 	return rc;
@@ -102,8 +106,8 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op)
 	db = f->db;
 	if (f->kind == WREP_STRAY)
 		return wrep_stray_flush(f, op);
-	if (f->kind == WREP_LOCAL)
-		return flush_local(f, op);
+	if (f->kind == WREP_LOCAL && !op->reads && wrep_undecided_is_replicated(f))
+		return replicate_empty(f, close_again, op);
 	if (f->kind != WREP_SHM && f->kind != WREP_DB)
 		return 0;
 	if (f->kind == WREP_DB && !op->reads)
@@ -117,4 +121,15 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op)
 	}
 	wrep_txn_unlock(db);
 	return tells && !rc ? wrep_propose_attr(db, &times, op) : rc;
+}
+
+int wrep_file_sync(struct wrep_file *f, struct wrep_op *op)
+{
+	f = wrep_file_now(f);
+	if (f->kind == WREP_LOCAL && wrep_undecided_is_replicated(f))
+		return replicate_empty(f, sync_again, op);
+	if (f->kind == WREP_STRAY || f->kind == WREP_LOCAL)
+		return fsync(f->fd) < 0 ? -errno : 0;
+	/* What counts of a side file is in the Raft log. */
+	return f->kind == WREP_DB ? wrep_unjournaled_sync(f, op) : 0;
 }

@@ -557,19 +557,12 @@ static bool is_writer(struct wrep_db *db, pid_t tid)
 	return holder && holder == wrep_users_process_of(db, tid);
 }
 
-int wrep_file_sync(struct wrep_file *f, struct wrep_op *op)
+int wrep_unjournaled_sync(struct wrep_file *f, struct wrep_op *op)
 {
-	struct wrep_unjournaled *d;
-	struct wrep_db *db;
+	struct wrep_db *db = f->db;
+	struct wrep_unjournaled *d = &db->unjournaled;
 	int rc = 0;
 
-	f = wrep_file_now(f);
-	db = f->db;
-	if (f->kind == WREP_STRAY || f->kind == WREP_LOCAL)
-		return fsync(f->fd) < 0 ? -errno : 0;
-	if (f->kind != WREP_DB)
-		return 0; /* what counts of it is in the Raft log */
-	d = &db->unjournaled;
 	wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
 	if (f->lost || wrep_losses_tell(f, op->tid))

@@ -26,6 +26,8 @@ int wrep_unjournaled_put_off(struct wrep_db *db, struct wrep_op *op) REQUIRES(db
 bool wrep_unjournaled_tick(struct wrep_db *db);
 /* Is what waits for Raft a session that nobody's call waits for? db->lock held. */
 bool wrep_unjournaled_is_ending(const struct wrep_db *db);
+/* wrep_file_sync() of a database file or a replicated regular file. No lock held. */
+int wrep_unjournaled_sync(struct wrep_file *f, struct wrep_op *op);
 /* A process closes the database file, which it, or another that left it the descriptor, may have
  * written. As wrep_file_flush(). */
 int wrep_unjournaled_flush(struct wrep_db *db, struct wrep_file *f, struct wrep_op *op)
