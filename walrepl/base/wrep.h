@@ -26,6 +26,7 @@ struct wrep_exclusive;
 struct wrep_quiesce;
 struct wrep_replicated;
 struct wrep_page_server;
+struct wrep_promotion;
 struct wrep_unseen;
 
 /* What lower floors ask of upper ones: the only calls that go up. replica.c hands them down at open. */
@@ -101,6 +102,7 @@ struct wrep {
 	struct wrep_db *by_name, *by_id;
 	struct wrep_dir *dirs; /* by path */
 	uint64_t names_index;
+	_Atomic uint64_t dir_changes; /* see wrep_dir_changes() */
 	bool has_xattrs; /* something has, or had since the start, extended attributes */
 	struct wrep_dir *retired_dirs;	   /* while a fetch goes on */
 	unsigned top_dirs;		   /* directories at the top */
@@ -161,6 +163,9 @@ struct wrep {
 	struct wrep_quiesce *quiesce;
 	bool records;	      /* a work is queued that records what waits */
 	uint64_t recorded_ms; /* when the last one did */
+
+	/* ---- changed by file/ ---- */
+	struct wrep_promotion *promotions; /* `lock`; promotion.c: those under way */
 
 	/* ---- changed by repair/ replica.c ---- */
 	struct wrep_scrub *scrub;

@@ -178,7 +178,7 @@ static int open_locked(struct wrep_locals *l, struct wrep_file *f, int flags, bo
 {
 	struct wrep_local *one = f->local;
 
-	if (one->displaced || atomic_load(&f->became))
+	if (one->displaced || atomic_load(&f->became) || (one->frozen && (flags & O_TRUNC)))
 		return -ESTALE;
 	if (f->fd < 0) {
 		if (one->gone)
@@ -457,15 +457,20 @@ int wrep_local_truncate(struct wrep_file *f, uint64_t size)
 int wrep_local_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off)
 {
 	struct wrep_locals *l = f->w->locals;
-	bool is_mine;
-	int rc;
+	int rc = 0;
 
 	pthread_mutex_lock(&l->lock);
-	is_mine = !atomic_load(&f->became);
-	f->local->writes += is_mine;
+	if (atomic_load(&f->became))
+		rc = -EAGAIN;
+	else if (f->local->displaced)
+		rc = -ESTALE;
+	else if (f->local->frozen)
+		rc = -EBUSY;
+	else
+		f->local->writes++;
 	pthread_mutex_unlock(&l->lock);
-	if (!is_mine)
-		return -EAGAIN;
+	if (rc)
+		return rc;
 	rc = wrep_write_all(f->fd, buf, len, off);
 	pthread_mutex_lock(&l->lock);
 	f->local->writes--;

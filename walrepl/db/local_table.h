@@ -13,9 +13,10 @@ struct wrep_local {
 	struct wrep_file *file;
 	char *path;
 	bool gone;	   /* its name is, or another file has it */
-	bool displaced;	   /* by a database, while it was empty: nobody is to go on with it */
+	bool displaced;	   /* by a database: nobody is to go on with it */
 	bool told;	   /* a line says that a write to it was refused */
 	bool refused;	   /* it was to be on all nodes, and is not: see wrep_local_refused() */
+	bool frozen;	   /* its content is being copied: see wrep_local_freeze() */
 	bool by_sqlite;	   /* one has it open */
 	int reserved;	   /* a mounted descriptor by which RESERVED is held, or -1 */
 	unsigned opens;	   /* of applications */

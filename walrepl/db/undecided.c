@@ -245,6 +245,47 @@ void wrep_local_yield(struct wrep *w, const char *name, bool replaced)
 		log_hidden(w, name);
 }
 
+int wrep_local_freeze(struct wrep_file *f)
+{
+	struct wrep_locals *l = f->w->locals;
+	bool is_busy;
+
+	pthread_mutex_lock(&l->lock);
+	is_busy = f->local->writes || f->local->frozen;
+	f->local->frozen |= !is_busy;
+	pthread_mutex_unlock(&l->lock);
+	return is_busy ? -EBUSY : 0;
+}
+
+void wrep_local_thaw(struct wrep_file *f)
+{
+	struct wrep_locals *l = f->w->locals;
+
+	pthread_mutex_lock(&l->lock);
+	f->local->frozen = false;
+	pthread_mutex_unlock(&l->lock);
+}
+
+int wrep_local_hand_over(struct wrep_file *f, struct wrep_file *successor,
+			 wrep_local_adopt_fn *adopt)
+{
+	struct wrep_locals *l = f->w->locals;
+	struct wrep_local *one = f->local;
+	int rc = 0;
+
+	pthread_mutex_lock(&l->lock);
+	if (!one->gone && unlinkat(l->fd, one->path, 0) < 0 && errno != ENOENT)
+		rc = -errno;
+	if (!rc && !atomic_load(&f->became)) {
+		wrep_local_take_out(l, one);
+		one->displaced = !successor;
+		if (successor)
+			turn_into(f, successor, adopt);
+	}
+	pthread_mutex_unlock(&l->lock);
+	return rc;
+}
+
 void wrep_local_refused(struct wrep_file *f)
 {
 	struct wrep_locals *l = f->w->locals;

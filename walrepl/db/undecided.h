@@ -38,6 +38,16 @@ bool wrep_local_becomes(struct wrep_file *db, wrep_local_adopt_fn *adopt, int *r
  * `replaced` gone, and with it the side files that SQLite has made for it. [applier] */
 void wrep_local_yield(struct wrep *w, const char *name, bool replaced);
 
+/* The content of `f` is about to be copied to a replicated file (file/promotion.c), and must not change until
+ * wrep_local_thaw(). The kernel holds back write(2) and truncation during a rename. What it lets through is refused:
+ * the writeback of a mapping with -EBUSY, an open with O_TRUNC with -ESTALE. 0; -EBUSY: a write is under way. */
+int wrep_local_freeze(struct wrep_file *f);
+void wrep_local_thaw(struct wrep_file *f);
+/* The copy is committed under its final name: `f` loses its own. Its open handles continue with `successor`, whose
+ * database is locked and pinned; with NULL they are revoked. 0, or -errno and nothing has changed. */
+int wrep_local_hand_over(struct wrep_file *f, struct wrep_file *successor,
+			 wrep_local_adopt_fn *adopt);
+
 /* It was to be on all nodes, which was refused, or nobody knows of: if it is still without content when the last application
  * closes it, its name goes. */
 void wrep_local_refused(struct wrep_file *f);

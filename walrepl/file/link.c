@@ -3,6 +3,8 @@
  * In the state it is a file without content. Of its backing file nothing counts but owner and times, so a restart, and a
  * node that fetches, have the rest from the manifest.
  */
+#include "file/link.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -31,12 +33,30 @@ static bool is_taken(struct wrep *w, const char *name)
 	return is;
 }
 
+int wrep_link_create(struct wrep *w, const struct wrep_link *link, const struct wrep_new_file *as,
+		     struct wrep_op *op)
+{
+	struct wrep_entry e = {.type = WREP_ENTRY_CREATE, .plain = true};
+
+	if (!wrep_writers_may_go_on(w))
+		return -EROFS;
+	op->file = NULL;
+	op->state = WREP_OP_CREATE;
+	snprintf(e.name, sizeof e.name, "%s", link->name);
+	e.mode = 0777;
+	e.uid = as->uid;
+	e.gid = as->gid;
+	e.mtime_ns = (int64_t)link->mtime.tv_sec * 1000000000 + link->mtime.tv_nsec;
+	e.target = link->target;
+	e.target_bytes = (uint32_t)strlen(link->target);
+	return wrep_propose(w, NULL, &e, O_EXCL, op);
+}
+
 int wrep_symlink(struct wrep *w, const char *target, const char *name,
 		 const struct wrep_new_file *as, struct wrep_op *op)
 {
-	struct wrep_entry e = {.type = WREP_ENTRY_CREATE, .plain = true};
+	struct wrep_link link = {.name = name, .target = target};
 	char base[WREP_PATH_MAX + 1];
-	struct timespec now;
 	enum wrep_kind kind;
 
 	if (is_taken(w, name))
@@ -49,19 +69,8 @@ int wrep_symlink(struct wrep *w, const char *target, const char *name,
 		return wrep_local_symlink(w, name, target, as);
 	if (kind != WREP_DB || !w->config.replicates_files)
 		return -EPERM;
-	if (!wrep_writers_may_go_on(w))
-		return -EROFS;
-	op->file = NULL;
-	op->state = WREP_OP_CREATE;
-	snprintf(e.name, sizeof e.name, "%s", name);
-	e.mode = 0777;
-	e.uid = as->uid;
-	e.gid = as->gid;
-	clock_gettime(CLOCK_REALTIME, &now);
-	e.mtime_ns = (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
-	e.target = target;
-	e.target_bytes = (uint32_t)strlen(target);
-	return wrep_propose(w, NULL, &e, O_EXCL, op);
+	clock_gettime(CLOCK_REALTIME, &link.mtime);
+	return wrep_link_create(w, &link, as, op);
 }
 
 int wrep_file_readlink(struct wrep_file *f, char target[WREP_LINK_MAX + 1])

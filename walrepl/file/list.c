@@ -9,6 +9,7 @@
 #include "db/seen.h"
 #include "db/stray.h"
 #include "db/table.h"
+#include "file/promotion.h"
 #include "txn/super_journal.h"
 
 struct each_in {
@@ -49,7 +50,7 @@ int wrep_list(struct wrep *w, const char *path, int (*each)(void *arg, const cha
 			f = wrep_db_seen(all[i], k);
 			pthread_mutex_unlock(&all[i]->lock);
 			name = f ? wrep_dir_name_in(f->name, path) : NULL;
-			if (name)
+			if (name && !wrep_promotion_is_staging(f->name))
 				stop = each(arg, name);
 			wrep_file_unref(f);
 		}

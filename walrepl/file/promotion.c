@@ -1,145 +1,351 @@
-/* Many programs write a lock file, which is this node's alone (db/local.h), and rename it to what it locks: git does, for
- * each of its files. So that the name changes from one content to the other at once, on every node:
+/* Many programs write a lock file, which is local to this node (db/local.h), and rename it over the file that it
+ * locks: git does, for each of its files. The target changes from one content to the other at once, on every node:
  *
- *   1. the local file is emptied, what it held being kept in memory, and becomes an ordinary file by a CREATE entry, as
- *      any empty one does (file/becoming.c)
- *   2. what it held is written, and committed
- *   3. the file is renamed, which replaces what has the name
+ *   1. a CREATE entry makes a staging file, which no listing shows
+ *   2. the content of the local file is written to the staging file, and committed
+ *   3. a RENAME entry gives the staging file the target's name
+ *   4. the local file loses its name, and its open handles continue with the replicated file
  *
- * When a step fails the file has its content again, and its former name.
+ * The local file is only read until step 3 has taken effect. After a failure or a crash at any earlier step it is
+ * intact, and the rename can be repeated.
+ *
+ * A staging name holds the node's id and the lowest slot that no other promotion of this node uses. A staging file
+ * that could not be removed (leadership moved, the daemon died) is therefore met again, and removed, by the next
+ * promotion in that slot.
  */
 #include "file/promotion.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include "base/io.h"
+#include "base/report.h"
 #include "db/db.h"
+#include "db/files.h"
 #include "db/local.h"
+#include "db/pin.h"
+#include "db/table.h"
+#include "db/undecided.h"
+#include "db/users.h"
 #include "file/becoming.h"
+#include "file/link.h"
 #include "names/rename.h"
+#include "record/entry.h"
+#include "txn/proposal.h"
 #include "txn/unjournaled.h"
 
-#define BYTES_MAX (64u << 20) /* in memory */
+#define BYTES_MAX (64u << 20) /* the content is held in memory */
+#define STAGING_PREFIX ".~dqlitefs-staging-"
+#define STAGING_SIZE 64
 
-struct promotion {
-	struct wrep_op op;	 /* first */
-	struct wrep_op *asked;	 /* the rename */
-	struct wrep_file *local; /* a reference; open until it has become the other */
-	uint8_t *content;
-	size_t len;
-	struct wrep_attr times; /* it keeps them */
+struct wrep_promotion {
+	struct wrep_op op;     /* first; of the step that is under way */
+	struct wrep_op *asked; /* the rename */
+	struct wrep *w;
+	struct wrep_promotion *next; /* w->lock; in ascending order of slots */
+	unsigned slot;
+	char staging[STAGING_SIZE];
+	struct wrep_file *local;  /* a reference; frozen */
+	struct stat st;		  /* of the local file */
+	char *content;		  /* st_size bytes and a NUL; of a symbolic link its target */
+	struct wrep_file *staged; /* a reference, from step 1 on */
+	int error;		  /* why it failed, while the staging file is removed */
 	unsigned flags;
 	char to[];
 };
 
-static void end(struct promotion *p, int result)
+typedef void step_fn(struct wrep_op *op, int result);
+
+/* The op for the next call, whose result `step` gets. */
+static struct wrep_op *then(struct wrep_promotion *p, step_fn *step)
 {
-	if (result != WREP_PENDING)
-		p->asked->done(p->asked, result);
+	p->op = (struct wrep_op){.done = step, .in_vain = p->asked->in_vain};
+	return &p->op;
+}
+
+/* `rc` is what a call with then()'s op returned. `p` may be freed afterwards. */
+static void proceed(struct wrep_promotion *p, int rc)
+{
+	if (rc != WREP_PENDING)
+		p->op.done(&p->op, rc);
+}
+
+/* ---- staging names ------------------------------------------------------------------------------- */
+
+bool wrep_promotion_is_staging(const char *path)
+{
+	return strncmp(path, STAGING_PREFIX, strlen(STAGING_PREFIX)) == 0;
+}
+
+static void take_slot(struct wrep_promotion *p)
+{
+	struct wrep_promotion **at = &p->w->promotions;
+
+	pthread_mutex_lock(&p->w->lock);
+	for (; *at && (*at)->slot == p->slot; at = &(*at)->next)
+		p->slot++;
+	p->next = *at;
+	*at = p;
+	pthread_mutex_unlock(&p->w->lock);
+	snprintf(p->staging, sizeof p->staging, STAGING_PREFIX "%" PRIx64 "-%u", p->w->node_id,
+		 p->slot);
+}
+
+static void free_slot(struct wrep_promotion *p)
+{
+	struct wrep_promotion **at = &p->w->promotions;
+
+	pthread_mutex_lock(&p->w->lock);
+	while (*at != p)
+		at = &(*at)->next;
+	*at = p->next;
+	pthread_mutex_unlock(&p->w->lock);
+}
+
+/* ---- the end ------------------------------------------------------------------------------------- */
+
+static void finish(struct wrep_promotion *p, int result)
+{
+	struct wrep_op *asked = p->asked;
+
+	free_slot(p);
+	wrep_local_thaw(p->local);
 	wrep_file_unref(p->local);
+	wrep_file_unref(p->staged);
 	free(p->content);
 	free(p);
+	asked->done(asked, result);
 }
 
-/* 3. It is committed, or not: then it has what it held as something that is yet to be. */
+static void create_staging(struct wrep_promotion *p);
+
+static void staging_removed(struct wrep_op *op, int result)
+{
+	struct wrep_promotion *p = (struct wrep_promotion *)op;
+
+	if (p->error || result)
+		finish(p, p->error ? p->error : result);
+	else
+		create_staging(p);
+}
+
+static void staging_found(struct wrep_op *op, int result)
+{
+	struct wrep_promotion *p = (struct wrep_promotion *)op;
+	struct wrep_file *f = op->file;
+
+	if (result) {
+		staging_removed(op, result);
+		return;
+	}
+	const struct wrep_entry e = {.type = WREP_ENTRY_UNLINK, .db_id = f->db->id};
+
+	wrep_file_release(f, false);
+	result = wrep_propose(p->w, f->db, &e, 0, then(p, staging_removed));
+	wrep_file_unref(f);
+	proceed(p, result);
+}
+
+/* An UNLINK entry names a file by its id. After a RENAME with an unknown outcome that id may be the target's. So a
+ * CREATE entry, which follows any such RENAME in the log, first finds out which file has the staging name. */
+static void remove_staging(struct wrep_promotion *p)
+{
+	const struct wrep_new_file as = {.mode = 0600, .flags = O_RDONLY};
+
+	proceed(p, wrep_database_create(p->w, p->staging, &as, true, then(p, staging_found)));
+}
+
+/* There is a staging file, or there may be one. */
+static void fail(struct wrep_promotion *p, int error)
+{
+	p->error = error;
+	if (wrep_leads(p->w))
+		remove_staging(p);
+	else
+		finish(p, error);
+}
+
+/* Before step 3 an unknown outcome concerns the staging file alone. If a change of the leader caused it, the rename is
+ * refused like any other request on a follower, and the mount repeats it. */
+static int staging_error(struct wrep_promotion *p, int error)
+{
+	return error == -EIO && !wrep_leads(p->w) ? -EROFS : error;
+}
+
+/* ---- the steps, last to first -------------------------------------------------------------------- */
+
+static void adopt_handle(struct wrep_file *f, bool internal)
+{
+	int rc = wrep_db_pin(f->db, true); /* it is pinned already */
+
+	assert(!rc);
+	if (!internal)
+		wrep_users_add(f->db);
+}
+
+/* Step 4. A database gets a new incarnation when it is renamed, so handles of the local file are revoked then. */
+static int hand_over(struct wrep_promotion *p)
+{
+	struct wrep_db *db = p->staged->db;
+	bool continues;
+	int rc;
+
+	pthread_mutex_lock(&db->lock);
+	continues = db->files[WREP_DB] == p->staged && wrep_db_pin(db, true) == 0;
+	rc = wrep_local_hand_over(p->local, continues ? p->staged : NULL, adopt_handle);
+	if (continues)
+		wrep_db_unpin(db);
+	pthread_mutex_unlock(&db->lock);
+	if (!rc)
+		return 0;
+	wrep_logf(p->w, 'E',
+		  "a renamed file keeps its previous name too; remove that name name=%s to=%s "
+		  "error=\"%s\"",
+		  p->local->name, p->to, strerror(-rc));
+	return -EIO;
+}
+
+static void renamed(struct wrep_op *op, int result)
+{
+	struct wrep_promotion *p = (struct wrep_promotion *)op;
+
+	if (result)
+		fail(p, result);
+	else
+		finish(p, hand_over(p));
+}
+
+/* Step 3. */
 static void committed(struct wrep_op *op, int result)
 {
-	struct promotion *p = (struct promotion *)op;
-	struct wrep_file *f = op->file;
-	struct wrep_op nobody = {0};
+	struct wrep_promotion *p = (struct wrep_promotion *)op;
 
-	if (result && p->len)
-		wrep_file_write(f, p->content, p->len, 0, &nobody);
-	if (!result)
-		result = wrep_db_rename(f->db, p->to, p->flags, p->asked);
-	wrep_file_release(f, false);
-	wrep_file_unref(f);
-	end(p, result);
+	wrep_file_release(p->staged, false);
+	if (result)
+		fail(p, staging_error(p, result));
+	else
+		proceed(p, wrep_db_rename(p->staged->db, p->to, p->flags, then(p, renamed)));
 }
 
-static int write_content(struct promotion *p, struct wrep_file *f)
+static struct wrep_attr times_of(const struct stat *st)
 {
-	int rc = wrep_file_write(f, p->content, p->len, 0, &p->op);
+	return (struct wrep_attr){
+		.valid = WREP_ATTR_TIMES,
+		.atime = st->st_atim,
+		.mtime = st->st_mtim,
+	};
+}
+
+static void written(struct wrep_op *op, int result)
+{
+	struct wrep_promotion *p = (struct wrep_promotion *)op;
+	const struct wrep_attr times = times_of(&p->st);
+	struct wrep_db *db = p->staged->db;
+
+	if (result) {
+		committed(op, result);
+		return;
+	}
+	pthread_mutex_lock(&db->lock);
+	wrep_unjournaled_set_times(db, &times);
+	pthread_mutex_unlock(&db->lock);
+	proceed(p, wrep_file_sync(p->staged, then(p, committed)));
+}
+
+/* Step 2. `op->file` is open. */
+static void created(struct wrep_op *op, int result)
+{
+	struct wrep_promotion *p = (struct wrep_promotion *)op;
+	const struct wrep_attr times = times_of(&p->st);
+
+	if (result == -EEXIST) { /* left by an earlier promotion */
+		remove_staging(p);
+		return;
+	}
+	if (result) {
+		finish(p, staging_error(p, result));
+		return;
+	}
+	p->staged = op->file;
+	if (S_ISLNK(p->st.st_mode))
+		committed(op, 0);
+	else if (!p->st.st_size)
+		proceed(p, wrep_file_setattr(p->staged, &times, then(p, committed)));
+	else
+		proceed(p, wrep_file_write(p->staged, p->content, (size_t)p->st.st_size, 0,
+					   then(p, written)));
+}
+
+/* Step 1. */
+static void create_staging(struct wrep_promotion *p)
+{
+	const struct wrep_new_file as = {p->st.st_mode & 07777, p->st.st_uid, p->st.st_gid,
+					 O_RDWR | O_EXCL};
+	const struct wrep_link link = {p->staging, p->content, p->st.st_mtim};
+	struct wrep_op *op = then(p, created);
+
+	proceed(p, S_ISLNK(p->st.st_mode) ? wrep_link_create(p->w, &link, &as, op)
+					  : wrep_database_create(p->w, p->staging, &as, false, op));
+}
+
+/* ---- the local file ------------------------------------------------------------------------------ */
+
+static int read_content(struct wrep_promotion *p)
+{
+	int rc = wrep_local_stat(p->local, &p->st);
 
 	if (rc)
 		return rc;
-	pthread_mutex_lock(&f->db->lock);
-	wrep_unjournaled_set_times(f->db, &p->times);
-	pthread_mutex_unlock(&f->db->lock);
-	return wrep_file_sync(f, &p->op);
-}
-
-/* 2. `op->file` is open for us. */
-static void created(struct wrep_op *op, int result)
-{
-	struct promotion *p = (struct promotion *)op;
-
-	if (result) {
-		if (p->len)
-			wrep_local_write(p->local, p->content, p->len, 0);
-		wrep_file_release(p->local, true);
-		end(p, result);
-		return;
-	}
-	wrep_file_release(p->local, true); /* of what it has become */
-	p->op.done = committed;
-	result = p->len ? write_content(p, op->file) : wrep_file_setattr(op->file, &p->times, op);
-	if (result != WREP_PENDING)
-		committed(op, result);
-}
-
-/* 1. The local file is open. 0 or -errno. */
-static int take_content(struct promotion *p, struct wrep_new_file *as)
-{
-	struct stat st;
-	int rc;
-
-	if (fstat(p->local->fd, &st) < 0)
-		return -errno;
-	if (st.st_size > BYTES_MAX)
+	if (p->st.st_size > BYTES_MAX)
 		return -EXDEV;
-	p->times = (struct wrep_attr){.valid = WREP_ATTR_TIMES,
-				      .atime = st.st_atim,
-				      .mtime = st.st_mtim};
-	*as = (struct wrep_new_file){st.st_mode & 07777, st.st_uid, st.st_gid, O_RDWR};
-	p->len = (size_t)st.st_size;
-	p->content = malloc(p->len + 1);
-	rc = p->content ? wrep_read_exact(p->local->fd, p->content, p->len, 0) : -ENOMEM;
-	if (!rc)
-		rc = wrep_local_truncate(p->local, 0);
-	return rc == -EAGAIN ? -ESTALE : rc; /* the kernel looks again what has the name */
+	p->content = malloc(S_ISLNK(p->st.st_mode) ? WREP_LINK_MAX + 1 : (size_t)p->st.st_size + 1);
+	if (!p->content)
+		return -ENOMEM;
+	if (S_ISLNK(p->st.st_mode))
+		return wrep_local_readlink(p->local, p->content);
+	rc = wrep_local_open(p->local, 0, true);
+	if (rc)
+		return rc;
+	rc = wrep_read_exact(p->local->fd, p->content, (size_t)p->st.st_size, 0);
+	wrep_file_release(p->local, true);
+	return rc;
 }
 
 int wrep_promote(struct wrep *w, const char *from, const char *to, unsigned flags,
 		 struct wrep_op *op)
 {
-	struct promotion *p = calloc(1, sizeof *p + strlen(to) + 1);
-	struct wrep_new_file as;
+	const size_t to_size = strlen(to) + 1;
+	struct wrep_promotion *p;
 	int rc;
 
+	if (!wrep_writers_may_begin(w))
+		return -EROFS;
+	p = calloc(1, sizeof *p + to_size);
 	if (!p)
 		return -ENOMEM;
-	p->op = (struct wrep_op){.done = created, .tid = op->tid, .in_vain = op->in_vain};
 	p->asked = op;
+	p->w = w;
 	p->flags = flags;
-	strcpy(p->to, to);
+	memcpy(p->to, to, to_size);
 	rc = wrep_local_find(w, from, &p->local);
 	if (!rc)
-		rc = wrep_local_open(p->local, 0, true);
+		rc = wrep_local_freeze(p->local);
 	if (rc) {
 		wrep_file_unref(p->local);
 		free(p);
 		return rc;
 	}
-	rc = take_content(p, &as);
-	if (!rc)
-		rc = wrep_database_create(w, from, &as, true, &p->op);
-	if (rc == WREP_PENDING)
-		return rc;
-	created(&p->op, rc);
+	take_slot(p);
+	rc = read_content(p);
+	if (rc)
+		finish(p, rc);
+	else
+		create_staging(p);
 	return WREP_PENDING;
 }

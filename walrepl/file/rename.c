@@ -11,6 +11,7 @@
 #include "db/undecided.h"
 #include "file/promotion.h"
 #include "file/stray.h"
+#include "file/undecided.h"
 #include "names/dir_rename.h"
 #include "names/rename.h"
 #include "sqlite/names.h"
@@ -23,17 +24,19 @@ static bool is_stray(struct wrep *w, const char *name)
 	return f;
 }
 
-/* May what is called `from` have that name? An empty file may have any. */
+/* May what is called `from` have that name? An empty file, a socket and a named pipe may have any. */
 static bool may_be_called(struct wrep *w, const char *from, const char *to)
 {
 	struct wrep_file *f;
-	bool is_empty;
+	struct stat st;
+	bool may;
 
 	if (wrep_name_is_local(w, to) || wrep_names_is_side(to) || wrep_local_find(w, from, &f))
 		return true;
-	is_empty = wrep_local_is_empty(f);
+	may = wrep_local_is_empty(f) ||
+	      (wrep_local_stat(f, &st) == 0 && (S_ISSOCK(st.st_mode) || S_ISFIFO(st.st_mode)));
 	wrep_file_unref(f);
-	return is_empty;
+	return may;
 }
 
 /* What is no database's is renamed here alone. -EXDEV: who moves it copies. */
@@ -44,8 +47,8 @@ static int rename_here(struct wrep *w, const char *from, const char *to, unsigne
 	return may_be_called(w, from, to) ? wrep_local_rename(w, from, to, flags) : -EPERM;
 }
 
-/* Does the local file `from` become one of all nodes by that name? An empty one does by what is done to it next, unless
- * something is there that it replaces. */
+/* Does the local file `from` become one of all nodes by that name? An empty file that is open and undecided does by what
+ * is done to it next, unless something is there that it replaces. */
 static bool is_promoted(struct wrep *w, const char *from, const char *to)
 {
 	char base[WREP_PATH_MAX + 1];
@@ -57,8 +60,8 @@ static bool is_promoted(struct wrep *w, const char *from, const char *to)
 	if (!w->config.replicates_files || !wrep_names_split(to, &kind, base) || kind != WREP_DB ||
 	    wrep_name_is_for_local(w, to) || wrep_local_find(w, from, &f))
 		return false;
-	is = wrep_local_stat(f, &st) == 0 && S_ISREG(st.st_mode) &&
-	     (st.st_size || !wrep_name_may_be_local(w, to));
+	is = wrep_local_stat(f, &st) == 0 && (S_ISREG(st.st_mode) || S_ISLNK(st.st_mode)) &&
+	     (st.st_size || !wrep_undecided_is_replicated(f) || !wrep_name_may_be_local(w, to));
 	wrep_file_unref(f);
 	return is;
 }
