@@ -54,6 +54,7 @@ walrepl_sources = files(
   'base/xattr.c',
   'copies/database.c',
   'copies/image.c',
+  'db/announce.c',
   'db/attach.c',
   'db/backlog.c',
   'db/copiers.c',

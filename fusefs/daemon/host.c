@@ -171,9 +171,19 @@ static int spoil_cached(void *ctx, struct wrep_file *shm)
 	return rv == -ENOENT ? 0 : rv;
 }
 
-static void moved(void *ctx, const char *path)
+static void name_changed(void *ctx, struct wrep_dir *parent, const char *name)
 {
-	fsd_moved(ctx, path);
+	fsd_moved_name(ctx, parent, name);
+}
+
+static void dir_moved(void *ctx, struct wrep_dir *parent, const char *name)
+{
+	fsd_moved_dir(ctx, parent, name);
+}
+
+static void file_moved(void *ctx, struct wrep_file *file)
+{
+	fsd_moved_file(ctx, file);
 }
 
 static pid_t process_of(void *ctx, pid_t tid)
@@ -359,7 +369,9 @@ const struct wrep_host fsd_host_calls = {
 	.spoil_cached = spoil_cached,
 	.appears = appears,
 	.let_go = let_go,
-	.moved = moved,
+	.name_changed = name_changed,
+	.dir_moved = dir_moved,
+	.file_moved = file_moved,
 	.process_of = process_of,
 	.lock_holder = lock_holder,
 	.blocker = blocker,

@@ -18,6 +18,7 @@
 #include "ops/admission.h"
 #include "ops/again.h"
 #include "ops/killpriv.h"
+#include "ops/moved.h"
 #include "ops/pending.h"
 #include "ops/refusals.h"
 #include "ops/reply.h"
@@ -230,7 +231,9 @@ void fsd_op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int valid,
 		fsd_pend_end(fs, pend, fsd_standin_change(pend->inode));
 		return;
 	}
-	if (valid & FUSE_SET_ATTR_SIZE && pend->inode->file) {
+	if (valid & FUSE_SET_ATTR_SIZE && !fi) /* truncate(2), by a path */
+		rv = fsd_moved_admit(pend->inode, pend->tid);
+	if (!rv && valid & FUSE_SET_ATTR_SIZE && pend->inode->file) {
 		pend->cuts = true;
 		pend->op.done = truncate_done;
 		pend->op.tid = pend->tid;

@@ -6,11 +6,10 @@
  * names of directories, too, so that a path is not walked by requests. Names that are not there it does not keep, nor
  * those of ordinary files, which are replaced by renames all the time.
  *
- * A name that meanwhile means another file, or none, is noticed when it is used. walrepl answers ESTALE for a file
- * that is no longer called so, and every question about a directory that is gone is answered ESTALE. Then the
- * kernel looks the name up again. To tell the kernel earlier would be wrong: it takes the directory's lock for
- * that, which an application's create or unlink holds until its entry is committed, and the applier must never wait
- * for a commit.
+ * A name that another node has changed is expired by moved.c, a moment later: the kernel takes the directory's lock for
+ * that, so the applier cannot wait for it. Until then the change is noticed when the name is used. walrepl answers ESTALE
+ * for a database that is no longer called so, and every question about a directory that is gone is answered ESTALE. Then
+ * the kernel looks the name up again.
  *
  * A directory that is renamed keeps its number, so that who has it open, or is in it, goes on. The kernel knows by the
  * answer what a program here has renamed. Of what happened elsewhere it learns when it looks up the new name: it
@@ -28,6 +27,7 @@
 #include "ops/admission.h"
 #include "ops/attr.h"
 #include "ops/inode.h"
+#include "ops/moved.h"
 #include "ops/open_queue.h"
 #include "ops/path.h"
 #include "ops/pending.h"
@@ -92,6 +92,7 @@ static void lookup_answer(struct fsd *fs, fuse_req_t req, struct fsd_inode *inod
 		entry.entry_timeout = fsd_name_timeout(inode);
 		entry.attr_timeout = fsd_attr_timeout(inode, &entry.attr);
 		fsd_inode_looked_up(fs, inode);
+		fsd_moved_looked_up(inode, fuse_req_ctx(req)->pid);
 		if (fuse_reply_entry(req, &entry))
 			fsd_inode_forget(fs, entry.ino, 1);
 	}

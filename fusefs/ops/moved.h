@@ -1,10 +1,20 @@
-/* The kernel finds out that a directory was renamed or removed on another node. */
+/* The kernel finds out that another node has renamed or removed something. */
 #ifndef FUSEFS_MOVED_H
 #define FUSEFS_MOVED_H
 
 #include "mount/mount.h"
 
-/* It is called `path` now, or was. Waits for nothing. [applier] */
-void fsd_moved(struct fsd *fs, const char *path);
+struct fsd_inode;
+
+/* As name_changed, dir_moved and file_moved of struct wrep_host. They wait for nothing. [applier] */
+void fsd_moved_name(struct fsd *fs, struct wrep_dir *parent, const char *name);
+void fsd_moved_dir(struct fsd *fs, struct wrep_dir *parent, const char *name);
+void fsd_moved_file(struct fsd *fs, struct wrep_file *file);
+
+/* Thread `tid` has found the inode under its present name. [any thread] */
+void fsd_moved_looked_up(struct fsd_inode *inode, pid_t tid);
+/* Thread `tid` has come to the inode by a path, and wants to change its content. 0; -ESTALE, once: that may have been a
+ * previous path, and the kernel is to resolve it again. [any thread] */
+int fsd_moved_admit(struct fsd_inode *inode, pid_t tid);
 
 #endif

@@ -19,6 +19,7 @@
 #include "ops/handle.h"
 #include "ops/inode.h"
 #include "ops/lookup.h"
+#include "ops/moved.h"
 #include "ops/open_queue.h"
 #include "ops/passthrough.h"
 #include "ops/path.h"
@@ -155,6 +156,8 @@ void fsd_op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	pend->flags = fi->flags;
 	pend->internal = fsd_is_internal(fs, req);
 	rv = pend->internal ? 0 : count_open(pend);
+	if (!rv && !pend->internal && (fi->flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY)
+		rv = fsd_moved_admit(pend->inode, pend->tid);
 	if (!rv)
 		rv = wrep_file_open(pend->inode->file, fi->flags, pend->internal, &pend->op);
 	if (rv == WREP_PENDING)

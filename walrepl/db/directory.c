@@ -19,6 +19,7 @@
 #include <unistd.h>
 #include "base/attr.h"
 #include "base/wrep.h"
+#include "db/announce.h"
 #include "db/local_move.h"
 #include "guarded.h"
 #include "record/entry.h"
@@ -196,12 +197,9 @@ void wrep_paths_let_go(struct wrep *w) UNCHECKED
 	pthread_rwlock_unlock(&w->paths);
 }
 
-void wrep_dir_has_moved(struct wrep_dir *d)
+uint64_t wrep_dir_changes(const struct wrep *w)
 {
-	struct wrep *w = d->w;
-
-	if (w->config.host.moved)
-		w->config.host.moved(w->config.host_ctx, d->path);
+	return atomic_load(&w->dir_changes);
 }
 
 static void set_path(struct wrep_dir *d, const char *path)
@@ -219,6 +217,7 @@ void wrep_dirs_move_locked(struct wrep *w, const struct wrep_move *m)
 	struct wrep_dir *d, *next, *moved = NULL; /* linked by `next`, since they are not retired */
 	char path[WREP_PATH_MAX + 1];
 
+	atomic_fetch_add(&w->dir_changes, 1);
 	if (before)
 		--*before;
 	if (after)
@@ -389,6 +388,7 @@ void wrep_dir_hide(struct wrep_dir *d, uint64_t index)
 	if (count)
 		--*count;
 	d->shown = false;
+	atomic_fetch_add(&w->dir_changes, 1);
 	if (shown)
 		HASH_DELETE(hh, w->dirs, d);
 	w->names_index = index;
@@ -510,7 +510,7 @@ int wrep_dirs_restore(struct wrep *w, const struct wrep_manifest *m)
 		rc = wrep_locals_return(w, md->id, md->path);
 		wrep_dir_show(d, m->names_index);
 		if (moved)
-			wrep_dir_has_moved(d);
+			wrep_announce_dir(d);
 	}
 	wrep_dirs_release(w);
 	if (!rc)
@@ -561,6 +561,7 @@ void wrep_dirs_retire(struct wrep *w)
 	pthread_rwlock_wrlock(&w->paths); /* nobody is still on his way to a file in one */
 	pthread_mutex_lock(&w->lock);
 	w->top_dirs = 0;
+	atomic_fetch_add(&w->dir_changes, 1);
 	while ((d = w->dirs)) { /* with the table's reference */
 		HASH_DELETE(hh, w->dirs, d);
 		d->shown = false;

@@ -38,8 +38,6 @@ void wrep_dir_show(struct wrep_dir *d, uint64_t index);
 void wrep_dir_hide(struct wrep_dir *d, uint64_t index);
 /* What is shown of the directory, and of those in it, gets its new path. w->lock held. [applier] */
 void wrep_dirs_move_locked(struct wrep *w, const struct wrep_move *m);
-/* No application here has asked for that: tell the host. [applier] */
-void wrep_dir_has_moved(struct wrep_dir *d);
 /* An application here is about to remove it: who is in it sees it as it was, with no links. [applier] */
 void wrep_dir_leaves(struct wrep_dir *d);
 bool wrep_dir_is_retired(struct wrep_dir *d);

@@ -87,9 +87,14 @@ struct wrep_host {
 	 * descriptor of it lives, if that comes first: it has RESERVED locked. Both may be NULL. [applier] */
 	bool (*appears)(void *ctx, const char *name, struct wrep_file *file);
 	void (*let_go)(void *ctx, const char *name);
-	/* A directory is called `path` now, or is no more, by no application's doing here: the kernel is to find out. Waits for nothing.
-	 * May be NULL. [applier] */
-	void (*moved)(void *ctx, const char *path);
+	/* These three report changes that no application of this node asked for, so the kernel has not seen them. They wait for
+	 * nothing, and may be NULL. [applier]
+	 *   name_changed  `name` in `parent` (NULL: the top) no longer leads to what it did
+	 *   dir_moved     a directory is called `name` in `parent` now
+	 *   file_moved    `file` has another path, and is the same incarnation */
+	void (*name_changed)(void *ctx, struct wrep_dir *parent, const char *name);
+	void (*dir_moved)(void *ctx, struct wrep_dir *parent, const char *name);
+	void (*file_moved)(void *ctx, struct wrep_file *file);
 	/* The process that thread `tid` belongs to. [any, even under a database's lock: asks the kernel] */
 	pid_t (*process_of)(void *ctx, pid_t tid);
 	/* The process that holds a POSIX write lock on byte `byte` of the mounted file; 0: nobody; -1: one
@@ -255,8 +260,7 @@ void wrep_file_unref(struct wrep_file *f);
 enum wrep_kind wrep_file_kind(const struct wrep_file *f);
 const char *wrep_file_name(const struct wrep_file *f);
 _Atomic(void *) *wrep_file_host_data(struct wrep_file *f);
-/* Is it an SQLite database's file, with content, and so never another's by that name without telling? (What the kernel
- * knows of others it is to ask again.) */
+/* Is it an SQLite database's file, with content? (What the kernel knows of others it is to ask again.) */
 bool wrep_file_is_database(struct wrep_file *f);
 /* Is it no database, nor of one, so far? Then what is written through a shared mapping is taken. */
 bool wrep_file_is_ordinary(struct wrep_file *f);
@@ -470,6 +474,10 @@ void wrep_paths_hold(struct wrep *w);
 void wrep_paths_let_go(struct wrep *w);
 const char *wrep_dir_path(const struct wrep_dir *d);
 _Atomic(void *) *wrep_dir_host_data(struct wrep_dir *d);
+
+/* A number that grows whenever a directory is renamed or removed. While it stays the same, so do all paths of directories.
+ * [any thread] */
+uint64_t wrep_dir_changes(const struct wrep *w);
 
 /* The directory now called `path`, with a reference; -ENOENT. */
 int wrep_dir_lookup(struct wrep *w, const char *path, struct wrep_dir **out);

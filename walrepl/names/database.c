@@ -18,6 +18,7 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
+#include "db/announce.h"
 #include "db/attach.h"
 #include "db/backlog.h"
 #include "db/db.h"
@@ -269,6 +270,8 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 	/* A stat of the name would go on to find what the kernel kept. */
 	if (f && !c->op)
 		w->config.host.invalidate(w->config.host_ctx, f, 0, 0);
+	if (!retired && !c->op)
+		wrep_announce_name(w, db->name);
 	wrep_file_unref(f);
 	end(c, rc);
 	if (rc < 0)

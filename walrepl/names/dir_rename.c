@@ -32,6 +32,7 @@
 #include "base/phase.h"
 #include "base/report.h"
 #include "base/wrep.h"
+#include "db/announce.h"
 #include "db/backlog.h"
 #include "db/db.h"
 #include "db/departure.h"
@@ -369,6 +370,16 @@ static int move(struct dir_rename *r, const struct wrep_move *m)
 	return rc;
 }
 
+/* Another node has renamed it. */
+static void announce(struct dir_rename *r, const struct wrep_move *m)
+{
+	for (size_t i = 0; i < r->count; i++)
+		if (r->dbs[i].goes_on)
+			wrep_announce_file(r->dbs[i].db);
+	wrep_announce_dir(r->dir);
+	wrep_announce_name(r->dir->w, m->from);
+}
+
 /* Steps 2 to 5. The manifest's lock is held. */
 static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 {
@@ -394,6 +405,8 @@ static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 	for (size_t i = 0; i < r->count; i++)
 		wrep_side_files_remove(w, r->dbs[i].db->name);
 	rc = move(r, m);
+	if (!rc && !r->op)
+		announce(r, m);
 	if (!rc)
 		rc = wrep_dir_move_end(w, m);
 	if (!rc)
@@ -447,8 +460,6 @@ static void run(struct wrep *w, struct wrep_work *work)
 	}
 	if (r->op)
 		r->op->done(r->op, rc ? -EIO : 0);
-	else if (!rc)
-		wrep_dir_has_moved(r->dir);
 	if (rc && rc != -ECANCELED)
 		wrep_fatalf(w,
 			    "cannot rename a directory name=%s to=%s error=%s; repair the disk and "

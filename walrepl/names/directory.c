@@ -13,6 +13,7 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
+#include "db/announce.h"
 #include "db/directory.h"
 #include "db/local.h"
 #include "db/local_move.h"
@@ -161,7 +162,7 @@ static void run_rmdir(struct wrep *w, struct wrep_work *work)
 			  "name=%s error=\"%s\"",
 			  d->path, strerror(errno));
 	if (!change->op)
-		wrep_dir_has_moved(d);
+		wrep_announce_name(w, d->path);
 	finish(change, 0);
 }
 

@@ -53,6 +53,7 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
+#include "db/announce.h"
 #include "db/attach.h"
 #include "db/backlog.h"
 #include "db/db.h"
@@ -352,11 +353,24 @@ static int begin(struct rename_work *r)
 	return 0;
 }
 
+/* Another node has renamed it. */
+static void announce(struct rename_work *r, const char *from)
+{
+	struct wrep_db *db = r->db;
+
+	if (r->former.goes_on)
+		wrep_announce_file(db);
+	wrep_announce_name(db->w, from);
+	if (r->replaced)
+		wrep_announce_name(db->w, db->name);
+}
+
 /* Steps 1 to 4. What finds no space can be done again. Its caller holds the snapshotter's lock. */
 static int move(struct wrep *w, struct rename_work *r, const char *to)
 {
 	struct wrep_former *old = &r->former;
 	struct wrep_db *db = r->db;
+	const char *from = db->name; /* lasts as long as the database */
 	int fd = -1, rc = 0;
 
 	/* One that an entry yet to come removes was perhaps not even made (names/database.c). */
@@ -377,6 +391,8 @@ static int move(struct wrep *w, struct rename_work *r, const char *to)
 	}
 	if (!rc)
 		rc = swap(r, to, old->files[WREP_DB], fd);
+	if (!rc && !r->op)
+		announce(r, from);
 	if (rc && fd >= 0)
 		close(fd);
 	return rc;

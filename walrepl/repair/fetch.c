@@ -42,6 +42,7 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
+#include "db/announce.h"
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/dir_move.h"
@@ -353,6 +354,7 @@ static void retire(struct wrep_db *db)
 	}
 	wrep_db_detach(db); /* last: what it kept readers out of may be half applied */
 	wrep_db_hide(db, 0);
+	wrep_announce_name(w, db->name);
 	wrep_db_remove(db);
 }
 
@@ -372,6 +374,7 @@ static void retire_all(struct wrep *w)
 	free(all);
 	wrep_super_forget_all(w);
 	wrep_queue_retire(w->queue); /* what is queued for names comes again, too */
+	wrep_announce_all_dirs(w); /* lookups wait until the fetch has ended */
 	wrep_dirs_retire(w);
 }
 

@@ -1,0 +1,59 @@
+/* See announce.h. */
+#include "db/announce.h"
+
+#include <string.h>
+#include "base/wrep.h"
+#include "db/directory.h"
+#include "db/files.h"
+
+typedef void tell_fn(void *ctx, struct wrep_dir *parent, const char *name);
+
+static void tell_path(struct wrep *w, tell_fn *tell, const char *path)
+{
+	const char *slash = strrchr(path, '/');
+	char above[WREP_PATH_MAX + 1];
+	struct wrep_dir *parent;
+
+	if (!tell)
+		return;
+	if (!slash) {
+		tell(w->config.host_ctx, NULL, path);
+		return;
+	}
+	memcpy(above, path, (size_t)(slash - path));
+	above[slash - path] = '\0';
+	if (wrep_dir_lookup(w, above, &parent))
+		return; /* its MKDIR was never applied, so the kernel knows nothing in it */
+	tell(w->config.host_ctx, parent, slash + 1);
+	wrep_dir_unref(parent);
+}
+
+void wrep_announce_name(struct wrep *w, const char *path)
+{
+	tell_path(w, w->config.host.name_changed, path);
+}
+
+void wrep_announce_dir(struct wrep_dir *d)
+{
+	tell_path(d->w, d->w->config.host.dir_moved, d->path);
+}
+
+void wrep_announce_file(struct wrep_db *db)
+{
+	struct wrep *w = db->w;
+	struct wrep_file *f;
+
+	pthread_mutex_lock(&db->lock);
+	f = wrep_db_file(db, WREP_DB);
+	pthread_mutex_unlock(&db->lock);
+	if (f && w->config.host.file_moved)
+		w->config.host.file_moved(w->config.host_ctx, f);
+	wrep_file_unref(f);
+}
+
+void wrep_announce_all_dirs(struct wrep *w)
+{
+	/* Only this thread changes the table, so it may read it without the lock. */
+	for (struct wrep_dir *d = w->dirs; d; d = d->hh.next)
+		wrep_announce_name(w, d->path);
+}

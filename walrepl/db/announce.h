@@ -1,0 +1,20 @@
+/* Tells the host of changed names that no application of this node asked for. The kernel caches names, and learns of
+ * a change by itself only from the answer to its own request.
+ *
+ * Called by the applier, without w->lock or a database's lock. Nothing here waits for the kernel.
+ */
+#ifndef WALREPL_DB_ANNOUNCE_H
+#define WALREPL_DB_ANNOUNCE_H
+
+#include "db/db.h"
+
+/* `path` leads to something else now, or to nothing. The directory that it is in still exists. */
+void wrep_announce_name(struct wrep *w, const char *path);
+/* The directory has a new path. Its previous path is announced separately. */
+void wrep_announce_dir(struct wrep_dir *d);
+/* The file of `db` has a new path, and is the same incarnation. */
+void wrep_announce_file(struct wrep_db *db);
+/* The path of any directory may lead to something else after a snapshot transfer. */
+void wrep_announce_all_dirs(struct wrep *w);
+
+#endif
