@@ -98,6 +98,8 @@ struct fsd_again *fsd_again_take(void)
 	struct fsd_again *a = current;
 
 	current = NULL;
+	if (a)
+		a->dir_changes = wrep_dir_changes(a->fs->wrep);
 	return a;
 }
 
@@ -158,12 +160,14 @@ bool fsd_again_waits(struct fsd *fs, struct fsd_again **a, int result, unsigned 
 		give_up(all, *a, now);
 		pthread_mutex_unlock(&all->lock);
 	}
-	return fs->follow_writer && wait_for_turn(fs, a, max_ms);
+	/* On the leader writers only pause, for a backup or a transfer. */
+	return (fs->follow_writer || wrep_leads(fs->wrep)) && wait_for_turn(fs, a, max_ms);
 }
 
 bool fsd_again_finds(struct fsd *fs, struct fsd_again **a, fuse_ino_t parent, int *result)
 {
-	if (*result != -ENOENT || parent == FUSE_ROOT_ID)
+	if (*result != -ENOENT || parent == FUSE_ROOT_ID ||
+	    (*a && (*a)->dir_changes == wrep_dir_changes(fs->wrep)))
 		return false;
 	*result = -ESTALE;
 	return wait_for_turn(fs, a, FSD_AGAIN_LONG);
@@ -217,7 +221,14 @@ static int make_due(struct fsd *fs, bool in_vain)
 
 int fsd_agains_tick(struct fsd *fs, bool in_vain)
 {
-	return make_due(fs, in_vain);
+	bool is_idle;
+
+	pthread_mutex_lock(&fs->agains->lock);
+	is_idle = TAILQ_EMPTY(&fs->agains->waiting);
+	pthread_mutex_unlock(&fs->agains->lock);
+	if (is_idle)
+		return -1;
+	return make_due(fs, in_vain || (!fs->follow_writer && !wrep_leads(fs->wrep)));
 }
 
 void fsd_agains_end(struct fsd *fs)

@@ -42,6 +42,7 @@ struct fsd_again {
 	fuse_req_t req;
 	pid_t tid;
 	uint64_t since_ms, until_ms;
+	uint64_t dir_changes; /* wrep_dir_changes() when its handler last took it */
 	bool is_last;
 	TAILQ_ENTRY(fsd_again) entry;
 };
@@ -57,9 +58,9 @@ void fsd_again_begin(fuse_req_t req, const struct fsd_again *a, const char *name
 struct fsd_again *fsd_again_within(fuse_req_t req, const struct fsd_again *a, const char *bytes);
 /* What this thread's request can be made again with, if it can; the caller's, to be free()d. */
 struct fsd_again *fsd_again_take(void);
-/* It was about a name in the directory `parent`, and that was not found under its path (-ENOENT) when the log came to it: it
- * has another one now. As fsd_again_waits(). False: answer `*result`, on which the kernel, who knows the directory, walks the
- * path again, once. */
+/* It was about a name in the directory `parent`. If it failed with -ENOENT while a directory was renamed or removed, `parent`
+ * may have another path now. As fsd_again_waits(). False: answer `*result`; on -ESTALE the kernel walks the path again,
+ * once. */
 bool fsd_again_finds(struct fsd *fs, struct fsd_again **a, fuse_ino_t parent, int *result);
 /* It was refused with `result`. True: it will be made again, and is not to be answered; `*a` is taken. `max_ms`: it waits no
  * longer than that, nor than --commit-timeout. [any thread] */

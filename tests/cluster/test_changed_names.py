@@ -1,0 +1,148 @@
+"""Names that another node changes: the kernel of each node finds out, whatever it had cached."""
+
+import pytest
+from fetching import Fetches, outgrow
+from harness import PROGRAM, Cluster, Workspace, run, sql, until
+from test_lock_files import finish, start, wait_everywhere
+from test_ordinary_files import python
+
+
+@pytest.fixture(scope="module")
+def following():
+    """Three nodes whose leadership follows the writer. No request gives up within a test's time limit."""
+    with Workspace() as workspace:
+        options = ["--follow-writer=on", "--commit-timeout", "100", "--log-size", "4M"]
+        yield Cluster(workspace, options=options).start()
+
+
+@pytest.fixture
+def pair(following):
+    """The leader, and a follower."""
+    return following.wait_follows(), following.followers()[0]
+
+
+def shell(node, script):
+    result = run(["sh", "-ec", script], cwd=node.mnt)
+    assert result.code == 0, result
+    return result.out
+
+
+def wait_prints(node, script, expected):
+    def prints():
+        result = run(["sh", "-ec", script], cwd=node.mnt)
+        assert (result.code, result.out) == (0, expected), result
+        return True
+
+    until(f"{script} on {node}", prints, 10)
+
+
+def cache_database(leader, follower, name):
+    sql(leader, name, "CREATE TABLE t(x)", busy_ms=10000)
+    wait_prints(follower, f"stat -c %s {name}", "8192\n")  # not opened: that would revoke the inode later
+    shell(follower, f"stat {name}")
+
+
+@pytest.mark.parametrize("name, content", [("became-a-file", "first"), ("emptied.db", "")])
+def test_previous_name_of_what_was_a_database_is_free_after_a_rename(following, pair, name, content):
+    leader, follower = pair
+    cache_database(leader, follower, name)
+    shell(leader, f"printf '{content}' >{name}; mv {name} saved-{name}")
+    wait_prints(follower, f"test ! -e {name}", "")
+    shell(follower, f"printf second >{name}")
+    wait_everywhere(following, name, "second")
+    wait_everywhere(following, f"saved-{name}", content)
+
+
+def test_database_replaced_by_a_directory_is_entered(pair):
+    leader, follower = pair
+    cache_database(leader, follower, "grown")
+    shell(leader, "rm grown; mkdir grown; printf inside >grown/file")
+    wait_prints(follower, "cat grown/file", "inside")
+
+
+def test_directory_replaced_by_a_file_is_written(following, pair):
+    leader, follower = pair
+    shell(leader, "mkdir shrunk")
+    wait_prints(follower, "test -d shrunk", "")
+    shell(leader, "mv shrunk gone; rmdir gone; printf first >shrunk; printf x >shrunk-done")
+    wait_prints(follower, "cat shrunk-done", "x")
+    wait_prints(follower, "printf second >shrunk", "")
+    wait_everywhere(following, "shrunk", "second")
+
+
+def test_directories_that_swap_their_names_are_told_apart(pair):
+    leader, follower = pair
+    shell(leader, "mkdir -p site/live site/next; printf 1 >site/live/v; printf 2 >site/next/v")
+    wait_prints(follower, "cat site/live/v site/next/v", "12")
+    follower.pause()  # it applies all three at once
+    shell(leader, "cd site; mv live aside; mv next live; mv aside next")
+    follower.resume()
+    wait_prints(follower, "cat site/live/v site/next/v", "21")
+
+
+def test_names_changed_before_a_snapshot_transfer_are_told_apart(following, pair):
+    leader, follower = pair
+    shell(leader, "mkdir blue green; printf 1 >blue/v; printf 2 >green/v")
+    cache_database(leader, follower, "store")
+    wait_prints(follower, "cat blue/v green/v", "12")
+    fetches = Fetches(follower)
+    follower.pause()
+    outgrow(leader, "filler.db")  # more than its socket holds
+    shell(leader, "mv blue aside; mv green blue; mv aside green; rm store; mkdir store; printf 3 >store/v")
+    outgrow(leader, "filler.db")
+    follower.resume()
+    fetches.wait()
+    wait_prints(follower, "cat blue/v green/v store/v", "213")
+    following.wait_caught_up()
+
+
+def start_waiting(leader, node, script):
+    """A child on `node` whose request waits for leadership, which stays with `leader` until it is transferred."""
+    assert run([PROGRAM, "transfer", leader.mnt, "--to", node.address]).code == 0
+    until(f"{node} leads", lambda: node.status()["role"] == "leader")
+    assert run([PROGRAM, "transfer", node.mnt, "--to", leader.address, "--keep", "100"]).code == 0
+    until(f"{leader} leads", lambda: leader.status()["role"] == "leader")
+    child = start(node, script)
+    until("the request waits", lambda: node.status()["follow_writer"]["waits_ms"])
+    return child
+
+
+def hand_over(leader, node):
+    assert run([PROGRAM, "transfer", leader.mnt, "--to", node.address, "--keep", "0"]).code == 0
+
+
+@pytest.mark.parametrize(
+    "name, write, move, moved",
+    [
+        ("open/log", "open('open/log', 'w').write('new')", "mv open/log open/log.1", "open/log.1"),
+        ("cut/log", "import os; os.truncate('cut/log', 0)", "mv cut/log cut/log.1", "cut/log.1"),
+        ("dir/log", "open('dir/log', 'w').write('new')", "mv dir dir.1", "dir.1/log"),
+    ],
+    ids=["open", "truncate", "directory"],
+)
+def test_write_that_waited_for_leadership_spares_the_renamed_file(following, pair, name, write, move, moved):
+    leader, follower = pair
+    shell(leader, f"mkdir $(dirname {name}); printf old >{name}")
+    wait_everywhere(following, name, "old")
+    child = start_waiting(leader, follower, f"try:\n  {write}\nexcept FileNotFoundError:\n  print('gone')")
+    shell(leader, move)
+    hand_over(leader, follower)
+    if name == "open/log":
+        assert finish(child) == ""
+        wait_everywhere(following, name, "new")
+    else:
+        assert finish(child) == "gone"
+    wait_everywhere(following, moved, "old")
+
+
+@pytest.mark.parametrize("call", ["rename('{0}/job', '{0}/mine')", "unlink('{0}/job')"], ids=["rename", "unlink"])
+def test_loser_of_a_race_for_a_name_hears_at_once(following, pair, call):
+    leader, follower = pair
+    queue = f"queue-{call[:6]}"
+    shell(leader, f"mkdir {queue}; printf job >{queue}/job")
+    wait_everywhere(following, f"{queue}/job", "job")
+    script = f"import os\ntry:\n  os.{call.format(queue)}\nexcept FileNotFoundError:\n  print('lost')"
+    child = start_waiting(leader, follower, script)
+    python(leader, f"import os; os.rename('{queue}/job', '{queue}/taken')")
+    hand_over(leader, follower)
+    assert finish(child) == "lost"  # long before the commit timeout
