@@ -278,11 +278,11 @@ static int sync_dir(struct wrep_dir *d)
 {
 	int fd = wrep_dir_open(d->w->config.data_fd, d->path), rc = 0;
 
-	/* One that is removed meanwhile need not last. */
-	if (fd >= 0 && fsync(fd) < 0)
+	if (fd < 0) /* one that is removed meanwhile need not last */
+		return fd == -ENOENT || fd == -ENOTDIR ? 0 : fd;
+	if (fsync(fd) < 0)
 		rc = -errno;
-	if (fd >= 0)
-		close(fd);
+	close(fd);
 	return rc;
 }
 
@@ -425,20 +425,23 @@ int wrep_dirs_note(struct wrep *w, struct wrep_manifest *m)
 	return 0;
 }
 
-void wrep_dirs_describe(struct wrep *w, struct wrep_manifest *m)
+int wrep_dirs_describe(struct wrep *w, struct wrep_manifest *m)
 {
 	for (size_t i = 0; i < m->dir_count; i++) {
 		struct wrep_manifest_dir *md = &m->dirs[i];
 		struct stat st = {
 			.st_mode = 0755}; /* removed meanwhile, by an entry that comes again */
 
-		fstatat(w->config.data_fd, md->path, &st, AT_SYMLINK_NOFOLLOW);
+		if (fstatat(w->config.data_fd, md->path, &st, AT_SYMLINK_NOFOLLOW) < 0 &&
+		    errno != ENOENT && errno != ENOTDIR)
+			return -errno;
 		md->mode = st.st_mode & 07777;
 		md->uid = st.st_uid;
 		md->gid = st.st_gid;
 		md->mtime_ns = (int64_t)st.st_mtim.tv_sec * 1000000000 + st.st_mtim.tv_nsec;
 	}
 	wrep_manifest_sort_dirs(m);
+	return 0;
 }
 
 int wrep_dirs_prepare(struct wrep *w, const struct wrep_manifest *m, bool attributes)

@@ -51,9 +51,9 @@ int wrep_dir_apply_attributes(int fd,
 void wrep_dir_touch(struct wrep *w, const char *path);
 /* Sync the directories that have changed; the top always. 0 or -errno. [snapshotter, applier] */
 int wrep_dirs_sync(struct wrep *w);
-/* Enter all of them into the manifest; w->lock held. 0 or -ENOMEM. Then say what they look like. */
+/* Enter all of them into the manifest; w->lock held. 0 or -ENOMEM. Then say what they look like; 0 or -errno. */
 int wrep_dirs_note(struct wrep *w, struct wrep_manifest *m);
-void wrep_dirs_describe(struct wrep *w, struct wrep_manifest *m);
+int wrep_dirs_describe(struct wrep *w, struct wrep_manifest *m);
 /* Make those of the manifest on the disk, with `attributes` as it says, and let them be found. */
 int wrep_dirs_prepare(struct wrep *w, const struct wrep_manifest *m, bool attributes);
 /* A restart, or the end of a fetch: some of these were there before, perhaps under other paths. */

@@ -28,14 +28,19 @@ int wrep_dir_fd(const struct wrep *w, enum wrep_kind kind)
 	return kind == WREP_SHM ? w->config.shm_fd : w->config.data_fd;
 }
 
-void wrep_side_files_remove(struct wrep *w, const char *db)
+int wrep_side_files_remove(struct wrep *w, const char *db)
 {
 	char name[WREP_FILE_NAME_SIZE];
+	int rc = 0;
 
 	for (enum wrep_kind kind = WREP_WAL; kind <= WREP_JOURNAL; kind++) {
 		wrep_names_file(db, kind, name);
-		unlinkat(wrep_dir_fd(w, kind), name, 0);
+		/* A directory of that name is no side file. */
+		if (unlinkat(wrep_dir_fd(w, kind), name, 0) < 0 && errno != ENOENT &&
+		    errno != ENOTDIR && errno != EISDIR && errno != ENAMETOOLONG)
+			rc = -errno;
 	}
+	return rc;
 }
 
 struct wrep_file *wrep_file_ref(struct wrep_file *f)

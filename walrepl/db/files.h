@@ -24,8 +24,9 @@ struct wrep_file *wrep_db_take_file(struct wrep_db *db, enum wrep_kind kind);
 struct wrep_capture *wrep_db_take_capture(struct wrep_db *db);
 void wrep_db_backing_name(const struct wrep_db *db, enum wrep_kind kind,
 			  char name[WREP_NAME_MAX + 16]);
-/* Remove what lies there under the names of its side files: no database's. */
-void wrep_side_files_remove(struct wrep *w, const char *db);
+/* Remove what lies there under the names of its side files: no database's. 0; -errno: one stays, and SQLite would
+ * take it for that of the next database of this name. */
+int wrep_side_files_remove(struct wrep *w, const char *db);
 int wrep_dir_fd(const struct wrep *w, enum wrep_kind kind);
 void wrep_stray_free(struct wrep_stray *s); /* with its file */
 

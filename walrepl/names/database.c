@@ -150,9 +150,10 @@ static int make_file(struct change_work *c, mode_t mode, int *fd)
 {
 	const char *name = c->db->name;
 	struct wrep *w = c->db->w;
-	int rc = 0;
+	int rc = wrep_side_files_remove(w, name); /* of one that a restart does not know */
 
-	wrep_side_files_remove(w, name); /* of one that a restart does not know */
+	if (rc)
+		return rc;
 	*fd = open_new(w, name, mode);
 	if (*fd == -EISDIR || *fd == -ELOOP) {
 		rc = wrep_make_way(w, name, c->index);
@@ -279,6 +280,15 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 			  strerror(-rc));
 }
 
+void wrep_attr_report(struct wrep *w, const char *name, int rc)
+{
+	if (rc && rc != -ENOENT) /* it is removed, or will be fetched */
+		wrep_logf(w, 'E',
+			  "cannot set mode, owner or times on this node; remove the cause and set them "
+			  "again name=%s error=\"%s\"",
+			  name, strerror(-rc));
+}
+
 static void run_setattr(struct wrep *w, struct wrep_work *work)
 {
 	struct change_work *c = (struct change_work *)work;
@@ -287,12 +297,12 @@ static void run_setattr(struct wrep *w, struct wrep_work *work)
 	struct wrep_entry e;
 	int rc = wrep_entry_decode(c->buf, &e);
 
-	(void)w;
 	pthread_mutex_lock(&db->lock);
-	f = db->life == WREP_RETIRED || wrep_db_pin(db, true) ? NULL : wrep_db_file(db, WREP_DB);
+	if (!rc)
+		rc = db->life == WREP_RETIRED || !db->files[WREP_DB] ? -ENOENT
+								     : wrep_db_pin(db, true);
+	f = rc ? NULL : wrep_db_file(db, WREP_DB);
 	pthread_mutex_unlock(&db->lock);
-	if (!f)
-		rc = -ENOENT;
 	if (!rc) {
 		struct wrep_attr attr = wrep_entry_attr(&e);
 
@@ -306,6 +316,11 @@ static void run_setattr(struct wrep *w, struct wrep_work *work)
 		wrep_db_unpin(db);
 	pthread_mutex_unlock(&db->lock);
 	wrep_file_unref(f);
+	if (wrep_is_shortage(rc)) {
+		wrep_put_off_for_space(w, work, db->name, rc, &c->logged);
+		return;
+	}
+	wrep_attr_report(w, db->name, rc);
 	if (!c->op) /* an application's own change the kernel knows by the reply */
 		wrep_db_invalidate(db, WREP_DB, 0, 0);
 	end(c, rc);

@@ -13,5 +13,7 @@ void wrep_setattr_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf
 			struct rlog_request *req);
 /* It is removed, as the log says: no entry finds it any more. [raftlog's thread] */
 void wrep_db_unlinked(struct wrep_db *db);
+/* Logs that a committed SETATTR of the file or directory `name` has failed with `rc`, if it has. */
+void wrep_attr_report(struct wrep *w, const char *name, int rc);
 
 #endif

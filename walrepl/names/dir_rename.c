@@ -402,9 +402,10 @@ static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 						  r->index);
 	if (rc)
 		return rc == -EBUSY ? -ECANCELED /* the end has come */ : rc;
-	for (size_t i = 0; i < r->count; i++)
-		wrep_side_files_remove(w, r->dbs[i].db->name);
-	rc = move(r, m);
+	for (size_t i = 0; i < r->count && !rc; i++)
+		rc = wrep_side_files_remove(w, r->dbs[i].db->name);
+	if (!rc)
+		rc = move(r, m);
 	if (!rc && !r->op)
 		announce(r, m);
 	if (!rc)

@@ -19,6 +19,7 @@
 #include "db/local_move.h"
 #include "db/naming.h"
 #include "db/stray.h"
+#include "names/database.h"
 #include "record/entry.h"
 #include "state/state.h"
 #include "state/version.h"
@@ -181,6 +182,11 @@ static void run_dirattr(struct wrep *w, struct wrep_work *work)
 	}
 	if (fd >= 0)
 		close(fd);
+	if (wrep_is_shortage(rc)) {
+		wrep_put_off_for_space(w, work, d->path, rc, &change->logged);
+		return;
+	}
+	wrep_attr_report(w, d->path, rc);
 	pthread_mutex_lock(&w->lock);
 	d->changed = true;
 	pthread_mutex_unlock(&w->lock);

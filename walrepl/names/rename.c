@@ -382,9 +382,10 @@ static int move(struct wrep *w, struct rename_work *r, const char *to)
 		rc = move_aside(db, old, to, r->replaced, r->index);
 	if (rc == -EBUSY) /* the end has come */
 		rc = -ECANCELED;
+	if (!rc)
+		rc = wrep_side_files_remove(w, to);
 	if (!rc) {
-		wrep_side_files_remove(w, db->name);
-		wrep_side_files_remove(w, to);
+		wrep_side_files_remove(w, db->name); /* or whatever gets that name does */
 		wrep_strays_begin(w, to, r->index, false);
 		rc = wrep_moved_place(w, db->id, to, r->index);
 		wrep_dir_touch(w, to);

@@ -191,7 +191,7 @@ int wrep_current_manifest_names(struct wrep *w, uint64_t index, struct wrep_mani
 		rc = wrep_dirs_note(w, m);
 	pthread_mutex_unlock(&w->lock);
 	if (!rc)
-		wrep_dirs_describe(w, m);
+		rc = wrep_dirs_describe(w, m);
 	return rc;
 }
 

@@ -77,8 +77,8 @@ void wrep_kept_attr_submit(struct wrep_db *db)
 	attr = db->plain.attr;
 	if (db->plain.attr_is_due)
 		a = calloc(1, sizeof *a);
-	if (a)
-		db->plain.attr_is_due = false;
+	db->plain.lost |= db->plain.attr_is_due && !a;
+	db->plain.attr_is_due = false;
 	pthread_mutex_unlock(&db->lock);
 	if (!a)
 		return;
