@@ -170,6 +170,9 @@ static int fetch_databases(struct wrep_fetch *f, struct wrep_manifest *m)
 	for (size_t i = 0; i < m->count && !rc; i++) {
 		struct wrep_manifest_db *d = &m->dbs[i];
 
+		/* Should this attempt break off, the next one's manifest may lack the name. */
+		if (!d->gone && faccessat(f->w->config.data_fd, d->name, F_OK, AT_SYMLINK_NOFOLLOW) < 0)
+			wrep_retired_note(f->w, d->name);
 		rc = d->gone ? -ENOENT : wrep_fetch_database(f, d);
 		if (rc == -ENOENT) {
 			d->gone = true;
@@ -360,6 +363,7 @@ static void retire(struct wrep_db *db)
 
 static void retire_all(struct wrep *w)
 {
+	const uint64_t names_index = w->names_index; /* only this thread changes it */
 	struct wrep_db **all;
 	size_t count;
 
@@ -376,6 +380,7 @@ static void retire_all(struct wrep *w)
 	wrep_queue_retire(w->queue); /* what is queued for names comes again, too */
 	wrep_announce_all_dirs(w); /* lookups wait until the fetch has ended */
 	wrep_dirs_retire(w);
+	wrep_retired_note_log(w, names_index);
 }
 
 /* Try until it is done. 0, or -errno: the node stops. */

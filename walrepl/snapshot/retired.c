@@ -7,13 +7,16 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "base/io.h"
+#include "base/phase.h"
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/files.h"
 #include "db/table.h"
+#include "record/entry.h"
 #include "sqlite/names.h"
 
 #define NOTES "retired"
+#define CREATE_BYTES_MAX (WREP_PATH_MAX + WREP_LINK_MAX + 64) /* larger entries are of other types */
 
 void wrep_retired_note(struct wrep *w, const char *name)
 {
@@ -33,6 +36,51 @@ void wrep_retired_note(struct wrep *w, const char *name)
 		wrep_logf(w, 'W',
 			  "a file may stay in the data directory when its database is gone name=%s",
 			  name);
+}
+
+static int note_created(void *ctx, const struct rlog_kept *entry)
+{
+	struct rlog_buf *buf;
+	struct wrep_entry e;
+
+	if (entry->len > CREATE_BYTES_MAX)
+		return 0;
+	buf = rlog_buf_new(entry->len);
+	if (!buf)
+		return -ENOMEM;
+	memcpy(buf->data, entry->bytes, entry->len);
+	if (wrep_entry_decode(buf, &e) == 0 && e.type == WREP_ENTRY_CREATE)
+		wrep_retired_note(ctx, e.name);
+	rlog_buf_unref(buf);
+	return 0;
+}
+
+static int sync_notes(struct wrep *w)
+{
+	int fd = openat(w->config.state_fd, NOTES, O_RDONLY | O_CLOEXEC | O_NOFOLLOW), rc;
+
+	if (fd < 0)
+		return errno == ENOENT ? 0 : -errno;
+	rc = fsync(fd) < 0 ? -errno : 0;
+	close(fd);
+	return rc;
+}
+
+void wrep_retired_note_log(struct wrep *w, uint64_t names_index)
+{
+	struct rlog_reading r = {.until = w->made_until, .entry = note_created, .ctx = w};
+	struct rlog_status status;
+	int rc = 0;
+
+	rlog_status(w->log, &status);
+	r.next = names_index < status.first_index ? status.first_index : names_index + 1;
+	while (!rc && r.next <= r.until)
+		rc = rlog_read(w->log, &r);
+	if (!rc || rc == -ENOENT) /* the rest was never committed, so never applied */
+		rc = sync_notes(w);
+	if (rc && !wrep_stopping(w))
+		wrep_logf(w, 'W', "removed files may stay in the data directory error=\"%s\"",
+			  strerror(-rc));
 }
 
 static void remove_unless_known(struct wrep *w, const char *name)
