@@ -10,18 +10,18 @@
 
 struct places_call {
 	struct rlog_call call;
-	uint64_t next, delivered;
+	uint64_t next, until, delivered;
 	struct rlog_places places;
 };
 
 static int find_places(struct rlog *l, struct rlog_call *call)
 {
 	struct places_call *c = (struct places_call *)call;
+	uint64_t last;
 
 	c->delivered = rlog_server_delivered(l->server);
-	if (c->next > c->delivered)
-		return 0;
-	return rlog_places_find(l->log, c->next, c->delivered, &c->places);
+	last = c->until ? c->until : c->delivered;
+	return c->next > last ? 0 : rlog_places_find(l->log, c->next, last, &c->places);
 }
 
 static int hand_over(void *arg, const struct rlog_place *place, const uint8_t *payload)
@@ -39,7 +39,7 @@ static int hand_over(void *arg, const struct rlog_place *place, const uint8_t *p
 
 int rlog_read(struct rlog *l, struct rlog_reading *r)
 {
-	struct places_call c = {.call.turn = find_places, .next = r->next};
+	struct places_call c = {.call.turn = find_places, .next = r->next, .until = r->until};
 	int rv = rlog_calls_wait(l->calls, &c.call);
 
 	r->delivered = c.delivered;

@@ -401,6 +401,9 @@ struct rlog_kept {
 struct rlog_reading {
 	uint64_t next; /* in: the first that is wanted; out: the first that was not looked at yet */
 	uint64_t delivered; /* out: all up to here had been delivered when it was called */
+	/* in: 0; or read up to this entry instead, delivered or not. One that is not may be uncommitted, or be replaced
+	 * meanwhile: reading it can fail. */
+	uint64_t until;
 	/* Called for each, in order; barriers and membership changes are left out. A value other than 0 ends it, and is
 	 * returned. */
 	int (*entry)(void *ctx, const struct rlog_kept *entry);

@@ -19,7 +19,6 @@
 #include <unistd.h>
 #include "base/attr.h"
 #include "base/wrep.h"
-#include "db/announce.h"
 #include "db/local_move.h"
 #include "guarded.h"
 #include "record/entry.h"
@@ -494,7 +493,8 @@ static struct wrep_dir *take_retired(struct wrep *w, const struct wrep_manifest_
 	return d;
 }
 
-int wrep_dirs_restore(struct wrep *w, const struct wrep_manifest *m)
+int wrep_dirs_restore(struct wrep *w, const struct wrep_manifest *m,
+		      void (*has_moved)(struct wrep_dir *d))
 {
 	int rc = wrep_dirs_prepare(w, m, false);
 
@@ -513,7 +513,7 @@ int wrep_dirs_restore(struct wrep *w, const struct wrep_manifest *m)
 		rc = wrep_locals_return(w, md->id, md->path);
 		wrep_dir_show(d, m->names_index);
 		if (moved)
-			wrep_announce_dir(d);
+			has_moved(d);
 	}
 	wrep_dirs_release(w);
 	if (!rc)

@@ -56,8 +56,10 @@ int wrep_dirs_note(struct wrep *w, struct wrep_manifest *m);
 int wrep_dirs_describe(struct wrep *w, struct wrep_manifest *m);
 /* Make those of the manifest on the disk, with `attributes` as it says, and let them be found. */
 int wrep_dirs_prepare(struct wrep *w, const struct wrep_manifest *m, bool attributes);
-/* A restart, or the end of a fetch: some of these were there before, perhaps under other paths. */
-int wrep_dirs_restore(struct wrep *w, const struct wrep_manifest *m);
+/* A restart, or the end of a fetch: some of these were there before, perhaps under other paths. `has_moved` is called for
+ * each of those. */
+int wrep_dirs_restore(struct wrep *w, const struct wrep_manifest *m,
+		      void (*has_moved)(struct wrep_dir *d));
 /* Nobody sees a directory any more, and the tree is empty. Nothing is delivered meanwhile. */
 void wrep_dirs_retire(struct wrep *w);
 void wrep_dirs_release(

@@ -39,6 +39,7 @@
 #include "base/io.h"
 #include "base/report.h"
 #include "base/wrep.h"
+#include "db/announce.h"
 #include "db/backlog.h"
 #include "db/db.h"
 #include "db/dir_move.h"
@@ -347,7 +348,7 @@ int wrep_restore(struct wrep *w, const struct wrep_manifest *m, uint64_t last_in
 	if (!rc)
 		rc = wrep_dir_move_resume(w, m->names_index);
 	if (!rc)
-		rc = wrep_dirs_restore(w, m);
+		rc = wrep_dirs_restore(w, m, wrep_announce_dir);
 	for (size_t i = 0; i < m->count && !rc; i++)
 		rc = restore_database(w, &m->dbs[i], m->names_index);
 	for (size_t i = 0; i < m->link_count && !rc; i++)
