@@ -34,15 +34,16 @@ OVERWRITE = "DELETE FROM t", "INSERT INTO t VALUES(randomblob(800000))"
 class Disk:
     """A file system of its own for the data of a node, and somebody who takes all that is free."""
 
-    def __init__(self, node, size_mib=160, reserved=0):
+    def __init__(self, node, size_mib=160, reserved=0, kind="ext4"):
         self.node = node
         image = node.dir / "disk.img"
         self.point = node.dir / "disk"
         self.point.mkdir()
         with open(image, "wb") as file:
             file.truncate(size_mib * MIB)
+        options = ["-m", str(reserved), "-O", "^has_journal"] if kind == "ext4" else []
         for command in (
-            ["mkfs.ext4", "-q", "-m", str(reserved), "-O", "^has_journal", str(image)],
+            [f"mkfs.{kind}", "-q", *options, str(image)],
             ["mount", "-o", "loop", str(image), str(self.point)],
         ):
             try:

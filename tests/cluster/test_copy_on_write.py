@@ -1,0 +1,150 @@
+"""A full disk on which even an overwrite needs space: btrfs, and XFS after a reflink copy."""
+
+import os
+
+import pytest
+from harness import Cluster, Connection, Node, SqlError, run, sql, until
+from test_full_disk import Disk, try_sql
+
+SIZES_MIB = {"btrfs": 200, "xfs": 300}
+TABLE = (
+    "CREATE TABLE t(n, x); WITH RECURSIVE r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r WHERE i < 50)"
+    " INSERT INTO t SELECT 0, randomblob(3000) FROM r;"
+)
+SOAK = pytest.mark.soak
+
+
+def take_every_block(disk):
+    fd = os.open(disk.balloon, os.O_WRONLY | os.O_CREAT)
+    try:
+        for _ in range(2):  # a sync releases reservations
+            for piece in (8 << 20, 1 << 20, 64 << 10, 4096):
+                with pytest.raises(OSError, match="No space"):
+                    while True:
+                        os.posix_fallocate(fd, os.fstat(fd).st_size, piece)
+            assert run(["sync", "-f", disk.point], timeout=60).code == 0
+    finally:
+        os.close(fd)
+
+
+def fill(disk):
+    """Takes every block, after a copy has come to share those of the data directory."""
+    copied = run(["cp", "-a", "--reflink=always", disk.node.data, disk.point / "copy"], timeout=60)
+    assert copied.code == 0, copied
+    take_every_block(disk)
+
+
+def make_room(disk):
+    """XFS frees the blocks of a removed file in the background."""
+    disk.give_back()
+    until("the blocks are free", lambda: disk.free() > 16 << 20)
+
+
+def turn_seen(node, db):
+    return sql(node, db, "SELECT DISTINCT n FROM t", busy_ms=5000)
+
+
+@pytest.mark.parametrize(
+    "kind, mode",
+    [("btrfs", "wal"), ("xfs", "delete"), pytest.param("btrfs", "delete", marks=SOAK),
+     pytest.param("xfs", "wal", marks=SOAK)],
+)
+def test_follower_outlasts_commits_and_an_election(workspace, db, kind, mode):
+    cluster = Cluster(workspace)
+    first, second, victim = cluster.nodes
+    disk = Disk(victim, SIZES_MIB[kind], kind=kind)
+    cluster.start()
+    cluster.have_lead(first)
+    sql(first, db, f"PRAGMA journal_mode={mode}; {TABLE}", busy_ms=5000)
+    cluster.wait_shown(db)
+    reader = Connection(victim, db, busy_ms=5000)
+    reader.execute("SELECT n FROM t")
+    fill(disk)
+    for turn in range(1, 11):
+        sql(first, db, f"UPDATE t SET n = {turn}, x = randomblob(3000)", busy_ms=5000)
+    until("it reports the full disk", lambda: "disk     FULL" in victim.text_status())
+    cluster.have_lead(second)
+    sql(second, db, "UPDATE t SET n = 11", busy_ms=5000)
+    until("it has heard of the new term", lambda: victim.status()["term"] == second.status()["term"])
+    assert reader.value("SELECT count(*) FROM t WHERE n = (SELECT min(n) FROM t) AND n < 11") == 50
+    reader.close()
+
+    make_room(disk)
+    until("it has caught up", lambda: turn_seen(victim, db) == "11", 60)
+    cluster.check_sound(db, 60)
+    victim.kill9()
+    victim.start()
+    cluster.check_sound(db, 60)
+
+
+@pytest.mark.parametrize(
+    "kind, mode",
+    [("btrfs", "delete"), ("xfs", "wal"), pytest.param("btrfs", "wal", marks=SOAK),
+     pytest.param("xfs", "delete", marks=SOAK)],
+)
+def test_node_alone_refuses_commits_and_continues_later(workspace, db, kind, mode):
+    node = Node(workspace, "n1", options=["--commit-timeout", "3"])
+    disk = Disk(node, SIZES_MIB[kind], kind=kind)
+    node.start()
+    until("the node leads", lambda: node.status()["role"] == "leader")
+    sql(node, db, f"PRAGMA journal_mode={mode}; {TABLE}")
+    with Connection(node, db, busy_ms=5000) as connection:
+        connection.execute("UPDATE t SET n = 1, x = randomblob(3000)")
+        fill(disk)
+        # A full XFS cannot create the journal, which SQLite reports as on a local disk.
+        told = "unable to open" if (kind, mode) == ("xfs", "delete") else "disk is full"
+        with pytest.raises(SqlError, match=told):
+            for turn in range(2, 200):
+                connection.execute("UPDATE t SET n = ?, x = randomblob(3000)", turn)
+        assert connection.value("SELECT count(*) FROM t WHERE n = ?", turn - 1) == 50
+    assert node.running
+
+    make_room(disk)
+    until("it writes", lambda: try_sql(node, db, "UPDATE t SET n = n + 1000;"), 60, 0.2)
+    node.kill9()
+    node.start()
+    assert turn_seen(node, db) == str(turn - 1 + 1000)
+    assert sql(node, db, "PRAGMA integrity_check") == "ok"
+
+
+def test_follower_that_cannot_create_a_wal_waits(workspace, db):
+    """A full XFS creates no file. The database changes to WAL mode while an application has it open."""
+    cluster = Cluster(workspace)
+    first, _, victim = cluster.nodes
+    disk = Disk(victim, SIZES_MIB["xfs"], kind="xfs")
+    cluster.start()
+    cluster.have_lead(first)
+    sql(first, db, TABLE, busy_ms=5000)
+    cluster.wait_shown(db)
+    with Connection(victim, db, busy_ms=5000) as reader:
+        reader.execute("SELECT n FROM t")
+        take_every_block(disk)
+        sql(first, db, "PRAGMA journal_mode=wal; UPDATE t SET n = 1;", busy_ms=5000)
+        until("it waits or has ended", lambda: "disk full" in victim.log_text() or not victim.running)
+        assert victim.running
+        make_room(disk)
+        # The change of mode is half applied, so reads fail until the applier's next attempt.
+        until("it is readable", lambda: try_sql(victim, db, "SELECT n FROM t;"), 60, 0.2)
+        until("it has caught up", lambda: turn_seen(victim, db) == "1", 60)
+    cluster.check_sound(db, 60)
+
+
+@pytest.mark.parametrize("kind, mode", [pytest.param("btrfs", "wal", marks=SOAK), ("xfs", "delete")])
+def test_leader_hands_over(workspace, db, kind, mode):
+    cluster = Cluster(workspace, options=["--commit-timeout", "3"])
+    disk = Disk(cluster.nodes[0], SIZES_MIB[kind], kind=kind)
+    cluster.start()
+    leader = cluster.have_lead(cluster.nodes[0])
+    sql(leader, db, f"PRAGMA journal_mode={mode}; {TABLE}", busy_ms=5000)
+    cluster.wait_shown(db)
+    fill(disk)
+
+    def another_writes():
+        node = cluster.wait_leader()
+        return try_sql(node, db, "UPDATE t SET n = 1, x = randomblob(3000);") and node is not leader
+
+    until("another node takes the commit", another_writes, 60, 0.2)
+    assert leader.running
+    make_room(disk)
+    until("it has caught up", lambda: turn_seen(leader, db) == "1", 60)
+    cluster.check_sound(db, 60)
