@@ -3,6 +3,7 @@
 #ifndef RAFTLOG_LOG_INSIDE_H
 #define RAFTLOG_LOG_INSIDE_H
 
+#include <errno.h>
 #include "log/index.h"
 #include "log/meta.h"
 #include "log/open.h"
@@ -19,6 +20,7 @@ struct rlog_log {
 
 	struct rlog_meta meta;
 	int meta_handle;
+	unsigned meta_owed; /* slots that still lack `meta`, because the disk was full */
 
 	struct rlog_snapshot snapshot;
 	uint64_t bytes_since; /* of records behind it */
@@ -53,6 +55,7 @@ struct rlog_log {
 	size_t stage_room;
 	size_t write_bytes;   /* 0: none in flight */
 	bool write_truncates; /* a truncation is part of it */
+	bool write_again;     /* it found the disk full, and is not out or is out once more */
 	uint64_t write_base, write_last;
 
 	/* A window of a segment, for reading. */
@@ -73,5 +76,11 @@ struct rlog_log {
 	struct rlog_log_spare used[RLOG_USED_MAX];
 	unsigned used_count;
 };
+
+/* A full disk is the one failure that may pass by itself. */
+static inline bool rlog_log_is_no_space(int err)
+{
+	return err == -ENOSPC || err == -EDQUOT;
+}
 
 #endif

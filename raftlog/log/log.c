@@ -165,15 +165,53 @@ static void stage_entry(struct rlog_log *l, uint64_t index, bool last)
 	l->next_index = index + 1;
 }
 
+/* Writes `meta` into the slots that lack it. A failed attempt has touched only the slot that does not count. */
+static int store_owed_meta(struct rlog_log *l)
+{
+	int err = 0;
+
+	while (l->meta_owed > 0 && err == 0) {
+		l->meta.durable_batch = l->batch - (l->write_bytes > 0);
+		err = rlog_meta_store(l->d, l->meta_handle, &l->meta);
+		l->meta_owed -= err == 0;
+	}
+	if (rlog_log_is_no_space(err))
+		return -ENOSPC;
+	if (err < 0 && err != -ENOMEM) {
+		/* Which of the two is on disk is unknown; only opening again can tell. */
+		rlog_log_line(l, 'E',
+			      "cannot write the raft term file=" RLOG_META_NAME " error=\"%s\"",
+			      strerror(-err));
+		l->failed = true;
+	}
+	return err;
+}
+
+static int hand_out(const struct rlog_log *l, struct rlog_log_write *w)
+{
+	*w = (struct rlog_log_write){
+		.handle = l->tail.handle,
+		.offset = l->write_base,
+		.iov_count = 1,
+		.iov = {{l->stage, l->write_bytes}},
+		.bytes = l->write_bytes,
+	};
+	return 1;
+}
+
 int rlog_log_write_begin(struct rlog_log *l, struct rlog_log_write *w)
 {
 	size_t bytes, total;
 	uint64_t last;
 	int err;
 
-	assert(l->write_bytes == 0);
-	if (l->failed)
-		return -EIO;
+	assert(l->write_bytes == 0 || l->write_again);
+	/* No entry may reach the disk before its term and its format level. */
+	err = l->failed ? -EIO : store_owed_meta(l);
+	if (err < 0)
+		return err;
+	if (l->write_again)
+		return hand_out(l, w);
 	if (nothing_staged(l))
 		return 0;
 	bytes = l->truncate_from ? RLOG_RECORD_HEADER : staged_bytes(l, l->placed + 1);
@@ -211,14 +249,7 @@ int rlog_log_write_begin(struct rlog_log *l, struct rlog_log_write *w)
 	memset(l->stage + bytes, 0, total - bytes);
 	l->write_last = last;
 	l->write_bytes = total;
-	*w = (struct rlog_log_write){
-		.handle = l->tail.handle,
-		.offset = l->write_base,
-		.iov_count = 1,
-		.iov = {{l->stage, total}},
-		.bytes = total,
-	};
-	return 1;
+	return hand_out(l, w);
 }
 
 void rlog_log_write_end(struct rlog_log *l, int64_t result)
@@ -227,6 +258,10 @@ void rlog_log_write_end(struct rlog_log *l, int64_t result)
 	char name[RLOG_SEGMENT_NAME_SIZE];
 
 	assert(l->write_bytes > 0);
+	/* Any part of it may be on the disk, as of a write that a crash has torn (scan.c). */
+	l->write_again = result < 0 && rlog_log_is_no_space((int)result);
+	if (l->write_again)
+		return;
 	if (result != (int64_t)l->write_bytes) {
 		rlog_segment_name(name, l->tail.seq);
 		rlog_log_line(l, 'E',
@@ -254,6 +289,11 @@ void rlog_log_write_end(struct rlog_log *l, int64_t result)
 		}
 	}
 	rlog_cache_trim(l);
+}
+
+bool rlog_log_is_stalled(const struct rlog_log *l)
+{
+	return l->write_again || l->meta_owed > 0;
 }
 
 /* ---- what there is ------------------------------------------------------------------------- */
@@ -307,27 +347,20 @@ void rlog_log_meta(const struct rlog_log *l, uint64_t *term, uint64_t *voted_for
 	*voted_for = l->meta.voted_for;
 }
 
-/* Store `next`, which then counts. */
-static int store_meta(struct rlog_log *l, struct rlog_meta *next)
+bool rlog_log_owes_meta(const struct rlog_log *l)
 {
-	int err;
+	return l->meta_owed > 0;
+}
 
+/* Store `next`, which then counts, in so many slots. */
+static int store_meta(struct rlog_log *l, const struct rlog_meta *next, unsigned slots)
+{
 	if (l->failed)
 		return -EIO;
-	next->durable_batch = l->batch - (l->write_bytes > 0);
-	err = rlog_meta_store(l->d, l->meta_handle, next);
-	if (err == -ENOMEM)
-		return err;
-	if (err < 0) {
-		/* Which of the two is on disk is unknown; only opening again can tell. */
-		rlog_log_line(l, 'E',
-			      "cannot write the raft term file=" RLOG_META_NAME " error=\"%s\"",
-			      strerror(-err));
-		l->failed = true;
-		return err;
-	}
 	l->meta = *next;
-	return 0;
+	if (l->meta_owed < slots)
+		l->meta_owed = slots;
+	return store_owed_meta(l);
 }
 
 int rlog_log_set_meta(struct rlog_log *l, uint64_t term, uint64_t voted_for)
@@ -336,7 +369,7 @@ int rlog_log_set_meta(struct rlog_log *l, uint64_t term, uint64_t voted_for)
 
 	next.term = term;
 	next.voted_for = voted_for;
-	return store_meta(l, &next);
+	return store_meta(l, &next, 1);
 }
 
 unsigned rlog_log_format(const struct rlog_log *l)
@@ -347,12 +380,10 @@ unsigned rlog_log_format(const struct rlog_log *l)
 int rlog_log_raise_format(struct rlog_log *l, unsigned level)
 {
 	struct rlog_meta next = l->meta;
-	int err;
 
 	if (level <= rlog_log_format(l))
 		return 0;
 	next.format = level;
-	err = store_meta(l, &next);
-	/* The other slot, too: if the medium damages one, the other must not say less. */
-	return err < 0 ? err : store_meta(l, &next);
+	/* Both slots: if the medium damages one, the other must not say less. */
+	return store_meta(l, &next, 2);
 }

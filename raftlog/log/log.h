@@ -14,14 +14,19 @@
 
 struct rlog_log;
 
-/* Term and vote: one block write, two checksummed slots used in turn, durable on return. */
+/* Term and vote: one block write, two checksummed slots used in turn, durable on return.
+ *
+ * On a copy-on-write file system even an overwrite needs space. After -ENOSPC the log keeps the new values in memory
+ * and owes them to the disk: rlog_log_write_begin() stores them before it hands out another write. Until then the owner
+ * must not send any message. */
+bool rlog_log_owes_meta(const struct rlog_log *l);
 void rlog_log_meta(const struct rlog_log *l, uint64_t *term, uint64_t *voted_for);
 int rlog_log_set_meta(struct rlog_log *l, uint64_t term, uint64_t voted_for);
 
 /* The format level that whoever reads this log has to know (format.h); 1 or more. */
 unsigned rlog_log_format(const struct rlog_log *l);
 /* Raise it, ahead of the first entry of that level; a lower one changes nothing. Durable on return, in both
- * slots. 0 or -errno. */
+ * slots. 0, -ENOSPC (as above) or -errno. */
 int rlog_log_raise_format(struct rlog_log *l, unsigned level);
 
 uint64_t rlog_log_first(const struct rlog_log *l);   /* 1 until segments were let go */
@@ -39,7 +44,7 @@ int rlog_log_append(struct rlog_log *l, const struct rlog_record *records, size_
 int rlog_log_truncate(struct rlog_log *l, uint64_t index);
 
 /* The next write, covering everything staged (bounded to a few MiB). At most one is out at a time.
- * Returns 1 and fills `w`, or 0 when nothing is staged, or -errno (no new segment: -ENOSPC). The memory stays
+ * Returns 1 and fills `w`, or 0 when nothing is staged, or -errno (a full disk: -ENOSPC). The memory stays
  * valid until rlog_log_write_end(). */
 struct rlog_log_write {
 	int handle;
@@ -49,9 +54,12 @@ struct rlog_log_write {
 	size_t bytes;
 };
 int rlog_log_write_begin(struct rlog_log *l, struct rlog_log_write *w);
-/* `result` is w->bytes or -errno. After an error the log accepts no more writes (the state of the
- * disk is unknown); the owner stops the node. */
+/* `result` is w->bytes or -errno. After -ENOSPC or -EDQUOT the write counts as still in flight, and
+ * rlog_log_write_begin() hands out the same bytes again. After any other error the log accepts no more
+ * writes (the state of the disk is unknown); the owner stops the node. */
 void rlog_log_write_end(struct rlog_log *l, int64_t result);
+/* Has a write, or the term and vote, found the disk full and not succeeded since? */
+bool rlog_log_is_stalled(const struct rlog_log *l);
 
 /* Entries up to `index` are delivered: their payloads may leave memory, oldest first, when the cache
  * is over its bound. Others are always kept. */

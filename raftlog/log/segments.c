@@ -28,12 +28,6 @@
 /* Left to the databases, and to what makes them durable: the log is cut behind that, and gives space back. */
 #define LEFT_BYTES (4u << 20)
 
-/* A full disk is the one failure that may pass by itself. */
-static bool disk_is_full(int err)
-{
-	return err == -ENOSPC || err == -EDQUOT;
-}
-
 static bool has_space(struct rlog_disk *d, uint64_t bytes)
 {
 	return d->space == NULL || d->space(d) >= bytes + LEFT_BYTES;
@@ -178,7 +172,7 @@ void rlog_log_spare_end(struct rlog_log *l, int result)
 	 * counts. */
 	l->spare_state = result < 0 ? SPARE_FAILED : SPARE_READY;
 	l->spare_error = result;
-	l->spare_short = disk_is_full(result) && !has_space(l->d, next_bytes(l));
+	l->spare_short = rlog_log_is_no_space(result) && !has_space(l->d, next_bytes(l));
 	l->spare_again = false;
 }
 
@@ -218,9 +212,9 @@ void rlog_log_room(struct rlog_log *l, struct rlog_log_room *room)
 	if (l->spare_state == SPARE_READY)
 		room->beyond = -EAGAIN;
 	else if (l->spare_state == SPARE_MAKING &&
-		 (disk_is_full(l->spare_error) || l->spare.bytes < l->opt.segment_bytes))
+		 (rlog_log_is_no_space(l->spare_error) || l->spare.bytes < l->opt.segment_bytes))
 		room->beyond = -EAGAIN;
-	else if (l->spare_state == SPARE_FAILED && disk_is_full(l->spare_error))
+	else if (l->spare_state == SPARE_FAILED && rlog_log_is_no_space(l->spare_error))
 		room->beyond = has_space_again(l) ? -EAGAIN : -ENOSPC;
 }
 
@@ -331,7 +325,7 @@ int rlog_log_next_segment(struct rlog_log *l, size_t record_bytes)
 		l->segment_count--;
 		if (err == 0 && !renamed)
 			l->d->unlink(l->d, spare.name);
-		if (!renamed && disk_is_full(handle))
+		if (!renamed && rlog_log_is_no_space(handle))
 			return -ENOSPC;
 		if (!renamed && handle == -ENOMEM)
 			return -ENOMEM;

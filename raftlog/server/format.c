@@ -13,6 +13,7 @@
  */
 #include "server/format.h"
 
+#include <errno.h>
 #include <string.h>
 #include "server/peers.h"
 
@@ -63,7 +64,7 @@ bool rlog_server_format_raise(struct rlog_server *s, unsigned level)
 	if (level <= rlog_server_needs(s))
 		return true;
 	rv = rlog_log_raise_format(s->log, level);
-	if (rv != 0) {
+	if (rv != 0 && rv != -ENOSPC) { /* as for term and vote, in step.c */
 		rlog_server_fail(
 			s,
 			"cannot store the log's format level: %s; check the disk under the data "

@@ -23,6 +23,9 @@
 
 static void post(struct rlog_server *s, const struct peer *p, struct rlog_message *m)
 {
+	/* A crash would forget the term or the vote that it speaks for. Raft tolerates a lost message. */
+	if (rlog_log_owes_meta(s->log))
+		return;
 	rlog_server_format_stamp(s, m);
 	if (m->type == RLOG_MSG_APPEND_RESULT && p->reads >= 2)
 		m->missing = rlog_server_missing(s);

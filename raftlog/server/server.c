@@ -80,7 +80,7 @@ uint64_t rlog_server_deadline(const struct rlog_server *s)
 		at = earlier(at, TAILQ_FIRST(&s->waiting)->deadline_ms);
 	if (!TAILQ_EMPTY(&s->in_flight))
 		at = earlier(at, TAILQ_FIRST(&s->in_flight)->deadline_ms);
-	if (s->disk_full)
+	if (s->disk_full && !s->writing)
 		at = earlier(at, s->disk_retry_ms);
 	if (s->transferring)
 		at = earlier(at, rlog_server_transfer_deadline(s));

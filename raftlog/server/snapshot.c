@@ -226,6 +226,8 @@ int rlog_server_install(struct rlog_server *s, struct rlog_disk *d, struct rlog_
 		return -EIO;
 	if (s->raft.state == RAFT_LEADER)
 		return -EALREADY;
+	if (rlog_log_is_stalled(s->log))
+		return -ENOSPC;
 	rv = rlog_snapshot_decode(image, rlog_log_cluster(s->log), &of);
 	if (rv != 0)
 		return rv;

@@ -53,7 +53,8 @@ void rlog_server_save_meta(struct rlog_server *s)
 	if (term == s->raft.current_term && vote == s->raft.voted_for)
 		return;
 	rv = rlog_log_set_meta(s->log, s->raft.current_term, s->raft.voted_for);
-	if (rv != 0)
+	/* With a full disk the server sends nothing until write.c has stored them. */
+	if (rv != 0 && rv != -ENOSPC)
 		rlog_server_fail(
 			s,
 			"cannot store the term and vote: %s; check the disk under the data "

@@ -21,6 +21,21 @@ void rlog_server_disk_full(struct rlog_server *s)
 		rlog_server_transfer(s, 0, DISK_RETRY_MS);
 }
 
+static void wait_for_space(struct rlog_server *s)
+{
+	rlog_server_disk_full(s);
+	s->disk_full = true;
+	s->disk_retry_ms = s->now + DISK_RETRY_MS;
+}
+
+static void note_space(struct rlog_server *s)
+{
+	if (!s->disk_full || rlog_log_is_stalled(s->log))
+		return;
+	s->disk_full = false;
+	rlog_server_log(s, 'I', "the log can grow again");
+}
+
 void rlog_server_start_write(struct rlog_server *s)
 {
 	struct rlog_log_write w;
@@ -30,9 +45,7 @@ void rlog_server_start_write(struct rlog_server *s)
 		return;
 	rv = rlog_log_write_begin(s->log, &w);
 	if (rv == -ENOSPC) {
-		rlog_server_disk_full(s);
-		s->disk_full = true;
-		s->disk_retry_ms = s->now + DISK_RETRY_MS;
+		wait_for_space(s);
 		return;
 	}
 	if (rv < 0) {
@@ -43,10 +56,7 @@ void rlog_server_start_write(struct rlog_server *s)
 			strerror(-rv));
 		return;
 	}
-	if (s->disk_full) {
-		s->disk_full = false;
-		rlog_server_log(s, 'I', "the log can grow again");
-	}
+	note_space(s);
 	if (rv == 0)
 		return;
 	s->writing = true;
@@ -65,6 +75,10 @@ void rlog_server_written(struct rlog_server *s, int64_t result)
 	rlog_log_write_end(s->log, result);
 	if (rlog_server_failed(s))
 		return;
+	if (result == -ENOSPC || result == -EDQUOT) {
+		wait_for_space(s);
+		return;
+	}
 	if (result < 0) {
 		rlog_server_fail(
 			s,
@@ -73,6 +87,7 @@ void rlog_server_written(struct rlog_server *s, int64_t result)
 			strerror((int)-result));
 		return;
 	}
+	note_space(s);
 	/* Entries truncated while they were being written do not count as durable any more. */
 	durable = rlog_log_durable(s->log);
 	if (durable <= s->raft.last_stored)

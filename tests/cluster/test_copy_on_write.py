@@ -35,9 +35,9 @@ def fill(disk):
 
 
 def make_room(disk):
-    """XFS frees the blocks of a removed file in the background."""
+    """btrfs reports the blocks of a removed file as free only after its next commit."""
     disk.give_back()
-    until("the blocks are free", lambda: disk.free() > 16 << 20)
+    assert run(["sync", "-f", disk.point], timeout=60).code == 0
 
 
 def turn_seen(node, db):

@@ -41,7 +41,7 @@ static int create_side_file(struct wrep_db *db, enum wrep_kind kind, const struc
 	fd = openat(wrep_dir_fd(db->w, kind), name, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW,
 		    as->mode & 07777);
 	if (fd < 0)
-		return -errno;
+		return wrep_space_asked(db->w, -errno);
 	if (!internal && wrep_descriptor_is_spare(db->w, fd)) {
 		unlinkat(wrep_dir_fd(db->w, kind), name, 0);
 		rc = -EMFILE;

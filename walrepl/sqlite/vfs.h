@@ -27,7 +27,7 @@ void wrep_vfs_close(struct wrep_vfs *v);
 const char *wrep_vfs_filename(const struct wrep_vfs *v);
 const char *wrep_vfs_name(const struct wrep_vfs *v);
 
-/* SQLITE_CANTOPEN, for a reason that passes: there are no descriptors (-EMFILE, -ENFILE), or the file went just then
+/* SQLITE_CANTOPEN, for a reason that passes: there is no descriptor or no space (wrep_is_shortage()), or the file went just then
  * (-EBUSY). Else 0. */
 int wrep_vfs_transient_error(const struct wrep_vfs *v);
 

@@ -9,6 +9,7 @@
 
 #include <sqlite3.h>
 
+#include "base/io.h"
 #include "sqlite/conn_host.h"
 #include "sqlite/vfs.h"
 
@@ -29,7 +30,7 @@ struct wrep_vfs {
 	int shm_lock_fd; /* mounted */
 	unsigned shm_shared, shm_exclusive; /* SQLite's locks, a bit each */
 	bool keep_wal;
-	int transient_error; /* the last open failed for it: -EMFILE, -ENFILE, -EBUSY, or 0 */
+	int transient_error; /* the last open failed for it: wrep_is_shortage(), -EBUSY, or 0 */
 	struct wrep_vfs_failure failure; /* the last one that nobody took */
 	struct wrep_shm_mirror *mirror; /* with host.cached_shm; it owns the regions then */
 	void **regions;
@@ -60,7 +61,7 @@ static inline void wrep_vfs_opened(struct wrep_vfs *v, const char *call, int err
 	if (error == -ENOENT || error == -ESTALE)
 		v->transient_error = -EBUSY; /* an application has just removed the file */
 	else
-		v->transient_error = error == -EMFILE || error == -ENFILE ? error : 0;
+		v->transient_error = wrep_is_shortage(error) ? error : 0;
 	if (error < 0)
 		wrep_vfs_fails(v, call, -error, SQLITE_CANTOPEN);
 }
