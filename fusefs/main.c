@@ -59,7 +59,7 @@ static const struct {
 	 "                               epoll and a thread (default auto: use it where it is allowed)\n"
 	 "      --follow-writer=on|off   the lead goes to the node where a program wants to write\n"
 	 "                               (default on, but after an upgrade as before): see\n"
-	 "                               docs/writing-anywhere.md\n"
+	 "                               docs/applications.md\n"
 	 "      --role=voter|standby     a standby has all data, but does not count for the majority\n"
 	 "                               unless it replaces a voter that is gone (default voter)\n"
 	 "      --voters=3|5|7           so many nodes vote, and others stand by to replace one that is\n"
@@ -202,8 +202,8 @@ static const struct {
 	 "      --json                   one JSON object per line; \"kind\" says of what: node,\n"
 	 "                               snapshot, segment, entry (its \"type\": create, unlink,\n"
 	 "                               setattr, pages, commit, discard, group, mkdir, rmdir,\n"
-	 "                               rename, members, barrier, truncation, unknown), database,\n"
-	 "                               directory, summary, damage; damage also ends in exit code 1\n"},
+	 "                               rename, xattr, members, barrier, truncation, unknown),\n"
+	 "                               database, directory, summary, damage; damage exits with 1\n"},
 	{"recover", fsd_cmd_recover,
 	 "  dqlitefs recover --data DIR [--listen HOST:PORT] [--yes]\n"
 	 "                               when most nodes are lost for good: make this stopped\n"

@@ -2,7 +2,7 @@
  *
  * The locks are the kernel's, no request tells of them. While this is on, each call on the mount's device that
  * covers a certain byte leaves a record in a ring of the CPU that made it, before the call returns; and every
- * lock call on the machine costs a little more (docs/architecture.md). So it is on only while somebody needs it.
+ * lock call on the machine costs a little more (docs/internals/architecture.md), so it is on only when needed.
  */
 #ifndef FUSEFS_LOCKTRACE_H
 #define FUSEFS_LOCKTRACE_H
