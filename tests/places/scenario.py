@@ -101,7 +101,8 @@ class Scenario:
             wait(f"the writer on node {node} commits in both modes", check)
 
     def create(self):
-        succeeded(self.place.as_node(1, f"dqlitefs wait {mountpoint(1)} && chmod 1777 {mountpoint(1)}"))
+        for node in NODES:  # the mode of the top directory is not replicated
+            succeeded(self.place.as_node(node, f"dqlitefs wait {mountpoint(node)} && chmod 1777 {mountpoint(node)}"))
         for mode in MODES:
             table = "CREATE TABLE rows(id INTEGER PRIMARY KEY, body BLOB); INSERT INTO rows VALUES(1, '')"
             assert self.sql(1, mode, f"PRAGMA journal_mode={mode}", table) == mode
@@ -169,7 +170,7 @@ def run(place):
     """Leaves the three nodes running. After a failure, prints the end of their logs."""
     try:
         Scenario(place).run()
-    except Exception:
+    except BaseException:
         for node in NODES:
             print(f"--- log of node {node}", *place.log(node).splitlines()[-60:], sep="\n")
         raise
