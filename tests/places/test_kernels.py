@@ -1,5 +1,6 @@
 """The main job under Debian's own kernels, in virtual machines."""
 
+import arm64
 import kernels
 import pytest
 import scenario
@@ -28,4 +29,11 @@ def check_main_job(machine, kernel):
 )
 def test_cluster_under_debians_kernel_loses_nothing(directory, kernel):
     with Machine(directory, kernel, PROGRAM) as machine:
+        check_main_job(machine, kernel)
+
+
+@pytest.mark.soak
+def test_cluster_on_arm64_with_pages_of_16_kib_loses_nothing(directory):
+    kernel = kernels.DEBIAN_13_ARM64_16K
+    with Machine(directory, kernel, arm64.build(), arm64.sysroot()) as machine:
         check_main_job(machine, kernel)
