@@ -122,6 +122,11 @@ def test_status_fields_that_only_trouble_shows_are_listed():
     assert keys - set(re.findall(r"\w+", " ".join(re.findall(r"`[^`]+`", section(FORMATS, "Status"))))) == set()
 
 
+def test_fields_of_the_doctor_are_listed(workspace):
+    report = json.loads(printed("doctor", "--data", workspace.base / "data", "--json"))
+    assert lacking(fields(report), section(FORMATS, "Doctor")) == []
+
+
 def test_every_http_route_is_listed():
     routes = re.findall(r'strcmp\(url, "(/\w*)"\)', source("daemon/http.c"))
     assert lacking(routes, section((TOP / "docs" / "monitoring.md").read_text(), "HTTP endpoints")) == []
