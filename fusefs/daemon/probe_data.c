@@ -118,6 +118,8 @@ static bool probe_tmpfile(struct fsd_findings *f, int dir_fd, const char *data)
 
 static void probe_direct(struct fsd_findings *f, int dir_fd)
 {
+	char why[RLOG_ERRMSG_SIZE], *remedy;
+
 	if (try_unnamed(dir_fd, O_DIRECT) != 0) {
 		fsd_findings_add(
 			f, "o_direct",
@@ -128,6 +130,16 @@ static void probe_direct(struct fsd_findings *f, int dir_fd)
 		return;
 	}
 	fsd_findings_add(f, "o_direct", ok, "the Raft log bypasses the page cache");
+	if (rlog_sectors_check(dir_fd, why) == 0) {
+		fsd_findings_add(f, "sectors", ok, "direct writes of 4096 bytes are accepted");
+		return;
+	}
+	remedy = strstr(why, ": ");
+	if (remedy)
+		*remedy = '\0';
+	fsd_findings_add(f, "sectors",
+			 (struct fsd_outcome){FSD_FOUND_MISSING, NULL, remedy ? remedy + 2 : NULL},
+			 "%s", why);
 }
 
 void fsd_probe_data_features(struct fsd_findings *f, const char *data)
