@@ -43,8 +43,6 @@ struct rlog_tls_expiry {
 
 /* [any thread] */
 void rlog_tls_expiry(struct rlog_tls *tls, struct rlog_tls_expiry *out);
-/* Only `expires` of the above. [any thread] */
-int64_t rlog_tls_expires(struct rlog_tls *tls);
 
 /* The plain end of the connected TCP socket `fd`, which is consumed; `accepted`: the other side dialled. Returns at
  * once: where the handshake fails the end is closed, and a line says why. With `tls` NULL it is `fd` itself. -errno.

@@ -423,11 +423,3 @@ void rlog_tls_expiry(struct rlog_tls *tls, struct rlog_tls_expiry *out)
 {
 	rlog_credentials_expiry(tls->credentials, out);
 }
-
-int64_t rlog_tls_expires(struct rlog_tls *tls)
-{
-	struct rlog_tls_expiry expiry;
-
-	rlog_tls_expiry(tls, &expiry);
-	return expiry.expires;
-}
