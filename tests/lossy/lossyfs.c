@@ -343,10 +343,12 @@ static void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
 	make_open(req, parent, name, mode, fi);
 }
 
+#if FUSE_VERSION >= 317
 static void op_tmpfile(fuse_req_t req, fuse_ino_t parent, mode_t mode, struct fuse_file_info *fi)
 {
 	make_open(req, parent, "", mode, fi);
 }
+#endif
 
 static void op_remove(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
@@ -562,7 +564,9 @@ static const struct fuse_lowlevel_ops operations = {
 	.mknod = op_mknod,
 	.mkdir = op_mkdir,
 	.create = op_create,
+#if FUSE_VERSION >= 317
 	.tmpfile = op_tmpfile,
+#endif
 	.unlink = op_remove,
 	.rmdir = op_remove,
 	.rename = op_rename,
