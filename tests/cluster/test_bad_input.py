@@ -138,10 +138,10 @@ def test_option_with_a_bad_value_is_refused(place, option, value):
     refused(place, *words, mentions=[option.lstrip("-")])
 
 
-def test_limits_of_an_option_are_whole_numbers(place):
+def test_limits_of_an_option_are_named_with_their_units(place):
     mount = ["mount", place / "mnt", "--data", place / "data"]
-    refused(place, *mount, "--election-timeout=1", mentions=["from 100 to 3600000"])
-    refused(place, *mount, "--commit-timeout=0", mentions=["from 0.1 to 3600"])
+    refused(place, *mount, "--election-timeout=1", mentions=["from 100ms to 1h"])
+    refused(place, *mount, "--commit-timeout=0", mentions=["from 100ms to 1h"])
 
 
 def test_option_without_its_value_is_refused(place):
@@ -461,7 +461,7 @@ def test_user_who_is_not_root_is_refused(place):
     assert tree(place) == before and not is_mounted(place / "mnt")
 
 
-def test_mount_without_passthrough_is_refused(place, workspace):
+def test_mount_that_demands_passthrough_is_refused_without_it(place, workspace):
     """In a user namespace there is a root whom the kernel does not allow passthrough, so that
     one kernel shows what another one lacks."""
     namespace = ["unshare", "--user", "--map-root-user", "--mount"]
@@ -475,6 +475,7 @@ def test_mount_without_passthrough_is_refused(place, workspace):
         place / "data",
         "--listen",
         f"127.0.0.1:{free_port()}",
+        "--passthrough=on",
         prefix=namespace,
         mentions=["passthrough"],
     )
