@@ -75,6 +75,7 @@ fusefs_sources = files(
   'daemon/serve.c',
   'daemon/stall.c',
   'daemon/start.c',
+  'daemon/status.c',
   'daemon/tenure.c',
   'daemon/top.c',
   'daemon/vitals.c',

@@ -143,6 +143,23 @@ static int look_after_agains(struct fsd *fs, bool *comes)
 	return ms;
 }
 
+/* The machine's mounts have changed. Is ours still visible? */
+static bool look_at_mount(struct fsd *fs)
+{
+	if (fsd_place_is_visible(fs)) {
+		fsd_place_note_remount(fs);
+		return true;
+	}
+	fs->unmounted = true;
+	wrep_unmounted(fs->wrep);
+	if (fsd_app_opens(fs))
+		fsd_log('I',
+			"unmounted, serving until the last file is closed; "
+			"leadership goes to another node open=%ld",
+			fsd_app_opens(fs));
+	return false;
+}
+
 int fsd_serve(struct fsd *fs, int control_fd)
 {
 	enum { SIGNALS, WAKE, MOUNTS, CLIENTS, ROOM = CLIENTS + FSD_CLIENTS_POLLED };
@@ -192,20 +209,8 @@ int fsd_serve(struct fsd *fs, int control_fd)
 		fsd_stop_drain(fs->stop);
 		if (fds[SIGNALS].revents & POLLIN)
 			take_signals(fs, fds[SIGNALS].fd);
-		if ((fds[MOUNTS].revents & (POLLPRI | POLLERR)) && visible) {
-			visible = fsd_place_is_visible(fs);
-			if (visible) {
-				fsd_place_note_remount(fs);
-			} else {
-				fs->unmounted = true;
-				wrep_unmounted(fs->wrep);
-			}
-			if (!visible && fsd_app_opens(fs))
-				fsd_log('I',
-					"unmounted, serving until the last file is closed; "
-					"leadership goes to another node open=%ld",
-					fsd_app_opens(fs));
-		}
+		if ((fds[MOUNTS].revents & (POLLPRI | POLLERR)) && visible)
+			visible = look_at_mount(fs);
 		fsd_clients_turn(clients, fds + CLIENTS);
 	}
 	fsd_notify("STOPPING=1");

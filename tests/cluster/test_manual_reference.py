@@ -116,8 +116,7 @@ def test_fields_and_metrics_of_a_running_node_are_listed(workspace):
 
 
 def test_status_fields_that_only_trouble_shows_are_listed():
-    code = source("daemon/control.c")
-    keys = packed_keys(code[code.index("*leader_json("):code.index("/* ---- commands")])
+    keys = packed_keys(source("daemon/status.c"))
     assert {"waits_ms", "of_files"} <= keys
     assert keys - set(re.findall(r"\w+", " ".join(re.findall(r"`[^`]+`", section(FORMATS, "Status"))))) == set()
 

@@ -1,0 +1,256 @@
+#include "daemon/status.h"
+
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include "daemon/follow.h"
+#include "daemon/hasty.h"
+#include "daemon/probe.h"
+#include "daemon/questions.h"
+#include "daemon/vitals.h"
+#include "daemon/wish.h"
+#include "mount/former.h"
+#include "node/process.h"
+#include "node/values.h"
+#include "node/words.h"
+#include "ops/open_queue.h"
+#include "tls.h"
+
+json_t *fsd_status_leader(const struct rlog_status *status)
+{
+	if (!status->view.leader_id)
+		return json_null();
+	return json_pack("{s:o, s:o}", "node", fsd_hex_json(8, status->view.leader_id), "address",
+			 fsd_bytes_json(status->leader_address));
+}
+
+json_t *fsd_status_member(const struct rlog_member *m)
+{
+	return json_pack("{s:o, s:o, s:s, s:b, s:o, s:o}", "node", fsd_hex_json(8, m->id),
+			 "address", fsd_bytes_json(m->address), "role",
+			 fsd_member_role_word(m->role), "connected", (int)m->connected,
+			 "match_index", fsd_number_json(m->match_index), "files_index",
+			 m->missing ? fsd_number_json(m->missing - 1) : json_null());
+}
+
+/* `asks`: how the others are. */
+static json_t *members_json(struct fsd *fs, const struct rlog_status *status, bool asks)
+{
+	struct fsd_member_state states[RLOG_MEMBERS_MAX];
+	json_t *list = json_array(), *member;
+
+	if (asks)
+		fsd_ask_states(fs->questions, status->members, status->member_count, states);
+	for (unsigned i = 0; i < status->member_count; i++) {
+		member = fsd_status_member(&status->members[i]);
+		if (asks)
+			json_object_update_new(member,
+					       json_pack("{s:b, s:o}", "disk_full",
+							 states[i].bits & FSD_IS_FULL, "zone",
+							 fsd_bytes_json(states[i].zone)));
+		json_array_append_new(list, member);
+	}
+	return list;
+}
+
+static json_t *database_json(const struct wrep_db_status *db)
+{
+	return json_pack("{s:o, s:o, s:o, s:o, s:o, s:s, s:o, s:o, s:o, s:o, s:b, s:b}", "name",
+			 fsd_bytes_json(db->name), "version", fsd_number_json(db->version),
+			 "checksum", fsd_hex_json(16, db->checksum), "page_size",
+			 fsd_number_json(db->page_size), "pages", fsd_number_json(db->page_count),
+			 "mode", db->mode, "behind", fsd_number_json(db->behind), "backlog_bytes",
+			 fsd_number_json(db->backlog_bytes), "long_wal_bytes",
+			 fsd_number_json(db->long_wal_bytes), "held_by",
+			 fsd_bytes_json(db->held_by), "damaged", (int)db->damaged, "uncommitted",
+			 (int)db->uncommitted);
+}
+
+json_t *fsd_status_databases(struct fsd *fs, struct wrep_files_status *files)
+{
+	struct wrep_db_status *all = NULL;
+	json_t *list = json_array();
+	size_t count = 0;
+
+	if (wrep_databases(fs->wrep, &all, &count, files))
+		count = 0;
+	for (size_t i = 0; i < count; i++)
+		json_array_append_new(list, database_json(&all[i]));
+	free(all);
+	return list;
+}
+
+static json_t *log_json(const struct rlog_status *status)
+{
+	return json_pack("{s:o, s:o, s:o, s:o}", "first_index",
+			 fsd_number_json(status->first_index), "last_index",
+			 fsd_number_json(status->last_index), "snapshot_index",
+			 fsd_number_json(status->snapshot_index), "bytes",
+			 fsd_number_json(status->log_bytes));
+}
+
+/* Levels of formats (format.h); what all members read is known to the leader. */
+static json_t *format_json(const struct rlog_status *status)
+{
+	return json_pack("{s:o, s:o, s:o}", "reads", fsd_number_json(status->format_reads),
+			 "needed", fsd_number_json(status->format_needed), "all_read",
+			 status->view.role == RLOG_LEADER ? fsd_number_json(status->format_level)
+							  : json_null());
+}
+
+static json_t *fetch_json(const struct wrep_health *health)
+{
+	return json_pack("{s:o, s:o, s:o, s:o}", "compared_bytes",
+			 fsd_number_json(health->compared_bytes), "fetched_bytes",
+			 fsd_number_json(health->fetched_bytes), "files",
+			 fsd_number_json(health->fetched_files), "of_files",
+			 fsd_number_json(health->files_to_fetch));
+}
+
+static json_t *damage_json(const struct wrep_health *health)
+{
+	return json_pack("{s:o, s:o, s:o}", "found", fsd_number_json(health->damages), "last",
+			 fsd_bytes_json(health->last_damage), "last_at",
+			 fsd_number_json(health->last_damage_at));
+}
+
+static json_t *processes_json(const pid_t *pids, size_t count)
+{
+	json_t *list = json_array();
+	char name[32];
+
+	for (size_t i = 0; i < count; i++) {
+		fsd_process_name(pids[i], name, sizeof(name));
+		json_array_append_new(list, json_pack("{s:i, s:o}", "pid", pids[i], "name",
+						      fsd_bytes_json(name)));
+	}
+	return list;
+}
+
+/* Programs that are at a mount which has ended. */
+static json_t *former_json(struct fsd *fs)
+{
+	pid_t pids[FSD_FORMER_USERS];
+
+	return processes_json(pids, fsd_former_users(fs->former, pids));
+}
+
+/* Programs that try to write without a pause where they may not. */
+static json_t *hasty_json(struct fsd *fs)
+{
+	pid_t pids[FSD_HASTY_MAX];
+
+	return processes_json(pids, fsd_hasty_writers(fs->hasty, pids));
+}
+
+static json_t *askers_json(const struct fsd_follow_state *s)
+{
+	const uint64_t now = rlog_clock_ms();
+	json_t *list = json_array();
+
+	for (unsigned i = 0; i < s->asker_count; i++)
+		json_array_append_new(list,
+				      json_pack("{s:o, s:o, s:s}", "node",
+						fsd_hex_json(8, s->askers[i].node), "waits_ms",
+						fsd_number_json(now - s->askers[i].since_ms),
+						"answer", fsd_answer_words(s->askers[i].told)));
+	return list;
+}
+
+/* The lead follows the writer: wish.h, follow.h. */
+static json_t *follow_json(struct fsd *fs)
+{
+	struct fsd_follow_state f;
+	struct fsd_wish_state w;
+
+	fsd_follow_state(fs->follow, &f);
+	fsd_wish_state(fs->wish, &w);
+	return json_pack("{s:b, s:b, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "on",
+			 (int)fs->follow_writer, "drained", (int)fs->drained, "deaf",
+			 (int)w.is_deaf, "asked", fsd_number_json(w.asked), "got",
+			 fsd_number_json(w.got), "got_after_ms", fsd_number_json(w.last_ms),
+			 "waits_ms", fsd_number_json(w.waits_ms), "waits_for",
+			 w.waits_ms ? json_string(fsd_answer_words(w.answer)) : json_null(),
+			 "given", fsd_number_json(f.given), "given_to",
+			 f.last_node ? fsd_hex_json(8, f.last_node) : json_null(),
+			 "given_within_ms", fsd_number_json(f.last_ms), "pinned_ms",
+			 fsd_number_json(f.pinned_ms), "askers", askers_json(&f));
+}
+
+static json_t *tls_json(struct fsd *fs)
+{
+	struct rlog_tls_expiry expiry;
+
+	if (!fs->tls)
+		return json_null();
+	rlog_tls_expiry(fs->tls, &expiry);
+	return json_pack("{s:o, s:o, s:s?}", "expires", fsd_number_json((uint64_t)expiry.expires),
+			 "warn_from", fsd_number_json((uint64_t)expiry.warn_from), "warning",
+			 expiry.warning[0] ? expiry.warning : NULL);
+}
+
+/* What was refused of other nodes, and of who is none. */
+static json_t *refused_json(const struct rlog_status *status)
+{
+	return json_pack("{s:o, s:o}", "messages", fsd_number_json(status->refused_messages),
+			 "connections", fsd_number_json(status->refused_connections));
+}
+
+/* How nodes of other machines talk to this one, and who of them may join. */
+static json_t *network_json(struct fsd *fs)
+{
+	const bool alone = fsd_identity_is_local(&fs->identity);
+
+	return json_pack("{s:b, s:s}", "insecure", !fs->tls && !alone, "joining",
+			 fs->tls				 ? "certificate"
+			 : alone				 ? "root"
+			 : fs->open_until > (uint64_t)time(NULL) ? "anybody"
+								 : "token");
+}
+
+static json_t *node_json(struct fsd *fs, bool asks)
+{
+	static const char *const states[] = {"catching up", "fetching", "serving"};
+	struct rlog_status status;
+	struct wrep_health health;
+	const char *reason = fsd_opens_reason(fs);
+
+	rlog_status(wrep_log(fs->wrep), &status);
+	wrep_health(fs->wrep, &health);
+	return json_pack(
+		"{s:o, s:o, s:o, s:s, s:b, s:s, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, "
+		"s:o, s:o, s:o, s:o, s:o, s:o, s:i, s:b, s:b}",
+		"node", fsd_hex_json(8, fs->identity.node), "address",
+		fsd_bytes_json(fs->identity.address), "tls", tls_json(fs), "role",
+		fsd_role_word(status.view.role), "leads", (int)wrep_leads(fs->wrep), "state",
+		states[health.state], "removed", (int)status.removed, "waits",
+		reason ? fsd_bytes_json(reason) : json_null(), "leader", fsd_status_leader(&status),
+		"term", fsd_number_json(status.view.term), "commit_index",
+		fsd_number_json(status.commit_index), "applied_index",
+		fsd_number_json(status.delivered_index), "log", log_json(&status), "format",
+		format_json(&status), "fetch", fetch_json(&health), "damage", damage_json(&health),
+		"refused", refused_json(&status), "network", network_json(fs), "restart",
+		former_json(fs), "hasty", hasty_json(fs), "follow_writer", follow_json(fs),
+		"members", members_json(fs, &status, asks), "voters_wanted",
+		(int)status.voters_wanted, "disk_full", (int)health.disk_full, "hidden_xattrs",
+		(int)(health.has_xattrs && !fs->xattrs));
+}
+
+/* The list of databases needs the lock of each, which a stuck request may hold: a brief answer does without. */
+json_t *fsd_status_answer(struct fsd *fs, const json_t *request)
+{
+	const bool brief = json_is_true(json_object_get(request, "brief"));
+	struct wrep_files_status files;
+	json_t *databases = brief ? NULL : fsd_status_databases(fs, &files);
+	json_t *status = node_json(fs, json_is_true(json_object_get(request, "ask")));
+
+	json_object_update_new(status, fsd_vitals_json(fs->vitals));
+	json_object_set_new(status, "paths", fsd_paths_in_use(fs));
+	if (!brief)
+		json_object_update_new(status,
+				       json_pack("{s:o, s:{s:o, s:o}}", "databases", databases,
+						 "files", "count", fsd_number_json(files.count),
+						 "bytes", fsd_number_json(files.bytes)));
+	return status;
+}
