@@ -181,7 +181,7 @@ static bool is_stdout(const struct stat *st)
 int fsd_output_open(struct fsd_output *out, const char *path, const struct fsd_mountinfo *source)
 {
 	int rv, flags = O_WRONLY | O_NOCTTY | O_CLOEXEC;
-	struct stat st;
+	struct stat st = {0};
 
 	*out = (struct fsd_output){.fd = -1, .dir_fd = -1, .shown = path};
 	if (!strcmp(path, "-")) {
