@@ -5,12 +5,14 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <pthread.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 #include "guarded.h"
 #include "mount/guard.h"
+#include "mount/session.h"
 #include "mount/syscalls.h"
 #include "node/log.h"
 
@@ -22,7 +24,9 @@ struct fsd_clone {
 	pthread_cond_t changed;
 	enum clone_state state GUARDED_BY(lock);
 	int fd GUARDED_BY(lock);
+	int dir_fd GUARDED_BY(lock); /* its directory, opened: file handles want that */
 	int by_number_fd GUARDED_BY(lock);
+	struct fsd_session *session; /* set before it is there */
 };
 
 struct fsd_clone *fsd_clone_new(void)
@@ -31,17 +35,18 @@ struct fsd_clone *fsd_clone_new(void)
 
 	if (!c)
 		return NULL;
-	*c = (struct fsd_clone){.state = CLONE_AWAITED, .fd = -1, .by_number_fd = -1};
+	*c = (struct fsd_clone){.state = CLONE_AWAITED, .fd = -1, .dir_fd = -1, .by_number_fd = -1};
 	pthread_mutex_init(&c->lock, NULL);
 	pthread_cond_init(&c->changed, NULL);
 	return c;
 }
 
-static void is_there(struct fsd_clone *c, int fd, int by_number_fd)
+static void is_there(struct fsd_clone *c, int fd, int dir_fd, int by_number_fd)
 {
 	pthread_mutex_lock(&c->lock);
 	assert(c->state == CLONE_AWAITED);
 	c->fd = fd;
+	c->dir_fd = dir_fd;
 	c->by_number_fd = by_number_fd;
 	c->state = CLONE_THERE;
 	pthread_cond_broadcast(&c->changed);
@@ -50,42 +55,47 @@ static void is_there(struct fsd_clone *c, int fd, int by_number_fd)
 
 int fsd_clone_open(struct fsd *fs, const char *path)
 {
-	int rv, by_number_fd;
+	int rv, dir_fd, by_number_fd = -1;
 	int fd = open_tree(AT_FDCWD, path, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
 
 	if (fd < 0)
 		return -errno;
-	by_number_fd = openat(fd, FSD_BY_NUMBER_NAME, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	dir_fd = openat(fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (dir_fd >= 0)
+		by_number_fd = openat(fd, FSD_BY_NUMBER_NAME, O_PATH | O_DIRECTORY | O_CLOEXEC);
 	if (by_number_fd < 0) {
 		rv = -errno;
+		if (dir_fd >= 0)
+			close(dir_fd);
 		close(fd);
 		return rv;
 	}
+	fs->clone->session = fs->session;
 	rv = fsd_guard_hold(fs->guard, FSD_GUARDED_MOUNT, fd);
 	if (rv)
 		fsd_log('W',
 			"the guard does not keep the mount error=%s: should the daemon be killed, it "
 			"may hang",
 			strerror(-rv));
-	is_there(fs->clone, fd, by_number_fd);
+	is_there(fs->clone, fd, dir_fd, by_number_fd);
 	return 0;
 }
 
 void fsd_clone_drop(struct fsd_clone *c)
 {
-	int fd, by_number_fd;
+	int fds[3];
 
 	pthread_mutex_lock(&c->lock);
-	fd = c->fd;
-	by_number_fd = c->by_number_fd;
-	c->fd = c->by_number_fd = -1;
+	fds[0] = c->by_number_fd;
+	fds[1] = c->dir_fd;
+	fds[2] = c->fd;
+	c->fd = c->dir_fd = c->by_number_fd = -1;
 	c->state = CLONE_GONE;
 	pthread_cond_broadcast(&c->changed);
 	pthread_mutex_unlock(&c->lock);
-	if (by_number_fd >= 0)
-		close(by_number_fd);
-	if (fd >= 0)
-		close(fd);
+	for (int i = 0; i < 3; i++)
+		if (fds[i] >= 0)
+			close(fds[i]);
 }
 
 bool fsd_clone_is_there(struct fsd_clone *c)
@@ -110,32 +120,65 @@ int fsd_clone_wait(struct fsd_clone *c)
 	return rv;
 }
 
-int fsd_clone_dir(struct fsd_clone *c)
+/* Another descriptor of its top directory, or of that of the numbers. -ENOTCONN when it is not there; -errno. */
+static int duplicate(struct fsd_clone *c, bool by_number)
 {
-	int dir_fd;
+	int fd = -ENOTCONN;
 
 	pthread_mutex_lock(&c->lock);
-	dir_fd = c->state == CLONE_THERE ? fcntl(c->fd, F_DUPFD_CLOEXEC, 0) : -1;
+	if (c->state == CLONE_THERE &&
+	    (fd = fcntl(by_number ? c->by_number_fd : c->dir_fd, F_DUPFD_CLOEXEC, 0)) < 0)
+		fd = -errno;
 	pthread_mutex_unlock(&c->lock);
-	return dir_fd < 0 ? -ENOTCONN : dir_fd;
+	return fd;
+}
+
+int fsd_clone_dir(struct fsd_clone *c)
+{
+	return duplicate(c, false);
+}
+
+/* FUSE's file handle (the kernel's fs/fuse/inode.c, fuse_encode_fh): the node id, high word first,
+ * and the generation, which is always 0 here. */
+static int open_by_handle(struct fsd_clone *c, uint64_t number, int flags)
+{
+	union {
+		struct file_handle handle;
+		char bytes[sizeof(struct file_handle) + 3 * sizeof(uint32_t)];
+	} h = {.handle = {.handle_bytes = 3 * sizeof(uint32_t), .handle_type = 0x81}};
+	const uint32_t words[3] = {(uint32_t)(number >> 32), (uint32_t)number, 0};
+	int fd, dir_fd = duplicate(c, false);
+
+	if (dir_fd < 0)
+		return dir_fd;
+	memcpy(h.bytes + offsetof(struct file_handle, f_handle), words, sizeof(words));
+	fd = open_by_handle_at(dir_fd, &h.handle, flags);
+	if (fd < 0)
+		fd = -errno;
+	close(dir_fd);
+	return fd;
+}
+
+static int open_in_directory(struct fsd_clone *c, uint64_t number, int flags)
+{
+	char name[24];
+	int fd, dir_fd = duplicate(c, true);
+
+	if (dir_fd < 0)
+		return dir_fd;
+	snprintf(name, sizeof(name), "%" PRIu64, number);
+	fd = openat(dir_fd, name, flags);
+	if (fd < 0)
+		fd = -errno;
+	/* A cached name would keep the inode, and so the backing file, after the file is removed. */
+	fsd_session_drop_name(c->session, FSD_BY_NUMBER_ID, name);
+	close(dir_fd);
+	return fd;
 }
 
 int fsd_clone_open_file(struct fsd_clone *c, uint64_t number, int flags)
 {
-	char name[24];
-	int fd, by_number_fd = -ENOTCONN;
+	const int fd = open_by_handle(c, number, flags);
 
-	pthread_mutex_lock(&c->lock);
-	if (c->state == CLONE_THERE &&
-	    (by_number_fd = fcntl(c->by_number_fd, F_DUPFD_CLOEXEC, 0)) < 0)
-		by_number_fd = -errno;
-	pthread_mutex_unlock(&c->lock);
-	if (by_number_fd < 0)
-		return by_number_fd;
-	snprintf(name, sizeof(name), "%" PRIu64, number);
-	fd = openat(by_number_fd, name, flags);
-	if (fd < 0)
-		fd = -errno;
-	close(by_number_fd);
-	return fd;
+	return fd == -EPERM || fd == -ENOSYS ? open_in_directory(c, number, flags) : fd;
 }

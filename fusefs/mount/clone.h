@@ -13,11 +13,13 @@ struct fsd_clone;
 /* It is awaited from now on. NULL: out of memory. */
 struct fsd_clone *fsd_clone_new(void);
 
-/* The daemon opens its files by number, in a directory that only its main thread can look up, and that nothing else
- * ever locks. A walk to a file's name may want the lock of its directory, which an application's request holds until the
- * applier has done its work; open_by_handle_at(2) needs CAP_DAC_READ_SEARCH, which containers lack. */
+/* The daemon opens its files by number: a walk to a file's name may want the lock of its directory, which an
+ * application's request holds until the applier has done its work. open_by_handle_at(2) does that, but needs
+ * CAP_DAC_READ_SEARCH, which containers lack. There the daemon uses a directory that only its main thread can look up, in
+ * which each file is called by its number. */
 #define FSD_BY_NUMBER_NAME FSD_STATE_DIR /* at the top, where applications find no such name */
 #define FSD_BY_NUMBER_ID 2		 /* its inode number, below those of mount/numbers.h */
+#define FSD_BY_NUMBER_ATTR {.st_ino = FSD_BY_NUMBER_ID, .st_mode = S_IFDIR | 0500, .st_nlink = 2}
 
 /* Make it of the mount at `path`, which applications do not see yet: this asks the daemon itself, and so proves that the
  * way is open. 0 or -errno. [main thread] */

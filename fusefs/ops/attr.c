@@ -14,6 +14,7 @@
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
+#include "mount/clone.h"
 #include "mount/session.h"
 #include "ops/admission.h"
 #include "ops/again.h"
@@ -83,6 +84,10 @@ void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	bool inside;
 	int rv;
 
+	if (ino == FSD_BY_NUMBER_ID) {
+		fuse_reply_attr(req, &(struct stat)FSD_BY_NUMBER_ATTR, 0);
+		return;
+	}
 	if (ino == FUSE_ROOT_ID) {
 		fsd_session_note_uring(fs->session, fuse_req_is_uring(req));
 		inside = fsd_enter_as(fs, req, false);

@@ -157,11 +157,8 @@ static bool ask_for_side_file(struct fsd *fs, fuse_req_t req, fuse_ino_t parent,
 /* The daemon's own directory (mount/clone.h), and the files in it. False: the request is about neither. */
 static bool look_up_by_number(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-	static const struct fuse_entry_param directory = {
-		.ino = FSD_BY_NUMBER_ID,
-		.attr = {.st_ino = FSD_BY_NUMBER_ID, .st_mode = S_IFDIR | 0500, .st_nlink = 2},
-		.attr_timeout = 1e9, /* no GETATTR comes for it */
-	};
+	static const struct fuse_entry_param directory = {.ino = FSD_BY_NUMBER_ID,
+							  .attr = FSD_BY_NUMBER_ATTR};
 
 	if (parent == FUSE_ROOT_ID && !strcmp(name, FSD_BY_NUMBER_NAME) &&
 	    fuse_req_ctx(req)->pid == getpid()) {

@@ -4,6 +4,7 @@ import os
 
 import pytest
 from harness import Cluster, Node, run, sql, until
+from test_large_transactions import unnamed_files
 
 DEFAULT = "chown dac_override fowner fsetid kill setgid setuid setpcap net_bind_service sys_chroot setfcap".split()
 CONFINED = ["setpriv", "--pdeathsig=KILL", "--bounding-set=-all," + ",".join(f"+{c}" for c in DEFAULT + ["sys_admin"])]
@@ -18,6 +19,8 @@ def test_follower_reads_and_writes_without_dac_read_search(workspace, db, mode):
     assert sql(follower, db, "SELECT x FROM t", busy_ms=20000) == "1"
     sql(follower, db, "INSERT INTO t VALUES(2)", timeout=40, busy_ms=30000)
     assert cluster.wait_same(db, "SELECT sum(x) FROM t") == "3"
+    for node in cluster.nodes:
+        until(f"{node} holds no removed file", lambda: not unnamed_files(node))
 
 
 def test_directory_of_files_by_number_is_hidden_from_applications(node, db):
