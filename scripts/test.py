@@ -533,6 +533,11 @@ def chosen_suites(options, missing):
         suites += pytest_suites("places", options, PLACE_SECONDS)
     if options.compat:
         suites += compat_suites(options, needs[""])
+    # An emulated machine takes many times as long when it shares the processors, so it runs first, and alone.
+    emulated = next((suite for suite in suites if suite.name == "places/test_kernels"), None)
+    for suite in suites:
+        if suite is not emulated and not suite.needs:
+            suite.needs = emulated
     return suites
 
 
