@@ -74,7 +74,7 @@ static int remove_member(const char *data, const char *name)
 	if (!answer)
 		return FSD_EXIT_FAILED;
 	removed = json_object_get(answer, "removed");
-	printf("removed %s at %s; if it still runs, unmount it: programs there go on reading what it has\n",
+	printf("removed %s at %s; if it still runs, unmount it: programs there get I/O errors\n",
 	       fsd_client_text(removed, "node", node),
 	       fsd_client_text(removed, "address", address));
 	json_decref(answer);
