@@ -33,12 +33,12 @@ def output(*command, **options):
 
 @functools.cache
 def mirror():
-    """The URI of the machine's Debian mirror. On a derived distribution, Debian's own."""
+    """The URI of the machine's Debian mirror."""
     for line in output("apt-get", "indextargets", "--format", "$(LABEL)|$(REPO_URI)").splitlines():
         label, uri = line.split("|")
         if label == "Debian":
             return uri
-    return "http://deb.debian.org/debian"
+    raise AssertionError("no Debian mirror among the apt sources: add one, and run apt-get update")
 
 
 @contextlib.contextmanager
