@@ -249,7 +249,7 @@ static bool take_line(const struct fsd_config *config, char *line)
 	value = fsd_text_trim(value);
 	if (!name[0] && !has_value)
 		return true;
-	/* Of systemd's EnvironmentFile: all of it may be in quotes. */
+	/* systemd's EnvironmentFile allows quotes around the whole value. */
 	if (has_value && !strcmp(name, "OPTIONS"))
 		return take_words(config, is_quoted(value) ? quoted_value(value) : value);
 	if (!has_value)

@@ -17,7 +17,7 @@ struct fsd_inode;
 #define FSD_FH_UNCOUNTED 8ull
 /* It was opened for reading only: its close is no commit. */
 #define FSD_FH_READS 16ull
-/* Of a -shm without passthrough (cached_shm.h). */
+/* The file is a -shm without passthrough (cached_shm.h). */
 #define FSD_FH_CACHED_SHM 32ull
 #define FSD_FH_BITS                                                                          \
 	(FSD_FH_INTERNAL | FSD_FH_UNCACHED | FSD_FH_LOCK | FSD_FH_UNCOUNTED | FSD_FH_READS | \

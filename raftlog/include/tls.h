@@ -33,7 +33,7 @@ int rlog_tls_open(struct rlog_tls **out, const struct rlog_tls_config *config,
 /* What is wrapped goes on. NULL is allowed. */
 void rlog_tls_free(struct rlog_tls *tls);
 
-/* Of this node's certificate together with the authorities that it depends on. Times are in seconds since 1970. */
+/* The expiry of this node's certificate and of the authorities behind it. Times are in seconds since 1970. */
 struct rlog_tls_expiry {
 	int64_t expires; /* the first of them does */
 	/* One of them enters the last quarter of its life, or its last 30 days if that is later. */
