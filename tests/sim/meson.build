@@ -12,3 +12,13 @@ sim_sources = files(
   'simnet.c',
   'simowner.c',
 )
+
+# Whole replicas with applications, in build/tests/sim/dqlitefs-world. `scripts/simulate` runs it.
+# Each folder adds its sources, and the functions that the linker redirects to its __wrap_NAME.
+world_sources = []
+world_wraps = []
+foreach part : ['world', 'clients']
+  if import('fs').exists(part / 'meson.build')
+    subdir(part)
+  endif
+endforeach
