@@ -107,6 +107,7 @@ struct sim_fd_ops {
 	ssize_t (*pread)(void *object, void *buf, size_t len, uint64_t off);
 	ssize_t (*pwrite)(void *object, const void *buf, size_t len, uint64_t off);
 	int (*truncate)(void *object, uint64_t size);
+	int (*sync)(void *object); /* fsync() and fdatasync() */
 	/* fstat() with flags 0; statx() with AT_STATX_FORCE_SYNC or AT_STATX_DONT_SYNC. */
 	int (*stat)(void *object, int flags, struct stat *st);
 	/* fcntl() with F_OFD_SETLK, F_OFD_SETLKW or F_OFD_GETLK. F_OFD_SETLKW passes on sim_wait()'s -EINTR. */
@@ -157,8 +158,9 @@ bool sim_in_trouble(void);
 
 extern const struct sim_plant clients_plants[];
 
-/* First of all, in a fiber of no node: choose the workloads and spawn what drives them. SQLite is initialized, without
- * mutexes, and sim_node_count is set. */
+/* First of all, in a fiber of no node: choose the workloads and spawn what drives them. Also configure SQLite's
+ * mutexes, so that a killed fiber keeps none that another node needs, and initialize it. The world has configured its
+ * memory, and has set sim_node_count. */
 void clients_begin(void);
 
 /* The next four are called in the daemon's main fiber, and may wait. A crash can come at any point in between. */
