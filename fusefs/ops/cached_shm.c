@@ -10,7 +10,6 @@
 #include "guarded.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
-#include "ops/handle.h"
 #include "ops/inode.h"
 
 #define RETRIEVE_TIMEOUT_NS (5 * RLOG_NS_PER_S)
@@ -34,7 +33,7 @@ static int first_open(struct fsd *fs, struct fsd_inode *inode) REQUIRES(lock)
 	return rv;
 }
 
-int fsd_cached_shm_open(struct fsd *fs, struct fsd_inode *inode, struct fuse_file_info *fi)
+int fsd_cached_shm_open(struct fsd *fs, struct fsd_inode *inode)
 {
 	int rv;
 
@@ -43,11 +42,7 @@ int fsd_cached_shm_open(struct fsd *fs, struct fsd_inode *inode, struct fuse_fil
 	if (!rv)
 		inode->backing_opens++;
 	pthread_mutex_unlock(&lock);
-	if (rv)
-		return rv;
-	fi->fh |= FSD_FH_CACHED_SHM;
-	fi->keep_cache = 1; /* the backing file never has anything newer */
-	return 0;
+	return rv;
 }
 
 void fsd_cached_shm_release(struct fsd *fs, struct fsd_inode *inode)
@@ -61,19 +56,20 @@ void fsd_cached_shm_release(struct fsd *fs, struct fsd_inode *inode)
 	pthread_mutex_unlock(&lock);
 }
 
-void fsd_cached_shm_read(fuse_req_t req, uint64_t fh, size_t size, off_t off)
+void fsd_cached_shm_read(fuse_req_t req, const struct fsd_inode *inode, size_t size, off_t off)
 {
 	struct fuse_bufvec bytes = FUSE_BUFVEC_INIT(size);
 
 	bytes.buf[0].flags = FUSE_BUF_IS_FD | FUSE_BUF_FD_SEEK;
-	bytes.buf[0].fd = fsd_fh_inode(fh)->backing_id;
+	bytes.buf[0].fd = inode->backing_id;
 	bytes.buf[0].pos = off;
 	fuse_reply_data(req, &bytes, FUSE_BUF_NO_SPLICE);
 }
 
-void fsd_cached_shm_write(fuse_req_t req, uint64_t fh, const char *buf, size_t size, off_t off)
+void fsd_cached_shm_write(fuse_req_t req, const struct fsd_inode *inode, const char *buf,
+			  size_t size, off_t off)
 {
-	const ssize_t written = pwrite(fsd_fh_inode(fh)->backing_id, buf, size, off);
+	const ssize_t written = pwrite(inode->backing_id, buf, size, off);
 
 	if (written < 0)
 		fuse_reply_err(req, errno);

@@ -15,13 +15,14 @@
 
 struct fsd_inode;
 
-/* One more open of the -shm, whose handle in `fi` gets FSD_FH_CACHED_SHM. 0 or -errno. [any thread] */
-int fsd_cached_shm_open(struct fsd *fs, struct fsd_inode *inode, struct fuse_file_info *fi);
+/* One more open of the -shm. 0 or -errno. [any thread] */
+int fsd_cached_shm_open(struct fsd *fs, struct fsd_inode *inode);
 void fsd_cached_shm_release(struct fsd *fs, struct fsd_inode *inode);
 
-/* Answer a request on a handle with FSD_FH_CACHED_SHM. */
-void fsd_cached_shm_read(fuse_req_t req, uint64_t fh, size_t size, off_t off);
-void fsd_cached_shm_write(fuse_req_t req, uint64_t fh, const char *buf, size_t size, off_t off);
+/* Answer a request on such an open. */
+void fsd_cached_shm_read(fuse_req_t req, const struct fsd_inode *inode, size_t size, off_t off);
+void fsd_cached_shm_write(fuse_req_t req, const struct fsd_inode *inode, const char *buf,
+			  size_t size, off_t off);
 
 /* Copy the first `len` bytes of inode `number`, at most 256, out of the kernel's cache (NOTIFY_RETRIEVE). False: the
  * kernel does not have them, or did not answer. The answer is a request that another thread has to read, so this works

@@ -8,19 +8,19 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "ops/admission.h"
+#include "ops/handle.h"
 #include "ops/inode.h"
 #include "ops/open_queue.h"
 #include "ops/path.h"
 #include "ops/pending.h"
 
 /* The names that one reader of the directory sees, as of its first read. */
-struct listing {
-	struct fsd_inode *dir; /* a reference; NULL: the top */
+struct fsd_listing {
 	char **names;
 	size_t count, room;
 };
 
-static void listing_clear(struct listing *listing)
+static void listing_clear(struct fsd_listing *listing)
 {
 	for (size_t i = 0; i < listing->count; i++)
 		free(listing->names[i]);
@@ -31,7 +31,7 @@ static void listing_clear(struct listing *listing)
 
 static int listing_add(void *arg, const char *name)
 {
-	struct listing *listing = arg;
+	struct fsd_listing *listing = arg;
 
 	if (listing->count == listing->room) {
 		size_t room = listing->room ? listing->room * 2 : 16;
@@ -49,39 +49,45 @@ static int listing_add(void *arg, const char *name)
 	return 0;
 }
 
-static void listing_free(struct fsd *fs, struct listing *listing)
+static void close_dir(struct fsd *fs, struct fsd_handle *handle)
 {
-	if (!listing)
-		return;
-	listing_clear(listing);
-	if (listing->dir)
-		fsd_inode_unref(fs, listing->dir);
-	free(listing);
+	if (handle && handle->listing) {
+		listing_clear(handle->listing);
+		free(handle->listing);
+	}
+	fsd_handle_close(fs, handle, NULL);
+}
+
+/* 0 or -errno. */
+static int open_dir(struct fsd *fs, struct fsd_handle *handle, uint64_t number)
+{
+	handle->listing = calloc(1, sizeof(*handle->listing));
+	if (!handle->listing)
+		return -ENOMEM;
+	if (number == FUSE_ROOT_ID)
+		return 0;
+	handle->inode = fsd_inode_find(fs, number);
+	if (!handle->inode || !handle->inode->dir || wrep_dir_is_gone(handle->inode->dir))
+		return -ESTALE;
+	return 0;
 }
 
 static void opendir_ready(struct wrep_op *op, int result)
 {
 	struct fsd_pend *pend = fsd_pend_of(op);
-	struct fuse_file_info fi = {0};
-	struct listing *listing = NULL;
+	struct fsd_handle *handle = NULL;
 
 	if (result == -ETIMEDOUT && wrep_knows_names(pend->fs->wrep))
 		result = 0;
 	fsd_opens_remove(pend, result);
 	if (!result) {
-		listing = calloc(1, sizeof(*listing));
-		result = listing ? 0 : -ENOMEM;
+		handle = fsd_handle_new(pend->fs, FSD_BY_READER, 0);
+		result = handle ? open_dir(pend->fs, handle, pend->parent) : -ENOMEM;
 	}
-	if (!result && pend->parent != FUSE_ROOT_ID) {
-		listing->dir = fsd_inode_find(pend->fs, pend->parent);
-		if (!listing->dir || !listing->dir->dir || wrep_dir_is_gone(listing->dir->dir))
-			result = -ESTALE;
-	}
-	fi.fh = (uint64_t)(uintptr_t)listing;
 	if (result)
 		fuse_reply_err(pend->req, -result);
-	if (result || fuse_reply_open(pend->req, &fi))
-		listing_free(pend->fs, listing);
+	if (result || fuse_reply_open(pend->req, &(struct fuse_file_info){.fh = handle->number}))
+		close_dir(pend->fs, handle);
 	fsd_pend_unref(pend);
 }
 
@@ -114,7 +120,7 @@ void fsd_op_releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
 
 	/* Else walrepl is closed, and this process soon gone. */
 	if (fsd_enter_as(fs, req, true)) {
-		listing_free(fs, (struct listing *)(uintptr_t)fi->fh);
+		close_dir(fs, fsd_handle_of(fs, fi));
 		fsd_leave(fs);
 	}
 	fuse_reply_err(req, 0);
@@ -163,23 +169,24 @@ static bool look_at(struct fsd *fs, const char *path, const char *name, struct s
 	return true;
 }
 
-static const char *path_of(const struct listing *listing)
+static const char *path_of(const struct fsd_handle *handle)
 {
-	return listing->dir ? wrep_dir_path(listing->dir->dir) : "";
+	return handle->inode ? wrep_dir_path(handle->inode->dir) : "";
 }
 
-static int listing_fill(struct fsd *fs, struct listing *listing)
+static int listing_fill(struct fsd *fs, const struct fsd_handle *handle)
 {
+	struct fsd_listing *listing = handle->listing;
 	int rv;
 
 	listing_clear(listing);
-	if (listing->dir && wrep_dir_is_gone(listing->dir->dir))
+	if (handle->inode && wrep_dir_is_gone(handle->inode->dir))
 		return 0; /* nothing is in it any more */
 	rv = listing_add(listing, ".");
 	if (!rv)
 		rv = listing_add(listing, "..");
 	if (!rv)
-		rv = wrep_list(fs->wrep, path_of(listing), listing_add, listing);
+		rv = wrep_list(fs->wrep, path_of(handle), listing_add, listing);
 	return rv;
 }
 
@@ -187,7 +194,8 @@ void fsd_op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 		    struct fuse_file_info *fi)
 {
 	struct fsd *fs = fsd_of(req);
-	struct listing *listing = (struct listing *)(uintptr_t)fi->fh;
+	const struct fsd_handle *handle = fsd_handle_of(fs, fi);
+	const struct fsd_listing *listing = handle->listing;
 	struct stat st = {0};
 	size_t used = 0;
 	char *buf;
@@ -200,12 +208,12 @@ void fsd_op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 	if (!buf)
 		rv = -ENOMEM;
 	else if (!off)
-		rv = listing_fill(fs, listing);
+		rv = listing_fill(fs, handle);
 	for (size_t i = (size_t)off; !rv && i < listing->count; i++) {
 		const char *name = listing->names[i];
 		size_t need;
 
-		if (!look_at(fs, path_of(listing), name, &st))
+		if (!look_at(fs, path_of(handle), name, &st))
 			continue; /* removed meanwhile */
 		need = fuse_add_direntry(req, buf + used, size - used, name, &st, (off_t)i + 1);
 		if (need > size - used)

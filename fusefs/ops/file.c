@@ -6,6 +6,7 @@
 #include "ops/file.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include "node/log.h"
 #include "ops/admission.h"
@@ -15,12 +16,10 @@
 #include "ops/handle.h"
 #include "ops/inode.h"
 #include "ops/killpriv.h"
-#include "ops/passthrough.h"
 #include "ops/pending.h"
 #include "ops/refusals.h"
 #include "ops/reply.h"
 #include "ops/settle.h"
-#include "ops/standin.h"
 #include "ops/standin_file.h"
 
 static void flush_again(fuse_req_t req, const struct fsd_again *a)
@@ -51,12 +50,14 @@ static void sync_or_flush(fuse_req_t req, struct fuse_file_info *fi,
 			  int (*call)(struct wrep_file *f, struct wrep_op *op))
 {
 	struct fsd *fs = fsd_of(req);
-	struct wrep_file *file = fsd_fh_inode(fi->fh)->file;
+	const struct fsd_handle *handle = fsd_handle_of(fs, fi);
+	const bool internal = handle->opener == FSD_BY_APPLIER;
+	struct wrep_file *file = handle->inode->file;
 	struct fsd_pend *pend;
 
-	if (!fsd_enter_to_write_as(fs, req, fsd_fh_internal(fi->fh))) {
+	if (!fsd_enter_to_write_as(fs, req, internal)) {
 		/* This would have committed what was written. */
-		fuse_reply_err(req, fsd_fh_internal(fi->fh) ? 0 : EIO);
+		fuse_reply_err(req, internal ? 0 : EIO);
 		return;
 	}
 	if (!file) { /* a stand-in: nothing is in it */
@@ -68,7 +69,7 @@ static void sync_or_flush(fuse_req_t req, struct fuse_file_info *fi,
 	if (!pend)
 		return;
 	pend->op.tid = pend->tid;
-	pend->op.reads = fi->fh & FSD_FH_READS;
+	pend->op.reads = (handle->flags & (O_ACCMODE | O_TRUNC | O_CREAT)) == O_RDONLY;
 	if (!pend->again &&
 	    (call == wrep_file_sync ? wrep_file_kind(file) == WREP_LOCAL
 				    : !pend->op.reads && wrep_file_is_ordinary(file)))
@@ -80,7 +81,7 @@ void fsd_op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	(void)ino;
 	/* Before Linux 5.16 the kernel sends it for the daemon's own files, too, although they were opened with `noflush`. */
-	if (fi->fh & (FSD_FH_INTERNAL | FSD_FH_LOCK | FSD_FH_UNCOUNTED))
+	if (fsd_handle_of(fsd_of(req), fi)->opener != FSD_BY_APPLICATION)
 		fuse_reply_err(req, 0);
 	else
 		sync_or_flush(req, fi, wrep_file_flush);
@@ -88,11 +89,12 @@ void fsd_op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 
 void fsd_op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
 {
-	struct wrep_file *file = fsd_fh_inode(fi->fh)->file;
+	struct fsd_inode *inode = fsd_handle_of(fsd_of(req), fi)->inode;
+	struct wrep_file *file = inode->file;
 
 	(void)ino;
 	(void)datasync;
-	fsd_settle_heard(fsd_of(req), fsd_fh_inode(fi->fh));
+	fsd_settle_heard(fsd_of(req), inode);
 	if (!file || (wrep_file_kind(file) != WREP_DB && wrep_file_kind(file) != WREP_STRAY &&
 		      wrep_file_kind(file) != WREP_LOCAL))
 		fuse_reply_err(req, 0); /* what counts of it is in the Raft log */
@@ -103,28 +105,11 @@ void fsd_op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file
 void fsd_op_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	struct fsd *fs = fsd_of(req);
-	struct fsd_inode *inode = fsd_fh_inode(fi->fh);
-	bool internal = fsd_fh_internal(fi->fh), locks = fi->fh & FSD_FH_LOCK;
-	bool uncounted = fi->fh & FSD_FH_UNCOUNTED;
+	struct fsd_handle *handle = fsd_handle_of(fs, fi);
 
 	/* Else this process is soon gone. */
-	if (fsd_enter_to_write_as(fs, req, internal || locks || uncounted)) {
-		struct wrep_file *file = inode->file;
-
-		if (fi->fh & FSD_FH_CACHED_SHM)
-			fsd_cached_shm_release(fs, inode);
-		else if (file && wrep_file_kind(file) == WREP_SHM)
-			fsd_backing_put(req, inode);
-		if (locks) {
-			fsd_standin_release_lock(fs, inode);
-		} else if (uncounted) {
-			fsd_inode_unref(fs, inode);
-		} else if (!internal) {
-			fsd_release_app(fs, inode);
-		} else {
-			wrep_file_release(file, true);
-			fsd_inode_unref(fs, inode);
-		}
+	if (fsd_enter_to_write_as(fs, req, handle->opener != FSD_BY_APPLICATION)) {
+		fsd_handle_close(fs, handle, req);
 		fsd_leave(fs);
 	}
 	fuse_reply_err(req, 0);
@@ -136,13 +121,14 @@ void fsd_op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct 
 {
 	static _Thread_local char own_buffer[FSD_MAX_WRITE];
 	struct fsd *fs = fsd_of(req);
-	struct wrep_file *file = fsd_fh_inode(fi->fh)->file;
+	const struct fsd_handle *handle = fsd_handle_of(fs, fi);
+	struct wrep_file *file = handle->inode->file;
 	char *buf = own_buffer, *allocated = NULL;
 	size_t room = sizeof(own_buffer);
 	ssize_t len;
 
-	if (fi->fh & FSD_FH_CACHED_SHM) {
-		fsd_cached_shm_read(req, fi->fh, size, off);
+	if (handle->io == FSD_IO_CACHED_SHM) {
+		fsd_cached_shm_read(req, handle->inode, size, off);
 		return;
 	}
 	if (!fsd_enter(fs, req))
@@ -155,7 +141,7 @@ void fsd_op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct 
 	if (size > room)
 		buf = allocated = malloc(size);
 	if (!file)
-		len = fsd_standin_read(fsd_fh_inode(fi->fh));
+		len = fsd_standin_read(handle->inode);
 	else
 		len = buf ? wrep_file_read(file, buf, size, (uint64_t)off) : -ENOMEM;
 	if (len < 0)
@@ -193,7 +179,7 @@ static struct fsd_again *keep_write(fuse_req_t req, const struct fsd_pend *pend,
 				    const struct fuse_file_info *fi)
 {
 	struct fsd_again *a = fsd_again_take();
-	struct wrep_file *file = fsd_fh_inode(fi->fh)->file;
+	struct wrep_file *file = fsd_handle_of(pend->fs, fi)->inode->file;
 
 	if (a || pend->cached || !file || !wrep_file_is_ordinary(file))
 		return a;
@@ -224,17 +210,18 @@ void fsd_op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t size, 
 		  struct fuse_file_info *fi)
 {
 	struct fsd *fs = fsd_of(req);
-	struct wrep_file *file = fsd_fh_inode(fi->fh)->file;
+	const struct fsd_handle *handle = fsd_handle_of(fs, fi);
+	struct wrep_file *file = handle->inode->file;
 	struct fsd_pend *pend, *spare = NULL;
 	int rv;
 
-	if (fi->fh & FSD_FH_CACHED_SHM) {
-		fsd_cached_shm_write(req, fi->fh, buf, size, off);
+	if (handle->io == FSD_IO_CACHED_SHM) {
+		fsd_cached_shm_write(req, handle->inode, buf, size, off);
 		return;
 	}
 	pend = fsd_pend_new(fs, req);
 	if (!fi->writepage) /* what is written back from a mapping comes without the lock */
-		fsd_settle_heard(fs, fsd_fh_inode(fi->fh));
+		fsd_settle_heard(fs, handle->inode);
 	if (!pend)
 		spare = pend = fsd_refusals_spare(fs, req);
 	if (!pend) { /* and another one waits to be refused for that */
@@ -246,7 +233,7 @@ void fsd_op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t size, 
 	pend->ino = ino;
 	pend->off = (uint64_t)off;
 	pend->size = size;
-	pend->cached = !(fi->fh & FSD_FH_UNCACHED);
+	pend->cached = handle->io != FSD_IO_UNCACHED;
 	/* While it waits, everybody reads it. */
 	pend->op.hasty = pend->cached;
 	pend->again = keep_write(req, pend, buf, fi);
@@ -263,10 +250,10 @@ void fsd_op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t size, 
 		return;
 	}
 	if (fsd_fi_kills_suidgid(fi) && file)
-		fsd_killpriv_write(fs, fsd_fh_inode(fi->fh), pend->tid);
+		fsd_killpriv_write(fs, handle->inode, pend->tid);
 	/* Writes to a -shm go to its backing file; one that comes here is a mistake. */
 	if (!file)
-		rv = fsd_standin_change(fsd_fh_inode(fi->fh));
+		rv = fsd_standin_change(handle->inode);
 	else if (wrep_file_kind(file) == WREP_SHM)
 		rv = -EIO;
 	else if (spare || fsd_pends_are_too_many(fs, req))

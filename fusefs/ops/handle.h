@@ -1,48 +1,65 @@
-/* File handles, and how many files applications have open. */
+/* Handles: one record for each open file or directory. The kernel knows a handle by its number, `fi->fh`.
+ *
+ * An open makes its handle first, fills it in, and then replies. From the reply until RELEASE, any thread that serves
+ * a request on the handle may read it without a lock.
+ */
 #ifndef FUSEFS_HANDLE_H
 #define FUSEFS_HANDLE_H
 
+#include <sys/queue.h>
+#include "mount/fuse.h"
 #include "mount/mount.h"
 
 struct fsd_handles;
 struct fsd_inode;
+struct fsd_listing;
+struct fsd_standin;
 
-/* A file handle is the inode, with a reference, whether the applier opened it, and whether what is written
- * through it goes past the kernel's cache. */
-#define FSD_FH_INTERNAL 1ull
-#define FSD_FH_UNCACHED 2ull
-/* The handle of a stand-in (standin.h) may be that by which the daemon locks it, or another one of the daemon's own,
- * which counts for nothing. */
-#define FSD_FH_LOCK 4ull
-#define FSD_FH_UNCOUNTED 8ull
-/* It was opened for reading only: its close is no commit. */
-#define FSD_FH_READS 16ull
-/* The file is a -shm without passthrough (cached_shm.h). */
-#define FSD_FH_CACHED_SHM 32ull
-#define FSD_FH_BITS                                                                          \
-	(FSD_FH_INTERNAL | FSD_FH_UNCACHED | FSD_FH_LOCK | FSD_FH_UNCOUNTED | FSD_FH_READS | \
-	 FSD_FH_CACHED_SHM)
+enum fsd_opener {
+	FSD_BY_APPLICATION,
+	FSD_BY_APPLIER, /* or by another of the daemon's threads that fsd_is_internal() knows */
+	FSD_BY_STANDIN, /* the descriptor that locks a placeholder (standin.h) */
+	FSD_BY_READER,	/* of a directory, whoever that is */
+};
 
-static inline struct fsd_inode *fsd_fh_inode(uint64_t fh)
-{
-	return (struct fsd_inode *)(uintptr_t)(fh & ~FSD_FH_BITS);
-}
+/* How the content reaches the opener. */
+enum fsd_io {
+	FSD_IO_CACHED,	    /* through the page cache */
+	FSD_IO_UNCACHED,    /* past it */
+	FSD_IO_PASSTHROUGH, /* a -shm: passthrough.h */
+	FSD_IO_CACHED_SHM,  /* a -shm: cached_shm.h */
+};
 
-static inline bool fsd_fh_internal(uint64_t fh)
-{
-	return fh & FSD_FH_INTERNAL;
-}
+struct fsd_handle {
+	uint64_t number; /* never 0 */
+	enum fsd_opener opener;
+	int flags; /* of open(2) */
+	enum fsd_io io;
+	struct fsd_inode
+		*inode; /* a reference; NULL until it is known, and for the top directory */
+	/* walrepl counts it as an open of `inode->file`. With `standin`, the placeholders' lock guards this field. */
+	bool is_open;
+	struct fsd_standin *standin; /* the placeholder that was opened, or NULL */
+	struct fsd_listing *listing; /* of a directory; dir.c's alone */
+	LIST_ENTRY(fsd_handle)
+	entry; /* among the unused ones, or the applications' handles of `standin` */
+};
 
 /* NULL: out of memory. */
 struct fsd_handles *fsd_handles_new(void);
 
-/* Files that applications have open, or are opening. With the first and the last one the main loop is woken. [any
- * thread] */
-void fsd_app_opens_add(struct fsd *fs);
-void fsd_app_opens_sub(struct fsd *fs);
-long fsd_app_opens(struct fsd *fs);
+/* A handle without an inode. NULL: out of memory. [any thread] */
+struct fsd_handle *fsd_handle_new(struct fsd *fs, enum fsd_opener opener, int flags);
+/* The handle that a request names. Takes no lock. [any thread] */
+struct fsd_handle *fsd_handle_of(struct fsd *fs, const struct fuse_file_info *fi);
+/* Tell the kernel the handle's number, and how to treat the file. */
+void fsd_handle_describe(const struct fsd_handle *handle, struct fuse_file_info *fi);
+/* Release whatever the handle has acquired so far, and free it; NULL is allowed. `req` is the unanswered RELEASE, or
+ * NULL. [any thread, holding no lock] */
+void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req);
 
-/* A descriptor of an application is closed. Takes its reference of the inode. [any thread] */
-void fsd_release_app(struct fsd *fs, struct fsd_inode *inode);
+/* The number of files that applications have open, or are opening. The first and the last one wake the main loop.
+ * [any thread] */
+long fsd_app_opens(struct fsd *fs);
 
 #endif

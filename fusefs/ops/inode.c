@@ -9,10 +9,6 @@
 #include "guarded.h"
 #include "mount/numbers.h"
 #include "ops/admission.h"
-#include "ops/handle.h"
-
-#define ALIGNMENT 64u
-_Static_assert(FSD_FH_BITS < ALIGNMENT, "a file handle is an inode's address, with its bits");
 
 struct fsd_inodes {
 	pthread_mutex_t lock;
@@ -88,13 +84,11 @@ static struct fsd_inode *inode_of(struct fsd *fs, uint64_t id, struct wrep_file 
 		unref(file, dir);
 		return inode;
 	}
-	/* Its address leaves room for the bits of a file handle. */
-	fresh = aligned_alloc(ALIGNMENT, (sizeof(*fresh) + ALIGNMENT - 1) / ALIGNMENT * ALIGNMENT);
+	fresh = calloc(1, sizeof(*fresh));
 	if (!fresh) {
 		unref(file, dir);
 		return NULL;
 	}
-	memset(fresh, 0, sizeof(*fresh));
 	fresh->id = id;
 	fresh->file = file;
 	fresh->dir = dir;

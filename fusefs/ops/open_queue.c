@@ -30,6 +30,7 @@
 #include "node/process.h"
 #include "node/stop.h"
 #include "ops/given_up.h"
+#include "ops/handle.h"
 #include "ops/inode.h"
 #include "ops/pending.h"
 
@@ -133,7 +134,7 @@ bool fsd_opens_is_node_fault(int error)
 static void note_failure(const struct fsd_pend *pend)
 {
 	struct fsd_open_queue *q = pend->fs->open_queue;
-	struct wrep_file *file = pend->inode ? pend->inode->file : NULL;
+	struct wrep_file *file = pend->handle->inode ? pend->handle->inode->file : NULL;
 	const char *name = file ? wrep_file_name(file) : pend->name, *end;
 	enum wrep_kind kind;
 
@@ -171,13 +172,14 @@ void fsd_opens_remove(struct fsd_pend *pend, int result)
 	if (pend->listed)
 		unlist(q, pend);
 	pthread_mutex_unlock(&q->lock);
-	if (!pend->for_name && !pend->internal && fsd_opens_is_node_fault(-result))
+	if (pend->handle && pend->handle->opener == FSD_BY_APPLICATION &&
+	    fsd_opens_is_node_fault(-result))
 		note_failure(pend);
 	reason = result == -ETIMEDOUT ? fsd_opens_reason(pend->fs) : NULL;
 	if (!reason)
 		return;
-	if (pend->inode)
-		name = wrep_file_name(pend->inode->file);
+	if (pend->handle && pend->handle->inode)
+		name = wrep_file_name(pend->handle->inode->file);
 	fsd_log_limited(&limit, 'W', "%s failed, since this node has not caught up: %s name=%s",
 			pend->for_name ? "looking up a name" : "opening a file", reason, name);
 }

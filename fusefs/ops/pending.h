@@ -11,6 +11,7 @@
 #include "mount/mount.h"
 
 struct fsd_again;
+struct fsd_handle;
 struct fsd_inode;
 
 /* A request in walrepl's hands. */
@@ -24,10 +25,9 @@ struct fsd_pend {
 	void (*unused)(
 		struct fsd_pend *pend); /* instead of free(), with the last reference; or NULL */
 	struct fsd_inode *inode;	/* a reference, or NULL */
-	bool internal;
-	int flags;		 /* open and create: O_... */
-	uint64_t parent;	 /* lookup */
-	char *name;		 /* lookup; owned */
+	struct fsd_handle *handle;	/* open and create: the one that is being opened */
+	uint64_t parent;		/* lookup */
+	char *name;			/* lookup; owned */
 	struct fsd_again *again; /* by which it can be made again (again.h), or NULL; owned */
 	struct wrep_attr attr;	 /* setattr: what is still to do once the size is changed */
 	bool cuts;		 /* setattr: the size, too */

@@ -105,7 +105,9 @@ static int add(struct fsd *fs, struct fsd_pend *pend) REQUIRES(fs->standins->loc
 		s = make(fs, pend);
 	if (!s)
 		return -ENOMEM;
-	s->opens++;
+	pend->handle->inode = fsd_inode_find(fs, s->inode->id);
+	pend->handle->standin = s;
+	LIST_INSERT_HEAD(&s->opens, pend->handle, entry);
 	SLIST_INSERT_HEAD(&s->held, pend, held);
 	pthread_cond_signal(&all->changed);
 	return 0;
@@ -114,7 +116,7 @@ static int add(struct fsd *fs, struct fsd_pend *pend) REQUIRES(fs->standins->loc
 static void refuse(struct fsd_pend *pend, int rv)
 {
 	fuse_reply_err(pend->req, -rv);
-	fsd_app_opens_sub(pend->fs);
+	fsd_handle_close(pend->fs, pend->handle, NULL);
 	fsd_pend_unref(pend);
 }
 
@@ -177,16 +179,20 @@ bool fsd_standins_appears(struct fsd *fs, const char *name, struct wrep_file *fi
 {
 	struct fsd_standins *all = fs->standins;
 	struct fsd_standin *s;
+	struct fsd_handle *handle;
 	unsigned opened = 0;
 	bool is;
 
 	pthread_mutex_lock(&all->lock);
 	s = find(all, name);
 	/* Counted before anybody can close them as descriptors of the database. */
-	while (s && opened < s->opens && !wrep_file_adopt(file))
+	for (handle = s ? LIST_FIRST(&s->opens) : NULL; handle && !wrep_file_adopt(file);
+	     handle = LIST_NEXT(handle, entry))
 		opened++;
-	is = s && opened == s->opens && fsd_inode_give_number(s->inode, file);
+	is = s && !handle && fsd_inode_give_number(s->inode, file);
 	if (is) {
+		LIST_FOREACH(handle, &s->opens, entry)
+			handle->is_open = true;
 		atomic_store(&s->inode->file, wrep_file_ref(file));
 		s->state = STANDIN_CREATED;
 	}
@@ -233,23 +239,10 @@ int fsd_standin_hand_over(struct fsd *fs, struct fsd_inode *inode)
 		return -ENOENT;
 	rv = wrep_file_open(inode->file, O_RDWR, true, &op);
 	pthread_mutex_lock(&all->lock);
-	s->handed = !rv;
+	s->lock_handle->is_open = !rv;
 	pthread_mutex_unlock(&all->lock);
 	if (!rv)
 		return fd;
 	close(fd);
 	return rv;
-}
-
-void fsd_standin_release_lock(struct fsd *fs, struct fsd_inode *inode)
-{
-	struct fsd_standins *all = fs->standins;
-	bool handed;
-
-	pthread_mutex_lock(&all->lock);
-	handed = inode->standin->handed;
-	pthread_mutex_unlock(&all->lock);
-	if (handed)
-		wrep_file_release(inode->file, true);
-	fsd_inode_unref(fs, inode);
 }

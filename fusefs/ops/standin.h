@@ -19,7 +19,7 @@ struct fsd_standins *fsd_standins_new(void);
 bool fsd_standin_suits(int flags);
 
 /* Answer a create that walrepl refused with EROFS, now or later; takes the pend, whose `name` is the path and
- * whose `attr` says mode and owner. Counted among the files that applications have open. [any thread] */
+ * whose `attr` says mode and owner. [any thread] */
 void fsd_standin_create(struct fsd_pend *pend);
 
 /* End the thread, and let go of all locks. Creates are refused from now on. [main thread] */
@@ -28,8 +28,6 @@ void fsd_standins_stop(struct fsd *fs);
 /* The descriptor by which it is locked becomes one by which the applier has the database open; -ENOENT: there is
  * none. [applier] */
 int fsd_standin_hand_over(struct fsd *fs, struct fsd_inode *inode);
-/* That, or the one that locks a stand-in, is closed. Takes its reference of the inode. */
-void fsd_standin_release_lock(struct fsd *fs, struct fsd_inode *inode);
 
 /* For host.c; see struct wrep_host. */
 bool fsd_standins_appears(struct fsd *fs, const char *name, struct wrep_file *file);

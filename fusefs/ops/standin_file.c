@@ -3,7 +3,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include "node/log.h"
-#include "ops/admission.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
 #include "ops/standin_internal.h"
@@ -53,36 +52,40 @@ int fsd_standin_change(const struct fsd_inode *inode)
 	return -EROFS;
 }
 
-int fsd_standin_open(fuse_req_t req, struct fsd_inode *inode, int flags, uint64_t *fh_bits)
+bool fsd_standin_is_locker(struct fsd *fs, pid_t tid)
 {
-	struct fsd_standin *s = inode->standin;
+	return tid && tid == atomic_load(&fs->standins->tid);
+}
+
+int fsd_standin_open(struct fsd_handle *handle)
+{
+	struct fsd_standin *s = handle->inode->standin;
 	struct fsd_standins *all = s->fs->standins;
-	bool locks = fuse_req_ctx(req)->pid == atomic_load(&all->tid);
-	bool own = locks || fsd_is_internal(s->fs, req);
 	int rv = 0;
 
-	*fh_bits = locks ? FSD_FH_LOCK : own ? FSD_FH_UNCOUNTED : 0;
 	pthread_mutex_lock(&all->lock);
 	if (s->state != STANDIN_OPEN) /* just now */
 		rv = -ESTALE;
-	else if (!own && ((flags & O_ACCMODE) == O_WRONLY || (flags & O_TRUNC)))
+	else if (handle->opener == FSD_BY_STANDIN)
+		s->lock_handle = handle;
+	else if (handle->opener == FSD_BY_APPLICATION &&
+		 ((handle->flags & O_ACCMODE) == O_WRONLY || (handle->flags & O_TRUNC)))
 		rv = -EROFS;
-	else if (!own)
-		s->opens++;
+	else if (handle->opener == FSD_BY_APPLICATION)
+		LIST_INSERT_HEAD(&s->opens, handle, entry);
+	if (!rv)
+		handle->standin = s;
 	pthread_mutex_unlock(&all->lock);
 	return rv;
 }
 
-bool fsd_standin_release(struct fsd *fs, struct fsd_inode *inode)
+void fsd_standin_release(struct fsd_handle *handle)
 {
-	struct fsd_standins *all = fs->standins;
-	struct fsd_standin *s = inode->standin;
-	bool is;
+	struct fsd_standins *all = handle->standin->fs->standins;
 
 	pthread_mutex_lock(&all->lock);
-	is = s->state != STANDIN_CREATED;
-	if (is && --s->opens == 0)
-		pthread_cond_signal(&all->changed);
+	if (handle->opener == FSD_BY_APPLICATION)
+		LIST_REMOVE(handle, entry);
+	pthread_cond_signal(&all->changed);
 	pthread_mutex_unlock(&all->lock);
-	return is;
 }

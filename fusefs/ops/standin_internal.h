@@ -10,6 +10,7 @@
 #include "guarded.h"
 #include "mount/mount.h"
 
+struct fsd_handle;
 struct fsd_inode;
 struct fsd_pend;
 
@@ -21,11 +22,12 @@ enum standin_state { STANDIN_OPEN, STANDIN_CREATED, STANDIN_TAKEN };
 struct fsd_standin {
 	SLIST_ENTRY(fsd_standin) entry; /* lock, like all down to the next comment */
 	struct held_pends held;		/* creates that are not answered */
-	unsigned opens;			/* those, and the descriptors of applications */
-	int lock_fd;			/* through the mount, RESERVED held; -1 */
+	LIST_HEAD(, fsd_handle)
+	opens;	     /* the handles of those creates, and applications' other ones */
+	int lock_fd; /* through the mount, RESERVED held; -1 */
+	struct fsd_handle *lock_handle; /* that of `lock_fd` */
 	enum standin_state state;
 	bool submitted; /* the entry that creates it is on its way from here */
-	bool handed;	/* lock_fd went to the applier */
 	/* the thread's own */
 	uint64_t not_before_ms;
 	/* constant */

@@ -72,13 +72,13 @@ static void answer(struct fsd_standin *s, struct fsd_pend *pend, int rv)
 {
 	struct fsd *fs = s->fs;
 	struct fuse_entry_param entry = {0};
-	struct fuse_file_info fi = {.keep_cache = 1};
-	struct fsd_inode *inode = fsd_inode_find(fs, s->inode->id);
+	struct fuse_file_info fi = {0};
+	struct fsd_inode *inode = s->inode;
 
 	if (!rv)
 		rv = fsd_inode_attr(inode, &entry.attr);
 	if (!rv) {
-		fi.fh = (uint64_t)(uintptr_t)inode;
+		fsd_handle_describe(pend->handle, &fi);
 		entry.ino = inode->id;
 		fsd_inode_looked_up(fs, inode);
 		if (!fuse_reply_create(pend->req, &entry, &fi)) {
@@ -89,7 +89,7 @@ static void answer(struct fsd_standin *s, struct fsd_pend *pend, int rv)
 	} else {
 		fuse_reply_err(pend->req, -rv);
 	}
-	fsd_release_app(fs, inode);
+	fsd_handle_close(fs, pend->handle, NULL);
 	fsd_pend_unref(pend);
 }
 
@@ -201,7 +201,7 @@ static bool look_at(struct fsd_standin *s)
 		bool wanted;
 
 		pthread_mutex_lock(&all->lock);
-		wanted = s->opens && !s->submitted && s->state != STANDIN_CREATED;
+		wanted = !LIST_EMPTY(&s->opens) && !s->submitted && s->state != STANDIN_CREATED;
 		pthread_mutex_unlock(&all->lock);
 		if (wanted)
 			submit(s);
@@ -210,7 +210,7 @@ static bool look_at(struct fsd_standin *s)
 	/* (Until the applier has let go, it looks for it.) */
 	ended = SLIST_EMPTY(&s->held) && !s->submitted &&
 		(s->state == STANDIN_TAKEN ||
-		 (s->state == STANDIN_CREATED ? s->lock_fd < 0 : s->opens == 0));
+		 (s->state == STANDIN_CREATED ? s->lock_fd < 0 : LIST_EMPTY(&s->opens)));
 	pthread_mutex_unlock(&all->lock);
 	return ended;
 }
@@ -222,7 +222,7 @@ static bool remove_ended(struct fsd_standin *s)
 	bool ended;
 
 	pthread_mutex_lock(&all->lock);
-	ended = SLIST_EMPTY(&s->held) && (s->state != STANDIN_OPEN || !s->opens);
+	ended = SLIST_EMPTY(&s->held) && (s->state != STANDIN_OPEN || LIST_EMPTY(&s->opens));
 	if (ended)
 		SLIST_REMOVE(&all->list, s, fsd_standin, entry);
 	pthread_mutex_unlock(&all->lock);

@@ -10,6 +10,7 @@
 #include "mount/mount.h"
 #include "ops/admission.h"
 #include "ops/again.h"
+#include "ops/handle.h"
 #include "ops/inode.h"
 #include "ops/open.h"
 #include "ops/open_queue.h"
@@ -102,6 +103,7 @@ static void request_is_not_used_behind_its_answer(void **state)
 	(void)state;
 	fs.admission = fsd_admission_new();
 	fs.agains = fsd_agains_new();
+	fs.handles = fsd_handles_new();
 	fs.inodes = fsd_inodes_new();
 	fs.open_queue = fsd_open_queue_new();
 	inode = fsd_inode_of(&fs, (struct wrep_file *)&fs); /* neither is looked into */
@@ -110,10 +112,34 @@ static void request_is_not_used_behind_its_answer(void **state)
 	assert_int_equal(inode->backing_opens, 0);
 }
 
+static void handles_keep_their_numbers_while_the_table_grows(void **state)
+{
+	enum { COUNT = 5000 };
+	static struct fsd_handle *handles[COUNT];
+	uint64_t freed;
+
+	(void)state;
+	fs.handles = fsd_handles_new();
+	for (int i = 0; i < COUNT; i++)
+		assert_non_null(handles[i] = fsd_handle_new(&fs, FSD_BY_APPLIER, i));
+	for (int i = 0; i < COUNT; i++) {
+		struct fuse_file_info fi = {0};
+
+		fsd_handle_describe(handles[i], &fi);
+		assert_in_range(fi.fh, 1, COUNT);
+		assert_ptr_equal(fsd_handle_of(&fs, &fi), handles[i]);
+		assert_int_equal(handles[i]->flags, i);
+	}
+	freed = handles[COUNT / 2]->number;
+	fsd_handle_close(&fs, handles[COUNT / 2], NULL);
+	assert_int_equal(fsd_handle_new(&fs, FSD_BY_APPLIER, 0)->number, freed);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(request_is_not_used_behind_its_answer),
+		cmocka_unit_test(handles_keep_their_numbers_while_the_table_grows),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
