@@ -152,6 +152,9 @@ struct rlog_config {
 	struct rlog_tls *tls; /* the caller's */
 	/* Until then, in seconds since 1970, nodes of other machines join without a token (token.h) as well. */
 	uint64_t open_until;
+	/* The owner's program version, which the other members are told. NULL: this node tells them nothing. */
+	const char *version;
+	const char *policy_file; /* where the policy (policy.h) is kept; NULL: in memory only */
 	unsigned
 		election_timeout_ms; /* 0: RLOG_ELECTION_TIMEOUT_MS; the timer is randomised in [1x, 2x] */
 	unsigned heartbeat_ms;	    /* 0: the default, 50 */
@@ -293,6 +296,18 @@ int rlog_want_voters(struct rlog *log, unsigned voters, unsigned timeout_ms);
 
 enum rlog_member_role { RLOG_VOTER, RLOG_STANDBY, RLOG_SPARE };
 
+#define RLOG_VERSION_SIZE 24 /* with the terminating zero */
+
+/* What a member last told this node about itself. All zeros: nothing, since this node was started. */
+struct rlog_profile {
+	char version[RLOG_VERSION_SIZE]; /* of its program, such as "0.2.0" */
+	unsigned format_reads;		 /* the level that it reads */
+	unsigned format_needed;		 /* the level that its log needed when it told this */
+	bool knows_policy;		 /* false: release 0.1.0, which ignores policy.h */
+	bool has_policy;		 /* it has stored the same policy as this node */
+	bool always_open;		 /* it admits anybody, whatever the policy says */
+};
+
 struct rlog_member {
 	uint64_t id;
 	char address[RLOG_ADDRESS_MAX];
@@ -301,6 +316,7 @@ struct rlog_member {
 	uint64_t missing;      /* the first entry that its owner's files lack; 0: not known */
 	bool connected;	       /* this node's connection to it is up; true for itself */
 	unsigned format_reads; /* the level that it reads, as far as this node has heard */
+	struct rlog_profile profile; /* in rlog_status() only */
 };
 
 #define RLOG_MEMBERS_MAX 32
@@ -316,6 +332,8 @@ struct rlog_status {
 	uint64_t log_room;
 	/* Levels: what this node reads, what its log needs, rlog_format_level(). */
 	unsigned format_reads, format_needed, format_level;
+	unsigned format_held; /* the level at which an operator holds the cluster; 0: no hold */
+	uint64_t open_until;  /* as of struct rlog_config; 0 once an operator has ended that time */
 	bool removed;	/* this node is no member any more */
 	bool disk_full; /* its log cannot grow: what comes is not stored */
 	bool behind;	/* its owner's files have lagged for a second or more */

@@ -41,8 +41,20 @@ struct rlog_tls_expiry {
 	char warning[96]; /* what needs attention now, as a sentence without a remedy; empty: nothing */
 };
 
-/* [any thread] */
+/* All zeros on a node without certificates. [any thread] */
 void rlog_tls_expiry(struct rlog_tls *tls, struct rlog_tls_expiry *out);
+
+/* How this node authenticates its peers. With both certificates and secrets, either is enough. */
+struct rlog_tls_state {
+	bool has_certificates;
+	unsigned secret_count; /* more than one during a rotation */
+	bool also_plain;
+	/* Why the secret file is unusable now, so that the previous secrets stay in use; empty: it is usable. */
+	char secret_warning[RLOG_ERRMSG_SIZE];
+};
+
+/* All zeros with `tls` NULL. [any thread] */
+void rlog_tls_state(struct rlog_tls *tls, struct rlog_tls_state *out);
 
 /* The plain end of the connected TCP socket `fd`, which is consumed; `accepted`: the other side dialled. Returns at
  * once: where the handshake fails the end is closed, and a line says why. With `tls` NULL it is `fd` itself. -errno.

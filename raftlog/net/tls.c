@@ -423,3 +423,12 @@ void rlog_tls_expiry(struct rlog_tls *tls, struct rlog_tls_expiry *out)
 {
 	rlog_credentials_expiry(tls->credentials, out);
 }
+
+void rlog_tls_state(struct rlog_tls *tls, struct rlog_tls_state *out)
+{
+	*out = (struct rlog_tls_state){0};
+	if (tls == NULL)
+		return;
+	out->has_certificates = tls->credentials != NULL;
+	out->also_plain = tls->also_plain;
+}

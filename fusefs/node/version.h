@@ -1,0 +1,7 @@
+/* The version of this program. meson.build reads it here. */
+#ifndef FUSEFS_VERSION_H
+#define FUSEFS_VERSION_H
+
+#define FSD_VERSION "0.2.0"
+
+#endif
