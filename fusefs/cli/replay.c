@@ -23,6 +23,7 @@ struct node {
 	struct fsd_replay *r;
 	int data_fd, state_fd, shm_fd, listen_fd;
 	struct wrep *wrep;
+	size_t hidden, hidden_databases; /* see is_hidden(); the first includes the second */
 	pthread_mutex_t lock;
 	pthread_cond_t changed;
 	bool is_ready, failed; /* `lock` */
@@ -161,6 +162,19 @@ static int start(struct node *n)
 	return rv;
 }
 
+static int is_name(void *wanted, const char *name)
+{
+	return !strcmp(wanted, name);
+}
+
+/* A rename of a local file goes through a replicated staging file in the top directory. No mount lists that file, and the
+ * restored moment may lie in the middle of the rename. */
+static bool is_hidden(const struct node *n, const char *path)
+{
+	return !strncmp(path, ".~", 2) && !strchr(path, '/') &&
+	       wrep_list(n->wrep, "", is_name, (void *)path) == 0;
+}
+
 /* Is everything applied, and sound? */
 static int check(struct node *n)
 {
@@ -171,6 +185,7 @@ static int check(struct node *n)
 	if (rv)
 		return rv;
 	for (size_t i = 0; i < n->r->databases; i++) {
+		n->hidden_databases += is_hidden(n, all[i].name);
 		if (!all[i].damaged && !all[i].behind)
 			continue;
 		fsd_complain("%s is not what the log says", all[i].name);
@@ -183,7 +198,7 @@ static int check(struct node *n)
 
 /* ---- what is not in the files -------------------------------------------------------------------- */
 
-/* A link's file is empty. It becomes one when the node has ended. */
+/* A link's file is empty. It becomes one when the node has ended. Without a target, the file is only removed. */
 struct link {
 	struct link *next;
 	char *path, *target;
@@ -197,9 +212,9 @@ static int note_link(const char *path, const char *target, const struct stat *st
 
 	if (!link)
 		return -ENOMEM;
-	*link = (struct link){*links, strdup(path), strdup(target), *st};
+	*link = (struct link){*links, strdup(path), target ? strdup(target) : NULL, *st};
 	*links = link;
-	return link->path && link->target ? 0 : -ENOMEM;
+	return link->path && (link->target || !target) ? 0 : -ENOMEM;
 }
 
 /* Of a file, or of a directory. */
@@ -229,7 +244,10 @@ static int complete(struct node *n, const FTSENT *f, struct link **links)
 	    (f->fts_info == FTS_D ? wrep_dir_lookup(n->wrep, path, &dir)
 				  : wrep_lookup(n->wrep, path, &file)))
 		return 0;
-	if (file && !wrep_file_readlink(file, target)) {
+	if (file && is_hidden(n, path)) {
+		n->hidden++;
+		rv = note_link(path, NULL, f->fts_statp, links);
+	} else if (file && !wrep_file_readlink(file, target)) {
 		rv = note_link(path, target, f->fts_statp, links);
 	} else {
 		const int lost = give_xattrs(file, dir, f->fts_accpath);
@@ -267,11 +285,13 @@ static int make_links(const struct node *n, struct link *links, int rv)
 		struct link *next = links->next;
 		const struct timespec times[2] = {links->st.st_atim, links->st.st_mtim};
 
-		if (!rv && (unlinkat(n->data_fd, links->path, 0) ||
-			    symlinkat(links->target, n->data_fd, links->path) ||
-			    fchownat(n->data_fd, links->path, links->st.st_uid, links->st.st_gid,
-				     AT_SYMLINK_NOFOLLOW) ||
-			    utimensat(n->data_fd, links->path, times, AT_SYMLINK_NOFOLLOW)))
+		if (!rv && unlinkat(n->data_fd, links->path, 0))
+			rv = -errno;
+		if (!rv && links->target &&
+		    (symlinkat(links->target, n->data_fd, links->path) ||
+		     fchownat(n->data_fd, links->path, links->st.st_uid, links->st.st_gid,
+			      AT_SYMLINK_NOFOLLOW) ||
+		     utimensat(n->data_fd, links->path, times, AT_SYMLINK_NOFOLLOW)))
 			rv = -errno;
 		free(links->path);
 		free(links->target);
@@ -316,5 +336,7 @@ int fsd_replay(struct fsd_replay *r)
 		wrep_close(n.wrep);
 	rv = make_links(&n, links, rv);
 	close_all(&n);
+	r->databases -= n.hidden_databases;
+	r->files -= n.hidden - n.hidden_databases;
 	return rv;
 }

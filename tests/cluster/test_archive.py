@@ -323,3 +323,28 @@ def test_command_takes_files_elsewhere(node, workspace):
     until("no copy of the databases stays", lambda: not any(temp.iterdir()), 60)
     nothing = restore(spool, workspace.base / "none")
     assert nothing.code == 1 and "no base in the archive" in nothing.err, nothing
+
+
+def test_moment_inside_the_rename_of_a_local_file_shows_no_staging_file(node, workspace):
+    archive, out = workspace.base / "archive", workspace.base / "out"
+    node.path("visible").write_text("one")
+    node.path("visible").rename(node.path(".~visible"))  # it stays replicated, and listed
+    archiver = Archiver(workspace, node, archive)
+    archiver.wait_base()
+    first = node.status()["commit_index"]
+    node.path("text.lock").write_text("two")
+    node.path("text.lock").rename(node.path("text"))
+    sql_file(workspace.base / "source.db", "CREATE TABLE t(x)")
+    node.path("a.lock").write_bytes((workspace.base / "source.db").read_bytes())
+    node.path("a.lock").rename(node.path("a.db"))
+    last = node.status()["commit_index"]
+    archiver.wait_has(last)
+    assert archiver.end() == 0 and last - first >= 6
+    for index in range(first + 1, last + 1):
+        result = restore(archive, out, "--to", str(index))
+        names = set(os.listdir(out))
+        assert {".~visible"} <= names <= {".~visible", "text", "a.db"}, (index, result)
+        counts = re.match(r"restored (\d+) databases? and (\d+) other", result.out).groups()
+        assert tuple(map(int, counts)) == (len(names & {"a.db"}), len(names - {"a.db"})), (names, result)
+        shutil.rmtree(out)
+    assert len(names) == 3
