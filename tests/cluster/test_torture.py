@@ -1,0 +1,59 @@
+"""scripts/torture can fail, and leaves nothing behind. scripts/test runs the torture itself as a suite of its own."""
+
+import os
+import re
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+from harness import PROGRAM, TOP, mounts_under, run, until
+
+TORTURE = TOP / "scripts" / "torture"
+WRITERS = ("sql", "files", "names", "copies", "tenants")
+
+
+@pytest.mark.limit(400)
+@pytest.mark.parametrize("plant, verb", [("lost-acknowledged", "lost"), ("seen-refused", "shows")])
+def test_planted_fault_is_found_in_every_workload(workspace, plant, verb):
+    options = ["--nodes", "1", "--seconds", "0", "--nemesis", "none", "--workload", ",".join(WRITERS), "--plant", plant]
+    result = run([TORTURE, *options], 380, env={"DQLITEFS": PROGRAM, "DQLITEFS_TMP": str(workspace.base)})
+    assert result.code == 1 and result.out.endswith("0 passed, 1 failed\n"), result
+    for workload in WRITERS:
+        assert re.search(rf"^FINDING {workload}: \S+ {verb} ", result.out, re.M), result
+    assert not list(workspace.base.iterdir())
+
+
+@pytest.mark.limit(400)
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGINT], ids=lambda number: number.name)
+def test_interrupted_run_leaves_nothing(workspace, number):
+    process = subprocess.Popen(
+        [TORTURE, "--nodes", "2", "--seconds", "300", "--nemesis", "stop,partition", "--workload", "sql,maintenance"],
+        env=dict(os.environ, DQLITEFS=PROGRAM, DQLITEFS_TMP=str(workspace.base)),
+        stdout=subprocess.PIPE,
+        text=True,
+    )
+    workspace.children.append(process)
+
+    def namespaces():
+        return list(Path("/run/netns").glob(f"dqfs{process.pid}[hn]*"))
+
+    assert any(" stop: " in line for line in process.stdout), "no node was stopped"
+    assert len(namespaces()) == 3 and len(mounts_under(workspace.base)) == 2
+    process.send_signal(number)
+    assert process.wait(120) in (-number, 128 + number)
+    until("nothing is left", lambda: not [*namespaces(), *workspace.strays(), *workspace.base.iterdir()], 120)
+    assert not mounts_under(workspace.base)
+
+
+@pytest.mark.parametrize(
+    "options, why",
+    [
+        (["--nemesis", "flood"], "'flood' is not one of kill"),
+        (["--nodes", "2", "--nemesis", "wipe"], "needs --nodes 3"),
+        (["--workload", "maintenance"], "a workload that writes"),
+    ],
+)
+def test_run_that_would_prove_nothing_is_refused(options, why):
+    result = run([TORTURE, *options], 60, env={"DQLITEFS": PROGRAM})
+    assert result.code == 2 and why in result.err, result

@@ -1,0 +1,227 @@
+"""The processes of a run: nodes, clients and the archiver, in a workspace that is removed however the run ends.
+
+This process never touches a mount. It has one thread, because the parent-death signal of a child follows the thread
+that started it. Its waits are long: they detect a hang, and measure nothing.
+"""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+import harness
+from history import History
+from maintenance import Maintenance
+
+HERE = Path(__file__).resolve().parent
+PATIENCE_SECONDS = 180
+ENDING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+# The Raft log is the smallest possible. The nodes' network is private, so it needs no secret.
+NODE_OPTIONS = ("--log-size", "4M", "--election-timeout", "700", "--commit-timeout", "3", "--insecure")
+
+
+def wait(what, check):
+    return harness.until(what, check, PATIENCE_SECONDS, 0.1)
+
+
+def run(*command):
+    return harness.run(command, PATIENCE_SECONDS)
+
+
+def remove_namespaces(pid):
+    for pattern in (f"dqfs{pid}hub", f"dqfs{pid}n[0-9]*"):  # as harness.Network names them
+        for path in Path("/run/netns").glob(pattern):
+            run("ip", "netns", "del", path.name)
+
+
+@contextmanager
+def guarded_workspace():
+    """A Workspace. If this process is killed, a child that waits for that closes the workspace instead."""
+    workspace, owner = harness.Workspace(), os.getpid()
+    reading, writing = os.pipe()
+    sys.stdout.flush()
+    janitor = os.fork()
+    if not janitor:
+        try:
+            os.setsid()
+            os.close(writing)
+            os.read(reading, 1)
+            if workspace.base.exists():
+                workspace.close()
+                remove_namespaces(owner)
+        finally:
+            os._exit(0)
+    os.close(reading)
+    try:
+        yield workspace
+    finally:
+        for number in ENDING_SIGNALS:
+            signal.signal(number, signal.SIG_IGN)
+        try:
+            workspace.close()
+        finally:
+            os.close(writing)
+            os.waitpid(janitor, 0)
+
+
+class Node(harness.Node):
+    follow_writer = None
+    is_down = False  # a fault has ended it
+
+    def status(self, check=True, timeout=PATIENCE_SECONDS):
+        return super().status(check, timeout)
+
+    def wait_ended(self, timeout=None):
+        return super().wait_ended(PATIENCE_SECONDS)
+
+    def check_no_crash(self):
+        """Arena.findings() reports a crash, and closing the workspace must not hide the other findings."""
+
+
+@dataclass
+class Client:
+    workload: str
+    node: Node
+    process: subprocess.Popen
+    errors: Path
+    is_ending: bool = False  # this program has signalled it
+
+
+class Arena:
+    def __init__(self, workspace, node_count, workloads, seed, has_network):
+        self.workspace = workspace
+        self.workloads = workloads
+        self.seed = seed
+        self.began = time.monotonic()
+        self.scratch = workspace.base / "clients"
+        self.scratch.mkdir()
+        self.archive = self.scratch / "archive"
+        self.history = History(self.scratch)
+        self.network = harness.Network(workspace, node_count) if has_network else None
+        self.cluster = harness.Cluster(workspace, 0)
+        self.nodes = self.cluster.nodes
+        for i in range(node_count):
+            host, prefix = (self.network.hosts[i], self.network.prefixes()[i]) if has_network else ("127.0.0.1", ())
+            self.nodes.append(Node(workspace, f"n{i + 1}", host, NODE_OPTIONS, prefix))
+        self.clients = []
+        self.started_clients = 0
+        self.clients_lie = False
+        self.archiver = None
+
+    def say(self, text):
+        print(f"{time.monotonic() - self.began:6.1f}  {text}", flush=True)
+
+    def spawn(self, command, errors):
+        with open(errors, "ab") as output:
+            process = subprocess.Popen(
+                ["setpriv", "--pdeathsig=KILL", *map(str, command)],
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                start_new_session=True,
+            )
+        self.workspace.children.append(process)
+        return process
+
+    # ---- nodes
+
+    def start(self):
+        self.nodes[0].start(timeout=PATIENCE_SECONDS)
+        self.leader()
+        for node in self.nodes[1:]:
+            self.bring_up(node)
+        self.wait_whole()
+
+        def is_prepared():
+            result = run(sys.executable, "-B", HERE / "client.py", "prepare", self.leader().mnt, *self.workloads)
+            assert result.code == 0, result
+            return True
+
+        wait("the workloads are prepared", is_prepared)
+        self.cluster.wait_equal(PATIENCE_SECONDS)
+
+    def bring_up(self, *nodes):
+        for node in nodes:
+            node.launch(",".join(other.address for other in self.nodes if other is not node))
+        for node in nodes:
+            node.wait_mounted(PATIENCE_SECONDS)
+            node.is_down = False
+
+    def kill(self, *nodes, number=signal.SIGKILL):
+        for node in nodes:
+            node.is_down = True
+            node.process.send_signal(number)
+        return [node.wait_ended() for node in nodes]
+
+    def leader(self):
+        return wait("a leader", self.cluster.leader)
+
+    def wait_whole(self):
+        """Until every node is a voter that serves."""
+        self.check_processes()
+        self.cluster.wait_voters(timeout=PATIENCE_SECONDS)
+
+    def survey(self, root):
+        result = run(sys.executable, "-B", HERE / "content.py", root)
+        assert result.code == 0, f"cannot read {root}: {result.err.strip().splitlines()[-1:]}"
+        return json.loads(result.out)
+
+    # ---- applications
+
+    def start_client(self, workload, node):
+        self.started_clients += 1
+        journal = self.scratch / f"c{self.started_clients}.journal"
+        command = [sys.executable, "-B", HERE / "client.py", "run", workload, journal]
+        command += [f"{self.seed} {self.started_clients}", "lying" if self.clients_lie else "honest", node.name]
+        command += [f"{each.name}={each.mnt}" for each in self.nodes]
+        errors = journal.with_suffix(".errors")
+        self.clients.append(Client(workload, node, self.spawn(command, errors), errors))
+
+    def start_clients(self):
+        for workload in self.workloads:
+            for node in self.nodes[:1] if workload == Maintenance.name else self.nodes:
+                self.start_client(workload, node)
+
+    def stop_clients(self, but=()):
+        """Stops all clients, but those of the named workloads."""
+        self.check_processes()
+        ending = [client for client in self.clients if client.workload not in but]
+        for client in ending:
+            client.is_ending = True
+            client.process.terminate()
+        wait("every client ends its operation", lambda: all(client.process.poll() is not None for client in ending))
+        self.check_processes()
+
+    def start_archiver(self, node):
+        command = [harness.PROGRAM, "archive", node.mnt, self.archive, "--interval", "0.5", "--base-every", "25s"]
+        self.archiver = self.spawn(command, self.scratch / "archive.errors")
+
+    def check_processes(self):
+        """Fails if a process has ended without a reason."""
+        for node in self.nodes:
+            assert node.is_down or node.running, f"{node} ended by itself with {node.process.returncode}"
+        if self.archiver and self.archiver.poll() is not None:
+            errors = (self.scratch / "archive.errors").read_text().splitlines()
+            raise AssertionError(f"the archiver ended by itself with {self.archiver.returncode}: {errors[-2:]}")
+        for client in [client for client in self.clients if client.process.poll() is not None]:
+            self.clients.remove(client)
+            code = client.process.returncode
+            # SQLite maps the -shm file, and a revoked mapping raises SIGBUS (docs/limits.md).
+            wanted = (0, -signal.SIGTERM, -signal.SIGKILL) if client.is_ending else ()
+            assert code in (*wanted, -signal.SIGBUS), f"a client ended with {code}: {client.errors.read_text()}"
+            if not client.is_ending:
+                self.start_client(client.workload, client.node)
+
+    def findings(self):
+        """Yields what clients have reported, and the crashes of daemons."""
+        yield from self.history.refresh().findings
+        for node in self.nodes:
+            try:
+                harness.Node.check_no_crash(node)
+            except AssertionError as error:
+                yield str(error)

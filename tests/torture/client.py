@@ -1,0 +1,40 @@
+"""One application: runs a workload until SIGTERM, and then finishes its operation.
+
+    client.py run WORKLOAD JOURNAL SEED honest|lying HOME NODE=MOUNTPOINT...
+    client.py prepare MOUNTPOINT WORKLOAD...
+"""
+
+import random
+import signal
+import sys
+import time
+from pathlib import Path
+
+from history import Journal
+from lifecycles import Copies, Names, Tenants
+from maintenance import Maintenance
+from regular_files import RegularFiles
+from transactions import Transactions
+
+WORKLOADS = {workload.name: workload for workload in (Transactions, RegularFiles, Names, Copies, Tenants, Maintenance)}
+PAUSE_SECONDS = {Transactions.name: 0.04, Maintenance.name: 1.5}  # the longest rest between two steps
+OTHER_PAUSE_SECONDS = 0.15
+
+
+def run(name, journal, seed, honesty, home, *mounts):
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+    choice, journal = random.Random(seed), Path(journal)
+    points = {node: Path(point) for node, point in (mount.split("=", 1) for mount in mounts)}
+    workload = WORKLOADS[name](Journal(journal, name, honesty == "lying"), choice, points, home, journal.parent)
+    while signal.SIGTERM not in signal.sigpending():
+        workload.step()
+        time.sleep(choice.uniform(0, PAUSE_SECONDS.get(name, OTHER_PAUSE_SECONDS)))
+
+
+def prepare(point, *names):
+    for name in names:
+        WORKLOADS[name].prepare(Path(point, name))
+
+
+if __name__ == "__main__":
+    {"run": run, "prepare": prepare}[sys.argv[1]](*sys.argv[2:])

@@ -1,0 +1,244 @@
+"""Runs applications on every node of a real cluster while faults strike it, and checks every outcome.
+
+An acknowledged operation must be on every node at the end, and a refused one on none. An unknown one may be on all
+nodes or on none. Readers, backups and restored archives must show a prefix of the final history.
+
+The run lasts until --seconds have passed and each nemesis has struck. After each fault a write must succeed. After the
+last, each workload must succeed on each node, and 40 times in all. The last line reads "N passed, N failed". A finding
+makes the exit code 1, and keeps the logs and the clients' journals.
+"""
+
+import argparse
+import itertools
+import random
+import shutil
+import signal
+import sys
+import tempfile
+import time
+from collections import Counter
+from contextlib import ExitStack
+from pathlib import Path
+
+import requirements
+import verdict
+from arena import ENDING_SIGNALS, Arena, guarded_workspace, wait
+from client import WORKLOADS
+from history import ACKNOWLEDGED, OUTCOMES
+from maintenance import COMMANDS, Maintenance
+from nemesis import NEMESES
+from transactions import Transactions
+
+PLANTS = {
+    "lost-acknowledged": "all data directories go back to an earlier copy",
+    "seen-refused": "clients record some acknowledged operations as refused",
+}
+QUOTA = 40
+SHOWN_FINDINGS = 3  # of one workload
+
+
+def parse_arguments():
+    def listed(known):
+        def parse(text):
+            words = [] if text == "none" else list(dict.fromkeys(word.strip() for word in text.split(",")))
+            for word in words:
+                if word not in known:
+                    raise argparse.ArgumentTypeError(f"{word!r} is not one of {', '.join(known)}")
+            return words
+
+        return parse
+
+    tables = {"nemeses": {name: nemesis.strike.__doc__ for name, nemesis in NEMESES.items()}, "plants": PLANTS}
+    epilog = "\n\n".join(
+        "\n".join([f"{title}:", *(f"  {name:19}{text}" for name, text in table.items())])
+        for title, table in tables.items()
+    )
+    parser = argparse.ArgumentParser(
+        "scripts/torture", description=__doc__, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    add = parser.add_argument
+    add("--seconds", type=float, default=30, metavar="S", help="how long faults strike, at least (30)")
+    add("--seed", type=int, default=random.randrange(10**6), metavar="N", help="repeats the choices, not the timing")
+    add("--nodes", type=int, default=3, choices=range(1, 8), metavar="N", help="1 to 7 (3)")
+    add("--workload", type=listed(WORKLOADS), metavar="W,...", help=f"some of {', '.join(WORKLOADS)} (all)")
+    add("--nemesis", type=listed(NEMESES), metavar="X,...", help="some nemeses, or none (all that the nodes allow)")
+    add("--plant", choices=PLANTS, metavar="FAULT", help="break a guarantee, to show that the checks notice")
+    options = parser.parse_args()
+    possible = [name for name, nemesis in NEMESES.items() if nemesis.least_nodes <= options.nodes]
+    options.workload = list(WORKLOADS) if options.workload is None else options.workload
+    options.nemesis = possible if options.nemesis is None else options.nemesis
+    if not 0 <= options.seconds < float("inf"):
+        parser.error("--seconds must be a number from 0 on")
+    if not set(options.workload) - {Maintenance.name}:
+        parser.error("--workload must name a workload that writes")
+    for name in set(options.nemesis) - set(possible):
+        parser.error(f"the nemesis {name} needs --nodes {NEMESES[name].least_nodes} or more")
+    return options
+
+
+def wait_progress(arena, everywhere):
+    """Until a write that begins after now is acknowledged; with `everywhere`, one of each workload on each node."""
+    now = time.monotonic()
+    pairs = set(itertools.product(set(arena.workloads) - {Maintenance.name}, (node.name for node in arena.nodes)))
+
+    def has_progress():
+        arena.check_processes()
+        missing = pairs - arena.history.refresh().acknowledged_since(now)
+        assert not missing or (missing != pairs and not everywhere), f"none of {sorted(missing)}"
+        return True
+
+    wait("writes are acknowledged", has_progress)
+
+
+def wait_quota(arena, since=0):
+    """A slow machine makes the run longer, not weaker."""
+
+    def has_quota():
+        arena.check_processes()
+        operations = arena.history.refresh().operations.values()
+        counts = Counter(each.workload for each in operations if each.outcome == ACKNOWLEDGED and each.began > since)
+        assert all(counts[name] >= QUOTA for name in set(arena.workloads) - {Maintenance.name}), dict(counts)
+        return True
+
+    wait(f"each workload has {QUOTA} acknowledged operations", has_quota)
+
+
+def wait_maintenance(arena):
+    def has_succeeded():
+        arena.check_processes()
+        groups = arena.history.refresh().by_target(Maintenance.name)
+        for command in COMMANDS:
+            operations = groups.get(command, [])
+            assert any(each.outcome == ACKNOWLEDGED for each in operations), f"{command}: {operations[-1:]}"
+        return True
+
+    wait("each maintenance command succeeds once", has_succeeded)
+
+
+def strike(arena, name, names, choice, struck):
+    """One fault, and in a third of the cases a second one during it."""
+    partners = [other for other in names if other != name and NEMESES[other].combines and NEMESES[name].combines]
+    together = [name, choice.choice(partners)] if partners and choice.random() < 1 / 3 else [name]
+    with ExitStack() as faults:
+        for each in together:
+            struck[each] += 1
+            arena.say(f"{each}: " + faults.enter_context(NEMESES[each].strike(arena, random.Random(choice.random()))))
+            time.sleep(choice.choice((0.1, 0.5, 1, 1, 2, 4)) / len(together))
+    arena.wait_whole()
+    wait_progress(arena, everywhere=False)
+    time.sleep(choice.uniform(0, 1))
+
+
+def go_back(arena):
+    """Loses acknowledged operations, as restoring every node from a machine snapshot would."""
+    arena.stop_clients()
+    arena.kill(*arena.nodes)
+    for node in arena.nodes:
+        shutil.copytree(node.data, node.dir / "earlier", symlinks=True, ignore=shutil.ignore_patterns("control"))
+    arena.bring_up(*arena.nodes)
+    arena.start_clients()
+    wait_quota(arena, time.monotonic())
+    arena.stop_clients()
+    arena.kill(*arena.nodes)
+    for node in arena.nodes:
+        shutil.rmtree(node.data)
+        (node.dir / "earlier").rename(node.data)
+    arena.bring_up(*arena.nodes)
+
+
+def torture(arena, options, struck):
+    choice = random.Random(options.seed)
+    arena.clients_lie = options.plant == "seen-refused"
+    arena.start()
+    if Maintenance.name in options.workload:
+        arena.start_archiver(choice.choice(arena.nodes))
+        wait("the archiver starts", arena.archive.exists)
+    arena.start_clients()
+    wait_progress(arena, everywhere=False)
+    end, deck = time.monotonic() + options.seconds, []
+    while (time.monotonic() < end or set(options.nemesis) - set(struck)) and not arena.history.findings:
+        deck = deck or choice.sample(options.nemesis, len(options.nemesis))
+        if deck:
+            strike(arena, deck.pop(), options.nemesis, choice, struck)
+        else:
+            wait_progress(arena, everywhere=False)
+    arena.say("all faults are healed")
+    wait_progress(arena, everywhere=True)
+    wait_quota(arena)
+    if Maintenance.name in options.workload:
+        # A backup may fail for as long as other nodes keep replacing the databases that it reads.
+        arena.stop_clients(but=(Transactions.name, Maintenance.name))
+        wait_maintenance(arena)
+    if options.plant == "lost-acknowledged":
+        go_back(arena)
+    arena.stop_clients()
+    arena.say("checking")
+
+
+def print_account(arena, struck):
+    counts = Counter(
+        (each.target if each.workload == Maintenance.name else each.workload, each.outcome)
+        for each in arena.history.operations.values()
+    )
+    print(f"\n{'':10}" + "".join(f"{outcome:>14}" for outcome in OUTCOMES))
+    for row in sorted({row for row, _ in counts}, key=[*WORKLOADS, *COMMANDS].index):
+        print(f"{row:10}" + "".join(f"{counts[row, outcome]:14}" for outcome in OUTCOMES))
+    print(f"\nreads checked: {len(arena.history.sights)}")
+    print(f"faults: {', '.join(f'{count} {name}' for name, count in sorted(struck.items())) or 'none'}")
+
+
+def print_findings(findings):
+    groups = {}
+    for finding in findings:
+        groups.setdefault(finding.split()[0], []).append(finding)
+    for group in groups.values():
+        for finding in group[:SHOWN_FINDINGS]:
+            print(f"FINDING {finding}")
+        if len(group) > SHOWN_FINDINGS:
+            print(f"        and {len(group) - SHOWN_FINDINGS} more")
+
+
+def keep_evidence(arena):
+    kept = Path(tempfile.mkdtemp(prefix="torture-", dir=arena.workspace.base.parent))
+    for path in (*arena.scratch.glob("*.journal"), *arena.scratch.glob("*.errors")):
+        if path.stat().st_size:
+            shutil.copy(path, kept)
+    for node in arena.nodes:
+        if node.stderr_path.exists():
+            shutil.copy(node.stderr_path, kept / f"{node}.log")
+    print(f"the logs and journals are in {kept}")
+
+
+def main():
+    options = parse_arguments()
+    if reason := requirements.unmet():
+        sys.exit(f"torture: the nodes cannot run here: {reason}")
+    for number in ENDING_SIGNALS:
+        signal.signal(number, lambda received, _: sys.exit(128 + received))
+    repeat = f"scripts/torture --seed {options.seed} --seconds {options.seconds:g} --nodes {options.nodes}"
+    repeat += f" --workload {','.join(options.workload)} --nemesis {','.join(options.nemesis) or 'none'}"
+    repeat += f" --plant {options.plant}" if options.plant else ""
+    print(repeat)
+    findings, struck = [], Counter()
+    with guarded_workspace() as workspace:
+        try:
+            arena = Arena(workspace, options.nodes, options.workload, options.seed, "partition" in options.nemesis)
+        except OSError as error:
+            sys.exit(f"torture: cannot make network namespaces; leave partition out of --nemesis: {error}")
+        try:
+            torture(arena, options, struck)
+            for finding in verdict.check_all(arena):
+                findings.append(finding)
+        except AssertionError as error:
+            findings.append(str(error))
+        findings += arena.findings()
+        print_account(arena, struck)
+        print_findings(findings)
+        if findings and not options.plant:
+            keep_evidence(arena)
+    print(f"repeat: {repeat}\n0 passed, 1 failed" if findings else "1 passed, 0 failed")
+    return 1 if findings else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
