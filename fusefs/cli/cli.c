@@ -30,27 +30,6 @@ void fsd_complain(const char *format, ...)
 	fprintf(stderr, "dqlitefs: %s\n", shown);
 }
 
-int fsd_next_option(int argc, char **argv, const char *short_options, const struct option *options)
-{
-	int c, index = optind ? optind : 1;
-
-	opterr = 0;
-	c = getopt_long(argc, argv, short_options, options, NULL);
-	if (c == ':') {
-		fsd_complain("option '%s' wants a value: see 'dqlitefs help %s'", argv[optind - 1],
-			     argv[0]);
-		return '?';
-	}
-	if (c == '?') {
-		/* A bad short option leaves optind behind when it is one of several. */
-		const char *word = optopt && optind == index ? argv[index] : argv[optind - 1];
-
-		fsd_complain("unknown option '%s' for %s: see 'dqlitefs help %s'", word, argv[0],
-			     argv[0]);
-	}
-	return c;
-}
-
 const char *fsd_only_argument(int argc, char **argv, const char *what)
 {
 	if (optind == argc) {

@@ -12,39 +12,11 @@
 #define FSD_EXIT_FAILED 1
 #define FSD_EXIT_USAGE 2
 
-/* argv[0] is the subcommand's name. */
-int fsd_cmd_archive(int argc, char **argv);
-int fsd_cmd_backup(int argc, char **argv);
-int fsd_cmd_doctor(int argc, char **argv);
-int fsd_cmd_drain(int argc, char **argv);
-int fsd_cmd_events(int argc, char **argv);
-int fsd_cmd_export(int argc, char **argv);
-int fsd_cmd_import(int argc, char **argv);
-int fsd_cmd_log(int argc, char **argv);
-int fsd_cmd_member(int argc, char **argv);
-int fsd_cmd_mount(int argc, char **argv);
-int fsd_cmd_recover(int argc, char **argv);
-int fsd_cmd_restore(int argc, char **argv);
-int fsd_cmd_run(int argc, char **argv);
-int fsd_cmd_status(int argc, char **argv);
-int fsd_cmd_tls(int argc, char **argv);
-int fsd_cmd_transfer(int argc, char **argv);
-int fsd_cmd_umount(int argc, char **argv);
-int fsd_cmd_verify(int argc, char **argv);
-int fsd_cmd_wait(int argc, char **argv);
-
-/* The options of `mount`, without -o; the last has no name. */
-const struct option *fsd_mount_options(void);
-
 /* One line on stderr: "dqlitefs: ...". It is escaped as a whole: names are put into it as they are. */
 void fsd_complain(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
 /* What is complained of from now on is said there: "FILE:LINE", which the caller keeps; NULL: on the command line. */
 void fsd_complain_of(const char *where);
-
-/* The next option as getopt_long(3) tells it, -1 after the last, '?' after a complaint. The short
- * options must start with a colon. */
-int fsd_next_option(int argc, char **argv, const char *short_options, const struct option *options);
 
 /* The only argument that is not an option; NULL after a complaint. `what` is its name. */
 const char *fsd_only_argument(int argc, char **argv, const char *what);

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "cli/cli.h"
+#include "cli/command.h"
 #include "daemon/probe.h"
 #include "daemon/probe_data.h"
 #include "node/paths.h"
@@ -81,9 +82,6 @@ static void print_text(const struct fsd_findings *f)
 
 int fsd_cmd_doctor(int argc, char **argv)
 {
-	static const struct option options[] = {{"data", required_argument, NULL, 'd'},
-						{"json", no_argument, NULL, 'j'},
-						{0}};
 	static struct fsd_findings findings;
 	const char *given = DEFAULT_DATA;
 	struct fsd_fuse_support fuse;
@@ -92,12 +90,12 @@ int fsd_cmd_doctor(int argc, char **argv)
 	json_t *paths;
 	int c, rv;
 
-	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
+	while ((c = fsd_next_option(argc, argv)) != -1) {
 		if (c == '?')
 			return FSD_EXIT_USAGE;
-		if (c == 'd')
+		if (c == FSD_OPT_DATA)
 			given = optarg;
-		as_json = as_json || c == 'j';
+		as_json = as_json || c == FSD_OPT_JSON;
 	}
 	if (optind < argc || !given[0]) {
 		fsd_complain("doctor takes no argument: name a data directory with --data DIR");

@@ -5,6 +5,7 @@
 #include <string.h>
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/command.h"
 #include "cli/leave.h"
 
 static bool is_only_voter(json_t *status)
@@ -44,9 +45,6 @@ static bool may_go(const char *data, bool forced)
 
 int fsd_cmd_drain(int argc, char **argv)
 {
-	static const struct option options[] = {{"undo", no_argument, NULL, 'u'},
-						{"force", no_argument, NULL, 'f'},
-						{0}};
 	char path[PATH_MAX], shown[FSD_SHOWN_SIZE], address[FSD_SHOWN_SIZE];
 	bool undone = false, forced = false;
 	struct fsd_mountinfo mount;
@@ -54,11 +52,11 @@ int fsd_cmd_drain(int argc, char **argv)
 	json_t *answer, *leader;
 	int c;
 
-	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
+	while ((c = fsd_next_option(argc, argv)) != -1) {
 		if (c == '?')
 			return FSD_EXIT_USAGE;
-		undone = undone || c == 'u';
-		forced = forced || c == 'f';
+		undone = undone || c == FSD_OPT_UNDO;
+		forced = forced || c == FSD_OPT_FORCE;
 	}
 	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	if (!mountpoint)

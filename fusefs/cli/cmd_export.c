@@ -12,6 +12,7 @@
 #include "cli/carry.h"
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/command.h"
 #include "cli/destination.h"
 #include "cli/majority.h"
 #include "cli/output.h"
@@ -184,12 +185,11 @@ static int export_all(const struct fsd_mountinfo *mount, const char *dir)
 
 int fsd_cmd_export(int argc, char **argv)
 {
-	static const struct option options[] = {{0}};
 	const char *arguments[2];
 	struct fsd_mountinfo mount;
 	char path[PATH_MAX];
 
-	if (fsd_next_option(argc, argv, ":", options) != -1 ||
+	if (fsd_next_option(argc, argv) != -1 ||
 	    !fsd_two_arguments(argc, argv, "MOUNTPOINT and a DIR", arguments))
 		return FSD_EXIT_USAGE;
 	if (fsd_client_find(arguments[0], path, &mount) || fsd_client_wants_databases(&mount))

@@ -13,6 +13,7 @@
 #include "cli/carry.h"
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/command.h"
 #include "cli/destination.h"
 #include "cli/put.h"
 #include "cli/staging.h"
@@ -230,12 +231,11 @@ static int import_all(const char *dir, const struct fsd_mountinfo *mount)
 
 int fsd_cmd_import(int argc, char **argv)
 {
-	static const struct option options[] = {{0}};
 	const char *arguments[2];
 	struct fsd_mountinfo mount;
 	char path[PATH_MAX];
 
-	if (fsd_next_option(argc, argv, ":", options) != -1 ||
+	if (fsd_next_option(argc, argv) != -1 ||
 	    !fsd_two_arguments(argc, argv, "DIR and a MOUNTPOINT", arguments))
 		return FSD_EXIT_USAGE;
 	if (fsd_client_find(arguments[1], path, &mount) || fsd_client_wants_lead(&mount, "import"))

@@ -39,6 +39,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "cli/cli.h"
+#include "cli/command.h"
 #include "cli/log_json.h"
 #include "cli/log_printer.h"
 #include "cli/log_text.h"
@@ -192,19 +193,16 @@ static int show(struct shown *s, const char *raft)
 
 int fsd_cmd_log(int argc, char **argv)
 {
-	static const struct option options[] = {{"data", required_argument, NULL, 'd'},
-						{"json", no_argument, NULL, 'j'},
-						{0}};
 	char errmsg[FSD_ERRMSG_SIZE];
 	struct fsd_stopped node;
 	struct shown s = {.printer = &fsd_log_as_text};
 	const char *given = NULL;
 	int c, err, bad_identity;
 
-	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
+	while ((c = fsd_next_option(argc, argv)) != -1) {
 		if (c == '?')
 			return FSD_EXIT_USAGE;
-		if (c == 'd')
+		if (c == FSD_OPT_DATA)
 			given = optarg;
 		else
 			s.printer = &fsd_log_as_json;

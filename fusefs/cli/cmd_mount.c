@@ -5,6 +5,7 @@
  * own from the beginning. Until it is ready it keeps the terminal, for its one line when it fails;
  * the parent waits at a pipe, and goes with the daemon's exit code or, with 0, once it is ready.
  */
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -17,6 +18,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 #include "cli/cli.h"
+#include "cli/command.h"
 #include "cli/config.h"
 #include "cli/option_value.h"
 #include "daemon/daemon.h"
@@ -30,98 +32,30 @@
 #include "node/text.h"
 
 #define TOKEN_FILE_MAX 4096
+#define SIZE_MAX_BYTES (UINT64_C(1) << 40)
 
-enum {
-	OPT_DATA = 256,
-	OPT_LISTEN,
-	OPT_ADVERTISE,
-	OPT_JOIN,
-	OPT_FOREGROUND,
-	OPT_MATCH,
-	OPT_URING,
-	OPT_PASSTHROUGH,
-	OPT_IO_URING,
-	OPT_COMMIT,
-	OPT_ELECTION,
-	OPT_TRANSACTION,
-	OPT_MAX_FILE,
-	OPT_LOG,
-	OPT_LOG_SIZE,
-	OPT_SCRUB_RATE,
-	OPT_READER_LIMIT,
-	OPT_LOCAL,
-	OPT_FILES,
-	OPT_PROTECT,
-	OPT_NO_PROTECT,
-	OPT_TLS,
-	OPT_TLS_ALSO_PLAIN,
-	OPT_INSECURE,
-	OPT_TOKEN,
-	OPT_HTTP,
-	OPT_FOLLOW,
-	OPT_ROLE,
-	OPT_REPLACE,
-	OPT_VOTERS,
-	OPT_ZONE,
-	OPT_CONFIG,
-	OPT_XATTRS
-};
-
-static const char short_options[] = ":o:";
-static const struct option long_options[] = {
-	{"data", required_argument, NULL, OPT_DATA},
-	{"listen", required_argument, NULL, OPT_LISTEN},
-	{"advertise", required_argument, NULL, OPT_ADVERTISE},
-	{"join", required_argument, NULL, OPT_JOIN},
-	{"foreground", no_argument, NULL, OPT_FOREGROUND},
-	{"match", required_argument, NULL, OPT_MATCH},
-	{"fuse-uring", required_argument, NULL, OPT_URING},
-	{"passthrough", required_argument, NULL, OPT_PASSTHROUGH},
-	{"io-uring", required_argument, NULL, OPT_IO_URING},
-	{"commit-timeout", required_argument, NULL, OPT_COMMIT},
-	{"election-timeout", required_argument, NULL, OPT_ELECTION},
-	{"max-transaction", required_argument, NULL, OPT_TRANSACTION},
-	{"max-file", required_argument, NULL, OPT_MAX_FILE},
-	{"log", required_argument, NULL, OPT_LOG},
-	{"log-size", required_argument, NULL, OPT_LOG_SIZE},
-	{"scrub-rate", required_argument, NULL, OPT_SCRUB_RATE},
-	{"reader-limit", required_argument, NULL, OPT_READER_LIMIT},
-	{"local", required_argument, NULL, OPT_LOCAL},
-	{"files", required_argument, NULL, OPT_FILES},
-	{"protect", no_argument, NULL, OPT_PROTECT},
-	{"no-protect", no_argument, NULL, OPT_NO_PROTECT},
-	{"xattrs", no_argument, NULL, OPT_XATTRS},
-	{"http", required_argument, NULL, OPT_HTTP},
-	{"follow-writer", required_argument, NULL, OPT_FOLLOW},
-	{"role", required_argument, NULL, OPT_ROLE},
-	{"replace-after", required_argument, NULL, OPT_REPLACE},
-	{"voters", required_argument, NULL, OPT_VOTERS},
-	{"zone", required_argument, NULL, OPT_ZONE},
-	{"tls", required_argument, NULL, OPT_TLS},
-	{"tls-also-plain", no_argument, NULL, OPT_TLS_ALSO_PLAIN},
-	{"insecure", no_argument, NULL, OPT_INSECURE},
-	{"token", required_argument, NULL, OPT_TOKEN},
-	{"config", required_argument, NULL, OPT_CONFIG},
-	{0},
-};
-
-const struct option *fsd_mount_options(void)
+/* The index of `text` in `names`, which has `count` of them; -1 after a complaint. */
+static int parse_choice(const char *option, const char *text, const char *const *names, int count)
 {
-	return long_options;
+	char list[64] = "";
+
+	for (int i = 0; i < count; i++) {
+		const size_t len = strlen(list);
+
+		if (!strcmp(text, names[i]))
+			return i;
+		snprintf(list + len, sizeof(list) - len, "%s%s", i ? ", " : "", names[i]);
+	}
+	fsd_complain("--%s=%s is none of %s", option, text, list);
+	return -1;
 }
 
 static bool parse_use(const char *option, const char *text, enum fsd_use *out)
 {
-	static const char *const names[] = {"auto", "on", "off"};
+	const int i = parse_choice(option, text, (const char *[]){"auto", "on", "off"}, 3);
 
-	for (int i = 0; i < 3; i++) {
-		if (!strcmp(text, names[i])) {
-			*out = (enum fsd_use)i;
-			return true;
-		}
-	}
-	fsd_complain("--%s=%s is none of auto, on, off", option, text);
-	return false;
+	*out = (enum fsd_use)i;
+	return i >= 0;
 }
 
 static bool parse_follow(const char *text, enum fsd_lead *lead)
@@ -137,11 +71,10 @@ static bool parse_follow(const char *text, enum fsd_lead *lead)
 
 static bool parse_role(const char *text, bool *stands_by)
 {
-	*stands_by = !strcmp(text, "standby");
-	if (*stands_by || !strcmp(text, "voter"))
-		return true;
-	fsd_complain("--role=%s is none of voter, standby", text);
-	return false;
+	const int i = parse_choice("role", text, (const char *[]){"voter", "standby"}, 2);
+
+	*stands_by = i == 1;
+	return i >= 0;
 }
 
 static bool parse_voters(const char *text, unsigned *voters)
@@ -162,22 +95,6 @@ static bool parse_zone(const char *text, const char **zone)
 	fsd_complain("--zone '%s': give a name of 1 to %d bytes, such as rack1", text,
 		     FSD_ZONE_SIZE - 1);
 	return false;
-}
-
-static bool parse_switch(int option, const char *text, struct fsd_options *o)
-{
-	if (option == OPT_ROLE)
-		return parse_role(text, &o->stands_by);
-	if (option == OPT_VOTERS)
-		return parse_voters(text, &o->voters);
-	if (option == OPT_ZONE)
-		return parse_zone(text, &o->zone);
-	if (option == OPT_PASSTHROUGH)
-		return parse_use("passthrough", text, &o->passthrough);
-	if (option == OPT_IO_URING)
-		return parse_use("io-uring", text, &o->io_uring);
-	return option == OPT_URING ? parse_use("fuse-uring", text, &o->uring)
-				   : parse_follow(text, &o->lead);
 }
 
 static bool parse_timeout(const char *option, const char *text, uint64_t bare_unit_ms,
@@ -233,14 +150,6 @@ static bool parse_advertised(const char *text, struct fsd_options *o)
 	return fsd_addr_is_dialable(text);
 }
 
-static bool parse_own_address(int option, const char *text, struct fsd_options *o)
-{
-	if (option == OPT_ADVERTISE)
-		return parse_advertised(text, o);
-	return option == OPT_HTTP ? parse_address("http", text, &o->http)
-				  : parse_address("listen", text, &o->listen);
-}
-
 /* One or more, with commas between; the option may be repeated. */
 static bool parse_peers(char *text, const char **list)
 {
@@ -290,61 +199,35 @@ static bool parse_globs(const char *option, char *text, const char **list)
 	return !rv;
 }
 
-static bool parse_files(const char *text, struct fsd_options *o)
+static bool parse_files(const char *text, enum fsd_files *out)
 {
-	static const char *const names[] = {"replicate", "local", "refuse"};
+	const int i =
+		parse_choice("files", text, (const char *[]){"replicate", "local", "refuse"}, 3);
 
-	for (int i = 0; i < 3; i++) {
-		if (!strcmp(text, names[i])) {
-			o->files = (enum fsd_files)i;
-			return true;
-		}
-	}
-	fsd_complain("--files=%s is none of replicate, local, refuse", text);
-	return false;
+	*out = (enum fsd_files)i;
+	return i >= 0;
 }
 
-/* What is done with files, by their names. */
-static bool parse_names(int option, char *text, struct fsd_options *o)
+static bool parse_size(const char *option, const char *text, uint64_t min_mib, uint64_t *out_bytes)
 {
-	if (option == OPT_FILES)
-		return parse_files(text, o);
-	return option == OPT_MATCH ? parse_globs("match", text, o->match)
-				   : parse_globs("local", text, o->local);
+	const struct fsd_size_range range = {.min_bytes = min_mib << 20,
+					     .max_bytes = SIZE_MAX_BYTES};
+
+	return fsd_option_size(option, text, &range, out_bytes);
 }
 
-/* An option without a value. */
-static void take_flag(int option, struct fsd_options *o)
+/* 0 is never. */
+static bool parse_rate(const char *option, const char *text, uint64_t *out_bytes)
 {
-	if (option == OPT_FOREGROUND)
-		o->foreground = true;
-	else if (option == OPT_TLS_ALSO_PLAIN)
-		o->tls_also_plain = true;
-	else if (option == OPT_INSECURE)
-		o->insecure = true;
-	else if (option == OPT_XATTRS)
-		o->xattrs = true;
-	else
-		o->protect = option == OPT_PROTECT ? FSD_PROTECT_YES : FSD_PROTECT_NO;
-}
+	static const struct fsd_size_range range = {.min_bytes = 1 << 20,
+						    .max_bytes = SIZE_MAX_BYTES,
+						    .is_rate = true,
+						    .may_be_zero = true};
 
-static bool parse_a_size(int option, const char *text, struct fsd_options *o)
-{
-	struct fsd_size_range range = {.min_bytes = 1u << 20, .max_bytes = (uint64_t)1 << 40};
-
-	if (option == OPT_TRANSACTION)
-		return fsd_option_size("max-transaction", text, &range, &o->max_transaction_bytes);
-	if (option == OPT_MAX_FILE)
-		return fsd_option_size("max-file", text, &range, &o->max_file_bytes);
-	if (option == OPT_LOG_SIZE) {
-		range.min_bytes = 4u << 20;
-		return fsd_option_size("log-size", text, &range, &o->log_bytes);
-	}
-	range.is_rate = range.may_be_zero = true;
-	if (!fsd_option_size("scrub-rate", text, &range, &o->scrub_rate))
+	if (!fsd_option_size(option, text, &range, out_bytes))
 		return false;
-	if (!o->scrub_rate)
-		o->scrub_rate = WREP_NEVER;
+	if (!*out_bytes)
+		*out_bytes = WREP_NEVER;
 	return true;
 }
 
@@ -403,17 +286,6 @@ static bool fit_together(const struct fsd_options *o)
 	return true;
 }
 
-static bool parse_a_timeout(int option, const char *text, struct fsd_options *o)
-{
-	if (option == OPT_READER_LIMIT)
-		return parse_limit("reader-limit", text, &o->reader_limit_ms);
-	if (option == OPT_REPLACE)
-		return parse_limit("replace-after", text, &o->replace_after_ms);
-	if (option == OPT_COMMIT)
-		return parse_timeout("commit-timeout", text, FSD_SECOND_MS, &o->commit_timeout_ms);
-	return parse_timeout("election-timeout", text, 1, &o->election_timeout_ms);
-}
-
 static bool parse_data(const char *text, struct fsd_options *o)
 {
 	o->data = text;
@@ -422,59 +294,99 @@ static bool parse_data(const char *text, struct fsd_options *o)
 	return text[0];
 }
 
-/* False: it is no good, and a line has said so. */
-static bool take(int option, char *text, struct fsd_options *o)
+/* Sets an option that needs no check. False: the option is not one of those. */
+static bool take_as_given(int option, const char *text, struct fsd_options *o)
 {
 	switch (option) {
-	case OPT_DATA:
-		return parse_data(text, o);
-	case OPT_LISTEN:
-	case OPT_ADVERTISE:
-	case OPT_HTTP:
-		return parse_own_address(option, text, o);
-	case OPT_JOIN:
-		return parse_peers(text, o->join);
-	case OPT_TLS:
-		o->tls = text;
-		return true;
-	case OPT_TOKEN:
-		return parse_token(text, &o->token);
-	case OPT_TLS_ALSO_PLAIN:
-	case OPT_INSECURE:
-	case OPT_FOREGROUND:
-	case OPT_PROTECT:
-	case OPT_NO_PROTECT:
-	case OPT_XATTRS:
-		take_flag(option, o);
-		return true;
-	case OPT_MATCH:
-	case OPT_LOCAL:
-	case OPT_FILES:
-		return parse_names(option, text, o);
-	case OPT_URING:
-	case OPT_PASSTHROUGH:
-	case OPT_IO_URING:
-	case OPT_FOLLOW:
-	case OPT_ROLE:
-	case OPT_VOTERS:
-	case OPT_ZONE:
-		return parse_switch(option, text, o);
-	case OPT_COMMIT:
-	case OPT_ELECTION:
-	case OPT_READER_LIMIT:
-	case OPT_REPLACE:
-		return parse_a_timeout(option, text, o);
-	case OPT_TRANSACTION:
-	case OPT_MAX_FILE:
-	case OPT_LOG_SIZE:
-	case OPT_SCRUB_RATE:
-		return parse_a_size(option, text, o);
-	case OPT_LOG:
+	case FSD_OPT_LOG:
 		o->log = text;
 		return true;
+	case FSD_OPT_TLS:
+		o->tls = text;
+		return true;
+	case FSD_OPT_TLS_ALSO_PLAIN:
+		o->tls_also_plain = true;
+		return true;
+	case FSD_OPT_INSECURE:
+		o->insecure = true;
+		return true;
+	case FSD_OPT_FOREGROUND:
+		o->foreground = true;
+		return true;
+	case FSD_OPT_XATTRS:
+		o->xattrs = true;
+		return true;
+	case FSD_OPT_PROTECT:
+		o->protect = FSD_PROTECT_YES;
+		return true;
+	case FSD_OPT_NO_PROTECT:
+		o->protect = FSD_PROTECT_NO;
+		return true;
+	default:
+		return false;
+	}
+}
+
+/* False after a complaint. */
+static bool take(int option, char *text, struct fsd_options *o)
+{
+	const char *name = fsd_command_option_name(fsd_command_find("mount"), option);
+
+	if (take_as_given(option, text, o))
+		return true;
+	switch (option) {
+	case FSD_OPT_DATA:
+		return parse_data(text, o);
+	case FSD_OPT_LISTEN:
+		return parse_address(name, text, &o->listen);
+	case FSD_OPT_HTTP:
+		return parse_address(name, text, &o->http);
+	case FSD_OPT_ADVERTISE:
+		return parse_advertised(text, o);
+	case FSD_OPT_JOIN:
+		return parse_peers(text, o->join);
+	case FSD_OPT_TOKEN:
+		return parse_token(text, &o->token);
+	case FSD_OPT_ROLE:
+		return parse_role(text, &o->stands_by);
+	case FSD_OPT_VOTERS:
+		return parse_voters(text, &o->voters);
+	case FSD_OPT_ZONE:
+		return parse_zone(text, &o->zone);
+	case FSD_OPT_FOLLOW_WRITER:
+		return parse_follow(text, &o->lead);
+	case FSD_OPT_MATCH:
+		return parse_globs(name, text, o->match);
+	case FSD_OPT_LOCAL:
+		return parse_globs(name, text, o->local);
+	case FSD_OPT_FILES:
+		return parse_files(text, &o->files);
+	case FSD_OPT_FUSE_URING:
+		return parse_use(name, text, &o->uring);
+	case FSD_OPT_PASSTHROUGH:
+		return parse_use(name, text, &o->passthrough);
+	case FSD_OPT_IO_URING:
+		return parse_use(name, text, &o->io_uring);
+	case FSD_OPT_COMMIT_TIMEOUT:
+		return parse_timeout(name, text, FSD_SECOND_MS, &o->commit_timeout_ms);
+	case FSD_OPT_ELECTION_TIMEOUT:
+		return parse_timeout(name, text, 1, &o->election_timeout_ms);
+	case FSD_OPT_READER_LIMIT:
+		return parse_limit(name, text, &o->reader_limit_ms);
+	case FSD_OPT_REPLACE_AFTER:
+		return parse_limit(name, text, &o->replace_after_ms);
+	case FSD_OPT_MAX_TRANSACTION:
+		return parse_size(name, text, 1, &o->max_transaction_bytes);
+	case FSD_OPT_MAX_FILE:
+		return parse_size(name, text, 1, &o->max_file_bytes);
+	case FSD_OPT_LOG_SIZE:
+		return parse_size(name, text, 4, &o->log_bytes);
+	case FSD_OPT_SCRUB_RATE:
+		return parse_rate(name, text, &o->scrub_rate);
 	case 'o':
 		return add_mount_options(text, &o->mount_options);
 	default:
+		assert(option == '?'); /* every option of the table has a case */
 		return false;
 	}
 }
@@ -484,52 +396,50 @@ static bool take(int option, char *text, struct fsd_options *o)
 struct parsed {
 	struct fsd_options *options;
 	const char *config;
-	uint64_t on_command_line, in_file; /* bits of options that were there */
+	bool on_command_line[FSD_OPT_END], in_file[FSD_OPT_END]; /* by slot_of() */
 };
 
 /* One for an option and its opposite. */
-static uint64_t bit_of(int option)
+static int slot_of(int option)
 {
-	if (option == OPT_NO_PROTECT)
-		option = OPT_PROTECT;
-	if (option == OPT_INSECURE)
-		option = OPT_TLS;
-	return (uint64_t)1 << (option == 'o' ? 0 : option - OPT_DATA + 1);
+	if (option == FSD_OPT_NO_PROTECT)
+		return FSD_OPT_PROTECT;
+	return option == FSD_OPT_INSECURE ? FSD_OPT_TLS : option;
 }
 
 /* The command line counts, whatever the file says of the same. */
 static bool take_of_file(void *arg, int option, char *value)
 {
 	struct parsed *p = arg;
-	const uint64_t repeatable =
-		bit_of('o') | bit_of(OPT_JOIN) | bit_of(OPT_MATCH) | bit_of(OPT_LOCAL);
+	const bool repeatable = option == 'o' || option == FSD_OPT_JOIN ||
+				option == FSD_OPT_MATCH || option == FSD_OPT_LOCAL;
 
-	if (option == OPT_CONFIG)
+	if (option == FSD_OPT_CONFIG)
 		fsd_complain("a file of options cannot name another one");
-	if (option == '?' || option == OPT_CONFIG)
+	if (option == '?' || option == FSD_OPT_CONFIG)
 		return false;
-	if (p->on_command_line & bit_of(option))
+	if (p->on_command_line[slot_of(option)])
 		return true;
-	if (p->in_file & bit_of(option) & ~repeatable) {
+	if (p->in_file[slot_of(option)] && !repeatable) {
 		fsd_complain("that, or its opposite, stands further up already: take one out");
 		return false;
 	}
-	p->in_file |= bit_of(option);
+	p->in_file[slot_of(option)] = true;
 	return take(option, value, p->options);
 }
 
 static bool parse_options(int argc, char **argv, struct fsd_options *o)
 {
 	struct parsed p = {.options = o};
-	const struct fsd_config config = {long_options, short_options, take_of_file, &p};
+	const struct fsd_config config = {fsd_command_find("mount"), take_of_file, &p};
 	int c;
 
-	while ((c = fsd_next_option(argc, argv, short_options, long_options)) != -1) {
-		if (c == OPT_CONFIG)
+	while ((c = fsd_next_option(argc, argv)) != -1) {
+		if (c == FSD_OPT_CONFIG)
 			p.config = optarg;
 		else if (!take(c, optarg, o))
 			return false;
-		p.on_command_line |= bit_of(c);
+		p.on_command_line[slot_of(c)] = true;
 	}
 	return (!p.config || fsd_config_read(&config, p.config)) && fit_together(o);
 }

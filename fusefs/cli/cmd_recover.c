@@ -17,6 +17,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "cli/cli.h"
+#include "cli/command.h"
 #include "cli/stopped.h"
 #include "node/identity.h"
 #include "node/words.h"
@@ -341,21 +342,17 @@ static bool is_address(const char *text)
 
 int fsd_cmd_recover(int argc, char **argv)
 {
-	static const struct option options[] = {{"data", required_argument, NULL, 'd'},
-						{"listen", required_argument, NULL, 'l'},
-						{"yes", no_argument, NULL, 'y'},
-						{0}};
 	struct recovery r = {0};
 	const char *given = NULL, *listen = NULL;
 	bool yes = false;
 	int c, err;
 
-	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
-		if (c == '?' || (c == 'l' && !is_address(optarg)))
+	while ((c = fsd_next_option(argc, argv)) != -1) {
+		if (c == '?' || (c == FSD_OPT_LISTEN && !is_address(optarg)))
 			return FSD_EXIT_USAGE;
-		if (c == 'd')
+		if (c == FSD_OPT_DATA)
 			given = optarg;
-		else if (c == 'l')
+		else if (c == FSD_OPT_LISTEN)
 			listen = optarg;
 		else
 			yes = true;

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/command.h"
 #include "cli/option_value.h"
 
 #define KEEP_MS 3000 /* less than programs wait that want to write elsewhere */
@@ -12,9 +13,6 @@ static const struct fsd_duration_range keep_range = {.bare_unit_ms = FSD_SECOND_
 
 int fsd_cmd_transfer(int argc, char **argv)
 {
-	static const struct option options[] = {{"to", required_argument, NULL, 't'},
-						{"keep", required_argument, NULL, 'k'},
-						{0}};
 	const char *mountpoint, *to = NULL;
 	char path[PATH_MAX], node[FSD_SHOWN_SIZE], address[FSD_SHOWN_SIZE];
 	struct fsd_mountinfo mount;
@@ -22,11 +20,11 @@ int fsd_cmd_transfer(int argc, char **argv)
 	uint64_t keep_ms = KEEP_MS;
 	int c;
 
-	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
-		if (c == '?' ||
-		    (c == 'k' && !fsd_option_duration("keep", optarg, &keep_range, &keep_ms)))
+	while ((c = fsd_next_option(argc, argv)) != -1) {
+		if (c == '?' || (c == FSD_OPT_KEEP &&
+				 !fsd_option_duration("keep", optarg, &keep_range, &keep_ms)))
 			return FSD_EXIT_USAGE;
-		if (c == 't')
+		if (c == FSD_OPT_TO)
 			to = optarg;
 	}
 	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");

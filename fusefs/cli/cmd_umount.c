@@ -12,6 +12,7 @@
 #include <unistd.h>
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/command.h"
 #include "cli/leave.h"
 #include "cli/programs.h"
 #include "mount/beneath.h"
@@ -156,20 +157,17 @@ static int unmount(const char *path, const struct fsd_mountinfo *mount, bool for
 
 int fsd_cmd_umount(int argc, char **argv)
 {
-	static const struct option options[] = {{"unprotect", no_argument, NULL, 'u'},
-						{"force", no_argument, NULL, 'f'},
-						{0}};
 	char path[PATH_MAX];
 	struct fsd_mountinfo mount;
 	const char *mountpoint;
 	bool unprotects = false, forced = false, is_mounted;
 	int c, rv = 0;
 
-	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
+	while ((c = fsd_next_option(argc, argv)) != -1) {
 		if (c == '?')
 			return FSD_EXIT_USAGE;
-		unprotects = unprotects || c == 'u';
-		forced = forced || c == 'f';
+		unprotects = unprotects || c == FSD_OPT_UNPROTECT;
+		forced = forced || c == FSD_OPT_FORCE;
 	}
 	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	if (!mountpoint)

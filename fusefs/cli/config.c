@@ -12,7 +12,6 @@
 #include "node/text.h"
 
 #define TEXT_MAX (64u << 10)
-#define NAME_MAX_COMPARED 31 /* of what is called like no option */
 #define WORDS_MAX 256
 
 /* ---- text ---------------------------------------------------------------------------------------- */
@@ -94,51 +93,6 @@ static char *bare_value(const char *name, char *text)
 
 /* ---- names --------------------------------------------------------------------------------------- */
 
-static char plain(char c)
-{
-	return c == '_' ? '-' : (char)tolower((unsigned char)c);
-}
-
-/* How many letters are to be put in, taken out or changed to make one of the other. */
-static unsigned distance(const char *a, const char *b)
-{
-	unsigned row[NAME_MAX_COMPARED + 1], above, corner;
-	const size_t len = strnlen(b, NAME_MAX_COMPARED);
-
-	for (unsigned j = 0; j <= len; j++)
-		row[j] = j;
-	for (unsigned i = 0; a[i] && i < NAME_MAX_COMPARED; i++) {
-		corner = row[0]++;
-		for (unsigned j = 0; j < len; j++) {
-			above = row[j + 1];
-			if (plain(a[i]) != plain(b[j]))
-				corner = 1 + (corner < above ? corner : above);
-			if (corner > row[j] + 1)
-				corner = row[j] + 1;
-			row[j + 1] = corner;
-			corner = above;
-		}
-	}
-	return row[len];
-}
-
-static const char *nearest(const struct option *options, const char *name)
-{
-	const char *best = "";
-	unsigned least = UINT32_MAX;
-
-	name += strspn(name, "-");
-	for (const struct option *o = options; o->name; o++) {
-		const unsigned d = distance(name, o->name);
-
-		if (d < least) {
-			least = d;
-			best = o->name;
-		}
-	}
-	return best;
-}
-
 static const struct option *find(const struct option *options, const char *name)
 {
 	for (const struct option *o = options; o->name; o++)
@@ -181,8 +135,7 @@ static bool take_words(const struct fsd_config *config, char *rest)
 		*to = '\0';
 	}
 	optind = 0;
-	while (good &&
-	       (c = fsd_next_option(count, words, config->short_options, config->options)) != -1)
+	while (good && (c = fsd_command_next_option(config->command, count, words)) != -1)
 		good = config->take(config->arg, c, optarg);
 	if (good && optind < count) {
 		fsd_complain("'%s' is no option", words[optind]);
@@ -206,15 +159,16 @@ static bool take_flag(const struct fsd_config *config, const struct option *opti
 		return false;
 	}
 	snprintf(opposite, sizeof(opposite), "no-%s", option->name);
-	option = find(config->options, opposite);
+	option = find(config->command->options, opposite);
 	return !option || config->take(config->arg, option->val, NULL);
 }
 
 static bool take_option(const struct fsd_config *config, const char *name, char *value)
 {
-	const struct option *option = find(config->options, name);
+	const struct option *option = find(config->command->options, name);
 
-	if (!option && value && name[0] && !name[1] && strchr(config->short_options, name[0]))
+	if (!option && value && isalpha((unsigned char)name[0]) && !name[1] &&
+	    strchr(config->command->short_options, name[0]))
 		return config->take(config->arg, name[0], value);
 	if (name[0] == '[') {
 		fsd_complain("this file has no sections: take out '%s'", name);
@@ -225,9 +179,14 @@ static bool take_option(const struct fsd_config *config, const char *name, char 
 		return false;
 	}
 	if (!option) {
-		fsd_complain(
-			"there is no option '%s', the nearest is '%s': see 'dqlitefs help mount'",
-			name, nearest(config->options, name));
+		const char *similar = fsd_command_similar_option(config->command, name);
+
+		if (similar)
+			fsd_complain("there is no option '%s', the nearest is '%s': see 'dqlitefs "
+				     "help mount'",
+				     name, similar);
+		else
+			fsd_complain("there is no option '%s': see 'dqlitefs help mount'", name);
 		return false;
 	}
 	if (option->has_arg == no_argument)

@@ -13,12 +13,11 @@
 #ifndef FUSEFS_CONFIG_H
 #define FUSEFS_CONFIG_H
 
-#include <getopt.h>
 #include <stdbool.h>
+#include "cli/command.h"
 
 struct fsd_config {
-	const struct option *options;
-	const char *short_options; /* in OPTIONS; each is a key, too */
+	const struct fsd_command *command; /* each of its options is a key, the short ones too */
 	/* `value` stays for as long as the process. False: it is no good, and a line has said so. */
 	bool (*take)(void *arg, int option, char *value);
 	void *arg;

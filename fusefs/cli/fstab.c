@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/mount.h>
 #include "cli/cli.h"
+#include "cli/command.h"
 
 #ifndef MS_NOSYMFOLLOW /* Linux 5.10 */
 #define MS_NOSYMFOLLOW 256
@@ -78,7 +79,7 @@ static const char *node_option_name(const char *option)
 {
 	const size_t len = strcspn(option, "=");
 
-	for (const struct option *o = fsd_mount_options(); o->name; o++)
+	for (const struct option *o = fsd_command_find("mount")->options; o->name; o++)
 		if (strlen(o->name) == len && !strncmp(o->name, option, len))
 			return o->name;
 	return NULL;

@@ -22,6 +22,7 @@
 #include <syslog.h>
 #include <unistd.h>
 #include "cli/cli.h"
+#include "cli/command.h"
 #include "mount/mountinfo.h"
 #include "node/identity.h"
 

@@ -1,4 +1,4 @@
-"""The reference lists every command, option, JSON field, metric and event that the program has.
+"""The reference lists every JSON field, metric and event that the program has. test_command_table.py covers commands.
 
 The lists come from the program's output where a healthy cluster shows them, and from its sources for the rest.
 """
@@ -7,13 +7,10 @@ import json
 import re
 import urllib.request
 
-import pytest
 from harness import PROGRAM, TOP, Node, free_port, run, sql, until
 
 COMMANDS = (TOP / "docs" / "reference" / "commands.md").read_text()
 FORMATS = (TOP / "docs" / "reference" / "formats.md").read_text()
-HELP = run([PROGRAM, "help"]).out
-NAMES = sorted(set(re.findall(r"^  dqlitefs (\w+)", HELP, re.M)) - {"help"})
 
 
 def section(page, heading):
@@ -51,22 +48,6 @@ def printed(*words):
     result = run([PROGRAM, *words])
     assert result.code == 0, result
     return result.out
-
-
-@pytest.mark.parametrize("command", NAMES)
-def test_command_is_listed_with_its_subcommands_and_options(command):
-    text, usage = section(COMMANDS, command), printed("help", command)
-    subcommands = "|".join(re.findall(rf"^  dqlitefs {command} ([a-z|]+) ", usage, re.M)).split("|")
-    assert [name for name in subcommands if f"dqlitefs {command} {name}" not in text] == []
-    accepted = set(re.findall(r'\{"([a-z-]+)",\s+\w+_argument', source(f"cli/cmd_{command}.c")))
-    in_help = set(re.findall(r"^      --([a-z-]+)", usage, re.M))
-    rows = "".join(re.findall(r"^\| `--.*? \| ", text, re.M))
-    listed = set(re.findall(r"`--([a-z-]+)", rows))
-    assert accepted | in_help == listed
-
-
-def test_reference_has_no_command_that_the_program_lacks():
-    assert sorted(re.findall(r"^## ([a-z]+)$", COMMANDS, re.M)) == NAMES
 
 
 def test_exit_codes_of_the_health_check_are_listed():

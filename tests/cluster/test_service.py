@@ -99,7 +99,7 @@ def test_package_holds_a_program_that_runs_and_all_that_is_beside_it(workspace):
     assert (root / "usr" / "sbin" / "mount.dqlitefs").resolve() == program.resolve()
     assert "ExecStart=/usr/sbin/dqlitefs" in (root / "usr/lib/systemd/system/dqlitefs@.service").read_text()
     assert r"\-\-follow\-writer" in (root / "usr/share/man/man8/dqlitefs.8").read_text()
-    completion = root / "usr/share/bash-completion/completions/dqlitefs"
+    completion = root / "usr/share/bash-completion/completions/dqlitefs.bash"
     script = f"""
         source {completion}; PATH={program.parent}:$PATH
         COMP_WORDS=(dqlitefs mount --follow-w); COMP_CWORD=2; _dqlitefs; echo "${{COMPREPLY[@]}}"

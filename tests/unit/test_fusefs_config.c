@@ -39,7 +39,9 @@ static bool take(void *arg, int option, char *value)
 	return true;
 }
 
-static const struct fsd_config config = {options, ":o:", take, NULL};
+static const struct fsd_command command = {
+	.name = "mount", .options = options, .spellings = options, .short_options = ":o:"};
+static const struct fsd_config config = {&command, take, NULL};
 
 /* What it was understood as; NULL: it was refused, with a line on stderr that has `complaint` in it. */
 static const char *read_it(const char *text, const char *complaint)
@@ -125,6 +127,8 @@ static void what_is_wrong_is_refused_with_its_line(void **state)
 		{"--insecure", ":1: there is no option '--insecure', the nearest is 'insecure'"},
 		{"Match = *.a", "the nearest is 'match'"},
 		{"= a", "no option ''"},
+		{": = a", "no option ':'"},
+		{"colour = red", "no option 'colour': see"},
 		{"data = /srv\n[mount]", ":2: this file has no sections: take out '[mount]'"},
 		{"data", ":1: 'data' wants a value"},
 		{"insecure = maybe", "none of yes, no"},

@@ -1,0 +1,51 @@
+/* The table of commands and options, and the parser that it drives.
+ *
+ * The build generates the table and <command_ids.h> from commands.txt. That header defines FSD_OPT_NAME for each
+ * long option, and declares fsd_cmd_NAME() for each command. A command gets its own name as argv[0], and returns the
+ * exit code. Only the main thread may call these functions.
+ */
+#ifndef FUSEFS_COMMAND_H
+#define FUSEFS_COMMAND_H
+
+#include <command_ids.h>
+#include <getopt.h>
+#include <stdbool.h>
+
+struct fsd_command {
+	const char *name;
+	bool is_topic;		      /* it has only help */
+	const struct option *options; /* the last has no name */
+	/* For getopt_long(3): the options, and those abbreviations of earlier releases that match several now. */
+	const struct option *spellings;
+	const char *short_options;
+	const char *const *subcommands; /* "NAME ARGUMENTS" each, then NULL */
+	const char *const *help;	/* lines, then NULL */
+};
+
+extern const struct fsd_command fsd_commands[]; /* the last has no name */
+extern const char *const fsd_overview[];	/* lines, then NULL */
+
+/* The command or topic of that name, or NULL. */
+const struct fsd_command *fsd_command_find(const char *name);
+
+/* The next option of the command argv[0]: its FSD_OPT_NAME or its letter, with the value in `optarg`. Returns -1 after
+ * the last option, with the other arguments from `optind` on, and '?' after a complaint. */
+int fsd_next_option(int argc, char **argv);
+
+/* The same for a given command. */
+int fsd_command_next_option(const struct fsd_command *command, int argc, char **argv);
+
+/* The name of the command's long option `id`, without dashes, or NULL. */
+const char *fsd_command_option_name(const struct fsd_command *command, int id);
+
+/* The name of the option that the mistyped `word` probably means, or NULL. Ignores dashes before it and a value. */
+const char *fsd_command_similar_option(const struct fsd_command *command, const char *word);
+
+/* Complains that `word` is no command, with a suggestion. Returns FSD_EXIT_USAGE. */
+int fsd_command_unknown(const char *word);
+
+/* Complains that the subcommand `word` is missing (NULL), unknown, or has the wrong arguments. Returns
+ * FSD_EXIT_USAGE. */
+int fsd_subcommand_misused(const char *command_name, const char *word);
+
+#endif

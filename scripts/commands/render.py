@@ -1,0 +1,166 @@
+"""The table of commands as text for people: help for a terminal, Markdown and roff."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+import textwrap
+from typing import Iterator
+
+from table import SUMMARY_MAX, Block, Section, by_task
+
+WIDTH = 80
+LINK = re.compile(r"\[([^\]]+)\]\(([^)]+)\)")
+NO_DEFAULT = "-"
+
+
+def prose(block: Block) -> str:
+    return " ".join(row[0] for row in block.rows)
+
+
+def definitions(block: Block) -> Iterator[tuple[str, str]]:
+    """The rows of a table as terms with their text. A third column is introduced by its heading."""
+    for term, *cells in block.rows[block.kind == "table" :]:
+        if block.kind == "option":
+            cells.reverse()
+        text = cells[0]
+        if len(cells) > 1 and cells[1] not in ("", NO_DEFAULT):
+            label = "Default" if block.kind == "option" else block.rows[0][2]
+            text = f"{text.rstrip('.')}. {label}: {cells[1]}"
+        yield term, text
+
+
+def references(section: Section) -> list[str]:
+    """Where the links of a section lead: other help topics, and pages of the manual."""
+    targets = [link[2] for block in section.blocks for row in block.rows for link in LINK.finditer(" ".join(row))]
+    own = {"#" + prose(block).lower().replace(" ", "-") for block in section.blocks if block.kind == "heading"}
+    topics = {f"'dqlitefs help {target[1:]}'" for target in targets if target[0] == "#" and target not in own}
+    pages = {posixpath.normpath("docs/reference/" + target.split("#")[0]) for target in targets if target[0] != "#"}
+    return sorted(topics) + sorted(pages)
+
+
+def plain(markdown: str) -> str:
+    """Code is put in quotes, except for options and placeholders."""
+    unlinked = LINK.sub(r"\1", markdown)
+    return re.sub(r"`(?:(--[a-z-]+|[0-9A-Z]+)|([^`]*))`", lambda code: code[1] or f"'{code[2]}'", unlinked)
+
+
+def wrap(markdown: str, first: str = "", indent: int = 0) -> list[str]:
+    return textwrap.wrap(
+        plain(markdown), WIDTH, initial_indent=first, subsequent_indent=" " * indent, break_on_hyphens=False
+    )
+
+
+def overview(sections: list[Section]) -> list[str]:
+    lines = ["dqlitefs replicates the SQLite databases in a directory across machines.", ""]
+    lines += ["Usage: dqlitefs COMMAND [ARGUMENTS] [OPTIONS]", ""]
+    for task, commands in by_task(sections).items():
+        cells = [f"  {command.name:<9}{command.summary:<{SUMMARY_MAX + 1}}" for command in commands]
+        lines += [f"{task}:", *("".join(cells[start : start + 2]).rstrip() for start in range(0, len(cells), 2))]
+    topics = "|".join(section.name for section in sections if not section.task)
+    return lines + ["", f"More: dqlitefs help COMMAND|{topics}|--all, dqlitefs --version"]
+
+
+def help_block(block: Block) -> list[str]:
+    if block.kind == "heading":
+        return [f"{prose(block)}:"]
+    if block.kind == "paragraph":
+        return wrap(prose(block))
+    if block.kind == "code":
+        return [f"  {row[0]}" for row in block.rows[1:-1]]
+    items = list(definitions(block))
+    indent = 6 if block.kind == "subcommand" else min(28, 4 + max(len(term) for term, _ in items))
+    lines = []
+    for term, text in items:
+        fits = len(term) + 4 <= indent
+        lines += ([] if fits else [f"  {term}"]) + wrap(text, f"  {term if fits else ''}".ljust(indent), indent)
+    return lines
+
+
+def help_text(section: Section) -> list[str]:
+    usages = section.usages or [f"dqlitefs {section.name} SUBCOMMAND ..."]
+    parts = [["Usage:", *(f"  {usage}" for usage in usages)] if section.task else [f"{section.title}:"]]
+    parts += [help_block(block) for block in section.blocks]
+    if section.examples:
+        parts.append(["Example:", *(f"  $ {example}" for example in section.examples)])
+    if references(section):
+        parts.append(wrap("See also: " + ", ".join(references(section)), indent=2))
+    return [line for part in parts for line in ("", *part)][1:]
+
+
+def markdown_table(rows: list[list[str]]) -> str:
+    lines = ["| " + " | ".join(re.sub(r"(?<!\\)\|", r"\\|", cell) for cell in row) + " |" for row in rows]
+    return "\n".join([lines[0], "|---" * len(rows[0]) + "|", *lines[1:]]).replace("|  |", "| |")
+
+
+def markdown_block(block: Block) -> str:
+    if block.kind == "heading":
+        return f"### {prose(block)}"
+    if block.kind == "table":
+        return markdown_table(block.rows)
+    if block.kind == "subcommand":
+        return markdown_table([["Command", "Effect"], *([f"`{form}`", effect] for form, effect in block.rows)])
+    if block.kind != "option":
+        return "\n".join(row[0] for row in block.rows)
+    rows = [["Option", "Default", "Meaning"]]
+    for form, default, meaning in block.rows:
+        rows.append([f"`{form}`", default if default != NO_DEFAULT else "none" if " " in form else "off", meaning])
+    return markdown_table(rows if any(row[1] != NO_DEFAULT for row in block.rows) else [row[::2] for row in rows])
+
+
+def markdown(sections: list[Section]) -> str:
+    tasks = [[task, ", ".join(f"[`{c.name}`](#{c.name})" for c in some)] for task, some in by_task(sections).items()]
+    parts = [
+        "<!-- Generated from fusefs/cli/commands.txt by: python3 -B scripts/commands/generate.py reference -->",
+        "# Commands",
+        "`dqlitefs help COMMAND` and `dqlitefs COMMAND --help` print a section of this page, and\n"
+        "`dqlitefs help --all` prints every section. `dqlitefs --version` prints the version.\n"
+        "Commands that talk to a node need root.",
+        markdown_table([["Task", "Commands"], *tasks]),
+    ]
+    for section in sections:
+        parts.append(f"## {section.title}")
+        if section.usages:
+            parts.append("\n".join(["```text", *section.usages, "```"]))
+        blocks = [markdown_block(block) for block in section.blocks]
+        if section.examples:
+            before = next((i for i, block in enumerate(section.blocks) if block.kind == "heading"), len(blocks))
+            blocks.insert(before, "\n".join(["Example:", "", "```sh", *section.examples, "```"]))
+        parts += blocks
+    return "\n\n".join(parts) + "\n"
+
+
+def roff(text: str) -> str:
+    """Escapes what roff would interpret or replace by a typographic character."""
+    for character, escape in (("\\", r"\e"), ("-", r"\-"), ("'", r"\(aq"), ("~", r"\(ti")):
+        text = text.replace(character, escape)
+    return re.sub(r"^\.", r"\\&.", text)
+
+
+def roff_prose(text: str) -> str:
+    return re.sub(r"`([^`]*)`", r"\\fB\1\\fR", roff(LINK.sub(r"\1", text)))
+
+
+def roff_code(lines: list[str]) -> list[str]:
+    return [".PP", ".RS 4", ".nf", *map(roff, lines), ".fi", ".RE"]
+
+
+def roff_section(section: Section) -> list[str]:
+    lines = [f".SS {section.name}" if section.task else f".SH {section.title.upper()}"]
+    for usage in section.usages:
+        lines += [roff_prose(f"`{usage}`"), ".br"]
+    for block in section.blocks:
+        if block.kind in ("heading", "paragraph"):
+            lines += [".PP", (".I " if block.kind == "heading" else "") + roff_prose(prose(block))]
+        elif block.kind == "code":
+            lines += roff_code([re.sub(r"\s+# .*", "", row[0]) for row in block.rows[1:-1]])
+        else:
+            for term, text in definitions(block):
+                lines += [".TP", roff_prose(f"`{term}`"), roff_prose(text)]
+    return lines + ([".PP", "Example:", *roff_code(section.examples)] if section.examples else [])
+
+
+def manual(sections: list[Section]) -> str:
+    """The commands, then the topics."""
+    ordered = sorted(sections, key=lambda section: not section.task)
+    return "\n".join(line for section in ordered for line in roff_section(section))

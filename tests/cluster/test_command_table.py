@@ -1,0 +1,144 @@
+"""The parser, the help, the manual page, the completion and the reference agree with the table of commands."""
+
+import re
+import shlex
+import sys
+
+import pytest
+from harness import PROGRAM, TOP, run
+
+sys.path.append(str(TOP / "scripts" / "commands"))
+import render  # noqa: E402
+import table  # noqa: E402
+
+SECTIONS = table.parse(table.TABLE.read_text())
+COMMANDS = [section for section in SECTIONS if section.task]
+each_command = pytest.mark.parametrize("command", COMMANDS, ids=lambda command: command.name)
+
+
+def refusal(*words):
+    result = run([PROGRAM, *words])
+    assert result.code == 2 and result.err.count("\n") == 1 and not result.out, result
+    return result.err
+
+
+def generated(folder, what, *arguments):
+    result = run([sys.executable, "-B", TOP / "scripts/commands/generate.py", what, folder / what, *arguments])
+    assert result.code == 0, result
+    return folder / what
+
+
+def test_committed_reference_is_what_the_table_generates():
+    committed = (TOP / "docs/reference/commands.md").read_text()
+    assert committed == render.markdown(SECTIONS), "run: python3 -B scripts/commands/generate.py reference"
+
+
+def test_overview_fits_one_screen_and_names_every_command():
+    text = run([PROGRAM, "--help"]).out
+    assert len(text.splitlines()) < 24 and max(map(len, text.splitlines())) <= 80
+    assert [command.name for command in COMMANDS if f"  {command.name} " not in text] == []
+
+
+@each_command
+def test_help_has_every_option_and_an_example_with_known_options(command):
+    text = run([PROGRAM, "help", command.name]).out
+    assert re.findall(r"^  (--?[a-z][a-z-]*)", text, re.M) == [option.flag for option in command.options]
+    examples = re.findall(r"^  \$ dqlitefs (.*)", text, re.M)
+    assert examples
+    for example in examples:
+        flags = [word for word in shlex.split(example.split(" -- ")[0]) if word.startswith("-") and word != "-"]
+        assert {flag.split("=")[0] for flag in flags} <= {option.flag for option in command.options}
+
+
+@each_command
+def test_every_option_and_choice_reaches_its_command(command):
+    for option in command.options:
+        is_choice = re.fullmatch(r"[a-z0-9|]+", option.value)
+        for value in option.value.split("|") if is_choice else ["1"]:
+            joined = option.argument == "optional"
+            words = [f"{option.flag}={value}"] if joined else [option.flag, value][: 1 + bool(option.value)]
+            # The unknown option ends the run before the command does anything.
+            complaint = refusal(command.name, *words, "--zzz")
+            assert "unknown option '--zzz'" in complaint or not is_choice and f"'{option.flag}'" not in complaint
+
+
+@each_command
+def test_abbreviations_of_each_release_keep_their_meaning(command):
+    arguments = {option.flag[2:]: option.argument for option in command.options}
+    for names in command.releases:
+        for name in names:
+            prefixes = (name[:end] for end in range(1, len(name)))
+            shortest = next((p for p in prefixes if sum(other.startswith(p) for other in names) == 1), name)
+            value = [""] * (arguments[name] == "required")
+            assert refusal(command.name, f"--{shortest}", *value, "--zzz") == refusal(
+                command.name, f"--{name}", *value, "--zzz"
+            )
+
+
+@pytest.mark.parametrize(
+    "words, complaint",
+    [
+        ("stauts /mnt", "unknown command 'stauts': did you mean 'status'?"),
+        ("unmount /mnt", "did you mean 'umount'?"),
+        ("help members", "did you mean 'member'?"),
+        ("version", "did you mean '--version'?"),
+        ("frobnicate", "unknown command 'frobnicate': see"),
+        ("values", "unknown command 'values': see"),
+        ("mount --lisen=a:1", "unknown option '--lisen=a:1' for mount: did you mean '--listen'?"),
+        ("mount --commit_timeout 5", "did you mean '--commit-timeout'?"),
+        ("mount --writer on", "did you mean '--follow-writer'?"),
+        ("mount --frobnicate", "for mount: see"),
+        ("mount --lo x", "option '--lo' is ambiguous (--log, --local, --log-size)"),
+        ("mount --commit-timeout 5M", "(M can mean months: write min for minutes)"),
+        ("status /mnt -json", "unknown option '-json' for status: did you mean '--json'?"),
+        ("status /mnt --json=yes", "option '--json' takes no value"),
+        ("member lsit /mnt", "unknown subcommand 'lsit': did you mean 'list'?"),
+        ("member remove /mnt", "usage: dqlitefs member remove MOUNTPOINT NODE"),
+        ("tls", "tls wants one of init, issue, show"),
+    ],
+)
+def test_mistyped_word_gets_a_suggestion_only_if_one_is_close(words, complaint):
+    assert complaint in refusal(*words.split())
+
+
+def test_overlong_word_is_refused_like_any_other():
+    assert "unknown command" in refusal("x" * 100_000)
+    assert "unknown option" in refusal("mount", "--" + "x" * 100_000)
+
+
+def test_completion_offers_commands_subcommands_options_and_choices(tmp_path):
+    expected = {
+        "tr": "transfer",
+        "help exit": "exit-codes",
+        "member vo": "voters",
+        "mount /mnt --follow-w": "--follow-writer",
+        "mount /mnt --role ''": "voter standby",
+        "mount /mnt --role =": "voter standby",
+        "mount /mnt --files = re": "replicate refuse",
+        "mount --data ''": "",
+        "run /mnt -- ls --on": "",
+    }
+    script = f"source {generated(tmp_path, 'bash')}\n"
+    for line in expected:
+        script += f"COMP_WORDS=(dqlitefs {line}); COMP_CWORD={len(line.split())}; _dqlitefs; echo ${{COMPREPLY[*]}}\n"
+    assert dict(zip(expected, run(["bash", "-c", script]).out.splitlines())) == expected
+
+
+def test_manual_page_has_every_option(tmp_path):
+    page = generated(tmp_path, "manual", "1.2.3").read_text().replace("\\-", "-")
+    flags = [option.flag for command in COMMANDS for option in command.options]
+    assert re.findall(r"^\.TP\n\\fB(--?[a-z][a-z-]*)", page, re.M) == flags
+
+
+@pytest.mark.parametrize(
+    "rows, complaint",
+    [
+        ("@option --force | Replace files.", "line 5: @option"),
+        ("@option --a b c | - | Text", "is none of"),
+        ("@released 1 | force", "--force was released and must stay"),
+        ("@released 1 | force\n@option --force | - | Text\n@option --for | - | Text", "--for meant --force"),
+    ],
+)
+def test_table_that_is_malformed_or_breaks_a_release_is_refused(rows, complaint):
+    with pytest.raises(ValueError, match=complaint):
+        table.parse(f"@task Copy\n@command copy | copy files\n@usage DIR\n@example /srv\n{rows}")
