@@ -160,10 +160,12 @@ static int sum_terms(const char *text, uint64_t bare_unit_ms, double *ms, const 
 			return -EINVAL;
 		if (!t.unit_len)
 			return refuse(why, "a number lacks its unit");
-		if (t.unit_len == 1 &&
-		    (*t.unit == 'M' || (*t.unit == 'm' && bare_unit_ms >= FSD_DAY_MS)))
+		if (t.unit_len == 1 && tolower((unsigned char)*t.unit) == 'm' &&
+		    bare_unit_ms >= FSD_DAY_MS)
 			return refuse(why,
 				      "the unit can mean minutes or months: write min, or days");
+		if (t.unit_len == 1 && *t.unit == 'M')
+			return refuse(why, "M can mean months: write min for minutes");
 		factor = factor_of(duration_units, &t);
 		if (!factor)
 			return refuse(why, "the unit is none of ms, s, min, h, d, w");
