@@ -94,13 +94,16 @@ configure_file(input: 'packaging/dqlitefs@.service', output: 'dqlitefs@.service'
   install_dir: 'lib/systemd/system')
 
 custom_target('dqlitefs.8',
-  input: ['packaging/man.py', 'packaging/dqlitefs.8.in'],
+  input: [command_table_inputs, 'packaging/dqlitefs.8.in'],
   output: 'dqlitefs.8',
-  command: [find_program('python3'), '-B', '@INPUT0@', program, '@INPUT1@'],
-  capture: true,
+  command: [from_command_table, 'manual', '@OUTPUT@', meson.project_version()],
   install: true,
   install_dir: get_option('mandir') / 'man8')
-install_data('packaging/dqlitefs.bash', rename: 'dqlitefs',
+custom_target('dqlitefs.bash',
+  input: [command_table_inputs, 'packaging/dqlitefs.bash.in'],
+  output: 'dqlitefs.bash',
+  command: [from_command_table, 'bash', '@OUTPUT@'],
+  install: true,
   install_dir: get_option('datadir') / 'bash-completion/completions')
 
 install_data('packaging/prometheus-alerts.yml', 'packaging/grafana-dashboard.json',

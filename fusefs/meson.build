@@ -24,6 +24,7 @@ fusefs_sources = files(
   'cli/cmd_umount.c',
   'cli/cmd_verify.c',
   'cli/cmd_wait.c',
+  'cli/command.c',
   'cli/config.c',
   'cli/courier.c',
   'cli/fstab.c',
@@ -44,6 +45,7 @@ fusefs_sources = files(
   'cli/progress.c',
   'cli/put.c',
   'cli/replay.c',
+  'cli/spelling.c',
   'cli/staging.c',
   'cli/stopped.c',
   'cli/supervisor.c',
@@ -145,10 +147,19 @@ page = custom_target('page.c',
   command: [find_program('python3'), '-B', '@INPUT@'],
   capture: true)
 
-fusefs_lib = static_library('fusefs', fusefs_sources, page,
+# Everything that derives from the table of commands; the top meson.build adds the manual page and the completion.
+from_command_table = [find_program('python3'), '-B', files('../scripts/commands/generate.py')]
+command_table_inputs = files('cli/commands.txt', '../scripts/commands/render.py', '../scripts/commands/table.py')
+command_table = custom_target('command_table',
+  input: command_table_inputs,
+  output: ['command_ids.h', 'command_table.c'],
+  command: [from_command_table, 'c', '@OUTPUT@'])
+
+fusefs_lib = static_library('fusefs', fusefs_sources, page, command_table,
   dependencies: [walrepl, libfuse, jansson, libarchive, microhttpd, openssl, threads])
 
 fusefs = declare_dependency(
   link_with: fusefs_lib,
+  sources: command_table[0],
   include_directories: include_directories('.'),
   dependencies: [walrepl, libfuse, jansson, libarchive, microhttpd, openssl])

@@ -26,6 +26,7 @@
 #include "cli/archive.h"
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/command.h"
 #include "cli/courier.h"
 #include "cli/destination.h"
 #include "cli/majority.h"
@@ -652,23 +653,20 @@ static bool parse_duration(const char *option, uint64_t unit_ms, uint64_t *out)
 
 int fsd_cmd_archive(int argc, char **argv)
 {
-	static const struct option options[] = {{"command", required_argument, NULL, 'c'},
-						{"interval", required_argument, NULL, 'i'},
-						{"base-every", required_argument, NULL, 'b'},
-						{"keep", required_argument, NULL, 'k'},
-						{0}};
 	struct archive a = {.dir_fd = -1, .interval_ms = 10000, .base_every_ms = 24 * 3600000};
 	struct fsd_mountinfo mount;
 	const char *arguments[2];
 	char path[PATH_MAX];
 	int c, code = FSD_EXIT_FAILED;
 
-	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
-		if (c == '?' || (c == 'i' && !parse_duration("interval", 1000, &a.interval_ms)) ||
-		    (c == 'b' && !parse_duration("base-every", 3600000, &a.base_every_ms)) ||
-		    (c == 'k' && !parse_duration("keep", 24 * 3600000, &a.keep_ms)))
+	while ((c = fsd_next_option(argc, argv)) != -1) {
+		if (c == '?' ||
+		    (c == FSD_OPT_INTERVAL && !parse_duration("interval", 1000, &a.interval_ms)) ||
+		    (c == FSD_OPT_BASE_EVERY &&
+		     !parse_duration("base-every", 3600000, &a.base_every_ms)) ||
+		    (c == FSD_OPT_KEEP && !parse_duration("keep", 24 * 3600000, &a.keep_ms)))
 			return FSD_EXIT_USAGE;
-		if (c == 'c')
+		if (c == FSD_OPT_COMMAND)
 			a.courier.command = optarg;
 	}
 	if (!fsd_two_arguments(argc, argv, "MOUNTPOINT and a DIR", arguments))

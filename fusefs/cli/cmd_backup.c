@@ -18,6 +18,7 @@
 #include <unistd.h>
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/command.h"
 #include "cli/majority.h"
 #include "cli/option_value.h"
 #include "cli/output.h"
@@ -597,7 +598,6 @@ static int back_up(struct backup *b, const char *file, const struct fsd_mountinf
 
 int fsd_cmd_backup(int argc, char **argv)
 {
-	static const struct option options[] = {{"rate", required_argument, NULL, 'r'}, {0}};
 	const struct fsd_size_range rates = {.min_bytes = 1,
 					     .max_bytes = UINT64_MAX,
 					     .is_rate = true};
@@ -607,7 +607,7 @@ int fsd_cmd_backup(int argc, char **argv)
 	char path[PATH_MAX];
 	int c, first;
 
-	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
+	while ((c = fsd_next_option(argc, argv)) != -1) {
 		if (c == '?')
 			return FSD_EXIT_USAGE;
 		if (!fsd_option_size("rate", optarg, &rates, &b.rate))

@@ -7,6 +7,7 @@
 #include <unistd.h>
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/command.h"
 
 #define PAUSE_US 200000
 
@@ -58,20 +59,17 @@ static int follow(const char *data, bool recent, bool as_json)
 
 int fsd_cmd_events(int argc, char **argv)
 {
-	static const struct option options[] = {{"recent", no_argument, NULL, 'r'},
-						{"json", no_argument, NULL, 'j'},
-						{0}};
 	bool recent = false, as_json = false;
 	char path[PATH_MAX];
 	struct fsd_mountinfo mount;
 	const char *mountpoint;
 	int c;
 
-	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
+	while ((c = fsd_next_option(argc, argv)) != -1) {
 		if (c == '?')
 			return FSD_EXIT_USAGE;
-		recent |= c == 'r';
-		as_json |= c == 'j';
+		recent |= c == FSD_OPT_RECENT;
+		as_json |= c == FSD_OPT_JSON;
 	}
 	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	if (!mountpoint)

@@ -5,6 +5,7 @@
 #include <unistd.h>
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/command.h"
 #include "cli/option_value.h"
 
 #define ROLE_S 5
@@ -177,29 +178,18 @@ static bool parse_minutes(const char *text, int *out)
 	return true;
 }
 
-static int usage(void)
-{
-	fsd_complain(
-		"say 'member list MOUNTPOINT [--json]', 'member remove MOUNTPOINT "
-		"NODE|HOST:PORT', 'member promote|demote MOUNTPOINT', 'member voters MOUNTPOINT 3|5|7|all', or 'member token MOUNTPOINT [--minutes N]'");
-	return FSD_EXIT_USAGE;
-}
-
 int fsd_cmd_member(int argc, char **argv)
 {
-	static const struct option options[] = {{"json", no_argument, NULL, 'j'},
-						{"minutes", required_argument, NULL, 'm'},
-						{0}};
 	enum { LIST, REMOVE, PROMOTE, DEMOTE, VOTERS, TOKEN } what;
 	struct fsd_mountinfo mount;
 	bool as_json = false;
 	int c, minutes = 0;
 	char path[PATH_MAX];
 
-	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
-		if (c == '?' || (c == 'm' && !parse_minutes(optarg, &minutes)))
+	while ((c = fsd_next_option(argc, argv)) != -1) {
+		if (c == '?' || (c == FSD_OPT_MINUTES && !parse_minutes(optarg, &minutes)))
 			return FSD_EXIT_USAGE;
-		as_json = as_json || c == 'j';
+		as_json = as_json || c == FSD_OPT_JSON;
 	}
 	argc -= optind;
 	argv += optind;
@@ -216,7 +206,7 @@ int fsd_cmd_member(int argc, char **argv)
 	else if (argc == 2 && !strcmp(argv[0], "token") && !as_json)
 		what = TOKEN;
 	else
-		return usage();
+		return fsd_subcommand_misused("member", argv[0]);
 	if (fsd_client_find(argv[1], path, &mount))
 		return FSD_EXIT_FAILED;
 	return what == LIST	 ? list(mount.source, as_json)

@@ -14,6 +14,7 @@
 #include "cli/archive.h"
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/command.h"
 #include "cli/destination.h"
 #include "cli/moment.h"
 #include "cli/preflight.h"
@@ -303,9 +304,6 @@ static bool is_mount(const char *dir)
 
 int fsd_cmd_restore(int argc, char **argv)
 {
-	static const struct option options[] = {{"force", no_argument, NULL, 'f'},
-						{"to", required_argument, NULL, 't'},
-						{0}};
 	struct fsd_moment moment = {.kind = FSD_MOMENT_LAST};
 	struct fsd_mountinfo mount;
 	struct restore r = {0};
@@ -314,10 +312,10 @@ int fsd_cmd_restore(int argc, char **argv)
 	bool archived;
 	int c, code;
 
-	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
-		if (c == '?' || (c == 't' && !fsd_moment_parse(optarg, &moment)))
+	while ((c = fsd_next_option(argc, argv)) != -1) {
+		if (c == '?' || (c == FSD_OPT_TO && !fsd_moment_parse(optarg, &moment)))
 			return FSD_EXIT_USAGE;
-		r.what.force |= c == 'f';
+		r.what.force |= c == FSD_OPT_FORCE;
 	}
 	if (!fsd_two_arguments(argc, argv, "FILE and a MOUNTPOINT", arguments))
 		return FSD_EXIT_USAGE;

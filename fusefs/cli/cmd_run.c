@@ -15,6 +15,7 @@
 #include <unistd.h>
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/command.h"
 #include "cli/health.h"
 #include "cli/option_value.h"
 #include "node/identity.h"
@@ -219,23 +220,19 @@ static bool take_command(struct run *r, int argc, char **argv)
 
 int fsd_cmd_run(int argc, char **argv)
 {
-	static const struct option options[] = {{"on-leader", no_argument, NULL, 'l'},
-						{"on-change", no_argument, NULL, 'c'},
-						{"settle", required_argument, NULL, 's'},
-						{"grace", required_argument, NULL, 'g'},
-						{0}};
 	struct run r = {.from = PLACE_FOLLOWER, .settle_ms = 1000, .grace_ms = 10000};
 	struct fsd_mountinfo mount;
 	char path[PATH_MAX];
 	int c, code;
 
-	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
-		if (c == '?' || (c == 's' && !parse_seconds("settle", optarg, &r.settle_ms)) ||
-		    (c == 'g' && !parse_seconds("grace", optarg, &r.grace_ms)))
+	while ((c = fsd_next_option(argc, argv)) != -1) {
+		if (c == '?' ||
+		    (c == FSD_OPT_SETTLE && !parse_seconds("settle", optarg, &r.settle_ms)) ||
+		    (c == FSD_OPT_GRACE && !parse_seconds("grace", optarg, &r.grace_ms)))
 			return FSD_EXIT_USAGE;
-		if (c == 'l')
+		if (c == FSD_OPT_ON_LEADER)
 			r.from = PLACE_LEADER;
-		r.on_change |= c == 'c';
+		r.on_change |= c == FSD_OPT_ON_CHANGE;
 	}
 	if (!take_command(&r, argc, argv))
 		return FSD_EXIT_USAGE;

@@ -6,6 +6,7 @@
 #include <unistd.h>
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/command.h"
 #include "cli/health.h"
 
 static uint64_t number_of(json_t *object, const char *key)
@@ -298,17 +299,13 @@ static int watch(const char *data)
 
 int fsd_cmd_status(int argc, char **argv)
 {
-	static const struct option options[] = {{"json", no_argument, NULL, 'j'},
-						{"check", no_argument, NULL, 'c'},
-						{"watch", no_argument, NULL, 'w'},
-						{0}};
 	char path[PATH_MAX];
 	struct fsd_mountinfo mount;
 	const char *mountpoint;
 	json_t *status;
 	int c, how = 0;
 
-	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
+	while ((c = fsd_next_option(argc, argv)) != -1) {
 		if (c == '?')
 			return FSD_EXIT_USAGE;
 		how = c;
@@ -318,14 +315,14 @@ int fsd_cmd_status(int argc, char **argv)
 		return FSD_EXIT_USAGE;
 	if (fsd_client_find(mountpoint, path, &mount))
 		return FSD_EXIT_FAILED;
-	if (how == 'w')
+	if (how == FSD_OPT_WATCH)
 		return watch(mount.source);
-	if (how == 'c')
+	if (how == FSD_OPT_CHECK)
 		return check(mount.source);
 	status = ask(mount.source);
 	if (!status)
 		return FSD_EXIT_FAILED;
-	if (how == 'j') {
+	if (how == FSD_OPT_JSON) {
 		json_dumpf(status, stdout, JSON_INDENT(2) | JSON_ENSURE_ASCII);
 		putchar('\n');
 	} else {

@@ -13,6 +13,7 @@
 #include <time.h>
 #include <unistd.h>
 #include "cli/cli.h"
+#include "cli/command.h"
 #include "cli/destination.h"
 #include "node/identity.h"
 
@@ -321,9 +322,7 @@ static int show(const char *dir)
 
 int fsd_cmd_tls(int argc, char **argv)
 {
-	static const struct option options[] = {{0}};
-
-	if (fsd_next_option(argc, argv, ":", options) != -1)
+	if (fsd_next_option(argc, argv) != -1)
 		return FSD_EXIT_USAGE;
 	argc -= optind;
 	argv += optind;
@@ -333,6 +332,5 @@ int fsd_cmd_tls(int argc, char **argv)
 		return issue(argv[1], argv[2]);
 	if (argc == 2 && !strcmp(argv[0], "show"))
 		return show(argv[1]);
-	fsd_complain("say 'tls init DIR', 'tls issue DIR NODE' or 'tls show DIR'");
-	return FSD_EXIT_USAGE;
+	return fsd_subcommand_misused("tls", argv[0]);
 }

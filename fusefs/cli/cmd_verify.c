@@ -14,6 +14,7 @@
 #include <unistd.h>
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/command.h"
 
 #define EXIT_DAMAGED 6 /* as `status --check` */
 #define PAUSE_MS 200
@@ -191,7 +192,6 @@ static bool verify_all(struct verify *v, json_t *status, json_t *names)
 
 int fsd_cmd_verify(int argc, char **argv)
 {
-	static const struct option options[] = {{"json", no_argument, NULL, 'j'}, {0}};
 	struct verify v = {.on_terminal = isatty(STDERR_FILENO)};
 	struct fsd_mountinfo mount;
 	const char *mountpoint;
@@ -200,7 +200,7 @@ int fsd_cmd_verify(int argc, char **argv)
 	bool done;
 	int c;
 
-	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
+	while ((c = fsd_next_option(argc, argv)) != -1) {
 		if (c == '?')
 			return FSD_EXIT_USAGE;
 		v.as_json = true;

@@ -5,6 +5,7 @@
 #include <time.h>
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "cli/command.h"
 #include "cli/health.h"
 #include "cli/option_value.h"
 
@@ -100,21 +101,17 @@ static int wait_until(const struct wish *w, const char *data)
 
 int fsd_cmd_wait(int argc, char **argv)
 {
-	static const struct option options[] = {{"leader", no_argument, NULL, 'l'},
-						{"version", required_argument, NULL, 'v'},
-						{"timeout", required_argument, NULL, 't'},
-						{0}};
 	struct wish w = {.timeout_ms = TIMEOUT_MS};
 	struct fsd_mountinfo mount;
 	const char *mountpoint;
 	char path[PATH_MAX];
 	int c;
 
-	while ((c = fsd_next_option(argc, argv, ":", options)) != -1) {
-		if (c == '?' || (c == 'v' && !parse_version(optarg, &w)) ||
-		    (c == 't' && !parse_timeout(optarg, &w)))
+	while ((c = fsd_next_option(argc, argv)) != -1) {
+		if (c == '?' || (c == FSD_OPT_VERSION && !parse_version(optarg, &w)) ||
+		    (c == FSD_OPT_TIMEOUT && !parse_timeout(optarg, &w)))
 			return FSD_EXIT_USAGE;
-		w.leader = w.leader || c == 'l';
+		w.leader = w.leader || c == FSD_OPT_LEADER;
 	}
 	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	if (!mountpoint)

@@ -131,20 +131,22 @@ static bool is_mount_of(pid_t pid, const char *mountpoint)
 	return is;
 }
 
-/* It has been mounted already, and ends when nobody has a file of it open. */
-static bool has_device(pid_t pid)
+/* Has the process a descriptor for `path` itself, or with `below` for a file under it? */
+static bool has_open(pid_t pid, const char *path, bool below)
 {
-	char path[32], target[16];
+	const ssize_t path_len = (ssize_t)strlen(path);
+	char fds[32], target[PATH_MAX];
 	struct dirent *entry;
 	bool has = false;
 	DIR *dir;
 
-	snprintf(path, sizeof(path), "/proc/%d/fd", pid);
-	dir = opendir(path);
+	snprintf(fds, sizeof(fds), "/proc/%d/fd", pid);
+	dir = opendir(fds);
 	while (dir && !has && (entry = readdir(dir))) {
 		const ssize_t len = readlinkat(dirfd(dir), entry->d_name, target, sizeof(target));
 
-		has = len == 9 && !memcmp(target, "/dev/fuse", 9);
+		has = (below ? len > path_len && target[path_len] == '/' : len == path_len) &&
+		      !memcmp(target, path, (size_t)path_len);
 	}
 	if (dir)
 		closedir(dir);
@@ -156,8 +158,9 @@ pid_t fsd_programs_mounting(const char *mountpoint)
 	DIR *proc = opendir("/proc");
 	pid_t pid = 0;
 
+	/* A process with the device has mounted already, and ends when its files are closed. */
 	while (proc && (pid = next_process(proc)))
-		if (!has_device(pid) && is_mount_of(pid, mountpoint))
+		if (!has_open(pid, "/dev/fuse", false) && is_mount_of(pid, mountpoint))
 			break;
 	if (proc)
 		closedir(proc);
@@ -176,31 +179,13 @@ static bool shares_mounts(pid_t pid)
 	       own.st_dev == other.st_dev && own.st_ino == other.st_ino;
 }
 
-static bool has_file_in(pid_t pid, const char *directory)
-{
-	const ssize_t prefix = (ssize_t)strlen(directory);
-	char path[32], target[PATH_MAX];
-	struct dirent *entry;
-	bool has = false;
-	DIR *dir;
-
-	snprintf(path, sizeof(path), "/proc/%d/fd", pid);
-	dir = opendir(path);
-	while (dir && !has && (entry = readdir(dir)))
-		has = readlinkat(dirfd(dir), entry->d_name, target, sizeof(target)) > prefix &&
-		      !memcmp(target, directory, (size_t)prefix) && target[prefix] == '/';
-	if (dir)
-		closedir(dir);
-	return has;
-}
-
 bool fsd_programs_hold(const char *path)
 {
 	DIR *proc = opendir("/proc");
 	pid_t pid = 0;
 
 	while (proc && (pid = next_process(proc)))
-		if (shares_mounts(pid) && has_file_in(pid, path))
+		if (shares_mounts(pid) && has_open(pid, path, true))
 			break;
 	if (proc)
 		closedir(proc);
