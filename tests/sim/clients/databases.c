@@ -1,0 +1,401 @@
+/* Applications that use SQLite databases, on every node.
+ *
+ * Each database has a keeper, which creates it. Some keepers also replace or remove it while others have it open. Workers read
+ * and write, with several threads and connections, in the journal modes that the database allows. A backup pauses a node and
+ * checks that nothing changes meanwhile.
+ */
+#include <errno.h>
+#include <sqlite3.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include "clients/databases.h"
+
+/* 1: some processes use OFD locks. 2: some also run in another pid namespace. */
+#define LOCK_STYLES 0
+
+#define DATABASES_MAX 3
+#define MODE(mode) (1u << (mode))
+#define JOURNALED (MODE(JOURNAL_DELETE) | MODE(JOURNAL_TRUNCATE) | MODE(JOURNAL_PERSIST))
+#define UNJOURNALED (MODE(JOURNAL_MEMORY) | MODE(JOURNAL_OFF))
+
+static struct database databases[DATABASES_MAX];
+static unsigned database_count;
+static unsigned attach_odds;
+
+static enum journal_mode mode_for(const struct database *d)
+{
+	enum journal_mode mode;
+
+	do
+		mode = (enum journal_mode)sim_below(JOURNAL_MODES);
+	while (!(d->modes & MODE(mode)));
+	return mode;
+}
+
+static enum lock_style lock_style(void)
+{
+	return sim_one_in(2)
+		       ? LOCKS_POSIX
+		       : (enum lock_style)sim_below(sim_setting("lock-styles", LOCK_STYLES) + 1);
+}
+
+/* ---- workers ---- */
+
+static struct connection random_connection(struct database *d, bool only_reads)
+{
+	static const unsigned timeouts_ms[] = {0, 20, 200, 1500};
+	static const uint64_t lingers_ns[] = {0, 0, 0, 5 * SIM_MS, 100 * SIM_MS, 2500 * SIM_MS};
+	struct database *other = &databases[sim_below(database_count)];
+
+	return (struct connection){
+		.databases = {d, other != d && sim_one_in(attach_odds) ? other : NULL},
+		.mode = mode_for(d),
+		.synchronous = (unsigned)sim_below(4),
+		.is_exclusive = sim_one_in(15),
+		.only_reads = only_reads,
+		.busy_timeout_ms = ONE_OF(timeouts_ms),
+		.linger_ns = ONE_OF(lingers_ns),
+	};
+}
+
+/* A process must not write to a database and to its replacement at once (docs/files.md). */
+static int write_something(struct connection *c)
+{
+	const bool is_replaced =
+		c->databases[0]->is_replaced || (c->databases[1] && c->databases[1]->is_replaced);
+	int rc;
+
+	if (is_replaced)
+		process_lock(process_mutex(MUTEX_APPLICATION));
+	rc = sim_one_in(8) ? connection_maintain(c) : connection_write(c);
+	if (is_replaced)
+		process_unlock(process_mutex(MUTEX_APPLICATION));
+	return rc;
+}
+
+static void work(struct database *d, bool only_reads)
+{
+	static const uint64_t paces_ns[] = {0, 3 * SIM_MS, 40 * SIM_MS, 200 * SIM_MS};
+	struct connection c = random_connection(d, only_reads);
+	const uint64_t pace_ns = ONE_OF(paces_ns);
+	int rc = connection_open(&c);
+
+	for (uint64_t n = sim_between(1, c.is_exclusive ? 4 : 12); !rc && n; n--) {
+		if (workloads_are_ending())
+			break;
+		rc = only_reads || sim_one_in(5) ? connection_read(&c, sim_one_in(8))
+						 : write_something(&c);
+		/* Applications retry these two, and some also go on after other errors. */
+		if (rc == SQLITE_BUSY || rc == SQLITE_FULL || sim_one_in(3))
+			rc = SQLITE_OK;
+		process_sleep(sim_below(pace_ns + 1));
+	}
+	connection_close(&c);
+}
+
+static void writer_thread(void *arg)
+{
+	work(arg, false);
+}
+
+static void reader_thread(void *arg)
+{
+	work(arg, true);
+}
+
+static void writer_main(void *arg)
+{
+	while (sim_one_in(4))
+		thread_start(sim_one_in(2) ? writer_thread : reader_thread, arg);
+	writer_thread(arg);
+}
+
+/* ---- keepers ---- */
+
+void database_create(struct database *d)
+{
+	struct connection c = {
+		.databases = {d},
+		.mode = mode_for(d),
+		.synchronous = 2,
+		.creates = true,
+		.busy_timeout_ms = 500,
+	};
+
+	if (!connection_open(&c))
+		connection_create(&c);
+	connection_close(&c);
+}
+
+/* As cp. The previous content stays if a write fails, or if the copy is cut short. */
+static void copy_over(struct database *d)
+{
+	struct generation *g = generation_begin(&d->timeline, false);
+	struct bytes image = database_image(d, g, d->modes & MODE(JOURNAL_WAL));
+	const bool is_cut = sim_one_in(8);
+	bool written;
+	int rv;
+
+	if (is_cut)
+		image.len -= d->page_bytes;
+	else
+		g->outcome = OUTCOME_UNKNOWN;
+	rv = copy_file(d->timeline.path, image, &written);
+	generation_end(g, !rv		       ? OUTCOME_ACKNOWLEDGED
+			  : written && !is_cut ? OUTCOME_UNKNOWN
+					       : OUTCOME_REFUSED);
+	free(image.data);
+}
+
+/* As rsync. */
+static void rename_over(struct database *d)
+{
+	struct generation *g = generation_begin(&d->timeline, false);
+	struct bytes image = database_image(d, g, d->modes & MODE(JOURNAL_WAL));
+	char temporary[PATH_BYTES];
+
+	snprintf(temporary, sizeof(temporary), "new-%d-%u%s", (int)(d - databases), g->serial,
+		 sim_one_in(2) ? ".db" : "");
+	if (!copy_file(temporary, image, NULL)) {
+		g->outcome = OUTCOME_UNKNOWN;
+		generation_end(g, outcome_of_errno(sys_rename(temporary, d->timeline.path, 0)));
+	}
+	if (g->outcome != OUTCOME_ACKNOWLEDGED)
+		sys_unlink(temporary);
+	free(image.data);
+}
+
+static void make_void(struct database *d)
+{
+	struct generation *g = generation_begin(&d->timeline, true);
+	const char *path = d->timeline.path;
+
+	g->outcome = OUTCOME_UNKNOWN;
+	generation_end(g,
+		       outcome_of_errno(sim_one_in(4) ? sys_truncate(path, 0) : sys_unlink(path)));
+}
+
+static void make_parent(const struct database *d)
+{
+	if (strchr(d->timeline.path, '/'))
+		sys_mkdir("app", 0755);
+}
+
+static void keeper_main(void *arg)
+{
+	static void (*const replacements[])(struct database *) = {copy_over, rename_over,
+								  rename_over, make_void};
+	struct database *d = arg;
+
+	if (!timeline_may_be_void(&d->timeline)) {
+		process_sleep(sim_below(2 * SIM_S));
+		if (d->is_replaced && !workloads_are_ending())
+			ONE_OF(replacements)(d);
+	}
+	if (timeline_may_be_void(&d->timeline)) {
+		make_parent(d);
+		(d->is_replaced && sim_one_in(3) ? copy_over : database_create)(d);
+	}
+}
+
+/* ---- backups ---- */
+
+static void backup_main(void *arg)
+{
+	struct connection c = {.databases = {&databases[sim_below(database_count)]},
+			       .only_reads = true};
+	const struct version *first = NULL, *last = NULL;
+	uint64_t ticket;
+
+	/* Opens wait during the pause, so the first read comes before it. */
+	if (!connection_open(&c) && !connection_read(&c, false) &&
+	    !sys_quiesce(300, (unsigned)sim_between(20, 400), &ticket)) {
+		if (!connection_read(&c, false))
+			first = c.seen;
+		process_sleep(sim_below(100 * SIM_MS));
+		if (!connection_read(&c, false))
+			last = c.seen;
+		if (!sys_quiesce_end(ticket) && first && last) {
+			sim_count("pauses for a backup");
+			if (first != last)
+				sim_finding("%s went from version %u to %u during a backup's pause",
+					    c.databases[0]->timeline.path, first->id, last->id);
+		}
+	}
+	connection_close(&c);
+}
+
+/* ---- the end ---- */
+
+const char *database_is_current(void *database)
+{
+	struct database *d = database;
+	const struct timeline *t = &d->timeline;
+	struct connection c = {.databases = {d}, .only_reads = true, .busy_timeout_ms = 1000};
+	int rc = connection_open(&c);
+
+	if (!rc)
+		rc = connection_read(&c, true);
+	connection_close(&c);
+	if (rc == SQLITE_EMPTY && timeline_may_be_void(t))
+		return NULL;
+	if (rc == SQLITE_EMPTY)
+		return missing("%s is absent or empty, but generation %u is committed", t->path,
+			       t->known->serial);
+	if (rc)
+		return missing("%s cannot be read: %s", t->path, sqlite3_errstr(rc));
+	if (c.seen->generation != t->known)
+		return missing("%s has generation %u, but %u is committed", t->path,
+			       c.seen->generation->serial, t->known->serial);
+	version_confirm(c.seen);
+	if (c.seen != t->known->tip)
+		return missing("%s has version %u, but %u is committed", t->path, c.seen->id,
+			       t->known->tip->id);
+	return NULL;
+}
+
+struct last_write {
+	struct connection connection;
+	bool dies;
+};
+
+/* Without faults, even a commit that nobody waits for must last, also if its process is killed a second later. */
+static void last_write_main(void *arg)
+{
+	struct last_write *w = arg;
+	struct connection *c = &w->connection;
+
+	if (timeline_may_be_void(&c->databases[0]->timeline)) {
+		make_parent(c->databases[0]);
+		database_create(c->databases[0]);
+	}
+	if (!connection_open(c) && !connection_write(c) && c->written) {
+		version_confirm(c->written);
+		process_sleep(SIM_S);
+		if (w->dies)
+			process_die();
+	}
+	connection_close(c);
+}
+
+static const char *takes_a_write(void *database)
+{
+	struct database *d = database;
+	struct last_write *w = sim_alloc(sizeof(*w));
+	const struct program program = {"last write", last_write_main, w, lock_style(), true};
+
+	w->connection = (struct connection){
+		.databases = {d},
+		.mode = mode_for(d),
+		.synchronous = (unsigned)sim_below(2),
+		.busy_timeout_ms = 3000,
+	};
+	w->dies = sim_one_in(2);
+	process_run(process_node(), &program);
+	return w->connection.written ? NULL : missing("%s takes no write", d->timeline.path);
+}
+
+static void databases_finish(void)
+{
+	for (unsigned i = 0; i < database_count; i++)
+		eventually_on_each_node(database_is_current, &databases[i]);
+	for (unsigned i = 0; i < database_count; i++)
+		eventually_on_leader(takes_a_write, &databases[i]);
+	for (unsigned i = 0; i < database_count; i++)
+		eventually_on_each_node(database_is_current, &databases[i]);
+}
+
+/* ---- the beginning ---- */
+
+void database_init(struct database *d, const char *path)
+{
+	static const unsigned page_bytes[] = {512, 1024, 4096, 4096, 4096, 16384};
+	static const uint32_t row_bytes[] = {1500, 12000, 40000};
+
+	timeline_init(&d->timeline, path);
+	d->page_bytes = ONE_OF(page_bytes);
+	d->auto_vacuum = sim_one_in(2) ? 0 : (unsigned)sim_between(1, 2);
+	d->row_bytes_max = d->page_bytes < 4096 ? d->page_bytes * 6 : ONE_OF(row_bytes);
+}
+
+static void databases_begin(void)
+{
+	static const char *const paths[][2] = {{"a.db", "store"},
+					       {"app/b.sqlite", "b.db"},
+					       {"app/c", "app/c.db"}};
+	static const unsigned modes[] = {
+		MODE(JOURNAL_WAL),	 MODE(JOURNAL_WAL),	  JOURNALED, JOURNALED, UNJOURNALED,
+		JOURNALED | UNJOURNALED, MODE(JOURNAL_MODES) - 1,
+	};
+	const unsigned common_modes = sim_one_in(2) ? ONE_OF(modes) : 0;
+
+	database_count = (unsigned)sim_setting("database-count", sim_between(1, DATABASES_MAX));
+	attach_odds = (unsigned)sim_setting("attach-odds", sim_below(4));
+	for (unsigned i = 0; i < database_count; i++) {
+		struct database *d = &databases[i];
+
+		database_init(d, ONE_OF(paths[i]));
+		d->modes =
+			(unsigned)sim_setting("modes", common_modes ? common_modes : ONE_OF(modes));
+		d->is_replaced = sim_setting("replace", sim_one_in(4));
+		sim_trace("%s: modes %#x, pages of %u bytes%s", d->timeline.path, d->modes,
+			  d->page_bytes, d->is_replaced ? ", replaced" : "");
+		role_start(&(struct program){"keeper", keeper_main, d, lock_style(), false},
+			   30 * SIM_MS, 85);
+		for (uint64_t n = sim_between(1, 3); n; n--)
+			role_start(&(struct program){"writer", writer_main, d, lock_style(), false},
+				   300 * SIM_MS, 75);
+		for (uint64_t n = sim_below(3); n; n--)
+			role_start(&(struct program){"reader", reader_thread, d, lock_style(),
+						     false},
+				   300 * SIM_MS, 0);
+	}
+	if (sim_one_in(3))
+		role_start(&(struct program){.name = "backup", .run = backup_main}, 2 * SIM_S, 40);
+}
+
+const struct workload databases_workload = {"databases", 85, false, databases_begin,
+					    databases_finish};
+
+/* ---- transactions that are streamed ---- */
+
+static struct database huge;
+
+static void huge_main(void *arg)
+{
+	static unsigned attempts;
+	struct connection c = {
+		.databases = {&huge},
+		.mode = mode_for(&huge),
+		.synchronous = 2,
+		.busy_timeout_ms = 1000,
+		.linger_ns = 500 * SIM_MS,
+	};
+
+	if (timeline_may_be_void(&huge.timeline)) {
+		database_create(&huge);
+		return;
+	}
+	if (attempts++ >= 2)
+		return;
+	if (!connection_open(&c) && !connection_write(&c) && c.written)
+		sim_count("commits of more than 16 MiB");
+	connection_close(&c);
+}
+
+static void huge_begin(void)
+{
+	timeline_init(&huge.timeline, "huge.db");
+	huge.modes = MODE(JOURNAL_WAL) | MODE(JOURNAL_DELETE) | MODE(JOURNAL_MEMORY);
+	huge.page_bytes = 65536;
+	huge.row_bytes_max = HUGE_BYTES + HUGE_BYTES / 8;
+	role_start(&(struct program){.name = "huge", .run = huge_main}, 3 * SIM_S, 100);
+}
+
+static void huge_finish(void)
+{
+	eventually_on_each_node(database_is_current, &huge);
+}
+
+const struct workload huge_workload = {"huge", 4, false, huge_begin, huge_finish};

@@ -1,0 +1,239 @@
+/* The rules are in history.h. */
+#include "clients/history.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+static const char *const outcome_words[] = {
+	[OUTCOME_OPEN] = "not committed",
+	[OUTCOME_UNKNOWN] = "unknown",
+	[OUTCOME_ACKNOWLEDGED] = "acknowledged",
+	[OUTCOME_REFUSED] = "refused",
+};
+
+static struct version **versions; /* by id */
+static uint32_t last_id;
+
+uint64_t history_now(void)
+{
+	static uint64_t now;
+
+	return ++now;
+}
+
+enum outcome outcome_of_errno(int rv)
+{
+	if (!rv)
+		return OUTCOME_ACKNOWLEDGED;
+	return rv == -EIO || rv == -ENOTCONN || rv == -EINTR || rv == -ETIMEDOUT ? OUTCOME_UNKNOWN
+										 : OUTCOME_REFUSED;
+}
+
+static bool may_have_happened(enum outcome outcome)
+{
+	return outcome == OUTCOME_UNKNOWN || outcome == OUTCOME_ACKNOWLEDGED;
+}
+
+static bool is_before(uint64_t moment, uint64_t other)
+{
+	return moment && moment < other;
+}
+
+/* ---- names ---- */
+
+void timeline_init(struct timeline *t, const char *path)
+{
+	snprintf(t->path, sizeof(t->path), "%s", path);
+	t->known = generation_begin(t, true);
+	t->known->outcome = OUTCOME_ACKNOWLEDGED;
+}
+
+struct generation *timeline_find(const struct timeline *t, unsigned serial)
+{
+	struct generation *g = t->newest;
+
+	while (g && g->serial != serial)
+		g = g->previous;
+	return g;
+}
+
+static struct generation *newest_void(const struct timeline *t)
+{
+	struct generation *g = t->newest;
+
+	while (!g->is_void || !may_have_happened(g->outcome))
+		g = g->previous;
+	return g;
+}
+
+bool timeline_may_be_void(const struct timeline *t)
+{
+	return newest_void(t)->serial >= t->known->serial;
+}
+
+struct generation *generation_begin(struct timeline *t, bool is_void)
+{
+	struct generation *g = sim_alloc(sizeof(*g));
+
+	g->previous = t->newest;
+	g->timeline = t;
+	g->serial = t->newest ? t->newest->serial + 1 : 0;
+	g->is_void = is_void;
+	return t->newest = g;
+}
+
+static void generation_show(struct generation *g)
+{
+	const unsigned node = process_node()->index;
+
+	if (g->serial > g->timeline->known->serial)
+		g->timeline->known = g;
+	for (g = g->previous; g && !g->superseded_at[node]; g = g->previous)
+		g->superseded_at[node] = history_now();
+}
+
+void generation_end(struct generation *g, enum outcome outcome)
+{
+	sim_trace("%s: generation %u is %s", g->timeline->path, g->serial, outcome_words[outcome]);
+	g->outcome = outcome;
+	if (outcome == OUTCOME_REFUSED && g->was_seen)
+		sim_finding("%s: generation %u was refused, but has been seen", g->timeline->path,
+			    g->serial);
+	if (outcome != OUTCOME_ACKNOWLEDGED)
+		return;
+	sim_count("creations, replacements and removals acknowledged");
+	generation_show(g);
+	for (g = g->previous; g && !g->replaced_at; g = g->previous)
+		g->replaced_at = history_now();
+}
+
+void generation_seen(struct generation *g, uint64_t opened_at)
+{
+	const unsigned node = process_node()->index;
+
+	if (!may_have_happened(g->outcome))
+		sim_finding("%s: node %u shows generation %u, which is %s", g->timeline->path, node,
+			    g->serial, outcome_words[g->outcome]);
+	if (is_before(g->superseded_at[node], opened_at))
+		sim_finding("%s: node %u has gone back to generation %u", g->timeline->path, node,
+			    g->serial);
+	g->was_seen = true;
+	generation_show(g);
+}
+
+void void_seen(struct timeline *t, uint64_t opened_at)
+{
+	const unsigned node = process_node()->index;
+
+	if (is_before(newest_void(t)->superseded_at[node], opened_at))
+		sim_finding("%s is absent or empty on node %u, which had shown its content",
+			    t->path, node);
+}
+
+/* ---- versions ---- */
+
+static const char *path_of(const struct version *v)
+{
+	return v->generation->timeline->path;
+}
+
+struct version *version_begin(struct generation *g, struct version *parent, uint64_t began_at)
+{
+	struct version *v = sim_alloc(sizeof(*v));
+
+	v->id = ++last_id;
+	v->generation = g;
+	v->parent = parent;
+	v->began_at = began_at;
+	v->node = process_node()->index;
+	v->life = process_node()->life;
+	if (parent)
+		memcpy(v->rows, parent->rows, sizeof(v->rows));
+	if (v->id % 1024 == 1)
+		versions = sim_realloc(versions, (v->id + 1024) * sizeof(*versions));
+	sim_trace("%s: version %u begins, on %u", path_of(v), v->id, parent ? parent->id : 0);
+	return versions[v->id] = v;
+}
+
+struct version *version_find(int64_t id)
+{
+	return id > 0 && id <= last_id ? versions[id] : NULL;
+}
+
+void version_confirm(struct version *v)
+{
+	struct generation *g;
+
+	if (!v || v->is_confirmed)
+		return;
+	g = v->generation;
+	version_confirm(v->parent);
+	if (v->is_confirmed) /* through the partner of an ancestor */
+		return;
+	if (!may_have_happened(v->outcome))
+		sim_finding("%s: version %u has taken effect, but is %s", path_of(v), v->id,
+			    outcome_words[v->outcome]);
+	if (g->tip != v->parent)
+		sim_finding("%s: a transaction is lost: versions %u and %u both follow version %u",
+			    path_of(v), v->parent ? v->parent->next->id : g->tip->id, v->id,
+			    v->parent ? v->parent->id : 0);
+	v->is_confirmed = true;
+	if (v->parent)
+		v->parent->next = v;
+	g->tip = v;
+	version_confirm(v->partner);
+}
+
+static void version_show(struct version *v, unsigned node)
+{
+	for (; v && !v->seen_at[node]; v = v->parent) {
+		v->seen_at[node] = history_now();
+		version_show(v->partner, node);
+	}
+}
+
+/* Does seeing `v` on this node prove that it is replicated? */
+static bool is_proved(const struct version *v, const struct sim_node *node)
+{
+	return v->is_confirmed || !(v->is_revocable || (v->is_early && v->node == node->index &&
+							v->life == node->life));
+}
+
+void version_end(struct version *v, enum outcome outcome)
+{
+	sim_trace("%s: version %u is %s", path_of(v), v->id, outcome_words[outcome]);
+	v->outcome = outcome;
+	if (outcome == OUTCOME_REFUSED && v->is_confirmed)
+		sim_finding("%s: version %u was refused, but has been seen", path_of(v), v->id);
+	if (outcome != OUTCOME_ACKNOWLEDGED)
+		return;
+	v->is_revocable = false;
+	if (v->is_early)
+		return;
+	if (is_before(v->generation->replaced_at, v->began_at))
+		sim_finding("%s: version %u was acknowledged in a database that had been replaced",
+			    path_of(v), v->id);
+	version_confirm(v);
+	version_show(v, v->node);
+}
+
+void version_seen(struct version *v, uint64_t began_at)
+{
+	const struct sim_node *node = process_node();
+	const struct version *seen = v;
+
+	sim_trace("%s: sees version %u", path_of(v), v->id);
+	if (!may_have_happened(v->outcome))
+		sim_finding("%s: node %u shows version %u, which is %s", path_of(v), node->index,
+			    v->id, outcome_words[v->outcome]);
+	while (v && !is_proved(v, node))
+		v = v->parent;
+	if (!v)
+		return;
+	version_confirm(v);
+	if (v->next && is_before(v->next->seen_at[node->index], began_at))
+		sim_finding("%s: node %u shows version %u, but had shown the later version %u",
+			    path_of(v), node->index, seen->id, v->next->id);
+	version_show(v, node->index);
+}

@@ -1,0 +1,37 @@
+# The applications of the simulated world, their kernel, and the checker of their history.
+
+world_sources += files(
+  'bystanders.c',
+  'cache.c',
+  'compare.c',
+  'contents.c',
+  'databases.c',
+  'history.c',
+  'host.c',
+  'imports.c',
+  'invariants.c',
+  'ledger.c',
+  'locals.c',
+  'locks.c',
+  'mount.c',
+  'plants.c',
+  'process.c',
+  'publish.c',
+  'requests.c',
+  'sql.c',
+  'sqlite_os.c',
+  'syscalls.c',
+  'trees.c',
+  'workloads.c',
+)
+
+world_wraps += [
+  'wrep_commit_end',
+  'wrep_db_end_lost',
+  'wrep_db_new',
+  'wrep_exclusive_retaken',
+  'wrep_file_sync',
+  'wrep_propose',
+  'wrep_shm_spoil',
+  'wrep_version_clear',
+]

@@ -1,0 +1,256 @@
+/* Processes and their threads, and what can happen to them.
+ *
+ * A kill takes effect as SIGKILL does. Each thread ends at its next step, but first waits for the answer to a request that
+ * the daemon has received. The last thread closes the descriptors.
+ */
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+#include "clients/kernel.h"
+
+/* A step that commits a transaction is so many times more likely to be hit than another one. */
+#define DECISIVE_WEIGHT 12
+
+struct thread {
+	struct thread *next;
+	struct process *process;
+	pid_t tid;
+	void (*run)(void *arg);
+	void *arg;
+	uint64_t word;
+};
+
+static struct thread *threads; /* all that there ever were, the newest first */
+
+static struct thread *thread_self(void)
+{
+	return *sim_fiber_data(sim_self());
+}
+
+struct process *process_self(void)
+{
+	const struct thread *t = thread_self();
+
+	return t ? t->process : NULL;
+}
+
+struct sim_node *process_node(void)
+{
+	return process_self()->mount->node;
+}
+
+enum lock_style process_locks(void)
+{
+	return process_self()->program.locks;
+}
+
+pid_t process_id(void)
+{
+	return process_self()->pid;
+}
+
+uint64_t *thread_word(void)
+{
+	return &thread_self()->word;
+}
+
+pid_t process_visible_tid(void)
+{
+	const struct process *p = process_self();
+
+	return p && p->program.locks == LOCKS_HIDDEN ? 0 : sim_fiber_tid(sim_self());
+}
+
+struct process *process_find(struct mount *m, pid_t tid)
+{
+	for (const struct thread *t = threads; t; t = t->next)
+		if (t->tid == tid)
+			return t->process->mount == m && !t->process->has_ended ? t->process : NULL;
+	return NULL;
+}
+
+/* ---- the end ---- */
+
+static void process_end(struct process *p)
+{
+	p->has_ended = true;
+	LIST_REMOVE(p, link);
+	sim_wake(&p->has_ended);
+}
+
+static _Noreturn void thread_exit(struct process *p)
+{
+	if (--p->threads == 0) {
+		files_close_all(p);
+		sim_trace("process %d has %s", p->pid, p->is_killed ? "died" : "exited");
+		process_end(p);
+	}
+	sim_kill(sim_self());
+	abort();
+}
+
+static void process_kill(struct process *p)
+{
+	if (p->is_killed || p->has_ended)
+		return;
+	sim_trace("SIGKILL for process %d", p->pid);
+	sim_count("processes killed");
+	p->is_killed = true;
+	sim_wake(p);
+}
+
+_Noreturn void process_die(void)
+{
+	struct process *p = process_self();
+
+	process_kill(p);
+	thread_exit(p);
+}
+
+void processes_kill(struct mount *m)
+{
+	struct process *p;
+
+	LIST_FOREACH(p, &m->processes, link)
+		process_kill(p);
+	while ((p = LIST_FIRST(&m->processes)))
+		sim_wait(&p->has_ended, SIM_NEVER);
+}
+
+void processes_vanish(struct mount *m)
+{
+	struct process *p;
+
+	while ((p = LIST_FIRST(&m->processes))) {
+		p->is_killed = true;
+		process_end(p);
+	}
+}
+
+/* ---- waiting ---- */
+
+static void exit_if_killed(struct process *p)
+{
+	if (p->is_killed)
+		thread_exit(p);
+}
+
+void process_sleep(uint64_t ns)
+{
+	struct process *p = process_self();
+	const uint64_t until = sim_now() + ns;
+
+	while (!p->is_killed && sim_now() < until)
+		sim_wait(p, until);
+	exit_if_killed(p);
+}
+
+void process_lock(bool *held)
+{
+	struct process *p = process_self();
+
+	while (*held) {
+		exit_if_killed(p);
+		sim_wait(p, SIM_NEVER);
+	}
+	*held = true;
+}
+
+void process_unlock(bool *held)
+{
+	struct process *p = process_self();
+
+	*held = false;
+	if (p->threads > 1)
+		sim_wake(p);
+}
+
+bool *process_mutex(enum process_mutex which)
+{
+	return &process_self()->mutexes[which];
+}
+
+static bool is_hit(unsigned odds, enum step step)
+{
+	return odds && sim_below(odds) < (step == STEP_DECISIVE ? DECISIVE_WEIGHT : 1);
+}
+
+void process_step(enum step step)
+{
+	static const uint64_t stalls[] = {2 * SIM_MS, 20 * SIM_MS, 300 * SIM_MS, 4 * SIM_S};
+	struct process *p = process_self();
+
+	sim_yield();
+	if (sim_in_trouble() && is_hit(p->kill_odds, step)) {
+		if (step == STEP_DECISIVE && sim_one_in(8))
+			sim_node_crash(p->mount->node, sim_one_in(2) ? SIM_KILL : SIM_POWER_CUT);
+		process_kill(p);
+	}
+	if (sim_in_trouble() && !p->is_killed && is_hit(p->stall_odds, step)) {
+		const uint64_t ns = sim_below(ONE_OF(stalls));
+
+		sim_trace("stalls for %.1f ms", (double)ns / SIM_MS);
+		process_sleep(ns);
+	}
+	exit_if_killed(p);
+}
+
+/* ---- the start ---- */
+
+static void thread_main(void *arg)
+{
+	struct thread *t = arg;
+
+	if (!t->process->is_killed)
+		t->run(t->arg);
+	thread_exit(t->process);
+}
+
+static pid_t thread_spawn(struct process *p, void (*run)(void *arg), void *arg)
+{
+	struct thread *t = sim_alloc(sizeof(*t));
+	struct sim_fiber *fiber = sim_spawn(p->mount->node, p->program.name, thread_main, t);
+
+	*t = (struct thread){threads, p, sim_fiber_tid(fiber), run, arg, 0};
+	threads = t;
+	*sim_fiber_data(fiber) = t;
+	p->threads++;
+	return t->tid;
+}
+
+void thread_start(void (*run)(void *arg), void *arg)
+{
+	thread_spawn(process_self(), run, arg);
+}
+
+bool process_run(struct sim_node *node, const struct program *program)
+{
+	static const unsigned kill_odds[] = {0, 0, 0, 300, 3000};
+	static const unsigned stall_odds[] = {0, 0, 400, 2500};
+	struct mount *m = node->clients;
+	uint64_t kill_at = SIM_NEVER;
+	struct process *p;
+
+	if (!m || m->state != MOUNT_SERVING)
+		return false;
+	p = sim_alloc(sizeof(*p));
+	p->mount = m;
+	p->program = *program;
+	if (!program->spared && sim_setting("kills", 1)) {
+		p->kill_odds = ONE_OF(kill_odds);
+		p->stall_odds = ONE_OF(stall_odds);
+		if (sim_one_in(8))
+			kill_at = sim_now() + sim_below(sim_one_in(2) ? 50 * SIM_MS : SIM_S);
+	}
+	LIST_INSERT_HEAD(&m->processes, p, link);
+	p->pid = thread_spawn(p, program->run, program->arg);
+	sim_trace("starts %s as process %d on node %u", program->name, p->pid, node->index);
+	while (!p->has_ended) {
+		sim_wait(&p->has_ended, kill_at);
+		if (sim_now() >= kill_at) {
+			kill_at = SIM_NEVER;
+			process_kill(p);
+		}
+	}
+	return !p->is_killed;
+}

@@ -1,0 +1,574 @@
+/* FUSE requests, handed to walrepl as fusefs/ops does it. Each function waits for the answer. */
+#include <assert.h>
+#include <errno.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include "clients/kernel.h"
+
+#define TICK_NS (100 * SIM_MS)
+/* A request waits so long for a node that makes no progress in catching up. */
+#define CATCH_UP_NS (2 * SIM_S)
+/* As in fusefs/ops/attr.c. */
+#define LOST_ITS_NAME (UINT64_C(1) << 62)
+
+struct request {
+	struct wrep_op op; /* first */
+	struct mount *mount;
+	bool changes;
+	bool is_interruptible;
+	bool is_answered;
+	int result;
+};
+
+static void answer(struct wrep_op *op, int result)
+{
+	struct request *r = (struct request *)op;
+
+	if (r->is_answered)
+		sim_finding("a request was answered twice");
+	r->is_answered = true;
+	r->result = result;
+	sim_wake(r);
+}
+
+/* Returns 0, or -EIO for a change after the daemon has begun to stop. end() follows in either case. */
+static int begin(struct request *r, struct mount *m, bool changes)
+{
+	sim_yield();
+	*r = (struct request){
+		.op = {.done = answer, .tid = process_visible_tid()},
+		.mount = m,
+		.changes = changes,
+	};
+	m->changing += changes;
+	return changes && m->state != MOUNT_SERVING ? -EIO : 0;
+}
+
+/* As fusefs/ops/open_queue.c: a signal, or a node that does not catch up, ends the wait. */
+static void await_interruptibly(struct request *r)
+{
+	struct wrep *w = r->mount->wrep;
+	uint64_t progress = 0, since = sim_now();
+
+	while (!r->is_answered) {
+		uint64_t now;
+
+		if (sim_wait(r, sim_now() + TICK_NS) != -ETIMEDOUT)
+			continue;
+		now = wrep_progress(w);
+		if (now != progress)
+			since = sim_now();
+		progress = now;
+		if (process_self()->is_killed)
+			wrep_op_interrupt(w, &r->op);
+		else if (sim_now() - since > CATCH_UP_NS && !wrep_is_ready(w))
+			wrep_op_time_out(w, &r->op);
+	}
+}
+
+/* `rv`: what the handler returned. Returns the answer. */
+static int end(struct request *r, int rv)
+{
+	r->mount->changing -= r->changes;
+	if (r->mount->state == MOUNT_STOPPING)
+		sim_wake(&r->mount->changing);
+	if (rv != WREP_PENDING && r->is_answered)
+		sim_finding("a request that returned %d was also answered by its callback", rv);
+	if (rv == WREP_PENDING && r->is_interruptible)
+		await_interruptibly(r);
+	while (rv == WREP_PENDING && !r->is_answered)
+		sim_wait(r, SIM_NEVER);
+	sim_yield();
+	return rv == WREP_PENDING ? r->result : rv;
+}
+
+/* SQLite takes these errors for a damaged database; see fusefs/ops/reply.c. */
+static int read_error(int rv)
+{
+	return rv == -EIO || rv == -ENXIO || rv == -ERANGE ? -EBADMSG : rv;
+}
+
+/* ---- inodes and paths ---- */
+
+static uint64_t number_in(struct mount *m, _Atomic(void *) *slot)
+{
+	if (!atomic_load(slot))
+		atomic_store(slot, (void *)(uintptr_t)++m->last_number);
+	return (uintptr_t)atomic_load(slot);
+}
+
+uint64_t request_number(struct mount *m, struct wrep_file *file)
+{
+	return number_in(m, wrep_file_host_data(file));
+}
+
+/* Takes the reference to `file` or `dir`. */
+static struct inode *inode_of(struct mount *m, struct wrep_file *file, struct wrep_dir *dir)
+{
+	const uint64_t number =
+		file ? request_number(m, file) : number_in(m, wrep_dir_host_data(dir));
+	struct inode *inode = inode_find(m, number);
+
+	if (inode) {
+		inode_get(inode);
+		wrep_file_unref(file);
+		wrep_dir_unref(dir);
+		return inode;
+	}
+	inode = inode_new(m, number);
+	inode->file = file;
+	inode->dir = dir;
+	inode->is_shm = file && wrep_file_kind(file) == WREP_SHM;
+	return inode;
+}
+
+void request_forget(struct inode *inode)
+{
+	wrep_file_unref(inode->file);
+	wrep_dir_unref(inode->dir);
+}
+
+/* Between wrep_paths_hold() and wrep_paths_let_go(). */
+static int path_of(const struct place *at, char path[PATH_BYTES])
+{
+	struct wrep_dir *dir = at->parent->dir;
+
+	if (dir && wrep_dir_is_gone(dir))
+		return -ESTALE;
+	if (snprintf(path, PATH_BYTES, "%s%s%s", dir ? wrep_dir_path(dir) : "",
+		     dir && *at->name ? "/" : "", at->name) >= PATH_BYTES)
+		return -ENAMETOOLONG;
+	return 0;
+}
+
+/* begin() for a request about a name. Also gives the path, which stays right until end_at(). */
+static int begin_at(struct request *r, const struct place *at, bool changes, char path[PATH_BYTES])
+{
+	const int rv = begin(r, at->parent->mount, changes);
+
+	wrep_paths_hold(r->mount->wrep);
+	return rv ? rv : path_of(at, path);
+}
+
+static int end_at(struct request *r, int rv)
+{
+	wrep_paths_let_go(r->mount->wrep);
+	return end(r, rv);
+}
+
+static int await_ready(struct mount *m)
+{
+	struct request r;
+
+	if (wrep_is_ready(m->wrep))
+		return 0;
+	begin(&r, m, false);
+	r.is_interruptible = true;
+	return end(&r, wrep_wait_ready(m->wrep, &r.op));
+}
+
+int request_directory(struct mount *m, const char *path, struct inode **out)
+{
+	struct wrep_dir *dir;
+	int rv;
+
+	if (!*path) {
+		*out = inode_get(&m->top);
+		return 0;
+	}
+	rv = await_ready(m);
+	if (!rv)
+		rv = wrep_dir_lookup(m->wrep, path, &dir);
+	if (!rv)
+		*out = inode_of(m, NULL, dir);
+	return rv;
+}
+
+/* Looking for a -journal or a -wal can make a database of an empty file. */
+static int announce_lookup(const struct place *at)
+{
+	struct wrep *w = at->parent->mount->wrep;
+	char path[PATH_BYTES];
+	struct request r;
+	int rv = begin_at(&r, at, false, path);
+
+	if (!rv && !wrep_side_may_be_asked_for(w, path))
+		return end_at(&r, 0);
+	wrep_paths_let_go(w);
+	return end(&r, rv ? rv : wrep_side_asked_for(w, path, &r.op));
+}
+
+int request_lookup(const struct place *at, struct inode **out)
+{
+	struct mount *m = at->parent->mount;
+	struct wrep_file *file = NULL;
+	struct wrep_dir *dir = NULL;
+	char path[PATH_BYTES];
+	int rv = wrep_is_ready(m->wrep) ? announce_lookup(at) : await_ready(m);
+
+	if (rv && rv != -ETIMEDOUT)
+		return rv;
+	wrep_paths_hold(m->wrep);
+	rv = path_of(at, path);
+	if (!rv && wrep_dir_lookup(m->wrep, path, &dir))
+		rv = wrep_lookup(m->wrep, path, &file);
+	wrep_paths_let_go(m->wrep);
+	if (!rv)
+		*out = inode_of(m, file, dir);
+	return rv == -EAGAIN ? -ETIMEDOUT : rv;
+}
+
+/* ---- opening and closing ---- */
+
+int request_create(const struct place *at, int flags, mode_t mode, struct open_file **out)
+{
+	const struct wrep_new_file as = {.mode = mode, .flags = flags};
+	struct mount *m = at->parent->mount;
+	char path[PATH_BYTES];
+	enum wrep_kind kind;
+	struct request r;
+	int rv = begin_at(&r, at, true, path);
+
+	r.is_interruptible = true;
+	if (!rv && !wrep_name_kind(m->wrep, path, &kind))
+		rv = wrep_name_refusal(path);
+	rv = end_at(&r, rv ? rv : wrep_create(m->wrep, path, &as, false, &r.op));
+	if (!rv)
+		*out = file_new(inode_of(m, r.op.file, NULL), flags, false);
+	return rv;
+}
+
+int request_open(struct inode *inode, int flags, unsigned moves, struct open_file **out)
+{
+	const bool writes = (flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY;
+	struct request r;
+	int rv = begin(&r, inode->mount, flags & O_TRUNC);
+
+	r.is_interruptible = true;
+	/* As fsd_moved_admit(). */
+	if (!rv && writes && inode->moves != moves && wrep_file_is_ordinary(inode->file))
+		rv = -ESTALE;
+	rv = end(&r, rv ? rv : wrep_file_open(inode->file, flags, false, &r.op));
+	if (!rv)
+		*out = file_new(inode_get(inode), flags, false);
+	return rv;
+}
+
+/* As mounted_open() in fusefs/daemon/host.c. The daemon creates only side files, which never wait. */
+int request_open_own(struct mount *m, const char *name, int flags, struct open_file **out)
+{
+	const struct wrep_new_file as = {.mode = 0644, .flags = flags};
+	struct wrep_file *file = NULL;
+	struct inode *inode;
+	bool is_created;
+	struct request r;
+	int rv = wrep_lookup(m->wrep, name, &file);
+
+	if (!rv && wrep_file_kind(file) == WREP_STRAY) {
+		wrep_file_unref(file);
+		rv = -ENOENT;
+	}
+	is_created = rv == -ENOENT && (flags & O_CREAT);
+	if (is_created) {
+		begin(&r, m, false);
+		rv = end(&r, wrep_create(m->wrep, name, &as, true, &r.op));
+		file = r.op.file;
+	}
+	if (rv)
+		return rv;
+	inode = inode_of(m, file, NULL);
+	rv = inode_stat(inode, false, &(struct stat){0});
+	if (!rv) {
+		begin(&r, m, false);
+		rv = end(&r, wrep_file_open(inode->file, flags & ~O_CREAT, true, &r.op));
+	}
+	if (is_created)
+		wrep_file_release(inode->file, true);
+	if (rv)
+		inode_put(inode);
+	else
+		*out = file_new(inode, flags, true);
+	return rv;
+}
+
+static bool only_reads(const struct open_file *f)
+{
+	return (f->flags & (O_ACCMODE | O_TRUNC | O_CREAT)) == O_RDONLY;
+}
+
+int request_flush(struct open_file *f)
+{
+	struct request r;
+	const int rv = begin(&r, f->inode->mount, true);
+
+	r.op.reads = only_reads(f);
+	return end(&r, rv ? rv : wrep_file_flush(f->inode->file, &r.op));
+}
+
+int request_sync(struct open_file *f)
+{
+	const enum wrep_kind kind = wrep_file_kind(f->inode->file);
+	struct request r;
+	int rv;
+
+	if (kind != WREP_DB && kind != WREP_STRAY && kind != WREP_LOCAL)
+		return 0;
+	rv = begin(&r, f->inode->mount, true);
+	r.op.reads = only_reads(f);
+	return end(&r, rv ? rv : wrep_file_sync(f->inode->file, &r.op));
+}
+
+void request_release(struct open_file *f)
+{
+	wrep_file_release(f->inode->file, f->is_own);
+}
+
+/* ---- attributes ---- */
+
+int request_getattr(struct inode *inode, struct stat *st, bool *is_cacheable)
+{
+	struct wrep_file *file = inode->file;
+	bool is_database = false;
+	int rv = 0;
+
+	sim_yield();
+	*st = (struct stat){.st_mode = S_IFDIR | 0755, .st_nlink = 2};
+	if (file)
+		rv = wrep_file_stat(file, st);
+	else if (inode->dir)
+		rv = wrep_dir_stat(inode->dir, st);
+	else
+		st->st_nlink += wrep_dir_count(inode->mount->wrep, "");
+	if (!rv && file) {
+		is_database = wrep_file_is_database(file);
+		inode->is_kept = st->st_nlink && (is_database || wrep_file_kind(file) == WREP_WAL);
+		if (!st->st_nlink && wrep_file_is_superseded(file, process_visible_tid()))
+			rv = -ESTALE;
+	}
+	st->st_ino = inode->number | (is_database && !st->st_nlink ? LOST_ITS_NAME : 0);
+	*is_cacheable = is_database && st->st_nlink;
+	sim_yield();
+	return read_error(rv);
+}
+
+int request_setattr(struct inode *inode, const struct wrep_attr *attr)
+{
+	struct request r;
+	int rv = begin(&r, inode->mount, true);
+
+	if (!rv)
+		rv = inode->file ? wrep_file_setattr(inode->file, attr, &r.op)
+				 : wrep_dir_setattr(inode->dir, attr, &r.op);
+	return end(&r, rv);
+}
+
+int request_truncate(struct inode *inode, struct open_file *f, uint64_t size)
+{
+	struct request r;
+	const int rv = begin(&r, inode->mount, !f || !f->is_own);
+
+	return end(&r, rv ? rv : wrep_file_truncate(inode->file, size, f != NULL, &r.op));
+}
+
+int request_setxattr(struct inode *inode, const struct wrep_xattr_wish *wish)
+{
+	struct request r;
+	const int rv = begin(&r, inode->mount, true);
+
+	return end(&r, rv ? rv : wrep_xattr_set(inode->file, inode->dir, wish, &r.op));
+}
+
+ssize_t request_getxattr(struct inode *inode, const char *name, char value[WREP_XATTR_ROOM])
+{
+	return name ? wrep_xattr_get(inode->file, inode->dir, name, value)
+		    : wrep_xattr_list(inode->file, inode->dir, value);
+}
+
+int request_committed(struct inode *inode, struct wrep_committed *out)
+{
+	return inode->file ? wrep_file_committed(inode->file, out) : -EISDIR;
+}
+
+/* ---- data ---- */
+
+ssize_t request_read(struct open_file *f, void *buf, size_t len, uint64_t off)
+{
+	ssize_t got;
+
+	sim_yield();
+	got = wrep_file_read(f->inode->file, buf, len, off);
+	sim_yield();
+	return got < 0 ? read_error((int)got) : got;
+}
+
+int request_write(struct open_file *f, struct write_request *w)
+{
+	struct wrep_file *file = f->inode->file;
+	struct request r;
+	int rv = begin(&r, f->inode->mount, true);
+
+	r.op.hasty = w->is_cached;
+	rv = end(&r, rv ? wrep_file_refuse_bytes(file, w->len, rv, &r.op)
+			: wrep_file_write(file, w->buf, w->len, w->off, &r.op));
+	w->longer = r.op.longer;
+	w->forget_file = r.op.forget_file;
+	return rv;
+}
+
+int request_backing_fd(struct open_file *f)
+{
+	assert(f->inode->is_shm);
+	return wrep_file_fd(f->inode->file);
+}
+
+/* ---- names ---- */
+
+int request_unlink(const struct place *at)
+{
+	char path[PATH_BYTES];
+	struct request r;
+	const int rv = begin_at(&r, at, true, path);
+
+	return end_at(&r, rv ? rv : wrep_unlink(r.mount->wrep, path, &r.op));
+}
+
+int request_rename(const struct place *from, const struct place *to, unsigned flags)
+{
+	char from_path[PATH_BYTES], to_path[PATH_BYTES];
+	struct request r;
+	int rv = begin_at(&r, from, true, from_path);
+
+	if (!rv)
+		rv = path_of(to, to_path);
+	return end_at(&r, rv ? rv : wrep_rename(r.mount->wrep, from_path, to_path, flags, &r.op));
+}
+
+int request_mkdir(const struct place *at, mode_t mode)
+{
+	const struct wrep_new_file as = {.mode = mode};
+	char path[PATH_BYTES];
+	struct request r;
+	const int rv = begin_at(&r, at, true, path);
+
+	return end_at(&r, rv ? rv : wrep_mkdir(r.mount->wrep, path, &as, &r.op));
+}
+
+int request_rmdir(const struct place *at)
+{
+	char path[PATH_BYTES];
+	struct request r;
+	const int rv = begin_at(&r, at, true, path);
+
+	return end_at(&r, rv ? rv : wrep_rmdir(r.mount->wrep, path, &r.op));
+}
+
+int request_mkfifo(const struct place *at)
+{
+	const struct wrep_new_file as = {.mode = 0600};
+	char path[PATH_BYTES];
+	struct request r;
+	const int rv = begin_at(&r, at, true, path);
+
+	return end_at(&r, rv ? rv : wrep_mknod(r.mount->wrep, path, S_IFIFO, &as));
+}
+
+int request_symlink(const struct place *at, const char *target)
+{
+	const struct wrep_new_file as = {.mode = 0777};
+	char path[PATH_BYTES];
+	struct request r;
+	int rv = begin_at(&r, at, true, path);
+
+	rv = end_at(&r, rv ? rv : wrep_symlink(r.mount->wrep, target, path, &as, &r.op));
+	if (!rv && r.op.file) {
+		wrep_file_release(r.op.file, false);
+		wrep_file_unref(r.op.file);
+	}
+	return rv;
+}
+
+int request_readlink(struct inode *inode, char target[WREP_LINK_MAX + 1])
+{
+	return inode->file ? wrep_file_readlink(inode->file, target) : -EINVAL;
+}
+
+static int list_name(void *arg, const char *name)
+{
+	struct listing *out = arg;
+
+	if (out->count == LISTING_MAX)
+		return -EOVERFLOW;
+	snprintf(out->names[out->count++], PATH_BYTES, "%s", name);
+	return 0;
+}
+
+int request_list(struct inode *dir, struct listing *out)
+{
+	char path[PATH_BYTES];
+	struct request r;
+	int rv = await_ready(dir->mount);
+
+	if (rv)
+		return rv;
+	out->count = 0;
+	rv = begin_at(&r, &(struct place){dir, ""}, false, path);
+	return end_at(&r, rv ? rv : wrep_list(r.mount->wrep, path, list_name, out));
+}
+
+/* ---- the control socket ---- */
+
+static struct wrep *control(void)
+{
+	process_step(STEP_PLAIN);
+	return process_self()->mount->wrep;
+}
+
+int sys_quiesce(unsigned patience_ms, unsigned lasts_ms, uint64_t *ticket)
+{
+	struct wrep_quiesced quiesced = {0};
+	const int rv = wrep_quiesce(control(), patience_ms, lasts_ms, &quiesced);
+
+	sim_trace("quiesce: %d", rv);
+	*ticket = quiesced.ticket;
+	return rv;
+}
+
+int sys_quiesce_end(uint64_t ticket)
+{
+	return wrep_quiesce_end(control(), ticket);
+}
+
+int sys_evict(void)
+{
+	struct wrep *w = control();
+
+	if (process_self()->mount->state != MOUNT_SERVING)
+		return -EIO;
+	sim_trace("revokes all handles");
+	wrep_evict(w);
+	return 0;
+}
+
+int sys_status(void)
+{
+	struct wrep *w = control();
+	struct wrep_files_status files;
+	struct wrep_db_status *all;
+	struct wrep_health health;
+	int lagging = 0, rv;
+	size_t count;
+
+	wrep_health(w, &health);
+	rv = wrep_databases(w, &all, &count, &files);
+	if (rv)
+		return rv;
+	for (size_t i = 0; i < count; i++) {
+		lagging += all[i].behind > 0;
+		wrep_admits_copy(w, all[i].name, (uint64_t)all[i].page_size * all[i].page_count,
+				 true);
+	}
+	free(all);
+	return lagging;
+}

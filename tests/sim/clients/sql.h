@@ -1,0 +1,64 @@
+/* SQLite connections, and the transactions that feed the history.
+ *
+ * Each database has the same schema. `PRAGMA user_version` is the id of the generation's first version, and table `head` has
+ * the id of the current one. Table `item` has the rows of that version. The bytes of a row follow from its writer and its key, so a
+ * reader can check every byte.
+ */
+#ifndef TESTS_SIM_CLIENTS_SQL_H
+#define TESTS_SIM_CLIENTS_SQL_H
+
+#include "clients/history.h"
+#include "clients/workloads.h"
+
+enum journal_mode {
+	JOURNAL_WAL,
+	JOURNAL_DELETE,
+	JOURNAL_TRUNCATE,
+	JOURNAL_PERSIST,
+	JOURNAL_MEMORY,
+	JOURNAL_OFF,
+	JOURNAL_MODES,
+};
+
+struct database {
+	struct timeline timeline;
+	unsigned modes; /* a bit for each enum journal_mode that its applications use */
+	bool is_replaced;
+	unsigned page_bytes, auto_vacuum;
+	uint32_t row_bytes_max;
+};
+
+struct connection {
+	/* Set before connection_open(). */
+	struct database *databases[2]; /* the second one is attached; or NULL */
+	enum journal_mode mode;
+	unsigned synchronous; /* as in the PRAGMA */
+	bool is_exclusive, only_reads, creates;
+	unsigned busy_timeout_ms;
+	uint64_t linger_ns; /* a transaction may stay open for so long */
+
+	struct sqlite3 *db;
+	uint64_t opened_at;
+	/* The results of the last transaction, in the first database; or NULL. */
+	struct version *seen, *written;
+};
+
+/* The next functions return an SQLite result code. An error that no fault explains is a finding, such as SQLITE_CORRUPT. */
+
+/* SQLITE_EMPTY: there is no such name. Call connection_close() in any case. */
+int connection_open(struct connection *c);
+void connection_close(struct connection *c);
+
+/* A read transaction; `is_thorough` adds `PRAGMA integrity_check`. SQLITE_EMPTY: a database has no tables. */
+int connection_read(struct connection *c, bool is_thorough);
+/* A write transaction, which is sometimes rolled back on purpose. SQLITE_EMPTY as above. */
+int connection_write(struct connection *c);
+/* Creates the tables in an empty database, as a new generation. */
+int connection_create(struct connection *c);
+/* A checkpoint, a VACUUM or another statement that changes no row. */
+int connection_maintain(struct connection *c);
+
+/* The file of a new database, in memory, as the first version of `g`. With NULL it belongs to no history. */
+struct bytes database_image(const struct database *d, struct generation *g, bool is_wal);
+
+#endif

@@ -1,0 +1,111 @@
+/* Processes on a simulated node, and their system calls on its mount.
+ *
+ * Paths are relative to the mount. Each call returns its result or -errno, and is made by a thread of a process. A call may
+ * never return: the process can be killed at its beginning or end, and the node can crash at any time.
+ */
+#ifndef TESTS_SIM_CLIENTS_SYS_H
+#define TESTS_SIM_CLIENTS_SYS_H
+
+#include "world/world.h"
+
+#define PATH_BYTES 96
+#define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
+#define ONE_OF(array) ((array)[sim_below(COUNT_OF(array))])
+
+/* ---- processes ---- */
+
+struct process; /* stays valid after its end */
+
+enum lock_style {
+	LOCKS_POSIX,
+	LOCKS_OFD,    /* its SQLite uses F_OFD_SETLK */
+	LOCKS_HIDDEN, /* POSIX locks, in a pid namespace that the daemon cannot see */
+};
+
+struct program {
+	const char *name;
+	void (*run)(void *arg);
+	void *arg;
+	enum lock_style locks;
+	bool spared; /* no random kill or stall hits it */
+};
+
+/* Runs `program` on `node`, and waits until it has exited, was killed, or its node has crashed. Returns true if it exited.
+ * Returns false at once if the node has no mount. */
+bool process_run(struct sim_node *node, const struct program *program);
+
+struct process *process_self(void); /* NULL in a thread of the daemon */
+struct sim_node *process_node(void);
+enum lock_style process_locks(void);
+/* A number that no other process has, and one for the calling thread's own use. */
+pid_t process_id(void);
+uint64_t *thread_word(void);
+
+/* Another thread of the calling process, which exits after its last thread. */
+void thread_start(void (*run)(void *arg), void *arg);
+/* SIGKILL for the calling process. */
+_Noreturn void process_die(void);
+/* Sleeps; a kill ends the sleep and the thread. */
+void process_sleep(uint64_t ns);
+/* A mutex between the threads of one process. `*held` is false at first. */
+void process_lock(bool *held);
+void process_unlock(bool *held);
+/* Two such mutexes of each process: SQLite's list of inodes, and the application's own. */
+enum process_mutex { MUTEX_VFS, MUTEX_APPLICATION, MUTEX_COUNT };
+bool *process_mutex(enum process_mutex which);
+
+/* ---- descriptors ---- */
+
+#define SYS_FD_FIRST 1000000
+
+int sys_open(const char *path, int flags, mode_t mode);
+int sys_close(int fd);
+int sys_dup(int fd);
+ssize_t sys_pread(int fd, void *buf, size_t len, uint64_t off);
+ssize_t sys_pwrite(int fd, const void *buf, size_t len, uint64_t off);
+int sys_ftruncate(int fd, uint64_t size);
+int sys_fsync(int fd);
+int sys_fstat(int fd, struct stat *st);
+int sys_fsetattr(int fd, const struct wrep_attr *attr);
+/* `command`: F_SETLK, F_GETLK, F_OFD_SETLK or F_OFD_GETLK. */
+int sys_lock(int fd, int command, struct flock *lock);
+/* A shared mapping of a -shm, as mmap(2) returns it. */
+void *sys_map(int fd, size_t len, uint64_t off);
+
+/* ---- names ---- */
+
+int sys_stat(const char *path, struct stat *st); /* does not follow a link */
+int sys_setattr(const char *path, const struct wrep_attr *attr);
+int sys_truncate(const char *path, uint64_t size);
+int sys_unlink(const char *path);
+int sys_rename(const char *from, const char *to, unsigned flags);
+int sys_mkdir(const char *path, mode_t mode);
+int sys_rmdir(const char *path);
+int sys_mkfifo(const char *path);
+int sys_symlink(const char *target, const char *path);
+int sys_readlink(const char *path, char target[WREP_LINK_MAX + 1]);
+int sys_setxattr(const char *path, const struct wrep_xattr_wish *wish);
+ssize_t sys_getxattr(const char *path, const char *name, char value[WREP_XATTR_ROOM]);
+ssize_t sys_listxattr(const char *path, char names[WREP_XATTR_ROOM]);
+
+#define LISTING_MAX 256
+struct listing {
+	unsigned count;
+	char names[LISTING_MAX][PATH_BYTES]; /* sorted */
+};
+int sys_list(const char *path, struct listing *out); /* "": the top */
+
+/* The version of a replicated file. -ENODATA: the file is this node's alone. */
+int sys_committed(const char *path, struct wrep_committed *out);
+
+/* ---- the control socket ---- */
+
+/* As wrep_quiesce() and wrep_quiesce_end(). */
+int sys_quiesce(unsigned patience_ms, unsigned lasts_ms, uint64_t *ticket);
+int sys_quiesce_end(uint64_t ticket);
+/* Revokes the handles of all applications on the node. */
+int sys_evict(void);
+/* Asks everything that `dqlitefs status` and `import` ask. Returns how many databases lag behind the log. */
+int sys_status(void);
+
+#endif

@@ -1,0 +1,647 @@
+/* System calls on the mount: descriptors, paths, and the kernel's locks around each request.
+ *
+ * The kernel locks a directory while a name in it changes, and a file while it is written, synced, removed or renamed.
+ * close(2) sends FLUSH, then drops the POSIX locks of the process. The last close also drops the OFD locks, and sends RELEASE
+ * without waiting for it.
+ */
+#include <assert.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+#include "clients/kernel.h"
+
+/* ---- open files ---- */
+
+struct open_file *file_new(struct inode *inode, int flags, bool is_own)
+{
+	struct open_file *f = sim_alloc(sizeof(*f));
+
+	*f = (struct open_file){.inode = inode, .flags = flags, .refs = 1, .is_own = is_own};
+	if (is_own)
+		TAILQ_INSERT_TAIL(&inode->mount->own_files, f, link);
+	return f;
+}
+
+void file_put(struct open_file *f)
+{
+	struct mount *m;
+
+	if (--f->refs || !f->inode)
+		return;
+	m = f->inode->mount;
+	locks_drop(f->inode, f);
+	if (f->is_own)
+		TAILQ_REMOVE(&m->own_files, f, link);
+	TAILQ_INSERT_TAIL(&m->closed_files, f, link);
+	sim_wake(&m->closed_files);
+}
+
+void files_release(void *mount)
+{
+	struct mount *m = mount;
+
+	for (;;) {
+		struct open_file *f = TAILQ_FIRST(&m->closed_files);
+
+		if (!f) {
+			sim_wait(&m->closed_files, SIM_NEVER);
+			continue;
+		}
+		if (sim_one_in(8))
+			sim_sleep(sim_below(sim_one_in(16) ? 10 * SIM_MS : 200 * SIM_US));
+		request_release(f);
+		inode_put(f->inode);
+		TAILQ_REMOVE(&m->closed_files, f, link);
+		f->inode = NULL;
+		if (!f->refs)
+			free(f);
+		sim_wake(&m->closed_files);
+	}
+}
+
+static ssize_t or_errno(ssize_t result)
+{
+	return result < 0 ? -errno : result;
+}
+
+ssize_t file_pread(struct open_file *f, void *buf, size_t len, uint64_t off)
+{
+	if (f->inode->is_shm)
+		return or_errno(pread(request_backing_fd(f), buf, len, (off_t)off));
+	return cache_read(f, buf, len, off);
+}
+
+ssize_t file_pwrite(struct open_file *f, const void *buf, size_t len, uint64_t off)
+{
+	ssize_t rv;
+
+	if ((f->flags & O_ACCMODE) == O_RDONLY)
+		return -EBADF;
+	if (f->inode->is_shm)
+		return or_errno(pwrite(request_backing_fd(f), buf, len, (off_t)off));
+	inode_lock(f->inode);
+	rv = cache_write(f, buf, len, off);
+	inode_unlock(f->inode);
+	return rv;
+}
+
+/* `f` may be NULL. */
+static int truncate_inode(struct inode *inode, struct open_file *f, uint64_t size)
+{
+	int rv;
+
+	inode_lock(inode);
+	inode->size_is_unstable = true;
+	rv = request_truncate(inode, f, size);
+	if (rv)
+		inode_invalidate(inode, 0, 0);
+	else
+		inode_set_size(inode, size);
+	inode->size_is_unstable = false;
+	inode_unlock(inode);
+	return rv;
+}
+
+int file_truncate(struct open_file *f, uint64_t size)
+{
+	return (f->flags & O_ACCMODE) == O_RDONLY ? -EINVAL : truncate_inode(f->inode, f, size);
+}
+
+static int setattr_inode(struct inode *inode, const struct wrep_attr *attr)
+{
+	int rv;
+
+	inode_lock(inode);
+	rv = request_setattr(inode, attr);
+	inode_forget_stat(inode);
+	inode_unlock(inode);
+	return rv;
+}
+
+static int file_close(struct process *p, struct open_file *f)
+{
+	int rv;
+
+	inode_lock(f->inode);
+	inode_unlock(f->inode);
+	rv = request_flush(f);
+	sim_trace("close inode %llu: %d", (unsigned long long)f->inode->number, rv);
+	locks_drop(f->inode, p);
+	file_put(f);
+	return rv;
+}
+
+/* /proc shows no descriptor any more when the first FLUSH is sent. */
+void files_close_all(struct process *p)
+{
+	struct open_file *files[PROCESS_FDS];
+
+	memcpy(files, p->fds, sizeof(files));
+	memset(p->fds, 0, sizeof(p->fds));
+	for (size_t i = 0; i < PROCESS_FDS; i++)
+		if (files[i])
+			file_close(p, files[i]);
+}
+
+/* ---- descriptors ---- */
+
+static int fd_new(struct open_file *f)
+{
+	struct process *p = process_self();
+	int i = 0;
+
+	while (p->fds[i])
+		if (++i == PROCESS_FDS)
+			sim_finding("a process has leaked descriptors");
+	p->fds[i] = f;
+	return SYS_FD_FIRST + i;
+}
+
+/* Begins a call on a descriptor. */
+static struct open_file *enter(int fd, enum step step)
+{
+	struct open_file *f;
+
+	process_step(step);
+	assert(fd >= SYS_FD_FIRST && fd < SYS_FD_FIRST + PROCESS_FDS);
+	f = process_self()->fds[fd - SYS_FD_FIRST];
+	assert(f);
+	return f;
+}
+
+/* Ends a call that may have committed something. */
+static int leave(int rv)
+{
+	process_step(STEP_DECISIVE);
+	return rv;
+}
+
+int sys_close(int fd)
+{
+	struct open_file *f = enter(fd, STEP_PLAIN);
+	struct process *p = process_self();
+
+	p->fds[fd - SYS_FD_FIRST] = NULL;
+	return file_close(p, f);
+}
+
+int sys_dup(int fd)
+{
+	struct open_file *f = enter(fd, STEP_PLAIN);
+
+	f->refs++;
+	return fd_new(f);
+}
+
+ssize_t sys_pread(int fd, void *buf, size_t len, uint64_t off)
+{
+	struct open_file *f = enter(fd, STEP_PLAIN);
+	const ssize_t rv = file_pread(f, buf, len, off);
+
+	if (rv < 0)
+		sim_trace("read inode %llu: %zd", (unsigned long long)f->inode->number, rv);
+	return rv;
+}
+
+ssize_t sys_pwrite(int fd, const void *buf, size_t len, uint64_t off)
+{
+	struct open_file *f = enter(fd, off ? STEP_PLAIN : STEP_DECISIVE);
+	const uint64_t began = sim_now();
+	const ssize_t rv = file_pwrite(f, buf, len, off);
+
+	sim_trace("write inode %llu, %zu bytes at %llu: %zd", (unsigned long long)f->inode->number,
+		  len, (unsigned long long)off, rv);
+	/* A write that has waited was probably a commit. */
+	process_step(sim_now() - began > 100 * SIM_US ? STEP_DECISIVE : STEP_PLAIN);
+	return rv;
+}
+
+int sys_ftruncate(int fd, uint64_t size)
+{
+	struct open_file *f = enter(fd, STEP_DECISIVE);
+	const int rv = file_truncate(f, size);
+
+	sim_trace("truncate inode %llu to %llu: %d", (unsigned long long)f->inode->number,
+		  (unsigned long long)size, rv);
+	return leave(rv);
+}
+
+int sys_fsync(int fd)
+{
+	struct open_file *f = enter(fd, STEP_DECISIVE);
+	int rv;
+
+	inode_lock(f->inode);
+	rv = request_sync(f);
+	inode_unlock(f->inode);
+	sim_trace("fsync inode %llu: %d", (unsigned long long)f->inode->number, rv);
+	return leave(rv);
+}
+
+int sys_fstat(int fd, struct stat *st)
+{
+	return inode_stat(enter(fd, STEP_PLAIN)->inode, false, st);
+}
+
+int sys_fsetattr(int fd, const struct wrep_attr *attr)
+{
+	return setattr_inode(enter(fd, STEP_PLAIN)->inode, attr);
+}
+
+int sys_lock(int fd, int command, struct flock *lock)
+{
+	static const char *const types[] =
+		{[F_RDLCK] = "read lock", [F_WRLCK] = "write lock", [F_UNLCK] = "unlock"};
+	struct open_file *f = enter(fd, STEP_PLAIN);
+	const int rv = lock_call(f, command, lock);
+
+	if (sim_tracing && sim_setting("trace-locks", 0))
+		sim_trace("%s of inode %llu, %lld bytes at %#llx: %d", types[lock->l_type],
+			  (unsigned long long)f->inode->number, (long long)lock->l_len,
+			  (long long)lock->l_start, rv);
+	return rv;
+}
+
+void *sys_map(int fd, size_t len, uint64_t off)
+{
+	return mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_SHARED,
+		    request_backing_fd(enter(fd, STEP_PLAIN)), (off_t)off);
+}
+
+/* ---- paths ---- */
+
+/* Gives a reference to the directory that `path` lies in. */
+static int place_of(const char *path, struct place *at)
+{
+	const char *slash = strrchr(path, '/');
+	char parent[PATH_BYTES];
+
+	snprintf(parent, sizeof(parent), "%.*s", slash ? (int)(slash - path) : 0, path);
+	*at = (struct place){.name = slash ? slash + 1 : path};
+	return request_directory(process_self()->mount, parent, &at->parent);
+}
+
+/* The directory is locked. Gives a reference, or NULL. */
+static int look_up(const struct place *at, struct inode **out, struct stat *st)
+{
+	int rv;
+
+	*out = NULL;
+	rv = request_lookup(at, out);
+	if (!rv)
+		rv = inode_stat(*out, true, st);
+	if (rv) {
+		inode_put(*out);
+		*out = NULL;
+	}
+	return rv;
+}
+
+static int resolve_once(const char *path, struct inode **out, struct stat *st)
+{
+	struct place at;
+	int rv = place_of(path, &at);
+
+	*out = NULL;
+	if (rv)
+		return rv;
+	inode_lock_shared(at.parent);
+	rv = look_up(&at, out, st);
+	inode_unlock(at.parent);
+	inode_put(at.parent);
+	return rv;
+}
+
+/* Begins a call on a path. Gives a reference, or NULL. The kernel walks a path once more after ESTALE. */
+static int resolve(const char *path, struct inode **out, struct stat *st)
+{
+	int rv;
+
+	process_step(STEP_PLAIN);
+	rv = resolve_once(path, out, st);
+	return rv == -ESTALE ? resolve_once(path, out, st) : rv;
+}
+
+static int open_inode(struct inode *inode, int flags, struct open_file **out)
+{
+	const unsigned moves = inode->moves;
+	int rv;
+
+	if (!inode->file)
+		return -EISDIR;
+	if (!(flags & O_TRUNC))
+		return request_open(inode, flags, moves, out);
+	inode_lock(inode);
+	rv = request_open(inode, flags, moves, out);
+	if (!rv)
+		inode_set_size(inode, 0);
+	inode_unlock(inode);
+	return rv;
+}
+
+static int open_once(const char *path, int flags, mode_t mode, struct open_file **out)
+{
+	struct inode *inode;
+	struct place at;
+	struct stat st;
+	int rv = place_of(path, &at);
+
+	if (rv)
+		return rv;
+	(flags & O_CREAT ? inode_lock : inode_lock_shared)(at.parent);
+	rv = look_up(&at, &inode, &st);
+	if (rv == -ENOENT && (flags & O_CREAT)) {
+		rv = request_create(&at, flags, mode, out);
+		if (!rv && (rv = inode_stat((*out)->inode, true, &st)))
+			file_put(*out);
+	}
+	inode_unlock(at.parent);
+	inode_put(at.parent);
+	if (inode && (flags & O_EXCL))
+		rv = -EEXIST;
+	else if (inode)
+		rv = S_ISLNK(st.st_mode) ? -ELOOP : open_inode(inode, flags & ~O_CREAT, out);
+	inode_put(inode);
+	return rv;
+}
+
+int sys_open(const char *path, int flags, mode_t mode)
+{
+	struct open_file *f = NULL;
+	int rv;
+
+	process_step(STEP_PLAIN);
+	rv = open_once(path, flags, mode, &f);
+	if (rv == -ESTALE)
+		rv = open_once(path, flags, mode, &f);
+	if (rv)
+		sim_trace("open %s with %#o: %d", path, (unsigned)flags, rv);
+	else
+		sim_trace("open %s with %#o: inode %llu", path, (unsigned)flags,
+			  (unsigned long long)f->inode->number);
+	if (!rv)
+		rv = fd_new(f);
+	process_step(STEP_PLAIN);
+	return rv;
+}
+
+/* Ends a call that resolve() began. */
+static ssize_t put(struct inode *inode, ssize_t rv)
+{
+	inode_put(inode);
+	return rv;
+}
+
+int sys_stat(const char *path, struct stat *st)
+{
+	struct inode *inode;
+	const int rv = resolve(path, &inode, st);
+
+	return put(inode, rv);
+}
+
+int sys_setattr(const char *path, const struct wrep_attr *attr)
+{
+	struct inode *inode;
+	int rv = resolve(path, &inode, &(struct stat){0});
+
+	rv = put(inode, rv ? rv : setattr_inode(inode, attr));
+	sim_trace("setattr %s: %d", path, rv);
+	return leave(rv);
+}
+
+int sys_truncate(const char *path, uint64_t size)
+{
+	struct inode *inode;
+	int rv = resolve(path, &inode, &(struct stat){0});
+
+	if (!rv)
+		rv = inode->file ? truncate_inode(inode, NULL, size) : -EISDIR;
+	sim_trace("truncate %s to %llu: %d", path, (unsigned long long)size, rv);
+	return leave(put(inode, rv));
+}
+
+int sys_readlink(const char *path, char target[WREP_LINK_MAX + 1])
+{
+	struct inode *inode;
+	const int rv = resolve(path, &inode, &(struct stat){0});
+
+	return put(inode, rv ? rv : request_readlink(inode, target));
+}
+
+int sys_setxattr(const char *path, const struct wrep_xattr_wish *wish)
+{
+	struct inode *inode;
+	int rv = resolve(path, &inode, &(struct stat){0});
+
+	if (!rv) {
+		inode_lock(inode);
+		rv = request_setxattr(inode, wish);
+		inode_unlock(inode);
+	}
+	sim_trace("setxattr %s: %d", path, rv);
+	return leave(put(inode, rv));
+}
+
+ssize_t sys_getxattr(const char *path, const char *name, char value[WREP_XATTR_ROOM])
+{
+	struct inode *inode;
+	const int rv = resolve(path, &inode, &(struct stat){0});
+
+	return put(inode, rv ? rv : request_getxattr(inode, name, value));
+}
+
+ssize_t sys_listxattr(const char *path, char names[WREP_XATTR_ROOM])
+{
+	return sys_getxattr(path, NULL, names);
+}
+
+int sys_committed(const char *path, struct wrep_committed *out)
+{
+	struct inode *inode;
+	const int rv = resolve(path, &inode, &(struct stat){0});
+
+	return put(inode, rv ? rv : request_committed(inode, out));
+}
+
+static int compare_names(const void *a, const void *b)
+{
+	return strcmp(a, b);
+}
+
+int sys_list(const char *path, struct listing *out)
+{
+	struct inode *dir;
+	int rv;
+
+	process_step(STEP_PLAIN);
+	rv = request_directory(process_self()->mount, path, &dir);
+	if (rv)
+		return rv;
+	inode_lock_shared(dir);
+	rv = request_list(dir, out);
+	inode_unlock(dir);
+	if (!rv)
+		qsort(out->names, out->count, sizeof(out->names[0]), compare_names);
+	return put(dir, rv);
+}
+
+/* ---- changes of names ---- */
+
+enum name_change { UNLINK, RMDIR, MKDIR, MKFIFO, SYMLINK };
+
+struct name_call {
+	enum name_change change;
+	const char *path;
+	mode_t mode;
+	const char *target;
+};
+
+static int remove_name(const struct place *at, struct inode *victim, bool is_rmdir)
+{
+	int rv;
+
+	if (is_rmdir != !victim->file)
+		return is_rmdir ? -ENOTDIR : -EISDIR;
+	inode_lock(victim);
+	rv = is_rmdir ? request_rmdir(at) : request_unlink(at);
+	if (!rv)
+		inode_forget_stat(victim);
+	inode_unlock(victim);
+	return rv;
+}
+
+static int add_name(const struct place *at, const struct name_call *call)
+{
+	if (call->change == MKDIR)
+		return request_mkdir(at, call->mode);
+	return call->change == MKFIFO ? request_mkfifo(at) : request_symlink(at, call->target);
+}
+
+static int change_name(const struct name_call *call)
+{
+	static const char *const words[] = {"unlink", "rmdir", "mkdir", "mkfifo", "symlink"};
+	struct inode *inode;
+	struct place at;
+	int rv;
+
+	process_step(STEP_DECISIVE);
+	rv = place_of(call->path, &at);
+	if (rv)
+		return rv;
+	inode_lock(at.parent);
+	rv = look_up(&at, &inode, &(struct stat){0});
+	if (call->change == UNLINK || call->change == RMDIR)
+		rv = rv ? rv : remove_name(&at, inode, call->change == RMDIR);
+	else
+		rv = rv == -ENOENT ? add_name(&at, call) : rv ? rv : -EEXIST;
+	inode_unlock(at.parent);
+	inode_put(at.parent);
+	sim_trace("%s %s: %d", words[call->change], call->path, rv);
+	return leave(put(inode, rv));
+}
+
+int sys_unlink(const char *path)
+{
+	return change_name(&(struct name_call){.change = UNLINK, .path = path});
+}
+
+int sys_rmdir(const char *path)
+{
+	return change_name(&(struct name_call){.change = RMDIR, .path = path});
+}
+
+int sys_mkdir(const char *path, mode_t mode)
+{
+	return change_name(&(struct name_call){.change = MKDIR, .path = path, .mode = mode});
+}
+
+int sys_mkfifo(const char *path)
+{
+	return change_name(&(struct name_call){.change = MKFIFO, .path = path});
+}
+
+int sys_symlink(const char *target, const char *path)
+{
+	return change_name(&(struct name_call){.change = SYMLINK, .path = path, .target = target});
+}
+
+/* Locks two inodes in the order of their numbers; the top directory has the lowest. `b` may be NULL, or `a`. */
+static void lock_two(struct inode *a, struct inode *b)
+{
+	if (b && b->number < a->number)
+		inode_lock(b);
+	inode_lock(a);
+	if (b && b->number > a->number)
+		inode_lock(b);
+}
+
+static void unlock_two(struct inode *a, struct inode *b)
+{
+	inode_unlock(a);
+	if (b && b != a)
+		inode_unlock(b);
+}
+
+/* vfs_rename()'s own checks. `victim` may be NULL. */
+static int rename_refusal(const struct inode *moved, const struct inode *victim, unsigned flags)
+{
+	if (!victim)
+		return 0;
+	if (flags & RENAME_NOREPLACE)
+		return -EEXIST;
+	if (!moved->file != !victim->file)
+		return moved->file ? -EISDIR : -ENOTDIR;
+	return 0;
+}
+
+/* Both directories are locked. */
+static int rename_locked(const struct place *from, const struct place *to, unsigned flags)
+{
+	struct inode *moved, *victim = NULL;
+	struct stat st;
+	int rv = look_up(from, &moved, &st);
+
+	if (rv)
+		return rv;
+	rv = look_up(to, &victim, &st);
+	if (!rv || rv == -ENOENT)
+		rv = rename_refusal(moved, victim, flags);
+	if (!rv && moved == to->parent)
+		rv = -EINVAL;
+	if (!rv && victim == from->parent)
+		rv = -ENOTEMPTY;
+	if (!rv && moved != victim) {
+		lock_two(moved, victim);
+		rv = request_rename(from, to, flags);
+		inode_forget_stat(moved);
+		if (victim)
+			inode_forget_stat(victim);
+		unlock_two(moved, victim);
+	}
+	inode_put(victim);
+	return put(moved, rv);
+}
+
+int sys_rename(const char *from_path, const char *to_path, unsigned flags)
+{
+	struct place from, to;
+	int rv;
+
+	process_step(STEP_DECISIVE);
+	rv = place_of(from_path, &from);
+	if (rv)
+		return rv;
+	rv = place_of(to_path, &to);
+	if (!rv) {
+		lock_two(from.parent, to.parent);
+		rv = rename_locked(&from, &to, flags);
+		unlock_two(from.parent, to.parent);
+		inode_put(to.parent);
+	}
+	sim_trace("rename %s to %s: %d", from_path, to_path, rv);
+	return leave(put(from.parent, rv));
+}

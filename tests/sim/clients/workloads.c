@@ -1,0 +1,173 @@
+/* Chooses the workloads of a seed, drives their roles, and ends them. */
+#include "clients/workloads.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include "clients/invariants.h"
+#include "clients/sqlite_os.h"
+
+#define PROGRESS_NS (120 * SIM_S)
+
+static const struct workload *const workloads[] = {
+	&databases_workload, &huge_workload,	&imports_workload,
+	&trees_workload,     &publish_workload, &ledger_workload,
+	&locals_workload,    &browser_workload, &operator_workload,
+};
+
+static bool is_chosen[COUNT_OF(workloads)];
+static struct wrep_config rules;
+static unsigned roles;
+static bool are_ending;
+
+void workloads_configure(struct wrep_config *config)
+{
+	config->replicates_files = rules.replicates_files;
+	config->all_local = rules.all_local;
+	config->reader_limit_ms = rules.reader_limit_ms;
+	config->max_transaction_bytes = rules.max_transaction_bytes;
+}
+
+bool workloads_replicate_files(void)
+{
+	return rules.replicates_files;
+}
+
+bool workloads_are_ending(void)
+{
+	return are_ending;
+}
+
+/* ---- roles ---- */
+
+struct role {
+	struct program program;
+	uint64_t pause_ns;
+	unsigned leader_percent;
+};
+
+static void role_main(void *arg)
+{
+	const struct role *role = arg;
+
+	while (!are_ending) {
+		struct sim_node *node = sim_below(100) < role->leader_percent
+						? sim_leader()
+						: &sim_nodes[sim_below(sim_node_count)];
+
+		if (node && node->wrep) {
+			process_run(node, &role->program);
+			sim_sleep(sim_below(role->pause_ns));
+		} else {
+			sim_sleep(sim_below(50 * SIM_MS));
+		}
+	}
+	roles--;
+	sim_wake(&roles);
+}
+
+void role_start(const struct program *program, uint64_t pause_ns, unsigned leader_percent)
+{
+	struct role *role = sim_alloc(sizeof(*role));
+
+	*role = (struct role){*program, pause_ns, leader_percent};
+	roles++;
+	sim_spawn(NULL, program->name, role_main, role);
+}
+
+/* ---- the end ---- */
+
+const char *missing(const char *format, ...)
+{
+	static char text[1024];
+	va_list args;
+
+	va_start(args, format);
+	vsnprintf(text, sizeof(text), format, args);
+	va_end(args);
+	return text;
+}
+
+struct attempt {
+	attempt_fn *run;
+	void *arg;
+	const char *missing;
+};
+
+static void attempt_main(void *arg)
+{
+	struct attempt *a = arg;
+
+	a->missing = a->run(a->arg);
+}
+
+/* `node` NULL: on the leader. */
+static void eventually(struct sim_node *node, attempt_fn *run, void *arg)
+{
+	const uint64_t until = sim_now() + PROGRESS_NS;
+
+	for (uint64_t pause_ns = 10 * SIM_MS;; pause_ns += pause_ns / 2) {
+		struct sim_node *where = node ? node : sim_leader();
+		struct attempt a = {run, arg, "no node serves the request"};
+
+		if (where)
+			process_run(where,
+				    &(struct program){"check", attempt_main, &a, .spared = true});
+		if (!a.missing)
+			return;
+		sim_trace("not yet: %s", a.missing);
+		if (sim_now() > until)
+			sim_finding("two minutes after the faults, on node %d: %s",
+				    where ? (int)where->index : -1, a.missing);
+		sim_sleep(pause_ns);
+	}
+}
+
+void eventually_on_leader(attempt_fn *attempt, void *arg)
+{
+	eventually(NULL, attempt, arg);
+}
+
+void eventually_on_each_node(attempt_fn *attempt, void *arg)
+{
+	for (unsigned i = 0; i < sim_node_count; i++)
+		if (sim_nodes[i].wrep)
+			eventually(&sim_nodes[i], attempt, arg);
+}
+
+void clients_finish(void)
+{
+	const uint64_t until = sim_now() + PROGRESS_NS;
+
+	are_ending = true;
+	while (roles)
+		if (sim_wait(&roles, until) && roles)
+			sim_finding("two minutes after the faults, %u programs still hang", roles);
+	for (size_t i = 0; i < COUNT_OF(workloads); i++)
+		if (is_chosen[i] && workloads[i]->finish)
+			workloads[i]->finish();
+	compare_nodes();
+}
+
+/* ---- the beginning ---- */
+
+void clients_begin(void)
+{
+	static const uint64_t reader_limits_ms[] = {50, 300, 1500, 0};
+	const bool runs_others = sim_setting("others", 1);
+
+	sqlite_os_init();
+	invariants_begin();
+	rules.replicates_files = sim_setting("files", !sim_one_in(10));
+	rules.all_local = !rules.replicates_files && sim_one_in(2);
+	rules.reader_limit_ms = ONE_OF(reader_limits_ms);
+	for (size_t i = 0; i < COUNT_OF(workloads); i++) {
+		const struct workload *w = workloads[i];
+
+		is_chosen[i] = sim_setting(w->name, sim_below(100) < w->percent && runs_others) &&
+			       (rules.replicates_files || !w->needs_files);
+		if (!is_chosen[i])
+			continue;
+		sim_trace("workload %s", w->name);
+		w->begin();
+	}
+}

@@ -1,0 +1,72 @@
+/* The workloads, and what they share.
+ *
+ * Each seed runs a random choice of them, so that some seeds concentrate on one kind of work. `--set NAME=1` or `=0` forces a
+ * workload on or off, and `--set others=0` switches off those that are not named.
+ */
+#ifndef TESTS_SIM_CLIENTS_WORKLOADS_H
+#define TESTS_SIM_CLIENTS_WORKLOADS_H
+
+#include "clients/sys.h"
+
+/* walrepl streams a transaction of more bytes while it is written. */
+#define HUGE_BYTES (16u << 20)
+
+struct workload {
+	const char *name;
+	unsigned percent; /* of the seeds that run it */
+	bool needs_files; /* regular files must be replicated */
+	void (*begin)(void);
+	/* Once the faults and all roles have ended: check the result, and show that the work can go on. May be NULL. */
+	void (*finish)(void);
+};
+
+extern const struct workload databases_workload, huge_workload, imports_workload, trees_workload,
+	publish_workload, ledger_workload, locals_workload, browser_workload, operator_workload;
+
+/* The seed's rules for names and sizes, which are the same on all nodes. */
+void workloads_configure(struct wrep_config *config);
+bool workloads_replicate_files(void);
+
+/* ---- roles ---- */
+
+/* Runs `program` again and again, one process at a time, until the workloads end. It pauses for up to `pause_ns` in between.
+ * `leader_percent` of the processes start on the leader, and the others on any node. */
+void role_start(const struct program *program, uint64_t pause_ns, unsigned leader_percent);
+/* Programs return soon once this is true. */
+bool workloads_are_ending(void);
+
+/* ---- the end of a run ---- */
+
+/* An attempt returns NULL once it has succeeded, and otherwise what is missing. It runs as a process. */
+typedef const char *attempt_fn(void *arg);
+/* Repeats `attempt` until it succeeds. A finding if that takes two minutes. */
+void eventually_on_leader(attempt_fn *attempt, void *arg);
+void eventually_on_each_node(attempt_fn *attempt, void *arg);
+/* Formats the result of an attempt. The text lasts until the next call. */
+const char *missing(const char *format, ...) SIM_PRINTF(1);
+
+/* All nodes must come to show the same names, attributes and contents. */
+void compare_nodes(void);
+
+/* ---- contents ---- */
+
+struct bytes {
+	uint8_t *data; /* to be freed; never NULL */
+	size_t len;
+};
+
+/* Bytes that follow from `seed`. The first eight are ~seed. */
+struct bytes bytes_pattern(uint64_t seed, size_t len);
+struct bytes bytes_copy(const void *data, size_t len);
+bool bytes_are_equal(struct bytes a, struct bytes b);
+bool bytes_are_database(struct bytes b);
+
+/* Writes all of `content` at `off`, in pieces of a random size. 0 or -errno. */
+int write_all(int fd, struct bytes content, uint64_t off);
+/* Reads a whole file. 0 or -errno; `out` is set only with 0. */
+int read_file(const char *path, struct bytes *out);
+/* Writes a file as cp does, sometimes with its times or an fsync. 0 or -errno. `*written`, unless NULL, is set to
+ * whether the open and all writes succeeded. */
+int copy_file(const char *path, struct bytes content, bool *written);
+
+#endif
