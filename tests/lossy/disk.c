@@ -616,7 +616,7 @@ static void set_attributes(struct inode *i, const struct disk_op *op)
 	if (op->flags & DISK_SET_GID)
 		i->attr.gid = op->gid;
 	if (op->flags & DISK_SET_MTIME)
-		i->mtime = (struct timespec){.tv_sec = op->mtime_s};
+		i->mtime = (struct timespec){.tv_sec = op->mtime_s, .tv_nsec = op->mtime_ns};
 }
 
 static uint64_t create(struct disk *d, const struct disk_op *op)

@@ -48,6 +48,7 @@ struct disk_op {
 	char name[DISK_NAME_MAX + 1], name2[DISK_NAME_MAX + 1];
 	uint32_t mode, uid, gid, flags;
 	int64_t mtime_s;
+	uint32_t mtime_ns;
 	uint64_t off, len;
 	const uint8_t *data; /* NULL: zeros */
 };

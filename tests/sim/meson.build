@@ -22,3 +22,17 @@ foreach part : ['world', 'clients']
     subdir(part)
   endif
 endforeach
+
+world_link_args = []
+foreach name : world_wraps
+  world_link_args += '-Wl,--wrap=' + name
+endforeach
+
+# The applications are in clients/.
+if import('fs').exists('clients/meson.build')
+  executable('dqlitefs-world', world_sources,
+    include_directories: include_directories('.', '..'),
+    dependencies: [raftlog_inside, walrepl_inside, threads],
+    link_args: world_link_args,
+    export_dynamic: true) # names in call stacks
+endif

@@ -81,7 +81,8 @@ bool sim_is_alive(const struct sim_fiber *fiber);
 void sim_join(struct sim_fiber *fiber);
 
 struct sim_fiber *sim_self(void);
-pid_t sim_fiber_tid(const struct sim_fiber *fiber); /* what gettid() returns; from 1000 on, never reused */
+pid_t sim_fiber_tid(
+	const struct sim_fiber *fiber); /* what gettid() returns; from 1000 on, never reused */
 struct sim_node *sim_fiber_node(const struct sim_fiber *fiber);
 void **sim_fiber_data(struct sim_fiber *fiber); /* one pointer for the clients; NULL at first */
 
@@ -129,8 +130,9 @@ void *sim_fd_object(int fd);
 struct sim_node {
 	unsigned index;
 	uint64_t id;
-	unsigned life;	   /* grows with each start of the daemon */
-	struct wrep *wrep; /* set from clients_node_up() until clients_node_stopped() returns or a crash */
+	unsigned life; /* grows with each start of the daemon */
+	struct wrep *
+		wrep; /* set from clients_node_up() until clients_node_stopped() returns or a crash */
 	/* Since when, by sim_now(), its disk has misbehaved; 0: never. Reset by a wipe. */
 	uint64_t full_since, failed_since, flipped_since;
 	void *clients; /* theirs */

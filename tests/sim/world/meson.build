@@ -1,0 +1,51 @@
+# The machines beneath the replicas, their faults, and the program itself.
+
+world_sources += files(
+  '../../lossy/disk.c',
+  'afterlife.c',
+  'archive.c',
+  'context.c',
+  'descriptor.c',
+  'fiber.c',
+  'files.c',
+  'fortified.c',
+  'inventory.c',
+  'main.c',
+  'memory.c',
+  'nemesis.c',
+  'net.c',
+  'node.c',
+  'operator.c',
+  'paths.c',
+  'plants.c',
+  'report.c',
+  'ring.c',
+  'run.c',
+  'threads.c',
+  'volume.c',
+  'witness.c',
+)
+
+# A system call that walrepl or raftlog newly makes must be simulated and listed here. Otherwise it fails: no simulated
+# descriptor or path exists on the real machine.
+world_wraps += [
+  '__open64_2', '__openat64_2', '__poll_chk', '__pread64_chk', '__read_chk', '__readlinkat_chk', '__recv_chk',
+  'accept4', 'access', 'aligned_alloc', 'asprintf', 'calloc', 'clock_gettime', 'close', 'closedir', 'connect',
+  'dirfd', 'dup', 'epoll_create1', 'epoll_ctl', 'epoll_wait', 'eventfd', 'faccessat', 'fallocate64', 'fchmod',
+  'fchmodat', 'fchown', 'fchownat', 'fcntl64', 'fdatasync', 'fdopendir', 'free', 'freeaddrinfo', 'fstat64',
+  'fstatat64', 'fstatfs64', 'fstatvfs64', 'fsync', 'ftruncate64', 'futimens', 'getaddrinfo', 'geteuid',
+  'getpeername', 'getrandom', 'getrlimit64', 'getsockname', 'getsockopt', 'gettid', 'gettimeofday', 'ioctl',
+  'lseek64', 'lstat64', 'malloc', 'malloc_trim', 'memfd_create', 'mkdir', 'mkdirat', 'mknodat', 'mmap64',
+  'munmap', 'nanosleep', 'open64', 'openat64', 'opendir', 'poll', 'posix_fadvise64', 'posix_fallocate64',
+  'prctl', 'pread64', 'pthread_cond_broadcast', 'pthread_cond_clockwait', 'pthread_cond_signal',
+  'pthread_cond_wait', 'pthread_create', 'pthread_detach', 'pthread_join', 'pthread_mutex_destroy',
+  'pthread_mutex_lock', 'pthread_mutex_trylock', 'pthread_mutex_unlock', 'pthread_rwlock_rdlock',
+  'pthread_rwlock_unlock', 'pthread_rwlock_wrlock', 'pthread_self', 'pthread_setname_np', 'pwrite64',
+  'pwritev64v2', 'raft_step', 'read', 'readdir64', 'readlinkat', 'realloc', 'reallocarray', 'recv', 'rename',
+  'renameat', 'renameat2', 'rewinddir', 'rlog_buf_unref', 'rlog_install', 'rlog_log_create', 'rlog_open', 'rlog_snapshot',
+  'rlog_uring_close', 'rlog_uring_complete', 'rlog_uring_enter', 'rlog_uring_open', 'rlog_uring_queue',
+  'rlog_uring_submit', 'rmdir', 'sched_setscheduler', 'send', 'sendfile64', 'sendmsg', 'setpriority',
+  'setsockopt', 'shutdown', 'socket', 'socketpair', 'stat64', 'statx', 'strdup', 'strndup', 'symlinkat',
+  'sync_file_range', 'time', 'timer_create', 'timer_delete', 'timer_settime', 'unlinkat', 'usleep',
+  'utimensat', 'wrep_fetch_wanted', 'wrep_queue_push', 'write',
+]

@@ -1,0 +1,283 @@
+/* Each run has a random subset of the faults. A run with all of them makes too little progress to get far, and some
+ * mistakes show only while one kind of fault is absent (Groce et al., "Swarm Testing", 2012). */
+#include "world/nemesis.h"
+
+#include <inttypes.h>
+#include "lossy/disk.h"
+#include "world/net.h"
+#include "world/node.h"
+
+#define TROUBLE_S 10
+#define ALL_CALLS ((1u << SIM_CALL_KINDS) - 1)
+#define MIB (1u << 20)
+
+static uint64_t trouble_until, pause_ns;
+static bool aims_crashes;
+static struct sim_timer space_timers[SIM_NODES_MAX];
+
+bool sim_in_trouble(void)
+{
+	return sim_now() < trouble_until;
+}
+
+bool sim_nemesis_chooses(const char *name, unsigned percent)
+{
+	const bool drawn = sim_below(100) < percent;
+	const bool chosen = sim_setting(name, drawn && sim_setting("faults", 1));
+
+	if (chosen)
+		sim_trace("world: this run has %s", name);
+	return chosen;
+}
+
+/* Mostly short, sometimes several election timeouts, and never beyond the end of the trouble. */
+static uint64_t some_time_from_now(void)
+{
+	const uint64_t until = sim_now() + sim_below(sim_one_in(3) ? 4 * SIM_S : SIM_S);
+
+	return until < trouble_until ? until : trouble_until;
+}
+
+static uint64_t ms_until(uint64_t until)
+{
+	return until > sim_now() ? (until - sim_now()) / SIM_MS : 0;
+}
+
+uint64_t sim_nemesis_downtime(void)
+{
+	const uint64_t until = sim_one_in(3) ? 0 : some_time_from_now();
+
+	return 20 * SIM_MS + (until > sim_now() ? until - sim_now() : 0);
+}
+
+static enum sim_crash some_crash(void)
+{
+	return sim_one_in(3) ? SIM_KILL : SIM_POWER_CUT;
+}
+
+/* ---- processes ---- */
+
+static void crash(struct sim_node *node)
+{
+	sim_node_crash(node, some_crash());
+}
+
+static void crash_at_step(struct sim_node *node)
+{
+	sim_after_steps(node, sim_between(1, sim_one_in(2) ? 300 : 20000), crash);
+}
+
+static struct sim_trap some_trap(void)
+{
+	if (sim_one_in(3))
+		return (struct sim_trap){sim_between(1, 200), ALL_CALLS};
+	return (struct sim_trap){sim_between(1, 12), 1u << sim_below(SIM_CALL_KINDS)};
+}
+
+static void crash_at_disk_call(struct sim_node *node)
+{
+	sim_machines[node->index].crash_trap = some_trap();
+	sim_machines[node->index].crash_how = some_crash();
+}
+
+static void crash_all(struct sim_node *node)
+{
+	const enum sim_crash how = some_crash();
+
+	for (unsigned i = 0; i < sim_node_count; i++)
+		sim_node_crash(&sim_nodes[i], how);
+}
+
+static void stop(struct sim_node *node)
+{
+	sim_node_stop(node);
+	if (aims_crashes && sim_one_in(4))
+		crash_at_disk_call(node);
+}
+
+static void freeze(struct sim_node *node)
+{
+	const uint64_t until = some_time_from_now();
+
+	sim_trace("world: node %u stands still for %" PRIu64 " ms", node->index,
+		  ms_until(until));
+	sim_freeze(node, until);
+}
+
+void sim_nemesis_node_starts(struct sim_node *node)
+{
+	if (aims_crashes && node->life > 1 && sim_one_in(4))
+		crash_at_disk_call(node);
+}
+
+void sim_nemesis_node_fetches(struct sim_node *node)
+{
+	if (aims_crashes && sim_one_in(3))
+		crash_at_disk_call(node);
+}
+
+/* ---- disks ---- */
+
+static void free_space(struct sim_timer *timer)
+{
+	const unsigned index = (unsigned)(timer - space_timers);
+
+	sim_trace("world: the disk of node %u has space again", index);
+	disk_limit(sim_machines[index].data.disk, UINT64_MAX);
+}
+
+/* The daemon leaves the last 4 MiB alone, so amounts on both sides of that matter. */
+static void fill_disk(struct sim_node *node)
+{
+	struct disk *disk = sim_machines[node->index].data.disk;
+	const uint64_t left = sim_one_in(3) ? 0 : sim_below(sim_one_in(2) ? MIB / 8 : 6 * MIB);
+
+	sim_trace("world: the disk of node %u has %" PRIu64 " bytes left", node->index, left);
+	disk_limit(disk, disk_used(disk) + left + DISK_BLOCK * !disk_used(disk));
+	if (!node->full_since)
+		node->full_since = sim_now();
+	space_timers[node->index].fire = free_space;
+	sim_timer_set(&space_timers[node->index], some_time_from_now());
+}
+
+static void fail_call(struct sim_node *node)
+{
+	sim_machines[node->index].error_trap = some_trap();
+}
+
+static void hang_disk(struct sim_node *node)
+{
+	struct sim_machine *m = &sim_machines[node->index];
+
+	m->hung_until = some_time_from_now();
+	sim_daemons[node->index].disk_has_hung = true;
+	sim_trace("world: the disk of node %u hangs for %" PRIu64 " ms", node->index,
+		  ms_until(m->hung_until));
+}
+
+/* ---- the network ---- */
+
+static void cut(unsigned from, unsigned to, uint64_t until)
+{
+	sim_trace("world: nothing gets from node %u to node %u for %" PRIu64 " ms", from, to,
+		  ms_until(until));
+	sim_routes[from][to].cut_until = until;
+}
+
+/* The node alone, or with some others; in both directions, or in one. */
+static void split(struct sim_node *node)
+{
+	const uint64_t until = some_time_from_now();
+	const uint64_t side = 1u << node->index | (sim_one_in(2) ? sim_random() : 0);
+	const unsigned directions = sim_one_in(4) ? (unsigned)sim_between(1, 2) : 3;
+
+	for (unsigned a = 0; a < sim_node_count; a++)
+		for (unsigned b = 0; b < sim_node_count && side >> a & 1; b++) {
+			if (directions & 1 && !(side >> b & 1))
+				cut(a, b, until);
+			if (directions & 2 && !(side >> b & 1))
+				cut(b, a, until);
+		}
+}
+
+/* Two nodes lose each other, and both still reach the rest. */
+static void cut_pair(struct sim_node *node)
+{
+	const unsigned other = (unsigned)sim_below(sim_node_count);
+	const uint64_t until = some_time_from_now();
+
+	if (other == node->index)
+		return;
+	cut(node->index, other, until);
+	cut(other, node->index, until);
+}
+
+static void degrade(struct sim_node *node)
+{
+	const uint64_t until = some_time_from_now(), extra_ns = sim_between(SIM_MS, 300 * SIM_MS);
+
+	sim_trace("world: the network of node %u is slow and lossy for %" PRIu64 " ms", node->index,
+		  ms_until(until));
+	for (unsigned i = 0; i < sim_node_count; i++) {
+		struct sim_route *out = &sim_routes[node->index][i],
+				 *in = &sim_routes[i][node->index];
+
+		if (i == node->index)
+			continue;
+		out->poor_until = in->poor_until = until;
+		out->extra_ns = in->extra_ns = extra_ns;
+	}
+}
+
+static void reset_connection(struct sim_node *node)
+{
+	sim_trace("world: a connection of node %u is reset", node->index);
+	sim_net_reset_one(&sim_machines[node->index]);
+}
+
+/* ---- the choice ---- */
+
+static struct fault {
+	const char *name, *counter;
+	void (*strike)(struct sim_node *node);
+	unsigned percent; /* of the runs */
+	unsigned weight;
+} faults[] = {
+	{"crashes", "faults: crash at a step", crash_at_step, 60, 3},
+	{"disk-crashes", "faults: crash at a disk call", crash_at_disk_call, 60, 4},
+	{"blackouts", "faults: crash of all nodes", crash_all, 40, 1},
+	{"stops", "faults: orderly stop", stop, 40, 2},
+	{"freezes", "faults: frozen node", freeze, 30, 2},
+	{"full-disks", "faults: full disk", fill_disk, 30, 3},
+	{"disk-errors", "faults: failing call", fail_call, 25, 4},
+	{"hung-disks", "faults: hung disk", hang_disk, 20, 2},
+	{"splits", "faults: partition", split, 55, 4},
+	{"cuts", "faults: cut between two nodes", cut_pair, 25, 2},
+	{"losses", "faults: lossy network", degrade, 30, 2},
+	{"resets", "faults: reset connection", reset_connection, 30, 3},
+};
+
+#define FAULT_COUNT (sizeof faults / sizeof *faults)
+
+void sim_nemesis_begin(void)
+{
+	trouble_until = sim_setting("seconds", TROUBLE_S) * SIM_S;
+	pause_ns = (400 * SIM_MS) << sim_below(4);
+	for (size_t i = 0; i < FAULT_COUNT; i++) {
+		if (!sim_nemesis_chooses(faults[i].name, faults[i].percent))
+			faults[i].weight = 0;
+		else if (faults[i].strike == crash_at_disk_call)
+			aims_crashes = true;
+	}
+}
+
+static void strike(void)
+{
+	struct sim_node *node = sim_one_in(2) ? sim_leader() : NULL;
+	const struct fault *chosen = NULL;
+	unsigned total = 0;
+
+	for (size_t i = 0; i < FAULT_COUNT; i++) {
+		total += faults[i].weight;
+		if (sim_below(total) < faults[i].weight)
+			chosen = &faults[i];
+	}
+	if (!chosen)
+		return;
+	sim_count(chosen->counter);
+	chosen->strike(node ? node : &sim_nodes[sim_below(sim_node_count)]);
+}
+
+void sim_nemesis_run(void)
+{
+	for (;;) {
+		/* Sometimes the next fault comes while the cluster reacts to this one. */
+		const uint64_t at = sim_now() + sim_below(sim_one_in(5) ? 30 * SIM_MS : pause_ns);
+
+		sim_block(NULL, at < trouble_until ? at : trouble_until);
+		if (!sim_in_trouble())
+			break;
+		strike();
+	}
+	sim_trace("world: the faults stop");
+}

@@ -1,0 +1,30 @@
+/* TCP between the machines. Machine N has the address 10.0.0.(N+1) and the name nodeN. No real socket is ever opened. */
+#ifndef TESTS_SIM_NET_H
+#define TESTS_SIM_NET_H
+
+#include "world/machine.h"
+
+/* One direction between two machines. */
+struct sim_route {
+	uint64_t cut_until;  /* every packet is lost */
+	uint64_t poor_until; /* some are, and all are late by up to `extra_ns` */
+	uint64_t extra_ns;
+};
+
+extern struct sim_route sim_routes[SIM_NODES_MAX][SIM_NODES_MAX]; /* from, to */
+
+/* Chooses the latency and the size of the buffers. */
+void sim_net_begin(void);
+
+/* A descriptor of the caller's daemon that listens at `port`. */
+int sim_net_listen(uint16_t port);
+
+/* Resets one of the machine's connections, as a firewall might. */
+void sim_net_reset_one(const struct sim_machine *m);
+/* The machine forgets its connections without a word. Call it before its descriptors are closed. */
+void sim_net_power_cut(const struct sim_machine *m);
+
+unsigned sim_socket_readiness(const struct sim_socket *s); /* as poll(2) reports it */
+void sim_socket_close(struct sim_socket *s);
+
+#endif

@@ -1,0 +1,205 @@
+/* Checked at every step:
+ *
+ *  - A term has at most one leader.
+ *  - All nodes deliver the same entry at an index, in order and without gaps.
+ *  - No node finds a database damaged unless its disk has flipped a bit or failed a call. Otherwise the repair from
+ *    another node would hide every mistake in what a crash leaves behind.
+ */
+#include "world/witness.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+#include <xxhash.h>
+#include "log/open.h"
+#include "repair/fetch.h"
+#include "world/nemesis.h"
+#include "world/node.h"
+#include "world/plants.h"
+
+struct entry {
+	uint64_t term, hash; /* term 0: none was delivered */
+};
+
+static struct entry *entries; /* by index */
+static uint64_t entry_room, last_index;
+static uint64_t *leaders, leader_room; /* by term */
+static bool has_left;
+
+static struct {
+	struct rlog_callbacks product;
+	uint64_t delivered;
+	bool may_jump; /* to behind a snapshot */
+} of_node[SIM_NODES_MAX];
+
+/* Makes an array reach `index`, with zeros. */
+static void *reach(void *array, uint64_t *room, uint64_t index, size_t size)
+{
+	const uint64_t former = *room;
+
+	if (index < former)
+		return array;
+	*room = 2 * index + 64;
+	array = sim_realloc(array, *room * size);
+	memset((char *)array + former * size, 0, (*room - former) * size);
+	return array;
+}
+
+void sim_witness_view(const struct sim_node *node, const struct rlog_view *view)
+{
+	/* A follower that has voted still names the leader of the term before. */
+	if (view->role != RLOG_LEADER || has_left)
+		return;
+	leaders = reach(leaders, &leader_room, view->term, sizeof *leaders);
+	if (!leaders[view->term]) {
+		leaders[view->term] = view->leader_id;
+		sim_count("raft: terms with a leader");
+	}
+	if (leaders[view->term] != view->leader_id)
+		sim_finding("term %" PRIu64 " has two leaders: %08" PRIx64 " and %08" PRIx64,
+			    view->term, leaders[view->term], view->leader_id);
+}
+
+void sim_witness_read(const struct rlog_kept *entry)
+{
+	const struct entry seen = {entry->term, XXH3_64bits(entry->bytes, entry->len)};
+	struct entry *known;
+
+	entries = reach(entries, &entry_room, entry->index, sizeof *entries);
+	known = &entries[entry->index];
+	if (!known->term) {
+		*known = seen;
+		sim_count("raft: entries committed");
+	}
+	if (known->term != seen.term || known->hash != seen.hash)
+		sim_finding("two different entries were committed at index %" PRIu64
+			    ", of terms %" PRIu64 " and %" PRIu64,
+			    entry->index, known->term, seen.term);
+	if (entry->index > last_index)
+		last_index = entry->index;
+}
+
+uint64_t sim_witness_last(void)
+{
+	return last_index;
+}
+
+void sim_witness_leave(void)
+{
+	has_left = true;
+}
+
+static void check_order(unsigned node, uint64_t index)
+{
+	const uint64_t before = of_node[node].delivered;
+
+	if (of_node[node].may_jump)
+		return;
+	if (index <= before)
+		sim_finding("entry %" PRIu64 " is delivered after entry %" PRIu64, index, before);
+	for (uint64_t i = before + 1; i < index; i++)
+		if (entries[i].term)
+			sim_finding("entry %" PRIu64 " is delivered, and entry %" PRIu64 " was not",
+				    index, i);
+}
+
+static void trace_entry(uint64_t index, uint64_t term, const struct rlog_buf *buf)
+{
+	static const char *const kinds[] = {"CREATE", "UNLINK",	 "SETATTR", "PAGES",
+					    "COMMIT", "DISCARD", "GROUP",   "MKDIR",
+					    "RMDIR",  "RENAME",	 "XATTR"};
+	struct wrep_description d;
+
+	if (wrep_describe(buf, &d))
+		return;
+	sim_trace("delivers %" PRIu64 " term=%" PRIu64 " %s id=%" PRIu64 " base=%" PRIu64
+		  " pages=%u %s %s",
+		  index, term, d.kind < sizeof kinds / sizeof *kinds ? kinds[d.kind] : "?", d.db_id,
+		  d.base_version, d.pages, d.name, d.to);
+	wrep_description_clear(&d);
+}
+
+static int on_deliver(void *ctx, uint64_t index, uint64_t term, struct rlog_buf *buf,
+		      struct rlog_request *req)
+{
+	const unsigned node = sim_machine()->node->index;
+	int rv;
+
+	if (sim_tracing)
+		trace_entry(index, term, buf);
+	sim_witness_read(&(struct rlog_kept){index, term, buf->data, buf->len});
+	check_order(node, index);
+	rv = sim_plant_drops_entry(req) ? 0
+					: of_node[node].product.deliver(ctx, index, term, buf, req);
+	if (rv == -EAGAIN) {
+		sim_trace("entry %" PRIu64 " is not taken yet", index);
+		return rv;
+	}
+	of_node[node].delivered = index;
+	of_node[node].may_jump = false;
+	return rv;
+}
+
+SIM_WRAPS(rlog_open);
+int __wrap_rlog_open(struct rlog **out, const struct rlog_config *config,
+		     char errmsg[RLOG_ERRMSG_SIZE])
+{
+	const unsigned node = sim_machine()->node->index;
+	struct rlog_config watched = *config;
+
+	of_node[node].product = config->cb;
+	of_node[node].may_jump = true;
+	if (!has_left)
+		watched.cb.deliver = on_deliver;
+	watched.segment_bytes = sim_segment_bytes();
+	return __real_rlog_open(out, &watched, errmsg);
+}
+
+/* A node never needs a fetch while the first segment, which is made with the log, is in use. */
+SIM_WRAPS(rlog_log_create);
+int __wrap_rlog_log_create(struct rlog_disk *d, const struct rlog_log_options *options,
+			   const struct rlog_record *first, char errmsg[RLOG_ERRMSG_SIZE])
+{
+	struct rlog_log_options small = *options;
+
+	small.segment_bytes = sim_segment_bytes();
+	return __real_rlog_log_create(d, &small, first, errmsg);
+}
+
+SIM_WRAPS(rlog_install);
+int __wrap_rlog_install(struct rlog *log, struct rlog_buf *image, struct rlog_buf *payload)
+{
+	int rv;
+
+	of_node[sim_machine()->node->index].may_jump = true;
+	rv = __real_rlog_install(log, image, payload);
+	if (!rv)
+		sim_count("raft: snapshots installed");
+	return rv;
+}
+
+SIM_WRAPS(rlog_snapshot);
+int __wrap_rlog_snapshot(struct rlog *log, uint64_t index, struct rlog_buf *payload,
+			 uint64_t keep_bytes)
+{
+	const int rv = __real_rlog_snapshot(log, index, payload, keep_bytes);
+
+	sim_trace("snapshot at %" PRIu64 ": %s", index, rv ? strerror(-rv) : "taken");
+	if (!rv)
+		sim_count("raft: snapshots taken");
+	return rv;
+}
+
+SIM_WRAPS(wrep_fetch_wanted);
+void __wrap_wrep_fetch_wanted(struct wrep *w, const char *reason, struct wrep_db *db)
+{
+	struct sim_node *node = sim_machine()->node;
+
+	if (db && !node->flipped_since && !node->failed_since)
+		sim_finding("a database is found damaged on a sound disk: %s",
+			    reason ? reason : "again");
+	if (db)
+		sim_count("disk: damage found");
+	sim_nemesis_node_fetches(node);
+	__real_wrep_fetch_wanted(w, reason, db);
+}
