@@ -10,6 +10,8 @@
 #include "clients/history.h"
 #include "clients/workloads.h"
 
+#define PUBLISHED "published"
+
 static struct timeline published;
 
 static struct bytes content_of(unsigned serial)
@@ -25,9 +27,9 @@ static int publish(void)
 	int rv;
 
 	if (sim_one_in(3))
-		snprintf(temporary, sizeof(temporary), "%s.lock", published.path);
+		snprintf(temporary, sizeof(temporary), PUBLISHED ".lock");
 	else
-		snprintf(temporary, sizeof(temporary), "%s.%u", published.path, g->serial);
+		snprintf(temporary, sizeof(temporary), PUBLISHED ".%u", g->serial);
 	rv = copy_file(temporary, content, NULL);
 	if (!rv) {
 		g->outcome = OUTCOME_UNKNOWN;
@@ -115,7 +117,7 @@ static void publish_finish(void)
 
 static void publish_begin(void)
 {
-	timeline_init(&published, "published");
+	timeline_init(&published, PUBLISHED);
 	role_start(&(struct program){.name = "publisher", .run = publisher_main}, 400 * SIM_MS, 85);
 	for (unsigned i = 0; i < 2; i++)
 		role_start(&(struct program){.name = "subscriber", .run = subscriber_main},
