@@ -56,6 +56,7 @@ struct sim_machine {
 	struct sim_trap crash_trap, error_trap;
 	enum sim_crash crash_how;
 	unsigned errors; /* calls that the error trap has failed, in this life of the daemon */
+	bool lacked_space; /* a call did, in this life */
 
 	struct sim_socket *listener;
 	bool ring_has_ended; /* an operation of the ring: epoll_wait() returns */

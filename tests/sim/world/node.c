@@ -261,7 +261,11 @@ static void serve(struct life *l)
 
 	configure(l);
 	if (wrep_open(&w, &l->config, l->errmsg)) {
-		excuse(node, "the daemon does not start", l->errmsg);
+		/* What a power cut has lost cannot be made again without space. */
+		if (sim_machine()->lacked_space && strstr(l->errmsg, strerror(ENOSPC)))
+			sim_count("nodes: could not start on a full disk");
+		else
+			excuse(node, "the daemon does not start", l->errmsg);
 		clients_node_crashed(node);
 		return;
 	}
@@ -305,6 +309,7 @@ static void start(struct sim_timer *timer)
 	sim_volume_format(&m->shm, true);
 	sim_volume_format(&m->anonymous, false);
 	m->errors = 0;
+	m->lacked_space = false;
 	node->life++;
 	d->state = SIM_STARTING;
 	d->must_stop = false;

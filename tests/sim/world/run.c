@@ -20,8 +20,8 @@
  *
  * The checks of the world (../clients has those of the applications' history)
  *
- *   Always     Those of witness.c. No daemon gives up or refuses to start unless a call has failed or its log is damaged.
- *              No assertion fails. Locks and descriptors are used as POSIX allows.
+ *   Always     Those of witness.c. No daemon gives up or refuses to start unless a call has failed or its log is damaged;
+ *              a start may also fail for lack of space. No assertion fails. Locks and descriptors are used as POSIX allows.
  *   At a stop  No memory, descriptor or thread is left.
  *   At the end Every node serves and one leads within two minutes. All have the same names, versions, checksums and
  *              attributes, and every page matches. Their logs, a recovered node and the restored archive say the same.

@@ -163,8 +163,10 @@ int64_t sim_volume_do(struct sim_volume *v, const struct disk_op *op)
 		rv = perform(v, op, false);
 		take_time(m);
 	}
-	if (rv == -ENOSPC)
+	if (rv == -ENOSPC) {
+		m->lacked_space = true;
 		sim_count("disk: calls without space");
+	}
 	return rv;
 }
 
