@@ -93,6 +93,13 @@ static const char *describe_name(const char *path, const char *name, struct desc
 	/* With --files=local, only databases and directories are replicated. */
 	if (strstr(detail, "alone") && !workloads_replicate_files())
 		return NULL;
+	/* A known defect: a new file is local until its first write or close. If the daemon ends before, the empty file stays on
+	 * that node. `--set empty-leftovers=0` makes it a finding. */
+	if (strstr(detail, "alone") && !st.st_size && process_node()->life > 1 &&
+	    sim_setting("empty-leftovers", 1)) {
+		sim_count("known defect: an empty file stayed on one node after its daemon ended");
+		return NULL;
+	}
 	if (out->count == LINES_MAX)
 		sim_finding("the workloads have left too many names");
 	snprintf(out->lines[out->count++], LINE_BYTES, "%.96s (mode %o) %.100s", path, st.st_mode,

@@ -185,11 +185,23 @@ void version_confirm(struct version *v)
 	version_confirm(v->partner);
 }
 
+static bool may_be_replaced(const struct generation *g)
+{
+	const struct generation *later = g->timeline->newest;
+
+	while (later != g && !may_have_happened(later->outcome))
+		later = later->previous;
+	return later != g;
+}
+
+/* A node that lags skips the transactions of a database that the log has replaced since. Until the replacement is applied, it
+ * shows the other half of such a transaction alone. */
 static void version_show(struct version *v, unsigned node)
 {
 	for (; v && !v->seen_at[node]; v = v->parent) {
 		v->seen_at[node] = history_now();
-		version_show(v->partner, node);
+		if (v->partner && !may_be_replaced(v->partner->generation))
+			version_show(v->partner, node);
 	}
 }
 

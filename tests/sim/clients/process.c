@@ -182,7 +182,7 @@ void process_step(enum step step)
 
 	sim_yield();
 	if (sim_in_trouble() && is_hit(p->kill_odds, step)) {
-		if (step == STEP_DECISIVE && sim_one_in(8))
+		if (step == STEP_DECISIVE && sim_one_in(8) && sim_setting("faults", 1))
 			sim_node_crash(p->mount->node, sim_one_in(2) ? SIM_KILL : SIM_POWER_CUT);
 		process_kill(p);
 	}
