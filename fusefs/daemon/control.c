@@ -43,7 +43,6 @@
 #include "daemon/wish.h"
 #include "node/values.h"
 #include "node/words.h"
-#include "ops/open_queue.h"
 #include "tls.h"
 #include "token.h"
 

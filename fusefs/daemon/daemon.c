@@ -17,11 +17,12 @@
 #include "mount/session.h"
 #include "node/stop.h"
 #include "ops/admission.h"
-#include "ops/again.h"
 #include "ops/ahead.h"
+#include "ops/catch_up.h"
+#include "ops/errands.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
-#include "ops/open_queue.h"
+#include "ops/parking.h"
 #include "ops/refusals.h"
 #include "ops/settle.h"
 #include "ops/standin.h"
@@ -33,6 +34,7 @@ struct fsd *fsd_new(void)
 	if (!fs)
 		return NULL;
 	fs->data_fd = fs->top_fd = fs->state_fd = fs->shm_fd = fs->lock_fd = fs->http_fd = -1;
+	fs->ask_for_leadership = fsd_wish_add;
 	fs->stop = fsd_stop_new();
 	fs->numbers = fsd_numbers_new();
 	fs->place = fsd_place_new();
@@ -41,10 +43,12 @@ struct fsd *fsd_new(void)
 	fs->admission = fsd_admission_new();
 	fs->inodes = fsd_inodes_new();
 	fs->handles = fsd_handles_new();
-	fs->open_queue = fsd_open_queue_new();
+	fs->parking = fsd_parking_new();
+	fs->catch_up = fsd_catch_up_new();
+	fs->refusals = fsd_errands_new(fsd_refusals_clean);
+	fs->ahead = fsd_errands_new(fsd_ahead_store);
 	fs->settling = fsd_settling_new();
-	fs->standins = fsd_standins_new();
-	fs->agains = fsd_agains_new();
+	fs->standins = fsd_standins_new(fs);
 	fs->host = fsd_host_new();
 	fs->hasty = fsd_hasty_new(fs);
 	fs->wish = fsd_wish_new(fs);
@@ -55,17 +59,17 @@ struct fsd *fsd_new(void)
 	fs->vitals = fsd_vitals_new(fs);
 	fs->history = fsd_history_new(fs);
 	if (fs->stop && fs->numbers && fs->place && fs->clone && fs->former && fs->admission &&
-	    fs->inodes && fs->handles && fs->open_queue && fs->settling && fs->standins &&
-	    fs->agains && fs->host && fs->hasty && fs->wish && fs->follow && fs->questions &&
-	    fs->events && fs->watch && fs->vitals && fs->history)
+	    fs->inodes && fs->handles && fs->parking && fs->catch_up && fs->refusals && fs->ahead &&
+	    fs->settling && fs->standins && fs->host && fs->hasty && fs->wish && fs->follow &&
+	    fs->questions && fs->events && fs->watch && fs->vitals && fs->history)
 		return fs;
 	return NULL; /* and with it the process ends */
 }
 
 void fsd_end_session(struct fsd *fs)
 {
-	fsd_refusals_stop(fs); /* while the requests are served that they may wait for */
-	fsd_ahead_stop(fs);
+	fsd_errands_stop(fs->refusals); /* while the requests are served that they may wait for */
+	fsd_errands_stop(fs->ahead);
 	fsd_clone_drop(fs->clone);
 	fsd_session_stop(fs);
 }

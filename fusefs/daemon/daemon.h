@@ -4,7 +4,7 @@
 
 #include "mount/mount.h"
 
-/* With all rooms that need no thread. NULL: out of memory. It lives as long as the process. */
+/* With all its rooms. NULL: out of memory. It lives as long as the process. */
 struct fsd *fsd_new(void);
 
 /* End the session, and what goes through the mount. The stop has been asked for. [main thread] */

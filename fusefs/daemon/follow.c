@@ -1,4 +1,4 @@
-/* The leader's side. Nobody asks in the good case, and the thread sleeps.
+/* The leader's side. Nobody asks in the good case, and the task is idle.
  *
  * Why a lead that moves loses no update, and shows no refused one. Two things hold whoever asks, and whenever:
  *
@@ -20,13 +20,13 @@
 #include "daemon/follow.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include "daemon/watch.h"
 #include "guarded.h"
-#include "node/log.h"
+#include "node/task.h"
 
 #define TRANSFER_MS 1000
 #define AGAIN_MS 1000 /* after the other node did not take over */
@@ -34,11 +34,8 @@
 
 struct fsd_follow {
 	struct fsd *fs;
-	pthread_t thread;
-	bool running;
-	pthread_mutex_t lock; /* nothing is called while it is held */
-	pthread_cond_t changed;
-	bool stop GUARDED_BY(lock);
+	struct fsd_task task;
+	pthread_mutex_t lock;		/* nothing is called while it is held */
 	uint64_t term GUARDED_BY(lock); /* that this node leads, and may write in; 0: none */
 	struct fsd_tenure tenure GUARDED_BY(lock);
 	struct fsd_asker askers[RLOG_MEMBERS_MAX] GUARDED_BY(lock);
@@ -56,7 +53,6 @@ struct fsd_follow *fsd_follow_new(struct fsd *fs)
 		return NULL;
 	f->fs = fs;
 	pthread_mutex_init(&f->lock, NULL);
-	pthread_cond_init(&f->changed, NULL);
 	return f;
 }
 
@@ -74,7 +70,7 @@ void fsd_follow_viewed(struct fsd_follow *f, const struct rlog_view *view, uint6
 		f->tenure.not_before_ms = 0;
 		f->tenure.since_ms = rlog_clock_ms();
 		f->tenure.expects_until_ms = expects_ms;
-		pthread_cond_signal(&f->changed);
+		fsd_task_schedule(&f->task, 0);
 	}
 	pthread_mutex_unlock(&f->lock);
 }
@@ -99,13 +95,13 @@ static void take_wish(struct fsd_follow *f, uint64_t from, const struct fsd_note
 	asker->since_ms = note->a < now ? now - note->a : 1;
 	asker->pause_ms = note->b;
 	asker->attempts = note->c;
-	pthread_cond_signal(&f->changed);
+	fsd_task_schedule(&f->task, 0);
 }
 
 static void set_pin(struct fsd_follow *f, unsigned ms) REQUIRES(f->lock)
 {
 	f->tenure.pinned_until_ms = ms ? rlog_clock_ms() + ms : 0;
-	pthread_cond_signal(&f->changed);
+	fsd_task_schedule(&f->task, 0);
 }
 
 void fsd_follow_told(struct fsd_follow *f, uint64_t from, const struct fsd_note *note)
@@ -123,7 +119,7 @@ void fsd_follow_try(struct fsd_follow *f)
 	pthread_mutex_lock(&f->lock);
 	if (f->tenure.not_before_ms && f->tenure.why_not == FSD_ANSWER_TRANSACTION) {
 		f->tenure.not_before_ms = 0;
-		pthread_cond_signal(&f->changed);
+		fsd_task_schedule(&f->task, 0);
 	}
 	pthread_mutex_unlock(&f->lock);
 }
@@ -152,8 +148,8 @@ void fsd_follow_pin(struct fsd_follow *f, unsigned ms)
 			tell(f, status.members[i].id, &note);
 }
 
-/* Those who do not get it learn why, once for each reason. True: some did, and others may have asked meanwhile. */
-static bool answer_all(struct fsd_follow *f, enum fsd_answer answer) REQUIRES(f->lock)
+/* Those who do not get it learn why, once for each reason. */
+static void answer_all(struct fsd_follow *f, enum fsd_answer answer) REQUIRES(f->lock)
 {
 	const uint64_t now = rlog_clock_ms();
 	struct {
@@ -172,14 +168,11 @@ static bool answer_all(struct fsd_follow *f, enum fsd_answer answer) REQUIRES(f-
 		told[count].node = a->node;
 		told[count++].answer = its;
 	}
-	if (!count)
-		return false;
 	pthread_mutex_unlock(&f->lock);
 	for (unsigned i = 0; i < count; i++)
 		tell(f, told[i].node,
 		     &(struct fsd_note){.kind = FSD_NOTE_ANSWER, .a = told[i].answer});
 	pthread_mutex_lock(&f->lock);
-	return true;
 }
 
 /* ---- giving it ---------------------------------------------------------------------------------- */
@@ -259,60 +252,40 @@ static void give(struct fsd_follow *f, uint64_t node) REQUIRES(f->lock)
 	note_result(f, node, result, begun);
 }
 
-static void *follow_main(void *arg)
+static int decide(void *arg)
 {
 	struct fsd_follow *f = arg;
+	struct fsd_verdict verdict = {.answer = FSD_ANSWER_OFF, .until_ms = FSD_NEVER};
+	uint64_t now;
 
-	prctl(PR_SET_NAME, "fsd-follow");
 	pthread_mutex_lock(&f->lock);
-	while (!f->stop) {
-		struct fsd_verdict verdict;
-		uint64_t now;
-
-		f->tenure.wrote_ms = wrep_wrote_ms(f->fs->wrep);
-		now = rlog_clock_ms();
-		f->asker_count = fsd_askers_prune(f->askers, f->asker_count, now);
-		if (!f->asker_count)
-			f->busy_since_ms = 0;
+	f->tenure.wrote_ms = wrep_wrote_ms(f->fs->wrep);
+	now = rlog_clock_ms();
+	f->asker_count = fsd_askers_prune(f->askers, f->asker_count, now);
+	if (!f->asker_count)
+		f->busy_since_ms = 0;
+	if (f->fs->follow_writer)
 		verdict = fsd_tenure_judge(&f->tenure, f->askers, f->asker_count, now);
-		if (!f->fs->follow_writer)
-			verdict = (struct fsd_verdict){.answer = FSD_ANSWER_OFF,
-						       .until_ms = FSD_NEVER};
-		if (verdict.to) {
-			give(f, verdict.to->node);
-			continue;
-		}
-		if (answer_all(f, verdict.answer))
-			continue;
-		if (verdict.until_ms == FSD_NEVER)
-			pthread_cond_wait(&f->changed, &f->lock);
-		else
-			rlog_cond_wait(&f->changed, &f->lock, verdict.until_ms * RLOG_NS_PER_MS);
-	}
+	if (verdict.to)
+		give(f, verdict.to->node);
+	else
+		answer_all(f, verdict.answer);
 	pthread_mutex_unlock(&f->lock);
-	return NULL;
+	if (verdict.to || verdict.until_ms <= now)
+		return 0;
+	if (verdict.until_ms == FSD_NEVER)
+		return FSD_TASK_IDLE;
+	return verdict.until_ms - now < INT_MAX ? (int)(verdict.until_ms - now) : INT_MAX;
 }
 
 void fsd_follow_start(struct fsd_follow *f)
 {
-	int rv = -pthread_create(&f->thread, NULL, follow_main, f);
-
-	f->running = !rv;
-	if (rv)
-		fsd_log('W', "the lead stays here, whoever wants to write elsewhere error=%s",
-			strerror(-rv));
+	fsd_task_start(&f->task, FSD_ON_WORKER, decide, f, 0);
 }
 
 void fsd_follow_stop(struct fsd_follow *f)
 {
-	if (!f->running)
-		return;
-	pthread_mutex_lock(&f->lock);
-	f->stop = true;
-	pthread_cond_signal(&f->changed);
-	pthread_mutex_unlock(&f->lock);
-	pthread_join(f->thread, NULL);
-	f->running = false;
+	fsd_task_stop(&f->task);
 }
 
 void fsd_follow_state(struct fsd_follow *f, struct fsd_follow_state *out)

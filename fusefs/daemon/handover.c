@@ -1,29 +1,17 @@
 #include "daemon/handover.h"
 
 #include <errno.h>
-#include <pthread.h>
-#include <stdatomic.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include "daemon/watch.h"
 #include "mount/mount.h"
 #include "node/log.h"
-#include "node/stop.h"
+#include "node/task.h"
 
 #define TRANSFER_TIMEOUT_MS 2000
 #define RETRY_MS 1000 /* after nobody took it */
 #define PATIENCE_MS 100
 
-struct fsd_handover {
-	struct fsd *fs;
-	pthread_t thread;
-	bool running;
-	_Atomic bool ended;
-	int result; /* of the thread that has ended */
-	uint64_t not_before_ms;
-	bool told; /* that nobody takes it */
-};
+static struct fsd_task task;
 
 static bool leads_others(struct fsd *fs)
 {
@@ -80,61 +68,38 @@ void fsd_hand_over(struct fsd *fs, const char *why)
 			strerror(-rv));
 }
 
-static void *handover_main(void *arg)
+static int hand_over_unmounted(void *arg)
 {
-	struct fsd_handover *h = arg;
+	static uint64_t not_before_ms; /* 0: the last attempt did not fail */
+	const uint64_t now_ms = rlog_clock_ms();
+	int rv;
 
-	prctl(PR_SET_NAME, "fsd-handover");
-	h->result = transfer(h->fs, "handed over, since the mount here is gone");
-	atomic_store(&h->ended, true);
-	fsd_stop_wake(h->fs->stop);
-	return NULL;
-}
-
-static void take_result(struct fsd_handover *h)
-{
-	pthread_join(h->thread, NULL);
-	h->running = false;
-	h->not_before_ms = h->result ? rlog_clock_ms() + RETRY_MS : 0;
-	if (h->result && !h->told)
+	if (!leads_others(arg))
+		return FSD_TASK_IDLE;
+	if (now_ms < not_before_ms)
+		return (int)(not_before_ms - now_ms);
+	rv = transfer(arg, "handed over, since the mount here is gone");
+	if (rv && !not_before_ms)
 		fsd_log('W',
 			"unmounted, but this node still leads, and no other takes it over "
 			"error=\"%s\"; trying again every second: start the others, or end the "
 			"applications that have files open here",
-			strerror(-h->result));
-	h->told = h->result;
+			strerror(-rv));
+	not_before_ms = rv ? rlog_clock_ms() + RETRY_MS : 0;
+	return 0;
 }
 
-int fsd_handover_look(struct fsd_handover *h)
+void fsd_handover_start(struct fsd *fs)
 {
-	const uint64_t now = rlog_clock_ms();
-
-	if (h->running && atomic_load(&h->ended))
-		take_result(h);
-	if (h->running || !leads_others(h->fs))
-		return -1;
-	if (now < h->not_before_ms)
-		return (int)(h->not_before_ms - now);
-	atomic_store(&h->ended, false);
-	h->running = !pthread_create(&h->thread, NULL, handover_main, h);
-	if (h->running)
-		return -1;
-	h->not_before_ms = now + RETRY_MS;
-	return RETRY_MS;
+	fsd_task_start(&task, FSD_ON_WORKER, hand_over_unmounted, fs, FSD_TASK_IDLE);
 }
 
-struct fsd_handover *fsd_handover_new(struct fsd *fs)
+void fsd_handover_look(void)
 {
-	struct fsd_handover *h = calloc(1, sizeof(*h));
-
-	if (h)
-		h->fs = fs;
-	return h;
+	fsd_task_schedule(&task, 0);
 }
 
-void fsd_handover_free(struct fsd_handover *h)
+void fsd_handover_stop(void)
 {
-	if (h->running)
-		pthread_join(h->thread, NULL);
-	free(h);
+	fsd_task_stop(&task);
 }

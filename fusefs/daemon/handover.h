@@ -10,18 +10,15 @@
 #include <stdint.h>
 
 struct fsd;
-struct fsd_handover;
 
 /* Hand it over, if this node leads others. Waits. `why` as in fsd_watch_gives(). */
 void fsd_hand_over(struct fsd *fs, const char *why);
 
-/* NULL: out of memory. */
-struct fsd_handover *fsd_handover_new(struct fsd *fs);
-/* The mount is not to be seen: see whether leadership is to go, and let a thread hand it over. Returns when
- * this wants to be called next, in ms from now, or -1: when fsd_stop_wake() tells of a change. [serve.c's loop] */
-int fsd_handover_look(struct fsd_handover *h);
-/* Waits for the thread. */
-void fsd_handover_free(struct fsd_handover *h);
+/* The task that hands leadership over after an unmount. Stopping waits for a transfer under way. [main thread] */
+void fsd_handover_start(struct fsd *fs);
+void fsd_handover_stop(void);
+/* The mount is not visible, and this node's role may have changed: hand leadership over if it leads. [any thread] */
+void fsd_handover_look(void);
 
 /* As rlog_transfer(), but who is in a transaction here may end it, if that takes no more than a moment. `why` as in
  * fsd_watch_gives(). */

@@ -1,4 +1,4 @@
-/* In the good case nobody has a database open, or this node may write, and the thread goes on to sleep.
+/* In the good case nobody has a database open, or this node may write, and the task has nothing to do.
  *
  * SQLite's busy handler waits between two attempts, at first a millisecond or two, later up to a tenth of a second: in
  * LISTEN_MS it makes some ten, later two. A loop without one makes hundreds; or, when it hardly ever runs on a very busy
@@ -10,19 +10,21 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <unistd.h>
 #include "guarded.h"
 #include "mount/locktrace.h"
 #include "mount/place.h"
 #include "node/log.h"
 #include "node/process.h"
+#include "node/task.h"
 #include "ops/handle.h"
 
 #define PAUSE_MS 10000
 #define LISTEN_MS 200
+#define READ_EVERY_US 5000
 #define MANY 150	      /* attempts in that time */
 #define PATIENT 20	      /* no busy handler makes more in that time, */
 #define LISTEN_LONGER_MS 2000 /* nor MANY in that */
@@ -42,12 +44,10 @@ struct writer {
 struct fsd_hasty {
 	struct fsd *fs;
 	struct fsd_locktrace *trace;
-	struct attempts heard[FSD_HASTY_MAX]; /* the thread's own */
-	pthread_t thread;
-	bool running;
+	struct attempts heard[FSD_HASTY_MAX]; /* the task's own */
+	struct fsd_task task;
+	_Atomic bool stop;
 	pthread_mutex_t lock;
-	pthread_cond_t wake;
-	bool stop GUARDED_BY(lock);
 	struct writer writers[FSD_HASTY_MAX] GUARDED_BY(lock);
 };
 
@@ -60,7 +60,6 @@ struct fsd_hasty *fsd_hasty_new(struct fsd *fs)
 	h->fs = fs;
 	h->trace = fsd_locktrace_new();
 	pthread_mutex_init(&h->lock, NULL);
-	pthread_cond_init(&h->wake, NULL);
 	if (h->trace)
 		return h;
 	free(h);
@@ -96,20 +95,6 @@ static void hear(void *ctx, const struct wrep_lock_call *call)
 	}
 }
 
-/* Does it go on? */
-static bool rest(struct fsd_hasty *h, unsigned ms)
-{
-	const uint64_t until_ns = rlog_clock_ns() + ms * RLOG_NS_PER_MS;
-	bool stop;
-
-	pthread_mutex_lock(&h->lock);
-	while (!h->stop && rlog_cond_wait(&h->wake, &h->lock, until_ns) == 0)
-		;
-	stop = h->stop;
-	pthread_mutex_unlock(&h->lock);
-	return !stop;
-}
-
 /* Has somebody made so many attempts that it is no busy handler, and too few to be sure? */
 static bool is_in_doubt(const struct fsd_hasty *h)
 {
@@ -129,8 +114,10 @@ static int listen_to(struct fsd_hasty *h, uint64_t byte)
 
 	if (rv)
 		return rv;
-	while (rlog_clock_ns() < (is_in_doubt(h) ? last_ns : until_ns) && rest(h, 5))
+	while (rlog_clock_ns() < (is_in_doubt(h) ? last_ns : until_ns) && !h->stop) {
+		usleep(READ_EVERY_US);
 		fsd_locktrace_read(h->trace);
+	}
 	fsd_locktrace_off(h->trace);
 	return 0;
 }
@@ -189,48 +176,34 @@ static void note(struct fsd_hasty *h)
 	}
 }
 
-static void *hasty_main(void *arg)
+static int sample(void *arg)
 {
 	struct fsd_hasty *h = arg;
 	int rv = 0;
 
-	prctl(PR_SET_NAME, "fsd-hasty");
-	while (!rv && rest(h, PAUSE_MS)) {
-		memset(h->heard, 0, sizeof(h->heard));
-		if (!wrep_may_write(h->fs->wrep) && fsd_app_opens(h->fs)) {
-			rv = listen_to(h, WREP_WRITER_BYTE);
-			if (!rv)
-				rv = listen_to(h, WREP_WAL_WRITER_BYTE);
-		}
-		note(h);
+	memset(h->heard, 0, sizeof(h->heard));
+	if (!wrep_may_write(h->fs->wrep) && fsd_app_opens(h->fs)) {
+		rv = listen_to(h, WREP_WRITER_BYTE);
+		if (!rv)
+			rv = listen_to(h, WREP_WAL_WRITER_BYTE);
 	}
+	note(h);
 	/* Whoever needs lock calls for a commit says what to do about it (walrepl/txn/exclusive.c). */
 	if (rv)
 		fsd_log('I',
 			"the kernel does not tell of file locks error=\"%s\": programs that try to write "
 			"here without a pause are not noticed",
 			strerror(-rv));
-	return NULL;
+	return rv ? FSD_TASK_IDLE : PAUSE_MS;
 }
 
 void fsd_hasty_start(struct fsd_hasty *h)
 {
-	int rv = -pthread_create(&h->thread, NULL, hasty_main, h);
-
-	h->running = !rv;
-	if (rv)
-		fsd_log('W', "programs that try to write without a pause are not noticed error=%s",
-			strerror(-rv));
+	fsd_task_start(&h->task, FSD_ON_WORKER, sample, h, PAUSE_MS);
 }
 
 void fsd_hasty_stop(struct fsd_hasty *h)
 {
-	if (!h->running)
-		return;
-	pthread_mutex_lock(&h->lock);
 	h->stop = true;
-	pthread_cond_signal(&h->wake);
-	pthread_mutex_unlock(&h->lock);
-	pthread_join(h->thread, NULL);
-	h->running = false;
+	fsd_task_stop(&h->task);
 }

@@ -41,20 +41,21 @@
 #include "node/log.h"
 #include "node/stop.h"
 #include "ops/admission.h"
-#include "ops/again.h"
+#include "ops/catch_up.h"
 #include "ops/handle.h"
-#include "ops/open_queue.h"
+#include "ops/parking.h"
 #include "ops/standin.h"
 
 /* What the loop has beside the mount. */
 struct serving {
 	struct fsd_clients *clients;
-	struct fsd_handover *handover;
 	struct fsd_http *http;
 };
 
 static void start_threads(struct fsd *fs, struct serving *s)
 {
+	fsd_parking_start(fs);
+	fsd_handover_start(fs);
 	fsd_hasty_start(fs->hasty);
 	fsd_wish_start(fs->wish);
 	fsd_follow_start(fs->follow);
@@ -82,10 +83,9 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_http_stop(s->http);
 	if (s->clients)
 		fsd_clients_free(s->clients);
-	if (s->handover)
-		fsd_handover_free(s->handover);
+	fsd_handover_stop();
 	fsd_admission_restrict(fs, FSD_ADMITS_READING);
-	fsd_agains_end(fs);
+	fsd_parking_stop(fs);
 	fsd_standins_stop(fs);
 	wrep_stop(fs->wrep);
 	fsd_place_detach(fs);
@@ -108,39 +108,18 @@ static int signals_open(void)
 	return signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
 }
 
-/* SIGHUP: what is written to files goes to those that have the names now. (Certificates are read again by
- * themselves.) */
-static void reopen(void)
-{
-	fsd_log_reopen();
-}
-
 static void take_signals(struct fsd *fs, int fd)
 {
 	struct signalfd_siginfo info;
 
 	while (read(fd, &info, sizeof(info)) == sizeof(info)) {
 		if (info.ssi_signo == SIGHUP) {
-			reopen();
+			fsd_log_reopen(); /* certificates are read again by themselves */
 			continue;
 		}
 		fsd_log('I', "asked to stop by a signal");
 		fsd_stop_ask(fs->stop, 0);
 	}
-}
-
-static int sooner(int a_ms, int b_ms)
-{
-	return a_ms < 0 || (b_ms >= 0 && b_ms < a_ms) ? b_ms : a_ms;
-}
-
-/* Requests that wait until this node leads. As fsd_agains_tick(). */
-static int look_after_agains(struct fsd *fs, bool *comes)
-{
-	int ms = fsd_agains_tick(fs, !*comes);
-
-	*comes = ms < 0 || fsd_wish_add(fs->wish);
-	return ms;
 }
 
 /* The machine's mounts have changed. Is ours still visible? */
@@ -164,19 +143,18 @@ int fsd_serve(struct fsd *fs, int control_fd)
 {
 	enum { SIGNALS, WAKE, MOUNTS, CLIENTS, ROOM = CLIENTS + FSD_CLIENTS_POLLED };
 	struct fsd_clients *clients = fsd_clients_new(fs, control_fd);
-	struct fsd_handover *handover = fsd_handover_new(fs);
 	struct pollfd fds[ROOM] = {
 		[SIGNALS] = {.fd = signals_open(), .events = POLLIN},
 		[WAKE] = {.fd = fsd_stop_fd(fs->stop), .events = POLLIN},
 		[MOUNTS] = {.events = POLLPRI},
 	};
-	struct serving serving = {.clients = clients, .handover = handover};
-	bool visible, lead_comes = true;
-	int tick_ms, clients_ms;
+	struct serving serving = {.clients = clients};
+	bool visible;
+	int clients_ms;
 	unsigned count;
 
 	fds[MOUNTS].fd = fsd_place_watch(fs->place);
-	if (fds[SIGNALS].fd < 0 || fds[MOUNTS].fd < 0 || !clients || !handover) {
+	if (fds[SIGNALS].fd < 0 || fds[MOUNTS].fd < 0 || !clients) {
 		fsd_log('E', "cannot watch for signals, mounts or commands: is /proc mounted?");
 		fsd_stop_ask(fs->stop, 1);
 	}
@@ -195,11 +173,10 @@ int fsd_serve(struct fsd *fs, int control_fd)
 			break;
 		}
 		count = CLIENTS + fsd_clients_watch(clients, fds + CLIENTS, &clients_ms);
-		tick_ms = sooner(fsd_opens_tick(fs), clients_ms);
-		tick_ms = sooner(tick_ms, look_after_agains(fs, &lead_comes));
+		fsd_catch_up_look(fs);
 		if (!visible)
-			tick_ms = sooner(tick_ms, fsd_handover_look(handover));
-		if (poll(fds, count, tick_ms) < 0) {
+			fsd_handover_look();
+		if (poll(fds, count, clients_ms) < 0) {
 			if (errno == EINTR)
 				continue;
 			fsd_log('E', "poll failed error=%s", strerror(errno));

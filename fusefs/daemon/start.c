@@ -36,8 +36,7 @@
 #include "node/paths.h"
 #include "node/process.h"
 #include "node/stop.h"
-#include "ops/ahead.h"
-#include "ops/refusals.h"
+#include "node/task.h"
 
 #define OPEN_SECONDS 3600 /* in which a cluster is set up, from the first node to the last */
 #define REPLACE_AFTER_MS 600000
@@ -389,10 +388,8 @@ static void tell_of_voters(const struct fsd *fs, const struct fsd_options *optio
 
 static int start_serving(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 {
-	int rv = fsd_refusals_start(fs);
+	int rv = fsd_tasks_start();
 
-	if (!rv)
-		rv = fsd_ahead_start(fs);
 	if (!rv)
 		return fsd_place_mount(fs, errmsg);
 	return fsd_fail(errmsg, rv,

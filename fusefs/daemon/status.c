@@ -14,7 +14,7 @@
 #include "node/process.h"
 #include "node/values.h"
 #include "node/words.h"
-#include "ops/open_queue.h"
+#include "ops/catch_up.h"
 #include "tls.h"
 
 json_t *fsd_status_leader(const struct rlog_status *status)

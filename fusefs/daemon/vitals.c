@@ -1,5 +1,5 @@
-/* Stuck requests: a watchdog thread ages the requests in flight (ops/inflight.h) once a second, and stall.c judges.
- * The thread takes no lock of walrepl, so it survives a deadlock there. It counts its own ticks rather than the
+/* Stuck requests: a watchdog task ages the requests in flight (ops/inflight.h) once a second, and stall.c judges.
+ * The task takes no lock of walrepl, so it survives a deadlock there. It counts its own ticks rather than the
  * clock's: time in which the whole process was stopped, or got no CPU, does not make a request older.
  *
  * Failed opens: an application's error is only a suspicion, since the application may have caused it. The daemon
@@ -14,27 +14,25 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <unistd.h>
 #include "daemon/events.h"
 #include "daemon/stall.h"
 #include "guarded.h"
 #include "mount/clone.h"
 #include "node/log.h"
+#include "node/task.h"
 #include "node/values.h"
+#include "ops/catch_up.h"
 #include "ops/inflight.h"
-#include "ops/open_queue.h"
 
 #define RETRY_LOOKS 3 /* between two attempts to open a file that could not be opened */
 #define DATABASE_FDS 8
+#define TICK_MS 1000
 
 struct fsd_vitals {
 	struct fsd *fs;
-	pthread_t thread;
-	bool running;
+	struct fsd_task task;
 	pthread_mutex_t lock; /* a leaf */
-	pthread_cond_t wake;
-	bool stop GUARDED_BY(lock);
 	struct fsd_trouble trouble GUARDED_BY(lock);
 
 	/* Written by fsd_vitals_look(), read by the watchdog: see struct fsd_stall. */
@@ -54,7 +52,6 @@ struct fsd_vitals *fsd_vitals_new(struct fsd *fs)
 		return NULL;
 	v->fs = fs;
 	pthread_mutex_init(&v->lock, NULL);
-	pthread_cond_init(&v->wake, NULL);
 	return v;
 }
 
@@ -176,8 +173,9 @@ static void tell_of_requests(struct fsd *fs, unsigned seconds)
 	}
 }
 
-static void tick(struct fsd_vitals *v)
+static int tick(void *arg)
 {
+	struct fsd_vitals *v = arg;
 	const struct fsd_stall stall = {
 		.handler_s = fsd_inflight_tick(FSD_STAGE_HANDLER),
 		.pending_s = fsd_inflight_tick(FSD_STAGE_PENDING),
@@ -194,47 +192,16 @@ static void tick(struct fsd_vitals *v)
 	pthread_mutex_unlock(&v->lock);
 	if (!seconds != !before)
 		tell_of_requests(v->fs, seconds);
+	return TICK_MS;
 }
 
-/* Sleeps for a second. False: the thread is to end. */
-static bool rest(struct fsd_vitals *v)
-{
-	const uint64_t until_ns = rlog_clock_ns() + RLOG_NS_PER_S;
-	bool stop;
-
-	pthread_mutex_lock(&v->lock);
-	while (!v->stop && !rlog_cond_wait(&v->wake, &v->lock, until_ns))
-		;
-	stop = v->stop;
-	pthread_mutex_unlock(&v->lock);
-	return !stop;
-}
-
-static void *watchdog_main(void *arg)
-{
-	prctl(PR_SET_NAME, "fsd-vitals");
-	while (rest(arg))
-		tick(arg);
-	return NULL;
-}
-
+/* On a worker, because a log line may wait for the disk that hangs. */
 void fsd_vitals_start(struct fsd_vitals *v)
 {
-	const int error = pthread_create(&v->thread, NULL, watchdog_main, v);
-
-	v->running = !error;
-	if (error)
-		fsd_log('W', "stuck requests will not be reported error=\"%s\"", strerror(error));
+	fsd_task_start(&v->task, FSD_ON_WORKER, tick, v, TICK_MS);
 }
 
 void fsd_vitals_stop(struct fsd_vitals *v)
 {
-	if (!v->running)
-		return;
-	pthread_mutex_lock(&v->lock);
-	v->stop = true;
-	pthread_cond_signal(&v->wake);
-	pthread_mutex_unlock(&v->lock);
-	pthread_join(v->thread, NULL);
-	v->running = false;
+	fsd_task_stop(&v->task);
 }

@@ -18,11 +18,11 @@ struct fsd_trouble {
 /* NULL: out of memory. */
 struct fsd_vitals *fsd_vitals_new(struct fsd *fs);
 
-/* Start and stop the watchdog thread. [main thread] */
+/* Start and stop the watchdog. [main thread] */
 void fsd_vitals_start(struct fsd_vitals *v);
 void fsd_vitals_stop(struct fsd_vitals *v);
 
-/* The part of the work that may wait for walrepl or for the mount. Call it once a second. [watch.c's thread] */
+/* The part of the work that may wait for walrepl or for the mount. Call it once a second. [watch.c's task] */
 void fsd_vitals_look(struct fsd_vitals *v, const struct rlog_status *status,
 		     const struct wrep_health *health);
 

@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <time.h>
 #include "daemon/events.h"
 #include "daemon/history.h"
@@ -13,6 +12,7 @@
 #include "daemon/vitals.h"
 #include "guarded.h"
 #include "node/log.h"
+#include "node/task.h"
 #include "node/words.h"
 #include "ops/handle.h"
 #include "tls.h"
@@ -43,14 +43,11 @@ struct member {
 
 struct fsd_watch {
 	struct fsd *fs;
-	pthread_t thread;
-	bool running;
+	struct fsd_task task;
 	pthread_mutex_t lock;
-	pthread_cond_t wake;
-	bool stop GUARDED_BY(lock);
 	struct lead lead GUARDED_BY(lock);
 
-	/* the thread's own: what was told, or found the last time */
+	/* the task's own: what was told, or found the last time */
 	uint64_t leader, term;
 	struct rlog_allowance lead_events;
 	struct rlog_status status;
@@ -60,6 +57,7 @@ struct fsd_watch {
 	struct wrep_health health;
 	bool has_looked, was_damaged;
 	unsigned looks;
+	uint64_t next_look_ms;
 	unsigned expires; /* as closeness() says */
 	struct fsd_listing *databases;
 };
@@ -72,7 +70,6 @@ struct fsd_watch *fsd_watch_new(struct fsd *fs)
 		return NULL;
 	w->fs = fs;
 	pthread_mutex_init(&w->lock, NULL);
-	pthread_cond_init(&w->wake, NULL);
 	w->databases = fsd_listing_new(fs);
 	if (w->databases)
 		return w;
@@ -99,7 +96,7 @@ void fsd_watch_viewed(struct fsd_watch *w, const struct rlog_view *view, bool as
 		w->lead.since_ms = rlog_clock_ms();
 		w->lead.moves += leader && leader != w->lead.last;
 		w->lead.last = leader ? leader : w->lead.last;
-		pthread_cond_signal(&w->wake);
+		fsd_task_schedule(&w->task, 0);
 	}
 	w->lead.term = view->term;
 	pthread_mutex_unlock(&w->lock);
@@ -389,47 +386,26 @@ static void look(struct fsd_watch *w)
 	w->has_looked = true;
 }
 
-/* ---- the thread ---------------------------------------------------------------------------------- */
-
-static void *watch_main(void *arg)
+static int run(void *arg)
 {
 	struct fsd_watch *w = arg;
-	uint64_t next_ms = 0;
+	uint64_t now_ms;
 
-	prctl(PR_SET_NAME, "fsd-watch");
-	pthread_mutex_lock(&w->lock);
-	while (!w->stop) {
-		pthread_mutex_unlock(&w->lock);
-		tell_lead(w);
-		if (rlog_clock_ms() >= next_ms) {
-			look(w);
-			next_ms = rlog_clock_ms() + LOOK_MS;
-		}
-		pthread_mutex_lock(&w->lock);
-		if (!w->stop)
-			rlog_cond_wait(&w->wake, &w->lock, next_ms * RLOG_NS_PER_MS);
-	}
-	pthread_mutex_unlock(&w->lock);
-	return NULL;
+	tell_lead(w);
+	now_ms = rlog_clock_ms();
+	if (now_ms < w->next_look_ms)
+		return (int)(w->next_look_ms - now_ms);
+	look(w);
+	w->next_look_ms = rlog_clock_ms() + LOOK_MS;
+	return LOOK_MS;
 }
 
 void fsd_watch_start(struct fsd_watch *w)
 {
-	int rv = -pthread_create(&w->thread, NULL, watch_main, w);
-
-	w->running = !rv;
-	if (rv)
-		fsd_log('W', "'dqlitefs events' tells nothing error=%s", strerror(-rv));
+	fsd_task_start(&w->task, FSD_ON_WORKER, run, w, 0);
 }
 
 void fsd_watch_stop(struct fsd_watch *w)
 {
-	if (!w->running)
-		return;
-	pthread_mutex_lock(&w->lock);
-	w->stop = true;
-	pthread_cond_signal(&w->wake);
-	pthread_mutex_unlock(&w->lock);
-	pthread_join(w->thread, NULL);
-	w->running = false;
+	fsd_task_stop(&w->task);
 }

@@ -1,4 +1,4 @@
-/* In the good case this node leads, or nobody has a file open here, and the thread sleeps. Listening is left on for a while
+/* In the good case this node leads, or nobody has a file open here, and the task is idle. Listening is left on for a while
  * then, unread: to switch it on and off takes the kernel some ms, and a lead that was here may come again soon.
  *
  * All attempts of a node are one wish, which lasts until it leads or nobody tries any more. The first two are told to the
@@ -10,7 +10,6 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <time.h>
 #include <unistd.h>
 #include "guarded.h"
@@ -18,6 +17,7 @@
 #include "mount/locktrace.h"
 #include "mount/place.h"
 #include "node/log.h"
+#include "node/task.h"
 #include "ops/handle.h"
 
 #define LINGER_MS 10000
@@ -33,17 +33,16 @@
 
 struct fsd_wish {
 	struct fsd *fs;
-	pthread_t thread;
-	bool running;
+	struct fsd_task task;
 
-	/* the thread's own */
+	/* the task's own */
 	struct fsd_locktrace *trace;
 	struct fsd_attempts attempts;
 	bool is_on, logged;
+	uint64_t unread_since_ms; /* it does not listen since then; 0: it does */
 
 	pthread_mutex_t lock; /* nothing is called while it is held */
-	pthread_cond_t changed;
-	bool stop GUARDED_BY(lock), news GUARDED_BY(lock), listens GUARDED_BY(lock);
+	bool stop GUARDED_BY(lock), listens GUARDED_BY(lock);
 	/* The wish: since when, 0: there is none; the last attempt, how many so far, and the next comes within ... */
 	uint64_t since_ms GUARDED_BY(lock), last_ms GUARDED_BY(lock);
 	unsigned tried GUARDED_BY(lock), pause_ms GUARDED_BY(lock);
@@ -64,7 +63,6 @@ struct fsd_wish *fsd_wish_new(struct fsd *fs)
 	w->attempts.own = getpid();
 	w->trace = fsd_locktrace_new();
 	pthread_mutex_init(&w->lock, NULL);
-	pthread_cond_init(&w->changed, NULL);
 	if (w->trace)
 		return w;
 	free(w);
@@ -75,8 +73,7 @@ struct fsd_wish *fsd_wish_new(struct fsd *fs)
 
 static void wake(struct fsd_wish *w) REQUIRES(w->lock)
 {
-	w->news = true;
-	pthread_cond_signal(&w->changed);
+	fsd_task_schedule(&w->task, 0);
 	fsd_locktrace_wake(w->trace);
 }
 
@@ -116,8 +113,9 @@ static void add(struct fsd_wish *w, unsigned count, bool waits) REQUIRES(w->lock
 	w->tried += count + waits;
 }
 
-bool fsd_wish_add(struct fsd_wish *w)
+bool fsd_wish_add(struct fsd *fs)
 {
+	struct fsd_wish *w = fs->wish;
 	enum fsd_answer answer;
 
 	pthread_mutex_lock(&w->lock);
@@ -302,83 +300,60 @@ static void listen_once(struct fsd_wish *w)
 	pthread_mutex_unlock(&w->lock);
 }
 
-/* Until there is news, or so long. */
-static void rest(struct fsd_wish *w, uint64_t ms)
+static void switch_off(struct fsd_wish *w)
 {
-	const uint64_t until_ns = ms == FSD_NEVER ? 0 : rlog_clock_ns() + ms * RLOG_NS_PER_MS;
-	bool late = false;
-
-	pthread_mutex_lock(&w->lock);
-	while (!w->news && !w->stop && !late) {
-		if (until_ns)
-			late = rlog_cond_wait(&w->changed, &w->lock, until_ns);
-		else
-			pthread_cond_wait(&w->changed, &w->lock);
-	}
-	pthread_mutex_unlock(&w->lock);
-	if (late && w->is_on) {
-		fsd_locktrace_off(w->trace);
-		w->is_on = false;
-	}
+	fsd_locktrace_off(w->trace);
+	w->is_on = false;
 }
 
-/* Does it go on? `*listens`: applications have files open, and may not write. */
-static bool look(struct fsd_wish *w, bool *listens)
+/* Nobody is listened to. Returns the delay until tracing is to be switched off. */
+static int linger(struct fsd_wish *w)
 {
-	bool stop;
+	const uint64_t now = rlog_clock_ms();
 
-	pthread_mutex_lock(&w->lock);
-	w->news = false; /* what comes from now on is looked at the next time */
-	stop = w->stop;
-	*listens = w->listens;
-	pthread_mutex_unlock(&w->lock);
-	*listens &= !wrep_may_write(w->fs->wrep);
-	return !stop;
+	if (!w->unread_since_ms)
+		w->unread_since_ms = now;
+	if (w->is_on && now < w->unread_since_ms + LINGER_MS)
+		return (int)(w->unread_since_ms + LINGER_MS - now);
+	if (w->is_on)
+		switch_off(w);
+	return FSD_TASK_IDLE;
 }
 
-static void *wish_main(void *arg)
+static int run(void *arg)
 {
 	struct fsd_wish *w = arg;
-	bool listens, listened = false;
+	bool listens;
 
-	prctl(PR_SET_NAME, "fsd-wish");
-	while (look(w, &listens)) {
-		ask(w);
-		if (!listens) {
-			rest(w, w->is_on ? LINGER_MS : FSD_NEVER);
-		} else if (!switch_on(w)) {
-			rest(w, DEAF_MS);
-		} else {
-			if (!listened)
-				forget(w);
-			listen_once(w);
-		}
-		listened = listens;
-	}
-	fsd_locktrace_off(w->trace);
-	return NULL;
+	pthread_mutex_lock(&w->lock);
+	listens = w->listens && !w->stop;
+	pthread_mutex_unlock(&w->lock);
+	ask(w);
+	if (!listens || wrep_may_write(w->fs->wrep))
+		return linger(w);
+	if (!switch_on(w))
+		return DEAF_MS;
+	if (w->unread_since_ms)
+		forget(w);
+	w->unread_since_ms = 0;
+	listen_once(w);
+	return 0;
 }
 
 void fsd_wish_start(struct fsd_wish *w)
 {
-	int rv = w->fs->follow_writer ? -pthread_create(&w->thread, NULL, wish_main, w) : 0;
-
-	w->running = w->fs->follow_writer && !rv;
-	if (rv)
-		fsd_log('W', "the lead does not follow programs that want to write here error=%s",
-			strerror(-rv));
+	if (w->fs->follow_writer)
+		fsd_task_start(&w->task, FSD_ON_WORKER, run, w, 0);
 }
 
 void fsd_wish_stop(struct fsd_wish *w)
 {
-	if (!w->running)
-		return;
 	pthread_mutex_lock(&w->lock);
 	w->stop = true;
 	wake(w);
 	pthread_mutex_unlock(&w->lock);
-	pthread_join(w->thread, NULL);
-	w->running = false;
+	fsd_task_stop(&w->task);
+	switch_off(w);
 }
 
 void fsd_wish_state(struct fsd_wish *w, struct fsd_wish_state *out)

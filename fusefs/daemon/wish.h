@@ -22,9 +22,9 @@ void fsd_wish_stop(struct fsd_wish *w);
 /* Applications have files open, or none any more. [any thread] */
 void fsd_wish_look(struct fsd_wish *w);
 
-/* Somebody here wants to change what only the leader can, of whom no lock tells (ops/again.h). To be called again as long as
+/* Somebody here wants to change what only the leader can, of whom no lock tells (ops/request.h). To be called again as long as
  * he waits. False: the leader will not hand over soon, or this node could not serve. [any thread] */
-bool fsd_wish_add(struct fsd_wish *w);
+bool fsd_wish_add(struct fsd *fs);
 
 /* This node's place has changed. If it leads, and asked for that: until when the program that it asked for is expected to
  * try again; else 0. [raftlog's thread] */

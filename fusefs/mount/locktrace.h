@@ -23,7 +23,7 @@ struct fsd_locktrace *fsd_locktrace_new(void);
 void fsd_locktrace_free(struct fsd_locktrace *t);
 
 /* Tell `each` of all calls (or, with NULL: the kernel had no room for some) that touch byte `byte` of a file of the device (its minor number; its major is 0)
- * from now on. 0, or -errno: this kernel does not tell, or not us. On, off and wait are one thread's.
+ * from now on. 0, or -errno: this kernel does not tell, or not us. One thread at a time calls on, off and wait.
  * `each` may take no lock that is held around fsd_locktrace_read(). */
 int fsd_locktrace_on(struct fsd_locktrace *t, unsigned device, uint64_t byte,
 		     void (*each)(void *ctx, const struct wrep_lock_call *call), void *ctx);

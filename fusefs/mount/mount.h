@@ -3,11 +3,11 @@
  *
  * Threads. Request threads (libfuse's, one per CPU or a pool) run ops/ and never wait. walrepl's applier calls
  * daemon/host.c; replies to requests that waited come from walrepl's and raftlog's threads. The main thread starts
- * and stops the mount and, between, runs the loop of daemon/serve.c.
+ * and stops the mount and, between, runs the loop of daemon/serve.c. Background work runs as tasks (node/task.h).
  *
  * Lock order: the lock of passthrough.c or that of the stand-ins, then that of the inodes; all others by
- * themselves. Nothing calls walrepl while holding one of them, except for reference counts, and
- * wrep_file_adopt().
+ * themselves. A task may be scheduled under any lock. Nothing calls walrepl
+ * while holding one of them, except for reference counts, and wrep_file_adopt().
  */
 #ifndef FUSEFS_MOUNT_H
 #define FUSEFS_MOUNT_H
@@ -35,7 +35,7 @@ struct fsd {
 	bool uring;
 	bool cached_shm; /* there is no passthrough: ops/cached_shm.h */
 	bool read_only;	 /* -o ro: for applications, not for the daemon */
-	bool xattrs; /* it has extended attributes, which the kernel asks for */
+	bool xattrs;	 /* it has extended attributes, which the kernel asks for */
 	unsigned commit_timeout_ms;
 	unsigned names_timeout_ms; /* without progress, names are told as of before */
 	struct fsd_identity identity;
@@ -45,6 +45,7 @@ struct fsd {
 	char zone[FSD_ZONE_SIZE]; /* which may fail as one; empty: not known */
 	int http_fd;		  /* listening for daemon/http.c, or -1 */
 	struct wrep *wrep;
+	bool (*ask_for_leadership)(struct fsd *fs); /* fsd_wish_add(), for ops/ */
 
 	/* these change */
 	_Atomic bool stands_by; /* it can lead only while it votes in the place of another one */
@@ -64,12 +65,11 @@ struct fsd {
 	struct fsd_admission *admission; /* ops/ */
 	struct fsd_inodes *inodes;
 	struct fsd_handles *handles;
-	struct fsd_open_queue *open_queue;
-	struct fsd_refusals *refusals;
-	struct fsd_ahead *ahead;
+	struct fsd_parking *parking;
+	struct fsd_catch_up *catch_up;
+	struct fsd_errands *refusals, *ahead;
 	struct fsd_settling *settling;
 	struct fsd_standins *standins;
-	struct fsd_agains *agains;
 
 	struct fsd_host *host; /* daemon/ */
 	struct fsd_hasty *hasty;

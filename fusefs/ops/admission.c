@@ -38,7 +38,9 @@ bool fsd_is_internal(struct fsd *fs, fuse_req_t req)
 {
 	pid_t tid = fuse_req_ctx(req)->pid;
 
-	return tid == wrep_applier_tid(fs->wrep) || tid == atomic_load(&fs->admission->cleaner);
+	/* 0 is a thread of a pid namespace that the daemon does not see. */
+	return tid &&
+	       (tid == wrep_applier_tid(fs->wrep) || tid == atomic_load(&fs->admission->cleaner));
 }
 
 void fsd_admission_set_cleaner(struct fsd *fs, pid_t tid)
@@ -46,7 +48,7 @@ void fsd_admission_set_cleaner(struct fsd *fs, pid_t tid)
 	atomic_store(&fs->admission->cleaner, tid);
 }
 
-static _Thread_local bool is_writing; /* this thread is inside, and entered to write */
+static _Thread_local bool is_writing;	     /* this thread is inside, and entered to write */
 static _Thread_local unsigned depth, ticket; /* how often it is inside; see inflight.h */
 
 /* A handle knows who opened it; otherwise the caller is asked, which needs walrepl, so only once inside. */

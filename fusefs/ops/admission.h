@@ -25,7 +25,7 @@ struct fsd *fsd_of(fuse_req_t req);
 
 /* Does the request come from walrepl's applier, or the cleaner? Asks walrepl: only once inside. */
 bool fsd_is_internal(struct fsd *fs, fuse_req_t req);
-/* The cleaner's thread (refusals.c). */
+/* The thread on which the cleaner (refusals.c) is opening a file; 0: none. */
 void fsd_admission_set_cleaner(struct fsd *fs, pid_t tid);
 
 /* False: walrepl is closing, and an answer must be made without it. `internal`: the handle says that the applier

@@ -21,25 +21,11 @@
  */
 #include "ops/ahead.h"
 
-#include <errno.h>
-#include <pthread.h>
-#include <stdlib.h>
-#include <sys/prctl.h>
 #include <unistd.h>
-#include "guarded.h"
 #include "mount/session.h"
 #include "ops/pending.h"
 
-struct fsd_ahead {
-	struct fsd *fs;
-	pthread_t thread;
-	pthread_mutex_t lock; /* a leaf */
-	pthread_cond_t work;
-	bool stop GUARDED_BY(lock);
-	STAILQ_HEAD(, fsd_pend) queue GUARDED_BY(lock);
-};
-
-static void store(struct fsd_ahead *a, struct fsd_pend *pend)
+void fsd_ahead_store(struct fsd_pend *pend)
 {
 	const uint64_t page_bytes = (uint64_t)getpagesize();
 	uint64_t end = pend->off + pend->size;
@@ -47,81 +33,6 @@ static void store(struct fsd_ahead *a, struct fsd_pend *pend)
 	/* Not the page in which the write ends: that is locked until the answer. Should the rest fail, the kernel asks as
 	 * it does without. */
 	end += (page_bytes - end % page_bytes) % page_bytes;
-	fsd_session_store_zeros(a->fs->session, pend->ino, end, pend->op.longer);
-	pend->op.done(&pend->op, 0);
-}
-
-static void *ahead_main(void *arg)
-{
-	struct fsd_ahead *a = arg;
-	struct fsd_pend *pend;
-
-	prctl(PR_SET_NAME, "fsd-ahead");
-	pthread_mutex_lock(&a->lock);
-	for (;;) {
-		pend = STAILQ_FIRST(&a->queue);
-		if (pend) {
-			STAILQ_REMOVE_HEAD(&a->queue, queued);
-			pthread_mutex_unlock(&a->lock);
-			store(a, pend);
-			pthread_mutex_lock(&a->lock);
-		} else if (a->stop) {
-			break;
-		} else {
-			pthread_cond_wait(&a->work, &a->lock);
-		}
-	}
-	pthread_mutex_unlock(&a->lock);
-	return NULL;
-}
-
-int fsd_ahead_start(struct fsd *fs)
-{
-	struct fsd_ahead *a = calloc(1, sizeof(*a));
-	int rv;
-
-	if (!a)
-		return -ENOMEM;
-	a->fs = fs;
-	STAILQ_INIT(&a->queue);
-	pthread_mutex_init(&a->lock, NULL);
-	pthread_cond_init(&a->work, NULL);
-	rv = -pthread_create(&a->thread, NULL, ahead_main, a);
-	if (rv)
-		free(a);
-	else
-		fs->ahead = a;
-	return rv;
-}
-
-void fsd_ahead_stop(struct fsd *fs)
-{
-	struct fsd_ahead *a = fs->ahead;
-	bool stopped;
-
-	if (!a)
-		return;
-	pthread_mutex_lock(&a->lock);
-	stopped = a->stop;
-	a->stop = true;
-	pthread_cond_signal(&a->work);
-	pthread_mutex_unlock(&a->lock);
-	if (!stopped)
-		pthread_join(a->thread, NULL);
-	/* `a` stays: a request may still come, and find it stopped. */
-}
-
-int fsd_ahead_push(struct fsd_pend *pend)
-{
-	struct fsd_ahead *a = pend->fs->ahead;
-	bool stopped;
-
-	pthread_mutex_lock(&a->lock);
-	stopped = a->stop;
-	if (!stopped) {
-		STAILQ_INSERT_TAIL(&a->queue, pend, queued);
-		pthread_cond_signal(&a->work);
-	}
-	pthread_mutex_unlock(&a->lock);
-	return stopped ? 0 : WREP_PENDING;
+	fsd_session_store_zeros(pend->fs->session, pend->ino, end, pend->op.longer);
+	fuse_reply_write(pend->req, pend->size);
 }

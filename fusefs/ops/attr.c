@@ -17,12 +17,12 @@
 #include "mount/clone.h"
 #include "mount/session.h"
 #include "ops/admission.h"
-#include "ops/again.h"
+#include "ops/handle.h"
 #include "ops/killpriv.h"
 #include "ops/moved.h"
-#include "ops/pending.h"
 #include "ops/refusals.h"
 #include "ops/reply.h"
+#include "ops/request.h"
 #include "ops/settle.h"
 #include "ops/standin_file.h"
 
@@ -118,40 +118,27 @@ void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	fsd_leave(fs);
 }
 
-static void setattr_done(struct wrep_op *op, int result)
+static void reply_setattr(struct fsd_pend *pend, int result)
 {
-	struct fsd_pend *pend = fsd_pend_of(op);
-	struct fsd_inode *inode = pend->inode;
 	struct stat st;
 
-	fsd_settle_tell(inode);
+	fsd_settle_tell(pend->inode);
 	if (!result)
-		result = fsd_inode_attr(inode, &st);
-	if (result && fsd_again_waits(pend->fs, &pend->again, result, FSD_AGAIN_LONG)) {
-		fsd_inode_unref(pend->fs, inode);
-		fsd_pend_unref(pend);
-		return;
-	}
-	if (result && pend->cuts) {
-		/* The file may have been cut all the same: the kernel forgets what it knows. */
-		pend->ino = inode->id;
-		fsd_inode_unref(pend->fs, inode);
-		fsd_refusals_push(pend, -result);
-		return;
-	}
-	if (result)
-		fuse_reply_err(pend->req, -result);
-	else
+		result = fsd_inode_attr(pend->inode, &st);
+	if (!result)
 		fuse_reply_attr(pend->req, &st, 0); /* not to be kept: see settle.c */
-	fsd_inode_unref(pend->fs, inode);
-	fsd_pend_unref(pend);
+	else if (
+		pend->cuts) /* the file may have been cut all the same: the kernel forgets what it knows */
+		fsd_refusals_push(pend, -result);
+	else
+		fuse_reply_err(pend->req, -result);
 }
 
 /* The size is changed, or is to stay: change the rest. Returns as walrepl does. */
 static int setattr_rest(struct fsd_pend *pend, int result)
 {
 	if (!result && pend->attr.valid) {
-		pend->op = (struct wrep_op){.done = setattr_done,
+		pend->op = (struct wrep_op){.done = fsd_request_done,
 					    .tid = pend->tid,
 					    .in_vain = pend->op.in_vain};
 		result = pend->inode->dir
@@ -163,11 +150,31 @@ static int setattr_rest(struct fsd_pend *pend, int result)
 
 static void truncate_done(struct wrep_op *op, int result)
 {
-	struct fsd_pend *pend = fsd_pend_of(op);
-
-	result = setattr_rest(pend, result);
+	result = setattr_rest(fsd_pend_of(op), result);
 	if (result != WREP_PENDING)
-		setattr_done(&pend->op, result);
+		fsd_request_done(op, result);
+}
+
+static int start_setattr(struct fsd_pend *pend)
+{
+	struct fsd_inode *inode = pend->inode;
+	const bool sizes = pend->flags & FUSE_SET_ATTR_SIZE;
+	int rv = 0;
+
+	fsd_settle_heard(pend->fs, inode);
+	pend->attr = pend->asked;
+	if (pend->fs->xattrs)
+		fsd_killpriv_setattr(inode, pend->flags, &pend->attr);
+	if (!inode->file && !inode->dir)
+		return fsd_standin_change(inode);
+	if (sizes && !pend->handle) /* truncate(2), by a path */
+		rv = fsd_moved_admit(inode, pend->tid);
+	pend->cuts = !rv && sizes && inode->file;
+	if (pend->cuts) {
+		pend->op.done = truncate_done;
+		rv = wrep_file_truncate(inode->file, pend->cut_to, pend->handle != NULL, &pend->op);
+	}
+	return rv == WREP_PENDING ? rv : setattr_rest(pend, rv);
 }
 
 static void wanted_times(const struct stat *st, int valid, struct wrep_attr *attr)
@@ -212,10 +219,10 @@ static void setattr_root(fuse_req_t req, const struct wrep_attr *attr)
 void fsd_op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int valid,
 		    struct fuse_file_info *fi)
 {
-	struct fsd *fs = fsd_of(req);
+	static const struct fsd_request_kind kind = {.needs_inode = true,
+						     .start = start_setattr,
+						     .reply = reply_setattr};
 	struct wrep_attr attr = {.mode = st->st_mode & 07777, .uid = st->st_uid, .gid = st->st_gid};
-	struct fsd_pend *pend;
-	int rv = 0;
 
 	attr.valid = (valid & FUSE_SET_ATTR_MODE ? WREP_ATTR_MODE : 0) |
 		     (valid & FUSE_SET_ATTR_UID ? WREP_ATTR_UID : 0) |
@@ -225,29 +232,11 @@ void fsd_op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int valid,
 		setattr_root(req, &attr);
 		return;
 	}
-	pend = fsd_pend_enter_to_write(req, setattr_done);
-	if (!pend || !fsd_pend_find_inode(pend, ino))
-		return;
-	fsd_settle_heard(fs, pend->inode);
-	if (fs->xattrs)
-		fsd_killpriv_setattr(pend->inode, valid, &attr);
-	pend->attr = attr;
-	if (!pend->inode->file && !pend->inode->dir) {
-		fsd_pend_end(fs, pend, fsd_standin_change(pend->inode));
-		return;
-	}
-	if (valid & FUSE_SET_ATTR_SIZE && !fi) /* truncate(2), by a path */
-		rv = fsd_moved_admit(pend->inode, pend->tid);
-	if (!rv && valid & FUSE_SET_ATTR_SIZE && pend->inode->file) {
-		pend->cuts = true;
-		pend->op.done = truncate_done;
-		pend->op.tid = pend->tid;
-		rv = wrep_file_truncate(pend->inode->file, (uint64_t)st->st_size, fi != NULL,
-					&pend->op);
-	}
-	if (rv != WREP_PENDING) {
-		pend->op.done = setattr_done;
-		rv = setattr_rest(pend, rv);
-	}
-	fsd_pend_end(fs, pend, rv);
+	fsd_request_begin(req, &kind,
+			  &(struct fsd_pend){.ino = ino,
+					     .flags = valid,
+					     .asked = attr,
+					     .cut_to = (uint64_t)st->st_size,
+					     .handle = fi ? fsd_handle_of(fsd_of(req), fi) : NULL,
+					     .waits_ms = FSD_WAITS_LONG});
 }

@@ -8,11 +8,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "ops/admission.h"
+#include "ops/catch_up.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
-#include "ops/open_queue.h"
 #include "ops/path.h"
-#include "ops/pending.h"
+#include "ops/request.h"
 
 /* The names that one reader of the directory sees, as of its first read. */
 struct fsd_listing {
@@ -72,46 +72,43 @@ static int open_dir(struct fsd *fs, struct fsd_handle *handle, uint64_t number)
 	return 0;
 }
 
-static void opendir_ready(struct wrep_op *op, int result)
+static void reply_opendir(struct fsd_pend *pend, int result)
 {
-	struct fsd_pend *pend = fsd_pend_of(op);
 	struct fsd_handle *handle = NULL;
 
 	if (result == -ETIMEDOUT && wrep_knows_names(pend->fs->wrep))
 		result = 0;
-	fsd_opens_remove(pend, result);
+	fsd_catch_up_report(pend, NULL, result);
 	if (!result) {
 		handle = fsd_handle_new(pend->fs, FSD_BY_READER, 0);
-		result = handle ? open_dir(pend->fs, handle, pend->parent) : -ENOMEM;
+		result = handle ? open_dir(pend->fs, handle, pend->ino) : -ENOMEM;
 	}
 	if (result)
 		fuse_reply_err(pend->req, -result);
 	if (result || fuse_reply_open(pend->req, &(struct fuse_file_info){.fh = handle->number}))
 		close_dir(pend->fs, handle);
-	fsd_pend_unref(pend);
 }
 
 /* Like a lookup: which names there are is known once the node has caught up, and until then as of an earlier
  * time, if at all. */
+static int start_opendir(struct fsd_pend *pend)
+{
+	struct fsd *fs = pend->fs;
+
+	/* The daemon opens the root of its own mount for its clone. */
+	if (wrep_is_ready(fs->wrep) || pend->tid == getpid() || fsd_is_internal(fs, pend->req))
+		return 0;
+	pend->is_known = wrep_knows_names(fs->wrep);
+	return fsd_catch_up_wait(pend);
+}
+
 void fsd_op_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
-	struct fsd *fs = fsd_of(req);
-	struct fsd_pend *pend;
-	int rv = 0;
+	static const struct fsd_request_kind kind = {.enters = FSD_ENTERS_TO_READ,
+						     .start = start_opendir,
+						     .reply = reply_opendir};
 
-	if (!fsd_enter(fs, req))
-		return;
-	pend = fsd_pend_begin(req, opendir_ready);
-	if (!pend)
-		return;
-	pend->parent = ino;
-	/* The daemon opens the root of its own mount for its clone. */
-	if (!wrep_is_ready(fs->wrep) && fuse_req_ctx(req)->pid != getpid() &&
-	    !fsd_is_internal(fs, req)) {
-		pend->is_known = wrep_knows_names(fs->wrep);
-		rv = fsd_wait_ready(pend);
-	}
-	fsd_pend_end(fs, pend, rv);
+	fsd_request_begin(req, &kind, &(struct fsd_pend){.ino = ino});
 }
 
 void fsd_op_releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)

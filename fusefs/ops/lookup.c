@@ -26,13 +26,14 @@
 #include "mount/clone.h"
 #include "ops/admission.h"
 #include "ops/attr.h"
+#include "ops/catch_up.h"
 #include "ops/inode.h"
 #include "ops/moved.h"
-#include "ops/open_queue.h"
 #include "ops/path.h"
-#include "ops/pending.h"
+#include "ops/request.h"
 
-double fsd_name_timeout(const struct fsd_inode *inode)
+/* Seconds for which the kernel may keep the name. */
+static double name_timeout(const struct fsd_inode *inode)
 {
 	struct wrep_file *file = inode->file;
 
@@ -78,50 +79,74 @@ static int look_up(struct fsd *fs, fuse_ino_t parent, const char *name, struct f
 	return rv;
 }
 
-/* Answer a lookup: `rv` is what look_up() returned. Takes the inode. */
-static void lookup_answer(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode, int rv)
+int fsd_entry_reply(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
+		    const struct fuse_file_info *fi)
 {
-	struct fuse_entry_param entry = {0};
+	struct fuse_entry_param entry = {.ino = inode->id, .entry_timeout = name_timeout(inode)};
+	int rv = fsd_inode_attr(inode, &entry.attr);
 
-	if (!rv)
-		rv = fsd_inode_attr(inode, &entry.attr);
 	if (rv) {
 		fuse_reply_err(req, -rv);
-	} else {
-		entry.ino = inode->id;
-		entry.entry_timeout = fsd_name_timeout(inode);
-		entry.attr_timeout = fsd_attr_timeout(inode, &entry.attr);
-		fsd_inode_looked_up(fs, inode);
-		fsd_moved_looked_up(inode, fuse_req_ctx(req)->pid);
-		if (fuse_reply_entry(req, &entry))
-			fsd_inode_forget(fs, entry.ino, 1);
+		return rv;
 	}
-	if (inode)
-		fsd_inode_unref(fs, inode);
+	entry.attr_timeout = fsd_attr_timeout(inode, &entry.attr);
+	fsd_inode_looked_up(fs, inode);
+	rv = fi ? fuse_reply_create(req, &entry, fi) : fuse_reply_entry(req, &entry);
+	if (rv)
+		fsd_inode_forget(fs, entry.ino, 1);
+	return rv;
+}
+
+/* `waited`: the request's record if it has waited, else NULL. */
+static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name,
+		   const struct fsd_pend *waited)
+{
+	const uint32_t moves = fsd_moved_count();
+	struct fsd_inode *inode = NULL;
+	int rv = look_up(fs, parent, name, &inode);
+
+	if (rv == -EAGAIN) /* the node does not know the name yet: whoever asks again waits */
+		rv = -ETIMEDOUT;
+	if (waited)
+		fsd_catch_up_report(waited, name, rv);
+	if (rv) {
+		fuse_reply_err(req, -rv);
+		return;
+	}
+	fsd_moved_looked_up(inode, fuse_req_ctx(req)->pid, moves);
+	fsd_entry_reply(fs, req, inode, NULL);
+	fsd_inode_unref(fs, inode);
 }
 
 void fsd_lookup_reply(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-	struct fsd_inode *inode = NULL;
-	int rv = look_up(fs, parent, name, &inode);
-
-	/* A fetch has begun since: whoever asks again waits. */
-	lookup_answer(fs, req, inode, rv == -EAGAIN ? -ETIMEDOUT : rv);
+	answer(fs, req, parent, name, NULL);
 }
 
-static void lookup_ready(struct wrep_op *op, int result)
+/* After a time-out the node answers with what it knows. */
+static void reply_lookup(struct fsd_pend *pend, int result)
 {
-	struct fsd_pend *pend = fsd_pend_of(op);
+	if (result && result != -ETIMEDOUT)
+		fuse_reply_err(pend->req, -result);
+	else
+		answer(pend->fs, pend->req, pend->parent, pend->name, pend);
+}
+
+static int start_waiting(struct fsd_pend *pend)
+{
 	struct fsd_inode *inode = NULL;
 
-	if (!result || result == -ETIMEDOUT) {
-		result = look_up(pend->fs, pend->parent, pend->name, &inode);
-		if (result == -EAGAIN)
-			result = -ETIMEDOUT;
-	}
-	fsd_opens_remove(pend, result);
-	lookup_answer(pend->fs, pend->req, inode, result);
-	fsd_pend_unref(pend);
+	pend->is_known = look_up(pend->fs, pend->parent, pend->name, &inode) != -EAGAIN;
+	if (inode)
+		fsd_inode_unref(pend->fs, inode);
+	return fsd_catch_up_wait(pend);
+}
+
+/* An SQLite looks for the -journal before it writes to a file: walrepl is to know, where that is about to become a
+ * database. `new_name` is the path of the -journal. */
+static int start_asking(struct fsd_pend *pend)
+{
+	return wrep_side_asked_for(pend->fs->wrep, pend->new_name, &pend->op);
 }
 
 static bool may_be_asked_for(struct fsd *fs, fuse_ino_t parent, const char *name,
@@ -133,25 +158,6 @@ static bool may_be_asked_for(struct fsd *fs, fuse_ino_t parent, const char *name
 	may = !fsd_path(fs, parent, name, path) && wrep_side_may_be_asked_for(fs->wrep, path);
 	wrep_paths_let_go(fs->wrep);
 	return may;
-}
-
-/* An SQLite looks for the -journal before it writes to a file: walrepl is to know, where that is about to become a
- * database. False: it is not so. Else the request is answered, here or later, and has left. */
-static bool ask_for_side_file(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name)
-{
-	char path[FSD_PATH_SIZE];
-	struct fsd_pend *pend;
-
-	if (!wrep_is_ready(fs->wrep) || !may_be_asked_for(fs, parent, name, path) ||
-	    fsd_is_internal(fs, req))
-		return false;
-	pend = fsd_pend_begin(req, lookup_ready);
-	if (!pend || !fsd_pend_set_name(pend, name))
-		return true;
-	pend->parent = parent;
-	pend->op.tid = pend->tid;
-	fsd_pend_end(fs, pend, wrep_side_asked_for(fs->wrep, path, &pend->op));
-	return true;
 }
 
 /* The daemon's own directory (mount/clone.h), and the files in it. False: the request is about neither. */
@@ -178,10 +184,15 @@ static bool look_up_by_number(struct fsd *fs, fuse_req_t req, fuse_ino_t parent,
  * wrong answer, on which SQLite makes a new database. */
 void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
+	static const struct fsd_request_kind waits = {.enters = FSD_ENTERS_TO_READ,
+						      .start = start_waiting,
+						      .reply = reply_lookup};
+	static const struct fsd_request_kind asks = {.enters = FSD_ENTERS_TO_READ,
+						     .start = start_asking,
+						     .reply = reply_lookup};
 	struct fsd *fs = fsd_of(req);
-	struct fsd_inode *inode = NULL;
-	struct fsd_pend *pend;
-	int rv;
+	char path[FSD_PATH_SIZE];
+	bool is_ready;
 
 	if (look_up_by_number(fs, req, parent, name))
 		return;
@@ -191,22 +202,17 @@ void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	}
 	if (!fsd_enter(fs, req))
 		return;
-	if (ask_for_side_file(fs, req, parent, name))
-		return;
-	if (wrep_is_ready(fs->wrep) || fsd_is_internal(fs, req)) {
+	is_ready = wrep_is_ready(fs->wrep);
+	if (fsd_is_internal(fs, req) || (is_ready && !may_be_asked_for(fs, parent, name, path)))
 		fsd_lookup_reply(fs, req, parent, name);
-		fsd_leave(fs);
-		return;
-	}
-	rv = look_up(fs, parent, name, &inode);
-	if (inode)
-		fsd_inode_unref(fs, inode);
-	pend = fsd_pend_begin(req, lookup_ready);
-	if (!pend || !fsd_pend_set_name(pend, name))
-		return;
-	pend->parent = parent;
-	pend->is_known = rv != -EAGAIN;
-	fsd_pend_end(fs, pend, fsd_wait_ready(pend));
+	else if (is_ready)
+		fsd_request_begin(req, &asks,
+				  &(struct fsd_pend){.parent = parent,
+						     .name = name,
+						     .new_name = path});
+	else
+		fsd_request_begin(req, &waits, &(struct fsd_pend){.parent = parent, .name = name});
+	fsd_leave(fs);
 }
 
 void fsd_op_forget(fuse_req_t req, fuse_ino_t ino, uint64_t lookups)

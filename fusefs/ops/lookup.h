@@ -5,9 +5,11 @@
 #include "mount/fuse.h"
 #include "ops/inode.h"
 
-/* Seconds for which the kernel may keep the name. */
-double fsd_name_timeout(const struct fsd_inode *inode);
-
+/* Answer with the inode: a CREATE, whose handle `fi` describes, or without `fi` a request that finds or makes a name. 0,
+ * or -errno: the kernel got an error, or did not take the answer. */
+int fsd_entry_reply(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
+		    const struct fuse_file_info *fi);
+/* The same with whatever the name means now. */
 void fsd_lookup_reply(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name);
 
 void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name);

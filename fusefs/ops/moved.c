@@ -202,9 +202,15 @@ void fsd_moved_dir(struct fsd *fs, struct wrep_dir *parent, const char *name)
 
 /* ---- files that keep their inode ----------------------------------------------------------------- */
 
-static uint64_t bit_of(pid_t tid)
+#define MAX_THREADS (4 << 20) /* the kernel's PID_MAX_LIMIT */
+
+/* Renames are numbered. Each thread has the count as of its last lookup of a renamed file. Only the pages of the
+ * table that such threads have touched occupy memory. */
+static _Atomic uint32_t move_count, moves_known[MAX_THREADS];
+
+uint32_t fsd_moved_count(void)
 {
-	return UINT64_C(1) << ((unsigned)tid % 64);
+	return atomic_load(&move_count);
 }
 
 void fsd_moved_file(struct fsd *fs, struct wrep_file *file)
@@ -215,19 +221,24 @@ void fsd_moved_file(struct fsd *fs, struct wrep_file *file)
 
 	if (!inode)
 		return;
-	atomic_store(&inode->unaware, UINT64_MAX);
+	atomic_store(&inode->move, atomic_fetch_add(&move_count, 1) + 1);
 	fsd_inode_unref(fs, inode);
 }
 
-void fsd_moved_looked_up(struct fsd_inode *inode, pid_t tid)
+void fsd_moved_looked_up(const struct fsd_inode *inode, pid_t tid, uint32_t moves)
 {
-	atomic_fetch_and(&inode->unaware, ~bit_of(tid));
+	if (atomic_load(&inode->move))
+		atomic_store(&moves_known[tid % MAX_THREADS], moves);
 }
 
 int fsd_moved_admit(struct fsd_inode *inode, pid_t tid)
 {
-	const bool is_unaware = atomic_fetch_and(&inode->unaware, ~bit_of(tid)) & bit_of(tid);
+	const uint32_t move = atomic_load(&inode->move);
 
+	if (!move || atomic_load(&moves_known[tid % MAX_THREADS]) >= move)
+		return 0;
+	/* The second attempt may come without a lookup, by /proc/PID/fd. */
+	fsd_moved_looked_up(inode, tid, move);
 	/* The daemon's own threads open databases by number, and would not try again. */
-	return is_unaware && wrep_file_is_ordinary(inode->file) ? -ESTALE : 0;
+	return wrep_file_is_ordinary(inode->file) ? -ESTALE : 0;
 }

@@ -11,8 +11,10 @@ void fsd_moved_name(struct fsd *fs, struct wrep_dir *parent, const char *name);
 void fsd_moved_dir(struct fsd *fs, struct wrep_dir *parent, const char *name);
 void fsd_moved_file(struct fsd *fs, struct wrep_file *file);
 
-/* Thread `tid` has found the inode under its present name. [any thread] */
-void fsd_moved_looked_up(struct fsd_inode *inode, pid_t tid);
+/* How many files other nodes have renamed so far. [any thread] */
+uint32_t fsd_moved_count(void);
+/* Thread `tid` has found the inode by a name. `moves` is fsd_moved_count() from before the search. [any thread] */
+void fsd_moved_looked_up(const struct fsd_inode *inode, pid_t tid, uint32_t moves);
 /* Thread `tid` has come to the inode by a path, and wants to change its content. 0; -ESTALE, once: that may have been a
  * previous path, and the kernel is to resolve it again. [any thread] */
 int fsd_moved_admit(struct fsd_inode *inode, pid_t tid);

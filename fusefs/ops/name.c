@@ -7,93 +7,53 @@
 #include <errno.h>
 #include <sys/stat.h>
 #include "ops/admission.h"
-#include "ops/again.h"
 #include "ops/lookup.h"
 #include "ops/path.h"
-#include "ops/pending.h"
 #include "ops/reply.h"
+#include "ops/request.h"
 #include "ops/settle.h"
 
-/* Answer that with an error, unless it will be made again. */
-static void fail(struct fsd_pend *pend, int result)
+/* Answer a request that has made a name. */
+static void reply_entry(struct fsd_pend *pend, int result)
 {
-	if (!fsd_again_finds(pend->fs, &pend->again, pend->parent, &result) &&
-	    !fsd_again_waits(pend->fs, &pend->again, result, FSD_AGAIN_LONG))
-		fuse_reply_err(pend->req, -result);
-}
-
-/* A name was removed, or changed, in the directory pend->parent. */
-static void name_done(struct wrep_op *op, int result)
-{
-	struct fsd_pend *pend = fsd_pend_of(op);
-
 	if (result)
-		fail(pend, result);
+		fuse_reply_err(pend->req, -result);
 	else
-		fuse_reply_err(pend->req, 0);
-	fsd_pend_unref(pend);
+		fsd_lookup_reply(pend->fs, pend->req, pend->parent, pend->name);
 }
 
 /* ---- directories --------------------------------------------------------------------------------- */
 
-static void mkdir_done(struct wrep_op *op, int result)
+static int start_mkdir(struct fsd_pend *pend, const char *path)
 {
-	struct fsd_pend *pend = fsd_pend_of(op);
+	const struct wrep_new_file as =
+		fsd_new_file(pend->fs, pend->req, pend->parent, S_IFDIR | pend->asked.mode);
+	const int rv = wrep_mkdir(pend->fs->wrep, path, &as, &pend->op);
 
-	if (!result)
-		fsd_lookup_reply(pend->fs, pend->req, pend->parent, pend->name);
-	else
-		fail(pend, result);
-	fsd_pend_unref(pend);
+	if (rv == -EPERM)
+		fsd_log_refusal("to make a directory called like a database's side file",
+				pend->name);
+	return rv;
 }
 
 void fsd_op_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
 {
-	struct fsd *fs = fsd_of(req);
-	const struct fuse_ctx *ctx = fuse_req_ctx(req);
-	char path[FSD_PATH_SIZE];
-	struct fsd_pend *pend = fsd_pend_enter_to_write(req, mkdir_done);
-	gid_t gid = ctx->gid;
-	int rv;
+	static const struct fsd_request_kind kind = {.start_at = start_mkdir, .reply = reply_entry};
+	const struct fsd_pend args = {.parent = parent, .name = name, .asked.mode = mode & 07777};
 
-	if (!pend || !fsd_pend_set_name(pend, name))
-		return;
-	pend->parent = parent;
-	fsd_inherit(fs, parent, &gid, &mode);
-	wrep_paths_hold(fs->wrep);
-	rv = fsd_path(fs, parent, name, path);
-	if (!rv)
-		rv = wrep_mkdir(fs->wrep, path,
-				&(struct wrep_new_file){.mode = mode & 07777,
-							.uid = ctx->uid,
-							.gid = gid},
-				&pend->op);
-	wrep_paths_let_go(fs->wrep);
-	if (rv == -EPERM) {
-		fsd_refuse(req, "to make a directory called like a database's side file", name);
-		fsd_pend_unref(pend);
-		fsd_leave(fs);
-		return;
-	}
-	fsd_pend_end(fs, pend, rv);
+	fsd_request_begin(req, &kind, &args);
+}
+
+static int start_rmdir(struct fsd_pend *pend, const char *path)
+{
+	return wrep_rmdir(pend->fs->wrep, path, &pend->op);
 }
 
 void fsd_op_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-	struct fsd *fs = fsd_of(req);
-	char path[FSD_PATH_SIZE];
-	struct fsd_pend *pend = fsd_pend_enter_to_write(req, name_done);
-	int rv;
+	static const struct fsd_request_kind kind = {.start_at = start_rmdir};
 
-	if (!pend)
-		return;
-	pend->parent = parent;
-	wrep_paths_hold(fs->wrep);
-	rv = fsd_path(fs, parent, name, path);
-	if (!rv)
-		rv = wrep_rmdir(fs->wrep, path, &pend->op);
-	wrep_paths_let_go(fs->wrep);
-	fsd_pend_end(fs, pend, rv);
+	fsd_request_begin(req, &kind, &(struct fsd_pend){.parent = parent, .name = name});
 }
 
 /* ---- sockets and named pipes ---------------------------------------------------------------------- */
@@ -102,74 +62,57 @@ void fsd_op_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
 void fsd_op_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode, dev_t device)
 {
 	struct fsd *fs = fsd_of(req);
-	const struct fuse_ctx *ctx = fuse_req_ctx(req);
 	char path[FSD_PATH_SIZE];
-	gid_t gid = ctx->gid;
+	struct wrep_new_file as;
 	int rv;
 
 	(void)device;
 	if (!fsd_enter_to_write(fs, req))
 		return;
-	fsd_inherit(fs, parent, &gid, NULL);
+	as = fsd_new_file(fs, req, parent, mode);
 	wrep_paths_hold(fs->wrep);
 	rv = fsd_path(fs, parent, name, path);
 	if (!rv)
-		rv = wrep_mknod(fs->wrep, path, mode & S_IFMT,
-				&(struct wrep_new_file){.mode = mode & 07777,
-							.uid = ctx->uid,
-							.gid = gid});
+		rv = wrep_mknod(fs->wrep, path, mode & S_IFMT, &as);
 	wrep_paths_let_go(fs->wrep);
-	if (!rv)
-		fsd_lookup_reply(fs, req, parent, name);
-	else if (rv == -EPERM)
-		fsd_refuse(req, "mknod", name);
-	else
+	if (rv == -EPERM)
+		fsd_log_refusal("mknod", name);
+	if (rv)
 		fuse_reply_err(req, -rv);
+	else
+		fsd_lookup_reply(fs, req, parent, name);
 	fsd_leave(fs);
 }
 
 /* ---- symbolic links ------------------------------------------------------------------------------ */
 
-static void symlink_done(struct wrep_op *op, int result)
+static int start_symlink(struct fsd_pend *pend, const char *path)
 {
-	struct fsd_pend *pend = fsd_pend_of(op);
+	const struct wrep_new_file as = fsd_new_file(pend->fs, pend->req, pend->parent, 0777);
+
+	return wrep_symlink(pend->fs->wrep, pend->new_name, path, &as, &pend->op);
+}
+
+static void reply_symlink(struct fsd_pend *pend, int result)
+{
+	struct wrep_op *op = &pend->op;
 
 	if (!result && op->file) { /* it was made as if it had been opened */
 		wrep_file_release(op->file, false);
 		wrep_file_unref(op->file);
 	}
-	if (!result)
-		fsd_lookup_reply(pend->fs, pend->req, pend->parent, pend->name);
-	else if (result == -EPERM)
-		fsd_refuse(pend->req, "to make a link", pend->name);
-	else
-		fail(pend, result);
-	fsd_pend_unref(pend);
+	if (result == -EPERM)
+		fsd_log_refusal("to make a link", pend->name);
+	reply_entry(pend, result);
 }
 
 void fsd_op_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, const char *name)
 {
-	struct fsd *fs = fsd_of(req);
-	const struct fuse_ctx *ctx = fuse_req_ctx(req);
-	struct fsd_pend *pend = fsd_pend_enter_to_write(req, symlink_done);
-	char path[FSD_PATH_SIZE];
-	gid_t gid = ctx->gid;
-	int rv;
+	static const struct fsd_request_kind kind = {.start_at = start_symlink,
+						     .reply = reply_symlink};
+	const struct fsd_pend args = {.parent = parent, .name = name, .new_name = target};
 
-	if (!pend || !fsd_pend_set_name(pend, name))
-		return;
-	pend->parent = parent;
-	fsd_inherit(fs, parent, &gid, NULL);
-	wrep_paths_hold(fs->wrep);
-	rv = fsd_path(fs, parent, name, path);
-	if (!rv)
-		rv = wrep_symlink(fs->wrep, target, path,
-				  &(struct wrep_new_file){.mode = 0777,
-							  .uid = ctx->uid,
-							  .gid = gid},
-				  &pend->op);
-	wrep_paths_let_go(fs->wrep);
-	fsd_pend_end(fs, pend, rv);
+	fsd_request_begin(req, &kind, &args);
 }
 
 void fsd_op_readlink(fuse_req_t req, fuse_ino_t ino)
@@ -195,57 +138,48 @@ void fsd_op_readlink(fuse_req_t req, fuse_ino_t ino)
 
 /* ---- removal ------------------------------------------------------------------------------------ */
 
+static int start_unlink(struct fsd_pend *pend, const char *path)
+{
+	fsd_settle_heard_path(pend->fs, path);
+	return wrep_unlink(pend->fs->wrep, path, &pend->op);
+}
+
 void fsd_op_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-	struct fsd *fs = fsd_of(req);
-	char path[FSD_PATH_SIZE];
-	struct fsd_pend *pend = fsd_pend_enter_to_write(req, name_done);
-	int rv;
+	static const struct fsd_request_kind kind = {.start_at = start_unlink};
 
-	if (!pend)
-		return;
-	pend->parent = parent;
-	pend->op.tid = pend->tid;
-	wrep_paths_hold(fs->wrep);
-	rv = fsd_path(fs, parent, name, path);
-	if (!rv) {
-		fsd_settle_heard_path(fs, path);
-		rv = wrep_unlink(fs->wrep, path, &pend->op);
-	}
-	wrep_paths_let_go(fs->wrep);
-	fsd_pend_end(fs, pend, rv);
+	fsd_request_begin(req, &kind, &(struct fsd_pend){.parent = parent, .name = name});
 }
 
 /* ---- renaming ------------------------------------------------------------------------------------ */
 
+static int start_rename(struct fsd_pend *pend, const char *from)
+{
+	struct fsd *fs = pend->fs;
+	char to[FSD_PATH_SIZE];
+	int rv = fsd_path(fs, pend->new_parent, pend->new_name, to);
+
+	if (rv)
+		return rv;
+	if (fsd_is_hidden(pend->parent, pend->name))
+		return -ENOENT;
+	fsd_settle_heard_path(fs, from);
+	fsd_settle_heard_path(fs, to);
+	rv = wrep_rename(fs->wrep, from, to, (unsigned)pend->flags, &pend->op);
+	if (rv == -EPERM)
+		fsd_log_refusal("to rename to or from what is no database", pend->new_name);
+	return rv;
+}
+
 void fsd_op_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t newparent,
 		   const char *newname, unsigned int flags)
 {
-	struct fsd *fs = fsd_of(req);
-	char from[FSD_PATH_SIZE], to[FSD_PATH_SIZE];
-	struct fsd_pend *pend = fsd_pend_enter_to_write(req, name_done);
-	int rv;
+	static const struct fsd_request_kind kind = {.start_at = start_rename};
 
-	if (!pend)
-		return;
-	pend->parent = parent != FUSE_ROOT_ID ? parent : newparent;
-	wrep_paths_hold(fs->wrep);
-	rv = fsd_path(fs, parent, name, from);
-	if (!rv)
-		rv = fsd_path(fs, newparent, newname, to);
-	if (!rv && fsd_is_hidden(parent, name))
-		rv = -ENOENT;
-	if (!rv) {
-		fsd_settle_heard_path(fs, from);
-		fsd_settle_heard_path(fs, to);
-		rv = wrep_rename(fs->wrep, from, to, flags, &pend->op);
-	}
-	wrep_paths_let_go(fs->wrep);
-	if (rv == -EPERM) {
-		fsd_refuse(req, "to rename to or from what is no database", newname);
-		fsd_pend_unref(pend);
-		fsd_leave(fs);
-		return;
-	}
-	fsd_pend_end(fs, pend, rv);
+	fsd_request_begin(req, &kind,
+			  &(struct fsd_pend){.parent = parent,
+					     .name = name,
+					     .new_parent = newparent,
+					     .new_name = newname,
+					     .flags = (int)flags});
 }

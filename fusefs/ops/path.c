@@ -3,7 +3,7 @@
  *
  * A directory may be renamed between any two requests, by a program here or on another node. So a path is made of it and
  * led somewhere while no directory gets another one (wrep_paths_hold()). What takes a name to the log may still meet a
- * rename there: then there is no such path any more, and the request is made again (fsd_again_finds()).
+ * rename there: then there is no such path any more, and the request is made again (request.h).
  */
 #include "ops/path.h"
 
@@ -41,8 +41,10 @@ int fsd_path(struct fsd *fs, fuse_ino_t parent, const char *name, char path[FSD_
 	return rv;
 }
 
-void fsd_inherit(struct fsd *fs, fuse_ino_t parent, gid_t *gid, mode_t *dir_mode)
+struct wrep_new_file fsd_new_file(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, mode_t mode)
 {
+	const struct fuse_ctx *ctx = fuse_req_ctx(req);
+	struct wrep_new_file as = {.mode = mode & 07777, .uid = ctx->uid, .gid = ctx->gid};
 	struct fsd_inode *inode;
 	struct stat st;
 	int rv;
@@ -55,11 +57,11 @@ void fsd_inherit(struct fsd *fs, fuse_ino_t parent, gid_t *gid, mode_t *dir_mode
 		if (inode)
 			fsd_inode_unref(fs, inode);
 	}
-	if (rv || !(st.st_mode & S_ISGID))
-		return;
-	*gid = st.st_gid;
-	if (dir_mode)
-		*dir_mode |= S_ISGID;
+	if (!rv && (st.st_mode & S_ISGID)) {
+		as.gid = st.st_gid;
+		as.mode |= S_ISDIR(mode) ? S_ISGID : 0;
+	}
+	return as;
 }
 
 bool fsd_is_hidden(fuse_ino_t parent, const char *name)

@@ -14,7 +14,8 @@ bool fsd_is_hidden(fuse_ino_t parent, const char *name);
 #define FSD_PATH_SIZE (WREP_PATH_MAX + 16)
 int fsd_path(struct fsd *fs, fuse_ino_t parent, const char *name, char path[FSD_PATH_SIZE]);
 
-/* A file or directory made in a directory with the set-group-ID bit gets its group; a directory the bit, too. */
-void fsd_inherit(struct fsd *fs, fuse_ino_t parent, gid_t *gid, mode_t *dir_mode);
+/* Mode and owner of what the request makes in `parent`. In a directory with the set-group-ID bit it gets that directory's
+ * group; a directory (S_IFDIR in `mode`) gets the bit, too. Only once inside. */
+struct wrep_new_file fsd_new_file(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, mode_t mode);
 
 #endif

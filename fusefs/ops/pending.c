@@ -1,42 +1,53 @@
 #include "ops/pending.h"
 
-#include <errno.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 #include "ops/admission.h"
-#include "ops/again.h"
 #include "ops/inflight.h"
-#include "ops/inode.h"
 
 static _Atomic unsigned count;
+static struct fsd_pend spare;
+static _Atomic bool spare_is_used;
 
-bool fsd_pends_are_too_many(struct fsd *fs, fuse_req_t req)
-{
-	static _Atomic unsigned most;
-
-	if (!atomic_load(&most)) /* the same, whoever comes first */
-		atomic_store(&most, (unsigned)(sysconf(_SC_PHYS_PAGES) / 4 /
-					       (FSD_MAX_WRITE / sysconf(_SC_PAGESIZE))));
-	return atomic_load(&count) >= atomic_load(&most) && !fsd_is_internal(fs, req);
-}
-
-void fsd_pend_init(struct fsd_pend *pend, struct fsd *fs, fuse_req_t req)
+static struct fsd_pend *init(struct fsd_pend *pend, fuse_req_t req, const struct fsd_pend *args)
 {
 	atomic_fetch_add(&count, 1);
-	*pend = (struct fsd_pend){.fs = fs, .req = req, .tid = fuse_req_ctx(req)->pid};
+	*pend = *args;
+	pend->fs = fsd_of(req);
+	pend->req = req;
+	pend->tid = fuse_req_ctx(req)->pid;
 	pend->ticket = fsd_inflight_begin(FSD_STAGE_PENDING);
-	pend->op.in_vain = fsd_again_was_in_vain(fs, pend->tid);
+	pend->arrived_ms = rlog_clock_ms();
 	atomic_init(&pend->refs, 1);
+	return pend;
 }
 
-struct fsd_pend *fsd_pend_new(struct fsd *fs, fuse_req_t req)
+struct fsd_pend *fsd_pend_new(fuse_req_t req, const struct fsd_pend *args)
 {
-	struct fsd_pend *pend = malloc(sizeof(*pend));
+	const size_t size = args->name ? strlen(args->name) + 1 : 0;
+	const size_t new_size = args->new_name ? strlen(args->new_name) + 1 : 0;
+	struct fsd_pend *pend = malloc(sizeof(*pend) + size + new_size);
 
-	if (pend)
-		fsd_pend_init(pend, fs, req);
+	if (!pend)
+		return NULL;
+	init(pend, req, args);
+	if (size)
+		pend->name = memcpy(pend + 1, args->name, size);
+	if (new_size)
+		pend->new_name = memcpy((char *)(pend + 1) + size, args->new_name, new_size);
+	return pend;
+}
+
+struct fsd_pend *fsd_pend_spare(fuse_req_t req, const struct fsd_pend *args)
+{
+	return atomic_exchange(&spare_is_used, true) ? NULL : init(&spare, req, args);
+}
+
+struct fsd_pend *fsd_pend_ref(struct fsd_pend *pend)
+{
+	atomic_fetch_add(&pend->refs, 1);
 	return pend;
 }
 
@@ -46,76 +57,30 @@ void fsd_pend_unref(struct fsd_pend *pend)
 		return;
 	atomic_fetch_sub(&count, 1);
 	fsd_inflight_end(FSD_STAGE_PENDING, pend->ticket);
-	free(pend->name);
-	free(pend->again);
-	if (pend->unused)
-		pend->unused(pend);
+	free(pend->kept);
+	if (pend == &spare)
+		atomic_store(&spare_is_used, false);
 	else
 		free(pend);
 }
 
-struct fsd_pend *fsd_pend_begin(fuse_req_t req, void (*done)(struct wrep_op *op, int result))
+bool fsd_pend_keep_bytes(struct fsd_pend *pend)
 {
-	struct fsd *fs = fsd_of(req);
-	const bool refused = fs->removed && !fsd_is_internal(fs, req);
-	struct fsd_pend *pend =
-		refused || fsd_pends_are_too_many(fs, req) ? NULL : fsd_pend_new(fs, req);
-
-	if (pend) {
-		pend->op.done = done;
-		pend->again = fsd_again_take();
-		return pend;
-	}
-	fuse_reply_err(req, refused ? EIO : ENOMEM);
-	fsd_leave(fs);
-	return NULL;
-}
-
-static void begin_failed(struct fsd_pend *pend, int error)
-{
-	struct fsd *fs = pend->fs;
-
-	fuse_reply_err(pend->req, error);
-	fsd_pend_unref(pend);
-	fsd_leave(fs);
-}
-
-bool fsd_pend_find_inode(struct fsd_pend *pend, uint64_t number)
-{
-	pend->inode = fsd_inode_find(pend->fs, number);
-	if (pend->inode)
+	if (pend->kept || !pend->size)
 		return true;
-	begin_failed(pend, ESTALE);
-	return false;
+	pend->kept = malloc(pend->size);
+	if (pend->kept)
+		pend->bytes = memcpy(pend->kept, pend->bytes, pend->size);
+	return pend->kept;
 }
 
-bool fsd_pend_set_name(struct fsd_pend *pend, const char *name)
+bool fsd_pend_is_too_many(const struct fsd_pend *pend)
 {
-	pend->name = strdup(name);
-	if (pend->name)
-		return true;
-	begin_failed(pend, ENOMEM);
-	return false;
-}
+	static _Atomic unsigned most;
 
-void fsd_pend_end(struct fsd *fs, struct fsd_pend *pend, int rv)
-{
-	if (rv != WREP_PENDING)
-		pend->op.done(&pend->op, rv);
-	fsd_leave(fs);
-}
-
-struct fsd_pend *fsd_pend_enter_to_write(fuse_req_t req,
-					 void (*done)(struct wrep_op *op, int result))
-{
-	return fsd_enter_to_write(fsd_of(req), req) ? fsd_pend_begin(req, done) : NULL;
-}
-
-void fsd_plain_done(struct wrep_op *op, int result)
-{
-	struct fsd_pend *pend = fsd_pend_of(op);
-
-	if (!fsd_again_waits(pend->fs, &pend->again, result, FSD_AGAIN_LONG))
-		fuse_reply_err(pend->req, -result);
-	fsd_pend_unref(pend);
+	if (!atomic_load(&most)) /* the same, whoever comes first */
+		atomic_store(&most, (unsigned)(sysconf(_SC_PHYS_PAGES) / 4 /
+					       (FSD_MAX_WRITE / sysconf(_SC_PAGESIZE))));
+	return pend == &spare ||
+	       (atomic_load(&count) > atomic_load(&most) && !fsd_is_internal(pend->fs, pend->req));
 }

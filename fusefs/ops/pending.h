@@ -1,96 +1,90 @@
-/* Requests in walrepl's hands.
- *
- * A handler that may have to wait begins a `struct fsd_pend`, hands its op to walrepl, and returns. The op's `done`
- * replies, on the thread that learned the outcome or on the handler's own, and is the last to touch the pend.
- */
+/* The record of a request that outlives its handler. request.h describes the way of such a request. */
 #ifndef FUSEFS_PENDING_H
 #define FUSEFS_PENDING_H
 
 #include <sys/queue.h>
 #include "mount/fuse.h"
 #include "mount/mount.h"
+#include "node/task.h"
 
-struct fsd_again;
 struct fsd_handle;
 struct fsd_inode;
+struct fsd_request_kind;
+struct fsd_wait;
 
-/* A request in walrepl's hands. */
 struct fsd_pend {
 	struct wrep_op op; /* first: walrepl hands this back */
+
+	/* The arguments of the request. Each kind uses some of them. */
+	uint64_t ino, parent, new_parent;
+	const char *name;     /* in `parent`, or of an extended attribute */
+	const char *new_name; /* in `new_parent`, or the target of a link */
+	const char *bytes;  /* of a write, or of an attribute's value: see fsd_pend_keep_bytes() */
+	uint64_t off, size; /* of `bytes` */
+	uint64_t cut_to;    /* setattr: the new size */
+	int flags;	    /* of the system call; setattr: FUSE_SET_ATTR_* */
+	struct wrep_attr asked;	   /* setattr; or the mode of a new file */
+	struct fsd_handle *handle; /* through which it came, or which it opens; or NULL */
+	bool cached;		   /* write: the kernel has put the bytes into its cache */
+	bool from_mapping;	   /* write: they are of a dirty page of a mapping */
+	bool kills_suidgid;	   /* write: see killpriv.h */
+	unsigned waits_ms; /* for leadership, from its arrival on; 0: it is never repeated */
+
 	struct fsd *fs;
 	fuse_req_t req;
+	const struct fsd_request_kind *kind;
 	pid_t tid; /* the thread that asks */
 	_Atomic unsigned refs;
 	unsigned ticket; /* inflight.h */
-	void (*unused)(
-		struct fsd_pend *pend); /* instead of free(), with the last reference; or NULL */
-	struct fsd_inode *inode;	/* a reference, or NULL */
-	struct fsd_handle *handle;	/* open and create: the one that is being opened */
-	uint64_t parent;		/* lookup */
-	char *name;			/* lookup; owned */
-	struct fsd_again *again; /* by which it can be made again (again.h), or NULL; owned */
+	uint64_t arrived_ms;
+	char *kept; /* owned: the copy of `bytes`, or the path of a file that is created */
+
+	/* of the current attempt */
+	struct fsd_inode *inode; /* that of `ino`: a reference, or NULL */
+	bool owns_handle;	 /* an open whose handle the kernel does not have yet */
 	struct wrep_attr attr;	 /* setattr: what is still to do once the size is changed */
 	bool cuts;		 /* setattr: the size, too */
+	uint64_t dir_changes;	 /* wrep_dir_changes() at its beginning */
+	bool is_last;
 
 	/* write */
-	uint64_t ino, off, size;
-	bool cached;	   /* the kernel has put the bytes into its cache */
-	bool written_back; /* they are of a dirty page of a mapping */
-	/* in the queue of refusals.c when it is refused, or of ahead.c */
-	STAILQ_ENTRY(fsd_pend) queued;
+	bool written_back;	       /* it is refused because it comes from a mapping */
+	STAILQ_ENTRY(fsd_pend) queued; /* errands.c's alone */
 	/* refusals.c's alone */
 	int error;
-	bool answered;
-	uint64_t late_ns;
+	_Atomic bool answered;
+	struct fsd_task late;
 
-	/* opens that wait */
-	bool for_name; /* what waits is a lookup, or the open of a directory ... */
-	bool is_known; /* ... of which an answer of before is there */
-	/* open_queue.c's alone */
-	uint64_t since_ms;
-	bool listed;
-	TAILQ_ENTRY(fsd_pend) waiting;
+	/* waits (parking.h) */
+	const struct fsd_wait *_Atomic wait; /* NULL: it is not parked */
+	TAILQ_ENTRY(fsd_pend) parked;
+	uint64_t until_ms; /* for leadership */
+	uint64_t since_ms; /* for the node to catch up ... */
+	bool for_name;	   /* ... as a lookup, or the open of a directory ... */
+	bool is_known;	   /* ... for which an earlier answer exists */
 
-	/* creates that a stand-in holds back (standin.c's alone) */
-	SLIST_ENTRY(fsd_pend) held;
+	SLIST_ENTRY(fsd_pend) held; /* a create that a placeholder holds back */
 };
-
-/* Are there so many that this one has to be refused, with ENOMEM? Each may keep a buffer for the largest request, and all
- * together may keep a quarter of the memory. The daemon's own are never too many. Once inside. */
-bool fsd_pends_are_too_many(struct fsd *fs, fuse_req_t req);
-
-/* With one reference; NULL: out of memory. */
-struct fsd_pend *fsd_pend_new(struct fsd *fs, fuse_req_t req);
-void fsd_pend_init(struct fsd_pend *pend, struct fsd *fs, fuse_req_t req);
-void fsd_pend_unref(struct fsd_pend *pend);
 
 static inline struct fsd_pend *fsd_pend_of(struct wrep_op *op)
 {
 	return (struct fsd_pend *)op;
 }
 
-/* The beginning and the end of a handler whose request walrepl may answer later, by `done`:
- *
- *	pend = fsd_pend_begin(req, done);
- *	if (!pend || !fsd_pend_find_inode(pend, ino))
- *		return;
- *	fsd_pend_end(fs, pend, wrep_...(..., &pend->op));
- *
- * The request has entered before. Where the beginning fails (NULL, false) it has been answered and has left, and
- * there is no pend. The end leaves, too; it calls `done`, unless `rv` is WREP_PENDING: then another thread does,
- * or already has.
- *
- * On a node that was removed from the cluster, the beginning fails for applications, with EIO. */
-struct fsd_pend *fsd_pend_begin(fuse_req_t req, void (*done)(struct wrep_op *op, int result));
-bool fsd_pend_find_inode(struct fsd_pend *pend, uint64_t number);
-bool fsd_pend_set_name(struct fsd_pend *pend, const char *name);
-void fsd_pend_end(struct fsd *fs, struct fsd_pend *pend, int rv);
+/* A record with one reference, with the arguments of `args` and with copies of its names. NULL: out of memory. */
+struct fsd_pend *fsd_pend_new(fuse_req_t req, const struct fsd_pend *args);
+/* The same without memory, for a write that has to be refused. NULL: another write uses this one record. */
+struct fsd_pend *fsd_pend_spare(fuse_req_t req, const struct fsd_pend *args);
 
-/* fsd_enter_to_write() and fsd_pend_begin() in one. */
-struct fsd_pend *fsd_pend_enter_to_write(fuse_req_t req,
-					 void (*done)(struct wrep_op *op, int result));
+struct fsd_pend *fsd_pend_ref(struct fsd_pend *pend);
+void fsd_pend_unref(struct fsd_pend *pend);
 
-/* As `done`, for what is answered with nothing but an error, or none. */
-void fsd_plain_done(struct wrep_op *op, int result);
+/* `bytes` lies in libfuse's buffer, which lasts only while the handler runs. Make it a copy, unless it is one. False: out
+ * of memory. */
+bool fsd_pend_keep_bytes(struct fsd_pend *pend);
+
+/* Does the request have to be refused with ENOMEM? Each record may keep a buffer for the largest request, and all
+ * together may keep a quarter of the memory. The daemon's own requests are never too many. Only once inside. */
+bool fsd_pend_is_too_many(const struct fsd_pend *pend);
 
 #endif

@@ -11,10 +11,9 @@ void fsd_reply_read_err(fuse_req_t req, int rv)
 	fuse_reply_err(req, means_damage ? EBADMSG : -rv);
 }
 
-void fsd_refuse(fuse_req_t req, const char *what, const char *name)
+void fsd_log_refusal(const char *what, const char *name)
 {
 	static struct fsd_log_limit limit;
 
 	fsd_log_limited(&limit, 'W', "refused %s name=%s: " WREP_NAME_RULE, what, name);
-	fuse_reply_err(req, EPERM);
 }

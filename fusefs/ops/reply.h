@@ -11,7 +11,7 @@
  * a plain I/O error. */
 void fsd_reply_read_err(fuse_req_t req, int rv);
 
-/* EPERM, and a log line that names the rule. */
-void fsd_refuse(fuse_req_t req, const char *what, const char *name);
+/* The log line for a request that gets EPERM. It names the rule. */
+void fsd_log_refusal(const char *what, const char *name);
 
 #endif

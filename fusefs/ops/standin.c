@@ -20,7 +20,7 @@
  * neither O_EXCL nor O_TRUNC) gets one. cp, touch and a shell's redirection ask for something else, and are
  * refused at once.
  *
- * A thread of its own, while there are any, opens and locks them (which asks this very daemon, so no thread that
+ * A task opens and locks them (which asks this very daemon, so no thread that
  * serves requests may do it), answers, and looks now and then what has become of each. It alone takes one out of
  * the list. `lock` is held for moments, and while a database's is taken.
  */
@@ -39,7 +39,7 @@
 #include "ops/inode.h"
 #include "ops/pending.h"
 #include "ops/standin_internal.h"
-#include "ops/standin_thread.h"
+#include "ops/standin_task.h"
 
 bool fsd_standin_suits(int flags)
 {
@@ -62,7 +62,7 @@ static struct fsd_standin *find(struct fsd_standins *all, const char *path) REQU
 static struct fsd_standin *make(struct fsd *fs, const struct fsd_pend *pend)
 	REQUIRES(fs->standins->lock)
 {
-	struct fsd_standin *s = calloc(1, sizeof(*s) + strlen(pend->name) + 1);
+	struct fsd_standin *s = calloc(1, sizeof(*s) + strlen(pend->kept) + 1);
 
 	if (!s)
 		return NULL;
@@ -72,7 +72,7 @@ static struct fsd_standin *make(struct fsd *fs, const struct fsd_pend *pend)
 	s->uid = pend->attr.uid;
 	s->gid = pend->attr.gid;
 	clock_gettime(CLOCK_REALTIME, &s->made);
-	strcpy(s->path, pend->name);
+	strcpy(s->path, pend->kept);
 	s->inode = fsd_inode_of_standin(fs, s);
 	if (!s->inode) {
 		free(s);
@@ -91,16 +91,10 @@ static int add(struct fsd *fs, struct fsd_pend *pend) REQUIRES(fs->standins->loc
 {
 	struct fsd_standins *all = fs->standins;
 	struct fsd_standin *s;
-	int rv = 0;
 
 	if (all->is_stopped)
 		return -EIO;
-	if (!all->is_running)
-		rv = -pthread_create(&all->thread, NULL, fsd_standins_main, fs);
-	if (rv)
-		return rv;
-	all->is_running = true;
-	s = find(fs->standins, pend->name);
+	s = find(fs->standins, pend->kept);
 	if (!s)
 		s = make(fs, pend);
 	if (!s)
@@ -108,16 +102,11 @@ static int add(struct fsd *fs, struct fsd_pend *pend) REQUIRES(fs->standins->loc
 	pend->handle->inode = fsd_inode_find(fs, s->inode->id);
 	pend->handle->standin = s;
 	LIST_INSERT_HEAD(&s->opens, pend->handle, entry);
+	pend->owns_handle = false;
+	fsd_pend_ref(pend);
 	SLIST_INSERT_HEAD(&s->held, pend, held);
-	pthread_cond_signal(&all->changed);
+	fsd_task_schedule(&all->task, 0);
 	return 0;
-}
-
-static void refuse(struct fsd_pend *pend, int rv)
-{
-	fuse_reply_err(pend->req, -rv);
-	fsd_handle_close(pend->fs, pend->handle, NULL);
-	fsd_pend_unref(pend);
 }
 
 void fsd_standin_create(struct fsd_pend *pend)
@@ -129,21 +118,21 @@ void fsd_standin_create(struct fsd_pend *pend)
 	rv = add(fs, pend);
 	pthread_mutex_unlock(&fs->standins->lock);
 	if (rv)
-		refuse(pend, rv);
+		fuse_reply_err(pend->req, -rv);
 }
 
-struct fsd_standins *fsd_standins_new(void)
+struct fsd_standins *fsd_standins_new(struct fsd *fs)
 {
 	struct fsd_standins *all = calloc(1, sizeof(*all));
 
 	if (!all)
 		return NULL;
 	pthread_mutex_init(&all->lock, NULL);
-	pthread_cond_init(&all->changed, NULL);
+	fsd_task_start(&all->task, FSD_ON_WORKER, fsd_standins_look, fs, FSD_TASK_IDLE);
 	return all;
 }
 
-/* The thread has ended, and nobody adds one any more. */
+/* The task has ended, and nobody adds one any more. */
 static void refuse_rest(struct fsd_standins *all) UNCHECKED
 {
 	struct fsd_standin *s;
@@ -152,7 +141,7 @@ static void refuse_rest(struct fsd_standins *all) UNCHECKED
 	SLIST_FOREACH(s, &all->list, entry) {
 		while ((pend = SLIST_FIRST(&s->held))) {
 			SLIST_REMOVE_HEAD(&s->held, held);
-			refuse(pend, -EIO);
+			fsd_standin_answer(pend, -EIO);
 		}
 		fsd_standin_unlock(s);
 	}
@@ -161,15 +150,11 @@ static void refuse_rest(struct fsd_standins *all) UNCHECKED
 void fsd_standins_stop(struct fsd *fs)
 {
 	struct fsd_standins *all = fs->standins;
-	bool was_running;
 
 	pthread_mutex_lock(&all->lock);
 	all->is_stopped = true;
-	was_running = all->is_running;
-	pthread_cond_signal(&all->changed);
 	pthread_mutex_unlock(&all->lock);
-	if (was_running)
-		pthread_join(all->thread, NULL);
+	fsd_task_stop(&all->task);
 	refuse_rest(all);
 }
 
@@ -216,7 +201,7 @@ void fsd_standins_let_go(struct fsd *fs, const char *name)
 		s->lock_fd = -1;
 		break;
 	}
-	pthread_cond_signal(&all->changed);
+	fsd_task_schedule(&all->task, 0);
 	pthread_mutex_unlock(&all->lock);
 	if (fd >= 0)
 		close(fd);

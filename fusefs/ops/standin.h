@@ -13,16 +13,16 @@ struct fsd_pend;
 struct fsd_standins;
 
 /* NULL: out of memory. */
-struct fsd_standins *fsd_standins_new(void);
+struct fsd_standins *fsd_standins_new(struct fsd *fs);
 
 /* Does an open with these flags get one? Others are refused. */
 bool fsd_standin_suits(int flags);
 
-/* Answer a create that walrepl refused with EROFS, now or later; takes the pend, whose `name` is the path and
- * whose `attr` says mode and owner. [any thread] */
+/* Answer a create that walrepl refused with EROFS, now or later; takes its handle. Its `kept` is the path, and
+ * its `attr` says mode and owner. [any thread] */
 void fsd_standin_create(struct fsd_pend *pend);
 
-/* End the thread, and let go of all locks. Creates are refused from now on. [main thread] */
+/* End the task, and let go of all locks. Creates are refused from now on. [main thread] */
 void fsd_standins_stop(struct fsd *fs);
 
 /* The descriptor by which it is locked becomes one by which the applier has the database open; -ENOENT: there is

@@ -86,6 +86,6 @@ void fsd_standin_release(struct fsd_handle *handle)
 	pthread_mutex_lock(&all->lock);
 	if (handle->opener == FSD_BY_APPLICATION)
 		LIST_REMOVE(handle, entry);
-	pthread_cond_signal(&all->changed);
+	fsd_task_schedule(&all->task, 0);
 	pthread_mutex_unlock(&all->lock);
 }

@@ -1,4 +1,4 @@
-/* The stand-ins, as standin.c, standin_file.c and standin_thread.c share them. */
+/* The stand-ins, as standin.c, standin_file.c and standin_task.c share them. */
 #ifndef FUSEFS_STANDIN_INTERNAL_H
 #define FUSEFS_STANDIN_INTERNAL_H
 
@@ -9,6 +9,7 @@
 #include <time.h>
 #include "guarded.h"
 #include "mount/mount.h"
+#include "node/task.h"
 
 struct fsd_handle;
 struct fsd_inode;
@@ -28,7 +29,7 @@ struct fsd_standin {
 	struct fsd_handle *lock_handle; /* that of `lock_fd` */
 	enum standin_state state;
 	bool submitted; /* the entry that creates it is on its way from here */
-	/* the thread's own */
+	/* the task's own */
 	uint64_t not_before_ms;
 	/* constant */
 	struct fsd *fs;
@@ -42,11 +43,10 @@ struct fsd_standin {
 
 struct fsd_standins {
 	pthread_mutex_t lock;
-	pthread_cond_t changed;
 	SLIST_HEAD(, fsd_standin) list GUARDED_BY(lock);
-	pthread_t thread;
-	bool is_running GUARDED_BY(lock), is_stopped GUARDED_BY(lock);
-	_Atomic pid_t tid; /* the thread's */
+	bool is_stopped GUARDED_BY(lock);
+	struct fsd_task task;
+	_Atomic pid_t tid; /* the thread on which the task is opening one; 0: none */
 };
 
 #endif

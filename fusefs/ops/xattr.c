@@ -20,8 +20,8 @@
 #include <string.h>
 #include "ops/admission.h"
 #include "ops/inode.h"
-#include "ops/pending.h"
 #include "ops/reply.h"
+#include "ops/request.h"
 #include "ops/settle.h"
 #include "ops/standin_file.h"
 
@@ -133,34 +133,48 @@ void fsd_op_listxattr(fuse_req_t req, fuse_ino_t ino, size_t size)
 	leave(fs, &s);
 }
 
-static void changed(struct wrep_op *op, int result)
+static int start_change(struct fsd_pend *pend)
 {
-	struct fsd_pend *pend = fsd_pend_of(op);
+	struct fsd_inode *inode = pend->inode;
+	struct wrep_xattr_wish wish = {.name = pend->name,
+				       .size = pend->size,
+				       .flags = pend->flags};
 
-	fsd_inode_unref(pend->fs, pend->inode);
-	fsd_plain_done(op, result);
+	if (fsd_pend_keep_bytes(pend))
+		pend->waits_ms = FSD_WAITS_LONG;
+	wish.value = pend->bytes;
+	fsd_settle_heard(pend->fs, inode);
+	if (!inode->file && !inode->dir)
+		return fsd_standin_change(inode);
+	return wrep_xattr_set(inode->file, inode->dir, &wish, &pend->op);
 }
 
-void fsd_op_setxattr(fuse_req_t req, fuse_ino_t ino, const struct wrep_xattr_wish *wish)
+/* Without `bytes` the attribute is removed. */
+static void change(fuse_req_t req, const struct fsd_pend *args)
 {
-	struct fsd *fs = fsd_of(req);
-	struct fsd_inode *inode;
-	struct fsd_pend *pend;
-	int rv;
+	static const struct fsd_request_kind kind = {.needs_inode = true, .start = start_change};
 
-	if (!fs->xattrs || is_own(wish->name) || ino == FUSE_ROOT_ID) {
-		fuse_reply_err(req, !fs->xattrs ? ENOSYS : is_own(wish->name) ? EPERM : EOPNOTSUPP);
-		return;
-	}
-	pend = fsd_pend_enter_to_write(req, changed);
-	if (!pend || !fsd_pend_find_inode(pend, ino))
-		return;
-	inode = pend->inode;
-	fsd_settle_heard(fs, inode);
-	pend->op.tid = pend->tid;
-	if (inode->file || inode->dir)
-		rv = wrep_xattr_set(inode->file, inode->dir, wish, &pend->op);
+	if (!fsd_of(req)->xattrs)
+		fuse_reply_err(req, ENOSYS);
+	else if (is_own(args->name))
+		fuse_reply_err(req, EPERM);
+	else if (args->ino == FUSE_ROOT_ID)
+		fuse_reply_err(req, EOPNOTSUPP);
 	else
-		rv = fsd_standin_change(inode);
-	fsd_pend_end(fs, pend, rv);
+		fsd_request_begin(req, &kind, args);
+}
+
+void fsd_op_setxattr(fuse_req_t req, fuse_ino_t ino, const char *name, const char *value,
+		     size_t size, int flags)
+{
+	change(req, &(struct fsd_pend){.ino = ino,
+				       .name = name,
+				       .bytes = size ? value : "",
+				       .size = size,
+				       .flags = flags});
+}
+
+void fsd_op_removexattr(fuse_req_t req, fuse_ino_t ino, const char *name)
+{
+	change(req, &(struct fsd_pend){.ino = ino, .name = name});
 }

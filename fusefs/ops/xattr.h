@@ -3,11 +3,11 @@
 #define FUSEFS_XATTR_H
 
 #include "mount/fuse.h"
-#include "walrepl.h"
 
 void fsd_op_getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t size);
 void fsd_op_listxattr(fuse_req_t req, fuse_ino_t ino, size_t size);
-/* `value` NULL: it is removed. */
-void fsd_op_setxattr(fuse_req_t req, fuse_ino_t ino, const struct wrep_xattr_wish *wish);
+void fsd_op_setxattr(fuse_req_t req, fuse_ino_t ino, const char *name, const char *value,
+		     size_t size, int flags);
+void fsd_op_removexattr(fuse_req_t req, fuse_ino_t ino, const char *name);
 
 #endif

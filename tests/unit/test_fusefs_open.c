@@ -9,11 +9,11 @@
 #include <errno.h>
 #include "mount/mount.h"
 #include "ops/admission.h"
-#include "ops/again.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
+#include "ops/moved.h"
 #include "ops/open.h"
-#include "ops/open_queue.h"
+#include "ops/parking.h"
 
 #define APPLIER 7
 
@@ -29,6 +29,7 @@ pid_t __wrap_wrep_applier_tid(const struct wrep *w);
 _Atomic(void *) *__wrap_wrep_file_host_data(struct wrep_file *f);
 enum wrep_kind __wrap_wrep_file_kind(const struct wrep_file *f);
 int __wrap_wrep_file_fd(struct wrep_file *f);
+bool __wrap_wrep_file_is_ordinary(struct wrep_file *f);
 int __wrap_wrep_file_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op);
 void __wrap_wrep_file_release(struct wrep_file *f, bool internal);
 
@@ -80,6 +81,11 @@ enum wrep_kind __wrap_wrep_file_kind(const struct wrep_file *f)
 	return WREP_SHM;
 }
 
+bool __wrap_wrep_file_is_ordinary(struct wrep_file *f)
+{
+	return true;
+}
+
 int __wrap_wrep_file_fd(struct wrep_file *f)
 {
 	return -1;
@@ -102,10 +108,9 @@ static void request_is_not_used_behind_its_answer(void **state)
 
 	(void)state;
 	fs.admission = fsd_admission_new();
-	fs.agains = fsd_agains_new();
+	fs.parking = fsd_parking_new();
 	fs.handles = fsd_handles_new();
 	fs.inodes = fsd_inodes_new();
-	fs.open_queue = fsd_open_queue_new();
 	inode = fsd_inode_of(&fs, (struct wrep_file *)&fs); /* neither is looked into */
 	fsd_op_open((fuse_req_t)&fs, inode->id, &fi);
 	assert_true(answered && released);
@@ -135,11 +140,40 @@ static void handles_keep_their_numbers_while_the_table_grows(void **state)
 	assert_int_equal(fsd_handle_new(&fs, FSD_BY_APPLIER, 0)->number, freed);
 }
 
+static void lookup_of_a_moved_file_admits_no_other_thread(void **state)
+{
+	enum { THREAD = 100 };
+	struct wrep_file *file = (struct wrep_file *)&fs;
+	struct fsd_inode *inode;
+	uint32_t before;
+
+	(void)state;
+	fs.inodes = fsd_inodes_new();
+	inode = fsd_inode_of(&fs, file);
+	assert_int_equal(fsd_moved_admit(inode, THREAD), 0);
+
+	before = fsd_moved_count();
+	fsd_moved_file(&fs, file);
+	fsd_moved_looked_up(inode, THREAD, fsd_moved_count());
+	assert_int_equal(fsd_moved_admit(inode, THREAD), 0);
+	for (pid_t other = THREAD + 1; other < THREAD + 1000; other++) {
+		assert_int_equal(fsd_moved_admit(inode, other), -ESTALE);
+		assert_int_equal(fsd_moved_admit(inode, other), 0);
+	}
+
+	/* A lookup that the rename has overtaken may have found the previous name. */
+	fsd_moved_looked_up(inode, THREAD - 1, before);
+	assert_int_equal(fsd_moved_admit(inode, THREAD - 1), -ESTALE);
+	fsd_moved_file(&fs, file);
+	assert_int_equal(fsd_moved_admit(inode, THREAD), -ESTALE);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(request_is_not_used_behind_its_answer),
 		cmocka_unit_test(handles_keep_their_numbers_while_the_table_grows),
+		cmocka_unit_test(lookup_of_a_moved_file_admits_no_other_thread),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -9,8 +9,8 @@
 #include <errno.h>
 #include <unistd.h>
 #include "ops/admission.h"
-#include "ops/again.h"
-#include "ops/pending.h"
+#include "ops/parking.h"
+#include "ops/request.h"
 
 #define APPLIER 4711
 #define PAGE 4096
@@ -52,12 +52,23 @@ long __wrap_sysconf(int name)
 	return name == _SC_PAGESIZE ? PAGE : 4 * MOST * (long)(FSD_MAX_WRITE / PAGE);
 }
 
+static struct fsd_pend *started;
+
+static int start(struct fsd_pend *pend)
+{
+	started = pend;
+	return WREP_PENDING;
+}
+
+/* NULL: the request was answered without getting to walrepl. */
 static struct fsd_pend *begin(struct fuse_ctx *ctx)
 {
-	fuse_req_t req = (fuse_req_t)ctx;
+	static const struct fsd_request_kind kind = {.start = start};
 
 	replied = 0;
-	return fsd_enter_to_write(&fs, req) ? fsd_pend_begin(req, fsd_plain_done) : NULL;
+	started = NULL;
+	fsd_request_begin((fuse_req_t)ctx, &kind, &(struct fsd_pend){0});
+	return started;
 }
 
 static void more_than_memory_allows_get_an_error(void **state)
@@ -65,7 +76,7 @@ static void more_than_memory_allows_get_an_error(void **state)
 	struct fsd_pend *pends[MOST], *of_daemon;
 
 	fs.admission = fsd_admission_new();
-	fs.agains = fsd_agains_new();
+	fs.parking = fsd_parking_new();
 	for (int i = 0; i < MOST; i++)
 		assert_non_null(pends[i] = begin(&of_somebody));
 	assert_null(begin(&of_somebody));
@@ -73,12 +84,12 @@ static void more_than_memory_allows_get_an_error(void **state)
 
 	of_daemon = begin(&of_applier);
 	assert_non_null(of_daemon);
-	fsd_pend_end(&fs, of_daemon, 0);
+	fsd_request_done(&of_daemon->op, 0);
 
-	fsd_pend_end(&fs, pends[0], 0);
+	fsd_request_done(&pends[0]->op, 0);
 	assert_non_null(pends[0] = begin(&of_somebody));
 	for (int i = 0; i < MOST; i++)
-		fsd_pend_end(&fs, pends[i], 0);
+		fsd_request_done(&pends[i]->op, 0);
 }
 
 int main(void)

@@ -1,4 +1,4 @@
-#include "ops/standin_thread.h"
+#include "ops/standin_task.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -6,12 +6,11 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <unistd.h>
 #include "mount/clone.h"
-#include "ops/attr.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
+#include "ops/lookup.h"
 #include "ops/pending.h"
 #include "ops/standin_internal.h"
 
@@ -37,7 +36,9 @@ static int take_lock(struct fsd_standin *s)
 	struct fsd_standins *all = s->fs->standins;
 	int fd, rv = 0;
 
+	atomic_store(&all->tid, gettid());
 	fd = fsd_clone_open_file(s->fs->clone, s->inode->id, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
+	atomic_store(&all->tid, 0);
 	if (fd < 0)
 		return fd;
 	if (fcntl(fd, F_OFD_SETLK, &lock) < 0)
@@ -68,28 +69,15 @@ void fsd_standin_unlock(struct fsd_standin *s)
 		close(fd);
 }
 
-static void answer(struct fsd_standin *s, struct fsd_pend *pend, int rv)
+void fsd_standin_answer(struct fsd_pend *pend, int rv)
 {
-	struct fsd *fs = s->fs;
-	struct fuse_entry_param entry = {0};
 	struct fuse_file_info fi = {0};
-	struct fsd_inode *inode = s->inode;
 
-	if (!rv)
-		rv = fsd_inode_attr(inode, &entry.attr);
-	if (!rv) {
-		fsd_handle_describe(pend->handle, &fi);
-		entry.ino = inode->id;
-		fsd_inode_looked_up(fs, inode);
-		if (!fuse_reply_create(pend->req, &entry, &fi)) {
-			fsd_pend_unref(pend);
-			return;
-		}
-		fsd_inode_forget(fs, entry.ino, 1);
-	} else {
+	fsd_handle_describe(pend->handle, &fi);
+	if (rv)
 		fuse_reply_err(pend->req, -rv);
-	}
-	fsd_handle_close(fs, pend->handle, NULL);
+	if (rv || fsd_entry_reply(pend->fs, pend->req, pend->handle->inode, &fi))
+		fsd_handle_close(pend->fs, pend->handle, NULL);
 	fsd_pend_unref(pend);
 }
 
@@ -142,7 +130,7 @@ static void submitted_done(struct wrep_op *op, int result)
 	free(sub);
 	pthread_mutex_lock(&all->lock);
 	s->submitted = false;
-	pthread_cond_signal(&all->changed);
+	fsd_task_schedule(&all->task, 0);
 	pthread_mutex_unlock(&all->lock);
 }
 
@@ -195,7 +183,7 @@ static bool look_at(struct fsd_standin *s)
 		rv = take_lock(s);
 	while ((pend = SLIST_FIRST(&held))) {
 		SLIST_REMOVE_HEAD(&held, held);
-		answer(s, pend, rv);
+		fsd_standin_answer(pend, rv);
 	}
 	if (open && wrep_may_write(s->fs->wrep) && rlog_clock_ms() >= s->not_before_ms) {
 		bool wanted;
@@ -229,11 +217,13 @@ static bool remove_ended(struct fsd_standin *s)
 	return ended;
 }
 
-/* Only this thread takes one out of the list, and new ones come at its beginning. */
-static void look_at_all(struct fsd *fs)
+/* Only this task takes one out of the list, and new ones come at its beginning. */
+int fsd_standins_look(void *arg)
 {
+	struct fsd *fs = arg;
 	struct fsd_standins *all = fs->standins;
 	struct fsd_standin *s, *next;
+	int delay_ms = FSD_TASK_IDLE;
 
 	pthread_mutex_lock(&all->lock);
 	s = SLIST_FIRST(&all->list);
@@ -246,33 +236,10 @@ static void look_at_all(struct fsd *fs)
 		pthread_mutex_unlock(&all->lock);
 		if (ended && remove_ended(s)) {
 			fsd_standin_unlock(s);
-			fsd_inode_unref(fs,
-					s->inode); /* and with the last of these it goes itself */
+			fsd_inode_unref(fs, s->inode); /* it goes with its inode */
+		} else {
+			delay_ms = LOOK_MS;
 		}
 	}
-}
-
-void *fsd_standins_main(void *arg)
-{
-	struct fsd *fs = arg;
-	struct fsd_standins *all = fs->standins;
-
-	prctl(PR_SET_NAME, "fsd-standin");
-	atomic_store(&all->tid, gettid());
-	pthread_mutex_lock(&all->lock);
-	while (!all->is_stopped) {
-		uint64_t until = rlog_clock_ns() + LOOK_MS * RLOG_NS_PER_MS;
-
-		pthread_mutex_unlock(&all->lock);
-		look_at_all(fs);
-		pthread_mutex_lock(&all->lock);
-		if (all->is_stopped)
-			break;
-		if (!SLIST_EMPTY(&all->list))
-			rlog_cond_wait(&all->changed, &all->lock, until);
-		else
-			pthread_cond_wait(&all->changed, &all->lock);
-	}
-	pthread_mutex_unlock(&all->lock);
-	return NULL;
+	return delay_ms;
 }

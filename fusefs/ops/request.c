@@ -1,0 +1,191 @@
+#include "ops/request.h"
+
+#include <errno.h>
+#include "ops/admission.h"
+#include "ops/handle.h"
+#include "ops/inflight.h"
+#include "ops/inode.h"
+#include "ops/parking.h"
+#include "ops/path.h"
+
+/* ---- waiting for leadership ---------------------------------------------------------------------- */
+
+static const struct fsd_wait for_leadership;
+
+/* On the leader, writers only pause: for a backup or a transfer. */
+static bool may_come_to_write(struct fsd *fs)
+{
+	return fs->follow_writer || wrep_leads(fs->wrep);
+}
+
+static void note_if_in_vain(const struct fsd_pend *pend, uint64_t now_ms)
+{
+	if (now_ms >= pend->arrived_ms + pend->fs->commit_timeout_ms)
+		fsd_parking_give_up(pend, &for_leadership);
+}
+
+static int check_leadership(struct fsd_pend *pend, struct fsd_round *round)
+{
+	struct fsd *fs = pend->fs;
+
+	note_if_in_vain(pend, round->now_ms);
+	if (round->is_last || round->now_ms >= pend->until_ms || !may_come_to_write(fs))
+		return -ETIMEDOUT;
+	if (wrep_may_write(fs->wrep))
+		return 0;
+	if (!round->has_asked)
+		round->is_denied = !fs->ask_for_leadership(fs);
+	round->has_asked = true;
+	return round->is_denied ? -ETIMEDOUT : WREP_PENDING;
+}
+
+static void repeat(struct fsd_pend *pend, int result)
+{
+	fsd_unpark(pend);
+	pend->ticket = fsd_inflight_begin(FSD_STAGE_PENDING);
+	pend->is_last = result;
+	fsd_request_run(pend, pend->kind);
+}
+
+static const struct fsd_wait for_leadership = {
+	.every_ms = 5,
+	.check = check_leadership,
+	.resume = repeat,
+};
+
+/* Is the request to be repeated? Then its deadline is set. Otherwise `*result` is the answer. */
+static bool is_repeated(struct fsd_pend *pend, int *result)
+{
+	struct fsd *fs = pend->fs;
+	unsigned limit_ms = fs->commit_timeout_ms;
+
+	if (!pend->waits_ms)
+		return false;
+	if (*result == -EROFS) {
+		note_if_in_vain(pend, rlog_clock_ms());
+		if (!may_come_to_write(fs))
+			return false;
+		if (pend->waits_ms < limit_ms)
+			limit_ms = pend->waits_ms;
+	} else if (*result == -ENOENT &&
+		   (pend->parent > FUSE_ROOT_ID || pend->new_parent > FUSE_ROOT_ID) &&
+		   pend->dir_changes != wrep_dir_changes(fs->wrep)) {
+		/* Its directory may have another path now. On ESTALE the kernel walks the path again, once. */
+		*result = -ESTALE;
+	} else {
+		return false;
+	}
+	pend->until_ms = pend->arrived_ms + limit_ms;
+	return !pend->is_last && wrep_is_ready(fs->wrep) && rlog_clock_ms() < pend->until_ms &&
+	       !fsd_parking_gave_up(pend, &for_leadership, 0);
+}
+
+/* ---- attempts ------------------------------------------------------------------------------------ */
+
+static void refuse(struct fsd_pend *pend, int error)
+{
+	fuse_reply_err(pend->req, error);
+	fsd_pend_unref(pend);
+}
+
+static void end_attempt(struct fsd_pend *pend)
+{
+	if (pend->owns_handle) {
+		fsd_handle_close(pend->fs, pend->handle, NULL);
+		pend->handle = NULL;
+		pend->owns_handle = false;
+	}
+	if (pend->inode)
+		fsd_inode_unref(pend->fs, pend->inode);
+	pend->inode = NULL;
+}
+
+void fsd_request_done(struct wrep_op *op, int result)
+{
+	struct fsd_pend *pend = fsd_pend_of(op);
+
+	fsd_unpark(pend); /* an open, from its wait for the node to catch up */
+	/* A cached write is never repeated, nor one whose transaction was rolled back: see refusals.c. */
+	if (!(pend->bytes && op->forget_file) && is_repeated(pend, &result)) {
+		end_attempt(pend);
+		/* A wait for leadership is not a stuck request (daemon/stall.h). */
+		fsd_inflight_end(FSD_STAGE_PENDING, pend->ticket);
+		if (fsd_park(pend, &for_leadership))
+			return;
+		pend->ticket = fsd_inflight_begin(FSD_STAGE_PENDING);
+		refuse(pend, EIO);
+		return;
+	}
+	if (pend->kind->reply)
+		pend->kind->reply(pend, result);
+	else
+		fuse_reply_err(pend->req, -result);
+	end_attempt(pend);
+	fsd_pend_unref(pend);
+}
+
+static int start_at_path(struct fsd_pend *pend)
+{
+	struct wrep *w = pend->fs->wrep;
+	char path[FSD_PATH_SIZE];
+	int rv;
+
+	pend->waits_ms = FSD_WAITS_LONG;
+	pend->dir_changes = wrep_dir_changes(w);
+	wrep_paths_hold(w);
+	rv = fsd_path(pend->fs, pend->parent, pend->name, path);
+	if (!rv)
+		rv = pend->kind->start_at(pend, path);
+	wrep_paths_let_go(w);
+	return rv;
+}
+
+static void start(struct fsd_pend *pend)
+{
+	int rv;
+
+	pend->op = (struct wrep_op){.done = fsd_request_done,
+				    .tid = pend->tid,
+				    .in_vain = fsd_parking_gave_up(pend, &for_leadership, 0)};
+	fsd_pend_ref(
+		pend); /* walrepl may still read the arguments when another thread has answered */
+	rv = pend->kind->start ? pend->kind->start(pend) : start_at_path(pend);
+	if (rv != WREP_PENDING)
+		fsd_request_done(&pend->op, rv);
+	fsd_pend_unref(pend);
+}
+
+void fsd_request_run(struct fsd_pend *pend, const struct fsd_request_kind *kind)
+{
+	struct fsd *fs = pend->fs;
+
+	pend->kind = kind;
+	if (kind->enters == FSD_ENTERS_ITSELF) {
+		start(pend);
+		return;
+	}
+	if (!(kind->enters == FSD_ENTERS_TO_READ ? fsd_enter : fsd_enter_to_write)(fs, pend->req)) {
+		fsd_pend_unref(pend);
+		return;
+	}
+	if (fs->removed && !fsd_is_internal(fs, pend->req))
+		refuse(pend, EIO);
+	else if (fsd_pend_is_too_many(pend))
+		refuse(pend, ENOMEM);
+	else if (kind->needs_inode && !(pend->inode = fsd_inode_find(fs, pend->ino)))
+		refuse(pend, ESTALE);
+	else
+		start(pend);
+	fsd_leave(fs);
+}
+
+void fsd_request_begin(fuse_req_t req, const struct fsd_request_kind *kind,
+		       const struct fsd_pend *args)
+{
+	struct fsd_pend *pend = fsd_pend_new(req, args);
+
+	if (pend)
+		fsd_request_run(pend, kind);
+	else
+		fuse_reply_err(req, ENOMEM);
+}

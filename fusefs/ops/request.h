@@ -1,0 +1,48 @@
+/* The way of a request that walrepl may answer later.
+ *
+ * The handler puts its arguments into a record (pending.h) and names the request's kind. An attempt enters
+ * (admission.h), hands the request to walrepl, and leaves. The thread that learns the outcome replies.
+ *
+ * Only the leader can make a directory, create, rename or remove a database, or write a regular file. Elsewhere walrepl
+ * refuses with EROFS. Such a request is parked (parking.h) and the node asks for leadership (daemon/wish.h). When the
+ * node leads, the request gets another attempt. If leadership does not come in time, one last attempt decides the
+ * answer. A request that a directory's rename has overtaken is repeated in the same way.
+ *
+ * The kernel holds the directory's lock meanwhile, and in a removal or rename the file's lock too. Nothing that the node
+ * does to become the leader needs these locks: a leader whose own request is on its way through Raft is in the same
+ * position, and its applier must apply all earlier entries. So the daemon opens files by number (daemon/host.c), and a
+ * thread that waits for a file's lock only needs to know that the owner's request has arrived (settle.h). Other lookups
+ * in that directory wait, as they do during a commit. A write is parked only if it bypasses the page cache: otherwise it
+ * keeps a page locked that the applier may have to drop.
+ */
+#ifndef FUSEFS_REQUEST_H
+#define FUSEFS_REQUEST_H
+
+#include "ops/pending.h"
+
+#define FSD_WAITS_LONG UINT32_MAX /* as `waits_ms`: until --commit-timeout */
+
+struct fsd_request_kind {
+	/* How an attempt enters. Unless it does so by itself, it is answered with an error while the daemon ends, on a node
+	 * that was removed from the cluster, and when requests are too many. */
+	enum { FSD_ENTERS_TO_WRITE, FSD_ENTERS_TO_READ, FSD_ENTERS_ITSELF } enters;
+	bool needs_inode; /* each attempt finds `inode`, or is answered with ESTALE */
+	/* Hand `op` to walrepl: 0, -errno or WREP_PENDING. A kind has one of the two. `path` is that of `name` in `parent`,
+	 * and wrep_paths_hold() is in force. With `start_at`, `waits_ms` begins as FSD_WAITS_LONG. */
+	int (*start)(struct fsd_pend *pend);
+	int (*start_at)(struct fsd_pend *pend, const char *path);
+	/* Answer with the final result, on any thread. NULL: the answer is nothing but an error, or none. Afterwards
+	 * `inode` is released, and so is `handle` if the record still owns it. */
+	void (*reply)(struct fsd_pend *pend, int result);
+};
+
+/* Serve a request. `args` has the arguments and nothing else. [request threads] */
+void fsd_request_begin(fuse_req_t req, const struct fsd_request_kind *kind,
+		       const struct fsd_pend *args);
+/* The same with a record that the caller has made, whose reference it takes. */
+void fsd_request_run(struct fsd_pend *pend, const struct fsd_request_kind *kind);
+
+/* The `done` of every attempt: park the request, or answer it. */
+void fsd_request_done(struct wrep_op *op, int result);
+
+#endif
