@@ -215,6 +215,21 @@ static int copy_image(struct wrep_fetch *f, struct rlog_buf **out)
 	return 0;
 }
 
+/* A leader that has not caught up itself sends an image and no pages. It may need this node's log for a majority, so that
+ * goes on from the image. The mark stays, and a later attempt gets the files. Nothing is at risk: this node never counted
+ * for the entries that it lacks, so a majority of the others has them. */
+static void resume_log(struct wrep_fetch *f, struct rlog_buf *image, uint64_t index,
+		       struct rlog_buf *manifest)
+{
+	static const char why[] = WREP_REFUSAL_NOT_READY;
+	struct rlog_status status;
+
+	rlog_status(f->w->log, &status);
+	if (f->stream.type == WREP_STREAM_REFUSED && f->stream.len == sizeof why - 1 &&
+	    !memcmp(f->stream.body, why, sizeof why - 1) && status.commit_index < index)
+		rlog_install(f->w->log, image, manifest); /* the next attempt repeats a failed one */
+}
+
 /* With a connection: fetch, and make it what this node has. */
 static int fetch_all(struct wrep_fetch *f)
 {
@@ -234,8 +249,11 @@ static int fetch_all(struct wrep_fetch *f)
 		rc = set_mark(w);
 	if (!rc)
 		rc = wrep_dir_move_finish(w, false); /* it was given up */
-	if (!rc)
+	if (!rc) {
 		rc = fetch_databases(f, &m);
+		if (rc == -EAGAIN)
+			resume_log(f, image, index, theirs);
+	}
 	if (!rc) {
 		ours = wrep_manifest_encode(&m);
 		rc = !ours		   ? -ENOMEM

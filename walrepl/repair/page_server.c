@@ -52,6 +52,7 @@ struct wrep_page_server {
 	struct wrep_wire stream;
 	uint64_t delivered; /* when last looked at: have there been commits? */
 	bool holds;	    /* the snapshot: it was asked for */
+	bool image_only;    /* it got an image before this node had caught up, and gets no pages */
 	uint8_t *answer;
 };
 
@@ -85,6 +86,35 @@ static int copy_image(struct wrep *w, uint64_t oldest, struct rlog_buf **out)
 	return rc;
 }
 
+/* Does this node lead without a committed barrier, and could the peer's vote commit it? */
+static bool waits_for_peer(const struct wrep_page_server *o)
+{
+	struct rlog_status status;
+
+	rlog_status(o->w->log, &status);
+	if (status.view.role != RLOG_LEADER || status.view.ready || wrep_fetching(o->w))
+		return false;
+	for (unsigned i = 0; i < status.member_count; i++)
+		if (status.members[i].id == o->from)
+			return status.members[i].role == RLOG_VOTER && o->from != o->w->node_id;
+	return false;
+}
+
+/* A leader that has just started catches up only when a majority stores its barrier. A voter whose log ends before the
+ * leader's begins cannot, and would wait for the leader in turn. The image alone lets its log go on (fetch.c). */
+static int send_image_only(struct wrep_page_server *o, uint64_t oldest)
+{
+	struct rlog_buf *image;
+	int rc;
+
+	if (!waits_for_peer(o) || copy_image(o->w, oldest, &image))
+		return refuse(o, WREP_REFUSAL_NOT_READY);
+	o->image_only = true;
+	rc = wrep_wire_send(&o->stream, WREP_STREAM_IMAGE, image->data, image->len);
+	rlog_buf_unref(image);
+	return rc;
+}
+
 static int send_image(struct wrep_page_server *o)
 {
 	struct wrep *w = o->w;
@@ -96,7 +126,7 @@ static int send_image(struct wrep_page_server *o)
 		return -EBADMSG;
 	oldest = wrep_get64(o->stream.body);
 	if (!wrep_is_ready(w))
-		return refuse(o, "this node has not caught up itself");
+		return send_image_only(o, oldest);
 	rc = o->holds ? 0 : wrep_snapshotter_hold(w, POINT_MS);
 	o->holds = true;
 	if (!rc)
@@ -345,6 +375,8 @@ static void *offer_main(void *arg)
 	prctl(PR_SET_NAME, "offer");
 	do {
 		rc = wrep_wire_receive(&o->stream);
+		if (!rc && o->image_only)
+			rc = refuse(o, WREP_REFUSAL_NOT_READY);
 		if (rc)
 			break;
 		switch (o->stream.type) {

@@ -64,6 +64,8 @@ enum wrep_wire_type {
 #define WREP_STREAM_BODY_MAX (256u << 20)  /* an image, which holds the names of all databases */
 #define WREP_STREAM_ASKED_MAX (16u << 10)  /* a question */
 #define WREP_VERIFY_LEVEL 4u
+/* After an image, this line of REFUSED asks the peer to let its log go on from that image. */
+#define WREP_REFUSAL_NOT_READY "this node has not caught up itself"
 
 /* One side of a connection. */
 struct wrep_wire {
