@@ -88,7 +88,7 @@ groups:
           description: "'dqlitefs status' there names the program: end its transaction."
 
       - alert: DqlitefsWriterWaits
-        expr: dqlitefs_lead_waits_milliseconds > 10000
+        expr: dqlitefs_lead_waits_seconds > 10
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -102,6 +102,14 @@ groups:
         annotations:
           summary: One commit in a hundred on {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more
           description: A majority has to write each to its disk. Compare the disks of the nodes in the dashboard, and look at the network.
+
+      - alert: DqlitefsRestartPending
+        expr: dqlitefs_installed_is_newer == 1
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} runs an older version than the one that is installed"
+          description: Restart the nodes one at a time. Wait for 'dqlitefs status --check=cluster' to pass before each restart.
 
       - alert: DqlitefsCertificateExpires
         expr: (dqlitefs_certificate_expires_seconds - time()) and (dqlitefs_certificate_warn_from_seconds < time())

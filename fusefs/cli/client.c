@@ -182,15 +182,27 @@ json_t *fsd_client_ask(const char *data, json_t *request)
 	return exchange(data, request, &error);
 }
 
+json_t *fsd_client_unless_error(json_t *answer)
+{
+	char *text;
+
+	if (!json_object_get(answer, "error"))
+		return answer;
+	text = fsd_bytes_of(json_object_get(answer, "error"));
+	fsd_complain("%s", text ? text : "the daemon's answer cannot be understood");
+	free(text);
+	json_decref(answer);
+	return NULL;
+}
+
 json_t *fsd_client_call(const char *data, json_t *request)
 {
 	int error;
 	json_t *answer = exchange(data, request, &error);
-	char *text;
 
 	if (!answer) {
 		if (error == -EACCES || error == -EPERM)
-			fsd_complain("only root may talk to the daemon: run it with sudo");
+			fsd_complain("only root may run this command: run it with sudo");
 		else if (error == -ENOENT && !fsd_programs_hold(data))
 			fsd_complain(
 				"cannot reach the daemon: its data directory %s is not visible from "
@@ -213,14 +225,8 @@ json_t *fsd_client_call(const char *data, json_t *request)
 		else
 			fsd_complain("the daemon of %s hung up without an answer: see %s/%s/%s",
 				     data, data, FSD_STATE_DIR, FSD_LOG_FILE);
-	} else if (json_object_get(answer, "error")) {
-		text = fsd_bytes_of(json_object_get(answer, "error"));
-		fsd_complain("%s", text ? text : "the daemon's answer cannot be understood");
-		free(text);
-		json_decref(answer);
-		answer = NULL;
 	}
-	return answer;
+	return fsd_client_unless_error(answer);
 }
 
 int fsd_client_feed(const char *data)

@@ -21,6 +21,9 @@ json_t *fsd_client_call(const char *data, json_t *request);
 /* The same without a line; NULL when there is no answer. */
 json_t *fsd_client_ask(const char *data, json_t *request);
 
+/* Returns `answer`, which may be NULL. If it is an error, prints it, releases it and returns NULL. */
+json_t *fsd_client_unless_error(json_t *answer);
+
 /* A connection to that daemon for struct wrep_feed, without a line; -ENOTSUP: it is older than this program; -errno. */
 int fsd_client_feed(const char *data);
 

@@ -8,6 +8,7 @@
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
+#include "cli/query.h"
 
 #define PAUSE_US 200000
 
@@ -25,14 +26,14 @@ static void print(json_t *event, bool as_json)
 }
 
 /* Until the daemon ends, or whoever reads does. */
-static int follow(const char *data, bool recent, bool as_json)
+static int follow(struct fsd_query *q, bool recent, bool as_json)
 {
 	json_t *request = json_pack("{s:s}", "command", "events"), *answer, *event;
 	size_t i;
 
 	if (recent)
 		json_object_set_new(request, "after", json_integer(0));
-	answer = fsd_client_call(data, request);
+	answer = fsd_query_call(q, request);
 	if (!answer)
 		return FSD_EXIT_FAILED;
 	while (answer) {
@@ -51,7 +52,7 @@ static int follow(const char *data, bool recent, bool as_json)
 			return FSD_EXIT_FAILED;
 		}
 		usleep(PAUSE_US);
-		answer = fsd_client_ask(data, request);
+		answer = fsd_query_ask(q, request);
 	}
 	fsd_complain("the node has ended");
 	return FSD_EXIT_FAILED;
@@ -60,10 +61,9 @@ static int follow(const char *data, bool recent, bool as_json)
 int fsd_cmd_events(int argc, char **argv)
 {
 	bool recent = false, as_json = false;
-	char path[PATH_MAX];
-	struct fsd_mountinfo mount;
+	struct fsd_query query;
 	const char *mountpoint;
-	int c;
+	int c, code;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
 		if (c == '?')
@@ -74,7 +74,9 @@ int fsd_cmd_events(int argc, char **argv)
 	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	if (!mountpoint)
 		return FSD_EXIT_USAGE;
-	if (fsd_client_find(mountpoint, path, &mount))
+	if (fsd_query_open(&query, mountpoint))
 		return FSD_EXIT_FAILED;
-	return follow(mount.source, recent, as_json);
+	code = follow(&query, recent, as_json);
+	fsd_query_close(&query);
+	return code;
 }

@@ -4,7 +4,6 @@
  * daemon ten times a second; one that does not answer serves nothing.
  */
 #include <errno.h>
-#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,7 +17,7 @@
 #include "cli/command.h"
 #include "cli/health.h"
 #include "cli/option_value.h"
-#include "node/identity.h"
+#include "cli/query.h"
 #include "raftlog.h"
 
 #define LOOK_MS 100
@@ -28,7 +27,7 @@
 enum place { PLACE_DOWN, PLACE_FOLLOWER, PLACE_LEADER };
 
 struct run {
-	const char *data;
+	struct fsd_query query;
 	char **command; /* with room for a word behind it */
 	size_t words;
 	enum place from; /* it runs there, and above */
@@ -39,9 +38,9 @@ struct run {
 	sigset_t signals;
 };
 
-static enum place look(const struct run *r)
+static enum place look(struct run *r)
 {
-	json_t *answer = fsd_client_ask(r->data, json_pack("{s:s}", "command", "role"));
+	json_t *answer = fsd_query_ask(&r->query, json_pack("{s:s}", "command", "role"));
 	enum place place = json_is_true(json_object_get(answer, "leads"))    ? PLACE_LEADER
 			   : json_is_true(json_object_get(answer, "serves")) ? PLACE_FOLLOWER
 									     : PLACE_DOWN;
@@ -117,7 +116,7 @@ static int stop(struct run *r)
 /* ---- following the node -------------------------------------------------------------------------- */
 
 /* Prints why the command does not run while the node is at `place`. */
-static void explain_wait(const struct run *r, enum place place)
+static void explain_wait(struct run *r, enum place place)
 {
 	char why[FSD_SHOWN_SIZE] = "the daemon does not answer";
 	json_t *status;
@@ -126,7 +125,7 @@ static void explain_wait(const struct run *r, enum place place)
 		fsd_complain("%s starts when this node becomes the leader", r->command[0]);
 		return;
 	}
-	status = fsd_client_ask(r->data, json_pack("{s:s}", "command", "status"));
+	status = fsd_query_ask(&r->query, json_pack("{s:s}", "command", "status"));
 	if (status && fsd_health_of(status, why) == FSD_HEALTHY)
 		snprintf(why, sizeof(why), "it is about to");
 	json_decref(status);
@@ -191,20 +190,6 @@ static bool parse_seconds(const char *option, const char *text, uint64_t *out_ms
 	return fsd_option_duration(option, text, &range, out_ms);
 }
 
-/* A daemon that does not answer may come back, but waiting does not bring a permission. */
-static bool may_ask(const char *data)
-{
-	char path[PATH_MAX + 64];
-
-	snprintf(path, sizeof(path), "%s/%s/%s", data, FSD_STATE_DIR, FSD_CONTROL_SOCKET);
-	if (!faccessat(AT_FDCWD, path, W_OK, AT_EACCESS) || errno != EACCES)
-		return true;
-	fsd_complain("only root may talk to the daemon: start 'dqlitefs run' as root, and change the "
-		     "user in the command: -- setpriv --reuid=USER --regid=GROUP --init-groups "
-		     "COMMAND");
-	return false;
-}
-
 static bool take_command(struct run *r, int argc, char **argv)
 {
 	if (optind + 1 >= argc || !argv[optind][0]) {
@@ -221,8 +206,6 @@ static bool take_command(struct run *r, int argc, char **argv)
 int fsd_cmd_run(int argc, char **argv)
 {
 	struct run r = {.from = PLACE_FOLLOWER, .settle_ms = 1000, .grace_ms = 10000};
-	struct fsd_mountinfo mount;
-	char path[PATH_MAX];
 	int c, code;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
@@ -237,8 +220,7 @@ int fsd_cmd_run(int argc, char **argv)
 	if (!take_command(&r, argc, argv))
 		return FSD_EXIT_USAGE;
 	code = FSD_EXIT_FAILED;
-	if (!fsd_client_find(argv[optind], path, &mount) && may_ask(mount.source)) {
-		r.data = mount.source;
+	if (!fsd_query_open(&r.query, argv[optind])) {
 		sigemptyset(&r.signals);
 		sigaddset(&r.signals, SIGCHLD);
 		sigaddset(&r.signals, SIGTERM);
@@ -246,6 +228,7 @@ int fsd_cmd_run(int argc, char **argv)
 		sigaddset(&r.signals, SIGHUP);
 		sigprocmask(SIG_BLOCK, &r.signals, NULL);
 		code = follow(&r);
+		fsd_query_close(&r.query);
 	}
 	free(r.command);
 	return code;

@@ -1,4 +1,4 @@
-/* dqlitefs status MOUNTPOINT [--json|--check|--watch]: what the daemon says of itself, for people or for programs. */
+/* dqlitefs status MOUNTPOINT [--json|--check[=node|cluster]|--watch]: what the daemon says of itself, for people or for programs. */
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
@@ -8,6 +8,12 @@
 #include "cli/client.h"
 #include "cli/command.h"
 #include "cli/health.h"
+#include "cli/query.h"
+#include "node/version.h"
+#include "raftlog.h"
+
+#define QUORUM_PATIENCE_MS 3000 /* for a connected voter to answer and to catch up */
+#define QUORUM_PAUSE_US 50000
 
 static uint64_t number_of(json_t *object, const char *key)
 {
@@ -21,9 +27,32 @@ static void print_format(json_t *format)
 		return;
 	printf("format   reads level %" PRIu64 ", the log needs %" PRIu64,
 	       number_of(format, "reads"), number_of(format, "needed"));
-	if (json_is_integer(json_object_get(format, "all_read")))
+	if (number_of(format, "held"))
+		printf("; HELD at level %" PRIu64 " until 'dqlitefs upgrade finalize'",
+		       number_of(format, "held"));
+	else if (json_is_integer(json_object_get(format, "all_read")))
 		printf(", all members read %" PRIu64, number_of(format, "all_read"));
 	printf("\n");
+}
+
+/* A daemon of release 0.1.0 reports neither its version nor its pid. This program may be newer than the file from which the
+ * daemon was started, as in another container. */
+static void print_program(json_t *status)
+{
+	char running[FSD_SHOWN_SIZE] = "0.1.0", installed[FSD_SHOWN_SIZE];
+
+	if (json_object_get(status, "program_version"))
+		fsd_client_text(status, "program_version", running);
+	printf("daemon   version %s", running);
+	if (number_of(status, "pid"))
+		printf(", pid %" PRIu64, number_of(status, "pid"));
+	putchar('\n');
+	if (json_is_true(json_object_get(status, "installed_is_newer")))
+		printf("UPGRADE  version %s is installed: restart this node to run it\n",
+		       fsd_client_text(status, "installed_version", installed));
+	else if (strverscmp(FSD_VERSION, running) > 0)
+		printf("UPGRADE  this command is of version %s: restart this node with that version\n",
+		       FSD_VERSION);
 }
 
 static void print_tls(json_t *tls)
@@ -99,12 +128,24 @@ static void print_follow(json_t *follow, bool leads)
 
 static void print_network(json_t *network)
 {
+	char warning[FSD_SHOWN_SIZE];
+
+	if (number_of(network, "secrets") > 1)
+		printf("secret   TLS with %" PRIu64 " secrets: a rotation is in progress\n",
+		       number_of(network, "secrets"));
+	else if (number_of(network, "secrets"))
+		printf("secret   TLS with the cluster's secret\n");
+	if (json_is_string(json_object_get(network, "secret_warning")))
+		printf("secret   WARNING: %s\n", fsd_client_text(network, "secret_warning", warning));
 	if (!json_is_true(json_object_get(network, "insecure")))
 		return;
-	printf("network  INSECURE: plain TCP between machines, and %s (docs/security.md)\n",
+	printf("network  INSECURE: plain TCP between machines, and %s; %s (docs/security.md)\n",
 	       !strcmp(json_string_value(json_object_get(network, "joining")), "anybody")
 		       ? "whoever reaches the port may join"
-		       : "a token lets nodes join");
+		       : "a token lets nodes join",
+	       json_is_true(json_object_get(network, "also_plain"))
+		       ? "remove --tls-also-plain when all nodes use TLS"
+		       : "use --secret");
 }
 
 static void print_fetch(json_t *fetch)
@@ -169,6 +210,7 @@ static void print_node(json_t *status)
 		       number_of(status, "voters_wanted"));
 	print_follow(json_object_get(status, "follow_writer"),
 		     !strcmp(fsd_client_text(status, "role", a), "leader"));
+	print_program(status);
 	print_format(json_object_get(status, "format"));
 	print_paths(json_object_get(status, "paths"));
 	if (json_is_true(json_object_get(status, "disk_full")))
@@ -215,7 +257,8 @@ static void print_databases(json_t *status)
 		       number_of(files, "count") == 1 ? "" : "s",
 		       (number_of(files, "bytes") + 1023) >> 10);
 	if (!json_array_size(list)) {
-		printf("\nno databases yet\n");
+		printf(json_object_get(status, "withheld") ? "\nno databases that you may read\n"
+							   : "\nno databases yet\n");
 		return;
 	}
 	printf("\n%-24s %10s  %-16s %9s %10s  %s\n", "DATABASE", "VERSION", "CHECKSUM", "PAGE SIZE",
@@ -251,39 +294,97 @@ static void print(json_t *status)
 	print_databases(status);
 }
 
-static json_t *ask(const char *data)
+static json_t *ask(struct fsd_query *q)
 {
-	return fsd_client_call(data, json_pack("{s:s}", "command", "status"));
+	return fsd_query_call(q, json_pack("{s:s}", "command", "status"));
+}
+
+static bool may_recover(json_t *quorum)
+{
+	json_t *member;
+	size_t i;
+
+	json_array_foreach(json_object_get(quorum, "unhealthy"), i, member)
+	{
+		if (json_is_true(json_object_get(member, "connected")))
+			return true;
+	}
+	return false;
+}
+
+/* Returns FSD_HEALTHY or FSD_AT_RISK with `line`, or FSD_EXIT_FAILED after a line on stderr. */
+static int check_quorum(struct fsd_query *q, char line[FSD_SHOWN_SIZE])
+{
+	const uint64_t until_ms = rlog_clock_ms() + QUORUM_PATIENCE_MS;
+	uint64_t index = 0;
+
+	for (;;) {
+		json_t *quorum = fsd_query_call(q, json_pack("{s:s, s:o}", "command", "quorum",
+							     "index", fsd_number_json(index)));
+		bool is_final;
+		int code;
+
+		if (!quorum)
+			return FSD_EXIT_FAILED;
+		code = fsd_health_of_quorum(quorum, line);
+		is_final = code == FSD_HEALTHY || !may_recover(quorum);
+		index = number_of(quorum, "index");
+		json_decref(quorum);
+		if (is_final || rlog_clock_ms() >= until_ms)
+			return code;
+		usleep(QUORUM_PAUSE_US);
+	}
+}
+
+/* A failure of this node comes before the cluster's risk, and a warning after it. */
+static int check_cluster(struct fsd_query *q, int node_code, const char *node_line)
+{
+	char line[FSD_SHOWN_SIZE];
+	int code;
+
+	if (node_code != FSD_HEALTHY && node_code != FSD_BEHIND && node_code != FSD_EXPIRES) {
+		printf("%s\n", node_line);
+		return node_code;
+	}
+	code = check_quorum(q, line);
+	if (code == FSD_AT_RISK)
+		printf("%s\n", line);
+	else if (code == FSD_HEALTHY)
+		printf("%s; %s\n", node_line, line);
+	return code == FSD_HEALTHY ? node_code : code;
 }
 
 /* The full status may wait for a stuck request, so the brief one is asked first. */
-static int check(const char *data)
+static int check(struct fsd_query *q, bool of_cluster)
 {
-	json_t *status = fsd_client_call(data, json_pack("{s:s, s:b}", "command", "status", "brief", 1));
+	json_t *status = fsd_query_call(q, json_pack("{s:s, s:b}", "command", "status", "brief", 1));
 	char line[FSD_SHOWN_SIZE];
 	int code;
 
 	if (status && !number_of(status, "stuck_seconds")) {
 		json_decref(status);
-		status = ask(data);
+		status = ask(q);
 	}
 	if (!status)
 		return FSD_EXIT_FAILED;
 	code = fsd_health_of(status, line);
 	json_decref(status);
-	printf("%s\n", line);
+	if (of_cluster)
+		code = check_cluster(q, code, line);
+	else
+		printf("%s\n", line);
 	return fflush(stdout) ? FSD_EXIT_FAILED : code;
 }
 
 /* Every second, until the daemon ends, or whoever watches does. */
-static int watch(const char *data)
+static int watch(struct fsd_query *q)
 {
 	static char page[1 << 16];
 	const bool on_terminal = isatty(STDOUT_FILENO);
 	json_t *status;
 
 	setvbuf(stdout, page, _IOFBF, sizeof(page)); /* a terminal gets it at once */
-	while ((status = ask(data))) {
+	while ((status = ask(q))) {
 		if (on_terminal)
 			fputs("\033[H\033[J", stdout);
 		print(status);
@@ -297,32 +398,13 @@ static int watch(const char *data)
 	return FSD_EXIT_FAILED;
 }
 
-int fsd_cmd_status(int argc, char **argv)
+static int print_once(struct fsd_query *q, bool as_json)
 {
-	char path[PATH_MAX];
-	struct fsd_mountinfo mount;
-	const char *mountpoint;
-	json_t *status;
-	int c, how = 0;
+	json_t *status = ask(q);
 
-	while ((c = fsd_next_option(argc, argv)) != -1) {
-		if (c == '?')
-			return FSD_EXIT_USAGE;
-		how = c;
-	}
-	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
-	if (!mountpoint)
-		return FSD_EXIT_USAGE;
-	if (fsd_client_find(mountpoint, path, &mount))
-		return FSD_EXIT_FAILED;
-	if (how == FSD_OPT_WATCH)
-		return watch(mount.source);
-	if (how == FSD_OPT_CHECK)
-		return check(mount.source);
-	status = ask(mount.source);
 	if (!status)
 		return FSD_EXIT_FAILED;
-	if (how == FSD_OPT_JSON) {
+	if (as_json) {
 		json_dumpf(status, stdout, JSON_INDENT(2) | JSON_ENSURE_ASCII);
 		putchar('\n');
 	} else {
@@ -330,4 +412,41 @@ int fsd_cmd_status(int argc, char **argv)
 	}
 	json_decref(status);
 	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
+}
+
+/* `text` is NULL for a bare --check. */
+static bool parse_scope(const char *text, bool *of_cluster)
+{
+	*of_cluster = text && !strcmp(text, "cluster");
+	if (!text || *of_cluster || !strcmp(text, "node"))
+		return true;
+	fsd_complain("--check=%s: give node or cluster", text);
+	return false;
+}
+
+int fsd_cmd_status(int argc, char **argv)
+{
+	struct fsd_query query;
+	const char *mountpoint;
+	bool of_cluster = false;
+	int c, code, how = 0;
+
+	while ((c = fsd_next_option(argc, argv)) != -1) {
+		if (c == '?' || (c == FSD_OPT_CHECK && !parse_scope(optarg, &of_cluster)))
+			return FSD_EXIT_USAGE;
+		how = c;
+	}
+	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
+	if (!mountpoint)
+		return FSD_EXIT_USAGE;
+	if (fsd_query_open(&query, mountpoint))
+		return FSD_EXIT_FAILED;
+	if (how == FSD_OPT_WATCH)
+		code = watch(&query);
+	else if (how == FSD_OPT_CHECK)
+		code = check(&query, of_cluster);
+	else
+		code = print_once(&query, how == FSD_OPT_JSON);
+	fsd_query_close(&query);
+	return code;
 }

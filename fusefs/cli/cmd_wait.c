@@ -8,6 +8,7 @@
 #include "cli/command.h"
 #include "cli/health.h"
 #include "cli/option_value.h"
+#include "cli/query.h"
 
 #define LOOK_MS 50
 #define TIMEOUT_MS 30000
@@ -77,13 +78,15 @@ static int64_t now_ms(void)
 	return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
 }
 
-static int wait_until(const struct wish *w, const char *data)
+static int wait_until(const struct wish *w, struct fsd_query *q)
 {
 	const int64_t until_ms = now_ms() + (int64_t)w->timeout_ms;
 	char line[FSD_SHOWN_SIZE];
 
 	for (;;) {
-		json_t *status = fsd_client_call(data, json_pack("{s:s}", "command", "status"));
+		json_t *status = fsd_query_call(
+			q, json_pack("{s:s, s:o*}", "command", "status", "database",
+				     w->database ? fsd_bytes_json(w->database) : NULL));
 		bool so = status && is_so(w, status, line);
 
 		json_decref(status);
@@ -102,10 +105,9 @@ static int wait_until(const struct wish *w, const char *data)
 int fsd_cmd_wait(int argc, char **argv)
 {
 	struct wish w = {.timeout_ms = TIMEOUT_MS};
-	struct fsd_mountinfo mount;
+	struct fsd_query query;
 	const char *mountpoint;
-	char path[PATH_MAX];
-	int c;
+	int c, code;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
 		if (c == '?' || (c == FSD_OPT_VERSION && !parse_version(optarg, &w)) ||
@@ -116,7 +118,9 @@ int fsd_cmd_wait(int argc, char **argv)
 	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	if (!mountpoint)
 		return FSD_EXIT_USAGE;
-	if (fsd_client_find(mountpoint, path, &mount))
+	if (fsd_query_open(&query, mountpoint))
 		return FSD_EXIT_FAILED;
-	return wait_until(&w, mount.source);
+	code = wait_until(&w, &query);
+	fsd_query_close(&query);
+	return code;
 }

@@ -24,8 +24,10 @@ json_t *fsd_status_database(json_t *status, const char *name)
 	return found;
 }
 
-/* The first database of which `key` is true, or a number above 0; `name` gets its name. */
-static bool any_database(json_t *status, const char *key, char name[FSD_SHOWN_SIZE])
+/* Is there a database whose `key` is true, or a number above 0? `name` gets the first one's name. The key `withheld` of
+ * the object "withheld" reports the same for the databases that this user may not see. */
+static bool any_database(json_t *status, const char *key, const char *withheld,
+			 char name[FSD_SHOWN_SIZE])
 {
 	json_t *db;
 	size_t i;
@@ -39,7 +41,8 @@ static bool any_database(json_t *status, const char *key, char name[FSD_SHOWN_SI
 		fsd_client_text(db, "name", name);
 		return true;
 	}
-	return false;
+	snprintf(name, FSD_SHOWN_SIZE, "a database that you may not read");
+	return json_is_true(json_object_get(json_object_get(status, "withheld"), withheld));
 }
 
 const char *fsd_status_tls_warning(json_t *tls)
@@ -115,14 +118,14 @@ enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE])
 			 "the disk is full, and this node falls behind: make room on it");
 		return FSD_NOT_READY;
 	}
-	if (any_database(status, "damaged", text)) {
+	if (any_database(status, "damaged", "damaged", text)) {
 		snprintf(line, FSD_SHOWN_SIZE, "damaged, and no other node has it: %.7900s", text);
 		return FSD_DAMAGED;
 	}
 	serving = health_of_serving(status, line);
 	if (serving != FSD_HEALTHY)
 		return serving;
-	if (any_database(status, "backlog_bytes", text)) {
+	if (any_database(status, "backlog_bytes", "backlog", text)) {
 		snprintf(line, FSD_SHOWN_SIZE, "a reader holds up what other nodes wrote: %.7900s",
 			 text);
 		return FSD_BEHIND;
@@ -134,4 +137,33 @@ enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE])
 	}
 	snprintf(line, FSD_SHOWN_SIZE, "ok: %s", fsd_client_text(status, "role", text));
 	return FSD_HEALTHY;
+}
+
+enum fsd_health fsd_health_of_quorum(json_t *quorum, char line[FSD_SHOWN_SIZE])
+{
+	json_t *unhealthy = json_object_get(quorum, "unhealthy"), *member;
+	const uint64_t voters = fsd_number_of(json_object_get(quorum, "voters"));
+	const uint64_t needed = fsd_number_of(json_object_get(quorum, "needed"));
+	const uint64_t healthy = voters - json_array_size(unhealthy);
+	char address[FSD_SHOWN_SIZE], why[FSD_SHOWN_SIZE];
+	size_t i, length;
+
+	length = (size_t)snprintf(line, FSD_SHOWN_SIZE,
+				  "%s%" PRIu64 " of %" PRIu64 " voters healthy, %" PRIu64 " needed",
+				  healthy > needed    ? ""
+				  : healthy == needed ? "at risk: the next failure stops writes: "
+						      : "at risk: no healthy majority: ",
+				  healthy, voters, needed);
+	json_array_foreach(unhealthy, i, member)
+	{
+		if (length < FSD_SHOWN_SIZE)
+			length += (size_t)snprintf(line + length, FSD_SHOWN_SIZE - length,
+						   "; %.300s %.100s",
+						   fsd_client_text(member, "address", address),
+						   fsd_client_text(member, "why", why));
+	}
+	if (voters <= needed && length < FSD_SHOWN_SIZE)
+		snprintf(line + length, FSD_SHOWN_SIZE - length,
+			 "; a cluster needs three voters to survive a failure");
+	return healthy > needed ? FSD_HEALTHY : FSD_AT_RISK;
 }

@@ -16,10 +16,14 @@ enum fsd_health {
 	FSD_EXPIRES = 8,
 	FSD_CANNOT_OPEN = 9,
 	FSD_STUCK = 10,
+	FSD_AT_RISK = 11,
 };
 
 /* The worst of what the daemon's answer to "status" says, and one line of it for people. */
 enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE]);
+/* Judges the daemon's answer to "quorum" (daemon/quorum.h): FSD_HEALTHY, or FSD_AT_RISK if the next failure would stop
+ * writes. `line` gets the counts and the causes, for people. */
+enum fsd_health fsd_health_of_quorum(json_t *quorum, char line[FSD_SHOWN_SIZE]);
 /* The entry of a database, or NULL. `name` may hold any byte. */
 json_t *fsd_status_database(json_t *status, const char *name);
 

@@ -4,6 +4,8 @@
  *
  *   {"command": "status", "ask": true}     the keys of `status --json`; "ask" may be absent: whose disk is full among
  *                                          the others? With "brief": true, "databases" and "files" are left out
+ *   {"command": "role"}                    {"serves": true, "leads": false, "has_leader": true}
+ *   {"command": "quorum", "index": 17}     see quorum.h; "index" may be absent
  *   {"command": "pid"}                     {"pid": 4711}
  *   {"command": "transfer", "to": "...",   {"leader": {...}}; "to" may be absent, and so may "keep_ms": for so long
  *    "keep_ms": 10000}                     the lead stays, wherever somebody wants to write
@@ -38,6 +40,7 @@
 #include "daemon/follow.h"
 #include "daemon/handover.h"
 #include "daemon/questions.h"
+#include "daemon/quorum.h"
 #include "daemon/status.h"
 #include "daemon/vitals.h"
 #include "daemon/wish.h"
@@ -411,6 +414,23 @@ static json_t *answer_feed(struct fsd *fs, int fd)
 	return json_object();
 }
 
+json_t *fsd_control_query(struct fsd *fs, const json_t *request)
+{
+	const char *command = json_string_value(json_object_get(request, "command"));
+
+	if (!command)
+		return NULL;
+	if (!strcmp(command, "status"))
+		return fsd_status_answer(fs, request);
+	if (!strcmp(command, "role"))
+		return answer_role(fs);
+	if (!strcmp(command, "quorum"))
+		return fsd_quorum_answer(fs, fsd_number_of(json_object_get(request, "index")));
+	if (!strcmp(command, "events"))
+		return answer_events(fs, json_object_get(request, "after"));
+	return NULL;
+}
+
 char *fsd_control_answer(struct fsd *fs, const char *line, int fd)
 {
 	json_t *request = json_loads(line, 0, NULL), *reply;
@@ -423,10 +443,6 @@ char *fsd_control_answer(struct fsd *fs, const char *line, int fd)
 			"keep_ms", &keep_ms, "lasts_ms", &lasts_ms, "ticket", &ticket) ||
 	    (to_json && !(to = fsd_bytes_of(to_json))))
 		reply = error_answer("not a request");
-	else if (!strcmp(command, "status"))
-		reply = fsd_status_answer(fs, request);
-	else if (!strcmp(command, "role"))
-		reply = answer_role(fs);
 	else if (!strcmp(command, "pid"))
 		reply = json_pack("{s:i}", "pid", getpid());
 	else if (!strcmp(command, "transfer"))
@@ -435,8 +451,6 @@ char *fsd_control_answer(struct fsd *fs, const char *line, int fd)
 		reply = answer_drain(fs, json_is_true(json_object_get(request, "on")));
 	else if (!strcmp(command, "stand_by"))
 		reply = answer_stand_by(fs, json_is_true(json_object_get(request, "on")));
-	else if (!strcmp(command, "events"))
-		reply = answer_events(fs, json_object_get(request, "after"));
 	else if (!strcmp(command, "quiesce"))
 		reply = answer_quiesce(fs, lasts_ms);
 	else if (!strcmp(command, "resume"))
@@ -455,6 +469,8 @@ char *fsd_control_answer(struct fsd *fs, const char *line, int fd)
 	else if (!strcmp(command, "verify"))
 		reply = answer_verify(fs, to, request);
 	else
+		reply = fsd_control_query(fs, request);
+	if (!reply)
 		reply = error_answer(
 			"unknown command: the daemon is older than this program; mount "
 			"again");

@@ -2,19 +2,26 @@
  *
  *   /          a page for people (page.html), which asks for what follows
  *   /metrics   numbers for Prometheus
+ *   /livez     200 unless a request is stuck, which only a restart ends
  *   /readyz    200 when databases can be opened here and no request is stuck, else 503
  *   /leader    200 when they can be written here, too, else 503 with the leader's address between nodes
  *   /status    what `dqlitefs status --json` prints
  *   /events    what has happened: events.h; ?after=N: since then
  *   /history   how much was committed: history.h; the same
+ *
+ * The server runs from before the node looks for its peers. Each connection has a thread, so a probe never waits behind a
+ * request that lists the databases. Such requests take turns.
  */
 #include "daemon/http.h"
 
 #include <errno.h>
 #include <microhttpd.h>
+#include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 #include "daemon/control.h"
 #include "daemon/events.h"
@@ -22,15 +29,19 @@
 #include "daemon/metrics.h"
 #include "daemon/page.h"
 #include "daemon/vitals.h"
-#include "node/log.h"
+#include "node/addr.h"
 
 #define CLIENTS_MAX 256u
 #define CLIENTS_MAX_EACH 32u /* from one address: who holds them all keeps nobody else out */
 #define CLIENT_SECONDS 10u
 #define CLIENT_BYTES 16384u /* of a request */
+#define LISTING_PATIENCE_S 10
 
 struct fsd_http {
+	struct fsd *fs;
 	struct MHD_Daemon *daemon;
+	_Atomic bool serves;	 /* false: `fs` is incomplete */
+	pthread_mutex_t listing; /* held while an answer with all databases is made */
 };
 
 struct answer {
@@ -73,6 +84,16 @@ static struct answer answer_ready(struct fsd *fs)
 				     : plain(MHD_HTTP_SERVICE_UNAVAILABLE, "not ready\n");
 }
 
+static struct answer answer_live(struct fsd_http *http)
+{
+	struct fsd_trouble trouble = {0};
+
+	if (atomic_load(&http->serves))
+		fsd_vitals_trouble(http->fs->vitals, &trouble);
+	return trouble.stuck_seconds ? plain(MHD_HTTP_SERVICE_UNAVAILABLE, "a request is stuck\n")
+				     : plain(MHD_HTTP_OK, "alive\n");
+}
+
 static struct answer answer_leader(struct fsd *fs)
 {
 	struct rlog_status status;
@@ -99,27 +120,54 @@ static struct answer answer_events(struct fsd *fs, uint64_t after)
 	return json(text);
 }
 
-static struct answer answer_to(struct fsd *fs, const char *url, const char *after)
+static struct answer metrics(char *text)
+{
+	return (struct answer){MHD_HTTP_OK, "text/plain; version=0.0.4; charset=utf-8", text};
+}
+
+static struct answer answer_listing(struct fsd_http *http, bool as_metrics)
+{
+	const struct timespec until = {.tv_sec = time(NULL) + LISTING_PATIENCE_S};
+	struct answer a;
+
+	if (pthread_mutex_timedlock(&http->listing, &until))
+		return plain(MHD_HTTP_SERVICE_UNAVAILABLE, "busy: an earlier request has not finished\n");
+	a = as_metrics ? metrics(fsd_metrics(http->fs))
+		       : json(fsd_control_answer(http->fs, "{\"command\":\"status\"}", -1));
+	pthread_mutex_unlock(&http->listing);
+	return a;
+}
+
+static struct answer starting(void)
+{
+	return (struct answer){MHD_HTTP_SERVICE_UNAVAILABLE, "application/json",
+			       strdup("{\"state\":\"starting\"}")};
+}
+
+static struct answer answer_to(struct fsd_http *http, const char *url, const char *after)
 {
 	const uint64_t number = after ? strtoull(after, NULL, 10) : 0;
+	const bool serves = atomic_load(&http->serves);
+	struct fsd *fs = http->fs;
 
 	if (!strcmp(url, "/"))
 		return (struct answer){MHD_HTTP_OK, "text/html; charset=utf-8", strdup(fsd_page)};
-	if (!strcmp(url, "/metrics"))
-		return (struct answer){MHD_HTTP_OK, "text/plain; version=0.0.4; charset=utf-8",
-				       fsd_metrics(fs)};
-	if (!strcmp(url, "/status"))
-		return json(fsd_control_answer(fs, "{\"command\":\"status\"}", -1));
-	if (!strcmp(url, "/events"))
-		return answer_events(fs, number);
-	if (!strcmp(url, "/history"))
-		return json(fsd_history_json(fs->history, number));
+	if (!strcmp(url, "/livez"))
+		return answer_live(http);
 	if (!strcmp(url, "/readyz"))
-		return answer_ready(fs);
+		return serves ? answer_ready(fs) : plain(MHD_HTTP_SERVICE_UNAVAILABLE, "not ready\n");
 	if (!strcmp(url, "/leader"))
-		return answer_leader(fs);
-	return plain(MHD_HTTP_NOT_FOUND,
-		     "ask for /, /metrics, /readyz, /leader, /status, /events or /history\n");
+		return serves ? answer_leader(fs) : plain(MHD_HTTP_SERVICE_UNAVAILABLE, "\n");
+	if (!strcmp(url, "/metrics"))
+		return serves ? answer_listing(http, true) : metrics(fsd_metrics(NULL));
+	if (!strcmp(url, "/status"))
+		return serves ? answer_listing(http, false) : starting();
+	if (!strcmp(url, "/events"))
+		return serves ? answer_events(fs, number) : starting();
+	if (!strcmp(url, "/history"))
+		return serves ? json(fsd_history_json(fs->history, number)) : starting();
+	return plain(MHD_HTTP_NOT_FOUND, "not found: try /, /livez, /readyz, /leader, /metrics, "
+					 "/status, /events or /history\n");
 }
 
 /* As MHD_AccessHandlerCallback. */
@@ -153,25 +201,42 @@ static enum MHD_Result fsd_http_handle(void *cls, struct MHD_Connection *connect
 	return result;
 }
 
-struct fsd_http *fsd_http_start(struct fsd *fs, int listen_fd)
+int fsd_http_start(struct fsd *fs, const char *address, char errmsg[FSD_ERRMSG_SIZE])
 {
-	struct fsd_http *http = calloc(1, sizeof(*http));
+	const unsigned flags =
+		MHD_USE_THREAD_PER_CONNECTION | MHD_USE_INTERNAL_POLLING_THREAD | MHD_USE_POLL;
+	char actual[FSD_ADDRESS_SIZE];
+	const int listen_fd = fsd_addr_listen("http", address, false, actual, errmsg);
+	struct fsd_http *http;
+	int error;
 
-	if (http)
-		http->daemon =
-			MHD_start_daemon(MHD_USE_INTERNAL_POLLING_THREAD | MHD_USE_POLL, 0, NULL,
-					 NULL, fsd_http_handle, fs, MHD_OPTION_LISTEN_SOCKET,
-					 listen_fd, MHD_OPTION_CONNECTION_LIMIT, CLIENTS_MAX,
-					 MHD_OPTION_PER_IP_CONNECTION_LIMIT, CLIENTS_MAX_EACH,
-					 MHD_OPTION_CONNECTION_TIMEOUT, CLIENT_SECONDS,
-					 MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CLIENT_BYTES,
-					 MHD_OPTION_END);
-	if (http && http->daemon)
-		return http;
-	fsd_log('E', "cannot serve HTTP error=\"%s\"", strerror(errno));
+	if (listen_fd < 0)
+		return listen_fd;
+	http = calloc(1, sizeof(*http));
+	if (http) {
+		http->fs = fs;
+		pthread_mutex_init(&http->listing, NULL);
+		http->daemon = MHD_start_daemon(
+			flags, 0, NULL, NULL, fsd_http_handle, http, MHD_OPTION_LISTEN_SOCKET,
+			listen_fd, MHD_OPTION_CONNECTION_LIMIT, CLIENTS_MAX,
+			MHD_OPTION_PER_IP_CONNECTION_LIMIT, CLIENTS_MAX_EACH,
+			MHD_OPTION_CONNECTION_TIMEOUT, CLIENT_SECONDS,
+			MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CLIENT_BYTES, MHD_OPTION_END);
+	}
+	if (http && http->daemon) {
+		fs->http = http;
+		return 0;
+	}
+	error = errno ? errno : ENOMEM;
 	close(listen_fd);
 	free(http);
-	return NULL;
+	return fsd_fail(errmsg, -error, "cannot serve HTTP at %s: %s", address, strerror(error));
+}
+
+void fsd_http_note_serving(struct fsd_http *http)
+{
+	if (http)
+		atomic_store(&http->serves, true);
 }
 
 void fsd_http_stop(struct fsd_http *http)

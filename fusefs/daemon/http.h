@@ -1,14 +1,20 @@
-/* What monitoring and load balancers ask, by HTTP: off unless an address is given. */
+/* What monitoring and load balancers ask, by HTTP: off unless an address is given. [main thread] */
 #ifndef FUSEFS_HTTP_H
 #define FUSEFS_HTTP_H
 
 #include "mount/mount.h"
+#include "node/errmsg.h"
 
 struct fsd_http;
 
-/* Serve at the listening socket, which is consumed. NULL: it could not be, and a line says so. */
-struct fsd_http *fsd_http_start(struct fsd *fs, int listen_fd);
-/* Its thread has ended; NULL is allowed. */
+/* Listens at `address` and sets fs->http. The server reports that the node is starting, and reads nothing from `fs`, until
+ * fsd_http_note_serving(). Returns 0, or -errno with one line. */
+int fsd_http_start(struct fsd *fs, const char *address, char errmsg[FSD_ERRMSG_SIZE]);
+
+/* The node is mounted, and all parts of its `fs` exist. NULL is allowed. */
+void fsd_http_note_serving(struct fsd_http *http);
+
+/* Its threads have ended; NULL is allowed. */
 void fsd_http_stop(struct fsd_http *http);
 
 #endif

@@ -8,10 +8,12 @@
 #include <sys/resource.h>
 #include <unistd.h>
 #include "daemon/follow.h"
+#include "daemon/installed.h"
 #include "daemon/vitals.h"
 #include "daemon/wish.h"
 #include "delays.h"
 #include "node/escape.h"
+#include "node/version.h"
 #include "node/words.h"
 #include "tls.h"
 
@@ -32,6 +34,19 @@ static void count(FILE *out, const char *name, uint64_t value, const char *help)
 	fprintf(out, "dqlitefs_%s %" PRIu64 "\n", name, value);
 }
 
+/* A duration under its conventional name NAME_seconds, and as NAME_milliseconds, which release 0.1.0 has. */
+static void duration(FILE *out, const char *name, uint64_t ms, const char *help)
+{
+	char full[64], old_help[128];
+
+	snprintf(full, sizeof(full), "%s_seconds", name);
+	describe(out, full, "gauge", help);
+	fprintf(out, "dqlitefs_%s %" PRIu64 ".%03" PRIu64 "\n", full, ms / 1000, ms % 1000);
+	snprintf(old_help, sizeof(old_help), "The same as dqlitefs_%s, in milliseconds.", full);
+	snprintf(full, sizeof(full), "%s_milliseconds", name);
+	number(out, full, ms, old_help);
+}
+
 /* As log lines show it (escape.h), with what a label's value must escape itself. */
 static void label(FILE *out, const char *name, const char *bytes)
 {
@@ -47,42 +62,55 @@ static void label(FILE *out, const char *name, const char *bytes)
 	fputc('"', out);
 }
 
+/* The metrics that a node has from its start. */
+static void write_readiness(FILE *out, const struct rlog_view *view, bool ready)
+{
+	number(out, "leader", view->role == RLOG_LEADER, "Whether this node is the leader.");
+	number(out, "leader_known", view->leader_id != 0, "Whether this node knows a leader.");
+	number(out, "ready", ready, "Whether applications can open databases.");
+}
+
 static void write_node(FILE *out, struct fsd *fs, const struct rlog_status *s)
 {
 	struct fsd_trouble trouble;
 	const bool troubled = fsd_vitals_trouble(fs->vitals, &trouble);
+	struct rlog_tls_state tls;
 	struct wrep_health health;
 
 	wrep_health(fs->wrep, &health);
-	number(out, "leader", s->view.role == RLOG_LEADER, "Whether this node leads.");
-	number(out, "leader_known", s->view.leader_id != 0, "Whether it knows a leader.");
-	number(out, "ready", health.state == WREP_SERVING && !troubled && !s->removed,
-	       "Whether databases can be opened.");
+	write_readiness(out, &s->view, health.state == WREP_SERVING && !troubled && !s->removed);
 	number(out, "opens_fail", trouble.open_error != 0,
-	       "Whether a fault of this node keeps a database from being opened.");
+	       "Whether a fault of this node prevents opening a database.");
 	number(out, "stuck_seconds", trouble.stuck_seconds,
-	       "For how long a request has been stuck; 0: none is.");
-	number(out, "disk_full", health.disk_full, "Whether its disk has no room for commits.");
-	number(out, "removed", s->removed, "Whether it is no member any more.");
-	number(out, "term", s->view.term, "Raft's term.");
+	       "How long a request has been stuck; 0 if none is.");
+	number(out, "disk_full", health.disk_full, "Whether the disk has no room for commits.");
+	number(out, "removed", s->removed, "Whether this node was removed from the cluster.");
+	number(out, "term", s->view.term, "The Raft term.");
 	number(out, "commit_index", s->commit_index, "The last entry known to be committed.");
-	number(out, "applied_index", s->delivered_index, "The last entry that was delivered.");
-	number(out, "log_bytes", s->log_bytes, "Size of the Raft log.");
+	number(out, "applied_index", s->delivered_index, "The last entry delivered on this node.");
+	number(out, "log_bytes", s->log_bytes, "The size of the Raft log.");
+	count(out, "fetched_bytes_total", health.fetched_bytes,
+	      "Bytes received in the current or last snapshot transfer.");
 	count(out, "fetched_bytes", health.fetched_bytes,
-	      "Pages got from the leader in this fetch.");
-	count(out, "damages_total", health.damages, "Damaged pages found since the start.");
+	      "The same as dqlitefs_fetched_bytes_total.");
+	count(out, "damages_total", health.damages, "How often this node has found damage.");
 	count(out, "refused_messages_total", s->refused_messages,
-	      "Messages of members that cannot be, since the start.");
+	      "Invalid messages from members that this node refused.");
 	count(out, "refused_connections_total", s->refused_connections,
-	      "Connections refused or closed for what they did, since the start.");
-	if (fs->tls) {
+	      "Connections that this node refused, or closed for misbehaving.");
+	number(out, "format_reads", s->format_reads, "The format level that this node reads.");
+	number(out, "format_needed", s->format_needed, "The format level that the Raft log needs.");
+	number(out, "format_held", s->format_held,
+	       "The format level at which the cluster is held; 0 without a hold.");
+	rlog_tls_state(fs->tls, &tls);
+	if (tls.has_certificates) {
 		struct rlog_tls_expiry expiry;
 
 		rlog_tls_expiry(fs->tls, &expiry);
 		number(out, "certificate_expires_seconds", (uint64_t)expiry.expires,
-		       "Until when the certificate and its authority are good, since 1970.");
+		       "The Unix time of the first expiry in the certificate chain.");
 		number(out, "certificate_warn_from_seconds", (uint64_t)expiry.warn_from,
-		       "From when one of them is due for renewal, since 1970.");
+		       "The Unix time at which warnings about the expiry begin.");
 	}
 }
 
@@ -111,32 +139,60 @@ static void write_follow(FILE *out, struct fsd *fs)
 	fsd_follow_state(fs->follow, &f);
 	fsd_wish_state(fs->wish, &w);
 	count(out, "lead_asked_total", w.asked,
-	      "Times that this node asked for the lead, since a program here wanted to write.");
-	count(out, "lead_got_total", w.got, "Times that it got it.");
-	count(out, "lead_given_total", f.given, "Times that it gave it to a node that asked.");
-	number(out, "lead_got_after_milliseconds", w.last_ms,
-	       "From the first refused attempt to write until this node led, the last time.");
-	number(out, "lead_waits_milliseconds", w.waits_ms,
-	       "How long a program has waited to write here; 0: nobody does.");
-	number(out, "lead_given_within_milliseconds", f.last_ms,
-	       "How long nobody could write when this node gave it, the last time.");
+	      "Leadership requests by this node for an application that wants to write.");
+	count(out, "lead_got_total", w.got, "Successful leadership requests.");
+	count(out, "lead_given_total", f.given, "Handovers of leadership to a requesting node.");
+	duration(out, "lead_got_after", w.last_ms,
+		 "How long the last successful leadership request took.");
+	duration(out, "lead_waits", w.waits_ms,
+		 "How long an application has waited to write; 0 if none waits.");
+	duration(out, "lead_given_within", f.last_ms,
+		 "How long writes paused during the last handover.");
+}
+
+/* The name and the member's labels, without the closing brace. */
+static void start_member(FILE *out, const char *name, const struct rlog_member *m)
+{
+	fprintf(out, "dqlitefs_%s{node=\"%08" PRIx64 "\",", name, m->id);
+	label(out, "address", m->address);
+	fprintf(out, ",role=\"%s\"", fsd_member_role_word(m->role));
 }
 
 static void write_member(FILE *out, const char *name, const struct rlog_member *m, uint64_t value)
 {
-	fprintf(out, "dqlitefs_%s{node=\"%08" PRIx64 "\",", name, m->id);
-	label(out, "address", m->address);
-	fprintf(out, ",role=\"%s\"} %" PRIu64 "\n", fsd_member_role_word(m->role), value);
+	start_member(out, name, m);
+	fprintf(out, "} %" PRIu64 "\n", value);
+}
+
+/* A member is missing here until this node has heard from it. */
+static void write_member_versions(FILE *out, const struct rlog_status *s)
+{
+	const struct rlog_member *const end = s->members + s->member_count;
+
+	describe(out, "member_info", "gauge", "The member's program version, as a label.");
+	for (const struct rlog_member *m = s->members; m < end; m++) {
+		if (!m->profile.version[0])
+			continue;
+		start_member(out, "member_info", m);
+		fputc(',', out);
+		label(out, "version", m->profile.version);
+		fputs("} 1\n", out);
+	}
+	describe(out, "member_format_reads", "gauge", "The format level that the member reads.");
+	for (const struct rlog_member *m = s->members; m < end; m++)
+		if (m->profile.format_reads)
+			write_member(out, "member_format_reads", m, m->profile.format_reads);
 }
 
 static void write_members(FILE *out, const struct rlog_status *s)
 {
-	describe(out, "member_connected", "gauge", "Whether this node's connection to it is up.");
+	describe(out, "member_connected", "gauge",
+		 "Whether this node has a connection to the member.");
 	for (unsigned i = 0; i < s->member_count; i++)
 		write_member(out, "member_connected", &s->members[i], s->members[i].connected);
 	if (s->view.role != RLOG_LEADER)
 		return;
-	describe(out, "member_missing_entries", "gauge", "Entries of the log that it lacks.");
+	describe(out, "member_missing_entries", "gauge", "Raft log entries that the member lacks.");
 	for (unsigned i = 0; i < s->member_count; i++) {
 		const struct rlog_member *m = &s->members[i];
 
@@ -148,11 +204,11 @@ static void write_members(FILE *out, const struct rlog_status *s)
 static const struct {
 	const char *name, *help;
 } database_metrics[] = {
-	{"database_version", "Transactions committed since the database was made."},
-	{"database_bytes", "Its size."},
-	{"database_behind", "Committed transactions that its files here do not show yet."},
-	{"database_backlog_bytes", "What these take on disk."},
-	{"database_damaged", "Whether its file is damaged, and no other node has a copy."},
+	{"database_version", "Transactions committed since the database was created."},
+	{"database_bytes", "The size of the database."},
+	{"database_behind", "Committed transactions that this node does not show yet."},
+	{"database_backlog_bytes", "The size of the database's backlog on disk."},
+	{"database_damaged", "Whether the file is damaged and no other node has a copy."},
 };
 
 static uint64_t value_of(const struct wrep_db_status *db, size_t metric)
@@ -171,8 +227,8 @@ static void write_databases(FILE *out, struct fsd *fs)
 
 	if (wrep_databases(fs->wrep, &all, &n, &files))
 		return;
-	number(out, "files", files.count, "Files that are no databases.");
-	number(out, "files_bytes", files.bytes, "Their size.");
+	number(out, "files", files.count, "The number of regular files.");
+	number(out, "files_bytes", files.bytes, "The total size of regular files.");
 	for (size_t k = 0; k < sizeof(database_metrics) / sizeof(database_metrics[0]); k++) {
 		describe(out, database_metrics[k].name, "gauge", database_metrics[k].help);
 		for (size_t i = 0; i < n; i++) {
@@ -196,6 +252,18 @@ static uint64_t open_descriptors(void)
 	return n > 3 ? n - 3 : 0; /* ".", ".." and that of this directory */
 }
 
+static void write_program(FILE *out)
+{
+	struct fsd_installed installed;
+
+	fsd_installed_get(&installed);
+	describe(out, "build_info", "gauge", "The version of the running program, as a label.");
+	fputs("dqlitefs_build_info{version=\"" FSD_VERSION "\"} 1\n", out);
+	number(out, "installed_is_newer", installed.is_newer,
+	       "Whether the installed program is newer than the running one.");
+	number(out, "pid", (uint64_t)getpid(), "The daemon's process ID.");
+}
+
 static void write_process(FILE *out)
 {
 	unsigned long all, resident = 0;
@@ -208,32 +276,43 @@ static void write_process(FILE *out)
 		fclose(statm);
 	getrusage(RUSAGE_SELF, &usage);
 	number(out, "resident_memory_bytes", resident * (uint64_t)sysconf(_SC_PAGESIZE),
-	       "Memory of the daemon.");
-	number(out, "open_descriptors", open_descriptors(), "Of the daemon.");
-	describe(out, "cpu_seconds_total", "counter", "Processor time that the daemon used.");
+	       "The daemon's resident memory.");
+	number(out, "open_descriptors", open_descriptors(), "The daemon's open file descriptors.");
+	describe(out, "cpu_seconds_total", "counter", "The daemon's CPU time.");
 	fprintf(out, "dqlitefs_cpu_seconds_total %.3f\n",
 		(double)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) +
 			(double)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6);
 }
 
-char *fsd_metrics(struct fsd *fs)
+static void write_mounted(FILE *out, struct fsd *fs)
 {
 	struct rlog_status status;
+
+	rlog_status(wrep_log(fs->wrep), &status);
+	write_node(out, fs, &status);
+	write_delays(out, "commit_seconds", wrep_commit_delays(fs->wrep),
+		     "The time from submitting an entry on this node until a majority has it.");
+	write_delays(out, "log_write_seconds", rlog_write_delays(wrep_log(fs->wrep)),
+		     "The time of a durable write to the Raft log.");
+	write_follow(out, fs);
+	write_members(out, &status);
+	write_member_versions(out, &status);
+	write_databases(out, fs);
+}
+
+char *fsd_metrics(struct fsd *fs)
+{
 	char *text = NULL;
 	size_t len;
 	FILE *out = open_memstream(&text, &len);
 
 	if (!out)
 		return NULL;
-	rlog_status(wrep_log(fs->wrep), &status);
-	write_node(out, fs, &status);
-	write_delays(out, "commit_seconds", wrep_commit_delays(fs->wrep),
-		     "From what this node submitted to Raft until a majority had it.");
-	write_delays(out, "log_write_seconds", rlog_write_delays(wrep_log(fs->wrep)),
-		     "Durable writes of this node's Raft log.");
-	write_follow(out, fs);
-	write_members(out, &status);
-	write_databases(out, fs);
+	if (fs)
+		write_mounted(out, fs);
+	else
+		write_readiness(out, &(struct rlog_view){.role = RLOG_FOLLOWER}, false);
+	write_program(out);
 	write_process(out);
 	if (fclose(out)) {
 		free(text);

@@ -4,7 +4,7 @@
 
 #include "mount/mount.h"
 
-/* To be freed; NULL: out of memory. [any thread] */
+/* To be freed; NULL: out of memory. `fs` is NULL for a node that is not mounted yet. [any thread] */
 char *fsd_metrics(struct fsd *fs);
 
 #endif

@@ -4,8 +4,10 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 #include "daemon/follow.h"
 #include "daemon/hasty.h"
+#include "daemon/installed.h"
 #include "daemon/probe.h"
 #include "daemon/questions.h"
 #include "daemon/vitals.h"
@@ -13,9 +15,20 @@
 #include "mount/former.h"
 #include "node/process.h"
 #include "node/values.h"
+#include "node/version.h"
 #include "node/words.h"
 #include "ops/catch_up.h"
 #include "tls.h"
+
+static json_t *text_or_null_json(const char *text)
+{
+	return text[0] ? fsd_bytes_json(text) : json_null();
+}
+
+static json_t *level_or_null_json(unsigned level)
+{
+	return level ? fsd_number_json(level) : json_null();
+}
 
 json_t *fsd_status_leader(const struct rlog_status *status)
 {
@@ -27,11 +40,13 @@ json_t *fsd_status_leader(const struct rlog_status *status)
 
 json_t *fsd_status_member(const struct rlog_member *m)
 {
-	return json_pack("{s:o, s:o, s:s, s:b, s:o, s:o}", "node", fsd_hex_json(8, m->id),
+	return json_pack("{s:o, s:o, s:s, s:b, s:o, s:o, s:o, s:o}", "node", fsd_hex_json(8, m->id),
 			 "address", fsd_bytes_json(m->address), "role",
 			 fsd_member_role_word(m->role), "connected", (int)m->connected,
 			 "match_index", fsd_number_json(m->match_index), "files_index",
-			 m->missing ? fsd_number_json(m->missing - 1) : json_null());
+			 m->missing ? fsd_number_json(m->missing - 1) : json_null(),
+			 "program_version", text_or_null_json(m->profile.version), "format_reads",
+			 level_or_null_json(m->profile.format_reads));
 }
 
 /* `asks`: how the others are. */
@@ -93,10 +108,11 @@ static json_t *log_json(const struct rlog_status *status)
 /* Levels of formats (format.h); what all members read is known to the leader. */
 static json_t *format_json(const struct rlog_status *status)
 {
-	return json_pack("{s:o, s:o, s:o}", "reads", fsd_number_json(status->format_reads),
+	return json_pack("{s:o, s:o, s:o, s:o}", "reads", fsd_number_json(status->format_reads),
 			 "needed", fsd_number_json(status->format_needed), "all_read",
 			 status->view.role == RLOG_LEADER ? fsd_number_json(status->format_level)
-							  : json_null());
+							  : json_null(),
+			 "held", level_or_null_json(status->format_held));
 }
 
 static json_t *fetch_json(const struct wrep_health *health)
@@ -181,8 +197,10 @@ static json_t *follow_json(struct fsd *fs)
 static json_t *tls_json(struct fsd *fs)
 {
 	struct rlog_tls_expiry expiry;
+	struct rlog_tls_state state;
 
-	if (!fs->tls)
+	rlog_tls_state(fs->tls, &state);
+	if (!state.has_certificates)
 		return json_null();
 	rlog_tls_expiry(fs->tls, &expiry);
 	return json_pack("{s:o, s:o, s:s?}", "expires", fsd_number_json((uint64_t)expiry.expires),
@@ -201,12 +219,35 @@ static json_t *refused_json(const struct rlog_status *status)
 static json_t *network_json(struct fsd *fs)
 {
 	const bool alone = fsd_identity_is_local(&fs->identity);
+	const char *encryption = "none", *joining;
+	struct rlog_tls_state tls;
+	bool takes_plain;
 
-	return json_pack("{s:b, s:s}", "insecure", !fs->tls && !alone, "joining",
-			 fs->tls				 ? "certificate"
-			 : alone				 ? "root"
-			 : fs->open_until > (uint64_t)time(NULL) ? "anybody"
-								 : "token");
+	rlog_tls_state(fs->tls, &tls);
+	takes_plain = !fs->tls || tls.also_plain;
+	if (fs->tls)
+		encryption = tls.has_certificates ? "certificate" : "secret";
+	if (!takes_plain)
+		joining = encryption;
+	else if (alone)
+		joining = "root";
+	else
+		joining = fs->open_until > (uint64_t)time(NULL) ? "anybody" : "token";
+	return json_pack("{s:b, s:s, s:s, s:b, s:o, s:o}", "insecure", takes_plain && !alone,
+			 "joining", joining, "encryption", encryption, "also_plain",
+			 (int)tls.also_plain, "secrets", fsd_number_json(tls.secret_count),
+			 "secret_warning", text_or_null_json(tls.secret_warning));
+}
+
+static json_t *program_json(void)
+{
+	struct fsd_installed installed;
+
+	fsd_installed_get(&installed);
+	return json_pack("{s:o, s:o, s:o, s:b}", "pid", json_integer(getpid()), "program_version",
+			 json_string(FSD_VERSION), "installed_version",
+			 text_or_null_json(installed.version), "installed_is_newer",
+			 (int)installed.is_newer);
 }
 
 static json_t *node_json(struct fsd *fs, bool asks)
@@ -246,6 +287,7 @@ json_t *fsd_status_answer(struct fsd *fs, const json_t *request)
 	json_t *status = node_json(fs, json_is_true(json_object_get(request, "ask")));
 
 	json_object_update_new(status, fsd_vitals_json(fs->vitals));
+	json_object_update_new(status, program_json());
 	json_object_set_new(status, "paths", fsd_paths_in_use(fs));
 	if (!brief)
 		json_object_update_new(status,

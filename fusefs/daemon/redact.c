@@ -1,0 +1,225 @@
+#include "daemon/redact.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include "node/values.h"
+
+#define HIDDEN "(withheld)"
+
+/* The keys of the status that an ordinary user gets. A key that can hold the name of a file, a path or a process also
+ * needs a rule in fsd_redact_status(). */
+static const char *const public_keys[] = {
+	"address",
+	"applied_index",
+	"cannot_open",
+	"commit_index",
+	"damage",
+	"databases",
+	"disk_full",
+	"fetch",
+	"files",
+	"follow_writer",
+	"format",
+	"hasty",
+	"hidden_xattrs",
+	"installed_is_newer",
+	"installed_version",
+	"leader",
+	"leads",
+	"log",
+	"members",
+	"network",
+	"node",
+	"paths",
+	"pid",
+	"program_version",
+	"refused",
+	"removed",
+	"restart",
+	"role",
+	"state",
+	"stuck_seconds",
+	"term",
+	"tls",
+	"voters_wanted",
+	"waits",
+};
+
+/* ---- permissions ---------------------------------------------------------------------------------- */
+
+static bool is_in_group(const struct fsd_user *user, gid_t gid)
+{
+	for (size_t i = 0; i < user->group_count; i++)
+		if (user->groups[i] == gid)
+			return true;
+	return user->gid == gid;
+}
+
+/* `wanted` consists of R_OK and X_OK. The mount has no ACLs, so the mode decides. */
+static bool permits(const struct stat *st, const struct fsd_user *user, mode_t wanted)
+{
+	const unsigned shift = st->st_uid == user->uid ? 6 : is_in_group(user, st->st_gid) ? 3 : 0;
+
+	return (st->st_mode >> shift & wanted) == wanted;
+}
+
+/* Does the user have the permissions `wanted` on every directory on the way to `name`? */
+static bool passes_directories(const struct fsd *fs, const struct fsd_user *user, const char *name,
+			       mode_t wanted)
+{
+	char path[WREP_PATH_MAX + 1];
+	struct stat st;
+
+	if (fstat(fs->top_fd, &st) || !permits(&st, user, wanted))
+		return false;
+	for (const char *slash = strchr(name, '/'); slash; slash = strchr(slash + 1, '/')) {
+		snprintf(path, sizeof(path), "%.*s", (int)(slash - name), name);
+		if (fstatat(fs->data_fd, path, &st, AT_SYMLINK_NOFOLLOW) || !S_ISDIR(st.st_mode) ||
+		    !permits(&st, user, wanted))
+			return false;
+	}
+	return true;
+}
+
+static bool is_listed(const struct fsd *fs, const struct fsd_user *user, const json_t *name)
+{
+	char *bytes = fsd_bytes_of(name);
+	const bool listed = bytes && passes_directories(fs, user, bytes, R_OK | X_OK);
+
+	free(bytes);
+	return listed;
+}
+
+static bool is_readable(const struct fsd *fs, const struct fsd_user *user, const json_t *name,
+			const char *named)
+{
+	char *bytes = fsd_bytes_of(name);
+	const bool is_named = bytes && named && !strcmp(bytes, named);
+	struct stat st;
+	const bool readable =
+		bytes && passes_directories(fs, user, bytes, is_named ? X_OK : R_OK | X_OK) &&
+		!fstatat(fs->data_fd, bytes, &st, AT_SYMLINK_NOFOLLOW) && permits(&st, user, R_OK);
+
+	free(bytes);
+	return readable;
+}
+
+static bool owns_process(const struct fsd_user *user, uint64_t pid)
+{
+	char path[32];
+	struct stat st;
+
+	snprintf(path, sizeof(path), "/proc/%" PRIu64, pid);
+	return !stat(path, &st) && st.st_uid == user->uid;
+}
+
+/* ---- the status ----------------------------------------------------------------------------------- */
+
+static bool is_public(const char *key)
+{
+	for (size_t i = 0; i < sizeof(public_keys) / sizeof(public_keys[0]); i++)
+		if (!strcmp(key, public_keys[i]))
+			return true;
+	return false;
+}
+
+static void keep_public_keys(json_t *status)
+{
+	const char *key;
+	json_t *value;
+	void *next;
+
+	json_object_foreach_safe(status, next, key, value)
+	{
+		if (!is_public(key))
+			json_object_del(status, key);
+	}
+}
+
+static void keep_own_processes(const struct fsd_user *user, json_t *list)
+{
+	for (size_t i = json_array_size(list); i-- > 0;)
+		if (!owns_process(user,
+				  fsd_number_of(json_object_get(json_array_get(list, i), "pid"))))
+			json_array_remove(list, i);
+}
+
+/* "held_by" starts with a pid. */
+static void redact_holder(const struct fsd_user *user, json_t *db)
+{
+	const char *holder = json_string_value(json_object_get(db, "held_by"));
+
+	if (holder && holder[0] && !owns_process(user, strtoull(holder, NULL, 10)))
+		json_object_set_new(db, "held_by", json_string("a process of another user"));
+}
+
+/* "withheld" keeps what `status --check` needs, so that a node has the same health for every user. */
+static void redact_databases(const struct fsd *fs, const struct fsd_user *user, const char *named,
+			     json_t *status)
+{
+	json_t *shown = json_array(), *db;
+	bool damaged = false, backlog = false;
+	size_t i;
+
+	json_array_foreach(json_object_get(status, "databases"), i, db)
+	{
+		if (is_readable(fs, user, json_object_get(db, "name"), named)) {
+			redact_holder(user, db);
+			json_array_append(shown, db);
+		} else {
+			damaged |= json_is_true(json_object_get(db, "damaged"));
+			backlog |= fsd_number_of(json_object_get(db, "backlog_bytes")) > 0;
+		}
+	}
+	/* Deleted first, so that nothing stays if memory runs out. */
+	json_object_del(status, "databases");
+	json_object_del(status, "files");
+	json_object_update_new(status, json_pack("{s:o, s:n, s:{s:b, s:b}}", "databases", shown,
+						 "files", "withheld", "damaged", (int)damaged,
+						 "backlog", (int)backlog));
+}
+
+void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const char *named,
+		       json_t *status)
+{
+	json_t *damage = json_object_get(status, "damage");
+	json_t *failure = json_object_get(status, "cannot_open");
+
+	if (user->uid == 0)
+		return;
+	keep_public_keys(status);
+	keep_own_processes(user, json_object_get(status, "restart"));
+	keep_own_processes(user, json_object_get(status, "hasty"));
+	if (json_string_length(json_object_get(damage, "last")))
+		json_object_set_new(damage, "last", json_string(HIDDEN));
+	if (json_is_object(failure) && !is_listed(fs, user, json_object_get(failure, "name")))
+		json_object_set_new(failure, "name", json_string(HIDDEN));
+	if (json_object_get(status, "databases"))
+		redact_databases(fs, user, named, status);
+}
+
+/* ---- events --------------------------------------------------------------------------------------- */
+
+void fsd_redact_events(const struct fsd *fs, const struct fsd_user *user, json_t *answer)
+{
+	json_t *events = json_object_get(answer, "events");
+
+	if (user->uid == 0)
+		return;
+	for (size_t i = json_array_size(events); i-- > 0;) {
+		json_t *event = json_array_get(events, i);
+		const json_t *name = json_object_get(event, "database");
+		const char *kind = json_string_value(json_object_get(event, "kind"));
+
+		/* "databases-changed" counts databases in all directories. The text of "damage-found" names a file. */
+		if ((json_is_string(name) && !is_listed(fs, user, name)) ||
+		    !strcmp(kind, "databases-changed"))
+			json_array_remove(events, i);
+		else if (!strcmp(kind, "damage-found"))
+			json_object_set_new(event, "text", json_string("this node found damage"));
+	}
+}
