@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "daemon/http.h"
 #include "daemon/probe.h"
 #include "daemon/probe_data.h"
 #include "mount/guard.h"
@@ -510,12 +511,7 @@ static int ask_again(struct fsd_start *st)
 
 static int listen_for_http(struct fsd_start *st)
 {
-	char actual[FSD_ADDRESS_SIZE];
-
-	if (!st->options->http)
-		return 0;
-	st->fs->http_fd = fsd_addr_listen("http", st->options->http, false, actual, st->errmsg);
-	return st->fs->http_fd < 0 ? st->fs->http_fd : 0;
+	return st->options->http ? fsd_http_start(st->fs, st->options->http, st->errmsg) : 0;
 }
 
 static int check_network(struct fsd_start *st)

@@ -131,7 +131,8 @@ static struct answer answer_listing(struct fsd_http *http, bool as_metrics)
 	struct answer a;
 
 	if (pthread_mutex_timedlock(&http->listing, &until))
-		return plain(MHD_HTTP_SERVICE_UNAVAILABLE, "busy: an earlier request has not finished\n");
+		return plain(MHD_HTTP_SERVICE_UNAVAILABLE,
+			     "busy: an earlier request has not finished\n");
 	a = as_metrics ? metrics(fsd_metrics(http->fs))
 		       : json(fsd_control_answer(http->fs, "{\"command\":\"status\"}", -1));
 	pthread_mutex_unlock(&http->listing);
@@ -155,7 +156,8 @@ static struct answer answer_to(struct fsd_http *http, const char *url, const cha
 	if (!strcmp(url, "/livez"))
 		return answer_live(http);
 	if (!strcmp(url, "/readyz"))
-		return serves ? answer_ready(fs) : plain(MHD_HTTP_SERVICE_UNAVAILABLE, "not ready\n");
+		return serves ? answer_ready(fs)
+			      : plain(MHD_HTTP_SERVICE_UNAVAILABLE, "not ready\n");
 	if (!strcmp(url, "/leader"))
 		return serves ? answer_leader(fs) : plain(MHD_HTTP_SERVICE_UNAVAILABLE, "\n");
 	if (!strcmp(url, "/metrics"))
@@ -216,12 +218,13 @@ int fsd_http_start(struct fsd *fs, const char *address, char errmsg[FSD_ERRMSG_S
 	if (http) {
 		http->fs = fs;
 		pthread_mutex_init(&http->listing, NULL);
-		http->daemon = MHD_start_daemon(
-			flags, 0, NULL, NULL, fsd_http_handle, http, MHD_OPTION_LISTEN_SOCKET,
-			listen_fd, MHD_OPTION_CONNECTION_LIMIT, CLIENTS_MAX,
-			MHD_OPTION_PER_IP_CONNECTION_LIMIT, CLIENTS_MAX_EACH,
-			MHD_OPTION_CONNECTION_TIMEOUT, CLIENT_SECONDS,
-			MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CLIENT_BYTES, MHD_OPTION_END);
+		http->daemon = MHD_start_daemon(flags, 0, NULL, NULL, fsd_http_handle, http,
+						MHD_OPTION_LISTEN_SOCKET, listen_fd,
+						MHD_OPTION_CONNECTION_LIMIT, CLIENTS_MAX,
+						MHD_OPTION_PER_IP_CONNECTION_LIMIT,
+						CLIENTS_MAX_EACH, MHD_OPTION_CONNECTION_TIMEOUT,
+						CLIENT_SECONDS, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
+						(size_t)CLIENT_BYTES, MHD_OPTION_END);
 	}
 	if (http && http->daemon) {
 		fs->http = http;

@@ -1,4 +1,4 @@
-"""`status`, `wait`, `events` and `run` through the status socket: for ordinary users, and in an application's container."""
+"""`status`, `wait`, `events` and `run` through the status socket: for ordinary users, and in containers."""
 
 import json
 import shutil

@@ -1,12 +1,9 @@
 """Values as people type them, in flags and in files that an editor has saved."""
 
-import os
 import subprocess
 
 import pytest
 from harness import PROGRAM, Node, run, until
-
-NOBODY = 65534
 
 
 def mount_nowhere(tmp_path, *words):
@@ -100,19 +97,6 @@ def test_identity_file_saved_by_an_editor_is_read(node):
     path = node.data / ".dqlitefs" / "node"
     path.write_bytes(path.read_text().replace("\n", " \r\n").encode("utf-8-sig"))
     assert node.start().status()["node"] == name
-
-
-def test_run_by_an_ordinary_user_fails_with_the_remedy(node, workspace):
-    workspace.base.chmod(0o755)
-    program = os.open(PROGRAM, os.O_RDONLY)  # the user may lack access to the build directory
-    try:
-        result = subprocess.run(
-            [f"/proc/self/fd/{program}", "run", str(node.mnt), "--", "true"],
-            pass_fds=[program], user=NOBODY, group=NOBODY, capture_output=True, text=True, timeout=20,
-        )
-    finally:
-        os.close(program)
-    assert result.returncode == 1 and "only root" in result.stderr and "setpriv" in result.stderr, result
 
 
 def test_run_prints_what_it_waits_for(cluster, workspace):

@@ -87,6 +87,7 @@ def test_stuck_requests_are_reported_and_waiting_ones_are_not(workspace, db):
         assert deadlocked.status()["stuck_seconds"] >= 10 and "STUCK" in deadlocked.text_status()
         assert "\ndqlitefs_ready 0\n" in get(deadlocked.http, "/metrics")[1]
         assert wait(deadlocked, "--timeout", "0").code == 1
+        assert get(deadlocked.http, "/livez") == (503, "a request is stuck\n")
     until("the hung disk is reported", lambda: readyz(hung) == 503, 60, 0.5)
     assert "a request is stuck" in until("it is logged", hung.log_text)
     hung.lose_power()
@@ -123,7 +124,7 @@ def test_commands_in_another_container_do_not_call_the_data_directory_removed(no
         hide = f'mount -t tmpfs none "{node.data}" && exec "$@"'
         return run(["unshare", "--mount", "sh", "-c", hide, "sh", PROGRAM, command, node.mnt])
 
-    result = beside("status")
+    result = beside("transfer")
     assert result.code == 1 and "is not visible from here" in result.err and "removed" not in result.err, result
     result = beside("umount")
     assert "may still run" in result.err and "removed" not in result.err, result
