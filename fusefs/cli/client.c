@@ -40,9 +40,9 @@ static void complain_of_none(const char *path, const char *advice)
 	const pid_t pid = fsd_programs_mounting(path);
 
 	if (pid)
-		fsd_complain("%s is not mounted yet: 'dqlitefs mount', pid %d, is at it, and waits "
-			     "for the other nodes of --join if not all are there",
-			     path, pid);
+		fsd_complain(
+			"%s is not mounted yet: 'dqlitefs mount', pid %d, is starting; it may be waiting for the other nodes of --join",
+			path, pid);
 	else if (advice)
 		fsd_complain("%s is not a dqlitefs mount: %s", path, advice);
 	else if (is_empty(path))
@@ -50,7 +50,7 @@ static void complain_of_none(const char *path, const char *advice)
 			     path);
 	else
 		fsd_complain("%s is not a dqlitefs mount: 'findmnt -t " FSD_FSTYPE
-			     "' lists those that there are",
+			     "' lists the mounts",
 			     path);
 }
 
@@ -97,7 +97,7 @@ static int refuse_stopped(const struct fsd_mountinfo *mount)
 	close(fd);
 	if (!stopped)
 		return 0;
-	fsd_complain("the daemon of %s is stopped by a signal: 'kill -CONT %d' lets it go on, "
+	fsd_complain("the daemon of %s is stopped by a signal: 'kill -CONT %d' resumes it, "
 		     "'kill -KILL %d' ends it",
 		     mount->mountpoint, daemon.pid, daemon.pid);
 	return -EAGAIN;
@@ -211,13 +211,12 @@ json_t *fsd_client_call(const char *data, json_t *request)
 				data);
 		else if (error == -ENOENT)
 			fsd_complain(
-				"the data directory %s, or what the daemon has in it, was removed: "
-				"'dqlitefs umount' the node, and mount it again, with --join if it is "
-				"one of several",
+				"the data directory %s, or its control socket, was removed: "
+				"'dqlitefs umount' the node, and mount it again, with --join if the cluster has other nodes",
 				data);
 		else if (error == -ECONNREFUSED)
 			fsd_complain("the daemon of %s has ended, and its mount is dead: 'dqlitefs "
-				     "mount' with the same options takes its place",
+				     "mount' with the same options replaces it",
 				     data);
 		else if (error)
 			fsd_complain("the daemon of %s does not answer (%s): see %s/%s/%s", data,
@@ -257,14 +256,12 @@ int fsd_client_wants_lead(const struct fsd_mountinfo *mount, const char *what)
 		return -EIO;
 	if (!json_is_object(json_object_get(status, "leader"))) {
 		fsd_complain(
-			"cannot %s without a leader, which takes a majority of the voters: start the "
-			"others, or, if they are lost for good, see 'dqlitefs help recover'",
+			"cannot %s without a leader, which needs a majority of the voters: start the others, or, if they are lost for good, see 'dqlitefs help recover'",
 			what);
 		rv = -EAGAIN;
 	} else if (strcmp(fsd_client_text(status, "role", role), "leader")) {
 		fsd_complain(
-			"this node does not lead: %s on the one at %s, or say 'dqlitefs transfer "
-			"MOUNTPOINT --to %s' there to let this one lead",
+			"this node is not the leader: %s on the leader (%s), or run 'dqlitefs transfer MOUNTPOINT --to %s' there",
 			what, fsd_client_text(json_object_get(status, "leader"), "address", leader),
 			fsd_client_text(status, "address", own));
 		rv = -EROFS;
@@ -279,7 +276,7 @@ const char *fsd_client_why_outdated(const char *data)
 	const bool removed = json_is_true(json_object_get(status, "removed"));
 
 	json_decref(status);
-	return removed ? "this node was removed from the cluster, and hears of nothing new" : NULL;
+	return removed ? "this node was removed from the cluster, and receives no updates" : NULL;
 }
 
 int fsd_client_wants_member(const struct fsd_mountinfo *mount)
@@ -288,7 +285,7 @@ int fsd_client_wants_member(const struct fsd_mountinfo *mount)
 
 	if (!why)
 		return 0;
-	fsd_complain("%s: say that on a member, or mount it again with --join", why);
+	fsd_complain("%s: run the command on a member, or mount this node again with --join", why);
 	return -ESTALE;
 }
 

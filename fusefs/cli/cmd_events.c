@@ -40,7 +40,9 @@ static int follow(struct fsd_query *q, bool recent, bool as_json)
 		const uint64_t missed = fsd_number_of(json_object_get(answer, "missed"));
 
 		if (missed && !recent)
-			fsd_complain("%" PRIu64 " events were missed: read faster", missed);
+			fsd_complain("%" PRIu64
+				     " events were lost because the output was read too slowly",
+				     missed);
 		recent = false;
 		json_array_foreach(json_object_get(answer, "events"), i, event)
 			print(event, as_json);
@@ -54,7 +56,7 @@ static int follow(struct fsd_query *q, bool recent, bool as_json)
 		usleep(PAUSE_US);
 		answer = fsd_query_ask(q, request);
 	}
-	fsd_complain("the node has ended");
+	fsd_complain("the daemon has stopped or does not answer");
 	return FSD_EXIT_FAILED;
 }
 

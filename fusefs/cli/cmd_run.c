@@ -127,7 +127,7 @@ static void explain_wait(struct run *r, enum place place)
 	}
 	status = fsd_query_ask(&r->query, json_pack("{s:s}", "command", "status"));
 	if (status && fsd_health_of(status, why) == FSD_HEALTHY)
-		snprintf(why, sizeof(why), "it is about to");
+		snprintf(why, sizeof(why), "the node is almost ready");
 	json_decref(status);
 	fsd_complain("%s starts when this node serves databases: %s", r->command[0], why);
 }
@@ -193,7 +193,7 @@ static bool parse_seconds(const char *option, const char *text, uint64_t *out_ms
 static bool take_command(struct run *r, int argc, char **argv)
 {
 	if (optind + 1 >= argc || !argv[optind][0]) {
-		fsd_complain("run wants a MOUNTPOINT and a COMMAND: see 'dqlitefs help run'");
+		fsd_complain("run needs a MOUNTPOINT and a COMMAND: see 'dqlitefs help run'");
 		return false;
 	}
 	r->words = (size_t)(argc - optind - 1);

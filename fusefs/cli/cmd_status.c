@@ -64,8 +64,10 @@ static void print_tls(json_t *tls)
 	if (!json_is_object(tls))
 		return;
 	strftime(until, sizeof(until), "%Y-%m-%d", gmtime(&expires));
-	printf("tls      on, this node's certificate is good until %s%s\n", until,
-	       expires <= time(NULL) ? ": EXPIRED" : warning ? ": SOON" : "");
+	printf("tls      on, this node's certificate is valid until %s%s\n", until,
+	       expires <= time(NULL) ? ": EXPIRED"
+	       : warning	     ? ": SOON"
+				     : "");
 	if (warning)
 		printf("         %s\n", warning);
 }
@@ -74,10 +76,9 @@ static void print_tls(json_t *tls)
 static void print_drained(bool leads)
 {
 	if (leads)
-		printf("DRAINED  this node leads all the same, until another one can: the others are "
-		       "drained, too, or away\n");
+		printf("DRAINED  this node stays the leader until another node can take over: the others are drained or unreachable\n");
 	else
-		printf("DRAINED  this node neither leads nor asks for the lead, until 'dqlitefs drain "
+		printf("DRAINED  this node does not request leadership until 'dqlitefs drain "
 		       "--undo'\n");
 }
 
@@ -93,34 +94,31 @@ static void print_follow(json_t *follow, bool leads)
 	if (json_is_true(json_object_get(follow, "drained")))
 		print_drained(leads);
 	if (!json_is_true(json_object_get(follow, "on"))) {
-		printf("follow   off: the lead stays, wherever a program wants to write "
-		       "(--follow-writer=on)\n");
+		printf("follow   off: leadership does not move to a writer's node (see --follow-writer)\n");
 		return;
 	}
-	printf("follow   the lead follows the writer: asked for it %" PRIu64
-	       " times, got it %" PRIu64,
+	printf("follow   leadership follows the writer: requested %" PRIu64 ", received %" PRIu64,
 	       number_of(follow, "asked"), number_of(follow, "got"));
 	if (number_of(follow, "got"))
-		printf(", the last time after %" PRIu64 " ms", number_of(follow, "got_after_ms"));
-	printf("; gave it %" PRIu64 " times", number_of(follow, "given"));
+		printf(" (last after %" PRIu64 " ms)", number_of(follow, "got_after_ms"));
+	printf(", handed over %" PRIu64, number_of(follow, "given"));
 	if (number_of(follow, "given"))
-		printf(", the last time to %s within %" PRIu64 " ms",
-		       fsd_client_text(follow, "given_to", text),
+		printf(" (last to %s in %" PRIu64 " ms)", fsd_client_text(follow, "given_to", text),
 		       number_of(follow, "given_within_ms"));
 	printf("\n");
 	if (json_is_true(json_object_get(follow, "deaf")))
-		printf("follow   not to this node: the kernel does not tell it who wants to write, see "
-		       "its log\n");
+		printf("follow   not to this node: lock tracing is unavailable, see the daemon log\n");
 	if (number_of(follow, "pinned_ms"))
-		printf("follow   the lead stays where it was moved by hand, for %" PRIu64
-		       " s yet\n",
+		printf("follow   'dqlitefs transfer' has pinned leadership for another %" PRIu64
+		       " s\n",
 		       (number_of(follow, "pinned_ms") + 999) / 1000);
 	if (number_of(follow, "waits_ms"))
-		printf("follow   a program here has waited %" PRIu64 " ms to write: %s\n",
+		printf("follow   an application on this node has waited %" PRIu64
+		       " ms to write: %s\n",
 		       number_of(follow, "waits_ms"), fsd_client_text(follow, "waits_for", text));
 	json_array_foreach(json_object_get(follow, "askers"), i, asker)
 	{
-		printf("follow   %s has asked for the lead for %" PRIu64 " ms: ",
+		printf("follow   %s has requested leadership for %" PRIu64 " ms: ",
 		       fsd_client_text(asker, "node", text), number_of(asker, "waits_ms"));
 		printf("%s\n", fsd_client_text(asker, "answer", text));
 	}
@@ -136,13 +134,14 @@ static void print_network(json_t *network)
 	else if (number_of(network, "secrets"))
 		printf("secret   TLS with the cluster's secret\n");
 	if (json_is_string(json_object_get(network, "secret_warning")))
-		printf("secret   WARNING: %s\n", fsd_client_text(network, "secret_warning", warning));
+		printf("secret   WARNING: %s\n",
+		       fsd_client_text(network, "secret_warning", warning));
 	if (!json_is_true(json_object_get(network, "insecure")))
 		return;
 	printf("network  INSECURE: plain TCP between machines, and %s; %s (docs/security.md)\n",
 	       !strcmp(json_string_value(json_object_get(network, "joining")), "anybody")
-		       ? "whoever reaches the port may join"
-		       : "a token lets nodes join",
+		       ? "any host that reaches the port can join"
+		       : "joining needs a token",
 	       json_is_true(json_object_get(network, "also_plain"))
 		       ? "remove --tls-also-plain when all nodes use TLS"
 		       : "use --secret");
@@ -202,11 +201,11 @@ static void print_node(json_t *status)
 	else
 		printf("leader   none known\n");
 	printf("log      committed %" PRIu64 ", applied %" PRIu64 ", kept from %" PRIu64
-	       " on in %" PRIu64 " MiB\n",
+	       ", size %" PRIu64 " MiB\n",
 	       number_of(status, "commit_index"), number_of(status, "applied_index"),
 	       number_of(log, "first_index"), number_of(log, "bytes") >> 20);
 	if (number_of(status, "voters_wanted"))
-		printf("voters   %" PRIu64 " are wanted; other nodes stand by\n",
+		printf("voters   %" PRIu64 " are wanted; further nodes are standbys\n",
 		       number_of(status, "voters_wanted"));
 	print_follow(json_object_get(status, "follow_writer"),
 		     !strcmp(fsd_client_text(status, "role", a), "leader"));
@@ -214,9 +213,9 @@ static void print_node(json_t *status)
 	print_format(json_object_get(status, "format"));
 	print_paths(json_object_get(status, "paths"));
 	if (json_is_true(json_object_get(status, "disk_full")))
-		printf("disk     FULL: this node falls behind, or refuses commits; make room\n");
+		printf("disk     FULL: this node falls behind or refuses commits; free some space\n");
 	if (json_is_true(json_object_get(status, "removed")))
-		printf("member   no more: removed; mount it again with --join to add it\n");
+		printf("member   removed; mount it again with --join to add it\n");
 	print_trouble(status);
 	printf("state    %s\n", fsd_client_text(status, "state", a));
 	if (json_is_string(json_object_get(status, "waits")))
@@ -253,7 +252,7 @@ static void print_databases(json_t *status)
 	size_t i;
 
 	if (number_of(files, "count"))
-		printf("\n%" PRIu64 " other file%s of %" PRIu64 " KiB\n", number_of(files, "count"),
+		printf("\n%" PRIu64 " regular file%s, %" PRIu64 " KiB\n", number_of(files, "count"),
 		       number_of(files, "count") == 1 ? "" : "s",
 		       (number_of(files, "bytes") + 1023) >> 10);
 	if (!json_array_size(list)) {
@@ -286,9 +285,9 @@ static void print(json_t *status)
 {
 	print_node(status);
 	print_processes(json_object_get(status, "restart"), "restart",
-			"has files open of a mount that has ended");
+			"still uses a previous mount");
 	print_processes(json_object_get(status, "hasty"), "hasty",
-			"tries to write without a pause, where it may not");
+			"retries a refused write without pausing");
 	putchar('\n');
 	fsd_print_members(status);
 	print_databases(status);
@@ -357,7 +356,8 @@ static int check_cluster(struct fsd_query *q, int node_code, const char *node_li
 /* The full status may wait for a stuck request, so the brief one is asked first. */
 static int check(struct fsd_query *q, bool of_cluster)
 {
-	json_t *status = fsd_query_call(q, json_pack("{s:s, s:b}", "command", "status", "brief", 1));
+	json_t *status =
+		fsd_query_call(q, json_pack("{s:s, s:b}", "command", "status", "brief", 1));
 	char line[FSD_SHOWN_SIZE];
 	int code;
 

@@ -27,8 +27,9 @@ static bool parse_version(char *text, struct wish *w)
 	if (equals && equals != text && equals[1] >= '0' && equals[1] <= '9')
 		w->version = strtoull(equals + 1, &end, 10);
 	if (!end || *end) {
-		fsd_complain("--version %s: give DATABASE=NUMBER, as 'dqlitefs status' says them",
-			     text);
+		fsd_complain(
+			"--version %s: give DATABASE=NUMBER, such as app.db=17; 'dqlitefs status' prints both",
+			text);
 		return false;
 	}
 	*equals = '\0';
@@ -55,17 +56,18 @@ static bool is_so(const struct wish *w, json_t *status, char line[FSD_SHOWN_SIZE
 	    health == FSD_CANNOT_OPEN || health == FSD_STUCK)
 		return false;
 	if (w->leader && strcmp(fsd_client_text(status, "role", role), "leader")) {
-		snprintf(line, FSD_SHOWN_SIZE, "another node leads");
+		snprintf(line, FSD_SHOWN_SIZE, "another node is the leader");
 		return false;
 	}
 	if (w->leader && json_is_false(json_object_get(status, "leads"))) {
-		snprintf(line, FSD_SHOWN_SIZE, "it leads, and cannot write yet");
+		snprintf(line, FSD_SHOWN_SIZE, "this node is the leader, but cannot write yet");
 		return false;
 	}
 	if (!w->database)
 		return true;
 	db = fsd_status_database(status, w->database);
-	snprintf(line, FSD_SHOWN_SIZE, "the database is not there, or at an earlier version");
+	snprintf(line, FSD_SHOWN_SIZE,
+		 "the database is missing, unreadable for this user, or at an earlier version");
 	return db && fsd_number_of(json_object_get(db, "version")) >=
 			     w->version + fsd_number_of(json_object_get(db, "behind"));
 }
@@ -84,9 +86,10 @@ static int wait_until(const struct wish *w, struct fsd_query *q)
 	char line[FSD_SHOWN_SIZE];
 
 	for (;;) {
-		json_t *status = fsd_query_call(
-			q, json_pack("{s:s, s:o*}", "command", "status", "database",
-				     w->database ? fsd_bytes_json(w->database) : NULL));
+		json_t *status =
+			fsd_query_call(q,
+				       json_pack("{s:s, s:o*}", "command", "status", "database",
+						 w->database ? fsd_bytes_json(w->database) : NULL));
 		bool so = status && is_so(w, status, line);
 
 		json_decref(status);
@@ -98,7 +101,7 @@ static int wait_until(const struct wish *w, struct fsd_query *q)
 			break;
 		nanosleep(&(struct timespec){.tv_nsec = LOOK_MS * 1000000L}, NULL);
 	}
-	fsd_complain("not within %g s: %s", (double)w->timeout_ms / 1000, line);
+	fsd_complain("timed out after %g s: %s", (double)w->timeout_ms / 1000, line);
 	return FSD_EXIT_FAILED;
 }
 

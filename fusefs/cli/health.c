@@ -106,28 +106,30 @@ enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE])
 	}
 	if (!json_is_object(leader) || is_cut_off_from(status, leader)) {
 		snprintf(line, FSD_SHOWN_SIZE,
-			 "no leader: see that a majority of the members runs, and is reached");
+			 "no leader: check that a majority of the voters is running and reachable");
 		return FSD_NO_LEADER;
 	}
 	if (strcmp(fsd_client_text(status, "state", text), "serving")) {
-		snprintf(line, FSD_SHOWN_SIZE, "%.100s: databases open when that is done", text);
+		snprintf(line, FSD_SHOWN_SIZE, "%.100s: applications can open databases afterwards",
+			 text);
 		return FSD_NOT_READY;
 	}
 	if (json_is_true(json_object_get(status, "disk_full"))) {
 		snprintf(line, FSD_SHOWN_SIZE,
-			 "the disk is full, and this node falls behind: make room on it");
+			 "the disk is full, and this node falls behind: free some space");
 		return FSD_NOT_READY;
 	}
 	if (any_database(status, "damaged", "damaged", text)) {
-		snprintf(line, FSD_SHOWN_SIZE, "damaged, and no other node has it: %.7900s", text);
+		snprintf(line, FSD_SHOWN_SIZE, "damaged, and no other node has a copy: %.7900s",
+			 text);
 		return FSD_DAMAGED;
 	}
 	serving = health_of_serving(status, line);
 	if (serving != FSD_HEALTHY)
 		return serving;
 	if (any_database(status, "backlog_bytes", "backlog", text)) {
-		snprintf(line, FSD_SHOWN_SIZE, "a reader holds up what other nodes wrote: %.7900s",
-			 text);
+		snprintf(line, FSD_SHOWN_SIZE,
+			 "a reader delays the replication of a database: %.7900s", text);
 		return FSD_BEHIND;
 	}
 	if (fsd_status_tls_warning(json_object_get(status, "tls"))) {

@@ -79,7 +79,7 @@ static void ask(struct client *client)
 	atomic_store(&client->answered, false);
 	if (pthread_create(&client->thread, NULL, answer_main, client)) {
 		fsd_log('W',
-			"a request is not answered: no thread for it; raise the limit (ulimit -u)");
+			"cannot start a thread to answer a command; raise the limit (ulimit -u)");
 		hang_up(client);
 		return;
 	}
@@ -176,7 +176,7 @@ static void no_descriptors(struct fsd_clients *c, int error)
 		return;
 	logged_ms = now;
 	fsd_log('W',
-		"cannot take a command error=\"%s\": raise the limit on descriptors (ulimit -n)",
+		"cannot accept a command error=\"%s\": raise the limit on descriptors (ulimit -n)",
 		strerror(error));
 }
 

@@ -63,7 +63,7 @@ int fsd_control_listen(int state_fd, char errmsg[FSD_ERRMSG_SIZE])
 	if (fd >= 0 && !bind(fd, (struct sockaddr *)&sa, sizeof(sa)) && !listen(fd, 16))
 		return fd;
 	rv = -errno;
-	snprintf(errmsg, FSD_ERRMSG_SIZE, "cannot make the control socket: %s", strerror(-rv));
+	snprintf(errmsg, FSD_ERRMSG_SIZE, "cannot create the control socket: %s", strerror(-rv));
 	if (fd >= 0)
 		close(fd);
 	return rv;
@@ -103,20 +103,18 @@ static json_t *answer_quiesce(struct fsd *fs, int lasts_ms)
 	json_decref(local);
 	if (rv == -EBUSY)
 		return error_answer(
-			"a transaction is open here for %d s, or a program keeps a database "
-			"from showing what was committed: see 'dqlitefs status'; try "
-			"again, or on another node",
+			"a transaction is open on this node for %d s, or a reader delays the replication of a database: see 'dqlitefs status', then retry, or use another node",
 			PATIENCE_MS / 1000);
 	return error_answer(rv == -EAGAIN
-				    ? "this node catches up, or the lead just changes: try again"
-				    : "the daemon stops: see its log");
+				    ? "this node is catching up, or leadership is moving: try again"
+				    : "the daemon is stopping: see the daemon log");
 }
 
 static json_t *answer_resume(struct fsd *fs, uint64_t ticket)
 {
 	if (wrep_quiesce_end(fs->wrep, ticket))
 		return error_answer(
-			"it took too long to begin to read all databases: try again when "
+			"it took too long to start reading all databases: try again when "
 			"there is less load");
 	return json_object();
 }
@@ -156,9 +154,8 @@ static json_t *not_the_leader(const struct rlog_status *status)
 {
 	if (!status->leader_address[0])
 		return error_answer(
-			"there is no leader now: see that a majority of the members runs; "
-			"if most are lost for good, see 'dqlitefs help recover'");
-	return error_answer("this node does not lead: run it on the leader (%s)",
+			"there is no leader now: check that a majority of the voters is running; if most are lost for good, see 'dqlitefs help recover'");
+	return error_answer("this node is not the leader: run the command on the leader (%s)",
 			    status->leader_address);
 }
 
@@ -187,7 +184,7 @@ static json_t *transfer(struct fsd *fs, const char *to, const char *why)
 			return json_pack("{s:o}", "leader", fsd_status_leader(&status));
 		if (status.view.role == RLOG_LEADER && is_drained(fs, member))
 			return error_answer(
-				"%s is drained: say 'dqlitefs drain --undo MOUNTPOINT' there first",
+				"%s is drained: run 'dqlitefs drain --undo MOUNTPOINT' there first",
 				to);
 	}
 	switch (fsd_transfer(fs, id, TRANSFER_TIMEOUT_MS, why)) {
@@ -197,9 +194,10 @@ static json_t *transfer(struct fsd *fs, const char *to, const char *why)
 	case -EALREADY:
 		return not_the_leader(&status);
 	case -ENOENT:
-		return error_answer(to ? "%s is no voter yet: wait until 'dqlitefs status' says so"
-				       : "there is no other voter%s: add a node with --join",
-				    to ? to : "");
+		return error_answer(
+			to ? "%s is not a voter yet: wait until 'dqlitefs status' lists it as one"
+			   : "there is no other voter%s: add a node with --join",
+			to ? to : "");
 	case -EHOSTUNREACH:
 		return error_answer(to ? "%s does not answer: see its log, or name another voter"
 				       : "no other voter answers%s: see their logs",
@@ -237,7 +235,7 @@ static json_t *answer_drain(struct fsd *fs, bool on)
 	if (!on || status.view.role != RLOG_LEADER)
 		answer = json_pack("{s:o}", "leader", fsd_status_leader(&status));
 	else
-		answer = transfer(fs, NULL, "handed over, since this node is drained");
+		answer = transfer(fs, NULL, "handed over because this node is drained");
 	if (json_object_get(answer, "error"))
 		fs->drained = false;
 	wrep_leads_last(fs->wrep, fs->drained);
@@ -249,7 +247,7 @@ static json_t *answer_stand_by(struct fsd *fs, bool stands_by)
 	const int rv = rlog_stand_by(wrep_log(fs->wrep), stands_by);
 
 	if (rv)
-		return error_answer("the node is ending");
+		return error_answer("the daemon is stopping");
 	fs->stands_by = stands_by;
 	return json_object();
 }
@@ -268,7 +266,7 @@ static json_t *answer_remove(struct fsd *fs, const char *name)
 		return no_member(name ? name : "");
 	member = *found;
 	if (member.id == fs->identity.node && status.view.role != RLOG_LEADER)
-		return error_answer("a node does not take itself out: say it on another one");
+		return error_answer("a node cannot remove itself: run the command on another node");
 	switch (fsd_change_members(fs, &(struct fsd_member_change){.remove = member.id}, &left,
 				   &status)) {
 	case 0:
@@ -279,26 +277,27 @@ static json_t *answer_remove(struct fsd *fs, const char *name)
 		return no_member(name);
 	case -EBUSY:
 		return error_answer(
-			"%s leads: hand over first (dqlitefs transfer), then remove it on another "
+			"%s is the leader: hand over first (dqlitefs transfer), then remove it on another "
 			"node",
 			name);
 	case -EHOSTUNREACH:
-		return error_answer("without %s the cluster has %u voters, of which %u are needed, "
-				    "and %u answer: nobody could write any more; bring another "
-				    "node back first, or add one",
-				    name, left.voters, left.needed, left.answering);
+		return error_answer(
+			"without %s the cluster has %u voters, of which %u are needed, "
+			"and %u answer: no application could write any more; bring another "
+			"node back first, or add one",
+			name, left.voters, left.needed, left.answering);
 	case -EAGAIN:
 		return error_answer("%s was not removed: the cluster is busy with another change; "
 				    "try again",
 				    name);
 	case -ENOMSG:
 		return error_answer("the leader (%s) does not answer, and may have done it: see "
-				    "'dqlitefs status', or say it there",
+				    "'dqlitefs status', or run the command there",
 				    status.leader_address);
 	default:
-		return error_answer("no majority has agreed to it in %d ms, and it may still "
-				    "happen: see 'dqlitefs status'",
-				    FSD_CHANGE_MS);
+		return error_answer(
+			"no majority agreed within %d ms, and the change may still take effect: see 'dqlitefs status'",
+			FSD_CHANGE_MS);
 	}
 }
 
@@ -319,12 +318,12 @@ static json_t *answer_voters(struct fsd *fs, int wanted)
 		return error_answer("the cluster is busy with another change: try again");
 	case -ENOMSG:
 		return error_answer("the leader (%s) does not answer, or is of an older version: "
-				    "see 'dqlitefs status', or say it there",
+				    "see 'dqlitefs status', or run the command there",
 				    status.leader_address);
 	default:
-		return error_answer("no majority has agreed to it in %d ms, and it may still "
-				    "happen: see 'dqlitefs status'",
-				    FSD_CHANGE_MS);
+		return error_answer(
+			"no majority agreed within %d ms, and the change may still take effect: see 'dqlitefs status'",
+			FSD_CHANGE_MS);
 	}
 }
 

@@ -77,7 +77,7 @@ static void tell(struct fsd_listing *l, unsigned *events, const char *kind, cons
 			name);
 	else
 		fsd_events_add(l->fs->events, &event, "%s %s", name,
-			       !strcmp(kind, "database-made") ? "was made" : "was removed");
+			       !strcmp(kind, "database-made") ? "was created" : "was removed");
 }
 
 /* Both are sorted. */
@@ -102,7 +102,7 @@ static void compare(struct fsd_listing *l, const struct known *now, size_t count
 	}
 	if (events > EVENTS)
 		fsd_events_add(l->fs->events, &(struct fsd_event){.kind = "databases-changed"},
-			       "%u more databases were made, removed or found damaged",
+			       "%u more databases were created, removed or found damaged",
 			       events - EVENTS);
 }
 

@@ -26,7 +26,7 @@ def test_drained_node_hands_over_and_asks_for_nothing(workspace, db):
     leader = cluster.wait_leader()
     sql(leader, db, "INSERT INTO t VALUES(2)", busy_ms=20000)
     result = run([PROGRAM, "transfer", str(leader.mnt), "--to", node.address])
-    assert result.code == 1 and "is drained: say 'dqlitefs drain --undo" in result.err, result
+    assert result.code == 1 and "is drained: run 'dqlitefs drain --undo" in result.err, result
     # Of two others that one gets the lead which is not drained.
     drained = node.status()["node"]
     until("the leader knows", lambda: [m["files_index"] for m in leader.status()["members"] if m["node"] == drained] == [0])
@@ -34,7 +34,7 @@ def test_drained_node_hands_over_and_asks_for_nothing(workspace, db):
     third = cluster.wait_leader()
     assert third not in (leader, node) and drain(third).code == 0
     text = cluster.wait_leader().text_status()
-    assert "DRAINED  this node leads all the same" in text and "neither leads" not in text, text
+    assert "DRAINED  this node stays the leader" in text and "does not request" not in text, text
     assert drain(third, "--undo").code == 0
     assert drain(leader, "--undo").code == 0
     assert drain(node, "--undo").code == 0

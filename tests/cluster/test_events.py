@@ -76,7 +76,7 @@ def test_events_tell_of_the_lead_members_and_databases(cluster):
     lines = subprocess.Popen([PROGRAM, "events", str(leader.mnt), "--recent"], stdout=subprocess.PIPE, text=True)
     leader.workspace.children.append(lines)
     made = next(line for line in lines.stdout if "database-made" in line)
-    assert made.endswith("a\\n\\x1b[2J.db was made\n")
+    assert made.endswith("a\\n\\x1b[2J.db was created\n")
     lines.kill()
 
 
@@ -135,5 +135,7 @@ def test_page_shows_the_cluster_whatever_its_databases_are_called(cluster):
     assert '<td class="any" dir="auto">&lt;img src=x onerror=alert(1)&gt;\\n.db</td>' in page
     assert "<img" not in page
     assert f"{gone.address} is not connected" in page
-    assert "2 of 3 voters are there, 2 are needed" in page
+    assert "2 of 3 voters connected, 2 needed" in page and "The next failure of a voter stops writes</div>" in page
+    assert f">version {leader.status()['program_version']}<" in page
+    assert ">Cluster traffic: TLS with certificates<" in page
     gone.start()

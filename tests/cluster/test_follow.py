@@ -172,7 +172,7 @@ def test_open_transaction_on_the_leader_is_not_ended(cluster):
             return follow(other)["waits_for"] == "a transaction is open on the leader"
 
         until("the other node is told why", refused)
-        for node, words in ((other, "to write"), (leader, "asked for the lead for")):
+        for node, words in ((other, "to write"), (leader, "requested leadership for")):
             line = rf"{words}.*: a transaction is open on the leader\n"
             until(f"{node} says so", lambda: refused() and re.search(line, node.text_status()))
         with Connection(other, "DELETE.db", busy_ms=20000) as patient:  # of another database, too
@@ -199,7 +199,7 @@ def test_transfer_by_hand_keeps_the_lead_where_it_is(cluster):
         made = run(["mkdir", leader.path("d")])
         assert made.code != 0 and "Read-only file system" in made.err, made
         assert cluster.wait_follows() is other
-        assert "the lead stays where it was moved by hand" in other.text_status()
+        assert "has pinned leadership" in other.text_status()
         result = run([PROGRAM, "transfer", other.mnt, "--to", other.address, "--keep", "1"])
         assert result.code == 0, result
     sql(leader, "WAL.db", "UPDATE counter SET value = value + 1", busy_ms=20000)

@@ -40,7 +40,7 @@ def test_wait_ends_when_a_write_can_be_read_on_another_node(cluster, db):
         assert result.code == 0, result
         assert sql(follower, db, "SELECT max(a) FROM t", busy_ms=5000) == str(number)
     result = wait(follower, "--version", f"{db}={version + 1}", "--timeout", "0.2")
-    assert result.code == 1 and "not within 0.2 s" in result.err, result
+    assert result.code == 1 and "timed out after 0.2 s" in result.err, result
 
 
 def test_wait_for_the_lead_ends_with_a_transfer(cluster):

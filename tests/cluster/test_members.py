@@ -70,7 +70,7 @@ def test_wrong_removals_are_refused_in_one_line(cluster):
         (leader, "", "no member"),
         (leader, leader.address, "hand over first"),
         (follower, leader.address, "hand over first"),
-        (follower, follower.address, "say it on another one"),
+        (follower, follower.address, "run the command on another node"),
     ):
         result = member(node, "remove", name)
         assert result.code == 1 and says in result.err and result.err.count("\n") == 1, result

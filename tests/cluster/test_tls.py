@@ -41,7 +41,7 @@ def test_encrypted_cluster_does_all_that_a_plain_one_does(encrypted):
     sql(cluster.wait_leader(other_than=leader), "a.db", "INSERT INTO t VALUES(1)", busy_ms=10000)
     leader.start()
     cluster.check_sound("a.db", 60)
-    assert "tls      on, this node's certificate is good until 20" in leader.text_status()
+    assert "tls      on, this node's certificate is valid until 20" in leader.text_status()
 
 
 def test_damaged_page_is_fetched_encrypted(encrypted):

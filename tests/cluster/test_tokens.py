@@ -32,8 +32,8 @@ def test_node_of_another_machine_joins_a_running_cluster_by_a_token(workspace):
     first, second = cluster.nodes
     sql(cluster.leader(), "a.db", "CREATE TABLE t(a)")
     # It was set up just now, so the second came in as it was.
-    assert first.status()["network"] == {"insecure": True, "joining": "anybody"}
-    assert "INSECURE: plain TCP between machines, and whoever" in first.text_status()
+    assert first.status()["network"].items() >= {"insecure": True, "joining": "anybody", "encryption": "none"}.items()
+    assert "INSECURE: plain TCP between machines, and any host" in first.text_status()
     assert "say --insecure if that network is your own" in first.log_text()
     for node in cluster.nodes:
         node.stop()
