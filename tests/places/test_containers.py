@@ -25,5 +25,7 @@ def test_cluster_in_default_containers_loses_nothing(directory):
         for node in NODES:
             succeeded(containers.as_node(node, f"dqlitefs status --check {mountpoint(node)}"))
         for user in (APPLICATION_USER, 0):
-            result = containers.as_app(1, f"dqlitefs status {mountpoint(1)}", f"--user={user}")
+            for query in ("status --check", "wait"):
+                succeeded(containers.as_app(1, f"dqlitefs {query} {mountpoint(1)}", f"--user={user}"))
+            result = containers.as_app(1, f"dqlitefs transfer {mountpoint(1)}", f"--user={user}")
             assert result.code == 1 and "dqlitefs: " in result.err and "removed" not in result.err, result
