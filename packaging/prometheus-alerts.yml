@@ -1,12 +1,12 @@
-# Alerts for a cluster of dqlitefs, whose nodes Prometheus asks like this (mount them with --http HOST:PORT):
+# Alerts for a dqlitefs cluster. Mount the nodes with --http HOST:PORT, and configure Prometheus like this:
 #
 #   rule_files: [/usr/share/dqlitefs/prometheus-alerts.yml]
 #   scrape_configs:
 #     - job_name: dqlitefs
 #       static_configs: [{targets: ["10.0.0.1:7070", "10.0.0.2:7070", "10.0.0.3:7070"]}]
 #
-# "critical": programs cannot write, or data is lost. "warning": the next failure would do that, or somebody has to act in
-# the next days. docs/troubleshooting.md has more on each.
+# "critical": applications cannot write, or data is lost. "warning": the next failure could cause that, or you must act
+# within days. docs/troubleshooting.md has more on each.
 
 groups:
   - name: dqlitefs
@@ -16,8 +16,8 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: No node of {{ $labels.job }} leads, and nobody can write
-          description: A majority of the voters has to run, and to reach each other. See 'dqlitefs status' on each node.
+          summary: "{{ $labels.job }} has no leader, so no application can write"
+          description: A majority of the voters must run and reach each other. Run 'dqlitefs status' on each node.
 
       - alert: DqlitefsNodeDown
         expr: up{job=~".*dqlitefs.*"} == 0
@@ -25,15 +25,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: Start it again, or take it out of the cluster with 'dqlitefs member remove'. See the end of its log.
+          description: Start it again, or remove it with 'dqlitefs member remove'. Read the end of its daemon log.
 
       - alert: DqlitefsMemberGone
         expr: min by (job, node, address) (dqlitefs_member_connected) == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: Member {{ $labels.node }} at {{ $labels.address }} is not connected to another one
-          description: See that it runs, and that both reach each other. A cluster of three stands the loss of one.
+          summary: Member {{ $labels.node }} at {{ $labels.address }} is not connected to another member
+          description: Check that it runs and is reachable. 'dqlitefs status --check=cluster' reports whether the next failure would stop writes.
 
       - alert: DqlitefsNotReady
         expr: dqlitefs_ready == 0
@@ -41,13 +41,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Databases cannot be opened on {{ $labels.instance }}
-          description: It catches up, or gets the databases from the leader. 'dqlitefs status' says how far it is.
+          description: The node is starting, catching up or failing. 'dqlitefs status' prints the cause and the progress.
 
       - alert: DqlitefsRemoved
         expr: dqlitefs_removed == 1
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is no member of its cluster any more"
+          summary: "{{ $labels.instance }} was removed from its cluster"
           description: Unmount it, or mount it again with --join.
 
       - alert: DqlitefsMemberLags
@@ -56,14 +56,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Member {{ $labels.node }} at {{ $labels.address }} lacks {{ $value }} entries of the log
-          description: See its load, its disk and its network. When it has caught up the cluster stands a failure again.
+          description: Check its load, its disk and its network.
 
       - alert: DqlitefsDiskFull
         expr: dqlitefs_disk_full == 1
         labels: {severity: critical}
         annotations:
           summary: The disk of {{ $labels.instance }} is full, and it stores no commit
-          description: Make room. It goes on by itself.
+          description: Free some space. The node then continues by itself.
 
       - alert: DqlitefsDatabaseDamaged
         expr: dqlitefs_database_damaged == 1
@@ -77,23 +77,23 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Damaged pages were found on {{ $labels.instance }}
-          description: They are repaired from another node, but a disk that damages files is to be replaced. See 'dqlitefs events --recent'.
+          description: The node repairs them from another node. Replace a disk that damages files. See 'dqlitefs events --recent'.
 
       - alert: DqlitefsHeldUp
         expr: dqlitefs_database_behind > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A reader keeps what others have written out of {{ $labels.database }} on {{ $labels.instance }}
-          description: "'dqlitefs status' there names the program: end its transaction."
+          summary: A reader delays the replication of {{ $labels.database }} on {{ $labels.instance }}
+          description: "'dqlitefs status' on that node names the process. End its transaction."
 
       - alert: DqlitefsWriterWaits
         expr: dqlitefs_lead_waits_seconds > 10
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: A program on {{ $labels.instance }} cannot write
-          description: The lead is elsewhere, and does not come. 'follow' in 'dqlitefs status' says why.
+          summary: An application on {{ $labels.instance }} cannot write
+          description: The leader does not hand over. The 'follow' line of 'dqlitefs status' gives the reason.
 
       - alert: DqlitefsCommitsSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(dqlitefs_commit_seconds_bucket[5m]))) > 1
@@ -101,7 +101,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: One commit in a hundred on {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more
-          description: A majority has to write each to its disk. Compare the disks of the nodes in the dashboard, and look at the network.
+          description: A majority must write each commit to disk. Compare the disks of the nodes in the dashboard, and look at the network.
 
       - alert: DqlitefsRestartPending
         expr: dqlitefs_installed_is_newer == 1
@@ -116,4 +116,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The certificate of {{ $labels.instance }}, or its authority, expires in {{ $value | humanizeDuration }}
-          description: "'dqlitefs tls issue' makes a new one, which the node reads by itself. Without it no connection can be made anew."
+          description: "'dqlitefs tls issue' creates a new one, which the node loads by itself. After the expiry, new connections fail."

@@ -6,6 +6,7 @@
 #include "daemon/hasty.h"
 #include "daemon/history.h"
 #include "daemon/host.h"
+#include "daemon/installed.h"
 #include "daemon/questions.h"
 #include "daemon/vitals.h"
 #include "daemon/watch.h"
@@ -15,6 +16,7 @@
 #include "mount/numbers.h"
 #include "mount/place.h"
 #include "mount/session.h"
+#include "mount/status_socket.h"
 #include "node/stop.h"
 #include "ops/admission.h"
 #include "ops/ahead.h"
@@ -33,8 +35,9 @@ struct fsd *fsd_new(void)
 
 	if (!fs)
 		return NULL;
-	fs->data_fd = fs->top_fd = fs->state_fd = fs->shm_fd = fs->lock_fd = fs->http_fd = -1;
+	fs->data_fd = fs->top_fd = fs->state_fd = fs->shm_fd = fs->lock_fd = fs->status_fd = -1;
 	fs->ask_for_leadership = fsd_wish_add;
+	fsd_installed_init();
 	fs->stop = fsd_stop_new();
 	fs->numbers = fsd_numbers_new();
 	fs->place = fsd_place_new();
@@ -70,6 +73,7 @@ void fsd_end_session(struct fsd *fs)
 {
 	fsd_errands_stop(fs->refusals); /* while the requests are served that they may wait for */
 	fsd_errands_stop(fs->ahead);
+	fsd_status_socket_close(fs);
 	fsd_clone_drop(fs->clone);
 	fsd_session_stop(fs);
 }

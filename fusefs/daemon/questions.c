@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <unistd.h>
+#include "daemon/vitals.h"
 #include "guarded.h"
 #include "node/log.h"
 
@@ -21,7 +22,7 @@
 
 /* On the wire: only append. */
 enum what {
-	ASKS_STATE = 1, /* reply: bits, and the zone */
+	ASKS_STATE = 1, /* reply: bits, the low half of its durable index, and the zone */
 	ASKS_REMOVAL, /* about a member; reply: a place in `results`, and the quorum, a byte for each number */
 	ASKS_VOTERS, /* about how many are wanted; the same reply */
 };
@@ -170,7 +171,9 @@ void fsd_ask_states(struct fsd_questions *q, const struct rlog_member *members, 
 		for (unsigned k = 0; k < a.count; k++) {
 			if (a.asked[k].node != members[i].id || !a.asked[k].replied)
 				continue;
+			states[i].replied = true;
 			states[i].bits = a.asked[k].result;
+			states[i].durable_low = a.asked[k].more;
 			strcpy(states[i].zone, a.asked[k].text);
 		}
 	}
@@ -230,12 +233,31 @@ int fsd_change_members(struct fsd *fs, const struct fsd_member_change *change,
 
 /* ---- answering ---------------------------------------------------------------------------------- */
 
-static uint32_t own_state(const struct fsd *fs)
+void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state)
 {
+	unsigned voters = 0, reached = 0;
+	struct fsd_trouble trouble;
+	struct rlog_status status;
 	struct wrep_health health;
+	bool has_leader = false;
 
+	rlog_status(wrep_log(fs->wrep), &status);
 	wrep_health(fs->wrep, &health);
-	return (fs->drained ? FSD_IS_DRAINED : 0) | (health.disk_full ? FSD_IS_FULL : 0);
+	fsd_vitals_trouble(fs->vitals, &trouble);
+	for (const struct rlog_member *m = status.members; m < status.members + status.member_count;
+	     m++) {
+		voters += m->role == RLOG_VOTER;
+		reached += m->role == RLOG_VOTER && m->connected;
+		has_leader |= m->id == status.view.leader_id && m->connected;
+	}
+	state->replied = true;
+	state->durable_low = (uint32_t)status.durable_index;
+	state->bits = FSD_TELLS_INDEX | (fs->drained ? FSD_IS_DRAINED : 0) |
+		      (health.disk_full ? FSD_IS_FULL : 0) |
+		      (trouble.stuck_seconds ? FSD_IS_STUCK : 0) |
+		      (health.state != WREP_SERVING ? FSD_IS_CATCHING_UP : 0) |
+		      (has_leader ? 0 : FSD_HAS_NO_LEADER) |
+		      (reached <= voters / 2 + 1 ? FSD_REACHES_FEW : 0);
 }
 
 static void change_members(const struct fsd *fs, const struct fsd_member_change *change,
@@ -254,7 +276,11 @@ static void answer(struct fsd_questions *q, const struct waiting *w)
 	struct fsd_note reply = {.kind = FSD_NOTE_REPLY, .a = w->question.a};
 
 	if (w->question.b == ASKS_STATE) {
-		reply.b = own_state(q->fs);
+		struct fsd_member_state own;
+
+		fsd_own_state(q->fs, &own);
+		reply.b = own.bits;
+		reply.c = own.durable_low;
 		strcpy(reply.text, q->fs->zone);
 	} else if (w->question.b == ASKS_REMOVAL && w->question.c) {
 		change_members(q->fs, &(struct fsd_member_change){.remove = w->question.c}, &reply);

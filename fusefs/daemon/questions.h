@@ -25,11 +25,21 @@ void fsd_questions_told(struct fsd_questions *q, uint64_t from, const struct fsd
 /* Bits of how a node is. On the wire: only append. */
 #define FSD_IS_DRAINED 1u
 #define FSD_IS_FULL 2u /* its disk: it stores no commit */
+#define FSD_IS_STUCK 4u /* a request is: vitals.h */
+#define FSD_IS_CATCHING_UP 8u
+#define FSD_HAS_NO_LEADER 16u /* or no connection to it */
+#define FSD_REACHES_FEW 32u   /* it is connected to a bare majority of the voters at most */
+#define FSD_TELLS_INDEX 64u   /* `durable_low` is valid */
 
 struct fsd_member_state {
+	bool replied;
 	uint32_t bits;
+	uint32_t durable_low;	  /* the low 32 bits of the last index that it has stored */
 	char zone[FSD_ZONE_SIZE]; /* as --zone has it */
 };
+
+/* Sets what this node would reply, except the zone. [any thread] */
+void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state);
 
 /* How are these members? `states` gets what each says; nothing of those that say nothing. Waits for a moment. [any thread
  * that may wait] */

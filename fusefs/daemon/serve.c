@@ -33,6 +33,7 @@
 #include "daemon/hasty.h"
 #include "daemon/http.h"
 #include "daemon/notify.h"
+#include "daemon/observers.h"
 #include "daemon/questions.h"
 #include "daemon/vitals.h"
 #include "daemon/watch.h"
@@ -49,7 +50,7 @@
 /* What the loop has beside the mount. */
 struct serving {
 	struct fsd_clients *clients;
-	struct fsd_http *http;
+	struct fsd_observers *observers;
 };
 
 static void start_threads(struct fsd *fs, struct serving *s)
@@ -62,8 +63,8 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_questions_start(fs->questions);
 	fsd_watch_start(fs->watch);
 	fsd_vitals_start(fs->vitals);
-	if (fs->http_fd >= 0)
-		s->http = fsd_http_start(fs, fs->http_fd);
+	s->observers = fsd_observers_start(fs);
+	fsd_http_note_serving(fs->http);
 }
 
 static void shut_down(struct fsd *fs, const struct serving *s)
@@ -80,7 +81,8 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_hasty_stop(fs->hasty);
 	fsd_questions_stop(fs->questions);
 	/* Their threads use walrepl. */
-	fsd_http_stop(s->http);
+	fsd_http_stop(fs->http);
+	fsd_observers_stop(s->observers);
 	if (s->clients)
 		fsd_clients_free(s->clients);
 	fsd_handover_stop();

@@ -43,7 +43,8 @@ struct fsd {
 	bool follow_writer;	  /* the lead goes where somebody wants to write */
 	uint64_t open_until;	  /* as of struct rlog_config */
 	char zone[FSD_ZONE_SIZE]; /* which may fail as one; empty: not known */
-	int http_fd;		  /* listening for daemon/http.c, or -1 */
+	int status_fd;		  /* listening: status_socket.h; or -1 */
+	struct fsd_http *http;	  /* or NULL */
 	struct wrep *wrep;
 	bool (*ask_for_leadership)(struct fsd *fs); /* fsd_wish_add(), for ops/ */
 

@@ -16,6 +16,7 @@
 #include "mount/guard.h"
 #include "mount/mountinfo.h"
 #include "mount/session.h"
+#include "mount/status_socket.h"
 #include "mount/syscalls.h"
 #include "node/log.h"
 
@@ -156,6 +157,7 @@ static int mount_by_way_of(struct fsd *fs, const char *aside, char errmsg[FSD_ER
 	rv = fsd_clone_open(fs, aside);
 	if (rv)
 		return fsd_fail(errmsg, rv, "cannot clone the mount: %s", strerror(-rv));
+	fsd_status_socket_open(fs);
 	wrep_read_only(fs->wrep, fs->read_only);
 	rv = move_to_mountpoint(fs, aside);
 	if (rv)

@@ -16,6 +16,7 @@
 #include <unistd.h>
 #include "mount/clone.h"
 #include "mount/session.h"
+#include "mount/status_socket.h"
 #include "ops/admission.h"
 #include "ops/handle.h"
 #include "ops/killpriv.h"
@@ -84,6 +85,8 @@ void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	bool inside;
 	int rv;
 
+	if (fsd_status_socket_getattr(req, ino))
+		return;
 	if (ino == FSD_BY_NUMBER_ID) {
 		fuse_reply_attr(req, &(struct stat)FSD_BY_NUMBER_ATTR, 0);
 		return;

@@ -24,6 +24,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "mount/clone.h"
+#include "mount/status_socket.h"
 #include "ops/admission.h"
 #include "ops/attr.h"
 #include "ops/catch_up.h"
@@ -194,7 +195,7 @@ void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	char path[FSD_PATH_SIZE];
 	bool is_ready;
 
-	if (look_up_by_number(fs, req, parent, name))
+	if (look_up_by_number(fs, req, parent, name) || fsd_status_socket_lookup(req, parent, name))
 		return;
 	if (fsd_is_hidden(parent, name)) {
 		fuse_reply_err(req, ENOENT);

@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <sys/stat.h>
+#include "mount/status_socket.h"
 #include "ops/admission.h"
 #include "ops/lookup.h"
 #include "ops/path.h"
@@ -67,7 +68,7 @@ void fsd_op_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mo
 	int rv;
 
 	(void)device;
-	if (!fsd_enter_to_write(fs, req))
+	if (fsd_status_socket_mknod(req, parent, name) || !fsd_enter_to_write(fs, req))
 		return;
 	as = fsd_new_file(fs, req, parent, mode);
 	wrep_paths_hold(fs->wrep);

@@ -115,7 +115,8 @@ def markdown(sections: list[Section]) -> str:
         "# Commands",
         "`dqlitefs help COMMAND` and `dqlitefs COMMAND --help` print a section of this page, and\n"
         "`dqlitefs help --all` prints every section. `dqlitefs --version` prints the version.\n"
-        "Commands that talk to a node need root.",
+        "`status`, `wait`, `events` and `run` work [without root](../monitoring.md#without-root). The other\n"
+        "commands that talk to a node need root.",
         markdown_table([["Task", "Commands"], *tasks]),
     ]
     for section in sections:
