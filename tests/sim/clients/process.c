@@ -3,6 +3,7 @@
  * A kill takes effect as SIGKILL does. Each thread ends at its next step, but first waits for the answer to a request that
  * the daemon has received. The last thread closes the descriptors.
  */
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -209,8 +210,12 @@ static void thread_main(void *arg)
 static pid_t thread_spawn(struct process *p, void (*run)(void *arg), void *arg)
 {
 	struct thread *t = sim_alloc(sizeof(*t));
-	struct sim_fiber *fiber = sim_spawn(p->mount->node, p->program.name, thread_main, t);
+	static unsigned count;
+	struct sim_fiber *fiber;
+	char name[32];
 
+	snprintf(name, sizeof(name), "%s.%u", p->program.name, ++count);
+	fiber = sim_spawn(p->mount->node, name, thread_main, t);
 	*t = (struct thread){threads, p, sim_fiber_tid(fiber), run, arg, 0};
 	threads = t;
 	*sim_fiber_data(fiber) = t;

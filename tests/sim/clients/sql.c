@@ -106,6 +106,7 @@ static void linger(const struct connection *c)
 static int configure(struct connection *c, unsigned i)
 {
 	const bool spills = c->mode != JOURNAL_OFF && sim_one_in(3);
+	struct value mode;
 	int rc = run(c, "PRAGMA %s.synchronous=%u; PRAGMA %s.cache_size=%d", schemas[i],
 		     c->synchronous, schemas[i], spills ? 3 : 100000);
 
@@ -117,8 +118,20 @@ static int configure(struct connection *c, unsigned i)
 	if (rc || c->only_reads || !(c->databases[i]->modes & 1u << c->mode))
 		return rc;
 	/* Entering or leaving WAL mode is a write, and needs the database alone. */
-	rc = run(c, "PRAGMA %s.journal_mode=%s", schemas[i], mode_words[c->mode]);
-	return rc == SQLITE_BUSY ? SQLITE_OK : rc;
+	rc = query(c, &mode, "PRAGMA %s.journal_mode=%s", schemas[i], mode_words[c->mode]);
+	if (!rc && strcmp(mode.text, mode_words[c->mode]))
+		rc = SQLITE_BUSY;
+	return rc == SQLITE_BUSY && c->synchronous ? SQLITE_OK : rc;
+}
+
+/* A writer with synchronous=OFF makes its journal hot before it locks the readers out. If it dies then, one of those readers
+ * may commit without a journal, and the next one rolls the old journal back over that. SQLite does so on any disk. */
+static bool may_skip_syncs(const struct connection *c)
+{
+	for (unsigned i = 0; i < count_of(c); i++)
+		if (c->mode < JOURNAL_MEMORY && c->databases[i]->modes >= 1u << JOURNAL_MEMORY)
+			return false;
+	return true;
 }
 
 static int open_main(struct connection *c)
@@ -145,6 +158,8 @@ int connection_open(struct connection *c)
 	static const int checkpoint_frames[] = {0, 5, 30, 1000};
 	int rc;
 
+	if (!c->synchronous && !may_skip_syncs(c))
+		c->synchronous = 1;
 	sim_trace("connects to %s%s%s: %s, synchronous=%u%s", c->databases[0]->timeline.path,
 		  c->databases[1] ? " and " : "",
 		  c->databases[1] ? c->databases[1]->timeline.path : "",
