@@ -37,7 +37,7 @@ static bool is_side_file(const char *name)
 	return matches_any(name, globs, COUNT_OF(globs));
 }
 
-static bool is_local(const char *name)
+bool is_local_name(const char *name)
 {
 	static const char *const globs[] = {"*.lock", "*.pid", ".~*"};
 
@@ -79,9 +79,9 @@ static const char *describe_name(const char *path, const char *name, struct desc
 	struct stat st;
 	int rv;
 
-	if (is_local(name) && !sys_committed(path, &(struct wrep_committed){0}))
+	if (is_local_name(name) && !sys_committed(path, &(struct wrep_committed){0}))
 		return missing("%s is replicated, but has a local name", path);
-	if (is_local(name) || is_side_file(name))
+	if (is_local_name(name) || is_side_file(name))
 		return NULL;
 	rv = sys_stat(path, &st);
 	if (!rv && S_ISLNK(st.st_mode))
@@ -93,13 +93,6 @@ static const char *describe_name(const char *path, const char *name, struct desc
 	/* With --files=local, only databases and directories are replicated. */
 	if (strstr(detail, "alone") && !workloads_replicate_files())
 		return NULL;
-	/* A known defect: a new file is local until its first write or close. If the daemon ends before, the empty file stays on
-	 * that node. `--set empty-leftovers=0` makes it a finding. */
-	if (strstr(detail, "alone") && !st.st_size && process_node()->life > 1 &&
-	    sim_setting("empty-leftovers", 1)) {
-		sim_count("known defect: an empty file stayed on one node after its daemon ended");
-		return NULL;
-	}
 	if (out->count == LINES_MAX)
 		sim_finding("the workloads have left too many names");
 	snprintf(out->lines[out->count++], LINE_BYTES, "%.96s (mode %o) %.100s", path, st.st_mode,

@@ -1,6 +1,40 @@
 /* The life of a node's mount: from the daemon's start to its stop or crash. */
+#include <dirent.h>
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
 #include "clients/kernel.h"
 #include "clients/workloads.h"
+
+/* A known defect of the product: a new file is local until its first write or close. If the daemon ends before, the empty file
+ * stays on that node for good. This removes and counts such files before each start. `--set leftovers=1` keeps them, which
+ * leads to findings. Returns false if a call failed. */
+static bool remove_leftovers(int parent_fd, const char *name)
+{
+	const int fd = openat(parent_fd, name, O_RDONLY | O_DIRECTORY);
+	DIR *dir = fd < 0 ? NULL : fdopendir(fd);
+	const struct dirent *entry;
+	bool is_done = true;
+	struct stat st;
+
+	if (!dir)
+		return errno == ENOENT;
+	while ((entry = readdir(dir))) {
+		name = entry->d_name;
+		if (!strcmp(name, ".") || !strcmp(name, "..") || is_local_name(name))
+			continue;
+		if (fstatat(fd, name, &st, AT_SYMLINK_NOFOLLOW)) {
+			is_done = false;
+		} else if (S_ISDIR(st.st_mode)) {
+			is_done &= remove_leftovers(fd, name);
+		} else if (S_ISREG(st.st_mode) && !st.st_size) {
+			sim_count("known defect: an empty new file outlived its daemon");
+			is_done &= !unlinkat(fd, name, 0);
+		}
+	}
+	closedir(dir);
+	return is_done;
+}
 
 void clients_node_configure(struct sim_node *node, struct wrep_config *config)
 {
@@ -20,6 +54,9 @@ void clients_node_configure(struct sim_node *node, struct wrep_config *config)
 	config->host_ctx = m;
 	config->cached_shm = sim_setting("cached-shm", sim_one_in(4));
 	workloads_configure(config);
+	if (config->replicates_files && !sim_setting("leftovers", 0) &&
+	    !remove_leftovers(config->state_fd, "local"))
+		remove_leftovers(config->state_fd, "local");
 }
 
 void clients_node_up(struct sim_node *node)

@@ -47,6 +47,8 @@ const char *missing(const char *format, ...) SIM_PRINTF(1);
 
 /* All nodes must come to show the same names, attributes and contents. */
 void compare_nodes(void);
+/* Is a file of that name, without its directory, meant to stay on its node? */
+bool is_local_name(const char *name);
 
 /* ---- contents ---- */
 
