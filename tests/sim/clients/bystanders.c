@@ -1,7 +1,7 @@
 /* Programs that change nothing, but get in the way of those that do.
  *
- * A browser lists directories, and opens and reads whatever it finds. An operator asks for the status, and revokes all handles as
- * a forced unmount does.
+ * A browser lists directories, and opens and reads whatever it finds. An operator asks for the status, and begins a backup that it
+ * abandons, so that the applier of its node falls behind.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -60,14 +60,15 @@ const struct workload browser_workload = {"browser", 40, false, browser_begin, N
 
 static void operator_main(void *arg)
 {
+	uint64_t ticket;
+
 	sys_status();
-	if (sim_in_trouble() && sim_one_in(2))
-		sys_evict();
+	sys_quiesce(50, (unsigned)sim_between(10, 300), &ticket);
 }
 
 static void operator_begin(void)
 {
-	role_start(&(struct program){.name = "operator", .run = operator_main}, 800 * SIM_MS, 50);
+	role_start(&(struct program){.name = "operator", .run = operator_main}, 800 * SIM_MS, 0);
 }
 
 const struct workload operator_workload = {"operator", 35, false, operator_begin, NULL};

@@ -21,7 +21,8 @@
 
 static struct database databases[DATABASES_MAX];
 static unsigned database_count;
-static unsigned attach_odds;
+static unsigned attach_odds, exclusive_odds;
+static bool is_brisk; /* no transaction lingers, and programs follow each other closely */
 
 static enum journal_mode mode_for(const struct database *d)
 {
@@ -52,10 +53,10 @@ static struct connection random_connection(struct database *d, bool only_reads)
 		.databases = {d, other != d && sim_one_in(attach_odds) ? other : NULL},
 		.mode = mode_for(d),
 		.synchronous = (unsigned)sim_below(4),
-		.is_exclusive = sim_one_in(15),
+		.is_exclusive = sim_one_in(exclusive_odds),
 		.only_reads = only_reads,
 		.busy_timeout_ms = ONE_OF(timeouts_ms),
-		.linger_ns = ONE_OF(lingers_ns),
+		.linger_ns = is_brisk ? 0 : ONE_OF(lingers_ns),
 	};
 }
 
@@ -78,7 +79,7 @@ static void work(struct database *d, bool only_reads)
 {
 	static const uint64_t paces_ns[] = {0, 3 * SIM_MS, 40 * SIM_MS, 200 * SIM_MS};
 	struct connection c = random_connection(d, only_reads);
-	const uint64_t pace_ns = ONE_OF(paces_ns);
+	const uint64_t pace_ns = paces_ns[sim_below(is_brisk ? 3 : 4)];
 	int rc = connection_open(&c);
 
 	for (uint64_t n = sim_between(1, c.is_exclusive ? 4 : 12); !rc && n; n--) {
@@ -332,7 +333,10 @@ static void databases_begin(void)
 
 	database_count = (unsigned)sim_setting("database-count", sim_between(1, DATABASES_MAX));
 	attach_odds = (unsigned)sim_setting("attach-odds", sim_below(4));
+	exclusive_odds = sim_one_in(3) ? 6 : 0;
+	is_brisk = sim_one_in(2);
 	for (unsigned i = 0; i < database_count; i++) {
+		const uint64_t pause_ns = (is_brisk ? 100 : 300) * SIM_MS;
 		struct database *d = &databases[i];
 
 		database_init(d, ONE_OF(paths[i]));
@@ -345,11 +349,11 @@ static void databases_begin(void)
 			   30 * SIM_MS, 85);
 		for (uint64_t n = sim_between(1, 3); n; n--)
 			role_start(&(struct program){"writer", writer_main, d, lock_style(), false},
-				   300 * SIM_MS, 75);
+				   pause_ns, 75);
 		for (uint64_t n = sim_below(3); n; n--)
 			role_start(&(struct program){"reader", reader_thread, d, lock_style(),
 						     false},
-				   300 * SIM_MS, 0);
+				   pause_ns, 0);
 	}
 	if (sim_one_in(3))
 		role_start(&(struct program){.name = "backup", .run = backup_main}, 2 * SIM_S, 40);

@@ -74,7 +74,7 @@ struct process {
 	pid_t pid;
 	unsigned threads;
 	bool is_killed, has_ended;
-	unsigned kill_odds, stall_odds; /* one step in so many; 0: none */
+	unsigned kill_odds, stall_odds, upset_odds; /* one step in so many; 0: none */
 	bool mutexes[MUTEX_COUNT];
 	struct open_file *fds[PROCESS_FDS];
 };
@@ -216,6 +216,10 @@ int request_setxattr(struct inode *inode, const struct wrep_xattr_wish *wish);
 /* `name` NULL: the list of names. */
 ssize_t request_getxattr(struct inode *inode, const char *name, char value[WREP_XATTR_ROOM]);
 int request_committed(struct inode *inode, struct wrep_committed *out);
+
+/* Requests on the control socket: hand leadership over without a pause, and revoke all handles. */
+void request_transfer(struct mount *m);
+void request_evict(struct mount *m);
 
 /* ---- host.c ---- */
 

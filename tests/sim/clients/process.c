@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "clients/kernel.h"
+#include "world/node.h"
 
 /* A step that commits a transaction is so many times more likely to be hit than another one. */
 #define DECISIVE_WEIGHT 12
@@ -22,6 +23,11 @@ struct thread {
 };
 
 static struct thread *threads; /* all that there ever were, the newest first */
+
+/* Of this seed: one step in so many is hit; 0: none. */
+static struct {
+	unsigned kill, stall, upset;
+} odds;
 
 static struct thread *thread_self(void)
 {
@@ -171,9 +177,45 @@ bool *process_mutex(enum process_mutex which)
 	return &process_self()->mutexes[which];
 }
 
-static bool is_hit(unsigned odds, enum step step)
+/* ---- mishaps ---- */
+
+static bool is_hit(unsigned one_in, enum step step)
 {
-	return odds && sim_below(odds) < (step == STEP_DECISIVE ? DECISIVE_WEIGHT : 1);
+	return one_in && sim_in_trouble() &&
+	       sim_below(one_in) < (step == STEP_DECISIVE ? DECISIVE_WEIGHT : 1);
+}
+
+static void stall(uint64_t most_ns)
+{
+	const uint64_t ns = sim_below(most_ns);
+
+	sim_trace("stalls for %.1f ms", (double)ns / SIM_MS);
+	process_sleep(ns);
+}
+
+/* Faults at random times rarely fall between two system calls of a commit. These are aimed there. */
+static void upset_node(struct mount *m)
+{
+	if (m->state != MOUNT_SERVING || !sim_setting("faults", 1))
+		return;
+	sim_count("faults: aimed at a system call");
+	switch (sim_below(8)) {
+	case 0:
+		sim_node_crash(m->node, sim_one_in(2) ? SIM_KILL : SIM_POWER_CUT);
+		break;
+	case 1:
+		sim_node_stop(m->node);
+		break;
+	case 2:
+	case 3:
+	case 4:
+		request_transfer(m);
+		break;
+	default:
+		request_evict(m);
+	}
+	if (sim_one_in(2))
+		stall(sim_one_in(4) ? 500 * SIM_MS : 20 * SIM_MS);
 }
 
 void process_step(enum step step)
@@ -182,21 +224,26 @@ void process_step(enum step step)
 	struct process *p = process_self();
 
 	sim_yield();
-	if (sim_in_trouble() && is_hit(p->kill_odds, step)) {
-		if (step == STEP_DECISIVE && sim_one_in(8) && sim_setting("faults", 1))
-			sim_node_crash(p->mount->node, sim_one_in(2) ? SIM_KILL : SIM_POWER_CUT);
+	if (is_hit(p->kill_odds, step))
 		process_kill(p);
-	}
-	if (sim_in_trouble() && !p->is_killed && is_hit(p->stall_odds, step)) {
-		const uint64_t ns = sim_below(ONE_OF(stalls));
-
-		sim_trace("stalls for %.1f ms", (double)ns / SIM_MS);
-		process_sleep(ns);
-	}
+	if (!p->is_killed && is_hit(p->stall_odds, step))
+		stall(ONE_OF(stalls));
+	if (!p->is_killed && is_hit(p->upset_odds, step))
+		upset_node(p->mount);
 	exit_if_killed(p);
 }
 
 /* ---- the start ---- */
+
+void processes_begin(void)
+{
+	static const unsigned kills[] = {0, 400, 3000}, stalls[] = {0, 800, 5000};
+	static const unsigned upsets[] = {0, 600, 3000};
+
+	odds.kill = ONE_OF(kills);
+	odds.stall = ONE_OF(stalls);
+	odds.upset = ONE_OF(upsets);
+}
 
 static void thread_main(void *arg)
 {
@@ -230,8 +277,6 @@ void thread_start(void (*run)(void *arg), void *arg)
 
 bool process_run(struct sim_node *node, const struct program *program)
 {
-	static const unsigned kill_odds[] = {0, 0, 0, 300, 3000};
-	static const unsigned stall_odds[] = {0, 0, 400, 2500};
 	struct mount *m = node->clients;
 	uint64_t kill_at = SIM_NEVER;
 	struct process *p;
@@ -242,9 +287,10 @@ bool process_run(struct sim_node *node, const struct program *program)
 	p->mount = m;
 	p->program = *program;
 	if (!program->spared && sim_setting("kills", 1)) {
-		p->kill_odds = ONE_OF(kill_odds);
-		p->stall_odds = ONE_OF(stall_odds);
-		if (sim_one_in(8))
+		p->kill_odds = sim_one_in(2) ? odds.kill : 0;
+		p->stall_odds = sim_one_in(2) ? odds.stall : 0;
+		p->upset_odds = odds.upset;
+		if (p->kill_odds && sim_one_in(4))
 			kill_at = sim_now() + sim_below(sim_one_in(2) ? 50 * SIM_MS : SIM_S);
 	}
 	LIST_INSERT_HEAD(&m->processes, p, link);

@@ -1,5 +1,4 @@
 /* FUSE requests, handed to walrepl as fusefs/ops does it. Each function waits for the answer. */
-#include <assert.h>
 #include <errno.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -7,6 +6,7 @@
 #include <string.h>
 #include "clients/kernel.h"
 
+#define TRANSFER_MS 300
 #define TICK_NS (100 * SIM_MS)
 /* A request waits so long for a node that makes no progress in catching up. */
 #define CATCH_UP_NS (2 * SIM_S)
@@ -419,7 +419,6 @@ int request_write(struct open_file *f, struct write_request *w)
 
 int request_backing_fd(struct open_file *f)
 {
-	assert(f->inode->is_shm);
 	return wrep_file_fd(f->inode->file);
 }
 
@@ -540,15 +539,19 @@ int sys_quiesce_end(uint64_t ticket)
 	return wrep_quiesce_end(control(), ticket);
 }
 
-int sys_evict(void)
+void request_transfer(struct mount *m)
 {
-	struct wrep *w = control();
+	sim_trace("hands leadership over");
+	m->changing++;
+	rlog_transfer(wrep_log(m->wrep), 0, TRANSFER_MS);
+	m->changing--;
+	sim_wake(&m->changing);
+}
 
-	if (process_self()->mount->state != MOUNT_SERVING)
-		return -EIO;
+void request_evict(struct mount *m)
+{
 	sim_trace("revokes all handles");
-	wrep_evict(w);
-	return 0;
+	wrep_evict(m->wrep);
 }
 
 int sys_status(void)

@@ -30,6 +30,9 @@ struct program {
 	bool spared; /* no random kill or stall hits it */
 };
 
+/* Chooses how often this seed kills and stalls processes, and upsets their nodes. */
+void processes_begin(void);
+
 /* Runs `program` on `node`, and waits until it has exited, was killed, or its node has crashed. Returns true if it exited.
  * Returns false at once if the node has no mount. */
 bool process_run(struct sim_node *node, const struct program *program);
@@ -103,8 +106,6 @@ int sys_committed(const char *path, struct wrep_committed *out);
 /* As wrep_quiesce() and wrep_quiesce_end(). */
 int sys_quiesce(unsigned patience_ms, unsigned lasts_ms, uint64_t *ticket);
 int sys_quiesce_end(uint64_t ticket);
-/* Revokes the handles of all applications on the node. */
-int sys_evict(void);
 /* Asks everything that `dqlitefs status` and `import` ask. Returns how many databases lag behind the log. */
 int sys_status(void);
 

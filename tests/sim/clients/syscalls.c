@@ -267,8 +267,13 @@ int sys_lock(int fd, int command, struct flock *lock)
 
 void *sys_map(int fd, size_t len, uint64_t off)
 {
-	return mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_SHARED,
-		    request_backing_fd(enter(fd, STEP_PLAIN)), (off_t)off);
+	struct open_file *f = enter(fd, STEP_PLAIN);
+
+	if (f->inode->is_shm)
+		return mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_SHARED, request_backing_fd(f),
+			    (off_t)off);
+	errno = ENODEV; /* the -shm of a database that was removed */
+	return MAP_FAILED;
 }
 
 /* ---- paths ---- */

@@ -157,6 +157,7 @@ void clients_begin(void)
 
 	sqlite_os_init();
 	invariants_begin();
+	processes_begin();
 	rules.replicates_files = sim_setting("files", !sim_one_in(10));
 	rules.all_local = !rules.replicates_files && sim_one_in(2);
 	rules.reader_limit_ms = ONE_OF(reader_limits_ms);
