@@ -31,6 +31,16 @@ struct wrep_db *wrep_file_db(struct wrep *w, const char *name, enum wrep_kind *k
 	return wrep_name_db(w, base, *kind);
 }
 
+/* Has a rename given the name to another database since `db` was found by it? */
+static bool is_replaced(struct wrep_db *db, const char *name)
+{
+	struct wrep_db *now = wrep_db_by_name(db->w, name);
+	const bool replaced = now && now != db;
+
+	wrep_db_unref(now);
+	return replaced;
+}
+
 int wrep_lookup(struct wrep *w, const char *name, struct wrep_file **out)
 {
 	enum wrep_kind kind = WREP_DB;
@@ -60,6 +70,10 @@ int wrep_lookup(struct wrep *w, const char *name, struct wrep_file **out)
 		pthread_mutex_lock(&db->lock);
 		*out = wrep_db_seen(db, kind);
 		pthread_mutex_unlock(&db->lock);
+	}
+	if (db && !*out && kind == WREP_DB && is_replaced(db, name)) {
+		wrep_db_unref(db);
+		return wrep_lookup(w, name, out);
 	}
 	if (!*out && kind != WREP_DB)
 		*out = wrep_stray_find(w, name);

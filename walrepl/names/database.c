@@ -163,6 +163,16 @@ static int make_file(struct change_work *c, mode_t mode, int *fd)
 	return rc ? rc : *fd < 0 ? *fd : 0;
 }
 
+static bool is_retired(struct wrep_db *db)
+{
+	bool retired;
+
+	pthread_mutex_lock(&db->lock);
+	retired = db->life == WREP_RETIRED;
+	pthread_mutex_unlock(&db->lock);
+	return retired;
+}
+
 static void run_create(struct wrep *w, struct wrep_work *work)
 {
 	struct change_work *c = (struct change_work *)work;
@@ -173,7 +183,9 @@ static void run_create(struct wrep *w, struct wrep_work *work)
 	bool copies = c->op && !db->link && wrep_stray_copies(c->open_flags);
 	bool adopted = false;
 
-	if (wrep_db_passes_over(db)) { /* retired: what has the name now is another's */
+	/* A database that a later entry removes is created all the same. A manifest that is written in between must have its
+	 * name, or the entries after that manifest would decide otherwise when they are replayed. */
+	if (is_retired(db)) { /* what has the name now is another's */
 		end(c, -EIO);
 		return;
 	}

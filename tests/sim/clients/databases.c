@@ -48,10 +48,13 @@ static struct connection random_connection(struct database *d, bool only_reads)
 	static const unsigned timeouts_ms[] = {0, 20, 200, 1500};
 	static const uint64_t lingers_ns[] = {0, 0, 0, 5 * SIM_MS, 100 * SIM_MS, 2500 * SIM_MS};
 	struct database *other = &databases[sim_below(database_count)];
+	const enum journal_mode mode = mode_for(d);
+	const bool may_attach =
+		other != d && (other->modes != UNJOURNALED || mode >= JOURNAL_MEMORY);
 
 	return (struct connection){
-		.databases = {d, other != d && sim_one_in(attach_odds) ? other : NULL},
-		.mode = mode_for(d),
+		.databases = {d, may_attach && sim_one_in(attach_odds) ? other : NULL},
+		.mode = mode,
 		.synchronous = (unsigned)sim_below(4),
 		.is_exclusive = sim_one_in(exclusive_odds),
 		.only_reads = only_reads,
@@ -325,9 +328,15 @@ static void databases_begin(void)
 	static const char *const paths[][2] = {{"a.db", "store"},
 					       {"app/b.sqlite", "b.db"},
 					       {"app/c", "app/c.db"}};
+	/* With journal_mode=OFF, SQLite ignores the hot journal of another connection. So it never meets one here. */
 	static const unsigned modes[] = {
-		MODE(JOURNAL_WAL),	 MODE(JOURNAL_WAL),	  JOURNALED, JOURNALED, UNJOURNALED,
-		JOURNALED | UNJOURNALED, MODE(JOURNAL_MODES) - 1,
+		MODE(JOURNAL_WAL),
+		MODE(JOURNAL_WAL),
+		JOURNALED,
+		JOURNALED,
+		UNJOURNALED,
+		JOURNALED | MODE(JOURNAL_MEMORY),
+		JOURNALED | MODE(JOURNAL_MEMORY) | MODE(JOURNAL_WAL),
 	};
 	const unsigned common_modes = sim_one_in(2) ? ONE_OF(modes) : 0;
 

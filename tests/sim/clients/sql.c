@@ -121,7 +121,7 @@ static int configure(struct connection *c, unsigned i)
 	rc = query(c, &mode, "PRAGMA %s.journal_mode=%s", schemas[i], mode_words[c->mode]);
 	if (!rc && strcmp(mode.text, mode_words[c->mode]))
 		rc = SQLITE_BUSY;
-	return rc == SQLITE_BUSY && c->synchronous ? SQLITE_OK : rc;
+	return rc == SQLITE_BUSY && c->synchronous && c->mode < JOURNAL_MEMORY ? SQLITE_OK : rc;
 }
 
 /* A writer with synchronous=OFF makes its journal hot before it locks the readers out. If it dies then, one of those readers
