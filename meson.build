@@ -79,8 +79,10 @@ subdir('raftlog')
 subdir('walrepl')
 subdir('fusefs')
 
+# libraft is linked statically where that is possible, because Debian 12 has a recent one only in its backports.
 program = executable('dqlitefs', 'fusefs/main.c',
-  dependencies: fusefs,
+  dependencies: [dependency('raft', static: true), fusefs],
+  link_args: '-Wl,-z,now',
   install: true,
   install_dir: get_option('sbindir'))
 
@@ -108,6 +110,11 @@ custom_target('dqlitefs.bash',
 
 install_data('packaging/prometheus-alerts.yml', 'packaging/grafana-dashboard.json',
   install_dir: get_option('datadir') / 'dqlitefs')
+
+# Messages name pages of the manual as docs/PAGE.md.
+install_subdir('docs', install_dir: get_option('datadir') / 'doc/dqlitefs')
+install_data('README.md', 'CHANGELOG.md', 'SECURITY.md', 'CONTRIBUTING.md', 'LICENSE',
+  install_dir: get_option('datadir') / 'doc/dqlitefs')
 
 if cmocka.found()
   subdir('tests')

@@ -2,7 +2,6 @@
 
 import os
 import re
-import shutil
 import socket
 import subprocess
 from pathlib import Path
@@ -84,25 +83,3 @@ def test_wrong_lines_are_refused_in_one_line(workspace, helper):
         result = run([helper, *arguments], timeout=40)
         assert result.code == code and result.err.count("\n") == 1, result
         assert not is_mounted(mnt)
-
-
-@pytest.mark.limit(300)
-@pytest.mark.skipif(not shutil.which("dpkg-shlibdeps"), reason="needs dpkg-shlibdeps (apt-get install dpkg-dev)")
-def test_package_holds_a_program_that_runs_and_all_that_is_beside_it(workspace):
-    result = run([TOP / "scripts" / "package"], timeout=240)
-    assert result.code == 0, result
-    package = result.out.splitlines()[-1].removeprefix("package: ")
-    root = workspace.base / "root"
-    assert run(["dpkg-deb", "-x", package, str(root)]).code == 0
-    program = root / "usr" / "sbin" / "dqlitefs"
-    assert run([program, "--version"]).out.startswith("dqlitefs ")
-    assert (root / "usr" / "sbin" / "mount.dqlitefs").resolve() == program.resolve()
-    assert "ExecStart=/usr/sbin/dqlitefs" in (root / "usr/lib/systemd/system/dqlitefs@.service").read_text()
-    assert r"\-\-follow\-writer" in (root / "usr/share/man/man8/dqlitefs.8").read_text()
-    completion = root / "usr/share/bash-completion/completions/dqlitefs.bash"
-    script = f"""
-        source {completion}; PATH={program.parent}:$PATH
-        COMP_WORDS=(dqlitefs mount --follow-w); COMP_CWORD=2; _dqlitefs; echo "${{COMPREPLY[@]}}"
-        """
-    assert run(["bash", "-c", script]).out == "--follow-writer\n"
-    assert "libraft0" in run(["dpkg-deb", "-f", package, "Depends"]).out

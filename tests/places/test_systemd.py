@@ -153,3 +153,18 @@ def test_line_of_fstab_is_mounted_at_boot_outlives_a_crash_and_ends_in_order(sys
     systemd.power_off()
     log = (systemd.root / "srv/boot.data/.dqlitefs/log").read_text()
     assert log.count("ended exit=0") == 2, log
+
+
+def test_removal_of_the_package_frees_the_mount_points_of_its_nodes_and_no_others(systemd):
+    """srv-web-app.conf also spells /srv/web/app. srv-old-app.conf is of a node that no unit names any more."""
+    systemd.write("/prerm", (TOP / "packaging/debian/prerm").read_text())
+    systemd.sh(
+        r"""mkdir -p /srv/web-app /srv/web/app /srv/old-app
+        echo protect | tee /etc/dqlitefs/srv-web-app.conf >/etc/dqlitefs/srv-old-app.conf
+        systemctl start 'dqlitefs@srv-web\x2dapp' 'dqlitefs@srv-old\x2dapp'
+        systemctl stop 'dqlitefs@srv-old\x2dapp'
+        dqlitefs mount /srv/web/app --data /srv/other.data"""
+    )
+    assert systemd.run("rmdir /srv/old-app").code != 0
+    systemd.sh("sh /prerm remove")
+    systemd.sh("rmdir /srv/web-app /srv/old-app; mountpoint /srv/web/app; dqlitefs umount /srv/web/app")

@@ -1,0 +1,109 @@
+"""The Debian package: what it holds, what lintian finds, and its installation on stock Debian."""
+
+import gzip
+import re
+import shutil
+import subprocess
+import tarfile
+from pathlib import Path
+
+import debian
+import pytest
+from debian import TOP, output
+
+# The root has its own mounts, processes and network, so nothing in it outlives the script.
+IN_ROOT = """mount --bind "$0" "$0"; cd "$0"
+mount -t proc proc proc; mount -t tmpfs dev dev
+mknod -m 666 dev/null c 1 3; mknod -m 666 dev/urandom c 1 9; mknod -m 666 dev/fuse c 10 229
+ip link set lo up
+exec env -i PATH=/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive chroot . sh -ec "$1"
+"""
+
+
+@pytest.fixture(scope="module")
+def made():
+    """The paths that scripts/package prints, by their label."""
+    lines = output(TOP / "scripts/package", "--no-build", timeout=600).splitlines()
+    return {label: Path(path) for label, path in (line.split(": ", 1) for line in lines)}
+
+
+@pytest.fixture(scope="module")
+def root(made, module_directory):
+    output("dpkg-deb", "--extract", made["package"], module_directory / "root")
+    return module_directory / "root"
+
+
+def test_package_holds_a_program_that_runs_and_all_that_is_beside_it(made, root):
+    program = root / "usr/sbin/dqlitefs"
+    version = output(program, "--version").split()[1]
+    assert output("dpkg-deb", "--field", made["package"], "Version").strip() == version
+    assert (root / "usr/sbin/mount.dqlitefs").resolve() == program.resolve()
+    assert "ExecStart=/usr/sbin/dqlitefs" in (root / "usr/lib/systemd/system/dqlitefs@.service").read_text()
+    page = gzip.decompress((root / "usr/share/man/man8/dqlitefs.8.gz").read_bytes()).decode()
+    assert r"\-\-follow\-writer" in page and f'"dqlitefs {version}"' in page
+    script = f"""source {root}/usr/share/bash-completion/completions/dqlitefs.bash
+        COMP_WORDS=(dqlitefs mount --follow-w); COMP_CWORD=2; _dqlitefs; echo "${{COMPREPLY[@]}}" """
+    assert output("bash", "-c", script) == "--follow-writer\n"
+    depends = output("dpkg-deb", "--field", made["package"], "Depends")
+    assert "libssl3" in depends and "libraft" not in depends
+
+
+def test_package_has_every_page_that_the_program_or_another_page_names(root):
+    doc = root / "usr/share/doc/dqlitefs"
+    program = (root / "usr/sbin/dqlitefs").read_bytes()
+    named = {doc / name.decode() for name in re.findall(rb"docs/[a-z/]+\.md", program)}
+    assert doc / "docs/security.md" in named
+    for page in doc.rglob("*.md"):
+        named |= {page.parent / link for link in re.findall(r"\]\(([^):#]+\.md)[)#]", page.read_text())}
+    assert [path for path in named if not path.exists()] == []
+
+
+def test_source_archive_has_the_source_of_each_part_that_a_relink_needs(made):
+    with tarfile.open(made["source"]) as tar:
+        names = "\n".join(tar.getnames())
+    wanted = ["scripts/setup", "fusefs/main.c", "fusefs/libfuse/0001", "third-party/sqlite"]
+    if "libfuse" not in output("dpkg-deb", "--field", made["package"], "Depends"):
+        wanted.append("third-party/fuse")
+    assert [name for name in wanted if f"dqlitefs/{name}" not in names] == []
+
+
+@pytest.mark.soak
+def test_lintian_finds_nothing(made):
+    assert output("lintian", "--display-info", "--fail-on", "error,warning,info", made["package"], timeout=600) == ""
+
+
+def in_root(root, script):
+    return output("unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "sh", "-ec", IN_ROOT, root, script)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("suite", ["bookworm", "trixie"])
+def test_package_installs_runs_and_purges_on_stock_debian(made, directory, suite):
+    """apt resolves the dependencies from the suite's `main` alone, and the suite's own dpkg installs the package."""
+    (directory / "apt").mkdir()
+    apt = debian.Apt(directory / "apt", output("dpkg", "--print-architecture").strip(), suite)
+    archives = apt.download(["?essential", "sqlite3", made["package"]], with_dependencies=True)
+    root = directory / "root"
+    root.mkdir()
+    debian.unpack(archives, root)
+    if not (root / "lib64").exists():
+        (root / "lib64").symlink_to("usr/lib64")
+    for name in ("proc", "dev", "srv/my-app", "var/lib/dpkg"):
+        (root / name).mkdir(parents=True, exist_ok=True)
+    # The dependencies are unpacked already, so dpkg only needs to know them.
+    records = [output("dpkg-deb", "--field", archive) + "Status: install ok installed\n" for archive in archives]
+    (root / "var/lib/dpkg/status").write_text("\n".join(records))
+    for name in ("passwd", "group"):
+        shutil.copy(root / f"usr/share/base-passwd/{name}.master", root / "etc" / name)
+    shutil.copy(made["package"], root / "dqlitefs.deb")
+    script = """dpkg --install dqlitefs.deb >&2
+        touch /etc/dqlitefs/srv-my-app.conf
+        dqlitefs mount /srv/my-app --protect --fuse-uring=off >&2
+        sqlite3 /srv/my-app/app.db 'CREATE TABLE t(x); INSERT INTO t VALUES(42); SELECT x FROM t'
+        dpkg --purge dqlitefs >&2
+        rmdir /srv/my-app
+        test ! -e /usr/sbin/dqlitefs"""
+    try:
+        assert in_root(root, script) == "42\n"
+    finally:
+        subprocess.run(["chattr", "-f", "-i", root / "srv/my-app"])
