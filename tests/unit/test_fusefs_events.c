@@ -60,6 +60,7 @@ static void each_is_read_once(void **state)
 	expect(e, &late, "1 2 3");
 	late = 0;
 	expect(e, &late, "1 2 3");
+	free(e);
 }
 
 static void who_is_slow_learns_how_many_he_missed(void **state)
@@ -78,6 +79,7 @@ static void who_is_slow_learns_how_many_he_missed(void **state)
 	text = read_on(e, &anew);
 	assert_int_equal(strncmp(text, "missed 8 9 10 ", 14), 0);
 	free(text);
+	free(e);
 }
 
 /* A reader goes on when the daemon was started again, whatever its clock was set to. */
@@ -91,6 +93,7 @@ static void numbers_of_another_daemon_are_understood(void **state)
 	expect(e, &before, "1 2");
 	expect(e, &behind, "1 2");
 	expect(e, &behind, "");
+	free(e);
 }
 
 int main(void)

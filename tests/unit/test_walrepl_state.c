@@ -1129,6 +1129,7 @@ static void random_sequences_agree_with_a_model_and_after_restarts(void **state)
 {
 	unsigned long long took = 0, all = 0;
 
+	tear_down(state);
 	for (uint64_t seed = 1; seed <= 60; seed++) {
 		set_up(state);
 		model_count = STEPS + 1;
