@@ -143,10 +143,11 @@ DATABASES = {{"default": {{"ENGINE": "django.db.backends.sqlite3", "NAME": "{}/p
     def environment(self):
         env = super().environment()
         env["PYTHONPATH"] += f":{self.home}"
+        env["PYTHONDONTWRITEBYTECODE"] = ""  # the unpacked package has no byte code until its first run
         return env | {"DJANGO_SETTINGS_MODULE": "project_settings", "DJANGO_SUPERUSER_PASSWORD": "secret"}
 
     def manage(self, node, *words):
-        return self.run(node, "/usr/bin/python3", "-B", "-m", "django", *words)
+        return self.run(node, "/usr/bin/python3", "-m", "django", *words)
 
     def begin(self, node):
         (self.home / "project_settings.py").write_text(self.SETTINGS.format(self.mnt))

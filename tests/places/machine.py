@@ -79,8 +79,9 @@ class Machine:
         command = [qemu, "-machine", board, *processor(machine), "-smp", "2", "-m", "1024"]
         command += ["-nodefaults", "-nic", "none", "-display", "none", "-no-reboot", "-serial", "stdio"]
         command += ["-kernel", kernel.directory() / "vmlinuz", "-initrd", "initramfs.cpio"]
+        # norandmaps: the emulator translates a program's code again for each address that it is mapped at.
         command += ["-append", f"console={console} loglevel=5 panic=-1 mitigations=off cryptomgr.notests "
-                    "tsc=reliable no_timer_check nosoftlockup"]
+                    "tsc=reliable no_timer_check nosoftlockup norandmaps"]
         command += ["-drive", "file=disk,format=raw,if=virtio,cache=unsafe", "-device", "virtio-serial-pci"]
         command += ["-chardev", f"socket,id=shell,fd={theirs.fileno()}", "-device", "virtserialport,chardev=shell"]
         for node in scenario.NODES:
