@@ -206,7 +206,7 @@ def bring_up_to_date(build):
     """Looks first: two that build at the same time spoil each other's list of dependencies."""
     if not (build / "build.ninja").exists():
         raise SystemExit(f"layers: {build} is no build directory: run scripts/setup first")
-    ninja = ["ninja", "-C", str(build)]
+    ninja = ["ninja", "-C", str(build), "dqlitefs"]
     plan = subprocess.run([*ninja, "-n"], capture_output=True, text=True)
     if "no work to do" in plan.stdout:
         return
