@@ -9,7 +9,7 @@
  * with no line of the capture's: a recovery finds exactly the frames that were agreed on, byte by byte; and when
  * a transaction is agreed on, it is made of the pages that the frames it adds hold.
  *
- * With libFuzzer: ninja -C build tests/fuzz/fuzz_capture; build/tests/fuzz/fuzz_capture -max_total_time=60.
+ * With libFuzzer: build/sanitized/tests/fuzz/fuzz_capture -max_total_time=60.
  * Without: tests/unit/test_walrepl_capture_hostile.c runs inputs from a seed, and those in there that once came through.
  */
 #include "fuzz_capture.h"

@@ -1,15 +1,46 @@
-# What libFuzzer runs: ninja -C build tests/fuzz/fuzz_capture. Only with clang, and not by default; the unit
-# tests run the same inputs without it.
-clang = find_program('clang', required: false)
-if clang.found()
-  custom_target('fuzz_capture',
-    input: files('fuzz_capture.c', '../../walrepl/pages/capture.c', '../../walrepl/pages/wal_chain.c',
-      '../../walrepl/pages/wal_content.c', '../../walrepl/sqlite/file_format.c',
-      '../../walrepl/sqlite/wal_format.c', '../../walrepl/pages/pagesum.c', '../../walrepl/base/array.c', '../../walrepl/base/io.c',
-      '../../raftlog/base/clock.c'),
-    output: 'fuzz_capture',
-    command: [clang, '-std=gnu17', '-D_GNU_SOURCE', '-g', '-O1', '-fsanitize=fuzzer,address,undefined',
-      '-I' + meson.project_source_root() / 'walrepl', '-I' + meson.project_source_root() / 'walrepl/include',
-      '-I' + meson.project_source_root() / 'raftlog/include', '@INPUT@', '-lxxhash', '-o', '@OUTPUT@'],
-    build_by_default: false)
-endif
+# One libFuzzer program for each fuzz_*.c, in the sanitized build (scripts/instrument). A fuzz_*.c that is
+# missing here fails scripts/test.
+
+fuzz_dependencies = [fusefs, walrepl_inside, raftlog_inside]
+
+fuzz_support = static_library('fuzz', 'frames.c', 'fuzz.c', 'samples.c',
+  dependencies: fuzz_dependencies,
+  build_by_default: false)
+
+# Other build directories only know the programs, so that scripts/lint finds their flags.
+has_counters = false
+foreach flag : get_option('c_args')
+  has_counters = has_counters or flag.startswith('-fsanitize-coverage=')
+endforeach
+
+any_checksum = declare_dependency(
+  sources: files('any_checksum.c'),
+  link_args: '-Wl,--wrap=XXH3_64bits,--wrap=XXH3_64bits_digest')
+
+node = declare_dependency(sources: files('node.c'), link_args: '-Wl,--wrap=main')
+
+fuzzers = {
+  'archive': [],
+  'backup': [],
+  'backup_names': [],
+  'capture': [],
+  'config': [],
+  'control': [node],
+  'entry': [],
+  'feed': [any_checksum],
+  'journal': [],
+  'log': [any_checksum, declare_dependency(sources: files('../sim/memdisk.c'))],
+  'manifest': [],
+  'message': [any_checksum],
+  'page_server': [node],
+  'text': [],
+  'time': [],
+}
+
+foreach name, more : fuzzers
+  executable('fuzz_' + name, 'fuzz_' + name + '.c',
+    link_with: fuzz_support,
+    link_args: '-fsanitize=fuzzer',
+    dependencies: fuzz_dependencies + more,
+    build_by_default: has_counters)
+endforeach

@@ -13,7 +13,7 @@
 #include <unistd.h>
 #include "fuzz_capture.h"
 
-#define INPUTS 50000u
+#define INPUTS (getenv("DQLITEFS_SOAK") ? 50000u : 5000u)
 #define INPUT_BYTES 240u
 
 /* The one that is being run, for who has to repeat it. */
