@@ -33,6 +33,13 @@ add_project_arguments(
   ),
   language: 'c')
 
+# clang 19 and newer check the lock annotations of raftlog/include/guarded.h in the three libraries.
+lock_check = []
+if cc.get_id() == 'clang' and cc.version().version_compare('>= 19')
+  lock_check = ['-Werror=thread-safety', '-Wno-thread-safety-attributes', # pthread_mutex_t has none
+    '-include', meson.current_source_dir() / 'raftlog/include/guarded.h']
+endif
+
 threads = dependency('threads')
 dl = cc.find_library('dl', required: false)
 liburing = dependency('liburing', version: '>= 2.3')

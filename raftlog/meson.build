@@ -79,6 +79,7 @@ raftlog_sources = files(
 )
 
 raftlog_lib = static_library('raftlog', raftlog_sources,
+  c_args: lock_check,
   include_directories: include_directories('include'),
   dependencies: [libraft, liburing, libxxhash, openssl, threads])
 

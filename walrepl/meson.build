@@ -22,11 +22,19 @@ sqlite_lib = static_library('sqlite3', sqlite_source,
     '-DUSE_PREAD=1',
   ],
   dependencies: [threads, cc.find_library('m', required: false)],
-  override_options: ['optimization=2', 'warning_level=0', 'werror=false'])
+  override_options: ['optimization=2', 'warning_level=0', 'werror=false'],
+  build_by_default: false)
 
-sqlite = declare_dependency(
-  link_with: sqlite_lib,
-  include_directories: sqlite_include)
+if get_option('sqlite_library_dir') == ''
+  sqlite = declare_dependency(
+    link_with: sqlite_lib,
+    include_directories: sqlite_include)
+else
+  sqlite = declare_dependency(
+    dependencies: [cc.find_library('sqlite3', dirs: get_option('sqlite_library_dir'), static: true),
+      threads, cc.find_library('m', required: false)],
+    include_directories: sqlite_include)
+endif
 
 walrepl_sources = files(
   'apply/applier.c',
@@ -174,6 +182,7 @@ walrepl_sources = files(
 )
 
 walrepl_lib = static_library('walrepl', walrepl_sources,
+  c_args: lock_check,
   include_directories: include_directories('include'),
   dependencies: [raftlog, sqlite, libxxhash, threads])
 

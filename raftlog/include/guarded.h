@@ -10,7 +10,7 @@
  *     };
  *     void jar_add_locked(struct jar *jar) REQUIRES(jar->lock);
  *
- * scripts/test has clang compare that with the code (scripts/guarded.py). It sees a field that is used without
+ * scripts/test has clang compare that with the code (scripts/instrument). It sees a field that is used without
  * the lock, a lock that a function forgets on one of its ways out, or takes twice. It tells locks of one
  * struct's name and field apart by what they are reached through (jar->lock, other->lock) in a function's
  * words, and not in a field's. gcc, and clang before 19, which knows no struct fields of C, see nothing of it.

@@ -2,8 +2,9 @@
 
     pytest tests/cluster [--soak] [--share I/N]
 
---soak (or DQLITEFS_SOAK=1) adds the tests marked `soak` and makes others longer. --share leaves the
-I-th of N shares of the tests, in their order: scripts/test runs those of a long file side by side.
+--soak (or DQLITEFS_SOAK=1) adds the tests marked `soak` or named in soak.list, and makes others longer.
+--share leaves the I-th of N shares of the tests, in their order: scripts/test runs those of a long
+file side by side.
 """
 
 import faulthandler
@@ -44,8 +45,17 @@ def share_of(items, share):
     return items[len(items) * (number - 1) // count : len(items) * number // count]
 
 
+def mark_listed(items):
+    """Gives the marker `soak` to the variants in soak.list."""
+    lines = set((Path(__file__).parent / "soak.list").read_text().splitlines())
+    for item in items:
+        if f"{item.path.stem} {item.name}" in lines:
+            item.add_marker("soak")
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
+    mark_listed(items)
     # asked for by an option, so not missing without it
     if not soaking(config):
         longer = [item for item in items if item.get_closest_marker("soak")]

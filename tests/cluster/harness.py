@@ -65,7 +65,8 @@ def until(what, check, timeout=20, pause=0.03):
     end = time.monotonic() + timeout
     reason = None
     while True:
-        is_last = time.monotonic() > end
+        begun = time.monotonic()
+        is_last = begun > end
         try:
             result = check()
             if result:
@@ -78,7 +79,8 @@ def until(what, check, timeout=20, pause=0.03):
             raise AssertionError(
                 f"not within {timeout} s: {what}" + (f": {reason}" if reason else "")
             )
-        time.sleep(pause)
+        # A check that starts processes gets at most half of the time.
+        time.sleep(max(pause, min(time.monotonic() - begun, 10 * pause)))
 
 
 def end_process(process, timeout=15):

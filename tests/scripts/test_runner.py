@@ -19,6 +19,7 @@ def tree(tmp_path):
         (tmp_path / folder).mkdir(parents=True)
     for file in ("scripts/test.py", "tests/cluster/requirements.py"):
         shutil.copy(TOP / file, tmp_path / file)
+    shutil.copytree(TOP / "scripts/runner", tmp_path / "scripts/runner")
     for file in ("tests/cluster/former.py", "tests/compat/programs.py"):
         (tmp_path / file).touch()
     return tmp_path
@@ -84,3 +85,38 @@ def test_switches_reach_the_cluster_tests(tree, options, expected):
     )
     assert run(tree, "--cluster", *options)[0] == 0
     assert sorted((tree / "seen").read_text().splitlines()) == expected
+
+
+def collected(*options):
+    command = [*PYTHON, "-m", "pytest", "-p", "no:cacheprovider", "--collect-only", "-q", *options]
+    env = os.environ | {"DQLITEFS_SOAK": "0"}
+    lines = subprocess.check_output(command, cwd=TOP, env=env, text=True).splitlines()
+    return {line.removeprefix("tests/cluster/").replace(".py::", " ") for line in lines if "::" in line}
+
+
+def test_each_variant_in_the_soak_list_exists_and_leaves_another_in_every_run():
+    lines = (TOP / "tests/cluster/soak.list").read_text().splitlines()
+    listed = {line for line in lines if line and not line.startswith("#")}
+    files = sorted({f"tests/cluster/{line.split()[0]}.py" for line in listed})
+    always = collected(*files)
+    assert listed - collected("--soak", *files) == set() and listed & always == set()
+    assert {line.partition("[")[0] for line in listed} - {name.partition("[")[0] for name in always} == set()
+
+
+@needs_root
+def test_report_of_a_sanitizer_fails_a_suite_whose_tests_pass(tree):
+    report = "SUMMARY: ThreadSanitizer: data race a.c:1 in f"
+    (tree / "tests/cluster/test_a.py").write_text(
+        f"def test_races(): print({report!r}, file=open('build/test/cluster/test_a.report.17', 'w'))\n"
+    )
+    status, lines = run(tree, "--cluster")
+    assert (status, lines[-2:]) == (1, [f"     | {report}", "1 passed, 1 failed"])
+
+
+def test_unit_test_that_was_not_built_is_a_failure(tree):
+    (tree / "tests/unit").mkdir()
+    (tree / "tests/unit/test_a.c").touch()
+    (tree / "scripts/instrument").symlink_to(shutil.which("true"))
+    status, lines = run(tree, "--unit")
+    assert (status, lines[-1]) == (1, "0 passed, 1 failed")
+    assert "build/sanitized/tests/unit/test_a was not built" in lines[-2]

@@ -141,10 +141,14 @@ wrapped = {
   'test_walrepl_refused_session': raftlog_is_rig,
 }
 
+# These spend their time in loops of their own. The sanitized build optimizes nothing else.
+optimized = ['test_raftlog_compact', 'test_raftlog_log', 'test_walrepl_capture', 'test_walrepl_overlay']
+
 foreach name, library : unit_tests
   test(name,
     executable(name, [name + '.c', extra_sources.get(name, [])],
       include_directories: include_directories('../fuzz', '../sim'),
+      c_args: name in optimized ? ['-O2'] : [],
       link_args: wrapped.get(name, []),
       dependencies: library + [cmocka]),
     suite: 'unit',

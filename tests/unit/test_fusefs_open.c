@@ -121,23 +121,24 @@ static void handles_keep_their_numbers_while_the_table_grows(void **state)
 {
 	enum { COUNT = 5000 };
 	static struct fsd_handle *handles[COUNT];
+	static struct fsd own;
 	uint64_t freed;
 
 	(void)state;
-	fs.handles = fsd_handles_new();
+	own.handles = fsd_handles_new();
 	for (int i = 0; i < COUNT; i++)
-		assert_non_null(handles[i] = fsd_handle_new(&fs, FSD_BY_APPLIER, i));
+		assert_non_null(handles[i] = fsd_handle_new(&own, FSD_BY_APPLIER, i));
 	for (int i = 0; i < COUNT; i++) {
 		struct fuse_file_info fi = {0};
 
 		fsd_handle_describe(handles[i], &fi);
 		assert_in_range(fi.fh, 1, COUNT);
-		assert_ptr_equal(fsd_handle_of(&fs, &fi), handles[i]);
+		assert_ptr_equal(fsd_handle_of(&own, &fi), handles[i]);
 		assert_int_equal(handles[i]->flags, i);
 	}
 	freed = handles[COUNT / 2]->number;
-	fsd_handle_close(&fs, handles[COUNT / 2], NULL);
-	assert_int_equal(fsd_handle_new(&fs, FSD_BY_APPLIER, 0)->number, freed);
+	fsd_handle_close(&own, handles[COUNT / 2], NULL);
+	assert_int_equal(fsd_handle_new(&own, FSD_BY_APPLIER, 0)->number, freed);
 }
 
 static void lookup_of_a_moved_file_admits_no_other_thread(void **state)

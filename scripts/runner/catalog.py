@@ -1,0 +1,184 @@
+"""Which suites there are, and how long each one runs by default and with --soak."""
+
+import argparse
+import math
+from pathlib import Path
+from typing import Iterator
+
+from . import builds
+from .results import count_fuzzer, count_pytest, count_status, count_summary, count_tap
+from .suite import OUT, TOP, Suite
+
+PYTHON = ["/usr/bin/python3", "-B"]
+PYTEST = [*PYTHON, "-m", "pytest", "-v", "-rs", "-p", "no:cacheprovider", "--color=no"]
+
+# The options of scripts/test that choose a path for every node, and the variables that tell the harness.
+SWITCHES = {
+    "fuse_uring": "DQLITEFS_FUSE_URING",
+    "passthrough": "DQLITEFS_PASSTHROUGH",
+    "io_uring": "DQLITEFS_IO_URING",
+}
+
+# Seconds that a file of cluster tests takes, more or less, where that is far from what its size says. A file that takes
+# longer than SHARE is split into several suites. Each share makes the fixtures for itself.
+SECONDS = {
+    "test_any_name": 110,
+    "test_applications": 60,
+    "test_attach": 160,
+    "test_bad_input": 25,
+    "test_catch_up": 130,
+    "test_create_elsewhere": 120,
+    "test_durable_points": 150,
+    "test_former_landing": 100,
+    "test_large_transactions": 90,
+    "test_many_databases": 100,
+    "test_moves": 120,
+    "test_power_loss": 120,
+    "test_power_loss_follower": 120,
+    "test_reads_that_end": 130,
+    "test_recover": 100,
+    "test_streamed_transactions": 160,
+    "test_unchanged": 140,
+    "test_without_fsync": 150,
+    "test_without_journal": 130,
+}
+SHARE = 90
+
+# The cluster tests that run under ThreadSanitizer. Many others measure memory, count threads or preload a library.
+THREAD_TESTS = ["test_failover"]
+
+# Inputs of a default run: about a second for each fuzzer.
+FUZZ_RUNS = {"archive": 2000, "backup_names": 2000, "control": 2000, "page_server": 1000}
+FUZZ_RUNS_OTHERWISE = 10000
+FUZZ_SOAK_SECONDS = 300
+FUZZERS_THAT_MOUNT = ("control", "page_server")
+
+# The default quarantine of 256 MiB doubles the time of the tests that allocate much.
+SANITIZERS = {"ASAN_OPTIONS": "quarantine_size_mb=32", "UBSAN_OPTIONS": "print_stacktrace=1"}
+
+
+class Catalog:
+    """Has one method for each kind of suite."""
+
+    def __init__(self, options: argparse.Namespace) -> None:
+        self.options = options
+        self.soak: bool = options.soak
+        self.limit = 7200 if self.soak else 900
+        self.env = {"DQLITEFS_SOAK": "1"} if self.soak else {}
+        self.steps: dict[str, Suite] = {}
+        self.instrumented = builds.COVERAGE if options.coverage else builds.SANITIZED
+
+    def suites(self, kinds: list[str]) -> list[Suite]:
+        """With the steps that they need."""
+        suites = [suite for kind in kinds for suite in getattr(self, kind)()]
+        return [*self.steps.values(), *suites]
+
+    def step(self, name: str, command: list[str], guess: int, **env: str) -> Suite:
+        return self.steps.setdefault(name, Suite(name, command, count_status, 1800, guess, env=env))
+
+    def build(self, build: builds.Build) -> Suite:
+        return self.step(f"build/{build.name}", ["scripts/instrument", build.name], 100)
+
+    def mounting_needs(self) -> list[Suite]:
+        """The applications of some tests use another SQLite. No test has the time to compile it."""
+        programs = self.step("programs", [*PYTHON, "tests/compat/programs.py"], 200, PYTHONPATH="tests/cluster")
+        return [programs, self.build(builds.COVERAGE)] if self.options.coverage else [programs]
+
+    def pytest(self, name: str, source: Path, *words: str) -> Suite:
+        command = [*PYTEST, f"--junitxml={OUT / name}.xml", source.relative_to(TOP), *words]
+        command += ["-k", self.options.k] if self.options.k else []
+        return Suite(name, command, count_pytest, self.limit, env=self.env | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"})
+
+    def pytest_folder(self, folder: str, guess: int) -> Iterator[Suite]:
+        for source in sorted(TOP.glob(f"tests/{folder}/test_*.py")):
+            suite = self.pytest(f"{folder}/{source.stem}", source)
+            suite.guess = guess
+            yield suite
+
+    def unit(self) -> Iterator[Suite]:
+        env = self.env | SANITIZERS | {"CMOCKA_MESSAGE_OUTPUT": "TAP"}
+        for source in sorted(TOP.glob("tests/unit/test_*.c")):
+            program = self.instrumented.directory / "tests" / "unit" / source.stem
+            guess = source.stat().st_size / 1500
+            yield Suite(source.stem, [program], count_tap, self.limit, guess, [self.build(self.instrumented)], env)
+
+    def source(self) -> Iterator[Suite]:
+        yield Suite("layers", [*PYTHON, "tests/layers.py"], count_summary, guess=20)
+        yield Suite("lint", ["scripts/lint", *([] if self.soak else ["--quick"])], count_summary, 1800, 200)
+        yield from self.pytest_folder("scripts", 30)
+
+    def sim(self) -> Iterator[Suite]:
+        needs = [self.build(self.instrumented)]
+        command = [self.instrumented.directory / "dqlitefs-sim", "--seeds", 100 if self.soak else 5]
+        yield Suite("simulator/raftlog-instrumented", command, count_summary, self.limit, 60, needs, SANITIZERS)
+        if not self.options.coverage:
+            command = [builds.RELEASE / "dqlitefs-sim", "--seeds", 2000 if self.soak else 50]
+            yield Suite("simulator/raftlog", command, count_summary, self.limit, 60)
+
+    def fuzz(self) -> Iterator[Suite]:
+        """A default run starts from the seeds, and repeats. --soak continues with the corpus in build/fuzz."""
+        for source in sorted(TOP.glob("tests/fuzz/fuzz_*.c")):
+            name = source.stem.removeprefix("fuzz_")
+            if name in FUZZERS_THAT_MOUNT and not self.options.can_mount:
+                continue
+            corpus = (builds.RELEASE if self.soak else OUT) / "fuzz" / name
+            corpus.mkdir(parents=True, exist_ok=True)
+            short = ["-seed=1", f"-runs={FUZZ_RUNS.get(name, FUZZ_RUNS_OTHERWISE)}"]
+            command = [builds.SANITIZED.directory / "tests" / "fuzz" / source.stem, corpus]
+            # Leaks are still reported at the end. Descriptor 2 gets a complaint for most inputs.
+            words = ["-detect_leaks=0", "-close_fd_mask=2", "-timeout=120", f"-artifact_prefix={corpus}-"]
+            words += [f"-max_total_time={FUZZ_SOAK_SECONDS}"] if self.soak else short
+            needs = [self.build(builds.SANITIZED)]
+            yield Suite(f"fuzz/{name}", [*command, *words], count_fuzzer, self.limit, 10, needs, SANITIZERS)
+
+    def cluster_file(self, folder: str, source: Path, env: dict[str, str]) -> Iterator[Suite]:
+        needs = self.mounting_needs()
+        if source.stem == "test_former_landing" and not self.options.k:  # with -k, the test builds it if it runs
+            needs.append(self.step("former", [*PYTHON, "tests/cluster/former.py"], 50))
+        guess = SECONDS.get(source.stem, min(SHARE, source.stat().st_size / 300))
+        shares = 1 if self.options.k else math.ceil(guess / SHARE)
+        for share in range(1, shares + 1):
+            if shares == 1:
+                suite = self.pytest(f"{folder}/{source.stem}", source)
+            else:
+                suite = self.pytest(f"{folder}/{source.stem}-{share}", source, "--share", f"{share}/{shares}")
+            suite.guess, suite.needs = guess / shares, needs
+            suite.env |= env
+            yield suite
+
+    def cluster(self) -> Iterator[Suite]:
+        """--soak runs them once more at their ordinary length, without passthrough and without io_uring."""
+        fallbacks = dict.fromkeys(SWITCHES.values(), "off") | {"DQLITEFS_SOAK": "0"}
+        for source in sorted(TOP.glob("tests/cluster/test_*.py")):
+            yield from self.cluster_file("cluster", source, {})
+            if self.soak and not self.options.passthrough and not self.options.io_uring:
+                yield from self.cluster_file("fallbacks", source, fallbacks)
+
+    def threads(self) -> Iterator[Suite]:
+        """Over /dev/fuse: ThreadSanitizer does not see how the kernel orders the requests in a ring."""
+        env = {"DQLITEFS": str(builds.THREADS.directory / "dqlitefs"), "DQLITEFS_SOAK": "0"}
+        for name in THREAD_TESTS:
+            for suite in self.cluster_file("threads", TOP / "tests" / "cluster" / f"{name}.py", env):
+                suite.needs = [*suite.needs, self.build(builds.THREADS)]
+                suite.env["TSAN_OPTIONS"] = f"log_path='{suite.log.with_suffix('.report')}'"
+                yield suite
+
+    def torture(self) -> Iterator[Suite]:
+        runs = {"torture": ["--seconds", "30", "--seed", "1"]}
+        if self.soak:
+            runs = {f"torture-{nodes}": ["--seconds", "600", "--nodes", nodes] for nodes in ("3", "5")}
+        for name, words in runs.items():
+            command, env = ["scripts/torture", *words], {"DQLITEFS_BUILT": "1"}
+            yield Suite(name, command, count_summary, self.limit, 120, self.mounting_needs(), env)
+
+    def compat(self) -> Iterator[Suite]:
+        whole, env = ["scripts/compat", "--long" if self.soak else "--quick"], {"DQLITEFS_BUILT": "1"}
+        for name, command, guess in (("compat", whole, 240), ("compat-sqlite", [*whole, "--mptest"], 30)):
+            yield Suite(name, command, count_summary, self.limit, guess, self.mounting_needs(), env)
+
+    def places(self) -> Iterator[Suite]:
+        for suite in self.pytest_folder("places", 60):
+            # An emulated machine needs a core of its own. On two cores it begins first, beside one build at a time.
+            if suite.name == "places/test_kernels":
+                suite.slots = 6
+            yield suite

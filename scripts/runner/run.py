@@ -1,0 +1,133 @@
+"""Runs suites side by side, and adds up their results.
+
+The suites that others need begin first. Then the longest ones begin, by what they took the last time
+(build/test.seconds) or else by a guess, so that the run does not end with a wait for one of them.
+"""
+
+import json
+import os
+import re
+import select
+import signal
+import sys
+import time
+from pathlib import Path
+from typing import Optional
+
+from .results import Result, count_status, text_of
+from .suite import TOP, Suite
+
+TIMES = TOP / "build" / "test.seconds"
+SHOWN = 200  # lines of the output of a suite that failed
+
+
+def read_times() -> dict[str, float]:
+    try:
+        return json.loads(TIMES.read_text())
+    except (OSError, ValueError):
+        return {}
+
+
+class Run:
+    def __init__(self, suites: list[Suite], jobs: int) -> None:
+        self.waiting = suites
+        self.jobs = jobs
+        self.started = 0
+        self.running: list[Suite] = []
+        self.count = 0
+        self.total = Result()
+        self.broken: list[tuple[str, list[str]]] = []
+        self.interrupted = False
+        self.times = read_times()
+
+    def tell(self, suite: Suite, result: Result, problem: str) -> None:
+        """Prints one line, and the suite's output if it failed."""
+        self.total.passed += result.passed
+        self.total.failed += result.failed
+        self.total.skipped += result.skipped
+        cost = f"({suite.took():.0f} s, works {suite.worked:.0f} s)"
+        if suite.count is count_status and not result.failed:
+            print(f"made {suite.name:<63} {cost}", flush=True)
+            return
+        self.count += 1
+        print(
+            f"{'FAIL' if result.failed else 'ok':<4} {suite.name:<42} {result.passed:3} passed,"
+            f" {result.failed} failed"
+            + (f", {result.skipped} skipped" if result.skipped else "")
+            + f"  {cost}"
+            + (f" - {problem}" if problem else "")
+        )
+        lines = text_of(suite.log).splitlines()
+        if result.failed:
+            self.broken.append((suite.name, [problem] * bool(problem) + result.reasons))
+            lines = lines[-SHOWN:]
+        else:
+            lines = [line for line in lines if re.search("# ?SKIP|^SKIPPED", line)]
+        for line in lines if result.failed or result.skipped else ():
+            print(f"     | {line}")
+        sys.stdout.flush()
+
+    def missing(self, name: str, why: str) -> None:
+        """Counts a suite that was to be there and is not."""
+        self.total.failed += 1
+        self.broken.append((name, [why]))
+        print(f"FAIL {name:<42} - {why}", flush=True)
+
+    def next(self) -> Optional[Suite]:
+        suite = next((suite for suite in self.waiting if all(need.ended for need in suite.needs)), None)
+        if suite and self.running and sum(other.slots for other in self.running) + suite.slots > self.jobs:
+            return None
+        return suite
+
+    def fill(self, scratch: Path) -> None:
+        while not self.interrupted and (suite := self.next()):
+            self.waiting.remove(suite)
+            program = suite.command[0]
+            if isinstance(program, Path) and not os.access(program, os.X_OK):
+                suite.ended = True
+                self.missing(suite.name, f"{program.relative_to(TOP)} was not built: does a meson.build list it?")
+                continue
+            self.started += 1
+            suite.start(scratch / str(self.started))
+            self.running.append(suite)
+
+    def interrupt(self, *_: object) -> None:
+        """After Ctrl-C all suites get the time to clean up. After a second one they do not."""
+        if not self.interrupted:
+            print("test: interrupted; ending what runs", file=sys.stderr)
+        self.interrupted = True
+        for suite in self.running:
+            suite.interrupt()
+
+    def wait(self) -> None:
+        """Until one ends, or its time is over."""
+        poll = select.poll()
+        for suite in self.running:
+            poll.register(suite.fd, select.POLLIN)
+        now = time.monotonic()
+        left = min(suite.next_signal for suite in self.running) - now
+        # not longer: a signal's handler may have changed when that is
+        ready = {fd for fd, _ in poll.poll(min(max(0, left), 1) * 1000 + 1)}
+        for suite in list(self.running):
+            if suite.fd in ready:
+                self.running.remove(suite)
+                result, problem = suite.end()
+                if result:
+                    self.tell(suite, result, problem)
+                    if not result.failed and not suite.late:
+                        self.times[suite.name] = round(suite.took(), 1)
+            elif time.monotonic() >= suite.next_signal:
+                suite.interrupt()
+
+    def all(self, scratch: Path) -> None:
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            signal.signal(number, self.interrupt)
+        needed = {need for suite in self.waiting for need in suite.needs}
+        self.waiting.sort(key=lambda one: (-one.slots, one not in needed, -self.times.get(one.name, one.guess)))
+        self.fill(scratch)
+        while self.running:
+            self.wait()
+            self.fill(scratch)
+
+    def keep_times(self) -> None:
+        TIMES.write_text(json.dumps(self.times, indent=1, sort_keys=True) + "\n")
