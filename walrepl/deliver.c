@@ -41,38 +41,31 @@
 
 void wrep_parts_drop_dead(struct wrep *w, uint64_t term)
 {
-	struct wrep_db **all;
-	size_t count;
+	struct wrep_db *db;
 
-	if (wrep_db_all(w, &all, &count) < 0)
-		return;
-	for (size_t i = 0; i < count; i++) {
+	WREP_EACH_DB(db, w) {
 		struct wrep_parts *dead;
 
-		pthread_mutex_lock(&all[i]->lock);
-		dead = wrep_version_give_up_older(&all[i]->state, term);
-		pthread_mutex_unlock(&all[i]->lock);
+		pthread_mutex_lock(&db->lock);
+		dead = wrep_version_give_up_older(&db->state, term);
+		pthread_mutex_unlock(&db->lock);
 		wrep_apply_queue_drop(w, wrep_spool_take(dead));
-		wrep_db_unref(all[i]);
 	}
-	free(all);
 }
 
 void wrep_deliver_discard_dead(struct wrep *w)
 {
-	struct wrep_db **all;
+	struct wrep_db *db;
 	uint64_t term;
-	size_t count;
 	bool may;
 
 	pthread_mutex_lock(&w->lock);
 	may = w->view.role == RLOG_LEADER && w->view.ready;
 	term = w->view.term;
 	pthread_mutex_unlock(&w->lock);
-	if (!may || wrep_db_all(w, &all, &count) < 0)
+	if (!may)
 		return;
-	for (size_t i = 0; i < count; i++) {
-		struct wrep_db *db = all[i];
+	WREP_EACH_DB(db, w) {
 		uint64_t origin = 0, sequence = 0;
 		bool dead;
 
@@ -85,9 +78,7 @@ void wrep_deliver_discard_dead(struct wrep *w)
 		pthread_mutex_unlock(&db->lock);
 		if (dead)
 			wrep_submit_discard(w, db->id, origin, sequence);
-		wrep_db_unref(db);
 	}
-	free(all);
 }
 
 /* ---- each type ----------------------------------------------------------------------------------- */

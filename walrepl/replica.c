@@ -20,7 +20,6 @@
 #include "base/wrep.h"
 #include "db/backlog.h"
 #include "db/db.h"
-#include "db/departure.h"
 #include "db/dir_move.h"
 #include "db/directory.h"
 #include "db/files.h"
@@ -41,12 +40,15 @@
 #include "sqlite/conn.h"
 #include "sqlite/names.h"
 #include "state/state.h"
+#include "txn/abort.h"
 #include "txn/exclusive.h"
+#include "txn/lost.h"
+#include "txn/postponed.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
 #include "txn/super_journal.h"
+#include "txn/txn.h"
 #include "txn/unjournaled.h"
-#include "txn/unseen.h"
 
 #define CLOSE_POINT_MS 2000 /* for a last durable point */
 
@@ -184,7 +186,7 @@ static void on_log(void *ctx, char level, const char *line)
 static void release(struct wrep *w)
 {
 	rlog_free(w->log);
-	wrep_unseen_free(w);
+	wrep_lost_free(w);
 	wrep_unsynced_clear(w);
 	wrep_snapshotter_free(w);
 	wrep_discards_free(w);
@@ -194,7 +196,7 @@ static void release(struct wrep *w)
 	pthread_cond_destroy(&w->peers_gone);
 	pthread_mutex_destroy(&w->delivery);
 	pthread_mutex_destroy(&w->stray_lock);
-	pthread_mutex_destroy(&w->unseen_lock);
+	pthread_mutex_destroy(&w->lost_lock);
 	wrep_phase_destroy(&w->phase);
 	wrep_queue_free(w->queue);
 	pthread_mutex_destroy(&w->lock);
@@ -208,7 +210,7 @@ static void stop(struct wrep *w)
 	wrep_writers_keep_out(w);
 	wrep_phase_close(w);
 	wrep_queue_close(w->queue);
-	wrep_departures_tick(w);
+	wrep_postponed_tick(w);
 	wrep_scrub_stop(w);
 	wrep_exclusive_stop(w);
 	wrep_page_servers_stop(w);
@@ -221,23 +223,18 @@ static void stop(struct wrep *w)
 
 static void end(struct wrep *w)
 {
-	struct wrep_db **all;
-	size_t count;
+	struct wrep_db *db;
 
 	if (w->applier_running)
 		stop(w);
 	wrep_applier_end_rest(w);
-	if (wrep_db_all(w, &all, &count) == 0) {
-		for (size_t i = 0; i < count; i++) {
-			pthread_mutex_lock(&all[i]->lock);
-			wrep_streaming_forget(all[i]);
-			wrep_db_forget_files(all[i]);
-			pthread_mutex_unlock(&all[i]->lock);
-			wrep_db_hide(all[i], 0);
-			wrep_db_remove(all[i]);
-			wrep_db_unref(all[i]);
-		}
-		free(all);
+	WREP_EACH_DB(db, w) {
+		pthread_mutex_lock(&db->lock);
+		wrep_txn_drop(db, WREP_TXN_IDLE);
+		wrep_db_forget_files(db);
+		pthread_mutex_unlock(&db->lock);
+		wrep_db_hide(db, 0);
+		wrep_db_remove(db);
 	}
 	wrep_super_forget_all(w);
 	wrep_strays_forget_all(w);
@@ -284,7 +281,7 @@ static struct wrep *make(const struct wrep_config *config)
 	pthread_cond_init(&w->peers_gone, NULL);
 	pthread_mutex_init(&w->delivery, NULL);
 	pthread_mutex_init(&w->stray_lock, NULL);
-	pthread_mutex_init(&w->unseen_lock, NULL);
+	pthread_mutex_init(&w->lost_lock, NULL);
 	w->fetch_fd = -1;
 	w->state = wrep_state_new();
 	w->queue = wrep_queue_new(on_room, w);
@@ -402,7 +399,7 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 
 void wrep_stop(struct wrep *w)
 {
-	wrep_unjournaled_end_all(w);
+	wrep_txns_abort_unjournaled(w);
 	if (wrep_is_ready(w))
 		wrep_snapshotter_take(w, CLOSE_POINT_MS); /* the next start has less to do */
 	stop(w);
@@ -445,7 +442,7 @@ static void fill_status(struct wrep_db *db, struct wrep_db_status *s)
 	s->backlog_bytes = wrep_backlog_bytes(db);
 	note_holder(db, s);
 	s->damaged = db->damaged;
-	s->uncommitted = db->unjournaled.writer == WREP_WRITER_LOCKED && db->overlay;
+	s->uncommitted = db->txn.kind == WREP_TXN_UNJOURNALED && db->overlay;
 	s->mode = !db->state.sum.page_count ? "empty"
 		  : db->state.plain	    ? "file"
 		  : db->state.wal_mode	    ? "wal"

@@ -113,7 +113,7 @@ static int mounted_open(void *ctx, const char *name, int flags)
 	rv = fsd_clone_open_file(fs->clone, inode->id,
 				 (flags & ~(O_CREAT | O_EXCL)) | O_CLOEXEC | O_NOFOLLOW);
 	if (created)
-		wrep_file_release(inode->file, true);
+		wrep_file_release(inode->file, NULL, true);
 	fsd_inode_unref(fs, inode);
 	return rv;
 }
@@ -212,7 +212,7 @@ static pid_t blocker(void *ctx, struct wrep_file *file, const struct wrep_bytes 
 
 	out[0] = '\0';
 	if (pid < 0) {
-		snprintf(out, WREP_PROCESS_SIZE, "of another container");
+		snprintf(out, WREP_PROCESS_SIZE, "with an OFD lock");
 	} else if (pid) {
 		fsd_process_name(pid, name, sizeof(name));
 		snprintf(out, WREP_PROCESS_SIZE, "%d (%s)", pid, name);
@@ -220,25 +220,11 @@ static pid_t blocker(void *ctx, struct wrep_file *file, const struct wrep_bytes 
 	return pid;
 }
 
-static bool may_hold_lock(void *ctx, pid_t pid, struct wrep_file *file, uint64_t byte)
+static enum wrep_hold hold_of(void *ctx, pid_t tid, struct wrep_file *file)
 {
 	struct fsd_locked_file locked = locked_file(ctx, file);
 
-	return fsd_lock_may_be_held(&locked, byte, pid);
-}
-
-static bool has_open(void *ctx, pid_t tid, struct wrep_file *file)
-{
-	struct fsd_locked_file locked = locked_file(ctx, file);
-
-	return fsd_has_open(&locked, tid);
-}
-
-static bool may_have_open(void *ctx, pid_t tid, struct wrep_file *file)
-{
-	struct fsd_locked_file locked = locked_file(ctx, file);
-
-	return fsd_may_have_open(&locked, tid);
+	return fsd_hold_of(&locked, tid);
 }
 
 static uint64_t number_of(void *ctx, struct wrep_file *file)
@@ -375,13 +361,11 @@ const struct wrep_host fsd_host_calls = {
 	.process_of = process_of,
 	.lock_holder = lock_holder,
 	.blocker = blocker,
-	.may_hold_lock = may_hold_lock,
+	.hold_of = hold_of,
 	.number_of = number_of,
 	.watch_locks = watch_locks,
 	.read_lock_calls = read_lock_calls,
 	.wait_lock_calls = wait_lock_calls,
-	.has_open = has_open,
-	.may_have_open = may_have_open,
 	.is_killed = is_killed,
 	.has_ended = has_ended,
 	.fatal = fatal,

@@ -42,22 +42,24 @@ static char *read_locks(bool *at_once)
 	return text;
 }
 
-/* A line of it: "1: POSIX  ADVISORY  WRITE 4711 00:2a:5 120 120": process, device and inode, first and last byte. */
+/* A line of it, "1: POSIX  ADVISORY  WRITE 4711 00:2a:5 120 120": process, device and inode, first and last byte. An OFD
+ * lock has "OFDLCK" and the process -1, and a flock has "FLOCK". The last byte may be "EOF". */
 struct lock {
+	char style[8];
 	int pid;
 	bool is_write;
 	uint64_t first, last;
 };
 
-/* False: the line tells of no POSIX lock on that file. (SQLite's have a last byte, where others may say "EOF".) */
+/* False: the line tells of no lock that is held on that file. */
 static bool parse_lock(const char *line, const struct fsd_locked_file *file, struct lock *lock)
 {
-	unsigned long long ino, first, last;
+	unsigned long long ino, first, last = UINT64_MAX;
 	unsigned major, minor;
 	char type[6];
 
-	if (sscanf(line, "%*s POSIX ADVISORY %5s %d %x:%x:%llu %llu %llu", type, &lock->pid, &major,
-		   &minor, &ino, &first, &last) != 7 ||
+	if (sscanf(line, "%*s %7s ADVISORY %5s %d %x:%x:%llu %llu %llu", lock->style, type,
+		   &lock->pid, &major, &minor, &ino, &first, &last) < 7 ||
 	    major != 0 || minor != file->device || ino != file->number)
 		return false;
 	lock->is_write = !strcmp(type, "WRITE");
@@ -82,7 +84,7 @@ static pid_t find_lock(char *text, const struct wanted *wanted)
 	char *line;
 
 	while ((line = strsep(&text, "\n")) && (!holder || holder != wanted->known)) {
-		if (!parse_lock(line, wanted->file, &lock) ||
+		if (!parse_lock(line, wanted->file, &lock) || !strcmp(lock.style, "FLOCK") ||
 		    (wanted->is_write && !lock.is_write) || lock.first > wanted->bytes.last ||
 		    lock.last < wanted->bytes.first)
 			continue;
@@ -146,77 +148,56 @@ static const char *next_descriptor(DIR *dir, const struct fsd_locked_file *file,
 	return NULL;
 }
 
-static DIR *open_descriptors(pid_t pid)
+/* What the locks that were taken through one descriptor amount to. Each has a line "lock:" and then that of /proc/locks. */
+static enum wrep_hold hold_through(const struct fsd_locked_file *file, pid_t pid,
+				   const char *descriptor)
 {
-	char path[64];
-
-	snprintf(path, sizeof(path), "/proc/%d/fd", pid);
-	return opendir(path);
-}
-
-bool fsd_has_open(const struct fsd_locked_file *file, pid_t pid)
-{
-	DIR *dir = open_descriptors(pid);
-	bool hidden, found = next_descriptor(dir, file, &hidden);
-
-	if (dir)
-		closedir(dir);
-	return found;
-}
-
-bool fsd_may_have_open(const struct fsd_locked_file *file, pid_t pid)
-{
-	DIR *dir = open_descriptors(pid);
-	bool hidden = !dir, found = next_descriptor(dir, file, &hidden);
-
-	if (dir)
-		closedir(dir);
-	return found || hidden;
-}
-
-/* Is no write lock on the byte held through that descriptor? A line for each that is:
- * "lock:	1: POSIX  ADVISORY  WRITE 4711 00:2a:5 120 120". */
-static bool is_free(pid_t pid, const char *descriptor, uint64_t byte)
-{
-	unsigned long long first, last;
+	enum wrep_hold hold = WREP_HOLD_UNKNOWN;
 	char path[64], line[256];
-	bool read = false, held = false;
+	struct lock lock;
 	FILE *text;
 
 	snprintf(path, sizeof(path), "/proc/%d/fdinfo/%.20s", pid, descriptor);
 	text = fopen(path, "re");
-	while (text && fgets(line, sizeof(line), text)) {
-		read = true;
-		/* (What is no number is "EOF".) */
-		if (sscanf(line, "lock: %*s POSIX ADVISORY WRITE %*d %*s %llu %llu", &first,
-			   &last) == 2)
-			held |= first <= byte && byte <= last;
-		else if (strstr(line, " WRITE ") && strstr(line, " EOF"))
-			held = true;
+	while (text && fgets(line, sizeof(line), text) && hold <= WREP_HOLD_OPEN) {
+		hold = WREP_HOLD_OPEN;
+		if (strncmp(line, "lock:", 5) != 0 || !parse_lock(line + 5, file, &lock) ||
+		    !lock.is_write || lock.first > WREP_EXCLUSIVE_BYTE ||
+		    lock.last < WREP_EXCLUSIVE_BYTE)
+			continue;
+		if (!lock.first)
+			hold = WREP_HOLD_MUTEX;
+		else if (lock.pid < 0)
+			hold = WREP_HOLD_OFD;
+		else
+			hold = lock.first < WREP_EXCLUSIVE_BYTE ? WREP_HOLD_POSIX : WREP_HOLD_KEPT;
 	}
 	if (text)
 		fclose(text);
-	return read && !held;
+	return hold;
 }
 
-/* A process that ends gives up its table of descriptors first, and its locks after the FLUSH requests have
- * been answered: so no descriptor to be seen says nothing. One that is seen, without the lock, says that the
- * lock has been released. */
-bool fsd_lock_may_be_held(const struct fsd_locked_file *file, uint64_t byte, pid_t pid)
+enum wrep_hold fsd_hold_of(const struct fsd_locked_file *file, pid_t pid)
 {
+	enum wrep_hold most = WREP_HOLD_NONE;
 	const char *descriptor;
-	bool free_ = false, hidden;
+	bool hidden = false, closed = false;
+	char path[64];
 	DIR *dir;
 
-	if (pid <= 0)
-		return true;
-	dir = open_descriptors(pid);
-	while ((descriptor = next_descriptor(dir, file, &hidden))) {
-		free_ = is_free(pid, descriptor, byte);
-		if (!free_)
-			break;
+	snprintf(path, sizeof(path), "/proc/%d/fd", pid);
+	dir = opendir(path);
+	if (!dir)
+		return WREP_HOLD_UNKNOWN;
+	while (most < WREP_HOLD_KEPT && (descriptor = next_descriptor(dir, file, &hidden))) {
+		const enum wrep_hold hold = hold_through(file, pid, descriptor);
+
+		closed |= hold == WREP_HOLD_UNKNOWN;
+		if (hold > most)
+			most = hold;
 	}
-	if (dir)
-		closedir(dir);
-	return !free_;
+	closedir(dir);
+	if (most == WREP_HOLD_NONE ? hidden || closed : most == WREP_HOLD_OPEN && closed)
+		return WREP_HOLD_UNKNOWN;
+	return most;
 }

@@ -1,4 +1,4 @@
-/* Holders of POSIX locks on files of the mount. The kernel keeps the locks, and is asked. */
+/* Holders of locks on files of the mount. The kernel keeps the locks, and is asked. */
 #ifndef FUSEFS_LOCKS_H
 #define FUSEFS_LOCKS_H
 
@@ -13,23 +13,16 @@ struct fsd_locked_file {
 	uint64_t number;
 };
 
-/* The process that holds a write lock on byte `byte`; 0: nobody; -1: one of another pid namespace. Reads
- * the locks of the whole machine. [any thread] */
+/* The process that holds a write lock on byte `byte`. 0: nobody, or a process of another pid namespace; -1: it is an
+ * OFD lock. Reads the locks of the whole machine. [any thread] */
 pid_t fsd_lock_holder(const struct fsd_locked_file *file, uint64_t byte);
 
-/* A process that holds any POSIX lock on one of these bytes, otherwise as fsd_lock_holder(). Of several it is `known`, if
+/* A process that holds any POSIX or OFD lock on one of these bytes, otherwise as fsd_lock_holder(). Of several it is `known`, if
  * that is one. [any thread] */
 pid_t fsd_lock_owner(const struct fsd_locked_file *file, const struct wrep_bytes *bytes,
 		     pid_t known);
 
-/* May process `pid` hold it? Only what is certain gives false. Asks about the files of that process alone.
- * [any thread] */
-bool fsd_lock_may_be_held(const struct fsd_locked_file *file, uint64_t byte, pid_t pid);
-
-/* Has it a descriptor of the file? [any thread] */
-bool fsd_has_open(const struct fsd_locked_file *file, pid_t pid);
-
-/* May it have one? Only what is certain gives false. [any thread] */
-bool fsd_may_have_open(const struct fsd_locked_file *file, pid_t pid);
+/* What the process has of the file. Asks about the files of that process alone. [any thread] */
+enum wrep_hold fsd_hold_of(const struct fsd_locked_file *file, pid_t pid);
 
 #endif

@@ -175,7 +175,7 @@ static int start_setattr(struct fsd_pend *pend)
 	pend->cuts = !rv && sizes && inode->file;
 	if (pend->cuts) {
 		pend->op.done = truncate_done;
-		rv = wrep_file_truncate(inode->file, pend->cut_to, pend->handle != NULL, &pend->op);
+		rv = wrep_file_truncate(inode->file, pend->cut_to, &pend->op);
 	}
 	return rv == WREP_PENDING ? rv : setattr_rest(pend, rv);
 }

@@ -23,17 +23,11 @@
 
 /* Closing a descriptor, and fsync: both may be a commit (walrepl's txn/unjournaled.c). A file that was made here may have
  * to be told to the other nodes then, whoever has got the lead since. */
-static bool only_reads(const struct fsd_handle *handle)
-{
-	return (handle->flags & (O_ACCMODE | O_TRUNC | O_CREAT)) == O_RDONLY;
-}
-
 static int start_flush(struct fsd_pend *pend)
 {
 	struct wrep_file *file = pend->handle->inode->file;
 
-	pend->op.reads = only_reads(pend->handle);
-	if (!pend->op.reads && wrep_file_is_ordinary(file))
+	if (wrep_handle_may_write(pend->op.handle) && wrep_file_is_ordinary(file))
 		pend->waits_ms = FSD_WAITS_LONG;
 	return wrep_file_flush(file, &pend->op);
 }
@@ -42,7 +36,6 @@ static int start_fsync(struct fsd_pend *pend)
 {
 	struct wrep_file *file = pend->handle->inode->file;
 
-	pend->op.reads = only_reads(pend->handle);
 	if (wrep_file_kind(file) == WREP_LOCAL)
 		pend->waits_ms = FSD_WAITS_LONG;
 	return wrep_file_sync(file, &pend->op);

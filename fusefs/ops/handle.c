@@ -63,7 +63,9 @@ struct fsd_handle *fsd_handle_new(struct fsd *fs, enum fsd_opener opener, int fl
 	pthread_mutex_unlock(&all->lock);
 	if (!handle)
 		return NULL;
-	*handle = (struct fsd_handle){.number = handle->number, .opener = opener, .flags = flags};
+	*handle = (struct fsd_handle){.number = handle->number,
+				      .opener = opener,
+				      .wrep.flags = flags};
 	if (opener == FSD_BY_APPLICATION && atomic_fetch_add(&all->of_apps, 1) == 0)
 		fsd_stop_wake(fs->stop); /* daemon/wish.c listens from now on */
 	return handle;
@@ -100,7 +102,7 @@ void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
 	if (handle->standin) /* `is_open` is final afterwards */
 		fsd_standin_release(handle);
 	if (handle->is_open)
-		wrep_file_release(handle->inode->file, !of_app);
+		wrep_file_release(handle->inode->file, &handle->wrep, !of_app);
 	if (handle->inode)
 		fsd_inode_unref(fs, handle->inode);
 	pthread_mutex_lock(&all->lock);

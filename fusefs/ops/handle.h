@@ -33,7 +33,7 @@ enum fsd_io {
 struct fsd_handle {
 	uint64_t number; /* never 0 */
 	enum fsd_opener opener;
-	int flags; /* of open(2) */
+	struct wrep_handle wrep; /* has the flags of open(2) */
 	enum fsd_io io;
 	struct fsd_inode
 		*inode; /* a reference; NULL until it is known, and for the top directory */

@@ -99,7 +99,7 @@ static void reply_symlink(struct fsd_pend *pend, int result)
 	struct wrep_op *op = &pend->op;
 
 	if (!result && op->file) { /* it was made as if it had been opened */
-		wrep_file_release(op->file, false);
+		wrep_file_release(op->file, NULL, false);
 		wrep_file_unref(op->file);
 	}
 	if (result == -EPERM)

@@ -37,7 +37,8 @@ static int choose_io(struct fsd_pend *pend, struct fuse_file_info *fi)
 	if (wrep_file_kind(inode->file) != WREP_SHM) {
 		/* SQLite reads what it writes. A program that only writes needs no cache, and without one
 		 * nobody sees what is refused (refusals.c). */
-		if (handle->opener == FSD_BY_APPLICATION && (handle->flags & O_ACCMODE) == O_WRONLY)
+		if (handle->opener == FSD_BY_APPLICATION &&
+		    (handle->wrep.flags & O_ACCMODE) == O_WRONLY)
 			handle->io = FSD_IO_UNCACHED;
 	} else if (pend->fs->cached_shm) {
 		rv = fsd_cached_shm_open(pend->fs, inode);
@@ -93,7 +94,10 @@ static int make_handle(struct fsd_pend *pend)
 		opener = FSD_BY_STANDIN;
 	pend->handle = fsd_handle_new(pend->fs, opener, pend->flags);
 	pend->owns_handle = true;
-	return pend->handle ? 0 : -ENOMEM;
+	if (!pend->handle)
+		return -ENOMEM;
+	pend->op.handle = &pend->handle->wrep;
+	return 0;
 }
 
 static int start_open(struct fsd_pend *pend)
@@ -196,8 +200,12 @@ static void reply_create(struct fsd_pend *pend, int result)
 		return;
 	}
 	if (!result) {
-		handle->inode = fsd_inode_of(fs, pend->op.file);
+		handle->inode = fsd_inode_of(fs, wrep_file_ref(pend->op.file));
 		result = handle->inode ? choose_io(pend, &fi) : -ENOMEM;
+		if (!handle->inode)
+			wrep_file_release(pend->op.file, &handle->wrep,
+					  handle->opener != FSD_BY_APPLICATION);
+		wrep_file_unref(pend->op.file);
 	}
 	if (result) {
 		fuse_reply_err(pend->req, -result);

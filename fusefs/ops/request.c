@@ -145,6 +145,7 @@ static void start(struct fsd_pend *pend)
 	int rv;
 
 	pend->op = (struct wrep_op){.done = fsd_request_done,
+				    .handle = pend->handle ? &pend->handle->wrep : NULL,
 				    .tid = pend->tid,
 				    .in_vain = fsd_parking_gave_up(pend, &for_leadership, 0)};
 	fsd_pend_ref(

@@ -183,7 +183,7 @@ bool fsd_standins_appears(struct fsd *fs, const char *name, struct wrep_file *fi
 	}
 	pthread_mutex_unlock(&all->lock);
 	while (!is && opened--) /* out of descriptors: it is a name that is taken */
-		wrep_file_release(file, false);
+		wrep_file_release(file, NULL, false);
 	return is;
 }
 

@@ -69,7 +69,7 @@ int fsd_standin_open(struct fsd_handle *handle)
 	else if (handle->opener == FSD_BY_STANDIN)
 		s->lock_handle = handle;
 	else if (handle->opener == FSD_BY_APPLICATION &&
-		 ((handle->flags & O_ACCMODE) == O_WRONLY || (handle->flags & O_TRUNC)))
+		 ((handle->wrep.flags & O_ACCMODE) == O_WRONLY || (handle->wrep.flags & O_TRUNC)))
 		rv = -EROFS;
 	else if (handle->opener == FSD_BY_APPLICATION)
 		LIST_INSERT_HEAD(&s->opens, handle, entry);

@@ -124,7 +124,7 @@ static void submitted_done(struct wrep_op *op, int result)
 	struct fsd_standins *all = s->fs->standins;
 
 	if (!result) { /* an open, which nobody asked for */
-		wrep_file_release(op->file, false);
+		wrep_file_release(op->file, NULL, false);
 		wrep_file_unref(op->file);
 	}
 	free(sub);

@@ -208,9 +208,9 @@ static pid_t host_process_of(void *ctx, pid_t tid)
 	return tid;
 }
 
-static bool host_has_open(void *ctx, pid_t tid, struct wrep_file *file)
+static enum wrep_hold host_hold_of(void *ctx, pid_t tid, struct wrep_file *file)
 {
-	return true;
+	return tid == locker ? WREP_HOLD_POSIX : WREP_HOLD_OPEN;
 }
 
 static bool host_has_ended(void *ctx, pid_t pid)
@@ -226,11 +226,6 @@ static bool host_is_killed(void *ctx, pid_t tid)
 static pid_t host_lock_holder(void *ctx, struct wrep_file *file, uint64_t byte)
 {
 	return locker;
-}
-
-static bool host_may_hold_lock(void *ctx, pid_t process, struct wrep_file *file, uint64_t byte)
-{
-	return locker == process;
 }
 
 static int host_watch_locks(void *ctx, uint64_t byte, bool on)
@@ -291,6 +286,55 @@ int wait_op(struct op *o)
 	return o->result;
 }
 
+static struct {
+	struct wrep_file *file;
+	struct wrep_handle handle;
+} opened[64];
+
+struct wrep_handle *handle_of(struct wrep_file *f)
+{
+	size_t at = 0;
+
+	while (at < sizeof opened / sizeof *opened && opened[at].file != f)
+		at++;
+	if (at < sizeof opened / sizeof *opened)
+		return &opened[at].handle;
+	for (at = 0; opened[at].file; at++)
+		assert_true(at + 1 < sizeof opened / sizeof *opened);
+	opened[at].file = f;
+	opened[at].handle = (struct wrep_handle){.flags = O_RDWR};
+	return &opened[at].handle;
+}
+
+/* Only the database file has transactions that belong to a handle. */
+static struct wrep_op *through(struct wrep_file *f, struct wrep_op *op)
+{
+	static struct wrep_handle of_side_file = {.flags = O_RDWR};
+
+	op->handle = wrep_file_kind(f) == WREP_DB ? handle_of(f) : &of_side_file;
+	return op;
+}
+
+int write_file(struct wrep_file *f, const void *buf, size_t len, uint64_t off, struct wrep_op *op)
+{
+	return wrep_file_write(f, buf, len, off, through(f, op));
+}
+
+int truncate_file(struct wrep_file *f, uint64_t size, struct wrep_op *op)
+{
+	return wrep_file_truncate(f, size, through(f, op));
+}
+
+int sync_file(struct wrep_file *f, struct wrep_op *op)
+{
+	return wrep_file_sync(f, through(f, op));
+}
+
+int flush_file(struct wrep_file *f, struct wrep_op *op)
+{
+	return wrep_file_flush(f, through(f, op));
+}
+
 struct wrep_file *make_database(const char *name)
 {
 	struct op o = {.op.done = op_done, .result = 1};
@@ -306,7 +350,10 @@ struct wrep_file *make_database(const char *name)
 
 void close_database(struct wrep_file *f)
 {
-	wrep_file_release(f, false);
+	wrep_file_release(f, handle_of(f), false);
+	for (size_t at = 0; at < sizeof opened / sizeof *opened; at++)
+		if (opened[at].file == f)
+			opened[at].file = NULL;
 	wrep_file_unref(f);
 }
 
@@ -334,12 +381,12 @@ int write_uncommitted(struct wrep_file *f, uint32_t pages, uint8_t content)
 				     &(struct wrep_new_file){.mode = 0644, .flags = O_CREAT}, false,
 				     &create.op),
 			 0);
-	assert_int_equal(wrep_file_write(create.op.file, magic, sizeof(magic), 0, &create.op), 0);
-	wrep_file_release(create.op.file, false);
+	assert_int_equal(write_file(create.op.file, magic, sizeof(magic), 0, &create.op), 0);
+	wrep_file_release(create.op.file, NULL, false);
 	wrep_file_unref(create.op.file);
 	for (uint32_t pgno = 1; pgno <= pages && !rc; pgno++) {
 		fill_page(page, pgno, content);
-		rc = wrep_file_write(f, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &create.op);
+		rc = write_file(f, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &create.op);
 	}
 	return rc;
 }
@@ -380,12 +427,10 @@ void start(void)
 			 .invalidate = host_invalidate,
 			 .settle = host_settle,
 			 .process_of = host_process_of,
-			 .has_open = host_has_open,
-			 .may_have_open = host_has_open,
+			 .hold_of = host_hold_of,
 			 .is_killed = host_is_killed,
 			 .has_ended = host_has_ended,
 			 .lock_holder = host_lock_holder,
-			 .may_hold_lock = host_may_hold_lock,
 			 .watch_locks = host_watch_locks,
 			 .read_lock_calls = host_read_lock_calls,
 			 .wait_lock_calls = host_wait_lock_calls,
@@ -419,6 +464,7 @@ int teardown(void **state)
 {
 	(void)state;
 	wrep_close(w);
+	memset(opened, 0, sizeof opened);
 	return failure[0] != 0;
 }
 

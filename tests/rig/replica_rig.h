@@ -76,6 +76,12 @@ struct op {
 
 void op_done(struct wrep_op *op, int result);
 int wait_op(struct op *o);
+/* The application's one handle of the file, which close_database() releases, and its requests through that handle. */
+struct wrep_handle *handle_of(struct wrep_file *f);
+int write_file(struct wrep_file *f, const void *buf, size_t len, uint64_t off, struct wrep_op *op);
+int truncate_file(struct wrep_file *f, uint64_t size, struct wrep_op *op);
+int sync_file(struct wrep_file *f, struct wrep_op *op);
+int flush_file(struct wrep_file *f, struct wrep_op *op);
 /* The application of the node that leads makes a database. */
 struct wrep_file *make_database(const char *name);
 void close_database(struct wrep_file *f);

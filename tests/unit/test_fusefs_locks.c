@@ -10,13 +10,14 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <sys/wait.h>
 #include <unistd.h>
 #include "mount/locks.h"
 
-#define BYTE 100
+#define BYTE WREP_EXCLUSIVE_BYTE
 
 static char path[] = "/dev/shm/fsd-locks-XXXXXX";
 static int fd = -1;
@@ -85,9 +86,7 @@ static void holder_of_a_write_lock_on_the_byte_is_found(void **state)
 
 	assert_int_equal(fsd_lock_holder(&file, BYTE), pid);
 	assert_int_equal(fsd_lock_holder(&file, BYTE + 10), 0);
-	assert_true(fsd_lock_may_be_held(&file, BYTE, pid));
-	assert_false(fsd_lock_may_be_held(&file, BYTE + 10, pid));
-	assert_true(fsd_has_open(&file, pid));
+	assert_int_equal(fsd_hold_of(&file, pid), WREP_HOLD_POSIX);
 	end(pid);
 	assert_int_equal(fsd_lock_holder(&file, BYTE), 0);
 }
@@ -110,12 +109,28 @@ static void of_several_owners_the_known_one_is_named_while_it_has_a_lock(void **
 	end(pids[COUNT - 1]);
 }
 
-static void lock_up_to_the_end_is_held_for_all_that_is_known(void **state)
+static void lock_of_the_whole_file_is_a_mutex(void **state)
 {
 	pid_t pid = start_holder(F_WRLCK, 0, 0);
 
-	assert_true(fsd_lock_may_be_held(&file, BYTE, pid));
+	assert_int_equal(fsd_hold_of(&file, pid), WREP_HOLD_MUTEX);
 	end(pid);
+	assert_int_equal(flock(fd, LOCK_EX), 0);
+	assert_int_equal(fsd_hold_of(&file, getpid()), WREP_HOLD_MUTEX);
+	assert_int_equal(fsd_lock_holder(&file, BYTE), 0);
+	assert_int_equal(flock(fd, LOCK_UN), 0);
+}
+
+static void ofd_lock_has_a_holder_without_a_process(void **state)
+{
+	struct flock l = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = BYTE, .l_len = 1};
+	int own = open(path, O_RDWR);
+
+	assert_int_equal(fcntl(own, F_OFD_SETLK, &l), 0);
+	assert_int_equal(fsd_hold_of(&file, getpid()), WREP_HOLD_OFD);
+	assert_int_equal(fsd_lock_holder(&file, BYTE), -1);
+	close(own);
+	assert_int_equal(fsd_lock_holder(&file, BYTE), 0);
 }
 
 static void read_lock_is_none(void **state)
@@ -123,7 +138,7 @@ static void read_lock_is_none(void **state)
 	pid_t pid = start_holder(F_RDLCK, BYTE, 1);
 
 	assert_int_equal(fsd_lock_holder(&file, BYTE), 0);
-	assert_false(fsd_lock_may_be_held(&file, BYTE, pid));
+	assert_int_equal(fsd_hold_of(&file, pid), WREP_HOLD_OPEN);
 	end(pid);
 }
 
@@ -131,8 +146,8 @@ static void lock_of_another_process_is_not_this_ones(void **state)
 {
 	pid_t holder = start_holder(F_WRLCK, BYTE, 1), other = start_holder(F_WRLCK, BYTE + 1, 1);
 
-	assert_true(fsd_lock_may_be_held(&file, BYTE, holder));
-	assert_false(fsd_lock_may_be_held(&file, BYTE, other));
+	assert_int_equal(fsd_hold_of(&file, holder), WREP_HOLD_KEPT);
+	assert_int_equal(fsd_hold_of(&file, other), WREP_HOLD_OPEN);
 	end(holder);
 	end(other);
 }
@@ -142,16 +157,15 @@ static void lock_by_any_of_several_descriptors_is_held(void **state)
 	int first = open(path, O_RDWR), second = open(path, O_RDWR), third = open(path, O_RDWR);
 
 	lock(second, F_WRLCK, BYTE, 1);
-	assert_true(fsd_lock_may_be_held(&file, BYTE, getpid()));
+	assert_int_equal(fsd_hold_of(&file, getpid()), WREP_HOLD_KEPT);
 	lock(third, F_UNLCK, BYTE, 1);
-	assert_false(fsd_lock_may_be_held(&file, BYTE, getpid()));
+	assert_int_equal(fsd_hold_of(&file, getpid()), WREP_HOLD_OPEN);
 	close(first);
 	close(second);
 	close(third);
 }
 
-/* One that ends has no descriptors to be seen before its locks go. */
-static void who_has_no_descriptor_may_hold_it(void **state)
+static void process_without_a_descriptor_is_told_from_one_that_is_gone(void **state)
 {
 	pid_t pid = fork();
 
@@ -160,14 +174,10 @@ static void who_has_no_descriptor_may_hold_it(void **state)
 		for (;;)
 			pause();
 	}
-	while (fsd_has_open(&file, pid))
+	while (fsd_hold_of(&file, pid) != WREP_HOLD_NONE)
 		usleep(1000);
-	assert_true(fsd_lock_may_be_held(&file, BYTE, pid));
 	end(pid);
-	assert_true(fsd_lock_may_be_held(&file, BYTE, pid));
-	assert_true(fsd_lock_may_be_held(&file, BYTE, 0));
-	assert_true(fsd_lock_may_be_held(&file, BYTE, -1));
-	assert_false(fsd_has_open(&file, pid));
+	assert_int_equal(fsd_hold_of(&file, pid), WREP_HOLD_UNKNOWN);
 }
 
 int main(void)
@@ -175,11 +185,12 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(holder_of_a_write_lock_on_the_byte_is_found),
 		cmocka_unit_test(of_several_owners_the_known_one_is_named_while_it_has_a_lock),
-		cmocka_unit_test(lock_up_to_the_end_is_held_for_all_that_is_known),
+		cmocka_unit_test(lock_of_the_whole_file_is_a_mutex),
+		cmocka_unit_test(ofd_lock_has_a_holder_without_a_process),
 		cmocka_unit_test(read_lock_is_none),
 		cmocka_unit_test(lock_of_another_process_is_not_this_ones),
 		cmocka_unit_test(lock_by_any_of_several_descriptors_is_held),
-		cmocka_unit_test(who_has_no_descriptor_may_hold_it),
+		cmocka_unit_test(process_without_a_descriptor_is_told_from_one_that_is_gone),
 	};
 
 	return cmocka_run_group_tests(tests, setup, teardown);

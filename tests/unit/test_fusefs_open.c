@@ -31,7 +31,7 @@ enum wrep_kind __wrap_wrep_file_kind(const struct wrep_file *f);
 int __wrap_wrep_file_fd(struct wrep_file *f);
 bool __wrap_wrep_file_is_ordinary(struct wrep_file *f);
 int __wrap_wrep_file_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op);
-void __wrap_wrep_file_release(struct wrep_file *f, bool internal);
+void __wrap_wrep_file_release(struct wrep_file *f, struct wrep_handle *handle, bool internal);
 
 const struct fuse_ctx *__wrap_fuse_req_ctx(fuse_req_t req)
 {
@@ -96,7 +96,7 @@ int __wrap_wrep_file_open(struct wrep_file *f, int flags, bool internal, struct 
 	return 0;
 }
 
-void __wrap_wrep_file_release(struct wrep_file *f, bool internal)
+void __wrap_wrep_file_release(struct wrep_file *f, struct wrep_handle *handle, bool internal)
 {
 	released = true;
 }
@@ -134,7 +134,7 @@ static void handles_keep_their_numbers_while_the_table_grows(void **state)
 		fsd_handle_describe(handles[i], &fi);
 		assert_in_range(fi.fh, 1, COUNT);
 		assert_ptr_equal(fsd_handle_of(&own, &fi), handles[i]);
-		assert_int_equal(handles[i]->flags, i);
+		assert_int_equal(handles[i]->wrep.flags, i);
 	}
 	freed = handles[COUNT / 2]->number;
 	fsd_handle_close(&own, handles[COUNT / 2], NULL);

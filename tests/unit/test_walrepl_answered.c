@@ -19,7 +19,7 @@ static void commit_and_remove_journal(void)
 
 	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
 	assert_int_equal(wait_op(&commit), 0);
-	wrep_file_release(journal, false);
+	wrep_file_release(journal, NULL, false);
 	assert_int_equal(wrep_unlink(w, "a.db-journal", &o.op), 0);
 	wrep_file_unref(journal);
 }
@@ -39,8 +39,7 @@ static void journal_goes_before_the_write_that_commits_returns(void **state)
 	assert_int_equal(wrep_file_open(journal, O_RDWR, false, &o.op), 0);
 	journal->freed = spoil;
 	overtakes_submitter = commit_and_remove_journal;
-	assert_int_equal(wrep_file_write(journal, zeros, sizeof zeros, 0, &commit.op),
-			 WREP_PENDING);
+	assert_int_equal(write_file(journal, zeros, sizeof zeros, 0, &commit.op), WREP_PENDING);
 	assert_null(journal);
 	expect_content("a.db", 3, 1);
 	close_database(f);

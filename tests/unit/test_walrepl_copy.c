@@ -26,11 +26,11 @@ static void copy(uint8_t content)
 	locker = 0;
 	lead();
 	copied = make_database("a.db");
+	handle_of(copied)->flags = O_WRONLY;
 	for (uint32_t pgno = 1; pgno <= PAGES; pgno++) {
 		o = call();
 		fill_page(page, pgno, content);
-		assert_int_equal(wrep_file_write(copied, page, PAGE, (uint64_t)(pgno - 1) * PAGE,
-						 &o.op),
+		assert_int_equal(write_file(copied, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &o.op),
 				 0);
 	}
 	o = call();
@@ -53,7 +53,7 @@ static void copy_is_one_transaction_and_keeps_its_times(void **state)
 
 	(void)state;
 	copy(5);
-	assert_int_equal(wrep_file_flush(copied, &o.op), WREP_PENDING);
+	assert_int_equal(flush_file(copied, &o.op), WREP_PENDING);
 	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
 	while (!waiting())
 		usleep(500);
@@ -75,7 +75,7 @@ static void copy_whose_times_cannot_be_set_again_is_committed_all_the_same(void 
 		struct op o = call();
 
 		copy(5);
-		assert_int_equal(wrep_file_flush(copied, &o.op), WREP_PENDING);
+		assert_int_equal(flush_file(copied, &o.op), WREP_PENDING);
 		assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
 		while (!waiting())
 			usleep(500);

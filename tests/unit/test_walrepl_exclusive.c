@@ -78,7 +78,7 @@ static bool look(struct wrep_db *at)
 	looks++;
 	pthread_mutex_lock(&db.lock);
 	if (!goes_on)
-		db.unjournaled.writer = WREP_WRITER_NONE;
+		db.txn.kind = WREP_TXN_NONE;
 	pthread_mutex_unlock(&db.lock);
 	return goes_on;
 }
@@ -108,7 +108,7 @@ static void call(uint64_t number, int type, int result)
 static void begin_session(void)
 {
 	pthread_mutex_lock(&db.lock);
-	db.unjournaled.writer = WREP_WRITER_LOCKED;
+	db.txn.kind = WREP_TXN_UNJOURNALED;
 	wrep_exclusive_begin(&db);
 	pthread_mutex_unlock(&db.lock);
 }
@@ -118,7 +118,7 @@ static bool retaken(void)
 	bool is;
 
 	pthread_mutex_lock(&db.lock);
-	is = wrep_exclusive_retaken(&db);
+	is = wrep_exclusive_released(&db);
 	pthread_mutex_unlock(&db.lock);
 	return is;
 }
@@ -185,7 +185,7 @@ static void session_that_may_end_by_fsync_waits_for_nothing(void **state)
 	assert_false(wrep_exclusive_must_wait(&db));
 	begin_session();
 	pthread_mutex_lock(&db.lock);
-	db.unjournaled.writer = WREP_WRITER_NONE;
+	db.txn.kind = WREP_TXN_NONE;
 	pthread_mutex_unlock(&db.lock);
 	while (!looks)
 		usleep(1000);
@@ -211,6 +211,8 @@ static void lock_taken_since_the_last_write_is_told_once(void **state)
 	call(NUMBER, F_WRLCK, 0);
 	assert_true(retaken());
 	assert_false(retaken());
+	call(NUMBER, F_RDLCK, 0); /* from EXCLUSIVE back to SHARED */
+	assert_true(retaken());
 }
 
 static void released_lock_is_looked_at_until_the_session_ends(void **state)
@@ -251,7 +253,7 @@ static void host_that_cannot_tell_is_named_once_and_sessions_are_looked_at(void 
 		while (looks < 5 * (i + 1))
 			usleep(1000);
 		goes_on = false;
-		while (db.unjournaled.writer)
+		while (db.txn.kind)
 			usleep(1000);
 	}
 	assert_int_equal(lines, 1);

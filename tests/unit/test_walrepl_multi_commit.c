@@ -28,8 +28,8 @@
 #include "repair/fetch.h"
 #include "snapshot/snapshotter.h"
 #include "state/state.h"
+#include "txn/abort.h"
 #include "txn/commit.h"
-#include "txn/discard.h"
 #include "txn/multi_commit.h"
 #include "txn/streaming.h"
 #include "txn/super_journal.h"
@@ -47,8 +47,8 @@ static void make_file(const char *name, const void *bytes, size_t len)
 							     .flags = O_CREAT | O_EXCL},
 				     false, &o.op),
 			 0);
-	assert_int_equal(wrep_file_write(o.op.file, bytes, len, 0, &o.op), 0);
-	wrep_file_release(o.op.file, false);
+	assert_int_equal(write_file(o.op.file, bytes, len, 0, &o.op), 0);
+	wrep_file_release(o.op.file, NULL, false);
 	wrep_file_unref(o.op.file);
 }
 
@@ -95,8 +95,7 @@ static void write_pages(struct wrep_file *f, const char *super, uint32_t pages, 
 	make_file(name, journal, fill_journal(journal, super));
 	for (uint32_t pgno = 1; pgno <= pages; pgno++) {
 		fill_page(page, pgno, content);
-		assert_int_equal(wrep_file_write(f, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &o.op),
-				 0);
+		assert_int_equal(write_file(f, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &o.op), 0);
 	}
 }
 
@@ -217,11 +216,11 @@ static void removal_commits_nothing_when_a_member_has_lost_its_pages(void **stat
 	make_super();
 	write_pages(a, "/somewhere/" SUPER, 3, 7);
 	write_pages(b, "/somewhere/" SUPER, 2, 8);
-	assert_true(wrep_db_revoke(b->db, false));
+	assert_true(wrep_db_revoke(b->db));
 	assert_int_equal(unlink_super(&o), -EIO);
 	assert_int_equal(waiting(), 0);
 	/* the rollback */
-	assert_int_equal(wrep_file_truncate(a, 0, true, &o.op), 0);
+	assert_int_equal(truncate_file(a, 0, &o.op), 0);
 	second_phase("a.db");
 	assert_int_equal(unlink_super(&o), 0);
 	assert_int_equal(version("a.db") + version("b.db"), 0);
@@ -235,8 +234,8 @@ static void sync_that_would_commit_lost_pages_fails(void **state)
 	(void)state;
 	two_databases();
 	write_pages(b, "/elsewhere/c.db-mj1234AB9CD", 2, 8);
-	assert_true(wrep_db_revoke(b->db, false));
-	assert_int_equal(wrep_file_sync(b, &o.op), -EIO);
+	assert_true(wrep_db_revoke(b->db));
+	assert_int_equal(sync_file(b, &o.op), -EIO);
 	close_both();
 }
 
@@ -273,7 +272,7 @@ static void refused_group_leaves_everything_as_it_is(void **state)
 	fill_page(wanted, 2, 7);
 	assert_int_equal(wrep_file_read(a, page, PAGE, PAGE), PAGE);
 	assert_memory_equal(page, wanted, PAGE);
-	assert_int_equal(wrep_file_truncate(a, 0, true, &o.op), 0);
+	assert_int_equal(truncate_file(a, 0, &o.op), 0);
 	assert_int_equal(wrep_unlink(w, "a.db-journal", &o.op), 0);
 	assert_true(is_there("b.db-journal"));
 	close_both();
@@ -327,10 +326,9 @@ static void rollback_while_newer_ones_wait_is_no_commit(void **state)
 	(void)state;
 	for (uint32_t pgno = 1; pgno <= 3; pgno++) {
 		fill_page(page, pgno, 7);
-		assert_int_equal(wrep_file_write(a, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &o.op),
-				 0);
+		assert_int_equal(write_file(a, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &o.op), 0);
 	}
-	assert_int_equal(wrep_file_truncate(a, 3 * PAGE, true, &o.op), 0);
+	assert_int_equal(truncate_file(a, 3 * PAGE, &o.op), 0);
 	assert_int_equal(wrep_unlink(w, "a.db-journal", &o.op), 0);
 	assert_false(is_there("a.db-journal"));
 	expect_content("a.db", 3, 7);
@@ -348,8 +346,8 @@ static void half_a_rollback_while_newer_ones_wait_is_refused(void **state)
 
 	(void)state;
 	fill_page(page, 2, 7);
-	assert_int_equal(wrep_file_write(a, page, PAGE, PAGE, &o.op), 0);
-	assert_int_equal(wrep_file_truncate(a, 3 * PAGE, true, &o.op), 0);
+	assert_int_equal(write_file(a, page, PAGE, PAGE, &o.op), 0);
+	assert_int_equal(truncate_file(a, 3 * PAGE, &o.op), 0);
 	assert_int_equal(wrep_unlink(w, "a.db-journal", &o.op), -EIO);
 	assert_true(is_there("a.db-journal"));
 	close(fd);
@@ -447,7 +445,7 @@ static void failed_part_ends_the_group(void **state)
 static int sync_database(struct wrep_file *f, struct op *o)
 {
 	*o = (struct op){.op = {.done = op_done, .tid = 7}, .result = 1};
-	return wrep_file_sync(f, &o->op);
+	return sync_file(f, &o->op);
 }
 
 static void sync_commits_where_the_super_journal_is_elsewhere(void **state)
@@ -464,7 +462,8 @@ static void sync_commits_where_the_super_journal_is_elsewhere(void **state)
 	assert_int_equal(waiting(), 0);
 	/* and this one is none */
 	write_pages(b, "/elsewhere/m.db-mj1234AB9CD", 2, 8);
-	assert_int_equal(sync_database(b, &o), 0); /* somebody else's */
+	o = (struct op){.op = {.done = op_done, .handle = &(struct wrep_handle){.flags = O_RDWR}}};
+	assert_int_equal(wrep_file_sync(b, &o.op), 0); /* somebody else's */
 	locker = 7;
 	assert_int_equal(sync_database(b, &o), WREP_PENDING);
 	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
@@ -475,7 +474,7 @@ static void sync_commits_where_the_super_journal_is_elsewhere(void **state)
 	assert_int_equal(sync_database(b, &o), 0);
 	/* another database failed: it is undone */
 	fill_page(old, 2, 1);
-	assert_int_equal(wrep_file_write(b, old, PAGE, PAGE, &o.op), 0);
+	assert_int_equal(write_file(b, old, PAGE, PAGE, &o.op), 0);
 	assert_int_equal(sync_database(b, &o), WREP_PENDING);
 	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
 	assert_int_equal(wait_op(&o), 0);

@@ -27,8 +27,8 @@ static void what_was_taken_back_is_not_acknowledged(void **state)
 	wrep_unmounted(w);
 	while (wrep_file_read(file, page, PAGE, 0) >= 0)
 		usleep(500);
-	assert_int_equal(wrep_file_truncate(journal, 0, true, &o.op), -EIO);
-	assert_int_equal(wrep_file_write(journal, zeros, sizeof zeros, 0, &o.op), -EIO);
+	assert_int_equal(truncate_file(journal, 0, &o.op), -EIO);
+	assert_int_equal(write_file(journal, zeros, sizeof zeros, 0, &o.op), -EIO);
 	while ((rc = wrep_unlink(w, "a.db-journal", &o.op)) == -EIO)
 		usleep(500);
 	assert_int_equal(rc, -ENOENT);
@@ -64,7 +64,7 @@ static void commit_without_pages_passes_an_undecided_one(void **state)
 	wrep_wal_header_encode(&header, bytes);
 	fill_page(bytes + 32 + 24, 2, 2);
 	wrep_wal_frame_encode(&header, header.sum, &frame, bytes + 32 + 24, bytes + 32);
-	assert_int_equal(wrep_file_write(wal, bytes, sizeof bytes, 0, &o.op), WREP_PENDING);
+	assert_int_equal(write_file(wal, bytes, sizeof bytes, 0, &o.op), WREP_PENDING);
 	e.db_id = file->db->id;
 	e.checksum = file->db->state.sum.sum;
 	buf = wrep_entry_alloc(&e);
@@ -100,7 +100,7 @@ static void open_waits_for_an_applier_that_has_found_nobody(void **state)
 	int rc;
 
 	(void)state;
-	wrep_file_release(file, false);
+	wrep_file_release(file, NULL, false);
 	applier_is_held = true;
 	deliver_foreign(&t, 1);
 	while (!applier_has_come)
@@ -134,12 +134,12 @@ static void refused_session_is_not_committed_before_it_is_taken_back(void **stat
 	w->config.max_file_bytes = PAGE;
 	lead();
 	file = make_database("a.db");
-	assert_int_equal(wrep_file_write(file, "text", 4, 0, &first.op), 0);
-	assert_int_equal(wrep_file_sync(file, &first.op), WREP_PENDING);
+	assert_int_equal(write_file(file, "text", 4, 0, &first.op), 0);
+	assert_int_equal(sync_file(file, &first.op), WREP_PENDING);
 	applier_is_held = true;
 	wrep_queue_push(w->queue, wrep_work_make(sizeof(struct wrep_work), &ops));
 	end(take(), RLOG_REFUSED);
-	wrep_file_sync(file, &second.op);
+	sync_file(file, &second.op);
 	again = waiting();
 	applier_is_held = false;
 	if (again)

@@ -48,9 +48,9 @@ static void roll_back(struct wrep_file *f)
 
 		assert_int_equal(pread(fd, page, PAGE, off), PAGE);
 		close(fd);
-		assert_int_equal(wrep_file_write(f, page, PAGE, (uint64_t)off, &o.op), 0);
+		assert_int_equal(write_file(f, page, PAGE, (uint64_t)off, &o.op), 0);
 	}
-	assert_int_equal(wrep_file_truncate(f, (uint64_t)st.st_size, true, &o.op), 0);
+	assert_int_equal(truncate_file(f, (uint64_t)st.st_size, &o.op), 0);
 	assert_int_equal(wrep_unlink(w, "a.db-journal", &o.op), 0);
 }
 
@@ -706,8 +706,8 @@ static void begin_journal(void)
 				     &(struct wrep_new_file){.mode = 0644, .flags = O_CREAT}, false,
 				     &create.op),
 			 0);
-	assert_int_equal(wrep_file_write(create.op.file, magic, sizeof(magic), 0, &create.op), 0);
-	wrep_file_release(create.op.file, false);
+	assert_int_equal(write_file(create.op.file, magic, sizeof(magic), 0, &create.op), 0);
+	wrep_file_release(create.op.file, NULL, false);
 	wrep_file_unref(create.op.file);
 }
 
@@ -718,8 +718,7 @@ static void write_pages(struct wrep_file *f, uint32_t from, uint32_t to, uint8_t
 
 	for (uint32_t pgno = from; pgno <= to; pgno++) {
 		fill_page(page, pgno, content);
-		assert_int_equal(wrep_file_write(f, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &o.op),
-				 0);
+		assert_int_equal(write_file(f, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &o.op), 0);
 	}
 }
 
@@ -795,7 +794,7 @@ static void what_was_sent_ahead_and_is_otherwise_is_sent_again(void **state)
 	f = make_database("a.db");
 	parts = write_huge(f, 3);
 	write_pages(f, 1000, 1999, 4);
-	assert_int_equal(wrep_file_truncate(f, 5000ull * PAGE, true, &cut.op), 0);
+	assert_int_equal(truncate_file(f, 5000ull * PAGE, &cut.op), 0);
 	assert_int_equal(end_journal(&o), WREP_PENDING);
 	for (unsigned k = 0; k < 3; k++, parts++)
 		assert_int_equal(deliver(true), WREP_ENTRY_PAGES);

@@ -25,9 +25,8 @@
 #include "file/file.h"
 #include "snapshot/snapshotter.h"
 #include "txn/commit.h"
-#include "txn/discard.h"
 #include "txn/streaming.h"
-#include "txn/unjournaled.h"
+#include "txn/txn.h"
 
 #define MANY 100 /* more than may stay open for want of a sync */
 
@@ -272,7 +271,7 @@ static void unfinished_business_keeps_files_open(void **state)
 	db->pending = NULL;
 	wrep_db_settled(db);
 	assert_true(is_open(WREP_DB));
-	wrep_db_drop_overlay(db);
+	wrep_txn_drop(db, WREP_TXN_IDLE);
 	assert_false(is_open(WREP_DB));
 
 	assert_int_equal(wrep_db_pin(db, true), 0);

@@ -35,7 +35,7 @@ static void lay_out(void)
 static int write_piece(struct wrep_file *wal, size_t from, size_t to, struct op *o)
 {
 	*o = (struct op){.op = {.done = op_done}, .result = 1};
-	return wrep_file_write(wal, bytes + from, to - from, from, &o->op);
+	return write_file(wal, bytes + from, to - from, from, &o->op);
 }
 
 static uint32_t frames_in_the_file(struct wrep_db *db)
@@ -74,7 +74,7 @@ static void zeros_ahead_complete_no_refused_transaction(void **state)
 	end(take(), RLOG_REFUSED);
 	assert_int_equal(wait_op(&o), -EIO);
 	assert_int_equal(frames_in_the_file(file->db), 0);
-	wrep_file_release(wal, false);
+	wrep_file_release(wal, NULL, false);
 	wrep_file_unref(wal);
 	close_database(file);
 }

@@ -21,7 +21,7 @@ static int write_page(uint32_t pgno, uint8_t content, struct op *o)
 	fill_page(page, pgno, content);
 	do { /* as SQLite does */
 		*o = (struct op){.op = {.done = op_done, .tid = SQLITE}, .result = 1};
-		rc = wrep_file_write(file, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &o->op);
+		rc = write_file(file, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &o->op);
 		if (rc == WREP_PENDING)
 			rc = wait_op(o);
 	} while (rc == -EINTR);
@@ -63,7 +63,7 @@ static void commit(void)
 {
 	struct op o = {.op = {.done = op_done, .tid = SQLITE}, .result = 1};
 
-	assert_int_equal(wrep_file_sync(file, &o.op), WREP_PENDING);
+	assert_int_equal(sync_file(file, &o.op), WREP_PENDING);
 	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
 	assert_int_equal(wait_op(&o), 0);
 	locker = 0;
@@ -94,6 +94,7 @@ static void commit_the_next(void)
 static int refuse(size_t len, struct op *o)
 {
 	*o = (struct op){.op = {.done = op_done, .tid = SQLITE}, .result = 1};
+	o->op.handle = handle_of(file);
 	return wrep_file_refuse_bytes(file, len, -ENOMEM, &o->op);
 }
 
@@ -139,7 +140,7 @@ static void rollback_of_a_refused_commit_costs_nobody_the_file(void **state)
 	for (uint32_t pgno = 5; pgno; pgno--)
 		assert_int_equal(write_page(pgno, 1, &o), 0);
 	o = (struct op){.op = {.done = op_done, .tid = SQLITE}, .result = 1};
-	assert_int_equal(wrep_file_sync(file, &o.op), 0);
+	assert_int_equal(sync_file(file, &o.op), 0);
 	assert_int_equal(waiting(), 0);
 	expect_shown(1);
 	commit_the_next();
@@ -178,7 +179,8 @@ static void refused_page_of_who_keeps_its_lock_costs_all_the_file(void **state)
 /* Another process, which has no lock and has written nothing. */
 static void refused_write_of_another_process_takes_nothing_along(void **state)
 {
-	struct op o = {.op = {.done = op_done, .tid = SQLITE + 1}, .result = 1};
+	struct wrep_handle other = {.flags = O_RDWR};
+	struct op o = {.op = {.done = op_done, .handle = &other, .tid = SQLITE + 1}, .result = 1};
 
 	(void)state;
 	begin(1);

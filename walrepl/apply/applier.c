@@ -33,7 +33,7 @@
 #include "db/db.h"
 #include "db/pin.h"
 #include "db/table.h"
-#include "txn/take_back.h"
+#include "txn/abort.h"
 
 #define RETRY_MS 2	  /* between attempts to close a fence that is busy */
 #define FULL_LOG_MS 60000 /* between two lines that tell of a full disk */
@@ -170,8 +170,7 @@ void wrep_applier_end_rest(struct wrep *w)
 
 void wrep_applier_stop(struct wrep *w)
 {
-	struct wrep_db **all;
-	size_t count;
+	struct wrep_db *db;
 
 	if (!w->applier_running)
 		return;
@@ -184,12 +183,8 @@ void wrep_applier_stop(struct wrep *w)
 	/* The connections were the applier's; it is gone. */
 	wrep_reserved_end(w);
 	wrep_fences_trim(w, 0);
-	if (wrep_db_all(w, &all, &count) < 0)
-		return;
-	for (size_t i = 0; i < count; i++) {
-		wrep_db_detach(all[i]);
-		wrep_take_back(all[i]);
-		wrep_db_unref(all[i]);
+	WREP_EACH_DB(db, w) {
+		wrep_db_detach(db);
+		wrep_db_revoke_writer(db);
 	}
-	free(all);
 }

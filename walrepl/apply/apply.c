@@ -40,7 +40,7 @@
 #include "sqlite/conn.h"
 #include "sqlite/file_format.h"
 #include "sqlite/first_bytes.h"
-#include "txn/discard.h"
+#include "txn/abort.h"
 #include "txn/plain.h"
 #include "txn/sender.h"
 
@@ -276,11 +276,11 @@ static int make_plain_ready(struct wrep_db *db)
 	bool sqlite;
 
 	wrep_db_detach(db);
-	wrep_plain_take_back(db);
+	wrep_txn_abort_plain(db);
 	pthread_mutex_lock(&db->lock);
 	sqlite = db->overlay || (db->opens && shows_database(db));
 	pthread_mutex_unlock(&db->lock);
-	return !sqlite || wrep_db_revoke(db, true) ? WREP_APPLY_TO_FILE : -EBUSY;
+	return !sqlite || wrep_db_revoke(db) ? WREP_APPLY_TO_FILE : -EBUSY;
 }
 
 /* Will an SQLite that has the database open notice the transaction? Under a rollback journal its cache goes by the
@@ -331,8 +331,7 @@ int wrep_apply_make_ready(struct wrep_db *db, const struct wrep_gathered *g)
 	if (g->mode == WREP_COMMIT_PLAIN)
 		return make_plain_ready(db);
 	if (open && (g->mode == WREP_COMMIT_REPLACE || !noticed)) {
-		wrep_db_detach(db);
-		if (!wrep_db_revoke(db, false))
+		if (!wrep_db_revoke(db))
 			return -EBUSY;
 		if (!noticed)
 			log_unnoticed(db);

@@ -6,7 +6,7 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/table.h"
-#include "txn/discard.h"
+#include "txn/abort.h"
 
 static void evict_from(struct wrep_db *db)
 {
@@ -17,23 +17,16 @@ static void evict_from(struct wrep_db *db)
 	pthread_mutex_unlock(&db->lock);
 	if (!can)
 		return;
-	wrep_db_detach(db);
-	wrep_db_revoke(db, false);
+	wrep_db_revoke(db);
 }
 
 static void run_evict(struct wrep *w, struct wrep_work *work)
 {
-	struct wrep_db **all;
-	size_t count;
+	struct wrep_db *db;
 
 	(void)work;
-	if (wrep_db_all(w, &all, &count) < 0)
-		return;
-	for (size_t i = 0; i < count; i++) {
-		evict_from(all[i]);
-		wrep_db_unref(all[i]);
-	}
-	free(all);
+	WREP_EACH_DB(db, w)
+		evict_from(db);
 }
 
 static const struct wrep_work_ops evict_ops = {

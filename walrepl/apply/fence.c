@@ -36,11 +36,11 @@
 #include "snapshot/wal_hold.h"
 #include "sqlite/conn.h"
 #include "sqlite/journal_format.h"
-#include "txn/discard.h"
+#include "txn/abort.h"
 #include "txn/plain.h"
 #include "txn/sender.h"
 #include "txn/super_journal.h"
-#include "txn/take_back.h"
+#include "txn/txn.h"
 
 /* The applier keeps the connection to a database that nobody has open, in case somebody opens it again. */
 struct wrep_idle_conn {
@@ -66,7 +66,7 @@ static void discard_overlay(struct wrep_db *db)
 	pthread_mutex_lock(&db->lock);
 	changed = db->overlay && !db->pending && (db->fenced || !db->opens);
 	if (changed)
-		wrep_db_drop_overlay(db);
+		wrep_txn_drop(db, WREP_TXN_IDLE);
 	wrep_txn_unlock(db);
 	/* The journal goes last: without it a reader takes what the kernel has for committed. */
 	if (changed)
@@ -118,10 +118,13 @@ static int close_fence(struct wrep_db *db)
 	bool wal_mode, alone = false, direct;
 	int rc = 0;
 
-	wrep_shut_out(db);
 	pthread_mutex_lock(&db->lock);
 	wal_mode = db->local_wal_mode;
+	/* The fence would stop neither a copier, nor a writer that is leaving WAL mode. */
+	direct = db->txn.kind == WREP_TXN_COPY || (wal_mode && wrep_txn_lacks_journal(db));
 	pthread_mutex_unlock(&db->lock);
+	if (direct)
+		wrep_db_revoke_writer(db);
 	rc = wrep_db_attach(db);
 	/* What a dead writer left must be gone before the fence's RESERVED lock is there: beside that, a
 	 * reader takes the journal for a living writer's, and what lies in the overlay for committed. */
@@ -129,11 +132,10 @@ static int close_fence(struct wrep_db *db)
 		rc = wrep_conn_keep_out(db->conn);
 		alone = !rc;
 		pthread_mutex_lock(&db->lock);
-		direct = alone && db->unjournaled.writer && !db->pending;
+		direct = alone && wrep_txn_lacks_journal(db) && !db->pending;
 		pthread_mutex_unlock(&db->lock);
 		if (direct) { /* written without fsync, and others may have read it since */
-			wrep_db_detach(db);
-			wrep_db_revoke(db, true);
+			wrep_db_revoke(db);
 			return -EBUSY;
 		}
 	}
@@ -370,7 +372,7 @@ bool wrep_fence_waits(struct wrep_db *db)
 	bool writes;
 
 	pthread_mutex_lock(&db->lock);
-	writes = db->pending || db->overlay || db->unjournaled.writer;
+	writes = db->pending || db->txn.kind;
 	pthread_mutex_unlock(&db->lock);
 	return writes && wrep_writers_may_go_on(db->w) && !wrep_writers_may_begin(db->w);
 }
@@ -381,7 +383,7 @@ static bool is_awaited(struct wrep_db *db)
 	bool commits;
 
 	pthread_mutex_lock(&db->lock);
-	commits = db->pending && db->local_wal_mode && !db->overlay && !db->unjournaled.writer;
+	commits = db->pending && db->local_wal_mode && !db->txn.kind;
 	pthread_mutex_unlock(&db->lock);
 	return commits && db->w->fences_await_until_ns;
 }

@@ -23,10 +23,10 @@
 #include "pages/overlay.h"
 #include "record/entry.h"
 #include "txn/commit.h"
-#include "txn/discard.h"
 #include "txn/multi_commit.h"
 #include "txn/proposal.h"
 #include "txn/side_files.h"
+#include "txn/txn.h"
 #include "txn/unjournaled.h"
 
 /* May be tried again when it failed. db->lock held. */
@@ -59,7 +59,7 @@ static void install_end(struct wrep_db *db, const struct wrep_commit *c, int rc)
 		if (rc == -ENOSPC)
 			wrep_capture_refused(db->capture);
 	} else if (!rc || db->life == WREP_RETIRED) {
-		wrep_db_drop_overlay(db);
+		wrep_txn_drop(db, WREP_TXN_IDLE);
 	}
 	wrep_commit_detach(db);
 }
@@ -134,7 +134,7 @@ static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct 
 	}
 	db->touched = db->unsynced = true;
 	if (!rc && c->mode == WREP_COMMIT_REPLACE)
-		wrep_unjournaled_copied(db, c->index, c->strays);
+		wrep_copy_committed(db, c->index, c->strays);
 	wrep_db_settled(db);
 	pthread_mutex_unlock(&db->lock);
 	if (rc < 0 && rc != -ENOSPC) /* the next start does it again, from the log */

@@ -70,7 +70,7 @@ bool wrep_last_close_is_due(struct wrep_db *db)
 	if (!is_idle(db) || wrep_db_is_plain(db))
 		return false;
 	if (db->overlay)
-		return !db->unjournaled.writer && !is_of_several(db);
+		return db->txn.kind == WREP_TXN_JOURNALED && !is_of_several(db);
 	return look(db, WREP_WAL).st_size > 0;
 }
 

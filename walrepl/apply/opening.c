@@ -24,9 +24,10 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "guarded.h"
-#include "txn/discard.h"
+#include "txn/lost.h"
 #include "txn/plain.h"
-#include "txn/unjournaled.h"
+#include "txn/txn.h"
+#include "txn/writer.h"
 
 /* An application opens the database, or the ordinary file. db->lock held. */
 static int admit(struct wrep_file *f, int flags, struct wrep_op *op) UNCHECKED;
@@ -39,8 +40,8 @@ static int admit(struct wrep_file *f, int flags, struct wrep_op *op)
 	if (rc)
 		return rc;
 	if (wrep_plain_takes_open(f->db, flags))
-		return wrep_plain_admit_open(f, flags, op->tid);
-	rc = wrep_unjournaled_admit_open(f, flags, op);
+		return wrep_plain_admit_open(f->db, flags, op);
+	rc = wrep_writer_admit_open(f->db, flags, op);
 	return rc ? rc : wrep_strays_admit(f->db, flags);
 }
 
@@ -50,8 +51,11 @@ int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_
 
 	if (rc)
 		return rc;
-	if (!internal)
-		wrep_db_end_lost(f->db, op->tid);
+	if (f->kind == WREP_JOURNAL && !internal && (flags & O_ACCMODE) != O_RDONLY) {
+		if (op->tid) /* an unseen thread is refused when it creates or removes the file */
+			wrep_lost_bars_open(f->db->w, f->name, op->tid);
+		wrep_txn_note_journal(f->db, op->tid, false);
+	}
 	if (f->fd < 0) /* it has lost its name, and the last who had it open is gone */
 		rc = -ESTALE;
 	else if (f->kind == WREP_DB && !internal)
@@ -331,7 +335,8 @@ static void open_database(struct wrep *w, struct wrep_waiter *o, bool may_checkp
 		rc = -ESTALE;
 	} else if (rc == -EUCLEAN && w->up->suspected(db)) {
 		rc = -EIO; /* until it is repaired */
-	} else if (!wrep_out_of_descriptors(w, rc, db->name) && rc != -ESTALE && !damaged) {
+	} else if (!wrep_out_of_descriptors(w, rc, db->name) && rc != -ESTALE && !damaged &&
+		   rc != -EROFS && rc != -EBUSY) { /* (those are reported where they arise) */
 		wrep_logf(w, 'E', "cannot attach to a database name=%s error=%s", db->name,
 			  strerror(-rc));
 	}

@@ -86,21 +86,16 @@ enum commits { COMMITS_NONE, COMMITS_IN_WAL, COMMITS_FOR_APPLIER };
 static enum commits find_commits(struct wrep *w)
 {
 	enum commits found = COMMITS_NONE;
-	struct wrep_db **all;
-	size_t count;
+	struct wrep_db *db;
 
-	if (wrep_db_all(w, &all, &count) < 0)
-		return found;
-	for (size_t i = 0; i < count; i++) {
-		pthread_mutex_lock(&all[i]->lock);
-		if (all[i]->pending && !all[i]->local_wal_mode)
+	WREP_EACH_DB(db, w) {
+		pthread_mutex_lock(&db->lock);
+		if (db->pending && !db->local_wal_mode)
 			found = COMMITS_FOR_APPLIER;
-		else if (all[i]->pending && !found)
+		else if (db->pending && !found)
 			found = COMMITS_IN_WAL;
-		pthread_mutex_unlock(&all[i]->lock);
-		wrep_db_unref(all[i]);
+		pthread_mutex_unlock(&db->lock);
 	}
-	free(all);
 	return found;
 }
 

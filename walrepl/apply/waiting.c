@@ -22,7 +22,7 @@
 #include "db/files.h"
 #include "sqlite/conn.h"
 #include "sqlite/wal_index.h"
-#include "txn/discard.h"
+#include "txn/abort.h"
 
 #define RETRY_MS 2	     /* between attempts at a busy lock, at first */
 #define RETRY_MAX_MS 50	     /* and later */
@@ -129,8 +129,7 @@ static void take_away(struct wrep_db *db, uint64_t waited_ms)
 	if (undecided)
 		return;
 	find_holder(db, process);
-	wrep_db_detach(db);
-	if (wrep_db_revoke(db, false))
+	if (wrep_db_revoke(db))
 		wrep_logf(
 			w, 'W',
 			"an application kept replication waiting, and loses the database: it gets I/O "

@@ -12,7 +12,7 @@
 
 struct wrep_db;
 struct wrep_dir;
-struct wrep_departure;
+struct wrep_postponed;
 struct wrep_stray;
 struct wrep_locals;
 struct wrep_queue;
@@ -20,14 +20,13 @@ struct wrep_idle_conn;
 struct wrep_waiter;
 struct wrep_snapshotter;
 struct wrep_current_manifest;
-struct wrep_wal_requests;
 struct wrep_scrub;
 struct wrep_exclusive;
 struct wrep_quiesce;
 struct wrep_replicated;
 struct wrep_page_server;
 struct wrep_promotion;
-struct wrep_unseen;
+struct wrep_lost;
 
 /* What lower floors ask of upper ones: the only calls that go up. replica.c hands them down at open. */
 struct wrep_up {
@@ -106,7 +105,6 @@ struct wrep {
 	bool has_xattrs; /* something has, or had since the start, extended attributes */
 	struct wrep_dir *retired_dirs;	   /* while a fetch goes on */
 	unsigned top_dirs;		   /* directories at the top */
-	struct wrep_departure *departures; /* that wait until a database is closed */
 	/* Copied side files of no database: stray.c. */
 	pthread_mutex_t stray_lock; /* a leaf; the next two */
 	struct wrep_stray *strays;
@@ -130,15 +128,15 @@ struct wrep {
 	/* Databases with parts of an incomplete transaction out. */
 	_Atomic unsigned streaming_count;
 	_Atomic bool unmounted;	    /* see wrep_unmounted() */
-	_Atomic bool taking_back;   /* a work of that kind is queued */
 	_Atomic bool plain_written; /* an ordinary file was, and may not be committed */
-	pthread_mutex_t unseen_lock; /* a leaf; the next */
-	struct wrep_unseen *unseen;  /* unseen.c */
+	pthread_mutex_t lost_lock;  /* a leaf; the next */
+	struct wrep_lost *lost;	    /* lost.c */
+	struct wrep_postponed *postponed; /* `lock`; oldest first */
+	_Atomic unsigned wal_waiters;	  /* of those, how many wait for a -wal */
 
 	/* ---- changed by snapshot/ ---- */
 	struct wrep_snapshotter *snapshotter;
 	struct wrep_current_manifest *manifest;
-	struct wrep_wal_requests *wal_requests; /* wal_hold.c */
 	_Atomic uint64_t delivered_bytes;	/* of all entries, since the start */
 	/* `lock`; a peer's files were as of entries up to here: no proof before */
 	uint64_t verify_from;

@@ -45,7 +45,7 @@ struct wrep_file {
 	const char *_Atomic name;
 	_Atomic(void *) host_data;
 	/* Guarded by the database's lock: another incarnation has taken its place, maybe under another name, and
-	 * who has this one open gets ESTALE. `lost`: what was written through it was thrown away. */
+	 * who has this one open gets ESTALE. `lost`: a -journal whose pages were thrown away. */
 	bool revoked, lost;
 	bool is_new; /* the same lock: an application here has made it, so its time is this node's alone */
 	bool passing; /* it stands in for a database's: db/seen.h */
@@ -73,60 +73,54 @@ static inline struct wrep_file *wrep_file_now(struct wrep_file *f)
 	return became ? became : f;
 }
 
-/* Who writes into a database file without a journal. */
-enum wrep_writer {
-	WREP_WRITER_NONE,   /* nobody: what the overlay holds, if there is one, a journal covers */
-	WREP_WRITER_LOCKED, /* SQLite, under its EXCLUSIVE lock */
-	/* a program that takes none of SQLite's locks: nobody else may have the file open */
-	WREP_WRITER_ALONE,
-	WREP_WRITER_PLAIN, /* any programs: it is an ordinary file, or about to be one (txn/plain.h) */
+enum wrep_txn_kind {
+	WREP_TXN_NONE,
+	WREP_TXN_JOURNALED,   /* SQLite under a hot journal, whose end commits */
+	WREP_TXN_UNJOURNALED, /* SQLite with journal_mode MEMORY or OFF */
+	WREP_TXN_COPY,	      /* another program, while nobody else has the database open */
+	WREP_TXN_PLAIN, /* any programs: it is an ordinary file, or about to be one (txn/plain.h) */
 };
 
-/* Writes into the database file that no journal covers; txn/unjournaled.c. */
-struct wrep_unjournaled {
-	enum wrep_writer writer;
-	bool ending;  /* the applier is about to take them back: opens go through its queue */
-	bool written; /* since the file was opened with O_TRUNC, which began it */
-	bool broken;  /* a write of it failed: it will not be committed */
-	bool refused; /* its commit was: no sync or close tries again before it is taken back */
-	bool strays;  /* ALONE: what was copied beside it is in it */
-	bool failed;  /* the last one, whose writer still has its lock */
-	bool undoes;  /* the one before was such: this may be its rollback */
-	uint64_t undone_ms;	/* LOCKED: when a write of it failed, and its pages went */
-	pid_t process;		/* the writer; until `written`, who opened the file */
-	pid_t tid;		/* ALONE: the thread that wrote last */
-	uint64_t sequence;	/* which of the database's sessions this is */
-	struct wrep_attr times; /* set meanwhile, to be set again behind the commit */
+/* txn/txn.h shows the allowed changes. */
+enum wrep_txn_state {
+	WREP_TXN_IDLE,
+	WREP_TXN_WRITING,
+	WREP_TXN_COMMITTING, /* it is db->pending */
+	WREP_TXN_UNDONE, /* a write failed and the pages are gone, but SQLite still holds its lock */
+	WREP_TXN_ABORTING, /* it will never commit; the applier is to discard it */
 };
 
-/* A set of processes: txn/losses.c. */
-#define WREP_PROCESSES_MAX 16
-struct wrep_processes {
-	pid_t pids[WREP_PROCESSES_MAX];
-	unsigned count;
-	bool all; /* there were too many */
-};
-
-/* An ordinary file is written: txn/plain.c. */
-struct wrep_plain {
-	uint64_t since_ms;     /* the session's beginning */
-	struct timespec mtime; /* its last write */
-	pid_t tid;	       /* the thread that wrote last */
-	bool several;	       /* others have written, too */
+/* What is written into the database file and not committed. Its pages are db->overlay. All zero while IDLE. */
+struct wrep_txn {
+	enum wrep_txn_kind kind;
+	enum wrep_txn_state state;
+	/* The first is the owner. Only a PLAIN transaction has others. */
+	LIST_HEAD(, wrep_handle) writers;
+	pid_t tid;	     /* of the last write; 0: of another pid namespace */
+	pid_t process;	     /* of that thread, unless it is JOURNALED */
+	enum wrep_hold lock; /* UNJOURNALED: what that process held at the first write */
+	uint64_t since_ms;   /* when it began; UNDONE: when its owner last made progress */
+	bool differs;	     /* a write differed from what the file holds */
+	bool failed;  /* it cannot commit; UNDONE: an earlier transaction may be lost with it */
+	bool revokes; /* aborting it revokes all handles */
+	bool several; /* more than one thread has written */
+	bool written; /* COPY: it has done more than open the file with O_TRUNC */
+	bool strays;  /* COPY: its copied side files are in it */
 	struct wrep_attr
-		attr; /* that thread has set meanwhile: it goes with the content, in an entry of its own ... */
-	bool attr_is_due; /* ... which has not been submitted yet */
-	/* Something was taken back, and a writer is yet to be told: the next fsync or close is. */
-	bool lost;
-	struct wrep_processes writers; /* of the session */
-	struct wrep_processes untold;  /* of sessions that were taken back */
+		times; /* COPY, PLAIN: set meanwhile, and to be set again after the commit */
+	struct timespec mtime; /* PLAIN: of the last write */
 };
 
-/* How a commit that changes nothing is told from a rollback: txn/intent.c. */
-struct wrep_intent {
-	bool differed; /* something in the overlay was other than what the file holds */
-	bool journaled; /* nothing was since the header of the -journal was written, by this thread */
-	pid_t tid;
+/* The last use of the -journal. */
+struct wrep_journal_use {
+	pid_t tid; /* opened it for writing, or wrote its header */
+	bool announces; /* it wrote the header, and no page that differs since: see is_commit() in txn/commit.c */
+};
+
+/* Attributes that go with the content of an ordinary file: txn/kept_attr.h. */
+struct wrep_kept_attr {
+	struct wrep_attr attr;
+	bool is_due; /* their entry has not been submitted yet */
 };
 
 /* It goes one way: LIVE ─→ REMOVED ─→ RETIRED, or at once to the last. */
@@ -143,13 +137,6 @@ enum wrep_wal_hold {
 	WREP_WAL_FREE,
 	WREP_WAL_HELD,	    /* the manifest in force counts on frames of it */
 	WREP_WAL_RESETTING, /* the applier may be starting it over, or removing it */
-};
-
-/* A transaction that has lost its pages of a database, and may yet try to commit by removing a name. */
-struct wrep_lost_txn {
-	struct wrep_lost_txn *next;
-	pid_t tid;    /* wrote its last page: SQLite commits in the same call. 0: not known */
-	char super[]; /* the super-journal that its -journal named, or "" */
 };
 
 /* Its fields stand in parts. A line above each part names the folders whose files alone change it, which
@@ -208,13 +195,12 @@ struct wrep_db {
 
 	/* ---- changed by txn/ ---- */
 	/* What is written and not committed. */
-	struct wrep_overlay *overlay;	 /* of the database file; or NULL */
-	pid_t overlay_tid;		 /* the last thread of an SQLite that wrote there */
-	struct wrep_lost_txn *lost_txns; /* see wrep_db_lose_overlay() */
-	struct wrep_intent intent;
-	struct wrep_unjournaled unjournaled;
-	struct wrep_plain plain;
-	pid_t locker_tid; /* a thread of a process that takes SQLite's locks before it writes, or 0 */
+	struct wrep_txn txn;
+	struct wrep_overlay *overlay; /* the pages of `txn`; or NULL */
+	struct wrep_journal_use journal;
+	struct wrep_kept_attr kept;
+	unsigned aborts; /* that the applier has not finished: opens go through its queue */
+	bool unreported_loss; /* writes were lost whose handles are gone: the next fsync or close fails */
 	struct wrep_watched *watched; /* exclusive.c: for the end of the session, or NULL */
 	bool syncs;		      /* the last session ended by fsync */
 	struct {
@@ -263,7 +249,7 @@ struct wrep_db {
 /* Is it an ordinary file, or about to be one? db->lock held. */
 static inline bool wrep_db_is_plain(const struct wrep_db *db)
 {
-	return db->state.plain || db->unjournaled.writer == WREP_WRITER_PLAIN || db->link;
+	return db->state.plain || db->txn.kind == WREP_TXN_PLAIN || db->link;
 }
 
 /* Does who has it open keep it when it is renamed? An ordinary file, or what may become one. db->lock held. */

@@ -38,10 +38,6 @@ void wrep_db_unref(struct wrep_db *db)
 	if (db->capture)
 		wrep_capture_close(db->capture);
 	db->up->db_freed(db); /* `w` may be gone */
-	for (struct wrep_lost_txn *txn = db->lost_txns, *next; txn; txn = next) {
-		next = txn->next;
-		free(txn);
-	}
 	wrep_copiers_free(db);
 	while (db->unapplied)
 		wrep_spool_applied(db, db->unapplied);
@@ -101,6 +97,18 @@ static size_t collect(struct wrep *w, struct wrep_db **all)
 		n++;
 	}
 	return n;
+}
+
+struct wrep_db *wrep_db_walk_next(struct wrep_db_walk *walk, struct wrep *w)
+{
+	if (!walk->next && wrep_db_all(w, &walk->all, &walk->count) < 0)
+		*walk = (struct wrep_db_walk){0};
+	if (walk->next)
+		wrep_db_unref(walk->all[walk->next - 1]);
+	if (walk->next < walk->count)
+		return walk->all[walk->next++];
+	free(walk->all);
+	return NULL;
 }
 
 int wrep_db_all(struct wrep *w, struct wrep_db ***out, size_t *count)

@@ -22,6 +22,14 @@ int wrep_db_set_name(struct wrep_db *db, const char *name);
 /* Snapshot of all databases, also of removed ones whose name is still there: references in a malloc'd
  * array. */
 int wrep_db_all(struct wrep *w, struct wrep_db ***out, size_t *count);
+/* Runs the body with `db` set to each of those, or to none when memory is short. It must not leave the loop early. */
+#define WREP_EACH_DB(db, w) \
+	for (struct wrep_db_walk walk_ = {0}; ((db) = wrep_db_walk_next(&walk_, w));)
+struct wrep_db_walk {
+	struct wrep_db **all;
+	size_t count, next;
+};
+struct wrep_db *wrep_db_walk_next(struct wrep_db_walk *walk, struct wrep *w);
 /* Its life is over, in this way; it may have been before. db->lock held. */
 void wrep_db_end(struct wrep_db *db, enum wrep_life life);
 bool wrep_db_is_removed(struct wrep_db *db); /* or retired. Takes the lock */

@@ -42,6 +42,11 @@ pid_t wrep_users_process_of(struct wrep_db *db, pid_t tid)
 	return tid ? db->w->config.host.process_of(db->w->config.host_ctx, tid) : 0;
 }
 
+enum wrep_hold wrep_hold_of(struct wrep *w, pid_t tid, struct wrep_file *file)
+{
+	return tid ? w->config.host.hold_of(w->config.host_ctx, tid, file) : WREP_HOLD_UNKNOWN;
+}
+
 void wrep_users_know(struct wrep_db *db, pid_t tid)
 {
 	db->user_tid = tid;
@@ -58,7 +63,7 @@ bool wrep_users_is_stranger(struct wrep_db *db, pid_t tid)
 		return true;
 	/* The first is for processes with many threads, which have many descriptors, too. */
 	if ((!db->user_tid || host->process_of(ctx, tid) != host->process_of(ctx, db->user_tid)) &&
-	    !host->may_have_open(ctx, tid, db->files[WREP_DB]))
+	    wrep_hold_of(db->w, tid, db->files[WREP_DB]) == WREP_HOLD_NONE)
 		return true;
 	db->user_tid = tid;
 	return false;

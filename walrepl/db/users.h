@@ -15,6 +15,12 @@ void wrep_users_lose(struct wrep_db *db);
 
 /* The process of that thread; 0 of 0, a thread of another pid namespace. */
 pid_t wrep_users_process_of(struct wrep_db *db, pid_t tid);
+/* What the process of that thread has of the file. Needs no lock. */
+enum wrep_hold wrep_hold_of(struct wrep *w, pid_t tid, struct wrep_file *file);
+static inline bool wrep_hold_is_exclusive(enum wrep_hold hold)
+{
+	return hold >= WREP_HOLD_KEPT;
+}
 /* That thread's process has it open. */
 void wrep_users_know(struct wrep_db *db, pid_t tid);
 /* Is it certain that the process of that thread has not the database open? SQLite opens a database before it goes by its

@@ -21,13 +21,13 @@
 /* There is content that is not committed yet. db->lock held. */
 static void as_written(const struct wrep_db *db, struct stat *st)
 {
-	const struct wrep_attr set = db->unjournaled.times;
+	const struct wrep_attr set = db->txn.times;
 
 	st->st_size = (off_t)wrep_overlay_size(db->overlay);
-	if (db->unjournaled.writer != WREP_WRITER_PLAIN)
+	if (db->txn.kind != WREP_TXN_PLAIN)
 		return;
-	st->st_mtim = set.valid && set.mtime.tv_nsec != UTIME_OMIT ? set.mtime : db->plain.mtime;
-	st->st_ctim = db->plain.mtime;
+	st->st_mtim = set.valid && set.mtime.tv_nsec != UTIME_OMIT ? set.mtime : db->txn.mtime;
+	st->st_ctim = db->txn.mtime;
 	st->st_blocks = (st->st_size + 511) / 512; /* at most */
 	wrep_kept_attr_show(db, st);
 }
@@ -173,8 +173,7 @@ static void drop_needless(struct wrep_file *f, struct wrep_attr *attr)
 		attr->valid &= ~WREP_ATTR_UID;
 	if (attr->gid == st.st_gid)
 		attr->valid &= ~WREP_ATTR_GID;
-	if (attr->atime.tv_nsec == UTIME_OMIT && !db->pending &&
-	    db->unjournaled.writer == WREP_WRITER_PLAIN)
+	if (attr->atime.tv_nsec == UTIME_OMIT && !db->pending && db->txn.kind == WREP_TXN_PLAIN)
 		attr->valid &= ~WREP_ATTR_TIMES;
 }
 

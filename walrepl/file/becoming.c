@@ -83,14 +83,6 @@ struct becoming {
 	char name[WREP_PATH_MAX + 1]; /* that the entry has */
 };
 
-static void becoming_free(struct becoming *b)
-{
-	if (b->r)
-		wrep_file_unref(b->r->file);
-	free(b->r);
-	free(b);
-}
-
 /* A directory that it is in was renamed ahead of the entry. */
 static bool has_moved(const struct becoming *b)
 {
@@ -106,9 +98,9 @@ static void became(struct wrep_op *op, int result)
 	struct wrep_op *asked = r->op;
 
 	if (result == -ENOENT && has_moved(b))
-		result = wrep_become(r->file, r, r->bytes, asked);
+		result = wrep_become(r);
 	else if (!result) { /* an open, which nobody asked for */
-		wrep_file_release(op->file, false);
+		wrep_file_release(op->file, NULL, false);
 		wrep_file_unref(op->file);
 		result = wrep_file_now(r->file) == r->file ? -ESTALE : r->again(r);
 	}
@@ -116,7 +108,8 @@ static void became(struct wrep_op *op, int result)
 		wrep_local_refused(r->file);
 	if (result != WREP_PENDING)
 		asked->done(asked, result);
-	becoming_free(b);
+	wrep_postponed_free(r);
+	free(b);
 }
 
 /* (The mount tells of a -journal that could not be made.) */
@@ -130,26 +123,22 @@ static int refuse_copy(struct wrep_file *f, const char *name, int rc)
 	return rc;
 }
 
-int wrep_become(struct wrep_file *f, const struct wrep_postponed *like, const void *bytes,
-		struct wrep_op *op)
+int wrep_become(const struct wrep_postponed *like)
 {
 	struct becoming *b = calloc(1, sizeof *b);
+	struct wrep_file *f = like->file;
+	const struct wrep_op *op = like->op;
 	bool copies = wrep_stray_copies(like->flags);
 	struct wrep_new_file as;
 	struct stat st;
 	int rc = 0;
 
 	if (b)
-		b->r = malloc(sizeof *b->r + like->len);
+		b->r = wrep_postponed_copy(like);
 	if (!b || !b->r) {
 		free(b);
 		return -ENOMEM;
 	}
-	*b->r = *like;
-	b->r->file = wrep_file_ref(f);
-	b->r->op = op;
-	if (like->len)
-		memcpy(b->r->bytes, bytes, like->len);
 	b->op = (struct wrep_op){.done = became, .tid = op->tid, .in_vain = op->in_vain};
 	rc = wrep_local_name(f, b->name) ? wrep_local_stat(f, &st) : -ESTALE;
 	if (!rc) {
@@ -158,7 +147,9 @@ int wrep_become(struct wrep_file *f, const struct wrep_postponed *like, const vo
 		if (copies)
 			rc = refuse_copy(f, b->name, rc);
 	}
-	if (rc != WREP_PENDING)
-		becoming_free(b);
+	if (rc != WREP_PENDING) {
+		wrep_postponed_free(b->r);
+		free(b);
+	}
 	return rc;
 }

@@ -9,7 +9,6 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
-#include "db/departure.h"
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/local.h"
@@ -18,17 +17,18 @@
 #include "db/stray.h"
 #include "db/table.h"
 #include "db/undecided.h"
+#include "db/users.h"
 #include "file/becoming.h"
 #include "file/file.h"
 #include "file/open.h"
-#include "file/postponed.h"
 #include "file/stray.h"
 #include "file/undecided.h"
 #include "record/entry.h"
 #include "sqlite/names.h"
+#include "txn/lost.h"
+#include "txn/postponed.h"
 #include "txn/proposal.h"
 #include "txn/super_journal.h"
-#include "txn/unseen.h"
 
 /* A side file springs into being: local to this node. db->lock held. */
 static int create_side_file(struct wrep_db *db, enum wrep_kind kind, const struct wrep_new_file *as,
@@ -67,11 +67,11 @@ static int is_copied(struct wrep_db *db, const char *name, int flags, struct wre
 
 	if (!wrep_stray_copies(flags))
 		return 0;
-	if (!db->opens || !db->files[WREP_DB] || db->unjournaled.writer == WREP_WRITER_ALONE)
+	if (!db->opens || !db->files[WREP_DB] || db->txn.kind == WREP_TXN_COPY)
 		return 1;
-	if (!op->tid || w->config.host.has_open(w->config.host_ctx, op->tid, db->files[WREP_DB]))
+	if (!op->tid || wrep_hold_of(w, op->tid, db->files[WREP_DB]) >= WREP_HOLD_OPEN)
 		return 0; /* some programs' own VFS truncates */
-	if (!wrep_departure_late(op))
+	if (!wrep_postponed_is_late(op))
 		return -EAGAIN;
 	wrep_logf(
 		w, 'W',
@@ -83,7 +83,7 @@ static int is_copied(struct wrep_db *db, const char *name, int flags, struct wre
 
 static int create_again(struct wrep_postponed *r)
 {
-	return wrep_create(r->departure.db->w, (const char *)r->bytes, &r->as, false, r->op);
+	return wrep_create(r->db ? r->db->w : r->file->w, r->bytes, &r->as, false, r->op);
 }
 
 struct creation {
@@ -117,11 +117,13 @@ static int create_in(struct wrep_db *db, const struct creation *c, struct wrep_o
 			     : -EPERM;
 	pthread_mutex_unlock(&db->lock);
 	if (rc == -EAGAIN) {
-		rc = wrep_postpone(db, NULL,
-				   &(struct wrep_postponed){.again = create_again,
+		rc = wrep_postpone(&(struct wrep_postponed){.until = WREP_UNTIL_CLOSED,
+							    .again = create_again,
+							    .op = op,
+							    .db = db,
 							    .as = *c->as,
-							    .len = strlen(c->name) + 1},
-				   c->name, op);
+							    .bytes = c->name,
+							    .len = strlen(c->name) + 1});
 	} else if (copied > 0) {
 		rc = wrep_stray_create(db->w, c->name, c->as, op);
 	} else if (rc) {
@@ -139,11 +141,6 @@ static int create_in(struct wrep_db *db, const struct creation *c, struct wrep_o
 	return rc;
 }
 
-static int create_beside(struct wrep_postponed *r)
-{
-	return wrep_create(r->file->w, (const char *)r->bytes, &r->as, false, r->op);
-}
-
 /* A file of no database. */
 static int create_of_none(struct wrep *w, const char *name, const struct wrep_new_file *as,
 			  struct wrep_op *op)
@@ -154,12 +151,13 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 	int rc;
 
 	if (f) {
-		rc = wrep_become(f,
-				 &(struct wrep_postponed){.again = create_beside,
-							  .as = *as,
+		rc = wrep_become(&(struct wrep_postponed){.again = create_again,
+							  .op = op,
+							  .file = f,
 							  .flags = O_RDWR,
-							  .len = strlen(name) + 1},
-				 name, op);
+							  .as = *as,
+							  .bytes = name,
+							  .len = strlen(name) + 1});
 		wrep_file_unref(f);
 		return rc;
 	}
@@ -172,7 +170,7 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 	if (rc || wrep_file_kind(op->file) != WREP_LOCAL || !wrep_name_of_db(w, name, &kind, NULL))
 		return rc;
 	/* A database of that name has come meanwhile. */
-	wrep_file_release(op->file, false);
+	wrep_file_release(op->file, NULL, false);
 	wrep_op_drop_file(op);
 	wrep_local_yield(w, name, false);
 	return wrep_create(w, name, as, false, op);
@@ -187,7 +185,7 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 
 	if (!wrep_name_kind(w, name, &kind))
 		return wrep_name_refusal(name);
-	if (!internal && wrep_unseen_bars(w, name, op->tid))
+	if (!internal && wrep_lost_bars_open(w, name, op->tid))
 		return -EIO;
 	if (kind == WREP_SUPER)
 		return wrep_super_create(w, name, as, op);

@@ -19,6 +19,7 @@
 #include "record/entry.h"
 #include "sqlite/names.h"
 #include "txn/super_journal.h"
+#include "txn/txn.h"
 #include "txn/unjournaled.h"
 
 struct wrep_db *wrep_file_db(struct wrep *w, const char *name, enum wrep_kind *kind)
@@ -168,5 +169,5 @@ bool wrep_file_is_unlinked(const struct wrep_file *f)
 
 bool wrep_file_is_rollback(const struct wrep_db *db)
 {
-	return !wrep_db_may_write(db) && !db->unjournaled.writer;
+	return !wrep_db_may_write(db) && !wrep_txn_lacks_journal(db);
 }

@@ -11,9 +11,11 @@
 #include "file/stray.h"
 #include "file/undecided.h"
 #include "pages/wal_content.h"
+#include "txn/abort.h"
 #include "txn/kept_attr.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
+#include "txn/super_journal.h"
 #include "txn/unjournaled.h"
 
 /* The kernel writes a cached -shm back before it tells of a close, so even the backing file has what the closing process
@@ -42,7 +44,7 @@ static void flush_shm(struct wrep_file *f, struct wrep_op *op)
 		return;
 	/* Another process that holds the WAL write lock is about to update the wal-index itself. */
 	holder = host->lock_holder(ctx, f, WREP_SHM_WRITE);
-	if (holder && holder != host->process_of(ctx, op->tid)) /* not known: may live */
+	if (holder > 0 && holder != host->process_of(ctx, op->tid))
 		return;
 	if (index_lags(f, &at) && wrep_shm_spoil(f) == 0)
 		wrep_logf(db->w, 'I',
@@ -67,8 +69,8 @@ static int sync_again(struct wrep_postponed *r)
 static int replicate_empty(struct wrep_file *f, int (*again)(struct wrep_postponed *r),
 			   struct wrep_op *op)
 {
-	const struct wrep_postponed then = {.again = again, .flags = O_RDWR};
-	int rc = wrep_become(f, &then, NULL, op);
+	int rc = wrep_become(
+		&(struct wrep_postponed){.again = again, .op = op, .file = f, .flags = O_RDWR});
 
 	if (rc < 0)
 		wrep_local_refused(f);
@@ -81,8 +83,8 @@ static bool is_left_empty(struct wrep_file *f, const struct wrep_op *op, struct 
 {
 	struct wrep_db *db = f->db;
 	struct stat st;
-	bool is = f->is_new && !op->reads && db->w->config.replicates_files &&
-		  db->files[WREP_DB] == f;
+	bool is = f->is_new && wrep_handle_may_write(op->handle) &&
+		  db->w->config.replicates_files && db->files[WREP_DB] == f;
 
 	if (!is)
 		return false;
@@ -106,21 +108,44 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op)
 	db = f->db;
 	if (f->kind == WREP_STRAY)
 		return wrep_stray_flush(f, op);
-	if (f->kind == WREP_LOCAL && !op->reads && wrep_undecided_is_replicated(f))
+	if (f->kind == WREP_LOCAL && wrep_handle_may_write(op->handle) &&
+	    wrep_undecided_is_replicated(f))
 		return replicate_empty(f, close_again, op);
 	if (f->kind != WREP_SHM && f->kind != WREP_DB)
 		return 0;
-	if (f->kind == WREP_DB && !op->reads)
+	if (f->kind == WREP_DB && wrep_handle_may_write(op->handle))
 		wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
 	if (f->kind == WREP_DB) {
 		tells = is_left_empty(f, op, &times);
-		rc = wrep_unjournaled_flush(db, f, op);
+		if (wrep_handle_may_write(op->handle) && wrep_txn_reports_loss(db, f, op, false))
+			rc = -EIO;
+		else if (db->files[WREP_DB] == f || op->handle->writes)
+			rc = wrep_unjournaled_flush(db, op);
 	} else {
 		flush_shm(f, op);
 	}
 	wrep_txn_unlock(db);
 	return tells && !rc ? wrep_propose_attr(db, &times, op) : rc;
+}
+
+static int sync_database(struct wrep_file *f, struct wrep_op *op)
+{
+	struct wrep_db *db = f->db;
+	bool is_shared; /* any handle of the file commits it */
+	int rc = 0;
+
+	wrep_kept_attr_submit(db);
+	pthread_mutex_lock(&db->lock);
+	is_shared = db->txn.kind == WREP_TXN_PLAIN || db->txn.kind == WREP_TXN_COPY;
+	if (wrep_txn_reports_loss(db, f, op, true))
+		rc = -EIO;
+	else if (op->handle->writes && db->txn.kind == WREP_TXN_JOURNALED)
+		rc = wrep_super_sync(db, op);
+	else if (op->handle->writes || (is_shared && db->files[WREP_DB] == f))
+		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, op);
+	wrep_txn_unlock(db);
+	return rc;
 }
 
 int wrep_file_sync(struct wrep_file *f, struct wrep_op *op)
@@ -131,5 +156,5 @@ int wrep_file_sync(struct wrep_file *f, struct wrep_op *op)
 	if (f->kind == WREP_STRAY || f->kind == WREP_LOCAL)
 		return fsync(f->fd) < 0 ? -errno : 0;
 	/* What counts of a side file is in the Raft log. */
-	return f->kind == WREP_DB ? wrep_unjournaled_sync(f, op) : 0;
+	return f->kind == WREP_DB ? sync_database(f, op) : 0;
 }

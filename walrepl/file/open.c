@@ -13,7 +13,6 @@
 #include "base/work.h"
 #include "base/wrep.h"
 #include "db/db.h"
-#include "db/departure.h"
 #include "db/local.h"
 #include "db/pin.h"
 #include "db/seen.h"
@@ -22,16 +21,16 @@
 #include "db/undecided.h"
 #include "db/users.h"
 #include "file/file.h"
-#include "file/postponed.h"
 #include "file/stray.h"
 #include "file/undecided.h"
 #include "pages/capture.h"
 #include "pages/wal_content.h"
+#include "txn/abort.h"
+#include "txn/postponed.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
 #include "txn/streaming.h"
 #include "txn/super_journal.h"
-#include "txn/unjournaled.h"
 
 /* A side file is opened with O_TRUNC. SQLite does not, but some programs' own VFS, and whatever copies files.
  * Nothing that is committed by the existence of its content goes so. db->lock held, the database too. */
@@ -90,7 +89,7 @@ static int admit_to_side_file(struct wrep_db *db, struct wrep_file *f, int flags
 					f->kind == WREP_WAL ? "the -wal" : "the -journal");
 		return -EISDIR; /* after any other error SQLite tries to open it for reading */
 	}
-	if (db->opens && !wrep_departure_late(op))
+	if (db->opens && !wrep_postponed_is_late(op))
 		return -EAGAIN;
 	wrep_logf(
 		db->w, 'W',
@@ -110,7 +109,7 @@ static bool opens_at_once(struct wrep_db *db)
 {
 	bool may_begin = wrep_writers_may_begin(db->w), lags = wrep_db_lags(db);
 
-	if (db->unjournaled.ending || db->last_closing || db->found_unused)
+	if (db->aborts || db->last_closing || db->found_unused)
 		return false;
 	if (wrep_db_is_plain(db)) /* who reads it where another node leads gets what is there */
 		return !may_begin || !lags;
@@ -176,16 +175,17 @@ int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool
 
 int wrep_postpone_open(struct wrep_file *f, int flags, struct wrep_op *op)
 {
-	const struct wrep_postponed like = {.again = open_again,
-					    .end = wrep_op_finish_open,
-					    .flags = flags};
-	bool plain;
+	struct wrep_postponed like = {.again = open_again,
+				      .end = wrep_op_finish_open,
+				      .op = op,
+				      .db = f->db,
+				      .file = f,
+				      .flags = flags};
 
 	pthread_mutex_lock(&f->db->lock);
-	plain = wrep_db_is_plain(f->db);
+	like.until = wrep_db_is_plain(f->db) ? WREP_UNTIL_DECIDED : WREP_UNTIL_CLOSED;
 	pthread_mutex_unlock(&f->db->lock);
-	return plain ? wrep_postpone_for_commit(f, &like, NULL, op)
-		     : wrep_postpone(f->db, f, &like, NULL, op);
+	return wrep_postpone(&like);
 }
 
 static int open_local(struct wrep_file *f, int flags, bool internal)
@@ -229,7 +229,7 @@ static bool release_local(struct wrep_file *f, bool internal)
 	return true;
 }
 
-void wrep_file_release(struct wrep_file *f, bool internal)
+void wrep_file_release(struct wrep_file *f, struct wrep_handle *handle, bool internal)
 {
 	struct wrep_db *db;
 	bool last = false;
@@ -247,21 +247,21 @@ void wrep_file_release(struct wrep_file *f, bool internal)
 		return;
 	}
 	pthread_mutex_lock(&db->lock);
-	if (!internal && f->kind == WREP_DB && !f->revoked) {
-		last = wrep_users_remove(db);
-		if (last)
-			wrep_streaming_stop(db);
-		wrep_unjournaled_released(db);
-		if (last && wrep_last_close_is_due(db))
+	if (!internal && f->kind == WREP_DB) {
+		last = !f->revoked && wrep_users_remove(db);
+		wrep_txn_release(db, handle);
+	}
+	if (last) {
+		wrep_streaming_stop(db);
+		if (wrep_last_close_is_due(db))
 			wrep_last_close_later(db);
-		if (last &&
-		    (db->fenced || (!wrep_db_is_plain(db) && !wrep_writers_may_begin(db->w))))
+		if (db->fenced || (!wrep_db_is_plain(db) && !wrep_writers_may_begin(db->w)))
 			wrep_fence_idle(db);
 	}
 	wrep_db_ref(db);
 	wrep_file_unpin(f);
 	wrep_txn_unlock(db);
 	if (last)
-		wrep_departures_tick(db->w);
+		wrep_postponed_tick(db->w);
 	wrep_db_unref(db);
 }

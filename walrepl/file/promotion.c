@@ -55,6 +55,7 @@ struct wrep_promotion {
 	struct stat st;		  /* of the local file */
 	char *content;		  /* st_size bytes and a NUL; of a symbolic link its target */
 	struct wrep_file *staged; /* a reference, from step 1 on */
+	struct wrep_handle handle; /* of `staged` */
 	int error;		  /* why it failed, while the staging file is removed */
 	unsigned flags;
 	char to[];
@@ -65,7 +66,7 @@ typedef void step_fn(struct wrep_op *op, int result);
 /* The op for the next call, whose result `step` gets. */
 static struct wrep_op *then(struct wrep_promotion *p, step_fn *step)
 {
-	p->op = (struct wrep_op){.done = step, .in_vain = p->asked->in_vain};
+	p->op = (struct wrep_op){.done = step, .handle = &p->handle, .in_vain = p->asked->in_vain};
 	return &p->op;
 }
 
@@ -146,7 +147,7 @@ static void staging_found(struct wrep_op *op, int result)
 	}
 	const struct wrep_entry e = {.type = WREP_ENTRY_UNLINK, .db_id = f->db->id};
 
-	wrep_file_release(f, false);
+	wrep_file_release(f, NULL, false);
 	result = wrep_propose(p->w, f->db, &e, 0, then(p, staging_removed));
 	wrep_file_unref(f);
 	proceed(p, result);
@@ -226,7 +227,7 @@ static void committed(struct wrep_op *op, int result)
 {
 	struct wrep_promotion *p = (struct wrep_promotion *)op;
 
-	wrep_file_release(p->staged, false);
+	wrep_file_release(p->staged, &p->handle, false);
 	if (result)
 		fail(p, staging_error(p, result));
 	else
@@ -313,7 +314,7 @@ static int read_content(struct wrep_promotion *p)
 	if (rc)
 		return rc;
 	rc = wrep_read_exact(p->local->fd, p->content, (size_t)p->st.st_size, 0);
-	wrep_file_release(p->local, true);
+	wrep_file_release(p->local, NULL, true);
 	return rc;
 }
 
@@ -332,6 +333,7 @@ int wrep_promote(struct wrep *w, const char *from, const char *to, unsigned flag
 	p->asked = op;
 	p->w = w;
 	p->flags = flags;
+	p->handle.flags = O_WRONLY;
 	memcpy(p->to, to, to_size);
 	rc = wrep_local_find(w, from, &p->local);
 	if (!rc)

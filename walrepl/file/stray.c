@@ -12,14 +12,14 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
-#include "db/departure.h"
 #include "db/files.h"
 #include "db/naming.h"
 #include "db/stray.h"
 #include "db/table.h"
-#include "file/postponed.h"
+#include "db/users.h"
 #include "record/entry.h"
 #include "sqlite/names.h"
+#include "txn/postponed.h"
 #include "txn/sender.h"
 #include "txn/unjournaled.h"
 
@@ -80,7 +80,7 @@ static bool is_user(struct wrep *w, const char *name, pid_t tid)
 		return false;
 	pthread_mutex_lock(&db->lock);
 	is = db->opens && db->files[WREP_DB] &&
-	     w->config.host.has_open(w->config.host_ctx, tid, db->files[WREP_DB]);
+	     wrep_hold_of(w, tid, db->files[WREP_DB]) >= WREP_HOLD_OPEN;
 	pthread_mutex_unlock(&db->lock);
 	wrep_db_unref(db);
 	return is;
@@ -179,18 +179,22 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 	pthread_mutex_unlock(&w->stray_lock);
 	pthread_mutex_lock(&db->lock);
 	busy = db->opens;
-	belongs = wrep_unjournaled_is_copy(db, played_index);
+	belongs = wrep_copy_is_recent(db, played_index);
 	if (belongs && !busy)
-		rc = wrep_unjournaled_take_strays(db, op);
+		rc = wrep_copy_take_strays(db, op);
 	wrep_txn_unlock(db);
-	if (!belongs || (busy && wrep_departure_late(op)))
+	if (!belongs || (busy && wrep_postponed_is_late(op)))
 		wrep_logf(
 			w, 'I',
 			"a copied file waits until its database is copied, too: until then nobody "
 			"can open that name=%s",
 			name);
 	else if (busy)
-		rc = wrep_postpone(db, f, &(struct wrep_postponed){.again = flush_again}, NULL, op);
+		rc = wrep_postpone(&(struct wrep_postponed){.until = WREP_UNTIL_CLOSED,
+							    .again = flush_again,
+							    .op = op,
+							    .db = db,
+							    .file = f});
 	wrep_db_unref(db);
 	return rc;
 }

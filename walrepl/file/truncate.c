@@ -4,31 +4,28 @@
 #include <stdlib.h>
 #include <unistd.h>
 #include "db/db.h"
-#include "db/departure.h"
 #include "db/local.h"
 #include "db/pin.h"
 #include "db/table.h"
 #include "file/becoming.h"
 #include "file/file.h"
 #include "file/journal.h"
-#include "file/postponed.h"
 #include "file/stray.h"
 #include "file/undecided.h"
 #include "file/wal.h"
 #include "pages/capture.h"
 #include "pages/overlay.h"
 #include "pages/wal_content.h"
-#include "snapshot/wal_hold.h"
 #include "sqlite/journal_format.h"
 #include "txn/commit.h"
-#include "txn/discard.h"
-#include "txn/intent.h"
 #include "txn/kept_attr.h"
 #include "txn/plain.h"
+#include "txn/postponed.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
-#include "txn/undone.h"
+#include "txn/txn.h"
 #include "txn/unjournaled.h"
+#include "txn/writer.h"
 
 /* Does the database fit into a file that is cut to `size`? A checkpoint gives the file the size that the database
  * had at its last frame, or more: SQLite rounds it up with SQLITE_FCNTL_CHUNK_SIZE. Another transaction may have
@@ -50,50 +47,52 @@ static bool is_checkpoint_size(struct wrep_db *db, uint64_t size)
 
 static int truncate_again(struct wrep_postponed *r)
 {
-	return wrep_file_truncate(r->file, r->off, r->opened, r->op);
+	return wrep_file_truncate(r->file, r->off, r->op);
 }
 
-/* A cut that is of no transaction yet. 0; WREP_PENDING; -EAGAIN: others have the database open, perhaps not for
- * long; -errno. wrep_txn_unlock() is to follow. */
-static int truncate_uncommitted(struct wrep_db *db, struct wrep_file *f, uint64_t size, bool opened,
-				struct wrep_op *op) REQUIRES(db->lock);
-
-static int truncate_uncommitted(struct wrep_db *db, struct wrep_file *f, uint64_t size, bool opened,
-				struct wrep_op *op)
+/* The truncation, to be made again when `until` holds. */
+static struct wrep_postponed later(struct wrep_file *f, uint64_t size, struct wrep_op *op,
+				   enum wrep_until until)
 {
-	int rc = wrep_unjournaled_admit(f, op);
+	return (struct wrep_postponed){.until = until,
+				       .again = truncate_again,
+				       .op = op,
+				       .db = f->db,
+				       .own = op->handle != NULL,
+				       .file = f,
+				       .flags = O_RDWR,
+				       .off = size};
+}
 
-	if (rc == WREP_PENDING)
-		return wrep_unjournaled_put_off(db, op);
-	if (rc == -EAGAIN)
-		return rc;
-	if (!rc)
-		rc = wrep_overlay_begin(f);
-	if (!rc && wrep_overlay_size(db->overlay) != size)
-		wrep_intent_differs(db);
-	if (!rc)
-		rc = wrep_overlay_truncate(db->overlay, size);
-	if (!rc && !opened)
-		return wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
-	if (!opened)
-		wrep_db_drop_overlay(db);
-	else if (rc && rc != -EBUSY)
-		rc = wrep_undo(db, rc, false, op);
-	return rc;
+/* A cut that is of no transaction yet. As wrep_writer_admit(). wrep_txn_unlock() is to follow. */
+static int truncate_uncommitted(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	int rc = wrep_writer_admit(db, w);
+
+	if (!rc) {
+		if (wrep_overlay_size(db->overlay) != w->off)
+			wrep_txn_differs(db);
+		rc = wrep_overlay_truncate(db->overlay, w->off);
+		if (rc && !w->op->handle)
+			wrep_txn_drop(db, WREP_TXN_IDLE);
+	}
+	if (!w->op->handle)
+		return rc ? rc : wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, w->op);
+	return rc < 0 ? wrep_writer_failed(db, w, rc) : rc;
 }
 
 /* As truncate_uncommitted(), of any kind. */
-static int truncate_locked(struct wrep_db *db, struct wrep_file *f, uint64_t size, bool opened,
-			   struct wrep_op *op) REQUIRES(db->lock);
-
-static int truncate_locked(struct wrep_db *db, struct wrep_file *f, uint64_t size, bool opened,
-			   struct wrep_op *op)
+static int truncate_locked(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
-	bool written = db->overlay || wrep_journal_is_hot(db);
+	const bool written = db->overlay || wrep_journal_is_hot(db), opened = w->op->handle;
+	const uint64_t size = w->off;
+	struct wrep_file *f = w->file;
 	struct stat st;
 
+	if (wrep_file_is_unlinked(f))
+		return -EIO;
 	if (wrep_file_rollback_pending(db))
-		return wrep_file_write_later(db, op);
+		return wrep_file_write_later(db, w->op);
 	if (fstat(f->fd, &st) < 0)
 		return -errno;
 	if (!written && (uint64_t)st.st_size == size)
@@ -108,59 +107,35 @@ static int truncate_locked(struct wrep_db *db, struct wrep_file *f, uint64_t siz
 		return wrep_file_refuse_write(db, "a truncation outside of a transaction");
 	if (opened && wrep_file_is_rollback(db) && (uint64_t)st.st_size == size)
 		return db->overlay ? wrep_overlay_truncate(db->overlay, size) : 0;
-	if (!opened && db->opens && !wrep_departure_late(op))
+	if (!opened && db->opens && !wrep_postponed_is_late(w->op))
 		return -EAGAIN;
 	if (!opened && (written || db->opens))
 		return -EBUSY; /* truncate(2), beside a writer */
-	return truncate_uncommitted(db, f, size, opened, op);
+	return truncate_uncommitted(db, w);
 }
 
-/* By its name it is a transaction of its own: nothing else tells of its end. As truncate_locked(). */
-static int truncate_plain(struct wrep_db *db, struct wrep_file *f, uint64_t size, bool opened,
-			  struct wrep_op *op) REQUIRES(db->lock);
-
-static int truncate_plain(struct wrep_db *db, struct wrep_file *f, uint64_t size, bool opened,
-			  struct wrep_op *op)
+static int truncate_database(struct wrep_file *f, uint64_t size, struct wrep_op *op)
 {
-	int rc = wrep_plain_truncate(f, size, op->tid);
-
-	return rc || opened ? rc : wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
-}
-
-static int truncate_database(struct wrep_file *f, uint64_t size, bool opened, struct wrep_op *op)
-{
+	const struct wrep_write w = {.file = f, .off = size, .op = op};
+	const bool by_name = !op->handle; /* then it is a transaction of its own */
 	struct wrep_db *db = f->db;
 	bool plain;
 	int rc;
 
-	if (!opened) /* by its name it is a commit */
+	if (by_name)
 		wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
 	plain = wrep_plain_takes(f, NULL, size, 0, op->tid);
-	if (plain)
-		rc = truncate_plain(db, f, size, opened, op);
-	else
-		rc = wrep_file_is_unlinked(f) ? -EIO : truncate_locked(db, f, size, opened, op);
+	rc = plain ? wrep_plain_write(db, &w) : truncate_locked(db, &w);
+	if (plain && by_name && !rc && db->txn.kind)
+		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
 	wrep_txn_unlock(db);
 	if (rc != -EAGAIN)
 		return rc;
-	if (plain)
-		return wrep_postpone_for_commit(f,
-						&(struct wrep_postponed){.again = truncate_again,
-									 .opened = opened,
-									 .off = size},
-						NULL, op);
-	return wrep_postpone(db, f,
-			     &(struct wrep_postponed){.departure.own = opened,
-						      .again = truncate_again,
-						      .opened = opened,
-						      .off = size},
-			     NULL, op);
-}
+	const struct wrep_postponed r =
+		later(f, size, op, plain ? WREP_UNTIL_DECIDED : WREP_UNTIL_CLOSED);
 
-static int truncate_wal_again(struct wrep_wal_request *r)
-{
-	return wrep_file_truncate(r->file, r->off, true, r->op);
+	return wrep_postpone(&r);
 }
 
 static int truncate_wal(struct wrep_file *f, uint64_t size, struct wrep_op *op)
@@ -185,30 +160,9 @@ static int truncate_wal(struct wrep_file *f, uint64_t size, struct wrep_op *op)
 	wrep_txn_unlock(db);
 	if (!put_off)
 		return rc;
-	return wrep_wal_put_off(f,
-				&(struct wrep_wal_request){.again = truncate_wal_again,
-							   .off = size},
-				NULL, op);
-}
+	const struct wrep_postponed r = later(f, size, op, WREP_UNTIL_WAL_FREE);
 
-/* journal_mode=TRUNCATE commits by it. db->lock held; wrep_txn_unlock() is to follow. */
-static int commit_by_truncation(struct wrep_db *db, uint64_t size, struct wrep_op *op)
-	REQUIRES(db->lock);
-
-static int commit_by_truncation(struct wrep_db *db, uint64_t size, struct wrep_op *op)
-{
-	int rc = wrep_journal_admit_end(db, op);
-	struct wrep_commit *c;
-
-	if (rc)
-		return rc;
-	c = calloc(1, sizeof *c);
-	if (!c)
-		return -ENOMEM;
-	c->trigger = WREP_TRIGGER_TRUNCATE;
-	c->journal_size = size;
-	c->op = op;
-	return wrep_commit_overlay(db, c);
+	return wrep_postpone(&r);
 }
 
 static int truncate_journal(struct wrep_file *f, uint64_t size, struct wrep_op *op)
@@ -219,8 +173,11 @@ static int truncate_journal(struct wrep_file *f, uint64_t size, struct wrep_op *
 	pthread_mutex_lock(&db->lock);
 	if (wrep_file_is_unlinked(f) || f->lost)
 		rc = -EIO; /* as wrep_file_write(): it may be a commit */
-	else if (size < WREP_JOURNAL_MAGIC_BYTES && wrep_journal_commits(db))
-		rc = commit_by_truncation(db, size, op);
+	else if (size < WREP_JOURNAL_MAGIC_BYTES)
+		rc = wrep_journal_end(db,
+				      &(struct wrep_commit){.trigger = WREP_TRIGGER_TRUNCATE,
+							    .journal_size = size},
+				      op);
 	if (!rc && ftruncate(f->fd, (off_t)size) < 0)
 		rc = -errno;
 	wrep_txn_unlock(db);
@@ -228,11 +185,11 @@ static int truncate_journal(struct wrep_file *f, uint64_t size, struct wrep_op *
 }
 
 /* The database is held. */
-static int truncate_file(struct wrep_file *f, uint64_t size, bool opened, struct wrep_op *op)
+static int truncate_file(struct wrep_file *f, uint64_t size, struct wrep_op *op)
 {
 	switch (f->kind) {
 	case WREP_DB:
-		return truncate_database(f, size, opened, op);
+		return truncate_database(f, size, op);
 	case WREP_WAL:
 		return truncate_wal(f, size, op);
 	case WREP_JOURNAL:
@@ -246,25 +203,21 @@ static int truncate_file(struct wrep_file *f, uint64_t size, bool opened, struct
 	return ftruncate(f->fd, (off_t)size) < 0 ? -errno : 0;
 }
 
-static int truncate_local(struct wrep_file *f, uint64_t size, bool opened, struct wrep_op *op)
+static int truncate_local(struct wrep_file *f, uint64_t size, struct wrep_op *op)
 {
 	enum wrep_decision is = size ? wrep_undecided_judge(f, NULL, 0, size, op) : WREP_DECIDED;
+	const struct wrep_postponed r = later(f, size, op, WREP_UNTIL_DECIDED);
 	int rc;
 
 	if (is == WREP_IS_DATABASE || is == WREP_IS_PLAIN)
-		return wrep_become(f,
-				   &(struct wrep_postponed){.again = truncate_again,
-							    .flags = O_RDWR,
-							    .opened = opened,
-							    .off = size},
-				   NULL, op);
+		return wrep_become(&r);
 	if (is == WREP_IS_REFUSED)
 		return -EPERM;
 	rc = wrep_local_truncate(f, size);
-	return rc == -EAGAIN ? wrep_file_truncate(f, size, opened, op) : rc;
+	return rc == -EAGAIN ? wrep_file_truncate(f, size, op) : rc;
 }
 
-int wrep_file_truncate(struct wrep_file *f, uint64_t size, bool opened, struct wrep_op *op)
+int wrep_file_truncate(struct wrep_file *f, uint64_t size, struct wrep_op *op)
 {
 	struct wrep_db *db;
 	int rc;
@@ -274,9 +227,9 @@ int wrep_file_truncate(struct wrep_file *f, uint64_t size, bool opened, struct w
 	if (f->kind == WREP_STRAY)
 		return wrep_stray_truncate(f, size);
 	if (f->kind == WREP_LOCAL)
-		return truncate_local(f, size, opened, op);
+		return truncate_local(f, size, op);
 	if (f->kind == WREP_SUPER)
-		return truncate_file(f, size, opened, op);
+		return truncate_file(f, size, op);
 	pthread_mutex_lock(&db->lock);
 	rc = wrep_db_pin(db, false);
 	if (!rc)
@@ -284,7 +237,7 @@ int wrep_file_truncate(struct wrep_file *f, uint64_t size, bool opened, struct w
 	pthread_mutex_unlock(&db->lock);
 	if (rc)
 		return wrep_file_cannot_open(db, rc);
-	rc = f->fd < 0 ? -ESTALE : truncate_file(f, size, opened, op);
+	rc = f->fd < 0 ? -ESTALE : truncate_file(f, size, op);
 	wrep_file_unpin_db(db);
 	wrep_db_unref(db);
 	return rc;

@@ -29,6 +29,7 @@
 #include "db/stray.h"
 #include "db/table.h"
 #include "db/undecided.h"
+#include "db/users.h"
 #include "file/file.h"
 #include "sqlite/file_format.h"
 #include "sqlite/first_bytes.h"
@@ -44,17 +45,6 @@ static bool may_be_database(struct wrep *w, const char *name)
 
 	return wrep_names_split(name, &kind, base) && kind == WREP_DB &&
 	       !wrep_name_is_for_local(w, name);
-}
-
-/* Does the process hold EXCLUSIVE, and no lock of all of the file? */
-static bool has_exclusive(struct wrep_file *f, pid_t tid)
-{
-	struct wrep_host *host = &f->w->config.host;
-	void *ctx = f->w->config.host_ctx;
-	pid_t process = tid ? host->process_of(ctx, tid) : 0;
-
-	return process > 0 && host->may_hold_lock(ctx, process, f, WREP_SHARED_FIRST) &&
-	       !host->may_hold_lock(ctx, process, f, 0);
 }
 
 /* Is it a side file? A -wal may be copied before its database; and who reads a database that is a local file makes a
@@ -94,7 +84,8 @@ enum wrep_decision wrep_undecided_judge(struct wrep_file *f, const void *buf, si
 	content = buf ? wrep_first_bytes(buf, len, off) : WREP_CONTENT_OTHER;
 	if (may_be_database(f->w, name)) {
 		/* (SQLite begins with no less than a page. To look for a lock takes a while.) */
-		if ((off || !buf || len >= MIN_PAGE_BYTES) && has_exclusive(f, op->tid))
+		if ((off || !buf || len >= MIN_PAGE_BYTES) &&
+		    wrep_hold_is_exclusive(wrep_hold_of(f->w, op->tid, f)))
 			return WREP_IS_DATABASE;
 		if (content == WREP_CONTENT_DATABASE)
 			return WREP_IS_COPY;
@@ -128,8 +119,7 @@ struct wrep_file *wrep_undecided_beside(struct wrep *w, const char *name, pid_t 
 	if (!wrep_names_split(name, &kind, base) || (kind != WREP_JOURNAL && kind != WREP_WAL))
 		return NULL;
 	f = wrep_local_open_and_empty(w, base);
-	if (f && may_be_database(w, base) &&
-	    (!tid || w->config.host.may_have_open(w->config.host_ctx, tid, f)))
+	if (f && may_be_database(w, base) && wrep_hold_of(w, tid, f) != WREP_HOLD_NONE)
 		return f;
 	wrep_file_unref(f);
 	return NULL;
@@ -151,7 +141,7 @@ bool wrep_undecided_refuse_side_file(struct wrep *w, const char *name, pid_t tid
 		f = wrep_db_is_plain(db) && db->opens ? wrep_db_file(db, WREP_DB) : NULL;
 		pthread_mutex_unlock(&db->lock);
 	}
-	is = f && w->config.host.has_open(w->config.host_ctx, tid, f);
+	is = f && wrep_hold_of(w, tid, f) >= WREP_HOLD_OPEN;
 	if (is)
 		wrep_logf(
 			w, 'W',

@@ -1,6 +1,5 @@
 /* An application removes a file. */
 #include <errno.h>
-#include <stdlib.h>
 #include <unistd.h>
 #include "base/wrep.h"
 #include "db/copiers.h"
@@ -16,36 +15,17 @@
 #include "file/journal.h"
 #include "file/wal.h"
 #include "record/entry.h"
-#include "snapshot/wal_hold.h"
 #include "txn/commit.h"
-#include "txn/discard.h"
+#include "txn/lost.h"
+#include "txn/postponed.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/super_journal.h"
 #include "txn/unjournaled.h"
-#include "txn/unseen.h"
 
-static int unlink_again(struct wrep_wal_request *r)
+static int unlink_again(struct wrep_postponed *r)
 {
 	return wrep_unlink(r->file->db->w, r->file->name, r->op);
-}
-
-/* journal_mode=DELETE commits by it. db->lock held; wrep_txn_unlock() is to follow. */
-static int commit_by_removal(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
-
-static int commit_by_removal(struct wrep_db *db, struct wrep_op *op)
-{
-	int rc = wrep_journal_admit_end(db, op);
-	struct wrep_commit *c;
-
-	if (rc)
-		return rc;
-	c = calloc(1, sizeof *c);
-	if (!c)
-		return -ENOMEM;
-	c->trigger = WREP_TRIGGER_UNLINK;
-	c->op = op;
-	return wrep_commit_overlay(db, c);
 }
 
 /* May this side file go now? 0, WREP_PENDING, -errno; `*put_off`: when the manifest needs the -wal no more.
@@ -64,10 +44,12 @@ static int admit_removal(struct wrep_db *db, enum wrep_kind kind, struct wrep_op
 		return -EBUSY;
 	if (kind == WREP_WAL && !wrep_wal_may_go(db))
 		return -EBUSY;
-	if (kind == WREP_JOURNAL && (wrep_db_end_lost(db, op->tid) || db->files[kind]->lost))
+	if (kind == WREP_JOURNAL && db->files[kind]->lost)
 		return -EIO;
 	*put_off = kind == WREP_WAL && db->wal_hold == WREP_WAL_HELD;
-	return kind == WREP_JOURNAL && wrep_journal_commits(db) ? commit_by_removal(db, op) : 0;
+	if (kind != WREP_JOURNAL)
+		return 0;
+	return wrep_journal_end(db, &(struct wrep_commit){.trigger = WREP_TRIGGER_UNLINK}, op);
 }
 
 static int unlink_side_file(struct wrep_db *db, enum wrep_kind kind, const char *name,
@@ -93,8 +75,11 @@ static int unlink_side_file(struct wrep_db *db, enum wrep_kind kind, const char 
 	}
 	wrep_txn_unlock(db);
 	if (put_off)
-		rc = wrep_wal_put_off(f, &(struct wrep_wal_request){.again = unlink_again}, NULL,
-				      op);
+		rc = wrep_postpone(&(struct wrep_postponed){.until = WREP_UNTIL_WAL_FREE,
+							    .again = unlink_again,
+							    .op = op,
+							    .db = db,
+							    .file = f});
 	wrep_file_unpin_db(db);
 	wrep_file_unref(f);
 	return rc;
@@ -134,7 +119,7 @@ int wrep_unlink(struct wrep *w, const char *name, struct wrep_op *op)
 	struct wrep_db *db = wrep_file_db(w, name, &kind);
 	int rc;
 
-	if (wrep_unseen_bars(w, name, op->tid))
+	if (wrep_lost_bars_removal(w, name, op->tid))
 		rc = -EIO;
 	else if (!db && wrep_name_may_be_local(w, name))
 		rc = unlink_of_none(w, name);

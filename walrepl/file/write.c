@@ -14,32 +14,22 @@
 #include "file/becoming.h"
 #include "file/file.h"
 #include "file/journal.h"
-#include "file/postponed.h"
 #include "file/stray.h"
 #include "file/undecided.h"
 #include "file/wal.h"
 #include "pages/capture.h"
 #include "pages/overlay.h"
 #include "pages/wal_content.h"
-#include "snapshot/wal_hold.h"
 #include "txn/commit.h"
-#include "txn/discard.h"
-#include "txn/intent.h"
+#include "txn/exclusive.h"
 #include "txn/plain.h"
+#include "txn/postponed.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
 #include "txn/streaming.h"
-#include "txn/undone.h"
+#include "txn/txn.h"
 #include "txn/unjournaled.h"
-
-/* What an application asks for. */
-struct write {
-	struct wrep_file *file;
-	const void *buf;
-	size_t len;
-	uint64_t off;
-	struct wrep_op *op;
-};
+#include "txn/writer.h"
 
 /* ---- a database ------------------------------------------------------------------------------------ */
 
@@ -106,8 +96,8 @@ static int write_overlay(struct wrep_file *f, const void *buf, size_t len, uint6
 	rc = wrep_space_asked(db->w, look_for_room(f, len, off));
 	if (rc && !restores(f, buf, len, off))
 		return rc;
-	if (wrep_intent_asks(db) && !restores(f, buf, len, off))
-		wrep_intent_differs(db);
+	if ((!db->txn.differs || db->journal.announces) && !restores(f, buf, len, off))
+		wrep_txn_differs(db);
 	rc = wrep_space_asked(db->w, wrep_overlay_write(db->overlay, f->fd, buf, len, off));
 	if (!rc && !again)
 		wrep_streaming_wrote_overlay(db, len, off);
@@ -131,35 +121,34 @@ static int write_again(struct wrep_postponed *r)
 	return wrep_file_write(r->file, r->bytes, r->len, r->off, r->op);
 }
 
-/* A single byte is how SQLite makes a file longer beforehand (SQLITE_FCNTL_SIZE_HINT). It goes on without. */
-static bool may_fail(size_t len)
+/* The write, to be made again when `until` holds. */
+static struct wrep_postponed later(const struct wrep_write *w, enum wrep_until until)
 {
-	return len == 1;
+	return (struct wrep_postponed){.until = until,
+				       .again = write_again,
+				       .op = w->op,
+				       .db = w->file->db,
+				       .own = 1,
+				       .file = w->file,
+				       .off = w->off,
+				       .bytes = w->bytes,
+				       .len = w->len};
 }
 
-/* Content of a transaction that is not committed yet. 0; WREP_PENDING; -EAGAIN: others have the database open,
- * perhaps not for long; -errno. wrep_txn_unlock() is to follow. */
-static int write_uncommitted(struct wrep_db *db, const struct write *w) REQUIRES(db->lock);
-
-static int write_uncommitted(struct wrep_db *db, const struct write *w)
+/* Content of a transaction that is not committed yet. As wrep_writer_admit(). wrep_txn_unlock() is to follow. */
+static int write_uncommitted(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
-	int rc = wrep_unjournaled_admit(w->file, w->op);
+	int rc = wrep_writer_admit(db, w);
 
-	if (rc == WREP_PENDING)
-		return wrep_unjournaled_put_off(db, w->op);
-	if (rc == -EAGAIN)
-		return rc;
 	if (!rc)
-		rc = wrep_overlay_begin(w->file);
-	if (!rc)
-		rc = write_overlay(w->file, w->buf, w->len, w->off);
-	return rc && rc != -EBUSY ? wrep_undo(db, rc, may_fail(w->len), w->op) : rc;
+		rc = write_overlay(w->file, w->bytes, w->len, w->off);
+	return rc < 0 ? wrep_writer_failed(db, w, rc) : rc;
 }
 
 /* As write_uncommitted(), of any content. */
-static int write_locked(struct wrep_db *db, const struct write *w) REQUIRES(db->lock);
+static int write_locked(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 
-static int write_locked(struct wrep_db *db, const struct write *w)
+static int write_locked(struct wrep_db *db, const struct wrep_write *w)
 {
 	struct wrep_file *f = w->file;
 	bool outside, wal;
@@ -168,58 +157,45 @@ static int write_locked(struct wrep_db *db, const struct write *w)
 		return -EIO;
 	if (wrep_file_rollback_pending(db))
 		return wrep_file_write_later(db, w->op);
-	if (wrep_is_undone(db) && restores(f, w->buf, w->len, w->off)) {
-		wrep_undone_restored(db, w->off, w->op->tid);
+	if (db->txn.state == WREP_TXN_UNDONE && restores(f, w->bytes, w->len, w->off)) {
+		wrep_writer_restored(db, w);
 		return 0;
 	}
 	outside = !db->overlay && !wrep_journal_is_hot(db);
 	wal = outside && db->local_wal_mode;
-	if ((outside && only_grows(f, w->buf, w->len, w->off)) ||
-	    (wal && wrep_wal_check_checkpoint(db, w->buf, w->len, w->off) == 0)) {
+	if ((outside && only_grows(f, w->bytes, w->len, w->off)) ||
+	    (wal && wrep_wal_check_checkpoint(db, w->bytes, w->len, w->off) == 0)) {
 		db->unsynced = true;
-		return wrep_write_all(f->fd, w->buf, w->len, w->off);
+		return wrep_write_all(f->fd, w->bytes, w->len, w->off);
 	}
 	if (wal && wrep_wal_has_frames(db))
 		return wrep_file_refuse_write(db, "content that no transaction has committed");
-	if (wrep_file_is_rollback(db) && restores(f, w->buf, w->len, w->off))
-		return db->overlay ? wrep_overlay_write(db->overlay, f->fd, w->buf, w->len, w->off)
-				   : 0;
+	if (wrep_file_is_rollback(db) && restores(f, w->bytes, w->len, w->off))
+		return db->overlay
+			       ? wrep_overlay_write(db->overlay, f->fd, w->bytes, w->len, w->off)
+			       : 0;
 	return write_uncommitted(db, w);
 }
 
-static int write_database(const struct write *w)
+static int write_database(const struct wrep_write *w)
 {
 	struct wrep_db *db = w->file->db;
 	bool plain;
 	int rc;
 
 	pthread_mutex_lock(&db->lock);
-	plain = wrep_plain_takes(w->file, w->buf, w->len, w->off, w->op->is_plain ? 0 : w->op->tid);
-	rc = plain ? wrep_plain_write(w->file, w->buf, w->len, w->off, w->op->tid)
-		   : write_locked(db, w);
+	plain = wrep_plain_takes(w->file, w->bytes, w->len, w->off,
+				 w->op->is_plain ? 0 : w->op->tid);
+	rc = plain ? wrep_plain_write(db, w) : write_locked(db, w);
 	wrep_txn_unlock(db);
 	if (rc != -EAGAIN)
 		return rc;
-	if (plain)
-		return wrep_postpone_for_commit(w->file,
-						&(struct wrep_postponed){.again = write_again,
-									 .off = w->off,
-									 .len = w->len},
-						w->buf, w->op);
-	return wrep_postpone(db, w->file,
-			     &(struct wrep_postponed){.departure.own = 1,
-						      .again = write_again,
-						      .off = w->off,
-						      .len = w->len},
-			     w->buf, w->op);
+	const struct wrep_postponed r = later(w, plain ? WREP_UNTIL_DECIDED : WREP_UNTIL_CLOSED);
+
+	return wrep_postpone(&r);
 }
 
 /* ---- a -wal ---------------------------------------------------------------------------------------- */
-
-static int write_wal_again(struct wrep_wal_request *r)
-{
-	return wrep_file_write(r->file, r->bytes, r->len, r->off, r->op);
-}
 
 /* May this be written? 0; WREP_PENDING: when the manifest needs the -wal no more; -errno. db->lock held. */
 static int admit_to_wal(struct wrep_file *f, const uint8_t *buf, size_t len, uint64_t off)
@@ -266,12 +242,12 @@ static bool is_unpublished(struct wrep_db *db)
 
 /* A write that was admitted. 0, WREP_PENDING, -errno; `*unfit`: it failed, and cannot be taken back. db->lock held;
  * wrep_txn_unlock() is to follow. */
-static int capture_wal(const struct write *w, bool *unfit)
+static int capture_wal(const struct wrep_write *w, bool *unfit)
 {
 	struct wrep_file *f = w->file;
 	struct wrep_db *db = f->db;
 	const struct wrep_wal_txn *txn;
-	int rc = wrep_wal_judge(db, w->buf, w->len, w->off, &txn);
+	int rc = wrep_wal_judge(db, w->bytes, w->len, w->off, &txn);
 
 	if (rc == 1 && txn->repeats && is_unpublished(db)) {
 		rc = wrep_space_asked(db->w, wrep_capture_committed(db->capture));
@@ -282,7 +258,7 @@ static int capture_wal(const struct write *w, bool *unfit)
 	} else if (rc == 0) {
 		rc = ask_to_grow(f, w->len, w->off);
 		if (!rc)
-			rc = wrep_write_all(f->fd, w->buf, w->len, w->off);
+			rc = wrep_write_all(f->fd, w->bytes, w->len, w->off);
 		if (wrep_space_asked(db->w, rc)) {
 			*unfit = wrep_capture_write_failed(db->capture, w->off) < 0;
 			return rc;
@@ -293,7 +269,7 @@ static int capture_wal(const struct write *w, bool *unfit)
 	return rc;
 }
 
-static int write_wal(const struct write *w)
+static int write_wal(const struct wrep_write *w)
 {
 	struct wrep_file *f = w->file;
 	struct wrep_db *db = f->db;
@@ -303,23 +279,23 @@ static int write_wal(const struct write *w)
 	pthread_mutex_lock(&db->lock);
 	if (wrep_file_is_unlinked(f)) {
 		rc = -EIO;
-	} else if (db->unjournaled.writer == WREP_WRITER_LOCKED) {
+	} else if (db->txn.kind == WREP_TXN_UNJOURNALED) {
 		/* It has just left a journal mode in which nothing was committed yet. */
-		rc = wrep_file_rollback_pending(db) ? wrep_file_write_later(db, w->op)
-						    : wrep_unjournaled_put_off(db, w->op);
+		rc = wrep_file_rollback_pending(db)
+			     ? wrep_file_write_later(db, w->op)
+			     : wrep_unjournaled_yield(db, wrep_exclusive_released(db), w->op);
 	} else {
-		rc = admit_to_wal(f, w->buf, w->len, w->off);
+		rc = admit_to_wal(f, w->bytes, w->len, w->off);
 		put_off = rc == WREP_PENDING;
 		if (!rc)
 			rc = capture_wal(w, &unfit);
 	}
 	wrep_txn_unlock(db);
-	if (put_off)
-		return wrep_wal_put_off(f,
-					&(struct wrep_wal_request){.again = write_wal_again,
-								   .off = w->off,
-								   .len = w->len},
-					w->buf, w->op);
+	if (put_off) {
+		const struct wrep_postponed r = later(w, WREP_UNTIL_WAL_FREE);
+
+		return wrep_postpone(&r);
+	}
 	if (unfit)
 		wrep_fatalf(
 			db->w,
@@ -331,46 +307,43 @@ static int write_wal(const struct write *w)
 
 /* ---- a -journal ------------------------------------------------------------------------------------ */
 
-static int write_journal(const struct write *w)
+static int write_journal(const struct wrep_write *w)
 {
 	struct wrep *replica = w->file->db->w; /* the file may go when `op` is done */
 	int rc = ask_to_grow(w->file, w->len, w->off);
 
 	if (!rc)
-		rc = wrep_journal_write(w->file, w->buf, w->len, w->off, w->op);
+		rc = wrep_journal_write(w->file, w->bytes, w->len, w->off, w->op);
 	return wrep_space_asked(replica, rc);
 }
 
 /* ---- a local file ----------------------------------------------------------------------------------- */
 
-static int write_local(const struct write *w)
+static int write_local(const struct wrep_write *w)
 {
-	enum wrep_decision is = wrep_undecided_judge(w->file, w->buf, w->len, w->off, w->op);
+	enum wrep_decision is = wrep_undecided_judge(w->file, w->bytes, w->len, w->off, w->op);
+	struct wrep_postponed r = later(w, WREP_UNTIL_DECIDED);
 	int rc;
 
 	w->op->is_plain = is == WREP_IS_PLAIN; /* to look for locks once is enough */
 	switch (is) {
 	case WREP_DECIDED:
-		rc = wrep_local_write(w->file, w->buf, w->len, w->off);
-		return rc == -EAGAIN ? wrep_file_write(w->file, w->buf, w->len, w->off, w->op) : rc;
+		rc = wrep_local_write(w->file, w->bytes, w->len, w->off);
+		return rc == -EAGAIN ? wrep_file_write(w->file, w->bytes, w->len, w->off, w->op)
+				     : rc;
 	case WREP_IS_REFUSED:
 		return -EPERM;
 	case WREP_IS_PLAIN:
 	case WREP_IS_COPY:
 	case WREP_IS_DATABASE:
-		return wrep_become(w->file,
-				   &(struct wrep_postponed){.again = write_again,
-							    .flags = is == WREP_IS_COPY ? O_WRONLY
-											: O_RDWR,
-							    .off = w->off,
-							    .len = w->len},
-				   w->buf, w->op);
+		r.flags = is == WREP_IS_COPY ? O_WRONLY : O_RDWR;
+		return wrep_become(&r);
 	case WREP_IS_ORDINARY:
 		break;
 	}
-	rc = wrep_local_write_first(w->file, w->buf, w->len, w->off);
+	rc = wrep_local_write_first(w->file, w->bytes, w->len, w->off);
 	if (rc == -EAGAIN)
-		return wrep_file_write(w->file, w->buf, w->len, w->off, w->op);
+		return wrep_file_write(w->file, w->bytes, w->len, w->off, w->op);
 	if (wrep_local_is_reserved(w->file))
 		wrep_reserved_settle_later(w->file->w);
 	return rc;
@@ -379,7 +352,7 @@ static int write_local(const struct write *w)
 int wrep_file_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off,
 		    struct wrep_op *op)
 {
-	struct write w = {.buf = buf, .len = len, .off = off, .op = op};
+	struct wrep_write w = {.bytes = buf, .len = len, .off = off, .op = op};
 
 	w.file = f = wrep_file_now(f);
 	if (f->kind == WREP_SHM)
@@ -414,9 +387,8 @@ int wrep_file_refuse_bytes(struct wrep_file *f, size_t len, int error, struct wr
 		return error;
 	db = f->db;
 	pthread_mutex_lock(&db->lock);
-	/* What waits for Raft is whole, and nothing of this transaction is in it. */
-	if (db->files[WREP_DB] == f && !db->pending && wrep_is_session_of(db, op->tid))
-		error = wrep_undo(db, error, may_fail(len), op);
+	error = wrep_writer_failed(db, &(struct wrep_write){.file = f, .len = len, .op = op},
+				   error);
 	wrep_txn_unlock(db);
 	return error;
 }

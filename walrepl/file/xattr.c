@@ -77,12 +77,12 @@ static int judge(const struct owner *o, const struct wrep_xattr_wish *wish)
 
 static int set_again(struct wrep_postponed *r)
 {
-	const char *name = (const char *)r->bytes;
+	const char *name = r->bytes;
 	const size_t name_size = strlen(name) + 1;
 
 	return wrep_xattr_set(r->file, NULL,
 			      &(struct wrep_xattr_wish){.name = name,
-							.value = r->bytes + name_size,
+							.value = name + name_size,
 							.size = r->len - name_size,
 							.flags = (int)r->off},
 			      r->op);
@@ -94,6 +94,8 @@ static int set_undecided(struct wrep_file *f, const struct wrep_xattr_wish *wish
 {
 	const size_t name_size = strlen(wish->name) + 1;
 	struct wrep_postponed like = {.again = set_again,
+				      .op = op,
+				      .file = f,
 				      .flags = O_RDWR,
 				      .off = (uint64_t)wish->flags,
 				      .len = name_size + wish->size};
@@ -109,7 +111,8 @@ static int set_undecided(struct wrep_file *f, const struct wrep_xattr_wish *wish
 		return -ENOMEM;
 	memcpy(bytes, wish->name, name_size);
 	memcpy(bytes + name_size, wish->value, wish->size);
-	rc = wrep_become(f, &like, bytes, op);
+	like.bytes = bytes;
+	rc = wrep_become(&like);
 	free(bytes);
 	return rc;
 }

@@ -18,12 +18,15 @@
 #ifndef WALREPL_H
 #define WALREPL_H
 
+#include <fcntl.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/queue.h>
 #include <sys/stat.h>
 #include <sys/types.h>
 #include "raftlog.h"
+#include "walrepl_host.h"
 
 struct wrep;
 struct wrep_file;
@@ -42,101 +45,11 @@ enum wrep_kind { WREP_DB, WREP_WAL, WREP_SHM, WREP_JOURNAL, WREP_SUPER, WREP_STR
 /* SQLite locks one of these bytes before it writes: of a database with a rollback journal, and of a -shm. */
 #define WREP_WRITER_BYTE 0x40000001u
 #define WREP_WAL_WRITER_BYTE 120u
+/* And this one while it writes the database file. */
+#define WREP_EXCLUSIVE_BYTE 0x40000002u
 /* And these of a -shm before it copies frames into the database, and when it finds the wal-index invalid. */
 #define WREP_WAL_CHECKPOINT_BYTE 121u
 #define WREP_WAL_RECOVER_BYTE 122u
-
-/* ---- what walrepl needs from the mount ------------------------------------------------------ */
-
-/* A POSIX lock call on a file of the mount, as fcntl(F_SETLK) made it, or the end of a process. */
-struct wrep_lock_call {
-	uint64_t number;      /* of the file, as wrep_host's number_of */
-	uint64_t first, last; /* the bytes */
-	int type;	      /* F_RDLCK, F_WRLCK, F_UNLCK */
-	pid_t pid;	      /* of the process; 0: of another pid namespace, or it has ended */
-	pid_t tid;	      /* of its thread */
-	int result;	      /* 0: done; -EAGAIN: another one's is in the way; -errno */
-	uint64_t at_ns;	      /* when, by rlog_clock_ns() */
-};
-
-#define WREP_PROCESS_SIZE 64
-
-/* Of a file, both of them included. */
-struct wrep_bytes {
-	uint64_t first, last;
-};
-
-struct wrep_host {
-	/* Open `name` through the mount (the private clone): locks taken on this descriptor meet those
-	 * of applications. A file descriptor or -errno. [applier] */
-	int (*mounted_open)(void *ctx, const char *name, int flags);
-	/* Drop `len` bytes at `off` (len 0: everything) of `file`, and its attributes, from the
-	 * kernel's cache; no read that starts after the return sees what was cached. [applier] */
-	void (*invalidate)(void *ctx, struct wrep_file *file, uint64_t off, uint64_t len);
-	/* `file`, of which `fd` is a descriptor of `mounted_open`, was made longer. When this returns, no answer that
-	 * names a former size can make the kernel take that for the file's any more. 0 or -errno. [applier] */
-	int (*settle)(void *ctx, struct wrep_file *file, int fd);
-	/* With wrep_config.cached_shm only. Copy the first `len` bytes of a -shm out of the kernel's cache; false: it does not
-	 * have them. [any, even under a database's lock] */
-	bool (*read_cached)(void *ctx, struct wrep_file *shm, void *buf, size_t len);
-	/* Do to the kernel's cache of it what wrep_wal_index_spoil() did to the backing file. 0 or -errno. [the same] */
-	int (*spoil_cached)(void *ctx, struct wrep_file *shm);
-	/* `file`, of a database that was just created, is about to be found as `name`. True: applications have it
-	 * open already, since the mount gave them something in its place, and were counted by
-	 * wrep_file_adopt(); they cannot write to it until `let_go` is called, nor as long as `mounted_open`'s next
-	 * descriptor of it lives, if that comes first: it has RESERVED locked. Both may be NULL. [applier] */
-	bool (*appears)(void *ctx, const char *name, struct wrep_file *file);
-	void (*let_go)(void *ctx, const char *name);
-	/* These three report changes that no application of this node asked for, so the kernel has not seen them. They wait for
-	 * nothing, and may be NULL. [applier]
-	 *   name_changed  `name` in `parent` (NULL: the top) no longer leads to what it did
-	 *   dir_moved     a directory is called `name` in `parent` now
-	 *   file_moved    `file` has another path, and is the same incarnation */
-	void (*name_changed)(void *ctx, struct wrep_dir *parent, const char *name);
-	void (*dir_moved)(void *ctx, struct wrep_dir *parent, const char *name);
-	void (*file_moved)(void *ctx, struct wrep_file *file);
-	/* The process that thread `tid` belongs to. [any, even under a database's lock: asks the kernel] */
-	pid_t (*process_of)(void *ctx, pid_t tid);
-	/* The process that holds a POSIX write lock on byte `byte` of the mounted file; 0: nobody; -1: one
-	 * of another pid namespace. [as process_of] */
-	pid_t (*lock_holder)(void *ctx, struct wrep_file *file, uint64_t byte);
-	/* Who has a lock of any kind on one of these bytes of the mounted file, this daemon aside: "4711 (sqlite3)", for people;
-	 * "" where that is not to be found out. Of several it is process `known`, if that is one. Returns the process, or 0.
-	 * [as process_of] */
-	pid_t (*blocker)(void *ctx, struct wrep_file *file, const struct wrep_bytes *bytes,
-			 pid_t known, char out[WREP_PROCESS_SIZE]);
-	/* May process `pid` hold it? False only if it is certain that it does not. [as process_of] */
-	bool (*may_hold_lock)(void *ctx, pid_t pid, struct wrep_file *file, uint64_t byte);
-	/* The number by which the kernel knows the file, never another's. [any, even under a database's lock] */
-	uint64_t (*number_of)(void *ctx, struct wrep_file *file);
-	/* Tell wrep_lock_called() of all lock calls that touch byte `byte` of any file of the mount, from now on,
-	 * or no more. 0, or -errno: that is not to be had. This and wait_lock_calls are one thread's. */
-	int (*watch_locks)(void *ctx, uint64_t byte, bool on);
-	/* While they are watched: those that had returned when this was called have been told when it
-	 * returns. [any, even under a database's lock] */
-	void (*read_lock_calls)(void *ctx);
-	/* The same, but waits for one so long. */
-	void (*wait_lock_calls)(void *ctx, int timeout_ms);
-	/* Has that process a descriptor of the mounted file? [as process_of] */
-	bool (*has_open)(void *ctx, pid_t tid, struct wrep_file *file);
-	/* May it have one? False only if it is certain that it does not. [as process_of] */
-	bool (*may_have_open)(void *ctx, pid_t tid, struct wrep_file *file);
-	/* Does a signal end that thread, or has it? [as process_of] */
-	bool (*is_killed)(void *ctx, pid_t tid);
-	/* Is there no such process any more? [as process_of] */
-	bool (*has_ended)(void *ctx, pid_t pid);
-	/* The node cannot go on; `msg` names the remedy. The daemon unmounts and exits. [any] */
-	void (*fatal)(void *ctx, const char *msg);
-	/* One log line. [any] */
-	void (*log)(void *ctx, char level, const char *line);
-	/* This node's place changed (for status and logs). [raftlog's thread] */
-	void (*view)(void *ctx, const struct rlog_view *view);
-	/* Another member's host has called rlog_tell(). May be NULL. [raftlog's thread] */
-	void (*told)(void *ctx, uint64_t from, const struct rlog_note *note);
-	/* A writer commits, so he is about to let go of his lock, of a database for which the last wrep_pause_writers() has
-	 * waited in vain. May be NULL. [any thread, under a database's lock] */
-	void (*latecomer)(void *ctx);
-};
 
 #define WREP_TRANSACTION_BYTES_DEFAULT (4ull << 30)
 #define WREP_FILE_BYTES_DEFAULT (4ull << 30)
@@ -226,14 +139,35 @@ int wrep_admits_copy(struct wrep *w, const char *name, uint64_t bytes, bool is_d
 
 #define WREP_PENDING 1
 
+/* One open of a file by an application. The host provides the memory, zeroed but for `flags`, from the open until
+ * wrep_file_release(). A write transaction belongs to the handle that writes. */
+struct wrep_handle {
+	int flags; /* of open(2) */
+	/* Private, and guarded by the lock of the file's database. */
+	LIST_ENTRY(wrep_handle) writers;
+	bool writes;	/* it is among the writers of the transaction */
+	bool is_sqlite; /* it has behaved as an SQLite connection */
+	bool refused;	/* its fsync was refused, and it has written nothing new since */
+	bool lost;	/* its writes were discarded, which fsync and close must report */
+	pid_t process;	/* that wrote through it; 0: several, or not known */
+};
+
+/* False: closing it commits nothing. */
+static inline bool wrep_handle_may_write(const struct wrep_handle *handle)
+{
+	return (handle->flags & (O_ACCMODE | O_TRUNC | O_CREAT)) != O_RDONLY;
+}
+
 struct wrep_op {
 	/* `result` is 0 or -errno. After it walrepl does not touch the op again. */
 	void (*done)(struct wrep_op *op, int result);
 	struct wrep_file *file; /* out, of wrep_create(): a reference */
+	/* in: of a write, fsync, flush, and a truncation by a descriptor. Of an open or creation too, unless the caller
+	 * only releases the file again. */
+	struct wrep_handle *handle;
 	pid_t tid;		/* in: the thread that asks; 0: not known */
 	bool in_vain; /* in: its thread has just waited in vain, and does not wait for a leader once more */
 	bool hasty; /* in, of a write: it is refused rather than wait until others close the file */
-	bool reads; /* in, of a flush: through that descriptor nothing can be written */
 	/* out, of a write to a -wal that returned 0: the file was made longer behind it, by zeros, to this size; or 0 */
 	uint64_t longer;
 	/* out, of a write or cut that failed: the transaction to which it belongs is taken back, and whatever the kernel
@@ -361,8 +295,8 @@ void wrep_evict(struct wrep *w);
 uint64_t wrep_wrote_ms(const struct wrep *w);
 /* Of what this node submitted to Raft, until it was committed (delays.h). [any thread] */
 const struct rlog_delays *wrep_commit_delays(const struct wrep *w);
-/* The counterpart, per open, adopt and create; not after wrep_close(). */
-void wrep_file_release(struct wrep_file *f, bool internal);
+/* The counterpart, per open, adopt and create; not after wrep_close(). `handle` may be NULL if no op had it. */
+void wrep_file_release(struct wrep_file *f, struct wrep_handle *handle, bool internal);
 
 /* The host tells of a lock call; NULL: of some it cannot tell. [any thread, even under a database's lock] */
 void wrep_lock_called(struct wrep *w, const struct wrep_lock_call *call);
@@ -390,8 +324,8 @@ int wrep_file_write(struct wrep_file *f, const void *buf, size_t len, uint64_t o
 /* The mount refuses a write of `len` bytes itself: the transaction to which it belongs is not to be committed
  * either. Returns `error`; or WREP_PENDING, as wrep_file_write(): it is to be made again first. */
 int wrep_file_refuse_bytes(struct wrep_file *f, size_t len, int error, struct wrep_op *op);
-/* `opened`: by a descriptor, else by its name (truncate(2)): of a database then a transaction of its own. */
-int wrep_file_truncate(struct wrep_file *f, uint64_t size, bool opened, struct wrep_op *op);
+/* Without op->handle it is truncate(2), by a name: of a database then a transaction of its own. */
+int wrep_file_truncate(struct wrep_file *f, uint64_t size, struct wrep_op *op);
 
 /* fsync. A database that is written without a journal is committed by it (txn/unjournaled.c): as
  * wrep_file_write(). */

@@ -36,17 +36,17 @@
 #include "snapshot/restore.h"
 #include "state/parts.h"
 #include "state/version.h"
-#include "txn/discard.h"
 #include "txn/plain.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
+#include "txn/txn.h"
 
 /* Applications have had it open before it was there, and cannot write so far. Not on a node that does not lead,
  * afterwards either: its fence takes over the mount's lock, without a moment between. */
 static void hand_to_fence(struct wrep *w, struct wrep_db *db)
 {
-	int rc = wrep_writers_may_begin(w) ? 0 : wrep_fence_close(db);
+	int rc = wrep_writers_may_begin(w) || db->link ? 0 : wrep_fence_close(db);
 
 	if (w->config.host.let_go)
 		w->config.host.let_go(w->config.host_ctx, db->name);
@@ -267,7 +267,7 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 		if (unlinkat(wrep_dir_fd(w, k), name, 0) < 0 && errno != ENOENT)
 			rc = -errno;
 		if (k == WREP_JOURNAL && !db->pending)
-			wrep_db_drop_overlay(db);
+			wrep_txn_drop(db, WREP_TXN_IDLE);
 		/* A transaction may still be undecided over the -wal: it keeps the capture. */
 		if (!db->pending)
 			wrep_db_forget_file(db, k);

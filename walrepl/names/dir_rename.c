@@ -35,7 +35,6 @@
 #include "db/announce.h"
 #include "db/backlog.h"
 #include "db/db.h"
-#include "db/departure.h"
 #include "db/dir_move.h"
 #include "db/files.h"
 #include "db/local.h"
@@ -51,6 +50,7 @@
 #include "snapshot/wal_hold.h"
 #include "sqlite/names.h"
 #include "state/state.h"
+#include "txn/postponed.h"
 #include "txn/proposal.h"
 #include "txn/super_journal.h"
 
@@ -66,17 +66,12 @@
  * reference; NULL: there is none. (Ordinary files may be open.) */
 static struct wrep_db *find_open(struct wrep *w, const char *path)
 {
-	struct wrep_db **all, *found = NULL;
-	size_t count;
+	struct wrep_db *db, *found = NULL;
 
-	if (wrep_db_all(w, &all, &count) < 0)
-		return NULL;
-	for (size_t i = 0; i < count; i++) {
-		if (!found && wrep_path_is_below(all[i]->name, path) && wrep_users_keep(all[i]))
-			found = wrep_db_ref(all[i]);
-		wrep_db_unref(all[i]);
+	WREP_EACH_DB(db, w) {
+		if (!found && wrep_path_is_below(db->name, path) && wrep_users_keep(db))
+			found = wrep_db_ref(db);
 	}
-	free(all);
 	return found;
 }
 
@@ -114,8 +109,8 @@ static int submit(struct wrep_dir *dir, const char *to, unsigned flags, struct w
 	if (rlog_format_level(w->log) < WREP_DIR_RENAME_LEVEL) {
 		wrep_logf(w, 'I',
 			  "a directory cannot be renamed as one, but copied: a member runs an "
-			  "earlier version, or has not been heard of since this node was started "
-			  "name=%s",
+			  "earlier version, or has not been heard of since this node was started, "
+			  "or the format level is held name=%s",
 			  wrep_dir_path(dir));
 		return -EXDEV;
 	}
@@ -123,55 +118,29 @@ static int submit(struct wrep_dir *dir, const char *to, unsigned flags, struct w
 	return wrep_propose(w, NULL, &e, 0, op);
 }
 
-/* A request that waits until a database is closed. */
-struct request {
-	struct wrep_departure departure; /* first */
-	struct wrep_dir *dir;		 /* a reference */
-	unsigned flags;
-	struct wrep_op *op;
-	char to[];
-};
-
-static void go_on(struct wrep_departure *d, bool closing)
+static int rename_again(struct wrep_postponed *r)
 {
-	struct request *r = (struct request *)d;
-	int rc = closing ? -EIO : wrep_dir_rename(r->dir, r->to, r->flags, r->op);
-
-	if (rc != WREP_PENDING)
-		r->op->done(r->op, rc);
-	wrep_dir_unref(r->dir);
-	free(r);
+	return wrep_dir_rename(r->dir, r->bytes, (unsigned)r->flags, r->op);
 }
 
 static int wait_closed(struct wrep_dir *dir, struct wrep_db *db, const char *to, unsigned flags,
 		       struct wrep_op *op)
 {
-	struct request *r;
-	int rc;
-
-	if (wrep_departure_late(op)) {
+	if (wrep_postponed_is_late(op)) {
 		wrep_logf(db->w, 'W',
 			  "refused rename name=%s to=%s: an application has a database in it open; "
 			  "close it first database=%s",
 			  wrep_dir_path(dir), to, db->name);
 		return -EBUSY;
 	}
-	r = calloc(1, sizeof *r + strlen(to) + 1);
-	if (!r)
-		return -ENOMEM;
-	r->departure.db = db;
-	r->departure.until_ms = wrep_departure_deadline(op);
-	r->departure.go_on = go_on;
-	r->dir = wrep_dir_ref(dir);
-	r->flags = flags;
-	r->op = op;
-	strcpy(r->to, to);
-	rc = wrep_departure_wait(&r->departure);
-	if (rc != WREP_PENDING) {
-		wrep_dir_unref(dir);
-		free(r);
-	}
-	return rc;
+	return wrep_postpone(&(struct wrep_postponed){.until = WREP_UNTIL_CLOSED,
+						      .again = rename_again,
+						      .op = op,
+						      .db = db,
+						      .dir = dir,
+						      .flags = (int)flags,
+						      .bytes = to,
+						      .len = strlen(to) + 1});
 }
 
 int wrep_dir_rename(struct wrep_dir *dir, const char *to, unsigned flags, struct wrep_op *op)

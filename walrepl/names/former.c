@@ -27,7 +27,7 @@
 #include "sqlite/journal_format.h"
 #include "sqlite/wal_format.h"
 #include "sqlite/wal_index.h"
-#include "txn/discard.h"
+#include "txn/abort.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
 
@@ -66,7 +66,7 @@ static int take_from_all(struct wrep_db *db, struct wrep_former *old)
 		old->capture = wrep_db_take_capture(db);
 		if (old->held && old->files[WREP_DB])
 			wrep_seen_begin(db, old->files[WREP_DB]);
-		wrep_db_lose_overlay(db);
+		wrep_txn_lose(db);
 		for (int k = 0; k < 4; k++) {
 			if (old->files[k])
 				old->files[k]->revoked = true;
@@ -74,7 +74,7 @@ static int take_from_all(struct wrep_db *db, struct wrep_former *old)
 		}
 		/* Else what readers have cached might be all that they need. */
 		wrep_shm_spoil(old->files[WREP_SHM]);
-		wrep_db_lose_users(db);
+		wrep_users_lose(db);
 	}
 	wrep_txn_unlock(db);
 	return rc;

@@ -2,7 +2,7 @@
  * that has that name, which is removed with it.
  *
  * SQLite says that renaming a database that is open corrupts it: so while an application of this node has
- * it open, the request waits a little (departure.c), then gets EBUSY.
+ * it open, the request waits a little (txn/postponed.h), then gets EBUSY.
  * On other nodes, and here when somebody opens it while the entry is on its way, readers lose it: their
  * descriptors are of an incarnation that is *revoked*. Reads and writes through it fail (ESTALE), what the
  * kernel kept of it is dropped, and its locks meet nobody's. The database goes on in another incarnation,
@@ -57,7 +57,6 @@
 #include "db/attach.h"
 #include "db/backlog.h"
 #include "db/db.h"
-#include "db/departure.h"
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/pin.h"
@@ -78,11 +77,12 @@
 #include "state/name_tree.h"
 #include "state/state.h"
 #include "state/version.h"
-#include "txn/discard.h"
 #include "txn/plain.h"
+#include "txn/postponed.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/super_journal.h"
+#include "txn/txn.h"
 #include "txn/unjournaled.h"
 
 #ifndef RENAME_NOREPLACE
@@ -92,14 +92,6 @@
 #define SETTLE_MS 2 /* between looks at whether a transaction has been decided */
 
 /* ---- what applications ask for -------------------------------------------------------------------- */
-
-/* A request that waits until its database is closed. */
-struct rename {
-	struct wrep_departure departure; /* first */
-	char *to;
-	unsigned flags;
-	struct wrep_op *op;
-};
 
 static int submit_alone(struct wrep_db *db, const char *to, unsigned flags, struct wrep_op *op)
 {
@@ -137,7 +129,7 @@ static void paired_done(struct wrep_op *op, int result)
 /* db->lock held. */
 static bool is_unused_copy(const struct wrep_db *db)
 {
-	return wrep_unjournaled_is_copy(db, 0) && !db->opens;
+	return wrep_copy_is_recent(db, 0) && !db->opens;
 }
 
 static int submit(struct wrep_db *db, const char *to, unsigned flags, struct wrep_op *op)
@@ -170,7 +162,7 @@ static int submit(struct wrep_db *db, const char *to, unsigned flags, struct wre
 	rc = wrep_strays_move(w, to, db->name);
 	if (!rc) {
 		pthread_mutex_lock(&db->lock);
-		rc = is_unused_copy(db) ? wrep_unjournaled_take_strays(db, &p->op) : -EBUSY;
+		rc = is_unused_copy(db) ? wrep_copy_take_strays(db, &p->op) : -EBUSY;
 		wrep_txn_unlock(db);
 	}
 	if (rc != WREP_PENDING)
@@ -178,56 +170,30 @@ static int submit(struct wrep_db *db, const char *to, unsigned flags, struct wre
 	return WREP_PENDING;
 }
 
-static void rename_free(struct rename *r)
+static int rename_again(struct wrep_postponed *r)
 {
-	free(r->to);
-	free(r);
-}
-
-static void go_on(struct wrep_departure *d, bool closing)
-{
-	struct rename *r = (struct rename *)d;
-	struct wrep_db *db = d->db;
-	bool busy = wrep_users_keep(db) && wrep_departure_late(r->op);
-	int rc = closing ? -EIO : busy ? -EBUSY : submit(db, r->to, r->flags, r->op);
-
-	if (busy && !closing)
-		wrep_logf(db->w, 'W',
-			  "refused rename name=%s to=%s: an application has the database open; "
-			  "close it first",
-			  db->name, r->to);
-	if (rc != WREP_PENDING)
-		r->op->done(r->op, rc);
-	rename_free(r);
-}
-
-static int wait_closed(struct wrep_db *db, const char *to, unsigned flags, struct wrep_op *op)
-{
-	struct rename *r = calloc(1, sizeof *r);
-	int rc;
-
-	if (r)
-		r->to = strdup(to);
-	if (!r || !r->to) {
-		free(r);
-		return -ENOMEM;
-	}
-	r->departure.db = db;
-	r->departure.until_ms = wrep_departure_deadline(op);
-	r->departure.go_on = go_on;
-	r->flags = flags;
-	r->op = op;
-	rc = wrep_departure_wait(&r->departure);
-	if (rc != WREP_PENDING)
-		rename_free(r);
-	return rc;
+	return wrep_db_rename(r->db, r->bytes, (unsigned)r->flags, r->op);
 }
 
 int wrep_db_rename(struct wrep_db *db, const char *to, unsigned flags, struct wrep_op *op)
 {
 	if (!wrep_writers_may_go_on(db->w))
 		return -EROFS;
-	return wrep_users_keep(db) ? wait_closed(db, to, flags, op) : submit(db, to, flags, op);
+	if (!wrep_users_keep(db))
+		return submit(db, to, flags, op);
+	if (!wrep_postponed_is_late(op))
+		return wrep_postpone(&(struct wrep_postponed){.until = WREP_UNTIL_CLOSED,
+							      .again = rename_again,
+							      .op = op,
+							      .db = db,
+							      .flags = (int)flags,
+							      .bytes = to,
+							      .len = strlen(to) + 1});
+	wrep_logf(db->w, 'W',
+		  "refused rename name=%s to=%s: an application has the database open; "
+		  "close it first",
+		  db->name, to);
+	return -EBUSY;
 }
 
 /* ---- on the disk --------------------------------------------------------------------------------- */
@@ -314,7 +280,7 @@ static void let_go(struct wrep_db *db)
 	f = wrep_db_file(db, WREP_DB);
 	wrep_plain_let_go(db);
 	if (!db->pending) {
-		wrep_db_drop_overlay(db);
+		wrep_txn_drop(db, WREP_TXN_IDLE);
 		wrep_db_forget_files(db);
 	}
 	wrep_txn_unlock(db);

@@ -63,7 +63,7 @@
 #include "snapshot/snapshotter.h"
 #include "sqlite/file_format.h"
 #include "sqlite/wal_index.h"
-#include "txn/discard.h"
+#include "txn/abort.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
 #include "txn/super_journal.h"
@@ -359,11 +359,9 @@ static void retire(struct wrep_db *db)
 	wrep_db_end(db, WREP_RETIRED);
 	file[0] = db->files[WREP_DB] ? wrep_file_ref(db->files[WREP_DB]) : NULL;
 	file[1] = db->files[WREP_WAL] ? wrep_file_ref(db->files[WREP_WAL]) : NULL;
-	if (file[0] && db->unjournaled.writer)
-		file[0]->lost = true;
 	wrep_shm_spoil(db->files[WREP_SHM]);
 	if (!db->pending) {
-		wrep_db_lose_overlay(db);
+		wrep_txn_lose(db);
 		wrep_db_forget_files(db);
 	}
 	wrep_streaming_forget(db);

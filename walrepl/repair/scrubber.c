@@ -86,25 +86,20 @@ bool wrep_scrub_beginning(struct wrep_db *db)
 
 static bool check_all(struct wrep_scrub *s, uint8_t *chunk, uint64_t rate)
 {
-	struct wrep_db **all;
-	size_t count;
+	struct wrep_db *db;
 	bool go = true;
 
-	if (wrep_db_all(s->w, &all, &count) < 0)
-		return true;
-	for (size_t i = 0; i < count; i++) {
+	WREP_EACH_DB(db, s->w) {
 		struct wrep_found found;
 		uint64_t off = 0;
 		size_t done = 1;
 
 		while (go && done && wrep_is_ready(s->w)) {
-			done = wrep_scrub_chunk(all[i], &off, chunk, &found);
-			wrep_found_repair(all[i], &found);
+			done = wrep_scrub_chunk(db, &off, chunk, &found);
+			wrep_found_repair(db, &found);
 			go = rest(s, (uint64_t)done * RLOG_NS_PER_S / rate);
 		}
-		wrep_db_unref(all[i]);
 	}
-	free(all);
 	return go;
 }
 

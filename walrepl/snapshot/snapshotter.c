@@ -50,7 +50,6 @@
 #include "db/attach.h"
 #include "db/backlog.h"
 #include "db/db.h"
-#include "db/departure.h"
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/long_wal.h"
@@ -67,11 +66,12 @@
 #include "snapshot/current_manifest.h"
 #include "snapshot/wal_hold.h"
 #include "sqlite/conn.h"
+#include "txn/abort.h"
 #include "txn/multi_commit.h"
 #include "txn/plain.h"
+#include "txn/postponed.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
-#include "txn/take_back.h"
 
 #define LOOK_MS 200   /* between looks at the size of the log */
 #define RETRY_MS 2000 /* after a point that failed */
@@ -466,28 +466,22 @@ static void run_barrier(struct wrep *w, struct wrep_work *work)
 	struct barrier_work *barrier = (struct barrier_work *)work;
 	/* Now, since from when on the node stops, what is passed over leaves the queue, too. */
 	uint64_t oldest = wrep_queue_oldest_entry(w->queue);
-	struct wrep_db **all;
-	size_t count;
+	struct wrep_db *db;
 
 	/* What keeps the log out of a database does so for longer than a moment: the log is not to wait for it. */
 	if (oldest && oldest == barrier->waits_from) {
 		wrep_queue_record(w->queue, w);
 		oldest = wrep_queue_oldest_entry(w->queue);
 	}
-	if (wrep_db_all(w, &all, &count) == 0) {
-		for (size_t i = 0; i < count; i++) {
-			struct wrep_db *db = all[i];
-			bool wal;
+	WREP_EACH_DB(db, w) {
+		bool wal;
 
-			pthread_mutex_lock(&db->lock);
-			wal = db->fenced && db->local_wal_mode && db->life == WREP_LIVE &&
-			      !wrep_db_lags(db);
-			pthread_mutex_unlock(&db->lock);
-			if (wal && db->conn && wrep_conn_fence_closed(db->conn))
-				wrep_db_checkpoint(db, false, NULL, NULL);
-			wrep_db_unref(db);
-		}
-		free(all);
+		pthread_mutex_lock(&db->lock);
+		wal = db->fenced && db->local_wal_mode && db->life == WREP_LIVE &&
+		      !wrep_db_lags(db);
+		pthread_mutex_unlock(&db->lock);
+		if (wal && db->conn && wrep_conn_fence_closed(db->conn))
+			wrep_db_checkpoint(db, false, NULL, NULL);
 	}
 	barrier_passed(barrier->snapshotter, 0, oldest);
 }
@@ -574,9 +568,9 @@ static void keep_house(struct wrep *w)
 	if (wrep_unsynced_many(w))
 		wrep_unsynced_trim(w);
 	wrep_discards_again(w);
-	wrep_departures_tick(w);
-	wrep_plain_tick(w, false);
-	wrep_take_back_tick(w);
+	wrep_postponed_tick(w);
+	wrep_plain_tick(w);
+	wrep_txns_abort_unmounted(w);
 	wrep_strays_tidy(w);
 }
 
@@ -603,12 +597,11 @@ static void *snapshotter_main(void *arg)
 		pthread_mutex_unlock(&k->lock);
 		keep_house(k->w);
 		pthread_mutex_lock(&k->lock);
-		if (!k->stop && k->barrier != BARRIER_PASSED && !wrep_wal_requests_wait(k->w))
+		if (!k->stop && k->barrier != BARRIER_PASSED && !k->w->wal_waiters)
 			rlog_cond_wait(&k->wake, &k->lock, in_ms(LOOK_MS));
 	}
 	pthread_cond_broadcast(&k->told);
 	pthread_mutex_unlock(&k->lock);
-	wrep_wal_requests_close(k->w);
 	return NULL;
 }
 
@@ -634,7 +627,7 @@ int wrep_snapshotter_new(struct wrep *w)
 {
 	struct wrep_snapshotter *k;
 
-	if (wrep_current_manifest_new(w) || wrep_wal_requests_new(w))
+	if (wrep_current_manifest_new(w))
 		return -ENOMEM;
 	k = calloc(1, sizeof *k);
 	if (!k)
@@ -678,7 +671,6 @@ void wrep_snapshotter_free(struct wrep *w)
 	struct wrep_snapshotter *k = w->snapshotter;
 
 	wrep_current_manifest_free(w);
-	wrep_wal_requests_free(w);
 	if (!k)
 		return;
 	assert(!k->running);

@@ -18,6 +18,7 @@
 #include "record/manifest.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/restore.h"
+#include "txn/postponed.h"
 
 void wrep_wal_wait_reset(struct wrep_db *db)
 {
@@ -108,120 +109,15 @@ int wrep_wal_release(struct wrep_db *db)
 	return rc;
 }
 
-/* ---- requests that wait for it ------------------------------------------------------------------------ */
-
-struct wrep_wal_requests {
-	pthread_mutex_t lock; /* a leaf */
-	STAILQ_HEAD(, wrep_wal_request) list GUARDED_BY(lock);
-	bool closed GUARDED_BY(lock);
-};
-
-int wrep_wal_requests_new(struct wrep *w)
-{
-	struct wrep_wal_requests *r = calloc(1, sizeof *r);
-
-	if (!r)
-		return -ENOMEM;
-	pthread_mutex_init(&r->lock, NULL);
-	STAILQ_INIT(&r->list);
-	w->wal_requests = r;
-	return 0;
-}
-
-void wrep_wal_requests_free(struct wrep *w)
-{
-	struct wrep_wal_requests *r = w->wal_requests;
-
-	if (!r)
-		return;
-	assert(STAILQ_EMPTY(&r->list));
-	pthread_mutex_destroy(&r->lock);
-	free(r);
-	w->wal_requests = NULL;
-}
-
-int wrep_wal_put_off(struct wrep_file *f, const struct wrep_wal_request *like, const void *bytes,
-		     struct wrep_op *op)
-{
-	struct wrep *w = f->db->w;
-	struct wrep_wal_requests *all = w->wal_requests;
-	struct wrep_wal_request *r = malloc(sizeof *r + like->len);
-	bool closed;
-
-	if (!r)
-		return -ENOMEM;
-	*r = *like;
-	r->file = wrep_file_ref(f);
-	r->op = op;
-	if (bytes)
-		memcpy(r->bytes, bytes, like->len);
-	pthread_mutex_lock(&all->lock);
-	closed = all->closed;
-	if (!closed)
-		STAILQ_INSERT_TAIL(&all->list, r, link);
-	pthread_mutex_unlock(&all->lock);
-	if (closed) {
-		wrep_file_unref(f);
-		free(r);
-		return -EIO;
-	}
-	w->up->housekeeping_due(w);
-	return WREP_PENDING;
-}
-
-bool wrep_wal_requests_wait(const struct wrep *w)
-{
-	struct wrep_wal_requests *all = w->wal_requests;
-	bool any;
-
-	pthread_mutex_lock(&all->lock);
-	any = !STAILQ_EMPTY(&all->list);
-	pthread_mutex_unlock(&all->lock);
-	return any;
-}
-
-static struct wrep_wal_request *take(struct wrep_wal_requests *all)
-{
-	struct wrep_wal_request *r;
-
-	pthread_mutex_lock(&all->lock);
-	r = STAILQ_FIRST(&all->list);
-	if (r)
-		STAILQ_REMOVE_HEAD(&all->list, link);
-	pthread_mutex_unlock(&all->lock);
-	return r;
-}
-
-static void end(struct wrep_wal_request *r, int rc)
-{
-	if (rc != WREP_PENDING)
-		r->op->done(r->op, rc);
-	wrep_file_unref(r->file);
-	free(r);
-}
-
 bool wrep_wal_requests_serve(struct wrep *w)
 {
-	struct wrep_wal_request *r = take(w->wal_requests);
+	struct wrep_postponed *r = wrep_postponed_take_wal(w);
 	int rc;
 
 	if (!r)
 		return false;
-	rc = wrep_space_asked(w, wrep_wal_release(r->file->db));
-	if (rc == -EBUSY)
-		rc = -EIO; /* the -wal holds what the database file does not: as file/wal.c says */
-	end(r, rc ? rc : r->again(r)); /* which may put it off again */
+	rc = wrep_space_asked(w, wrep_wal_release(r->db));
+	/* -EBUSY: the -wal holds what the database file does not, as file/wal.c says. */
+	wrep_postponed_resume(r, rc == -EBUSY ? -EIO : rc);
 	return true;
-}
-
-void wrep_wal_requests_close(struct wrep *w)
-{
-	struct wrep_wal_requests *all = w->wal_requests;
-	struct wrep_wal_request *r;
-
-	pthread_mutex_lock(&all->lock);
-	all->closed = true;
-	pthread_mutex_unlock(&all->lock);
-	while ((r = take(all)))
-		end(r, -EIO);
 }

@@ -2,7 +2,6 @@
 #ifndef WALREPL_SNAPSHOT_WAL_HOLD_H
 #define WALREPL_SNAPSHOT_WAL_HOLD_H
 
-#include <sys/queue.h>
 #include "db/db.h"
 #include "guarded.h"
 
@@ -24,28 +23,7 @@ void wrep_wal_hold_end(struct wrep_db *db);
  * not on raftlog's thread nor on one that serves requests. */
 int wrep_wal_release(struct wrep_db *db);
 
-/* ---- requests that wait for it ---- */
-
-int wrep_wal_requests_new(struct wrep *w); /* 0 or -ENOMEM */
-void wrep_wal_requests_free(struct wrep *w);
-/* What an application asked for must wait until the -wal may go; then `again` does it. */
-struct wrep_wal_request {
-	STAILQ_ENTRY(wrep_wal_request) link;
-	/* As the function that put it off; no lock held. [snapshotter] */
-	int (*again)(struct wrep_wal_request *r);
-	struct wrep_file *file; /* a reference */
-	struct wrep_op *op;
-	uint64_t off; /* of a write; of a truncation: the size */
-	size_t len;   /* of `bytes` */
-	uint8_t bytes[];
-};
-/* Takes what `like` says, and a reference to `f`; copies its `len` bytes. WREP_PENDING or -errno. No lock held. */
-int wrep_wal_put_off(struct wrep_file *f, const struct wrep_wal_request *like, const void *bytes,
-		     struct wrep_op *op);
-bool wrep_wal_requests_wait(const struct wrep *w); /* is there one? */
-/* Do the first. False: there is none. No lock held. [snapshotter] */
+/* Serves the first request that waits for a -wal (txn/postponed.h). False: there is none. No lock held. [snapshotter] */
 bool wrep_wal_requests_serve(struct wrep *w);
-/* The node stops: fail those that wait, and what comes yet. No lock held. [snapshotter] */
-void wrep_wal_requests_close(struct wrep *w);
 
 #endif

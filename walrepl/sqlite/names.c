@@ -190,3 +190,11 @@ int wrep_names_refusal(const char *path)
 		return -ENAMETOOLONG; /* no room for the names of side files */
 	return -EPERM;
 }
+
+bool wrep_names_path_means(const char *path, const char *name)
+{
+	size_t path_len = strlen(path), len = strlen(name);
+
+	return path_len >= len && strcmp(path + path_len - len, name) == 0 &&
+	       (path_len == len || path[path_len - len - 1] == '/');
+}

@@ -38,6 +38,9 @@ bool wrep_names_kind(const char *const *match, const char *name, enum wrep_kind 
 #define WREP_FILE_NAME_SIZE (WREP_PATH_MAX + 16)
 void wrep_names_file(const char *db, enum wrep_kind kind, char name[WREP_FILE_NAME_SIZE]);
 
+/* Does the path, as some application sees it, mean the file that this mount calls `name`? Any thread. */
+bool wrep_names_path_means(const char *path, const char *name);
+
 /* Why such a name is refused: -ENAMETOOLONG where a shorter one would be taken, else -EPERM. Any thread. */
 int wrep_names_refusal(const char *path);
 

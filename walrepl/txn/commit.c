@@ -52,11 +52,10 @@
 #include "pages/wal_content.h"
 #include "record/entry.h"
 #include "sqlite/file_format.h"
-#include "txn/discard.h"
-#include "txn/intent.h"
 #include "txn/sender.h"
 #include "txn/shape.h"
 #include "txn/streaming.h"
+#include "txn/txn.h"
 
 void wrep_commit_free(struct wrep_commit *c)
 {
@@ -68,7 +67,6 @@ void wrep_commit_free(struct wrep_commit *c)
 	free(c->unsent);
 	free(c->dropped);
 	free(c->changes);
-	free(c->journal_bytes);
 	free(c);
 }
 
@@ -291,6 +289,10 @@ static int encode_commit(struct wrep_commit *c, struct rlog_request **out)
 
 void wrep_commit_detach(struct wrep_db *db)
 {
+	/* SQLite rolls back by its journal. Without one, wrep_commit_end() has the applier discard the pages. */
+	if (db->txn.state == WREP_TXN_COMMITTING)
+		wrep_txn_enter(db,
+			       wrep_txn_lacks_journal(db) ? WREP_TXN_ABORTING : WREP_TXN_WRITING);
 	db->pending = NULL;
 	db->commit_source = NULL;
 }
@@ -306,8 +308,6 @@ static void end_refused(struct wrep_commit *c, int result)
 		wrep_capture_refused(db->capture);
 		db->wal_ended = result;
 	}
-	if (c->refused)
-		db->unjournaled.refused = true;
 	unreserve(c);
 	wrep_db_settled(db);
 }
@@ -449,10 +449,12 @@ static void commit_done(struct rlog_request *req, enum rlog_outcome outcome)
 			  "application got EIO database=%s base_version=%llu",
 			  db->name, (unsigned long long)c->base_version);
 	else if (req->error == -ENOTSUP)
-		wrep_logf(db->w, 'W',
-			  "refused to write an ordinary file: a node of the cluster runs a version "
-			  "that knows none; upgrade it name=%s",
-			  db->name);
+		wrep_logf(
+			db->w, 'W',
+			"refused to write an ordinary file: a node of the cluster runs a version "
+			"that knows none; upgrade it, or end a hold with 'dqlitefs upgrade finalize' "
+			"name=%s",
+			db->name);
 	else if (!req->error)
 		wrep_commit_log_refused(db, WREP_REFUSED_NO_LEADER);
 	pthread_mutex_lock(&db->lock);
@@ -525,6 +527,8 @@ static int start(struct wrep_db *db, struct wrep_commit *c)
 		c->parts += (c->send_count + per_entry - 1) / per_entry;
 	else if (c->send_count && !c->member_count)
 		c->parts += (c->send_count - 1) / per_entry;
+	if (c->mode != WREP_COMMIT_WAL)
+		wrep_txn_enter(db, WREP_TXN_COMMITTING);
 	db->pending = c;
 	db->commit_source = &source;
 	atomic_store(&db->w->wrote_ms, wrep_now_ms());
@@ -592,6 +596,29 @@ static bool is_older(struct wrep_db *db)
 	return db->local_version != db->state.version && wrep_overlay_restores(db);
 }
 
+/* The overlay may hold what is committed already. Has a transaction committed all the same, on which its application relies
+ * (a lease renewed by UPDATE t SET x=x)? Then it needs a majority like any other. A rollback needs none, and must not, or
+ * nobody could read what a dead writer left.
+ *
+ * A commit usually changes the counter in page 1, but with locking_mode=EXCLUSIVE only the first one does. Then the writes
+ * tell. A rollback restores pages that differed before, so without a journal it is a commit if none ever did. With a journal,
+ * SQLite writes the header before the pages (syncJournal()). A rollback writes no header, and a recovery opens the journal
+ * anew. So it is a commit if no page has differed since the header was written.
+ *
+ * This errs towards a majority if a rolled-back transaction last spilled unchanged pages. It errs the other way only if
+ * spilled pages changed back, without a journal or with synchronous=OFF. db->lock held. */
+static bool is_commit(struct wrep_db *db, const struct wrep_commit *c)
+{
+	const bool announced = db->journal.announces;
+
+	db->journal.announces = false;
+	if (!wrep_overlay_dirty(db->overlay))
+		return false;
+	if (c->member_count || c->mode != WREP_COMMIT_ROLLBACK)
+		return true;
+	return db->txn.kind == WREP_TXN_UNJOURNALED ? !db->txn.differs : announced;
+}
+
 int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 {
 	bool whole, commit;
@@ -600,7 +627,7 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 	c->db = wrep_db_ref(db);
 	if (!c->mode)
 		c->mode = WREP_COMMIT_ROLLBACK;
-	if (db->pending || !db->files[WREP_DB]) {
+	if (db->pending || db->txn.state != WREP_TXN_WRITING || !db->files[WREP_DB]) {
 		rc = -EIO;
 		goto fail;
 	}
@@ -622,10 +649,10 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 			goto fail;
 	}
 	/* Of an empty file that was emptied nobody expects anything. */
-	commit = wrep_intent_is_commit(db, c) && (c->page_count || c->mode == WREP_COMMIT_PLAIN);
+	commit = is_commit(db, c) && (c->page_count || c->mode == WREP_COMMIT_PLAIN);
 	if (!commit && (changes_nothing(db, c) || is_older(db))) {
 		/* The database file holds it already. */
-		wrep_db_drop_overlay(db);
+		wrep_txn_drop(db, WREP_TXN_IDLE);
 		wrep_commit_free(c);
 		return 0;
 	}
@@ -638,6 +665,19 @@ fail:
 	unreserve(c);
 	wrep_commit_free(c);
 	return rc;
+}
+
+int wrep_commit_journaled(struct wrep_db *db, const struct wrep_commit *like, struct wrep_op *op)
+{
+	struct wrep_commit *c = malloc(sizeof *c + like->journal_len);
+
+	if (!c)
+		return -ENOMEM;
+	*c = *like;
+	c->op = op;
+	if (like->journal_len)
+		c->journal_bytes = memcpy(c + 1, like->journal_bytes, like->journal_len);
+	return wrep_commit_overlay(db, c);
 }
 
 /* Frames are a little longer than pages, so that a transaction of just the limit may be refused in

@@ -32,11 +32,10 @@ struct wrep_commit {
 	enum wrep_commit_mode mode;
 	enum wrep_trigger trigger;
 	uint64_t journal_size;	/* TRUNCATE: the journal's size to be */
-	uint8_t *journal_bytes; /* WRITE: what is written to the journal ... */
+	const uint8_t *journal_bytes; /* WRITE: what is written to the journal ... */
 	size_t journal_len;
 	uint64_t journal_off;	 /* ... and where */
-	uint64_t session;	 /* SYNC, CLOSE: of which session */
-	bool strays;		 /* which has what lay beside it */
+	bool strays;		 /* a copy that has what lay beside it */
 	struct wrep_attr times;	 /* to be set behind it; valid 0: none */
 	struct wrep_op *sharers; /* more ops, linked by `next`, that end as `op` does */
 	struct wrep_op *writers; /* and of processes that write: they shall try again */
@@ -95,6 +94,8 @@ int wrep_commit_error_of_rest(struct wrep_db *db, uint64_t off);
  * follow. 0: nothing is to be agreed on, and the caller does what was asked; or -errno. Then `c` is freed. db->lock
  * held. */
 int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c);
+/* The same with a new commit, which `op` waits for, of a transaction under a journal. */
+int wrep_commit_journaled(struct wrep_db *db, const struct wrep_commit *like, struct wrep_op *op);
 /* The COMMIT of a member whose parts are delivered, and then its images, in the place that was made. The
  * latter from now on cannot be given up any more; -errno when it has been. db->lock held. */
 void wrep_commit_describe(const struct wrep_commit *c, struct wrep_entry *e);

@@ -38,7 +38,7 @@ struct wrep_watched {
 	uint64_t since_ms;   /* its session began */
 	uint64_t look_at_ms; /* the next time */
 	bool called;	     /* somebody released or took the lock: look at once */
-	bool retaken;	     /* somebody took it since wrep_exclusive_retaken() said so */
+	bool retaken;	     /* somebody took it since wrep_exclusive_released() said so */
 	bool logged;
 };
 
@@ -86,7 +86,9 @@ void wrep_lock_called(struct wrep *w, const struct wrep_lock_call *call)
 		/* Of calls that are lost it is not known whether one took the lock: what is committed a
 		 * little later is whole, too. */
 		e->called = true;
-		e->retaken |= call && call->type == F_WRLCK;
+		/* Anybody may unlock, but no lock is granted beside the writer's EXCLUSIVE, and the writer itself asks for a read
+		 * lock only to give that up. */
+		e->retaken |= call && call->type != F_UNLCK;
 	}
 	pthread_mutex_unlock(&x->lock);
 }
@@ -180,7 +182,7 @@ void wrep_exclusive_begin(struct wrep_db *db)
 	pthread_mutex_unlock(&x->lock);
 }
 
-bool wrep_exclusive_retaken(struct wrep_db *db)
+bool wrep_exclusive_released(struct wrep_db *db)
 {
 	struct wrep_exclusive *x = db->w->exclusive;
 	bool retaken;
@@ -231,7 +233,7 @@ static void forget(struct wrep_exclusive *x, struct wrep_watched *e)
 
 	pthread_mutex_lock(&db->lock);
 	pthread_mutex_lock(&x->lock);
-	if (db->unjournaled.writer == WREP_WRITER_LOCKED && !db->pending) {
+	if (db->txn.kind == WREP_TXN_UNJOURNALED && !db->pending) {
 		e->look_at_ms = wrep_now_ms() + LOOK_FIRST_MS;
 		pthread_mutex_unlock(&x->lock);
 		pthread_mutex_unlock(&db->lock);

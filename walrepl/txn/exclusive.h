@@ -26,8 +26,8 @@ int wrep_exclusive_wait(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->loc
 
 /* A session begins, by a write that follows. db->lock held. */
 void wrep_exclusive_begin(struct wrep_db *db);
-/* Has anybody taken the lock since the session's last write, as far as the host tells? Then all that was
+/* Has anybody locked those bytes since the session's last write, as far as the host tells? Then all that was
  * written until now is whole transactions. Asked before each write; says so once. db->lock held. */
-bool wrep_exclusive_retaken(struct wrep_db *db);
+bool wrep_exclusive_released(struct wrep_db *db);
 
 #endif

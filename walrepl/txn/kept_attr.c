@@ -23,21 +23,19 @@ static void merge(struct wrep_attr *into, const struct wrep_attr *attr)
 
 bool wrep_kept_attr_add(struct wrep_db *db, const struct wrep_attr *attr, pid_t tid)
 {
-	struct wrep_plain *p = &db->plain;
-
-	if (db->unjournaled.writer != WREP_WRITER_PLAIN || db->pending || !db->overlay ||
-	    p->several || !tid || p->tid != tid)
+	if (db->txn.kind != WREP_TXN_PLAIN || db->pending || !db->overlay || db->txn.several ||
+	    !tid || db->txn.tid != tid)
 		return false;
-	merge(&p->attr, attr);
-	p->attr_is_due = true;
+	merge(&db->kept.attr, attr);
+	db->kept.is_due = true;
 	return true;
 }
 
 void wrep_kept_attr_show(const struct wrep_db *db, struct stat *st)
 {
-	const struct wrep_attr *attr = &db->plain.attr;
+	const struct wrep_attr *attr = &db->kept.attr;
 
-	if (db->unjournaled.writer != WREP_WRITER_PLAIN)
+	if (db->txn.kind != WREP_TXN_PLAIN)
 		return;
 	if (attr->valid & WREP_ATTR_MODE)
 		st->st_mode = (st->st_mode & S_IFMT) | attr->mode;
@@ -61,7 +59,7 @@ static void attr_done(struct wrep_op *op, int result)
 
 	if (result) {
 		pthread_mutex_lock(&db->lock);
-		db->plain.lost = true;
+		db->unreported_loss = true;
 		pthread_mutex_unlock(&db->lock);
 	}
 	wrep_db_unref(db);
@@ -74,11 +72,11 @@ void wrep_kept_attr_submit(struct wrep_db *db)
 	struct wrep_attr attr;
 
 	pthread_mutex_lock(&db->lock);
-	attr = db->plain.attr;
-	if (db->plain.attr_is_due)
+	attr = db->kept.attr;
+	if (db->kept.is_due)
 		a = calloc(1, sizeof *a);
-	db->plain.lost |= db->plain.attr_is_due && !a;
-	db->plain.attr_is_due = false;
+	db->unreported_loss |= db->kept.is_due && !a;
+	db->kept.is_due = false;
 	pthread_mutex_unlock(&db->lock);
 	if (!a)
 		return;

@@ -22,6 +22,7 @@
 #define WALREPL_TXN_PLAIN_H
 
 #include "db/db.h"
+#include "txn/writer.h"
 
 #define WREP_PLAIN_LATE_MS 5000
 
@@ -31,21 +32,16 @@ bool wrep_plain_takes(struct wrep_file *f, const void *buf, size_t len, uint64_t
 /* The same for an open that empties it, on which nothing hangs yet. */
 bool wrep_plain_takes_open(const struct wrep_db *db, int flags);
 
-/* 0; -EAGAIN: when what is on its way has been decided; -EROFS: this node may not write; -EFBIG; -errno. db->lock held. */
-int wrep_plain_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off, pid_t tid);
-int wrep_plain_truncate(struct wrep_file *f, uint64_t size, pid_t tid);
-int wrep_plain_admit_open(struct wrep_file *f, int flags, pid_t tid);
+/* A write or a truncation. 0; -EAGAIN: when what is on its way has been decided; -EROFS: this node may not write; -EFBIG; -errno. db->lock held. */
+int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
+int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) REQUIRES(db->lock);
 
 /* It is removed: who has it open goes on with what is written. db->lock held. */
 void wrep_plain_let_go(struct wrep_db *db);
-/* This node may not write any more, or another's transaction comes: what is written and not on its way is taken back.
- * No lock held. */
-void wrep_plain_take_back(struct wrep_db *db);
 /* Nobody may begin to write here: what is written is committed, or, if this node leads no more, taken back. True: it is on
  * its way. No lock held. [applier] */
 bool wrep_plain_settle(struct wrep_db *db);
-/* Commit what has waited for long enough; `all`: what there is. Returns whether something is written and not committed.
- * No lock held. */
-bool wrep_plain_tick(struct wrep *w, bool all);
+/* Commit what has waited for long enough. No lock held. */
+void wrep_plain_tick(struct wrep *w);
 
 #endif

@@ -64,7 +64,7 @@ void wrep_overlay_plain_shape(struct wrep_db *db, uint32_t *page_size, uint32_t 
 
 static bool writes_plain(const struct wrep_db *db)
 {
-	return db->unjournaled.writer == WREP_WRITER_PLAIN;
+	return db->txn.kind == WREP_TXN_PLAIN;
 }
 
 /* The lowest page >= `pgno` that the overlay may have changed; 0: none. The last one of an ordinary file always may: a cut

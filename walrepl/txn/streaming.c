@@ -462,20 +462,15 @@ static bool leads_nowhere(struct wrep_db *db, struct wrep_streaming *a)
 
 void wrep_streaming_tick(struct wrep *w, bool all)
 {
-	struct wrep_db **dbs;
-	size_t count;
+	struct wrep_db *db;
 
-	if (!atomic_load(&w->streaming_count) || wrep_db_all(w, &dbs, &count) < 0)
+	if (!atomic_load(&w->streaming_count))
 		return;
-	for (size_t i = 0; i < count; i++) {
-		struct wrep_db *db = dbs[i];
-
+	WREP_EACH_DB(db, w) {
 		pthread_mutex_lock(&db->lock);
 		if (db->streaming && db->streaming->out &&
 		    (all || leads_nowhere(db, db->streaming)))
 			stop(db, db->streaming);
 		wrep_txn_unlock(db);
-		wrep_db_unref(db);
 	}
-	free(dbs);
 }

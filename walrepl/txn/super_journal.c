@@ -54,6 +54,7 @@
 #include "sqlite/journal_format.h"
 #include "sqlite/names.h"
 #include "txn/commit.h"
+#include "txn/lost.h"
 #include "txn/multi_commit.h"
 
 #define CONTENT_BYTES_MAX (1u << 20)
@@ -265,22 +266,13 @@ void wrep_super_forget_all(struct wrep *w)
 
 /* ---- names in journals -------------------------------------------------------------------------- */
 
-/* Does the path, as some application sees it, mean the file that this mount calls `name`? */
-static bool is_path_of(const char *path, const char *name)
-{
-	size_t path_len = strlen(path), len = strlen(name);
-
-	return path_len >= len && strcmp(path + path_len - len, name) == 0 &&
-	       (path_len == len || path[path_len - len - 1] == '/');
-}
-
 /* The super-journal of this mount that `path` means, with a reference, or NULL. */
 static struct wrep_file *find_path(struct wrep *w, const char *path)
 {
 	struct wrep_file *f;
 
 	pthread_mutex_lock(&w->lock);
-	for (f = w->supers; f && !is_path_of(path, f->name); f = f->next_super)
+	for (f = w->supers; f && !wrep_names_path_means(path, f->name); f = f->next_super)
 		;
 	if (f)
 		wrep_file_ref(f);
@@ -301,7 +293,7 @@ static bool names_super(struct wrep_db *db, const struct wrep_file *super,
 		return false;
 	}
 	named = wrep_journal_fd_is_hot(journal->fd) && wrep_journal_super(journal->fd, path) &&
-		(!super || is_path_of(path, super->name));
+		(!super || wrep_names_path_means(path, super->name));
 	wrep_db_unpin(db);
 	wrep_file_unref(journal);
 	return named;
@@ -359,7 +351,7 @@ static int read_content(const struct wrep_file *f, char **out, size_t *len)
 static bool lists(const char *content, size_t len, const char *journal_name)
 {
 	for (size_t at = 0; at < len; at += strlen(content + at) + 1)
-		if (is_path_of(content + at, journal_name))
+		if (wrep_names_path_means(content + at, journal_name))
 			return true;
 	return false;
 }
@@ -369,21 +361,6 @@ static int by_id(const void *a, const void *b)
 	uint64_t x = (*(struct wrep_db *const *)a)->id, y = (*(struct wrep_db *const *)b)->id;
 
 	return x < y ? -1 : x > y;
-}
-
-/* Has the transaction of `super` lost its pages of `db`? That is told once: the next removal ends a rollback. db->lock held. */
-static bool take_lost(struct wrep_db *db, const struct wrep_file *super)
-{
-	struct wrep_lost_txn **p = &db->lost_txns, *lost;
-
-	while (*p && !is_path_of((*p)->super, super->name))
-		p = &(*p)->next;
-	lost = *p;
-	if (!lost)
-		return false;
-	*p = lost->next;
-	free(lost);
-	return true;
 }
 
 /* A fetch takes the databases out of the table, where they are not found any more, and then the super-journals. */
@@ -406,7 +383,6 @@ static int find_members(const struct wrep_file *super, struct wrep_db ***out, si
 	struct wrep_db **all;
 	size_t all_count, len = 0, n = 0;
 	char *content = NULL;
-	bool lost = false;
 	int rc = read_content(super, &content, &len);
 
 	if (rc)
@@ -423,7 +399,6 @@ static int find_members(const struct wrep_file *super, struct wrep_db ***out, si
 		pthread_mutex_lock(&db->lock);
 		wrep_db_backing_name(db, WREP_JOURNAL, name);
 		member = db->overlay && names_super(db, super, path) && lists(content, len, name);
-		lost |= take_lost(db, super);
 		pthread_mutex_unlock(&db->lock);
 		if (member)
 			all[n++] = db;
@@ -435,7 +410,7 @@ static int find_members(const struct wrep_file *super, struct wrep_db ***out, si
 		qsort(all, n, sizeof *all, by_id);
 	*out = all;
 	*count = n;
-	*whole = !lost && !is_retired(super);
+	*whole = !wrep_lost_bars_super(super->w, super->name) && !is_retired(super);
 	return 0;
 }
 
@@ -521,7 +496,6 @@ int wrep_super_unlink(struct wrep *w, const char *name, struct wrep_op *op)
 int wrep_super_sync(struct wrep_db *db, struct wrep_op *op)
 {
 	char path[WREP_SUPER_PATH_MAX];
-	struct wrep_commit *shape;
 	struct wrep_file *inside;
 
 	if (!db->overlay || !wrep_overlay_dirty(db->overlay) || db->pending ||
@@ -536,10 +510,5 @@ int wrep_super_sync(struct wrep_db *db, struct wrep_op *op)
 		return -EIO;
 	if (inside || db->pending)
 		return 0;
-	shape = calloc(1, sizeof *shape);
-	if (!shape)
-		return -ENOMEM;
-	shape->trigger = WREP_TRIGGER_NONE;
-	shape->op = op;
-	return wrep_commit_overlay(db, shape);
+	return wrep_commit_journaled(db, &(struct wrep_commit){.trigger = WREP_TRIGGER_NONE}, op);
 }

@@ -1,0 +1,143 @@
+"""Every way in which SQLite locks a database works as on a local disk: in a pool, and from another pid namespace."""
+
+import json
+import os
+import subprocess
+
+import pytest
+from conftest import preloaded
+from harness import PYTHON, WORKERS, Connection, Node, SqlError, sql, until
+
+# The parameters of the URI, and the style that workers/lock_style.c imposes.
+STYLES = {
+    "posix": ("", None),
+    "ofd": ("", "ofd"),
+    "flock": ("", "flock"),
+    "excl": ("?vfs=unix-excl", None),
+    "dotfile": ("?vfs=unix-dotfile", None),
+    "none": ("?nolock=1", None),
+}
+ROWS = "SELECT count(*), sum(v) FROM t"
+FILL = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT 200) SELECT 0 AS v, zeroblob(1000) FROM n"
+
+
+class Pool(Connection):
+    def __init__(self, node, db, style, library, *pragmas):
+        query, imposed = STYLES[style]
+        env = {"LD_PRELOAD": str(library), "LOCK_STYLE": imposed} if imposed else {}
+        self.timeout, self.buffer = 30, b""
+        self.process = subprocess.Popen(
+            [PYTHON, "-B", str(WORKERS / "pool.py"), f"file:{node.path(db)}{query}"],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            env={**os.environ, **env},
+        )
+        node.workspace.children.append(self.process)
+        for number in range(3):
+            self.run(number, *(f"PRAGMA {pragma}" for pragma in ("cache_size=10", *pragmas)))
+
+    def run(self, number, *statements):
+        """The rows of the last statement."""
+        for statement in statements:
+            self.process.stdin.write(json.dumps([number, statement]).encode() + b"\n")
+            self.process.stdin.flush()
+            rows = self.receive()
+        return rows
+
+
+@pytest.fixture(scope="session")
+def library(tmp_path_factory):
+    return preloaded(tmp_path_factory, "lock_style")
+
+
+@pytest.fixture
+def place(workspace, request):
+    """A node. With the parameter "contained" its daemon sees none of the applications' processes."""
+    prefix = ["unshare", "--pid", "--fork", "--kill-child"] if request.param == "contained" else []
+    node = Node(workspace, "n1", prefix=prefix).start()
+    until("the node leads", lambda: node.status()["role"] == "leader")
+    return node
+
+
+def take_turns(pool, can_roll_back):
+    """Leaves 203 rows with the sum 609. Each UPDATE spills the cache."""
+    for number in range(3):
+        pool.run(number, "INSERT INTO t VALUES(0, '')")
+    for number in range(3):
+        pool.run(number, "UPDATE t SET v = v + 1")
+        if can_roll_back:
+            pool.run((number + 1) % 3, "BEGIN", "UPDATE t SET v = 100", "ROLLBACK")
+        assert pool.run((number + 2) % 3, ROWS) == [(203, 203 * (number + 1))]
+
+
+def check_after_crash(node, expected):
+    """Only what is in the Raft log outlives the daemon."""
+    node.kill9()
+    node.start()
+    for db, rows in expected.items():
+        assert sql(node, db, f"{ROWS}; PRAGMA integrity_check", busy_ms=10000) == f"{rows}\nok", db
+
+
+@pytest.mark.parametrize("place", ["seen", "contained"], indirect=True)
+@pytest.mark.parametrize("style", STYLES)
+def test_commits_of_a_pool_outlive_its_process_and_the_daemon(place, library, style):
+    modes = ["DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"]
+    modes += ["WAL"] if style in ("posix", "ofd", "excl") else []  # SQLite has no shared wal-index without them
+    for mode in modes:
+        sql(place, f"{mode}.db", f"CREATE TABLE t AS {FILL}", busy_ms=10000)
+        pool = Pool(place, f"{mode}.db", style, library, f"journal_mode={mode}")
+        take_turns(pool, mode != "OFF")
+        pool.kill9()
+    check_after_crash(place, {f"{mode}.db": "203|609" for mode in modes})
+
+
+@pytest.mark.parametrize("place", ["seen", "contained"], indirect=True)
+def test_commits_without_journal_and_fsync_are_replicated(place, library):
+    """With locks that come and go, that happens while the connections stay open. Otherwise it happens at the close."""
+    for style in STYLES:
+        db = f"{style}.db"
+        sql(place, db, f"CREATE TABLE t AS {FILL}", busy_ms=10000)
+        with Pool(place, db, style, library, "journal_mode=MEMORY", "synchronous=OFF") as pool:
+            take_turns(pool, True)
+            pool.run(0, "DELETE FROM t WHERE rowid > 200")
+            if style in ("posix", "ofd"):
+                until(f"{db} is committed", lambda: not place.database(db)["uncommitted"])
+                pool.kill9()
+    until("all is applied", lambda: not any(place.database(f"{style}.db")["uncommitted"] for style in STYLES))
+    check_after_crash(place, {f"{style}.db": "200|600" for style in STYLES})
+
+
+@pytest.mark.parametrize("place", ["seen"], indirect=True)
+def test_writer_killed_in_a_transaction_without_journal_leaves_nothing(place, library):
+    for style in STYLES:
+        db = f"{style}.db"
+        sql(place, db, f"CREATE TABLE t AS {FILL}", busy_ms=10000)
+        pool = Pool(place, db, style, library, "journal_mode=MEMORY")
+        pool.run(0, "INSERT INTO t VALUES(1, '')", "BEGIN", "UPDATE t SET v = 100", "fork")
+        assert place.database(db)["uncommitted"], style
+        pool.kill9()
+        assert sql(place, db, f"{ROWS}; PRAGMA integrity_check", busy_ms=10000) == "201|1\nok", style
+
+
+@pytest.mark.parametrize("place", ["seen"], indirect=True)
+def test_closing_another_descriptor_ends_no_ofd_transaction(place, library):
+    sql(place, "a.db", f"CREATE TABLE t AS {FILL}", busy_ms=10000)
+    version = place.database("a.db")["version"]
+    with Pool(place, "a.db", "ofd", library, "journal_mode=MEMORY") as pool:
+        pool.run(0, "BEGIN", "UPDATE t SET v = 1", "peek", "fork")
+        assert place.database("a.db")["version"] == version
+        pool.run(0, "UPDATE t SET v = v + 1", "COMMIT")
+    assert sql(place, "a.db", ROWS) == "200|400"
+
+
+@pytest.mark.parametrize("mode", ["DELETE", "WAL"])
+def test_ofd_writer_meets_the_fence_of_a_follower(cluster, library, mode):
+    leader, follower = cluster.wait_follows(), cluster.followers()[0]
+    sql(leader, "a.db", f"PRAGMA journal_mode={mode}; CREATE TABLE t AS {FILL}", busy_ms=10000)
+    cluster.wait_shown("a.db")
+    with Pool(follower, "a.db", "ofd", library, "busy_timeout=0") as pool:
+        with pytest.raises(SqlError, match="locked"):
+            pool.run(0, "BEGIN IMMEDIATE")
+        cluster.have_lead(follower)
+        pool.run(1, "PRAGMA busy_timeout=10000", "BEGIN IMMEDIATE", "UPDATE t SET v = 1", "COMMIT")
+    assert cluster.wait_same("a.db", ROWS) == "200|200"

@@ -1,0 +1,111 @@
+/* What walrepl needs from the mount: the kernel's cache, its locks, and the processes that use it. Include walrepl.h. */
+#ifndef WALREPL_HOST_H
+#define WALREPL_HOST_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <sys/types.h>
+#include "raftlog.h"
+
+struct wrep_file;
+struct wrep_dir;
+
+/* A POSIX lock call on a file of the mount, as fcntl(F_SETLK) made it, or the end of a process. */
+struct wrep_lock_call {
+	uint64_t number;      /* of the file, as wrep_host's number_of */
+	uint64_t first, last; /* the bytes */
+	int type;	      /* F_RDLCK, F_WRLCK, F_UNLCK */
+	pid_t pid;	      /* of the process; 0: of another pid namespace, or it has ended */
+	pid_t tid;	      /* of its thread */
+	int result;	      /* 0: done; -EAGAIN: another one's is in the way; -errno */
+	uint64_t at_ns;	      /* when, by rlog_clock_ns() */
+};
+
+#define WREP_PROCESS_SIZE 64
+
+/* Of a file, both of them included. */
+struct wrep_bytes {
+	uint64_t first, last;
+};
+
+/* What a process has of a file. */
+enum wrep_hold {
+	WREP_HOLD_UNKNOWN, /* the daemon cannot see the process, or its descriptors */
+	WREP_HOLD_NONE,	   /* no descriptor; a process that is ending may still have locks */
+	WREP_HOLD_OPEN,	   /* a descriptor, and none of the locks below */
+	WREP_HOLD_MUTEX,   /* an exclusive flock, or a write lock from the first byte on */
+	WREP_HOLD_KEPT, /* a write lock on the readers' bytes alone: unix-excl keeps that until the close */
+	WREP_HOLD_POSIX, /* SQLite's EXCLUSIVE lock, which ends with any close by the process */
+	WREP_HOLD_OFD,	 /* the same as an open file description lock, which ends with its handle */
+};
+
+struct wrep_host {
+	/* Open `name` through the mount (the private clone): locks taken on this descriptor meet those
+	 * of applications. A file descriptor or -errno. [applier] */
+	int (*mounted_open)(void *ctx, const char *name, int flags);
+	/* Drop `len` bytes at `off` (len 0: everything) of `file`, and its attributes, from the
+	 * kernel's cache; no read that starts after the return sees what was cached. [applier] */
+	void (*invalidate)(void *ctx, struct wrep_file *file, uint64_t off, uint64_t len);
+	/* `file`, of which `fd` is a descriptor of `mounted_open`, was made longer. When this returns, no answer that
+	 * names a former size can make the kernel take that for the file's any more. 0 or -errno. [applier] */
+	int (*settle)(void *ctx, struct wrep_file *file, int fd);
+	/* With wrep_config.cached_shm only. Copy the first `len` bytes of a -shm out of the kernel's cache; false: it does not
+	 * have them. [any, even under a database's lock] */
+	bool (*read_cached)(void *ctx, struct wrep_file *shm, void *buf, size_t len);
+	/* Do to the kernel's cache of it what wrep_wal_index_spoil() did to the backing file. 0 or -errno. [the same] */
+	int (*spoil_cached)(void *ctx, struct wrep_file *shm);
+	/* `file`, of a database that was just created, is about to be found as `name`. True: applications have it
+	 * open already, since the mount gave them something in its place, and were counted by
+	 * wrep_file_adopt(); they cannot write to it until `let_go` is called, nor as long as `mounted_open`'s next
+	 * descriptor of it lives, if that comes first: it has RESERVED locked. Both may be NULL. [applier] */
+	bool (*appears)(void *ctx, const char *name, struct wrep_file *file);
+	void (*let_go)(void *ctx, const char *name);
+	/* These three report changes that no application of this node asked for, so the kernel has not seen them. They wait for
+	 * nothing, and may be NULL. [applier]
+	 *   name_changed  `name` in `parent` (NULL: the top) no longer leads to what it did
+	 *   dir_moved     a directory is called `name` in `parent` now
+	 *   file_moved    `file` has another path, and is the same incarnation */
+	void (*name_changed)(void *ctx, struct wrep_dir *parent, const char *name);
+	void (*dir_moved)(void *ctx, struct wrep_dir *parent, const char *name);
+	void (*file_moved)(void *ctx, struct wrep_file *file);
+	/* The process that thread `tid` belongs to. [any, even under a database's lock: asks the kernel] */
+	pid_t (*process_of)(void *ctx, pid_t tid);
+	/* The process that holds a write lock on byte `byte` of the mounted file. 0: nobody, or a process of another pid
+	 * namespace. -1: it is an OFD lock, which has no process. Slow. [as process_of] */
+	pid_t (*lock_holder)(void *ctx, struct wrep_file *file, uint64_t byte);
+	/* Who has a lock of any kind on one of these bytes of the mounted file, this daemon aside: "4711 (sqlite3)", for people;
+	 * "" where that is not to be found out. Of several it is process `known`, if that is one. Returns the process, or 0.
+	 * [as process_of] */
+	pid_t (*blocker)(void *ctx, struct wrep_file *file, const struct wrep_bytes *bytes,
+			 pid_t known, char out[WREP_PROCESS_SIZE]);
+	/* What the process of thread `tid`, which is not 0, has of the mounted file. [as process_of] */
+	enum wrep_hold (*hold_of)(void *ctx, pid_t tid, struct wrep_file *file);
+	/* The number by which the kernel knows the file, never another's. [any, even under a database's lock] */
+	uint64_t (*number_of)(void *ctx, struct wrep_file *file);
+	/* Tell wrep_lock_called() of all lock calls that touch byte `byte` of any file of the mount, from now on,
+	 * or no more. 0, or -errno: that is not to be had. This and wait_lock_calls are one thread's. */
+	int (*watch_locks)(void *ctx, uint64_t byte, bool on);
+	/* While they are watched: those that had returned when this was called have been told when it
+	 * returns. [any, even under a database's lock] */
+	void (*read_lock_calls)(void *ctx);
+	/* The same, but waits for one so long. */
+	void (*wait_lock_calls)(void *ctx, int timeout_ms);
+	/* Does a signal end that thread, or has it? [as process_of] */
+	bool (*is_killed)(void *ctx, pid_t tid);
+	/* Is there no such process any more? [as process_of] */
+	bool (*has_ended)(void *ctx, pid_t pid);
+	/* The node cannot go on; `msg` names the remedy. The daemon unmounts and exits. [any] */
+	void (*fatal)(void *ctx, const char *msg);
+	/* One log line. [any] */
+	void (*log)(void *ctx, char level, const char *line);
+	/* This node's place changed (for status and logs). [raftlog's thread] */
+	void (*view)(void *ctx, const struct rlog_view *view);
+	/* Another member's host has called rlog_tell(). May be NULL. [raftlog's thread] */
+	void (*told)(void *ctx, uint64_t from, const struct rlog_note *note);
+	/* A writer commits, so he is about to let go of his lock, of a database for which the last wrep_pause_writers() has
+	 * waited in vain. May be NULL. [any thread, under a database's lock] */
+	void (*latecomer)(void *ctx);
+};
+
+#endif

@@ -1,0 +1,410 @@
+/* See abort.h.
+ *
+ * Under a journal, SQLite rolls a refused transaction back itself, and the hot journal keeps readers from the pages. Without
+ * one, only the daemon can undo it. If the writer has held its EXCLUSIVE lock since the first write, dropping the overlay and
+ * the kernel's cache is enough. Otherwise other connections may have the pages in their own caches, and must lose the file.
+ */
+#include "txn/abort.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+#include "base/report.h"
+#include "base/work.h"
+#include "db/attach.h"
+#include "db/files.h"
+#include "db/shm.h"
+#include "db/table.h"
+#include "db/users.h"
+#include "record/entry.h"
+#include "sqlite/journal_format.h"
+#include "txn/lost.h"
+#include "txn/postponed.h"
+#include "txn/sender.h"
+#include "txn/txn.h"
+
+/* ---- writers learn of it ------------------------------------------------------------------------- */
+
+void wrep_txn_lose(struct wrep_db *db)
+{
+	struct wrep_file *journal = db->files[WREP_JOURNAL];
+	struct wrep_handle *writer;
+
+	LIST_FOREACH(writer, &db->txn.writers, writers)
+		writer->lost = true;
+	/* (A living writer keeps the files open.) */
+	if (db->overlay && journal && journal->fd >= 0 && wrep_journal_fd_is_hot(journal->fd)) {
+		journal->lost = true;
+		if (wrep_txn_owner(db))
+			wrep_lost_add(db, journal);
+	}
+	wrep_txn_drop(db, WREP_TXN_IDLE);
+}
+
+/* The request gets an error. That counts as telling the handle only if it reaches the process that wrote: a child that
+ * closes an inherited descriptor heeds no error. db->lock held. */
+static void note_told(struct wrep_db *db, const struct wrep_op *op)
+{
+	struct wrep_handle *handle = op->handle;
+
+	if (handle && handle->process && handle->process == wrep_users_process_of(db, op->tid))
+		handle->lost = false;
+}
+
+bool wrep_txn_reports_loss(struct wrep_db *db, const struct wrep_file *f, struct wrep_op *op,
+			   bool syncs)
+{
+	bool lost = op->handle->lost;
+
+	if (db->files[WREP_DB] != f) /* a revoked handle reports it for good */
+		return lost;
+	if (syncs)
+		op->handle->lost = false;
+	else if (lost)
+		note_told(db, op);
+	lost |= db->unreported_loss;
+	db->unreported_loss = false;
+	return lost;
+}
+
+/* ---- revoking ------------------------------------------------------------------------------------ */
+
+/* It goes after the kernel has forgotten the pages: without it a reader would take them for committed. */
+static int remove_lost_journal(struct wrep_db *db)
+{
+	struct wrep_file *journal;
+	int rc = 0;
+
+	pthread_mutex_lock(&db->lock);
+	journal = db->files[WREP_JOURNAL];
+	if (journal && journal->lost) {
+		if (unlinkat(wrep_dir_fd(db->w, WREP_JOURNAL), journal->name, 0) && errno != ENOENT)
+			rc = -errno;
+		else
+			wrep_db_forget_file(db, WREP_JOURNAL);
+	}
+	pthread_mutex_unlock(&db->lock);
+	return rc;
+}
+
+/* Puts a new incarnation in the place of `old`. db->lock held. */
+static int renew(struct wrep_db *db, struct wrep_file *old)
+{
+	int fd = old->fd < 0 ? -1 : fcntl(old->fd, F_DUPFD_CLOEXEC, 0);
+	int rc = fd < 0 && old->fd >= 0 ? -errno : wrep_db_place_file(db, WREP_DB, fd, old->ino);
+
+	old->revoked = true;
+	if (!db->pins && old->fd >= 0) {
+		close(old->fd);
+		old->fd = -1;
+	}
+	return rc;
+}
+
+bool wrep_db_revoke(struct wrep_db *db)
+{
+	struct wrep *w = db->w;
+	struct wrep_file *old[2];
+	char name[WREP_NAME_MAX + 16];
+	int rc = 0;
+
+	wrep_db_detach(db);
+	wrep_db_backing_name(db, WREP_SHM, name);
+	pthread_mutex_lock(&db->lock);
+	if (db->pending || db->life != WREP_LIVE) {
+		pthread_mutex_unlock(&db->lock);
+		return false;
+	}
+	wrep_txn_lose(db);
+	old[0] = wrep_db_take_file(db, WREP_DB);
+	if (old[0])
+		rc = renew(db, old[0]);
+	old[1] = wrep_db_file(db, WREP_WAL);
+	if (old[1])
+		old[1]->revoked = true;
+	wrep_db_forget_file(db, WREP_WAL);
+	wrep_shm_spoil(db->files[WREP_SHM]);
+	unlinkat(wrep_dir_fd(w, WREP_SHM), name, 0);
+	wrep_db_forget_file(db, WREP_SHM);
+	wrep_users_lose(db);
+	wrep_txn_unlock(db);
+	for (int i = 0; i < 2; i++) {
+		if (old[i])
+			w->config.host.invalidate(w->config.host_ctx, old[i], 0, 0);
+		wrep_file_unref(old[i]);
+	}
+	if (!rc)
+		rc = remove_lost_journal(db);
+	if (rc)
+		wrep_fatalf(w, "cannot renew the files of a database name=%s error=%s", db->name,
+			    strerror(-rc));
+	return true;
+}
+
+bool wrep_db_revoke_writer(struct wrep_db *db)
+{
+	bool is_written;
+
+	pthread_mutex_lock(&db->lock);
+	is_written = db->txn.kind && !db->pending;
+	pthread_mutex_unlock(&db->lock);
+	return is_written && wrep_db_revoke(db);
+}
+
+/* ---- aborting ------------------------------------------------------------------------------------ */
+
+/* Who waits for an abort: the requests of a refused commit, or one request, or nobody. */
+struct abort_work {
+	struct wrep_work work;	    /* first */
+	struct wrep_db *db;	    /* a reference */
+	struct wrep_commit *commit; /* owned */
+	struct wrep_op *op;
+	int result;
+};
+
+static void lose_plain(struct wrep_db *db, const struct abort_work *a) REQUIRES(db->lock)
+{
+	const struct wrep_op *op = a->commit ? a->commit->op : a->op;
+
+	wrep_logf(db->w, 'W', "what was written last is not committed, and taken back name=%s",
+		  db->name);
+	db->unreported_loss |= !op && !wrep_txn_owner(db);
+	db->kept = (struct wrep_kept_attr){0};
+	wrep_txn_lose(db);
+	if (op)
+		note_told(db, op);
+	for (op = a->commit ? a->commit->sharers : NULL; op; op = op->next)
+		note_told(db, op);
+}
+
+static void log_abort(const struct abort_work *a, enum wrep_txn_kind kind, bool revoked)
+{
+	if (kind == WREP_TXN_UNJOURNALED && revoked)
+		wrep_logf(
+			a->db->w, 'W',
+			"lost: what was written without a journal and without fsync is not committed; who "
+			"has the database open gets I/O errors, and opens it again database=%s",
+			a->db->name);
+	if (kind == WREP_TXN_COPY && !a->commit && !a->op)
+		wrep_logf(
+			a->db->w, 'W',
+			"what was copied is thrown away, since it was no whole database when it was "
+			"closed database=%s",
+			a->db->name);
+}
+
+/* The transaction may have ended otherwise since the work was queued. No lock held. [applier] */
+static void discard(const struct abort_work *a)
+{
+	struct wrep_db *db = a->db;
+	struct wrep_file *f = NULL;
+	enum wrep_txn_kind kind;
+	bool revokes;
+
+	pthread_mutex_lock(&db->lock);
+	kind = db->txn.state == WREP_TXN_ABORTING ? db->txn.kind : WREP_TXN_NONE;
+	revokes = kind && kind != WREP_TXN_PLAIN && db->txn.revokes;
+	pthread_mutex_unlock(&db->lock);
+	if (!kind)
+		return;
+	if (!revokes || !wrep_db_revoke(db)) {
+		pthread_mutex_lock(&db->lock);
+		f = db->files[WREP_DB] ? wrep_file_ref(db->files[WREP_DB]) : NULL;
+		if (kind == WREP_TXN_UNJOURNALED && a->commit && wrep_txn_owner(db))
+			wrep_txn_owner(db)->refused = true;
+		if (kind == WREP_TXN_PLAIN)
+			lose_plain(db, a);
+		else if (revokes)
+			wrep_txn_lose(db);
+		else
+			wrep_txn_drop(db, WREP_TXN_IDLE);
+		wrep_txn_unlock(db);
+	}
+	if (f)
+		db->w->config.host.invalidate(db->w->config.host_ctx, f, 0, 0);
+	wrep_file_unref(f);
+	log_abort(a, kind, revokes);
+}
+
+static void tell(struct abort_work *a, int result)
+{
+	pthread_mutex_lock(&a->db->lock);
+	a->db->aborts--;
+	pthread_mutex_unlock(&a->db->lock);
+	if (a->commit)
+		wrep_commit_tell(a->commit, result);
+	else if (a->op)
+		a->op->done(a->op, result);
+}
+
+static void run(struct wrep *w, struct wrep_work *work)
+{
+	struct abort_work *a = (struct abort_work *)work;
+
+	discard(a);
+	tell(a, a->result);
+	wrep_postponed_tick(w);
+}
+
+/* The daemon stops. */
+static void cancel(struct wrep *w, struct wrep_work *work)
+{
+	struct abort_work *a = (struct abort_work *)work;
+
+	wrep_db_revoke_writer(a->db);
+	tell(a, -EIO);
+}
+
+/* A writer waits for it, and that writer's lock may be what other work waits for. */
+static bool overtakes(const struct wrep_work *work)
+{
+	return true;
+}
+
+static void retire(struct wrep_work *work)
+{
+	wrep_db_retire(((struct abort_work *)work)->db);
+}
+
+static void release(struct wrep_work *work)
+{
+	struct abort_work *a = (struct abort_work *)work;
+
+	wrep_db_unref(a->db);
+	wrep_commit_free(a->commit);
+	free(a);
+}
+
+static const struct wrep_work_ops abort_ops = {
+	.name = "abort",
+	.run = run,
+	.cancel = cancel,
+	.overtakes = overtakes,
+	.retire = retire,
+	.release = release,
+};
+
+static struct abort_work *queue(struct wrep_db *db, int result) REQUIRES(db->lock)
+{
+	struct abort_work *a = wrep_work_make(sizeof *a, &abort_ops);
+
+	a->db = wrep_db_ref(db);
+	a->result = result;
+	db->aborts++;
+	wrep_work_is_about(&a->work, db->id);
+	wrep_txn_push_later(db, &a->work);
+	return a;
+}
+
+int wrep_txn_abort(struct wrep_db *db, enum wrep_abort how, struct wrep_op *op, int result)
+{
+	const bool is_queued = db->txn.state == WREP_TXN_ABORTING && db->aborts;
+
+	wrep_txn_enter(db, WREP_TXN_ABORTING);
+	db->txn.revokes |= how == WREP_ABORT_REVOKING;
+	if (op || !is_queued)
+		queue(db, result)->op = op;
+	return op ? WREP_PENDING : result;
+}
+
+void wrep_txn_abort_refused(struct wrep_commit *c, int result)
+{
+	struct wrep_db *db = c->db;
+
+	/* The waiting writers keep pages locked in the kernel's cache, which the abort must empty. */
+	wrep_commit_tell_writers(c, -EIO);
+	pthread_mutex_lock(&db->lock);
+	queue(db, result)->commit = c;
+	wrep_txn_unlock(db);
+}
+
+void wrep_txn_abort_plain(struct wrep_db *db)
+{
+	bool is_plain;
+
+	pthread_mutex_lock(&db->lock);
+	is_plain = db->txn.kind == WREP_TXN_PLAIN && !db->pending;
+	if (is_plain)
+		wrep_txn_enter(db, WREP_TXN_ABORTING);
+	pthread_mutex_unlock(&db->lock);
+	if (is_plain)
+		discard(&(struct abort_work){.db = db});
+}
+
+void wrep_txn_release(struct wrep_db *db, struct wrep_handle *handle)
+{
+	const struct wrep_txn *t = &db->txn;
+	/* A journal outlives its writer, and plain.c commits what came through a mapping. */
+	const bool ends = t->kind == WREP_TXN_COPY
+				  ? !db->opens
+				  : t->kind == WREP_TXN_UNJOURNALED && handle && handle->writes;
+
+	wrep_txn_leave(db, handle);
+	if (handle && handle->lost)
+		wrep_lost_forget(db->w, handle);
+	if (!ends || t->state == WREP_TXN_COMMITTING)
+		return;
+	if (t->state == WREP_TXN_UNDONE && !t->failed)
+		wrep_txn_drop(db, WREP_TXN_IDLE);
+	else
+		wrep_txn_abort(db, db->opens ? WREP_ABORT_REVOKING : WREP_ABORT_QUIETLY, NULL, 0);
+}
+
+/* ---- the daemon or its mount goes away -------------------------------------------------------------- */
+
+void wrep_txns_abort_unjournaled(struct wrep *w)
+{
+	struct wrep_db *db;
+
+	WREP_EACH_DB(db, w) {
+		pthread_mutex_lock(&db->lock);
+		if (db->txn.kind == WREP_TXN_UNJOURNALED && !db->pending)
+			wrep_txn_abort(db, WREP_ABORT_REVOKING, NULL, 0);
+		wrep_txn_unlock(db);
+	}
+}
+
+/* A transaction without a journal goes on, because what ends it comes through a handle. */
+static void run_unmounted(struct wrep *w, struct wrep_work *work)
+{
+	struct wrep_db *db;
+
+	WREP_EACH_DB(db, w) {
+		bool is_journaled;
+
+		pthread_mutex_lock(&db->lock);
+		is_journaled = db->txn.kind == WREP_TXN_JOURNALED && !db->half_applied;
+		pthread_mutex_unlock(&db->lock);
+		if (is_journaled && wrep_db_revoke_writer(db))
+			wrep_logf(w, 'W',
+				  "unmounted while a transaction was being written: it was taken "
+				  "back, and who has the database open loses it database=%s",
+				  db->name);
+	}
+}
+
+static const struct wrep_work_ops unmounted_ops = {
+	.name = "unmounted",
+	.run = run_unmounted,
+	.release = wrep_work_free,
+};
+
+/* It is called again and again, because a commit that is undecided when the mount goes may be refused later. */
+void wrep_txns_abort_unmounted(struct wrep *w)
+{
+	struct wrep_work *work;
+
+	if (!atomic_load(&w->unmounted) || wrep_queue_holds(w->queue, unmounted_ops.name))
+		return;
+	work = wrep_work_make(sizeof *work, &unmounted_ops);
+	wrep_work_is_sweep(work);
+	wrep_queue_push(w->queue, work);
+}
+
+void wrep_unmounted(struct wrep *w)
+{
+	atomic_store(&w->unmounted, true);
+	wrep_txns_abort_unmounted(w);
+}

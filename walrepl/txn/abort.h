@@ -1,0 +1,45 @@
+/* Discarding pages that were written and not committed. No writer may get success for them afterwards. */
+#ifndef WALREPL_TXN_ABORT_H
+#define WALREPL_TXN_ABORT_H
+
+#include "db/db.h"
+#include "guarded.h"
+#include "txn/commit.h"
+
+enum wrep_abort {
+	WREP_ABORT_QUIETLY,  /* no other connection can have read the pages */
+	WREP_ABORT_REVOKING, /* one may have, so all handles of the database are revoked */
+};
+
+/* Aborts a transaction without a journal that is not COMMITTING. The applier does the work, because the kernel's cache must
+ * forget the pages too. Then `op` gets `result`, and this returns WREP_PENDING; without `op` it returns `result`.
+ * wrep_txn_unlock() is to follow. */
+int wrep_txn_abort(struct wrep_db *db, enum wrep_abort how, struct wrep_op *op, int result)
+	REQUIRES(db->lock);
+/* The same, as `refused` of struct wrep_commit. */
+void wrep_txn_abort_refused(struct wrep_commit *c, int result);
+/* The same at once, for the writes to a regular file, unless they are COMMITTING. No lock held. [applier] */
+void wrep_txn_abort_plain(struct wrep_db *db);
+
+/* Ends the transaction, whose writers may be alive and have been refused nothing. Each request by which they would commit
+ * fails from now on: fsync and close of the handle, the end of the -journal, the removal of the super-journal. */
+void wrep_txn_lose(struct wrep_db *db) REQUIRES(db->lock);
+/* Must this fsync (`syncs`) or close of `f` report lost writes? */
+bool wrep_txn_reports_loss(struct wrep_db *db, const struct wrep_file *f, struct wrep_op *op,
+			   bool syncs) REQUIRES(db->lock);
+/* A handle of the database file is gone; NULL: one that never wrote. wrep_txn_unlock() is to follow. */
+void wrep_txn_release(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
+
+/* Loses the transaction, closes the daemon's connection, and revokes all handles: the name leads to a new incarnation of
+ * the database file, without -wal and -shm. False, and nothing is revoked, while a commit is undecided or when the database
+ * was removed. No lock held. [applier] */
+bool wrep_db_revoke(struct wrep_db *db);
+/* The same, only if there is a transaction. */
+bool wrep_db_revoke_writer(struct wrep_db *db);
+
+/* The daemon stops. Nothing but an abort tells readers that pages without a journal are not committed. No lock held. */
+void wrep_txns_abort_unjournaled(struct wrep *w);
+/* If the mount is gone, has the applier revoke the writers under a journal: see wrep_unmounted(). [any thread] */
+void wrep_txns_abort_unmounted(struct wrep *w);
+
+#endif

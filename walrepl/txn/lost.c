@@ -1,0 +1,117 @@
+/* See lost.h. */
+#include "txn/lost.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include "base/io.h"
+#include "base/report.h"
+#include "db/users.h"
+#include "sqlite/journal_format.h"
+#include "sqlite/names.h"
+
+#define LINES_A_MINUTE 6
+
+struct wrep_lost {
+	struct wrep_lost *next;
+	const struct wrep_handle *handle;
+	pid_t tid; /* wrote the last page, and commits in the same call; 0: unseen */
+	/* Go moves a call between threads, so the whole process counts until one of its threads opens the -journal. */
+	pid_t process;
+	struct rlog_allowance lines;
+	char journal[WREP_FILE_NAME_SIZE]; /* "" once it no longer bars anything */
+	char super[WREP_SUPER_PATH_MAX];   /* as the -journal names it, or "" */
+};
+
+void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal)
+{
+	struct wrep_lost *lost = calloc(1, sizeof *lost);
+	struct wrep *w = db->w;
+
+	if (!lost)
+		abort(); /* as wrep_work_make() */
+	lost->handle = LIST_FIRST(&db->txn.writers);
+	lost->tid = db->txn.tid;
+	lost->process = wrep_users_process_of(db, lost->tid);
+	snprintf(lost->journal, sizeof lost->journal, "%s", journal->name);
+	if (!wrep_journal_super(journal->fd, lost->super))
+		lost->super[0] = '\0';
+	pthread_mutex_lock(&w->lost_lock);
+	lost->next = w->lost;
+	w->lost = lost;
+	pthread_mutex_unlock(&w->lost_lock);
+}
+
+void wrep_lost_forget(struct wrep *w, const struct wrep_handle *handle)
+{
+	pthread_mutex_lock(&w->lost_lock);
+	for (struct wrep_lost **at = &w->lost, *lost; (lost = *at);) {
+		if (handle && lost->handle != handle) {
+			at = &lost->next;
+			continue;
+		}
+		*at = lost->next;
+		free(lost);
+	}
+	pthread_mutex_unlock(&w->lost_lock);
+}
+
+void wrep_lost_free(struct wrep *w)
+{
+	wrep_lost_forget(w, NULL);
+}
+
+static bool bars(struct wrep *w, const char *name, pid_t tid, bool removes)
+{
+	bool barred = false, logs = false;
+
+	pthread_mutex_lock(&w->lost_lock);
+	for (struct wrep_lost *lost = w->lost; lost && !barred; lost = lost->next) {
+		if (strcmp(lost->journal, name) != 0 || !tid != !lost->tid)
+			continue;
+		if (!tid) {
+			barred = true;
+			logs = rlog_allowance_take(&lost->lines, wrep_now_ms(), LINES_A_MINUTE);
+		} else if (tid == lost->tid ||
+			   w->config.host.process_of(w->config.host_ctx, tid) == lost->process) {
+			barred = removes;
+			lost->process = 0;
+			if (removes || tid == lost->tid)
+				lost->journal[0] = '\0';
+		}
+	}
+	pthread_mutex_unlock(&w->lost_lock);
+	if (logs)
+		wrep_logf(
+			w, 'W',
+			"refused a journal to a program outside the daemon's pid namespace, which "
+			"cannot be told from a writer that has lost the database: that writer must "
+			"close it first name=%s",
+			name);
+	return barred;
+}
+
+bool wrep_lost_bars_open(struct wrep *w, const char *name, pid_t tid)
+{
+	return bars(w, name, tid, false);
+}
+
+bool wrep_lost_bars_removal(struct wrep *w, const char *name, pid_t tid)
+{
+	return bars(w, name, tid, true);
+}
+
+bool wrep_lost_bars_super(struct wrep *w, const char *name)
+{
+	bool barred = false;
+
+	pthread_mutex_lock(&w->lost_lock);
+	for (struct wrep_lost *lost = w->lost; lost; lost = lost->next) {
+		if (wrep_names_path_means(lost->super, name)) {
+			lost->super[0] = '\0';
+			barred = true;
+		}
+	}
+	pthread_mutex_unlock(&w->lost_lock);
+	return barred;
+}

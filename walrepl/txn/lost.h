@@ -1,0 +1,27 @@
+/* Writers that have lost their pages under a journal, and may still commit by removing a name.
+ *
+ * SQLite commits by removing its -journal or its super-journal. A removal carries no handle, and by then the name may be the
+ * next writer's. So the loss is recorded with the writer's thread, until its handle is closed.
+ *
+ * The kernel names no thread of a pid namespace that the daemon cannot see. While such a writer is recorded, no unseen
+ * thread may remove that -journal, or create one that it could not remove. [any thread; the list's lock is a leaf]
+ */
+#ifndef WALREPL_TXN_LOST_H
+#define WALREPL_TXN_LOST_H
+
+#include "db/db.h"
+
+/* Records the owner of the transaction, which has `journal` open or has just closed it. db->lock held. */
+void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal);
+/* The handle is closed. */
+void wrep_lost_forget(struct wrep *w, const struct wrep_handle *handle);
+/* May the thread neither create nor open the -journal `name`? If it may, it has begun anew, and its record ends. */
+bool wrep_lost_bars_open(struct wrep *w, const char *name, pid_t tid);
+/* May the thread not remove the -journal `name`? A known thread is refused once: its next removal ends a rollback. */
+bool wrep_lost_bars_removal(struct wrep *w, const char *name, pid_t tid);
+/* The same for a super-journal, whoever asks. */
+bool wrep_lost_bars_super(struct wrep *w, const char *name);
+/* Frees all records, when no other thread runs. */
+void wrep_lost_free(struct wrep *w);
+
+#endif

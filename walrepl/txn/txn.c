@@ -1,0 +1,115 @@
+/* See txn.h. */
+#include "txn/txn.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <sys/stat.h>
+#include "base/io.h"
+#include "db/pin.h"
+#include "db/users.h"
+#include "pages/overlay.h"
+#include "txn/streaming.h"
+
+#define TO(state) (1u << WREP_TXN_##state)
+
+static const unsigned allowed[] = {
+	[WREP_TXN_IDLE] = TO(WRITING),
+	[WREP_TXN_WRITING] = TO(IDLE) | TO(COMMITTING) | TO(UNDONE) | TO(ABORTING),
+	[WREP_TXN_COMMITTING] = TO(IDLE) | TO(WRITING) | TO(ABORTING),
+	[WREP_TXN_UNDONE] = TO(IDLE) | TO(ABORTING),
+	[WREP_TXN_ABORTING] = TO(IDLE) | TO(ABORTING),
+};
+
+void wrep_txn_enter(struct wrep_db *db, enum wrep_txn_state state)
+{
+	assert(allowed[db->txn.state] & 1u << state);
+	db->txn.state = state;
+}
+
+int wrep_txn_begin(struct wrep_db *db, enum wrep_txn_kind kind)
+{
+	struct stat st;
+	int rc;
+
+	assert(db->txn.state == WREP_TXN_IDLE);
+	wrep_streaming_forget(db);
+	if (fstat(db->files[WREP_DB]->fd, &st) < 0)
+		return -errno;
+	rc = wrep_overlay_open(&db->overlay, db->w->config.data_fd, (uint64_t)st.st_size);
+	if (rc)
+		return rc;
+	db->txn = (struct wrep_txn){.kind = kind, .since_ms = wrep_now_ms()};
+	wrep_txn_enter(db, WREP_TXN_WRITING);
+	return 0;
+}
+
+void wrep_txn_leave(struct wrep_db *db, struct wrep_handle *handle)
+{
+	if (handle && handle->writes) {
+		LIST_REMOVE(handle, writers);
+		handle->writes = false;
+	}
+}
+
+void wrep_txn_join(struct wrep_db *db, const struct wrep_op *op)
+{
+	struct wrep_txn *t = &db->txn;
+	struct wrep_handle *handle = op->handle;
+
+	if (t->tid != op->tid) {
+		t->several |= t->tid != 0;
+		t->tid = op->tid;
+		/* A journal commits by itself, so its path does not pay for the question. */
+		t->process = t->kind == WREP_TXN_JOURNALED ? 0 : wrep_users_process_of(db, op->tid);
+	}
+	if (!handle)
+		return;
+	handle->process =
+		!(handle->writes || handle->lost) || handle->process == t->process ? t->process : 0;
+	wrep_txn_leave(db, t->kind == WREP_TXN_PLAIN ? handle : wrep_txn_owner(db));
+	LIST_INSERT_HEAD(&t->writers, handle, writers);
+	handle->writes = true;
+}
+
+void wrep_txn_note_journal(struct wrep_db *db, pid_t tid, bool wrote_header)
+{
+	db->journal = (struct wrep_journal_use){.tid = tid, .announces = wrote_header};
+}
+
+void wrep_txn_differs(struct wrep_db *db)
+{
+	db->txn.differs = true;
+	db->journal.announces = false;
+	if (wrep_txn_owner(db))
+		wrep_txn_owner(db)->refused = false;
+}
+
+void wrep_txn_drop(struct wrep_db *db, enum wrep_txn_state state)
+{
+	wrep_streaming_forget(db);
+	wrep_overlay_close(db->overlay);
+	db->overlay = NULL;
+	if (db->txn.state != WREP_TXN_IDLE)
+		wrep_txn_enter(db, state);
+	if (state != WREP_TXN_IDLE)
+		return;
+	while (wrep_txn_owner(db))
+		wrep_txn_leave(db, wrep_txn_owner(db));
+	db->txn = (struct wrep_txn){0};
+	wrep_db_close_unpinned(db);
+}
+
+void wrep_txn_check(const struct wrep_db *db)
+{
+	const struct wrep_txn *t = &db->txn;
+	const struct wrep_handle *owner = wrep_txn_owner(db);
+
+	assert((t->state == WREP_TXN_IDLE) == (t->kind == WREP_TXN_NONE));
+	assert(t->state != WREP_TXN_IDLE || (!db->overlay && !owner));
+	assert(t->state != WREP_TXN_WRITING || db->overlay);
+	assert(t->state != WREP_TXN_COMMITTING || (db->overlay && db->pending));
+	assert(t->state != WREP_TXN_UNDONE || (!db->overlay && t->kind == WREP_TXN_UNJOURNALED));
+	assert(t->state != WREP_TXN_ABORTING || wrep_txn_lacks_journal(db));
+	assert(t->kind == WREP_TXN_PLAIN || !owner || !LIST_NEXT(owner, writers));
+	assert(db->local_version <= db->state.version);
+}

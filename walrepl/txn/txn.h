@@ -1,0 +1,50 @@
+/* The life of a database's write transaction (struct wrep_txn in db/db.h).
+ *
+ *                  .---------------- refused, under a journal ---.
+ *                  v                                             |
+ *   IDLE ------> WRITING ----------------------------------> COMMITTING ----> IDLE
+ *                  |  `--> UNDONE --.--> IDLE                    |
+ *                  |                v                            |
+ *                  `-----------> ABORTING <--- refused, without -'
+ *                                   `--> IDLE
+ *
+ * writer.c admits writes, commit.c takes the pages through Raft, and abort.c discards them. A WAL transaction needs none
+ * of this before its commit, because its frames are in the -wal and the capture follows them.
+ */
+#ifndef WALREPL_TXN_TXN_H
+#define WALREPL_TXN_TXN_H
+
+#include "db/db.h"
+#include "guarded.h"
+
+/* Asserts that the change of state is allowed. */
+void wrep_txn_enter(struct wrep_db *db, enum wrep_txn_state state) REQUIRES(db->lock);
+/* Begins a transaction with an empty overlay. The database is pinned. 0 or -errno. */
+int wrep_txn_begin(struct wrep_db *db, enum wrep_txn_kind kind) REQUIRES(db->lock);
+/* The request writes in the transaction, and its handle, if it has one, becomes the owner. */
+void wrep_txn_join(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock);
+/* The handle is no longer a writer, if it was one. */
+void wrep_txn_leave(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
+/* The thread has opened the -journal for writing, or has written its header. db->lock held. */
+void wrep_txn_note_journal(struct wrep_db *db, pid_t tid, bool wrote_header);
+/* A write differs from what the database file holds. */
+void wrep_txn_differs(struct wrep_db *db) REQUIRES(db->lock);
+/* Frees the overlay, and enters UNDONE or IDLE. The writers learn nothing: if they may still commit, use abort.h instead.
+ * wrep_txn_unlock() then tells the other nodes to drop any streamed pages. */
+void wrep_txn_drop(struct wrep_db *db, enum wrep_txn_state state) REQUIRES(db->lock);
+/* Asserts the invariants of the transaction. db->lock held. */
+void wrep_txn_check(const struct wrep_db *db);
+
+/* The handle that wrote last; NULL if it is closed, or if there is no transaction. db->lock held. */
+static inline struct wrep_handle *wrep_txn_owner(const struct wrep_db *db)
+{
+	return LIST_FIRST(&db->txn.writers);
+}
+
+/* Is there a transaction that no journal covers? db->lock held. */
+static inline bool wrep_txn_lacks_journal(const struct wrep_db *db)
+{
+	return db->txn.kind != WREP_TXN_NONE && db->txn.kind != WREP_TXN_JOURNALED;
+}
+
+#endif

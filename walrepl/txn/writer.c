@@ -1,0 +1,264 @@
+/* See writer.h.
+ *
+ * A handle is SQLite's or a copier's. SQLite keeps other connections out by its own locks, whatever their style, so it may
+ * write beside them. A copier must be alone. A handle that is open for writing only is a copier's. Any other is SQLite's
+ * from the first of these on:
+ *
+ *  - It writes under a hot journal that its process has opened.
+ *  - Its process holds SQLite's EXCLUSIVE lock, as a POSIX or an OFD lock.
+ *  - It writes whole pages, and holds a flock or a dot-file lock, or its locks cannot be seen.
+ *  - It writes page 1 with the next change counter, as a commit begins.
+ *
+ * When a write without a journal fails, SQLite may be unable to undo the transaction: journal_mode=OFF has no journal, and
+ * with MEMORY older versions (3.40) discard theirs when the cache cannot spill. It releases its lock all the same. So the
+ * pages are dropped before the writer gets the error, and the transaction is UNDONE.
+ *
+ * Without fsync, earlier transactions may have been in the overlay too, and other connections may have read them. If the
+ * writer released its lock between them, they wrote page 1. The rollback restores page 1, and if the file holds that
+ * page, there was no earlier transaction. If the writer keeps its lock (locking_mode=EXCLUSIVE), it does so now too. So the
+ * transaction stays UNDONE until the lock is released, and meanwhile the writer may only restore what the file holds.
+ */
+#include "txn/writer.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include "base/io.h"
+#include "db/attach.h"
+#include "db/stray.h"
+#include "db/users.h"
+#include "pages/overlay.h"
+#include "sqlite/file_format.h"
+#include "sqlite/names.h"
+#include "txn/abort.h"
+#include "txn/commit.h"
+#include "txn/exclusive.h"
+#include "txn/postponed.h"
+#include "txn/side_files.h"
+#include "txn/txn.h"
+#include "txn/unjournaled.h"
+
+#define MIN_PAGE_BYTES 512u
+
+/* ---- is it SQLite? ------------------------------------------------------------------------------- */
+
+static enum wrep_hold lock_of(struct wrep_db *db, const struct wrep_write *w)
+{
+	const struct wrep_config *config = &db->w->config;
+	const enum wrep_hold hold = wrep_hold_of(db->w, w->op->tid, w->file);
+	pid_t holder;
+
+	if (hold != WREP_HOLD_UNKNOWN || !w->op->tid)
+		return hold;
+	/* The process hides its descriptors from the daemon. The slower list of all locks still names it. */
+	holder = config->host.lock_holder(config->host_ctx, w->file, WREP_SHARED_FIRST);
+	if (holder < 0)
+		return WREP_HOLD_OFD;
+	return holder == wrep_users_process_of(db, w->op->tid) ? WREP_HOLD_POSIX : WREP_HOLD_OPEN;
+}
+
+/* The VFS unix-dotfile locks by making the directory NAME.lock. */
+static bool has_dot_lock(const struct wrep_db *db)
+{
+	char name[WREP_FILE_NAME_SIZE];
+	struct stat st;
+
+	snprintf(name, sizeof name, "%s.lock", db->name);
+	return fstatat(db->w->config.data_fd, name, &st, AT_SYMLINK_NOFOLLOW) == 0;
+}
+
+static bool begins_commit(struct wrep_db *db, const struct wrep_write *w)
+{
+	uint8_t head[WREP_DB_HEADER_BYTES] = {0};
+	uint32_t page_size, page_count;
+
+	if (w->off || w->len < sizeof head ||
+	    !wrep_db_header_parse(w->bytes, &page_size, &page_count) || page_size != w->len)
+		return false;
+	if (db->overlay)
+		wrep_overlay_read(db->overlay, w->file->fd, head, sizeof head, 0);
+	else
+		wrep_read_some(w->file->fd, head, sizeof head, 0);
+	return wrep_db_counter(w->bytes) == wrep_db_counter(head) + 1;
+}
+
+static bool looks_like_sqlite(struct wrep_db *db, const struct wrep_write *w, enum wrep_hold lock)
+{
+	if (wrep_hold_is_exclusive(lock))
+		return true;
+	if (wrep_stray_copies(w->op->handle->flags) || (w->off | w->len) % MIN_PAGE_BYTES)
+		return false;
+	return lock == WREP_HOLD_UNKNOWN || lock == WREP_HOLD_MUTEX || has_dot_lock(db) ||
+	       begins_commit(db, w);
+}
+
+/* Sets `*lock` where the write may begin a transaction without a journal. */
+static bool is_sqlite(struct wrep_db *db, const struct wrep_write *w, bool hot,
+		      enum wrep_hold *lock)
+{
+	struct wrep_handle *handle = w->op->handle;
+	const pid_t tid = w->op->tid;
+
+	if (!handle || (handle->flags & O_ACCMODE) == O_WRONLY)
+		return false;
+	if (handle->is_sqlite && (hot || handle->writes))
+		return true;
+	if (hot && (tid == db->journal.tid ||
+		    wrep_users_process_of(db, tid) == wrep_users_process_of(db, db->journal.tid))) {
+		handle->is_sqlite = true;
+	} else {
+		*lock = lock_of(db, w);
+		handle->is_sqlite = handle->is_sqlite || looks_like_sqlite(db, w, *lock);
+	}
+	return handle->is_sqlite;
+}
+
+/* ---- admission ----------------------------------------------------------------------------------- */
+
+static int refuse_follower(struct wrep_db *db)
+{
+	wrep_commit_log_refused(db, WREP_REFUSED_NO_LEADER);
+	return -EROFS;
+}
+
+/* A copier takes no lock, so no fence keeps it from beginning. */
+static bool may_copy(const struct wrep_db *db)
+{
+	return wrep_writers_may_begin(db->w) && !db->fenced;
+}
+
+/* `own`: how many of the opens are the copier's. */
+static int admit_copy(struct wrep_db *db, unsigned own, struct wrep_op *op) REQUIRES(db->lock)
+{
+	int rc;
+
+	if (db->opens > own && !wrep_postponed_is_late(op))
+		return -EAGAIN;
+	if (db->opens > own || db->txn.kind)
+		return wrep_copy_refuse(db, "an application has the database open; copy into it "
+					    "with: sqlite3 DB '.restore FILE'");
+	if (!may_copy(db))
+		return refuse_follower(db);
+	rc = wrep_copy_begin(db);
+	if (!rc)
+		wrep_txn_join(db, op);
+	return rc;
+}
+
+static int admit_sqlite(struct wrep_db *db, struct wrep_op *op, bool hot, enum wrep_hold lock)
+	REQUIRES(db->lock)
+{
+	struct wrep_txn *t = &db->txn;
+	int rc = 0;
+
+	if (t->kind == WREP_TXN_UNJOURNALED) {
+		/* If another connection writes, the owner has released its lock. */
+		const bool released = wrep_exclusive_released(db) || !op->handle->writes;
+
+		if (t->state != WREP_TXN_WRITING || !op->handle->writes ||
+		    (released && wrep_unjournaled_is_whole(db)))
+			return wrep_unjournaled_yield(db, released, op);
+	}
+	if (!wrep_db_may_write(db))
+		return refuse_follower(db);
+	if (hot && t->kind) {
+		t->kind = WREP_TXN_JOURNALED; /* the journal's end commits the earlier writes too */
+	} else if (hot) {
+		rc = wrep_txn_begin(db, WREP_TXN_JOURNALED);
+	} else if (!t->kind) {
+		if (wrep_exclusive_must_wait(db))
+			return wrep_exclusive_wait(db, op);
+		rc = wrep_txn_begin(db, WREP_TXN_UNJOURNALED);
+		if (!rc) {
+			t->lock = lock;
+			wrep_exclusive_begin(db);
+		}
+	}
+	if (!rc)
+		wrep_txn_join(db, op);
+	return rc;
+}
+
+int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w)
+{
+	enum wrep_hold lock = WREP_HOLD_UNKNOWN;
+	bool hot;
+
+	if (db->txn.kind == WREP_TXN_COPY) { /* there is no other handle */
+		if (db->txn.state != WREP_TXN_WRITING)
+			return -EIO;
+		db->txn.written = true;
+		wrep_txn_join(db, w->op);
+		return 0;
+	}
+	hot = db->txn.kind == WREP_TXN_JOURNALED || wrep_journal_is_hot(db);
+	/* A writer that began before the fence closed is refused at once, because readers here would see the overlay. */
+	if (hot && !wrep_db_may_write(db)) {
+		db->journal.announces = false;
+		return refuse_follower(db);
+	}
+	if (is_sqlite(db, w, hot, &lock))
+		return admit_sqlite(db, w->op, hot, lock);
+	const int rc = admit_copy(db, 1, w->op);
+
+	db->txn.written |= !rc;
+	return rc;
+}
+
+int wrep_writer_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
+{
+	int rc;
+
+	/* The copier may be about to close the file: a failed copy ends only with its RELEASE. */
+	if (db->txn.kind == WREP_TXN_COPY)
+		return wrep_postponed_is_late(op) ? -EBUSY : -EAGAIN;
+	if (!(flags & O_TRUNC))
+		return 0;
+	if (!may_copy(db))
+		return -EROFS;
+	rc = admit_copy(db, 0, op);
+	if (rc)
+		return rc;
+	rc = wrep_overlay_truncate(db->overlay, 0);
+	if (rc)
+		wrep_txn_drop(db, WREP_TXN_IDLE);
+	return rc;
+}
+
+/* ---- a write fails ------------------------------------------------------------------------------- */
+
+int wrep_writer_failed(struct wrep_db *db, const struct wrep_write *w, int error)
+{
+	struct wrep_txn *t = &db->txn;
+
+	if (!wrep_txn_lacks_journal(db) || t->kind == WREP_TXN_PLAIN || !w->op->handle->writes ||
+	    t->state == WREP_TXN_COMMITTING || t->state == WREP_TXN_ABORTING)
+		return error;
+	/* SQLite ignores the failure of the single byte by which it extends a file (SQLITE_FCNTL_SIZE_HINT). With a journal it
+	 * rolls back, unless it can write no more. */
+	if (t->kind == WREP_TXN_COPY || w->len == 1 || wrep_journal_is_hot(db)) {
+		t->failed |= t->kind == WREP_TXN_COPY || !wrep_db_may_write(db);
+		return error;
+	}
+	if (t->state == WREP_TXN_UNDONE) {
+		wrep_txn_abort(db, WREP_ABORT_REVOKING, NULL, 0);
+	} else {
+		if (wrep_exclusive_is_blind(db) && wrep_exclusive_wait(db, w->op) == WREP_PENDING)
+			return WREP_PENDING;
+		wrep_exclusive_released(db); /* earlier lock calls do not count */
+		t->failed |= wrep_overlay_holds(db->overlay, 0);
+		t->since_ms = wrep_now_ms();
+		wrep_txn_drop(db, WREP_TXN_UNDONE);
+	}
+	w->op->forget_file = true;
+	return error;
+}
+
+void wrep_writer_restored(struct wrep_db *db, const struct wrep_write *w)
+{
+	if (!w->op->handle->writes)
+		return;
+	db->txn.since_ms = wrep_now_ms();
+	db->txn.failed &= w->off != 0;
+}

@@ -1,0 +1,31 @@
+/* Who may write to a database file, and in which kind of transaction. Callers unlock by wrep_txn_unlock(). */
+#ifndef WALREPL_TXN_WRITER_H
+#define WALREPL_TXN_WRITER_H
+
+#include "db/db.h"
+#include "guarded.h"
+
+/* A write of `len` bytes at `off`; or, with `bytes` NULL and `len` 0, a truncation to `off`. */
+struct wrep_write {
+	struct wrep_file *file;
+	const void *bytes;
+	size_t len;
+	uint64_t off;
+	struct wrep_op *op;
+};
+
+/* Makes the request a writer of the transaction, which begins if there is none.
+ *   0             the change may go into the overlay
+ *   WREP_PENDING  an earlier transaction commits first; then the request gets -EINTR, and SQLite repeats it
+ *   -EAGAIN       it is a copy, and others have the database open: postpone it until they have closed it
+ *   -EBUSY        they have not; -EROFS: this node may not write; -EINTR; -errno */
+int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
+/* The same for an open, which begins a copy if `flags` has O_TRUNC. Never WREP_PENDING. */
+int wrep_writer_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) REQUIRES(db->lock);
+/* The write has failed with `error`, which is returned; or WREP_PENDING, as above. May set `forget_file` of its op. */
+int wrep_writer_failed(struct wrep_db *db, const struct wrep_write *w, int error)
+	REQUIRES(db->lock);
+/* The transaction is UNDONE, and the write brings back what the database file holds. */
+void wrep_writer_restored(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
+
+#endif
