@@ -337,7 +337,7 @@ ssize_t cache_write(struct open_file *f, const void *buf, size_t len, uint64_t o
 			.buf = (const uint8_t *)buf + done,
 			.len = MIN(len - done, REQUEST_BYTES),
 			.off = off + done,
-			.is_cached = (f->flags & O_ACCMODE) != O_WRONLY,
+			.is_cached = (f->handle.flags & O_ACCMODE) != O_WRONLY,
 		};
 
 		rv = write_one(f, &w);

@@ -11,9 +11,6 @@
 #include <string.h>
 #include "clients/databases.h"
 
-/* 1: some processes use OFD locks. 2: some also run in another pid namespace. */
-#define LOCK_STYLES 0
-
 #define DATABASES_MAX 3
 #define MODE(mode) (1u << (mode))
 #define JOURNALED (MODE(JOURNAL_DELETE) | MODE(JOURNAL_TRUNCATE) | MODE(JOURNAL_PERSIST))
@@ -34,11 +31,11 @@ static enum journal_mode mode_for(const struct database *d)
 	return mode;
 }
 
+/* `--set lock-styles=1` leaves only POSIX locks, and 2 adds OFD locks. */
 static enum lock_style lock_style(void)
 {
-	return sim_one_in(2)
-		       ? LOCKS_POSIX
-		       : (enum lock_style)sim_below(sim_setting("lock-styles", LOCK_STYLES) + 1);
+	return sim_one_in(2) ? LOCKS_POSIX
+			     : (enum lock_style)sim_below(sim_setting("lock-styles", 3));
 }
 
 /* ---- workers ---- */

@@ -1,5 +1,5 @@
 /* struct wrep_host, as fusefs/daemon/host.c provides it. The questions about processes get the answers that /proc gives to
- * fusefs/mount/locks.c, which sees neither OFD locks nor hidden processes.
+ * fusefs/mount/locks.c, which does not see hidden processes.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -154,7 +154,7 @@ static bool has_ended(void *ctx, pid_t pid)
 	return pid && !process_find(ctx, pid);
 }
 
-/* The process that has a POSIX lock on one of these bytes, or 0. Of several it is `known`, if that is one. */
+/* The process that has a lock on one of these bytes; -1 for an OFD lock; or 0. Of several it is `known`, if that is one. */
 static pid_t holder_of(const struct inode *inode, const struct wrep_bytes *bytes, bool writers,
 		       pid_t known)
 {
@@ -164,7 +164,7 @@ static pid_t holder_of(const struct inode *inode, const struct wrep_bytes *bytes
 	if (!inode)
 		return 0;
 	LIST_FOREACH(lock, &inode->locks, link)
-		if (lock->pid > 0 && lock->first <= bytes->last && bytes->first <= lock->last &&
+		if (lock->pid && lock->first <= bytes->last && bytes->first <= lock->last &&
 		    (lock->is_write || !writers) && (!holder || lock->pid == known))
 			holder = lock->pid;
 	return holder;
@@ -181,41 +181,41 @@ static pid_t blocker(void *ctx, struct wrep_file *file, const struct wrep_bytes 
 	const pid_t pid = holder_of(inode_of(ctx, file), bytes, false, known);
 
 	out[0] = '\0';
-	if (pid)
+	if (pid < 0)
+		snprintf(out, WREP_PROCESS_SIZE, "with an OFD lock");
+	if (pid > 0)
 		snprintf(out, WREP_PROCESS_SIZE, "%d (%s)", pid,
 			 process_find(ctx, pid)->program.name);
 	return pid;
 }
 
-static bool has_descriptor(const struct process *p, const struct inode *inode)
+static enum wrep_hold hold_through(const struct process *p, const struct open_file *f)
 {
-	for (size_t i = 0; p && i < PROCESS_FDS; i++)
-		if (p->fds[i] && p->fds[i]->inode == inode)
-			return true;
-	return false;
+	const struct byte_lock *lock;
+
+	LIST_FOREACH(lock, &f->inode->locks, link) {
+		if ((lock->owner != p && lock->owner != f) || !lock->is_write ||
+		    lock->first > WREP_EXCLUSIVE_BYTE || lock->last < WREP_EXCLUSIVE_BYTE)
+			continue;
+		if (!lock->first)
+			return WREP_HOLD_MUTEX;
+		if (lock->owner == f)
+			return WREP_HOLD_OFD;
+		return lock->first < WREP_EXCLUSIVE_BYTE ? WREP_HOLD_POSIX : WREP_HOLD_KEPT;
+	}
+	return WREP_HOLD_OPEN;
 }
 
-static bool may_hold_lock(void *ctx, pid_t pid, struct wrep_file *file, uint64_t byte)
-{
-	const struct inode *inode = inode_of(ctx, file);
-
-	return !has_descriptor(process_find(ctx, pid), inode) ||
-	       holder_of(inode, &(struct wrep_bytes){byte, byte}, true, pid) == pid;
-}
-
-static bool has_open(void *ctx, pid_t tid, struct wrep_file *file)
-{
-	const struct inode *inode = inode_of(ctx, file);
-
-	return has_descriptor(process_find(ctx, tid), inode);
-}
-
-static bool may_have_open(void *ctx, pid_t tid, struct wrep_file *file)
+static enum wrep_hold hold_of(void *ctx, pid_t tid, struct wrep_file *file)
 {
 	const struct inode *inode = inode_of(ctx, file);
 	const struct process *p = process_find(ctx, tid);
+	enum wrep_hold most = p ? WREP_HOLD_NONE : WREP_HOLD_UNKNOWN;
 
-	return !p || has_descriptor(p, inode);
+	for (size_t i = 0; p && i < PROCESS_FDS; i++)
+		if (p->fds[i] && p->fds[i]->inode == inode && hold_through(p, p->fds[i]) > most)
+			most = hold_through(p, p->fds[i]);
+	return most;
 }
 
 /* ---- lock tracing ---- */
@@ -274,13 +274,11 @@ const struct wrep_host mount_host = {
 	.process_of = process_of,
 	.lock_holder = lock_holder,
 	.blocker = blocker,
-	.may_hold_lock = may_hold_lock,
+	.hold_of = hold_of,
 	.number_of = number_of,
 	.watch_locks = watch_locks,
 	.read_lock_calls = read_lock_calls,
 	.wait_lock_calls = wait_lock_calls,
-	.has_open = has_open,
-	.may_have_open = may_have_open,
 	.is_killed = is_killed,
 	.has_ended = has_ended,
 };

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <sys/queue.h>
 #include "db/table.h"
+#include "txn/txn.h"
 #include "world/world.h"
 
 #define BUCKETS 1021
@@ -70,10 +71,9 @@ void __wrap_wrep_version_clear(struct wrep_version *v)
 static void check(void *mutex)
 {
 	const struct watched *watched = find((uintptr_t)mutex - offsetof(struct wrep_db, lock));
-	const struct wrep_db *db = watched ? watched->db : NULL;
 
-	if (db && db->opens > db->pins)
-		sim_finding("%s is open more often than it is pinned", db->name);
+	if (watched)
+		wrep_txn_check(watched->db);
 }
 
 void invariants_begin(void)

@@ -62,7 +62,7 @@ struct inode {
 struct open_file {
 	TAILQ_ENTRY(open_file) link; /* in `own_files` or `closed_files` */
 	struct inode *inode;	     /* a reference; NULL once the mount has ended */
-	int flags;
+	struct wrep_handle handle;   /* has the flags of open(2) */
 	unsigned refs;
 	bool is_own; /* the daemon's */
 };
@@ -125,7 +125,9 @@ void processes_vanish(struct mount *m);
 /* Closes all descriptors of a process that exits. */
 void files_close_all(struct process *p);
 /* These serve sys.h and the daemon's own descriptors. */
-struct open_file *file_new(struct inode *inode, int flags, bool is_own); /* takes the reference */
+struct open_file *file_new(int flags);
+/* Ends an open that returned `rv`. With 0 it takes the reference to `inode`, and sets `*out`; otherwise it frees `f`. */
+int file_opened(struct open_file *f, struct inode *inode, int rv, struct open_file **out);
 void file_put(struct open_file *f);
 ssize_t file_pread(struct open_file *f, void *buf, size_t len, uint64_t off);
 ssize_t file_pwrite(struct open_file *f, const void *buf, size_t len, uint64_t off);

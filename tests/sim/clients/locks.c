@@ -57,6 +57,24 @@ static bool clear(struct inode *inode, const struct byte_lock *range)
 	return found;
 }
 
+/* Adds a lock, and merges it with the adjacent locks of the same owner and type. */
+static void add_merged(struct inode *inode, const struct byte_lock *wanted)
+{
+	struct byte_lock merged = *wanted;
+	const struct byte_lock *held;
+
+	LIST_FOREACH(held, &inode->locks, link) {
+		if (held->owner != wanted->owner || held->is_write != wanted->is_write)
+			continue;
+		if (held->last + 1 == wanted->first)
+			merged.first = held->first;
+		if (held->first == wanted->last + 1)
+			merged.last = held->last;
+	}
+	clear(inode, &merged);
+	add(inode, &merged, merged.first, merged.last);
+}
+
 static void trace(struct inode *inode, const struct byte_lock *range, int type, int result)
 {
 	struct mount *m = inode->mount;
@@ -122,7 +140,7 @@ int lock_call(struct open_file *f, int command, struct flock *lock)
 		describe(conflict(inode, &wanted), lock);
 		return 0;
 	}
-	if (wanted.is_write && (f->flags & O_ACCMODE) == O_RDONLY)
+	if (wanted.is_write && (f->handle.flags & O_ACCMODE) == O_RDONLY)
 		return -EBADF;
 	while (lock->l_type != F_UNLCK && conflict(inode, &wanted)) {
 		trace(inode, &wanted, lock->l_type, -EAGAIN);
@@ -133,7 +151,7 @@ int lock_call(struct open_file *f, int command, struct flock *lock)
 	}
 	clear(inode, &wanted);
 	if (lock->l_type != F_UNLCK)
-		add(inode, &wanted, wanted.first, wanted.last);
+		add_merged(inode, &wanted);
 	trace(inode, &wanted, lock->l_type, 0);
 	return 0;
 }

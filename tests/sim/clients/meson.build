@@ -27,10 +27,10 @@ world_sources += files(
 
 world_wraps += [
   'wrep_commit_end',
-  'wrep_db_end_lost',
   'wrep_db_new',
-  'wrep_exclusive_retaken',
+  'wrep_exclusive_released',
   'wrep_file_sync',
+  'wrep_lost_bars_removal',
   'wrep_propose',
   'wrep_shm_spoil',
   'wrep_version_clear',

@@ -3,8 +3,8 @@
 #include "db/shm.h"
 #include "record/entry.h"
 #include "txn/commit.h"
-#include "txn/discard.h"
 #include "txn/exclusive.h"
+#include "txn/lost.h"
 #include "txn/proposal.h"
 #include "world/world.h"
 
@@ -21,10 +21,10 @@ const struct sim_plant clients_plants[] = {
 
 #define WRAP(name) __typeof__(name) __real_##name, __wrap_##name
 
-WRAP(wrep_db_end_lost);
-bool __wrap_wrep_db_end_lost(struct wrep_db *db, pid_t tid)
+WRAP(wrep_lost_bars_removal);
+bool __wrap_wrep_lost_bars_removal(struct wrep *w, const char *name, pid_t tid)
 {
-	return __real_wrep_db_end_lost(db, tid) && !sim_planted("lost-journal");
+	return __real_wrep_lost_bars_removal(w, name, tid) && !sim_planted("lost-journal");
 }
 
 WRAP(wrep_file_sync);
@@ -46,10 +46,10 @@ int __wrap_wrep_shm_spoil(struct wrep_file *shm)
 	return sim_planted("stale-wal-index") ? 0 : __real_wrep_shm_spoil(shm);
 }
 
-WRAP(wrep_exclusive_retaken);
-bool __wrap_wrep_exclusive_retaken(struct wrep_db *db)
+WRAP(wrep_exclusive_released);
+bool __wrap_wrep_exclusive_released(struct wrep_db *db)
 {
-	return __real_wrep_exclusive_retaken(db) || sim_planted("half-transaction");
+	return __real_wrep_exclusive_released(db) || sim_planted("half-transaction");
 }
 
 static void forget_answer(struct wrep_op *op, int result)

@@ -227,33 +227,33 @@ int request_create(const struct place *at, int flags, mode_t mode, struct open_f
 	const struct wrep_new_file as = {.mode = mode, .flags = flags};
 	struct mount *m = at->parent->mount;
 	char path[PATH_BYTES];
+	struct open_file *f = file_new(flags);
 	enum wrep_kind kind;
 	struct request r;
 	int rv = begin_at(&r, at, true, path);
 
+	r.op.handle = &f->handle;
 	r.is_interruptible = true;
 	if (!rv && !wrep_name_kind(m->wrep, path, &kind))
 		rv = wrep_name_refusal(path);
 	rv = end_at(&r, rv ? rv : wrep_create(m->wrep, path, &as, false, &r.op));
-	if (!rv)
-		*out = file_new(inode_of(m, r.op.file, NULL), flags, false);
-	return rv;
+	return file_opened(f, rv ? NULL : inode_of(m, r.op.file, NULL), rv, out);
 }
 
 int request_open(struct inode *inode, int flags, unsigned moves, struct open_file **out)
 {
 	const bool writes = (flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY;
+	struct open_file *f = file_new(flags);
 	struct request r;
 	int rv = begin(&r, inode->mount, flags & O_TRUNC);
 
+	r.op.handle = &f->handle;
 	r.is_interruptible = true;
 	/* As fsd_moved_admit(). */
 	if (!rv && writes && inode->moves != moves && wrep_file_is_ordinary(inode->file))
 		rv = -ESTALE;
 	rv = end(&r, rv ? rv : wrep_file_open(inode->file, flags, false, &r.op));
-	if (!rv)
-		*out = file_new(inode_get(inode), flags, false);
-	return rv;
+	return file_opened(f, rv ? NULL : inode_get(inode), rv, out);
 }
 
 /* As mounted_open() in fusefs/daemon/host.c. The daemon creates only side files, which never wait. */
@@ -261,6 +261,7 @@ int request_open_own(struct mount *m, const char *name, int flags, struct open_f
 {
 	const struct wrep_new_file as = {.mode = 0644, .flags = flags};
 	struct wrep_file *file = NULL;
+	struct open_file *f;
 	struct inode *inode;
 	bool is_created;
 	struct request r;
@@ -280,22 +281,17 @@ int request_open_own(struct mount *m, const char *name, int flags, struct open_f
 		return rv;
 	inode = inode_of(m, file, NULL);
 	rv = inode_stat(inode, false, &(struct stat){0});
+	f = file_new(flags & ~O_CREAT);
 	if (!rv) {
 		begin(&r, m, false);
+		r.op.handle = &f->handle;
 		rv = end(&r, wrep_file_open(inode->file, flags & ~O_CREAT, true, &r.op));
 	}
 	if (is_created)
-		wrep_file_release(inode->file, true);
+		wrep_file_release(inode->file, NULL, true);
 	if (rv)
 		inode_put(inode);
-	else
-		*out = file_new(inode, flags, true);
-	return rv;
-}
-
-static bool only_reads(const struct open_file *f)
-{
-	return (f->flags & (O_ACCMODE | O_TRUNC | O_CREAT)) == O_RDONLY;
+	return file_opened(f, inode, rv, out);
 }
 
 int request_flush(struct open_file *f)
@@ -303,7 +299,7 @@ int request_flush(struct open_file *f)
 	struct request r;
 	const int rv = begin(&r, f->inode->mount, true);
 
-	r.op.reads = only_reads(f);
+	r.op.handle = &f->handle;
 	return end(&r, rv ? rv : wrep_file_flush(f->inode->file, &r.op));
 }
 
@@ -316,13 +312,13 @@ int request_sync(struct open_file *f)
 	if (kind != WREP_DB && kind != WREP_STRAY && kind != WREP_LOCAL)
 		return 0;
 	rv = begin(&r, f->inode->mount, true);
-	r.op.reads = only_reads(f);
+	r.op.handle = &f->handle;
 	return end(&r, rv ? rv : wrep_file_sync(f->inode->file, &r.op));
 }
 
 void request_release(struct open_file *f)
 {
-	wrep_file_release(f->inode->file, f->is_own);
+	wrep_file_release(f->inode->file, &f->handle, f->is_own);
 }
 
 /* ---- attributes ---- */
@@ -369,7 +365,8 @@ int request_truncate(struct inode *inode, struct open_file *f, uint64_t size)
 	struct request r;
 	const int rv = begin(&r, inode->mount, !f || !f->is_own);
 
-	return end(&r, rv ? rv : wrep_file_truncate(inode->file, size, f != NULL, &r.op));
+	r.op.handle = f ? &f->handle : NULL;
+	return end(&r, rv ? rv : wrep_file_truncate(inode->file, size, &r.op));
 }
 
 int request_setxattr(struct inode *inode, const struct wrep_xattr_wish *wish)
@@ -409,6 +406,7 @@ int request_write(struct open_file *f, struct write_request *w)
 	struct request r;
 	int rv = begin(&r, f->inode->mount, true);
 
+	r.op.handle = &f->handle;
 	r.op.hasty = w->is_cached;
 	rv = end(&r, rv ? wrep_file_refuse_bytes(file, w->len, rv, &r.op)
 			: wrep_file_write(file, w->buf, w->len, w->off, &r.op));
@@ -482,7 +480,7 @@ int request_symlink(const struct place *at, const char *target)
 
 	rv = end_at(&r, rv ? rv : wrep_symlink(r.mount->wrep, target, path, &as, &r.op));
 	if (!rv && r.op.file) {
-		wrep_file_release(r.op.file, false);
+		wrep_file_release(r.op.file, NULL, false);
 		wrep_file_unref(r.op.file);
 	}
 	return rv;

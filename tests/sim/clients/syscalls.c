@@ -15,14 +15,25 @@
 
 /* ---- open files ---- */
 
-struct open_file *file_new(struct inode *inode, int flags, bool is_own)
+struct open_file *file_new(int flags)
 {
 	struct open_file *f = sim_alloc(sizeof(*f));
 
-	*f = (struct open_file){.inode = inode, .flags = flags, .refs = 1, .is_own = is_own};
-	if (is_own)
-		TAILQ_INSERT_TAIL(&inode->mount->own_files, f, link);
+	*f = (struct open_file){.handle.flags = flags, .refs = 1, .is_own = !process_self()};
 	return f;
+}
+
+int file_opened(struct open_file *f, struct inode *inode, int rv, struct open_file **out)
+{
+	if (rv) {
+		free(f);
+		return rv;
+	}
+	f->inode = inode;
+	if (f->is_own)
+		TAILQ_INSERT_TAIL(&inode->mount->own_files, f, link);
+	*out = f;
+	return 0;
 }
 
 void file_put(struct open_file *f)
@@ -78,7 +89,7 @@ ssize_t file_pwrite(struct open_file *f, const void *buf, size_t len, uint64_t o
 {
 	ssize_t rv;
 
-	if ((f->flags & O_ACCMODE) == O_RDONLY)
+	if ((f->handle.flags & O_ACCMODE) == O_RDONLY)
 		return -EBADF;
 	if (f->inode->is_shm)
 		return or_errno(pwrite(request_backing_fd(f), buf, len, (off_t)off));
@@ -107,7 +118,8 @@ static int truncate_inode(struct inode *inode, struct open_file *f, uint64_t siz
 
 int file_truncate(struct open_file *f, uint64_t size)
 {
-	return (f->flags & O_ACCMODE) == O_RDONLY ? -EINVAL : truncate_inode(f->inode, f, size);
+	return (f->handle.flags & O_ACCMODE) == O_RDONLY ? -EINVAL
+							 : truncate_inode(f->inode, f, size);
 }
 
 static int setattr_inode(struct inode *inode, const struct wrep_attr *attr)
