@@ -51,9 +51,24 @@ struct init_answer {
 _Static_assert(sizeof(struct init_answer) == sizeof(struct fuse_out_header) + 64,
 	       "fuse_init_out of linux/fuse.h");
 
-static int config_string(int fs, const char *key, const char *value)
+/* A mount that is attached nowhere: a descriptor, or -errno. `options` are pairs of key and value, then NULL. */
+static int mount_detached(const char *type, const char *const *options, unsigned attributes)
 {
-	return fsconfig(fs, FSCONFIG_SET_STRING, key, value, 0);
+	const int fs = fsopen(type, FSOPEN_CLOEXEC);
+	int rv = 0;
+
+	if (fs < 0)
+		return -errno;
+	for (; options && *options && !rv; options += 2)
+		rv = fsconfig(fs, FSCONFIG_SET_STRING, options[0], options[1], 0);
+	if (!rv)
+		rv = fsconfig(fs, FSCONFIG_CMD_CREATE, NULL, NULL, 0);
+	if (!rv)
+		rv = fsmount(fs, FSMOUNT_CLOEXEC, attributes);
+	if (rv < 0)
+		rv = -errno;
+	close(fs);
+	return rv;
 }
 
 /* Say that passthrough is wanted, and try it. 0 or -errno. */
@@ -93,23 +108,14 @@ static int probe(int device, uint64_t *flags, int *passthrough)
 	} init = {0};
 	struct pollfd pfd = {.fd = device, .events = POLLIN};
 	char number[16];
-	int mount = -1, rv = -EIO;
-	int fs = fsopen("fuse", FSOPEN_CLOEXEC);
+	const char *const options[] = {"fd", number,	 "rootmode", "40000", "user_id",
+				       "0",  "group_id", "0",	     NULL};
+	int mount, rv = -EIO;
 
-	if (fs < 0)
-		return -errno;
 	snprintf(number, sizeof(number), "%d", device);
-	if (config_string(fs, "fd", number) || config_string(fs, "rootmode", "40000") ||
-	    config_string(fs, "user_id", "0") || config_string(fs, "group_id", "0") ||
-	    fsconfig(fs, FSCONFIG_CMD_CREATE, NULL, NULL, 0)) {
-		rv = -errno;
-		goto out;
-	}
-	mount = fsmount(fs, FSMOUNT_CLOEXEC, 0);
-	if (mount < 0) {
-		rv = -errno;
-		goto out;
-	}
+	mount = mount_detached("fuse", options, 0);
+	if (mount < 0)
+		return mount;
 	if (poll(&pfd, 1, 5000) != 1)
 		goto out;
 	ssize_t len = read(device, &buf, sizeof(buf));
@@ -127,9 +133,7 @@ static int probe(int device, uint64_t *flags, int *passthrough)
 		*passthrough = try_passthrough(device, buf.header.unique, init.minor);
 	rv = 0;
 out:
-	if (mount >= 0)
-		close(mount);
-	close(fs);
+	close(mount);
 	return rv;
 }
 
@@ -237,37 +241,35 @@ int fsd_kernel_uring(enum fsd_use wish, bool *use, char errmsg[FSD_ERRMSG_SIZE])
 
 int fsd_kernel_tmpfs(char errmsg[FSD_ERRMSG_SIZE])
 {
-	int mount = -1, rv = 0;
-	int fs = fsopen("tmpfs", FSOPEN_CLOEXEC);
+	static const char *const options[] = {"source", "dqlitefs-shm", "mode", "0700", NULL};
+	const int mount = mount_detached("tmpfs", options, MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV);
 
-	if (fs < 0 || config_string(fs, "source", "dqlitefs-shm") ||
-	    config_string(fs, "mode", "0700") || fsconfig(fs, FSCONFIG_CMD_CREATE, NULL, NULL, 0) ||
-	    (mount = fsmount(fs, FSMOUNT_CLOEXEC, MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV)) < 0) {
-		rv = -errno;
-		snprintf(errmsg, FSD_ERRMSG_SIZE,
-			 "cannot make a tmpfs for -shm files (%s): dqlitefs needs the capability "
-			 "CAP_SYS_ADMIN",
-			 strerror(-rv));
-	}
-	if (fs >= 0)
-		close(fs);
-	return rv ? rv : mount;
+	if (mount >= 0)
+		return mount;
+	return fsd_fail(errmsg, mount,
+			"cannot make a tmpfs for -shm files (%s): dqlitefs needs the capability "
+			"CAP_SYS_ADMIN",
+			strerror(-mount));
+}
+
+int fsd_kernel_open_in(const char *type, const char *path, int flags)
+{
+	const int mount = mount_detached(type, NULL, 0);
+	int fd;
+
+	if (mount < 0)
+		return mount;
+	fd = openat(mount, path, flags | O_CLOEXEC);
+	if (fd < 0)
+		fd = -errno;
+	close(mount);
+	return fd;
 }
 
 int fsd_kernel_open_abort(unsigned connection)
 {
 	char path[32];
-	int mount = -1, file = -1, rv = 0;
-	int fs = fsopen("fusectl", FSOPEN_CLOEXEC);
 
 	snprintf(path, sizeof(path), "%u/abort", connection);
-	if (fs < 0 || fsconfig(fs, FSCONFIG_CMD_CREATE, NULL, NULL, 0) ||
-	    (mount = fsmount(fs, FSMOUNT_CLOEXEC, 0)) < 0 ||
-	    (file = openat(mount, path, O_WRONLY | O_CLOEXEC)) < 0)
-		rv = -errno;
-	if (mount >= 0)
-		close(mount);
-	if (fs >= 0)
-		close(fs);
-	return rv ? rv : file;
+	return fsd_kernel_open_in("fusectl", path, O_WRONLY);
 }

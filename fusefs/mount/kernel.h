@@ -29,4 +29,8 @@ int fsd_kernel_tmpfs(char errmsg[FSD_ERRMSG_SIZE]);
  * the fork of a process with threads. A descriptor or -errno. */
 int fsd_kernel_open_abort(unsigned connection);
 
+/* Open `path` in a new instance of a file system of the kernel's, such as tracefs, that nobody else sees. A descriptor,
+ * or -errno. */
+int fsd_kernel_open_in(const char *type, const char *path, int flags);
+
 #endif

@@ -37,7 +37,7 @@
 #include <unistd.h>
 #include "clock.h"
 #include "guarded.h"
-#include "mount/syscalls.h"
+#include "mount/kernel.h"
 
 #define RING_PAGES \
 	8u /* some 250 calls, on each CPU, before the thread that waits must have read them */
@@ -84,40 +84,12 @@ struct fsd_locktrace {
 
 /* ---- the tracepoint's description ------------------------------------------------------------- */
 
-/* tracefs, mounted for ourselves: a descriptor, or -errno. */
-static int mount_tracefs(void)
+/* The file that describes the tracepoint: a descriptor, or -errno. */
+static int open_format(void)
 {
-	int fd, fs = fsopen("tracefs", FSOPEN_CLOEXEC);
+	const int fd = open("/sys/kernel/tracing/" TRACEPOINT "/format", O_RDONLY | O_CLOEXEC);
 
-	if (fs < 0)
-		return -errno;
-	fd = fsconfig(fs, FSCONFIG_CMD_CREATE, NULL, NULL, 0) ? -1
-							      : fsmount(fs, FSMOUNT_CLOEXEC, 0);
-	if (fd < 0)
-		fd = -errno;
-	close(fs);
-	return fd;
-}
-
-/* A file of the tracepoint's: a descriptor, or -errno. */
-static int open_description(const char *name)
-{
-	char path[128];
-	int root, fd;
-
-	snprintf(path, sizeof(path), "/sys/kernel/tracing/" TRACEPOINT "/%s", name);
-	fd = open(path, O_RDONLY | O_CLOEXEC);
-	if (fd >= 0)
-		return fd;
-	root = mount_tracefs();
-	if (root < 0)
-		return root;
-	snprintf(path, sizeof(path), TRACEPOINT "/%s", name);
-	fd = openat(root, path, O_RDONLY | O_CLOEXEC);
-	if (fd < 0)
-		fd = -errno;
-	close(root);
-	return fd;
+	return fd >= 0 ? fd : fsd_kernel_open_in("tracefs", TRACEPOINT "/format", O_RDONLY);
 }
 
 /* "	field:unsigned long i_ino;	offset:16;	size:8;	signed:0;": its name is the last word before
@@ -150,7 +122,7 @@ static int read_layout(struct layout *out)
 		{"fl_end", "fl_end", &out->last},   {"type", "fl_type", &out->type},
 		{"flags", "fl_flags", &out->flags}, {"ret", "ret", &out->result},
 	};
-	int fd = open_description("format");
+	int fd = open_format();
 	unsigned long long id;
 	char line[512];
 	FILE *file;

@@ -100,43 +100,6 @@ static char *read_all(int fd)
 	return text;
 }
 
-/* Calls `match` for each mount and keeps the last one it likes. */
-static int find_in(int fd, bool (*match)(const struct fsd_mountinfo *m, const void *arg),
-		   const void *arg, struct fsd_mountinfo *out)
-{
-	char *text = read_all(fd), *rest = text, *line;
-	struct fsd_mountinfo m;
-	int rv = -ENOENT;
-
-	if (!text)
-		return -errno;
-	while ((line = strsep(&rest, "\n"))) {
-		if (fsd_mountinfo_parse(line, &m) && match(&m, arg)) {
-			*out = m;
-			rv = 0;
-		}
-	}
-	free(text);
-	return rv;
-}
-
-static int find(bool (*match)(const struct fsd_mountinfo *m, const void *arg), const void *arg,
-		struct fsd_mountinfo *out)
-{
-	int rv, fd = fsd_mountinfo_open();
-
-	if (fd < 0)
-		return fd;
-	rv = find_in(fd, match, arg, out);
-	close(fd);
-	return rv;
-}
-
-static bool match_mountpoint(const struct fsd_mountinfo *m, const void *arg)
-{
-	return !strcmp(m->mountpoint, arg);
-}
-
 static bool is_made_from(const char *template, const char *path)
 {
 	const size_t len = strlen(template), common = len - strlen("XXXXXX");
@@ -150,69 +113,84 @@ static bool is_aside(const char *mountpoint)
 	       is_made_from(FSD_MOUNT_ASIDE_OTHERWISE, mountpoint);
 }
 
-static bool match_data(const struct fsd_mountinfo *m, const void *arg)
+/* What a mount is searched by. NULL: by anything. */
+struct query {
+	const char *mountpoint;
+	const char *data; /* one of ours with this data directory ... */
+	bool aside;	  /* ... that is aside, or is not */
+	const int *id;
+	const unsigned *device;
+};
+
+static bool matches(const struct fsd_mountinfo *m, const struct query *q)
 {
-	return !strcmp(m->fstype, FSD_FSTYPE) && !strcmp(m->source, arg) &&
-	       !is_aside(m->mountpoint);
+	if (q->data && (strcmp(m->fstype, FSD_FSTYPE) != 0 || strcmp(m->source, q->data) != 0 ||
+			is_aside(m->mountpoint) != q->aside))
+		return false;
+	return (!q->mountpoint || !strcmp(m->mountpoint, q->mountpoint)) &&
+	       (!q->id || m->id == *q->id) && (!q->device || m->device == *q->device);
 }
 
-static bool match_aside(const struct fsd_mountinfo *m, const void *arg)
+/* Returns how many mounts match, and the last one in `out`; -ENOENT: none; -errno. With `fd` -1 it opens the table. */
+static int search(int fd, const struct query *q, struct fsd_mountinfo *out)
 {
-	return !strcmp(m->fstype, FSD_FSTYPE) && !strcmp(m->source, arg) && is_aside(m->mountpoint);
+	const int table = fd < 0 ? fsd_mountinfo_open() : fd;
+	struct fsd_mountinfo m;
+	char *text, *rest, *line;
+	int count;
+
+	if (table < 0)
+		return table;
+	text = rest = read_all(table);
+	count = text ? 0 : -errno;
+	while ((line = strsep(&rest, "\n"))) {
+		if (fsd_mountinfo_parse(line, &m) && matches(&m, q)) {
+			*out = m;
+			count++;
+		}
+	}
+	free(text);
+	if (fd < 0)
+		close(table);
+	return count ? count : -ENOENT;
 }
 
-static bool match_id(const struct fsd_mountinfo *m, const void *arg)
+/* The same, with 0 for any number of matches. */
+static int find(int fd, const struct query *q, struct fsd_mountinfo *out)
 {
-	return m->id == *(const int *)arg;
+	const int count = search(fd, q, out);
+
+	return count < 0 ? count : 0;
 }
 
 int fsd_mountinfo_at(const char *mountpoint, struct fsd_mountinfo *out)
 {
-	return find(match_mountpoint, mountpoint, out);
-}
-
-static bool match_device(const struct fsd_mountinfo *m, const void *arg)
-{
-	return m->device == *(const unsigned *)arg;
+	return find(-1, &(struct query){.mountpoint = mountpoint}, out);
 }
 
 bool fsd_mountinfo_has_device(unsigned minor)
 {
 	struct fsd_mountinfo m;
 
-	return !find(match_device, &minor, &m);
-}
-
-struct counted {
-	const char *mountpoint;
-	unsigned count;
-};
-
-static bool count_mountpoint(const struct fsd_mountinfo *m, const void *arg)
-{
-	struct counted *counted = *(struct counted *const *)arg;
-
-	counted->count += !strcmp(m->mountpoint, counted->mountpoint);
-	return false;
+	return !find(-1, &(struct query){.device = &minor}, &m);
 }
 
 unsigned fsd_mountinfo_count(const char *mountpoint)
 {
-	struct counted counted = {.mountpoint = mountpoint}, *arg = &counted;
-	struct fsd_mountinfo none;
+	struct fsd_mountinfo m;
+	const int count = search(-1, &(struct query){.mountpoint = mountpoint}, &m);
 
-	find(count_mountpoint, &arg, &none);
-	return counted.count;
+	return count < 0 ? 0 : (unsigned)count;
 }
 
 int fsd_mountinfo_of_data(const char *data, struct fsd_mountinfo *out)
 {
-	return find(match_data, data, out);
+	return find(-1, &(struct query){.data = data}, out);
 }
 
 int fsd_mountinfo_aside(const char *data, struct fsd_mountinfo *out)
 {
-	return find(match_aside, data, out);
+	return find(-1, &(struct query){.data = data, .aside = true}, out);
 }
 
 int fsd_mountinfo_open(void)
@@ -225,14 +203,13 @@ int fsd_mountinfo_open(void)
 bool fsd_mountinfo_has(int fd, int id)
 {
 	struct fsd_mountinfo m;
-	int rv = fd < 0 ? find(match_id, &id, &m) : find_in(fd, match_id, &id, &m);
 
-	return rv != -ENOENT;
+	return find(fd, &(struct query){.id = &id}, &m) != -ENOENT;
 }
 
 bool fsd_mountinfo_is_read_only(int fd, int id)
 {
 	struct fsd_mountinfo m;
 
-	return !find_in(fd, match_id, &id, &m) && m.read_only;
+	return !find(fd, &(struct query){.id = &id}, &m) && m.read_only;
 }
