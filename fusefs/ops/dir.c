@@ -75,6 +75,7 @@ static int open_dir(struct fsd *fs, struct fsd_handle *handle, uint64_t number)
 static void reply_opendir(struct fsd_pend *pend, int result)
 {
 	struct fsd_handle *handle = NULL;
+	struct fuse_file_info fi = {0};
 
 	if (result == -ETIMEDOUT && wrep_knows_names(pend->fs->wrep))
 		result = 0;
@@ -85,7 +86,9 @@ static void reply_opendir(struct fsd_pend *pend, int result)
 	}
 	if (result)
 		fuse_reply_err(pend->req, -result);
-	if (result || fuse_reply_open(pend->req, &(struct fuse_file_info){.fh = handle->number}))
+	else
+		fsd_handle_describe(handle, &fi);
+	if (result || fuse_reply_open(pend->req, &fi))
 		close_dir(pend->fs, handle);
 }
 

@@ -73,13 +73,23 @@ struct fsd_handle *fsd_handle_new(struct fsd *fs, enum fsd_opener opener, int fl
 
 struct fsd_handle *fsd_handle_of(struct fsd *fs, const struct fuse_file_info *fi)
 {
-	assert(fi->fh && fi->fh / BLOCK_HANDLES < MAX_BLOCKS);
-	return &fs->handles->blocks[fi->fh / BLOCK_HANDLES][fi->fh % BLOCK_HANDLES];
+	struct fsd_handle *handle;
+	uint64_t number;
+
+	assert(fi->fh / BLOCK_HANDLES < MAX_BLOCKS);
+	handle = &fs->handles->blocks[fi->fh / BLOCK_HANDLES][fi->fh % BLOCK_HANDLES];
+	number = atomic_load_explicit(&handle->number, memory_order_acquire);
+	assert(number && number == fi->fh);
+	return handle;
 }
 
-void fsd_handle_describe(const struct fsd_handle *handle, struct fuse_file_info *fi)
+void fsd_handle_describe(struct fsd_handle *handle, struct fuse_file_info *fi)
 {
 	fi->fh = handle->number;
+	/* This publishes the record to fsd_handle_of(): C knows nothing of the order that the kernel keeps. */
+	atomic_store_explicit(&handle->number, fi->fh, memory_order_release);
+	if (handle->opener == FSD_BY_READER)
+		return;
 	/* A killed daemon closes its own files while it no longer answers: no FLUSH for those. */
 	fsd_fi_set_noflush(fi, handle->opener != FSD_BY_APPLICATION);
 	/* What changes is dropped by name (host.c). The backing file of a cached -shm never has anything newer. */

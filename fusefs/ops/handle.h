@@ -31,18 +31,16 @@ enum fsd_io {
 };
 
 struct fsd_handle {
-	uint64_t number; /* never 0 */
+	_Atomic uint64_t number; /* never 0 */
 	enum fsd_opener opener;
 	struct wrep_handle wrep; /* has the flags of open(2) */
 	enum fsd_io io;
-	struct fsd_inode
-		*inode; /* a reference; NULL until it is known, and for the top directory */
+	struct fsd_inode *inode; /* a reference; NULL at first, and for the top directory */
 	/* walrepl counts it as an open of `inode->file`. With `standin`, the placeholders' lock guards this field. */
 	bool is_open;
 	struct fsd_standin *standin; /* the placeholder that was opened, or NULL */
 	struct fsd_listing *listing; /* of a directory; dir.c's alone */
-	LIST_ENTRY(fsd_handle)
-	entry; /* among the unused ones, or the applications' handles of `standin` */
+	LIST_ENTRY(fsd_handle) entry; /* among the unused ones, or those of `standin` */
 };
 
 /* NULL: out of memory. */
@@ -52,8 +50,8 @@ struct fsd_handles *fsd_handles_new(void);
 struct fsd_handle *fsd_handle_new(struct fsd *fs, enum fsd_opener opener, int flags);
 /* The handle that a request names. Takes no lock. [any thread] */
 struct fsd_handle *fsd_handle_of(struct fsd *fs, const struct fuse_file_info *fi);
-/* Tell the kernel the handle's number, and how to treat the file. */
-void fsd_handle_describe(const struct fsd_handle *handle, struct fuse_file_info *fi);
+/* The handle is complete: tell the kernel its number, and how to treat the file. */
+void fsd_handle_describe(struct fsd_handle *handle, struct fuse_file_info *fi);
 /* Release whatever the handle has acquired so far, and free it; NULL is allowed. `req` is the unanswered RELEASE, or
  * NULL. [any thread, holding no lock] */
 void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req);
