@@ -46,8 +46,9 @@ static int root_attr(struct fsd *fs, bool inside, struct stat *st)
 	return 0;
 }
 
-/* A removed file that somebody has open: once it is closed, its name must lead nowhere. */
-double fsd_attr_timeout(const struct fsd_inode *inode, const struct stat *st)
+/* Seconds for which the kernel may keep them. A removed file that somebody has open: once it is closed, its name must lead
+ * nowhere. */
+static double attr_timeout(const struct fsd_inode *inode, const struct stat *st)
 {
 	struct wrep_file *file = inode->file;
 
@@ -115,7 +116,7 @@ void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	if (rv)
 		fsd_reply_read_err(req, rv);
 	else
-		fuse_reply_attr(req, &st, fsd_attr_timeout(inode, &st));
+		fuse_reply_attr(req, &st, attr_timeout(inode, &st));
 	if (inode)
 		fsd_inode_unref(fs, inode);
 	fsd_leave(fs);

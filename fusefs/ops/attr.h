@@ -5,8 +5,6 @@
 #include "mount/fuse.h"
 #include "ops/inode.h"
 
-/* Seconds for which the kernel may keep the attributes. */
-double fsd_attr_timeout(const struct fsd_inode *inode, const struct stat *st);
 /* 0 or -errno. */
 int fsd_inode_attr(struct fsd_inode *inode, struct stat *st);
 

@@ -80,6 +80,8 @@ static int look_up(struct fsd *fs, fuse_ino_t parent, const char *name, struct f
 	return rv;
 }
 
+/* The kernel may not keep the attributes of this answer. Until it has taken the answer in, it does not know the inode and
+ * ignores the applier's invalidations of it. It asks again by GETATTR, whose answer an invalidation overrides. */
 int fsd_entry_reply(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 		    const struct fuse_file_info *fi)
 {
@@ -90,7 +92,6 @@ int fsd_entry_reply(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 		fuse_reply_err(req, -rv);
 		return rv;
 	}
-	entry.attr_timeout = fsd_attr_timeout(inode, &entry.attr);
 	fsd_inode_looked_up(fs, inode);
 	rv = fi ? fuse_reply_create(req, &entry, fi) : fuse_reply_entry(req, &entry);
 	if (rv)
