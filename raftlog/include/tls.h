@@ -4,7 +4,13 @@
  * its own carries the bytes between that and the network, by OpenSSL. So nothing else has to know. A commit on three
  * nodes pays two more hops between threads for each message.
  *
- * The files are in one directory: ca.crt (whose certificates are accepted), node.crt and node.key (this node's own;
+ * Nodes authenticate each other by a shared secret, by certificates, or by either if they have both.
+ *
+ * Two nodes connect if they have one secret in common, so a cluster changes its secret in two rounds: every node gets
+ * the new one too, and then every node drops the old one. The secrets are read again while the node runs. A connection
+ * ends within a second when its secret is gone.
+ *
+ * The certificate files are in one directory: ca.crt (whose certificates are accepted), node.crt and node.key (this node's own;
  * tls.crt and tls.key where there is no node.crt). They are read again when they have changed, and replace those in use
  * unless peers would reject them; connections that are there go on as they are. Whoever has a certificate of that
  * authority is a node: it has to be the cluster's own.
@@ -18,8 +24,20 @@
 
 struct rlog_tls;
 
+#define RLOG_SECRETS_MAX 4
+#define RLOG_SECRET_SIZE 1025 /* with the terminating zero */
+
+struct rlog_secret_list {
+	unsigned count;
+	char texts[RLOG_SECRETS_MAX][RLOG_SECRET_SIZE]; /* the oldest first */
+};
+
+/* Needs `dir`, `read_secrets`, or both. */
 struct rlog_tls_config {
 	const char *dir; /* its symbolic links are followed again at every read */
+	/* Fills `out` with at least one secret and returns 0, or returns -errno with a line in `errmsg`. Called again
+	 * and again for the life of the process, on any thread, one call at a time. */
+	int (*read_secrets)(void *ctx, struct rlog_secret_list *out, char errmsg[RLOG_ERRMSG_SIZE]);
 	/* For the time in which a running cluster goes over to TLS, node by node: who does not speak it is a peer, too. */
 	bool also_plain;
 	/* One log line; any thread. */
@@ -41,7 +59,8 @@ struct rlog_tls_expiry {
 	char warning[96]; /* what needs attention now, as a sentence without a remedy; empty: nothing */
 };
 
-/* All zeros on a node without certificates. [any thread] */
+/* All zeros on a node without certificates. It also reads changed certificates and secrets, so the owner calls it
+ * every second. [any thread] */
 void rlog_tls_expiry(struct rlog_tls *tls, struct rlog_tls_expiry *out);
 
 /* How this node authenticates its peers. With both certificates and secrets, either is enough. */
@@ -60,5 +79,21 @@ void rlog_tls_state(struct rlog_tls *tls, struct rlog_tls_state *out);
  * once: where the handshake fails the end is closed, and a line says why. With `tls` NULL it is `fd` itself. -errno.
  * [any thread] */
 int rlog_tls_wrap(struct rlog_tls *tls, int fd, bool accepted);
+
+/* Tells whether the other side of an accepted connection has authenticated. */
+struct rlog_tls_proof;
+
+/* As rlog_tls_wrap() for an accepted connection. The caller frees `*proof`, which is NULL without `tls` and after an
+ * error. [any thread] */
+int rlog_tls_accept(struct rlog_tls *tls, int fd, struct rlog_tls_proof **proof);
+/* Final once a byte has arrived at the plain end. False for NULL. [any thread] */
+bool rlog_tls_is_proved(const struct rlog_tls_proof *proof);
+/* NULL is allowed. [any thread] */
+void rlog_tls_proof_free(struct rlog_tls_proof *proof);
+
+/* Can a peer without TLS connect? True with `tls` NULL. [any thread] */
+bool rlog_tls_admits_plain(const struct rlog_tls *tls);
+/* The accepted connections whose handshake has failed. 0 with `tls` NULL. [any thread] */
+uint64_t rlog_tls_refused(const struct rlog_tls *tls);
 
 #endif

@@ -1,6 +1,6 @@
 /* Whom a leader lets join.
  *
- * With TLS a certificate of the cluster's authority is the permission, and within one machine it is to be root. For
+ * With TLS the cluster's secret or a certificate is the permission, and within one machine it is to be root. For
  * other machines there are tokens (token.h). None is needed by a node of which this one knows otherwise: one that
  * knows the cluster's id was a member before, and whoever starts this node may have named the other's host to it. And a
  * cluster is set up at once, mostly: for a while after a node was, it lets in whoever asks.
@@ -11,15 +11,7 @@
 #include <time.h>
 #include "net/inside.h"
 #include "net/links.h"
-
-static bool is_named(const struct rlog_conn *c)
-{
-	struct sockaddr_storage from;
-	socklen_t len = sizeof from;
-
-	return getpeername(c->fd, (struct sockaddr *)&from, &len) == 0 &&
-	       rlog_links_names(c->net, &from);
-}
+#include "net/profiles.h"
 
 const char *rlog_admission_token_user(const struct rlog_conn *c, const struct rlog_message *m)
 {
@@ -40,13 +32,13 @@ const char *rlog_admission_refusal(const struct rlog_conn *c, const struct rlog_
 	const struct rlog_self *self = &c->net->config.self;
 	const uint64_t now = (uint64_t)time(NULL);
 
-	if (self->tls != NULL || c->here || m->join.cluster_id == self->cluster_id)
+	if (rlog_tls_is_proved(c->proof) || c->here || m->join.cluster_id == self->cluster_id)
 		return NULL;
 	if (m->join.token.expires != 0)
 		return rlog_token_is_good(&m->join.token, self->cluster_id, m->join.id, now)
 			       ? NULL
 			       : "its token is of another cluster, or has expired";
-	return now < c->net->config.open_until || is_named(c)
+	return now < rlog_profiles_open_until(c->net) || rlog_links_names(c->net, &c->peer)
 		       ? NULL
 		       : "it wants to join, and has no token";
 }

@@ -41,6 +41,7 @@ static bool conn_done(struct rlog_conn *c)
 		c->out = next;
 	}
 	close(c->fd);
+	rlog_tls_proof_free(c->proof);
 	free(c->in);
 	free(c);
 	return true;
@@ -132,18 +133,19 @@ static void send_done(struct rlog_op *op, int result)
 	c->ops->sent(c);
 }
 
-void rlog_conn_send(struct rlog_conn *c, const struct rlog_message *m)
+bool rlog_conn_send(struct rlog_conn *c, const struct rlog_message *m)
 {
 	struct rlog_frame *f = rlog_frame_new(m);
 
 	if (f == NULL || c->closing) {
 		rlog_frame_free(f);
-		return;
+		return false;
 	}
 	f->next = NULL;
 	*c->out_tail = f;
 	c->out_tail = &f->next;
 	c->out_bytes += f->bytes;
+	return true;
 }
 
 void rlog_conn_flush(struct rlog_conn *c)

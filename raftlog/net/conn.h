@@ -65,6 +65,12 @@ struct rlog_conn {
 	uint64_t greet_until_ms;
 	bool last; /* close once everything is sent */
 	bool here; /* theirs: from this very machine */
+	bool strange_user;	      /* theirs: of another user of this machine */
+	struct rlog_tls_proof *proof; /* theirs; NULL without TLS; freed with the connection */
+	/* see profiles.c */
+	unsigned reads; /* the level of the other side, by its greeting; 0: none has come */
+	bool has_profile;
+	uint64_t guess_ms; /* 0: no guess is due */
 	struct {
 		bool waiting;
 		uint64_t index, term;
@@ -105,8 +111,8 @@ bool rlog_conn_encrypt(struct rlog_conn *c, struct rlog_tls *tls);
 /* It is connected: begin to receive. False: it had to be closed. */
 bool rlog_conn_receive(struct rlog_conn *c);
 /* Queue a message on a connection; rlog_conn_flush() sends it. It is lost when the connection is closing, or
- * there is no memory: so the greeting's time runs out. */
-void rlog_conn_send(struct rlog_conn *c, const struct rlog_message *m);
+ * there is no memory: so the greeting's time runs out. Returns false then. */
+bool rlog_conn_send(struct rlog_conn *c, const struct rlog_message *m);
 /* Put what is queued into the ring. */
 void rlog_conn_flush(struct rlog_conn *c);
 void rlog_conn_close(struct rlog_conn *c);

@@ -262,6 +262,14 @@ static int take_answer(const struct rlog_message *reply, struct rlog_joiner *sel
 	}
 }
 
+void rlog_dial_hung_up(const char *peer, char errmsg[RLOG_ERRMSG_SIZE])
+{
+	snprintf(errmsg, RLOG_ERRMSG_SIZE,
+		 "%.100s hangs up: only one of the two nodes uses TLS, or they have different "
+		 "secrets or certificate authorities; see --tls and --secret",
+		 peer);
+}
+
 /* No member has added it in time; `error` is of the last attempt that did not just run out of time, or 0: it was answered. */
 static int gave_up(const char *peer, bool reached, int error, char errmsg[RLOG_ERRMSG_SIZE])
 {
@@ -271,11 +279,7 @@ static int gave_up(const char *peer, bool reached, int error, char errmsg[RLOG_E
 			 "then try again",
 			 peer);
 	else if (error == -ECONNRESET)
-		snprintf(
-			errmsg, RLOG_ERRMSG_SIZE,
-			"%.128s hangs up: one of the two nodes speaks TLS and the other does not, or "
-			"their certificates are of two authorities; see --tls",
-			peer);
+		rlog_dial_hung_up(peer, errmsg);
 	else
 		snprintf(errmsg, RLOG_ERRMSG_SIZE,
 			 "nobody answers at %.128s (%s): check the address, and that the node runs",

@@ -16,6 +16,9 @@ int rlog_dial_who(const char *address, const struct rlog_self *self, unsigned ti
 int rlog_dial_gathering(const char *address, const struct rlog_self *self, uint64_t list,
 			struct rlog_self *found, bool *same);
 
+/* Explains -ECONNRESET of a question to `peer`. */
+void rlog_dial_hung_up(const char *peer, char errmsg[RLOG_ERRMSG_SIZE]);
+
 /* rlog_join() and rlog_who_listens() are here, too. */
 
 #endif

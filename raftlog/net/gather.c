@@ -124,6 +124,7 @@ struct round {
 	const char *member;  /* one that is of a cluster, or NULL */
 	const char *differs; /* one that was given another list, or NULL */
 	const char *missing; /* one that does not answer, or NULL */
+	const char *hangs_up; /* one of those that closes the connection instead, or NULL */
 };
 
 static struct round ask_all(const struct rlog_gathering *g, uint64_t list)
@@ -134,9 +135,14 @@ static struct round ask_all(const struct rlog_gathering *g, uint64_t list)
 
 	strcpy(self.address, g->address);
 	for (const char *const *at = g->all; *at != NULL && r.member == NULL; at++) {
+		int rv;
+
 		if (strcmp(*at, g->address) == 0)
 			continue;
-		if (rlog_dial_gathering(*at, &self, list, &found, &same) != 0)
+		rv = rlog_dial_gathering(*at, &self, list, &found, &same);
+		if (rv == -ECONNRESET || rv == -EPIPE)
+			r.hangs_up = *at;
+		if (rv != 0)
 			r.missing = *at;
 		else if (found.cluster_id != 0)
 			r.member = *at;
@@ -172,6 +178,10 @@ static int ask_until_known(const struct rlog_gathering *g, uint64_t list, const 
 		}
 		poll(NULL, 0, PAUSE_MS);
 	} while (rlog_clock_ms() < until_ms);
+	if (r.hangs_up != NULL) {
+		rlog_dial_hung_up(r.hangs_up, errmsg);
+		return -ECONNRESET;
+	}
 	snprintf(
 		errmsg, RLOG_ERRMSG_SIZE,
 		"none of the nodes in --join is of a cluster, and not all are there to begin one: %.100s "

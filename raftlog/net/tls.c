@@ -2,6 +2,7 @@
 #include "tls.h"
 
 #include <arpa/inet.h>
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/in.h>
@@ -19,20 +20,29 @@
 #include <sys/socket.h>
 #include <unistd.h>
 #include "net/credentials.h"
+#include "net/secrets.h"
 
 #define HANDSHAKE_MS 3000
 #define BUFFER_BYTES 16384u /* a record */
 #define STACK_BYTES (256u << 10)
 #define RELAY_NICE (-10) /* as the loop's */
 #define LOG_INTERVAL_MS 10000
+#define REVOCATION_MS 500 /* between two looks of an idle connection at its secret */
 
 struct rlog_tls {
 	_Atomic unsigned refs; /* the owner's, and each relay's */
-	struct rlog_credentials *credentials;
+	struct rlog_credentials *credentials; /* either may be NULL */
+	struct rlog_secrets *secrets;
 	bool also_plain;
 	void (*log)(void *ctx, char level, const char *line);
 	void *ctx;
 	_Atomic uint64_t logged_ms;
+	_Atomic uint64_t refused;
+};
+
+struct rlog_tls_proof {
+	_Atomic unsigned refs; /* the connection's and the relay's */
+	_Atomic bool is_proved;
 };
 
 static void say(struct rlog_tls *tls, char level, const char *format, ...)
@@ -73,10 +83,29 @@ struct relay {
 	socklen_t peer_len;
 	bool accepted;
 	SSL *ssl; /* NULL: the other side speaks no TLS, and may */
+	struct rlog_keyring keyring;
+	bool by_secret;		      /* the chosen key of `keyring` has authenticated it */
+	struct rlog_tls_proof *proof; /* or NULL */
 	short net_events, plain_events;
 	bool gone; /* who had the plain end */
 	struct flow out, in;
 };
+
+static const char *remedy(const struct rlog_tls *tls)
+{
+	if (tls->secrets == NULL)
+		return "both nodes need --tls, with certificates of one authority";
+	return tls->credentials == NULL
+		       ? "both nodes need --secret, with the same secret"
+		       : "both nodes need the same secret, or certificates of one authority";
+}
+
+/* The other side has gone without a word, as a killed process does. */
+static bool has_vanished(const struct relay *r, int result)
+{
+	return SSL_get_error(r->ssl, result) == SSL_ERROR_SYSCALL ||
+	       ERR_GET_REASON(ERR_peek_last_error()) == SSL_R_UNEXPECTED_EOF_WHILE_READING;
+}
 
 static void log_failure(struct relay *r, const char *why)
 {
@@ -92,8 +121,9 @@ static void log_failure(struct relay *r, const char *why)
 			  ? (void *)&((struct sockaddr_in *)&r->peer)->sin_addr
 			  : (void *)&((struct sockaddr_in6 *)&r->peer)->sin6_addr,
 		  host, sizeof host);
-	say(tls, 'W', "%s host=%s: %s; both nodes need --tls, with certificates of one authority",
-	    r->accepted ? "refused a connection" : "no encrypted connection", host, why);
+	say(tls, 'W', "%s host=%s: %s; %s",
+	    r->accepted ? "refused a connection" : "no encrypted connection", host, why,
+	    remedy(tls));
 }
 
 static void wanted(struct relay *r, int result)
@@ -125,7 +155,8 @@ static ssize_t receive(struct relay *r, void *bytes, size_t len)
 		return n;
 	if (!only_waits(r, (int)n)) {
 		/* Of the certificate the other side judges when this one is done already. */
-		if (SSL_get_error(r->ssl, (int)n) == SSL_ERROR_SSL && !r->gone)
+		if (SSL_get_error(r->ssl, (int)n) == SSL_ERROR_SSL && !has_vanished(r, (int)n) &&
+		    !r->gone)
 			log_failure(r, reason());
 		return 0;
 	}
@@ -218,13 +249,15 @@ static int carry_in(struct relay *r)
 	return 1;
 }
 
-/* Until both sides have closed, or the plain one is gone and all that it left is sent. */
+/* Until both sides have closed, or the plain one is gone and all that it left is sent, or the secret is revoked. */
 static void carry(struct relay *r)
 {
 	while (!r->out.shut || !(r->in.shut || r->gone)) {
 		struct pollfd at[2];
 		int out, in;
 
+		if (r->by_secret && !rlog_secrets_still_have(r->tls->secrets, &r->keyring))
+			return;
 		r->net_events = r->plain_events = 0;
 		out = carry_out(r);
 		in = carry_in(r);
@@ -235,18 +268,13 @@ static void carry(struct relay *r)
 		/* A side of which nothing is wanted would wake this thread all the time once it has hung up. */
 		at[0] = (struct pollfd){.fd = r->gone ? -1 : r->plain, .events = r->plain_events};
 		at[1] = (struct pollfd){.fd = r->net_events ? r->net : -1, .events = r->net_events};
-		if (poll(at, 2, -1) < 0 && errno != EINTR)
+		if (poll(at, 2, r->by_secret ? REVOCATION_MS : -1) < 0 && errno != EINTR)
 			return;
 		r->gone = r->gone || (at[0].revents & (POLLHUP | POLLERR)) != 0;
 	}
 }
 
 /* ---- the handshake ------------------------------------------------------------------------ */
-
-static uint64_t until(unsigned ms)
-{
-	return rlog_clock_ms() + ms;
-}
 
 /* False: the time is over, or the plain side has gone. */
 static bool wait_for_net(struct relay *r, uint64_t until_ms)
@@ -267,61 +295,151 @@ static bool begins_with_tls(struct relay *r, uint64_t until_ms)
 	return !wait_for_net(r, until_ms) || recv(r->net, &first, 1, MSG_PEEK) != 1 || first != 'd';
 }
 
-static bool shake_hands(struct relay *r)
+static bool prepare(struct relay *r)
 {
-	const uint64_t until_ms = until(HANDSHAKE_MS);
-	SSL_CTX *ctx = rlog_credentials_context(r->tls->credentials);
-	bool silent;
-	int rv;
+	const struct rlog_tls *tls = r->tls;
+	SSL_CTX *ctx = tls->credentials != NULL ? rlog_credentials_context(tls->credentials)
+						: rlog_secrets_context(tls->secrets);
 
 	r->ssl = SSL_new(ctx);
 	SSL_CTX_free(ctx);
-	if (r->ssl == NULL || SSL_set_fd(r->ssl, r->net) != 1)
+	if (r->ssl == NULL)
 		return false;
+	SSL_set_verify(r->ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+	SSL_set_mode(r->ssl, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+	/* Without tickets, a resumed session can only be a shared secret. */
+	return SSL_set_min_proto_version(r->ssl, TLS1_3_VERSION) == 1 &&
+	       SSL_set_num_tickets(r->ssl, 0) == 1 && SSL_set_fd(r->ssl, r->net) == 1 &&
+	       (tls->secrets == NULL || rlog_secrets_use(r->ssl, &r->keyring, r->accepted));
+}
+
+enum outcome {
+	AUTHENTICATED,
+	REJECTED,  /* by either side */
+	VANISHED,  /* the other side has closed the connection */
+	ABANDONED, /* the time is over, the plain side has gone, or there is no memory */
+};
+
+static enum outcome shake_hands(struct relay *r, uint64_t until_ms)
+{
+	int rv;
+
+	if (!prepare(r))
+		return ABANDONED;
 	for (;;) {
 		ERR_clear_error();
 		rv = r->accepted ? SSL_accept(r->ssl) : SSL_connect(r->ssl);
 		if (rv == 1)
-			return true;
-		if (!only_waits(r, rv))
 			break;
+		if (!only_waits(r, rv))
+			return has_vanished(r, rv) ? VANISHED : REJECTED;
 		wanted(r, rv);
 		if (!wait_for_net(r, until_ms))
-			return false;
+			return ABANDONED;
 	}
-	/* Somebody only looked whether the port is open. */
-	silent = r->accepted &&
-		 (SSL_get_error(r->ssl, rv) == SSL_ERROR_SYSCALL ||
-		  ERR_GET_REASON(ERR_peek_last_error()) == SSL_R_UNEXPECTED_EOF_WHILE_READING);
-	if (!silent && (r->accepted || !r->tls->also_plain))
-		log_failure(r,
-			    SSL_get_verify_result(r->ssl) != X509_V_OK
-				    ? X509_verify_cert_error_string(SSL_get_verify_result(r->ssl))
-				    : reason());
-	return false;
+	r->by_secret = r->tls->secrets != NULL && SSL_session_reused(r->ssl) == 1;
+	return r->by_secret || r->tls->credentials != NULL ? AUTHENTICATED : REJECTED;
 }
 
-/* The node there does not speak TLS yet: dial it once more. */
-static bool dial_plain(struct relay *r)
+/* For a node with secrets alone, OpenSSL would speak of missing signature algorithms. */
+static void log_handshake_failure(struct relay *r)
 {
-	int fd, one = 1;
+	if (r->tls->credentials == NULL)
+		log_failure(r, "it has no secret in common with this node");
+	else if (SSL_get_verify_result(r->ssl) != X509_V_OK)
+		log_failure(r, X509_verify_cert_error_string(SSL_get_verify_result(r->ssl)));
+	else
+		log_failure(r, reason());
+}
+
+static void copy_options(int from, int to)
+{
+	static const struct {
+		int level, name;
+	} options[] = {
+		{IPPROTO_TCP, TCP_NODELAY},	 {IPPROTO_TCP, TCP_KEEPIDLE},
+		{IPPROTO_TCP, TCP_KEEPINTVL},	 {IPPROTO_TCP, TCP_KEEPCNT},
+		{IPPROTO_TCP, TCP_USER_TIMEOUT}, {SOL_SOCKET, SO_KEEPALIVE},
+	};
+
+	for (size_t i = 0; i < sizeof options / sizeof options[0]; i++) {
+		int value;
+		socklen_t len = sizeof value;
+
+		if (getsockopt(from, options[i].level, options[i].name, &value, &len) == 0)
+			setsockopt(to, options[i].level, options[i].name, &value, len);
+	}
+}
+
+/* Replaces the connection by a new one to the same peer, without a handshake yet. */
+static bool dial_again(struct relay *r, uint64_t until_ms)
+{
+	const int fd = socket(r->peer.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+	int error = 0;
+	socklen_t len = sizeof error;
 
 	SSL_free(r->ssl);
 	r->ssl = NULL;
-	fd = socket(r->peer.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	if (fd < 0)
 		return false;
+	copy_options(r->net, fd);
 	close(r->net);
 	r->net = fd;
-	setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
-	return connect(fd, (struct sockaddr *)&r->peer, r->peer_len) == 0;
+	if (connect(fd, (struct sockaddr *)&r->peer, r->peer_len) == 0)
+		return true;
+	r->net_events = POLLOUT;
+	return errno == EINPROGRESS && wait_for_net(r, until_ms) &&
+	       getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &len) == 0 && error == 0;
+}
+
+/* A handshake offers one secret, so each older secret takes a connection of its own. Plain TCP comes last. */
+static bool begin_dialled(struct relay *r, uint64_t until_ms)
+{
+	enum outcome outcome = shake_hands(r, until_ms);
+
+	while ((outcome == REJECTED || outcome == VANISHED) &&
+	       r->keyring.chosen + 1 < r->keyring.count) {
+		r->keyring.chosen++;
+		outcome = dial_again(r, until_ms) ? shake_hands(r, until_ms) : ABANDONED;
+	}
+	if (outcome == AUTHENTICATED || outcome == ABANDONED)
+		return outcome == AUTHENTICATED;
+	if (r->tls->also_plain)
+		return dial_again(r, until_ms);
+	/* A peer vanishes if it has no TLS, but also if it is just ending. The owner can tell by trying again. */
+	if (outcome == REJECTED)
+		log_handshake_failure(r);
+	return false;
+}
+
+static bool begin_accepted(struct relay *r, uint64_t until_ms)
+{
+	enum outcome outcome;
+
+	if (r->tls->also_plain && !begins_with_tls(r, until_ms))
+		return true;
+	outcome = shake_hands(r, until_ms);
+	if (outcome == AUTHENTICATED && r->proof != NULL)
+		atomic_store(&r->proof->is_proved, true);
+	/* A client that vanishes has only looked whether the port is open. */
+	if (outcome == REJECTED) {
+		atomic_fetch_add(&r->tls->refused, 1);
+		log_handshake_failure(r);
+	}
+	return outcome == AUTHENTICATED;
 }
 
 static bool begin(struct relay *r)
 {
-	if (r->accepted && r->tls->also_plain && !begins_with_tls(r, until(HANDSHAKE_MS)))
-		return true;
-	return shake_hands(r) || (!r->accepted && r->tls->also_plain && dial_plain(r));
+	const uint64_t until_ms = rlog_clock_ms() + HANDSHAKE_MS;
+	bool begun;
+
+	if (r->tls->secrets != NULL)
+		rlog_secrets_keyring(r->tls->secrets, &r->keyring);
+	begun = r->accepted ? begin_accepted(r, until_ms) : begin_dialled(r, until_ms);
+	for (unsigned i = 0; i < r->keyring.count; i++)
+		OPENSSL_cleanse(r->keyring.keys[i].bytes, sizeof r->keyring.keys[i].bytes);
+	return begun;
 }
 
 static void *relay_main(void *arg)
@@ -334,6 +452,7 @@ static void *relay_main(void *arg)
 	SSL_free(r->ssl);
 	close(r->net);
 	close(r->plain);
+	rlog_tls_proof_free(r->proof);
 	rlog_tls_free(r->tls);
 	free(r);
 	return NULL;
@@ -353,13 +472,12 @@ static int start(struct relay *r)
 	return -rv;
 }
 
-int rlog_tls_wrap(struct rlog_tls *tls, int fd, bool accepted)
+/* On success the relay has taken over one reference to `proof`. */
+static int wrap(struct rlog_tls *tls, int fd, bool accepted, struct rlog_tls_proof *proof)
 {
 	struct relay *r;
 	int ends[2], rv, one = 1;
 
-	if (tls == NULL)
-		return fd;
 	r = calloc(1, sizeof *r);
 	rv = r == NULL ? -ENOMEM : 0;
 	if (rv == 0 && socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) < 0)
@@ -371,7 +489,11 @@ int rlog_tls_wrap(struct rlog_tls *tls, int fd, bool accepted)
 	}
 	setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
 	fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK);
-	*r = (struct relay){.tls = tls, .net = fd, .plain = ends[1], .accepted = accepted};
+	*r = (struct relay){.tls = tls,
+			    .net = fd,
+			    .plain = ends[1],
+			    .accepted = accepted,
+			    .proof = proof};
 	r->peer_len = sizeof r->peer;
 	getpeername(fd, (struct sockaddr *)&r->peer, &r->peer_len);
 	atomic_fetch_add(&tls->refs, 1);
@@ -384,6 +506,43 @@ int rlog_tls_wrap(struct rlog_tls *tls, int fd, bool accepted)
 	close(fd);
 	free(r);
 	return rv;
+}
+
+int rlog_tls_wrap(struct rlog_tls *tls, int fd, bool accepted)
+{
+	return tls != NULL ? wrap(tls, fd, accepted, NULL) : fd;
+}
+
+int rlog_tls_accept(struct rlog_tls *tls, int fd, struct rlog_tls_proof **proof)
+{
+	struct rlog_tls_proof *made;
+
+	*proof = NULL;
+	if (tls == NULL)
+		return fd;
+	made = calloc(1, sizeof *made);
+	if (made == NULL) {
+		close(fd);
+		return -ENOMEM;
+	}
+	atomic_init(&made->refs, 2);
+	fd = wrap(tls, fd, true, made);
+	if (fd >= 0)
+		*proof = made;
+	else
+		free(made);
+	return fd;
+}
+
+bool rlog_tls_is_proved(const struct rlog_tls_proof *proof)
+{
+	return proof != NULL && atomic_load(&proof->is_proved);
+}
+
+void rlog_tls_proof_free(struct rlog_tls_proof *proof)
+{
+	if (proof != NULL && atomic_fetch_sub(&proof->refs, 1) == 1)
+		free(proof);
 }
 
 /* ---- life --------------------------------------------------------------------------------- */
@@ -402,9 +561,12 @@ int rlog_tls_open(struct rlog_tls **out, const struct rlog_tls_config *config,
 	tls->also_plain = config->also_plain;
 	tls->log = config->log;
 	tls->ctx = config->ctx;
-	rv = rlog_credentials_open(&tls->credentials, config, errmsg);
+	assert(config->dir != NULL || config->read_secrets != NULL);
+	rv = config->dir != NULL ? rlog_credentials_open(&tls->credentials, config, errmsg) : 0;
+	if (rv == 0 && config->read_secrets != NULL)
+		rv = rlog_secrets_open(&tls->secrets, config, errmsg);
 	if (rv != 0) {
-		free(tls);
+		rlog_tls_free(tls);
 		return rv;
 	}
 	*out = tls;
@@ -416,12 +578,18 @@ void rlog_tls_free(struct rlog_tls *tls)
 	if (tls == NULL || atomic_fetch_sub(&tls->refs, 1) != 1)
 		return;
 	rlog_credentials_free(tls->credentials);
+	rlog_secrets_free(tls->secrets);
 	free(tls);
 }
 
 void rlog_tls_expiry(struct rlog_tls *tls, struct rlog_tls_expiry *out)
 {
-	rlog_credentials_expiry(tls->credentials, out);
+	struct rlog_tls_state state;
+
+	*out = (struct rlog_tls_expiry){0};
+	if (tls->credentials != NULL)
+		rlog_credentials_expiry(tls->credentials, out);
+	rlog_tls_state(tls, &state); /* follows the secrets */
 }
 
 void rlog_tls_state(struct rlog_tls *tls, struct rlog_tls_state *out)
@@ -431,4 +599,16 @@ void rlog_tls_state(struct rlog_tls *tls, struct rlog_tls_state *out)
 		return;
 	out->has_certificates = tls->credentials != NULL;
 	out->also_plain = tls->also_plain;
+	if (tls->secrets != NULL)
+		rlog_secrets_state(tls->secrets, out);
+}
+
+bool rlog_tls_admits_plain(const struct rlog_tls *tls)
+{
+	return tls == NULL || tls->also_plain;
+}
+
+uint64_t rlog_tls_refused(const struct rlog_tls *tls)
+{
+	return tls != NULL ? atomic_load(&tls->refused) : 0;
 }

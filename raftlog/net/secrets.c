@@ -1,0 +1,264 @@
+/* Turns shared secrets into pre-shared keys of TLS 1.3, and follows their source.
+ *
+ * HKDF-SHA384 (RFC 5869) derives a key and a public name from each secret. The dialling side offers one name in its
+ * ClientHello, and the accepting side looks it up. OpenSSL does the rest in mode psk_dhe_ke: both sides prove that
+ * they have the key, and an ephemeral key exchange keeps recorded traffic private if the secret leaks later. A client
+ * that offers no known name gets an alert and nothing else.
+ *
+ * The labels, the sizes and the cipher suite below are part of the protocol between nodes.
+ */
+#include "net/secrets.h"
+
+#include <errno.h>
+#include <openssl/core_names.h>
+#include <openssl/kdf.h>
+#include <openssl/ssl.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include "guarded.h"
+
+#define NAME_LABEL "dqlitefs psk identity 1"
+#define KEY_LABEL "dqlitefs psk key 1"
+#define CIPHER_SUITE "TLS_AES_256_GCM_SHA384"
+#define READ_INTERVAL_MS 250
+
+static const uint8_t cipher_suite_id[2] = {0x13, 0x02};
+
+struct rlog_secrets {
+	/* const */
+	struct rlog_tls_config config;
+	SSL_CTX *context;
+
+	_Atomic uint64_t generation; /* changes with `keys`, under the lock */
+	pthread_mutex_t lock;
+	struct rlog_key keys[RLOG_SECRETS_MAX] GUARDED_BY(lock); /* the newest first */
+	unsigned count GUARDED_BY(lock);
+	uint64_t read_ms GUARDED_BY(lock);
+	char warning[RLOG_ERRMSG_SIZE] GUARDED_BY(lock);
+};
+
+/* ---- keys ---------------------------------------------------------------------------------- */
+
+static bool derive(const char *secret, const char *label, uint8_t *out, size_t out_bytes)
+{
+	EVP_KDF *kdf = EVP_KDF_fetch(NULL, OSSL_KDF_NAME_HKDF, NULL);
+	EVP_KDF_CTX *ctx = kdf != NULL ? EVP_KDF_CTX_new(kdf) : NULL;
+	const OSSL_PARAM params[] = {
+		OSSL_PARAM_construct_utf8_string(OSSL_KDF_PARAM_DIGEST, (char *)"SHA384", 0),
+		OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_KEY, (char *)secret,
+						  strlen(secret)),
+		OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_INFO, (char *)label,
+						  strlen(label)),
+		OSSL_PARAM_construct_end(),
+	};
+	const bool good = ctx != NULL && EVP_KDF_derive(ctx, out, out_bytes, params) == 1;
+
+	EVP_KDF_CTX_free(ctx);
+	EVP_KDF_free(kdf);
+	return good;
+}
+
+/* Returns false with a line in `errmsg`. */
+static bool read_keys(const struct rlog_tls_config *config, struct rlog_keyring *out,
+		      char errmsg[RLOG_ERRMSG_SIZE])
+{
+	struct rlog_secret_list list = {0};
+	bool good = config->read_secrets(config->ctx, &list, errmsg) == 0;
+
+	*out = (struct rlog_keyring){.count = list.count};
+	for (unsigned i = 0; good && i < list.count; i++) {
+		struct rlog_key *key = &out->keys[list.count - 1 - i];
+
+		good = derive(list.texts[i], NAME_LABEL, key->name, sizeof key->name) &&
+		       derive(list.texts[i], KEY_LABEL, key->bytes, sizeof key->bytes);
+		if (!good)
+			snprintf(errmsg, RLOG_ERRMSG_SIZE,
+				 "OpenSSL cannot derive a key with HKDF-SHA384: check its "
+				 "configuration");
+	}
+	OPENSSL_cleanse(&list, sizeof list);
+	return good;
+}
+
+static void adopt(struct rlog_secrets *s, const struct rlog_keyring *ring) REQUIRES(s->lock)
+{
+	memcpy(s->keys, ring->keys, sizeof s->keys);
+	s->count = ring->count;
+	atomic_fetch_add(&s->generation, 1);
+}
+
+static void follow_source(struct rlog_secrets *s) REQUIRES(s->lock)
+{
+	char errmsg[RLOG_ERRMSG_SIZE], line[2 * RLOG_ERRMSG_SIZE];
+	struct rlog_keyring ring;
+
+	if (rlog_clock_ms() - s->read_ms < READ_INTERVAL_MS)
+		return;
+	s->read_ms = rlog_clock_ms();
+	if (read_keys(&s->config, &ring, errmsg)) {
+		s->warning[0] = 0;
+		if (CRYPTO_memcmp(ring.keys, s->keys, sizeof s->keys) != 0) {
+			adopt(s, &ring);
+			snprintf(line, sizeof line, "the secret file has changed secrets=%u",
+				 s->count);
+			s->config.log(s->config.ctx, 'I', line);
+		}
+	} else if (strcmp(errmsg, s->warning) != 0) {
+		memcpy(s->warning, errmsg, sizeof errmsg);
+		snprintf(line, sizeof line, "the previous secret stays in use: %s", errmsg);
+		s->config.log(s->config.ctx, 'E', line);
+	}
+	OPENSSL_cleanse(&ring, sizeof ring);
+}
+
+void rlog_secrets_keyring(struct rlog_secrets *s, struct rlog_keyring *out)
+{
+	pthread_mutex_lock(&s->lock);
+	follow_source(s);
+	*out = (struct rlog_keyring){.count = s->count, .generation = atomic_load(&s->generation)};
+	memcpy(out->keys, s->keys, sizeof s->keys);
+	pthread_mutex_unlock(&s->lock);
+}
+
+void rlog_secrets_state(struct rlog_secrets *s, struct rlog_tls_state *out)
+{
+	pthread_mutex_lock(&s->lock);
+	follow_source(s);
+	out->secret_count = s->count;
+	memcpy(out->secret_warning, s->warning, sizeof s->warning);
+	pthread_mutex_unlock(&s->lock);
+}
+
+/* Returns `count` if no key has that name. */
+static unsigned find_key(const struct rlog_key *keys, unsigned count, const uint8_t *name)
+{
+	unsigned i = 0;
+
+	while (i < count && CRYPTO_memcmp(keys[i].name, name, sizeof keys[i].name) != 0)
+		i++;
+	return i;
+}
+
+bool rlog_secrets_still_have(struct rlog_secrets *s, struct rlog_keyring *ring)
+{
+	bool found;
+
+	if (atomic_load(&s->generation) == ring->generation)
+		return true;
+	pthread_mutex_lock(&s->lock);
+	found = find_key(s->keys, s->count, ring->keys[ring->chosen].name) < s->count;
+	if (found)
+		ring->generation = atomic_load(&s->generation);
+	pthread_mutex_unlock(&s->lock);
+	return found;
+}
+
+/* ---- the handshake ------------------------------------------------------------------------- */
+
+/* OpenSSL takes an external pre-shared key in the form of a session to resume. */
+static SSL_SESSION *session_of(SSL *ssl, const struct rlog_key *key)
+{
+	const SSL_CIPHER *cipher = SSL_CIPHER_find(ssl, cipher_suite_id);
+	SSL_SESSION *session = SSL_SESSION_new();
+
+	if (session != NULL && cipher != NULL &&
+	    SSL_SESSION_set1_master_key(session, key->bytes, sizeof key->bytes) == 1 &&
+	    SSL_SESSION_set_cipher(session, cipher) == 1 &&
+	    SSL_SESSION_set_protocol_version(session, TLS1_3_VERSION) == 1)
+		return session;
+	SSL_SESSION_free(session);
+	return NULL;
+}
+
+static int offer_key(SSL *ssl, const EVP_MD *digest, const unsigned char **name, size_t *name_bytes,
+		     SSL_SESSION **session)
+{
+	const struct rlog_keyring *ring = SSL_get_app_data(ssl);
+	const struct rlog_key *key = &ring->keys[ring->chosen];
+
+	*name = key->name;
+	*name_bytes = sizeof key->name;
+	*session = session_of(ssl, key);
+	return *session != NULL;
+}
+
+/* Without a session the handshake continues with certificates, if this node has any. */
+static int accept_key(SSL *ssl, const unsigned char *name, size_t name_bytes, SSL_SESSION **session)
+{
+	struct rlog_keyring *ring = SSL_get_app_data(ssl);
+	const unsigned found = name_bytes == sizeof ring->keys[0].name
+				       ? find_key(ring->keys, ring->count, name)
+				       : ring->count;
+
+	*session = NULL;
+	if (found == ring->count)
+		return 1;
+	ring->chosen = found;
+	*session = session_of(ssl, &ring->keys[found]);
+	return *session != NULL;
+}
+
+bool rlog_secrets_use(SSL *ssl, struct rlog_keyring *ring, bool accepted)
+{
+	static const unsigned char context[] = "dqlitefs";
+
+	/* The system's OpenSSL configuration could allow a handshake without forward secrecy. */
+	SSL_clear_options(ssl, SSL_OP_ALLOW_NO_DHE_KEX);
+	if (SSL_set_app_data(ssl, ring) != 1 || SSL_set_ciphersuites(ssl, CIPHER_SUITE) != 1)
+		return false;
+	if (!accepted) {
+		SSL_set_psk_use_session_callback(ssl, offer_key);
+		return true;
+	}
+	SSL_set_psk_find_session_callback(ssl, accept_key);
+	/* A server that verifies its peers resumes no session without this. */
+	return SSL_set_session_id_context(ssl, context, sizeof context - 1) == 1;
+}
+
+SSL_CTX *rlog_secrets_context(struct rlog_secrets *s)
+{
+	SSL_CTX_up_ref(s->context);
+	return s->context;
+}
+
+/* ---- life ---------------------------------------------------------------------------------- */
+
+int rlog_secrets_open(struct rlog_secrets **out, const struct rlog_tls_config *config,
+		      char errmsg[RLOG_ERRMSG_SIZE])
+{
+	struct rlog_secrets *s = calloc(1, sizeof *s);
+	struct rlog_keyring ring;
+	int rv = -ENOMEM;
+
+	snprintf(errmsg, RLOG_ERRMSG_SIZE, "out of memory");
+	if (s == NULL)
+		return rv;
+	pthread_mutex_init(&s->lock, NULL);
+	s->config = *config;
+	s->context = SSL_CTX_new(TLS_method());
+	if (s->context != NULL)
+		rv = read_keys(config, &ring, errmsg) ? 0 : -EINVAL;
+	if (rv == 0) {
+		pthread_mutex_lock(&s->lock);
+		adopt(s, &ring);
+		pthread_mutex_unlock(&s->lock);
+		*out = s;
+	} else {
+		rlog_secrets_free(s);
+	}
+	OPENSSL_cleanse(&ring, sizeof ring);
+	return rv;
+}
+
+void rlog_secrets_free(struct rlog_secrets *s)
+{
+	if (s == NULL)
+		return;
+	SSL_CTX_free(s->context);
+	pthread_mutex_destroy(&s->lock);
+	OPENSSL_cleanse(s, sizeof *s);
+	free(s);
+}
