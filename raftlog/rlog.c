@@ -47,6 +47,7 @@ static void release(struct rlog *l)
 		close(l->event_fd);
 	pthread_cond_destroy(&l->has_started);
 	pthread_mutex_destroy(&l->lock);
+	free(l->policy_file);
 	free(l);
 }
 
@@ -143,6 +144,26 @@ static void configure_server(struct rlog *l, const struct rlog_config *config, u
 	};
 }
 
+static int read_profile(struct rlog *l, const struct rlog_config *config,
+			char errmsg[RLOG_ERRMSG_SIZE])
+{
+	int rv;
+
+	if (config->version != NULL)
+		snprintf(l->self.version, sizeof l->self.version, "%s", config->version);
+	if (config->policy_file == NULL)
+		return 0;
+	l->policy_file = strdup(config->policy_file);
+	rv = l->policy_file != NULL ? rlog_policy_read(l->policy_file, &l->policy) : -ENOMEM;
+	if (rv != -EBADMSG)
+		return rv != 0 ? fail(errmsg, rv, "cannot read", config->policy_file) : 0;
+	snprintf(errmsg, RLOG_ERRMSG_SIZE,
+		 "%.120s is damaged: remove it; the node then learns a format hold and the end of "
+		 "open joining from the other members",
+		 config->policy_file);
+	return -EINVAL;
+}
+
 int rlog_open(struct rlog **out, const struct rlog_config *config, char errmsg[RLOG_ERRMSG_SIZE])
 {
 	struct rlog_log_options options = {.cluster_id = config->cluster_id,
@@ -185,7 +206,9 @@ int rlog_open(struct rlog **out, const struct rlog_config *config, char errmsg[R
 		release(l);
 		return rv;
 	}
-	rv = rlog_log_open(&l->log, l->disk, &options, errmsg);
+	rv = read_profile(l, config, errmsg);
+	if (rv == 0)
+		rv = rlog_log_open(&l->log, l->disk, &options, errmsg);
 	if (rv != 0) {
 		release(l);
 		return rv;

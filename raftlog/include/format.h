@@ -15,6 +15,7 @@
  *   - A node that reads less than what the log needs does not become a member, is sent no entries, and does
  *     not open such a data directory; each time a line names the remedy. Until the first entry of a new level
  *     is submitted every node may go back.
+ *   - An operator can hold the level, so that this first entry waits for a command: policy.h.
  *
  * How to add a form: raise RLOG_FORMAT_LEVEL by one and add a line here; read it; where it is written, ask
  * rlog_format_level() for an entry, rlog_format_needed() for a manifest or a snapshot, which others read

@@ -220,6 +220,7 @@ static void publish_status(struct rlog *l)
 	rlog_server_status(l->server, &status);
 	status.removed = rlog_net_removed(l->net);
 	status.refused_connections = rlog_net_refused(l->net);
+	rlog_net_describe(l->net, &status);
 	status.backend = rlog_ring_backend(l->ring);
 	pthread_mutex_lock(&l->lock);
 	l->status = status;
@@ -378,6 +379,11 @@ static unsigned net_needs(void *ctx)
 	return rlog_server_needs(((struct rlog *)ctx)->server);
 }
 
+static void net_format_limit(void *ctx, unsigned level)
+{
+	rlog_server_limit_format(((struct rlog *)ctx)->server, level);
+}
+
 static void net_room(void *ctx, uint64_t id)
 {
 	rlog_server_room(((struct rlog *)ctx)->server, id);
@@ -422,6 +428,8 @@ static int make_net(struct rlog *l)
 		.listen_fd = l->listen_fd,
 		.peers = l->peers,
 		.open_until = l->open_until,
+		.policy_file = l->policy_file,
+		.policy = l->policy,
 		.election_timeout_ms = l->server_config.election_timeout_ms != 0
 					       ? l->server_config.election_timeout_ms
 					       : RLOG_ELECTION_TIMEOUT_MS,
@@ -434,6 +442,7 @@ static int make_net(struct rlog *l)
 				.listens = net_listens,
 				.gone = net_gone,
 				.needs = net_needs,
+				.format_limit = net_format_limit,
 				.room = net_room,
 				.stream = l->cb.stream != NULL ? net_stream : NULL,
 				.changed = net_changed,

@@ -23,6 +23,8 @@ struct rlog {
 	int listen_fd;
 	const char *const *peers; /* while it starts */
 	uint64_t open_until;
+	char *policy_file;	   /* or NULL */
+	struct rlog_policy policy; /* as it was at the start */
 	enum rlog_backend wanted_backend;
 	struct rlog_callbacks cb;
 	void *ctx;

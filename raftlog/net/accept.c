@@ -4,7 +4,7 @@
  * them at a time, and the oldest makes place for the next. So a member comes through, however many others hold
  * connections open.
  *
- * A member proves what it is by a certificate, where there is TLS. Without it the cluster's id is what only members
+ * A member proves what it is by TLS, with a secret or a certificate. Without TLS the cluster's id is what only members
  * know: it is told to nobody who does not name it, but to a node that has been let in (join.c). Within one machine a
  * connection must come from a process of root, as all nodes are.
  *
@@ -23,6 +23,7 @@
 #include "net/line.h"
 #include "net/links.h"
 #include "net/origin.h"
+#include "net/profiles.h"
 
 #define JOIN_MS 10000	 /* for the change that lets a node join */
 #define ACCEPTED_MAX 256 /* incoming connections */
@@ -116,7 +117,7 @@ static struct rlog_conn *older_of(const struct rlog_conn *c, const struct rlog_m
 
 /* A node dials again when its connection has broken, which this one may not have heard of: nobody tells a host that was
  * cut off. So its kernel asks. When the older connection is no more, its end lets the new one in, a moment later; else
- * somebody speaks in the name of a member that is connected. A certificate says enough, and the new one replaces it.
+ * somebody speaks in the name of a member that is connected. TLS proves enough, and the new one replaces it.
  * True: the greeting waits. */
 static bool has_doubts(struct rlog_conn *c, const struct rlog_message *m)
 {
@@ -127,11 +128,12 @@ static bool has_doubts(struct rlog_conn *c, const struct rlog_message *m)
 		older = older_of(c, m);
 	if (older == NULL)
 		return false;
-	if (c->net->config.self.tls != NULL) {
+	if (rlog_tls_is_proved(c->proof)) {
 		rlog_conn_close(older);
 		return false;
 	}
-	rlog_conn_probe(older);
+	if (older->proof == NULL) /* behind a relay, only the keepalive finds out */
+		rlog_conn_probe(older);
 	c->hello = *m;
 	c->state = CONN_DOUBTED;
 	c->greet_until_ms = c->net->now + DOUBT_MS;
@@ -182,10 +184,21 @@ static void greet(struct rlog_conn *c, const struct rlog_message *m)
 	c->trusted = c->state == CONN_MEMBER;
 	c->silent = c->state == CONN_STREAM;
 	net->config.owner.reads(net->config.owner.ctx, c->from, c->address, m->reads);
+	c->reads = m->reads;
+	if (c->state == CONN_MEMBER)
+		rlog_profiles_greeted(c);
 	rlog_conn_send(c, &answer);
 }
 
 /* ---- a connection ------------------------------------------------------------------------- */
+
+static void refuse_strange_user(struct rlog_net *net, int fd)
+{
+	rlog_net_refuse(
+		net, fd, 0,
+		"a program of a user of this machine who is not root; nodes that reach each "
+		"other through one need --tls or --secret");
+}
 
 static bool first_message(struct rlog_conn *c, struct rlog_message *m)
 {
@@ -193,6 +206,11 @@ static bool first_message(struct rlog_conn *c, struct rlog_message *m)
 
 	if (c->last)
 		return false;
+	if (c->strange_user && !rlog_tls_is_proved(c->proof)) {
+		refuse_strange_user(net, c->fd);
+		rlog_conn_close(c);
+		return false;
+	}
 	if (m->type == RLOG_MSG_HELLO ||
 	    (m->type == RLOG_MSG_STREAM && net->config.owner.stream != NULL)) {
 		greet(c, m);
@@ -215,6 +233,8 @@ static bool accepted_message(struct rlog_conn *c, struct rlog_message *m)
 		return first_message(c, m);
 	if (c->state != CONN_MEMBER || !rlog_message_is_for_members(m->type))
 		return false;
+	if (rlog_profiles_receive(c, m))
+		return true;
 	/* It was asked on this node's own connection. */
 	if ((m->type == RLOG_MSG_APPEND_RESULT || m->type == RLOG_MSG_VOTE_RESULT) &&
 	    !rlog_net_connected(c->net, c->from))
@@ -320,13 +340,13 @@ static void make_place(struct rlog_net *net)
 	rlog_conn_close(oldest);
 }
 
-/* Is it a program of another user of this machine? A certificate proves more. */
+/* Is it a program of another user of this machine? That matters only for a plain connection. */
 static bool is_strange_user(const struct rlog_net *net, int fd, bool here)
 {
 	uid_t uid;
 
-	return net->config.self.tls == NULL && here && rlog_origin_user(fd, &uid) == 0 &&
-	       uid != 0 && uid != geteuid();
+	return rlog_tls_admits_plain(net->config.self.tls) && here &&
+	       rlog_origin_user(fd, &uid) == 0 && uid != 0 && uid != geteuid();
 }
 
 static void accepted(struct rlog_net *net, int fd)
@@ -338,12 +358,14 @@ static void accepted(struct rlog_net *net, int fd)
 		.closed = accepted_closed,
 	};
 	const bool here = rlog_origin_is_here(fd);
+	const bool strange_user = is_strange_user(net, fd, here);
+	struct sockaddr_storage peer = {0};
+	socklen_t peer_len = sizeof peer;
+	struct rlog_tls_proof *proof;
 	struct rlog_conn *c = NULL;
 
-	if (is_strange_user(net, fd, here)) {
-		rlog_net_refuse(net, fd, 0,
-				"a program of a user of this machine who is not root; nodes that "
-				"reach each other through one need --tls");
+	if (strange_user && net->config.self.tls == NULL) {
+		refuse_strange_user(net, fd);
 		close(fd);
 		return;
 	}
@@ -354,15 +376,20 @@ static void accepted(struct rlog_net *net, int fd)
 	}
 	make_place(net);
 	rlog_conn_watch(fd, net->config.election_timeout_ms * SILENCE_ELECTIONS);
-	fd = rlog_tls_wrap(net->config.self.tls, fd, true);
+	getpeername(fd, (struct sockaddr *)&peer, &peer_len);
+	fd = rlog_tls_accept(net->config.self.tls, fd, &proof);
 	if (fd >= 0)
 		c = rlog_conn_new(&net->conns, net->config.ring, fd, &ops);
 	if (c == NULL) {
 		if (fd >= 0)
 			close(fd);
+		rlog_tls_proof_free(proof);
 		return;
 	}
 	c->net = net;
+	c->peer = peer;
+	c->proof = proof;
+	c->strange_user = strange_user;
 	c->here = here;
 	c->state = CONN_ACCEPTED;
 	c->greet_until_ms = net->now + GREETING_MS;

@@ -4,6 +4,7 @@
 
 #include "net/conn.h"
 #include "net/net.h"
+#include "wire/profile.h"
 
 #define GREETING_MS 3000 /* from connect or accept to the end of the greeting */
 #define SILENCE_ELECTIONS \
@@ -28,8 +29,21 @@ struct rlog_link {
 	uint64_t dial_ms;
 	uint64_t at_once_ms; /* when it was last dialled as soon as it broke */
 	unsigned backoff_ms;
+	unsigned hang_ups;	   /* greetings in a row that it closed without an answer */
 	uint64_t logged_ms;	   /* that it cannot be reached */
 	uint64_t answer_logged_ms; /* that it answers, and is not the member that it was */
+};
+
+#define PROFILES_MAX (RLOG_MEMBERS_MAX + 8)
+
+/* The last profile of another node; see profiles.c. */
+struct rlog_heard {
+	uint64_t id; /* 0: the place is free */
+	uint64_t at_ms;
+	struct rlog_wire_profile told;
+	unsigned reads, needs; /* levels */
+	bool knows_policy;
+	bool is_guess;
 };
 
 struct rlog_net {
@@ -53,6 +67,11 @@ struct rlog_net {
 	/* hosts that `peers` name */
 	struct sockaddr_storage named[RLOG_MEMBERS_MAX];
 	unsigned named_count;
+
+	/* see profiles.c */
+	struct rlog_policy policy;
+	bool owes_policy; /* it could not be stored */
+	struct rlog_heard profiles[PROFILES_MAX];
 
 	/* as last told */
 	uint64_t members[RLOG_MEMBERS_MAX];

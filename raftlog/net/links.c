@@ -21,12 +21,14 @@
 #include "net/inside.h"
 #include "net/levels.h"
 #include "net/line.h"
+#include "net/profiles.h"
 
 #define QUEUE_BYTES (8u << 20)
 /* With this much queued also what is small, and goes out whatever the room, is dropped: an answer to who asks and
  * does not read. */
 #define QUEUE_BYTES_MAX (3 * QUEUE_BYTES)
 #define LINKS_TO_OTHERS 4 /* to nodes that are no members, as far as this one knows */
+#define HANG_UPS_TO_LOG 6 /* in a row; a node that restarts causes fewer */
 #define BACKOFF_MIN_MS 50
 #define BACKOFF_MAX_MS 1000
 /* After the dial at once: the port of a process that ends may close a moment after its connections. */
@@ -163,6 +165,8 @@ static void welcomed(struct rlog_conn *c, const struct rlog_message *m)
 	struct rlog_net *net = c->net;
 	struct rlog_link *link = c->link;
 
+	c->reads = m->reads;
+	link->hang_ups = 0;
 	if (link->id == 0) {
 		found(c, m);
 		return;
@@ -187,6 +191,9 @@ static void welcomed(struct rlog_conn *c, const struct rlog_message *m)
 		rlog_conn_close(c);
 		return;
 	}
+	rlog_profiles_send(c);
+	if (c->closing)
+		return;
 	c->state = CONN_SENDING;
 	link->up = true;
 	link->lost = link->refused = link->unknown_there = false;
@@ -220,8 +227,25 @@ static void link_sent(struct rlog_conn *c)
 	}
 }
 
+/* A greeting gets no answer if only one side uses TLS, or if the handshake fails. */
+static void count_hang_up(struct rlog_conn *c)
+{
+	struct rlog_net *net = c->net;
+	struct rlog_link *link = c->link;
+
+	if (c->state != CONN_GREETING || c->reads != 0 || link->id == 0 ||
+	    net->now >= c->greet_until_ms || ++link->hang_ups < HANG_UPS_TO_LOG)
+		return;
+	if (rlog_net_may_log(net, &link->answer_logged_ms))
+		rlog_net_line(net, 'W',
+			      "a member hangs up without an answer: mount both nodes with the same "
+			      "--secret or --tls node=%08llx address=%s",
+			      (unsigned long long)link->id, place_of(link));
+}
+
 static void link_closed(struct rlog_conn *c, int error)
 {
+	count_hang_up(c);
 	rlog_net_refuse_content(c->net, c->fd, c->link->id, error);
 	if (c->link->conn == c)
 		link_down(c->link);

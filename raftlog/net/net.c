@@ -7,13 +7,16 @@
 #include "net/inside.h"
 #include "net/join.h"
 #include "net/links.h"
+#include "net/profiles.h"
 
 struct rlog_net *rlog_net_new(const struct rlog_net_config *config)
 {
 	struct rlog_net *net = calloc(1, sizeof *net);
 
-	if (net != NULL)
-		net->config = *config;
+	if (net == NULL)
+		return NULL;
+	net->config = *config;
+	net->policy = config->policy;
 	return net;
 }
 
@@ -52,11 +55,12 @@ void rlog_net_set_members(struct rlog_net *net, const struct rlog_member *member
 {
 	rlog_links_set_members(net, members, count, leader);
 	rlog_accept_members_changed(net);
+	rlog_profiles_members_changed(net);
 }
 
 uint64_t rlog_net_refused(const struct rlog_net *net)
 {
-	return net->refusals.count;
+	return net->refusals.count + rlog_tls_refused(net->config.self.tls);
 }
 
 /* ---- time --------------------------------------------------------------------------------- */
@@ -74,9 +78,12 @@ static bool is_timed(const struct rlog_conn *c)
 
 uint64_t rlog_net_deadline(const struct rlog_net *net)
 {
+	const uint64_t profiles_ms = rlog_profiles_deadline(net);
 	uint64_t at = rlog_links_deadline(net);
 	const struct rlog_conn *c;
 
+	if (profiles_ms < at)
+		at = profiles_ms;
 	if (net->accept_ms != 0 && net->accept_ms < at)
 		at = net->accept_ms;
 	LIST_FOREACH(c, &net->conns, entry)
@@ -94,6 +101,7 @@ void rlog_net_tick(struct rlog_net *net)
 		if (is_timed(c) && c->greet_until_ms <= net->now)
 			rlog_conn_close(c);
 	rlog_links_tick(net);
+	rlog_profiles_tick(net);
 }
 
 void rlog_net_flush(struct rlog_net *net)

@@ -16,6 +16,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 #include "base/address.h"
+#include "base/policy_file.h"
 #include "raftlog.h"
 #include "ring/helper.h"
 #include "ring/ring.h"
@@ -28,6 +29,7 @@ struct rlog_self {
 	char address[RLOG_ADDRESS_MAX];
 	unsigned format_reads; /* a level (format.h) */
 	struct rlog_tls *tls;  /* NULL: its connections are plain */
+	char version[RLOG_VERSION_SIZE]; /* empty: it exchanges no profiles */
 };
 
 /* The owner of the connections; all are called on the loop thread, from within the functions below and
@@ -47,6 +49,9 @@ struct rlog_net_owner {
 	void (*gone)(void *ctx, uint64_t id);
 	/* The level that the log needs: nodes that read less are refused. */
 	unsigned (*needs)(void *ctx);
+	/* No entry may have a higher level than this, for the sake of a hold (policy.h). Called only if this node
+	 * exchanges profiles. */
+	void (*format_limit)(void *ctx, unsigned level);
 	/* `id` can be sent more, or can be sent to at all. */
 	void (*room)(void *ctx, uint64_t id);
 	/* The socket of a member that asked for a stream. NULL: such are refused. */
@@ -68,6 +73,8 @@ struct rlog_net_config {
 	unsigned election_timeout_ms;
 	const char *const *peers; /* as of struct rlog_config; read by rlog_net_start() */
 	uint64_t open_until;	  /* the same */
+	const char *policy_file;  /* the same; must outlive the net */
+	struct rlog_policy policy; /* what that file holds */
 	struct rlog_net_owner owner;
 	struct rlog_ring *ring;
 	struct rlog_helper *helper; /* resolves names */
@@ -107,5 +114,13 @@ bool rlog_net_connected(const struct rlog_net *net, uint64_t id);
 bool rlog_net_removed(const struct rlog_net *net);
 /* Connections that were closed for what they did, or for who made them. */
 uint64_t rlog_net_refused(const struct rlog_net *net);
+
+/* ---- profiles and the policy ---- */
+
+/* As rlog_hold_format() and rlog_close_joining(). */
+int rlog_net_hold_format(struct rlog_net *net, unsigned level);
+int rlog_net_close_joining(struct rlog_net *net);
+/* Adds the policy and the members' profiles to a status that lists the members. */
+void rlog_net_describe(const struct rlog_net *net, struct rlog_status *status);
 
 #endif

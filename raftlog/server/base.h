@@ -115,6 +115,7 @@ struct rlog_server {
 
 	/* formats: see format.c */
 	unsigned reads;	     /* the level that this node reads */
+	unsigned format_limit; /* see rlog_server_limit_format(); 0: none */
 	uint64_t too_old_ms; /* no line about that before */
 
 	struct rlog_allowance lead_lines;

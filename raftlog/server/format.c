@@ -35,7 +35,14 @@ unsigned rlog_server_format(const struct rlog_server *s)
 	for (unsigned i = 0; i < conf->n && count < RLOG_MEMBERS_MAX; i++)
 		levels[count++] = rlog_server_format_of(s, conf->servers[i].id);
 	lowest = rlog_format_lowest(s->reads, levels, count);
+	if (s->format_limit != 0 && s->format_limit < lowest)
+		lowest = s->format_limit;
 	return lowest > needs ? lowest : needs;
+}
+
+void rlog_server_limit_format(struct rlog_server *s, unsigned level)
+{
+	s->format_limit = level;
 }
 
 void rlog_server_reads(struct rlog_server *s, uint64_t id, const char *address, unsigned level)

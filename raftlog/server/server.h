@@ -92,6 +92,8 @@ void rlog_server_written(struct rlog_server *s, int64_t result);
 void rlog_server_probed(struct rlog_server *s);
 /* A greeting of node `id`, at `address`, said up to which level it reads. */
 void rlog_server_reads(struct rlog_server *s, uint64_t id, const char *address, unsigned level);
+/* As the leader, this node writes no entry above `level`, unless its log already needs that. */
+void rlog_server_limit_format(struct rlog_server *s, unsigned level);
 /* Member `id` says where it listens: the leader has the members' list follow. */
 void rlog_server_listens(struct rlog_server *s, uint64_t id, const char *address);
 /* Node `id` can be sent more, or can be sent to at all. */

@@ -1,0 +1,148 @@
+/* Merges policies, and keeps one in a file of one line:
+ *
+ *   hold_serial=1767225600 hold_level=1 closed=0
+ *
+ * A later version may append lines, which this one ignores. Releases without a policy leave the file alone, so a hold
+ * is still there after a rollback and another upgrade.
+ */
+#include "base/policy_file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <libgen.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#define LINE_BYTES 128
+
+/* The clock orders decisions on nodes that have not heard of each other's. */
+struct rlog_policy rlog_policy_with_hold(struct rlog_policy policy, unsigned level)
+{
+	const uint64_t now = (uint64_t)time(NULL);
+
+	if (policy.hold_serial < RLOG_HOLD_SERIAL_MAX)
+		policy.hold_serial = policy.hold_serial < now ? now : policy.hold_serial + 1;
+	policy.hold_level = (uint16_t)level;
+	return policy;
+}
+
+/* Of two simultaneous decisions the stricter one wins, because only that one can be taken back. */
+static bool overrides(struct rlog_policy a, struct rlog_policy b)
+{
+	if (a.hold_serial != b.hold_serial)
+		return a.hold_serial > b.hold_serial;
+	return a.hold_level != 0 && (b.hold_level == 0 || a.hold_level < b.hold_level);
+}
+
+struct rlog_policy rlog_policy_merge(struct rlog_policy a, struct rlog_policy b)
+{
+	struct rlog_policy merged = overrides(a, b) ? a : b;
+
+	merged.closed = a.closed || b.closed;
+	return merged;
+}
+
+bool rlog_policy_equal(struct rlog_policy a, struct rlog_policy b)
+{
+	return a.hold_serial == b.hold_serial && a.hold_level == b.hold_level &&
+	       a.closed == b.closed;
+}
+
+/* ---- the file ------------------------------------------------------------------------------ */
+
+static size_t print(struct rlog_policy policy, char line[LINE_BYTES])
+{
+	return (size_t)snprintf(line, LINE_BYTES,
+				"hold_serial=%" PRIu64 " hold_level=%u closed=%d\n",
+				policy.hold_serial, policy.hold_level, policy.closed);
+}
+
+static uint64_t number_after(const char *text, const char *key)
+{
+	const char *at = strstr(text, key);
+
+	return at != NULL ? strtoull(at + strlen(key), NULL, 10) : 0;
+}
+
+/* A line is sound if it is exactly what print() makes of its values. */
+static int parse(const char *text, struct rlog_policy *out)
+{
+	const struct rlog_policy policy = {
+		.hold_serial = number_after(text, "hold_serial="),
+		.hold_level = (uint16_t)number_after(text, "hold_level="),
+		.closed = number_after(text, "closed=") != 0,
+	};
+	char line[LINE_BYTES];
+	const size_t len = print(policy, line);
+
+	if (policy.hold_serial > RLOG_HOLD_SERIAL_MAX || strncmp(text, line, len) != 0)
+		return -EBADMSG;
+	*out = policy;
+	return 0;
+}
+
+int rlog_policy_read(const char *path, struct rlog_policy *out)
+{
+	const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	char text[LINE_BYTES] = "";
+	int rv;
+
+	*out = (struct rlog_policy){0};
+	if (fd < 0)
+		return errno == ENOENT ? 0 : -errno;
+	rv = read(fd, text, sizeof text - 1) < 0 ? -errno : parse(text, out);
+	close(fd);
+	return rv;
+}
+
+static int write_new(const char *path, struct rlog_policy policy)
+{
+	const int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
+	char line[LINE_BYTES];
+	const size_t len = print(policy, line);
+	ssize_t written;
+	int rv = 0;
+
+	if (fd < 0)
+		return -errno;
+	written = write(fd, line, len);
+	if (written >= 0 && (size_t)written < len)
+		rv = -ENOSPC;
+	else if (written < 0 || fsync(fd) != 0)
+		rv = -errno;
+	if (close(fd) != 0 && rv == 0)
+		rv = -errno;
+	return rv;
+}
+
+/* Overwrites `path`. */
+static int sync_parent(char *path)
+{
+	const int fd = open(dirname(path), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	const int rv = fd < 0 || fsync(fd) != 0 ? -errno : 0;
+
+	if (fd >= 0)
+		close(fd);
+	return rv;
+}
+
+int rlog_policy_write(const char *path, struct rlog_policy policy)
+{
+	char aside[PATH_MAX];
+	int rv;
+
+	if (snprintf(aside, sizeof aside, "%s.new", path) >= (int)sizeof aside)
+		return -ENAMETOOLONG;
+	rv = write_new(aside, policy);
+	if (rv == 0 && rename(aside, path) != 0)
+		rv = -errno;
+	if (rv == 0)
+		return sync_parent(aside);
+	unlink(aside);
+	return rv;
+}

@@ -1,0 +1,36 @@
+/* The policy: two decisions of an operator that apply to the whole cluster.
+ *
+ *   - The hold. No leader writes an entry above the held format level (format.h), so that the members can return to
+ *     a release that reads no more than that.
+ *   - The end of open joining. No leader admits a node without a token on account of rlog_config.open_until, unless
+ *     that is UINT64_MAX.
+ *
+ * The policy cannot be an entry of the log: a hold is needed exactly while an earlier release may lead. Instead every
+ * node keeps it in a file, and tells it to the others in its profile, which is the first message on each connection.
+ * Nodes merge what they hear, so all members arrive at the same policy, also those that were down or join later.
+ *
+ * A leader counts a member as level 1 until it has that member's profile. So one member that holds is enough to bind
+ * every leader that starts afterwards, even if no other node has ever heard of the hold.
+ */
+#ifndef RAFTLOG_POLICY_H
+#define RAFTLOG_POLICY_H
+
+#include "raftlog.h"
+
+/* Both functions store the change on this node and start to spread it. `profile.has_policy` in rlog_status() shows
+ * which members have stored it. They return 0, -EIO (the loop has ended), or the -errno of the file, in which case
+ * nothing has changed. [any thread but the loop] */
+
+/* Holds the cluster at `level`; 0 ends the hold. Also returns -ERANGE: this node's log already needs more. */
+int rlog_hold_format(struct rlog *log, unsigned level);
+int rlog_close_joining(struct rlog *log);
+
+/* Like rlog_hold_format() for a node that does not run, or that runs a release without a policy. `policy_file` is as
+ * in struct rlog_config. Returns 0, -EBADMSG (the file is damaged), or -errno. [any thread] */
+int rlog_hold_format_in_file(const char *policy_file, unsigned level);
+
+/* Like rlog_format_needed() for the log in `dir`, which no daemon has open. Returns 0, or -errno with one line in
+ * `errmsg`. [any thread] */
+int rlog_format_needed_in(const char *dir, unsigned *level, char errmsg[RLOG_ERRMSG_SIZE]);
+
+#endif

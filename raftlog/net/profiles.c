@@ -1,0 +1,280 @@
+/* Members tell each other their program version and their policy (policy.h).
+ *
+ * A node sends its profile as the first message on each connection that it makes, and again when its policy changes.
+ * The receiver merges the policy into its own, stores it, and passes it on.
+ *
+ * Release 0.1.0 sends no profile. It is recognized by a greeting of a level without notes, or by any other first
+ * message. A follower of that release may send nothing to another follower, so the status calls a silent member 0.1.0
+ * after a second. That guess never lifts the limit on the format level.
+ */
+#include "net/profiles.h"
+
+#include <errno.h>
+#include <string.h>
+#include "net/inside.h"
+#include "net/levels.h"
+#include "net/line.h"
+
+#define VERSION_WITHOUT_PROFILE "0.1.0"
+#define GUESS_AFTER_MS 1000
+
+static bool takes_part(const struct rlog_net *net)
+{
+	return net->config.self.version[0] != 0;
+}
+
+/* ---- what is known ------------------------------------------------------------------------- */
+
+/* Returns the number of places if none has that node. */
+static size_t place_of(const struct rlog_net *net, uint64_t id)
+{
+	size_t i = 0;
+
+	while (i < PROFILES_MAX && net->profiles[i].id != id)
+		i++;
+	return i;
+}
+
+/* There are more places than members. A node that is no member may be one whose entry has not arrived yet, so the
+ * one that was heard longest ago makes room. */
+static struct rlog_heard *make_place(struct rlog_net *net, uint64_t id)
+{
+	struct rlog_heard *oldest = NULL;
+	const size_t place = place_of(net, id);
+
+	if (place < PROFILES_MAX)
+		return &net->profiles[place];
+	for (struct rlog_heard *h = net->profiles; h < net->profiles + PROFILES_MAX; h++)
+		if (!rlog_net_is_member(net, h->id) && (oldest == NULL || h->at_ms < oldest->at_ms))
+			oldest = h;
+	return oldest;
+}
+
+static unsigned format_limit(const struct rlog_net *net)
+{
+	unsigned limit = net->config.self.format_reads;
+
+	if (net->policy.hold_level != 0 && net->policy.hold_level < limit)
+		limit = net->policy.hold_level;
+	for (unsigned i = 0; i < net->member_count; i++) {
+		const size_t place = place_of(net, net->members[i]);
+		const unsigned level = place < PROFILES_MAX && !net->profiles[place].is_guess
+					       ? net->profiles[place].reads
+					       : 1;
+
+		if (net->members[i] != net->config.self.id && level < limit)
+			limit = level;
+	}
+	return limit;
+}
+
+static void tell_owner(struct rlog_net *net)
+{
+	const struct rlog_net_owner *owner = &net->config.owner;
+
+	owner->format_limit(owner->ctx, format_limit(net));
+	owner->changed(owner->ctx);
+}
+
+static void remember(struct rlog_conn *c, struct rlog_heard heard)
+{
+	heard.id = c->from;
+	heard.at_ms = c->net->now;
+	heard.reads = c->reads;
+	*make_place(c->net, c->from) = heard;
+	c->guess_ms = 0;
+	c->has_profile = !heard.is_guess;
+	tell_owner(c->net);
+}
+
+static void remember_without_profile(struct rlog_conn *c, bool is_guess)
+{
+	remember(c, (struct rlog_heard){.told.version = VERSION_WITHOUT_PROFILE,
+					.is_guess = is_guess});
+}
+
+void rlog_profiles_members_changed(struct rlog_net *net)
+{
+	if (takes_part(net))
+		tell_owner(net);
+}
+
+/* ---- this node's profile ------------------------------------------------------------------- */
+
+static struct rlog_wire_profile own_profile(const struct rlog_net *net)
+{
+	struct rlog_wire_profile own = {.policy = net->policy,
+					.policy_is_stored = !net->owes_policy,
+					.always_open = net->config.open_until == UINT64_MAX};
+
+	memcpy(own.version, net->config.self.version, sizeof own.version);
+	return own;
+}
+
+void rlog_profiles_send(struct rlog_conn *c)
+{
+	const struct rlog_wire_profile own = own_profile(c->net);
+	struct rlog_message m = {.type = RLOG_MSG_NOTE};
+
+	if (!takes_part(c->net) || c->reads < RLOG_FORMAT_NOTES)
+		return;
+	rlog_profile_write(&own, &m.note);
+	rlog_net_stamp(c->net, &m);
+	/* Without the profile the other side would miss a hold. */
+	if (!rlog_conn_send(c, &m))
+		rlog_conn_close(c);
+}
+
+static int store(const struct rlog_net *net, struct rlog_policy policy)
+{
+	return net->config.policy_file != NULL ? rlog_policy_write(net->config.policy_file, policy)
+					       : 0;
+}
+
+static void adopt(struct rlog_net *net, struct rlog_policy policy, bool is_stored)
+{
+	struct rlog_conn *c;
+
+	if (policy.hold_level != net->policy.hold_level && policy.hold_level != 0)
+		rlog_net_line(net, 'I', "the format level is held level=%u", policy.hold_level);
+	else if (policy.hold_level != net->policy.hold_level)
+		rlog_net_line(net, 'I', "the format level is no longer held");
+	if (policy.closed && !net->policy.closed)
+		rlog_net_line(net, 'I', "joining without a token has been ended");
+	net->policy = policy;
+	net->owes_policy = !is_stored;
+	LIST_FOREACH(c, &net->conns, entry)
+		if (c->state == CONN_SENDING && !c->closing)
+			rlog_profiles_send(c);
+	tell_owner(net);
+}
+
+/* A policy of another member applies even if this node cannot store it. The next profile repeats the attempt. */
+static void merge(struct rlog_net *net, struct rlog_policy theirs)
+{
+	const struct rlog_policy merged = rlog_policy_merge(net->policy, theirs);
+	const bool is_new = !rlog_policy_equal(merged, net->policy);
+	int rv;
+
+	if (!is_new && !net->owes_policy)
+		return;
+	rv = store(net, merged);
+	if (rv != 0 && is_new)
+		rlog_net_line(net, 'W',
+			      "cannot store the format hold and the end of open joining: %s; this "
+			      "node learns them from the other members after a restart",
+			      strerror(-rv));
+	if (rv == 0 || is_new)
+		adopt(net, merged, rv == 0);
+}
+
+static int decide(struct rlog_net *net, struct rlog_policy policy)
+{
+	const int rv = store(net, policy);
+
+	if (rv == 0)
+		adopt(net, policy, true);
+	return rv;
+}
+
+int rlog_net_hold_format(struct rlog_net *net, unsigned level)
+{
+	if (level != 0 && level < net->config.owner.needs(net->config.owner.ctx))
+		return -ERANGE;
+	return decide(net, rlog_policy_with_hold(net->policy, level));
+}
+
+int rlog_net_close_joining(struct rlog_net *net)
+{
+	return decide(net, rlog_policy_merge(net->policy, (struct rlog_policy){.closed = true}));
+}
+
+uint64_t rlog_profiles_open_until(const struct rlog_net *net)
+{
+	return net->policy.closed && net->config.open_until != UINT64_MAX ? 0
+									  : net->config.open_until;
+}
+
+/* ---- the profiles of others ---------------------------------------------------------------- */
+
+void rlog_profiles_greeted(struct rlog_conn *c)
+{
+	if (!takes_part(c->net))
+		return;
+	if (c->reads < RLOG_FORMAT_NOTES)
+		remember_without_profile(c, false);
+	else
+		c->guess_ms = c->net->now + GUESS_AFTER_MS;
+}
+
+bool rlog_profiles_receive(struct rlog_conn *c, const struct rlog_message *m)
+{
+	struct rlog_heard heard = {.needs = m->needs, .knows_policy = true};
+
+	if (!takes_part(c->net))
+		return false;
+	if (m->type == RLOG_MSG_NOTE && rlog_profile_read(&m->note, &heard.told)) {
+		merge(c->net, heard.told.policy);
+		remember(c, heard);
+		return true;
+	}
+	if (!c->has_profile)
+		remember_without_profile(c, false);
+	return false;
+}
+
+uint64_t rlog_profiles_deadline(const struct rlog_net *net)
+{
+	const struct rlog_conn *c;
+	uint64_t at = UINT64_MAX;
+
+	LIST_FOREACH(c, &net->conns, entry)
+		if (!c->closing && c->guess_ms != 0 && c->guess_ms < at)
+			at = c->guess_ms;
+	return at;
+}
+
+void rlog_profiles_tick(struct rlog_net *net)
+{
+	struct rlog_conn *c;
+
+	LIST_FOREACH(c, &net->conns, entry)
+		if (!c->closing && c->guess_ms != 0 && c->guess_ms <= net->now)
+			remember_without_profile(c, true);
+}
+
+/* ---- the status ---------------------------------------------------------------------------- */
+
+static void describe(const struct rlog_net *net, const struct rlog_heard *heard,
+		     struct rlog_profile *out)
+{
+	*out = (struct rlog_profile){
+		.format_reads = heard->reads,
+		.format_needed = heard->needs,
+		.knows_policy = heard->knows_policy,
+		.has_policy = heard->told.policy_is_stored &&
+			      rlog_policy_equal(heard->told.policy, net->policy),
+		.always_open = heard->told.always_open,
+	};
+	memcpy(out->version, heard->told.version, sizeof out->version);
+}
+
+void rlog_net_describe(const struct rlog_net *net, struct rlog_status *status)
+{
+	const struct rlog_heard own = {.told = own_profile(net),
+				       .reads = status->format_reads,
+				       .needs = status->format_needed,
+				       .knows_policy = true};
+
+	status->format_held = net->policy.hold_level;
+	status->open_until = rlog_profiles_open_until(net);
+	for (unsigned i = 0; i < status->member_count; i++) {
+		struct rlog_member *member = &status->members[i];
+		const size_t place = place_of(net, member->id);
+
+		if (member->id == net->config.self.id)
+			describe(net, &own, &member->profile);
+		else if (place < PROFILES_MAX)
+			describe(net, &net->profiles[place], &member->profile);
+	}
+}

@@ -1,0 +1,72 @@
+/* The public functions of policy.h. net/profiles.c spreads the policy, and base/policy_file.c stores it. */
+#include "policy.h"
+
+#include <stdio.h>
+#include <string.h>
+#include "log/disk.h"
+#include "log/meta.h"
+#include "loop/loop.h"
+
+struct policy_call {
+	struct rlog_call call;
+	bool closes;
+	unsigned hold_level; /* unless it closes */
+	int result;
+};
+
+/* The call ends late in the same turn, so that the caller finds the new policy in the status. */
+static int begin_call(struct rlog *l, struct rlog_call *call)
+{
+	struct policy_call *c = (struct policy_call *)call;
+
+	c->result = c->closes ? rlog_net_close_joining(l->net)
+			      : rlog_net_hold_format(l->net, c->hold_level);
+	return RLOG_CALL_AGAIN;
+}
+
+static int end_call(struct rlog *l, struct rlog_call *call)
+{
+	return ((struct policy_call *)call)->result;
+}
+
+int rlog_hold_format(struct rlog *log, unsigned level)
+{
+	struct policy_call c = {.call = {.turn = begin_call, .late = end_call},
+				.hold_level = level};
+
+	return rlog_calls_wait(log->calls, &c.call);
+}
+
+int rlog_close_joining(struct rlog *log)
+{
+	struct policy_call c = {.call = {.turn = begin_call, .late = end_call}, .closes = true};
+
+	return rlog_calls_wait(log->calls, &c.call);
+}
+
+int rlog_hold_format_in_file(const char *policy_file, unsigned level)
+{
+	struct rlog_policy policy;
+	const int rv = rlog_policy_read(policy_file, &policy);
+
+	return rv != 0 ? rv : rlog_policy_write(policy_file, rlog_policy_with_hold(policy, level));
+}
+
+int rlog_format_needed_in(const char *dir, unsigned *level, char errmsg[RLOG_ERRMSG_SIZE])
+{
+	struct rlog_disk *disk;
+	struct rlog_meta meta;
+	int bad_slots, rv = rlog_disk_open(&disk, dir);
+
+	if (rv != 0) {
+		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot open %.150s: %s", dir, strerror(-rv));
+		return rv;
+	}
+	rv = rlog_meta_open(disk, &meta, &bad_slots, errmsg);
+	if (rv >= 0) {
+		*level = rlog_format_or_first(meta.format);
+		disk->close(disk, rv);
+	}
+	rlog_disk_close(disk);
+	return rv < 0 ? rv : 0;
+}

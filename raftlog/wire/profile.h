@@ -1,0 +1,19 @@
+/* A node's profile on the wire: its program version and its policy (policy.h). */
+#ifndef RAFTLOG_WIRE_PROFILE_H
+#define RAFTLOG_WIRE_PROFILE_H
+
+#include "base/policy_file.h"
+#include "raftlog.h"
+
+struct rlog_wire_profile {
+	char version[RLOG_VERSION_SIZE];
+	struct rlog_policy policy;
+	bool policy_is_stored;
+	bool always_open; /* as in struct rlog_profile */
+};
+
+void rlog_profile_write(const struct rlog_wire_profile *profile, struct rlog_note *out);
+/* Returns false if the note is not a sound profile. */
+bool rlog_profile_read(const struct rlog_note *note, struct rlog_wire_profile *out);
+
+#endif
