@@ -27,6 +27,7 @@
 #include "daemon/daemon.h"
 #include "daemon/host.h"
 #include "daemon/notice.h"
+#include "daemon/policy_request.h"
 #include "daemon/top.h"
 #include "mount/beneath.h"
 #include "mount/former.h"
@@ -37,6 +38,8 @@
 #include "node/process.h"
 #include "node/stop.h"
 #include "node/task.h"
+#include "node/version.h"
+#include "tls.h"
 
 #define OPEN_SECONDS 3600 /* in which a cluster is set up, from the first node to the last */
 #define REPLACE_AFTER_MS 600000
@@ -235,14 +238,23 @@ static uint64_t open_until(const struct fsd_start *st)
 static void warn_of_plain_tcp(const struct fsd_start *st)
 {
 	const struct fsd *fs = st->fs;
+	struct rlog_status status;
 
-	if (fs->tls || st->options->insecure || fsd_identity_is_local(&fs->identity))
+	if (!rlog_tls_admits_plain(fs->tls) || st->options->insecure ||
+	    fsd_identity_is_local(&fs->identity))
 		return;
+	if (fs->tls) {
+		fsd_log('W', "this node also accepts plain TCP: mount it without --tls-also-plain "
+			     "when all members use TLS");
+		return;
+	}
+	rlog_status(wrep_log(fs->wrep), &status);
 	fsd_log('W',
 		"nodes talk to other machines in plain TCP: who can listen in reads all databases%s; "
-		"use --tls, or say --insecure if that network is your own address=%s",
-		fs->open_until > (uint64_t)time(NULL)
-			? ", and for an hour after it was set up a node lets in whoever asks"
+		"use --secret, or say --insecure if that network is your own address=%s",
+		status.open_until > (uint64_t)time(NULL)
+			? ", and for an hour after it was set up a node lets in whoever asks (end "
+			  "that with 'dqlitefs member close')"
 			: "",
 		fs->identity.address);
 }
@@ -283,9 +295,10 @@ static int check_log_backend(const struct fsd_start *st)
 	return fsd_fail(st->errmsg, -EOPNOTSUPP, "%s, or leave --io-uring=on out", why);
 }
 
-static int start_replication(struct fsd_start *st)
+static int open_replica(struct fsd_start *st)
 {
 	struct fsd *fs = st->fs;
+	char policy_file[PATH_MAX + 32];
 	const struct wrep_config config = {
 		.data_fd = fs->data_fd,
 		.state_fd = fs->state_fd,
@@ -308,6 +321,8 @@ static int start_replication(struct fsd_start *st)
 			.peers = st->peers,
 			.tls = fs->tls,
 			.open_until = open_until(st),
+			.version = FSD_VERSION,
+			.policy_file = policy_file,
 			.election_timeout_ms = st->options->election_timeout_ms,
 			.commit_timeout_ms = st->options->commit_timeout_ms,
 			.stands_by = st->options->stands_by,
@@ -317,6 +332,15 @@ static int start_replication(struct fsd_start *st)
 		.host = fsd_host_calls,
 		.host_ctx = fs,
 	};
+
+	snprintf(policy_file, sizeof(policy_file), "%s/%s/%s", st->data, FSD_STATE_DIR,
+		 FSD_POLICY_FILE);
+	return wrep_open(&fs->wrep, &config, st->errmsg);
+}
+
+static int start_replication(struct fsd_start *st)
+{
+	struct fsd *fs = st->fs;
 	int rv;
 
 	fs->stands_by = st->options->stands_by;
@@ -332,12 +356,12 @@ static int start_replication(struct fsd_start *st)
 		fs->names_timeout_ms = fs->commit_timeout_ms;
 	/* No line names the cluster's id: without TLS that is what a member proves to know, and a log has more readers
 	 * than the data directory. */
-	fsd_log('I', "starting node=%08" PRIx32 " address=%s%s%s", fs->identity.node,
-		fs->identity.address, fs->identity.listen[0] ? " listen=" : "",
+	fsd_log('I', "starting node=%08" PRIx32 " address=%s%s%s version=" FSD_VERSION,
+		fs->identity.node, fs->identity.address, fs->identity.listen[0] ? " listen=" : "",
 		fs->identity.listen);
-	fs->open_until = config.log.open_until;
-	warn_of_plain_tcp(st);
-	rv = wrep_open(&fs->wrep, &config, st->errmsg);
+	rv = open_replica(st);
+	if (!rv)
+		warn_of_plain_tcp(st);
 	if (rv == -EBADMSG)
 		spare_only_copy(st);
 	return rv;

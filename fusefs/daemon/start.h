@@ -29,6 +29,7 @@ struct fsd_options {
 	bool xattrs;
 	const char *http; /* HOST:PORT, or NULL */
 	const char *tls;  /* the directory of the certificates, or NULL */
+	const char *secret; /* the file with the cluster's secret, or NULL */
 	bool tls_also_plain;
 	bool insecure;		   /* plain TCP between machines is what is wanted */
 	struct rlog_token token;   /* `expires` 0: none */

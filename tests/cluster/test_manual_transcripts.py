@@ -14,7 +14,7 @@ def comparable(step):
     text = re.sub(r"\b[0-9a-f]{8}(?:[0-9a-f]{8})?\b", "ID", step.output)
     text = re.sub(r"\d{4}-\d\d-\d\dT[\d:.]+Z", "TIME", text)
     text = re.sub(r"(term|index) \d+", r"\1 N", text)
-    text = re.sub(r"(yes) +(\d+|-)$", r"\1 N", text, flags=re.M)  # the match index of a member
+    text = re.sub(r"(yes) +(\d+|-) ", r"\1 N ", text)  # the match index of a member
     return re.sub(" +", " ", text)
 
 
