@@ -1,8 +1,9 @@
-/* dqlitefs member list|remove|promote|demote|voters|token: who belongs to the cluster. */
+/* dqlitefs member list|remove|promote|demote|voters|token|close: who belongs to the cluster. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "cli/agreement.h"
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
@@ -10,6 +11,7 @@
 
 #define ROLE_S 5
 #define DEFAULT_MINUTES 60
+#define NUMBER_SIZE 24
 
 static bool has_zones(json_t *members)
 {
@@ -22,28 +24,43 @@ static bool has_zones(json_t *members)
 	return has;
 }
 
+/* An older daemon leaves out what it does not know. */
+static const char *connected_word(const json_t *member)
+{
+	const json_t *connected = json_object_get(member, "connected");
+
+	return json_is_true(connected) ? "yes" : json_is_false(connected) ? "no" : "-";
+}
+
+/* Returns "-" for a number that the daemon does not know. */
+static const char *number_text(const json_t *member, const char *key, char out[NUMBER_SIZE])
+{
+	const uint64_t number = fsd_number_of(json_object_get(member, key));
+
+	snprintf(out, NUMBER_SIZE, "%" PRIu64, number);
+	return number ? out : "-";
+}
+
 void fsd_print_members(json_t *status)
 {
-	char node[FSD_SHOWN_SIZE], address[FSD_SHOWN_SIZE], role[FSD_SHOWN_SIZE];
-	char zone[FSD_SHOWN_SIZE];
+	char node[FSD_SHOWN_SIZE], address[FSD_SHOWN_SIZE], text[FSD_SHOWN_SIZE];
+	char number[NUMBER_SIZE];
 	const bool zones = has_zones(json_object_get(status, "members"));
 	json_t *member;
 	size_t i;
 
-	printf("%-10s %-24s %-8s %-9s %12s%s\n", "MEMBER", "ADDRESS", "ROLE", "CONNECTED",
-	       "MATCH INDEX", zones ? "  ZONE" : "");
+	printf("%-10s %-24s %-8s %-9s %12s  %-8s %6s%s\n", "MEMBER", "ADDRESS", "ROLE", "CONNECTED",
+	       "MATCH INDEX", "VERSION", "FORMAT", zones ? "  ZONE" : "");
 	json_array_foreach(json_object_get(status, "members"), i, member)
 	{
-		const uint64_t match = fsd_number_of(json_object_get(member, "match_index"));
-		char shown[24] = "-"; /* the leader alone knows it */
-
-		if (match)
-			snprintf(shown, sizeof(shown), "%" PRIu64, match);
-		printf("%-10s %-24s %-8s %-9s %12s%s%s\n", fsd_client_text(member, "node", node),
+		printf("%-10s %-24s %-8s %-9s %12s  ", fsd_client_text(member, "node", node),
 		       fsd_client_text(member, "address", address),
-		       fsd_client_text(member, "role", role),
-		       json_is_true(json_object_get(member, "connected")) ? "yes" : "no", shown,
-		       zones ? "  " : "", zones ? fsd_client_text(member, "zone", zone) : "");
+		       fsd_client_text(member, "role", text), connected_word(member),
+		       number_text(member, "match_index", number));
+		printf("%-8s %6s", fsd_client_text(member, "program_version", text),
+		       number_text(member, "format_reads", number));
+		printf("%s%s\n", zones ? "  " : "",
+		       zones ? fsd_client_text(member, "zone", text) : "");
 	}
 }
 
@@ -162,6 +179,40 @@ static int make_token(const char *data, int minutes)
 	return 0;
 }
 
+/* Returns false after a complaint. */
+static bool obeys_close(json_t *member)
+{
+	char address[FSD_SHOWN_SIZE];
+
+	fsd_client_text(member, "address", address);
+	if (fsd_agreement_ignores(member))
+		fsd_complain("%s runs a release that cannot end its open hour: upgrade that member",
+			     address);
+	else if (json_is_true(json_object_get(member, "always_open")))
+		fsd_complain("%s still lets any host join while it is the leader: mount it without "
+			     "--insecure",
+			     address);
+	else
+		return true;
+	return false;
+}
+
+static int close_joining(const char *data)
+{
+	json_t *answer =
+		fsd_agreement_reach(data, json_pack("{s:s, s:b}", "command", "policy", "close", 1));
+	const json_t *members = json_object_get(answer, "members");
+	bool good = answer && fsd_agreement_is_complete(answer);
+
+	for (size_t i = 0; i < json_array_size(members); i++)
+		good = obeys_close(json_array_get(members, i)) && good;
+	if (good)
+		puts("the open hour is over on all members: over plain TCP, a node on another "
+		     "machine needs a token to join");
+	json_decref(answer);
+	return good ? 0 : FSD_EXIT_FAILED;
+}
+
 static bool parse_minutes(const char *text, int *out)
 {
 	static const struct fsd_duration_range range = {
@@ -180,7 +231,7 @@ static bool parse_minutes(const char *text, int *out)
 
 int fsd_cmd_member(int argc, char **argv)
 {
-	enum { LIST, REMOVE, PROMOTE, DEMOTE, VOTERS, TOKEN } what;
+	enum { LIST, REMOVE, PROMOTE, DEMOTE, VOTERS, TOKEN, CLOSE } what;
 	struct fsd_mountinfo mount;
 	bool as_json = false;
 	int c, minutes = 0;
@@ -205,6 +256,8 @@ int fsd_cmd_member(int argc, char **argv)
 		what = VOTERS;
 	else if (argc == 2 && !strcmp(argv[0], "token") && !as_json)
 		what = TOKEN;
+	else if (argc == 2 && !strcmp(argv[0], "close") && !as_json && !minutes)
+		what = CLOSE;
 	else
 		return fsd_subcommand_misused("member", argv[0]);
 	if (fsd_client_find(argv[1], path, &mount))
@@ -212,6 +265,7 @@ int fsd_cmd_member(int argc, char **argv)
 	return what == LIST	 ? list(mount.source, as_json)
 	       : what == REMOVE	 ? remove_member(mount.source, argv[2])
 	       : what == VOTERS	 ? want_voters(mount.source, argv[2])
+	       : what == CLOSE	 ? close_joining(mount.source)
 	       : what == PROMOTE ? take_role(mount.source, "voter")
 	       : what == DEMOTE	 ? take_role(mount.source, "standby")
 				 : make_token(mount.source, minutes ? minutes : DEFAULT_MINUTES);

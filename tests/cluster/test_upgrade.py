@@ -1,0 +1,165 @@
+"""Versions are visible, and a held format level keeps the way back open (docs/upgrading.md).
+
+The former program reads format level 1, where a regular file needs level 3.
+"""
+
+import json
+import re
+import subprocess
+
+import former
+import pytest
+from harness import PROGRAM, TOP, Cluster, Node, run, sql, until
+
+VERSION = re.search(r'FSD_VERSION "(.*)"', (TOP / "fusefs/node/version.h").read_text())[1]
+
+# The first test may have to build the former program.
+pytestmark = pytest.mark.limit(400)
+
+
+@pytest.fixture
+def old_program():
+    try:
+        return former.program()
+    except former.Unavailable as error:
+        return pytest.skip(str(error))
+
+
+def succeeds(*words):
+    result = run([PROGRAM, *words])
+    assert result.code == 0 and not result.err, result
+    return result.out
+
+
+def fails(*words, code=1):
+    result = run([PROGRAM, *words])
+    assert result.code == code and not result.out, result
+    return result.err
+
+
+def change(node, program):
+    node.stop()
+    node.program = program
+    node.start()
+
+
+def versions(node):
+    members = json.loads(succeeds("member", "list", node.mnt, "--json"))
+    return {member["address"]: (member["program_version"], member["format_reads"]) for member in members}
+
+
+def writes_a_regular_file(node):
+    script = 'echo text | dd of="$1" conv=fsync status=none'
+    return run(["sh", "-c", script, "sh", node.path("regular.txt")]).code == 0
+
+
+def wait_all_heard(node):
+    until(f"{node} has heard all members", lambda: all(m["program_version"] for m in node.status()["members"]))
+
+
+def test_version_is_one_line_with_the_commit_and_the_libraries():
+    libraries = ", ".join(rf"{name} \d+\.\d+\S*" for name in ("SQLite", "libfuse", "libraft", "OpenSSL"))
+    pattern = rf"dqlitefs {re.escape(VERSION)} \(commit ([0-9a-f]{{7}}|unknown), {libraries}\)\n"
+    assert re.fullmatch(pattern, succeeds("--version"))
+
+
+def test_commit_is_known_in_a_clone_and_in_its_tarball_and_never_borrowed(tmp_path):
+    def sh(script):
+        return subprocess.run(["sh", "-ec", script], cwd=tmp_path, check=True, capture_output=True, text=True).stdout
+
+    (tmp_path / "scripts").mkdir()
+    (tmp_path / "scripts/.gitattributes").write_bytes((TOP / "scripts/.gitattributes").read_bytes())
+    # This tree may itself come from a tarball.
+    script = re.sub("(?m)^commit='.*'$", "commit='$Format:%H$'", (TOP / "scripts/commit").read_text())
+    (tmp_path / "scripts/commit").write_text(script)
+    sh("git init -q; git add .; git -c user.name=test -c user.email=test@example.org commit -qm test")
+    commit = sh("git rev-parse HEAD")[:7] + "\n"
+    assert sh("sh scripts/commit") == commit
+    assert sh("git archive --prefix=tarball/ HEAD | tar x; sh tarball/scripts/commit") == commit
+    assert sh("mkdir copy; cp -r scripts copy; sh copy/scripts/commit") == "unknown\n"
+
+
+def test_held_upgrade_is_rolled_back_and_a_finalized_one_is_not(workspace, old_program, db):
+    cluster = Cluster(workspace)
+    for node in cluster.nodes:
+        node.program = old_program
+    first, second, third = cluster.start().nodes
+    sql(first, db, "CREATE TABLE t(a)")
+    rows = succeeds("member", "list", first.mnt).splitlines()[1:]
+    assert len(rows) == 3 and all(row.split()[3] != "no" for row in rows), rows
+
+    # Only the node that is upgraded last knows of the hold.
+    assert "held at 1 from this node's next start" in succeeds("upgrade", "hold", first.mnt)
+    change(third, PROGRAM)
+    expected = {first.address: ("0.1.0", 1), second.address: ("0.1.0", 1), third.address: (VERSION, 5)}
+    until("the versions are known", lambda: versions(third) == expected)
+    assert re.search(rf"{third.address} +voter +yes +\S+ +{VERSION} +5\n", succeeds("member", "list", third.mnt))
+    assert "finish the upgrade first" in fails("upgrade", "finalize", third.mnt)
+    change(second, PROGRAM)
+    cluster.wait_voters()
+    cluster.have_lead(second)
+    change(first, PROGRAM)
+    until("all are upgraded", lambda: set(versions(second).values()) == {(VERSION, 5)})
+    assert not writes_a_regular_file(second)
+
+    # The hold survives the loss of that node, the restart of all, and another leader.
+    until("the hold has spread", lambda: all(node.status()["format"]["held"] == 1 for node in cluster.nodes))
+    for node in cluster.nodes:
+        node.kill9()
+    (first.data / ".dqlitefs" / "policy").unlink()
+    for node in cluster.nodes:
+        node.start()
+    cluster.wait_voters()
+    wait_all_heard(cluster.have_lead(first))
+    assert not writes_a_regular_file(first)
+    sql(first, db, "INSERT INTO t VALUES('new')", busy_ms=10000)
+    assert first.status()["format"] == {"reads": 5, "needed": 1, "all_read": 1, "held": 1}
+
+    for program, rows in ((old_program, "2"), (PROGRAM, "3")):
+        for node in cluster.nodes:
+            change(node, program)
+            cluster.wait_voters()
+        sql(cluster.wait_follows(), db, "INSERT INTO t VALUES('again')", busy_ms=10000)
+        assert cluster.wait_same(db, "SELECT count(*) FROM t") == rows
+
+    leader = cluster.wait_follows()
+    assert not writes_a_regular_file(leader)
+    until("all are upgraded", lambda: all(set(versions(n).values()) == {(VERSION, 5)} for n in cluster.nodes))
+    assert "no longer held" in succeeds("upgrade", "finalize", cluster.followers()[0].mnt)
+    assert writes_a_regular_file(leader)
+    assert "already needs format level 3" in fails("upgrade", "hold", leader.mnt, "--level", "1")
+    leader.stop()
+    leader.program = old_program
+    assert leader.launch().wait_ended() == 1 and "later version" in leader.log_text()
+
+
+def test_member_that_was_down_gets_the_latest_decision(cluster):
+    first, _, away = cluster.nodes
+    cluster.have_lead(first)
+    assert "held at 5" in succeeds("upgrade", "hold", away.mnt)
+    assert "held at 3" in succeeds("upgrade", "hold", away.mnt, "--level", "3")
+    assert "held at 3" in succeeds("upgrade", "hold", first.mnt), "a repetition does not loosen the hold"
+    assert writes_a_regular_file(first)
+    away.stop()
+    assert f"{away.address} has not confirmed it" in fails("upgrade", "finalize", first.mnt)
+    away.start()
+    until("the hold has ended", lambda: away.status()["format"]["held"] is None)
+    assert first.status()["format"]["held"] is None
+
+
+def test_stopped_node_is_held_in_its_data_directory(workspace):
+    node = Node(workspace, "n1").start()
+    assert "in use" in fails("upgrade", "hold", "--data", node.data)
+    for words in (["hold"], ["hold", node.mnt, "--level", "6"], ["finalize", node.mnt, "--level", "1"], ["end", node.mnt]):
+        fails("upgrade", *words, code=2)
+    node.stop()
+    assert "held at 1" in succeeds("upgrade", "hold", "--data", node.data)
+    node.start()
+    until("the node leads", lambda: node.status()["role"] == "leader")
+    assert not writes_a_regular_file(node)
+    succeeds("upgrade", "finalize", node.mnt)
+    assert writes_a_regular_file(node)
+    node.stop()
+    assert "already needs format level 3" in fails("upgrade", "hold", "--data", node.data, "--level", "1")
+    (node.data / ".dqlitefs" / "policy").write_text("hold_serial=1 hold_le")
+    assert node.launch().wait_ended() == 1 and "policy is damaged: remove it" in node.log_text()
