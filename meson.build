@@ -1,5 +1,6 @@
 project('dqlitefs', 'c',
-  version: '0.1.0',
+  version: run_command('sed', '-n', 's/^#define FSD_VERSION "\\(.*\\)"$/\\1/p',
+    'fusefs/node/version.h', check: true).stdout().strip(),
   license: 'MIT',
   meson_version: '>= 1.0',
   default_options: [
@@ -90,6 +91,13 @@ subdir('fusefs')
 program = executable('dqlitefs', 'fusefs/main.c',
   dependencies: [dependency('raft', static: true), fusefs],
   link_args: '-Wl,-z,now',
+import('fs').read('fusefs/node/version.h') # a new version configures the build again
+commit = vcs_tag(input: 'fusefs/commit.h.in', output: 'commit_id.h',
+  command: ['sh', meson.current_source_dir() / 'scripts/commit'],
+  fallback: 'unknown')
+
+program = executable('dqlitefs', 'fusefs/main.c', commit,
+  dependencies: fusefs,
   install: true,
   install_dir: get_option('sbindir'))
 

@@ -1,13 +1,11 @@
 /* The command line: `dqlitefs COMMAND ...`. cli/commands.txt lists the commands. */
+#include <commit_id.h>
 #include <stdio.h>
 #include <string.h>
+#include "cli/about.h"
 #include "cli/cli.h"
 #include "cli/command.h"
 #include "cli/mount_helper.h"
-
-#ifndef DQLITEFS_VERSION
-#define DQLITEFS_VERSION "0.1.0"
-#endif
 
 #define RUNNER(name) {#name, fsd_cmd_##name},
 static const struct {
@@ -67,7 +65,7 @@ int main(int argc, char **argv)
 		command = argv[2];
 	}
 	if (!strcmp(command, "--version") || !strcmp(command, "-V")) {
-		puts("dqlitefs " DQLITEFS_VERSION);
+		fsd_about_print(FSD_COMMIT);
 		return 0;
 	}
 	for (size_t i = 0; i < sizeof(runners) / sizeof(runners[0]); i++) {

@@ -142,6 +142,7 @@ walrepl_sources = files(
   'snapshot/snapshotter.c',
   'snapshot/wal_hold.c',
   'sqlite/conn.c',
+  'sqlite/engine.c',
   'sqlite/file_format.c',
   'sqlite/first_bytes.c',
   'sqlite/journal_format.c',

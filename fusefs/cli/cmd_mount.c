@@ -29,6 +29,7 @@
 #include "node/list.h"
 #include "node/log.h"
 #include "node/privileges.h"
+#include "node/secret.h"
 #include "node/text.h"
 
 #define TOKEN_FILE_MAX 4096
@@ -266,12 +267,13 @@ static bool parse_token(char *text, struct rlog_token *out)
 /* What one option says of another. */
 static bool fit_together(const struct fsd_options *o)
 {
-	if (o->tls_also_plain && !o->tls) {
-		fsd_complain("--tls-also-plain says something of --tls DIR: give that, too");
+	if (o->tls_also_plain && !o->tls && !o->secret) {
+		fsd_complain("--tls-also-plain needs --secret FILE or --tls DIR: give one of them");
 		return false;
 	}
-	if (o->insecure && o->tls) {
-		fsd_complain("--insecure and --tls are opposites: give one of them");
+	if (o->insecure && (o->tls || o->secret)) {
+		fsd_complain("--insecure and %s are opposites: give one of them",
+			     o->tls ? "--tls" : "--secret");
 		return false;
 	}
 	if (o->advertise && !o->listen) {
@@ -303,6 +305,9 @@ static bool take_as_given(int option, const char *text, struct fsd_options *o)
 		return true;
 	case FSD_OPT_TLS:
 		o->tls = text;
+		return true;
+	case FSD_OPT_SECRET:
+		o->secret = text;
 		return true;
 	case FSD_OPT_TLS_ALSO_PLAIN:
 		o->tls_also_plain = true;
@@ -418,7 +423,8 @@ static bool take_of_file(void *arg, int option, char *value)
 		fsd_complain("a file of options cannot name another one");
 	if (option == '?' || option == FSD_OPT_CONFIG)
 		return false;
-	if (p->on_command_line[slot_of(option)])
+	if (p->on_command_line[slot_of(option)] ||
+	    (option == FSD_OPT_INSECURE && p->on_command_line[FSD_OPT_SECRET]))
 		return true;
 	if (p->in_file[slot_of(option)] && !repeatable) {
 		fsd_complain("that, or its opposite, stands further up already: take one out");
@@ -441,7 +447,11 @@ static bool parse_options(int argc, char **argv, struct fsd_options *o)
 			return false;
 		p.on_command_line[slot_of(c)] = true;
 	}
-	return (!p.config || fsd_config_read(&config, p.config)) && fit_together(o);
+	if (p.config && !fsd_config_read(&config, p.config))
+		return false;
+	if (!o->secret)
+		o->secret = fsd_secret_credential();
+	return fit_together(o);
 }
 
 static int parse(int argc, char **argv, struct fsd_options *o)

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "daemon/encryption.h"
 #include "daemon/http.h"
 #include "daemon/probe.h"
 #include "daemon/probe_data.h"
@@ -21,7 +22,6 @@
 #include "node/log.h"
 #include "node/paths.h"
 #include "ops/ops.h"
-#include "tls.h"
 
 #define LOCK_PATIENCE_MS 10000
 #define PORT_PATIENCE_MS 5000
@@ -287,33 +287,6 @@ static int check_peer(struct fsd_start *st)
 	return rv == -EXDEV ? 0 : rv ? rv : -EPROTO;
 }
 
-static void log_tls(void *ctx, char level, const char *line)
-{
-	(void)ctx;
-	fsd_log(level, "%s", line);
-}
-
-static int open_tls(struct fsd_start *st)
-{
-	const struct fsd_options *options = st->options;
-	struct rlog_tls_config config = {.also_plain = options->tls_also_plain, .log = log_tls};
-	char reason[RLOG_ERRMSG_SIZE];
-	int rv;
-
-	if (!options->tls)
-		return 0;
-	config.dir = options->tls;
-	if (access(config.dir, F_OK))
-		return fsd_fail(st->errmsg, -errno, "--tls %s: %s", options->tls, strerror(errno));
-	rv = rlog_tls_open(&st->fs->tls, &config, reason);
-	if (rv)
-		return fsd_fail(st->errmsg, rv,
-				"--tls: %s; it wants ca.crt, node.crt and node.key (or tls.crt and "
-				"tls.key): see 'dqlitefs help tls'",
-				reason);
-	return 0;
-}
-
 /* Two nodes with one identity would vote twice. A copy of a node's data directory is noticed by who listens at the
  * address that is in it. */
 static int check_moved(struct fsd_start *st)
@@ -516,7 +489,7 @@ static int listen_for_http(struct fsd_start *st)
 
 static int check_network(struct fsd_start *st)
 {
-	int rv = open_tls(st);
+	int rv = fsd_encryption_open(st->fs, st->options, st->errmsg);
 
 	if (!rv)
 		rv = listen_for_http(st);

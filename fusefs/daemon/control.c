@@ -39,6 +39,7 @@
 #include "daemon/events.h"
 #include "daemon/follow.h"
 #include "daemon/handover.h"
+#include "daemon/policy_request.h"
 #include "daemon/questions.h"
 #include "daemon/quorum.h"
 #include "daemon/status.h"
@@ -454,6 +455,8 @@ char *fsd_control_answer(struct fsd *fs, const char *line, int fd)
 		reply = answer_quiesce(fs, lasts_ms);
 	else if (!strcmp(command, "resume"))
 		reply = answer_resume(fs, fsd_number_of(ticket));
+	else if (!strcmp(command, "policy"))
+		reply = fsd_policy_answer(fs, request);
 	else if (!strcmp(command, "token"))
 		reply = answer_token(fs, request);
 	else if (!strcmp(command, "remove"))

@@ -216,7 +216,7 @@ static json_t *refused_json(const struct rlog_status *status)
 }
 
 /* How nodes of other machines talk to this one, and who of them may join. */
-static json_t *network_json(struct fsd *fs)
+static json_t *network_json(struct fsd *fs, const struct rlog_status *status)
 {
 	const bool alone = fsd_identity_is_local(&fs->identity);
 	const char *encryption = "none", *joining;
@@ -232,7 +232,7 @@ static json_t *network_json(struct fsd *fs)
 	else if (alone)
 		joining = "root";
 	else
-		joining = fs->open_until > (uint64_t)time(NULL) ? "anybody" : "token";
+		joining = status->open_until > (uint64_t)time(NULL) ? "anybody" : "token";
 	return json_pack("{s:b, s:s, s:s, s:b, s:o, s:o}", "insecure", takes_plain && !alone,
 			 "joining", joining, "encryption", encryption, "also_plain",
 			 (int)tls.also_plain, "secrets", fsd_number_json(tls.secret_count),
@@ -271,7 +271,7 @@ static json_t *node_json(struct fsd *fs, bool asks)
 		fsd_number_json(status.commit_index), "applied_index",
 		fsd_number_json(status.delivered_index), "log", log_json(&status), "format",
 		format_json(&status), "fetch", fetch_json(&health), "damage", damage_json(&health),
-		"refused", refused_json(&status), "network", network_json(fs), "restart",
+		"refused", refused_json(&status), "network", network_json(fs, &status), "restart",
 		former_json(fs), "hasty", hasty_json(fs), "follow_writer", follow_json(fs),
 		"members", members_json(fs, &status, asks), "voters_wanted",
 		(int)status.voters_wanted, "disk_full", (int)health.disk_full, "hidden_xattrs",
