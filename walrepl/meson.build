@@ -112,6 +112,7 @@ walrepl_sources = files(
   'names/database.c',
   'names/directory.c',
   'names/dir_rename.c',
+  'names/doubt.c',
   'names/former.c',
   'names/rename.c',
   'pages/capture.c',

@@ -178,6 +178,7 @@ struct wrep_db {
 	/* The applications that have it open: users.c. */
 	unsigned opens;		     /* of the database file */
 	pid_t user_tid;		     /* a thread of a process that has it open, or 0 */
+	pid_t refused_tid;	     /* was refused the -shm, and has not tried again; or 0 */
 	uint64_t stranger_logged_ms; /* when a line told last of one that has not */
 	/* Who has read it here while other nodes may write: copiers.c. */
 	struct wrep_copier *copiers;
@@ -198,6 +199,7 @@ struct wrep_db {
 	struct wrep_txn txn;
 	struct wrep_overlay *overlay; /* the pages of `txn`; or NULL */
 	struct wrep_journal_use journal;
+	bool rename_is_unknown; /* a RENAME of it from this node may still commit: names/doubt.h */
 	struct wrep_kept_attr kept;
 	unsigned aborts; /* that the applier has not finished: opens go through its queue */
 	bool unreported_loss; /* writes were lost whose handles are gone: the next fsync or close fails */

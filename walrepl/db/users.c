@@ -69,6 +69,19 @@ bool wrep_users_is_stranger(struct wrep_db *db, pid_t tid)
 	return false;
 }
 
+void wrep_users_refuse(struct wrep_db *db, pid_t tid)
+{
+	db->refused_tid = tid;
+}
+
+bool wrep_users_retries(struct wrep_db *db, pid_t tid)
+{
+	if (!tid || tid != db->refused_tid)
+		return false;
+	db->refused_tid = 0;
+	return true;
+}
+
 void wrep_users_log_stranger(struct wrep_db *db, pid_t tid, const char *what)
 {
 	uint64_t now = wrep_now_ms();

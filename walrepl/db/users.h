@@ -27,6 +27,9 @@ void wrep_users_know(struct wrep_db *db, pid_t tid);
  * side files. So this program is none, or has another file open that was called so before: one that was replaced or removed,
  * or of the directory beneath the mount, or of a mount that has ended. */
 bool wrep_users_is_stranger(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
+/* The thread was refused the -shm. Its next open of it is a retry, for which the second function returns true. */
+void wrep_users_refuse(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
+bool wrep_users_retries(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
 /* A line now and then: it was refused `what`. */
 void wrep_users_log_stranger(struct wrep_db *db, pid_t tid, const char *what) REQUIRES(db->lock);
 

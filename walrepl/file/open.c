@@ -77,8 +77,9 @@ static int admit_to_side_file(struct wrep_db *db, struct wrep_file *f, int flags
 {
 	bool copies = wrep_stray_copies(flags);
 
+	/* SQLite retries a refused -shm for reading, and would follow another database's wal-index. */
 	if ((flags & O_ACCMODE) == O_RDONLY && !copies)
-		return 0;
+		return f->kind == WREP_SHM && wrep_users_retries(db, op->tid) ? -EISDIR : 0;
 	if (f->kind == WREP_JOURNAL &&
 	    ((flags & O_TRUNC) || (!db->overlay && !wrep_journal_is_hot(db))))
 		return 0; /* empty_side_file() judges; it says nothing yet */
@@ -87,6 +88,8 @@ static int admit_to_side_file(struct wrep_db *db, struct wrep_file *f, int flags
 	if (!copies) {
 		wrep_users_log_stranger(db, op->tid,
 					f->kind == WREP_WAL ? "the -wal" : "the -journal");
+		if (f->kind == WREP_SHM)
+			wrep_users_refuse(db, op->tid);
 		return -EISDIR; /* after any other error SQLite tries to open it for reading */
 	}
 	if (db->opens && !wrep_postponed_is_late(op))

@@ -1,6 +1,7 @@
 /* An application renames a database, a directory, or a stray. */
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/directory.h"
@@ -13,6 +14,7 @@
 #include "file/stray.h"
 #include "file/undecided.h"
 #include "names/dir_rename.h"
+#include "names/doubt.h"
 #include "names/rename.h"
 #include "sqlite/names.h"
 
@@ -90,6 +92,30 @@ static int admit_name(struct wrep *w, const char *to, unsigned flags)
 	return 0;
 }
 
+/* `r->bytes` holds both names, each with its NUL. */
+static int rename_confirmed(struct wrep_postponed *r)
+{
+	const char *from = r->bytes;
+
+	return wrep_rename(r->db->w, from, from + strlen(from) + 1, (unsigned)r->flags, r->op);
+}
+
+/* As wrep_name_confirm(). */
+static int confirm_source(struct wrep_db *db, const char *from, const char *to, unsigned flags,
+			  struct wrep_op *op)
+{
+	char names[2 * (WREP_PATH_MAX + 1)];
+	const int len = snprintf(names, sizeof names, "%s%c%s", from, '\0', to);
+	const struct wrep_postponed then = {.again = rename_confirmed,
+					    .op = op,
+					    .db = db,
+					    .flags = (int)flags,
+					    .bytes = names,
+					    .len = (size_t)len + 1};
+
+	return (size_t)len < sizeof names ? wrep_name_confirm(from, &then) : -ENAMETOOLONG;
+}
+
 /* A database stays one, whatever it is called then. */
 static int rename_database(struct wrep *w, const char *from, const char *to, unsigned flags,
 			   struct wrep_op *op)
@@ -102,7 +128,9 @@ static int rename_database(struct wrep *w, const char *from, const char *to, uns
 	db = wrep_db_by_name(w, from);
 	if (!db)
 		return -ENOENT;
-	rc = wrep_db_rename(db, to, flags, op);
+	rc = confirm_source(db, from, to, flags, op);
+	if (!rc)
+		rc = wrep_db_rename(db, to, flags, op);
 	wrep_db_unref(db);
 	return rc;
 }

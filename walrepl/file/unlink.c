@@ -1,5 +1,6 @@
 /* An application removes a file. */
 #include <errno.h>
+#include <string.h>
 #include <unistd.h>
 #include "base/wrep.h"
 #include "db/copiers.h"
@@ -14,6 +15,7 @@
 #include "file/file.h"
 #include "file/journal.h"
 #include "file/wal.h"
+#include "names/doubt.h"
 #include "record/entry.h"
 #include "txn/commit.h"
 #include "txn/lost.h"
@@ -85,13 +87,25 @@ static int unlink_side_file(struct wrep_db *db, enum wrep_kind kind, const char 
 	return rc;
 }
 
-/* It may go although its file is lost: nothing is opened for it. */
-static int unlink_database(struct wrep_db *db, struct wrep_op *op)
+static int unlink_confirmed(struct wrep_postponed *r)
 {
+	return wrep_unlink(r->db->w, r->bytes, r->op);
+}
+
+/* It may go although its file is lost: nothing is opened for it. */
+static int unlink_database(struct wrep_db *db, const char *name, struct wrep_op *op)
+{
+	const struct wrep_postponed then = {.again = unlink_confirmed,
+					    .op = op,
+					    .db = db,
+					    .bytes = name,
+					    .len = strlen(name) + 1};
 	struct wrep_entry e = {.type = WREP_ENTRY_UNLINK, .db_id = db->id};
 	struct wrep_file *f;
-	int rc;
+	int rc = wrep_name_confirm(name, &then);
 
+	if (rc)
+		return rc;
 	pthread_mutex_lock(&db->lock);
 	f = wrep_db_file(db, WREP_DB);
 	if (!f)
@@ -128,7 +142,7 @@ int wrep_unlink(struct wrep *w, const char *name, struct wrep_op *op)
 	else if (!db)
 		rc = wrep_stray_unlink(w, name);
 	else if (kind == WREP_DB)
-		rc = unlink_database(db, op);
+		rc = unlink_database(db, name, op);
 	else
 		rc = unlink_side_file(db, kind, name, op);
 	wrep_db_unref(db);

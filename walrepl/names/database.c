@@ -249,12 +249,14 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 	char name[WREP_NAME_MAX + 16];
 	struct wrep_file *f;
 	bool retired; /* what has its names now is another's */
+	bool is_written;
 	int rc = 0;
 
 	wrep_db_detach(db);
 	pthread_mutex_lock(&db->lock);
 	wrep_plain_let_go(db);
 	retired = db->life == WREP_RETIRED;
+	is_written = db->overlay && !wrep_db_is_plain(db);
 	f = wrep_db_file(db, WREP_DB);
 	pthread_mutex_unlock(&db->lock);
 	for (int k = 0; k < 4 && !retired; k++) {
@@ -280,8 +282,9 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 		wrep_wal_aside_remove(w, db->id);
 		wrep_backlog_remove(db);
 	}
-	/* A stat of the name would go on to find what the kernel kept. */
-	if (f && !c->op)
+	/* A stat of the name would go on to find what the kernel kept. Open connections would read the pages of a transaction
+	 * that has just been dropped. */
+	if (f && (!c->op || is_written))
 		w->config.host.invalidate(w->config.host_ctx, f, 0, 0);
 	if (!retired && !c->op)
 		wrep_announce_name(w, db->name);

@@ -10,13 +10,35 @@
 #include "base/work.h"
 #include "base/wrep.h"
 #include "db/db.h"
+#include "db/table.h"
 #include "record/entry.h"
 #include "txn/sender.h"
+
+static void proposal_free(struct wrep_proposal *m)
+{
+	if (m)
+		wrep_db_unref(m->renamed);
+	free(m);
+}
+
+static void set_rename_is_unknown(struct wrep_db *db, bool is_unknown)
+{
+	pthread_mutex_lock(&db->lock);
+	db->rename_is_unknown = is_unknown;
+	pthread_mutex_unlock(&db->lock);
+}
+
+void wrep_proposal_renames_decided(struct wrep_db *db)
+{
+	set_rename_is_unknown(db, false);
+}
 
 static void meta_done(struct rlog_request *req, enum rlog_outcome outcome)
 {
 	struct wrep_proposal *m = (struct wrep_proposal *)req;
 
+	if (outcome == RLOG_UNKNOWN && m->renamed)
+		set_rename_is_unknown(m->renamed, true);
 	if (outcome == RLOG_UNKNOWN)
 		wrep_logf(m->w, 'W',
 			  "outcome unknown: no majority answered in time; the "
@@ -24,7 +46,7 @@ static void meta_done(struct rlog_request *req, enum rlog_outcome outcome)
 	m->op->done(m->op, outcome == RLOG_REFUSED && !req->error
 				   ? -EROFS
 				   : wrep_request_error(req, outcome));
-	free(m);
+	proposal_free(m);
 }
 
 static bool knows_leader(struct wrep *w)
@@ -56,6 +78,7 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *e,
 		e->type == WREP_ENTRY_RENAME && !db ? WREP_DIR_RENAME_LEVEL : wrep_entry_level(e);
 	m->request.done = meta_done;
 	m->w = w;
+	m->renamed = e->type == WREP_ENTRY_RENAME && db ? wrep_db_ref(db) : NULL;
 	m->open_flags = open_flags;
 	m->op = op;
 	atomic_store(&w->wrote_ms, wrep_now_ms());
@@ -115,7 +138,7 @@ void wrep_proposal_finish(struct rlog_request *req, int result)
 		finish_lost(m->w, m->op);
 	else if (m->op)
 		m->op->done(m->op, result);
-	free(m);
+	proposal_free(m);
 }
 
 struct wrep_op *wrep_proposal_take_op(struct rlog_request *req, struct wrep_work *work,
@@ -127,7 +150,7 @@ struct wrep_op *wrep_proposal_take_op(struct rlog_request *req, struct wrep_work
 	work->is_awaited = op != NULL;
 	if (m && open_flags)
 		*open_flags = m->open_flags;
-	free(m);
+	proposal_free(m);
 	return op;
 }
 

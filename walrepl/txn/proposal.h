@@ -13,10 +13,13 @@ int wrep_propose_attr(struct wrep_db *db, const struct wrep_attr *attr, struct w
  * about, or NULL: none that there is. */
 int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *e, int open_flags,
 		 struct wrep_op *op);
+/* A later entry of this node is applied, so no earlier RENAME of `db` can commit any more. Takes the lock. */
+void wrep_proposal_renames_decided(struct wrep_db *db);
 /* A request as it comes back to deliver.c: the kind is told by which struct it heads. */
 struct wrep_proposal {
 	struct rlog_request request; /* first */
 	struct wrep *w;
+	struct wrep_db *renamed; /* by a RENAME of a file: a reference; else NULL */
 	int open_flags;
 	struct wrep_op *op;
 };

@@ -6,7 +6,7 @@
 #include "clients/kernel.h"
 #include "clients/workloads.h"
 
-/* A known defect of the product: a new file is local until its first write or close. If the daemon ends before, the empty file
+/* A limit of the product (docs/files.md): a new file is local until its first write or close. If the daemon ends before, the empty file
  * stays on that node for good. This removes and counts such files before each start. `--set leftovers=1` keeps them, which
  * leads to findings. Returns false if a call failed. */
 static bool remove_leftovers(int parent_fd, const char *name)
@@ -28,7 +28,7 @@ static bool remove_leftovers(int parent_fd, const char *name)
 		} else if (S_ISDIR(st.st_mode)) {
 			is_done &= remove_leftovers(fd, name);
 		} else if (S_ISREG(st.st_mode) && !st.st_size) {
-			sim_count("known defect: an empty new file outlived its daemon");
+			sim_count("empty new files that outlived their daemon");
 			is_done &= !unlinkat(fd, name, 0);
 		}
 	}

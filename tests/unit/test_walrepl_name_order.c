@@ -1,0 +1,240 @@
+/* Requests and the applier meet names at another point of the Raft log than the replicated state does. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdatomic.h>
+#include <string.h>
+#include <unistd.h>
+#include "../rig/replica_rig.h"
+#include "db/db.h"
+#include "db/naming.h"
+
+#define NEW_OP ((struct op){.op.done = op_done, .result = 1})
+
+static void deliver_entry(const struct wrep_entry *e)
+{
+	struct rlog_buf *buf = wrep_entry_encode(e);
+
+	deliver_buf(buf, NULL);
+	rlog_buf_unref(buf);
+}
+
+/* The id of the file that has the name, or 0. */
+static uint64_t id_of(const char *name)
+{
+	struct wrep_file *f;
+	uint64_t id;
+
+	if (wrep_lookup(w, name, &f))
+		return 0;
+	id = f->db->id;
+	wrep_file_unref(f);
+	return id;
+}
+
+static uint64_t make_closed(const char *name)
+{
+	close_database(make_database(name));
+	return id_of(name);
+}
+
+static void await_submission(void)
+{
+	while (!waiting())
+		usleep(1000);
+}
+
+/* ---- work of the test's own, in order with the changes of names ---- */
+
+static _Atomic bool is_held;
+static _Atomic unsigned works_done;
+static _Atomic uint64_t id_in_between;
+
+static void hold(struct wrep *replica, struct wrep_work *work)
+{
+	while (is_held)
+		usleep(1000);
+	works_done++;
+}
+
+static void look(struct wrep *replica, struct wrep_work *work)
+{
+	id_in_between = id_of("a.db");
+	works_done++;
+}
+
+static const struct wrep_work_ops hold_ops = {.name = "hold",
+					      .run = hold,
+					      .release = wrep_work_free};
+static const struct wrep_work_ops look_ops = {.name = "look",
+					      .run = look,
+					      .release = wrep_work_free};
+
+static void push(const struct wrep_work_ops *ops)
+{
+	struct wrep_work *work = wrep_work_make(sizeof(*work), ops);
+
+	wrep_work_is_about(work, WREP_LANE_NAMES);
+	wrep_queue_push(w->queue, work);
+}
+
+static void hold_applier(void)
+{
+	is_held = true;
+	works_done = 0;
+	push(&hold_ops);
+}
+
+static void await_works(unsigned count)
+{
+	while (works_done < count)
+		usleep(1000);
+}
+
+/* ---- a name in doubt ---- */
+
+/* Renames tmp.db over a.db, with an unknown outcome. Returns the entry. */
+static struct rlog_buf *rename_in_doubt(void)
+{
+	struct op o = NEW_OP;
+	struct rlog_request *req;
+	struct rlog_buf *entry;
+
+	assert_int_equal(wrep_rename(w, "tmp.db", "a.db", 0, &o.op), WREP_PENDING);
+	req = take();
+	entry = rlog_buf_ref(req->buf);
+	end(req, RLOG_UNKNOWN);
+	assert_int_equal(wait_op(&o), -EIO);
+	return entry;
+}
+
+static void request_after_rename_that_commits_late(bool removes)
+{
+	struct op o = NEW_OP;
+	struct rlog_buf *entry;
+	uint64_t id;
+
+	lead();
+	make_closed("a.db");
+	id = make_closed("tmp.db");
+	entry = rename_in_doubt();
+	assert_int_equal(removes ? wrep_unlink(w, "tmp.db", &o.op)
+				 : wrep_rename(w, "tmp.db", "b.db", 0, &o.op),
+			 WREP_PENDING);
+	deliver_buf(entry, NULL);
+	rlog_buf_unref(entry);
+	deliver(true);
+	assert_int_equal(wait_op(&o), -ENOENT);
+	assert_int_equal(id_of("a.db"), id);
+}
+
+static void removal_after_unknown_rename_spares_the_target(void **state)
+{
+	request_after_rename_that_commits_late(true);
+}
+
+static void rename_after_unknown_rename_spares_the_target(void **state)
+{
+	request_after_rename_that_commits_late(false);
+}
+
+static void removal_after_unknown_rename_that_is_lost_succeeds(void **state)
+{
+	struct op o = NEW_OP;
+	uint64_t id;
+
+	lead();
+	id = make_closed("a.db");
+	make_closed("tmp.db");
+	rlog_buf_unref(rename_in_doubt());
+	assert_int_equal(wrep_unlink(w, "tmp.db", &o.op), WREP_PENDING);
+	assert_int_equal(deliver(true), WREP_ENTRY_SETATTR);
+	await_submission();
+	assert_int_equal(deliver(true), WREP_ENTRY_UNLINK);
+	assert_int_equal(wait_op(&o), 0);
+	assert_int_equal(id_of("tmp.db"), 0);
+	assert_int_equal(id_of("a.db"), id);
+}
+
+static void removal_before_a_rename_is_applied_spares_the_target(void **state)
+{
+	struct op o = NEW_OP;
+	uint64_t id;
+
+	lead();
+	id = make_closed("tmp.db");
+	hold_applier();
+	deliver_entry(&(struct wrep_entry){.type = WREP_ENTRY_RENAME, .db_id = id, .name = "a.db"});
+	assert_int_equal(wrep_unlink(w, "tmp.db", &o.op), WREP_PENDING);
+	deliver(true);
+	is_held = false;
+	assert_int_equal(wait_op(&o), -ENOENT);
+	assert_int_equal(id_of("a.db"), id);
+}
+
+/* ---- an applier that lags ---- */
+
+/* A manifest takes the names that the applier shows. They must be those of one point of the log. */
+static void file_that_a_later_entry_removes_has_its_name_until_then(void **state)
+{
+	uint64_t id;
+
+	hold_applier();
+	id = foreign_database("a.db");
+	push(&look_ops);
+	deliver_entry(&(struct wrep_entry){.type = WREP_ENTRY_UNLINK, .db_id = id});
+	push(&hold_ops);
+	is_held = false;
+	await_works(3);
+	assert_int_equal(id_in_between, id);
+	assert_int_equal(id_of("a.db"), 0);
+}
+
+/* ---- a lookup that a rename overtakes ---- */
+
+static _Thread_local uint64_t overtaking_id;
+
+__typeof__(wrep_name_db) __real_wrep_name_db, __wrap_wrep_name_db;
+
+struct wrep_db *__wrap_wrep_name_db(struct wrep *replica, const char *name, enum wrep_kind kind)
+{
+	struct wrep_db *db = __real_wrep_name_db(replica, name, kind);
+	const struct wrep_entry e = {.type = WREP_ENTRY_RENAME,
+				     .db_id = overtaking_id,
+				     .name = "a.db"};
+
+	if (!overtaking_id)
+		return db;
+	overtaking_id = 0;
+	works_done = 0;
+	deliver_entry(&e);
+	push(&hold_ops);
+	await_works(1);
+	return db;
+}
+
+static void lookup_finds_the_file_that_has_just_replaced_another(void **state)
+{
+	uint64_t id;
+
+	lead();
+	make_closed("a.db");
+	id = make_closed("tmp.db");
+	overtaking_id = id;
+	assert_int_equal(id_of("a.db"), id);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		TEST(removal_after_unknown_rename_spares_the_target),
+		TEST(rename_after_unknown_rename_spares_the_target),
+		TEST(removal_after_unknown_rename_that_is_lost_succeeds),
+		TEST(removal_before_a_rename_is_applied_spares_the_target),
+		TEST(file_that_a_later_entry_removes_has_its_name_until_then),
+		TEST(lookup_finds_the_file_that_has_just_replaced_another),
+	};
+
+	return replica_run("walrepl_name_order", tests, sizeof(tests) / sizeof(tests[0]));
+}
