@@ -204,7 +204,7 @@ static int move(struct fsd_follow *f, uint64_t node, unsigned patience_ms, uint6
 	*begun_ms = rlog_clock_ms();
 	if (rv)
 		return rv;
-	fsd_watch_gives(f->fs->watch, "handed over, since a program there wants to write");
+	fsd_watch_gives(f->fs->watch, "handed over because an application there wants to write");
 	rv = rlog_transfer(wrep_log(f->fs->wrep), node, TRANSFER_MS);
 	if (rv)
 		fsd_watch_gives(f->fs->watch, NULL);

@@ -78,7 +78,7 @@ static int hand_over_unmounted(void *arg)
 		return FSD_TASK_IDLE;
 	if (now_ms < not_before_ms)
 		return (int)(not_before_ms - now_ms);
-	rv = transfer(arg, "handed over, since the mount here is gone");
+	rv = transfer(arg, "handed over because this node was unmounted");
 	if (rv && !not_before_ms)
 		fsd_log('W',
 			"unmounted, but this node still leads, and no other takes it over "

@@ -75,7 +75,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_wish_stop(fs->wish);
 	fsd_follow_stop(fs->follow);
 	if (!fsd_stop_exit_code(fs->stop))
-		fsd_hand_over(fs, "handed over, since this node ends");
+		fsd_hand_over(fs, "handed over because this node is stopping");
 	fsd_vitals_stop(fs->vitals);
 	fsd_watch_stop(fs->watch);
 	fsd_hasty_stop(fs->hasty);

@@ -131,21 +131,21 @@ static void tell_won(struct fsd_watch *w, const struct lead *lead, const char *o
 
 	if (lead->asked)
 		fsd_events_add(w->fs->events, &event,
-			       "this node leads, in term %" PRIu64
-			       ": a program here wants to write%s",
+			       "this node is the leader in term %" PRIu64
+			       ": an application on this node wants to write%s",
 			       lead->term, others);
 	else if (!w->leader && lead->term == w->term)
-		fsd_events_add(w->fs->events, &event, "this node leads again: a majority answers%s",
-			       others);
+		fsd_events_add(w->fs->events, &event,
+			       "this node is the leader again: a majority answers%s", others);
 	else if (former && former->id != w->fs->identity.node)
 		fsd_events_add(w->fs->events, &event,
-			       "this node leads, in term %" PRIu64 ": elected behind %08" PRIx64
-			       " at %s%s%s",
+			       "this node is the leader in term %" PRIu64
+			       ": elected after %08" PRIx64 " at %s%s%s",
 			       lead->term, former->id, former->address,
-			       former->connected ? "" : ", which is gone", others);
+			       former->connected ? "" : ", which is not connected", others);
 	else
 		fsd_events_add(w->fs->events, &event,
-			       "this node leads, in term %" PRIu64 ": elected%s", lead->term,
+			       "this node is the leader in term %" PRIu64 ": elected%s", lead->term,
 			       others);
 }
 
@@ -156,7 +156,7 @@ static void tell_other(struct fsd_watch *w, const struct lead *lead, const char 
 					.node = lead->leader};
 
 	fsd_events_add(w->fs->events, &event,
-		       "%08" PRIx64 " at %s leads, in term %" PRIu64 "%s%s%s", lead->leader,
+		       "%08" PRIx64 " at %s is the leader in term %" PRIu64 "%s%s%s", lead->leader,
 		       address_of(&w->status, lead->leader), lead->term, lost ? ": " : "",
 		       !lost	       ? ""
 		       : lead->given   ? lead->given
@@ -179,16 +179,16 @@ static void tell_lead(struct fsd_watch *w)
 	if (!rlog_allowance_take(&w->lead_events, now, LEAD_EVENTS))
 		return; /* a later look tells where it is then */
 	if (lead.moves > 1)
-		snprintf(others, sizeof(others), " (the lead has moved %u times)", lead.moves);
+		snprintf(others, sizeof(others), " (leadership has moved %u times)", lead.moves);
 	rlog_status(wrep_log(w->fs->wrep), &w->status);
 	if (lead.leader == w->fs->identity.node)
 		tell_won(w, &lead, others);
 	else if (lead.leader)
 		tell_other(w, &lead, others);
 	else
-		fsd_events_add(w->fs->events, &(struct fsd_event){.kind = "lead-none"},
-			       "no node leads, and nobody can write: a majority of the voters is "
-			       "needed, see that they run and are reached");
+		fsd_events_add(
+			w->fs->events, &(struct fsd_event){.kind = "lead-none"},
+			"there is no leader, so no application can write: check that a majority of the voters is running and reachable");
 	w->leader = lead.leader;
 	w->term = lead.term;
 	pthread_mutex_lock(&w->lock);
@@ -215,14 +215,14 @@ static void compare_member(struct fsd_watch *w, struct member *known, const stru
 		tell_member(w, "member-role", m, text);
 	}
 	if (strcmp(known->now.address, m->address) != 0)
-		tell_member(w, "member-address", m, "is where it listens now");
+		tell_member(w, "member-address", m, "has moved to this address");
 	known->now = *m;
 	if (m->connected && known->gone == TOLD)
 		tell_member(w, "member-back", m, "is connected again");
 	if (m->connected) {
 		known->gone = 0;
 	} else if (known->gone != TOLD && ++known->gone == GONE_LOOKS) {
-		tell_member(w, "member-gone", m, "is not connected: see that it runs");
+		tell_member(w, "member-gone", m, "is not connected: check that it is running");
 		known->gone = TOLD;
 	}
 }
@@ -241,8 +241,7 @@ static void look_at_lag(struct fsd_watch *w, struct member *known)
 		known->lags = 0;
 	} else if (known->lags != TOLD && ++known->lags == LAG_LOOKS) {
 		tell_member(w, "member-lags", m,
-			    "lacks what was committed seconds ago: see its load, its disk, its "
-			    "network");
+			    "is seconds behind: check its load, its disk and its network");
 		known->lags = TOLD;
 	}
 }
@@ -266,14 +265,14 @@ static void look_at_members(struct fsd_watch *w)
 
 		next[i] = known ? *known : (struct member){.now = *m};
 		if (!known && w->has_looked)
-			tell_member(w, "member-added", m, "belongs to the cluster now");
+			tell_member(w, "member-added", m, "joined the cluster");
 		compare_member(w, &next[i], m);
 		look_at_lag(w, &next[i]);
 	}
 	for (unsigned i = 0; i < w->member_count; i++)
 		if (!find(s, w->members[i].now.id))
 			tell_member(w, "member-removed", &w->members[i].now,
-				    "belongs to the cluster no more");
+				    "was removed from the cluster");
 	memcpy(w->members, next, s->member_count * sizeof(next[0]));
 	w->member_count = s->member_count;
 	memmove(w->committed + 1, w->committed, (LAG_LOOKS - 1) * sizeof(w->committed[0]));
@@ -300,14 +299,14 @@ static void look_at_databases(struct fsd_watch *w)
 	}
 	if (now->fetches != last.fetches)
 		tell(w, w->was_damaged ? "damage-repaired" : "fetched",
-		     w->was_damaged ? "what was damaged has come from another node"
-				    : "the databases have come from the leader");
+		     w->was_damaged ? "the damage was repaired from another node"
+				    : "the snapshot transfer has finished");
 	if (now->fetches != last.fetches)
 		w->was_damaged = false;
 	if (now->state == WREP_SERVING && (last.state != WREP_SERVING || !w->has_looked))
-		tell(w, "ready", "databases can be opened here");
+		tell(w, "ready", "applications can open databases");
 	else if (now->state != WREP_SERVING && last.state == WREP_SERVING)
-		tell(w, "waits", "databases open later here: this node catches up");
+		tell(w, "waits", "applications wait to open databases while this node catches up");
 	if (now->state == WREP_SERVING)
 		fsd_listing_look(w->databases);
 }
@@ -338,7 +337,7 @@ static void look_at_certificate(struct fsd_watch *w)
 	if (now > w->expires)
 		fsd_events_add(w->fs->events, &(struct fsd_event){.kind = "certificate-expires"},
 			       "%s%s: see 'dqlitefs help tls'", expiry.warning,
-			       now == EXPIRED ? ", and no new connection can be made" : "");
+			       now == EXPIRED ? ", so new connections fail" : "");
 	else if (!now && w->expires)
 		tell(w, "certificate-renewed", "the certificates are good again");
 	w->expires = now;
@@ -357,7 +356,7 @@ static void look_at_membership(struct fsd_watch *w)
 			"I/O errors; unmount it, or mount it again with --join; its data directory "
 			"is kept data=%s",
 			fs->data_path);
-		tell(w, "removed", "this node belongs to the cluster no more");
+		tell(w, "removed", "this node was removed from the cluster");
 	} else if (!w->status.removed && fs->removed) {
 		fs->removed = false;
 		fsd_log('I', "this node is a member again, and serves");
@@ -377,9 +376,9 @@ static void look(struct fsd_watch *w)
 	fsd_vitals_look(w->fs->vitals, &w->status, &w->health);
 	if (w->health.disk_full != was_full)
 		tell(w, was_full ? "disk-free" : "disk-full",
-		     was_full ? "there is room on the disk again"
-			      : "the disk is full, and this node falls behind, or refuses commits: "
-				"make room");
+		     was_full
+			     ? "the disk has free space again"
+			     : "the disk is full, and this node falls behind or refuses commits: free some space");
 	look_at_certificate(w);
 	if (++w->looks % FSD_HISTORY_SECONDS == 0)
 		fsd_history_look(w->fs->history, w->status.commit_index);
