@@ -12,7 +12,7 @@ const struct sim_plant sim_world_plants[] = {
 	{"log-not-synced", "writes to the Raft log stay in the disk's cache"},
 	{"files-not-synced", "a snapshot does not sync the databases"},
 	{"hashes-not-synced", "a snapshot does not sync the page hashes"},
-	{"fetch-not-marked", "nothing records that a fetch has half replaced the files"},
+	{"names-not-synced", "syncing a directory does nothing"},
 	{"apply-out-of-order", "the applier takes two entries in the wrong order"},
 	{"entry-not-applied", "a follower passes over an entry"},
 	{"page-not-written", "the applier drops a write to a database"},
@@ -64,18 +64,14 @@ bool sim_plant_drops_sync(const struct sim_file *f)
 
 	return (sim_planted("log-not-synced") && rlog_segment_name_parse(name_of(f), &seq)) ||
 	       (sim_planted("files-not-synced") && is_database(f)) ||
-	       (sim_planted("hashes-not-synced") && !strncmp(name_of(f), "sums-", 5));
+	       (sim_planted("names-not-synced") && f->flags & O_DIRECTORY) ||
+(sim_planted("hashes-not-synced") && !strncmp(name_of(f), "sums-", 5));
 }
 
 bool sim_plant_drops_write(const struct sim_file *f)
 {
 	return sim_planted("page-not-written") && !strcmp(sim_self()->name, "applier") &&
 	       is_database(f) && sim_one_in(200);
-}
-
-const char *sim_plant_renames(const char *path)
-{
-	return sim_planted("fetch-not-marked") && !strcmp(path, "unfit") ? "unfit-elsewhere" : path;
 }
 
 /* ---- applying ---- */

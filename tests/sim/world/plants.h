@@ -11,7 +11,4 @@ bool sim_plant_drops_write(const struct sim_file *f);
 bool sim_plant_drops_sync(const struct sim_file *f);
 bool sim_plant_drops_entry(const struct rlog_request *req);
 
-/* The name that a new file really gets. */
-const char *sim_plant_renames(const char *path);
-
 #endif
