@@ -15,6 +15,7 @@
 #include "world/net.h"
 
 #define POLL_NS (2 * SIM_US)
+#define IDLE_TURNS_MAX 100
 
 struct sim_watch {
 	int fd;
@@ -388,5 +389,8 @@ int __wrap_epoll_wait(int epoll_fd, struct epoll_event *events, int most, int ti
 	while (!(count = collect_events(f, events, most)) && sim_now() < until &&
 	       !f->machine->ring_has_ended)
 		sim_block(f->machine, until);
+	f->idle_turns = count || timeout_ms ? 0 : f->idle_turns + 1;
+	if (f->idle_turns > IDLE_TURNS_MAX)
+		sim_finding("a loop spins: it has polled %d times without waiting", IDLE_TURNS_MAX);
 	return (int)sim_file_put(f, count);
 }
