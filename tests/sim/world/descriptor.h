@@ -28,7 +28,8 @@ struct sim_file {
 		struct {
 			struct sim_watch *watches; /* of an epoll */
 			size_t watch_count;
-			unsigned idle_turns; /* calls in a row that neither waited nor had an event */
+			unsigned
+				idle_turns; /* calls in a row that neither waited nor had an event */
 		};
 	};
 };

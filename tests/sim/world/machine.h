@@ -55,7 +55,7 @@ struct sim_machine {
 	uint64_t hung_until;
 	struct sim_trap crash_trap, error_trap;
 	enum sim_crash crash_how;
-	unsigned errors; /* calls that the error trap has failed, in this life of the daemon */
+	unsigned errors;   /* calls that the error trap has failed, in this life of the daemon */
 	bool lacked_space; /* a call did, in this life */
 
 	struct sim_socket *listener;

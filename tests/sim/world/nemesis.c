@@ -99,8 +99,7 @@ static void freeze(struct sim_node *node)
 {
 	const uint64_t until = some_time_from_now();
 
-	sim_trace("world: node %u stands still for %" PRIu64 " ms", node->index,
-		  ms_until(until));
+	sim_trace("world: node %u stands still for %" PRIu64 " ms", node->index, ms_until(until));
 	sim_freeze(node, until);
 }
 

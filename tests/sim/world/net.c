@@ -459,7 +459,7 @@ static ssize_t send_some(struct sim_file *f, const struct iovec *iov, size_t cou
 	if (!len)
 		return 0;
 	p = transmit(s, DATA, len);
-	for (; done < len; iov++) {
+	for (const struct iovec *end = iov + count; iov < end; iov++) {
 		const size_t part = iov->iov_len < len - done ? iov->iov_len : len - done;
 
 		if (part)

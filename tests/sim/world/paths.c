@@ -142,8 +142,7 @@ static int open_path(int at, const char *path, int flags, va_list ap)
 
 	if (!sim_self())
 		return (int)sim_result(-ENOENT);
-	rv = resolve(&p, at, path,
-		     makes && sim_one_in(2) ? SIM_CALL_NAME : SIM_CALL_OPEN);
+	rv = resolve(&p, at, path, makes && sim_one_in(2) ? SIM_CALL_NAME : SIM_CALL_OPEN);
 	if (!rv)
 		rv = prepare_open(&p, flags, mode);
 	if (rv)

@@ -65,7 +65,7 @@ bool sim_plant_drops_sync(const struct sim_file *f)
 	return (sim_planted("log-not-synced") && rlog_segment_name_parse(name_of(f), &seq)) ||
 	       (sim_planted("files-not-synced") && is_database(f)) ||
 	       (sim_planted("names-not-synced") && f->flags & O_DIRECTORY) ||
-(sim_planted("hashes-not-synced") && !strncmp(name_of(f), "sums-", 5));
+	       (sim_planted("hashes-not-synced") && !strncmp(name_of(f), "sums-", 5));
 }
 
 bool sim_plant_drops_write(const struct sim_file *f)
