@@ -38,6 +38,7 @@ struct rlog_server {
 	uint64_t id, now;
 	unsigned seed, heartbeat_ms, election_timeout_ms, commit_timeout_ms;
 	char failure[RLOG_ERRMSG_SIZE]; /* empty: none */
+	uint64_t raft_rests_until_ms;	/* libraft gets no timeout before; see server.c */
 
 	/* leadership, as last looked at */
 	uint64_t led_term;	/* the term this server leads, or 0 */

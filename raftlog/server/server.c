@@ -51,12 +51,28 @@ static void look_at_members(struct rlog_server *s)
 		s->promote_ms = s->now + AGAIN_MS;
 }
 
+static uint64_t raft_deadline(const struct rlog_server *s)
+{
+	const uint64_t at = raft_timeout(&s->raft);
+
+	return at > s->raft_rests_until_ms ? at : s->raft_rests_until_ms;
+}
+
+/* A leader's timer counts from its last message to each member, even to a spare that it no longer sends to. Such a timer
+ * stays in the past, so libraft is then asked a few times per heartbeat. */
+static void time_out(struct rlog_server *s)
+{
+	rlog_server_timeout(s);
+	if (raft_timeout(&s->raft) <= s->now)
+		s->raft_rests_until_ms = s->now + 1 + s->heartbeat_ms / 5;
+}
+
 void rlog_server_tick(struct rlog_server *s)
 {
 	if (rlog_server_failed(s))
 		return;
-	if (s->now >= raft_timeout(&s->raft))
-		rlog_server_timeout(s);
+	if (s->now >= raft_deadline(s))
+		time_out(s);
 	if (!rlog_server_failed(s))
 		rlog_server_expire(s);
 	if (!rlog_server_failed(s))
@@ -72,7 +88,7 @@ static uint64_t earlier(uint64_t a, uint64_t b)
 
 uint64_t rlog_server_deadline(const struct rlog_server *s)
 {
-	uint64_t at = raft_timeout(&s->raft);
+	uint64_t at = raft_deadline(s);
 
 	if (rlog_server_failed(s))
 		return s->now;

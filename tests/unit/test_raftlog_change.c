@@ -187,6 +187,22 @@ static void standby_votes_no_more_when_the_other_is_back(void **state)
 	assert_int_equal(role_of(r, STANDBY), RLOG_STANDBY);
 }
 
+static void leader_with_a_spare_sleeps_between_heartbeats(void **state)
+{
+	struct rig *r = *state;
+	uint64_t index, term;
+
+	r->server->replace_after_ms = REPLACE_MS;
+	assert_int_equal(rlog_server_add(r->server, STANDBY, "node4:1", &index, &term), 0);
+	r->lives[THIRD] = false;
+	answers_as_standby(r, REPLACE_MS + 4000);
+	assert_int_equal(role_of(r, THIRD), RLOG_SPARE);
+	rlog_server_tick(r->server);
+	turns(r);
+	assert_in_range(rlog_server_deadline(r->server), r->now + 1,
+			r->now + r->server->heartbeat_ms);
+}
+
 /* Node 4 answers, and wants to vote. */
 static void answers_as_fourth(struct rig *r, unsigned ms)
 {
@@ -364,6 +380,8 @@ int main(void)
 			tear_down),
 		cmocka_unit_test_setup_teardown(number_of_voters_is_followed_up_and_down, set_up,
 						tear_down),
+		cmocka_unit_test_setup_teardown(leader_with_a_spare_sleeps_between_heartbeats,
+						set_up, tear_down),
 		cmocka_unit_test_setup_teardown(voters_are_spread_over_the_zones, set_up,
 						tear_down),
 		cmocka_unit_test_setup_teardown(newcomer_replaces_who_is_gone_from_its_address,
