@@ -87,17 +87,15 @@ subdir('raftlog')
 subdir('walrepl')
 subdir('fusefs')
 
-# libraft is linked statically where that is possible, because Debian 12 has a recent one only in its backports.
-program = executable('dqlitefs', 'fusefs/main.c',
-  dependencies: [dependency('raft', static: true), fusefs],
-  link_args: '-Wl,-z,now',
 import('fs').read('fusefs/node/version.h') # a new version configures the build again
 commit = vcs_tag(input: 'fusefs/commit.h.in', output: 'commit_id.h',
   command: ['sh', meson.current_source_dir() / 'scripts/commit'],
   fallback: 'unknown')
 
+# libraft is linked statically where that is possible, because Debian 12 has a recent one only in its backports.
 program = executable('dqlitefs', 'fusefs/main.c', commit,
-  dependencies: fusefs,
+  dependencies: [dependency('raft', static: true), fusefs],
+  link_args: '-Wl,-z,now',
   install: true,
   install_dir: get_option('sbindir'))
 
