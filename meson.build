@@ -103,10 +103,12 @@ program = executable('dqlitefs', 'fusefs/main.c', commit,
 foreach helper : ['mount.dqlitefs', 'mount.fuse.dqlitefs']
   install_symlink(helper, pointing_to: 'dqlitefs', install_dir: get_option('sbindir'))
 endforeach
-configure_file(input: 'packaging/dqlitefs@.service', output: 'dqlitefs@.service',
-  configuration: {'sbindir': get_option('prefix') / get_option('sbindir')},
-  install: true,
-  install_dir: 'lib/systemd/system')
+foreach unit : ['dqlitefs@.service', 'dqlitefs-archive@.service']
+  configure_file(input: 'packaging' / unit, output: unit,
+    configuration: {'sbindir': get_option('prefix') / get_option('sbindir')},
+    install: true,
+    install_dir: 'lib/systemd/system')
+endforeach
 
 custom_target('dqlitefs.8',
   input: [command_table_inputs, 'packaging/dqlitefs.8.in'],

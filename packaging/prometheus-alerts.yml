@@ -117,3 +117,12 @@ groups:
         annotations:
           summary: The certificate of {{ $labels.instance }}, or its authority, expires in {{ $value | humanizeDuration }}
           description: "'dqlitefs tls issue' creates a new one, which the node loads by itself. After the expiry, new connections fail."
+
+      # The minimum, because an archiver that has moved to another node leaves a stopped one behind.
+      - alert: DqlitefsArchiveBehind
+        expr: min by (job, directory) (dqlitefs_archive_lag_seconds - dqlitefs_archive_interval_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The archive {{ $labels.directory }} of {{ $labels.job }} lacks the last {{ $value | humanizeDuration }} or more
+          description: The archiver has stopped, or cannot write or upload. 'dqlitefs status' on its node gives the reason.

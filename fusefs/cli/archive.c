@@ -17,6 +17,7 @@
 
 #define ENTRIES "entries"
 #define IDLE "%08" PRIx32 "-idle.json"
+#define GAP "%08" PRIx32 "-gap"
 #define IDLE_PART "idle.json" FSD_ARCHIVE_PART
 
 /* ---- times --------------------------------------------------------------------------------------- */
@@ -83,7 +84,7 @@ const char *fsd_archived_name(const struct fsd_archived *a, char name[FSD_ARCHIV
 	return name;
 }
 
-static bool parse_name(const char *text, struct fsd_archived *out)
+bool fsd_archived_parse(const char *text, struct fsd_archived *out)
 {
 	char kind[8], name[FSD_ARCHIVED_NAME_SIZE];
 	struct tm tm = {0};
@@ -106,8 +107,10 @@ static bool parse_name(const char *text, struct fsd_archived *out)
 	out->at_ms = (int64_t)timegm(&tm) * 1000 + ms;
 	fsd_archived_name(out, name);
 	length = (int)strlen(name);
+	if (strncmp(text, name, (size_t)length) != 0)
+		return false;
 	out->is_sent = !strcmp(text + length, FSD_ARCHIVE_SENT);
-	return !strncmp(text, name, (size_t)length) && (!text[length] || out->is_sent);
+	return !text[length] || out->is_sent;
 }
 
 static int by_last(const void *left, const void *right)
@@ -119,6 +122,12 @@ static int by_last(const void *left, const void *right)
 	if (a->is_base != b->is_base)
 		return a->is_base ? 1 : -1;
 	return a->at_ms < b->at_ms ? -1 : a->at_ms > b->at_ms;
+}
+
+void fsd_archive_sort(struct fsd_archived *files, size_t count)
+{
+	if (count)
+		qsort(files, count, sizeof(*files), by_last);
 }
 
 int fsd_archive_list(int dir_fd, struct fsd_archived **out, size_t *count)
@@ -133,7 +142,7 @@ int fsd_archive_list(int dir_fd, struct fsd_archived **out, size_t *count)
 	while (!rv && (entry = readdir(dir))) {
 		struct fsd_archived *more = NULL;
 
-		if (!parse_name(entry->d_name, &one))
+		if (!fsd_archived_parse(entry->d_name, &one))
 			continue;
 		if (!(n & (n + 1))) /* it has room for 0, 1, 3, 7, ... */
 			more = realloc(list, 2 * (n + 1) * sizeof(*list));
@@ -154,16 +163,55 @@ int fsd_archive_list(int dir_fd, struct fsd_archived **out, size_t *count)
 		free(list);
 		return rv;
 	}
-	if (n)
-		qsort(list, n, sizeof(*list), by_last);
+	fsd_archive_sort(list, n);
 	*out = list;
 	*count = n;
 	return 0;
 }
 
+/* What lies before the newest base that is old enough is not needed. */
+void fsd_archive_remove_old(int dir_fd, uint32_t cluster, int64_t since_ms)
+{
+	const struct fsd_archived *oldest = NULL;
+	char name[FSD_ARCHIVED_NAME_SIZE];
+	struct fsd_archived *all;
+	size_t count;
+
+	if (fsd_archive_list(dir_fd, &all, &count))
+		return;
+	for (size_t i = 0; i < count; i++)
+		if (all[i].is_base && all[i].cluster == cluster && all[i].at_ms <= since_ms)
+			oldest = &all[i];
+	for (size_t i = 0; i < count && oldest; i++)
+		if (all[i].cluster == cluster &&
+		    all[i].last < (all[i].is_base ? oldest->last : oldest->first + 1))
+			unlinkat(dir_fd, fsd_archived_name(&all[i], name), 0);
+	free(all);
+}
+
+int fsd_archive_set_gap(int dir_fd, uint32_t cluster, bool has_gap)
+{
+	char name[FSD_ARCHIVED_NAME_SIZE];
+	int fd;
+
+	snprintf(name, sizeof(name), GAP, cluster);
+	if (!has_gap)
+		return unlinkat(dir_fd, name, 0) && errno != ENOENT ? -errno : 0;
+	fd = openat(dir_fd, name, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+	return fd < 0 || close(fd) ? -errno : 0;
+}
+
+bool fsd_archive_has_gap(int dir_fd, uint32_t cluster)
+{
+	char name[FSD_ARCHIVED_NAME_SIZE];
+
+	snprintf(name, sizeof(name), GAP, cluster);
+	return !faccessat(dir_fd, name, F_OK, 0);
+}
+
 /* ---- files --------------------------------------------------------------------------------------- */
 
-/* There is one writer (cmd_archive.c), so what an earlier one left is written over. */
+/* There is one writer (archiver.c), so what an earlier one left is written over. */
 static const char *part_name(const struct fsd_archived *a)
 {
 	return a->is_base ? "base.tar.zst" FSD_ARCHIVE_PART : "log.tar.zst" FSD_ARCHIVE_PART;
@@ -316,6 +364,12 @@ int fsd_log_part_read(int dir_fd, const struct fsd_archived *a, struct fsd_log_p
 
 /* ---- the idle mark ------------------------------------------------------------------------------- */
 
+const char *fsd_idle_mark_name(uint32_t cluster, char name[FSD_ARCHIVED_NAME_SIZE])
+{
+	snprintf(name, FSD_ARCHIVED_NAME_SIZE, IDLE, cluster);
+	return name;
+}
+
 int fsd_idle_mark_write(int dir_fd, uint32_t cluster, const struct fsd_mark *mark)
 {
 	const int flags = O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW;
@@ -332,7 +386,7 @@ int fsd_idle_mark_write(int dir_fd, uint32_t cluster, const struct fsd_mark *mar
 	json_decref(json);
 	if (close(fd) && !rv)
 		rv = -errno;
-	snprintf(name, sizeof(name), IDLE, cluster);
+	fsd_idle_mark_name(cluster, name);
 	if (!rv && renameat(dir_fd, IDLE_PART, dir_fd, name))
 		rv = -errno;
 	if (rv)
@@ -347,7 +401,7 @@ bool fsd_idle_mark_read(int dir_fd, uint32_t cluster, struct fsd_mark *mark)
 	bool found;
 	int fd;
 
-	snprintf(name, sizeof(name), IDLE, cluster);
+	fsd_idle_mark_name(cluster, name);
 	fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
 	if (fd < 0)
 		return false;

@@ -12,6 +12,8 @@
  *   CLUSTER-idle.json   {"mark": [INDEX, FROM, TO]}: the newest mark, when the files above hold everything up to it
  *
  * It is replaced while nothing is committed, and so tells how long the last state has lasted. An archive is whole without it.
+ *
+ *   CLUSTER-gap   empty; entries were missed, and no base has been written since. Only the archiver reads it.
  */
 #ifndef FUSEFS_ARCHIVE_H
 #define FUSEFS_ARCHIVE_H
@@ -38,9 +40,19 @@ uint32_t fsd_archive_cluster(uint64_t cluster_id);
 uint32_t fsd_archive_hash(const struct rlog_kept *entry);
 /* Without .sent. Returns `name`. */
 const char *fsd_archived_name(const struct fsd_archived *a, char name[FSD_ARCHIVED_NAME_SIZE]);
+/* The reverse, also with .sent. False if `text` is no such name. */
+bool fsd_archived_parse(const char *text, struct fsd_archived *out);
 
 /* Those in a directory, in the order of their last entries; malloc'd. 0 or -errno. */
 int fsd_archive_list(int dir_fd, struct fsd_archived **out, size_t *count);
+/* Puts files into that order. */
+void fsd_archive_sort(struct fsd_archived *files, size_t count);
+/* Removes the cluster's files that no moment from `since_ms` on needs. Errors are ignored. */
+void fsd_archive_remove_old(int dir_fd, uint32_t cluster, int64_t since_ms);
+
+/* Creates or removes the cluster's gap mark. It is durable with the next file of the archive. 0 or -errno. */
+int fsd_archive_set_gap(int dir_fd, uint32_t cluster, bool has_gap);
+bool fsd_archive_has_gap(int dir_fd, uint32_t cluster);
 
 /* Write a file, of which nothing counts yet but whether it is a base. A descriptor, or -errno. */
 int fsd_archive_begin(int dir_fd, const struct fsd_archived *a);
@@ -66,6 +78,8 @@ int fsd_log_part_write(int dir_fd, const struct fsd_archived *a, const struct fs
 int fsd_log_part_read(int dir_fd, const struct fsd_archived *a, struct fsd_log_part *part);
 void fsd_log_part_clear(struct fsd_log_part *part);
 
+/* Returns `name`. */
+const char *fsd_idle_mark_name(uint32_t cluster, char name[FSD_ARCHIVED_NAME_SIZE]);
 /* Replace the idle mark of `cluster`. It is not synced: an older one is true as well. 0 or -errno. */
 int fsd_idle_mark_write(int dir_fd, uint32_t cluster, const struct fsd_mark *mark);
 /* False: there is none, or it cannot be read. */

@@ -291,7 +291,7 @@ int fsd_carry_all(struct fsd_carry *c, const char *verb)
 	}
 	c->device = st.st_dev;
 	c->to_device = to.st_dev;
-	c->progress.shows = isatty(STDERR_FILENO);
+	fsd_progress_init(&c->progress, false);
 	if (c->progress.shows)
 		c->progress.total = add_up(c->from_fd);
 	rv = carry_entries(c, "");

@@ -1,684 +1,176 @@
-/* dqlitefs archive MOUNTPOINT DIR: the files and the log, so that any moment can be restored (replay.c).
- *
- * It runs beside a mount and asks its daemon, ten times a second, for what the log has got since. Now and then that becomes
- * a file in DIR, and once in a while so do all files of the mount: a base (archive.h). Any node will do, and another one may
- * go on: the entries are the same everywhere.
- *
- * Why what is restored is right. What the daemon hands out is committed, and on its disk, so no failover takes it back.
- * Each file begins with the entry behind the last one's, and gets its name when it is on the disk: so a start goes on behind
- * the newest name, and what had not become a file is read again. When the log has let go of the next entry (the archive was
- * away for too long, or its disk too slow) that is told, and a new base is taken: between the two there is a gap in the
- * names, over which nothing is ever restored. A base gets its name when the entries that complete it have theirs. The
- * proof is made at the end: who restores applies the log as a node does after a restart, and each database then has to have
- * the checksum that its last entry names.
- */
+/* dqlitefs archive MOUNTPOINT DIR: reads the options, locks the directory, and runs the archiver (archiver.c). */
 #include <errno.h>
-#include <fcntl.h>
-#include <inttypes.h>
-#include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
-#include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
-#include "cli/archive.h"
+#include "cli/archive_report.h"
+#include "cli/archiver.h"
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
-#include "cli/courier.h"
+#include "cli/config.h"
 #include "cli/destination.h"
-#include "cli/majority.h"
 #include "cli/option_value.h"
-#include "cli/tar.h"
-#include "feed.h"
-#include "node/identity.h"
 #include "node/log.h"
 #include "node/paths.h"
+#include "node/quantity.h"
 
-#define PART_BYTES (8u << 20) /* of entries: then it becomes a file */
-#define LOOK_MS 1000
-#define COURIER_MS 200
-#define RETRY_MS 1000
-#define DISK_RETRY_MS 10000
-#define BASE_RETRY_MS 30000 /* the log is kept for ten seconds after each attempt */
-#define UNSURE_MS 30000
-#define MEMBER_MS 5000
-#define TOUCH_MS 1000 /* for a node to get what it has missed, once it knows a leader again */
-#define IDLE_MS 10000 /* between two idle marks, at most */
 #define LOCK_LOOKS 20 /* `restore` takes the lock for a moment, to see whether it is held */
-#define LAST_MS 30000 /* for the command, at the end */
 
-enum trouble { TROUBLE_DAEMON, TROUBLE_DISK, TROUBLE_BASE, TROUBLE_MEMBER, TROUBLES };
-
-struct archive {
-	const char *data; /* of the node */
-	char dir[PATH_MAX];
-	int dir_fd;
-	uint64_t interval_ms, base_every_ms, keep_ms; /* the last 0: for ever */
-	struct fsd_courier courier;
-
-	uint64_t cluster_id;
-	uint32_t cluster;
-	struct wrep_feed *feed; /* NULL: the daemon is away */
-	/* What does not work, and has been told: -errno of each. */
-	int told[TROUBLES];
-	bool is_behind; /* there is more to be taken */
-
-	/* What is to become a file: entries from `first` on, up to the one before `next`. */
-	struct fsd_log_part part;
-	uint64_t first, next; /* 0: a base says where it begins */
-	uint64_t begun_ms;
-	int64_t at_ms;
-	/* The last entry that was taken; 0: none. Whenever the daemon was away it is to be seen again, before others count:
-	 * the log may be another one by now. */
-	uint64_t last;
-	uint32_t last_hash;
-	bool is_sure;
-	uint64_t unsure_ms; /* since when */
-	bool is_parted;	    /* it is another one */
-	uint64_t trusted_ms; /* from then on the node's silence means that nothing is committed */
-	uint64_t idle_ms;    /* when the next idle mark is due */
-
-	struct fsd_archived base; /* the newest; at_ms 0: there is none */
-	uint64_t member_until_ms; /* not to be looked at again before */
-	uint64_t base_not_before_ms;
-	unsigned base_failures; /* since the last that was taken */
-	sigset_t signals;
-	bool is_to_end;
+/* From the command line, or from a file. NULL or 0: not given. */
+struct given {
+	struct fsd_archiver_options options;
+	const char *config;
+	bool forgets;
 };
 
-static void take_signal(struct archive *a, unsigned ms)
+static bool take_duration(const char *option, const char *text, uint64_t unit_ms, uint64_t *out)
 {
-	const struct timespec patience = {.tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000L};
-	const int signal = sigtimedwait(&a->signals, NULL, &patience);
+	const struct fsd_duration_range range = {unit_ms, 1, 1000000 * unit_ms, false};
 
-	a->is_to_end |= signal == SIGTERM || signal == SIGINT;
+	return fsd_option_duration(option, text, &range, out);
 }
 
-/* A line when something begins to fail, and one when it works again. */
-static int tell_why(struct archive *a, enum trouble trouble, int rv, const char *why)
+static bool take_text(const char *option, const char *text, const char **out)
 {
-	static const char *const what[] = {[TROUBLE_DAEMON] = "the daemon does not answer",
-					   [TROUBLE_DISK] = "cannot write to the archive",
-					   [TROUBLE_BASE] = "cannot archive all files now",
-					   [TROUBLE_MEMBER] = "nothing can be archived"};
-
-	if (rv && !a->told[trouble])
-		fsd_log('W', "%s; trying again error=\"%s\"", what[trouble], why);
-	else if (!rv && a->told[trouble])
-		fsd_log('I', "the archive goes on");
-	a->told[trouble] = rv;
-	return rv;
+	*out = text;
+	if (text[strspn(text, " \t")])
+		return true;
+	fsd_complain("--%s is empty: see 'dqlitefs help archive'", option);
+	return false;
 }
 
-static int tell(struct archive *a, enum trouble trouble, int rv)
+static bool take(struct given *g, int option, const char *value)
 {
-	return tell_why(a, trouble, rv, strerror(-rv));
-}
-
-/* ---- the log ------------------------------------------------------------------------------------- */
-
-static int add_mark(struct fsd_log_part *part, const struct fsd_mark *mark)
-{
-	struct fsd_mark *last = part->mark_count ? &part->marks[part->mark_count - 1] : NULL;
-	struct fsd_mark *more;
-
-	if (last && last->index >= mark->index) {
-		if (mark->to_ms)
-			last->to_ms = mark->to_ms;
-		return 0;
-	}
-	if (part->mark_count == part->mark_room) {
-		part->mark_room = 2 * part->mark_room + 64;
-		more = realloc(part->marks, part->mark_room * sizeof(*more));
-		if (!more)
-			return -ENOMEM;
-		part->marks = more;
-	}
-	part->marks[part->mark_count++] = *mark;
-	return 0;
-}
-
-/* A node that is cut off hears of no commit, though there may be some. Its marks say nothing of TO: that is 0. */
-static struct fsd_mark mark_of(struct archive *a, const struct wrep_feed_log *log)
-{
-	if (!fsd_is_in_touch(a->data))
-		a->trusted_ms = rlog_clock_ms() + TOUCH_MS;
-	return (struct fsd_mark){log->committed, log->after_ms,
-				 rlog_clock_ms() >= a->trusted_ms ? log->before_ms : 0};
-}
-
-/* With a command the directory is only a spool, from which nothing is restored. A mark that cannot be written makes the
- * archive end sooner, and no more. */
-static void write_idle_mark(struct archive *a)
-{
-	struct fsd_mark mark;
-
-	if (a->courier.command || a->part.bytes || !a->part.mark_count || !a->base.at_ms ||
-	    !a->is_sure || a->is_behind || (rlog_clock_ms() < a->idle_ms && !a->is_to_end))
-		return;
-	mark = a->part.marks[a->part.mark_count - 1];
-	mark.index = a->last > a->base.last ? a->last : a->base.last;
-	fsd_idle_mark_write(a->dir_fd, a->cluster, &mark);
-	a->idle_ms = rlog_clock_ms() + (a->interval_ms < IDLE_MS ? a->interval_ms : IDLE_MS);
-}
-
-static int add_entries(struct fsd_log_part *part, const uint8_t *entries, size_t bytes)
-{
-	uint8_t *more;
-
-	if (part->room - part->bytes < bytes) {
-		part->room = part->bytes + bytes + PART_BYTES;
-		more = realloc(part->entries, part->room);
-		if (!more)
-			return -ENOMEM;
-		part->entries = more;
-	}
-	if (bytes)
-		memcpy(part->entries + part->bytes, entries, bytes);
-	part->bytes += bytes;
-	return 0;
-}
-
-/* The last mark that is written is the next file's first: what is true until something comes. */
-static int finish_part(struct archive *a)
-{
-	const struct fsd_archived file = {.cluster = a->cluster,
-					  .first = a->first,
-					  .last = a->last,
-					  .last_hash = a->last_hash,
-					  .at_ms = a->at_ms};
-	struct fsd_log_part part = a->part;
-	size_t keep;
-	int rv;
-
-	if (!part.bytes)
-		return 0;
-	while (part.mark_count && part.marks[part.mark_count - 1].index >= a->next)
-		part.mark_count--;
-	rv = tell(a, TROUBLE_DISK, fsd_log_part_write(a->dir_fd, &file, &part));
-	if (rv)
-		return rv;
-	keep = part.mark_count ? part.mark_count - 1 : 0;
-	a->part.mark_count -= keep;
-	memmove(a->part.marks, a->part.marks + keep, a->part.mark_count * sizeof(*a->part.marks));
-	a->part.bytes = 0;
-	a->first = a->last + 1;
-	return 0;
-}
-
-static bool part_is_due(const struct archive *a)
-{
-	return a->part.bytes >= PART_BYTES ||
-	       (a->part.bytes && rlog_clock_ms() - a->begun_ms >= a->interval_ms);
-}
-
-/* What the log has let go of is lost to the archive: what comes begins with a base. */
-static int miss(struct archive *a)
-{
-	int rv = finish_part(a);
-
-	if (rv)
-		return rv;
-	fsd_log('W',
-		"the log has let go of what is not archived yet: nothing between now and the next "
-		"base can be restored; a larger --log-size of the mount gives more time entry=%" PRIu64,
-		a->next);
-	a->part.mark_count = 0;
-	a->first = a->next = a->last = 0;
-	a->base_not_before_ms = 0;
-	return 0;
-}
-
-static void hang_up(struct archive *a)
-{
-	wrep_feed_free(a->feed);
-	a->feed = NULL;
-	a->trusted_ms = rlog_clock_ms() + TOUCH_MS;
-}
-
-/* Is the entry that was taken last still what it was? Not where all nodes were brought back to an earlier state: they go on
- * from there with other entries. 1: it is, and `log` goes on behind it; 0: it is not, or the node does not have it (yet);
- * -errno. */
-static int compare_last(struct archive *a, struct wrep_feed_log *log)
-{
-	struct rlog_kept entry;
-	size_t at = 0;
-	int rv = wrep_feed_entry(log->entries, log->bytes, &at, &entry);
-
-	if (rv < 0)
-		return rv;
-	if (!rv && a->unsure_ms && rlog_clock_ms() - a->unsure_ms > UNSURE_MS) {
-		a->unsure_ms = 0;
-		fsd_log('W',
-			"the node has not got what is archived already, and nothing is archived until "
-			"it has: was the cluster brought back to an earlier state? Then archive to "
-			"another directory entry=%" PRIu64,
-			a->last);
-	}
-	if (!rv)
-		return 0;
-	a->is_sure = entry.index == a->last && fsd_archive_hash(&entry) == a->last_hash;
-	log->entries += at;
-	log->bytes -= at;
-	if (a->is_sure)
-		return 1;
-	fsd_log('E',
-		"the cluster was brought back to an earlier state than is archived: archive to another "
-		"directory entry=%" PRIu64,
-		a->last);
-	a->is_parted = a->is_to_end = true;
-	return 0;
-}
-
-static int take(struct archive *a, const struct wrep_feed_log *log)
-{
-	const struct fsd_mark mark = mark_of(a, log);
-	struct rlog_kept entry;
-	size_t at = 0;
-	int rv;
-
-	if (!a->part.bytes)
-		a->begun_ms = rlog_clock_ms();
-	rv = add_entries(&a->part, log->entries, log->bytes);
-	if (!rv)
-		rv = add_mark(&a->part, &mark);
-	if (rv)
-		return rv;
-	while ((rv = wrep_feed_entry(log->entries, log->bytes, &at, &entry)) > 0)
-		if (at == log->bytes) {
-			a->last = entry.index;
-			a->last_hash = fsd_archive_hash(&entry);
-		}
-	a->next = log->next;
-	a->at_ms = log->after_ms;
-	a->is_behind = log->next <= log->committed;
-	return rv;
-}
-
-/* Take what has come; wait for something for up to so long. 0 or -errno: the feed is gone, or the disk is full. */
-static int look(struct archive *a, unsigned wait_ms)
-{
-	struct wrep_feed_log log;
-	int rv;
-
-	if (part_is_due(a)) {
-		rv = finish_part(a);
-		if (rv)
-			return rv;
-	}
-	a->is_sure |= !a->last;
-	rv = wrep_feed_log(a->feed, a->is_sure ? a->next : a->last, wait_ms, &log);
-	if (rv == -ENOENT)
-		return miss(a);
-	if (!rv)
-		rv = a->is_sure ? 1 : compare_last(a, &log);
-	if (rv > 0)
-		rv = take(a, &log);
-	if (rv) {
-		hang_up(a);
-		return tell(a, TROUBLE_DAEMON, rv);
-	}
-	return 0;
-}
-
-/* ---- a base -------------------------------------------------------------------------------------- */
-
-static bool base_is_due(const struct archive *a)
-{
-	if (!a->next || !a->base.at_ms)
-		return rlog_clock_ms() >= a->base_not_before_ms;
-	return a->next > a->base.last + 1 && rlog_clock_ms() >= a->base_not_before_ms &&
-	       fsd_time_now_ms() - a->base.at_ms >= (int64_t)a->base_every_ms;
-}
-
-/* Was nothing ever written to the mount? Then there is nothing to begin with yet. */
-static bool is_empty(const struct archive *a)
-{
-	struct wrep_feed_log log;
-
-	return !a->base.at_ms && !wrep_feed_log(a->feed, 1, 0, &log) && !log.bytes &&
-	       log.next > log.committed;
-}
-
-/* While files are read the log goes on. */
-static int go_on(struct archive *a, uint64_t *looked_ms)
-{
-	int rv = a->feed ? 0 : -EIO;
-
-	if (!rv && rlog_clock_ms() - *looked_ms >= COURIER_MS) {
-		rv = look(a, 0);
-		fsd_courier_turn(&a->courier);
-		take_signal(a, 0);
-		*looked_ms = rlog_clock_ms();
-	}
-	return rv ? rv : !a->next || a->is_to_end ? -ECANCELED : 0;
-}
-
-static int write_files(struct archive *a, struct wrep_feed *feed, struct fsd_tar *tar)
-{
-	uint64_t looked_ms = rlog_clock_ms();
-	struct wrep_feed_item item;
-	const void *bytes;
-	size_t len;
-	int rv;
-
-	while ((rv = wrep_feed_next(feed, &item)) > 0) {
-		rv = fsd_tar_add(tar, item.path, &item.st, (uint64_t)item.st.st_size, NULL);
-		for (len = 1; !rv && len;) {
-			rv = wrep_feed_read(feed, &bytes, &len);
-			if (!rv && len)
-				rv = fsd_tar_put(tar, bytes, len);
-			if (!rv)
-				rv = go_on(a, &looked_ms);
-		}
-		if (rv)
-			break;
-	}
-	return rv;
-}
-
-/* The entries that complete it are in files, and there is a time at which all of them were committed. */
-static int complete(struct archive *a, struct fsd_archived *file, uint64_t until)
-{
-	int rv = 0;
-
-	for (bool waits = false; !rv && a->next && (a->next <= until || !waits); waits = true)
-		rv = look(a, waits ? COURIER_MS : 0);
-	if (!rv)
-		rv = !a->next ? -ECANCELED : finish_part(a);
-	file->last = until;
-	file->at_ms = a->at_ms;
-	return rv;
-}
-
-static int write_base(struct archive *a, struct wrep_feed *feed)
-{
-	struct fsd_archived file = {.cluster = a->cluster, .is_base = true};
-	struct wrep_feed_base base;
-	struct fsd_tar *tar;
-	int fd, rv = wrep_feed_begin(feed, a->cluster_id, &base);
-
-	if (rv)
-		return rv;
-	if (!a->next)
-		a->first = a->next = base.index + 1;
-	file.first = base.index;
-	fd = fsd_archive_begin(a->dir_fd, &file);
-	if (fd < 0)
-		return fd;
-	tar = fsd_tar_write(fd, "");
-	rv = tar ? write_files(a, feed, tar) : -EIO;
-	if (!rv)
-		rv = fsd_tar_finish(tar, json_pack("{s:I, s:I}", "index", (json_int_t)base.index,
-						   "term", (json_int_t)base.term));
-	fsd_tar_free(tar);
-	if (!rv)
-		rv = complete(a, &file, base.until);
-	rv = fsd_archive_end(a->dir_fd, &file, fd, rv);
-	if (!rv)
-		a->base = file;
-	return rv;
-}
-
-/* Remove what is in front of the newest base that is so old that it may be needed. */
-static void remove_old(const struct archive *a)
-{
-	const int64_t since_ms = fsd_time_now_ms() - (int64_t)a->keep_ms;
-	const struct fsd_archived *oldest = NULL;
-	char name[FSD_ARCHIVED_NAME_SIZE];
-	struct fsd_archived *all;
-	size_t count;
-
-	if (!a->keep_ms || a->courier.command || fsd_archive_list(a->dir_fd, &all, &count))
-		return;
-	for (size_t i = 0; i < count; i++)
-		if (all[i].is_base && all[i].cluster == a->cluster && all[i].at_ms <= since_ms)
-			oldest = &all[i];
-	for (size_t i = 0; i < count && oldest; i++)
-		if (all[i].cluster == a->cluster &&
-		    all[i].last < (all[i].is_base ? oldest->last : oldest->first + 1))
-			unlinkat(a->dir_fd, fsd_archived_name(&all[i], name), 0);
-	free(all);
-}
-
-static int take_base(struct archive *a)
-{
-	const int fd = fsd_client_feed(a->data);
-	struct wrep_feed *feed = fd < 0 ? NULL : wrep_feed_new(fd);
-	char name[FSD_ARCHIVED_NAME_SIZE];
-	int rv = fd < 0 ? fd : feed ? write_base(a, feed) : -ENOMEM;
-
-	if (!a->is_to_end)
-		tell_why(a, TROUBLE_BASE, rv,
-			 feed && *wrep_feed_refusal(feed) ? wrep_feed_refusal(feed)
-							  : strerror(-rv));
-	wrep_feed_free(feed);
-	a->base_failures = rv ? a->base_failures + 1 : 0;
-	a->base_not_before_ms =
-		rv ? rlog_clock_ms() + (a->base_failures > 1 ? BASE_RETRY_MS : RETRY_MS) : 0;
-	if (!rv) {
-		fsd_log('I', "all files are archived file=%s", fsd_archived_name(&a->base, name));
-		remove_old(a);
-	}
-	return rv;
-}
-
-/* ---- going on ------------------------------------------------------------------------------------ */
-
-/* Behind what is there of this cluster. */
-static int find_position(struct archive *a)
-{
-	struct fsd_archived *all;
-	struct fsd_mark idle;
-	size_t count;
-	int rv = fsd_archive_list(a->dir_fd, &all, &count);
-
-	if (rv)
-		return rv;
-	a->base = (struct fsd_archived){0};
-	a->last = 0;
-	for (size_t i = 0; i < count; i++) {
-		if (all[i].cluster != a->cluster)
-			continue;
-		if (all[i].is_base)
-			a->base = all[i];
-		else
-			a->last = all[i].last;
-		if (!all[i].is_base)
-			a->last_hash = all[i].last_hash;
-	}
-	if (!a->last) /* nothing tells whether the log is that of the base */
-		a->base = (struct fsd_archived){0};
-	a->first = a->next = a->last ? a->last + 1 : 0;
-	free(all);
-	/* The next file keeps what was known of the time behind the last one. */
-	if (a->last && fsd_idle_mark_read(a->dir_fd, a->cluster, &idle) && idle.index == a->last)
-		return add_mark(&a->part, &idle);
-	return 0;
-}
-
-/* The node may be another one by now, and of another cluster. */
-static int find_cluster(struct archive *a)
-{
-	char path[PATH_MAX + 16], errmsg[FSD_ERRMSG_SIZE];
-	struct fsd_identity identity;
-	int fd, rv;
-
-	snprintf(path, sizeof(path), "%s/%s", a->data, FSD_STATE_DIR);
-	fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	rv = fd < 0 ? -errno : fsd_identity_read(fd, &identity, errmsg);
-	if (fd >= 0)
-		close(fd);
-	if (rv || identity.cluster == a->cluster_id)
-		return rv;
-	rv = finish_part(a);
-	if (rv)
-		return rv;
-	fsd_log_part_clear(&a->part);
-	a->cluster_id = identity.cluster;
-	a->cluster = fsd_archive_cluster(identity.cluster);
-	return find_position(a);
-}
-
-static int connect_feed(struct archive *a)
-{
-	int fd = fsd_client_feed(a->data);
-	int rv = fd < 0 ? fd : find_cluster(a);
-
-	if (!rv) {
-		a->feed = wrep_feed_new(fd);
-		rv = a->feed ? 0 : -ENOMEM;
-		a->is_sure = false;
-		a->unsure_ms = rlog_clock_ms();
-	} else if (fd >= 0) {
-		close(fd);
-	}
-	return rv;
-}
-
-static unsigned patience(const struct archive *a)
-{
-	if (a->is_behind)
-		return 0;
-	if (a->courier.child)
-		return COURIER_MS;
-	return a->interval_ms < LOOK_MS ? (unsigned)a->interval_ms : LOOK_MS;
-}
-
-/* What is committed without this node is missing from the archive, until it is mounted again as a member. */
-static int look_for_membership(struct archive *a)
-{
-	const uint64_t now = rlog_clock_ms();
-	const char *why;
-
-	if (now < a->member_until_ms)
-		return a->told[TROUBLE_MEMBER];
-	a->member_until_ms = now + MEMBER_MS;
-	why = fsd_client_why_outdated(a->data);
-	return tell_why(a, TROUBLE_MEMBER, why ? -ESTALE : 0, why);
-}
-
-static void follow(struct archive *a)
-{
-	while (!a->is_to_end) {
-		int rv = a->feed ? 0 : tell(a, TROUBLE_DAEMON, connect_feed(a));
-
-		if (!rv)
-			rv = look_for_membership(a);
-		if (!a->feed && part_is_due(a))
-			finish_part(a);
-		if (!rv && (a->is_sure || !a->next) && base_is_due(a) && !is_empty(a))
-			rv = take_base(a);
-		if (a->feed && a->next)
-			rv = look(a, patience(a));
-		write_idle_mark(a);
-		fsd_courier_turn(&a->courier);
-		take_signal(a, a->told[TROUBLE_DISK] ? DISK_RETRY_MS
-			       : rv || !a->next	     ? RETRY_MS
-						     : 0);
+	switch (option) {
+	case FSD_OPT_INTERVAL:
+		return take_duration("interval", value, FSD_SECOND_MS, &g->options.interval_ms);
+	case FSD_OPT_BASE_EVERY:
+		return take_duration("base-every", value, FSD_HOUR_MS, &g->options.base_every_ms);
+	case FSD_OPT_KEEP:
+		return take_duration("keep", value, FSD_DAY_MS, &g->options.keep_ms);
+	case FSD_OPT_COMMAND: /* an empty command would succeed, and the file be discarded */
+		return take_text("command", value, &g->options.command);
+	case FSD_OPT_DIRECTORY:
+		return take_text("directory", value, &g->options.dir);
+	case FSD_OPT_CONFIG:
+		return take_text("config", value, &g->config);
+	case FSD_OPT_FORGET:
+		g->forgets = true;
+		return true;
+	default:
+		return false;
 	}
 }
 
-/* What is committed by now is archived when it ends. */
-static int end(struct archive *a)
+// NOLINTNEXTLINE(readability-non-const-parameter): the signature is that of struct fsd_config
+static bool take_of_file(void *arg, int option, char *value)
 {
-	const uint64_t until_ms = rlog_clock_ms() + LAST_MS;
-	int rv = 0;
-
-	if (a->feed && a->next && a->is_sure)
-		rv = look(a, 0);
-	if (!rv)
-		rv = finish_part(a);
-	write_idle_mark(a);
-	do {
-		fsd_courier_turn(&a->courier);
-		if (!fsd_courier_rests(&a->courier))
-			usleep(10000);
-	} while (!fsd_courier_rests(&a->courier) && rlog_clock_ms() < until_ms);
-	return rv;
+	if (option != FSD_OPT_CONFIG && option != FSD_OPT_FORGET)
+		return take(arg, option, value);
+	fsd_complain("that option belongs on the command line");
+	return false;
 }
 
-/* ---- the call ------------------------------------------------------------------------------------ */
-
-static int open_archive(struct archive *a, const char *dir, const struct fsd_mountinfo *mount)
+/* The unit names the file after its instance, in which systemd has escaped the mount point (optional_config.h). */
+static bool read_config(const char *path, struct given *out)
 {
-	int rv = fsd_path_resolve(dir, a->dir);
+	const struct fsd_config config = {fsd_command_find("archive"), take_of_file, out};
+	char plain[PATH_MAX];
 
-	if (rv) {
-		fsd_complain("cannot open the directory %s: %s", dir, strerror(-rv));
-		return rv;
+	if (access(path, F_OK) && snprintf(plain, sizeof(plain), "%s", path) < (int)sizeof(plain) &&
+	    !fsd_unescape(plain))
+		path = plain;
+	return fsd_config_read(&config, path);
+}
+
+static uint64_t first_of(uint64_t given, uint64_t in_file, uint64_t otherwise)
+{
+	return given ? given : in_file ? in_file : otherwise;
+}
+
+static bool parse(int argc, char **argv, struct given *g, const char **mountpoint)
+{
+	struct fsd_archiver_options *o = &g->options;
+	struct given file = {0};
+	const char *arguments[2];
+	int c;
+
+	while ((c = fsd_next_option(argc, argv)) != -1)
+		if (!take(g, c, optarg))
+			return false;
+	if (g->config && !read_config(g->config, &file))
+		return false;
+	if (optind + 1 == argc && (o->dir || file.options.dir)) {
+		arguments[0] = argv[optind];
+		arguments[1] = o->dir ? o->dir : file.options.dir;
+	} else if (optind + 1 == argc && g->config) {
+		fsd_complain("%s names no directory for the archive: add 'directory = DIR'",
+			     g->config);
+		return false;
+	} else if (!fsd_two_arguments(argc, argv, "MOUNTPOINT and a DIR", arguments)) {
+		return false;
+	} else if (o->dir) {
+		fsd_complain("give either DIR or --directory");
+		return false;
 	}
-	a->dir_fd = fsd_destination_open(dir, 0700, mount);
-	if (a->dir_fd < 0)
-		return a->dir_fd;
-	for (int i = 0; flock(a->dir_fd, LOCK_EX | LOCK_NB); i++) {
+	*mountpoint = arguments[0];
+	o->dir = arguments[1];
+	o->command = o->command ? o->command : file.options.command;
+	o->interval_ms = first_of(o->interval_ms, file.options.interval_ms, 10 * FSD_SECOND_MS);
+	o->base_every_ms = first_of(o->base_every_ms, file.options.base_every_ms, FSD_DAY_MS);
+	o->keep_ms = first_of(o->keep_ms, file.options.keep_ms, 0);
+	return true;
+}
+
+/* Returns the locked directory, or -errno after a line. */
+static int open_archive(const char *dir, const struct fsd_mountinfo *mount)
+{
+	const int fd = fsd_destination_open(dir, 0700, mount);
+
+	for (int i = 0; fd >= 0 && flock(fd, LOCK_EX | LOCK_NB); i++) {
 		if (i == LOCK_LOOKS) {
 			fsd_complain("another 'dqlitefs archive' writes to %s", dir);
+			close(fd);
 			return -EBUSY;
 		}
 		usleep(10000);
 	}
-	a->courier.dir = a->dir;
-	a->courier.dir_fd = a->dir_fd;
-	return 0;
-}
-
-static int run(struct archive *a)
-{
-	int rv = connect_feed(a);
-
-	if (rv == -ENOTSUP || rv == -EACCES || rv == -EPERM) {
-		fsd_complain(rv == -ENOTSUP ? "the daemon is older than this program: mount again"
-					    : "only root may talk to the daemon: run it with sudo");
-		return FSD_EXIT_FAILED;
-	}
-	sigemptyset(&a->signals);
-	sigaddset(&a->signals, SIGCHLD);
-	sigaddset(&a->signals, SIGTERM);
-	sigaddset(&a->signals, SIGINT);
-	sigprocmask(SIG_BLOCK, &a->signals, NULL);
-	follow(a);
-	return end(a) || a->is_parted ? FSD_EXIT_FAILED : 0;
-}
-
-static bool parse_duration(const char *option, uint64_t unit_ms, uint64_t *out)
-{
-	const struct fsd_duration_range range = {unit_ms, 1, 1000000 * unit_ms, false};
-
-	return fsd_option_duration(option, optarg, &range, out);
+	return fd;
 }
 
 int fsd_cmd_archive(int argc, char **argv)
 {
-	struct archive a = {.dir_fd = -1, .interval_ms = 10000, .base_every_ms = 24 * 3600000};
+	char path[PATH_MAX], dir[PATH_MAX];
 	struct fsd_mountinfo mount;
-	const char *arguments[2];
-	char path[PATH_MAX];
-	int c, code = FSD_EXIT_FAILED;
+	struct given g = {0};
+	const char *mountpoint;
+	int rv, code;
 
-	while ((c = fsd_next_option(argc, argv)) != -1) {
-		if (c == '?' ||
-		    (c == FSD_OPT_INTERVAL && !parse_duration("interval", 1000, &a.interval_ms)) ||
-		    (c == FSD_OPT_BASE_EVERY &&
-		     !parse_duration("base-every", 3600000, &a.base_every_ms)) ||
-		    (c == FSD_OPT_KEEP && !parse_duration("keep", 24 * 3600000, &a.keep_ms)))
-			return FSD_EXIT_USAGE;
-		if (c == FSD_OPT_COMMAND)
-			a.courier.command = optarg;
-	}
-	if (!fsd_two_arguments(argc, argv, "MOUNTPOINT and a DIR", arguments))
+	if (!parse(argc, argv, &g, &mountpoint))
 		return FSD_EXIT_USAGE;
-	if (fsd_client_find(arguments[0], path, &mount) || fsd_client_wants_member(&mount))
+	if (fsd_client_find(mountpoint, path, &mount))
 		return FSD_EXIT_FAILED;
-	a.data = mount.source;
-	if (!open_archive(&a, arguments[1], &mount))
-		code = run(&a);
-	hang_up(&a);
-	fsd_log_part_clear(&a.part);
-	if (a.dir_fd >= 0)
-		close(a.dir_fd);
+	rv = fsd_path_resolve(g.options.dir, dir);
+	if (g.forgets)
+		return fsd_archive_report_forget(mount.source, rv ? g.options.dir : dir)
+			       ? FSD_EXIT_FAILED
+			       : 0;
+	if (fsd_client_wants_member(&mount))
+		return FSD_EXIT_FAILED;
+	if (rv) {
+		fsd_complain("cannot open the directory %s: %s", g.options.dir, strerror(-rv));
+		return FSD_EXIT_FAILED;
+	}
+	g.options.dir_fd = open_archive(g.options.dir, &mount);
+	if (g.options.dir_fd < 0)
+		return FSD_EXIT_FAILED;
+	if (g.options.command && g.options.keep_ms)
+		fsd_log('W', "--keep has no effect with --command: uploaded files are never removed");
+	g.options.data = mount.source;
+	g.options.dir = dir;
+	code = fsd_archiver_run(&g.options);
+	close(g.options.dir_fd);
 	return code;
 }

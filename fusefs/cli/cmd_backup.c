@@ -53,6 +53,7 @@ struct backup {
 	json_t *directories; /* those that are written: a set of paths */
 	json_t *local; /* globs of files that are a node's alone */
 	uint64_t index, rate, begun_ms;
+	uint64_t file_bytes; /* of the regular files, at the start */
 	unsigned files;
 	struct fsd_progress progress;
 };
@@ -273,6 +274,7 @@ static int begin(struct backup *b)
 	json_t *status = fsd_client_call(b->data, json_pack("{s:s}", "command", "status"));
 	int rv = status ? take_list(b, json_object_get(status, "databases")) : -EIO;
 
+	b->file_bytes = fsd_number_of(json_object_get(json_object_get(status, "files"), "bytes"));
 	json_decref(status);
 	if (!rv)
 		rv = find_wanted(b);
@@ -530,11 +532,13 @@ static int write_all(struct backup *b)
 {
 	char when[32];
 	const time_t now = time(NULL);
+	uint64_t bytes = *b->wanted ? 0 : b->file_bytes;
 	int rv;
 
 	strftime(when, sizeof(when), "%Y-%m-%dT%H:%M:%SZ", gmtime(&now));
 	for (size_t i = 0; i < b->count; i++)
-		b->progress.total += wrep_view_size(b->databases[i].view);
+		bytes += wrep_view_size(b->databases[i].view);
+	fsd_progress_begin(&b->progress, "backing up", bytes, NULL);
 	rv = walk(b, true);
 	if (!rv)
 		rv = put_databases(b);
@@ -605,12 +609,14 @@ int fsd_cmd_backup(int argc, char **argv)
 	struct fsd_mountinfo mount;
 	const char *arguments[2];
 	char path[PATH_MAX];
+	bool wants_progress = false;
 	int c, first;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
 		if (c == '?')
 			return FSD_EXIT_USAGE;
-		if (!fsd_option_size("rate", optarg, &rates, &b.rate))
+		wants_progress |= c == FSD_OPT_PROGRESS;
+		if (c == FSD_OPT_RATE && !fsd_option_size("rate", optarg, &rates, &b.rate))
 			return FSD_EXIT_USAGE;
 	}
 	first = optind + 2 < argc ? optind + 2 : argc; /* of the databases' names */
@@ -621,7 +627,7 @@ int fsd_cmd_backup(int argc, char **argv)
 		return FSD_EXIT_FAILED;
 	b.mountpoint = path;
 	b.data = mount.source;
-	b.progress.shows = isatty(STDERR_FILENO);
+	fsd_progress_init(&b.progress, wants_progress);
 	fsd_xattr_hidden(mount.source);
 	return back_up(&b, arguments[1], &mount);
 }

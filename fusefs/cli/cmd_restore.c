@@ -32,6 +32,7 @@ struct restore {
 	int at_fd;
 	char name[NAME_MAX + 1];
 	unsigned databases, files, unsound;
+	struct fsd_progress *progress;
 };
 
 /* ---- before anything is changed ------------------------------------------------------------------- */
@@ -198,6 +199,7 @@ static int restore_all(struct restore *r, struct fsd_tar *tar)
 	struct fsd_tar_member m;
 	int rv = fsd_tar_rewind(tar, r->what.source_fd);
 
+	fsd_tar_show_progress(tar, r->what.source_fd, r->progress, "restoring");
 	while (!rv && (rv = fsd_tar_next(tar, &m, NULL)) > 0) {
 		rv = find_place(r, &m);
 		if (rv)
@@ -214,6 +216,7 @@ static int finish(const struct restore *r, int rv, const json_t *about)
 {
 	char taken[FSD_SHOWN_SIZE];
 
+	fsd_progress_clear(r->progress);
 	if (rv) {
 		fsd_complain(
 			"what was restored before stays: end what is in the way, and say the same "
@@ -234,6 +237,8 @@ static int restore(struct restore *r, int fd)
 	json_t *about = NULL;
 
 	r->what.source_fd = fd;
+	if (tar)
+		fsd_tar_show_progress(tar, fd, r->progress, "checking");
 	if (tar && !fsd_preflight(&r->what, tar, &about))
 		code = finish(r, restore_all(r, tar), about);
 	json_decref(about);
@@ -256,13 +261,14 @@ static const char *taken(const struct fsd_restored *restored, char out[2 * FSD_T
 }
 
 /* Into a directory. */
-static int restore_moment(const char *archive, const char *dir, const struct fsd_moment *moment)
+static int restore_moment(const struct fsd_restore_request *request, const char *dir)
 {
 	struct fsd_restored restored;
 	char when[2 * FSD_TIME_SIZE];
 
-	if (fsd_restore_moment(archive, dir, moment, &restored))
+	if (fsd_restore_moment(request, dir, &restored))
 		return FSD_EXIT_FAILED;
+	fsd_progress_clear(request->progress);
 	printf("restored %zu database%s and %zu other file%s, as of %s\n", restored.databases,
 	       restored.databases == 1 ? "" : "s", restored.files, restored.files == 1 ? "" : "s",
 	       taken(&restored, when));
@@ -270,8 +276,7 @@ static int restore_moment(const char *archive, const char *dir, const struct fsd
 }
 
 /* And from there into the mount, as a backup. */
-static int restore_moment_there(struct restore *r, const char *archive,
-				const struct fsd_moment *moment)
+static int restore_moment_there(struct restore *r, const struct fsd_restore_request *request)
 {
 	char when[2 * FSD_TIME_SIZE];
 	struct fsd_restored restored;
@@ -280,7 +285,7 @@ static int restore_moment_there(struct restore *r, const char *archive,
 
 	if (fsd_staging_begin_temporary(&staging))
 		return FSD_EXIT_FAILED;
-	if (!fsd_restore_moment_in(archive, &staging, moment, &restored))
+	if (!fsd_restore_moment_in(request, &staging, &restored))
 		fd = fsd_tree_pack(staging.path, fsd_temporary_directory(), taken(&restored, when));
 	fsd_staging_end(&staging, false);
 	return restore(r, fd);
@@ -302,49 +307,87 @@ static bool is_mount(const char *dir)
 	       !strcmp(mount.fstype, FSD_FSTYPE);
 }
 
-int fsd_cmd_restore(int argc, char **argv)
+struct arguments {
+	struct fsd_restore_request request; /* `from.dir` is also the FILE of a backup */
+	const char *target;
+	bool force, wants_progress;
+};
+
+static bool parse(int argc, char **argv, struct arguments *a)
 {
-	struct fsd_moment moment = {.kind = FSD_MOMENT_LAST};
-	struct fsd_mountinfo mount;
-	struct restore r = {0};
-	const char *arguments[2];
-	char path[PATH_MAX];
-	bool archived;
-	int c, code;
+	struct fsd_source_place *from = &a->request.from;
+	const char *two[2];
+	int c;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
-		if (c == '?' || (c == FSD_OPT_TO && !fsd_moment_parse(optarg, &moment)))
-			return FSD_EXIT_USAGE;
-		r.what.force |= c == FSD_OPT_FORCE;
+		if (c == '?' || (c == FSD_OPT_TO && !fsd_moment_parse(optarg, &a->request.moment)))
+			return false;
+		a->force |= c == FSD_OPT_FORCE;
+		a->wants_progress |= c == FSD_OPT_PROGRESS;
+		if (c == FSD_OPT_LIST)
+			from->list = optarg;
+		if (c == FSD_OPT_FETCH)
+			from->fetch = optarg;
 	}
-	if (!fsd_two_arguments(argc, argv, "FILE and a MOUNTPOINT", arguments))
+	if ((from->list || from->fetch) &&
+	    (!from->list || !from->fetch || !from->list[0] || !from->fetch[0])) {
+		fsd_complain(
+			"give both --list, a command that prints the archive's file names, and "
+			"--fetch, a command that copies the file named $1 to the path $2");
+		return false;
+	}
+	if (from->fetch && optind + 1 == argc) {
+		a->target = fsd_only_argument(argc, argv, "DIR or MOUNTPOINT");
+		return a->target;
+	}
+	if (!fsd_two_arguments(argc, argv, "FILE and a MOUNTPOINT", two))
+		return false;
+	from->dir = two[0];
+	a->target = two[1];
+	return true;
+}
+
+int fsd_cmd_restore(int argc, char **argv)
+{
+	struct fsd_progress progress;
+	struct arguments a = {.request = {.moment.kind = FSD_MOMENT_LAST, .progress = &progress}};
+	struct restore r = {.progress = &progress};
+	struct fsd_mountinfo mount;
+	char path[PATH_MAX];
+	const char *file;
+	bool archived;
+	int code;
+
+	if (!parse(argc, argv, &a))
 		return FSD_EXIT_USAGE;
-	if (strcmp(arguments[0], "-") != 0 && access(arguments[0], F_OK)) {
-		fsd_complain("cannot read %s: %s", arguments[0], strerror(errno));
+	fsd_progress_init(&progress, a.wants_progress);
+	file = a.request.from.dir;
+	if (file && strcmp(file, "-") != 0 && access(file, F_OK)) {
+		fsd_complain("cannot read %s: %s", file, strerror(errno));
 		return FSD_EXIT_FAILED;
 	}
-	archived = is_directory(arguments[0]);
-	if (archived && !is_mount(arguments[1]))
-		return restore_moment(arguments[0], arguments[1], &moment);
-	if (!archived && moment.kind != FSD_MOMENT_LAST) {
-		fsd_complain("--to is for a directory that 'dqlitefs archive' wrote, and %s is "
-			     "none",
-			     arguments[0]);
+	archived = !file || is_directory(file);
+	if (archived && !is_mount(a.target))
+		return restore_moment(&a.request, a.target);
+	if (!archived && (a.request.moment.kind != FSD_MOMENT_LAST || a.request.from.fetch)) {
+		fsd_complain("%s is for a directory that 'dqlitefs archive' wrote, and %s is none",
+			     a.request.from.fetch ? "--fetch" : "--to", file);
 		return FSD_EXIT_USAGE;
 	}
 	if (fsd_client_find_or(
-		    arguments[1],
+		    a.target,
 		    "a backup goes into a mount; elsewhere 'tar -xf FILE -C DIR' unpacks it", path,
 		    &mount) ||
 	    fsd_client_wants_lead(&mount, "restore"))
 		return FSD_EXIT_FAILED;
 	r.what.data = mount.source;
-	r.what.source = strcmp(arguments[0], "-") ? arguments[0] : "standard input";
+	r.what.force = a.force;
+	r.what.source = !file ? "the archive" : strcmp(file, "-") ? file : "standard input";
 	r.what.mount_fd = fsd_mount_root_open(&mount);
 	if (r.what.mount_fd < 0)
 		return FSD_EXIT_FAILED;
-	code = archived ? restore_moment_there(&r, arguments[0], &moment)
-			: restore(&r, open_source(arguments[0], r.what.source));
+	code = archived ? restore_moment_there(&r, &a.request)
+			: restore(&r, open_source(file, r.what.source));
 	close(r.what.mount_fd);
 	return code;
 }

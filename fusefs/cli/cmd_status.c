@@ -4,6 +4,7 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+#include "cli/archive_report.h"
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
@@ -212,6 +213,7 @@ static void print_node(json_t *status)
 	print_program(status);
 	print_format(json_object_get(status, "format"));
 	print_paths(json_object_get(status, "paths"));
+	fsd_archive_reports_print(json_object_get(status, "archives"));
 	if (json_is_true(json_object_get(status, "disk_full")))
 		printf("disk     FULL: this node falls behind or refuses commits; free some space\n");
 	if (json_is_true(json_object_get(status, "removed")))

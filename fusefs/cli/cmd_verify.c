@@ -15,6 +15,8 @@
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
+#include "cli/progress.h"
+#include "cli/vanished.h"
 
 #define EXIT_DAMAGED 6 /* as `status --check` */
 #define PAUSE_MS 200
@@ -23,27 +25,21 @@
 
 struct verify {
 	const char *data;
-	bool as_json, on_terminal;
+	bool as_json;
+	struct fsd_progress progress; /* bytes of all copies */
+	json_t *sizes;		      /* of the files, in the order of their names */
 	json_t *found; /* an object for each file on each node */
 	json_t *checksums; /* the first that was seen, by id, version and name */
 	uint64_t other_files;
 	bool damaged, unasked;
 };
 
-static void tell_progress(const struct verify *v, const char *name, uint64_t page, uint64_t pages)
-{
-	char shown[FSD_SHOWN_SIZE];
-
-	if (v->on_terminal && page)
-		fprintf(stderr, "\r\033[K%s: page %" PRIu64 " of %" PRIu64, fsd_shown(name, shown),
-			page, pages);
-}
-
 /* All pages of one database on one node: the last answer, or NULL. A node that repairs what was found cannot be asked for
  * a moment: `*patience` is for that. */
-static json_t *read_all(const struct verify *v, const char *node, const char *name, int *patience)
+static json_t *read_all(struct verify *v, const char *node, const char *name, uint64_t size,
+			int *patience)
 {
-	uint64_t page = 1, next;
+	uint64_t page = 1, next, pages;
 	int stuck = 0;
 
 	for (;;) {
@@ -65,7 +61,8 @@ static json_t *read_all(const struct verify *v, const char *node, const char *na
 		if (!next)
 			return answer;
 		page = next;
-		tell_progress(v, name, page, fsd_number_of(json_object_get(answer, "pages")));
+		pages = fsd_number_of(json_object_get(answer, "pages"));
+		fsd_progress_show(&v->progress, page <= pages ? size / pages * (page - 1) : 0);
 		json_decref(answer);
 	}
 }
@@ -112,10 +109,9 @@ static void print_line(struct verify *v, json_t *line, json_t *answer)
 		v->other_files++;
 		return;
 	}
-	if (v->on_terminal)
-		fprintf(stderr, "\r\033[K");
 	if (v->as_json)
 		return;
+	fsd_progress_clear(&v->progress);
 	printf("%-24s %-24s %10" PRIu64 " %10" PRIu64 "  %s", fsd_client_text(line, "name", name),
 	       fsd_client_text(line, "address", address),
 	       fsd_number_of(json_object_get(line, "version")),
@@ -127,14 +123,16 @@ static void print_line(struct verify *v, json_t *line, json_t *answer)
 }
 
 /* False: the daemon here does not answer any more. */
-static bool verify_one(struct verify *v, json_t *member, json_t *name, int *patience)
+static bool verify_one(struct verify *v, json_t *member, json_t *name, uint64_t size, int *patience)
 {
 	char *bytes = fsd_bytes_of(name);
-	json_t *answer =
-		read_all(v, json_string_value(json_object_get(member, "node")), bytes, patience);
+	json_t *answer = read_all(v, json_string_value(json_object_get(member, "node")), bytes,
+				  size, patience);
 	json_t *line;
 
 	free(bytes);
+	v->progress.passed += size;
+	fsd_progress_show(&v->progress, 0);
 	if (!answer)
 		return false;
 	if (!json_is_true(json_object_get(answer, "gone"))) {
@@ -153,18 +151,28 @@ static bool verify_one(struct verify *v, json_t *member, json_t *name, int *pati
 	return true;
 }
 
-/* The names of all regular files in the mount, or NULL after a line on stderr. */
-static json_t *names_in(const char *mountpoint)
+/* The names of all regular files in the mount, or NULL after a line on stderr. A part that cannot be listed must not pass as
+ * sound. */
+static json_t *names_in(struct verify *v, const char *mountpoint)
 {
 	char *const roots[] = {(char *)mountpoint, NULL};
 	FTS *fts = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR | FTS_XDEV, NULL);
 	json_t *names = json_array();
 	FTSENT *f;
 
-	while (fts && (errno = 0, f = fts_read(fts)))
-		if (f->fts_info == FTS_F)
+	while (fts && (errno = 0, f = fts_read(fts))) {
+		const int info = f->fts_info;
+
+		if ((info == FTS_DNR || info == FTS_ERR || info == FTS_NS) &&
+		    (!f->fts_level || !fsd_has_vanished(f->fts_errno))) {
+			fsd_complain("cannot list %s: %s", f->fts_path, strerror(f->fts_errno));
+			v->unasked = true;
+		} else if (info == FTS_F) {
 			json_array_append_new(names,
 					      fsd_bytes_json(f->fts_path + strlen(mountpoint) + 1));
+			json_array_append_new(v->sizes, json_integer(f->fts_statp->st_size));
+		}
+	}
 	if (!fts || errno) {
 		fsd_complain("cannot list %s: %s", mountpoint, strerror(errno));
 		json_decref(names);
@@ -177,34 +185,42 @@ static json_t *names_in(const char *mountpoint)
 
 static bool verify_all(struct verify *v, json_t *status, json_t *names)
 {
-	json_t *member, *name;
-	size_t i, k;
+	const json_t *members = json_object_get(status, "members");
+	uint64_t bytes = 0;
 
-	json_array_foreach(json_object_get(status, "members"), i, member)
-	{
+	for (size_t k = 0; k < json_array_size(names); k++)
+		bytes += fsd_number_of(json_array_get(v->sizes, k));
+	fflush(stdout);
+	fsd_progress_begin(&v->progress, "verifying", bytes * json_array_size(members), NULL);
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		json_t *member = json_array_get(members, i);
 		int patience = json_is_true(json_object_get(member, "connected")) ? PATIENCE : 0;
 
-		json_array_foreach(names, k,
-				   name) if (!verify_one(v, member, name, &patience)) return false;
+		for (size_t k = 0; k < json_array_size(names); k++)
+			if (!verify_one(v, member, json_array_get(names, k),
+					fsd_number_of(json_array_get(v->sizes, k)), &patience))
+				return false;
 	}
 	return true;
 }
 
 int fsd_cmd_verify(int argc, char **argv)
 {
-	struct verify v = {.on_terminal = isatty(STDERR_FILENO)};
+	struct verify v = {0};
 	struct fsd_mountinfo mount;
 	const char *mountpoint;
 	char path[PATH_MAX];
 	json_t *status, *names;
-	bool done;
+	bool done, wants_progress = false;
 	int c;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
 		if (c == '?')
 			return FSD_EXIT_USAGE;
-		v.as_json = true;
+		v.as_json |= c == FSD_OPT_JSON;
+		wants_progress |= c == FSD_OPT_PROGRESS;
 	}
+	fsd_progress_init(&v.progress, wants_progress);
 	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	if (!mountpoint)
 		return FSD_EXIT_USAGE;
@@ -212,8 +228,10 @@ int fsd_cmd_verify(int argc, char **argv)
 		return FSD_EXIT_FAILED;
 	v.data = mount.source;
 	status = fsd_client_call(v.data, json_pack("{s:s}", "command", "status"));
-	names = status ? names_in(path) : NULL;
+	v.sizes = json_array();
+	names = status ? names_in(&v, path) : NULL;
 	if (!names) {
+		json_decref(v.sizes);
 		json_decref(status);
 		return FSD_EXIT_FAILED;
 	}
@@ -222,8 +240,7 @@ int fsd_cmd_verify(int argc, char **argv)
 	if (!v.as_json)
 		printf("%-24s %-24s %10s %10s  %s\n", "NAME", "NODE", "VERSION", "PAGES", "RESULT");
 	done = verify_all(&v, status, names);
-	if (v.on_terminal)
-		fprintf(stderr, "\r\033[K");
+	fsd_progress_clear(&v.progress);
 	if (!v.as_json && v.other_files)
 		printf("and %" PRIu64 " copies of ordinary files, sound\n", v.other_files);
 	if (v.as_json) {
@@ -231,6 +248,7 @@ int fsd_cmd_verify(int argc, char **argv)
 		putchar('\n');
 	}
 	json_decref(v.found);
+	json_decref(v.sizes);
 	json_decref(v.checksums);
 	json_decref(names);
 	json_decref(status);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include "cli/catching_up.h"
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
@@ -14,7 +15,7 @@
 #define TIMEOUT_MS 30000
 
 struct wish {
-	bool leader;
+	bool leader, progress;
 	char *database; /* NULL: any version will do */
 	uint64_t version;
 	uint64_t timeout_ms;
@@ -83,8 +84,10 @@ static int64_t now_ms(void)
 static int wait_until(const struct wish *w, struct fsd_query *q)
 {
 	const int64_t until_ms = now_ms() + (int64_t)w->timeout_ms;
+	struct fsd_progress progress;
 	char line[FSD_SHOWN_SIZE];
 
+	fsd_progress_init(&progress, w->progress);
 	for (;;) {
 		json_t *status =
 			fsd_query_call(q,
@@ -92,6 +95,7 @@ static int wait_until(const struct wish *w, struct fsd_query *q)
 						 w->database ? fsd_bytes_json(w->database) : NULL));
 		bool so = status && is_so(w, status, line);
 
+		fsd_catching_up_show(&progress, status);
 		json_decref(status);
 		if (so)
 			return 0;
@@ -117,6 +121,7 @@ int fsd_cmd_wait(int argc, char **argv)
 		    (c == FSD_OPT_TIMEOUT && !parse_timeout(optarg, &w)))
 			return FSD_EXIT_USAGE;
 		w.leader = w.leader || c == FSD_OPT_LEADER;
+		w.progress = w.progress || c == FSD_OPT_PROGRESS;
 	}
 	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	if (!mountpoint)

@@ -183,10 +183,11 @@ static bool take_option(const struct fsd_config *config, const char *name, char 
 
 		if (similar)
 			fsd_complain("there is no option '%s', the nearest is '%s': see 'dqlitefs "
-				     "help mount'",
-				     name, similar);
+				     "help %s'",
+				     name, similar, config->command->name);
 		else
-			fsd_complain("there is no option '%s': see 'dqlitefs help mount'", name);
+			fsd_complain("there is no option '%s': see 'dqlitefs help %s'", name,
+				     config->command->name);
 		return false;
 	}
 	if (option->has_arg == no_argument)

@@ -1,6 +1,7 @@
 /* First the plan: the newest base that is not behind the moment, and the log's parts from there on, one behind the other
  * without a gap. All of them are read, which finds out where in them the moment is, and whether one is damaged or missing. Then
- * they become a data directory with a log that ends at the moment, which replay.c applies.
+ * they become a data directory with a log that ends at the moment, which replay.c applies. The names alone tell which files
+ * that takes, so only those are downloaded from a remote.
  */
 #include "cli/moment.h"
 
@@ -29,10 +30,12 @@
 #define LOOK_MS 200
 
 struct plan {
-	int dir_fd; /* of the archive */
+	struct fsd_source source;
 	const struct fsd_moment *moment;
-	struct fsd_archived *all; /* what is there, and not empty */
-	size_t count, at;	  /* those in front of `at` are done with */
+	struct fsd_progress *progress;
+	const struct fsd_archived *all; /* the source's */
+	size_t count, at;		/* those in front of `at` are done with */
+	size_t parts;			/* of the log that are expected to be read */
 	const struct fsd_archived *base;
 	struct fsd_log_part part;
 
@@ -62,18 +65,12 @@ bool fsd_moment_parse(const char *text, struct fsd_moment *out)
 
 /* ---- the plan ------------------------------------------------------------------------------------ */
 
-static int list(struct plan *p)
+static int list(struct plan *p, bool is_final)
 {
-	size_t count = 0;
-	int rv;
+	const int rv = fsd_source_list(&p->source, is_final);
 
-	free(p->all);
-	p->all = NULL;
-	rv = fsd_archive_list(p->dir_fd, &p->all, &p->count);
-	for (size_t i = 0; i < p->count && !rv; i++)
-		if (!p->all[i].is_sent)
-			p->all[count++] = p->all[i];
-	p->count = rv ? 0 : count;
+	p->all = p->source.all;
+	p->count = rv ? 0 : p->source.count;
 	return rv;
 }
 
@@ -90,20 +87,20 @@ static uint32_t newest_cluster(const struct plan *p)
 
 static bool archiver_runs(const struct plan *p)
 {
-	if (flock(p->dir_fd, LOCK_SH | LOCK_NB))
+	if (flock(p->source.dir_fd, LOCK_SH | LOCK_NB))
 		return errno == EWOULDBLOCK;
-	flock(p->dir_fd, LOCK_UN);
+	flock(p->source.dir_fd, LOCK_UN);
 	return false;
 }
 
-static bool is_past_moment(const struct plan *p)
+static bool is_past_moment(struct plan *p)
 {
 	struct fsd_mark idle;
 
 	for (size_t i = 0; i < p->count; i++)
 		if (p->all[i].at_ms >= p->moment->ms + VAGUE_MS)
 			return true;
-	return fsd_idle_mark_read(p->dir_fd, newest_cluster(p), &idle) &&
+	return fsd_source_idle_mark(&p->source, newest_cluster(p), &idle) &&
 	       idle.to_ms >= p->moment->ms;
 }
 
@@ -111,16 +108,15 @@ static bool is_past_moment(const struct plan *p)
 static int list_up_to_moment(struct plan *p)
 {
 	const uint64_t until_ms = rlog_clock_ms() + AWAIT_MS;
-	int rv = list(p);
+	const bool may_wait =
+		p->moment->kind == FSD_MOMENT_TIME && p->moment->ms <= fsd_time_now_ms() + VAGUE_MS;
+	int rv = 0;
 
-	if (rv || !p->count || p->moment->kind != FSD_MOMENT_TIME ||
-	    p->moment->ms > fsd_time_now_ms() + VAGUE_MS)
-		return rv;
-	while (!rv && !is_past_moment(p) && archiver_runs(p) && rlog_clock_ms() < until_ms) {
+	while (may_wait && !(rv = list(p, false)) && p->count && !is_past_moment(p) &&
+	       archiver_runs(p) && rlog_clock_ms() < until_ms)
 		usleep(LOOK_MS * 1000);
-		rv = list(p);
-	}
-	return rv ? rv : list(p); /* the idle mark may follow a file that is newer than the list */
+	/* The idle mark may follow a file that is newer than the last list. */
+	return rv ? rv : list(p, true);
 }
 
 static bool is_early_enough(const struct plan *p, const struct fsd_archived *a)
@@ -151,15 +147,14 @@ static int choose_base(struct plan *p)
 	if (first)
 		fsd_complain("the archive begins later: at %s, log index %" PRIu64,
 			     fsd_time_text(first->at_ms, when), first->last);
-	else if (!faccessat(p->dir_fd, FSD_TAR_LIST, F_OK, 0))
+	else if (!faccessat(p->source.dir_fd, FSD_TAR_LIST, F_OK, 0))
 		fsd_complain(
 			"that directory is an unpacked backup, not an archive: 'dqlitefs import' "
 			"takes it into a mount");
 	else
-		fsd_complain(
-			"there is no base in the archive: a directory is wanted into which "
-			"'dqlitefs archive' wrote, or to which all that its --command took was "
-			"brought back");
+		fsd_complain("there is no base in the archive: give the directory into which "
+			     "'dqlitefs archive' wrote; if its --command uploaded the files, give "
+			     "--list and --fetch commands that reach them");
 	return -ENOENT;
 }
 
@@ -260,10 +255,65 @@ static int look_at_idle_mark(struct plan *p)
 	struct fsd_mark idle;
 
 	p->part.bytes = 0;
-	if (p->moment->kind != FSD_MOMENT_TIME || p->next <= p->base->last ||
-	    !fsd_idle_mark_read(p->dir_fd, p->base->cluster, &idle) || idle.index != p->next - 1)
+	if (p->moment->kind != FSD_MOMENT_TIME || p->is_found || p->next <= p->base->last ||
+	    !fsd_source_idle_mark(&p->source, p->base->cluster, &idle) || idle.index != p->next - 1)
 		return 0;
 	return look_at_mark(p, idle, idle.index);
+}
+
+/* The entries before p->next are all that the moment needs, if nothing else was committed until `to_ms`. */
+static bool is_reached(const struct plan *p, int64_t to_ms)
+{
+	if (p->moment->kind == FSD_MOMENT_INDEX)
+		return p->next > p->moment->index;
+	return p->moment->kind == FSD_MOMENT_TIME && p->moment->ms <= to_ms &&
+	       p->next > p->base->last;
+}
+
+/* Downloads the base, and the parts that look_at_log() will read as far as their names tell. */
+static int prefetch(struct plan *p)
+{
+	struct fsd_archived *needed = calloc(p->count, sizeof(*needed));
+	const struct fsd_archived *a = p->base;
+	size_t count = 0;
+	int rv;
+
+	if (!needed) {
+		fsd_complain("out of memory");
+		return -ENOMEM;
+	}
+	needed[count++] = *a;
+	p->next = a->first + 1;
+	for (int64_t at_ms = a->at_ms; !is_reached(p, at_ms) && (a = next_part(p));) {
+		needed[count++] = *a;
+		p->next = a->last + 1;
+		at_ms = a->at_ms;
+	}
+	p->at = 0;
+	p->parts = count - 1;
+	rv = fsd_source_prefetch(&p->source, needed, count, p->progress);
+	free(needed);
+	return rv;
+}
+
+/* An intact file can still be another one than its name says, if it was copied or downloaded wrongly. */
+static int read_part(struct plan *p, const struct fsd_archived *a)
+{
+	const int dir_fd = fsd_source_directory_of(&p->source, a);
+	int rv = dir_fd < 0 ? dir_fd : fsd_log_part_read(dir_fd, a, &p->part);
+	struct rlog_kept entry, last = {0};
+	char name[FSD_ARCHIVED_NAME_SIZE];
+	size_t at = 0;
+
+	if (rv)
+		return rv;
+	while ((rv = wrep_feed_entry(p->part.entries, p->part.bytes, &at, &entry)) > 0)
+		last = entry;
+	if (!rv && last.index == a->last && fsd_archive_hash(&last) == a->last_hash)
+		return 0;
+	fsd_complain("%s holds other entries than its name says: bring it back from another copy",
+		     fsd_archived_name(a, name));
+	return -EBADMSG;
 }
 
 static int look_at_log(struct plan *p)
@@ -275,13 +325,13 @@ static int look_at_log(struct plan *p)
 	p->next = p->base->first + 1;
 	p->index = p->base->last;
 	p->from_ms = p->to_ms = p->base->at_ms;
-	for (;;) {
-		if (moment->kind == FSD_MOMENT_INDEX && p->next > moment->index)
-			p->is_found = true;
+	fsd_progress_begin(p->progress, "checking the log", p->parts, "files");
+	for (size_t done = 0;; fsd_progress_show(p->progress, ++done)) {
+		p->is_found |= is_reached(p, p->to_ms);
 		a = p->is_found ? NULL : next_part(p);
 		if (!a)
 			break;
-		rv = fsd_log_part_read(p->dir_fd, a, &p->part);
+		rv = read_part(p, a);
 		for (size_t i = 0; !rv && i < p->part.mark_count; i++)
 			rv = look_at_mark(p, p->part.marks[i], a->last);
 		if (rv)
@@ -291,8 +341,7 @@ static int look_at_log(struct plan *p)
 	rv = look_at_idle_mark(p);
 	if (rv)
 		return rv;
-	if (moment->kind == FSD_MOMENT_TIME && moment->ms <= p->to_ms && p->next > p->base->last)
-		p->is_found = true;
+	p->is_found |= is_reached(p, p->to_ms);
 	rv = p->is_found ? 0 : ends(p);
 	if (moment->kind == FSD_MOMENT_INDEX)
 		p->index = moment->index;
@@ -345,18 +394,23 @@ static int write_member(const struct target *t, struct fsd_tar *tar, const struc
 	return rv;
 }
 
-static int write_base(const struct plan *p, const struct target *t, json_t **about)
+static int write_base(struct plan *p, const struct target *t, json_t **about)
 {
+	const int dir_fd = fsd_source_directory_of(&p->source, p->base);
 	char name[FSD_ARCHIVED_NAME_SIZE];
-	int rv, fd = openat(p->dir_fd, fsd_archived_name(p->base, name), O_RDONLY | O_CLOEXEC);
+	int rv, fd = openat(dir_fd, fsd_archived_name(p->base, name), O_RDONLY | O_CLOEXEC);
 	struct fsd_tar *tar = fd < 0 ? NULL : fsd_tar_read(fd);
 	struct fsd_tar_member m;
 
 	rv = fd < 0 ? -errno : tar ? 0 : -EIO;
+	if (!rv)
+		fsd_tar_show_progress(tar, fd, p->progress, "checking the base");
 	while (!rv && (rv = fsd_tar_next(tar, &m, NULL)) > 0) /* nothing damaged is written */
 		rv = 0;
 	if (!rv)
 		rv = fsd_tar_rewind(tar, fd);
+	if (!rv)
+		fsd_tar_show_progress(tar, fd, p->progress, "unpacking the base");
 	while (!rv && (rv = fsd_tar_next(tar, &m, about)) > 0)
 		rv = write_member(t, tar, &m);
 	if (rv)
@@ -411,13 +465,15 @@ static int write_entries(struct plan *p, struct rlog_composing *log)
 	int rv = 0;
 
 	p->at = 0;
+	fsd_progress_begin(p->progress, "unpacking the log", p->index - last, "entries");
 	for (p->next = last + 1; !rv && p->next <= p->index; p->next = a->last + 1) {
 		a = next_part(p);
-		rv = a ? fsd_log_part_read(p->dir_fd, a, &p->part) : -ENOENT;
+		rv = a ? read_part(p, a) : -ENOENT;
 		if (!rv)
 			rv = add_entries(p, log, &last);
 		if (rv)
 			break;
+		fsd_progress_show(p->progress, last - p->base->first);
 	}
 	return rv;
 }
@@ -457,7 +513,12 @@ static int write_log(struct plan *p, const struct target *t, const json_t *about
 static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_restored *out)
 {
 	struct target t = {.fd = staging->fd};
-	struct fsd_replay replay = {.dir = staging->path, .log = t.log, .cluster_id = 1};
+	struct fsd_replay replay = {.dir = staging->path,
+				    .log = t.log,
+				    .cluster_id = 1,
+				    .first = p->base->first,
+				    .last = p->index,
+				    .progress = p->progress};
 	json_t *about = NULL;
 	int rv = mkdirat(t.fd, FSD_STATE_DIR, 0700) ? -errno : 0;
 
@@ -477,33 +538,32 @@ static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_re
 	return rv;
 }
 
-static int make_plan(struct plan *p, const char *archive)
+static int make_plan(struct plan *p, const struct fsd_restore_request *request)
 {
 	int rv;
 
-	p->dir_fd = open(archive, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	rv = p->dir_fd < 0 ? -errno : list_up_to_moment(p);
-	if (rv) {
-		fsd_complain("cannot read %s: %s", archive, strerror(-rv));
-		return rv;
-	}
-	rv = choose_base(p);
+	*p = (struct plan){.moment = &request->moment, .progress = request->progress};
+	rv = fsd_source_open(&p->source, &request->from);
+	if (!rv)
+		rv = list_up_to_moment(p);
+	if (!rv)
+		rv = choose_base(p);
+	if (!rv)
+		rv = prefetch(p);
 	return rv ? rv : look_at_log(p);
 }
 
 static void clear_plan(struct plan *p)
 {
 	fsd_log_part_clear(&p->part);
-	free(p->all);
-	if (p->dir_fd >= 0)
-		close(p->dir_fd);
+	fsd_source_close(&p->source);
 }
 
-int fsd_restore_moment_in(const char *archive, const struct fsd_staging *staging,
-			  const struct fsd_moment *moment, struct fsd_restored *out)
+int fsd_restore_moment_in(const struct fsd_restore_request *request,
+			  const struct fsd_staging *staging, struct fsd_restored *out)
 {
-	struct plan p = {.moment = moment};
-	int rv = make_plan(&p, archive);
+	struct plan p;
+	int rv = make_plan(&p, request);
 
 	if (!rv)
 		rv = fill(&p, staging, out);
@@ -511,13 +571,28 @@ int fsd_restore_moment_in(const char *archive, const struct fsd_staging *staging
 	return rv;
 }
 
-int fsd_restore_moment(const char *archive, const char *dir, const struct fsd_moment *moment,
+/* A directory that will be refused is refused before any download. */
+static int try_destination(const char *dir)
+{
+	struct fsd_staging staging;
+	int rv;
+
+	if (access(dir, F_OK))
+		return 0;
+	rv = fsd_staging_begin(&staging, dir);
+	return rv ? rv : fsd_staging_end(&staging, false);
+}
+
+int fsd_restore_moment(const struct fsd_restore_request *request, const char *dir,
 		       struct fsd_restored *out)
 {
-	struct plan p = {.moment = moment};
 	struct fsd_staging staging;
-	int end, rv = make_plan(&p, archive);
+	struct plan p;
+	int end, rv = request->from.fetch ? try_destination(dir) : 0;
 
+	if (rv)
+		return rv;
+	rv = make_plan(&p, request);
 	if (!rv)
 		rv = fsd_staging_begin(&staging, dir);
 	if (!rv) {

@@ -5,6 +5,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include "cli/progress.h"
+#include "cli/source.h"
 #include "cli/staging.h"
 
 struct fsd_moment {
@@ -16,6 +18,12 @@ struct fsd_moment {
 /* An index, or a time as fsd_timestamp_parse() takes it. False after a line. */
 bool fsd_moment_parse(const char *text, struct fsd_moment *out);
 
+struct fsd_restore_request {
+	struct fsd_source_place from;
+	struct fsd_moment moment;
+	struct fsd_progress *progress; /* or NULL */
+};
+
 struct fsd_restored {
 	uint64_t index;	 /* as of this entry */
 	int64_t from_ms; /* when all up to it had been committed, and nothing behind it */
@@ -24,11 +32,11 @@ struct fsd_restored {
 
 /* Make `dir`, which is empty or missing, hold them. Everything that is needed of the archive is read before. 0, or -errno after
  * a line: then nothing is left in there. */
-int fsd_restore_moment(const char *archive, const char *dir, const struct fsd_moment *moment,
+int fsd_restore_moment(const struct fsd_restore_request *request, const char *dir,
 		       struct fsd_restored *out);
 
 /* The same into a staging directory, which the caller begins and ends. */
-int fsd_restore_moment_in(const char *archive, const struct fsd_staging *staging,
-			  const struct fsd_moment *moment, struct fsd_restored *out);
+int fsd_restore_moment_in(const struct fsd_restore_request *request,
+			  const struct fsd_staging *staging, struct fsd_restored *out);
 
 #endif

@@ -18,6 +18,8 @@
 #include "cli/xattr.h"
 #include "node/identity.h"
 
+#define LOOK_NS 100000000L /* at the progress */
+
 struct node {
 	struct wrep_op op; /* first */
 	struct fsd_replay *r;
@@ -126,6 +128,33 @@ static void caught_up(struct wrep_op *op, int result)
 	change((struct node *)op, !result);
 }
 
+/* Waits for a moment. 1: the log is still being applied; 0: it is applied; -EIO. */
+static int wait_ready(struct node *n)
+{
+	struct timespec until;
+	int rv;
+
+	clock_gettime(CLOCK_MONOTONIC, &until);
+	until.tv_nsec += LOOK_NS;
+	until.tv_sec += until.tv_nsec / 1000000000;
+	until.tv_nsec %= 1000000000;
+	pthread_mutex_lock(&n->lock);
+	if (!n->is_ready && !n->failed)
+		pthread_cond_clockwait(&n->changed, &n->lock, CLOCK_MONOTONIC, &until);
+	rv = n->failed ? -EIO : !n->is_ready;
+	pthread_mutex_unlock(&n->lock);
+	return rv;
+}
+
+static void show_progress(const struct node *n)
+{
+	struct rlog_status status;
+
+	rlog_status(wrep_log(n->wrep), &status);
+	if (status.delivered_index > n->r->first)
+		fsd_progress_show(n->r->progress, status.delivered_index - n->r->first);
+}
+
 static int start(struct node *n)
 {
 	char errmsg[RLOG_ERRMSG_SIZE] = "out of memory";
@@ -154,11 +183,9 @@ static int start(struct node *n)
 	rv = wrep_wait_ready(n->wrep, &n->op);
 	if (rv != WREP_PENDING)
 		change(n, !rv);
-	pthread_mutex_lock(&n->lock);
-	while (!n->is_ready && !n->failed)
-		pthread_cond_wait(&n->changed, &n->lock);
-	rv = n->failed ? -EIO : 0;
-	pthread_mutex_unlock(&n->lock);
+	fsd_progress_begin(n->r->progress, "applying", n->r->last - n->r->first, "entries");
+	while ((rv = wait_ready(n)) > 0)
+		show_progress(n);
 	return rv;
 }
 

@@ -33,6 +33,7 @@ struct fsd_tar {
 	json_t *sums; /* of those that are done, by name */
 	json_t *true_names; /* of files and directories whose headers have another, by that one */
 	char *path;	    /* of the member that is being read */
+	struct fsd_progress *progress;
 };
 
 static int fail(const struct fsd_tar *t, const char *what)
@@ -328,6 +329,15 @@ int fsd_tar_rewind(struct fsd_tar *t, int fd)
 	return -ENOMEM;
 }
 
+void fsd_tar_show_progress(struct fsd_tar *t, int fd, struct fsd_progress *progress,
+			   const char *doing)
+{
+	struct stat st;
+
+	t->progress = !fstat(fd, &st) && st.st_size ? progress : NULL; /* a device has no size */
+	fsd_progress_begin(t->progress, doing, t->progress ? (uint64_t)st.st_size : 0, NULL);
+}
+
 int fsd_tar_get(struct fsd_tar *t, const void **bytes, size_t *len)
 {
 	static char block[BLOCK];
@@ -335,6 +345,8 @@ int fsd_tar_get(struct fsd_tar *t, const void **bytes, size_t *len)
 
 	if (n < 0)
 		return fail(t, "read");
+	if (t->progress)
+		fsd_progress_show(t->progress, (uint64_t)archive_filter_bytes(t->archive, -1));
 	t->has_content = n > 0;
 	*bytes = block;
 	*len = (size_t)n;

@@ -10,6 +10,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/stat.h>
+#include "cli/progress.h"
 
 #define FSD_TAR_LIST ".dqlitefs-backup.json"
 
@@ -40,6 +41,9 @@ struct fsd_tar_member {
 
 /* Read `fd`, a file, from its beginning; it stays the caller's. NULL after a line on stderr. */
 struct fsd_tar *fsd_tar_read(int fd);
+/* Begins the phase `doing`, in which reading shows how much of the file `fd` is done. `progress` may be NULL. */
+void fsd_tar_show_progress(struct fsd_tar *t, int fd, struct fsd_progress *progress,
+			   const char *doing);
 /* 1: `m` is the next, until the next call; 0: it was the last, all were as the list says, and *about has what that
  * says of them, unless it is NULL; -errno after a line on stderr. Who does not read a member to its end passes over the rest. */
 int fsd_tar_next(struct fsd_tar *t, struct fsd_tar_member *m, json_t **about);

@@ -18,6 +18,7 @@
  *                                          absent: what is yet to come
  *   {"command": "verify", "to": "...", "name": "...", "page": 1}
  *                                          {"page": 0, "damaged": false, ...}: see wrep_verify_pages()
+ *   {"command": "archive", ...}            {}: see archives.h
  *   anything that fails                    {"error": "one line"}
  *
  * Names and texts in it are as values.h says.
@@ -36,6 +37,7 @@
 #include <sys/un.h>
 #include <time.h>
 #include <unistd.h>
+#include "daemon/archives.h"
 #include "daemon/events.h"
 #include "daemon/follow.h"
 #include "daemon/handover.h"
@@ -463,6 +465,8 @@ char *fsd_control_answer(struct fsd *fs, const char *line, int fd)
 		reply = answer_remove(fs, to);
 	else if (!strcmp(command, "feed"))
 		reply = answer_feed(fs, fd);
+	else if (!strcmp(command, "archive"))
+		reply = fsd_archives_answer(fs->state_fd, request);
 	else if (!strcmp(command, "voters"))
 		reply = answer_voters(fs,
 				      (int)json_integer_value(json_object_get(request, "wanted")));

@@ -7,12 +7,14 @@
 #include <string.h>
 #include <sys/resource.h>
 #include <unistd.h>
+#include "daemon/archives.h"
 #include "daemon/follow.h"
 #include "daemon/installed.h"
 #include "daemon/vitals.h"
 #include "daemon/wish.h"
 #include "delays.h"
 #include "node/escape.h"
+#include "node/values.h"
 #include "node/version.h"
 #include "node/words.h"
 #include "tls.h"
@@ -240,6 +242,38 @@ static void write_databases(FILE *out, struct fsd *fs)
 	free(all);
 }
 
+/* One field of each archive, as dqlitefs_archive_FIELD. */
+static void write_archive_field(FILE *out, const json_t *archives, const char *field,
+				const char *help)
+{
+	char name[64];
+
+	snprintf(name, sizeof(name), "archive_%s", field);
+	describe(out, name, "gauge", help);
+	for (size_t i = 0; i < json_array_size(archives); i++) {
+		const json_t *archive = json_array_get(archives, i);
+		const json_t *value = json_object_get(archive, field);
+		char *directory = fsd_bytes_of(json_object_get(archive, "directory"));
+
+		fprintf(out, "dqlitefs_%s{", name);
+		label(out, "directory", directory ? directory : "");
+		fprintf(out, "} %" PRIu64 "\n", json_is_true(value) ? 1 : fsd_number_of(value));
+		free(directory);
+	}
+}
+
+static void write_archives(FILE *out, const struct fsd *fs)
+{
+	json_t *archives = fsd_archives_json(fs->state_fd);
+
+	write_archive_field(out, archives, "running", "Whether the archiver runs.");
+	write_archive_field(out, archives, "lag_seconds",
+			    "The time since the last moment that the archive can restore.");
+	write_archive_field(out, archives, "interval_seconds", "The archiver's --interval.");
+	write_archive_field(out, archives, "unsent_files", "Files that wait for their upload.");
+	json_decref(archives);
+}
+
 static uint64_t open_descriptors(void)
 {
 	DIR *dir = opendir("/proc/self/fd");
@@ -298,6 +332,7 @@ static void write_mounted(FILE *out, struct fsd *fs)
 	write_members(out, &status);
 	write_member_versions(out, &status);
 	write_databases(out, fs);
+	write_archives(out, fs);
 }
 
 char *fsd_metrics(struct fsd *fs)

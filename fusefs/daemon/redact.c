@@ -15,6 +15,7 @@
 static const char *const public_keys[] = {
 	"address",
 	"applied_index",
+	"archives",
 	"cannot_open",
 	"commit_index",
 	"damage",
@@ -183,6 +184,17 @@ static void redact_databases(const struct fsd *fs, const struct fsd_user *user, 
 						 "backlog", (int)backlog));
 }
 
+static void redact_archives(json_t *archives)
+{
+	for (size_t i = 0; i < json_array_size(archives); i++) {
+		json_t *archive = json_array_get(archives, i);
+
+		json_object_set_new(archive, "directory", json_string(HIDDEN));
+		if (json_is_string(json_object_get(archive, "problem")))
+			json_object_set_new(archive, "problem", json_string(HIDDEN));
+	}
+}
+
 void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const char *named,
 		       json_t *status)
 {
@@ -192,6 +204,7 @@ void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const 
 	if (user->uid == 0)
 		return;
 	keep_public_keys(status);
+	redact_archives(json_object_get(status, "archives"));
 	keep_own_processes(user, json_object_get(status, "restart"));
 	keep_own_processes(user, json_object_get(status, "hasty"));
 	if (json_string_length(json_object_get(damage, "last")))

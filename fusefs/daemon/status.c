@@ -5,6 +5,7 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+#include "daemon/archives.h"
 #include "daemon/follow.h"
 #include "daemon/hasty.h"
 #include "daemon/installed.h"
@@ -117,7 +118,8 @@ static json_t *format_json(const struct rlog_status *status)
 
 static json_t *fetch_json(const struct wrep_health *health)
 {
-	return json_pack("{s:o, s:o, s:o, s:o}", "compared_bytes",
+	return json_pack("{s:o, s:o, s:o, s:o, s:o}", "of_bytes",
+			 fsd_number_json(health->bytes_to_compare), "compared_bytes",
 			 fsd_number_json(health->compared_bytes), "fetched_bytes",
 			 fsd_number_json(health->fetched_bytes), "files",
 			 fsd_number_json(health->fetched_files), "of_files",
@@ -289,6 +291,7 @@ json_t *fsd_status_answer(struct fsd *fs, const json_t *request)
 	json_object_update_new(status, fsd_vitals_json(fs->vitals));
 	json_object_update_new(status, program_json());
 	json_object_set_new(status, "paths", fsd_paths_in_use(fs));
+	json_object_set_new(status, "archives", fsd_archives_json(fs->state_fd));
 	if (!brief)
 		json_object_update_new(status,
 				       json_pack("{s:o, s:{s:o, s:o}}", "databases", databases,

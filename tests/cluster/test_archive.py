@@ -296,7 +296,7 @@ def test_command_takes_files_elsewhere(node, workspace):
     store.mkdir()
     sql(node, "a.db", "INSERT INTO t VALUES(2)")
     until("all is taken", lambda: files(store, "log") and not files(spool, "base") + files(spool, "log"), 60)
-    assert all(path.stat().st_size == 0 for path in spool.iterdir())
+    assert all(path.stat().st_size == 0 for path in spool.glob("*.tar.zst*"))
     assert archiver.end(signal.SIGKILL)
     archiver = Archiver(workspace, node, spool, "--command", f'cp "$1" {store}/')
     sql(node, "a.db", "INSERT INTO t VALUES(3)")

@@ -83,6 +83,10 @@ def test_events_tell_of_the_lead_members_and_databases(cluster):
 def test_dashboard_and_alerts_use_metrics_that_there_are(cluster):
     leader = cluster.wait_follows()
     sql(leader, "b.db", "CREATE TABLE t(a)", busy_ms=10000)
+    archiver = subprocess.Popen([PROGRAM, "archive", leader.mnt, cluster.workspace.base / "archive"])
+    cluster.workspace.children.append(archiver)
+    until("the archive is watched", lambda: leader.status()["archives"])
+    archiver.terminate()
     printed = set(re.findall(r"^(dqlitefs_\w+)", get(leader.http, "/metrics")[1], re.M))
     for name in ("prometheus-alerts.yml", "grafana-dashboard.json"):
         text = (TOP / "packaging" / name).read_text()

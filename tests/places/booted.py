@@ -38,8 +38,8 @@ def install(usr):
     for helper in ("mount.dqlitefs", "mount.fuse.dqlitefs"):
         (usr / "sbin" / helper).symlink_to("dqlitefs")
     (usr / "lib/systemd/system").mkdir(parents=True)
-    unit = (TOP / "packaging" / "dqlitefs@.service").read_text().replace("@sbindir@", "/usr/sbin")
-    (usr / "lib/systemd/system/dqlitefs@.service").write_text(unit)
+    for unit in (TOP / "packaging").glob("*.service"):
+        (usr / "lib/systemd/system" / unit.name).write_text(unit.read_text().replace("@sbindir@", "/usr/sbin"))
 
 
 def make_root(root):

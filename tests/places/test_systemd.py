@@ -115,6 +115,27 @@ def test_broken_link_to_the_configuration_starts_no_node_and_is_not_retried(syst
     systemd.sh("test ! -e /var/lib/dqlitefs/srv-link")
 
 
+def test_archiver_is_restarted_watched_and_uploads_the_last_commit_when_it_stops(systemd):
+    node, archiver = r"dqlitefs@srv-the\x2ddata.service", r"dqlitefs-archive@srv-the\x2ddata.service"
+    systemd.sh("mkdir -p /etc/dqlitefs/archive /srv/the-data /srv/store")
+    systemd.write("/etc/dqlitefs/srv-the-data.conf", "data = /srv/the-data.data\n")
+    options = 'directory = /srv/spool\ninterval = 1h\ncommand = cp "$1" "$STORE"\n'
+    systemd.write("/etc/dqlitefs/archive/srv-the-data.conf", options)
+    systemd.write("/etc/dqlitefs/archive/environment", "STORE=/srv/store\n")
+    systemd.sh(f"systemctl start '{node}' '{archiver}'")
+    sql(systemd, "/srv/the-data/a.db", "CREATE TABLE t(x)")
+    first = show(systemd, archiver, "MainPID")
+    systemd.sh(f"kill -9 {first}")
+    wait("the archiver runs again", lambda: show(systemd, archiver, "MainPID") not in ("0", first))
+    wait("it has uploaded a base", lambda: "-base-" in systemd.sh("ls /srv/store"))
+    wait("the status shows it", lambda: "/srv/spool: complete" in systemd.sh("dqlitefs status /srv/the-data"))
+    sql(systemd, "/srv/the-data/a.db", "INSERT INTO t VALUES(7)")
+    systemd.sh(f"systemctl stop '{node}' '{archiver}'")
+    assert show(systemd, archiver, "Result") == "success"
+    systemd.sh("dqlitefs restore /srv/store /srv/then")
+    assert sql(systemd, "/srv/then/a.db", "SELECT x FROM t") == "7"
+
+
 def test_mount_command_mounts_twice_remounts_and_enters_a_namespace(systemd):
     systemd.write("/etc/fstab", 'none /srv/plain dqlitefs defaults,relatime,lazytime,log="/srv/a,b",nofail 0 0\n')
     systemd.sh("mkdir /srv/plain; mount -a; mount -a")

@@ -56,6 +56,7 @@ void wrep_health(struct wrep *w, struct wrep_health *out)
 	out->compared_bytes = atomic_load(&w->compared_bytes);
 	out->fetched_bytes = atomic_load(&w->fetched_bytes);
 	out->fetched_files = atomic_load(&w->fetched_files);
+	out->bytes_to_compare = atomic_load(&w->bytes_to_compare);
 	out->files_to_fetch = atomic_load(&w->files_to_fetch);
 	out->fetches = atomic_load(&w->fetches);
 	out->damages = w->damages;

@@ -167,7 +167,7 @@ struct wrep {
 
 	/* ---- changed by repair/ replica.c ---- */
 	struct wrep_scrub *scrub;
-	_Atomic uint64_t compared_bytes, fetched_bytes;
+	_Atomic uint64_t compared_bytes, fetched_bytes, bytes_to_compare;
 	_Atomic size_t fetched_files, files_to_fetch; /* in this attempt; of all kinds */
 	_Atomic unsigned fetches;		      /* that have ended well */
 	/* `lock` */

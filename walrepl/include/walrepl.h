@@ -490,6 +490,7 @@ struct wrep_health {
 	uint64_t leader_id; /* 0: none known */
 	/* Of the fetch that goes on, or of the last one; of all databases. */
 	uint64_t compared_bytes, fetched_bytes;
+	uint64_t bytes_to_compare; /* `compared_bytes` at the end, by the snapshot's sizes; 0: not known yet */
 	/* Databases and other files that are compared by now, and all that there are; 0: not known yet. */
 	uint64_t fetched_files, files_to_fetch;
 	unsigned fetches;		    /* that have ended well since the start */

@@ -162,8 +162,12 @@ static int sync_dirs(struct wrep *w, const struct wrep_manifest *m)
  * over several databases take effect. */
 static int fetch_databases(struct wrep_fetch *f, struct wrep_manifest *m)
 {
+	uint64_t bytes = atomic_load(&f->w->compared_bytes); /* in earlier attempts */
 	int rc = wrep_dirs_prepare(f->w, m, false);
 
+	for (size_t i = 0; i < m->count; i++)
+		bytes += m->dbs[i].gone ? 0 : (uint64_t)m->dbs[i].page_count * m->dbs[i].page_size;
+	atomic_store(&f->w->bytes_to_compare, bytes);
 	atomic_store(&f->w->fetched_files, 0);
 	atomic_store(&f->w->files_to_fetch, m->count);
 
@@ -437,6 +441,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 	pthread_mutex_unlock(&w->delivery);
 	atomic_store(&w->compared_bytes, 0);
 	atomic_store(&w->fetched_bytes, 0);
+	atomic_store(&w->bytes_to_compare, 0);
 	atomic_store(&w->fetched_files, 0);
 	atomic_store(&w->files_to_fetch, 0);
 	wrep_snapshotter_void(w);

@@ -1,0 +1,689 @@
+/* dqlitefs archive MOUNTPOINT DIR: the files and the log, so that any moment can be restored (replay.c).
+ *
+ * It runs beside a mount and asks its daemon, ten times a second, for what the log has got since. Now and then that becomes
+ * a file in DIR, and once in a while so do all files of the mount: a base (archive.h). Any node will do, and another one may
+ * go on: the entries are the same everywhere.
+ *
+ * Why what is restored is right. What the daemon hands out is committed, and on its disk, so no failover takes it back.
+ * Each file begins with the entry behind the last one's, and gets its name when it is on the disk: so a start goes on behind
+ * the newest name, and what had not become a file is read again. When the log has let go of the next entry (the archive was
+ * away for too long, or its disk too slow) that is told, and a new base is taken: between the two there is a gap in the
+ * names, over which nothing is ever restored. A base gets its name when the entries that complete it have theirs. The
+ * proof is made at the end: who restores applies the log as a node does after a restart, and each database then has to have
+ * the checksum that its last entry names.
+ */
+#include "cli/archiver.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+#include "cli/archive.h"
+#include "cli/archive_report.h"
+#include "cli/cli.h"
+#include "cli/client.h"
+#include "cli/courier.h"
+#include "cli/majority.h"
+#include "cli/tar.h"
+#include "feed.h"
+#include "node/identity.h"
+#include "node/log.h"
+
+#define PART_BYTES (8u << 20) /* of entries: then it becomes a file */
+#define LOOK_MS 1000
+#define COURIER_MS 200
+#define RETRY_MS 1000
+#define DISK_RETRY_MS 10000
+#define BASE_RETRY_MS 30000 /* the log is kept for ten seconds after each attempt */
+#define UNSURE_MS 30000
+#define MEMBER_MS 5000
+#define TOUCH_MS 1000 /* for a node to get what it has missed, once it knows a leader again */
+#define IDLE_MS 10000 /* between two idle marks, at most */
+#define IDLE_UPLOAD_INTERVALS 6 /* between two uploads of the idle mark */
+#define LAST_MS 30000		/* for the command, at the end */
+
+enum trouble { TROUBLE_DAEMON, TROUBLE_DISK, TROUBLE_BASE, TROUBLE_MEMBER, TROUBLES };
+
+struct archive {
+	const char *data; /* of the node */
+	int dir_fd;
+	uint64_t interval_ms, base_every_ms, keep_ms; /* the last 0: for ever */
+	struct fsd_courier courier;
+	struct fsd_archive_report report;
+
+	uint64_t cluster_id;
+	uint32_t cluster;
+	struct wrep_feed *feed; /* NULL: the daemon is away */
+	/* What does not work, and has been told: -errno of each. */
+	int told[TROUBLES];
+	char problems[TROUBLES][256];
+	bool is_behind; /* there is more to be taken */
+
+	/* What is to become a file: entries from `first` on, up to the one before `next`. */
+	struct fsd_log_part part;
+	uint64_t first, next; /* 0: a base says where it begins */
+	uint64_t begun_ms;
+	int64_t at_ms;
+	/* The last entry that was taken; 0: none. Whenever the daemon was away it is to be seen again, before others count:
+	 * the log may be another one by now. */
+	uint64_t last;
+	uint32_t last_hash;
+	bool is_sure;
+	uint64_t unsure_ms;  /* since when */
+	bool is_parted;	     /* it is another one */
+	uint64_t trusted_ms; /* from then on the node's silence means that nothing is committed */
+	uint64_t idle_ms;    /* when the next idle mark is due */
+
+	struct fsd_archived base; /* the newest; at_ms 0: there is none, or a gap follows it */
+	uint64_t member_until_ms; /* not to be looked at again before */
+	uint64_t base_not_before_ms;
+	unsigned base_failures; /* since the last that was taken */
+	sigset_t signals;
+	bool is_to_end;
+};
+
+static void take_signal(struct archive *a, unsigned ms)
+{
+	const struct timespec patience = {.tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000L};
+	const int signal = sigtimedwait(&a->signals, NULL, &patience);
+
+	a->is_to_end |= signal == SIGTERM || signal == SIGINT;
+}
+
+/* A line when something begins to fail, and one when it works again. */
+static int tell_why(struct archive *a, enum trouble trouble, int rv, const char *why)
+{
+	static const char *const what[] = {[TROUBLE_DAEMON] = "the daemon does not answer",
+					   [TROUBLE_DISK] = "cannot write to the archive",
+					   [TROUBLE_BASE] = "cannot archive all files now",
+					   [TROUBLE_MEMBER] = "nothing can be archived"};
+
+	if (rv && !a->told[trouble])
+		fsd_log('W', "%s; trying again error=\"%s\"", what[trouble], why);
+	else if (!rv && a->told[trouble])
+		fsd_log('I', "the archive goes on");
+	if (rv)
+		snprintf(a->problems[trouble], sizeof(a->problems[trouble]), "%s: %s",
+			 what[trouble], why);
+	a->told[trouble] = rv;
+	return rv;
+}
+
+static int tell(struct archive *a, enum trouble trouble, int rv)
+{
+	return tell_why(a, trouble, rv, strerror(-rv));
+}
+
+/* ---- the report --------------------------------------------------------------------------------- */
+
+static void cover(struct archive *a, int64_t until_ms)
+{
+	const uint64_t last = a->first ? a->first - 1 : 0;
+
+	if (until_ms > a->report.written.until_ms)
+		a->report.written =
+			(struct fsd_coverage){last > a->base.last ? last : a->base.last, until_ms};
+}
+
+static void report(struct archive *a, bool is_last)
+{
+	const uint64_t unwritten = a->part.bytes ? a->first : a->next;
+	const struct fsd_mark *marks = a->part.marks;
+
+	for (size_t i = 0; a->base.at_ms && i < a->part.mark_count && marks[i].index < unwritten;
+	     i++)
+		cover(a, marks[i].to_ms);
+	a->report.base_at_ms = a->base.at_ms;
+	a->report.problem = NULL;
+	for (int trouble = 0; trouble < TROUBLES; trouble++)
+		if (a->told[trouble])
+			a->report.problem = a->problems[trouble];
+	if (a->is_parted)
+		a->report.problem =
+			"the cluster is in an earlier state than the archive: archive to "
+			"another directory";
+	fsd_archive_report_send(&a->report, &a->courier, is_last);
+}
+
+/* ---- the log ------------------------------------------------------------------------------------- */
+
+static int add_mark(struct fsd_log_part *part, const struct fsd_mark *mark)
+{
+	struct fsd_mark *last = part->mark_count ? &part->marks[part->mark_count - 1] : NULL;
+	struct fsd_mark *more;
+
+	if (last && last->index >= mark->index) {
+		if (mark->to_ms)
+			last->to_ms = mark->to_ms;
+		return 0;
+	}
+	if (!part->marks || part->mark_count == part->mark_room) {
+		part->mark_room = 2 * part->mark_room + 64;
+		more = realloc(part->marks, part->mark_room * sizeof(*more));
+		if (!more)
+			return -ENOMEM;
+		part->marks = more;
+	}
+	part->marks[part->mark_count++] = *mark;
+	return 0;
+}
+
+/* A node that is cut off hears of no commit, though there may be some. Its marks say nothing of TO: that is 0. */
+static struct fsd_mark mark_of(struct archive *a, const struct wrep_feed_log *log)
+{
+	if (!fsd_is_in_touch(a->data))
+		a->trusted_ms = rlog_clock_ms() + TOUCH_MS;
+	return (struct fsd_mark){log->committed, log->after_ms,
+				 rlog_clock_ms() >= a->trusted_ms ? log->before_ms : 0};
+}
+
+/* A mark that cannot be written makes the archive end sooner, and no more. */
+static void write_idle_mark(struct archive *a)
+{
+	struct fsd_mark mark;
+
+	if (fsd_courier_carries_idle_mark(&a->courier) || a->part.bytes || !a->part.mark_count ||
+	    !a->base.at_ms || !a->is_sure || a->is_behind ||
+	    (rlog_clock_ms() < a->idle_ms && !a->is_to_end))
+		return;
+	mark = a->part.marks[a->part.mark_count - 1];
+	mark.index = a->last > a->base.last ? a->last : a->base.last;
+	if (!fsd_idle_mark_write(a->dir_fd, a->cluster, &mark))
+		fsd_courier_offer_idle_mark(&a->courier, a->cluster);
+	a->idle_ms = rlog_clock_ms() + (a->interval_ms < IDLE_MS ? a->interval_ms : IDLE_MS);
+}
+
+static int add_entries(struct fsd_log_part *part, const uint8_t *entries, size_t bytes)
+{
+	uint8_t *more;
+
+	if (part->room - part->bytes < bytes) {
+		part->room = part->bytes + bytes + PART_BYTES;
+		more = realloc(part->entries, part->room);
+		if (!more)
+			return -ENOMEM;
+		part->entries = more;
+	}
+	if (bytes)
+		memcpy(part->entries + part->bytes, entries, bytes);
+	part->bytes += bytes;
+	return 0;
+}
+
+/* The last mark that is written is the next file's first: what is true until something comes. */
+static int finish_part(struct archive *a)
+{
+	const struct fsd_archived file = {.cluster = a->cluster,
+					  .first = a->first,
+					  .last = a->last,
+					  .last_hash = a->last_hash,
+					  .at_ms = a->at_ms};
+	struct fsd_log_part part = a->part;
+	size_t keep;
+	int rv;
+
+	if (!part.bytes)
+		return 0;
+	while (part.mark_count && part.marks[part.mark_count - 1].index >= a->next)
+		part.mark_count--;
+	rv = tell(a, TROUBLE_DISK, fsd_log_part_write(a->dir_fd, &file, &part));
+	if (rv)
+		return rv;
+	keep = part.mark_count ? part.mark_count - 1 : 0;
+	a->part.mark_count -= keep;
+	memmove(a->part.marks, a->part.marks + keep, a->part.mark_count * sizeof(*a->part.marks));
+	a->part.bytes = 0;
+	a->first = a->last + 1;
+	return 0;
+}
+
+static bool part_is_due(const struct archive *a)
+{
+	return a->part.bytes >= PART_BYTES ||
+	       (a->part.bytes && rlog_clock_ms() - a->begun_ms >= a->interval_ms);
+}
+
+/* What the log has let go of is lost to the archive: what comes begins with a base. That base is due until it is written,
+ * also after a failed attempt or a restart. */
+static int miss(struct archive *a)
+{
+	int rv = finish_part(a);
+
+	if (!rv)
+		rv = tell(a, TROUBLE_DISK, fsd_archive_set_gap(a->dir_fd, a->cluster, true));
+	if (rv)
+		return rv;
+	fsd_log('W',
+		"the log has let go of what is not archived yet: nothing between now and the next "
+		"base can be restored; a larger --log-size of the mount gives more time entry=%" PRIu64,
+		a->next);
+	a->part.mark_count = 0;
+	a->first = a->next = a->last = 0;
+	a->base = (struct fsd_archived){0};
+	a->base_not_before_ms = 0;
+	return 0;
+}
+
+static void hang_up(struct archive *a)
+{
+	wrep_feed_free(a->feed);
+	a->feed = NULL;
+	a->trusted_ms = rlog_clock_ms() + TOUCH_MS;
+}
+
+/* Is the entry that was taken last still what it was? Not where all nodes were brought back to an earlier state: they go on
+ * from there with other entries. 1: it is, and `log` goes on behind it; 0: it is not, or the node does not have it (yet);
+ * -errno. */
+static int compare_last(struct archive *a, struct wrep_feed_log *log)
+{
+	struct rlog_kept entry;
+	size_t at = 0;
+	int rv = wrep_feed_entry(log->entries, log->bytes, &at, &entry);
+
+	if (rv < 0)
+		return rv;
+	if (!rv && a->unsure_ms && rlog_clock_ms() - a->unsure_ms > UNSURE_MS) {
+		a->unsure_ms = 0;
+		fsd_log('W',
+			"the node has not got what is archived already, and nothing is archived until "
+			"it has: was the cluster brought back to an earlier state? Then archive to "
+			"another directory entry=%" PRIu64,
+			a->last);
+	}
+	if (!rv)
+		return 0;
+	a->is_sure = entry.index == a->last && fsd_archive_hash(&entry) == a->last_hash;
+	log->entries += at;
+	log->bytes -= at;
+	if (a->is_sure)
+		return 1;
+	fsd_log('E',
+		"the cluster was brought back to an earlier state than is archived: archive to another "
+		"directory entry=%" PRIu64,
+		a->last);
+	a->is_parted = a->is_to_end = true;
+	return 0;
+}
+
+static int take(struct archive *a, const struct wrep_feed_log *log)
+{
+	const struct fsd_mark mark = mark_of(a, log);
+	struct rlog_kept entry;
+	size_t at = 0;
+	int rv;
+
+	if (!a->part.bytes)
+		a->begun_ms = rlog_clock_ms();
+	rv = add_entries(&a->part, log->entries, log->bytes);
+	if (!rv)
+		rv = add_mark(&a->part, &mark);
+	if (rv)
+		return rv;
+	while ((rv = wrep_feed_entry(log->entries, log->bytes, &at, &entry)) > 0)
+		if (at == log->bytes) {
+			a->last = entry.index;
+			a->last_hash = fsd_archive_hash(&entry);
+		}
+	a->next = log->next;
+	a->at_ms = log->after_ms;
+	a->is_behind = log->next <= log->committed;
+	return rv;
+}
+
+/* Take what has come; wait for something for up to so long. 0 or -errno: the feed is gone, or the disk is full. */
+static int look(struct archive *a, unsigned wait_ms)
+{
+	struct wrep_feed_log log;
+	int rv;
+
+	if (part_is_due(a)) {
+		rv = finish_part(a);
+		if (rv)
+			return rv;
+	}
+	a->is_sure |= !a->last;
+	rv = wrep_feed_log(a->feed, a->is_sure ? a->next : a->last, wait_ms, &log);
+	if (rv == -ENOENT)
+		return miss(a);
+	if (!rv)
+		rv = a->is_sure ? 1 : compare_last(a, &log);
+	if (rv > 0)
+		rv = take(a, &log);
+	if (rv) {
+		hang_up(a);
+		return tell(a, TROUBLE_DAEMON, rv);
+	}
+	return 0;
+}
+
+/* ---- a base -------------------------------------------------------------------------------------- */
+
+static bool base_is_due(const struct archive *a)
+{
+	if (!a->next || !a->base.at_ms)
+		return rlog_clock_ms() >= a->base_not_before_ms;
+	return a->next > a->base.last + 1 && rlog_clock_ms() >= a->base_not_before_ms &&
+	       fsd_time_now_ms() - a->base.at_ms >= (int64_t)a->base_every_ms;
+}
+
+/* Was nothing ever written to the mount? Then there is nothing to begin with yet. */
+static bool is_empty(const struct archive *a)
+{
+	struct wrep_feed_log log;
+
+	return !a->base.at_ms && !wrep_feed_log(a->feed, 1, 0, &log) && !log.bytes &&
+	       log.next > log.committed;
+}
+
+/* While files are read the log goes on. */
+static int go_on(struct archive *a, uint64_t *looked_ms)
+{
+	int rv = a->feed ? 0 : -EIO;
+
+	if (!rv && rlog_clock_ms() - *looked_ms >= COURIER_MS) {
+		rv = look(a, 0);
+		fsd_courier_turn(&a->courier);
+		report(a, false);
+		take_signal(a, 0);
+		*looked_ms = rlog_clock_ms();
+	}
+	return rv ? rv : !a->next || a->is_to_end ? -ECANCELED : 0;
+}
+
+static int write_files(struct archive *a, struct wrep_feed *feed, struct fsd_tar *tar)
+{
+	uint64_t looked_ms = rlog_clock_ms();
+	struct wrep_feed_item item;
+	const void *bytes;
+	size_t len;
+	int rv;
+
+	while ((rv = wrep_feed_next(feed, &item)) > 0) {
+		rv = fsd_tar_add(tar, item.path, &item.st, (uint64_t)item.st.st_size, NULL);
+		for (len = 1; !rv && len;) {
+			rv = wrep_feed_read(feed, &bytes, &len);
+			if (!rv && len)
+				rv = fsd_tar_put(tar, bytes, len);
+			if (!rv)
+				rv = go_on(a, &looked_ms);
+		}
+		if (rv)
+			break;
+	}
+	return rv;
+}
+
+/* The entries that complete it are in files, and there is a time at which all of them were committed. */
+static int complete(struct archive *a, struct fsd_archived *file, uint64_t until)
+{
+	int rv = 0;
+
+	for (bool waits = false; !rv && a->next && (a->next <= until || !waits); waits = true)
+		rv = look(a, waits ? COURIER_MS : 0);
+	if (!rv)
+		rv = !a->next ? -ECANCELED : finish_part(a);
+	file->last = until;
+	file->at_ms = a->at_ms;
+	return rv;
+}
+
+static int write_base(struct archive *a, struct wrep_feed *feed)
+{
+	struct fsd_archived file = {.cluster = a->cluster, .is_base = true};
+	struct wrep_feed_base base;
+	struct fsd_tar *tar;
+	int fd, rv = wrep_feed_begin(feed, a->cluster_id, &base);
+
+	if (rv)
+		return rv;
+	if (!a->next)
+		a->first = a->next = base.index + 1;
+	file.first = base.index;
+	fd = fsd_archive_begin(a->dir_fd, &file);
+	if (fd < 0)
+		return fd;
+	tar = fsd_tar_write(fd, "");
+	rv = tar ? write_files(a, feed, tar) : -EIO;
+	if (!rv)
+		rv = fsd_tar_finish(tar, json_pack("{s:I, s:I}", "index", (json_int_t)base.index,
+						   "term", (json_int_t)base.term));
+	fsd_tar_free(tar);
+	if (!rv)
+		rv = complete(a, &file, base.until);
+	rv = fsd_archive_end(a->dir_fd, &file, fd, rv);
+	if (!rv) {
+		a->base = file;
+		fsd_archive_set_gap(a->dir_fd, a->cluster,
+				    false); /* if it stays, it costs a base */
+	}
+	return rv;
+}
+
+static int take_base(struct archive *a)
+{
+	const int fd = fsd_client_feed(a->data);
+	struct wrep_feed *feed = fd < 0 ? NULL : wrep_feed_new(fd);
+	char name[FSD_ARCHIVED_NAME_SIZE];
+	int rv = fd < 0 ? fd : feed ? write_base(a, feed) : -ENOMEM;
+
+	if (!a->is_to_end)
+		tell_why(a, TROUBLE_BASE, rv,
+			 feed && *wrep_feed_refusal(feed) ? wrep_feed_refusal(feed)
+							  : strerror(-rv));
+	wrep_feed_free(feed);
+	a->base_failures = rv ? a->base_failures + 1 : 0;
+	a->base_not_before_ms =
+		rv ? rlog_clock_ms() + (a->base_failures > 1 ? BASE_RETRY_MS : RETRY_MS) : 0;
+	if (!rv) {
+		fsd_log('I', "all files are archived file=%s", fsd_archived_name(&a->base, name));
+		if (a->keep_ms && !a->courier.command)
+			fsd_archive_remove_old(a->dir_fd, a->cluster,
+					       fsd_time_now_ms() - (int64_t)a->keep_ms);
+	}
+	return rv;
+}
+
+/* ---- going on ------------------------------------------------------------------------------------ */
+
+/* Behind what is there of this cluster. */
+static int find_position(struct archive *a)
+{
+	struct fsd_archived *all;
+	struct fsd_mark idle;
+	size_t count;
+	int rv = fsd_archive_list(a->dir_fd, &all, &count);
+
+	if (rv)
+		return rv;
+	a->base = (struct fsd_archived){0};
+	a->last = 0;
+	for (size_t i = 0; i < count; i++) {
+		if (all[i].cluster != a->cluster)
+			continue;
+		if (all[i].is_base)
+			a->base = all[i];
+		else
+			a->last = all[i].last;
+		if (!all[i].is_base)
+			a->last_hash = all[i].last_hash;
+	}
+	/* Without a last entry, nothing tells whether the log is that of the base. */
+	if (!a->last || fsd_archive_has_gap(a->dir_fd, a->cluster))
+		a->base = (struct fsd_archived){0};
+	a->first = a->next = a->last ? a->last + 1 : 0;
+	free(all);
+	/* The next file keeps what was known of the time behind the last one. */
+	if (a->last && fsd_idle_mark_read(a->dir_fd, a->cluster, &idle) && idle.index == a->last)
+		return add_mark(&a->part, &idle);
+	return 0;
+}
+
+/* The node may be another one by now, and of another cluster. */
+static int find_cluster(struct archive *a)
+{
+	char path[PATH_MAX + 16], errmsg[FSD_ERRMSG_SIZE];
+	struct fsd_identity identity = {0};
+	int fd, rv;
+
+	snprintf(path, sizeof(path), "%s/%s", a->data, FSD_STATE_DIR);
+	fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	rv = fd < 0 ? -errno : fsd_identity_read(fd, &identity, errmsg);
+	if (fd >= 0)
+		close(fd);
+	if (rv || identity.cluster == a->cluster_id)
+		return rv;
+	rv = finish_part(a);
+	if (rv)
+		return rv;
+	fsd_log_part_clear(&a->part);
+	a->cluster_id = identity.cluster;
+	a->cluster = fsd_archive_cluster(identity.cluster);
+	return find_position(a);
+}
+
+static int connect_feed(struct archive *a)
+{
+	int fd = fsd_client_feed(a->data);
+	int rv = fd < 0 ? fd : find_cluster(a);
+
+	if (!rv) {
+		a->feed = wrep_feed_new(fd);
+		rv = a->feed ? 0 : -ENOMEM;
+		a->is_sure = false;
+		a->unsure_ms = rlog_clock_ms();
+	} else if (fd >= 0) {
+		close(fd);
+	}
+	return rv;
+}
+
+static unsigned patience(const struct archive *a)
+{
+	if (a->is_behind)
+		return 0;
+	if (a->courier.child)
+		return COURIER_MS;
+	return a->interval_ms < LOOK_MS ? (unsigned)a->interval_ms : LOOK_MS;
+}
+
+/* What is committed without this node is missing from the archive, until it is mounted again as a member. */
+static int look_for_membership(struct archive *a)
+{
+	const uint64_t now = rlog_clock_ms();
+	const char *why;
+
+	if (now < a->member_until_ms)
+		return a->told[TROUBLE_MEMBER];
+	a->member_until_ms = now + MEMBER_MS;
+	why = fsd_client_why_outdated(a->data);
+	return tell_why(a, TROUBLE_MEMBER, why ? -ESTALE : 0, why);
+}
+
+static void follow(struct archive *a)
+{
+	while (!a->is_to_end) {
+		int rv = a->feed ? 0 : tell(a, TROUBLE_DAEMON, connect_feed(a));
+
+		if (!rv)
+			rv = look_for_membership(a);
+		if (!a->feed && part_is_due(a))
+			finish_part(a);
+		if (!rv && (a->is_sure || !a->next) && base_is_due(a)) {
+			if (!is_empty(a))
+				rv = take_base(a);
+			else if (fsd_is_in_touch(a->data))
+				cover(a, fsd_time_now_ms());
+		}
+		if (a->feed && a->next)
+			rv = look(a, patience(a));
+		write_idle_mark(a);
+		fsd_courier_turn(&a->courier);
+		report(a, false);
+		take_signal(a, a->told[TROUBLE_DISK] ? DISK_RETRY_MS
+			       : rv || !a->next	     ? RETRY_MS
+						     : 0);
+	}
+}
+
+static void wait_for_courier(struct archive *a, uint64_t until_ms)
+{
+	fsd_courier_hurry(&a->courier);
+	do {
+		fsd_courier_turn(&a->courier);
+		if (!fsd_courier_rests(&a->courier))
+			usleep(10000);
+	} while (!fsd_courier_rests(&a->courier) && rlog_clock_ms() < until_ms);
+}
+
+/* What is committed by now is archived when it ends. */
+static int end(struct archive *a)
+{
+	const uint64_t until_ms = rlog_clock_ms() + LAST_MS;
+	uint64_t oldest;
+	size_t unsent;
+	int rv = 0;
+
+	while (!rv && a->feed && a->next && a->is_sure) { /* one look takes only so much */
+		rv = look(a, 0);
+		if (!a->is_behind || rlog_clock_ms() >= until_ms)
+			break;
+	}
+	if (!rv)
+		rv = finish_part(a);
+	if (fsd_courier_carries_idle_mark(&a->courier))
+		wait_for_courier(a, until_ms);
+	write_idle_mark(a);
+	wait_for_courier(a, until_ms);
+	unsent = fsd_courier_backlog(&a->courier, &oldest);
+	if (unsent)
+		fsd_log('W', "files are not uploaded yet; the next start does that files=%zu",
+			unsent);
+	report(a, true);
+	return rv;
+}
+
+static int run(struct archive *a)
+{
+	int rv = connect_feed(a);
+
+	if (rv == -ENOTSUP || rv == -EACCES || rv == -EPERM) {
+		fsd_complain(rv == -ENOTSUP ? "the daemon is older than this program: mount again"
+					    : "only root may talk to the daemon: run it with sudo");
+		return FSD_EXIT_FAILED;
+	}
+	sigemptyset(&a->signals);
+	sigaddset(&a->signals, SIGCHLD);
+	sigaddset(&a->signals, SIGTERM);
+	sigaddset(&a->signals, SIGINT);
+	sigprocmask(SIG_BLOCK, &a->signals, NULL);
+	report(a, false);
+	follow(a);
+	return end(a) || a->is_parted ? FSD_EXIT_FAILED : 0;
+}
+
+int fsd_archiver_run(const struct fsd_archiver_options *o)
+{
+	struct archive a = {.data = o->data,
+			    .dir_fd = o->dir_fd,
+			    .interval_ms = o->interval_ms,
+			    .base_every_ms = o->base_every_ms,
+			    .keep_ms = o->keep_ms,
+			    .courier = {.command = o->command,
+					.dir = o->dir,
+					.dir_fd = o->dir_fd,
+					.idle_every_ms = IDLE_UPLOAD_INTERVALS * o->interval_ms},
+			    .report = {.data = o->data,
+				       .dir = o->dir,
+				       .interval_ms = o->interval_ms}};
+	const int code = run(&a);
+
+	hang_up(&a);
+	fsd_log_part_clear(&a.part);
+	return code;
+}

@@ -1,0 +1,19 @@
+/* The process of `dqlitefs archive`: follows a node's Raft log into an archive (archive.h). */
+#ifndef FUSEFS_ARCHIVER_H
+#define FUSEFS_ARCHIVER_H
+
+#include <stdint.h>
+
+struct fsd_archiver_options {
+	const char *data;    /* the node's data directory */
+	const char *dir;     /* the archive; absolute */
+	int dir_fd;	     /* of `dir`, locked by the caller */
+	const char *command; /* uploads a file (courier.h), or NULL */
+	uint64_t interval_ms, base_every_ms;
+	uint64_t keep_ms; /* 0: forever */
+};
+
+/* Archives until SIGTERM or SIGINT, and logs to stderr. Returns the command's exit code. */
+int fsd_archiver_run(const struct fsd_archiver_options *options);
+
+#endif

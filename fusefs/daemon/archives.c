@@ -1,0 +1,223 @@
+/* The file holds a JSON array of the objects that the status shows, with "since" added. It is replaced when an archive appears
+ * or goes, when its archiver ends, and otherwise once a minute: a report of a running archiver soon corrects an old one.
+ */
+#include "daemon/archives.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+#include "guarded.h"
+#include "node/log.h"
+#include "node/values.h"
+#include "raftlog.h"
+
+#define FILE_NAME "archives"
+#define NEW_FILE_NAME "archives.new"
+#define ARCHIVES_MAX 16
+#define SILENT_MS 30000 /* an archiver reports every second, and every ten while its disk fails */
+#define SAVE_MS 60000
+
+struct archive {
+	json_t *directory, *problem; /* strings; the second may be NULL */
+	uint64_t since;		     /* Unix time of the first report */
+	uint64_t until, base_at;     /* Unix times, or 0 */
+	uint64_t index, interval_seconds, unsent_files;
+	uint64_t heard_ms; /* of the last report of a running archiver, or 0 */
+};
+
+struct registry {
+	pthread_mutex_t lock;
+	struct archive all[ARCHIVES_MAX] GUARDED_BY(lock);
+	size_t count GUARDED_BY(lock);
+	bool is_loaded GUARDED_BY(lock);
+	uint64_t save_ms GUARDED_BY(lock); /* when the next report is saved */
+};
+
+static struct registry registry = {.lock = PTHREAD_MUTEX_INITIALIZER};
+/* Taken before the registry's lock. A status must not wait for the disk. */
+static pthread_mutex_t saving = PTHREAD_MUTEX_INITIALIZER;
+
+static uint64_t number_of(const json_t *object, const char *key)
+{
+	return fsd_number_of(json_object_get(object, key));
+}
+
+static json_t *time_json(uint64_t seconds)
+{
+	return seconds ? fsd_number_json(seconds) : json_null();
+}
+
+/* A report and a saved object have the same keys. A restarted archiver does not know at first how far the archive is. */
+static void take(struct archive *a, const json_t *report)
+{
+	const json_t *problem = json_object_get(report, "problem");
+
+	if (number_of(report, "until")) {
+		a->until = number_of(report, "until");
+		a->index = number_of(report, "index");
+	}
+	a->base_at = number_of(report, "base_at");
+	a->interval_seconds = number_of(report, "interval_seconds");
+	a->unsent_files = number_of(report, "unsent_files");
+	json_decref(a->problem);
+	a->problem = json_is_string(problem) ? json_deep_copy(problem) : NULL;
+}
+
+static struct archive *find(struct registry *r, const json_t *directory) REQUIRES(r->lock)
+{
+	for (size_t i = 0; i < r->count; i++)
+		if (json_equal(r->all[i].directory, directory))
+			return &r->all[i];
+	return NULL;
+}
+
+/* Returns NULL if there is no room. */
+static struct archive *add(struct registry *r, const json_t *directory, uint64_t since)
+	REQUIRES(r->lock)
+{
+	json_t *copy = r->count < ARCHIVES_MAX ? json_deep_copy(directory) : NULL;
+
+	if (!copy)
+		return NULL;
+	r->all[r->count] = (struct archive){.directory = copy, .since = since};
+	return &r->all[r->count++];
+}
+
+static void load(struct registry *r, int state_fd) REQUIRES(r->lock)
+{
+	const int fd = r->is_loaded ? -1 : openat(state_fd, FILE_NAME, O_RDONLY | O_CLOEXEC);
+	json_t *saved = fd < 0 ? NULL : json_loadfd(fd, 0, NULL);
+
+	r->is_loaded = r->is_loaded || fd >= 0 || errno == ENOENT;
+	if (fd < 0)
+		return;
+	close(fd);
+	if (!json_is_array(saved))
+		fsd_log('W', "cannot read the list of archives; running archivers report again");
+	for (size_t i = 0; i < json_array_size(saved); i++) {
+		const json_t *object = json_array_get(saved, i);
+		const json_t *directory = json_object_get(object, "directory");
+		struct archive *a = json_is_string(directory) && !find(r, directory)
+					    ? add(r, directory, number_of(object, "since"))
+					    : NULL;
+
+		if (a)
+			take(a, object);
+	}
+	json_decref(saved);
+}
+
+static json_t *archive_json(const struct archive *a, bool is_for_file)
+{
+	const uint64_t now = (uint64_t)time(NULL), from = a->until ? a->until : a->since;
+	const bool runs = a->heard_ms && rlog_clock_ms() - a->heard_ms < SILENT_MS;
+
+	return json_pack("{s:o, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o?, s:o*}", "directory",
+			 json_deep_copy(a->directory), "running", (int)runs, "lag_seconds",
+			 fsd_number_json(now > from ? now - from : 0), "until", time_json(a->until),
+			 "index", fsd_number_json(a->index), "base_at", time_json(a->base_at),
+			 "interval_seconds", fsd_number_json(a->interval_seconds), "unsent_files",
+			 fsd_number_json(a->unsent_files), "problem", json_deep_copy(a->problem),
+			 "since", is_for_file ? fsd_number_json(a->since) : NULL);
+}
+
+static json_t *all_json(struct registry *r, int state_fd, bool is_for_file)
+{
+	json_t *list = json_array();
+
+	pthread_mutex_lock(&r->lock);
+	load(r, state_fd);
+	for (size_t i = 0; i < r->count; i++)
+		json_array_append_new(list, archive_json(&r->all[i], is_for_file));
+	pthread_mutex_unlock(&r->lock);
+	return list;
+}
+
+json_t *fsd_archives_json(int state_fd)
+{
+	return all_json(&registry, state_fd, false);
+}
+
+static int write_file(int state_fd, const json_t *list)
+{
+	const int flags = O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW;
+	int rv = 0, fd = openat(state_fd, NEW_FILE_NAME, flags, 0600);
+
+	if (fd < 0)
+		return -errno;
+	errno = EIO;
+	if (json_dumpfd(list, fd, 0) || fsync(fd))
+		rv = -errno;
+	if (close(fd) && !rv)
+		rv = -errno;
+	if (!rv && (renameat(state_fd, NEW_FILE_NAME, state_fd, FILE_NAME) || fsync(state_fd)))
+		rv = -errno;
+	if (rv)
+		unlinkat(state_fd, NEW_FILE_NAME, 0);
+	return rv;
+}
+
+static int save(int state_fd)
+{
+	json_t *list;
+	int rv;
+
+	pthread_mutex_lock(&saving);
+	list = all_json(&registry, state_fd, true);
+	rv = write_file(state_fd, list);
+	pthread_mutex_unlock(&saving);
+	json_decref(list);
+	if (rv)
+		fsd_log('W', "cannot save the list of archives error=\"%s\"", strerror(-rv));
+	return rv;
+}
+
+/* Returns why the request is refused, or NULL. */
+static const char *change(struct registry *r, const json_t *request, bool *must_save)
+	REQUIRES(r->lock)
+{
+	const json_t *directory = json_object_get(request, "directory");
+	const bool runs = json_is_true(json_object_get(request, "running"));
+	struct archive *a = find(r, directory);
+
+	if (!json_is_string(directory))
+		return "not a request";
+	if (json_is_true(json_object_get(request, "forget"))) {
+		if (!a)
+			return "this node watches no archive in that directory: 'dqlitefs status' "
+			       "lists those that it does";
+		json_decref(a->directory);
+		json_decref(a->problem);
+		*a = r->all[--r->count];
+		*must_save = true;
+		return NULL;
+	}
+	*must_save = !a || !runs || rlog_clock_ms() >= r->save_ms;
+	a = a ? a : add(r, directory, (uint64_t)time(NULL));
+	if (!a)
+		return "this node watches too many archives: see 'dqlitefs archive --forget'";
+	take(a, request);
+	a->heard_ms = runs ? rlog_clock_ms() : 0;
+	if (*must_save)
+		r->save_ms = rlog_clock_ms() + SAVE_MS;
+	return NULL;
+}
+
+json_t *fsd_archives_answer(int state_fd, const json_t *request)
+{
+	struct registry *r = &registry;
+	bool must_save = false;
+	const char *refusal;
+
+	pthread_mutex_lock(&r->lock);
+	load(r, state_fd);
+	refusal = change(r, request, &must_save);
+	pthread_mutex_unlock(&r->lock);
+	if (!refusal && must_save && save(state_fd))
+		refusal = "the change lasts only until the next mount: see the daemon log";
+	return refusal ? json_pack("{s:s}", "error", refusal) : json_object();
+}

@@ -1,0 +1,254 @@
+"""`archive --command` uploads, and `restore --list --fetch` downloads only what it needs."""
+
+import json
+import os
+import shlex
+import shutil
+import signal
+import subprocess
+import time
+from datetime import datetime, timezone
+from pathlib import Path
+
+import pytest
+from harness import PROGRAM, TOP, Network, free_port, run, sql, sql_file, until
+from test_archive import Archiver, files
+
+
+class Directory:
+    """A remote whose name needs quoting. It records each download in `log`."""
+
+    def __init__(self, workspace):
+        self.path = workspace.base / "the store"
+        self.path.mkdir()
+        self.log = workspace.base / "downloads"
+        store = shlex.quote(str(self.path))
+        self.upload, self.list, self.download = f'cp "$1" {store}', f"ls -l {store}", f'cp {store}/"$1" "$2"'
+
+    def names(self):
+        return run(["sh", "-c", self.list], 120).out.split()
+
+    def restore(self, *arguments, fetch=None, list=None):
+        self.log.write_text("")
+        fetch = f'echo "$1" >>{self.log}; {fetch or self.download}'
+        temp = self.log.with_name("temp")
+        temp.mkdir(exist_ok=True)
+        command = [PROGRAM, "restore", *arguments, "--list", list or self.list, "--fetch", fetch]
+        result = run(command, 240, env={"TMPDIR": str(temp)})
+        assert not list_of(temp), "downloads are left"
+        return result
+
+    def downloads(self):
+        return sorted(self.log.read_text().split())
+
+
+class S3(Directory):
+    """SeaweedFS and rclone, in a network namespace that has no way out."""
+
+    def __init__(self, workspace, programs, ports):
+        self.log = workspace.base / "downloads"
+        inside = Network(workspace, 1).prefixes()[0]
+        home = workspace.base / "s3"
+        home.mkdir()
+        key = {"accessKey": "archiver", "secretKey": os.urandom(16).hex()}
+        identity = {"name": "archiver", "credentials": [key], "actions": ["Admin", "Read", "List", "Write"]}
+        (home / "identities.json").write_text(json.dumps({"identities": [identity]}))
+        (home / "rclone.conf").write_text(
+            f"[store]\ntype = s3\nprovider = SeaweedFS\nenv_auth = false\nendpoint = http://127.0.0.1:{ports['s3']}\n"
+            f"access_key_id = {key['accessKey']}\nsecret_access_key = {key['secretKey']}\n"
+        )
+        options = ["-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", f"-dir={home}"]
+        options += ["-master.volumeSizeLimitMB=16", "-volume.max=32", "-volume.minFreeSpace=0"]
+        options += ["-s3", "-s3.port.iceberg=0", f"-s3.config={home}/identities.json"]
+        options += [f"-{service}.port={port}" for service, port in ports.items()]
+        options += [f"-filer.localSocket={home}/filer.sock", f"-s3.localSocket={home}/s3.sock"]
+        clean = ["env", "-i", f"HOME={home}"]  # no proxy, and no credentials of this machine
+        with open(home / "log", "wb") as log:
+            command = ["setpriv", "--pdeathsig=KILL", *inside, *clean, programs / "weed", "server", *options]
+            workspace.children.append(subprocess.Popen(command, stdout=log, stderr=log, cwd=home))
+        rclone = shlex.join([*inside, *clean, str(programs / "rclone"), f"--config={home}/rclone.conf"])
+
+        def has_bucket():
+            result = run(["sh", "-c", f"{rclone} --retries=1 --low-level-retries=1 mkdir store:bucket"], 120)
+            assert result.code == 0, (result, (home / "log").read_text()[-2000:])
+            return True
+
+        until("the S3 server answers", has_bucket, 120, 1)
+        self.upload = f'{rclone} copy "$1" store:bucket/app'
+        self.list = f"{rclone} lsf store:bucket/app"
+        self.download = f'{rclone} copyto "store:bucket/app/$1" "$2"'
+
+
+def s3_programs():
+    """The directory with `weed` and `rclone`: $DQLITEFS_S3_PROGRAMS, or an environment from conda-forge."""
+    if os.environ.get("DQLITEFS_S3_PROGRAMS"):
+        return TOP / os.environ["DQLITEFS_S3_PROGRAMS"]
+    prefix = TOP / "build" / "third-party" / "s3"
+    if not (prefix / "bin" / "weed").exists() or not (prefix / "bin" / "rclone").exists():
+        if not shutil.which("micromamba"):
+            pytest.skip("needs micromamba, or a directory with weed and rclone in DQLITEFS_S3_PROGRAMS")
+        result = run(["micromamba", "create", "-y", "-p", prefix, "-c", "conda-forge", "seaweedfs", "rclone"], 600)
+        assert result.code == 0, result
+    return prefix / "bin"
+
+
+def list_of(directory):
+    return list(directory.iterdir())
+
+
+def rows(directory):
+    found = sql_file(directory / "a.db", "SELECT group_concat(x) FROM t")
+    shutil.rmtree(directory)
+    return found
+
+
+def as_time(seconds):
+    return datetime.fromtimestamp(seconds, timezone.utc).isoformat()
+
+
+def wait_uploaded(node, moment):
+    until("it is uploaded", lambda: any((each["until"] or 0) > moment for each in node.status()["archives"]), 120)
+
+
+def commit(node, value):
+    """Returns the commit's index, and a time after it, when the archive is uploaded beyond both."""
+    sql(node, "a.db", f"INSERT INTO t VALUES({value})", busy_ms=20000)
+    index, moment = node.status()["commit_index"], time.time() + 0.2
+    wait_uploaded(node, moment)
+    return index, as_time(moment)
+
+
+def start(workspace, node, remote, *options):
+    sql(node, "a.db", "CREATE TABLE IF NOT EXISTS t(x)", busy_ms=20000)
+    archiver = Archiver(workspace, node, workspace.base / "spool", "--command", remote.upload, *options)
+    wait_uploaded(node, time.time())
+    return archiver
+
+
+@pytest.fixture(params=["directory", pytest.param("s3", marks=pytest.mark.soak)])
+def remote(request, workspace):
+    if request.param == "directory":
+        yield Directory(workspace)
+        return
+    ports = {service: free_port() for service in ("master", "volume", "filer", "s3")}
+    try:
+        yield S3(workspace, s3_programs(), ports)
+    finally:
+        for service, port in ports.items():  # no option moves these sockets
+            Path(f"/tmp/seaweedfs-{service}-grpc-{port + 10000}.sock").unlink(missing_ok=True)
+
+
+@pytest.mark.limit(900)
+def test_each_moment_comes_back_from_only_the_files_that_it_needs(workspace, node, remote):
+    out = workspace.base / "out"
+    archiver = start(workspace, node, remote)
+    moments = [commit(node, value) for value in (1, 2, 3)]
+    assert archiver.end() == 0
+    shutil.rmtree(archiver.folder)  # the next archiver starts with a second base
+    node.stop()  # else that base may reuse the snapshot of the first
+    node.start()
+    archiver = start(workspace, node, remote)
+    commit(node, 4)
+    idle = as_time(time.time())
+    assert archiver.end() == 0
+    bases, logs = (sorted(name for name in remote.names() if f"-{each}-" in name) for each in ("base", "log"))
+    assert len(bases) == 2 and len(logs) == 4
+
+    result = remote.restore(out, "--to", str(moments[0][0]))
+    assert result.code == 0 and rows(out) == "1", result
+    assert remote.downloads() == [bases[0], logs[0]]
+    result = remote.restore(out, "--to", moments[0][1])
+    assert result.code == 0 and rows(out) == "1", result
+    # If the first file was written before that time, the next one tells that nothing was committed until then.
+    assert remote.downloads() in ([bases[0], logs[0]], [bases[0], *logs[:2]])
+    result = remote.restore(out)
+    assert result.code == 0 and rows(out) == "1,2,3,4" and result.out.startswith("restored 1 database"), result
+    assert remote.downloads() == [bases[1], logs[3]]
+    result = remote.restore(out, "--to", idle)
+    assert result.code == 0 and rows(out) == "1,2,3,4", result
+    result = remote.restore(out, "--to", as_time(time.time() + 60))
+    assert result.code == 1 and "the archive ends at" in result.err and not out.exists(), result
+    result = remote.restore(node.mnt, "--to", str(moments[1][0]), "--force")
+    assert result.code == 0 and sql(node, "a.db", "SELECT group_concat(x) FROM t") == "1,2", result
+
+
+def test_idle_time_is_uploaded_while_the_archiver_runs(workspace, node):
+    remote, out = Directory(workspace), workspace.base / "out"
+    archiver = start(workspace, node, remote)
+    commit(node, 1)
+    idle = as_time(time.time())
+    until("that time can be restored", lambda: remote.restore(out, "--to", idle).code == 0, 60, 0.3)
+    assert rows(out) == "1" and archiver.process.poll() is None
+
+
+def test_last_commit_is_uploaded_when_the_archiver_stops(workspace, node):
+    """The command makes hard links, and refuses the idle mark: neither harms the files."""
+    remote, out = Directory(workspace), workspace.base / "out"
+    remote.upload = f'case $1 in *.json) exit 1;; esac; ln "$1" {shlex.quote(str(remote.path))}'
+    archiver = start(workspace, node, remote, "--interval", "1h")
+    sql(node, "a.db", "INSERT INTO t VALUES(1)")
+    assert archiver.end() == 0 and not files(archiver.folder, "log")
+    result = remote.restore(out)
+    assert result.code == 0 and rows(out) == "1", result
+
+
+def test_files_that_are_not_uploaded_yet_come_from_the_archivers_directory(workspace, node):
+    remote, out, offline = Directory(workspace), workspace.base / "out", workspace.base / "offline"
+    remote.upload = f"test ! -e {offline} && {remote.upload}"
+    archiver = start(workspace, node, remote)
+    commit(node, 1)
+    offline.touch()
+    sql(node, "a.db", "INSERT INTO t VALUES(2)")
+    assert archiver.end() == 0 and "files are not uploaded yet" in archiver.log.read_text()
+    before = sorted(list_of(archiver.folder))
+    assert remote.restore(out).code == 0 and rows(out) == "1"
+    assert remote.restore(archiver.folder, out).code == 0 and rows(out) == "1,2"
+    assert len(remote.downloads()) == 2 and sorted(list_of(archiver.folder)) == before
+
+
+def test_commands_that_fail_or_bring_the_wrong_file_restore_nothing(workspace, node):
+    remote, out = Directory(workspace), workspace.base / "out"
+    archiver = start(workspace, node, remote)
+    for value in (1, 2):
+        commit(node, value)
+    assert archiver.end() == 0
+    store = shlex.quote(str(remote.path))
+    first, second = (path.name for _, _, path in files(remote.path, "log"))
+
+    for options, why in (
+        ({"list": f"ls {store} | head -2; exit 3"}, "the --list command failed with exit code 3"),
+        ({"list": "echo README"}, "there is no base in the archive"),
+        ({"list": f"ls {store} | grep -v {first}"}, "lacks the log's entries"),
+        ({"fetch": f'{remote.download}; [ "$1" != {second} ]'}, f"failed 3 times for {second}, with exit code 1"),
+        ({"fetch": "true"}, "no file at $2"),
+        ({"fetch": f'head -c 200 {store}/"$1" >"$2"'}, f"{first} cannot be used"),
+        ({"fetch": f'[ "$1" != {second} ] || set {first} "$2"; {remote.download}'}, f"{second} holds other entries"),
+    ):
+        result = remote.restore(out, **options)
+        assert result.code == 1 and why in result.err and not out.exists(), (options, result)
+
+    # Each file fails once. The names come as paths, twice, between NULs.
+    flaky = f'[ $(grep -c "$1" {remote.log}) = 2 ] && echo chatter && {remote.download}'
+    result = remote.restore(out, fetch=flaky, list=f"find {store} {store} -print0")
+    assert result.code == 0 and "chatter" not in result.out and len(remote.downloads()) == 6, result
+    result = remote.restore(out)
+    assert result.code == 1 and "no empty directory" in result.err and not remote.downloads(), result
+    assert rows(out) == "1,2"
+
+    for arguments in (["--list", "ls"], ["--fetch", "true"], ["--list", "", "--fetch", "true"]):
+        result = run([PROGRAM, "restore", out, *arguments])
+        assert result.code == 2 and "give both --list" in result.err, result
+
+
+def test_killed_restore_leaves_no_download(workspace):
+    temp = workspace.base / "temp"
+    temp.mkdir()
+    name = "00000001-base-000000000001-000000000001-20260101T000000.000Z.tar.zst"
+    process = subprocess.Popen(
+        [PROGRAM, "restore", workspace.base / "out", "--list", f"echo {name}", "--fetch", 'touch "$2"; exec sleep 300'],
+        env=dict(os.environ, TMPDIR=str(temp)),
+    )
+    workspace.children.append(process)
+    until("the download has begun", lambda: any(temp.rglob(name)), 60)
+    process.send_signal(signal.SIGKILL)
+    until("nothing is left", lambda: not list_of(temp), 60)
