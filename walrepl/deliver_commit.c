@@ -192,9 +192,10 @@ static bool is_moving(struct wrep_db *db)
  * the -wal or in the overlay. So `spool` is not needed; but until the overlay is in the file, a restart must find the
  * parts in the log. 0: the files show it; 1: that is for the applier; -errno: this copy lacks it. */
 static int let_through(struct wrep_db *db, struct wrep_commit *c, struct wrep_spool *spool)
-	REQUIRES(db->lock);
+	REQUIRES(db->lock) REQUIRES(db->lock);
 
 static int let_through(struct wrep_db *db, struct wrep_commit *c, struct wrep_spool *spool)
+	REQUIRES(db->lock)
 {
 	int rc = 0;
 

@@ -135,7 +135,7 @@ wrapped = {
   'test_walrepl_backlog': raftlog_is_rig,
   'test_walrepl_copy': raftlog_is_rig,
   'test_walrepl_multi_commit': raftlog_is_rig,
-  'test_walrepl_name_order': raftlog_is_rig + ['-Wl,--wrap=wrep_name_db'],
+  'test_walrepl_name_order': raftlog_is_rig + ['-Wl,--wrap=wrep_name_resolve'],
   'test_walrepl_name_tree': ['-Wl,--wrap=malloc,--wrap=calloc'],
   'test_walrepl_overtaken': raftlog_is_rig + ['-Wl,--wrap=wrep_fence_last_checkpoint'],
   'test_walrepl_parts': raftlog_is_rig,

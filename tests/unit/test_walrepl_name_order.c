@@ -193,23 +193,23 @@ static void file_that_a_later_entry_removes_has_its_name_until_then(void **state
 
 static _Thread_local uint64_t overtaking_id;
 
-__typeof__(wrep_name_db) __real_wrep_name_db, __wrap_wrep_name_db;
+__typeof__(wrep_name_resolve) __real_wrep_name_resolve, __wrap_wrep_name_resolve;
 
-struct wrep_db *__wrap_wrep_name_db(struct wrep *replica, const char *name, enum wrep_kind kind)
+enum wrep_kind __wrap_wrep_name_resolve(struct wrep *replica, const char *name, struct wrep_db **db)
 {
-	struct wrep_db *db = __real_wrep_name_db(replica, name, kind);
+	const enum wrep_kind kind = __real_wrep_name_resolve(replica, name, db);
 	const struct wrep_entry e = {.type = WREP_ENTRY_RENAME,
 				     .db_id = overtaking_id,
 				     .name = "a.db"};
 
 	if (!overtaking_id)
-		return db;
+		return kind;
 	overtaking_id = 0;
 	works_done = 0;
 	deliver_entry(&e);
 	push(&hold_ops);
 	await_works(1);
-	return db;
+	return kind;
 }
 
 static void lookup_finds_the_file_that_has_just_replaced_another(void **state)

@@ -53,7 +53,7 @@ static int install_once(struct wrep_db *db, const struct wrep_commit *c)
 
 /* And forget how it was kept until then. With an error it stays in the overlay, which readers go on to see, as
  * long as the file may hold half of it. db->lock held. */
-static void install_end(struct wrep_db *db, const struct wrep_commit *c, int rc)
+static void install_end(struct wrep_db *db, const struct wrep_commit *c, int rc) REQUIRES(db->lock)
 {
 	if (c->mode == WREP_COMMIT_WAL) {
 		if (rc == -ENOSPC)

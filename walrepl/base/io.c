@@ -57,10 +57,22 @@ int wrep_write_all(int fd, const void *buf, size_t len, uint64_t off)
 	return 0;
 }
 
+DIR *wrep_opendir_at(int at_fd, const char *name)
+{
+	const int fd = openat(at_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+	DIR *dir = fd < 0 ? NULL : fdopendir(fd);
+	const int error = errno;
+
+	if (!dir && fd >= 0)
+		close(fd);
+	errno = error;
+	return dir;
+}
+
 void wrep_remove_tree(int at_fd, const char *name)
 {
-	int fd = openat(at_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
-	DIR *dir = fd < 0 ? NULL : fdopendir(fd);
+	DIR *dir = wrep_opendir_at(at_fd, name);
+	const int fd = dir ? dirfd(dir) : -1;
 	struct dirent *entry;
 
 	while (dir && (entry = readdir(dir))) {
@@ -71,8 +83,6 @@ void wrep_remove_tree(int at_fd, const char *name)
 	}
 	if (dir)
 		closedir(dir);
-	else if (fd >= 0)
-		close(fd);
 	unlinkat(at_fd, name, AT_REMOVEDIR);
 }
 

@@ -2,6 +2,7 @@
 #ifndef WALREPL_BASE_IO_H
 #define WALREPL_BASE_IO_H
 
+#include <dirent.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -14,6 +15,8 @@ int wrep_read_exact(int fd, void *buf, size_t len, uint64_t off);
 /* 0 or -errno: then some of it may have been written. */
 int wrep_write_all(int fd, const void *buf, size_t len, uint64_t off);
 
+/* Opens the directory `name` of `at_fd` for reading; a link leads nowhere. NULL with errno. */
+DIR *wrep_opendir_at(int at_fd, const char *name);
 /* Remove the directory `name` of `at_fd`, if it is one, with all that is in it, as far as that goes. Links lead nowhere. */
 void wrep_remove_tree(int at_fd, const char *name);
 

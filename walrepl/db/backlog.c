@@ -425,16 +425,12 @@ bool wrep_backlog_is_of(struct wrep_db *db, uint64_t first)
 int wrep_backlog_tidy_all(int state_fd, bool (*keep)(void *arg, uint64_t id, uint64_t first),
 			  void *arg)
 {
-	int fd = openat(state_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC), rc = 0;
-	DIR *dir = fd < 0 ? NULL : fdopendir(fd);
+	DIR *dir = wrep_opendir_at(state_fd, ".");
+	int rc = 0;
 	struct dirent *entry;
 
-	if (!dir) {
-		rc = -errno;
-		if (fd >= 0)
-			close(fd);
-		return rc;
-	}
+	if (!dir)
+		return -errno;
 	while (!rc && (entry = readdir(dir))) {
 		uint64_t id, first;
 

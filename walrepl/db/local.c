@@ -523,13 +523,7 @@ int wrep_local_rename(struct wrep *w, const char *from, const char *to, unsigned
 /* The directory, to be closed; NULL: there is nothing in it. */
 static DIR *open_dir(struct wrep *w, const char *path)
 {
-	int fd = openat(w->locals->fd, *path ? path : ".",
-			O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
-	DIR *dir = fd < 0 ? NULL : fdopendir(fd);
-
-	if (!dir && fd >= 0)
-		close(fd);
-	return dir;
+	return wrep_opendir_at(w->locals->fd, *path ? path : ".");
 }
 
 int wrep_locals_list(struct wrep *w, const char *path, int (*each)(void *arg, const char *name),

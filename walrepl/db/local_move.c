@@ -103,8 +103,7 @@ int wrep_locals_return(struct wrep *w, uint64_t id, const char *path)
 void wrep_locals_drop_kept(struct wrep *w, uint64_t names_index)
 {
 	struct wrep_locals *l = w->locals;
-	int fd = openat(l->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	DIR *dir = fd < 0 ? NULL : fdopendir(fd);
+	DIR *dir = wrep_opendir_at(l->fd, ".");
 	struct dirent *entry;
 
 	while (dir && (entry = readdir(dir))) {
@@ -120,6 +119,4 @@ void wrep_locals_drop_kept(struct wrep *w, uint64_t names_index)
 	}
 	if (dir)
 		closedir(dir);
-	else if (fd >= 0)
-		close(fd);
 }

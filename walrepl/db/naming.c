@@ -15,37 +15,25 @@
 static const char *const builtin[] = {"*.lock", "*.lck", "*.pid", ".~*", "etilqs_*", NULL};
 #define BUILTIN (sizeof(builtin) / sizeof(builtin[0]) - 1)
 
-struct wrep_db *wrep_name_db(struct wrep *w, const char *name, enum wrep_kind kind)
+enum wrep_kind wrep_name_resolve(struct wrep *w, const char *name, struct wrep_db **db)
 {
-	struct wrep_db *db = wrep_db_by_name(w, name);
-	bool has = db;
+	char base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind;
+	const bool by_glob = wrep_names_kind(w->config.match, name, &kind, base);
+	const bool may_be_db = by_glob ? kind != WREP_STRAY : wrep_names_split(name, &kind, base);
+	struct wrep_db *found = may_be_db ? wrep_db_by_name(w, base) : NULL;
+	bool has = found;
 
-	if (db && kind != WREP_DB) {
-		pthread_mutex_lock(&db->lock);
-		has = !wrep_db_is_plain(db);
-		pthread_mutex_unlock(&db->lock);
+	if (found && kind != WREP_DB) {
+		pthread_mutex_lock(&found->lock);
+		has = !wrep_db_is_plain(found);
+		pthread_mutex_unlock(&found->lock);
 	}
-	if (has)
-		return db;
-	wrep_db_unref(db);
-	return NULL;
-}
-
-bool wrep_name_of_db(struct wrep *w, const char *name, enum wrep_kind *kind,
-		     char base[WREP_PATH_MAX + 1])
-{
-	char split[WREP_PATH_MAX + 1];
-	struct wrep_db *db;
-
-	if (wrep_names_kind(w->config.match, name, kind, base))
-		return true;
-	if (!wrep_names_split(name, kind, split))
-		return false;
-	db = wrep_name_db(w, split, *kind);
-	wrep_db_unref(db);
-	if (db && base)
-		strcpy(base, split);
-	return db;
+	if (db)
+		*db = has ? found : NULL;
+	if (!db || !has)
+		wrep_db_unref(found);
+	return by_glob || has ? kind : WREP_LOCAL;
 }
 
 /* Builds of SQLite that know journal_mode=WAL2 commit to another file, too, of which walrepl understands nothing. */
@@ -53,13 +41,12 @@ static bool is_second_wal(struct wrep *w, const char *name)
 {
 	const size_t len = strlen(name), end = strlen(SECOND_WAL);
 	char base[WREP_PATH_MAX + 1];
-	enum wrep_kind kind;
 
 	if (len <= end || len - end > WREP_PATH_MAX || strcmp(name + len - end, SECOND_WAL) != 0)
 		return false;
 	memcpy(base, name, len - end);
 	base[len - end] = '\0';
-	return wrep_name_of_db(w, base, &kind, NULL) && kind == WREP_DB;
+	return wrep_name_resolve(w, base, NULL) == WREP_DB;
 }
 
 bool wrep_name_kind(struct wrep *w, const char *name, enum wrep_kind *kind)
@@ -67,12 +54,10 @@ bool wrep_name_kind(struct wrep *w, const char *name, enum wrep_kind *kind)
 	char base[WREP_PATH_MAX + 1];
 	enum wrep_kind of;
 
-	if (is_second_wal(w, name))
-		return false;
-	if (wrep_name_of_db(w, name, kind, NULL))
-		return true;
-	*kind = WREP_LOCAL;
-	return wrep_names_split(name, &of, base) || wrep_name_is_local(w, name);
+	*kind = wrep_name_resolve(w, name, NULL);
+	return !is_second_wal(w, name) &&
+	       (*kind != WREP_LOCAL || wrep_names_split(name, &of, base) ||
+		wrep_name_is_local(w, name));
 }
 
 int wrep_name_admits_directory(struct wrep *w, const char *path)
@@ -111,9 +96,8 @@ static bool matches(const char *const *globs, const char *name)
 
 bool wrep_name_may_be_local(struct wrep *w, const char *name)
 {
-	enum wrep_kind kind;
-
-	return wrep_names_path_valid(name, strlen(name)) && !wrep_name_of_db(w, name, &kind, NULL);
+	return wrep_names_path_valid(name, strlen(name)) &&
+	       wrep_name_resolve(w, name, NULL) == WREP_LOCAL;
 }
 
 bool wrep_name_is_for_local(const struct wrep *w, const char *name)

@@ -9,12 +9,12 @@
 
 #include "walrepl.h"
 
-/* The database called `name`, with a reference, if it may have a file of that kind: an ordinary file has no side files.
- * No database's lock held. */
-struct wrep_db *wrep_name_db(struct wrep *w, const char *name, enum wrep_kind kind);
-/* As wrep_names_kind(), also of a database that is there and matches no glob. */
-bool wrep_name_of_db(struct wrep *w, const char *name, enum wrep_kind *kind,
-		     char base[WREP_PATH_MAX + 1]);
+struct wrep_db;
+
+/* What the name means now: the kind of a database's file, or WREP_STRAY for rsync's copy of one, or WREP_LOCAL for any other
+ * name. `*db`, unless `db` is NULL, gets that database with a reference, or NULL if only a glob says so. An ordinary file has
+ * no side files. No database's lock held. */
+enum wrep_kind wrep_name_resolve(struct wrep *w, const char *name, struct wrep_db **db);
 /* Is a file that is made under that name a local one? */
 bool wrep_name_is_local(struct wrep *w, const char *name);
 /* Does a glob say that what is called so is local, always? */

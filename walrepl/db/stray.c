@@ -257,8 +257,8 @@ static int load(struct wrep *w, uint64_t number)
 
 int wrep_strays_load(struct wrep *w)
 {
-	int fd = openat(w->config.state_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC), rc = 0;
-	DIR *dir = fd < 0 ? NULL : fdopendir(fd);
+	DIR *dir = wrep_opendir_at(w->config.state_fd, ".");
+	int rc = 0;
 	struct dirent *entry;
 
 	if (!dir)

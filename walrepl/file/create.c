@@ -147,7 +147,6 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 {
 	struct wrep_file *f =
 		wrep_stray_copies(as->flags) ? NULL : wrep_undecided_beside(w, name, op->tid);
-	enum wrep_kind kind;
 	int rc;
 
 	if (f) {
@@ -167,7 +166,8 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 		return -EROFS;
 	wrep_file_unref(f);
 	rc = wrep_local_create(w, name, as, op);
-	if (rc || wrep_file_kind(op->file) != WREP_LOCAL || !wrep_name_of_db(w, name, &kind, NULL))
+	if (rc || wrep_file_kind(op->file) != WREP_LOCAL ||
+	    wrep_name_resolve(w, name, NULL) == WREP_LOCAL)
 		return rc;
 	/* A database of that name has come meanwhile. */
 	wrep_file_release(op->file, NULL, false);
@@ -187,31 +187,26 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 		return wrep_name_refusal(name);
 	if (!internal && wrep_lost_bars_open(w, name, op->tid))
 		return -EIO;
+	kind = wrep_name_resolve(w, name, &db);
 	if (kind == WREP_SUPER)
-		return wrep_super_create(w, name, as, op);
-	if (kind == WREP_STRAY)
-		return wrep_stray_create(w, name, as, op);
-	if (kind == WREP_LOCAL)
-		return create_of_none(w, name, as, op);
-	db = wrep_file_db(w, name, &kind);
-	if (db) {
+		rc = wrep_super_create(w, db, name, as, op);
+	else if (db)
 		rc = create_in(db, &(struct creation){name, kind, as, internal}, op);
-		wrep_db_unref(db);
-		return rc;
-	}
-	if (kind == WREP_DB)
-		return wrep_database_create(w, name, as, false, op);
-	/* SQLite makes none without its database */
-	return wrep_stray_copies(as->flags) ? wrep_stray_create(w, name, as, op) : -EPERM;
+	else if (kind == WREP_LOCAL)
+		rc = create_of_none(w, name, as, op);
+	else if (kind == WREP_DB)
+		rc = wrep_database_create(w, name, as, false, op);
+	else if (kind == WREP_STRAY || wrep_stray_copies(as->flags))
+		rc = wrep_stray_create(w, name, as, op);
+	else /* SQLite makes no side file without its database */
+		rc = -EPERM;
+	wrep_db_unref(db);
+	return rc;
 }
 
 int wrep_mknod(struct wrep *w, const char *name, mode_t type, const struct wrep_new_file *as)
 {
-	enum wrep_kind kind;
-
-	if (!S_ISSOCK(type) && !S_ISFIFO(type))
-		return -EPERM;
-	if (wrep_name_of_db(w, name, &kind, NULL) || !wrep_names_path_valid(name, strlen(name)))
+	if ((!S_ISSOCK(type) && !S_ISFIFO(type)) || !wrep_name_may_be_local(w, name))
 		return -EPERM;
 	return wrep_local_mknod(w, name, type, as);
 }

@@ -22,16 +22,6 @@
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
 
-struct wrep_db *wrep_file_db(struct wrep *w, const char *name, enum wrep_kind *kind)
-{
-	char base[WREP_PATH_MAX + 1];
-
-	if (!wrep_names_kind(w->config.match, name, kind, base) &&
-	    !wrep_names_split(name, kind, base))
-		return NULL;
-	return wrep_name_db(w, base, *kind);
-}
-
 /* Has a rename given the name to another database since `db` was found by it? */
 static bool is_replaced(struct wrep_db *db, const char *name)
 {
@@ -44,10 +34,10 @@ static bool is_replaced(struct wrep_db *db, const char *name)
 
 int wrep_lookup(struct wrep *w, const char *name, struct wrep_file **out)
 {
-	enum wrep_kind kind = WREP_DB;
-	struct wrep_db *db = wrep_file_db(w, name, &kind);
+	struct wrep_db *db;
+	const enum wrep_kind kind = wrep_name_resolve(w, name, &db);
 
-	if (!db && wrep_name_may_be_local(w, name)) {
+	if (kind == WREP_LOCAL && wrep_names_path_valid(name, strlen(name))) {
 		int rc;
 
 		*out = wrep_stray_find(w, name); /* of a database that was here */

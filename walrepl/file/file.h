@@ -19,8 +19,6 @@
 #include "db/db.h"
 #include "guarded.h"
 
-/* The database that `name` belongs to, with a reference; fills `kind`. NULL: there is none. */
-struct wrep_db *wrep_file_db(struct wrep *w, const char *name, enum wrep_kind *kind);
 /* What an application is told. No lock held. */
 int wrep_file_cannot_open(struct wrep_db *db, int rc);
 void wrep_file_unpin_db(struct wrep_db *db);

@@ -117,29 +117,33 @@ static int confirm_source(struct wrep_db *db, const char *from, const char *to, 
 }
 
 /* A database stays one, whatever it is called then. */
-static int rename_database(struct wrep *w, const char *from, const char *to, unsigned flags,
+static int rename_database(struct wrep_db *db, const char *from, const char *to, unsigned flags,
 			   struct wrep_op *op)
 {
-	int rc = admit_name(w, to, flags);
-	struct wrep_db *db;
+	int rc = admit_name(db->w, to, flags);
 
-	if (rc)
-		return rc;
-	db = wrep_db_by_name(w, from);
-	if (!db)
-		return -ENOENT;
-	rc = confirm_source(db, from, to, flags, op);
 	if (!rc)
-		rc = wrep_db_rename(db, to, flags, op);
-	wrep_db_unref(db);
-	return rc;
+		rc = confirm_source(db, from, to, flags, op);
+	return rc ? rc : wrep_db_rename(db, to, flags, op);
+}
+
+static int rename_local(struct wrep *w, const char *from, const char *to, unsigned flags,
+			struct wrep_op *op)
+{
+	int rc;
+
+	if (!is_promoted(w, from, to))
+		return rename_here(w, from, to, flags);
+	rc = admit_name(w, to, flags);
+	return rc ? rc : wrep_promote(w, from, to, flags, op);
 }
 
 int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags,
 		struct wrep_op *op)
 {
-	enum wrep_kind kind = WREP_STRAY;
+	enum wrep_kind kind;
 	struct wrep_dir *dir;
+	struct wrep_db *db;
 	int rc;
 
 	if (flags & ~RENAME_NOREPLACE)
@@ -149,15 +153,15 @@ int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags
 		wrep_dir_unref(dir);
 		return rc;
 	}
-	if (!wrep_name_of_db(w, from, &kind, NULL) && !is_stray(w, from)) {
-		rc = is_promoted(w, from, to) ? admit_name(w, to, flags) : -EXDEV;
-		if (rc != -EXDEV)
-			return rc ? rc : wrep_promote(w, from, to, flags, op);
-		return rename_here(w, from, to, flags);
-	}
+	kind = wrep_name_resolve(w, from, &db);
 	if (kind == WREP_DB)
-		return rename_database(w, from, to, flags, op);
-	return wrep_name_is_local(w, to) && !wrep_names_is_side(to)
-		       ? -EXDEV
-		       : wrep_stray_rename(w, from, to, flags, op);
+		rc = db ? rename_database(db, from, to, flags, op) : -ENOENT;
+	else if (kind == WREP_LOCAL && !is_stray(w, from))
+		rc = rename_local(w, from, to, flags, op);
+	else if (wrep_name_is_local(w, to) && !wrep_names_is_side(to))
+		rc = -EXDEV;
+	else
+		rc = wrep_stray_rename(w, from, to, flags, op);
+	wrep_db_unref(db);
+	return rc;
 }

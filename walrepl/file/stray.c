@@ -68,14 +68,10 @@ int wrep_stray_create(struct wrep *w, const char *name, const struct wrep_new_fi
 /* Does who asks have open the database that a file of that name belongs to? Then it is SQLite. */
 static bool is_user(struct wrep *w, const char *name, pid_t tid)
 {
-	char base[WREP_PATH_MAX + 1];
-	enum wrep_kind kind;
 	struct wrep_db *db;
-	bool is = false;
+	bool is;
 
-	if (!tid || !wrep_name_of_db(w, name, &kind, base) || kind == WREP_STRAY)
-		return false;
-	db = wrep_db_by_name(w, base);
+	wrep_name_resolve(w, name, &db);
 	if (!db)
 		return false;
 	pthread_mutex_lock(&db->lock);
@@ -161,19 +157,16 @@ static int flush_again(struct wrep_postponed *r)
  * that. As wrep_file_flush(). `f`: a stray to ask again for. */
 static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wrep_op *op)
 {
-	char base[WREP_PATH_MAX + 1];
-	enum wrep_kind kind;
 	struct wrep_db *db;
+	const enum wrep_kind kind = wrep_name_resolve(w, name, &db);
 	uint64_t played_index;
 	bool busy, belongs;
 	int rc = 0;
 
-	if (!wrep_name_of_db(w, name, &kind, base) ||
-	    (kind != WREP_WAL && kind != WREP_JOURNAL))
+	if (!db || (kind != WREP_WAL && kind != WREP_JOURNAL)) { /* the database may come later */
+		wrep_db_unref(db);
 		return 0;
-	db = wrep_db_by_name(w, base);
-	if (!db)
-		return 0; /* it comes later */
+	}
 	pthread_mutex_lock(&w->stray_lock);
 	played_index = f->stray->played_index;
 	pthread_mutex_unlock(&w->stray_lock);
@@ -219,14 +212,11 @@ int wrep_stray_flush(struct wrep_file *f, struct wrep_op *op)
 /* Is there a side file of that name which a database has? -EBUSY, with a line. */
 static int check_free(struct wrep *w, const char *name)
 {
-	char base[WREP_PATH_MAX + 1];
+	struct wrep_db *db;
+	const enum wrep_kind kind = wrep_name_resolve(w, name, &db);
 	struct wrep_file *f = NULL;
-	enum wrep_kind kind;
-	struct wrep_db *db = NULL;
 	bool open = false;
 
-	if (wrep_name_of_db(w, name, &kind, base) && kind != WREP_STRAY)
-		db = wrep_db_by_name(w, base);
 	if (db) {
 		pthread_mutex_lock(&db->lock);
 		f = wrep_db_file(db, kind);

@@ -17,6 +17,7 @@
 #include "file/wal.h"
 #include "names/doubt.h"
 #include "record/entry.h"
+#include "sqlite/names.h"
 #include "txn/commit.h"
 #include "txn/lost.h"
 #include "txn/postponed.h"
@@ -129,13 +130,13 @@ static int unlink_of_none(struct wrep *w, const char *name)
 
 int wrep_unlink(struct wrep *w, const char *name, struct wrep_op *op)
 {
-	enum wrep_kind kind = WREP_DB;
-	struct wrep_db *db = wrep_file_db(w, name, &kind);
+	struct wrep_db *db;
+	const enum wrep_kind kind = wrep_name_resolve(w, name, &db);
 	int rc;
 
 	if (wrep_lost_bars_removal(w, name, op->tid))
 		rc = -EIO;
-	else if (!db && wrep_name_may_be_local(w, name))
+	else if (kind == WREP_LOCAL && wrep_names_path_valid(name, strlen(name)))
 		rc = unlink_of_none(w, name);
 	else if (kind == WREP_SUPER)
 		rc = wrep_super_unlink(w, name, op);

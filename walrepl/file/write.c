@@ -82,9 +82,9 @@ static int look_for_room(const struct wrep_file *f, size_t len, uint64_t off)
 
 /* A write into the overlay, unless the transaction becomes too large by it. Its rollback must always
  * come through: it brings pages back that may not even have been written yet. */
-static int write_overlay(struct wrep_file *f, const void *buf, size_t len, uint64_t off)
+static int write_overlay(struct wrep_db *db, struct wrep_file *f, const void *buf, size_t len,
+			 uint64_t off) REQUIRES(db->lock)
 {
-	struct wrep_db *db = f->db;
 	bool again = wrep_overlay_holds(db->overlay, off);
 	int rc;
 
@@ -141,7 +141,7 @@ static int write_uncommitted(struct wrep_db *db, const struct wrep_write *w) REQ
 	int rc = wrep_writer_admit(db, w);
 
 	if (!rc)
-		rc = write_overlay(w->file, w->bytes, w->len, w->off);
+		rc = write_overlay(db, w->file, w->bytes, w->len, w->off);
 	return rc < 0 ? wrep_writer_failed(db, w, rc) : rc;
 }
 
@@ -242,10 +242,10 @@ static bool is_unpublished(struct wrep_db *db)
 
 /* A write that was admitted. 0, WREP_PENDING, -errno; `*unfit`: it failed, and cannot be taken back. db->lock held;
  * wrep_txn_unlock() is to follow. */
-static int capture_wal(const struct wrep_write *w, bool *unfit)
+static int capture_wal(struct wrep_db *db, const struct wrep_write *w, bool *unfit)
+	REQUIRES(db->lock)
 {
 	struct wrep_file *f = w->file;
-	struct wrep_db *db = f->db;
 	const struct wrep_wal_txn *txn;
 	int rc = wrep_wal_judge(db, w->bytes, w->len, w->off, &txn);
 
@@ -288,7 +288,7 @@ static int write_wal(const struct wrep_write *w)
 		rc = admit_to_wal(f, w->bytes, w->len, w->off);
 		put_off = rc == WREP_PENDING;
 		if (!rc)
-			rc = capture_wal(w, &unfit);
+			rc = capture_wal(db, w, &unfit);
 	}
 	wrep_txn_unlock(db);
 	if (put_off) {

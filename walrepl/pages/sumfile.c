@@ -1,6 +1,7 @@
 /* Storing and loading page hashes. The file is in the machine's byte order on little-endian machines,
  * which are the only ones that io_uring over FUSE runs on so far; the assert below would tell.
  */
+#include "base/io.h"
 #include "pages/sumfile.h"
 
 #include <dirent.h>
@@ -131,16 +132,12 @@ int wrep_sumfile_remove(int state_fd, uint64_t id)
 int wrep_numbered_tidy(int state_fd, const char *prefix, bool (*keep)(void *arg, uint64_t id),
 		       void *arg)
 {
-	int fd = openat(state_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC), rc = 0;
-	DIR *dir = fd < 0 ? NULL : fdopendir(fd);
+	DIR *dir = wrep_opendir_at(state_fd, ".");
+	int rc = 0;
 	struct dirent *entry;
 
-	if (!dir) {
-		rc = -errno;
-		if (fd >= 0)
-			close(fd);
-		return rc;
-	}
+	if (!dir)
+		return -errno;
 	while (!rc && (entry = readdir(dir))) {
 		uint64_t id;
 		char name[NAME_SIZE];

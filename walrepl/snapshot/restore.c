@@ -267,11 +267,8 @@ static int tidy_name(struct wrep *w, int dir_fd, const char *path, const char *n
 			unlinkat(dir_fd, name, AT_REMOVEDIR);
 		return rc;
 	}
-	if (!wrep_name_of_db(w, path, &kind, NULL))
-		return 0; /* somebody else's */
-	if (kind == WREP_DB && data)
-		db = wrep_db_by_name(w, path);
-	known = db;
+	kind = wrep_name_resolve(w, path, &db);
+	known = kind == WREP_LOCAL /* somebody else's */ || (kind == WREP_DB && data && db);
 	wrep_db_unref(db);
 	return !known && unlinkat(dir_fd, name, 0) < 0 ? -errno : 0;
 }
@@ -283,17 +280,13 @@ static int tidy_dir(struct wrep *w, int at_fd, const char *path, bool data)
 {
 	const char *slash = strrchr(path, '/');
 	const char *last = slash ? slash + 1 : *path ? path : ".";
-	int fd = openat(at_fd, last, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW), rc = 0;
-	DIR *dir = fd < 0 ? NULL : fdopendir(fd);
+	DIR *dir = wrep_opendir_at(at_fd, last);
+	int rc = 0;
 	char below[WREP_NAME_MAX + 16];
 	struct dirent *entry;
 
-	if (!dir) {
-		rc = -errno;
-		if (fd >= 0)
-			close(fd);
-		return rc;
-	}
+	if (!dir)
+		return -errno;
 	while (!rc && (entry = readdir(dir))) {
 		if (!strcmp(entry->d_name, ".") || !strcmp(entry->d_name, "..") ||
 		    (!*path && !strcmp(entry->d_name, WREP_STATE_DIR)))
@@ -301,7 +294,7 @@ static int tidy_dir(struct wrep *w, int at_fd, const char *path, bool data)
 		/* Longer than any name of ours: somebody else's. */
 		if (snprintf(below, sizeof below, "%s%s%s", path, *path ? "/" : "", entry->d_name) <
 		    (int)sizeof below)
-			rc = tidy_name(w, fd, below, entry->d_name, data);
+			rc = tidy_name(w, dirfd(dir), below, entry->d_name, data);
 	}
 	closedir(dir);
 	return rc;

@@ -298,10 +298,8 @@ void wrep_commit_detach(struct wrep_db *db)
 }
 
 /* The transaction ended without effect; tell_refused() is to follow. db->lock held. */
-static void end_refused(struct wrep_commit *c, int result)
+static void end_refused(struct wrep_db *db, struct wrep_commit *c, int result) REQUIRES(db->lock)
 {
-	struct wrep_db *db = c->db;
-
 	assert(db->pending == c);
 	wrep_commit_detach(db);
 	if (c->mode == WREP_COMMIT_WAL) {
@@ -410,7 +408,7 @@ static void drained(struct wrep_db *db)
 	/* (No space, and the like, say so themselves.) */
 	if (c->out->failed == -EIO)
 		wrep_commit_log_refused(db, WREP_REFUSED_NO_LEADER);
-	end_refused(c, wrep_space_asked(db->w, c->out->failed));
+	end_refused(db, c, wrep_space_asked(db->w, c->out->failed));
 	c->due.run = run_tell_refused;
 	wrep_txn_later(db, &c->due);
 }
@@ -460,7 +458,7 @@ static void commit_done(struct rlog_request *req, enum rlog_outcome outcome)
 	pthread_mutex_lock(&db->lock);
 	if (outcome == RLOG_REFUSED)
 		wrep_outgoing_forget(db, c->out);
-	end_refused(c, wrep_space_asked(db->w, wrep_request_error(req, outcome)));
+	end_refused(db, c, wrep_space_asked(db->w, wrep_request_error(req, outcome)));
 	pthread_mutex_unlock(&db->lock);
 	tell_refused(c, wrep_request_error(req, outcome));
 }
@@ -497,7 +495,7 @@ static void take_streamed(struct wrep_db *db, struct wrep_commit *c)
 
 /* Fill in what depends on the replicated state, and make it the undecided transaction. db->lock held. 0:
  * wrep_txn_unlock() is to follow, after which `c` belongs to its requests. */
-static int start(struct wrep_db *db, struct wrep_commit *c)
+static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 {
 	uint32_t per_entry = images_per_entry(c), group_max = 0;
 

@@ -80,7 +80,8 @@ void wrep_commit_tell_writers(struct wrep_commit *c, int result);
 void wrep_commit_end(struct wrep_commit *c, int result);
 
 /* A write completed `txn`: WREP_PENDING, or -errno. db->lock held; wrep_txn_unlock() is to follow. */
-int wrep_commit_wal(struct wrep_db *db, const struct wrep_wal_txn *txn, struct wrep_op *op);
+int wrep_commit_wal(struct wrep_db *db, const struct wrep_wal_txn *txn, struct wrep_op *op)
+	REQUIRES(db->lock);
 /* The error of a transaction of the -wal that took no effect, if the write at `off` is the rest of it; else 0.
  *
  * Of a write that the kernel split its application was told that the first piece went well, and SQLite goes on
@@ -93,9 +94,10 @@ int wrep_commit_error_of_rest(struct wrep_db *db, uint64_t off);
  * what the overlay holds. WREP_PENDING: it is the undecided transaction, submitted by wrep_txn_unlock(), which is to
  * follow. 0: nothing is to be agreed on, and the caller does what was asked; or -errno. Then `c` is freed. db->lock
  * held. */
-int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c);
+int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock);
 /* The same with a new commit, which `op` waits for, of a transaction under a journal. */
-int wrep_commit_journaled(struct wrep_db *db, const struct wrep_commit *like, struct wrep_op *op);
+int wrep_commit_journaled(struct wrep_db *db, const struct wrep_commit *like, struct wrep_op *op)
+	REQUIRES(db->lock);
 /* The COMMIT of a member whose parts are delivered, and then its images, in the place that was made. The
  * latter from now on cannot be given up any more; -errno when it has been. db->lock held. */
 void wrep_commit_describe(const struct wrep_commit *c, struct wrep_entry *e);
@@ -105,7 +107,7 @@ int wrep_commit_fill(struct wrep_commit *c, struct wrep_entry *e);
 void wrep_commit_dismiss(struct wrep_commit *c, bool refused);
 
 /* `db` has no undecided transaction any more. db->lock held. */
-void wrep_commit_detach(struct wrep_db *db);
+void wrep_commit_detach(struct wrep_db *db) REQUIRES(db->lock);
 
 /* A commit was refused for certain: a line says why, now and then. [any thread, any lock] */
 #define WREP_REFUSED_NO_LEADER "this node does not lead, or does not any more"

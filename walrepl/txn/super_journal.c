@@ -46,7 +46,6 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/files.h"
-#include "db/naming.h"
 #include "db/pin.h"
 #include "db/table.h"
 #include "pages/overlay.h"
@@ -132,23 +131,13 @@ static void remove_orphans(struct wrep *w)
 	free(all);
 }
 
-/* Is there the database that a super-journal of that name would belong to? */
-static bool has_database(struct wrep *w, const char *name)
+static bool is_there(struct wrep_db *db)
 {
-	enum wrep_kind kind;
-	struct wrep_db *db;
-	char base[WREP_PATH_MAX + 1];
-	bool there = false;
+	bool there;
 
-	if (!wrep_name_of_db(w, name, &kind, base))
-		return false;
-	db = wrep_db_by_name(w, base);
-	if (db) {
-		pthread_mutex_lock(&db->lock);
-		there = db->files[WREP_DB] && db->life == WREP_LIVE;
-		pthread_mutex_unlock(&db->lock);
-	}
-	wrep_db_unref(db);
+	pthread_mutex_lock(&db->lock);
+	there = db->files[WREP_DB] && db->life == WREP_LIVE;
+	pthread_mutex_unlock(&db->lock);
 	return there;
 }
 
@@ -180,13 +169,13 @@ static int create_file(struct wrep *w, const char *name, const struct wrep_new_f
 	return 0;
 }
 
-int wrep_super_create(struct wrep *w, const char *name, const struct wrep_new_file *as,
-		      struct wrep_op *op)
+int wrep_super_create(struct wrep *w, struct wrep_db *db, const char *name,
+		      const struct wrep_new_file *as, struct wrep_op *op)
 {
 	struct wrep_file *f;
 	int rc = 0;
 
-	if (!has_database(w, name))
+	if (!db || !is_there(db))
 		return -EPERM;
 	remove_orphans(w);
 	pthread_mutex_lock(&w->lock);

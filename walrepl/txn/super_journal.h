@@ -13,9 +13,9 @@
 
 /* The super-journal of that name, with a reference; NULL: there is none. No lock held. */
 struct wrep_file *wrep_super_find(struct wrep *w, const char *name);
-/* As wrep_create(). */
-int wrep_super_create(struct wrep *w, const char *name, const struct wrep_new_file *as,
-		      struct wrep_op *op);
+/* As wrep_create(). `db`: the database that it is called after, or NULL. */
+int wrep_super_create(struct wrep *w, struct wrep_db *db, const char *name,
+		      const struct wrep_new_file *as, struct wrep_op *op);
 /* As wrep_list(). */
 int wrep_super_list(struct wrep *w, int (*each)(void *arg, const char *name), void *arg);
 /* Opened or closed by an application. -ESTALE: it is gone. */
