@@ -24,10 +24,10 @@
 #include "node/process.h"
 #include "node/stop.h"
 #include "node/words.h"
-#include "ops/cached_shm.h"
 #include "ops/inode.h"
 #include "ops/moved.h"
 #include "ops/settle.h"
+#include "ops/shm.h"
 #include "ops/standin.h"
 
 struct fsd_host {

@@ -5,7 +5,7 @@
  * daemon/host.c; replies to requests that waited come from walrepl's and raftlog's threads. The main thread starts
  * and stops the mount and, between, runs the loop of daemon/serve.c. Background work runs as tasks (node/task.h).
  *
- * Lock order: the lock of passthrough.c or that of the stand-ins, then that of the inodes; all others by
+ * Lock order: the lock of the stand-ins, then that of the inodes; all others by
  * themselves. A task may be scheduled under any lock. Nothing calls walrepl
  * while holding one of them, except for reference counts, and wrep_file_adopt().
  */
@@ -33,7 +33,7 @@ struct fsd {
 	int data_fd, state_fd, shm_fd, lock_fd;
 	int top_fd; /* has the attributes of the mounted directory: daemon/top.h */
 	bool uring;
-	bool cached_shm; /* there is no passthrough: ops/cached_shm.h */
+	bool cached_shm; /* there is no passthrough: ops/shm.h */
 	bool read_only;	 /* -o ro: for applications, not for the daemon */
 	bool xattrs;	 /* it has extended attributes, which the kernel asks for */
 	unsigned commit_timeout_ms;

@@ -10,7 +10,6 @@
 #include <stdlib.h>
 #include "node/log.h"
 #include "ops/admission.h"
-#include "ops/cached_shm.h"
 #include "ops/errands.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
@@ -19,6 +18,7 @@
 #include "ops/reply.h"
 #include "ops/request.h"
 #include "ops/settle.h"
+#include "ops/shm.h"
 #include "ops/standin_file.h"
 
 /* Closing a descriptor, and fsync: both may be a commit (walrepl's txn/unjournaled.c). A file that was made here may have

@@ -7,9 +7,8 @@
 #include <stdlib.h>
 #include "guarded.h"
 #include "node/stop.h"
-#include "ops/cached_shm.h"
 #include "ops/inode.h"
-#include "ops/passthrough.h"
+#include "ops/shm.h"
 #include "ops/standin_file.h"
 
 #define BLOCK_HANDLES 1024
@@ -105,10 +104,8 @@ void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
 	if (!handle)
 		return;
 	of_app = handle->opener == FSD_BY_APPLICATION;
-	if (handle->io == FSD_IO_CACHED_SHM)
-		fsd_cached_shm_release(fs, handle->inode);
-	else if (handle->io == FSD_IO_PASSTHROUGH)
-		fsd_backing_put(req, handle->inode);
+	if (handle->io == FSD_IO_CACHED_SHM || handle->io == FSD_IO_PASSTHROUGH)
+		fsd_shm_release(fs, req, handle->inode);
 	if (handle->standin) /* `is_open` is final afterwards */
 		fsd_standin_release(handle);
 	if (handle->is_open)

@@ -26,8 +26,8 @@ enum fsd_opener {
 enum fsd_io {
 	FSD_IO_CACHED,	    /* through the page cache */
 	FSD_IO_UNCACHED,    /* past it */
-	FSD_IO_PASSTHROUGH, /* a -shm: passthrough.h */
-	FSD_IO_CACHED_SHM,  /* a -shm: cached_shm.h */
+	FSD_IO_PASSTHROUGH, /* a -shm: shm.h */
+	FSD_IO_CACHED_SHM,  /* a -shm: shm.h */
 };
 
 struct fsd_handle {

@@ -29,7 +29,7 @@ struct fsd_inode {
 	_Atomic unsigned told, settled;
 	/* moved.c's alone: the number of its last rename by another node; 0: there was none */
 	_Atomic uint32_t move;
-	/* passthrough.c's or cached_shm.c's alone; -shm only */
+	/* shm.c's alone; -shm only */
 	int backing_id; /* the kernel's for passthrough, else a descriptor of the backing file */
 	unsigned backing_opens;
 };

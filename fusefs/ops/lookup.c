@@ -219,13 +219,7 @@ void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 
 void fsd_op_forget(fuse_req_t req, fuse_ino_t ino, uint64_t lookups)
 {
-	struct fsd *fs = fsd_of(req);
-
-	if (fsd_enter_as(fs, req, true)) {
-		fsd_inode_forget(fs, ino, lookups);
-		fsd_leave(fs);
-	}
-	fuse_reply_none(req);
+	fsd_op_forget_multi(req, 1, &(struct fuse_forget_data){.ino = ino, .nlookup = lookups});
 }
 
 void fsd_op_forget_multi(fuse_req_t req, size_t count, struct fuse_forget_data *forgets)

@@ -13,16 +13,15 @@
 #include <string.h>
 #include "node/log.h"
 #include "ops/admission.h"
-#include "ops/cached_shm.h"
 #include "ops/catch_up.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
 #include "ops/lookup.h"
 #include "ops/moved.h"
-#include "ops/passthrough.h"
 #include "ops/path.h"
 #include "ops/reply.h"
 #include "ops/request.h"
+#include "ops/shm.h"
 #include "ops/standin.h"
 #include "ops/standin_file.h"
 
@@ -40,20 +39,12 @@ static int choose_io(struct fsd_pend *pend, struct fuse_file_info *fi)
 		if (handle->opener == FSD_BY_APPLICATION &&
 		    (handle->wrep.flags & O_ACCMODE) == O_WRONLY)
 			handle->io = FSD_IO_UNCACHED;
-	} else if (pend->fs->cached_shm) {
-		rv = fsd_cached_shm_open(pend->fs, inode);
-		if (rv)
-			return rv;
-		handle->io = FSD_IO_CACHED_SHM;
-	} else if (fsd_backing_get(pend->req, inode, fi)) {
-		handle->io = FSD_IO_PASSTHROUGH;
-	} else {
-		fsd_log('E',
-			"cannot open by passthrough file=%s: its backing file must lie on a tmpfs",
-			wrep_file_name(inode->file));
-		return -EIO;
+		return 0;
 	}
-	return 0;
+	rv = fsd_shm_open(pend->fs, pend->req, inode, fi);
+	if (!rv)
+		handle->io = pend->fs->cached_shm ? FSD_IO_CACHED_SHM : FSD_IO_PASSTHROUGH;
+	return rv;
 }
 
 static void reply_open(struct fsd_pend *pend, int result)

@@ -25,13 +25,13 @@
 #include "mount/session.h"
 #include "ops/admission.h"
 #include "ops/attr.h"
-#include "ops/cached_shm.h"
 #include "ops/dir.h"
 #include "ops/file.h"
 #include "ops/lookup.h"
 #include "ops/name.h"
 #include "ops/open.h"
 #include "ops/reply.h"
+#include "ops/shm.h"
 #include "ops/xattr.h"
 
 /* ---- the connection ----------------------------------------------------------------------------- */

@@ -9,13 +9,7 @@
 
 static bool is_taken(const struct fsd_inode *inode)
 {
-	struct fsd_standins *all = inode->standin->fs->standins;
-	bool taken;
-
-	pthread_mutex_lock(&all->lock);
-	taken = inode->standin->state == STANDIN_TAKEN;
-	pthread_mutex_unlock(&all->lock);
-	return taken;
+	return inode->standin->state == STANDIN_TAKEN;
 }
 
 int fsd_standin_attr(const struct fsd_inode *inode, struct stat *st)

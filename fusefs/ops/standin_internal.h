@@ -21,13 +21,14 @@ SLIST_HEAD(held_pends, fsd_pend);
 enum standin_state { STANDIN_OPEN, STANDIN_CREATED, STANDIN_TAKEN };
 
 struct fsd_standin {
+	struct wrep_op op;		/* first; of the CREATE that is submitted */
 	SLIST_ENTRY(fsd_standin) entry; /* lock, like all down to the next comment */
 	struct held_pends held;		/* creates that are not answered */
 	LIST_HEAD(, fsd_handle)
 	opens;	     /* the handles of those creates, and applications' other ones */
 	int lock_fd; /* through the mount, RESERVED held; -1 */
 	struct fsd_handle *lock_handle; /* that of `lock_fd` */
-	enum standin_state state;
+	_Atomic enum standin_state state; /* may be read without */
 	bool submitted; /* the entry that creates it is on its way from here */
 	/* the task's own */
 	uint64_t not_before_ms;

@@ -18,12 +18,6 @@
 #define LOOK_MS 20
 #define CREATE_AGAIN_MS 500
 
-/* A CREATE that is on its way. */
-struct submission {
-	struct wrep_op op; /* first */
-	struct fsd_standin *standin;
-};
-
 /* Hold RESERVED. 0 or -errno. Another may have it: an application, of the database that this is by now. */
 static int take_lock(struct fsd_standin *s)
 {
@@ -119,102 +113,74 @@ static bool name_is_taken(struct fsd_standin *s)
 
 static void submitted_done(struct wrep_op *op, int result)
 {
-	struct submission *sub = (struct submission *)op;
-	struct fsd_standin *s = sub->standin;
+	struct fsd_standin *s = (struct fsd_standin *)op;
 	struct fsd_standins *all = s->fs->standins;
 
 	if (!result) { /* an open, which nobody asked for */
 		wrep_file_release(op->file, NULL, false);
 		wrep_file_unref(op->file);
 	}
-	free(sub);
 	pthread_mutex_lock(&all->lock);
 	s->submitted = false;
 	fsd_task_schedule(&all->task, 0);
 	pthread_mutex_unlock(&all->lock);
 }
 
-/* This node may write: make the database. fsd_standins_appears() tells when it is there. */
+/* If this node may write, make the database. fsd_standins_appears() tells when it is there. */
 static void submit(struct fsd_standin *s)
 {
-	struct submission *sub = calloc(1, sizeof(*sub));
+	const struct wrep_new_file as = {s->mode, s->uid, s->gid, O_RDWR | O_CREAT};
+	struct fsd_standins *all = s->fs->standins;
+	bool wanted;
 	int rv;
 
-	s->not_before_ms = rlog_clock_ms() + CREATE_AGAIN_MS;
-	if (!sub)
+	if (!wrep_may_write(s->fs->wrep) || rlog_clock_ms() < s->not_before_ms)
 		return;
-	sub->op.done = submitted_done;
-	sub->standin = s;
-	pthread_mutex_lock(&s->fs->standins->lock);
-	s->submitted = true;
-	pthread_mutex_unlock(&s->fs->standins->lock);
-	rv = wrep_create(s->fs->wrep, s->path,
-			 &(struct wrep_new_file){s->mode, s->uid, s->gid, O_RDWR | O_CREAT}, false,
-			 &sub->op);
+	pthread_mutex_lock(&all->lock);
+	wanted = s->state == STANDIN_OPEN && !LIST_EMPTY(&s->opens) && !s->submitted;
+	s->submitted |= wanted;
+	pthread_mutex_unlock(&all->lock);
+	if (!wanted)
+		return;
+	s->not_before_ms = rlog_clock_ms() + CREATE_AGAIN_MS;
+	s->op = (struct wrep_op){.done = submitted_done};
+	rv = wrep_create(s->fs->wrep, s->path, &as, false, &s->op);
 	if (rv != WREP_PENDING)
-		submitted_done(&sub->op, rv);
+		submitted_done(&s->op, rv);
 }
 
-/* True: it has ended. */
-static bool look_at(struct fsd_standin *s)
+static void look_at(struct fsd_standin *s)
 {
 	struct fsd_standins *all = s->fs->standins;
+	const bool taken = s->state == STANDIN_OPEN && name_is_taken(s);
 	struct held_pends held;
 	struct fsd_pend *pend;
-	bool open, ended, locked;
-	int rv = 0;
+	bool locks;
+	int rv;
 
 	pthread_mutex_lock(&all->lock);
+	if (taken && s->state == STANDIN_OPEN)
+		s->state = STANDIN_TAKEN;
 	held = s->held;
 	SLIST_INIT(&s->held);
-	open = s->state == STANDIN_OPEN;
-	locked = s->lock_fd >= 0;
+	locks = s->state == STANDIN_OPEN && !SLIST_EMPTY(&held) && s->lock_fd < 0;
 	pthread_mutex_unlock(&all->lock);
-
-	if (open && name_is_taken(s)) {
-		pthread_mutex_lock(&all->lock);
-		if (s->state == STANDIN_OPEN)
-			s->state = STANDIN_TAKEN;
-		open = false;
-		pthread_mutex_unlock(&all->lock);
+	if (s->state == STANDIN_TAKEN)
 		fsd_standin_unlock(s);
-	}
-	if (open && !SLIST_EMPTY(&held) && !locked)
-		rv = take_lock(s);
+	rv = locks ? take_lock(s) : 0;
 	while ((pend = SLIST_FIRST(&held))) {
 		SLIST_REMOVE_HEAD(&held, held);
 		fsd_standin_answer(pend, rv);
 	}
-	if (open && wrep_may_write(s->fs->wrep) && rlog_clock_ms() >= s->not_before_ms) {
-		bool wanted;
-
-		pthread_mutex_lock(&all->lock);
-		wanted = !LIST_EMPTY(&s->opens) && !s->submitted && s->state != STANDIN_CREATED;
-		pthread_mutex_unlock(&all->lock);
-		if (wanted)
-			submit(s);
-	}
-	pthread_mutex_lock(&all->lock);
-	/* (Until the applier has let go, it looks for it.) */
-	ended = SLIST_EMPTY(&s->held) && !s->submitted &&
-		(s->state == STANDIN_TAKEN ||
-		 (s->state == STANDIN_CREATED ? s->lock_fd < 0 : LIST_EMPTY(&s->opens)));
-	pthread_mutex_unlock(&all->lock);
-	return ended;
+	submit(s);
 }
 
-/* Take it out of the list, unless somebody has opened it since it was looked at. False: he has. */
-static bool remove_ended(struct fsd_standin *s)
+/* One that was created stays until the applier has taken its lock or let go of it. */
+static bool has_ended(const struct fsd_standin *s)
 {
-	struct fsd_standins *all = s->fs->standins;
-	bool ended;
-
-	pthread_mutex_lock(&all->lock);
-	ended = SLIST_EMPTY(&s->held) && (s->state != STANDIN_OPEN || LIST_EMPTY(&s->opens));
-	if (ended)
-		SLIST_REMOVE(&all->list, s, fsd_standin, entry);
-	pthread_mutex_unlock(&all->lock);
-	return ended;
+	if (!SLIST_EMPTY(&s->held) || s->submitted)
+		return false;
+	return s->state == STANDIN_OPEN ? LIST_EMPTY(&s->opens) : s->lock_fd < 0;
 }
 
 /* Only this task takes one out of the list, and new ones come at its beginning. */
@@ -223,23 +189,23 @@ int fsd_standins_look(void *arg)
 	struct fsd *fs = arg;
 	struct fsd_standins *all = fs->standins;
 	struct fsd_standin *s, *next;
-	int delay_ms = FSD_TASK_IDLE;
+	bool any_left;
 
 	pthread_mutex_lock(&all->lock);
-	s = SLIST_FIRST(&all->list);
-	pthread_mutex_unlock(&all->lock);
-	for (; s; s = next) {
-		bool ended = look_at(s);
-
+	for (s = SLIST_FIRST(&all->list); s; s = next) {
+		pthread_mutex_unlock(&all->lock);
+		look_at(s);
 		pthread_mutex_lock(&all->lock);
 		next = SLIST_NEXT(s, entry);
+		if (!has_ended(s))
+			continue;
+		SLIST_REMOVE(&all->list, s, fsd_standin, entry);
 		pthread_mutex_unlock(&all->lock);
-		if (ended && remove_ended(s)) {
-			fsd_standin_unlock(s);
-			fsd_inode_unref(fs, s->inode); /* it goes with its inode */
-		} else {
-			delay_ms = LOOK_MS;
-		}
+		fsd_standin_unlock(s);
+		fsd_inode_unref(fs, s->inode); /* it goes with its inode */
+		pthread_mutex_lock(&all->lock);
 	}
-	return delay_ms;
+	any_left = !SLIST_EMPTY(&all->list);
+	pthread_mutex_unlock(&all->lock);
+	return any_left ? LOOK_MS : FSD_TASK_IDLE;
 }

@@ -67,70 +67,47 @@ static void reply(fuse_req_t req, const void *bytes, ssize_t len, size_t size)
 		fuse_reply_buf(req, bytes, (size_t)len);
 }
 
-/* What a request is about: one of the two, or neither. */
-struct subject {
-	struct fsd_inode *inode; /* a reference; NULL: the directory at the top */
-	struct wrep_file *file;
-	struct wrep_dir *dir;
-};
-
-/* False: the request has been answered, and has left. */
-static bool enter(fuse_req_t req, fuse_ino_t ino, struct subject *s)
+/* Answer with the value of `name`; without a name, with the list of names. */
+static void read_attributes(fuse_req_t req, fuse_ino_t ino, const char *name, size_t size)
 {
 	struct fsd *fs = fsd_of(req);
+	char bytes[WREP_XATTR_ROOM];
+	struct fsd_inode *inode;
+	struct wrep_file *file;
+	struct wrep_dir *dir;
+	ssize_t len;
 
-	*s = (struct subject){0};
 	if (!fs->xattrs) {
 		fuse_reply_err(req, ENOSYS);
-		return false;
+		return;
 	}
 	if (!fsd_enter(fs, req))
-		return false;
-	if (ino == FUSE_ROOT_ID)
-		return true;
-	s->inode = fsd_inode_find(fs, ino);
-	if (!s->inode) {
-		fuse_reply_err(req, ESTALE);
-		fsd_leave(fs);
-		return false;
-	}
-	s->file = s->inode->file;
-	s->dir = s->inode->dir;
-	return true;
-}
-
-static void leave(struct fsd *fs, const struct subject *s)
-{
-	if (s->inode)
-		fsd_inode_unref(fs, s->inode);
+		return;
+	inode = fsd_inode_find(fs, ino); /* the directory at the top has none */
+	file = inode ? inode->file : NULL;
+	dir = inode ? inode->dir : NULL;
+	if (!inode && ino != FUSE_ROOT_ID)
+		len = -ESTALE;
+	else if (!name)
+		len = wrep_xattr_list(file, dir, bytes);
+	else if (is_own(name))
+		len = tell(fs, file, name, bytes);
+	else
+		len = wrep_xattr_get(file, dir, name, bytes);
+	reply(req, bytes, len, size);
+	if (inode)
+		fsd_inode_unref(fs, inode);
 	fsd_leave(fs);
 }
 
 void fsd_op_getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t size)
 {
-	struct fsd *fs = fsd_of(req);
-	char value[WREP_XATTR_ROOM];
-	struct subject s;
-
-	if (!enter(req, ino, &s))
-		return;
-	reply(req, value,
-	      is_own(name) ? tell(fs, s.file, name, value)
-			   : wrep_xattr_get(s.file, s.dir, name, value),
-	      size);
-	leave(fs, &s);
+	read_attributes(req, ino, name, size);
 }
 
 void fsd_op_listxattr(fuse_req_t req, fuse_ino_t ino, size_t size)
 {
-	struct fsd *fs = fsd_of(req);
-	char names[WREP_XATTR_ROOM];
-	struct subject s;
-
-	if (!enter(req, ino, &s))
-		return;
-	reply(req, names, wrep_xattr_list(s.file, s.dir, names), size);
-	leave(fs, &s);
+	read_attributes(req, ino, NULL, size);
 }
 
 static int start_change(struct fsd_pend *pend)

@@ -1,4 +1,4 @@
-#include "ops/cached_shm.h"
+#include "ops/shm.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -10,6 +10,7 @@
 #include "guarded.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
+#include "node/log.h"
 #include "ops/inode.h"
 
 #define RETRIEVE_TIMEOUT_NS (5 * RLOG_NS_PER_S)
@@ -19,7 +20,7 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t answered = PTHREAD_COND_INITIALIZER;
 
 /* The descriptor is our own: walrepl closes its files while the kernel may still write pages back. */
-static int first_open(struct fsd *fs, struct fsd_inode *inode) REQUIRES(lock)
+static int open_cached(struct fsd *fs, struct fsd_inode *inode) REQUIRES(lock)
 {
 	int rv, fd = fcntl(wrep_file_fd(inode->file), F_DUPFD_CLOEXEC, 0);
 
@@ -33,24 +34,48 @@ static int first_open(struct fsd *fs, struct fsd_inode *inode) REQUIRES(lock)
 	return rv;
 }
 
-int fsd_cached_shm_open(struct fsd *fs, struct fsd_inode *inode)
+/* All opens of a -shm share one backing id: the kernel wants that. */
+static int pass_through(fuse_req_t req, struct fsd_inode *inode, struct fuse_file_info *fi)
+	REQUIRES(lock)
 {
-	int rv;
+#if FSD_LIBFUSE_HAS_PASSTHROUGH /* else every -shm is cached (mount/kernel.c) */
+	if (inode->backing_id <= 0)
+		inode->backing_id = fuse_passthrough_open(req, wrep_file_fd(inode->file));
+	fi->backing_id = inode->backing_id;
+#endif
+	if (inode->backing_id > 0)
+		return 0;
+	fsd_log('E', "cannot open by passthrough file=%s: its backing file must lie on a tmpfs",
+		wrep_file_name(inode->file));
+	return -EIO;
+}
+
+int fsd_shm_open(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode, struct fuse_file_info *fi)
+{
+	int rv = 0;
 
 	pthread_mutex_lock(&lock);
-	rv = inode->backing_opens ? 0 : first_open(fs, inode);
-	if (!rv)
-		inode->backing_opens++;
+	if (!fs->cached_shm)
+		rv = pass_through(req, inode, fi);
+	else if (!inode->backing_opens)
+		rv = open_cached(fs, inode);
+	inode->backing_opens += !rv;
 	pthread_mutex_unlock(&lock);
 	return rv;
 }
 
-void fsd_cached_shm_release(struct fsd *fs, struct fsd_inode *inode)
+void fsd_shm_release(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode)
 {
 	pthread_mutex_lock(&lock);
-	if (!--inode->backing_opens) {
-		fsd_numbers_set_shm(fs->numbers, inode->backing_id, 0);
-		close(inode->backing_id);
+	if (!--inode->backing_opens && (fs->cached_shm || req)) {
+		if (fs->cached_shm) {
+			fsd_numbers_set_shm(fs->numbers, inode->backing_id, 0);
+			close(inode->backing_id);
+		} else {
+#if FSD_LIBFUSE_HAS_PASSTHROUGH
+			fuse_passthrough_close(req, inode->backing_id);
+#endif
+		}
 		inode->backing_id = 0;
 	}
 	pthread_mutex_unlock(&lock);

@@ -1,11 +1,12 @@
-/* A -shm without FUSE passthrough: an ordinary file in the kernel's cache.
+/* An open -shm. With FUSE passthrough the kernel reads, writes and maps its backing file by itself.
  *
+ * Without passthrough it is an ordinary file in the kernel's cache.
  * Applications map the cached pages, which are the wal-index. The backing file gets only what the kernel writes back,
  * and gives it back after an eviction. READ and WRITE of a -shm take no lock of the daemon's, and are served even while
  * it ends: applications and the daemon's own threads wait for them while they hold locks.
  */
-#ifndef FUSEFS_CACHED_SHM_H
-#define FUSEFS_CACHED_SHM_H
+#ifndef FUSEFS_SHM_H
+#define FUSEFS_SHM_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -15,11 +16,13 @@
 
 struct fsd_inode;
 
-/* One more open of the -shm. 0 or -errno. [any thread] */
-int fsd_cached_shm_open(struct fsd *fs, struct fsd_inode *inode);
-void fsd_cached_shm_release(struct fsd *fs, struct fsd_inode *inode);
+/* One more open of the -shm. With passthrough, `fi` gets the backing id. 0 or -errno. [any thread] */
+int fsd_shm_open(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
+		 struct fuse_file_info *fi);
+/* Without `req` a backing id stays for the next open, or until the connection ends. */
+void fsd_shm_release(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode);
 
-/* Answer a request on such an open. */
+/* Answer a request on a -shm without passthrough. */
 void fsd_cached_shm_read(fuse_req_t req, const struct fsd_inode *inode, size_t size, off_t off);
 void fsd_cached_shm_write(fuse_req_t req, const struct fsd_inode *inode, const char *buf,
 			  size_t size, off_t off);
