@@ -32,6 +32,7 @@
 #include "record/entry.h"
 #include "record/manifest.h"
 #include "repair/fetch.h"
+#include "repair/page_check.h"
 #include "repair/page_server.h"
 #include "repair/scrubber.h"
 #include "snapshot/current_manifest.h"
@@ -253,6 +254,8 @@ static void db_freed(struct wrep_db *db)
 static const struct wrep_up up = {
 	.damaged = wrep_fetch_wanted,
 	.suspected = wrep_scrub_beginning,
+	.base_is_sound = wrep_base_is_sound,
+	.repair_noted = wrep_noted_damage_repair,
 	.db_closing = wrep_streaming_forget,
 	.db_freed = db_freed,
 	.housekeeping_due = wrep_snapshotter_wake,

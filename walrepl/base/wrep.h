@@ -35,6 +35,9 @@ struct wrep_up {
 	/* SQLite does not take its file for a database. Is that damage? Then it is as with damaged(). No lock held. [any
 	 * thread] */
 	bool (*suspected)(struct wrep_db *db);
+	/* As wrep_base_is_sound() and wrep_noted_damage_repair(). */
+	bool (*base_is_sound)(void *db, const uint8_t *bytes, size_t len, uint64_t off);
+	void (*repair_noted)(struct wrep *w);
 	/* The -wal's descriptor, or its capture, goes: nobody may go on with what it has seen. db->lock held. */
 	void (*db_closing)(struct wrep_db *db);
 	/* The last reference is gone. No lock held. [any thread] */
@@ -168,6 +171,9 @@ struct wrep {
 	/* ---- changed by repair/ replica.c ---- */
 	struct wrep_scrub *scrub;
 	_Atomic uint64_t compared_bytes, fetched_bytes, bytes_to_compare;
+	/* A damaged page that was found under its database's lock, and is not reported yet; id 0: none. */
+	_Atomic uint64_t noted_id;
+	_Atomic uint32_t noted_page;
 	_Atomic size_t fetched_files, files_to_fetch; /* in this attempt; of all kinds */
 	_Atomic unsigned fetches;		      /* that have ended well */
 	/* `lock` */

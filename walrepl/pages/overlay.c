@@ -41,6 +41,8 @@ struct wrep_overlay {
 	uint64_t *written; /* a bit per unit */
 	size_t word_count;
 	uint64_t unit_count; /* of those that are written */
+	wrep_overlay_check *check; /* or NULL */
+	void *check_ctx;
 };
 
 /* ---- the bitmap -------------------------------------------------------------------------------- */
@@ -126,6 +128,14 @@ static int read_all(int fd, void *buf, size_t len, uint64_t off)
 	return 0;
 }
 
+static int read_base(const struct wrep_overlay *o, int base_fd, uint8_t *p, size_t len,
+		     uint64_t off)
+{
+	const int rc = read_all(base_fd, p, len, off);
+
+	return rc == 0 && o->check != NULL && !o->check(o->check_ctx, p, len, off) ? -EBADMSG : rc;
+}
+
 /* Read [off, off + len) as the writer sees it; it may reach behind the end: zeros there. */
 static int read_range(const struct wrep_overlay *o, int base_fd, uint8_t *p, size_t len,
 		      uint64_t off)
@@ -148,7 +158,7 @@ static int read_range(const struct wrep_overlay *o, int base_fd, uint8_t *p, siz
 		if (written)
 			rc = read_all(o->fd, p, part, off);
 		else if (off < o->visible)
-			rc = read_all(base_fd, p, part, off);
+			rc = read_base(o, base_fd, p, part, off);
 		else
 			memset(p, 0, part);
 		if (rc != 0)
@@ -187,6 +197,12 @@ void wrep_overlay_close(struct wrep_overlay *o)
 	close(o->fd);
 	free(o->written);
 	free(o);
+}
+
+void wrep_overlay_check_base(struct wrep_overlay *o, wrep_overlay_check *check, void *ctx)
+{
+	o->check = check;
+	o->check_ctx = ctx;
 }
 
 uint64_t wrep_overlay_size(const struct wrep_overlay *o)

@@ -20,6 +20,11 @@ struct wrep_overlay;
 int wrep_overlay_open(struct wrep_overlay **out, int dir_fd, uint64_t base_size);
 void wrep_overlay_close(struct wrep_overlay *o);
 
+/* Are these bytes, just read from the database file, what was committed? */
+typedef bool wrep_overlay_check(void *ctx, const uint8_t *bytes, size_t len, uint64_t off);
+/* From now on a read, or a write of part of a unit, fails with -EBADMSG if it needs bytes that `check` rejects. */
+void wrep_overlay_check_base(struct wrep_overlay *o, wrep_overlay_check *check, void *ctx);
+
 uint64_t wrep_overlay_size(const struct wrep_overlay *o); /* of the file as the writer sees it */
 bool wrep_overlay_dirty(const struct wrep_overlay *o);	  /* anything written or truncated */
 /* Has anything of the 512 bytes around `off` been written? */

@@ -19,6 +19,7 @@
 #include "db/db.h"
 #include "db/files.h"
 #include "db/pin.h"
+#include "db/table.h"
 #include "pages/capture.h"
 #include "pages/pagesum.h"
 #include "pages/wal_content.h"
@@ -110,10 +111,10 @@ struct wrep_found wrep_pages_look(struct wrep_file *f, const uint8_t *buf, size_
 	found.in_motion = !size;
 	if (!size)
 		return found;
-	at = (off + size - 1) / size * size;
-	for (; at + size <= off + len && !found.damaged; at += size) {
+	/* A page that was read only in part is read again, whole. */
+	for (at = off / size * size; len && at < off + len && !found.damaged; at += size) {
 		uint32_t pgno = (uint32_t)(at / size + 1);
-		bool whole = at + size <= off + got, differs;
+		bool whole = at >= off && at + size <= off + got, differs;
 		uint64_t hash = whole ? wrep_page_hash(pgno, buf + (at - off), size) : 0;
 
 		pthread_mutex_lock(&db->lock);
@@ -124,6 +125,61 @@ struct wrep_found wrep_pages_look(struct wrep_file *f, const uint8_t *buf, size_
 			look_again(db, pgno, &found);
 	}
 	return found;
+}
+
+/* Does the database file itself hold the newest committed pages? db->lock held. */
+static bool file_is_newest(const struct wrep_db *db)
+{
+	return db->life == WREP_LIVE && !db->state.unverified && !db->half_applied &&
+	       db->local_version == db->state.version && !db->state.wal_mode &&
+	       db->files[WREP_DB] && db->state.sum.page_count;
+}
+
+/* `page`: its content, or NULL if it has to be read. db->lock held. */
+static bool base_page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t *page)
+{
+	const uint64_t hash = db->state.sum.hash[pgno - 1];
+	const uint32_t size = db->state.sum.page_size;
+	uint8_t *own;
+	bool sound;
+
+	if (!hash || page)
+		return !hash || hash == wrep_page_hash(pgno, page, size);
+	own = malloc(size);
+	sound = !own || (read_page(db, pgno, own) && hash == wrep_page_hash(pgno, own, size));
+	free(own);
+	return sound;
+}
+
+bool wrep_base_is_sound(void *ctx, const uint8_t *bytes, size_t len, uint64_t off)
+{
+	struct wrep_db *db = ctx;
+	const uint64_t size = db->state.sum.page_size, end = db->state.sum.page_count * size;
+
+	if (!file_is_newest(db))
+		return true;
+	for (uint64_t at = off / size * size; at < off + len && at < end; at += size) {
+		const uint32_t pgno = (uint32_t)(at / size + 1);
+		const bool whole = at >= off && at + size <= off + len;
+
+		if (base_page_is_sound(db, pgno, whole ? bytes + (at - off) : NULL))
+			continue;
+		atomic_store(&db->w->noted_page, pgno);
+		atomic_store(&db->w->noted_id, db->id);
+		db->w->up->housekeeping_due(db->w);
+		return false;
+	}
+	return true;
+}
+
+void wrep_noted_damage_repair(struct wrep *w)
+{
+	const uint64_t id = atomic_exchange(&w->noted_id, 0);
+	struct wrep_db *db = id ? wrep_db_by_id(w, id) : NULL;
+
+	if (db)
+		wrep_page_damaged(db, atomic_load(&w->noted_page));
+	wrep_db_unref(db);
 }
 
 void wrep_found_repair(struct wrep_db *db, const struct wrep_found *found)

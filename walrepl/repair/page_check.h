@@ -25,4 +25,9 @@ void wrep_found_repair(struct wrep_db *db, const struct wrep_found *found);
 bool wrep_page_is_newest(const struct wrep_db *db, uint32_t pgno, const uint8_t *page);
 void wrep_page_damaged(struct wrep_db *db, uint32_t pgno); /* say so, and repair; no lock held */
 
+/* The check of a transaction's overlay (pages/overlay.h), so that no commit carries damage to the other nodes. `db` is a
+ * struct wrep_db whose lock is held, so damage is only noted. */
+bool wrep_base_is_sound(void *db, const uint8_t *bytes, size_t len, uint64_t off);
+void wrep_noted_damage_repair(struct wrep *w); /* no lock held */
+
 #endif

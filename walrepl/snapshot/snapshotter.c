@@ -564,6 +564,7 @@ static void end_point(struct wrep_snapshotter *k)
 /* What else is looked after now and then. */
 static void keep_house(struct wrep *w)
 {
+	w->up->repair_noted(w);
 	wrep_space_look(w);
 	if (wrep_unsynced_many(w))
 		wrep_unsynced_trim(w);

@@ -38,6 +38,7 @@ int wrep_txn_begin(struct wrep_db *db, enum wrep_txn_kind kind)
 	rc = wrep_overlay_open(&db->overlay, db->w->config.data_fd, (uint64_t)st.st_size);
 	if (rc)
 		return rc;
+	wrep_overlay_check_base(db->overlay, db->w->up->base_is_sound, db);
 	db->txn = (struct wrep_txn){.kind = kind, .since_ms = wrep_now_ms()};
 	wrep_txn_enter(db, WREP_TXN_WRITING);
 	return 0;

@@ -4,13 +4,9 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
-#include "log/segment.h"
-#include "log/snapshot.h"
-#include "lossy/disk.h"
+#include "world/damage.h"
 #include "world/inventory.h"
-#include "world/memory.h"
 #include "world/nemesis.h"
 #include "world/node.h"
 
@@ -183,42 +179,6 @@ static void move(void)
 
 /* ---- damage ---- */
 
-static uint64_t inode_of(const struct disk *disk, const char *path)
-{
-	char name[DISK_NAME_MAX + 1];
-	uint64_t ino = DISK_ROOT;
-
-	for (path += *path == '/'; ino && *path; path += *path == '/') {
-		const size_t len = strcspn(path, "/");
-
-		*(char *)mempcpy(name, path, len) = 0;
-		ino = disk_lookup(disk, ino, name);
-		path += len;
-	}
-	return ino;
-}
-
-static bool flip_bit(struct sim_node *node, const char *dir, const char *name)
-{
-	struct disk *disk = sim_machines[node->index].data.disk;
-	char path[2 * WREP_PATH_MAX];
-	struct stat st;
-	uint64_t off;
-	int rv;
-
-	snprintf(path, sizeof path, "%s/%s", dir, name);
-	if (disk_stat(disk, inode_of(disk, path), &st) || !st.st_size)
-		return false;
-	off = sim_below((uint64_t)st.st_size);
-	sim_uncounted_begin();
-	rv = disk_flip(disk, st.st_ino, off, (unsigned)sim_below(8));
-	sim_uncounted_end();
-	if (!rv)
-		sim_trace("world: a bit flips in %s of node %u, at %" PRIu64, path, node->index,
-			  off);
-	return !rv;
-}
-
 static void damage_file(void)
 {
 	struct sim_inventory all = {0};
@@ -227,28 +187,8 @@ static void damage_file(void)
 	if (!sim_inventory_take(fragile, &all) || !all.count || !can_spare(fragile))
 		return;
 	item = &all.items[sim_below(all.count)];
-	if (item->is_dir || !flip_bit(fragile, SIM_DATA_DIR, item->name))
-		return;
-	if (!fragile->flipped_since)
-		fragile->flipped_since = sim_now();
-	sim_count("disk: bits flipped in files");
-}
-
-/* The snapshot, or a segment but the newest two. A flip in the last write cannot be told from a torn write. */
-static const char *old_log_file(const struct sim_node *node)
-{
-	const struct disk *disk = sim_machines[node->index].data.disk;
-	const uint64_t dir = inode_of(disk, SIM_RAFT_DIR);
-	const char *name, *chosen = RLOG_SNAPSHOT_NAME;
-	uint64_t ino, seq, newest = 0;
-
-	for (size_t i = 0; (name = disk_list(disk, dir, i, &ino)); i++)
-		if (rlog_segment_name_parse(name, &seq) && seq > newest)
-			newest = seq;
-	for (size_t i = 0; (name = disk_list(disk, dir, i, &ino)); i++)
-		if (rlog_segment_name_parse(name, &seq) && seq + 1 < newest && sim_one_in(2))
-			chosen = name;
-	return chosen;
+	if (!item->is_dir && sim_damage_file(fragile, item->name))
+		sim_count("disk: bits flipped in files");
 }
 
 /* The node either refuses its log and is replaced, or the bit was in no record, and it serves again. */
@@ -260,7 +200,7 @@ static void damage_log(void)
 	if (!can_spare(node))
 		return;
 	bring_down(node);
-	d->log_is_damaged = flip_bit(node, SIM_RAFT_DIR, old_log_file(node));
+	d->log_is_damaged = sim_damage_log(node);
 	sim_node_release(node);
 	while (!d->refuses_log && !sim_node_serves(node))
 		sim_sleep(LOOK_NS);

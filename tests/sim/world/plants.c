@@ -16,6 +16,7 @@ const struct sim_plant sim_world_plants[] = {
 	{"apply-out-of-order", "the applier takes two entries in the wrong order"},
 	{"entry-not-applied", "a follower passes over an entry"},
 	{"page-not-written", "the applier drops a write to a database"},
+	{"reads-not-checked", "an application gets a damaged page"},
 	{"buffer-leaked", "an entry's memory is never freed"},
 	{NULL, NULL},
 };

@@ -13,6 +13,7 @@
  *   Disks      A disk fills up, hangs for up to 4 s, or fails one call with EIO or EMFILE. After a failed fsync the data
  *              is still read, and is never written. A bit flips in a replicated file of one node, or in the snapshot or
  *              an old segment of a stopped one. No bit flips in a -wal, a journal, the page hashes or the newest segments.
+ *              A read that the daemon cannot check does not show a flip (damage.c).
  *   Network    TCP with small buffers and short writes. Packets are late or lost, connections are reset, and the network
  *              splits, also in one direction only. No byte is changed, and members do not lie.
  *   Operator   Hands leadership over, changes the voters, moves a node to another address, removes and wipes a node,

@@ -1,0 +1,143 @@
+#include "world/damage.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include "db/db.h"
+#include "log/segment.h"
+#include "log/snapshot.h"
+#include "lossy/disk.h"
+#include "repair/page_check.h"
+#include "world/machine.h"
+#include "world/memory.h"
+
+/* A flip lasts as long as its sector reads like this. */
+struct flip {
+	struct flip *older;
+	const struct sim_node *node;
+	uint64_t off;
+	unsigned bit;
+	uint8_t sector[DISK_SECTOR];
+	size_t sector_len;
+};
+
+static struct flip *last_flip;
+
+static void remember(const struct sim_node *node, uint64_t ino, uint64_t off, unsigned bit)
+{
+	struct flip *f = sim_alloc(sizeof *f);
+
+	*f = (struct flip){.older = last_flip, .node = node, .off = off, .bit = bit};
+	f->sector_len = disk_read(sim_machines[node->index].data.disk, ino, f->sector, DISK_SECTOR,
+				  off / DISK_SECTOR * DISK_SECTOR);
+	last_flip = f;
+}
+
+static uint64_t inode_of(const struct disk *disk, const char *path)
+{
+	char name[DISK_NAME_MAX + 1];
+	uint64_t ino = DISK_ROOT;
+
+	for (path += *path == '/'; ino && *path; path += *path == '/') {
+		const size_t len = strcspn(path, "/");
+
+		*(char *)mempcpy(name, path, len) = 0;
+		ino = disk_lookup(disk, ino, name);
+		path += len;
+	}
+	return ino;
+}
+
+static bool flip_bit(struct sim_node *node, const char *dir, const char *name)
+{
+	struct disk *disk = sim_machines[node->index].data.disk;
+	char path[2 * WREP_PATH_MAX];
+	const unsigned bit = (unsigned)sim_below(8);
+	struct stat st;
+	uint64_t off;
+	int rv;
+
+	snprintf(path, sizeof path, "%s/%s", dir, name);
+	if (disk_stat(disk, inode_of(disk, path), &st) || !st.st_size)
+		return false;
+	off = sim_below((uint64_t)st.st_size);
+	sim_uncounted_begin();
+	rv = disk_flip(disk, st.st_ino, off, bit);
+	sim_uncounted_end();
+	if (rv)
+		return false;
+	remember(node, st.st_ino, off, bit);
+	sim_trace("world: a bit flips in %s of node %u, at %" PRIu64, path, node->index, off);
+	return true;
+}
+
+/* The snapshot, or a segment but the newest two. A flip in the last write cannot be told from a torn write. */
+static const char *old_log_file(const struct sim_node *node)
+{
+	const struct disk *disk = sim_machines[node->index].data.disk;
+	const uint64_t dir = inode_of(disk, SIM_RAFT_DIR);
+	const char *name, *chosen = RLOG_SNAPSHOT_NAME;
+	uint64_t ino, seq, newest = 0;
+
+	for (size_t i = 0; (name = disk_list(disk, dir, i, &ino)); i++)
+		if (rlog_segment_name_parse(name, &seq) && seq > newest)
+			newest = seq;
+	for (size_t i = 0; (name = disk_list(disk, dir, i, &ino)); i++)
+		if (rlog_segment_name_parse(name, &seq) && seq + 1 < newest && sim_one_in(2))
+			chosen = name;
+	return chosen;
+}
+
+bool sim_damage_file(struct sim_node *node, const char *name)
+{
+	const bool flipped = flip_bit(node, SIM_DATA_DIR, name);
+
+	if (flipped && !node->flipped_since)
+		node->flipped_since = sim_now();
+	return flipped;
+}
+
+bool sim_damage_log(struct sim_node *node)
+{
+	return flip_bit(node, SIM_RAFT_DIR, old_log_file(node));
+}
+
+/* ---- reads that the daemon cannot check ----
+ *
+ * The daemon knows only the hash of a page's newest version. It cannot check a file that lags behind the log or has a
+ * commit under way, nor a page whose newest version is in the -wal. docs/guarantees.md states that limit. Such a read does
+ * not show a flip here, and is counted. Every other read does. */
+
+static bool cannot_be_checked(const struct wrep_db *db)
+{
+	return db->local_version != db->state.version || db->state.unverified || db->pending ||
+	       db->overlay || db->life != WREP_LIVE || (db->state.wal_mode && db->files[WREP_WAL]);
+}
+
+static void hide_flips(uint8_t *buf, size_t got, uint64_t off)
+{
+	for (const struct flip *f = last_flip; f; f = f->older) {
+		const uint64_t start = f->off / DISK_SECTOR * DISK_SECTOR;
+
+		if (f->node != sim_self()->node || start < off ||
+		    start + f->sector_len > off + got ||
+		    memcmp(buf + (start - off), f->sector, f->sector_len))
+			continue;
+		buf[f->off - off] ^= (uint8_t)(1u << f->bit);
+		sim_count("known limit: a flipped page was read while it could not be checked");
+	}
+}
+
+SIM_WRAPS(wrep_pages_are_sound);
+bool __wrap_wrep_pages_are_sound(struct wrep_file *f, const uint8_t *buf, size_t got, size_t len,
+				 uint64_t off)
+{
+	const uint64_t version = f->db->state.version;
+	const bool could_not = cannot_be_checked(f->db);
+	const bool sound = sim_planted("reads-not-checked") ||
+			   __real_wrep_pages_are_sound(f, buf, got, len, off);
+
+	if (sound && (could_not || cannot_be_checked(f->db) || version != f->db->state.version))
+		hide_flips((uint8_t *)buf, got, off);
+	return sound;
+}

@@ -1,0 +1,12 @@
+/* Bits that flip on a node's disk. Each function returns whether one has. */
+#ifndef TESTS_SIM_DAMAGE_H
+#define TESTS_SIM_DAMAGE_H
+
+#include "world/world.h"
+
+/* In the backing file of a replicated name. */
+bool sim_damage_file(struct sim_node *node, const char *name);
+/* In the log of a node that is down. */
+bool sim_damage_log(struct sim_node *node);
+
+#endif
