@@ -166,3 +166,24 @@ def test_node_reports_its_version_and_a_newer_installed_program(workspace):
     assert install(program("9.0.0")) == ("9.0.0", True)
     node.program = PROGRAM
     assert "UPGRADE  version 9.0.0 is installed" in node.text_status()
+
+
+def test_follower_shows_the_versions_of_all_members_and_the_hold(workspace):
+    cluster = Cluster(workspace)
+    node, port = cluster.nodes[2], free_port()
+    node.options += ["--http", f"127.0.0.1:{port}"]
+    cluster.start()
+    version, level = node.status()["program_version"], node.status()["format"]["reads"]
+
+    def values(name):
+        pattern = rf"^dqlitefs_{name}(?:{{.*?(?:version=\"([^\"]*)\")?}})? (\d+)$"
+        return re.findall(pattern, get(port, "/metrics")[1], re.M)
+
+    until("it has heard from all members", lambda: values("member_info") == [(version, "1")] * 3)
+    assert values("member_format_reads") == [("", str(level))] * 3
+    assert values("format_held") == [("", "0")] and "HELD" not in node.text_status()
+    result = run([PROGRAM, "upgrade", "hold", cluster.leader().mnt])
+    assert result.code == 0, result
+    held = until("the hold has arrived", lambda: node.status()["format"]["held"])
+    assert values("format_held") == [("", str(held))] and f"HELD at level {held}" in node.text_status()
+    assert len(re.findall(rf" voter .* {re.escape(version)} +{level}\b", node.text_status())) == 3
