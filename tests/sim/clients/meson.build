@@ -30,7 +30,7 @@ world_wraps += [
   'wrep_db_new',
   'wrep_exclusive_released',
   'wrep_file_sync',
-  'wrep_lost_bars_removal',
+  'wrep_lost_add',
   'wrep_propose',
   'wrep_shm_spoil',
   'wrep_version_clear',

@@ -9,7 +9,7 @@
 #include "world/world.h"
 
 const struct sim_plant clients_plants[] = {
-	{"lost-journal", "a writer whose pages were discarded may commit by removing its journal"},
+	{"lost-journal", "a writer whose pages were discarded may commit by ending its journal"},
 	{"fsync-without-commit", "fsync returns before its commit is submitted"},
 	{"unknown-as-refused", "a commit with an unknown outcome is reported as a full disk"},
 	{"stale-wal-index", "the wal-index stays valid when it no longer describes the -wal"},
@@ -21,10 +21,13 @@ const struct sim_plant clients_plants[] = {
 
 #define WRAP(name) __typeof__(name) __real_##name, __wrap_##name
 
-WRAP(wrep_lost_bars_removal);
-bool __wrap_wrep_lost_bars_removal(struct wrep *w, const char *name, pid_t tid)
+WRAP(wrep_lost_add);
+void __wrap_wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal)
 {
-	return __real_wrep_lost_bars_removal(w, name, tid) && !sim_planted("lost-journal");
+	if (sim_planted("lost-journal"))
+		db->files[WREP_JOURNAL]->lost = false;
+	else
+		__real_wrep_lost_add(db, journal);
 }
 
 WRAP(wrep_file_sync);

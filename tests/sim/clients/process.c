@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "clients/kernel.h"
+#include "world/net.h"
 #include "world/node.h"
 
 /* A step that commits a transaction is so many times more likely to be hit than another one. */
@@ -193,13 +194,24 @@ static void stall(uint64_t most_ns)
 	process_sleep(ns);
 }
 
+/* The node's entries still reach the others, and no answer comes back. Its next commit has an unknown outcome, and commits. */
+static void deafen(const struct sim_node *node)
+{
+	const uint64_t until = sim_now() + sim_between(200 * SIM_MS, 2 * SIM_S);
+
+	sim_trace("nothing reaches this node for %.0f ms", (double)(until - sim_now()) / SIM_MS);
+	for (unsigned i = 0; i < sim_node_count; i++)
+		if (i != node->index && sim_routes[i][node->index].cut_until < until)
+			sim_routes[i][node->index].cut_until = until;
+}
+
 /* Faults at random times rarely fall between two system calls of a commit. These are aimed there. */
 static void upset_node(struct mount *m)
 {
 	if (m->state != MOUNT_SERVING || !sim_setting("faults", 1))
 		return;
 	sim_count("faults: aimed at a system call");
-	switch (sim_below(8)) {
+	switch (sim_below(10)) {
 	case 0:
 		sim_node_crash(m->node, sim_one_in(2) ? SIM_KILL : SIM_POWER_CUT);
 		break;
@@ -211,6 +223,10 @@ static void upset_node(struct mount *m)
 	case 4:
 		request_transfer(m);
 		break;
+	case 5:
+	case 6:
+		deafen(m->node);
+		return;
 	default:
 		request_evict(m);
 	}
@@ -242,7 +258,7 @@ void processes_begin(void)
 
 	odds.kill = ONE_OF(kills);
 	odds.stall = ONE_OF(stalls);
-	odds.upset = ONE_OF(upsets);
+	odds.upset = (unsigned)sim_setting("upset-odds", ONE_OF(upsets));
 }
 
 static void thread_main(void *arg)
