@@ -82,7 +82,7 @@ static void work(struct database *d, bool only_reads)
 	const uint64_t pace_ns = paces_ns[sim_below(is_brisk ? 3 : 4)];
 	int rc = connection_open(&c);
 
-	for (uint64_t n = sim_between(1, c.is_exclusive ? 4 : 12); !rc && n; n--) {
+	for (uint64_t n = sim_between(1, c.is_exclusive ? 6 : 12); !rc && n; n--) {
 		if (workloads_are_ending())
 			break;
 		rc = only_reads || sim_one_in(5) ? connection_read(&c, sim_one_in(8))
@@ -110,6 +110,27 @@ static void writer_main(void *arg)
 	while (sim_one_in(4))
 		thread_start(sim_one_in(2) ? writer_thread : reader_thread, arg);
 	writer_thread(arg);
+}
+
+/* A connection that stays open must notice what a new one has seen. */
+static void watcher_main(void *arg)
+{
+	struct connection old = {.databases = {arg}, .only_reads = true, .busy_timeout_ms = 20};
+	const bool stays = sim_one_in(2);
+	const uint64_t pace_ns = sim_one_in(2) ? 3 * SIM_MS : 30 * SIM_MS;
+	int rc = stays ? connection_open(&old) : SQLITE_OK;
+
+	for (unsigned n = 30; (!rc || rc == SQLITE_BUSY) && n && !workloads_are_ending(); n--) {
+		struct connection fresh = {.databases = {arg}, .only_reads = true};
+
+		if (!connection_open(&fresh))
+			connection_read(&fresh, false);
+		connection_close(&fresh);
+		if (stays)
+			rc = connection_read(&old, false);
+		process_sleep(sim_below(pace_ns));
+	}
+	connection_close(&old);
 }
 
 /* ---- keepers ---- */
@@ -339,7 +360,7 @@ static void databases_begin(void)
 
 	database_count = (unsigned)sim_setting("database-count", sim_between(1, DATABASES_MAX));
 	attach_odds = (unsigned)sim_setting("attach-odds", sim_below(4));
-	exclusive_odds = sim_one_in(3) ? 6 : 0;
+	exclusive_odds = (unsigned)sim_setting("exclusive-odds", sim_one_in(3) ? 4 : 0);
 	is_brisk = sim_one_in(2);
 	for (unsigned i = 0; i < database_count; i++) {
 		const uint64_t pause_ns = (is_brisk ? 100 : 300) * SIM_MS;
@@ -361,6 +382,11 @@ static void databases_begin(void)
 						     false},
 				   pause_ns, 0);
 	}
+	if (sim_setting("watchers", sim_one_in(3)))
+		role_start(&(struct program){.name = "watcher",
+					     .run = watcher_main,
+					     .arg = databases},
+			   100 * SIM_MS, 0);
 	if (sim_one_in(3))
 		role_start(&(struct program){.name = "backup", .run = backup_main}, 2 * SIM_S, 40);
 }

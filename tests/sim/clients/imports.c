@@ -152,10 +152,13 @@ static const char *has_no_orphans(void *database)
 {
 	static const char *const suffixes[] = {"-wal", "-journal"};
 	const struct database *d = database;
-	char side[PATH_BYTES + 16];
+	char side[PATH_BYTES + 32];
 
 	for (size_t i = 0; i < COUNT_OF(suffixes); i++) {
 		snprintf(side, sizeof(side), "%s%s", d->timeline.path, suffixes[i]);
+		sys_unlink(side);
+		/* A rename that fails may already have put it beside the temporary file. */
+		snprintf(side, sizeof(side), ".%s.Ab3xYz%s", d->timeline.path, suffixes[i]);
 		sys_unlink(side);
 	}
 	return database_is_current(database);

@@ -51,6 +51,7 @@ struct inode {
 	bool st_is_valid;
 	bool size_is_unstable; /* a write or truncation that changes the size is under way */
 	uint64_t st_version;
+	bool was_lengthened; /* by the daemon, after the last write */
 
 	struct page **pages;
 	size_t page_slots;
@@ -222,6 +223,9 @@ int request_committed(struct inode *inode, struct wrep_committed *out);
 /* Requests on the control socket: hand leadership over without a pause, and revoke all handles. */
 void request_transfer(struct mount *m);
 void request_evict(struct mount *m);
+
+/* A finding if the daemon has found damage that no fault explains. */
+void request_check_health(struct mount *m);
 
 /* ---- host.c ---- */
 

@@ -77,6 +77,8 @@ void clients_node_stopping(struct sim_node *node)
 	m->state = MOUNT_STOPPING;
 	while (m->changing)
 		sim_wait(&m->changing, SIM_NEVER);
+	request_check_health(m);
+	sim_sleep(sim_below(20 * SIM_MS)); /* applications go on, and are refused */
 }
 
 void clients_node_stopped(struct sim_node *node)

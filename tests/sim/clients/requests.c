@@ -400,6 +400,15 @@ ssize_t request_read(struct open_file *f, void *buf, size_t len, uint64_t off)
 	return got < 0 ? read_error((int)got) : got;
 }
 
+/* fusefs refuses a write when it has too many requests. It hurts most right after the daemon has appended zeros to a -wal. */
+static bool is_overloaded(const struct inode *inode)
+{
+	const struct process *p = process_self();
+
+	return p && p->upset_odds && sim_in_trouble() && sim_setting("faults", 1) &&
+	       sim_one_in(inode->was_lengthened ? 4 : p->upset_odds / 4);
+}
+
 int request_write(struct open_file *f, struct write_request *w)
 {
 	struct wrep_file *file = f->inode->file;
@@ -407,9 +416,12 @@ int request_write(struct open_file *f, struct write_request *w)
 	int rv = begin(&r, f->inode->mount, true);
 
 	r.op.handle = &f->handle;
+	if (!rv && is_overloaded(f->inode))
+		rv = -ENOMEM;
 	r.op.hasty = w->is_cached;
 	rv = end(&r, rv ? wrep_file_refuse_bytes(file, w->len, rv, &r.op)
 			: wrep_file_write(file, w->buf, w->len, w->off, &r.op));
+	f->inode->was_lengthened = r.op.longer;
 	w->longer = r.op.longer;
 	w->forget_file = r.op.forget_file;
 	return rv;
@@ -552,16 +564,26 @@ void request_evict(struct mount *m)
 	wrep_evict(m->wrep);
 }
 
+void request_check_health(struct mount *m)
+{
+	const struct sim_node *node = m->node;
+	struct wrep_health health;
+
+	wrep_health(m->wrep, &health);
+	if (health.damages && !node->flipped_since && !node->failed_since)
+		sim_finding("node %u reports damage on a sound disk: %.300s", node->index,
+			    health.last_damage);
+}
+
 int sys_status(void)
 {
 	struct wrep *w = control();
 	struct wrep_files_status files;
 	struct wrep_db_status *all;
-	struct wrep_health health;
 	int lagging = 0, rv;
 	size_t count;
 
-	wrep_health(w, &health);
+	request_check_health(process_self()->mount);
 	rv = wrep_databases(w, &all, &count, &files);
 	if (rv)
 		return rv;
