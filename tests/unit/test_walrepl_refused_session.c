@@ -5,8 +5,10 @@
 #include <string.h>
 #include <unistd.h>
 #include "../rig/foreign.h"
+#include "base/work.h"
 #include "db/db.h"
 #include "sqlite/file_format.h"
+#include "txn/abort.h"
 
 #define PAGES 8u
 #define SQLITE 7
@@ -213,6 +215,39 @@ static void refused_page_leaves_alone_what_waits_for_raft(void **state)
 	close_database(file);
 }
 
+static _Atomic bool applier_is_held;
+
+static void stand_still(struct wrep *replica, struct wrep_work *work)
+{
+	for (applier_is_held = true; applier_is_held;)
+		usleep(500);
+}
+
+/* The daemon stops in the middle of a commit, and the applier is busy. */
+static void page_refused_during_an_abort_takes_the_others_along(void **state)
+{
+	static const struct wrep_work_ops ops = {.name = "stand still",
+						 .run = stand_still,
+						 .release = wrep_work_free};
+	uint8_t page[PAGE];
+	struct op o;
+	int rc;
+
+	begin(1);
+	wrep_queue_push(w->queue, wrep_work_make(sizeof(struct wrep_work), &ops));
+	while (!applier_is_held)
+		usleep(500);
+	wrep_txns_abort_unjournaled(w);
+	rc = write_page(6, 2, &o);
+	wrep_file_read(file, page, PAGE, PAGE);
+	applier_is_held = false;
+	assert_int_equal(rc, -EIO);
+	assert_true(o.op.forget_file);
+	assert_int_equal(page[0], 1);
+	locker = 0;
+	close_database(file);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -228,6 +263,8 @@ int main(void)
 			refused_page_of_who_keeps_its_lock_costs_all_the_file, setup, teardown),
 		cmocka_unit_test_setup_teardown(
 			refused_write_of_another_process_takes_nothing_along, setup, teardown),
+		cmocka_unit_test_setup_teardown(page_refused_during_an_abort_takes_the_others_along,
+						setup, teardown),
 		cmocka_unit_test_setup_teardown(refused_page_leaves_alone_what_waits_for_raft,
 						setup, teardown),
 	};

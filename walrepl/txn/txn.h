@@ -29,7 +29,7 @@ void wrep_txn_leave(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db-
 void wrep_txn_note_journal(struct wrep_db *db, pid_t tid, bool wrote_header);
 /* A write differs from what the database file holds. */
 void wrep_txn_differs(struct wrep_db *db) REQUIRES(db->lock);
-/* Frees the overlay, and enters UNDONE or IDLE. The writers learn nothing: if they may still commit, use abort.h instead.
+/* Frees the overlay, and enters `state`: IDLE, UNDONE or ABORTING. The writers learn nothing: if they may still commit, use abort.h instead.
  * wrep_txn_unlock() then tells the other nodes to drop any streamed pages. */
 void wrep_txn_drop(struct wrep_db *db, enum wrep_txn_state state) REQUIRES(db->lock);
 /* Asserts the invariants of the transaction. db->lock held. */

@@ -233,7 +233,7 @@ int wrep_writer_failed(struct wrep_db *db, const struct wrep_write *w, int error
 	struct wrep_txn *t = &db->txn;
 
 	if (!wrep_txn_lacks_journal(db) || t->kind == WREP_TXN_PLAIN || !w->op->handle->writes ||
-	    t->state == WREP_TXN_COMMITTING || t->state == WREP_TXN_ABORTING)
+	    t->state == WREP_TXN_COMMITTING)
 		return error;
 	/* SQLite ignores the failure of the single byte by which it extends a file (SQLITE_FCNTL_SIZE_HINT). With a journal it
 	 * rolls back, unless it can write no more. */
@@ -241,8 +241,10 @@ int wrep_writer_failed(struct wrep_db *db, const struct wrep_write *w, int error
 		t->failed |= t->kind == WREP_TXN_COPY || !wrep_db_may_write(db);
 		return error;
 	}
-	if (t->state == WREP_TXN_UNDONE) {
+	if (t->state != WREP_TXN_WRITING) {
+		/* The writer releases its lock before the applier gets to the abort. */
 		wrep_txn_abort(db, WREP_ABORT_REVOKING, NULL, 0);
+		wrep_txn_drop(db, WREP_TXN_ABORTING);
 	} else {
 		if (wrep_exclusive_is_blind(db) && wrep_exclusive_wait(db, w->op) == WREP_PENDING)
 			return WREP_PENDING;
