@@ -100,6 +100,8 @@ static void invalidate(void *ctx, struct wrep_file *file, uint64_t off, uint64_t
 
 	if (!inode)
 		return;
+	sim_trace("invalidates inode %llu, %llu bytes at %llu", (unsigned long long)inode->number,
+		  (unsigned long long)len, (unsigned long long)off);
 	inode_invalidate(inode_get(inode), off, len);
 	inode_put(inode);
 }

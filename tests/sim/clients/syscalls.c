@@ -213,8 +213,9 @@ ssize_t sys_pread(int fd, void *buf, size_t len, uint64_t off)
 	struct open_file *f = enter(fd, STEP_PLAIN);
 	const ssize_t rv = file_pread(f, buf, len, off);
 
-	if (rv < 0)
-		sim_trace("read inode %llu: %zd", (unsigned long long)f->inode->number, rv);
+	if (rv != (ssize_t)len)
+		sim_trace("read inode %llu, %zu bytes at %llu: %zd",
+			  (unsigned long long)f->inode->number, len, (unsigned long long)off, rv);
 	return rv;
 }
 
