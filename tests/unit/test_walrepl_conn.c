@@ -214,6 +214,7 @@ struct fixture {
 	int settle_error;
 	int wal_error;	  /* of the mounted -wal's open */
 	bool wal_unknown; /* the kernel takes the -wal for an empty file, opened now */
+	bool db_unknown;  /* the same for the database */
 };
 
 static int mounted_open(void *ctx, const char *name, int flags)
@@ -224,6 +225,8 @@ static int mounted_open(void *ctx, const char *name, int flags)
 
 	if (wal && f->wal_error)
 		return f->wal_error;
+	if (f->db_unknown && !strcmp(name, "b.db"))
+		name = "unknown";
 	fd = wal && f->wal_unknown
 		     ? openat(f->dir_fd, "unknown", O_RDONLY | O_CREAT | O_CLOEXEC, 0644)
 		     : openat(f->dir_fd, name, flags | O_CLOEXEC, 0644);
@@ -780,6 +783,32 @@ static void wal_of_unknown_size_is_tried_again(void **state)
 	stop(&f);
 }
 
+/* A reader would get zeros for the pages after the size that the kernel knows. */
+static void database_of_unknown_size_is_tried_again(void **state)
+{
+	struct fixture f;
+	struct stat st;
+	int fd;
+	(void)state;
+
+	start(&f, 4096);
+	wrep_conn_close(f.b);
+	fd = openat(f.dir_fd, "unknown", O_RDWR | O_CREAT | O_CLOEXEC, 0644);
+	f.db_unknown = true;
+	b_open(&f);
+	assert_int_equal(wrep_conn_fence_close(f.b, false), 0);
+	assert_int_equal(wrep_conn_apply_direct(f.b, next_txn(&f, false)), -EBUSY);
+	assert_true(wrep_conn_waits_for_size(f.b));
+	/* it takes the size in */
+	assert_int_equal(stat(f.b_path, &st), 0);
+	assert_int_equal(ftruncate(fd, st.st_size), 0);
+	close(fd);
+	assert_int_equal(wrep_conn_apply_direct(f.b, &f.txn), 0);
+	assert_false(wrep_conn_waits_for_size(f.b));
+	assert_int_equal(unlinkat(f.dir_fd, "unknown", 0), 0);
+	stop(&f);
+}
+
 static void wal_that_goes_while_it_is_opened_is_tried_again(void **state)
 {
 	static const int errors[] = {-ENOENT, -ESTALE};
@@ -1186,6 +1215,7 @@ int main(void)
 		cmocka_unit_test(wal_grows_once_no_former_size_can_come_back),
 		cmocka_unit_test(wal_that_grows_completes_no_refused_transaction),
 		cmocka_unit_test(wal_of_unknown_size_is_tried_again),
+		cmocka_unit_test(database_of_unknown_size_is_tried_again),
 		cmocka_unit_test(wal_that_goes_while_it_is_opened_is_tried_again),
 		cmocka_unit_test(failure_tells_the_code_and_the_call),
 		cmocka_unit_test(apply_invalid_transaction_refused),

@@ -40,6 +40,7 @@
 #include "sqlite/conn.h"
 #include "sqlite/file_format.h"
 #include "sqlite/vfs.h"
+#include "sqlite/vfs_io.h"
 #include "sqlite/vfs_lock.h"
 
 struct wrep_conn {
@@ -394,6 +395,9 @@ static int write_database(struct wrep_conn *c, const struct wrep_conn_txn *txn)
 	uint64_t run_start = 0, run_end = 0, lo, hi;
 	struct stat st;
 
+	r = conn_errno(c, wrep_vfs_grow_database(c->vfs, size));
+	if (r)
+		return r;
 	for (; b.first < txn->image_count; b.first += b.count) {
 		b.count = txn->image_count - b.first;
 		if (b.count > WREP_CONN_FETCH_MAX)

@@ -130,6 +130,21 @@ static int grow(struct wrep_vfs_file *f, sqlite3_int64 off, sqlite3_int64 end)
 	return SQLITE_OK;
 }
 
+int wrep_vfs_grow_database(struct wrep_vfs *v, uint64_t size)
+{
+	struct wrep_vfs_file f = {.v = v,
+				  .fd = v->db_fd,
+				  .mounted_fd = v->db_lock_fd,
+				  .kind = WREP_DB};
+	struct statx known;
+
+	/* This causes no request. */
+	if (!statx(f.mounted_fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE, &known) &&
+	    known.stx_size >= size)
+		return SQLITE_OK;
+	return grow(&f, 0, (sqlite3_int64)size);
+}
+
 int wrep_vfs_write(sqlite3_file *file, const void *buf, int len, sqlite3_int64 off)
 {
 	struct wrep_vfs_file *f = (struct wrep_vfs_file *)file;
