@@ -41,7 +41,6 @@ struct fsd {
 	struct fsd_identity identity;
 	struct rlog_tls *tls;	  /* or NULL */
 	bool follow_writer;	  /* the lead goes where somebody wants to write */
-	uint64_t open_until;	  /* as of struct rlog_config */
 	char zone[FSD_ZONE_SIZE]; /* which may fail as one; empty: not known */
 	int status_fd;		  /* listening: status_socket.h; or -1 */
 	struct fsd_http *http;	  /* or NULL */
