@@ -70,6 +70,7 @@ static void frames_arrive_whole_and_in_order(void **state)
 	assert_int_equal(wrep_wire_receive(&p.b), 0);
 	assert_int_equal(p.b.type, WREP_STREAM_OPEN);
 	assert_int_equal(p.b.len, 0);
+	assert_non_null(p.b.body); /* callers pass it to memcpy() */
 	assert_int_equal(wrep_wire_receive(&p.b), 0);
 	assert_int_equal(p.b.type, WREP_STREAM_REFUSED);
 	assert_memory_equal(p.b.body, "not yet", 7);

@@ -69,10 +69,10 @@ int wrep_wire_receive(struct wrep_wire *s)
 	s->len = wrep_get32(head + 4);
 	if (s->len > s->most)
 		return -EBADMSG;
-	if (s->len > s->room) {
+	if (!s->body || s->len > s->room) {
 		free(s->body);
 		s->room = 0;
-		s->body = malloc(s->len);
+		s->body = malloc(s->len + 1); /* an empty body has an address too */
 		if (!s->body)
 			return -ENOMEM;
 		s->room = s->len;
