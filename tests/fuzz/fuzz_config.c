@@ -1,12 +1,15 @@
-/* The options of `mount`: an input is read as a configuration file, and as the option list of fstab. */
+/* What `mount` is configured with. An input is read as a configuration file, as the option list of
+ * fstab, and as the file of --secret. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include "cli/command.h"
 #include "cli/config.h"
 #include "cli/fstab.h"
 #include "fuzz.h"
+#include "node/secret.h"
 
 static bool take(void *arg, int option, char *value)
 {
@@ -42,11 +45,27 @@ static bool reads_as_fstab(const uint8_t *input, size_t len)
 	return accepted && !line.unknown && !memchr(input, '\n', len);
 }
 
+static bool reads_as_secret(const uint8_t *input, size_t len)
+{
+	const int fd = fuzz_file(input, len);
+	char errmsg[RLOG_ERRMSG_SIZE];
+	struct rlog_secret_list secrets;
+	bool accepted;
+
+	MUST(fchmod(fd, 0600) == 0);
+	accepted = fsd_secret_read(fd, "secret", &secrets, errmsg) == 0;
+	MUST(!accepted || (secrets.count && secrets.count <= RLOG_SECRETS_MAX));
+	for (unsigned i = 0; accepted && i < secrets.count; i++)
+		MUST(strlen(secrets.texts[i]) >= FSD_SECRET_MIN_CHARACTERS);
+	close(fd);
+	return accepted;
+}
+
 bool fuzz_one(const uint8_t *input, size_t len)
 {
 	const bool is_file = reads_as_file(input, len), is_list = reads_as_fstab(input, len);
 
-	return is_file || is_list;
+	return reads_as_secret(input, len) || is_file || is_list;
 }
 
 void fuzz_seeds(void)
@@ -56,6 +75,7 @@ void fuzz_seeds(void)
 		"\xef\xbb\xbfmatch = \"a #1.data\" # quoted\r\nmatch = '*.db'\r\nforeground = no\r\n",
 		"OPTIONS=\"--log-size 1G -o 'ro' \\\n --join=a:1,b:2\" # as systemd has it\n",
 		"data=/srv/data,ro,nosuid,_netdev,x-systemd.automount,join=\"a:1,b:2\",log_size=1G",
+		"# the older one\n0123456789abcdefghijklmnopqrstuvwxyz\n ABCDEFGHIJKLMNOPQRSTUVWXYZ+/=9876543210\n",
 	};
 	static const char utf16[] = "\xff\xfe"
 				    "d\0a\0t\0a\0=\0\x3d\xd8\x00\xde\n\0";

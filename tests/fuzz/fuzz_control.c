@@ -44,6 +44,10 @@ void fuzz_seeds(void)
 		"{\"command\":\"status\",\"ask\":true,\"brief\":false}",
 		"{\"command\":\"role\"}",
 		"{\"command\":\"pid\"}",
+		"{\"command\":\"quorum\",\"index\":2}",
+		"{\"command\":\"policy\",\"hold\":0,\"close\":false}",
+		("{\"command\":\"archive\",\"directory\":\"/a\",\"running\":true,\"until\":9,"
+		 "\"index\":2,\"base_at\":8,\"interval_seconds\":1,\"problem\":\"full\"}"),
 		("{\"command\":\"transfer\",\"to\":\"" NODE_ADDRESS "\",\"keep_ms\":100}"),
 		"{\"command\":\"drain\",\"on\":false}",
 		"{\"command\":\"stand_by\",\"on\":false}",

@@ -4,6 +4,7 @@
 #include "base/configuration.h"
 #include "fuzz.h"
 #include "wire/message.h"
+#include "wire/profile.h"
 
 #define ADDRESS "127.0.0.1:1"
 
@@ -42,6 +43,18 @@ static void read_membership(const struct rlog_buf *buf)
 	raft_configuration_close(&conf);
 }
 
+static void read_profile(const struct rlog_note *note)
+{
+	struct rlog_wire_profile profile, again;
+	struct rlog_note written;
+
+	if (!rlog_profile_read(note, &profile))
+		return;
+	rlog_profile_write(&profile, &written);
+	MUST(rlog_profile_read(&written, &again) && !strcmp(again.version, profile.version));
+	MUST(rlog_policy_equal(again.policy, profile.policy));
+}
+
 bool fuzz_one(const uint8_t *input, size_t len)
 {
 	static struct fuzz_bytes first, second;
@@ -52,6 +65,8 @@ bool fuzz_one(const uint8_t *input, size_t len)
 	for (unsigned i = 0; m.type == RLOG_MSG_APPEND && i < m.append.count; i++)
 		if (m.append.records[i].type == RAFT_CHANGE)
 			read_membership(m.append.records[i].buf);
+	if (m.type == RLOG_MSG_NOTE)
+		read_profile(&m.note);
 	encode(&m, &first);
 	MUST(decode(first.data, first.len, &again));
 	encode(&again, &second);
@@ -94,10 +109,12 @@ void fuzz_seeds(void)
 		{RLOG_MSG_VOTE_RESULT, .vote_result = {.term = 2, .vote_granted = true}},
 		{RLOG_MSG_TIMEOUT_NOW, .timeout_now = {.term = 2}},
 		{RLOG_MSG_NEEDS_STATE, .needs_state = {.term = 2, .index = 9, .index_term = 1}},
-		{RLOG_MSG_NOTE, .note = {4, "note"}},
 	};
+	struct rlog_message note = {.type = RLOG_MSG_NOTE};
 
 	for (size_t i = 0; i < FUZZ_COUNT(messages); i++)
 		seed(&messages[i]);
 	seed_append();
+	rlog_profile_write(&(struct rlog_wire_profile){.version = "1.2.3"}, &note.note);
+	seed(&note);
 }
