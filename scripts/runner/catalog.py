@@ -45,7 +45,14 @@ SECONDS = {
 SHARE = 90
 
 # The cluster tests that run under ThreadSanitizer. Many others measure memory, count threads or preload a library.
-THREAD_TESTS = ["test_failover"]
+THREAD_TESTS = """
+    archive attach catch_up cluster events failover files follow members ordinary_files refused_writes
+    streamed_transactions without_journal
+""".split()
+
+# The program, and the seeds of a default run in the release build and in the sanitized build.
+SIMULATORS = {"log": ("dqlitefs-sim", 50, 3), "replica": ("tests/sim/dqlitefs-world", 250, 10)}
+SOAK_FACTOR = 40
 
 # Inputs of a default run: about a second for each fuzzer.
 FUZZ_RUNS = {"archive": 2000, "backup_names": 2000, "control": 2000, "page_server": 1000}
@@ -108,12 +115,23 @@ class Catalog:
         yield from self.pytest_folder("scripts", 30)
 
     def sim(self) -> Iterator[Suite]:
-        needs = [self.build(self.instrumented)]
-        command = [self.instrumented.directory / "dqlitefs-sim", "--seeds", 100 if self.soak else 5]
-        yield Suite("simulator/raftlog-instrumented", command, count_summary, self.limit, 60, needs, SANITIZERS)
+        """The instrumented build runs other seeds than the release build. With --coverage it runs those instead."""
+        for name, (program, seeds, sanitized_seeds) in SIMULATORS.items():
+            if self.soak:
+                seeds, sanitized_seeds = SOAK_FACTOR * seeds, SOAK_FACTOR * sanitized_seeds
+            if self.options.coverage:
+                runs = [(name, builds.COVERAGE.directory, 1, seeds)]
+            else:
+                sanitized = (f"{name}-sanitized", builds.SANITIZED.directory, seeds + 1, sanitized_seeds)
+                runs = [(name, builds.RELEASE, 1, seeds), sanitized]
+            for title, directory, first, count in runs:
+                needs = [] if directory == builds.RELEASE else [self.build(self.instrumented)]
+                command = [directory / program, "--first", first, "--seeds", count]
+                yield Suite(f"simulator/{title}", command, count_summary, 2 * self.limit, 60 + count, needs, SANITIZERS)
         if not self.options.coverage:
-            command = [builds.RELEASE / "dqlitefs-sim", "--seeds", 2000 if self.soak else 50]
-            yield Suite("simulator/raftlog", command, count_summary, self.limit, 60)
+            plants = self.pytest("simulator/plants", TOP / "tests" / "test_plants.py")
+            plants.guess = 200
+            yield plants
 
     def fuzz(self) -> Iterator[Suite]:
         """A default run starts from the seeds, and repeats. --soak continues with the corpus in build/fuzz."""
@@ -157,8 +175,9 @@ class Catalog:
     def threads(self) -> Iterator[Suite]:
         """Over /dev/fuse: ThreadSanitizer does not see how the kernel orders the requests in a ring."""
         env = {"DQLITEFS": str(builds.THREADS.directory / "dqlitefs"), "DQLITEFS_SOAK": "0"}
+        env[SWITCHES["fuse_uring"]] = "off"
         for name in THREAD_TESTS:
-            for suite in self.cluster_file("threads", TOP / "tests" / "cluster" / f"{name}.py", env):
+            for suite in self.cluster_file("threads", TOP / "tests" / "cluster" / f"test_{name}.py", env):
                 suite.needs = [*suite.needs, self.build(builds.THREADS)]
                 suite.env["TSAN_OPTIONS"] = f"log_path='{suite.log.with_suffix('.report')}'"
                 yield suite

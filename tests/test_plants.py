@@ -1,0 +1,36 @@
+"""The simulator finds each fault that `--plant` puts into the product, and a seed repeats exactly."""
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+SIMULATOR = Path(__file__).resolve().parents[1] / "build" / "tests" / "sim" / "dqlitefs-world"
+SEEDS = 1000  # at most: a run ends at its first finding
+
+
+def simulate(*words):
+    result = subprocess.run([SIMULATOR, *map(str, words)], stdout=subprocess.PIPE, text=True, errors="replace")
+    return result.returncode, result.stdout
+
+
+PLANTS = [line.split()[0] for line in simulate("--plants")[1].splitlines()]
+
+
+def test_plants_are_listed():
+    assert len(PLANTS) >= 10 and {"ack-before-majority", "lost-journal", "apply-out-of-order"} <= set(PLANTS)
+
+
+@pytest.mark.parametrize("plant", PLANTS)
+def test_planted_fault_is_found_by_a_seed_that_passes_without_it(plant):
+    status, output = simulate("--plant", plant, "--seeds", SEEDS)
+    assert status == 1, output
+    print(output)
+    status, output = simulate("--seed", re.search(r"^seed (\d+):", output, re.M)[1])
+    assert status == 0, output
+
+
+def test_seed_repeats_its_trace():
+    first, again, other = (simulate("--seed", seed, "--trace") for seed in (1, 1, 2))
+    assert first[0] == 0 and first == again and first != other
