@@ -12,6 +12,16 @@
 #include "daemon/events.h"
 #include "node/values.h"
 
+/* A daemon never frees its events. LeakSanitizer accepts what stays reachable. */
+static struct fsd_events *new_events(void)
+{
+	static struct fsd_events *all[8];
+	static size_t count;
+
+	assert_true(count < sizeof(all) / sizeof(all[0]));
+	return all[count++] = fsd_events_new();
+}
+
 static void add(struct fsd_events *e, int from, int count)
 {
 	for (int i = from; i < from + count; i++)
@@ -47,7 +57,7 @@ static void expect(struct fsd_events *e, uint64_t *after, const char *expected)
 
 static void each_is_read_once(void **state)
 {
-	struct fsd_events *e = fsd_events_new();
+	struct fsd_events *e = new_events();
 	uint64_t after = 0, late = fsd_events_last(e);
 
 	(void)state;
@@ -60,12 +70,11 @@ static void each_is_read_once(void **state)
 	expect(e, &late, "1 2 3");
 	late = 0;
 	expect(e, &late, "1 2 3");
-	free(e);
 }
 
 static void who_is_slow_learns_how_many_he_missed(void **state)
 {
-	struct fsd_events *e = fsd_events_new();
+	struct fsd_events *e = new_events();
 	uint64_t after = 0, anew = 0;
 	char *text;
 
@@ -79,13 +88,12 @@ static void who_is_slow_learns_how_many_he_missed(void **state)
 	text = read_on(e, &anew);
 	assert_int_equal(strncmp(text, "missed 8 9 10 ", 14), 0);
 	free(text);
-	free(e);
 }
 
 /* A reader goes on when the daemon was started again, whatever its clock was set to. */
 static void numbers_of_another_daemon_are_understood(void **state)
 {
-	struct fsd_events *e = fsd_events_new();
+	struct fsd_events *e = new_events();
 	uint64_t before = fsd_events_last(e) - 100000, behind = fsd_events_last(e) + 100000;
 
 	(void)state;
@@ -93,7 +101,6 @@ static void numbers_of_another_daemon_are_understood(void **state)
 	expect(e, &before, "1 2");
 	expect(e, &behind, "1 2");
 	expect(e, &behind, "");
-	free(e);
 }
 
 int main(void)

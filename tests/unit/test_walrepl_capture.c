@@ -1414,7 +1414,7 @@ static void appended_frames_are_told_from_those_of_another_transaction(void **st
 static void random_order_of_pieces_completes_exactly_once(void **state)
 {
 	(void)state;
-	for (int round = 0; round < 400; round++) {
+	for (int round = 0; round < (getenv("DQLITEFS_SOAK") ? 400 : 100); round++) {
 		const struct wrep_wal_txn *txn = NULL;
 		uint8_t missing[sizeof(s.bytes)];
 		uint64_t left, end;
