@@ -48,6 +48,8 @@ int pthread_mutex_lock(pthread_mutex_t *mutex) ACQUIRES(*mutex);
 int pthread_mutex_unlock(pthread_mutex_t *mutex) RELEASES(*mutex);
 int pthread_mutex_trylock(pthread_mutex_t *mutex)
 	GUARDED_ATTRIBUTE(try_acquire_capability(0, mutex));
+int pthread_mutex_timedlock(pthread_mutex_t *mutex, const struct timespec *until)
+	GUARDED_ATTRIBUTE(try_acquire_capability(0, mutex));
 #endif
 
 #endif

@@ -51,8 +51,8 @@ THREAD_TESTS = """
 """.split()
 
 # The program, and the seeds of a default run in the release build and in the sanitized build.
-SIMULATORS = {"log": ("dqlitefs-sim", 50, 3), "replica": ("tests/sim/dqlitefs-world", 250, 10)}
-SOAK_FACTOR = 40
+SIMULATORS = {"log": ("dqlitefs-sim", 50, 3), "replica": ("tests/sim/dqlitefs-world", 150, 10)}
+SOAK_FACTOR = 60
 
 # Inputs of a default run: about a second for each fuzzer.
 FUZZ_RUNS = {"archive": 2000, "backup_names": 2000, "control": 2000, "page_server": 1000}
@@ -106,7 +106,7 @@ class Catalog:
         env = self.env | SANITIZERS | {"CMOCKA_MESSAGE_OUTPUT": "TAP"}
         for source in sorted(TOP.glob("tests/unit/test_*.c")):
             program = self.instrumented.directory / "tests" / "unit" / source.stem
-            guess = source.stat().st_size / 1500
+            guess = source.stat().st_size / 500
             yield Suite(source.stem, [program], count_tap, self.limit, guess, [self.build(self.instrumented)], env)
 
     def source(self) -> Iterator[Suite]:

@@ -149,7 +149,8 @@ static void lookup_of_a_moved_file_admits_no_other_thread(void **state)
 	uint32_t before;
 
 	(void)state;
-	fs.inodes = fsd_inodes_new();
+	if (!fs.inodes)
+		fs.inodes = fsd_inodes_new();
 	inode = fsd_inode_of(&fs, file);
 	assert_int_equal(fsd_moved_admit(inode, THREAD), 0);
 
