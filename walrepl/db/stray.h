@@ -36,6 +36,7 @@ struct wrep_stray {
 	bool left;     /* by a removed database; else copied */
 	bool gone;     /* its name is */
 	bool complete; /* whoever wrote to it has closed it */
+	bool has_gap;  /* a write to it has failed since it was last empty */
 	bool played;   /* its database has what it says: it goes soon, or with a restart */
 	uint64_t played_ms;
 	/* The COMMIT that it was played with, 0: since then it was not only appended to; and how much of it. */

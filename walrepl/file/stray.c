@@ -40,6 +40,8 @@ static int open_for_locked(struct wrep_stray *s, int flags)
 		rc = -errno;
 	if (rc)
 		wrep_stray_close_locked(s);
+	else
+		s->has_gap = false;
 	return rc;
 }
 
@@ -65,7 +67,7 @@ int wrep_stray_create(struct wrep *w, const char *name, const struct wrep_new_fi
 	return rc;
 }
 
-/* Does who asks have open the database that a file of that name belongs to? Then it is SQLite. */
+/* May who asks have open the database that a file of that name belongs to? Then it is taken for SQLite. */
 static bool is_user(struct wrep *w, const char *name, pid_t tid)
 {
 	struct wrep_db *db;
@@ -76,7 +78,7 @@ static bool is_user(struct wrep *w, const char *name, pid_t tid)
 		return false;
 	pthread_mutex_lock(&db->lock);
 	is = db->opens && db->files[WREP_DB] &&
-	     wrep_hold_of(w, tid, db->files[WREP_DB]) >= WREP_HOLD_OPEN;
+	     wrep_hold_of(w, tid, db->files[WREP_DB]) != WREP_HOLD_NONE;
 	pthread_mutex_unlock(&db->lock);
 	wrep_db_unref(db);
 	return is;
@@ -120,11 +122,22 @@ static int change(struct wrep_file *f, uint64_t off)
 	return rc;
 }
 
+int wrep_stray_write_failed(struct wrep_file *f, int error)
+{
+	pthread_mutex_lock(&f->w->stray_lock);
+	f->stray->has_gap = true;
+	f->stray->complete = false;
+	pthread_mutex_unlock(&f->w->stray_lock);
+	return error;
+}
+
 int wrep_stray_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off)
 {
 	int rc = change(f, off);
 
-	return rc ? rc : wrep_write_all(f->fd, buf, len, off);
+	if (!rc)
+		rc = wrep_write_all(f->fd, buf, len, off);
+	return rc ? wrep_stray_write_failed(f, rc) : 0;
 }
 
 int wrep_stray_truncate(struct wrep_file *f, uint64_t size)
@@ -138,7 +151,8 @@ int wrep_stray_truncate(struct wrep_file *f, uint64_t size)
 		if (!rc && ftruncate(f->fd, (off_t)size) < 0)
 			rc = -errno;
 		wrep_stray_close_locked(f->stray);
-		f->stray->complete = !f->stray->opens; /* truncate(2) */
+		f->stray->has_gap &= rc || size;
+		f->stray->complete = !f->stray->opens && !f->stray->has_gap; /* truncate(2) */
 	}
 	pthread_mutex_unlock(&f->w->stray_lock);
 	return rc;
@@ -197,15 +211,18 @@ int wrep_stray_flush(struct wrep_file *f, struct wrep_op *op)
 	struct wrep *w = f->w;
 	struct wrep_stray *s = f->stray;
 	char name[WREP_NAME_MAX + 16];
-	bool whole, again = op->until_ms; /* it waited for the database's last close */
+	bool whole, has_gap, again = op->until_ms; /* it waited for the database's last close */
 
 	whole = !w->config.host.is_killed(w->config.host_ctx, op->tid);
 	pthread_mutex_lock(&w->stray_lock);
-	whole = whole && !s->gone && !s->left && (!s->complete || again);
+	has_gap = s->has_gap;
+	whole = whole && !has_gap && !s->gone && !s->left && (!s->complete || again);
 	if (whole)
 		s->complete = true;
 	snprintf(name, sizeof name, "%s", s->name);
 	pthread_mutex_unlock(&w->stray_lock);
+	if (has_gap && wrep_handle_may_write(op->handle))
+		return -EIO;
 	return whole ? pair(w, f, name, op) : 0;
 }
 

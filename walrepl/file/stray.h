@@ -9,6 +9,8 @@ int wrep_stray_create(struct wrep *w, const char *name, const struct wrep_new_fi
 int wrep_stray_open(struct wrep_file *f, int flags, struct wrep_op *op);
 void wrep_stray_release(struct wrep_file *f);
 int wrep_stray_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off);
+/* Its copy then never counts, and each close fails, until it is emptied. Returns `error`. */
+int wrep_stray_write_failed(struct wrep_file *f, int error);
 int wrep_stray_truncate(struct wrep_file *f, uint64_t size);
 int wrep_stray_flush(struct wrep_file *f, struct wrep_op *op);
 int wrep_stray_rename(struct wrep *w, const char *from, const char *to, unsigned flags,

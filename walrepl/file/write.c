@@ -383,6 +383,8 @@ int wrep_file_refuse_bytes(struct wrep_file *f, size_t len, int error, struct wr
 	struct wrep_db *db;
 
 	f = wrep_file_now(f);
+	if (f->kind == WREP_STRAY)
+		return wrep_stray_write_failed(f, error);
 	if (f->kind != WREP_DB)
 		return error;
 	db = f->db;

@@ -43,7 +43,8 @@ bool wrep_wal_begin_reset(struct wrep_db *db)
 	bool can;
 
 	pthread_mutex_lock(&db->lock);
-	can = db->wal_hold != WREP_WAL_HELD;
+	/* wrep_wal_release() ends no hold on a database that the log has removed. */
+	can = db->wal_hold != WREP_WAL_HELD || db->life != WREP_LIVE;
 	if (can)
 		db->wal_hold = WREP_WAL_RESETTING;
 	pthread_mutex_unlock(&db->lock);
