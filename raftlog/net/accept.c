@@ -71,13 +71,15 @@ void rlog_accept_members_changed(struct rlog_net *net)
 
 static void log_refusal(struct rlog_net *net, const struct rlog_message *m, enum rlog_answer answer)
 {
+	/* A node of this cluster has asked who listens here, as every node with --join does. */
+	if (m->hello.to == 0 && answer == RLOG_ANSWER_OTHER_NODE)
+		return;
 	net->refusals.count++;
 	if (answer == RLOG_ANSWER_TOO_OLD) {
 		rlog_net_line_older(net, m->hello.from, m->hello.address, m);
 		return;
 	}
-	/* Who asked who is there knows now: a member, or a node that looks for its cluster. */
-	if (m->hello.cluster_id == 0 || (m->hello.to == 0 && answer == RLOG_ANSWER_OTHER_NODE))
+	if (m->hello.cluster_id == 0) /* a node that looks for its cluster */
 		return;
 	if (!rlog_net_may_log(net, &net->logged_ms))
 		return;
