@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -97,20 +98,16 @@ int fsd_secret_read(int fd, const char *path, struct rlog_secret_list *out,
 	return rv;
 }
 
-/* Has the user given the secret instead of its path? Base64 can contain a slash, but not after a real directory. */
+/* Has the user given the secret instead of its path? Base64 can contain a slash, but it begins with no directory. */
 static bool may_be_a_secret(const char *path)
 {
-	const char *slash = strrchr(path, '/');
+	char first[NAME_MAX + 2];
 	struct stat st;
-	char *dir;
-	bool has_dir;
 
 	if (strlen(path) < FSD_SECRET_MIN_CHARACTERS)
 		return false;
-	dir = slash && slash != path ? strndup(path, (size_t)(slash - path)) : NULL;
-	has_dir = dir && !stat(dir, &st);
-	free(dir);
-	return !has_dir;
+	snprintf(first, sizeof(first), "%.*s", (int)strcspn(path + 1, "/") + 1, path);
+	return stat(first, &st) || !S_ISDIR(st.st_mode);
 }
 
 int fsd_secret_open(const char *path, int flags, char errmsg[RLOG_ERRMSG_SIZE])
