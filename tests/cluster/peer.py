@@ -6,7 +6,7 @@ import socket
 import struct
 
 HELLO, WELCOME, APPEND, APPEND_RESULT, VOTE, VOTE_RESULT, TIMEOUT_NOW, NEEDS_STATE = range(1, 9)
-JOIN, JOINED, STREAM = range(9, 12)
+JOIN, JOINED, STREAM, NOTE = range(9, 13)
 LAST = 2**64 - 1
 
 _hash = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
@@ -20,10 +20,10 @@ def identity(node):
     return int(found["cluster"], 16), int(found["node"], 16)
 
 
-def frame(kind, body, claimed=None):
+def frame(kind, body, claimed=None, reads=2):
     """A message; `claimed`: so many bytes its header says it has."""
     size = len(body) if claimed is None else claimed
-    head = b"dqlR" + struct.pack("<BBHIIQ", 1, kind, 2, size, 0, _hash(body, len(body)))
+    head = b"dqlR" + struct.pack("<BBHIIQ", 1, kind, reads, size, 0, _hash(body, len(body)))
     return head + struct.pack("<Q", _hash(head, len(head))) + body
 
 

@@ -5,11 +5,13 @@ The former program reads format level 1, where a regular file needs level 3.
 
 import json
 import re
+import struct
 import subprocess
 
 import former
 import pytest
 from harness import PROGRAM, TOP, Cluster, Node, run, sql, until
+from peer import HELLO, NOTE, Peer, frame, identity, text
 
 VERSION = re.search(r'FSD_VERSION "(.*)"', (TOP / "fusefs/node/version.h").read_text())[1]
 
@@ -135,6 +137,7 @@ def test_held_upgrade_is_rolled_back_and_a_finalized_one_is_not(workspace, old_p
 
 def test_member_that_was_down_gets_the_latest_decision(cluster):
     first, _, away = cluster.nodes
+    assert first.status()["refused"]["connections"] == 0, "a node that joins is not refused"
     cluster.have_lead(first)
     assert "held at 5" in succeeds("upgrade", "hold", away.mnt)
     assert "held at 3" in succeeds("upgrade", "hold", away.mnt, "--level", "3")
@@ -147,11 +150,47 @@ def test_member_that_was_down_gets_the_latest_decision(cluster):
     assert first.status()["format"]["held"] is None
 
 
+def profile(version, level, serial):
+    """The note of raftlog/wire/profile.c."""
+    return frame(NOTE, struct.pack("<IHHQ", 0, 0, level, serial) + version + b"\0later fields", reads=5)
+
+
+def test_leader_waits_for_the_profile_of_a_member_that_may_hold(cluster):
+    *others, away = cluster.nodes
+    for node in (away, *others):
+        node.stop()
+    for node in others:
+        node.start()
+    leader = cluster.wait_follows()
+
+    def shows(version, level):
+        until(f"{version} is shown", lambda: versions(leader)[away.address][0] == version)
+        assert leader.status()["format"]["all_read"] == level
+
+    shows(None, 1)
+    assert "give the level with --level" in fails("upgrade", "hold", leader.mnt)
+    with Peer(leader) as peer:
+        greeting = struct.pack("<QQQ", *identity(away), identity(leader)[1]) + text(away.address)
+        peer.socket.sendall(frame(HELLO, greeting, reads=5))
+        assert peer.receive()
+        shows("0.1.0", 1)  # a guess, because it is silent
+        peer.socket.sendall(profile(b"9.0.1", 4, 100))
+        shows("9.0.1", 4)
+        peer.socket.sendall(profile(b"9.0.2", 0, 99))  # an older decision
+        shows("9.0.2", 4)
+        peer.socket.sendall(profile(b"9.0.3", 3, 100))  # of simultaneous ones, the stricter wins
+        shows("9.0.3", 3)
+        for unsound in (profile(b"\x1b[2J", 1, 200), profile(b"9" * 24, 1, 200), profile(b"9", 1, 2**64 - 1)):
+            peer.socket.sendall(unsound)
+        peer.socket.sendall(profile(b"9.0.4", 0, 101))
+        shows("9.0.4", 5)
+
+
 def test_stopped_node_is_held_in_its_data_directory(workspace):
     node = Node(workspace, "n1").start()
     assert "in use" in fails("upgrade", "hold", "--data", node.data)
-    for words in (["hold"], ["hold", node.mnt, "--level", "6"], ["finalize", node.mnt, "--level", "1"], ["end", node.mnt]):
-        fails("upgrade", *words, code=2)
+    for words in (["hold", "--level", "6"], ["hold", "--force"], ["finalize", "--level", "1"], ["end"]):
+        fails("upgrade", *words, node.mnt, code=2)
     node.stop()
     assert "held at 1" in succeeds("upgrade", "hold", "--data", node.data)
     node.start()
