@@ -80,6 +80,14 @@ def test_commit_is_known_in_a_clone_and_in_its_tarball_and_never_borrowed(tmp_pa
     assert sh("git archive --prefix=tarball/ HEAD | tar x; sh tarball/scripts/commit") == commit
     assert sh("mkdir copy; cp -r scripts copy; sh copy/scripts/commit") == "unknown\n"
 
+    # The build repeats the script after a commit, and only then.
+    rule = "rule commit\n  command = sh scripts/commit $out id.d\n  depfile = id.d\n  deps = gcc\n  restat = 1\n"
+    (tmp_path / "build.ninja").write_text(rule + "build id.h: commit\n")
+    for _ in range(2):
+        sh("git -c user.name=test -c user.email=test@example.org commit -q --allow-empty -m test; ninja")
+        assert (tmp_path / "id.h").read_text() == f'#define FSD_COMMIT "{sh("git rev-parse HEAD")[:7]}"\n'
+        assert "no work to do" in sh("ninja -n")
+
 
 def test_held_upgrade_is_rolled_back_and_a_finalized_one_is_not(workspace, old_program, db):
     cluster = Cluster(workspace)
