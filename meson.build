@@ -88,9 +88,8 @@ subdir('walrepl')
 subdir('fusefs')
 
 import('fs').read('fusefs/node/version.h') # a new version configures the build again
-commit = vcs_tag(input: 'fusefs/commit.h.in', output: 'commit_id.h',
-  command: ['sh', meson.current_source_dir() / 'scripts/commit'],
-  fallback: 'unknown')
+commit = custom_target('commit_id.h', input: 'scripts/commit', output: 'commit_id.h', depfile: 'commit_id.d',
+  command: ['sh', '@INPUT@', '@OUTPUT@', '@DEPFILE@'])
 
 # libraft is linked statically where that is possible, because Debian 12 has a recent one only in its backports.
 program = executable('dqlitefs', 'fusefs/main.c', commit,

@@ -100,6 +100,15 @@ def test_configuration_is_found_under_the_plain_and_the_escaped_name(systemd, mo
     systemd.sh(f"systemctl stop '{unit}'")
 
 
+def test_secret_is_taken_from_the_credential_of_the_manual(systemd):
+    drop_in = re.search(r"```ini\n(.*?)```", (TOP / "docs" / "security.md").read_text(), re.S)[1]
+    systemd.sh("mkdir -p /srv/closed /etc/dqlitefs /etc/systemd/system/dqlitefs@srv-closed.service.d")
+    systemd.write("/etc/systemd/system/dqlitefs@srv-closed.service.d/secret.conf", drop_in)
+    systemd.sh("dqlitefs secret /etc/dqlitefs/secret; systemctl daemon-reload; systemctl start dqlitefs@srv-closed")
+    assert '"encryption": "secret"' in systemd.sh("dqlitefs status /srv/closed --json")
+    systemd.sh("systemctl stop dqlitefs@srv-closed")
+
+
 def test_missing_configuration_is_logged(systemd):
     unit = r"dqlitefs@srv-no\x2dfile.service"
     systemd.sh(f"mkdir /srv/no-file; systemctl start '{unit}'")
