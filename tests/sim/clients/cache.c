@@ -143,8 +143,8 @@ void inode_put(struct inode *inode)
 void inodes_drop(struct mount *m)
 {
 	while (!TAILQ_EMPTY(&m->inodes))
-		inode_evict(
-			TAILQ_FIRST(&m->inodes)); // NOLINT(clang-analyzer-unix.Malloc): it unlinks
+		// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): an evicted inode has left the list
+		inode_evict(TAILQ_FIRST(&m->inodes));
 }
 
 void inode_lock(struct inode *inode)

@@ -93,6 +93,12 @@ static const char *describe_name(const char *path, const char *name, struct desc
 	/* With --files=local, only databases and directories are replicated. */
 	if (strstr(detail, "alone") && !workloads_replicate_files())
 		return NULL;
+	/* The limit that mount.c describes also applies where a disk error fails the open. */
+	if (strstr(detail, "alone") && !st.st_size && process_node()->failed_since &&
+	    !sim_setting("leftovers", 0)) {
+		sim_count("empty new files that a disk error left behind");
+		return NULL;
+	}
 	if (out->count == LINES_MAX)
 		sim_finding("the workloads have left too many names");
 	snprintf(out->lines[out->count++], LINE_BYTES, "%.96s (mode %o) %.100s", path, st.st_mode,

@@ -60,11 +60,15 @@ static struct connection random_connection(struct database *d, bool only_reads)
 	};
 }
 
+static bool uses_replaced(const struct connection *c)
+{
+	return c->databases[0]->is_replaced || (c->databases[1] && c->databases[1]->is_replaced);
+}
+
 /* A process must not write to a database and to its replacement at once (docs/files.md). */
 static int write_something(struct connection *c)
 {
-	const bool is_replaced =
-		c->databases[0]->is_replaced || (c->databases[1] && c->databases[1]->is_replaced);
+	const bool is_replaced = uses_replaced(c);
 	int rc;
 
 	if (is_replaced)
@@ -80,8 +84,13 @@ static void work(struct database *d, bool only_reads)
 	static const uint64_t paces_ns[] = {0, 3 * SIM_MS, 40 * SIM_MS, 200 * SIM_MS};
 	struct connection c = random_connection(d, only_reads);
 	const uint64_t pace_ns = paces_ns[sim_below(is_brisk ? 3 : 4)];
-	int rc = connection_open(&c);
+	int rc;
 
+	/* Two guards need a process that the daemon can see: against a writer that dies without a journal (docs/limits.md), and
+	 * against the journal of a replaced database (docs/files.md). */
+	if (process_locks() == LOCKS_HIDDEN && (c.mode >= JOURNAL_MEMORY || uses_replaced(&c)))
+		c.only_reads = only_reads = true;
+	rc = connection_open(&c);
 	for (uint64_t n = sim_between(1, c.is_exclusive ? 6 : 12); !rc && n; n--) {
 		if (workloads_are_ending())
 			break;
@@ -372,7 +381,7 @@ static void databases_begin(void)
 		d->is_replaced = sim_setting("replace", sim_one_in(4));
 		sim_trace("%s: modes %#x, pages of %u bytes%s", d->timeline.path, d->modes,
 			  d->page_bytes, d->is_replaced ? ", replaced" : "");
-		role_start(&(struct program){"keeper", keeper_main, d, lock_style(), false},
+		role_start(&(struct program){"keeper", keeper_main, d, LOCKS_POSIX, false},
 			   30 * SIM_MS, 85);
 		for (uint64_t n = sim_between(1, 3); n; n--)
 			role_start(&(struct program){"writer", writer_main, d, lock_style(), false},

@@ -33,7 +33,9 @@ static void write_and_read(const char *path)
 		if (!write_all(fd, content, 0) && !sys_fsync(fd)) {
 			const ssize_t n = sys_pread(fd, found.data, found.len, 0);
 
-			if (n >= 0 && ((size_t)n != found.len || !bytes_are_equal(found, content)))
+			/* A read that fails halfway ends short. */
+			if (n >= 0 && !process_node()->failed_since &&
+			    ((size_t)n != found.len || !bytes_are_equal(found, content)))
 				sim_finding("the local file %s differs from what was written",
 					    path);
 			sim_count("local files written");
