@@ -265,7 +265,9 @@ static int read_version(struct connection *c, unsigned i, uint64_t began_at, str
 			    t->path, process_node()->index, id.text, first_id.text);
 	generation_seen(v->generation, c->opened_at);
 	/* An exclusive connection looks at the file only once. */
-	version_seen(v, c->is_exclusive ? c->opened_at : began_at);
+	if (c->is_exclusive || c->opened_at < c->databases[i]->unspoiled_at[process_node()->index])
+		began_at = c->opened_at;
+	version_seen(v, began_at);
 	*out = v;
 	return SQLITE_OK;
 }
@@ -389,6 +391,17 @@ static enum outcome outcome_of_commit(int rc, bool is_atomic)
 								     : OUTCOME_UNKNOWN;
 }
 
+/* A revocation invalidates the wal-index. If it comes between a commit frame and SQLite's update of the wal-index, that update
+ * makes the index valid again. The revoked connections then read their caches until they miss a page (docs/limits.md). */
+static void note_revocation(struct connection *c, unsigned i)
+{
+	int has_moved = 0;
+
+	sqlite3_file_control(c->db, schemas[i], SQLITE_FCNTL_HAS_MOVED, &has_moved);
+	if (has_moved)
+		c->databases[i]->unspoiled_at[process_node()->index] = history_now();
+}
+
 static int commit(struct connection *c, struct version *v[2], const enum journal_mode modes[2])
 {
 	static const char *const counts[] = {
@@ -414,6 +427,9 @@ static int commit(struct connection *c, struct version *v[2], const enum journal
 						     : "commits with unknown outcome");
 	else
 		sim_count(is_pair ? "commits over two databases" : counts[modes[0]]);
+	for (unsigned i = 0; i < 2 && v[i]; i++)
+		if (modes[i] == JOURNAL_WAL && (!rc || v[1]))
+			note_revocation(c, i);
 	c->written = rc ? NULL : v[0];
 	return rc;
 }

@@ -26,6 +26,8 @@ struct database {
 	bool is_replaced;
 	unsigned page_bytes, auto_vacuum;
 	uint32_t row_bytes_max;
+	/* On each node, the connections that were opened before this moment may be stale: see note_revocation(). */
+	uint64_t unspoiled_at[SIM_NODES_MAX];
 };
 
 struct connection {
