@@ -96,8 +96,9 @@ static void work(struct database *d, bool only_reads)
 			break;
 		rc = only_reads || sim_one_in(5) ? connection_read(&c, sim_one_in(8))
 						 : write_something(&c);
-		/* Applications retry these two, and some also go on after other errors. */
-		if (rc == SQLITE_BUSY || rc == SQLITE_FULL || sim_one_in(3))
+		/* Applications retry these two, and some also go on after other errors. An exclusive connection would
+		 * then trust its cache of a transaction that it could not roll back. */
+		if (rc == SQLITE_BUSY || rc == SQLITE_FULL || (!c.is_exclusive && sim_one_in(3)))
 			rc = SQLITE_OK;
 		process_sleep(sim_below(pace_ns + 1));
 	}

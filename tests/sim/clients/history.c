@@ -227,7 +227,9 @@ void version_end(struct version *v, enum outcome outcome)
 		sim_finding("%s: version %u was acknowledged in a database that had been replaced",
 			    path_of(v), v->id);
 	version_confirm(v);
-	version_show(v, v->node);
+	/* A database that was removed during the commit keeps its previous content for old connections. */
+	if (!v->generation->replaced_at)
+		version_show(v, v->node);
 }
 
 void version_seen(struct version *v, uint64_t began_at)
