@@ -177,6 +177,25 @@ static void removal_commits_all_that_name_it(void **state)
 	close_both();
 }
 
+static void removal_commits_nothing_when_a_journal_cannot_be_read(void **state)
+{
+	struct op o;
+	int fd;
+
+	(void)state;
+	two_databases();
+	make_super();
+	write_pages(a, SUPER, 3, 7);
+	write_pages(b, SUPER, 2, 8);
+	fd = openat(dir_fd, "b.db-journal", O_WRONLY | O_CLOEXEC);
+	assert_true(dup2(fd, b->db->files[WREP_JOURNAL]->fd) >= 0);
+	close(fd);
+	assert_int_equal(unlink_super(&o), -EIO);
+	assert_int_equal(waiting(), 0);
+	assert_true(is_there(SUPER));
+	close_both();
+}
+
 static void removal_with_one_or_none_to_commit_is_no_group(void **state)
 {
 	struct op o;
@@ -947,6 +966,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 		TEST(removal_commits_all_that_name_it),
+		TEST(removal_commits_nothing_when_a_journal_cannot_be_read),
 		TEST(removal_with_one_or_none_to_commit_is_no_group),
 		TEST(removal_commits_nothing_when_a_member_has_lost_its_pages),
 		TEST(sync_that_would_commit_lost_pages_fails),

@@ -1,6 +1,7 @@
 /* The bytes of a rollback journal, see journal_format.h. */
 #include "sqlite/journal_format.h"
 
+#include <errno.h>
 #include <string.h>
 #include <sys/stat.h>
 #include "base/bytes.h"
@@ -48,22 +49,31 @@ uint32_t wrep_journal_checksum(const uint8_t *page, uint32_t page_size, uint32_t
 	return nonce;
 }
 
-bool wrep_journal_super(int fd, char path[WREP_SUPER_PATH_MAX])
+int wrep_journal_read_super(int fd, char path[WREP_SUPER_PATH_MAX])
 {
 	uint8_t tail[16];
 	uint32_t len, sum = 0;
 	struct stat st;
 
-	if (fstat(fd, &st) < 0 || st.st_size < (off_t)sizeof tail ||
-	    wrep_read_exact(fd, tail, sizeof tail, (uint64_t)st.st_size - sizeof tail) ||
-	    memcmp(tail + 8, journal_magic, sizeof journal_magic) != 0)
-		return false;
+	if (fstat(fd, &st) < 0)
+		return -EIO;
+	if (st.st_size < (off_t)sizeof tail)
+		return 0;
+	if (wrep_read_exact(fd, tail, sizeof tail, (uint64_t)st.st_size - sizeof tail))
+		return -EIO;
 	len = wrep_get_be32(tail);
-	if (len == 0 || len >= WREP_SUPER_PATH_MAX || len > (uint64_t)st.st_size - sizeof tail ||
-	    wrep_read_exact(fd, path, len, (uint64_t)st.st_size - sizeof tail - len))
-		return false;
+	if (memcmp(tail + 8, journal_magic, sizeof journal_magic) != 0 || len == 0 ||
+	    len >= WREP_SUPER_PATH_MAX || len > (uint64_t)st.st_size - sizeof tail)
+		return 0;
+	if (wrep_read_exact(fd, path, len, (uint64_t)st.st_size - sizeof tail - len))
+		return -EIO;
 	for (uint32_t i = 0; i < len; i++)
 		sum += (uint32_t)path[i]; /* signed or not, as SQLite on this machine */
 	path[len] = '\0';
 	return sum == wrep_get_be32(tail + 4) && path[0] != '\0';
+}
+
+bool wrep_journal_super(int fd, char path[WREP_SUPER_PATH_MAX])
+{
+	return wrep_journal_read_super(fd, path) > 0;
 }

@@ -44,5 +44,7 @@ uint32_t wrep_journal_checksum(const uint8_t *page, uint32_t page_size, uint32_t
 #define WREP_SUPER_PATH_MAX 4096
 /* The super-journal that a -journal names, as a path in the eyes of its writer; false: none. */
 bool wrep_journal_super(int journal_fd, char path[WREP_SUPER_PATH_MAX]);
+/* The same as 1 or 0, and -EIO if the journal cannot be read. */
+int wrep_journal_read_super(int journal_fd, char path[WREP_SUPER_PATH_MAX]);
 
 #endif
