@@ -11,6 +11,7 @@
 #include "base/io.h"
 #include "base/report.h"
 #include "base/wrep.h"
+#include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
 #include "db/naming.h"
@@ -187,8 +188,8 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 	pthread_mutex_lock(&db->lock);
 	busy = db->opens;
 	belongs = wrep_copy_is_recent(db, played_index);
-	if (belongs && !busy)
-		rc = wrep_copy_take_strays(db, op);
+	if (belongs && !busy) /* the copier must learn that this file stays uncommitted */
+		rc = wrep_db_may_write(db) ? wrep_copy_take_strays(db, op) : -EROFS;
 	wrep_txn_unlock(db);
 	if (!belongs || (busy && wrep_postponed_is_late(op)))
 		wrep_logf(

@@ -129,7 +129,7 @@ static void paired_done(struct wrep_op *op, int result)
 /* db->lock held. */
 static bool is_unused_copy(const struct wrep_db *db)
 {
-	return wrep_copy_is_recent(db, 0) && !db->opens;
+	return wrep_copy_is_recent(db, 0) && wrep_db_may_write(db) && !db->opens;
 }
 
 static int submit(struct wrep_db *db, const char *to, unsigned flags, struct wrep_op *op)

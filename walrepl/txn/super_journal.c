@@ -363,12 +363,33 @@ static bool is_retired(const struct wrep_file *super)
 	return is;
 }
 
+/* Does the -journal of a database with uncommitted pages name `super`? 1, 0, or -EIO: a journal that cannot be read must not leave
+ * its database out of the commit. db->lock held. */
+static int is_member(struct wrep_db *db, const struct wrep_file *super)
+{
+	char path[WREP_SUPER_PATH_MAX];
+	const struct wrep_file *journal;
+	int rc;
+
+	if (wrep_db_pin(db, true))
+		return -EIO;
+	journal = db->files[WREP_JOURNAL];
+	rc = journal ? wrep_journal_read_super(journal->fd, path) : 0;
+	if (rc > 0 && !wrep_names_path_means(path, super->name))
+		rc = 0;
+	if (rc > 0 && !wrep_journal_fd_is_hot(journal->fd))
+		rc = -EIO;
+	wrep_db_unpin(db);
+	return rc;
+}
+
 /* The databases of this mount that the removal of `super` commits: references, in order of their ids. `*whole`: none is
- * missing because its pages were lost. */
+ * missing because its pages were lost, or its journal cannot be read. */
 static int find_members(const struct wrep_file *super, struct wrep_db ***out, size_t *count,
 			bool *whole)
 {
-	char path[WREP_SUPER_PATH_MAX], name[WREP_NAME_MAX + 16];
+	char name[WREP_NAME_MAX + 16];
+	bool is_unreadable = false;
 	struct wrep_db **all;
 	size_t all_count, len = 0, n = 0;
 	char *content = NULL;
@@ -383,13 +404,14 @@ static int find_members(const struct wrep_file *super, struct wrep_db ***out, si
 	}
 	for (size_t i = 0; i < all_count; i++) {
 		struct wrep_db *db = all[i];
-		bool member;
+		int member;
 
 		pthread_mutex_lock(&db->lock);
 		wrep_db_backing_name(db, WREP_JOURNAL, name);
-		member = db->overlay && names_super(db, super, path) && lists(content, len, name);
+		member = db->overlay && lists(content, len, name) ? is_member(db, super) : 0;
 		pthread_mutex_unlock(&db->lock);
-		if (member)
+		is_unreadable |= member < 0;
+		if (member > 0)
 			all[n++] = db;
 		else
 			wrep_db_unref(db);
@@ -399,7 +421,8 @@ static int find_members(const struct wrep_file *super, struct wrep_db ***out, si
 		qsort(all, n, sizeof *all, by_id);
 	*out = all;
 	*count = n;
-	*whole = !wrep_lost_bars_super(super->w, super->name) && !is_retired(super);
+	*whole = !wrep_lost_bars_super(super->w, super->name) && !is_retired(super) &&
+		 !is_unreadable;
 	return 0;
 }
 

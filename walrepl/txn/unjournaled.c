@@ -368,7 +368,7 @@ bool wrep_copy_is_recent(const struct wrep_db *db, uint64_t played_index)
 	return db->copied.index && (!db->copied.strays || db->copied.index == played_index) &&
 	       db->copied.index == db->local_index && db->local_version == db->state.version &&
 	       db->life == WREP_LIVE && db->files[WREP_DB] && !db->txn.kind && !db->pending &&
-	       wrep_db_may_write(db) && wrep_now_ms() - db->copied.at_ms < PAIR_MS;
+	       wrep_now_ms() - db->copied.at_ms < PAIR_MS;
 }
 
 int wrep_copy_take_strays(struct wrep_db *db, struct wrep_op *op)
