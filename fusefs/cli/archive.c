@@ -197,7 +197,7 @@ int fsd_archive_set_gap(int dir_fd, uint32_t cluster, bool has_gap)
 	snprintf(name, sizeof(name), GAP, cluster);
 	if (!has_gap)
 		return unlinkat(dir_fd, name, 0) && errno != ENOENT ? -errno : 0;
-	fd = openat(dir_fd, name, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+	fd = openat(dir_fd, name, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
 	return fd < 0 || close(fd) ? -errno : 0;
 }
 
@@ -207,6 +207,16 @@ bool fsd_archive_has_gap(int dir_fd, uint32_t cluster)
 
 	snprintf(name, sizeof(name), GAP, cluster);
 	return !faccessat(dir_fd, name, F_OK, 0);
+}
+
+bool fsd_archive_has_gap_since(int dir_fd, uint32_t cluster, int64_t since_ms)
+{
+	char name[FSD_ARCHIVED_NAME_SIZE];
+	struct stat st;
+
+	snprintf(name, sizeof(name), GAP, cluster);
+	return dir_fd >= 0 && !fstatat(dir_fd, name, &st, 0) &&
+	       (int64_t)st.st_mtim.tv_sec * 1000 + st.st_mtim.tv_nsec / 1000000 >= since_ms;
 }
 
 /* ---- files --------------------------------------------------------------------------------------- */

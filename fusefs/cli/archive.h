@@ -11,9 +11,10 @@
  *
  *   CLUSTER-idle.json   {"mark": [INDEX, FROM, TO]}: the newest mark, when the files above hold everything up to it
  *
- * It is replaced while nothing is committed, and so tells how long the last state has lasted. An archive is whole without it.
+ * It is replaced while nothing is committed, and so tells how long the last state has lasted. It also shows when the newest files
+ * are lost. An archive is whole without it.
  *
- *   CLUSTER-gap   empty; entries were missed, and no base has been written since. Only the archiver reads it.
+ *   CLUSTER-gap   empty; entries were missed, and no base has been written since. It is not uploaded.
  */
 #ifndef FUSEFS_ARCHIVE_H
 #define FUSEFS_ARCHIVE_H
@@ -53,6 +54,8 @@ void fsd_archive_remove_old(int dir_fd, uint32_t cluster, int64_t since_ms);
 /* Creates or removes the cluster's gap mark. It is durable with the next file of the archive. 0 or -errno. */
 int fsd_archive_set_gap(int dir_fd, uint32_t cluster, bool has_gap);
 bool fsd_archive_has_gap(int dir_fd, uint32_t cluster);
+/* Was the mark set at `since_ms` or later? An older one can outlive its gap, after a crash or in a copy of the directory. */
+bool fsd_archive_has_gap_since(int dir_fd, uint32_t cluster, int64_t since_ms);
 
 /* Write a file, of which nothing counts yet but whether it is a base. A descriptor, or -errno. */
 int fsd_archive_begin(int dir_fd, const struct fsd_archived *a);

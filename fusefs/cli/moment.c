@@ -28,6 +28,7 @@
 #define VAGUE_MS 2000  /* marks that are so far apart leave a gap; the archiver looks each second */
 #define AWAIT_MS 30000 /* for a running archiver to get past the moment */
 #define LOOK_MS 200
+#define ADVICE_SIZE 96
 
 struct plan {
 	struct fsd_source source;
@@ -38,6 +39,9 @@ struct plan {
 	size_t parts;			/* of the log that are expected to be read */
 	const struct fsd_archived *base;
 	struct fsd_log_part part;
+	struct fsd_mark idle; /* read before the last listing; zeros if there is none */
+	uint32_t idle_cluster;
+	bool is_idle_lost; /* the remote lists an idle mark, and its download failed */
 
 	/* The log up to here has been looked at; then, as of which entry the moment is. */
 	uint64_t next, index;
@@ -100,8 +104,28 @@ static bool is_past_moment(struct plan *p)
 	for (size_t i = 0; i < p->count; i++)
 		if (p->all[i].at_ms >= p->moment->ms + VAGUE_MS)
 			return true;
-	return fsd_source_idle_mark(&p->source, newest_cluster(p), &idle) &&
+	return fsd_source_idle_mark(&p->source, newest_cluster(p), &idle) > 0 &&
 	       idle.to_ms >= p->moment->ms;
+}
+
+/* The idle mark shows whether the newest files are missing. A running archiver stores the mark after the files that it follows,
+ * so a mark that is ahead of the listing proves a loss only if it is still ahead of a later listing. */
+static int read_idle_mark(struct plan *p)
+{
+	const uint32_t cluster = newest_cluster(p);
+	const struct fsd_archived *last = NULL;
+	int rv;
+
+	for (size_t i = 0; i < p->count; i++)
+		if (p->all[i].cluster == cluster)
+			last = &p->all[i];
+	if (!last || (p->moment->kind == FSD_MOMENT_INDEX && p->moment->index <= last->last) ||
+	    (p->moment->kind == FSD_MOMENT_TIME && p->moment->ms < last->at_ms))
+		return 0;
+	rv = fsd_source_idle_mark(&p->source, cluster, &p->idle);
+	p->idle_cluster = cluster;
+	p->is_idle_lost = rv < 0;
+	return rv > 0 && p->idle.index > last->last ? list(p, true) : 0;
 }
 
 /* List the files. A running archiver writes what it knows of the last seconds within its --interval: that is waited for. */
@@ -116,7 +140,9 @@ static int list_up_to_moment(struct plan *p)
 	       archiver_runs(p) && rlog_clock_ms() < until_ms)
 		usleep(LOOK_MS * 1000);
 	/* The idle mark may follow a file that is newer than the last list. */
-	return rv ? rv : list(p, true);
+	if (!rv)
+		rv = list(p, true);
+	return rv ? rv : read_idle_mark(p);
 }
 
 static bool is_early_enough(const struct plan *p, const struct fsd_archived *a)
@@ -170,32 +196,82 @@ static const struct fsd_archived *next_part(struct plan *p)
 	return NULL;
 }
 
-/* What comes behind the missing one. */
-static const struct fsd_archived *later_part(const struct plan *p)
+/* The last of the entries from p->next on that are known to be missing; less than p->next if none is. */
+static uint64_t last_missing(const struct plan *p)
 {
-	for (size_t i = 0; i < p->count; i++)
-		if (!p->all[i].is_base && p->all[i].cluster == p->base->cluster &&
-		    p->all[i].first > p->next)
-			return &p->all[i];
-	return NULL;
+	const struct fsd_archived *sent = &p->source.last_sent;
+	uint64_t last = p->idle_cluster == p->base->cluster ? p->idle.index : 0;
+
+	if (sent->cluster == p->base->cluster && sent->last > last)
+		last = sent->last;
+	for (size_t i = 0; i < p->count; i++) {
+		const struct fsd_archived *a = &p->all[i];
+
+		if (a->cluster != p->base->cluster)
+			continue;
+		if (!a->is_base && a->first > p->next)
+			return a->first - 1;
+		if (a->last > last)
+			last = a->last;
+	}
+	return last;
 }
 
+/* The last entry that the log files reach from a base without a gap; 0 if they do not even complete the base. */
+static uint64_t reach_of(const struct plan *p, const struct fsd_archived *base)
+{
+	uint64_t last = base->first;
+
+	for (const struct fsd_archived *a = p->all; a < p->all + p->count; a++)
+		if (!a->is_base && a->cluster == base->cluster && a->first <= last + 1 &&
+		    a->last > last)
+			last = a->last;
+	return last >= base->last ? last : 0;
+}
+
+/* Names the --to that restores the last state before the missing entries. An index selects only the newest cluster. */
+static const char *advice(const struct plan *p, char out[ADVICE_SIZE])
+{
+	char when[FSD_TIME_SIZE];
+	uint64_t last = 0;
+
+	for (size_t i = (size_t)(p->base - p->all) + 1; !last && i--;)
+		if (p->all[i].is_base && p->all[i].cluster == p->base->cluster)
+			last = reach_of(p, &p->all[i]);
+	if (last && p->base->cluster == newest_cluster(p))
+		snprintf(out, ADVICE_SIZE, "--to %" PRIu64 " restores the state before them", last);
+	else if (p->next > p->base->last)
+		snprintf(out, ADVICE_SIZE, "--to %s restores the state before them",
+			 fsd_time_text(p->to_ms, when));
+	else
+		snprintf(out, ADVICE_SIZE, "the base cannot be restored without them");
+	return out;
+}
+
+/* The log files end before the moment. That is a success only without --to, and if nothing shows later entries. */
 static int ends(const struct plan *p)
 {
-	const struct fsd_archived *later = later_part(p);
-	char when[FSD_TIME_SIZE];
+	const uint64_t missing = last_missing(p);
+	char when[FSD_TIME_SIZE], text[ADVICE_SIZE];
 
-	if (later || p->next <= p->base->last) {
+	if (missing >= p->next)
 		fsd_complain("the archive lacks the log's entries %" PRIu64 " to %" PRIu64
-			     ": bring their file back, or restore to %" PRIu64 " or earlier",
-			     p->next, later ? later->first - 1 : p->base->last, p->next - 1);
-		return -ENOENT;
-	}
-	if (p->moment->kind == FSD_MOMENT_LAST)
+			     ": bring their files back if there is a copy; %s",
+			     p->next, missing, advice(p, text));
+	else if (fsd_archive_has_gap_since(p->source.dir_fd, p->base->cluster, p->base->at_ms))
+		fsd_complain("the archive lacks the log's entries from %" PRIu64
+			     " on: the archiver missed them, and has written no base since; %s",
+			     p->next, advice(p, text));
+	else if (p->is_idle_lost)
+		fsd_complain("without the idle mark, the archive may lack the log's entries from "
+			     "%" PRIu64 " on: correct the --fetch command; %s",
+			     p->next, advice(p, text));
+	else if (p->moment->kind == FSD_MOMENT_LAST)
 		return 0;
-	fsd_complain("the archive ends at %s, log index %" PRIu64
-		     ": without --to that is what is restored",
-		     fsd_time_text(p->to_ms, when), p->next - 1);
+	else
+		fsd_complain("the archive ends at %s, log index %" PRIu64
+			     ": without --to that is what is restored",
+			     fsd_time_text(p->to_ms, when), p->next - 1);
 	return -ENOENT;
 }
 
@@ -252,11 +328,14 @@ static int look_at_mark(struct plan *p, struct fsd_mark mark, uint64_t last)
 /* It counts only behind the very entry with which the files end. */
 static int look_at_idle_mark(struct plan *p)
 {
-	struct fsd_mark idle;
+	struct fsd_mark idle = p->idle;
 
 	p->part.bytes = 0;
-	if (p->moment->kind != FSD_MOMENT_TIME || p->is_found || p->next <= p->base->last ||
-	    !fsd_source_idle_mark(&p->source, p->base->cluster, &idle) || idle.index != p->next - 1)
+	if (p->moment->kind != FSD_MOMENT_TIME || p->is_found || p->next <= p->base->last)
+		return 0;
+	if (p->idle_cluster != p->base->cluster)
+		fsd_source_idle_mark(&p->source, p->base->cluster, &idle);
+	if (!idle.index || idle.index != p->next - 1)
 		return 0;
 	return look_at_mark(p, idle, idle.index);
 }

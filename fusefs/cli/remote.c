@@ -96,8 +96,11 @@ static int run_list(struct fsd_remote *r)
 int fsd_remote_list(struct fsd_remote *r, struct fsd_archived **all, size_t *count)
 {
 	size_t room = *count;
-	int rv = r->listing ? 0 : run_list(r);
+	int rv;
 
+	free(r->listing);
+	r->listing = NULL;
+	rv = run_list(r);
 	for (const char *at = rv ? "" : r->listing; *at; at += strspn(at, SEPARATORS)) {
 		const size_t len = strcspn(at, SEPARATORS);
 		char name[FSD_ARCHIVED_NAME_SIZE] = "";

@@ -61,10 +61,14 @@ int fsd_source_list(struct fsd_source *s, bool is_final)
 	if (s->has_remote && is_final)
 		rv = fsd_remote_list(&s->remote, &s->all, &s->count);
 	fsd_archive_sort(s->all, s->count);
-	for (size_t i = 0; i < s->count; i++)
-		if ((s->has_remote || !s->all[i].is_sent) &&
-		    (!kept || !is_same(&s->all[kept - 1], &s->all[i])))
+	for (size_t i = 0; i < s->count; i++) {
+		if (!s->has_remote && s->all[i].is_sent) {
+			if (s->all[i].at_ms >= s->last_sent.at_ms)
+				s->last_sent = s->all[i];
+		} else if (!kept || !is_same(&s->all[kept - 1], &s->all[i])) {
 			s->all[kept++] = s->all[i];
+		}
+	}
 	s->count = kept;
 	return rv;
 }
@@ -101,15 +105,18 @@ int fsd_source_directory_of(struct fsd_source *s, const struct fsd_archived *fil
 	return rv ? rv : s->remote.downloads.fd;
 }
 
-bool fsd_source_idle_mark(struct fsd_source *s, uint32_t cluster, struct fsd_mark *mark)
+int fsd_source_idle_mark(struct fsd_source *s, uint32_t cluster, struct fsd_mark *mark)
 {
 	const bool is_local = s->dir_fd >= 0 && fsd_idle_mark_read(s->dir_fd, cluster, mark);
+	const int rv = s->has_remote ? fsd_remote_fetch_idle_mark(&s->remote, cluster) : 0;
 	struct fsd_mark uploaded;
 
-	if (!s->has_remote || fsd_remote_fetch_idle_mark(&s->remote, cluster) ||
-	    !fsd_idle_mark_read(s->remote.downloads.fd, cluster, &uploaded))
-		return is_local;
-	if (!is_local || uploaded.to_ms > mark->to_ms)
+	if (!is_local)
+		*mark = (struct fsd_mark){0};
+	if (!s->has_remote || rv || !fsd_idle_mark_read(s->remote.downloads.fd, cluster, &uploaded))
+		return is_local ? 1 : rv;
+	if (uploaded.index > mark->index ||
+	    (uploaded.index == mark->index && uploaded.to_ms > mark->to_ms))
 		*mark = uploaded;
-	return true;
+	return 1;
 }

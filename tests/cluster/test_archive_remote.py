@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from harness import PROGRAM, TOP, Network, free_port, run, sql, sql_file, until
-from test_archive import Archiver, files
+from test_archive import Archiver, files, restore
 
 
 class Directory:
@@ -163,7 +163,7 @@ def test_each_moment_comes_back_from_only_the_files_that_it_needs(workspace, nod
     assert remote.downloads() in ([bases[0], logs[0]], [bases[0], *logs[:2]])
     result = remote.restore(out)
     assert result.code == 0 and rows(out) == "1,2,3,4" and result.out.startswith("restored 1 database"), result
-    assert remote.downloads() == [bases[1], logs[3]]
+    assert remote.downloads() == [bases[1], bases[1][:8] + "-idle.json", logs[3]]
     result = remote.restore(out, "--to", idle)
     assert result.code == 0 and rows(out) == "1,2,3,4", result
     result = remote.restore(out, "--to", as_time(time.time() + 60))
@@ -203,7 +203,8 @@ def test_files_that_are_not_uploaded_yet_come_from_the_archivers_directory(works
     before = sorted(list_of(archiver.folder))
     assert remote.restore(out).code == 0 and rows(out) == "1"
     assert remote.restore(archiver.folder, out).code == 0 and rows(out) == "1,2"
-    assert len(remote.downloads()) == 2 and sorted(list_of(archiver.folder)) == before
+    assert len([name for name in remote.downloads() if name.endswith(".zst")]) == 2
+    assert sorted(list_of(archiver.folder)) == before
 
 
 def test_commands_that_fail_or_bring_the_wrong_file_restore_nothing(workspace, node):
@@ -230,7 +231,7 @@ def test_commands_that_fail_or_bring_the_wrong_file_restore_nothing(workspace, n
     # Each file fails once. The names come as paths, twice, between NULs.
     flaky = f'[ $(grep -c "$1" {remote.log}) = 2 ] && echo chatter && {remote.download}'
     result = remote.restore(out, fetch=flaky, list=f"find {store} {store} -print0")
-    assert result.code == 0 and "chatter" not in result.out and len(remote.downloads()) == 6, result
+    assert result.code == 0 and "chatter" not in result.out and len(remote.downloads()) == 8, result
     result = remote.restore(out)
     assert result.code == 1 and "no empty directory" in result.err and not remote.downloads(), result
     assert rows(out) == "1,2"
@@ -238,6 +239,43 @@ def test_commands_that_fail_or_bring_the_wrong_file_restore_nothing(workspace, n
     for arguments in (["--list", "ls"], ["--fetch", "true"], ["--list", "", "--fetch", "true"]):
         result = run([PROGRAM, "restore", out, *arguments])
         assert result.code == 2 and "give both --list" in result.err, result
+
+
+def test_loss_of_the_newest_files_is_refused(workspace, node):
+    remote, out = Directory(workspace), workspace.base / "out"
+    archiver = start(workspace, node, remote)
+    for value in (1, 2, 3):
+        commit(node, value)
+    assert archiver.end() == 0
+    (_, kept, _), *lost = files(remote.path, "log")
+    (idle,) = remote.path.glob("*-idle.json")
+
+    def check(result, why=f"lacks the log's entries {kept + 1} to {lost[-1][1]}:"):
+        assert result.code == 1 and why in result.err and f"--to {kept} " in result.err and not out.exists(), result
+
+    # A running archiver uploads two files and the idle mark just after the first listing.
+    listed = workspace.base / "listed"
+    early = f"{remote.list} | grep -v -e {lost[0][2].name} -e {lost[1][2].name}"
+    result = remote.restore(out, list=f"if [ -e {listed} ]; then {remote.list}; else touch {listed}; {early}; fi")
+    assert result.code == 0 and rows(out) == "1,2,3", result
+
+    for _, _, path in lost:
+        path.unlink()
+    for to in ([], ["--to", str(kept + 1)], ["--to", as_time(time.time())]):
+        check(remote.restore(out, *to))
+        check(restore(remote.path, out, *to))
+    check(remote.restore(out, fetch=f"case $1 in *.json) exit 1;; esac; {remote.download}"), "without the idle mark")
+    assert remote.restore(out, "--to", str(kept)).code == 0 and rows(out) == "1"
+
+    idle.unlink()
+    sent = Path(shutil.copy(next(archiver.folder.glob("*-log-*.sent")), remote.path))
+    check(restore(remote.path, out))
+    sent.unlink()
+    gap = idle.with_name(idle.name.replace("idle.json", "gap"))
+    gap.touch()
+    check(restore(remote.path, out), f"entries from {kept + 1} on: the archiver missed them")
+    os.utime(gap, (1, 1))  # the base has closed that gap
+    assert restore(remote.path, out).code == 0 and rows(out) == "1"
 
 
 def test_killed_restore_leaves_no_download(workspace):
