@@ -481,7 +481,10 @@ static int take_base(struct archive *a)
 	a->base_not_before_ms =
 		rv ? rlog_clock_ms() + (a->base_failures > 1 ? BASE_RETRY_MS : RETRY_MS) : 0;
 	if (!rv) {
-		fsd_log('I', "all files are archived file=%s", fsd_archived_name(&a->base, name));
+		fsd_log('I', "%s file=%s",
+			a->courier.command ? "a base backup is written, and waits for its upload"
+					   : "all files are archived",
+			fsd_archived_name(&a->base, name));
 		if (a->keep_ms && !a->courier.command)
 			fsd_archive_remove_old(a->dir_fd, a->cluster,
 					       fsd_time_now_ms() - (int64_t)a->keep_ms);

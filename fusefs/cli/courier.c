@@ -70,7 +70,7 @@ static void fail(struct fsd_courier *c, const char *why)
 
 static void end(struct fsd_courier *c)
 {
-	char why[FSD_SHELL_FAILURE_SIZE];
+	char why[FSD_SHELL_FAILURE_SIZE], name[FSD_ARCHIVED_NAME_SIZE];
 	int status, rv;
 
 	if (!c->child || waitpid(c->child, &status, WNOHANG) != c->child)
@@ -91,6 +91,9 @@ static void end(struct fsd_courier *c)
 	}
 	if (c->failures)
 		fsd_log('I', "the command takes files again");
+	if (c->carries.is_base)
+		fsd_log('I', "the upload command accepted a base backup file=%s",
+			fsd_archived_name(&c->carries, name));
 	c->failures = 0;
 	c->not_before_ms = 0;
 }

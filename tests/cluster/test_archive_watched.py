@@ -1,5 +1,6 @@
 """A node's status and metrics show whether its archive is complete."""
 
+import json
 import re
 import signal
 import subprocess
@@ -77,13 +78,16 @@ def test_failing_upload_is_not_counted_as_archived(workspace, node):
     offline = workspace.base / "offline"
     offline.touch()
     sql(node, "a.db", "CREATE TABLE t(x)")
-    Archiver(workspace, node, workspace.base / "spool", "--command", f"test ! -e {offline} || exit 7")
+    archiver = Archiver(workspace, node, workspace.base / "spool", "--command", f"test ! -e {offline} || exit 7")
     archive = wait_archive(node, "the upload fails", lambda each: each["problem"])
     assert archive["until"] is None and archive["unsent_files"] == 1
     expected = "nothing can be restored yet; 1 file to upload\n         the upload command fails: exit code 7\n"
     assert expected in node.text_status()
+    log = archiver.log.read_text()
+    assert "waits for its upload" in log and "are archived" not in log and "accepted" not in log
     offline.unlink()
     assert wait_complete(node)["problem"] is None
+    assert "the upload command accepted a base backup" in archiver.log.read_text()
 
     offline.touch()
     sql(node, "a.db", "INSERT INTO t VALUES(1)")
@@ -92,6 +96,22 @@ def test_failing_upload_is_not_counted_as_archived(workspace, node):
     assert archive["until"] <= written and archive["index"] < index and metrics(node)["unsent_files"] == 1
     offline.unlink()
     assert wait_complete(node)["index"] == index
+
+
+def test_running_archiver_is_behind_until_its_uploads_succeed(workspace, node):
+    """The node's saved list says that the archive was complete an hour ago."""
+    spool, online = workspace.base / "spool", workspace.base / "online"
+    sql(node, "a.db", "CREATE TABLE t(x)")
+    node.stop()
+    saved = [{"directory": str(spool), "until": int(time.time()) - 3600, "index": 1}]
+    (node.data / ".dqlitefs" / "archives").write_text(json.dumps(saved))
+    node.start()
+    Archiver(workspace, node, spool, "--command", f"test -e {online}")
+    wait_archive(node, "the upload fails", lambda each: each["problem"])
+    assert re.search(r": BEHIND, complete until 3\d{3} s ago, log index 1;", node.text_status())
+    online.touch()
+    wait_complete(node)
+    assert f"{spool}: complete until" in node.text_status()
 
 
 def test_archive_advances_while_uploads_never_catch_up(workspace, node):
