@@ -46,7 +46,9 @@ static void complain_of_none(const char *path, const char *advice)
 	else if (advice)
 		fsd_complain("%s is not a dqlitefs mount: %s", path, advice);
 	else if (is_empty(path))
-		fsd_complain("%s is not a dqlitefs mount: 'dqlitefs mount %s' makes it one", path,
+		fsd_complain("%s is not a dqlitefs mount: to start its node again, repeat the "
+			     "original 'dqlitefs mount' command; another data directory (--data) "
+			     "would start a new, empty node",
 			     path);
 	else
 		fsd_complain("%s is not a dqlitefs mount: 'findmnt -t " FSD_FSTYPE

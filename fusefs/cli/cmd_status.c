@@ -426,6 +426,21 @@ static bool parse_scope(const char *text, bool *of_cluster)
 	return false;
 }
 
+/* `--check cluster` leaves the scope as a second argument. A single argument is always the mount point. */
+static bool complain_of_loose_scope(int argc, char **argv)
+{
+	if (argc - optind != 2)
+		return false;
+	for (int i = argc - 1; i >= optind; i--) {
+		if (!strcmp(argv[i], "cluster") || !strcmp(argv[i], "node")) {
+			fsd_complain("status takes one MOUNTPOINT: did you mean --check=%s?",
+				     argv[i]);
+			return true;
+		}
+	}
+	return false;
+}
+
 int fsd_cmd_status(int argc, char **argv)
 {
 	struct fsd_query query;
@@ -438,6 +453,8 @@ int fsd_cmd_status(int argc, char **argv)
 			return FSD_EXIT_USAGE;
 		how = c;
 	}
+	if (how == FSD_OPT_CHECK && complain_of_loose_scope(argc, argv))
+		return FSD_EXIT_USAGE;
 	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	if (!mountpoint)
 		return FSD_EXIT_USAGE;

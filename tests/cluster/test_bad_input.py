@@ -177,11 +177,17 @@ def test_command_says_whether_a_directory_is_missing_or_no_mount(place, command)
     line = refused(place, command, place / "missing", mentions=["no such directory"])
     assert "dqlitefs mount" not in line
     (place / "plain").mkdir()
-    remedy = "nothing was unmounted" if command == "umount" else "makes it one"
+    remedy = "nothing was unmounted" if command == "umount" else "repeat the original 'dqlitefs mount' command"
     refused(place, command, place / "plain", mentions=["is not a dqlitefs mount", remedy])
     (place / "plain" / "letter.txt").write_text("mine")
     remedy = "nothing was unmounted" if command == "umount" else "findmnt -t fuse.dqlitefs"
     refused(place, command, place / "plain", mentions=["is not a dqlitefs mount", remedy])
+
+
+def test_scope_of_a_check_without_the_equals_sign_gets_a_suggestion(place):
+    refused(place, "status", place / "mnt", "--check", "cluster", mentions=["--check=cluster"])
+    refused(place, "status", "--check", "node", place / "mnt", mentions=["--check=node"])
+    refused(place, "status", "--check", "cluster", mentions=["no such directory"])
 
 
 def test_mount_point_that_is_a_file_is_refused(place):
