@@ -25,6 +25,17 @@ static unsigned level_of(const json_t *object, const char *key)
 	return (unsigned)fsd_number_of(json_object_get(object, key));
 }
 
+/* The levels are those of docs/upgrading.md. */
+static void print_ruled_out(unsigned level)
+{
+	if (level < 3)
+		printf("level %u rules out regular files (close and fsync fail with \"Operation not "
+		       "supported\") and directory renames\n",
+		       level);
+	if (level < 5)
+		printf("level %u rules out extended attributes\n", level);
+}
+
 /* ---- without a daemon that knows holds ----------------------------------------------------------- */
 
 static int hold_in_file(const char *data, unsigned level, unsigned needed)
@@ -46,6 +57,8 @@ static int hold_in_file(const char *data, unsigned level, unsigned needed)
 		fsd_complain("cannot write %s: %s", path, strerror(-rv));
 	else
 		printf("the format level is held at %u from this node's next start on\n", level);
+	if (!rv)
+		print_ruled_out(level);
 	return rv ? FSD_EXIT_FAILED : 0;
 }
 
@@ -158,8 +171,10 @@ static int hold(const char *data, unsigned level)
 		fsd_complain("a later command has changed the hold: see 'dqlitefs status'");
 		good = false;
 	}
-	if (good)
+	if (good) {
 		printf("the format level is held at %u until 'dqlitefs upgrade finalize'\n", level);
+		print_ruled_out(level);
+	}
 	json_decref(answer);
 	return good ? 0 : FSD_EXIT_FAILED;
 }

@@ -200,7 +200,8 @@ def test_stopped_node_is_held_in_its_data_directory(workspace):
     for words in (["hold", "--level", "6"], ["hold", "--force"], ["finalize", "--level", "1"], ["end"]):
         fails("upgrade", *words, node.mnt, code=2)
     node.stop()
-    assert "held at 1" in succeeds("upgrade", "hold", "--data", node.data)
+    out = succeeds("upgrade", "hold", "--data", node.data)
+    assert "held at 1" in out and "rules out regular files" in out and "rules out extended attributes" in out
     node.start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     assert not writes_a_regular_file(node)
