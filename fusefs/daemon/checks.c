@@ -274,6 +274,19 @@ static int check_identity(struct fsd_start *st)
 	return 0;
 }
 
+/* A forgotten option must not open the node to hosts without the secret. */
+static int check_secret_kept(const struct fsd_start *st)
+{
+	const struct fsd_options *options = st->options;
+
+	if (!st->fs->identity.had_secret || options->secret || options->tls || options->insecure)
+		return 0;
+	return fsd_fail(st->errmsg, -EINVAL,
+			"the node in %s has run with --secret: mount it with --secret FILE again, "
+			"or give --insecure to use plain TCP and let any host join",
+			st->data);
+}
+
 /* Is what listens there a node? One that is asked to join a cluster that does not exist says no, and
  * nothing has changed anywhere. */
 static int check_peer(struct fsd_start *st)
@@ -547,7 +560,7 @@ static int check_machine(struct fsd_start *st, struct fsd_findings *f)
 		return rv;
 	fsd_probe_data_place(f, st->data);
 	if ((rv = judge(st, f, false)) || (rv = check_nesting(st)) || (rv = check_data(st)) ||
-	    (rv = check_identity(st)))
+	    (rv = check_identity(st)) || (rv = check_secret_kept(st)))
 		return rv;
 	/* A node that has run here before still starts: it may hold the only copy of its data. */
 	fsd_probe_capabilities(f);

@@ -165,6 +165,16 @@ static int begin_cluster(struct fsd_start *st)
 	return rlog_bootstrap(st->raft, &self, st->errmsg);
 }
 
+/* Sets what checks.c demands of the next start. */
+static void note_secret(const struct fsd_options *options, struct fsd_identity *identity)
+{
+	if (identity->had_secret && options->insecure)
+		fsd_notice(options, 'W',
+			   "--insecure: this node no longer requires a secret, and any host that "
+			   "reaches its port can join until you mount it without --insecure");
+	identity->had_secret = options->secret || (identity->had_secret && !options->insecure);
+}
+
 static int make_node(struct fsd_start *st)
 {
 	struct fsd *fs = st->fs;
@@ -179,6 +189,7 @@ static int make_node(struct fsd_start *st)
 	else if (!st->has_identity)
 		identity->node = fsd_identity_random32();
 	identity->lead_follows |= !st->has_identity || st->options->lead == FSD_LEAD_FOLLOWS;
+	note_secret(st->options, identity);
 	/* One that had begun to join may be the one to begin, now that all are known to be empty. */
 	if (!st->has_identity || (!st->has_raft && !st->peer)) {
 		identity->state = st->peer ? FSD_JOINING : FSD_STARTING;
@@ -199,6 +210,7 @@ static int make_node(struct fsd_start *st)
 	if (!fsd_identity_read(fs->state_fd, &there, st->errmsg) && there.node == identity->node &&
 	    there.cluster == identity->cluster && there.state == identity->state &&
 	    there.lead_follows == identity->lead_follows &&
+	    there.had_secret == identity->had_secret &&
 	    !strcmp(there.address, identity->address) && !strcmp(there.listen, identity->listen))
 		return 0;
 	return fsd_identity_write(fs->state_fd, identity, st->errmsg);

@@ -31,6 +31,7 @@ struct fsd_identity {
 	uint64_t made; /* when the node was set up, in seconds since 1970; 0: not known */
 	/* Unless the command says otherwise; false in data from before there was such a thing. */
 	bool lead_follows;
+	bool had_secret; /* it was mounted with --secret, and not with --insecure since */
 	char address[FSD_ADDRESS_SIZE]; /* at which the others dial it */
 	char listen[FSD_ADDRESS_SIZE];	/* where it listens; empty: there */
 };
