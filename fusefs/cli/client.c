@@ -18,6 +18,7 @@
 #include "node/identity.h"
 #include "node/paths.h"
 #include "node/process.h"
+#include "node/secret.h"
 
 #define LEADER_MS 3000 /* within which a node that has just started hears of one */
 #define LOOK_MS 100
@@ -248,6 +249,11 @@ int fsd_client_feed(const char *data)
 	return n > 2 ? -ENOTSUP : -EIO;
 }
 
+json_t *fsd_client_refused_by(const json_t *status)
+{
+	return json_object_get(json_object_get(status, "network"), "refused_by");
+}
+
 int fsd_client_wants_lead(const struct fsd_mountinfo *mount, const char *what)
 {
 	json_t *status = fsd_client_call(mount->source, json_pack("{s:s}", "command", "status"));
@@ -256,7 +262,11 @@ int fsd_client_wants_lead(const struct fsd_mountinfo *mount, const char *what)
 
 	if (!status)
 		return -EIO;
-	if (!json_is_object(json_object_get(status, "leader"))) {
+	if (!json_is_object(json_object_get(status, "leader")) &&
+	    json_array_size(fsd_client_refused_by(status))) {
+		fsd_complain("cannot %s without a leader, and " FSD_REFUSED_ADVICE, what);
+		rv = -EAGAIN;
+	} else if (!json_is_object(json_object_get(status, "leader"))) {
 		fsd_complain(
 			"cannot %s without a leader, which needs a majority of the voters: start the others, or, if they are lost for good, see 'dqlitefs help recover'",
 			what);

@@ -48,4 +48,7 @@ const char *fsd_client_text(json_t *object, const char *key, char out[FSD_SHOWN_
 /* The table of members in the daemon's answer to "status". */
 void fsd_print_members(json_t *status);
 
+/* The addresses of the members that refuse this node's handshake, as a borrowed array. NULL from an older daemon. */
+json_t *fsd_client_refused_by(const json_t *status);
+
 #endif

@@ -175,7 +175,16 @@ static void print_trouble(json_t *status)
 {
 	json_t *failure = json_object_get(status, "cannot_open");
 	char name[FSD_SHOWN_SIZE], error[FSD_SHOWN_SIZE];
+	json_t *address;
+	size_t i;
 
+	json_array_foreach(fsd_client_refused_by(status), i, address)
+	{
+		if (json_is_string(address))
+			printf("REFUSED  %s answers but refuses the handshake: give both nodes the "
+			       "same --secret or --tls\n",
+			       fsd_shown(json_string_value(address), name));
+	}
 	if (number_of(status, "stuck_seconds"))
 		printf("STUCK    a request has had no answer for %" PRIu64 " s\n",
 		       number_of(status, "stuck_seconds"));

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <time.h>
 #include "cli/client.h"
+#include "node/secret.h"
 
 #define SOON_SECONDS (30 * 24 * 3600)
 
@@ -105,8 +106,10 @@ enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE])
 		return FSD_REMOVED;
 	}
 	if (!json_is_object(leader) || is_cut_off_from(status, leader)) {
-		snprintf(line, FSD_SHOWN_SIZE,
-			 "no leader: check that a majority of the voters is running and reachable");
+		snprintf(line, FSD_SHOWN_SIZE, "no leader: %s",
+			 json_array_size(fsd_client_refused_by(status))
+				 ? FSD_REFUSED_ADVICE
+				 : "check that a majority of the voters is running and reachable");
 		return FSD_NO_LEADER;
 	}
 	if (strcmp(fsd_client_text(status, "state", text), "serving")) {

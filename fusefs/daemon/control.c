@@ -47,6 +47,7 @@
 #include "daemon/status.h"
 #include "daemon/vitals.h"
 #include "daemon/wish.h"
+#include "node/secret.h"
 #include "node/values.h"
 #include "node/words.h"
 #include "tls.h"
@@ -155,6 +156,8 @@ static json_t *no_member(const char *name)
 
 static json_t *not_the_leader(const struct rlog_status *status)
 {
+	if (!status->leader_address[0] && status->is_refused)
+		return error_answer("there is no leader now, and " FSD_REFUSED_ADVICE);
 	if (!status->leader_address[0])
 		return error_answer(
 			"there is no leader now: check that a majority of the voters is running; if most are lost for good, see 'dqlitefs help recover'");

@@ -217,6 +217,17 @@ static json_t *refused_json(const struct rlog_status *status)
 			 "connections", fsd_number_json(status->refused_connections));
 }
 
+static json_t *refused_by_json(const struct rlog_status *status)
+{
+	json_t *addresses = json_array();
+
+	for (unsigned i = 0; i < status->member_count; i++)
+		if (status->members[i].refuses)
+			json_array_append_new(addresses,
+					      fsd_bytes_json(status->members[i].address));
+	return addresses;
+}
+
 /* How nodes of other machines talk to this one, and who of them may join. */
 static json_t *network_json(struct fsd *fs, const struct rlog_status *status)
 {
@@ -235,10 +246,11 @@ static json_t *network_json(struct fsd *fs, const struct rlog_status *status)
 		joining = "root";
 	else
 		joining = status->open_until > (uint64_t)time(NULL) ? "anybody" : "token";
-	return json_pack("{s:b, s:s, s:s, s:b, s:o, s:o}", "insecure", takes_plain && !alone,
+	return json_pack("{s:b, s:s, s:s, s:b, s:o, s:o, s:o}", "insecure", takes_plain && !alone,
 			 "joining", joining, "encryption", encryption, "also_plain",
 			 (int)tls.also_plain, "secrets", fsd_number_json(tls.secret_count),
-			 "secret_warning", text_or_null_json(tls.secret_warning));
+			 "secret_warning", text_or_null_json(tls.secret_warning), "refused_by",
+			 refused_by_json(status));
 }
 
 static json_t *program_json(void)

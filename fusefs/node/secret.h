@@ -23,4 +23,8 @@ int fsd_secret_open(const char *path, int flags, char errmsg[RLOG_ERRMSG_SIZE]);
 /* Returns the path of the credential that systemd has passed to this service, or NULL. The caller owns the text. */
 char *fsd_secret_credential(void);
 
+/* Replaces the advice to start or recover the other nodes, which is wrong while they run. */
+#define FSD_REFUSED_ADVICE \
+	"a member answers but refuses the handshake: give all nodes the same --secret or --tls"
+
 #endif

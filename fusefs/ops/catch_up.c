@@ -22,6 +22,7 @@
 #include <string.h>
 #include "guarded.h"
 #include "node/log.h"
+#include "node/secret.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
 #include "ops/parking.h"
@@ -126,6 +127,7 @@ int fsd_catch_up_wait(struct fsd_pend *pend)
 
 const char *fsd_opens_reason(struct fsd *fs)
 {
+	struct rlog_status status;
 	struct wrep_health health;
 
 	wrep_health(fs->wrep, &health);
@@ -133,6 +135,9 @@ const char *fsd_opens_reason(struct fsd *fs)
 		return NULL;
 	if (health.leader_id)
 		return "it gets what it lacks from the leader; where that does not go on, see the logs of both";
+	rlog_status(wrep_log(fs->wrep), &status);
+	if (status.is_refused)
+		return "it knows of no leader, and " FSD_REFUSED_ADVICE;
 	return "it knows of no leader, which takes a majority of the voters: start the others, or, if they are "
 	       "lost for good, see 'dqlitefs recover'";
 }

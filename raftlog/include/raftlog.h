@@ -315,6 +315,7 @@ struct rlog_member {
 	uint64_t match_index;  /* known on the leader, else 0 */
 	uint64_t missing;      /* the first entry that its owner's files lack; 0: not known */
 	bool connected;	       /* this node's connection to it is up; true for itself */
+	bool refuses;	       /* it accepts connections and ends each handshake; in rlog_status() only */
 	unsigned format_reads; /* the level that it reads, as far as this node has heard */
 	struct rlog_profile profile; /* in rlog_status() only */
 };
@@ -342,6 +343,7 @@ struct rlog_status {
 	bool awaits_change;
 	/* Messages of members, and connections of others, that were refused, since this node was started. */
 	uint64_t refused_messages, refused_connections;
+	bool is_refused; /* `refuses` is true of some member */
 	enum rlog_backend backend; /* the one in use; never RLOG_BACKEND_AUTO */
 	unsigned voters_wanted; /* see rlog_want_voters() */
 	unsigned member_count;

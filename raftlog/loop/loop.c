@@ -221,6 +221,7 @@ static void publish_status(struct rlog *l)
 	status.removed = rlog_net_removed(l->net);
 	status.refused_connections = rlog_net_refused(l->net);
 	rlog_net_describe(l->net, &status);
+	rlog_net_describe_refusals(l->net, &status);
 	status.backend = rlog_ring_backend(l->ring);
 	pthread_mutex_lock(&l->lock);
 	l->status = status;

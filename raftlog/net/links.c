@@ -29,6 +29,7 @@
 #define QUEUE_BYTES_MAX (3 * QUEUE_BYTES)
 #define LINKS_TO_OTHERS 4 /* to nodes that are no members, as far as this one knows */
 #define HANG_UPS_TO_LOG 6 /* in a row; a node that restarts causes fewer */
+#define HANG_UPS_TO_SHOW 3 /* in the status, which corrects itself */
 #define BACKOFF_MIN_MS 50
 #define BACKOFF_MAX_MS 1000
 /* After the dial at once: the port of a process that ends may close a moment after its connections. */
@@ -90,6 +91,7 @@ static void link_connected(struct rlog_conn *c, int result)
 
 	c->link->refused = result == -ECONNREFUSED;
 	if (result != 0) {
+		c->link->hang_ups = 0;
 		look_whether_gone(c->link);
 		if (c->link->id != 0 && rlog_net_may_log(c->net, &c->link->logged_ms))
 			rlog_net_line(c->net, 'W', "cannot reach node=%08llx address=%s: %s",
@@ -518,6 +520,17 @@ bool rlog_net_connected(const struct rlog_net *net, uint64_t id)
 	struct rlog_link *link = link_find(net, id);
 
 	return link != NULL && link->up;
+}
+
+void rlog_net_describe_refusals(const struct rlog_net *net, struct rlog_status *status)
+{
+	status->is_refused = false;
+	for (unsigned i = 0; i < status->member_count; i++) {
+		const struct rlog_link *link = link_find(net, status->members[i].id);
+
+		status->members[i].refuses = link != NULL && link->hang_ups >= HANG_UPS_TO_SHOW;
+		status->is_refused = status->is_refused || status->members[i].refuses;
+	}
 }
 
 /* A leader keeps connections of members only. */

@@ -172,6 +172,66 @@ def test_node_without_the_secret_is_refused_and_learns_nothing(workspace):
     assert len(status["members"]) == 1 and status["refused"]["connections"] >= 4
 
 
+def test_forgotten_secret_is_refused_until_insecure_ends_it(workspace, db):
+    secret = ["--secret", str(make_secret(workspace.base / "secret"))]
+    for words in (("init", workspace.base / "ca"), ("issue", workspace.base / "ca", "node")):
+        assert run([PROGRAM, "tls", *words]).code == 0
+    certificates = ["--tls", str(workspace.base / "ca" / "node")]
+    node = Node(workspace, "n1", options=secret).start()
+    until("the node leads", lambda: node.status()["role"] == "leader")
+    sql(node, db, "CREATE TABLE t(a); INSERT INTO t VALUES(7)")
+    node.kill9()
+
+    def mounts(options, encryption):
+        node.options = options
+        assert node.start().status()["network"]["encryption"] == encryption
+        assert sql(node, db, "SELECT a FROM t") == "7"
+        node.stop()
+
+    def is_refused():
+        before = (node.data / ".dqlitefs" / "node").read_bytes()
+        result = run([PROGRAM, "mount", node.mnt, "--data", node.data])
+        assert result.code == 1 and result.err.count("\n") == 1, result
+        assert "--secret FILE again" in result.err and "--insecure" in result.err
+        assert (node.data / ".dqlitefs" / "node").read_bytes() == before
+
+    is_refused()
+    mounts(certificates, "certificate")
+    for words in (["log"], ["upgrade", "hold"], ["recover", "--yes"]):
+        result = run([PROGRAM, *words, "--data", node.data])
+        assert result.code == 0, result
+    is_refused()
+    mounts(["--insecure"], "none")
+    assert "no longer requires a secret" in node.log_text()
+    # Certificates alone bind no later mount, as in release 0.1.0.
+    mounts(certificates, "certificate")
+    mounts([], "none")
+    mounts([*secret, "--tls-also-plain"], "secret")
+    is_refused()
+
+
+def test_node_with_a_wrong_secret_reports_the_handshake_and_does_not_advise_recovery(workspace):
+    cluster = Cluster(workspace, 2, ["--secret", str(make_secret(workspace.base / "secret"))]).start()
+    member, wrong = cluster.nodes
+    assert wrong.status()["network"]["refused_by"] == []
+    for options in (["--insecure"], ["--secret", str(make_secret(workspace.base / "other"))]):
+        wrong.stop()
+        wrong.options = options
+        wrong.start()
+        until("the refusal is known", lambda: wrong.status()["network"]["refused_by"] == [member.address])
+        text = wrong.text_status()
+        assert f"REFUSED  {member.address} answers but refuses the handshake" in text and "recover" not in text, text
+        assert "same --secret or --tls" in wrong.status()["waits"]
+        result = run([PROGRAM, "status", wrong.mnt, "--check"])
+        assert result.code > 1 and re.match("no leader: .* refuses the handshake", result.out), result
+        for words in (["transfer", wrong.mnt], ["member", "remove", wrong.mnt, member.address]):
+            result = run([PROGRAM, *words])
+            assert result.code == 1 and "recover" not in result.err, result
+    member.kill9()
+    until("a dead member refuses nothing", lambda: wrong.status()["network"]["refused_by"] == [])
+    assert "start the others" in wrong.status()["waits"]
+
+
 def test_secret_is_rotated_without_a_restart_or_a_failed_commit(workspace, db):
     master = make_secret(workspace.base / "secret")
     old = master.read_bytes()
@@ -204,7 +264,7 @@ def test_secret_is_rotated_without_a_restart_or_a_failed_commit(workspace, db):
     put(late.dir / "secret", old)
     until("the old secret is refused", lambda: [m["connected"] for m in leader.status()["members"]].count(False) == 1)
     late.stop()
-    late.options = []
+    late.options = ["--insecure"]
     late.start()
     until("the node without a secret logs the remedy", lambda: "with the same --secret or --tls" in late.log_text())
     put(late.dir / "secret", master.read_bytes())
