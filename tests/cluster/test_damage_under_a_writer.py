@@ -1,4 +1,4 @@
-"""A page that is damaged on the writer's own disk. It must reach neither the writer nor, through a commit, the other nodes."""
+"""A page that is damaged on the writer's own disk reaches neither the writer nor, through a commit, other nodes."""
 
 import errno
 import os

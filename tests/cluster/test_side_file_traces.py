@@ -1,4 +1,4 @@
-"""After a checkpoint for a dead writer, an empty file of the -wal's name stays for a moment. No SQLite may get it as its -wal."""
+"""After a checkpoint for a dead writer, an empty -wal stays for a moment. No SQLite may take it for its own."""
 
 from harness import PYTHON, Connection, Node, run, sql, until
 
