@@ -149,9 +149,33 @@ static void refused_session_is_not_committed_before_it_is_taken_back(void **stat
 	close_database(file);
 }
 
+/* The next reader would play that journal back over newer commits. */
+static void revoked_writer_cannot_begin_the_journal_that_it_has_open(void **state)
+{
+	static const uint8_t magic[8] = {0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1, 0x63, 0xd7};
+	const struct wrep_new_file new = {.mode = 0644, .flags = O_CREAT | O_RDWR};
+	struct op o = {.op.done = op_done, .result = 1};
+	struct wrep_file *file, *journal;
+	uint8_t page[PAGE];
+
+	(void)state;
+	lead();
+	file = make_database("a.db");
+	assert_int_equal(wrep_create(w, "a.db-journal", &new, false, &o.op), 0);
+	journal = o.op.file;
+	wrep_evict(w);
+	while (wrep_file_read(file, page, PAGE, 0) >= 0)
+		usleep(500);
+	assert_int_equal(write_file(journal, magic, sizeof magic, 0, &o.op), -EIO);
+	close_database(journal);
+	close_database(file);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(
+			revoked_writer_cannot_begin_the_journal_that_it_has_open, setup, teardown),
 		cmocka_unit_test_setup_teardown(
 			refused_session_is_not_committed_before_it_is_taken_back, setup, teardown),
 		cmocka_unit_test_setup_teardown(what_was_taken_back_is_not_acknowledged, setup,

@@ -118,6 +118,9 @@ bool wrep_db_revoke(struct wrep_db *db)
 		return false;
 	}
 	wrep_txn_lose(db);
+	/* A revoked writer that has it open could still fill it with outdated pages, for the next reader to play back. */
+	if (db->files[WREP_JOURNAL])
+		db->files[WREP_JOURNAL]->lost = true;
 	old[0] = wrep_db_take_file(db, WREP_DB);
 	if (old[0])
 		rc = renew(db, old[0]);

@@ -31,7 +31,7 @@ bool wrep_txn_reports_loss(struct wrep_db *db, const struct wrep_file *f, struct
 void wrep_txn_release(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
 
 /* Loses the transaction, closes the daemon's connection, and revokes all handles: the name leads to a new incarnation of
- * the database file, without -wal and -shm. False, and nothing is revoked, while a commit is undecided or when the database
+ * the database file, without side files. False, and nothing is revoked, while a commit is undecided or when the database
  * was removed. No lock held. [applier] */
 bool wrep_db_revoke(struct wrep_db *db);
 /* The same, only if there is a transaction. */
