@@ -67,6 +67,7 @@ static struct wrep_postponed later(struct wrep_file *f, uint64_t size, struct wr
 /* A cut that is of no transaction yet. As wrep_writer_admit(). wrep_txn_unlock() is to follow. */
 static int truncate_uncommitted(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
+	const bool begins = !db->txn.kind;
 	int rc = wrep_writer_admit(db, w);
 
 	if (!rc) {
@@ -78,6 +79,10 @@ static int truncate_uncommitted(struct wrep_db *db, const struct wrep_write *w) 
 	}
 	if (!w->op->handle)
 		return rc ? rc : wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, w->op);
+	/* SQLite cuts off the pages that its commit has freed, and no fsync follows. */
+	if (!rc && begins && w->off && db->txn.kind == WREP_TXN_UNJOURNALED &&
+	    wrep_unjournaled_is_whole(db))
+		return wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, w->op);
 	return rc < 0 ? wrep_writer_failed(db, w, rc) : rc;
 }
 

@@ -31,6 +31,7 @@ struct wrep_commit {
 	void (*refused)(struct wrep_commit *c, int result);
 	enum wrep_commit_mode mode;
 	enum wrep_trigger trigger;
+	bool may_be_undone; /* SQLite rolls it back if another database of its transaction fails */
 	uint64_t journal_size;	/* TRUNCATE: the journal's size to be */
 	const uint8_t *journal_bytes; /* WRITE: what is written to the journal ... */
 	size_t journal_len;

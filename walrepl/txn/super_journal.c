@@ -522,5 +522,5 @@ int wrep_super_sync(struct wrep_db *db, struct wrep_op *op)
 		return -EIO;
 	if (inside || db->pending)
 		return 0;
-	return wrep_commit_journaled(db, &(struct wrep_commit){.trigger = WREP_TRIGGER_NONE}, op);
+	return wrep_commit_journaled(db, &(struct wrep_commit){.may_be_undone = true}, op);
 }
