@@ -212,7 +212,7 @@ static pid_t blocker(void *ctx, struct wrep_file *file, const struct wrep_bytes 
 
 	out[0] = '\0';
 	if (pid < 0) {
-		snprintf(out, WREP_PROCESS_SIZE, "with an OFD lock");
+		snprintf(out, WREP_PROCESS_SIZE, "of another container");
 	} else if (pid) {
 		fsd_process_name(pid, name, sizeof(name));
 		snprintf(out, WREP_PROCESS_SIZE, "%d (%s)", pid, name);

@@ -72,7 +72,7 @@ static bool parse_lock(const char *line, const struct fsd_locked_file *file, str
 struct wanted {
 	const struct fsd_locked_file *file;
 	struct wrep_bytes bytes; /* on one of them at least */
-	bool is_write;		 /* no others */
+	bool is_write; /* write locks only; else any but OFD locks, which the daemon's own are */
 	pid_t known;		 /* of several holders this one, if it is among them */
 };
 
@@ -85,8 +85,8 @@ static pid_t find_lock(char *text, const struct wanted *wanted)
 
 	while ((line = strsep(&text, "\n")) && (!holder || holder != wanted->known)) {
 		if (!parse_lock(line, wanted->file, &lock) || !strcmp(lock.style, "FLOCK") ||
-		    (wanted->is_write && !lock.is_write) || lock.first > wanted->bytes.last ||
-		    lock.last < wanted->bytes.first)
+		    (wanted->is_write ? !lock.is_write : lock.pid < 0) ||
+		    lock.first > wanted->bytes.last || lock.last < wanted->bytes.first)
 			continue;
 		if (!lock.pid)
 			lock.pid = -1;

@@ -17,7 +17,7 @@ struct fsd_locked_file {
  * OFD lock. Reads the locks of the whole machine. [any thread] */
 pid_t fsd_lock_holder(const struct fsd_locked_file *file, uint64_t byte);
 
-/* A process that holds any POSIX or OFD lock on one of these bytes, otherwise as fsd_lock_holder(). Of several it is `known`, if
+/* A process that holds any POSIX lock on one of these bytes, otherwise as fsd_lock_holder(). Of several it is `known`, if
  * that is one. [any thread] */
 pid_t fsd_lock_owner(const struct fsd_locked_file *file, const struct wrep_bytes *bytes,
 		     pid_t known);
