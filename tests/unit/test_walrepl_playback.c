@@ -236,9 +236,24 @@ static void journal_with_a_zeroed_header_holds_nothing(void **state)
 	assert_false(wrep_overlay_dirty(f->overlay));
 }
 
+static void side_file_that_cannot_be_read_is_not_taken_for_an_empty_one(void **state)
+{
+	struct files *f = *state;
+	const int fd = openat(f->dir_fd, ".", O_TMPFILE | O_WRONLY, 0600);
+
+	assert_int_equal(wrep_playback_wal_holds(fd), -EBADF);
+	assert_int_equal(wrep_playback_wal(fd, f->overlay, f->base_fd), -EBADF);
+	assert_int_equal(wrep_playback_journal_holds(fd), -EBADF);
+	assert_int_equal(wrep_playback_journal(fd, f->overlay, f->base_fd), -EBADF);
+	close(fd);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(
+			side_file_that_cannot_be_read_is_not_taken_for_an_empty_one, setup,
+			teardown),
 		cmocka_unit_test_setup_teardown(wal_counts_up_to_its_last_commit, setup, teardown),
 		cmocka_unit_test_setup_teardown(wal_ends_at_the_first_frame_that_is_not_right,
 						setup, teardown),

@@ -33,14 +33,14 @@ struct wal {
 	uint32_t page_count; /* which says this */
 };
 
-/* False: it begins with no valid header. */
-static bool open_wal(struct wal *w, int fd)
+/* 1; 0: it begins with no valid header; -errno. */
+static int open_wal(struct wal *w, int fd)
 {
 	uint8_t bytes[WREP_WAL_HEADER_BYTES];
+	const ssize_t got = wrep_read_some(fd, bytes, sizeof bytes, 0);
 
 	*w = (struct wal){.fd = fd};
-	return wrep_read_exact(fd, bytes, sizeof bytes, 0) == 0 &&
-	       wrep_wal_header_parse(bytes, &w->header);
+	return got < 0 ? (int)got : got == sizeof bytes && wrep_wal_header_parse(bytes, &w->header);
 }
 
 /* Go through the valid frames, at most `max` of them: count them, and write them into `o`, unless it is NULL. */
@@ -55,16 +55,14 @@ static int go_through(struct wal *w, uint32_t max, struct wrep_overlay *o, int b
 	w->count = w->page_count = 0;
 	for (uint32_t i = 0; i < max && !rc; i++) {
 		const uint8_t *page = bytes + WREP_FRAME_HEADER_BYTES;
+		const ssize_t got = wrep_read_some(w->fd, bytes, frame_bytes,
+						   wrep_wal_frame_offset(h->page_size, i));
 		struct wrep_wal_frame f;
 
-		rc = wrep_read_exact(w->fd, bytes, frame_bytes,
-				     wrep_wal_frame_offset(h->page_size, i));
-		if (rc == -EIO || (!rc && !wrep_wal_frame_parse(h, sum, bytes, page, &f))) {
-			rc = 0; /* its end, or that of what is valid */
+		if (got != (ssize_t)frame_bytes || !wrep_wal_frame_parse(h, sum, bytes, page, &f)) {
+			rc = got < 0 ? (int)got : 0; /* else its end, or that of what is valid */
 			break;
 		}
-		if (rc)
-			break;
 		memcpy(sum, f.sum, sizeof sum);
 		if (f.page_count) {
 			w->count = i + 1;
@@ -81,8 +79,10 @@ static int go_through(struct wal *w, uint32_t max, struct wrep_overlay *o, int b
 int wrep_playback_wal_holds(int wal_fd)
 {
 	struct wal w;
-	int rc = open_wal(&w, wal_fd) ? go_through(&w, UINT32_MAX, NULL, -1) : 0;
+	int rc = open_wal(&w, wal_fd);
 
+	if (rc > 0)
+		rc = go_through(&w, UINT32_MAX, NULL, -1);
 	return rc ? rc : w.count > 0;
 }
 
@@ -90,10 +90,10 @@ int wrep_playback_wal(int wal_fd, struct wrep_overlay *o, int base_fd)
 {
 	uint32_t count, page_size = page_size_of(o, base_fd);
 	struct wal w;
-	int rc;
+	int rc = open_wal(&w, wal_fd);
 
-	if (!open_wal(&w, wal_fd))
-		return 0;
+	if (rc <= 0)
+		return rc;
 	rc = go_through(&w, UINT32_MAX, NULL, -1);
 	count = w.count;
 	if (rc || !count)
@@ -167,9 +167,9 @@ static int play(struct journal *j)
 		if (more < 1)
 			return more;
 		off = (end + h.sector - 1) / h.sector * h.sector;
-		if (off + h.sector > j->size || !wrep_journal_read_header(j->fd, off, &h) ||
-		    h.page_size != j->first.page_size)
-			break;
+		more = off + h.sector > j->size ? 0 : wrep_journal_read_header(j->fd, off, &h);
+		if (more < 1 || h.page_size != j->first.page_size)
+			return more < 0 ? more : 0;
 	}
 	return rc;
 }
@@ -180,12 +180,13 @@ int wrep_playback_journal(int journal_fd, struct wrep_overlay *o, int base_fd)
 	char super[WREP_SUPER_PATH_MAX];
 	struct stat st;
 	uint32_t size;
-	int rc;
+	int rc = wrep_journal_read_header(journal_fd, 0, &j.first);
 
-	if (!wrep_journal_read_header(journal_fd, 0, &j.first))
-		return 0;
-	if (wrep_journal_super(journal_fd, super))
-		return -EXDEV;
+	if (rc <= 0)
+		return rc;
+	rc = wrep_journal_read_super(journal_fd, super);
+	if (rc)
+		return rc < 0 ? rc : -EXDEV;
 	size = page_size_of(o, base_fd);
 	if (wrep_page_size_valid(size) && size != j.first.page_size)
 		return -EBADMSG;

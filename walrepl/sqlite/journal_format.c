@@ -24,13 +24,13 @@ bool wrep_journal_fd_is_hot(int fd)
 	       wrep_journal_begins(head, sizeof head);
 }
 
-bool wrep_journal_read_header(int fd, uint64_t off, struct wrep_journal_header *h)
+int wrep_journal_read_header(int fd, uint64_t off, struct wrep_journal_header *h)
 {
 	uint8_t bytes[28];
+	const ssize_t got = wrep_read_some(fd, bytes, sizeof bytes, off);
 
-	if (wrep_read_exact(fd, bytes, sizeof bytes, off) ||
-	    !wrep_journal_begins(bytes, sizeof bytes))
-		return false;
+	if (got != sizeof bytes || !wrep_journal_begins(bytes, sizeof bytes))
+		return got < 0 ? (int)got : 0;
 	*h = (struct wrep_journal_header){
 		.records = wrep_get_be32(bytes + 8),
 		.nonce = wrep_get_be32(bytes + 12),

@@ -36,8 +36,8 @@ struct wrep_journal_header {
 	uint32_t records, nonce, page_count, sector, page_size;
 };
 
-/* The header at `off`; false: there is none, or not one of a journal that holds something. */
-bool wrep_journal_read_header(int fd, uint64_t off, struct wrep_journal_header *h);
+/* The header at `off`. 1; 0: there is none, or not one of a journal that holds something; -errno. */
+int wrep_journal_read_header(int fd, uint64_t off, struct wrep_journal_header *h);
 /* The checksum of a page record. */
 uint32_t wrep_journal_checksum(const uint8_t *page, uint32_t page_size, uint32_t nonce);
 
