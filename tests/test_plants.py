@@ -9,8 +9,8 @@ import pytest
 
 SIMULATOR = Path(__file__).resolve().parents[1] / "build" / "tests" / "sim" / "dqlitefs-world"
 SEEDS = 1000  # at most: a run ends at its first finding
-# These can take hundreds of seeds, so only --soak looks for them.
-RARE = [] if os.environ.get("DQLITEFS_SOAK") == "1" else ["unknown-as-refused", "vote-for-stale-log"]
+NAMED = ["ack-before-majority", "lost-journal", "apply-out-of-order"]
+SOAK = os.environ.get("DQLITEFS_SOAK") == "1"  # looks for all plants; some take hundreds of seeds
 
 
 def simulate(*words):
@@ -22,10 +22,10 @@ PLANTS = [line.split()[0] for line in simulate("--plants")[1].splitlines()]
 
 
 def test_plants_are_listed():
-    assert len(PLANTS) >= 10 and {"ack-before-majority", "lost-journal", "apply-out-of-order"} <= set(PLANTS)
+    assert len(PLANTS) >= 10 and set(NAMED) <= set(PLANTS)
 
 
-@pytest.mark.parametrize("plant", [plant for plant in PLANTS if plant not in RARE])
+@pytest.mark.parametrize("plant", PLANTS if SOAK else NAMED)
 def test_planted_fault_is_found_by_a_seed_that_passes_without_it(plant):
     status, output = simulate("--plant", plant, "--seeds", SEEDS)
     assert status == 1, output

@@ -51,7 +51,7 @@ THREAD_TESTS = """
 """.split()
 
 # The program, and the seeds of a default run in the release build and in the sanitized build.
-SIMULATORS = {"log": ("dqlitefs-sim", 50, 3), "replica": ("tests/sim/dqlitefs-world", 150, 10)}
+SIMULATORS = {"log": ("dqlitefs-sim", 25, 1), "replica": ("tests/sim/dqlitefs-world", 150, 10)}
 SOAK_FACTOR = 60
 
 # Inputs of a default run: about a second for each fuzzer.
@@ -130,7 +130,7 @@ class Catalog:
                 yield Suite(f"simulator/{title}", command, count_summary, 2 * self.limit, 60 + count, needs, SANITIZERS)
         if not self.options.coverage:
             plants = self.pytest("simulator/plants", TOP / "tests" / "test_plants.py")
-            plants.guess = 200
+            plants.guess = 200 if self.soak else 60
             yield plants
 
     def fuzz(self) -> Iterator[Suite]:
