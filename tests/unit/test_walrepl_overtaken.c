@@ -171,9 +171,32 @@ static void revoked_writer_cannot_begin_the_journal_that_it_has_open(void **stat
 	close_database(file);
 }
 
+/* A revoked connection with locking_mode=EXCLUSIVE removes the name when it is closed. */
+static void unseen_program_commits_no_journal_that_is_still_open(void **state)
+{
+	struct op o = {.op.done = op_done, .result = 1};
+	struct wrep_file *file, *journal;
+
+	(void)state;
+	lead();
+	file = make_database("a.db");
+	assert_int_equal(write_uncommitted(file, PAGES, 1), 0);
+	assert_int_equal(wrep_lookup(w, "a.db-journal", &journal), 0);
+	assert_int_equal(wrep_file_open(journal, O_RDWR, false, &o.op), 0);
+	assert_int_equal(wrep_unlink(w, "a.db-journal", &o.op), -EBUSY);
+	assert_int_equal(flush_file(journal, &o.op), 0);
+	assert_int_equal(wrep_unlink(w, "a.db-journal", &o.op), WREP_PENDING);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	assert_int_equal(wait_op(&o), 0);
+	close_database(journal);
+	close_database(file);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(
+			unseen_program_commits_no_journal_that_is_still_open, setup, teardown),
 		cmocka_unit_test_setup_teardown(
 			revoked_writer_cannot_begin_the_journal_that_it_has_open, setup, teardown),
 		cmocka_unit_test_setup_teardown(

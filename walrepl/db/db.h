@@ -114,6 +114,7 @@ struct wrep_txn {
 /* The last use of the -journal. */
 struct wrep_journal_use {
 	pid_t tid; /* opened it for writing, or wrote its header */
+	bool is_open;	/* and no writable descriptor has been closed since */
 	bool announces; /* it wrote the header, and no page that differs since: see is_commit() in txn/commit.c */
 };
 

@@ -16,6 +16,7 @@
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/super_journal.h"
+#include "txn/txn.h"
 #include "txn/unjournaled.h"
 
 /* The kernel writes a cached -shm back before it tells of a close, so even the backing file has what the closing process
@@ -111,7 +112,7 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op)
 	if (f->kind == WREP_LOCAL && wrep_handle_may_write(op->handle) &&
 	    wrep_undecided_is_replicated(f))
 		return replicate_empty(f, close_again, op);
-	if (f->kind != WREP_SHM && f->kind != WREP_DB)
+	if (f->kind != WREP_SHM && f->kind != WREP_DB && f->kind != WREP_JOURNAL)
 		return 0;
 	if (f->kind == WREP_DB && wrep_handle_may_write(op->handle))
 		wrep_kept_attr_submit(db);
@@ -122,8 +123,10 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op)
 			rc = -EIO;
 		else if (db->files[WREP_DB] == f || op->handle->writes)
 			rc = wrep_unjournaled_flush(db, op);
-	} else {
+	} else if (f->kind == WREP_SHM) {
 		flush_shm(f, op);
+	} else {
+		wrep_txn_note_journal_closed(f, op->handle);
 	}
 	wrep_txn_unlock(db);
 	return tells && !rc ? wrep_propose_attr(db, &times, op) : rc;

@@ -31,6 +31,7 @@
 #include "txn/side_files.h"
 #include "txn/streaming.h"
 #include "txn/super_journal.h"
+#include "txn/txn.h"
 
 /* A side file is opened with O_TRUNC. SQLite does not, but some programs' own VFS, and whatever copies files.
  * Nothing that is committed by the existence of its content goes so. db->lock held, the database too. */
@@ -250,6 +251,8 @@ void wrep_file_release(struct wrep_file *f, struct wrep_handle *handle, bool int
 		return;
 	}
 	pthread_mutex_lock(&db->lock);
+	if (!internal && !handle) /* no flush has come before */
+		wrep_txn_note_journal_closed(f, NULL);
 	if (!internal && f->kind == WREP_DB) {
 		last = !f->revoked && wrep_users_remove(db);
 		wrep_txn_release(db, handle);

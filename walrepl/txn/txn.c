@@ -74,7 +74,14 @@ void wrep_txn_join(struct wrep_db *db, const struct wrep_op *op)
 
 void wrep_txn_note_journal(struct wrep_db *db, pid_t tid, bool wrote_header)
 {
-	db->journal = (struct wrep_journal_use){.tid = tid, .announces = wrote_header};
+	db->journal =
+		(struct wrep_journal_use){.tid = tid, .is_open = true, .announces = wrote_header};
+}
+
+void wrep_txn_note_journal_closed(const struct wrep_file *f, const struct wrep_handle *handle)
+{
+	if (f->db->files[WREP_JOURNAL] == f && (!handle || wrep_handle_may_write(handle)))
+		f->db->journal.is_open = false;
 }
 
 void wrep_txn_differs(struct wrep_db *db)

@@ -27,6 +27,8 @@ void wrep_txn_join(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lo
 void wrep_txn_leave(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
 /* The thread has opened the -journal for writing, or has written its header. db->lock held. */
 void wrep_txn_note_journal(struct wrep_db *db, pid_t tid, bool wrote_header);
+/* A descriptor of the file, which may be the -journal, is closed. The lock of its database is held. */
+void wrep_txn_note_journal_closed(const struct wrep_file *f, const struct wrep_handle *handle);
 /* A write differs from what the database file holds. */
 void wrep_txn_differs(struct wrep_db *db) REQUIRES(db->lock);
 /* Frees the overlay, and enters `state`: IDLE, UNDONE or ABORTING. The writers learn nothing: if they may still commit, use abort.h instead.
