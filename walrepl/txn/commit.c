@@ -617,21 +617,6 @@ static bool is_commit(struct wrep_db *db, const struct wrep_commit *c)
 	return db->txn.kind == WREP_TXN_UNJOURNALED ? !db->txn.differs : announced;
 }
 
-/* SQLite cuts a shrunken database only when nothing can undo the transaction, and does not journal the pages behind the new
- * end. So they stay until that truncation, which is a commit of its own (file/truncate.c). db->lock held. */
-static void keep_tail(const struct wrep_db *db, struct wrep_commit *c)
-{
-	uint64_t kept;
-
-	if (!c->page_count || c->page_size != db->state.sum.page_size)
-		return;
-	kept = wrep_overlay_size(db->overlay) / c->page_size;
-	if (kept > db->state.sum.page_count)
-		kept = db->state.sum.page_count;
-	if (kept > c->page_count)
-		c->page_count = (uint32_t)kept;
-}
-
 int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 {
 	bool whole, commit;
@@ -655,7 +640,7 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 		goto fail;
 	}
 	if (c->may_be_undone)
-		keep_tail(db, c);
+		c->page_count = wrep_overlay_uncut_pages(db, c->page_size, c->page_count);
 	c->sets_wal_mode = c->mode == WREP_COMMIT_PLAIN || !c->page_count;
 	if (c->page_count) {
 		rc = wrep_overlay_changes(db, c->page_size, c->page_count, &c->changes,

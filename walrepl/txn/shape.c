@@ -52,6 +52,18 @@ bool wrep_overlay_shape(struct wrep_db *db, uint32_t *page_size, uint32_t *page_
 	return true;
 }
 
+uint32_t wrep_overlay_uncut_pages(const struct wrep_db *db, uint32_t page_size, uint32_t page_count)
+{
+	uint64_t kept;
+
+	if (!page_count || page_size != db->state.sum.page_size)
+		return page_count;
+	kept = wrep_overlay_size(db->overlay) / page_size;
+	if (kept > db->state.sum.page_count)
+		kept = db->state.sum.page_count;
+	return kept > page_count ? (uint32_t)kept : page_count;
+}
+
 void wrep_overlay_plain_shape(struct wrep_db *db, uint32_t *page_size, uint32_t *page_count,
 			      uint16_t *tail)
 {

@@ -7,7 +7,12 @@
 /* The shape that the overlay leaves behind, from the header of page 1; false: no database. Both 0: an
  * empty one. `whole`: all pages that the header speaks of are there. db->lock held. */
 bool wrep_overlay_shape(struct wrep_db *db, uint32_t *page_size, uint32_t *page_count, bool *whole);
-/* That of an ordinary file; `tail` as in struct wrep_entry. db->lock held. */
+/* The page count of that shape, with the committed pages behind it that the file still has. SQLite cuts a shrunken
+ * database only when nothing can undo the transaction, and does not journal those pages. So they stay until that
+ * truncation, which is a commit of its own (file/truncate.c). db->lock held. */
+uint32_t wrep_overlay_uncut_pages(const struct wrep_db *db, uint32_t page_size,
+				  uint32_t page_count);
+/* The shape of an ordinary file; `tail` as in struct wrep_entry. db->lock held. */
 void wrep_overlay_plain_shape(struct wrep_db *db, uint32_t *page_size, uint32_t *page_count,
 			      uint16_t *tail);
 /* The pages of the overlay that differ from the committed ones: malloc'd. 0 or -errno. db->lock held. */
