@@ -11,6 +11,7 @@
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include "../rig/random.h"
@@ -272,6 +273,30 @@ static void pages_far_apart_are_found(void **state)
 	wrep_overlay_close(o);
 }
 
+/* As `cp` over a file. The log holds only the pages that differ, so the others must be in the file at every moment. */
+static void rewritten_file_is_never_cut(void **state)
+{
+	const int fd = memfd_create("base", MFD_ALLOW_SEALING | MFD_CLOEXEC);
+	char old[3000], expected[3000] = {0}, got[3000];
+	struct wrep_overlay *o;
+
+	(void)state;
+	memset(old, 'o', sizeof(old));
+	assert_int_equal(pwrite(fd, old, sizeof(old), 0), sizeof(old));
+	assert_int_equal(fcntl(fd, F_ADD_SEALS, F_SEAL_SHRINK), 0);
+	assert_int_equal(wrep_overlay_open(&o, dir_fd, sizeof(old)), 0);
+	assert_int_equal(wrep_overlay_truncate(o, 100), 0);
+	assert_int_equal(wrep_overlay_write(o, fd, old, 600, 1200), 0);
+	assert_int_equal(wrep_overlay_truncate(o, sizeof(old)), 0);
+	assert_int_equal(wrep_overlay_commit(o, fd), 0);
+	memset(expected, 'o', 100);
+	memset(expected + 1200, 'o', 600);
+	assert_int_equal(pread(fd, got, sizeof(got), 0), sizeof(got));
+	assert_memory_equal(got, expected, sizeof(got));
+	wrep_overlay_close(o);
+	close(fd);
+}
+
 static int group_setup(void **state)
 {
 	(void)state;
@@ -295,6 +320,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(dropped_overlay_leaves_the_database_alone, setup,
 						teardown),
 		cmocka_unit_test_setup_teardown(offsets_beyond_a_file_are_refused, setup, teardown),
+		cmocka_unit_test(rewritten_file_is_never_cut),
 		cmocka_unit_test_setup_teardown(pages_far_apart_are_found, setup, teardown),
 		cmocka_unit_test_setup_teardown(random_operations_match_a_byte_array, setup,
 						teardown),

@@ -380,13 +380,38 @@ uint32_t wrep_overlay_next(const struct wrep_overlay *o, uint32_t page_size, uin
 	return (uint32_t)(found / page_size) + 1;
 }
 
-static int resize_base(const struct wrep_overlay *o, int base_fd)
+/* Make [off, stop) of the database file zeros; a hole stays one. */
+static int zero_base(int base_fd, uint8_t *bytes, size_t room, uint64_t off, uint64_t stop)
 {
-	if (o->visible < o->base_size && ftruncate(base_fd, (off_t)o->visible) != 0)
-		return -errno;
-	if (ftruncate(base_fd, (off_t)o->size) != 0)
-		return -errno;
-	return 0;
+	int rc = 0;
+
+	for (size_t part; off < stop && !rc; off += part) {
+		part = stop - off < room ? (size_t)(stop - off) : room;
+		rc = read_all(base_fd, bytes, part, off);
+		if (rc || (!bytes[0] && !memcmp(bytes, bytes + 1, part - 1)))
+			continue;
+		memset(bytes, 0, part);
+		rc = wrep_write_all(base_fd, bytes, part, off);
+	}
+	return rc;
+}
+
+/* Give the database file its new size, and zeros where it was cut and not written again. It is never cut to `visible`:
+ * a page that came back unchanged is not in the log, so a crash must find it in the file. */
+static int resize_base(const struct wrep_overlay *o, int base_fd, uint8_t *bytes, size_t room)
+{
+	const uint64_t end = o->base_size < o->size ? o->base_size : o->size;
+	const uint64_t end_unit = (end + UNIT_BYTES - 1) / UNIT_BYTES;
+	int rc = ftruncate(base_fd, (off_t)o->size) == 0 ? 0 : -errno;
+
+	for (uint64_t off = o->visible; off < end && !rc;) {
+		const uint64_t written = next_unit(o, off / UNIT_BYTES, end_unit, true);
+
+		rc = zero_base(base_fd, bytes, room, off,
+			       written < end_unit ? written * UNIT_BYTES : end);
+		off = next_unit(o, written, end_unit, false) * UNIT_BYTES;
+	}
+	return rc;
 }
 
 static int copy_written(const struct wrep_overlay *o, int base_fd, uint8_t *bytes, size_t room)
@@ -418,7 +443,8 @@ int wrep_overlay_commit(struct wrep_overlay *o, int base_fd)
 {
 	/* What malloc() maps, and unmaps again, costs a small transaction as much as the rest. */
 	const uint64_t written = o->unit_count * UNIT_BYTES;
-	const size_t room = written > 0 && written < COPY_BYTES ? (size_t)written : COPY_BYTES;
+	const bool small = written > 0 && written < COPY_BYTES && o->visible == o->base_size;
+	const size_t room = small ? (size_t)written : COPY_BYTES;
 	uint8_t *bytes;
 	int rc;
 
@@ -427,7 +453,7 @@ int wrep_overlay_commit(struct wrep_overlay *o, int base_fd)
 	bytes = malloc(room);
 	if (bytes == NULL)
 		return -ENOMEM;
-	rc = resize_base(o, base_fd);
+	rc = resize_base(o, base_fd, bytes, room);
 	if (rc == 0)
 		rc = copy_written(o, base_fd, bytes, room);
 	free(bytes);
