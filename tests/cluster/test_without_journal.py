@@ -852,3 +852,13 @@ def test_writers_are_known_among_many_locks_that_come_and_go(node, workspace, db
             (a, b)[number % 2].execute(f"INSERT INTO t VALUES({number}, 'x')")
     busy.kill()
     assert sql(node, db, "SELECT count(*) FROM t; PRAGMA integrity_check") == "100\nok"
+
+
+def test_truncate_to_the_size_that_a_follower_shows_is_refused(shared_cluster, db):
+    """The file may have another size on the leader by now."""
+    sql(shared_cluster.leader(), db, "CREATE TABLE t(x)")
+    shared_cluster.wait_shown(db)
+    leader, follower = shared_cluster.leader().path(db), shared_cluster.followers()[0].path(db)
+    with pytest.raises(OSError, match="Read-only"):
+        os.truncate(follower, follower.stat().st_size)
+    os.truncate(leader, leader.stat().st_size)

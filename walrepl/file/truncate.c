@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <unistd.h>
+#include "base/writers.h"
 #include "db/db.h"
 #include "db/local.h"
 #include "db/pin.h"
@@ -100,8 +101,8 @@ static int truncate_locked(struct wrep_db *db, const struct wrep_write *w) REQUI
 		return wrep_file_write_later(db, w->op);
 	if (fstat(f->fd, &st) < 0)
 		return -errno;
-	if (!written && (uint64_t)st.st_size == size)
-		return 0;
+	if (!written && (uint64_t)st.st_size == size) /* a follower's size may be outdated */
+		return opened || wrep_writers_may_begin(db->w) ? 0 : -EROFS;
 	if (!written &&
 	    (size > (uint64_t)st.st_size ? opened && db->state.sum.page_count /* as only_grows() */
 					 : db->local_wal_mode && is_checkpoint_size(db, size))) {
