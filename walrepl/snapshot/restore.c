@@ -81,18 +81,20 @@ void wrep_wal_aside_remove(struct wrep *w, uint64_t id)
 	unlinkat(w->config.state_fd, name, 0);
 }
 
-/* Does the file begin with the header of the generation that the manifest means? */
+/* The file, if it begins with the header of the generation that the manifest means. Else -EBADMSG; or -errno if it cannot
+ * be opened, which says nothing of its content. */
 static int open_generation(int dir_fd, const char *name, const struct wrep_manifest_db *d,
 			   struct wrep_wal_header *h)
 {
 	uint8_t bytes[WREP_WAL_HEADER_BYTES];
 	int fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 
-	if (fd >= 0 &&
-	    (wrep_read_exact(fd, bytes, sizeof bytes, 0) || !wrep_wal_header_parse(bytes, h) ||
-	     memcmp(h->salt, d->wal_salt, sizeof h->salt) != 0)) {
+	if (fd < 0)
+		return errno == ENOENT || errno == ENOTDIR || errno == ELOOP ? -EBADMSG : -errno;
+	if (wrep_read_exact(fd, bytes, sizeof bytes, 0) || !wrep_wal_header_parse(bytes, h) ||
+	    memcmp(h->salt, d->wal_salt, sizeof h->salt) != 0) {
 		close(fd);
-		fd = -1;
+		return -EBADMSG;
 	}
 	return fd;
 }
@@ -138,11 +140,13 @@ static int take_frames(struct wrep *w, const struct wrep_manifest_db *d, int db_
 
 	aside_name(aside, d->id);
 	fd = open_generation(w->config.state_fd, aside, d, &h);
+	if (fd < 0 && fd != -EBADMSG)
+		return fd;
 	if (fd < 0) {
 		wrep_names_file(d->name, WREP_WAL, name);
 		fd = open_generation(w->config.data_fd, name, d, &h);
 		if (fd < 0)
-			return -EBADMSG;
+			return fd;
 		wrep_dir_touch(w, d->name);
 		if (renameat(w->config.data_fd, name, w->config.state_fd, aside) < 0 ||
 		    fsync(w->config.state_fd) < 0)
