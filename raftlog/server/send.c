@@ -12,6 +12,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include "base/configuration.h"
 #include "log/read.h"
 #include "server/files.h"
 #include "server/format.h"
@@ -98,9 +99,23 @@ static void send_some(struct rlog_server *s, struct peer *p)
 		free(m.append.records);
 }
 
+/* Is the next entry one that makes this node the only voter, and not on its disk yet? Should a crash leave it on the other
+ * voter's disk alone, that one could neither stand nor vote for a shorter log. The next heartbeat sends it. */
+static bool must_store_first(const struct rlog_server *s, const struct peer *p)
+{
+	const struct raft *r = &s->raft;
+	const struct raft_server *before;
+
+	if (!p->count || p->prev + 1 != r->configuration_uncommitted_index ||
+	    r->last_stored > p->prev || !rlog_server_sole_voter(s))
+		return false;
+	before = rlog_configuration_find(&r->configuration_committed, p->id);
+	return before && before->role == RAFT_VOTER;
+}
+
 static void drain(struct rlog_server *s, struct peer *p)
 {
-	while (p->pending && !rlog_server_failed(s)) {
+	while (p->pending && !rlog_server_failed(s) && !must_store_first(s, p)) {
 		int64_t room = s->io.room(s->io.ctx, p->id, p->address);
 
 		if (room < 0 || p->term != s->led_term || !rlog_server_format_may_send(s, p))
