@@ -260,6 +260,10 @@ static int read_version(struct connection *c, unsigned i, uint64_t began_at, str
 		return rc;
 	first = version_find(first_id.number);
 	v = version_find(id.number);
+	/* From another pid namespace it may have opened the new database's -wal (docs/install.md). */
+	if (first && process_locks() == LOCKS_HIDDEN &&
+	    c->opened_at < first->generation->replaced_at)
+		return SQLITE_IOERR;
 	if (!first || !v || v->generation != first->generation || v->generation->timeline != t)
 		sim_finding("%s on node %u mixes databases: it has version %s, which began as %s",
 			    t->path, process_node()->index, id.text, first_id.text);

@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <string.h>
 #include <xxhash.h>
+#include "db/db.h"
 #include "log/open.h"
 #include "repair/fetch.h"
 #include "world/nemesis.h"
@@ -196,7 +197,7 @@ void __wrap_wrep_fetch_wanted(struct wrep *w, const char *reason, struct wrep_db
 	struct sim_node *node = sim_machine()->node;
 
 	if (db && !node->flipped_since && !node->failed_since)
-		sim_finding("a database is found damaged on a sound disk: %s",
+		sim_finding("%s is found damaged on a sound disk: %s", db->name,
 			    reason ? reason : "again");
 	if (db)
 		sim_count("disk: damage found");
