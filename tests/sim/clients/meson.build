@@ -33,5 +33,6 @@ world_wraps += [
   'wrep_lost_add',
   'wrep_propose',
   'wrep_shm_spoil',
+  'wrep_users_lose',
   'wrep_version_clear',
 ]

@@ -1,6 +1,7 @@
 /* Faults planted in walrepl's rules for transactions and names. Each must lead to a finding. */
 #include <errno.h>
 #include "db/shm.h"
+#include "db/users.h"
 #include "record/entry.h"
 #include "txn/commit.h"
 #include "txn/exclusive.h"
@@ -28,6 +29,15 @@ void __wrap_wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal)
 		db->files[WREP_JOURNAL]->lost = false;
 	else
 		__real_wrep_lost_add(db, journal);
+}
+
+/* The last step of a revocation, which marks the journal once more. */
+WRAP(wrep_users_lose);
+void __wrap_wrep_users_lose(struct wrep_db *db)
+{
+	if (sim_planted("lost-journal") && db->files[WREP_JOURNAL])
+		db->files[WREP_JOURNAL]->lost = false;
+	__real_wrep_users_lose(db);
 }
 
 WRAP(wrep_file_sync);
