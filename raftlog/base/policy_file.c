@@ -31,7 +31,7 @@ struct rlog_policy rlog_policy_with_hold(struct rlog_policy policy, unsigned lev
 	return policy;
 }
 
-/* Of two simultaneous decisions the stricter one wins, because only that one can be taken back. */
+/* When two decisions are simultaneous, the stricter one wins, because only that one can be taken back. */
 static bool overrides(struct rlog_policy a, struct rlog_policy b)
 {
 	if (a.hold_serial != b.hold_serial)

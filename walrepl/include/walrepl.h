@@ -162,7 +162,7 @@ struct wrep_op {
 	/* `result` is 0 or -errno. After it walrepl does not touch the op again. */
 	void (*done)(struct wrep_op *op, int result);
 	struct wrep_file *file; /* out, of wrep_create(): a reference */
-	/* in: of a write, fsync, flush, and a truncation by a descriptor. Of an open or creation too, unless the caller
+	/* in: set for a write, fsync, flush or ftruncate. Also set for an open or creation, unless the caller
 	 * only releases the file again. */
 	struct wrep_handle *handle;
 	pid_t tid;		/* in: the thread that asks; 0: not known */

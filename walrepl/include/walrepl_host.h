@@ -24,7 +24,7 @@ struct wrep_lock_call {
 
 #define WREP_PROCESS_SIZE 64
 
-/* Of a file, both of them included. */
+/* A range of bytes in a file, including both ends. */
 struct wrep_bytes {
 	uint64_t first, last;
 };

@@ -156,7 +156,7 @@ static bool has_ended(void *ctx, pid_t pid)
 	return pid && !process_find(ctx, pid);
 }
 
-/* The process that has a lock on one of these bytes; -1 for an OFD lock; or 0. Of several it is `known`, if that is one. */
+/* The process that locks one of these bytes, preferably `known`; -1 for an OFD lock; or 0. */
 static pid_t holder_of(const struct inode *inode, const struct wrep_bytes *bytes, bool writers,
 		       pid_t known)
 {

@@ -25,7 +25,7 @@ struct thread {
 
 static struct thread *threads; /* all that there ever were, the newest first */
 
-/* Of this seed: one step in so many is hit; 0: none. */
+/* This seed's rates: one step in so many is hit; 0 means never. */
 static struct {
 	unsigned kill, stall, upset;
 } odds;
