@@ -33,6 +33,10 @@ static void release(struct rlog *l)
 	/* The disk has not answered, for seconds: whoever writes still has all this, and the process is about to end. */
 	if (l->server != NULL && (rlog_server_writing(l->server) || l->probe_job_out))
 		return;
+	for (struct rlog_posted *p = atomic_load(&l->posted), *next; p != NULL; p = next) {
+		next = p->next;
+		free(p);
+	}
 	rlog_writer_close(l->writer);
 	rlog_helper_close(l->helper);
 	rlog_server_free(l->server);
@@ -387,6 +391,27 @@ int rlog_tell(struct rlog *l, uint64_t id, const struct rlog_note *note)
 	return call(l, &c.call);
 }
 
+void rlog_post(struct rlog *l, uint64_t id, const struct rlog_note *note)
+{
+	struct rlog_posted *p;
+
+	assert(note->len <= RLOG_NOTE_MAX);
+	if (atomic_load(&l->dead))
+		return;
+	p = malloc(sizeof *p);
+	if (p != NULL) {
+		p->id = id;
+		p->note.len = note->len;
+		memcpy(p->note.bytes, note->bytes, note->len);
+		p->next = atomic_load_explicit(&l->posted, memory_order_relaxed);
+		while (!atomic_compare_exchange_weak(&l->posted, &p->next, p))
+			;
+	} else if (id == l->self.id) {
+		atomic_store(&l->post_failed, true);
+	}
+	rlog_loop_wake(l);
+}
+
 /* ---- members ------------------------------------------------------------------------------ */
 
 struct change_call {
@@ -567,6 +592,21 @@ void rlog_status(struct rlog *l, struct rlog_status *out)
 	pthread_mutex_lock(&l->lock);
 	*out = l->status;
 	pthread_mutex_unlock(&l->lock);
+}
+
+unsigned rlog_contacts(struct rlog *l, struct rlog_contact out[RLOG_MEMBERS_MAX])
+{
+	unsigned count;
+
+	pthread_mutex_lock(&l->lock);
+	count = l->status.member_count;
+	for (unsigned i = 0; i < count; i++) {
+		const struct rlog_member *m = &l->status.members[i];
+
+		out[i] = (struct rlog_contact){m->id, m->role, m->connected};
+	}
+	pthread_mutex_unlock(&l->lock);
+	return count;
 }
 
 const struct rlog_delays *rlog_write_delays(const struct rlog *l)

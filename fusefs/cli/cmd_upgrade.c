@@ -34,6 +34,9 @@ static void print_ruled_out(unsigned level)
 		       level);
 	if (level < 5)
 		printf("level %u rules out extended attributes\n", level);
+	if (level < RLOG_FORMAT_DELEGATIONS)
+		printf("level %u rules out writes on several nodes at once, and fresh reads\n",
+		       level);
 }
 
 /* ---- without a daemon that knows holds ----------------------------------------------------------- */

@@ -55,13 +55,19 @@ struct rlog_request {
 	unsigned format;
 	/* Why it was REFUSED: -ENOSPC (this node leads, but its log has no room for the entry, and the disk
 	 * none for more log: it was never appended nor sent), -ENOTSUP (a member does not read the entry's
-	 * form: write it in an older one), or 0. */
+	 * form: write it in an older one), or 0. A forwarded entry gets the leader's reason, which may also be
+	 * -EROFS (rlog_config.refuses_forwarded). */
 	int error;
+	/* Other members wait for this entry, so the leader tells all of them at once that it is committed. Otherwise
+	 * they learn that with the next entry or heartbeat. The submitting node is always told at once. */
+	bool urgent;
+	/* The entry is useless in a later term: it ends as REFUSED instead of being submitted again (rlog_forward()). */
+	bool single_term;
 	uint64_t submitted_ns; /* when, by rlog_clock_ns() */
 	/* private to raftlog */
 	struct rlog_request *next; /* in the inbox */
 	TAILQ_ENTRY(rlog_request) entry;
-	uint64_t index, term, deadline_ms;
+	uint64_t index, term, deadline_ms, order, sequence;
 };
 
 enum rlog_role { RLOG_FOLLOWER, RLOG_CANDIDATE, RLOG_LEADER };
@@ -76,8 +82,9 @@ struct rlog_view {
 	uint64_t leader_id; /* 0: none known */
 };
 
-/* A few bytes from the owner of one member to that of another: rlog_tell(). */
-#define RLOG_NOTE_MAX 64
+/* A few bytes from the owner of one member to that of another: rlog_tell(), rlog_post(). */
+#define RLOG_NOTE_MAX 512
+#define RLOG_NOTE_SHORT 64 /* the most that a member below RLOG_FORMAT_DELEGATIONS accepts */
 struct rlog_note {
 	unsigned len;
 	uint8_t bytes[RLOG_NOTE_MAX];
@@ -91,7 +98,8 @@ struct rlog_callbacks {
 	int (*deliver)(void *ctx, uint64_t index, uint64_t term, struct rlog_buf *buf,
 		       struct rlog_request *req);
 	/* The view changed. In order with `deliver`: when `ready` becomes true, all committed entries
-	 * before the barrier have been handed over. */
+	 * before the barrier have been handed over. Also called, perhaps with the same view, when rlog_format_needed()
+	 * has risen to RLOG_FORMAT_DELEGATIONS or above; that precedes the delivery of any entry of the new level. */
 	void (*view)(void *ctx, const struct rlog_view *view);
 	/* Once: everything that the leader had committed when this node first heard from it (or
 	 * became leader itself) has been handed to `deliver`. */
@@ -116,13 +124,17 @@ struct rlog_callbacks {
 	/* The first entry that was delivered and that the owner's files lack; 0: there is none. 1: were this node to
 	 * lead, its owner could serve nothing. Asked many times a second. May be NULL. */
 	uint64_t (*missing)(void *ctx);
-	/* The owner of member `from` has called rlog_tell(). What it says is as trustworthy as that node. May be NULL. */
+	/* The owner of member `from` has called rlog_tell() or rlog_post(). What it says is as trustworthy as that node.
+	 * May be NULL. */
 	void (*told)(void *ctx, uint64_t from, const struct rlog_note *note);
 	/* Can `deliver` do something with an entry of these bytes? Asked before an entry of another node is stored:
 	 * one that it cannot is refused. May be NULL. */
 	bool (*understands)(void *ctx, const struct rlog_buf *buf);
+	/* Called about every RLOG_TICK_MS. May be NULL. */
+	void (*tick)(void *ctx);
 };
 
+#define RLOG_TICK_MS 50
 #define RLOG_ELECTION_TIMEOUT_MS 500
 #define RLOG_COMMIT_TIMEOUT_MS 10000
 #define RLOG_ERRMSG_SIZE 256
@@ -152,7 +164,8 @@ struct rlog_config {
 	struct rlog_tls *tls; /* the caller's */
 	/* Until then, in seconds since 1970, nodes of other machines join without a token (token.h) as well. */
 	uint64_t open_until;
-	/* The owner's program version, which the other members are told. NULL: this node tells them nothing. */
+	/* The owner's program version, which the other members are told. NULL: this node tells them nothing,
+	 * learns of no hold (policy.h), and therefore never raises the format level by itself. */
 	const char *version;
 	const char *policy_file; /* where the policy (policy.h) is kept; NULL: in memory only */
 	unsigned
@@ -168,6 +181,7 @@ struct rlog_config {
 	/* Members with the same one may fail together, so voters are spread over these; NULL: it is not known. For clusters
 	 * that want a number of voters (rlog_want_voters()). */
 	const char *zone;
+	bool refuses_forwarded; /* as the leader, this node appends no entries of other nodes */
 	enum rlog_backend backend;
 	struct rlog_callbacks cb;
 	void *ctx;
@@ -257,6 +271,36 @@ void rlog_free(struct rlog *log);
  * stopped] */
 void rlog_submit(struct rlog *log, struct rlog_request *req);
 
+/* Switches forwarding on or off; it is off at first, and has no effect while the log needs less than
+ * RLOG_FORMAT_DELEGATIONS. While it is on, rlog_submit() works on every member:
+ *
+ *   - A node that does not lead sends its entries to the leader. Each request comes back through `deliver` as on a
+ *     leader: at most once, and in the order of submission.
+ *   - An entry that a change of leader has certainly lost is submitted again, in order, until the commit timeout.
+ *   - REFUSED and UNKNOWN keep their meaning. rlog_install() ends the requests in flight as UNKNOWN.
+ *
+ * The switch applies to every request that is submitted after the call. [any thread, under any lock] */
+void rlog_forward(struct rlog *log, bool on);
+
+/* One call of rlog_sync(), owned by the caller, alive until `done`. */
+struct rlog_sync {
+	/* Called on the loop with 0, -ETIMEDOUT or -EIO (the loop has ended; then perhaps before rlog_sync() returns). */
+	void (*done)(struct rlog_sync *sync, int result);
+	/* private to raftlog */
+	struct rlog_sync *next; /* in the inbox */
+	TAILQ_ENTRY(rlog_sync) entry;
+	uint64_t serial, index, deadline_ms;
+};
+
+/* Waits for a read index (Raft dissertation, section 6.4): `done` is called once every entry that any member had
+ * delivered before this call has been delivered here. It gets -ETIMEDOUT after an election timeout; if no leader has
+ * answered by then, later calls get -ETIMEDOUT at once, until a leader answers again.
+ *
+ * Returns true, without calling `done` or waking the loop, if there is nothing to wait for: this node is a ready leader
+ * that has delivered all of it, or the log needs less than RLOG_FORMAT_DELEGATIONS. A leader relies on having heard a
+ * majority within the election timeout. [any thread, under any lock that `done` does not take] */
+bool rlog_sync(struct rlog *log, struct rlog_sync *sync);
+
 /* Deliver again after `deliver` returned -EAGAIN. [any thread] */
 void rlog_resume(struct rlog *log);
 
@@ -275,6 +319,11 @@ int rlog_stand_by(struct rlog *log, bool stands_by);
  * -EHOSTUNREACH; -ENOENT (no such member); -ENOTSUP (its version takes none); -EIO (the loop has ended). [any thread but
  * the loop] */
 int rlog_tell(struct rlog *log, uint64_t id, const struct rlog_note *note);
+
+/* Like rlog_tell(), but it never waits and reports nothing. The notes to one member arrive in the order of the calls, or
+ * are lost. `id` may be this node: then `told` runs later on the loop, and the note is lost only if the loop ends. The
+ * note is copied. [any thread, also from the callbacks, under any lock] */
+void rlog_post(struct rlog *log, uint64_t id, const struct rlog_note *note);
 
 /* What a change of the members would leave. */
 struct rlog_quorum {
@@ -314,6 +363,7 @@ struct rlog_member {
 	enum rlog_member_role role;
 	uint64_t match_index;  /* known on the leader, else 0 */
 	uint64_t missing;      /* the first entry that its owner's files lack; 0: not known */
+	uint64_t submitted;    /* its entries that this node has appended as the leader; never falls within a term */
 	bool connected;	       /* this node's connection to it is up; true for itself */
 	bool refuses;	       /* it accepts connections and ends each handshake; in rlog_status() only */
 	unsigned format_reads; /* the level that it reads, as far as this node has heard */
@@ -321,6 +371,17 @@ struct rlog_member {
 };
 
 #define RLOG_MEMBERS_MAX 32
+
+/* A member, as in struct rlog_member. */
+struct rlog_contact {
+	uint64_t id;
+	enum rlog_member_role role;
+	bool connected;
+};
+
+/* Stores the members of the last published status, this node included, and returns their count. Much cheaper than
+ * rlog_status(). [any thread, also from the callbacks, under any lock] */
+unsigned rlog_contacts(struct rlog *log, struct rlog_contact out[RLOG_MEMBERS_MAX]);
 
 struct rlog_status {
 	struct rlog_view view;

@@ -201,6 +201,29 @@ static void take_submissions(struct rlog *l)
 	}
 }
 
+static void take_notes(struct rlog *l)
+{
+	struct rlog_posted *p, *next, *in_order = NULL;
+
+	if (atomic_load_explicit(&l->post_failed, memory_order_relaxed))
+		rlog_server_fail(l->server, "out of memory");
+	if (atomic_load(&l->posted) == NULL)
+		return;
+	for (p = atomic_exchange(&l->posted, NULL); p != NULL; p = next) {
+		next = p->next;
+		p->next = in_order;
+		in_order = p;
+	}
+	for (p = in_order; p != NULL; p = next) {
+		next = p->next;
+		if (p->id != l->self.id)
+			rlog_server_tell(l->server, p->id, &p->note);
+		else if (l->cb.told != NULL && rlog_server_failure(l->server) == NULL)
+			l->cb.told(l->ctx, p->id, &p->note);
+		free(p);
+	}
+}
+
 static void event_done(struct rlog_op *op, int result)
 {
 	struct rlog *l = (struct rlog *)((char *)op - offsetof(struct rlog, event_op));
@@ -223,6 +246,7 @@ static void publish_status(struct rlog *l)
 	rlog_net_describe(l->net, &status);
 	rlog_net_describe_refusals(l->net, &status);
 	status.backend = rlog_ring_backend(l->ring);
+	l->status_needs = status.format_needed;
 	pthread_mutex_lock(&l->lock);
 	l->status = status;
 	pthread_mutex_unlock(&l->lock);
@@ -275,6 +299,11 @@ static void take_events(struct rlog *l)
 	}
 	if (rlog_net_deadline(l->net) <= l->now)
 		rlog_net_tick(l->net);
+	if (l->cb.tick != NULL && l->now >= l->tick_ms) {
+		l->tick_ms = l->now + RLOG_TICK_MS;
+		l->cb.tick(l->ctx);
+	}
+	take_notes(l);
 	rlog_calls_turn(l->calls);
 }
 
@@ -289,7 +318,11 @@ static void sleep_until_event(struct rlog *l)
 	uint64_t until = earlier(rlog_server_deadline(l->server),
 				 earlier(rlog_net_deadline(l->net), rlog_calls_deadline(l->calls)));
 
+	if (l->cb.tick != NULL)
+		until = earlier(until, l->tick_ms);
 	atomic_store(&l->sleeping, true);
+	if (atomic_load(&l->posted) != NULL)
+		until = 0;
 	if (rlog_calls_have_come(l->calls) || rlog_helper_has_done(l->helper) ||
 	    rlog_writer_has_done(l->writer))
 		until = 0;
@@ -310,7 +343,10 @@ static void turn(struct rlog *l)
 		if (status_moved(l))
 			publish_status(l);
 	}
+	if (rlog_server_needs(l->server) != l->status_needs)
+		publish_status(l); /* for `view` */
 	rlog_server_deliver(l->server);
+	take_notes(l);
 	rlog_net_answer_joiners(l->net);
 	rlog_net_flush(l->net);
 	want_spare(l);

@@ -17,6 +17,13 @@
 #include "ring/ring.h"
 #include "server/server.h"
 
+/* A note of rlog_post(), in the inbox. Only `note.len` of the note's bytes are valid. */
+struct rlog_posted {
+	struct rlog_posted *next;
+	uint64_t id;
+	struct rlog_note note;
+};
+
 struct rlog {
 	/* const after rlog_open() */
 	struct rlog_self self;
@@ -51,11 +58,15 @@ struct rlog {
 	bool storing; /* a thread is storing a snapshot */
 	uint64_t status_key;
 	bool status_due;
+	unsigned status_needs; /* `format_needed`, as last published */
+	uint64_t tick_ms;      /* when `tick` is called next */
 	bool spare_out;
 	uint64_t spare_retry_ms;
 
 	/* the inbox */
 	_Atomic(struct rlog_request *) submitted; /* newest first */
+	_Atomic(struct rlog_posted *) posted;	  /* newest first */
+	_Atomic bool post_failed;		  /* a note to this node found no memory */
 	_Atomic bool sleeping;
 	_Atomic bool stop;
 	_Atomic bool resume;

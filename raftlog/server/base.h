@@ -46,6 +46,7 @@ struct rlog_server {
 	uint64_t led_since_ms;
 	uint64_t put_off_ms;   /* see rlog_server_awaits_change(); 0: never */
 	struct rlog_view view; /* as last told */
+	unsigned view_needs;   /* the level that the log needed then */
 
 	/* requests */
 	struct queue waiting;	/* not given to Raft yet, in the order of arrival */

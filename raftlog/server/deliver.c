@@ -55,14 +55,17 @@ static bool was_handed_over(const struct rlog_server *s)
 static void tell_view(struct rlog_server *s)
 {
 	struct rlog_view view = {.term = s->raft.current_term, .ready = rlog_server_ready(s)};
+	const unsigned needs = rlog_server_needs(s);
+	const bool raised = needs > s->view_needs && needs >= RLOG_FORMAT_DELEGATIONS;
 	const char *address;
 
+	s->view_needs = needs;
 	view.leader_id = rlog_server_leader(s, &address);
 	view.role = s->raft.state == RAFT_LEADER      ? RLOG_LEADER
 		    : s->raft.state == RAFT_CANDIDATE ? RLOG_CANDIDATE
 						      : RLOG_FOLLOWER;
 	if (view.role == s->view.role && view.ready == s->view.ready && view.term == s->view.term &&
-	    view.leader_id == s->view.leader_id)
+	    view.leader_id == s->view.leader_id && !raised)
 		return;
 	if (view.role == RLOG_FOLLOWER && view.leader_id != 0 &&
 	    (view.leader_id != s->view.leader_id || s->view.role != RLOG_FOLLOWER))

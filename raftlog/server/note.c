@@ -19,7 +19,7 @@ int rlog_server_tell(struct rlog_server *s, uint64_t id, const struct rlog_note 
 			p = &s->peers[i];
 	if (p == NULL || s->io.room(s->io.ctx, id, p->address) < 0)
 		return -EHOSTUNREACH;
-	if (p->reads < RLOG_FORMAT_NOTES)
+	if (p->reads < (note->len > RLOG_NOTE_SHORT ? RLOG_FORMAT_DELEGATIONS : RLOG_FORMAT_NOTES))
 		return -ENOTSUP;
 	rlog_server_format_stamp(s, &m);
 	s->io.send(s->io.ctx, id, p->address, &m);

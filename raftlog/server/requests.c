@@ -85,8 +85,7 @@ static size_t gather(struct rlog_server *s, const struct rlog_log_room *room, un
 	return count;
 }
 
-/* The log is full. Its owner can make room by a newer snapshot, which takes an entry behind the last one: this barrier, for
- * which there is room (rlog_log_room()). */
+/* Also a full log has room for a barrier (rlog_log_room()). */
 static void submit_barrier(struct rlog_server *s)
 {
 	struct rlog_buf *buf = rlog_buf_new(8);
@@ -122,6 +121,7 @@ static bool submit_some(struct rlog_server *s)
 	if (count == 0) {
 		if (room.beyond != -ENOSPC)
 			return false;
+		/* The owner can make room by a newer snapshot, which takes an entry after the last one. */
 		if (!s->refusing)
 			submit_barrier(s);
 		rlog_server_disk_full(s);
@@ -150,11 +150,22 @@ static bool submit_some(struct rlog_server *s)
 	return true;
 }
 
+/* The barrier is the first entry of the new level, and carries it to every member. */
+static void raise_format(struct rlog_server *s)
+{
+	if (rlog_server_scratch(s, 1) != 0)
+		rlog_server_fail(s, "out of memory");
+	else if (rlog_server_format_raise(s, RLOG_FORMAT_DELEGATIONS))
+		submit_barrier(s);
+}
+
 /* Those that wait go to libraft, or to whoever knows better, or stay until there is a leader. */
 void rlog_server_submit_waiting(struct rlog_server *s)
 {
 	const char *address;
 
+	if (can_submit(s) && !s->refusing && rlog_server_format_is_due(s))
+		raise_format(s);
 	while (!TAILQ_EMPTY(&s->waiting) && !rlog_server_failed(s) && can_submit(s)) {
 		if (rlog_server_scratch(s, SUBMIT_MAX) != 0) {
 			rlog_server_fail(s, "out of memory");

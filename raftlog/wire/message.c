@@ -14,6 +14,8 @@
 #define STANDS_BY 256u
 #define ZONE_SHIFT 16
 
+static_assert(RLOG_NOTE_MAX <= RLOG_FRAME_SMALL, "a note fits into a small frame");
+
 static const uint8_t frame_magic[4] = {'d', 'q', 'l', 'R'};
 
 /* ---- addresses ---------------------------------------------------------------------------- */
@@ -46,6 +48,8 @@ static size_t fixed_bytes(const struct rlog_message *m)
 {
 	if (m->type == RLOG_MSG_APPEND)
 		return 40 + 16 * (size_t)m->append.count;
+	if (m->type == RLOG_MSG_NOTE)
+		return m->note.len;
 	return 64 + RLOG_ADDRESS_MAX;
 }
 

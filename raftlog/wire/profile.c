@@ -19,7 +19,7 @@
 
 enum { CLOSED = 1, POLICY_IS_STORED = 2, ALWAYS_OPEN = 4 };
 
-static_assert(FIXED_BYTES + RLOG_VERSION_SIZE <= RLOG_NOTE_MAX, "a profile fits into a note");
+static_assert(FIXED_BYTES + RLOG_VERSION_SIZE <= RLOG_NOTE_SHORT, "a profile fits into a note");
 
 void rlog_profile_write(const struct rlog_wire_profile *profile, struct rlog_note *out)
 {

@@ -258,7 +258,7 @@ def levels_are_those_of_the_first(cluster):
             assert leads == (formats["all_read"] is not None), formats
             assert f"format   reads level {formats['reads']}, the log needs 1" in node.text_status()
         formats = cluster.wait_leader().status()["format"]
-        return formats["all_read"] == formats["reads"]
+        return formats["all_read"] == 5
 
     until("the leader has heard of all members", check)
 
@@ -266,6 +266,8 @@ def levels_are_those_of_the_first(cluster):
 def test_cluster_is_upgraded_node_by_node_under_a_writer_and_back(workspace, programs, db):
     programs = programs()
     cluster = mixed(workspace, programs, "former", "former", "former").start()
+    result = run([PROGRAM, "upgrade", "hold", cluster.nodes[0].mnt, "--level", "5"])
+    assert result.code == 0, result
     writer = Writer(cluster.nodes, db, "--busy-ms", 50, "--pause-ms", 4)
     for version in ("present", "former"):
         # followers first, as one would; the application leaves the last one with the leadership

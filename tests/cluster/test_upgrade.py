@@ -59,6 +59,23 @@ def wait_all_heard(node):
     until(f"{node} has heard all members", lambda: all(m["program_version"] for m in node.status()["members"]))
 
 
+def wait_raised(cluster):
+    until("all logs need level 6", lambda: all(node.status()["format"]["needed"] == 6 for node in cluster.running))
+
+
+def held_cluster(workspace, level):
+    """Three nodes whose hold precedes the first join."""
+    cluster = Cluster(workspace)
+    first = cluster.nodes[0].start()
+    cluster.wait_leader()
+    succeeds("upgrade", "hold", first.mnt, "--level", str(level))
+    for node in cluster.nodes[1:]:
+        node.start(join=first.address)
+    cluster.wait_voters()
+    cluster.wait_follows()
+    return cluster
+
+
 def test_version_is_one_line_with_the_commit_and_the_libraries():
     libraries = ", ".join(rf"{name} \d+\.\d+\S*" for name in ("SQLite", "libfuse", "libraft", "OpenSSL"))
     pattern = rf"dqlitefs {re.escape(VERSION)} \(commit ([0-9a-f]{{7}}|unknown), {libraries}\)\n"
@@ -101,15 +118,15 @@ def test_held_upgrade_is_rolled_back_and_a_finalized_one_is_not(workspace, old_p
     # Only the node that is upgraded last knows of the hold.
     assert "held at 1 from this node's next start" in succeeds("upgrade", "hold", first.mnt)
     change(third, PROGRAM)
-    expected = {first.address: ("0.1.0", 1), second.address: ("0.1.0", 1), third.address: (VERSION, 5)}
+    expected = {first.address: ("0.1.0", 1), second.address: ("0.1.0", 1), third.address: (VERSION, 6)}
     until("the versions are known", lambda: versions(third) == expected)
-    assert re.search(rf"{third.address} +voter +yes +\S+ +{VERSION} +5\n", succeeds("member", "list", third.mnt))
+    assert re.search(rf"{third.address} +voter +yes +\S+ +{VERSION} +6\n", succeeds("member", "list", third.mnt))
     assert "finish the upgrade first" in fails("upgrade", "finalize", third.mnt)
     change(second, PROGRAM)
     cluster.wait_voters()
     cluster.have_lead(second)
     change(first, PROGRAM)
-    until("all are upgraded", lambda: set(versions(second).values()) == {(VERSION, 5)})
+    until("all are upgraded", lambda: set(versions(second).values()) == {(VERSION, 6)})
     assert not writes_a_regular_file(second)
 
     # The hold survives the loss of that node, the restart of all, and another leader.
@@ -123,7 +140,7 @@ def test_held_upgrade_is_rolled_back_and_a_finalized_one_is_not(workspace, old_p
     wait_all_heard(cluster.have_lead(first))
     assert not writes_a_regular_file(first)
     sql(first, db, "INSERT INTO t VALUES('new')", busy_ms=10000)
-    assert first.status()["format"] == {"reads": 5, "needed": 1, "all_read": 1, "held": 1}
+    assert first.status()["format"] == {"reads": 6, "needed": 1, "all_read": 1, "held": 1}
 
     for program, rows in ((old_program, "2"), (PROGRAM, "3")):
         for node in cluster.nodes:
@@ -134,16 +151,32 @@ def test_held_upgrade_is_rolled_back_and_a_finalized_one_is_not(workspace, old_p
 
     leader = cluster.wait_follows()
     assert not writes_a_regular_file(leader)
-    until("all are upgraded", lambda: all(set(versions(n).values()) == {(VERSION, 5)} for n in cluster.nodes))
+    until("all are upgraded", lambda: all(set(versions(n).values()) == {(VERSION, 6)} for n in cluster.nodes))
     assert "no longer held" in succeeds("upgrade", "finalize", cluster.followers()[0].mnt)
     assert writes_a_regular_file(leader)
-    assert "already needs format level 3" in fails("upgrade", "hold", leader.mnt, "--level", "1")
+    wait_raised(cluster)
+    assert "already needs format level 6" in fails("upgrade", "hold", leader.mnt, "--level", "1")
     leader.stop()
     leader.program = old_program
     assert leader.launch().wait_ended() == 1 and "later version" in leader.log_text()
 
 
-def test_member_that_was_down_gets_the_latest_decision(cluster):
+def test_level_rises_by_itself_with_a_second_member_and_stays(workspace, db):
+    cluster = Cluster(workspace, count=2)
+    first, second = cluster.nodes
+    first.start()
+    sql(cluster.wait_leader(), db, "CREATE TABLE t(a)", busy_ms=10000)
+    assert first.status()["format"] == {"reads": 6, "needed": 1, "all_read": 6, "held": None}
+    second.start(join=first.address)
+    wait_raised(cluster)
+    for node in cluster.nodes:
+        node.kill9()
+    for node in cluster.nodes:
+        assert "already needs format level 6" in fails("upgrade", "hold", "--data", node.data, "--level", "5")
+
+
+def test_member_that_was_down_gets_the_latest_decision(workspace):
+    cluster = held_cluster(workspace, 5)
     first, _, away = cluster.nodes
     assert first.status()["refused"]["connections"] == 0, "a node that joins is not refused"
     cluster.have_lead(first)
@@ -156,6 +189,7 @@ def test_member_that_was_down_gets_the_latest_decision(cluster):
     away.start()
     until("the hold has ended", lambda: away.status()["format"]["held"] is None)
     assert first.status()["format"]["held"] is None
+    wait_raised(cluster)
 
 
 def profile(version, level, serial):
@@ -163,11 +197,13 @@ def profile(version, level, serial):
     return frame(NOTE, struct.pack("<IHHQ", 0, 0, level, serial) + version + b"\0later fields", reads=5)
 
 
-def test_leader_waits_for_the_profile_of_a_member_that_may_hold(cluster):
+def test_leader_waits_for_the_profile_of_a_member_that_may_hold(workspace):
+    cluster = held_cluster(workspace, 5)
     *others, away = cluster.nodes
     for node in (away, *others):
         node.stop()
     for node in others:
+        (node.data / ".dqlitefs" / "policy").unlink()
         node.start()
     leader = cluster.wait_follows()
 
@@ -197,7 +233,7 @@ def test_leader_waits_for_the_profile_of_a_member_that_may_hold(cluster):
 def test_stopped_node_is_held_in_its_data_directory(workspace):
     node = Node(workspace, "n1").start()
     assert "in use" in fails("upgrade", "hold", "--data", node.data)
-    for words in (["hold", "--level", "6"], ["hold", "--force"], ["finalize", "--level", "1"], ["end"]):
+    for words in (["hold", "--level", "7"], ["hold", "--force"], ["finalize", "--level", "1"], ["end"]):
         fails("upgrade", *words, node.mnt, code=2)
     node.stop()
     out = succeeds("upgrade", "hold", "--data", node.data)

@@ -61,6 +61,17 @@ static void older_member_and_stranger_are_sent_none(void **state)
 	assert_int_equal(r->sent_count, 0);
 }
 
+static void long_note_is_sent_from_level_6_on(void **state)
+{
+	const struct rlog_note longer = {.len = RLOG_NOTE_SHORT + 1};
+	struct rig *r = *state;
+
+	assert_int_equal(rlog_server_tell(r->server, OTHER, &longer), 0);
+	rlog_server_reads(r->server, OTHER, "node2:1", RLOG_FORMAT_DELEGATIONS - 1);
+	assert_int_equal(rlog_server_tell(r->server, OTHER, &longer), -ENOTSUP);
+	assert_int_equal(rlog_server_tell(r->server, OTHER, &note), 0);
+}
+
 static void receive(struct rig *r, uint64_t from, const char *address)
 {
 	struct rlog_message m = {.type = RLOG_MSG_NOTE, .reads = RLOG_FORMAT_LEVEL, .note = note};
@@ -92,6 +103,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(member_that_reads_notes_is_sent_one, set_up,
 						tear_down),
 		cmocka_unit_test_setup_teardown(older_member_and_stranger_are_sent_none, set_up,
+						tear_down),
+		cmocka_unit_test_setup_teardown(long_note_is_sent_from_level_6_on, set_up,
 						tear_down),
 		cmocka_unit_test_setup_teardown(note_of_a_member_is_told_and_changes_nothing,
 						set_up, tear_down),
