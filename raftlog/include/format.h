@@ -31,8 +31,9 @@
  *          which one may be in a younger one in a manifest
  *   4      VERIFY of its page streams
  *   5      extended attributes: entries 4 and manifest 5 of walrepl
- *   6      write delegations, forwarded entries, read indexes, and notes of more than 64 bytes. The leader of several
- *          members raises the log to this level by itself, as soon as all of them read it and no hold forbids it.
+ *   6      write delegations, forwarded entries, read indexes, notes of more than 64 bytes, and frames between nodes in
+ *          LZ4 envelopes. The leader of several members raises the log to this level by itself, as soon as all of them
+ *          read it and no hold forbids it.
  */
 #ifndef RAFTLOG_FORMAT_H
 #define RAFTLOG_FORMAT_H
@@ -43,6 +44,7 @@
 #define RLOG_FORMAT_LEVEL 6u
 #define RLOG_FORMAT_NOTES 3u /* from this one on */
 #define RLOG_FORMAT_DELEGATIONS 6u
+#define RLOG_FORMAT_COMPRESSION 6u
 
 /* What 0 stands for: a node that says nothing, or a field that nobody set. */
 static inline unsigned rlog_format_or_first(unsigned level)

@@ -152,6 +152,13 @@ const char *rlog_backend_name(enum rlog_backend backend);
  * `why`: the cause, a semicolon, and the remedy. [any thread] */
 int rlog_io_uring_check(char why[RLOG_ERRMSG_SIZE]);
 
+/* Which connections carry compressed entries. Only peers that read RLOG_FORMAT_COMPRESSION get them. */
+enum rlog_compression {
+	RLOG_COMPRESS_AUTO, /* unencrypted ones to other machines */
+	RLOG_COMPRESS_ON,   /* all; under TLS, message sizes then reveal something about the content */
+	RLOG_COMPRESS_OFF,
+};
+
 struct rlog_config {
 	const char *dir; /* the log's directory, made by rlog_bootstrap() or rlog_init_member() */
 	uint64_t id;	 /* this node, not 0 */
@@ -183,6 +190,7 @@ struct rlog_config {
 	const char *zone;
 	bool refuses_forwarded; /* as the leader, this node appends no entries of other nodes */
 	enum rlog_backend backend;
+	enum rlog_compression compression;
 	struct rlog_callbacks cb;
 	void *ctx;
 };
