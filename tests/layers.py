@@ -31,7 +31,7 @@ FLOORS = {
         "sqlite",
         "record",
         "pages",
-        "state",
+        "state delegation",
         "db inspect copies",
         "txn",
         "snapshot",

@@ -74,6 +74,7 @@ walrepl_sources = files(
   'db/long_wal.c',
   'db/name.c',
   'db/naming.c',
+  'db/permission.c',
   'db/pin.c',
   'db/seen.c',
   'db/shm.c',

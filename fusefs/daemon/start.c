@@ -307,6 +307,11 @@ static int check_log_backend(const struct fsd_start *st)
 	return fsd_fail(st->errmsg, -EOPNOTSUPP, "%s, or leave --io-uring=on out", why);
 }
 
+static bool follows_writer(const struct fsd_start *st)
+{
+	return st->fs->identity.lead_follows && st->options->lead != FSD_LEAD_STAYS;
+}
+
 static int open_replica(struct fsd_start *st)
 {
 	struct fsd *fs = st->fs;
@@ -325,6 +330,7 @@ static int open_replica(struct fsd_start *st)
 		.all_local = st->options->files == FSD_FILES_LOCAL,
 		.replicates_files = st->options->files == FSD_FILES_REPLICATE,
 		.max_file_bytes = st->options->max_file_bytes,
+		.follow_writer = follows_writer(st),
 		.log = {.dir = st->raft,
 			.id = fs->identity.node,
 			.cluster_id = fs->identity.cluster,
@@ -358,7 +364,7 @@ static int start_replication(struct fsd_start *st)
 	fs->stands_by = st->options->stands_by;
 	snprintf(fs->zone, sizeof(fs->zone), "%s", st->options->zone ? st->options->zone : "");
 	fs->xattrs = st->options->xattrs;
-	fs->follow_writer = fs->identity.lead_follows && st->options->lead != FSD_LEAD_STAYS;
+	fs->follow_writer = follows_writer(st);
 	fs->commit_timeout_ms = st->options->commit_timeout_ms ? st->options->commit_timeout_ms
 							       : RLOG_COMMIT_TIMEOUT_MS;
 	fs->names_timeout_ms = NAMES_ELECTIONS * (st->options->election_timeout_ms

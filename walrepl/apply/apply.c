@@ -31,6 +31,7 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/permission.h"
 #include "db/pin.h"
 #include "db/spool.h"
 #include "db/table.h"
@@ -408,7 +409,7 @@ void wrep_applied(struct wrep_db *db, uint64_t base_version, const struct wrep_g
 	lags = wrep_db_lags(db);
 	pthread_mutex_unlock(&db->lock);
 	/* Its lane was behind when this node came to lead, or it is one of ours whose outcome had been unknown. */
-	if (wrep_writers_need_no_fence(db->w) && !lags)
+	if (wrep_db_needs_no_fence(db) && !lags)
 		wrep_db_detach(db);
 }
 

@@ -26,6 +26,7 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/permission.h"
 #include "db/pin.h"
 #include "db/shm.h"
 #include "db/side_stray.h"
@@ -374,7 +375,7 @@ bool wrep_fence_waits(struct wrep_db *db)
 	pthread_mutex_lock(&db->lock);
 	writes = db->pending || db->txn.kind;
 	pthread_mutex_unlock(&db->lock);
-	return writes && wrep_writers_may_go_on(db->w) && !wrep_writers_may_begin(db->w);
+	return writes && wrep_db_may_go_on(db) && !wrep_db_may_begin(db);
 }
 
 /* Writers pause, and one commits in WAL mode: his lock is free as soon as he has his answer, which needs no applier. */

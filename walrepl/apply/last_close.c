@@ -25,6 +25,7 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/permission.h"
 #include "db/side_stray.h"
 #include "db/table.h"
 #include "record/entry.h"
@@ -112,7 +113,7 @@ void wrep_last_close(struct wrep_db *db)
 	rc = wrep_fence_last_checkpoint(db);
 	if (!rc)
 		remove_empty(db, before);
-	else if (wrep_writers_may_begin(db->w))
+	else if (wrep_db_may_begin(db))
 		wrep_db_detach(db);
 	pthread_mutex_lock(&db->lock);
 	db->last_closing = false;

@@ -19,6 +19,7 @@
 #include "db/copiers.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/permission.h"
 #include "db/pin.h"
 #include "db/side_stray.h"
 #include "db/table.h"
@@ -287,7 +288,7 @@ static bool is_fenced_off(struct wrep_db *db)
 	lags = wrep_db_lags(db);
 	plain = wrep_db_is_plain(db);
 	pthread_mutex_unlock(&db->lock);
-	return !plain && (lags || !wrep_writers_need_no_fence(db->w));
+	return !plain && (lags || !wrep_db_needs_no_fence(db));
 }
 
 static void open_database(struct wrep *w, struct wrep_waiter *o, bool may_checkpoint)

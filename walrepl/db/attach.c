@@ -9,6 +9,7 @@
 #include "base/writers.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/permission.h"
 #include "db/pin.h"
 #include "pages/capture.h"
 #include "sqlite/conn.h"
@@ -116,7 +117,7 @@ void wrep_db_unfence(struct wrep_db *db)
 
 bool wrep_db_may_write(const struct wrep_db *db)
 {
-	return wrep_writers_may_go_on(db->w) && !db->fenced;
+	return wrep_db_may_go_on(db) && !db->fenced;
 }
 
 void wrep_db_detach(struct wrep_db *db)

@@ -14,6 +14,7 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/local.h"
+#include "db/permission.h"
 #include "db/pin.h"
 #include "db/seen.h"
 #include "db/stray.h"
@@ -111,13 +112,13 @@ static int open_again(struct wrep_postponed *r)
 /* Does nothing have to be done first, by the applier? db->lock held. */
 static bool opens_at_once(struct wrep_db *db)
 {
-	bool may_begin = wrep_writers_may_begin(db->w), lags = wrep_db_lags(db);
+	bool may_begin = wrep_db_may_begin(db), lags = wrep_db_lags(db);
 
 	if (db->aborts || db->last_closing || db->found_unused)
 		return false;
 	if (wrep_db_is_plain(db)) /* who reads it where another node leads gets what is there */
 		return !may_begin || !lags;
-	return ((wrep_writers_need_no_fence(db->w) && !lags) || db->fenced) &&
+	return ((wrep_db_needs_no_fence(db) && !lags) || db->fenced) &&
 	       (db->opens || !wrep_last_close_is_due(db));
 }
 
@@ -261,7 +262,7 @@ void wrep_file_release(struct wrep_file *f, struct wrep_handle *handle, bool int
 		wrep_streaming_stop(db);
 		if (wrep_last_close_is_due(db))
 			wrep_last_close_later(db);
-		if (db->fenced || (!wrep_db_is_plain(db) && !wrep_writers_may_begin(db->w)))
+		if (db->fenced || (!wrep_db_is_plain(db) && !wrep_db_may_begin(db)))
 			wrep_fence_idle(db);
 	}
 	wrep_db_ref(db);

@@ -15,6 +15,7 @@
 #include "db/db.h"
 #include "db/files.h"
 #include "db/naming.h"
+#include "db/permission.h"
 #include "db/stray.h"
 #include "db/table.h"
 #include "db/users.h"
@@ -189,7 +190,7 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 	busy = db->opens;
 	belongs = wrep_copy_is_recent(db, played_index);
 	if (belongs && !busy) /* the copier must learn that this file stays uncommitted */
-		rc = wrep_db_may_write(db) ? wrep_copy_take_strays(db, op) : -EROFS;
+		rc = wrep_db_may_write(db) ? wrep_copy_take_strays(db, op) : wrep_delegation_ask(db);
 	wrep_txn_unlock(db);
 	if (!belongs || (busy && wrep_postponed_is_late(op)))
 		wrep_logf(

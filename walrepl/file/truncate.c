@@ -6,6 +6,7 @@
 #include "base/writers.h"
 #include "db/db.h"
 #include "db/local.h"
+#include "db/permission.h"
 #include "db/pin.h"
 #include "db/table.h"
 #include "file/becoming.h"
@@ -102,7 +103,7 @@ static int truncate_locked(struct wrep_db *db, const struct wrep_write *w) REQUI
 	if (fstat(f->fd, &st) < 0)
 		return -errno;
 	if (!written && (uint64_t)st.st_size == size) /* a follower's size may be outdated */
-		return opened || wrep_writers_may_begin(db->w) ? 0 : -EROFS;
+		return opened || wrep_db_may_begin(db) ? 0 : wrep_delegation_ask(db);
 	if (!written &&
 	    (size > (uint64_t)st.st_size ? opened && db->state.sum.page_count /* as only_grows() */
 					 : db->local_wal_mode && is_checkpoint_size(db, size))) {

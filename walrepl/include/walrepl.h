@@ -77,6 +77,8 @@ struct wrep_config {
 	/* An application that keeps what the log says out of a database for so long loses it; 0: after 5 minutes;
 	 * WREP_NEVER: never, as long as another node leads. */
 	uint64_t reader_limit_ms;
+	bool follow_writer;  /* applications may write here while another node leads, and elsewhere while this one does */
+	bool eventual_reads; /* commits of other nodes do not wait for this one, nor do its lookups for the leader */
 	struct rlog_config log; /* without cb and ctx, which walrepl fills */
 	struct wrep_host host;
 	void *host_ctx;
@@ -261,6 +263,8 @@ int wrep_file_open(struct wrep_file *f, int flags, bool internal, struct wrep_op
 int wrep_file_adopt(struct wrep_file *f);
 /* May applications write here, as far as is known? */
 bool wrep_may_write(const struct wrep *w);
+/* Does each file have a delegation of its own? Otherwise only the leader writes. [any thread, under any lock] */
+bool wrep_delegating(const struct wrep *w);
 /* Does this node lead, has it all that was committed before, and find writers the databases unlocked? That comes a moment
  * after its election, and stays so while they pause for a transfer. [any thread] */
 bool wrep_leads(struct wrep *w);

@@ -24,6 +24,7 @@
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/permission.h"
 #include "db/pin.h"
 #include "db/side_stray.h"
 #include "db/spool.h"
@@ -46,7 +47,7 @@
  * afterwards either: its fence takes over the mount's lock, without a moment between. */
 static void hand_to_fence(struct wrep *w, struct wrep_db *db)
 {
-	int rc = wrep_writers_may_begin(w) || db->link ? 0 : wrep_fence_close(db);
+	int rc = wrep_db_may_begin(db) || db->link ? 0 : wrep_fence_close(db);
 
 	if (w->config.host.let_go)
 		w->config.host.let_go(w->config.host_ctx, db->name);
@@ -227,7 +228,7 @@ static void run_create(struct wrep *w, struct wrep_work *work)
 		wrep_dir_touch(w, db->name);
 	}
 	/* Who asked for it may write as soon as he is answered, unless writers pause, or another node leads by now. */
-	if (adopted || (c->op && !copies && !wrep_writers_may_begin(w)))
+	if (adopted || (c->op && !copies && !wrep_db_may_begin(db)))
 		hand_to_fence(w, db);
 	wrep_db_reserved(db, -1); /* the fence has it, or nobody */
 	wrep_out_of_descriptors(w, open_rc, db->name);

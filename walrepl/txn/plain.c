@@ -11,6 +11,7 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
+#include "db/permission.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "pages/overlay.h"
@@ -78,9 +79,8 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 
 	if (db->pending || (db->txn.kind && !begun))
 		return db->pending ? -EAGAIN : -EIO;
-	if (!(begun ? wrep_writers_may_go_on(db->w) : wrep_writers_may_begin(db->w)) ||
-	    wrep_db_lags(db))
-		return -EROFS;
+	if (!(begun ? wrep_db_may_go_on(db) : wrep_db_may_begin(db)) || wrep_db_lags(db))
+		return wrep_delegation_ask(db);
 	if ((!begun || db->txn.tid != w->op->tid) && db->state.plain &&
 	    is_sqlite(w->file, w->op->tid))
 		return refuse_sqlite(db);
@@ -162,7 +162,7 @@ bool wrep_plain_settle(struct wrep_db *db)
 {
 	bool is_written;
 
-	if (!wrep_writers_may_go_on(db->w)) {
+	if (!wrep_db_may_go_on(db)) {
 		wrep_txn_abort_plain(db);
 		return false;
 	}

@@ -35,6 +35,7 @@
 #include "base/io.h"
 #include "base/wrep.h"
 #include "db/db.h"
+#include "db/permission.h"
 #include "db/table.h"
 #include "pages/capture.h"
 #include "pages/overlay.h"
@@ -346,7 +347,7 @@ static struct rlog_request *next(struct wrep_db *db)
 		if (!a->out && (count < a->begin_at || count * a->page_size < START_BYTES))
 			return NULL;
 		if (count < (uint64_t)(a->next - a->first) + wanted ||
-		    !wrep_writers_may_go_on(db->w))
+		    !wrep_db_may_go_on(db))
 			return NULL;
 		if (make_part(db, a, wanted, &req) < 0)
 			stop(db, a);

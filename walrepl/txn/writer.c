@@ -26,6 +26,7 @@
 #include <sys/stat.h>
 #include "base/io.h"
 #include "db/attach.h"
+#include "db/permission.h"
 #include "db/stray.h"
 #include "db/users.h"
 #include "pages/overlay.h"
@@ -119,13 +120,13 @@ static bool is_sqlite(struct wrep_db *db, const struct wrep_write *w, bool hot,
 static int refuse_follower(struct wrep_db *db)
 {
 	wrep_commit_log_refused(db, WREP_REFUSED_NO_LEADER);
-	return -EROFS;
+	return wrep_delegation_ask(db);
 }
 
 /* A copier takes no lock, so no fence keeps it from beginning. */
 static bool may_copy(const struct wrep_db *db)
 {
-	return wrep_writers_may_begin(db->w) && !db->fenced;
+	return wrep_db_may_begin(db) && !db->fenced;
 }
 
 /* `own`: how many of the opens are the copier's. */
@@ -216,7 +217,7 @@ int wrep_writer_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 	if (!(flags & O_TRUNC))
 		return 0;
 	if (!may_copy(db))
-		return -EROFS;
+		return wrep_delegation_ask(db);
 	rc = admit_copy(db, 0, op);
 	if (rc)
 		return rc;

@@ -1,0 +1,23 @@
+/* May applications of this node write a file's content? The node must be allowed to write (base/writers.h). Where it
+ * delegates, it must also hold the file's delegation. Any thread, under any lock of walrepl. */
+#ifndef WALREPL_DB_PERMISSION_H
+#define WALREPL_DB_PERMISSION_H
+
+#include "db/db.h"
+
+/* May a transaction begin? */
+bool wrep_db_may_begin(const struct wrep_db *db);
+/* May one that has begun go on? True also while the delegation is recalled. */
+bool wrep_db_may_go_on(const struct wrep_db *db);
+/* May the database be without its write fence while applications have it open? */
+bool wrep_db_needs_no_fence(const struct wrep_db *db);
+
+/* A request cannot write the file now. Asks for the delegation if this node delegates, and returns -EROFS, on which the
+ * host repeats the request. */
+int wrep_delegation_ask(const struct wrep_db *db);
+
+/* The other nodes that have the database open and want fresh reads: stores their IDs and returns their number. Where
+ * this node does not know them, these are all members that it is connected to. */
+unsigned wrep_delegation_readers(const struct wrep_db *db, uint64_t out[RLOG_MEMBERS_MAX]);
+
+#endif
