@@ -162,6 +162,9 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 	}
 	if (!wrep_stray_copies(as->flags) && wrep_undecided_refuse_side_file(w, name, op->tid))
 		return -EIO;
+	rc = wrep_undecided_admit_wal(w, name, as->flags);
+	if (rc)
+		return rc;
 	if (!wrep_undecided_may_make(w, name, as->flags) && wrep_local_find(w, name, &f))
 		return -EROFS;
 	wrep_file_unref(f);

@@ -153,6 +153,29 @@ bool wrep_undecided_refuse_side_file(struct wrep *w, const char *name, pid_t tid
 	return is;
 }
 
+int wrep_undecided_admit_wal(struct wrep *w, const char *name, int flags)
+{
+	char base[WREP_PATH_MAX + 1];
+	struct wrep_file *f;
+	enum wrep_kind kind;
+	bool is_orphan;
+
+	if ((flags & O_ACCMODE) != O_RDWR || wrep_stray_copies(flags) ||
+	    !wrep_names_split(name, &kind, base) || kind != WREP_WAL ||
+	    wrep_name_is_for_local(w, name) || !may_be_database(w, base))
+		return 0;
+	/* With --files=local, other programs may use such a name for a file of their own. */
+	is_orphan = wrep_local_find(w, base, &f) ? !w->config.all_local : wrep_local_is_empty(f);
+	wrep_file_unref(f);
+	if (!is_orphan)
+		return 0;
+	wrep_logf(w, 'W',
+		  "refused the -wal to a program that has another file open than what is called so "
+		  "now: it is to open the database again database=%s",
+		  base);
+	return -EISDIR; /* after any other error SQLite tries to open it for reading */
+}
+
 bool wrep_side_may_be_asked_for(struct wrep *w, const char *name)
 {
 	struct wrep_file *f = wrep_undecided_beside(w, name, 0);
@@ -178,9 +201,11 @@ int wrep_undecided_admit_open(struct wrep_file *f, int flags)
 	char name[WREP_PATH_MAX + 1];
 	bool is_database;
 
-	if ((flags & O_ACCMODE) != O_RDWR || wrep_stray_copies(flags) ||
-	    !wrep_local_name(f, name) || !may_be_database(f->w, name) ||
-	    wrep_local_open(f, 0, true))
+	if ((flags & O_ACCMODE) != O_RDWR || wrep_stray_copies(flags) || !wrep_local_name(f, name))
+		return 0;
+	if (!may_be_database(f->w, name))
+		return wrep_undecided_admit_wal(f->w, name, flags);
+	if (wrep_local_open(f, 0, true))
 		return 0;
 	is_database = wrep_read_exact(f->fd, head, sizeof head, 0) == 0 &&
 		      wrep_first_bytes(head, sizeof head, 0) == WREP_CONTENT_DATABASE;

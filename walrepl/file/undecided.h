@@ -31,7 +31,12 @@ struct wrep_file *wrep_undecided_beside(struct wrep *w, const char *name, pid_t 
  * for his database: a line says that it cannot be one. */
 bool wrep_undecided_refuse_side_file(struct wrep *w, const char *name, pid_t tid);
 
-/* May it be opened so? -EROFS, with a line: it is a database that no other node has, and SQLite is to write to it. */
+/* May the local file `name` be opened or created with `flags`? Not if SQLite wants it as the -wal of a database that is gone:
+ * the commits would succeed and reach no other node. 0; -EISDIR, with a log line. */
+int wrep_undecided_admit_wal(struct wrep *w, const char *name, int flags);
+
+/* May it be opened so? -EROFS, with a line: it is a database that no other node has, and SQLite is to write to it. Else as
+ * wrep_undecided_admit_wal(). */
 int wrep_undecided_admit_open(struct wrep_file *f, int flags);
 
 #endif
