@@ -1,4 +1,4 @@
-/* The public functions: opening and closing, and the inbox that leads from other threads to the loop. */
+/* The public functions: opening and closing, and the calls that wait for the loop. */
 #include <assert.h>
 #include <errno.h>
 #include <stdio.h>
@@ -140,6 +140,7 @@ static void configure_server(struct rlog *l, const struct rlog_config *config, u
 		.heartbeat_ms = config->heartbeat_ms,
 		.commit_timeout_ms = config->commit_timeout_ms,
 		.stands_by = config->stands_by,
+		.refuses_forwarded = config->refuses_forwarded,
 		.replace_after_ms = config->replace_after_ms,
 		.zone = zone_number(config->zone),
 		.seed = seed,
@@ -251,34 +252,7 @@ void rlog_free(struct rlog *l)
 		release(l);
 }
 
-/* ---- the inbox ---------------------------------------------------------------------------- */
-
-void rlog_submit(struct rlog *l, struct rlog_request *req)
-{
-	struct rlog_request *head = atomic_load_explicit(&l->submitted, memory_order_relaxed);
-
-	req->submitted_ns = rlog_clock_ns();
-	do
-		req->next = head;
-	while (!atomic_compare_exchange_weak(&l->submitted, &head, req));
-	if (!atomic_load(&l->dead)) {
-		rlog_loop_wake(l);
-		return;
-	}
-	/* Nobody listens any more. Whoever takes a request off the stack ends it. */
-	for (req = atomic_exchange(&l->submitted, NULL); req != NULL; req = head) {
-		head = req->next;
-		rlog_buf_unref(req->buf);
-		req->buf = NULL;
-		req->done(req, RLOG_REFUSED);
-	}
-}
-
-void rlog_resume(struct rlog *l)
-{
-	atomic_store(&l->resume, true);
-	rlog_loop_wake(l);
-}
+/* ---- calls -------------------------------------------------------------------------------- */
 
 /* Have the loop do it, and wait for the result. Once the loop has ended, another thread may have its number. */
 static int call(struct rlog *l, struct rlog_call *call)
@@ -389,27 +363,6 @@ int rlog_tell(struct rlog *l, uint64_t id, const struct rlog_note *note)
 	struct tell_call c = {.call.turn = tell, .id = id, .note = note};
 
 	return call(l, &c.call);
-}
-
-void rlog_post(struct rlog *l, uint64_t id, const struct rlog_note *note)
-{
-	struct rlog_posted *p;
-
-	assert(note->len <= RLOG_NOTE_MAX);
-	if (atomic_load(&l->dead))
-		return;
-	p = malloc(sizeof *p);
-	if (p != NULL) {
-		p->id = id;
-		p->note.len = note->len;
-		memcpy(p->note.bytes, note->bytes, note->len);
-		p->next = atomic_load_explicit(&l->posted, memory_order_relaxed);
-		while (!atomic_compare_exchange_weak(&l->posted, &p->next, p))
-			;
-	} else if (id == l->self.id) {
-		atomic_store(&l->post_failed, true);
-	}
-	rlog_loop_wake(l);
 }
 
 /* ---- members ------------------------------------------------------------------------------ */

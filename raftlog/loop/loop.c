@@ -201,6 +201,18 @@ static void take_submissions(struct rlog *l)
 	}
 }
 
+static void take_syncs(struct rlog *l)
+{
+	struct rlog_sync *sync, *next;
+
+	if (atomic_load(&l->syncs) == NULL)
+		return;
+	for (sync = atomic_exchange(&l->syncs, NULL); sync != NULL; sync = next) {
+		next = sync->next;
+		rlog_server_sync(l->server, sync);
+	}
+}
+
 static void take_notes(struct rlog *l)
 {
 	struct rlog_posted *p, *next, *in_order = NULL;
@@ -304,6 +316,10 @@ static void take_events(struct rlog *l)
 		l->cb.tick(l->ctx);
 	}
 	take_notes(l);
+	take_syncs(l);
+	/* After the submissions, so that the switch applies to all that followed it. */
+	if (atomic_exchange(&l->switched, false))
+		rlog_server_forward(l->server, atomic_load(&l->forwards));
 	rlog_calls_turn(l->calls);
 }
 
@@ -321,7 +337,8 @@ static void sleep_until_event(struct rlog *l)
 	if (l->cb.tick != NULL)
 		until = earlier(until, l->tick_ms);
 	atomic_store(&l->sleeping, true);
-	if (atomic_load(&l->posted) != NULL)
+	if (atomic_load(&l->posted) != NULL || atomic_load(&l->syncs) != NULL ||
+	    atomic_load(&l->switched))
 		until = 0;
 	if (rlog_calls_have_come(l->calls) || rlog_helper_has_done(l->helper) ||
 	    rlog_writer_has_done(l->writer))
@@ -332,10 +349,17 @@ static void sleep_until_event(struct rlog *l)
 	atomic_store(&l->sleeping, false);
 }
 
+/* This must precede every message that lets another member deliver an entry. */
+static void publish_synced(struct rlog *l)
+{
+	atomic_store(&l->synced_until_ms, rlog_server_synced_until(l->server));
+}
+
 static void turn(struct rlog *l)
 {
 	take_events(l);
 	rlog_server_turn(l->server);
+	publish_synced(l);
 	rlog_net_flush(l->net);
 	if (rlog_server_has_deliveries(l->server)) {
 		rlog_ring_submit(l->ring);
@@ -346,6 +370,7 @@ static void turn(struct rlog *l)
 	if (rlog_server_needs(l->server) != l->status_needs)
 		publish_status(l); /* for `view` */
 	rlog_server_deliver(l->server);
+	publish_synced(l);
 	take_notes(l);
 	rlog_net_answer_joiners(l->net);
 	rlog_net_flush(l->net);
@@ -550,6 +575,7 @@ static int loop_start(struct rlog *l)
 	rlog_net_start(l->net, l->now);
 	server_members(l);
 	publish_status(l);
+	publish_synced(l);
 	return 0;
 }
 
@@ -597,10 +623,12 @@ void *rlog_loop_main(void *arg)
 			l->cb.fatal(l->ctx, failure);
 	}
 	rlog_server_end(l->server);
+	publish_synced(l);
 	atomic_store(&l->dead, true);
 	/* Whoever came too late to be seen by the loop; rlog_submit() does the same for those who
 	 * come after. */
 	take_submissions(l);
+	take_syncs(l);
 	rlog_calls_close(l->calls);
 	return NULL;
 }

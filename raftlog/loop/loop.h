@@ -67,10 +67,14 @@ struct rlog {
 	_Atomic(struct rlog_request *) submitted; /* newest first */
 	_Atomic(struct rlog_posted *) posted;	  /* newest first */
 	_Atomic bool post_failed;		  /* a note to this node found no memory */
+	_Atomic(struct rlog_sync *) syncs;	  /* newest first */
+	_Atomic bool forwards, switched;	  /* rlog_forward(); it has changed that */
 	_Atomic bool sleeping;
 	_Atomic bool stop;
 	_Atomic bool resume;
 	_Atomic bool dead; /* the loop has ended */
+
+	_Atomic uint64_t synced_until_ms; /* rlog_server_synced_until(), as last published */
 
 	pthread_mutex_t lock;
 	pthread_cond_t has_started;

@@ -6,6 +6,7 @@
 #include "server/server.h"
 
 #define NEVER UINT64_MAX
+#define UNPLACED UINT64_MAX /* the index of a forwarded request, or of a sync, until it is known */
 
 /* Another node, as long as this one leads or talks to it. */
 struct peer {
@@ -24,6 +25,11 @@ struct peer {
 	 * `term`, or one empty message when count is 0. */
 	bool pending;
 	uint64_t term, prev, count;
+	/* while this node leads */
+	uint64_t acknowledged_ms; /* when it last answered in this term; 0: never */
+	uint64_t submitted;	  /* entries that it forwarded */
+	uint64_t awaits, told;	  /* the last entry that it waits for; that it knows about: commits.c */
+	struct rlog_question question; /* serial 0: none is open */
 };
 
 TAILQ_HEAD(queue, rlog_request);
@@ -51,6 +57,9 @@ struct rlog_server {
 	/* requests */
 	struct queue waiting;	/* not given to Raft yet, in the order of arrival */
 	struct queue in_flight; /* given to Raft: terms never fall along the queue */
+	uint64_t arrived;	/* the `order` of the latest request */
+	uint64_t submitted;	/* entries of this node that it appended as the leader */
+	bool has_news;		/* a delivery may have freed requests that wait */
 	uint64_t delivered;	/* the last entry handed up */
 	bool stalled;		/* `deliver` said -EAGAIN */
 	bool caught_up;
@@ -80,6 +89,42 @@ struct rlog_server {
 	uint64_t hold_until_ms; /* submissions wait for the transfer until then; 0: they do not */
 	uint64_t rest_until_ms; /* and then go on at least until then */
 	int transfer_result;	/* of the last one that ended */
+
+	uint64_t stream; /* tells this process from earlier ones of the same node */
+
+	/* see forward.c */
+	struct {
+		bool is_on;
+		uint64_t last, cursor; /* sequence numbers: the highest given; the next to send */
+		uint32_t round;
+		uint64_t probe_ms; /* NEVER: every request of this term has its index */
+	} forward;
+
+	/* see guests.c */
+	bool refuses_forwarded;
+	struct {
+		STAILQ_HEAD(, guest) queue;
+		size_t bytes;
+		struct stream *streams; /* of `term` */
+		size_t stream_count;
+		uint64_t term;
+	} guests;
+
+	/* see commits.c */
+	struct {
+		uint64_t offered;      /* the highest `stored` that this leader has sent in its term */
+		uint64_t term, stored; /* the highest that the leader of `term` has sent here */
+	} commits;
+
+	/* see sync.c */
+	struct {
+		TAILQ_HEAD(, rlog_sync) calls; /* oldest first */
+		uint64_t serial;	       /* of the last question */
+		uint64_t ask_ms;	       /* NEVER: the last question is answered */
+		uint64_t term, leader;	       /* as last looked at */
+		bool is_unanswered;	       /* a call timed out, and no leader has answered since */
+		bool is_asked;		       /* some peer has a `question` */
+	} sync;
 
 	/* see campaign.c */
 	struct {

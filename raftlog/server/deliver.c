@@ -10,8 +10,10 @@
 #include <errno.h>
 #include <string.h>
 #include "log/read.h"
+#include "server/forward.h"
 #include "server/peers.h"
 #include "server/requests.h"
+#include "server/sync.h"
 
 #define DELIVER_MAX 1024 /* entries of one turn: heartbeats go on during a long catch-up */
 
@@ -23,6 +25,8 @@ static int deliver_one(struct rlog_server *s, uint64_t index)
 	int rv;
 
 	rv = rlog_log_describe(s->log, index, &rec.term, &rec.type, &len);
+	if (rv == 0 && rec.type == RAFT_BARRIER)
+		rv = rlog_server_forward_barrier(s, index, len);
 	if (rv == 0 && rec.type == RAFT_COMMAND) {
 		rv = rlog_log_read(s->log, index, &rec);
 		if (rv == 0) {
@@ -106,12 +110,10 @@ static uint64_t spread(const struct rlog_server *s)
 	return index;
 }
 
-void rlog_server_deliver(struct rlog_server *s)
+static void deliver_some(struct rlog_server *s)
 {
 	const uint64_t before = s->delivered;
 
-	if (rlog_server_failed(s))
-		return;
 	tell_view(s);
 	for (unsigned i = 0; i < DELIVER_MAX && !s->stalled; i++) {
 		uint64_t durable = rlog_log_durable(s->log);
@@ -133,6 +135,18 @@ void rlog_server_deliver(struct rlog_server *s)
 		if (s->cb.caught_up != NULL)
 			s->cb.caught_up(s->ctx);
 	}
+}
+
+void rlog_server_deliver(struct rlog_server *s)
+{
+	const bool awaited = rlog_server_awaits_old_term(s);
+
+	if (!rlog_server_failed(s))
+		deliver_some(s);
+	if (!rlog_server_failed(s))
+		rlog_server_sync_settle(s);
+	if (awaited && !rlog_server_awaits_old_term(s))
+		s->has_news = true;
 }
 
 void rlog_server_resume(struct rlog_server *s)

@@ -37,6 +37,25 @@ struct peer *rlog_server_peer(struct rlog_server *s, uint64_t id, const char *ad
 	return p;
 }
 
+struct peer *rlog_server_member(struct rlog_server *s, uint64_t id)
+{
+	for (unsigned i = 0; i < s->peer_count; i++)
+		if (s->peers[i].id == id && rlog_configuration_find(&s->raft.configuration, id))
+			return &s->peers[i];
+	return NULL;
+}
+
+const struct peer *rlog_server_followed(const struct rlog_server *s)
+{
+	const char *address;
+	const uint64_t id = rlog_server_leader(s, &address);
+
+	for (unsigned i = 0; i < s->peer_count; i++)
+		if (s->peers[i].id == id && s->peers[i].reads >= RLOG_FORMAT_DELEGATIONS)
+			return &s->peers[i];
+	return NULL;
+}
+
 uint64_t rlog_server_match(const struct rlog_server *s, uint64_t id)
 {
 	raft_index index;
@@ -152,9 +171,13 @@ unsigned rlog_server_members(const struct rlog_server *s, struct rlog_member out
 	for (unsigned i = 0; i < count; i++) {
 		out[i].match_index = rlog_server_match(s, out[i].id);
 		out[i].format_reads = rlog_server_format_of(s, out[i].id);
-		for (unsigned k = 0; k < s->peer_count; k++)
-			if (s->peers[k].id == out[i].id && rlog_server_leads(s))
-				out[i].missing = s->peers[k].missing;
+		out[i].submitted = out[i].id == s->id ? s->submitted : 0;
+		for (unsigned k = 0; k < s->peer_count; k++) {
+			if (s->peers[k].id != out[i].id || !rlog_server_leads(s))
+				continue;
+			out[i].missing = s->peers[k].missing;
+			out[i].submitted = s->peers[k].submitted;
+		}
 		out[i].connected =
 			out[i].id == s->raft.id ||
 			(s->io.connected != NULL && s->io.connected(s->io.ctx, out[i].id));

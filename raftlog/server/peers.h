@@ -7,6 +7,10 @@
 /* The peer `id`, made when it is not known; its address follows `address`. NULL when there is no
  * room for one more, which only strangers can bring about. */
 struct peer *rlog_server_peer(struct rlog_server *s, uint64_t id, const char *address);
+/* The peer that is member `id`, or NULL. */
+struct peer *rlog_server_member(struct rlog_server *s, uint64_t id);
+/* The leader that this node follows, if that reads RLOG_FORMAT_DELEGATIONS; else NULL. */
+const struct peer *rlog_server_followed(const struct rlog_server *s);
 /* How much of the log it has; 0 where this node does not lead. */
 uint64_t rlog_server_match(const struct rlog_server *s, uint64_t id);
 /* Within the election timeout. */

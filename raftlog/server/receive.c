@@ -5,7 +5,10 @@
 #include "base/configuration.h"
 #include "log/compact.h"
 #include "log/snapshot.h"
+#include "server/commits.h"
 #include "server/format.h"
+#include "server/forward.h"
+#include "server/guests.h"
 #include "server/hang.h"
 #include "server/note.h"
 #include "server/peers.h"
@@ -14,6 +17,7 @@
 #include "server/send.h"
 #include "server/snapshot.h"
 #include "server/step.h"
+#include "server/sync.h"
 #include "server/translate.h"
 
 /* Give libraft entries [from, to) of an AppendEntries message; `message` has its sender. */
@@ -202,6 +206,35 @@ static bool is_ahead(const struct rlog_server *s, const struct rlog_message *m)
 	}
 }
 
+/* A message that libraft does not see. It changes no term. */
+static void receive_beside_raft(struct rlog_server *s, struct peer *p, const struct rlog_message *m)
+{
+	if (m->type == RLOG_MSG_NOTE) {
+		rlog_server_take_note(s, p->id, &m->note);
+	} else if (m->type == RLOG_MSG_FORWARD) {
+		rlog_server_guest_arrived(s, p->id, &m->forward);
+	} else if (m->type == RLOG_MSG_FORWARD_RESULT) {
+		rlog_server_forward_answered(s, p->id, &m->forward_result);
+	} else if (m->type == RLOG_MSG_SYNC) {
+		rlog_server_sync_asked(s, p, &m->question);
+	} else if (p == rlog_server_followed(s) && m->committed.term == s->raft.current_term) {
+		rlog_server_sync_answered(s, &m->committed);
+		rlog_server_commit_told(s, &m->committed);
+	}
+}
+
+static void note_answer(struct rlog_server *s, struct peer *p, const struct rlog_message *m)
+{
+	p->missing = m->missing;
+	if (p->stands_by != m->stands_by || p->zone != m->zone)
+		s->promote_ms = s->now;
+	p->stands_by = m->stands_by;
+	p->zone = m->zone;
+	if (m->append_result.term == s->led_term)
+		p->acknowledged_ms = s->now;
+	rlog_server_note_end(s, p, &m->append_result);
+}
+
 void rlog_server_receive(struct rlog_server *s, uint64_t from, const char *address,
 			 struct rlog_message *m)
 {
@@ -229,8 +262,8 @@ void rlog_server_receive(struct rlog_server *s, uint64_t from, const char *addre
 	if (!rlog_server_format_receive(s, p, m))
 		goto out;
 	p->heard_ms = s->now;
-	if (m->type == RLOG_MSG_NOTE) {
-		rlog_server_take_note(s, from, &m->note);
+	if (m->type >= RLOG_MSG_NOTE) {
+		receive_beside_raft(s, p, m);
 		goto out;
 	}
 	if (!is_ahead(s, m))
@@ -243,14 +276,8 @@ void rlog_server_receive(struct rlog_server *s, uint64_t from, const char *addre
 		rlog_server_needs_state(s, from, address, m);
 	if (!rlog_server_from_wire(m, &message))
 		goto out;
-	if (m->type == RLOG_MSG_APPEND_RESULT) {
-		p->missing = m->missing;
-		if (p->stands_by != m->stands_by || p->zone != m->zone)
-			s->promote_ms = s->now;
-		p->stands_by = m->stands_by;
-		p->zone = m->zone;
-		rlog_server_note_end(s, p, &m->append_result);
-	}
+	if (m->type == RLOG_MSG_APPEND_RESULT)
+		note_answer(s, p, m);
 	event.receive.message = &message;
 	rv = m->type == RLOG_MSG_VOTE ? step_vote(s, &event, from)
 				      : rlog_server_step(s, &event, NULL, NULL, NULL);

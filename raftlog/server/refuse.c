@@ -37,6 +37,14 @@ static uint64_t term_of(const struct rlog_message *m)
 		return m->timeout_now.term;
 	case RLOG_MSG_NEEDS_STATE:
 		return m->needs_state.term;
+	case RLOG_MSG_FORWARD:
+		return m->forward.term;
+	case RLOG_MSG_FORWARD_RESULT:
+		return m->forward_result.term;
+	case RLOG_MSG_SYNC:
+		return m->question.term;
+	case RLOG_MSG_COMMITTED:
+		return m->committed.term;
 	default:
 		return 0;
 	}
@@ -123,8 +131,14 @@ const char *rlog_server_refusal(struct rlog_server *s, uint64_t from, const stru
 		return "a term that cannot be";
 	if (m->type == RLOG_MSG_APPEND)
 		return refusal_of_append(s, from, m);
-	if (m->type == RLOG_MSG_NEEDS_STATE && is_second_leader(s, from, m->needs_state.term))
+	if ((m->type == RLOG_MSG_NEEDS_STATE || m->type == RLOG_MSG_FORWARD_RESULT ||
+	     m->type == RLOG_MSG_COMMITTED) &&
+	    is_second_leader(s, from, term_of(m)))
 		return "another node leads that term";
+	/* An entry of a newer format is refused by its level, in an answer. */
+	if (m->type == RLOG_MSG_FORWARD && m->forward.buf != NULL && m->forward.format <= s->reads &&
+	    s->cb.understands != NULL && !s->cb.understands(s->ctx, m->forward.buf))
+		return "its entry is damaged, or of another program";
 	return NULL;
 }
 

@@ -11,12 +11,18 @@
  * behind it. The second rule ends, with the new leader's first committed entry, all requests of the
  * old one that did not survive. Whatever neither rule decides before the commit timeout is UNKNOWN:
  * the request is taken off, and if its entry is committed after all, it is delivered without one.
+ *
+ * A forwarded request (forward.c) is in flight with its term, and has no index until its tag is
+ * delivered; the second rule applies to it all the same. While forwarding is on, a request that the
+ * rules end goes back to `waiting` instead. Nothing leaves `waiting` in a new term before the requests
+ * of the old term are decided, so the order of submission survives a change of leader.
  */
 #include "server/requests.h"
 
 #include <errno.h>
 #include <string.h>
 #include "log/segments.h"
+#include "server/commits.h"
 #include "server/format.h"
 #include "server/peers.h"
 #include "server/step.h"
@@ -25,7 +31,7 @@
 
 #define SUBMIT_MAX 1024 /* entries of one step */
 
-static void end(struct queue *q, struct rlog_request *req, enum rlog_outcome outcome)
+void rlog_server_end_request(struct queue *q, struct rlog_request *req, enum rlog_outcome outcome)
 {
 	TAILQ_REMOVE(q, req, entry);
 	rlog_buf_unref(req->buf);
@@ -38,7 +44,7 @@ static void end(struct queue *q, struct rlog_request *req, enum rlog_outcome out
 static void refuse_first(struct rlog_server *s, int error)
 {
 	TAILQ_FIRST(&s->waiting)->error = error;
-	end(&s->waiting, TAILQ_FIRST(&s->waiting), RLOG_REFUSED);
+	rlog_server_end_request(&s->waiting, TAILQ_FIRST(&s->waiting), RLOG_REFUSED);
 }
 
 /* ---- submission --------------------------------------------------------------------------- */
@@ -47,9 +53,30 @@ void rlog_server_submit(struct rlog_server *s, struct rlog_request *req)
 {
 	req->deadline_ms = s->now + s->commit_timeout_ms;
 	req->error = 0;
+	req->order = ++s->arrived;
 	TAILQ_INSERT_TAIL(&s->waiting, req, entry);
 	if (rlog_server_failed(s))
-		end(&s->waiting, req, RLOG_REFUSED);
+		rlog_server_end_request(&s->waiting, req, RLOG_REFUSED);
+}
+
+void rlog_server_forward(struct rlog_server *s, bool on)
+{
+	s->forward.is_on = on;
+}
+
+bool rlog_server_forwards(const struct rlog_server *s)
+{
+	return s->forward.is_on && rlog_server_needs(s) >= RLOG_FORMAT_DELEGATIONS;
+}
+
+bool rlog_server_awaits_old_term(const struct rlog_server *s)
+{
+	const struct rlog_request *req = TAILQ_FIRST(&s->in_flight);
+
+	for (; req != NULL && req->term < s->raft.current_term; req = TAILQ_NEXT(req, entry))
+		if (req->buf != NULL)
+			return true;
+	return false;
 }
 
 static bool can_submit(const struct rlog_server *s)
@@ -63,6 +90,12 @@ static bool is_readable(const struct rlog_server *s, const struct rlog_request *
 	return rlog_server_format_allowed(s, rlog_format_or_first(req->format));
 }
 
+/* What is larger than a segment gets one of its own, if it comes `alone`. */
+static bool fits(const struct rlog_log_room *room, uint64_t bytes, bool alone)
+{
+	return bytes <= room->bytes || room->beyond == 0 || (alone && room->idle && room->spare);
+}
+
 /* Those at the front that go into one step, as records in the scratch; `*level` is the highest of theirs. */
 static size_t gather(struct rlog_server *s, const struct rlog_log_room *room, unsigned *level)
 {
@@ -74,9 +107,7 @@ static size_t gather(struct rlog_server *s, const struct rlog_log_room *room, un
 		if (count == SUBMIT_MAX || !is_readable(s, req))
 			break;
 		bytes += rlog_log_record_bytes(req->buf->len);
-		/* What is larger than a segment gets one of its own. */
-		if (bytes > room->bytes && room->beyond != 0 &&
-		    (count > 0 || !room->idle || !room->spare))
+		if (!fits(room, bytes, count == 0))
 			break;
 		if (req->format > *level)
 			*level = req->format;
@@ -91,13 +122,46 @@ static void submit_barrier(struct rlog_server *s)
 	struct rlog_buf *buf = rlog_buf_new(8);
 	uint64_t index;
 
-	if (buf == NULL)
+	if (buf == NULL || rlog_server_scratch(s, 1) != 0) {
+		rlog_buf_unref(buf);
 		return;
+	}
 	memset(buf->data, 0, buf->len);
 	s->records[0] = (struct rlog_record){.type = RAFT_BARRIER, .buf = buf};
 	/* (If this server may not append now another one is to lead, and needs the room no more.) */
 	rlog_server_submit_records(s, 1, &index);
 	rlog_buf_unref(buf);
+}
+
+static int room_for(struct rlog_server *s, const struct rlog_log_room *room, uint64_t bytes)
+{
+	if (fits(room, bytes, true)) {
+		if (s->refusing && room->spare) {
+			s->refusing = false;
+			rlog_server_log(s, 'I', "the log can grow again");
+		}
+		return 0;
+	}
+	if (room->beyond != -ENOSPC)
+		return -EAGAIN;
+	/* The owner can make room by a newer snapshot, which takes an entry after the last one. */
+	if (!s->refusing)
+		submit_barrier(s);
+	rlog_server_disk_full(s);
+	s->refusing = true;
+	return -ENOSPC;
+}
+
+int rlog_server_room_for(struct rlog_server *s, uint64_t bytes)
+{
+	struct rlog_log_room room;
+
+	if (s->disk_full)
+		return -ENOSPC;
+	if (!can_submit(s))
+		return -EAGAIN;
+	rlog_log_room(s->log, &room);
+	return room_for(s, &room, bytes);
 }
 
 /* The first of those that wait, as one step; what would find no room in the log is not even begun. False:
@@ -117,24 +181,14 @@ static bool submit_some(struct rlog_server *s)
 		return true;
 	}
 	rlog_log_room(s->log, &room);
-	count = gather(s, &room, &level);
-	if (count == 0) {
-		if (room.beyond != -ENOSPC)
-			return false;
-		/* The owner can make room by a newer snapshot, which takes an entry after the last one. */
-		if (!s->refusing)
-			submit_barrier(s);
-		rlog_server_disk_full(s);
-		s->refusing = true;
+	rv = room_for(s, &room, rlog_log_record_bytes(TAILQ_FIRST(&s->waiting)->buf->len));
+	if (rv == -ENOSPC)
 		refuse_first(s, -ENOSPC);
-		return true;
-	}
+	if (rv != 0)
+		return rv == -ENOSPC;
+	count = gather(s, &room, &level);
 	if (!rlog_server_format_raise(s, level))
 		return false;
-	if (s->refusing && room.spare) {
-		s->refusing = false;
-		rlog_server_log(s, 'I', "the log can grow again");
-	}
 	rv = rlog_server_submit_records(s, count, &first_index);
 	if (rv == -EAGAIN)
 		return false;
@@ -143,8 +197,13 @@ static bool submit_some(struct rlog_server *s)
 		TAILQ_REMOVE(&s->waiting, req, entry);
 		req->index = first_index++;
 		req->term = s->records[0].term;
-		rlog_buf_unref(req->buf); /* the log has its own */
-		req->buf = NULL;
+		if (!rlog_server_forwards(s)) {
+			rlog_buf_unref(req->buf); /* the log has its own */
+			req->buf = NULL;
+		}
+		if (req->urgent)
+			rlog_server_await_commit(s, 0, req->index);
+		s->submitted++;
 		TAILQ_INSERT_TAIL(&s->in_flight, req, entry);
 	}
 	return true;
@@ -153,9 +212,7 @@ static bool submit_some(struct rlog_server *s)
 /* The barrier is the first entry of the new level, and carries it to every member. */
 static void raise_format(struct rlog_server *s)
 {
-	if (rlog_server_scratch(s, 1) != 0)
-		rlog_server_fail(s, "out of memory");
-	else if (rlog_server_format_raise(s, RLOG_FORMAT_DELEGATIONS))
+	if (rlog_server_format_raise(s, RLOG_FORMAT_DELEGATIONS))
 		submit_barrier(s);
 }
 
@@ -166,7 +223,8 @@ void rlog_server_submit_waiting(struct rlog_server *s)
 
 	if (can_submit(s) && !s->refusing && rlog_server_format_is_due(s))
 		raise_format(s);
-	while (!TAILQ_EMPTY(&s->waiting) && !rlog_server_failed(s) && can_submit(s)) {
+	while (!TAILQ_EMPTY(&s->waiting) && !rlog_server_failed(s) && can_submit(s) &&
+	       !rlog_server_awaits_old_term(s)) {
 		if (rlog_server_scratch(s, SUBMIT_MAX) != 0) {
 			rlog_server_fail(s, "out of memory");
 			return;
@@ -177,17 +235,18 @@ void rlog_server_submit_waiting(struct rlog_server *s)
 	while (!TAILQ_EMPTY(&s->waiting) && rlog_server_leads(s) && s->disk_full &&
 	       !rlog_server_failed(s))
 		refuse_first(s, -ENOSPC);
-	if (rlog_server_failed(s) || rlog_server_leads(s) || rlog_server_leader(s, &address) == 0)
+	if (rlog_server_failed(s) || rlog_server_leads(s) || rlog_server_leader(s, &address) == 0 ||
+	    (rlog_server_forwards(s) && rlog_server_followed(s) != NULL))
 		return;
 	while (!TAILQ_EMPTY(&s->waiting))
-		end(&s->waiting, TAILQ_FIRST(&s->waiting), RLOG_REFUSED);
+		rlog_server_end_request(&s->waiting, TAILQ_FIRST(&s->waiting), RLOG_REFUSED);
 }
 
 /* Deadlines never fall along either queue: all requests have the same timeout. */
 static void expire(struct rlog_server *s, struct queue *q, enum rlog_outcome outcome)
 {
 	while (!TAILQ_EMPTY(q) && TAILQ_FIRST(q)->deadline_ms <= s->now)
-		end(q, TAILQ_FIRST(q), outcome);
+		rlog_server_end_request(q, TAILQ_FIRST(q), outcome);
 }
 
 void rlog_server_expire(struct rlog_server *s)
@@ -202,17 +261,17 @@ void rlog_server_end_passed_over(struct rlog_server *s, uint64_t index)
 
 	for (req = TAILQ_FIRST(&s->in_flight); req != NULL; req = next) {
 		next = TAILQ_NEXT(req, entry);
-		if (req->index <= index)
-			end(&s->in_flight, req, RLOG_UNKNOWN);
+		if (req->index <= index || req->index == UNPLACED)
+			rlog_server_end_request(&s->in_flight, req, RLOG_UNKNOWN);
 	}
 }
 
 void rlog_server_end_all(struct rlog_server *s)
 {
 	while (!TAILQ_EMPTY(&s->in_flight))
-		end(&s->in_flight, TAILQ_FIRST(&s->in_flight), RLOG_UNKNOWN);
+		rlog_server_end_request(&s->in_flight, TAILQ_FIRST(&s->in_flight), RLOG_UNKNOWN);
 	while (!TAILQ_EMPTY(&s->waiting))
-		end(&s->waiting, TAILQ_FIRST(&s->waiting), RLOG_REFUSED);
+		rlog_server_end_request(&s->waiting, TAILQ_FIRST(&s->waiting), RLOG_REFUSED);
 }
 
 /* ---- what a delivered entry says of them ---------------------------------------------------- */
@@ -227,6 +286,8 @@ struct rlog_request *rlog_server_take(struct rlog_server *s, uint64_t index, uin
 		if (req->index == index && req->term == term) {
 			*behind = TAILQ_PREV(req, queue, entry);
 			TAILQ_REMOVE(&s->in_flight, req, entry);
+			rlog_buf_unref(req->buf);
+			req->buf = NULL;
 			return req;
 		}
 		/* Indexes rise within one term: the common case ends at the head. */
@@ -245,6 +306,25 @@ void rlog_server_put_back(struct rlog_server *s, struct rlog_request *behind,
 		TAILQ_INSERT_AFTER(&s->in_flight, behind, req, entry);
 }
 
+/* Its entry will never commit. */
+static void lose(struct rlog_server *s, struct rlog_request *req)
+{
+	struct rlog_request *later;
+
+	if (req->buf == NULL || req->single_term || !rlog_server_forwards(s)) {
+		rlog_server_end_request(&s->in_flight, req, RLOG_REFUSED);
+		return;
+	}
+	TAILQ_REMOVE(&s->in_flight, req, entry);
+	TAILQ_FOREACH(later, &s->waiting, entry)
+		if (later->order > req->order)
+			break;
+	if (later != NULL)
+		TAILQ_INSERT_BEFORE(later, req, entry);
+	else
+		TAILQ_INSERT_TAIL(&s->waiting, req, entry);
+}
+
 void rlog_server_refuse_dead(struct rlog_server *s, uint64_t index, uint64_t term)
 {
 	struct rlog_request *req = TAILQ_FIRST(&s->in_flight), *next;
@@ -255,6 +335,6 @@ void rlog_server_refuse_dead(struct rlog_server *s, uint64_t index, uint64_t ter
 	for (; req != NULL; req = next) {
 		next = TAILQ_NEXT(req, entry);
 		if (req->index <= index || req->term < term)
-			end(&s->in_flight, req, RLOG_REFUSED);
+			lose(s, req);
 	}
 }

@@ -4,6 +4,14 @@
 
 #include "server/base.h"
 
+/* Takes `req` out of `q` and calls its `done`. */
+void rlog_server_end_request(struct queue *q, struct rlog_request *req, enum rlog_outcome outcome);
+/* Is forwarding switched on, and does the log's level allow it? */
+bool rlog_server_forwards(const struct rlog_server *s);
+/* Must new requests wait, because an earlier one of a past term may have to be submitted again? */
+bool rlog_server_awaits_old_term(const struct rlog_server *s);
+/* Can this leader append records of so many bytes now? Returns 0, -EAGAIN (perhaps later) or -ENOSPC. */
+int rlog_server_room_for(struct rlog_server *s, uint64_t bytes);
 /* Those that wait go to libraft, or to whoever knows better, or stay until there is a leader. */
 void rlog_server_submit_waiting(struct rlog_server *s);
 void rlog_server_expire(struct rlog_server *s);
@@ -16,7 +24,7 @@ struct rlog_request *rlog_server_take(struct rlog_server *s, uint64_t index, uin
 /* It stays in flight, where it was. */
 void rlog_server_put_back(struct rlog_server *s, struct rlog_request *behind,
 			  struct rlog_request *req);
-/* Entry (index, term) is committed and delivered: end what can never commit any more. */
+/* Entry (index, term) is committed and delivered: end what can never commit any more, or submit it again. */
 void rlog_server_refuse_dead(struct rlog_server *s, uint64_t index, uint64_t term);
 
 #endif

@@ -22,7 +22,7 @@
 /* A message carries about this much payload at most, unless a single entry is larger. */
 #define MESSAGE_PAYLOAD (1u << 20)
 
-static void post(struct rlog_server *s, const struct peer *p, struct rlog_message *m)
+void rlog_server_post(struct rlog_server *s, const struct peer *p, struct rlog_message *m)
 {
 	/* A crash would forget the term or the vote that it speaks for. Raft tolerates a lost message. */
 	if (rlog_log_owes_meta(s->log))
@@ -84,7 +84,7 @@ static void send_some(struct rlog_server *s, struct peer *p)
 	}
 	m.append.count = done;
 	if (rv == 0) {
-		post(s, p, &m);
+		rlog_server_post(s, p, &m);
 		p->prev += done;
 		p->count -= done;
 		p->pending = p->count > 0;
@@ -166,7 +166,7 @@ void rlog_server_send(struct rlog_server *s, const struct raft_message *message)
 		if (m.type == RLOG_MSG_VOTE_RESULT && !m.vote_result.vote_granted &&
 		    m.vote_result.term < s->raft.current_term)
 			m.vote_result.term = s->raft.current_term; /* see step.c */
-		post(s, p, &m);
+		rlog_server_post(s, p, &m);
 	}
 }
 
@@ -191,5 +191,5 @@ void rlog_server_keepalive(struct rlog_server *s, uint64_t from, const char *add
 	m.append_result.version = 2;
 	m.append_result.features = 1;
 	if (s->io.room(s->io.ctx, from, p->address) >= 0)
-		post(s, p, &m);
+		rlog_server_post(s, p, &m);
 }

@@ -8,5 +8,7 @@
 void rlog_server_send(struct rlog_server *s, const struct raft_message *message);
 /* Tell the leader, `from`, that this node lives, and take it for a sign of life too. */
 void rlog_server_keepalive(struct rlog_server *s, uint64_t from, const char *address);
+/* Stamps a message and queues it, unless this node owes its disk the term or the vote. */
+void rlog_server_post(struct rlog_server *s, const struct peer *p, struct rlog_message *m);
 
 #endif

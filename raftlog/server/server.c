@@ -20,12 +20,16 @@
 #include "server/amnesia.h"
 #include "server/campaign.h"
 #include "server/change.h"
+#include "server/commits.h"
 #include "server/files.h"
+#include "server/forward.h"
+#include "server/guests.h"
 #include "server/peers.h"
 #include "server/regain.h"
 #include "server/requests.h"
 #include "server/start.h"
 #include "server/step.h"
+#include "server/sync.h"
 #include "server/transfer.h"
 #include "server/write.h"
 #include "server/yield.h"
@@ -102,8 +106,10 @@ uint64_t rlog_server_deadline(const struct rlog_server *s)
 		at = earlier(at, rlog_server_transfer_deadline(s));
 	at = earlier(at, s->promote_ms);
 	at = earlier(at, rlog_server_campaign_deadline(s));
+	at = earlier(at, s->forward.probe_ms);
+	at = earlier(at, rlog_server_sync_deadline(s));
 	/* A long delivery goes on in the next turn. */
-	if (rlog_server_has_deliveries(s))
+	if (rlog_server_has_deliveries(s) || s->has_news)
 		at = s->now;
 	return at;
 }
@@ -128,15 +134,15 @@ uint64_t rlog_server_moved(const struct rlog_server *s)
 
 void rlog_server_turn(struct rlog_server *s)
 {
-	rlog_server_regain(s);
-	if (!rlog_server_failed(s))
-		rlog_server_campaign_turn(s);
-	if (!rlog_server_failed(s))
-		rlog_server_transfer_turn(s);
-	if (!rlog_server_failed(s))
-		rlog_server_submit_waiting(s);
-	if (!rlog_server_failed(s))
-		rlog_server_start_write(s);
+	static void (*const parts[])(struct rlog_server *) = {
+		rlog_server_regain,	  rlog_server_campaign_turn,  rlog_server_transfer_turn,
+		rlog_server_guests_turn,  rlog_server_submit_waiting, rlog_server_forward_turn,
+		rlog_server_commits_turn, rlog_server_sync_turn,      rlog_server_start_write,
+	};
+
+	s->has_news = false;
+	for (size_t i = 0; i < sizeof parts / sizeof parts[0] && !rlog_server_failed(s); i++)
+		parts[i](s);
 }
 
 /* ---- life --------------------------------------------------------------------------------- */
@@ -153,6 +159,11 @@ int rlog_server_new(struct rlog_server **out, const struct rlog_server_config *c
 	}
 	TAILQ_INIT(&s->waiting);
 	TAILQ_INIT(&s->in_flight);
+	STAILQ_INIT(&s->guests.queue);
+	TAILQ_INIT(&s->sync.calls);
+	s->forward.probe_ms = s->sync.ask_ms = NEVER;
+	s->stream = XXH3_64bits_withSeed(&now_ms, sizeof now_ms, config->seed);
+	s->refuses_forwarded = config->refuses_forwarded;
 	s->log = log;
 	s->io = config->io;
 	s->cb = config->cb;
@@ -198,6 +209,7 @@ void rlog_server_end(struct rlog_server *s)
 {
 	rlog_server_fail(s, "this node has stopped");
 	rlog_server_end_all(s);
+	rlog_server_sync_end(s);
 }
 
 void rlog_server_free(struct rlog_server *s)
@@ -206,6 +218,7 @@ void rlog_server_free(struct rlog_server *s)
 		return;
 	rlog_server_end(s);
 	raft_close(&s->raft, NULL);
+	rlog_server_guests_free(s);
 	free(s->entries);
 	free(s->records);
 	free(s);

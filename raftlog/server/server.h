@@ -48,6 +48,7 @@ struct rlog_server_config {
 	unsigned seed;
 	unsigned format_reads; /* the level that this node reads; 0: RLOG_FORMAT_LEVEL */
 	bool stands_by;	       /* as of struct rlog_config */
+	bool refuses_forwarded; /* the same */
 	unsigned replace_after_ms;
 	uint16_t zone; /* 0: it is not known */
 	struct rlog_server_io io;
@@ -76,7 +77,7 @@ void rlog_server_now(struct rlog_server *s, uint64_t now_ms);
 uint64_t rlog_server_deadline(const struct rlog_server *s);
 void rlog_server_tick(struct rlog_server *s);
 
-/* A message of the types APPEND to TIMEOUT_NOW from node `from`, which listens at `address`.
+/* A message for members (wire/message.h) from node `from`, which listens at `address`.
  * Consumes what the message owns. */
 void rlog_server_receive(struct rlog_server *s, uint64_t from, const char *address,
 			 struct rlog_message *m);
@@ -100,6 +101,12 @@ void rlog_server_listens(struct rlog_server *s, uint64_t id, const char *address
 void rlog_server_room(struct rlog_server *s, uint64_t id);
 
 void rlog_server_submit(struct rlog_server *s, struct rlog_request *req);
+/* As rlog_forward() says. */
+void rlog_server_forward(struct rlog_server *s, bool on);
+/* As rlog_sync() says, but `done` is always called. */
+void rlog_server_sync(struct rlog_server *s, struct rlog_sync *sync);
+/* Until that time, or the next event, a sync has nothing to wait for. 0: it has. */
+uint64_t rlog_server_synced_until(const struct rlog_server *s);
 void rlog_server_resume(struct rlog_server *s);
 uint64_t rlog_server_delivered(const struct rlog_server *s); /* the last entry */
 

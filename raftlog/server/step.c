@@ -150,6 +150,21 @@ static void confirm_configuration(struct rlog_server *s)
 				 raft_strerror(rv), (unsigned long long)index);
 }
 
+static void follow_commit_index(struct rlog_server *s)
+{
+	while (!rlog_server_failed(s) && s->raft.configuration_uncommitted_index != 0 &&
+	       s->raft.commit_index >= s->raft.configuration_uncommitted_index)
+		confirm_configuration(s);
+	rlog_server_members_changed(s);
+}
+
+void rlog_server_commit(struct rlog_server *s, uint64_t index)
+{
+	assert(s->raft.state == RAFT_FOLLOWER && index <= rlog_log_last(s->log));
+	s->raft.commit_index = index;
+	follow_commit_index(s);
+}
+
 /* One event through libraft. `entries` and `records` run in parallel and are what the event carries.
  * Returns libraft's code; `*took_entries` says whether entries were staged. */
 int rlog_server_step(struct rlog_server *s, struct raft_event *event,
@@ -196,8 +211,9 @@ int rlog_server_step(struct rlog_server *s, struct raft_event *event,
 		s->yield.serves = false;
 		s->barrier_index = own_barrier ? update.entries.index : 0;
 		s->promote_ms = s->now;
-		for (unsigned i = 0; i < s->peer_count; i++)
-			s->peers[i].forgot_ms = 0;
+		for (struct peer *p = s->peers; p < s->peers + s->peer_count; p++)
+			p->forgot_ms = p->acknowledged_ms = p->awaits = p->told = 0;
+		s->commits.offered = 0; /* the barrier is above every earlier offer that counts */
 		rlog_server_log_lead(s, 'I', "this node leads now term=%llu last_index=%llu",
 				     (unsigned long long)r->current_term,
 				     (unsigned long long)rlog_log_last(s->log));
@@ -211,10 +227,7 @@ int rlog_server_step(struct rlog_server *s, struct raft_event *event,
 
 	if (s->led_term != 0 && s->barrier_index == 0)
 		submit_barrier(s);
-	while (!rlog_server_failed(s) && r->configuration_uncommitted_index != 0 &&
-	       r->commit_index >= r->configuration_uncommitted_index)
-		confirm_configuration(s);
-	rlog_server_members_changed(s);
+	follow_commit_index(s);
 	return 0;
 }
 

@@ -12,6 +12,8 @@ int rlog_server_step(struct rlog_server *s, struct raft_event *event,
 /* Submit records[0 .. count) of the scratch, whose type and buf are set. 0, or -EAGAIN when this
  * server may not append now. */
 int rlog_server_submit_records(struct rlog_server *s, size_t count, uint64_t *first_index);
+/* This follower has learned outside libraft that its log is committed up to `index`. */
+void rlog_server_commit(struct rlog_server *s, uint64_t index);
 /* Make libraft's term and vote durable. */
 void rlog_server_save_meta(struct rlog_server *s);
 /* libraft's timer has run out. */

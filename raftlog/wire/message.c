@@ -13,6 +13,9 @@
 /* Above the version of APPEND_RESULT, which has a byte. */
 #define STANDS_BY 256u
 #define ZONE_SHIFT 16
+/* The flags of FORWARD. */
+#define HAS_ENTRY 1u
+#define URGENT 2u
 
 static_assert(RLOG_NOTE_MAX <= RLOG_FRAME_SMALL, "a note fits into a small frame");
 
@@ -39,6 +42,28 @@ static void get_address(struct reader *r, char out[RLOG_ADDRESS_MAX])
 	if (len >= RLOG_ADDRESS_MAX || !take(r, out, len) || memchr(out, 0, len) != NULL ||
 	    (len > 0 && !rlog_address_is_sound(out)))
 		r->short_of_bytes = true;
+}
+
+/* ---- tags --------------------------------------------------------------------------------- */
+
+void rlog_tag_write(const struct rlog_tag *tag, uint8_t out[RLOG_TAG_BYTES])
+{
+	struct writer w = {.at = out};
+
+	put64(&w, tag->origin);
+	put64(&w, tag->stream);
+	put64(&w, tag->sequence);
+}
+
+struct rlog_tag rlog_tag_read(const uint8_t bytes[RLOG_TAG_BYTES])
+{
+	struct reader r = {.at = bytes, .left = RLOG_TAG_BYTES};
+	struct rlog_tag tag;
+
+	tag.origin = get64(&r);
+	tag.stream = get64(&r);
+	tag.sequence = get64(&r);
+	return tag;
 }
 
 /* ---- encoding ----------------------------------------------------------------------------- */
@@ -121,6 +146,42 @@ static void put_raft(struct writer *w, const struct rlog_message *m)
 	}
 }
 
+static void put_forwarding(struct writer *w, const struct rlog_message *m)
+{
+	switch (m->type) {
+	case RLOG_MSG_FORWARD:
+		put64(w, m->forward.term);
+		put64(w, m->forward.stream);
+		put64(w, m->forward.sequence);
+		put64(w, m->forward.first);
+		put32(w, m->forward.round);
+		put16(w, (uint16_t)m->forward.format);
+		put16(w, (m->forward.buf != NULL ? HAS_ENTRY : 0) | (m->forward.urgent ? URGENT : 0));
+		put32(w, m->forward.buf != NULL ? (uint32_t)m->forward.buf->len : 0);
+		break;
+	case RLOG_MSG_FORWARD_RESULT:
+		put64(w, m->forward_result.term);
+		put64(w, m->forward_result.stream);
+		put64(w, m->forward_result.sequence);
+		put32(w, m->forward_result.round);
+		put32(w, m->forward_result.verdict);
+		break;
+	case RLOG_MSG_SYNC:
+		put64(w, m->question.term);
+		put64(w, m->question.stream);
+		put64(w, m->question.serial);
+		break;
+	default:
+		assert(m->type == RLOG_MSG_COMMITTED);
+		put64(w, m->committed.term);
+		put64(w, m->committed.index);
+		put64(w, m->committed.stored);
+		put64(w, m->committed.stream);
+		put64(w, m->committed.serial);
+		put64(w, m->committed.read_index);
+	}
+}
+
 static void put_body(struct writer *w, const struct rlog_message *m)
 {
 	switch (m->type) {
@@ -157,7 +218,10 @@ static void put_body(struct writer *w, const struct rlog_message *m)
 		w->at += m->note.len;
 		break;
 	default:
-		put_raft(w, m);
+		if (m->type >= RLOG_MSG_FORWARD)
+			put_forwarding(w, m);
+		else
+			put_raft(w, m);
 	}
 }
 
@@ -169,9 +233,21 @@ static uint8_t version_of(const struct rlog_message *m)
 	return too_old ? RLOG_WIRE_VERSION_TOO_OLD : RLOG_WIRE_VERSION;
 }
 
+static unsigned payload_count(const struct rlog_message *m)
+{
+	if (m->type == RLOG_MSG_FORWARD)
+		return m->forward.buf != NULL;
+	return m->type == RLOG_MSG_APPEND ? m->append.count : 0;
+}
+
+static struct rlog_buf *payload_of(const struct rlog_message *m, unsigned i)
+{
+	return m->type == RLOG_MSG_FORWARD ? m->forward.buf : m->append.records[i].buf;
+}
+
 struct rlog_frame *rlog_frame_new(const struct rlog_message *m)
 {
-	unsigned count = m->type == RLOG_MSG_APPEND ? m->append.count : 0;
+	unsigned count = payload_count(m);
 	size_t head_max = RLOG_FRAME_HEADER + fixed_bytes(m);
 	size_t head_aligned = (head_max + 15) & ~(size_t)15;
 	struct rlog_frame *f;
@@ -194,7 +270,7 @@ struct rlog_frame *rlog_frame_new(const struct rlog_message *m)
 	f->iov[f->iov_count++] = (struct iovec){.iov_base = f->head, .iov_len = head_bytes};
 	f->bytes = head_bytes;
 	for (unsigned i = 0; i < count; i++) {
-		struct rlog_buf *buf = m->append.records[i].buf;
+		struct rlog_buf *buf = payload_of(m, i);
 
 		if (buf->len == 0)
 			continue;
@@ -261,8 +337,9 @@ int rlog_frame_header_read(const uint8_t header[RLOG_FRAME_HEADER], struct rlog_
 	if (version != RLOG_WIRE_VERSION && (version != RLOG_WIRE_VERSION_TOO_OLD ||
 					     (type != RLOG_MSG_WELCOME && type != RLOG_MSG_JOINED)))
 		return -EPROTO;
-	if (type < RLOG_MSG_HELLO || type > RLOG_MSG_NOTE ||
-	    out->body_bytes > (type == RLOG_MSG_APPEND ? RLOG_FRAME_MAX : RLOG_FRAME_SMALL))
+	if (type < RLOG_MSG_HELLO || type > RLOG_MSG_LAST ||
+	    out->body_bytes > (type == RLOG_MSG_APPEND || type == RLOG_MSG_FORWARD ? RLOG_FRAME_MAX
+										   : RLOG_FRAME_SMALL))
 		return -EPROTO;
 	out->type = (enum rlog_message_type)type;
 	return 0;
@@ -416,6 +493,72 @@ static int read_raft(struct reader *r, struct rlog_message *m)
 	}
 }
 
+/* FORWARD: term, stream, sequence, first (u64 each), round (u32), format, flags (u16 each), bytes (u32); then the
+ * entry, which must fit into an APPEND. */
+static int read_forward(struct reader *r, struct rlog_forward *f)
+{
+	unsigned flags;
+	uint32_t bytes;
+
+	f->term = get64(r);
+	f->stream = get64(r);
+	f->sequence = get64(r);
+	f->first = get64(r);
+	f->round = get32(r);
+	f->format = get16(r);
+	flags = get16(r);
+	bytes = get32(r);
+	f->urgent = (flags & URGENT) != 0;
+	if (f->term == 0 || f->first == 0 || f->first > f->sequence || f->sequence > RLOG_INDEX_MAX ||
+	    bytes != r->left || bytes > RLOG_FRAME_MAX - RLOG_FRAME_SMALL)
+		return -EPROTO;
+	if ((flags & HAS_ENTRY) == 0)
+		return 0;
+	f->buf = rlog_buf_new(bytes);
+	if (f->buf == NULL)
+		return -ENOMEM;
+	take(r, f->buf->data, bytes);
+	return 0;
+}
+
+/* These three have the fields of their structs, in that order. */
+static int read_forward_result(struct reader *r, struct rlog_forward_result *result)
+{
+	uint32_t verdict;
+
+	result->term = get64(r);
+	result->stream = get64(r);
+	result->sequence = get64(r);
+	result->round = get32(r);
+	verdict = get32(r);
+	if (result->term == 0 || verdict > RLOG_FORWARD_UNWANTED)
+		return -EPROTO;
+	result->verdict = (enum rlog_forward_verdict)verdict;
+	return 0;
+}
+
+static int read_question(struct reader *r, struct rlog_question *q)
+{
+	q->term = get64(r);
+	q->stream = get64(r);
+	q->serial = get64(r);
+	return q->term == 0 || q->serial == 0 ? -EPROTO : 0;
+}
+
+static int read_committed(struct reader *r, struct rlog_committed *c)
+{
+	c->term = get64(r);
+	c->index = get64(r);
+	c->stored = get64(r);
+	c->stream = get64(r);
+	c->serial = get64(r);
+	c->read_index = get64(r);
+	return c->term == 0 || c->index > RLOG_INDEX_MAX || c->stored > RLOG_INDEX_MAX ||
+			       c->read_index > RLOG_INDEX_MAX
+		       ? -EPROTO
+		       : 0;
+}
+
 static int read_body(struct reader *r, struct rlog_message *m)
 {
 	switch (m->type) {
@@ -440,6 +583,14 @@ static int read_body(struct reader *r, struct rlog_message *m)
 		return 0;
 	case RLOG_MSG_NOTE:
 		return read_note(r, &m->note);
+	case RLOG_MSG_FORWARD:
+		return read_forward(r, &m->forward);
+	case RLOG_MSG_FORWARD_RESULT:
+		return read_forward_result(r, &m->forward_result);
+	case RLOG_MSG_SYNC:
+		return read_question(r, &m->question);
+	case RLOG_MSG_COMMITTED:
+		return read_committed(r, &m->committed);
 	default:
 		return read_raft(r, m);
 	}
@@ -467,6 +618,10 @@ int rlog_message_read(const struct rlog_frame_header *h, const uint8_t *body,
 
 void rlog_message_clear(struct rlog_message *m)
 {
+	if (m->type == RLOG_MSG_FORWARD) {
+		rlog_buf_unref(m->forward.buf);
+		m->forward.buf = NULL;
+	}
 	if (m->type != RLOG_MSG_APPEND)
 		return;
 	for (unsigned i = 0; i < m->append.count; i++)

@@ -31,7 +31,7 @@
 #define RLOG_WIRE_VERSION 1
 #define RLOG_WIRE_VERSION_TOO_OLD 2
 #define RLOG_FRAME_HEADER 32
-/* The largest body that is accepted: one entry of this size, about. Only APPEND carries entries; whatever
+/* The largest body that is accepted: one entry of this size, about. Only APPEND and FORWARD carry entries; whatever
  * else there is fits into RLOG_FRAME_SMALL. */
 #define RLOG_FRAME_MAX (64u << 20)
 #define RLOG_FRAME_SMALL 512u
@@ -55,12 +55,18 @@ enum rlog_message_type {
 	/* first on a connection that is the owner's from the answer, WELCOME, on; says what HELLO does */
 	RLOG_MSG_STREAM,
 	RLOG_MSG_NOTE, /* from owner to owner; from level RLOG_FORMAT_NOTES on */
+	/* from level RLOG_FORMAT_DELEGATIONS on */
+	RLOG_MSG_FORWARD,
+	RLOG_MSG_FORWARD_RESULT,
+	RLOG_MSG_SYNC,
+	RLOG_MSG_COMMITTED,
 };
+#define RLOG_MSG_LAST RLOG_MSG_COMMITTED
 
 /* Do these go over a connection between members, after its greeting? */
 static inline bool rlog_message_is_for_members(enum rlog_message_type type)
 {
-	return (type >= RLOG_MSG_APPEND && type <= RLOG_MSG_NEEDS_STATE) || type == RLOG_MSG_NOTE;
+	return (type >= RLOG_MSG_APPEND && type <= RLOG_MSG_NEEDS_STATE) || type >= RLOG_MSG_NOTE;
 }
 
 /* What WELCOME and JOINED say. On the wire: only append. */
@@ -78,6 +84,53 @@ enum rlog_answer {
 	 * that neither say nor read it. */
 	RLOG_ANSWER_NO_TOKEN,
 };
+
+/* FORWARD: an entry for the leader of `term`, or a probe (server/forward.c). */
+struct rlog_forward {
+	uint64_t term;
+	uint64_t stream;   /* random, for the life of the origin's process */
+	uint64_t sequence; /* of the entry, from 1 on; in a probe, of the next entry */
+	uint64_t first;	   /* the origin waits for no entry below this one */
+	uint32_t round;
+	unsigned format; /* these two as in struct rlog_request */
+	bool urgent;
+	struct rlog_buf *buf; /* one reference belongs to the message; NULL in a probe */
+};
+
+/* On the wire: only append. */
+enum rlog_forward_verdict {
+	RLOG_FORWARD_RESUME, /* the leader lacks the entries from `sequence` on */
+	/* The leader will never append entry `sequence`: */
+	RLOG_FORWARD_NO_SPACE,
+	RLOG_FORWARD_UNREADABLE, /* a member does not read its format level */
+	RLOG_FORWARD_UNWANTED,	 /* rlog_config.refuses_forwarded */
+};
+
+struct rlog_forward_result {
+	uint64_t term, stream, sequence;
+	uint32_t round; /* of the FORWARD that caused it */
+	enum rlog_forward_verdict verdict;
+};
+
+/* SYNC: a follower asks the leader of `term` for the read index (server/sync.c). */
+struct rlog_question {
+	uint64_t term, stream, serial;
+};
+
+/* COMMITTED: from the leader of `term` (server/commits.c). */
+struct rlog_committed {
+	uint64_t term, index;
+	uint64_t stored; /* entries up to this one are committed once the receiver has stored them; or 0 */
+	uint64_t stream, serial, read_index; /* the answer to a SYNC; serial 0: it is none */
+};
+
+/* The payload of the barrier that precedes a forwarded entry in the log: three u64. Other barriers have 8 bytes. */
+#define RLOG_TAG_BYTES 24
+struct rlog_tag {
+	uint64_t origin, stream, sequence;
+};
+void rlog_tag_write(const struct rlog_tag *tag, uint8_t out[RLOG_TAG_BYTES]);
+struct rlog_tag rlog_tag_read(const uint8_t bytes[RLOG_TAG_BYTES]);
 
 struct rlog_message {
 	enum rlog_message_type type;
@@ -125,6 +178,10 @@ struct rlog_message {
 			uint64_t term, index, index_term; /* of the newest snapshot */
 		} needs_state;
 		struct rlog_note note;
+		struct rlog_forward forward;
+		struct rlog_forward_result forward_result;
+		struct rlog_question question;
+		struct rlog_committed committed;
 	};
 };
 

@@ -92,6 +92,8 @@ static void seed_append(void)
 	};
 
 	seed(&(struct rlog_message){RLOG_MSG_APPEND, .append = {2, 4, 1, 3, records, 2}});
+	seed(&(struct rlog_message){RLOG_MSG_FORWARD,
+				    .forward = {2, 7, 4, 3, 1, 6, true, records[0].buf}});
 	rlog_buf_unref(records[0].buf);
 	rlog_buf_unref(records[1].buf);
 }
@@ -109,6 +111,10 @@ void fuzz_seeds(void)
 		{RLOG_MSG_VOTE_RESULT, .vote_result = {.term = 2, .vote_granted = true}},
 		{RLOG_MSG_TIMEOUT_NOW, .timeout_now = {.term = 2}},
 		{RLOG_MSG_NEEDS_STATE, .needs_state = {.term = 2, .index = 9, .index_term = 1}},
+		{RLOG_MSG_FORWARD, .forward = {.term = 2, .sequence = 4, .first = 3}},
+		{RLOG_MSG_FORWARD_RESULT, .forward_result = {2, 7, 4, 1, RLOG_FORWARD_NO_SPACE}},
+		{RLOG_MSG_SYNC, .question = {2, 7, 1}},
+		{RLOG_MSG_COMMITTED, .committed = {2, 8, 9, 7, 1, 9}},
 	};
 	struct rlog_message note = {.type = RLOG_MSG_NOTE};
 

@@ -9,6 +9,7 @@ sim_sources = files(
   'sim.c',
   'simcheck.c',
   'simformat.c',
+  'simforward.c',
   'simnet.c',
   'simowner.c',
 )

@@ -9,7 +9,8 @@
  * file, connections break, the network splits or slows, disks fill up, receivers are full,
  * leadership is handed over, the states of owners are damaged. All the time owners take snapshots, logs are
  * shortened, and whoever is left behind fetches the state of another (simowner.c). In most runs nodes are of
- * different versions, up and down with their restarts (simformat.c). Then everything heals, and the cluster
+ * different versions, up and down with their restarts (simformat.c). In others every node forwards its
+ * submissions to the leader (simforward.c). Then everything heals, and the cluster
  * must converge and accept writes.
  *
  * Checked all along (simcheck.h holds the history): at most one leader per term; every node applies
@@ -34,6 +35,7 @@
 #include "server/roles.h"
 #include "sim.h"
 #include "simformat.h"
+#include "simforward.h"
 
 #define TROUBLE_MS 20000
 #define HEAL_MS 30000
@@ -109,7 +111,7 @@ static void io_write(void *ctx, const struct rlog_log_write *w)
 	memdisk_write_start(n->disk, w);
 	n->writing = true;
 	n->write_round = n->sim->round + 1 + sim_below(r, 6);
-	if (sim_chance(r, 1))
+	if (sim_chance(r, 1) && !n->sim->steady)
 		n->write_round += sim_below(r, 3000);
 }
 
@@ -173,12 +175,25 @@ static bool majority_holds(const struct sim *sim, const struct raft_configuratio
 	return holding > voters / 2;
 }
 
+/* The configuration may have moved on between commit and apply, and the origin of a forwarded entry may not know the
+ * one with which the leader committed it. */
+static bool some_majority_holds(const struct node *n, uint64_t index, uint64_t term)
+{
+	const struct sim *sim = n->sim;
+
+	for (const struct node *by = sim->nodes; by < sim->nodes + sim->count; by++)
+		if ((by == n || by->led_term >= term) && by->server != NULL &&
+		    (majority_holds(sim, &by->server->raft.configuration, index, term) ||
+		     majority_holds(sim, &by->server->raft.configuration_committed, index, term)))
+			return true;
+	return false;
+}
+
 static int on_apply(void *ctx, uint64_t index, uint64_t term, struct rlog_buf *buf,
 		    struct rlog_request *req)
 {
 	struct node *n = ctx;
 	struct sim *sim = n->sim;
-	const struct raft *r = &n->server->raft;
 	uint64_t number;
 
 	if (n->owner.damaged || sim_chance(&sim->random, n->full_percent))
@@ -188,6 +203,7 @@ static int on_apply(void *ctx, uint64_t index, uint64_t term, struct rlog_buf *b
 			      n->number + 1, (unsigned long long)index);
 	number = owner_applied(n, (struct wrep_log_position){index, term}, buf);
 	simformat_applied(n, number);
+	simforward_applied(n, number, (struct wrep_log_position){index, term}, req);
 	n->last = index;
 	sim_trace(sim, 'a', n->number, index);
 	if (req != NULL) {
@@ -197,9 +213,7 @@ static int on_apply(void *ctx, uint64_t index, uint64_t term, struct rlog_buf *b
 			simcheck_fail(sim->check,
 				      "submission %llu is acknowledged with the entry of %llu",
 				      (unsigned long long)s->number, (unsigned long long)number);
-		/* The configuration may have moved on between commit and apply. */
-		if (!majority_holds(sim, &r->configuration, index, term) &&
-		    !majority_holds(sim, &r->configuration_committed, index, term))
+		if (!some_majority_holds(n, index, term))
 			simcheck_fail(
 				sim->check,
 				"submission %llu is acknowledged, but no majority of disks has "
@@ -217,6 +231,7 @@ static void on_done(struct rlog_request *req, enum rlog_outcome outcome)
 	struct submission *s = (struct submission *)req;
 
 	simformat_refused(s->sim, s->number, req->error);
+	simforward_done(s->sim, s->number, req);
 	simcheck_told(s->sim->check, s->number,
 		      outcome == RLOG_REFUSED ? SIM_REFUSED : SIM_UNKNOWN);
 	sim_trace(s->sim, 'd', s->number, (uint64_t)outcome);
@@ -359,6 +374,7 @@ static void node_open(struct node *n)
 		.seed = (unsigned)sim_random(&sim->random),
 		.format_reads = n->reads,
 		.stands_by = n->stands_by,
+		.refuses_forwarded = n->refuses_forwarded,
 		.replace_after_ms = sim->replace_after_ms,
 		.zone = n->zone,
 		.io = {n, io_room, io_send, io_write, io_members, io_connected},
@@ -394,6 +410,7 @@ static void node_open(struct node *n)
 		return;
 	}
 	check_durable(n);
+	simforward_start(n);
 	simnet_node_down(sim->net, n->number, false);
 	sim_say(sim, n, "started");
 }
@@ -461,6 +478,7 @@ static void node_round(struct node *n)
 	for (unsigned i = 0; i < sim->count; i++)
 		rlog_server_room(n->server, i + 1);
 	hear_of_gone(n);
+	simforward_round(n);
 	if (rlog_server_deadline(n->server) <= sim->now)
 		rlog_server_tick(n->server);
 	sim->counts->yielded += n->server->yield.again_ms != n->again_ms;
@@ -509,6 +527,7 @@ static bool submit(struct sim *sim, struct node *n)
 		return false;
 	}
 	s->req.format = simformat_submit(n, s->number);
+	simforward_submit(n, s->number, &s->req);
 	sim->open++;
 	rlog_server_submit(n->server, &s->req);
 	return true;
@@ -518,7 +537,7 @@ static void submit_some(struct sim *sim)
 {
 	struct node *n = any_leader(sim);
 
-	if (sim_chance(&sim->random, 2)) /* whoever, leader or not */
+	if (sim_chance(&sim->random, sim->forwards ? 70 : 2)) /* whoever, leader or not */
 		n = &sim->nodes[sim_below(&sim->random, sim->count)];
 	if (n == NULL || n->server == NULL || sim->open >= SUBMISSIONS_OPEN)
 		return;
@@ -760,6 +779,33 @@ static void check_told_wrongly(struct sim *sim)
 	simnet_slow(sim->net, 4);
 }
 
+/* In a healthy cluster no submission and no sync fails, although connections break and leadership moves. */
+static void check_forwarding_outlives(struct sim *sim)
+{
+	const uint64_t ended = sim->ended;
+	struct sim_random *r = &sim->random;
+
+	for (unsigned i = 0; i < sim->count; i++)
+		if (sim->nodes[i].refuses_forwarded || !sim->nodes[i].server->forward.is_on)
+			return;
+	simnet_slow(sim->net, 1);
+	for (unsigned i = 0; i < 1000 * ROUNDS_PER_MS || sim->open > 0; i++) {
+		struct node *n = &sim->nodes[sim_below(r, sim->count)];
+
+		if (i < 1000 * ROUNDS_PER_MS && sim->open < SUBMISSIONS_OPEN && sim_chance(r, 5))
+			submit(sim, n);
+		if (i == 200 * ROUNDS_PER_MS && any_leader(sim) != NULL)
+			rlog_server_transfer(any_leader(sim)->server, 0, 1000);
+		if (i == 700 * ROUNDS_PER_MS && any_leader(sim) != NULL)
+			simnet_break(sim->net, n->number, any_leader(sim)->number);
+		round_of_all(sim);
+	}
+	if (sim->ended != ended)
+		simcheck_fail(sim->check, "%llu submissions or syncs fail in a healthy cluster",
+			      (unsigned long long)(sim->ended - ended));
+	simnet_slow(sim->net, 4);
+}
+
 static void finish(struct sim *sim)
 {
 	const uint64_t until = sim->now + HEAL_MS;
@@ -798,7 +844,9 @@ static void finish(struct sim *sim)
 		return;
 	}
 	/* A transfer begun in bad times may still refuse the first. */
+	sim->steady = sim->forwards;
 	check_told_wrongly(sim);
+	check_forwarding_outlives(sim);
 	number = simcheck_last(sim->check);
 	for (unsigned i = 0; i < 5000 * ROUNDS_PER_MS; i++) {
 		leader = any_leader(sim);
@@ -830,7 +878,8 @@ static bool run(uint64_t seed, unsigned count, bool verbose, struct sim_counts *
 	sim.check = simcheck_new();
 	sim.net = simnet_new(&sim.random, count);
 	sim.now = 1000;
-	sim.mixed = sim_chance(&sim.random, 70);
+	sim.forwards = sim_chance(&sim.random, 40);
+	sim.mixed = !sim.forwards && sim_chance(&sim.random, 80);
 	if (sim_chance(&sim.random, 50))
 		sim.replace_after_ms = 600 + (unsigned)sim_below(&sim.random, 1500);
 	sim.voters = some_voters(&sim);
@@ -840,6 +889,7 @@ static bool run(uint64_t seed, unsigned count, bool verbose, struct sim_counts *
 		sim.nodes[i].number = i;
 		sim.nodes[i].owner.keeps = sim_chance(&sim.random, 30);
 		sim.nodes[i].stands_by = i > 2 && sim_chance(&sim.random, 20);
+		sim.nodes[i].refuses_forwarded = sim.forwards && sim_chance(&sim.random, 8);
 		sim.nodes[i].zone = (uint16_t)sim_below(&sim.random, 4);
 		snprintf(sim.nodes[i].address, sizeof sim.nodes[i].address, "node%u:1", i + 1);
 	}
@@ -883,6 +933,7 @@ static bool run(uint64_t seed, unsigned count, bool verbose, struct sim_counts *
 		free(n->terms);
 	}
 	simformat_free(&sim);
+	simforward_free(&sim);
 	simnet_free(sim.net);
 	simcheck_free(sim.check);
 	fflush(stdout);
@@ -953,13 +1004,19 @@ int main(int argc, char **argv)
 	printf("entries_of_newer_levels=%llu refused_for_their_level: entries=%llu starts=%llu joins=%llu\n",
 	       (unsigned long long)all.newer_entries, (unsigned long long)all.refused_entries,
 	       (unsigned long long)all.refused_starts, (unsigned long long)all.refused_joins);
+	printf("forwarded=%llu outlived_their_term=%llu delivered_by_a_follower_first=%llu "
+	       "unwanted=%llu syncs=%llu\n",
+	       (unsigned long long)all.forwarded, (unsigned long long)all.outlived,
+	       (unsigned long long)all.delivered_first, (unsigned long long)all.unwanted,
+	       (unsigned long long)all.syncs);
 	if (seeds >= ALL_HAPPENS_SEEDS &&
 	    (all.compactions == 0 || all.kept == 0 || all.replaced == 0 || all.too_old == 0 ||
 	     all.cut == 0 || all.effects == 0 || all.refusals == 0 || all.past == 0 ||
 	     all.multi == 0 || all.parts == 0 || all.successions == 0 || all.regained == 0 ||
 	     all.yielded == 0 || all.newer_entries == 0 || all.refused_entries == 0 ||
 	     all.refused_starts == 0 || all.refused_joins == 0 || all.removed == 0 ||
-	     all.replaced_voters == 0)) {
+	     all.replaced_voters == 0 || all.forwarded == 0 || all.outlived == 0 ||
+	     all.delivered_first == 0 || all.syncs == 0)) {
 		printf("FAILED: something of this never happened, and so was not tested\n");
 		failed++;
 	}

@@ -75,6 +75,8 @@ struct node {
 	uint64_t again_ms;	     /* as server->yield.again_ms was last */
 	uint64_t led_term;	     /* the last that it led */
 	bool leads;
+	bool refuses_forwarded;
+	uint64_t newest_submission; /* of its own that any node has applied */
 	uint64_t gone_round[SIM_NODES_MAX]; /* when it is told that a node has gone; 0: it is not */
 };
 
@@ -94,6 +96,10 @@ struct sim_counts {
 	uint64_t replaced_voters; /* who were silent, by one that stood by */
 	/* of levels above the first, that were applied; and what was refused for its level */
 	uint64_t newer_entries, refused_entries, refused_starts, refused_joins;
+	/* entries that were forwarded; committed in a later term; delivered by a follower first; refused by a leader that
+	 * wants none */
+	uint64_t forwarded, outlived, delivered_first, unwanted;
+	uint64_t syncs;
 };
 
 struct sim {
@@ -105,11 +111,17 @@ struct sim {
 	uint64_t seed, round, now;
 	size_t segment_bytes;
 	bool verbose, quiet_time;
+	bool steady; /* no write is slow any more */
 	bool mixed;	 /* nodes read different levels */
+	bool forwards;	 /* all read RLOG_FORMAT_DELEGATIONS instead: simforward.c */
 	unsigned voters; /* how many the cluster wants when it begins; 0: all */
 	unsigned replace_after_ms;
 	uint8_t *levels; /* of submissions, by their number */
 	size_t level_room;
+	struct simforward_submission *submissions; /* by their number */
+	size_t submission_room;
+	struct wrep_log_position newest; /* that any node has applied */
+	uint64_t ended;			 /* submissions that did not commit, and syncs that failed */
 	uint64_t trace;
 	unsigned open;
 	struct sim_counts *counts;

@@ -18,7 +18,7 @@ void simformat_start(struct node *n)
 	struct sim *sim = n->sim;
 
 	if (n->reads == 0)
-		n->reads = sim->mixed ? any_level(sim) : 1;
+		n->reads = sim->mixed ? any_level(sim) : sim->forwards ? RLOG_FORMAT_DELEGATIONS : 1;
 	else if (sim->mixed && !sim->quiet_time && sim_chance(&sim->random, 30))
 		n->reads = any_level(sim);
 	n->former = n->reads == 1 && sim->mixed && sim_chance(&sim->random, 50);
@@ -108,7 +108,9 @@ unsigned simformat_submit(struct node *n, uint64_t submission)
 	unsigned level = any_level(sim);
 
 	if (!sim->mixed)
-		level = 1;
+		level = sim->forwards && !sim->quiet_time && sim_chance(&sim->random, 1)
+				? RLOG_FORMAT_DELEGATIONS + 1
+				: 1;
 	else if (level > rlog_server_format(n->server) && sim_chance(&sim->random, 90))
 		level = rlog_server_format(n->server);
 	if (submission >= sim->level_room) {

@@ -176,13 +176,26 @@ static void make(struct rlog_message *m, enum rlog_message_type type)
 	case RLOG_MSG_NOTE:
 		m->note = (struct rlog_note){.len = RLOG_NOTE_MAX, .bytes = "a note"};
 		break;
+	case RLOG_MSG_FORWARD:
+		m->forward = (struct rlog_forward){5, 6, 8, 7, 2, 3, true, rlog_buf_new(9)};
+		memcpy(m->forward.buf->data, "an entry", 9);
+		break;
+	case RLOG_MSG_FORWARD_RESULT:
+		m->forward_result = (struct rlog_forward_result){5, 6, 7, 2, RLOG_FORWARD_UNWANTED};
+		break;
+	case RLOG_MSG_SYNC:
+		m->question = (struct rlog_question){5, 6, 7};
+		break;
+	case RLOG_MSG_COMMITTED:
+		m->committed = (struct rlog_committed){5, 6, 7, 8, 9, 10};
+		break;
 	}
 }
 
 static void every_message_round_trip_same(void **state)
 {
 	(void)state;
-	for (int type = RLOG_MSG_HELLO; type <= RLOG_MSG_NOTE; type++) {
+	for (int type = RLOG_MSG_HELLO; type <= RLOG_MSG_LAST; type++) {
 		struct rlog_message m, back;
 		struct bytes b, again;
 
@@ -252,7 +265,7 @@ static void append_round_trip_fields_same(void **state)
 static void any_flipped_bit_refused(void **state)
 {
 	(void)state;
-	for (int type = RLOG_MSG_HELLO; type <= RLOG_MSG_NOTE; type++) {
+	for (int type = RLOG_MSG_HELLO; type <= RLOG_MSG_LAST; type++) {
 		struct rlog_message m, back;
 		struct bytes b;
 
@@ -274,11 +287,13 @@ static void any_flipped_bit_refused(void **state)
 static void cut_body_with_right_checksums_refused(void **state)
 {
 	(void)state;
-	for (int type = RLOG_MSG_HELLO; type < RLOG_MSG_NOTE; type++) {
+	for (int type = RLOG_MSG_HELLO; type <= RLOG_MSG_LAST; type++) {
 		struct rlog_message m, back;
 		struct bytes b;
 		size_t whole;
 
+		if (type == RLOG_MSG_NOTE)
+			continue;
 		make(&m, (enum rlog_message_type)type);
 		b = encode(&m);
 		whole = b.len;
@@ -304,7 +319,7 @@ static void hostile_bytes_with_right_checksums_do_no_harm(void **state)
 	unsigned refused = 0;
 
 	(void)state;
-	for (int type = RLOG_MSG_HELLO; type <= RLOG_MSG_NOTE; type++) {
+	for (int type = RLOG_MSG_HELLO; type <= RLOG_MSG_LAST; type++) {
 		struct rlog_message m, back;
 		struct bytes b;
 		size_t end;
@@ -366,7 +381,7 @@ static void header_of_another_version_refused(void **state)
 	seal(&b);
 	assert_int_equal(rlog_frame_header_read(b.at, &h), -EPROTO);
 	b.at[4] = RLOG_WIRE_VERSION;
-	b.at[5] = RLOG_MSG_NOTE + 1;
+	b.at[5] = RLOG_MSG_LAST + 1;
 	seal(&b);
 	assert_int_equal(rlog_frame_header_read(b.at, &h), -EPROTO);
 	memcpy(b.at, "HTTP", 4);

@@ -1,0 +1,192 @@
+/* The read index: rlog_sync(). See section 6.4 of the Raft dissertation.
+ *
+ * A follower asks the leader once for all calls that arrived in a turn. The answer names an index, and the calls end
+ * when that is delivered. Questions are numbered, so an answer serves only calls that are older than its question. A
+ * question is repeated with every heartbeat, and in every new term, whose log may be shorter than the old index.
+ *
+ * The leader runs no round of heartbeats for a question. It answers while a majority has acknowledged its term within
+ * the election timeout and it has sent no successor on its way. With up to three voters, a voter that asks in the leader's
+ * term completes a majority by itself, so its answer depends on no clock.
+ */
+#include "server/sync.h"
+
+#include <errno.h>
+#include "server/commits.h"
+#include "server/peers.h"
+#include "server/send.h"
+
+/* ---- the leader ---------------------------------------------------------------------------- */
+
+/* Until when this node takes itself for the only leader; 0: it does not. */
+static uint64_t lease_ms(const struct rlog_server *s)
+{
+	const struct raft_configuration *conf = &s->raft.configuration;
+	uint64_t acknowledged[RLOG_MEMBERS_MAX], best = 0;
+	unsigned voters = 0;
+
+	if (!rlog_server_leads(s) || s->transfer_fired)
+		return 0;
+	for (unsigned i = 0; i < conf->n && voters < RLOG_MEMBERS_MAX; i++) {
+		if (conf->servers[i].role != RAFT_VOTER)
+			continue;
+		acknowledged[voters] = conf->servers[i].id == s->id ? NEVER : 0;
+		for (unsigned k = 0; k < s->peer_count; k++)
+			if (s->peers[k].id == conf->servers[i].id)
+				acknowledged[voters] = s->peers[k].acknowledged_ms;
+		voters++;
+	}
+	for (unsigned i = 0; i < voters; i++) {
+		unsigned since = 0;
+
+		for (unsigned k = 0; k < voters; k++)
+			since += acknowledged[k] >= acknowledged[i];
+		if (since > voters / 2 && acknowledged[i] > best)
+			best = acknowledged[i];
+	}
+	return best == 0 || best == NEVER ? best : best + s->election_timeout_ms;
+}
+
+uint64_t rlog_server_synced_until(const struct rlog_server *s)
+{
+	if (rlog_server_needs(s) < RLOG_FORMAT_DELEGATIONS)
+		return NEVER;
+	return !rlog_server_failed(s) && s->delivered >= rlog_server_read_index(s) ? lease_ms(s)
+										   : 0;
+}
+
+static void answer(struct rlog_server *s, struct peer *p)
+{
+	const uint64_t index = rlog_server_read_index(s);
+
+	rlog_server_await_commit(s, p->id, index);
+	rlog_server_tell_commit(s, p,
+				(struct rlog_committed){.stream = p->question.stream,
+							.serial = p->question.serial,
+							.read_index = index});
+	p->question.serial = 0;
+}
+
+/* The answer to a member's latest question serves its earlier ones too. */
+void rlog_server_sync_asked(struct rlog_server *s, struct peer *p, const struct rlog_question *q)
+{
+	if (q->term != s->led_term)
+		return;
+	p->question = *q;
+	s->sync.is_asked = true;
+}
+
+/* ---- the node that asks -------------------------------------------------------------------- */
+
+static void end(struct rlog_server *s, struct rlog_sync *sync, int result)
+{
+	TAILQ_REMOVE(&s->sync.calls, sync, entry);
+	sync->done(sync, result);
+}
+
+void rlog_server_sync(struct rlog_server *s, struct rlog_sync *sync)
+{
+	sync->serial = s->sync.serial + 1;
+	sync->index = UNPLACED;
+	sync->deadline_ms = s->now + s->election_timeout_ms;
+	s->sync.ask_ms = s->now;
+	TAILQ_INSERT_TAIL(&s->sync.calls, sync, entry);
+	if (rlog_server_failed(s))
+		end(s, sync, -EIO);
+	else if (rlog_server_needs(s) < RLOG_FORMAT_DELEGATIONS)
+		end(s, sync, 0);
+}
+
+static void learn(struct rlog_server *s, uint64_t serial, uint64_t index)
+{
+	struct rlog_sync *sync;
+
+	s->sync.is_unanswered = false;
+	TAILQ_FOREACH(sync, &s->sync.calls, entry) {
+		if (sync->serial > serial)
+			return;
+		if (sync->index == UNPLACED)
+			sync->index = index;
+	}
+	s->sync.ask_ms = NEVER;
+}
+
+void rlog_server_sync_answered(struct rlog_server *s, const struct rlog_committed *notice)
+{
+	if (notice->stream == s->stream && notice->serial != 0 &&
+	    notice->serial <= s->sync.serial && notice->term == s->sync.term)
+		learn(s, notice->serial, notice->read_index);
+}
+
+static void note_leader(struct rlog_server *s)
+{
+	const char *address;
+	const uint64_t leader = rlog_server_leader(s, &address);
+	struct rlog_sync *sync;
+
+	if (s->sync.term == s->raft.current_term && s->sync.leader == leader)
+		return;
+	if (s->sync.term != s->raft.current_term)
+		TAILQ_FOREACH(sync, &s->sync.calls, entry)
+			sync->index = UNPLACED;
+	s->sync.term = s->raft.current_term;
+	s->sync.leader = leader;
+	if (leader != 0)
+		s->sync.is_unanswered = false;
+	if (!TAILQ_EMPTY(&s->sync.calls))
+		s->sync.ask_ms = s->now;
+}
+
+static void ask(struct rlog_server *s)
+{
+	const struct peer *leader = rlog_server_followed(s);
+	struct rlog_message m = {.type = RLOG_MSG_SYNC};
+
+	m.question = (struct rlog_question){s->raft.current_term, s->stream, ++s->sync.serial};
+	s->sync.ask_ms = s->now + s->heartbeat_ms;
+	if (leader != NULL && s->io.room(s->io.ctx, leader->id, leader->address) >= 0)
+		rlog_server_post(s, leader, &m);
+}
+
+void rlog_server_sync_turn(struct rlog_server *s)
+{
+	note_leader(s);
+	if (s->now >= s->sync.ask_ms)
+		ask(s);
+	if ((s->sync.ask_ms == NEVER && !s->sync.is_asked) || s->now >= lease_ms(s))
+		return;
+	learn(s, s->sync.serial, rlog_server_read_index(s));
+	for (unsigned i = 0; i < s->peer_count; i++)
+		if (s->peers[i].question.serial != 0 && s->peers[i].question.term == s->led_term)
+			answer(s, &s->peers[i]);
+	s->sync.is_asked = false;
+}
+
+void rlog_server_sync_settle(struct rlog_server *s)
+{
+	struct rlog_sync *sync, *next;
+
+	for (sync = TAILQ_FIRST(&s->sync.calls); sync != NULL; sync = next) {
+		next = TAILQ_NEXT(sync, entry);
+		if (sync->index == UNPLACED && s->now >= sync->deadline_ms)
+			s->sync.is_unanswered = true;
+		if (sync->index <= s->delivered)
+			end(s, sync, 0);
+		else if (s->now >= sync->deadline_ms ||
+			 (sync->index == UNPLACED && s->sync.is_unanswered))
+			end(s, sync, -ETIMEDOUT);
+	}
+}
+
+uint64_t rlog_server_sync_deadline(const struct rlog_server *s)
+{
+	const struct rlog_sync *first = TAILQ_FIRST(&s->sync.calls);
+
+	return first != NULL && first->deadline_ms < s->sync.ask_ms ? first->deadline_ms
+								    : s->sync.ask_ms;
+}
+
+void rlog_server_sync_end(struct rlog_server *s)
+{
+	while (!TAILQ_EMPTY(&s->sync.calls))
+		end(s, TAILQ_FIRST(&s->sync.calls), -EIO);
+}
