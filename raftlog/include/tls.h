@@ -1,8 +1,7 @@
 /* Mutual TLS between the nodes.
  *
- * A connection that is to be encrypted is wrapped: whoever uses it gets the plain end of a socket pair, and a thread of
- * its own carries the bytes between that and the network, by OpenSSL. So nothing else has to know. A commit on three
- * nodes pays two more hops between threads for each message.
+ * The loop encrypts and decrypts the messages of Raft itself (net/cipher.h). Handshakes run on threads of their own, and
+ * so do the connections of callers that block: see rlog_tls_wrap().
  *
  * Nodes authenticate each other by a shared secret, by certificates, or by either if they have both.
  *
@@ -79,17 +78,6 @@ void rlog_tls_state(struct rlog_tls *tls, struct rlog_tls_state *out);
  * once: where the handshake fails the end is closed, and a line says why. With `tls` NULL it is `fd` itself. -errno.
  * [any thread] */
 int rlog_tls_wrap(struct rlog_tls *tls, int fd, bool accepted);
-
-/* Tells whether the other side of an accepted connection has authenticated. */
-struct rlog_tls_proof;
-
-/* As rlog_tls_wrap() for an accepted connection. The caller frees `*proof`, which is NULL without `tls` and after an
- * error. [any thread] */
-int rlog_tls_accept(struct rlog_tls *tls, int fd, struct rlog_tls_proof **proof);
-/* Final once a byte has arrived at the plain end. False for NULL. [any thread] */
-bool rlog_tls_is_proved(const struct rlog_tls_proof *proof);
-/* NULL is allowed. [any thread] */
-void rlog_tls_proof_free(struct rlog_tls_proof *proof);
 
 /* Can a peer without TLS connect? True with `tls` NULL. [any thread] */
 bool rlog_tls_admits_plain(const struct rlog_tls *tls);

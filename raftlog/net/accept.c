@@ -130,11 +130,11 @@ static bool has_doubts(struct rlog_conn *c, const struct rlog_message *m)
 		older = older_of(c, m);
 	if (older == NULL)
 		return false;
-	if (rlog_tls_is_proved(c->proof)) {
+	if (c->cipher != NULL) {
 		rlog_conn_close(older);
 		return false;
 	}
-	if (older->proof == NULL) /* behind a relay, only the keepalive finds out */
+	if (older->cipher == NULL) /* two probes could put a stray byte among the TLS records */
 		rlog_conn_probe(older);
 	c->hello = *m;
 	c->state = CONN_DOUBTED;
@@ -208,7 +208,7 @@ static bool first_message(struct rlog_conn *c, struct rlog_message *m)
 
 	if (c->last)
 		return false;
-	if (c->strange_user && !rlog_tls_is_proved(c->proof)) {
+	if (c->strange_user && c->cipher == NULL) {
 		refuse_strange_user(net, c->fd);
 		rlog_conn_close(c);
 		return false;
@@ -272,7 +272,7 @@ static void accepted_sent(struct rlog_conn *c)
 		hand_over(c);
 	} else if (c->last) {
 		/* Let the other side read it: it closes. */
-		shutdown(c->fd, SHUT_WR);
+		rlog_conn_end_output(c);
 		c->greet_until_ms = c->net->now + GREETING_MS;
 		c->state = CONN_ACCEPTED;
 	}
@@ -363,8 +363,7 @@ static void accepted(struct rlog_net *net, int fd)
 	const bool strange_user = is_strange_user(net, fd, here);
 	struct sockaddr_storage peer = {0};
 	socklen_t peer_len = sizeof peer;
-	struct rlog_tls_proof *proof;
-	struct rlog_conn *c = NULL;
+	struct rlog_conn *c;
 
 	if (strange_user && net->config.self.tls == NULL) {
 		refuse_strange_user(net, fd);
@@ -379,23 +378,19 @@ static void accepted(struct rlog_net *net, int fd)
 	make_place(net);
 	rlog_conn_watch(fd, net->config.election_timeout_ms * SILENCE_ELECTIONS);
 	getpeername(fd, (struct sockaddr *)&peer, &peer_len);
-	fd = rlog_tls_accept(net->config.self.tls, fd, &proof);
-	if (fd >= 0)
-		c = rlog_conn_new(&net->conns, net->config.ring, fd, &ops);
+	c = rlog_conn_new(&net->conns, net->config.ring, fd, &ops);
 	if (c == NULL) {
-		if (fd >= 0)
-			close(fd);
-		rlog_tls_proof_free(proof);
+		close(fd);
 		return;
 	}
 	c->net = net;
 	c->peer = peer;
-	c->proof = proof;
 	c->strange_user = strange_user;
 	c->here = here;
 	c->state = CONN_ACCEPTED;
 	c->greet_until_ms = net->now + GREETING_MS;
-	rlog_conn_receive(c);
+	if (rlog_conn_encrypt(c, net->config.self.tls, true))
+		rlog_conn_receive(c);
 }
 
 static void accept_done(struct rlog_op *op, int result)

@@ -32,7 +32,7 @@ const char *rlog_admission_refusal(const struct rlog_conn *c, const struct rlog_
 	const struct rlog_self *self = &c->net->config.self;
 	const uint64_t now = (uint64_t)time(NULL);
 
-	if (rlog_tls_is_proved(c->proof) || c->here || m->join.cluster_id == self->cluster_id)
+	if (c->cipher != NULL || c->here || m->join.cluster_id == self->cluster_id)
 		return NULL;
 	if (m->join.token.expires != 0)
 		return rlog_token_is_good(&m->join.token, self->cluster_id, m->join.id, now)

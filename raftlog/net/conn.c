@@ -41,7 +41,8 @@ static bool conn_done(struct rlog_conn *c)
 		c->out = next;
 	}
 	close(c->fd);
-	rlog_tls_proof_free(c->proof);
+	rlog_handshake_free(c->handshake);
+	rlog_cipher_free(c->cipher);
 	free(c->in);
 	free(c);
 	return true;
@@ -66,6 +67,13 @@ static void close_with(struct rlog_conn *c, int error)
 	queue(c, &c->cancel_op, (struct rlog_io){.kind = RLOG_IO_CANCEL, .target = &c->connect_op});
 }
 
+void rlog_conn_end_output(struct rlog_conn *c)
+{
+	if (c->cipher != NULL)
+		rlog_cipher_end_output(c->cipher, c->fd);
+	shutdown(c->fd, SHUT_WR);
+}
+
 void rlog_conn_close(struct rlog_conn *c)
 {
 	close_with(c, 0);
@@ -75,6 +83,10 @@ int rlog_conn_detach(struct rlog_conn *c)
 {
 	int fd = fcntl(c->fd, F_DUPFD_CLOEXEC, 0);
 
+	if (fd >= 0 && c->cipher != NULL) {
+		fd = rlog_cipher_to_relay(c->cipher, fd);
+		c->cipher = NULL;
+	}
 	c->detached = fd >= 0;
 	rlog_conn_close(c);
 	return fd;
@@ -82,7 +94,8 @@ int rlog_conn_detach(struct rlog_conn *c)
 
 /* ---- sending ------------------------------------------------------------------------------ */
 
-static void send_queued(struct rlog_conn *c)
+/* Fills `iov` with the beginning of what is not sent yet, and returns the number of elements. */
+static unsigned gather(struct rlog_conn *c)
 {
 	unsigned count = 0;
 	size_t skip = c->out_skip;
@@ -99,6 +112,23 @@ static void send_queued(struct rlog_conn *c)
 			c->iov[count++].iov_len = len - skip;
 			skip = 0;
 		}
+	}
+	return count;
+}
+
+static void send_queued(struct rlog_conn *c)
+{
+	unsigned count = c->out_sealed == 0 ? gather(c) : 0;
+
+	if (c->cipher != NULL) {
+		if (c->out_sealed == 0)
+			c->out_sealed = rlog_cipher_seal(c->cipher, c->iov, count);
+		if (c->out_sealed == 0) {
+			rlog_conn_close(c);
+			return;
+		}
+		c->iov[0] = rlog_cipher_output(c->cipher);
+		count = 1;
 	}
 	c->msg = (struct msghdr){.msg_iov = c->iov, .msg_iovlen = count};
 	c->sending = true;
@@ -119,8 +149,15 @@ static void send_done(struct rlog_op *op, int result)
 		rlog_conn_close(c);
 		return;
 	}
-	c->out_bytes -= (size_t)result;
-	for (sent = c->out_skip + (size_t)result; c->out != NULL && sent >= c->out->bytes;) {
+	sent = (size_t)result;
+	if (c->cipher != NULL) {
+		if (!rlog_cipher_sent(c->cipher, sent))
+			return;
+		sent = c->out_sealed;
+		c->out_sealed = 0;
+	}
+	c->out_bytes -= sent;
+	for (sent += c->out_skip; c->out != NULL && sent >= c->out->bytes;) {
 		struct rlog_frame *f = c->out;
 
 		sent -= f->bytes;
@@ -150,7 +187,7 @@ bool rlog_conn_send(struct rlog_conn *c, const struct rlog_message *m)
 
 void rlog_conn_flush(struct rlog_conn *c)
 {
-	if (c->out != NULL && !c->sending && !c->closing && !c->dialing)
+	if (c->out != NULL && !c->sending && !c->closing && !c->dialing && c->handshake == NULL)
 		send_queued(c);
 }
 
@@ -218,10 +255,52 @@ static int parse(struct rlog_conn *c)
 
 static void receive(struct rlog_conn *c)
 {
+	const struct iovec room =
+		c->cipher != NULL ? rlog_cipher_input(c->cipher)
+				  : (struct iovec){c->in + c->in_end, c->in_size - c->in_end};
+
 	queue(c, &c->recv_op,
-	      (struct rlog_io){.kind = RLOG_IO_RECV,
-			       .buf = c->in + c->in_end,
-			       .len = c->in_size - c->in_end});
+	      (struct rlog_io){.kind = RLOG_IO_RECV, .buf = room.iov_base, .len = room.iov_len});
+}
+
+/* Handles `bytes` that have just been received. Returns as parse() does. */
+static int take_input(struct rlog_conn *c, size_t bytes)
+{
+	int rv = 0;
+
+	if (c->cipher == NULL) {
+		c->in_end += bytes;
+		return parse(c);
+	}
+	rlog_cipher_received(c->cipher, bytes);
+	while (rv == 0 && !c->closing && !c->silent) {
+		const int got =
+			rlog_cipher_read(c->cipher, c->in + c->in_end, c->in_size - c->in_end);
+
+		if (got < 0)
+			rlog_conn_close(c);
+		if (got <= 0)
+			break;
+		c->in_end += (size_t)got;
+		rv = parse(c);
+	}
+	return rv;
+}
+
+/* The signal of the handshake has come. The TCP socket takes its place. */
+static void end_handshake(struct rlog_conn *c)
+{
+	const int fd = rlog_handshake_result(c->handshake, &c->cipher);
+
+	if (fd < 0) {
+		rlog_conn_close(c);
+		return;
+	}
+	rlog_handshake_free(c->handshake);
+	c->handshake = NULL;
+	close(c->fd);
+	c->fd = fd;
+	receive(c);
 }
 
 static void recv_done(struct rlog_op *op, int result)
@@ -235,17 +314,20 @@ static void recv_done(struct rlog_op *op, int result)
 		receive(c);
 		return;
 	}
+	if (c->handshake != NULL) {
+		end_handshake(c);
+		return;
+	}
 	if (result <= 0) {
 		rlog_conn_close(c);
 		return;
 	}
-	c->in_end += (size_t)result;
-	rv = parse(c);
+	rv = take_input(c, (size_t)result);
 	if (rv != 0) {
 		close_with(c, rv);
 		return;
 	}
-	if (!c->closing && c->in_end > c->in_begin)
+	if (!c->closing && (c->in_end > c->in_begin || rlog_cipher_is_within_record(c->cipher)))
 		c->ops->partial(c);
 	if (!c->closing && !c->silent)
 		receive(c);
@@ -300,14 +382,14 @@ void rlog_conn_watch(int fd, unsigned timeout_ms)
 	setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof one);
 }
 
-bool rlog_conn_encrypt(struct rlog_conn *c, struct rlog_tls *tls)
+bool rlog_conn_encrypt(struct rlog_conn *c, struct rlog_tls *tls, bool accepted)
 {
-	const int fd = rlog_tls_wrap(tls, c->fd, false);
-
-	c->fd = fd;
-	if (fd < 0)
+	if (tls == NULL)
+		return true;
+	c->fd = rlog_handshake_begin(&c->handshake, tls, c->fd, accepted);
+	if (c->fd < 0)
 		rlog_conn_close(c);
-	return fd >= 0;
+	return c->fd >= 0;
 }
 
 static void connect_done(struct rlog_op *op, int result)
@@ -328,6 +410,7 @@ void rlog_conn_dial(struct rlog_conn *c, const struct sockaddr_storage *to, sock
 	c->peer = *to;
 	c->connect_op.done = connect_done;
 	queue(c, &c->connect_op,
-	      (struct rlog_io){
-		      .kind = RLOG_IO_CONNECT, .address = (struct sockaddr *)&c->peer, .len = len});
+	      (struct rlog_io){.kind = RLOG_IO_CONNECT,
+			       .address = (struct sockaddr *)&c->peer,
+			       .len = len});
 }

@@ -16,6 +16,8 @@
 #include <sys/queue.h>
 #include <sys/socket.h>
 #include "base/address.h"
+#include "net/cipher.h"
+#include "net/handshake.h"
 #include "ring/ring.h"
 #include "tls.h"
 #include "wire/message.h"
@@ -66,7 +68,6 @@ struct rlog_conn {
 	bool last; /* close once everything is sent */
 	bool here; /* theirs: from this very machine */
 	bool strange_user;	      /* theirs: of another user of this machine */
-	struct rlog_tls_proof *proof; /* theirs; NULL without TLS; freed with the connection */
 	/* see profiles.c */
 	unsigned reads; /* the level of the other side, by its greeting; 0: none has come */
 	bool has_profile;
@@ -88,6 +89,9 @@ struct rlog_conn {
 	bool dialing, sending;
 	unsigned ops_count; /* in the ring */
 	struct sockaddr_storage peer;
+	struct rlog_handshake *handshake; /* while it runs; `fd` is its signal then */
+	struct rlog_cipher *cipher;	  /* not NULL: TLS has authenticated the other side */
+	size_t out_sealed;		  /* the bytes of `out` that the cipher's output holds */
 	uint8_t *in; /* [in_begin, in_end) is not parsed yet */
 	size_t in_begin, in_end, in_size;
 	struct rlog_frame *out, **out_tail;
@@ -106,8 +110,9 @@ void rlog_conn_watch(int fd, unsigned timeout_ms);
 void rlog_conn_probe(const struct rlog_conn *c);
 /* Connect it to `to`. */
 void rlog_conn_dial(struct rlog_conn *c, const struct sockaddr_storage *to, socklen_t len);
-/* It is connected, and nothing has been received or sent. `tls` may be NULL. False: it had to be closed. */
-bool rlog_conn_encrypt(struct rlog_conn *c, struct rlog_tls *tls);
+/* It is connected, and nothing has been received or sent. Begins the handshake, for which all messages wait. `tls` may
+ * be NULL. `accepted`: the other side dialled. False: it had to be closed. */
+bool rlog_conn_encrypt(struct rlog_conn *c, struct rlog_tls *tls, bool accepted);
 /* It is connected: begin to receive. False: it had to be closed. */
 bool rlog_conn_receive(struct rlog_conn *c);
 /* Queue a message on a connection; rlog_conn_flush() sends it. It is lost when the connection is closing, or
@@ -115,9 +120,11 @@ bool rlog_conn_receive(struct rlog_conn *c);
 bool rlog_conn_send(struct rlog_conn *c, const struct rlog_message *m);
 /* Put what is queued into the ring. */
 void rlog_conn_flush(struct rlog_conn *c);
+/* Everything has been sent: tell the other side that nothing follows. */
+void rlog_conn_end_output(struct rlog_conn *c);
 void rlog_conn_close(struct rlog_conn *c);
-/* Close the connection, while its socket lives on as the descriptor that is returned (-1: it could not be
- * duplicated). Nothing is being received. */
+/* Close the connection, while its socket lives on as the descriptor that is returned (negative: it could not be
+ * duplicated). With TLS that is the plain end of a relay. Nothing is being sent or received. */
 int rlog_conn_detach(struct rlog_conn *c);
 
 #endif

@@ -51,6 +51,7 @@ struct rlog_net {
 	uint64_t now;
 	SLIST_HEAD(, rlog_link) links;
 	struct rlog_conns conns;
+	uint64_t revocation_ms; /* the next search for connections whose secret was retired */
 
 	/* accepting */
 	struct rlog_op accept_op, stop_op;

@@ -31,7 +31,7 @@ bool rlog_net_may_log(const struct rlog_net *net, uint64_t *logged_ms)
 	return true;
 }
 
-/* Where the other end of `fd` is; it may be a relay's (tls.h), which knows no host. */
+/* Where the other end of `fd` is; it may be the signal of a handshake, which knows no host. */
 static const char *host_of(int fd, char host[INET6_ADDRSTRLEN])
 {
 	struct sockaddr_storage peer;

@@ -100,7 +100,7 @@ static void link_connected(struct rlog_conn *c, int result)
 		return;
 	}
 	c->state = CONN_GREETING;
-	if (!rlog_conn_encrypt(c, self->tls) || !rlog_conn_receive(c))
+	if (!rlog_conn_encrypt(c, self->tls, false) || !rlog_conn_receive(c))
 		return;
 	m.hello.cluster_id = self->cluster_id;
 	m.hello.from = self->id;

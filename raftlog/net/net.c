@@ -84,6 +84,8 @@ uint64_t rlog_net_deadline(const struct rlog_net *net)
 
 	if (profiles_ms < at)
 		at = profiles_ms;
+	if (net->config.self.tls != NULL && net->revocation_ms < at)
+		at = net->revocation_ms;
 	if (net->accept_ms != 0 && net->accept_ms < at)
 		at = net->accept_ms;
 	LIST_FOREACH(c, &net->conns, entry)
@@ -98,8 +100,10 @@ void rlog_net_tick(struct rlog_net *net)
 
 	rlog_accept_tick(net);
 	LIST_FOREACH(c, &net->conns, entry)
-		if (is_timed(c) && c->greet_until_ms <= net->now)
+		if ((is_timed(c) && c->greet_until_ms <= net->now) ||
+		    rlog_cipher_is_revoked(c->cipher))
 			rlog_conn_close(c);
+	net->revocation_ms = net->now + RLOG_REVOCATION_MS;
 	rlog_links_tick(net);
 	rlog_profiles_tick(net);
 }

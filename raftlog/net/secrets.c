@@ -32,7 +32,12 @@ struct rlog_secrets {
 	struct rlog_tls_config config;
 	SSL_CTX *context;
 
-	_Atomic uint64_t generation; /* changes with `keys`, under the lock */
+	/* The names of `keys` once more, under a lock that is never held during a read of the source. */
+	_Atomic uint64_t generation; /* changes with `keys` and `names`, under both locks */
+	pthread_mutex_t names_lock;  /* after `lock` */
+	struct rlog_key names[RLOG_SECRETS_MAX] GUARDED_BY(names_lock);
+	unsigned name_count GUARDED_BY(names_lock);
+
 	pthread_mutex_t lock;
 	struct rlog_key keys[RLOG_SECRETS_MAX] GUARDED_BY(lock); /* the newest first */
 	unsigned count GUARDED_BY(lock);
@@ -87,7 +92,12 @@ static void adopt(struct rlog_secrets *s, const struct rlog_keyring *ring) REQUI
 {
 	memcpy(s->keys, ring->keys, sizeof s->keys);
 	s->count = ring->count;
+	pthread_mutex_lock(&s->names_lock);
+	for (unsigned i = 0; i < ring->count; i++)
+		memcpy(s->names[i].name, ring->keys[i].name, sizeof s->names[i].name);
+	s->name_count = ring->count;
 	atomic_fetch_add(&s->generation, 1);
+	pthread_mutex_unlock(&s->names_lock);
 }
 
 static void follow_source(struct rlog_secrets *s) REQUIRES(s->lock)
@@ -148,11 +158,11 @@ bool rlog_secrets_still_have(struct rlog_secrets *s, struct rlog_keyring *ring)
 
 	if (atomic_load(&s->generation) == ring->generation)
 		return true;
-	pthread_mutex_lock(&s->lock);
-	found = find_key(s->keys, s->count, ring->keys[ring->chosen].name) < s->count;
+	pthread_mutex_lock(&s->names_lock);
+	found = find_key(s->names, s->name_count, ring->keys[ring->chosen].name) < s->name_count;
 	if (found)
 		ring->generation = atomic_load(&s->generation);
-	pthread_mutex_unlock(&s->lock);
+	pthread_mutex_unlock(&s->names_lock);
 	return found;
 }
 
@@ -237,6 +247,7 @@ int rlog_secrets_open(struct rlog_secrets **out, const struct rlog_tls_config *c
 	if (s == NULL)
 		return rv;
 	pthread_mutex_init(&s->lock, NULL);
+	pthread_mutex_init(&s->names_lock, NULL);
 	s->config = *config;
 	s->context = SSL_CTX_new(TLS_method());
 	if (s->context != NULL)
@@ -259,6 +270,7 @@ void rlog_secrets_free(struct rlog_secrets *s)
 		return;
 	SSL_CTX_free(s->context);
 	pthread_mutex_destroy(&s->lock);
+	pthread_mutex_destroy(&s->names_lock);
 	OPENSSL_cleanse(s, sizeof *s);
 	free(s);
 }

@@ -34,7 +34,7 @@ void rlog_secrets_keyring(struct rlog_secrets *s, struct rlog_keyring *out);
 /* Sets `secret_count` and `secret_warning`. */
 void rlog_secrets_state(struct rlog_secrets *s, struct rlog_tls_state *out);
 
-/* Is the chosen key of `ring` still one of the secrets? Reads no file, and is cheap enough for every message. */
+/* Is the chosen key of `ring` still one of the secrets? Waits for no file, so the loop may call it. */
 bool rlog_secrets_still_have(struct rlog_secrets *s, struct rlog_keyring *ring);
 
 /* A context that has no certificate and trusts none, so that only a key can authenticate a peer. The caller

@@ -1,0 +1,49 @@
+/* The TLS records of an established session, between buffers in memory. The caller moves the buffers over the network.
+ *
+ *   sending     rlog_cipher_seal(), then rlog_cipher_output() and rlog_cipher_sent() until all is sent
+ *   receiving   rlog_cipher_input() and rlog_cipher_received(), then rlog_cipher_read() until it returns 0
+ *
+ * No function blocks. Both buffers have a fixed size and place, which bounds the work of one turn of the loop and lets
+ * the kernel use one of them during a call for the other direction. One thread.
+ */
+#ifndef RAFTLOG_NET_CIPHER_H
+#define RAFTLOG_NET_CIPHER_H
+
+#include <sys/uio.h>
+#include "net/session.h"
+
+struct rlog_cipher;
+
+/* Takes over an encrypted session without a socket, also on failure. Returns NULL when out of memory. */
+struct rlog_cipher *rlog_cipher_new(struct rlog_session *session);
+/* NULL is allowed. */
+void rlog_cipher_free(struct rlog_cipher *c);
+
+/* Encrypts the beginning of `iov`, after the previous output has been sent. Returns the number of bytes taken from
+ * `iov`, or 0 if the session has failed. */
+size_t rlog_cipher_seal(struct rlog_cipher *c, const struct iovec *iov, unsigned count);
+/* The encrypted bytes that are not sent yet. */
+struct iovec rlog_cipher_output(struct rlog_cipher *c);
+/* The first `bytes` of the output have been sent. True if that was all of it. */
+bool rlog_cipher_sent(struct rlog_cipher *c, size_t bytes);
+/* Sends the closure alert on the socket `fd`, if the socket has room. No send may be in progress. */
+void rlog_cipher_end_output(struct rlog_cipher *c, int fd);
+
+/* Where to receive encrypted bytes, and how many have been received there. */
+struct iovec rlog_cipher_input(struct rlog_cipher *c);
+void rlog_cipher_received(struct rlog_cipher *c, size_t bytes);
+/* Decrypts up to `len` bytes, at least 1. Returns their number, 0 if more input is needed, or -ECONNRESET if the peer
+ * has ended the session or sent something invalid. */
+int rlog_cipher_read(struct rlog_cipher *c, void *out, size_t len);
+
+/* Both are false for NULL. */
+/* Has only a part of a record been received? */
+bool rlog_cipher_is_within_record(const struct rlog_cipher *c);
+/* As rlog_session_is_revoked(). */
+bool rlog_cipher_is_revoked(struct rlog_cipher *c);
+
+/* Frees the cipher and continues its session in a relay (relay.h), which takes over the TCP socket `fd`. All output
+ * must have been sent. Returns the plain end of the relay, or -errno. */
+int rlog_cipher_to_relay(struct rlog_cipher *c, int fd);
+
+#endif

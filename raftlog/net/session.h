@@ -1,0 +1,52 @@
+/* One TLS connection between two nodes: its handshake, and the state that the handshake leaves.
+ *
+ * A handshake reads files, does public-key arithmetic and may dial again, so it runs on a thread of its own. Afterwards
+ * either that thread carries the bytes (relay.h), or the loop does (handshake.h, cipher.h). One thread uses a session
+ * at a time.
+ */
+#ifndef RAFTLOG_NET_SESSION_H
+#define RAFTLOG_NET_SESSION_H
+
+#include <sys/socket.h>
+#include "net/secrets.h"
+
+/* How often the user of an idle session calls rlog_session_is_revoked(). */
+#define RLOG_REVOCATION_MS 500
+
+struct rlog_session {
+	struct rlog_tls *tls;
+	/* The session closes these two unless they are -1. */
+	int fd;	      /* the TCP socket; the handshake may replace it */
+	int owner_fd; /* the thread's end of the socket pair of rlog_session_spawn() */
+	struct sockaddr_storage peer; /* kept because a broken socket no longer reports it */
+	socklen_t peer_len;
+	bool accepted; /* the other side dialled */
+	SSL *ssl; /* NULL after the handshake: the peer uses plain TCP, which `also_plain` allows */
+	struct rlog_keyring keyring;
+	bool by_secret; /* the chosen key of `keyring` has authenticated the peer */
+};
+
+/* Takes over the connected socket `fd`. Returns NULL, with `fd` closed, when out of memory. */
+struct rlog_session *rlog_session_new(struct rlog_tls *tls, int fd, bool accepted);
+/* NULL is allowed. */
+void rlog_session_free(struct rlog_session *s);
+
+/* Makes `fd` non-blocking and starts the detached thread `run(arg)`, which uses the session from then on. Returns the
+ * caller's end of a socket pair whose other end is `owner_fd`, or -errno if no thread was started. */
+int rlog_session_spawn(struct rlog_session *s, void *(*run)(void *arg), void *arg);
+
+/* Performs the handshake. Blocks for up to three seconds, or until `owner_fd` hangs up. Returns false if the connection
+ * must not be used; a rejection is logged. */
+bool rlog_session_establish(struct rlog_session *s);
+
+/* Has the secret that authenticated the peer been retired? Never blocks. */
+bool rlog_session_is_revoked(struct rlog_session *s);
+
+/* `result` is what the last failed call of OpenSSL on this thread returned. */
+/* POLLIN or POLLOUT if that call only has to be repeated, else 0. */
+short rlog_session_awaits(const struct rlog_session *s, int result);
+/* Logs why SSL_read() failed, unless the peer has only disconnected. In TLS 1.3 the dialling side learns only here
+ * that its certificate was rejected. */
+void rlog_session_log_read_error(struct rlog_session *s, int result);
+
+#endif
