@@ -12,6 +12,7 @@
 #include <string.h>
 #include "apply/apply.h"
 #include "apply/catch_up.h"
+#include "apply/handover.h"
 #include "apply/opening.h"
 #include "base/phase.h"
 #include "base/report.h"
@@ -22,6 +23,7 @@
 #include "db/spool.h"
 #include "db/table.h"
 #include "db/xattr.h"
+#include "delegation/delegation.h"
 #include "deliver_commit.h"
 #include "file/open.h"
 #include "names/database.h"
@@ -70,7 +72,8 @@ void wrep_deliver_discard_dead(struct wrep *w)
 		bool dead;
 
 		pthread_mutex_lock(&db->lock);
-		dead = db->state.parts && db->state.parts->term < term;
+		dead = db->state.parts &&
+		       (db->state.parts->term < term || wrep_delegation_is_vacant(w, db->id));
 		if (dead) {
 			origin = db->state.parts->origin;
 			sequence = db->state.parts->sequence;
@@ -108,6 +111,7 @@ static int deliver_create(struct wrep_delivery *d, struct wrep_db *none)
 		if (db &&
 		    (!d->e.target || !wrep_db_make_link(db, d->e.target, d->e.target_bytes))) {
 			wrep_state_attach(d->w->state, d->at.index, &db->state);
+			wrep_delegation_created(d->w, db->id, d->req);
 			wrep_create_queue(db, d->buf, d->req);
 			return 0;
 		}
@@ -279,6 +283,18 @@ static const struct handler handlers[] = {
 	[WREP_ENTRY_RENAME] = {deliver_rename, false},
 };
 
+/* A holder keeps a recalled delegation for a while if its writers do not pause. */
+static void note_own_commit(struct wrep_delivery *d)
+{
+	struct wrep_entry member;
+	size_t at = 0;
+
+	if (d->e.type == WREP_ENTRY_COMMIT)
+		wrep_handover_committed(d->w, d->e.db_id);
+	while (d->e.type == WREP_ENTRY_GROUP && wrep_entry_member(d->buf, &at, &member))
+		wrep_handover_committed(d->w, member.db_id);
+}
+
 /* w->delivery held. */
 static int deliver_entry(struct wrep_delivery *d)
 {
@@ -309,6 +325,8 @@ static int deliver_entry(struct wrep_delivery *d)
 		pass_over(d);
 	else
 		rc = h->deliver(d, db);
+	if (!rc && d->req)
+		note_own_commit(d);
 	wrep_db_unref(db);
 	return rc;
 }
@@ -329,7 +347,9 @@ int wrep_deliver(void *ctx, uint64_t index, uint64_t term, struct rlog_buf *buf,
 		wrep_snapshotter_delivered(w, buf->len);
 	}
 	pthread_mutex_unlock(&w->delivery);
-	if (rc == 0)
+	if (rc == 0) {
 		wrep_caught_up_delivered(w, index);
+		wrep_delegations_delivered(w, index);
+	}
 	return rc;
 }

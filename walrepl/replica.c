@@ -11,6 +11,8 @@
 #include <sys/random.h>
 #include "apply/applier.h"
 #include "apply/catch_up.h"
+#include "apply/handover.h"
+#include "apply/opening.h"
 #include "apply/quiesce.h"
 #include "apply/waiting.h"
 #include "base/array.h"
@@ -28,6 +30,7 @@
 #include "db/pin.h"
 #include "db/stray.h"
 #include "db/table.h"
+#include "delegation/delegation.h"
 #include "deliver.h"
 #include "record/entry.h"
 #include "record/manifest.h"
@@ -113,9 +116,51 @@ static uint64_t on_missing(void *ctx)
 void wrep_leads_last(struct wrep *w, bool on)
 {
 	atomic_store(&w->leads_last, on);
+	wrep_delegations_review(w);
 }
 
-/* The view decides who may write here. Losing it to another leader takes effect at once; gaining it
+/* Takes away at once what writers may no longer do. Returns the sequence for wrep_view_queue(). w->lock held. */
+static uint64_t restrict_writers(struct wrep *w)
+{
+	enum wrep_writers most = WREP_WRITERS_WELCOME;
+
+	if (wrep_delegating(w))
+		most = wrep_delegations_standing(w);
+	else if (w->view.leader_id && w->view.leader_id != w->node_id)
+		most = WREP_WRITERS_KEPT_OUT;
+	else if (w->view.role != RLOG_LEADER)
+		most = WREP_WRITERS_GO_ON;
+	if (most == WREP_WRITERS_KEPT_OUT)
+		wrep_writers_keep_out(w);
+	else if (most == WREP_WRITERS_GO_ON)
+		wrep_writers_suspend(w);
+	return ++w->view_sequence;
+}
+
+static void on_standing(struct wrep *w)
+{
+	uint64_t sequence;
+
+	pthread_mutex_lock(&w->lock);
+	sequence = restrict_writers(w);
+	pthread_mutex_unlock(&w->lock);
+	wrep_view_queue(w, sequence);
+	if (w->config.host.contested)
+		w->config.host.contested(w->config.host_ctx);
+}
+
+static void on_delegation(struct wrep *w, uint64_t id)
+{
+	wrep_handover_look(w, id);
+	wrep_opens_answered(w, id);
+}
+
+static void on_tick(void *ctx)
+{
+	wrep_delegations_tick(ctx);
+}
+
+/* Unless the node delegates, the view decides who may write here. Losing it to another leader takes effect at once; gaining it
  * only when the applier has come to this point of the queue, so when everything before the barrier
  * is in the files. Without any known leader, so without a majority, nobody begins to write; who has begun goes on,
  * and waits in rlog_submit(). */
@@ -125,16 +170,13 @@ static void on_view(void *ctx, const struct rlog_view *view)
 	uint64_t sequence;
 	bool other;
 
+	wrep_delegations_viewed(w, view);
 	pthread_mutex_lock(&w->lock);
-	other = view->role != RLOG_LEADER || view->term != w->view.term;
+	other = view->term != w->view.term || (view->role != RLOG_LEADER && !wrep_delegating(w));
 	w->view = *view;
 	if (view->leader_id)
 		w->led_term = view->term;
-	sequence = ++w->view_sequence;
-	if (view->leader_id && view->leader_id != w->node_id)
-		wrep_writers_keep_out(w);
-	if (view->role != RLOG_LEADER)
-		wrep_writers_suspend(w);
+	sequence = restrict_writers(w);
 	pthread_mutex_unlock(&w->lock);
 	wrep_view_queue(w, sequence);
 	if (other)
@@ -147,7 +189,7 @@ static void on_told(void *ctx, uint64_t from, const struct rlog_note *note)
 {
 	struct wrep *w = ctx;
 
-	if (w->config.host.told)
+	if (!wrep_delegations_told(w, from, note) && w->config.host.told)
 		w->config.host.told(w->config.host_ctx, from, note);
 }
 
@@ -200,6 +242,7 @@ static void release(struct wrep *w)
 	pthread_mutex_destroy(&w->lost_lock);
 	wrep_phase_destroy(&w->phase);
 	wrep_queue_free(w->queue);
+	wrep_delegations_free(w);
 	pthread_mutex_destroy(&w->lock);
 	pthread_rwlock_destroy(&w->paths);
 	free(w);
@@ -259,6 +302,9 @@ static const struct wrep_up up = {
 	.db_closing = wrep_streaming_forget,
 	.db_freed = db_freed,
 	.housekeeping_due = wrep_snapshotter_wake,
+	.delegation_changed = on_delegation,
+	.standing_changed = on_standing,
+	.holders_lost = wrep_deliver_discard_dead,
 };
 
 /* With everything that cannot fail; NULL: no memory. */
@@ -315,9 +361,11 @@ static int open_log(struct wrep *w, char errmsg[RLOG_ERRMSG_SIZE])
 		.stream = on_stream,
 		.missing = on_missing,
 		.told = on_told,
+		.tick = on_tick,
 		.understands = on_understands,
 	};
 	log.ctx = w;
+	log.refuses_forwarded = !w->config.follow_writer;
 	log.segment_bytes = segment_bytes(w);
 	return rlog_open(&w->log, &log, errmsg);
 }
@@ -356,6 +404,8 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 	rc = w->state && w->queue ? wrep_conn_init() : -ENOMEM;
 	if (!rc && getrandom(&w->origin, sizeof w->origin, 0) != sizeof w->origin)
 		rc = -EIO;
+	if (!rc)
+		rc = wrep_delegations_new(w);
 	if (!rc)
 		rc = wrep_snapshotter_new(w);
 	if (!rc)
@@ -444,6 +494,7 @@ static void fill_status(struct wrep_db *db, struct wrep_db_status *s)
 	s->behind = wrep_db_lag(db);
 	s->backlog_bytes = wrep_backlog_bytes(db);
 	note_holder(db, s);
+	wrep_delegation_describe(db->w, db->id, &s->delegation);
 	s->damaged = db->damaged;
 	s->uncommitted = db->txn.kind == WREP_TXN_UNJOURNALED && db->overlay;
 	s->mode = !db->state.sum.page_count ? "empty"

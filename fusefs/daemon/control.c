@@ -250,7 +250,7 @@ static json_t *answer_drain(struct fsd *fs, bool on)
 
 static json_t *answer_stand_by(struct fsd *fs, bool stands_by)
 {
-	const int rv = rlog_stand_by(wrep_log(fs->wrep), stands_by);
+	const int rv = wrep_stand_by(fs->wrep, stands_by);
 
 	if (rv)
 		return error_answer("the daemon is stopping");

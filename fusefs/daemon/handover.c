@@ -26,7 +26,7 @@ static bool leads_others(struct fsd *fs)
 
 int fsd_transfer(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why)
 {
-	bool pause = !wrep_pause_writers(fs->wrep, PATIENCE_MS);
+	bool pause = !wrep_delegating(fs->wrep) && !wrep_pause_writers(fs->wrep, PATIENCE_MS);
 	int rv;
 
 	fsd_watch_gives(fs->watch, why);

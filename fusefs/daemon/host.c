@@ -26,6 +26,7 @@
 #include "node/words.h"
 #include "ops/inode.h"
 #include "ops/moved.h"
+#include "ops/parking.h"
 #include "ops/settle.h"
 #include "ops/shm.h"
 #include "ops/standin.h"
@@ -337,6 +338,16 @@ static void latecomer(void *ctx)
 	fsd_follow_try(((struct fsd *)ctx)->follow);
 }
 
+static void granted(void *ctx)
+{
+	fsd_parking_look(ctx);
+}
+
+static void contested(void *ctx)
+{
+	fsd_wish_wake(((struct fsd *)ctx)->wish);
+}
+
 static bool appears(void *ctx, const char *name, struct wrep_file *file)
 {
 	return fsd_standins_appears(ctx, name, file);
@@ -373,4 +384,6 @@ const struct wrep_host fsd_host_calls = {
 	.view = view,
 	.told = told,
 	.latecomer = latecomer,
+	.granted = granted,
+	.contested = contested,
 };

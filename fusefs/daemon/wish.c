@@ -19,6 +19,7 @@
 #include "node/log.h"
 #include "node/task.h"
 #include "ops/handle.h"
+#include "ops/inode.h"
 
 #define LINGER_MS 10000
 #define DEAF_MS 60000	  /* until it is tried again whether the kernel tells */
@@ -27,6 +28,7 @@
 #define WAITS_MS 1250u	  /* for who waits in the lock */
 #define LATE_MS 50u
 #define RESEND_MS 10u
+#define FLOOD_ATTEMPTS 8u
 /* Until it is known whether it was a reader (mount/attempts.h); and where somebody tries without a pause */
 #define SETTLE_NS 200000
 #define SETTLE_LONG_NS 2000000
@@ -39,6 +41,7 @@ struct fsd_wish {
 	struct fsd_locktrace *trace;
 	struct fsd_attempts attempts;
 	bool is_on, logged;
+	bool is_flooded; /* the last read brought many attempts */
 	uint64_t unread_since_ms; /* it does not listen since then; 0: it does */
 
 	pthread_mutex_t lock; /* nothing is called while it is held */
@@ -86,6 +89,13 @@ void fsd_wish_look(struct fsd_wish *w)
 		w->listens = listens;
 		wake(w);
 	}
+	pthread_mutex_unlock(&w->lock);
+}
+
+void fsd_wish_wake(struct fsd_wish *w)
+{
+	pthread_mutex_lock(&w->lock);
+	wake(w);
 	pthread_mutex_unlock(&w->lock);
 }
 
@@ -225,6 +235,8 @@ static void ask(struct fsd_wish *w)
 		fsd_wish_answered(w, why_not);
 		return;
 	}
+	if (wrep_delegating(w->fs->wrep))
+		return;
 	pthread_mutex_lock(&w->lock);
 	sends = begin_to_send(w, status.view.leader_id, &note);
 	pthread_mutex_unlock(&w->lock);
@@ -259,13 +271,14 @@ static bool switch_on(struct fsd_wish *w)
 
 	if (rv && !w->logged)
 		fsd_log('W',
-			"the kernel does not tell this node of file locks error=\"%s\": the lead does not "
-			"follow programs that want to write here, which find the database locked as long as "
-			"another node leads; allow perf_event_open() of filelock:posix_lock_inode "
+			"the kernel does not tell this node of file locks error=\"%s\": unless this node "
+			"leads, a program here can write only a database that no other node had open when "
+			"the program opened it; allow perf_event_open() of filelock:posix_lock_inode "
 			"(CAP_SYS_ADMIN, and tracefs) to change that",
 			strerror(-rv));
 	w->logged |= rv != 0;
 	w->is_on = !rv;
+	wrep_is_blind(w->fs->wrep, rv);
 	pthread_mutex_lock(&w->lock);
 	w->state.is_deaf = rv;
 	pthread_mutex_unlock(&w->lock);
@@ -277,6 +290,23 @@ static void sleep_ns(long ns)
 	nanosleep(&(struct timespec){.tv_nsec = ns}, NULL);
 }
 
+static bool may_be_refused(const struct wrep *wrep)
+{
+	return !wrep_may_write(wrep) || (wrep_delegating(wrep) && wrep_is_contested(wrep));
+}
+
+static void ask_for_delegations(struct fsd_wish *w, unsigned count, bool waits)
+{
+	for (unsigned i = 0; i < count; i++) {
+		struct fsd_inode *inode = fsd_inode_find(w->fs, w->attempts.files[i]);
+
+		if (inode && inode->file)
+			wrep_writer_refused(inode->file, waits);
+		if (inode)
+			fsd_inode_unref(w->fs, inode);
+	}
+}
+
 /* Until somebody tries to write, or something changes. */
 static void listen_once(struct fsd_wish *w)
 {
@@ -284,18 +314,20 @@ static void listen_once(struct fsd_wish *w)
 	bool is_hasty, waits;
 
 	fsd_locktrace_wait(w->trace, -1);
-	if (wrep_may_write(w->fs->wrep)) {
+	if (!may_be_refused(w->fs->wrep)) {
 		forget(w);
 		return;
 	}
 	pthread_mutex_lock(&w->lock);
-	is_hasty = w->since_ms && w->sent_tried >= 2;
+	is_hasty = wrep_delegating(w->fs->wrep) ? w->is_flooded : w->since_ms && w->sent_tried >= 2;
 	pthread_mutex_unlock(&w->lock);
 	sleep_ns(is_hasty ? SETTLE_LONG_NS : SETTLE_NS);
 	fsd_locktrace_read(w->trace);
 	count = fsd_attempts_take(&w->attempts, &waits);
+	w->is_flooded = count >= FLOOD_ATTEMPTS;
+	ask_for_delegations(w, count, waits);
 	pthread_mutex_lock(&w->lock);
-	if (count)
+	if (count && !wrep_may_write(w->fs->wrep))
 		add(w, count, waits);
 	pthread_mutex_unlock(&w->lock);
 }
@@ -329,7 +361,7 @@ static int run(void *arg)
 	listens = w->listens && !w->stop;
 	pthread_mutex_unlock(&w->lock);
 	ask(w);
-	if (!listens || wrep_may_write(w->fs->wrep))
+	if (!listens || !may_be_refused(w->fs->wrep))
 		return linger(w);
 	if (!switch_on(w))
 		return DEAF_MS;

@@ -40,6 +40,7 @@ static void take_back(struct fsd_attempts *a, pid_t tid)
 		if (a->refused[i] != tid)
 			continue;
 		a->refused[i] = a->refused[--a->refused_count];
+		a->files[i] = a->files[a->refused_count];
 		return;
 	}
 }
@@ -60,6 +61,7 @@ void fsd_attempts_call(struct fsd_attempts *a, const struct wrep_lock_call *call
 			take_back(a, call->tid);
 	} else if (call->type == F_WRLCK && call->result && !is_checkpointing(a, call->tid) &&
 		   a->refused_count < FSD_ATTEMPTS_MAX) {
+		a->files[a->refused_count] = call->number;
 		a->refused[a->refused_count++] = call->tid;
 		a->waits |= call->result == DEFERRED;
 	}

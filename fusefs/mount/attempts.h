@@ -28,6 +28,7 @@ struct fsd_checkpoint {
 struct fsd_attempts {
 	pid_t own;			 /* the daemon's process, whose calls do not count */
 	pid_t refused[FSD_ATTEMPTS_MAX]; /* threads, since the last time */
+	uint64_t files[FSD_ATTEMPTS_MAX]; /* the numbers of the files that these wanted to lock */
 	unsigned refused_count;
 	bool waits; /* one of them does not try again, but has the kernel wake him when he gets the lock */
 	struct fsd_checkpoint checkpoints[FSD_ATTEMPTS_MAX];
@@ -36,7 +37,8 @@ struct fsd_attempts {
 
 /* A call was told; NULL: some were lost. */
 void fsd_attempts_call(struct fsd_attempts *a, const struct wrep_lock_call *call);
-/* How often somebody would have written since the last time. `*waits`: one is at it until he gets the lock, or gives up. */
+/* How often somebody would have written since the last time; so many of `files` stay valid until the next call is
+ * told. `*waits`: one is at it until he gets the lock, or gives up. */
 unsigned fsd_attempts_take(struct fsd_attempts *a, bool *waits);
 
 #endif

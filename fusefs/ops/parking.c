@@ -61,6 +61,11 @@ bool fsd_park(struct fsd_pend *pend, const struct fsd_wait *wait)
 	return parks;
 }
 
+void fsd_parking_look(struct fsd *fs)
+{
+	fsd_task_schedule(&fs->parking->task, 0);
+}
+
 void fsd_unpark(struct fsd_pend *pend)
 {
 	struct fsd_parking *p = pend->fs->parking;
@@ -72,6 +77,13 @@ void fsd_unpark(struct fsd_pend *pend)
 	TAILQ_REMOVE(&p->queue, pend, parked);
 	p->count--;
 	pthread_mutex_unlock(&p->lock);
+}
+
+static bool is_interrupted(const struct fsd_pend *pend, const struct fsd_wait *wait)
+{
+	return wait->outlasts_signals && wait->outlasts_signals(pend)
+		       ? fsd_process_is_killed(pend->tid)
+		       : fsd_process_has_signal(pend->tid);
 }
 
 /* The queue rotates, so requests may come and go meanwhile. Returns the delay until the next round. */
@@ -91,7 +103,7 @@ static int make_round(struct fsd_parking *p, bool is_last)
 		TAILQ_INSERT_TAIL(&p->queue, pend, parked);
 		pthread_mutex_unlock(&p->lock);
 		result = wait->check(pend, &round);
-		if (fsd_process_has_signal(pend->tid))
+		if (is_interrupted(pend, wait))
 			result = -EINTR;
 		if (result != WREP_PENDING)
 			wait->resume(pend, result);

@@ -1,5 +1,5 @@
 /* The queue of parked requests. A request waits here for a condition, until a deadline, and then continues. A signal to
- * the calling thread ends every kind of wait.
+ * the calling thread ends the wait.
  *
  * One task checks and resumes all of them, one after the other, and holds no lock meanwhile.
  */
@@ -26,6 +26,8 @@ struct fsd_wait {
 	int (*check)(struct fsd_pend *pend, struct fsd_round *round);
 	/* Continue with that result, or with -EINTR. The request stays parked until fsd_unpark(). */
 	void (*resume)(struct fsd_pend *pend, int result);
+	/* Does only a fatal signal end the wait, as on a local disk? NULL: any signal does. */
+	bool (*outlasts_signals)(const struct fsd_pend *pend);
 };
 
 /* NULL: out of memory. */
@@ -36,6 +38,8 @@ void fsd_parking_stop(struct fsd *fs);
 
 /* False: the queue has stopped. Another thread may resume the request before this returns. [any thread] */
 bool fsd_park(struct fsd_pend *pend, const struct fsd_wait *wait);
+/* A condition may hold now: check the requests at once. [any thread] */
+void fsd_parking_look(struct fsd *fs);
 /* Does nothing to a request that is not parked. A check or resumption may still be under way. [any thread] */
 void fsd_unpark(struct fsd_pend *pend);
 

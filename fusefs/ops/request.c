@@ -8,7 +8,9 @@
 #include "ops/parking.h"
 #include "ops/path.h"
 
-/* ---- waiting for leadership ---------------------------------------------------------------------- */
+/* ---- waiting for leadership or a delegation ------------------------------------------------------ */
+
+#define AGAIN_MS 50 /* a request asks for a delegation so often */
 
 static const struct fsd_wait for_leadership;
 
@@ -31,8 +33,13 @@ static int check_leadership(struct fsd_pend *pend, struct fsd_round *round)
 	note_if_in_vain(pend, round->now_ms);
 	if (round->is_last || round->now_ms >= pend->until_ms || !may_come_to_write(fs))
 		return -ETIMEDOUT;
-	if (wrep_may_write(fs->wrep))
-		return 0;
+	if (wrep_may_write(fs->wrep)) {
+		const bool is_due = !wrep_delegating(fs->wrep) ||
+				    wrep_grants(fs->wrep) != pend->grants ||
+				    round->now_ms >= pend->started_ms + AGAIN_MS;
+
+		return is_due ? 0 : WREP_PENDING;
+	}
 	if (!round->has_asked)
 		round->is_denied = !fs->ask_for_leadership(fs);
 	round->has_asked = true;
@@ -47,10 +54,16 @@ static void repeat(struct fsd_pend *pend, int result)
 	fsd_request_run(pend, pend->kind);
 }
 
+static bool waits_for_delegation(const struct fsd_pend *pend)
+{
+	return wrep_delegating(pend->fs->wrep) && wrep_may_write(pend->fs->wrep);
+}
+
 static const struct fsd_wait for_leadership = {
 	.every_ms = 5,
 	.check = check_leadership,
 	.resume = repeat,
+	.outlasts_signals = waits_for_delegation,
 };
 
 /* Is the request to be repeated? Then its deadline is set. Otherwise `*result` is the answer. */
@@ -148,6 +161,8 @@ static void start(struct fsd_pend *pend)
 				    .handle = pend->handle ? &pend->handle->wrep : NULL,
 				    .tid = pend->tid,
 				    .in_vain = fsd_parking_gave_up(pend, &for_leadership, 0)};
+	pend->grants = wrep_grants(pend->fs->wrep);
+	pend->started_ms = pend->started_ms ? rlog_clock_ms() : pend->arrived_ms;
 	fsd_pend_ref(
 		pend); /* walrepl may still read the arguments when another thread has answered */
 	rv = pend->kind->start ? pend->kind->start(pend) : start_at_path(pend);

@@ -16,6 +16,7 @@
 #include "db/db.h"
 #include "db/pin.h"
 #include "db/table.h"
+#include "delegation/delegation.h"
 #include "snapshot/restore.h"
 
 bool wrep_knows_names(struct wrep *w)
@@ -46,6 +47,18 @@ struct view_work {
 	uint64_t sequence;
 };
 
+/* w->lock held. */
+static bool leads(const struct wrep *w)
+{
+	return w->view.role == RLOG_LEADER && w->view.ready;
+}
+
+/* w->lock held. */
+static bool admits_writers(const struct wrep *w)
+{
+	return wrep_delegating(w) ? wrep_delegations_standing(w) == WREP_WRITERS_WELCOME : leads(w);
+}
+
 static void run_view(struct wrep *w, struct wrep_work *work)
 {
 	const struct view_work *v = (struct view_work *)work;
@@ -54,15 +67,14 @@ static void run_view(struct wrep *w, struct wrep_work *work)
 	pthread_mutex_lock(&w->lock);
 	latest = v->sequence == w->view_sequence;
 	/* Only the latest view opens the fence: a later one may lie behind entries yet to come. */
-	if (latest && w->view.role == RLOG_LEADER && w->view.ready && !w->writers_paused &&
-	    !wrep_fetching(w))
+	if (latest && admits_writers(w) && !w->writers_paused && !wrep_fetching(w))
 		wrep_writers_welcome(w);
 	pthread_mutex_unlock(&w->lock);
 	if (!latest)
 		return;
 	wrep_fences_settle(w);
 	pthread_mutex_lock(&w->lock);
-	if (v->sequence == w->view_sequence && wrep_writers_may_begin(w))
+	if (v->sequence == w->view_sequence && leads(w) && wrep_writers_may_begin(w))
 		w->served_term = w->view.term;
 	pthread_mutex_unlock(&w->lock);
 }
@@ -149,8 +161,10 @@ static void run_caught_up(struct wrep *w, struct wrep_work *work)
 		return; /* wrep_caught_up_delivered() comes back to it */
 	if (!prove_all(w))
 		return; /* raftlog tells again after the fetch */
-	if (wrep_phase_serve(w))
+	if (wrep_phase_serve(w)) {
+		wrep_delegations_review(w);
 		wrep_opens_resume(w);
+	}
 }
 
 static const struct wrep_work_ops caught_up_ops = {.name = "caught up",

@@ -20,6 +20,7 @@
 #include "apply/applier.h"
 #include "apply/reserve.h"
 #include "base/io.h"
+#include "base/priority.h"
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
@@ -49,6 +50,7 @@ struct wrep_idle_conn {
 	struct wrep_db *db; /* a reference */
 };
 
+#define ABANDONED_MS 1000
 #define IDLE_CONNS 32 /* so many of them */
 
 /* ---- one fence ------------------------------------------------------------------------------------- */
@@ -399,51 +401,80 @@ static void note_outlasting(struct wrep_db *db, bool is)
 	pthread_mutex_unlock(&db->lock);
 }
 
+/* A recall does not wait for ever for a journal whose writer may be dead. Closing the fence fails while it holds its lock. */
+static bool may_be_abandoned(struct wrep_db *db)
+{
+	bool may;
+
+	pthread_mutex_lock(&db->lock);
+	may = db->txn.kind == WREP_TXN_JOURNALED && !db->pending &&
+	      db->txn.since_ms + ABANDONED_MS <= wrep_now_ms();
+	pthread_mutex_unlock(&db->lock);
+	return may && wrep_delegating(db->w);
+}
+
+/* True: it is still open. */
+static bool try_to_close(struct wrep_db *db)
+{
+	struct wrep *w = db->w;
+	const bool waits = wrep_now_ms() < w->fences_not_before_ms ||
+			   (wrep_fence_waits(db) && !is_awaited(db) && !may_be_abandoned(db));
+	const int rc = waits ? -EBUSY : wrep_fence_close(db);
+
+	note_outlasting(db, rc == -EBUSY);
+	if (wrep_out_of_descriptors(w, rc, db->name)) {
+		/* Who writes there without a fence is refused by Raft. */
+		w->fences_not_before_ms = wrep_now_ms() + WREP_FULL_RETRY_MS;
+		return true;
+	}
+	if (rc < 0 && rc != -EBUSY)
+		wrep_logf(w, 'E', "cannot close the write fence database=%s error=%s", db->name,
+			  strerror(-rc));
+	return rc == -EBUSY;
+}
+
+bool wrep_fence_settle(struct wrep_db *db)
+{
+	const bool may_write = wrep_db_needs_no_fence(db);
+	bool is_missing, lags, plain;
+
+	pthread_mutex_lock(&db->lock);
+	plain = wrep_db_is_plain(db);
+	is_missing = !may_write && db->opens > 0 && db->life == WREP_LIVE && !plain && !db->fenced;
+	lags = wrep_db_lags(db);
+	pthread_mutex_unlock(&db->lock);
+	if (plain && !may_write)
+		return wrep_plain_settle(db);
+	if (lags) /* What applies its transactions closes its fence, mostly, and opens it behind the last. */
+		return is_missing;
+	if (may_write)
+		wrep_db_detach(db);
+	return is_missing && try_to_close(db);
+}
+
+bool wrep_fence_settle_promptly(struct wrep_db *db, uint64_t await_ns)
+{
+	const struct wrep_priority priority = wrep_priority_raise();
+	bool again;
+
+	db->w->fences_await_until_ns = rlog_clock_ns() + await_ns;
+	again = wrep_fence_settle(db);
+	db->w->fences_await_until_ns = 0;
+	wrep_priority_restore(priority);
+	return again;
+}
+
 static bool settle(struct wrep *w)
 {
-	bool may_write = wrep_writers_need_no_fence(w), again = false;
-	bool short_of_descriptors = false;
 	struct wrep_db **all;
+	bool again = false;
 	size_t count;
 
-	if (!may_write && wrep_now_ms() < w->fences_not_before_ms)
-		return true;
 	if (wrep_db_all(w, &all, &count) < 0)
 		return true;
 	for (size_t i = 0; i < count; i++) {
-		struct wrep_db *db = all[i];
-		bool want, fenced, lags, plain;
-
-		pthread_mutex_lock(&db->lock);
-		plain = wrep_db_is_plain(db);
-		want = !may_write && db->opens > 0 && db->life == WREP_LIVE && !plain;
-		fenced = db->fenced;
-		lags = wrep_db_lags(db);
-		pthread_mutex_unlock(&db->lock);
-		if (plain && !may_write)
-			again |= wrep_plain_settle(db);
-		if (lags) {
-			/* What applies its transactions closes its fence, mostly, and opens it behind the last. */
-			again |= want && !fenced;
-		} else if (may_write) {
-			wrep_db_detach(db);
-		} else if (want && !fenced) {
-			int rc = short_of_descriptors || (wrep_fence_waits(db) && !is_awaited(db))
-					 ? -EBUSY
-					 : wrep_fence_close(db);
-
-			note_outlasting(db, rc == -EBUSY);
-			if (wrep_out_of_descriptors(w, rc, db->name)) {
-				/* Who writes there without a fence is refused by Raft. */
-				w->fences_not_before_ms = wrep_now_ms() + WREP_FULL_RETRY_MS;
-				short_of_descriptors = again = true;
-			} else if (rc == -EBUSY)
-				again = true;
-			else if (rc < 0)
-				wrep_logf(w, 'E', "cannot close the gate database=%s error=%s",
-					  db->name, strerror(-rc));
-		}
-		wrep_db_unref(db);
+		again |= wrep_fence_settle(all[i]);
+		wrep_db_unref(all[i]);
 	}
 	free(all);
 	return again;

@@ -11,6 +11,12 @@ int wrep_fence_close(struct wrep_db *db);
 /* Does somebody write there who may go on, although this node does not lead just now? Then the fence is not to be
  * closed: he waits for Raft, with his locks. */
 bool wrep_fence_waits(struct wrep_db *db);
+/* Opens or closes the fence, as the node's permission to write the file requires, and commits or discards what a regular
+ * file has gathered without it. True: try again later. */
+bool wrep_fence_settle(struct wrep_db *db);
+/* The same, but waits for up to `await_ns` in the lock of a writer that never leaves it free for long. */
+bool wrep_fence_settle_promptly(struct wrep_db *db, uint64_t await_ns);
+
 /* Bring every fence to where it belongs; those that cannot be closed yet are left for the next time. */
 void wrep_fences_settle(struct wrep *w);
 void wrep_fences_settle_later(struct wrep *w); /* there is one that could not be closed */

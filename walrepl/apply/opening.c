@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "apply/fence.h"
+#include "apply/handover.h"
 #include "apply/last_close.h"
 #include "base/phase.h"
 #include "base/report.h"
@@ -24,6 +25,7 @@
 #include "db/side_stray.h"
 #include "db/table.h"
 #include "db/users.h"
+#include "delegation/delegation.h"
 #include "guarded.h"
 #include "txn/lost.h"
 #include "txn/plain.h"
@@ -64,7 +66,7 @@ int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_
 	if (rc)
 		wrep_db_unpin(f->db);
 	else if (f->kind == WREP_DB && !internal)
-		wrep_users_add(f->db);
+		wrep_users_add(f->db, flags);
 	return rc;
 }
 
@@ -90,6 +92,8 @@ struct wrep_waiter {
 	struct wrep_op *op;	       /* w->lock; NULL: it has been ended */
 	bool listed;		       /* w->lock */
 	bool parked;		       /* w->lock: in no queue, until this node has caught up */
+	bool awaits_leader;	       /* w->lock: in no queue, until the leader has answered */
+	bool is_announced;	       /* to the delegations */
 	struct wrep *w;
 	/* An open: */
 	struct wrep_db *db;	/* a reference, or NULL */
@@ -123,6 +127,8 @@ static void release(struct wrep_work *work)
 	if (waiter->listed)
 		TAILQ_REMOVE(&waiter->w->waiters, waiter, link);
 	pthread_mutex_unlock(&waiter->w->lock);
+	if (waiter->is_announced)
+		wrep_delegation_unuse(waiter->w, waiter->db->id);
 	wrep_db_unref(waiter->db);
 	wrep_file_unref(waiter->file);
 	free(waiter);
@@ -167,14 +173,65 @@ int wrep_open_park(struct wrep *w, struct wrep_work **work)
 	return rc;
 }
 
+void wrep_open_announce(struct wrep_work *work)
+{
+	struct wrep_waiter *waiter = (struct wrep_waiter *)work;
+	struct wrep_db *db = waiter->db;
+
+	if (!db || waiter->is_announced)
+		return;
+	waiter->is_announced = true;
+	pthread_mutex_lock(&db->lock);
+	wrep_delegation_use(db->w, db->id, wrep_db_use(db, waiter->flags));
+	pthread_mutex_unlock(&db->lock);
+}
+
+/* w->lock held. */
+static bool awaits_leader(const struct wrep_waiter *waiter)
+{
+	return waiter->db && !wrep_closing(waiter->w) &&
+	       wrep_delegation_open_waits(waiter->w, waiter->db->id);
+}
+
 void wrep_open_push(struct wrep_work *work)
 {
 	struct wrep_waiter *waiter = (struct wrep_waiter *)work;
+	struct wrep *w = waiter->w;
+	bool awaits;
 
-	pthread_mutex_lock(&waiter->w->lock);
-	list(waiter);
-	pthread_mutex_unlock(&waiter->w->lock);
-	wrep_queue_push(waiter->w->queue, work);
+	wrep_open_announce(work);
+	pthread_mutex_lock(&w->lock);
+	if (!waiter->listed)
+		list(waiter);
+	awaits = waiter->awaits_leader = awaits_leader(waiter);
+	pthread_mutex_unlock(&w->lock);
+	if (!awaits)
+		wrep_queue_push(w->queue, work);
+}
+
+/* The first open of file `id` (0: of any) that need not wait for the leader any longer; NULL: there is none. */
+static struct wrep_waiter *take_answered(struct wrep *w, uint64_t id)
+{
+	struct wrep_waiter *waiter;
+
+	pthread_mutex_lock(&w->lock);
+	TAILQ_FOREACH(waiter, &w->waiters, link) {
+		if (waiter->awaits_leader && (!id || waiter->db->id == id) &&
+		    !awaits_leader(waiter))
+			break;
+	}
+	if (waiter)
+		waiter->awaits_leader = false;
+	pthread_mutex_unlock(&w->lock);
+	return waiter;
+}
+
+void wrep_opens_answered(struct wrep *w, uint64_t id)
+{
+	struct wrep_waiter *waiter;
+
+	while ((waiter = take_answered(w, id)))
+		wrep_queue_push(w->queue, &waiter->work);
 }
 
 /* The first that is parked, which it is no longer; NULL: none is. */
@@ -202,14 +259,14 @@ void wrep_opens_resume(struct wrep *w)
 	struct wrep_waiter *waiter;
 
 	while ((waiter = unpark(w)))
-		wrep_queue_push(w->queue, &waiter->work);
+		wrep_open_push(&waiter->work);
 }
 
 void wrep_opens_end(struct wrep *w)
 {
 	struct wrep_waiter *waiter;
 
-	while ((waiter = unpark(w))) {
+	while ((waiter = unpark(w)) || (waiter = take_answered(w, 0))) {
 		cancel(w, &waiter->work);
 		wrep_work_drop(&waiter->work);
 	}
@@ -311,6 +368,8 @@ static void open_database(struct wrep *w, struct wrep_waiter *o, bool may_checkp
 		rc = -ESTALE; /* renamed meanwhile */
 	else if (damaged)
 		rc = -EBADMSG;
+	if (!rc)
+		wrep_handover_accept(db);
 	if (!rc && may_checkpoint)
 		wrep_last_close(db);
 	if (!rc && is_fenced_off(db) && !wrep_fence_waits(db)) {

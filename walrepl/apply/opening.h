@@ -27,4 +27,10 @@ void wrep_open_push(struct wrep_work *work); /* into the applier's queue */
 void wrep_opens_resume(struct wrep *w);
 void wrep_opens_end(struct wrep *w); /* the node is closing: end them */
 
+/* Tells the leader of the open, unless that is done. wrep_open_push() does so too, and holds the open back until the
+ * leader has answered. No lock held. */
+void wrep_open_announce(struct wrep_work *work);
+/* The opens of file `id` that the leader has answered go on. No lock held. */
+void wrep_opens_answered(struct wrep *w, uint64_t id);
+
 #endif

@@ -13,11 +13,11 @@
  */
 #include <errno.h>
 #include <pthread.h>
-#include <sched.h>
 #include <stdlib.h>
 #include <time.h>
 #include "apply/catch_up.h"
 #include "apply/fence.h"
+#include "base/priority.h"
 #include "base/work.h"
 #include "base/wrep.h"
 #include "db/db.h"
@@ -118,32 +118,19 @@ static enum commits try_to_close(struct wrep *w)
 	return commits;
 }
 
-/* The same; this thread runs as soon as it is woken. Without the right to that it may take some more commits until it is the
- * first: a busy machine has it wait for a processor. */
-static enum commits try_promptly(struct wrep *w)
-{
-	const struct sched_param first = {.sched_priority = 1};
-	const int policy = sched_getscheduler(0);
-	struct sched_param former = {0};
-	enum commits commits;
-
-	sched_getparam(0, &former);
-	sched_setscheduler(0, SCHED_FIFO, &first);
-	commits = try_to_close(w);
-	sched_setscheduler(0, policy, &former);
-	return commits;
-}
-
 static void run(struct wrep *w, struct wrep_work *work)
 {
 	struct pause *pause = ((struct pause_work *)work)->pause;
+	struct wrep_priority priority;
 	enum commits commits;
 	uint64_t now;
 
 	if (has_ended(pause)) /* nobody waits any more */
 		return;
 	wrep_writers_suspend(w);
-	commits = try_promptly(w);
+	priority = wrep_priority_raise();
+	commits = try_to_close(w);
+	wrep_priority_restore(priority);
 	now = rlog_clock_ns();
 	if (commits && now < pause->latest_ns)
 		pause->until_ns = now + pause->patience_ns;
@@ -185,7 +172,8 @@ static int begin(struct wrep *w)
 	pthread_mutex_lock(&w->lock);
 	if (w->writers_paused)
 		rc = -EBUSY; /* for somebody else */
-	else if (w->view.role != RLOG_LEADER || !w->view.ready || !wrep_writers_may_go_on(w))
+	else if (!wrep_writers_may_go_on(w) ||
+		 (!wrep_delegating(w) && (w->view.role != RLOG_LEADER || !w->view.ready)))
 		rc = -EROFS;
 	else
 		w->writers_paused = true;

@@ -11,6 +11,7 @@
 #include "walrepl.h"
 
 struct wrep_db;
+struct wrep_delegations;
 struct wrep_dir;
 struct wrep_postponed;
 struct wrep_stray;
@@ -44,6 +45,11 @@ struct wrep_up {
 	void (*db_freed)(struct wrep_db *db);
 	/* There is something for the snapshotter's thread to do. Any lock but the snapshotter's may be held. [any thread] */
 	void (*housekeeping_due)(struct wrep *w);
+	/* From delegation/, with no lock held: this node's claim to a file has changed; so has whether the node delegates, or
+	 * may write; members have lost their delegations (on the leader). [any thread] */
+	void (*delegation_changed)(struct wrep *w, uint64_t id);
+	void (*standing_changed)(struct wrep *w);
+	void (*holders_lost)(struct wrep *w);
 };
 
 /* Its fields stand in parts, as those of struct wrep_db do: a line above each part names the folders or files that
@@ -97,6 +103,9 @@ struct wrep {
 	_Atomic uint64_t delivered, delivering;
 	struct rlog_delays commit_delays; /* of this node's entries */
 	uint64_t delivered_term;	  /* of the newest entry; raftlog's thread's own */
+
+	/* ---- changed by delegation/ ---- */
+	struct wrep_delegations *delegations;
 
 	/* ---- changed by db/ ---- */
 	/* `lock`. by_id follows the log, as `state` does. by_name and dirs are what applications see: the applier

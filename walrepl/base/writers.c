@@ -30,8 +30,3 @@ bool wrep_writers_may_go_on(const struct wrep *w)
 {
 	return atomic_load(&w->writers) != WREP_WRITERS_KEPT_OUT;
 }
-
-bool wrep_writers_need_no_fence(const struct wrep *w)
-{
-	return wrep_writers_may_begin(w) && !atomic_load(&w->read_only);
-}

@@ -6,6 +6,8 @@
  *	   │  another node leads, or the files are unfit             ↓       │
  *	   └──────────────────────────────────────────────────── GO_ON ──────┘
  *	                                                  no leader is known
+ *
+ * Where the node delegates, it need not lead: delegation/delegation.c decides, and each file needs its delegation too.
  */
 #ifndef WALREPL_BASE_WRITERS_H
 #define WALREPL_BASE_WRITERS_H
@@ -27,8 +29,5 @@ void wrep_writers_welcome(struct wrep *w);
 bool wrep_writers_may_begin(const struct wrep *w);
 bool wrep_writers_may_go_on(const struct wrep *w); /* also where they may begin */
 
-/* May a database that applications have open be without the fence? Never on a read-only mount: readers cannot make a
- * -wal and a -shm there, so they need those of the daemon's connection. */
-bool wrep_writers_need_no_fence(const struct wrep *w);
 
 #endif

@@ -237,6 +237,7 @@ struct wrep_db {
 	bool last_closing; /* apply/last_close.c is due: opens go through the applier's queue */
 	bool found_unused; /* the applier gives up the fence, to write without a lock: the same */
 	uint32_t frames_to_copy; /* in the -wal that the daemon wrote, not checkpointed yet */
+	bool handover_queued;	 /* a work of apply/handover.c waits for it */
 	bool outlasts_pause;	 /* a writer did, the last time (apply/pause.c) */
 	pid_t holder; /* who kept it busy when that was asked last, or 0 (apply/waiting.c) */
 

@@ -6,6 +6,8 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
+#include "db/permission.h"
+#include "delegation/delegation.h"
 
 #define STRANGER_LOG_MS 10000
 
@@ -19,8 +21,9 @@ bool wrep_users_keep(struct wrep_db *db)
 	return keep;
 }
 
-void wrep_users_add(struct wrep_db *db)
+void wrep_users_add(struct wrep_db *db, int flags)
 {
+	wrep_delegation_opened(db->w, db->id, wrep_db_use(db, flags), !db->opens);
 	db->opens++;
 }
 
@@ -28,11 +31,15 @@ bool wrep_users_remove(struct wrep_db *db)
 {
 	assert(db->opens > 0);
 	db->user_tid = 0; /* it may have been the one */
+	if (db->opens == 1)
+		wrep_delegation_closed(db->w, db->id);
 	return --db->opens == 0;
 }
 
 void wrep_users_lose(struct wrep_db *db)
 {
+	if (db->opens)
+		wrep_delegation_closed(db->w, db->id);
 	db->opens = 0;
 	db->user_tid = 0;
 }

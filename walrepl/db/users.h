@@ -8,7 +8,7 @@
 /* An open of the database file by an application begins, and ends. True: it was the last. */
 /* Are there any who would lose it if it was renamed? Then it stays where it is. Takes the lock. */
 bool wrep_users_keep(struct wrep_db *db);
-void wrep_users_add(struct wrep_db *db);
+void wrep_users_add(struct wrep_db *db, int flags);
 bool wrep_users_remove(struct wrep_db *db);
 /* All lose it: their descriptors are of a former incarnation. */
 void wrep_users_lose(struct wrep_db *db);

@@ -21,6 +21,7 @@
 #include "db/table.h"
 #include "db/undecided.h"
 #include "db/users.h"
+#include "delegation/delegation.h"
 #include "file/file.h"
 #include "file/stray.h"
 #include "file/undecided.h"
@@ -114,7 +115,8 @@ static bool opens_at_once(struct wrep_db *db)
 {
 	bool may_begin = wrep_db_may_begin(db), lags = wrep_db_lags(db);
 
-	if (db->aborts || db->last_closing || db->found_unused)
+	if (db->aborts || db->last_closing || db->found_unused ||
+	    wrep_delegation_open_waits(db->w, db->id))
 		return false;
 	if (wrep_db_is_plain(db)) /* who reads it where another node leads gets what is there */
 		return !may_begin || !lags;
@@ -154,6 +156,7 @@ int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool
 	work = wrep_open_new(db, f, flags, wrep_postpone_open, op);
 	rc = wrep_open_park(w, &work);
 	if (!rc && f) {
+		wrep_open_announce(work);
 		pthread_mutex_lock(&db->lock);
 		if (wrep_seen_is(db, f))
 			rc = WREP_PENDING; /* until it is called otherwise, and is looked up again */

@@ -187,7 +187,7 @@ static void adopt_handle(struct wrep_file *f, bool internal)
 
 	assert(!rc);
 	if (!internal)
-		wrep_users_add(f->db);
+		wrep_users_add(f->db, O_WRONLY);
 }
 
 /* Step 4. A database gets a new incarnation when it is renamed, so handles of the local file are revoked then. */

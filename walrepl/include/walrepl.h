@@ -98,6 +98,8 @@ void wrep_read_only(struct wrep *w, bool on);
 
 /* Is this node to lead only where no other one can? [any thread] */
 void wrep_leads_last(struct wrep *w, bool on);
+/* As rlog_stand_by(). A node that stands by gets no delegations. */
+int wrep_stand_by(struct wrep *w, bool stands_by);
 
 /* Stop the applier and the log. Pending ops end with -EIO (opens, and what waits until the node has caught up, with
  * -ENOTCONN). Applications change nothing any more, but may look names up, open and read, as long as this runs: the
@@ -265,6 +267,15 @@ int wrep_file_adopt(struct wrep_file *f);
 bool wrep_may_write(const struct wrep *w);
 /* Does each file have a delegation of its own? Otherwise only the leader writes. [any thread, under any lock] */
 bool wrep_delegating(const struct wrep *w);
+/* A writer's lock call on this database, or on its -shm, was refused: the node asks for the delegation. `blocks`: the
+ * writer waits in the call instead of trying again. [any thread] */
+void wrep_writer_refused(struct wrep_file *f, bool blocks);
+/* Is a database open whose writers may meet the write fence, so that the host has to look for refused ones? [any thread] */
+bool wrep_is_contested(const struct wrep *w);
+/* The host cannot see refused writers. Then the leader takes every database that is open for writing on it. [any thread] */
+void wrep_is_blind(struct wrep *w, bool on);
+/* A number that grows with each delegation that this node gets. [any thread] */
+uint64_t wrep_grants(const struct wrep *w);
 /* Does this node lead, has it all that was committed before, and find writers the databases unlocked? That comes a moment
  * after its election, and stays so while they pause for a transfer. [any thread] */
 bool wrep_leads(struct wrep *w);
@@ -442,6 +453,26 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op);
 
 #define WREP_DAMAGE_SIZE (2 * WREP_PATH_MAX)
 
+/* A file's write delegation, as this node knows it. All zero where the node does not delegate. */
+struct wrep_delegation_status {
+	bool is_held;	   /* by this node */
+	bool is_granted;   /* to this node, which has yet to apply the last holder's commits */
+	bool is_recalled;  /* from this node */
+	unsigned waits_ms; /* how long a writer has waited here; 0: none does */
+	/* Node IDs. Only the leader knows them for every file; a holder of 0 is none, or not known. */
+	uint64_t holder;
+	uint64_t waiting[RLOG_MEMBERS_MAX];
+	unsigned waiting_count;
+};
+
+struct wrep_delegation_counts {
+	unsigned held;	    /* by this node */
+	uint64_t grants;    /* to this node, since its start */
+	uint64_t recalls;   /* by this node as the leader, since its start */
+	bool is_recovering; /* it leads, and grants nothing until a member has reported what it holds */
+};
+void wrep_delegations_count(struct wrep *w, struct wrep_delegation_counts *out); /* [any thread] */
+
 struct wrep_db_status {
 	char name[WREP_PATH_MAX + 1];
 	uint64_t version, checksum;
@@ -455,6 +486,7 @@ struct wrep_db_status {
 	/* Who keeps its files behind, or that -wal long: "4711 (sqlite3)"; "" where that is not known. */
 	char held_by[WREP_PROCESS_SIZE];
 	bool uncommitted; /* holds what an application wrote without journal and fsync: here alone */
+	struct wrep_delegation_status delegation;
 };
 
 /* Ordinary files, links, and what may become either. */

@@ -1,0 +1,153 @@
+/* See handover.h.
+ *
+ * A recall ends no transaction. New ones find the database locked as soon as the fence has the writers' lock, and the
+ * release follows when nothing is on its way. The work is a sweep, so that it holds up neither the commit that it waits
+ * for nor any other file.
+ */
+#include "apply/handover.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include "apply/fence.h"
+#include "base/work.h"
+#include "db/table.h"
+#include "delegation/delegation.h"
+
+#define AWAIT_NS RLOG_NS_PER_MS /* in the lock of a writer that does not pause */
+#define AGAIN_MAX_MS 20u	/* between attempts beside a long transaction */
+
+struct handover {
+	struct wrep_work work; /* first */
+	uint64_t id;
+	unsigned attempts;
+};
+
+struct activity {
+	bool is_writing; /* a transaction is under way that has reached the daemon */
+	bool commits;
+	bool is_plain;
+};
+
+/* A journal that nobody has open is a dead writer's. */
+static struct activity activity_of(struct wrep_db *db)
+{
+	struct activity a;
+
+	pthread_mutex_lock(&db->lock);
+	a.commits = db->pending;
+	a.is_writing =
+		db->pending || (db->txn.kind && (db->opens || db->txn.kind != WREP_TXN_JOURNALED));
+	a.is_plain = wrep_db_is_plain(db);
+	pthread_mutex_unlock(&db->lock);
+	return a;
+}
+
+/* Takes the claim one step further. Returns the milliseconds until the next step, or 0. */
+static unsigned step(struct wrep *w, struct wrep_db *db, uint64_t id, unsigned attempts)
+{
+	const struct activity before = db ? activity_of(db) : (struct activity){0};
+	const uint64_t grants = wrep_grants(w);
+	const struct wrep_claim_step s = wrep_delegation_step(w, id, before.is_writing);
+	const bool is_hot = s.is_hot || before.commits;
+	bool is_busy = false;
+
+	if (db && wrep_delegating(w) && s.state == WREP_CLAIM_RELEASING) {
+		is_busy = is_hot && !before.is_plain ? wrep_fence_settle_promptly(db, AWAIT_NS)
+						     : wrep_fence_settle(db);
+		is_busy = is_busy || activity_of(db).is_writing;
+	} else if (db && wrep_delegating(w)) {
+		is_busy = wrep_fence_settle(db);
+	}
+	if (wrep_grants(w) != grants && w->config.host.granted)
+		w->config.host.granted(w->config.host_ctx);
+	if (s.state == WREP_CLAIM_RELEASING && !is_busy)
+		wrep_delegation_release(w, id);
+	if (!is_busy || s.again_ms)
+		return s.again_ms;
+	return is_hot ? 1 : attempts / 8 < AGAIN_MAX_MS ? attempts / 8 + 1 : AGAIN_MAX_MS;
+}
+
+/* One work at a time waits for a file. Returns the former value. */
+static bool set_queued(struct wrep_db *db, bool is_queued)
+{
+	bool was;
+
+	if (!db)
+		return false;
+	pthread_mutex_lock(&db->lock);
+	was = db->handover_queued;
+	db->handover_queued = is_queued;
+	pthread_mutex_unlock(&db->lock);
+	return was;
+}
+
+static void run(struct wrep *w, struct wrep_work *work)
+{
+	struct handover *h = (struct handover *)work;
+	struct wrep_db *db = wrep_db_by_id(w, h->id);
+	unsigned again_ms;
+
+	set_queued(db, false);
+	again_ms = step(w, db, h->id, h->attempts++);
+	if (again_ms && !set_queued(db, true))
+		wrep_work_put_off(work, again_ms);
+	wrep_db_unref(db);
+}
+
+static const struct wrep_work_ops ops = {
+	.name = "handover",
+	.run = run,
+	.release = wrep_work_free,
+	.is_no_progress = true,
+};
+
+void wrep_handover_look(struct wrep *w, uint64_t id)
+{
+	struct wrep_db *db = wrep_db_by_id(w, id);
+
+	if (!set_queued(db, true)) {
+		struct handover *h = wrep_work_make(sizeof *h, &ops);
+
+		h->id = id;
+		wrep_work_is_sweep(&h->work);
+		wrep_queue_push(w->queue, &h->work);
+	}
+	wrep_db_unref(db);
+}
+
+void wrep_handover_accept(struct wrep_db *db)
+{
+	if (wrep_delegation_state(db->w, db->id) == WREP_CLAIM_GRANTED &&
+	    step(db->w, db, db->id, 0))
+		wrep_handover_look(db->w, db->id);
+}
+
+/* With a rollback journal the applier itself answers the commit, and the writer unlocks right after that. */
+static void run_behind_commit(struct wrep *w, struct wrep_work *work)
+{
+	const uint64_t id = ((struct handover *)work)->id;
+	struct wrep_db *db = wrep_db_by_id(w, id);
+
+	if (step(w, db, id, 0))
+		wrep_handover_look(w, id);
+	wrep_db_unref(db);
+}
+
+static const struct wrep_work_ops behind_commit_ops = {
+	.name = "handover",
+	.run = run_behind_commit,
+	.release = wrep_work_free,
+	.is_no_progress = true,
+};
+
+void wrep_handover_committed(struct wrep *w, uint64_t id)
+{
+	struct handover *h;
+
+	if (!wrep_delegation_committed(w, id))
+		return;
+	h = wrep_work_make(sizeof *h, &behind_commit_ops);
+	h->id = id;
+	wrep_work_is_about(&h->work, id);
+	wrep_queue_push(w->queue, &h->work);
+}

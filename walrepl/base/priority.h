@@ -1,0 +1,28 @@
+/* A thread that waits in a writer's lock has to run before that writer takes the lock again. */
+#ifndef WALREPL_BASE_PRIORITY_H
+#define WALREPL_BASE_PRIORITY_H
+
+#include <sched.h>
+
+struct wrep_priority {
+	int policy;
+	struct sched_param param;
+};
+
+/* Lets this thread run as soon as it is woken, and returns its former priority. Without the right to that, a busy machine
+ * has it wait for a processor, and it may take some more commits until it is the first. */
+static inline struct wrep_priority wrep_priority_raise(void)
+{
+	struct wrep_priority former = {.policy = sched_getscheduler(0)};
+
+	sched_getparam(0, &former.param);
+	sched_setscheduler(0, SCHED_FIFO, &(struct sched_param){.sched_priority = 1});
+	return former;
+}
+
+static inline void wrep_priority_restore(struct wrep_priority former)
+{
+	sched_setscheduler(0, former.policy, &former.param);
+}
+
+#endif

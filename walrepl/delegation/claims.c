@@ -1,0 +1,475 @@
+/* See claims.h.
+ *
+ * Every event changes a claim and then calls settle(), which reports it if the leader would notice a difference.
+ */
+#include "delegation/claims.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include "base/array.h"
+#include "delegation/turn.h"
+#include "hash.h"
+
+#define BEHIND_MS 50   /* between two looks at a grant that the node is behind */
+#define UNUSED_MS 2000 /* a file that no node has open is given back after this time */
+
+struct wrep_claim {
+	uint64_t id;
+	UT_hash_handle hh;
+	enum wrep_claim_state state;
+	struct wrep_turn turn;
+	/* Local use. */
+	unsigned opening; /* opens that have begun */
+	unsigned open;	  /* more than 1 only while a snapshot transfer replaces the file */
+	unsigned use;	  /* WREP_USE_* of all opens since the file was last unused */
+	uint64_t unused_ms, granted_ms;
+	/* An open waits until then; 0: none does. It needs an answer to report `open_seq`, and then `index`. */
+	uint64_t open_until_ms, open_seq;
+	bool is_answered;
+	/* From the leader. */
+	uint64_t index, holder;
+	bool is_recalled, is_shared;
+	int reader_count; /* -1: not known */
+	uint64_t *readers;
+	/* The last report. A verdict that has not seen `holds_seq` says nothing about the delegation. */
+	uint8_t reported;
+	uint64_t holds_seq;
+	bool is_contested; /* it counts in `contested` */
+};
+
+static struct wrep_claim *find(const struct wrep_claims *c, uint64_t id)
+{
+	struct wrep_claim *claim;
+
+	HASH_FIND(hh, c->by_id, &id, sizeof id, claim);
+	return claim;
+}
+
+static struct wrep_claim *find_or_add(struct wrep_claims *c, uint64_t id)
+{
+	struct wrep_claim *claim = find(c, id);
+
+	if (claim)
+		return claim;
+	claim = malloc(sizeof *claim);
+	if (claim) {
+		*claim = (struct wrep_claim){.id = id, .reader_count = -1};
+		HASH_ADD(hh, c->by_id, id, sizeof claim->id, claim);
+	}
+	if (!claim || !claim->hh.tbl)
+		abort(); /* as wrep_work_make() */
+	return claim;
+}
+
+static void remove_claim(struct wrep_claims *c, struct wrep_claim *claim)
+{
+	HASH_DEL(c->by_id, claim); // NOLINT(clang-analyzer-unix.Malloc): it cannot follow uthash
+	free(claim->readers);
+	free(claim);
+}
+
+static void note_change(struct wrep_claims *c, const struct wrep_claim *claim)
+{
+	if (wrep_array_reserve(&c->changed, &c->changed_room, c->changed_count + 1,
+			       sizeof *c->changed))
+		abort(); /* as wrep_work_make() */
+	c->changed[c->changed_count++] = claim->id;
+}
+
+static void enter(struct wrep_claims *c, struct wrep_claim *claim, enum wrep_claim_state state)
+{
+	c->held += (unsigned)((state != WREP_CLAIM_NONE) - (claim->state != WREP_CLAIM_NONE));
+	claim->state = state;
+	if (state == WREP_CLAIM_HELD) {
+		c->grants++;
+		claim->unused_ms = c->now_ms;
+		wrep_turn_begin(&claim->turn, c->now_ms);
+	} else if (state == WREP_CLAIM_NONE) {
+		claim->is_recalled = claim->is_shared = false;
+		claim->reader_count = -1;
+		claim->holder = 0;
+	}
+}
+
+/* ---- reports ------------------------------------------------------------------------------------- */
+
+static bool is_used(const struct wrep_claim *claim)
+{
+	return claim->opening || claim->open;
+}
+
+static uint8_t flags_of(const struct wrep_claims *c, const struct wrep_claim *claim)
+{
+	const bool is_open = is_used(claim) && (claim->use & WREP_USE_DATABASE);
+	const bool is_writable = is_open && c->may_hold && (claim->use & WREP_USE_WRITABLE);
+	const bool holds = claim->state != WREP_CLAIM_NONE;
+	const bool wants = (c->may_hold && wrep_turn_is_wanted(&claim->turn, c->now_ms)) ||
+			   (is_writable && c->wants_all);
+
+	return (is_open ? WREP_REPORT_OPEN : 0) | (is_open && c->is_fresh ? WREP_REPORT_FRESH : 0) |
+	       (is_writable ? WREP_REPORT_WRITABLE : 0) |
+	       (is_open && claim->open_until_ms && !claim->is_answered ? WREP_REPORT_OPENING : 0) |
+	       (holds ? WREP_REPORT_HOLDS : 0) | (wants && !holds ? WREP_REPORT_WANTS : 0);
+}
+
+static void report(struct wrep_claims *c, struct wrep_claim *claim)
+{
+	struct wrep_message m = {.kind = WREP_MSG_REPORT,
+				 .flags = flags_of(c, claim),
+				 .id = claim->id,
+				 .index = c->delivering};
+	const uint64_t seq = wrep_session_send(c->session, &m);
+
+	if ((m.flags ^ claim->reported) & WREP_REPORT_HOLDS)
+		claim->holds_seq = seq;
+	if (m.flags & ~claim->reported & WREP_REPORT_OPENING)
+		claim->open_seq = seq;
+	claim->reported = m.flags;
+}
+
+static void note_due(struct wrep_claims *c, uint64_t at_ms)
+{
+	if (at_ms && at_ms < c->due_ms)
+		c->due_ms = at_ms;
+}
+
+static bool is_unneeded(const struct wrep_claim *claim)
+{
+	return claim->state == WREP_CLAIM_HELD && !is_used(claim) && !claim->is_shared;
+}
+
+static bool awaits_index(const struct wrep_claim *claim)
+{
+	return claim->state == WREP_CLAIM_GRANTED || (claim->open_until_ms && claim->is_answered);
+}
+
+/* Follows every change. May free the claim. */
+static void settle(struct wrep_claims *c, struct wrep_claim *claim)
+{
+	const bool is_contested = claim->open && (claim->use & WREP_USE_DATABASE) &&
+				  (claim->state != WREP_CLAIM_HELD || claim->is_shared);
+	const uint64_t wish_ms = wrep_turn_next_change(&claim->turn, c->now_ms);
+
+	if (flags_of(c, claim) != claim->reported)
+		report(c, claim);
+	c->contested += (unsigned)(is_contested - claim->is_contested);
+	claim->is_contested = is_contested;
+	if (awaits_index(claim) && claim->index > c->delivered &&
+	    (!c->awaited || claim->index < c->awaited))
+		c->awaited = claim->index;
+	note_due(c, claim->open_until_ms);
+	note_due(c, wish_ms);
+	if (is_unneeded(claim))
+		note_due(c, claim->unused_ms + UNUSED_MS);
+	if (claim->state == WREP_CLAIM_NONE && !is_used(claim) && !wish_ms)
+		remove_claim(c, claim);
+}
+
+/* ---- the applications ---------------------------------------------------------------------------- */
+
+static bool is_reachable(const struct wrep_claims *c)
+{
+	return c->session->heard_ms && c->now_ms < c->session->heard_ms + c->timeout_ms;
+}
+
+/* A holder has the newest content, and learns of readers anyway. */
+void wrep_claims_use(struct wrep_claims *c, uint64_t id, unsigned use)
+{
+	struct wrep_claim *claim = find_or_add(c, id);
+	const unsigned news = use & ~claim->use & (c->may_hold ? ~0u : ~WREP_USE_WRITABLE);
+
+	claim->opening++;
+	claim->use |= use;
+	if (news && (use & WREP_USE_DATABASE) && is_reachable(c) && !c->is_sole_writer &&
+	    (c->is_fresh || (c->may_hold && (use & WREP_USE_WRITABLE))) &&
+	    (claim->state != WREP_CLAIM_HELD || claim->is_recalled)) {
+		claim->open_until_ms = c->now_ms + c->timeout_ms;
+		claim->is_answered = false;
+		claim->reported &= (uint8_t)~WREP_REPORT_OPENING;
+	}
+	settle(c, claim);
+}
+
+static void settle_use(struct wrep_claims *c, struct wrep_claim *claim)
+{
+	if (!is_used(claim)) {
+		claim->use = 0;
+		claim->unused_ms = c->now_ms;
+		claim->open_until_ms = 0;
+		wrep_turn_forget_sqlite(&claim->turn);
+	}
+	settle(c, claim);
+}
+
+void wrep_claims_unuse(struct wrep_claims *c, uint64_t id)
+{
+	struct wrep_claim *claim = find(c, id);
+
+	claim->opening--;
+	settle_use(c, claim);
+}
+
+bool wrep_claims_open_waits(const struct wrep_claims *c, uint64_t id)
+{
+	const struct wrep_claim *claim = find(c, id);
+
+	return claim && claim->open_until_ms;
+}
+
+void wrep_claims_opened(struct wrep_claims *c, uint64_t id, unsigned use, bool is_first)
+{
+	struct wrep_claim *claim = find_or_add(c, id);
+
+	claim->open += is_first;
+	claim->use |= use;
+	settle(c, claim);
+}
+
+void wrep_claims_closed(struct wrep_claims *c, uint64_t id)
+{
+	struct wrep_claim *claim = find(c, id);
+
+	claim->open--;
+	settle_use(c, claim);
+}
+
+/* No other node can open the file before this one has confirmed it. */
+void wrep_claims_created(struct wrep_claims *c, uint64_t id)
+{
+	struct wrep_claim *claim = find_or_add(c, id);
+
+	wrep_turn_wish(&claim->turn, WREP_WISH_REQUEST, c->now_ms);
+	enter(c, claim, WREP_CLAIM_HELD);
+	claim->reader_count = 0;
+	claim->use |= WREP_USE_WRITABLE;
+	settle(c, claim);
+}
+
+void wrep_claims_wish(struct wrep_claims *c, uint64_t id, enum wrep_wish wish)
+{
+	struct wrep_claim *claim = find_or_add(c, id);
+
+	if (claim->state != WREP_CLAIM_HELD)
+		wrep_turn_wish(&claim->turn, wish, c->now_ms);
+	settle(c, claim);
+}
+
+bool wrep_claims_committed(struct wrep_claims *c, uint64_t id)
+{
+	struct wrep_claim *claim = find(c, id);
+
+	if (!claim)
+		return false;
+	claim->turn.wrote_ms = claim->unused_ms = c->now_ms;
+	return claim->is_recalled;
+}
+
+enum wrep_claim_state wrep_claims_state(const struct wrep_claims *c, uint64_t id)
+{
+	const struct wrep_claim *claim = find(c, id);
+
+	return claim ? claim->state : WREP_CLAIM_NONE;
+}
+
+int wrep_claims_readers(const struct wrep_claims *c, uint64_t id, uint64_t out[RLOG_MEMBERS_MAX])
+{
+	const struct wrep_claim *claim = find(c, id);
+
+	if (claim && claim->reader_count > 0)
+		memcpy(out, claim->readers, (size_t)claim->reader_count * sizeof *out);
+	return claim ? claim->reader_count : -1;
+}
+
+/* ---- the leader, and time ------------------------------------------------------------------------ */
+
+static void set_readers(struct wrep_claim *claim, const struct wrep_message *m)
+{
+	const size_t bytes = m->reader_count * sizeof *m->readers;
+
+	free(claim->readers);
+	claim->readers = bytes ? malloc(bytes) : NULL;
+	claim->reader_count = bytes && !claim->readers ? -1 : (int)m->reader_count;
+	if (claim->readers)
+		memcpy(claim->readers, m->readers, bytes);
+}
+
+static void take_grant(struct wrep_claims *c, struct wrep_claim *claim,
+		       const struct wrep_message *m)
+{
+	const bool is_recalled = m->flags & WREP_VERDICT_RECALLED;
+
+	if (claim->state == WREP_CLAIM_NONE || is_recalled != claim->is_recalled)
+		note_change(c, claim);
+	if (claim->state == WREP_CLAIM_NONE) {
+		enter(c, claim, WREP_CLAIM_GRANTED);
+		claim->index = m->index;
+		claim->granted_ms = c->now_ms;
+		/* The leader needs no report of its own grant. */
+		claim->reported = (claim->reported | WREP_REPORT_HOLDS) & ~WREP_REPORT_WANTS;
+	}
+	claim->is_recalled = is_recalled;
+	claim->is_shared = m->flags & WREP_VERDICT_SHARED;
+	set_readers(claim, m);
+}
+
+/* Lets the opens and the fence go on whose entries have been delivered. */
+static void check_index(struct wrep_claims *c, struct wrep_claim *claim)
+{
+	if (!awaits_index(claim) || claim->index > c->delivered)
+		return;
+	if (claim->is_answered)
+		claim->open_until_ms = 0;
+	note_change(c, claim);
+}
+
+void wrep_claims_verdict(struct wrep_claims *c, const struct wrep_message *m)
+{
+	struct wrep_claim *claim = find_or_add(c, m->id);
+
+	if (m->ack >= claim->holds_seq && (m->flags & WREP_VERDICT_GRANTED)) {
+		take_grant(c, claim, m);
+	} else if (m->ack >= claim->holds_seq && claim->state != WREP_CLAIM_NONE) {
+		enter(c, claim, WREP_CLAIM_NONE);
+		note_change(c, claim);
+	}
+	claim->holder = m->node;
+	if ((m->flags & WREP_VERDICT_OPENED) && claim->open_until_ms && m->ack >= claim->open_seq) {
+		claim->is_answered = true;
+		claim->index = m->index;
+		claim->reported &= (uint8_t)~WREP_REPORT_OPENING;
+	}
+	check_index(c, claim);
+	if (m->flags & WREP_VERDICT_CONFIRM)
+		report(c, claim);
+	settle(c, claim);
+}
+
+void wrep_claims_report_all(struct wrep_claims *c)
+{
+	for (struct wrep_claim *claim = c->by_id, *next; claim; claim = next) {
+		next = claim->hh.next;
+		claim->reported = 0;
+		claim->holds_seq = 0;
+		if (!c->may_hold && claim->state != WREP_CLAIM_NONE)
+			note_change(c, claim);
+		settle(c, claim);
+	}
+}
+
+void wrep_claims_adopt(struct wrep_claims *c)
+{
+	for (struct wrep_claim *claim = c->by_id, *next; claim; claim = next) {
+		next = claim->hh.next;
+		if (is_used(claim) && claim->state != WREP_CLAIM_HELD)
+			enter(c, claim, WREP_CLAIM_HELD);
+		settle(c, claim);
+	}
+}
+
+void wrep_claims_drop(struct wrep_claims *c)
+{
+	for (struct wrep_claim *claim = c->by_id, *next; claim; claim = next) {
+		next = claim->hh.next;
+		if (claim->state != WREP_CLAIM_NONE) {
+			enter(c, claim, WREP_CLAIM_NONE);
+			note_change(c, claim);
+		}
+		settle(c, claim);
+	}
+}
+
+void wrep_claims_tick(struct wrep_claims *c)
+{
+	if (c->now_ms < c->due_ms && (!c->awaited || c->delivered < c->awaited))
+		return;
+	c->due_ms = UINT64_MAX;
+	c->awaited = 0;
+	for (struct wrep_claim *claim = c->by_id, *next; claim; claim = next) {
+		next = claim->hh.next;
+		check_index(c, claim);
+		if (claim->open_until_ms && claim->open_until_ms <= c->now_ms) {
+			claim->open_until_ms = 0;
+			note_change(c, claim);
+		} else if (is_unneeded(claim) && claim->unused_ms + UNUSED_MS <= c->now_ms) {
+			note_change(c, claim);
+		}
+		settle(c, claim);
+	}
+}
+
+/* ---- the write fence ----------------------------------------------------------------------------- */
+
+uint64_t wrep_claims_next_changed(struct wrep_claims *c)
+{
+	return c->changed_count ? c->changed[--c->changed_count] : 0;
+}
+
+static bool must_release(const struct wrep_claims *c, const struct wrep_claim *claim)
+{
+	return !c->may_hold || (is_unneeded(claim) && claim->unused_ms + UNUSED_MS <= c->now_ms);
+}
+
+struct wrep_claim_step wrep_claims_step(struct wrep_claims *c, uint64_t id, bool is_writing)
+{
+	struct wrep_claim *claim = find(c, id);
+	struct wrep_claim_step step = {0};
+
+	if (!claim)
+		return step;
+	if (claim->state == WREP_CLAIM_GRANTED && claim->index <= c->delivered)
+		enter(c, claim, WREP_CLAIM_HELD);
+	if (claim->state == WREP_CLAIM_GRANTED) {
+		/* A node that lags keeps no other node from writing. */
+		if (!c->may_hold ||
+		    (claim->is_recalled && claim->granted_ms + c->timeout_ms <= c->now_ms))
+			enter(c, claim, WREP_CLAIM_NONE);
+		else if (claim->is_recalled)
+			step.again_ms = BEHIND_MS;
+	} else if (claim->state == WREP_CLAIM_HELD && must_release(c, claim)) {
+		enter(c, claim, WREP_CLAIM_RELEASING);
+	} else if (claim->state == WREP_CLAIM_HELD && claim->is_recalled) {
+		step.again_ms = wrep_turn_keeps_ms(&claim->turn, is_writing, c->now_ms);
+		if (!step.again_ms)
+			enter(c, claim, WREP_CLAIM_RELEASING);
+	} else if (claim->state == WREP_CLAIM_RELEASING && !claim->is_recalled &&
+		   !must_release(c, claim)) {
+		enter(c, claim, WREP_CLAIM_HELD); /* nobody waits any more */
+	}
+	step.state = claim->state;
+	step.is_hot = wrep_turn_is_hot(&claim->turn, c->now_ms);
+	settle(c, claim);
+	return step;
+}
+
+void wrep_claims_release(struct wrep_claims *c, uint64_t id)
+{
+	struct wrep_claim *claim = find(c, id);
+
+	if (claim && claim->state == WREP_CLAIM_RELEASING) {
+		enter(c, claim, WREP_CLAIM_NONE);
+		settle(c, claim);
+	}
+}
+
+struct wrep_claim_status wrep_claims_status(const struct wrep_claims *c, uint64_t id)
+{
+	const struct wrep_claim *claim = find(c, id);
+
+	if (!claim)
+		return (struct wrep_claim_status){0};
+	return (struct wrep_claim_status){
+		.state = claim->state,
+		.is_recalled = claim->is_recalled,
+		.holder = claim->holder,
+		.waits_ms = claim->state == WREP_CLAIM_HELD
+				    ? 0
+				    : wrep_turn_waits_ms(&claim->turn, c->now_ms),
+	};
+}
+
+void wrep_claims_clear(struct wrep_claims *c)
+{
+	while (c->by_id)
+		remove_claim(c, c->by_id); // NOLINT(clang-analyzer-unix.Malloc): as above
+	free(c->changed);
+}

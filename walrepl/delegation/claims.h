@@ -1,0 +1,115 @@
+/* A node's claims: what it has and wants of each file that is open here or delegated to it.
+ *
+ *	         the leader grants           the node has applied the grant's index
+ *	NONE ─────────────────────→ GRANTED ────────────────────────────────────────→ HELD
+ *	  ↑                                                                            │ recalled, or unused
+ *	  └─────────────────────────── RELEASING ←─────────────────────────────────────┘
+ *	       the fence is closed, and nothing is on its way
+ *
+ * The creator of a file begins at HELD. A verdict that the node does not hold the file leads to NONE from every state.
+ *
+ * Pure: verdicts and the applications' doings go in, reports go out. No thread, no lock, no clock.
+ */
+#ifndef WALREPL_DELEGATION_CLAIMS_H
+#define WALREPL_DELEGATION_CLAIMS_H
+
+#include <stddef.h>
+#include "delegation/session.h"
+#include "delegation/turn.h"
+
+enum wrep_claim_state {
+	WREP_CLAIM_NONE,
+	WREP_CLAIM_GRANTED,
+	WREP_CLAIM_HELD,      /* transactions may begin */
+	WREP_CLAIM_RELEASING, /* those that have begun go on */
+};
+
+/* How a file is used. */
+#define WREP_USE_DATABASE 1u /* it is a database, or may become one */
+#define WREP_USE_WRITABLE 2u
+
+struct wrep_claim;
+
+/* Zero it, and set `session` and `timeout_ms`. */
+struct wrep_claims {
+	struct wrep_session *session;
+	unsigned timeout_ms; /* the longest that an open waits for the leader */
+	/* The owner keeps these current. */
+	uint64_t now_ms;
+	uint64_t delivering, delivered; /* the newest entries whose delivery has begun, and ended */
+	/* After a change of these, the owner calls wrep_claims_report_all(). */
+	bool may_hold;
+	bool is_fresh;
+	bool is_sole_writer; /* no other node writes, so no open has to wait */
+	bool wants_all; /* it cannot see refused writers, so it asks for every database that is open for writing */
+	/* Results. */
+	uint64_t awaited;   /* call wrep_claims_tick() once this entry is delivered; 0: none */
+	unsigned held;	    /* claims that are not NONE */
+	unsigned contested; /* open databases whose writers may meet a fence */
+	uint64_t grants;    /* so far */
+	/* Private. */
+	struct wrep_claim *by_id;
+	uint64_t *changed;
+	size_t changed_count, changed_room;
+	uint64_t due_ms;
+};
+
+void wrep_claims_clear(struct wrep_claims *c);
+
+/* ---- the applications ---------------------------------------------------------------------------- */
+
+/* An open of file `id` begins, with WREP_USE_*. Each is paired with wrep_claims_unuse(). */
+void wrep_claims_use(struct wrep_claims *c, uint64_t id, unsigned use);
+void wrep_claims_unuse(struct wrep_claims *c, uint64_t id);
+/* Does an open that has begun still wait for the leader's answer, or for entries that the answer names? */
+bool wrep_claims_open_waits(const struct wrep_claims *c, uint64_t id);
+/* An open has succeeded. Each that `is_first` of its file is paired with wrep_claims_closed(), at the last close. */
+void wrep_claims_opened(struct wrep_claims *c, uint64_t id, unsigned use, bool is_first);
+void wrep_claims_closed(struct wrep_claims *c, uint64_t id);
+
+void wrep_claims_created(struct wrep_claims *c, uint64_t id); /* by this node */
+void wrep_claims_wish(struct wrep_claims *c, uint64_t id, enum wrep_wish wish);
+/* A transaction of this node was delivered. True: the delegation is recalled. */
+bool wrep_claims_committed(struct wrep_claims *c, uint64_t id);
+
+enum wrep_claim_state wrep_claims_state(const struct wrep_claims *c, uint64_t id);
+/* Stores the nodes that this node's commits wait for, and returns their number; -1: it does not know them. */
+int wrep_claims_readers(const struct wrep_claims *c, uint64_t id, uint64_t out[RLOG_MEMBERS_MAX]);
+
+/* ---- the leader, and time ------------------------------------------------------------------------ */
+
+void wrep_claims_verdict(struct wrep_claims *c, const struct wrep_message *m);
+/* At the beginning of a session, and after a change of the settings. */
+void wrep_claims_report_all(struct wrep_claims *c);
+/* The node has been writing as the only one that may: it holds all files that are in use. */
+void wrep_claims_adopt(struct wrep_claims *c);
+/* The node holds nothing any more, whatever its writers are doing. */
+void wrep_claims_drop(struct wrep_claims *c);
+void wrep_claims_tick(struct wrep_claims *c);
+
+/* ---- the write fence ----------------------------------------------------------------------------- */
+
+/* The next file whose fence, or whose waiting opens, need attention; 0: none. Verdicts, ticks and changes of the
+ * settings add to these. */
+uint64_t wrep_claims_next_changed(struct wrep_claims *c);
+
+struct wrep_claim_step {
+	enum wrep_claim_state state;
+	unsigned again_ms; /* take another step after this time; 0: only after a change */
+	bool is_hot;	   /* a writer has committed a moment ago */
+};
+/* Advances to HELD or RELEASING where that is due. `is_writing`: a transaction is under way. The caller then opens the
+ * fence of a file that is HELD, and closes that of any other. */
+struct wrep_claim_step wrep_claims_step(struct wrep_claims *c, uint64_t id, bool is_writing);
+/* The fence is closed and nothing is on its way. Gives a RELEASING delegation back. */
+void wrep_claims_release(struct wrep_claims *c, uint64_t id);
+
+struct wrep_claim_status {
+	enum wrep_claim_state state;
+	bool is_recalled;
+	uint64_t holder;   /* as the leader last said; 0: not known */
+	unsigned waits_ms; /* how long a writer has waited, at least 1; 0: none waits */
+};
+struct wrep_claim_status wrep_claims_status(const struct wrep_claims *c, uint64_t id);
+
+#endif

@@ -1,0 +1,594 @@
+/* See delegation.h. */
+#include "delegation/delegation.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include "delegation/table.h"
+
+#define TIMEOUT_MIN_MS 400u /* a few PINGs */
+#define OPEN_TIMEOUTS 2 /* an open waits long enough for the leader to give up a silent holder */
+#define LEADERLESS_TIMEOUTS \
+	3 /* transactions may begin during an election, but not without a majority */
+
+struct wrep_delegations {
+	_Atomic bool delegates;
+	_Atomic int standing;	   /* enum wrep_writers */
+	_Atomic uint64_t awaited;  /* as in `claims` */
+	_Atomic uint64_t grants;   /* as in `claims` */
+	_Atomic bool is_contested; /* `claims` counts some */
+	_Atomic bool stands_by, is_blind;
+	unsigned timeout_ms;
+
+	pthread_mutex_t lock;
+	struct rlog_view view GUARDED_BY(lock);
+	uint64_t leaderless_ms GUARDED_BY(lock); /* since when no leader is known; 0: one is */
+	uint64_t former_leader GUARDED_BY(lock);
+	bool is_invited GUARDED_BY(lock); /* the last leader that answered lets others write */
+	struct wrep_session session GUARDED_BY(lock);
+	struct wrep_claims claims GUARDED_BY(lock);
+	/* The leader's, while sessions.term is not 0. */
+	struct wrep_sessions sessions GUARDED_BY(lock);
+	struct wrep_table table GUARDED_BY(lock);
+	uint64_t ticked_ms GUARDED_BY(lock);
+	bool has_lost_holders GUARDED_BY(lock); /* since the last recovery */
+};
+
+static void post(void *ctx, uint64_t to, const struct wrep_message *m)
+{
+	struct rlog_note note;
+
+	wrep_message_encode(m, &note);
+	rlog_post(((struct wrep *)ctx)->log, to, &note);
+}
+
+/* No other thread knows it yet. */
+int wrep_delegations_new(struct wrep *w) UNCHECKED
+{
+	const unsigned election_ms = w->config.log.election_timeout_ms
+					     ? w->config.log.election_timeout_ms
+					     : RLOG_ELECTION_TIMEOUT_MS;
+	struct wrep_delegations *d = calloc(1, sizeof *d);
+
+	if (!d)
+		return -ENOMEM;
+	pthread_mutex_init(&d->lock, NULL);
+	d->timeout_ms = election_ms > TIMEOUT_MIN_MS ? election_ms : TIMEOUT_MIN_MS;
+	d->stands_by = w->config.log.stands_by;
+	d->session = (struct wrep_session){.wire = {post, w}, .id = w->origin};
+	d->claims = (struct wrep_claims){.session = &d->session,
+					 .timeout_ms = OPEN_TIMEOUTS * d->timeout_ms,
+					 .is_fresh = !w->config.eventual_reads};
+	d->table = (struct wrep_table){.sessions = &d->sessions,
+				       .self = w->node_id,
+				       .is_exclusive = !w->config.follow_writer};
+	wrep_table_init(&d->table);
+	w->delegations = d;
+	return 0;
+}
+
+void wrep_delegations_free(struct wrep *w) UNCHECKED
+{
+	struct wrep_delegations *d = w->delegations;
+
+	if (!d)
+		return;
+	wrep_table_clear(&d->table);
+	wrep_claims_clear(&d->claims);
+	pthread_mutex_destroy(&d->lock);
+	free(d);
+	w->delegations = NULL;
+}
+
+/* ---- around every event -------------------------------------------------------------------------- */
+
+static void refresh(const struct wrep *w, struct wrep_delegations *d) REQUIRES(d->lock)
+{
+	const uint64_t delivered = w->delivered, delivering = w->delivering;
+
+	d->claims.now_ms = rlog_clock_ms();
+	d->claims.delivered = delivered;
+	d->claims.delivering = delivering > delivered ? delivering : delivered;
+	d->table.delivered = d->claims.delivering;
+}
+
+static void enter(const struct wrep *w, struct wrep_delegations *d) ACQUIRES(d->lock)
+{
+	pthread_mutex_lock(&d->lock);
+	refresh(w, d);
+}
+
+static void leave(const struct wrep *w, struct wrep_delegations *d) RELEASES(d->lock)
+{
+	const struct wrep_host *host = &w->config.host;
+	const bool is_contested = d->claims.contested;
+	const bool is_news = is_contested != d->is_contested;
+
+	d->awaited = d->claims.awaited;
+	d->is_contested = is_contested;
+	pthread_mutex_unlock(&d->lock);
+	if (is_news && d->delegates && host->contested)
+		host->contested(w->config.host_ctx);
+}
+
+/* The same, where no other lock is held: the applier and the waiting opens learn what has changed. */
+static void leave_and_tell(struct wrep *w, struct wrep_delegations *d) RELEASES(d->lock)
+{
+	uint64_t id;
+
+	while ((id = wrep_claims_next_changed(&d->claims))) {
+		leave(w, d);
+		w->up->delegation_changed(w, id);
+		pthread_mutex_lock(&d->lock);
+	}
+	leave(w, d);
+}
+
+/* ---- may this node write? ------------------------------------------------------------------------ */
+
+/* A node that has just joined counts as a voter if it is going to be one. */
+static bool votes(struct wrep *w)
+{
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+	const unsigned count = rlog_contacts(w->log, members);
+	struct rlog_status status;
+	unsigned voters = 0;
+
+	for (unsigned i = 0; i < count; i++) {
+		if (members[i].role == RLOG_VOTER && members[i].id == w->node_id)
+			return true;
+		voters += members[i].role == RLOG_VOTER;
+	}
+	if (w->delegations->stands_by)
+		return false;
+	rlog_status(w->log, &status);
+	return !status.removed && (!status.voters_wanted || voters < status.voters_wanted);
+}
+
+static void set_claims(struct wrep_claims *c, bool may_hold, bool wants_all)
+{
+	if (may_hold == c->may_hold && wants_all == c->wants_all)
+		return;
+	c->may_hold = may_hold;
+	c->wants_all = wants_all;
+	wrep_claims_report_all(c);
+}
+
+static enum wrep_writers standing_of(const struct wrep_delegations *d, bool is_fit)
+	REQUIRES(d->lock)
+{
+	const unsigned patience_ms = LEADERLESS_TIMEOUTS * d->timeout_ms;
+
+	if (!d->claims.may_hold)
+		return is_fit && d->claims.held ? WREP_WRITERS_GO_ON : WREP_WRITERS_KEPT_OUT;
+	return d->leaderless_ms && d->claims.now_ms >= d->leaderless_ms + patience_ms
+		       ? WREP_WRITERS_GO_ON
+		       : WREP_WRITERS_WELCOME;
+}
+
+void wrep_delegations_review(struct wrep *w)
+{
+	struct wrep_delegations *d = w->delegations;
+	const bool is_fit = wrep_is_ready(w) && wrep_goes_on(w);
+	const bool is_eligible = !w->leads_last && !w->unmounted && votes(w);
+	enum wrep_writers standing;
+	bool leads, delegates, is_news;
+
+	enter(w, d);
+	leads = d->sessions.term;
+	delegates = w->config.follow_writer && d->is_invited;
+	d->claims.is_sole_writer = leads && !delegates;
+	set_claims(&d->claims, is_fit && (leads || (delegates && is_eligible)),
+		   leads && (d->is_blind || !delegates));
+	if (delegates && !d->delegates && wrep_writers_may_go_on(w))
+		wrep_claims_adopt(&d->claims);
+	else if (!delegates && !leads && d->claims.held)
+		wrep_claims_drop(&d->claims);
+	standing = delegates ? standing_of(d, is_fit) : WREP_WRITERS_KEPT_OUT;
+	is_news = delegates != d->delegates || (int)standing != d->standing;
+	d->standing = (int)standing;
+	d->delegates = delegates;
+	if (is_news)
+		rlog_forward(w->log, standing != WREP_WRITERS_KEPT_OUT);
+	leave_and_tell(w, d);
+	if (is_news)
+		w->up->standing_changed(w);
+}
+
+bool wrep_delegating(const struct wrep *w)
+{
+	return w->delegations->delegates;
+}
+
+enum wrep_writers wrep_delegations_standing(const struct wrep *w)
+{
+	return (enum wrep_writers)w->delegations->standing;
+}
+
+int wrep_stand_by(struct wrep *w, bool stands_by)
+{
+	const int rc = rlog_stand_by(w->log, stands_by);
+
+	if (!rc)
+		w->delegations->stands_by = stands_by;
+	return rc;
+}
+
+void wrep_is_blind(struct wrep *w, bool on)
+{
+	w->delegations->is_blind = on;
+}
+
+bool wrep_is_contested(const struct wrep *w)
+{
+	return w->delegations->is_contested;
+}
+
+uint64_t wrep_grants(const struct wrep *w)
+{
+	return w->delegations->grants;
+}
+
+/* ---- the leader ---------------------------------------------------------------------------------- */
+
+static void forget(struct wrep_delegations *d, uint32_t slots) REQUIRES(d->lock)
+{
+	wrep_table_forget(&d->table, slots);
+	d->has_lost_holders = true;
+}
+
+/* If the sessions have recovered, the table decides anew. True: parts of a lost holder's transaction may be left. */
+static bool finish_recovery(struct wrep_delegations *d) REQUIRES(d->lock)
+{
+	if (!d->sessions.term || !d->has_lost_holders || wrep_sessions_recover(&d->sessions))
+		return false;
+	d->has_lost_holders = false;
+	wrep_table_review(&d->table);
+	return true;
+}
+
+static void watch_members(struct wrep *w, struct wrep_delegations *d) REQUIRES(d->lock)
+{
+	const uint64_t now_ms = d->claims.now_ms;
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+	const unsigned count = rlog_contacts(w->log, members);
+	uint32_t lost;
+
+	if (now_ms > d->ticked_ms + d->timeout_ms / 2)
+		wrep_sessions_excuse(&d->sessions, now_ms);
+	d->ticked_ms = now_ms;
+	lost = wrep_sessions_tick(&d->sessions, members, count, now_ms);
+	if (lost)
+		forget(d, lost);
+	wrep_table_tick(&d->table, now_ms);
+}
+
+/* `term` 0: this node does not lead. The former leader has been silent since before the election. */
+static void lead(struct wrep *w, struct wrep_delegations *d, uint64_t term) REQUIRES(d->lock)
+{
+	if (term == d->sessions.term)
+		return;
+	wrep_table_clear(&d->table);
+	d->sessions =
+		(struct wrep_sessions){.wire = {post, w},
+				       .term = term,
+				       .timeout_ms = d->timeout_ms,
+				       .pong_flags =
+					       d->table.is_exclusive ? WREP_PONG_EXCLUSIVE : 0};
+	if (!term)
+		return;
+	d->is_invited = true;
+	d->has_lost_holders = true;
+	d->ticked_ms = d->claims.now_ms;
+	if (d->former_leader && d->former_leader != w->node_id && d->session.heard_ms)
+		wrep_sessions_heard(&d->sessions, d->former_leader, d->session.heard_ms);
+	watch_members(w, d);
+}
+
+static void take_as_leader(struct wrep_delegations *d, uint64_t from, const struct wrep_message *m)
+	REQUIRES(d->lock)
+{
+	unsigned slot = 0;
+	const enum wrep_session_event event =
+		wrep_sessions_receive(&d->sessions, from, m, d->claims.now_ms, &slot);
+
+	if (event == WREP_SESSION_BROKEN)
+		forget(d, 1u << slot);
+	else if (event == WREP_SESSION_MESSAGE && m->kind == WREP_MSG_REPORT)
+		wrep_table_report(&d->table, slot, m);
+}
+
+bool wrep_delegation_is_vacant(const struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+	uint64_t waiting[RLOG_MEMBERS_MAX];
+	unsigned count;
+	bool is_vacant;
+
+	pthread_mutex_lock(&d->lock);
+	is_vacant = d->delegates && d->sessions.term && !d->has_lost_holders &&
+		    !wrep_table_holder(&d->table, id, waiting, &count);
+	pthread_mutex_unlock(&d->lock);
+	return is_vacant;
+}
+
+/* ---- raftlog's thread ---------------------------------------------------------------------------- */
+
+static void begin_session(struct wrep_delegations *d) REQUIRES(d->lock)
+{
+	wrep_session_begin(&d->session, d->view.leader_id, d->view.term);
+	wrep_claims_report_all(&d->claims);
+	wrep_session_ready(&d->session);
+}
+
+static void follow_view(struct wrep *w, struct wrep_delegations *d) REQUIRES(d->lock)
+{
+	const struct rlog_view *view = &d->view;
+
+	lead(w, d, view->role == RLOG_LEADER ? view->term : 0);
+	if (!view->leader_id)
+		wrep_session_end(&d->session);
+	else if (view->leader_id != d->session.leader || view->term != d->session.term)
+		begin_session(d);
+	if (view->leader_id)
+		d->former_leader = view->leader_id;
+}
+
+void wrep_delegations_viewed(struct wrep *w, const struct rlog_view *view)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	if (rlog_format_needed(w->log) < RLOG_FORMAT_DELEGATIONS)
+		return;
+	enter(w, d);
+	d->view = *view;
+	if (view->leader_id || !d->leaderless_ms)
+		d->leaderless_ms = view->leader_id ? 0 : d->claims.now_ms;
+	follow_view(w, d);
+	leave(w, d);
+	wrep_delegations_review(w);
+}
+
+void wrep_delegations_tick(struct wrep *w)
+{
+	struct wrep_delegations *d = w->delegations;
+	bool has_recovered;
+
+	if (rlog_format_needed(w->log) < RLOG_FORMAT_DELEGATIONS)
+		return;
+	enter(w, d);
+	wrep_session_tick(&d->session, d->claims.now_ms);
+	wrep_claims_tick(&d->claims);
+	if (d->sessions.term)
+		watch_members(w, d);
+	has_recovered = finish_recovery(d);
+	leave(w, d);
+	wrep_delegations_review(w);
+	if (has_recovered)
+		w->up->holders_lost(w);
+}
+
+/* True: the leader's answer changes whether this node delegates. */
+static bool take_as_member(struct wrep_delegations *d, uint64_t from, const struct wrep_message *m)
+	REQUIRES(d->lock)
+{
+	const enum wrep_session_event event =
+		wrep_session_receive(&d->session, from, m, d->claims.now_ms);
+	const bool was_invited = d->is_invited;
+
+	if (event == WREP_SESSION_BROKEN)
+		begin_session(d);
+	else if (event == WREP_SESSION_MESSAGE && m->kind == WREP_MSG_VERDICT)
+		wrep_claims_verdict(&d->claims, m);
+	else if (event == WREP_SESSION_MESSAGE && m->kind == WREP_MSG_PONG)
+		d->is_invited = !(m->flags & WREP_PONG_EXCLUSIVE);
+	return d->is_invited != was_invited;
+}
+
+bool wrep_delegations_told(struct wrep *w, uint64_t from, const struct rlog_note *note)
+{
+	struct wrep_delegations *d = w->delegations;
+	bool is_news = false, has_recovered;
+	struct wrep_message m;
+
+	if (!wrep_message_decode(note, &m))
+		return false;
+	enter(w, d);
+	if (!wrep_message_is_for_leader(&m))
+		is_news = take_as_member(d, from, &m);
+	else if (d->sessions.term)
+		take_as_leader(d, from, &m);
+	has_recovered = finish_recovery(d);
+	leave_and_tell(w, d);
+	if (is_news)
+		wrep_delegations_review(w);
+	if (has_recovered)
+		w->up->holders_lost(w);
+	return true;
+}
+
+void wrep_delegations_delivered(struct wrep *w, uint64_t index)
+{
+	struct wrep_delegations *d = w->delegations;
+	const uint64_t awaited = d->awaited;
+
+	if (!awaited || index < awaited)
+		return;
+	enter(w, d);
+	wrep_claims_tick(&d->claims);
+	leave_and_tell(w, d);
+}
+
+/* ---- a file -------------------------------------------------------------------------------------- */
+
+void wrep_delegation_use(struct wrep *w, uint64_t id, unsigned use)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	enter(w, d);
+	wrep_claims_use(&d->claims, id, use);
+	leave(w, d);
+}
+
+void wrep_delegation_unuse(struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	enter(w, d);
+	wrep_claims_unuse(&d->claims, id);
+	leave(w, d);
+}
+
+bool wrep_delegation_open_waits(const struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+	bool waits;
+
+	pthread_mutex_lock(&d->lock);
+	waits = wrep_claims_open_waits(&d->claims, id);
+	pthread_mutex_unlock(&d->lock);
+	return waits;
+}
+
+void wrep_delegation_opened(struct wrep *w, uint64_t id, unsigned use, bool is_first)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	enter(w, d);
+	wrep_claims_opened(&d->claims, id, use, is_first);
+	leave(w, d);
+}
+
+void wrep_delegation_closed(struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	enter(w, d);
+	wrep_claims_closed(&d->claims, id);
+	leave(w, d);
+}
+
+void wrep_delegation_created(struct wrep *w, uint64_t id, bool is_own)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	enter(w, d);
+	if (is_own && d->claims.may_hold)
+		wrep_claims_created(&d->claims, id);
+	if (d->sessions.term)
+		wrep_table_created(&d->table, id, d->claims.now_ms);
+	leave(w, d);
+}
+
+void wrep_delegation_wish(struct wrep *w, uint64_t id, enum wrep_wish wish)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	if (!d->delegates)
+		return;
+	enter(w, d);
+	wrep_claims_wish(&d->claims, id, wish);
+	leave(w, d);
+}
+
+bool wrep_delegation_committed(struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+	bool is_recalled;
+
+	if (!d->delegates)
+		return false;
+	enter(w, d);
+	is_recalled = wrep_claims_committed(&d->claims, id);
+	pthread_mutex_unlock(&d->lock);
+	return is_recalled;
+}
+
+enum wrep_claim_state wrep_delegation_state(const struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+	enum wrep_claim_state state;
+
+	pthread_mutex_lock(&d->lock);
+	state = wrep_claims_state(&d->claims, id);
+	pthread_mutex_unlock(&d->lock);
+	return state;
+}
+
+unsigned wrep_delegation_readers_of(const struct wrep *w, uint64_t id,
+				    uint64_t out[RLOG_MEMBERS_MAX])
+{
+	struct wrep_delegations *d = w->delegations;
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+	unsigned count = 0;
+	int known;
+
+	pthread_mutex_lock(&d->lock);
+	known = d->view.term ? wrep_claims_readers(&d->claims, id, out) : 0;
+	pthread_mutex_unlock(&d->lock);
+	if (known >= 0)
+		return (unsigned)known;
+	for (unsigned i = rlog_contacts(w->log, members); i-- > 0;)
+		if (members[i].connected && members[i].id != w->node_id)
+			out[count++] = members[i].id;
+	return count;
+}
+
+struct wrep_claim_step wrep_delegation_step(struct wrep *w, uint64_t id, bool is_writing)
+{
+	struct wrep_delegations *d = w->delegations;
+	struct wrep_claim_step step;
+
+	enter(w, d);
+	step = wrep_claims_step(&d->claims, id, is_writing);
+	d->grants = d->claims.grants;
+	leave(w, d);
+	return step;
+}
+
+void wrep_delegation_release(struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	enter(w, d);
+	wrep_claims_release(&d->claims, id);
+	leave(w, d);
+}
+
+/* ---- status -------------------------------------------------------------------------------------- */
+
+void wrep_delegation_describe(const struct wrep *w, uint64_t id, struct wrep_delegation_status *out)
+{
+	struct wrep_delegations *d = w->delegations;
+	struct wrep_claim_status claim;
+
+	*out = (struct wrep_delegation_status){0};
+	if (!d->delegates)
+		return;
+	enter(w, d);
+	claim = wrep_claims_status(&d->claims, id);
+	out->is_held = claim.state == WREP_CLAIM_HELD || claim.state == WREP_CLAIM_RELEASING;
+	out->is_granted = claim.state == WREP_CLAIM_GRANTED;
+	out->is_recalled = claim.is_recalled;
+	out->waits_ms = claim.waits_ms;
+	if (d->sessions.term)
+		out->holder = wrep_table_holder(&d->table, id, out->waiting, &out->waiting_count);
+	else if (claim.state != WREP_CLAIM_NONE || claim.waits_ms)
+		out->holder = claim.state != WREP_CLAIM_NONE ? w->node_id : claim.holder;
+	pthread_mutex_unlock(&d->lock);
+}
+
+void wrep_delegations_count(struct wrep *w, struct wrep_delegation_counts *out)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	pthread_mutex_lock(&d->lock);
+	*out = (struct wrep_delegation_counts){0};
+	if (d->delegates)
+		*out = (struct wrep_delegation_counts){
+			.held = d->claims.held,
+			.grants = d->claims.grants,
+			.recalls = d->table.recalls,
+			.is_recovering = d->sessions.term && wrep_sessions_recover(&d->sessions),
+		};
+	pthread_mutex_unlock(&d->lock);
+}

@@ -1,0 +1,56 @@
+/* Write delegations as the replica uses them: this node's claims and, on the leader, the table, under one lock.
+ *
+ * From format level 6 on every node reports the databases that it has open. A node *delegates* if it also follows
+ * writers, and its leader does too: then it writes a file only while it holds that file's delegation. Otherwise it writes
+ * only while it leads (base/writers.h), and its claims only tell it who the readers are.
+ *
+ * The lock is a leaf. Any thread may call these functions, under any lock of walrepl, except where a comment says
+ * otherwise. Files are known by their IDs.
+ */
+#ifndef WALREPL_DELEGATION_DELEGATION_H
+#define WALREPL_DELEGATION_DELEGATION_H
+
+#include "base/wrep.h"
+#include "delegation/claims.h"
+
+int wrep_delegations_new(struct wrep *w); /* 0 or -ENOMEM */
+void wrep_delegations_free(struct wrep *w);
+
+/* ---- raftlog's thread, with no lock held --------------------------------------------------------- */
+
+void wrep_delegations_viewed(struct wrep *w, const struct rlog_view *view);
+void wrep_delegations_tick(struct wrep *w);
+/* False: the note is not about delegations. */
+bool wrep_delegations_told(struct wrep *w, uint64_t from, const struct rlog_note *note);
+void wrep_delegations_delivered(struct wrep *w, uint64_t index);
+
+/* ---- the node ------------------------------------------------------------------------------------ */
+
+/* Something has changed that decides whether this node may write. No lock held. */
+void wrep_delegations_review(struct wrep *w);
+/* What w->writers is to be while the node delegates. */
+enum wrep_writers wrep_delegations_standing(const struct wrep *w);
+/* Is this node the leader, and certain that no node holds the file? */
+bool wrep_delegation_is_vacant(const struct wrep *w, uint64_t id);
+
+/* ---- a file: see the functions of the same names in claims.h ------------------------------------- */
+
+void wrep_delegation_use(struct wrep *w, uint64_t id, unsigned use);
+void wrep_delegation_unuse(struct wrep *w, uint64_t id);
+bool wrep_delegation_open_waits(const struct wrep *w, uint64_t id);
+void wrep_delegation_opened(struct wrep *w, uint64_t id, unsigned use, bool is_first);
+void wrep_delegation_closed(struct wrep *w, uint64_t id);
+/* Its CREATE has been delivered. `is_own`: an application here waits for it. */
+void wrep_delegation_created(struct wrep *w, uint64_t id, bool is_own);
+void wrep_delegation_wish(struct wrep *w, uint64_t id, enum wrep_wish wish);
+bool wrep_delegation_committed(struct wrep *w, uint64_t id);
+enum wrep_claim_state wrep_delegation_state(const struct wrep *w, uint64_t id);
+/* Where this node does not know them: all members that it is connected to. */
+unsigned wrep_delegation_readers_of(const struct wrep *w, uint64_t id,
+				    uint64_t out[RLOG_MEMBERS_MAX]);
+struct wrep_claim_step wrep_delegation_step(struct wrep *w, uint64_t id, bool is_writing);
+void wrep_delegation_release(struct wrep *w, uint64_t id);
+void wrep_delegation_describe(const struct wrep *w, uint64_t id,
+			      struct wrep_delegation_status *out);
+
+#endif

@@ -1,0 +1,49 @@
+/* See message.h. */
+#include "delegation/message.h"
+
+#include "base/bytes.h"
+
+#define HEADER_BYTES 52u
+
+_Static_assert(HEADER_BYTES + 8 * RLOG_MEMBERS_MAX <= RLOG_NOTE_MAX, "a message fits a note");
+
+void wrep_message_encode(const struct wrep_message *m, struct rlog_note *out)
+{
+	uint8_t *p = out->bytes;
+
+	p[0] = (uint8_t)m->kind;
+	p[1] = m->flags;
+	wrep_put16(p + 2, (uint16_t)m->reader_count);
+	wrep_put64(p + 4, m->session);
+	wrep_put64(p + 12, m->seq);
+	wrep_put64(p + 20, m->ack);
+	wrep_put64(p + 28, m->id);
+	wrep_put64(p + 36, m->index);
+	wrep_put64(p + 44, m->node);
+	for (size_t i = 0; i < m->reader_count; i++)
+		wrep_put64(p + HEADER_BYTES + 8 * i, m->readers[i]);
+	out->len = HEADER_BYTES + 8 * m->reader_count;
+}
+
+bool wrep_message_decode(const struct rlog_note *note, struct wrep_message *out)
+{
+	const uint8_t *p = note->bytes;
+
+	if (note->len < HEADER_BYTES || p[0] < WREP_MSG_HELLO || p[0] >= WREP_MSG_END)
+		return false;
+	out->kind = p[0];
+	out->flags = p[1];
+	out->reader_count = wrep_get16(p + 2);
+	if (out->reader_count > RLOG_MEMBERS_MAX ||
+	    note->len != HEADER_BYTES + 8 * out->reader_count)
+		return false;
+	out->session = wrep_get64(p + 4);
+	out->seq = wrep_get64(p + 12);
+	out->ack = wrep_get64(p + 20);
+	out->id = wrep_get64(p + 28);
+	out->index = wrep_get64(p + 36);
+	out->node = wrep_get64(p + 44);
+	for (size_t i = 0; i < out->reader_count; i++)
+		out->readers[i] = wrep_get64(p + HEADER_BYTES + 8 * i);
+	return true;
+}

@@ -1,0 +1,189 @@
+/* See session.h. */
+#include "delegation/session.h"
+
+#define PING_MS 100
+
+/* ---- a node's side ------------------------------------------------------------------------------- */
+
+uint64_t wrep_session_send(struct wrep_session *s, struct wrep_message *m)
+{
+	if (!s->leader)
+		return 0;
+	m->session = s->id;
+	m->seq = ++s->sent;
+	m->ack = s->received;
+	s->wire.send(s->wire.ctx, s->leader, m);
+	return m->seq;
+}
+
+void wrep_session_begin(struct wrep_session *s, uint64_t leader, uint64_t term)
+{
+	s->id++;
+	s->leader = leader;
+	s->term = term;
+	s->sent = s->received = 0;
+	wrep_session_send(s, &(struct wrep_message){.kind = WREP_MSG_HELLO, .index = term});
+}
+
+void wrep_session_ready(struct wrep_session *s)
+{
+	wrep_session_send(s, &(struct wrep_message){.kind = WREP_MSG_READY});
+}
+
+void wrep_session_end(struct wrep_session *s)
+{
+	s->leader = s->term = 0;
+}
+
+enum wrep_session_event wrep_session_receive(struct wrep_session *s, uint64_t from,
+					     const struct wrep_message *m, uint64_t now_ms)
+{
+	if (from != s->leader || m->session != s->id)
+		return WREP_SESSION_NOTHING;
+	if (m->kind == WREP_MSG_RESET || m->seq != s->received + 1)
+		return WREP_SESSION_BROKEN;
+	s->received = m->seq;
+	s->heard_ms = now_ms;
+	return WREP_SESSION_MESSAGE;
+}
+
+void wrep_session_tick(struct wrep_session *s, uint64_t now_ms)
+{
+	if (now_ms < s->pinged_ms + PING_MS)
+		return;
+	s->pinged_ms = now_ms;
+	wrep_session_send(s, &(struct wrep_message){.kind = WREP_MSG_PING});
+}
+
+/* ---- the leader's side --------------------------------------------------------------------------- */
+
+static struct wrep_peer *find(struct wrep_sessions *s, uint64_t node)
+{
+	for (struct wrep_peer *p = s->peers; p < s->peers + RLOG_MEMBERS_MAX; p++)
+		if (p->state != WREP_PEER_FREE && p->node == node)
+			return p;
+	return NULL;
+}
+
+static struct wrep_peer *find_or_add(struct wrep_sessions *s, uint64_t node, uint64_t now_ms)
+{
+	struct wrep_peer *known = find(s, node);
+
+	for (struct wrep_peer *p = s->peers; !known && p < s->peers + RLOG_MEMBERS_MAX; p++) {
+		if (p->state == WREP_PEER_FREE) {
+			*p = (struct wrep_peer){.state = WREP_PEER_AWAITED,
+						.node = node,
+						.heard_ms = now_ms};
+			return p;
+		}
+	}
+	return known;
+}
+
+static bool has_session(const struct wrep_peer *p)
+{
+	return p->state == WREP_PEER_REPORTING || p->state == WREP_PEER_UP;
+}
+
+uint64_t wrep_sessions_send(struct wrep_sessions *s, unsigned slot, struct wrep_message *m)
+{
+	struct wrep_peer *p = &s->peers[slot];
+
+	m->session = p->session;
+	m->seq = ++p->sent;
+	m->ack = p->received;
+	s->wire.send(s->wire.ctx, p->node, m);
+	return m->seq;
+}
+
+static void reset(struct wrep_sessions *s, uint64_t node, uint64_t session)
+{
+	s->wire.send(s->wire.ctx, node,
+		     &(struct wrep_message){.kind = WREP_MSG_RESET, .session = session});
+}
+
+enum wrep_session_event wrep_sessions_receive(struct wrep_sessions *s, uint64_t from,
+					      const struct wrep_message *m, uint64_t now_ms,
+					      unsigned *slot)
+{
+	struct wrep_peer *p = find_or_add(s, from, now_ms);
+
+	if (!p || (m->kind == WREP_MSG_HELLO && m->index != s->term))
+		return WREP_SESSION_NOTHING;
+	*slot = (unsigned)(p - s->peers);
+	if (m->kind == WREP_MSG_HELLO) {
+		*p = (struct wrep_peer){.state = WREP_PEER_REPORTING,
+					.node = from,
+					.session = m->session,
+					.received = m->seq,
+					.heard_ms = now_ms};
+		return WREP_SESSION_BROKEN;
+	}
+	if (!has_session(p) || p->session != m->session) {
+		if (m->kind == WREP_MSG_PING || m->kind == WREP_MSG_READY)
+			reset(s, from, m->session);
+		return WREP_SESSION_NOTHING;
+	}
+	if (m->seq != p->received + 1) {
+		p->state = WREP_PEER_AWAITED;
+		reset(s, from, m->session);
+		return WREP_SESSION_BROKEN;
+	}
+	p->received = m->seq;
+	p->heard_ms = now_ms;
+	if (m->kind == WREP_MSG_READY)
+		p->state = WREP_PEER_UP;
+	if (m->kind == WREP_MSG_READY || m->kind == WREP_MSG_PING)
+		wrep_sessions_send(s, *slot,
+				   &(struct wrep_message){.kind = WREP_MSG_PONG,
+							  .flags = s->pong_flags});
+	return WREP_SESSION_MESSAGE;
+}
+
+uint32_t wrep_sessions_tick(struct wrep_sessions *s, const struct rlog_contact *members,
+			    unsigned count, uint64_t now_ms)
+{
+	uint32_t listed = 0, connected = 0, lost = 0;
+
+	for (unsigned i = 0; i < count; i++) {
+		const struct wrep_peer *p = find_or_add(s, members[i].id, now_ms);
+		const uint32_t bit = p ? 1u << (p - s->peers) : 0;
+
+		listed |= bit;
+		connected |= members[i].connected ? bit : 0;
+	}
+	for (unsigned i = 0; i < RLOG_MEMBERS_MAX; i++) {
+		struct wrep_peer *p = &s->peers[i];
+		const uint32_t bit = 1u << i;
+
+		if (p->state == WREP_PEER_FREE ||
+		    ((connected & bit) && now_ms < p->heard_ms + s->timeout_ms))
+			continue;
+		if (p->state != WREP_PEER_LOST)
+			lost |= bit;
+		p->state = listed & bit ? WREP_PEER_LOST : WREP_PEER_FREE;
+	}
+	return lost;
+}
+
+void wrep_sessions_excuse(struct wrep_sessions *s, uint64_t now_ms)
+{
+	for (struct wrep_peer *p = s->peers; p < s->peers + RLOG_MEMBERS_MAX; p++)
+		p->heard_ms = now_ms;
+}
+
+void wrep_sessions_heard(struct wrep_sessions *s, uint64_t node, uint64_t heard_ms)
+{
+	struct wrep_peer *p = find_or_add(s, node, heard_ms);
+
+	if (p && p->state == WREP_PEER_AWAITED)
+		p->heard_ms = heard_ms;
+}
+
+bool wrep_sessions_recover(const struct wrep_sessions *s)
+{
+	for (const struct wrep_peer *p = s->peers; p < s->peers + RLOG_MEMBERS_MAX; p++)
+		if (p->state == WREP_PEER_AWAITED || p->state == WREP_PEER_REPORTING)
+			return true;
+	return false;
+}

@@ -1,0 +1,48 @@
+/* The leader's table of write delegations: which node holds each file, which nodes wait for it, and which have it open.
+ *
+ * The table is not in the Raft log. A new leader rebuilds it from the reports of the members (session.h). Two nodes that
+ * both believe that they hold a file cannot damage it, because every COMMIT names the version that it was built on.
+ *
+ * Pure: reports go in, verdicts go out. No thread, no lock, no clock. Members are slots of `sessions`.
+ */
+#ifndef WALREPL_DELEGATION_TABLE_H
+#define WALREPL_DELEGATION_TABLE_H
+
+#include <sys/queue.h>
+#include "delegation/session.h"
+
+struct wrep_table_entry;
+
+/* Zero it, and set the first three fields. */
+struct wrep_table {
+	struct wrep_sessions *sessions;
+	uint64_t self;	   /* the leader's node ID */
+	bool is_exclusive; /* only the leader may hold anything */
+	/* The owner keeps it at the newest entry that is being delivered here. */
+	uint64_t delivered;
+	uint64_t index; /* the newest entry that a report has named */
+	struct wrep_table_entry *entries;
+	TAILQ_HEAD(, wrep_table_entry)
+	created;	  /* those that wait for their creator, oldest first */
+	uint64_t recalls; /* so far */
+};
+
+void wrep_table_init(struct wrep_table *t);
+void wrep_table_clear(struct wrep_table *t);
+
+/* A WREP_MSG_REPORT of the member in `slot`. */
+void wrep_table_report(struct wrep_table *t, unsigned slot, const struct wrep_message *m);
+/* The entry that creates file `id` has been delivered. Its creator holds it without a grant, so no other node gets it
+ * before the creator has reported that, or the timeout of the sessions has passed. */
+void wrep_table_created(struct wrep_table *t, uint64_t id, uint64_t now_ms);
+/* These members, a mask of slots, hold and want nothing any more. Call wrep_table_review() afterwards. */
+void wrep_table_forget(struct wrep_table *t, uint32_t slots);
+/* Decides about all files. Call it when the sessions may have finished their recovery. */
+void wrep_table_review(struct wrep_table *t);
+void wrep_table_tick(struct wrep_table *t, uint64_t now_ms);
+
+/* Node IDs: the holder of file `id`, or 0. Stores those that wait for it, and their number. */
+uint64_t wrep_table_holder(const struct wrep_table *t, uint64_t id,
+			   uint64_t waiting[RLOG_MEMBERS_MAX], unsigned *count);
+
+#endif

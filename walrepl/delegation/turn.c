@@ -1,0 +1,89 @@
+/* See turn.h.
+ *
+ * SQLite's busy handler sleeps for 1, 2, 5, 10, 15, 20, 25, 25, 25, 50, 50 and then 100 ms. Built without usleep(), it
+ * sleeps for whole seconds, and so do many programs' own retry loops.
+ */
+#include "delegation/turn.h"
+
+#define FORGET_MS 2000	  /* an attempt after a longer pause is a new writer's */
+#define LATE_MS 50	  /* how late a program may be on a busy machine */
+#define GROWTH_MAX_MS 50  /* a sleep is at most this much longer than the one before */
+#define LONG_SLEEP_MS 300 /* other nodes write during a sleep of this length ... */
+#define EARLY_MS 150	  /* ... until so long before its end */
+#define BLOCKS_MS 1250	  /* a writer that waits in the lock call gives no sign of life */
+#define REQUEST_MS 100	  /* the host repeats a waiting request sooner than this */
+#define HOT_MS 1	  /* a writer that commits again within this time is not pausing */
+/* Writers that do not pause keep a recalled delegation for this long. The writer on the next node then sleeps through a
+ * part of its turn, so a shorter quantum costs throughput, and a longer one latency. */
+#define QUANTUM_MS 60
+
+static uint64_t lesser(uint64_t a, uint64_t b)
+{
+	return a < b ? a : b;
+}
+
+/* A commit since the last attempt ends the wait. */
+static bool is_waiting(const struct wrep_turn *t, uint64_t now_ms)
+{
+	return now_ms < t->until_ms && (t->wrote_ms < t->tried_ms || t->held_ms < t->tried_ms);
+}
+
+void wrep_turn_wish(struct wrep_turn *t, enum wrep_wish wish, uint64_t now_ms)
+{
+	const bool is_new =
+		!t->tried_ms || now_ms - t->tried_ms > FORGET_MS || t->wrote_ms > t->tried_ms;
+	const uint64_t pause = is_new ? 0 : now_ms - t->tried_ms;
+	uint64_t until = now_ms + pause + lesser(2 * pause, GROWTH_MAX_MS) + LATE_MS;
+
+	if (wish != WREP_WISH_RETRIES)
+		until = now_ms + (wish == WREP_WISH_BLOCKS ? BLOCKS_MS : REQUEST_MS);
+	if (is_new)
+		t->since_ms = now_ms;
+	if (is_new || until > t->until_ms)
+		t->until_ms = until;
+	t->wakes_ms =
+		wish == WREP_WISH_RETRIES && pause > LONG_SLEEP_MS ? now_ms + pause - EARLY_MS : 0;
+	t->wish = wish;
+	t->tried_ms = now_ms;
+	t->wrote_ms = lesser(t->wrote_ms, now_ms - 1);
+}
+
+void wrep_turn_forget_sqlite(struct wrep_turn *t)
+{
+	if (t->wish != WREP_WISH_REQUEST)
+		t->until_ms = t->tried_ms = 0;
+}
+
+void wrep_turn_begin(struct wrep_turn *t, uint64_t now_ms)
+{
+	t->held_ms = now_ms;
+}
+
+bool wrep_turn_is_wanted(const struct wrep_turn *t, uint64_t now_ms)
+{
+	return is_waiting(t, now_ms) && now_ms >= t->wakes_ms;
+}
+
+uint64_t wrep_turn_next_change(const struct wrep_turn *t, uint64_t now_ms)
+{
+	if (!is_waiting(t, now_ms))
+		return 0;
+	return now_ms < t->wakes_ms ? t->wakes_ms : t->until_ms;
+}
+
+unsigned wrep_turn_waits_ms(const struct wrep_turn *t, uint64_t now_ms)
+{
+	return is_waiting(t, now_ms) ? (unsigned)(now_ms - t->since_ms) + 1 : 0;
+}
+
+bool wrep_turn_is_hot(const struct wrep_turn *t, uint64_t now_ms)
+{
+	return now_ms <= t->wrote_ms + HOT_MS;
+}
+
+unsigned wrep_turn_keeps_ms(const struct wrep_turn *t, bool is_writing, uint64_t now_ms)
+{
+	if (t->wrote_ms < t->held_ms && !is_writing)
+		return wrep_turn_is_wanted(t, now_ms) ? 1 : 0;
+	return (is_writing || wrep_turn_is_hot(t, now_ms)) && now_ms < t->held_ms + QUANTUM_MS;
+}
