@@ -1,37 +1,66 @@
 """What scripts/apps does: fetches applications, drives one after the other, and makes the table.
 
-tests/apps/applications.py has the applications, drive.py what each goes through.
+tests/apps/applications.py has the applications, drive.py what each goes through. The sites run on all nodes at once:
+balanced.py drives them.
 """
 
 import argparse
 import signal
 import sys
 from pathlib import Path
+from typing import Callable
 
 TOP = Path(__file__).resolve().parents[1]
 sys.path[:0] = [str(TOP / "tests" / "cluster"), str(TOP / "tests" / "apps")]
 import packages  # noqa: E402
 from applications import ALL, Failed  # noqa: E402
+from balanced import Balanced  # noqa: E402
+from django_site import DjangoSite  # noqa: E402
 from drive import Drive  # noqa: E402
+from gitea import Gitea  # noqa: E402
 from harness import Workspace  # noqa: E402
 
 HEAD = ("application", "version", "journal mode", "options", "on another node", "result")
+SITES = {site.name: site for site in (DjangoSite, Gitea)}
+KNOWN = ALL | SITES
+
+
+def fetch(name: str) -> None:
+    if name in SITES:
+        SITES[name].fetch()
+    else:
+        packages.get(name, ALL[name].debian, ALL[name].npm)
+
+
+def drive_site(name: str, say: Callable[[str], None]) -> tuple[str, bool]:
+    with Workspace() as workspace:
+        run = Balanced(workspace, SITES[name], say)
+        try:
+            return run.all(), True
+        except AssertionError as error:
+            say(f"FAILED: {error}")
+            for source, tail in workspace.log_tails(20) + run.log_tails():
+                print(f"=== {source}\n{tail}", file=sys.stderr)
+            return "FAILED", False
 
 
 def drive(name):
     """Its row of the table, and whether all went well."""
-    application = ALL[name]
+    application = KNOWN[name]
 
     def say(text):
         print(f"{name}: {text}", flush=True)
 
     try:
-        packages.get(name, application.debian, application.npm)
+        fetch(name)
     except packages.Missing as error:
         say(f"not tried: {error}")
         return (name, "", "", "", "", "not tried: its packages could not be had"), False
     version = packages.version(name)
     options = " ".join(application.options) or "none"
+    if name in SITES:
+        result, good = drive_site(name, say)
+        return (name, version, "wal", options, "active on all nodes", result), good
     with Workspace() as workspace:
         run = Drive(workspace, application, say)
         try:
@@ -60,17 +89,17 @@ def main():
     parser.add_argument("--list", action="store_true")
     parser.add_argument("--get", action="store_true")
     args = parser.parse_args()
-    unknown = [name for name in args.names if name not in ALL]
+    unknown = [name for name in args.names if name not in KNOWN]
     if unknown:
-        parser.error(f"no application is called {unknown[0]}: there are {', '.join(ALL)}")
-    names = args.names or list(ALL)
+        parser.error(f"no application is called {unknown[0]}: there are {', '.join(KNOWN)}")
+    names = args.names or list(KNOWN)
     if args.list:
-        print(*(f"{name:<12}{ALL[name].__doc__.splitlines()[0]}" for name in names), sep="\n")
+        print(*(f"{name:<16}{KNOWN[name].__doc__.splitlines()[0]}" for name in names), sep="\n")
         return 0
     if args.get:
         try:
             for name in names:
-                packages.get(name, ALL[name].debian, ALL[name].npm)
+                fetch(name)
         except packages.Missing as error:
             sys.exit(f"apps: {error}")
         return 0

@@ -1,4 +1,4 @@
-"""Packages of Debian and npm, unpacked below build/third-party/apps and not installed.
+"""Packages of Debian, npm and conda-forge, unpacked below build/third-party/apps and not installed.
 
 An application that is installed may start a service, or take the place of a version that the machine
 needs. Unpacked it does neither: apt chooses what belongs together and checks it, dpkg-deb unpacks it, and
@@ -50,7 +50,7 @@ def version(name):
     return (APPS / name / "version").read_text().strip()
 
 
-def get(name, debian=(), npm=()):
+def get(name, debian=(), npm=(), conda=()):
     """Unpacks them, unless that was done before. The first one's version is the application's."""
     if have(name):
         return
@@ -59,6 +59,7 @@ def get(name, debian=(), npm=()):
     place.mkdir(parents=True)
     found = [get_debian(place, debian)] if debian else []
     found += [get_npm(place, npm)] if npm else []
+    found += [get_conda(place, conda)] if conda else []
     (place / "version").write_text(found[0] + "\n")
 
 
@@ -86,6 +87,13 @@ def get_npm(place, names):
     command("npm", "install", "--no-audit", "--no-fund", "--prefix", place, *names, env=env)
     first = names[0].rpartition("@")[0] or names[0]
     return json.loads((place / "node_modules" / first / "package.json").read_text())["version"]
+
+
+def get_conda(place, names):
+    """Only the named packages: what they depend on, such as git, is the machine's."""
+    prefix = place / "root" / "usr"
+    command("micromamba", "create", "-y", "-p", prefix, "--override-channels", "-c", "conda-forge", "--no-deps", *names)
+    return json.loads(next(prefix.glob(f"conda-meta/{names[0]}-[0-9]*.json")).read_text())["version"]
 
 
 def environment(name):
