@@ -6,18 +6,23 @@ import os
 import shutil
 import signal
 import sys
+import time
 from pathlib import Path
 
 TOP = Path(__file__).resolve().parents[1]
-sys.path[:0] = [str(TOP / "tests" / "cluster"), str(TOP / "tests" / "bench")]
+sys.path[:0] = [str(TOP / "tests" / folder) for folder in ("cluster", "bench", "apps")]
 import peers  # noqa: E402
 import plot  # noqa: E402
+from costs import COSTS  # noqa: E402
 from curves import CURVES, Curves  # noqa: E402
 from fallbacks import FALLBACK_PARTS, Fallbacks  # noqa: E402
-from figures import machine, ratio  # noqa: E402
+from figures import Run, machine, ratio  # noqa: E402
 from harness import Workspace, run  # noqa: E402
-from places import DISK  # noqa: E402
+from places import DISK, Client  # noqa: E402
 from rows import PARTS, Rows  # noqa: E402
+from sheet import Sheet  # noqa: E402
+from spread import SPREAD  # noqa: E402
+from stage import Stage  # noqa: E402
 
 OUTPUT = TOP / "build" / "bench"
 
@@ -155,6 +160,41 @@ def report_curves(curves, args, about, load):
         args.json.write_text(json.dumps(about | {"curves": found}, indent=1) + "\n")
 
 
+# ---- the targets ------------------------------------------------------------------------------
+
+
+def measure_part(name: str, client: Client, sheet: Sheet, args: argparse.Namespace) -> bool:
+    """On nodes of its own, so that a part which fails leaves the others alone. Returns whether it could measure."""
+    begun, watch = time.monotonic(), Run(name)
+    try:
+        with Workspace() as workspace:
+            try:
+                (SPREAD if args.spread else COSTS)[name](Stage(workspace, client, sheet, args))
+            except Exception:
+                for node, tail in workspace.log_tails(10):
+                    print(f"=== {node}\n{tail}", file=sys.stderr)
+                raise
+    except Exception as error:
+        note(f"{name} FAILED: {type(error).__name__}: {error}")
+        return False
+    note(f"{name}: {time.monotonic() - begun:.0f} s, CPU steal {100 * watch.end().steal:.1f} %")
+    return True
+
+
+def measure_targets(args: argparse.Namespace, workspace: Workspace, about: str, load: float) -> None:
+    client, sheet = Client(workspace), Sheet()
+    try:
+        failed = [name for name in args.parts if not measure_part(name, client, sheet, args)]
+    finally:  # also when it is interrupted
+        print(aligned(sheet.markdown()))
+        print(f"\n{about}; load {load:.2f} before.")
+        if args.json:
+            rows = [vars(line) for line in sheet.lines.values()]
+            args.json.write_text(json.dumps({"machine": about, "load": load, "rows": rows}, indent=1) + "\n")
+    if failed:
+        sys.exit(f"bench: could not measure {', '.join(failed)}")
+
+
 # ---- the run ----------------------------------------------------------------------------------
 
 
@@ -178,12 +218,28 @@ def arguments():
     kind = parser.add_mutually_exclusive_group()
     kind.add_argument("--scaling", action="store_true")
     kind.add_argument("--fallbacks", action="store_true")
+    kind.add_argument("--spread", action="store_true")
+    kind.add_argument("--costs", action="store_true")
+    parser.add_argument("--runs", type=int, metavar="N")
+    parser.add_argument("--baseline", type=Path, metavar="PROGRAM")
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--only", metavar="NAMES")
     parser.add_argument("--json", type=Path, metavar="FILE")
     parser.add_argument("--install-peers", action="store_true")
     args = parser.parse_args()
     known = CURVES if args.scaling else FALLBACK_PARTS if args.fallbacks else PARTS
+    if args.spread or args.costs:
+        known = list(SPREAD if args.spread else COSTS)
+    elif args.runs is not None or args.baseline:
+        parser.error("--runs and --baseline need --spread or --costs")
+    if args.runs is None:
+        args.runs = 1 if args.quick else 3
+    if args.runs < 1:
+        parser.error("--runs: at least 1")
+    if args.baseline:
+        args.baseline = args.baseline.resolve()
+        if not args.baseline.is_file() or not os.access(args.baseline, os.X_OK):
+            parser.error(f"--baseline: {args.baseline} is no program")
     wanted = args.only.split(",") if args.only else known
     unknown = set(wanted) - set(known)
     if unknown:
@@ -201,6 +257,9 @@ def measure(args, workspace):
     load = os.getloadavg()[0]
     about = f"{machine()}, SQLite {run(['sqlite3', '--version']).out.split()[0]}"
     note(f"{about}, load {load:.2f}")
+    if args.spread or args.costs:
+        measure_targets(args, workspace, about, load)
+        return
     subject = (Curves if args.scaling else Fallbacks if args.fallbacks else Rows)(workspace, args.quick, note)
     failure = None
     try:

@@ -5,9 +5,10 @@
 #ifndef BENCH_ACCESS_H
 #define BENCH_ACCESS_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
-enum work_kind { WORK_COMMIT, WORK_SELECT, WORK_SCAN };
+enum work_kind { WORK_COMMIT, WORK_SELECT, WORK_SCAN, WORK_UPDATE };
 
 #define VALUE_BYTES 100 /* random, in every row */
 
@@ -18,6 +19,8 @@ struct work {
 	const char *file;
 	const char *journal;
 	const char *synchronous;
+	const char *begin; /* of an update: IMMEDIATE or DEFERRED */
+	bool text;	   /* rows hold words instead of random bytes */
 };
 
 struct access {
@@ -37,6 +40,9 @@ void access_sqlite_poll(const char *path);
 
 uint64_t next_random(void);
 void fill_random(unsigned char value[VALUE_BYTES]);
+void fill_text(unsigned char value[VALUE_BYTES]);
+/* The current operation ended with SQLITE_BUSY. It counts as refused, and has no latency. */
+void note_refusal(void);
 void fail(const char *what, const char *why) __attribute__((noreturn));
 void *allocate(uint64_t bytes); /* zeroed */
 

@@ -29,6 +29,11 @@ static sqlite3_stmt *statement_of(sqlite3 *db, const char *sql)
 	return statement;
 }
 
+static bool writes(const struct work *work)
+{
+	return work->kind == WORK_COMMIT || work->kind == WORK_UPDATE;
+}
+
 static sqlite3 *open_database(const char *folder, const struct work *work, int database)
 {
 	char text[4096];
@@ -38,7 +43,7 @@ static sqlite3 *open_database(const char *folder, const struct work *work, int d
 	if (sqlite3_open(text, &db) != SQLITE_OK)
 		fail(text, sqlite3_errmsg(db));
 	sqlite3_busy_timeout(db, BUSY_MS);
-	if (work->kind == WORK_COMMIT) {
+	if (writes(work)) {
 		snprintf(text, sizeof text, "PRAGMA journal_mode=%s", work->journal);
 		execute(db, text);
 		snprintf(text, sizeof text, "PRAGMA synchronous=%s", work->synchronous);
@@ -51,10 +56,12 @@ static void prepare(const char *folder, const struct work *work, int database)
 {
 	sqlite3 *db;
 
-	if (work->kind != WORK_COMMIT)
+	if (!writes(work))
 		return;
 	db = open_database(folder, work, database);
 	execute(db, "CREATE TABLE IF NOT EXISTS t(a INTEGER PRIMARY KEY, b BLOB)");
+	if (work->kind == WORK_UPDATE)
+		execute(db, "INSERT OR IGNORE INTO t VALUES(1, 0)");
 	sqlite3_close(db);
 }
 
@@ -76,12 +83,13 @@ static void *open_session(const char *folder, const struct work *work, int datab
 		[WORK_COMMIT] = "INSERT INTO t(b) VALUES(?)",
 		[WORK_SELECT] = "SELECT b FROM t WHERE a=?",
 		[WORK_SCAN] = "SELECT sum(length(b)) FROM t",
+		[WORK_UPDATE] = "SELECT b FROM t WHERE a=1",
 	};
 	struct session *s = allocate(sizeof *s);
 
 	s->work = work;
 	s->db = open_database(folder, work, database);
-	if (work->kind != WORK_COMMIT)
+	if (!writes(work))
 		s->rows = count_rows(s->db);
 	s->statement = statement_of(s->db, statements[work->kind]);
 	return s;
@@ -91,7 +99,7 @@ static void insert(struct session *s)
 {
 	unsigned char value[VALUE_BYTES];
 
-	fill_random(value);
+	(s->work->text ? fill_text : fill_random)(value);
 	sqlite3_bind_blob(s->statement, 1, value, sizeof value, SQLITE_STATIC);
 	sqlite3_step(s->statement);
 	if (sqlite3_reset(s->statement) != SQLITE_OK)
@@ -108,6 +116,31 @@ static void commit(struct session *s)
 	for (int i = 0; i < s->work->rows; i++)
 		insert(s);
 	execute(s->db, "COMMIT");
+}
+
+/* Reads a counter and writes it back, as two statements. */
+static void update(struct session *s)
+{
+	char sql[64];
+	int result;
+
+	snprintf(sql, sizeof sql, "BEGIN %s", s->work->begin);
+	result = sqlite3_exec(s->db, sql, NULL, NULL, NULL);
+	if (result == SQLITE_OK) {
+		sqlite3_step(s->statement);
+		snprintf(sql, sizeof sql, "UPDATE t SET b=%lld WHERE a=1; COMMIT",
+			 sqlite3_column_int64(s->statement, 0) + 1);
+		result = sqlite3_reset(s->statement);
+	}
+	if (result == SQLITE_OK)
+		result = sqlite3_exec(s->db, sql, NULL, NULL, NULL);
+	if (result == SQLITE_OK)
+		return;
+	if (result != SQLITE_BUSY)
+		fail("update", sqlite3_errmsg(s->db));
+	if (!sqlite3_get_autocommit(s->db))
+		execute(s->db, "ROLLBACK");
+	note_refusal();
 }
 
 static void query(struct session *s)
@@ -133,6 +166,8 @@ static void run(void *session)
 
 	if (s->work->kind == WORK_COMMIT)
 		commit(s);
+	else if (s->work->kind == WORK_UPDATE)
+		update(s);
 	else
 		query(s);
 }

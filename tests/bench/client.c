@@ -1,13 +1,16 @@
 /* The client of scripts/bench: does the same work at several places by turns, and tells what it took.
  *
- *   client commit|select|scan [OPTIONS] NAME=KIND:WHERE...
+ *   client commit|update|select|scan [OPTIONS] NAME=KIND:WHERE...
  *
- *   KIND:WHERE           sqlite:FOLDER, dqlite:HOST:PORT or etcd:HOST:PORT
+ *   KIND:WHERE           sqlite:FOLDER, dqlite:HOST:PORT or etcd:HOST:PORT. With N folders, separated by
+ *                        "|", client i uses folder i modulo N
  *   --clients N          as many processes, each with a connection to each place (1)
  *   --databases N        client i uses database i modulo N (1)
  *   --file NAME          the databases are NAME0.db, NAME1.db, ... (bench)
  *   --journal MODE       and --synchronous MODE: as SQLite's PRAGMAs (wal, full)
  *   --rows N             rows in a transaction (1)
+ *   --text               rows hold words instead of random bytes
+ *   --begin MODE         of an update, which reads a row and then writes it (immediate)
  *   --turn N             operations in a turn, of each client (10), or
  *   --slice MS           how long a turn is
  *   --pause MS           of everybody, before each turn (0)
@@ -19,10 +22,11 @@
  *
  * What disturbs the machine for longer than a turn disturbs all places alike, so their ratios can be trusted where
  * the figures themselves cannot. The order of the places is another one in every round, and the first round only
- * warms up.
+ * warms up: its slices last 250 ms at most.
  *
  * Prints one line for each place: NAME, operations and the seconds in which they were done, then median, 99th, 99.9th
- * percentile and maximum of the latency in microseconds.
+ * percentile and maximum of the latency in microseconds, then the number of refused operations, and the operations
+ * of the client that did the fewest.
  */
 #include <errno.h>
 #include <getopt.h>
@@ -42,6 +46,8 @@
 
 #define CLIENTS_MAX 256
 #define PLACES_MAX 16
+#define FOLDERS_MAX 8
+#define WARM_UP_NS (250 * NS_PER_MS)
 #define SAMPLES_MAX (1u << 18) /* of a client at a place; later ones are counted, no more */
 #define NS_PER_S 1000000000ull
 #define NS_PER_MS 1000000ull
@@ -49,12 +55,14 @@
 struct place {
 	const char *name;
 	const struct access *access;
-	const char *where;
+	const char *where[FOLDERS_MAX];
+	int where_count;
 };
 
 /* What one client did at one place. */
 struct tally {
 	uint64_t operations; /* that ended before their turn did */
+	uint64_t refused;
 	uint64_t samples;
 	uint64_t latency_ns[SAMPLES_MAX];
 };
@@ -72,7 +80,8 @@ static struct work work = {.rows = 1,
 			   .databases = 1,
 			   .file = "bench",
 			   .journal = "wal",
-			   .synchronous = "full"};
+			   .synchronous = "full",
+			   .begin = "immediate"};
 static struct place places[PLACES_MAX];
 static int place_count, client_count = 1;
 static uint64_t turn_count = 10, slice_ns; /* a turn; where the second is 0 the first counts */
@@ -81,6 +90,13 @@ static double rate;
 
 static struct shared *shared;
 static struct tally *tallies; /* [client][place] */
+
+static bool is_refused; /* the current operation of this client */
+
+static const char *where_of(int client, int place)
+{
+	return places[place].where[client % places[place].where_count];
+}
 
 static struct tally *tally_of(int client, int place)
 {
@@ -103,6 +119,35 @@ void fill_random(unsigned char value[VALUE_BYTES])
 {
 	for (int i = 0; i < VALUE_BYTES; i++)
 		value[i] = (unsigned char)(next_random() >> 24);
+}
+
+/* Words drawn from a small vocabulary, and now and then a number. */
+void fill_text(unsigned char value[VALUE_BYTES])
+{
+	static const char *const words[] = {
+		"the",	   "of",       "and",	   "to",       "in",	   "is",      "that",
+		"for",	   "with",     "was",	   "on",       "from",	   "order",   "customer",
+		"invoice", "shipped",  "payment",  "address",  "received", "pending", "account",
+		"message", "delivery", "tomorrow", "changed",  "please",   "thanks",  "question",
+		"product", "returned", "support",  "password", "meeting",  "report",  "quarter",
+	};
+	char text[VALUE_BYTES + 16];
+
+	for (int at = 0; at < VALUE_BYTES;) {
+		uint64_t choice = next_random() >> 16;
+
+		if (choice % 8 == 0)
+			at += sprintf(text + at, "%u ", (unsigned)(choice / 8 % 100000));
+		else
+			at += sprintf(text + at, "%s ",
+				      words[choice / 8 % (sizeof words / sizeof *words)]);
+	}
+	memcpy(value, text, VALUE_BYTES);
+}
+
+void note_refusal(void)
+{
+	is_refused = true;
 }
 
 void fail(const char *what, const char *why)
@@ -151,9 +196,15 @@ static void sleep_until(uint64_t ns)
 static void note(struct tally *t, uint64_t begin)
 {
 	uint64_t end = now_ns();
+	bool was_refused = is_refused;
 
+	is_refused = false;
 	if (!shared->counts)
 		return;
+	if (was_refused) {
+		t->refused++;
+		return;
+	}
 	if (end <= shared->end_ns || slice_ns == 0)
 		t->operations++;
 	if (t->samples < SAMPLES_MAX)
@@ -234,7 +285,8 @@ static void next_turn(void)
 	if (pause_ns > 0)
 		sleep_until(now_ns() + pause_ns);
 	shared->begin_ns = now_ns();
-	shared->end_ns = shared->begin_ns + slice_ns;
+	shared->end_ns = shared->begin_ns +
+			 (shared->counts || slice_ns < WARM_UP_NS ? slice_ns : WARM_UP_NS);
 }
 
 static void end_turn(void)
@@ -255,7 +307,7 @@ static void be_client(int client)
 	seed ^= (uint64_t)(client + 1) << 40;
 	for (int i = 0; i < place_count; i++)
 		sessions[i] =
-			places[i].access->open(places[i].where, &work, client % work.databases);
+			places[i].access->open(where_of(client, i), &work, client % work.databases);
 	for (;;) {
 		int place;
 
@@ -285,7 +337,7 @@ static void prepare_places(void)
 	if (fork() == 0) {
 		for (int i = 0; i < place_count; i++)
 			for (int database = 0; database < work.databases; database++)
-				places[i].access->prepare(places[i].where, &work, database);
+				places[i].access->prepare(where_of(database, i), &work, database);
 		exit(0);
 	}
 	wait(&status);
@@ -328,7 +380,7 @@ static int compare(const void *a, const void *b)
 
 static void report(int place)
 {
-	uint64_t count = 0, operations = 0, *all;
+	uint64_t count = 0, operations = 0, refused = 0, fewest = UINT64_MAX, *all;
 	static const double shares[] = {0.5, 0.99, 0.999, 1};
 
 	for (int i = 0; i < client_count; i++)
@@ -341,6 +393,8 @@ static void report(int place)
 		memcpy(all + count, t->latency_ns, t->samples * sizeof *all);
 		count += t->samples;
 		operations += t->operations;
+		refused += t->refused;
+		fewest = t->operations < fewest ? t->operations : fewest;
 	}
 	if (client_count == 1 && wanted_count > 0 && count > wanted_count)
 		count = wanted_count; /* so that it is the worst of as many everywhere */
@@ -351,11 +405,20 @@ static void report(int place)
 	       (double)shared->time_ns[place] / (double)NS_PER_S);
 	for (size_t i = 0; i < sizeof shares / sizeof *shares; i++)
 		printf(" %.2f", (double)all[(uint64_t)((double)(count - 1) * shares[i])] / 1e3);
-	printf("\n");
+	printf(" %llu %llu\n", (unsigned long long)refused, (unsigned long long)fewest);
 	free(all);
 }
 
 /* ---- the command line --------------------------------------------------------------------- */
+
+static void split_where(struct place *place, char *where)
+{
+	while (where != NULL) {
+		if (place->where_count == FOLDERS_MAX)
+			fail(place->name, "has too many folders");
+		place->where[place->where_count++] = strsep(&where, "|");
+	}
+}
 
 static void add_place(char *text)
 {
@@ -368,7 +431,8 @@ static void add_place(char *text)
 	*where++ = '\0';
 	for (size_t i = 0; i < sizeof all / sizeof *all; i++)
 		if (strcmp(all[i]->kind, kind) == 0) {
-			places[place_count++] = (struct place){text, all[i], where};
+			places[place_count] = (struct place){.name = text, .access = all[i]};
+			split_where(&places[place_count++], where);
 			return;
 		}
 	fail(kind, "is no kind of place");
@@ -376,14 +440,14 @@ static void add_place(char *text)
 
 static void read_kind(const char *text)
 {
-	static const char *const kinds[] = {"commit", "select", "scan"};
+	static const char *const kinds[] = {"commit", "select", "scan", "update"};
 
 	for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++)
 		if (strcmp(kinds[i], text) == 0) {
 			work.kind = (enum work_kind)i;
 			return;
 		}
-	fail(text, "is none of commit, select, scan, poll");
+	fail(text, "is none of commit, update, select, scan, poll");
 }
 
 static void read_options(int argc, char **argv)
@@ -393,7 +457,7 @@ static void read_options(int argc, char **argv)
 		{"journal", 1, NULL, 'j'}, {"synchronous", 1, NULL, 's'}, {"rows", 1, NULL, 'r'},
 		{"slice", 1, NULL, 'l'},   {"turn", 1, NULL, 'T'},	  {"pause", 1, NULL, 'p'},
 		{"count", 1, NULL, 'n'},   {"seconds", 1, NULL, 't'},	  {"rate", 1, NULL, 'R'},
-		{NULL, 0, NULL, 0},
+		{"begin", 1, NULL, 'b'},   {"text", 0, NULL, 'x'},	  {NULL, 0, NULL, 0},
 	};
 	int c;
 
@@ -413,6 +477,12 @@ static void read_options(int argc, char **argv)
 			break;
 		case 's':
 			work.synchronous = optarg;
+			break;
+		case 'b':
+			work.begin = optarg;
+			break;
+		case 'x':
+			work.text = true;
 			break;
 		case 'r':
 			work.rows = atoi(optarg);
@@ -459,7 +529,8 @@ int main(int argc, char **argv)
 	pthread_barrierattr_t across_processes;
 
 	if (argc < 3)
-		fail("usage", "client commit|select|scan|poll ...: see the head of client.c");
+		fail("usage",
+		     "client commit|update|select|scan|poll ...: see the head of client.c");
 	seed = 88172645463325252u ^ now_ns();
 	if (strcmp(argv[1], "poll") == 0) {
 		poll_until_acknowledged(argv[2]);

@@ -1,14 +1,13 @@
-"""The curves of scripts/bench --scaling: what commits become with more clients, databases, nodes, rows and load, with a
-slower network, and where programs write on several nodes."""
+"""The curves of scripts/bench --scaling: what commits become with more clients, databases, nodes, rows and load, and
+with a slower network."""
 
 from dataclasses import dataclass, field
 
-import follow
 from harness import over_io_uring
 from network import DelayingNetwork
 from places import DISK, Client, Nodes, OneNode
 
-CURVES = ["clients", "databases", "rows", "load", "delay", "follow"]
+CURVES = ["clients", "databases", "rows", "load", "delay"]
 MODEL = "model"
 
 
@@ -37,7 +36,6 @@ class Curves:
         self.clusters = {}
         self.disk = workspace.base / "disk"
         self.disk.mkdir()
-        self.network = None
 
     def start(self):
         self.clusters["1 node"] = OneNode(self.workspace, "one", self.options).start()
@@ -114,23 +112,16 @@ class Curves:
                 for place in places:
                     curve.add(place, rate, run.get(place, statistic))
 
-    def slow_nodes(self, prefix, options=()):
-        """Three nodes, and between them self.network, which has a delay."""
-        self.network = self.network or DelayingNetwork(self.workspace, 3)
-        self.network.set_round_trip(0)
-        options = [*self.options, *options]
-        hosts, prefixes = self.network.hosts, self.network.prefixes()
-        return Nodes(self.workspace, prefix, options, hosts=hosts, prefixes=prefixes).start()
-
     def delay(self):
         """Three nodes whose network is slow. A commit should cost what it costs without that, and one round trip."""
-        nodes = self.slow_nodes("far")
+        network = DelayingNetwork(self.workspace, 3)
+        nodes = Nodes(self.workspace, "far", self.options, hosts=network.hosts, prefixes=network.prefixes()).start()
         title = "A commit of three nodes over a slow network"
         curve = self.curve("delay", title, "round trip between nodes, ms (measured)", "median, ms")
         trips = {}
         for ms in self.scaled([0, 5], [0, 0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 50]):
-            self.network.set_round_trip(ms)
-            trips[ms] = self.network.round_trip_ms()
+            network.set_round_trip(ms)
+            trips[ms] = network.round_trip_ms()
             options = ["--turn", 1, "--count", self.scaled(20, 100 if ms > 5 else 400)]
             run = self.measure(f"{trips[ms]:.2f} ms", options, {"3 nodes": nodes.folder()})
             value = run.get("3 nodes", "median").value / 1000
@@ -138,34 +129,4 @@ class Curves:
         (first, base), *_ = curve.series["3 nodes"]
         model = [(trip, base + trip - first) for trip in trips.values()]
         curve.series[f"one round trip more: the {MODEL}"] = model
-        nodes.stop()
-
-    def follow(self):
-        """The lead follows the writer."""
-        nodes = self.slow_nodes("turn", ["--follow-writer=on"])
-        title = "From a statement to its commit, on another node than the last one"
-        move = self.curve("follow-move", title, "round trip, ms", "ms", log_x=False)
-        title = "The same without a busy timeout, trying again every 10 ms: median"
-        hasty = self.curve("follow-hasty", title, "round trip, ms", "ms", log_x=False)
-        writers = "Writers that know nothing of nodes, one on each"
-        turns = {
-            "rate": self.curve("follow-turns", writers, "nodes", "commits/s", log_x=False),
-            "least": self.curve("follow-share", f"{writers}: least share", "nodes", "", log_x=False),
-            "p99": self.curve("follow-p99", f"{writers}: 99% take", "nodes", "ms", log_x=False),
-            "longest": self.curve("follow-longest", f"{writers}: longest", "nodes", "ms", log_x=False),
-        }
-        follow.prepare(nodes.cluster)
-        for ms in self.scaled([0], [0, 1, 10]):
-            self.network.set_round_trip(ms)
-            self.note(f"the lead follows the writer: {ms} ms")
-            took = follow.moves(nodes.cluster, self.scaled(6, 100))
-            for name, share in (("median", 0.5), ("99th percentile", 0.99)):
-                move.series.setdefault(name, []).append((ms, took[int(share * len(took))]))
-            for name, busy in (("nobody writes on the leader", False), ("another does", True)):
-                took = follow.refusals(nodes.cluster, self.scaled(2, 20), busy)
-                hasty.series.setdefault(name, []).append((ms, took[len(took) // 2]))
-            for count in (1, 2, 3):
-                found = follow.turns(nodes.cluster.nodes[:count], self.scaled(1, 10))
-                for name, curve in turns.items():
-                    curve.series.setdefault(f"{ms} ms", []).append((count, found[name]))
         nodes.stop()

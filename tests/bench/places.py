@@ -11,6 +11,7 @@ SOURCES = Path(__file__).resolve().parent
 CLIENT_SOURCES = ["client.c", "connection.c", "access_sqlite.c", "access_dqlite.c", "access_etcd.c"]
 STATISTICS = ["median", "p99", "p99.9", "worst"]  # as client.c prints them, in microseconds
 DISK = "SQLite"
+DEFAULTS = ["--follow-writer=on"]  # what the harness sets otherwise for its tests
 
 
 def transports():
@@ -41,7 +42,7 @@ def build_client(workspace):
 
 class OneNode:
     def __init__(self, workspace, name, options, prefix=()):
-        self.node = Node(workspace, name, options=options, prefix=prefix)
+        self.node = Node(workspace, name, options=[*DEFAULTS, *options], prefix=prefix)
 
     def start(self):
         self.node.start()
@@ -59,7 +60,7 @@ class Nodes:
     """A cluster on this one machine, and its leader's mount."""
 
     def __init__(self, workspace, prefix, options, count=3, **more):
-        self.cluster = Cluster(workspace, count, options=options, prefix=prefix, **more)
+        self.cluster = Cluster(workspace, count, options=[*DEFAULTS, *options], prefix=prefix, **more)
 
     def start(self):
         self.cluster.start()
@@ -94,11 +95,19 @@ class Client:
         result = run([*prefix, self.program, *map(str, words), *where], timeout)
         assert result.code == 0, f"{what}: {result.err.strip()}"
         for place, line in zip(places, result.out.splitlines()):
-            _, operations, seconds, *latencies = line.split()
+            _, operations, seconds, *latencies, refused, fewest = line.split()
             found.add(place, "per second", float(operations) / float(seconds))
+            found.add(place, "operations", int(operations))
+            found.add(place, "refused", int(refused))
+            found.add(place, "fewest", int(fewest))
             for statistic, value in zip(STATISTICS, latencies):
                 found.add(place, statistic, float(value))
         return found.end()
+
+
+def spread_over(folders):
+    """The place at which the clients use these folders, one after the other."""
+    return "|".join(map(str, folders))
 
 
 def interrupt_counts():

@@ -178,8 +178,9 @@ class Rows:
 
     def failover(self):
         """From the kill of the leader's daemon to the first insert that another node acknowledges, to a client
-        that keeps trying."""
-        cluster = list(self.three.values())[-1].cluster
+        that keeps trying. The followers refuse writers, so that the first insert marks the new leader."""
+        options = [*list(transports().values())[-1], "--follow-writer=off"]
+        cluster = Nodes(self.workspace, "fail", options).start().cluster
         sql(
             cluster.wait_leader(),
             "failover.db",

@@ -4,13 +4,14 @@ import sys
 import xml.etree.ElementTree
 
 import pytest
-from harness import TOP, Workspace
+from harness import TOP, Workspace, sql_file
 
 sys.path.insert(0, str(TOP / "tests" / "bench"))
 import plot  # noqa: E402
 from figures import NotByTurns, Run, ratio  # noqa: E402
 from network import DelayingNetwork  # noqa: E402
-from places import Client  # noqa: E402
+from places import Client, spread_over  # noqa: E402
+from sheet import Sheet  # noqa: E402
 
 
 @pytest.fixture
@@ -56,3 +57,35 @@ def test_plots_are_whole(tmp_path):
     ]
     for picture in drawn:
         assert xml.etree.ElementTree.fromstring(picture).tag.endswith("svg")
+
+
+def test_client_spreads_over_folders_and_counts_refusals(workspace):
+    client = Client(workspace)
+    folders = [workspace.base / name for name in ("a", "b")]
+    for folder in folders:
+        folder.mkdir()
+    words = ["update", "--clients", 2, "--databases", 2, "--count", 40, "--turn", 10]
+    run = client.measure("updates", words, {"both": spread_over(folders)})
+    assert [run.get("both", each).value for each in ("operations", "fewest", "refused")] == [40, 20, 0]
+    for i, folder in enumerate(folders):  # with the turn that warms up
+        assert sql_file(folder / f"bench{i}.db", "SELECT b FROM t") == "30"
+
+    words = ["update", "--clients", 4, "--begin", "deferred", "--file", "shared", "--count", 1, "--turn", 200]
+    run = client.measure("updates", words, {"one": folders[0]})
+    assert run.get("one", "operations").value + run.get("one", "refused").value == 800
+
+
+def test_sheet_shows_the_range_and_how_often_the_target_was_met():
+    sheet = Sheet()
+    for mount in (150, 300, 200):
+        run = Run("commits")
+        run.add("disk", "median", 100)
+        run.add("mount", "median", mount)
+        sheet.compare("ratio", run.get("mount", "median"), run.get("disk", "median"), "us", at_most=2)
+        sheet.subtract("more", run.get("mount", "median"), run.get("disk", "median"), at_least=0.15)
+    sheet.record("failed", 0, "%", at_most=0)
+    assert [line.cells() for line in sheet.lines.values()] == [
+        ["ratio", "1.50 to 3.00", "at most 2", "2 of 3", "200 vs 100 us"],
+        ["more", "0.05 to 0.20 ms", "at least 0.15", "1 of 3", "200 vs 100 us"],
+        ["failed", "0 %", "at most 0", "1 of 1", ""],
+    ]

@@ -1,0 +1,261 @@
+/* The floor of a commit through FUSE: the least that any durable FUSE file system has to do for SQLite in WAL mode.
+ *
+ *   floor BACKING MOUNTPOINT [FUSE OPTIONS]
+ *
+ * It serves one flat directory from BACKING and replicates nothing. Writes go to the page cache of BACKING. Each fsync
+ * of a -wal makes one synchronous write to a preallocated log, as dqlitefs does. That write holds no real data, so
+ * this is a measuring device and no place to store anything.
+ */
+#define FUSE_USE_VERSION 312
+#define _FILE_OFFSET_BITS 64
+
+#include <errno.h>
+#include <fcntl.h>
+#include <fuse3/fuse_lowlevel.h>
+#include <limits.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define FILES_MAX 512 /* ever created: inode numbers are not reused */
+#define CACHE_S 3600.0
+#define BLOCK_BYTES 4096
+#define RECORD_BYTES (2 * BLOCK_BYTES) /* one frame of a -wal, in whole blocks */
+#define LOG_RECORDS 1024
+
+struct file {
+	char name[NAME_MAX + 1]; /* empty once it is unlinked */
+	int fd;
+	int is_wal;
+};
+
+/* Indexed by inode number. The lock guards the names and the count. */
+static struct file files[FILES_MAX];
+static fuse_ino_t file_count = FUSE_ROOT_ID + 1;
+static pthread_mutex_t names_lock = PTHREAD_MUTEX_INITIALIZER;
+
+static int log_fd;
+static atomic_uint log_records;
+static _Alignas(BLOCK_BYTES) char record[RECORD_BYTES];
+
+static void fail(const char *what)
+{
+	fprintf(stderr, "floor: %s: %s\n", what, strerror(errno));
+	exit(1);
+}
+
+static int write_record(void)
+{
+	off_t offset = (off_t)(log_records++ % LOG_RECORDS) * RECORD_BYTES;
+
+	return pwrite(log_fd, record, sizeof record, offset) == sizeof record ? 0 : EIO;
+}
+
+/* Writes the whole log once, so that later writes allocate nothing. */
+static void open_log(int folder)
+{
+	const int flags = O_RDWR | O_CREAT | O_DSYNC | O_CLOEXEC;
+
+	log_fd = openat(folder, ".log", flags | O_DIRECT, 0600);
+	if (log_fd < 0 && errno == EINVAL)
+		log_fd = openat(folder, ".log", flags, 0600);
+	if (log_fd < 0)
+		fail("opening the log");
+	memset(record, 1, sizeof record);
+	for (int i = 0; i < LOG_RECORDS; i++)
+		if (write_record() != 0)
+			fail("writing the log");
+}
+
+/* Returns 0 if there is no such file. */
+static fuse_ino_t find(const char *name)
+{
+	fuse_ino_t found = 0;
+
+	pthread_mutex_lock(&names_lock);
+	for (fuse_ino_t ino = FUSE_ROOT_ID + 1; ino < file_count && found == 0; ino++)
+		if (strcmp(files[ino].name, name) == 0)
+			found = ino;
+	pthread_mutex_unlock(&names_lock);
+	return found;
+}
+
+/* Returns 0 if the table is full. */
+static fuse_ino_t add(const char *name, int fd)
+{
+	fuse_ino_t ino = 0;
+
+	pthread_mutex_lock(&names_lock);
+	if (file_count < FILES_MAX) {
+		ino = file_count++;
+		snprintf(files[ino].name, sizeof files[ino].name, "%s", name);
+		files[ino].fd = fd;
+		files[ino].is_wal = strstr(name, "-wal") != NULL;
+	}
+	pthread_mutex_unlock(&names_lock);
+	return ino;
+}
+
+static struct fuse_entry_param entry_of(fuse_ino_t ino)
+{
+	struct fuse_entry_param entry = {.ino = ino,
+					 .attr_timeout = CACHE_S,
+					 .entry_timeout = CACHE_S};
+
+	if (fstat(files[ino].fd, &entry.attr) != 0)
+		fail("fstat");
+	entry.attr.st_ino = ino;
+	return entry;
+}
+
+static void on_init(void *context, struct fuse_conn_info *connection)
+{
+	(void)context;
+	connection->want &= ~(unsigned)(FUSE_CAP_AUTO_INVAL_DATA | FUSE_CAP_SPLICE_READ);
+}
+
+static void on_lookup(fuse_req_t request, fuse_ino_t parent, const char *name)
+{
+	fuse_ino_t ino = find(name);
+	struct fuse_entry_param entry;
+
+	(void)parent;
+	if (ino == 0) {
+		fuse_reply_err(request, ENOENT);
+		return;
+	}
+	entry = entry_of(ino);
+	fuse_reply_entry(request, &entry);
+}
+
+static void on_getattr(fuse_req_t request, fuse_ino_t ino, struct fuse_file_info *info)
+{
+	struct fuse_entry_param entry = entry_of(ino);
+
+	(void)info;
+	fuse_reply_attr(request, &entry.attr, CACHE_S);
+}
+
+static void on_setattr(fuse_req_t request, fuse_ino_t ino, struct stat *attributes, int which,
+		       struct fuse_file_info *info)
+{
+	if ((which & FUSE_SET_ATTR_SIZE) != 0 && ftruncate(files[ino].fd, attributes->st_size) != 0)
+		fuse_reply_err(request, errno);
+	else
+		on_getattr(request, ino, info);
+}
+
+static void on_create(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode,
+		      struct fuse_file_info *info)
+{
+	int fd = openat(files[parent].fd, name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, mode);
+	struct fuse_entry_param entry;
+	fuse_ino_t ino;
+
+	if (fd < 0) {
+		fuse_reply_err(request, errno);
+		return;
+	}
+	ino = add(name, fd);
+	if (ino == 0) {
+		close(fd);
+		fuse_reply_err(request, ENOSPC);
+		return;
+	}
+	entry = entry_of(ino);
+	info->keep_cache = 1;
+	fuse_reply_create(request, &entry, info);
+}
+
+static void on_open(fuse_req_t request, fuse_ino_t ino, struct fuse_file_info *info)
+{
+	(void)ino;
+	info->keep_cache = 1;
+	fuse_reply_open(request, info);
+}
+
+static void on_read(fuse_req_t request, fuse_ino_t ino, size_t bytes, off_t offset,
+		    struct fuse_file_info *info)
+{
+	struct fuse_bufvec data = FUSE_BUFVEC_INIT(bytes);
+
+	(void)info;
+	data.buf[0].flags = FUSE_BUF_IS_FD;
+	data.buf[0].flags |= FUSE_BUF_FD_SEEK;
+	data.buf[0].fd = files[ino].fd;
+	data.buf[0].pos = offset;
+	fuse_reply_data(request, &data, FUSE_BUF_NO_SPLICE);
+}
+
+static void on_write(fuse_req_t request, fuse_ino_t ino, const char *data, size_t bytes,
+		     off_t offset, struct fuse_file_info *info)
+{
+	ssize_t written = pwrite(files[ino].fd, data, bytes, offset);
+
+	(void)info;
+	if (written < 0)
+		fuse_reply_err(request, errno);
+	else
+		fuse_reply_write(request, (size_t)written);
+}
+
+static void on_fsync(fuse_req_t request, fuse_ino_t ino, int data_only, struct fuse_file_info *info)
+{
+	(void)data_only;
+	(void)info;
+	fuse_reply_err(request, files[ino].is_wal ? write_record() : 0);
+}
+
+static void on_unlink(fuse_req_t request, fuse_ino_t parent, const char *name)
+{
+	fuse_ino_t ino = find(name);
+
+	if (ino == 0 || unlinkat(files[parent].fd, name, 0) != 0) {
+		fuse_reply_err(request, ino == 0 ? ENOENT : errno);
+		return;
+	}
+	pthread_mutex_lock(&names_lock);
+	files[ino].name[0] = '\0';
+	pthread_mutex_unlock(&names_lock);
+	fuse_reply_err(request, 0);
+}
+
+int main(int argc, char **argv)
+{
+	static const struct fuse_lowlevel_ops operations = {
+		.init = on_init,
+		.lookup = on_lookup,
+		.getattr = on_getattr,
+		.setattr = on_setattr,
+		.create = on_create,
+		.open = on_open,
+		.read = on_read,
+		.write = on_write,
+		.fsync = on_fsync,
+		.unlink = on_unlink,
+	};
+	/* libfuse takes the mount point for the program's name, and reads the options after it. */
+	struct fuse_args options = FUSE_ARGS_INIT(argc - 2, argv + 2);
+	struct fuse_session *session;
+	int result;
+
+	if (argc < 3) {
+		fprintf(stderr, "usage: floor BACKING MOUNTPOINT [FUSE OPTIONS]\n");
+		return 2;
+	}
+	files[FUSE_ROOT_ID].fd = open(argv[1], O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (files[FUSE_ROOT_ID].fd < 0)
+		fail(argv[1]);
+	open_log(files[FUSE_ROOT_ID].fd);
+	session = fuse_session_new(&options, &operations, sizeof operations, NULL);
+	if (session == NULL || fuse_set_signal_handlers(session) != 0 ||
+	    fuse_session_mount(session, argv[2]) != 0)
+		return 1;
+	result = fuse_session_loop_mt(session, NULL);
+	fuse_session_unmount(session);
+	return result == 0 ? 0 : 1;
+}

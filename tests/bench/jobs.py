@@ -1,0 +1,121 @@
+"""jobs.py JOB ARGUMENT...: the measurements that client.c cannot make. Results are lines of JSON; times are in us."""
+
+import json
+import os
+import random
+import resource
+import select
+import sqlite3
+import statistics
+import subprocess
+import sys
+import time
+
+FILE_BYTES = 2000
+
+
+def connect(path):
+    return sqlite3.connect(path, timeout=20, isolation_level=None)
+
+
+def create(path, journal="wal"):
+    db = connect(path)
+    db.executescript(f"PRAGMA journal_mode={journal}; CREATE TABLE IF NOT EXISTS t(a INTEGER PRIMARY KEY, b)")
+    return db
+
+
+def timed(work, *arguments):
+    begun = time.perf_counter()
+    work(*arguments)
+    return 1e6 * (time.perf_counter() - begun)
+
+
+def commit(db):
+    return timed(db.execute, "INSERT INTO t(b) VALUES(randomblob(100))")
+
+
+def commits(db, count):
+    return [commit(db) for _ in range(int(count))]
+
+
+def say(**result):
+    print(json.dumps(result), flush=True)
+
+
+def stale(count, journal, written, *others):
+    """Commits to one path, and reads at once from one of the others."""
+    writer = create(written, journal)
+    readers = [connect(path) for path in others]
+    missed = 0
+    for i in range(int(count)):
+        row = writer.execute("INSERT INTO t(b) VALUES(0)").lastrowid
+        missed += readers[i % len(readers)].execute("SELECT max(a) FROM t").fetchall() != [(row,)]
+    say(missed=missed)
+
+
+def write_files(folder, count):
+    os.mkdir(folder)
+    for i in range(count):
+        with open(f"{folder}/{i}.txt", "wb") as file:
+            file.write(os.urandom(FILE_BYTES // 2).hex().encode())
+
+
+def small_files(database, count, folder, files):
+    """Commits, writes the files, and commits twice as often again."""
+    db = create(database)
+    mean = statistics.mean(commits(db, count))
+    each = timed(write_files, folder, int(files)) / int(files)
+    say(commit=mean, file=each, worst=max(commits(db, 2 * int(count))))
+
+
+def copy_command(source, target):
+    return ["dd", f"if={source}", f"of={target}", "bs=1M", "conv=fsync", "status=none"]
+
+
+def copy(source, target):
+    say(copy=timed(subprocess.check_call, copy_command(source, target)))
+
+
+def beside_copy(database, count, source, target):
+    """Commits before, during and after a copy."""
+    db = create(database)
+    mean = statistics.mean(commits(db, count))
+    copier = subprocess.Popen(copy_command(source, target))
+    took = []
+    while copier.poll() is None:
+        took.append(commit(db))
+    if copier.returncode != 0:
+        sys.exit("the copy has failed")
+    say(commit=mean, worst=max(took + commits(db, count)))
+
+
+def until_told(database):
+    """Commits until a line arrives on stdin."""
+    db = create(database)
+    commits(db, 10)
+    say(ready=True)
+    took = commits(db, 1)
+    while not select.select([sys.stdin], [], [], 0)[0]:
+        took.append(commit(db))
+    say(worst=max(took))
+
+
+def roam(stem, count):
+    """Keeps STEM0.db, STEM1.db, ... open. For each line on stdin, commits to random ones for that many seconds."""
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    dbs = [connect(f"{stem}{i}.db") for i in range(int(count))]
+    for db in dbs:
+        db.execute("SELECT max(a) FROM t").fetchall()
+    say(ready=True)
+    for line in sys.stdin:
+        end = time.monotonic() + float(line)
+        took = [commit(random.choice(dbs))]
+        while time.monotonic() < end:
+            took.append(commit(random.choice(dbs)))
+        say(took=took)
+
+
+if __name__ == "__main__":
+    JOBS = {job.__name__: job for job in (stale, small_files, copy, beside_copy, until_told, roam)}
+    JOBS[sys.argv[1]](*sys.argv[2:])

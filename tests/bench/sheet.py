@@ -1,0 +1,64 @@
+"""Results that are measured several times and compared with a target."""
+
+import statistics
+from dataclasses import dataclass, field
+
+from figures import ratio
+
+
+def number(value):
+    return f"{value:,.{0 if abs(value) >= 100 or value == 0 else 1 if abs(value) >= 10 else 2}f}"
+
+
+@dataclass
+class Line:
+    words: str
+    unit: str  # empty for a ratio
+    at_most: float | None
+    at_least: float | None
+    values: list = field(default_factory=list)  # one for each run
+    sides: list = field(default_factory=list)  # for each run, the figures that its value was computed from
+    sides_unit: str = ""
+
+    def is_met(self, value):
+        return (self.at_most is None or value <= self.at_most) and (self.at_least is None or value >= self.at_least)
+
+    def cells(self):
+        """As Sheet.HEAD names them."""
+        low, high = number(min(self.values)), number(max(self.values))
+        span = low if low == high else f"{low} to {high}"
+        target = met = ""
+        if self.at_most is not None or self.at_least is not None:
+            target = f"at most {self.at_most:g}" if self.at_most is not None else f"at least {self.at_least:g}"
+            met = f"{sum(map(self.is_met, self.values))} of {len(self.values)}"
+        sides = " vs ".join(number(statistics.median(side)) for side in zip(*self.sides))
+        return [self.words, f"{span} {self.unit}".strip(), target, met, f"{sides} {self.sides_unit}".strip()]
+
+
+class Sheet:
+    HEAD = ["", "range of the runs", "target", "met in", "medians of the runs"]
+
+    def __init__(self):
+        self.lines = {}
+
+    def record(self, words, value, unit="", at_most=None, at_least=None):
+        """Adds the value of one run to the line with these words, and returns the line."""
+        line = self.lines.setdefault(words, Line(words, unit, at_most, at_least))
+        line.values.append(value)
+        return line
+
+    def compare(self, words, figure, reference, unit, **target):
+        """Records the ratio of two figures of one run. `unit` is theirs."""
+        line = self.record(words, ratio(figure, reference), **target)
+        line.sides.append((figure.value, reference.value))
+        line.sides_unit = unit
+
+    def subtract(self, words, figure, reference, **target):
+        """Records by how many milliseconds a figure exceeds another of the same run. Both are microseconds."""
+        line = self.record(words, (ratio(figure, reference) - 1) * reference.value / 1000, "ms", **target)
+        line.sides.append((figure.value, reference.value))
+        line.sides_unit = "us"
+
+    def markdown(self):
+        rows = [self.HEAD, ["---"] * len(self.HEAD), *(line.cells() for line in self.lines.values())]
+        return ["| " + " | ".join(row) + " |" for row in rows]

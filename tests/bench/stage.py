@@ -1,0 +1,131 @@
+"""What one part of scripts/bench --spread or --costs works with: a workspace of its own, and the shared sheet."""
+
+import json
+import select
+import subprocess
+import time
+from pathlib import Path
+
+from figures import Run
+from harness import PROGRAM, PYTHON, TOP, Hang, is_mounted, over_io_uring, run, until
+from places import SOURCES, Nodes, OneNode, build
+
+BASELINE = "the baseline"
+
+
+class Stage:
+    def __init__(self, workspace, client, sheet, settings):
+        """`settings` has quick, runs and baseline, as the command line of scripts/bench gives them."""
+        self.workspace = workspace
+        self.client = client
+        self.sheet = sheet
+        self.quick = settings.quick
+        self.runs = range(settings.runs)
+        self.baseline = settings.baseline
+        self.disk = workspace.base / "disk"
+        self.disk.mkdir()
+
+    def scaled(self, quick, full):
+        return quick if self.quick else full
+
+    def one_node(self):
+        return OneNode(self.workspace, "one", []).start().folder()
+
+    def three_nodes(self, prefix="n", **more):
+        return Nodes(self.workspace, prefix, [], **more).start().cluster
+
+    def baseline_nodes(self):
+        nodes = Nodes(self.workspace, "base", ["--no-protect"])
+        for node in nodes.cluster.nodes:
+            node.program = str(self.baseline)
+        return nodes.start().cluster
+
+    def tls_nodes(self):
+        nodes = Nodes(self.workspace, "tls", [])
+        authority = self.workspace.base / "authority"
+        succeed(PROGRAM, "tls", "init", authority)
+        for node in nodes.cluster.nodes:
+            succeed(PROGRAM, "tls", "issue", authority, node.name)
+            node.options += ["--tls", str(authority / node.name)]
+        return nodes.start().cluster
+
+    def floor(self):
+        """Mounts floor.c, and returns the mount point. Call it after a node has chosen the FUSE transport."""
+        prefix = TOP / "build" / "third-party" / "prefix"
+        is_ours = (prefix / "lib" / "libfuse3.a").exists()
+        flags = succeed("env", f"PKG_CONFIG_PATH={prefix}/lib/pkgconfig", "pkg-config", "--libs", "fuse3").split()
+        program = build(self.workspace, "floor", ["floor.c"], f"-I{prefix}/include", *flags)
+        backing, point = self.workspace.base / "floor-data", self.workspace.base / "floor-mnt"
+        backing.mkdir()
+        point.mkdir()
+        options = ["-oio_uring"] if is_ours and over_io_uring() else []
+        command = ["setpriv", "--pdeathsig=KILL", program, backing, point, *options]
+        process = subprocess.Popen(command, start_new_session=True)  # a scheduling group of its own, like a node
+        self.workspace.children.append(process)
+        until("the floor is mounted", lambda: process.poll() is not None or is_mounted(point), 60)
+        assert process.poll() is None, "the floor could not be mounted"
+        return point
+
+    def measure(self, words, places):
+        return self.client.measure(" ".join(map(str, words)), words, places)
+
+    def sync(self):
+        succeed("sync", "--file-system", self.workspace.base)
+
+    def job(self, *words):
+        """Runs a job of jobs.py, and returns its result."""
+        return json.loads(succeed(*job_command(words)))
+
+
+class Session:
+    """A job of jobs.py that answers each line."""
+
+    def __init__(self, workspace, *words):
+        self.process = subprocess.Popen(job_command(words), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        workspace.children.append(self.process)
+
+    def send(self, line):
+        print(line, file=self.process.stdin, flush=True)
+
+    def receive(self, timeout=300):
+        if not select.select([self.process.stdout], [], [], timeout)[0]:
+            raise Hang(f"a job gave no answer within {timeout} s")
+        line = self.process.stdout.readline()
+        assert line, "a job has failed"
+        return json.loads(line)
+
+
+def job_command(words):
+    return [PYTHON, "-B", str(SOURCES / "jobs.py"), *map(str, words)]
+
+
+def succeed(*command):
+    result = run(command, 300)
+    assert result.code == 0, f"{' '.join(map(str, command))}: {result.err.strip()[-500:]}"
+    return result.out
+
+
+def folder(node, name):
+    """A directory in the mount, as that node shows it."""
+    succeed("mkdir", "-p", node.path(name))
+    return node.path(name)
+
+
+def figures_of(what, places):
+    """A Run from {place: {statistic: value}}, which the caller has measured by turns."""
+    found = Run(what)
+    for place, statistics in places.items():
+        for statistic, value in statistics.items():
+            found.add(place, statistic, value)
+    return found
+
+
+def resident_kib(node):
+    lines = Path(f"/proc/{node.process.pid}/status").read_text().splitlines()
+    return next(int(line.split()[1]) for line in lines if line.startswith("VmRSS:"))
+
+
+def cpu_us(node):
+    """The processor time of the daemon so far, with that of its ended threads."""
+    clock = ~node.process.pid << 3 | 2  # as clock_getcpuclockid(3) makes it
+    return time.clock_gettime_ns(clock) / 1000
