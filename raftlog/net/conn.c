@@ -60,6 +60,9 @@ static void close_with(struct rlog_conn *c, int error)
 		return;
 	c->closing = true;
 	c->ops->closed(c, error);
+	/* Release 0.1.0 logs a failure of TLS if a session ends without the closure alert. */
+	if (c->cipher != NULL && !c->sending)
+		rlog_cipher_end_output(c->cipher, c->fd);
 	if (!c->detached)
 		shutdown(c->fd, SHUT_RDWR);
 	/* A connect() in flight does not mind the shutdown everywhere. */

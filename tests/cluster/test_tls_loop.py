@@ -96,7 +96,7 @@ def test_record_that_arrives_byte_by_byte_is_answered_and_the_session_is_closed_
 def test_damaged_record_ends_the_connection_without_an_answer(mixed):
     for node in mixed.nodes[1:]:
         client = Client(node)
-        with client.socket, pytest.raises((EOFError, ConnectionError)):
+        with client.socket, pytest.raises(ssl.SSLError, match="bad record mac"):
             greeting = client.greeting()
             client.socket.sendall(greeting[:-1] + bytes([greeting[-1] ^ 1]))
             client.call(client.tls.read)
@@ -110,7 +110,10 @@ def test_unfinished_handshakes_and_records_are_dropped_while_commits_continue(mi
     for client in clients[3:]:
         client.socket.sendall(b"\x16\x03\x01\x02\x00\x01")
     sql(leader, "a.db", "INSERT INTO t VALUES(1)", busy_ms=20000)
-    for client in clients:
+    for client in clients[:3]:
+        with client.socket:
+            assert client.call(client.tls.read) == b""
+    for client in clients[3:]:
         with client.socket:
             assert client.socket.recv(4096) == b""
     until("their threads have ended", lambda: loop_threads(leader) == 1)
