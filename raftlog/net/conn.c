@@ -1,12 +1,14 @@
 /* A socket's frames. */
 #include "net/conn.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/tcp.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "net/envelope.h"
 
 #define BUFFER_BYTES (64u << 10)
 #define GREETING_BYTES 1024u /* all that who has not greeted yet may send, and all that it costs */
@@ -164,6 +166,7 @@ static void send_done(struct rlog_op *op, int result)
 		struct rlog_frame *f = c->out;
 
 		sent -= f->bytes;
+		c->out_bytes -= rlog_envelope_saved(f);
 		c->out = f->next;
 		if (c->out == NULL)
 			c->out_tail = &c->out;
@@ -175,8 +178,11 @@ static void send_done(struct rlog_op *op, int result)
 
 bool rlog_conn_send(struct rlog_conn *c, const struct rlog_message *m)
 {
-	struct rlog_frame *f = rlog_frame_new(m);
+	return rlog_conn_send_frame(c, rlog_frame_new(m));
+}
 
+bool rlog_conn_send_frame(struct rlog_conn *c, struct rlog_frame *f)
+{
 	if (f == NULL || c->closing) {
 		rlog_frame_free(f);
 		return false;
@@ -184,7 +190,7 @@ bool rlog_conn_send(struct rlog_conn *c, const struct rlog_message *m)
 	f->next = NULL;
 	*c->out_tail = f;
 	c->out_tail = &f->next;
-	c->out_bytes += f->bytes;
+	c->out_bytes += f->bytes + rlog_envelope_saved(f);
 	return true;
 }
 
@@ -208,6 +214,34 @@ static int resize(struct rlog_conn *c, size_t size)
 	return 0;
 }
 
+/* Both read the message at `at`, of which `have` bytes are there, and set `*need` to its size.
+ * 0, -EAGAIN if more bytes are needed, or another -errno. */
+static int read_frame(const struct rlog_conn *c, const uint8_t *at, size_t have, size_t *need,
+		      struct rlog_message *m)
+{
+	struct rlog_frame_header h;
+	const int rv = rlog_frame_header_read(at, &h);
+
+	if (rv != 0)
+		return rv;
+	*need = RLOG_FRAME_HEADER + (size_t)h.body_bytes;
+	if (*need > GREETING_BYTES && !c->trusted)
+		return -EPROTO;
+	return have < *need ? -EAGAIN : rlog_message_read(&h, at + RLOG_FRAME_HEADER, m);
+}
+
+static int read_envelope(const uint8_t *at, size_t have, size_t *need, struct rlog_message *m)
+{
+	const int size = rlog_envelope_size(at);
+
+	static_assert(RLOG_ENVELOPE_FRAME_MIN / RLOG_ENVELOPE_RATIO_MAX >= RLOG_FRAME_HEADER,
+		      "parse() waits for the header of a frame");
+	if (size < 0)
+		return size;
+	*need = (size_t)size;
+	return have < *need ? -EAGAIN : rlog_envelope_read(at, m);
+}
+
 /* Handle all whole messages in the buffer. 0, or -errno: the connection is of no use. */
 static int parse(struct rlog_conn *c)
 {
@@ -215,18 +249,14 @@ static int parse(struct rlog_conn *c)
 
 	while (!c->closing && c->in_end - c->in_begin >= RLOG_FRAME_HEADER) {
 		const uint8_t *at = c->in + c->in_begin;
-		struct rlog_frame_header h;
+		const size_t have = c->in_end - c->in_begin;
 		struct rlog_message m;
-		int rv = rlog_frame_header_read(at, &h);
+		const int rv = c->trusted && rlog_envelope_begins(at)
+				       ? read_envelope(at, have, &need, &m)
+				       : read_frame(c, at, have, &need, &m);
 
-		if (rv != 0)
-			return rv;
-		if (RLOG_FRAME_HEADER + (size_t)h.body_bytes > GREETING_BYTES && !c->trusted)
-			return -EPROTO;
-		need = RLOG_FRAME_HEADER + (size_t)h.body_bytes;
-		if (c->in_end - c->in_begin < need)
+		if (rv == -EAGAIN)
 			break;
-		rv = rlog_message_read(&h, at + RLOG_FRAME_HEADER, &m);
 		if (rv != 0)
 			return rv;
 		c->in_begin += need;

@@ -66,7 +66,7 @@ struct rlog_conn {
 	char address[RLOG_ADDRESS_MAX]; /* and where that one listens */
 	uint64_t greet_until_ms;
 	bool last; /* close once everything is sent */
-	bool here; /* theirs: from this very machine */
+	bool here; /* the other side is on this machine */
 	bool strange_user;	      /* theirs: of another user of this machine */
 	/* see profiles.c */
 	unsigned reads; /* the level of the other side, by its greeting; 0: none has come */
@@ -95,7 +95,8 @@ struct rlog_conn {
 	uint8_t *in; /* [in_begin, in_end) is not parsed yet */
 	size_t in_begin, in_end, in_size;
 	struct rlog_frame *out, **out_tail;
-	size_t out_bytes, out_skip; /* of the first frame, already sent */
+	size_t out_bytes; /* not sent yet; an envelope counts as the frame in it */
+	size_t out_skip;  /* of the first frame, already sent */
 	struct msghdr msg;
 	struct iovec iov[RLOG_CONN_IOV_MAX];
 };
@@ -118,6 +119,8 @@ bool rlog_conn_receive(struct rlog_conn *c);
 /* Queue a message on a connection; rlog_conn_flush() sends it. It is lost when the connection is closing, or
  * there is no memory: so the greeting's time runs out. Returns false then. */
 bool rlog_conn_send(struct rlog_conn *c, const struct rlog_message *m);
+/* The same for a frame, which it takes over. NULL stands for a lack of memory. */
+bool rlog_conn_send_frame(struct rlog_conn *c, struct rlog_frame *f);
 /* Put what is queued into the ring. */
 void rlog_conn_flush(struct rlog_conn *c);
 /* Everything has been sent: tell the other side that nothing follows. */

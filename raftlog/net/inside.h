@@ -2,6 +2,7 @@
 #ifndef RAFTLOG_NET_INSIDE_H
 #define RAFTLOG_NET_INSIDE_H
 
+#include "net/compressor.h"
 #include "net/conn.h"
 #include "net/net.h"
 #include "wire/profile.h"
@@ -51,6 +52,7 @@ struct rlog_net {
 	uint64_t now;
 	SLIST_HEAD(, rlog_link) links;
 	struct rlog_conns conns;
+	struct rlog_compressor compressor;
 	uint64_t revocation_ms; /* the next search for connections whose secret was retired */
 
 	/* accepting */

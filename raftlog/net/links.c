@@ -21,6 +21,7 @@
 #include "net/inside.h"
 #include "net/levels.h"
 #include "net/line.h"
+#include "net/origin.h"
 #include "net/profiles.h"
 
 #define QUEUE_BYTES (8u << 20)
@@ -100,6 +101,7 @@ static void link_connected(struct rlog_conn *c, int result)
 		return;
 	}
 	c->state = CONN_GREETING;
+	c->here = rlog_origin_is_here(c->fd);
 	if (!rlog_conn_encrypt(c, self->tls, false) || !rlog_conn_receive(c))
 		return;
 	m.hello.cluster_id = self->cluster_id;
@@ -510,9 +512,14 @@ void rlog_net_send(struct rlog_net *net, uint64_t id, const char *address,
 		   const struct rlog_message *m)
 {
 	struct rlog_link *link = link_get(net, id, address);
+	struct rlog_frame *f;
 
-	if (link != NULL && link->up && link->conn->out_bytes < QUEUE_BYTES_MAX)
-		rlog_conn_send(link->conn, m);
+	if (link == NULL || !link->up || link->conn->out_bytes >= QUEUE_BYTES_MAX)
+		return;
+	f = rlog_frame_new(m);
+	if (f != NULL)
+		f = rlog_compressor_apply(&net->compressor, link->conn, f);
+	rlog_conn_send_frame(link->conn, f);
 }
 
 bool rlog_net_connected(const struct rlog_net *net, uint64_t id)

@@ -17,6 +17,7 @@ struct rlog_net *rlog_net_new(const struct rlog_net_config *config)
 		return NULL;
 	net->config = *config;
 	net->policy = config->policy;
+	net->compressor.mode = config->self.compression;
 	return net;
 }
 
@@ -25,6 +26,7 @@ void rlog_net_free(struct rlog_net *net)
 	if (net == NULL)
 		return;
 	rlog_links_free(net);
+	rlog_compressor_forget(&net->compressor);
 	free(net);
 }
 
@@ -114,6 +116,7 @@ void rlog_net_flush(struct rlog_net *net)
 
 	LIST_FOREACH(c, &net->conns, entry)
 		rlog_conn_flush(c);
+	rlog_compressor_forget(&net->compressor);
 }
 
 void rlog_net_answer_joiners(struct rlog_net *net)

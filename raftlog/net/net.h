@@ -29,6 +29,7 @@ struct rlog_self {
 	char address[RLOG_ADDRESS_MAX];
 	unsigned format_reads; /* a level (format.h) */
 	struct rlog_tls *tls;  /* NULL: its connections are plain */
+	enum rlog_compression compression; /* of what it sends */
 	char version[RLOG_VERSION_SIZE]; /* empty: it exchanges no profiles */
 };
 
