@@ -297,6 +297,13 @@ static enum rlog_backend log_backend(const struct fsd_options *options)
 	return options->io_uring == FSD_USE_ON ? RLOG_BACKEND_IO_URING : RLOG_BACKEND_EPOLL;
 }
 
+static enum rlog_compression compression(const struct fsd_options *options)
+{
+	if (options->compress == FSD_USE_AUTO)
+		return RLOG_COMPRESS_AUTO;
+	return options->compress == FSD_USE_ON ? RLOG_COMPRESS_ON : RLOG_COMPRESS_OFF;
+}
+
 /* A node that cannot open its log must not join first. */
 static int check_log_backend(const struct fsd_start *st)
 {
@@ -346,6 +353,7 @@ static int open_replica(struct fsd_start *st)
 			.stands_by = st->options->stands_by,
 			.replace_after_ms = replace_after(st->options),
 			.backend = log_backend(st->options),
+			.compression = compression(st->options),
 			.zone = st->options->zone},
 		.host = fsd_host_calls,
 		.host_ctx = fs,

@@ -45,6 +45,7 @@ struct fsd_options {
 	enum fsd_use uring;	  /* FUSE requests over io_uring */
 	enum fsd_use passthrough; /* for -shm files */
 	enum fsd_use io_uring;	  /* for the Raft log and the network */
+	enum fsd_use compress;	  /* messages to other nodes */
 	uint64_t log_bytes, scrub_rate, reader_limit_ms; /* 0: walrepl's default */
 	unsigned commit_timeout_ms, election_timeout_ms; /* 0: raftlog's default */
 	uint64_t max_transaction_bytes, max_file_bytes;	 /* 0: walrepl's default */
