@@ -44,6 +44,7 @@ endif
 threads = dependency('threads')
 dl = cc.find_library('dl', required: false)
 liburing = dependency('liburing', version: '>= 2.3')
+liblz4 = dependency('liblz4')
 libxxhash = dependency('libxxhash')
 libraft = dependency('raft', version: '>= 0.22')
 jansson = dependency('jansson')

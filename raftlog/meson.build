@@ -34,9 +34,11 @@ raftlog_sources = files(
   'net/admission.c',
   'net/chain.c',
   'net/cipher.c',
+  'net/compressor.c',
   'net/conn.c',
   'net/credentials.c',
   'net/dial.c',
+  'net/envelope.c',
   'net/gather.c',
   'net/handshake.c',
   'net/join.c',
@@ -96,7 +98,7 @@ raftlog_sources = files(
 raftlog_lib = static_library('raftlog', raftlog_sources,
   c_args: lock_check,
   include_directories: include_directories('include'),
-  dependencies: [libraft, liburing, libxxhash, openssl, threads])
+  dependencies: [liblz4, libraft, liburing, libxxhash, openssl, threads])
 
 # Callers see raftlog.h and none of the libraries beneath it.
 raftlog = declare_dependency(

@@ -190,6 +190,7 @@ int rlog_open(struct rlog **out, const struct rlog_config *config, char errmsg[R
 	l->self.cluster_id = config->cluster_id;
 	strcpy(l->self.address, config->address);
 	l->self.tls = config->tls;
+	l->self.compression = config->compression;
 	l->self.format_reads = options.format_reads = format_reads(config);
 	l->cb = config->cb;
 	l->ctx = config->ctx;

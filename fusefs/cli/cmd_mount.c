@@ -372,6 +372,8 @@ static bool take(int option, char *text, struct fsd_options *o)
 		return parse_use(name, text, &o->passthrough);
 	case FSD_OPT_IO_URING:
 		return parse_use(name, text, &o->io_uring);
+	case FSD_OPT_COMPRESS:
+		return parse_use(name, text, &o->compress);
 	case FSD_OPT_COMMIT_TIMEOUT:
 		return parse_timeout(name, text, FSD_SECOND_MS, &o->commit_timeout_ms);
 	case FSD_OPT_ELECTION_TIMEOUT:

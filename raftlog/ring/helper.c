@@ -113,8 +113,9 @@ void rlog_helper_ask(struct rlog_helper *h, struct rlog_job *job)
 {
 	pthread_mutex_lock(&h->lock);
 	STAILQ_INSERT_TAIL(&h->asked_for, job, entry);
-	pthread_cond_signal(&h->asked);
 	pthread_mutex_unlock(&h->lock);
+	/* After the unlock: a prompt helper preempts the caller at once, and would find the lock taken. */
+	pthread_cond_signal(&h->asked);
 }
 
 bool rlog_helper_has_done(struct rlog_helper *h)

@@ -1,8 +1,9 @@
-/* The messages between nodes. An input is one frame. An accepted message survives encoding and
+/* The messages between nodes. An input is one frame or envelope. An accepted message survives encoding and
  * decoding, and libraft can read each membership in it. */
 #include <string.h>
 #include "base/configuration.h"
 #include "fuzz.h"
+#include "net/envelope.h"
 #include "wire/message.h"
 #include "wire/profile.h"
 
@@ -20,11 +21,44 @@ static void encode(const struct rlog_message *m, struct fuzz_bytes *out)
 	rlog_frame_free(frame);
 }
 
+/* Bytes after the envelope are cut off, so that AddressSanitizer sees a read past its end. */
+static bool decode_envelope(const uint8_t *input, size_t len, struct rlog_message *out)
+{
+	const int size = rlog_envelope_size(input);
+	struct rlog_buf *envelope;
+	int rv;
+
+	if (size < 0 || (size_t)size > len)
+		return false;
+	envelope = fuzz_buf(input, (size_t)size);
+	rv = rlog_envelope_read(envelope->data, out);
+	rlog_buf_unref(envelope);
+	return rv == 0;
+}
+
+/* Returns false if the message is not worth compressing. */
+static bool encode_envelope(const struct rlog_message *m, struct fuzz_bytes *out)
+{
+	struct rlog_frame *frame = rlog_frame_new(m);
+	struct rlog_buf *envelope;
+
+	MUST(frame);
+	envelope = rlog_envelope_pack(frame);
+	out->len = 0;
+	if (envelope)
+		fuzz_append(out, envelope->data, envelope->len);
+	rlog_buf_unref(envelope);
+	rlog_frame_free(frame);
+	return out->len > 0;
+}
+
 /* The body is the rest of the input, whatever the header says of its length. */
 static bool decode(const uint8_t *input, size_t len, struct rlog_message *out)
 {
 	struct rlog_frame_header header;
 
+	if (len >= RLOG_ENVELOPE_HEADER && rlog_envelope_begins(input))
+		return decode_envelope(input, len, out);
 	if (len < RLOG_FRAME_HEADER || rlog_frame_header_read(input, &header))
 		return false;
 	header.body_bytes = (uint32_t)(len - RLOG_FRAME_HEADER);
@@ -62,13 +96,21 @@ bool fuzz_one(const uint8_t *input, size_t len)
 
 	if (len > sizeof first.data / 2 || !decode(input, len, &m))
 		return false;
+	/* The frame in this envelope may not fit into `first`. */
+	if (rlog_envelope_begins(input) && len * RLOG_ENVELOPE_RATIO_MAX > sizeof first.data) {
+		rlog_message_clear(&m);
+		return true;
+	}
 	for (unsigned i = 0; m.type == RLOG_MSG_APPEND && i < m.append.count; i++)
 		if (m.append.records[i].type == RAFT_CHANGE)
 			read_membership(m.append.records[i].buf);
 	if (m.type == RLOG_MSG_NOTE)
 		read_profile(&m.note);
 	encode(&m, &first);
-	MUST(decode(first.data, first.len, &again));
+	if (encode_envelope(&m, &second))
+		MUST(decode(second.data, second.len, &again));
+	else
+		MUST(decode(first.data, first.len, &again));
 	encode(&again, &second);
 	MUST(first.len == second.len && memcmp(first.data, second.data, first.len) == 0);
 	rlog_message_clear(&m);
@@ -98,6 +140,18 @@ static void seed_append(void)
 	rlog_buf_unref(records[1].buf);
 }
 
+static void seed_envelope(void)
+{
+	static const char page[1024] = "a row of text, and another row of text";
+	static struct fuzz_bytes envelope;
+	struct rlog_record record = {5, 1, RAFT_COMMAND, fuzz_buf(page, sizeof page)};
+	const struct rlog_message m = {RLOG_MSG_APPEND, .append = {2, 4, 1, 3, &record, 1}};
+
+	MUST(encode_envelope(&m, &envelope));
+	fuzz_seed(envelope.data, envelope.len);
+	rlog_buf_unref(record.buf);
+}
+
 void fuzz_seeds(void)
 {
 	static const struct rlog_message messages[] = {
@@ -121,6 +175,7 @@ void fuzz_seeds(void)
 	for (size_t i = 0; i < FUZZ_COUNT(messages); i++)
 		seed(&messages[i]);
 	seed_append();
+	seed_envelope();
 	rlog_profile_write(&(struct rlog_wire_profile){.version = "1.2.3"}, &note.note);
 	seed(&note);
 }

@@ -31,6 +31,7 @@ unit_tests = {
   'test_raftlog_cluster': [raftlog],
   'test_raftlog_compact': [raftlog_inside],
   'test_raftlog_dump': [raftlog_inside],
+  'test_raftlog_envelope': [raftlog_inside],
   'test_raftlog_format': [raftlog],
   'test_raftlog_gather': [raftlog, threads],
   'test_raftlog_hostile': [raftlog_inside],
