@@ -333,7 +333,7 @@ static void databases_finish(void)
 	for (unsigned i = 0; i < database_count; i++)
 		eventually_on_each_node(database_is_current, &databases[i]);
 	for (unsigned i = 0; i < database_count; i++)
-		eventually_on_leader(takes_a_write, &databases[i]);
+		eventually_on_each_writer(takes_a_write, &databases[i]);
 	for (unsigned i = 0; i < database_count; i++)
 		eventually_on_each_node(database_is_current, &databases[i]);
 }
@@ -370,8 +370,10 @@ static void databases_begin(void)
 
 	database_count = (unsigned)sim_setting("database-count", sim_between(1, DATABASES_MAX));
 	attach_odds = (unsigned)sim_setting("attach-odds", sim_below(4));
-	exclusive_odds = (unsigned)sim_setting("exclusive-odds", sim_one_in(3) ? 4 : 0);
-	is_brisk = sim_one_in(2);
+	/* An exclusive writer with a rollback journal revokes the handles on other nodes (docs/limits.md). */
+	exclusive_odds =
+		(unsigned)sim_setting("exclusive-odds", sim_one_in(3) && !sim_is_gentle() ? 4 : 0);
+	is_brisk = sim_one_in(2) || sim_is_gentle();
 	for (unsigned i = 0; i < database_count; i++) {
 		const uint64_t pause_ns = (is_brisk ? 100 : 300) * SIM_MS;
 		struct database *d = &databases[i];
@@ -379,7 +381,7 @@ static void databases_begin(void)
 		database_init(d, ONE_OF(paths[i]));
 		d->modes =
 			(unsigned)sim_setting("modes", common_modes ? common_modes : ONE_OF(modes));
-		d->is_replaced = sim_setting("replace", sim_one_in(4));
+		d->is_replaced = sim_setting("replace", sim_one_in(4) && !sim_is_gentle());
 		sim_trace("%s: modes %#x, pages of %u bytes%s", d->timeline.path, d->modes,
 			  d->page_bytes, d->is_replaced ? ", replaced" : "");
 		role_start(&(struct program){"keeper", keeper_main, d, LOCKS_POSIX, false},

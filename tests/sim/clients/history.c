@@ -80,6 +80,7 @@ struct generation *generation_begin(struct timeline *t, bool is_void)
 	g->timeline = t;
 	g->serial = t->newest ? t->newest->serial + 1 : 0;
 	g->is_void = is_void;
+	g->change.began_at = history_now();
 	return t->newest = g;
 }
 
@@ -103,9 +104,22 @@ void generation_end(struct generation *g, enum outcome outcome)
 	if (outcome != OUTCOME_ACKNOWLEDGED)
 		return;
 	sim_count("creations, replacements and removals acknowledged");
+	change_acknowledge(&g->change);
 	generation_show(g);
 	for (g = g->previous; g && !g->replaced_at; g = g->previous)
 		g->replaced_at = history_now();
+}
+
+static void check_generation_is_fresh(const struct generation *g, uint64_t opened_at)
+{
+	const struct timeline *t = g->timeline;
+
+	for (const struct generation *later = t->newest; later != g; later = later->previous)
+		if (change_is_due(&later->change, opened_at))
+			sim_finding("%s is stale on node %u: it shows generation %u, after node %u "
+				    "has acknowledged %u",
+				    t->path, process_node()->index, g->serial, later->change.node,
+				    later->serial);
 }
 
 void generation_seen(struct generation *g, uint64_t opened_at)
@@ -118,6 +132,7 @@ void generation_seen(struct generation *g, uint64_t opened_at)
 	if (is_before(g->superseded_at[node], opened_at))
 		sim_finding("%s: node %u has gone back to generation %u", g->timeline->path, node,
 			    g->serial);
+	check_generation_is_fresh(g, opened_at);
 	g->was_seen = true;
 	generation_show(g);
 }
@@ -129,6 +144,7 @@ void void_seen(struct timeline *t, uint64_t opened_at)
 	if (is_before(newest_void(t)->superseded_at[node], opened_at))
 		sim_finding("%s is absent or empty on node %u, which had shown its content",
 			    t->path, node);
+	check_generation_is_fresh(newest_void(t), opened_at);
 }
 
 /* ---- versions ---- */
@@ -145,7 +161,7 @@ struct version *version_begin(struct generation *g, struct version *parent, uint
 	v->id = ++last_id;
 	v->generation = g;
 	v->parent = parent;
-	v->began_at = began_at;
+	v->began_at = v->change.began_at = began_at;
 	v->node = process_node()->index;
 	v->life = process_node()->life;
 	if (parent)
@@ -227,9 +243,24 @@ void version_end(struct version *v, enum outcome outcome)
 		sim_finding("%s: version %u was acknowledged in a database that had been replaced",
 			    path_of(v), v->id);
 	version_confirm(v);
+	change_acknowledge(&v->change);
 	/* A database that was removed during the commit keeps its previous content for old connections. */
 	if (!v->generation->replaced_at)
 		version_show(v, v->node);
+}
+
+static void check_version_is_fresh(const struct version *v, uint64_t began_at)
+{
+	if (may_be_replaced(v->generation))
+		return;
+	for (const struct version *later = v->next; later; later = later->next)
+		if (change_is_due(&later->change, began_at))
+			sim_finding(
+				"%s is stale on node %u: it shows version %u, after node %u has "
+				"acknowledged %u",
+				path_of(v), process_node()->index, v->id, later->node, later->id);
+	if (v->change.node != process_node()->index && change_is_due(&v->change, began_at))
+		sim_count("fresh reads of another node's commit");
 }
 
 void version_seen(struct version *v, uint64_t began_at)
@@ -249,5 +280,6 @@ void version_seen(struct version *v, uint64_t began_at)
 	if (v->next && is_before(v->next->seen_at[node->index], began_at))
 		sim_finding("%s: node %u shows version %u, but had shown the later version %u",
 			    path_of(v), node->index, seen->id, v->next->id);
+	check_version_is_fresh(v, began_at);
 	version_show(v, node->index);
 }

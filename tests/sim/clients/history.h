@@ -10,6 +10,7 @@
  *    serializable: a transaction cannot be the ancestor of one that had ended before it began.
  *  - No version or generation that was refused, rolled back or never committed is seen.
  *  - A reader never sees less than its node had shown or acknowledged before the reader began.
+ *  - A reader sees all that any node had acknowledged before the reader began, where freshness.h promises that.
  *  - A transaction over two databases is confirmed and seen in both or in neither, where SQLite promises that.
  *  - No transaction is acknowledged in a generation whose replacement was acknowledged before the transaction began.
  *
@@ -18,7 +19,7 @@
 #ifndef TESTS_SIM_CLIENTS_HISTORY_H
 #define TESTS_SIM_CLIENTS_HISTORY_H
 
-#include "clients/sys.h"
+#include "clients/freshness.h"
 
 #define ROWS 12
 
@@ -44,6 +45,7 @@ struct generation {
 	bool is_void; /* the name is absent, or its file is empty */
 	enum outcome outcome;
 	bool was_seen;
+	struct change change;
 	uint64_t superseded_at[SIM_NODES_MAX]; /* when each node first showed a later one */
 	uint64_t replaced_at;		       /* when a later one was acknowledged */
 	struct version *tip;		       /* the last confirmed version */
@@ -82,6 +84,7 @@ struct version {
 	struct version *next;	 /* its confirmed child */
 	struct version *partner; /* the other half of an atomic transaction over two databases */
 	uint64_t began_at;
+	struct change change;
 	enum outcome outcome;
 	bool is_confirmed;
 	/* Written without a journal and without fsync: its node shows and acknowledges it before it is replicated. */

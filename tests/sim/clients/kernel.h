@@ -4,13 +4,15 @@
  *	syscalls.c   descriptors and paths; the locks that the kernel holds around each request
  *	cache.c      inodes, their attributes and their pages
  *	locks.c      POSIX and OFD locks, and their tracing
- *	requests.c   FUSE requests, answered by walrepl   \ no other file here calls walrepl,
- *	host.c       struct wrep_host                     / except plants.c and invariants.c
+ *	requests.c   FUSE requests, answered by walrepl   \
+ *	parking.c    writers that wait for a delegation    | only these pass requests to walrepl
+ *	host.c       struct wrep_host                     /
  *
  * It follows Linux's fs/fuse without a writeback cache, and with explicit invalidation. It differs in these points:
  *  - The kernel keeps no names, so every use of a path looks it up.
  *  - A request runs in the fiber of its caller.
- *  - A request that needs leadership fails with EROFS. fusefs would ask for leadership, or provide a placeholder.
+ *  - Without delegations, a request that needs leadership fails with EROFS. fusefs would ask for leadership, or provide a
+ *    placeholder.
  *  - Only a -shm can be mapped. Its backing file stands for the kernel's cache of it.
  */
 #ifndef TESTS_SIM_CLIENTS_KERNEL_H
@@ -106,6 +108,12 @@ struct mount {
 	uint64_t traced_byte;
 	STAILQ_HEAD(, traced_call) traced;
 	pthread_mutex_t trace_reader;
+
+	uint64_t commit_timeout_ns;
+	unsigned grants; /* calls of wrep_host's granted */
+	uint64_t refused
+		[16]; /* the inodes of writers' lock calls that the daemon has yet to hear of */
+	unsigned refused_count;
 };
 
 /* ---- process.c ---- */
@@ -221,11 +229,26 @@ ssize_t request_getxattr(struct inode *inode, const char *name, char value[WREP_
 int request_committed(struct inode *inode, struct wrep_committed *out);
 
 /* Requests on the control socket: hand leadership over without a pause, and revoke all handles. */
-void request_transfer(struct mount *m);
+void request_transfer(struct sim_node *node, void *unused); /* for sim_node_visit() */
 void request_evict(struct mount *m);
 
 /* A finding if the daemon has found damage that no fault explains. */
 void request_check_health(struct mount *m);
+
+/* ---- parking.c ---- */
+
+struct parked {
+	uint64_t arrived_at; /* of the request's first attempt */
+	unsigned grants;     /* the mount's, when its last attempt began */
+};
+
+/* An attempt has ended with `rv`. Waits and returns true if the request is to be repeated. */
+bool parking_repeats(struct mount *m, const struct parked *p, int rv);
+void parking_granted(void *mount); /* as wrep_host's granted */
+/* A lock call has met another lock. */
+void parking_lock_refused(struct inode *inode, const struct byte_lock *wanted);
+/* The fiber that tells the daemon of such calls. */
+void parking_listen(void *mount);
 
 /* ---- host.c ---- */
 

@@ -1,11 +1,13 @@
 # The applications of the simulated world, their kernel, and the checker of their history.
 
 world_sources += files(
+  'appends.c',
   'bystanders.c',
   'cache.c',
   'compare.c',
   'contents.c',
   'databases.c',
+  'freshness.c',
   'history.c',
   'host.c',
   'imports.c',
@@ -14,14 +16,17 @@ world_sources += files(
   'locals.c',
   'locks.c',
   'mount.c',
+  'parking.c',
   'plants.c',
   'process.c',
   'publish.c',
+  'refs.c',
   'requests.c',
   'sql.c',
   'sqlite_os.c',
   'syscalls.c',
   'trees.c',
+  'winners.c',
   'workloads.c',
 )
 

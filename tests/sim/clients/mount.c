@@ -43,6 +43,9 @@ void clients_node_configure(struct sim_node *node, struct wrep_config *config)
 	m->node = node;
 	m->top = (struct inode){.mount = m, .number = ++m->last_number, .refs = 1};
 	m->can_trace = sim_setting("lock-tracing", !sim_one_in(4));
+	m->commit_timeout_ns =
+		SIM_MS * (config->log.commit_timeout_ms ? config->log.commit_timeout_ms
+							: RLOG_COMMIT_TIMEOUT_MS);
 	TAILQ_INIT(&m->inodes);
 	TAILQ_INIT(&m->own_files);
 	TAILQ_INIT(&m->closed_files);
@@ -66,6 +69,7 @@ void clients_node_up(struct sim_node *node)
 	m->wrep = node->wrep;
 	m->state = MOUNT_SERVING;
 	sim_spawn(node, "release", files_release, m);
+	sim_spawn(node, "tracepoint", parking_listen, m);
 	sim_wake(&m->state);
 }
 

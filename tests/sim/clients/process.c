@@ -208,20 +208,25 @@ static void deafen(const struct sim_node *node)
 /* Faults at random times rarely fall between two system calls of a commit. These are aimed there. */
 static void upset_node(struct mount *m)
 {
+	struct sim_node *leader = sim_leader();
+	struct sim_node *victim = leader && sim_one_in(2) ? leader : m->node;
+
 	if (m->state != MOUNT_SERVING || !sim_setting("faults", 1))
 		return;
 	sim_count("faults: aimed at a system call");
-	switch (sim_below(10)) {
+	switch (sim_below(sim_is_gentle() ? 5 : 10)) {
 	case 0:
-		sim_node_crash(m->node, sim_one_in(2) ? SIM_KILL : SIM_POWER_CUT);
+		sim_node_crash(victim, sim_one_in(2) ? SIM_KILL : SIM_POWER_CUT);
 		break;
 	case 1:
-		sim_node_stop(m->node);
+		if (sim_node_may_end())
+			sim_node_stop(victim);
 		break;
 	case 2:
 	case 3:
 	case 4:
-		request_transfer(m);
+		if (leader)
+			sim_node_visit(leader, request_transfer, NULL);
 		break;
 	case 5:
 	case 6:
@@ -257,7 +262,7 @@ void processes_begin(void)
 	static const unsigned upsets[] = {0, 600, 3000};
 
 	odds.kill = ONE_OF(kills);
-	odds.stall = ONE_OF(stalls);
+	odds.stall = sim_is_gentle() ? 0 : ONE_OF(stalls);
 	odds.upset = (unsigned)sim_setting("upset-odds", ONE_OF(upsets));
 }
 

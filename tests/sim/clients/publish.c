@@ -111,7 +111,7 @@ static const char *takes_a_generation(void *arg)
 static void publish_finish(void)
 {
 	eventually_on_each_node(is_current, NULL);
-	eventually_on_leader(takes_a_generation, NULL);
+	eventually_on_each_writer(takes_a_generation, NULL);
 	eventually_on_each_node(is_current, NULL);
 }
 

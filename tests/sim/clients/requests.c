@@ -20,6 +20,7 @@ struct request {
 	bool is_interruptible;
 	bool is_answered;
 	int result;
+	struct parked parked;
 };
 
 static void answer(struct wrep_op *op, int result)
@@ -33,14 +34,18 @@ static void answer(struct wrep_op *op, int result)
 	sim_wake(r);
 }
 
-/* Returns 0, or -EIO for a change after the daemon has begun to stop. end() follows in either case. */
+/* Begins an attempt. `r` is zeroed before the first one. Returns 0, or -EIO for a change after the daemon has begun to stop.
+ * end() follows in either case. */
 static int begin(struct request *r, struct mount *m, bool changes)
 {
+	const uint64_t arrived_at = r->mount ? r->parked.arrived_at : sim_now();
+
 	sim_yield();
 	*r = (struct request){
 		.op = {.done = answer, .tid = process_visible_tid()},
 		.mount = m,
 		.changes = changes,
+		.parked = {arrived_at, m->grants},
 	};
 	m->changing += changes;
 	return changes && m->state != MOUNT_SERVING ? -EIO : 0;
@@ -82,6 +87,11 @@ static int end(struct request *r, int rv)
 		sim_wait(r, SIM_NEVER);
 	sim_yield();
 	return rv == WREP_PENDING ? r->result : rv;
+}
+
+static bool is_repeated(const struct request *r, int rv)
+{
+	return parking_repeats(r->mount, &r->parked, rv);
 }
 
 /* SQLite takes these errors for a damaged database; see fusefs/ops/reply.c. */
@@ -160,7 +170,7 @@ static int end_at(struct request *r, int rv)
 
 static int await_ready(struct mount *m)
 {
-	struct request r;
+	struct request r = {0};
 
 	if (wrep_is_ready(m->wrep))
 		return 0;
@@ -191,7 +201,7 @@ static int announce_lookup(const struct place *at)
 {
 	struct wrep *w = at->parent->mount->wrep;
 	char path[PATH_BYTES];
-	struct request r;
+	struct request r = {0};
 	int rv = begin_at(&r, at, false, path);
 
 	if (!rv && !wrep_side_may_be_asked_for(w, path))
@@ -227,33 +237,43 @@ int request_create(const struct place *at, int flags, mode_t mode, struct open_f
 	const struct wrep_new_file as = {.mode = mode, .flags = flags};
 	struct mount *m = at->parent->mount;
 	char path[PATH_BYTES];
-	struct open_file *f = file_new(flags);
 	enum wrep_kind kind;
-	struct request r;
-	int rv = begin_at(&r, at, true, path);
+	struct request r = {0};
+	int rv;
 
-	r.op.handle = &f->handle;
-	r.is_interruptible = true;
-	if (!rv && !wrep_name_kind(m->wrep, path, &kind))
-		rv = wrep_name_refusal(path);
-	rv = end_at(&r, rv ? rv : wrep_create(m->wrep, path, &as, false, &r.op));
-	return file_opened(f, rv ? NULL : inode_of(m, r.op.file, NULL), rv, out);
+	do {
+		struct open_file *f = file_new(flags);
+
+		rv = begin_at(&r, at, true, path);
+		r.op.handle = &f->handle;
+		r.is_interruptible = true;
+		if (!rv && !wrep_name_kind(m->wrep, path, &kind))
+			rv = wrep_name_refusal(path);
+		rv = end_at(&r, rv ? rv : wrep_create(m->wrep, path, &as, false, &r.op));
+		file_opened(f, rv ? NULL : inode_of(m, r.op.file, NULL), rv, out);
+	} while (is_repeated(&r, rv));
+	return rv;
 }
 
 int request_open(struct inode *inode, int flags, unsigned moves, struct open_file **out)
 {
 	const bool writes = (flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY;
-	struct open_file *f = file_new(flags);
-	struct request r;
-	int rv = begin(&r, inode->mount, flags & O_TRUNC);
+	struct request r = {0};
+	int rv;
 
-	r.op.handle = &f->handle;
-	r.is_interruptible = true;
-	/* As fsd_moved_admit(). */
-	if (!rv && writes && inode->moves != moves && wrep_file_is_ordinary(inode->file))
-		rv = -ESTALE;
-	rv = end(&r, rv ? rv : wrep_file_open(inode->file, flags, false, &r.op));
-	return file_opened(f, rv ? NULL : inode_get(inode), rv, out);
+	do {
+		struct open_file *f = file_new(flags);
+
+		rv = begin(&r, inode->mount, flags & O_TRUNC);
+		r.op.handle = &f->handle;
+		r.is_interruptible = true;
+		/* As fsd_moved_admit(). */
+		if (!rv && writes && inode->moves != moves && wrep_file_is_ordinary(inode->file))
+			rv = -ESTALE;
+		rv = end(&r, rv ? rv : wrep_file_open(inode->file, flags, false, &r.op));
+		file_opened(f, rv ? NULL : inode_get(inode), rv, out);
+	} while (writes && is_repeated(&r, rv));
+	return rv;
 }
 
 /* As mounted_open() in fusefs/daemon/host.c. The daemon creates only side files, which never wait. */
@@ -264,7 +284,7 @@ int request_open_own(struct mount *m, const char *name, int flags, struct open_f
 	struct open_file *f;
 	struct inode *inode;
 	bool is_created;
-	struct request r;
+	struct request r = {0};
 	int rv = wrep_lookup(m->wrep, name, &file);
 
 	if (!rv && wrep_file_kind(file) == WREP_STRAY) {
@@ -296,24 +316,34 @@ int request_open_own(struct mount *m, const char *name, int flags, struct open_f
 
 int request_flush(struct open_file *f)
 {
-	struct request r;
-	const int rv = begin(&r, f->inode->mount, true);
+	struct wrep_file *file = f->inode->file;
+	struct request r = {0};
+	bool waits;
+	int rv;
 
-	r.op.handle = &f->handle;
-	return end(&r, rv ? rv : wrep_file_flush(f->inode->file, &r.op));
+	do {
+		rv = begin(&r, f->inode->mount, true);
+		r.op.handle = &f->handle;
+		waits = wrep_handle_may_write(&f->handle) && wrep_file_is_ordinary(file);
+		rv = end(&r, rv ? rv : wrep_file_flush(file, &r.op));
+	} while (waits && is_repeated(&r, rv));
+	return rv;
 }
 
 int request_sync(struct open_file *f)
 {
 	const enum wrep_kind kind = wrep_file_kind(f->inode->file);
-	struct request r;
+	struct request r = {0};
 	int rv;
 
 	if (kind != WREP_DB && kind != WREP_STRAY && kind != WREP_LOCAL)
 		return 0;
-	rv = begin(&r, f->inode->mount, true);
-	r.op.handle = &f->handle;
-	return end(&r, rv ? rv : wrep_file_sync(f->inode->file, &r.op));
+	do {
+		rv = begin(&r, f->inode->mount, true);
+		r.op.handle = &f->handle;
+		rv = end(&r, rv ? rv : wrep_file_sync(f->inode->file, &r.op));
+	} while (kind == WREP_LOCAL && is_repeated(&r, rv));
+	return rv;
 }
 
 void request_release(struct open_file *f)
@@ -351,30 +381,42 @@ int request_getattr(struct inode *inode, struct stat *st, bool *is_cacheable)
 
 int request_setattr(struct inode *inode, const struct wrep_attr *attr)
 {
-	struct request r;
-	int rv = begin(&r, inode->mount, true);
+	struct request r = {0};
+	int rv;
 
-	if (!rv)
-		rv = inode->file ? wrep_file_setattr(inode->file, attr, &r.op)
-				 : wrep_dir_setattr(inode->dir, attr, &r.op);
-	return end(&r, rv);
+	do {
+		rv = begin(&r, inode->mount, true);
+		if (!rv)
+			rv = inode->file ? wrep_file_setattr(inode->file, attr, &r.op)
+					 : wrep_dir_setattr(inode->dir, attr, &r.op);
+		rv = end(&r, rv);
+	} while (is_repeated(&r, rv));
+	return rv;
 }
 
 int request_truncate(struct inode *inode, struct open_file *f, uint64_t size)
 {
-	struct request r;
-	const int rv = begin(&r, inode->mount, !f || !f->is_own);
+	struct request r = {0};
+	int rv;
 
-	r.op.handle = f ? &f->handle : NULL;
-	return end(&r, rv ? rv : wrep_file_truncate(inode->file, size, &r.op));
+	do {
+		rv = begin(&r, inode->mount, !f || !f->is_own);
+		r.op.handle = f ? &f->handle : NULL;
+		rv = end(&r, rv ? rv : wrep_file_truncate(inode->file, size, &r.op));
+	} while (is_repeated(&r, rv));
+	return rv;
 }
 
 int request_setxattr(struct inode *inode, const struct wrep_xattr_wish *wish)
 {
-	struct request r;
-	const int rv = begin(&r, inode->mount, true);
+	struct request r = {0};
+	int rv;
 
-	return end(&r, rv ? rv : wrep_xattr_set(inode->file, inode->dir, wish, &r.op));
+	do {
+		rv = begin(&r, inode->mount, true);
+		rv = end(&r, rv ? rv : wrep_xattr_set(inode->file, inode->dir, wish, &r.op));
+	} while (is_repeated(&r, rv));
+	return rv;
 }
 
 ssize_t request_getxattr(struct inode *inode, const char *name, char value[WREP_XATTR_ROOM])
@@ -405,22 +447,28 @@ static bool is_overloaded(const struct inode *inode)
 {
 	const struct process *p = process_self();
 
-	return p && p->upset_odds && sim_in_trouble() && sim_setting("faults", 1) &&
+	return p && p->upset_odds && sim_in_trouble() && !sim_is_gentle() &&
+	       sim_setting("faults", 1) &&
 	       sim_one_in(inode->was_lengthened ? 4 : p->upset_odds / 4);
 }
 
 int request_write(struct open_file *f, struct write_request *w)
 {
 	struct wrep_file *file = f->inode->file;
-	struct request r;
-	int rv = begin(&r, f->inode->mount, true);
+	struct request r = {0};
+	bool waits;
+	int rv;
 
-	r.op.handle = &f->handle;
-	if (!rv && is_overloaded(f->inode))
-		rv = -ENOMEM;
-	r.op.hasty = w->is_cached;
-	rv = end(&r, rv ? wrep_file_refuse_bytes(file, w->len, rv, &r.op)
-			: wrep_file_write(file, w->buf, w->len, w->off, &r.op));
+	do {
+		rv = begin(&r, f->inode->mount, true);
+		r.op.handle = &f->handle;
+		if (!rv && is_overloaded(f->inode))
+			rv = -ENOMEM;
+		r.op.hasty = w->is_cached;
+		waits = !w->is_cached && wrep_file_is_ordinary(file);
+		rv = end(&r, rv ? wrep_file_refuse_bytes(file, w->len, rv, &r.op)
+				: wrep_file_write(file, w->buf, w->len, w->off, &r.op));
+	} while (waits && !r.op.forget_file && is_repeated(&r, rv));
 	f->inode->was_lengthened = r.op.longer;
 	w->longer = r.op.longer;
 	w->forget_file = r.op.forget_file;
@@ -437,47 +485,65 @@ int request_backing_fd(struct open_file *f)
 int request_unlink(const struct place *at)
 {
 	char path[PATH_BYTES];
-	struct request r;
-	const int rv = begin_at(&r, at, true, path);
+	struct request r = {0};
+	int rv;
 
-	return end_at(&r, rv ? rv : wrep_unlink(r.mount->wrep, path, &r.op));
+	do {
+		rv = begin_at(&r, at, true, path);
+		rv = end_at(&r, rv ? rv : wrep_unlink(r.mount->wrep, path, &r.op));
+	} while (is_repeated(&r, rv));
+	return rv;
 }
 
 int request_rename(const struct place *from, const struct place *to, unsigned flags)
 {
 	char from_path[PATH_BYTES], to_path[PATH_BYTES];
-	struct request r;
-	int rv = begin_at(&r, from, true, from_path);
+	struct request r = {0};
+	int rv;
 
-	if (!rv)
-		rv = path_of(to, to_path);
-	return end_at(&r, rv ? rv : wrep_rename(r.mount->wrep, from_path, to_path, flags, &r.op));
+	do {
+		rv = begin_at(&r, from, true, from_path);
+		if (!rv)
+			rv = path_of(to, to_path);
+		if (!rv)
+			rv = wrep_rename(r.mount->wrep, from_path, to_path, flags, &r.op);
+		rv = end_at(&r, rv);
+	} while (is_repeated(&r, rv));
+	return rv;
 }
 
 int request_mkdir(const struct place *at, mode_t mode)
 {
 	const struct wrep_new_file as = {.mode = mode};
 	char path[PATH_BYTES];
-	struct request r;
-	const int rv = begin_at(&r, at, true, path);
+	struct request r = {0};
+	int rv;
 
-	return end_at(&r, rv ? rv : wrep_mkdir(r.mount->wrep, path, &as, &r.op));
+	do {
+		rv = begin_at(&r, at, true, path);
+		rv = end_at(&r, rv ? rv : wrep_mkdir(r.mount->wrep, path, &as, &r.op));
+	} while (is_repeated(&r, rv));
+	return rv;
 }
 
 int request_rmdir(const struct place *at)
 {
 	char path[PATH_BYTES];
-	struct request r;
-	const int rv = begin_at(&r, at, true, path);
+	struct request r = {0};
+	int rv;
 
-	return end_at(&r, rv ? rv : wrep_rmdir(r.mount->wrep, path, &r.op));
+	do {
+		rv = begin_at(&r, at, true, path);
+		rv = end_at(&r, rv ? rv : wrep_rmdir(r.mount->wrep, path, &r.op));
+	} while (is_repeated(&r, rv));
+	return rv;
 }
 
 int request_mkfifo(const struct place *at)
 {
 	const struct wrep_new_file as = {.mode = 0600};
 	char path[PATH_BYTES];
-	struct request r;
+	struct request r = {0};
 	const int rv = begin_at(&r, at, true, path);
 
 	return end_at(&r, rv ? rv : wrep_mknod(r.mount->wrep, path, S_IFIFO, &as));
@@ -487,10 +553,13 @@ int request_symlink(const struct place *at, const char *target)
 {
 	const struct wrep_new_file as = {.mode = 0777};
 	char path[PATH_BYTES];
-	struct request r;
-	int rv = begin_at(&r, at, true, path);
+	struct request r = {0};
+	int rv;
 
-	rv = end_at(&r, rv ? rv : wrep_symlink(r.mount->wrep, target, path, &as, &r.op));
+	do {
+		rv = begin_at(&r, at, true, path);
+		rv = end_at(&r, rv ? rv : wrep_symlink(r.mount->wrep, target, path, &as, &r.op));
+	} while (is_repeated(&r, rv));
 	if (!rv && r.op.file) {
 		wrep_file_release(r.op.file, NULL, false);
 		wrep_file_unref(r.op.file);
@@ -516,7 +585,7 @@ static int list_name(void *arg, const char *name)
 int request_list(struct inode *dir, struct listing *out)
 {
 	char path[PATH_BYTES];
-	struct request r;
+	struct request r = {0};
 	int rv = await_ready(dir->mount);
 
 	if (rv)
@@ -549,13 +618,10 @@ int sys_quiesce_end(uint64_t ticket)
 	return wrep_quiesce_end(control(), ticket);
 }
 
-void request_transfer(struct mount *m)
+void request_transfer(struct sim_node *node, void *unused)
 {
 	sim_trace("hands leadership over");
-	m->changing++;
-	rlog_transfer(wrep_log(m->wrep), 0, TRANSFER_MS);
-	m->changing--;
-	sim_wake(&m->changing);
+	rlog_transfer(wrep_log(node->wrep), 0, TRANSFER_MS);
 }
 
 void request_evict(struct mount *m)

@@ -27,6 +27,9 @@ static int judge(struct connection *c, const char *sql, int rc)
 	    rc != SQLITE_READONLY && rc != SQLITE_PROTOCOL)
 		sim_finding("%s on node %u: \"%s\" fails with: %s", c->databases[0]->timeline.path,
 			    process_node()->index, sql, sqlite3_errmsg(c->db));
+	/* A read-only connection cannot take the lock that locking_mode=EXCLUSIVE needs in WAL mode. */
+	if (rc == SQLITE_IOERR && sqlite3_extended_errcode(c->db) != SQLITE_IOERR_LOCK)
+		expect_no_error(c->databases[0]->timeline.path, sqlite3_errmsg(c->db));
 	return rc;
 }
 
@@ -431,6 +434,8 @@ static int commit(struct connection *c, struct version *v[2], const enum journal
 						     : "commits with unknown outcome");
 	else
 		sim_count(is_pair ? "commits over two databases" : counts[modes[0]]);
+	if (!rc && sim_leader() != process_node())
+		sim_count("commits on a follower");
 	for (unsigned i = 0; i < 2 && v[i]; i++)
 		if (modes[i] == JOURNAL_WAL && (!rc || v[1]))
 			note_revocation(c, i);

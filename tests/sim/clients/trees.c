@@ -36,6 +36,8 @@ struct tree {
 	struct state now, next;
 	bool is_undecided; /* the tree is in state `now` or `next` */
 	unsigned modes;	   /* how many were used */
+	uint64_t proposed_at;
+	struct change last; /* that led to `now` */
 };
 
 static struct tree trees[TREES_MAX];
@@ -147,9 +149,28 @@ static int decide(struct tree *t)
 		sim_finding("on node %u, %s", process_node()->index,
 			    compare(t, t->is_undecided ? &t->next : &t->now, &found));
 	sim_count("trees compared with their model");
+	if (t->is_undecided)
+		t->last = (struct change){0};
 	t->now = found;
 	t->is_undecided = false;
 	return 0;
+}
+
+/* The last change may have been made on another node. Then this node shows it, or has an excuse. */
+static bool shows_model(struct tree *t)
+{
+	const uint64_t began_at = history_now();
+	struct state found;
+
+	if (observe_all(t, &found))
+		return false;
+	if (!change_is_due(&t->last, began_at))
+		return false;
+	if (compare(t, &t->now, &found))
+		sim_finding("node %u is stale: %s", process_node()->index,
+			    compare(t, &t->now, &found));
+	sim_count("fresh reads of a tree");
+	return true;
 }
 
 /* ---- changing ---- */
@@ -160,6 +181,7 @@ static void propose(struct tree *t, bool is_valid)
 	if (!is_valid)
 		t->next = t->now;
 	t->is_undecided = true;
+	t->proposed_at = history_now();
 }
 
 static int conclude(struct tree *t, unsigned name, bool is_valid, int rv)
@@ -167,12 +189,16 @@ static int conclude(struct tree *t, unsigned name, bool is_valid, int rv)
 	struct entry found;
 
 	t->is_undecided = outcome_of_errno(rv) == OUTCOME_UNKNOWN;
+	if (t->is_undecided)
+		expect_no_error(t->paths[name], strerror(-rv));
 	if (rv)
 		return rv;
 	if (!is_valid)
 		sim_finding("a call on %s has succeeded, which the model forbids", t->paths[name]);
 	sim_count("changes of names and files acknowledged");
 	t->now = t->next;
+	t->last.began_at = t->proposed_at;
+	change_acknowledge(&t->last);
 	if (sim_one_in(2) && !observe(t->paths[name], &found) &&
 	    !matches(&t->now.entries[name], &found))
 		sim_finding("right after its change, %s",
@@ -361,7 +387,7 @@ static void gardener_main(void *arg)
 	const uint64_t pace_ns = sim_one_in(2) ? 1 : 30 * SIM_MS;
 	struct tree *t = arg;
 
-	if ((t->is_undecided || sim_one_in(10)) && decide(t))
+	if ((t->is_undecided || sim_one_in(10) || !shows_model(t)) && decide(t))
 		return;
 	for (uint64_t n = sim_between(1, 25); n && !t->is_undecided && !workloads_are_ending(); n--)
 		if (!change_something(t))
@@ -397,7 +423,7 @@ static const char *is_current(void *arg)
 static void trees_finish(void)
 {
 	for (unsigned i = 0; i < tree_count; i++) {
-		eventually_on_leader(takes_a_change, &trees[i]);
+		eventually_on_each_writer(takes_a_change, &trees[i]);
 		eventually_on_each_node(is_current, &trees[i]);
 	}
 }

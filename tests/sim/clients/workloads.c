@@ -5,13 +5,14 @@
 #include <stdio.h>
 #include "clients/invariants.h"
 #include "clients/sqlite_os.h"
+#include "world/node.h"
 
 #define PROGRESS_NS (120 * SIM_S)
 
 static const struct workload *const workloads[] = {
-	&databases_workload, &huge_workload,	&imports_workload,
-	&trees_workload,     &publish_workload, &ledger_workload,
-	&locals_workload,    &browser_workload, &operator_workload,
+	&databases_workload, &huge_workload,	&imports_workload, &trees_workload,
+	&publish_workload,   &ledger_workload,	&locals_workload,  &browser_workload,
+	&operator_workload,  &appends_workload, &winners_workload, &refs_workload,
 };
 
 static bool is_chosen[COUNT_OF(workloads)];
@@ -43,6 +44,7 @@ struct role {
 	struct program program;
 	uint64_t pause_ns;
 	unsigned leader_percent;
+	struct sim_node *home; /* or NULL */
 };
 
 static void role_main(void *arg)
@@ -50,10 +52,11 @@ static void role_main(void *arg)
 	const struct role *role = arg;
 
 	while (!are_ending) {
-		struct sim_node *node = sim_below(100) < role->leader_percent
-						? sim_leader()
-						: &sim_nodes[sim_below(sim_node_count)];
+		struct sim_node *node =
+			role->home ? role->home : &sim_nodes[sim_below(sim_node_count)];
 
+		if (!sim_node_delegates(node) && sim_below(100) < role->leader_percent)
+			node = sim_leader();
 		if (node && node->wrep) {
 			process_run(node, &role->program);
 			sim_sleep(sim_below(role->pause_ns));
@@ -65,13 +68,24 @@ static void role_main(void *arg)
 	sim_wake(&roles);
 }
 
-void role_start(const struct program *program, uint64_t pause_ns, unsigned leader_percent)
+static void role_spawn(const struct role *like)
 {
 	struct role *role = sim_alloc(sizeof(*role));
 
-	*role = (struct role){*program, pause_ns, leader_percent};
+	*role = *like;
 	roles++;
-	sim_spawn(NULL, program->name, role_main, role);
+	sim_spawn(NULL, role->program.name, role_main, role);
+}
+
+void role_start(const struct program *program, uint64_t pause_ns, unsigned leader_percent)
+{
+	role_spawn(&(struct role){*program, pause_ns, leader_percent, NULL});
+}
+
+void role_start_on_each_node(const struct program *program, uint64_t pause_ns)
+{
+	for (unsigned i = 0; i < sim_node_count; i++)
+		role_spawn(&(struct role){*program, pause_ns, 0, &sim_nodes[i]});
 }
 
 /* ---- the end ---- */
@@ -122,9 +136,34 @@ static void eventually(struct sim_node *node, attempt_fn *run, void *arg)
 	}
 }
 
-void eventually_on_leader(attempt_fn *attempt, void *arg)
+static bool votes(struct sim_node *node)
 {
+	struct rlog_status status;
+
+	if (!sim_node_status(node, &status))
+		return false;
+	for (unsigned i = 0; i < status.member_count; i++)
+		if (status.members[i].id == node->id)
+			return status.members[i].role == RLOG_VOTER;
+	return false;
+}
+
+void eventually_on_each_writer(attempt_fn *attempt, void *arg)
+{
+	for (unsigned i = 0; i < sim_node_count && sim_all_may_write(); i++)
+		if (&sim_nodes[i] != sim_leader() && !sim_daemons[i].stands_by &&
+		    votes(&sim_nodes[i]))
+			eventually(&sim_nodes[i], attempt, arg);
 	eventually(NULL, attempt, arg);
+}
+
+void expect_no_error(const char *path, const char *what)
+{
+	const struct sim_node *node = process_node();
+
+	if (sim_is_gentle() && sim_cluster_was_whole() && !sim_daemons[node->index].must_stop)
+		sim_finding("%s on node %u, which has survived with a majority: %s", path,
+			    node->index, what);
 }
 
 void eventually_on_each_node(attempt_fn *attempt, void *arg)
@@ -160,7 +199,7 @@ void clients_begin(void)
 	processes_begin();
 	rules.replicates_files = sim_setting("files", !sim_one_in(10));
 	rules.all_local = !rules.replicates_files && sim_one_in(2);
-	rules.reader_limit_ms = ONE_OF(reader_limits_ms);
+	rules.reader_limit_ms = sim_is_gentle() ? 0 : ONE_OF(reader_limits_ms);
 	for (size_t i = 0; i < COUNT_OF(workloads); i++) {
 		const struct workload *w = workloads[i];
 

@@ -21,7 +21,8 @@ struct workload {
 };
 
 extern const struct workload databases_workload, huge_workload, imports_workload, trees_workload,
-	publish_workload, ledger_workload, locals_workload, browser_workload, operator_workload;
+	publish_workload, ledger_workload, locals_workload, browser_workload, operator_workload,
+	appends_workload, winners_workload, refs_workload;
 
 /* The seed's rules for names and sizes, which are the same on all nodes. */
 void workloads_configure(struct wrep_config *config);
@@ -30,17 +31,21 @@ bool workloads_replicate_files(void);
 /* ---- roles ---- */
 
 /* Runs `program` again and again, one process at a time, until the workloads end. It pauses for up to `pause_ns` in between.
- * `leader_percent` of the processes start on the leader, and the others on any node. */
+ * Processes start on any node. If that node does not ask for delegations, `leader_percent` of them move to the leader. */
 void role_start(const struct program *program, uint64_t pause_ns, unsigned leader_percent);
+/* The same with one process at a time on each node. */
+void role_start_on_each_node(const struct program *program, uint64_t pause_ns);
 /* Programs return soon once this is true. */
 bool workloads_are_ending(void);
+/* The caller has got the error `what`. A finding in a gentle run, unless its node stops. */
+void expect_no_error(const char *path, const char *what);
 
 /* ---- the end of a run ---- */
 
 /* An attempt returns NULL once it has succeeded, and otherwise what is missing. It runs as a process. */
 typedef const char *attempt_fn(void *arg);
 /* Repeats `attempt` until it succeeds. A finding if that takes two minutes. */
-void eventually_on_leader(attempt_fn *attempt, void *arg);
+void eventually_on_each_writer(attempt_fn *attempt, void *arg); /* each node that may write */
 void eventually_on_each_node(attempt_fn *attempt, void *arg);
 /* Formats the result of an attempt. The text lasts until the next call. */
 const char *missing(const char *format, ...) SIM_PRINTF(1);

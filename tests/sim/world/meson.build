@@ -13,6 +13,7 @@ world_sources += files(
   'inventory.c',
   'main.c',
   'memory.c',
+  'mode.c',
   'nemesis.c',
   'net.c',
   'node.c',

@@ -3,6 +3,7 @@
 #include "world/nemesis.h"
 
 #include <inttypes.h>
+#include <string.h>
 #include "lossy/disk.h"
 #include "world/net.h"
 #include "world/node.h"
@@ -12,7 +13,8 @@
 #define MIB (1u << 20)
 
 static uint64_t trouble_until, pause_ns;
-static bool aims_crashes;
+static bool aims_crashes, is_gentle;
+static unsigned whole_lives; /* sum_of_lives() when all nodes last served and voted */
 static struct sim_timer space_timers[SIM_NODES_MAX];
 
 bool sim_in_trouble(void)
@@ -20,9 +22,20 @@ bool sim_in_trouble(void)
 	return sim_now() < trouble_until;
 }
 
+bool sim_is_gentle(void)
+{
+	return is_gentle;
+}
+
+static bool is_allowed(const char *name)
+{
+	return !is_gentle || !strcmp(name, "transfers") || !strcmp(name, "crashes") ||
+	       !strcmp(name, "stops");
+}
+
 bool sim_nemesis_chooses(const char *name, unsigned percent)
 {
-	const bool drawn = sim_below(100) < percent;
+	const bool drawn = sim_below(100) < percent && is_allowed(name);
 	const bool chosen = sim_setting(name, drawn && sim_setting("faults", 1));
 
 	if (chosen)
@@ -53,6 +66,55 @@ uint64_t sim_nemesis_downtime(void)
 static enum sim_crash some_crash(void)
 {
 	return sim_one_in(3) ? SIM_KILL : SIM_POWER_CUT;
+}
+
+/* ---- gentle runs ---- */
+
+/* 0 unless all daemons are up. */
+static unsigned sum_of_lives(void)
+{
+	unsigned sum = 0;
+
+	for (unsigned i = 0; i < sim_node_count; i++) {
+		if (sim_daemons[i].state != SIM_UP || sim_daemons[i].must_stop)
+			return 0;
+		sum += sim_nodes[i].life;
+	}
+	return sum;
+}
+
+bool sim_node_may_end(void)
+{
+	return !is_gentle || (whole_lives && whole_lives == sum_of_lives());
+}
+
+bool sim_cluster_was_whole(void)
+{
+	return whole_lives;
+}
+
+static bool is_whole(struct sim_node *node)
+{
+	struct rlog_status status;
+
+	if (!sim_node_serves(node) || !sim_node_delegates(node) ||
+	    !sim_node_status(node, &status) || status.member_count != sim_node_count)
+		return false;
+	for (unsigned i = 0; i < status.member_count; i++)
+		if (status.members[i].role != RLOG_VOTER || !status.members[i].connected)
+			return false;
+	return true;
+}
+
+static void note_if_whole(void)
+{
+	const unsigned lives = sum_of_lives();
+
+	for (unsigned i = 0; i < sim_node_count; i++)
+		if (!is_whole(&sim_nodes[i]))
+			return;
+	if (lives)
+		whole_lives = lives;
 }
 
 /* ---- processes ---- */
@@ -90,7 +152,8 @@ static void crash_all(struct sim_node *node)
 
 static void stop(struct sim_node *node)
 {
-	sim_node_stop(node);
+	if (sim_node_may_end())
+		sim_node_stop(node);
 	if (aims_crashes && sim_one_in(4))
 		crash_at_disk_call(node);
 }
@@ -241,6 +304,9 @@ static struct fault {
 void sim_nemesis_begin(void)
 {
 	trouble_until = sim_setting("seconds", TROUBLE_S) * SIM_S;
+	is_gentle = sim_setting("gentle", 0);
+	if (is_gentle)
+		sim_trace("world: this run is gentle");
 	pause_ns = (400 * SIM_MS) << sim_below(4);
 	for (size_t i = 0; i < FAULT_COUNT; i++) {
 		if (!sim_nemesis_chooses(faults[i].name, faults[i].percent))
@@ -276,6 +342,8 @@ void sim_nemesis_run(void)
 		sim_block(NULL, at < trouble_until ? at : trouble_until);
 		if (!sim_in_trouble())
 			break;
+		if (is_gentle)
+			note_if_whole();
 		strike();
 	}
 	sim_trace("world: the faults stop");

@@ -10,6 +10,7 @@
 #include "world/descriptor.h"
 #include "world/files.h"
 #include "world/memory.h"
+#include "world/mode.h"
 #include "world/nemesis.h"
 #include "world/net.h"
 #include "world/volume.h"
@@ -144,10 +145,13 @@ static int make_log(struct life *l)
 						 .all = l->all,
 						 .timeout_ms = JOIN_MS};
 	const char *peer = NULL;
-	int rv = 0;
+	int rv;
 
 	if (!access(SIM_RAFT_DIR, F_OK))
 		return 0;
+	rv = sim_mode_prepare();
+	if (rv)
+		return rv;
 	if (cluster.gathers && !cluster.is_founded)
 		rv = rlog_gather(&gathering, &peer, l->errmsg);
 	else if (cluster.is_founded || l->node->index)
@@ -183,6 +187,7 @@ static void configure(struct life *l)
 		.listen_fd = c->log.listen_fd,
 		.peers = l->others,
 		.open_until = UINT64_MAX,
+		.version = "simulated",
 		.election_timeout_ms = cluster.election_timeout_ms,
 		.commit_timeout_ms = cluster.commit_timeout_ms,
 		.stands_by = l->daemon->stands_by,
@@ -190,6 +195,7 @@ static void configure(struct life *l)
 		.zone = cluster.voters ? zones[l->node->index] : NULL,
 		.backend = sim_one_in(2) ? RLOG_BACKEND_EPOLL : RLOG_BACKEND_AUTO,
 	};
+	sim_mode_configure(l->node, c);
 	clients_node_configure(l->node, c);
 	c->host.fatal = on_fatal;
 	c->host.log = on_log;
@@ -343,7 +349,7 @@ void sim_node_end(struct sim_node *node, enum sim_crash how)
 
 void sim_node_crash(struct sim_node *node, enum sim_crash how)
 {
-	if (sim_in_trouble())
+	if (sim_in_trouble() && sim_node_may_end())
 		sim_node_end(node, how);
 }
 
@@ -469,7 +475,8 @@ size_t sim_segment_bytes(void)
 static void choose_cluster(void)
 {
 	static const unsigned sizes[] = {1, 2, 3, 3, 3, 3, 3, 4, 5, 5};
-	const uint64_t size = sim_setting("nodes", sizes[sim_below(sizeof sizes / sizeof *sizes)]);
+	const unsigned drawn = sizes[sim_below(sizeof sizes / sizeof *sizes)];
+	const uint64_t size = sim_setting("nodes", sim_is_gentle() && drawn < 3 ? 3 : drawn);
 
 	if (size < 1 || size > SIM_NODES_MAX)
 		sim_finding("--set nodes takes 1 to %d", SIM_NODES_MAX);
@@ -484,11 +491,17 @@ static void choose_cluster(void)
 	cluster.log_bytes = (uint64_t)128 * KIB << sim_below(6);
 	cluster.segment_bytes = cluster.log_bytes / 4;
 	cluster.scrub_rate = sim_one_in(3) ? WREP_NEVER : sim_one_in(2) ? 0 : 256 * KIB;
+	if (!sim_is_gentle())
+		return;
+	/* No commit times out, and no node needs a snapshot transfer, which revokes its handles. */
+	cluster.voters = cluster.commit_timeout_ms = cluster.replace_after_ms = 0;
+	cluster.log_bytes = (uint64_t)64 * KIB * KIB;
 }
 
 void sim_nodes_begin(void)
 {
 	choose_cluster();
+	sim_mode_begin();
 	sim_trace("world: nodes=%u log_bytes=%" PRIu64 " election_ms=%u commit_timeout_ms=%u",
 		  sim_node_count, cluster.log_bytes, cluster.election_timeout_ms,
 		  cluster.commit_timeout_ms);
@@ -499,7 +512,7 @@ void sim_nodes_begin(void)
 		sim_machines[i].node = node;
 		sim_machines[i].sync_ns = (100 * SIM_US) << sim_below(6);
 		sim_daemons[i].restart.fire = start;
-		sim_daemons[i].stands_by = i >= 3 && sim_one_in(3);
+		sim_daemons[i].stands_by = i >= 3 && !sim_is_gentle() && sim_one_in(3);
 		set_port(node, FIRST_PORT);
 		sim_node_wipe(node);
 		sim_node_release(node);

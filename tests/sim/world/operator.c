@@ -62,7 +62,7 @@ static bool can_spare(const struct sim_node *victim)
 static void hand_over(struct sim_node *node, void *unused)
 {
 	const uint64_t to = sim_one_in(2) ? 0 : any_node()->id;
-	const bool pauses = sim_one_in(2);
+	const bool pauses = sim_one_in(2) && !wrep_delegating(node->wrep);
 	int rv = pauses ? wrep_pause_writers(node->wrep, (unsigned)sim_between(1, 500)) : 0;
 
 	sim_trace("world: transfer to %08" PRIx64 "%s", to,
@@ -94,7 +94,7 @@ static void change_votes(struct sim_node *node, void *unused)
 
 	if (node->index >= 3 && sim_one_in(2)) {
 		d->stands_by = !d->stands_by;
-		rlog_stand_by(wrep_log(node->wrep), d->stands_by);
+		wrep_stand_by(node->wrep, d->stands_by);
 	} else if (!rlog_want_voters(wrep_log(node->wrep), counts[sim_below(3)], CHANGE_MS)) {
 		sim_count("operator: numbers of voters set");
 	}

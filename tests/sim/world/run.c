@@ -18,6 +18,7 @@
  *              splits, also in one direction only. No byte is changed, and members do not lie.
  *   Operator   Hands leadership over, changes the voters, moves a node to another address, removes and wipes a node,
  *              verifies, and archives. Data is destroyed only while at least three nodes vote and all others are sound.
+ *   Settings   Most runs delegate writes. mode.c has the others.
  *
  * The checks of the world (../clients has those of the applications' history)
  *
@@ -33,6 +34,7 @@
 #include "world/afterlife.h"
 #include "world/archive.h"
 #include "world/memory.h"
+#include "world/mode.h"
 #include "world/nemesis.h"
 #include "world/net.h"
 #include "world/node.h"
@@ -134,7 +136,7 @@ static void stop_all(void)
 void sim_run_main(void *unused)
 {
 	struct sim_inventory common = {0};
-	struct sim_fiber *operator_fiber, *archiver;
+	struct sim_fiber *operator_fiber, *archiver, *mode;
 
 	sim_memory_configure_sqlite();
 	sim_net_begin();
@@ -144,11 +146,14 @@ void sim_run_main(void *unused)
 	sim_spawn(NULL, "watchdog", watchdog_main, NULL);
 	operator_fiber = sim_spawn(NULL, "operator", sim_operator_main, NULL);
 	archiver = sim_spawn(NULL, "archiver", sim_archiver_main, NULL);
+	mode = sim_spawn(NULL, "mode", sim_mode_main, NULL);
 	sim_nemesis_run();
 
 	expect("the operator's last operation is complete", RECOVERY_NS);
 	sim_join(operator_fiber);
 	sim_join(archiver);
+	expect("the cluster has raised its format level", RECOVERY_NS);
+	sim_join(mode);
 	await_recovery();
 	expect("the applications have finished", CLIENTS_NS);
 	clients_finish();

@@ -147,7 +147,8 @@ enum sim_crash {
 };
 
 /* Ends all fibers of the node at once; does not return if the caller is one of them. The node starts again later. For
- * crashes at a chosen step: the world crashes nodes at random steps by itself. Ignored unless sim_in_trouble(). */
+ * crashes at a chosen step: the world crashes nodes at random steps by itself. Ignored unless sim_in_trouble() and
+ * sim_node_may_end(). */
 void sim_node_crash(struct sim_node *node, enum sim_crash how);
 
 /* The running node that leads and accepts writers, in the highest term; or NULL. Any fiber may ask; does not switch. */
@@ -155,6 +156,19 @@ struct sim_node *sim_leader(void);
 
 /* True until the faults stop, after about ten seconds. */
 bool sim_in_trouble(void);
+/* In a gentle run, leadership is handed over, and one node at a time ends while all others serve and vote. Nothing else goes
+ * wrong, so applications on the other nodes must get no I/O error. */
+bool sim_is_gentle(void);
+/* May the node end now? Always, unless the run is gentle. */
+bool sim_node_may_end(void);
+/* Of a gentle run: have all nodes served and voted at one time? */
+bool sim_cluster_was_whole(void);
+
+/* These three do not switch. Can the node get delegations now, and does it promise fresh reads? */
+bool sim_node_delegates(const struct sim_node *node);
+bool sim_node_reads_fresh(const struct sim_node *node);
+/* Once the faults have stopped, may every node write that is no standby? Otherwise only the leader is sure to. */
+bool sim_all_may_write(void);
 
 /* ---- what the clients define ---- */
 

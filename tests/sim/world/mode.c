@@ -1,0 +1,106 @@
+/* Most runs delegate writes to all nodes. `--set mode=N` chooses one of enum mode, counted from 0. */
+#include "world/mode.h"
+
+#include "policy.h"
+#include "world/nemesis.h"
+#include "world/node.h"
+
+#define POLICY_FILE SIM_STATE_DIR "/policy"
+#define LOOK_NS (100 * SIM_MS)
+
+enum mode {
+	DELEGATING,  /* every node has --follow-writer=on */
+	MIXED,	     /* some have `off` */
+	LEADER_ONLY, /* all have `off` */
+	HELD,	     /* a hold keeps the format level below that of delegations */
+	CHANGE_OVER, /* the hold ends during the faults */
+	MODES
+};
+
+static enum mode mode;
+static bool is_held, follows[SIM_NODES_MAX], is_eventual[SIM_NODES_MAX];
+
+void sim_mode_begin(void)
+{
+	static const enum mode modes[] = {
+		DELEGATING, DELEGATING, DELEGATING,  DELEGATING, DELEGATING,  DELEGATING,
+		DELEGATING, MIXED,	LEADER_ONLY, HELD,	 CHANGE_OVER, CHANGE_OVER,
+	};
+	const enum mode drawn = modes[sim_below(sizeof modes / sizeof *modes)];
+	const uint64_t chosen = sim_setting("mode", sim_is_gentle() ? DELEGATING : drawn);
+	const bool has_eventual = sim_setting("eventual", sim_one_in(6));
+
+	if (chosen >= MODES)
+		sim_finding("--set mode takes 0 to %d", MODES - 1);
+	mode = (enum mode)chosen;
+	is_held = mode == HELD || mode == CHANGE_OVER;
+	for (unsigned i = 0; i < sim_node_count; i++) {
+		follows[i] = mode == MIXED ? sim_one_in(2) : mode != LEADER_ONLY;
+		is_eventual[i] = has_eventual && sim_one_in(2);
+		sim_trace("world: node %u has follow_writer=%d eventual_reads=%d held=%d", i,
+			  follows[i], is_eventual[i], is_held);
+	}
+}
+
+int sim_mode_prepare(void)
+{
+	return is_held ? rlog_hold_format_in_file(POLICY_FILE, RLOG_FORMAT_DELEGATIONS - 1) : 0;
+}
+
+void sim_mode_configure(const struct sim_node *node, struct wrep_config *config)
+{
+	config->follow_writer = follows[node->index];
+	config->eventual_reads = is_eventual[node->index];
+	config->log.policy_file = mode == HELD || mode == CHANGE_OVER ? POLICY_FILE : NULL;
+}
+
+static bool has_level(const struct sim_node *node)
+{
+	return node->wrep && rlog_format_needed(wrep_log(node->wrep)) >= RLOG_FORMAT_DELEGATIONS;
+}
+
+bool sim_node_delegates(const struct sim_node *node)
+{
+	return node->wrep && wrep_delegating(node->wrep) && wrep_may_write(node->wrep);
+}
+
+bool sim_node_reads_fresh(const struct sim_node *node)
+{
+	return !is_eventual[node->index] && has_level(node);
+}
+
+bool sim_all_may_write(void)
+{
+	return mode == DELEGATING || mode == CHANGE_OVER;
+}
+
+static void end_hold(struct sim_node *node, void *unused)
+{
+	rlog_hold_format(wrep_log(node->wrep), 0);
+}
+
+static bool has_changed_over(void)
+{
+	for (unsigned i = 0; i < sim_node_count; i++)
+		if (has_level(&sim_nodes[i]))
+			return true;
+	return false;
+}
+
+void sim_mode_main(void *unused)
+{
+	if (mode == HELD || sim_node_count == 1)
+		return;
+	if (is_held)
+		sim_sleep(sim_below(8 * SIM_S));
+	if (is_held && has_changed_over())
+		sim_finding("the cluster has passed its hold");
+	is_held = false;
+	while (!has_changed_over()) {
+		if (mode == CHANGE_OVER)
+			sim_node_visit(&sim_nodes[sim_below(sim_node_count)], end_hold, NULL);
+		sim_sleep(LOOK_NS);
+	}
+	if (mode == CHANGE_OVER)
+		sim_count("operator: holds ended");
+}

@@ -1,0 +1,15 @@
+/* Which nodes may write in a run, and which have fresh reads. world.h has the part that the clients use. */
+#ifndef TESTS_SIM_MODE_H
+#define TESTS_SIM_MODE_H
+
+#include "world/machine.h"
+
+/* Chooses the mode, once sim_node_count is set. */
+void sim_mode_begin(void);
+/* In the main fiber of a node that has no Raft log yet: stores the hold, if the run has one. Returns 0 or -errno. */
+int sim_mode_prepare(void);
+void sim_mode_configure(const struct sim_node *node, struct wrep_config *config);
+/* A fiber that ends the hold at some time, if the run has one that ends. It returns when the cluster has changed over. */
+void sim_mode_main(void *unused);
+
+#endif
