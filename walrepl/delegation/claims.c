@@ -11,6 +11,7 @@
 #include "hash.h"
 
 #define BEHIND_MS 50   /* between two looks at a grant that the node is behind */
+#define RECHECK_MS 200 /* until the leader has acknowledged a report, mostly */
 #define UNUSED_MS 2000 /* a file that no node has open is given back after this time */
 
 struct wrep_claim {
@@ -161,7 +162,12 @@ static void settle(struct wrep_claims *c, struct wrep_claim *claim)
 	note_due(c, wish_ms);
 	if (is_unneeded(claim))
 		note_due(c, claim->unused_ms + UNUSED_MS);
-	if (claim->state == WREP_CLAIM_NONE && !is_used(claim) && !wish_ms)
+	if (claim->state != WREP_CLAIM_NONE || is_used(claim) || wish_ms)
+		return;
+	/* Until the leader has seen a release, an older verdict may still repeat the grant. */
+	if (claim->holds_seq > c->session->acked)
+		note_due(c, c->now_ms + RECHECK_MS);
+	else
 		remove_claim(c, claim);
 }
 

@@ -21,7 +21,7 @@ void wrep_session_begin(struct wrep_session *s, uint64_t leader, uint64_t term)
 	s->id++;
 	s->leader = leader;
 	s->term = term;
-	s->sent = s->received = 0;
+	s->sent = s->received = s->acked = 0;
 	wrep_session_send(s, &(struct wrep_message){.kind = WREP_MSG_HELLO, .index = term});
 }
 
@@ -43,6 +43,7 @@ enum wrep_session_event wrep_session_receive(struct wrep_session *s, uint64_t fr
 	if (m->kind == WREP_MSG_RESET || m->seq != s->received + 1)
 		return WREP_SESSION_BROKEN;
 	s->received = m->seq;
+	s->acked = m->ack;
 	s->heard_ms = now_ms;
 	return WREP_SESSION_MESSAGE;
 }

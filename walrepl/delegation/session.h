@@ -18,6 +18,7 @@ struct wrep_session {
 	uint64_t id;	       /* start it at a random number */
 	uint64_t leader, term; /* 0: there is no session */
 	uint64_t sent, received;
+	uint64_t acked; /* the last `seq` that the leader has processed */
 	uint64_t pinged_ms;
 	uint64_t heard_ms; /* when a leader last answered in a session; 0: never */
 };
