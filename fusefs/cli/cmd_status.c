@@ -8,6 +8,7 @@
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
+#include "cli/delegation_report.h"
 #include "cli/health.h"
 #include "cli/query.h"
 #include "node/version.h"
@@ -83,8 +84,23 @@ static void print_drained(bool leads)
 		       "--undo'\n");
 }
 
+static void print_handovers(json_t *follow)
+{
+	char text[FSD_SHOWN_SIZE];
+
+	printf("follow   leadership follows the writer: requested %" PRIu64 ", received %" PRIu64,
+	       number_of(follow, "asked"), number_of(follow, "got"));
+	if (number_of(follow, "got"))
+		printf(" (last after %" PRIu64 " ms)", number_of(follow, "got_after_ms"));
+	printf(", handed over %" PRIu64, number_of(follow, "given"));
+	if (number_of(follow, "given"))
+		printf(" (last to %s in %" PRIu64 " ms)", fsd_client_text(follow, "given_to", text),
+		       number_of(follow, "given_within_ms"));
+	printf("\n");
+}
+
 /* A daemon from before it says nothing of it. */
-static void print_follow(json_t *follow, bool leads)
+static void print_follow(json_t *follow, bool leads, bool delegates)
 {
 	char text[FSD_SHOWN_SIZE];
 	json_t *asker;
@@ -98,15 +114,8 @@ static void print_follow(json_t *follow, bool leads)
 		printf("follow   off: leadership does not move to a writer's node (see --follow-writer)\n");
 		return;
 	}
-	printf("follow   leadership follows the writer: requested %" PRIu64 ", received %" PRIu64,
-	       number_of(follow, "asked"), number_of(follow, "got"));
-	if (number_of(follow, "got"))
-		printf(" (last after %" PRIu64 " ms)", number_of(follow, "got_after_ms"));
-	printf(", handed over %" PRIu64, number_of(follow, "given"));
-	if (number_of(follow, "given"))
-		printf(" (last to %s in %" PRIu64 " ms)", fsd_client_text(follow, "given_to", text),
-		       number_of(follow, "given_within_ms"));
-	printf("\n");
+	if (!delegates)
+		print_handovers(follow);
 	if (json_is_true(json_object_get(follow, "deaf")))
 		printf("follow   not to this node: lock tracing is unavailable, see the daemon log\n");
 	if (number_of(follow, "pinned_ms"))
@@ -218,7 +227,8 @@ static void print_node(json_t *status)
 		printf("voters   %" PRIu64 " are wanted; further nodes are standbys\n",
 		       number_of(status, "voters_wanted"));
 	print_follow(json_object_get(status, "follow_writer"),
-		     !strcmp(fsd_client_text(status, "role", a), "leader"));
+		     !strcmp(fsd_client_text(status, "role", a), "leader"), fsd_delegations_are_on(status));
+	fsd_delegations_print(status);
 	print_program(status);
 	print_format(json_object_get(status, "format"));
 	print_paths(json_object_get(status, "paths"));
@@ -288,6 +298,7 @@ static void print_databases(json_t *status)
 			       number_of(db, "long_wal_bytes") >> 20);
 		if (json_string_length(json_object_get(db, "held_by")))
 			printf(" held by %s", fsd_client_text(db, "held_by", mode));
+		fsd_delegation_print_holder(db);
 		putchar('\n');
 	}
 }

@@ -152,6 +152,20 @@ static void write_follow(FILE *out, struct fsd *fs)
 		 "How long writes paused during the last handover.");
 }
 
+static void write_delegations(FILE *out, struct fsd *fs)
+{
+	struct wrep_delegation_counts counts;
+
+	wrep_delegations_count(fs->wrep, &counts);
+	number(out, "delegations_on", wrep_delegating(fs->wrep),
+	       "Whether each file has a write delegation of its own.");
+	number(out, "delegations_held", counts.held, "Write delegations that this node holds.");
+	count(out, "delegation_grants_total", counts.grants,
+	      "Write delegations that this node has received.");
+	count(out, "delegation_recalls_total", counts.recalls,
+	      "Write delegations that this node has recalled as the leader.");
+}
+
 /* The name and the member's labels, without the closing brace. */
 static void start_member(FILE *out, const char *name, const struct rlog_member *m)
 {
@@ -211,12 +225,19 @@ static const struct {
 	{"database_behind", "Committed transactions that this node does not show yet."},
 	{"database_backlog_bytes", "The size of the database's backlog on disk."},
 	{"database_damaged", "Whether the file is damaged and no other node has a copy."},
+	{"database_delegation_held", "Whether this node holds the database's write delegation."},
+	{"database_delegation_wanted", "Whether a writer on this node waits for it."},
 };
 
 static uint64_t value_of(const struct wrep_db_status *db, size_t metric)
 {
-	const uint64_t values[] = {db->version, (uint64_t)db->page_size * db->page_count,
-				   db->behind, db->backlog_bytes, db->damaged};
+	const uint64_t values[] = {db->version,
+				   (uint64_t)db->page_size * db->page_count,
+				   db->behind,
+				   db->backlog_bytes,
+				   db->damaged,
+				   db->delegation.is_held,
+				   db->delegation.waits_ms > 0};
 
 	return values[metric];
 }
@@ -330,6 +351,7 @@ static void write_mounted(FILE *out, struct fsd *fs)
 		     "The time of a durable write to the Raft log.");
 	write_follow(out, fs);
 	write_members(out, &status);
+	write_delegations(out, fs);
 	write_member_versions(out, &status);
 	write_databases(out, fs);
 	write_archives(out, fs);

@@ -20,6 +20,7 @@ static const char *const public_keys[] = {
 	"commit_index",
 	"damage",
 	"databases",
+	"delegations",
 	"disk_full",
 	"fetch",
 	"files",

@@ -6,6 +6,7 @@
 #include <time.h>
 #include <unistd.h>
 #include "daemon/archives.h"
+#include "daemon/delegations.h"
 #include "daemon/follow.h"
 #include "daemon/hasty.h"
 #include "daemon/installed.h"
@@ -72,15 +73,15 @@ static json_t *members_json(struct fsd *fs, const struct rlog_status *status, bo
 
 static json_t *database_json(const struct wrep_db_status *db)
 {
-	return json_pack("{s:o, s:o, s:o, s:o, s:o, s:s, s:o, s:o, s:o, s:o, s:b, s:b}", "name",
-			 fsd_bytes_json(db->name), "version", fsd_number_json(db->version),
+	return json_pack("{s:o, s:o, s:o, s:o, s:o, s:s, s:o, s:o, s:o, s:o, s:b, s:b, s:o}",
+			 "name", fsd_bytes_json(db->name), "version", fsd_number_json(db->version),
 			 "checksum", fsd_hex_json(16, db->checksum), "page_size",
 			 fsd_number_json(db->page_size), "pages", fsd_number_json(db->page_count),
 			 "mode", db->mode, "behind", fsd_number_json(db->behind), "backlog_bytes",
 			 fsd_number_json(db->backlog_bytes), "long_wal_bytes",
 			 fsd_number_json(db->long_wal_bytes), "held_by",
 			 fsd_bytes_json(db->held_by), "damaged", (int)db->damaged, "uncommitted",
-			 (int)db->uncommitted);
+			 (int)db->uncommitted, "delegation", fsd_delegation_json(&db->delegation));
 }
 
 json_t *fsd_status_databases(struct fsd *fs, struct wrep_files_status *files)
@@ -301,6 +302,7 @@ json_t *fsd_status_answer(struct fsd *fs, const json_t *request)
 	json_t *status = node_json(fs, json_is_true(json_object_get(request, "ask")));
 
 	json_object_update_new(status, fsd_vitals_json(fs->vitals));
+	json_object_set_new(status, "delegations", fsd_delegations_json(fs->wrep));
 	json_object_update_new(status, program_json());
 	json_object_set_new(status, "paths", fsd_paths_in_use(fs));
 	json_object_set_new(status, "archives", fsd_archives_json(fs->state_fd));

@@ -23,6 +23,9 @@ struct wrep_delegations {
 	struct rlog_view view GUARDED_BY(lock);
 	uint64_t leaderless_ms GUARDED_BY(lock); /* since when no leader is known; 0: one is */
 	uint64_t former_leader GUARDED_BY(lock);
+	/* What raftlog has delivered. A snapshot's index, which reports may name, can be that of a barrier, and w->delivered
+	 * never reaches that on the other nodes. */
+	uint64_t log_delivered GUARDED_BY(lock);
 	bool is_invited GUARDED_BY(lock); /* the last leader that answered lets others write */
 	struct wrep_session session GUARDED_BY(lock);
 	struct wrep_claims claims GUARDED_BY(lock);
@@ -86,7 +89,7 @@ static void refresh(const struct wrep *w, struct wrep_delegations *d) REQUIRES(d
 	const uint64_t delivered = w->delivered, delivering = w->delivering;
 
 	d->claims.now_ms = rlog_clock_ms();
-	d->claims.delivered = delivered;
+	d->claims.delivered = delivered > d->log_delivered ? delivered : d->log_delivered;
 	d->claims.delivering = delivering > delivered ? delivering : delivered;
 	d->table.delivered = d->claims.delivering;
 }
@@ -351,11 +354,15 @@ void wrep_delegations_viewed(struct wrep *w, const struct rlog_view *view)
 void wrep_delegations_tick(struct wrep *w)
 {
 	struct wrep_delegations *d = w->delegations;
+	struct rlog_status status;
 	bool has_recovered;
 
 	if (rlog_format_needed(w->log) < RLOG_FORMAT_DELEGATIONS)
 		return;
-	enter(w, d);
+	rlog_status(w->log, &status);
+	pthread_mutex_lock(&d->lock);
+	d->log_delivered = status.delivered_index;
+	refresh(w, d);
 	wrep_session_tick(&d->session, d->claims.now_ms);
 	wrep_claims_tick(&d->claims);
 	if (d->sessions.term)
@@ -570,6 +577,7 @@ void wrep_delegation_describe(const struct wrep *w, uint64_t id, struct wrep_del
 	out->is_granted = claim.state == WREP_CLAIM_GRANTED;
 	out->is_recalled = claim.is_recalled;
 	out->waits_ms = claim.waits_ms;
+	out->open_nodes = wrep_table_open_nodes(&d->table, id);
 	if (d->sessions.term)
 		out->holder = wrep_table_holder(&d->table, id, out->waiting, &out->waiting_count);
 	else if (claim.state != WREP_CLAIM_NONE || claim.waits_ms)

@@ -314,3 +314,10 @@ uint64_t wrep_table_holder(const struct wrep_table *t, uint64_t id,
 	*count = e ? nodes_of(t, e->wants, waiting) : 0;
 	return e ? node_of(t, e->holder) : 0;
 }
+
+unsigned wrep_table_open_nodes(const struct wrep_table *t, uint64_t id)
+{
+	const struct wrep_table_entry *e = find(t, id);
+
+	return e ? (unsigned)__builtin_popcount(e->open) : 0;
+}

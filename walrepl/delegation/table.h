@@ -44,5 +44,7 @@ void wrep_table_tick(struct wrep_table *t, uint64_t now_ms);
 /* Node IDs: the holder of file `id`, or 0. Stores those that wait for it, and their number. */
 uint64_t wrep_table_holder(const struct wrep_table *t, uint64_t id,
 			   uint64_t waiting[RLOG_MEMBERS_MAX], unsigned *count);
+/* How many nodes have the database open. */
+unsigned wrep_table_open_nodes(const struct wrep_table *t, uint64_t id);
 
 #endif

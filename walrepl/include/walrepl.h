@@ -463,6 +463,7 @@ struct wrep_delegation_status {
 	uint64_t holder;
 	uint64_t waiting[RLOG_MEMBERS_MAX];
 	unsigned waiting_count;
+	unsigned open_nodes; /* on the leader: how many nodes have the database open */
 };
 
 struct wrep_delegation_counts {
