@@ -756,9 +756,13 @@ class Cluster:
             for i in range(count)
         ]
 
-    def start(self, timeout=30):
+    def start(self, timeout=30, hold=None):
+        """`hold`: the format level at which the cluster stays."""
         self.nodes[0].start()
         self.wait_leader()
+        if hold:
+            result = run([PROGRAM, "upgrade", "hold", self.nodes[0].mnt, "--level", str(hold)])
+            assert result.code == 0, result
         for node in self.nodes[1:]:
             node.start(join=self.nodes[0].address)
         self.wait_voters(timeout=timeout)

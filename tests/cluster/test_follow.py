@@ -1,4 +1,5 @@
-"""The lead follows the writer: programs on all nodes write, and none knows which of them leads.
+"""The lead follows the writer: programs on all nodes write, and none knows which of them leads. This is how a
+cluster works below format level 6; test_delegations.py has the others.
 
 All tests share one cluster, in the order in which they stand here. What decides who leads when is tested without one:
 tests/unit/test_fusefs_tenure.c.
@@ -45,7 +46,7 @@ def cluster():
             prefixes=network.prefixes(),
         )
         cluster.network = network
-        cluster.start()
+        cluster.start(hold=5)
         for mode in MODES:
             # the first database is made on the leader, the others on a node that does not lead
             maker = cluster.wait_follows() if mode == "WAL" else cluster.followers()[0]

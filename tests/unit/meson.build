@@ -80,6 +80,7 @@ unit_tests = {
   'test_walrepl_refused_commit': [walrepl_inside, threads],
   'test_walrepl_refused_session': [walrepl_inside, threads],
   'test_walrepl_pin': [walrepl_inside, threads],
+  'test_walrepl_delegations': [walrepl_inside],
   'test_walrepl_phase': [walrepl_inside, threads],
   'test_walrepl_playback': [walrepl_inside],
   'test_walrepl_state': [walrepl_inside],

@@ -1,0 +1,264 @@
+"""Write delegations: programs on all nodes write at once, and leadership stays where it is.
+
+The tests share one cluster. The rules themselves are tested in tests/unit/test_walrepl_delegations.c.
+"""
+
+import re
+
+import pytest
+from harness import PROGRAM, PYTHON, WORKERS, Cluster, Connection, Network, SqlError, Workspace, run, sql, until
+from test_follow import MODES, SCHEMA, acknowledged, check_order, counting, strike
+
+LOCKED = "SQLITE_BUSY"
+INCREMENT = "UPDATE counter SET value = value + 1"
+VALUE = "SELECT value FROM counter"
+
+
+def wait_delegating(cluster):
+    cluster.wait_voters()
+    until("all nodes delegate", lambda: all(node.status()["delegations"]["on"] for node in cluster.running))
+
+
+@pytest.fixture(scope="module")
+def shared():
+    with Workspace() as workspace:
+        network = Network(workspace, 3)
+        cluster = Cluster(workspace, options=["--follow-writer=on"], hosts=network.hosts, prefixes=network.prefixes())
+        cluster.network = network
+        yield cluster.start()
+
+
+@pytest.fixture
+def cluster(shared):
+    wait_delegating(shared)
+    return shared
+
+
+def make(cluster, db, mode="WAL"):
+    sql(cluster.nodes[0], db, f"PRAGMA journal_mode={mode}; {SCHEMA}")
+    wait_closed(cluster, db)
+
+
+def wait_closed(cluster, db):
+    """The kernel tells the daemon of a close after the process has gone."""
+    until("no node has it open", lambda: cluster.wait_leader().database(db)["delegation"]["open_nodes"] == 0)
+    for node in cluster.running:
+        until(f"{node} has {db}", node.path(db).exists)
+
+
+def alone(node, db):
+    """A connection that has opened the database before any other node does."""
+    connection = Connection(node, db)
+    connection.execute(VALUE)
+    return connection
+
+
+def holder(cluster, db):
+    return cluster.wait_leader().database(db)["delegation"]["holder"]
+
+
+def is_refused(connection, statement=INCREMENT):
+    try:
+        connection.execute(statement)
+    except SqlError as error:
+        assert error.code == LOCKED, error
+        return True
+    return False
+
+
+@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
+def test_program_that_is_alone_needs_no_busy_timeout_on_any_node(cluster, db, mode):
+    term = cluster.wait_follows().status()["term"]
+    sql(cluster.followers()[0], db, f"PRAGMA journal_mode={mode}; {SCHEMA}")
+    scripts = [
+        f"BEGIN; {VALUE}; {INCREMENT}; COMMIT",
+        f"PRAGMA locking_mode=EXCLUSIVE; {INCREMENT}",
+        f"PRAGMA journal_mode=MEMORY; {INCREMENT}; PRAGMA journal_mode={mode}",
+        f"{INCREMENT}; PRAGMA wal_checkpoint(TRUNCATE); VACUUM",
+    ]
+    for script in scripts:
+        for node in cluster.nodes:
+            wait_closed(cluster, db)
+            sql(node, db, script)
+    assert cluster.wait_same(db, VALUE) == str(len(scripts) * len(cluster.nodes))
+    assert cluster.wait_follows().status()["term"] == term
+
+
+def test_open_transactions_on_three_nodes_commit_side_by_side(cluster, db):
+    connections = [Connection(node, f"{node.name}_{db}") for node in cluster.nodes]
+    for connection in connections:
+        connection.execute("PRAGMA locking_mode=EXCLUSIVE")
+        connection.execute("BEGIN")
+        connection.execute("CREATE TABLE t AS SELECT 7 AS x")
+    for node, connection in zip(cluster.nodes, connections):
+        connection.execute("COMMIT")
+        cluster.wait_caught_up()
+        assert holder(cluster, f"{node.name}_{db}") == node.status()["node"]
+    for node, connection in zip(cluster.nodes, connections):
+        connection.close()
+        assert cluster.wait_same(f"{node.name}_{db}", "SELECT x FROM t") == "7"
+
+
+@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
+def test_open_transaction_delays_its_database_alone_and_status_says_so(cluster, db, mode):
+    make(cluster, db, mode)
+    leader, (first, second) = cluster.wait_follows(), cluster.followers()
+    with alone(first, db) as writer, Connection(second, db, busy_ms=20000) as patient:
+        writer.execute("BEGIN IMMEDIATE")
+        writer.execute(INCREMENT)
+        patient.send("BEGIN IMMEDIATE")
+        until("the leader knows who waits", lambda: leader.database(db)["delegation"]["waiting"])
+        assert leader.database(db)["delegation"]["waiting"] == [second.status()["node"]]
+        assert f"delegated to {first.status()['node']}" in leader.text_status()
+        until("the holder says so", lambda: f"another node waits for {db}" in first.text_status())
+        why = rf"waited \d+ ms to write {db}: the holder is writing"
+        until("the waiting node says why", lambda: re.search(why, second.text_status()))
+        sql(second, f"other_{db}", SCHEMA)
+        writer.execute("PRAGMA busy_timeout=20000")
+        writer.execute("COMMIT")
+        patient.receive()
+        assert patient.value(VALUE) == 1
+        patient.execute("COMMIT")
+
+
+def test_refusal_without_a_busy_timeout_fetches_the_delegation(cluster, db):
+    make(cluster, db)
+    first, second = cluster.followers()
+    with alone(first, db) as former, Connection(second, db) as next_one:
+        former.execute(INCREMENT)
+        until("the repeated statement succeeds", lambda: not is_refused(next_one))
+        assert holder(cluster, db) == second.status()["node"]
+        assert next_one.value(VALUE) == 2
+
+
+@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
+def test_killed_writer_keeps_no_other_node_out(cluster, db, mode):
+    make(cluster, db, mode)
+    first, second = cluster.followers()
+    with Connection(first, db) as idle, Connection(first, db) as doomed:
+        assert idle.value(VALUE) == 0
+        doomed.execute("PRAGMA cache_size=5")
+        doomed.execute("BEGIN")
+        doomed.execute("INSERT INTO steps SELECT 1, zeroblob(1000000)")
+        doomed.kill9()
+        sql(second, db, INCREMENT, busy_ms=15000)
+    assert cluster.wait_same(db, "SELECT value, (SELECT count(*) FROM steps) FROM counter") == "1|0"
+
+
+def test_paused_holder_loses_it_and_its_late_commit_is_refused(cluster, db):
+    make(cluster, db)
+    first, second = cluster.followers()
+    with Connection(first, db) as late:
+        late.execute("BEGIN IMMEDIATE")
+        assert late.value(VALUE) == 0
+        first.pause()
+        try:
+            sql(second, db, "UPDATE counter SET value = 10", busy_ms=15000)
+        finally:
+            first.resume()
+        with pytest.raises(SqlError):
+            late.execute(INCREMENT)
+            late.execute("COMMIT")
+    sql(first, db, INCREMENT, busy_ms=15000)
+    assert cluster.wait_same(db, VALUE) == "11"
+
+
+def test_transfer_closes_no_fence(cluster, db):
+    make(cluster, db)
+    leader, other = cluster.wait_follows(), cluster.followers()[0]
+    with alone(leader, db) as writer, Connection(other, db) as reader:
+        assert reader.value(VALUE) == 0
+        writer.execute("BEGIN")
+        writer.execute(INCREMENT)
+        cluster.have_lead(other)
+        writer.execute("COMMIT")
+        writer.execute(INCREMENT)
+        assert holder(cluster, db) == leader.status()["node"]
+    assert cluster.wait_same(db, VALUE) == "2"
+
+
+def test_drained_node_refuses_writers_until_that_is_undone(cluster, db):
+    make(cluster, db)
+    node = cluster.followers()[0]
+    with Connection(node, db) as writer:
+        writer.execute(INCREMENT)
+        assert run([PROGRAM, "drain", node.mnt]).code == 0
+        try:
+            until("it holds nothing", lambda: node.status()["delegations"]["held"] == 0)
+            assert is_refused(writer)
+            until("it says why", lambda: is_refused(writer) and "this node is drained" in node.text_status())
+            assert "Read-only" in run(["mkdir", node.path(f"{db}.d")]).err
+        finally:
+            assert run([PROGRAM, "drain", "--undo", node.mnt]).code == 0
+        until("it writes again", lambda: not is_refused(writer))
+    assert cluster.wait_same(db, VALUE) == "2"
+
+
+def check_counters(cluster, found):
+    """`found`: (database, node, acknowledged steps) of workers/counter.py."""
+    for db in {db for db, _, _ in found}:
+        cluster.check_sound(db)
+        rows = sql(cluster.nodes[0], db, "SELECT value, name FROM steps ORDER BY value", busy_ms=5000)
+        names = dict(line.split("|") for line in rows.splitlines())
+        total = sql(cluster.nodes[0], db, VALUE, busy_ms=5000)
+        assert list(names) == [str(i + 1) for i in range(int(total))], "an update was lost"
+        for _, node, steps in (one for one in found if one[0] == db):
+            assert steps, f"{node} never came to write to {db}"
+            assert all(names.get(str(value)) == node.name for value, _, _ in steps), f"a step of {node} is missing"
+        check_order([step for of, _, steps in found if of == db for step in steps])
+
+
+def test_writers_on_all_nodes_lose_no_update_under_faults(cluster):
+    for mode in MODES[:2]:
+        make(cluster, f"{mode}.db", mode)
+    counters = [(f"{mode}.db", node, counting(node, f"{mode}.db")) for mode in MODES[:2] for node in cluster.nodes]
+    for fault in ("kill", "pause", "end", "cut"):
+        strike(cluster, fault)
+        wait_delegating(cluster)
+    check_counters(cluster, [(db, node, acknowledged(process)) for db, node, process in counters])
+
+
+def restart(cluster, node):
+    node.stop()
+    node.start()
+    cluster.wait_voters()
+
+
+def test_node_without_lock_tracing_writes_when_it_is_alone_or_leads(cluster, db):
+    make(cluster, db)
+    blind, other = cluster.followers()
+    usual = blind.prefix
+    blind.prefix = [*usual, PYTHON, str(WORKERS / "refuse.py"), "perf_event_open"]
+    restart(cluster, blind)
+    wait_delegating(cluster)
+    sql(blind, db, f"BEGIN; {VALUE}; {INCREMENT}; COMMIT")
+    wait_closed(cluster, db)
+    with alone(other, db) as first, Connection(blind, db) as second:
+        first.execute(INCREMENT)
+        assert is_refused(second)
+        cluster.have_lead(blind)
+        until("the leader takes the database", lambda: not is_refused(second))
+    blind.prefix = usual
+    restart(cluster, blind)
+    assert cluster.wait_same(db, VALUE) == "3"
+
+
+def test_leader_that_does_not_follow_writers_is_the_only_writer(cluster, db):
+    make(cluster, db)
+    jealous, other = cluster.followers()
+    usual = jealous.options
+    jealous.options = ["--follow-writer=off"]
+    restart(cluster, jealous)
+    wait_closed(cluster, db)
+    with alone(other, db) as first, Connection(jealous, db) as second:
+        first.execute(INCREMENT)
+        assert is_refused(second)
+        cluster.have_lead(jealous)
+        until("the other node stops delegating", lambda: not other.status()["delegations"]["on"])
+        until("the leader writes", lambda: not is_refused(second))
+        assert is_refused(first)
+        cluster.have_lead(other)
+        until("the new leader writes", lambda: not is_refused(first))
+    jealous.options = usual
+    restart(cluster, jealous)
+    assert cluster.wait_same(db, VALUE) == "3"

@@ -1,0 +1,424 @@
+/* The pure rules of delegations: three nodes' claims and the leader's table, over channels that delay and lose messages,
+ * under changes of leader. The test stands in for delegation.c, the applier and the applications. */
+#include <string.h>
+#include "../rig/random.h"
+#include "delegation/claims.h"
+#include "delegation/table.h"
+
+enum { NODES = 3, FILES = 3, QUEUE = 512, TIMEOUT_MS = 500, NEVER_MS = 1 << 30 };
+enum { WRITABLE = WREP_USE_DATABASE | WREP_USE_WRITABLE };
+
+struct channel {
+	struct rlog_note notes[QUEUE];
+	unsigned first, count;
+};
+
+struct application {
+	enum { CLOSED, OPENING, OPEN } state;
+	uint64_t missed; /* the last commit of another node that did not wait for this one */
+	unsigned commits;
+};
+
+struct node {
+	uint64_t id;
+	bool is_cut;
+	struct wrep_session session;
+	struct wrep_claims claims;
+	struct application files[FILES + 1];
+	struct channel inbox[NODES + 1];
+};
+
+static struct node nodes[NODES + 1]; /* by ID */
+static struct wrep_sessions sessions;
+static struct wrep_table table;
+static uint64_t now_ms, leader, last_index, last_commit[FILES + 1];
+static unsigned loss_per_mille, messages;
+
+#define EACH_NODE(n) for (struct node * (n) = nodes + 1; (n) <= nodes + NODES; (n)++)
+
+static void post(void *ctx, uint64_t to, const struct wrep_message *m)
+{
+	const struct node *from = ctx;
+	struct channel *c = &nodes[to].inbox[from->id];
+
+	messages += m->kind == WREP_MSG_REPORT || m->kind == WREP_MSG_VERDICT;
+	if (to != from->id &&
+	    (from->is_cut || nodes[to].is_cut || random_below(1000) < loss_per_mille))
+		return;
+	check(c->count < QUEUE);
+	wrep_message_encode(m, &c->notes[(c->first + c->count++) % QUEUE]);
+}
+
+static void begin_session(struct node *n)
+{
+	wrep_session_begin(&n->session, leader, sessions.term);
+	wrep_claims_report_all(&n->claims);
+	wrep_session_ready(&n->session);
+}
+
+static void tick_leader(void)
+{
+	static const struct rlog_contact members[] = {{1, RLOG_VOTER, true},
+						      {2, RLOG_VOTER, true},
+						      {3, RLOG_VOTER, true}};
+
+	wrep_table_forget(&table, wrep_sessions_tick(&sessions, members, NODES, now_ms));
+	wrep_table_tick(&table, now_ms);
+	wrep_table_review(&table);
+}
+
+static void elect(uint64_t id, unsigned timeout_ms)
+{
+	wrep_table_clear(&table);
+	leader = table.self = id;
+	sessions = (struct wrep_sessions){.wire = {post, &nodes[id]},
+					  .term = sessions.term + 1,
+					  .timeout_ms = timeout_ms};
+	tick_leader();
+	EACH_NODE(n)
+		begin_session(n);
+}
+
+static void receive(struct node *n, uint64_t from)
+{
+	struct channel *c = &n->inbox[from];
+	enum wrep_session_event event;
+	struct wrep_message m;
+	unsigned slot = 0;
+
+	check(wrep_message_decode(&c->notes[c->first], &m));
+	c->first = (c->first + 1) % QUEUE;
+	c->count--;
+	if (!wrep_message_is_for_leader(&m)) {
+		event = wrep_session_receive(&n->session, from, &m, now_ms);
+		if (event == WREP_SESSION_BROKEN)
+			begin_session(n);
+		else if (event == WREP_SESSION_MESSAGE && m.kind == WREP_MSG_VERDICT)
+			wrep_claims_verdict(&n->claims, &m);
+	} else if (n->id == leader) {
+		event = wrep_sessions_receive(&sessions, from, &m, now_ms, &slot);
+		if (event == WREP_SESSION_BROKEN)
+			wrep_table_forget(&table, 1u << slot);
+		else if (event == WREP_SESSION_MESSAGE && m.kind == WREP_MSG_REPORT)
+			wrep_table_report(&table, slot, &m);
+		else if (event == WREP_SESSION_MESSAGE && m.kind == WREP_MSG_READY)
+			wrep_table_review(&table);
+	}
+}
+
+/* One millisecond. A message arrives, and a node applies the log, with a chance of `percent`. */
+static void advance(unsigned percent)
+{
+	now_ms++;
+	EACH_NODE(n) {
+		n->claims.now_ms = now_ms;
+		if (random_below(100) < percent)
+			n->claims.delivering = n->claims.delivered = last_index;
+	}
+	table.delivered = nodes[leader].claims.delivered;
+	EACH_NODE(n) {
+		for (uint64_t from = 1; from <= NODES; from++)
+			while (n->inbox[from].count && random_below(100) < percent)
+				receive(n, from);
+		wrep_session_tick(&n->session, now_ms);
+		wrep_claims_tick(&n->claims);
+		while (wrep_claims_next_changed(&n->claims))
+			continue;
+		for (uint64_t file = 1; file <= FILES; file++)
+			if (wrep_claims_step(&n->claims, file, false).state ==
+				    WREP_CLAIM_RELEASING &&
+			    random_below(100) < percent)
+				wrep_claims_release(&n->claims, file);
+	}
+	if (now_ms % RLOG_TICK_MS == 0)
+		tick_leader();
+}
+
+static void wait_ms(unsigned ms)
+{
+	while (ms--)
+		advance(100);
+}
+
+static void begin(unsigned timeout_ms)
+{
+	memset(nodes, 0, sizeof nodes);
+	memset(last_commit, 0, sizeof last_commit);
+	now_ms = 1000;
+	last_index = FILES;
+	loss_per_mille = 0;
+	table = (struct wrep_table){.sessions = &sessions};
+	wrep_table_init(&table);
+	EACH_NODE(n) {
+		n->id = (uint64_t)(n - nodes);
+		n->session = (struct wrep_session){.wire = {post, n}, .id = n->id << 32};
+		n->claims = (struct wrep_claims){.session = &n->session,
+						 .timeout_ms = timeout_ms,
+						 .may_hold = true,
+						 .is_fresh = true};
+	}
+	elect(1, timeout_ms);
+	wait_ms(5);
+}
+
+static int end(void **state)
+{
+	wrep_table_clear(&table);
+	EACH_NODE(n)
+		wrep_claims_clear(&n->claims);
+	return 0;
+}
+
+static bool holds(uint64_t node, uint64_t file)
+{
+	return wrep_claims_state(&nodes[node].claims, file) >= WREP_CLAIM_HELD;
+}
+
+/* ---- applications -------------------------------------------------------------------------------- */
+
+static void begin_open(struct node *n, uint64_t file)
+{
+	wrep_claims_use(&n->claims, file, WRITABLE);
+	n->files[file].state = OPENING;
+}
+
+static bool finish_open(struct node *n, uint64_t file)
+{
+	if (wrep_claims_open_waits(&n->claims, file))
+		return false;
+	wrep_claims_opened(&n->claims, file, WRITABLE, true);
+	wrep_claims_unuse(&n->claims, file);
+	n->files[file].state = OPEN;
+	return true;
+}
+
+static void open_now(uint64_t node, uint64_t file)
+{
+	begin_open(&nodes[node], file);
+	while (!finish_open(&nodes[node], file))
+		advance(100);
+}
+
+static void close_file(struct node *n, uint64_t file)
+{
+	if (n->files[file].state == OPEN)
+		wrep_claims_closed(&n->claims, file);
+	else if (n->files[file].state == OPENING)
+		wrep_claims_unuse(&n->claims, file);
+	n->files[file].state = CLOSED;
+}
+
+static bool waits_for(const struct node *writer, uint64_t file, uint64_t reader)
+{
+	uint64_t readers[RLOG_MEMBERS_MAX];
+	const int count = wrep_claims_readers(&writer->claims, file, readers);
+
+	for (int i = 0; i < count; i++)
+		if (readers[i] == reader)
+			return true;
+	return count < 0;
+}
+
+static void try_to_write(struct node *n, uint64_t file)
+{
+	if (!holds(n->id, file)) {
+		wrep_claims_wish(&n->claims, file, WREP_WISH_RETRIES);
+		return;
+	}
+	check(n->claims.delivered >= last_commit[file]);
+	n->claims.delivering = n->claims.delivered = last_commit[file] = ++last_index;
+	wrep_claims_committed(&n->claims, file);
+	n->files[file].commits++;
+	EACH_NODE(other) {
+		if (other == n || waits_for(n, file, other->id))
+			continue;
+		check(other->files[file].state != OPEN);
+		other->files[file].missed = last_index;
+	}
+}
+
+static void act(struct node *n, uint64_t file)
+{
+	struct application *a = &n->files[file];
+	const unsigned choice = random_below(100);
+
+	if (a->state == CLOSED && choice < 5)
+		begin_open(n, file);
+	else if (a->state == OPENING && finish_open(n, file))
+		check(n->claims.delivered >= a->missed);
+	else if (a->state != CLOSED && choice < 2)
+		close_file(n, file);
+	else if (a->state == OPEN && choice < 20)
+		try_to_write(n, file);
+}
+
+/* ---- tests --------------------------------------------------------------------------------------- */
+
+static void run_round(void)
+{
+	const unsigned percent = 20 + random_below(80);
+
+	begin(NEVER_MS);
+	loss_per_mille = random_below(3) * 10;
+	for (unsigned ms = 0; ms < 3000; ms++) {
+		if (!random_below(500))
+			elect(1 + random_below(NODES), NEVER_MS);
+		advance(percent);
+		for (uint64_t file = 1; file <= FILES; file++) {
+			check(holds(1, file) + holds(2, file) + holds(3, file) <= 1);
+			EACH_NODE(n)
+				act(n, file);
+		}
+	}
+	loss_per_mille = 0;
+	EACH_NODE(n)
+		for (uint64_t file = 1; file <= FILES; file++)
+			close_file(n, file);
+	wait_ms(3000);
+	check(!table.entries);
+	EACH_NODE(n)
+		check(!n->claims.by_id && !n->claims.held && !n->claims.contested);
+	end(NULL);
+}
+
+static void one_holder_at_a_time_and_no_reader_misses_a_commit(void **state)
+{
+	for (int round = 0; round < 100; round++) {
+		random_round(round);
+		run_round();
+	}
+}
+
+static void lone_opener_takes_the_delegation_from_a_node_that_has_closed(void **state)
+{
+	begin(TIMEOUT_MS);
+	open_now(2, 1);
+	assert_true(holds(2, 1));
+	close_file(&nodes[2], 1);
+	open_now(3, 1);
+	assert_true(holds(3, 1));
+	open_now(2, 1);
+	wait_ms(100);
+	assert_true(holds(3, 1));
+}
+
+static void holder_commits_without_a_message(void **state)
+{
+	begin(TIMEOUT_MS);
+	open_now(2, 1);
+	wait_ms(5);
+	messages = 0;
+	for (int i = 0; i < 1000; i++) {
+		try_to_write(&nodes[2], 1);
+		advance(100);
+	}
+	assert_int_equal(nodes[2].files[1].commits, 1000);
+	assert_int_equal(messages, 0);
+}
+
+static void writers_that_never_pause_take_turns(void **state)
+{
+	begin(TIMEOUT_MS);
+	EACH_NODE(n)
+		open_now(n->id, 1);
+	for (int i = 0; i < 3000; i++) {
+		EACH_NODE(n)
+			try_to_write(n, 1);
+		advance(100);
+	}
+	EACH_NODE(n)
+		assert_in_range(n->files[1].commits, 800, 1200);
+}
+
+static void writer_that_retries_once_a_second_is_not_starved(void **state)
+{
+	begin(TIMEOUT_MS);
+	open_now(1, 1);
+	open_now(2, 1);
+	for (int i = 0; i < 2500 && !nodes[2].files[1].commits; i++) {
+		try_to_write(&nodes[1], 1);
+		if (i % 1000 == 0)
+			try_to_write(&nodes[2], 1);
+		advance(100);
+	}
+	assert_int_equal(nodes[2].files[1].commits, 1);
+	assert_in_range(nodes[1].files[1].commits, 1500, 2500);
+}
+
+static void silent_holder_loses_it_and_learns_that_when_it_is_back(void **state)
+{
+	begin(TIMEOUT_MS);
+	open_now(2, 1);
+	open_now(3, 1);
+	nodes[2].is_cut = true;
+	wait_ms(TIMEOUT_MS / 2);
+	assert_false(holds(3, 1));
+	wait_ms(TIMEOUT_MS);
+	assert_true(holds(3, 1));
+	nodes[2].is_cut = false;
+	wait_ms(200);
+	assert_false(holds(2, 1));
+	assert_true(holds(3, 1));
+}
+
+static void new_leader_moves_no_delegation(void **state)
+{
+	begin(TIMEOUT_MS);
+	open_now(1, 1);
+	open_now(2, 1);
+	elect(2, TIMEOUT_MS);
+	for (int i = 0; i < 2 * TIMEOUT_MS; i++) {
+		advance(100);
+		assert_int_equal(wrep_claims_state(&nodes[1].claims, 1), WREP_CLAIM_HELD);
+	}
+}
+
+static void creator_keeps_it_although_another_node_opens_first(void **state)
+{
+	begin(TIMEOUT_MS);
+	wrep_table_created(&table, 1, now_ms);
+	begin_open(&nodes[3], 1);
+	wait_ms(20);
+	assert_false(finish_open(&nodes[3], 1));
+	wrep_claims_created(&nodes[2].claims, 1);
+	open_now(2, 1);
+	wait_ms(200);
+	assert_true(finish_open(&nodes[3], 1));
+	assert_true(holds(2, 1) && !holds(3, 1) && waits_for(&nodes[2], 1, 3));
+}
+
+static void malformed_messages_are_refused(void **state)
+{
+	const struct wrep_message m = {.kind = WREP_MSG_VERDICT, .reader_count = 2};
+	struct wrep_message out;
+	struct rlog_note note;
+
+	wrep_message_encode(&m, &note);
+	assert_true(wrep_message_decode(&note, &out));
+	while (note.len--)
+		assert_false(wrep_message_decode(&note, &out));
+	wrep_message_encode(&m, &note);
+	note.bytes[2] = RLOG_MEMBERS_MAX + 1;
+	note.len += 8 * (RLOG_MEMBERS_MAX - 1);
+	assert_false(wrep_message_decode(&note, &out));
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(one_holder_at_a_time_and_no_reader_misses_a_commit),
+		cmocka_unit_test_teardown(
+			lone_opener_takes_the_delegation_from_a_node_that_has_closed, end),
+		cmocka_unit_test_teardown(holder_commits_without_a_message, end),
+		cmocka_unit_test_teardown(writers_that_never_pause_take_turns, end),
+		cmocka_unit_test_teardown(writer_that_retries_once_a_second_is_not_starved, end),
+		cmocka_unit_test_teardown(silent_holder_loses_it_and_learns_that_when_it_is_back,
+					  end),
+		cmocka_unit_test_teardown(new_leader_moves_no_delegation, end),
+		cmocka_unit_test_teardown(creator_keeps_it_although_another_node_opens_first, end),
+		cmocka_unit_test(malformed_messages_are_refused),
+	};
+
+	random_begin();
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
