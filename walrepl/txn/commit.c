@@ -19,7 +19,10 @@
  * others (leadership was lost), no more is submitted: nobody ever sees a COMMIT, so the transaction is
  * refused for certain, even where the end of a part is unknown. What has gone out already is thrown
  * away by all nodes when the DISCARD that follows is delivered, from here or from the next leader, or
- * any other entry of a newer term.
+ * any other entry of a newer term. A node that delegates may still write after a change of leader, so
+ * it then sends the whole transaction again, under a new sequence number. It does the same if the
+ * COMMIT is delivered without all of its parts: in a later term, or after a DISCARD or the parts of a
+ * previous holder came between them.
  * Meanwhile nothing moves the images: SQLite waits for its write, others are refused because of
  * `db->pending`, and the applier leaves a database with an undecided transaction alone.
  *
@@ -43,6 +46,7 @@
 #include "base/io.h"
 #include "base/report.h"
 #include "db/db.h"
+#include "db/permission.h"
 #include "db/pin.h"
 #include "db/table.h"
 #include "pages/capture.h"
@@ -52,6 +56,7 @@
 #include "pages/wal_content.h"
 #include "record/entry.h"
 #include "sqlite/file_format.h"
+#include "txn/commit_entries.h"
 #include "txn/sender.h"
 #include "txn/shape.h"
 #include "txn/streaming.h"
@@ -110,67 +115,9 @@ void wrep_commit_end(struct wrep_commit *c, int result)
 /* PAGES entries in flight, of a MiB each: enough to keep disks and network busy, and what a large
  * transaction costs in memory here and in raftlog. */
 #define WINDOW_PARTS 8u
+#define REPETITIONS_MAX 16 /* a loss may be reported at once, so the timeout alone is no bound */
 
-/* ---- reading and encoding ------------------------------------------------------------------------ */
-
-/* The number and the image of the `i`-th of the pages that are to be sent. */
-static int read_image(struct wrep_commit *c, uint32_t i, uint32_t *pgno, uint8_t *page)
-{
-	struct wrep_db *db = c->db;
-	ssize_t n;
-
-	if (c->unsent)
-		i = c->unsent[i];
-	if (c->txn) {
-		*pgno = c->txn->images[i].pgno;
-		return wrep_capture_image(db->capture, &c->txn->images[i], page);
-	}
-	*pgno = c->changes[i].pgno;
-	n = wrep_overlay_read(db->overlay, db->files[WREP_DB]->fd, page, c->page_size,
-			      (uint64_t)(*pgno - 1) * c->page_size);
-	if (n < 0)
-		return (int)n;
-	memset(page + n, 0, c->page_size - (size_t)n);
-	return 0;
-}
-
-/* Put images [from, from + e->image_count) into their places in the entry. */
-static int fill_piece(struct wrep_commit *c, struct wrep_entry *e, uint32_t from)
-{
-	for (uint32_t i = 0; i < e->image_count; i++) {
-		uint8_t *page = (uint8_t *)e->images + (size_t)i * c->page_size;
-		uint32_t pgno;
-		int rc = read_image(c, from + i, &pgno, page);
-
-		if (rc < 0)
-			return rc;
-		wrep_entry_set_pgno(e, i, pgno);
-		if (pgno == 1 && c->mode != WREP_COMMIT_PLAIN) {
-			c->sets_wal_mode = true;
-			c->wal_mode = wrep_page1_is_wal(page);
-		}
-	}
-	return 0;
-}
-
-/* Encode them into one entry. */
-static int encode_piece(struct wrep_commit *c, struct wrep_entry *e, uint32_t from,
-			struct rlog_buf **out)
-{
-	struct rlog_buf *buf = wrep_entry_alloc(e);
-	int rc = buf ? fill_piece(c, e, from) : -ENOMEM;
-
-	if (rc < 0)
-		rlog_buf_unref(buf);
-	else
-		*out = buf;
-	return rc;
-}
-
-static uint32_t images_per_entry(const struct wrep_commit *c)
-{
-	return c->page_size ? wrep_entry_images_max(c->page_size) : 1;
-}
+/* ---- space --------------------------------------------------------------------------------------- */
 
 /* What is committed in rollback mode must find room in the database file. 0 or -ENOSPC. db->lock held. */
 static int reserve(struct wrep_commit *c)
@@ -201,89 +148,6 @@ static void unreserve(struct wrep_commit *c)
 }
 
 static void commit_done(struct rlog_request *req, enum rlog_outcome outcome);
-
-/* Images in the parts in front of that one, but for those that left before the transaction was complete. */
-static uint32_t images_before(const struct wrep_commit *c, uint32_t part)
-{
-	uint64_t count = (uint64_t)(part - c->guessed) * images_per_entry(c);
-
-	return count < c->send_count ? (uint32_t)count : c->send_count;
-}
-
-static int encode_part(struct wrep_commit *c, struct rlog_request **out)
-{
-	uint32_t from = images_before(c, c->out->next_part);
-	uint32_t count = images_before(c, c->out->next_part + 1) - from;
-	struct wrep_entry e = {
-		.type = WREP_ENTRY_PAGES,
-		.db_id = c->db->id,
-		.origin = c->db->w->origin,
-		.sequence = c->out->sequence,
-		.page_size = c->page_size,
-		.part = c->out->next_part,
-		.image_count = count,
-		.plain = c->mode == WREP_COMMIT_PLAIN,
-	};
-	struct rlog_buf *buf;
-	int rc = encode_piece(c, &e, from, &buf);
-
-	if (rc < 0)
-		return rc;
-	*out = wrep_outgoing_part(c->db, c->out, buf);
-	if (!*out)
-		return -ENOMEM;
-	(*out)->format = wrep_entry_level(&e);
-	return 0;
-}
-
-void wrep_commit_describe(const struct wrep_commit *c, struct wrep_entry *e)
-{
-	*e = (struct wrep_entry){
-		.type = WREP_ENTRY_COMMIT,
-		.db_id = c->db->id,
-		.origin = c->db->w->origin,
-		.sequence = c->out->sequence,
-		.page_size = c->page_size,
-		.part = c->parts,
-		.image_count = c->dropped_count ? 0 : c->send_count - images_before(c, c->parts),
-		.commit_mode = c->mode,
-		.base_version = c->base_version,
-		.checksum = c->checksum,
-		.page_count = c->page_count,
-		.total_pages = c->change_count,
-		.dropped_count = c->dropped_count,
-		.plain = c->mode == WREP_COMMIT_PLAIN,
-		.tail = c->tail,
-		.mtime_ns = c->mtime_ns,
-	};
-}
-
-int wrep_commit_fill(struct wrep_commit *c, struct wrep_entry *e)
-{
-	int rc = c->out->failed ? c->out->failed : fill_piece(c, e, images_before(c, c->parts));
-
-	for (uint32_t i = 0; i < c->dropped_count && !rc; i++)
-		wrep_entry_set_dropped(e, i, c->dropped[i]);
-	c->sent = !rc;
-	return rc;
-}
-
-static int encode_commit(struct wrep_commit *c, struct rlog_request **out)
-{
-	struct wrep_entry e;
-	int rc;
-
-	wrep_commit_describe(c, &e);
-	rc = encode_piece(c, &e, images_before(c, c->parts), &c->request.buf);
-	if (rc < 0)
-		return rc;
-	for (uint32_t i = 0; i < c->dropped_count; i++)
-		wrep_entry_set_dropped(&e, i, c->dropped[i]);
-	c->request.done = commit_done;
-	c->request.format = wrep_entry_level(&e);
-	*out = &c->request;
-	return 0;
-}
 
 /* ---- submitting ---------------------------------------------------------------------------------- */
 
@@ -342,7 +206,57 @@ void wrep_commit_dismiss(struct wrep_commit *c, bool refused)
 	wrep_commit_free(c);
 }
 
+static const struct wrep_source source;
+
+static bool may_send_again(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
+{
+	const unsigned timeout_ms = wrep_commit_timeout_ms(db->w);
+
+	if (!c->repetitions)
+		c->lost_ms = wrep_now_ms();
+	return wrep_delegating(db->w) && wrep_db_may_go_on(db) && db->life == WREP_LIVE &&
+	       db->state.version == c->base_version && c->repetitions < REPETITIONS_MAX &&
+	       wrep_now_ms() - c->lost_ms < timeout_ms;
+}
+
+bool wrep_commit_rewind(struct wrep_db *db, struct wrep_commit *c)
+{
+	struct wrep_outgoing *out = may_send_again(db, c) ? wrep_outgoing_new(db->w, &source) : NULL;
+
+	if (!out)
+		return false;
+	if (c->out->next_part > 0)
+		wrep_logf(db->w, 'I',
+			  "sending a large transaction again: its parts did not reach the log "
+			  "under one leader database=%s",
+			  db->name);
+	wrep_outgoing_give_up(db, c->out, -EIO);
+	c->out = out;
+	free(c->unsent);
+	free(c->dropped);
+	c->unsent = c->dropped = NULL;
+	c->guessed = c->dropped_count = 0;
+	c->send_count = c->change_count;
+	c->sent = c->started = c->arrived = false;
+	c->repetitions++;
+	wrep_commit_count_parts(c);
+	return true;
+}
+
+bool wrep_commit_send_again(struct wrep_commit *c)
+{
+	struct wrep_db *db = c->db;
+	bool again;
+
+	pthread_mutex_lock(&db->lock);
+	again = c->parts && wrep_commit_rewind(db, c);
+	wrep_txn_unlock(db);
+	return again;
+}
+
 /* As struct wrep_source says. */
+static struct rlog_request *next(struct wrep_db *db) REQUIRES(db->lock);
+
 static struct rlog_request *next(struct wrep_db *db)
 {
 	struct wrep_commit *c = db->pending;
@@ -350,6 +264,8 @@ static struct rlog_request *next(struct wrep_db *db)
 	bool part;
 	int rc;
 
+	if (c->out->is_lost && !c->member_count && !wrep_commit_rewind(db, c))
+		c->out->is_lost = false;
 	if (c->sent || c->out->failed)
 		return NULL;
 	part = c->out->next_part < c->parts;
@@ -357,12 +273,13 @@ static struct rlog_request *next(struct wrep_db *db)
 		return NULL; /* its turn comes; its COMMIT goes into the entry of all members */
 	if (c->out->in_flight >= (part ? WINDOW_PARTS : 1))
 		return NULL;
-	rc = part ? encode_part(c, &req) : encode_commit(c, &req);
+	rc = part ? wrep_commit_encode_part(c, &req) : wrep_commit_encode(c, &req);
 	if (rc < 0) {
 		wrep_outgoing_fail(db, c->out, rc);
 		return NULL;
 	}
 	c->sent = !part;
+	c->request.done = commit_done;
 	return req;
 }
 
@@ -422,17 +339,22 @@ static const struct wrep_source source = {
 
 #define REFUSED_LOG_MS 1000 /* between two such lines of a database */
 
-void wrep_commit_log_refused(struct wrep_db *db, const char *why)
+void wrep_commit_log_refused(struct wrep_db *db, enum wrep_commit_refusal refusal)
 {
 	uint64_t now = wrep_now_ms(), last = atomic_load(&db->refusal_logged_ms);
+	const bool delegating = wrep_delegating(db->w);
+	const char *why = "the database has changed since it began";
 
+	if (refusal == WREP_REFUSED_NO_LEADER)
+		why = delegating ? "this node lacks the write delegation, or no leader took the commit"
+				 : "this node does not lead, or does not any more";
 	if ((!last || now - last >= REFUSED_LOG_MS) &&
 	    atomic_compare_exchange_strong(&db->refusal_logged_ms, &last, now))
 		wrep_logf(
 			db->w, 'W',
 			"commit refused, and certain not to happen: %s; the application got an error, and "
-			"may try again, where the leader is database=%s",
-			why, db->name);
+			"may try again%s database=%s",
+			why, delegating ? "" : " on the leader", db->name);
 }
 
 /* raftlog: the COMMIT is refused, or unknown. */
@@ -453,14 +375,14 @@ static void commit_done(struct rlog_request *req, enum rlog_outcome outcome)
 			"that knows none; upgrade it, or end a hold with 'dqlitefs upgrade finalize' "
 			"name=%s",
 			db->name);
-	else if (!req->error)
+	else if (wrep_commit_error(req, outcome) == -EIO)
 		wrep_commit_log_refused(db, WREP_REFUSED_NO_LEADER);
 	pthread_mutex_lock(&db->lock);
 	if (outcome == RLOG_REFUSED)
 		wrep_outgoing_forget(db, c->out);
-	end_refused(db, c, wrep_space_asked(db->w, wrep_request_error(req, outcome)));
+	end_refused(db, c, wrep_space_asked(db->w, wrep_commit_error(req, outcome)));
 	pthread_mutex_unlock(&db->lock);
-	tell_refused(c, wrep_request_error(req, outcome));
+	tell_refused(c, wrep_commit_error(req, outcome));
 }
 
 /* Take over what left before the transaction was complete, if it is of use. db->lock held. */
@@ -497,8 +419,6 @@ static void take_streamed(struct wrep_db *db, struct wrep_commit *c)
  * wrep_txn_unlock() is to follow, after which `c` belongs to its requests. */
 static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 {
-	uint32_t per_entry = images_per_entry(c), group_max = 0;
-
 	/* (Who has an ordinary file open keeps it when it is renamed.) */
 	if (db->life != WREP_LIVE || (db->renames_pending && !wrep_db_keeps_users(db)) ||
 	    db->local_version != db->state.version) {
@@ -516,15 +436,7 @@ static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 	c->base_version = db->state.version;
 	c->checksum = wrep_pagesum_preview(&db->state.sum, c->page_size, c->page_count, c->changes,
 					   c->change_count);
-	if (c->member_count && c->page_size)
-		group_max = wrep_entry_group_images_max(c->page_size, c->member_count);
-	/* A COMMIT that drops pages has no room for images, and a group's entry little for each member: what
-	 * is too much for that goes ahead, all of it. */
-	c->parts = c->guessed;
-	if (c->dropped_count || (c->member_count && c->send_count > group_max))
-		c->parts += (c->send_count + per_entry - 1) / per_entry;
-	else if (c->send_count && !c->member_count)
-		c->parts += (c->send_count - 1) / per_entry;
+	wrep_commit_count_parts(c);
 	if (c->mode != WREP_COMMIT_WAL)
 		wrep_txn_enter(db, WREP_TXN_COMMITTING);
 	db->pending = c;

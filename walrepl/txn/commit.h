@@ -3,68 +3,9 @@
 #define WALREPL_TXN_COMMIT_H
 
 #include "db/db.h"
+#include "txn/commit_state.h"
 #include "txn/sender.h"
 
-struct wrep_multi_commit;
-
-/* What the application waits for in rollback mode. */
-enum wrep_trigger {
-	WREP_TRIGGER_NONE,
-	WREP_TRIGGER_UNLINK,
-	WREP_TRIGGER_TRUNCATE,
-	WREP_TRIGGER_WRITE,
-	/* without a journal */
-	WREP_TRIGGER_SYNC,
-	WREP_TRIGGER_CLOSE,
-};
-
-struct wrep_commit {
-	struct rlog_request request; /* first */
-	struct wrep_db *db;
-	struct wrep_op *op;
-	/* Set by who made it. A member of a multi-commit: of how many (0: it is none), whose entry its COMMIT
-	 * becomes a part of; its parts are delivered, or failed. No lock held. [any thread] */
-	uint32_t member_count;
-	struct wrep_multi_commit *group;
-	void (*parts_done)(struct wrep_commit *c);
-	/* It took no effect: tells those who wait, and takes `c`. NULL: wrep_commit_tell(). No lock held. */
-	void (*refused)(struct wrep_commit *c, int result);
-	enum wrep_commit_mode mode;
-	enum wrep_trigger trigger;
-	bool may_be_undone; /* SQLite rolls it back if another database of its transaction fails */
-	uint64_t journal_size;	/* TRUNCATE: the journal's size to be */
-	const uint8_t *journal_bytes; /* WRITE: what is written to the journal ... */
-	size_t journal_len;
-	uint64_t journal_off;	 /* ... and where */
-	bool strays;		 /* a copy that has what lay beside it */
-	struct wrep_attr times;	 /* to be set behind it; valid 0: none */
-	struct wrep_op *sharers; /* more ops, linked by `next`, that end as `op` does */
-	struct wrep_op *writers; /* and of processes that write: they shall try again */
-	uint64_t base_version;
-	uint64_t index; /* of its COMMIT, once that is committed */
-	uint64_t checksum;
-	uint32_t page_size, page_count;
-	uint16_t tail;		      /* of an ordinary file, as in struct wrep_entry; */
-	int64_t mtime_ns;	      /* and when it was written last */
-	bool sets_wal_mode, wal_mode; /* page 1 is among the pages, or there is none any more */
-	struct wrep_page_change *changes;
-	uint32_t change_count;
-	bool reserved; /* ROLLBACK: room behind the end of the database file */
-
-	/* How far it is. Guarded by db->lock. */
-	const struct wrep_wal_txn *txn; /* WAL: where its images are; the capture's */
-	struct wrep_outgoing *out;
-	uint32_t guessed;    /* parts that left before it was complete */
-	uint32_t *unsent;    /* which of the images are not in them (NULL: all) ... */
-	uint32_t send_count; /* ... and how many these are */
-	uint32_t *dropped;   /* pages that are in them and not of the transaction */
-	uint32_t dropped_count;
-	uint32_t parts; /* PAGES entries before the COMMIT */
-	bool sent;	/* so is the COMMIT: what becomes of it decides */
-	/* Of a member: its turn to have its parts submitted has come; it is over. */
-	bool started, arrived;
-	struct wrep_due due;
-};
 /* How long the file is that it leaves. */
 static inline uint64_t wrep_commit_file_bytes(const struct wrep_commit *c)
 {
@@ -99,10 +40,12 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->
 /* The same with a new commit, which `op` waits for, of a transaction under a journal. */
 int wrep_commit_journaled(struct wrep_db *db, const struct wrep_commit *like, struct wrep_op *op)
 	REQUIRES(db->lock);
-/* The COMMIT of a member whose parts are delivered, and then its images, in the place that was made. The
- * latter from now on cannot be given up any more; -errno when it has been. db->lock held. */
-void wrep_commit_describe(const struct wrep_commit *c, struct wrep_entry *e);
-int wrep_commit_fill(struct wrep_commit *c, struct wrep_entry *e);
+/* Its parts did not all reach the log in one term, so it has taken no effect and never will. Where this node delegates,
+ * and the transaction can still take effect, this prepares to send all of it again and returns true; wrep_txn_unlock()
+ * is to follow. */
+bool wrep_commit_rewind(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock);
+/* Its COMMIT was delivered and refused. True: that was for lost parts, and it is being sent again. No lock held. */
+bool wrep_commit_send_again(struct wrep_commit *c);
 /* It is undecided no more, and took no effect on the files here; `refused`: nor will it, so its parts need
  * not be kept. Frees it. No lock held. */
 void wrep_commit_dismiss(struct wrep_commit *c, bool refused);
@@ -111,9 +54,11 @@ void wrep_commit_dismiss(struct wrep_commit *c, bool refused);
 void wrep_commit_detach(struct wrep_db *db) REQUIRES(db->lock);
 
 /* A commit was refused for certain: a line says why, now and then. [any thread, any lock] */
-#define WREP_REFUSED_NO_LEADER "this node does not lead, or does not any more"
-#define WREP_REFUSED_TOO_LATE "the database has changed since it began"
-void wrep_commit_log_refused(struct wrep_db *db, const char *why);
+enum wrep_commit_refusal {
+	WREP_REFUSED_NO_LEADER, /* this node may not write, or no leader took the entry */
+	WREP_REFUSED_TOO_LATE,	/* the database has changed since the transaction began */
+};
+void wrep_commit_log_refused(struct wrep_db *db, enum wrep_commit_refusal refusal);
 
 /* A transaction is larger than it may be: a line that says so. Returns -ENOSPC. */
 int wrep_refuse_large(struct wrep_db *db);

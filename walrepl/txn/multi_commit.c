@@ -21,6 +21,7 @@
 #include "state/multi_list.h"
 #include "state/state.h"
 #include "txn/commit.h"
+#include "txn/commit_entries.h"
 #include "txn/sender.h"
 
 /* ---- on its way -------------------------------------------------------------------------------- */
@@ -65,10 +66,9 @@ static void group_refused(struct rlog_request *req, enum rlog_outcome outcome)
 			  "commit outcome unknown: no majority answered in time; the application "
 			  "got EIO databases=%u first=%s",
 			  g->count, g->members[0]->db->name);
-	else if (!req->error)
+	else if (wrep_commit_error(req, outcome) == -EIO)
 		wrep_commit_log_refused(g->members[0]->db, WREP_REFUSED_NO_LEADER);
-	dismiss(g, outcome == RLOG_REFUSED,
-		outcome == RLOG_REFUSED && req->error ? req->error : -EIO);
+	dismiss(g, outcome == RLOG_REFUSED, wrep_commit_error(req, outcome));
 }
 
 /* All parts are delivered. */
@@ -108,6 +108,34 @@ static int failure(struct wrep_commit *c)
 	return rc;
 }
 
+static bool has_lost_parts(const struct wrep_multi_commit *g)
+{
+	bool lost = false;
+
+	for (uint32_t i = 0; i < g->count && !lost; i++) {
+		pthread_mutex_lock(&g->members[i]->db->lock);
+		lost = g->members[i]->out->is_lost;
+		pthread_mutex_unlock(&g->members[i]->db->lock);
+	}
+	return lost;
+}
+
+/* The parts of all members must be of one term, so all begin again. False: one cannot, and the transaction has to end. */
+static bool rewind_all(struct wrep_multi_commit *g)
+{
+	bool again = true;
+
+	for (uint32_t i = 0; i < g->count && again; i++) {
+		struct wrep_db *db = g->members[i]->db;
+
+		pthread_mutex_lock(&db->lock);
+		again = wrep_commit_rewind(db, g->members[i]);
+		wrep_txn_unlock(db);
+	}
+	g->current = 0;
+	return again;
+}
+
 static void parts_done(struct wrep_commit *c);
 
 /* Have the parts of the next member submitted, or, when all are, the entry. */
@@ -115,6 +143,8 @@ static void go_on(struct wrep_multi_commit *g)
 {
 	int rc = g->current ? failure(g->members[g->current - 1]) : 0;
 
+	if (has_lost_parts(g))
+		rc = rewind_all(g) ? 0 : -EIO;
 	while (!rc && g->current < g->count) {
 		struct wrep_commit *c = g->members[g->current++];
 
@@ -140,6 +170,18 @@ static void go_on(struct wrep_multi_commit *g)
 static void parts_done(struct wrep_commit *c)
 {
 	go_on(c->group);
+}
+
+bool wrep_multi_commit_send_again(struct wrep_multi_commit *g)
+{
+	bool has_parts = false;
+
+	for (uint32_t i = 0; i < g->count; i++)
+		has_parts = has_parts || g->members[i]->parts;
+	if (!has_parts || !rewind_all(g))
+		return false;
+	go_on(g);
+	return true;
 }
 
 /* Make what the overlay of `db` holds the undecided transaction there. WREP_PENDING, 0 (it holds nothing), -errno. */

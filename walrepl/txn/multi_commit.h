@@ -23,6 +23,8 @@ struct wrep_multi_commit {
 int wrep_multi_commit_start(struct wrep *w, struct wrep_db **dbs, size_t count, struct wrep_op *op);
 /* It took no effect on the files here: forget it, and tell the application. No lock held. */
 void wrep_multi_commit_end(struct wrep_multi_commit *g, int result);
+/* Its entry was delivered and refused. True: that was for lost parts, and it is being sent again. No lock held. */
+bool wrep_multi_commit_send_again(struct wrep_multi_commit *g);
 /* It is in the files: tell the application. Its members were freed. No lock held. */
 void wrep_multi_commit_done(struct wrep_multi_commit *g);
 

@@ -112,6 +112,7 @@ struct rlog_request *wrep_outgoing_part(struct wrep_db *db, struct wrep_outgoing
 	}
 	r->request.buf = buf;
 	r->request.done = part_done;
+	r->request.single_term = true;
 	r->db = wrep_db_ref(db);
 	r->out = out;
 	out->next_part++;
@@ -256,8 +257,21 @@ int wrep_request_error(const struct rlog_request *req, enum rlog_outcome outcome
 	return outcome == RLOG_REFUSED && req->error ? req->error : -EIO;
 }
 
-/* A part ended: delivered in `term`, or by an error. */
-static void part_ended(struct rlog_request *req, uint64_t term, int error)
+int wrep_commit_error(const struct rlog_request *req, enum rlog_outcome outcome)
+{
+	const int error = wrep_request_error(req, outcome);
+
+	return error == -EROFS ? -EIO : error;
+}
+
+unsigned wrep_commit_timeout_ms(const struct wrep *w)
+{
+	return w->config.log.commit_timeout_ms ? w->config.log.commit_timeout_ms
+					       : RLOG_COMMIT_TIMEOUT_MS;
+}
+
+/* A part ended: delivered in `term`, or by an error. `is_lost`: that error is a change of leader. */
+static void part_ended(struct rlog_request *req, uint64_t term, int error, bool is_lost)
 {
 	struct wrep_part_request *r = (struct wrep_part_request *)req;
 	struct wrep_outgoing *out = r->out;
@@ -268,8 +282,12 @@ static void part_ended(struct rlog_request *req, uint64_t term, int error)
 	out->in_flight--;
 	if (!out->term)
 		out->term = term;
-	if (!error && (db->life != WREP_LIVE || out->term != term))
+	if (!error && (db->life != WREP_LIVE || out->term != term)) {
 		error = -EIO;
+		is_lost = db->life == WREP_LIVE;
+	}
+	if (is_lost && !out->failed)
+		out->is_lost = true;
 	if (out->given_up) {
 		if (!out->in_flight)
 			retire(db, out);
@@ -280,15 +298,21 @@ static void part_ended(struct rlog_request *req, uint64_t term, int error)
 	wrep_db_unref(db);
 }
 
-/* raftlog: refused, or unknown, which for a part comes to the same. */
+/* raftlog: refused, or unknown, which for a part comes to the same. One that is refused without a reason, before its
+ * time is over, has met a change of leader. */
 static void part_done(struct rlog_request *req, enum rlog_outcome outcome)
 {
-	part_ended(req, 0, wrep_request_error(req, outcome));
+	const struct wrep *w = ((struct wrep_part_request *)req)->db->w;
+	const uint64_t age_ms = (rlog_clock_ns() - req->submitted_ns) / 1000000;
+
+	/* raftlog rounds its deadlines down to milliseconds. */
+	part_ended(req, 0, wrep_commit_error(req, outcome),
+		   outcome == RLOG_REFUSED && !req->error && age_ms + 1 < wrep_commit_timeout_ms(w));
 }
 
 void wrep_part_delivered(struct rlog_request *req, uint64_t term, bool counts)
 {
-	part_ended(req, term, counts ? 0 : -EIO);
+	part_ended(req, term, counts ? 0 : -EIO, false);
 }
 
 /* Its parts, if they are these. db->lock held. */

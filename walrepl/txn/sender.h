@@ -22,6 +22,7 @@ struct wrep_outgoing {
 	uint32_t in_flight; /* submitted, their end not told */
 	uint64_t term;	    /* of the parts delivered, 0: none yet */
 	int failed;	    /* -errno: given up, their COMMIT will not be submitted */
+	bool is_lost;	    /* they failed by a change of leader, and may be sent again */
 	bool given_up;
 	struct wrep_outgoing *next; /* in db->to_discard */
 };
@@ -79,6 +80,9 @@ bool wrep_part_not_kept(struct wrep_db *db, const struct wrep_spool *spool, int 
 
 /* What the application is told of a request that raftlog has ended: -errno. */
 int wrep_request_error(const struct rlog_request *req, enum rlog_outcome outcome);
+/* The same for an entry of a transaction. It is never -EROFS, on which the host would repeat the request. */
+int wrep_commit_error(const struct rlog_request *req, enum rlog_outcome outcome);
+unsigned wrep_commit_timeout_ms(const struct wrep *w);
 
 /* Tell all nodes that these parts wait for nothing. Behind a COMMIT whose outcome is unknown it does no
  * harm: the log keeps the order in which the two were submitted. No lock held. */
