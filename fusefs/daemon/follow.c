@@ -16,6 +16,8 @@
  * the end of his transaction, and leadership goes only when all do. Where one does not within some ms they go on, and
  * whoever asks gets SQLITE_BUSY for as long as he would on a local disk. The next attempt comes with the COMMIT of that one,
  * or after a while.
+ *
+ * Where nodes delegate, nobody asks. Leadership then only drifts (drift.h), and no writer pauses for that.
  */
 #include "daemon/follow.h"
 
@@ -24,6 +26,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include "daemon/drift.h"
 #include "daemon/watch.h"
 #include "guarded.h"
 #include "node/task.h"
@@ -35,9 +38,10 @@
 struct fsd_follow {
 	struct fsd *fs;
 	struct fsd_task task;
-	pthread_mutex_t lock;		/* nothing is called while it is held */
+	pthread_mutex_t lock;		/* only raftlog's status is read while it is held */
 	uint64_t term GUARDED_BY(lock); /* that this node leads, and may write in; 0: none */
 	struct fsd_tenure tenure GUARDED_BY(lock);
+	struct fsd_drift drift GUARDED_BY(lock);
 	struct fsd_asker askers[RLOG_MEMBERS_MAX] GUARDED_BY(lock);
 	unsigned asker_count GUARDED_BY(lock);
 	uint64_t busy_since_ms GUARDED_BY(lock); /* attempts have failed since then; 0: none */
@@ -70,8 +74,9 @@ void fsd_follow_viewed(struct fsd_follow *f, const struct rlog_view *view, uint6
 		f->tenure.not_before_ms = 0;
 		f->tenure.since_ms = rlog_clock_ms();
 		f->tenure.expects_until_ms = expects_ms;
-		fsd_task_schedule(&f->task, 0);
+		f->drift = (struct fsd_drift){0};
 	}
+	fsd_task_schedule(&f->task, 0);
 	pthread_mutex_unlock(&f->lock);
 }
 
@@ -252,13 +257,44 @@ static void give(struct fsd_follow *f, uint64_t node) REQUIRES(f->lock)
 	note_result(f, node, result, begun);
 }
 
+/* Returns when to look again. */
+static uint64_t drift(struct fsd_follow *f, uint64_t now) REQUIRES(f->lock)
+{
+	struct rlog *log = wrep_log(f->fs->wrep);
+	struct rlog_status status;
+	uint64_t node;
+	int result;
+
+	if (!f->term || !f->fs->follow_writer || rlog_format_needed(log) < RLOG_FORMAT_DELEGATIONS)
+		return FSD_NEVER;
+	if (now < f->drift.until_ms)
+		return f->drift.until_ms;
+	rlog_status(log, &status);
+	node = fsd_drift_end_period(&f->drift, &status, now);
+	if (!node || now < f->tenure.pinned_until_ms || !wrep_delegating(f->fs->wrep))
+		return f->drift.until_ms;
+	pthread_mutex_unlock(&f->lock);
+	result = may_go(f, node);
+	if (!result) {
+		fsd_watch_gives(f->fs->watch, "handed over because that node commits most");
+		result = rlog_transfer(log, node, TRANSFER_MS);
+		if (result)
+			fsd_watch_gives(f->fs->watch, NULL);
+	}
+	pthread_mutex_lock(&f->lock);
+	if (!result)
+		note_result(f, node, 0, now);
+	return now;
+}
+
 static int decide(void *arg)
 {
 	struct fsd_follow *f = arg;
 	struct fsd_verdict verdict = {.answer = FSD_ANSWER_OFF, .until_ms = FSD_NEVER};
-	uint64_t now;
+	uint64_t now, drift_ms;
 
 	pthread_mutex_lock(&f->lock);
+	drift_ms = drift(f, rlog_clock_ms());
 	f->tenure.wrote_ms = wrep_wrote_ms(f->fs->wrep);
 	now = rlog_clock_ms();
 	f->asker_count = fsd_askers_prune(f->askers, f->asker_count, now);
@@ -271,6 +307,8 @@ static int decide(void *arg)
 	else
 		answer_all(f, verdict.answer);
 	pthread_mutex_unlock(&f->lock);
+	if (drift_ms < verdict.until_ms)
+		verdict.until_ms = drift_ms;
 	if (verdict.to || verdict.until_ms <= now)
 		return 0;
 	if (verdict.until_ms == FSD_NEVER)
