@@ -75,6 +75,7 @@ fusefs_sources = files(
   'daemon/encryption.c',
   'daemon/events.c',
   'daemon/findings.c',
+  'daemon/drift.c',
   'daemon/follow.c',
   'daemon/handover.c',
   'daemon/hasty.c',

@@ -279,6 +279,8 @@ int wrep_deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 		rc = end_without(&m, d->at.index, rc, bad);
 		if (rc < 0)
 			return rc;
+		if (rc == WREP_REFUSED && own && wrep_commit_send_again(own))
+			return 0;
 		if (rc == WREP_REFUSED && own)
 			wrep_commit_log_refused(db, WREP_REFUSED_TOO_LATE);
 		if (asked)
@@ -398,7 +400,8 @@ int wrep_deliver_multi_commit(struct wrep_delivery *d)
 	rc = change_and_queue(d, &m, retired ? NULL : own);
 	if (rc == WREP_TAKES_EFFECT && retired)
 		wrep_multi_commit_end(own, 0);
-	else if (rc >= 0 && rc != WREP_TAKES_EFFECT && own)
+	else if (rc >= 0 && rc != WREP_TAKES_EFFECT && own &&
+		 (rc != WREP_REFUSED || retired || !wrep_multi_commit_send_again(own)))
 		wrep_multi_commit_end(own, -EIO);
 	for (uint32_t i = 0; i < m.count; i++)
 		wrep_db_unref(m.of[i].db);

@@ -169,6 +169,7 @@ walrepl_sources = files(
   'state/version.c',
   'txn/abort.c',
   'txn/commit.c',
+  'txn/commit_entries.c',
   'txn/exclusive.c',
   'txn/lost.c',
   'txn/multi_commit.c',

@@ -260,6 +260,33 @@ static void some_message(const struct rig *r, uint64_t from, struct rlog_message
 	}
 }
 
+/* One of the messages that pass libraft by. */
+static void some_forwarding(const struct rig *r, struct rlog_message *m)
+{
+	const uint64_t term = random_below(4) ? r->server->raft.current_term : near(2);
+	const uint64_t index = near(rlog_log_last(r->log));
+
+	*m = (struct rlog_message){.type = RLOG_MSG_FORWARD + random_below(4),
+				   .reads = RLOG_FORMAT_LEVEL};
+	if (m->type == RLOG_MSG_FORWARD)
+		m->forward = (struct rlog_forward){
+			.term = term,
+			.stream = random_below(3),
+			.sequence = near(2),
+			.first = near(1),
+			.format = random_below(9),
+			.buf = random_below(4) ? rlog_buf_new(0) : NULL,
+		};
+	else if (m->type == RLOG_MSG_FORWARD_RESULT)
+		m->forward_result = (struct rlog_forward_result){term, r->server->stream, near(1), 0,
+								 random_below(5)};
+	else if (m->type == RLOG_MSG_SYNC)
+		m->question = (struct rlog_question){term, random_below(3), near(1)};
+	else
+		m->committed = (struct rlog_committed){term, index, near(index), r->server->stream,
+						       near(1), near(index)};
+}
+
 /* What a leader of some term would send next; so logs grow, and there is something to lose. */
 static void next_entries(const struct rig *r, struct rlog_message *m)
 {
@@ -347,6 +374,8 @@ static void one_round(void)
 			vote(r, &m);
 		else if (r->server->raft.state == RAFT_FOLLOWER && random_below(3) == 0)
 			next_entries(r, &m);
+		else if (random_below(4) == 0)
+			some_forwarding(r, &m);
 		else
 			some_message(r, from, &m);
 		if (over_the_wire(&m))

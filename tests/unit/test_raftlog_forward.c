@@ -1,0 +1,323 @@
+/* Forwarding and the read index, one message at a time. tests/sim runs them in whole clusters. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include "../rig/server_rig.h"
+#include "server/format.h"
+
+enum { TERM = 2, LAST = 4, STREAM = 77, ELECTION_MS = 500, HEARTBEAT_MS = 50, WAITS = 1 };
+
+static int sync_result;
+
+static void on_synced(struct rlog_sync *sync, int result)
+{
+	sync_result = result;
+}
+
+static bool understands_nothing(void *ctx, const struct rlog_buf *buf)
+{
+	return false;
+}
+
+static struct rlog_buf *entry(void)
+{
+	struct rlog_buf *buf = rlog_buf_new(100);
+
+	memset(buf->data, 'x', buf->len);
+	return buf;
+}
+
+static void receive(struct rig *r, uint64_t from, struct rlog_message m)
+{
+	m.reads = RLOG_FORMAT_LEVEL;
+	rlog_server_receive(r->server, from, from == OTHER ? "node2:1" : "node3:1", &m);
+	turns(r);
+}
+
+/* The last message of that type since the previous call, or NULL. */
+static const struct rlog_message *sent(struct rig *r, enum rlog_message_type type)
+{
+	const struct rlog_message *found = NULL;
+
+	for (unsigned i = 0; i < r->sent_count; i++)
+		if (r->sent[i].m.type == type)
+			found = &r->sent[i].m;
+	r->sent_count = 0;
+	return found;
+}
+
+static int set_up_follower(void **state)
+{
+	struct rig *r = rig_new();
+
+	send_entries(r, TERM, 1, 1, TERM, LAST - 1, LAST);
+	assert_true(rlog_server_format_raise(r->server, RLOG_FORMAT_DELEGATIONS));
+	rlog_server_forward(r->server, true);
+	r->applied_count = 0;
+	*state = r;
+	return 0;
+}
+
+/* The third node has stored the whole log. */
+static void acknowledge(struct rig *r)
+{
+	struct rlog_message m = {.type = RLOG_MSG_APPEND_RESULT};
+
+	m.append_result =
+		(struct raft_append_entries_result){.version = 2,
+						    .term = r->server->led_term,
+						    .last_log_index = rlog_log_last(r->log)};
+	receive(r, THIRD, m);
+}
+
+static int set_up_leader(void **state)
+{
+	struct rig *r;
+
+	set_up_follower(state);
+	r = *state;
+	lead(r);
+	acknowledge(r);
+	assert_true(rlog_server_ready(r->server));
+	return 0;
+}
+
+static int tear_down(void **state)
+{
+	rig_free(*state);
+	return 0;
+}
+
+/* ---- the leader ---------------------------------------------------------------------------- */
+
+/* Returns how many entries the leader has appended upon it. */
+static uint64_t forward(struct rig *r, struct rlog_forward f)
+{
+	const uint64_t last = rlog_log_last(r->log);
+
+	f.term = f.term != 0 ? f.term : r->server->led_term;
+	f.stream += STREAM;
+	f.buf = entry();
+	r->sent_count = 0;
+	receive(r, OTHER, (struct rlog_message){RLOG_MSG_FORWARD, .forward = f});
+	return (rlog_log_last(r->log) - last) / 2;
+}
+
+static void assert_answer(struct rig *r, uint64_t sequence, enum rlog_forward_verdict verdict)
+{
+	const struct rlog_message *m = sent(r, RLOG_MSG_FORWARD_RESULT);
+
+	assert_non_null(m);
+	assert_int_equal(m->forward_result.sequence, sequence);
+	assert_int_equal(m->forward_result.verdict, verdict);
+}
+
+static void leader_appends_once_in_order_and_in_the_named_term(void **state)
+{
+	struct rig *r = *state;
+
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 1, .first = 1}), 1);
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 1, .first = 1}), 0);
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 3, .first = 1}), 0);
+	assert_answer(r, 2, RLOG_FORWARD_RESUME);
+	/* A later process of that node does not make the leader forget the earlier one. */
+	assert_int_equal(forward(r, (struct rlog_forward){.stream = 1, .sequence = 1, .first = 1}),
+			 1);
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 1, .first = 1}), 0);
+	assert_int_equal(forward(r, (struct rlog_forward){TERM, .sequence = 2, .first = 1}), 0);
+	/* The origin has given up the second. */
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 3, .first = 3}), 1);
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 2, .first = 1}), 0);
+}
+
+static void refusal_holds_when_its_cause_has_gone(void **state)
+{
+	struct rig *r = *state;
+
+	r->server->disk_full = true;
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 1, .first = 1}), 0);
+	assert_answer(r, 1, RLOG_FORWARD_NO_SPACE);
+	r->server->disk_full = false;
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 1, .first = 1}), 0);
+	assert_answer(r, 1, RLOG_FORWARD_NO_SPACE);
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 2, .first = 2}), 1);
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 1, .first = 1}), 0);
+
+	forward(r,
+		(struct rlog_forward){.sequence = 3, .first = 3, .format = RLOG_FORMAT_LEVEL + 1});
+	assert_answer(r, 3, RLOG_FORWARD_UNREADABLE);
+	r->server->refuses_forwarded = true;
+	forward(r, (struct rlog_forward){.sequence = 4, .first = 4});
+	assert_answer(r, 4, RLOG_FORWARD_UNWANTED);
+}
+
+static void damaged_entry_stays_out_of_the_log(void **state)
+{
+	struct rig *r = *state;
+
+	r->server->cb.understands = understands_nothing;
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 1, .first = 1}), 0);
+	assert_int_equal(r->server->refusals.count, 1);
+}
+
+/* The origin may deliver the entry as soon as it has stored it, so the leader's own syncs wait for it. */
+static void only_those_that_wait_are_told_and_the_leader_then_waits_too(void **state)
+{
+	struct rig *r = *state;
+	struct rlog_request own = {.buf = entry(), .done = on_done};
+
+	rlog_server_submit(r->server, &own);
+	turns(r);
+	assert_true(rlog_server_synced_until(r->server) > r->now);
+	acknowledge(r);
+	assert_int_equal(r->committed, 1);
+	assert_null(sent(r, RLOG_MSG_COMMITTED));
+
+	forward(r, (struct rlog_forward){.sequence = 1, .first = 1});
+	assert_int_equal(r->sent[r->sent_count - 1].to, OTHER);
+	assert_int_equal(r->sent[r->sent_count - 1].m.committed.stored, rlog_log_last(r->log));
+	assert_int_equal(rlog_server_synced_until(r->server), 0);
+	acknowledge(r);
+	assert_in_range(rlog_server_synced_until(r->server), r->now, r->now + ELECTION_MS);
+}
+
+/* ---- a follower ---------------------------------------------------------------------------- */
+
+static void receive_tagged(struct rig *r, uint64_t origin, uint64_t stream)
+{
+	const uint64_t last = rlog_log_last(r->log);
+	struct rlog_record *records = calloc(2, sizeof *records);
+	struct rlog_message m = {RLOG_MSG_APPEND, .reads = RLOG_FORMAT_LEVEL,
+				 .append = {TERM, last, TERM, last + 2, records, 2}};
+
+	records[0] =
+		(struct rlog_record){last + 1, TERM, RAFT_BARRIER, rlog_buf_new(RLOG_TAG_BYTES)};
+	records[1] = (struct rlog_record){last + 2, TERM, RAFT_COMMAND, entry()};
+	rlog_tag_write(&(struct rlog_tag){origin, stream, 1}, records[0].buf->data);
+	rlog_server_receive(r->server, OTHER, "node2:1", &m);
+	turns(r);
+}
+
+static void same_bytes_of_another_node_or_process_are_not_ours(void **state)
+{
+	struct rig *r = *state;
+	struct rlog_request req = {.buf = entry(), .done = on_done};
+
+	rlog_server_submit(r->server, &req);
+	turns(r);
+	receive_tagged(r, THIRD, r->server->stream);
+	receive_tagged(r, SELF, r->server->stream + 1);
+	assert_int_equal(r->applied_count, 2);
+	assert_int_equal(r->committed, 0);
+	receive_tagged(r, SELF, r->server->stream);
+	assert_int_equal(r->committed, 1);
+}
+
+static void only_the_leader_refuses(void **state)
+{
+	struct rig *r = *state;
+	struct rlog_request req = {.buf = entry(), .done = on_done};
+	const struct rlog_message refusal = {RLOG_MSG_FORWARD_RESULT,
+					     .forward_result = {TERM, r->server->stream, 1, 0,
+								RLOG_FORWARD_NO_SPACE}};
+
+	rlog_server_submit(r->server, &req);
+	turns(r);
+	receive(r, THIRD, refusal);
+	assert_int_equal(r->refused, 0);
+	receive(r, OTHER, refusal);
+	assert_int_equal(r->refused, 1);
+	assert_int_equal(req.error, -ENOSPC);
+}
+
+static void follower_commits_only_what_it_has_stored_of_its_leader(void **state)
+{
+	struct rig *r = *state;
+	struct rlog_message notice = {RLOG_MSG_COMMITTED, .committed = {TERM, 900, 900}};
+
+	r->hangs = true;
+	send_entries(r, TERM, LAST, TERM, TERM, 2, LAST);
+	receive(r, THIRD, notice);
+	notice.committed.index = LAST;
+	receive(r, OTHER, notice);
+	assert_int_equal(r->server->raft.commit_index, LAST);
+	r->hangs = false;
+	turns(r);
+	assert_int_equal(r->server->raft.commit_index, LAST + 2);
+}
+
+static uint64_t begin_sync(struct rig *r, struct rlog_sync *sync)
+{
+	sync_result = WAITS;
+	sync->done = on_synced;
+	rlog_server_sync(r->server, sync);
+	turns(r);
+	return sent(r, RLOG_MSG_SYNC)->question.serial;
+}
+
+static void answer_sync(struct rig *r, uint64_t serial, uint64_t index)
+{
+	receive(r, OTHER,
+		(struct rlog_message){RLOG_MSG_COMMITTED,
+				      .committed = {TERM, index, 0, r->server->stream, serial,
+						    index}});
+}
+
+static void sync_needs_a_newer_answer_and_its_index(void **state)
+{
+	struct rig *r = *state;
+	struct rlog_sync sync;
+	const uint64_t older = begin_sync(r, &sync);
+	uint64_t serial;
+
+	answer_sync(r, older, LAST);
+	assert_int_equal(sync_result, 0);
+	serial = begin_sync(r, &sync);
+	answer_sync(r, older, LAST);
+	answer_sync(r, serial, LAST + 1);
+	assert_int_equal(sync_result, WAITS);
+	send_entries(r, TERM, LAST, TERM, TERM, 1, LAST + 1);
+	assert_int_equal(sync_result, 0);
+}
+
+static void silent_leader_delays_one_sync_only(void **state)
+{
+	struct rig *r = *state;
+	struct rlog_sync sync;
+	uint64_t serial;
+
+	begin_sync(r, &sync);
+	for (unsigned ms = 0; ms < ELECTION_MS; ms += HEARTBEAT_MS) {
+		assert_int_equal(sync_result, WAITS);
+		send_entries(r, TERM, LAST, TERM, TERM, 0, LAST);
+		pass(r, HEARTBEAT_MS);
+	}
+	assert_int_equal(sync_result, -ETIMEDOUT);
+	serial = begin_sync(r, &sync);
+	assert_int_equal(sync_result, -ETIMEDOUT);
+	answer_sync(r, serial, LAST);
+	begin_sync(r, &sync);
+	assert_int_equal(sync_result, WAITS);
+	rlog_server_end(r->server);
+	assert_int_equal(sync_result, -EIO);
+}
+
+#define AS_LEADER(test) cmocka_unit_test_setup_teardown(test, set_up_leader, tear_down)
+#define AS_FOLLOWER(test) cmocka_unit_test_setup_teardown(test, set_up_follower, tear_down)
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		AS_LEADER(leader_appends_once_in_order_and_in_the_named_term),
+		AS_LEADER(refusal_holds_when_its_cause_has_gone),
+		AS_LEADER(damaged_entry_stays_out_of_the_log),
+		AS_LEADER(only_those_that_wait_are_told_and_the_leader_then_waits_too),
+		AS_FOLLOWER(same_bytes_of_another_node_or_process_are_not_ours),
+		AS_FOLLOWER(only_the_leader_refuses),
+		AS_FOLLOWER(follower_commits_only_what_it_has_stored_of_its_leader),
+		AS_FOLLOWER(sync_needs_a_newer_answer_and_its_index),
+		AS_FOLLOWER(silent_leader_delays_one_sync_only),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
