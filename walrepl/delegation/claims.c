@@ -308,11 +308,13 @@ static void take_grant(struct wrep_claims *c, struct wrep_claim *claim,
 		note_change(c, claim);
 	if (claim->state == WREP_CLAIM_NONE) {
 		enter(c, claim, WREP_CLAIM_GRANTED);
-		claim->index = m->index;
 		claim->granted_ms = c->now_ms;
 		/* The leader needs no report of its own grant. */
 		claim->reported = (claim->reported | WREP_REPORT_HOLDS) & ~WREP_REPORT_WANTS;
 	}
+	if (claim->state ==
+	    WREP_CLAIM_GRANTED) /* a new leader may lack the entry that the last one named */
+		claim->index = m->index;
 	claim->is_recalled = is_recalled;
 	claim->is_shared = m->flags & WREP_VERDICT_SHARED;
 	set_readers(claim, m);

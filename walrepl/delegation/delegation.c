@@ -249,7 +249,9 @@ static bool finish_recovery(struct wrep_delegations *d) REQUIRES(d->lock)
 	return true;
 }
 
-static void watch_members(struct wrep *w, struct wrep_delegations *d) REQUIRES(d->lock)
+/* A lost holder's last commit may be anywhere in the log, up to `last_index`. */
+static void watch_members(struct wrep *w, struct wrep_delegations *d, uint64_t last_index)
+	REQUIRES(d->lock)
 {
 	const uint64_t now_ms = d->claims.now_ms;
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
@@ -260,6 +262,8 @@ static void watch_members(struct wrep *w, struct wrep_delegations *d) REQUIRES(d
 		wrep_sessions_excuse(&d->sessions, now_ms);
 	d->ticked_ms = now_ms;
 	lost = wrep_sessions_tick(&d->sessions, members, count, now_ms);
+	if (lost && last_index > d->table.index)
+		d->table.index = last_index;
 	if (lost)
 		forget(d, lost);
 	wrep_table_tick(&d->table, now_ms);
@@ -284,7 +288,7 @@ static void lead(struct wrep *w, struct wrep_delegations *d, uint64_t term) REQU
 	d->ticked_ms = d->claims.now_ms;
 	if (d->former_leader && d->former_leader != w->node_id && d->session.heard_ms)
 		wrep_sessions_heard(&d->sessions, d->former_leader, d->session.heard_ms);
-	watch_members(w, d);
+	watch_members(w, d, 0);
 }
 
 static void take_as_leader(struct wrep_delegations *d, uint64_t from, const struct wrep_message *m)
@@ -328,6 +332,7 @@ static void follow_view(struct wrep *w, struct wrep_delegations *d) REQUIRES(d->
 	const struct rlog_view *view = &d->view;
 
 	lead(w, d, view->role == RLOG_LEADER ? view->term : 0);
+	d->sessions.is_behind = !view->ready;
 	if (!view->leader_id)
 		wrep_session_end(&d->session);
 	else if (view->leader_id != d->session.leader || view->term != d->session.term)
@@ -339,6 +344,7 @@ static void follow_view(struct wrep *w, struct wrep_delegations *d) REQUIRES(d->
 void wrep_delegations_viewed(struct wrep *w, const struct rlog_view *view)
 {
 	struct wrep_delegations *d = w->delegations;
+	bool has_recovered;
 
 	if (rlog_format_needed(w->log) < RLOG_FORMAT_DELEGATIONS)
 		return;
@@ -347,8 +353,11 @@ void wrep_delegations_viewed(struct wrep *w, const struct rlog_view *view)
 	if (view->leader_id || !d->leaderless_ms)
 		d->leaderless_ms = view->leader_id ? 0 : d->claims.now_ms;
 	follow_view(w, d);
+	has_recovered = finish_recovery(d);
 	leave(w, d);
 	wrep_delegations_review(w);
+	if (has_recovered)
+		w->up->holders_lost(w);
 }
 
 void wrep_delegations_tick(struct wrep *w)
@@ -366,7 +375,7 @@ void wrep_delegations_tick(struct wrep *w)
 	wrep_session_tick(&d->session, d->claims.now_ms);
 	wrep_claims_tick(&d->claims);
 	if (d->sessions.term)
-		watch_members(w, d);
+		watch_members(w, d, status.last_index);
 	has_recovered = finish_recovery(d);
 	leave(w, d);
 	wrep_delegations_review(w);

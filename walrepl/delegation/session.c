@@ -186,5 +186,5 @@ bool wrep_sessions_recover(const struct wrep_sessions *s)
 	for (const struct wrep_peer *p = s->peers; p < s->peers + RLOG_MEMBERS_MAX; p++)
 		if (p->state == WREP_PEER_AWAITED || p->state == WREP_PEER_REPORTING)
 			return true;
-	return false;
+	return s->is_behind;
 }

@@ -62,6 +62,7 @@ struct wrep_sessions {
 	uint64_t term;
 	unsigned timeout_ms; /* a member that is silent for this long is lost */
 	uint8_t pong_flags;
+	bool is_behind; /* the leader has yet to deliver the entries of earlier terms: it recovers until then */
 	struct wrep_peer peers[RLOG_MEMBERS_MAX];
 };
 

@@ -302,6 +302,7 @@ void wrep_table_init(struct wrep_table *t)
 
 void wrep_table_clear(struct wrep_table *t)
 {
+	t->index = 0;
 	while (t->entries)
 		remove_entry(t, t->entries); // NOLINT(clang-analyzer-unix.Malloc): as above
 }

@@ -20,7 +20,7 @@ struct wrep_table {
 	bool is_exclusive; /* only the leader may hold anything */
 	/* The owner keeps it at the newest entry that is being delivered here. */
 	uint64_t delivered;
-	uint64_t index; /* the newest entry that a report has named */
+	uint64_t index; /* no former holder has committed behind this entry */
 	struct wrep_table_entry *entries;
 	TAILQ_HEAD(, wrep_table_entry)
 	created;	  /* those that wait for their creator, oldest first */
