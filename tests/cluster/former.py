@@ -16,6 +16,7 @@ from pathlib import Path
 
 TOP = Path(__file__).resolve().parents[2]
 COMMIT = "d570f84216f7368a765705b9b3d62cc35027134c"
+RELEASE = "781d45647cc4979897603f3988f4324bcf705c60"  # the last one without delegations
 BUILT = TOP / "build" / "former"
 THIRD = TOP / "build" / "third-party"
 LIMIT = 900  # seconds, for one step on a busy machine
@@ -44,13 +45,13 @@ def step(log, *words):
         raise AssertionError(f"{command[0]} ended with {result.returncode}:\n" + "\n".join(tail))
 
 
-def unpack(source):
+def unpack(source, commit):
     """The tree of the commit, with what scripts/setup would put into it."""
     archive = source.with_suffix(".tar")
     with open(archive, "wb") as out:
-        result = git("archive", COMMIT, stdout=out, stderr=subprocess.PIPE)
+        result = git("archive", commit, stdout=out, stderr=subprocess.PIPE)
     if result.returncode != 0:
-        raise AssertionError(f"git archive {COMMIT}: {result.stderr.decode().strip()}")
+        raise AssertionError(f"git archive {commit}: {result.stderr.decode().strip()}")
     with tarfile.open(archive) as tar:
         tar.extractall(source)
     archive.unlink()
@@ -61,11 +62,11 @@ def unpack(source):
     return sqlite
 
 
-def compile_tree(folder):
+def compile_tree(folder, commit):
     source = folder / "source"
     source.mkdir(parents=True)
     with open(folder / "build.log", "w+") as log:
-        sqlite = unpack(source)
+        sqlite = unpack(source, commit)
         for patch in sorted((source / "walrepl" / "sqlite").glob("*.patch")):
             step(log, "patch", "-d", sqlite, "-p1", "--batch", "--forward", "-i", patch)
         # Nobody measures it, and -O2 takes three times as long to compile. The last -O counts.
@@ -77,29 +78,29 @@ def compile_tree(folder):
     shutil.rmtree(source)
 
 
-def program():
+def program(commit=COMMIT):
     """Its path. Builds it where it is not there yet."""
-    found = BUILT / COMMIT / "dqlitefs"
+    found = BUILT / commit / "dqlitefs"
     if found.exists():
         return str(found)
     if not shutil.which("git"):
         raise Unavailable("needs git (apt-get install git)")
     if not (THIRD / "prefix").exists():
         raise Unavailable("the former landing needs the patched libfuse (scripts/setup --libfuse=patched)")
-    if git("cat-file", "-e", COMMIT + "^{commit}", stderr=subprocess.DEVNULL).returncode != 0:
+    if git("cat-file", "-e", commit + "^{commit}", stderr=subprocess.DEVNULL).returncode != 0:
         raise Unavailable(
-            f"the former landing, {COMMIT[:12]}, is not in this clone (git fetch --unshallow)"
+            f"the former landing, {commit[:12]}, is not in this clone (git fetch --unshallow)"
         )
     BUILT.mkdir(parents=True, exist_ok=True)
     with open(BUILT / ".lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not found.exists():
-            print(f"# building {COMMIT[:12]} in {BUILT.relative_to(TOP)}", flush=True)
+            print(f"# building {commit[:12]} in {BUILT.relative_to(TOP)}", flush=True)
             making = BUILT / "making"
             shutil.rmtree(making, ignore_errors=True)
-            compile_tree(making)
+            compile_tree(making, commit)
             for entry in BUILT.iterdir():  # of landings before that one
-                if entry.is_dir() and entry != making:
+                if entry.is_dir() and entry != making and entry.name not in (COMMIT, RELEASE):
                     shutil.rmtree(entry)
             os.rename(making, found.parent)
     return str(found)
