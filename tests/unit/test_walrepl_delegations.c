@@ -63,7 +63,7 @@ static void tick_leader(void)
 						      {3, RLOG_VOTER, true}};
 
 	wrep_table_forget(&table, wrep_sessions_tick(&sessions, members, NODES, now_ms));
-	wrep_table_tick(&table, now_ms);
+	wrep_table_tick(&table);
 	wrep_table_review(&table);
 }
 
@@ -115,6 +115,7 @@ static void advance(unsigned percent)
 		if (random_below(100) < percent)
 			n->claims.delivering = n->claims.delivered = last_index;
 	}
+	table.now_ms = now_ms;
 	table.delivered = nodes[leader].claims.delivered;
 	EACH_NODE(n) {
 		for (uint64_t from = 1; from <= NODES; from++)
@@ -330,6 +331,36 @@ static void writers_that_never_pause_take_turns(void **state)
 		assert_in_range(n->files[1].commits, 800, 1200);
 }
 
+/* The clock is the test's, so these are counts of steps. */
+static void sleeping_writers_leave_the_database_busy_and_wait_briefly(void **state)
+{
+	static const unsigned sleeps[] = {1, 2, 5, 10, 15, 20, 25, 25, 25, 50, 50, 100};
+	uint64_t wakes_ms[NODES + 1] = {0};
+	unsigned refusals[NODES + 1] = {0}, total = 0;
+
+	begin(TIMEOUT_MS);
+	EACH_NODE(n)
+		open_now(n->id, 1);
+	for (int i = 0; i < 3000; i++) {
+		EACH_NODE(n) {
+			if (now_ms < wakes_ms[n->id])
+				continue;
+			try_to_write(n, 1);
+			assert_in_range(refusals[n->id], 0, 7); /* 78 ms */
+			if (holds(n->id, 1))
+				refusals[n->id] = 0;
+			else
+				wakes_ms[n->id] = now_ms + sleeps[refusals[n->id]++];
+		}
+		advance(100);
+	}
+	EACH_NODE(n) {
+		assert_in_range(n->files[1].commits, 500, 1500);
+		total += n->files[1].commits;
+	}
+	assert_in_range(total, 2250, 3000);
+}
+
 static void writer_that_retries_once_a_second_is_not_starved(void **state)
 {
 	begin(TIMEOUT_MS);
@@ -376,7 +407,7 @@ static void new_leader_moves_no_delegation(void **state)
 static void creator_keeps_it_although_another_node_opens_first(void **state)
 {
 	begin(TIMEOUT_MS);
-	wrep_table_created(&table, 1, now_ms);
+	wrep_table_created(&table, 1);
 	begin_open(&nodes[3], 1);
 	wait_ms(20);
 	assert_false(finish_open(&nodes[3], 1));
@@ -411,6 +442,8 @@ int main(void)
 			lone_opener_takes_the_delegation_from_a_node_that_has_closed, end),
 		cmocka_unit_test_teardown(holder_commits_without_a_message, end),
 		cmocka_unit_test_teardown(writers_that_never_pause_take_turns, end),
+		cmocka_unit_test_teardown(sleeping_writers_leave_the_database_busy_and_wait_briefly,
+					  end),
 		cmocka_unit_test_teardown(writer_that_retries_once_a_second_is_not_starved, end),
 		cmocka_unit_test_teardown(silent_holder_loses_it_and_learns_that_when_it_is_back,
 					  end),

@@ -118,7 +118,8 @@ static void report(struct wrep_claims *c, struct wrep_claim *claim)
 	struct wrep_message m = {.kind = WREP_MSG_REPORT,
 				 .flags = flags_of(c, claim),
 				 .id = claim->id,
-				 .index = c->delivering};
+				 .index = c->delivering,
+				 .wake_ms = wrep_turn_wake_ms(&claim->turn, c->now_ms)};
 	const uint64_t seq = wrep_session_send(c->session, &m);
 
 	if ((m.flags ^ claim->reported) & WREP_REPORT_HOLDS)
@@ -257,6 +258,9 @@ void wrep_claims_wish(struct wrep_claims *c, uint64_t id, enum wrep_wish wish)
 
 	if (claim->state != WREP_CLAIM_HELD)
 		wrep_turn_wish(&claim->turn, wish, c->now_ms);
+	/* The holder is to know of each long sleep, so that it can go on writing meanwhile. */
+	if (wrep_turn_wake_ms(&claim->turn, c->now_ms) && (flags_of(c, claim) & WREP_REPORT_WANTS))
+		claim->reported &= (uint8_t)~WREP_REPORT_WANTS;
 	settle(c, claim);
 }
 
@@ -266,7 +270,8 @@ bool wrep_claims_committed(struct wrep_claims *c, uint64_t id)
 
 	if (!claim)
 		return false;
-	claim->turn.wrote_ms = claim->unused_ms = c->now_ms;
+	wrep_turn_committed(&claim->turn, c->now_ms);
+	claim->unused_ms = c->now_ms;
 	return claim->is_recalled;
 }
 
@@ -315,6 +320,7 @@ static void take_grant(struct wrep_claims *c, struct wrep_claim *claim,
 	if (claim->state ==
 	    WREP_CLAIM_GRANTED) /* a new leader may lack the entry that the last one named */
 		claim->index = m->index;
+	wrep_turn_recalled(&claim->turn, m->wake_ms, m->trip_ms, c->now_ms);
 	claim->is_recalled = is_recalled;
 	claim->is_shared = m->flags & WREP_VERDICT_SHARED;
 	set_readers(claim, m);

@@ -88,7 +88,7 @@ static void refresh(const struct wrep *w, struct wrep_delegations *d) REQUIRES(d
 {
 	const uint64_t delivered = w->delivered, delivering = w->delivering;
 
-	d->claims.now_ms = rlog_clock_ms();
+	d->claims.now_ms = d->table.now_ms = rlog_clock_ms();
 	d->claims.delivered = delivered > d->log_delivered ? delivered : d->log_delivered;
 	d->claims.delivering = delivering > delivered ? delivering : delivered;
 	d->table.delivered = d->claims.delivering;
@@ -266,7 +266,7 @@ static void watch_members(struct wrep *w, struct wrep_delegations *d, uint64_t l
 		d->table.index = last_index;
 	if (lost)
 		forget(d, lost);
-	wrep_table_tick(&d->table, now_ms);
+	wrep_table_tick(&d->table);
 }
 
 /* `term` 0: this node does not lead. The former leader has been silent since before the election. */
@@ -491,7 +491,7 @@ void wrep_delegation_created(struct wrep *w, uint64_t id, bool is_own)
 	if (is_own && d->claims.may_hold)
 		wrep_claims_created(&d->claims, id);
 	if (d->sessions.term)
-		wrep_table_created(&d->table, id, d->claims.now_ms);
+		wrep_table_created(&d->table, id);
 	leave(w, d);
 }
 

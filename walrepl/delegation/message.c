@@ -3,7 +3,7 @@
 
 #include "base/bytes.h"
 
-#define HEADER_BYTES 52u
+#define HEADER_BYTES 56u
 
 _Static_assert(HEADER_BYTES + 8 * RLOG_MEMBERS_MAX <= RLOG_NOTE_MAX, "a message fits a note");
 
@@ -20,6 +20,8 @@ void wrep_message_encode(const struct wrep_message *m, struct rlog_note *out)
 	wrep_put64(p + 28, m->id);
 	wrep_put64(p + 36, m->index);
 	wrep_put64(p + 44, m->node);
+	wrep_put16(p + 52, m->wake_ms);
+	wrep_put16(p + 54, m->trip_ms);
 	for (size_t i = 0; i < m->reader_count; i++)
 		wrep_put64(p + HEADER_BYTES + 8 * i, m->readers[i]);
 	out->len = HEADER_BYTES + 8 * m->reader_count;
@@ -43,6 +45,8 @@ bool wrep_message_decode(const struct rlog_note *note, struct wrep_message *out)
 	out->id = wrep_get64(p + 28);
 	out->index = wrep_get64(p + 36);
 	out->node = wrep_get64(p + 44);
+	out->wake_ms = wrep_get16(p + 52);
+	out->trip_ms = wrep_get16(p + 54);
 	for (size_t i = 0; i < out->reader_count; i++)
 		out->readers[i] = wrep_get64(p + HEADER_BYTES + 8 * i);
 	return true;

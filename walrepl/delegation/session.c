@@ -12,6 +12,7 @@ uint64_t wrep_session_send(struct wrep_session *s, struct wrep_message *m)
 	m->session = s->id;
 	m->seq = ++s->sent;
 	m->ack = s->received;
+	m->trip_ms = s->trip_ms;
 	s->wire.send(s->wire.ctx, s->leader, m);
 	return m->seq;
 }
@@ -21,7 +22,7 @@ void wrep_session_begin(struct wrep_session *s, uint64_t leader, uint64_t term)
 	s->id++;
 	s->leader = leader;
 	s->term = term;
-	s->sent = s->received = s->acked = 0;
+	s->sent = s->received = s->acked = s->ping_seq = 0;
 	wrep_session_send(s, &(struct wrep_message){.kind = WREP_MSG_HELLO, .index = term});
 }
 
@@ -45,6 +46,11 @@ enum wrep_session_event wrep_session_receive(struct wrep_session *s, uint64_t fr
 	s->received = m->seq;
 	s->acked = m->ack;
 	s->heard_ms = now_ms;
+	if (m->kind == WREP_MSG_PONG && m->ack == s->ping_seq) {
+		const uint64_t trip_ms = now_ms - s->pinged_ms, most_ms = s->trip_ms * 2u + 1;
+
+		s->trip_ms = (uint16_t)(trip_ms < most_ms ? trip_ms : most_ms);
+	}
 	return WREP_SESSION_MESSAGE;
 }
 
@@ -53,7 +59,7 @@ void wrep_session_tick(struct wrep_session *s, uint64_t now_ms)
 	if (now_ms < s->pinged_ms + PING_MS)
 		return;
 	s->pinged_ms = now_ms;
-	wrep_session_send(s, &(struct wrep_message){.kind = WREP_MSG_PING});
+	s->ping_seq = wrep_session_send(s, &(struct wrep_message){.kind = WREP_MSG_PING});
 }
 
 /* ---- the leader's side --------------------------------------------------------------------------- */
@@ -132,6 +138,7 @@ enum wrep_session_event wrep_sessions_receive(struct wrep_sessions *s, uint64_t 
 	}
 	p->received = m->seq;
 	p->heard_ms = now_ms;
+	p->trip_ms = m->trip_ms;
 	if (m->kind == WREP_MSG_READY)
 		p->state = WREP_PEER_UP;
 	if (m->kind == WREP_MSG_READY || m->kind == WREP_MSG_PING)

@@ -19,7 +19,8 @@ struct wrep_session {
 	uint64_t leader, term; /* 0: there is no session */
 	uint64_t sent, received;
 	uint64_t acked; /* the last `seq` that the leader has processed */
-	uint64_t pinged_ms;
+	uint64_t pinged_ms, ping_seq;
+	uint16_t trip_ms;  /* the round trip to the leader: it falls at once, and rises slowly */
 	uint64_t heard_ms; /* when a leader last answered in a session; 0: never */
 };
 
@@ -54,6 +55,7 @@ enum wrep_peer_state {
 struct wrep_peer {
 	enum wrep_peer_state state;
 	uint64_t node, session, sent, received, heard_ms;
+	uint16_t trip_ms;
 };
 
 /* A member keeps its slot, so a set of members is a mask of slots. */

@@ -22,10 +22,12 @@ struct wrep_table_entry {
 	/* Masks of slots, as reported. */
 	uint32_t open, fresh, writable, opening, wants;
 	uint32_t informed; /* of `wants`: those that were told who the holder is */
+	uint32_t wakes_ms
+		[RLOG_MEMBERS_MAX]; /* of `wants`: the next attempt, in the low bits of the clock */
 	int8_t holder, last_holder;
 	/* What the holder was told; 0 flags: nothing yet. */
 	uint8_t told_flags;
-	uint32_t told_readers;
+	uint32_t told_readers, told_wakes_ms;
 	uint64_t grant_seq;
 	/* The readers that it knows for certain, and those that it will know once it has seen `confirm_seq`. */
 	uint32_t confirmed, confirming;
@@ -134,6 +136,18 @@ static int successor(const struct wrep_table_entry *e)
 	return next_of(e, slots);
 }
 
+/* Tells the holder when to release, so that the successor's writer finds the fence open as it wakes. */
+static void describe_recall(const struct wrep_table *t, const struct wrep_table_entry *e,
+			    struct wrep_message *m)
+{
+	const struct wrep_peer *holder = &t->sessions->peers[e->holder];
+	const struct wrep_peer *next = &t->sessions->peers[successor(e)];
+	const uint32_t wake_ms = e->told_wakes_ms - (uint32_t)t->now_ms;
+
+	m->wake_ms = wake_ms <= UINT16_MAX ? (uint16_t)wake_ms : 0;
+	m->trip_ms = holder->trip_ms > next->trip_ms ? holder->trip_ms : next->trip_ms;
+}
+
 static uint64_t send_verdict(struct wrep_table *t, const struct wrep_table_entry *e, int slot,
 			     uint8_t flags)
 {
@@ -145,6 +159,8 @@ static uint64_t send_verdict(struct wrep_table *t, const struct wrep_table_entry
 
 	if (slot == e->holder)
 		m.reader_count = nodes_of(t, e->told_readers, m.readers);
+	if (flags & WREP_VERDICT_RECALLED)
+		describe_recall(t, e, &m);
 	return wrep_sessions_send(t->sessions, (unsigned)slot, &m);
 }
 
@@ -152,8 +168,10 @@ static uint64_t send_verdict(struct wrep_table *t, const struct wrep_table_entry
 static void tell_holder(struct wrep_table *t, struct wrep_table_entry *e, bool is_new)
 {
 	const uint32_t own = bit(e->holder), readers = e->fresh & ~own;
+	const int next = successor(e);
+	const uint32_t wakes_ms = next != NOBODY ? e->wakes_ms[next] : 0;
 	const uint8_t flags = WREP_VERDICT_GRANTED | (e->open & ~own ? WREP_VERDICT_SHARED : 0) |
-			      (successor(e) != NOBODY ? WREP_VERDICT_RECALLED : 0);
+			      (next != NOBODY ? WREP_VERDICT_RECALLED : 0);
 	uint8_t once = e->opening & own ? WREP_VERDICT_OPENED : 0;
 	uint64_t seq;
 
@@ -161,11 +179,13 @@ static void tell_holder(struct wrep_table *t, struct wrep_table_entry *e, bool i
 	e->confirming &= readers;
 	if (!e->confirm_seq && readers != e->confirmed)
 		once |= WREP_VERDICT_CONFIRM;
-	if (!once && flags == e->told_flags && readers == e->told_readers)
+	if (!once && flags == e->told_flags && readers == e->told_readers &&
+	    wakes_ms == e->told_wakes_ms)
 		return;
 	t->recalls += (flags & ~e->told_flags & WREP_VERDICT_RECALLED) != 0;
 	e->told_flags = flags;
 	e->told_readers = readers;
+	e->told_wakes_ms = wakes_ms;
 	e->opening &= ~own;
 	seq = send_verdict(t, e, e->holder, flags | once);
 	if (is_new)
@@ -244,6 +264,7 @@ void wrep_table_report(struct wrep_table *t, unsigned member, const struct wrep_
 	} else if (m->flags & WREP_REPORT_HOLDS) {
 		send_verdict(t, e, slot, 0); /* it has lost it */
 	}
+	e->wakes_ms[slot] = (uint32_t)t->now_ms + m->wake_ms;
 	set_bit(&e->open, slot, m->flags & WREP_REPORT_OPEN);
 	set_bit(&e->fresh, slot, m->flags & WREP_REPORT_FRESH);
 	set_bit(&e->opening, slot, m->flags & WREP_REPORT_OPENING);
@@ -252,12 +273,12 @@ void wrep_table_report(struct wrep_table *t, unsigned member, const struct wrep_
 	decide(t, e);
 }
 
-void wrep_table_created(struct wrep_table *t, uint64_t id, uint64_t now_ms)
+void wrep_table_created(struct wrep_table *t, uint64_t id)
 {
 	struct wrep_table_entry *e = find_or_add(t, id);
 
 	if (e->holder == NOBODY && !e->creator_until_ms && !t->is_exclusive) {
-		e->creator_until_ms = now_ms + t->sessions->timeout_ms;
+		e->creator_until_ms = t->now_ms + t->sessions->timeout_ms;
 		TAILQ_INSERT_TAIL(&t->created, e, in_created);
 	}
 	decide(t, e);
@@ -284,12 +305,12 @@ void wrep_table_review(struct wrep_table *t)
 	}
 }
 
-void wrep_table_tick(struct wrep_table *t, uint64_t now_ms)
+void wrep_table_tick(struct wrep_table *t)
 {
 	struct wrep_table_entry *e;
 
 	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): the entry has left the list before it is freed
-	while ((e = TAILQ_FIRST(&t->created)) && e->creator_until_ms <= now_ms) {
+	while ((e = TAILQ_FIRST(&t->created)) && e->creator_until_ms <= t->now_ms) {
 		stop_awaiting_creator(t, e);
 		decide(t, e);
 	}

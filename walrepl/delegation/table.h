@@ -18,8 +18,8 @@ struct wrep_table {
 	struct wrep_sessions *sessions;
 	uint64_t self;	   /* the leader's node ID */
 	bool is_exclusive; /* only the leader may hold anything */
-	/* The owner keeps it at the newest entry that is being delivered here. */
-	uint64_t delivered;
+	/* The owner keeps these current: the time, and the newest entry that is being delivered here. */
+	uint64_t now_ms, delivered;
 	uint64_t index; /* no former holder has committed behind this entry */
 	struct wrep_table_entry *entries;
 	TAILQ_HEAD(, wrep_table_entry)
@@ -34,12 +34,12 @@ void wrep_table_clear(struct wrep_table *t);
 void wrep_table_report(struct wrep_table *t, unsigned slot, const struct wrep_message *m);
 /* The entry that creates file `id` has been delivered. Its creator holds it without a grant, so no other node gets it
  * before the creator has reported that, or the timeout of the sessions has passed. */
-void wrep_table_created(struct wrep_table *t, uint64_t id, uint64_t now_ms);
+void wrep_table_created(struct wrep_table *t, uint64_t id);
 /* These members, a mask of slots, hold and want nothing any more. Call wrep_table_review() afterwards. */
 void wrep_table_forget(struct wrep_table *t, uint32_t slots);
 /* Decides about all files. Call it when the sessions may have finished their recovery. */
 void wrep_table_review(struct wrep_table *t);
-void wrep_table_tick(struct wrep_table *t, uint64_t now_ms);
+void wrep_table_tick(struct wrep_table *t);
 
 /* Node IDs: the holder of file `id`, or 0. Stores those that wait for it, and their number. */
 uint64_t wrep_table_holder(const struct wrep_table *t, uint64_t id,

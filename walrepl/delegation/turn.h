@@ -23,10 +23,15 @@ enum wrep_wish {
 struct wrep_turn {
 	enum wrep_wish wish;
 	uint64_t since_ms, tried_ms; /* the first and the last attempt of the waiting writers */
-	uint64_t wakes_ms;	     /* a writer that sleeps for long is not expected before */
-	uint64_t until_ms;	     /* the next attempt is expected by then */
-	uint64_t held_ms;	     /* when the node got the delegation */
-	uint64_t wrote_ms;	     /* its last commit */
+	unsigned attempts;
+	uint64_t next_ms;  /* the earliest time of the next one */
+	uint64_t wakes_ms; /* a writer that sleeps for long is not expected before */
+	uint64_t until_ms; /* the next attempt is expected by then */
+	uint64_t held_ms;  /* when the node got the delegation */
+	uint64_t wrote_ms; /* its last commit */
+	uint64_t began_ms; /* its first commit since `held_ms`; until then that time */
+	uint64_t quantum_ms;
+	uint64_t needed_ms; /* a release before this time would leave the file idle */
 };
 
 /* A writer was refused. */
@@ -36,6 +41,12 @@ void wrep_turn_forget_sqlite(struct wrep_turn *t);
 /* The node has got the delegation. */
 void wrep_turn_begin(struct wrep_turn *t, uint64_t now_ms);
 
+void wrep_turn_committed(struct wrep_turn *t, uint64_t now_ms);
+/* The leader recalls it for a writer that wakes in `wake_ms`, at a distance of `trip_ms`. */
+void wrep_turn_recalled(struct wrep_turn *t, unsigned wake_ms, unsigned trip_ms, uint64_t now_ms);
+
+/* In how many milliseconds the waiting writer tries again; 0: very soon, or it is not known. */
+uint16_t wrep_turn_wake_ms(const struct wrep_turn *t, uint64_t now_ms);
 /* Should the node ask for the delegation now? */
 bool wrep_turn_is_wanted(const struct wrep_turn *t, uint64_t now_ms);
 /* When that answer changes by itself; 0: never. */
