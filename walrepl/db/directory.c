@@ -110,38 +110,47 @@ const char *wrep_dir_name_in(const char *path, const char *dir)
 	return strchr(path, '/') ? NULL : path;
 }
 
-/* How many directories the one that `path` is in has. NULL: it is gone. w->lock held. */
-static unsigned *count_beside(struct wrep *w, const char *path)
+/* Lets it be found under its path. w->lock held. */
+static void enter(struct wrep_dir *d)
 {
-	const char *slash = strrchr(path, '/');
-	struct wrep_dir *d = slash ? find_shown(w, path, (size_t)(slash - path)) : NULL;
+	const char *path = d->path; /* lasts as long as the directory */
+	struct wrep *w = d->w;
 
-	return d ? &d->subdirs : slash ? NULL : &w->top_dirs;
+	HASH_ADD_KEYPTR(hh, w->dirs, path, strlen(path), d);
+	if (!d->hh.tbl)
+		abort(); /* as wrep_work_make() */
+	wrep_children_add(&w->dirs_by_dir, path, &d->in_dir);
+}
+
+/* w->lock held. */
+static void leave(struct wrep *w, struct wrep_dir *d)
+{
+	HASH_DELETE(hh, w->dirs, d);
+	wrep_children_remove(&w->dirs_by_dir, d->path, &d->in_dir);
 }
 
 unsigned wrep_dir_count(struct wrep *w, const char *path)
 {
-	struct wrep_dir *d;
-	unsigned n;
+	size_t count;
 
 	pthread_mutex_lock(&w->lock);
-	d = *path ? find_shown(w, path, strlen(path)) : NULL;
-	n = d ? d->subdirs : *path ? 0 : w->top_dirs;
+	wrep_children_of(w->dirs_by_dir, path, &count);
 	pthread_mutex_unlock(&w->lock);
-	return n;
+	return (unsigned)count;
 }
 
 /* The directories in `path`: references in a malloc'd array that ends with NULL; NULL: out of memory. */
 struct wrep_dir **wrep_dirs_in(struct wrep *w, const char *path)
 {
+	struct wrep_child *child;
 	struct wrep_dir **all;
-	size_t n = 0;
+	size_t count;
 
 	pthread_mutex_lock(&w->lock);
-	all = calloc(HASH_COUNT(w->dirs) + 1, sizeof *all);
-	for (struct wrep_dir *d = w->dirs; all && d; d = d->hh.next)
-		if (wrep_dir_name_in(d->path, path))
-			all[n++] = wrep_dir_ref(d);
+	child = wrep_children_of(w->dirs_by_dir, path, &count);
+	all = calloc(count + 1, sizeof *all);
+	for (size_t n = 0; all && child; child = child->next)
+		all[n++] = wrep_dir_ref(WREP_CHILD_OWNER(child, struct wrep_dir, in_dir));
 	pthread_mutex_unlock(&w->lock);
 	return all;
 }
@@ -212,34 +221,24 @@ static void set_path(struct wrep_dir *d, const char *path)
 
 void wrep_dirs_move_locked(struct wrep *w, const struct wrep_move *m)
 {
-	unsigned *before = count_beside(w, m->from), *after = count_beside(w, m->to);
 	struct wrep_dir *d, *next, *moved = NULL; /* linked by `next`, since they are not retired */
 	char path[WREP_PATH_MAX + 1];
 
 	atomic_fetch_add(&w->dir_changes, 1);
-	if (before)
-		--*before;
-	if (after)
-		++*after;
 	HASH_ITER(hh, w->dirs, d, next)
 	{
 		if (!wrep_path_moves(d->path, m))
 			continue;
-		HASH_DELETE(hh, w->dirs, d);
+		leave(w, d);
 		d->next = moved;
 		moved = d;
 	}
 	for (d = moved; d; d = next) {
-		const char *fresh;
-
 		next = d->next;
 		d->next = NULL;
 		wrep_path_moved(path, d->path, m); /* the log has judged how long it is */
 		set_path(d, path);
-		fresh = d->path;
-		HASH_ADD_KEYPTR(hh, w->dirs, fresh, strlen(fresh), d);
-		if (!d->hh.tbl)
-			abort();
+		enter(d);
 	}
 }
 
@@ -357,19 +356,11 @@ int wrep_dir_ensure(struct wrep *w, const char *path, const struct wrep_entry *e
 
 void wrep_dir_show(struct wrep_dir *d, uint64_t index)
 {
-	const char *path = d->path; /* lasts as long as the directory */
 	struct wrep *w = d->w;
-	unsigned *count;
 
 	pthread_mutex_lock(&w->lock);
-	count = count_beside(w, path);
-	if (count)
-		++*count;
 	d->shown = d->changed = true;
-	wrep_dir_ref(d);
-	HASH_ADD_KEYPTR(hh, w->dirs, path, strlen(path), d);
-	if (!d->hh.tbl)
-		abort(); /* as wrep_work_make() */
+	enter(wrep_dir_ref(d));
 	w->names_index = index;
 	pthread_mutex_unlock(&w->lock);
 	wrep_dir_touch(w, d->path);
@@ -378,18 +369,14 @@ void wrep_dir_show(struct wrep_dir *d, uint64_t index)
 void wrep_dir_hide(struct wrep_dir *d, uint64_t index)
 {
 	struct wrep *w = d->w;
-	unsigned *count;
 	bool shown;
 
 	pthread_mutex_lock(&w->lock);
 	shown = d->shown;
-	count = shown ? count_beside(w, d->path) : NULL;
-	if (count)
-		--*count;
 	d->shown = false;
 	atomic_fetch_add(&w->dir_changes, 1);
 	if (shown)
-		HASH_DELETE(hh, w->dirs, d);
+		leave(w, d);
 	w->names_index = index;
 	pthread_mutex_unlock(&w->lock);
 	wrep_dir_touch(w, d->path);
@@ -414,9 +401,10 @@ int wrep_dirs_note(struct wrep *w, struct wrep_manifest *m)
 	for (struct wrep_dir *d = w->dirs; d; d = d->hh.next) {
 		struct wrep_manifest_dir *md = wrep_manifest_add_dir(m);
 
-		if (!md)
+		if (md)
+			md->path = wrep_manifest_keep(m, d->path, strlen(d->path));
+		if (!md || !md->path)
 			return -ENOMEM;
-		strcpy(md->path, d->path);
 		md->id = d->id;
 		if (wrep_manifest_add_xattrs(m, d->id, d->xattrs))
 			return -ENOMEM;
@@ -563,12 +551,10 @@ void wrep_dirs_retire(struct wrep *w)
 	wrep_tree_clear(w->state->names);
 	pthread_rwlock_wrlock(&w->paths); /* nobody is still on his way to a file in one */
 	pthread_mutex_lock(&w->lock);
-	w->top_dirs = 0;
 	atomic_fetch_add(&w->dir_changes, 1);
 	while ((d = w->dirs)) { /* with the table's reference */
-		HASH_DELETE(hh, w->dirs, d);
+		leave(w, d);
 		d->shown = false;
-		d->subdirs = 0;
 		d->retired = true;
 		d->next = w->retired_dirs;
 		w->retired_dirs = d;

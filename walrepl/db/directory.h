@@ -6,6 +6,7 @@
 #include "base/path.h"
 #include "base/wrep.h"
 #include "base/xattr.h"
+#include "db/children.h"
 #include "db/name.h"
 #include "hash.h"
 #include "record/entry.h"
@@ -17,10 +18,10 @@ struct wrep_dir {
 	struct wrep *w;
 	uint64_t id;
 	UT_hash_handle hh;	   /* w->lock: in w->dirs */
+	struct wrep_child in_dir;  /* w->lock: in w->dirs_by_dir */
 	bool shown;		   /* w->lock: it is there */
 	bool retired;		   /* w->lock: what the log says of it comes again, after a fetch */
 	bool changed;		   /* w->lock: the directory itself is not synced */
-	unsigned subdirs;	   /* w->lock: directories in it that are shown */
 	struct wrep_dir *next;	   /* w->lock: in w->retired_dirs */
 	struct wrep_xattr *xattrs; /* w->lock; owned */
 	struct stat last;	   /* w->lock: if an application here has removed it; else zeros */

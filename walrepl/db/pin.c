@@ -22,6 +22,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -42,6 +43,7 @@ void wrep_pin_init(struct wrep *w)
 
 	pthread_mutex_init(&w->idle_lock, NULL);
 	w->idle_tail = &w->idle;
+	TAILQ_INIT(&w->used);
 	w->fd_limit = w->fd_spare = INT32_MAX;
 	if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_cur < INT32_MAX) {
 		w->fd_limit = (int)files.rlim_cur;
@@ -51,7 +53,7 @@ void wrep_pin_init(struct wrep *w)
 
 void wrep_pin_destroy(struct wrep *w)
 {
-	assert(!w->idle);
+	assert(!w->idle && TAILQ_EMPTY(&w->used));
 	pthread_mutex_destroy(&w->idle_lock);
 }
 
@@ -192,12 +194,86 @@ void wrep_db_close_unpinned(struct wrep_db *db)
 			close_file(db->files[k]);
 }
 
+/* ---- the databases that are in use ------------------------------------------------------------- */
+
+/* Every use begins with a hold. db->lock held. */
+static void note_use(struct wrep_db *db)
+{
+	if (db->used_listed)
+		return;
+	db->used_listed = true;
+	wrep_db_ref(db);
+	pthread_mutex_lock(&db->w->idle_lock);
+	TAILQ_INSERT_TAIL(&db->w->used, db, in_used);
+	pthread_mutex_unlock(&db->w->idle_lock);
+}
+
+/* `in_tables`: only those that wrep_db_all() has too; then w->lock is held. */
+static int list_used(struct wrep *w, bool in_tables, struct wrep_db ***out, size_t *count)
+{
+	struct wrep_db *db;
+	size_t room = 0;
+	int rc;
+
+	*count = 0;
+	pthread_mutex_lock(&w->idle_lock);
+	TAILQ_FOREACH(db, &w->used, in_used)
+		room++;
+	*out = malloc((room + 1) * sizeof **out);
+	rc = *out ? 0 : -ENOMEM;
+	TAILQ_FOREACH(db, &w->used, in_used)
+		if (!rc && (!in_tables || db->known || db->shown))
+			(*out)[(*count)++] = wrep_db_ref(db);
+	pthread_mutex_unlock(&w->idle_lock);
+	return rc;
+}
+
+int wrep_db_all_used(struct wrep *w, struct wrep_db ***out, size_t *count)
+{
+	int rc;
+
+	pthread_mutex_lock(&w->lock);
+	rc = list_used(w, true, out, count);
+	pthread_mutex_unlock(&w->lock);
+	return rc;
+}
+
+/* db->lock held, and a reference besides that of the list. */
+static void end_use(struct wrep_db *db)
+{
+	db->used_listed = false;
+	pthread_mutex_lock(&db->w->idle_lock);
+	TAILQ_REMOVE(&db->w->used, db, in_used);
+	pthread_mutex_unlock(&db->w->idle_lock);
+	wrep_db_unref(db);
+}
+
+void wrep_used_prune(struct wrep *w)
+{
+	struct wrep_db **all;
+	size_t count;
+
+	list_used(w, false, &all, &count); /* without memory the next call does it */
+	for (size_t i = 0; i < count; i++) {
+		struct wrep_db *db = all[i];
+
+		pthread_mutex_lock(&db->lock);
+		if (!db->pins && !db->pending && !db->overlay && !db->txn.kind && !db->streaming &&
+		    !db->fenced)
+			end_use(db);
+		pthread_mutex_unlock(&db->lock);
+		wrep_db_unref(db);
+	}
+	free(all);
+}
+
 /* ---- holds ------------------------------------------------------------------------------------- */
 
 int wrep_db_pin(struct wrep_db *db, bool internal)
 {
 	int rc = 0;
 
+	note_use(db);
 	if (!db->pins)
 		rc = open_all(db, internal);
 	if (!rc)
@@ -247,6 +323,10 @@ void wrep_unsynced_clear(struct wrep *w)
 
 	while ((db = wrep_unsynced_pop(w, 0)))
 		wrep_db_unref(db);
+	while ((db = TAILQ_FIRST(&w->used))) { /* no other thread is left */
+		end_use(wrep_db_ref(db));
+		wrep_db_unref(db);
+	}
 }
 
 void wrep_db_settled(struct wrep_db *db)

@@ -3,6 +3,7 @@
 #define WALREPL_DB_PIN_H
 
 #include "db/db.h"
+#include "db/table.h"
 
 void wrep_pin_init(struct wrep *w);
 void wrep_pin_destroy(struct wrep *w);
@@ -25,6 +26,13 @@ void wrep_unsynced_clear(struct wrep *w); /* nothing is enlisted any more */
 /* The undecided transaction is decided: if the database was removed meanwhile, let its files go.
  * db->lock held. */
 void wrep_db_settled(struct wrep_db *db);
+
+/* As wrep_db_all() and WREP_EACH_DB(), for the databases that are open or have a transaction, and a few that had
+ * recently. The cost does not depend on the others. */
+int wrep_db_all_used(struct wrep *w, struct wrep_db ***out, size_t *count);
+#define WREP_EACH_USED_DB(db, w) WREP_EACH_DB_OF(db, w, wrep_db_all_used)
+/* Forgets those that are no longer in use. No lock held. [snapshotter] */
+void wrep_used_prune(struct wrep *w);
 
 /* So many idle databases may be unsynced. */
 #define WREP_UNSYNCED_MAX 64

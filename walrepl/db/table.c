@@ -101,7 +101,7 @@ static size_t collect(struct wrep *w, struct wrep_db **all)
 
 struct wrep_db *wrep_db_walk_next(struct wrep_db_walk *walk, struct wrep *w)
 {
-	if (!walk->next && wrep_db_all(w, &walk->all, &walk->count) < 0)
+	if (!walk->next && walk->list(w, &walk->all, &walk->count) < 0)
 		*walk = (struct wrep_db_walk){0};
 	if (walk->next)
 		wrep_db_unref(walk->all[walk->next - 1]);
@@ -125,6 +125,19 @@ int wrep_db_all(struct wrep *w, struct wrep_db ***out, size_t *count)
 	pthread_mutex_unlock(&w->lock);
 	*out = all;
 	return 0;
+}
+
+int wrep_db_all_in(struct wrep *w, const char *path, struct wrep_db ***out, size_t *count)
+{
+	struct wrep_child *child;
+
+	pthread_mutex_lock(&w->lock);
+	child = wrep_children_of(w->files_by_dir, path, count);
+	*out = malloc((*count + 1) * sizeof **out);
+	for (size_t n = 0; *out && child; child = child->next)
+		(*out)[n++] = wrep_db_ref(WREP_CHILD_OWNER(child, struct wrep_db, in_dir));
+	pthread_mutex_unlock(&w->lock);
+	return *out ? 0 : -ENOMEM;
 }
 
 int wrep_db_set_name(struct wrep_db *db, const char *name)
@@ -199,6 +212,7 @@ void wrep_db_show_locked(struct wrep_db *db)
 	HASH_ADD_KEYPTR(in_by_name, w->by_name, name, strlen(name), db);
 	if (!db->in_by_name.tbl)
 		abort(); /* as wrep_work_make() */
+	wrep_children_add(&w->files_by_dir, name, &db->in_dir);
 }
 
 void wrep_db_hide_locked(struct wrep_db *db)
@@ -207,6 +221,7 @@ void wrep_db_hide_locked(struct wrep_db *db)
 		return;
 	db->shown = false;
 	HASH_DELETE(in_by_name, db->w->by_name, db);
+	wrep_children_remove(&db->w->files_by_dir, db->name, &db->in_dir);
 	wrep_db_unref(db); /* never the last: the caller has one */
 }
 

@@ -22,10 +22,15 @@ int wrep_db_set_name(struct wrep_db *db, const char *name);
 /* Snapshot of all databases, also of removed ones whose name is still there: references in a malloc'd
  * array. */
 int wrep_db_all(struct wrep *w, struct wrep_db ***out, size_t *count);
-/* Runs the body with `db` set to each of those, or to none when memory is short. It must not leave the loop early. */
-#define WREP_EACH_DB(db, w) \
-	for (struct wrep_db_walk walk_ = {0}; ((db) = wrep_db_walk_next(&walk_, w));)
+/* The same for those whose names are shown in the directory `path` ("": the top). */
+int wrep_db_all_in(struct wrep *w, const char *path, struct wrep_db ***out, size_t *count);
+/* Runs the body with `db` set to each of wrep_db_all(), or to none when memory is short. It must not leave the loop early.
+ * There may be hundreds of thousands: what runs often takes WREP_EACH_USED_DB() of db/pin.h. */
+#define WREP_EACH_DB(db, w) WREP_EACH_DB_OF(db, w, wrep_db_all)
+#define WREP_EACH_DB_OF(db, w, lister) \
+	for (struct wrep_db_walk walk_ = {.list = (lister)}; ((db) = wrep_db_walk_next(&walk_, w));)
 struct wrep_db_walk {
+	int (*list)(struct wrep *w, struct wrep_db ***out, size_t *count);
 	struct wrep_db **all;
 	size_t count, next;
 };

@@ -32,7 +32,7 @@ int wrep_list(struct wrep *w, const char *path, int (*each)(void *arg, const cha
 	struct wrep_db **all;
 	const char *name;
 	size_t count;
-	int rc = dirs ? wrep_db_all(w, &all, &count) : -ENOMEM, stop = 0;
+	int rc = dirs ? wrep_db_all_in(w, path, &all, &count) : -ENOMEM, stop = 0;
 
 	for (size_t i = 0; dirs && dirs[i]; i++) {
 		if (!rc && !stop)

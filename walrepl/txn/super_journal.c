@@ -397,7 +397,7 @@ static int find_members(const struct wrep_file *super, struct wrep_db ***out, si
 
 	if (rc)
 		return rc;
-	rc = wrep_db_all(super->w, &all, &all_count);
+	rc = wrep_db_all_used(super->w, &all, &all_count);
 	if (rc) {
 		free(content);
 		return rc;
