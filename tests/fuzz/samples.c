@@ -12,7 +12,7 @@ static struct wrep_manifest_db *add_file(struct wrep_manifest *m, uint64_t id, c
 
 	MUST(d);
 	*d = (struct wrep_manifest_db){.id = id, .version = 1, .index = 9};
-	snprintf(d->name, sizeof d->name, "%s", name);
+	d->name = name;
 	d->page_size = SAMPLE_PAGE_BYTES;
 	d->page_count = 2;
 	return d;
@@ -24,7 +24,7 @@ static void add_directory(struct wrep_manifest *m, uint64_t id, const char *path
 
 	MUST(d);
 	*d = (struct wrep_manifest_dir){.id = id, .mode = 0755};
-	snprintf(d->path, sizeof d->path, "%s", path);
+	d->path = path;
 }
 
 static void add_regular_files(struct wrep_manifest *m)

@@ -215,13 +215,13 @@ static void note_name(void *arg, struct wrep_tree_node *n)
 		struct wrep_manifest_dir *d = wrep_manifest_add_dir(m);
 
 		assert(d);
-		strcpy(d->path, n->path);
+		d->path = wrep_manifest_keep(m, n->path, strlen(n->path));
 		d->id = n->id;
 	} else {
 		struct wrep_manifest_db *d = wrep_manifest_add(m);
 
 		assert(d);
-		strcpy(d->name, n->path);
+		d->name = wrep_manifest_keep(m, n->path, strlen(n->path));
 		d->id = d->index = n->id;
 	}
 }

@@ -635,9 +635,9 @@ static void names_up_to_those_of_the_manifest_do_not_change_again(void **state)
 	struct rlog_buf *payload;
 
 	(void)state;
-	strcpy(dir->path, "a");
+	dir->path = "a";
 	dir->id = 12;
-	strcpy(db->name, "a/x.db");
+	db->name = "a/x.db";
 	db->id = 3;
 	db->index = 9;
 	db->version = 1;

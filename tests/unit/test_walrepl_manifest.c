@@ -10,6 +10,13 @@
 #include <string.h>
 #include "record/manifest.h"
 
+static const char *repeated(struct wrep_manifest *m, int letter, size_t count)
+{
+	char text[WREP_PATH_MAX];
+
+	return wrep_manifest_keep(m, memset(text, letter, count), count);
+}
+
 static void fill(struct wrep_manifest *m)
 {
 	struct wrep_manifest_db *d;
@@ -19,7 +26,7 @@ static void fill(struct wrep_manifest *m)
 	for (unsigned i = 0; i < 40; i++) {
 		d = wrep_manifest_add(m);
 		assert_non_null(d);
-		memset(d->name, 'a' + (int)(i % 26), i + 1);
+		d->name = repeated(m, 'a' + (int)(i % 26), i + 1);
 		d->id = i + 1;
 		d->version = 100 + i;
 		d->index = 200 + i;
@@ -37,7 +44,7 @@ static void fill(struct wrep_manifest *m)
 		struct wrep_manifest_dir *dir = wrep_manifest_add_dir(m);
 
 		assert_non_null(dir);
-		memset(dir->path, 'A' + (int)i, i + 1);
+		dir->path = repeated(m, 'A' + (int)i, i + 1);
 		dir->id = 100 + 2 * i;
 		dir->mode = 0700 + i;
 		dir->uid = i;
@@ -58,8 +65,11 @@ static void round_trip_same(void **state)
 	assert_int_equal(wrep_manifest_decode(buf, &back), 0);
 	assert_int_equal(back.redo_until, 77);
 	assert_int_equal(back.count, m.count);
-	for (size_t i = 0; i < m.count; i++)
+	for (size_t i = 0; i < m.count; i++) {
+		assert_string_equal(back.dbs[i].name, m.dbs[i].name);
+		back.dbs[i].name = m.dbs[i].name;
 		assert_memory_equal(&back.dbs[i], &m.dbs[i], sizeof(m.dbs[i]));
+	}
 	back.dbs[3].id = 1000;
 	wrep_manifest_sort(&back);
 	assert_ptr_equal(wrep_manifest_find(&back, 1000), &back.dbs[back.count - 1]);
@@ -68,8 +78,11 @@ static void round_trip_same(void **state)
 	assert_null(wrep_manifest_find(&back, 4));
 	assert_int_equal(back.names_index, 300);
 	assert_int_equal(back.dir_count, m.dir_count);
-	for (size_t i = 0; i < m.dir_count; i++)
+	for (size_t i = 0; i < m.dir_count; i++) {
+		assert_string_equal(back.dirs[i].path, m.dirs[i].path);
+		back.dirs[i].path = m.dirs[i].path;
 		assert_memory_equal(&back.dirs[i], &m.dirs[i], sizeof(m.dirs[i]));
+	}
 	assert_null(wrep_manifest_find(&back, 41));
 	wrep_manifest_clear(&m);
 	wrep_manifest_clear(&back);
@@ -178,12 +191,12 @@ static void what_no_database_is_called_refused(void **state)
 		struct wrep_manifest_db *d = wrep_manifest_add(&m);
 		struct rlog_buf *buf;
 
-		strcpy(d->name, names[i]);
+		d->name = names[i];
 		d->id = 1;
 		buf = wrep_manifest_encode(&m);
 		assert_int_equal(wrep_manifest_decode(buf, &back), -EBADMSG);
 		rlog_buf_unref(buf);
-		strcpy(d->name, "a.db");
+		d->name = "a.db";
 		d->page_count = 1;
 		d->page_size = 1000;
 		buf = wrep_manifest_encode(&m);
@@ -225,7 +238,7 @@ static void directories_come_back_behind_those_that_they_are_in(void **state)
 	for (int i = 0; i < 5; i++) {
 		struct wrep_manifest_dir *d = wrep_manifest_add_dir(&m);
 
-		strcpy(d->path, paths[i]);
+		d->path = paths[i];
 		d->id = ids[i];
 	}
 	buf = wrep_manifest_encode(&m);
@@ -293,23 +306,41 @@ static void extended_attributes_come_back(void **state)
 	wrep_manifest_clear(&m);
 }
 
-static void copy_is_the_same(void **state)
+static void kept_names_last_while_more_are_added(void **state)
 {
-	struct wrep_manifest m, copy = {0};
-	struct rlog_buf *a, *b;
+	struct wrep_manifest m = {0};
+	const char *kept[200];
 
-	(void)state;
-	fill(&m);
-	add_xattrs(&m);
-	assert_int_equal(wrep_manifest_copy(&m, &copy), 0);
-	a = wrep_manifest_encode(&m);
-	b = wrep_manifest_encode(&copy);
-	assert_int_equal(a->len, b->len);
-	assert_memory_equal(a->data, b->data, a->len);
-	rlog_buf_unref(a);
-	rlog_buf_unref(b);
+	for (size_t i = 0; i < 200; i++)
+		kept[i] = repeated(&m, 'a' + (int)(i % 26), 5 * i);
+	for (size_t i = 0; i < 200; i++) {
+		const char letter[] = {(char)('a' + i % 26), '\0'};
+
+		assert_int_equal(strlen(kept[i]), 5 * i);
+		assert_int_equal(strspn(kept[i], letter), 5 * i);
+	}
 	wrep_manifest_clear(&m);
-	wrep_manifest_clear(&copy);
+}
+
+static void file_without_sumfile_needs_version_6_and_one_page(void **state)
+{
+	struct wrep_manifest m, back;
+	struct rlog_buf *buf;
+
+	fill(&m);
+	m.dbs[3].without_sumfile = true;
+	buf = wrep_manifest_encode(&m);
+	assert_int_equal(wrep_manifest_decode(buf, &back), -EBADMSG);
+	rlog_buf_unref(buf);
+	m.dbs[3].page_count = 1;
+	buf = wrep_manifest_encode(&m);
+	assert_int_equal(buf->data[4], 6);
+	assert_int_equal(wrep_manifest_decode(buf, &back), 0);
+	for (size_t i = 0; i < back.count; i++)
+		assert_int_equal(back.dbs[i].without_sumfile, i == 3);
+	rlog_buf_unref(buf);
+	wrep_manifest_clear(&m);
+	wrep_manifest_clear(&back);
 }
 
 int main(void)
@@ -323,7 +354,8 @@ int main(void)
 		cmocka_unit_test(directories_out_of_order_refused),
 		cmocka_unit_test(directories_come_back_behind_those_that_they_are_in),
 		cmocka_unit_test(extended_attributes_come_back),
-		cmocka_unit_test(copy_is_the_same),
+		cmocka_unit_test(kept_names_last_while_more_are_added),
+		cmocka_unit_test(file_without_sumfile_needs_version_6_and_one_page),
 	};
 
 	return cmocka_run_group_tests_name("walrepl_manifest", tests, NULL, NULL);

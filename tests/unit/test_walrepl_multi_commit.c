@@ -828,7 +828,7 @@ static void restart(const uint64_t ids[2], uint64_t a_version, uint64_t a_index,
 		if (!indices[i])
 			continue;
 		d = wrep_manifest_add(&m);
-		strcpy(d->name, i == 0 ? "a.db" : "b.db");
+		d->name = i == 0 ? "a.db" : "b.db";
 		d->id = ids[i];
 		d->version = versions[i];
 		d->index = indices[i];

@@ -30,6 +30,13 @@ static void grow(struct wrep_pagesum *s, uint32_t count, uint64_t first)
 	free(changes);
 }
 
+static int store(uint64_t id, struct wrep_pagesum *s)
+{
+	int fd = wrep_sumfile_write(dir_fd, id, s, &lock);
+
+	return fd < 0 ? fd : wrep_sumfile_sync(fd, s, &lock);
+}
+
 static void expect(const struct wrep_pagesum *s)
 {
 	uint64_t *hash;
@@ -45,18 +52,18 @@ static void stored_hashes_are_loaded(void **state)
 
 	(void)state;
 	grow(&s, PAGES, 1);
-	assert_int_equal(wrep_sumfile_store(dir_fd, 7, &s, &lock), 0);
+	assert_int_equal(store(7, &s), 0);
 	expect(&s);
 	/* one page, and a size that is smaller, then larger again with pages never written */
 	assert_int_equal(wrep_pagesum_apply(&s, 4096, PAGES, &(struct wrep_page_change){2000, 99},
 					    1),
 			 0);
-	assert_int_equal(wrep_sumfile_store(dir_fd, 7, &s, &lock), 0);
+	assert_int_equal(store(7, &s), 0);
 	expect(&s);
 	assert_int_equal(wrep_pagesum_apply(&s, 4096, 10, NULL, 0), 0);
-	assert_int_equal(wrep_sumfile_store(dir_fd, 7, &s, &lock), 0);
+	assert_int_equal(store(7, &s), 0);
 	assert_int_equal(wrep_pagesum_apply(&s, 4096, PAGES, NULL, 0), 0);
-	assert_int_equal(wrep_sumfile_store(dir_fd, 7, &s, &lock), 0);
+	assert_int_equal(store(7, &s), 0);
 	expect(&s);
 	assert_int_equal(s.hash[PAGES - 1], 0);
 	wrep_pagesum_close(&s);
@@ -71,14 +78,14 @@ static void clean_blocks_are_not_written(void **state)
 
 	(void)state;
 	grow(&s, PAGES, 1);
-	assert_int_equal(wrep_sumfile_store(dir_fd, 7, &s, &lock), 0);
+	assert_int_equal(store(7, &s), 0);
 	/* somebody's hand: in the block of page 1 it stays, in that of page 2000 it goes */
 	fd = openat(dir_fd, "sums-7", O_WRONLY | O_CLOEXEC);
 	assert_int_equal(pwrite(fd, &other, 8, 0), 8);
 	assert_int_equal(pwrite(fd, &other, 8, 2000 * 8), 8);
 	close(fd);
 	wrep_pagesum_mark(&s, 2000);
-	assert_int_equal(wrep_sumfile_store(dir_fd, 7, &s, &lock), 0);
+	assert_int_equal(store(7, &s), 0);
 	assert_int_equal(wrep_sumfile_load(dir_fd, 7, PAGES, &hash), 0);
 	assert_int_equal(hash[0], other);
 	assert_int_equal(hash[2000], s.hash[2000]);
@@ -98,7 +105,7 @@ static void what_the_file_lacks_is_zero(void **state)
 		assert_int_equal(hash[i], 0);
 	free(hash);
 	grow(&s, 50, 1);
-	assert_int_equal(wrep_sumfile_store(dir_fd, 8, &s, &lock), 0);
+	assert_int_equal(store(8, &s), 0);
 	assert_int_equal(wrep_sumfile_load(dir_fd, 8, 100, &hash), 0);
 	assert_int_equal(hash[49], 50);
 	assert_int_equal(hash[50], 0);

@@ -15,6 +15,7 @@
 
 #define PIECE_BYTES (128 << 10)
 #define PIECES_MOST 8192
+#define TRIM_BATCHES 8 /* in one call: the snapshotter has other work */
 
 /* A sync failed. What the kernel had of the file may be gone by now, and the next sync would succeed all
  * the same: nothing here can be believed, but a restart makes all of it from the log again. */
@@ -37,12 +38,18 @@ static int write_gently(int fd)
 	const off_t size = lseek(fd, 0, SEEK_END);
 	const off_t piece = size / PIECES_MOST > PIECE_BYTES ? size / PIECES_MOST : PIECE_BYTES;
 
-	for (off_t at = 0; at < size; at += piece)
+	for (off_t at = 0; at < size && size > piece; at += piece)
 		if (sync_file_range(fd, at, piece,
 				    SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE |
 					    SYNC_FILE_RANGE_WAIT_AFTER) < 0)
 			return -1;
 	return 0;
+}
+
+void wrep_sync_start(int fd)
+{
+	if (lseek(fd, 0, SEEK_END) <= PIECE_BYTES)
+		sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE); /* the sync reports errors */
 }
 
 int wrep_db_sync(struct wrep_db *db, const struct wrep_synced *s)
@@ -82,6 +89,12 @@ static bool take_idle(struct wrep_db *db, struct wrep_synced *s)
 	if (!db->pins && db->unsynced && db->files[WREP_DB] && !wrep_db_pin(db, true)) {
 		db->unsynced = false;
 		wrep_synced_take(db, s, db->files[WREP_WAL] != NULL);
+		/* A regular file is all there is to sync, so the next snapshot need not open it again. */
+		if (db->touched && db->state.plain && !db->backlog && !s->files[1] &&
+		    db->wal_hold == WREP_WAL_FREE) {
+			db->touched = false;
+			db->synced_early = true;
+		}
 	}
 	pthread_mutex_unlock(&db->lock);
 	return s->files[0];
@@ -101,13 +114,15 @@ static bool trim_some(struct wrep *w)
 	while (count < WREP_UNSYNCED_MAX / 2 &&
 	       (some[count].db = wrep_unsynced_pop(w, WREP_UNSYNCED_MAX / 2))) {
 		if (take_idle(some[count].db, &some[count].synced))
-			sync_file_range(some[count].synced.files[0]->fd, 0, 0,
-					SYNC_FILE_RANGE_WRITE);
+			wrep_sync_start(some[count].synced.files[0]->fd);
 		count++;
 	}
 	for (size_t i = 0; i < count; i++) {
-		if (some[i].synced.files[0])
-			wrep_db_sync(some[i].db, &some[i].synced);
+		if (some[i].synced.files[0] && wrep_db_sync(some[i].db, &some[i].synced)) {
+			pthread_mutex_lock(&some[i].db->lock);
+			some[i].db->touched = true;
+			pthread_mutex_unlock(&some[i].db->lock);
+		}
 		wrep_synced_drop(some[i].db, &some[i].synced);
 		wrep_db_unref(some[i].db);
 	}
@@ -116,6 +131,6 @@ static bool trim_some(struct wrep *w)
 
 void wrep_unsynced_trim(struct wrep *w)
 {
-	while (trim_some(w))
+	for (int i = 0; i < TRIM_BATCHES && trim_some(w); i++)
 		;
 }

@@ -14,6 +14,10 @@ void wrep_synced_take(struct wrep_db *db, struct wrep_synced *s, bool wal);
 void wrep_synced_drop(struct wrep_db *db, struct wrep_synced *s); /* no lock held */
 /* Make them durable. 0, or -errno: the node stops. No lock held. */
 int wrep_db_sync(struct wrep_db *db, const struct wrep_synced *s);
+/* Starts writing a small file to the disk, and does not wait. Call it for several files before syncing the first: the disk
+ * then gets them together, and the file system commits one transaction for all. Large files are left to the sync. */
+void wrep_sync_start(int fd);
+/* Syncs and closes some of the idle files, if wrep_unsynced_many(). [snapshotter] */
 void wrep_unsynced_trim(struct wrep *w);
 
 /* A sync failed, errno says why: the node stops. Returns -errno. */

@@ -403,8 +403,9 @@ static int attempt(struct dir_rename *r, const char *to)
 
 	if (rc)
 		return rc;
-	/* Not earlier: what the kernel wants to write may wait for the snapshotter. */
-	wrep_current_manifest_lock(w);
+	/* Not earlier: what the kernel wants to write may wait for the release of a -wal. */
+	if (!wrep_current_manifest_try(w))
+		return -EBUSY;
 	rc = carry_out(r, &m);
 	wrep_current_manifest_unlock(w);
 	for (size_t i = 0; i < r->count && !rc; i++)
@@ -420,7 +421,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 
 	if (!rc)
 		rc = wrep_dir_is_retired(r->dir) ? -ECANCELED : attempt(r, e.name);
-	if (rc == -EBUSY) { /* an application's transaction: Raft ends it, one way or the other */
+	if (rc == -EBUSY) { /* an application's transaction, or a snapshot: both end by themselves */
 		wrep_work_put_off(work, SETTLE_MS);
 		return;
 	}

@@ -62,13 +62,24 @@ void wrep_pagesum_mark(struct wrep_pagesum *s, uint32_t pgno)
 	s->dirty[block / 8] |= (uint8_t)(1u << block % 8);
 }
 
+/* Most files are small and written once, so the first allocation is exact. */
+static int hash_reserve(struct wrep_pagesum *s, uint32_t page_count)
+{
+	if (s->hash || !page_count)
+		return wrep_array_reserve(&s->hash, &s->capacity, page_count, sizeof(*s->hash));
+	s->hash = calloc(page_count, sizeof(*s->hash));
+	if (!s->hash)
+		return -ENOMEM;
+	s->capacity = page_count;
+	return 0;
+}
+
 int wrep_pagesum_apply(struct wrep_pagesum *s, uint32_t page_size, uint32_t page_count,
 		       const struct wrep_page_change *changes, size_t count)
 {
 	uint32_t kept = page_size == s->page_size ? s->page_count : 0;
 
-	if (wrep_array_reserve(&s->hash, &s->capacity, page_count, sizeof(*s->hash)) < 0 ||
-	    dirty_reserve(s, s->capacity) < 0)
+	if (hash_reserve(s, page_count) < 0 || dirty_reserve(s, s->capacity) < 0)
 		return -ENOMEM;
 	s->sum = wrep_pagesum_preview(s, page_size, page_count, changes, count);
 	if (page_count > kept) {

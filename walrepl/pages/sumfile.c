@@ -51,7 +51,7 @@ static uint32_t take_block(struct wrep_pagesum *sum, pthread_mutex_t *lock, uint
 	return n;
 }
 
-int wrep_sumfile_store(int state_fd, uint64_t id, struct wrep_pagesum *sum, pthread_mutex_t *lock)
+int wrep_sumfile_write(int state_fd, uint64_t id, struct wrep_pagesum *sum, pthread_mutex_t *lock)
 {
 	uint64_t hashes[WREP_SUM_BLOCK];
 	char name[NAME_SIZE];
@@ -74,11 +74,21 @@ int wrep_sumfile_store(int state_fd, uint64_t id, struct wrep_pagesum *sum, pthr
 		}
 		block++;
 	}
-	if (!rc && fdatasync(fd) < 0) {
+	if (rc)
+		wrep_sumfile_sync(fd, sum, lock); /* the blocks before have lost their marks */
+	return rc ? rc : fd;
+}
+
+int wrep_sumfile_sync(int fd, struct wrep_pagesum *sum, pthread_mutex_t *lock)
+{
+	int rc = 0;
+
+	if (fdatasync(fd) < 0) {
 		/* Which of them are on disk is unknown: all of them again. */
 		rc = -errno;
 		pthread_mutex_lock(lock);
-		memset(sum->dirty, 0xff, sum->dirty_bytes);
+		if (sum->dirty)
+			memset(sum->dirty, 0xff, sum->dirty_bytes);
 		pthread_mutex_unlock(lock);
 	}
 	if (close(fd) < 0 && !rc)

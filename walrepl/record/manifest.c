@@ -3,7 +3,8 @@
  *    0: "dqlM" | 4: u32 version | 8: u64 redo_until | 16: u32 count | 20: u32 group_count
  *   then for each database
  *    0: u64 id | 8: u64 version | 16: u64 index | 24: u64 checksum
- *   32: u32 page_size | 36: u32 page_count | 40: u32 flags (1: WAL mode, 2: gone, 4: an ordinary file)
+ *   32: u32 page_size | 36: u32 page_count | 40: u32 flags (1: WAL mode, 2: gone, 4: an ordinary file,
+ *       8: no file of hashes)
  *   44: u32 wal_frames | 48: the salts, 8 bytes as they are in the -wal | 56: u16 name_len
  *   58: u16 tail of an ordinary file | 60: u32 backlog
  *   64: name, without a NUL
@@ -28,6 +29,7 @@
  * A later version is written only where rlog_format_needed() allows its level (format.h): other nodes read
  * manifests, and the version before may have to. Versions 1 to 3 are of level 1, 4 of level 3, and 5 of level 5: the
  * latter are written only where there are ordinary files, or extended attributes, so the log has an entry of that level.
+ * Version 6 is of level 6, and is written only if a file has flag 8.
  *
  * Who does not know of backlogs reads 0 there, and takes the database for gone, which it is told to be: so it
  * fetches the file, which is not whole. (Manifests that name backlogs are for this node alone.)
@@ -37,9 +39,11 @@
  *   3: directories. In version 2 nothing stands behind the groups.
  *   4: ordinary files and symbolic links. In version 3 nothing stands behind the directories.
  *   5: extended attributes. In version 4 nothing stands behind the links.
+ *   6: flag 8. The layout is that of version 5.
  */
 #include "record/manifest.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -51,11 +55,13 @@
 #define MANIFEST_VERSION 3	 /* but: */
 #define MANIFEST_VERSION_PLAIN 4 /* with ordinary files */
 #define MANIFEST_VERSION_XATTR 5 /* with extended attributes */
+#define MANIFEST_VERSION_SUMS 6	 /* with a file that has no file of hashes */
 #define HEAD_BYTES 24u
 #define DB_BYTES 64u
 #define FLAG_WAL_MODE 1u
 #define FLAG_GONE 2u
 #define FLAG_PLAIN 4u
+#define FLAG_WITHOUT_SUMFILE 8u
 #define DIRS_HEAD_BYTES 16u
 #define DIR_BYTES 32u
 #define LINKS_HEAD_BYTES 8u
@@ -65,8 +71,41 @@
 
 static const uint8_t magic[4] = {'d', 'q', 'l', 'M'};
 
+/* Names, packed one after the other. */
+struct wrep_manifest_texts {
+	struct wrep_manifest_texts *previous;
+	size_t used;
+	char bytes[16 << 10];
+};
+
+const char *wrep_manifest_keep(struct wrep_manifest *m, const char *text, size_t len)
+{
+	struct wrep_manifest_texts *t = m->texts;
+	char *copy;
+
+	assert(len < sizeof t->bytes);
+	if (!t || len >= sizeof t->bytes - t->used) {
+		t = malloc(sizeof *t);
+		if (!t)
+			return NULL;
+		t->previous = m->texts;
+		t->used = 0;
+		m->texts = t;
+	}
+	copy = memcpy(t->bytes + t->used, text, len);
+	copy[len] = '\0';
+	t->used += len + 1;
+	return copy;
+}
+
 void wrep_manifest_clear(struct wrep_manifest *m)
 {
+	while (m->texts) {
+		struct wrep_manifest_texts *previous = m->texts->previous;
+
+		free(m->texts);
+		m->texts = previous;
+	}
 	free(m->dbs);
 	free(m->groups);
 	free(m->dirs);
@@ -112,7 +151,11 @@ static int compare_ids(const void *left, const void *right)
 
 void wrep_manifest_sort(struct wrep_manifest *m)
 {
-	if (m->count)
+	size_t sorted = 1;
+
+	while (sorted < m->count && m->dbs[sorted - 1].id < m->dbs[sorted].id)
+		sorted++;
+	if (sorted < m->count)
 		qsort(m->dbs, m->count, sizeof *m->dbs, compare_ids);
 }
 
@@ -189,36 +232,6 @@ int wrep_manifest_add_xattrs(struct wrep_manifest *m, uint64_t id, const struct 
 	return rc;
 }
 
-int wrep_manifest_copy(const struct wrep_manifest *from, struct wrep_manifest *to)
-{
-	to->redo_until = from->redo_until;
-	to->names_index = from->names_index;
-	if (wrep_manifest_set_groups(to, from->judged_until, from->groups, from->group_count))
-		return -ENOMEM;
-	for (size_t i = 0; i < from->count; i++) {
-		struct wrep_manifest_db *d = wrep_manifest_add(to);
-
-		if (!d)
-			return -ENOMEM;
-		*d = from->dbs[i];
-	}
-	for (size_t i = 0; i < from->dir_count; i++) {
-		struct wrep_manifest_dir *d = wrep_manifest_add_dir(to);
-
-		if (!d)
-			return -ENOMEM;
-		*d = from->dirs[i];
-	}
-	for (size_t i = 0; i < from->link_count; i++)
-		if (wrep_manifest_add_link(to, from->links[i].id, from->links[i].target,
-					   strlen(from->links[i].target)))
-			return -ENOMEM;
-	for (size_t i = 0; i < from->xattr_count; i++)
-		if (wrep_manifest_add_xattrs(to, from->xattrs[i].id, from->xattrs[i].xattr))
-			return -ENOMEM;
-	return 0;
-}
-
 struct wrep_manifest_db *wrep_manifest_find(const struct wrep_manifest *m, uint64_t id)
 {
 	struct wrep_manifest_db key = {.id = id};
@@ -291,6 +304,9 @@ static size_t extras_bytes(const struct wrep_manifest *m, uint32_t version)
 /* The first that can say all of it. */
 static uint32_t version_of(const struct wrep_manifest *m)
 {
+	for (size_t i = 0; i < m->count; i++)
+		if (m->dbs[i].without_sumfile)
+			return MANIFEST_VERSION_SUMS;
 	if (m->xattr_count)
 		return MANIFEST_VERSION_XATTR;
 	if (m->link_count)
@@ -340,7 +356,8 @@ struct rlog_buf *wrep_manifest_encode(const struct wrep_manifest *m)
 		wrep_put32(p + 36, d->page_count);
 		wrep_put32(p + 40, (d->wal_mode ? FLAG_WAL_MODE : 0) |
 					   (d->gone || d->backlog ? FLAG_GONE : 0) |
-					   (d->plain ? FLAG_PLAIN : 0));
+					   (d->plain ? FLAG_PLAIN : 0) |
+					   (d->without_sumfile ? FLAG_WITHOUT_SUMFILE : 0));
 		wrep_put32(p + 44, d->wal_frames);
 		memcpy(p + 48, d->wal_salt, 8);
 		wrep_put16(p + 56, (uint16_t)name_len);
@@ -476,7 +493,9 @@ static int decode_dirs(const uint8_t *p, const uint8_t *end, uint32_t version,
 		d->mode = wrep_get32(p + 16);
 		d->uid = wrep_get32(p + 20);
 		d->gid = wrep_get32(p + 24);
-		memcpy(d->path, p + DIR_BYTES, path_len);
+		d->path = wrep_manifest_keep(out, (const char *)p + DIR_BYTES, path_len);
+		if (!d->path)
+			return -ENOMEM;
 		if (i && d->id <= out->dirs[i - 1].id)
 			return -EBADMSG;
 		p += DIR_BYTES + path_len;
@@ -485,6 +504,27 @@ static int decode_dirs(const uint8_t *p, const uint8_t *end, uint32_t version,
 	if (version >= MANIFEST_VERSION_PLAIN)
 		return decode_links(p, end, version, out);
 	return p == end ? 0 : -EBADMSG;
+}
+
+/* All but its name. */
+static void decode_database(const uint8_t *p, uint32_t version, struct wrep_manifest_db *d)
+{
+	d->id = wrep_get64(p);
+	d->version = wrep_get64(p + 8);
+	d->index = wrep_get64(p + 16);
+	d->checksum = wrep_get64(p + 24);
+	d->page_size = wrep_get32(p + 32);
+	d->page_count = wrep_get32(p + 36);
+	/* (0.1 kept the flag of a database that was emptied.) */
+	d->wal_mode = d->page_count && wrep_get32(p + 40) & FLAG_WAL_MODE;
+	d->backlog = version > 2 ? wrep_get32(p + 60) : 0;
+	d->gone = version > 2 && !d->backlog && wrep_get32(p + 40) & FLAG_GONE;
+	d->plain = version >= MANIFEST_VERSION_PLAIN && wrep_get32(p + 40) & FLAG_PLAIN;
+	d->without_sumfile =
+		version >= MANIFEST_VERSION_SUMS && wrep_get32(p + 40) & FLAG_WITHOUT_SUMFILE;
+	d->tail = d->plain ? wrep_get16(p + 58) : 0;
+	d->wal_frames = wrep_get32(p + 44);
+	memcpy(d->wal_salt, p + 48, 8);
 }
 
 int wrep_manifest_decode(const struct rlog_buf *buf, struct wrep_manifest *out)
@@ -498,7 +538,7 @@ int wrep_manifest_decode(const struct rlog_buf *buf, struct wrep_manifest *out)
 		return -EBADMSG;
 	version = wrep_get32(p + 4);
 	groups = wrep_get32(p + 20);
-	if (version < 1 || version > MANIFEST_VERSION_XATTR || (version < 2 && groups))
+	if (version < 1 || version > MANIFEST_VERSION_SUMS || (version < 2 && groups))
 		return -EBADMSG;
 	out->redo_until = wrep_get64(p + 8);
 	count = wrep_get32(p + 16);
@@ -514,28 +554,17 @@ int wrep_manifest_decode(const struct rlog_buf *buf, struct wrep_manifest *out)
 		    (size_t)(end - p) < DB_BYTES + name_len)
 			goto bad;
 		d = wrep_manifest_add(out);
-		if (!d) {
+		if (d)
+			d->name = wrep_manifest_keep(out, (const char *)p + DB_BYTES, name_len);
+		if (!d || !d->name) {
 			wrep_manifest_clear(out);
 			return -ENOMEM;
 		}
-		d->id = wrep_get64(p);
-		d->version = wrep_get64(p + 8);
-		d->index = wrep_get64(p + 16);
-		d->checksum = wrep_get64(p + 24);
-		d->page_size = wrep_get32(p + 32);
-		d->page_count = wrep_get32(p + 36);
-		/* (0.1 kept the flag of a database that was emptied.) */
-		d->wal_mode = d->page_count && wrep_get32(p + 40) & FLAG_WAL_MODE;
-		d->backlog = version > 2 ? wrep_get32(p + 60) : 0;
-		d->gone = version > 2 && !d->backlog && wrep_get32(p + 40) & FLAG_GONE;
-		d->plain = version >= MANIFEST_VERSION_PLAIN && wrep_get32(p + 40) & FLAG_PLAIN;
-		d->tail = d->plain ? wrep_get16(p + 58) : 0;
-		d->wal_frames = wrep_get32(p + 44);
-		memcpy(d->wal_salt, p + 48, 8);
-		memcpy(d->name, p + DB_BYTES, name_len);
+		decode_database(p, version, d);
 		if (!wrep_names_path_valid(d->name, name_len) || d->id == 0 ||
 		    (d->page_count && !wrep_page_size_valid(d->page_size)) ||
-		    (d->tail && d->tail >= d->page_size))
+		    (d->tail && d->tail >= d->page_size) ||
+		    (d->without_sumfile && d->page_count != 1))
 			goto bad;
 		p += DB_BYTES + name_len;
 	}

@@ -11,9 +11,11 @@
 #include "base/xattr.h"
 #include "record/entry.h"
 
+#define WREP_WITHOUT_SUMFILE_LEVEL 6u
+
 /* One database: its file on disk holds everything up to `version`, and perhaps more (restore.c). */
 struct wrep_manifest_db {
-	char name[WREP_NAME_MAX + 1];
+	const char *name; /* see wrep_manifest_keep() */
 	uint64_t id;
 	uint64_t version;
 	uint64_t index; /* of the entry that led to it: entries up to here are not applied again */
@@ -25,6 +27,8 @@ struct wrep_manifest_db {
 	uint16_t tail; /* as in struct wrep_entry */
 	/* An entry behind `names_index` removes it, and its file was gone already. */
 	bool gone;
+	/* It has one page, whose hash is `checksum`, and needs no file of hashes. Format level 6. */
+	bool without_sumfile;
 	/* Pages that the database file lacks are in the first `wal_frames` frames of the -wal with this
 	 * salt (0: it lacks none). */
 	uint32_t wal_frames;
@@ -35,7 +39,7 @@ struct wrep_manifest_db {
 
 /* One directory, and what it looks like. */
 struct wrep_manifest_dir {
-	char path[WREP_PATH_MAX + 1];
+	const char *path; /* see wrep_manifest_keep() */
 	uint64_t id;
 	uint32_t mode, uid, gid;
 	int64_t mtime_ns;
@@ -74,9 +78,12 @@ struct wrep_manifest {
 	struct wrep_manifest_link *links; /* in no order */
 	size_t xattr_count, xattr_capacity;
 	struct wrep_manifest_xattr *xattrs; /* in no order */
+	struct wrep_manifest_texts *texts;  /* wrep_manifest_keep() */
 };
 
 void wrep_manifest_clear(struct wrep_manifest *m);
+/* Copies `len` bytes of a name and adds a NUL. The copy lasts until wrep_manifest_clear(). NULL: out of memory. */
+const char *wrep_manifest_keep(struct wrep_manifest *m, const char *text, size_t len);
 /* Room for one more at the end, zeroed; NULL: out of memory. */
 struct wrep_manifest_db *wrep_manifest_add(struct wrep_manifest *m);
 /* By id; wrep_manifest_find() wants it so. */
@@ -87,8 +94,6 @@ struct wrep_manifest_dir *wrep_manifest_add_dir(struct wrep_manifest *m);
 int wrep_manifest_add_link(struct wrep_manifest *m, uint64_t id, const char *target, size_t len);
 /* Take copies of all that are in the list. 0 or -ENOMEM. */
 int wrep_manifest_add_xattrs(struct wrep_manifest *m, uint64_t id, const struct wrep_xattr *list);
-/* `to` is empty. 0 or -ENOMEM. */
-int wrep_manifest_copy(const struct wrep_manifest *from, struct wrep_manifest *to);
 void wrep_manifest_sort_dirs(struct wrep_manifest *m);
 struct wrep_manifest_db *wrep_manifest_find(const struct wrep_manifest *m, uint64_t id);
 

@@ -15,14 +15,21 @@
 #include "record/manifest.h"
 #include "txn/multi_commit.h"
 
+#define YIELD_MS 20 /* how long a snapshot waits for a rename to try again */
+
 struct wrep_current_manifest {
 	pthread_mutex_t lock; /* guards all that follows */
 	struct wrep_manifest last;
 	uint64_t index;
 	bool exists; /* `last` says something */
 	bool closed;
+	bool in_doubt; /* writing the next one failed, so the disk may have either */
+	bool drafting; /* a snapshot is being taken */
+	bool awaited;  /* wrep_current_manifest_try() has failed, and will be called again */
+	pthread_cond_t changed; /* one of these two has become false */
 	unsigned generation;
 	_Atomic bool has_backlog; /* read without the lock */
+	_Atomic size_t bytes;	  /* likewise; of the last one that this process wrote */
 };
 
 int wrep_current_manifest_new(struct wrep *w)
@@ -32,6 +39,7 @@ int wrep_current_manifest_new(struct wrep *w)
 	if (!c)
 		return -ENOMEM;
 	pthread_mutex_init(&c->lock, NULL);
+	pthread_cond_init(&c->changed, NULL);
 	w->manifest = c;
 	return 0;
 }
@@ -44,6 +52,7 @@ void wrep_current_manifest_free(struct wrep *w)
 		return;
 	wrep_manifest_clear(&c->last);
 	pthread_mutex_destroy(&c->lock);
+	pthread_cond_destroy(&c->changed);
 	free(c);
 	w->manifest = NULL;
 }
@@ -51,10 +60,69 @@ void wrep_current_manifest_free(struct wrep *w)
 /* (Who calls these does not see the struct that the lock is in, so clang cannot follow it.) */
 void wrep_current_manifest_lock(struct wrep *w) UNCHECKED;
 void wrep_current_manifest_unlock(struct wrep *w) UNCHECKED;
+bool wrep_current_manifest_try(struct wrep *w) UNCHECKED;
 
 void wrep_current_manifest_lock(struct wrep *w)
 {
 	pthread_mutex_lock(&w->manifest->lock);
+}
+
+bool wrep_current_manifest_try(struct wrep *w)
+{
+	struct wrep_current_manifest *c = w->manifest;
+
+	pthread_mutex_lock(&c->lock);
+	c->awaited = c->drafting;
+	if (c->drafting) {
+		pthread_mutex_unlock(&c->lock);
+		return false;
+	}
+	pthread_cond_broadcast(&c->changed);
+	return true;
+}
+
+/* The lock, once no snapshot is being taken. */
+static void lock_alone(struct wrep_current_manifest *c) ACQUIRES(c->lock)
+{
+	pthread_mutex_lock(&c->lock);
+	while (c->drafting)
+		pthread_cond_wait(&c->changed, &c->lock);
+}
+
+unsigned wrep_current_manifest_await_turn(struct wrep *w)
+{
+	const uint64_t until_ns = rlog_clock_ns() + YIELD_MS * RLOG_NS_PER_MS;
+	struct wrep_current_manifest *c = w->manifest;
+	unsigned generation;
+
+	pthread_mutex_lock(&c->lock);
+	while (c->awaited && rlog_cond_wait(&c->changed, &c->lock, until_ns) == 0)
+		;
+	c->awaited = false;
+	generation = c->generation;
+	pthread_mutex_unlock(&c->lock);
+	return generation;
+}
+
+bool wrep_current_manifest_begin_draft(struct wrep *w, unsigned generation)
+{
+	struct wrep_current_manifest *c = w->manifest;
+	bool is_current;
+
+	pthread_mutex_lock(&c->lock);
+	is_current = c->drafting = generation == c->generation;
+	pthread_mutex_unlock(&c->lock);
+	return is_current;
+}
+
+void wrep_current_manifest_end_draft(struct wrep *w)
+{
+	struct wrep_current_manifest *c = w->manifest;
+
+	pthread_mutex_lock(&c->lock);
+	c->drafting = false;
+	pthread_cond_broadcast(&c->changed);
+	pthread_mutex_unlock(&c->lock);
 }
 
 void wrep_current_manifest_unlock(struct wrep *w)
@@ -67,9 +135,14 @@ bool wrep_current_manifest_is_closed(const struct wrep *w)
 	return w->manifest->closed;
 }
 
-unsigned wrep_current_manifest_generation(const struct wrep *w)
+size_t wrep_current_manifest_bytes(const struct wrep *w)
 {
-	return w->manifest->generation;
+	return atomic_load(&w->manifest->bytes);
+}
+
+bool wrep_current_manifest_may_name(const struct wrep *w, uint64_t id)
+{
+	return w->manifest->in_doubt || wrep_manifest_find(&w->manifest->last, id);
 }
 
 uint64_t wrep_current_manifest_index(const struct wrep *w)
@@ -94,9 +167,9 @@ void wrep_current_manifest_void_locked(struct wrep *w)
 
 void wrep_current_manifest_void(struct wrep *w)
 {
-	wrep_current_manifest_lock(w);
+	lock_alone(w->manifest);
 	wrep_current_manifest_void_locked(w);
-	wrep_current_manifest_unlock(w);
+	pthread_mutex_unlock(&w->manifest->lock);
 }
 
 void wrep_current_manifest_close(struct wrep *w)
@@ -126,19 +199,32 @@ static void replace(struct wrep_current_manifest *c, struct wrep_manifest *m, ui
 
 void wrep_current_manifest_adopt(struct wrep *w, struct wrep_manifest *m, uint64_t index)
 {
-	wrep_current_manifest_lock(w);
+	lock_alone(w->manifest);
 	replace(w->manifest, m, index);
-	wrep_current_manifest_unlock(w);
+	w->manifest->in_doubt = false;
+	pthread_mutex_unlock(&w->manifest->lock);
 }
 
-int wrep_current_manifest_publish(struct wrep *w, struct wrep_manifest *m, uint64_t index)
+static int store(struct wrep *w, const struct wrep_manifest *m, uint64_t index)
 {
 	struct rlog_buf *buf = wrep_manifest_encode(m);
 	/* Half of the log stays behind it, for followers that are slow, as long as there is room. */
 	const uint64_t keep_bytes = wrep_log_is_cut_short(w) ? 0 : wrep_log_bytes(w) / 2;
-	int rc = buf ? rlog_snapshot(w->log, index, buf, keep_bytes) : -ENOMEM;
+	int rc;
 
+	if (!buf)
+		return -ENOMEM;
+	rc = rlog_snapshot(w->log, index, buf, keep_bytes);
+	w->manifest->in_doubt = rc;
+	atomic_store(&w->manifest->bytes, buf->len);
 	rlog_buf_unref(buf);
+	return rc;
+}
+
+int wrep_current_manifest_publish(struct wrep *w, struct wrep_manifest *m, uint64_t index)
+{
+	const int rc = store(w, m, index);
+
 	if (!rc)
 		replace(w->manifest, m, index);
 	return rc;
@@ -147,57 +233,105 @@ int wrep_current_manifest_publish(struct wrep *w, struct wrep_manifest *m, uint6
 int wrep_current_manifest_release(struct wrep *w, uint64_t id)
 {
 	struct wrep_current_manifest *c = w->manifest;
-	struct wrep_manifest m = {0};
-	struct wrep_manifest_db *d;
+	struct wrep_manifest_db *d = wrep_manifest_find(&c->last, id);
+	const uint32_t frames = d ? d->wal_frames : 0;
 	int rc = c->closed ? -EBUSY : 0;
 
-	if (rc || !c->exists)
+	if (rc || !c->exists || (!frames && !c->in_doubt))
 		return rc;
-	rc = wrep_manifest_copy(&c->last, &m);
-	d = wrep_manifest_find(&m, id);
-	if (d)
+	if (frames)
 		d->wal_frames = 0;
+	rc = store(w, &c->last, c->index);
+	if (rc && frames)
+		d->wal_frames = frames;
+	return rc;
+}
+
+/* A database, and its name at the time of the listing. */
+struct named {
+	uint64_t id;
+	struct wrep_db *db; /* a reference */
+	const char *name;   /* lasts as long as the database */
+};
+
+static int compare_named(const void *a, const void *b)
+{
+	const struct named *x = a, *y = b;
+
+	return (x->id > y->id) - (x->id < y->id);
+}
+
+/* Every delivery needs w->lock, so the names are copied and sorted after it. `*list` is the caller's even on failure. */
+static int list_names(struct wrep *w, struct wrep_manifest *m, struct named **list, size_t *count)
+{
+	bool is_sorted = true;
+	size_t n = 0;
+	int rc;
+
+	pthread_mutex_lock(&w->lock);
+	if (w->names_index > m->names_index)
+		m->names_index = w->names_index;
+	*list = malloc((HASH_CNT(in_by_name, w->by_name) + 1) * sizeof **list);
+	rc = *list ? 0 : -ENOMEM;
+	for (struct wrep_db *db = w->by_name; db && !rc; db = db->in_by_name.next) {
+		is_sorted = is_sorted && (!n || (*list)[n - 1].id < db->id);
+		(*list)[n++] = (struct named){db->id, wrep_db_ref(db), db->name};
+		if (db->link)
+			rc = wrep_manifest_add_link(m, db->id, db->link, strlen(db->link));
+		if (!rc && db->xattrs)
+			rc = wrep_manifest_add_xattrs(m, db->id, db->xattrs);
+	}
 	if (!rc)
-		rc = wrep_current_manifest_publish(w, &m, c->index);
-	wrep_manifest_clear(&m);
+		rc = wrep_dirs_note(w, m);
+	pthread_mutex_unlock(&w->lock);
+	if (!is_sorted)
+		qsort(*list, n, sizeof **list, compare_named);
+	*count = n;
 	return rc;
 }
 
 int wrep_current_manifest_names(struct wrep *w, uint64_t index, struct wrep_manifest *m,
 				struct wrep_db ***all)
 {
+	struct named *list;
+	size_t count;
 	int rc;
 
-	pthread_mutex_lock(&w->lock);
-	m->names_index = w->names_index > index ? w->names_index : index;
-	*all = calloc(HASH_CNT(in_by_name, w->by_name) + 1, sizeof **all);
-	rc = *all ? 0 : -ENOMEM;
-	for (struct wrep_db *db = w->by_name; db && !rc; db = db->in_by_name.next) {
-		struct wrep_manifest_db *d = wrep_manifest_add(m);
+	m->names_index = index;
+	rc = list_names(w, m, &list, &count);
+	*all = calloc(count + 1, sizeof **all);
+	if (!*all)
+		rc = -ENOMEM;
+	for (size_t i = 0; i < count; i++) {
+		const char *name = wrep_manifest_keep(m, list[i].name, strlen(list[i].name));
+		struct wrep_manifest_db *d = name && !rc ? wrep_manifest_add(m) : NULL;
 
 		if (!d) {
 			rc = -ENOMEM;
-			break;
+			wrep_db_unref(list[i].db);
+			continue;
 		}
-		strcpy(d->name, db->name);
-		d->id = d->index = db->id;
-		(*all)[m->count - 1] = wrep_db_ref(db);
-		if (db->link)
-			rc = wrep_manifest_add_link(m, db->id, db->link, strlen(db->link));
-		if (!rc)
-			rc = wrep_manifest_add_xattrs(m, db->id, db->xattrs);
+		d->name = name;
+		d->id = d->index = list[i].id;
+		(*all)[i] = list[i].db;
 	}
-	if (!rc)
-		rc = wrep_dirs_note(w, m);
-	pthread_mutex_unlock(&w->lock);
-	if (!rc)
-		rc = wrep_dirs_describe(w, m);
-	return rc;
+	free(list);
+	return rc ? rc : wrep_dirs_describe(w, m);
 }
 
-/* What `m` says of databases, all names being in it: what the last one does, but for those that move. */
-static void change_databases(const struct wrep_current_manifest *c, struct wrep_manifest *m,
-			     const struct wrep_move *move, uint64_t replaced)
+/* The path after the move; NULL: out of memory. */
+static const char *keep_moved(struct wrep_manifest *m, const char *path,
+			      const struct wrep_move *move)
+{
+	char moved[WREP_PATH_MAX + 1];
+
+	wrep_path_moved(moved, path, move);
+	return wrep_manifest_keep(m, moved, strlen(moved));
+}
+
+/* What `m` says of databases, all names being in it: what the last one does, but for those that move. 0 or -ENOMEM. */
+static int change_databases(const struct wrep_current_manifest *c, struct wrep_manifest *m,
+			    const struct wrep_move *move, uint64_t replaced)
 {
 	size_t kept = 0;
 
@@ -210,38 +344,41 @@ static void change_databases(const struct wrep_current_manifest *c, struct wrep_
 			continue;
 		/* One that came since is as its entry made it: all that is in it comes again. */
 		*out = old ? *old : d;
-		strcpy(out->name, d.name);
+		out->name = d.name;
 		if (wrep_path_moves(d.name, move)) {
-			wrep_path_moved(out->name, d.name, move);
+			out->name = keep_moved(m, d.name, move);
 			out->wal_frames = out->backlog = 0;
 		}
+		if (!out->name)
+			return -ENOMEM;
 		kept++;
 	}
 	m->count = kept;
+	return 0;
 }
 
-/* Returns whether a directory moves. */
-static bool change_directories(struct wrep_manifest *m, const struct wrep_move *move,
-			       uint64_t replaced)
+/* `*any`: a directory moves. 0 or -ENOMEM. */
+static int change_directories(struct wrep_manifest *m, const struct wrep_move *move,
+			      uint64_t replaced, bool *any)
 {
-	bool any = false;
 	size_t kept = 0;
 
 	for (size_t i = 0; i < m->dir_count; i++) {
-		const struct wrep_manifest_dir d = m->dirs[i];
+		struct wrep_manifest_dir d = m->dirs[i];
 
 		if (d.id == replaced)
 			continue;
-		m->dirs[kept] = d;
 		if (wrep_path_moves(d.path, move)) {
-			wrep_path_moved(m->dirs[kept].path, d.path, move);
-			any = true;
+			d.path = keep_moved(m, d.path, move);
+			*any = true;
 		}
-		kept++;
+		if (!d.path)
+			return -ENOMEM;
+		m->dirs[kept++] = d;
 	}
 	m->dir_count = kept;
 	wrep_manifest_sort_dirs(m);
-	return any;
+	return 0;
 }
 
 /* The first entry that made something of what there is: nothing that is in a database came before. */
@@ -270,10 +407,10 @@ int wrep_current_manifest_rename(struct wrep *w, const struct wrep_move *move, u
 	for (size_t i = 0; all && i < m.count; i++)
 		wrep_db_unref(all[i]);
 	free(all);
-	if (!rc) {
-		change_databases(c, &m, move, replaced);
-		of_directory = change_directories(&m, move, replaced);
-	}
+	if (!rc)
+		rc = change_databases(c, &m, move, replaced);
+	if (!rc)
+		rc = change_directories(&m, move, replaced, &of_directory);
 	/* `replaced` is not in it any more, but may have had its part in a group: see state/multi_list.c. */
 	if (!rc)
 		rc = wrep_multi_commits_note(w, &m);

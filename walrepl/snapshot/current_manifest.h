@@ -17,15 +17,30 @@ void wrep_current_manifest_close(struct wrep *w); /* none is written any more */
 /* Does it count on backlogs (db/backlog.h)? Then it is nothing for peers. */
 bool wrep_current_manifest_has_backlog(const struct wrep *w);
 
-/* Between lock and unlock nobody else writes one. The lock comes before all others of walrepl. */
+/* Its encoded size, or 0 before this process has written one. [any thread] */
+size_t wrep_current_manifest_bytes(const struct wrep *w);
+
+/* Between lock and unlock nobody else writes one. The lock comes before all others of walrepl. A snapshot does not hold it
+ * while it syncs files. */
 void wrep_current_manifest_lock(struct wrep *w);
 void wrep_current_manifest_unlock(struct wrep *w);
+/* Takes the lock for a rename. False: a snapshot is being taken, so try again in a few milliseconds. */
+bool wrep_current_manifest_try(struct wrep *w);
+
+/* ---- a snapshot; no lock held ---- */
+
+/* Lets a waiting rename go first. Returns how often the databases were replaced. */
+unsigned wrep_current_manifest_await_turn(struct wrep *w);
+/* Until the counterpart only wrep_current_manifest_release() changes the manifest, and only for a database whose -wal is
+ * held. So the snapshotter may read the rest without the lock. False: the databases were replaced since `generation`. */
+bool wrep_current_manifest_begin_draft(struct wrep *w, unsigned generation);
+void wrep_current_manifest_end_draft(struct wrep *w);
 
 /* ---- with the lock held ---- */
 
 bool wrep_current_manifest_is_closed(const struct wrep *w);
-/* How often the databases were replaced. */
-unsigned wrep_current_manifest_generation(const struct wrep *w);
+/* Could a restart find this database in the manifest? If not, the Raft log creates it again. */
+bool wrep_current_manifest_may_name(const struct wrep *w, uint64_t id);
 uint64_t wrep_current_manifest_index(const struct wrep *w); /* of the snapshot; 0: there is none */
 /* What it says of a database, or NULL. */
 const struct wrep_manifest_db *wrep_current_manifest_find(const struct wrep *w, uint64_t id);
@@ -46,7 +61,7 @@ int wrep_current_manifest_rename(struct wrep *w, const struct wrep_move *move, u
 				 uint64_t index);
 
 /* All names, as of one entry, which is not before `index`; `*all`: references of the databases in `m`, in
- * the same order. 0 or -ENOMEM. */
+ * the same order, which is that of their ids. 0 or -errno. */
 int wrep_current_manifest_names(struct wrep *w, uint64_t index, struct wrep_manifest *m,
 				struct wrep_db ***all);
 

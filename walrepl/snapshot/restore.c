@@ -186,10 +186,30 @@ static int complete(struct wrep_db *db, const struct wrep_manifest_db *d, int fd
 	return 0;
 }
 
+/* Its replicated state, with the hashes of its pages. */
+static int restore_version(struct wrep_db *db, const struct wrep_manifest_db *d)
+{
+	uint64_t *hash = NULL;
+	int rc = 0;
+
+	if (!d->without_sumfile)
+		rc = wrep_sumfile_load(db->w->config.state_fd, d->id, d->page_count, &hash);
+	else if ((hash = malloc(sizeof *hash)))
+		*hash = d->checksum;
+	else
+		rc = -ENOMEM;
+	if (!rc)
+		rc = wrep_version_restore(&db->state, d, hash);
+	if (rc)
+		free(hash);
+	else if (d->without_sumfile)
+		wrep_pagesum_mark(&db->state.sum, 1); /* no file has its hash yet */
+	return rc;
+}
+
 static int restore_database(struct wrep *w, const struct wrep_manifest_db *d, uint64_t names_index)
 {
 	struct wrep_db *db;
-	uint64_t *hash = NULL;
 	int fd, rc;
 
 	db = wrep_db_new(w, d->name, d->id);
@@ -204,15 +224,11 @@ static int restore_database(struct wrep *w, const struct wrep_manifest_db *d, ui
 	wrep_remove_tree(w->config.data_fd, d->name);
 	rc = wrep_moved_place(w, d->id, d->name, names_index);
 	if (!rc)
-		rc = wrep_sumfile_load(w->config.state_fd, d->id, d->page_count, &hash);
-	if (!rc)
-		rc = wrep_version_restore(&db->state, d, hash);
-	if (rc) {
-		free(hash);
+		rc = restore_version(db, d);
+	if (rc)
 		return rc;
-	}
 	wrep_db_shows(db, d->version, d->index, d->wal_mode);
-	db->wal_moved_aside = true;
+	db->wal_moved_aside = d->wal_frames;
 	db->touched = d->wal_frames || d->backlog;
 	fd = d->gone ? -1 : openat(w->config.data_fd, d->name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
 	if (fd < 0 && (d->gone || errno == ENOENT)) {
@@ -312,6 +328,15 @@ static bool is_known(void *arg, uint64_t id)
 	return db;
 }
 
+static bool has_wal_aside(void *arg, uint64_t id)
+{
+	struct wrep_db *db = wrep_db_by_id(arg, id);
+	bool has = db && db->wal_moved_aside;
+
+	wrep_db_unref(db);
+	return has;
+}
+
 static bool has_backlog(void *arg, uint64_t id, uint64_t first)
 {
 	struct wrep_db *db = wrep_db_by_id(arg, id);
@@ -331,6 +356,8 @@ int wrep_restore_nothing(struct wrep *w)
 		rc = tidy_dir(w, w->config.shm_fd, "", false);
 	if (!rc)
 		rc = wrep_moved_tidy(w);
+	if (!rc)
+		rc = wrep_numbered_tidy(w->config.state_fd, ASIDE_PREFIX, has_wal_aside, w);
 	if (!rc)
 		rc = wrep_backlog_tidy_all(w->config.state_fd, has_backlog, w);
 	if (!rc)

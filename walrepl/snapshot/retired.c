@@ -49,7 +49,8 @@ static int note_created(void *ctx, const struct rlog_kept *entry)
 	if (!buf)
 		return -ENOMEM;
 	memcpy(buf->data, entry->bytes, entry->len);
-	if (wrep_entry_decode(buf, &e) == 0 && e.type == WREP_ENTRY_CREATE)
+	if (wrep_entry_decode(buf, &e) == 0 &&
+	    (e.type == WREP_ENTRY_CREATE || e.type == WREP_ENTRY_RENAME))
 		wrep_retired_note(ctx, e.name);
 	rlog_buf_unref(buf);
 	return 0;

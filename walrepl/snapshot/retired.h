@@ -14,7 +14,7 @@ struct wrep;
 
 /* There is a file of ours under that name. What cannot be noted stays: it is in nobody's way but the disk's. */
 void wrep_retired_note(struct wrep *w, const char *name);
-/* Notes the names that CREATE entries of the previous process's log made. That process may have applied entries which this
+/* Notes the names that CREATE and RENAME entries of the previous log made. That process may have applied entries which this
  * one never gets delivered, since the fetch comes first. Then makes all notes durable. Call it before the databases are
  * replaced, while `names_index` is that of their names. [applier] */
 void wrep_retired_note_log(struct wrep *w, uint64_t names_index);

@@ -31,8 +31,12 @@
  * once. An open transaction puts a point off, since S may not pass its parts, and so does what keeps the log out of a
  * database: as long as what the last point stopped at is there, the next would come to the same.
  *
+ * No commit waits for the syncs of step 3 (point.c). They happen without the lock of the manifest, and requests that wait
+ * for a -wal have a thread of their own, the releaser. A point is not due before the log has grown by the size of the
+ * manifest, so that writing all names costs no more than writing the log did.
+ *
  * Locks: that of the manifest (current_manifest.h) is taken before any other of walrepl's, by whoever writes one. `lock`
- * guards the requests to this thread and is a leaf (but for db/pin.c's and wal_hold.c's).
+ * guards the requests to the two threads and is a leaf (but for db/pin.c's and wal_hold.c's).
  */
 #include "snapshot/snapshotter.h"
 
@@ -48,26 +52,17 @@
 #include "base/work.h"
 #include "base/wrep.h"
 #include "db/attach.h"
-#include "db/backlog.h"
 #include "db/db.h"
-#include "db/directory.h"
-#include "db/files.h"
-#include "db/long_wal.h"
 #include "db/pin.h"
-#include "db/shm.h"
 #include "db/side_stray.h"
 #include "db/spool.h"
 #include "db/sync.h"
 #include "db/table.h"
-#include "pages/capture.h"
-#include "pages/sumfile.h"
-#include "pages/wal_content.h"
-#include "record/manifest.h"
 #include "snapshot/current_manifest.h"
+#include "snapshot/point.h"
 #include "snapshot/wal_hold.h"
 #include "sqlite/conn.h"
 #include "txn/abort.h"
-#include "txn/multi_commit.h"
 #include "txn/plain.h"
 #include "txn/postponed.h"
 #include "txn/sender.h"
@@ -80,8 +75,8 @@
 
 struct wrep_snapshotter {
 	struct wrep *w;
-	pthread_t thread;
-	bool running;
+	pthread_t thread, releaser;
+	bool running, releaser_running;
 
 	/* the thread's own */
 	uint64_t point_index; /* of the point that the barrier is out for */
@@ -97,7 +92,7 @@ struct wrep_snapshotter {
 	bool failing; /* the last point failed, and a line says so */
 
 	pthread_mutex_t lock; /* guards all below */
-	pthread_cond_t wake, told;
+	pthread_cond_t wake, told, wake_releaser;
 	bool stop;
 	unsigned wanted, done; /* points asked for, and how many of these requests were served */
 	int done_rc;
@@ -111,194 +106,6 @@ struct wrep_snapshotter {
 static uint64_t in_ms(unsigned ms)
 {
 	return rlog_clock_ns() + ms * RLOG_NS_PER_MS;
-}
-
-/* ---- one database ------------------------------------------------------------------------------ */
-
-/* Take down what the manifest shall say of `db`, and hold what it counts on: 1, with the files to be synced,
- * for which the database is held. 0: the database is gone; -ENOENT: its file is; -EAGAIN: it is being
- * renamed; -errno. db->lock held, let go meanwhile. */
-static int note(struct wrep_db *db, struct wrep_manifest_db *d, struct wrep_synced *s)
-	REQUIRES(db->lock);
-
-static int note(struct wrep_db *db, struct wrep_manifest_db *d, struct wrep_synced *s)
-{
-	struct wrep_wal_position at = {0};
-	struct wrep_file *shm;
-	int rc;
-
-	wrep_wal_wait_reset(db); /* the applier waits for nobody then */
-	if (db->life != WREP_LIVE)
-		return 0;
-	if (!db->files[WREP_DB])
-		return -EAGAIN;
-	rc = wrep_db_pin(db, true);
-	if (rc && !(rc == -ENOENT && db->damaged))
-		return rc;
-	d->version = db->local_version;
-	d->index = db->local_index;
-	d->wal_mode = db->local_wal_mode;
-	d->backlog = wrep_backlog_needed(db);
-	if (d->backlog) {
-		d->version = db->backlog->version;
-		d->index = db->backlog->index;
-		d->wal_mode = db->backlog->wal_mode;
-		s->backlog = wrep_backlog_ref(db->backlog);
-	}
-	d->checksum = db->state.sum.sum;
-	d->page_size = db->state.sum.page_size;
-	d->page_count = db->state.sum.page_count;
-	d->plain = db->state.plain;
-	d->tail = db->state.tail;
-	db->touched = false;
-	if (rc)
-		return 1; /* its file is gone, and no other node has a copy */
-	wrep_synced_take(db, s, true);
-	if (s->files[1]) {
-		/* Behind the fence the daemon's SQLite writes it. */
-		if (db->fenced && !db->pending)
-			wrep_capture_forget(db->capture);
-		if (wrep_wal_content_position(db->capture, &at) < 0)
-			at.frame_count = 0;
-	}
-	shm = at.frame_count ? wrep_db_file(db, WREP_SHM) : NULL;
-	if (at.frame_count && !wrep_shm_copied(shm, at.frame_count, at.salt)) {
-		d->wal_frames = at.frame_count;
-		memcpy(d->wal_salt, at.salt, sizeof d->wal_salt);
-		wrep_wal_hold(db);
-	} else {
-		wrep_file_unref(s->files[1]);
-		s->files[1] = NULL;
-	}
-	wrep_file_unref(shm);
-	db->unsynced = false;
-	return 1;
-}
-
-static int sync_database(struct wrep_db *db, const struct wrep_synced *s)
-{
-	int rc = s->files[0] ? wrep_db_sync(db, s) : 0;
-
-	if (!rc)
-		rc = wrep_sumfile_store(db->w->config.state_fd, db->id, &db->state.sum, &db->lock);
-	return rc;
-}
-
-/* What the last manifest says of a database that nothing has happened to since. */
-static bool unchanged(struct wrep_db *db, struct wrep_manifest_db *d)
-{
-	const struct wrep_manifest_db *old = wrep_current_manifest_find(db->w, db->id);
-	bool touched;
-
-	pthread_mutex_lock(&db->lock);
-	touched = db->touched;
-	pthread_mutex_unlock(&db->lock);
-	if (touched || !old)
-		return false;
-	*d = *old;
-	return true;
-}
-
-/* `d` has its name already. */
-static int fill_in(struct wrep_db *db, struct wrep_manifest_db *d)
-{
-	struct wrep_synced s = {0};
-	char name[WREP_NAME_MAX + 1];
-	int rc;
-
-	strcpy(name, d->name);
-	if (unchanged(db, d)) {
-		strcpy(d->name, name);
-		return 0;
-	}
-	pthread_mutex_lock(&db->lock);
-	rc = note(db, d, &s);
-	if (rc == 0) { /* it keeps its name until the entry that removes it */
-		d->gone = true;
-		d->version = db->state.version;
-		d->index = db->state.index;
-		pthread_mutex_unlock(&db->lock);
-		return 0;
-	}
-	pthread_mutex_unlock(&db->lock);
-	if (rc > 0) {
-		wrep_dir_touch(db->w, name); /* its name, and that of its -wal, must last */
-		rc = sync_database(db, &s);
-	}
-	if (rc == -ENOENT) {
-		wrep_db_missing(db);
-		rc = -EAGAIN;
-	}
-	pthread_mutex_lock(&db->lock);
-	if (rc)
-		db->touched = true;
-	pthread_mutex_unlock(&db->lock);
-	wrep_synced_drop(db, &s);
-	return rc;
-}
-
-/* ---- the manifest ------------------------------------------------------------------------------ */
-
-/* Everything up to `index` has been applied, but for `waits_from` and what is behind it (0: nothing).
- * wrep_current_manifest_lock() held. */
-static int take_point(struct wrep_snapshotter *k, uint64_t index, uint64_t waits_from)
-{
-	struct wrep *w = k->w;
-	struct wrep_manifest m = {0};
-	struct wrep_db **all;
-	size_t count;
-	int rc;
-
-	k->waits_again = waits_from && waits_from == k->waits_from;
-	k->waits_from = waits_from;
-	if (waits_from)
-		index = waits_from - 1;
-	rc = wrep_current_manifest_names(w, index, &m, &all);
-	count = m.count;
-	k->held_by = 0;
-	for (size_t i = 0; i < count && !rc; i++) {
-		bool is_open;
-		uint64_t parts;
-
-		pthread_mutex_lock(&all[i]->lock);
-		wrep_long_wal_watch(all[i]);
-		parts = all[i]->life != WREP_LIVE ? 0 : wrep_parts_first_index(all[i]);
-		is_open = !all[i]->unapplied;
-		pthread_mutex_unlock(&all[i]->lock);
-		if (parts && parts <= index) {
-			index = parts - 1;
-			k->held_by = is_open ? all[i]->id : 0;
-			k->held_from = parts;
-		}
-		rc = fill_in(all[i], &m.dbs[i]);
-	}
-	/* The names of files that are new. */
-	if (!rc)
-		rc = wrep_dirs_sync(w);
-	if (!rc && fsync(w->config.state_fd) < 0)
-		rc = -errno;
-	if (!rc && index < wrep_current_manifest_index(w))
-		index = wrep_current_manifest_index(w);
-	/* After all databases were noted: see state/multi_list.c. */
-	if (!rc)
-		rc = wrep_multi_commits_note(w, &m);
-	if (!rc)
-		rc = wrep_current_manifest_publish(w, &m, index);
-	if (!rc)
-		wrep_multi_commits_forget(w, index);
-	for (size_t i = 0; i < count; i++) {
-		if (!rc) {
-			wrep_wal_hold_end(all[i]);
-		} else {
-			pthread_mutex_lock(&all[i]->lock);
-			all[i]->touched = true;
-			pthread_mutex_unlock(&all[i]->lock);
-		}
-		wrep_db_unref(all[i]);
-	}
-	free(all);
-	wrep_manifest_clear(&m);
-	return rc;
 }
 
 /* ---- requests ------------------------------------------------------------------------------------ */
@@ -399,7 +206,8 @@ static bool point_due(struct wrep *w)
 
 	rlog_status(w->log, &status);
 	if (!wrep_log_is_cut_short(w))
-		return status.log_bytes_since >= log_bytes / 4;
+		return status.log_bytes_since >= log_bytes / 4 &&
+		       status.log_bytes_since >= wrep_current_manifest_bytes(w);
 	return (status.disk_full && status.log_bytes_since) ||
 	       status.log_bytes_since >= log_bytes / 16 ||
 	       (status.log_bytes_since &&
@@ -473,7 +281,7 @@ static void run_barrier(struct wrep *w, struct wrep_work *work)
 		wrep_queue_record(w->queue, w);
 		oldest = wrep_queue_oldest_entry(w->queue);
 	}
-	WREP_EACH_DB(db, w) {
+	WREP_EACH_USED_DB(db, w) {
 		bool wal;
 
 		pthread_mutex_lock(&db->lock);
@@ -513,10 +321,8 @@ static void begin_point(struct wrep_snapshotter *k)
 	bool can, go;
 
 	pthread_mutex_unlock(&k->lock);
-	wrep_current_manifest_lock(w);
-	k->point_generation =
-		wrep_current_manifest_generation(w); /* before the look at the phase */
-	wrep_current_manifest_unlock(w);
+	/* Before the look at the phase. */
+	k->point_generation = wrep_current_manifest_await_turn(w);
 	can = can_point(w);
 	go = can && (wanted || (!held && wrep_now_ms() >= k->not_before_ms && point_due(w) &&
 				!still_held(k)));
@@ -537,6 +343,23 @@ static void begin_point(struct wrep_snapshotter *k)
 	pthread_mutex_lock(&k->lock);
 }
 
+/* Everything up to k->point_index has been applied, but for `waits_from` and what is behind it (0: nothing). */
+static int take_point(struct wrep_snapshotter *k, uint64_t waits_from)
+{
+	struct wrep_point_limit limit = {0};
+	int rc;
+
+	if (!wrep_current_manifest_begin_draft(k->w, k->point_generation))
+		return -EAGAIN;
+	k->waits_again = waits_from && waits_from == k->waits_from;
+	k->waits_from = waits_from;
+	rc = wrep_point_take(k->w, waits_from ? waits_from - 1 : k->point_index, &limit);
+	wrep_current_manifest_end_draft(k->w);
+	k->held_by = limit.db_id;
+	k->held_from = limit.first_index;
+	return rc;
+}
+
 /* The barrier is back. k->lock held, let go meanwhile. */
 static void end_point(struct wrep_snapshotter *k) REQUIRES(k->lock);
 
@@ -547,13 +370,8 @@ static void end_point(struct wrep_snapshotter *k)
 
 	k->barrier = BARRIER_NONE;
 	pthread_mutex_unlock(&k->lock);
-	if (!rc) {
-		wrep_current_manifest_lock(k->w);
-		rc = k->point_generation == wrep_current_manifest_generation(k->w)
-			     ? take_point(k, k->point_index, waits_from)
-			     : -EAGAIN;
-		wrep_current_manifest_unlock(k->w);
-	}
+	if (!rc)
+		rc = take_point(k, waits_from);
 	if (!rc || (rc != -EAGAIN && can_point(k->w))) /* else what happens now explains it */
 		report(k, rc);
 	k->not_before_ms = rc ? wrep_now_ms() + RETRY_MS : 0;
@@ -568,6 +386,7 @@ static void keep_house(struct wrep *w)
 	wrep_space_look(w);
 	if (wrep_unsynced_many(w))
 		wrep_unsynced_trim(w);
+	wrep_used_prune(w);
 	wrep_discards_again(w);
 	wrep_postponed_tick(w);
 	wrep_plain_tick(w);
@@ -578,15 +397,12 @@ static void keep_house(struct wrep *w)
 static void *snapshotter_main(void *arg)
 {
 	struct wrep_snapshotter *k = arg;
+	bool has_more;
 
 	prctl(PR_SET_NAME, "snapshotter");
 	pthread_mutex_lock(&k->lock);
 	while (!k->stop) {
 		pthread_mutex_unlock(&k->lock);
-		if (wrep_wal_requests_serve(k->w)) {
-			pthread_mutex_lock(&k->lock);
-			continue;
-		}
 		wrep_streaming_tick(k->w, false);
 		pthread_mutex_lock(&k->lock);
 		if (k->barrier == BARRIER_PASSED)
@@ -597,11 +413,31 @@ static void *snapshotter_main(void *arg)
 			continue;
 		pthread_mutex_unlock(&k->lock);
 		keep_house(k->w);
+		has_more = wrep_unsynced_many(k->w);
 		pthread_mutex_lock(&k->lock);
-		if (!k->stop && k->barrier != BARRIER_PASSED && !k->w->wal_waiters)
+		if (!k->stop && k->barrier != BARRIER_PASSED && !has_more)
 			rlog_cond_wait(&k->wake, &k->lock, in_ms(LOOK_MS));
 	}
 	pthread_cond_broadcast(&k->told);
+	pthread_mutex_unlock(&k->lock);
+	return NULL;
+}
+
+static void *releaser_main(void *arg)
+{
+	struct wrep_snapshotter *k = arg;
+
+	prctl(PR_SET_NAME, "wal-releaser");
+	pthread_mutex_lock(&k->lock);
+	while (!k->stop) {
+		if (!k->w->wal_waiters) {
+			pthread_cond_wait(&k->wake_releaser, &k->lock);
+			continue;
+		}
+		pthread_mutex_unlock(&k->lock);
+		wrep_wal_requests_serve(k->w);
+		pthread_mutex_lock(&k->lock);
+	}
 	pthread_mutex_unlock(&k->lock);
 	return NULL;
 }
@@ -612,6 +448,8 @@ void wrep_snapshotter_wake(struct wrep *w)
 
 	pthread_mutex_lock(&k->lock);
 	pthread_cond_signal(&k->wake);
+	if (w->wal_waiters)
+		pthread_cond_signal(&k->wake_releaser);
 	pthread_mutex_unlock(&k->lock);
 }
 
@@ -637,6 +475,7 @@ int wrep_snapshotter_new(struct wrep *w)
 	pthread_mutex_init(&k->lock, NULL);
 	pthread_cond_init(&k->wake, NULL);
 	pthread_cond_init(&k->told, NULL);
+	pthread_cond_init(&k->wake_releaser, NULL);
 	w->snapshotter = k;
 	return 0;
 }
@@ -647,6 +486,9 @@ int wrep_snapshotter_start(struct wrep *w)
 	int rc = pthread_create(&k->thread, NULL, snapshotter_main, k);
 
 	k->running = !rc;
+	if (!rc)
+		rc = pthread_create(&k->releaser, NULL, releaser_main, k);
+	k->releaser_running = !rc;
 	return -rc;
 }
 
@@ -660,9 +502,12 @@ void wrep_snapshotter_stop(struct wrep *w)
 	k->stop = true;
 	pthread_cond_broadcast(&k->wake);
 	pthread_cond_broadcast(&k->told);
+	pthread_cond_broadcast(&k->wake_releaser);
 	pthread_mutex_unlock(&k->lock);
 	pthread_join(k->thread, NULL);
-	k->running = false;
+	if (k->releaser_running)
+		pthread_join(k->releaser, NULL);
+	k->running = k->releaser_running = false;
 	/* The applier still lives, but raftlog is about to go. */
 	wrep_current_manifest_close(w);
 }
@@ -678,6 +523,7 @@ void wrep_snapshotter_free(struct wrep *w)
 	pthread_mutex_destroy(&k->lock);
 	pthread_cond_destroy(&k->wake);
 	pthread_cond_destroy(&k->told);
+	pthread_cond_destroy(&k->wake_releaser);
 	free(k);
 	w->snapshotter = NULL;
 }

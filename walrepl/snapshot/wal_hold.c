@@ -20,7 +20,7 @@
 #include "snapshot/restore.h"
 #include "txn/postponed.h"
 
-void wrep_wal_wait_reset(struct wrep_db *db)
+static void wait_reset(struct wrep_db *db)
 {
 	while (db->wal_hold == WREP_WAL_RESETTING)
 		pthread_cond_wait(&db->wal_free, &db->lock);
@@ -60,17 +60,36 @@ void wrep_wal_end_reset(struct wrep_db *db)
 	pthread_mutex_unlock(&db->lock);
 }
 
-void wrep_wal_hold_end(struct wrep_db *db)
+bool wrep_wal_lock(struct wrep_db *db) UNCHECKED
 {
-	const struct wrep_manifest_db *d = wrep_current_manifest_find(db->w, db->id);
-	bool aside;
-
 	pthread_mutex_lock(&db->lock);
+	wait_reset(db);
+	if (db->wal_hold != WREP_WAL_HELD)
+		return false;
+	pthread_mutex_unlock(&db->lock);
+	wrep_current_manifest_lock(db->w);
+	pthread_mutex_lock(&db->lock);
+	wait_reset(db); /* the applier waits for nobody then */
+	return true;
+}
+
+void wrep_wal_unlock(struct wrep_db *db, bool with_manifest) UNCHECKED
+{
+	pthread_mutex_unlock(&db->lock);
+	if (with_manifest)
+		wrep_current_manifest_unlock(db->w);
+}
+
+void wrep_wal_hold_end(struct wrep_db *db) UNCHECKED
+{
+	const bool with_manifest = wrep_wal_lock(db);
+	const struct wrep_manifest_db *d = wrep_current_manifest_find(db->w, db->id);
+	const bool aside = db->wal_moved_aside;
+
 	if (!d || !d->wal_frames)
 		wrep_wal_unhold(db);
-	aside = db->wal_moved_aside;
 	db->wal_moved_aside = false;
-	pthread_mutex_unlock(&db->lock);
+	wrep_wal_unlock(db, with_manifest);
 	if (aside)
 		wrep_wal_aside_remove(db->w, db->id);
 	wrep_backlog_tidy(db, d ? d->version : 0, d ? d->backlog : 0);
@@ -102,8 +121,11 @@ int wrep_wal_release(struct wrep_db *db)
 		rc = !s.files[0] || !copied	     ? -EBUSY
 		     : fdatasync(s.files[0]->fd) < 0 ? wrep_db_sync_failed(db)
 						     : wrep_current_manifest_release(w, db->id);
-		if (!rc)
-			wrep_wal_hold_end(db);
+	}
+	if (held && !rc) {
+		pthread_mutex_lock(&db->lock);
+		wrep_wal_unhold(db);
+		pthread_mutex_unlock(&db->lock);
 	}
 	wrep_synced_drop(db, &s);
 	wrep_current_manifest_unlock(w);

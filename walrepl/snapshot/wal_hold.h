@@ -5,9 +5,11 @@
 #include "db/db.h"
 #include "guarded.h"
 
-/* The manifest that is being made counts on the -wal. db->lock held, and since wrep_wal_wait_reset(), which lets go
- * of it meanwhile. */
-void wrep_wal_wait_reset(struct wrep_db *db) REQUIRES(db->lock);
+/* Takes db->lock once the -wal is neither being reset nor being released. If the -wal is held, that needs the lock of the
+ * manifest too; the result tells wrep_wal_unlock(). [snapshotter] */
+bool wrep_wal_lock(struct wrep_db *db) ACQUIRES(db->lock);
+void wrep_wal_unlock(struct wrep_db *db, bool with_manifest) RELEASES(db->lock);
+/* The manifest that is being made counts on the -wal. Under wrep_wal_lock(). */
 void wrep_wal_hold(struct wrep_db *db) REQUIRES(db->lock);
 /* There is no -wal any more. */
 void wrep_wal_unhold(struct wrep_db *db) REQUIRES(db->lock);
@@ -16,14 +18,14 @@ void wrep_wal_unhold(struct wrep_db *db) REQUIRES(db->lock);
 bool wrep_wal_begin_reset(struct wrep_db *db) EXCLUDES(db->lock);
 void wrep_wal_end_reset(struct wrep_db *db) EXCLUDES(db->lock); /* also after false */
 /* Another manifest is in force: what lies beside the database file and is not needed by that may go, the -wal among it.
- * wrep_current_manifest_lock() held. */
+ * No lock held. [snapshotter, before it ends the draft] */
 void wrep_wal_hold_end(struct wrep_db *db);
 /* The manifest no longer counts on the -wal of `db`, and its file is durable with all that the -wal
  * held. 0, -EBUSY (the file does not hold all of it), -errno. Blocks on the disk. db->lock not held;
  * not on raftlog's thread nor on one that serves requests. */
 int wrep_wal_release(struct wrep_db *db);
 
-/* Serves the first request that waits for a -wal (txn/postponed.h). False: there is none. No lock held. [snapshotter] */
+/* Serves the first request that waits for a -wal (txn/postponed.h). False: there is none. No lock held. [releaser] */
 bool wrep_wal_requests_serve(struct wrep *w);
 
 #endif
