@@ -10,6 +10,7 @@
 #include "delays.h"
 #include "walrepl.h"
 
+struct wrep_children;
 struct wrep_db;
 struct wrep_delegations;
 struct wrep_dir;
@@ -112,18 +113,19 @@ struct wrep {
 	 * moves them, and `names_index` with them: the entry that these are as of. */
 	struct wrep_db *by_name, *by_id;
 	struct wrep_dir *dirs; /* by path */
+	struct wrep_children *files_by_dir, *dirs_by_dir; /* by_name and dirs, by directory */
 	uint64_t names_index;
 	_Atomic uint64_t dir_changes; /* see wrep_dir_changes() */
 	bool has_xattrs; /* something has, or had since the start, extended attributes */
 	struct wrep_dir *retired_dirs;	   /* while a fetch goes on */
-	unsigned top_dirs;		   /* directories at the top */
 	/* Copied side files of no database: stray.c. */
 	pthread_mutex_t stray_lock; /* a leaf; the next two */
 	struct wrep_stray *strays;
 	uint64_t stray_next;
 	struct wrep_locals *locals; /* local.c */
 	/* The databases that are idle and not synced: pin.c. */
-	pthread_mutex_t idle_lock; /* a leaf; the next three */
+	pthread_mutex_t idle_lock; /* a leaf; the next four */
+	TAILQ_HEAD(, wrep_db) used; /* see WREP_EACH_USED_DB() */
 	struct wrep_db *idle, **idle_tail;
 	unsigned idle_count;
 	/* Descriptors of the process; those from fd_spare on are for the daemon alone. */

@@ -13,6 +13,7 @@
 #include <stdatomic.h>
 #include "base/wrep.h"
 #include "base/xattr.h"
+#include "db/children.h"
 #include "db/name.h"
 #include "hash.h"
 #include "pages/capture.h"
@@ -151,12 +152,15 @@ struct wrep_db {
 	const char *_Atomic name;  /* changed by the applier, w->lock held */
 	struct wrep_name *names;   /* w->lock; this and former ones */
 	UT_hash_handle in_by_name; /* w->lock; when it is `shown` */
+	struct wrep_child in_dir;  /* the same */
 	char *link; /* set before anybody sees it: of a symbolic link where it leads, else NULL */
 	struct wrep_xattr *xattrs; /* w->lock; owned */
 	UT_hash_handle in_by_id;   /* w->lock; when it is `known` */
 	bool shown, known;	   /* w->lock */
 	struct wrep_db *next_idle; /* w->idle_lock; the queue has a reference */
 	bool idle_listed;	   /* w->idle_lock */
+	bool used_listed;	   /* `lock`; it is in w->used, which has a reference */
+	TAILQ_ENTRY(wrep_db) in_used; /* w->idle_lock */
 
 	pthread_mutex_t lock; /* guards all that follows */
 
@@ -248,6 +252,7 @@ struct wrep_db {
 	/* Marks, made by whoever changes something. */
 	bool touched;  /* since the manifest last told of it */
 	bool unsynced; /* its files were written to since they were synced */
+	bool synced_early; /* it was `touched`, and its file has been synced since: db/sync.c */
 };
 
 /* Is it an ordinary file, or about to be one? db->lock held. */

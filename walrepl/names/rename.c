@@ -38,6 +38,9 @@
  * not in it, so it is removed, and made again by its entry; and step 2 of the second is durable before
  * its manifest, and so is all that came before it. The content is not touched by any of this: it is as of
  * the version that the manifest says or newer, and applying the log again makes it right (restore.c).
+ *
+ * A file that the last manifest does not name needs neither the syncs of step 2 nor step 3. A restart creates and renames
+ * it again, and finds under its new name what it would find after a removal and a creation.
  */
 #include "names/rename.h"
 
@@ -215,6 +218,8 @@ static int move_aside(struct wrep_db *db, struct wrep_former *old, const char *t
 	if (renameat(w->config.data_fd, db->name, w->config.state_fd, moved) < 0 && errno != ENOENT)
 		return -errno;
 	wrep_dir_touch(w, db->name);
+	if (!wrep_current_manifest_may_name(w, db->id))
+		return 0;
 	if (fsync(w->config.state_fd) < 0)
 		return -errno;
 	rc = wrep_dirs_sync(w);
@@ -371,8 +376,9 @@ static int attempt(struct wrep *w, struct rename_work *r, const char *to)
 
 	if (rc)
 		return rc;
-	wrep_current_manifest_lock(
-		w); /* not earlier: what the kernel wants to write may wait for the snapshotter */
+	/* Not earlier: what the kernel wants to write may wait for the release of a -wal. */
+	if (!wrep_current_manifest_try(w))
+		return -EBUSY;
 	rc = move(w, r, to);
 	wrep_current_manifest_unlock(w);
 	if (rc)
@@ -395,7 +401,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 
 	if (!rc)
 		rc = attempt(w, r, e.name);
-	if (rc == -EBUSY) { /* an application's transaction: Raft ends it, one way or the other */
+	if (rc == -EBUSY) { /* an application's transaction, or a snapshot: both end by themselves */
 		wrep_work_put_off(work, SETTLE_MS);
 		return;
 	}

@@ -52,9 +52,9 @@
 #include "db/state_files.h"
 #include "db/table.h"
 #include "pages/pagesum.h"
-#include "pages/sumfile.h"
 #include "record/manifest.h"
 #include "repair/fetch_database.h"
+#include "repair/fetch_sync.h"
 #include "repair/page_server.h"
 #include "repair/wire.h"
 #include "snapshot/current_manifest.h"
@@ -164,6 +164,7 @@ static int fetch_databases(struct wrep_fetch *f, struct wrep_manifest *m)
 {
 	uint64_t bytes = atomic_load(&f->w->compared_bytes); /* in earlier attempts */
 	int rc = wrep_dirs_prepare(f->w, m, false);
+	struct rlog_status status;
 
 	for (size_t i = 0; i < m->count; i++)
 		bytes += m->dbs[i].gone ? 0 : (uint64_t)m->dbs[i].page_count * m->dbs[i].page_size;
@@ -171,32 +172,27 @@ static int fetch_databases(struct wrep_fetch *f, struct wrep_manifest *m)
 	atomic_store(&f->w->fetched_files, 0);
 	atomic_store(&f->w->files_to_fetch, m->count);
 
-	for (size_t i = 0; i < m->count && !rc; i++) {
-		struct wrep_manifest_db *d = &m->dbs[i];
-
-		/* Should this attempt break off, the next one's manifest may lack the name. */
-		if (!d->gone && faccessat(f->w->config.data_fd, d->name, F_OK, AT_SYMLINK_NOFOLLOW) < 0)
-			wrep_retired_note(f->w, d->name);
-		rc = d->gone ? -ENOENT : wrep_fetch_database(f, d);
-		if (rc == -ENOENT) {
-			d->gone = true;
-			rc = wrep_sumfile_remove(f->w->config.state_fd, d->id);
-		}
-		d->wal_frames = 0;
-		atomic_store(&f->w->fetched_files, i + 1);
-	}
+	rlog_status(f->w->log, &status);
+	f->may_omit_sumfiles = status.format_needed >= WREP_WITHOUT_SUMFILE_LEVEL;
+	wrep_fetch_sync_begin(&f->sync, f->w->config.data_fd, m->count);
 	if (!rc)
-		rc = wrep_dirs_prepare(f->w, m, true);
-	if (!rc)
-		rc = sync_dirs(f->w, m);
-	if (!rc && fsync(f->w->config.state_fd) < 0)
-		rc = -errno;
+		rc = wrep_fetch_files(f, m->dbs, m->count);
+	/* Before the syncs: the leader may not wait for as long as they take. */
 	if (!rc)
 		rc = wrep_fetch_ask(f, WREP_STREAM_END, "", 0, WREP_STREAM_END);
 	if (!rc && f->stream.len != 8)
 		rc = -EBADMSG;
-	if (!rc)
+	if (!rc) {
 		m->redo_until = wrep_get64(f->stream.body);
+		rc = wrep_dirs_prepare(f->w, m, true);
+	}
+	if (!rc)
+		rc = wrep_fetch_sync_all(&f->sync);
+	wrep_fetch_sync_end(&f->sync);
+	if (!rc)
+		rc = sync_dirs(f->w, m);
+	if (!rc && fsync(f->w->config.state_fd) < 0)
+		rc = -errno;
 	return rc;
 }
 

@@ -1,10 +1,11 @@
-/* Getting one database, or ordinary file, from the leader. */
+/* Getting databases and ordinary files from the leader. */
 #ifndef WALREPL_REPAIR_FETCH_DATABASE_H
 #define WALREPL_REPAIR_FETCH_DATABASE_H
 
 #include <stddef.h>
 #include <stdint.h>
 #include "record/manifest.h"
+#include "repair/fetch_sync.h"
 #include "repair/wire.h"
 
 struct wrep;
@@ -18,13 +19,15 @@ struct wrep_fetch {
 	uint8_t *question; /* PAGES */
 	uint64_t logged_ms;
 	unsigned transfers; /* tried */
+	bool may_omit_sumfiles;
+	struct wrep_fetch_sync sync; /* gets every file that is complete */
 };
 
 /* 0; -ENOENT: it is gone there; -ESTALE: its page size has changed; -EAGAIN: refused; -ECANCELED, -EBADMSG, -errno. */
 int wrep_fetch_ask(struct wrep_fetch *f, enum wrep_wire_type type, const void *body, size_t len,
 		   enum wrep_wire_type expected);
-/* Bring its file here to what the leader has, and store the hashes of its pages. Fills in what `d` says of its shape. As
- * wrep_fetch_ask(). */
-int wrep_fetch_database(struct wrep_fetch *f, struct wrep_manifest_db *d);
+/* Brings these files to what the leader has, writes the hashes of their pages, and hands both to f->sync. Fills in what
+ * each record says of the shape, or that the file is gone. 0; -EAGAIN: refused; -ECANCELED, -EBADMSG, -errno. */
+int wrep_fetch_files(struct wrep_fetch *f, struct wrep_manifest_db *dbs, size_t count);
 
 #endif

@@ -7,8 +7,8 @@
  * between the two again, as after a crash (restore.c). So a fetch holds up neither readers nor writers,
  * and keeps nothing but the log's entries from the snapshot on.
  *
- * The peer's appetite is bounded: after each answer a pause as long as it took to read, or longer while
- * applications commit, leaves them the disk and the network.
+ * The peer's appetite is bounded: while applications commit, pauses between the answers leave them
+ * the disk and the network.
  */
 #include "repair/page_server.h"
 
@@ -44,6 +44,7 @@
 #define MOVES_MS 1000
 #define PAGES_LOCKED 16	      /* pages read under one hold of a database's lock */
 #define BUSY_RATE (32u << 20) /* bytes a second while applications commit */
+#define PAUSE_BYTES (256u << 10) /* between two pauses, at least */
 
 struct wrep_page_server {
 	struct wrep *w;
@@ -53,6 +54,7 @@ struct wrep_page_server {
 	uint64_t delivered; /* when last looked at: have there been commits? */
 	bool holds;	    /* the snapshot: it was asked for */
 	bool image_only;    /* it got an image before this node had caught up, and gets no pages */
+	size_t unpaused_bytes; /* of pages, since the last pause */
 	uint8_t *answer;
 };
 
@@ -219,8 +221,8 @@ static int send_sums(struct wrep_page_server *o)
 	wrep_put32(a + 12, st.st_uid);
 	wrep_put32(a + 16, st.st_gid);
 	wrep_put64(a + 24, (uint64_t)st.st_mtim.tv_sec * 1000000000 + (uint64_t)st.st_mtim.tv_nsec);
-	return wrep_wire_send(&o->stream, WREP_STREAM_SUMS, a,
-			      WREP_STREAM_SUMS_HEAD + (size_t)count * 8);
+	return wrep_wire_queue(&o->stream, WREP_STREAM_SUMS, a,
+			       WREP_STREAM_SUMS_HEAD + (size_t)count * 8);
 }
 
 struct wanted {
@@ -284,10 +286,14 @@ static void pause_for(struct wrep_page_server *o, size_t bytes)
 	uint64_t delivered = atomic_load(&o->w->delivered);
 	struct timespec t = {0};
 
+	o->unpaused_bytes += bytes;
+	if (o->unpaused_bytes < PAUSE_BYTES)
+		return;
+	t.tv_nsec = (long)((uint64_t)o->unpaused_bytes * 1000000000 / BUSY_RATE);
 	if (delivered != o->delivered)
-		t.tv_nsec = (long)((uint64_t)bytes * 1000000000 / BUSY_RATE);
+		nanosleep(&t, NULL);
 	o->delivered = delivered;
-	nanosleep(&t, NULL);
+	o->unpaused_bytes = 0;
 }
 
 static int send_pages(struct wrep_page_server *o)
@@ -331,7 +337,7 @@ static int send_pages(struct wrep_page_server *o)
 		return wrep_wire_send(&o->stream, WREP_STREAM_CHANGED, "", 0);
 	if (rc)
 		return rc;
-	rc = wrep_wire_send(&o->stream, WREP_STREAM_PAGES, o->answer, (size_t)count * page_size);
+	rc = wrep_wire_queue(&o->stream, WREP_STREAM_PAGES, o->answer, (size_t)count * page_size);
 	pause_for(o, (size_t)count * page_size);
 	return rc;
 }

@@ -5,6 +5,7 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <xxhash.h>
 #include "base/bytes.h"
 #include "whole.h"
@@ -12,6 +13,14 @@
 #define HEAD_BYTES 16
 #define LOOK_MS 1000
 #define PATIENCE 10 /* looks */
+#define BUFFER_BYTES (64u << 10)
+
+/* Small frames share system calls. */
+struct wrep_wire_buffers {
+	size_t queued;	    /* bytes of `out` */
+	size_t taken, read; /* bytes of `in` */
+	uint8_t out[BUFFER_BYTES], in[BUFFER_BYTES];
+};
 
 void wrep_wire_init(struct wrep_wire *s, int fd, bool (*stop)(void *arg), void *arg)
 {
@@ -21,7 +30,9 @@ void wrep_wire_init(struct wrep_wire *s, int fd, bool (*stop)(void *arg), void *
 void wrep_wire_clear(struct wrep_wire *s)
 {
 	free(s->body);
+	free(s->buffers);
 	s->body = NULL;
+	s->buffers = NULL;
 	s->room = 0;
 }
 
@@ -44,25 +55,114 @@ static int wait_for(void *arg, int fd, short events)
 	return -ETIMEDOUT;
 }
 
-int wrep_wire_send(struct wrep_wire *s, enum wrep_wire_type type, const void *body, size_t len)
+static int need_buffers(struct wrep_wire *s)
+{
+	if (s->buffers)
+		return 0;
+	s->buffers = malloc(sizeof *s->buffers);
+	if (!s->buffers)
+		return -ENOMEM;
+	s->buffers->queued = s->buffers->taken = s->buffers->read = 0;
+	return 0;
+}
+
+static int flush(struct wrep_wire *s)
 {
 	const struct rlog_waiter waiter = {wait_for, s};
+	const size_t len = s->buffers->queued;
+
+	s->buffers->queued = 0;
+	return rlog_send_whole(s->fd, s->buffers->out, len, &waiter);
+}
+
+static int put(struct wrep_wire *s, const void *bytes, size_t len)
+{
+	const struct rlog_waiter waiter = {wait_for, s};
+	struct wrep_wire_buffers *b = s->buffers;
+	const int rc = len > BUFFER_BYTES - b->queued ? flush(s) : 0;
+
+	if (rc || !len)
+		return rc;
+	if (len > BUFFER_BYTES)
+		return rlog_send_whole(s->fd, bytes, len, &waiter);
+	memcpy(b->out + b->queued, bytes, len);
+	b->queued += len;
+	return 0;
+}
+
+int wrep_wire_queue(struct wrep_wire *s, enum wrep_wire_type type, const void *body, size_t len)
+{
 	uint8_t head[HEAD_BYTES];
-	int rc;
+	int rc = need_buffers(s);
 
 	wrep_put32(head, type);
 	wrep_put32(head + 4, (uint32_t)len);
 	wrep_put64(head + 8, XXH3_64bits(body, len));
-	rc = rlog_send_whole(s->fd, head, sizeof head, &waiter);
-	return rc ? rc : rlog_send_whole(s->fd, body, len, &waiter);
+	if (!rc)
+		rc = put(s, head, sizeof head);
+	return rc ? rc : put(s, body, len);
+}
+
+int wrep_wire_send(struct wrep_wire *s, enum wrep_wire_type type, const void *body, size_t len)
+{
+	const int rc = wrep_wire_queue(s, type, body, len);
+
+	return rc ? rc : flush(s);
+}
+
+/* Reads at least one byte into the empty input buffer. */
+static int read_ahead(struct wrep_wire *s)
+{
+	struct wrep_wire_buffers *b = s->buffers;
+	int rc = 0;
+
+	while (!rc) {
+		const ssize_t n = recv(s->fd, b->in, BUFFER_BYTES, MSG_DONTWAIT);
+
+		if (n > 0) {
+			b->taken = 0;
+			b->read = (size_t)n;
+			return 0;
+		}
+		if (n == 0)
+			return -ECONNRESET;
+		rc = errno == EAGAIN || errno == EINTR ? wait_for(s, s->fd, POLLIN) : -errno;
+	}
+	return rc;
+}
+
+static int get(struct wrep_wire *s, uint8_t *to, size_t len)
+{
+	const struct rlog_waiter waiter = {wait_for, s};
+	struct wrep_wire_buffers *b = s->buffers;
+
+	for (;;) {
+		const size_t n = len < b->read - b->taken ? len : b->read - b->taken;
+		int rc;
+
+		memcpy(to, b->in + b->taken, n);
+		b->taken += n;
+		to += n;
+		len -= n;
+		if (!len)
+			return 0;
+		rc = flush(s); /* the other side may be waiting for it */
+		if (!rc && len >= BUFFER_BYTES)
+			return rlog_receive_whole(s->fd, to, len, &waiter);
+		if (!rc)
+			rc = read_ahead(s);
+		if (rc)
+			return rc;
+	}
 }
 
 int wrep_wire_receive(struct wrep_wire *s)
 {
-	const struct rlog_waiter waiter = {wait_for, s};
 	uint8_t head[HEAD_BYTES];
-	int rc = rlog_receive_whole(s->fd, head, sizeof head, &waiter);
+	int rc = need_buffers(s);
 
+	if (!rc)
+		rc = get(s, head, sizeof head);
 	if (rc)
 		return rc;
 	s->type = wrep_get32(head);
@@ -77,7 +177,7 @@ int wrep_wire_receive(struct wrep_wire *s)
 			return -ENOMEM;
 		s->room = s->len;
 	}
-	rc = rlog_receive_whole(s->fd, s->body, s->len, &waiter);
+	rc = get(s, s->body, s->len);
 	if (!rc && XXH3_64bits(s->body, s->len) != wrep_get64(head + 8))
 		rc = -EBADMSG;
 	return rc;

@@ -1,7 +1,8 @@
 /* What two nodes say to each other while one fetches the other's databases, and a node and its archive. Private to
  * walrepl.
  *
- * One asks, the other answers; a connection serves one fetch. Everything is a frame:
+ * One asks, the other answers in the same order; a connection serves one fetch. Several questions may be sent before the
+ * first answer is read, as long as they fit into the socket's buffer. Everything is a frame:
  *
  *    0: u32 type | 4: u32 bytes of the body | 8: XXH3-64 of the body | 16: body
  *
@@ -75,12 +76,15 @@ struct wrep_wire {
 	uint8_t *body;		/* of the last frame received */
 	size_t len, room, most; /* a longer body is refused */
 	enum wrep_wire_type type;
+	struct wrep_wire_buffers *buffers; /* wire.c */
 };
 
 void wrep_wire_init(struct wrep_wire *s, int fd, bool (*stop)(void *arg), void *arg);
 void wrep_wire_clear(struct wrep_wire *s); /* frees; does not close */
 /* 0, -ECANCELED (stop said so), -ETIMEDOUT (nothing moved for ten seconds), -EBADMSG, -errno. */
 int wrep_wire_send(struct wrep_wire *s, enum wrep_wire_type type, const void *body, size_t len);
+/* The same, but the frame may wait for the next send, or until a receive has to read from the socket. */
+int wrep_wire_queue(struct wrep_wire *s, enum wrep_wire_type type, const void *body, size_t len);
 int wrep_wire_receive(struct wrep_wire *s);
 
 #endif

@@ -12,6 +12,7 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/permission.h"
+#include "db/pin.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "pages/overlay.h"
@@ -182,7 +183,7 @@ void wrep_plain_tick(struct wrep *w)
 
 	if (!atomic_exchange(&w->plain_written, false))
 		return;
-	WREP_EACH_DB(db, w) {
+	WREP_EACH_USED_DB(db, w) {
 		bool is_written, is_due;
 
 		pthread_mutex_lock(&db->lock);

@@ -36,6 +36,7 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/permission.h"
+#include "db/pin.h"
 #include "db/table.h"
 #include "pages/capture.h"
 #include "pages/overlay.h"
@@ -467,7 +468,7 @@ void wrep_streaming_tick(struct wrep *w, bool all)
 
 	if (!atomic_load(&w->streaming_count))
 		return;
-	WREP_EACH_DB(db, w) {
+	WREP_EACH_USED_DB(db, w) {
 		pthread_mutex_lock(&db->lock);
 		if (db->streaming && db->streaming->out &&
 		    (all || leads_nowhere(db, db->streaming)))
