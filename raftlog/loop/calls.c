@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include "guarded.h"
 
@@ -18,6 +19,8 @@ struct rlog_calls {
 	pthread_cond_t some_ended;
 	struct call_list come GUARDED_BY(lock);
 	bool closed GUARDED_BY(lock);
+
+	_Atomic bool has_come; /* `come` is not empty: the loop asks twice a turn, without the lock */
 
 	struct call_list taken; /* the loop's */
 };
@@ -60,8 +63,10 @@ static bool begin(struct rlog_calls *calls, struct rlog_call *call)
 	call->ended = false;
 	pthread_mutex_lock(&calls->lock);
 	begun = !calls->closed;
-	if (begun)
+	if (begun) {
 		TAILQ_INSERT_TAIL(&calls->come, call, entry);
+		atomic_store(&calls->has_come, true);
+	}
 	pthread_mutex_unlock(&calls->lock);
 	return begun;
 }
@@ -92,19 +97,17 @@ static void end(struct rlog_calls *calls, struct rlog_call *call, int result)
 
 static void take(struct rlog_calls *calls)
 {
+	if (!atomic_load(&calls->has_come))
+		return;
 	pthread_mutex_lock(&calls->lock);
 	TAILQ_CONCAT(&calls->taken, &calls->come, entry);
+	atomic_store(&calls->has_come, false);
 	pthread_mutex_unlock(&calls->lock);
 }
 
 bool rlog_calls_have_come(struct rlog_calls *calls)
 {
-	bool any;
-
-	pthread_mutex_lock(&calls->lock);
-	any = !TAILQ_EMPTY(&calls->come);
-	pthread_mutex_unlock(&calls->lock);
-	return any;
+	return atomic_load(&calls->has_come);
 }
 
 void rlog_calls_turn(struct rlog_calls *calls)

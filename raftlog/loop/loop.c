@@ -25,6 +25,7 @@
 #include "log/segments.h"
 
 #define LOOP_NICE (-10)
+#define STATUS_MS 10 /* between two whole statuses, while only indexes move */
 
 void rlog_loop_log(struct rlog *l, char level, const char *fmt, ...)
 {
@@ -153,6 +154,7 @@ static void spare_done(struct rlog_job *job)
 
 	rlog_log_spare_end(l->log, j->result);
 	l->spare_out = false;
+	l->status_due = true;
 	if (j->result < 0)
 		l->spare_retry_ms = l->now + SPARE_RETRY_MS;
 	free(j);
@@ -259,21 +261,30 @@ static void publish_status(struct rlog *l)
 	rlog_net_describe_refusals(l->net, &status);
 	status.backend = rlog_ring_backend(l->ring);
 	l->status_needs = status.format_needed;
+	/* The room of a log that cannot grow falls with every entry. */
+	l->status_ms = status.log_room == UINT64_MAX ? l->now + STATUS_MS : 0;
 	pthread_mutex_lock(&l->lock);
 	l->status = status;
 	pthread_mutex_unlock(&l->lock);
 }
 
-/* Whether anything moved since the last time, cheaply. */
-static bool status_moved(struct rlog *l)
+/* Indexes move several times for each entry, and a whole status costs far more than they do. */
+static void publish_changes(struct rlog *l)
 {
-	uint64_t key = rlog_server_moved(l->server);
+	const uint64_t key = rlog_server_moved(l->server);
+	const uint64_t progress = rlog_server_advanced(l->server);
+	const bool advanced = progress != l->progress_key;
 
-	if (key == l->status_key && !l->status_due)
-		return false;
+	if (key != l->status_key || l->status_due || (advanced && l->now >= l->status_ms)) {
+		publish_status(l);
+	} else if (advanced) {
+		pthread_mutex_lock(&l->lock);
+		rlog_server_progress(l->server, &l->status);
+		pthread_mutex_unlock(&l->lock);
+	}
 	l->status_key = key;
+	l->progress_key = progress;
 	l->status_due = false;
-	return true;
 }
 
 /* ---- the loop ----------------------------------------------------------------------------- */
@@ -307,7 +318,7 @@ static void take_events(struct rlog *l)
 	rlog_helper_finish(l->helper);
 	if (rlog_server_deadline(l->server) <= l->now) {
 		rlog_server_tick(l->server);
-		l->status_due = true;
+		l->status_due = l->status_due || !rlog_server_has_deliveries(l->server);
 	}
 	if (rlog_net_deadline(l->net) <= l->now)
 		rlog_net_tick(l->net);
@@ -364,8 +375,7 @@ static void turn(struct rlog *l)
 	if (rlog_server_has_deliveries(l->server)) {
 		rlog_ring_submit(l->ring);
 		/* Whoever hears now that his entry is committed finds it in the status. */
-		if (status_moved(l))
-			publish_status(l);
+		publish_changes(l);
 	}
 	if (rlog_server_needs(l->server) != l->status_needs)
 		publish_status(l); /* for `view` */
@@ -375,8 +385,7 @@ static void turn(struct rlog *l)
 	rlog_net_answer_joiners(l->net);
 	rlog_net_flush(l->net);
 	want_spare(l);
-	if (status_moved(l))
-		publish_status(l);
+	publish_changes(l);
 	rlog_calls_late(l->calls);
 	if (rlog_server_failure(l->server) == NULL)
 		sleep_until_event(l);

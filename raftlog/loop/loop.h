@@ -56,7 +56,8 @@ struct rlog {
 	void *probe_page; /* mapped, so that a read that comes too late finds nobody's memory */
 	uint64_t event_value;
 	bool storing; /* a thread is storing a snapshot */
-	uint64_t status_key;
+	uint64_t status_key, progress_key; /* rlog_server_moved() and rlog_server_advanced(), as published */
+	uint64_t status_ms;		   /* until then, new indexes alone cause no whole status */
 	bool status_due;
 	unsigned status_needs; /* `format_needed`, as last published */
 	uint64_t tick_ms;      /* when `tick` is called next */

@@ -114,12 +114,18 @@ uint64_t rlog_server_deadline(const struct rlog_server *s)
 	return at;
 }
 
+uint64_t rlog_server_advanced(const struct rlog_server *s)
+{
+	const uint64_t parts[] = {s->raft.commit_index, s->delivered, rlog_log_last(s->log),
+				  rlog_log_durable(s->log)};
+
+	return XXH3_64bits(parts, sizeof parts);
+}
+
 uint64_t rlog_server_moved(const struct rlog_server *s)
 {
-	const uint64_t parts[] = {s->raft.commit_index,
-				  s->delivered,
-				  rlog_log_last(s->log),
-				  rlog_log_durable(s->log),
+	const uint64_t parts[] = {s->disk_full,
+				  s->refusing,
 				  s->view.term,
 				  s->view.leader_id,
 				  (uint64_t)s->view.role * 2 + s->view.ready,
@@ -224,6 +230,18 @@ void rlog_server_free(struct rlog_server *s)
 	free(s);
 }
 
+void rlog_server_progress(const struct rlog_server *s, struct rlog_status *status)
+{
+	status->commit_index = s->raft.commit_index;
+	status->delivered_index = s->delivered;
+	status->last_index = rlog_log_last(s->log);
+	status->durable_index = rlog_log_durable(s->log);
+	status->log_bytes = rlog_log_bytes(s->log);
+	status->log_bytes_since = rlog_log_bytes_since(s->log);
+	for (unsigned i = 0; i < status->member_count; i++)
+		status->members[i].match_index = rlog_server_match(s, status->members[i].id);
+}
+
 void rlog_server_status(struct rlog_server *s, struct rlog_status *out)
 {
 	struct rlog_log_room room;
@@ -235,15 +253,9 @@ void rlog_server_status(struct rlog_server *s, struct rlog_status *out)
 	out->view = s->view;
 	rlog_server_leader(s, &address);
 	snprintf(out->leader_address, sizeof out->leader_address, "%s", address);
-	out->commit_index = s->raft.commit_index;
-	out->delivered_index = s->delivered;
 	out->first_index = rlog_log_first(s->log);
-	out->last_index = rlog_log_last(s->log);
-	out->durable_index = rlog_log_durable(s->log);
 	out->snapshot_index =
 		rlog_log_snapshot(s->log) != NULL ? rlog_log_snapshot(s->log)->index : 0;
-	out->log_bytes = rlog_log_bytes(s->log);
-	out->log_bytes_since = rlog_log_bytes_since(s->log);
 	out->format_reads = s->reads;
 	out->format_needed = rlog_server_needs(s);
 	out->format_level = rlog_server_format(s);
@@ -253,4 +265,5 @@ void rlog_server_status(struct rlog_server *s, struct rlog_status *out)
 	out->awaits_change = rlog_server_awaits_change(s);
 	out->voters_wanted = s->voters;
 	out->member_count = rlog_server_members(s, out->members);
+	rlog_server_progress(s, out);
 }

@@ -157,10 +157,13 @@ void rlog_server_deliver(struct rlog_server *s);
 
 bool rlog_server_has_deliveries(const struct rlog_server *s);
 bool rlog_server_writing(const struct rlog_server *s);
-/* A number that changes when what rlog_server_status() says has changed (but for who is connected,
- * and how far behind). */
+/* Two numbers that change when what rlog_server_status() says has changed (but for who is connected, and how far
+ * behind): one with the indexes, and one with all the rest. */
+uint64_t rlog_server_advanced(const struct rlog_server *s);
 uint64_t rlog_server_moved(const struct rlog_server *s);
 void rlog_server_status(struct rlog_server *s, struct rlog_status *out);
+/* Updates only what changes with every entry, in a status that is otherwise current. Calls nobody back. */
+void rlog_server_progress(const struct rlog_server *s, struct rlog_status *status);
 /* The members as of the newest configuration in the log; returns their count. */
 unsigned rlog_server_members(const struct rlog_server *s, struct rlog_member out[RLOG_MEMBERS_MAX]);
 /* The outcome of the entry of a change: 1 committed and seen here, 0 not known yet, -ECANCELED replaced. */
