@@ -363,7 +363,7 @@ int fsd_log_part_read(int dir_fd, const struct fsd_archived *a, struct fsd_log_p
 	if (!rv)
 		rv = read_marks(json_object_get(about, "marks"), part);
 	if (rv)
-		fsd_complain("%s cannot be used%s%s: bring it back from another copy", name,
+		fsd_complain("%s cannot be used%s%s: replace it with another copy", name,
 			     fd < 0 ? ": " : "", fd < 0 ? strerror(-rv) : "");
 	json_decref(about);
 	fsd_tar_free(tar);

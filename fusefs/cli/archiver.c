@@ -107,7 +107,7 @@ static int tell_why(struct archive *a, enum trouble trouble, int rv, const char 
 	if (rv && !a->told[trouble])
 		fsd_log('W', "%s; trying again error=\"%s\"", what[trouble], why);
 	else if (!rv && a->told[trouble])
-		fsd_log('I', "the archive goes on");
+		fsd_log('I', "archiving has resumed");
 	if (rv)
 		snprintf(a->problems[trouble], sizeof(a->problems[trouble]), "%s: %s",
 			 what[trouble], why);
@@ -260,8 +260,8 @@ static int miss(struct archive *a)
 	if (rv)
 		return rv;
 	fsd_log('W',
-		"the log has let go of what is not archived yet: nothing between now and the next "
-		"base can be restored; a larger --log-size of the mount gives more time entry=%" PRIu64,
+		"the Raft log was compacted before it was archived: no moment before the next base "
+		"backup can be restored; mount with a larger --log-size entry=%" PRIu64,
 		a->next);
 	a->part.mark_count = 0;
 	a->first = a->next = a->last = 0;
@@ -291,9 +291,8 @@ static int compare_last(struct archive *a, struct wrep_feed_log *log)
 	if (!rv && a->unsure_ms && rlog_clock_ms() - a->unsure_ms > UNSURE_MS) {
 		a->unsure_ms = 0;
 		fsd_log('W',
-			"the node has not got what is archived already, and nothing is archived until "
-			"it has: was the cluster brought back to an earlier state? Then archive to "
-			"another directory entry=%" PRIu64,
+			"the node is behind the archive, so archiving waits: if the cluster was "
+			"restored to an earlier state, archive to another directory entry=%" PRIu64,
 			a->last);
 	}
 	if (!rv)
@@ -304,8 +303,8 @@ static int compare_last(struct archive *a, struct wrep_feed_log *log)
 	if (a->is_sure)
 		return 1;
 	fsd_log('E',
-		"the cluster was brought back to an earlier state than is archived: archive to another "
-		"directory entry=%" PRIu64,
+		"the cluster was restored to an earlier state than the archive holds: archive to "
+		"another directory entry=%" PRIu64,
 		a->last);
 	a->is_parted = a->is_to_end = true;
 	return 0;
@@ -645,7 +644,7 @@ static int end(struct archive *a)
 	wait_for_courier(a, until_ms);
 	unsent = fsd_courier_backlog(&a->courier, &oldest);
 	if (unsent)
-		fsd_log('W', "files are not uploaded yet; the next start does that files=%zu",
+		fsd_log('W', "files are not uploaded yet; the next start uploads them files=%zu",
 			unsent);
 	report(a, true);
 	return rv;

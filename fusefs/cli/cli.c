@@ -33,7 +33,7 @@ void fsd_complain(const char *format, ...)
 const char *fsd_only_argument(int argc, char **argv, const char *what)
 {
 	if (optind == argc) {
-		fsd_complain("%s wants a %s: see 'dqlitefs help %s'", argv[0], what, argv[0]);
+		fsd_complain("%s needs a %s: see 'dqlitefs help %s'", argv[0], what, argv[0]);
 		return NULL;
 	}
 	if (optind + 1 < argc) {
@@ -51,7 +51,7 @@ const char *fsd_only_argument(int argc, char **argv, const char *what)
 bool fsd_two_arguments(int argc, char **argv, const char *what, const char *out[2])
 {
 	if (optind + 2 != argc || !argv[optind][0] || !argv[optind + 1][0]) {
-		fsd_complain("%s wants a %s: see 'dqlitefs help %s'", argv[0], what, argv[0]);
+		fsd_complain("%s needs a %s: see 'dqlitefs help %s'", argv[0], what, argv[0]);
 		return false;
 	}
 	out[0] = argv[optind];

@@ -89,8 +89,8 @@ static void complain_of(const struct backup *b, const char *name, const char *pr
 	fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 	if (fd < 0 && errno == EBADMSG)
 		fsd_complain("%s is damaged, and no other node has a copy: restore it from an "
-			     "earlier backup, or name the other databases behind FILE, to back up "
-			     "these alone",
+			     "earlier backup, or list the other databases after FILE to back up "
+			     "only those",
 			     name);
 	else
 		fsd_complain("cannot read %s: %s%s", name, problem, advice);
@@ -144,7 +144,8 @@ static int find_wanted(const struct backup *b)
 {
 	for (char **wanted = b->wanted; *wanted; wanted++)
 		if (!find(b, *wanted)) {
-			fsd_complain("there is no database %s: 'dqlitefs status %s' names all",
+			fsd_complain("there is no database %s: 'dqlitefs status %s' lists the "
+				     "databases",
 				     *wanted, b->mountpoint);
 			return -ENOENT;
 		}
@@ -284,7 +285,7 @@ static int begin(struct backup *b)
 			return rv < 0 ? rv : find_wanted(b);
 	}
 	if (rv >= 0)
-		fsd_complain("databases are made and removed all the time: try again");
+		fsd_complain("databases are constantly being created and removed: try again");
 	return rv < 0 ? rv : -EAGAIN;
 }
 
@@ -325,7 +326,7 @@ static int put_database(struct backup *b, struct database *d)
 		rv = wrep_view_next(d->view, &page, &len, problem);
 		if (rv)
 			complain_of(b, d->name, problem,
-				    "; try again, on a node that does not lead if you can");
+				    "; try again, preferably on a follower");
 		else if (len)
 			rv = put(b, page, len);
 	}

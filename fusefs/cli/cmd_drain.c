@@ -32,11 +32,10 @@ static bool may_go(const char *data, bool forced)
 	bool may = status;
 
 	if (may && is_only_voter(status)) {
-		fsd_complain("no other node could lead: add one with --join, or 'dqlitefs "
-			     "umount' without it");
+		fsd_complain("no other node can become the leader: add one with --join, or run "
+			     "'dqlitefs umount' without draining");
 		may = false;
-	} else if (may && fsd_leave_stops_others(status, "bring another node back first, or say "
-							 "--force")) {
+	} else if (may && fsd_leave_stops_others(status, "start another node first, or use --force")) {
 		may = forced;
 	}
 	json_decref(status);
@@ -69,9 +68,9 @@ int fsd_cmd_drain(int argc, char **argv)
 		return FSD_EXIT_FAILED;
 	leader = json_object_get(answer, "leader");
 	if (undone)
-		printf("this node may lead again\n");
+		printf("this node may become the leader again\n");
 	else
-		printf("%s leads, and this node may go: dqlitefs umount %s\n",
+		printf("%s is the leader, and this node can be unmounted: dqlitefs umount %s\n",
 		       fsd_client_text(leader, "address", address), fsd_shown(path, shown));
 	json_decref(answer);
 	return 0;

@@ -43,7 +43,8 @@ static bool may_replace(struct fsd_carry *c, const char *path, bool is_database)
 	int fd;
 
 	if (!fstatat(c->to_fd, name, &st, AT_SYMLINK_NOFOLLOW) && !S_ISREG(st.st_mode)) {
-		fsd_carry_left_out(c, path, "what %s has of that name is no regular file", c->to);
+		fsd_carry_left_out(c, path, "%s has an entry of that name that is not a regular "
+					    "file", c->to);
 		return false;
 	}
 	fd = openat(c->to_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
@@ -52,11 +53,11 @@ static bool may_replace(struct fsd_carry *c, const char *path, bool is_database)
 		close(fd);
 		if (is_database && got && memcmp(head, "SQLite format 3", sizeof(head))) {
 			fsd_carry_left_out(c, path,
-					   "%s has a file of that name that is no database", c->to);
+					   "%s has a file of that name that is not a database", c->to);
 			return false;
 		}
 	} else if (errno != ENOENT) {
-		fsd_carry_left_out(c, path, "what %s has of that name: %s", c->to, strerror(errno));
+		fsd_carry_left_out(c, path, "the file of that name in %s: %s", c->to, strerror(errno));
 		return false;
 	}
 	for (int i = 0; i < 2 && is_database; i++) {
@@ -64,7 +65,8 @@ static bool may_replace(struct fsd_carry *c, const char *path, bool is_database)
 		if (faccessat(c->to_fd, side, F_OK, AT_SYMLINK_NOFOLLOW))
 			continue;
 		fsd_carry_left_out(c, path,
-				   "%s/%s%s is there: end who uses that copy, or remove both files",
+				   "%s/%s%s exists: stop the programs that use that copy, or "
+				   "remove both files",
 				   c->to, path, sides[i]);
 		return false;
 	}

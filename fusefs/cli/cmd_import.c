@@ -103,8 +103,8 @@ static void verify(struct fsd_carry *c, const char *path, struct wrep_image *ima
 	int rv = is_equal(c, path, image, SAME_BYTES);
 
 	if (rv <= 0) {
-		fsd_carry_left_out(c, path, "it was copied, and reads differently: %s",
-				   rv ? strerror(-rv) : "does somebody write to it?");
+		fsd_carry_left_out(c, path, "the copy differs from its source: %s",
+				   rv ? strerror(-rv) : "check whether a program is writing to it");
 		return;
 	}
 	c->bytes += wrep_image_size(image);
@@ -117,7 +117,7 @@ static void verify(struct fsd_carry *c, const char *path, struct wrep_image *ima
 	if (!wrep_check_database(full, problem))
 		return;
 	c->unsound++;
-	fsd_complain("%s was copied as it is, and SQLite finds fault with it: %s", path, problem);
+	fsd_complain("%s was copied unchanged, but SQLite reports a problem: %s", path, problem);
 }
 
 static void import_image(struct fsd_carry *c, const char *path, const struct stat *st,
@@ -139,8 +139,8 @@ static void import_image(struct fsd_carry *c, const char *path, const struct sta
 	rv = copy(c, path, st, image);
 	if (rv == -EIO && wrep_image_is_cut(image))
 		fsd_carry_left_out(c, path,
-				   "it is damaged, its end is missing: bring it back from a "
-				   "backup, or see what the .recover of sqlite3 finds in it");
+				   "it is damaged, its end is missing: restore it from a backup, "
+				   "or try the .recover command of sqlite3");
 	else if (rv)
 		fsd_carry_left_out(c, path, "%s",
 				   fsd_put_why_not(rv, wrep_image_is_database(image)));
@@ -159,10 +159,12 @@ static void import_file(struct fsd_carry *c, const char *path, const struct stat
 		import_image(c, path, st, image);
 		wrep_image_close(image);
 	} else if (rv == -EBUSY && user) {
-		fsd_carry_left_out(c, path, "process %d has it open: end that, and import again",
+		fsd_carry_left_out(c, path, "process %d has it open: stop that program, and import "
+					    "again",
 				   user);
 	} else if (rv == -EBUSY) {
-		fsd_carry_left_out(c, path, "a program has it open: end that, and import again");
+		fsd_carry_left_out(c, path, "a program has it open: stop that program, and import "
+					    "again");
 	} else if (rv == -EXDEV || rv == -EBADMSG) {
 		fsd_carry_left_out(c, path,
 				   "its -journal or -wal %s: open it with sqlite3 once, and import "

@@ -168,7 +168,7 @@ static int show(struct shown *s, const char *raft)
 		show_end(s, &end);
 	wrep_history_free(s->history);
 	if (fflush(stdout) || ferror(stdout)) {
-		fsd_complain("cannot write all of the output: look at where it goes");
+		fsd_complain("cannot write all of the output: check its destination");
 		return -EIO;
 	}
 	if (s->bad_manifest) {
@@ -178,7 +178,7 @@ static int show(struct shown *s, const char *raft)
 	} else if (err) {
 		fsd_complain("%s", errmsg);
 	} else if (s->other_node) {
-		fsd_complain("%s/%s and the raft log are not of the same node: bring back the one "
+		fsd_complain("%s/%s and the raft log belong to different nodes: restore the one "
 			     "that was changed",
 			     FSD_STATE_DIR, FSD_NODE_FILE);
 		err = -EXDEV;
@@ -208,7 +208,7 @@ int fsd_cmd_log(int argc, char **argv)
 			s.printer = &fsd_log_as_json;
 	}
 	if (optind < argc || !given || !given[0]) {
-		fsd_complain("log wants --data DIR and nothing else: see 'dqlitefs help log'");
+		fsd_complain("log needs --data DIR and nothing else: see 'dqlitefs help log'");
 		return FSD_EXIT_USAGE;
 	}
 	if (fsd_stopped_open(given, &node))

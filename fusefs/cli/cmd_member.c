@@ -131,9 +131,9 @@ static int take_role(const char *data, const char *role)
 		usleep(100000);
 	}
 	fsd_complain(
-		"this node is no %s yet: it has to have all data for that, and to leave an odd "
-		"number of voters, or as many as are wanted (dqlitefs member voters); one that "
-		"leads hands over first (dqlitefs transfer)",
+		"this node is not a %s yet: it must have all data, and the voter count must stay "
+		"odd or as configured (dqlitefs member voters); a leader must hand leadership over "
+		"first (dqlitefs transfer)",
 		role);
 	return FSD_EXIT_FAILED;
 }
@@ -144,7 +144,7 @@ static int want_voters(const char *data, const char *text)
 	json_t *answer;
 
 	if (!wanted && strcmp(text, "all") != 0) {
-		fsd_complain("member voters: %s is none of 3, 5, 7, all", text);
+		fsd_complain("member voters: %s is not one of 3, 5, 7, all", text);
 		return FSD_EXIT_USAGE;
 	}
 	answer = fsd_client_call(data,
@@ -153,9 +153,9 @@ static int want_voters(const char *data, const char *text)
 		return FSD_EXIT_FAILED;
 	json_decref(answer);
 	if (wanted)
-		printf("%d nodes are to vote in this cluster; others stand by\n", wanted);
+		printf("this cluster is set to %d voters; further nodes are standbys\n", wanted);
 	else
-		printf("all nodes are to vote in this cluster\n");
+		printf("all nodes vote in this cluster\n");
 	return 0;
 }
 

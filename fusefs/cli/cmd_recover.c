@@ -103,14 +103,14 @@ static int read_log(struct recovery *r)
 	int err = rlog_dump(r->node.raft, &ops, r, &end, errmsg);
 
 	if (err == 0 && r->last_index == 0) {
-		fsd_complain("the log of this node holds nothing: it had not got anything from its "
-			     "cluster; recover another node");
+		fsd_complain("the Raft log of this node is empty: the node had received nothing "
+			     "from its cluster; recover another node");
 		return -ENODATA;
 	}
 	if (err == 0)
 		return 0;
 	if (r->other_node)
-		fsd_complain("%s/%s and the raft log are not of the same node: bring back the one "
+		fsd_complain("%s/%s and the raft log belong to different nodes: restore the one "
 			     "that was changed",
 			     FSD_STATE_DIR, FSD_NODE_FILE);
 	else if (r->problem)
@@ -120,8 +120,8 @@ static int read_log(struct recovery *r)
 	else if (end.damage)
 		fsd_complain(
 			"the raft log of this node is damaged file=%s offset=%" PRIu64
-			" (%s): recover another node; where there is none, keep this directory, "
-			"mount a new node with another, and 'dqlitefs import %s MOUNTPOINT'",
+			" (%s): recover another node; if there is none, keep this directory, mount "
+			"a new node with another, and 'dqlitefs import %s MOUNTPOINT'",
 			end.damage_file, end.damage_offset, end.damage, r->node.data);
 	else
 		fsd_complain("%s", errmsg);
@@ -180,7 +180,7 @@ static void show_plan(const struct recovery *r)
 	printf("cluster  %016" PRIx64 "\n", r->identity.cluster);
 	printf("log      ends at term %" PRIu64 ", index %" PRIu64 "\n\n", r->last_term,
 	       r->last_index);
-	printf("This node would go on alone, as a new cluster, with these databases:\n");
+	printf("This node would continue alone, as a new cluster, with these databases:\n");
 	printf("  %-24s %10s  %-16s %10s\n", "DATABASE", "VERSION", "CHECKSUM", "PAGES");
 	wrep_history_databases(r->history, show_database, &others);
 	if (others)
@@ -191,14 +191,17 @@ static void show_plan(const struct recovery *r)
 			printf("  %08" PRIx64 " at %s, %s\n", r->members[i].id,
 			       fsd_shown(r->members[i].address, address),
 			       role_word(&r->members[i]));
-	printf("\n"
-	       "What stands at the end of the log may or may not have been committed; from then on it\n"
-	       "counts as committed. What only the lost nodes had is lost. So this is to be done only if\n"
-	       "no majority can come back, and on one node only: of those that are left, the one whose\n"
-	       "log ends at the highest term and, among these, at the highest index. The others must not\n"
-	       "go on with what they hold: empty their data directories, then join them to this node.\n");
+	printf("\nThe last entries of the Raft log may not have been committed. After recovery "
+	       "they count\n"
+	       "as committed. Commits that only the lost nodes had are lost. Recover only if no "
+	       "majority\n"
+	       "can return, and only on one node: the survivor whose log ends at the highest term "
+	       "and,\n"
+	       "among those, at the highest index. The other nodes must not continue with their "
+	       "data:\n"
+	       "empty their data directories, then join them to this node.\n");
 	if (!own || own->role != RLOG_VOTER)
-		printf("\nThis node was no voter yet, and may lack much of what was committed.\n");
+		printf("\nThis node was not a voter yet, and may lack many commits.\n");
 }
 
 /* ---- doing it ---------------------------------------------------------------------------------- */
@@ -265,8 +268,8 @@ static int lock(struct recovery *r)
 static int unfit(const struct recovery *r)
 {
 	fsd_complain(
-		"the databases in %s are unfit: this node was still getting them from a leader, and "
-		"has a part of them only; recover another node",
+		"the databases in %s are incomplete: a snapshot transfer to this node had not "
+		"finished; recover another node",
 		r->node.data);
 	return -EUCLEAN;
 }
@@ -290,8 +293,7 @@ static int plan_and_do(struct recovery *r, const char *listen, bool yes)
 	if (wrep_history_wants(r->history) > r->last_index)
 		return unfit(r);
 	if (is_alone(r)) {
-		printf("node %08" PRIx32 " needs no other one for a majority: there is nothing to "
-		       "recover%s\n",
+		printf("node %08" PRIx32 " is a majority by itself: there is nothing to recover%s\n",
 		       r->identity.node,
 		       listen ? "; 'dqlitefs mount' with another --listen gives it a new address"
 			      : "");
@@ -299,7 +301,7 @@ static int plan_and_do(struct recovery *r, const char *listen, bool yes)
 	}
 	show_plan(r);
 	if (!yes) {
-		printf("\nNothing was changed: say it again with --yes to do it.\n");
+		printf("\nNothing was changed: repeat the command with --yes to recover.\n");
 		return 0;
 	}
 	printf("\n");
@@ -334,7 +336,7 @@ static bool is_address(const char *text)
 {
 	if (fsd_addr_is_dialable(text))
 		return true;
-	fsd_complain("--listen %s is no address that other nodes can dial: see 'dqlitefs help "
+	fsd_complain("--listen %s is not an address that other nodes can dial: see 'dqlitefs help "
 		     "recover'",
 		     text);
 	return false;
@@ -359,7 +361,8 @@ int fsd_cmd_recover(int argc, char **argv)
 	}
 	if (optind < argc || !given || !given[0]) {
 		fsd_complain(
-			"recover wants --data DIR, and --yes to do it: see 'dqlitefs help recover'");
+			"recover needs --data DIR, and --yes to apply the change: see 'dqlitefs "
+			"help recover'");
 		return FSD_EXIT_USAGE;
 	}
 	if (fsd_stopped_open(given, &r.node))
@@ -368,7 +371,7 @@ int fsd_cmd_recover(int argc, char **argv)
 	wrep_history_free(r.history);
 	fsd_stopped_close(&r.node);
 	if (!err && (fflush(stdout) || ferror(stdout))) {
-		fsd_complain("cannot write all of the output: look at where it goes");
+		fsd_complain("cannot write all of the output: check its destination");
 		err = -EIO;
 	}
 	return err ? FSD_EXIT_FAILED : 0;

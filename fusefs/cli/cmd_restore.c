@@ -55,7 +55,7 @@ static int spool(int from, const char *shown)
 	if (!rv && !got)
 		return fd;
 	if (rv)
-		fsd_complain("cannot keep what comes from %s in %s: %s", shown, temp,
+		fsd_complain("cannot store the input from %s in %s: %s", shown, temp,
 			     strerror(-rv));
 	else
 		fsd_complain("cannot read %s: %s", shown, strerror(errno));
@@ -129,7 +129,7 @@ static void look_at(struct restore *r, const char *path)
 	if (!wrep_check_database(full, problem))
 		return;
 	r->unsound++;
-	fsd_complain("%s was restored as it was, and SQLite finds fault with it: %s", path,
+	fsd_complain("%s was restored unchanged, but SQLite reports a problem: %s", path,
 		     problem);
 }
 
@@ -219,7 +219,7 @@ static int finish(const struct restore *r, int rv, const json_t *about)
 	fsd_progress_clear(r->progress);
 	if (rv) {
 		fsd_complain(
-			"what was restored before stays: end what is in the way, and say the same "
+			"the files restored so far stay: remove the cause, and repeat the command "
 			"with --force");
 		return FSD_EXIT_FAILED;
 	}
@@ -370,7 +370,8 @@ int fsd_cmd_restore(int argc, char **argv)
 	if (archived && !is_mount(a.target))
 		return restore_moment(&a.request, a.target);
 	if (!archived && (a.request.moment.kind != FSD_MOMENT_LAST || a.request.from.fetch)) {
-		fsd_complain("%s is for a directory that 'dqlitefs archive' wrote, and %s is none",
+		fsd_complain("%s is for a directory that 'dqlitefs archive' wrote, and %s is not "
+			     "one",
 			     a.request.from.fetch ? "--fetch" : "--to", file);
 		return FSD_EXIT_USAGE;
 	}

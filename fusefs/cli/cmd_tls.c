@@ -191,7 +191,7 @@ static void print_certificate(const char *file, X509 *cert)
 	X509_NAME_get_text_by_NID(X509_get_subject_name(cert), NID_commonName, name, sizeof(name));
 	if (ASN1_TIME_to_tm(X509_get0_notAfter(cert), &tm) == 1)
 		strftime(until, sizeof(until), "%Y-%m-%d", &tm);
-	printf("%-9s %s, good until %s%s\n", file, name, until,
+	printf("%-9s %s, valid until %s%s\n", file, name, until,
 	       X509_cmp_current_time(X509_get0_notAfter(cert)) < 0 ? ": EXPIRED" : "");
 }
 
@@ -212,7 +212,7 @@ static int init(const char *dir)
 		rv = write_pair(dir, "ca", cert, key);
 	if (!rv) {
 		print_certificate("ca.crt", cert);
-		printf("keep ca.key safe: who has it can join the cluster\n"
+		printf("keep ca.key safe: anyone who has it can join the cluster\n"
 		       "next, for each node: dqlitefs tls issue %s NODE\n",
 		       dir);
 	}
@@ -272,7 +272,7 @@ static int issue(const char *dir, const char *name)
 	int rv;
 
 	if (strchr(name, '/') || !name[0] || strlen(name) > 64) {
-		fsd_complain("'%s' is no name for a node: give one such as its host's", name);
+		fsd_complain("'%s' is not a valid node name: use the host name, for example", name);
 		return FSD_EXIT_USAGE;
 	}
 	ca = read_certificate(dir, "ca.crt");

@@ -65,8 +65,8 @@ static bool may_go(const char *data, bool forced)
 	const bool stops =
 		status && !forced &&
 		fsd_leave_stops_others(status,
-				       asks ? "bring another node back first, or say --force"
-					    : "unmounting all the same");
+				       asks ? "start another node first, or use --force"
+					    : "unmounting anyway");
 
 	json_decref(status);
 	return !(stops && asks);
@@ -78,11 +78,11 @@ static void complain_of_users(const char *path)
 	char users[1024];
 
 	if (!fsd_mountinfo_at(path, &mount) && fsd_programs_in(mount.id, users, sizeof(users)))
-		fsd_complain("%s is in use: end %s, then try again", path, users);
+		fsd_complain("%s is in use: stop %s, then try again", path, users);
 	else
 		fsd_complain(
-			"%s is in use, but no program has files open there: unmount first what "
-			"is mounted in it, see 'findmnt -R %s'",
+			"%s is in use, but no program has files open there: first unmount the file "
+			"systems inside it; see 'findmnt -R %s'",
 			path, path);
 }
 

@@ -55,7 +55,7 @@ static json_t *read_all(struct verify *v, const char *node, const char *name, ui
 			next = page;
 		} else if (next == page && ++stuck > STUCK_MAX) {
 			json_object_set_new(answer, "fails",
-					    json_string("it is written without a pause"));
+					    json_string("it is written continuously"));
 			next = 0;
 		}
 		if (!next)
@@ -242,7 +242,7 @@ int fsd_cmd_verify(int argc, char **argv)
 	done = verify_all(&v, status, names);
 	fsd_progress_clear(&v.progress);
 	if (!v.as_json && v.other_files)
-		printf("and %" PRIu64 " copies of ordinary files, sound\n", v.other_files);
+		printf("and %" PRIu64 " copies of regular files, sound\n", v.other_files);
 	if (v.as_json) {
 		json_dumpf(v.found, stdout, JSON_INDENT(2) | JSON_ENSURE_ASCII);
 		putchar('\n');

@@ -90,7 +90,7 @@ int fsd_command_next_option(const struct fsd_command *command, int argc, char **
 	opterr = 0;
 	c = getopt_long(argc, argv, command->short_options, command->spellings, NULL);
 	if (c == ':')
-		fsd_complain("option '%s' wants a value: see 'dqlitefs help %s'", argv[optind - 1],
+		fsd_complain("option '%s' needs a value: see 'dqlitefs help %s'", argv[optind - 1],
 			     command->name);
 	if (c == '?')
 		complain_of_option(command, argv[index]);
@@ -135,7 +135,7 @@ int fsd_subcommand_misused(const char *command_name, const char *word)
 	}
 	len = spelling.best ? (int)strcspn(spelling.best, " ") : 0;
 	if (!word || !spelling.best)
-		fsd_complain("%s wants one of %s: see 'dqlitefs help %s'", command_name, names,
+		fsd_complain("%s needs one of %s: see 'dqlitefs help %s'", command_name, names,
 			     command_name);
 	else if (strncmp(word, spelling.best, (size_t)len) != 0 || word[len])
 		fsd_complain("unknown subcommand '%s': did you mean '%.*s'? See 'dqlitefs help %s'",

@@ -128,7 +128,7 @@ static bool take_words(const struct fsd_config *config, char *rest)
 				*to++ = *rest;
 		}
 		if (quote) {
-			fsd_complain("the quotes of 'OPTIONS' have no end");
+			fsd_complain("the quotes of 'OPTIONS' are not closed");
 			return false;
 		}
 		rest += *rest != '\0';
@@ -138,7 +138,7 @@ static bool take_words(const struct fsd_config *config, char *rest)
 	while (good && (c = fsd_command_next_option(config->command, count, words)) != -1)
 		good = config->take(config->arg, c, optarg);
 	if (good && optind < count) {
-		fsd_complain("'%s' is no option", words[optind]);
+		fsd_complain("'%s' is not an option", words[optind]);
 		good = false;
 	}
 	optind = resume;
@@ -155,7 +155,7 @@ static bool take_flag(const struct fsd_config *config, const struct option *opti
 	if (is_on > 0)
 		return config->take(config->arg, option->val, NULL);
 	if (is_on < 0) {
-		fsd_complain("%s = %s is none of yes, no", option->name, value);
+		fsd_complain("%s = %s is not one of yes, no", option->name, value);
 		return false;
 	}
 	snprintf(opposite, sizeof(opposite), "no-%s", option->name);
@@ -171,7 +171,7 @@ static bool take_option(const struct fsd_config *config, const char *name, char 
 	    strchr(config->command->short_options, name[0]))
 		return config->take(config->arg, name[0], value);
 	if (name[0] == '[') {
-		fsd_complain("this file has no sections: take out '%s'", name);
+		fsd_complain("this file has no sections: remove '%s'", name);
 		return false;
 	}
 	if (!option && !value && strpbrk(name, " \t")) {
@@ -194,7 +194,7 @@ static bool take_option(const struct fsd_config *config, const char *name, char 
 		return take_flag(config, option, value);
 	if (value)
 		return config->take(config->arg, option->val, value);
-	fsd_complain("'%s' wants a value: write %s = VALUE", name, name);
+	fsd_complain("'%s' needs a value: write %s = VALUE", name, name);
 	return false;
 }
 
@@ -221,7 +221,7 @@ static bool take_line(const struct fsd_config *config, char *line)
 	value = quoted_value(value);
 	if (value)
 		return take_option(config, name, value);
-	fsd_complain("the quotes of '%s' have no end, or something is behind them", name);
+	fsd_complain("the quotes of '%s' are not closed, or text follows them", name);
 	return false;
 }
 

@@ -57,13 +57,14 @@ static void fail(struct fsd_courier *c, const char *why)
 
 	if (c->carries_idle_mark) {
 		if (!c->idle_mark_fails)
-			fsd_log('W', "the command does not take the idle mark error=\"%s\"", why);
+			fsd_log('W', "the upload command failed for the idle mark error=\"%s\"", why);
 		c->idle_mark_fails = true;
 		return;
 	}
 	snprintf(c->problem, sizeof(c->problem), "the upload command fails: %s", why);
 	if (!c->failures++)
-		fsd_log('W', "the command does not take a file; trying again file=%s error=\"%s\"",
+		fsd_log('W', "the upload command failed for a file; trying again file=%s "
+			     "error=\"%s\"",
 			fsd_archived_name(&c->carries, name), why);
 	c->not_before_ms = rlog_clock_ms() + (ms < RETRY_MAX_MS ? ms : RETRY_MAX_MS);
 }
@@ -90,7 +91,7 @@ static void end(struct fsd_courier *c)
 		return;
 	}
 	if (c->failures)
-		fsd_log('I', "the command takes files again");
+		fsd_log('I', "the upload command works again");
 	if (c->carries.is_base)
 		fsd_log('I', "the upload command accepted a base backup file=%s",
 			fsd_archived_name(&c->carries, name));

@@ -36,7 +36,7 @@ bool fsd_leave_stops_others(json_t *status, const char *remedy)
 	    answering >= needed || answering + 1 < needed)
 		return false;
 	fsd_complain("without this node the cluster has %u of %u voters%s%s%s, and %u are needed: "
-		     "nobody could write any more; %s",
+		     "no application could write any more; %s",
 		     answering, voters, full[0] ? " (the disk of " : "", full,
 		     full[0] ? " is full)" : "", needed, remedy);
 	return true;

@@ -177,8 +177,8 @@ static int show_summary(const struct fsd_log_totals *s, uint64_t torn_bytes)
 			   " to %" PRIu64,
 			   s->first_index, s->last_index, s->terms, s->first_term, s->last_term);
 	if (torn_bytes)
-		print_text("\ntorn     %" PRIu64 " bytes that nobody was told of; the next start "
-			   "drops them",
+		print_text("\ntorn     %" PRIu64 " bytes that were never acknowledged; the next "
+			   "start drops them",
 			   torn_bytes);
 	return print_text("\n");
 }

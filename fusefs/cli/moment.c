@@ -61,8 +61,8 @@ bool fsd_moment_parse(const char *text, struct fsd_moment *out)
 	out->kind = FSD_MOMENT_TIME;
 	if (!fsd_timestamp_parse(text, &out->ms, &why))
 		return true;
-	fsd_complain("--to %s: give a time, as \"2026-12-23 21:04:05\" (local time; UTC with a Z "
-		     "behind it), or the index of an entry of the log: %s",
+	fsd_complain("--to %s: give a time, as \"2026-12-23 21:04:05\" (local time; append Z for "
+		     "UTC), or the index of a Raft log entry: %s",
 		     text, why);
 	return false;
 }
@@ -176,11 +176,11 @@ static int choose_base(struct plan *p)
 	else if (!faccessat(p->source.dir_fd, FSD_TAR_LIST, F_OK, 0))
 		fsd_complain(
 			"that directory is an unpacked backup, not an archive: 'dqlitefs import' "
-			"takes it into a mount");
+			"copies it into a mount");
 	else
-		fsd_complain("there is no base in the archive: give the directory into which "
-			     "'dqlitefs archive' wrote; if its --command uploaded the files, give "
-			     "--list and --fetch commands that reach them");
+		fsd_complain("there is no base backup in the archive: give the directory into "
+			     "which 'dqlitefs archive' wrote; if its --command uploaded the files, "
+			     "give --list and --fetch commands that reach them");
 	return -ENOENT;
 }
 
@@ -244,7 +244,7 @@ static const char *advice(const struct plan *p, char out[ADVICE_SIZE])
 		snprintf(out, ADVICE_SIZE, "--to %s restores the state before them",
 			 fsd_time_text(p->to_ms, when));
 	else
-		snprintf(out, ADVICE_SIZE, "the base cannot be restored without them");
+		snprintf(out, ADVICE_SIZE, "the base backup cannot be restored without them");
 	return out;
 }
 
@@ -256,11 +256,12 @@ static int ends(const struct plan *p)
 
 	if (missing >= p->next)
 		fsd_complain("the archive lacks the log's entries %" PRIu64 " to %" PRIu64
-			     ": bring their files back if there is a copy; %s",
+			     ": restore their files if there is a copy; %s",
 			     p->next, missing, advice(p, text));
 	else if (fsd_archive_has_gap_since(p->source.dir_fd, p->base->cluster, p->base->at_ms))
 		fsd_complain("the archive lacks the log's entries from %" PRIu64
-			     " on: the archiver missed them, and has written no base since; %s",
+			     " on: the archiver missed them, and has written no base backup since; "
+			     "%s",
 			     p->next, advice(p, text));
 	else if (p->is_idle_lost)
 		fsd_complain("without the idle mark, the archive may lack the log's entries from "
@@ -270,7 +271,7 @@ static int ends(const struct plan *p)
 		return 0;
 	else
 		fsd_complain("the archive ends at %s, log index %" PRIu64
-			     ": without --to that is what is restored",
+			     ": leave out --to to restore that state",
 			     fsd_time_text(p->to_ms, when), p->next - 1);
 	return -ENOENT;
 }
@@ -390,7 +391,8 @@ static int read_part(struct plan *p, const struct fsd_archived *a)
 		last = entry;
 	if (!rv && last.index == a->last && fsd_archive_hash(&last) == a->last_hash)
 		return 0;
-	fsd_complain("%s holds other entries than its name says: bring it back from another copy",
+	fsd_complain("%s does not hold the entries that its name indicates: replace it with "
+		     "another copy",
 		     fsd_archived_name(a, name));
 	return -EBADMSG;
 }
@@ -582,7 +584,7 @@ static int write_log(struct plan *p, const struct target *t, const json_t *about
 		snprintf(errmsg, sizeof(errmsg), "%s", strerror(-rv));
 	}
 	if (rv)
-		fsd_complain("cannot make a log of what is in the archive: %s", errmsg);
+		fsd_complain("cannot build a Raft log from the archive: %s", errmsg);
 	rlog_buf_unref(options.payload);
 	return rv;
 }

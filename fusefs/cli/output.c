@@ -101,8 +101,8 @@ static int find_place(struct fsd_output *out, const char *path, struct stat *st)
 		rv = fstat(fd, st) ? -errno : 0;
 		if (!rv && S_ISLNK(st->st_mode) && st->st_uid != 0 && st->st_uid != geteuid()) {
 			close(fd);
-			fsd_complain("%s leads over a symbolic link of user %u, who could point it "
-				     "at any file: give the path that it leads to",
+			fsd_complain("%s passes through a symbolic link of user %u, who could "
+				     "point it at any file: give the path that it leads to",
 				     out->shown, st->st_uid);
 			return -EPERM;
 		}
@@ -142,7 +142,8 @@ static int use_stream(struct fsd_output *out, int fd, const struct fsd_mountinfo
 		close(out->dir_fd);
 	out->dir_fd = -1;
 	if (isatty(fd)) {
-		fsd_complain("%s is a terminal: name a file, or lead it into a pipe", out->shown);
+		fsd_complain("%s is a terminal: name a file, or redirect it into a pipe",
+			     out->shown);
 		return -EINVAL;
 	}
 	if (!S_ISREG(st.st_mode))

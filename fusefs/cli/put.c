@@ -11,11 +11,11 @@ const char *fsd_put_why_not(int result, bool is_database)
 	switch (-result) {
 	case EPERM:
 		return is_database
-			       ? "the mount takes no database of that name"
-			       : "the mount takes no file of that name, or no ordinary files at all "
+			       ? "the mount refuses a database of that name"
+			       : "the mount refuses a file of that name, or all regular files "
 				 "(--files=refuse)";
 	case EROFS:
-		return "this node does not lead any more: say it again on the one that does";
+		return "this node is no longer the leader: repeat the command on the leader";
 	case EBUSY:
 	case ETXTBSY:
 		return "an application has it open in the mount";
@@ -25,7 +25,7 @@ const char *fsd_put_why_not(int result, bool is_database)
 		return is_database ? "it is larger than --max-transaction (4G)"
 				   : "it is larger than --max-file (4G)";
 	case ENOTDIR:
-		return "the mount has a symbolic link or a file where it had a directory: remove that";
+		return "the mount has a symbolic link or a file where it had a directory: remove it";
 	case EXDEV:
 		return "another file system is mounted on the way to it";
 	default:

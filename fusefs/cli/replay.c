@@ -215,7 +215,7 @@ static int check(struct node *n)
 		n->hidden_databases += is_hidden(n, all[i].name);
 		if (!all[i].damaged && !all[i].behind)
 			continue;
-		fsd_complain("%s is not what the log says", all[i].name);
+		fsd_complain("%s does not match the Raft log", all[i].name);
 		rv = -EUCLEAN;
 	}
 	n->r->files = files.count;

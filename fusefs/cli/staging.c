@@ -175,7 +175,8 @@ static int claim(const struct fsd_staging *s, const char *dir)
 
 	if (flock(s->parent_fd, LOCK_EX | LOCK_NB) && errno == EWOULDBLOCK) {
 		if (each_name(s->parent_fd, is_in_the_way, s) > 0 && !has(s, s->name)) {
-			fsd_complain("%s is no empty directory, and another command uses it", dir);
+			fsd_complain("%s is not an empty directory, and another command uses it",
+				     dir);
 			return -EBUSY;
 		}
 		fsd_complain("waiting for another command that uses %s", dir);
@@ -187,7 +188,8 @@ static int claim(const struct fsd_staging *s, const char *dir)
 			     "do not use those files; empty the directory, and restore again",
 			     dir);
 	else if (rv > 0)
-		fsd_complain("%s is no empty directory: give one, or a name for a new one", dir);
+		fsd_complain("%s is not an empty directory: give one, or a name for a new one",
+			     dir);
 	if (rv > 0)
 		return -ENOTEMPTY;
 	if (!rv && has(s, s->name)) {

@@ -21,8 +21,8 @@ static void complain_of_lock(const char *data, int err, pid_t owner)
 			     "'dqlitefs umount' it first",
 			     data, mount.mountpoint, owner);
 	else if (owner && !kill(owner, 0))
-		fsd_complain("the data directory %s is in use by a daemon, pid %d: end that one "
-			     "first",
+		fsd_complain("the data directory %s is in use by a daemon, pid %d: stop that "
+			     "daemon first",
 			     data, owner);
 	else
 		fsd_complain("the data directory %s is in use by another command: wait until it "
@@ -45,7 +45,7 @@ int fsd_stopped_open(const char *given, struct fsd_stopped *node)
 	snprintf(node->raft, sizeof(node->raft), "%s/%s/%s", data, FSD_STATE_DIR, FSD_LOG_DIR);
 	node->state_fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (node->state_fd < 0 && (errno == ENOENT || errno == ENOTDIR)) {
-		fsd_complain("%s is no dqlitefs data directory: give the one that a node was "
+		fsd_complain("%s is not a dqlitefs data directory: give the one that a node was "
 			     "mounted with (--data DIR)",
 			     data);
 		return -ENOENT;
@@ -76,8 +76,8 @@ void fsd_stopped_close(struct fsd_stopped *node)
 int fsd_stopped_has_log(const struct fsd_stopped *node, const struct fsd_identity *identity)
 {
 	if (identity->state == FSD_RECOVERING) {
-		fsd_complain("the recovery of the node in %s was begun and not finished: run "
-			     "'dqlitefs recover --data DIR --yes' again",
+		fsd_complain("the recovery of the node in %s was interrupted: run 'dqlitefs "
+			     "recover --data DIR --yes' again",
 			     node->data);
 		return -EINPROGRESS;
 	}

@@ -196,7 +196,7 @@ static void detach(void)
 	prctl(PR_SET_NAME, "fsd-supervisor");
 	signal(SIGHUP, SIG_IGN); /* meant for the daemon, which has the same command line */
 	if (chdir("/"))
-		fsd_complain("cannot go to /: %s", strerror(errno));
+		fsd_complain("cannot change to the directory /: %s", strerror(errno));
 	for (int fd = STDIN_FILENO; null_fd >= 0 && fd <= STDERR_FILENO; fd++)
 		dup2(null_fd, fd);
 	if (null_fd > STDERR_FILENO)

@@ -451,11 +451,12 @@ static int check_list(struct fsd_tar *t, json_t **about)
 	list = rv ? NULL : json_loadb(text ? text : "", size, 0, NULL);
 	free(text);
 	if (!rv && json_integer_value(json_object_get(list, "format")) != FORMAT)
-		rv = refuse(list ? "the backup was made by a newer version: restore it with that"
+		rv = refuse(list ? "the backup was made by a newer version: restore it with that "
+				   "version"
 				 : "the backup's list of its files cannot be read: it is damaged");
 	if (!rv && !is_as_listed(t, json_object_get(list, "sha256")))
-		rv = refuse("the backup is damaged: what is in it is not what its list says; take "
-			    "another one");
+		rv = refuse("the backup is damaged: its content does not match its list of files; "
+			    "use another backup");
 	if (!rv && about)
 		*about = json_incref(list);
 	json_decref(list);
@@ -491,7 +492,8 @@ int fsd_tar_next(struct fsd_tar *t, struct fsd_tar_member *m, json_t **about)
 	end_sum(t);
 	result = read_header(t, m);
 	if (result == ARCHIVE_EOF)
-		return refuse("the backup ends too soon, or is none of dqlitefs: take another one");
+		return refuse("the backup is truncated, or is not a dqlitefs backup: use another "
+			      "one");
 	if (result != ARCHIVE_OK && result != ARCHIVE_WARN)
 		return fail(t, "read");
 	t->has_content = true;

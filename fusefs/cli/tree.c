@@ -105,7 +105,7 @@ int fsd_tree_pack(const char *path, const char *temp, const char *taken)
 	fsd_tar_free(tar);
 	if (!rv)
 		return fd;
-	fsd_complain("cannot keep the files in %s for a while: %s", temp, strerror(-rv));
+	fsd_complain("cannot store temporary files in %s: %s", temp, strerror(-rv));
 	if (fd >= 0)
 		close(fd);
 	return rv;

@@ -46,7 +46,7 @@ void fsd_xattr_hidden(const char *data)
 
 	if (json_is_true(json_object_get(status, "hidden_xattrs")))
 		fsd_complain("extended attributes are left out: this node is mounted without "
-			     "--xattrs; say it on one that has that");
+			     "--xattrs; run the command on a node that has that option");
 	json_decref(status);
 }
 
@@ -58,8 +58,8 @@ void fsd_xattr_lost(const char *path, int error)
 		fsd_complain("%s has lost its extended attributes: %s", path, strerror(-error));
 	else if (!told)
 		fsd_complain(
-			"extended attributes are lost, as those of %s: the mount has them with "
-			"--xattrs",
+			"extended attributes are lost, such as those of %s: mount with --xattrs to "
+			"keep them",
 			path);
 	told = told || error == -EOPNOTSUPP;
 }

@@ -31,7 +31,7 @@ static const char *why_not(int rv)
 		return "its file system has no immutable directories";
 	case EPERM:
 	case EACCES:
-		return "that takes the capability CAP_LINUX_IMMUTABLE";
+		return "that needs the capability CAP_LINUX_IMMUTABLE";
 	case ENOTUNIQ:
 		return "several file systems are mounted there";
 	default:
@@ -46,15 +46,15 @@ static void protect(const struct fsd *fs, const struct fsd_options *options, int
 	if (!rv)
 		fsd_notice(
 			options, 'I',
-			"%s is protected from now on: while nothing is mounted there, nobody can "
-			"make a file in it, nor remove it ('dqlitefs umount --unprotect' undoes "
-			"that)",
+			"%s is protected from now on: while nothing is mounted there, no program "
+			"can create a file in it or remove it ('dqlitefs umount --unprotect' "
+			"undoes that)",
 			fs->mountpoint);
 	else if (rv != -EALREADY && rv != -ENOTEMPTY)
 		fsd_notice(
 			options, 'W',
 			"%s cannot be protected (%s): a program that starts there while nothing is "
-			"mounted makes itself a local database, so start it after the mount "
+			"mounted creates a local database, so start it after the mount "
 			"(--no-protect silences this)",
 			fs->mountpoint, why_not(rv));
 }
@@ -66,8 +66,8 @@ static void tell_of_files(const struct fsd *fs, const struct fsd_options *option
 	if (fd >= 0 && fsd_beneath_names(fd, names, sizeof(names)) > 0)
 		fsd_notice(
 			options, 'W',
-			"the mount hides files that were in %s: %s ('dqlitefs import %s %s' takes "
-			"them in)",
+			"the mount hides files that were in %s: %s ('dqlitefs import %s %s' "
+			"imports them)",
 			fs->mountpoint, names, fs->mountpoint, fs->mountpoint);
 }
 

@@ -106,9 +106,9 @@ static int check_paths(struct fsd_start *st)
 	if (fsd_path_strange_link(data, link))
 		return fsd_fail(
 			st->errmsg, -ELOOP,
-			"the way to the data directory %s leads over %s, a link that is not "
-			"root's: whose it is could lead the daemon anywhere; name the "
-			"directory itself",
+			"the path to the data directory %s passes through %s, a link that root "
+			"does not own: its owner could redirect the daemon; name the directory "
+			"itself",
 			data, link);
 	rv = fsd_path_resolve(data, st->data);
 	if (rv)
@@ -161,8 +161,8 @@ static int check_lock(struct fsd_start *st)
 		if (waited_ms >= LOCK_PATIENCE_MS)
 			return fsd_fail(
 				st->errmsg, -EBUSY,
-				"the data directory %s is in use by a daemon, pid %d: end that "
-				"one, or give another with --data DIR",
+				"the data directory %s is in use by a daemon, pid %d: stop that "
+				"daemon, or give another with --data DIR",
 				st->data, owner);
 		usleep(100000);
 	}
@@ -251,21 +251,21 @@ static int check_identity(struct fsd_start *st)
 		return 0;
 	if (identity->state == FSD_RECOVERING)
 		return fsd_fail(st->errmsg, -EINPROGRESS,
-				"the recovery of the node in %s was begun and not finished: run "
-				"'dqlitefs recover --data DIR --yes' again",
+				"the recovery of the node in %s was interrupted: run 'dqlitefs "
+				"recover --data DIR --yes' again",
 				st->data);
 	if (st->has_raft)
 		identity->state = FSD_MEMBER;
 	else if (identity->state == FSD_MEMBER)
 		return fsd_fail(
 			st->errmsg, -ENOENT,
-			"the log %s is gone: bring it back from a backup, or empty the data "
-			"directory and join again with --join",
+			"the log %s is gone: restore it from a backup, or empty the data directory "
+			"and join again with --join",
 			st->raft);
 	if (identity->state == FSD_JOINING && !options->join[0])
 		return fsd_fail(st->errmsg, -EINVAL,
-				"this node had not finished joining its cluster: say again --join "
-				"HOST:PORT");
+				"this node had not finished joining its cluster: mount it with "
+				"--join HOST:PORT again");
 	if (identity->state == FSD_STARTING && options->join[0]) {
 		/* Its own cluster was never made: it may as well join one. */
 		identity->state = FSD_JOINING;
@@ -346,8 +346,8 @@ static int listen_at(struct fsd_start *st)
 	if (st->listen_fd < 0) {
 		if (st->listen_fd == -EADDRINUSE && st->has_identity)
 			snprintf(st->errmsg, FSD_ERRMSG_SIZE,
-				 "the node's address %s is in use: stop what uses it, or give the "
-				 "node another with --listen",
+				 "the node's address %s is in use: stop the program that uses it, "
+				 "or give the node another with --listen",
 				 address);
 		return st->listen_fd;
 	}
@@ -369,8 +369,8 @@ static int check_reachable(struct fsd_start *st)
 	    !fsd_addr_seen_from(st->peer, host))
 		return 0;
 	return fsd_fail(st->errmsg, -EADDRNOTAVAIL,
-			"the nodes at --join %s cannot dial this one at %s: say where it is to "
-			"listen, with --listen %s%s%s:PORT",
+			"the nodes at --join %s cannot dial this one at %s: give its address with "
+			"--listen %s%s%s:PORT",
 			st->peer, address, strchr(host, ':') ? "[" : "", host,
 			strchr(host, ':') ? "]" : "");
 }
@@ -428,8 +428,8 @@ static int gather(struct fsd_start *st, const struct rlog_gathering *gathering)
 
 	name_peers(st, false, names);
 	fsd_log('I',
-		"looking for the other nodes of --join for %d s, %s; when all are there they "
-		"begin a cluster",
+		"looking for the other nodes of --join for %d s, %s; they form a cluster when all "
+		"have started",
 		GATHER_TIMEOUT_MS / 1000, names);
 	rv = rlog_gather(gathering, &st->peer, st->errmsg);
 	if (rv != -ETIMEDOUT)
@@ -437,10 +437,9 @@ static int gather(struct fsd_start *st, const struct rlog_gathering *gathering)
 	name_peers(st, true, names);
 	return !names[0] ? rv
 			 : fsd_fail(st->errmsg, rv,
-				    "none of the nodes in --join is of a cluster, and not all are "
-				    "there to begin one: no answer from %s within %d s; start what "
-				    "is missing, and this one again, or leave it out of all the "
-				    "lists",
+				    "no node in --join belongs to a cluster, and forming one needs "
+				    "all of them: no answer from %s within %d s; start the missing "
+				    "nodes and this one again, or remove them from all --join lists",
 				    names, GATHER_TIMEOUT_MS / 1000);
 }
 

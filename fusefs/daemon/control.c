@@ -288,9 +288,9 @@ static json_t *answer_remove(struct fsd *fs, const char *name)
 			name);
 	case -EHOSTUNREACH:
 		return error_answer(
-			"without %s the cluster has %u voters, of which %u are needed, "
-			"and %u answer: no application could write any more; bring another "
-			"node back first, or add one",
+			"without %s the cluster has %u voters, of which %u are needed, and %u "
+			"answer: no application could write any more; start another node first, or "
+			"add one",
 			name, left.voters, left.needed, left.answering);
 	case -EAGAIN:
 		return error_answer("%s was not removed: the cluster is busy with another change; "
@@ -323,7 +323,7 @@ static json_t *answer_voters(struct fsd *fs, int wanted)
 	case -EAGAIN:
 		return error_answer("the cluster is busy with another change: try again");
 	case -ENOMSG:
-		return error_answer("the leader (%s) does not answer, or is of an older version: "
+		return error_answer("the leader (%s) does not answer, or runs an older version: "
 				    "see 'dqlitefs status', or run the command there",
 				    status.leader_address);
 	default:

@@ -17,7 +17,8 @@ static int give_up(void *arg)
 
 	if (has_aborted) {
 		fsd_log('E',
-			"cannot shut down in order: ends at once, and the next mount applies the log");
+			"cannot shut down cleanly: the daemon exits at once, and the next mount "
+			"replays the Raft log");
 		_exit(1);
 	}
 	has_aborted = true;

@@ -112,7 +112,7 @@ int fsd_encryption_open(struct fsd *fs, const struct fsd_options *options,
 	if (!options->tls)
 		return fsd_fail(errmsg, rv, "--secret: %s", reason);
 	return fsd_fail(errmsg, rv,
-			"--tls: %s; it wants ca.crt, node.crt and node.key (or tls.crt and "
+			"--tls: %s; it needs ca.crt, node.crt and node.key (or tls.crt and "
 			"tls.key): see 'dqlitefs help tls'",
 			reason);
 }

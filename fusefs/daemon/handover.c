@@ -81,9 +81,9 @@ static int hand_over_unmounted(void *arg)
 	rv = transfer(arg, "handed over because this node was unmounted");
 	if (rv && !not_before_ms)
 		fsd_log('W',
-			"unmounted, but this node still leads, and no other takes it over "
-			"error=\"%s\"; trying again every second: start the others, or end the "
-			"applications that have files open here",
+			"unmounted, but this node is still the leader, and no other node takes "
+			"over error=\"%s\"; trying again every second: start the others, or stop "
+			"the applications that have files open here",
 			strerror(-rv));
 	not_before_ms = rv ? rlog_clock_ms() + RETRY_MS : 0;
 	return 0;

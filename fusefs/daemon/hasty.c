@@ -170,8 +170,9 @@ static void note(struct fsd_hasty *h)
 			continue;
 		fsd_process_name(pid, name, sizeof(name));
 		fsd_log('W',
-			"a program tries to write without a pause on this node, which may not: give it a "
-			"busy timeout, or run it where the leader is process=\"%d (%s)\"",
+			"a program tries to write without a pause on this node, which may not "
+			"write now: give it a busy timeout, or run it on the leader process=\"%d "
+			"(%s)\"",
 			pid, name);
 	}
 }
@@ -191,8 +192,8 @@ static int sample(void *arg)
 	/* Whoever needs lock calls for a commit says what to do about it (walrepl/txn/exclusive.c). */
 	if (rv)
 		fsd_log('I',
-			"the kernel does not tell of file locks error=\"%s\": programs that try to write "
-			"here without a pause are not noticed",
+			"the kernel does not report file locks error=\"%s\": programs that try to "
+			"write here without a pause are not noticed",
 			strerror(-rv));
 	return rv ? FSD_TASK_IDLE : PAUSE_MS;
 }

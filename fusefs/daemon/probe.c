@@ -124,7 +124,7 @@ void fsd_probe_capabilities(struct fsd_findings *f)
 
 	if (geteuid() != 0 || syscall(SYS_capget, &header, own)) {
 		fsd_findings_add(f, "capabilities", untested,
-				 "those of root are not known to this process");
+				 "this process cannot determine root's capabilities");
 		return;
 	}
 	for (size_t i = 0; i < sizeof(capabilities) / sizeof(capabilities[0]); i++) {
@@ -141,7 +141,7 @@ void fsd_probe_capabilities(struct fsd_findings *f)
 					 c->name);
 	}
 	if (f->count == before)
-		fsd_findings_add(f, "capabilities", ok, "none is lacking");
+		fsd_findings_add(f, "capabilities", ok, "none is missing");
 }
 
 /* ---- features with a fallback -------------------------------------------------------------------- */
@@ -247,7 +247,9 @@ static json_t *probe_locks(struct fsd_findings *f)
 	}
 	rv = fsd_locktrace_check();
 	if (rv == 0)
-		fsd_findings_add(f, "locks", ok, "the lock tracepoint reports who wants to write");
+		fsd_findings_add(f, "locks", ok,
+				 "the lock tracepoint reports which programs want "
+				 "to write");
 	else
 		fsd_findings_add(
 			f, "locks",

@@ -320,7 +320,7 @@ void fsd_questions_start(struct fsd_questions *q)
 
 	q->running = !rv;
 	if (rv)
-		fsd_log('W', "this node answers no questions of others error=%s", strerror(-rv));
+		fsd_log('W', "this node cannot answer requests of other nodes error=%s", strerror(-rv));
 }
 
 void fsd_questions_stop(struct fsd_questions *q)

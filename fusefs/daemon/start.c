@@ -262,11 +262,12 @@ static void warn_of_plain_tcp(const struct fsd_start *st)
 	}
 	rlog_status(wrep_log(fs->wrep), &status);
 	fsd_log('W',
-		"nodes talk to other machines in plain TCP: who can listen in reads all databases%s; "
-		"use --secret, or say --insecure if that network is your own address=%s",
+		"nodes talk to other machines in plain TCP: anyone who can read the network can "
+		"read all databases%s; use --secret, or --insecure if you trust that network "
+		"address=%s",
 		status.open_until > (uint64_t)time(NULL)
-			? ", and for an hour after it was set up a node lets in whoever asks (end "
-			  "that with 'dqlitefs member close')"
+			? ", and any host can join during a node's first hour (end that with "
+			  "'dqlitefs member close')"
 			: "",
 		fs->identity.address);
 }
@@ -399,8 +400,8 @@ static void tell_of_lead(struct fsd *fs, const struct fsd_options *options)
 	if (!fs->identity.lead_follows && options->lead == FSD_LEAD_AS_BEFORE)
 		fsd_notice(
 			options, 'I',
-			"the lead stays where it is, as before the upgrade: with --follow-writer=on "
-			"programs may write on any node");
+			"leadership does not follow writers, as before the upgrade: with "
+			"--follow-writer=on programs may write on any node");
 }
 
 static bool knows_itself(const struct fsd *fs, const struct rlog_status *status)
@@ -431,8 +432,8 @@ static void tell_of_voters(const struct fsd *fs, const struct fsd_options *optio
 	if (status.voters_wanted)
 		snprintf(number, sizeof(number), "%u", status.voters_wanted);
 	fsd_notice(options, 'W',
-		   "--voters=%u changes nothing: in this cluster %s are to vote; 'dqlitefs member "
-		   "voters %s %u' changes that for all nodes",
+		   "--voters=%u changes nothing: in this cluster %s vote; 'dqlitefs member voters "
+		   "%s %u' changes that for all nodes",
 		   options->voters, number, fs->mountpoint, options->voters);
 }
 
@@ -466,8 +467,8 @@ static void tell_of_former(struct fsd *fs, const struct fsd_options *options)
 	if (count)
 		fsd_notice(
 			options, 'W',
-			"programs still have files open of a mount that has ended, and get errors, or "
-			"what they had read: restart them: %s",
+			"programs still have files open on a previous mount, and get errors or "
+			"stale data: restart them: %s",
 			names);
 }
 

@@ -56,7 +56,7 @@ int fsd_top_open(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 		rv = -errno;
 	if (!rv && (fchown(fs->data_fd, 0, 0) || fchmod(fs->data_fd, 0700)))
 		rv = -errno;
-	return rv ? fsd_fail(errmsg, rv, "cannot make the data directory %s root's alone: %s",
+	return rv ? fsd_fail(errmsg, rv, "cannot restrict the data directory %s to root: %s",
 			     fs->data_path, strerror(-rv))
 		  : 0;
 }

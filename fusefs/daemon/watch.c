@@ -339,7 +339,7 @@ static void look_at_certificate(struct fsd_watch *w)
 			       "%s%s: see 'dqlitefs help tls'", expiry.warning,
 			       now == EXPIRED ? ", so new connections fail" : "");
 	else if (!now && w->expires)
-		tell(w, "certificate-renewed", "the certificates are good again");
+		tell(w, "certificate-renewed", "the certificates are valid again");
 	w->expires = now;
 }
 

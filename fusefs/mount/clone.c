@@ -74,7 +74,7 @@ int fsd_clone_open(struct fsd *fs, const char *path)
 	rv = fsd_guard_hold(fs->guard, FSD_GUARDED_MOUNT, fd);
 	if (rv)
 		fsd_log('W',
-			"the guard does not keep the mount error=%s: should the daemon be killed, it "
+			"the guard does not hold the mount error=%s: if the daemon is killed, it "
 			"may hang",
 			strerror(-rv));
 	is_there(fs->clone, fd, dir_fd, by_number_fd);

@@ -112,7 +112,8 @@ static void write_records(const struct fsd_former *f, int state_fd)
 	}
 	if (!ok)
 		fsd_log('W',
-			"cannot note this mount error=%s: programs that outlive it will not be named",
+			"cannot record this mount error=%s: programs that outlive it will not be "
+			"named",
 			strerror(errno));
 }
 

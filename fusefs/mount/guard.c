@@ -256,8 +256,8 @@ static void *parent_main(void *arg)
 		;
 	if (!atomic_load(&guard->stopping))
 		fsd_log('W',
-			"the guard process died pid=%d: should this daemon be killed too, it may "
-			"hang until its FUSE connection is aborted; mount again when convenient",
+			"the guard process died pid=%d: if this daemon is killed too, it may hang "
+			"until its FUSE connection is aborted; mount again when convenient",
 			guard->pid);
 	return NULL;
 }

@@ -80,8 +80,8 @@ static void start_guarding(struct fsd *fs, unsigned connection)
 	/* All works without it, so this does not stop the mount. */
 	if (rv)
 		fsd_log('W',
-			"nobody guards the mount error=%s: should the daemon be killed and not end, "
-			"write 1 to /sys/fs/fuse/connections/%u/abort (type fusectl)",
+			"the mount has no guard error=%s: if the daemon is killed and does not "
+			"exit, write 1 to /sys/fs/fuse/connections/%u/abort (type fusectl)",
 			strerror(-rv), connection);
 }
 
@@ -148,7 +148,7 @@ static int mount_by_way_of(struct fsd *fs, const char *aside, char errmsg[FSD_ER
 
 	if (rv)
 		return fsd_fail(errmsg, rv, "cannot mount at %s: %s", fs->mountpoint,
-				fsd_session_complaint("libfuse did not say why"));
+				fsd_session_complaint("libfuse gave no reason"));
 	p->mount_id = read_mount_id(aside, &p->device);
 	start_guarding(fs, p->device);
 	rv = fsd_session_start(fs, errmsg);

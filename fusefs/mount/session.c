@@ -205,7 +205,7 @@ int fsd_session_prepare(struct fsd *fs, const struct fuse_lowlevel_ops *ops, con
 	if (!s || !s->fuse) {
 		free(s);
 		return fsd_fail(errmsg, -EINVAL,
-				"cannot mount with '-o %s' (%s): leave out what is wrong there",
+				"cannot mount with '-o %s' (%s): remove the invalid option",
 				options ? options : "", fsd_session_complaint("out of memory"));
 	}
 	pthread_mutex_init(&s->lock, NULL);

@@ -99,8 +99,9 @@ int fsd_addr_listen(const char *option, const char *address, bool is_dialled, ch
 		return rv;
 	if (is_dialled && is_wildcard(list->ai_addr)) {
 		snprintf(errmsg, FSD_ERRMSG_SIZE,
-			 "--%s %s is no address that other nodes can dial: give one of this "
-			 "machine's own, or say with --advertise HOST:PORT where they reach it",
+			 "--%s %s is not an address that other nodes can dial: give one of this "
+			 "machine's own, or give the address that they reach with --advertise "
+			 "HOST:PORT",
 			 option, address);
 		rv = -EINVAL;
 		goto out;
@@ -118,8 +119,8 @@ int fsd_addr_listen(const char *option, const char *address, bool is_dialled, ch
 		rv = -errno;
 		if (rv == -EADDRINUSE)
 			snprintf(errmsg, FSD_ERRMSG_SIZE,
-				 "the address %s is in use: give another with --%s HOST:PORT, "
-				 "or stop what uses it",
+				 "the address %s is in use: give another with --%s HOST:PORT, or "
+				 "stop the program that uses it",
 				 address, option);
 		else if (rv == -EADDRNOTAVAIL)
 			snprintf(errmsg, FSD_ERRMSG_SIZE,
@@ -134,7 +135,7 @@ int fsd_addr_listen(const char *option, const char *address, bool is_dialled, ch
 	}
 	if (getnameinfo((struct sockaddr *)&sa, sa_len, NULL, 0, service, sizeof(service),
 			NI_NUMERICSERV)) {
-		snprintf(errmsg, FSD_ERRMSG_SIZE, "cannot tell the port of %s", address);
+		snprintf(errmsg, FSD_ERRMSG_SIZE, "cannot determine the port of %s", address);
 		close(fd);
 		rv = -EIO;
 		goto out;

@@ -127,12 +127,13 @@ int fsd_identity_read(int state_fd, struct fsd_identity *out, char errmsg[FSD_ER
 		rv = parse(text, strlen(text), out);
 	free(text);
 	if (rv == -EPROTONOSUPPORT)
-		return fsd_fail(errmsg, rv, "%s/%s was written by a newer dqlitefs: use that one",
+		return fsd_fail(errmsg, rv, "%s/%s was written by a newer dqlitefs: use that "
+					    "version",
 				FSD_STATE_DIR, FSD_NODE_FILE);
 	if (rv)
 		return fsd_fail(
 			errmsg, rv,
-			"%s/%s is damaged (%s): bring it back from a backup, or empty the data "
+			"%s/%s is damaged (%s): restore it from a backup, or empty the data "
 			"directory and join again with --join",
 			FSD_STATE_DIR, FSD_NODE_FILE, strerror(-rv));
 	return 0;

@@ -54,8 +54,8 @@ void fsd_log_reopen(void)
 		fsd_log('I', "asked by SIGHUP to reopen the log: it goes to stderr, nothing to do");
 	} else if (fd < 0 || dup3(fd, atomic_load(&log_fd), O_CLOEXEC) < 0) {
 		fsd_log('E',
-			"cannot reopen the log, it goes on in the file of before path=%s "
-			"error=\"%s\": send SIGHUP again when that is mended",
+			"cannot reopen the log, logging continues in the previous file path=%s "
+			"error=\"%s\": send SIGHUP again when that is fixed",
 			log_path, strerror(fd < 0 ? -fd : errno));
 	} else {
 		fsd_log('I', "log reopened by SIGHUP path=%s", log_path);

@@ -121,7 +121,7 @@ static int parse_size(const char *text, const char *suffix, uint64_t *bytes, con
 		text += strlen(suffix);
 	factor = factor_of(size_units, &t);
 	if (!factor)
-		return refuse(why, "the unit is none of K, M, G, T");
+		return refuse(why, "the unit is not one of K, M, G, T");
 	if (!is_end(text))
 		return refuse(why, "other text follows the size");
 	if (factor == 1 && t.has_point)
@@ -168,7 +168,7 @@ static int sum_terms(const char *text, uint64_t bare_unit_ms, double *ms, const 
 			return refuse(why, "M can mean months: write min for minutes");
 		factor = factor_of(duration_units, &t);
 		if (!factor)
-			return refuse(why, "the unit is none of ms, s, min, h, d, w");
+			return refuse(why, "the unit is not one of ms, s, min, h, d, w");
 		*ms += ((double)t.whole + t.fraction) * (double)factor;
 	} while (!is_end(text));
 	return 0;

@@ -129,6 +129,6 @@ int fsd_text_read_file(const char *path, size_t max_bytes, char **out)
 const char *fsd_text_strerror(int rv)
 {
 	if (rv == -EILSEQ)
-		return "the file is no text: save it as UTF-8";
+		return "the file is not text: save it as UTF-8";
 	return rv == -EFBIG ? "the file is too long" : strerror(-rv);
 }

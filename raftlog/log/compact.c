@@ -176,6 +176,6 @@ int rlog_log_replace(struct rlog_log *l)
 	l->cache_first = first;
 	l->bytes_since = 0;
 	rlog_log_remove_before(l, l->tail.seq);
-	rlog_log_line(l, 'I', "the raft log begins anew index=%" PRIu64, first);
+	rlog_log_line(l, 'I', "the Raft log restarts after a snapshot index=%" PRIu64, first);
 	return 0;
 }

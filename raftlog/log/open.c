@@ -324,7 +324,7 @@ static int open_all(struct rlog_log *l, char errmsg[RLOG_ERRMSG_SIZE])
 
 	if (err < 0) {
 		snprintf(errmsg, RLOG_ERRMSG_SIZE,
-			 "cannot make the raft log durable as it was left: %s", strerror(-err));
+			 "cannot sync the existing Raft log: %s", strerror(-err));
 		return err;
 	}
 	l->meta_handle = rlog_meta_open(l->d, &l->meta, &bad_slots, errmsg);

@@ -88,7 +88,7 @@ static void log_refusal(struct rlog_net *net, const struct rlog_message *m, enum
 			      ? "of another cluster: if that node was a member before this "
 				"cluster was recovered, empty its data directory and join it "
 				"again"
-			      : "for another node, or of no member",
+			      : "for another node, or from a node that is not a member",
 		      (unsigned long long)m->hello.from, m->hello.address);
 }
 
@@ -162,7 +162,7 @@ static void greet(struct rlog_conn *c, const struct rlog_message *m)
 		return;
 	if (are_too_many(net, m->hello.from)) {
 		rlog_net_refuse(net, c->fd, m->hello.from,
-				"there are too many of nodes that are no members");
+				"too many connections come from nodes that are not members");
 		rlog_conn_close(c);
 		return;
 	}
@@ -338,7 +338,8 @@ static void make_place(struct rlog_net *net)
 	}
 	if (count < UNPROVED_MAX)
 		return;
-	rlog_net_refuse(net, oldest->fd, 0, "it says nothing, and others wait");
+	rlog_net_refuse(net, oldest->fd, 0, "it has sent no greeting, and other connections are "
+					    "waiting");
 	rlog_conn_close(oldest);
 }
 
@@ -410,8 +411,8 @@ static void accept_done(struct rlog_op *op, int result)
 		if (rlog_net_may_log(net, &net->shortage_logged_ms))
 			rlog_net_line(
 				net, 'W',
-				"cannot take connections of other nodes error=\"%s\": raise the "
-				"limit on descriptors (ulimit -n)",
+				"cannot accept connections from other nodes error=\"%s\": raise "
+				"the limit on descriptors (ulimit -n)",
 				strerror(-result));
 		return;
 	}

@@ -37,7 +37,7 @@ const char *rlog_admission_refusal(const struct rlog_conn *c, const struct rlog_
 	if (m->join.token.expires != 0)
 		return rlog_token_is_good(&m->join.token, self->cluster_id, m->join.id, now)
 			       ? NULL
-			       : "its token is of another cluster, or has expired";
+			       : "its token belongs to another cluster, or has expired";
 	return now < rlog_profiles_open_until(c->net) || rlog_links_names(c->net, &c->peer)
 		       ? NULL
 		       : "it wants to join, and has no token";

@@ -117,8 +117,8 @@ static bool check_access(const struct files *f, char errmsg[RLOG_ERRMSG_SIZE])
 	if ((f->stamps[KEY].mode & 037) != 0)
 		return refuse(
 			errmsg,
-			"others than its owner and his group can read or write %.90s: chmod 600 "
-			"it, and if they may have done so make a new one",
+			"other users can read or write %.90s: chmod 600 it, and replace the key if "
+			"it may have leaked",
 			f->paths[KEY]);
 	return true;
 }
@@ -313,7 +313,7 @@ static void follow_files(struct rlog_credentials *c) REQUIRES(c->lock)
 		c->refusal[0] = 0;
 	} else if (strcmp(errmsg, c->refusal) != 0) {
 		memcpy(c->refusal, errmsg, sizeof errmsg);
-		say(c, 'E', "the former certificates stay in use: %s", errmsg);
+		say(c, 'E', "the previous certificates stay in use: %s", errmsg);
 	}
 }
 

@@ -212,8 +212,8 @@ static int no_token(const struct rlog_message *reply, const struct rlog_joiner *
 	else
 		snprintf(
 			errmsg, RLOG_ERRMSG_SIZE,
-			"%.80s lets nodes of other machines in with a token only, %s: make one there "
-			"with 'dqlitefs member token MOUNTPOINT', and give it to --token",
+			"%.80s admits nodes on other machines only with a token, %s: create one "
+			"there with 'dqlitefs member token MOUNTPOINT', and give it to --token",
 			at,
 			self->token == NULL ? "or with TLS"
 					    : "and this one has expired, or was used");
@@ -232,8 +232,8 @@ static int take_answer(const struct rlog_message *reply, struct rlog_joiner *sel
 	case RLOG_ANSWER_OTHER_CLUSTER:
 		snprintf(
 			errmsg, RLOG_ERRMSG_SIZE,
-			"%.100s is of another cluster than this data directory: join a member of the "
-			"same, or start empty",
+			"%.100s belongs to a different cluster than this data directory: join a "
+			"member of the same cluster, or empty the directory",
 			at);
 		return -EXDEV;
 	case RLOG_ANSWER_ADDRESS_USED:
@@ -275,14 +275,14 @@ static int gave_up(const char *peer, bool reached, int error, char errmsg[RLOG_E
 {
 	if (reached)
 		snprintf(errmsg, RLOG_ERRMSG_SIZE,
-			 "the cluster at %.128s has no leader now: see that most of its nodes run, "
-			 "then try again",
+			 "the cluster at %.128s has no leader now: check that a majority of its "
+			 "voters is running, then try again",
 			 peer);
 	else if (error == -ECONNRESET)
 		rlog_dial_hung_up(peer, errmsg);
 	else
 		snprintf(errmsg, RLOG_ERRMSG_SIZE,
-			 "nobody answers at %.128s (%s): check the address, and that the node runs",
+			 "no node answers at %.128s (%s): check the address, and that the node runs",
 			 peer, strerror(-error));
 	return -EHOSTUNREACH;
 }
@@ -317,8 +317,8 @@ int rlog_join(const char *peer, struct rlog_joiner *self, unsigned timeout_ms,
 			snprintf(errmsg, RLOG_ERRMSG_SIZE,
 				 rv == -EINVAL
 					 ? "%.128s is not an address: write HOST:PORT"
-					 : "whatever answers at %.128s is not a dqlitefs node, or "
-					   "of another version: check the address",
+					 : "the program at %.128s is not a dqlitefs node, or runs "
+					   "another version: check the address",
 				 at);
 			return -EPROTO;
 		}

@@ -184,8 +184,8 @@ static int ask_until_known(const struct rlog_gathering *g, uint64_t list, const 
 	}
 	snprintf(
 		errmsg, RLOG_ERRMSG_SIZE,
-		"none of the nodes in --join is of a cluster, and not all are there to begin one: %.100s "
-		"does not answer; start it, or leave it out of all the lists",
+		"no node in --join belongs to a cluster, and forming one needs all of them: %.100s "
+		"does not answer; start it, or remove it from all --join lists",
 		r.missing != NULL ? r.missing : first_of(g->all));
 	return -ETIMEDOUT;
 }

@@ -65,6 +65,6 @@ void rlog_net_refuse_content(struct rlog_net *net, int fd, uint64_t id, int erro
 	if (error != 0)
 		rlog_net_refuse(net, fd, id,
 				error == -ENOMEM   ? "out of memory"
-				: error == -EPROTO ? "it speaks something else"
+				: error == -EPROTO ? "it does not follow the protocol"
 						   : "damaged message");
 }

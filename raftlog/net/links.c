@@ -141,8 +141,8 @@ static bool is_removed(struct rlog_conn *c, const struct rlog_message *m)
 	net->removed = net->removed || link->unknown_there;
 	if (link->unknown_there && rlog_net_may_log(net, &link->answer_logged_ms))
 		rlog_net_line(net, 'W',
-			      "this node was removed from the cluster, and hears nothing of it any "
-			      "more: unmount it, or mount it again with --join %s to add it",
+			      "this node was removed from the cluster, and receives no updates: "
+			      "unmount it, or mount it again with --join %s to add it",
 			      link->address);
 	link->unknown_there = true;
 	net->config.owner.changed(net->config.owner.ctx);
@@ -186,9 +186,9 @@ static void welcomed(struct rlog_conn *c, const struct rlog_message *m)
 					? "a member belongs to another cluster now: if that was "
 					  "recovered without this node, empty this node's data "
 					  "directory and join it again"
-					: "the node at an address is not the one expected, or of "
-					  "another cluster: if it was set up anew, remove the old "
-					  "member",
+					: "the node at an address is not the one expected, or "
+					  "belongs to another cluster: if it was set up again, "
+					  "remove the old member",
 				place_of(link), (unsigned long long)link->id,
 				(unsigned long long)m->welcome.from);
 		link->backoff_ms = BACKOFF_MAX_MS;

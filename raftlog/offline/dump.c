@@ -291,7 +291,7 @@ static int tell(struct dump *w)
 		return damaged(w, RLOG_SNAPSHOT_NAME, 0, "the log begins later than it ends");
 	w->end->torn_bytes = end.torn_bytes;
 	if (w->snapshot.image && end.first_index > w->snapshot.index + 1)
-		return damaged(w, RLOG_SNAPSHOT_NAME, 0, "entries behind it are missing");
+		return damaged(w, RLOG_SNAPSHOT_NAME, 0, "entries after it are missing");
 	/* A term is durable before an entry of it is written. */
 	if (w->last_term > w->meta.term)
 		return damaged(w, RLOG_META_NAME, 0, "its term is older than the log's");

@@ -61,7 +61,7 @@
 static int failed(char errmsg[RLOG_ERRMSG_SIZE], int err, const char *what)
 {
 	snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot %s: %s%s", what, strerror(-err),
-		 err == -ENOSPC ? " (free as much as the raft log takes)" : "");
+		 err == -ENOSPC ? " (free as much space as the Raft log occupies)" : "");
 	return err;
 }
 
@@ -148,8 +148,7 @@ static int copy_log(struct rlog_log *from, struct rlog_disk *to,
 
 	if (last.index == 1) {
 		snprintf(errmsg, RLOG_ERRMSG_SIZE,
-			 "the raft log holds nothing: this node had not got anything from its "
-			 "cluster");
+			 "the Raft log is empty: this node had received nothing from its cluster");
 		return -ENODATA;
 	}
 	rlog_log_meta(from, &term, &vote);
@@ -297,8 +296,8 @@ int rlog_new_cluster_finish(const char *dir, uint64_t new_cluster_id, char errms
 	if (!is_of(dir, new_cluster_id)) {
 		if (!is_of(n.aside, new_cluster_id)) {
 			snprintf(errmsg, RLOG_ERRMSG_SIZE,
-				 "the new raft log is gone or damaged: bring the data directory "
-				 "back from a backup, or recover another survivor");
+				 "the new raft log is gone or damaged: restore the data directory "
+				 "from a backup, or recover another survivor");
 			return -ENOENT;
 		}
 		err = swap(&n);

@@ -182,7 +182,7 @@ def test_what_is_damaged_or_missing_is_named(node, workspace):
     assert archiver.end() == 0
     assert restore(archive, out).code == 0
     full = restore(archive, out)
-    assert full.code == 1 and "no empty directory" in full.err, full
+    assert full.code == 1 and "not an empty directory" in full.err, full
     shutil.rmtree(out)
     typo = restore(workspace.base / "typo", out)
     assert typo.code == 1 and f"cannot read {workspace.base / 'typo'}" in typo.err, typo
@@ -233,7 +233,7 @@ def test_what_the_log_has_let_go_of(workspace, node):
     sql(node, "a.db", "INSERT INTO t VALUES(2)")
     archiver = Archiver(workspace, node, archive)
     archiver.wait_base(2)
-    assert "has let go of what is not archived yet" in archiver.log.read_text()
+    assert "was compacted before it was archived" in archiver.log.read_text()
     sql(node, "a.db", "INSERT INTO t VALUES(3)")
     node.path("folder").mkdir()
     for name in ("a.db", "folder"):
@@ -282,7 +282,7 @@ def test_cluster_that_was_brought_back_is_noticed(node, workspace):
     node.start()
     sql(node, "a.db", "INSERT INTO t VALUES(2); INSERT INTO t VALUES(3)")
     assert archiver.process.wait(60) == 1
-    assert "brought back to an earlier state" in archiver.log.read_text()
+    assert "restored to an earlier state" in archiver.log.read_text()
     moment.check(archive, workspace.base / "out", "index")
     archiver = Archiver(workspace, node, archive)
     assert archiver.process.wait(60) == 1
@@ -292,7 +292,7 @@ def test_command_takes_files_elsewhere(node, workspace):
     spool, store, out = (workspace.base / name for name in ("spool", "store", "out"))
     sql(node, "a.db", "CREATE TABLE t(x); INSERT INTO t VALUES(1)")
     archiver = Archiver(workspace, node, spool, "--command", f'cp "$1" {store}/')
-    until("it has failed", lambda: "does not take a file" in archiver.log.read_text(), 60)
+    until("it has failed", lambda: "failed for a file" in archiver.log.read_text(), 60)
     store.mkdir()
     sql(node, "a.db", "INSERT INTO t VALUES(2)")
     until("all is taken", lambda: files(store, "log") and not files(spool, "base") + files(spool, "log"), 60)
@@ -322,7 +322,7 @@ def test_command_takes_files_elsewhere(node, workspace):
     killed.wait(60)
     until("no copy of the databases stays", lambda: not any(temp.iterdir()), 60)
     nothing = restore(spool, workspace.base / "none")
-    assert nothing.code == 1 and "no base in the archive" in nothing.err, nothing
+    assert nothing.code == 1 and "no base backup in the archive" in nothing.err, nothing
 
 
 def test_moment_inside_the_rename_of_a_local_file_shows_no_staging_file(node, workspace):

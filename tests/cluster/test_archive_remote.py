@@ -218,12 +218,12 @@ def test_commands_that_fail_or_bring_the_wrong_file_restore_nothing(workspace, n
 
     for options, why in (
         ({"list": f"ls {store} | head -2; exit 3"}, "the --list command failed with exit code 3"),
-        ({"list": "echo README"}, "there is no base in the archive"),
+        ({"list": "echo README"}, "there is no base backup in the archive"),
         ({"list": f"ls {store} | grep -v {first}"}, "lacks the log's entries"),
         ({"fetch": f'{remote.download}; [ "$1" != {second} ]'}, f"failed 3 times for {second}, with exit code 1"),
         ({"fetch": "true"}, "no file at $2"),
         ({"fetch": f'head -c 200 {store}/"$1" >"$2"'}, f"{first} cannot be used"),
-        ({"fetch": f'[ "$1" != {second} ] || set {first} "$2"; {remote.download}'}, f"{second} holds other entries"),
+        ({"fetch": f'[ "$1" != {second} ] || set {first} "$2"; {remote.download}'}, f"{second} does not hold the"),
     ):
         result = remote.restore(out, **options)
         assert result.code == 1 and why in result.err and not out.exists(), (options, result)
@@ -233,7 +233,7 @@ def test_commands_that_fail_or_bring_the_wrong_file_restore_nothing(workspace, n
     result = remote.restore(out, fetch=flaky, list=f"find {store} {store} -print0")
     assert result.code == 0 and "chatter" not in result.out and len(remote.downloads()) == 8, result
     result = remote.restore(out)
-    assert result.code == 1 and "no empty directory" in result.err and not remote.downloads(), result
+    assert result.code == 1 and "not an empty directory" in result.err and not remote.downloads(), result
     assert rows(out) == "1,2"
 
     for arguments in (["--list", "ls"], ["--fetch", "true"], ["--list", "", "--fetch", "true"]):

@@ -94,7 +94,7 @@ def test_abbreviations_of_each_release_keep_their_meaning(command):
         ("status /mnt --json=yes", "option '--json' takes no value"),
         ("member lsit /mnt", "unknown subcommand 'lsit': did you mean 'list'?"),
         ("member remove /mnt", "usage: dqlitefs member remove MOUNTPOINT NODE"),
-        ("tls", "tls wants one of init, issue, show"),
+        ("tls", "tls needs one of init, issue, show"),
     ],
 )
 def test_mistyped_word_gets_a_suggestion_only_if_one_is_close(words, complaint):

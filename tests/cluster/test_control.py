@@ -193,7 +193,7 @@ def test_leader_whose_mount_is_taken_away_leads_on_while_nobody_else_can(workspa
         application.execute("INSERT INTO t VALUES(1)")
         other.kill9()
         assert run(["umount", "-l", str(former.mnt)]).code == 0
-        until("it says so", lambda: "no other takes it over" in former.log_text())
+        until("it says so", lambda: "no other node takes over" in former.log_text())
         other.start()
         until("the other leads", lambda: other.status()["role"] == "leader")
     assert former.wait_ended() == 0

@@ -74,6 +74,6 @@ def test_unpacked_backup_imports_cleanly(workspace, node):
     result = run(["tar", "xf", file, "-C", unpacked], env={"LC_ALL": "C.UTF-8"})
     assert result.code == 0 and not result.err, result
     empty(node.mnt)
-    fails("'dqlitefs import' takes it", "restore", unpacked, node.mnt)
+    fails("'dqlitefs import' copies it", "restore", unpacked, node.mnt)
     assert "0 left out" in succeeds("import", unpacked, node.mnt).out
     assert describe(node.mnt) == wanted

@@ -219,7 +219,7 @@ def test_no_command_writes_into_a_data_directory_or_over_its_source(workspace, n
 def test_export_replaces_no_pipe_and_does_not_run_beside_another(node, out):
     node.path("text").write_text("text")
     os.mkfifo(out / "text")
-    fails("no regular file", "export", node.mnt, out)
+    fails("not a regular file", "export", node.mnt, out)
     assert (out / "text").is_fifo()
     (out / "text").unlink()
     held = os.open(out, os.O_RDONLY)

@@ -18,7 +18,7 @@ def test_drained_node_hands_over_and_asks_for_nothing(workspace, db):
     sql(node, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
     cluster.wait_equal()
     result = drain(node)
-    assert result.code == 0 and "leads, and this node may go" in result.out, result
+    assert result.code == 0 and "is the leader, and this node can be unmounted" in result.out, result
     assert node.status()["role"] == "follower" and "DRAINED" in node.text_status()
     with pytest.raises(SqlError):
         sql(node, db, "INSERT INTO t VALUES(1)", busy_ms=1000)
@@ -43,7 +43,7 @@ def test_drained_node_hands_over_and_asks_for_nothing(workspace, db):
     # One of the others is gone: the third is needed.
     gone, other = cluster.followers()
     gone.kill9()
-    numbers = "has 1 of 3 voters, and 2 are needed: nobody could write any more"
+    numbers = "has 1 of 3 voters, and 2 are needed: no application could write any more"
     until("its end is noticed", lambda: numbers in drain(other).err)
     assert drain(other).code == 1 and drain(other, "--force").code == 0
     terminal, ours = pty.openpty()
@@ -68,5 +68,5 @@ def test_drained_node_hands_over_and_asks_for_nothing(workspace, db):
 def test_only_node_is_not_drained_by_force_either(node):
     for options in ([], ["--force"]):
         result = drain(node, *options)
-        assert result.code == 1 and "no other node could lead: add one with --join" in result.err, result
+        assert result.code == 1 and "no other node can become the leader: add one with --join" in result.err, result
     assert "DRAINED" not in node.text_status()

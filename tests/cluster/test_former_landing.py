@@ -129,7 +129,7 @@ def no_complaints(nodes):
     """Nobody was told something that it did not understand, or had to get its databases anew."""
     for node in nodes:
         for line in node.log_text().splitlines():
-            for word in ("speaks something else", "damage", "later version", "another version"):
+            for word in ("speaks something else", "follow the protocol", "damage", "later version", "another version"):
                 assert word not in line, f"{node}: {line}"
 
 

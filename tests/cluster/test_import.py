@@ -174,7 +174,7 @@ def test_import_of_a_damaged_database_says_what_is_wrong(node, workspace):
         file.seek(2 * 4096 + 3)
         file.write(b"\0\1")  # the index has one row
     result = carry("import", source, node.mnt)
-    assert result.code == 1 and "a.db was copied as it is" in result.err, result
+    assert result.code == 1 and "a.db was copied unchanged" in result.err, result
     assert run(["cmp", source / "a.db", node.path("a.db")]).code == 0
 
 
@@ -276,7 +276,7 @@ def test_export_does_not_replace_what_is_in_use_or_is_no_copy(node, workspace, d
         connection.execute("INSERT INTO t VALUES(1)")
         before = tree(target)
         result = carry("export", node.mnt, target)
-        assert result.code == 1 and f"{db}-wal" in result.err and "no database" in result.err
+        assert result.code == 1 and f"{db}-wal" in result.err and "not a database" in result.err
         assert tree(target) == before
         assert connection.value("SELECT count(*) FROM t") == 1
     (target / "b.db").unlink()

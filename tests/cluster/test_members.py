@@ -116,7 +116,7 @@ def test_copies_are_not_taken_from_a_removed_node(cluster, workspace, db):
         assert not (workspace.base / f"refused-{command}").exists()
     removed.stop()
     removed.start(join=leader.address)
-    until("it goes on", lambda: "the archive goes on" in archiver.log.read_text())
+    until("it goes on", lambda: "archiving has resumed" in archiver.log.read_text())
     sql(leader, db, "INSERT INTO t VALUES(1)", busy_ms=10000)
     archiver.wait_has(leader.status()["commit_index"])
     assert archiver.end() == 0

@@ -232,7 +232,7 @@ def test_link_of_another_user_on_the_way_to_the_data_directory_is_refused(worksp
     os.chown(link, 1000, 1000, follow_symlinks=False)
     real, node.data = node.data, link / "data"
     node.launch()
-    assert node.wait_ended() != 0 and "a link that is not root's" in node.log_text()
+    assert node.wait_ended() != 0 and "a link that root does not own" in node.log_text()
     os.chown(link, 0, 0, follow_symlinks=False)
     node.start()
     node.stop()
@@ -245,7 +245,7 @@ def test_umount_names_the_programs_that_use_the_mount_and_no_other(node):
         user.execute("SELECT * FROM t")
         result = run([PROGRAM, "umount", str(node.mnt)])
         name = (Path("/proc") / str(user.process.pid) / "comm").read_text().strip()
-        says = f"is in use: end {name} (pid {user.process.pid}), then try again"
+        says = f"is in use: stop {name} (pid {user.process.pid}), then try again"
         assert result.code == 1 and says in result.err, result
     result = run([PROGRAM, "umount", str(node.mnt)])
     assert result.code == 0, result

@@ -121,8 +121,8 @@ def test_survivor_has_all_that_was_acknowledged_and_takes_new_members(workspace,
         database["checksum"],
         f" {database['version']} ",
         "\nand 1 other file\n",
-        "may or may not have been committed",
-        "one node only",
+        "may not have been committed",
+        "only on one node",
         *(node.address for node in lost),
     ):
         assert word in result.out, f"says nothing of {word}: {result.out}"
@@ -511,7 +511,7 @@ def test_damaged_logs_are_refused_by_file_and_offset(workspace, db):
     # files that are not what the log says
     (node.data / ".dqlitefs" / "unfit").touch()
     for options in ([], ["--yes"]):
-        refused(node, "unfit", "another node", options=options)
+        refused(node, "incomplete", "another node", options=options)
     (node.data / ".dqlitefs" / "unfit").unlink()
 
     # another node's identity
@@ -519,7 +519,7 @@ def test_damaged_logs_are_refused_by_file_and_offset(workspace, db):
     (node.data / ".dqlitefs" / "node").write_text(
         mine.replace(identity(node)["cluster"], "0123456789abcdef")
     )
-    refused(node, "not of the same node")
+    refused(node, "belong to different nodes")
     (node.data / ".dqlitefs" / "node").write_text("{}")
     refused(node, "damaged")
     (node.data / ".dqlitefs" / "node").write_text(mine)

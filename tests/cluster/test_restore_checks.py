@@ -63,7 +63,7 @@ def test_obstacle_to_the_last_member_keeps_the_first_from_being_written(workspac
     for why, *last in (
         ("outside of the mount", member(str(workspace.base / "absolute"))),
         ("outside of the mount", member("a//../../up")),
-        ("no file of that name", member(".dqlitefs/node")),
+        ("refuses a file of that name", member(".dqlitefs/node")),
         ("too long", member("x" * 256)),
         ("hard link", member("hard", tarfile.LNKTYPE, "first")),
         ("a device or a pipe", member("pipe", tarfile.FIFOTYPE)),

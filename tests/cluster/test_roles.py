@@ -32,7 +32,7 @@ def test_standby_replaces_a_voter_that_is_gone_until_that_is_back(workspace, db)
     cluster.check_sound(db)
     change = ["member", "demote", str(other.mnt)]
     result = run([PROGRAM, *change])  # two voters would be left
-    assert result.code == 1 and "odd number of voters" in result.err, result
+    assert result.code == 1 and "voter count must stay odd" in result.err, result
     assert run([PROGRAM, "member", "promote", str(standby.mnt)]).code == 0
     assert run([PROGRAM, *change]).code == 0
     until("they have changed places", lambda: roles(leader) == {**votes, other.address: "standby"})

@@ -308,7 +308,7 @@ def test_migration_admits_no_plain_node_that_a_plain_cluster_would_refuse(worksp
     until("the node leads", lambda: first.status()["role"] == "leader")
     assert run([PROGRAM, "member", "close", first.mnt]).code == 0
     second = Node(workspace, "second", network.hosts[1], (), network.prefixes()[1]).launch(join=first.address)
-    assert second.wait_ended(30) == 1 and "with a token only" in second.log_text()
+    assert second.wait_ended(30) == 1 and "only with a token" in second.log_text()
     second.options = secret
     second.start(join=first.address)
     assert len(first.status()["members"]) == 2
@@ -385,7 +385,7 @@ def test_open_hour_is_ended_on_all_members_for_good(workspace):
     second.start()
     third = Node(workspace, "third", network.hosts[2], (), network.prefixes()[2])
     third.launch(join=cluster.wait_follows().address)
-    assert third.wait_ended(30) == 1 and "with a token only" in third.log_text()
+    assert third.wait_ended(30) == 1 and "only with a token" in third.log_text()
     second.stop()
     second.options = ["--insecure"]
     second.start()

@@ -105,7 +105,7 @@ def test_new_certificates_are_read_while_the_node_runs(workspace):
     former = damaged.read_text()
     damaged.write_text("nonsense")
     assert node.status()["tls"]["expires"] == expires
-    until("it says so", lambda: "the former certificates stay in use" in node.log_text())
+    until("it says so", lambda: "the previous certificates stay in use" in node.log_text())
     damaged.write_text(former)
     for name in ("node.key", "node.crt"):
         shutil.copy(certificates / "second" / name, certificates / "n1" / name)
@@ -128,4 +128,4 @@ def test_wrong_uses_are_refused_in_one_line(workspace):
         result = run(command)
         assert result.code == code and result.err.count("\n") == 1, result
     shown = run([PROGRAM, "tls", "show", str(top / "n1")])
-    assert "ca.crt" in shown.out and "n1, good until 20" in shown.out
+    assert "ca.crt" in shown.out and "n1, valid until 20" in shown.out

@@ -9,7 +9,7 @@ from harness import PROGRAM, Cluster, Node, run, sql, until
 from pki import DAY, Pki, openssl
 from test_events import Events
 
-STAYS = "the former certificates stay in use"
+STAYS = "the previous certificates stay in use"
 
 
 @pytest.fixture
@@ -146,7 +146,7 @@ def test_warning_comes_in_the_last_quarter_of_a_life_and_names_the_certificate(w
         until("an event warns", lambda: warning in str(last_event()))
         pki.leaf(authority, (-3000 * DAY, 31 * DAY)).install(folder)
         assert check()[0] == 0
-        until("an event ends the warning", lambda: "good again" in str(last_event()))
+        until("an event ends the warning", lambda: "valid again" in str(last_event()))
 
 
 def test_intermediate_authority_is_trusted_alone_or_through_its_root(workspace, pki):

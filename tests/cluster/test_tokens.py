@@ -34,7 +34,7 @@ def test_node_of_another_machine_joins_a_running_cluster_by_a_token(workspace):
     # It was set up just now, so the second came in as it was.
     assert first.status()["network"].items() >= {"insecure": True, "joining": "anybody", "encryption": "none"}.items()
     assert "INSECURE: plain TCP between machines, and any host" in first.text_status()
-    assert "say --insecure if that network is your own" in first.log_text()
+    assert "--insecure if you trust that network" in first.log_text()
     for node in cluster.nodes:
         node.stop()
         age(node)
@@ -49,7 +49,7 @@ def test_node_of_another_machine_joins_a_running_cluster_by_a_token(workspace):
     result = run([*network.prefixes()[2], *words])  # it would listen where nobody reaches it
     assert result.code == 1 and f"with --listen {network.hosts[2]}:PORT" in result.err, result
     third = Node(workspace, "third", network.hosts[2], (), network.prefixes()[2])
-    refused(third, leader, "with a token only, or with TLS: make one there with 'dqlitefs member")
+    refused(third, leader, "only with a token, or with TLS: create one there with 'dqlitefs member")
     assert not (third.data / ".dqlitefs").exists()
     given = workspace.base / "token"
     given.write_text(token(leader, "--minutes", "5") + "\n")

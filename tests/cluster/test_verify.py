@@ -20,7 +20,7 @@ def test_verify_reads_all_nodes_and_tells_what_is_damaged(workspace, db):
     cluster.wait_equal()
     result = verify(other)
     assert result.code == 0 and result.out.count("  sound\n") == 6, result
-    assert "and 3 copies of ordinary files, sound\n" in result.out, result
+    assert "and 3 copies of regular files, sound\n" in result.out, result
     flip(victim.data / db, 700 * 4096 + 100)
     result = verify(leader, "--json")
     found = {(one["name"], one["address"]): one["result"] for one in json.loads(result.out)}

@@ -39,7 +39,7 @@ def test_fourth_node_replaces_a_voter_which_comes_back_to_stand_by(four, db):
     until("it knows its cluster", lambda: fourth.address in roles(leader))
     assert roles(leader) == {**votes, fourth.address: "standby"}
     until("the list has all zones", lambda: zones(leader) == ["ZONE", "a", "b", "b", "b"])
-    assert f"in this cluster 3 are to vote; 'dqlitefs member voters {fourth.mnt} 5'" in fourth.log_text()
+    assert f"in this cluster 3 vote; 'dqlitefs member voters {fourth.mnt} 5'" in fourth.log_text()
     assert "voters   3 are wanted" in fourth.text_status()
 
     gone, other = [node for node in four.nodes[:3] if node is not leader]
@@ -52,7 +52,7 @@ def test_fourth_node_replaces_a_voter_which_comes_back_to_stand_by(four, db):
     until("it stands by", lambda: roles(leader) == {**votes, gone.address: "standby"})
 
     result = voters("5", gone)  # any node will do
-    assert result.code == 0 and result.out.startswith("5 nodes are to vote"), result
+    assert result.code == 0 and result.out.startswith("this cluster is set to 5 voters"), result
     until("all vote", lambda: roles(leader) == votes)
     assert voters("3", leader).code == 0
     until("three vote", lambda: sorted(roles(leader).values()) == ["standby", *["voter"] * 3])

@@ -16,7 +16,7 @@ from workload import Workload
 COMMANDS = ("backup", "restore", "verify")
 VERIFY_DAMAGED = 6
 # The archive may have no base yet, or a gap until its next base.
-RESTORE_REFUSALS = ("there is no base in the archive", "the archive lacks the log's entries")
+RESTORE_REFUSALS = ("there is no base backup in the archive", "the archive lacks the log's entries")
 
 
 def unpack(backup, directory):

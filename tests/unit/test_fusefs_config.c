@@ -129,9 +129,9 @@ static void what_is_wrong_is_refused_with_its_line(void **state)
 		{"= a", "no option ''"},
 		{": = a", "no option ':'"},
 		{"colour = red", "no option 'colour': see"},
-		{"data = /srv\n[mount]", ":2: this file has no sections: take out '[mount]'"},
-		{"data", ":1: 'data' wants a value"},
-		{"insecure = maybe", "none of yes, no"},
+		{"data = /srv\n[mount]", ":2: this file has no sections: remove '[mount]'"},
+		{"data", ":1: 'data' needs a value"},
+		{"insecure = maybe", "not one of yes, no"},
 		{"data = \"/srv", "quotes"},
 		{"data = \"/srv\" /home", "quotes"},
 		{"data = /srv; the SSD", "a comment starts with a blank"},
@@ -142,10 +142,10 @@ static void what_is_wrong_is_refused_with_its_line(void **state)
 		{"data = $HOME/node", "expands neither"},
 		{"data = /srv/${HOST}", "expands neither"},
 		{"data = \u201c/srv\u201d", "are quotes"},
-		{"OPTIONS=--data '/srv --insecure", "no end"},
+		{"OPTIONS=--data '/srv --insecure", "are not closed"},
 		{"OPTIONS=--nonsense", ":1: unknown option '--nonsense'"},
-		{"OPTIONS=--data", ":1: option '--data' wants a value"},
-		{"OPTIONS=/var/lib/app", ":1: '/var/lib/app' is no option"},
+		{"OPTIONS=--data", ":1: option '--data' needs a value"},
+		{"OPTIONS=/var/lib/app", ":1: '/var/lib/app' is not an option"},
 	};
 
 	(void)state;

@@ -149,7 +149,7 @@ static void bad_duration_is_refused_with_its_cause(void **state)
 		{"1:30", "colon"},
 		{"1h30", "lacks its unit"},
 		{"5M", "months"},
-		{"1 month", "unit is none of"},
+		{"1 month", "unit is not one of"},
 		{"99999999999w", "too large"},
 	};
 
