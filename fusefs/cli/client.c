@@ -254,6 +254,16 @@ json_t *fsd_client_refused_by(const json_t *status)
 	return json_object_get(json_object_get(status, "network"), "refused_by");
 }
 
+/* May applications write on that node while another one leads? */
+static bool forwards(const struct fsd_mountinfo *mount)
+{
+	json_t *role = fsd_client_ask(mount->source, json_pack("{s:s}", "command", "role"));
+	const bool does = json_is_true(json_object_get(role, "forwards"));
+
+	json_decref(role);
+	return does;
+}
+
 int fsd_client_wants_lead(const struct fsd_mountinfo *mount, const char *what)
 {
 	json_t *status = fsd_client_call(mount->source, json_pack("{s:s}", "command", "status"));
@@ -271,7 +281,7 @@ int fsd_client_wants_lead(const struct fsd_mountinfo *mount, const char *what)
 			"cannot %s without a leader, which needs a majority of the voters: start the others, or, if they are lost for good, see 'dqlitefs help recover'",
 			what);
 		rv = -EAGAIN;
-	} else if (strcmp(fsd_client_text(status, "role", role), "leader")) {
+	} else if (strcmp(fsd_client_text(status, "role", role), "leader") && !forwards(mount)) {
 		fsd_complain(
 			"this node is not the leader: %s on the leader (%s), or run 'dqlitefs transfer MOUNTPOINT --to %s' there",
 			what, fsd_client_text(json_object_get(status, "leader"), "address", leader),

@@ -30,7 +30,7 @@ int fsd_client_feed(const char *data);
 /* Is the control socket missing? The data directory was removed beneath its daemon, or this is another container. */
 bool fsd_client_is_cut_off(const char *data);
 
-/* Does that node lead? 0; else a line on stderr that says where to do `what` instead, and -errno. */
+/* Does that node lead, or forward its writes? 0; else a line on stderr that says where to do `what` instead, and -errno. */
 int fsd_client_wants_lead(const struct fsd_mountinfo *mount, const char *what);
 
 /* Why a node has but what there was once; NULL: it hears of all that is committed, as far as is known. */

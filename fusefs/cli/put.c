@@ -15,7 +15,7 @@ const char *fsd_put_why_not(int result, bool is_database)
 			       : "the mount refuses a file of that name, or all regular files "
 				 "(--files=refuse)";
 	case EROFS:
-		return "this node is no longer the leader: repeat the command on the leader";
+		return "this node may not write now: repeat the command on the leader";
 	case EBUSY:
 	case ETXTBSY:
 		return "an application has it open in the mount";

@@ -4,7 +4,7 @@
  *
  *   {"command": "status", "ask": true}     the keys of `status --json`; "ask" may be absent: whose disk is full among
  *                                          the others? With "brief": true, "databases" and "files" are left out
- *   {"command": "role"}                    {"serves": true, "leads": false, "has_leader": true}
+ *   {"command": "role"}                    {"serves": true, "leads": false, "has_leader": true, "forwards": true}
  *   {"command": "quorum", "index": 17}     see quorum.h; "index" may be absent
  *   {"command": "pid"}                     {"pid": 4711}
  *   {"command": "transfer", "to": "...",   {"leader": {...}}; "to" may be absent, and so may "keep_ms": for so long
@@ -131,9 +131,10 @@ static json_t *answer_role(struct fsd *fs)
 
 	rlog_status(wrep_log(fs->wrep), &status);
 	wrep_health(fs->wrep, &health);
-	return json_pack("{s:b, s:b, s:b}", "serves",
+	return json_pack("{s:b, s:b, s:b, s:b}", "serves",
 			 (int)(health.state == WREP_SERVING && !status.removed), "leads",
-			 (int)wrep_leads(fs->wrep), "has_leader", status.view.leader_id != 0);
+			 (int)wrep_leads(fs->wrep), "has_leader", status.view.leader_id != 0,
+			 "forwards", (int)(wrep_delegating(fs->wrep) && wrep_may_write(fs->wrep)));
 }
 
 /* A member named by its node id or its address, or NULL. */
