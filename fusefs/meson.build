@@ -138,6 +138,7 @@ fusefs_sources = files(
   'ops/admission.c',
   'ops/ahead.c',
   'ops/attr.c',
+  'ops/cache.c',
   'ops/catch_up.c',
   'ops/dir.c',
   'ops/errands.c',

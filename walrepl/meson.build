@@ -71,6 +71,7 @@ walrepl_sources = files(
   'db/dir_move.c',
   'db/directory.c',
   'db/files.c',
+  'db/growth.c',
   'db/local.c',
   'db/local_move.c',
   'db/long_wal.c',

@@ -17,7 +17,7 @@
 #define LOOK_NS 200000
 #define LOOKS_MAX 2500 /* without progress, where /proc does not tell what a helper does */
 
-static int forget_database(int device, uint64_t number)
+int fsd_forget_inode(int device, uint64_t number)
 {
 	const struct {
 		struct fuse_out_header header;
@@ -57,7 +57,7 @@ static void forget_rest(const struct fsd_numbers *numbers, int device, _Atomic u
 		const uint64_t next = atomic_fetch_add(begun, 1);
 
 		if (next < databases)
-			rv = forget_database(device, first + next);
+			rv = fsd_forget_inode(device, first + next);
 		else if (fsd_numbers_get_shm(numbers, next - databases, &shm))
 			rv = shm ? fsd_forget_cached_wal_index(device, shm) : 0;
 		else

@@ -23,6 +23,9 @@
 void fsd_forget_databases(const struct fsd_numbers *numbers, int device);
 void fsd_forget_databases_end(const struct fsd_numbers *numbers, int device);
 
+/* Make the kernel drop content and attributes of one inode. It needs no session. 0 or -errno. */
+int fsd_forget_inode(int device, uint64_t number);
+
 /* What SQLite has read itself it goes on to use, in WAL mode, as long as the wal-index says so: make that of each
  * -shm invalid. `dir` is the directory of their backing files. */
 void fsd_forget_wal_indexes(int dir);

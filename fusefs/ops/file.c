@@ -1,15 +1,17 @@
 /* Open files: reading, writing, flushing, closing.
  *
  * A write goes to walrepl, which answers it at once or later. A refused one goes to refusals.c when the
- * kernel has put its bytes into the cache already.
+ * kernel has put its bytes into the cache already. So does a successful one that leaves the cache outdated.
  */
 #include "ops/file.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <unistd.h>
 #include "node/log.h"
 #include "ops/admission.h"
+#include "ops/cache.h"
 #include "ops/errands.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
@@ -123,7 +125,15 @@ void fsd_op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct 
 
 static void reply_write(struct fsd_pend *pend, int result)
 {
-	if (result && (pend->cached || pend->written_back || pend->op.forget_file))
+	struct fsd_inode *inode = pend->handle->inode;
+	struct wrep_op *op = &pend->op;
+
+	if (pend->holds_pages && fsd_cache_write_end(inode, pend->from_mapping))
+		op->forget_file = true;
+	op->forget_file |= pend->cached && op->offset != pend->off;
+	if (result && pend->from_mapping)
+		pend->written_back = true;
+	if (op->forget_file || (result ? pend->cached : !pend->cached && fsd_cache_has_pages(inode)))
 		fsd_refusals_push(pend, -result);
 	else if (result)
 		fuse_reply_err(pend->req, -result);
@@ -141,8 +151,42 @@ static int refuse_mapped(struct fsd_pend *pend, struct wrep_file *file)
 			"write refused: it was made in a shared, writable mapping, which cannot be "
 			"replicated; use write(2) file=%s offset=%llu",
 			wrep_file_name(file), (unsigned long long)pend->off);
-	pend->written_back = true;
 	return -EIO;
+}
+
+/* May the request be one of several for the same write(2)? The kernel ends a direct one when it is full, and a cached one
+ * also behind a page that was not up to date. */
+static bool may_be_piece(const struct fsd_pend *pend)
+{
+	const uint64_t page_bytes = (uint64_t)getpagesize();
+
+	return pend->size > FSD_MAX_WRITE - page_bytes ||
+	       (pend->cached && (pend->off + pend->size) % page_bytes == 0);
+}
+
+/* A write that this node may not make now is repeated when it may. A cached write waits only for the delegation of a regular
+ * file, because the applier then does not wait for its pages (cache.c). */
+static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
+{
+	const bool delegates = wrep_delegating(pend->fs->wrep);
+	struct wrep_op *op = &pend->op;
+	bool is_ordinary, waits;
+
+	pend->waits_ms = 0;
+	if (pend->cached && (!delegates || wrep_file_kind(inode->file) == WREP_WAL))
+		return;
+	is_ordinary = wrep_file_is_ordinary(inode->file);
+	if (pend->cached && is_ordinary && !pend->holds_pages) {
+		fsd_cache_write_begin(inode);
+		pend->holds_pages = true;
+		is_ordinary = wrep_file_is_ordinary(inode->file); /* the applier did not know yet */
+	}
+	waits = is_ordinary || (delegates && !pend->cached);
+	if (waits && fsd_pend_keep_bytes(pend))
+		pend->waits_ms = FSD_WAITS_LONG;
+	op->appends = delegates && !pend->from_mapping && (pend->flags & O_APPEND);
+	op->is_piece = op->appends && may_be_piece(pend);
+	op->bypasses_cache = is_ordinary && !pend->cached && fsd_cache_has_pages(inode);
 }
 
 /* Returns as walrepl does. */
@@ -162,9 +206,7 @@ static int write_file(struct fsd_pend *pend)
 		return -EIO;
 	if (fsd_pend_is_too_many(pend))
 		return wrep_file_refuse_bytes(file, pend->size, -ENOMEM, &pend->op);
-	/* An ordinary file that stays open (a log) is written wherever its program runs, whoever has got the lead since. */
-	if (!pend->cached && wrep_file_is_ordinary(file) && fsd_pend_keep_bytes(pend))
-		pend->waits_ms = FSD_WAITS_LONG;
+	prepare_write(pend, inode);
 	return wrep_file_write(file, pend->bytes, pend->size, pend->off, &pend->op);
 }
 
@@ -175,6 +217,7 @@ static int start_write(struct fsd_pend *pend)
 	struct wrep_file *file = pend->handle->inode->file;
 	int rv;
 
+	pend->op.offset = pend->off;
 	pend->op.hasty = pend->cached; /* while it waits, everybody reads it */
 	if (fsd_enter_to_write_as(fs, pend->req, false))
 		rv = write_file(pend);
@@ -200,7 +243,8 @@ void fsd_op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t size, 
 				      .bytes = buf,
 				      .off = (uint64_t)off,
 				      .size = size,
-				      .cached = handle->io != FSD_IO_UNCACHED,
+				      .flags = fi->flags,
+				      .cached = handle->io != FSD_IO_UNCACHED || fi->writepage,
 				      .from_mapping = fi->writepage,
 				      .kills_suidgid = fsd_fi_kills_suidgid(fi)};
 	struct fsd_pend *pend;

@@ -35,6 +35,7 @@ struct fsd_handle {
 	enum fsd_opener opener;
 	struct wrep_handle wrep; /* has the flags of open(2) */
 	enum fsd_io io;
+	bool drops_cache;	 /* the kernel's pages may be outdated at the open: cache.h */
 	struct fsd_inode *inode; /* a reference; NULL at first, and for the top directory */
 	/* walrepl counts it as an open of `inode->file`. With `standin`, the placeholders' lock guards this field. */
 	bool is_open;

@@ -12,6 +12,7 @@
 #include <stdint.h>
 #include "hash.h"
 #include "mount/mount.h"
+#include "ops/cache.h"
 
 struct fsd_inodes;
 struct fsd_standin;
@@ -27,6 +28,7 @@ struct fsd_inode {
 	unsigned refs;		     /* ours (open files, requests) */
 	/* settle.c's alone: sizes that the kernel was told in answers to SETATTR, and those that it has taken in */
 	_Atomic unsigned told, settled;
+	struct fsd_cache cache;
 	/* moved.c's alone: the number of its last rename by another node; 0: there was none */
 	_Atomic uint32_t move;
 	/* shm.c's alone; -shm only */

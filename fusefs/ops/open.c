@@ -13,6 +13,7 @@
 #include <string.h>
 #include "node/log.h"
 #include "ops/admission.h"
+#include "ops/cache.h"
 #include "ops/catch_up.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
@@ -25,6 +26,18 @@
 #include "ops/standin.h"
 #include "ops/standin_file.h"
 
+/* SQLite reads what it writes. A program that only writes needs no cache, and without one nobody sees what is refused
+ * (refusals.c). A program that appends should have none either: the kernel would put the bytes at an outdated offset. */
+static bool bypasses_cache(struct fsd *fs, const struct fsd_handle *handle)
+{
+	const int flags = handle->wrep.flags;
+
+	if (handle->opener != FSD_BY_APPLICATION || (flags & O_ACCMODE) == O_RDONLY)
+		return false;
+	return (flags & O_ACCMODE) == O_WRONLY ||
+	       ((flags & O_APPEND) && fsd_cache_maps_direct() && wrep_delegating(fs->wrep));
+}
+
 /* walrepl has opened the file: choose how the kernel treats it. 0 or -errno. */
 static int choose_io(struct fsd_pend *pend, struct fuse_file_info *fi)
 {
@@ -34,11 +47,11 @@ static int choose_io(struct fsd_pend *pend, struct fuse_file_info *fi)
 
 	handle->is_open = true;
 	if (wrep_file_kind(inode->file) != WREP_SHM) {
-		/* SQLite reads what it writes. A program that only writes needs no cache, and without one
-		 * nobody sees what is refused (refusals.c). */
-		if (handle->opener == FSD_BY_APPLICATION &&
-		    (handle->wrep.flags & O_ACCMODE) == O_WRONLY)
+		if (bypasses_cache(pend->fs, handle))
 			handle->io = FSD_IO_UNCACHED;
+		if ((handle->wrep.flags & O_ACCMODE) != O_WRONLY &&
+		    !fsd_cache_open(inode)) /* the applier must not wait for a locked page */
+			handle->drops_cache = handle->opener == FSD_BY_APPLICATION;
 		return 0;
 	}
 	rv = fsd_shm_open(pend->fs, pend->req, inode, fi);

@@ -25,6 +25,7 @@
 #include "mount/session.h"
 #include "ops/admission.h"
 #include "ops/attr.h"
+#include "ops/cache.h"
 #include "ops/dir.h"
 #include "ops/file.h"
 #include "ops/lookup.h"
@@ -55,6 +56,7 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 	fuse_unset_feature_flag(conn, FUSE_CAP_SPLICE_READ);
 	if (!fs->uring)
 		fuse_unset_feature_flag(conn, FUSE_CAP_OVER_IO_URING);
+	fsd_cache_init(conn);
 	conn->max_write = FSD_MAX_WRITE;
 	conn->max_background = 64;
 #if FUSE_VERSION >= 317

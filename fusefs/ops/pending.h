@@ -51,6 +51,7 @@ struct fsd_pend {
 
 	/* write */
 	bool written_back;	       /* it is refused because it comes from a mapping */
+	bool holds_pages;	       /* cache.h counts it */
 	STAILQ_ENTRY(fsd_pend) queued; /* errands.c's alone */
 	/* refusals.c's alone */
 	int error;

@@ -22,6 +22,10 @@
  * Where a whole transaction is taken back with the write (wrep_op.forget_file), the cache loses all of the file in the
  * same way, but for that last page.
  *
+ * A write that succeeds comes here too if it leaves the cache outdated. A cached one then drops all of the file in that way
+ * (cache.c). A direct one drops the pages that it wrote: the kernel does not (before Linux 6.6), or does so too early, or at
+ * the offset that it expected for an append.
+ *
  * Dropping waits for a READ of the page that is on its way. That may wait for a place in a ring that refused
  * writes occupy. So no thread that serves requests, nor any that ends them, does it. One task, the cleaner, drops and
  * answers, one request after the other. A request that it has not come to in LATE_MS the timer answers,
@@ -41,6 +45,8 @@
 #include "node/task.h"
 #include "ops/admission.h"
 #include "ops/errands.h"
+#include "ops/handle.h"
+#include "ops/inode.h"
 #include "ops/pending.h"
 
 #define LATE_MS 1000
@@ -105,8 +111,14 @@ static int answer(void *arg)
 {
 	struct fsd_pend *pend = arg;
 
-	if (!atomic_exchange(&pend->answered, true))
+	if (atomic_exchange(&pend->answered, true))
+		return FSD_TASK_IDLE;
+	if (pend->op.hides_growth)
+		wrep_file_show_growth(pend->handle->inode->file);
+	if (pend->error)
 		fuse_reply_err(pend->req, pend->error);
+	else
+		fuse_reply_write(pend->req, pend->size);
 	return FSD_TASK_IDLE;
 }
 
@@ -120,6 +132,10 @@ static void clean(struct fsd_pend *pend)
 
 	if (!pend->size || pend->written_back) {
 		drop(fs, pend->ino, pend->off, pend->size);
+		return;
+	}
+	if (!pend->error && !pend->cached) {
+		drop(fs, pend->ino, pend->op.offset, pend->size);
 		return;
 	}
 	if (first < last)

@@ -4,7 +4,7 @@
 
 struct fsd_pend;
 
-/* Take what `pend` was about to write out of the kernel's cache, and answer it with `error` (positive). Its `ino`, `off`
+/* Take what `pend` was about to write out of the kernel's cache, and answer it with `error` (positive; 0: the write succeeded). Its `ino`, `off`
  * and `size` say what that is; size 0: all of the file, and its attributes. Once fs->refusals has stopped it is answered
  * at once: the kernel's cache ends with the session. [any thread; waits for nothing] */
 void fsd_refusals_push(struct fsd_pend *pend, int error);

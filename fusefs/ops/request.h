@@ -13,8 +13,8 @@
  * does to become the leader needs these locks: a leader whose own request is on its way through Raft is in the same
  * position, and its applier must apply all earlier entries. So the daemon opens files by number (daemon/host.c), and a
  * thread that waits for a file's lock only needs to know that the owner's request has arrived (settle.h). Other lookups
- * in that directory wait, as they do during a commit. A write is parked only if it bypasses the page cache: otherwise it
- * keeps a page locked that the applier may have to drop.
+ * in that directory wait, as they do during a commit. A cached write keeps a page locked that the applier may have to
+ * drop, so it is parked only under the rules of cache.c.
  */
 #ifndef FUSEFS_REQUEST_H
 #define FUSEFS_REQUEST_H

@@ -31,6 +31,7 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/growth.h"
 #include "db/permission.h"
 #include "db/pin.h"
 #include "db/spool.h"
@@ -186,6 +187,8 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 		wrep_db_unpin(db);
 	db->unsynced |= f != NULL;
 	db->half_applied |= f != NULL && !plain;
+	if (f && plain)
+		wrep_growth_hide(db, wrep_growth_size(db));
 	pthread_mutex_unlock(&db->lock);
 	if (!f)
 		return rc ? rc : -ENOENT;
@@ -200,6 +203,8 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 	wrep_file_unref(f);
 	wrep_db_invalidate(db, WREP_DB, 0,
 			   0); /* what the kernel kept from the last time it was open */
+	if (plain)
+		wrep_growth_show(db);
 	return rc;
 }
 

@@ -110,6 +110,8 @@ struct wrep_txn {
 	struct wrep_attr
 		times; /* COPY, PLAIN: set meanwhile, and to be set again after the commit */
 	struct timespec mtime; /* PLAIN: of the last write */
+	/* PLAIN: when the owner appended a piece whose rest may follow, and since when that delays the commit; or 0 */
+	uint64_t piece_ms, delayed_ms;
 };
 
 /* The last use of the -journal. */
@@ -188,6 +190,9 @@ struct wrep_db {
 	/* Who has read it here while other nodes may write: copiers.c. */
 	struct wrep_copier *copiers;
 	uint64_t foreign_version; /* the last that another node has committed */
+	/* A regular file that grows: growth.c. */
+	_Atomic unsigned growth_hiders;
+	uint64_t shown_bytes;
 	/* A -wal that grows: long_wal.c. */
 	uint64_t long_wal_bytes;
 	bool long_wal_told;

@@ -6,6 +6,7 @@
 #include "base/attr.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/growth.h"
 #include "db/local.h"
 #include "db/pin.h"
 #include "db/seen.h"
@@ -69,6 +70,8 @@ int wrep_file_stat(struct wrep_file *f, struct stat *st)
 	} else if (!rc && db->files[f->kind] == f) {
 		if (f->kind == WREP_DB && db->overlay)
 			as_written(db, st);
+		if (f->kind == WREP_DB)
+			wrep_growth_limit(db, st);
 	} else if (!rc) {
 		/* SQLite has closed its -wal before it, or we, removed the name. */
 		stale = f->kind == WREP_WAL || (f->kind == WREP_DB && !db->opens);
@@ -153,6 +156,19 @@ bool wrep_file_is_ordinary(struct wrep_file *f)
 	pthread_mutex_lock(&f->db->lock);
 	is = wrep_db_is_plain(f->db) ||
 	     (f->db->w->config.replicates_files && !f->db->state.sum.page_count);
+	pthread_mutex_unlock(&f->db->lock);
+	return is;
+}
+
+bool wrep_file_is_regular(struct wrep_file *f)
+{
+	bool is;
+
+	f = wrep_file_now(f);
+	if (f->kind != WREP_DB)
+		return false;
+	pthread_mutex_lock(&f->db->lock);
+	is = wrep_db_is_plain(f->db);
 	pthread_mutex_unlock(&f->db->lock);
 	return is;
 }

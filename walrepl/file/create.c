@@ -141,12 +141,36 @@ static int create_in(struct wrep_db *db, const struct creation *c, struct wrep_o
 	return rc;
 }
 
+/* The applier makes the backing file of a new name first, then converts a local file of that name, and then shows the
+ * name. A local file that is made between the last two steps is missed. */
+static bool is_arriving(struct wrep *w, const char *name)
+{
+	struct stat st;
+
+	return fstatat(w->config.data_fd, name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
+	       S_ISREG(st.st_mode);
+}
+
+/* The Raft log decides who is first, so the file is on all nodes before the open returns. */
+static int create_exclusively(struct wrep *w, const char *name, const struct wrep_new_file *as,
+			      struct wrep_op *op)
+{
+	struct wrep_file *f;
+
+	if (wrep_local_find(w, name, &f))
+		return wrep_database_create(w, name, as, false, op);
+	wrep_file_unref(f);
+	return -EEXIST;
+}
+
 /* A file of no database. */
 static int create_of_none(struct wrep *w, const char *name, const struct wrep_new_file *as,
 			  struct wrep_op *op)
 {
 	struct wrep_file *f =
 		wrep_stray_copies(as->flags) ? NULL : wrep_undecided_beside(w, name, op->tid);
+	const bool is_shared = wrep_delegating(w) && wrep_undecided_name_is_replicated(w, name);
+	bool arrives;
 	int rc;
 
 	if (f) {
@@ -168,15 +192,21 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 	if (!wrep_undecided_may_make(w, name, as->flags) && wrep_local_find(w, name, &f))
 		return -EROFS;
 	wrep_file_unref(f);
+	if (is_shared && (as->flags & O_EXCL))
+		return create_exclusively(w, name, as, op);
 	rc = wrep_local_create(w, name, as, op);
-	if (rc || wrep_file_kind(op->file) != WREP_LOCAL ||
-	    wrep_name_resolve(w, name, NULL) == WREP_LOCAL)
+	if (rc)
 		return rc;
+	arrives = is_shared && is_arriving(w, name);
+	if (wrep_file_kind(op->file) != WREP_LOCAL ||
+	    (!arrives && wrep_name_resolve(w, name, NULL) == WREP_LOCAL))
+		return 0;
 	/* A database of that name has come meanwhile. */
 	wrep_file_release(op->file, NULL, false);
 	wrep_op_drop_file(op);
 	wrep_local_yield(w, name, false);
-	return wrep_create(w, name, as, false, op);
+	return arrives ? wrep_database_create(w, name, as, false, op)
+		       : wrep_create(w, name, as, false, op);
 }
 
 int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as, bool internal,

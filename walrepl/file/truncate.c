@@ -88,6 +88,19 @@ static int truncate_uncommitted(struct wrep_db *db, const struct wrep_write *w) 
 	return rc < 0 ? wrep_writer_failed(db, w, rc) : rc;
 }
 
+/* The file has that size already, unless another node has written it. SQLite learns of that when it commits. */
+static int keep_size(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	const struct wrep_handle *handle = w->op->handle;
+	const bool may_be_regular = wrep_delegating(db->w) && !w->off && !db->capture;
+
+	if (handle && (handle->is_sqlite || !may_be_regular))
+		return 0;
+	return wrep_db_may_begin(db) && !(may_be_regular && wrep_db_lags(db))
+		       ? 0
+		       : wrep_delegation_ask(db);
+}
+
 /* As truncate_uncommitted(), of any kind. */
 static int truncate_locked(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
@@ -102,8 +115,8 @@ static int truncate_locked(struct wrep_db *db, const struct wrep_write *w) REQUI
 		return wrep_file_write_later(db, w->op);
 	if (fstat(f->fd, &st) < 0)
 		return -errno;
-	if (!written && (uint64_t)st.st_size == size) /* a follower's size may be outdated */
-		return opened || wrep_db_may_begin(db) ? 0 : wrep_delegation_ask(db);
+	if (!written && (uint64_t)st.st_size == size)
+		return keep_size(db, w);
 	if (!written &&
 	    (size > (uint64_t)st.st_size ? opened && db->state.sum.page_count /* as only_grows() */
 					 : db->local_wal_mode && is_checkpoint_size(db, size))) {

@@ -96,18 +96,23 @@ enum wrep_decision wrep_undecided_judge(struct wrep_file *f, const void *buf, si
 	return is_refused(f, name, content) ? WREP_IS_REFUSED : WREP_IS_ORDINARY;
 }
 
+bool wrep_undecided_name_is_replicated(struct wrep *w, const char *name)
+{
+	return w->config.replicates_files && may_be_database(w, name) && !wrep_names_is_side(name);
+}
+
 bool wrep_undecided_is_replicated(struct wrep_file *f)
 {
 	char name[WREP_PATH_MAX + 1];
 
-	return f->w->config.replicates_files && wrep_local_is_empty(f) &&
-	       wrep_local_name(f, name) && may_be_database(f->w, name) && !wrep_names_is_side(name);
+	return wrep_local_is_empty(f) && wrep_local_name(f, name) &&
+	       wrep_undecided_name_is_replicated(f->w, name);
 }
 
 bool wrep_undecided_may_make(struct wrep *w, const char *name, int flags)
 {
-	return !w->config.replicates_files || !wrep_stray_copies(flags) ||
-	       wrep_writers_may_go_on(w) || !may_be_database(w, name) || wrep_names_is_side(name);
+	return !wrep_stray_copies(flags) || wrep_writers_may_go_on(w) ||
+	       !wrep_undecided_name_is_replicated(w, name);
 }
 
 struct wrep_file *wrep_undecided_beside(struct wrep *w, const char *name, pid_t tid)

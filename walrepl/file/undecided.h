@@ -18,6 +18,8 @@ enum wrep_decision {
 enum wrep_decision wrep_undecided_judge(struct wrep_file *f, const void *buf, size_t len,
 					uint64_t off, const struct wrep_op *op);
 
+/* Does a new file of that name reach all nodes, whatever is written to it? */
+bool wrep_undecided_name_is_replicated(struct wrep *w, const char *name);
 /* Is it to be on all nodes, though nothing was ever written to it? */
 bool wrep_undecided_is_replicated(struct wrep_file *f);
 /* May a program that is no SQLite make a file called so here? Not where another node leads, if it is to be on all. */

@@ -172,6 +172,12 @@ struct wrep_op {
 	pid_t tid;		/* in: the thread that asks; 0: not known */
 	bool in_vain; /* in: its thread has just waited in vain, and does not wait for a leader once more */
 	bool hasty; /* in, of a write: it is refused rather than wait until others close the file */
+	/* in, of a write: O_APPEND; the rest of the system call may follow in another write */
+	bool appends, is_piece;
+	/* in, of a write: the kernel has cached pages that lack it. If the file grows, `hides_growth` is set, and its size
+	 * stays as it was until wrep_file_show_growth(). */
+	bool bypasses_cache, hides_growth;
+	uint64_t offset; /* out, only if an append has not used the caller's offset */
 	/* out, of a write to a -wal that returned 0: the file was made longer behind it, by zeros, to this size; or 0 */
 	uint64_t longer;
 	/* out, of a write or cut that failed: the transaction to which it belongs is taken back, and whatever the kernel
@@ -202,6 +208,10 @@ _Atomic(void *) *wrep_file_host_data(struct wrep_file *f);
 bool wrep_file_is_database(struct wrep_file *f);
 /* Is it no database, nor of one, so far? Then what is written through a shared mapping is taken. */
 bool wrep_file_is_ordinary(struct wrep_file *f);
+/* Is it a replicated regular file, and not an empty one that may still become a database? */
+bool wrep_file_is_regular(struct wrep_file *f);
+/* Ends wrep_op.hides_growth. [any thread; waits for nothing; also after wrep_close()] */
+void wrep_file_show_growth(struct wrep_file *f);
 
 /* Has this node caught up? Before, it knows neither all names nor their content. */
 bool wrep_is_ready(struct wrep *w);

@@ -11,6 +11,7 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
+#include "db/growth.h"
 #include "db/permission.h"
 #include "db/pin.h"
 #include "db/table.h"
@@ -72,15 +73,46 @@ static int refuse_sqlite(struct wrep_db *db)
 	return -EIO;
 }
 
+/* ---- appending ------------------------------------------------------------------------------------- */
+
+/* The kernel sends a long write(2) in pieces, and does not mark the last one. So a commit that nobody waits for is delayed
+ * after a piece: until the next one, but not for a program that appends without a pause. */
+#define NEXT_PIECE_MS 250
+#define PIECES_MS 2000
+
+static bool awaits_piece(struct wrep_db *db) REQUIRES(db->lock)
+{
+	struct wrep_txn *t = &db->txn;
+	const uint64_t now = t->piece_ms ? wrep_now_ms() : 0;
+
+	if (!t->piece_ms || now >= t->piece_ms + NEXT_PIECE_MS)
+		return false;
+	if (!t->delayed_ms)
+		t->delayed_ms = now;
+	return now < t->delayed_ms + PIECES_MS;
+}
+
+/* The kernel appends at the size that it learned last. That is wrong after a commit of another node, or after writes were
+ * taken back. In any other case its offset stands: it may be that of a write with RWF_NOAPPEND. */
+static uint64_t offset_of(const struct wrep_db *db, const struct wrep_write *w, uint64_t size)
+{
+	if (!w->op->appends || w->off == size || (!db->foreign_version && w->off < size))
+		return w->off;
+	w->op->offset = size;
+	return size;
+}
+
 /* ---- a session ------------------------------------------------------------------------------------- */
 
 static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	const bool begun = db->txn.kind == WREP_TXN_PLAIN;
+	/* After a recall no new write(2) begins to append, so the commit falls between two of them. */
+	const bool goes_on = begun && (!w->op->is_piece || db->txn.piece_ms);
 
 	if (db->pending || (db->txn.kind && !begun))
 		return db->pending ? -EAGAIN : -EIO;
-	if (!(begun ? wrep_db_may_go_on(db) : wrep_db_may_begin(db)) || wrep_db_lags(db))
+	if (!(goes_on ? wrep_db_may_go_on(db) : wrep_db_may_begin(db)) || wrep_db_lags(db))
 		return wrep_delegation_ask(db);
 	if ((!begun || db->txn.tid != w->op->tid) && db->state.plain &&
 	    is_sqlite(w->file, w->op->tid))
@@ -93,24 +125,50 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 	return wrep_txn_begin(db, WREP_TXN_PLAIN);
 }
 
+static int write_removed(const struct wrep_db *db, const struct wrep_write *w)
+{
+	const int fd = w->file->fd;
+	struct stat st;
+
+	if (!w->bytes)
+		return ftruncate(fd, (off_t)w->off) < 0 ? -errno : 0;
+	if (fstat(fd, &st) < 0)
+		return -errno;
+	return wrep_write_all(fd, w->bytes, w->len, offset_of(db, w, (uint64_t)st.st_size));
+}
+
+static int write_overlay(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	const uint64_t size = wrep_overlay_size(db->overlay), off = offset_of(db, w, size);
+	int rc;
+
+	if (off + w->len > db->w->config.max_file_bytes)
+		return -EFBIG;
+	rc = wrep_overlay_write(db->overlay, w->file->fd, w->bytes, w->len, off);
+	if (!rc && w->op->bypasses_cache && off + w->len > size) {
+		wrep_growth_hide(db, size);
+		w->op->hides_growth = true;
+	}
+	return rc;
+}
+
 int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 {
 	struct wrep_file *f = w->file;
 	int rc;
 
-	if (is_removed(f) && w->bytes)
-		return wrep_write_all(f->fd, w->bytes, w->len, w->off);
 	if (is_removed(f))
-		return ftruncate(f->fd, (off_t)w->off) < 0 ? -errno : 0;
+		return write_removed(db, w);
 	if (db->files[WREP_DB] != f)
 		return -ESTALE;
-	if (w->off + w->len > db->w->config.max_file_bytes)
+	if (!(w->op->appends && db->foreign_version) &&
+	    w->off + w->len > db->w->config.max_file_bytes)
 		return -EFBIG;
 	rc = admit(db, w);
 	if (rc)
 		return rc;
-	rc = w->bytes ? wrep_overlay_write(db->overlay, f->fd, w->bytes, w->len, w->off)
-		      : wrep_overlay_truncate(db->overlay, w->off);
+	rc = w->bytes ? write_overlay(db, w) : wrep_overlay_truncate(db->overlay, w->off);
+	db->txn.piece_ms = !rc && w->op->is_piece ? wrep_now_ms() : 0;
 	if (rc)
 		return wrep_space_asked(db->w, rc);
 	clock_gettime(CLOCK_REALTIME, &db->txn.mtime);
@@ -123,8 +181,10 @@ int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 {
 	if ((flags & O_ACCMODE) == O_RDONLY && !(flags & O_TRUNC))
 		return 0;
-	if (!wrep_writers_may_begin(db->w))
-		return -EROFS;
+	if (!(flags & O_TRUNC) && wrep_delegating(db->w)) /* its writes wait for the delegation */
+		return wrep_writers_may_go_on(db->w) ? 0 : -EROFS;
+	if (!wrep_db_may_begin(db))
+		return wrep_delegation_ask(db);
 	if (!(flags & O_TRUNC) || !wrep_db_is_plain(db))
 		return 0;
 	return wrep_plain_write(db, &(struct wrep_write){.file = db->files[WREP_DB], .op = op});
@@ -161,16 +221,19 @@ static void commit(struct wrep_db *db)
 
 bool wrep_plain_settle(struct wrep_db *db)
 {
-	bool is_written;
+	bool is_written, is_due;
 
+	/* Without the delegation the writes stay: it may come back. A commit of another node would take them back. */
 	if (!wrep_db_may_go_on(db)) {
-		wrep_txn_abort_plain(db);
+		if (!wrep_delegating(db->w) || !wrep_writers_may_go_on(db->w))
+			wrep_txn_abort_plain(db);
 		return false;
 	}
 	pthread_mutex_lock(&db->lock);
 	is_written = db->txn.kind == WREP_TXN_PLAIN;
+	is_due = is_written && !awaits_piece(db);
 	pthread_mutex_unlock(&db->lock);
-	if (is_written)
+	if (is_due)
 		commit(db);
 	return is_written;
 }
@@ -188,7 +251,8 @@ void wrep_plain_tick(struct wrep *w)
 
 		pthread_mutex_lock(&db->lock);
 		is_written = db->txn.kind == WREP_TXN_PLAIN;
-		is_due = !db->opens || db->txn.since_ms + WREP_PLAIN_LATE_MS <= now;
+		is_due = !db->opens ||
+			 (db->txn.since_ms + WREP_PLAIN_LATE_MS <= now && !awaits_piece(db));
 		pthread_mutex_unlock(&db->lock);
 		if (is_written && is_due)
 			commit(db);

@@ -13,6 +13,8 @@
  *    that was written before it, and no other node ever shows a later write without an earlier one.
  *  - A refused or unknown one is EIO for who waits for it. Its writes are taken back, out of the kernel's cache as well:
  *    the file shows what is committed. Whoever else wrote into it learns that from his next fsync or close.
+ *  - Where each file has a delegation, a write waits until this node holds it and has applied the previous holder's commits.
+ *    So the holder knows the end of the file, and chooses the offset of an append. A recall commits what has gathered.
  *  - On the other nodes the pages go into the file beneath those who read it. As with a local write(2) they may see some
  *    of it before the rest; who wants all or nothing writes another file, and renames it.
  *
@@ -38,8 +40,8 @@ int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) REQ
 
 /* It is removed: who has it open goes on with what is written. db->lock held. */
 void wrep_plain_let_go(struct wrep_db *db);
-/* Nobody may begin to write here: what is written is committed, or, if this node leads no more, taken back. True: it is on
- * its way. No lock held. [applier] */
+/* Nobody may begin to write the file here: what is written is committed, or taken back if this node may not write at all.
+ * True: call again, because the commit is on its way or waits for the rest of an append. No lock held. [applier] */
 bool wrep_plain_settle(struct wrep_db *db);
 /* Commit what has waited for long enough. No lock held. */
 void wrep_plain_tick(struct wrep *w);

@@ -1,0 +1,39 @@
+/* The kernel's page cache of a regular file that several nodes write. cache.c explains the protocol. */
+#ifndef FUSEFS_CACHE_H
+#define FUSEFS_CACHE_H
+
+#include "mount/fuse.h"
+#include "mount/mount.h"
+
+struct fsd_inode;
+
+/* Part of each inode, all zero at first. The fields are private, and the lock in cache.c guards them. */
+struct fsd_cache {
+	unsigned outdated; /* counts the changes that the kernel did not make itself */
+	unsigned dropped;  /* those of them whose pages are gone */
+	unsigned cleaned;  /* `dropped` at the end of the last cached write */
+	unsigned writes;   /* between fsd_cache_write_begin() and fsd_cache_write_end() */
+	bool is_dropping;  /* a thread is at work */
+	bool has_pages;	   /* a handle that can read has been opened */
+};
+
+/* Negotiates what the kernel offers. [the INIT request] */
+void fsd_cache_init(struct fuse_conn_info *conn);
+/* Can a handle that bypasses the cache still be mapped with MAP_SHARED? Since Linux 6.6. [any thread] */
+bool fsd_cache_maps_direct(void);
+
+/* A handle that can read is being opened. False: the open must make the kernel drop its pages. [any thread] */
+bool fsd_cache_open(struct fsd_inode *inode);
+/* May the kernel have pages of the file? [any thread] */
+bool fsd_cache_has_pages(struct fsd_inode *inode);
+
+/* A write that holds pages of the cache may wait for the applier from now on. [any thread] */
+void fsd_cache_write_begin(struct fsd_inode *inode);
+/* The write is about to be answered. True: the cache may be outdated, and has to be dropped first. [any thread] */
+bool fsd_cache_write_end(struct fsd_inode *inode, bool from_mapping);
+
+/* Drops all pages and the attributes of a file. False, and nothing is done: no write to this file can wait for the applier,
+ * so the caller drops them itself. [applier] */
+bool fsd_cache_drop(struct fsd *fs, struct wrep_file *file);
+
+#endif
