@@ -136,6 +136,6 @@ def test_pinned_leadership_does_not_drift(trio, db):
     writer.wait_acks(3)
     time.sleep(2 * DRIFT_SECONDS)
     assert pinned.status()["term"] == term
-    transfer(trio, pinned, "--keep", "0")
+    transfer(trio, pinned, "--keep", "1")
     until("the writer's node leads", lambda: node.status()["role"] == "leader", 120, 0.5)
     writer.stop()

@@ -186,10 +186,11 @@ static void only_those_that_wait_are_told_and_the_leader_then_waits_too(void **s
 static void receive_tagged(struct rig *r, uint64_t origin, uint64_t stream)
 {
 	const uint64_t last = rlog_log_last(r->log);
-	struct rlog_record *records = calloc(2, sizeof *records);
 	struct rlog_message m = {RLOG_MSG_APPEND, .reads = RLOG_FORMAT_LEVEL,
-				 .append = {TERM, last, TERM, last + 2, records, 2}};
+				 .append = {TERM, last, TERM, last + 2, NULL, 2}};
+	struct rlog_record *records = calloc(2, sizeof *records);
 
+	m.append.records = records;
 	records[0] =
 		(struct rlog_record){last + 1, TERM, RAFT_BARRIER, rlog_buf_new(RLOG_TAG_BYTES)};
 	records[1] = (struct rlog_record){last + 2, TERM, RAFT_COMMAND, entry()};
