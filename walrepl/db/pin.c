@@ -248,6 +248,15 @@ static void end_use(struct wrep_db *db)
 	wrep_db_unref(db);
 }
 
+/* db->lock held. */
+static bool is_in_use(const struct wrep_db *db)
+{
+	if (db->pins || db->pending)
+		return true;
+	/* What is left of a removed database goes with its last reference. */
+	return db->life == WREP_LIVE && (db->overlay || db->txn.kind || db->streaming || db->fenced);
+}
+
 void wrep_used_prune(struct wrep *w)
 {
 	struct wrep_db **all;
@@ -258,8 +267,7 @@ void wrep_used_prune(struct wrep *w)
 		struct wrep_db *db = all[i];
 
 		pthread_mutex_lock(&db->lock);
-		if (!db->pins && !db->pending && !db->overlay && !db->txn.kind && !db->streaming &&
-		    !db->fenced)
+		if (!is_in_use(db))
 			end_use(db);
 		pthread_mutex_unlock(&db->lock);
 		wrep_db_unref(db);
