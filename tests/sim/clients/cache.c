@@ -149,14 +149,16 @@ void inodes_drop(struct mount *m)
 
 void inode_lock(struct inode *inode)
 {
+	inode->waiting_writers++;
 	while (inode->users)
 		sim_wait(&inode->users, SIM_NEVER);
+	inode->waiting_writers--;
 	inode->users = -1;
 }
 
 void inode_lock_shared(struct inode *inode)
 {
-	while (inode->users < 0)
+	while (inode->users < 0 || inode->waiting_writers)
 		sim_wait(&inode->users, SIM_NEVER);
 	inode->users++;
 }

@@ -47,7 +47,8 @@ struct inode {
 	bool is_kept;	/* it stays cached without references */
 	unsigned moves; /* how often another node has renamed it */
 
-	int users; /* i_rwsem: the number of readers, or -1 */
+	int users;		 /* i_rwsem: the number of readers, or -1 */
+	unsigned waiting_writers; /* new readers wait behind them */
 
 	struct stat st;
 	bool st_is_valid;
