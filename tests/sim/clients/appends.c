@@ -184,4 +184,4 @@ static void appends_begin(void)
 	role_start(&(struct program){.name = "tail", .run = tail_main}, 200 * SIM_MS, 0);
 }
 
-const struct workload appends_workload = {"appends", 0, true, appends_begin, appends_finish};
+const struct workload appends_workload = {"appends", 25, true, appends_begin, appends_finish};

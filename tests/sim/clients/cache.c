@@ -11,7 +11,6 @@
 #include <sys/param.h>
 #include "clients/kernel.h"
 
-#define PAGE_BYTES ((size_t)4096)
 #define REQUEST_BYTES (32 * PAGE_BYTES)
 #define UNUSED_INODES_MAX 12
 
@@ -222,6 +221,13 @@ void inode_invalidate(struct inode *inode, uint64_t off, uint64_t len)
 			page_drop(inode, i);
 }
 
+void inode_drop(struct inode *inode)
+{
+	inode->drops++;
+	inode_forget_stat(inode);
+	pages_cut(inode, 0);
+}
+
 /* ---- reading ---- */
 
 /* A short answer tells where the file ends. */
@@ -312,19 +318,31 @@ static void store_zeros(struct inode *inode, uint64_t off, uint64_t end)
 static int write_one(struct open_file *f, struct write_request *w)
 {
 	struct inode *inode = f->inode;
+	const unsigned drops = inode->drops;
 	const bool has_locked = w->is_cached && fill_request(inode, w);
 	const uint64_t end = w->off + w->len;
 	const int rv = request_write(f, w);
 
 	if (has_locked)
 		page_unlock(inode, (end - 1) / PAGE_BYTES, false);
-	if (rv && w->forget_file)
+	if (w->forget_file || drops != inode->drops)
 		inode_invalidate(inode, 0, 0);
 	else if (rv || !w->is_cached)
 		inode_invalidate(inode, w->off, w->len);
 	else if (w->longer)
 		store_zeros(inode, end, w->longer);
+	if (w->hides_growth)
+		request_show_growth(f);
 	return rv;
+}
+
+/* As fusefs/ops/open.c. */
+static bool is_cached(const struct open_file *f)
+{
+	const int flags = f->handle.flags;
+
+	return (flags & O_ACCMODE) != O_WRONLY &&
+	       (!(flags & O_APPEND) || f->inode->mount->caches_appends);
 }
 
 ssize_t cache_write(struct open_file *f, const void *buf, size_t len, uint64_t off)
@@ -333,13 +351,15 @@ ssize_t cache_write(struct open_file *f, const void *buf, size_t len, uint64_t o
 	size_t done = 0;
 	int rv = 0;
 
+	if (f->handle.flags & O_APPEND)
+		off = size_of(inode);
 	inode->size_is_unstable = off + len > size_of(inode);
 	while (!rv && done < len && !(done && process_self()->is_killed)) {
 		struct write_request w = {
 			.buf = (const uint8_t *)buf + done,
 			.len = MIN(len - done, REQUEST_BYTES),
 			.off = off + done,
-			.is_cached = (f->handle.flags & O_ACCMODE) != O_WRONLY,
+			.is_cached = is_cached(f),
 		};
 
 		rv = write_one(f, &w);

@@ -381,6 +381,9 @@ static void databases_begin(void)
 		database_init(d, ONE_OF(paths[i]));
 		d->modes =
 			(unsigned)sim_setting("modes", common_modes ? common_modes : ONE_OF(modes));
+		/* Leaving WAL mode revokes the handles on other nodes. */
+		if (sim_is_gentle() && d->modes != MODE(JOURNAL_WAL))
+			d->modes &= ~MODE(JOURNAL_WAL);
 		d->is_replaced = sim_setting("replace", sim_one_in(4) && !sim_is_gentle());
 		sim_trace("%s: modes %#x, pages of %u bytes%s", d->timeline.path, d->modes,
 			  d->page_bytes, d->is_replaced ? ", replaced" : "");

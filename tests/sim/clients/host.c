@@ -102,7 +102,11 @@ static void invalidate(void *ctx, struct wrep_file *file, uint64_t off, uint64_t
 		return;
 	sim_trace("invalidates inode %llu, %llu bytes at %llu", (unsigned long long)inode->number,
 		  (unsigned long long)len, (unsigned long long)off);
-	inode_invalidate(inode_get(inode), off, len);
+	inode_get(inode);
+	if (!len && wrep_delegating(inode->mount->wrep) && wrep_file_is_ordinary(file))
+		inode_drop(inode);
+	else
+		inode_invalidate(inode, off, len);
 	inode_put(inode);
 }
 

@@ -24,6 +24,7 @@
 
 #define PROCESS_FDS 64
 #define DAEMON_PID 2
+#define PAGE_BYTES ((size_t)4096)
 
 struct page;
 
@@ -47,7 +48,7 @@ struct inode {
 	bool is_kept;	/* it stays cached without references */
 	unsigned moves; /* how often another node has renamed it */
 
-	int users;		 /* i_rwsem: the number of readers, or -1 */
+	int users;		  /* i_rwsem: the number of readers, or -1 */
 	unsigned waiting_writers; /* new readers wait behind them */
 
 	struct stat st;
@@ -58,6 +59,7 @@ struct inode {
 
 	struct page **pages;
 	size_t page_slots;
+	unsigned drops; /* calls of inode_drop() */
 
 	LIST_HEAD(, byte_lock) locks;
 };
@@ -105,6 +107,7 @@ struct mount {
 	TAILQ_HEAD(, open_file) own_files;
 	TAILQ_HEAD(, open_file) closed_files; /* their RELEASE is under way */
 
+	bool caches_appends; /* as before Linux 6.6 */
 	bool can_trace, traces;
 	uint64_t traced_byte;
 	STAILQ_HEAD(, traced_call) traced;
@@ -164,6 +167,8 @@ void inode_forget_stat(struct inode *inode);
 void inode_set_size(struct inode *inode, uint64_t size);
 /* As wrep_host's invalidate. */
 void inode_invalidate(struct inode *inode, uint64_t off, uint64_t len);
+/* The same for all pages, without waiting for those that are locked: see fusefs/ops/cache.c. */
+void inode_drop(struct inode *inode);
 
 ssize_t cache_read(struct open_file *f, void *buf, size_t len, uint64_t off);
 ssize_t cache_write(struct open_file *f, const void *buf, size_t len,
@@ -210,10 +215,11 @@ struct write_request {
 	bool is_cached;
 	/* Results, as in struct wrep_op. */
 	uint64_t longer;
-	bool forget_file;
+	bool forget_file, hides_growth;
 };
 ssize_t request_read(struct open_file *f, void *buf, size_t len, uint64_t off);
 int request_write(struct open_file *f, struct write_request *w);
+void request_show_growth(struct open_file *f);
 int request_backing_fd(struct open_file *f); /* of a -shm */
 
 int request_unlink(const struct place *at);

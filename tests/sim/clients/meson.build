@@ -31,10 +31,15 @@ world_sources += files(
 )
 
 world_wraps += [
+  'rlog_submit',
+  'wrep_claims_release',
+  'wrep_claims_step',
+  'wrep_claims_verdict',
   'wrep_commit_end',
   'wrep_db_new',
   'wrep_exclusive_released',
   'wrep_file_sync',
+  'wrep_file_write',
   'wrep_lost_add',
   'wrep_propose',
   'wrep_shm_spoil',

@@ -1,7 +1,8 @@
-/* Faults planted in walrepl's rules for transactions and names. Each must lead to a finding. */
+/* Faults planted in walrepl's rules for transactions, names and several writing nodes. Each must lead to a finding. */
 #include <errno.h>
 #include "db/shm.h"
 #include "db/users.h"
+#include "delegation/delegation.h"
 #include "record/entry.h"
 #include "txn/commit.h"
 #include "txn/exclusive.h"
@@ -17,6 +18,13 @@ const struct sim_plant clients_plants[] = {
 	{"half-transaction",
 	 "writes without a journal are committed while their writer has its lock"},
 	{"name-before-commit", "a rename or removal is acknowledged when it is submitted"},
+	{"delegation-kept", "a node never gives a recalled delegation back"},
+	{"grant-before-catch-up", "a new holder writes before it has the last holder's commits"},
+	{"recall-ends-transaction",
+	 "a holder gives its delegation back in the middle of a transaction"},
+	{"entry-not-resent", "an entry that a change of leader has lost is not submitted again"},
+	{"append-at-stale-size", "an append uses the offset that the kernel has chosen"},
+	{"excl-not-arbitrated", "O_EXCL opens a file that another node has just created"},
 	{NULL, NULL},
 };
 
@@ -76,6 +84,8 @@ int __wrap_wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_en
 	struct wrep_op *unheard;
 	int rv;
 
+	if (sim_planted("excl-not-arbitrated"))
+		open_flags &= ~O_EXCL;
 	if (!sim_planted("name-before-commit") ||
 	    (e->type != WREP_ENTRY_RENAME && e->type != WREP_ENTRY_UNLINK))
 		return __real_wrep_propose(w, db, e, open_flags, op);
@@ -83,4 +93,50 @@ int __wrap_wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_en
 	unheard->done = forget_answer;
 	rv = __real_wrep_propose(w, db, e, open_flags, unheard);
 	return rv == WREP_PENDING ? 0 : rv;
+}
+
+/* ---- delegations and forwarding ---- */
+
+WRAP(wrep_claims_release);
+void __wrap_wrep_claims_release(struct wrep_claims *c, uint64_t id)
+{
+	if (!sim_planted("delegation-kept"))
+		__real_wrep_claims_release(c, id);
+}
+
+WRAP(wrep_claims_verdict);
+void __wrap_wrep_claims_verdict(struct wrep_claims *c, const struct wrep_message *m)
+{
+	struct wrep_message changed = *m;
+
+	if (sim_planted("grant-before-catch-up") && (m->flags & WREP_VERDICT_GRANTED))
+		changed.index = 0;
+	__real_wrep_claims_verdict(c, &changed);
+}
+
+WRAP(wrep_claims_step);
+struct wrep_claim_step __wrap_wrep_claims_step(struct wrep_claims *c, uint64_t id, bool is_writing)
+{
+	const struct wrep_claim_step step = __real_wrep_claims_step(c, id, is_writing);
+
+	if (sim_planted("recall-ends-transaction") && step.state == WREP_CLAIM_RELEASING)
+		__real_wrep_claims_release(c, id);
+	return step;
+}
+
+WRAP(rlog_submit);
+void __wrap_rlog_submit(struct rlog *log, struct rlog_request *req)
+{
+	req->single_term |= sim_planted("entry-not-resent");
+	__real_rlog_submit(log, req);
+}
+
+/* ---- regular files ---- */
+
+WRAP(wrep_file_write);
+int __wrap_wrep_file_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off,
+			   struct wrep_op *op)
+{
+	op->appends &= !sim_planted("append-at-stale-size");
+	return __real_wrep_file_write(f, buf, len, off, op);
 }

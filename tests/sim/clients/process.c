@@ -261,7 +261,7 @@ void processes_begin(void)
 	static const unsigned kills[] = {0, 400, 3000}, stalls[] = {0, 800, 5000};
 	static const unsigned upsets[] = {0, 600, 3000};
 
-	odds.kill = ONE_OF(kills);
+	odds.kill = sim_is_gentle() ? 0 : ONE_OF(kills);
 	odds.stall = sim_is_gentle() ? 0 : ONE_OF(stalls);
 	odds.upset = (unsigned)sim_setting("upset-odds", ONE_OF(upsets));
 }

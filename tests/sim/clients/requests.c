@@ -452,6 +452,24 @@ static bool is_overloaded(const struct inode *inode)
 	       sim_one_in(inode->was_lengthened ? 4 : p->upset_odds / 4);
 }
 
+/* As fusefs/ops/file.c. Returns whether the write waits for a delegation. */
+static bool prepare_write(const struct open_file *f, const struct write_request *w,
+			  struct wrep_op *op)
+{
+	const bool delegates = wrep_delegating(f->inode->mount->wrep);
+	bool is_ordinary;
+
+	op->offset = w->off;
+	op->hasty = w->is_cached;
+	if (w->is_cached && !delegates)
+		return false;
+	is_ordinary = wrep_file_is_ordinary(f->inode->file);
+	op->appends = delegates && (f->handle.flags & O_APPEND);
+	op->is_piece = op->appends && w->is_cached && (w->off + w->len) % PAGE_BYTES == 0;
+	op->bypasses_cache = is_ordinary && !w->is_cached;
+	return is_ordinary || (delegates && !w->is_cached);
+}
+
 int request_write(struct open_file *f, struct write_request *w)
 {
 	struct wrep_file *file = f->inode->file;
@@ -464,15 +482,20 @@ int request_write(struct open_file *f, struct write_request *w)
 		r.op.handle = &f->handle;
 		if (!rv && is_overloaded(f->inode))
 			rv = -ENOMEM;
-		r.op.hasty = w->is_cached;
-		waits = !w->is_cached && wrep_file_is_ordinary(file);
+		waits = prepare_write(f, w, &r.op);
 		rv = end(&r, rv ? wrep_file_refuse_bytes(file, w->len, rv, &r.op)
 				: wrep_file_write(file, w->buf, w->len, w->off, &r.op));
 	} while (waits && !r.op.forget_file && is_repeated(&r, rv));
 	f->inode->was_lengthened = r.op.longer;
 	w->longer = r.op.longer;
-	w->forget_file = r.op.forget_file;
+	w->forget_file = r.op.forget_file || r.op.offset != w->off;
+	w->hides_growth = r.op.hides_growth;
 	return rv;
+}
+
+void request_show_growth(struct open_file *f)
+{
+	wrep_file_show_growth(f->inode->file);
 }
 
 int request_backing_fd(struct open_file *f)

@@ -189,7 +189,7 @@ static int conclude(struct tree *t, unsigned name, bool is_valid, int rv)
 	struct entry found;
 
 	t->is_undecided = outcome_of_errno(rv) == OUTCOME_UNKNOWN;
-	if (t->is_undecided)
+	if (t->is_undecided || rv == -EROFS)
 		expect_no_error(t->paths[name], strerror(-rv));
 	if (rv)
 		return rv;
@@ -210,7 +210,9 @@ static int conclude(struct tree *t, unsigned name, bool is_valid, int rv)
 static int conclude_write(struct tree *t, unsigned name, int rv)
 {
 	t->next.entries[name].has_any_content = rv != 0;
-	return conclude(t, name, true, rv ? -EIO : 0);
+	rv = conclude(t, name, true, rv);
+	t->is_undecided = rv != 0;
+	return rv;
 }
 
 static size_t random_size(void)

@@ -78,4 +78,4 @@ static void winners_begin(void)
 		role_start(&(struct program){.name = "racer", .run = racer_main}, 100 * SIM_MS, 0);
 }
 
-const struct workload winners_workload = {"winners", 0, true, winners_begin, winners_finish};
+const struct workload winners_workload = {"winners", 20, true, winners_begin, winners_finish};

@@ -304,7 +304,7 @@ static struct fault {
 void sim_nemesis_begin(void)
 {
 	trouble_until = sim_setting("seconds", TROUBLE_S) * SIM_S;
-	is_gentle = sim_setting("gentle", 0);
+	is_gentle = sim_setting("gentle", sim_one_in(5));
 	if (is_gentle)
 		sim_trace("world: this run is gentle");
 	pause_ns = (400 * SIM_MS) << sim_below(4);

@@ -18,7 +18,7 @@
  *              splits, also in one direction only. No byte is changed, and members do not lie.
  *   Operator   Hands leadership over, changes the voters, moves a node to another address, removes and wipes a node,
  *              verifies, and archives. Data is destroyed only while at least three nodes vote and all others are sound.
- *   Settings   Most runs delegate writes. mode.c has the others.
+ *   Settings   Most runs delegate writes. mode.c has the others. One run in five is gentle (sim_is_gentle()).
  *
  * The checks of the world (../clients has those of the applications' history)
  *
