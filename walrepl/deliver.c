@@ -26,6 +26,7 @@
 #include "delegation/delegation.h"
 #include "deliver_commit.h"
 #include "file/open.h"
+#include "fresh/gate.h"
 #include "names/database.h"
 #include "names/dir_rename.h"
 #include "names/directory.h"
@@ -295,6 +296,13 @@ static void note_own_commit(struct wrep_delivery *d)
 		wrep_handover_committed(d->w, member.db_id);
 }
 
+/* Is the entry about a name or an attribute? Then the request of an application here is a struct wrep_proposal. */
+static bool is_proposal(enum wrep_entry_type type)
+{
+	return type != WREP_ENTRY_PAGES && type != WREP_ENTRY_COMMIT &&
+	       type != WREP_ENTRY_DISCARD && type != WREP_ENTRY_GROUP;
+}
+
 /* w->delivery held. */
 static int deliver_entry(struct wrep_delivery *d)
 {
@@ -321,6 +329,9 @@ static int deliver_entry(struct wrep_delivery *d)
 	}
 	h = &handlers[d->e.type];
 	db = d->e.db_id ? wrep_db_by_id(w, d->e.db_id) : NULL;
+	if (is_proposal(d->e.type))
+		wrep_gate_names(w, &d->e, d->at.index, db,
+				d->req ? &((struct wrep_proposal *)d->req)->op : NULL);
 	if (h->names_database && !db)
 		pass_over(d);
 	else

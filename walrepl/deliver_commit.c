@@ -3,7 +3,8 @@
  * In the good case an application's commit arrives here together with the request that submitted it: its
  * pages are already in the backing -wal, all but the write that was held back. That write is let through,
  * the version moves, the application gets its reply. A transaction of another node moves the same version
- * and is then queued for the applier, which brings the files up to date.
+ * and is then queued for the applier, which brings the files up to date. Where other nodes read the database, the
+ * reply waits for them (fresh/gate.h).
  *
  * Whether it takes effect, state/state.c says.
  */
@@ -23,6 +24,8 @@
 #include "db/pin.h"
 #include "db/spool.h"
 #include "db/table.h"
+#include "fresh/gate.h"
+#include "fresh/reader.h"
 #include "guarded.h"
 #include "pages/capture.h"
 #include "record/entry.h"
@@ -161,6 +164,7 @@ static int change_all(const struct members *m, struct wrep_log_position at,
 		m->of[i].db->touched = m->of[i].db->unsynced = true;
 		if (!m->of[i].own)
 			wrep_copiers_outdate(m->of[i].db);
+		wrep_reader_review(m->of[i].db);
 	}
 	return rc;
 }
@@ -269,6 +273,8 @@ int wrep_deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 	if (rc == WREP_TAKES_EFFECT) {
 		dead = take_given_up(&c);
 		spool = wrep_spool_take(c.parts);
+		if (asked)
+			asked->op = wrep_gate_commit(db, asked->op);
 		if (own)
 			let = let_through(db, own, spool);
 		else
@@ -305,6 +311,7 @@ static struct wrep_multi *new_work(struct wrep_delivery *d, const struct members
 {
 	struct wrep_multi *multi =
 		wrep_multi_new(own ? &wrep_install_multi_ops : &wrep_apply_multi_ops, m->count);
+	struct wrep_multi_commit *asked = (struct wrep_multi_commit *)d->req;
 
 	for (uint32_t i = 0; i < m->count; i++) {
 		struct wrep_change *c = &m->changes[i];
@@ -318,6 +325,8 @@ static struct wrep_multi *new_work(struct wrep_delivery *d, const struct members
 		part->commit = m->of[i].own;
 		part->entry = c->e;
 		part->changes_nothing = c->nothing;
+		if (asked)
+			asked->op = wrep_gate_commit(part->db, asked->op);
 		if (part->commit)
 			part->commit->index = d->at.index;
 		if (part->commit && part->spool)

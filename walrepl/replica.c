@@ -32,6 +32,7 @@
 #include "db/table.h"
 #include "delegation/delegation.h"
 #include "deliver.h"
+#include "fresh/fresh.h"
 #include "record/entry.h"
 #include "record/manifest.h"
 #include "repair/fetch.h"
@@ -158,6 +159,7 @@ static void on_delegation(struct wrep *w, uint64_t id)
 static void on_tick(void *ctx)
 {
 	wrep_delegations_tick(ctx);
+	wrep_fresh_tick(ctx);
 }
 
 /* Unless the node delegates, the view decides who may write here. Losing it to another leader takes effect at once; gaining it
@@ -171,6 +173,7 @@ static void on_view(void *ctx, const struct rlog_view *view)
 	bool other;
 
 	wrep_delegations_viewed(w, view);
+	wrep_fresh_viewed(w);
 	pthread_mutex_lock(&w->lock);
 	other = view->term != w->view.term || (view->role != RLOG_LEADER && !wrep_delegating(w));
 	w->view = *view;
@@ -189,7 +192,8 @@ static void on_told(void *ctx, uint64_t from, const struct rlog_note *note)
 {
 	struct wrep *w = ctx;
 
-	if (!wrep_delegations_told(w, from, note) && w->config.host.told)
+	if (!wrep_delegations_told(w, from, note) && !wrep_fresh_told(w, from, note) &&
+	    w->config.host.told)
 		w->config.host.told(w->config.host_ctx, from, note);
 }
 
@@ -229,6 +233,7 @@ static void on_log(void *ctx, char level, const char *line)
 static void release(struct wrep *w)
 {
 	rlog_free(w->log);
+	wrep_fresh_free(w);
 	wrep_lost_free(w);
 	wrep_unsynced_clear(w);
 	wrep_snapshotter_free(w);
@@ -262,6 +267,7 @@ static void stop(struct wrep *w)
 	wrep_snapshotter_stop(w);
 	if (w->log)
 		rlog_stop(w->log); /* pending commits end as unknown */
+	wrep_fresh_stop(w);
 	wrep_applier_stop(w);
 }
 
@@ -410,6 +416,8 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 		rc = wrep_snapshotter_new(w);
 	if (!rc)
 		rc = wrep_quiesce_new(w);
+	if (!rc)
+		rc = wrep_fresh_new(w);
 	if (rc) {
 		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot prepare to replicate: %s",
 			 strerror(-rc));
@@ -445,6 +453,7 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 		wrep_fetch_wanted(w, "getting the databases from the leader was not finished",
 				  NULL);
 	wrep_phase_opened(w);
+	wrep_fresh_viewed(w);
 	rlog_resume(w->log); /* until now nothing was taken */
 	*out = w;
 	return 0;

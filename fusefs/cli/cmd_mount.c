@@ -78,6 +78,14 @@ static bool parse_role(const char *text, bool *stands_by)
 	return i >= 0;
 }
 
+static bool parse_reads(const char *text, bool *are_eventual)
+{
+	const int i = parse_choice("reads", text, (const char *[]){"fresh", "eventual"}, 2);
+
+	*are_eventual = i == 1;
+	return i >= 0;
+}
+
 static bool parse_voters(const char *text, unsigned *voters)
 {
 	*voters = fsd_parse_voters(text);
@@ -360,6 +368,8 @@ static bool take(int option, char *text, struct fsd_options *o)
 		return parse_zone(text, &o->zone);
 	case FSD_OPT_FOLLOW_WRITER:
 		return parse_follow(text, &o->lead);
+	case FSD_OPT_READS:
+		return parse_reads(text, &o->eventual_reads);
 	case FSD_OPT_MATCH:
 		return parse_globs(name, text, o->match);
 	case FSD_OPT_LOCAL:

@@ -84,6 +84,25 @@ static void print_drained(bool leads)
 		       "--undo'\n");
 }
 
+/* An older daemon has no such object. */
+static void print_reads(json_t *reads)
+{
+	char text[FSD_SHOWN_SIZE];
+	json_t *node;
+	size_t i;
+
+	if (!json_is_object(reads))
+		return;
+	if (json_is_true(json_object_get(reads, "fresh")))
+		printf("reads    fresh\n");
+	else
+		printf("reads    may be stale on this node: %s\n",
+		       fsd_client_text(reads, "stale_because", text));
+	json_array_foreach(json_object_get(reads, "late_nodes"), i, node)
+		printf("reads    may be stale on %.16s: it does not confirm this node's commits\n",
+		       json_is_string(node) ? json_string_value(node) : "?");
+}
+
 static void print_handovers(json_t *follow)
 {
 	char text[FSD_SHOWN_SIZE];
@@ -229,6 +248,7 @@ static void print_node(json_t *status)
 	print_follow(json_object_get(status, "follow_writer"),
 		     !strcmp(fsd_client_text(status, "role", a), "leader"), fsd_delegations_are_on(status));
 	fsd_delegations_print(status);
+	print_reads(json_object_get(status, "reads"));
 	print_program(status);
 	print_format(json_object_get(status, "format"));
 	print_paths(json_object_get(status, "paths"));

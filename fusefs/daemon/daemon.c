@@ -22,6 +22,7 @@
 #include "ops/ahead.h"
 #include "ops/catch_up.h"
 #include "ops/errands.h"
+#include "ops/fresh.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
 #include "ops/parking.h"
@@ -50,6 +51,7 @@ struct fsd *fsd_new(void)
 	fs->catch_up = fsd_catch_up_new();
 	fs->refusals = fsd_errands_new(fsd_refusals_clean);
 	fs->ahead = fsd_errands_new(fsd_ahead_store);
+	fs->caught_up = fsd_errands_new(fsd_fresh_resume);
 	fs->settling = fsd_settling_new();
 	fs->standins = fsd_standins_new(fs);
 	fs->host = fsd_host_new();
@@ -63,8 +65,8 @@ struct fsd *fsd_new(void)
 	fs->history = fsd_history_new(fs);
 	if (fs->stop && fs->numbers && fs->place && fs->clone && fs->former && fs->admission &&
 	    fs->inodes && fs->handles && fs->parking && fs->catch_up && fs->refusals && fs->ahead &&
-	    fs->settling && fs->standins && fs->host && fs->hasty && fs->wish && fs->follow &&
-	    fs->questions && fs->events && fs->watch && fs->vitals && fs->history)
+	    fs->caught_up && fs->settling && fs->standins && fs->host && fs->hasty && fs->wish &&
+	    fs->follow && fs->questions && fs->events && fs->watch && fs->vitals && fs->history)
 		return fs;
 	return NULL; /* and with it the process ends */
 }
@@ -73,6 +75,7 @@ void fsd_end_session(struct fsd *fs)
 {
 	fsd_errands_stop(fs->refusals); /* while the requests are served that they may wait for */
 	fsd_errands_stop(fs->ahead);
+	fsd_errands_stop(fs->caught_up);
 	fsd_status_socket_close(fs);
 	fsd_clone_drop(fs->clone);
 	fsd_session_stop(fs);

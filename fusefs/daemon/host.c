@@ -190,6 +190,11 @@ static void file_moved(void *ctx, struct wrep_file *file)
 	fsd_moved_file(ctx, file);
 }
 
+static bool expires_names(void *ctx)
+{
+	return fsd_moved_is_busy();
+}
+
 static pid_t process_of(void *ctx, pid_t tid)
 {
 	return fsd_process_of(tid);
@@ -372,6 +377,7 @@ const struct wrep_host fsd_host_calls = {
 	.name_changed = name_changed,
 	.dir_moved = dir_moved,
 	.file_moved = file_moved,
+	.expires_names = expires_names,
 	.process_of = process_of,
 	.lock_holder = lock_holder,
 	.blocker = blocker,

@@ -17,6 +17,7 @@
 #include "node/values.h"
 #include "node/version.h"
 #include "node/words.h"
+#include "reads.h"
 #include "tls.h"
 
 static void describe(FILE *out, const char *name, const char *type, const char *help)
@@ -72,6 +73,21 @@ static void write_readiness(FILE *out, const struct rlog_view *view, bool ready)
 	number(out, "ready", ready, "Whether applications can open databases.");
 }
 
+static void write_reads(FILE *out, struct fsd *fs)
+{
+	struct wrep_reads_status reads;
+
+	wrep_reads_status(fs->wrep, &reads);
+	number(out, "reads_fresh", reads.staleness == WREP_NOT_STALE,
+	       "Whether reads on this node see every change that has returned on another.");
+	number(out, "late_readers", reads.late_count,
+	       "Nodes that the commits of this node do not wait for, because they are late.");
+	count(out, "reader_waits_total", reads.waits,
+	      "Changes of this node that have waited for another node to show them.");
+	count(out, "reader_timeouts_total", reads.timeouts,
+	      "How often another node has not confirmed a change in time.");
+}
+
 static void write_node(FILE *out, struct fsd *fs, const struct rlog_status *s)
 {
 	struct fsd_trouble trouble;
@@ -86,6 +102,7 @@ static void write_node(FILE *out, struct fsd *fs, const struct rlog_status *s)
 	number(out, "stuck_seconds", trouble.stuck_seconds,
 	       "How long a request has been stuck; 0 if none is.");
 	number(out, "disk_full", health.disk_full, "Whether the disk has no room for commits.");
+	write_reads(out, fs);
 	number(out, "removed", s->removed, "Whether this node was removed from the cluster.");
 	number(out, "term", s->view.term, "The Raft term.");
 	number(out, "commit_index", s->commit_index, "The last entry known to be committed.");

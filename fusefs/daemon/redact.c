@@ -39,6 +39,7 @@ static const char *const public_keys[] = {
 	"paths",
 	"pid",
 	"program_version",
+	"reads",
 	"refused",
 	"removed",
 	"restart",

@@ -330,6 +330,7 @@ static int open_replica(struct fsd_start *st)
 		.log_bytes = st->options->log_bytes,
 		.scrub_rate = st->options->scrub_rate,
 		.reader_limit_ms = st->options->reader_limit_ms,
+		.eventual_reads = st->options->eventual_reads,
 		.shm_fd = fs->shm_fd,
 		.cached_shm = fs->cached_shm,
 		.max_transaction_bytes = st->options->max_transaction_bytes,

@@ -39,6 +39,7 @@ struct fsd_options {
 	unsigned voters;	   /* how many a cluster that this node begins is to have; 0: all */
 	bool foreground;
 	enum fsd_lead lead;
+	bool eventual_reads;
 	enum fsd_protect protect;
 	void (*tell)(const char *format,
 		     ...); /* to who has typed the command; NULL: the log does */

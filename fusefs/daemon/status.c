@@ -8,6 +8,7 @@
 #include "daemon/archives.h"
 #include "daemon/delegations.h"
 #include "daemon/follow.h"
+#include "daemon/freshness.h"
 #include "daemon/hasty.h"
 #include "daemon/installed.h"
 #include "daemon/probe.h"
@@ -305,6 +306,7 @@ json_t *fsd_status_answer(struct fsd *fs, const json_t *request)
 	json_object_set_new(status, "delegations", fsd_delegations_json(fs->wrep));
 	json_object_update_new(status, program_json());
 	json_object_set_new(status, "paths", fsd_paths_in_use(fs));
+	json_object_set_new(status, "reads", fsd_freshness_json(fs));
 	json_object_set_new(status, "archives", fsd_archives_json(fs->state_fd));
 	if (!brief)
 		json_object_update_new(status,

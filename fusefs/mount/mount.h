@@ -67,7 +67,7 @@ struct fsd {
 	struct fsd_handles *handles;
 	struct fsd_parking *parking;
 	struct fsd_catch_up *catch_up;
-	struct fsd_errands *refusals, *ahead;
+	struct fsd_errands *refusals, *ahead, *caught_up;
 	struct fsd_settling *settling;
 	struct fsd_standins *standins;
 

@@ -9,6 +9,7 @@
 #include <unistd.h>
 #include "ops/admission.h"
 #include "ops/catch_up.h"
+#include "ops/fresh.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
 #include "ops/path.h"
@@ -190,11 +191,9 @@ static int listing_fill(struct fsd *fs, const struct fsd_handle *handle)
 	return rv;
 }
 
-void fsd_op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
-		    struct fuse_file_info *fi)
+static void read_names(fuse_req_t req, const struct fsd_handle *handle, size_t size, off_t off)
 {
 	struct fsd *fs = fsd_of(req);
-	const struct fsd_handle *handle = fsd_handle_of(fs, fi);
 	const struct fsd_listing *listing = handle->listing;
 	struct stat st = {0};
 	size_t used = 0;
@@ -227,4 +226,29 @@ void fsd_op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 		fuse_reply_buf(req, buf, used);
 	free(buf);
 	fsd_leave(fs);
+}
+
+static int start_first_read(struct fsd_pend *pend)
+{
+	return 0;
+}
+
+static void reply_first_read(struct fsd_pend *pend, int result)
+{
+	read_names(pend->req, pend->handle, pend->size, 0);
+}
+
+/* The first read catches up, and not the open: SQLite opens the directory in every commit with journal_mode=DELETE. */
+void fsd_op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
+		    struct fuse_file_info *fi)
+{
+	static const struct fsd_request_kind first = {.enters = FSD_ENTERS_ITSELF,
+						      .start = start_first_read,
+						      .reply = reply_first_read};
+	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
+
+	if (off)
+		read_names(req, handle, size, off);
+	else
+		fsd_fresh_list(req, &first, &(struct fsd_pend){.handle = handle, .size = size});
 }

@@ -11,6 +11,9 @@
  * for a database that is no longer called so, and every question about a directory that is gone is answered ESTALE. Then
  * the kernel looks the name up again.
  *
+ * With fresh reads, a lookup first catches up with the cluster (reads.h), and a change to a name that the kernel keeps
+ * does not return on the other node before this one has carried it out. SQLite's probes for side files do not wait.
+ *
  * A directory that is renamed keeps its number, so that who has it open, or is in it, goes on. The kernel knows by the
  * answer what a program here has renamed. Of what happened elsewhere it learns when it looks up the new name: it
  * finds there a directory that it knows by another one, and moves it, with all that it keeps of what is in there
@@ -28,10 +31,12 @@
 #include "ops/admission.h"
 #include "ops/attr.h"
 #include "ops/catch_up.h"
+#include "ops/fresh.h"
 #include "ops/inode.h"
 #include "ops/moved.h"
 #include "ops/path.h"
 #include "ops/request.h"
+#include "reads.h"
 
 /* Seconds for which the kernel may keep the name. */
 static double name_timeout(const struct fsd_inode *inode)
@@ -116,6 +121,8 @@ static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char
 		return;
 	}
 	fsd_moved_looked_up(inode, fuse_req_ctx(req)->pid, moves);
+	if (waited)
+		fsd_fresh_looked_up(waited->tid, inode->id);
 	fsd_entry_reply(fs, req, inode, NULL);
 	fsd_inode_unref(fs, inode);
 }
@@ -134,10 +141,43 @@ static void reply_lookup(struct fsd_pend *pend, int result)
 		answer(pend->fs, pend->req, pend->parent, pend->name, pend);
 }
 
+/* Is the name one that another node may have changed? `path` gets its path. */
+static bool is_shared(struct fsd *fs, fuse_ino_t parent, const char *name, char path[FSD_PATH_SIZE])
+{
+	bool is;
+
+	if (!wrep_catches_up(fs->wrep))
+		return false;
+	wrep_paths_hold(fs->wrep);
+	is = !fsd_path(fs, parent, name, path) && wrep_name_is_shared(fs->wrep, path);
+	wrep_paths_let_go(fs->wrep);
+	return is;
+}
+
+/* `new_name` is the path. */
+static int start_catching_up(struct fsd_pend *pend)
+{
+	return wrep_catch_up(pend->fs->wrep, pend->new_name, &pend->op);
+}
+
+/* The node is ready as of its first contact with the leader, which may be older than the lookup. */
+static void node_is_ready(struct wrep_op *op, int result)
+{
+	struct fsd_pend *pend = fsd_pend_of(op);
+	char path[FSD_PATH_SIZE];
+
+	op->done = fsd_request_done;
+	if (!result && is_shared(pend->fs, pend->parent, pend->name, path))
+		result = wrep_catch_up(pend->fs->wrep, path, op);
+	if (result != WREP_PENDING)
+		fsd_request_done(op, result);
+}
+
 static int start_waiting(struct fsd_pend *pend)
 {
 	struct fsd_inode *inode = NULL;
 
+	pend->op.done = node_is_ready;
 	pend->is_known = look_up(pend->fs, pend->parent, pend->name, &inode) != -EAGAIN;
 	if (inode)
 		fsd_inode_unref(pend->fs, inode);
@@ -192,9 +232,12 @@ void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	static const struct fsd_request_kind asks = {.enters = FSD_ENTERS_TO_READ,
 						     .start = start_asking,
 						     .reply = reply_lookup};
+	static const struct fsd_request_kind catches_up = {.enters = FSD_ENTERS_ITSELF,
+							   .start = start_catching_up,
+							   .reply = reply_lookup};
 	struct fsd *fs = fsd_of(req);
 	char path[FSD_PATH_SIZE];
-	bool is_ready;
+	const struct fsd_request_kind *kind = NULL;
 
 	if (look_up_by_number(fs, req, parent, name) || fsd_status_socket_lookup(req, parent, name))
 		return;
@@ -204,16 +247,21 @@ void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	}
 	if (!fsd_enter(fs, req))
 		return;
-	is_ready = wrep_is_ready(fs->wrep);
-	if (fsd_is_internal(fs, req) || (is_ready && !may_be_asked_for(fs, parent, name, path)))
-		fsd_lookup_reply(fs, req, parent, name);
-	else if (is_ready)
-		fsd_request_begin(req, &asks,
-				  &(struct fsd_pend){.parent = parent,
-						     .name = name,
-						     .new_name = path});
+	path[0] = '\0';
+	if (fsd_is_internal(fs, req))
+		kind = NULL;
+	else if (!wrep_is_ready(fs->wrep))
+		kind = &waits;
+	else if (may_be_asked_for(fs, parent, name, path))
+		kind = &asks;
+	else if (is_shared(fs, parent, name, path))
+		kind = &catches_up;
+	if (kind)
+		fsd_request_begin(
+			req, kind,
+			&(struct fsd_pend){.parent = parent, .name = name, .new_name = path});
 	else
-		fsd_request_begin(req, &waits, &(struct fsd_pend){.parent = parent, .name = name});
+		fsd_lookup_reply(fs, req, parent, name);
 	fsd_leave(fs);
 }
 

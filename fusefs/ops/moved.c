@@ -200,6 +200,16 @@ void fsd_moved_dir(struct fsd *fs, struct wrep_dir *parent, const char *name)
 	queue(fs, parent, name, true);
 }
 
+bool fsd_moved_is_busy(void)
+{
+	bool is_busy;
+
+	pthread_mutex_lock(&lock);
+	is_busy = !LIST_EMPTY(&lanes);
+	pthread_mutex_unlock(&lock);
+	return is_busy;
+}
+
 /* ---- files that keep their inode ----------------------------------------------------------------- */
 
 #define MAX_THREADS (4 << 20) /* the kernel's PID_MAX_LIMIT */

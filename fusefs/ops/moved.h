@@ -11,6 +11,9 @@ void fsd_moved_name(struct fsd *fs, struct wrep_dir *parent, const char *name);
 void fsd_moved_dir(struct fsd *fs, struct wrep_dir *parent, const char *name);
 void fsd_moved_file(struct fsd *fs, struct wrep_file *file);
 
+/* Is a name that was reported here still to be expired? [any thread] */
+bool fsd_moved_is_busy(void);
+
 /* How many files other nodes have renamed so far. [any thread] */
 uint32_t fsd_moved_count(void);
 /* Thread `tid` has found the inode by a name. `moves` is fsd_moved_count() from before the search. [any thread] */

@@ -15,6 +15,7 @@
 #include "ops/admission.h"
 #include "ops/cache.h"
 #include "ops/catch_up.h"
+#include "ops/fresh.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
 #include "ops/lookup.h"
@@ -136,8 +137,8 @@ void fsd_op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 						     .start = start_open,
 						     .reply = reply_open};
 
-	fsd_request_begin(req, fi->flags & O_TRUNC ? &cuts : &opens,
-			  &(struct fsd_pend){.ino = ino, .flags = fi->flags});
+	fsd_fresh_open(req, fi->flags & O_TRUNC ? &cuts : &opens,
+		       &(struct fsd_pend){.ino = ino, .flags = fi->flags});
 }
 
 /* A database's open waits no longer than that for the lead: what it gets then has SQLite's busy timeout wait. */

@@ -36,6 +36,7 @@
 #include "db/pin.h"
 #include "db/spool.h"
 #include "db/table.h"
+#include "fresh/reader.h"
 #include "pages/capture.h"
 #include "record/entry.h"
 #include "snapshot/wal_hold.h"
@@ -235,7 +236,7 @@ static int apply_direct(struct wrep_db *db, const struct wrep_gathered *g)
 	return rc;
 }
 
-int wrep_apply_through_sqlite(struct wrep_db *db, const struct wrep_gathered *g)
+static int write_through_sqlite(struct wrep_db *db, const struct wrep_gathered *g)
 {
 	uint32_t frames, copied;
 	int rc;
@@ -258,11 +259,40 @@ int wrep_apply_through_sqlite(struct wrep_db *db, const struct wrep_gathered *g)
 	db->frames_to_copy += g->txn.image_count;
 	if (db->frames_to_copy < CHECKPOINT_FRAMES)
 		return 0;
+	wrep_reader_published(db); /* the writer need not wait for the checkpoint */
 	/* Readers may hold some frames back, or the disk is full; the next transaction tries again. */
 	rc = wrep_db_checkpoint(db, false, &frames, &copied);
 	if (rc == 0)
 		db->frames_to_copy = frames - copied;
 	return rc == -EBUSY || rc == -ENOSPC ? 0 : rc;
+}
+
+struct watched_fetch {
+	struct wrep_db *db;
+	const struct wrep_conn_txn *txn;
+};
+
+static int fetch_and_report(void *ctx, uint32_t first, uint32_t count, uint32_t *pgnos,
+			    const void **images)
+{
+	const struct watched_fetch *f = ctx;
+
+	wrep_reader_progress(f->db);
+	return wrep_conn_txn_fetch(f->txn, first, count, pgnos, images);
+}
+
+int wrep_apply_through_sqlite(struct wrep_db *db, const struct wrep_gathered *g)
+{
+	struct watched_fetch fetch = {.db = db, .txn = &g->txn};
+	struct wrep_gathered large;
+
+	if (!g->txn.fetch)
+		return write_through_sqlite(db, g);
+	/* It may take longer than its writer waits for a silent node. */
+	large = *g;
+	large.txn.fetch = fetch_and_report;
+	large.txn.ctx = &fetch;
+	return write_through_sqlite(db, &large);
 }
 
 /* Is there one in its file, until now? Applications have it open. db->lock held. */
@@ -412,7 +442,9 @@ void wrep_applied(struct wrep_db *db, uint64_t base_version, const struct wrep_g
 	if (db->capture && !db->pending) /* what changes nothing does not wait for that */
 		wrep_capture_forget(db->capture);
 	lags = wrep_db_lags(db);
+	wrep_reader_review(db);
 	pthread_mutex_unlock(&db->lock);
+	wrep_reader_unbar(db, false);
 	/* Its lane was behind when this node came to lead, or it is one of ours whose outcome had been unknown. */
 	if (wrep_db_needs_no_fence(db) && !lags)
 		wrep_db_detach(db);
@@ -424,6 +456,7 @@ void wrep_cannot_apply(struct wrep_db *db, int rc)
 {
 	char failure[WREP_CONN_FAILURE_MAX] = "";
 
+	wrep_reader_unbar(db, true);
 	if (wrep_db_is_removed(db))
 		return; /* its end is queued, or everybody's has come */
 	if (rc == -ENOENT) {
@@ -461,7 +494,9 @@ static void run_part(struct wrep *w, struct wrep_work *work)
 
 	assert(!rc);
 	rc = store_part(w, p->db, p->spool, &e);
-	if (wrep_apply_waits(rc))
+	if (!rc)
+		wrep_reader_progress(p->db);
+	else if (wrep_apply_waits(rc))
 		wrep_apply_put_off(work, p->db, rc, &p->waiting);
 }
 

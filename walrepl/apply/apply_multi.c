@@ -13,11 +13,16 @@
 #include "db/db.h"
 #include "db/spool.h"
 #include "db/table.h"
+#include "fresh/reader.h"
+#include "reads.h"
 #include "record/entry.h"
 #include "sqlite/conn.h"
 
 #define HOLD_MS 200  /* readers are kept out of what is ready meanwhile */
 #define LET_IN_MS 50 /* and then not */
+/* With fresh reads, a repeated question of the writer bars all members for good (fresh/reader.h). Before that, a reader
+ * of several members gets one chance to finish. */
+#define FRESH_HOLD_MS 20
 
 /* Readers of all members are welcome again. */
 static void let_in(const struct wrep_part *members, uint32_t count)
@@ -143,12 +148,16 @@ static int attempt(struct wrep *w, struct wrep_multi *multi, struct wrep_multi_a
 /* One member was busy, or the disk is full. */
 static void put_off(struct wrep_multi *multi, struct wrep_multi_attempt *a, int rc)
 {
+	const unsigned hold_ms = wrep_catches_up(multi->members[0].db->w) ? FRESH_HOLD_MS : HOLD_MS;
+
 	wrep_apply_put_off(&multi->work, multi->members[a->at].db, rc, &a->waiting);
 	if (a->has_begun || a->kept < multi->count)
 		return;
 	if (wrep_is_shortage(rc)) {
+		for (uint32_t i = 0; i < multi->count; i++)
+			wrep_reader_unbar(multi->members[i].db, true);
 		let_in(multi->members, multi->count);
-	} else if (wrep_now_ms() - a->held_since_ms > HOLD_MS) {
+	} else if (wrep_now_ms() - a->held_since_ms > hold_ms) {
 		let_in(multi->members, multi->count);
 		wrep_work_put_off(&multi->work, LET_IN_MS);
 		a->held_since_ms = wrep_now_ms() + LET_IN_MS;

@@ -19,6 +19,8 @@
 #include "db/pin.h"
 #include "db/spool.h"
 #include "db/table.h"
+#include "fresh/gate.h"
+#include "fresh/reader.h"
 #include "pages/capture.h"
 #include "pages/overlay.h"
 #include "record/entry.h"
@@ -126,12 +128,16 @@ static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct 
 		pthread_mutex_unlock(&db->lock);
 		return NO_SPACE;
 	}
+	/* These may have joined after the delivery. A gate takes over its op's `next`. */
+	for (struct wrep_op **sharer = &c->sharers; *sharer; sharer = &(*sharer)->next)
+		*sharer = wrep_gate_commit(db, *sharer);
 	install_end(db, c, rc);
 	if (!rc) {
 		wrep_spool_applied(db, spool);
 		wrep_db_shows(db, c->base_version + 1, c->index,
 			      c->sets_wal_mode ? c->wal_mode : db->local_wal_mode);
 	}
+	wrep_reader_review(db);
 	db->touched = db->unsynced = true;
 	if (!rc && c->mode == WREP_COMMIT_REPLACE)
 		wrep_copy_committed(db, c->index, c->strays);

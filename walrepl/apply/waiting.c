@@ -3,8 +3,8 @@
  * Want of space, or of descriptors, lasts until somebody makes room. A database that is *busy* has a reader in rollback
  * mode, or a writer that has not noticed that it lost: that ends as soon as they do, so it is tried often, and what waits is
  * this database alone. Who keeps it busy for longer than --reader-limit loses it: its files are revoked, reads and writes
- * through them fail, and the database goes on in another incarnation, as after a rename. A node that leads waits a moment
- * only, since nobody can write the database anywhere meanwhile. So does one whose applications merely have a database open
+ * through them fail, and the database goes on in another incarnation, as after a rename. A leader that does not delegate
+ * waits a moment only, since nobody can write the database anywhere meanwhile. So does one whose applications merely have a database open
  * that is to leave WAL mode: they may keep it open for ever. And so does one that has led a moment ago, and still owes
  * the answer to an `rm` or the like: the kernel keeps the directory locked until then, and the reader may need just that
  * directory before it can end.
@@ -20,6 +20,7 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "fresh/reader.h"
 #include "sqlite/conn.h"
 #include "sqlite/wal_index.h"
 #include "txn/abort.h"
@@ -57,11 +58,13 @@ static bool is_only_open(struct wrep_db *db)
 static bool is_overdue(const struct wrep_work *work, struct wrep_db *db, uint64_t waited_ms)
 {
 	struct wrep *w = db->w;
-	bool leads, moving;
+	bool blocks_writers, moving;
 
 	pthread_mutex_lock(&w->lock);
-	leads = w->view.role == RLOG_LEADER;
+	blocks_writers = w->view.role == RLOG_LEADER;
 	pthread_mutex_unlock(&w->lock);
+	/* With delegations, other nodes write on, and this node's writers wait for its readers as on a local disk. */
+	blocks_writers &= !wrep_delegating(w);
 	pthread_mutex_lock(&db->lock);
 	moving = db->renames_pending >
 		 0; /* who has it open loses it anyway, and all names wait for that */
@@ -69,7 +72,7 @@ static bool is_overdue(const struct wrep_work *work, struct wrep_db *db, uint64_
 	if (moving || waited_ms >= w->config.reader_limit_ms)
 		return true;
 	return waited_ms >= SHORT_LIMIT_MS &&
-	       (leads || is_only_open(db) || wrep_queue_holds_up_request(w->queue, work));
+	       (blocks_writers || is_only_open(db) || wrep_queue_holds_up_request(w->queue, work));
 }
 
 /* Others may read it for a moment just then, and be found first. So it is asked again and again, and who was found keeps the
@@ -188,12 +191,16 @@ bool wrep_apply_waits(int rc)
 
 /* While old readers are waited for SQLite lets no new ones in, so that they come to an end. Where one stays for long the
  * others are not to suffer for it: they are kept out for a part of the time only. For want of space they are not. Nothing is
- * written yet. */
+ * written yet. A node with fresh reads bars the database instead (fresh/reader.h), except for want of space. */
 void wrep_let_readers_in(struct wrep_db *db, int rc, const struct wrep_retrying *t)
 {
 	uint64_t waited = t->since ? wrep_now_ms() - t->since : 0;
 	bool half_applied;
 
+	if (rc == -EBUSY)
+		wrep_reader_bar(db, waited);
+	else
+		wrep_reader_unbar(db, true);
 	if (!db->conn ||
 	    (rc == -EBUSY && (waited < LET_IN_AFTER_MS || waited % LET_IN_AFTER_MS < KEEP_OUT_MS)))
 		return;

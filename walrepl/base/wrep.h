@@ -29,6 +29,7 @@ struct wrep_replicated;
 struct wrep_page_server;
 struct wrep_promotion;
 struct wrep_lost;
+struct wrep_fresh;
 
 /* What lower floors ask of upper ones: the only calls that go up. replica.c hands them down at open. */
 struct wrep_up {
@@ -147,6 +148,9 @@ struct wrep {
 	struct wrep_lost *lost;	    /* lost.c */
 	struct wrep_postponed *postponed; /* `lock`; oldest first */
 	_Atomic unsigned wal_waiters;	  /* of those, how many wait for a -wal */
+
+	/* ---- changed by fresh/ ---- */
+	struct wrep_fresh *fresh;
 
 	/* ---- changed by snapshot/ ---- */
 	struct wrep_snapshotter *snapshotter;

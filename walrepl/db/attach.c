@@ -112,7 +112,7 @@ void wrep_db_unfence(struct wrep_db *db)
 	/* Where the lock was not to be had, nothing was written, and a commit may be undecided. */
 	if (db->fenced && db->capture)
 		wrep_capture_forget(db->capture);
-	db->fenced = false;
+	db->fenced = db->is_barred = false;
 }
 
 bool wrep_db_may_write(const struct wrep_db *db)

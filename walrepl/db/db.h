@@ -127,6 +127,12 @@ struct wrep_kept_attr {
 	bool is_due; /* their entry has not been submitted yet */
 };
 
+/* The versions that another node has asked this one to confirm: fresh/reader.c. */
+struct wrep_question {
+	uint64_t node; /* 0: none */
+	uint64_t first, last;
+};
+
 /* It goes one way: LIVE ─→ REMOVED ─→ RETIRED, or at once to the last. */
 enum wrep_life {
 	WREP_LIVE,
@@ -249,6 +255,12 @@ struct wrep_db {
 	bool handover_queued;	 /* a work of apply/handover.c waits for it */
 	bool outlasts_pause;	 /* a writer did, the last time (apply/pause.c) */
 	pid_t holder; /* who kept it busy when that was asked last, or 0 (apply/waiting.c) */
+
+	/* ---- changed by fresh/ ---- */
+	struct wrep_question question;
+
+	/* ---- changed by fresh/ db/ ---- */
+	bool is_barred; /* `conn` admits no new reader until the files have caught up: fresh/reader.h */
 
 	/* ---- changed by repair/ ---- */
 	bool damaged; /* its file is, and no other node has a copy: nobody can open it */

@@ -25,8 +25,10 @@
 #include "file/file.h"
 #include "file/stray.h"
 #include "file/undecided.h"
+#include "fresh/reader.h"
 #include "pages/capture.h"
 #include "pages/wal_content.h"
+#include "reads.h"
 #include "txn/abort.h"
 #include "txn/postponed.h"
 #include "txn/sender.h"
@@ -120,6 +122,8 @@ static bool opens_at_once(struct wrep_db *db)
 		return false;
 	if (wrep_db_is_plain(db)) /* who reads it where another node leads gets what is there */
 		return !may_begin || !lags;
+	if (!wrep_reader_is_current(db) && wrep_catches_up(db->w))
+		return false;
 	return ((wrep_db_needs_no_fence(db) && !lags) || db->fenced) &&
 	       (db->opens || !wrep_last_close_is_due(db));
 }

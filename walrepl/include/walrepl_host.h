@@ -69,6 +69,8 @@ struct wrep_host {
 	void (*name_changed)(void *ctx, struct wrep_dir *parent, const char *name);
 	void (*dir_moved)(void *ctx, struct wrep_dir *parent, const char *name);
 	void (*file_moved)(void *ctx, struct wrep_file *file);
+	/* Has the kernel yet to learn of one of these changes? May be NULL. [any thread] */
+	bool (*expires_names)(void *ctx);
 	/* The process that thread `tid` belongs to. [any, even under a database's lock: asks the kernel] */
 	pid_t (*process_of)(void *ctx, pid_t tid);
 	/* The process that holds a write lock on byte `byte` of the mounted file. 0: nobody, or a process of another pid

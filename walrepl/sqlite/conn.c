@@ -50,6 +50,7 @@ struct wrep_conn {
 	sqlite3 *db;	     /* NULL: not attached */
 	sqlite3_stmt *probe; /* a read transaction that parses nothing */
 	bool leaving;	     /* WAL mode: what it takes of the database's locks for that it keeps */
+	bool barred;	     /* it keeps PENDING */
 	int code;	     /* SQLite's last result since the caller's last call */
 	struct wrep_vfs_failure failure; /* beneath it */
 };
@@ -190,6 +191,11 @@ static int attach(struct wrep_conn *c)
 
 /* ---- the fence ---- */
 
+static void drop_locks(struct wrep_conn *c, unsigned locks)
+{
+	wrep_vfs_drop(c->vfs, c->barred ? locks & ~(unsigned)WREP_HOLD_PENDING : locks);
+}
+
 static int close_wal_fence(struct wrep_conn *c)
 {
 	int r;
@@ -206,7 +212,7 @@ static int close_wal_fence(struct wrep_conn *c)
 	 * write lock; readers would spin until they give up with "locking protocol". */
 	r = read_transaction(c);
 	if (r == 0 && !c->leaving)
-		wrep_vfs_drop(c->vfs, WREP_HOLD_DATABASE);
+		drop_locks(c, WREP_HOLD_DATABASE);
 	return r;
 }
 
@@ -271,7 +277,7 @@ int wrep_conn_fence_await(struct wrep_conn *c, bool wal_mode, uint64_t ns)
 
 void wrep_conn_fence_open(struct wrep_conn *c)
 {
-	c->leaving = false;
+	c->leaving = c->barred = false;
 	wrep_vfs_drop(c->vfs, WREP_HOLD_DATABASE | WREP_HOLD_WAL_WRITE);
 }
 
@@ -297,9 +303,23 @@ int wrep_conn_keep_out(struct wrep_conn *c)
 void wrep_conn_let_in(struct wrep_conn *c)
 {
 	if (!c->db)
-		wrep_vfs_drop(c->vfs, WREP_HOLD_PENDING | WREP_HOLD_EXCLUSIVE);
+		drop_locks(c, WREP_HOLD_PENDING | WREP_HOLD_EXCLUSIVE);
 	else if (c->leaving) /* it is in WAL mode yet, and the WAL write lock is the fence */
-		wrep_vfs_drop(c->vfs, WREP_HOLD_DATABASE);
+		drop_locks(c, WREP_HOLD_DATABASE);
+}
+
+bool wrep_conn_bar(struct wrep_conn *c)
+{
+	if (!c->db && wrep_conn_fence_closed(c) && !wrep_vfs_hold(c->vfs, WREP_HOLD_PENDING))
+		c->barred = true;
+	return c->barred;
+}
+
+void wrep_conn_unbar(struct wrep_conn *c)
+{
+	c->barred = false;
+	if (!c->leaving && !(wrep_vfs_held(c->vfs) & WREP_HOLD_EXCLUSIVE))
+		wrep_vfs_drop(c->vfs, WREP_HOLD_PENDING);
 }
 
 bool wrep_conn_fence_closed(const struct wrep_conn *c)
@@ -459,7 +479,7 @@ int wrep_conn_apply_direct(struct wrep_conn *c, const struct wrep_conn_txn *txn)
 		r = close_wal_fence(c);
 		return r == -EBUSY ? 0 : r;
 	}
-	wrep_vfs_drop(c->vfs, WREP_HOLD_PENDING);
+	drop_locks(c, WREP_HOLD_PENDING);
 	return 0;
 }
 

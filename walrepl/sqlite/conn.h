@@ -58,6 +58,10 @@ int wrep_conn_keep_out(struct wrep_conn *c);
 /* The same, but on -EBUSY no more readers are let in, so that it succeeds once those have ended. */
 int wrep_conn_drain(struct wrep_conn *c);
 void wrep_conn_let_in(struct wrep_conn *c);
+/* Rollback mode, behind a closed fence: admit no new reader until wrep_conn_unbar() or wrep_conn_fence_open(), whatever is
+ * applied or let in meanwhile. False: the lock is not to be had now, or the database is in WAL mode. */
+bool wrep_conn_bar(struct wrep_conn *c);
+void wrep_conn_unbar(struct wrep_conn *c);
 bool wrep_conn_fence_closed(const struct wrep_conn *c);
 
 struct wrep_conn_txn {

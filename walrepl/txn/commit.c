@@ -49,6 +49,7 @@
 #include "db/permission.h"
 #include "db/pin.h"
 #include "db/table.h"
+#include "fresh/gate.h"
 #include "pages/capture.h"
 #include "pages/overlay.h"
 #include "pages/pagesum.h"
@@ -441,6 +442,7 @@ static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 		wrep_txn_enter(db, WREP_TXN_COMMITTING);
 	db->pending = c;
 	db->commit_source = &source;
+	c->request.urgent = wrep_gate_announce(db);
 	atomic_store(&db->w->wrote_ms, wrep_now_ms());
 	if (db->outlasts_pause && db->w->config.host.latecomer)
 		db->w->config.host.latecomer(db->w->config.host_ctx);

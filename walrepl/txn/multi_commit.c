@@ -203,8 +203,10 @@ static int add_member(struct wrep_multi_commit *g, struct wrep_db *db, uint32_t 
 		free(c);
 		rc = -EIO; /* it has been lost since it was found */
 	}
-	if (rc == WREP_PENDING)
+	if (rc == WREP_PENDING) {
 		g->members[at] = c;
+		g->request.urgent |= c->request.urgent;
+	}
 	wrep_txn_unlock(db); /* of the member nothing is submitted yet */
 	return rc;
 }

@@ -1,0 +1,27 @@
+#include "daemon/freshness.h"
+
+#include "node/values.h"
+#include "reads.h"
+
+json_t *fsd_freshness_json(struct fsd *fs)
+{
+	static const char *const reasons[] = {
+		[WREP_NOT_STALE] = NULL,
+		[WREP_STALE_BY_OPTION] = "it is mounted with --reads=eventual",
+		[WREP_STALE_NO_LEADER] = "it knows no leader",
+		[WREP_STALE_CATCHING_UP] = "it is catching up",
+		[WREP_STALE_OLD_FORMAT] = "the cluster is below format level 6",
+		[WREP_STALE_LATE] = "it has not confirmed a commit in time",
+	};
+	struct wrep_reads_status reads;
+	json_t *late = json_array();
+
+	wrep_reads_status(fs->wrep, &reads);
+	for (unsigned i = 0; i < reads.late_count; i++)
+		json_array_append_new(late, fsd_hex_json(8, reads.late[i]));
+	return json_pack("{s:s, s:b, s:s?, s:o, s:o, s:o}", "mode",
+			 reads.staleness == WREP_STALE_BY_OPTION ? "eventual" : "fresh", "fresh",
+			 (int)(reads.staleness == WREP_NOT_STALE), "stale_because",
+			 reasons[reads.staleness], "late_nodes", late, "waits",
+			 fsd_number_json(reads.waits), "timeouts", fsd_number_json(reads.timeouts));
+}

@@ -1,0 +1,240 @@
+"""A read that begins on another node after a commit has returned sees that commit.
+
+Nothing here waits between a commit and the read.
+"""
+
+import shutil
+import sqlite3
+from contextlib import ExitStack, closing
+
+import pytest
+from freshness import fresh_nodes, reads
+from harness import PROGRAM, Cluster, Connection, run, until
+
+ROUNDS = 30
+
+
+@pytest.fixture
+def connect():
+    """Makes connections in this process, so that a read follows a commit within microseconds."""
+    with ExitStack() as stack:
+
+        def make(path, timeout=20):
+            return stack.enter_context(closing(sqlite3.connect(path, isolation_level=None, timeout=timeout)))
+
+        yield make
+
+
+def counter(connection, mode):
+    connection.execute(f"PRAGMA journal_mode={mode}").fetchall()
+    connection.execute("CREATE TABLE t AS SELECT 0 AS n")
+    return connection
+
+
+def value(connection, table="t"):
+    return connection.execute(f"SELECT n FROM {table}").fetchall()[0][0]
+
+
+def is_locked(connection):
+    try:
+        value(connection)
+    except sqlite3.OperationalError as error:
+        assert "locked" in str(error)
+        return True
+    return False
+
+
+@pytest.mark.parametrize("mode", ["WAL", "DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"])
+def test_open_connection_sees_each_commit(shared_cluster, db, connect, mode):
+    leader, *followers = fresh_nodes(shared_cluster)
+    writer = counter(connect(leader.path(db)), mode)
+    readers = [connect(node.path(db), timeout=0) for node in followers]
+    for i in range(1, ROUNDS):
+        writer.execute("UPDATE t SET n = ?", (i,))
+        assert [value(reader) for reader in readers] == [i, i]
+
+
+@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
+def test_new_connection_sees_each_commit(shared_cluster, db, connect, mode):
+    leader, *followers = fresh_nodes(shared_cluster)
+    writer = counter(connect(leader.path(db)), mode)
+    for i in range(1, ROUNDS):
+        writer.execute("UPDATE t SET n = ?", (i,))
+        with closing(sqlite3.connect(followers[i % 2].path(db), timeout=20)) as reader:
+            assert value(reader) == i
+
+
+@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
+def test_every_node_sees_the_commits_of_every_other(workspace, connect, mode):
+    cluster = Cluster(workspace)
+    for node in cluster.nodes:
+        node.follow_writer = "on"
+    nodes = fresh_nodes(cluster.start())
+    counter(connect(nodes[0].path("a.db")), mode)
+    connections = [connect(node.path("a.db")) for node in nodes]
+    for i in range(1, ROUNDS):
+        connections[i % 3].execute("UPDATE t SET n = n + 1")
+        assert [value(connection) for connection in connections] == [i] * 3
+        nodes[i % 3].path(f"file{i}").write_text(str(i))
+        assert [node.path(f"file{i}").read_text() for node in nodes] == [str(i)] * 3
+        nodes[i % 3].path("directory").mkdir()
+        assert all(node.path("directory").is_dir() for node in nodes)
+        nodes[(i + 1) % 3].path("directory").rename(nodes[(i + 1) % 3].path(f"directory{i}"))
+        assert not any(node.path("directory").exists() for node in nodes)
+
+
+def test_commit_over_several_databases_is_seen_in_each(shared_cluster, db, connect):
+    leader, *followers = fresh_nodes(shared_cluster)
+    counter(connect(leader.path(f"b_{db}")), "DELETE")
+    writer = counter(connect(leader.path(db)), "DELETE")
+    writer.execute("ATTACH ? AS b", (str(leader.path(f"b_{db}")),))
+    readers = [connect(followers[0].path(db)), connect(followers[1].path(f"b_{db}"))]
+    for i in range(1, ROUNDS):
+        writer.executescript(f"BEGIN IMMEDIATE; UPDATE main.t SET n = {i}; UPDATE b.t SET n = {i}; COMMIT")
+        assert [value(reader) for reader in readers] == [i, i]
+
+
+def test_copy_over_a_database_revokes_the_readers_before_it_returns(shared_cluster, db, connect, tmp_path):
+    leader, follower, _ = fresh_nodes(shared_cluster)
+    counter(connect(leader.path(db)), "DELETE").close()
+    counter(connect(tmp_path / db), "DELETE").execute("UPDATE t SET n = 7")
+    reader = connect(follower.path(db))
+    assert value(reader) == 0
+    shutil.copyfile(tmp_path / db, leader.path(db))
+    with pytest.raises(sqlite3.OperationalError, match="disk I/O error"):
+        value(reader)
+    assert value(connect(follower.path(db))) == 7
+
+
+def test_large_transaction_is_seen(shared_cluster, db, connect):
+    leader, follower, _ = fresh_nodes(shared_cluster)
+    writer = counter(connect(leader.path(db)), "WAL")
+    reader = connect(follower.path(db))
+    assert value(reader) == 0
+    writer.executescript("BEGIN IMMEDIATE; CREATE TABLE big AS SELECT zeroblob(6e6); UPDATE t SET n = 1; COMMIT")
+    assert value(reader) == 1
+
+
+def test_long_reader_holds_up_no_writer_and_no_new_reader_sees_the_past(shared_cluster, db, connect):
+    leader, follower, _ = fresh_nodes(shared_cluster)
+    writer = counter(connect(leader.path(db)), "DELETE")
+    old, new = Connection(follower, db), connect(follower.path(db), timeout=0)
+    old.execute("BEGIN")
+    assert old.value("SELECT n FROM t") == 0
+    timeouts = reads(leader)["timeouts"]
+    for i in range(1, ROUNDS):
+        writer.execute("UPDATE t SET n = ?", (i,))
+        assert is_locked(new)
+    assert reads(leader)["timeouts"] == timeouts
+    # A node with eventual reads admits new readers again after a second.
+    patient = connect(follower.path(db), timeout=1.6)
+    assert is_locked(patient)
+    assert old.value("SELECT n FROM t") == 0
+    old.close()
+    while True:  # the first read that is admitted sees the last of the commits
+        try:
+            assert value(new) == ROUNDS - 1
+            break
+        except sqlite3.OperationalError as error:
+            assert "locked" in str(error)
+
+
+def test_lone_long_reader_holds_up_no_writer_and_a_new_open_sees_no_past(shared_cluster, db, connect):
+    leader, follower, _ = fresh_nodes(shared_cluster)
+    writer = counter(connect(leader.path(db)), "DELETE")
+    with Connection(follower, db) as old:
+        old.execute("BEGIN")
+        assert old.value("SELECT n FROM t") == 0
+        writer.execute("UPDATE t SET n = 1")
+        new = connect(follower.path(db), timeout=0)
+        assert is_locked(new)
+    until("readers are admitted", lambda: not is_locked(new))
+    assert value(new) == 1
+
+
+def test_long_reader_of_one_attached_database_locks_the_other_too(shared_cluster, db, connect):
+    leader, follower, _ = fresh_nodes(shared_cluster)
+    writer = counter(connect(leader.path(db)), "DELETE")
+    counter(connect(leader.path(f"b_{db}")), "DELETE")
+    writer.execute("ATTACH ? AS b", (str(leader.path(f"b_{db}")),))
+    old, other = connect(follower.path(db)), connect(follower.path(f"b_{db}"), timeout=0)
+    old.execute("BEGIN")
+    assert (value(old), value(other)) == (0, 0)
+    timeouts = reads(leader)["timeouts"]
+    writer.executescript("BEGIN IMMEDIATE; UPDATE main.t SET n = 1; UPDATE b.t SET n = 1; COMMIT")
+    assert is_locked(other)
+    assert reads(leader)["timeouts"] == timeouts
+    old.execute("COMMIT")
+    until("readers are admitted", lambda: not is_locked(other))
+    assert value(other) == 1
+
+
+def test_commit_without_readers_waits_for_nobody(shared_cluster, db, connect):
+    leader, *_ = fresh_nodes(shared_cluster)
+    writer = counter(connect(leader.path(db)), "WAL")
+    waits = reads(leader)["waits"]
+    for i in range(ROUNDS):
+        writer.execute("UPDATE t SET n = ?", (i,))
+    assert reads(leader)["waits"] == waits
+
+
+def test_paused_reader_delays_once_and_a_dead_one_never(cluster, connect):
+    leader, follower, _ = fresh_nodes(cluster)
+    follower_id = follower.status()["node"]
+    writers = [counter(connect(leader.path(name)), "WAL") for name in ("a.db", "b.db")]
+    # Not in this process: its children would close their copies of the descriptors, and wait for the paused node.
+    readers = [Connection(follower, name) for name in ("a.db", "b.db")]
+
+    def commit(n):
+        for writer in writers:
+            writer.execute("UPDATE t SET n = ?", (n,))
+
+    def values():
+        return [reader.value("SELECT n FROM t") for reader in readers]
+
+    assert values() == [0, 0]
+    follower.pause()
+    try:
+        for i in range(1, 6):
+            commit(i)
+        assert (reads(leader)["timeouts"], reads(leader)["late_nodes"]) == (1, [follower_id])
+        assert f"reads    may be stale on {follower_id}" in leader.text_status()
+    finally:
+        follower.resume()
+    until("the reader knows", lambda: reads(follower)["stale_because"] == "it has not confirmed a commit in time")
+    fresh_nodes(cluster)
+    for i in range(6, ROUNDS):
+        commit(i)
+        assert values() == [i, i]
+
+    follower.kill9()
+    commit(0)
+    assert reads(leader)["timeouts"] == 1
+
+
+def test_eventual_node_is_never_waited_for(workspace, connect):
+    cluster = Cluster(workspace)
+    eventual = cluster.nodes[2]
+    eventual.options.append("--reads=eventual")
+    leader, *_ = fresh_nodes(cluster.start())
+    assert (reads(eventual)["mode"], reads(eventual)["fresh"]) == ("eventual", False)
+    writer = counter(connect(leader.path("a.db")), "WAL")
+    leader.path("directory").mkdir()
+    leader.path("directory").chmod(0o700)
+    cluster.wait_shown("a.db")
+    reader = Connection(eventual, "a.db")
+    assert reader.value("SELECT n FROM t") == 0
+    eventual.pause()
+    try:
+        writer.execute("UPDATE t SET n = 1")
+        leader.path("directory").rmdir()
+        assert (reads(leader)["timeouts"], reads(leader)["late_nodes"]) == (0, [])
+    finally:
+        eventual.resume()
+    until("the commit arrives", lambda: reader.value("SELECT n FROM t") == 1)
+
+
+def test_unknown_mode_is_refused(tmp_path):
+    result = run([PROGRAM, "mount", tmp_path, "--reads=strong"])
+    assert result.code == 2
+    assert "--reads=strong is none of fresh, eventual" in result.err

@@ -1,0 +1,259 @@
+/* See arrival.h. */
+#include "fresh/arrival.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include "base/io.h"
+#include "base/report.h"
+#include "base/work.h"
+#include "db/db.h"
+#include "db/local.h"
+#include "db/naming.h"
+#include "db/table.h"
+#include "fresh/inside.h"
+#include "reads.h"
+
+#define BUSY_LIMIT_MS 30000U /* for an applier that is at work, perhaps on a very large file */
+
+struct wrep_arrival {
+	struct rlog_sync sync; /* first */
+	struct wrep *w;
+	/* While the arrival is listed, whoever takes this under the folder's lock ends it. NULL: given up. */
+	struct wrep_op *op;
+	struct wrep_db *db;	/* a reference; NULL: whatever `path` leads to */
+	bool waits_for_readers; /* also a database that applications have open is waited for */
+	bool names_lagged;
+	/* While it waits for the applier: */
+	LIST_ENTRY(wrep_arrival) link;
+	uint64_t lane, since_ms;
+	char path[]; /* "": no file */
+};
+
+struct turn {
+	struct wrep_work work; /* first */
+	struct wrep_arrival *arrival;
+};
+
+static void arrival_free(struct wrep_arrival *a)
+{
+	wrep_db_unref(a->db);
+	free(a);
+}
+
+/* Ends the arrival, unless `rc` says that it waits. */
+static void go_on(struct wrep_arrival *a, int rc)
+{
+	if (rc == WREP_PENDING)
+		return;
+	if (a->op)
+		a->op->done(a->op, rc);
+	arrival_free(a);
+}
+
+/* ---- waiting for the applier ----------------------------------------------------------------------- */
+
+static int catch_up_file(struct wrep_arrival *a);
+
+static struct wrep_arrival *unlist(struct wrep *w, struct wrep_work *work)
+{
+	struct wrep_arrival *a = ((struct turn *)work)->arrival;
+
+	pthread_mutex_lock(&w->fresh->lock);
+	LIST_REMOVE(a, link);
+	pthread_mutex_unlock(&w->fresh->lock);
+	return a;
+}
+
+static void run_turn(struct wrep *w, struct wrep_work *work)
+{
+	struct wrep_arrival *a = unlist(w, work);
+
+	go_on(a, a->op && a->lane == WREP_LANE_NAMES ? catch_up_file(a) : 0);
+}
+
+static void cancel_turn(struct wrep *w, struct wrep_work *work)
+{
+	go_on(unlist(w, work), -ETIMEDOUT);
+}
+
+static const struct wrep_work_ops turn_ops = {
+	.name = "catch up",
+	.run = run_turn,
+	.cancel = cancel_turn,
+	.release = wrep_work_free,
+	.is_no_progress = true,
+};
+
+/* WREP_PENDING; -ETIMEDOUT: an earlier arrival has given up on this lane, and its turn has still not come. */
+static int wait_in_lane(struct wrep_arrival *a, uint64_t lane)
+{
+	struct wrep_fresh *f = a->w->fresh;
+	struct wrep_arrival *stuck;
+	struct turn *t;
+
+	pthread_mutex_lock(&f->lock);
+	LIST_FOREACH(stuck, &f->arrivals, link)
+		if (!stuck->op && stuck->lane == lane)
+			break;
+	if (!stuck) {
+		a->lane = lane;
+		a->since_ms = wrep_now_ms();
+		LIST_INSERT_HEAD(&f->arrivals, a, link);
+	}
+	pthread_mutex_unlock(&f->lock);
+	if (stuck)
+		return -ETIMEDOUT;
+	t = wrep_work_make(sizeof *t, &turn_ops);
+	t->arrival = a;
+	wrep_work_is_about(&t->work, lane);
+	wrep_queue_push(f->w->queue, &t->work);
+	return WREP_PENDING;
+}
+
+static struct wrep_op *take_overdue(struct wrep_fresh *f, uint64_t limit_ms)
+{
+	struct wrep_op *op = NULL;
+	struct wrep_arrival *a;
+
+	pthread_mutex_lock(&f->lock);
+	LIST_FOREACH(a, &f->arrivals, link)
+		if (a->op && wrep_now_ms() - a->since_ms >= limit_ms)
+			break;
+	if (a) {
+		op = a->op;
+		a->op = NULL;
+	}
+	pthread_mutex_unlock(&f->lock);
+	return op;
+}
+
+void wrep_arrivals_tick(struct wrep_fresh *f)
+{
+	uint64_t limit_ms = BUSY_LIMIT_MS;
+	struct wrep_op *op;
+	bool is_idle;
+
+	pthread_mutex_lock(&f->lock);
+	is_idle = LIST_EMPTY(&f->arrivals);
+	pthread_mutex_unlock(&f->lock);
+	if (is_idle)
+		return;
+	if (!wrep_is_ready(f->w) || wrep_has_no_space(f->w))
+		limit_ms = 0;
+	else if (wrep_queue_has_put_off(f->w->queue))
+		limit_ms = f->election_ms;
+	while ((op = take_overdue(f, limit_ms)))
+		op->done(op, -ETIMEDOUT);
+}
+
+/* ---- the steps ------------------------------------------------------------------------------------- */
+
+static int catch_up_file(struct wrep_arrival *a)
+{
+	struct wrep_db *db = a->db;
+	bool waits;
+
+	if (!db && a->path[0])
+		db = a->db = wrep_db_by_name(a->w, a->path);
+	if (!db)
+		return 0;
+	pthread_mutex_lock(&db->lock);
+	/* A change of attributes waits in the file's lane, and does not show as a lag. */
+	waits = (a->names_lagged || wrep_db_lags(db)) &&
+		(a->waits_for_readers || !db->opens || wrep_db_is_plain(db));
+	pthread_mutex_unlock(&db->lock);
+	return waits ? wait_in_lane(a, db->id) : 0;
+}
+
+/* This node's own changes do not count: none is answered before it is carried out. */
+static int catch_up_names(struct wrep_arrival *a)
+{
+	const uint64_t foreign = atomic_load(&a->w->fresh->foreign_names);
+	const uint64_t undone = wrep_queue_undone_entry(a->w->queue);
+
+	a->names_lagged = undone && undone <= foreign;
+	return a->names_lagged ? wait_in_lane(a, WREP_LANE_NAMES) : catch_up_file(a);
+}
+
+static void synced(struct rlog_sync *sync, int result)
+{
+	struct wrep_arrival *a = (struct wrep_arrival *)sync;
+
+	go_on(a, result ? -ETIMEDOUT : catch_up_names(a));
+}
+
+static struct wrep_arrival *arrival_new(struct wrep *w, const char *path, struct wrep_op *op)
+{
+	const size_t size = strlen(path) + 1;
+	struct wrep_arrival *a = calloc(1, sizeof *a + size);
+
+	if (!a)
+		abort(); /* as wrep_work_make() */
+	a->sync.done = synced;
+	a->w = w;
+	a->op = op;
+	memcpy(a->path, path, size);
+	return a;
+}
+
+static int begin(struct wrep_arrival *a, bool is_synced)
+{
+	const int rc =
+		is_synced || rlog_sync(a->w->log, &a->sync) ? catch_up_names(a) : WREP_PENDING;
+
+	if (rc != WREP_PENDING)
+		arrival_free(a);
+	return rc;
+}
+
+int wrep_arrival_at_index(struct wrep *w, uint64_t index, uint64_t id, struct wrep_op *op)
+{
+	struct wrep_arrival *a = arrival_new(w, "", op);
+
+	a->db = id ? wrep_db_by_id(w, id) : NULL;
+	a->waits_for_readers = true;
+	return begin(a, atomic_load(&w->delivered) >= index);
+}
+
+/* ---- the host's requests --------------------------------------------------------------------------- */
+
+bool wrep_catches_up(struct wrep *w)
+{
+	return wrep_fresh_is_wanted(w->fresh) && wrep_is_ready(w) && !wrep_stopping(w);
+}
+
+/* A lock file that exists here, for example. While it does not, a replicated directory may have the name. */
+static bool is_local_file(struct wrep *w, const char *path)
+{
+	struct wrep_file *f;
+
+	if (!wrep_name_is_for_local(w, path) || wrep_local_find(w, path, &f))
+		return false;
+	wrep_file_unref(f);
+	return true;
+}
+
+bool wrep_name_is_shared(struct wrep *w, const char *path)
+{
+	const enum wrep_kind kind = wrep_name_resolve(w, path, NULL);
+
+	return kind == WREP_DB || (kind == WREP_LOCAL && !is_local_file(w, path));
+}
+
+int wrep_catch_up(struct wrep *w, const char *path, struct wrep_op *op)
+{
+	return wrep_catches_up(w) ? begin(arrival_new(w, path, op), false) : 0;
+}
+
+int wrep_catch_up_file(struct wrep_file *f, struct wrep_op *op)
+{
+	struct wrep_db *db = wrep_file_now(f)->db;
+	struct wrep_arrival *a;
+
+	if (!db || !wrep_catches_up(db->w))
+		return 0;
+	a = arrival_new(db->w, "", op);
+	a->db = wrep_db_ref(db);
+	return begin(a, false);
+}

@@ -1,0 +1,26 @@
+/* A request arrives at a name or a file, and first catches up with the cluster. reads.h declares the functions that the
+ * host calls.
+ *
+ *	1. raftlog delivers everything that was committed before the request (rlog_sync()).
+ *	2. The applier carries out the name changes of other nodes among that.
+ *	3. The applier brings the one file up to date. A database that applications have open is skipped: its commits
+ *	   have waited for this node already, and one of its readers may hold up the applier for minutes.
+ *
+ * A step with nothing to do costs no change of thread. A step that cannot finish is given up, and the request is served
+ * with what the node has.
+ */
+#ifndef WALREPL_FRESH_ARRIVAL_H
+#define WALREPL_FRESH_ARRIVAL_H
+
+#include "base/wrep.h"
+
+struct wrep_fresh;
+
+/* Catches up with the names as of the committed entry `index`, and with the attributes of the database `id` unless that
+ * is 0. Returns and ends like wrep_catch_up(). No lock held. */
+int wrep_arrival_at_index(struct wrep *w, uint64_t index, uint64_t id, struct wrep_op *op);
+
+/* Gives up on what has waited too long for the applier. No lock held. */
+void wrep_arrivals_tick(struct wrep_fresh *f);
+
+#endif

@@ -1,0 +1,408 @@
+/* See confirmations.h. */
+#include "fresh/confirmations.h"
+
+#include <stdlib.h>
+#include "hash.h"
+
+#define FORGET_MS 2000U		     /* a subject of which nothing is owed is kept so long */
+#define STALL_MS (4U * RLOG_TICK_MS) /* without a tick: this node has stood still */
+#define LATE_QUESTIONS 32U	     /* repeated in one tick */
+
+struct reader {
+	LIST_ENTRY(reader) link;
+	uint64_t id;
+	bool is_connected; /* as of the last tick */
+	bool is_silent, is_eventual;
+	uint64_t heard_ms;
+	unsigned late_count; /* of its debts */
+};
+
+/* What one reader owes of one subject. */
+struct debt {
+	LIST_ENTRY(debt) link;
+	struct reader *reader;
+	uint64_t asked, committed, shown; /* versions */
+	uint64_t asked_ms, due_ms;
+	bool is_late;
+	/* While it is late: a version whose confirmation would be in time until `due_ms`; 0: none. */
+	uint64_t trial;
+};
+
+struct subject {
+	uint64_t id;
+	UT_hash_handle hh;
+	LIST_HEAD(, debt) debts;
+	LIST_HEAD(, wrep_confirmation_wait) waits;
+	uint64_t used_ms;
+};
+
+struct wrep_confirmations {
+	struct wrep_confirmation_effects effects;
+	unsigned patience_ms;
+	struct subject *subjects;
+	LIST_HEAD(, reader) readers;
+	uint64_t ticked_ms;
+	uint64_t waits, timeouts;
+};
+
+/* ---- the tables ------------------------------------------------------------------------------------ */
+
+static void *must(void *p)
+{
+	if (!p)
+		abort();
+	return p;
+}
+
+static struct reader *reader_of(struct wrep_confirmations *c, uint64_t id)
+{
+	struct reader *r;
+
+	LIST_FOREACH(r, &c->readers, link)
+		if (r->id == id)
+			return r;
+	r = must(calloc(1, sizeof *r));
+	r->id = id;
+	LIST_INSERT_HEAD(&c->readers, r, link);
+	return r;
+}
+
+static struct subject *find_subject(const struct wrep_confirmations *c, uint64_t id)
+{
+	struct subject *s;
+
+	HASH_FIND(hh, c->subjects, &id, sizeof id, s);
+	return s;
+}
+
+static struct subject *subject_of(struct wrep_confirmations *c, uint64_t id)
+{
+	struct subject *s = find_subject(c, id);
+
+	if (s)
+		return s;
+	s = must(calloc(1, sizeof *s));
+	s->id = id;
+	HASH_ADD(hh, c->subjects, id, sizeof s->id, s);
+	must(s->hh.tbl);
+	return s;
+}
+
+static struct debt *find_debt(const struct subject *s, const struct reader *r)
+{
+	struct debt *d;
+
+	LIST_FOREACH(d, &s->debts, link)
+		if (d->reader == r)
+			break;
+	return d;
+}
+
+static struct debt *debt_of(struct subject *s, struct reader *r)
+{
+	struct debt *d = find_debt(s, r);
+
+	if (d)
+		return d;
+	d = must(calloc(1, sizeof *d));
+	d->reader = r;
+	LIST_INSERT_HEAD(&s->debts, d, link);
+	return d;
+}
+
+static void forget_subject(struct wrep_confirmations *c, struct subject *s)
+{
+	for (struct debt *d = LIST_FIRST(&s->debts), *next; d; d = next) {
+		next = LIST_NEXT(d, link);
+		free(d);
+	}
+	HASH_DELETE(hh, c->subjects, s);
+	free(s);
+}
+
+/* ---- one debt -------------------------------------------------------------------------------------- */
+
+static bool is_owed(const struct debt *d)
+{
+	return d->shown < d->committed;
+}
+
+static void set_late(struct wrep_confirmations *c, struct debt *d, bool is_late)
+{
+	struct reader *r = d->reader;
+
+	if (d->is_late == is_late)
+		return;
+	d->is_late = is_late;
+	d->trial = 0;
+	if (is_late ? r->late_count++ == 0 : --r->late_count == 0)
+		c->effects.changed(c->effects.ctx, r->id, is_late);
+	if (!is_late)
+		r->is_silent = false;
+}
+
+static void send_question(struct wrep_confirmations *c, uint64_t subject, const struct debt *d,
+			  uint64_t version, unsigned flags)
+{
+	const struct wrep_fresh_note note = {
+		.kind = WREP_FRESH_CONFIRM,
+		.flags = (uint8_t)(flags | (d->is_late ? WREP_CONFIRM_UNAWAITED : 0)),
+		.subject = subject,
+		.version = version,
+	};
+
+	c->effects.send(c->effects.ctx, d->reader->id, &note);
+}
+
+static bool holds_up(const struct subject *s, uint64_t version)
+{
+	const struct debt *d;
+
+	LIST_FOREACH(d, &s->debts, link)
+		if (!d->is_late && d->committed >= version && d->shown < version)
+			return true;
+	return false;
+}
+
+static void release_waits(struct wrep_confirmations *c, struct subject *s, bool all)
+{
+	for (struct wrep_confirmation_wait *w = LIST_FIRST(&s->waits), *next; w; w = next) {
+		next = LIST_NEXT(w, link);
+		if (all || !holds_up(s, w->version)) {
+			LIST_REMOVE(w, link);
+			c->effects.release(c->effects.ctx, w);
+		}
+	}
+}
+
+/* ---- a change -------------------------------------------------------------------------------------- */
+
+void wrep_confirmations_ask(struct wrep_confirmations *c, const struct wrep_notice *notice,
+			    uint64_t now_ms)
+{
+	struct subject *s = subject_of(c, notice->subject);
+
+	s->used_ms = now_ms;
+	for (unsigned i = 0; i < notice->count; i++) {
+		struct debt *d = debt_of(s, reader_of(c, notice->readers[i].id));
+
+		if (!notice->readers[i].connected || d->shown >= notice->version)
+			continue;
+		d->asked = notice->version;
+		send_question(c, s->id, d, notice->version, 0);
+	}
+}
+
+static void owe(struct wrep_confirmations *c, struct debt *d, uint64_t version, bool is_connected,
+		uint64_t now_ms)
+{
+	if (!is_owed(d)) {
+		d->asked_ms = now_ms;
+		d->due_ms = now_ms + c->patience_ms;
+	}
+	if (d->committed < version)
+		d->committed = version;
+	d->reader->is_silent |= !is_connected;
+	if (d->reader->is_silent)
+		set_late(c, d, true);
+	if (d->is_late && (!d->trial || now_ms > d->due_ms)) {
+		d->trial = version;
+		d->due_ms = now_ms + c->patience_ms;
+	}
+}
+
+bool wrep_confirmations_await(struct wrep_confirmations *c, const struct wrep_notice *notice,
+			      struct wrep_confirmation_wait *wait, uint64_t now_ms)
+{
+	struct subject *s = subject_of(c, notice->subject);
+
+	s->used_ms = now_ms;
+	for (unsigned i = 0; i < notice->count; i++) {
+		const struct rlog_contact *contact = &notice->readers[i];
+		struct debt *d = debt_of(s, reader_of(c, contact->id));
+
+		if (d->shown >= notice->version)
+			continue;
+		/* An eventual node is still asked: it may have been mounted again without the option. */
+		if (!d->reader->is_eventual)
+			owe(c, d, notice->version, contact->connected, now_ms);
+		if (contact->connected && d->asked < notice->version) {
+			d->asked = notice->version;
+			send_question(c, s->id, d, notice->version, WREP_CONFIRM_COMMITTED);
+		}
+	}
+	if (!holds_up(s, notice->version))
+		return false;
+	wait->version = notice->version;
+	LIST_INSERT_HEAD(&s->waits, wait, link);
+	c->waits++;
+	return true;
+}
+
+/* ---- answers --------------------------------------------------------------------------------------- */
+
+static void confirmed(struct wrep_confirmations *c, struct debt *d, uint64_t version,
+		      uint64_t now_ms)
+{
+	if (version <= d->shown)
+		return;
+	d->shown = version;
+	if (!is_owed(d) || (d->trial && version >= d->trial && now_ms <= d->due_ms))
+		set_late(c, d, false);
+	if (!d->is_late)
+		d->due_ms = now_ms + c->patience_ms;
+}
+
+static void cancel_debts(struct wrep_confirmations *c, const struct reader *r)
+{
+	for (struct subject *s = c->subjects; s; s = s->hh.next) {
+		struct debt *d = find_debt(s, r);
+
+		if (!d)
+			continue;
+		set_late(c, d, false);
+		LIST_REMOVE(d, link);
+		free(d);
+		release_waits(c, s, false);
+	}
+}
+
+void wrep_confirmations_heard(struct wrep_confirmations *c, uint64_t node,
+			      const struct wrep_fresh_note *note, uint64_t now_ms)
+{
+	struct reader *r = reader_of(c, node);
+	struct subject *s = find_subject(c, note->subject);
+	struct debt *d = s ? find_debt(s, r) : NULL;
+	const bool was_eventual = r->is_eventual;
+
+	r->heard_ms = now_ms;
+	r->is_eventual = note->kind == WREP_FRESH_EVENTUAL;
+	if (r->is_eventual && !was_eventual) {
+		cancel_debts(c, r);
+	} else if (d && note->kind == WREP_FRESH_SHOWN) {
+		confirmed(c, d, note->version, now_ms);
+		release_waits(c, s, false);
+	} else if (d && note->kind == WREP_FRESH_PROGRESS && !d->is_late) {
+		d->due_ms = now_ms + c->patience_ms;
+	}
+}
+
+/* ---- time ------------------------------------------------------------------------------------------ */
+
+struct tick {
+	uint64_t now_ms;
+	uint64_t stalled_ms; /* for so long no answer could be read, so that time does not count */
+	unsigned late_questions;
+};
+
+static void update_readers(struct wrep_confirmations *c, const struct rlog_contact *members,
+			   unsigned count)
+{
+	for (struct reader *r = LIST_FIRST(&c->readers), *next; r; r = next) {
+		bool is_member = false;
+
+		next = LIST_NEXT(r, link);
+		r->is_connected = false;
+		for (unsigned i = 0; i < count; i++) {
+			is_member |= members[i].id == r->id;
+			r->is_connected |= members[i].id == r->id && members[i].connected;
+		}
+		if (!is_member) {
+			cancel_debts(c, r);
+			LIST_REMOVE(r, link);
+			free(r);
+		}
+	}
+}
+
+static void tick_debt(struct wrep_confirmations *c, const struct subject *s, struct debt *d,
+		      struct tick *t)
+{
+	struct reader *r = d->reader;
+
+	d->due_ms += t->stalled_ms;
+	if (!r->is_connected) {
+		set_late(c, d, true);
+		r->is_silent = true;
+		d->asked_ms = 0; /* it is asked as soon as it is back */
+		return;
+	}
+	if (!d->is_late && t->now_ms >= d->due_ms) {
+		c->timeouts++;
+		set_late(c, d, true);
+		r->is_silent |= t->now_ms - r->heard_ms >= c->patience_ms / 2;
+		d->asked_ms = 0; /* it learns that it is late */
+	}
+	if (d->asked_ms && t->now_ms - d->asked_ms < (d->is_late ? WREP_CONFIRM_LATE_AGAIN_MS
+								 : WREP_CONFIRM_AGAIN_MS))
+		return;
+	if (d->is_late && t->late_questions++ >= LATE_QUESTIONS)
+		return;
+	d->asked_ms = t->now_ms;
+	send_question(c, s->id, d, d->committed, WREP_CONFIRM_COMMITTED | WREP_CONFIRM_REPEATED);
+}
+
+void wrep_confirmations_tick(struct wrep_confirmations *c, const struct rlog_contact *members,
+			     unsigned count, uint64_t now_ms)
+{
+	const uint64_t gap_ms = c->ticked_ms ? now_ms - c->ticked_ms : 0;
+	struct tick t = {.now_ms = now_ms, .stalled_ms = gap_ms > STALL_MS ? gap_ms : 0};
+
+	c->ticked_ms = now_ms;
+	update_readers(c, members, count);
+	for (struct subject *s = c->subjects, *next; s; s = next) {
+		bool owes = false;
+		struct debt *d;
+
+		next = s->hh.next;
+		LIST_FOREACH(d, &s->debts, link) {
+			if (is_owed(d))
+				tick_debt(c, s, d, &t);
+			owes |= is_owed(d);
+		}
+		release_waits(c, s, false);
+		if (!owes && now_ms - s->used_ms >= FORGET_MS)
+			forget_subject(c, s);
+	}
+}
+
+/* ---- beginning and end ----------------------------------------------------------------------------- */
+
+struct wrep_confirmations *wrep_confirmations_new(unsigned patience_ms,
+						  const struct wrep_confirmation_effects *effects)
+{
+	struct wrep_confirmations *c = calloc(1, sizeof *c);
+
+	if (c) {
+		c->effects = *effects;
+		c->patience_ms = patience_ms;
+	}
+	return c;
+}
+
+void wrep_confirmations_free(struct wrep_confirmations *c)
+{
+	if (!c)
+		return;
+	for (struct subject *s = c->subjects, *next; s; s = next) {
+		next = s->hh.next;
+		release_waits(c, s, true);
+		forget_subject(c, s);
+	}
+	for (struct reader *r = LIST_FIRST(&c->readers), *next; r; r = next) {
+		next = LIST_NEXT(r, link);
+		free(r);
+	}
+	free(c);
+}
+
+void wrep_confirmations_count(const struct wrep_confirmations *c,
+			      struct wrep_confirmation_counts *out)
+{
+	const struct reader *r;
+
+	*out = (struct wrep_confirmation_counts){.waits = c->waits, .timeouts = c->timeouts};
+	LIST_FOREACH(r, &c->readers, link)
+		if (r->late_count && out->late_count < RLOG_MEMBERS_MAX)
+			out->late[out->late_count++] = r->id;
+}

@@ -1,0 +1,82 @@
+/* The rules by which a writer's node waits for the nodes that read what it has changed.
+ *
+ * For each subject (note.h), each reader owes a confirmation of the last committed version. A wait ends when every
+ * reader has confirmed, or is late:
+ *
+ *	         no confirmation within the patience, or disconnected
+ *	timely ───────────────────────────────────────────────────────→ late
+ *	       ←───────────────────────────────────────────────────────
+ *	         confirms the last version, or any version within the patience
+ *
+ * A reader is late for one subject at a time. If it has said nothing at all, it is also silent. A silent reader is late
+ * at once for every further subject, so it delays the writer only once.
+ *
+ * Pure: no thread, no lock and no clock. Times are in milliseconds of one clock. One caller at a time.
+ */
+#ifndef WALREPL_FRESH_CONFIRMATIONS_H
+#define WALREPL_FRESH_CONFIRMATIONS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/queue.h>
+#include "fresh/note.h"
+#include "raftlog.h"
+
+#define WREP_CONFIRM_AGAIN_MS 100U	 /* until an unanswered question is repeated */
+#define WREP_CONFIRM_LATE_AGAIN_MS 1000U /* the same for a late reader */
+
+struct wrep_confirmations;
+
+/* One wait. The caller provides the memory, until `release`. The fields are private. */
+struct wrep_confirmation_wait {
+	uint64_t version;
+	LIST_ENTRY(wrep_confirmation_wait) link;
+};
+
+/* What the rules decide. None of these may call back. */
+struct wrep_confirmation_effects {
+	void (*send)(void *ctx, uint64_t node, const struct wrep_fresh_note *note);
+	/* Never called by the two functions that take a struct wrep_notice. */
+	void (*release)(void *ctx, struct wrep_confirmation_wait *wait);
+	/* The node has become late for a first subject, or is late for none any more. */
+	void (*changed)(void *ctx, uint64_t node, bool is_late);
+	void *ctx;
+};
+
+/* A change, and the nodes that read it. */
+struct wrep_notice {
+	uint64_t subject, version;
+	unsigned count;
+	struct rlog_contact readers[RLOG_MEMBERS_MAX];
+};
+
+struct wrep_confirmation_counts {
+	uint64_t waits;	   /* changes that have waited for a reader */
+	uint64_t timeouts; /* how often a reader has used up the patience */
+	unsigned late_count;
+	uint64_t late[RLOG_MEMBERS_MAX]; /* IDs of nodes */
+};
+
+/* NULL: out of memory. The other functions abort then, like wrep_work_make(). */
+struct wrep_confirmations *wrep_confirmations_new(unsigned patience_ms,
+						  const struct wrep_confirmation_effects *effects);
+/* Releases all waits. Accepts NULL. */
+void wrep_confirmations_free(struct wrep_confirmations *c);
+
+/* The change is submitted. Asking now saves a message's delay after the commit. */
+void wrep_confirmations_ask(struct wrep_confirmations *c, const struct wrep_notice *notice,
+			    uint64_t now_ms);
+/* The change is committed. True: `wait` will be released; false: there is nothing to wait for. */
+bool wrep_confirmations_await(struct wrep_confirmations *c, const struct wrep_notice *notice,
+			      struct wrep_confirmation_wait *wait, uint64_t now_ms);
+/* A reader's message has arrived. */
+void wrep_confirmations_heard(struct wrep_confirmations *c, uint64_t node,
+			      const struct wrep_fresh_note *note, uint64_t now_ms);
+/* To be called every RLOG_TICK_MS, with all members. */
+void wrep_confirmations_tick(struct wrep_confirmations *c, const struct rlog_contact *members,
+			     unsigned count, uint64_t now_ms);
+
+void wrep_confirmations_count(const struct wrep_confirmations *c,
+			      struct wrep_confirmation_counts *out);
+
+#endif

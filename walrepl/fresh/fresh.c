@@ -1,0 +1,193 @@
+/* See fresh.h. */
+#include "fresh/fresh.h"
+
+#include <errno.h>
+#include <stddef.h>
+#include <stdlib.h>
+#include <string.h>
+#include "base/io.h"
+#include "base/report.h"
+#include "format.h"
+#include "fresh/arrival.h"
+#include "fresh/confirmations.h"
+#include "fresh/gate.h"
+#include "fresh/inside.h"
+#include "fresh/names.h"
+#include "fresh/reader.h"
+#include "reads.h"
+
+/* A writer reminds a late node once in WREP_CONFIRM_LATE_AGAIN_MS. */
+#define UNAWAITED_MS (WREP_CONFIRM_LATE_AGAIN_MS * 3 / 2)
+
+static void nudged(struct rlog_sync *sync, int result)
+{
+	(void)result;
+	((struct wrep_fresh *)((char *)sync - offsetof(struct wrep_fresh, nudge)))->nudges = false;
+}
+
+int wrep_fresh_new(struct wrep *w)
+{
+	struct wrep_fresh *f = calloc(1, sizeof *f);
+
+	if (!f)
+		return -ENOMEM;
+	f->w = w;
+	f->election_ms = w->config.log.election_timeout_ms ? w->config.log.election_timeout_ms
+							   : RLOG_ELECTION_TIMEOUT_MS;
+	f->nudge.done = nudged;
+	pthread_mutex_init(&f->lock, NULL);
+	w->fresh = f;
+	return wrep_gates_start(f);
+}
+
+void wrep_fresh_stop(struct wrep *w)
+{
+	wrep_gates_stop(w->fresh);
+}
+
+void wrep_fresh_free(struct wrep *w)
+{
+	if (!w->fresh)
+		return;
+	wrep_gates_stop(w->fresh);
+	pthread_mutex_destroy(&w->fresh->lock);
+	free(w->fresh);
+}
+
+/* ---- raftlog's callbacks --------------------------------------------------------------------------- */
+
+void wrep_fresh_viewed(struct wrep *w)
+{
+	/* Until the replica is opened, w->log may not be set. The next tick comes back here. */
+	if (!atomic_load(&w->fresh->is_on) && wrep_opened(w) &&
+	    rlog_format_needed(w->log) >= RLOG_FORMAT_DELEGATIONS)
+		atomic_store(&w->fresh->is_on, true);
+}
+
+static void say_eventual(struct wrep *w, uint64_t node)
+{
+	wrep_fresh_post(w, node, &(struct wrep_fresh_note){.kind = WREP_FRESH_EVENTUAL});
+}
+
+/* Tells each member, once a connection to it is up, that this node is not to be waited for. */
+static void greet(struct wrep_fresh *f, const struct rlog_contact *members, unsigned count)
+{
+	uint64_t greeted[RLOG_MEMBERS_MAX];
+	unsigned greeted_count = 0;
+
+	for (unsigned m = 0; m < count; m++) {
+		bool is_new = true;
+
+		if (!members[m].connected || members[m].id == f->w->node_id)
+			continue;
+		for (unsigned i = 0; i < f->greeted_count; i++)
+			is_new &= f->greeted[i] != members[m].id;
+		if (is_new)
+			say_eventual(f->w, members[m].id);
+		greeted[greeted_count++] = members[m].id;
+	}
+	memcpy(f->greeted, greeted, greeted_count * sizeof greeted[0]);
+	f->greeted_count = greeted_count;
+}
+
+void wrep_fresh_tick(struct wrep *w)
+{
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+	struct wrep_fresh *f = w->fresh;
+	unsigned count;
+
+	wrep_fresh_viewed(w);
+	if (!atomic_load(&f->is_on))
+		return;
+	count = rlog_contacts(w->log, members);
+	if (w->config.eventual_reads)
+		greet(f, members, count);
+	wrep_gates_tick(f, members, count);
+	wrep_arrivals_tick(f);
+}
+
+/* The entry is committed, but it was not urgent: without asking, this node would learn that with the next heartbeat. */
+static void nudge(struct wrep_fresh *f)
+{
+	if (f->nudges)
+		return;
+	f->nudges = true;
+	if (rlog_sync(f->w->log, &f->nudge))
+		f->nudges = false;
+}
+
+static void asked(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note)
+{
+	const bool is_committed = note->flags & WREP_CONFIRM_COMMITTED;
+
+	if (w->config.eventual_reads) {
+		say_eventual(w, from);
+		return;
+	}
+	if (note->flags & WREP_CONFIRM_UNAWAITED)
+		atomic_store(&w->fresh->unawaited_until_ms, wrep_now_ms() + UNAWAITED_MS);
+	if (!wrep_is_ready(w)) {
+		/* No application can read. An open waits until the node is ready, and then catches up. */
+		if (is_committed)
+			wrep_fresh_post(w, from,
+					&(struct wrep_fresh_note){.kind = WREP_FRESH_SHOWN,
+								  .subject = note->subject,
+								  .version = note->version});
+	} else if (note->subject & WREP_SUBJECT_NAMES) {
+		wrep_fresh_names_asked(w, from, note);
+	} else if (!wrep_reader_asked(w, from, note) && is_committed) {
+		nudge(w->fresh);
+	}
+}
+
+bool wrep_fresh_told(struct wrep *w, uint64_t from, const struct rlog_note *bytes)
+{
+	struct wrep_fresh_note note;
+
+	if (!wrep_fresh_note_decode(bytes, &note) || !wrep_opened(w))
+		return wrep_fresh_note_is_ours(bytes);
+	if (note.kind == WREP_FRESH_CONFIRM)
+		asked(w, from, &note);
+	else
+		wrep_gates_heard(w->fresh, from, &note);
+	return true;
+}
+
+/* ---- status ---------------------------------------------------------------------------------------- */
+
+static enum wrep_staleness staleness(struct wrep *w)
+{
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+	bool knows_leader;
+
+	pthread_mutex_lock(&w->lock);
+	knows_leader = w->view.leader_id;
+	pthread_mutex_unlock(&w->lock);
+	if (w->config.eventual_reads)
+		return WREP_STALE_BY_OPTION;
+	if (!knows_leader)
+		return WREP_STALE_NO_LEADER;
+	if (!wrep_is_ready(w))
+		return WREP_STALE_CATCHING_UP;
+	if (!atomic_load(&w->fresh->is_on) && rlog_contacts(w->log, members) > 1)
+		return WREP_STALE_OLD_FORMAT;
+	if (wrep_now_ms() < atomic_load(&w->fresh->unawaited_until_ms))
+		return WREP_STALE_LATE;
+	return WREP_NOT_STALE;
+}
+
+void wrep_reads_status(struct wrep *w, struct wrep_reads_status *out)
+{
+	struct wrep_confirmation_counts counts = {0};
+	struct wrep_fresh *f = w->fresh;
+
+	pthread_mutex_lock(&f->lock);
+	if (f->confirmations)
+		wrep_confirmations_count(f->confirmations, &counts);
+	pthread_mutex_unlock(&f->lock);
+	*out = (struct wrep_reads_status){.staleness = staleness(w),
+					  .waits = counts.waits,
+					  .timeouts = counts.timeouts,
+					  .late_count = counts.late_count};
+	memcpy(out->late, counts.late, sizeof out->late);
+}

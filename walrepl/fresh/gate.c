@@ -1,0 +1,251 @@
+/* See gate.h. confirmations.h has the rules. */
+#include "fresh/gate.h"
+
+#include <errno.h>
+#include <stddef.h>
+#include <stdlib.h>
+#include "base/io.h"
+#include "base/report.h"
+#include "db/permission.h"
+#include "db/table.h"
+#include "fresh/confirmations.h"
+#include "fresh/inside.h"
+
+/* It opens when both the op has ended and the wait is released, in either order. */
+struct wrep_gate {
+	struct wrep_op op;	     /* first; stands in for `application` */
+	struct wrep_op *application; /* NULL: it has been told of a failure */
+	struct wrep_confirmation_wait wait;
+	_Atomic unsigned closed;
+	SLIST_ENTRY(wrep_gate) link;
+};
+
+static void pass(struct wrep_gate *gate)
+{
+	if (atomic_fetch_sub(&gate->closed, 1) != 1)
+		return;
+	if (gate->application)
+		gate->application->done(gate->application, 0);
+	free(gate);
+}
+
+static void op_done(struct wrep_op *op, int result)
+{
+	struct wrep_gate *gate = (struct wrep_gate *)op;
+
+	if (result) {
+		gate->application->done(gate->application, result);
+		gate->application = NULL;
+	}
+	pass(gate);
+}
+
+static struct wrep_op *gate_for(struct wrep_fresh *f, const struct wrep_notice *notice,
+				struct wrep_op *op)
+{
+	struct wrep_gate *gate = malloc(sizeof *gate);
+	bool waits;
+
+	if (!gate)
+		abort(); /* as wrep_work_make() */
+	*gate = (struct wrep_gate){.op = *op, .application = op, .closed = 2};
+	gate->op.done = op_done;
+	pthread_mutex_lock(&f->lock);
+	waits = f->confirmations &&
+		wrep_confirmations_await(f->confirmations, notice, &gate->wait, wrep_now_ms());
+	pthread_mutex_unlock(&f->lock);
+	if (waits)
+		return &gate->op;
+	free(gate);
+	return op;
+}
+
+/* ---- commits --------------------------------------------------------------------------------------- */
+
+/* False: the database has no readers on other nodes. */
+static bool find_readers(struct wrep_db *db, struct wrep_notice *notice)
+{
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+	uint64_t ids[RLOG_MEMBERS_MAX];
+	unsigned id_count, member_count;
+
+	/* A regular file is consistent from close to open: its open catches up (arrival.h). */
+	if (!atomic_load(&db->w->fresh->is_on) || wrep_db_is_plain(db))
+		return false;
+	id_count = wrep_delegation_readers(db, ids);
+	if (!id_count)
+		return false;
+	member_count = rlog_contacts(db->w->log, members);
+	notice->subject = db->id;
+	notice->count = 0;
+	for (unsigned m = 0; m < member_count; m++)
+		for (unsigned i = 0; i < id_count; i++)
+			if (ids[i] == members[m].id && ids[i] != db->w->node_id) {
+				notice->readers[notice->count++] = members[m];
+				break;
+			}
+	return notice->count;
+}
+
+bool wrep_gate_announce(struct wrep_db *db)
+{
+	struct wrep_fresh *f = db->w->fresh;
+	struct wrep_notice notice;
+
+	if (!find_readers(db, &notice))
+		return false;
+	notice.version = db->state.version + 1;
+	pthread_mutex_lock(&f->lock);
+	if (f->confirmations)
+		wrep_confirmations_ask(f->confirmations, &notice, wrep_now_ms());
+	pthread_mutex_unlock(&f->lock);
+	return true;
+}
+
+struct wrep_op *wrep_gate_commit(struct wrep_db *db, struct wrep_op *op)
+{
+	struct wrep_notice notice;
+
+	if (!op || !find_readers(db, &notice))
+		return op;
+	notice.version = db->state.version;
+	return gate_for(db->w->fresh, &notice, op);
+}
+
+/* ---- names ----------------------------------------------------------------------------------------- */
+
+static bool is_database(struct wrep_db *db)
+{
+	bool is;
+
+	if (!db)
+		return false;
+	pthread_mutex_lock(&db->lock);
+	is = db->state.sum.page_count && !db->state.plain;
+	pthread_mutex_unlock(&db->lock);
+	return is;
+}
+
+/* Does the entry change a database's name or attributes, or a directory's? */
+static bool changes_kept_name(struct wrep *w, const struct wrep_entry *e, struct wrep_db *db)
+{
+	struct wrep_db *replaced;
+	bool replaces_database;
+
+	if (!e->db_id) /* it makes a name, and no kernel remembers that a name was missing */
+		return false;
+	if (!db || is_database(db))
+		return true;
+	if (e->type != WREP_ENTRY_RENAME)
+		return false;
+	replaced = wrep_db_by_name(w, e->name);
+	replaces_database = is_database(replaced);
+	wrep_db_unref(replaced);
+	return replaces_database;
+}
+
+void wrep_gate_names(struct wrep *w, const struct wrep_entry *e, uint64_t index, struct wrep_db *db,
+		     struct wrep_op **op)
+{
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+	struct wrep_notice notice;
+	unsigned count;
+
+	if (!op) {
+		atomic_store(&w->fresh->foreign_names, index);
+		return;
+	}
+	if (!*op || !atomic_load(&w->fresh->is_on) || !changes_kept_name(w, e, db))
+		return;
+	notice.subject = WREP_SUBJECT_NAMES | (db && e->type == WREP_ENTRY_SETATTR ? db->id : 0);
+	notice.version = index;
+	notice.count = 0;
+	count = rlog_contacts(w->log, members);
+	for (unsigned i = 0; i < count; i++)
+		if (members[i].id != w->node_id)
+			notice.readers[notice.count++] = members[i];
+	if (notice.count)
+		*op = gate_for(w->fresh, &notice, *op);
+}
+
+/* ---- the rules' effects ---------------------------------------------------------------------------- */
+
+static void send_note(void *ctx, uint64_t node, const struct wrep_fresh_note *note)
+{
+	const struct wrep_fresh *f = ctx;
+
+	wrep_fresh_post(f->w, node, note);
+}
+
+/* The rules run under f->lock. */
+static void release(void *ctx, struct wrep_confirmation_wait *wait) UNCHECKED
+{
+	struct wrep_gate *gate =
+		(struct wrep_gate *)((char *)wait - offsetof(struct wrep_gate, wait));
+	struct wrep_fresh *f = ctx;
+
+	SLIST_INSERT_HEAD(&f->released, gate, link);
+}
+
+static void log_change(void *ctx, uint64_t node, bool is_late)
+{
+	const struct wrep_fresh *f = ctx;
+
+	wrep_logf(f->w, 'I', "%s node=%08llx",
+		  is_late ? "commits no longer wait for a node that does not confirm them; its "
+			    "reads may be stale"
+			  : "commits wait for a node again",
+		  (unsigned long long)node);
+}
+
+static void unlock_and_answer(struct wrep_fresh *f) RELEASES(f->lock)
+{
+	struct wrep_gate *gate = SLIST_FIRST(&f->released);
+
+	SLIST_INIT(&f->released);
+	pthread_mutex_unlock(&f->lock);
+	while (gate) {
+		struct wrep_gate *next = SLIST_NEXT(gate, link);
+
+		pass(gate);
+		gate = next;
+	}
+}
+
+int wrep_gates_start(struct wrep_fresh *f) UNCHECKED /* no other thread knows it yet */
+{
+	const struct wrep_confirmation_effects effects = {.send = send_note,
+							  .release = release,
+							  .changed = log_change,
+							  .ctx = f};
+	/* A deadline is noticed up to one tick late. */
+	const unsigned patience_ms =
+		f->election_ms > 2 * RLOG_TICK_MS ? f->election_ms - RLOG_TICK_MS : RLOG_TICK_MS;
+
+	f->confirmations = wrep_confirmations_new(patience_ms, &effects);
+	return f->confirmations ? 0 : -ENOMEM;
+}
+
+void wrep_gates_stop(struct wrep_fresh *f)
+{
+	pthread_mutex_lock(&f->lock);
+	wrep_confirmations_free(f->confirmations);
+	f->confirmations = NULL;
+	unlock_and_answer(f);
+}
+
+void wrep_gates_heard(struct wrep_fresh *f, uint64_t from, const struct wrep_fresh_note *note)
+{
+	pthread_mutex_lock(&f->lock);
+	if (f->confirmations)
+		wrep_confirmations_heard(f->confirmations, from, note, wrep_now_ms());
+	unlock_and_answer(f);
+}
+
+void wrep_gates_tick(struct wrep_fresh *f, const struct rlog_contact *members, unsigned count)
+{
+	pthread_mutex_lock(&f->lock);
+	if (f->confirmations)
+		wrep_confirmations_tick(f->confirmations, members, count, wrep_now_ms());
+	unlock_and_answer(f);
+}

@@ -1,0 +1,39 @@
+/* The writer's side of fresh reads: the answer to a committed change waits until the other nodes show the change.
+ *
+ * Only the answer waits. The change is installed as always, so to the rest of this node the application merely looks
+ * slow: it still holds SQLite's locks. A gate never changes the result.
+ */
+#ifndef WALREPL_FRESH_GATE_H
+#define WALREPL_FRESH_GATE_H
+
+#include "db/db.h"
+#include "fresh/note.h"
+#include "guarded.h"
+#include "record/entry.h"
+
+struct wrep_fresh;
+
+/* A transaction that leads to the database's next version is being submitted. Asks the database's readers to confirm
+ * it. True: there are readers, so the entry is urgent. */
+bool wrep_gate_announce(struct wrep_db *db) REQUIRES(db->lock);
+
+/* `op` waits for a transaction that has taken effect and has led to db->state.version. Returns the op to end in its
+ * place, which has the same fields. That is `op` itself if no reader is to be waited for, or if it is NULL. */
+struct wrep_op *wrep_gate_commit(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
+
+/* The entry `e` at `index` is about to be carried out. `db`: the file that it names, or NULL. `op`: where the op of an
+ * application of this node is stored, or NULL if the entry is another node's or about content.
+ *
+ * The kernels of other nodes keep the names of databases and directories, and use them without asking. So a change to
+ * one of these waits for all members. No database's lock held. [raftlog's thread] */
+void wrep_gate_names(struct wrep *w, const struct wrep_entry *e, uint64_t index, struct wrep_db *db,
+		     struct wrep_op **op);
+
+/* ---- for fresh.c; no lock held ---- */
+
+int wrep_gates_start(struct wrep_fresh *f); /* 0 or -ENOMEM */
+void wrep_gates_stop(struct wrep_fresh *f); /* no answer waits any more */
+void wrep_gates_heard(struct wrep_fresh *f, uint64_t from, const struct wrep_fresh_note *note);
+void wrep_gates_tick(struct wrep_fresh *f, const struct rlog_contact *members, unsigned count);
+
+#endif

@@ -1,0 +1,58 @@
+/* What the files of this folder share. Other folders do not include it. */
+#ifndef WALREPL_FRESH_INSIDE_H
+#define WALREPL_FRESH_INSIDE_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <sys/queue.h>
+#include "base/wrep.h"
+#include "fresh/note.h"
+#include "guarded.h"
+
+struct wrep_arrival;
+struct wrep_confirmations;
+struct wrep_gate;
+
+struct wrep_fresh {
+	struct wrep *w;
+	unsigned election_ms;
+	_Atomic bool is_on; /* the log has reached the format level */
+	/* The last entry of another node that has changed a name or an attribute. */
+	_Atomic uint64_t foreign_names;
+	/* Until then a writer is known not to wait for this node. */
+	_Atomic uint64_t unawaited_until_ms;
+
+	pthread_mutex_t
+		lock; /* taken after a database's; only rlog_post() and log lines under it */
+	/* gate.c */
+	struct wrep_confirmations *confirmations
+		GUARDED_BY(lock); /* NULL once the node has stopped */
+	SLIST_HEAD(, wrep_gate) released GUARDED_BY(lock);
+	/* arrival.c: those that wait for the applier */
+	LIST_HEAD(, wrep_arrival) arrivals GUARDED_BY(lock);
+
+	/* Only raftlog's thread uses these. */
+	struct rlog_sync nudge;
+	bool nudges;
+	unsigned greeted_count; /* members that know that this node is eventual */
+	uint64_t greeted[RLOG_MEMBERS_MAX];
+
+	_Atomic unsigned name_questions; /* that this node has yet to answer */
+};
+
+/* Are commits of other nodes to wait for this one, and its lookups to catch up? */
+static inline bool wrep_fresh_is_wanted(const struct wrep_fresh *f)
+{
+	return atomic_load(&f->is_on) && !f->w->config.eventual_reads;
+}
+
+static inline void wrep_fresh_post(struct wrep *w, uint64_t node,
+				   const struct wrep_fresh_note *note)
+{
+	struct rlog_note bytes;
+
+	wrep_fresh_note_encode(note, &bytes);
+	rlog_post(w->log, node, &bytes);
+}
+
+#endif

@@ -1,0 +1,89 @@
+/* See names.h. */
+#include "fresh/names.h"
+
+#include <stddef.h>
+#include <stdlib.h>
+#include "base/io.h"
+#include "base/work.h"
+#include "fresh/arrival.h"
+#include "fresh/inside.h"
+
+#define EXPIRY_LIMIT_MS 50U
+#define QUESTIONS_MAX 1024U /* a further one is dropped, and repeated by its sender */
+
+struct question {
+	struct wrep_work work; /* first; waits for the expiry */
+	struct wrep_op op;     /* waits for the applier */
+	struct wrep *w;
+	uint64_t from, until_ms;
+	struct wrep_fresh_note answer;
+};
+
+static void release(struct wrep_work *work)
+{
+	struct question *q = (struct question *)work;
+
+	atomic_fetch_sub(&q->w->fresh->name_questions, 1);
+	free(q);
+}
+
+/* False: the kernel may still have an old name. */
+static bool try_answer(struct question *q)
+{
+	const struct wrep_config *config = &q->w->config;
+
+	if (config->host.expires_names && wrep_now_ms() < q->until_ms &&
+	    config->host.expires_names(config->host_ctx))
+		return false;
+	wrep_fresh_post(q->w, q->from, &q->answer);
+	return true;
+}
+
+static void run(struct wrep *w, struct wrep_work *work)
+{
+	(void)w;
+	if (!try_answer((struct question *)work))
+		wrep_work_put_off(work, 1);
+}
+
+static const struct wrep_work_ops question_ops = {
+	.name = "expiry",
+	.run = run,
+	.release = release,
+	.is_no_progress = true,
+};
+
+static void caught_up(struct wrep_op *op, int result)
+{
+	struct question *q = (struct question *)((char *)op - offsetof(struct question, op));
+
+	q->until_ms = wrep_now_ms() + EXPIRY_LIMIT_MS;
+	if (result || try_answer(q))
+		wrep_work_drop(&q->work);
+	else
+		wrep_queue_push(q->w->queue, &q->work);
+}
+
+void wrep_fresh_names_asked(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note)
+{
+	struct wrep_fresh_note reply = {.subject = note->subject, .version = note->version};
+	struct question *q;
+	int rc;
+
+	if ((note->flags & WREP_CONFIRM_REPEATED) && atomic_load(&w->delivered) >= note->version) {
+		reply.kind = WREP_FRESH_NOT_YET;
+		wrep_fresh_post(w, from, &reply);
+	}
+	if (atomic_load(&w->fresh->name_questions) >= QUESTIONS_MAX)
+		return;
+	atomic_fetch_add(&w->fresh->name_questions, 1);
+	q = wrep_work_make(sizeof *q, &question_ops);
+	q->op.done = caught_up;
+	q->w = w;
+	q->from = from;
+	q->answer = reply;
+	q->answer.kind = WREP_FRESH_SHOWN;
+	rc = wrep_arrival_at_index(w, note->version, note->subject & ~WREP_SUBJECT_NAMES, &q->op);
+	if (rc != WREP_PENDING)
+		caught_up(&q->op, rc);
+}

@@ -1,0 +1,51 @@
+/* The messages about fresh reads. They travel as notes of raftlog, from format level 6 on.
+ *
+ *	0     1      2        10       18
+ *	kind  flags  subject  version
+ *
+ * Numbers are little-endian. A subject is one of:
+ *
+ *	the ID of a database          its content; `version` is the database's version
+ *	WREP_SUBJECT_NAMES            all names and directories; `version` is an index of the Raft log
+ *	WREP_SUBJECT_NAMES | an ID    the same, and the attributes of that database
+ *
+ * Pure.
+ */
+#ifndef WALREPL_FRESH_NOTE_H
+#define WALREPL_FRESH_NOTE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include "raftlog.h"
+
+#define WREP_SUBJECT_NAMES (UINT64_C(1) << 63)
+
+enum wrep_fresh_kind {
+	/* From a writer's node. */
+	WREP_FRESH_CONFIRM = 0x60, /* asks for WREP_FRESH_SHOWN */
+	/* From a reader's node. */
+	WREP_FRESH_SHOWN,    /* no read that begins here from now on sees less than `version` */
+	WREP_FRESH_NOT_YET,  /* the node has `version`, but cannot show it yet */
+	WREP_FRESH_PROGRESS, /* the node is applying a large transaction of the subject */
+	WREP_FRESH_EVENTUAL, /* the node does not want to be waited for */
+	WREP_FRESH_END,
+};
+
+/* Flags of WREP_FRESH_CONFIRM. */
+#define WREP_CONFIRM_COMMITTED 1U /* otherwise the version is only submitted, and may never come */
+#define WREP_CONFIRM_REPEATED 2U
+#define WREP_CONFIRM_UNAWAITED 4U /* the writer does not wait, because the node is late */
+
+struct wrep_fresh_note {
+	enum wrep_fresh_kind kind;
+	uint8_t flags;
+	uint64_t subject, version;
+};
+
+/* Does the first byte belong to these messages, also to kinds that a later release adds? */
+bool wrep_fresh_note_is_ours(const struct rlog_note *bytes);
+void wrep_fresh_note_encode(const struct wrep_fresh_note *note, struct rlog_note *out);
+/* False: the bytes are not a message that this release knows. */
+bool wrep_fresh_note_decode(const struct rlog_note *bytes, struct wrep_fresh_note *out);
+
+#endif

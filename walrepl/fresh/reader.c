@@ -1,0 +1,188 @@
+/* See reader.h.
+ *
+ * A database remembers one question: that of the last node that asked. Only one node writes a database at a time, and a
+ * displaced question is repeated.
+ */
+#include "fresh/reader.h"
+
+#include <stdlib.h>
+#include "base/io.h"
+#include "base/report.h"
+#include "base/work.h"
+#include "db/table.h"
+#include "fresh/confirmations.h"
+#include "fresh/inside.h"
+#include "sqlite/conn.h"
+
+static void tell(struct wrep *w, uint64_t node, enum wrep_fresh_kind kind, uint64_t subject,
+		 uint64_t version)
+{
+	wrep_fresh_post(w, node,
+			&(struct wrep_fresh_note){.kind = kind,
+						  .subject = subject,
+						  .version = version});
+}
+
+/* ---- answers --------------------------------------------------------------------------------------- */
+
+/* The oldest version that a read can see if it begins now. */
+static uint64_t shown_version(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->is_barred || db->life != WREP_LIVE ? db->state.version : db->local_version;
+}
+
+bool wrep_reader_is_current(const struct wrep_db *db)
+{
+	return db->is_barred || !wrep_db_lags(db);
+}
+
+static void answer(struct wrep_db *db, uint64_t shown) REQUIRES(db->lock)
+{
+	struct wrep_question *q = &db->question;
+
+	if (!q->node || shown < q->first)
+		return;
+	tell(db->w, q->node, WREP_FRESH_SHOWN, db->id, shown);
+	q->first = shown + 1;
+	if (q->first > q->last)
+		q->node = 0;
+}
+
+void wrep_reader_review(struct wrep_db *db)
+{
+	answer(db, shown_version(db));
+}
+
+void wrep_reader_published(struct wrep_db *db)
+{
+	pthread_mutex_lock(&db->lock);
+	answer(db, db->local_version + 1);
+	pthread_mutex_unlock(&db->lock);
+}
+
+void wrep_reader_progress(struct wrep_db *db)
+{
+	static _Thread_local uint64_t told_ms;
+	const uint64_t now_ms = wrep_now_ms();
+
+	if (now_ms >= told_ms && now_ms - told_ms < RLOG_TICK_MS / 2)
+		return;
+	pthread_mutex_lock(&db->lock);
+	if (db->question.node) {
+		told_ms = now_ms;
+		tell(db->w, db->question.node, WREP_FRESH_PROGRESS, db->id, db->question.first);
+	}
+	pthread_mutex_unlock(&db->lock);
+}
+
+/* ---- the bar --------------------------------------------------------------------------------------- */
+
+void wrep_reader_bar(struct wrep_db *db, uint64_t busy_ms)
+{
+	bool may;
+
+	pthread_mutex_lock(&db->lock);
+	may = !db->is_barred && db->fenced && !db->left_behind && db->life == WREP_LIVE &&
+	      wrep_db_lags(db) && (db->opens <= 1 || busy_ms >= WREP_CONFIRM_AGAIN_MS);
+	pthread_mutex_unlock(&db->lock);
+	/* Only this thread ends the lag or opens the fence. */
+	if (!may || !wrep_fresh_is_wanted(db->w->fresh) || !wrep_conn_bar(db->conn))
+		return;
+	pthread_mutex_lock(&db->lock);
+	db->is_barred = true;
+	wrep_reader_review(db);
+	pthread_mutex_unlock(&db->lock);
+}
+
+void wrep_reader_unbar(struct wrep_db *db, bool gives_up)
+{
+	bool ends;
+
+	if (!db->is_barred) /* only this thread changes it */
+		return;
+	pthread_mutex_lock(&db->lock);
+	ends = !db->half_applied && (gives_up || db->local_version == db->state.version);
+	if (ends)
+		db->is_barred = false;
+	pthread_mutex_unlock(&db->lock);
+	if (ends)
+		wrep_conn_unbar(db->conn);
+}
+
+/* A transaction over several databases may wait for a reader of another one, and has not come to this one. */
+struct bar_work {
+	struct wrep_work work; /* first */
+	struct wrep_db *db;
+};
+
+static void run_bar(struct wrep *w, struct wrep_work *work)
+{
+	if (!wrep_has_no_space(w))
+		wrep_reader_bar(((struct bar_work *)work)->db, WREP_CONFIRM_AGAIN_MS);
+}
+
+static void release_bar(struct wrep_work *work)
+{
+	wrep_db_unref(((struct bar_work *)work)->db);
+	free(work);
+}
+
+static const struct wrep_work_ops bar_ops = {
+	.name = "bar",
+	.run = run_bar,
+	.release = release_bar,
+	.follows_log = true,
+	.is_no_progress = true,
+};
+
+/* In no lane: it is needed because the database's lane is held up. */
+static void bar_soon(struct wrep_db *db)
+{
+	struct bar_work *b = wrep_work_make(sizeof *b, &bar_ops);
+
+	b->db = wrep_db_ref(db);
+	wrep_queue_push(db->w->queue, &b->work);
+}
+
+/* ---- questions ------------------------------------------------------------------------------------- */
+
+static void remember(struct wrep_db *db, uint64_t from, uint64_t version) REQUIRES(db->lock)
+{
+	struct wrep_question *q = &db->question;
+
+	if (q->node != from)
+		*q = (struct wrep_question){.node = from, .first = version, .last = version};
+	if (q->first > version)
+		q->first = version;
+	if (q->last < version)
+		q->last = version;
+}
+
+bool wrep_reader_asked(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note)
+{
+	struct wrep_db *db = wrep_db_by_id(w, note->subject);
+	bool is_delivered, is_stuck = false, may_bar;
+
+	if (!db) {
+		is_delivered = note->subject <= atomic_load(&w->delivered);
+		if (is_delivered) /* it has been removed */
+			tell(w, from, WREP_FRESH_SHOWN, note->subject, note->version);
+		return is_delivered;
+	}
+	pthread_mutex_lock(&db->lock);
+	is_delivered = db->state.version >= note->version;
+	if (shown_version(db) >= note->version) {
+		tell(w, from, WREP_FRESH_SHOWN, db->id, shown_version(db));
+	} else {
+		remember(db, from, note->version);
+		is_stuck = is_delivered && (note->flags & WREP_CONFIRM_REPEATED);
+	}
+	may_bar = db->fenced && !db->local_wal_mode;
+	pthread_mutex_unlock(&db->lock);
+	if (is_stuck)
+		tell(w, from, WREP_FRESH_NOT_YET, db->id, note->version);
+	if (is_stuck && may_bar)
+		bar_soon(db);
+	wrep_db_unref(db);
+	return is_delivered;
+}

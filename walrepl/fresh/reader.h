@@ -1,0 +1,38 @@
+/* The reader's side of fresh reads: this node confirms a database's version once no new read can see an older one.
+ *
+ * That is so when the version is published. With a rollback journal it is also so while the daemon *bars* the database:
+ * it holds SQLite's PENDING lock, which admits no new reader, until the files show every version that was delivered. So
+ * an old reader does not hold up the writer.
+ *
+ * The connections of one process share SQLite's SHARED lock, and pass PENDING while one of them reads. So where a database
+ * is open more than once, short readers are waited for, and the bar begins only after WREP_CONFIRM_AGAIN_MS.
+ */
+#ifndef WALREPL_FRESH_READER_H
+#define WALREPL_FRESH_READER_H
+
+#include "db/db.h"
+#include "fresh/note.h"
+#include "guarded.h"
+
+/* Does a read that begins now see everything that was delivered, or wait until it does? */
+bool wrep_reader_is_current(const struct wrep_db *db) REQUIRES(db->lock);
+
+/* The database's version, or that of its files, has risen. Answers a writer that waits for that. */
+void wrep_reader_review(struct wrep_db *db) REQUIRES(db->lock);
+
+/* The applier calls these, with no lock held. */
+
+/* Applications see the version after db->local_version already. */
+void wrep_reader_published(struct wrep_db *db);
+/* Another piece of a large transaction is done, so the writer is to go on waiting. */
+void wrep_reader_progress(struct wrep_db *db);
+/* A transaction has waited `busy_ms` for readers: bar the database, if this node wants fresh reads. */
+void wrep_reader_bar(struct wrep_db *db, uint64_t busy_ms);
+/* End the bar if the files have caught up, or if `gives_up`: they will not do so soon. */
+void wrep_reader_unbar(struct wrep_db *db, bool gives_up);
+
+/* For fresh.c: a WREP_FRESH_CONFIRM of a database's content has arrived. False: its version has not been delivered
+ * here. No lock held. [raftlog's thread] */
+bool wrep_reader_asked(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note);
+
+#endif

@@ -1,0 +1,41 @@
+/* Fresh reads, as far as the host takes part: a request that resolves a name first catches up with the cluster.
+ * Any thread may call these functions, with no lock of walrepl held. */
+#ifndef WALREPL_READS_H
+#define WALREPL_READS_H
+
+#include "walrepl.h"
+
+/* Do requests catch up at all? Not with eventual reads, below format level 6, or while the node is not ready. */
+bool wrep_catches_up(struct wrep *w);
+
+/* Can another node change what `path` leads to? False for the side files of databases and for local files. */
+bool wrep_name_is_shared(struct wrep *w, const char *path);
+
+/* Waits until this node shows every name change that was committed before the call, and the content of the file at
+ * `path` unless that is "". Returns 0; WREP_PENDING; or -ETIMEDOUT: no leader answers or the applier is stuck, and the
+ * host serves what the node has. `done` gets 0 or -ETIMEDOUT, on the applier or on raftlog's thread. */
+int wrep_catch_up(struct wrep *w, const char *path, struct wrep_op *op);
+/* The same for a file that a request has reached without a lookup. */
+int wrep_catch_up_file(struct wrep_file *f, struct wrep_op *op);
+
+/* Why reads on this node may be stale. */
+enum wrep_staleness {
+	WREP_NOT_STALE,
+	WREP_STALE_BY_OPTION,
+	WREP_STALE_NO_LEADER,
+	WREP_STALE_CATCHING_UP,
+	WREP_STALE_OLD_FORMAT,
+	WREP_STALE_LATE, /* it has not confirmed a commit in time */
+};
+
+struct wrep_reads_status {
+	enum wrep_staleness staleness;
+	uint64_t waits;	   /* changes of this node that have waited for a reader's node */
+	uint64_t timeouts; /* how often such a node has not confirmed one in time */
+	unsigned late_count;
+	uint64_t late[RLOG_MEMBERS_MAX]; /* the nodes that this one does not wait for now */
+};
+
+void wrep_reads_status(struct wrep *w, struct wrep_reads_status *out);
+
+#endif
