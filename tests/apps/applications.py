@@ -34,6 +34,7 @@ class Application:
     npm = []  # and there
     options = []  # of `dqlitefs mount`
     databases = []  # that have to be there in the end
+    attempts = 1  # that its first write may need after another node wrote
 
     def __init__(self, workspace):
         self.workspace = workspace
@@ -305,6 +306,7 @@ class PowerDNS(Server):
     name = "powerdns"
     debian = ["pdns-backend-sqlite3", "pdns-server"]
     databases = ["pdns.sqlite3"]
+    attempts = 3  # it reads and then writes after a plain BEGIN, and the other nodes have the database open
 
     def __init__(self, workspace):
         super().__init__(workspace)

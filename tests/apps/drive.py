@@ -23,7 +23,6 @@ class Drive:
         self.say = say
         self.count = 0
         self.stored = set()
-        self.refused = set()  # on a node that did not lead: must never be seen
         self.unknown = set()  # the leader went away meanwhile
         self.elsewhere = ""
 
@@ -54,29 +53,32 @@ class Drive:
 
         until(f"{node} shows all that was stored", check)
 
+    def write_first(self, node):
+        """After another node wrote. Returns the number of the attempt that succeeded."""
+        for attempt in range(1, self.application.attempts + 1):
+            try:
+                self.write(node)
+                return attempt
+            except Failed:
+                if attempt == self.application.attempts:
+                    raise
+                time.sleep(0.1)  # the refusal fetches the delegation
+
     def try_elsewhere(self):
-        """On a node that does not lead; as the lead follows, it does a moment later."""
+        """On a node that does not lead."""
         self.cluster.wait_caught_up()
         node = self.cluster.followers()[0]
         self.check_soon(node)
         self.application.take_over(node)
-        for result in ("writes", "writes at the second attempt", "writes at the third attempt"):
-            entry = self.entry()
-            try:
-                self.application.write(node, entry)
-            except Failed as error:
-                self.refused.add(entry)
-                self.elsewhere = f"reads; to write: {error}"
-            else:
-                self.stored.add(entry)
-                self.elsewhere = result
-                return
+        attempt = self.write_first(node)
+        self.elsewhere = "writes" if attempt == 1 else f"writes at attempt {attempt}"
 
     def write_during(self, harm):
         """Entries, one after the other, until the leader is none any more. Returns it."""
         leader = self.cluster.wait_follows()
         begun = time.monotonic()
-        for _ in range(BEFORE):
+        self.write_first(leader)
+        for _ in range(BEFORE - 1):
             self.write(leader)
         one = (time.monotonic() - begun) / BEFORE
         failure = []
@@ -112,7 +114,7 @@ class Drive:
         self.say(f"{leader} leads")
         self.check(leader)
         self.application.take_over(leader)
-        self.write(leader)
+        self.write_first(leader)
         self.check(leader)
 
     def kill(self):
@@ -128,7 +130,7 @@ class Drive:
             assert result.code == 0, result
 
         self.write_during(harm)
-        self.go_on(None)  # the application may have had the lead come back meanwhile
+        self.go_on(None)
 
     def umount(self):
         former = self.cluster.wait_follows()
