@@ -101,6 +101,10 @@ static void add_description_json(json_t *object, const struct wrep_description *
 		json_object_set_new(object, "replaced",
 				    d->replaced ? fsd_number_json(d->replaced) : json_null());
 	}
+	if (d->is_conditional) {
+		add_number(object, "target_id", d->target_id);
+		add_number(object, "target_version", d->target_version);
+	}
 	if (d->kind == WREP_DESCRIBES_XATTR) {
 		json_object_set_new(object, "attribute", name_json(d->to));
 		json_object_set_new(object, "removed", json_boolean(d->removes));

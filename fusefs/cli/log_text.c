@@ -91,6 +91,11 @@ static void print_description(const struct wrep_description *d)
 		print_text(" %s %" PRIu64, d->is_dir ? "directory" : "database", d->db_id);
 	if (d->kind == WREP_DESCRIBES_RENAME)
 		print_text(" to %s%s", fsd_shown(d->to, name), d->keep ? ", if that is free" : "");
+	if (d->is_conditional && d->target_id)
+		print_text(", if that is still file %" PRIu64 " at version %" PRIu64, d->target_id,
+			   d->target_version);
+	else if (d->is_conditional && !d->keep)
+		print_text(", if that is still free");
 	if (d->kind == WREP_DESCRIBES_XATTR)
 		print_text("%s %s", d->removes ? ", without" : ",", fsd_shown(d->to, name));
 	if (d->replaced)

@@ -137,6 +137,9 @@ static void seed_names(struct fuzz_bytes *log)
 		 .value_bytes = 1},
 		{.type = WREP_ENTRY_RENAME, .db_id = 2, .name = "d/e/b.db"},
 		{.type = WREP_ENTRY_RENAME, .db_id = 3, .name = "f", .keep = true},
+		{.type = WREP_ENTRY_RENAME, .db_id = 4, .name = "m", .condition = {true, 0, 0}},
+		{.type = WREP_ENTRY_CREATE, .name = "n", .mode = 0644},
+		{.type = WREP_ENTRY_RENAME, .db_id = 10, .name = "m", .condition = {true, 4, 0}},
 		{.type = WREP_ENTRY_RMDIR, .db_id = 1},
 		{.type = WREP_ENTRY_UNLINK, .db_id = 2},
 	};

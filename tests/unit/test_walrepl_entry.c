@@ -100,6 +100,11 @@ static struct rlog_buf *random_entry(struct wrep_entry *e)
 		random_path(e->name);
 	if (type == WREP_ENTRY_RENAME)
 		e->keep = random_below(2);
+	if (type == WREP_ENTRY_RENAME && random_below(2)) {
+		e->condition.is_set = true;
+		e->condition.id = random_below(2) ? random64() | 1 : 0;
+		e->condition.version = e->condition.id ? random64() : 0;
+	}
 	if (type == WREP_ENTRY_XATTR) {
 		static uint8_t value[WREP_XATTR_ROOM];
 
@@ -134,6 +139,8 @@ static void check_equal(const struct wrep_entry *a, const struct wrep_entry *b)
 	check(a->type == b->type);
 	check(strcmp(a->name, b->name) == 0);
 	check(a->db_id == b->db_id && a->keep == b->keep);
+	check(a->condition.is_set == b->condition.is_set && a->condition.id == b->condition.id);
+	check(a->condition.version == b->condition.version);
 	check(a->mode == b->mode && a->uid == b->uid && a->gid == b->gid);
 	check(a->attr_valid == b->attr_valid);
 	check(a->atime_ns == b->atime_ns && a->mtime_ns == b->mtime_ns);
@@ -375,7 +382,7 @@ static void entries_of_the_first_version_are_read(void **state)
 		struct wrep_entry in, out;
 		struct rlog_buf *buf = random_entry(&in);
 
-		if (in.type == WREP_ENTRY_XATTR) { /* of the fourth alone */
+		if (in.type == WREP_ENTRY_XATTR || in.condition.is_set) { /* of later ones alone */
 			rlog_buf_unref(buf);
 			continue;
 		}

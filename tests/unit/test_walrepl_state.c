@@ -455,6 +455,35 @@ static void rename_replaces_what_has_the_name(void **state)
 	expect_version(a, 1, index_now);
 }
 
+static int rename_if(uint64_t id, const char *to, uint64_t target, uint64_t version)
+{
+	struct wrep_entry e = {.type = WREP_ENTRY_RENAME,
+			       .db_id = id,
+			       .condition = {true, target, version}};
+
+	strcpy(e.name, to);
+	return deliver(wrep_entry_encode(&e));
+}
+
+static void conditional_rename_over_a_changed_target_changes_nothing(void **state)
+{
+	const uint64_t a = created("a"), b = created("b"), target = created("main");
+	uint64_t hash;
+
+	(void)state;
+	assert_int_equal(commit((struct transaction){.id = target, .pages = 1}), 1);
+	hash = state_rig_hash(r);
+	assert_int_equal(rename_if(a, "main", 0, 0), WREP_REFUSED);	 /* made */
+	assert_int_equal(rename_if(a, "main", target, 0), WREP_REFUSED); /* written */
+	assert_int_equal(state_rig_hash(r), hash);
+	assert_int_equal(rename_if(a, "main", target, 1), WREP_TAKES_EFFECT);
+	assert_int_equal(rename_if(b, "main", target, 1), WREP_REFUSED); /* replaced */
+	assert_int_equal(unlink_db(a), 1);
+	assert_int_equal(rename_if(b, "main", a, 0), WREP_REFUSED); /* removed */
+	assert_int_equal(wrep_tree_find_path(r->state->names, "b")->id, b);
+	assert_int_equal(rename_if(b, "main", 0, 0), WREP_TAKES_EFFECT);
+}
+
 /* ---- several databases --------------------------------------------------------------------------- */
 
 static void multi_commit_takes_effect_on_all_or_none(void **state)
@@ -1169,6 +1198,7 @@ int main(void)
 		state_test(renamed_directory_takes_the_place_of_another),
 		state_test(database_made_again_is_another),
 		state_test(rename_replaces_what_has_the_name),
+		state_test(conditional_rename_over_a_changed_target_changes_nothing),
 		state_test(multi_commit_takes_effect_on_all_or_none),
 		state_test(database_does_not_take_again_what_it_was_restored_with),
 		state_test(names_up_to_the_restored_ones_change_none_again),

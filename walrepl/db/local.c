@@ -19,6 +19,7 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/files.h"
+#include "db/local_lock.h"
 #include "db/local_table.h"
 #include "db/naming.h"
 #include "db/pin.h"
@@ -30,8 +31,12 @@ int wrep_locals_open(struct wrep *w)
 {
 	struct wrep_locals *l = calloc(1, sizeof *l);
 
-	if (!l)
+	if (l)
+		l->lock_files = wrep_lock_files_new();
+	if (!l || !l->lock_files) {
+		free(l);
 		return -ENOMEM;
+	}
 	pthread_mutex_init(&l->lock, NULL);
 	if (mkdirat(w->config.state_fd, DIRECTORY, 0700) < 0 && errno != EEXIST)
 		l->fd = -1;
@@ -41,6 +46,7 @@ int wrep_locals_open(struct wrep *w)
 	if (l->fd < 0) {
 		int rc = -errno;
 
+		wrep_lock_files_free(l->lock_files);
 		free(l);
 		return rc;
 	}
@@ -58,6 +64,7 @@ void wrep_locals_close(struct wrep *w)
 	HASH_CLEAR(hh, l->all); /* who still refers to one goes with the process */
 	pthread_mutex_unlock(&l->lock);
 	close(l->fd);
+	wrep_lock_files_free(l->lock_files);
 	pthread_mutex_destroy(&l->lock);
 	free(l);
 	w->locals = NULL;
@@ -325,10 +332,12 @@ int wrep_local_create(struct wrep *w, const char *name, const struct wrep_new_fi
 {
 	struct wrep_locals *l = w->locals;
 	struct wrep_file *f = NULL;
+	bool is_new;
 	int rc;
 
 	pthread_mutex_lock(&l->lock);
 	rc = make(w, l, name, as);
+	is_new = !rc;
 	if (rc == -EEXIST && !(as->flags & O_EXCL))
 		rc = 0;
 	if (!rc) {
@@ -336,6 +345,8 @@ int wrep_local_create(struct wrep *w, const char *name, const struct wrep_new_fi
 		rc = f ? open_locked(l, f, as->flags, false) : -ENOMEM;
 	}
 	pthread_mutex_unlock(&l->lock);
+	if (is_new)
+		wrep_lock_file_made(w, name, as->flags & O_EXCL ? op : NULL);
 	if (rc)
 		wrep_file_unref(f);
 	else
@@ -372,6 +383,8 @@ int wrep_local_symlink(struct wrep *w, const char *name, const char *target,
 	if (!rc && fchownat(l->fd, name, as->uid, as->gid, AT_SYMLINK_NOFOLLOW) < 0)
 		rc = -errno;
 	pthread_mutex_unlock(&l->lock);
+	if (!rc)
+		wrep_lock_file_made(w, name, NULL);
 	return rc;
 }
 
@@ -492,6 +505,8 @@ int wrep_local_unlink(struct wrep *w, const char *name)
 	if (one)
 		wrep_local_take_out(l, one);
 	pthread_mutex_unlock(&l->lock);
+	if (!rc)
+		wrep_lock_file_gone(w, name);
 	return rc;
 }
 
@@ -516,6 +531,10 @@ int wrep_local_rename(struct wrep *w, const char *from, const char *to, unsigned
 		path = NULL;
 	}
 	pthread_mutex_unlock(&l->lock);
+	if (!path) {
+		wrep_lock_file_gone(w, from);
+		wrep_lock_file_made(w, to, NULL);
+	}
 	free(path);
 	return rc;
 }
@@ -573,4 +592,5 @@ void wrep_locals_end_in(struct wrep *w, const char *path)
 	if (strncmp(one->path, path, len) == 0 && one->path[len] == '/')
 		wrep_local_take_out(l, one);
 	pthread_mutex_unlock(&l->lock);
+	wrep_lock_files_gone_below(w, path);
 }

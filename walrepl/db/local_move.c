@@ -12,6 +12,7 @@
 #include <unistd.h>
 #include "base/io.h"
 #include "base/wrep.h"
+#include "db/local_lock.h"
 #include "db/local_table.h"
 
 #define KEPT_PREFIX WREP_STATE_DIR "-"
@@ -67,6 +68,8 @@ static int move(struct wrep *w, struct wrep_locals *l, const struct wrep_move *m
 	if (renameat(l->fd, m->from, l->fd, m->to) < 0)
 		return -errno;
 	move_known(l, m);
+	wrep_lock_files_gone_below(w, m->from);
+	wrep_lock_files_gone_below(w, m->to);
 	return 0;
 }
 

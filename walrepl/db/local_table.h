@@ -28,6 +28,7 @@ struct wrep_local {
 
 struct wrep_locals {
 	int fd; /* the directory */
+	struct wrep_lock_files *lock_files; /* local_lock.c */
 	pthread_mutex_t lock;
 	struct wrep_local *all GUARDED_BY(lock);
 	LIST_HEAD(, wrep_local) living GUARDED_BY(lock); /* also those that are gone */

@@ -7,7 +7,7 @@
  *   4. the local file loses its name, and its open handles continue with the replicated file
  *
  * The local file is only read until step 3 has taken effect. After a failure or a crash at any earlier step it is
- * intact, and the rename can be repeated.
+ * intact, and the rename can be repeated. For a lock file, step 3 is conditional (db/local_lock.h).
  *
  * A staging name holds the node's id and the lowest slot that no other promotion of this node uses. A staging file
  * that could not be removed (leadership moved, the daemon died) is therefore met again, and removed, by the next
@@ -29,6 +29,8 @@
 #include "db/db.h"
 #include "db/files.h"
 #include "db/local.h"
+#include "db/local_lock.h"
+#include "db/permission.h"
 #include "db/pin.h"
 #include "db/table.h"
 #include "db/undecided.h"
@@ -58,6 +60,7 @@ struct wrep_promotion {
 	struct wrep_handle handle; /* of `staged` */
 	int error;		  /* why it failed, while the staging file is removed */
 	unsigned flags;
+	char from[WREP_PATH_MAX + 1];
 	char to[];
 };
 
@@ -162,21 +165,29 @@ static void remove_staging(struct wrep_promotion *p)
 	proceed(p, wrep_database_create(p->w, p->staging, &as, true, then(p, staging_found)));
 }
 
+static bool submits_entries(struct wrep *w)
+{
+	return wrep_delegating(w) ? wrep_writers_may_go_on(w) : wrep_leads(w);
+}
+
 /* There is a staging file, or there may be one. */
 static void fail(struct wrep_promotion *p, int error)
 {
 	p->error = error;
-	if (wrep_leads(p->w))
+	if (submits_entries(p->w))
 		remove_staging(p);
 	else
 		finish(p, error);
 }
 
-/* Before step 3 an unknown outcome concerns the staging file alone. If a change of the leader caused it, the rename is
- * refused like any other request on a follower, and the mount repeats it. */
+/* Before step 3 an unknown outcome concerns the staging file alone. If this node has lost the right to write that
+ * file, the rename is refused like any other request on a follower, and the mount repeats it. */
 static int staging_error(struct wrep_promotion *p, int error)
 {
-	return error == -EIO && !wrep_leads(p->w) ? -EROFS : error;
+	const bool lost_delegation =
+		wrep_delegating(p->w) && p->staged && !wrep_db_may_go_on(p->staged->db);
+
+	return error == -EIO && (!submits_entries(p->w) || lost_delegation) ? -EROFS : error;
 }
 
 /* ---- the steps, last to first -------------------------------------------------------------------- */
@@ -216,10 +227,12 @@ static void renamed(struct wrep_op *op, int result)
 {
 	struct wrep_promotion *p = (struct wrep_promotion *)op;
 
-	if (result)
+	if (result) {
 		fail(p, result);
-	else
-		finish(p, hand_over(p));
+		return;
+	}
+	wrep_lock_file_gone(p->w, p->from);
+	finish(p, hand_over(p));
 }
 
 /* Step 3. */
@@ -228,10 +241,14 @@ static void committed(struct wrep_op *op, int result)
 	struct wrep_promotion *p = (struct wrep_promotion *)op;
 
 	wrep_file_release(p->staged, &p->handle, false);
-	if (result)
+	if (result) {
 		fail(p, staging_error(p, result));
-	else
-		proceed(p, wrep_db_rename(p->staged->db, p->to, p->flags, then(p, renamed)));
+		return;
+	}
+	op = then(p, renamed);
+	op->tid = p->asked->tid;
+	op->lock_file = wrep_is_lock_file(p->from) ? p->from : NULL;
+	proceed(p, wrep_db_rename(p->staged->db, p->to, p->flags, op));
 }
 
 static struct wrep_attr times_of(const struct stat *st)
@@ -322,11 +339,14 @@ int wrep_promote(struct wrep *w, const char *from, const char *to, unsigned flag
 		 struct wrep_op *op)
 {
 	const size_t to_size = strlen(to) + 1;
+	struct wrep_rename_condition unused;
 	struct wrep_promotion *p;
 	int rc;
 
 	if (!wrep_writers_may_begin(w))
 		return -EROFS;
+	if (wrep_lock_file_admit(w, from, to, &unused)) /* saves the staging file */
+		return -ESTALE;
 	p = calloc(1, sizeof *p + to_size);
 	if (!p)
 		return -ENOMEM;
@@ -334,6 +354,7 @@ int wrep_promote(struct wrep *w, const char *from, const char *to, unsigned flag
 	p->w = w;
 	p->flags = flags;
 	p->handle.flags = O_WRONLY;
+	snprintf(p->from, sizeof p->from, "%s", from);
 	memcpy(p->to, to, to_size);
 	rc = wrep_local_find(w, from, &p->local);
 	if (!rc)

@@ -1,5 +1,6 @@
 /* An application removes a file. */
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 #include "base/wrep.h"
@@ -7,6 +8,7 @@
 #include "db/db.h"
 #include "db/files.h"
 #include "db/local.h"
+#include "db/local_lock.h"
 #include "db/naming.h"
 #include "db/pin.h"
 #include "db/stray.h"
@@ -93,6 +95,44 @@ static int unlink_confirmed(struct wrep_postponed *r)
 	return wrep_unlink(r->db->w, r->bytes, r->op);
 }
 
+struct locked_removal {
+	struct wrep_op op; /* first */
+	struct wrep_op *asked;
+};
+
+/* -ENOENT would tell the holder of the lock file that the name is free, but another node may have replaced the file. */
+static void removed_under_lock(struct wrep_op *op, int result)
+{
+	struct wrep_op *asked = ((struct locked_removal *)op)->asked;
+
+	free(op);
+	asked->done(asked, result == -ENOENT ? -ESTALE : result);
+}
+
+/* Submits the UNLINK `e`, unless the caller holds an outdated lock file of `name` (db/local_lock.h). */
+static int propose_removal(struct wrep_db *db, const char *name, const struct wrep_entry *e,
+			   struct wrep_op *op)
+{
+	struct wrep_rename_condition unused;
+	char lock_file[WREP_PATH_MAX + 1];
+	struct locked_removal *r;
+	int rc;
+
+	if (!wrep_lock_file_is_held(db->w, name, op->tid, lock_file))
+		return wrep_propose(db->w, db, e, 0, op);
+	if (wrep_lock_file_admit(db->w, lock_file, name, &unused))
+		return -ESTALE;
+	r = malloc(sizeof *r);
+	if (!r)
+		return -ENOMEM;
+	*r = (struct locked_removal){
+		{.done = removed_under_lock, .tid = op->tid, .in_vain = op->in_vain}, op};
+	rc = wrep_propose(db->w, db, e, 0, &r->op);
+	if (rc != WREP_PENDING)
+		free(r);
+	return rc;
+}
+
 /* It may go although its file is lost: nothing is opened for it. */
 static int unlink_database(struct wrep_db *db, const char *name, struct wrep_op *op)
 {
@@ -117,7 +157,7 @@ static int unlink_database(struct wrep_db *db, const char *name, struct wrep_op 
 		rc = wrep_copiers_admit_removal(db, op->tid);
 	pthread_mutex_unlock(&db->lock);
 	wrep_file_unref(f);
-	return rc ? rc : wrep_propose(db->w, db, &e, 0, op);
+	return rc ? rc : propose_removal(db, name, &e, op);
 }
 
 /* No database's: a side file that one has left, or an ordinary one. */

@@ -47,6 +47,9 @@ static void describe(const struct wrep_entry *e, struct wrep_description *out)
 		strcpy(out->to, e->name);
 	out->removes = e->type == WREP_ENTRY_XATTR && !e->value;
 	out->keep = e->keep;
+	out->is_conditional = e->condition.is_set;
+	out->target_id = e->condition.id;
+	out->target_version = e->condition.version;
 	if (e->type == WREP_ENTRY_CREATE || e->type == WREP_ENTRY_MKDIR) {
 		out->attr_valid = WREP_ATTR_MODE | WREP_ATTR_UID | WREP_ATTR_GID;
 		strcpy(out->name, e->name);

@@ -62,6 +62,7 @@
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/local_lock.h"
 #include "db/pin.h"
 #include "db/seen.h"
 #include "db/side_stray.h"
@@ -101,9 +102,15 @@ static int submit_alone(struct wrep_db *db, const char *to, unsigned flags, stru
 	struct wrep_entry e = {.type = WREP_ENTRY_RENAME,
 			       .db_id = db->id,
 			       .keep = flags & RENAME_NOREPLACE};
+	const char *lock_file = op->lock_file;
+	char held[WREP_PATH_MAX + 1];
 
 	if (!wrep_writers_may_go_on(db->w))
 		return -EROFS;
+	if (!lock_file && wrep_lock_file_is_held(db->w, to, op->tid, held))
+		lock_file = held;
+	if (lock_file && wrep_lock_file_admit(db->w, lock_file, to, &e.condition))
+		return -ESTALE;
 	strcpy(e.name, to);
 	return wrep_propose(db->w, db, &e, 0, op);
 }

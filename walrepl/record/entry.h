@@ -41,6 +41,8 @@ enum wrep_entry_type {
 
 /* The level (format.h) from which on a RENAME may name a directory: before, it was passed over. */
 #define WREP_DIR_RENAME_LEVEL 3u
+/* The level from which on a RENAME may have a condition. */
+#define WREP_CONDITION_LEVEL 6u
 
 /* How the transaction was written, so how it is applied. REPLACE: not by SQLite (`cp` over the database):
  * what applications keep of the former content need not look outdated to them, so they lose the file. PLAIN: what is
@@ -55,6 +57,13 @@ enum wrep_commit_mode {
 /* An ordinary file is cut into pages of this size, for its checksum and for the log. What the last one has behind the
  * end of the file counts as zeros. */
 #define WREP_PLAIN_PAGE_BYTES 4096u
+
+/* What a conditional RENAME expects of its target (db/local_lock.h). */
+struct wrep_rename_condition {
+	bool is_set;
+	uint64_t id;	  /* of the file that has the name; 0: the name is free */
+	uint64_t version; /* that file has no later one */
+};
 
 /* One decoded entry. Pointers point into the buffer it was decoded from. */
 struct wrep_entry {
@@ -71,6 +80,7 @@ struct wrep_entry {
 	uint32_t atime_omit, mtime_omit;
 	const uint8_t *value; /* XATTR: its value; NULL: it is removed */
 	uint32_t value_bytes;
+	struct wrep_rename_condition condition; /* RENAME */
 	uint32_t member_count; /* GROUP: see wrep_entry_member() */
 	/* PAGES, COMMIT, DISCARD: which transaction; unique over all nodes and restarts. */
 	uint64_t origin, sequence;
@@ -97,6 +107,8 @@ struct wrep_entry {
 /* The level of the entry's form (format.h), for struct rlog_request. */
 static inline unsigned wrep_entry_level(const struct wrep_entry *e)
 {
+	if (e->condition.is_set)
+		return WREP_CONDITION_LEVEL;
 	return e->type == WREP_ENTRY_XATTR ? 5 : e->plain ? 3 : 1;
 }
 

@@ -59,7 +59,14 @@ static int decode_rename(const uint8_t *p, size_t len, struct wrep_entry *e)
 	if (wrep_get32(p + 4) & ~RENAME_KEEP)
 		return -EBADMSG;
 	e->keep = (wrep_get32(p + 4) & RENAME_KEEP) != 0;
-	return decode_name(p, RENAME_BYTES, len, e);
+	if (p[1] != ENTRY_VERSION_CONDITION)
+		return decode_name(p, RENAME_BYTES, len, e);
+	if (len < RENAME_CONDITION_BYTES)
+		return -EBADMSG;
+	e->condition = (struct wrep_rename_condition){true, wrep_get64(p + 16), wrep_get64(p + 24)};
+	if (!e->condition.id && e->condition.version)
+		return -EBADMSG;
+	return decode_name(p, RENAME_CONDITION_BYTES, len, e);
 }
 
 static int decode_setattr(const uint8_t *p, size_t len, struct wrep_entry *e)
@@ -211,13 +218,15 @@ static int decode_group(const uint8_t *p, size_t len, struct wrep_entry *e);
 static int decode(const uint8_t *p, size_t len, struct wrep_entry *out)
 {
 	memset(out, 0, sizeof(*out));
-	if (len < COMMON_BYTES || p[1] < 1 || p[1] > ENTRY_VERSION_XATTR)
+	if (len < COMMON_BYTES || p[1] < 1 || p[1] > ENTRY_VERSION_CONDITION)
 		return -EBADMSG;
 	out->type = p[0];
 	if (p[1] == ENTRY_VERSION_PLAIN && out->type != WREP_ENTRY_PAGES &&
 	    out->type != WREP_ENTRY_COMMIT && out->type != WREP_ENTRY_CREATE)
 		return -EBADMSG;
 	if ((p[1] == ENTRY_VERSION_XATTR) != (out->type == WREP_ENTRY_XATTR))
+		return -EBADMSG;
+	if (p[1] == ENTRY_VERSION_CONDITION && out->type != WREP_ENTRY_RENAME)
 		return -EBADMSG;
 	out->db_id = wrep_get64(p + 8);
 	if (out->type != WREP_ENTRY_CREATE && out->type != WREP_ENTRY_MKDIR &&

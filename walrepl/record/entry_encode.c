@@ -81,14 +81,20 @@ static struct rlog_buf *encode_create(const struct wrep_entry *e)
 static struct rlog_buf *encode_rename(const struct wrep_entry *e)
 {
 	size_t name_len = strnlen(e->name, sizeof(e->name));
-	struct rlog_buf *buf = new_entry(e, RENAME_BYTES + name_len, RENAME_BYTES);
+	size_t head = e->condition.is_set ? RENAME_CONDITION_BYTES : RENAME_BYTES;
+	struct rlog_buf *buf = new_entry(e, head + name_len, head);
 
 	assert(name_len > 0 && name_len <= WREP_NAME_MAX);
 	if (buf == NULL)
 		return NULL;
 	wrep_put16(buf->data + 2, (uint16_t)name_len);
 	wrep_put32(buf->data + 4, e->keep ? RENAME_KEEP : 0);
-	memcpy(buf->data + RENAME_BYTES, e->name, name_len);
+	if (e->condition.is_set) {
+		buf->data[1] = ENTRY_VERSION_CONDITION;
+		wrep_put64(buf->data + 16, e->condition.id);
+		wrep_put64(buf->data + 24, e->condition.version);
+	}
+	memcpy(buf->data + head, e->name, name_len);
 	return buf;
 }
 

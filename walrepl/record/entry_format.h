@@ -32,6 +32,7 @@
  *   RMDIR       nothing more
  *   RENAME       2: u16 name_len | 4: u32 flags (1: keep what has the name)
  *               16: name, without a NUL, to the end
+ *               with a condition: 16: u64 target_id, 0: none | 24: u64 target_version | 32: name
  *   XATTR        2: u16 name_len | 4: u32 flags (1: it is removed)
  *               16: u32 value_bytes | 20: u32 0 | 24: name, without a NUL, and the value, to the end
  *
@@ -46,6 +47,7 @@
  *   3 (level 3): ordinary files (commit_mode 4) and symbolic links. PAGES and COMMIT of the former and CREATE of the latter
  *      alone are of this version.
  *   4 (level 5): XATTR, which alone is of this version.
+ *   5 (level 6): a RENAME with a condition, which alone is of this version.
  */
 #ifndef WALREPL_RECORD_ENTRY_FORMAT_H
 #define WALREPL_RECORD_ENTRY_FORMAT_H
@@ -55,6 +57,7 @@
 #define ENTRY_VERSION 2	      /* but: */
 #define ENTRY_VERSION_PLAIN 3 /* of an ordinary file, or a symbolic link */
 #define ENTRY_VERSION_XATTR 4
+#define ENTRY_VERSION_CONDITION 5
 
 #define COMMON_BYTES 16u
 #define CREATE_BYTES 24u
@@ -67,6 +70,7 @@
 #define GROUP_BYTES 16u
 #define MEMBER_BYTES 8u
 #define RENAME_BYTES 16u
+#define RENAME_CONDITION_BYTES 32u
 #define XATTR_BYTES 24u
 
 _Static_assert(COMMIT_BYTES + 4 * WREP_ENTRY_DROPPED_MAX <= WREP_ENTRY_BYTES,

@@ -205,6 +205,18 @@ static int remove_directory(struct wrep_replicated *s, uint64_t index, const str
 	return 0;
 }
 
+/* After a restart the target may have been restored with a later version than it had at this entry. That decides alike:
+ * versions only grow, and the target of a RENAME that took effect got no further one. */
+static bool condition_holds(const struct wrep_rename_condition *c,
+			    const struct wrep_tree_node *there)
+{
+	const struct wrep_version *v = there && !there->is_dir ? there->data : NULL;
+
+	if (!c->is_set)
+		return true;
+	return (there ? there->id : 0) == c->id && (!v || v->version <= c->version);
+}
+
 /* Of a directory as of a database. */
 static int rename_any(struct wrep_replicated *s, uint64_t index, const struct wrep_entry *e,
 		      struct wrep_name_effect *out)
@@ -215,6 +227,10 @@ static int rename_any(struct wrep_replicated *s, uint64_t index, const struct wr
 
 	if (index <= s->names_index) {
 		leave(out, -EIO);
+		return 0;
+	}
+	if (!condition_holds(&e->condition, there)) {
+		refuse(out, -ESTALE);
 		return 0;
 	}
 	rc = wrep_tree_rename(s->names, e->db_id, e->name, e->keep, &out->replaced);
