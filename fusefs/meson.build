@@ -145,6 +145,7 @@ fusefs_sources = files(
   'ops/errands.c',
   'ops/file.c',
   'ops/fresh.c',
+  'ops/flock.c',
   'ops/handle.c',
   'ops/inflight.c',
   'ops/inode.c',

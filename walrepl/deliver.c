@@ -20,6 +20,7 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/directory.h"
+#include "db/local_lock.h"
 #include "db/spool.h"
 #include "db/table.h"
 #include "db/xattr.h"
@@ -307,6 +308,8 @@ static bool is_proposal(enum wrep_entry_type type)
 static int deliver_entry(struct wrep_delivery *d)
 {
 	struct wrep *w = d->w;
+	const bool is_own = d->req;
+	struct wrep_lock_watch watch;
 	const struct handler *h;
 	struct wrep_db *db;
 	int rc = 0;
@@ -332,12 +335,14 @@ static int deliver_entry(struct wrep_delivery *d)
 	if (is_proposal(d->e.type))
 		wrep_gate_names(w, &d->e, d->at.index, db,
 				d->req ? &((struct wrep_proposal *)d->req)->op : NULL);
+	wrep_lock_files_before(w, &d->e, &watch);
 	if (h->names_database && !db)
 		pass_over(d);
 	else
 		rc = h->deliver(d, db);
 	if (!rc && d->req)
 		note_own_commit(d);
+	wrep_lock_files_after(w, &watch, d->at.index, is_own);
 	wrep_db_unref(db);
 	return rc;
 }

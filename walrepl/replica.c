@@ -32,6 +32,7 @@
 #include "db/table.h"
 #include "delegation/delegation.h"
 #include "deliver.h"
+#include "file/flock.h"
 #include "fresh/fresh.h"
 #include "record/entry.h"
 #include "record/manifest.h"
@@ -160,6 +161,7 @@ static void on_tick(void *ctx)
 {
 	wrep_delegations_tick(ctx);
 	wrep_fresh_tick(ctx);
+	wrep_flocks_tick(ctx);
 }
 
 /* Unless the node delegates, the view decides who may write here. Losing it to another leader takes effect at once; gaining it
@@ -195,6 +197,7 @@ static void on_told(void *ctx, uint64_t from, const struct rlog_note *note)
 	if (!wrep_delegations_told(w, from, note) && !wrep_fresh_told(w, from, note) &&
 	    w->config.host.told)
 		w->config.host.told(w->config.host_ctx, from, note);
+	wrep_flocks_settle(w);
 }
 
 /* The applier has taken something from a queue that was full. */
@@ -247,6 +250,7 @@ static void release(struct wrep *w)
 	pthread_mutex_destroy(&w->lost_lock);
 	wrep_phase_destroy(&w->phase);
 	wrep_queue_free(w->queue);
+	wrep_flocks_free(w);
 	wrep_delegations_free(w);
 	pthread_mutex_destroy(&w->lock);
 	pthread_rwlock_destroy(&w->paths);
@@ -258,6 +262,7 @@ static void stop(struct wrep *w)
 {
 	wrep_writers_keep_out(w);
 	wrep_phase_close(w);
+	wrep_flocks_stop(w);
 	wrep_queue_close(w->queue);
 	wrep_postponed_tick(w);
 	wrep_scrub_stop(w);
@@ -278,6 +283,7 @@ static void end(struct wrep *w)
 	if (w->applier_running)
 		stop(w);
 	wrep_applier_end_rest(w);
+	wrep_flocks_clear(w);
 	WREP_EACH_DB(db, w) {
 		pthread_mutex_lock(&db->lock);
 		wrep_txn_drop(db, WREP_TXN_IDLE);
@@ -311,6 +317,8 @@ static const struct wrep_up up = {
 	.delegation_changed = on_delegation,
 	.standing_changed = on_standing,
 	.holders_lost = wrep_deliver_discard_dead,
+	.flock_admits_write = wrep_flocks_admit_write,
+	.flock_admits_commit = wrep_flocks_admit_commit,
 };
 
 /* With everything that cannot fail; NULL: no memory. */
@@ -412,6 +420,8 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 		rc = -EIO;
 	if (!rc)
 		rc = wrep_delegations_new(w);
+	if (!rc)
+		rc = wrep_flocks_new(w);
 	if (!rc)
 		rc = wrep_snapshotter_new(w);
 	if (!rc)

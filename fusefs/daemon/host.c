@@ -14,6 +14,7 @@
 #include "daemon/questions.h"
 #include "daemon/watch.h"
 #include "daemon/wish.h"
+#include "flocks.h"
 #include "mount/clone.h"
 #include "mount/forget.h"
 #include "mount/locks.h"
@@ -232,8 +233,13 @@ static pid_t blocker(void *ctx, struct wrep_file *file, const struct wrep_bytes 
 static enum wrep_hold hold_of(void *ctx, pid_t tid, struct wrep_file *file)
 {
 	struct fsd_locked_file locked = locked_file(ctx, file);
+	const enum wrep_hold hold = fsd_hold_of(&locked, tid);
 
-	return fsd_hold_of(&locked, tid);
+	/* The kernel knows no flock of this mount. */
+	if (hold == WREP_HOLD_OPEN &&
+	    wrep_flock_is_exclusive(((struct fsd *)ctx)->wrep, locked.number, tid))
+		return WREP_HOLD_MUTEX;
+	return hold;
 }
 
 static uint64_t number_of(void *ctx, struct wrep_file *file)

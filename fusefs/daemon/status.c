@@ -15,6 +15,7 @@
 #include "daemon/questions.h"
 #include "daemon/vitals.h"
 #include "daemon/wish.h"
+#include "flocks.h"
 #include "mount/former.h"
 #include "node/process.h"
 #include "node/values.h"
@@ -294,6 +295,25 @@ static json_t *node_json(struct fsd *fs, bool asks)
 		(int)(health.has_xattrs && !fs->xattrs));
 }
 
+static void add_flock_json(void *array, const struct wrep_flock_status *lock)
+{
+	json_array_append_new(
+		array, json_pack("{s:o, s:o, s:o, s:s, s:s, s:s}", "name",
+				 lock->name ? fsd_bytes_json(lock->name) : json_null(), "node",
+				 fsd_hex_json(8, lock->node), "pid",
+				 lock->process ? json_integer(lock->process) : json_null(), "mode",
+				 lock->is_exclusive ? "exclusive" : "shared", "state", lock->state,
+				 "scope", lock->is_local ? "node" : "cluster"));
+}
+
+static json_t *flocks_json(struct fsd *fs)
+{
+	json_t *array = json_array();
+
+	wrep_flocks_list(fs->wrep, add_flock_json, array);
+	return array;
+}
+
 /* The list of databases needs the lock of each, which a stuck request may hold: a brief answer does without. */
 json_t *fsd_status_answer(struct fsd *fs, const json_t *request)
 {
@@ -307,6 +327,8 @@ json_t *fsd_status_answer(struct fsd *fs, const json_t *request)
 	json_object_update_new(status, program_json());
 	json_object_set_new(status, "paths", fsd_paths_in_use(fs));
 	json_object_set_new(status, "reads", fsd_freshness_json(fs));
+	if (!brief)
+		json_object_set_new(status, "flocks", flocks_json(fs));
 	json_object_set_new(status, "archives", fsd_archives_json(fs->state_fd));
 	if (!brief)
 		json_object_update_new(status,

@@ -8,7 +8,7 @@
  * To add an operation: its handler goes to the file of its kind (file.c, open.c, attr.c, lookup.c, name.c, dir.c),
  * its prototype to that file's header, and a line to the table below.
  *
- * The kernel does by itself, since nothing here asks for it: POSIX and flock locks; the page
+ * The kernel does by itself, since nothing here asks for it: POSIX locks; the page
  * cache of databases and -wal, kept across opens and dropped only by name (EXPLICIT_INVAL_DATA);
  * reads, writes and mappings of -shm, which go straight to the backing file (passthrough) or to its cache. It keeps
  * names and attributes as lookup.c and attr.c say.
@@ -28,6 +28,7 @@
 #include "ops/cache.h"
 #include "ops/dir.h"
 #include "ops/file.h"
+#include "ops/flock.h"
 #include "ops/lookup.h"
 #include "ops/name.h"
 #include "ops/open.h"
@@ -97,11 +98,12 @@ const struct fuse_lowlevel_ops fsd_ops = {
 	.removexattr = fsd_op_removexattr,
 	.open = fsd_op_open,
 	.create = fsd_op_create,
-	.read = fsd_op_read,
+	.read = fsd_op_locked_read,
 	.write = fsd_op_write,
-	.flush = fsd_op_flush,
-	.fsync = fsd_op_fsync,
-	.release = fsd_op_release,
+	.flush = fsd_op_locked_flush,
+	.fsync = fsd_op_locked_fsync,
+	.release = fsd_op_locked_release,
+	.flock = fsd_op_flock,
 	.opendir = fsd_op_opendir,
 	.readdir = fsd_op_readdir,
 	.releasedir = fsd_op_releasedir,

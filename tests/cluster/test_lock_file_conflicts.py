@@ -81,10 +81,10 @@ def prepare(cluster, name, content):
 )
 def test_holder_is_refused_after_a_change_by_another_node(three, request, kind, action, suffix):
     name, (before, script, after) = request.node.callspec.id, CHANGES[kind]
-    node = three.followers()[0]
+    node = three.nodes[1]
     prepare(three, name, before)
     holder = lock(node, name, action, name + suffix)
-    change(three.wait_follows(), name, script)
+    change(three.nodes[2], name, script)
     three.wait_caught_up()
     wait_holds(three, name, after)
     assert finish(holder) == "ESTALE"
@@ -99,7 +99,7 @@ def test_holder_is_refused_after_a_change_by_another_node(three, request, kind, 
 @pytest.mark.parametrize("kind", ["written", "replaced", "removed"])
 def test_change_by_the_same_node_is_no_conflict(three, kind):
     name, (before, script, _) = f"own-{kind}", CHANGES[kind]
-    node = three.followers()[0]
+    node = three.nodes[1]
     prepare(three, name, before)
     holder = lock(node, name)
     change(node, name, script)
@@ -108,9 +108,9 @@ def test_change_by_the_same_node_is_no_conflict(three, kind):
 
 
 def test_lock_file_of_another_process_hinders_no_removal(three):
-    node = three.followers()[0]
+    node = three.nodes[1]
     holder = lock(node, "left", "pass")
-    change(three.wait_follows(), "left", CHANGES["made"][1])
+    change(three.nodes[2], "left", CHANGES["made"][1])
     wait_everywhere(three, "left", "theirs")
     change(node, "left", REMOVE)
     assert finish(holder) == "done"
@@ -187,7 +187,7 @@ def test_git_loses_no_accepted_push_while_refs_are_packed_and_deleted(three, tmp
 
 
 def test_lock_file_from_before_a_restart_is_judged_and_the_log_shows_the_condition(three):
-    node = three.followers()[0]
+    node = three.nodes[1]
     for name in "calm", "contested":
         prepare(three, name, "old")
         assert finish(lock(node, name, "pass")) == "done"
@@ -196,7 +196,7 @@ def test_lock_file_from_before_a_restart_is_judged_and_the_log_shows_the_conditi
     except OSError:
         pytest.skip("the data directory has no extended attributes")
     node.stop()
-    change(three.wait_follows(), "contested", CHANGES["written"][1])
+    change(three.nodes[2], "contested", CHANGES["written"][1])
     node.start()
     wait_everywhere(three, "contested", "theirs")
     script = """

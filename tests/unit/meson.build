@@ -63,6 +63,7 @@ unit_tests = {
   'test_walrepl_copy': [walrepl_inside, threads],
   'test_walrepl_describe': [walrepl_inside],
   'test_walrepl_entry': [walrepl_inside],
+  'test_walrepl_flock': [walrepl_inside],
   'test_walrepl_exclusive': [walrepl_inside, threads],
   'test_walrepl_file_format': [walrepl_inside],
   'test_walrepl_first_bytes': [walrepl_inside],

@@ -13,6 +13,7 @@
 struct wrep_children;
 struct wrep_db;
 struct wrep_delegations;
+struct wrep_flocks;
 struct wrep_dir;
 struct wrep_postponed;
 struct wrep_stray;
@@ -52,6 +53,9 @@ struct wrep_up {
 	void (*delegation_changed)(struct wrep *w, uint64_t id);
 	void (*standing_changed)(struct wrep *w);
 	void (*holders_lost)(struct wrep *w);
+	/* As wrep_flocks_admit_write() and wrep_flocks_admit_commit(). */
+	bool (*flock_admits_write)(struct wrep_db *db, const struct wrep_op *op);
+	bool (*flock_admits_commit)(struct wrep_db *db);
 };
 
 /* Its fields stand in parts, as those of struct wrep_db do: a line above each part names the folders or files that
@@ -182,6 +186,7 @@ struct wrep {
 
 	/* ---- changed by file/ ---- */
 	struct wrep_promotion *promotions; /* `lock`; promotion.c: those under way */
+	struct wrep_flocks *flocks;	   /* flock.c */
 
 	/* ---- changed by repair/ replica.c ---- */
 	struct wrep_scrub *scrub;

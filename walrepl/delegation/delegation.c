@@ -3,6 +3,8 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include "delegation/flock_claims.h"
+#include "delegation/flock_leader.h"
 #include "delegation/table.h"
 
 #define TIMEOUT_MIN_MS 400u /* a few PINGs */
@@ -29,9 +31,11 @@ struct wrep_delegations {
 	bool is_invited GUARDED_BY(lock); /* the last leader that answered lets others write */
 	struct wrep_session session GUARDED_BY(lock);
 	struct wrep_claims claims GUARDED_BY(lock);
+	struct wrep_flock_claims flocks GUARDED_BY(lock);
 	/* The leader's, while sessions.term is not 0. */
 	struct wrep_sessions sessions GUARDED_BY(lock);
 	struct wrep_table table GUARDED_BY(lock);
+	struct wrep_flock_leader flock_leader GUARDED_BY(lock);
 	uint64_t ticked_ms GUARDED_BY(lock);
 	bool has_lost_holders GUARDED_BY(lock); /* since the last recovery */
 };
@@ -65,6 +69,11 @@ int wrep_delegations_new(struct wrep *w) UNCHECKED
 				       .self = w->node_id,
 				       .is_exclusive = !w->config.follow_writer};
 	wrep_table_init(&d->table);
+	d->flocks = (struct wrep_flock_claims){.session = &d->session,
+					       .lease_ms = wrep_flock_lease_ms(election_ms),
+					       .ticket = w->origin >> 1};
+	d->flock_leader.sessions = &d->sessions;
+	d->flock_leader.lease_ms = d->flocks.lease_ms;
 	w->delegations = d;
 	return 0;
 }
@@ -77,6 +86,7 @@ void wrep_delegations_free(struct wrep *w) UNCHECKED
 		return;
 	wrep_table_clear(&d->table);
 	wrep_claims_clear(&d->claims);
+	wrep_flock_leader_reset(&d->flock_leader, 0);
 	pthread_mutex_destroy(&d->lock);
 	free(d);
 	w->delegations = NULL;
@@ -267,6 +277,7 @@ static void watch_members(struct wrep *w, struct wrep_delegations *d, uint64_t l
 	if (lost)
 		forget(d, lost);
 	wrep_table_tick(&d->table);
+	wrep_flock_leader_tick(&d->flock_leader, members, count, now_ms);
 }
 
 /* `term` 0: this node does not lead. The former leader has been silent since before the election. */
@@ -275,6 +286,7 @@ static void lead(struct wrep *w, struct wrep_delegations *d, uint64_t term) REQU
 	if (term == d->sessions.term)
 		return;
 	wrep_table_clear(&d->table);
+	wrep_flock_leader_reset(&d->flock_leader, d->claims.now_ms);
 	d->sessions =
 		(struct wrep_sessions){.wire = {post, w},
 				       .term = term,
@@ -302,6 +314,8 @@ static void take_as_leader(struct wrep_delegations *d, uint64_t from, const stru
 		forget(d, 1u << slot);
 	else if (event == WREP_SESSION_MESSAGE && m->kind == WREP_MSG_REPORT)
 		wrep_table_report(&d->table, slot, m);
+	else if (event == WREP_SESSION_MESSAGE)
+		wrep_flock_leader_receive(&d->flock_leader, slot, m, d->claims.now_ms);
 }
 
 bool wrep_delegation_is_vacant(const struct wrep *w, uint64_t id)
@@ -324,6 +338,7 @@ static void begin_session(struct wrep_delegations *d) REQUIRES(d->lock)
 {
 	wrep_session_begin(&d->session, d->view.leader_id, d->view.term);
 	wrep_claims_report_all(&d->claims);
+	wrep_flock_claims_report(&d->flocks, d->claims.now_ms);
 	wrep_session_ready(&d->session);
 }
 
@@ -397,6 +412,8 @@ static bool take_as_member(struct wrep_delegations *d, uint64_t from, const stru
 		wrep_claims_verdict(&d->claims, m);
 	else if (event == WREP_SESSION_MESSAGE && m->kind == WREP_MSG_PONG)
 		d->is_invited = !(m->flags & WREP_PONG_EXCLUSIVE);
+	else if (event == WREP_SESSION_MESSAGE)
+		wrep_flock_claims_receive(&d->flocks, m, d->claims.now_ms);
 	return d->is_invited != was_invited;
 }
 
@@ -568,6 +585,24 @@ void wrep_delegation_release(struct wrep *w, uint64_t id)
 	enter(w, d);
 	wrep_claims_release(&d->claims, id);
 	leave(w, d);
+}
+
+/* ---- flock --------------------------------------------------------------------------------------- */
+
+struct wrep_flock_claims *wrep_delegations_enter_flock(struct wrep *w) UNCHECKED
+{
+	pthread_mutex_lock(&w->delegations->lock);
+	return &w->delegations->flocks;
+}
+
+const struct wrep_flock_table *wrep_delegations_flock_table(struct wrep *w) UNCHECKED
+{
+	return &w->delegations->flock_leader.table;
+}
+
+void wrep_delegations_leave_flock(struct wrep *w) UNCHECKED
+{
+	pthread_mutex_unlock(&w->delegations->lock);
 }
 
 /* ---- status -------------------------------------------------------------------------------------- */

@@ -13,6 +13,9 @@
 #include "base/wrep.h"
 #include "delegation/claims.h"
 
+struct wrep_flock_claims;
+struct wrep_flock_table;
+
 int wrep_delegations_new(struct wrep *w); /* 0 or -ENOMEM */
 void wrep_delegations_free(struct wrep *w);
 
@@ -32,6 +35,13 @@ void wrep_delegations_review(struct wrep *w);
 enum wrep_writers wrep_delegations_standing(const struct wrep *w);
 /* Is this node the leader, and certain that no node holds the file? */
 bool wrep_delegation_is_vacant(const struct wrep *w, uint64_t id);
+
+/* ---- flock --------------------------------------------------------------------------------------- */
+
+/* Take and release the lock, which guards this node's flock claims too. The table is empty unless this node leads. */
+struct wrep_flock_claims *wrep_delegations_enter_flock(struct wrep *w);
+const struct wrep_flock_table *wrep_delegations_flock_table(struct wrep *w);
+void wrep_delegations_leave_flock(struct wrep *w);
 
 /* ---- a file: see the functions of the same names in claims.h ------------------------------------- */
 

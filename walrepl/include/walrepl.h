@@ -183,6 +183,7 @@ struct wrep_op {
 	/* out, of a write or cut that failed: the transaction to which it belongs is taken back, and whatever the kernel
 	 * keeps of the file may be of it. It is to forget that before the answer. */
 	bool forget_file;
+	const char *lock_file; /* private: the rename is that of this lock file */
 	bool is_plain;	      /* private: it writes without SQLite's locks */
 	struct wrep_op *next; /* private */
 	int state;	      /* private */
@@ -416,7 +417,8 @@ int wrep_unlink(struct wrep *w, const char *name, struct wrep_op *op);
  * directory, with all that is in it; it takes the place of an empty one only.
  * -EBUSY when it stays open, -EEXIST, -EISDIR, -ENOTDIR, -ENOTEMPTY, -EINVAL (a directory into itself), -EXDEV (a member
  * runs a version that cannot rename directories: copy it), -EPERM (a database's side file, or no name
- * for what it is), -EROFS (this node may not write), WREP_PENDING. What is no database's is renamed here alone. */
+ * for what it is), -ESTALE (another node has changed the target of a lock file: db/local_lock.h), -EROFS (this node may not
+ * write), WREP_PENDING. What is no database's is renamed here alone. */
 int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags,
 		struct wrep_op *op);
 
@@ -581,6 +583,9 @@ struct wrep_description {
 		1]; /* RENAME; CREATE of a symbolic link: where it leads, or the beginning of that; XATTR: which */
 	bool keep;    /* RENAME: not if the name is taken */
 	bool removes; /* XATTR */
+	/* RENAME: only if this file has the name (0: none), and has no later version */
+	bool is_conditional;
+	uint64_t target_id, target_version;
 	uint64_t
 		replaced; /* RENAME: by wrep_history_add(), the id of the database, or directory, that goes */
 	/* CREATE, MKDIR, SETATTR */

@@ -110,6 +110,8 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 	/* After a recall no new write(2) begins to append, so the commit falls between two of them. */
 	const bool goes_on = begun && (!w->op->is_piece || db->txn.piece_ms);
 
+	if (!db->up->flock_admits_write(db, w->op))
+		return -EIO;
 	if (db->pending || (db->txn.kind && !begun))
 		return db->pending ? -EAGAIN : -EIO;
 	if (!(goes_on ? wrep_db_may_go_on(db) : wrep_db_may_begin(db)) || wrep_db_lags(db))

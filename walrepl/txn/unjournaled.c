@@ -171,7 +171,8 @@ int wrep_unjournaled_commit(struct wrep_db *db, enum wrep_trigger trigger, struc
 		db->pending->sharers = op;
 		return WREP_PENDING;
 	}
-	if (t->state == WREP_TXN_ABORTING)
+	if (t->state == WREP_TXN_ABORTING ||
+	    (t->kind == WREP_TXN_PLAIN && !db->up->flock_admits_commit(db)))
 		return wrep_txn_abort(db, WREP_ABORT_QUIETLY, op, -EIO);
 	if (!db->files[WREP_DB] || (t->failed && t->kind != WREP_TXN_COPY))
 		return wrep_txn_abort(db, WREP_ABORT_REVOKING, op, -EIO);

@@ -1,0 +1,140 @@
+/* See flock.h. walrepl decides every lock (flocks.h). A request is parked while it waits, so that a signal ends it. */
+#include "ops/flock.h"
+
+#include <errno.h>
+#include <sys/file.h>
+#include "flocks.h"
+#include "node/process.h"
+#include "ops/admission.h"
+#include "ops/file.h"
+#include "ops/handle.h"
+#include "ops/inflight.h"
+#include "ops/inode.h"
+#include "ops/parking.h"
+#include "ops/request.h"
+
+#define CHECK_MS 20
+
+/* `since_ms` is when a signal was first found pending, or 0. */
+static int check_wait(struct fsd_pend *pend, struct fsd_round *round)
+{
+	if (pend->since_ms && !fsd_process_has_signal(pend->tid))
+		pend->since_ms = 0;
+	return round->is_last ? -ETIMEDOUT : WREP_PENDING;
+}
+
+/* The kernel restarts a flock that gets EINTR, and the application sees errno 512 if its thread has no signal to handle
+ * after all. A signal to a process goes to the main thread if that can take it. So it counts for another thread only when
+ * it stays pending. */
+static bool is_interrupted(struct fsd_pend *pend)
+{
+	if (!pend->since_ms)
+		pend->since_ms = rlog_clock_ms();
+	return fsd_process_of(pend->tid) == pend->tid ||
+	       rlog_clock_ms() >= pend->since_ms + 3 * (uint64_t)CHECK_MS;
+}
+
+static void end_wait(struct fsd_pend *pend, int result)
+{
+	if (result != -EINTR || is_interrupted(pend))
+		wrep_flock_interrupt(pend->fs->wrep, &pend->op, result == -EINTR ? -EINTR : -EIO);
+}
+
+static const struct fsd_wait for_lock = {
+	.first_ms = CHECK_MS,
+	.every_ms = CHECK_MS,
+	.check = check_wait,
+	.resume = end_wait,
+};
+
+static void attempt_done(struct wrep_op *op, int result)
+{
+	fsd_pend_of(op)->ticket = fsd_inflight_begin(FSD_STAGE_PENDING);
+	fsd_request_done(op, result);
+}
+
+static int start_flock(struct fsd_pend *pend)
+{
+	const struct fsd_inode *inode = pend->handle->inode;
+	int rv;
+
+	pend->waits_ms = FSD_WAITS_LONG; /* for the creation of a new file */
+	if (!(pend->flags & LOCK_UN) && !fsd_park(pend, &for_lock))
+		return -EIO;
+	/* A wait for a lock is not a stuck request (daemon/stall.h). */
+	fsd_inflight_end(FSD_STAGE_PENDING, pend->ticket);
+	pend->op.done = attempt_done;
+	rv = wrep_flock(pend->fs->wrep, inode->id, inode->file, pend->flags, &pend->op);
+	if (rv != WREP_PENDING)
+		attempt_done(&pend->op, rv);
+	return WREP_PENDING;
+}
+
+static void reply_flock(struct fsd_pend *pend, int result)
+{
+	fuse_reply_err(pend->req, result == -EROFS ? ENOLCK : -result);
+}
+
+void fsd_op_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int operation)
+{
+	static const struct fsd_request_kind kind = {.start = start_flock, .reply = reply_flock};
+
+	fsd_request_begin(req, &kind,
+			  &(struct fsd_pend){.handle = fsd_handle_of(fsd_of(req), fi),
+					     .flags = operation});
+}
+
+/* ---- other requests ------------------------------------------------------------------------------ */
+
+/* True: the handle has lost its lock, and the request is answered. walrepl refuses writes by itself. */
+static bool refuse_lost(fuse_req_t req, const struct fuse_file_info *fi)
+{
+	struct fsd *fs = fsd_of(req);
+	const struct fsd_handle *handle = fsd_handle_of(fs, fi);
+	bool is_lost;
+
+	if (handle->opener != FSD_BY_APPLICATION || !fsd_enter_as(fs, req, false))
+		return false;
+	is_lost = wrep_flock_is_lost(fs->wrep, &handle->wrep);
+	fsd_leave(fs);
+	if (is_lost)
+		fuse_reply_err(req, EIO);
+	return is_lost;
+}
+
+static void tell_walrepl(fuse_req_t req, const struct fuse_file_info *fi,
+			 void (*tell)(struct wrep *w, const struct wrep_handle *handle))
+{
+	struct fsd *fs = fsd_of(req);
+	const struct fsd_handle *handle = fsd_handle_of(fs, fi);
+
+	if (handle->opener != FSD_BY_APPLICATION || !fsd_enter_to_write_as(fs, req, false))
+		return;
+	tell(fs->wrep, &handle->wrep);
+	fsd_leave(fs);
+}
+
+void fsd_op_locked_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
+			struct fuse_file_info *fi)
+{
+	if (!refuse_lost(req, fi))
+		fsd_op_read(req, ino, size, off, fi);
+}
+
+void fsd_op_locked_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
+{
+	if (!refuse_lost(req, fi))
+		fsd_op_fsync(req, ino, datasync, fi);
+}
+
+void fsd_op_locked_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
+{
+	tell_walrepl(req, fi, wrep_flock_closing);
+	fsd_op_flush(req, ino, fi);
+}
+
+void fsd_op_locked_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
+{
+	tell_walrepl(req, fi, wrep_flock_release);
+	fsd_op_release(req, ino, fi);
+}

@@ -1,0 +1,237 @@
+"""flock on a replicated regular file holds across the cluster, as a lease. Any other holds within its node."""
+
+import signal
+
+import pytest
+from harness import Cluster, Workspace, sql, until
+from test_lock_files import finish, start, wait_everywhere
+from test_ordinary_files import python
+
+# Evaluates each line of its input, and prints the value or the error.
+AGENT = """
+import errno, os, signal, sys
+from fcntl import LOCK_EX as EX, LOCK_NB as NB, LOCK_SH as SH, LOCK_UN as UN, flock
+def interrupt(*_):
+    raise OSError(errno.EINTR, "")
+signal.signal(signal.SIGUSR1, interrupt)
+fd = os.open(sys.argv[1], os.O_RDWR | os.O_CREAT)
+print("open")
+for line in sys.stdin:
+    try:
+        print(eval(line))
+    except OSError as error:
+        print(errno.errorcode[error.errno])
+"""
+DONE, BUSY = "None", "EAGAIN"
+
+
+class Agent:
+    """A process that has one file open as `fd`."""
+
+    def __init__(self, node, name):
+        self.node = node
+        self.process = start(node, AGENT, name)
+        assert self.receive() == "open"
+
+    def send(self, line):
+        self.process.stdin.write(line + "\n")
+        self.process.stdin.flush()
+
+    def receive(self):
+        return self.process.stdout.readline().strip()
+
+    def __call__(self, line):
+        self.send(line)
+        return self.receive()
+
+    def state(self, node=None):
+        """As the status of `node`, or of its own node, shows it."""
+        locks = (node or self.node).status()["flocks"]
+        return next((lock["state"] for lock in locks if lock["pid"] == self.process.pid), None)
+
+    def wait_for(self, how):
+        self.send(f"flock(fd, {how})")
+        until("it waits", lambda: self.state() == "waiting")
+
+    def end(self):
+        self.process.stdin.close()
+        self.process.wait(20)
+
+
+def start_cluster(workspace, *options):
+    cluster = Cluster(workspace, options=options).start()
+    until("level 6", lambda: all(node.status()["format"]["needed"] >= 6 for node in cluster.nodes))
+    return cluster
+
+
+@pytest.fixture(scope="module")
+def three():
+    """Its lease is the shortest that there is."""
+    with Workspace() as workspace:
+        yield start_cluster(workspace, "--follow-writer=on", "--election-timeout", "1250")
+
+
+@pytest.fixture
+def agents(request):
+    made = []
+
+    def make(*nodes, name=request.node.name):
+        made.extend(Agent(node, name) for node in nodes)
+        return made[-len(nodes) :]
+
+    yield make
+    for agent in made:
+        agent.process.kill()
+
+
+def test_shared_and_exclusive_locks_on_a_new_file_hold_across_nodes(three, agents):
+    a, b, c, beside_a = agents(*three.nodes, three.nodes[0])
+    assert a("flock(fd, EX)") == DONE
+    assert [other(f"flock(fd, {how} | NB)") for other in (b, c, beside_a) for how in ("SH", "EX")] == [BUSY] * 6
+    assert a("flock(fd, SH)") == DONE
+    assert b("flock(fd, SH | NB)") == DONE
+    assert c("flock(fd, EX | NB)") == BUSY
+    b.wait_for("EX")
+    leader = three.wait_follows()
+    until("the leader shows both", lambda: (a.state(leader), b.state(leader)) == ("held", "waiting"))
+    assert a("flock(fd, UN)") == DONE
+    assert b.receive() == DONE
+    assert a("flock(fd, SH | NB)") == BUSY
+    assert b.node.status()["flocks"] == [
+        {
+            "name": "test_shared_and_exclusive_locks_on_a_new_file_hold_across_nodes",
+            "node": b.node.status()["node"],
+            "pid": b.process.pid,
+            "mode": "exclusive",
+            "state": "held",
+            "scope": "cluster",
+        }
+    ]
+
+
+@pytest.mark.parametrize("name", ["replicated", "local.lock"])
+def test_lock_is_free_as_soon_as_the_unlock_or_the_last_close_has_returned(three, agents, name):
+    a, b = agents(three.nodes[1], three.nodes[1 if name == "local.lock" else 2], name=name)
+    assert a("flock(fd, EX), os.close(os.dup(fd))") == "(None, None)"
+    assert b("flock(fd, EX | NB)") == BUSY
+    assert a("flock(fd, UN)") == DONE
+    for _ in range(20):
+        assert b("flock(fd, EX | NB), flock(fd, UN)") == "(None, None)"
+        assert a("flock(again := os.open(sys.argv[1], os.O_RDONLY), EX | NB), os.close(again)") == "(None, None)"
+
+
+@pytest.mark.parametrize("name", ["signals", "signals.lock"])
+def test_wait_ends_with_a_signal_and_leaves_nothing(three, agents, name):
+    holder, interrupted, killed, patient = agents(*[three.nodes[1]] * 4, name=name)
+    assert holder("flock(fd, EX)") == DONE
+    for waiter in interrupted, killed, patient:
+        waiter.wait_for("EX")
+    interrupted.process.send_signal(signal.SIGUSR1)
+    assert interrupted.receive() == "EINTR"
+    for agent in killed, holder:
+        agent.process.kill()
+        agent.process.wait(20)
+    assert patient.receive() == DONE
+    assert interrupted.state() is None
+
+
+COUNT = """
+import fcntl, os, sys
+lock, data = (os.open(name, os.O_RDWR) for name in sys.argv[1:])
+os.pread(data, 100, 0)
+print("open")
+input()
+for _ in range(30):
+    fcntl.flock(lock, fcntl.LOCK_EX)
+    text = os.pread(data, 1000, 0)
+    os.pwrite(data, b"%d " % (int(text.split()[0]) + 1) + b"x" * len(text.split()[0]), 0)
+    fcntl.flock(lock, fcntl.LOCK_UN)
+"""
+
+
+@pytest.mark.parametrize("lock", ["counter", "guard"])
+def test_next_holder_sees_unsynced_writes_through_its_old_descriptor(three, lock):
+    python(three.nodes[0], "open('counter', 'w').write('0'); open('guard', 'w').write('-')")
+    wait_everywhere(three, "counter", "0")
+    wait_everywhere(three, "guard", "-")
+    writers = [start(node, COUNT, lock, "counter") for node in three.nodes]
+    for writer in writers:
+        assert writer.stdout.readline() == "open\n"
+    for writer in writers:
+        writer.stdin.write("\n")
+        writer.stdin.flush()
+    three.have_lead(three.followers()[0])
+    for writer in writers:
+        finish(writer)
+    wait_everywhere(three, "counter", "90 xx")
+
+
+def test_locks_on_local_files_and_databases_hold_within_their_node(three, agents):
+    sql(three.nodes[0], "app.db", "CREATE TABLE t(x)", busy_ms=10000)
+    three.wait_shown("app.db")
+    for name in "app.db", "app.lock":
+        a, beside_a, b = agents(three.nodes[0], three.nodes[0], three.nodes[1], name=name)
+        assert [agent("flock(fd, EX | NB)") for agent in (a, beside_a, b)] == [DONE, BUSY, DONE]
+
+
+def test_locked_lock_file_that_is_renamed_excludes_other_nodes(three, agents):
+    (a,) = agents(three.nodes[1], name="widened.lock")
+    assert a("flock(fd, EX), os.write(fd, b'x'), os.rename('widened.lock', 'widened')") == "(None, 1, None)"
+    leader = three.wait_follows()
+    until("the cluster knows", lambda: "cluster" in [lock["scope"] for lock in leader.status()["flocks"]])
+    wait_everywhere(three, "widened", "x")
+    (b,) = agents(three.nodes[2], name="widened")
+    assert b("flock(fd, SH | NB)") == BUSY
+
+
+def test_lock_outlives_the_leader_and_ends_with_its_node(three, agents):
+    leader = three.wait_follows()
+    holder, waiter = agents(*three.followers())
+    assert holder("flock(fd, EX)") == DONE
+    waiter.wait_for("EX")
+    leader.kill9()
+    successor = three.wait_follows()
+    until("it knows both", lambda: (holder.state(successor), waiter.state(successor)) == ("held", "waiting"))
+    leader.start()
+    (other,) = agents(leader)
+    assert other("flock(fd, SH | NB)") == BUSY
+    assert holder("os.write(fd, b'mine'), os.fsync(fd)") == "(4, None)"
+    holder.node.kill9()
+    assert waiter.receive() == DONE
+    assert waiter("os.pread(fd, 10, 0)") == "b'mine'"
+    holder.node.start()
+    three.wait_caught_up()
+
+
+@pytest.mark.parametrize("role", ["follower", "leader"])
+def test_paused_holder_loses_its_lock_and_commits_nothing(three, agents, role):
+    paused = three.wait_follows() if role == "leader" else three.followers()[0]
+    holder, waiter = agents(paused, next(node for node in three.nodes if node is not paused), name=f"paused-{role}")
+    assert holder("flock(fd, EX), os.write(fd, b'old'), os.fsync(fd), os.write(fd, b' lost')") == "(None, 3, None, 5)"
+    waiter.wait_for("EX")
+    paused.pause()
+    try:
+        assert waiter.receive() == DONE
+        assert waiter("os.pread(fd, 10, 0)") == "b'old'"
+    finally:
+        paused.resume()
+    assert [holder(call) for call in ("os.write(fd, b'!')", "os.fsync(fd)", "flock(fd, EX)")] == ["EIO"] * 3
+    assert holder.state() == "lost"
+    until("reads fail too", lambda: holder("os.pread(fd, 10, 0)") == "EIO")
+    wait_everywhere(three, f"paused-{role}", "old")
+    assert waiter("os.pwrite(fd, b'new', 0), flock(fd, UN)") == "(3, None)"
+    assert holder("flock(fd, UN)") == "EIO"
+    assert holder("flock(fd, EX), os.pread(fd, 10, 0)") == "(None, b'new')"
+
+
+def test_lock_holds_across_nodes_that_do_not_follow_writers(workspace, agents):
+    cluster = start_cluster(workspace, "--follow-writer=off")
+    leader, follower = cluster.wait_follows(), cluster.followers()[0]
+    python(leader, "open('job', 'w').write('x')")
+    wait_everywhere(cluster, "job", "x")
+    (a,) = agents(leader, name="job")
+    take = "import fcntl; fcntl.flock(open('job'), fcntl.LOCK_EX | fcntl.LOCK_NB)"
+    assert a("flock(fd, SH)") == DONE
+    python(follower, take, code=1)
+    a.end()
+    python(follower, take)

@@ -1,0 +1,508 @@
+/* The rules of flock: single cases, and seeded clusters with lost messages, partitions, pauses, restarts, drifting clocks
+ * and leaders that never learn of their successor. No thread, no clock. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include "delegation/flock_claims.h"
+#include "delegation/flock_leader.h"
+
+#define NODES 3
+#define CLAIMS 3
+#define LEASE_MS 5000
+#define STEP_MS 10
+#define QUEUE 1024u
+#define NO_RESULT 1
+
+struct link {
+	struct {
+		uint64_t due_ms;
+		struct wrep_message message;
+	} queue[QUEUE];
+	unsigned head, tail;
+};
+
+struct node {
+	uint64_t id, term, leader;
+	uint64_t clock_offset_ms, clock_permille;
+	uint64_t paused_until_ms, cut_until_ms;
+	struct wrep_session session;
+	struct wrep_sessions sessions;
+	struct wrep_flock_leader leads;
+	struct wrep_flock_claims claims;
+	struct wrep_flock_claim locks[CLAIMS];
+	int results[CLAIMS];
+	struct link from[NODES];
+};
+
+static struct {
+	struct node nodes[NODES];
+	uint64_t seed, random, now_ms, term, leader;
+	unsigned loss_permille;
+	unsigned grants, losses, messages;
+} world;
+
+static const struct rlog_contact members[NODES] = {{1, RLOG_VOTER, true},
+						   {2, RLOG_VOTER, true},
+						   {3, RLOG_VOTER, true}};
+
+static uint64_t below(uint64_t limit)
+{
+	world.random = world.random * 6364136223846793005u + 1442695040888963407u;
+	return (world.random >> 33) % limit;
+}
+
+static uint64_t clock_of(const struct node *n)
+{
+	return n->clock_offset_ms + world.now_ms * n->clock_permille / 1000;
+}
+
+static bool runs(const struct node *n)
+{
+	return world.now_ms >= n->paused_until_ms;
+}
+
+static bool is_reachable(const struct node *n)
+{
+	return world.now_ms >= n->cut_until_ms;
+}
+
+/* ---- a node, put together as the replica does it --------------------------------------------------- */
+
+static void post(void *ctx, uint64_t to, const struct wrep_message *m)
+{
+	const struct node *n = ctx;
+	struct node *peer = &world.nodes[to - 1];
+	struct link *link = &peer->from[n->id - 1];
+
+	world.messages += m->kind == WREP_MSG_FLOCK_REPORT || m->kind == WREP_MSG_FLOCK_VERDICT;
+	if (link->tail - link->head == QUEUE ||
+	    (peer != n &&
+	     (!is_reachable(n) || !is_reachable(peer) || below(1000) < world.loss_permille)))
+		return;
+	link->queue[link->tail % QUEUE].due_ms = world.now_ms + (peer == n ? 0 : below(30));
+	link->queue[link->tail++ % QUEUE].message = *m;
+}
+
+static void changed(void *ctx, struct wrep_flock_claim *claim, int result)
+{
+	struct node *n = ctx;
+
+	n->results[claim - n->locks] = result;
+	world.grants += result == 0;
+	world.losses += result == -EIO;
+}
+
+static void begin_session(struct node *n)
+{
+	wrep_session_begin(&n->session, n->leader, n->term);
+	wrep_flock_claims_report(&n->claims, clock_of(n));
+	wrep_session_ready(&n->session);
+}
+
+static void learn_view(struct node *n)
+{
+	n->term = world.term;
+	n->leader = world.leader;
+	wrep_flock_leader_reset(&n->leads, clock_of(n));
+	n->sessions = (struct wrep_sessions){.wire = {post, n},
+					     .term = n->leader == n->id ? n->term : 0,
+					     .timeout_ms = 500};
+	begin_session(n);
+}
+
+static void stop_node(struct node *n)
+{
+	wrep_flock_leader_reset(&n->leads, 0);
+	HASH_CLEAR(hh, n->claims.by_ticket);
+	wrep_flock_table_clear(&n->claims.local);
+}
+
+static void start_node(struct node *n)
+{
+	n->term = n->leader = 0;
+	n->session = (struct wrep_session){.wire = {post, n}, .id = below(1u << 30) << 20};
+	n->sessions = (struct wrep_sessions){0};
+	n->leads = (struct wrep_flock_leader){.sessions = &n->sessions, .lease_ms = LEASE_MS};
+	n->claims = (struct wrep_flock_claims){.session = &n->session,
+					       .lease_ms = LEASE_MS,
+					       .ticket = n->session.id,
+					       .changed = changed,
+					       .ctx = n};
+	memset(n->locks, 0, sizeof n->locks);
+}
+
+static void receive(struct node *n, uint64_t from, const struct wrep_message *m)
+{
+	enum wrep_session_event event;
+	unsigned slot = 0;
+
+	if (wrep_message_is_for_leader(m)) {
+		if (n->sessions.term && wrep_sessions_receive(&n->sessions, from, m, clock_of(n),
+							      &slot) == WREP_SESSION_MESSAGE)
+			wrep_flock_leader_receive(&n->leads, slot, m, clock_of(n));
+		return;
+	}
+	event = wrep_session_receive(&n->session, from, m, clock_of(n));
+	if (event == WREP_SESSION_BROKEN)
+		begin_session(n);
+	else if (event == WREP_SESSION_MESSAGE)
+		wrep_flock_claims_receive(&n->claims, m, clock_of(n));
+}
+
+static void step_node(struct node *n)
+{
+	for (unsigned i = 0; i < NODES; i++) {
+		struct link *link = &n->from[i];
+
+		while (link->head != link->tail &&
+		       link->queue[link->head % QUEUE].due_ms <= world.now_ms) {
+			const struct wrep_message m = link->queue[link->head++ % QUEUE].message;
+
+			receive(n, i + 1, &m);
+		}
+	}
+	if (n->term < world.term && is_reachable(n))
+		learn_view(n);
+	if (world.now_ms % 50)
+		return;
+	wrep_session_tick(&n->session, clock_of(n));
+	wrep_flock_claims_tick(&n->claims, clock_of(n));
+	if (n->sessions.term) {
+		wrep_sessions_tick(&n->sessions, members, NODES, clock_of(n));
+		wrep_flock_leader_tick(&n->leads, members, NODES, clock_of(n));
+	}
+}
+
+/* ---- the world ----------------------------------------------------------------------------------- */
+
+static bool believes(const struct node *n, const struct wrep_flock_claim *c)
+{
+	return c->state == WREP_FLOCK_HELD && !wrep_flock_claim_is_lost(&n->claims, c, clock_of(n));
+}
+
+static void check_exclusion(void)
+{
+	for (unsigned i = 0; i < NODES * CLAIMS; i++) {
+		const struct node *n = &world.nodes[i / CLAIMS];
+		const struct wrep_flock_claim *a = &n->locks[i % CLAIMS];
+
+		for (unsigned k = 0; k < i && believes(n, a); k++) {
+			const struct node *m = &world.nodes[k / CLAIMS];
+			const struct wrep_flock_claim *b = &m->locks[k % CLAIMS];
+
+			if (believes(m, b) && a->file == b->file &&
+			    (a->is_exclusive || b->is_exclusive) &&
+			    (m == n || !(a->is_local || b->is_local)))
+				fail_msg("two holders: seed %lu at %lu ms", world.seed,
+					 world.now_ms);
+		}
+	}
+}
+
+static void run_ms(unsigned ms)
+{
+	for (unsigned i = 0; i < ms; i += STEP_MS) {
+		world.now_ms += STEP_MS;
+		for (struct node *n = world.nodes; n < world.nodes + NODES; n++)
+			if (runs(n))
+				step_node(n);
+		check_exclusion();
+	}
+}
+
+/* The voters know the new term from their votes on. */
+static void elect(struct node *leader, struct node *voter)
+{
+	if (leader == voter || !runs(leader) || !runs(voter) || !is_reachable(leader) ||
+	    !is_reachable(voter))
+		return;
+	world.term++;
+	world.leader = leader->id;
+	learn_view(leader);
+	learn_view(voter);
+}
+
+static int tear_down(void **state)
+{
+	for (struct node *n = world.nodes; n < world.nodes + NODES; n++)
+		stop_node(n);
+	return 0;
+}
+
+static void begin_world(uint64_t seed)
+{
+	memset(&world, 0, sizeof world);
+	world.seed = world.random = seed;
+	for (unsigned i = 0; i < NODES; i++) {
+		world.nodes[i].id = i + 1;
+		world.nodes[i].clock_offset_ms = 1 + below(1000000);
+		world.nodes[i].clock_permille = 980 + below(40);
+		start_node(&world.nodes[i]);
+	}
+	elect(&world.nodes[0], &world.nodes[1]);
+	run_ms(500);
+}
+
+static int set_up(void **state)
+{
+	begin_world(1);
+	return 0;
+}
+
+enum { SHARED = 0, EXCLUSIVE = 1, TRY = 2, LOCAL = 4 };
+
+/* Locks have the numbers 0 to 8: three on each node. */
+static struct node *node_of(unsigned lock)
+{
+	return &world.nodes[lock / CLAIMS];
+}
+
+static struct wrep_flock_claim *claim_of(unsigned lock)
+{
+	return &node_of(lock)->locks[lock % CLAIMS];
+}
+
+static int result_of(unsigned lock)
+{
+	return node_of(lock)->results[lock % CLAIMS];
+}
+
+static void ask(unsigned lock, uint64_t file, unsigned how)
+{
+	struct wrep_flock_claim *c = claim_of(lock);
+
+	c->file = file;
+	c->is_exclusive = how & EXCLUSIVE;
+	c->is_try = how & TRY;
+	c->is_local = how & LOCAL;
+	node_of(lock)->results[lock % CLAIMS] = NO_RESULT;
+	wrep_flock_claims_ask(&node_of(lock)->claims, c, clock_of(node_of(lock)));
+}
+
+static int ask_and_wait(unsigned lock, unsigned how)
+{
+	ask(lock, 7, how);
+	run_ms(400);
+	return result_of(lock);
+}
+
+static void release(unsigned lock)
+{
+	wrep_flock_claims_release(&node_of(lock)->claims, claim_of(lock), clock_of(node_of(lock)));
+}
+
+/* ---- cases --------------------------------------------------------------------------------------- */
+
+static void shared_locks_coexist_and_pass_a_waiting_exclusive_one(void **state)
+{
+	assert_int_equal(ask_and_wait(0, SHARED), 0);
+	assert_int_equal(ask_and_wait(3, EXCLUSIVE), NO_RESULT);
+	assert_int_equal(ask_and_wait(6, SHARED | TRY), 0);
+	assert_int_equal(ask_and_wait(7, EXCLUSIVE | TRY), -EAGAIN);
+	release(0);
+	release(6);
+	run_ms(400);
+	assert_int_equal(result_of(3), 0);
+}
+
+static void conversion_goes_before_those_who_wait(void **state)
+{
+	assert_int_equal(ask_and_wait(3, SHARED), 0);
+	assert_int_equal(ask_and_wait(6, EXCLUSIVE), NO_RESULT);
+	assert_int_equal(ask_and_wait(3, EXCLUSIVE | TRY), 0);
+	assert_int_equal(ask_and_wait(0, SHARED), NO_RESULT);
+	assert_int_equal(ask_and_wait(3, SHARED), 0);
+	assert_int_equal(result_of(0), 0);
+	assert_int_equal(result_of(6), NO_RESULT);
+}
+
+static void try_that_overtakes_the_release_is_granted(void **state)
+{
+	for (unsigned i = 0; i < 50; i++) {
+		assert_int_equal(ask_and_wait(i % 2 ? 3 : 6, EXCLUSIVE | TRY), 0);
+		release(i % 2 ? 3 : 6);
+	}
+}
+
+static void local_try_waits_only_for_a_lock_that_may_be_leaving(void **state)
+{
+	ask(0, 7, EXCLUSIVE | LOCAL);
+	assert_int_equal(result_of(0), 0);
+	ask(1, 7, SHARED | TRY | LOCAL);
+	assert_int_equal(result_of(1), -EAGAIN);
+	claim_of(0)->leaving_until_ms = UINT64_MAX;
+	assert_int_equal(ask_and_wait(1, SHARED | TRY | LOCAL), -EAGAIN);
+	ask(1, 7, SHARED | TRY | LOCAL);
+	release(0);
+	assert_int_equal(result_of(1), 0);
+}
+
+static void adopted_lock_excludes_other_nodes_or_is_lost(void **state)
+{
+	ask(3, 70, EXCLUSIVE | LOCAL);
+	ask(4, 70, EXCLUSIVE | LOCAL);
+	ask(6, 71, EXCLUSIVE | LOCAL);
+	wrep_flock_claims_adopt(&node_of(3)->claims, 70, 7, clock_of(node_of(3)));
+	run_ms(2 * LEASE_MS);
+	assert_true(believes(node_of(3), claim_of(3)));
+	wrep_flock_claims_adopt(&node_of(6)->claims, 71, 7, clock_of(node_of(6)));
+	claim_of(6)->is_exclusive = claim_of(3)->is_exclusive =
+		false; /* both believe for a moment */
+	run_ms(400);
+	assert_int_equal(result_of(6), -EIO);
+	assert_int_equal(result_of(4), NO_RESULT);
+	release(3);
+	run_ms(400);
+	assert_int_equal(result_of(4), 0);
+}
+
+static void lock_outlives_its_leader_and_a_silent_holder_loses_it(void **state)
+{
+	assert_int_equal(ask_and_wait(3, EXCLUSIVE), 0);
+	assert_int_equal(ask_and_wait(6, EXCLUSIVE), NO_RESULT);
+	world.nodes[0].cut_until_ms = UINT64_MAX;
+	run_ms(2000);
+	elect(&world.nodes[2], &world.nodes[1]);
+	run_ms(3 * LEASE_MS);
+	assert_true(believes(node_of(3), claim_of(3)));
+	world.nodes[0].cut_until_ms = 0;
+	node_of(3)->paused_until_ms = UINT64_MAX;
+	run_ms(LEASE_MS + 500);
+	assert_int_equal(result_of(6), 0);
+	assert_false(believes(node_of(3), claim_of(3)));
+}
+
+static void try_without_a_leader_fails(void **state)
+{
+	world.nodes[0].paused_until_ms = UINT64_MAX;
+	ask(3, 7, EXCLUSIVE | TRY);
+	run_ms(2 * LEASE_MS);
+	assert_int_equal(result_of(3), -ENOLCK);
+}
+
+/* ---- seeds --------------------------------------------------------------------------------------- */
+
+static void act_at_random(void)
+{
+	const unsigned lock = (unsigned)below((uint64_t)NODES * CLAIMS);
+	const struct wrep_flock_claim *c = claim_of(lock);
+
+	if (!runs(node_of(lock)))
+		return;
+	if (c->state == WREP_FLOCK_NONE)
+		ask(lock, 1 + below(2), (unsigned)below(4));
+	else if (believes(node_of(lock), c) && !below(12))
+		ask(lock, c->file, (unsigned)below(4));
+	else if (!below(c->state == WREP_FLOCK_HELD ? 8 : 30))
+		release(lock);
+}
+
+static void disturb(bool is_harsh)
+{
+	struct node *n = &world.nodes[below(NODES)];
+	const uint64_t until_ms = world.now_ms + below(3 * (uint64_t)LEASE_MS);
+
+	switch (is_harsh ? below(6) : 0) {
+	case 1:
+		n->cut_until_ms = until_ms;
+		break;
+	case 2:
+		n->paused_until_ms = until_ms;
+		break;
+	case 3:
+		stop_node(n);
+		start_node(n);
+		if (world.leader == n->id)
+			n->term = world.term; /* it does not lead in this term again */
+		break;
+	default:
+		elect(n, &world.nodes[below(NODES)]);
+	}
+}
+
+/* Without faults, everybody gets a turn, and then nothing is left and nothing is sent. */
+static void check_progress(void)
+{
+	unsigned messages;
+
+	world.loss_permille = 0;
+	for (struct node *n = world.nodes; n < world.nodes + NODES; n++)
+		n->paused_until_ms = n->cut_until_ms = 0;
+	if (!world.nodes[world.leader - 1].sessions.term)
+		elect(&world.nodes[0], &world.nodes[1]);
+	for (unsigned lock = 0; lock < NODES * CLAIMS; lock++) {
+		release(lock);
+		ask(lock, 1, EXCLUSIVE);
+	}
+	for (unsigned round = 0; round < 30; round++) {
+		run_ms(200);
+		for (unsigned lock = 0; lock < NODES * CLAIMS; lock++)
+			if (claim_of(lock)->state == WREP_FLOCK_HELD)
+				release(lock);
+	}
+	messages = world.messages;
+	run_ms(1000);
+	for (unsigned lock = 0; lock < NODES * CLAIMS; lock++)
+		if (result_of(lock) != 0)
+			fail_msg("lock %u got no turn: seed %lu", lock, world.seed);
+	if (world.nodes[world.leader - 1].leads.table.files || world.messages != messages)
+		fail_msg("the leader has locks left: seed %lu", world.seed);
+}
+
+/* Returns how many locks were lost. */
+static unsigned run_seeds(unsigned count, bool is_harsh)
+{
+	unsigned grants = 0, losses = 0;
+
+	for (uint64_t seed = 1; seed <= count; seed++) {
+		tear_down(NULL);
+		begin_world(seed);
+		world.loss_permille = (unsigned)below(is_harsh ? 50 : 10);
+		for (unsigned i = 0; i < 1000; i++) {
+			act_at_random();
+			if (!below(40))
+				disturb(is_harsh);
+			run_ms(50);
+		}
+		losses += world.losses;
+		grants += world.grants;
+		check_progress();
+	}
+	assert_true(grants > 10 * count);
+	return losses;
+}
+
+static void no_lock_is_lost_to_elections_and_lost_messages(void **state)
+{
+	assert_int_equal(run_seeds(30, false), 0);
+}
+
+static void no_two_nodes_believe_in_conflicting_locks(void **state)
+{
+	assert_true(run_seeds(150, true) > 0);
+}
+
+int main(void)
+{
+#define flock_test(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+	const struct CMUnitTest tests[] = {
+		flock_test(shared_locks_coexist_and_pass_a_waiting_exclusive_one),
+		flock_test(conversion_goes_before_those_who_wait),
+		flock_test(try_that_overtakes_the_release_is_granted),
+		flock_test(local_try_waits_only_for_a_lock_that_may_be_leaving),
+		flock_test(adopted_lock_excludes_other_nodes_or_is_lost),
+		flock_test(lock_outlives_its_leader_and_a_silent_holder_loses_it),
+		flock_test(try_without_a_leader_fails),
+		flock_test(no_lock_is_lost_to_elections_and_lost_messages),
+		flock_test(no_two_nodes_believe_in_conflicting_locks),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,50 @@
+/* flock(2) for the files of a mount.
+ *
+ * From format level 6 on, a lock on a replicated regular file holds across the cluster, as a lease. Any other lock holds
+ * within this node. A lock belongs to a `struct wrep_handle`, which is only used as a name.
+ *
+ * Before a lock of the cluster ends, this node commits what was written to its file, and what its process has written to
+ * other regular files. Before one is reported, this node's files show everything that was committed.
+ *
+ * Any thread may call these functions. They hold no lock when they call an op's `done`.
+ */
+#ifndef WALREPL_FLOCKS_H
+#define WALREPL_FLOCKS_H
+
+#include "walrepl.h"
+
+/* flock(2) through op->handle, by the thread op->tid. `number` stands for the file on this node, like an inode number;
+ * `file` is NULL if there is none yet. Returns 0, -errno, or WREP_PENDING; `done` may be called before the return.
+ *   -EAGAIN  LOCK_NB, and another lock is in the way
+ *   -ENOLCK  LOCK_NB, and no leader has answered
+ *   -EIO     the handle has lost its lock, which LOCK_UN acknowledges; or its writes could not be committed
+ *   -EROFS   the file is new, and this node may not create it on the others */
+int wrep_flock(struct wrep *w, uint64_t number, struct wrep_file *file, int operation,
+	       struct wrep_op *op);
+/* Ends the wait of `op` with `error`. Does nothing if it has ended, or is a LOCK_UN. */
+void wrep_flock_interrupt(struct wrep *w, struct wrep_op *op, int error);
+
+/* A descriptor of the handle is being closed. The kernel tells of the last one only after close(2) has returned, so
+ * requests with LOCK_NB wait a moment for this lock. */
+void wrep_flock_closing(struct wrep *w, const struct wrep_handle *handle);
+/* The handle is gone, and its lock ends. */
+void wrep_flock_release(struct wrep *w, const struct wrep_handle *handle);
+
+/* Has the handle lost its lock with the lease? Then its I/O must fail. [also under a database's lock] */
+bool wrep_flock_is_lost(struct wrep *w, const struct wrep_handle *handle);
+/* Has the process of thread `tid` taken an exclusive lock on the file? [also under a database's lock] */
+bool wrep_flock_is_exclusive(struct wrep *w, uint64_t number, pid_t tid);
+
+struct wrep_flock_status {
+	const char *name; /* of the file; NULL: not known */
+	uint64_t node;
+	pid_t process;	   /* on that node; 0: not known */
+	const char *state; /* "held", "waiting", "lost" */
+	bool is_exclusive;
+	bool is_local; /* it holds within its node only */
+};
+/* Calls `each` for the locks and requests of this node, and on the leader for those of the others too. 0 or -ENOMEM. */
+int wrep_flocks_list(struct wrep *w, void (*each)(void *arg, const struct wrep_flock_status *lock),
+		     void *arg);
+
+#endif
