@@ -29,6 +29,7 @@ struct fsd_parking {
 	bool is_stopped GUARDED_BY(lock);
 	struct given_up given_up[GIVEN_UP] GUARDED_BY(lock); /* a ring */
 	unsigned given_up_count GUARDED_BY(lock);
+	_Atomic uint64_t looks;
 	_Atomic uint64_t given_up_ms; /* the latest; 0: never */
 };
 
@@ -63,7 +64,13 @@ bool fsd_park(struct fsd_pend *pend, const struct fsd_wait *wait)
 
 void fsd_parking_look(struct fsd *fs)
 {
+	fs->parking->looks++;
 	fsd_task_schedule(&fs->parking->task, 0);
+}
+
+uint64_t fsd_parking_looks(const struct fsd *fs)
+{
+	return fs->parking->looks;
 }
 
 void fsd_unpark(struct fsd_pend *pend)

@@ -40,6 +40,8 @@ void fsd_parking_stop(struct fsd *fs);
 bool fsd_park(struct fsd_pend *pend, const struct fsd_wait *wait);
 /* A condition may hold now: check the requests at once. [any thread] */
 void fsd_parking_look(struct fsd *fs);
+/* How often that was called. [any thread] */
+uint64_t fsd_parking_looks(const struct fsd *fs);
 /* Does nothing to a request that is not parked. A check or resumption may still be under way. [any thread] */
 void fsd_unpark(struct fsd_pend *pend);
 

@@ -35,7 +35,7 @@ static int check_leadership(struct fsd_pend *pend, struct fsd_round *round)
 		return -ETIMEDOUT;
 	if (wrep_may_write(fs->wrep)) {
 		const bool is_due = !wrep_delegating(fs->wrep) ||
-				    wrep_grants(fs->wrep) != pend->grants ||
+				    fsd_parking_looks(fs) != pend->looks ||
 				    round->now_ms >= pend->started_ms + AGAIN_MS;
 
 		return is_due ? 0 : WREP_PENDING;
@@ -161,7 +161,7 @@ static void start(struct fsd_pend *pend)
 				    .handle = pend->handle ? &pend->handle->wrep : NULL,
 				    .tid = pend->tid,
 				    .in_vain = fsd_parking_gave_up(pend, &for_leadership, 0)};
-	pend->grants = wrep_grants(pend->fs->wrep);
+	pend->looks = fsd_parking_looks(pend->fs);
 	pend->started_ms = pend->started_ms ? rlog_clock_ms() : pend->arrived_ms;
 	fsd_pend_ref(
 		pend); /* walrepl may still read the arguments when another thread has answered */
