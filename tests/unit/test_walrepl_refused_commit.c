@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
+#include <unistd.h>
 #include "../rig/replica_rig.h"
 #include "db/db.h"
 #include "pages/capture.h"
@@ -79,11 +80,58 @@ static void zeros_ahead_complete_no_refused_transaction(void **state)
 	close_database(file);
 }
 
+static _Atomic bool goes_on;
+
+static void stand_still(struct wrep *replica, struct wrep_work *work)
+{
+	while (!goes_on)
+		usleep(500);
+}
+
+/* Otherwise readers would find the refused pages in the kernel's cache. */
+static void commit_refused_by_a_removal_can_be_rolled_back(void **state)
+{
+	static const struct wrep_work_ops ops = {.name = "stand still",
+						 .run = stand_still,
+						 .release = wrep_work_free};
+	struct wrep_entry removal = {.type = WREP_ENTRY_UNLINK};
+	struct wrep_work *work = wrep_work_make(sizeof *work, &ops);
+	struct wrep_file *file;
+	struct rlog_buf *buf;
+	uint8_t page[PAGE];
+	struct op o;
+	int rc;
+
+	lead();
+	file = make_database("a.db");
+	assert_int_equal(write_transaction(file, 2, 1, &o), WREP_PENDING);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	assert_int_equal(wait_op(&o), 0);
+	assert_int_equal(write_transaction(file, 2, 2, &o), WREP_PENDING);
+	wrep_work_is_about(work, file->db->id);
+	wrep_queue_push(w->queue, work);
+	removal.db_id = file->db->id;
+	strcpy(removal.name, "a.db");
+	buf = wrep_entry_encode(&removal);
+	deliver_buf(buf, NULL);
+	rlog_buf_unref(buf);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	assert_int_equal(wait_op(&o), -EIO);
+
+	fill_page(page, 2, 1);
+	rc = write_file(file, page, PAGE, PAGE, &o.op);
+	goes_on = true;
+	close_database(file);
+	assert_int_equal(rc, 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(zeros_ahead_complete_no_refused_transaction, setup,
 						teardown),
+		cmocka_unit_test_setup_teardown(commit_refused_by_a_removal_can_be_rolled_back,
+						setup, teardown),
 	};
 
 	return replica_run("walrepl_refused_commit", tests, sizeof(tests) / sizeof(tests[0]));

@@ -339,7 +339,9 @@ void wrep_unsynced_clear(struct wrep *w)
 
 void wrep_db_settled(struct wrep_db *db)
 {
-	if (db->life == WREP_LIVE) {
+	/* Until the applier removes it, SQLite must be able to roll back, and the applier to find the file: the kernel has
+	 * the pages of a refused transaction in its cache. */
+	if (db->life == WREP_LIVE || (db->life == WREP_REMOVED && !db->removal_applied)) {
 		wrep_db_close_unpinned(db);
 		return;
 	}

@@ -23,7 +23,7 @@ bool wrep_out_of_descriptors(struct wrep *w, int error, const char *name);
 /* Sync and close some of those that are idle, if they are many. Keeper only. */
 bool wrep_unsynced_many(struct wrep *w);
 void wrep_unsynced_clear(struct wrep *w); /* nothing is enlisted any more */
-/* The undecided transaction is decided: if the database was removed meanwhile, let its files go.
+/* The undecided transaction is decided: if the applier has removed the database meanwhile, let its files go.
  * db->lock held. */
 void wrep_db_settled(struct wrep_db *db);
 
