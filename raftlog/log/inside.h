@@ -75,6 +75,9 @@ struct rlog_log {
 	/* Files that were segments, to be used again. */
 	struct rlog_log_spare used[RLOG_USED_MAX];
 	unsigned used_count;
+	/* The numbers of old segments that whoever makes the spares is to remove. */
+	uint64_t surplus_first, surplus_end;
+	bool has_spare_maker, removes_surplus; /* there is one; it is removing one now */
 };
 
 /* A full disk is the one failure that may pass by itself. */

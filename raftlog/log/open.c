@@ -439,5 +439,6 @@ void rlog_log_close(struct rlog_log *l)
 	last.durable_batch = l->batch;
 	if (!l->failed && l->write_bytes == 0 && last.durable_batch > l->meta.durable_batch)
 		rlog_meta_store(l->d, l->meta_handle, &last);
+	rlog_log_surplus_remove(l);
 	log_free(l);
 }

@@ -6,7 +6,10 @@
  * its content: scan.c says why none of that can be taken for the log. So a log in use writes each byte once, and neither
  * takes blocks nor gives them back, for which commits would wait (of a file system that tells the disk, `discard`,
  * several ms). The former name has to be gone for good before the file gets its new header: else a crash could bring
- * back a segment with another one's number. */
+ * back a segment with another one's number.
+ *
+ * A large transaction leaves more old segments than can be used again. They get temporary names as well, and whoever makes
+ * the spares removes them one by one: freeing their blocks takes milliseconds each, which commits must not wait for. */
 #include "log/segments.h"
 
 #include <assert.h>
@@ -60,6 +63,10 @@ int rlog_log_spare_make(struct rlog_disk *d, const struct rlog_log_spare *s)
 {
 	int handle, err, close_err;
 
+	if (s->is_surplus) {
+		d->unlink(d, s->name); /* or the next opening does it */
+		return 0;
+	}
 	if (s->used) {
 		err = d->sync_dir(d); /* its former name is gone */
 		if (err < 0)
@@ -95,6 +102,11 @@ static void spare_name(struct rlog_log *l, char name[32])
 	snprintf(name, 32, "spare-%08" PRIu64 ".tmp", l->spare_count++ % 100000000);
 }
 
+static void surplus_name(char name[32], uint64_t number)
+{
+	snprintf(name, 32, "spare-old-%08" PRIu64 ".tmp", number % 100000000);
+}
+
 /* How long the next segment is to be. Less than usual where that finds no room: the ones before it can go once there is one
  * behind them. */
 static uint64_t next_bytes(const struct rlog_log *l)
@@ -122,6 +134,28 @@ static void give_used_back(struct rlog_log *l)
 {
 	while (l->used_count > 0)
 		l->d->unlink(l->d, l->used[--l->used_count].name);
+	rlog_log_surplus_remove(l);
+}
+
+void rlog_log_surplus_remove(struct rlog_log *l)
+{
+	char name[32];
+
+	while (l->surplus_first < l->surplus_end) {
+		surplus_name(name, l->surplus_first++);
+		l->d->unlink(l->d, name);
+	}
+}
+
+static bool set_aside(struct rlog_log *l, const char *segment)
+{
+	char name[32];
+
+	surplus_name(name, l->surplus_end);
+	if (!l->has_spare_maker || l->d->rename(l->d, segment, name) < 0)
+		return false;
+	l->surplus_end++;
+	return true;
 }
 
 bool rlog_log_segment_keep(struct rlog_log *l)
@@ -134,11 +168,11 @@ bool rlog_log_segment_keep(struct rlog_log *l)
 		give_used_back(l);
 		return false;
 	}
+	rlog_segment_name(name, first->seq);
 	if (l->used_count == RLOG_USED_MAX || first->bytes != l->opt.segment_bytes)
-		return false;
+		return set_aside(l, name);
 	*s = (struct rlog_log_spare){.bytes = first->bytes, .used = true};
 	spare_name(l, s->name);
-	rlog_segment_name(name, first->seq);
 	if (l->d->rename(l->d, name, s->name) < 0)
 		return false;
 	l->used_count++;
@@ -152,12 +186,24 @@ static bool has_space_again(const struct rlog_log *l)
 	return l->spare_state == SPARE_FAILED && l->spare_short && has_space(l->d, next_bytes(l));
 }
 
+static bool surplus_begin(struct rlog_log *l, struct rlog_log_spare *s)
+{
+	if (l->surplus_first == l->surplus_end || l->spare_state == SPARE_MAKING)
+		return false;
+	*s = (struct rlog_log_spare){.is_surplus = true};
+	surplus_name(s->name, l->surplus_first++);
+	l->removes_surplus = true;
+	return true;
+}
+
 bool rlog_log_spare_begin(struct rlog_log *l, struct rlog_log_spare *s)
 {
-	if (l->failed ||
-	    (l->spare_state != SPARE_NONE && !(l->spare_state == SPARE_FAILED && l->spare_again) &&
-	     !has_space_again(l)))
+	l->has_spare_maker = true;
+	if (l->failed || l->removes_surplus)
 		return false;
+	if (l->spare_state != SPARE_NONE && !(l->spare_state == SPARE_FAILED && l->spare_again) &&
+	    !has_space_again(l))
+		return surplus_begin(l, s);
 	spare_fill(l, &l->spare, next_bytes(l));
 	l->spare.ahead = true;
 	l->spare_state = SPARE_MAKING;
@@ -167,6 +213,10 @@ bool rlog_log_spare_begin(struct rlog_log *l, struct rlog_log_spare *s)
 
 void rlog_log_spare_end(struct rlog_log *l, int result)
 {
+	if (l->removes_surplus) {
+		l->removes_surplus = false;
+		return;
+	}
 	assert(l->spare_state == SPARE_MAKING);
 	/* A failure is not told again until the segment is needed: then it either works or
 	 * counts. */

@@ -15,6 +15,7 @@ struct rlog_log_spare {
 	uint64_t bytes;
 	bool ahead; /* nobody waits for it, and the log is written meanwhile */
 	bool used;  /* the file is there, and was a segment before */
+	bool is_surplus; /* no spare is wanted, but this old segment is to be removed */
 };
 bool rlog_log_spare_begin(struct rlog_log *l, struct rlog_log_spare *s);
 int rlog_log_spare_make(struct rlog_disk *d, const struct rlog_log_spare *s);
@@ -48,9 +49,11 @@ int rlog_log_segment_install(struct rlog_disk *d, const char *from,
 /* Go on in a new segment with room for a record of `record_bytes`. All before is durable. 0,
  * -ENOSPC or -ENOMEM (nothing has changed), or -EIO (the log accepts no more writes). */
 int rlog_log_next_segment(struct rlog_log *l, size_t record_bytes);
-/* Rather than remove the first segment, which is not needed any more, keep its file for the next. False: it is to be
- * removed. */
+/* Rather than remove the first segment, which is not needed any more, keep its file for the next, or leave its removal to
+ * rlog_log_spare_make(). False: it is to be removed now. */
 bool rlog_log_segment_keep(struct rlog_log *l);
+/* Removes the old segments that wait for rlog_log_spare_make(). */
+void rlog_log_surplus_remove(struct rlog_log *l);
 /* Note a file at the end of l->segments. 0 or -ENOMEM. */
 int rlog_log_note_segment(struct rlog_log *l, uint64_t seq, uint64_t bytes);
 

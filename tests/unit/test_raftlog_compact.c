@@ -14,6 +14,7 @@
 #include "log/compact.h"
 #include "log/read.h"
 #include "log/segment.h"
+#include "log/segments.h"
 
 enum { LEN = 700, SEEDS = 40 };
 
@@ -612,6 +613,34 @@ static struct memdisk *disk_with_used_files(uint64_t seed, struct rlog_log **l)
 	return m;
 }
 
+static void surplus_segments_are_left_to_the_maker_of_spares(void **state)
+{
+	static const char *const names[] = {"spare-old-00000000.tmp", "spare-old-00000001.tmp"};
+	struct memdisk *m = disk_with(1, 112);
+	struct rlog_log *l = open_log(m);
+	struct rlog_log_spare job;
+
+	assert_true(rlog_log_spare_begin(l, &job));
+	rlog_log_spare_end(l, rlog_log_spare_make(memdisk_disk(m), &job));
+	assert_int_equal(take_snapshot(m, l, 112, 1), 0);
+	rlog_log_compact(l, 0); /* six segments, of which four are used again */
+	assert_false(has_segment(m, 6));
+	assert_true(memdisk_file_size(m, names[0]) > 0);
+	assert_true(rlog_log_spare_begin(l, &job));
+	append_many(m, l, 1, 20); /* the log goes on meanwhile */
+	rlog_log_spare_end(l, rlog_log_spare_make(memdisk_disk(m), &job));
+	assert_int_equal(memdisk_file_size(m, names[0]), -1);
+	assert_true(rlog_log_spare_begin(l, &job));
+	assert_false(job.is_surplus); /* the next spare comes first */
+	rlog_log_spare_end(l, rlog_log_spare_make(memdisk_disk(m), &job));
+	assert_true(memdisk_file_size(m, names[1]) > 0);
+	l = crash(m, l);
+	assert_int_equal(memdisk_file_size(m, names[1]), -1);
+	assert_entries(l, 97, 132, 1);
+	rlog_log_close(l);
+	memdisk_free(m);
+}
+
 static void file_of_a_segment_is_used_again_as_it_is(void **state)
 {
 	struct rlog_log *l;
@@ -744,6 +773,7 @@ int main(void)
 		cmocka_unit_test(error_at_each_call_of_replacing_is_told_and_opening_goes_on),
 		cmocka_unit_test(segments_left_in_front_of_a_replaced_log_are_removed),
 		cmocka_unit_test(segment_that_cannot_be_removed_stays_and_so_do_those_behind_it),
+		cmocka_unit_test(surplus_segments_are_left_to_the_maker_of_spares),
 		cmocka_unit_test(file_of_a_segment_is_used_again_as_it_is),
 		cmocka_unit_test(crash_while_a_file_is_used_again_loses_nothing),
 		cmocka_unit_test(torn_write_in_a_used_file_is_whole_or_gone),
