@@ -16,6 +16,7 @@
 #include <unistd.h>
 #include "../rig/random.h"
 #include "pages/overlay.h"
+#include "pages/pagesum.h"
 
 #define BYTES_MAX (96u << 10)
 
@@ -297,6 +298,58 @@ static void rewritten_file_is_never_cut(void **state)
 	close(fd);
 }
 
+/* Returns how many of its pages have a known hash. */
+static uint32_t check_hashes(struct wrep_overlay *o)
+{
+	uint8_t page[4096];
+	uint32_t known = 0;
+
+	for (uint32_t pgno = 1; pgno <= 300; pgno++) {
+		const uint64_t hash = wrep_overlay_known_hash(o, sizeof(page), pgno);
+
+		assert_int_equal(wrep_overlay_known_hash(o, 1024, pgno), 0);
+		if (!hash)
+			continue;
+		assert_int_equal(wrep_overlay_read(o, base_fd, page, sizeof(page),
+						   (uint64_t)(pgno - 1) * sizeof(page)),
+				 sizeof(page));
+		assert_int_equal(hash, wrep_page_hash(pgno, page, sizeof(page)));
+		known++;
+	}
+	return known;
+}
+
+static void write_random(struct wrep_overlay *o, size_t len, uint64_t off)
+{
+	uint8_t bytes[10240];
+
+	for (size_t i = 0; i < len; i++)
+		bytes[i] = (uint8_t)random64();
+	assert_int_equal(wrep_overlay_write(o, base_fd, bytes, len, off), 0);
+}
+
+static void hashes_of_a_sequential_write_are_known_and_never_stale(void **state)
+{
+	struct wrep_overlay *o;
+
+	assert_int_equal(wrep_overlay_open(&o, dir_fd, 0), 0);
+	for (uint64_t off = 0; off < 250 * 4096; off += 10240) /* as tar writes */
+		write_random(o, 10240, off);
+	assert_in_range(check_hashes(o), 250 - 16, 250); /* all but those written to memory */
+	for (int i = 0; i < 300; i++) {
+		const uint32_t off = random_below(280 * 4096);
+
+		if (i % 50 == 49)
+			assert_int_equal(wrep_overlay_truncate(o, off / 4 + 200 * 4096), 0);
+		else
+			write_random(o, 1 + random_below(10240), off);
+		check_hashes(o);
+	}
+	assert_int_equal(wrep_overlay_commit(o, base_fd), 0);
+	assert_int_equal(check_hashes(o), 0);
+	wrep_overlay_close(o);
+}
+
 static int group_setup(void **state)
 {
 	(void)state;
@@ -321,6 +374,8 @@ int main(void)
 						teardown),
 		cmocka_unit_test_setup_teardown(offsets_beyond_a_file_are_refused, setup, teardown),
 		cmocka_unit_test(rewritten_file_is_never_cut),
+		cmocka_unit_test_setup_teardown(
+			hashes_of_a_sequential_write_are_known_and_never_stale, setup, teardown),
 		cmocka_unit_test_setup_teardown(pages_far_apart_are_found, setup, teardown),
 		cmocka_unit_test_setup_teardown(random_operations_match_a_byte_array, setup,
 						teardown),

@@ -209,6 +209,7 @@ struct wrep_db {
 
 	/* ---- changed by names/ ---- */
 	unsigned renames_pending; /* RENAME entries delivered that the applier has not got to */
+	bool removal_applied;	  /* the applier has come to the entry that removes it */
 
 	/* ---- changed by txn/ ---- */
 	/* What is written and not committed. */

@@ -255,6 +255,7 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 
 	wrep_db_detach(db);
 	pthread_mutex_lock(&db->lock);
+	db->removal_applied = true;
 	wrep_plain_let_go(db);
 	retired = db->life == WREP_RETIRED;
 	is_written = db->overlay && !wrep_db_is_plain(db);

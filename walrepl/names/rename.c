@@ -289,6 +289,7 @@ static void let_go(struct wrep_db *db)
 	struct wrep_file *f;
 
 	pthread_mutex_lock(&db->lock);
+	db->removal_applied = true;
 	f = wrep_db_file(db, WREP_DB);
 	wrep_plain_let_go(db);
 	if (!db->pending) {

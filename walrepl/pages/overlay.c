@@ -14,6 +14,9 @@
  *
  * The temporary file begins in memory: to make one on the disk, and to remove it, costs a file system more than a small
  * transaction, or a small file, and may wait for its journal.
+ *
+ * The pages of a long sequential write are hashed as they arrive. Otherwise the commit would read all of them again, in one
+ * request that keeps its thread from other requests.
  */
 #include "base/io.h"
 #include "pages/overlay.h"
@@ -25,11 +28,15 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
+#include "base/array.h"
+#include "pages/pagesum.h"
 
 #define UNIT_BYTES 512u
 #define WORD_BITS 64u
 #define COPY_BYTES (256u << 10)
 #define MEMORY_BYTES (64u << 10) /* more is on the disk */
+#define HASHED_BYTES 4096u	 /* the page size of regular files, and SQLite's default */
+#define RUN_PAGES_MIN 16u	 /* a shorter run gives way to a new one */
 
 struct wrep_overlay {
 	int fd;		    /* the temporary file */
@@ -43,6 +50,11 @@ struct wrep_overlay {
 	uint64_t unit_count; /* of those that are written */
 	wrep_overlay_check *check; /* or NULL */
 	void *check_ctx;
+	/* The hashes of one run of pages, which begins at the offset `first * HASHED_BYTES`. 0: not known. */
+	struct {
+		uint64_t first, *hashes;
+		size_t count, capacity;
+	} run;
 };
 
 /* ---- the bitmap -------------------------------------------------------------------------------- */
@@ -169,6 +181,63 @@ static int read_range(const struct wrep_overlay *o, int base_fd, uint8_t *p, siz
 	return 0;
 }
 
+/* ---- hashes ------------------------------------------------------------------------------------ */
+
+/* The bytes [off, end) are about to change. */
+static void forget_hashes(struct wrep_overlay *o, uint64_t off, uint64_t end)
+{
+	uint64_t page = off / HASHED_BYTES > o->run.first ? off / HASHED_BYTES : o->run.first;
+
+	for (; page < o->run.first + o->run.count && page * HASHED_BYTES < end; page++)
+		o->run.hashes[page - o->run.first] = 0;
+}
+
+/* Where the hash of this page (from 0) is kept; NULL: nowhere. */
+static uint64_t *hash_slot(struct wrep_overlay *o, uint64_t page)
+{
+	if (page < o->run.first || page > o->run.first + o->run.count) {
+		if (o->run.count >= RUN_PAGES_MIN)
+			return NULL;
+		o->run.first = page;
+		o->run.count = 0;
+	}
+	if (page == o->run.first + o->run.count) {
+		if (wrep_array_reserve(&o->run.hashes, &o->run.capacity, o->run.count + 1,
+				       sizeof(*o->run.hashes)))
+			return NULL;
+		o->run.hashes[o->run.count++] = 0;
+	}
+	return &o->run.hashes[page - o->run.first];
+}
+
+/* Hashes the pages whose last byte this write has brought. */
+static void note_hashes(struct wrep_overlay *o, const uint8_t *buf, uint64_t off, uint64_t end)
+{
+	uint8_t whole[HASHED_BYTES];
+
+	for (uint64_t page = off / HASHED_BYTES; page < end / HASHED_BYTES && page < UINT32_MAX;
+	     page++) {
+		const uint64_t start = page * HASHED_BYTES;
+		const uint64_t end_unit = (start + HASHED_BYTES) / UNIT_BYTES;
+		uint64_t *slot = hash_slot(o, page);
+
+		if (slot && start >= off)
+			*slot = wrep_page_hash((uint32_t)page + 1, buf + (start - off), HASHED_BYTES);
+		else if (slot && next_unit(o, start / UNIT_BYTES, end_unit, false) == end_unit &&
+			 read_all(o->fd, whole, sizeof(whole), start) == 0)
+			*slot = wrep_page_hash((uint32_t)page + 1, whole, HASHED_BYTES);
+	}
+}
+
+uint64_t wrep_overlay_known_hash(const struct wrep_overlay *o, uint32_t page_size, uint32_t pgno)
+{
+	const uint64_t page = pgno - 1;
+
+	if (page_size != HASHED_BYTES || page < o->run.first || page >= o->run.first + o->run.count)
+		return 0;
+	return o->run.hashes[page - o->run.first];
+}
+
 /* ---- public -------------------------------------------------------------------------------------- */
 
 int wrep_overlay_open(struct wrep_overlay **out, int dir_fd, uint64_t base_size)
@@ -196,6 +265,7 @@ void wrep_overlay_close(struct wrep_overlay *o)
 		return;
 	close(o->fd);
 	free(o->written);
+	free(o->run.hashes);
 	free(o);
 }
 
@@ -298,6 +368,7 @@ int wrep_overlay_write(struct wrep_overlay *o, int base_fd, const void *buf, siz
 	if (end < off || end > INT64_MAX - UNIT_BYTES)
 		return -EFBIG;
 	last = (end - 1) / UNIT_BYTES;
+	forget_hashes(o, off, end);
 	rc = reserve_units(o, last + 1);
 	if (rc == 0)
 		rc = move_to_disk(o, len, off);
@@ -317,6 +388,8 @@ int wrep_overlay_write(struct wrep_overlay *o, int base_fd, const void *buf, siz
 		return rc;
 	}
 	mark_units(o, first, last + 1);
+	if (o->dir_fd < 0)
+		note_hashes(o, buf, off, end);
 	o->dirty = true;
 	if (end > o->size)
 		o->size = end;
@@ -330,6 +403,7 @@ int wrep_overlay_truncate(struct wrep_overlay *o, uint64_t size)
 	if (size == o->size)
 		return 0;
 	if (size < o->size) {
+		forget_hashes(o, size, UINT64_MAX);
 		/* Cutting the temporary file keeps its bytes behind `size` zeros; no read may bring
 		 * them back when the file grows again. */
 		if (ftruncate(o->fd, (off_t)size) != 0)
@@ -462,6 +536,7 @@ int wrep_overlay_commit(struct wrep_overlay *o, int base_fd)
 	if (rc != 0)
 		return rc;
 	clear_units_from(o, 0);
+	o->run.count = 0;
 	o->base_size = o->visible = o->size;
 	o->dirty = false;
 	return 0;

@@ -4,7 +4,7 @@
  * SQLite in a rollback-journal mode writes its pages into the database before it commits by removing
  * the journal. Until Raft agrees they live here: in an unnamed temporary file, in memory or beside the database,
  * with a bitmap of what was written, in units of 512 bytes (the smallest page). Memory: 1 bit per
- * 512 bytes. The caller serialises all calls.
+ * 512 bytes, and 8 bytes per 4 KiB that are written in sequence. The caller serialises all calls.
  */
 #ifndef WALREPL_PAGES_OVERLAY_H
 #define WALREPL_PAGES_OVERLAY_H
@@ -41,6 +41,9 @@ ssize_t wrep_overlay_read(struct wrep_overlay *o, int base_fd, void *buf, size_t
 /* The lowest page >= `pgno` below the current size with a written unit, or with bytes that a shrink
  * cut off and a growth brought back as zeros; 0 when there is none. */
 uint32_t wrep_overlay_next(const struct wrep_overlay *o, uint32_t page_size, uint32_t pgno);
+
+/* wrep_page_hash() of a page as the writer sees it, if that is known without reading the page; else 0. */
+uint64_t wrep_overlay_known_hash(const struct wrep_overlay *o, uint32_t page_size, uint32_t pgno);
 
 /* Make `base_fd` what the overlay shows, then start again with nothing written. 0 or -errno. */
 int wrep_overlay_commit(struct wrep_overlay *o, int base_fd);

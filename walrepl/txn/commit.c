@@ -116,6 +116,9 @@ void wrep_commit_end(struct wrep_commit *c, int result)
 /* PAGES entries in flight, of a MiB each: enough to keep disks and network busy, and what a large
  * transaction costs in memory here and in raftlog. */
 #define WINDOW_PARTS 8u
+/* Every other commit waits behind the parts in flight, so there are fewer while others commit. */
+#define SHARED_WINDOW_PARTS 2u
+#define SHARED_FOR_PARTS 32u /* after the last entry of others */
 #define REPETITIONS_MAX 16 /* a loss may be reported at once, so the timeout alone is no bound */
 
 /* ---- space --------------------------------------------------------------------------------------- */
@@ -255,6 +258,19 @@ bool wrep_commit_send_again(struct wrep_commit *c)
 	return again;
 }
 
+static unsigned window(struct wrep *w, struct wrep_outgoing *out)
+{
+	/* Off by one while a part is being delivered. */
+	const uint64_t others = atomic_load(&w->delivered) - (out->next_part - out->in_flight);
+
+	if (others > out->others_index + 1) {
+		if (out->others_index)
+			out->shared_until_part = out->next_part + SHARED_FOR_PARTS;
+		out->others_index = others;
+	}
+	return out->next_part < out->shared_until_part ? SHARED_WINDOW_PARTS : WINDOW_PARTS;
+}
+
 /* As struct wrep_source says. */
 static struct rlog_request *next(struct wrep_db *db) REQUIRES(db->lock);
 
@@ -272,7 +288,7 @@ static struct rlog_request *next(struct wrep_db *db)
 	part = c->out->next_part < c->parts;
 	if (c->member_count && (!part || !c->started))
 		return NULL; /* its turn comes; its COMMIT goes into the entry of all members */
-	if (c->out->in_flight >= (part ? WINDOW_PARTS : 1))
+	if (c->out->in_flight >= (part ? window(db->w, c->out) : 1))
 		return NULL;
 	rc = part ? wrep_commit_encode_part(c, &req) : wrep_commit_encode(c, &req);
 	if (rc < 0) {

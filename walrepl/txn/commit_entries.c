@@ -10,37 +10,52 @@
 #include "pages/wal_chain.h"
 #include "sqlite/file_format.h"
 
-/* The number and the image of the `i`-th of the pages that are to be sent. */
-static int read_image(struct wrep_commit *c, uint32_t i, uint32_t *pgno, uint8_t *page)
+/* Where the `i`-th of the pages that are to be sent is among those of the transaction. */
+static uint32_t position(const struct wrep_commit *c, uint32_t i)
 {
+	return c->unsent ? c->unsent[i] : i;
+}
+
+static uint32_t page_number(const struct wrep_commit *c, uint32_t i)
+{
+	return c->txn ? c->txn->images[position(c, i)].pgno : c->changes[position(c, i)].pgno;
+}
+
+/* Reads the image of the `i`-th page, and of up to `most - 1` that follow it in the overlay. Their number, or -errno. */
+static int read_images(struct wrep_commit *c, uint32_t i, uint32_t most, uint8_t *pages)
+{
+	const uint32_t pgno = page_number(c, i);
 	struct wrep_db *db = c->db;
+	uint32_t count = 1;
+	size_t len;
 	ssize_t n;
 
-	if (c->unsent)
-		i = c->unsent[i];
 	if (c->txn) {
-		*pgno = c->txn->images[i].pgno;
-		return wrep_capture_image(db->capture, &c->txn->images[i], page);
+		n = wrep_capture_image(db->capture, &c->txn->images[position(c, i)], pages);
+		return n < 0 ? (int)n : 1;
 	}
-	*pgno = c->changes[i].pgno;
-	n = wrep_overlay_read(db->overlay, db->files[WREP_DB]->fd, page, c->page_size,
-			      (uint64_t)(*pgno - 1) * c->page_size);
+	while (count < most && page_number(c, i + count) == pgno + count)
+		count++;
+	len = (size_t)count * c->page_size;
+	n = wrep_overlay_read(db->overlay, db->files[WREP_DB]->fd, pages, len,
+			      (uint64_t)(pgno - 1) * c->page_size);
 	if (n < 0)
 		return (int)n;
-	memset(page + n, 0, c->page_size - (size_t)n);
-	return 0;
+	memset(pages + n, 0, len - (size_t)n);
+	return (int)count;
 }
 
 /* Put images [from, from + e->image_count) into their places in the entry. */
 static int fill_piece(struct wrep_commit *c, struct wrep_entry *e, uint32_t from)
 {
-	for (uint32_t i = 0; i < e->image_count; i++) {
+	for (uint32_t i = 0, read = 0; i < e->image_count; i++) {
 		uint8_t *page = (uint8_t *)e->images + (size_t)i * c->page_size;
-		uint32_t pgno;
-		int rc = read_image(c, from + i, &pgno, page);
+		const uint32_t pgno = page_number(c, from + i);
+		const int rc = i < read ? 0 : read_images(c, from + i, e->image_count - i, page);
 
 		if (rc < 0)
 			return rc;
+		read += (uint32_t)rc;
 		wrep_entry_set_pgno(e, i, pgno);
 		if (pgno == 1 && c->mode != WREP_COMMIT_PLAIN) {
 			c->sets_wal_mode = true;

@@ -204,13 +204,26 @@ void wrep_txn_push_later(struct wrep_db *db, struct wrep_work *work)
 	wrep_txn_later(db, &p->due);
 }
 
-/* Submit what there is. db->lock held, let go meanwhile. */
+#define TURN_ENTRIES 8
+
+/* Will the end of a part bring another thread here? db->lock held. */
+static bool has_parts_in_flight(struct wrep_db *db)
+{
+	const struct wrep_outgoing *out = db->commit_source ? db->commit_source->outgoing(db) : NULL;
+
+	return out && out->in_flight;
+}
+
+/* A thread that serves requests must not stay for all parts of a large transaction, even if they are delivered as fast as
+ * it reads them. So it leaves after TURN_ENTRIES, as soon as another will take over.
+ *
+ * Submit what there is. db->lock held, let go meanwhile. */
 static void submit_all(struct wrep_db *db) REQUIRES(db->lock);
 
 static void submit_all(struct wrep_db *db)
 {
 	db->sending = true;
-	for (;;) {
+	for (unsigned turn = 0; turn < TURN_ENTRIES || !has_parts_in_flight(db); turn++) {
 		struct wrep_outgoing *discarded = take_discarded(db);
 		struct rlog_request *req = discarded ? NULL : next_request(db);
 

@@ -25,6 +25,9 @@ struct wrep_outgoing {
 	bool is_lost;	    /* they failed by a change of leader, and may be sent again */
 	bool given_up;
 	struct wrep_outgoing *next; /* in db->to_discard */
+	/* commit.c: the last index delivered, less its own parts; and up to which part others count as busy. */
+	uint64_t others_index;
+	uint32_t shared_until_part;
 };
 
 /* Something that is to be done once db->lock is free: wrep_txn_later(). */

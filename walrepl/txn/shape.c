@@ -93,6 +93,24 @@ static uint32_t next_page(struct wrep_db *db, uint32_t page_size, uint32_t page_
 										      : next;
 }
 
+/* `page`: room for one. */
+static int hash_page(struct wrep_db *db, uint32_t page_size, uint32_t pgno, uint8_t *page,
+		     uint64_t *hash)
+{
+	ssize_t got;
+
+	*hash = wrep_overlay_known_hash(db->overlay, page_size, pgno);
+	if (*hash)
+		return 0;
+	got = wrep_overlay_read(db->overlay, db->files[WREP_DB]->fd, page, page_size,
+				(uint64_t)(pgno - 1) * page_size);
+	if (got < 0)
+		return (int)got;
+	memset(page + got, 0, page_size - (size_t)got);
+	*hash = wrep_page_hash(pgno, page, page_size);
+	return 0;
+}
+
 /* The pages of the overlay that differ from the committed ones. */
 int wrep_overlay_changes(struct wrep_db *db, uint32_t page_size, uint32_t page_count,
 			 struct wrep_page_change **out, uint32_t *count)
@@ -106,16 +124,11 @@ int wrep_overlay_changes(struct wrep_db *db, uint32_t page_size, uint32_t page_c
 
 	while (!rc && (pgno = next_page(db, page_size, page_count, pgno)) != 0 &&
 	       pgno <= page_count) {
-		ssize_t got = wrep_overlay_read(db->overlay, db->files[WREP_DB]->fd, page,
-						page_size, (uint64_t)(pgno - 1) * page_size);
 		uint64_t hash;
 
-		if (got < 0) {
-			rc = (int)got;
+		rc = hash_page(db, page_size, pgno, page, &hash);
+		if (rc)
 			break;
-		}
-		memset(page + got, 0, page_size - (size_t)got);
-		hash = wrep_page_hash(pgno, page, page_size);
 		if (pgno != lock_page &&
 		    (db->state.sum.page_size != page_size || pgno > db->state.sum.page_count ||
 		     db->state.sum.hash[pgno - 1] != hash)) {
