@@ -104,7 +104,7 @@ class Balanced:
         until(f"each user has done {self.site.steps} more actions", done, 600, 0.1)
 
     def crash(self, role):
-        node = self.cluster.wait_follows(60) if role == "leader" else self.cluster.followers()[0]
+        node = self.cluster.wait_follows(60) if role == "leader" else self.cluster.followers()[-1]
         instance = self.instances[node]
         self.say(f"kill of {node}, a {role}")
         begun = time.monotonic()

@@ -52,6 +52,9 @@ ISSUE_INDEXER_TYPE = db
 [cache]
 ITEM_TTL = -1
 
+[git.config]
+core.createObject = rename
+
 [security]
 INSTALL_LOCK = true
 SECRET_KEY = {secret}
