@@ -9,7 +9,7 @@ import pytest
 
 SIMULATOR = Path(__file__).resolve().parents[1] / "build" / "tests" / "sim" / "dqlitefs-world"
 SEEDS = 1000  # at most: a run ends at its first finding
-NAMED = ["ack-before-majority", "lost-journal", "apply-out-of-order"]
+NAMED = ["ack-before-majority", "lost-journal", "apply-out-of-order", "reader-not-awaited"]
 SOAK = os.environ.get("DQLITEFS_SOAK") == "1"  # looks for all plants; some take hundreds of seeds
 
 

@@ -17,6 +17,7 @@
 
 static struct record {
 	enum outcome outcome;
+	uint64_t began_at;
 	struct change change;
 } records[RECORDS_MAX];
 static unsigned record_count;
@@ -33,7 +34,9 @@ static int append_record(int fd, struct batch *batch)
 
 	if (record == RECORDS_MAX)
 		return -EFBIG;
-	records[record_count++] = (struct record){OUTCOME_UNKNOWN, {.began_at = history_now()}};
+	records[record_count++] =
+		(struct record){.outcome = OUTCOME_UNKNOWN, .began_at = history_now()};
+	change_begin(&records[record].change, false);
 	content = bytes_pattern(record, RECORD_BYTES);
 	sim_trace("appends record %u", record);
 	rv = write_all(fd, content, 0);
@@ -115,8 +118,8 @@ static void parse(struct bytes journal, bool is_there[RECORDS_MAX])
 		if (r->outcome == OUTCOME_ACKNOWLEDGED && r->change.acknowledged_at < latest_begin)
 			sim_finding("record %u of " JOURNAL " follows a later one", record);
 		is_there[record] = true;
-		if (r->change.began_at > latest_begin)
-			latest_begin = r->change.began_at;
+		if (r->began_at > latest_begin)
+			latest_begin = r->began_at;
 	}
 }
 

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include "clients/freshness.h"
 #include "clients/kernel.h"
 
 #define REQUEST_BYTES (32 * PAGE_BYTES)
@@ -201,6 +202,9 @@ int inode_stat(struct inode *inode, bool force, struct stat *st)
 		return 0;
 	}
 	rv = request_getattr(inode, st, &is_cacheable);
+	/* While a cached write that extends the file waits for its delegation, reads end at the previous size. */
+	if (!rv && inode->size_is_unstable && st->st_size > inode->st.st_size)
+		freshness_gave_up();
 	if (rv || inode->st_version > version || inode->size_is_unstable)
 		return rv;
 	if (st->st_size != inode->st.st_size)
@@ -353,7 +357,7 @@ ssize_t cache_write(struct open_file *f, const void *buf, size_t len, uint64_t o
 
 	if (f->handle.flags & O_APPEND)
 		off = size_of(inode);
-	inode->size_is_unstable = off + len > size_of(inode);
+	inode->size_is_unstable = is_cached(f) && off + len > size_of(inode);
 	while (!rv && done < len && !(done && process_self()->is_killed)) {
 		struct write_request w = {
 			.buf = (const uint8_t *)buf + done,

@@ -80,7 +80,7 @@ struct generation *generation_begin(struct timeline *t, bool is_void)
 	g->timeline = t;
 	g->serial = t->newest ? t->newest->serial + 1 : 0;
 	g->is_void = is_void;
-	g->change.began_at = history_now();
+	change_begin(&g->change, false);
 	return t->newest = g;
 }
 
@@ -161,7 +161,8 @@ struct version *version_begin(struct generation *g, struct version *parent, uint
 	v->id = ++last_id;
 	v->generation = g;
 	v->parent = parent;
-	v->began_at = v->change.began_at = began_at;
+	v->began_at = began_at;
+	change_begin(&v->change, !g->timeline->is_regular);
 	v->node = process_node()->index;
 	v->life = process_node()->life;
 	if (parent)

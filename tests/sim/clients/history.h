@@ -53,6 +53,7 @@ struct generation {
 
 struct timeline {
 	char path[PATH_BYTES];
+	bool is_regular; /* its versions are those of a regular file */
 	struct generation *newest;
 	struct generation *known; /* the newest that was acknowledged or seen */
 };

@@ -6,6 +6,7 @@
  *	locks.c      POSIX and OFD locks, and their tracing
  *	requests.c   FUSE requests, answered by walrepl   \
  *	parking.c    writers that wait for a delegation    | only these pass requests to walrepl
+ *	control.c    requests on the control socket        |
  *	host.c       struct wrep_host                     /
  *
  * It follows Linux's fs/fuse without a writeback cache, and with explicit invalidation. It differs in these points:
@@ -202,6 +203,7 @@ int request_open_own(struct mount *m, const char *name, int flags, struct open_f
 int request_flush(struct open_file *f);
 int request_sync(struct open_file *f);
 void request_release(struct open_file *f);
+int request_flock(struct open_file *f, int operation);
 
 /* `*is_cacheable`: the kernel may keep the answer. */
 int request_getattr(struct inode *inode, struct stat *st, bool *is_cacheable);
@@ -235,7 +237,9 @@ int request_setxattr(struct inode *inode, const struct wrep_xattr_wish *wish);
 ssize_t request_getxattr(struct inode *inode, const char *name, char value[WREP_XATTR_ROOM]);
 int request_committed(struct inode *inode, struct wrep_committed *out);
 
-/* Requests on the control socket: hand leadership over without a pause, and revoke all handles. */
+/* ---- control.c ---- */
+
+/* Hand leadership over without a pause, and revoke all handles. */
 void request_transfer(struct sim_node *node, void *unused); /* for sim_node_visit() */
 void request_evict(struct mount *m);
 

@@ -1,8 +1,11 @@
 /* Faults planted in walrepl's rules for transactions, names and several writing nodes. Each must lead to a finding. */
 #include <errno.h>
+#include "db/local_lock.h"
 #include "db/shm.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
+#include "delegation/flock_claims.h"
+#include "fresh/gate.h"
 #include "record/entry.h"
 #include "txn/commit.h"
 #include "txn/exclusive.h"
@@ -25,6 +28,11 @@ const struct sim_plant clients_plants[] = {
 	{"entry-not-resent", "an entry that a change of leader has lost is not submitted again"},
 	{"append-at-stale-size", "an append uses the offset that the kernel has chosen"},
 	{"excl-not-arbitrated", "O_EXCL opens a file that another node has just created"},
+	{"lock-file-unchecked", "the rename of a lock file replaces another node's update"},
+	{"flock-on-one-node", "flock excludes only the programs of its node"},
+	{"reader-not-awaited", "a commit returns before the other nodes show it"},
+	{"reader-not-registered", "an open returns before the holder knows of the new reader"},
+	{"lookup-not-caught-up", "a lookup does not ask the leader what is committed"},
 	{NULL, NULL},
 };
 
@@ -139,4 +147,42 @@ int __wrap_wrep_file_write(struct wrep_file *f, const void *buf, size_t len, uin
 {
 	op->appends &= !sim_planted("append-at-stale-size");
 	return __real_wrep_file_write(f, buf, len, off, op);
+}
+
+WRAP(wrep_lock_file_admit);
+int __wrap_wrep_lock_file_admit(struct wrep *w, const char *path, const char *target,
+				struct wrep_rename_condition *out)
+{
+	if (!sim_planted("lock-file-unchecked"))
+		return __real_wrep_lock_file_admit(w, path, target, out);
+	*out = (struct wrep_rename_condition){0};
+	return 0;
+}
+
+WRAP(wrep_flock_claims_ask);
+void __wrap_wrep_flock_claims_ask(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
+				  uint64_t now_ms)
+{
+	c->is_local |= sim_planted("flock-on-one-node");
+	__real_wrep_flock_claims_ask(all, c, now_ms);
+}
+
+/* ---- fresh reads ---- */
+
+WRAP(wrep_gate_commit);
+struct wrep_op *__wrap_wrep_gate_commit(struct wrep_db *db, struct wrep_op *op)
+{
+	return sim_planted("reader-not-awaited") ? op : __real_wrep_gate_commit(db, op);
+}
+
+WRAP(wrep_delegation_open_waits);
+bool __wrap_wrep_delegation_open_waits(const struct wrep *w, uint64_t id)
+{
+	return !sim_planted("reader-not-registered") && __real_wrep_delegation_open_waits(w, id);
+}
+
+WRAP(rlog_sync);
+bool __wrap_rlog_sync(struct rlog *log, struct rlog_sync *sync)
+{
+	return sim_planted("lookup-not-caught-up") || __real_rlog_sync(log, sync);
 }

@@ -52,6 +52,11 @@ enum lock_style process_locks(void)
 	return process_self()->program.locks;
 }
 
+bool process_is_running(const struct process *p)
+{
+	return !p->is_killed && !p->has_ended;
+}
+
 pid_t process_id(void)
 {
 	return process_self()->pid;

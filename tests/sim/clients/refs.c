@@ -119,9 +119,10 @@ static void refs_finish(void)
 static void refs_begin(void)
 {
 	timeline_init(&ref, REF);
+	ref.is_regular = true;
 	generation = ref.known;
 	role_start_on_each_node(&(struct program){.name = "committer", .run = committer_main},
 				400 * SIM_MS);
 }
 
-const struct workload refs_workload = {"refs", 0, true, refs_begin, refs_finish};
+const struct workload refs_workload = {"refs", 20, true, refs_begin, refs_finish};

@@ -4,9 +4,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include "clients/freshness.h"
 #include "clients/kernel.h"
+#include "flocks.h"
+#include "reads.h"
 
-#define TRANSFER_MS 300
 #define TICK_NS (100 * SIM_MS)
 /* A request waits so long for a node that makes no progress in catching up. */
 #define CATCH_UP_NS (2 * SIM_S)
@@ -17,7 +19,7 @@ struct request {
 	struct wrep_op op; /* first */
 	struct mount *mount;
 	bool changes;
-	bool is_interruptible;
+	bool is_interruptible, awaits_flock;
 	bool is_answered;
 	int result;
 	struct parked parked;
@@ -83,6 +85,9 @@ static int end(struct request *r, int rv)
 		sim_finding("a request that returned %d was also answered by its callback", rv);
 	if (rv == WREP_PENDING && r->is_interruptible)
 		await_interruptibly(r);
+	while (rv == WREP_PENDING && r->awaits_flock && !r->is_answered)
+		if (sim_wait(r, sim_now() + TICK_NS) && process_self()->is_killed)
+			wrep_flock_interrupt(r->mount->wrep, &r->op, -EINTR);
 	while (rv == WREP_PENDING && !r->is_answered)
 		sim_wait(r, SIM_NEVER);
 	sim_yield();
@@ -179,6 +184,29 @@ static int await_ready(struct mount *m)
 	return end(&r, wrep_wait_ready(m->wrep, &r.op));
 }
 
+/* A request that gives up catching up is served with what the node has. */
+static void catch_up(struct mount *m, const char *path)
+{
+	struct request r = {0};
+
+	begin(&r, m, false);
+	if (!wrep_catches_up(m->wrep) || end(&r, wrep_catch_up(m->wrep, path, &r.op)))
+		freshness_gave_up();
+}
+
+static void catch_up_name(const struct place *at)
+{
+	struct wrep *w = at->parent->mount->wrep;
+	char path[PATH_BYTES];
+	bool is_shared;
+
+	wrep_paths_hold(w);
+	is_shared = !path_of(at, path) && wrep_name_is_shared(w, path);
+	wrep_paths_let_go(w);
+	if (is_shared)
+		catch_up(at->parent->mount, path);
+}
+
 int request_directory(struct mount *m, const char *path, struct inode **out)
 {
 	struct wrep_dir *dir;
@@ -189,8 +217,10 @@ int request_directory(struct mount *m, const char *path, struct inode **out)
 		return 0;
 	}
 	rv = await_ready(m);
-	if (!rv)
-		rv = wrep_dir_lookup(m->wrep, path, &dir);
+	if (rv)
+		return rv;
+	catch_up(m, path);
+	rv = wrep_dir_lookup(m->wrep, path, &dir);
 	if (!rv)
 		*out = inode_of(m, NULL, dir);
 	return rv;
@@ -220,6 +250,7 @@ int request_lookup(const struct place *at, struct inode **out)
 
 	if (rv && rv != -ETIMEDOUT)
 		return rv;
+	catch_up_name(at);
 	wrep_paths_hold(m->wrep);
 	rv = path_of(at, path);
 	if (!rv && wrep_dir_lookup(m->wrep, path, &dir))
@@ -273,6 +304,7 @@ int request_open(struct inode *inode, int flags, unsigned moves, struct open_fil
 		rv = end(&r, rv ? rv : wrep_file_open(inode->file, flags, false, &r.op));
 		file_opened(f, rv ? NULL : inode_get(inode), rv, out);
 	} while (writes && is_repeated(&r, rv));
+	freshness_opened(sim_now() - r.parked.arrived_at);
 	return rv;
 }
 
@@ -321,6 +353,7 @@ int request_flush(struct open_file *f)
 	bool waits;
 	int rv;
 
+	wrep_flock_closing(f->inode->mount->wrep, &f->handle);
 	do {
 		rv = begin(&r, f->inode->mount, true);
 		r.op.handle = &f->handle;
@@ -336,6 +369,8 @@ int request_sync(struct open_file *f)
 	struct request r = {0};
 	int rv;
 
+	if (wrep_flock_is_lost(f->inode->mount->wrep, &f->handle))
+		return -EIO;
 	if (kind != WREP_DB && kind != WREP_STRAY && kind != WREP_LOCAL)
 		return 0;
 	do {
@@ -348,7 +383,28 @@ int request_sync(struct open_file *f)
 
 void request_release(struct open_file *f)
 {
+	if (!f->is_own && f->inode->mount->state == MOUNT_SERVING)
+		wrep_flock_release(f->inode->mount->wrep, &f->handle);
 	wrep_file_release(f->inode->file, &f->handle, f->is_own);
+}
+
+/* As fusefs/ops/flock.c. */
+int request_flock(struct open_file *f, int operation)
+{
+	struct mount *m = f->inode->mount;
+	struct request r = {0};
+	int rv;
+
+	do {
+		rv = begin(&r, m, true);
+		r.op.handle = &f->handle;
+		r.awaits_flock = true;
+		if (!rv)
+			rv = wrep_flock(m->wrep, f->inode->number, f->inode->file, operation,
+					&r.op);
+		rv = end(&r, rv);
+	} while (is_repeated(&r, rv));
+	return rv == -EROFS ? -ENOLCK : rv;
 }
 
 /* ---- attributes ---- */
@@ -437,6 +493,8 @@ ssize_t request_read(struct open_file *f, void *buf, size_t len, uint64_t off)
 	ssize_t got;
 
 	sim_yield();
+	if (wrep_flock_is_lost(f->inode->mount->wrep, &f->handle))
+		return -EIO;
 	got = wrep_file_read(f->inode->file, buf, len, off);
 	sim_yield();
 	return got < 0 ? read_error((int)got) : got;
@@ -613,74 +671,8 @@ int request_list(struct inode *dir, struct listing *out)
 
 	if (rv)
 		return rv;
+	catch_up(dir->mount, "");
 	out->count = 0;
 	rv = begin_at(&r, &(struct place){dir, ""}, false, path);
 	return end_at(&r, rv ? rv : wrep_list(r.mount->wrep, path, list_name, out));
-}
-
-/* ---- the control socket ---- */
-
-static struct wrep *control(void)
-{
-	process_step(STEP_PLAIN);
-	return process_self()->mount->wrep;
-}
-
-int sys_quiesce(unsigned patience_ms, unsigned lasts_ms, uint64_t *ticket)
-{
-	struct wrep_quiesced quiesced = {0};
-	const int rv = wrep_quiesce(control(), patience_ms, lasts_ms, &quiesced);
-
-	sim_trace("quiesce: %d", rv);
-	*ticket = quiesced.ticket;
-	return rv;
-}
-
-int sys_quiesce_end(uint64_t ticket)
-{
-	return wrep_quiesce_end(control(), ticket);
-}
-
-void request_transfer(struct sim_node *node, void *unused)
-{
-	sim_trace("hands leadership over");
-	rlog_transfer(wrep_log(node->wrep), 0, TRANSFER_MS);
-}
-
-void request_evict(struct mount *m)
-{
-	sim_trace("revokes all handles");
-	wrep_evict(m->wrep);
-}
-
-void request_check_health(struct mount *m)
-{
-	const struct sim_node *node = m->node;
-	struct wrep_health health;
-
-	wrep_health(m->wrep, &health);
-	if (health.damages && !node->flipped_since && !node->failed_since)
-		sim_finding("node %u reports damage on a sound disk: %.300s", node->index,
-			    health.last_damage);
-}
-
-int sys_status(void)
-{
-	struct wrep *w = control();
-	struct wrep_files_status files;
-	struct wrep_db_status *all;
-	int lagging = 0, rv;
-	size_t count;
-
-	request_check_health(process_self()->mount);
-	rv = wrep_databases(w, &all, &count, &files);
-	if (rv)
-		return rv;
-	for (size_t i = 0; i < count; i++) {
-		lagging += all[i].behind > 0;
-		wrep_admits_copy(w, all[i].name, (uint64_t)all[i].page_size * all[i].page_count,
-				 true);
-	}
-	free(all);
-	return lagging;
 }

@@ -40,6 +40,7 @@ bool process_run(struct sim_node *node, const struct program *program);
 struct process *process_self(void); /* NULL in a thread of the daemon */
 struct sim_node *process_node(void);
 enum lock_style process_locks(void);
+bool process_is_running(const struct process *p); /* it has neither ended nor been killed */
 /* A number that no other process has, and one for the calling thread's own use. */
 pid_t process_id(void);
 uint64_t *thread_word(void);
@@ -72,6 +73,7 @@ int sys_fstat(int fd, struct stat *st);
 int sys_fsetattr(int fd, const struct wrep_attr *attr);
 /* `command`: F_SETLK, F_GETLK, F_OFD_SETLK or F_OFD_GETLK. */
 int sys_lock(int fd, int command, struct flock *lock);
+int sys_flock(int fd, int operation);
 /* A shared mapping of a -shm, as mmap(2) returns it. */
 void *sys_map(int fd, size_t len, uint64_t off);
 

@@ -279,6 +279,16 @@ int sys_lock(int fd, int command, struct flock *lock)
 	return rv;
 }
 
+int sys_flock(int fd, int operation)
+{
+	struct open_file *f = enter(fd, STEP_PLAIN);
+	const int rv = request_flock(f, operation);
+
+	sim_trace("flock inode %llu with %d: %d", (unsigned long long)f->inode->number, operation,
+		  rv);
+	return leave(rv);
+}
+
 void *sys_map(int fd, size_t len, uint64_t off)
 {
 	struct open_file *f = enter(fd, STEP_PLAIN);

@@ -34,10 +34,9 @@ struct state {
 struct tree {
 	char paths[NAMES][PATH_BYTES], mark[PATH_BYTES];
 	struct state now, next;
-	bool is_undecided; /* the tree is in state `now` or `next` */
-	unsigned modes;	   /* how many were used */
-	uint64_t proposed_at;
-	struct change last; /* that led to `now` */
+	bool is_undecided;	      /* the tree is in state `now` or `next` */
+	unsigned modes;		      /* how many were used */
+	struct change last, proposed; /* that led to `now`, and to `next` */
 };
 
 static struct tree trees[TREES_MAX];
@@ -181,7 +180,7 @@ static void propose(struct tree *t, bool is_valid)
 	if (!is_valid)
 		t->next = t->now;
 	t->is_undecided = true;
-	t->proposed_at = history_now();
+	change_begin(&t->proposed, false);
 }
 
 static int conclude(struct tree *t, unsigned name, bool is_valid, int rv)
@@ -197,7 +196,7 @@ static int conclude(struct tree *t, unsigned name, bool is_valid, int rv)
 		sim_finding("a call on %s has succeeded, which the model forbids", t->paths[name]);
 	sim_count("changes of names and files acknowledged");
 	t->now = t->next;
-	t->last.began_at = t->proposed_at;
+	t->last = t->proposed;
 	change_acknowledge(&t->last);
 	if (sim_one_in(2) && !observe(t->paths[name], &found) &&
 	    !matches(&t->now.entries[name], &found))

@@ -13,6 +13,7 @@ static const struct workload *const workloads[] = {
 	&databases_workload, &huge_workload,	&imports_workload, &trees_workload,
 	&publish_workload,   &ledger_workload,	&locals_workload,  &browser_workload,
 	&operator_workload,  &appends_workload, &winners_workload, &refs_workload,
+	&mutex_workload,
 };
 
 static bool is_chosen[COUNT_OF(workloads)];
@@ -161,7 +162,7 @@ void expect_no_error(const char *path, const char *what)
 {
 	const struct sim_node *node = process_node();
 
-	if (sim_is_gentle() && sim_cluster_was_whole() && !sim_daemons[node->index].must_stop)
+	if (sim_node_is_undisturbed(node))
 		sim_finding("%s on node %u, which has survived with a majority: %s", path,
 			    node->index, what);
 }

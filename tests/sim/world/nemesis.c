@@ -88,9 +88,9 @@ bool sim_node_may_end(void)
 	return !is_gentle || (whole_lives && whole_lives == sum_of_lives());
 }
 
-bool sim_cluster_was_whole(void)
+bool sim_node_is_undisturbed(const struct sim_node *node)
 {
-	return whole_lives;
+	return whole_lives && !sim_daemons[node->index].must_stop;
 }
 
 static bool is_whole(struct sim_node *node)

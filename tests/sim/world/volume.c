@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include "world/memory.h"
+#include "world/node.h"
 
 #define FLAT_BYTES (4u << 20) /* address space for one -shm */
 #define CALL_NS SIM_US
@@ -108,7 +109,8 @@ int sim_volume_enter(struct sim_volume *v, enum sim_call call)
 		sim_trace("world: the crash comes before %s", calls[call]);
 		sim_node_crash(m->node, m->crash_how);
 	}
-	if (!springs(&m->error_trap, call))
+	/* A failed read counts as damage, which a cluster of one cannot repair (docs/guarantees.md). */
+	if (!springs(&m->error_trap, call) || (call == SIM_CALL_READ && !sim_cluster_has_joiner()))
 		return 0;
 	error = call == SIM_CALL_OPEN && sim_one_in(2) ? EMFILE : EIO;
 	m->errors++;

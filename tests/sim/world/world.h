@@ -161,8 +161,8 @@ bool sim_in_trouble(void);
 bool sim_is_gentle(void);
 /* May the node end now? Always, unless the run is gentle. */
 bool sim_node_may_end(void);
-/* Of a gentle run: have all nodes served and voted at one time? */
-bool sim_cluster_was_whole(void);
+/* Is the run gentle, has the cluster formed, and is this node not about to stop? */
+bool sim_node_is_undisturbed(const struct sim_node *node);
 
 /* These three do not switch. Can the node get delegations now, and does it promise fresh reads? */
 bool sim_node_delegates(const struct sim_node *node);

@@ -1,0 +1,70 @@
+/* Requests on the control socket, as fusefs/daemon/control.c hands them to walrepl. */
+#include <stdlib.h>
+#include "clients/kernel.h"
+
+#define TRANSFER_MS 300
+
+static struct wrep *control(void)
+{
+	process_step(STEP_PLAIN);
+	return process_self()->mount->wrep;
+}
+
+int sys_quiesce(unsigned patience_ms, unsigned lasts_ms, uint64_t *ticket)
+{
+	struct wrep_quiesced quiesced = {0};
+	const int rv = wrep_quiesce(control(), patience_ms, lasts_ms, &quiesced);
+
+	sim_trace("quiesce: %d", rv);
+	*ticket = quiesced.ticket;
+	return rv;
+}
+
+int sys_quiesce_end(uint64_t ticket)
+{
+	return wrep_quiesce_end(control(), ticket);
+}
+
+void request_transfer(struct sim_node *node, void *unused)
+{
+	sim_trace("hands leadership over");
+	rlog_transfer(wrep_log(node->wrep), 0, TRANSFER_MS);
+}
+
+void request_evict(struct mount *m)
+{
+	sim_trace("revokes all handles");
+	wrep_evict(m->wrep);
+}
+
+void request_check_health(struct mount *m)
+{
+	const struct sim_node *node = m->node;
+	struct wrep_health health;
+
+	wrep_health(m->wrep, &health);
+	if (health.damages && !node->flipped_since && !node->failed_since)
+		sim_finding("node %u reports damage on a sound disk: %.300s", node->index,
+			    health.last_damage);
+}
+
+int sys_status(void)
+{
+	struct wrep *w = control();
+	struct wrep_files_status files;
+	struct wrep_db_status *all;
+	int lagging = 0, rv;
+	size_t count;
+
+	request_check_health(process_self()->mount);
+	rv = wrep_databases(w, &all, &count, &files);
+	if (rv)
+		return rv;
+	for (size_t i = 0; i < count; i++) {
+		lagging += all[i].behind > 0;
+		wrep_admits_copy(w, all[i].name, (uint64_t)all[i].page_size * all[i].page_count,
+				 true);
+	}
+	free(all);
+	return lagging;
+}
