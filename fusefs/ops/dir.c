@@ -228,11 +228,6 @@ static void read_names(fuse_req_t req, const struct fsd_handle *handle, size_t s
 	fsd_leave(fs);
 }
 
-static int start_first_read(struct fsd_pend *pend)
-{
-	return 0;
-}
-
 static void reply_first_read(struct fsd_pend *pend, int result)
 {
 	read_names(pend->req, pend->handle, pend->size, 0);
@@ -243,12 +238,12 @@ void fsd_op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 		    struct fuse_file_info *fi)
 {
 	static const struct fsd_request_kind first = {.enters = FSD_ENTERS_ITSELF,
-						      .start = start_first_read,
+						      .start = fsd_fresh_start,
 						      .reply = reply_first_read};
 	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
 
 	if (off)
 		read_names(req, handle, size, off);
 	else
-		fsd_fresh_list(req, &first, &(struct fsd_pend){.handle = handle, .size = size});
+		fsd_fresh_names(req, &first, &(struct fsd_pend){.handle = handle, .size = size});
 }

@@ -36,12 +36,17 @@ static bool has_looked_up(pid_t tid, uint64_t ino)
 	return atomic_compare_exchange_strong(&last_lookups[tid % SLOTS], &expected, 0);
 }
 
+int fsd_fresh_start(struct fsd_pend *pend)
+{
+	return 0;
+}
+
 void fsd_fresh_resume(struct fsd_pend *pend)
 {
 	fsd_request_run(fsd_pend_ref(pend), pend->kind);
 }
 
-/* raftlog's thread may be the caller, and must not list a large directory or open files. */
+/* raftlog's thread may be the caller, and must not wait for the disk or list a large directory. */
 static void caught_up(struct wrep_op *op, int result)
 {
 	struct fsd_pend *pend = fsd_pend_of(op);
@@ -54,7 +59,7 @@ static void caught_up(struct wrep_op *op, int result)
 
 static int catch_up_names(struct fsd_pend *pend)
 {
-	return wrep_catch_up(pend->fs->wrep, "", &pend->op);
+	return wrep_catch_up(pend->fs->wrep, pend->new_name ? pend->new_name : "", &pend->op);
 }
 
 /* The open of a database waits in walrepl, where the node becomes one of its readers. */
@@ -96,8 +101,8 @@ static void begin(fuse_req_t req, const struct fsd_request_kind *kind, const str
 		fsd_request_run(pend, kind);
 }
 
-void fsd_fresh_list(fuse_req_t req, const struct fsd_request_kind *kind,
-		    const struct fsd_pend *args)
+void fsd_fresh_names(fuse_req_t req, const struct fsd_request_kind *kind,
+		     const struct fsd_pend *args)
 {
 	begin(req, kind, args, catch_up_names);
 }

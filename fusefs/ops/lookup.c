@@ -154,30 +154,40 @@ static bool is_shared(struct fsd *fs, fuse_ino_t parent, const char *name, char 
 	return is;
 }
 
-/* `new_name` is the path. */
-static int start_catching_up(struct fsd_pend *pend)
+static void reply_caught_up(struct fsd_pend *pend, int result)
 {
-	return wrep_catch_up(pend->fs->wrep, pend->new_name, &pend->op);
+	if (!fsd_enter(pend->fs, pend->req))
+		return;
+	reply_lookup(pend, result);
+	fsd_leave(pend->fs);
+}
+
+/* False: the name needs no catching up, and the request is still to be answered. */
+static bool answer_caught_up(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name)
+{
+	static const struct fsd_request_kind kind = {.enters = FSD_ENTERS_ITSELF,
+						     .start = fsd_fresh_start,
+						     .reply = reply_caught_up};
+	char path[FSD_PATH_SIZE];
+
+	if (!is_shared(fs, parent, name, path))
+		return false;
+	fsd_fresh_names(req, &kind,
+			&(struct fsd_pend){.parent = parent, .name = name, .new_name = path});
+	return true;
 }
 
 /* The node is ready as of its first contact with the leader, which may be older than the lookup. */
-static void node_is_ready(struct wrep_op *op, int result)
+static void reply_ready(struct fsd_pend *pend, int result)
 {
-	struct fsd_pend *pend = fsd_pend_of(op);
-	char path[FSD_PATH_SIZE];
-
-	op->done = fsd_request_done;
-	if (!result && is_shared(pend->fs, pend->parent, pend->name, path))
-		result = wrep_catch_up(pend->fs->wrep, path, op);
-	if (result != WREP_PENDING)
-		fsd_request_done(op, result);
+	if (result || !answer_caught_up(pend->fs, pend->req, pend->parent, pend->name))
+		reply_lookup(pend, result);
 }
 
 static int start_waiting(struct fsd_pend *pend)
 {
 	struct fsd_inode *inode = NULL;
 
-	pend->op.done = node_is_ready;
 	pend->is_known = look_up(pend->fs, pend->parent, pend->name, &inode) != -EAGAIN;
 	if (inode)
 		fsd_inode_unref(pend->fs, inode);
@@ -228,16 +238,13 @@ void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
 	static const struct fsd_request_kind waits = {.enters = FSD_ENTERS_TO_READ,
 						      .start = start_waiting,
-						      .reply = reply_lookup};
+						      .reply = reply_ready};
 	static const struct fsd_request_kind asks = {.enters = FSD_ENTERS_TO_READ,
 						     .start = start_asking,
 						     .reply = reply_lookup};
-	static const struct fsd_request_kind catches_up = {.enters = FSD_ENTERS_ITSELF,
-							   .start = start_catching_up,
-							   .reply = reply_lookup};
 	struct fsd *fs = fsd_of(req);
 	char path[FSD_PATH_SIZE];
-	const struct fsd_request_kind *kind = NULL;
+	bool is_internal;
 
 	if (look_up_by_number(fs, req, parent, name) || fsd_status_socket_lookup(req, parent, name))
 		return;
@@ -247,20 +254,15 @@ void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	}
 	if (!fsd_enter(fs, req))
 		return;
-	path[0] = '\0';
-	if (fsd_is_internal(fs, req))
-		kind = NULL;
-	else if (!wrep_is_ready(fs->wrep))
-		kind = &waits;
-	else if (may_be_asked_for(fs, parent, name, path))
-		kind = &asks;
-	else if (is_shared(fs, parent, name, path))
-		kind = &catches_up;
-	if (kind)
-		fsd_request_begin(
-			req, kind,
-			&(struct fsd_pend){.parent = parent, .name = name, .new_name = path});
-	else
+	is_internal = fsd_is_internal(fs, req);
+	if (!is_internal && !wrep_is_ready(fs->wrep))
+		fsd_request_begin(req, &waits, &(struct fsd_pend){.parent = parent, .name = name});
+	else if (!is_internal && may_be_asked_for(fs, parent, name, path))
+		fsd_request_begin(req, &asks,
+				  &(struct fsd_pend){.parent = parent,
+						     .name = name,
+						     .new_name = path});
+	else if (is_internal || !answer_caught_up(fs, req, parent, name))
 		fsd_lookup_reply(fs, req, parent, name);
 	fsd_leave(fs);
 }

@@ -462,14 +462,15 @@ def test_open_on_a_node_that_cannot_catch_up_waits_and_can_be_interrupted(cluste
     cluster.check_sound(db)
 
 
-def test_reader_that_holds_up_replication_can_open_other_databases(shared_cluster, db):
+def test_reader_that_holds_up_replication_can_open_other_databases(workspace, db):
     """Without WAL a reader keeps what comes from the leader out of its database. It may be the same program that
     opens another one, or this one again, before it ends its transaction."""
-    leader, follower = shared_cluster.leader(), shared_cluster.followers()[0]
+    cluster = Cluster(workspace, options=("--reads=eventual",)).start()
+    leader, follower = cluster.leader(), cluster.followers()[0]
     other, third = f"other-{db}", f"third-{db}"
     for name in (db, other):  # the other one is opened there for the first time below
         sql(leader, name, "CREATE TABLE t(a); INSERT INTO t VALUES(1);")
-    shared_cluster.check_sound(db)
+    cluster.check_sound(db)
     with Connection(follower, db, busy_ms=5000) as reader:
         reader.execute("BEGIN")
         assert reader.value("SELECT count(*) FROM t") == 1
@@ -481,7 +482,7 @@ def test_reader_that_holds_up_replication_can_open_other_databases(shared_cluste
         reader.execute("COMMIT")
         until("the reader sees it", lambda: reader.value("SELECT count(*) FROM t") == 2)
     for name in (db, other, third):
-        shared_cluster.check_sound(name)
+        cluster.check_sound(name)
 
 
 @pytest.mark.parametrize("opened", [False, True], ids=["closed", "opened"])

@@ -169,6 +169,22 @@ def test_long_reader_of_one_attached_database_locks_the_other_too(shared_cluster
     assert value(other) == 1
 
 
+def test_database_that_is_opened_behind_a_waiting_transaction_is_locked(shared_cluster, db, connect):
+    leader, follower, _ = fresh_nodes(shared_cluster)
+    writer = counter(connect(leader.path(db)), "DELETE")
+    counter(connect(leader.path(f"b_{db}")), "DELETE")
+    writer.execute("ATTACH ? AS b", (str(leader.path(f"b_{db}")),))
+    old = connect(follower.path(db))
+    old.execute("BEGIN")
+    assert value(old) == 0
+    writer.executescript("BEGIN IMMEDIATE; UPDATE main.t SET n = 1; UPDATE b.t SET n = 1; COMMIT")
+    other = connect(follower.path(f"b_{db}"), timeout=0)
+    assert is_locked(other)
+    old.execute("COMMIT")
+    until("readers are admitted", lambda: not is_locked(other))
+    assert value(other) == 1
+
+
 def test_commit_without_readers_waits_for_nobody(shared_cluster, db, connect):
     leader, *_ = fresh_nodes(shared_cluster)
     writer = counter(connect(leader.path(db)), "WAL")

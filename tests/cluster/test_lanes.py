@@ -8,6 +8,13 @@ import pytest
 from harness import PYTHON, Cluster, Connection, SqlError, run, sql, until
 
 MAKE = "PRAGMA journal_mode=DELETE; CREATE TABLE t(x); INSERT INTO t VALUES(0);"
+# Such tests read the old state beside the reader. With fresh reads the database is locked then (test_fresh_reads.py).
+eventual = pytest.mark.parametrize("cluster", [("--reads=eventual",)], indirect=True, ids=["eventual"])
+
+
+@pytest.fixture
+def cluster(workspace, request):
+    return Cluster(workspace, options=getattr(request, "param", ())).start()
 
 
 @pytest.fixture
@@ -46,6 +53,7 @@ def check_lost(reader):
     assert lost.value.code.startswith("SQLITE_IOERR"), lost.value
 
 
+@eventual
 def test_reader_of_one_database_holds_up_no_other(cluster, kept_out):
     leader, follower, reader = kept_out
     for i in range(1, 20):
@@ -150,6 +158,7 @@ def write_both(leader):
         writer.execute("COMMIT")
 
 
+@eventual
 def test_transaction_over_several_databases_waits_for_all_of_them(cluster, kept_out):
     leader, follower, reader = kept_out
     write_both(leader)
@@ -164,6 +173,7 @@ def test_transaction_over_several_databases_waits_for_all_of_them(cluster, kept_
     cluster.check_sound("b.db")
 
 
+@eventual
 def test_database_opens_while_its_transaction_waits_for_the_reader_of_another(cluster, kept_out):
     leader, follower, reader = kept_out
     sql(leader, "b.db", "INSERT INTO t VALUES(1)", busy_ms=5000)  # the applier lets go of it for that

@@ -122,7 +122,7 @@ static void commit_waits_for_every_reader(void **state)
 	says(B, WREP_FRESH_SHOWN, DB, 5);
 	says(C, WREP_FRESH_SHOWN, DB, 4);
 	says(C, WREP_FRESH_SHOWN, OTHER_DB, 5);
-	says(C, WREP_FRESH_NOT_YET, DB, 5);
+	says(C, WREP_FRESH_LOCKED, DB, 5);
 	assert_int_equal(t.waiting, 1);
 	says(C, WREP_FRESH_SHOWN, DB, 6);
 	assert_int_equal(t.waiting, 0);
@@ -144,6 +144,17 @@ static void reader_that_comes_after_the_submission_is_asked_at_the_delivery(void
 	assert_int_equal(t.sent[C], 1);
 	says(B, WREP_FRESH_SHOWN, DB, 5);
 	assert_int_equal(t.waiting, 1);
+}
+
+static void node_that_is_not_ready_is_asked_again_without_a_pause(void **state)
+{
+	submit(DB, 5, 2);
+	says(B, WREP_FRESH_ASK_AGAIN, DB, 5);
+	assert_int_equal(t.sent[B], 1);
+	assert_true(commit(DB, 5, 2));
+	says(C, WREP_FRESH_ASK_AGAIN, DB, 5);
+	assert_true(t.sent[B] == 2 && t.last[B].flags == WREP_CONFIRM_COMMITTED);
+	assert_true(t.sent[C] == 2 && t.last[C].flags == WREP_CONFIRM_COMMITTED);
 }
 
 static void submission_that_never_commits_makes_nobody_late(void **state)
@@ -184,11 +195,11 @@ static void silent_reader_delays_once_for_all_databases(void **state)
 	assert_int_equal(counts.late[0], B);
 }
 
-static void reader_that_is_stuck_in_one_database_is_awaited_in_others(void **state)
+static void reader_that_is_locked_in_one_database_is_awaited_in_others(void **state)
 {
 	assert_true(commit(DB, 1, 1));
 	for (unsigned ms = 0; ms < PATIENCE_MS; ms += RLOG_TICK_MS) {
-		says(B, WREP_FRESH_NOT_YET, DB, 1);
+		says(B, WREP_FRESH_LOCKED, DB, 1);
 		pass_ms(RLOG_TICK_MS);
 	}
 	assert_int_equal(t.waiting, 0);
@@ -196,6 +207,21 @@ static void reader_that_is_stuck_in_one_database_is_awaited_in_others(void **sta
 	says(B, WREP_FRESH_SHOWN, OTHER_DB, 1);
 	assert_false(commit(DB, 2, 1));
 	assert_true(t.is_late[B]);
+}
+
+/* It lacks descriptors, say, which only some databases need. */
+static void answers_about_other_databases_do_not_make_up_for_a_missed_one(void **state)
+{
+	make_b_silent();
+	for (uint64_t db = OTHER_DB; db < OTHER_DB + 10; db++) {
+		assert_false(commit(db, 1, 1));
+		if (db % 2)
+			says(B, WREP_FRESH_SHOWN, db, 1);
+		pass_ms(2 * PATIENCE_MS);
+	}
+	says(B, WREP_FRESH_SHOWN, DB, 1);
+	assert_true(commit(DB, 2, 1));
+	assert_false(commit(OTHER_DB, 2, 1)); /* that one is still owed */
 }
 
 static void late_reader_that_has_caught_up_is_awaited_again(void **state)
@@ -320,10 +346,12 @@ int main(void)
 		TEST(commit_waits_for_every_reader),
 		TEST(answer_before_the_delivery_saves_the_wait),
 		TEST(reader_that_comes_after_the_submission_is_asked_at_the_delivery),
+		TEST(node_that_is_not_ready_is_asked_again_without_a_pause),
 		TEST(submission_that_never_commits_makes_nobody_late),
 		TEST(lost_question_is_repeated),
 		TEST(silent_reader_delays_once_for_all_databases),
-		TEST(reader_that_is_stuck_in_one_database_is_awaited_in_others),
+		TEST(reader_that_is_locked_in_one_database_is_awaited_in_others),
+		TEST(answers_about_other_databases_do_not_make_up_for_a_missed_one),
 		TEST(late_reader_that_has_caught_up_is_awaited_again),
 		TEST(late_reader_behind_a_running_writer_has_to_answer_in_time),
 		TEST(disconnected_reader_delays_nothing),

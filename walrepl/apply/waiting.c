@@ -165,6 +165,7 @@ void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc, stru
 		wrep_put_off_for_space(db->w, work, db->name, rc, &t->logged_full);
 		return;
 	}
+	wrep_reader_note_lock(db);
 	waited = wrep_busy_for_ms(t, wrep_now_ms());
 	if (waited >= 2 * t->looked_ms + LOOK_MS) {
 		find_holder(db, process);

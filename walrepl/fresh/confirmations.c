@@ -12,9 +12,8 @@ struct reader {
 	LIST_ENTRY(reader) link;
 	uint64_t id;
 	bool is_connected; /* as of the last tick */
-	bool is_silent, is_eventual;
-	uint64_t heard_ms;
-	unsigned late_count; /* of its debts */
+	bool is_eventual;
+	unsigned late_count, missed_count; /* of its debts */
 };
 
 /* What one reader owes of one subject. */
@@ -23,7 +22,8 @@ struct debt {
 	struct reader *reader;
 	uint64_t asked, committed, shown; /* versions */
 	uint64_t asked_ms, due_ms;
-	bool is_late;
+	bool is_late, is_missed;
+	bool is_locked; /* the reader has said so since its last confirmation */
 	/* While it is late: a version whose confirmation would be in time until `due_ms`; 0: none. */
 	uint64_t trial;
 };
@@ -137,8 +137,15 @@ static void set_late(struct wrep_confirmations *c, struct debt *d, bool is_late)
 	d->trial = 0;
 	if (is_late ? r->late_count++ == 0 : --r->late_count == 0)
 		c->effects.changed(c->effects.ctx, r->id, is_late);
-	if (!is_late)
-		r->is_silent = false;
+	r->missed_count -= d->is_missed;
+	d->is_missed = false;
+}
+
+static void miss(struct wrep_confirmations *c, struct debt *d)
+{
+	set_late(c, d, true);
+	d->reader->missed_count += !d->is_missed;
+	d->is_missed = true;
 }
 
 static void send_question(struct wrep_confirmations *c, uint64_t subject, const struct debt *d,
@@ -202,8 +209,9 @@ static void owe(struct wrep_confirmations *c, struct debt *d, uint64_t version, 
 	}
 	if (d->committed < version)
 		d->committed = version;
-	d->reader->is_silent |= !is_connected;
-	if (d->reader->is_silent)
+	if (!is_connected)
+		miss(c, d);
+	else if (d->reader->missed_count)
 		set_late(c, d, true);
 	if (d->is_late && (!d->trial || now_ms > d->due_ms)) {
 		d->trial = version;
@@ -247,6 +255,7 @@ static void confirmed(struct wrep_confirmations *c, struct debt *d, uint64_t ver
 	if (version <= d->shown)
 		return;
 	d->shown = version;
+	d->is_locked = false;
 	if (!is_owed(d) || (d->trial && version >= d->trial && now_ms <= d->due_ms))
 		set_late(c, d, false);
 	if (!d->is_late)
@@ -275,13 +284,18 @@ void wrep_confirmations_heard(struct wrep_confirmations *c, uint64_t node,
 	struct debt *d = s ? find_debt(s, r) : NULL;
 	const bool was_eventual = r->is_eventual;
 
-	r->heard_ms = now_ms;
 	r->is_eventual = note->kind == WREP_FRESH_EVENTUAL;
 	if (r->is_eventual && !was_eventual) {
 		cancel_debts(c, r);
 	} else if (d && note->kind == WREP_FRESH_SHOWN) {
 		confirmed(c, d, note->version, now_ms);
 		release_waits(c, s, false);
+	} else if (d && note->kind == WREP_FRESH_ASK_AGAIN) {
+		d->asked = d->committed;
+		if (is_owed(d))
+			send_question(c, s->id, d, d->committed, WREP_CONFIRM_COMMITTED);
+	} else if (d && note->kind == WREP_FRESH_LOCKED) {
+		d->is_locked = true;
 	} else if (d && note->kind == WREP_FRESH_PROGRESS && !d->is_late) {
 		d->due_ms = now_ms + c->patience_ms;
 	}
@@ -322,15 +336,16 @@ static void tick_debt(struct wrep_confirmations *c, const struct subject *s, str
 
 	d->due_ms += t->stalled_ms;
 	if (!r->is_connected) {
-		set_late(c, d, true);
-		r->is_silent = true;
+		miss(c, d);
 		d->asked_ms = 0; /* it is asked as soon as it is back */
 		return;
 	}
 	if (!d->is_late && t->now_ms >= d->due_ms) {
 		c->timeouts++;
-		set_late(c, d, true);
-		r->is_silent |= t->now_ms - r->heard_ms >= c->patience_ms / 2;
+		if (d->is_locked)
+			set_late(c, d, true);
+		else
+			miss(c, d);
 		d->asked_ms = 0; /* it learns that it is late */
 	}
 	if (d->asked_ms && t->now_ms - d->asked_ms < (d->is_late ? WREP_CONFIRM_LATE_AGAIN_MS

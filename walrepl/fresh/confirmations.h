@@ -8,8 +8,9 @@
  *	       ←───────────────────────────────────────────────────────
  *	         confirms the last version, or any version within the patience
  *
- * A reader is late for one subject at a time. If it has said nothing at all, it is also silent. A silent reader is late
- * at once for every further subject, so it delays the writer only once.
+ * A reader is late for one subject at a time. Usually the cause is the node's: it is paused, or its disk is full. So
+ * until it has made up for the subjects that it *missed*, it is late at once for every other one, and delays the writer
+ * only once. A subject that is merely locked by an application there (WREP_FRESH_LOCKED) does not count as missed.
  *
  * Pure: no thread, no lock and no clock. Times are in milliseconds of one clock. One caller at a time.
  */

@@ -126,13 +126,17 @@ static void asked(struct wrep *w, uint64_t from, const struct wrep_fresh_note *n
 	}
 	if (note->flags & WREP_CONFIRM_UNAWAITED)
 		atomic_store(&w->fresh->unawaited_until_ms, wrep_now_ms() + UNAWAITED_MS);
+	if (note->flags & WREP_CONFIRM_REPEATED)
+		wrep_reader_excuse(w, from, note);
 	if (!wrep_is_ready(w)) {
 		/* No application can read. An open waits until the node is ready, and then catches up. */
-		if (is_committed)
-			wrep_fresh_post(w, from,
-					&(struct wrep_fresh_note){.kind = WREP_FRESH_SHOWN,
-								  .subject = note->subject,
-								  .version = note->version});
+		const struct wrep_fresh_note answer = {
+			.kind = is_committed ? WREP_FRESH_SHOWN : WREP_FRESH_ASK_AGAIN,
+			.subject = note->subject,
+			.version = note->version,
+		};
+
+		wrep_fresh_post(w, from, &answer);
 	} else if (note->subject & WREP_SUBJECT_NAMES) {
 		wrep_fresh_names_asked(w, from, note);
 	} else if (!wrep_reader_asked(w, from, note) && is_committed) {

@@ -66,14 +66,9 @@ static void caught_up(struct wrep_op *op, int result)
 
 void wrep_fresh_names_asked(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note)
 {
-	struct wrep_fresh_note reply = {.subject = note->subject, .version = note->version};
 	struct question *q;
 	int rc;
 
-	if ((note->flags & WREP_CONFIRM_REPEATED) && atomic_load(&w->delivered) >= note->version) {
-		reply.kind = WREP_FRESH_NOT_YET;
-		wrep_fresh_post(w, from, &reply);
-	}
 	if (atomic_load(&w->fresh->name_questions) >= QUESTIONS_MAX)
 		return;
 	atomic_fetch_add(&w->fresh->name_questions, 1);
@@ -81,7 +76,8 @@ void wrep_fresh_names_asked(struct wrep *w, uint64_t from, const struct wrep_fre
 	q->op.done = caught_up;
 	q->w = w;
 	q->from = from;
-	q->answer = reply;
+	q->answer.subject = note->subject;
+	q->answer.version = note->version;
 	q->answer.kind = WREP_FRESH_SHOWN;
 	rc = wrep_arrival_at_index(w, note->version, note->subject & ~WREP_SUBJECT_NAMES, &q->op);
 	if (rc != WREP_PENDING)

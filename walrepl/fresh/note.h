@@ -24,10 +24,11 @@ enum wrep_fresh_kind {
 	/* From a writer's node. */
 	WREP_FRESH_CONFIRM = 0x60, /* asks for WREP_FRESH_SHOWN */
 	/* From a reader's node. */
-	WREP_FRESH_SHOWN,    /* no read that begins here from now on sees less than `version` */
-	WREP_FRESH_NOT_YET,  /* the node has `version`, but cannot show it yet */
-	WREP_FRESH_PROGRESS, /* the node is applying a large transaction of the subject */
-	WREP_FRESH_EVENTUAL, /* the node does not want to be waited for */
+	WREP_FRESH_SHOWN,     /* no read that begins here from now on sees less than `version` */
+	WREP_FRESH_LOCKED,    /* an application's lock on this one database keeps `version` out */
+	WREP_FRESH_PROGRESS,  /* the node is applying a large transaction of the subject */
+	WREP_FRESH_EVENTUAL,  /* the node does not want to be waited for */
+	WREP_FRESH_ASK_AGAIN, /* the node can answer only once `version` is committed */
 	WREP_FRESH_END,
 };
 

@@ -14,6 +14,8 @@
 #include "fresh/inside.h"
 #include "sqlite/conn.h"
 
+#define LOCKED_MS 250U /* longer than the pause between two attempts of the applier */
+
 static void tell(struct wrep *w, uint64_t node, enum wrep_fresh_kind kind, uint64_t subject,
 		 uint64_t version)
 {
@@ -146,6 +148,28 @@ static void bar_soon(struct wrep_db *db)
 
 /* ---- questions ------------------------------------------------------------------------------------- */
 
+void wrep_reader_note_lock(struct wrep_db *db)
+{
+	pthread_mutex_lock(&db->lock);
+	db->locked_ms = wrep_now_ms();
+	pthread_mutex_unlock(&db->lock);
+}
+
+void wrep_reader_excuse(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note)
+{
+	struct wrep_db *db = wrep_db_by_id(w, note->subject & ~WREP_SUBJECT_NAMES);
+	bool is_locked;
+
+	if (!db)
+		return;
+	pthread_mutex_lock(&db->lock);
+	is_locked = wrep_db_lags(db) && db->locked_ms && wrep_now_ms() - db->locked_ms < LOCKED_MS;
+	pthread_mutex_unlock(&db->lock);
+	if (is_locked)
+		tell(w, from, WREP_FRESH_LOCKED, note->subject, note->version);
+	wrep_db_unref(db);
+}
+
 static void remember(struct wrep_db *db, uint64_t from, uint64_t version) REQUIRES(db->lock)
 {
 	struct wrep_question *q = &db->question;
@@ -161,7 +185,7 @@ static void remember(struct wrep_db *db, uint64_t from, uint64_t version) REQUIR
 bool wrep_reader_asked(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note)
 {
 	struct wrep_db *db = wrep_db_by_id(w, note->subject);
-	bool is_delivered, is_stuck = false, may_bar;
+	bool is_delivered, is_owed, may_bar;
 
 	if (!db) {
 		is_delivered = note->subject <= atomic_load(&w->delivered);
@@ -171,17 +195,16 @@ bool wrep_reader_asked(struct wrep *w, uint64_t from, const struct wrep_fresh_no
 	}
 	pthread_mutex_lock(&db->lock);
 	is_delivered = db->state.version >= note->version;
-	if (shown_version(db) >= note->version) {
-		tell(w, from, WREP_FRESH_SHOWN, db->id, shown_version(db));
-	} else {
+	is_owed = shown_version(db) < note->version;
+	if (is_owed)
 		remember(db, from, note->version);
-		is_stuck = is_delivered && (note->flags & WREP_CONFIRM_REPEATED);
-	}
+	else
+		tell(w, from, WREP_FRESH_SHOWN, db->id, shown_version(db));
 	may_bar = db->fenced && !db->local_wal_mode;
 	pthread_mutex_unlock(&db->lock);
-	if (is_stuck)
-		tell(w, from, WREP_FRESH_NOT_YET, db->id, note->version);
-	if (is_stuck && may_bar)
+	if (is_owed && is_delivered)
+		wrep_queue_hurry(w->queue);
+	if (is_owed && is_delivered && may_bar && (note->flags & WREP_CONFIRM_REPEATED))
 		bar_soon(db);
 	wrep_db_unref(db);
 	return is_delivered;

@@ -28,8 +28,13 @@ void wrep_reader_published(struct wrep_db *db);
 void wrep_reader_progress(struct wrep_db *db);
 /* A transaction has waited `busy_ms` for readers: bar the database, if this node wants fresh reads. */
 void wrep_reader_bar(struct wrep_db *db, uint64_t busy_ms);
+/* An application's lock has just kept a transaction out. */
+void wrep_reader_note_lock(struct wrep_db *db);
 /* End the bar if the files have caught up, or if `gives_up`: they will not do so soon. */
 void wrep_reader_unbar(struct wrep_db *db, bool gives_up);
+
+/* Answers a repeated question with WREP_FRESH_LOCKED if that is true of the database that it is about. No lock held. */
+void wrep_reader_excuse(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note);
 
 /* For fresh.c: a WREP_FRESH_CONFIRM of a database's content has arrived. False: its version has not been delivered
  * here. No lock held. [raftlog's thread] */
