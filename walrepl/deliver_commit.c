@@ -16,6 +16,7 @@
 #include <string.h>
 #include "apply/apply.h"
 #include "apply/apply_multi.h"
+#include "apply/apply_transaction.h"
 #include "apply/install.h"
 #include "base/report.h"
 #include "base/wrep.h"
@@ -149,7 +150,7 @@ static int end_without(const struct members *m, uint64_t index, int rc,
 
 /* Move the versions, of all of them or none. WREP_TAKES_EFFECT, else for end_without(). All locks held. */
 static int change_all(const struct members *m, struct wrep_log_position at,
-		      const struct wrep_change **bad)
+		      const struct wrep_change **bad) UNCHECKED
 {
 	int rc;
 
@@ -307,7 +308,7 @@ int wrep_deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 
 /* It took effect: what the applier has to do for it. `dead`: for wrep_apply_queue_drop(). All locks held. */
 static struct wrep_multi *new_work(struct wrep_delivery *d, const struct members *m,
-				   struct wrep_multi_commit *own, struct wrep_spool **dead)
+				   struct wrep_multi_commit *own, struct wrep_spool **dead) UNCHECKED
 {
 	struct wrep_multi *multi =
 		wrep_multi_new(own ? &wrep_install_multi_ops : &wrep_apply_multi_ops, m->count);

@@ -39,7 +39,9 @@ endif
 walrepl_sources = files(
   'apply/applier.c',
   'apply/apply.c',
+  'apply/apply_merge.c',
   'apply/apply_multi.c',
+  'apply/apply_transaction.c',
   'apply/catch_up.c',
   'apply/evict.c',
   'apply/fence.c',

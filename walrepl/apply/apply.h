@@ -16,11 +16,8 @@
 void wrep_apply_queue_part(struct wrep_db *db, struct wrep_spool *spool, struct rlog_buf *buf);
 /* Parts that will not be committed, or are no longer needed; takes them. NULL: nothing. No lock held. */
 void wrep_apply_queue_drop(struct wrep *w, struct wrep_spool *spool);
-/* A transaction of another node took effect; takes `spool`, which may be NULL. */
-void wrep_apply_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf,
-		      struct wrep_spool *spool, bool changes_nothing);
 
-/* ---- for apply_multi.c ---- */
+/* ---- for apply_transaction.c and apply_multi.c ---- */
 
 /* A transaction, ready to be applied. */
 struct wrep_gathered {

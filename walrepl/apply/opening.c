@@ -26,6 +26,7 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
+#include "fresh/reader.h"
 #include "guarded.h"
 #include "txn/lost.h"
 #include "txn/plain.h"
@@ -377,6 +378,7 @@ static void open_database(struct wrep *w, struct wrep_waiter *o, bool may_checkp
 		/* A writer of before is still at it: it cannot commit, and readers are welcome. */
 		if (rc == -EBUSY)
 			rc = 0;
+		wrep_reader_bar(db, 0); /* if this open has overtaken a transaction */
 	}
 	if (!rc) {
 		pthread_mutex_lock(&db->lock);

@@ -53,6 +53,8 @@ struct wrep_queue {
 	size_t awaited_count GUARDED_BY(lock);
 	uint64_t last_search GUARDED_BY(lock); /* through the lanes */
 	bool was_full GUARDED_BY(lock), closed GUARDED_BY(lock);
+	bool may_nap GUARDED_BY(lock); /* the last work that began could wait */
+	bool naps GUARDED_BY(lock);
 	uint64_t done_count GUARDED_BY(lock);
 };
 
@@ -301,6 +303,8 @@ void wrep_queue_free(struct wrep_queue *q) UNCHECKED /* nobody else knows it any
 
 void wrep_queue_push(struct wrep_queue *q, struct wrep_work *work)
 {
+	bool wakes;
+
 	pthread_mutex_lock(&q->lock);
 	assert(!work->sequence);
 	work->sequence = ++q->last_sequence;
@@ -318,8 +322,15 @@ void wrep_queue_push(struct wrep_queue *q, struct wrep_work *work)
 	q->bytes += work->bytes;
 	q->awaited_count += work->is_awaited;
 	look_at(q, work);
+	wakes = !work->can_wait || !q->naps;
 	pthread_mutex_unlock(&q->lock);
 	/* Who wakes while the lock is held sleeps again at once, and has to be woken twice. */
+	if (wakes)
+		pthread_cond_broadcast(&q->wake);
+}
+
+void wrep_queue_hurry(struct wrep_queue *q)
+{
 	pthread_cond_broadcast(&q->wake);
 }
 
@@ -339,6 +350,7 @@ static void begin(struct wrep_queue *q, struct wrep_work *work) REQUIRES(q->lock
 		work->amid = work->state == WREP_WORK_HELD && work->scope != WREP_WORK_SWEEP;
 	work->state = WREP_WORK_RUNNING;
 	work->again_ms = 0;
+	q->may_nap = work->can_wait;
 	TAILQ_INSERT_TAIL(&q->running, work, state_link);
 }
 
@@ -356,10 +368,15 @@ struct wrep_work *wrep_queue_next(struct wrep_queue *q, int timeout_ms)
 		work = find(q, &wake_at);
 		if (work || q->closed || late)
 			break;
+		q->naps = q->may_nap;
+		q->may_nap = false;
+		if (q->naps && wake_at > rlog_clock_ns() + WREP_NAP_MS * RLOG_NS_PER_MS)
+			wake_at = rlog_clock_ns() + WREP_NAP_MS * RLOG_NS_PER_MS;
 		if (wake_at == UINT64_MAX)
 			pthread_cond_wait(&q->wake, &q->lock);
 		else if (rlog_cond_wait(&q->wake, &q->lock, wake_at))
 			late = wake_at == until;
+		q->naps = false;
 	}
 	if (work)
 		begin(q, work);
@@ -567,6 +584,23 @@ void wrep_queue_record(struct wrep_queue *q, struct wrep *w)
 	while ((work = next_waiting(q, work))) /* nobody else takes one out */
 		if (work->ops->record)
 			work->ops->record(w, work);
+}
+
+struct wrep_work *wrep_queue_successor(struct wrep_queue *q, const struct wrep_work *work)
+{
+	const struct wrep_place *place;
+	const struct wrep_work *sweep;
+	struct wrep_work *next;
+
+	pthread_mutex_lock(&q->lock);
+	place = work->place_count == 1 ? TAILQ_NEXT(&work->places[0], link) : NULL;
+	next = place ? place->work : NULL;
+	sweep = TAILQ_FIRST(&q->sweeps);
+	if (next && (next->place_count != 1 || is_behind_barrier(q, next) ||
+		     (sweep && sweep->sequence < next->sequence)))
+		next = NULL;
+	pthread_mutex_unlock(&q->lock);
+	return next;
 }
 
 bool wrep_queue_is_first_in(struct wrep_queue *q, const struct wrep_work *work, uint64_t lane)

@@ -19,6 +19,9 @@
  *
  * A *sweep* is about all databases as they are when everything has been tried: it waits for what is before it, but not
  * for what is put off, nor for what stands behind that. It holds nothing back.
+ *
+ * After a work that *can wait*, the applier naps for WREP_NAP_MS. Further such works do not wake it, so a burst of them is
+ * done in one go. Any other work ends the nap, and the order stays the same.
  */
 #ifndef WALREPL_BASE_WORK_H
 #define WALREPL_BASE_WORK_H
@@ -33,6 +36,7 @@ struct wrep_work;
 struct wrep_queue;
 
 #define WREP_LANE_NAMES 0
+#define WREP_NAP_MS 10
 
 /* What can be done with a kind of work. No lock is held where it is not said otherwise. */
 struct wrep_work_ops {
@@ -68,14 +72,15 @@ struct wrep_place {
 	TAILQ_ENTRY(wrep_place) link;
 };
 
-/* Its owner makes it by wrep_work_make(), says what it is about, and fills in `entry`, `bytes` and `is_awaited`; all
- * other fields are the queue's. */
+/* Its owner makes it by wrep_work_make(), says what it is about, and fills in `entry`, `bytes`, `is_awaited` and
+ * `can_wait`; all other fields are the queue's. */
 struct wrep_work {
 	const struct wrep_work_ops *ops;
 	uint64_t
 		entry; /* that it carries out, by its index in the log; 0: none, or it needs the log no more */
 	size_t bytes;	 /* of the entry that it keeps in memory */
 	bool is_awaited; /* by a request for which the kernel keeps a directory or a file locked */
+	bool can_wait;	 /* nobody waits for it */
 	uint64_t carries_out; /* `entry`, as it was pushed */
 	uint64_t sequence;
 	enum { WREP_WORK_LANES, WREP_WORK_ALL, WREP_WORK_SWEEP } scope;
@@ -107,6 +112,8 @@ void wrep_queue_free(struct wrep_queue *q); /* it is empty */
 
 /* Append; takes `work`. Never fails, nor waits. [any thread] */
 void wrep_queue_push(struct wrep_queue *q, struct wrep_work *work);
+/* Somebody has begun to wait for a work that can wait: ends a nap. [any thread] */
+void wrep_queue_hurry(struct wrep_queue *q);
 /* The next that may begin; waits for one. NULL: none came for `timeout_ms` (negative: for ever), or the queue is
  * closed and holds none that may begin. It stays in its lanes until wrep_queue_done(). */
 struct wrep_work *wrep_queue_next(struct wrep_queue *q, int timeout_ms);
@@ -138,6 +145,8 @@ uint64_t wrep_queue_undone_entry(struct wrep_queue *q);
 bool wrep_queue_is_heavy(struct wrep_queue *q);
 /* Call `record` of all that are put off, or stand behind one that is, in their order. From the `run` of a sweep. */
 void wrep_queue_record(struct wrep_queue *q, struct wrep *w);
+/* The work right behind `work`, if both are about the same single lane and no barrier or sweep comes before it; or NULL. */
+struct wrep_work *wrep_queue_successor(struct wrep_queue *q, const struct wrep_work *work);
 /* Has everything before it in that lane been done? It is about it. */
 bool wrep_queue_is_first_in(struct wrep_queue *q, const struct wrep_work *work, uint64_t lane);
 /* Does one that `is_awaited` stand behind this work, in its lanes or in those of others that it holds back? */

@@ -259,6 +259,7 @@ struct wrep_db {
 
 	/* ---- changed by fresh/ ---- */
 	struct wrep_question question;
+	uint64_t locked_ms; /* when an application's lock last kept a transaction out; 0: never */
 
 	/* ---- changed by fresh/ db/ ---- */
 	bool is_barred; /* `conn` admits no new reader until the files have caught up: fresh/reader.h */

@@ -113,7 +113,7 @@ static int open_again(struct wrep_postponed *r)
 }
 
 /* Does nothing have to be done first, by the applier? db->lock held. */
-static bool opens_at_once(struct wrep_db *db)
+static bool opens_at_once(struct wrep_db *db) REQUIRES(db->lock)
 {
 	bool may_begin = wrep_db_may_begin(db), lags = wrep_db_lags(db);
 

@@ -1,0 +1,238 @@
+/* See apply_transaction.h. apply.c writes the pages.
+ *
+ * While no application has the database open, its transactions are in no hurry: a burst of them collects in the queue
+ * (base/work.h). The first of them then writes a *batch*: itself and the small transactions right behind it, with each
+ * page once. The others find their work done. A crash in between is harmless, because the Raft log has them all.
+ */
+#include "apply/apply_transaction.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <stdlib.h>
+#include "apply/apply.h"
+#include "apply/apply_merge.h"
+#include "apply/room.h"
+#include "base/io.h"
+#include "base/work.h"
+#include "db/table.h"
+
+#define BATCH_MAX 128U	       /* transactions */
+#define BATCH_BYTES (4U << 20) /* of their entries */
+
+struct batch;
+
+/* A transaction of another node. */
+struct transaction_work {
+	struct wrep_work work; /* first */
+	struct wrep_db *db;
+	struct wrep_spool *spool; /* or NULL */
+	struct rlog_buf *buf;	  /* NULL: it is in the backlog */
+	uint64_t index, base_version;
+	bool changes_nothing; /* but the version */
+	/* From the first attempt on: */
+	bool is_gathered;
+	struct wrep_gathered gathered;
+	struct wrep_retrying waiting;
+	struct batch *batch; /* that it is the first of; owned, or NULL */
+	bool is_batched;     /* a batch points into `buf` */
+	bool is_applied;     /* by a batch */
+};
+
+/* Once a part of it is in the file, it is kept until all is: no single transaction would leave a consistent file. */
+struct batch {
+	struct wrep_gathered merged;
+	unsigned count;
+	struct transaction_work *members[BATCH_MAX];
+};
+
+/* 0, or as wrep_apply_keep(). */
+static int gather_once(struct wrep *w, struct transaction_work *t)
+{
+	struct wrep_entry e;
+	int rc;
+
+	if (t->is_gathered)
+		return 0;
+	rc = wrep_entry_decode(t->buf, &e);
+	assert(!rc); /* as when it was delivered */
+	rc = wrep_apply_keep(w, t->db, t->spool, &e);
+	if (!rc)
+		rc = wrep_gather(&e, t->spool, &t->gathered);
+	t->gathered.changes_nothing = t->changes_nothing;
+	t->is_gathered = !rc;
+	return rc;
+}
+
+/* ---- batches --------------------------------------------------------------------------------------- */
+
+static void batch_free(struct batch *b)
+{
+	if (b)
+		wrep_gathered_free(&b->merged);
+	free(b);
+}
+
+static bool is_small(const struct transaction_work *t)
+{
+	return t->buf && !t->spool && !t->changes_nothing;
+}
+
+/* NULL: nothing can be written together with `first`, or memory is short. */
+static struct batch *batch_new(struct wrep *w, struct transaction_work *first)
+{
+	const struct wrep_gathered *parts[BATCH_MAX] = {&first->gathered};
+	struct batch found = {.count = 1, .members = {first}}, *b;
+	struct wrep_work *work = &first->work;
+	size_t bytes = work->bytes;
+
+	while (is_small(first) && found.count < BATCH_MAX && bytes < BATCH_BYTES &&
+	       (work = wrep_queue_successor(w->queue, work))) {
+		struct transaction_work *t = (struct transaction_work *)work;
+
+		if (work->ops != first->work.ops || t->db != first->db || !is_small(t) ||
+		    gather_once(w, t) || !wrep_merge_allows(parts[found.count - 1], &t->gathered))
+			break;
+		bytes += work->bytes;
+		parts[found.count] = &t->gathered;
+		found.members[found.count++] = t;
+	}
+	b = found.count > 1 ? malloc(sizeof *b) : NULL;
+	if (!b)
+		return NULL;
+	*b = found;
+	if (!wrep_merge(parts, b->count, &b->merged))
+		return b;
+	free(b);
+	return NULL;
+}
+
+/* Gives `t` a batch, if there is one and the disk has room for it. */
+static void begin_batch(struct wrep *w, struct transaction_work *t)
+{
+	struct batch *b = batch_new(w, t);
+
+	if (!b || wrep_apply_take_room(t->db, &b->merged, WREP_APPLY_TO_FILE)) {
+		batch_free(b);
+		return;
+	}
+	t->batch = b;
+	for (unsigned i = 0; i < b->count; i++)
+		b->members[i]->is_batched = true;
+}
+
+/* ---- the work -------------------------------------------------------------------------------------- */
+
+static int apply_once(struct wrep *w, struct transaction_work *t)
+{
+	const int way = wrep_apply_make_ready(t->db, &t->gathered);
+	const struct wrep_gathered *g;
+	int rc;
+
+	if (way < 0)
+		return way;
+	if (way == WREP_APPLY_TO_FILE && !t->batch)
+		begin_batch(w, t);
+	g = t->batch ? &t->batch->merged : &t->gathered;
+	rc = t->batch ? 0 : wrep_apply_take_room(t->db, g, way);
+	if (rc)
+		return rc;
+	return way == WREP_APPLY_TO_FILE ? wrep_apply_to_file(t->db, g)
+					 : wrep_apply_through_sqlite(t->db, g);
+}
+
+static void applied(struct transaction_work *first)
+{
+	for (unsigned i = 0; i < (first->batch ? first->batch->count : 1); i++) {
+		struct transaction_work *t = first->batch ? first->batch->members[i] : first;
+
+		wrep_applied(t->db, t->base_version, &t->gathered, t->spool, t->index);
+		t->is_applied = true;
+	}
+}
+
+static void run_transaction(struct wrep *w, struct wrep_work *work)
+{
+	struct transaction_work *t = (struct transaction_work *)work;
+	int rc;
+
+	if (t->is_applied || !wrep_apply_takes(t->db, t->base_version))
+		return;
+	rc = gather_once(w, t);
+	if (!rc && !t->changes_nothing)
+		rc = apply_once(w, t);
+	if (!rc)
+		applied(t);
+	else if (wrep_apply_waits(rc))
+		wrep_apply_put_off(work, t->db, rc, &t->waiting);
+	else if (rc != -ECANCELED)
+		wrep_cannot_apply(t->db, rc);
+	if (rc == -EBUSY || wrep_is_shortage(rc))
+		wrep_let_readers_in(t->db, rc, &t->waiting);
+}
+
+static void record_transaction(struct wrep *w, struct wrep_work *work)
+{
+	struct transaction_work *t = (struct transaction_work *)work;
+
+	if (!t->buf || t->is_batched || wrep_db_is_removed(t->db) ||
+	    (t->spool && !wrep_queue_is_first_in(w->queue, work, t->spool->first_index)))
+		return;
+	if (gather_once(w, t) ||
+	    t->gathered.mode == WREP_COMMIT_PLAIN || /* it never waits for long */
+	    wrep_gathered_record(t->db, t->base_version, t->index, &t->gathered, &t->spool))
+		return;
+	rlog_buf_unref(t->buf);
+	t->buf = NULL;
+	wrep_queue_lighten(w->queue, work);
+}
+
+static void retire_transaction(struct wrep_work *work)
+{
+	wrep_db_retire(((struct transaction_work *)work)->db);
+}
+
+static void release_transaction(struct wrep_work *work)
+{
+	struct transaction_work *t = (struct transaction_work *)work;
+
+	batch_free(t->batch);
+	wrep_gathered_free(&t->gathered);
+	wrep_db_unref(t->db);
+	wrep_spool_unref(t->spool);
+	rlog_buf_unref(t->buf);
+	free(t);
+}
+
+static const struct wrep_work_ops transaction_ops = {
+	.name = "transaction",
+	.run = run_transaction,
+	.record = record_transaction,
+	.retire = retire_transaction,
+	.release = release_transaction,
+	.follows_log = true,
+};
+
+void wrep_apply_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf,
+		      struct wrep_spool *spool, bool changes_nothing)
+{
+	struct transaction_work *t = wrep_work_make(sizeof *t, &transaction_ops);
+	struct wrep_entry e;
+	int rc = wrep_entry_decode(buf, &e);
+
+	assert(!rc); /* as when it was delivered */
+	t->db = wrep_db_ref(db);
+	t->index = index;
+	t->base_version = e.base_version;
+	t->buf = rlog_buf_ref(buf);
+	t->spool = spool;
+	t->changes_nothing = changes_nothing;
+	t->work.entry = index;
+	t->work.bytes = buf->len;
+	pthread_mutex_lock(&db->lock);
+	t->work.can_wait = !spool && !e.plain && !db->opens && !db->question.node;
+	pthread_mutex_unlock(&db->lock);
+	wrep_work_is_about(&t->work, db->id);
+	if (spool)
+		wrep_work_is_about(&t->work, spool->first_index);
+	wrep_queue_push(db->w->queue, &t->work);
+}
