@@ -5,6 +5,14 @@
 #include "base/configuration.h"
 #include "server/format.h"
 
+/* A new node knows its leader before it knows any member, and for as long as a snapshot transfer takes. */
+static bool is_known(const struct rlog_server *s, uint64_t id)
+{
+	return rlog_configuration_find(&s->raft.configuration, id) != NULL ||
+	       (s->raft.state == RAFT_FOLLOWER && id != 0 &&
+		id == s->raft.follower_state.current_leader.id);
+}
+
 int rlog_server_tell(struct rlog_server *s, uint64_t id, const struct rlog_note *note)
 {
 	struct rlog_message m = {.type = RLOG_MSG_NOTE, .note = *note};
@@ -12,7 +20,7 @@ int rlog_server_tell(struct rlog_server *s, uint64_t id, const struct rlog_note 
 
 	if (note->len > RLOG_NOTE_MAX)
 		return -EINVAL;
-	if (id == s->id || rlog_configuration_find(&s->raft.configuration, id) == NULL)
+	if (id == s->id || !is_known(s, id))
 		return -ENOENT;
 	for (unsigned i = 0; i < s->peer_count; i++)
 		if (s->peers[i].id == id)
@@ -28,6 +36,6 @@ int rlog_server_tell(struct rlog_server *s, uint64_t id, const struct rlog_note 
 
 void rlog_server_take_note(struct rlog_server *s, uint64_t from, const struct rlog_note *note)
 {
-	if (s->cb.told != NULL && rlog_configuration_find(&s->raft.configuration, from) != NULL)
+	if (s->cb.told != NULL && is_known(s, from))
 		s->cb.told(s->ctx, from, note);
 }

@@ -97,6 +97,18 @@ static void note_of_a_member_is_told_and_changes_nothing(void **state)
 	assert_int_equal(told_count, 1);
 }
 
+/* As a new node is until its snapshot transfer ends. Otherwise the leader's commits would wait for its answers. */
+static void leader_exchanges_notes_with_a_node_that_lacks_the_membership(void **state)
+{
+	struct rig *r = *state;
+
+	r->server->raft.follower_state.current_leader.id = 99;
+	receive(r, 99, "node9:1");
+	assert_int_equal(told_count, 1);
+	assert_int_equal(rlog_server_tell(r->server, 99, &note), 0);
+	assert_int_equal(rlog_server_tell(r->server, 98, &note), -ENOENT);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -108,6 +120,9 @@ int main(void)
 						tear_down),
 		cmocka_unit_test_setup_teardown(note_of_a_member_is_told_and_changes_nothing,
 						set_up, tear_down),
+		cmocka_unit_test_setup_teardown(
+			leader_exchanges_notes_with_a_node_that_lacks_the_membership, set_up,
+			tear_down),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
