@@ -20,7 +20,7 @@ def identity(node):
     return int(found["cluster"], 16), int(found["node"], 16)
 
 
-def frame(kind, body, claimed=None, reads=2):
+def frame(kind, body, claimed=None, reads=6):
     """A message; `claimed`: so many bytes its header says it has."""
     size = len(body) if claimed is None else claimed
     head = b"dqlR" + struct.pack("<BBHIIQ", 1, kind, reads, size, 0, _hash(body, len(body)))

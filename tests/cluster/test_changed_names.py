@@ -12,7 +12,7 @@ def following():
     """Three nodes whose leadership follows the writer. No request gives up within a test's time limit."""
     with Workspace() as workspace:
         options = ["--follow-writer=on", "--commit-timeout", "100", "--log-size", "4M"]
-        yield Cluster(workspace, options=options).start()
+        yield Cluster(workspace, options=options).start(hold=5)
 
 
 @pytest.fixture

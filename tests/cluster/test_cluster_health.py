@@ -127,7 +127,7 @@ def test_every_unconventional_metric_name_has_a_conventional_twin(workspace):
     cluster.nodes[1].options += ["--http", f"127.0.0.1:{port}"]
     for node in cluster.nodes:
         node.follow_writer = "on"
-    sql(cluster.start().nodes[1], "app.db", "CREATE TABLE t(a)", busy_ms=20000)  # requests leadership
+    sql(cluster.start(hold=5).nodes[1], "app.db", "CREATE TABLE t(a)", busy_ms=20000)  # requests leadership
     text = get(port, "/metrics")[1]
     types = dict(re.findall(r"^# TYPE (\w+) (\w+)", text, re.M))
     values = {name: float(value) for name, value in re.findall(r"^(\w+) (\S+)$", text, re.M)}

@@ -10,7 +10,8 @@ def test_size_from_an_overtaken_lookup_is_not_kept(workspace, tmp_path_factory):
     """The kernel ignores the invalidation of an inode that it does not know yet."""
     hold = tmp_path_factory.mktemp("lookup") / "hold"
     holding = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_lookup')}", f"HOLD={hold}"]
-    cluster = Cluster(workspace, 2, ["--fuse-uring=off"], prefixes=[(), holding]).start()
+    # With fresh reads the applier may send the answer, and would be held back with it.
+    cluster = Cluster(workspace, 2, ["--fuse-uring=off", "--reads=eventual"], prefixes=[(), holding]).start()
     leader, follower = cluster.nodes
 
     def commit(script):
