@@ -156,8 +156,8 @@ class Demo:
                 check_acknowledged(text, self.writers)  # and nothing half
         node = self.cluster.nodes[0]
         print(f"\n$ ls -l {node.data}\n{run(['ls', '-l', str(node.data)]).out}")
-        moved = sum(node.status()["follow_writer"]["given"] for node in self.cluster.nodes)
-        print(f"{moved} times the lead went where a program wanted to write (nodes that were killed forget theirs)")
+        moved = sum(node.status()["delegations"]["grants"] for node in self.cluster.nodes)
+        print(f"{moved} write delegations were granted (a killed node forgets its count)")
         if self.failovers:
             ordered = sorted(self.failovers)
             print(
