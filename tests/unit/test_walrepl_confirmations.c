@@ -47,7 +47,7 @@ static int set_up(void **state)
 	t = (__typeof__(t)){
 		.rules = wrep_confirmations_new(PATIENCE_MS, &effects),
 		.now_ms = 1000000,
-		.members = {{.id = B, .connected = true}, {.id = C, .connected = true}},
+		.members = {{B, RLOG_VOTER, true}, {C, RLOG_VOTER, true}},
 		.member_count = 2,
 	};
 	return 0;
@@ -308,6 +308,14 @@ static void eventual_node_is_not_awaited_until_it_confirms(void **state)
 	assert_true(commit(WREP_SUBJECT_NAMES, 12, 1));
 }
 
+static void standby_is_awaited_once_it_has_spoken(void **state)
+{
+	t.members[0].role = RLOG_STANDBY;
+	assert_false(commit(DB, 1, 1));
+	says(B, WREP_FRESH_HELLO, 0, 0);
+	assert_true(commit(DB, 2, 1));
+}
+
 static void answer_releases_only_the_waits_that_it_covers(void **state)
 {
 	assert_true(commit(WREP_SUBJECT_NAMES, 10, 1));
@@ -359,6 +367,7 @@ int main(void)
 		TEST(progress_extends_the_patience),
 		TEST(time_in_which_the_writer_stood_still_does_not_count),
 		TEST(eventual_node_is_not_awaited_until_it_confirms),
+		TEST(standby_is_awaited_once_it_has_spoken),
 		TEST(answer_releases_only_the_waits_that_it_covers),
 		TEST(note_survives_its_encoding_and_others_are_refused),
 	};

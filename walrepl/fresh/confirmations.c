@@ -12,7 +12,7 @@ struct reader {
 	LIST_ENTRY(reader) link;
 	uint64_t id;
 	bool is_connected; /* as of the last tick */
-	bool is_eventual;
+	bool has_spoken, is_eventual;
 	unsigned late_count, missed_count; /* of its debts */
 };
 
@@ -219,6 +219,12 @@ static void owe(struct wrep_confirmations *c, struct debt *d, uint64_t version, 
 	}
 }
 
+/* A node that is joining is a standby, and cannot answer before it has learned who the members are. */
+static bool is_awaited(const struct reader *r, const struct rlog_contact *contact)
+{
+	return !r->is_eventual && (r->has_spoken || contact->role == RLOG_VOTER);
+}
+
 bool wrep_confirmations_await(struct wrep_confirmations *c, const struct wrep_notice *notice,
 			      struct wrep_confirmation_wait *wait, uint64_t now_ms)
 {
@@ -231,8 +237,8 @@ bool wrep_confirmations_await(struct wrep_confirmations *c, const struct wrep_no
 
 		if (d->shown >= notice->version)
 			continue;
-		/* An eventual node is still asked: it may have been mounted again without the option. */
-		if (!d->reader->is_eventual)
+		/* A node that is not awaited is still asked, and its answer changes that. */
+		if (is_awaited(d->reader, contact))
 			owe(c, d, notice->version, contact->connected, now_ms);
 		if (contact->connected && d->asked < notice->version) {
 			d->asked = notice->version;
@@ -284,6 +290,7 @@ void wrep_confirmations_heard(struct wrep_confirmations *c, uint64_t node,
 	struct debt *d = s ? find_debt(s, r) : NULL;
 	const bool was_eventual = r->is_eventual;
 
+	r->has_spoken = true;
 	r->is_eventual = note->kind == WREP_FRESH_EVENTUAL;
 	if (r->is_eventual && !was_eventual) {
 		cancel_debts(c, r);

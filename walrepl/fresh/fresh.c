@@ -18,6 +18,7 @@
 
 /* A writer reminds a late node once in WREP_CONFIRM_LATE_AGAIN_MS. */
 #define UNAWAITED_MS (WREP_CONFIRM_LATE_AGAIN_MS * 3 / 2)
+#define GREET_AGAIN_MS 2000U
 
 static void nudged(struct rlog_sync *sync, int result)
 {
@@ -64,17 +65,32 @@ void wrep_fresh_viewed(struct wrep *w)
 		atomic_store(&w->fresh->is_on, true);
 }
 
-static void say_eventual(struct wrep *w, uint64_t node)
+static void say_mode(struct wrep *w, uint64_t node)
 {
-	wrep_fresh_post(w, node, &(struct wrep_fresh_note){.kind = WREP_FRESH_EVENTUAL});
+	const struct wrep_fresh_note note = {.kind = w->config.eventual_reads ? WREP_FRESH_EVENTUAL
+									      : WREP_FRESH_HELLO};
+
+	wrep_fresh_post(w, node, &note);
 }
 
-/* Tells each member, once a connection to it is up, that this node is not to be waited for. */
+static bool votes(const struct wrep *w, const struct rlog_contact *members, unsigned count)
+{
+	for (unsigned i = 0; i < count; i++)
+		if (members[i].id == w->node_id)
+			return members[i].role == RLOG_VOTER;
+	return false;
+}
+
+/* Tells each member whether to wait for this node: when a connection is up, and again in case that note was lost. */
 static void greet(struct wrep_fresh *f, const struct rlog_contact *members, unsigned count)
 {
 	uint64_t greeted[RLOG_MEMBERS_MAX];
 	unsigned greeted_count = 0;
 
+	if (wrep_now_ms() - f->greeted_ms >= GREET_AGAIN_MS) {
+		f->greeted_ms = wrep_now_ms();
+		f->greeted_count = 0;
+	}
 	for (unsigned m = 0; m < count; m++) {
 		bool is_new = true;
 
@@ -83,7 +99,7 @@ static void greet(struct wrep_fresh *f, const struct rlog_contact *members, unsi
 		for (unsigned i = 0; i < f->greeted_count; i++)
 			is_new &= f->greeted[i] != members[m].id;
 		if (is_new)
-			say_eventual(f->w, members[m].id);
+			say_mode(f->w, members[m].id);
 		greeted[greeted_count++] = members[m].id;
 	}
 	memcpy(f->greeted, greeted, greeted_count * sizeof greeted[0]);
@@ -100,7 +116,7 @@ void wrep_fresh_tick(struct wrep *w)
 	if (!atomic_load(&f->is_on))
 		return;
 	count = rlog_contacts(w->log, members);
-	if (w->config.eventual_reads)
+	if (w->config.eventual_reads || !votes(w, members, count))
 		greet(f, members, count);
 	wrep_gates_tick(f, members, count);
 	wrep_arrivals_tick(f);
@@ -121,7 +137,7 @@ static void asked(struct wrep *w, uint64_t from, const struct wrep_fresh_note *n
 	const bool is_committed = note->flags & WREP_CONFIRM_COMMITTED;
 
 	if (w->config.eventual_reads) {
-		say_eventual(w, from);
+		say_mode(w, from);
 		return;
 	}
 	if (note->flags & WREP_CONFIRM_UNAWAITED)
@@ -148,12 +164,12 @@ bool wrep_fresh_told(struct wrep *w, uint64_t from, const struct rlog_note *byte
 {
 	struct wrep_fresh_note note;
 
-	if (!wrep_fresh_note_decode(bytes, &note) || !wrep_opened(w))
+	if (!wrep_fresh_note_decode(bytes, &note))
 		return wrep_fresh_note_is_ours(bytes);
-	if (note.kind == WREP_FRESH_CONFIRM)
-		asked(w, from, &note);
-	else
+	if (note.kind != WREP_FRESH_CONFIRM)
 		wrep_gates_heard(w->fresh, from, &note);
+	else if (wrep_opened(w))
+		asked(w, from, &note);
 	return true;
 }
 

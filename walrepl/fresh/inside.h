@@ -34,8 +34,8 @@ struct wrep_fresh {
 	/* Only raftlog's thread uses these. */
 	struct rlog_sync nudge;
 	bool nudges;
-	unsigned greeted_count; /* members that know that this node is eventual */
-	uint64_t greeted[RLOG_MEMBERS_MAX];
+	unsigned greeted_count; /* members that were told whether to wait for this node */
+	uint64_t greeted[RLOG_MEMBERS_MAX], greeted_ms;
 
 	_Atomic unsigned name_questions; /* that this node has yet to answer */
 };

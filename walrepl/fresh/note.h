@@ -29,6 +29,7 @@ enum wrep_fresh_kind {
 	WREP_FRESH_PROGRESS,  /* the node is applying a large transaction of the subject */
 	WREP_FRESH_EVENTUAL,  /* the node does not want to be waited for */
 	WREP_FRESH_ASK_AGAIN, /* the node can answer only once `version` is committed */
+	WREP_FRESH_HELLO,     /* a standby can answer, and wants to be waited for */
 	WREP_FRESH_END,
 };
 
