@@ -9,6 +9,9 @@
  *  - The write drops them before it is answered (refusals.c). So does the first write after any drop: the kernel may have
  *    lost the written page on the request's way here, and read the previous content again.
  *
+ * A drop does not tell the kernel the new size. If a write then begins behind the size that it knows, a recent kernel zeroes
+ * the cached bytes in between, although another node has written them. So such a write drops those pages as well.
+ *
  * Only descriptors that were open before can see them for a moment longer, as they can while a commit is on its way.
  */
 #include "ops/cache.h"
@@ -93,6 +96,19 @@ bool fsd_cache_write_end(struct fsd_inode *inode, bool from_mapping)
 		c->cleaned = c->dropped;
 	pthread_mutex_unlock(&lock);
 	return is_outdated;
+}
+
+uint64_t fsd_cache_written(struct fsd_inode *inode, uint64_t off, uint64_t end)
+{
+	struct fsd_cache *c = &inode->cache;
+	uint64_t from;
+
+	pthread_mutex_lock(&lock);
+	from = c->known_end < off ? c->known_end : off;
+	if (end > c->known_end)
+		c->known_end = end;
+	pthread_mutex_unlock(&lock);
+	return from;
 }
 
 /* ---- the thread that drops ------------------------------------------------------------------------- */
@@ -194,6 +210,7 @@ static bool drop(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file
 	pthread_mutex_lock(&lock);
 	takes = may_wait || c->writes;
 	has_pages = c->has_pages;
+	c->known_end = 0;
 	if (takes && has_pages) {
 		c->outdated++;
 		starts = !c->is_dropping;

@@ -13,8 +13,10 @@ struct fsd_cache {
 	unsigned dropped;  /* those of them whose pages are gone */
 	unsigned cleaned;  /* `dropped` at the end of the last cached write */
 	unsigned writes;   /* between fsd_cache_write_begin() and fsd_cache_write_end() */
-	bool is_dropping;  /* a thread is at work */
-	bool has_pages;	   /* a handle that can read has been opened */
+	uint64_t
+		known_end; /* the kernel takes the file for at least this long, unless it has been cut */
+	bool is_dropping; /* a thread is at work */
+	bool has_pages;	  /* a handle that can read has been opened */
 };
 
 /* Negotiates what the kernel offers. [the INIT request] */
@@ -31,6 +33,10 @@ bool fsd_cache_has_pages(struct fsd_inode *inode);
 void fsd_cache_write_begin(struct fsd_inode *inode);
 /* The write is about to be answered. True: the cache may be outdated, and has to be dropped first. [any thread] */
 bool fsd_cache_write_end(struct fsd_inode *inode, bool from_mapping);
+
+/* The kernel's write of [off, end) has succeeded. Returns from where on the kernel may have zeroed cached bytes in front of
+ * it, which it took for a hole behind the end of the file; `off` if it has not. [any thread] */
+uint64_t fsd_cache_written(struct fsd_inode *inode, uint64_t off, uint64_t end);
 
 /* Drops all pages and the attributes of a file. False, and nothing is done: no write to this file can wait for the applier,
  * so the caller drops them itself. [applier] */

@@ -123,17 +123,30 @@ void fsd_op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct 
 	fsd_leave(fs);
 }
 
+/* Has a successful write left pages in the cache that differ from the file? Then `stale_from` is set. */
+static bool leaves_stale_pages(struct fsd_pend *pend, struct fsd_inode *inode)
+{
+	uint64_t from;
+
+	if (pend->cached ? !pend->holds_pages || pend->from_mapping : !fsd_cache_has_pages(inode))
+		return false;
+	from = fsd_cache_written(inode, pend->off, pend->off + pend->size);
+	pend->stale_from = from < pend->op.offset ? from : pend->op.offset;
+	return !pend->cached || (from < pend->off && wrep_file_is_regular(inode->file));
+}
+
 static void reply_write(struct fsd_pend *pend, int result)
 {
 	struct fsd_inode *inode = pend->handle->inode;
 	struct wrep_op *op = &pend->op;
+	const bool is_stale = result ? pend->cached : leaves_stale_pages(pend, inode);
 
 	if (pend->holds_pages && fsd_cache_write_end(inode, pend->from_mapping))
 		op->forget_file = true;
 	op->forget_file |= pend->cached && op->offset != pend->off;
 	if (result && pend->from_mapping)
 		pend->written_back = true;
-	if (op->forget_file || (result ? pend->cached : !pend->cached && fsd_cache_has_pages(inode)))
+	if (is_stale || op->forget_file)
 		fsd_refusals_push(pend, -result);
 	else if (result)
 		fuse_reply_err(pend->req, -result);

@@ -52,6 +52,7 @@ struct fsd_pend {
 	/* write */
 	bool written_back;	       /* it is refused because it comes from a mapping */
 	bool holds_pages;	       /* cache.h counts it */
+	uint64_t stale_from;	       /* it has succeeded, and the cache is outdated from here to its end */
 	STAILQ_ENTRY(fsd_pend) queued; /* errands.c's alone */
 	/* refusals.c's alone */
 	int error;

@@ -22,8 +22,8 @@
  * Where a whole transaction is taken back with the write (wrep_op.forget_file), the cache loses all of the file in the
  * same way, but for that last page.
  *
- * A write that succeeds comes here too if it leaves the cache outdated. A cached one then drops all of the file in that way
- * (cache.c). A direct one drops the pages that it wrote: the kernel does not (before Linux 6.6), or does so too early, or at
+ * A write that succeeds comes here too if it leaves the cache outdated. A cached one then drops its pages in that way, or
+ * all of the file (cache.c). A direct one drops the pages that it wrote: the kernel does not (before Linux 6.6), or does so too early, or at
  * the offset that it expected for an append.
  *
  * Dropping waits for a READ of the page that is on its way. That may wait for a place in a ring that refused
@@ -122,12 +122,27 @@ static int answer(void *arg)
 	return FSD_TASK_IDLE;
 }
 
+/* A direct write has succeeded. Its growth shows between two drops, as walrepl/db/growth.h explains. */
+static void clean_direct(struct fsd_pend *pend)
+{
+	const uint64_t len = pend->op.offset + pend->size - pend->stale_from;
+
+	drop(pend->fs, pend->ino, pend->stale_from, len);
+	fsd_task_stop(&pend->late);
+	if (atomic_load(&pend->answered) || !pend->op.hides_growth)
+		return;
+	pend->op.hides_growth = false;
+	wrep_file_show_growth(pend->handle->inode->file);
+	fsd_task_start(&pend->late, FSD_ON_TIMER, answer, pend, LATE_MS);
+	drop(pend->fs, pend->ino, pend->stale_from, len);
+}
+
 static void clean(struct fsd_pend *pend)
 {
 	struct fsd *fs = pend->fs;
 	const uint64_t open = open_bytes(pend);
 	const uint64_t last = (pend->off + open) / PAGE_BYTES * PAGE_BYTES;
-	const uint64_t first = pend->op.forget_file ? 0 : pend->off;
+	const uint64_t first = pend->op.forget_file ? 0 : pend->error ? pend->off : pend->stale_from;
 	int readable = 0;
 
 	if (!pend->size || pend->written_back) {
@@ -135,7 +150,7 @@ static void clean(struct fsd_pend *pend)
 		return;
 	}
 	if (!pend->error && !pend->cached) {
-		drop(fs, pend->ino, pend->op.offset, pend->size);
+		clean_direct(pend);
 		return;
 	}
 	if (first < last)

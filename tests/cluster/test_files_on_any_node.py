@@ -126,6 +126,15 @@ def test_cached_writes_of_all_nodes_at_once_lose_nothing(cluster, programs):
     wait_content(cluster, "slots", "".join(f"{i:02} " for i in range(60)))
 
 
+def test_write_behind_an_outdated_size_zeroes_nothing_in_the_cache(cluster, programs):
+    first, second, _ = programs
+    second.do("fd = open('gap', O_RDWR | O_CREAT); write(fd, b'2'); fsync(fd)")
+    wait_content(cluster, "gap", "2")
+    first.do("fd = open('gap', O_RDWR); pwrite(fd, b'1111', 1); close(fd)")
+    second.do("pwrite(fd, b'2', 1); pread(fd, 1, 0); pwrite(fd, b'2', 4)")  # none of these asks for the size
+    assert second.value("pread(fd, 9, 0)") == b"22112"
+
+
 def test_truncation_waits_for_what_another_node_has_written(cluster, programs):
     first, second, third = programs
     first.do("fd = open('cut', O_RDWR | O_CREAT | O_EXCL)")

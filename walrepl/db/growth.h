@@ -2,6 +2,9 @@
  *
  * The kernel caches the last page of a file with zeros behind the end. A reader that follows the file (tail -f) asks for the
  * size, and reads up to there from the cache. So the new size must not show before that page is dropped.
+ *
+ * The page is dropped once more after the new size shows: the kernel may have learned the previous size in between, and
+ * zeroed what lies behind it.
  */
 #ifndef WALREPL_DB_GROWTH_H
 #define WALREPL_DB_GROWTH_H
