@@ -38,6 +38,7 @@
 #include "state/state.h"
 #include "state/version.h"
 #include "txn/commit.h"
+#include "txn/plain.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
 
@@ -210,8 +211,8 @@ static int deliver_pages(struct wrep_delivery *d, struct wrep_db *db)
 	rc = wrep_version_pages(&db->state, &d->e, d->at.index, d->at.term, &given_up);
 	if (rc == WREP_TAKES_EFFECT) {
 		added = wrep_spool_of(db->state.parts);
-		if (!added)
-			added = wrep_spool_new(db->state.parts);
+		if (!added && (added = wrep_spool_new(db->state.parts)))
+			wrep_plain_lend_pages(db, added);
 		if (added)
 			wrep_spool_ref(added);
 		else

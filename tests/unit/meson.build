@@ -81,6 +81,7 @@ unit_tests = {
   'test_walrepl_wal_hold': [walrepl_inside, threads],
   'test_walrepl_parts': [walrepl_inside, threads],
   'test_walrepl_pause': [walrepl_inside, threads],
+  'test_walrepl_large_file': [walrepl_inside, threads],
   'test_walrepl_refused_commit': [walrepl_inside, threads],
   'test_walrepl_refused_session': [walrepl_inside, threads],
   'test_walrepl_pin': [walrepl_inside, threads],
@@ -126,6 +127,7 @@ extra_sources = {
   'test_walrepl_wal_hold': replica_rig,
   'test_walrepl_parts': replica_rig,
   'test_walrepl_pause': replica_rig,
+  'test_walrepl_large_file': replica_rig,
   'test_walrepl_refused_commit': replica_rig,
   'test_walrepl_refused_session': replica_rig,
   'test_walrepl_state': files('../rig/state_entries.c', '../rig/state_rig.c', '../sim/simnet.c'),
@@ -153,6 +155,7 @@ wrapped = {
   'test_walrepl_wal_hold': raftlog_is_rig,
   'test_walrepl_parts': raftlog_is_rig,
   'test_walrepl_pause': raftlog_is_rig,
+  'test_walrepl_large_file': raftlog_is_rig,
   'test_walrepl_refused_commit': raftlog_is_rig,
   'test_walrepl_refused_session': raftlog_is_rig,
 }

@@ -204,8 +204,10 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 	wrep_file_unref(f);
 	wrep_db_invalidate(db, WREP_DB, 0,
 			   0); /* what the kernel kept from the last time it was open */
-	if (plain)
+	if (plain) {
 		wrep_growth_show(db);
+		wrep_db_invalidate(db, WREP_DB, 0, 0);
+	}
 	return rc;
 }
 

@@ -37,6 +37,12 @@ struct wrep_spool *wrep_spool_new(struct wrep_parts *parts)
 	return s;
 }
 
+void wrep_spool_borrow(struct wrep_spool *s, int fd)
+{
+	s->is_lent = fd >= 0;
+	s->fd = s->is_lent ? fd : -1;
+}
+
 struct wrep_spool *wrep_spool_of(const struct wrep_parts *parts)
 {
 	return parts ? parts->data : NULL;
@@ -106,8 +112,15 @@ void wrep_spool_applied(struct wrep_db *db, struct wrep_spool *s)
 int wrep_spool_store(struct wrep_spool *s, int dir_fd, const struct wrep_entry *e)
 {
 	const size_t bytes = (size_t)e->image_count * e->page_size;
-	int rc = wrep_ask_room(dir_fd, bytes);
+	int rc;
 
+	/* The COMMIT's images are written all the same, which fills the last page. */
+	if (s->is_lent && e->type == WREP_ENTRY_PAGES) {
+		assert(wrep_entry_pgno(e, 0) == s->stored + 1);
+		s->stored += e->image_count;
+		return 0;
+	}
+	rc = wrep_ask_room(dir_fd, bytes);
 	if (rc)
 		return rc;
 	if (s->fd < 0) {

@@ -31,12 +31,16 @@ struct wrep_spool {
 	struct wrep_parts *parts;
 	/* The applier's. */
 	int fd;		 /* -1: none yet */
+	bool is_lent;	 /* `fd` has the images of all PAGES entries already */
 	uint32_t stored; /* images */
 	uint8_t *buffer; /* what wrep_spool_fetch() returned last */
 };
 
 /* For `parts`, which have just begun, and know it from then on. NULL: no memory. db->lock held. */
 struct wrep_spool *wrep_spool_new(struct wrep_parts *parts);
+/* Gives a new spool a file that holds the image of page N at (N - 1) * page size, for a transaction that sends all pages
+ * in that order. Takes `fd`; a negative one changes nothing. db->lock held. */
+void wrep_spool_borrow(struct wrep_spool *s, int fd);
 struct wrep_spool *wrep_spool_of(
 	const struct wrep_parts *parts); /* that one, or NULL; no reference */
 /* The transaction of `parts` is decided: its spool, with the reference that the parts had, owns them now. NULL for

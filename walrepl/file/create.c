@@ -151,16 +151,13 @@ static bool is_arriving(struct wrep *w, const char *name)
 	       S_ISREG(st.st_mode);
 }
 
-/* The Raft log decides who is first, so the file is on all nodes before the open returns. */
-static int create_exclusively(struct wrep *w, const char *name, const struct wrep_new_file *as,
-			      struct wrep_op *op)
+static bool is_local(struct wrep *w, const char *name)
 {
 	struct wrep_file *f;
+	const bool is = wrep_local_find(w, name, &f) == 0;
 
-	if (wrep_local_find(w, name, &f))
-		return wrep_database_create(w, name, as, false, op);
 	wrep_file_unref(f);
-	return -EEXIST;
+	return is;
 }
 
 /* A file of no database. */
@@ -189,11 +186,11 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 	rc = wrep_undecided_admit_wal(w, name, as->flags);
 	if (rc)
 		return rc;
-	if (!wrep_undecided_may_make(w, name, as->flags) && wrep_local_find(w, name, &f))
+	if (!wrep_undecided_may_make(w, name, as->flags) && !is_local(w, name))
 		return -EROFS;
-	wrep_file_unref(f);
-	if (is_shared && (as->flags & O_EXCL))
-		return create_exclusively(w, name, as, op);
+	/* With O_EXCL the Raft log must decide who is first. For other programs that are not SQLite it saves the local file. */
+	if (is_shared && wrep_stray_copies(as->flags) && !is_local(w, name))
+		return wrep_database_create(w, name, as, false, op);
 	rc = wrep_local_create(w, name, as, op);
 	if (rc)
 		return rc;

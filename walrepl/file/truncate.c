@@ -145,7 +145,7 @@ static int truncate_database(struct wrep_file *f, uint64_t size, struct wrep_op 
 	if (by_name)
 		wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
-	plain = wrep_plain_takes(f, NULL, size, 0, op->tid);
+	plain = wrep_plain_takes(f, NULL, size, 0, wrep_plain_suspect(op));
 	rc = plain ? wrep_plain_write(db, &w) : truncate_locked(db, &w);
 	if (plain && by_name && !rc && db->txn.kind)
 		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);

@@ -34,6 +34,7 @@
 #include "sqlite/file_format.h"
 #include "sqlite/first_bytes.h"
 #include "sqlite/names.h"
+#include "txn/plain.h"
 
 #define MIN_PAGE_BYTES 512u
 
@@ -85,7 +86,7 @@ enum wrep_decision wrep_undecided_judge(struct wrep_file *f, const void *buf, si
 	if (may_be_database(f->w, name)) {
 		/* (SQLite begins with no less than a page. To look for a lock takes a while.) */
 		if ((off || !buf || len >= MIN_PAGE_BYTES) &&
-		    wrep_hold_is_exclusive(wrep_hold_of(f->w, op->tid, f)))
+		    wrep_hold_is_exclusive(wrep_hold_of(f->w, wrep_plain_suspect(op), f)))
 			return WREP_IS_DATABASE;
 		if (content == WREP_CONTENT_DATABASE)
 			return WREP_IS_COPY;

@@ -184,8 +184,7 @@ static int write_database(const struct wrep_write *w)
 	int rc;
 
 	pthread_mutex_lock(&db->lock);
-	plain = wrep_plain_takes(w->file, w->bytes, w->len, w->off,
-				 w->op->is_plain ? 0 : w->op->tid);
+	plain = wrep_plain_takes(w->file, w->bytes, w->len, w->off, wrep_plain_suspect(w->op));
 	rc = plain ? wrep_plain_write(db, w) : write_locked(db, w);
 	wrep_txn_unlock(db);
 	if (rc != -EAGAIN)

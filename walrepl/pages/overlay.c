@@ -48,6 +48,7 @@ struct wrep_overlay {
 	uint64_t *written; /* a bit per unit */
 	size_t word_count;
 	uint64_t unit_count; /* of those that are written */
+	bool is_shared;		   /* the temporary file must not change any more */
 	wrep_overlay_check *check; /* or NULL */
 	void *check_ctx;
 	/* The hashes of one run of pages, which begins at the offset `first * HASHED_BYTES`. 0: not known. */
@@ -365,6 +366,8 @@ int wrep_overlay_write(struct wrep_overlay *o, int base_fd, const void *buf, siz
 
 	if (len == 0)
 		return 0;
+	if (o->is_shared)
+		return -EIO;
 	if (end < off || end > INT64_MAX - UNIT_BYTES)
 		return -EFBIG;
 	last = (end - 1) / UNIT_BYTES;
@@ -402,6 +405,8 @@ int wrep_overlay_truncate(struct wrep_overlay *o, uint64_t size)
 		return -EFBIG;
 	if (size == o->size)
 		return 0;
+	if (o->is_shared)
+		return -EIO;
 	if (size < o->size) {
 		forget_hashes(o, size, UINT64_MAX);
 		/* Cutting the temporary file keeps its bytes behind `size` zeros; no read may bring
@@ -531,7 +536,7 @@ int wrep_overlay_commit(struct wrep_overlay *o, int base_fd)
 	if (rc == 0)
 		rc = copy_written(o, base_fd, bytes, room);
 	free(bytes);
-	if (rc == 0 && ftruncate(o->fd, 0) != 0)
+	if (rc == 0 && !o->is_shared && ftruncate(o->fd, 0) != 0)
 		rc = -errno;
 	if (rc != 0)
 		return rc;
@@ -540,4 +545,14 @@ int wrep_overlay_commit(struct wrep_overlay *o, int base_fd)
 	o->base_size = o->visible = o->size;
 	o->dirty = false;
 	return 0;
+}
+
+int wrep_overlay_share(struct wrep_overlay *o)
+{
+	const uint64_t end_unit = (o->size + UNIT_BYTES - 1) / UNIT_BYTES;
+	const int fd = next_unit(o, 0, end_unit, false) == end_unit ? fcntl(o->fd, F_DUPFD_CLOEXEC, 0)
+								   : -1;
+
+	o->is_shared |= fd >= 0;
+	return fd;
 }

@@ -48,4 +48,8 @@ uint64_t wrep_overlay_known_hash(const struct wrep_overlay *o, uint32_t page_siz
 /* Make `base_fd` what the overlay shows, then start again with nothing written. 0 or -errno. */
 int wrep_overlay_commit(struct wrep_overlay *o, int base_fd);
 
+/* A new descriptor of a file with exactly the content that the overlay shows. Writes and truncations of the overlay fail with
+ * -EIO from then on. -1: some of the content is in the database file, or there is no descriptor. */
+int wrep_overlay_share(struct wrep_overlay *o);
+
 #endif

@@ -14,6 +14,7 @@
 #include "db/growth.h"
 #include "db/permission.h"
 #include "db/pin.h"
+#include "db/spool.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "pages/overlay.h"
@@ -43,6 +44,15 @@ static bool is_removed(const struct wrep_file *f)
 static bool is_sqlite(struct wrep_file *f, pid_t tid)
 {
 	return wrep_hold_is_exclusive(wrep_hold_of(f->db->w, tid, f));
+}
+
+pid_t wrep_plain_suspect(const struct wrep_op *op)
+{
+	const int flags = op->handle ? op->handle->flags : 0;
+
+	return op->is_plain || (flags & O_ACCMODE) == O_WRONLY || (flags & (O_APPEND | O_TRUNC))
+		       ? 0
+		       : op->tid;
 }
 
 bool wrep_plain_takes(struct wrep_file *f, const void *buf, size_t len, uint64_t off, pid_t tid)
@@ -117,7 +127,7 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 	if (!(goes_on ? wrep_db_may_go_on(db) : wrep_db_may_begin(db)) || wrep_db_lags(db))
 		return wrep_delegation_ask(db);
 	if ((!begun || db->txn.tid != w->op->tid) && db->state.plain &&
-	    is_sqlite(w->file, w->op->tid))
+	    is_sqlite(w->file, wrep_plain_suspect(w->op)))
 		return refuse_sqlite(db);
 	if (begun)
 		return 0;
@@ -193,6 +203,16 @@ int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 }
 
 /* ---- its end --------------------------------------------------------------------------------------- */
+
+/* The overlay's file has each image where the spool would put it, if the commit sends every page once and in order. */
+void wrep_plain_lend_pages(struct wrep_db *db, struct wrep_spool *spool)
+{
+	const struct wrep_commit *c = db->pending;
+
+	if (c && c->mode == WREP_COMMIT_PLAIN && !c->guessed && c->change_count == c->page_count &&
+	    wrep_spool_is_of(spool, db->w->origin, c->out->sequence))
+		wrep_spool_borrow(spool, wrep_overlay_share(db->overlay));
+}
 
 void wrep_plain_let_go(struct wrep_db *db)
 {

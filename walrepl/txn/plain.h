@@ -28,6 +28,10 @@
 
 #define WREP_PLAIN_LATE_MS 5000
 
+/* The thread whose locks would tell that the request is SQLite's. 0 if the flags of its handle rule that out: looking for
+ * locks costs a system call for each descriptor of the process. */
+pid_t wrep_plain_suspect(const struct wrep_op *op);
+
 /* Is it an ordinary file, or does this make it one: `len` bytes that thread `tid` writes at `off`, or (`buf` NULL) to
  * have it that long? db->lock held. */
 bool wrep_plain_takes(struct wrep_file *f, const void *buf, size_t len, uint64_t off, pid_t tid);
@@ -37,6 +41,9 @@ bool wrep_plain_takes_open(const struct wrep_db *db, int flags);
 /* A write or a truncation. 0; -EAGAIN: when what is on its way has been decided; -EROFS: this node may not write; -EFBIG; -errno. db->lock held. */
 int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) REQUIRES(db->lock);
+
+/* `spool` is new. If it is for this node's commit of a whole file, it uses the overlay's pages instead of a copy. */
+void wrep_plain_lend_pages(struct wrep_db *db, struct wrep_spool *spool) REQUIRES(db->lock);
 
 /* It is removed: who has it open goes on with what is written. db->lock held. */
 void wrep_plain_let_go(struct wrep_db *db);
