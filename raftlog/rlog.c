@@ -222,7 +222,7 @@ int rlog_open(struct rlog **out, const struct rlog_config *config, char errmsg[R
 	rv = restore(l);
 	if (rv != 0) {
 		snprintf(errmsg, RLOG_ERRMSG_SIZE,
-			 "cannot take up the state that the snapshot names: %s", strerror(-rv));
+			 "cannot load the state of the snapshot: %s", strerror(-rv));
 		release(l);
 		return rv;
 	}

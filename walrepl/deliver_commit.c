@@ -234,7 +234,7 @@ static void end_let_through(struct wrep *w, struct wrep_commit *c, int rc, struc
 	if (rc < 0)
 		wrep_fatalf(w,
 			    "cannot write a committed transaction into the -wal database=%s "
-			    "error=%s; free the disk and mount again",
+			    "error=%s; free some disk space and mount again",
 			    c->db->name, strerror(-rc));
 	/* The transaction is committed, whatever became of this copy of it. */
 	c->op->done(c->op, 0);

@@ -75,7 +75,7 @@ static int on_restore(void *ctx, uint64_t index, struct rlog_buf *payload, uint6
 	if (!rc)
 		rc = wrep_restore(w, &m, last_index);
 	if (rc) {
-		wrep_logf(w, 'E', "cannot take up the databases error=\"%s\"", strerror(-rc));
+		wrep_logf(w, 'E', "cannot load the databases error=\"%s\"", strerror(-rc));
 	} else {
 		atomic_store(&w->delivered, index);
 		wrep_current_manifest_adopt(w, &m, index);
@@ -460,7 +460,7 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 		return rc;
 	}
 	if (marked)
-		wrep_fetch_wanted(w, "getting the databases from the leader was not finished",
+		wrep_fetch_wanted(w, "a snapshot transfer was interrupted",
 				  NULL);
 	wrep_phase_opened(w);
 	wrep_fresh_viewed(w);

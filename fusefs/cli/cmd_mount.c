@@ -47,7 +47,7 @@ static int parse_choice(const char *option, const char *text, const char *const 
 			return i;
 		snprintf(list + len, sizeof(list) - len, "%s%s", i ? ", " : "", names[i]);
 	}
-	fsd_complain("--%s=%s is none of %s", option, text, list);
+	fsd_complain("--%s=%s is not one of %s", option, text, list);
 	return -1;
 }
 
@@ -66,7 +66,7 @@ static bool parse_follow(const char *text, enum fsd_lead *lead)
 	*lead = is_on > 0 ? FSD_LEAD_FOLLOWS : FSD_LEAD_STAYS;
 	if (is_on >= 0)
 		return true;
-	fsd_complain("--follow-writer=%s is none of on, off", text);
+	fsd_complain("--follow-writer=%s is not one of on, off", text);
 	return false;
 }
 
@@ -90,7 +90,7 @@ static bool parse_voters(const char *text, unsigned *voters)
 {
 	*voters = fsd_parse_voters(text);
 	if (!*voters)
-		fsd_complain("--voters=%s is none of 3, 5, 7", text);
+		fsd_complain("--voters=%s is not one of 3, 5, 7", text);
 	return *voters;
 }
 
@@ -153,8 +153,8 @@ static bool parse_advertised(const char *text, struct fsd_options *o)
 	if (!parse_address("advertise", text, &o->advertise))
 		return false;
 	if (!fsd_addr_is_dialable(text))
-		fsd_complain("--advertise %s is no address that other nodes can dial: give the one "
-			     "at which they reach this node",
+		fsd_complain("--advertise %s is not an address that other nodes can dial: give the "
+			     "one at which they reach this node",
 			     text);
 	return fsd_addr_is_dialable(text);
 }
@@ -264,9 +264,9 @@ static bool parse_token(char *text, struct rlog_token *out)
 	token = content ? first_word(content) : fsd_text_trim(text);
 	is_token = rlog_token_parse(token, out);
 	if (!is_token)
-		fsd_complain("--token: that is none (%zu characters; a token is %d digits of 0-9 and "
-			     "a-f): give what 'dqlitefs member token' has printed, or a file with it, "
-			     "by a path with a slash",
+		fsd_complain("--token: not a token (%zu characters; a token is %d digits of 0-9 "
+			     "and a-f): give the token that 'dqlitefs member token' printed, or "
+			     "the path of a file that holds it, with a slash",
 			     strlen(token), (int)RLOG_TOKEN_TEXT - 1);
 	free(content);
 	return is_token;
@@ -285,12 +285,12 @@ static bool fit_together(const struct fsd_options *o)
 		return false;
 	}
 	if (o->advertise && !o->listen) {
-		fsd_complain("--advertise says how other nodes reach what --listen HOST:PORT says: "
-			     "give that, too");
+		fsd_complain("--advertise needs --listen HOST:PORT, the local address to which it "
+			     "leads");
 		return false;
 	}
 	if (o->token.expires && !o->join[0]) {
-		fsd_complain("--token lets a node into a cluster: say which with --join HOST:PORT");
+		fsd_complain("--token needs --join HOST:PORT, the cluster to join");
 		return false;
 	}
 	return true;
@@ -432,14 +432,14 @@ static bool take_of_file(void *arg, int option, char *value)
 				option == FSD_OPT_MATCH || option == FSD_OPT_LOCAL;
 
 	if (option == FSD_OPT_CONFIG)
-		fsd_complain("a file of options cannot name another one");
+		fsd_complain("a configuration file cannot include another one");
 	if (option == '?' || option == FSD_OPT_CONFIG)
 		return false;
 	if (p->on_command_line[slot_of(option)] ||
 	    (option == FSD_OPT_INSECURE && p->on_command_line[FSD_OPT_SECRET]))
 		return true;
 	if (p->in_file[slot_of(option)] && !repeatable) {
-		fsd_complain("that, or its opposite, stands further up already: take one out");
+		fsd_complain("that option or its opposite is already set above: remove one");
 		return false;
 	}
 	p->in_file[slot_of(option)] = true;
@@ -499,7 +499,7 @@ static void become_quiet(void)
 
 	/* The data directory's file system, too, must not be held by where we were started. */
 	if (chdir("/"))
-		fsd_log('W', "cannot go to / error=%s", strerror(errno));
+		fsd_log('W', "cannot change to the directory / error=%s", strerror(errno));
 	if (fd < 0)
 		return;
 	dup2(fd, STDIN_FILENO);
@@ -532,7 +532,8 @@ static int run(const struct fsd_options *options, int ready_fd)
 		prctl(PR_SET_PDEATHSIG, 0);
 		become_quiet();
 		if (write(ready_fd, "", 1) != 1)
-			fsd_log('W', "nobody waits for the mount any more");
+			fsd_log('W', "the command that started the daemon no longer waits for the "
+				     "mount");
 		close(ready_fd);
 	}
 	rv = fsd_serve(fs, control_fd);

@@ -14,6 +14,7 @@
 #include "node/version.h"
 #include "raftlog.h"
 
+#define VERDICT_SIZE (2 * FSD_SHOWN_SIZE + 2) /* of the node and of the cluster */
 #define QUORUM_PATIENCE_MS 3000 /* for a connected voter to answer and to catch up */
 #define QUORUM_PAUSE_US 50000
 
@@ -183,7 +184,7 @@ static void print_fetch(json_t *fetch)
 	printf("fetch    ");
 	if (of_files) /* the leader has said what there is */
 		printf("%" PRIu64 " of %" PRIu64 " files, ", number_of(fetch, "files"), of_files);
-	printf("%" PRIu64 " MiB compared, %" PRIu64 " MiB fetched\n",
+	printf("%" PRIu64 " MiB compared, %" PRIu64 " MiB transferred\n",
 	       number_of(fetch, "compared_bytes") >> 20, number_of(fetch, "fetched_bytes") >> 20);
 }
 
@@ -243,7 +244,7 @@ static void print_node(json_t *status)
 	       number_of(status, "commit_index"), number_of(status, "applied_index"),
 	       number_of(log, "first_index"), number_of(log, "bytes") >> 20);
 	if (number_of(status, "voters_wanted"))
-		printf("voters   %" PRIu64 " are wanted; further nodes are standbys\n",
+		printf("voters   %" PRIu64 " are configured; further nodes are standbys\n",
 		       number_of(status, "voters_wanted"));
 	print_follow(json_object_get(status, "follow_writer"),
 		     !strcmp(fsd_client_text(status, "role", a), "leader"), fsd_delegations_are_on(status));
@@ -377,30 +378,36 @@ static int check_quorum(struct fsd_query *q, char line[FSD_SHOWN_SIZE])
 	}
 }
 
-/* A failure of this node comes before the cluster's risk, and a warning after it. */
-static int check_cluster(struct fsd_query *q, int node_code, const char *node_line)
+/* A failure of this node comes before the cluster's risk, and a warning after it. `line` holds the node's verdict, and
+ * gets that of both. */
+static int check_cluster(struct fsd_query *q, int node_code, char line[VERDICT_SIZE])
 {
-	char line[FSD_SHOWN_SIZE];
+	char quorum[FSD_SHOWN_SIZE];
+	const size_t len = strlen(line);
 	int code;
 
-	if (node_code != FSD_HEALTHY && node_code != FSD_BEHIND && node_code != FSD_EXPIRES) {
-		printf("%s\n", node_line);
+	if (node_code != FSD_HEALTHY && node_code != FSD_BEHIND && node_code != FSD_EXPIRES)
 		return node_code;
-	}
-	code = check_quorum(q, line);
+	code = check_quorum(q, quorum);
 	if (code == FSD_AT_RISK)
-		printf("%s\n", line);
+		snprintf(line, VERDICT_SIZE, "%s", quorum);
 	else if (code == FSD_HEALTHY)
-		printf("%s; %s\n", node_line, line);
+		snprintf(line + len, VERDICT_SIZE - len, "; %s", quorum);
 	return code == FSD_HEALTHY ? node_code : code;
 }
 
+static void print_json(const json_t *status, size_t indent)
+{
+	json_dumpf(status, stdout, JSON_INDENT(indent) | JSON_ENSURE_ASCII);
+	putchar('\n');
+}
+
 /* The full status may wait for a stuck request, so the brief one is asked first. */
-static int check(struct fsd_query *q, bool of_cluster)
+static int check(struct fsd_query *q, bool of_cluster, bool as_json)
 {
 	json_t *status =
 		fsd_query_call(q, json_pack("{s:s, s:b}", "command", "status", "brief", 1));
-	char line[FSD_SHOWN_SIZE];
+	char line[VERDICT_SIZE];
 	int code;
 
 	if (status && !number_of(status, "stuck_seconds")) {
@@ -410,16 +417,22 @@ static int check(struct fsd_query *q, bool of_cluster)
 	if (!status)
 		return FSD_EXIT_FAILED;
 	code = fsd_health_of(status, line);
-	json_decref(status);
 	if (of_cluster)
 		code = check_cluster(q, code, line);
-	else
+	if (code != FSD_EXIT_FAILED && as_json) {
+		json_object_set_new(status, "check",
+				    json_pack("{s:i, s:o}", "code", code, "message",
+					      fsd_bytes_json(line)));
+		print_json(status, 2);
+	} else if (code != FSD_EXIT_FAILED) {
 		printf("%s\n", line);
+	}
+	json_decref(status);
 	return fflush(stdout) ? FSD_EXIT_FAILED : code;
 }
 
 /* Every second, until the daemon ends, or whoever watches does. */
-static int watch(struct fsd_query *q)
+static int watch(struct fsd_query *q, bool as_json)
 {
 	static char page[1 << 16];
 	const bool on_terminal = isatty(STDOUT_FILENO);
@@ -427,11 +440,14 @@ static int watch(struct fsd_query *q)
 
 	setvbuf(stdout, page, _IOFBF, sizeof(page)); /* a terminal gets it at once */
 	while ((status = ask(q))) {
-		if (on_terminal)
+		if (on_terminal && !as_json)
 			fputs("\033[H\033[J", stdout);
-		print(status);
+		if (as_json)
+			print_json(status, 0);
+		else
+			print(status);
 		json_decref(status);
-		if (!on_terminal)
+		if (!on_terminal && !as_json)
 			putchar('\n');
 		if (fflush(stdout))
 			break;
@@ -446,12 +462,10 @@ static int print_once(struct fsd_query *q, bool as_json)
 
 	if (!status)
 		return FSD_EXIT_FAILED;
-	if (as_json) {
-		json_dumpf(status, stdout, JSON_INDENT(2) | JSON_ENSURE_ASCII);
-		putchar('\n');
-	} else {
+	if (as_json)
+		print_json(status, 2);
+	else
 		print(status);
-	}
 	json_decref(status);
 	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
 }
@@ -485,13 +499,16 @@ int fsd_cmd_status(int argc, char **argv)
 {
 	struct fsd_query query;
 	const char *mountpoint;
-	bool of_cluster = false;
+	bool of_cluster = false, as_json = false;
 	int c, code, how = 0;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
 		if (c == '?' || (c == FSD_OPT_CHECK && !parse_scope(optarg, &of_cluster)))
 			return FSD_EXIT_USAGE;
-		how = c;
+		if (c == FSD_OPT_JSON)
+			as_json = true;
+		else
+			how = c;
 	}
 	if (how == FSD_OPT_CHECK && complain_of_loose_scope(argc, argv))
 		return FSD_EXIT_USAGE;
@@ -501,11 +518,11 @@ int fsd_cmd_status(int argc, char **argv)
 	if (fsd_query_open(&query, mountpoint))
 		return FSD_EXIT_FAILED;
 	if (how == FSD_OPT_WATCH)
-		code = watch(&query);
+		code = watch(&query, as_json);
 	else if (how == FSD_OPT_CHECK)
-		code = check(&query, of_cluster);
+		code = check(&query, of_cluster, as_json);
 	else
-		code = print_once(&query, how == FSD_OPT_JSON);
+		code = print_once(&query, as_json);
 	fsd_query_close(&query);
 	return code;
 }

@@ -233,7 +233,7 @@ static int finalize(const char *data, bool force)
 	}
 	if (good)
 		puts("the format level is no longer held: the first write that needs a newer level "
-		     "ends the way back");
+		     "makes a rollback impossible");
 	json_decref(answer);
 	return good ? 0 : FSD_EXIT_FAILED;
 }

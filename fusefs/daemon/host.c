@@ -313,7 +313,7 @@ static void log_view(struct fsd_host *host, const struct rlog_view *view)
 		return;
 	fsd_log('I', "role changed role=%s term=%" PRIu64 " leader=%08" PRIx64 "%s",
 		fsd_role_word(view->role), view->term, view->leader_id,
-		host->lines.held_back ? " (others were held back)" : "");
+		host->lines.held_back ? " (other changes were not logged)" : "");
 	host->lines.held_back = 0;
 }
 

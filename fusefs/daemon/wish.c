@@ -271,10 +271,10 @@ static bool switch_on(struct fsd_wish *w)
 
 	if (rv && !w->logged)
 		fsd_log('W',
-			"the kernel does not tell this node of file locks error=\"%s\": unless this node "
-			"leads, a program here can write only a database that no other node had open when "
-			"the program opened it; allow perf_event_open() of filelock:posix_lock_inode "
-			"(CAP_SYS_ADMIN, and tracefs) to change that",
+			"the kernel does not report file locks error=\"%s\": unless this node is "
+			"the leader, a program here can write only a database that no other node "
+			"had open when the program opened it; allow perf_event_open() of "
+			"filelock:posix_lock_inode (CAP_SYS_ADMIN, and tracefs) to change that",
 			strerror(-rv));
 	w->logged |= rv != 0;
 	w->is_on = !rv;

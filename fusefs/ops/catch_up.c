@@ -134,12 +134,13 @@ const char *fsd_opens_reason(struct fsd *fs)
 	if (health.state == WREP_SERVING)
 		return NULL;
 	if (health.leader_id)
-		return "it gets what it lacks from the leader; where that does not go on, see the logs of both";
+		return "it is receiving the missing data from the leader; if that stalls, see the "
+		       "daemon logs of both nodes";
 	rlog_status(wrep_log(fs->wrep), &status);
 	if (status.is_refused)
 		return "it knows of no leader, and " FSD_REFUSED_ADVICE;
-	return "it knows of no leader, which takes a majority of the voters: start the others, or, if they are "
-	       "lost for good, see 'dqlitefs recover'";
+	return "it knows of no leader, and an election needs a majority of the voters: start the "
+	       "others, or, if they are lost for good, see 'dqlitefs recover'";
 }
 
 bool fsd_opens_is_node_fault(int error)

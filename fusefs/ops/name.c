@@ -32,7 +32,7 @@ static int start_mkdir(struct fsd_pend *pend, const char *path)
 	const int rv = wrep_mkdir(pend->fs->wrep, path, &as, &pend->op);
 
 	if (rv == -EPERM)
-		fsd_log_refusal("to make a directory called like a database's side file",
+		fsd_log_refusal("to make a directory with the name of a database's side file",
 				pend->name);
 	return rv;
 }
@@ -168,7 +168,7 @@ static int start_rename(struct fsd_pend *pend, const char *from)
 	fsd_settle_heard_path(fs, to);
 	rv = wrep_rename(fs->wrep, from, to, (unsigned)pend->flags, &pend->op);
 	if (rv == -EPERM)
-		fsd_log_refusal("to rename to or from what is no database", pend->new_name);
+		fsd_log_refusal("to rename to or from a file that is not a database", pend->new_name);
 	return rv;
 }
 

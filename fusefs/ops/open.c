@@ -186,7 +186,8 @@ static void create_elsewhere(struct fsd_pend *pend)
 	}
 	fsd_log_limited(
 		&limit, 'W',
-		"refused to create a %s: this node does not lead; do it on the leader name=%s",
+		"refused to create a %s: this node is not the leader; create it on the leader "
+		"name=%s",
 		kind == WREP_DB ? "database" : "file", pend->kept);
 	fuse_reply_err(pend->req, EROFS);
 }

@@ -60,7 +60,7 @@ static void drop(struct fsd *fs, uint64_t ino, uint64_t off, uint64_t len)
 	/* ENOENT: the kernel has nothing of it. The others: it has lost all of it. */
 	if (rv && rv != -ENOENT && rv != -ENOTCONN && rv != -ENODEV)
 		fsd_log_limited(&limit, 'E',
-				"cannot take a refused write out of the kernel's cache inode=%llu "
+				"cannot remove a refused write from the kernel's cache inode=%llu "
 				"error=%s",
 				(unsigned long long)ino, strerror(-rv));
 }

@@ -80,8 +80,8 @@ static struct fsd_standin *make(struct fsd *fs, const struct fsd_pend *pend)
 	}
 	SLIST_INSERT_HEAD(&fs->standins->list, s, entry);
 	fsd_log('I',
-		"an application creates a database on a node that does not lead: it finds it locked until "
-		"there is one name=%s",
+		"an application creates a database on a follower: the database is locked until the "
+		"cluster has created it name=%s",
 		s->path);
 	return s;
 }

@@ -40,8 +40,8 @@ int fsd_standin_change(const struct fsd_inode *inode)
 		return -ESTALE;
 	fsd_log_limited(
 		&limit, 'W',
-		"write refused: the database is not created yet, and this node does not lead; write "
-		"on the leader name=%s",
+		"write refused: the database is not created yet, and this node is not the leader; "
+		"write on the leader name=%s",
 		inode->standin->path);
 	return -EROFS;
 }

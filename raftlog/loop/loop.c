@@ -301,7 +301,7 @@ static void enter(struct rlog *l, uint64_t until_ms)
 	int rv = rlog_ring_enter(l->ring, until_ms > l->now ? until_ms - l->now : 0);
 
 	if (rv != 0)
-		rlog_server_fail(l->server, "%s cannot go on: %s",
+		rlog_server_fail(l->server, "%s cannot continue: %s",
 				 rlog_backend_name(rlog_ring_backend(l->ring)), strerror(-rv));
 }
 

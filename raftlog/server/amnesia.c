@@ -51,10 +51,11 @@ static bool take_out(struct rlog_server *s, const struct peer *p)
 	s->amnesia.quiet_until_ms = s->now + LOG_INTERVAL_MS;
 	rlog_server_log(
 		s, 'W',
-		"a member has lost what it had acknowledged: it was restored from an old copy, or "
-		"its disk loses writes; %s node=%08llx address=%s acknowledged=%llu has=%llu",
-		rv == 0 ? "it counts for nothing until it has everything again"
-			: "until another member answers nobody can write",
+		"a member has lost entries that it had acknowledged: it was restored from an old "
+		"copy, or its disk loses writes; %s node=%08llx address=%s acknowledged=%llu "
+		"has=%llu",
+		rv == 0 ? "it does not count toward the majority until it has caught up"
+			: "no application can write until another member answers",
 		(unsigned long long)id, address, (unsigned long long)had, (unsigned long long)has);
 	return true;
 }

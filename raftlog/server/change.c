@@ -105,7 +105,7 @@ int rlog_server_want_voters(struct rlog_server *s, unsigned voters, uint64_t *in
 	if (!can_change(s) || self == NULL)
 		return -EAGAIN;
 	*term = s->raft.current_term;
-	rlog_server_log(s, 'I', "the cluster wants another number of voters voters=%u before=%u",
+	rlog_server_log(s, 'I', "the configured number of voters has changed voters=%u before=%u",
 			voters, s->voters);
 	return submit(s, &(struct wanted){s->id, self->address, self->role, voters}, index);
 }

@@ -78,7 +78,7 @@ static void tell_view(struct rlog_server *s)
 				     (unsigned long long)view.term);
 	else if (view.role != RLOG_LEADER && s->view.role == RLOG_LEADER)
 		rlog_server_log_lead(s, was_handed_over(s) ? 'I' : 'W',
-				     "this node no longer leads term=%llu",
+				     "this node is no longer the leader term=%llu",
 				     (unsigned long long)view.term);
 	s->view = view;
 	s->cb.view(s->ctx, &view);

@@ -80,8 +80,8 @@ bool rlog_server_format_raise(struct rlog_server *s, unsigned level)
 		return false;
 	}
 	rlog_server_log(s, 'I',
-			"the log has entries of a newer format now: nodes of versions before that "
-			"are refused level=%u",
+			"the log has entries of a newer format now: nodes of earlier versions are "
+			"refused level=%u",
 			level);
 	return true;
 }

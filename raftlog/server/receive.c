@@ -59,7 +59,7 @@ static void receive_part(struct rlog_server *s, struct raft_message message,
 	if (rv != 0) /* the token is gone already */
 		rlog_server_fail(
 			s,
-			"raft cannot go on after a message of node %08llx: %s; if this node's "
+			"raft cannot continue after a message of node %08llx: %s; if this node's "
 			"data directory was restored from a copy, remove it and join again",
 			(unsigned long long)message.server_id, raft_strerror(rv));
 	else if (took)
@@ -282,7 +282,7 @@ void rlog_server_receive(struct rlog_server *s, uint64_t from, const char *addre
 	rv = m->type == RLOG_MSG_VOTE ? step_vote(s, &event, from)
 				      : rlog_server_step(s, &event, NULL, NULL, NULL);
 	if (rv != 0)
-		rlog_server_fail(s, "raft cannot go on after a message of node %08llx: %s",
+		rlog_server_fail(s, "raft cannot continue after a message of node %08llx: %s",
 				 (unsigned long long)from, raft_strerror(rv));
 out:
 	rlog_message_clear(m);

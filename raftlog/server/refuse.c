@@ -114,31 +114,33 @@ static const char *refusal_of_append(const struct rlog_server *s, uint64_t from,
 	if (m->append.term < s->raft.current_term)
 		return NULL; /* it is told so */
 	if (is_second_leader(s, from, m->append.term))
-		return "another node leads that term: one of the two runs twice, or was restored "
-		       "from an old copy; stop that one, empty its data directory and join it again";
+		return "another node is the leader in that term: one of the two runs twice, or was "
+		       "restored from an old copy; stop that one, empty its data directory and "
+		       "join it again";
 	if (contradicts_what_is_committed(s, m))
-		return "it contradicts what is committed here: one of the two nodes was restored "
-		       "from an old copy; stop that one, empty its data directory and join it again";
+		return "it contradicts entries that this node has committed: one of the two nodes "
+		       "was restored from an old copy; stop that one, empty its data directory and "
+		       "join it again";
 	/* An entry of a newer format is refused by its level, which says so. */
 	if (m->needs <= s->reads && !is_understood(s, m))
-		return "its entries are damaged, or of another program";
+		return "its entries are damaged, or from another program";
 	return NULL;
 }
 
 const char *rlog_server_refusal(struct rlog_server *s, uint64_t from, const struct rlog_message *m)
 {
 	if (!rlog_server_term_can_be(s, term_of(m)) && !is_first(s, term_of(m)))
-		return "a term that cannot be";
+		return "an impossible term";
 	if (m->type == RLOG_MSG_APPEND)
 		return refusal_of_append(s, from, m);
 	if ((m->type == RLOG_MSG_NEEDS_STATE || m->type == RLOG_MSG_FORWARD_RESULT ||
 	     m->type == RLOG_MSG_COMMITTED) &&
 	    is_second_leader(s, from, term_of(m)))
-		return "another node leads that term";
+		return "another node is the leader in that term";
 	/* An entry of a newer format is refused by its level, in an answer. */
 	if (m->type == RLOG_MSG_FORWARD && m->forward.buf != NULL && m->forward.format <= s->reads &&
 	    s->cb.understands != NULL && !s->cb.understands(s->ctx, m->forward.buf))
-		return "its entry is damaged, or of another program";
+		return "its entry is damaged, or from another program";
 	return NULL;
 }
 

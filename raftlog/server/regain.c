@@ -69,7 +69,7 @@ static void count_votes(struct rlog_server *s)
 	event.receive.message = &message;
 	rv = rlog_server_step(s, &event, NULL, NULL, NULL);
 	if (rv != 0)
-		rlog_server_fail(s, "cannot lead again: %s", raft_strerror(rv));
+		rlog_server_fail(s, "cannot become the leader again: %s", raft_strerror(rv));
 }
 
 void rlog_server_regain(struct rlog_server *s)

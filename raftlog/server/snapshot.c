@@ -184,8 +184,8 @@ static int holds(struct rlog_server *s, const struct rlog_snapshot *of)
 		return -EAGAIN; /* what lies between would be lost */
 	if (of->index <= s->raft.commit_index && term != 0 && term != of->term) {
 		rlog_server_log(s, 'E',
-				"an image contradicts what is committed here index=%llu term=%llu "
-				"image_term=%llu",
+				"a transferred snapshot contradicts entries that this node has "
+				"committed index=%llu term=%llu image_term=%llu",
 				(unsigned long long)of->index, (unsigned long long)term,
 				(unsigned long long)of->term);
 		return -EBADMSG;

@@ -118,7 +118,7 @@ static void submit_barrier(struct rlog_server *s)
 	s->barrier_index = rec.index;
 	rv = rlog_server_step(s, &event, &entry, &rec, NULL);
 	if (rv != 0)
-		rlog_server_fail(s, "cannot begin to lead: %s", raft_strerror(rv));
+		rlog_server_fail(s, "cannot become the leader: %s", raft_strerror(rv));
 	rlog_buf_unref(rec.buf);
 }
 
@@ -214,7 +214,7 @@ int rlog_server_step(struct rlog_server *s, struct raft_event *event,
 		for (struct peer *p = s->peers; p < s->peers + s->peer_count; p++)
 			p->forgot_ms = p->acknowledged_ms = p->awaits = p->told = 0;
 		s->commits.offered = 0; /* the barrier is above every earlier offer that counts */
-		rlog_server_log_lead(s, 'I', "this node leads now term=%llu last_index=%llu",
+		rlog_server_log_lead(s, 'I', "this node is the leader now term=%llu last_index=%llu",
 				     (unsigned long long)r->current_term,
 				     (unsigned long long)rlog_log_last(s->log));
 	}
@@ -277,7 +277,7 @@ void rlog_server_timeout(struct rlog_server *s)
 		return;
 	rv = rlog_server_step(s, &event, NULL, NULL, NULL);
 	if (rv != 0)
-		rlog_server_fail(s, "raft cannot go on after a timeout: %s", raft_strerror(rv));
+		rlog_server_fail(s, "raft cannot continue after a timeout: %s", raft_strerror(rv));
 }
 
 void rlog_server_stand(struct rlog_server *s)

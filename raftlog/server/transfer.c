@@ -61,7 +61,7 @@ static void end_transfer(struct rlog_server *s, int result)
 	if (result != 0)
 		rlog_server_log(s, 'W', "leadership stays here: %s node=%08llx",
 				result == -EHOSTUNREACH ? "no other node answers"
-							: "no other node took it in time",
+							: "no other node took over in time",
 				(unsigned long long)s->transfer_to);
 }
 

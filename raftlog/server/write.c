@@ -95,7 +95,7 @@ void rlog_server_written(struct rlog_server *s, int64_t result)
 	event.persisted_entries.index = durable;
 	rv = rlog_server_step(s, &event, NULL, NULL, NULL);
 	if (rv != 0)
-		rlog_server_fail(s, "raft cannot go on after a write: %s", raft_strerror(rv));
+		rlog_server_fail(s, "raft cannot continue after a write: %s", raft_strerror(rv));
 }
 
 bool rlog_server_writing(const struct rlog_server *s)

@@ -51,7 +51,8 @@ static void hand_over(struct rlog_server *s, uint64_t to, const char *reason)
 	if (to == 0)
 		return;
 	s->yield.again_ms = s->now + rlog_server_patience_ms(s);
-	rlog_server_log(s, 'W', "this node leads, but %s: leadership goes to another node=%08llx",
+	rlog_server_log(s, 'W', "this node is the leader, but %s: leadership goes to another "
+				"node=%08llx",
 			reason, (unsigned long long)to);
 	rlog_server_transfer(s, to, TIMEOUT_MS);
 }
@@ -66,5 +67,5 @@ void rlog_server_yield_tick(struct rlog_server *s)
 	else if (rlog_server_ready(s) && !serves(s) &&
 		 s->now - s->led_since_ms >= rlog_server_patience_ms(s))
 		hand_over(s, who_has(s, s->barrier_index, true),
-			  "its files are not up to date, or find no space");
+			  "its files are not up to date, or its disk is full");
 }

@@ -8,7 +8,9 @@ from harness import sql, until
 PAGE = 4096
 BEGUN = re.compile(r"; getting (?:it|the databases) from the leader")
 DONE = re.compile(
-    r"the databases are the leader's now.* compared_bytes=(\d+) fetched_bytes=(\d+)"
+    # The second wording is that of release 0.1.0.
+    r"(?:the snapshot transfer has finished|the databases are the leader's now).*"
+    r" compared_bytes=(\d+) fetched_bytes=(\d+)"
 )
 
 

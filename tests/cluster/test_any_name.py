@@ -227,7 +227,7 @@ def test_ordinary_files_stay_on_their_node(workspace):
     sql(nodes[0], "a.db", "CREATE TABLE t(a); INSERT INTO t VALUES(5);")
     ok("mv", nodes[0].path("a.db"), nodes[0].path("app.conf"))
     cluster.check_sound("app.conf")
-    assert "is not to be seen" in nodes[1].log_text()
+    assert "stays hidden" in nodes[1].log_text()
     ok("rm", nodes[0].path("app.conf"))
     until("it is gone", lambda: listed(nodes[0]) == ["LOCK"])
     until("the other is back", lambda: ok("cat", nodes[1].path("app.conf")) == nodes[1].name)
@@ -400,7 +400,7 @@ def test_encrypted_database_is_refused(shared_cluster, unnamed):
     for journal in ("yes", "no"):
         name = f"{unnamed}_{journal}"
         assert python(leader.mnt, script, name, journal) == "Input/output error"
-        assert "no SQLite database" in leader.log_text()
+        assert "not a SQLite database" in leader.log_text()
         until("nothing of it is left", lambda: ok("cat", leader.path(name)) == "")
 
 

@@ -96,7 +96,7 @@ def test_reader_elsewhere_of_a_writer_that_keeps_its_lock_reads_nothing_outdated
                 seen = reader.value("SELECT x FROM t")
             assert seen == turn
         reader.close()
-    line = f"in WAL mode they notice database={db}\n"
+    line = f"WAL mode avoids this database={db}\n"
     assert (line in follower.log_text()) == (mode != "WAL")
 
 

@@ -30,9 +30,9 @@ def test_node_is_as_the_file_and_before_it_the_command_line_say(workspace):
     [
         ("data = /a\n\nlisen = 127.0.0.1:1", ":3: there is no option 'lisen', the nearest is 'listen'"),
         ("commit-timeout = soon", ":1: --commit-timeout soon: give a number"),
-        ("data = /a\nfiles = local\ndata = /b", ":3: that, or its opposite, stands further up"),
+        ("data = /a\nfiles = local\ndata = /b", ":3: that option or its opposite is already set above"),
         ("data /a", ":1: there is no = in 'data /a'"),
-        ("config = other.conf", ":1: a file of options cannot name another one"),
+        ("config = other.conf", ":1: a configuration file cannot include another one"),
     ],
 )
 def test_wrong_line_is_named(tmp_path, text, mentions):

@@ -661,7 +661,7 @@ def cut_anywhere(node, steps, operations, count, content=None):
         found = (content or databases)()
         assert found in [step[2] for step in began[least:]], found
         for line in node.log_text().splitlines():
-            for word in ("damaged", "does not", "getting", "somebody", " E "):
+            for word in ("damaged", "does not", "getting", "foreign", " E "):
                 assert word not in line, line
         state = node.data / ".dqlitefs"
         assert not [*state.glob("moved-*"), *state.glob("renaming*"), *state.glob("foreign-*")]

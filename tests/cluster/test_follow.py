@@ -194,7 +194,7 @@ def test_transfer_by_hand_keeps_the_lead_where_it_is(cluster):
         def refused():
             with pytest.raises(SqlError):
                 former.execute("UPDATE counter SET value = value + 1")
-            return "by hand" in (follow(leader)["waits_for"] or "")
+            return "pinned leadership" in (follow(leader)["waits_for"] or "")
 
         until("the former leader is told why", refused)
         made = run(["mkdir", leader.path("d")])

@@ -253,4 +253,4 @@ def test_eventual_node_is_never_waited_for(workspace, connect):
 def test_unknown_mode_is_refused(tmp_path):
     result = run([PROGRAM, "mount", tmp_path, "--reads=strong"])
     assert result.code == 2
-    assert "--reads=strong is none of fresh, eventual" in result.err
+    assert "--reads=strong is not one of fresh, eventual" in result.err

@@ -556,7 +556,7 @@ def test_disk_that_runs_full_while_the_node_fetches_delays_it(workspace, disks, 
     disk.take(50 * MIB)
     seen = Fetches(second)
     second.launch(join=first.address)
-    until("it is full", lambda: "free the disk" in seen.text(), 60)
+    until("it is full", lambda: "free some disk space" in seen.text(), 60)
     assert second.running and not seen.done()
     fill(first, db, 10, 100000)  # commits go on
     disk.give_back()

@@ -100,7 +100,7 @@ def test_names_in_the_log_make_no_line(node):
     make(node)
     for name in [f"no database\n{FORGED}", "\x1b[2J", as_path(b"\xff\xfe")]:
         assert run(["cp", "/etc/passwd", str(node.path(name))]).code != 0
-    until("it says why", lambda: "no database" in node.log_text())
+    until("it says why", lambda: "not a database" in node.log_text())
     check_log(node)
 
 

@@ -135,7 +135,7 @@ def test_member_gone_mad_stops_nobody(calm, db):
             with Peer(node) as peer:
                 assert peer.hello(secret, number, told, mad.address, STREAM)
                 peer.socket.sendall(os.urandom(200))
-    assert 0 < leader.log_text().count("a peer's fetch broke off") < 10
+    assert 0 < leader.log_text().count("a snapshot transfer to a peer was interrupted") < 10
     sql(leader, db, "INSERT INTO t VALUES(2)", busy_ms=10000)
     mad.start()
     cluster.check_sound(db)

@@ -244,8 +244,8 @@ def test_who_reads_for_a_moment_is_not_blamed_for_who_stays(workspace):
             command = [PYTHON, "-c", textwrap.dedent(script), follower.path("a.db")]
             workspace.children.append(subprocess.Popen(command))
         sql(leader, "a.db", "INSERT INTO t VALUES(1)", busy_ms=5000)
-        until("it is taken away", lambda: "loses the database" in follower.log_text())
-        [line] = [line for line in follower.log_text().splitlines() if "loses the database" in line]
+        until("it is taken away", lambda: "file handles are revoked" in follower.log_text())
+        [line] = [line for line in follower.log_text().splitlines() if "file handles are revoked" in line]
         assert f'database=a.db process="{reader.process.pid} ' in line
         check_lost(reader)
     wait_count(follower, "a.db", 2)

@@ -57,7 +57,7 @@ def overtake(cluster, kill_at, how):
     writer = stop_at_commit(node, kill_at, how)
     cluster.have_lead(other)
     sql(other, "a.db", "INSERT INTO t VALUES('other')", busy_ms=10000)
-    until("it is taken away", lambda: "loses the database" in node.log_text())
+    until("it is taken away", lambda: "file handles are revoked" in node.log_text())
     return cluster.have_lead(node), writer
 
 
@@ -73,7 +73,7 @@ def test_commit_fails_after_the_mount_has_gone(cluster, kill_at):
     node = cluster.wait_follows()
     writer = stop_at_commit(node, kill_at, "truncate")
     assert run(["umount", "-l", node.mnt]).code == 0
-    until("it is taken back", lambda: "it was taken back" in node.log_text())
+    until("it is taken back", lambda: "it was rolled back" in node.log_text())
     check_commit_fails(writer)
     node.wait_ended()
     node.start()
@@ -151,4 +151,4 @@ def test_writer_that_closes_another_descriptor_commits_no_half(node, mode):
     result = run([PYTHON, "-c", textwrap.dedent(script), node.path("a.db")])
     assert "disk I/O error" in result.err, result
     assert sql(node, "a.db", "SELECT count(*), sum(v) FROM t", busy_ms=5000) == "500|0"
-    assert "open the file through SQLite only" in node.log_text()
+    assert "open the file only through SQLite" in node.log_text()

@@ -176,7 +176,7 @@ def test_restored_copy_of_a_node_counts_for_nothing_until_it_has_everything_agai
     shutil.rmtree(old.data)
     copy.rename(old.data)
     old.start()
-    until("the leader says so", lambda: "a member has lost what it had acknowledged" in leader.log_text())
+    until("the leader says so", lambda: "a member has lost entries that it had acknowledged" in leader.log_text())
     cluster.wait_voters(3)
     sql(leader, db, "INSERT INTO t VALUES(3)", busy_ms=5000)
     cluster.check_sound(db)

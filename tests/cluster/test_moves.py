@@ -165,7 +165,7 @@ def test_move_from_a_follower_removes_nothing_that_its_copy_lacks(cluster, works
     commit(2)
     cluster.have_lead(follower)
     assert mover.communicate("\n", 20)[0] == "EBUSY\n"
-    assert "move it again" in follower.log_text()
+    assert "repeat the move" in follower.log_text()
     ok("mv", follower.path(name), moved)
     assert (moved.read_text() == "1\n2\n") if mode == "ordinary" else (rows(moved) == "1,2\nok")
 

@@ -622,7 +622,7 @@ def test_writer_hears_of_the_refusal_that_its_child_got(strict):
 
 def test_close_of_a_new_file_tells_that_all_of_it_was_taken_back(strict):
     script = """
-    while "taken back" not in open(sys.argv[1]).read():
+    while "rolled back" not in open(sys.argv[1]).read():
         time.sleep(0.1)
     assert fails(os.close)
     """

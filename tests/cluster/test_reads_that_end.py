@@ -284,7 +284,7 @@ def test_transaction_under_a_journal_that_nobody_sees_any_more_is_taken_back(
     writer.execute("BEGIN")
     writer.execute("UPDATE t SET v=1")
     assert run(["umount", "-l", str(node.mnt)]).code == 0
-    until("it says so", lambda: "it was taken back" in node.log_text())
+    until("it says so", lambda: "it was rolled back" in node.log_text())
     for statement in ("COMMIT", "SELECT min(v), max(v) FROM t"):
         with pytest.raises(SqlError) as error:
             writer.execute(statement)

@@ -102,9 +102,9 @@ def test_used_token_is_refused_as_used_on_one_machine_too(workspace, user):
 
 def test_wrong_tokens_are_refused_in_one_line(node):
     for words, says in (
-        (["--token", "4711", "--join", "127.0.0.1:1"], "that is none"),
+        (["--token", "4711", "--join", "127.0.0.1:1"], "not a token"),
         (["--token", "/nowhere/token", "--join", "127.0.0.1:1"], "No such file"),
-        (["--token", token(node)], "say which with --join"),
+        (["--token", token(node)], "--token needs --join"),
         (["--insecure", "--tls", "/etc"], "opposites"),
     ):
         result = run([PROGRAM, "mount", str(node.dir / "other"), *words])

@@ -119,7 +119,7 @@ def test_transactions_are_replicated_while_the_connection_stays_open(any_cluster
             c.kill9()
         assert any_cluster.wait_same(db, "SELECT count(*) FROM t") == "10"
         any_cluster.check_sound(db)
-    told = "does not tell this node of file locks" not in leader.log_text()
+    told = "does not report file locks" not in leader.log_text()
     assert told == any_cluster.told
 
 
@@ -366,7 +366,7 @@ def test_commit_that_fails_later_is_told_by_the_log(workspace, db, journal):
     for node in dead:
         node.kill9()
     c.execute("INSERT INTO t VALUES(2, 'alone')")
-    until("a line", lambda: "lost: what was written" in leader.log_text())
+    until("a line", lambda: "lost: writes without a journal" in leader.log_text())
     with pytest.raises(SqlError, match="IOERR|CANTOPEN"):
         c.execute("INSERT INTO t VALUES(3, 'behind')")
     c.kill9()

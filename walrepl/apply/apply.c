@@ -347,9 +347,9 @@ static void log_unnoticed(struct wrep_db *db)
 	db->unnoticed_logged_ms = now;
 	wrep_logf(
 		db->w, 'W',
-		"applications here lose the database, as they would not notice the change: its writer "
-		"keeps its lock (locking_mode=EXCLUSIVE), or has undone a transaction; in WAL mode they "
-		"notice database=%s",
+		"the file handles of a database are revoked, because applications would not notice "
+		"the change: its writer keeps its lock (locking_mode=EXCLUSIVE), or has rolled a "
+		"transaction back; WAL mode avoids this database=%s",
 		db->name);
 }
 

@@ -109,8 +109,8 @@ static void log_busy(struct wrep_db *db)
 	find_holder(db, process);
 	if (db->conn && wrep_conn_waits_for_size(db->conn))
 		wrep_logf(db->w, 'W',
-			  "replication waits for the kernel, which does not take in how long "
-			  "a file is database=%s; mount again if that lasts",
+			  "replication waits for the kernel, which has not accepted a file's new "
+			  "size database=%s; mount again if that lasts",
 			  db->name);
 	else
 		wrep_logf(db->w, 'W',
@@ -135,8 +135,9 @@ static void take_away(struct wrep_db *db, uint64_t waited_ms)
 	if (wrep_db_revoke(db))
 		wrep_logf(
 			w, 'W',
-			"an application kept replication waiting, and loses the database: it gets I/O "
-			"errors, and opens it again database=%s process=\"%s\" seconds=%.1f",
+			"an application kept replication waiting, so its file handles are revoked: "
+			"it gets I/O errors, and must reopen the database database=%s "
+			"process=\"%s\" seconds=%.1f",
 			db->name, process, (double)waited_ms / 1000);
 }
 

@@ -98,7 +98,7 @@ int wrep_space_asked(struct wrep *w, int rc)
 	wrep_space_missed(w);
 	if ((!last || now - last >= NO_SPACE_LOG_MS) &&
 	    atomic_compare_exchange_strong(&w->no_space_logged_ms, &last, now))
-		wrep_logf(w, 'E', "disk full, applications are told so: free some space");
+		wrep_logf(w, 'E', "disk full, applications get errors: free some space");
 	return rc;
 }
 

@@ -63,7 +63,7 @@ int wrep_copiers_admit_removal(struct wrep_db *db, pid_t tid)
 		return 0;
 	wrep_logf(db->w, 'W',
 		  "refused a removal: another node has committed more than this process has read, "
-		  "so a copy of it lacks that; move it again process=%d name=%s",
+		  "so the process's copy is incomplete; repeat the move process=%d name=%s",
 		  (int)tid, db->name);
 	return -EBUSY;
 }

@@ -287,8 +287,8 @@ static int give_way(struct wrep *w, struct wrep_locals *l, const char *path) REQ
 		return -errno;
 	}
 	wrep_logf(w, 'W',
-		  "a directory has the name of a file of this node, which is called otherwise now "
-		  "name=%s now=%s",
+		  "a directory has the name of a local file, so the local file was renamed name=%s "
+		  "now=%s",
 		  path, aside);
 	rename_known(l, path, aside);
 	return 0;

@@ -110,9 +110,9 @@ int wrep_strays_admit(struct wrep_db *db, int flags)
 	if (rc)
 		wrep_logf(
 			w, 'W',
-			"refused to open a database: beside it a file was copied that did not come "
-			"with it, and may hold transactions: copy the database again, or remove "
-			"that file database=%s file=%s",
+			"refused to open a database: an orphaned side file beside it may hold "
+			"transactions: copy the database again, or remove that file database=%s "
+			"file=%s",
 			db->name, name);
 	return rc;
 }
@@ -297,7 +297,7 @@ void wrep_stray_leave(struct wrep_db *db, enum wrep_kind kind, uint64_t index)
 	pthread_mutex_unlock(&w->stray_lock);
 	if (rc)
 		wrep_logf(w, 'W',
-			  "a side file goes with its database, since it cannot be kept name=%s "
-			  "error=\"%s\"",
+			  "a side file is removed with its database, because it cannot be kept "
+			  "name=%s error=\"%s\"",
 			  name, strerror(-rc));
 }

@@ -61,8 +61,8 @@ static int put_aside(struct wrep *w, const char *path)
 	}
 	if (!rc)
 		wrep_logf(w, 'W',
-			  "what somebody put into the data directory was in the way of a file, and "
-			  "is somewhere else now name=%s now=" WREP_STATE_DIR "/%s",
+			  "a foreign entry in the data directory was in the way of a file, and was "
+			  "moved name=%s now=" WREP_STATE_DIR "/%s",
 			  path, aside);
 	return rc;
 }

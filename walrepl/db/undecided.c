@@ -146,8 +146,8 @@ static void log_hidden(struct wrep *w, const char *name)
 {
 	wrep_logf(
 		w, 'W',
-		"a database has the name of a file of this node, which is not to be seen as long as "
-		"there is that database name=%s",
+		"a database has the name of a local file, which stays hidden while that database "
+		"exists name=%s",
 		name);
 }
 

@@ -98,7 +98,7 @@ void wrep_users_log_stranger(struct wrep_db *db, pid_t tid, const char *what)
 	db->stranger_logged_ms = now;
 	wrep_logf(
 		db->w, 'W',
-		"refused %s to a program that has another file open than what is called so now: it "
-		"is to open the database again process=%d database=%s",
+		"refused %s to a program whose database was replaced: it must reopen the database "
+		"process=%d database=%s",
 		what, (int)tid, db->name);
 }

@@ -47,8 +47,8 @@ static bool side_is_taken(struct wrep *w, const char *name)
 	wrep_dir_unref(dir);
 	if (taken)
 		wrep_logf(w, 'W',
-			  "refused to create a database name=%s: a directory is called like its %s "
-			  "file",
+			  "refused to create a database name=%s: a directory has the name of its "
+			  "%s file",
 			  name, strrchr(side, '-'));
 	return taken;
 }
@@ -117,8 +117,8 @@ static int refuse_copy(struct wrep_file *f, const char *name, int rc)
 {
 	if (rc == -EROFS && wrep_local_tell_once(f))
 		wrep_logf(f->w, 'W',
-			  "refused to create a database: this node does not lead; do it on the "
-			  "leader name=%s",
+			  "refused to create a database: this node is not the leader; create it on "
+			  "the leader name=%s",
 			  name);
 	return rc;
 }

@@ -76,7 +76,7 @@ static int is_copied(struct wrep_db *db, const char *name, int flags, struct wre
 	wrep_logf(
 		w, 'W',
 		"refused to create a file name=%s: an application has the database open; close it, "
-		"then copy the database, and what belongs to it",
+		"then copy the database and its side files",
 		name);
 	return -EBUSY;
 }

@@ -195,8 +195,8 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 	if (!belongs || (busy && wrep_postponed_is_late(op)))
 		wrep_logf(
 			w, 'I',
-			"a copied file waits until its database is copied, too: until then nobody "
-			"can open that name=%s",
+			"an orphaned side file waits for its database to be copied: until then the "
+			"database cannot be opened name=%s",
 			name);
 	else if (busy)
 		rc = wrep_postpone(&(struct wrep_postponed){.until = WREP_UNTIL_CLOSED,

@@ -67,7 +67,7 @@ static bool is_refused(struct wrep_file *f, const char *name, enum wrep_content 
 	if (wrep_name_is_local(w, name) || is_side_file(name, content))
 		return false;
 	if (wrep_local_tell_once(f))
-		wrep_logf(w, 'W', "refused to write what is no database name=%s: " WREP_NAME_RULE,
+		wrep_logf(w, 'W', "refused to write a file that is not a database name=%s: " WREP_NAME_RULE,
 			  name);
 	return true;
 }
@@ -151,8 +151,8 @@ bool wrep_undecided_refuse_side_file(struct wrep *w, const char *name, pid_t tid
 	if (is)
 		wrep_logf(
 			w, 'W',
-			"refused to create name=%s: SQLite takes an ordinary file for a database; "
-			"one that is encrypted cannot be replicated",
+			"refused to create name=%s: SQLite uses a regular file as a database; an "
+			"encrypted database cannot be replicated",
 			name);
 	wrep_file_unref(f);
 	wrep_db_unref(db);
@@ -176,8 +176,8 @@ int wrep_undecided_admit_wal(struct wrep *w, const char *name, int flags)
 	if (!is_orphan)
 		return 0;
 	wrep_logf(w, 'W',
-		  "refused the -wal to a program that has another file open than what is called so "
-		  "now: it is to open the database again database=%s",
+		  "refused the -wal to a program whose database was replaced: it must reopen the "
+		  "database database=%s",
 		  base);
 	return -EISDIR; /* after any other error SQLite tries to open it for reading */
 }
@@ -222,9 +222,9 @@ int wrep_undecided_admit_open(struct wrep_file *f, int flags)
 	if (wrep_local_tell_once(f))
 		wrep_logf(
 			f->w, 'W',
-			"refused to open for writing: this database is a file of this node alone; "
-			"to have it replicated, copy it, and give the copy its name: sqlite3 NAME "
-			"'.backup NAME.new' && mv NAME.new NAME name=%s",
+			"refused to open for writing: this database is a local file; to replicate "
+			"it, replace it with a copy: sqlite3 NAME '.backup NAME.new' && mv "
+			"NAME.new NAME name=%s",
 			name);
 	return -EROFS;
 }

@@ -298,8 +298,8 @@ static int write_wal(const struct wrep_write *w)
 	if (unfit)
 		wrep_fatalf(
 			db->w,
-			"cannot take back a write into the -wal that failed database=%s; repair "
-			"the disk and mount again",
+			"cannot roll back a failed write to the -wal database=%s; repair the disk "
+			"and mount again",
 			db->name);
 	return rc;
 }

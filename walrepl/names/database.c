@@ -52,7 +52,7 @@ static void hand_to_fence(struct wrep *w, struct wrep_db *db)
 	if (w->config.host.let_go)
 		w->config.host.let_go(w->config.host_ctx, db->name);
 	if (rc && rc != -EBUSY && !wrep_out_of_descriptors(w, rc, db->name))
-		wrep_logf(w, 'E', "cannot close the gate of a new database name=%s error=%s",
+		wrep_logf(w, 'E', "cannot close the write fence of a new database name=%s error=%s",
 			  db->name, strerror(-rc));
 	if (rc)
 		wrep_fences_settle_later(w);

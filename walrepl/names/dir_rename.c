@@ -108,7 +108,7 @@ static int submit(struct wrep_dir *dir, const char *to, unsigned flags, struct w
 		return rc;
 	if (rlog_format_level(w->log) < WREP_DIR_RENAME_LEVEL) {
 		wrep_logf(w, 'I',
-			  "a directory cannot be renamed as one, but copied: a member runs an "
+			  "a directory cannot be renamed atomically, only copied: a member runs an "
 			  "earlier version, or has not been heard of since this node was started, "
 			  "or the format level is held name=%s",
 			  wrep_dir_path(dir));

@@ -159,7 +159,7 @@ static void run_rmdir(struct wrep *w, struct wrep_work *work)
 	unlinkat(w->config.shm_fd, d->path, AT_REMOVEDIR);
 	if (unlinkat(w->config.data_fd, d->path, AT_REMOVEDIR) < 0 && errno != ENOENT)
 		wrep_logf(w, 'W',
-			  "a directory stays in the data directory: somebody put files there "
+			  "a directory stays in the data directory: it contains foreign files "
 			  "name=%s error=\"%s\"",
 			  d->path, strerror(errno));
 	if (!change->op)

@@ -269,8 +269,8 @@ static int fetch_all(struct wrep_fetch *f)
 			wrep_current_manifest_adopt(w, &m, index);
 		} else {
 			wrep_fatalf(w,
-				    "cannot take up the databases that were fetched error=\"%s\"; "
-				    "repair the disk and mount again",
+				    "cannot load the databases of the snapshot transfer "
+				    "error=\"%s\"; repair the disk and mount again",
 				    strerror(-rc));
 		}
 	}
@@ -415,7 +415,7 @@ static int fetch(struct wrep_fetch *f)
 			wrep_logf(w, 'W',
 				  "cannot get the databases from the leader; trying again "
 				  "error=\"%s\"%s",
-				  strerror(-rc), rc == -ENOSPC ? "; free the disk" : "");
+				  strerror(-rc), rc == -ENOSPC ? "; free some disk space" : "");
 		}
 		for (int i = 0; i < (rc == -ENOSPC ? FULL_TIMES : 1) && !wrep_stopping(f->w); i++)
 			nanosleep(&(struct timespec){.tv_nsec = RETRY_MS * 1000000L}, NULL);
@@ -452,7 +452,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 	free(f.question);
 	if (!rc)
 		wrep_logf(w, 'I',
-			  "the databases are the leader's now; what came since is applied "
+			  "the snapshot transfer has finished; applying later entries "
 			  "compared_bytes=%llu fetched_bytes=%llu seconds=%.1f",
 			  (unsigned long long)atomic_load(&w->compared_bytes),
 			  (unsigned long long)atomic_load(&w->fetched_bytes),
@@ -569,7 +569,8 @@ static void run_look(struct wrep *w, struct wrep_work *work)
 	}
 	atomic_store(&w->looks, false);
 	if (!rc)
-		wrep_fetch_wanted(w, "the log of the leader no longer holds what this node lacks",
+		wrep_fetch_wanted(w, "the leader's Raft log no longer holds the entries that this "
+				     "node lacks",
 				  NULL);
 }
 

@@ -368,7 +368,8 @@ static void log_end(struct wrep_page_server *o, int error)
 		w->broken_lines.held_back = 0;
 	pthread_mutex_unlock(&w->lock);
 	if (may)
-		wrep_logf(w, 'W', "a peer's fetch broke off node=%08llx error=\"%s\" held_back=%u",
+		wrep_logf(w, 'W', "a snapshot transfer to a peer was interrupted node=%08llx "
+				  "error=\"%s\" held_back=%u",
 			  (unsigned long long)o->from, strerror(-error), held_back);
 }
 

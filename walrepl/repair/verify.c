@@ -159,7 +159,7 @@ int wrep_verify_pages(struct wrep *w, const struct rlog_member *node, const char
 	}
 	if (rlog_format_of(w->log, node->id) < WREP_VERIFY_LEVEL) {
 		snprintf(errmsg, RLOG_ERRMSG_SIZE,
-			 "the node at %.128s is of an older version, which cannot be asked",
+			 "the node at %.128s runs an older version, which cannot be verified",
 			 node->address);
 		return -ENOTSUP;
 	}

@@ -179,8 +179,8 @@ static int complete(struct wrep_db *db, const struct wrep_manifest_db *d, int fd
 	if (rc != -EBADMSG)
 		return rc;
 	wrep_logf(db->w, 'W',
-		  "the -wal, or the backlog, does not hold what the last durable point left there "
-		  "database=%s frames=%u transactions=%u",
+		  "the -wal, or the backlog, does not match the last snapshot database=%s "
+		  "frames=%u transactions=%u",
 		  d->name, d->wal_frames, d->backlog);
 	db->lost = true;
 	return 0;

@@ -255,7 +255,7 @@ static void report(struct wrep_snapshotter *k, int rc)
 		wrep_logf(k->w, 'W',
 			  "cannot make the databases durable, so the log grows; trying again "
 			  "error=\"%s\"%s",
-			  strerror(-rc), rc == -ENOSPC ? "; free the disk" : "");
+			  strerror(-rc), rc == -ENOSPC ? "; free some disk space" : "");
 	else if (!rc && k->failing)
 		wrep_logf(k->w, 'I', "the databases are durable again");
 	k->failing = rc;

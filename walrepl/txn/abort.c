@@ -171,7 +171,7 @@ static void lose_plain(struct wrep_db *db, const struct abort_work *a) REQUIRES(
 {
 	const struct wrep_op *op = a->commit ? a->commit->op : a->op;
 
-	wrep_logf(db->w, 'W', "what was written last is not committed, and taken back name=%s",
+	wrep_logf(db->w, 'W', "the last writes were not committed, and are rolled back name=%s",
 		  db->name);
 	db->unreported_loss |= !op && !wrep_txn_owner(db);
 	db->kept = (struct wrep_kept_attr){0};
@@ -187,15 +187,15 @@ static void log_abort(const struct abort_work *a, enum wrep_txn_kind kind, bool 
 	if (kind == WREP_TXN_UNJOURNALED && revoked)
 		wrep_logf(
 			a->db->w, 'W',
-			"lost: what was written without a journal and without fsync is not committed; who "
-			"has the database open gets I/O errors, and opens it again database=%s",
+			"lost: writes without a journal and without fsync are not committed; "
+			"applications that have the database open get I/O errors, and must reopen "
+			"it database=%s",
 			a->db->name);
 	if (kind == WREP_TXN_COPY && !a->commit && !a->op)
-		wrep_logf(
-			a->db->w, 'W',
-			"what was copied is thrown away, since it was no whole database when it was "
-			"closed database=%s",
-			a->db->name);
+		wrep_logf(a->db->w, 'W',
+			  "a copy is discarded, because it was not a complete database when it was "
+			  "closed database=%s",
+			  a->db->name);
 }
 
 /* The transaction may have ended otherwise since the work was queued. No lock held. [applier] */
@@ -382,8 +382,8 @@ static void run_unmounted(struct wrep *w, struct wrep_work *work)
 		pthread_mutex_unlock(&db->lock);
 		if (is_journaled && wrep_db_revoke_writer(db))
 			wrep_logf(w, 'W',
-				  "unmounted while a transaction was being written: it was taken "
-				  "back, and who has the database open loses it database=%s",
+				  "unmounted while a transaction was being written: it was rolled "
+				  "back, and the database's file handles are revoked database=%s",
 				  db->name);
 	}
 }

@@ -146,7 +146,7 @@ static void unreserve(struct wrep_commit *c)
 
 	if (c->reserved && f && c->db->life != WREP_RETIRED && fstat(f->fd, &st) == 0 &&
 	    ftruncate(f->fd, st.st_size) < 0)
-		wrep_logf(c->db->w, 'W', "cannot give space back database=%s error=\"%s\"",
+		wrep_logf(c->db->w, 'W', "cannot release disk space database=%s error=\"%s\"",
 			  c->db->name, strerror(errno));
 	c->reserved = false;
 }
@@ -388,9 +388,8 @@ static void commit_done(struct rlog_request *req, enum rlog_outcome outcome)
 	else if (req->error == -ENOTSUP)
 		wrep_logf(
 			db->w, 'W',
-			"refused to write an ordinary file: a node of the cluster runs a version "
-			"that knows none; upgrade it, or end a hold with 'dqlitefs upgrade finalize' "
-			"name=%s",
+			"refused to write a regular file: a member runs a version without regular "
+			"files; upgrade it, or end a hold with 'dqlitefs upgrade finalize' name=%s",
 			db->name);
 	else if (wrep_commit_error(req, outcome) == -EIO)
 		wrep_commit_log_refused(db, WREP_REFUSED_NO_LEADER);
@@ -563,8 +562,8 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 		wrep_overlay_plain_shape(db, &c->page_size, &c->page_count, &c->tail);
 	} else if (!wrep_overlay_shape(db, &c->page_size, &c->page_count, &whole)) {
 		wrep_logf(db->w, 'W',
-			  "commit refused: what was written is no SQLite database, or an encrypted "
-			  "one database=%s",
+			  "commit refused: the content is not a SQLite database, or is encrypted "
+			  "database=%s",
 			  db->name);
 		rc = -EIO;
 		goto fail;

@@ -208,10 +208,10 @@ static void trace(struct wrep_exclusive *x)
 	if (rc && !x->logged)
 		wrep_logf(
 			w, 'W',
-			"the kernel does not tell this node of file locks error=\"%s\": transactions "
-			"without a journal and without fsync are looked for instead, and may be "
-			"replicated some time later, or several at once; allow perf_event_open() of "
-			"filelock:posix_lock_inode to change that",
+			"the kernel does not report file locks error=\"%s\": transactions without "
+			"a journal and without fsync are detected by polling instead, and may be "
+			"replicated some time later, or several at once; allow perf_event_open() "
+			"of filelock:posix_lock_inode to change that",
 			strerror(-rc));
 	x->logged |= rc != 0;
 	x->try_again = wrep_is_shortage(rc) || rc == -ENOMEM;
@@ -285,10 +285,10 @@ static void look(struct wrep_exclusive *x, struct wrep_watched *e)
 	if (tell_it)
 		wrep_logf(
 			x->w, 'W',
-			"not replicated: an application writes without a journal and without fsync, "
-			"and keeps its lock; what it wrote is lost with it or this node. If it is no long "
-			"transaction, set PRAGMA locking_mode=NORMAL, or synchronous=NORMAL "
-			"database=%s",
+			"not replicated: an application writes without a journal and without "
+			"fsync, and keeps its lock; its writes are lost if it or this node fails. "
+			"Unless this is a long transaction, set PRAGMA locking_mode=NORMAL, or "
+			"synchronous=NORMAL database=%s",
 			e->db->name);
 }
 

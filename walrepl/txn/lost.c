@@ -85,8 +85,8 @@ static bool bars(struct wrep *w, const char *name, pid_t tid, bool removes)
 		wrep_logf(
 			w, 'W',
 			"refused a journal to a program outside the daemon's pid namespace, which "
-			"cannot be told from a writer that has lost the database: that writer must "
-			"close it first name=%s",
+			"cannot be told from a writer whose file handles are revoked: that writer "
+			"must close it first name=%s",
 			name);
 	return barred;
 }

@@ -77,7 +77,7 @@ static int refuse_sqlite(struct wrep_db *db)
 {
 	wrep_logf(
 		db->w, 'W',
-		"write refused: SQLite takes an ordinary file for a database; one that is encrypted "
+		"write refused: SQLite uses a regular file as a database; an encrypted database "
 		"cannot be replicated name=%s",
 		db->name);
 	return -EIO;
@@ -227,7 +227,7 @@ void wrep_plain_let_go(struct wrep_db *db)
 	db->kept.is_due = false;
 	if (rc)
 		wrep_logf(db->w, 'W',
-			  "what was written last to a removed file is lost name=%s error=\"%s\"",
+			  "the last writes to a removed file are lost name=%s error=\"%s\"",
 			  db->name, strerror(-rc));
 }
 

@@ -186,8 +186,8 @@ int wrep_unjournaled_commit(struct wrep_db *db, enum wrep_trigger trigger, struc
 	if (t->kind != WREP_TXN_COPY || wrep_unjournaled_is_whole(db))
 		return submit(db, trigger, op, NULL);
 	wrep_logf(db->w, 'W',
-		  "not committed: what was written is no SQLite database, or not all of one, "
-		  "or a write failed database=%s",
+		  "not committed: the content is not a complete SQLite database, or a write failed "
+		  "database=%s",
 		  db->name);
 	/* After truncate(2) no handle's release would abort it. */
 	return db->opens ? -EIO : wrep_txn_abort(db, WREP_ABORT_QUIETLY, op, -EIO);
@@ -255,7 +255,7 @@ static int flush_copy(struct wrep_db *db, pid_t process, struct wrep_op *op) REQ
 		return wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
 	if (process == t->process && config->host.is_killed(config->host_ctx, op->tid)) {
 		wrep_logf(db->w, 'W',
-			  "not committed: who wrote was killed before it had closed what it wrote "
+			  "not committed: the writer was killed before it closed the file "
 			  "database=%s",
 			  db->name);
 		return wrep_txn_abort(db, WREP_ABORT_REVOKING, op, -EIO);
@@ -296,7 +296,8 @@ static int flush_sqlite(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->loc
 		wrep_logf(
 			db->w, 'W',
 			"a writer without a journal gave up its lock by closing the database in a "
-			"transaction; it is to open the file through SQLite only process=%d database=%s",
+			"transaction; it must open the file only through SQLite process=%d "
+			"database=%s",
 			(int)t->process, db->name);
 		return wrep_txn_abort(db, WREP_ABORT_REVOKING, op, 0);
 	}
@@ -346,14 +347,14 @@ int wrep_copy_begin(struct wrep_db *db)
 	const char *reason = NULL;
 
 	if (db->local_version != db->state.version || db->pending)
-		reason = "a transaction is on its way into the file; try again";
+		reason = "a transaction is being written into the file; try again";
 	else if (wrep_journal_is_hot(db))
-		reason = "its -journal holds what undoes an unfinished transaction; let SQLite do "
-			 "that first: sqlite3 DB 'SELECT * FROM sqlite_schema'";
+		reason = "its -journal holds an unfinished transaction; let SQLite roll it back "
+			 "first: sqlite3 DB 'SELECT * FROM sqlite_schema'";
 	else if (wrep_wal_has_frames(db))
 		reason =
-			"its -wal may hold transactions; let SQLite take them into the file first: "
-			"sqlite3 DB 'PRAGMA wal_checkpoint(TRUNCATE)'";
+			"its -wal may hold transactions; let SQLite checkpoint them first: sqlite3 "
+			"DB 'PRAGMA wal_checkpoint(TRUNCATE)'";
 	return reason ? wrep_copy_refuse(db, reason) : wrep_txn_begin(db, WREP_TXN_COPY);
 }
 
