@@ -24,6 +24,14 @@ def test_planted_fault_is_found_in_every_workload(workspace, plant, verb):
     assert not list(workspace.base.iterdir())
 
 
+@pytest.mark.soak
+@pytest.mark.limit(400)
+def test_stale_reads_are_found(workspace):
+    options = ["--seconds", "30", "--nemesis", "none", "--workload", "sql,shared", "--plant", "stale-reads"]
+    result = run([TORTURE, *options], 380, env={"DQLITEFS": PROGRAM, "DQLITEFS_TMP": str(workspace.base)})
+    assert result.code == 1 and re.search(r"^FINDING stale: a reader of ", result.out, re.M), result
+
+
 @pytest.mark.limit(400)
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGINT], ids=lambda number: number.name)
 def test_interrupted_run_leaves_nothing(workspace, number):

@@ -5,6 +5,7 @@ that started it. Its waits are long: they detect a hang, and measure nothing.
 """
 
 import json
+import math
 import os
 import signal
 import subprocess
@@ -21,8 +22,10 @@ from maintenance import Maintenance
 HERE = Path(__file__).resolve().parent
 PATIENCE_SECONDS = 180
 ENDING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+ELECTION_TIMEOUT_SECONDS = 0.7
 # The Raft log is the smallest possible. The nodes' network is private, so it needs no secret.
-NODE_OPTIONS = ("--log-size", "4M", "--election-timeout", "700", "--commit-timeout", "3", "--insecure")
+NODE_OPTIONS = ("--log-size", "4M", "--commit-timeout", "3", "--insecure")
+NODE_OPTIONS += ("--election-timeout", f"{ELECTION_TIMEOUT_SECONDS * 1000:.0f}")
 
 
 def wait(what, check):
@@ -92,8 +95,16 @@ class Client:
     is_ending: bool = False  # this program has signalled it
 
 
+@dataclass
+class Fault:
+    name: str
+    is_alone: bool
+    began: float  # CLOCK_MONOTONIC
+    ended: float = math.inf  # when all nodes served again
+
+
 class Arena:
-    def __init__(self, workspace, node_count, workloads, seed, has_network):
+    def __init__(self, workspace, node_count, workloads, seed, has_network, options=()):
         self.workspace = workspace
         self.workloads = workloads
         self.seed = seed
@@ -107,7 +118,10 @@ class Arena:
         self.nodes = self.cluster.nodes
         for i in range(node_count):
             host, prefix = (self.network.hosts[i], self.network.prefixes()[i]) if has_network else ("127.0.0.1", ())
-            self.nodes.append(Node(workspace, f"n{i + 1}", host, NODE_OPTIONS, prefix))
+            self.nodes.append(Node(workspace, f"n{i + 1}", host, NODE_OPTIONS + options, prefix))
+        self.faults = []
+        self.downtimes = []  # (the node's name, when it was ended, when it was mounted again)
+        self.down_since = {}
         self.clients = []
         self.started_clients = 0
         self.clients_lie = False
@@ -151,10 +165,12 @@ class Arena:
         for node in nodes:
             node.wait_mounted(PATIENCE_SECONDS)
             node.is_down = False
+            self.downtimes.append((node.name, self.down_since.get(node.name, 0), time.monotonic()))
 
     def kill(self, *nodes, number=signal.SIGKILL):
         for node in nodes:
             node.is_down = True
+            self.down_since[node.name] = time.monotonic()
             node.process.send_signal(number)
         return [node.wait_ended() for node in nodes]
 

@@ -14,9 +14,10 @@ from history import Journal
 from lifecycles import Copies, Names, Tenants
 from maintenance import Maintenance
 from regular_files import RegularFiles
+from shared_files import SharedFiles
 from transactions import Transactions
 
-WORKLOADS = {workload.name: workload for workload in (Transactions, RegularFiles, Names, Copies, Tenants, Maintenance)}
+WORKLOADS = {each.name: each for each in (Transactions, RegularFiles, SharedFiles, Names, Copies, Tenants, Maintenance)}
 PAUSE_SECONDS = {Transactions.name: 0.04, Maintenance.name: 1.5}  # the longest rest between two steps
 OTHER_PAUSE_SECONDS = 0.15
 

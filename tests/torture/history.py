@@ -63,6 +63,11 @@ class Journal:
         """A reader found `count` operations in the target, and `last` was the newest."""
         self.write("saw", where=where, workload=workload, target=target, count=count, last=last)
 
+    def read(self, node, workload, target, count, began):
+        """A read on `node` that began at that moment, and ends now, has found `count` operations in the target."""
+        ended = time.monotonic()
+        self.write("read", node=node, workload=workload, target=target, count=count, began=began, ended=ended)
+
     def finding(self, text):
         self.write("finding", text=f"{self.workload}: {text}")
 
@@ -75,6 +80,7 @@ class History:
         self.offsets = {}
         self.operations = {}  # by id; those of one client are in order
         self.sights = []
+        self.reads = []
         self.findings = []
 
     def refresh(self):
@@ -98,6 +104,8 @@ class History:
             operation.facts.update(record["facts"])
         elif kind == "saw":
             self.sights.append(record)
+        elif kind == "read":
+            self.reads.append(record)
         else:
             self.findings.append(record["text"])
 

@@ -1,7 +1,8 @@
 """Runs applications on every node of a real cluster while faults strike it, and checks every outcome.
 
 An acknowledged operation must be on every node at the end, and a refused one on none. An unknown one may be on all
-nodes or on none. Readers, backups and restored archives must show a prefix of the final history.
+nodes or on none. Readers, backups and restored archives must show a prefix of the final history. Away from
+partitions and stopped nodes, reads must be fresh, and a commit on a surviving node must get no I/O error.
 
 The run lasts until --seconds have passed and each nemesis has struck. After each fault a write must succeed. After the
 last, each workload must succeed on each node, and 40 times in all. The last line reads "N passed, N failed". A finding
@@ -20,9 +21,10 @@ from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
+import promises
 import requirements
 import verdict
-from arena import ENDING_SIGNALS, Arena, guarded_workspace, wait
+from arena import ENDING_SIGNALS, Arena, Fault, guarded_workspace, wait
 from client import WORKLOADS
 from history import ACKNOWLEDGED, OUTCOMES
 from maintenance import COMMANDS, Maintenance
@@ -32,6 +34,7 @@ from transactions import Transactions
 PLANTS = {
     "lost-acknowledged": "all data directories go back to an earlier copy",
     "seen-refused": "clients record some acknowledged operations as refused",
+    "stale-reads": "the nodes are mounted with --reads=eventual",
 }
 QUOTA = 40
 SHOWN_FINDINGS = 3  # of one workload
@@ -103,6 +106,18 @@ def wait_quota(arena, since=0):
     wait(f"each workload has {QUOTA} acknowledged operations", has_quota)
 
 
+def wait_calm_reads(arena):
+    """Most faults excuse stale reads, so some reads come before the first fault."""
+
+    def has_reads():
+        arena.check_processes()
+        moments = [read["began"] for read in arena.history.refresh().reads]
+        return len(moments) >= QUOTA and max(moments) - min(moments) > 1.5 * promises.RETURN_SECONDS
+
+    if set(arena.workloads) & set(promises.READERS):
+        wait(f"{QUOTA} reads are recorded", has_reads)
+
+
 def wait_maintenance(arena):
     def has_succeeded():
         arena.check_processes()
@@ -119,12 +134,15 @@ def strike(arena, name, names, choice, struck):
     """One fault, and in a third of the cases a second one during it."""
     partners = [other for other in names if other != name and NEMESES[other].combines and NEMESES[name].combines]
     together = [name, choice.choice(partners)] if partners and choice.random() < 1 / 3 else [name]
+    fault = Fault(name, len(together) == 1, time.monotonic())
+    arena.faults.append(fault)
     with ExitStack() as faults:
         for each in together:
             struck[each] += 1
             arena.say(f"{each}: " + faults.enter_context(NEMESES[each].strike(arena, random.Random(choice.random()))))
             time.sleep(choice.choice((0.1, 0.5, 1, 1, 2, 4)) / len(together))
     arena.wait_whole()
+    fault.ended = time.monotonic()
     wait_progress(arena, everywhere=False)
     time.sleep(choice.uniform(0, 1))
 
@@ -154,8 +172,11 @@ def torture(arena, options, struck):
         arena.start_archiver(choice.choice(arena.nodes))
         wait("the archiver starts", arena.archive.exists)
     arena.start_clients()
+    if len(arena.nodes) > 1:
+        wait_calm_reads(arena)
     wait_progress(arena, everywhere=False)
-    end, deck = time.monotonic() + options.seconds, []
+    began = time.monotonic()
+    end, deck = began + options.seconds, []
     while (time.monotonic() < end or set(options.nemesis) - set(struck)) and not arena.history.findings:
         deck = deck or choice.sample(options.nemesis, len(options.nemesis))
         if deck:
@@ -164,7 +185,7 @@ def torture(arena, options, struck):
             wait_progress(arena, everywhere=False)
     arena.say("all faults are healed")
     wait_progress(arena, everywhere=True)
-    wait_quota(arena)
+    wait_quota(arena, began)
     if Maintenance.name in options.workload:
         # A backup may fail for as long as other nodes keep replacing the databases that it reads.
         arena.stop_clients(but=(Transactions.name, Maintenance.name))
@@ -222,7 +243,9 @@ def main():
     findings, struck = [], Counter()
     with guarded_workspace() as workspace:
         try:
-            arena = Arena(workspace, options.nodes, options.workload, options.seed, "partition" in options.nemesis)
+            has_network = "partition" in options.nemesis
+            mount_options = ("--reads=eventual",) if options.plant == "stale-reads" else ()
+            arena = Arena(workspace, options.nodes, options.workload, options.seed, has_network, mount_options)
         except OSError as error:
             sys.exit(f"torture: cannot make network namespaces; leave partition out of --nemesis: {error}")
         try:

@@ -1,7 +1,4 @@
-"""The workload `files`: each node appends to a journal of its own, and all nodes replace and read the same files.
-
-Appending to one file from several nodes is not a guarantee of dqlitefs, so no workload does that.
-"""
+"""The workload `files`: each node appends to a journal of its own, and all nodes replace and read the same files."""
 
 import os
 from contextlib import suppress

@@ -1,6 +1,7 @@
 """The workload `sql`: all nodes write and read the same databases, in every durable journal mode and with ATTACH."""
 
 import sqlite3
+import time
 from contextlib import closing
 
 import content
@@ -98,6 +99,7 @@ class Transactions(Workload):
     def read(self, name):
         query = """SELECT count(*), (SELECT id FROM main.log ORDER BY position DESC LIMIT 1),
                           (SELECT total(balance) FROM main.accounts) FROM main.log"""
+        began = time.monotonic()
         count, last, total = self.connection(name).execute(query).fetchall()[0]
         if total:
             self.journal.finding(f"a reader of {name} on {self.home} saw part of a transaction")
@@ -105,6 +107,7 @@ class Transactions(Workload):
             self.journal.finding(f"a connection to {name} on {self.home} went back from {self.seen[name]} to {count}")
         self.seen[name] = count
         self.journal.saw(f"a reader on {self.home}", self.name, name, count, last)
+        self.journal.read(self.home, self.name, name, count, began)
 
     @classmethod
     def check(cls, history, tree):

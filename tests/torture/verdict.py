@@ -4,6 +4,7 @@ import re
 
 import content
 import harness
+import promises
 from arena import PATIENCE_SECONDS, Node, run, wait
 from client import WORKLOADS
 from history import REFUSED
@@ -84,6 +85,8 @@ def check_restart(arena, tree):
 def check_all(arena):
     tree = agreed_tree(arena)
     yield from check_account(arena.history.refresh(), arena.workloads, tree)
+    yield from promises.check_fresh_reads(arena, tree)
+    yield from promises.check_survivors(arena)
     succeed("verify", arena.nodes[0].mnt)
     if Maintenance.name in arena.workloads:
         yield from check_copies(arena, tree)

@@ -9,6 +9,7 @@ from history import ACKNOWLEDGED, REFUSED, UNKNOWN
 
 # After one of these, the system call has changed nothing. Any other error leaves its outcome unknown.
 REFUSING_ERRNOS = (errno.EROFS, errno.EBUSY, errno.ENOENT, errno.EEXIST, errno.ENOTEMPTY, errno.EXDEV)
+RENAME_REFUSING_ERRNOS = (*REFUSING_ERRNOS, errno.ESTALE)  # another node has changed the target of a lock file
 REFUSING_CODES = (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_FULL)
 CORRUPT_CODES = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_CONSTRAINT)
 
@@ -17,8 +18,9 @@ def primary_code(error):
     return getattr(error, "sqlite_errorcode", 0) & 0xFF
 
 
-def is_refusal(error):
-    return error.errno in REFUSING_ERRNOS if isinstance(error, OSError) else primary_code(error) in REFUSING_CODES
+def is_refusal(call, error):
+    errnos = RENAME_REFUSING_ERRNOS if call is os.rename else REFUSING_ERRNOS
+    return error.errno in errnos if isinstance(error, OSError) else primary_code(error) in REFUSING_CODES
 
 
 def probe(directory):
@@ -39,7 +41,7 @@ class Attempt:
         try:
             call(*arguments)
         except (OSError, sqlite3.Error) as error:
-            self.outcome = REFUSED if is_refusal(error) else UNKNOWN
+            self.outcome = REFUSED if is_refusal(call, error) else UNKNOWN
             raise
         self.outcome = ACKNOWLEDGED
 
