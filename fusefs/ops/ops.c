@@ -21,8 +21,10 @@
 #include "ops/ops.h"
 
 #include <errno.h>
+#include <stdatomic.h>
 #include <sys/statvfs.h>
 #include "mount/session.h"
+#include "node/log.h"
 #include "ops/admission.h"
 #include "ops/attr.h"
 #include "ops/cache.h"
@@ -32,7 +34,6 @@
 #include "ops/lookup.h"
 #include "ops/name.h"
 #include "ops/open.h"
-#include "ops/reply.h"
 #include "ops/shm.h"
 #include "ops/xattr.h"
 
@@ -81,7 +82,13 @@ static void op_statfs(fuse_req_t req, fuse_ino_t ino)
 
 static void op_link(fuse_req_t req, fuse_ino_t ino, fuse_ino_t newparent, const char *newname)
 {
-	fsd_log_refusal("link", newname);
+	static atomic_flag told = ATOMIC_FLAG_INIT; /* git tries one for each object */
+
+	if (!atomic_flag_test_and_set(&told))
+		fsd_log('W',
+			"refused link name=%s: the mount has no hard links; copy or rename the file "
+			"instead (logged once)",
+			newname);
 	fuse_reply_err(req, EPERM);
 }
 

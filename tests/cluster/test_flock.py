@@ -3,7 +3,7 @@
 import signal
 
 import pytest
-from harness import Cluster, Workspace, sql, until
+from harness import Cluster, Network, Workspace, sql, until
 from test_lock_files import finish, start, wait_everywhere
 from test_ordinary_files import python
 
@@ -58,8 +58,8 @@ class Agent:
         self.process.wait(20)
 
 
-def start_cluster(workspace, *options):
-    cluster = Cluster(workspace, options=options).start()
+def start_cluster(workspace, *options, **places):
+    cluster = Cluster(workspace, options=options, **places).start()
     until("level 6", lambda: all(node.status()["format"]["needed"] >= 6 for node in cluster.nodes))
     return cluster
 
@@ -222,6 +222,42 @@ def test_paused_holder_loses_its_lock_and_commits_nothing(three, agents, role):
     assert waiter("os.pwrite(fd, b'new', 0), flock(fd, UN)") == "(3, None)"
     assert holder("flock(fd, UN)") == "EIO"
     assert holder("flock(fd, EX), os.pread(fd, 10, 0)") == "(None, b'new')"
+
+
+def test_commit_that_arrives_after_the_lease_has_ended_is_refused(workspace, agents):
+    try:
+        network = Network(workspace, 3)
+    except OSError as error:
+        pytest.skip(f"no network namespaces here: {error}")
+    options = "--follow-writer=on", "--election-timeout", "1250", "--commit-timeout", "60"
+    cluster = start_cluster(workspace, *options, hosts=network.hosts, prefixes=network.prefixes())
+    holder, waiter = agents(*cluster.followers(), name="late")
+    assert holder("flock(fd, EX), os.write(fd, b'old'), os.fsync(fd)") == "(None, 3, None)"
+    written = holder("os.fstat(fd).st_mtime_ns")
+    assert holder("os.write(fd, b' late')") == "5"
+    waiter.wait_for("EX")
+    network.cut(cluster.nodes.index(holder.node))
+    holder.send("os.fsync(fd)")
+    assert waiter.receive() == DONE
+    network.heal(cluster.nodes.index(holder.node))
+    assert holder.receive() == "EIO"
+    assert waiter("os.pread(fd, 10, 0), os.fstat(fd).st_mtime_ns") == f"(b'old', {written})"
+    wait_everywhere(cluster, "late", "old")
+
+
+def test_lock_of_a_single_node_excludes_the_node_that_joins(workspace, agents):
+    cluster = Cluster(workspace, 2, options=["--follow-writer=on"])
+    first, second = cluster.nodes
+    first.start()
+    python(first, "open('job', 'w').write('x')")
+    (a,) = agents(first, name="job")
+    assert a("flock(fd, EX)") == DONE
+    assert [lock["scope"] for lock in first.status()["flocks"]] == ["node"]
+    second.start(join=first.address)
+    until("level 6", lambda: second.status()["format"]["needed"] >= 6)
+    until("it is widened", lambda: first.status()["flocks"][0]["scope"] == "cluster")
+    (b,) = agents(second, name="job")
+    assert b("flock(fd, SH | NB)") == BUSY
 
 
 def test_lock_holds_across_nodes_that_do_not_follow_writers(workspace, agents):

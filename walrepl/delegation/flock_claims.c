@@ -8,6 +8,9 @@
 /* A try waits for a new leader's first grants, and this much longer. */
 #define TRY_PATIENCE_MS 3000
 
+/* For so long a new session is told that a lock was lost. No commit is on its way for longer. */
+#define LOSS_MS 3600000
+
 /* The body may end `c`, and no other claim. */
 #define EACH_CLAIM(c, all)                                             \
 	for (struct wrep_flock_claim * (c) = (all)->by_ticket, *next_; \
@@ -42,11 +45,15 @@ static void send_to_leader(struct wrep_flock_claims *all, enum wrep_flock_type t
 {
 	static const struct wrep_flock_claim none;
 	const struct wrep_flock_claim *of = c ? c : &none;
+	const bool has_lost = type == WREP_FLOCK_MSG_BEGIN
+				      ? all->lost_ms && all->now_ms < all->lost_ms + LOSS_MS
+				      : of->state == WREP_FLOCK_LOST;
 	struct wrep_message message =
 		wrep_flock_pack(&(struct wrep_flock_message){.type = type,
 							     .is_exclusive = of->is_exclusive,
 							     .is_try = of->is_try,
 							     .is_adopted = of->adopted_until_ms > 0,
+							     .has_lost = has_lost,
 							     .file = of->file,
 							     .ticket = of->ticket,
 							     .value = value,
@@ -74,8 +81,10 @@ bool wrep_flock_claim_is_lost(const struct wrep_flock_claims *all, const struct 
 /* Ends a claim of the cluster against its owner's will. */
 static void fail(struct wrep_flock_claims *all, struct wrep_flock_claim *c, int error)
 {
-	send_to_leader(all, WREP_FLOCK_MSG_RELEASE, c, 0);
 	leave(all, c, error == -EIO ? WREP_FLOCK_LOST : WREP_FLOCK_NONE);
+	if (c->state == WREP_FLOCK_LOST)
+		all->lost_ms = all->now_ms;
+	send_to_leader(all, WREP_FLOCK_MSG_RELEASE, c, 0);
 	all->changed(all->ctx, c, error);
 }
 
@@ -274,6 +283,8 @@ void wrep_flock_claims_receive(struct wrep_flock_claims *all, const struct wrep_
 	all->now_ms = now_ms;
 	expire(all);
 	c = find(all, m.ticket);
+	if (c && m.type == WREP_FLOCK_MSG_GRANTED)
+		c->doubt = m.time_ms;
 	if (m.type == WREP_FLOCK_MSG_CALL)
 		send_to_leader(all, WREP_FLOCK_MSG_ECHO, NULL, m.time_ms);
 	else if (m.type == WREP_FLOCK_MSG_LEASE)

@@ -37,6 +37,7 @@ struct wrep_flock_claim {
 
 	enum wrep_flock_state state;
 	uint64_t ticket, asked_ms;
+	uint64_t doubt;		   /* the leader's, at the grant */
 	uint64_t probe;		   /* the serial number that is not answered yet, or 0 */
 	uint64_t probed_ms;	   /* when the first of those came */
 	uint64_t adopted_until_ms; /* it was local, and needs no lease until then */
@@ -60,6 +61,7 @@ struct wrep_flock_claims {
 	struct wrep_flock_table local;
 	uint64_t until_ms, length_ms; /* of the last lease */
 	uint64_t now_ms;	      /* of the call that is under way */
+	uint64_t lost_ms;	      /* when a lock was last lost; 0: never */
 	bool has_probes;
 };
 

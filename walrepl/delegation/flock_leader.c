@@ -29,14 +29,16 @@ static void send_to(struct wrep_flock_leader *l, const struct wrep_flock_peer *p
 
 static void tell(void *ctx, const struct wrep_flock_row *row, enum wrep_flock_verdict verdict)
 {
-	const struct wrep_flock_peer *p = find_peer(ctx, row->key.node);
+	struct wrep_flock_leader *l = ctx;
+	const struct wrep_flock_peer *p = find_peer(l, row->key.node);
 
 	if (p)
-		send_to(ctx, p,
+		send_to(l, p,
 			&(struct wrep_flock_message){.type = WREP_FLOCK_MSG_GRANTED + (int)verdict,
 						     .file = row->key.file,
 						     .ticket = row->key.ticket,
-						     .value = row->serial});
+						     .value = row->serial,
+						     .time_ms = l->doubt});
 }
 
 void wrep_flock_leader_reset(struct wrep_flock_leader *l, uint64_t now_ms)
@@ -110,10 +112,18 @@ static void keep_leases(struct wrep_flock_leader *l, uint64_t now_ms)
 			call(l, p, now_ms);
 }
 
+/* No other leader uses the same number. */
+static void raise_doubt(struct wrep_flock_leader *l)
+{
+	l->doubt = (l->doubt ? l->doubt : l->sessions->term << 32u) + 1;
+}
+
 static void drop_all(struct wrep_flock_leader *l, struct wrep_flock_peer *p)
 {
-	if (p->may_have_rows)
+	if (p->may_have_rows && l->table.files) {
+		raise_doubt(l);
 		wrep_flock_table_drop(&l->table, p->node, true);
+	}
 	p->may_have_rows = false;
 }
 
@@ -128,8 +138,11 @@ static void end_grace_if_due(struct wrep_flock_leader *l, uint64_t now_ms)
 
 		have_reported = have_reported && p && p->has_reported;
 	}
-	if (have_reported || now_ms >= l->since_ms + l->lease_ms)
-		wrep_flock_table_thaw(&l->table);
+	if (!have_reported && now_ms < l->since_ms + l->lease_ms)
+		return;
+	if (!have_reported)
+		raise_doubt(l);
+	wrep_flock_table_thaw(&l->table);
 }
 
 void wrep_flock_leader_tick(struct wrep_flock_leader *l, const struct rlog_contact *members,
@@ -172,6 +185,8 @@ static void process(struct wrep_flock_leader *l, struct wrep_flock_peer *p,
 				     .process = m->process,
 				     .since_ms = now_ms};
 
+	if (m->has_lost && (m->type == WREP_FLOCK_MSG_BEGIN || m->type == WREP_FLOCK_MSG_RELEASE))
+		raise_doubt(l);
 	switch (m->type) {
 	case WREP_FLOCK_MSG_BEGIN:
 		p->is_reporting = true;

@@ -1,6 +1,7 @@
 /* The messages about flock, inside WREP_MSG_FLOCK_REPORT and WREP_MSG_FLOCK_VERDICT (message.h):
  *
- *	flags       type in the low four bits; 0x10 exclusive, 0x20 LOCK_NB, 0x40 adopted
+ *	flags       type in the low four bits; 0x10 exclusive, 0x20 LOCK_NB, 0x40 adopted,
+ *	            0x80 has lost
  *	id          file
  *	index       ticket
  *	node        value
@@ -24,7 +25,7 @@ enum wrep_flock_type {
 	WREP_FLOCK_MSG_KEPT, /* `value`: that of PROBED */
 	WREP_FLOCK_MSG_ECHO, /* `value`: `time_ms` of CALL */
 	/* From the leader. The first four are in the order of enum wrep_flock_verdict. */
-	WREP_FLOCK_MSG_GRANTED,
+	WREP_FLOCK_MSG_GRANTED, /* `time_ms`: the leader's `doubt` */
 	WREP_FLOCK_MSG_DENIED,
 	WREP_FLOCK_MSG_DROPPED,
 	WREP_FLOCK_MSG_PROBED, /* `value`: a serial number */
@@ -36,6 +37,7 @@ struct wrep_flock_message {
 	enum wrep_flock_type type;
 	bool is_exclusive, is_try;
 	bool is_adopted; /* CLAIM: the lock has held within its node so far */
+	bool has_lost;	 /* the node has lost a lock lately */
 	uint64_t file, ticket, value, time_ms;
 	uint32_t process;
 };
@@ -46,7 +48,8 @@ static inline struct wrep_message wrep_flock_pack(const struct wrep_flock_messag
 		.kind = m->type < WREP_FLOCK_MSG_GRANTED ? WREP_MSG_FLOCK_REPORT
 							 : WREP_MSG_FLOCK_VERDICT,
 		.flags = (uint8_t)(m->type | (m->is_exclusive ? 0x10u : 0) |
-				   (m->is_try ? 0x20u : 0) | (m->is_adopted ? 0x40u : 0)),
+				   (m->is_try ? 0x20u : 0) | (m->is_adopted ? 0x40u : 0) |
+				   (m->has_lost ? 0x80u : 0)),
 		.id = m->file,
 		.index = m->ticket,
 		.node = m->value,
@@ -66,6 +69,7 @@ static inline bool wrep_flock_unpack(const struct wrep_message *m, struct wrep_f
 		.is_exclusive = m->flags & 0x10u,
 		.is_try = m->flags & 0x20u,
 		.is_adopted = m->flags & 0x40u,
+		.has_lost = m->flags & 0x80u,
 		.file = m->id,
 		.ticket = m->index,
 		.value = m->node,

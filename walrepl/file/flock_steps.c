@@ -1,8 +1,12 @@
 /* The way of a call of flock(2). The calls of one handle take their turns, each through these steps:
  *
- *	IDLE --> COMMITTING --> ASKING --> CATCHING_UP --> answered
+ *	IDLE --> COMMITTING --> ASKING --> CATCHING_UP --> FENCING --> answered
  *
- * LOCK_UN is answered after COMMITTING. A lock that holds within this node skips COMMITTING and CATCHING_UP.
+ * LOCK_UN is answered after COMMITTING. A lock that holds within this node only asks.
+ *
+ * A holder that has lost its lease may still have a commit on the way to the log. So where the leader has such a doubt,
+ * the next exclusive holder first commits the file unchanged. The late commit then names an old version, and every node
+ * refuses it.
  *
  * decide() runs under the lock of the delegations, and names one action. That is carried out without the lock, and its
  * end makes the lock due again.
@@ -20,15 +24,19 @@
 #include "delegation/delegation.h"
 #include "txn/abort.h"
 #include "txn/kept_attr.h"
+#include "txn/plain.h"
 #include "txn/sender.h"
 #include "txn/unjournaled.h"
 
+#define FENCE_ROUNDS_MAX 200 /* at least a tick each */
+
 struct action {
-	enum { NOTHING, ANSWER, COMMIT, CATCH_UP, DISCARD, FREE } kind;
+	enum { NOTHING, ANSWER, COMMIT, CATCH_UP, FENCE, DISCARD, FREE } kind;
 	struct wrep_op *op; /* ANSWER; may be NULL */
 	int result;
 	uint64_t written[WREP_FLOCK_WRITTEN_MAX]; /* COMMIT: ids, or 0 */
 	pid_t process;
+	uint64_t index; /* FENCE: the file needs a commit behind this entry */
 };
 
 void wrep_flock_mark_due(struct wrep_flock *l)
@@ -107,6 +115,7 @@ static void ask(struct wrep_flock_claims *claims, struct wrep_flock *l,
 	choose_scope(claims, l);
 	l->is_reported = false;
 	l->step = WREP_STEP_ASKING;
+	l->fence_rounds = 0;
 	l->claim.is_exclusive = call->operation == LOCK_EX;
 	l->claim.is_try = call->is_try;
 	l->claim.process = (uint32_t)call->process;
@@ -148,11 +157,25 @@ static void begin(struct wrep_flock_claims *claims, struct wrep_flock *l, struct
 	}
 }
 
-/* The call has been ASKING, or CATCHING_UP with the outcome l->result. */
+/* This node has caught up since the grant, so it has delivered the version on which a late commit is built. */
+static void begin_fence(struct wrep_flock *l, struct action *a)
+{
+	struct wrep_flocks *all = l->w->flocks;
+	const uint64_t delivered = l->w->delivered, delivering = l->w->delivering;
+
+	if (all->doubt != l->claim.doubt)
+		all->doubt_index = delivering > delivered ? delivering : delivered;
+	all->doubt = l->claim.doubt;
+	*a = (struct action){.kind = FENCE, .index = all->doubt_index};
+	l->step = WREP_STEP_FENCING;
+	l->fence_rounds++;
+}
+
+/* The call has been ASKING; or CATCHING_UP or FENCING, with the outcome l->result. */
 static void conclude(struct wrep_flock_claims *claims, struct wrep_flock *l, struct action *a)
 {
 	const struct wrep_flock_call *call = TAILQ_FIRST(&l->calls);
-	const bool has_caught_up = l->step == WREP_STEP_CATCHING_UP;
+	const bool has_caught_up = l->step == WREP_STEP_CATCHING_UP || l->step == WREP_STEP_FENCING;
 
 	if (call->operation == LOCK_UN) { /* it was interrupted */
 		proceed(claims, l, 0, a);
@@ -163,9 +186,14 @@ static void conclude(struct wrep_flock_claims *claims, struct wrep_flock *l, str
 		ask(claims, l, call);
 	} else if (l->claim.state != WREP_FLOCK_HELD || l->step == WREP_STEP_RESTING) {
 		return;
+	} else if (l->step == WREP_STEP_CATCHING_UP && !l->result && l->claim.doubt &&
+		   l->claim.is_exclusive) {
+		begin_fence(l, a);
 	} else if (l->claim.is_local || (has_caught_up && !l->result)) {
 		l->is_reported = true;
 		answer(l, 0, a);
+	} else if (l->fence_rounds >= FENCE_ROUNDS_MAX) {
+		proceed(claims, l, -EIO, a);
 	} else if (has_caught_up) {
 		l->step = WREP_STEP_RESTING;
 	} else {
@@ -200,7 +228,7 @@ static void decide(struct wrep_flock_claims *claims, struct wrep_flock *l, struc
 	} else {
 		conclude(claims, l, a);
 	}
-	l->awaited += a->kind == COMMIT || a->kind == CATCH_UP || a->kind == DISCARD;
+	l->awaited += a->kind != NOTHING && a->kind != ANSWER && a->kind != FREE;
 }
 
 /* ---- acting -------------------------------------------------------------------------------------- */
@@ -281,6 +309,66 @@ static void commit_all(struct wrep_flock *l, const struct action *a)
 		wrep_db_unref(db);
 	}
 	note_end(l, 0);
+}
+
+static void fence_committed(struct wrep_op *op, int result)
+{
+	struct wrep_flock *l = ((struct commit *)op)->lock;
+
+	free(op);
+	/* The next round finds out. A full log does not take the late commit either. */
+	end_and_advance(l, result == -ENOSPC ? 0 : -EAGAIN);
+}
+
+/* Commits the file with the content and the times that it has. WREP_PENDING, or -errno. */
+static int commit_unchanged(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+{
+	struct wrep_file *f = db->files[WREP_DB];
+	struct stat st;
+	int rc;
+
+	if (db->pending || fstat(f->fd, &st) < 0)
+		return -EAGAIN;
+	if (db->txn.kind != WREP_TXN_PLAIN) {
+		rc = wrep_plain_write(db, &(struct wrep_write){.file = f,
+							       .off = (uint64_t)st.st_size,
+							       .op = op});
+		/* A truncation to the same size would leave nothing to commit. */
+		if (!rc)
+			rc = wrep_overlay_truncate(db->overlay, (uint64_t)st.st_size + 1);
+		if (!rc && wrep_overlay_truncate(db->overlay, (uint64_t)st.st_size))
+			return wrep_txn_abort(db, WREP_ABORT_QUIETLY, op, -EIO);
+		if (rc)
+			return rc;
+		wrep_unjournaled_set_times(db, &(struct wrep_attr){.valid = WREP_ATTR_TIMES,
+								   .atime = st.st_atim,
+								   .mtime = st.st_mtim});
+	}
+	rc = wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, op);
+	return rc ? rc : -EAGAIN;
+}
+
+/* A node that may not write does without. */
+static void fence(struct wrep_flock *l, uint64_t index)
+{
+	struct wrep_db *db = db_of(l);
+	struct commit *c = malloc(sizeof *c);
+	int rc = 0;
+
+	if (!c)
+		abort(); /* as wrep_work_make() */
+	*c = (struct commit){.op.done = fence_committed, .lock = l};
+	if (db) {
+		pthread_mutex_lock(&db->lock);
+		if (db->local_index <= index && db->life == WREP_LIVE && db->opens &&
+		    db->files[WREP_DB] && wrep_db_keeps_users(db) && wrep_writers_may_go_on(l->w))
+			rc = commit_unchanged(db, &c->op);
+		wrep_txn_unlock(db);
+	}
+	if (rc == WREP_PENDING)
+		return; // NOLINT(clang-analyzer-unix.Malloc): fence_committed() frees it
+	free(c);
+	note_end(l, rc);
 }
 
 /* The applier catches up in two works: a sweep for all files that it can write now, and then one that waits for the
@@ -388,6 +476,8 @@ static void act(struct wrep_flock *l, const struct action *a)
 		commit_all(l, a);
 	else if (a->kind == CATCH_UP)
 		catch_up(l);
+	else if (a->kind == FENCE)
+		fence(l, a->index);
 	else if (a->kind == DISCARD)
 		discard(l);
 	else if (a->kind == FREE)

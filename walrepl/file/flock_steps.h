@@ -24,7 +24,8 @@ enum wrep_flock_step {
 	WREP_STEP_COMMITTING, /* what was written under the previous lock */
 	WREP_STEP_ASKING,
 	WREP_STEP_CATCHING_UP, /* with the previous holder's commits */
-	WREP_STEP_RESTING,     /* that has failed, and is repeated at the next tick */
+	WREP_STEP_FENCING,     /* against a commit of a holder that has lost the lock */
+	WREP_STEP_RESTING, /* one of these two is not done: both are repeated at the next tick */
 };
 
 struct wrep_flock {
@@ -36,9 +37,10 @@ struct wrep_flock {
 	uint64_t id;		/* of the file, if that is a replicated regular one; else 0 */
 	TAILQ_HEAD(, wrep_flock_call) calls;
 	enum wrep_flock_step step;
-	unsigned awaited; /* actions that are under way, outside the lock */
-	int result;	  /* of the last of them, or of the claim */
-	bool is_reported; /* the application was told that it holds the lock */
+	unsigned fence_rounds; /* of the first call */
+	unsigned awaited;      /* actions that are under way, outside the lock */
+	int result;	       /* of the last of them, or of the claim */
+	bool is_reported;      /* the application was told that it holds the lock */
 	bool is_tainted; /* it is lost, and the writes that were made under it are not discarded yet */
 	uint64_t written[WREP_FLOCK_WRITTEN_MAX]; /* a ring of ids */
 	unsigned written_count;
@@ -51,6 +53,8 @@ struct wrep_flock {
 struct wrep_flocks {
 	struct wrep_flock *by_handle;
 	TAILQ_HEAD(, wrep_flock) all, due;
+	/* A file that has a commit behind entry `doubt_index` is fenced against the leader's `doubt`. */
+	uint64_t doubt, doubt_index;
 	bool is_stopped;
 	/* These are read without the lock, too. */
 	_Atomic unsigned count;
