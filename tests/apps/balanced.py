@@ -110,7 +110,7 @@ class Balanced:
         begun = time.monotonic()
         instance.kill()
         node.kill9()
-        instance.process.wait(60)
+        instance.wait_ended()
         self.kills.append((node.name, begun, time.monotonic()))
         self.let_users_work()
         node.start(timeout=120)
@@ -155,7 +155,7 @@ class Balanced:
                         raise AssertionError(f"{instance.name} lacks {visitor.user.name}'s {key}: {error}") from None
         for instance in self.instances.values():
             instance.kill()
-            instance.process.wait(60)
+            instance.wait_ended()
         self.cluster.check_sound(self.site.database, 120)
         for instance in self.instances.values():
             self.site.verify(instance)

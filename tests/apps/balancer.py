@@ -18,6 +18,7 @@ PACKAGE = "haproxy"
 OPERATION = "X-Operation"
 TIMEOUT_S = 120
 # Only a connection that was refused is tried again: a request that reached a server is never repeated.
+# Without httpclose, HAProxy drops a reused connection unlogged when its server dies, and git sends the request again.
 CONFIGURATION = """
 global
     log stdout format raw local0
@@ -26,7 +27,7 @@ global
 defaults
     mode http
     log global
-    option http-server-close
+    option httpclose
     option redispatch 1
     retries 3
     timeout connect 10s

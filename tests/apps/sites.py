@@ -117,6 +117,11 @@ class Instance:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(self.process.pid, signal.SIGKILL)
 
+    def wait_ended(self):
+        """The kernel accepts connections for a killed server until its last thread has ended."""
+        self.process.wait(60)
+        until(f"{self.name} listens no longer", lambda: not balancer.listens(self.port), 60)
+
     def log_tail(self, lines=30):
         text = self.log.read_text(errors="backslashreplace") if self.log.exists() else ""
         return "\n".join(text.splitlines()[-lines:])
