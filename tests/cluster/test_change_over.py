@@ -4,7 +4,7 @@ import subprocess
 
 import former
 import pytest
-from harness import PROGRAM, PYTHON, WORKERS, Cluster, run, sql, until
+from harness import PROGRAM, PYTHON, WORKERS, Cluster, Connection, run, sql, until
 from test_delegations import check_counters, wait_delegating
 from test_follow import SCHEMA
 
@@ -95,3 +95,21 @@ def test_writers_on_all_nodes_go_on_while_the_release_is_upgraded_node_by_node(w
     wait_delegating(cluster)
     load.wait_for_all()
     load.check()
+
+
+def test_creator_from_before_the_change_over_learns_that_it_has_no_readers(workspace, db):
+    """Until then each of its commits waits for all members."""
+    cluster = Cluster(workspace, 2).start(hold=5)
+    leader = cluster.wait_follows()
+    with Connection(leader, db) as writer:
+        writer.execute("CREATE TABLE t(x)")
+        assert run([PROGRAM, "upgrade", "finalize", leader.mnt]).code == 0
+        until("the log needs level 6", lambda: leader.status()["format"]["needed"] == 6)
+
+        def commits_alone():
+            before = leader.status()["reads"]["waits"]
+            for _ in range(20):
+                writer.execute("INSERT INTO t VALUES (1)")
+            return leader.status()["reads"]["waits"] == before
+
+        until("commits wait for no other node", commits_alone)

@@ -67,7 +67,7 @@ int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_
 	if (rc)
 		wrep_db_unpin(f->db);
 	else if (f->kind == WREP_DB && !internal)
-		wrep_users_add(f->db, flags);
+		wrep_users_add(f->db, op->handle ? op->handle->flags : O_RDWR);
 	return rc;
 }
 
