@@ -247,15 +247,19 @@ def test_exclusive_creation_of_a_local_name_stays_local(programs):
     assert together(programs, "close(open('job.lock', O_WRONLY | O_CREAT | O_EXCL))") == [None] * 3
 
 
-def test_nodes_that_create_one_name_at_once_share_the_file(cluster, programs):
-    code = """
+@pytest.mark.parametrize("mode", ["O_WRONLY | O_APPEND", "O_RDWR"])
+def test_nodes_that_create_one_name_at_once_share_the_file(cluster, programs, mode):
+    """With O_RDWR each node has a local file at first. Many descriptors prolong the search for SQLite's locks, during
+    which the entry of another node converts that file."""
+    code = f"""
+        descriptors = [dup(0) for _ in range(300 * me)]
         for i in range(20):
-            fd = open(f'both-{i}', O_WRONLY | O_CREAT | O_APPEND)
-            write(fd, b'%d' % me)
+            fd = open(f'both-{len(mode)}-{{i}}', {mode} | O_CREAT)
+            pwrite(fd, b'%d' % me, me) if {mode} == O_RDWR else write(fd, b'%d' % me)
             close(fd)
         """
     assert together(programs, code) == [None] * 3
-    letters = "[''.join(sorted(open_file(f'both-{i}').read())) for i in range(20)]"
+    letters = f"[''.join(sorted(open_file(f'both-{len(mode)}-{{i}}').read())) for i in range(20)]"
     for program in programs:
         until("each file has all letters", lambda: program.value(letters) == ["012"] * 20)
 

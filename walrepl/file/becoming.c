@@ -147,9 +147,11 @@ int wrep_become(const struct wrep_postponed *like)
 		if (copies)
 			rc = refuse_copy(f, b->name, rc);
 	}
-	if (rc != WREP_PENDING) {
-		wrep_postponed_free(b->r);
-		free(b);
-	}
+	if (rc == WREP_PENDING)
+		return rc;
+	if (wrep_file_now(f) != f) /* another request's entry has just converted it */
+		rc = b->r->again(b->r);
+	wrep_postponed_free(b->r);
+	free(b);
 	return rc;
 }
