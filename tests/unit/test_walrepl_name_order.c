@@ -2,9 +2,11 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdatomic.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 #include "../rig/replica_rig.h"
+#include "db/children.h"
 #include "db/db.h"
 #include "db/naming.h"
 
@@ -225,9 +227,43 @@ static void lookup_finds_the_file_that_has_just_replaced_another(void **state)
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
+/* Fills the mount with `count` names like `path`, of which the last is one too many. */
+static void check_limit(const char *path, size_t count, const char *name)
+{
+	const struct wrep_new_file as = {.mode = 0755, .flags = O_CREAT};
+	struct wrep_child *children = calloc(count, sizeof *children);
+	struct op o = {.op.done = op_done, .result = 1};
+
+	pthread_mutex_lock(&w->lock);
+	for (size_t i = 0; i < count; i++)
+		wrep_children_add(&w->files_by_dir, path, &children[i]);
+	pthread_mutex_unlock(&w->lock);
+	assert_int_equal(wrep_create(w, name, &as, false, &o.op), -ENOSPC);
+	assert_int_equal(wrep_mkdir(w, "d", &as, &o.op), -ENOSPC);
+	assert_int_equal(waiting(), 0);
+	wrep_children_remove(&w->files_by_dir, path, &children[--count]);
+	close_database(make_database(name));
+	while (count)
+		wrep_children_remove(&w->files_by_dir, path, &children[--count]);
+	free(children);
+}
+
+static void names_beyond_the_limits_are_refused(void **state)
+{
+	char path[1001] = "";
+
+	lead();
+	check_limit("x/y", 1000000, "a.db");
+	memset(path, 'x', 1000);
+	path[1] = '/';
+	check_limit(path, (128 << 20) / 1000 + 1, "b.db");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(names_beyond_the_limits_are_refused, setup,
+						teardown),
 		TEST(removal_after_unknown_rename_spares_the_target),
 		TEST(rename_after_unknown_rename_spares_the_target),
 		TEST(removal_after_unknown_rename_that_is_lost_succeeds),

@@ -6,11 +6,17 @@
 #include <string.h>
 #include "hash.h"
 
-struct wrep_children {
+struct directory {
 	UT_hash_handle hh;
 	struct wrep_child *first, *last;
 	size_t count;
 	char path[]; /* of the directory, without a NUL */
+};
+
+/* It exists while it has a child. */
+struct wrep_children {
+	struct directory *directories;
+	size_t count, path_bytes;
 };
 
 static size_t directory_length(const char *path)
@@ -20,28 +26,35 @@ static size_t directory_length(const char *path)
 	return slash ? (size_t)(slash - path) : 0;
 }
 
-static struct wrep_children *find(struct wrep_children *table, const char *path, size_t len)
+static struct directory *find(const struct wrep_children *table, const char *path, size_t len)
 {
-	struct wrep_children *dir;
+	struct directory *dir = NULL;
 
-	HASH_FIND(hh, table, path, len, dir);
+	if (table)
+		HASH_FIND(hh, table->directories, path, len, dir);
 	return dir;
 }
 
 void wrep_children_add(struct wrep_children **table, const char *path, struct wrep_child *child)
 {
 	const size_t len = directory_length(path);
-	struct wrep_children *dir = find(*table, path, len);
+	struct directory *dir = find(*table, path, len);
 
+	if (!*table)
+		*table = calloc(1, sizeof **table);
+	if (!*table)
+		abort();
 	if (!dir) {
 		dir = calloc(1, sizeof *dir + len);
 		if (!dir)
 			abort();
 		memcpy(dir->path, path, len);
-		HASH_ADD_KEYPTR(hh, *table, dir->path, len, dir);
+		HASH_ADD_KEYPTR(hh, (*table)->directories, dir->path, len, dir);
 		if (!dir->hh.tbl)
 			abort();
 	}
+	(*table)->count++;
+	(*table)->path_bytes += strlen(path);
 	*child = (struct wrep_child){.previous = dir->last};
 	*(dir->last ? &dir->last->next : &dir->first) = child;
 	dir->last = child;
@@ -50,20 +63,31 @@ void wrep_children_add(struct wrep_children **table, const char *path, struct wr
 
 void wrep_children_remove(struct wrep_children **table, const char *path, struct wrep_child *child)
 {
-	struct wrep_children *dir = find(*table, path, directory_length(path));
+	struct directory *dir = find(*table, path, directory_length(path));
 
 	assert(dir);
 	*(child->previous ? &child->previous->next : &dir->first) = child->next;
 	*(child->next ? &child->next->previous : &dir->last) = child->previous;
-	if (--dir->count)
-		return;
-	HASH_DELETE(hh, *table, dir);
-	free(dir);
+	if (!--dir->count) {
+		HASH_DELETE(hh, (*table)->directories, dir);
+		free(dir);
+	}
+	(*table)->path_bytes -= strlen(path);
+	if (!--(*table)->count) {
+		free(*table);
+		*table = NULL;
+	}
+}
+
+size_t wrep_children_total(const struct wrep_children *table, size_t *path_bytes)
+{
+	*path_bytes = table ? table->path_bytes : 0;
+	return table ? table->count : 0;
 }
 
 struct wrep_child *wrep_children_of(struct wrep_children *table, const char *path, size_t *count)
 {
-	const struct wrep_children *dir = find(table, path, strlen(path));
+	const struct directory *dir = find(table, path, strlen(path));
 
 	*count = dir ? dir->count : 0;
 	return dir ? dir->first : NULL;

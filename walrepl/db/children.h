@@ -21,6 +21,8 @@ struct wrep_child {
 /* `path` is that of the child, and the same for both calls. Adding aborts without memory, as wrep_work_make() does. */
 void wrep_children_add(struct wrep_children **table, const char *path, struct wrep_child *child);
 void wrep_children_remove(struct wrep_children **table, const char *path, struct wrep_child *child);
+/* The children of all directories; `*path_bytes`: the lengths of their paths, added up. */
+size_t wrep_children_total(const struct wrep_children *table, size_t *path_bytes);
 /* The oldest child of the directory `path` ("": the top), or NULL; `next` leads to the others. `*count`: all of them. */
 struct wrep_child *wrep_children_of(struct wrep_children *table, const char *path, size_t *count);
 

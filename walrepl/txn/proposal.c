@@ -14,6 +14,11 @@
 #include "record/entry.h"
 #include "txn/sender.h"
 
+/* A manifest takes 64 bytes and the path for each name, and a snapshot transfer carries one of at most 256 MiB. The rest
+ * is left to link targets, extended attributes, and names that other nodes create at the same time. */
+#define NAMES_MAX 1000000U
+#define PATH_BYTES_MAX (128U << 20)
+
 static void proposal_free(struct wrep_proposal *m)
 {
 	if (m)
@@ -59,6 +64,24 @@ static bool knows_leader(struct wrep *w)
 	return knows;
 }
 
+/* 0, or -ENOSPC as from a file system without free inodes. */
+static int admit_name(struct wrep *w, const char *name)
+{
+	size_t count, file_bytes, dir_bytes;
+
+	pthread_mutex_lock(&w->lock);
+	count = wrep_children_total(w->files_by_dir, &file_bytes) +
+		wrep_children_total(w->dirs_by_dir, &dir_bytes);
+	pthread_mutex_unlock(&w->lock);
+	if (count < NAMES_MAX && file_bytes + dir_bytes < PATH_BYTES_MAX)
+		return 0;
+	wrep_logf(w, 'W',
+		  "refused to create a name: a mount holds at most %u files and directories, with "
+		  "%u MiB of paths; remove some name=%s names=%zu",
+		  NAMES_MAX, PATH_BYTES_MAX >> 20, name, count);
+	return -ENOSPC;
+}
+
 int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *e, int open_flags,
 		 struct wrep_op *op)
 {
@@ -66,6 +89,8 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *e,
 
 	if (op->in_vain && !knows_leader(w))
 		return -EROFS;
+	if ((e->type == WREP_ENTRY_CREATE || e->type == WREP_ENTRY_MKDIR) && admit_name(w, e->name))
+		return -ENOSPC;
 	m = calloc(1, sizeof *m);
 	if (!m)
 		return -ENOMEM;
