@@ -557,7 +557,7 @@ unsigned rlog_contacts(struct rlog *l, struct rlog_contact out[RLOG_MEMBERS_MAX]
 	for (unsigned i = 0; i < count; i++) {
 		const struct rlog_member *m = &l->status.members[i];
 
-		out[i] = (struct rlog_contact){m->id, m->role, m->connected};
+		out[i] = (struct rlog_contact){m->id, m->role, m->connected, m->is_gone};
 	}
 	pthread_mutex_unlock(&l->lock);
 	return count;

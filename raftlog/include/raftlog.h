@@ -373,6 +373,7 @@ struct rlog_member {
 	uint64_t missing;      /* the first entry that its owner's files lack; 0: not known */
 	uint64_t submitted;    /* its entries that this node has appended as the leader; never falls within a term */
 	bool connected;	       /* this node's connection to it is up; true for itself */
+	bool is_gone;	       /* its process has ended: its port refuses connections; in rlog_status() only */
 	bool refuses;	       /* it accepts connections and ends each handshake; in rlog_status() only */
 	unsigned format_reads; /* the level that it reads, as far as this node has heard */
 	struct rlog_profile profile; /* in rlog_status() only */
@@ -384,7 +385,7 @@ struct rlog_member {
 struct rlog_contact {
 	uint64_t id;
 	enum rlog_member_role role;
-	bool connected;
+	bool connected, is_gone;
 };
 
 /* Stores the members of the last published status, this node included, and returns their count. Much cheaper than

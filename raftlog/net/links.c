@@ -535,6 +535,8 @@ void rlog_net_describe_refusals(const struct rlog_net *net, struct rlog_status *
 	for (unsigned i = 0; i < status->member_count; i++) {
 		const struct rlog_link *link = link_find(net, status->members[i].id);
 
+		status->members[i].is_gone =
+			link != NULL && !link->up && link->refused && !is_heard(link);
 		status->members[i].refuses = link != NULL && link->hang_ups >= HANG_UPS_TO_SHOW;
 		status->is_refused = status->is_refused || status->members[i].refuses;
 	}

@@ -47,7 +47,7 @@ static int set_up(void **state)
 	t = (__typeof__(t)){
 		.rules = wrep_confirmations_new(PATIENCE_MS, &effects),
 		.now_ms = 1000000,
-		.members = {{B, RLOG_VOTER, true}, {C, RLOG_VOTER, true}},
+		.members = {{B, RLOG_VOTER, true, false}, {C, RLOG_VOTER, true, false}},
 		.member_count = 2,
 	};
 	return 0;

@@ -21,7 +21,7 @@ struct application {
 
 struct node {
 	uint64_t id;
-	bool is_cut;
+	bool is_cut, is_dead;
 	struct wrep_session session;
 	struct wrep_claims claims;
 	struct application files[FILES + 1];
@@ -58,10 +58,12 @@ static void begin_session(struct node *n)
 
 static void tick_leader(void)
 {
-	static const struct rlog_contact members[] = {{1, RLOG_VOTER, true},
-						      {2, RLOG_VOTER, true},
-						      {3, RLOG_VOTER, true}};
+	struct rlog_contact members[NODES];
 
+	EACH_NODE(n)
+		members[n->id - 1] = (struct rlog_contact){.id = n->id,
+							   .connected = !n->is_cut,
+							   .is_gone = n->is_dead};
 	wrep_table_forget(&table, wrep_sessions_tick(&sessions, members, NODES, now_ms));
 	wrep_table_tick(&table);
 	wrep_table_review(&table);
@@ -392,6 +394,16 @@ static void silent_holder_loses_it_and_learns_that_when_it_is_back(void **state)
 	assert_true(holds(3, 1));
 }
 
+static void dead_holder_loses_it_at_once(void **state)
+{
+	begin(TIMEOUT_MS);
+	open_now(2, 1);
+	open_now(3, 1);
+	nodes[2].is_cut = nodes[2].is_dead = true;
+	wait_ms(2 * RLOG_TICK_MS);
+	assert_true(holds(3, 1));
+}
+
 static void new_leader_moves_no_delegation(void **state)
 {
 	begin(TIMEOUT_MS);
@@ -447,6 +459,7 @@ int main(void)
 		cmocka_unit_test_teardown(writer_that_retries_once_a_second_is_not_starved, end),
 		cmocka_unit_test_teardown(silent_holder_loses_it_and_learns_that_when_it_is_back,
 					  end),
+		cmocka_unit_test_teardown(dead_holder_loses_it_at_once, end),
 		cmocka_unit_test_teardown(new_leader_moves_no_delegation, end),
 		cmocka_unit_test_teardown(creator_keeps_it_although_another_node_opens_first, end),
 		cmocka_unit_test(malformed_messages_are_refused),

@@ -48,9 +48,9 @@ static struct {
 	unsigned grants, losses, messages;
 } world;
 
-static const struct rlog_contact members[NODES] = {{1, RLOG_VOTER, true},
-						   {2, RLOG_VOTER, true},
-						   {3, RLOG_VOTER, true}};
+static const struct rlog_contact members[NODES] = {{1, RLOG_VOTER, true, false},
+						   {2, RLOG_VOTER, true, false},
+						   {3, RLOG_VOTER, true, false}};
 
 static uint64_t below(uint64_t limit)
 {

@@ -151,21 +151,21 @@ enum wrep_session_event wrep_sessions_receive(struct wrep_sessions *s, uint64_t 
 uint32_t wrep_sessions_tick(struct wrep_sessions *s, const struct rlog_contact *members,
 			    unsigned count, uint64_t now_ms)
 {
-	uint32_t listed = 0, connected = 0, lost = 0;
+	uint32_t listed = 0, gone = 0, lost = 0;
 
 	for (unsigned i = 0; i < count; i++) {
 		const struct wrep_peer *p = find_or_add(s, members[i].id, now_ms);
 		const uint32_t bit = p ? 1u << (p - s->peers) : 0;
 
 		listed |= bit;
-		connected |= members[i].connected ? bit : 0;
+		gone |= members[i].is_gone ? bit : 0;
 	}
 	for (unsigned i = 0; i < RLOG_MEMBERS_MAX; i++) {
 		struct wrep_peer *p = &s->peers[i];
 		const uint32_t bit = 1u << i;
 
 		if (p->state == WREP_PEER_FREE ||
-		    ((connected & bit) && now_ms < p->heard_ms + s->timeout_ms))
+		    ((listed & ~gone & bit) && now_ms < p->heard_ms + s->timeout_ms))
 			continue;
 		if (p->state != WREP_PEER_LOST)
 			lost |= bit;

@@ -49,7 +49,7 @@ enum wrep_peer_state {
 	WREP_PEER_AWAITED,   /* it has no session, but may hold something */
 	WREP_PEER_REPORTING, /* between HELLO and READY */
 	WREP_PEER_UP,
-	WREP_PEER_LOST, /* silent or disconnected: it holds nothing */
+	WREP_PEER_LOST, /* silent, or its process has ended: it holds nothing */
 };
 
 struct wrep_peer {
