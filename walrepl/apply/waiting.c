@@ -164,6 +164,8 @@ void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc, stru
 	}
 	if (rc != -EBUSY) {
 		wrep_put_off_for_space(db->w, work, db->name, rc, &t->logged_full);
+		if (wrep_has_no_space(db->w))
+			wrep_readers_unbar_all(db->w);
 		return;
 	}
 	wrep_reader_note_lock(db);

@@ -37,6 +37,8 @@ struct wrep_fresh {
 	unsigned greeted_count; /* members that were told whether to wait for this node */
 	uint64_t greeted[RLOG_MEMBERS_MAX], greeted_ms;
 
+	bool has_barred; /* the applier's: a database may be barred */
+
 	_Atomic unsigned name_questions; /* that this node has yet to answer */
 };
 

@@ -88,8 +88,10 @@ void wrep_reader_bar(struct wrep_db *db, uint64_t busy_ms)
 	      wrep_db_lags(db) && (db->opens <= 1 || busy_ms >= WREP_CONFIRM_AGAIN_MS);
 	pthread_mutex_unlock(&db->lock);
 	/* Only this thread ends the lag or opens the fence. */
-	if (!may || !wrep_fresh_is_wanted(db->w->fresh) || !wrep_conn_bar(db->conn))
+	if (!may || !wrep_fresh_is_wanted(db->w->fresh) || wrep_has_no_space(db->w) ||
+	    !wrep_conn_bar(db->conn))
 		return;
+	db->w->fresh->has_barred = true;
 	pthread_mutex_lock(&db->lock);
 	db->is_barred = true;
 	wrep_reader_review(db);
@@ -111,6 +113,18 @@ void wrep_reader_unbar(struct wrep_db *db, bool gives_up)
 		wrep_conn_unbar(db->conn);
 }
 
+void wrep_readers_unbar_all(struct wrep *w)
+{
+	struct wrep_db *db;
+
+	if (!w->fresh->has_barred)
+		return;
+	w->fresh->has_barred = false;
+	WREP_EACH_DB(db, w) {
+		wrep_reader_unbar(db, true);
+	}
+}
+
 /* A transaction over several databases may wait for a reader of another one, and has not come to this one. */
 struct bar_work {
 	struct wrep_work work; /* first */
@@ -119,8 +133,7 @@ struct bar_work {
 
 static void run_bar(struct wrep *w, struct wrep_work *work)
 {
-	if (!wrep_has_no_space(w))
-		wrep_reader_bar(((struct bar_work *)work)->db, WREP_CONFIRM_AGAIN_MS);
+	wrep_reader_bar(((struct bar_work *)work)->db, WREP_CONFIRM_AGAIN_MS);
 }
 
 static void release_bar(struct wrep_work *work)

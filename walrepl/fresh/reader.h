@@ -32,6 +32,8 @@ void wrep_reader_bar(struct wrep_db *db, uint64_t busy_ms);
 void wrep_reader_note_lock(struct wrep_db *db);
 /* End the bar if the files have caught up, or if `gives_up`: they will not do so soon. */
 void wrep_reader_unbar(struct wrep_db *db, bool gives_up);
+/* The disk is full, and any database may wait behind what has no room: end every bar. */
+void wrep_readers_unbar_all(struct wrep *w);
 
 /* Answers a repeated question with WREP_FRESH_LOCKED if that is true of the database that it is about. No lock held. */
 void wrep_reader_excuse(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note);
