@@ -271,3 +271,14 @@ def test_lock_holds_across_nodes_that_do_not_follow_writers(workspace, agents):
     python(follower, take, code=1)
     a.end()
     python(follower, take)
+
+
+def test_daemon_that_ends_answers_those_who_wait(node, agents):
+    holder, waiter = agents(node, node, name="job")
+    assert holder("flock(fd, EX)") == DONE
+    waiter.wait_for("EX")
+    node.process.terminate()
+    assert waiter.receive() in ("EIO", "ENOTCONN")
+    holder.end()
+    waiter.end()
+    assert node.wait_ended() == 0
