@@ -145,6 +145,14 @@ static void watcher_main(void *arg)
 
 /* ---- keepers ---- */
 
+bool database_is_lasting(const char *path)
+{
+	for (unsigned i = 0; i < database_count; i++)
+		if (!strcmp(databases[i].timeline.path, path))
+			return !databases[i].is_replaced;
+	return false;
+}
+
 void database_create(struct database *d)
 {
 	struct connection c = {

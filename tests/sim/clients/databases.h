@@ -11,4 +11,7 @@ void database_create(struct database *d);
 /* An attempt_fn: does this node show everything that is committed to the struct database? */
 const char *database_is_current(void *database);
 
+/* Is it the path of a database that no program replaces or removes? */
+bool database_is_lasting(const char *path);
+
 #endif

@@ -10,7 +10,8 @@
  *	host.c       struct wrep_host                     /
  *
  * It follows Linux's fs/fuse without a writeback cache, and with explicit invalidation. It differs in these points:
- *  - The kernel keeps no names, so every use of a path looks it up.
+ *  - The kernel keeps no names, so every use of a path looks it up. Only the lookup of a database that is never replaced
+ *    does not catch up.
  *  - A request runs in the fiber of its caller.
  *  - Without delegations, a request that needs leadership fails with EROFS. fusefs would ask for leadership, or provide a
  *    placeholder.

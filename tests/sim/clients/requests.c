@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include "clients/databases.h"
 #include "clients/freshness.h"
 #include "clients/kernel.h"
 #include "flocks.h"
@@ -184,6 +185,19 @@ static int await_ready(struct mount *m)
 	return end(&r, wrep_wait_ready(m->wrep, &r.op));
 }
 
+/* The kernel keeps the name of a database, so only the open makes its content fresh. */
+static bool is_name_kept(struct wrep *w, const char *path)
+{
+	struct wrep_file *file;
+	bool is_kept;
+
+	if (!database_is_lasting(path) || wrep_lookup(w, path, &file))
+		return false;
+	is_kept = wrep_file_is_database(file);
+	wrep_file_unref(file);
+	return is_kept;
+}
+
 /* A request that gives up catching up is served with what the node has. */
 static void catch_up(struct mount *m, const char *path)
 {
@@ -201,7 +215,7 @@ static void catch_up_name(const struct place *at)
 	bool is_shared;
 
 	wrep_paths_hold(w);
-	is_shared = !path_of(at, path) && wrep_name_is_shared(w, path);
+	is_shared = !path_of(at, path) && wrep_name_is_shared(w, path) && !is_name_kept(w, path);
 	wrep_paths_let_go(w);
 	if (is_shared)
 		catch_up(at->parent->mount, path);
