@@ -9,6 +9,7 @@
 #include "world/node.h"
 
 #define TROUBLE_S 10
+#define RECONNECT_NS (4 * SIM_S)
 #define ALL_CALLS ((1u << SIM_CALL_KINDS) - 1)
 #define MIB (1u << 20)
 
@@ -90,7 +91,12 @@ bool sim_node_may_end(void)
 
 bool sim_node_is_undisturbed(const struct sim_node *node)
 {
-	return whole_lives && !sim_daemons[node->index].must_stop;
+	const struct sim_daemon *d = &sim_daemons[node->index];
+
+	/* After a power cut, other nodes' connections to it are stale. A new leader that finds its own broken takes the node's
+	 * delegations away. */
+	return whole_lives && !d->must_stop &&
+	       (!d->rebooted_at || sim_now() > d->rebooted_at + RECONNECT_NS);
 }
 
 static bool is_whole(struct sim_node *node)

@@ -310,6 +310,7 @@ static void start(struct sim_timer *timer)
 
 	if (!m->has_power) {
 		m->has_power = true;
+		d->rebooted_at = node->life ? sim_now() : 0;
 		m->monotonic_offset = sim_between(SIM_S, 100000 * SIM_S) - sim_now();
 		m->realtime_offset = sim_below(10 * SIM_S);
 	}

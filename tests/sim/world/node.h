@@ -13,12 +13,13 @@ struct sim_daemon {
 	char address[RLOG_ADDRESS_MAX];
 	uint16_t port;
 	bool stands_by;
-	bool held;	     /* it is not started again until sim_node_release() */
-	bool must_stop;	     /* asked to, or it has failed */
-	bool log_is_damaged; /* by the operator; then it may refuse to run */
-	bool refuses_log;    /* and it has */
-	bool disk_has_hung;  /* in this life */
-	unsigned visitors;   /* fibers inside sim_node_visit() */
+	bool held;	      /* it is not started again until sim_node_release() */
+	bool must_stop;	      /* asked to, or it has failed */
+	bool log_is_damaged;  /* by the operator; then it may refuse to run */
+	bool refuses_log;     /* and it has */
+	bool disk_has_hung;   /* in this life */
+	unsigned visitors;    /* fibers inside sim_node_visit() */
+	uint64_t rebooted_at; /* after the last power cut; 0: there was none */
 	struct sim_timer restart;
 };
 

@@ -161,7 +161,7 @@ bool sim_in_trouble(void);
 bool sim_is_gentle(void);
 /* May the node end now? Always, unless the run is gentle. */
 bool sim_node_may_end(void);
-/* Is the run gentle, has the cluster formed, and is this node not about to stop? */
+/* Is the run gentle, has the cluster formed, and has this node neither just rebooted nor begun to stop? */
 bool sim_node_is_undisturbed(const struct sim_node *node);
 
 /* These three do not switch. Can the node get delegations now, and does it promise fresh reads? */
