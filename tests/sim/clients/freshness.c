@@ -90,7 +90,8 @@ void __wrap_wrep_claims_tick(struct wrep_claims *c)
 {
 	const uint64_t heard_ms = c->session->heard_ms;
 
-	if (!heard_ms || c->now_ms + RLOG_TICK_MS >= heard_ms + c->timeout_ms)
+	if (!heard_ms || c->now_ms + RLOG_TICK_MS >= heard_ms + c->timeout_ms ||
+	    of_node[here()].apart_until_ns == SIM_NEVER)
 		note_apart(here());
 	__real_wrep_claims_tick(c);
 }
@@ -121,6 +122,7 @@ struct wrep_confirmations *__wrap_wrep_confirmations_new(
 
 	for (unsigned i = 0; i < sim_node_count; i++)
 		of_node[here()].unawaited_until_ns[i] = 0;
+	of_node[here()].apart_until_ns = SIM_NEVER; /* the daemon starts, and has no session yet */
 	of_node[here()].changed = effects->changed;
 	watched.changed = on_changed;
 	return __real_wrep_confirmations_new(patience_ms, &watched);
