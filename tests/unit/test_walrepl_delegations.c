@@ -305,6 +305,24 @@ static void lone_opener_takes_the_delegation_from_a_node_that_has_closed(void **
 	assert_true(holds(3, 1));
 }
 
+static void opener_is_alone_although_the_kernel_reports_the_last_close_late(void **state)
+{
+	begin(TIMEOUT_MS);
+	open_now(2, 1);
+	wrep_claims_closing(&nodes[2].claims, 1);
+	begin_open(&nodes[3], 1);
+	wait_ms(20);
+	assert_false(finish_open(&nodes[3], 1));
+	close_file(&nodes[2], 1);
+	wait_ms(20);
+	assert_true(finish_open(&nodes[3], 1) && holds(3, 1));
+
+	wrep_claims_closing(&nodes[3].claims, 1); /* a child closes its copy of the descriptor */
+	begin_open(&nodes[1], 1);
+	wait_ms(200);
+	assert_true(finish_open(&nodes[1], 1) && holds(3, 1));
+}
+
 static void holder_commits_without_a_message(void **state)
 {
 	begin(TIMEOUT_MS);
@@ -452,6 +470,8 @@ int main(void)
 		cmocka_unit_test(one_holder_at_a_time_and_no_reader_misses_a_commit),
 		cmocka_unit_test_teardown(
 			lone_opener_takes_the_delegation_from_a_node_that_has_closed, end),
+		cmocka_unit_test_teardown(
+			opener_is_alone_although_the_kernel_reports_the_last_close_late, end),
 		cmocka_unit_test_teardown(holder_commits_without_a_message, end),
 		cmocka_unit_test_teardown(writers_that_never_pause_take_turns, end),
 		cmocka_unit_test_teardown(sleeping_writers_leave_the_database_busy_and_wait_briefly,

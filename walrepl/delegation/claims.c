@@ -12,6 +12,8 @@
 
 #define BEHIND_MS 50   /* between two looks at a grant that the node is behind */
 #define RECHECK_MS 200 /* until the leader has acknowledged a report, mostly */
+#define CLOSING_MS \
+	100 /* from a close until the kernel reports it, unless the descriptor was not the last */
 #define UNUSED_MS 2000 /* a file that no node has open is given back after this time */
 
 struct wrep_claim {
@@ -24,12 +26,14 @@ struct wrep_claim {
 	unsigned open;	  /* more than 1 only while a snapshot transfer replaces the file */
 	unsigned use;	  /* WREP_USE_* of all opens since the file was last unused */
 	uint64_t unused_ms, granted_ms;
+	uint64_t closing_until_ms;
 	/* An open waits until then; 0: none does. It needs an answer to report `open_seq`, and then `index`. */
 	uint64_t open_until_ms, open_seq;
 	bool is_answered;
 	/* From the leader. */
 	uint64_t index, holder;
 	bool is_recalled, is_shared;
+	bool owes_report; /* the leader waits for a confirmation */
 	int reader_count; /* -1: not known */
 	uint64_t *readers;
 	/* The last report. A verdict that has not seen `holds_seq` says nothing about the delegation. */
@@ -127,6 +131,7 @@ static void report(struct wrep_claims *c, struct wrep_claim *claim)
 	if (m.flags & ~claim->reported & WREP_REPORT_OPENING)
 		claim->open_seq = seq;
 	claim->reported = m.flags;
+	claim->owes_report = false;
 }
 
 static void note_due(struct wrep_claims *c, uint64_t at_ms)
@@ -152,8 +157,11 @@ static void settle(struct wrep_claims *c, struct wrep_claim *claim)
 				  (claim->state != WREP_CLAIM_HELD || claim->is_shared);
 	const uint64_t wish_ms = wrep_turn_next_change(&claim->turn, c->now_ms);
 
-	if (flags_of(c, claim) != claim->reported)
+	if (flags_of(c, claim) != claim->reported ||
+	    (claim->owes_report && claim->closing_until_ms <= c->now_ms))
 		report(c, claim);
+	if (claim->owes_report)
+		note_due(c, claim->closing_until_ms);
 	c->contested += (unsigned)(is_contested - claim->is_contested);
 	claim->is_contested = is_contested;
 	if (awaits_index(claim) && claim->index > c->delivered &&
@@ -186,6 +194,7 @@ void wrep_claims_use(struct wrep_claims *c, uint64_t id, unsigned use)
 	const unsigned news = use & ~claim->use & (c->may_hold ? ~0u : ~WREP_USE_WRITABLE);
 
 	claim->opening++;
+	claim->closing_until_ms = 0;
 	claim->use |= use;
 	if (news && (use & WREP_USE_DATABASE) && is_reachable(c) && !c->is_sole_writer &&
 	    (c->is_fresh || (c->may_hold && (use & WREP_USE_WRITABLE))) &&
@@ -232,11 +241,20 @@ void wrep_claims_opened(struct wrep_claims *c, uint64_t id, unsigned use, bool i
 	settle(c, claim);
 }
 
+void wrep_claims_closing(struct wrep_claims *c, uint64_t id)
+{
+	struct wrep_claim *claim = find(c, id);
+
+	if (claim && !claim->opening && !claim->owes_report)
+		claim->closing_until_ms = c->now_ms + CLOSING_MS;
+}
+
 void wrep_claims_closed(struct wrep_claims *c, uint64_t id)
 {
 	struct wrep_claim *claim = find(c, id);
 
 	claim->open--;
+	claim->closing_until_ms = 0;
 	settle_use(c, claim);
 }
 
@@ -354,7 +372,7 @@ void wrep_claims_verdict(struct wrep_claims *c, const struct wrep_message *m)
 	}
 	check_index(c, claim);
 	if (m->flags & WREP_VERDICT_CONFIRM)
-		report(c, claim);
+		claim->owes_report = true;
 	settle(c, claim);
 }
 
@@ -479,6 +497,18 @@ struct wrep_claim_status wrep_claims_status(const struct wrep_claims *c, uint64_
 				    ? 0
 				    : wrep_turn_waits_ms(&claim->turn, c->now_ms),
 	};
+}
+
+unsigned wrep_claims_longest_wait_ms(const struct wrep_claims *c)
+{
+	unsigned longest = 0;
+
+	for (const struct wrep_claim *claim = c->by_id; claim; claim = claim->hh.next) {
+		const unsigned waits_ms = wrep_claims_status(c, claim->id).waits_ms;
+
+		longest = waits_ms > longest ? waits_ms : longest;
+	}
+	return longest;
 }
 
 void wrep_claims_clear(struct wrep_claims *c)

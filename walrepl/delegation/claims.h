@@ -65,6 +65,9 @@ void wrep_claims_unuse(struct wrep_claims *c, uint64_t id);
 bool wrep_claims_open_waits(const struct wrep_claims *c, uint64_t id);
 /* An open has succeeded. Each that `is_first` of its file is paired with wrep_claims_closed(), at the last close. */
 void wrep_claims_opened(struct wrep_claims *c, uint64_t id, unsigned use, bool is_first);
+/* A descriptor of the file's only open is being closed. The kernel reports the last close only after close(2) has
+ * returned. Until then the holder delays the opens of other nodes, so that the next program counts as alone. */
+void wrep_claims_closing(struct wrep_claims *c, uint64_t id);
 void wrep_claims_closed(struct wrep_claims *c, uint64_t id);
 
 void wrep_claims_created(struct wrep_claims *c, uint64_t id); /* by this node */
@@ -111,5 +114,7 @@ struct wrep_claim_status {
 	unsigned waits_ms; /* how long a writer has waited, at least 1; 0: none waits */
 };
 struct wrep_claim_status wrep_claims_status(const struct wrep_claims *c, uint64_t id);
+/* The largest `waits_ms` of all files. */
+unsigned wrep_claims_longest_wait_ms(const struct wrep_claims *c);
 
 #endif

@@ -491,6 +491,15 @@ void wrep_delegation_opened(struct wrep *w, uint64_t id, unsigned use, bool is_f
 	leave(w, d);
 }
 
+void wrep_delegation_closing(struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	enter(w, d);
+	wrep_claims_closing(&d->claims, id);
+	leave(w, d);
+}
+
 void wrep_delegation_closed(struct wrep *w, uint64_t id)
 {
 	struct wrep_delegations *d = w->delegations;
@@ -633,11 +642,12 @@ void wrep_delegations_count(struct wrep *w, struct wrep_delegation_counts *out)
 {
 	struct wrep_delegations *d = w->delegations;
 
-	pthread_mutex_lock(&d->lock);
+	enter(w, d);
 	*out = (struct wrep_delegation_counts){0};
 	if (d->delegates)
 		*out = (struct wrep_delegation_counts){
 			.held = d->claims.held,
+			.waits_ms = wrep_claims_longest_wait_ms(&d->claims),
 			.grants = d->claims.grants,
 			.recalls = d->table.recalls,
 			.is_recovering = d->sessions.term && wrep_sessions_recover(&d->sessions),

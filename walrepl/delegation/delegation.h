@@ -49,6 +49,7 @@ void wrep_delegation_use(struct wrep *w, uint64_t id, unsigned use);
 void wrep_delegation_unuse(struct wrep *w, uint64_t id);
 bool wrep_delegation_open_waits(const struct wrep *w, uint64_t id);
 void wrep_delegation_opened(struct wrep *w, uint64_t id, unsigned use, bool is_first);
+void wrep_delegation_closing(struct wrep *w, uint64_t id);
 void wrep_delegation_closed(struct wrep *w, uint64_t id);
 /* Its CREATE has been delivered. `is_own`: an application here waits for it. */
 void wrep_delegation_created(struct wrep *w, uint64_t id, bool is_own);

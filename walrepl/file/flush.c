@@ -7,6 +7,7 @@
 #include "db/local.h"
 #include "db/shm.h"
 #include "db/undecided.h"
+#include "delegation/delegation.h"
 #include "file/becoming.h"
 #include "file/stray.h"
 #include "file/undecided.h"
@@ -118,6 +119,8 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op)
 		wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
 	if (f->kind == WREP_DB) {
+		if (db->opens == 1 && db->files[WREP_DB] == f && !wrep_db_is_plain(db))
+			wrep_delegation_closing(db->w, db->id);
 		tells = is_left_empty(f, op, &times);
 		if (wrep_handle_may_write(op->handle) && wrep_txn_reports_loss(db, f, op, false))
 			rc = -EIO;

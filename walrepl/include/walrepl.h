@@ -480,6 +480,7 @@ struct wrep_delegation_status {
 
 struct wrep_delegation_counts {
 	unsigned held;	    /* by this node */
+	unsigned waits_ms;  /* the longest that a writer on this node has waited; 0: none waits */
 	uint64_t grants;    /* to this node, since its start */
 	uint64_t recalls;   /* by this node as the leader, since its start */
 	bool is_recovering; /* it leads, and grants nothing until a member has reported what it holds */
