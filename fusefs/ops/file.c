@@ -197,7 +197,7 @@ static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
 	waits = is_ordinary || (delegates && !pend->cached);
 	if (waits && fsd_pend_keep_bytes(pend))
 		pend->waits_ms = FSD_WAITS_LONG;
-	op->appends = delegates && !pend->from_mapping && (pend->flags & O_APPEND);
+	op->appends = (delegates || !pend->cached) && !pend->from_mapping && (pend->flags & O_APPEND);
 	op->is_piece = op->appends && may_be_piece(pend);
 	op->bypasses_cache = is_ordinary && !pend->cached && fsd_cache_has_pages(inode);
 }

@@ -1,5 +1,6 @@
 """A cluster changes over to delegations under load: at the end of a hold, and when its last member is upgraded."""
 
+import os
 import subprocess
 
 import former
@@ -113,3 +114,14 @@ def test_creator_from_before_the_change_over_learns_that_it_has_no_readers(works
             return leader.status()["reads"]["waits"] == before
 
         until("commits wait for no other node", commits_alone)
+
+
+def test_appends_of_two_nodes_are_kept_while_leadership_follows_the_writer(workspace):
+    cluster = Cluster(workspace, 2, ["--follow-writer=on"]).start(hold=5)
+    cluster.nodes[0].path("log").write_text("start\n")
+    until("both have the file", cluster.nodes[1].path("log").exists)
+    with open(cluster.nodes[0].path("log"), "ab", 0) as first, open(cluster.nodes[1].path("log"), "ab", 0) as second:
+        for number, file in enumerate([first, second] * 3):
+            file.write(b"%d\n" % number)
+            os.fsync(file.fileno())
+    assert cluster.nodes[1].path("log").read_text() == "start\n0\n1\n2\n3\n4\n5\n"
