@@ -232,8 +232,8 @@ static int finalize(const char *data, bool force)
 		good = false;
 	}
 	if (good)
-		puts("the format level is no longer held: the first write that needs a newer level "
-		     "makes a rollback impossible");
+		puts("the format level is no longer held: the cluster moves to the newest level that "
+		     "all members read, which makes a rollback impossible");
 	json_decref(answer);
 	return good ? 0 : FSD_EXIT_FAILED;
 }

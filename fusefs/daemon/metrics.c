@@ -152,18 +152,20 @@ static void write_delays(FILE *out, const char *name, const struct rlog_delays *
 /* The lead follows the writer. */
 static void write_follow(FILE *out, struct fsd *fs)
 {
+	struct wrep_delegation_counts d;
 	struct fsd_follow_state f;
 	struct fsd_wish_state w;
 
 	fsd_follow_state(fs->follow, &f);
 	fsd_wish_state(fs->wish, &w);
+	wrep_delegations_count(fs->wrep, &d);
 	count(out, "lead_asked_total", w.asked,
 	      "Leadership requests by this node for an application that wants to write.");
 	count(out, "lead_got_total", w.got, "Successful leadership requests.");
 	count(out, "lead_given_total", f.given, "Handovers of leadership to a requesting node.");
 	duration(out, "lead_got_after", w.last_ms,
 		 "How long the last successful leadership request took.");
-	duration(out, "lead_waits", w.waits_ms,
+	duration(out, "lead_waits", w.waits_ms > d.waits_ms ? w.waits_ms : d.waits_ms,
 		 "How long an application has waited to write; 0 if none waits.");
 	duration(out, "lead_given_within", f.last_ms,
 		 "How long writes paused during the last handover.");
