@@ -297,13 +297,14 @@ static json_t *node_json(struct fsd *fs, bool asks)
 
 static void add_flock_json(void *array, const struct wrep_flock_status *lock)
 {
-	json_array_append_new(
-		array, json_pack("{s:o, s:o, s:o, s:s, s:s, s:s}", "name",
-				 lock->name ? fsd_bytes_json(lock->name) : json_null(), "node",
-				 fsd_hex_json(8, lock->node), "pid",
-				 lock->process ? json_integer(lock->process) : json_null(), "mode",
-				 lock->is_exclusive ? "exclusive" : "shared", "state", lock->state,
-				 "scope", lock->is_local ? "node" : "cluster"));
+	json_array_append_new(array,
+			      json_pack("{s:o, s:o, s:o, s:s, s:s, s:s}", "name",
+					lock->name ? fsd_bytes_json(lock->name) : json_null(),
+					"node", fsd_hex_json(8, lock->node), "pid",
+					lock->process ? json_integer(lock->process) : json_null(),
+					"mode", lock->is_exclusive ? "exclusive" : "shared",
+					"state", lock->state, "scope",
+					lock->is_local ? "node" : "cluster"));
 }
 
 static json_t *flocks_json(struct fsd *fs)
