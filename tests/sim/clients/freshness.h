@@ -4,6 +4,7 @@
  * which freshness.c watches the product:
  *
  *  - A lookup or listing has given up catching up, or the kernel has ignored a file's new size.
+ *  - With a rollback journal, the reader's process has several connections.
  *  - For the content of a database: the leader has lost the reader or the writer, the reader's open has given up waiting for
  *    the leader, or the writer has given up waiting for the reader.
  *

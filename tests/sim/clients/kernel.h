@@ -81,7 +81,7 @@ struct process {
 	struct program program;
 	pid_t pid;
 	unsigned threads;
-	bool is_killed, has_ended;
+	bool is_killed, has_ended, has_had_threads;
 	unsigned kill_odds, stall_odds, upset_odds; /* one step in so many; 0: none */
 	bool mutexes[MUTEX_COUNT];
 	struct open_file *fds[PROCESS_FDS];

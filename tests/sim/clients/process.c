@@ -298,7 +298,13 @@ static pid_t thread_spawn(struct process *p, void (*run)(void *arg), void *arg)
 
 void thread_start(void (*run)(void *arg), void *arg)
 {
+	process_self()->has_had_threads = true;
 	thread_spawn(process_self(), run, arg);
+}
+
+bool process_has_had_threads(void)
+{
+	return process_self()->has_had_threads;
 }
 
 bool process_run(struct sim_node *node, const struct program *program)

@@ -27,8 +27,10 @@ static int judge(struct connection *c, const char *sql, int rc)
 	    rc != SQLITE_READONLY && rc != SQLITE_PROTOCOL)
 		sim_finding("%s on node %u: \"%s\" fails with: %s", c->databases[0]->timeline.path,
 			    process_node()->index, sql, sqlite3_errmsg(c->db));
-	/* A read-only connection cannot take the lock that locking_mode=EXCLUSIVE needs in WAL mode. */
-	if (rc == SQLITE_IOERR && sqlite3_extended_errcode(c->db) != SQLITE_IOERR_LOCK)
+	/* A read-only connection cannot take the lock that locking_mode=EXCLUSIVE needs in WAL mode. A huge
+	 * transaction may be refused after several changes of leader. */
+	if (rc == SQLITE_IOERR && sqlite3_extended_errcode(c->db) != SQLITE_IOERR_LOCK &&
+	    c->databases[0]->row_bytes_max < HUGE_BYTES)
 		expect_no_error(c->databases[0]->timeline.path, sqlite3_errmsg(c->db));
 	return rc;
 }
@@ -276,6 +278,9 @@ static int read_version(struct connection *c, unsigned i, uint64_t began_at, str
 	/* An exclusive connection looks at the file only once. */
 	if (c->is_exclusive || c->opened_at < c->databases[i]->unspoiled_at[process_node()->index])
 		began_at = c->opened_at;
+	/* SQLite lets a connection share the SHARED lock of another one in its process, past the daemon's PENDING lock. */
+	if (process_has_had_threads() && c->databases[i]->modes != 1u << JOURNAL_WAL)
+		freshness_gave_up();
 	version_seen(v, began_at);
 	*out = v;
 	return SQLITE_OK;

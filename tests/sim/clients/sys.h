@@ -47,6 +47,7 @@ uint64_t *thread_word(void);
 
 /* Another thread of the calling process, which exits after its last thread. */
 void thread_start(void (*run)(void *arg), void *arg);
+bool process_has_had_threads(void); /* has it called thread_start()? */
 /* SIGKILL for the calling process. */
 _Noreturn void process_die(void);
 /* Sleeps; a kill ends the sleep and the thread. */

@@ -84,6 +84,10 @@ static int observe(const char *path, struct entry *out)
 
 static bool matches(const struct entry *model, const struct entry *found)
 {
+	/* A disk error may have left an empty file on this node alone, which mount.c removes. */
+	if (process_node()->failed_since && model->kind == KIND_FILE && !model->content.len &&
+	    !found->kind)
+		return true;
 	return model->kind == found->kind && model->mode == found->mode &&
 	       model->xattr == found->xattr &&
 	       (model->has_any_content || bytes_are_equal(model->content, found->content));
