@@ -14,6 +14,8 @@
 #define RECHECK_MS 200 /* until the leader has acknowledged a report, mostly */
 #define CLOSING_MS \
 	100 /* from a close until the kernel reports it, unless the descriptor was not the last */
+#define COMMITTED_MS \
+	100 /* a writer may wait for its readers, with its lock, for so long after a commit */
 #define UNUSED_MS 2000 /* a file that no node has open is given back after this time */
 
 struct wrep_claim {
@@ -184,7 +186,9 @@ static void settle(struct wrep_claims *c, struct wrep_claim *claim)
 
 static bool is_reachable(const struct wrep_claims *c)
 {
-	return c->session->heard_ms && c->now_ms < c->session->heard_ms + c->timeout_ms;
+	const struct wrep_session *s = c->session;
+
+	return s->heard_ms ? c->now_ms < s->heard_ms + c->timeout_ms : s->leader != 0;
 }
 
 /* A holder has the newest content, and learns of readers anyway. */
@@ -468,7 +472,7 @@ struct wrep_claim_step wrep_claims_step(struct wrep_claims *c, uint64_t id, bool
 		enter(c, claim, WREP_CLAIM_HELD); /* nobody waits any more */
 	}
 	step.state = claim->state;
-	step.is_hot = wrep_turn_is_hot(&claim->turn, c->now_ms);
+	step.is_hot = c->now_ms < claim->turn.wrote_ms + COMMITTED_MS;
 	settle(c, claim);
 	return step;
 }

@@ -99,7 +99,7 @@ uint64_t wrep_claims_next_changed(struct wrep_claims *c);
 struct wrep_claim_step {
 	enum wrep_claim_state state;
 	unsigned again_ms; /* take another step after this time; 0: only after a change */
-	bool is_hot;	   /* a writer has committed a moment ago */
+	bool is_hot; /* a writer has committed a moment ago, and may unlock for an instant only */
 };
 /* Advances to HELD or RELEASING where that is due. `is_writing`: a transaction is under way. The caller then opens the
  * fence of a file that is HELD, and closes that of any other. */

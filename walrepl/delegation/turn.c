@@ -12,7 +12,7 @@
 #define EARLY_MS 150	  /* ... until so long before its end */
 #define BLOCKS_MS 1250	  /* a writer that waits in the lock call gives no sign of life */
 #define REQUEST_MS 100	  /* the host repeats a waiting request sooner than this */
-#define HOT_MS 1	  /* a writer that commits again within this time is not pausing */
+#define HOT_MS 2	  /* a writer that commits again within this time is not pausing */
 /* Writers that do not pause keep a recalled delegation for a quantum that pays for the handover. With this one, three
  * nodes come round within 100 ms. */
 #define QUANTUM_MS 15
@@ -93,7 +93,7 @@ void wrep_turn_recalled(struct wrep_turn *t, unsigned wake_ms, unsigned trip_ms,
 {
 	const uint64_t handover_ms = HANDOVER_MS + (uint64_t)HANDOVER_TRIPS * trip_ms;
 
-	t->quantum_ms = QUANTUM_MS + (uint64_t)QUANTUM_TRIPS * trip_ms;
+	t->trip_ms = trip_ms;
 	t->needed_ms = wake_ms > handover_ms ? now_ms + wake_ms - handover_ms : 0;
 }
 
@@ -119,17 +119,19 @@ unsigned wrep_turn_waits_ms(const struct wrep_turn *t, uint64_t now_ms)
 	return is_waiting(t, now_ms) ? (unsigned)(now_ms - t->since_ms) + 1 : 0;
 }
 
-bool wrep_turn_is_hot(const struct wrep_turn *t, uint64_t now_ms)
+/* The last writer may still wait for the readers' confirmations, or begin again at once. */
+static bool is_hot(const struct wrep_turn *t, uint64_t now_ms)
 {
-	return now_ms <= t->wrote_ms + HOT_MS;
+	return now_ms <= t->wrote_ms + HOT_MS + 2ull * t->trip_ms;
 }
 
 unsigned wrep_turn_keeps_ms(const struct wrep_turn *t, bool is_writing, uint64_t now_ms)
 {
+	const uint64_t ends_ms = t->began_ms + QUANTUM_MS + (uint64_t)QUANTUM_TRIPS * t->trip_ms;
+
 	if (t->wrote_ms < t->held_ms && !is_writing)
 		return wrep_turn_is_wanted(t, now_ms) ? 1 : 0;
-	if (!is_writing && !wrep_turn_is_hot(t, now_ms))
+	if (!is_writing && !is_hot(t, now_ms))
 		return 0;
-	return now_ms < t->began_ms + t->quantum_ms ||
-	       (now_ms < t->needed_ms && now_ms < t->began_ms + t->quantum_ms + SLEEP_MAX_MS);
+	return now_ms < ends_ms || (now_ms < t->needed_ms && now_ms < ends_ms + SLEEP_MAX_MS);
 }

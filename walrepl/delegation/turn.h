@@ -24,13 +24,13 @@ struct wrep_turn {
 	enum wrep_wish wish;
 	uint64_t since_ms, tried_ms; /* the first and the last attempt of the waiting writers */
 	unsigned attempts;
-	uint64_t next_ms;  /* the earliest time of the next one */
-	uint64_t wakes_ms; /* a writer that sleeps for long is not expected before */
-	uint64_t until_ms; /* the next attempt is expected by then */
-	uint64_t held_ms;  /* when the node got the delegation */
-	uint64_t wrote_ms; /* its last commit */
-	uint64_t began_ms; /* its first commit since `held_ms`; until then that time */
-	uint64_t quantum_ms;
+	uint64_t next_ms;   /* the earliest time of the next one */
+	uint64_t wakes_ms;  /* a writer that sleeps for long is not expected before */
+	uint64_t until_ms;  /* the next attempt is expected by then */
+	uint64_t held_ms;   /* when the node got the delegation */
+	uint64_t wrote_ms;  /* its last commit */
+	uint64_t began_ms;  /* its first commit since `held_ms`; until then that time */
+	unsigned trip_ms;   /* as of the last recall */
 	uint64_t needed_ms; /* a release before this time would leave the file idle */
 };
 
@@ -54,8 +54,6 @@ uint64_t wrep_turn_next_change(const struct wrep_turn *t, uint64_t now_ms);
 /* How long a writer has waited, at least 1; 0: none waits. */
 unsigned wrep_turn_waits_ms(const struct wrep_turn *t, uint64_t now_ms);
 
-/* Has a writer committed a moment ago? */
-bool wrep_turn_is_hot(const struct wrep_turn *t, uint64_t now_ms);
 /* The delegation is recalled. 0: release it; otherwise ask again after so many milliseconds, or after a commit. */
 unsigned wrep_turn_keeps_ms(const struct wrep_turn *t, bool is_writing, uint64_t now_ms);
 
