@@ -131,8 +131,13 @@ static void receive_append(struct rlog_server *s, uint64_t from_id, const char *
 	    r->current_term == m->append.term && r->follower_state.match > 0 &&
 	    s->catch_up_term != m->append.term &&
 	    r->follower_state.match >= m->append.prev_index + count) {
+		const uint64_t last = rlog_log_last(s->log);
+
 		s->catch_up_term = m->append.term;
 		s->catch_up_index = m->append.leader_commit;
+		/* Before a restart this node may have delivered more than the leader knows to be committed (commits.c). */
+		if (last > s->catch_up_index && rlog_server_term_of(s, last) == m->append.term)
+			s->catch_up_index = last;
 	}
 }
 

@@ -247,6 +247,24 @@ static void follower_commits_only_what_it_has_stored_of_its_leader(void **state)
 	assert_int_equal(r->server->raft.commit_index, LAST + 2);
 }
 
+/* Its files may hold an entry that it has committed by the leader's notice, before the leader has. */
+static void restarted_follower_catches_up_with_all_that_it_has_stored(void **state)
+{
+	struct rig *r = *state;
+
+	send_entries(r, TERM, LAST, TERM, TERM, 2, LAST);
+	turns(r);
+	stop(r);
+	start(r);
+	r->caught_up = 0;
+	send_entries(r, TERM, LAST + 2, TERM, TERM, 0, LAST);
+	turns(r);
+	assert_int_equal(r->caught_up, 0);
+	send_entries(r, TERM, LAST + 2, TERM, TERM, 0, LAST + 2);
+	turns(r);
+	assert_int_equal(r->caught_up, 1);
+}
+
 static uint64_t begin_sync(struct rig *r, struct rlog_sync *sync)
 {
 	sync_result = WAITS;
@@ -316,6 +334,7 @@ int main(void)
 		AS_FOLLOWER(same_bytes_of_another_node_or_process_are_not_ours),
 		AS_FOLLOWER(only_the_leader_refuses),
 		AS_FOLLOWER(follower_commits_only_what_it_has_stored_of_its_leader),
+		AS_FOLLOWER(restarted_follower_catches_up_with_all_that_it_has_stored),
 		AS_FOLLOWER(sync_needs_a_newer_answer_and_its_index),
 		AS_FOLLOWER(silent_leader_delays_one_sync_only),
 	};
