@@ -11,6 +11,7 @@ json_t *fsd_freshness_json(struct fsd *fs)
 		[WREP_STALE_NO_LEADER] = "it knows no leader",
 		[WREP_STALE_CATCHING_UP] = "it is catching up",
 		[WREP_STALE_OLD_FORMAT] = "the cluster is below format level 6",
+		[WREP_STALE_NO_SPACE] = "its disk is full",
 		[WREP_STALE_LATE] = "it has not confirmed a commit in time",
 	};
 	struct wrep_reads_status reads;

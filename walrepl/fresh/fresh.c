@@ -191,6 +191,8 @@ static enum wrep_staleness staleness(struct wrep *w)
 		return WREP_STALE_CATCHING_UP;
 	if (!atomic_load(&w->fresh->is_on) && rlog_contacts(w->log, members) > 1)
 		return WREP_STALE_OLD_FORMAT;
+	if (wrep_has_no_space(w))
+		return WREP_STALE_NO_SPACE;
 	if (wrep_now_ms() < atomic_load(&w->fresh->unawaited_until_ms))
 		return WREP_STALE_LATE;
 	return WREP_NOT_STALE;

@@ -25,6 +25,7 @@ enum wrep_staleness {
 	WREP_STALE_NO_LEADER,
 	WREP_STALE_CATCHING_UP,
 	WREP_STALE_OLD_FORMAT,
+	WREP_STALE_NO_SPACE,
 	WREP_STALE_LATE, /* it has not confirmed a commit in time */
 };
 

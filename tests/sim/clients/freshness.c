@@ -1,6 +1,7 @@
 /* See freshness.h. The linker redirects the product's calls that decide an exception. */
 #include "clients/freshness.h"
 
+#include "base/report.h"
 #include "clients/history.h"
 #include "delegation/claims.h"
 #include "fresh/confirmations.h"
@@ -100,6 +101,13 @@ void freshness_opened(uint64_t waited_ns)
 {
 	if (waited_ns >= OPEN_PATIENCE_NS)
 		note_apart(here());
+}
+
+SIM_WRAPS(wrep_space_missed);
+void __wrap_wrep_space_missed(struct wrep *w)
+{
+	note_apart(here());
+	__real_wrep_space_missed(w);
 }
 
 /* ---- late readers ---- */

@@ -6,7 +6,7 @@
  *  - A lookup or listing has given up catching up, or the kernel has ignored a file's new size.
  *  - With a rollback journal, the reader's process has several connections.
  *  - For the content of a database: the leader has lost the reader or the writer, the reader's open has given up waiting for
- *    the leader, or the writer has given up waiting for the reader.
+ *    the leader, the writer has given up waiting for the reader, or the reader's disk is too full to apply a commit.
  *
  * Moments are those of history_now(). The functions use the node of the calling fiber. None switches fibers.
  */

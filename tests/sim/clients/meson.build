@@ -33,6 +33,7 @@ world_sources += files(
 )
 
 world_wraps += [
+  'wrep_space_missed',
   'rlog_submit',
   'rlog_sync',
   'wrep_claims_release',
