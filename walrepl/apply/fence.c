@@ -423,7 +423,7 @@ static bool try_to_close(struct wrep_db *db)
 
 	note_outlasting(db, rc == -EBUSY);
 	if (wrep_out_of_descriptors(w, rc, db->name)) {
-		/* Who writes there without a fence is refused by Raft. */
+		/* Raft refuses an outdated commit even without the fence. */
 		w->fences_not_before_ms = wrep_now_ms() + WREP_FULL_RETRY_MS;
 		return true;
 	}

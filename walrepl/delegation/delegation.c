@@ -249,7 +249,7 @@ static void forget(struct wrep_delegations *d, uint32_t slots) REQUIRES(d->lock)
 	d->has_lost_holders = true;
 }
 
-/* If the sessions have recovered, the table decides anew. True: parts of a lost holder's transaction may be left. */
+/* If the sessions have recovered, the table decides again. True: parts of a lost holder's transaction may be left. */
 static bool finish_recovery(struct wrep_delegations *d) REQUIRES(d->lock)
 {
 	if (!d->sessions.term || !d->has_lost_holders || wrep_sessions_recover(&d->sessions))

@@ -49,7 +49,7 @@ struct wrep_flock_leader {
 	uint64_t doubt;
 };
 
-/* Forgets everything. Call it whenever `sessions` begins anew or ends, and before the struct is freed. */
+/* Forgets everything. Call it whenever `sessions` begins again or ends, and before the struct is freed. */
 void wrep_flock_leader_reset(struct wrep_flock_leader *l, uint64_t now_ms);
 /* A message of the session in `slot`. Ignores those that are not about flock. */
 void wrep_flock_leader_receive(struct wrep_flock_leader *l, unsigned slot,

@@ -31,7 +31,7 @@ struct wrep_flock_row {
 	uint32_t process;  /* for status */
 	uint64_t since_ms; /* of the request */
 	/* The table's own. */
-	bool is_stale;	 /* its node reports anew, and has not named it yet */
+	bool is_stale;	 /* its node reports again, and has not named it yet */
 	uint64_t serial; /* of a try; of a holder, that of the last try for which it was probed */
 	TAILQ_ENTRY(wrep_flock_row) link;
 };

@@ -35,7 +35,7 @@ uint64_t wrep_session_send(struct wrep_session *s, struct wrep_message *m);
 enum wrep_session_event {
 	WREP_SESSION_NOTHING,
 	WREP_SESSION_MESSAGE, /* process it */
-	WREP_SESSION_BROKEN,  /* the node begins anew; the leader forgets what the node had */
+	WREP_SESSION_BROKEN,  /* the node begins a new one; the leader forgets what the node had */
 };
 enum wrep_session_event wrep_session_receive(struct wrep_session *s, uint64_t from,
 					     const struct wrep_message *m, uint64_t now_ms);
