@@ -38,6 +38,22 @@ void __wrap_rlog_resume(struct rlog *log);
 void __wrap_rlog_status(struct rlog *log, struct rlog_status *out);
 int __wrap_rlog_snapshot(struct rlog *log, uint64_t index, struct rlog_buf *payload,
 			 uint64_t keep_bytes);
+unsigned __wrap_rlog_format_needed(struct rlog *log);
+unsigned __wrap_rlog_contacts(struct rlog *log, struct rlog_contact *out);
+
+/* The rig's node has no delegations, and no other member to wait for. */
+unsigned __wrap_rlog_format_needed(struct rlog *log)
+{
+	(void)log;
+	return RLOG_FORMAT_DELEGATIONS - 1;
+}
+
+unsigned __wrap_rlog_contacts(struct rlog *log, struct rlog_contact *out)
+{
+	(void)log;
+	out[0] = (struct rlog_contact){.id = 1, .role = RLOG_VOTER, .connected = true};
+	return 1;
+}
 
 int __wrap_rlog_open(struct rlog **out, const struct rlog_config *config, char *errmsg)
 {

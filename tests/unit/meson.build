@@ -135,7 +135,7 @@ extra_sources = {
 
 # Calls that the rig of a replica, or a test, takes from what is beneath, to stand in its place.
 raftlog_is_rig = ['-Wl,--wrap=rlog_open,--wrap=rlog_stop,--wrap=rlog_free,--wrap=rlog_submit,--wrap=rlog_resume',
-  '-Wl,--wrap=rlog_status,--wrap=rlog_snapshot']
+  '-Wl,--wrap=rlog_status,--wrap=rlog_snapshot,--wrap=rlog_format_needed,--wrap=rlog_contacts']
 wrapped = {
   'test_fusefs_admission': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_reply_err,--wrap=wrep_applier_tid'],
   'test_fusefs_open': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_req_userdata,--wrap=fuse_reply_open',
