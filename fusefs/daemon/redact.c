@@ -202,10 +202,14 @@ void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const 
 {
 	json_t *damage = json_object_get(status, "damage");
 	json_t *failure = json_object_get(status, "cannot_open");
+	bool has_flocks;
 
 	if (user->uid == 0)
 		return;
+	has_flocks = json_object_get(status, "flocks");
 	keep_public_keys(status);
+	if (has_flocks) /* they name files and processes */
+		json_object_set_new(status, "flocks", json_null());
 	redact_archives(json_object_get(status, "archives"));
 	keep_own_processes(user, json_object_get(status, "restart"));
 	keep_own_processes(user, json_object_get(status, "hasty"));
