@@ -165,6 +165,7 @@ def test_data_directory_is_read_by_the_other_version_and_back(workspace, program
     node.program = reader
     node.start()
     for turn in ("replayed", "from its snapshot"):
+        until("the node has replayed its log", lambda: node.status()["state"] == "serving")
         until("the node leads", lambda: node.status()["role"] == "leader")
         assert databases(node) == known, turn
         assert {name: sql(node, name, ".sha3sum --schema", busy_ms=5000) for name in names} == contents, turn

@@ -40,7 +40,7 @@ def test_fourth_node_replaces_a_voter_which_comes_back_to_stand_by(four, db):
     assert roles(leader) == {**votes, fourth.address: "standby"}
     until("the list has all zones", lambda: zones(leader) == ["ZONE", "a", "b", "b", "b"])
     assert f"in this cluster 3 vote; 'dqlitefs member voters {fourth.mnt} 5'" in fourth.log_text()
-    assert "voters   3 are wanted" in fourth.text_status()
+    assert "voters   3 are configured" in fourth.text_status()
 
     gone, other = [node for node in four.nodes[:3] if node is not leader]
     gone.kill9()

@@ -76,6 +76,7 @@ bool fuzz_one(const uint8_t *input, size_t len)
 	MUST(feed);
 	accepted = read_base(feed) && read_log(feed);
 	wrep_feed_free(feed);
+	wrep_wire_clear(&daemon);
 	close(fds[0]);
 	return accepted;
 }
