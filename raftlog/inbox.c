@@ -18,7 +18,7 @@ void rlog_submit(struct rlog *l, struct rlog_request *req)
 		rlog_loop_wake(l);
 		return;
 	}
-	/* Nobody listens any more. Whoever takes a request off the stack ends it. */
+	/* The loop has stopped. The thread that takes a request off the stack ends it. */
 	for (req = atomic_exchange(&l->submitted, NULL); req != NULL; req = head) {
 		head = req->next;
 		rlog_buf_unref(req->buf);

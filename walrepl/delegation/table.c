@@ -126,7 +126,7 @@ static uint32_t lone_opener(const struct wrep_table_entry *e)
 	return openers == e->open && !(openers & (openers - 1)) ? openers : 0;
 }
 
-/* Who is to hold it next. Without a holder, a node that may write gets it before it has to ask. */
+/* The next holder. Without a holder, a node that may write gets it before it has to ask. */
 static int successor(const struct wrep_table_entry *e)
 {
 	uint32_t slots = (e->wants | lone_opener(e)) & ~bit(e->holder);

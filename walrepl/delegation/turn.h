@@ -12,7 +12,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Who waits to write. */
+/* The kind of writer that waits. */
 enum wrep_wish {
 	WREP_WISH_REQUEST, /* a request, which is repeated at the grant */
 	WREP_WISH_RETRIES, /* SQLite, which sleeps and tries again */

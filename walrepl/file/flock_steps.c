@@ -257,7 +257,7 @@ static void end_and_advance(struct wrep_flock *l, int result)
 struct commit {
 	struct wrep_op op; /* first */
 	struct wrep_flock *lock;
-	bool is_reported; /* Of another file, the writer's next fsync or close reports a failure. */
+	bool is_reported; /* False for other files: their next fsync or close reports a failure. */
 };
 
 static void committed(struct wrep_op *op, int result)

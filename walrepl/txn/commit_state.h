@@ -64,7 +64,7 @@ struct wrep_commit {
 	/* How often its parts were lost and sent again; when they were lost first. */
 	unsigned repetitions;
 	uint64_t lost_ms;
-	/* Of a member: its turn to have its parts submitted has come; it is over. */
+	/* For a member: the submission of its parts has begun, and has ended. */
 	bool started, arrived;
 	struct wrep_due due;
 };
