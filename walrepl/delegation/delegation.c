@@ -590,10 +590,14 @@ struct wrep_claim_step wrep_delegation_step(struct wrep *w, uint64_t id, bool is
 void wrep_delegation_release(struct wrep *w, uint64_t id)
 {
 	struct wrep_delegations *d = w->delegations;
+	bool was_last;
 
 	enter(w, d);
 	wrep_claims_release(&d->claims, id);
+	was_last = !d->claims.may_hold && !d->claims.held;
 	leave(w, d);
+	if (was_last) /* no transaction is left that may go on */
+		wrep_delegations_review(w);
 }
 
 /* ---- flock --------------------------------------------------------------------------------------- */
