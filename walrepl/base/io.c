@@ -39,6 +39,15 @@ int wrep_read_exact(int fd, void *buf, size_t len, uint64_t off)
 	return n == (ssize_t)len ? 0 : -EIO;
 }
 
+int wrep_read_stored(int fd, void *buf, size_t len, uint64_t off)
+{
+	ssize_t n = wrep_read_some(fd, buf, len, off);
+
+	if (n < 0)
+		return n == -EBADMSG ? -EIO : (int)n; /* as a file system reports a bad checksum */
+	return n == (ssize_t)len ? 0 : -EBADMSG;
+}
+
 int wrep_write_all(int fd, const void *buf, size_t len, uint64_t off)
 {
 	const uint8_t *p = buf;

@@ -12,6 +12,8 @@
 ssize_t wrep_read_some(int fd, void *buf, size_t len, uint64_t off);
 /* 0; -EIO when the file ends before; -errno. */
 int wrep_read_exact(int fd, void *buf, size_t len, uint64_t off);
+/* The same, but -EBADMSG when the file ends before. That is damage; a read that fails says nothing of the content. */
+int wrep_read_stored(int fd, void *buf, size_t len, uint64_t off);
 /* 0 or -errno: then some of it may have been written. */
 int wrep_write_all(int fd, const void *buf, size_t len, uint64_t off);
 

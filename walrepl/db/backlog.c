@@ -315,14 +315,15 @@ struct head {
 	uint8_t *numbers; /* to be freed */
 };
 
-/* 0, -EBADMSG, -ENOMEM. */
+/* 0, -EBADMSG, -errno. */
 static int read_head(int fd, uint64_t at, struct head *h)
 {
 	uint8_t bytes[HEAD_BYTES], *all;
 	size_t len;
+	int rc = wrep_read_stored(fd, bytes, sizeof bytes, at);
 
-	if (wrep_read_exact(fd, bytes, sizeof bytes, at) || memcmp(bytes, magic, sizeof magic) != 0)
-		return -EBADMSG;
+	if (rc || memcmp(bytes, magic, sizeof magic) != 0)
+		return rc ? rc : -EBADMSG;
 	h->version = wrep_get64(bytes + 8);
 	h->page_size = wrep_get32(bytes + 24);
 	h->page_count = wrep_get32(bytes + 28);
@@ -334,10 +335,10 @@ static int read_head(int fd, uint64_t at, struct head *h)
 	if (!all)
 		return -ENOMEM;
 	memcpy(all, bytes, sizeof bytes);
-	if (wrep_read_exact(fd, all + HEAD_BYTES, len - HEAD_BYTES, at + HEAD_BYTES) ||
-	    hash_head(all, len) != wrep_get64(bytes + HASHED_BYTES)) {
+	rc = wrep_read_stored(fd, all + HEAD_BYTES, len - HEAD_BYTES, at + HEAD_BYTES);
+	if (rc || hash_head(all, len) != wrep_get64(bytes + HASHED_BYTES)) {
 		free(all);
-		return -EBADMSG;
+		return rc ? rc : -EBADMSG;
 	}
 	memmove(all, all + HEAD_BYTES, len - HEAD_BYTES);
 	h->numbers = all;
@@ -356,9 +357,9 @@ static int copy_images(int fd, uint64_t at, const struct head *h, int db_fd)
 
 		if (!pgno || pgno > h->page_count)
 			rc = -EBADMSG;
-		else if (wrep_read_exact(fd, page, h->page_size, at + (uint64_t)i * h->page_size))
-			rc = -EBADMSG;
 		else
+			rc = wrep_read_stored(fd, page, h->page_size, at + (uint64_t)i * h->page_size);
+		if (!rc)
 			rc = wrep_write_all(db_fd, page, h->page_size,
 					    (uint64_t)(pgno - 1) * h->page_size);
 	}

@@ -82,21 +82,22 @@ void wrep_wal_aside_remove(struct wrep *w, uint64_t id)
 }
 
 /* The file, if it begins with the header of the generation that the manifest means. Else -EBADMSG; or -errno if it cannot
- * be opened, which says nothing of its content. */
+ * be read, which says nothing of its content. */
 static int open_generation(int dir_fd, const char *name, const struct wrep_manifest_db *d,
 			   struct wrep_wal_header *h)
 {
 	uint8_t bytes[WREP_WAL_HEADER_BYTES];
-	int fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	int fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW), rc;
 
 	if (fd < 0)
 		return errno == ENOENT || errno == ENOTDIR || errno == ELOOP ? -EBADMSG : -errno;
-	if (wrep_read_exact(fd, bytes, sizeof bytes, 0) || !wrep_wal_header_parse(bytes, h) ||
-	    memcmp(h->salt, d->wal_salt, sizeof h->salt) != 0) {
+	rc = wrep_read_stored(fd, bytes, sizeof bytes, 0);
+	if (!rc &&
+	    (!wrep_wal_header_parse(bytes, h) || memcmp(h->salt, d->wal_salt, sizeof h->salt) != 0))
+		rc = -EBADMSG;
+	if (rc)
 		close(fd);
-		return -EBADMSG;
-	}
-	return fd;
+	return rc ? rc : fd;
 }
 
 /* Copy the frames that the manifest counts on into the database file. 0, -EBADMSG (they are not all
@@ -113,12 +114,12 @@ static int copy_frames(int wal_fd, const struct wrep_wal_header *h,
 		struct wrep_wal_frame f;
 		const uint8_t *page = bytes + WREP_FRAME_HEADER_BYTES;
 
-		if (wrep_read_exact(wal_fd, bytes, frame_bytes,
-				    wrep_wal_frame_offset(h->page_size, i)) ||
-		    !wrep_wal_frame_parse(h, sum, bytes, page, &f)) {
+		rc = wrep_read_stored(wal_fd, bytes, frame_bytes,
+				      wrep_wal_frame_offset(h->page_size, i));
+		if (!rc && !wrep_wal_frame_parse(h, sum, bytes, page, &f))
 			rc = -EBADMSG;
+		if (rc)
 			break;
-		}
 		memcpy(sum, f.sum, sizeof sum);
 		rc = wrep_write_all(db_fd, page, h->page_size,
 				    (uint64_t)(f.pgno - 1) * h->page_size);
