@@ -165,6 +165,7 @@ walrepl_sources = files(
   'replica.c',
   'snapshot/current_manifest.c',
   'snapshot/point.c',
+  'snapshot/rename_notes.c',
   'snapshot/restore.c',
   'snapshot/retired.c',
   'snapshot/snapshotter.c',

@@ -41,6 +41,9 @@
  *
  * A file that the last manifest does not name needs neither the syncs of step 2 nor step 3. A restart creates and renames
  * it again, and finds under its new name what it would find after a removal and a creation.
+ *
+ * For most other files step 3 only notes the new name (snapshot/rename_notes.h). A restart first makes these files moved-ID
+ * again, and is then where a crash before step 3 leaves it.
  */
 #include "names/rename.h"
 
@@ -230,9 +233,10 @@ static int move_aside(struct wrep_db *db, struct wrep_former *old, const char *t
 	if (fsync(w->config.state_fd) < 0)
 		return -errno;
 	rc = wrep_dirs_sync(w);
-	return rc ? rc
-		  : wrep_current_manifest_rename(w, &(struct wrep_move){db->name, to},
-						 replaced ? replaced->id : 0, index);
+	if (rc || wrep_current_manifest_note_rename(w, db->id, to, index))
+		return rc;
+	return wrep_current_manifest_rename(w, &(struct wrep_move){db->name, to},
+					    replaced ? replaced->id : 0, index);
 }
 
 struct rename_work {

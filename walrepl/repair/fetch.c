@@ -58,6 +58,7 @@
 #include "repair/page_server.h"
 #include "repair/wire.h"
 #include "snapshot/current_manifest.h"
+#include "snapshot/rename_notes.h"
 #include "snapshot/restore.h"
 #include "snapshot/retired.h"
 #include "snapshot/snapshotter.h"
@@ -249,6 +250,8 @@ static int fetch_all(struct wrep_fetch *f)
 		rc = set_mark(w);
 	if (!rc)
 		rc = wrep_dir_move_finish(w, false); /* it was given up */
+	if (!rc)
+		rc = wrep_rename_notes_discard(w->config.state_fd);
 	if (!rc) {
 		rc = fetch_databases(f, &m);
 		if (rc == -EAGAIN)

@@ -13,9 +13,13 @@
 #include "db/table.h"
 #include "guarded.h"
 #include "record/manifest.h"
+#include "snapshot/rename_notes.h"
 #include "txn/multi_commit.h"
 
 #define YIELD_MS 20 /* how long a snapshot waits for a rename to try again */
+/* So many renames are noted between two manifests, which bounds what a restart undoes and repeats. */
+#define NOTES_LEAST 16
+#define FILES_PER_NOTE 64
 
 struct wrep_current_manifest {
 	pthread_mutex_t lock; /* guards all that follows */
@@ -28,6 +32,7 @@ struct wrep_current_manifest {
 	bool awaited;  /* wrep_current_manifest_try() has failed, and will be called again */
 	pthread_cond_t changed; /* one of these two has become false */
 	unsigned generation;
+	struct wrep_rename_notes notes;
 	_Atomic bool has_backlog; /* read without the lock */
 	_Atomic size_t bytes;	  /* likewise; of the last one that this process wrote */
 };
@@ -202,6 +207,7 @@ void wrep_current_manifest_adopt(struct wrep *w, struct wrep_manifest *m, uint64
 	lock_alone(w->manifest);
 	replace(w->manifest, m, index);
 	w->manifest->in_doubt = false;
+	w->manifest->notes = (struct wrep_rename_notes){0};
 	pthread_mutex_unlock(&w->manifest->lock);
 }
 
@@ -225,9 +231,11 @@ int wrep_current_manifest_publish(struct wrep *w, struct wrep_manifest *m, uint6
 {
 	const int rc = store(w, m, index);
 
-	if (!rc)
-		replace(w->manifest, m, index);
-	return rc;
+	if (rc)
+		return rc;
+	wrep_rename_notes_outdate(&w->manifest->notes, w->config.state_fd, m->names_index);
+	replace(w->manifest, m, index);
+	return 0;
 }
 
 int wrep_current_manifest_release(struct wrep *w, uint64_t id)
@@ -391,6 +399,19 @@ static uint64_t first_entry(const struct wrep_manifest *m)
 	for (size_t i = 0; i < m->dir_count; i++)
 		first = m->dirs[i].id < first ? m->dirs[i].id : first;
 	return first;
+}
+
+bool wrep_current_manifest_note_rename(struct wrep *w, uint64_t id, const char *to, uint64_t index)
+{
+	struct wrep_current_manifest *c = w->manifest;
+	const struct wrep_manifest_db *d = wrep_current_manifest_find(w, id);
+	const struct wrep_rename_note note = {.index = index, .id = id, .name = to};
+
+	if (c->closed || c->in_doubt || !d || d->wal_frames || d->backlog || c->notes.has_failed ||
+	    c->notes.count >= NOTES_LEAST + c->last.count / FILES_PER_NOTE ||
+	    rlog_format_needed(w->log) < WREP_RENAME_NOTES_LEVEL)
+		return false;
+	return !wrep_rename_notes_add(&c->notes, w->config.state_fd, &note);
 }
 
 int wrep_current_manifest_rename(struct wrep *w, const struct wrep_move *move, uint64_t replaced,

@@ -48,6 +48,8 @@ const struct wrep_manifest_db *wrep_current_manifest_find(const struct wrep *w, 
 int wrep_current_manifest_publish(struct wrep *w, struct wrep_manifest *m, uint64_t index);
 /* What is being written of the databases is void, as after wrep_current_manifest_void(). */
 void wrep_current_manifest_void_locked(struct wrep *w);
+/* Notes the new name of a file that is moved-ID (rename_notes.h). False: it takes wrep_current_manifest_rename(). [applier] */
+bool wrep_current_manifest_note_rename(struct wrep *w, uint64_t id, const char *to, uint64_t index);
 /* The next two write one that says what the last one says, if there is one, but for this. 0, -EBUSY (none is written
  * any more), -errno. */
 /* The database needs no -wal. */

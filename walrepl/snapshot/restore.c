@@ -55,6 +55,7 @@
 #include "pages/wal_chain.h"
 #include "record/entry.h"
 #include "record/manifest.h"
+#include "snapshot/rename_notes.h"
 #include "snapshot/retired.h"
 #include "sqlite/names.h"
 #include "sqlite/wal_format.h"
@@ -221,7 +222,7 @@ static int restore_database(struct wrep *w, const struct wrep_manifest_db *d, ui
 		return rc;
 	wrep_db_show(db, names_index);
 	wrep_local_yield(w, db->name, false);
-	/* A directory may have got the name since. All that is in it comes again: what is moved writes a manifest. */
+	/* A directory may have got the name since. All that is in it comes again, and no file of the manifest is there. */
 	wrep_remove_tree(w->config.data_fd, d->name);
 	rc = wrep_moved_place(w, d->id, d->name, names_index);
 	if (!rc)
@@ -372,6 +373,8 @@ int wrep_restore(struct wrep *w, const struct wrep_manifest *m, uint64_t last_in
 
 	if (!rc)
 		rc = wrep_dir_move_resume(w, m->names_index);
+	if (!rc)
+		rc = wrep_rename_notes_undo(w->config.data_fd, w->config.state_fd, m->names_index);
 	if (!rc)
 		rc = wrep_dirs_restore(w, m, wrep_announce_dir);
 	for (size_t i = 0; i < m->count && !rc; i++)
