@@ -464,27 +464,46 @@ bool wrep_fence_settle_promptly(struct wrep_db *db, uint64_t await_ns)
 	return again;
 }
 
-static bool settle(struct wrep *w)
+static void settle(struct wrep *w, int (*list)(struct wrep *, struct wrep_db ***, size_t *))
 {
-	struct wrep_db **all;
-	bool again = false;
-	size_t count;
+	struct wrep_db **all = NULL;
+	size_t count = 0;
+	bool again = list(w, &all, &count) < 0;
 
-	if (wrep_db_all(w, &all, &count) < 0)
-		return true;
+	if (again)
+		w->fences_sequence = UINT64_MAX;
 	for (size_t i = 0; i < count; i++) {
 		again |= wrep_fence_settle(all[i]);
 		wrep_db_unref(all[i]);
 	}
 	free(all);
-	return again;
+	w->fences_unsettled = wrep_reserved_settle(w) || again;
+}
+
+static uint64_t view_sequence(struct wrep *w)
+{
+	uint64_t sequence;
+
+	pthread_mutex_lock(&w->lock);
+	sequence = w->view_sequence;
+	pthread_mutex_unlock(&w->lock);
+	return sequence;
+}
+
+/* An open is admitted under its database's lock, and listed as a use only then. So the first look after a change takes the
+ * lock of every database; from then on, those in use are all that can lack a fence. */
+void wrep_fences_settle_anew(struct wrep *w)
+{
+	w->fences_sequence = view_sequence(w);
+	settle(w, wrep_db_all);
 }
 
 void wrep_fences_settle(struct wrep *w)
 {
-	bool again = settle(w);
-
-	w->fences_unsettled = wrep_reserved_settle(w) || again;
+	if (w->fences_unsettled && w->fences_sequence == view_sequence(w))
+		settle(w, wrep_db_all_used);
+	else
+		wrep_fences_settle_anew(w);
 }
 
 void wrep_fences_settle_later(struct wrep *w)
@@ -495,7 +514,7 @@ void wrep_fences_settle_later(struct wrep *w)
 static void run_settle(struct wrep *w, struct wrep_work *work)
 {
 	(void)work;
-	wrep_fences_settle(w);
+	wrep_fences_settle_anew(w);
 }
 
 static const struct wrep_work_ops settle_ops = {

@@ -19,6 +19,8 @@ bool wrep_fence_settle_promptly(struct wrep_db *db, uint64_t await_ns);
 
 /* Bring every fence to where it belongs; those that cannot be closed yet are left for the next time. */
 void wrep_fences_settle(struct wrep *w);
+/* The same, after a change of who may write that comes with no new view. It visits every file. */
+void wrep_fences_settle_anew(struct wrep *w);
 void wrep_fences_settle_later(struct wrep *w); /* there is one that could not be closed */
 /* The last application closed a database that has a fence: its connection may go. wrep_txn_unlock() is to follow.
  * [any thread] */

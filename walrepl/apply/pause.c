@@ -21,7 +21,7 @@
 #include "base/work.h"
 #include "base/wrep.h"
 #include "db/db.h"
-#include "db/table.h"
+#include "db/pin.h"
 #include "guarded.h"
 
 #define TRY_NS (3 * RLOG_NS_PER_MS)
@@ -44,6 +44,7 @@ struct pause {
 struct pause_work {
 	struct wrep_work work; /* first */
 	struct pause *pause;
+	bool has_looked; /* at every database, since writers were suspended */
 };
 
 static void unref(struct pause *pause)
@@ -88,7 +89,7 @@ static enum commits find_commits(struct wrep *w)
 	enum commits found = COMMITS_NONE;
 	struct wrep_db *db;
 
-	WREP_EACH_DB(db, w) {
+	WREP_EACH_USED_DB(db, w) {
 		pthread_mutex_lock(&db->lock);
 		if (db->pending && !db->local_wal_mode)
 			found = COMMITS_FOR_APPLIER;
@@ -100,7 +101,7 @@ static enum commits find_commits(struct wrep *w)
 }
 
 /* For a moment. What was on its way at the end of it. */
-static enum commits try_to_close(struct wrep *w)
+static enum commits try_to_close(struct wrep *w, struct pause_work *work)
 {
 	const uint64_t until_ns = rlog_clock_ns() + TRY_NS;
 	enum commits commits;
@@ -110,7 +111,11 @@ static enum commits try_to_close(struct wrep *w)
 		if (now) /* it is busy for another reason than a lock, or just lost one */
 			nanosleep(&(struct timespec){.tv_nsec = NAP_NS}, NULL);
 		w->fences_await_until_ns = rlog_clock_ns() + AWAIT_NS;
-		wrep_fences_settle(w);
+		if (work->has_looked)
+			wrep_fences_settle(w);
+		else
+			wrep_fences_settle_anew(w);
+		work->has_looked = true;
 		w->fences_await_until_ns = 0;
 		commits = w->fences_unsettled ? find_commits(w) : COMMITS_NONE;
 		now = rlog_clock_ns();
@@ -129,7 +134,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 		return;
 	wrep_writers_suspend(w);
 	priority = wrep_priority_raise();
-	commits = try_to_close(w);
+	commits = try_to_close(w, (struct pause_work *)work);
 	wrep_priority_restore(priority);
 	now = rlog_clock_ns();
 	if (commits && now < pause->latest_ns)

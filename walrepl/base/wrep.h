@@ -179,6 +179,7 @@ struct wrep {
 	uint64_t fences_await_until_ns; /* writers are waited for when a fence is closed; pause.c */
 	_Atomic bool read_only; /* see wrep_read_only() */
 	bool fences_unsettled;		/* one could not be closed yet */
+	uint64_t fences_sequence;	/* view_sequence at the last look at all fences */
 	bool writers_paused;		/* `lock`; pause.c */
 	struct wrep_quiesce *quiesce;
 	bool records;	      /* a work is queued that records what waits */

@@ -68,7 +68,7 @@ static struct wrep_db *find_open(struct wrep *w, const char *path)
 {
 	struct wrep_db *db, *found = NULL;
 
-	WREP_EACH_DB(db, w) {
+	WREP_EACH_USED_DB(db, w) {
 		if (!found && wrep_path_is_below(db->name, path) && wrep_users_keep(db))
 			found = wrep_db_ref(db);
 	}
