@@ -14,6 +14,7 @@
 #include "repair/page_check.h"
 
 #define SCRUB_RATE (8u << 20) /* bytes a second, default of wrep_config.scrub_rate */
+#define FILE_BYTES (64ull << 10) /* what opening and closing a file counts as */
 #define PAUSE_S 60    /* between rounds, so that small databases are not read all the time */
 #define NOT_READY_S 1 /* before the first round */
 
@@ -97,7 +98,7 @@ static bool check_all(struct wrep_scrub *s, uint8_t *chunk, uint64_t rate)
 		while (go && done && wrep_is_ready(s->w)) {
 			done = wrep_scrub_chunk(db, &off, chunk, &found);
 			wrep_found_repair(db, &found);
-			go = rest(s, (uint64_t)done * RLOG_NS_PER_S / rate);
+			go = rest(s, (done ? done : FILE_BYTES) * RLOG_NS_PER_S / rate);
 		}
 	}
 	return go;
