@@ -134,11 +134,11 @@ int fsd_put_end(struct fsd_put *p, const struct stat *st, int result)
 {
 	const struct timespec times[2] = {st->st_atim, st->st_mtim};
 
-	if (close(p->fd) && !result)
+	/* Before the close, so that they travel with the content and nobody waits for them. */
+	if (!result && (fchmod(p->fd, st->st_mode & 0777) ||
+			fchown(p->fd, st->st_uid, st->st_gid) || futimens(p->fd, times)))
 		result = -errno;
-	if (!result && (fchmodat(p->dir_fd, p->path, st->st_mode & 0777, AT_SYMLINK_NOFOLLOW) ||
-			fchownat(p->dir_fd, p->path, st->st_uid, st->st_gid, AT_SYMLINK_NOFOLLOW) ||
-			utimensat(p->dir_fd, p->path, times, AT_SYMLINK_NOFOLLOW)))
+	if (close(p->fd) && !result)
 		result = -errno;
 	if (result && p->made)
 		remove_empty(p);

@@ -22,7 +22,7 @@ int fsd_put_place(int root_fd, const char *path, bool create, char name[NAME_MAX
 /* Begin with an empty file. 0 or -errno; then there is nothing to be ended. */
 int fsd_put_begin(struct fsd_put *p, int dir_fd, const char *path, mode_t mode);
 int fsd_put_write(const struct fsd_put *p, const void *bytes, size_t len); /* 0 or -errno */
-/* The close commits it; then it gets mode, owner and times. `result`: what became of it so far. 0 or -errno: then a
+/* It gets mode, owner and times, and the close commits it. `result`: what became of it so far. 0 or -errno: then a
  * file that was not there has gone, unless something came of it after all. */
 int fsd_put_end(struct fsd_put *p, const struct stat *st, int result);
 
