@@ -185,6 +185,11 @@ json_t *fsd_client_ask(const char *data, json_t *request)
 	return exchange(data, request, &error);
 }
 
+json_t *fsd_client_brief_status(void)
+{
+	return json_pack("{s:s, s:b}", "command", "status", "brief", 1);
+}
+
 json_t *fsd_client_unless_error(json_t *answer)
 {
 	char *text;
@@ -266,7 +271,7 @@ static bool forwards(const struct fsd_mountinfo *mount)
 
 int fsd_client_wants_lead(const struct fsd_mountinfo *mount, const char *what)
 {
-	json_t *status = fsd_client_call(mount->source, json_pack("{s:s}", "command", "status"));
+	json_t *status = fsd_client_call(mount->source, fsd_client_brief_status());
 	char role[FSD_SHOWN_SIZE], leader[FSD_SHOWN_SIZE], own[FSD_SHOWN_SIZE];
 	int rv = 0;
 
@@ -294,7 +299,7 @@ int fsd_client_wants_lead(const struct fsd_mountinfo *mount, const char *what)
 
 const char *fsd_client_why_outdated(const char *data)
 {
-	json_t *status = fsd_client_ask(data, json_pack("{s:s}", "command", "status"));
+	json_t *status = fsd_client_ask(data, fsd_client_brief_status());
 	const bool removed = json_is_true(json_object_get(status, "removed"));
 
 	json_decref(status);
@@ -318,7 +323,7 @@ int fsd_client_wants_databases(const struct fsd_mountinfo *mount)
 
 	for (int waited = 0; waits && waited <= LEADER_MS; waited += LOOK_MS) {
 		json_t *status =
-			fsd_client_call(mount->source, json_pack("{s:s}", "command", "status"));
+			fsd_client_call(mount->source, fsd_client_brief_status());
 
 		if (!status)
 			return -EIO;

@@ -21,6 +21,9 @@ json_t *fsd_client_call(const char *data, json_t *request);
 /* The same without a line; NULL when there is no answer. */
 json_t *fsd_client_ask(const char *data, json_t *request);
 
+/* The request for a status without "databases", "files" and "flocks", whose cost does not grow with those. */
+json_t *fsd_client_brief_status(void);
+
 /* Returns `answer`, which may be NULL. If it is an error, prints it, releases it and returns NULL. */
 json_t *fsd_client_unless_error(json_t *answer);
 

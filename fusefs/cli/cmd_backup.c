@@ -34,6 +34,9 @@
 #define LASTS_MS 2000  /* and one for each database */
 #define STALE_TIMES 20 /* a file that is replaced again and again */
 #define BEGINS_MS 1000 /* an SQLite writes the first pages of a database */
+/* Besides those for the databases; the daemon keeps up to 128 from applications. */
+#define OWN_DESCRIPTORS 16
+#define DAEMON_DESCRIPTORS 192
 #define PIECE (1u << 20)
 
 struct database {
@@ -46,6 +49,7 @@ struct database {
 struct backup {
 	const char *mountpoint, *data;
 	char **wanted; /* names of databases, NULL behind the last; none: all, and the other files */
+	json_t *wanted_set; /* the same names */
 	struct fsd_output output;
 	struct fsd_tar *tar;
 	struct database *databases; /* by name */
@@ -118,11 +122,7 @@ static int open_database(const struct backup *b, const char *name, struct databa
 
 static bool is_wanted(const struct backup *b, const char *name)
 {
-	char **wanted = b->wanted;
-
-	while (*wanted && strcmp(*wanted, name))
-		wanted++;
-	return *wanted || !*b->wanted;
+	return !*b->wanted || json_object_get(b->wanted_set, name);
 }
 
 /* Is the item to be backed up? Not an ordinary file that is damaged, or behind. */
@@ -270,11 +270,49 @@ static int try_to_begin(struct backup *b)
 	return rv ? rv : begins;
 }
 
+static bool has_descriptors(const char *whose, uint64_t needed, uint64_t limit)
+{
+	if (needed > limit)
+		fsd_complain(
+			"a backup opens all its databases at once, so %s needs %" PRIu64
+			" file descriptors, and its limit is %" PRIu64
+			": raise that (ulimit -Hn, or LimitNOFILE= of a service), or name fewer "
+			"databases after FILE",
+			whose, needed, limit);
+	return needed <= limit;
+}
+
+/* Refuses before the daemon runs out of them, which would fail its applications too. 0; -EMFILE after a line. */
+static int check_descriptors(const struct backup *b, const json_t *listed)
+{
+	json_t *item, *daemon = fsd_client_ask(b->data, json_pack("{s:s}", "command", "pid"));
+	const uint64_t limit = fsd_number_of(json_object_get(daemon, "descriptor_limit"));
+	uint64_t own = OWN_DESCRIPTORS, daemons = DAEMON_DESCRIPTORS;
+	size_t i;
+
+	json_decref(daemon);
+	json_array_foreach(listed, i, item)
+	{
+		const bool is_wal = !strcmp(json_string_value(json_object_get(item, "mode")), "wal");
+
+		if (!is_database_item(b, item))
+			continue;
+		own += is_wal ? 4 : 2;
+		daemons += is_wal ? 9 : 3; /* with the write fence */
+	}
+	if (limit && !has_descriptors("the daemon", daemons, limit))
+		return -EMFILE;
+	return has_descriptors("this command", own, (uint64_t)sysconf(_SC_OPEN_MAX)) ? 0 : -EMFILE;
+}
+
 static int begin(struct backup *b)
 {
 	json_t *status = fsd_client_call(b->data, json_pack("{s:s}", "command", "status"));
-	int rv = status ? take_list(b, json_object_get(status, "databases")) : -EIO;
+	const json_t *listed = json_object_get(status, "databases");
+	int rv = status ? check_descriptors(b, listed) : -EIO;
 
+	if (!rv)
+		rv = take_list(b, listed);
 	b->file_bytes = fsd_number_of(json_object_get(json_object_get(status, "files"), "bytes"));
 	json_decref(status);
 	if (!rv)
@@ -560,6 +598,7 @@ static void clear(struct backup *b)
 	free(b->databases);
 	json_decref(b->local);
 	json_decref(b->directories);
+	json_decref(b->wanted_set);
 	fsd_tar_free(b->tar);
 	fsd_output_close(&b->output);
 }
@@ -580,6 +619,9 @@ static int back_up(struct backup *b, const char *file, const struct fsd_mountinf
 	int rv = fsd_output_open(&b->output, file, mount);
 
 	raise_limit();
+	b->wanted_set = json_object();
+	for (char **name = b->wanted; *name; name++)
+		json_object_set_new_nocheck(b->wanted_set, *name, json_true());
 	if (!rv)
 		rv = begin(b);
 	if (!rv) {

@@ -101,7 +101,7 @@ static int remove_member(const char *data, const char *name)
 
 static bool has_role(const char *data, const char *role)
 {
-	json_t *status = fsd_client_call(data, json_pack("{s:s}", "command", "status")), *member;
+	json_t *status = fsd_client_call(data, fsd_client_brief_status()), *member;
 	bool has = false;
 	size_t i;
 

@@ -85,7 +85,7 @@ static int hold_stopped(const struct arguments *a)
 /* The first release has no "format" in its status, and reads level 1. */
 static int hold_beside_old_daemon(const char *data, unsigned level)
 {
-	json_t *status = fsd_client_call(data, json_pack("{s:s}", "command", "status"));
+	json_t *status = fsd_client_call(data, fsd_client_brief_status());
 	const json_t *format = json_object_get(status, "format");
 	const unsigned reads = rlog_format_or_first(level_of(format, "reads"));
 	const unsigned needed = rlog_format_or_first(level_of(format, "needed"));

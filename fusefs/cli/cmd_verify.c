@@ -22,31 +22,61 @@
 #define PAUSE_MS 200
 #define PATIENCE 100 /* pauses, for one node */
 #define STUCK_MAX 60 /* answers without progress, half a second each */
+#define NAMES_BYTES 3500 /* in one request, which the daemon limits to 4,096 */
 
 struct verify {
 	const char *data;
 	bool as_json;
 	struct fsd_progress progress; /* bytes of all copies */
-	json_t *sizes;		      /* of the files, in the order of their names */
-	json_t *found; /* an object for each file on each node */
-	json_t *checksums; /* the first that was seen, by id, version and name */
-	uint64_t other_files;
+	json_t *names, *sizes;	      /* of the files, in the same order */
+	json_t *ahead;		      /* answers about the next files, which came with an earlier one */
+	json_t *checksums;	      /* the first that was seen, by id, version and name */
+	uint64_t other_files, printed;
 	bool damaged, unasked;
 };
 
-/* All pages of one database on one node: the last answer, or NULL. A node that repairs what was found cannot be asked for
- * a moment: `*patience` is for that. */
-static json_t *read_all(struct verify *v, const char *node, const char *name, uint64_t size,
-			int *patience)
+/* As many names after the k-th as fit into a request. */
+static json_t *names_after(const struct verify *v, size_t k)
 {
+	json_t *more = json_array(), *name;
+	size_t bytes = json_dumpb(json_array_get(v->names, k), NULL, 0, JSON_ENCODE_ANY);
+
+	while ((name = json_array_get(v->names, ++k))) {
+		bytes += json_dumpb(name, NULL, 0, JSON_ENCODE_ANY) + 1;
+		if (bytes > NAMES_BYTES)
+			break;
+		json_array_append(more, name);
+	}
+	return more;
+}
+
+/* The next answer about the k-th file, or NULL. */
+static json_t *ask(struct verify *v, const char *node, size_t k, uint64_t page)
+{
+	json_t *answer = json_incref(json_array_get(v->ahead, 0));
+
+	if (answer) {
+		json_array_remove(v->ahead, 0);
+		return answer;
+	}
+	answer = fsd_client_call(v->data,
+				 json_pack("{s:s, s:s, s:O, s:o, s:o}", "command", "verify", "to",
+					   node, "name", json_array_get(v->names, k), "page",
+					   fsd_number_json(page), "more", names_after(v, k)));
+	json_array_extend(v->ahead, json_object_get(answer, "more"));
+	return answer;
+}
+
+/* All pages of the k-th file on one node: the last answer, or NULL. A node that repairs what was found cannot be asked for
+ * a moment: `*patience` is for that. */
+static json_t *read_all(struct verify *v, const char *node, size_t k, int *patience)
+{
+	const uint64_t size = fsd_number_of(json_array_get(v->sizes, k));
 	uint64_t page = 1, next, pages;
 	int stuck = 0;
 
 	for (;;) {
-		json_t *answer = fsd_client_call(v->data, json_pack("{s:s, s:s, s:o, s:o}",
-								    "command", "verify", "to", node,
-								    "name", fsd_bytes_json(name),
-								    "page", fsd_number_json(page)));
+		json_t *answer = ask(v, node, k, page);
 
 		next = fsd_number_of(json_object_get(answer, "page"));
 		if (json_object_get(answer, "fails") && *patience > 0) {
@@ -99,6 +129,20 @@ static const char *result_of(struct verify *v, const json_t *name, const json_t 
 	return "DIFFERS";
 }
 
+/* One element of the array, which may be too long to be kept. */
+static void print_json(struct verify *v, const json_t *line)
+{
+	char *text = json_dumps(line, JSON_INDENT(2) | JSON_ENSURE_ASCII), *rest = text;
+
+	fsd_progress_clear(&v->progress);
+	v->unasked |= !text;
+	if (text && v->printed++)
+		putchar(',');
+	while (rest)
+		printf("\n  %s", strsep(&rest, "\n"));
+	free(text);
+}
+
 /* Ordinary files may be many: of those that are sound only the number is told. */
 static void print_line(struct verify *v, json_t *line, json_t *answer)
 {
@@ -109,8 +153,6 @@ static void print_line(struct verify *v, json_t *line, json_t *answer)
 		v->other_files++;
 		return;
 	}
-	if (v->as_json)
-		return;
 	fsd_progress_clear(&v->progress);
 	printf("%-24s %-24s %10" PRIu64 " %10" PRIu64 "  %s", fsd_client_text(line, "name", name),
 	       fsd_client_text(line, "address", address),
@@ -123,15 +165,12 @@ static void print_line(struct verify *v, json_t *line, json_t *answer)
 }
 
 /* False: the daemon here does not answer any more. */
-static bool verify_one(struct verify *v, json_t *member, json_t *name, uint64_t size, int *patience)
+static bool verify_one(struct verify *v, json_t *member, size_t k, int *patience)
 {
-	char *bytes = fsd_bytes_of(name);
-	json_t *answer = read_all(v, json_string_value(json_object_get(member, "node")), bytes,
-				  size, patience);
-	json_t *line;
+	const char *node = json_string_value(json_object_get(member, "node"));
+	json_t *name = json_array_get(v->names, k), *answer = read_all(v, node, k, patience), *line;
 
-	free(bytes);
-	v->progress.passed += size;
+	v->progress.passed += fsd_number_of(json_array_get(v->sizes, k));
 	fsd_progress_show(&v->progress, 0);
 	if (!answer)
 		return false;
@@ -144,8 +183,11 @@ static bool verify_one(struct verify *v, json_t *member, json_t *name, uint64_t 
 				 json_object_get(answer, "checksum"), "pages",
 				 json_object_get(answer, "pages"), "result",
 				 result_of(v, name, answer));
-		print_line(v, line, answer);
-		json_array_append_new(v->found, line);
+		if (v->as_json)
+			print_json(v, line);
+		else
+			print_line(v, line, answer);
+		json_decref(line);
 	}
 	json_decref(answer);
 	return true;
@@ -183,12 +225,12 @@ static json_t *names_in(struct verify *v, const char *mountpoint)
 	return names;
 }
 
-static bool verify_all(struct verify *v, json_t *status, json_t *names)
+static bool verify_all(struct verify *v, json_t *status)
 {
 	const json_t *members = json_object_get(status, "members");
 	uint64_t bytes = 0;
 
-	for (size_t k = 0; k < json_array_size(names); k++)
+	for (size_t k = 0; k < json_array_size(v->names); k++)
 		bytes += fsd_number_of(json_array_get(v->sizes, k));
 	fflush(stdout);
 	fsd_progress_begin(&v->progress, "verifying", bytes * json_array_size(members), NULL);
@@ -196,9 +238,8 @@ static bool verify_all(struct verify *v, json_t *status, json_t *names)
 		json_t *member = json_array_get(members, i);
 		int patience = json_is_true(json_object_get(member, "connected")) ? PATIENCE : 0;
 
-		for (size_t k = 0; k < json_array_size(names); k++)
-			if (!verify_one(v, member, json_array_get(names, k),
-					fsd_number_of(json_array_get(v->sizes, k)), &patience))
+		for (size_t k = 0; k < json_array_size(v->names); k++)
+			if (!verify_one(v, member, k, &patience))
 				return false;
 	}
 	return true;
@@ -210,7 +251,7 @@ int fsd_cmd_verify(int argc, char **argv)
 	struct fsd_mountinfo mount;
 	const char *mountpoint;
 	char path[PATH_MAX];
-	json_t *status, *names;
+	json_t *status;
 	bool done, wants_progress = false;
 	int c;
 
@@ -227,30 +268,30 @@ int fsd_cmd_verify(int argc, char **argv)
 	if (fsd_client_find(mountpoint, path, &mount) || fsd_client_wants_databases(&mount))
 		return FSD_EXIT_FAILED;
 	v.data = mount.source;
-	status = fsd_client_call(v.data, json_pack("{s:s}", "command", "status"));
+	status = fsd_client_call(v.data, fsd_client_brief_status());
 	v.sizes = json_array();
-	names = status ? names_in(&v, path) : NULL;
-	if (!names) {
+	v.names = status ? names_in(&v, path) : NULL;
+	if (!v.names) {
 		json_decref(v.sizes);
 		json_decref(status);
 		return FSD_EXIT_FAILED;
 	}
-	v.found = json_array();
+	v.ahead = json_array();
 	v.checksums = json_object();
-	if (!v.as_json)
+	if (v.as_json)
+		putchar('[');
+	else
 		printf("%-24s %-24s %10s %10s  %s\n", "NAME", "NODE", "VERSION", "PAGES", "RESULT");
-	done = verify_all(&v, status, names);
+	done = verify_all(&v, status);
 	fsd_progress_clear(&v.progress);
 	if (!v.as_json && v.other_files)
 		printf("and %" PRIu64 " copies of regular files, sound\n", v.other_files);
-	if (v.as_json) {
-		json_dumpf(v.found, stdout, JSON_INDENT(2) | JSON_ENSURE_ASCII);
-		putchar('\n');
-	}
-	json_decref(v.found);
+	if (v.as_json)
+		puts(v.printed ? "\n]" : "]");
+	json_decref(v.ahead);
 	json_decref(v.sizes);
 	json_decref(v.checksums);
-	json_decref(names);
+	json_decref(v.names);
 	json_decref(status);
 	return v.damaged ? EXIT_DAMAGED : done && !v.unasked ? 0 : FSD_EXIT_FAILED;
 }

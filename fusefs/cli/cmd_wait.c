@@ -81,20 +81,35 @@ static int64_t now_ms(void)
 	return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
 }
 
+static json_t *full_status(const struct wish *w)
+{
+	return json_pack("{s:s, s:o*}", "command", "status", "database",
+			 w->database ? fsd_bytes_json(w->database) : NULL);
+}
+
+/* Until it does the databases do not matter, and listing them twenty times a second would slow the node down. */
+static bool serves(json_t *status)
+{
+	char line[FSD_SHOWN_SIZE];
+	const enum fsd_health health = fsd_health_of(status, line);
+
+	return health != FSD_NO_LEADER && health != FSD_NOT_READY;
+}
+
 static int wait_until(const struct wish *w, struct fsd_query *q)
 {
 	const int64_t until_ms = now_ms() + (int64_t)w->timeout_ms;
 	struct fsd_progress progress;
 	char line[FSD_SHOWN_SIZE];
+	bool is_brief = false;
 
 	fsd_progress_init(&progress, w->progress);
 	for (;;) {
-		json_t *status =
-			fsd_query_call(q,
-				       json_pack("{s:s, s:o*}", "command", "status", "database",
-						 w->database ? fsd_bytes_json(w->database) : NULL));
+		json_t *status = fsd_query_call(q, is_brief ? fsd_client_brief_status()
+							    : full_status(w));
 		bool so = status && is_so(w, status, line);
 
+		is_brief = status && !w->database && !serves(status);
 		fsd_catching_up_show(&progress, status);
 		json_decref(status);
 		if (so)

@@ -32,7 +32,7 @@ static bool reaches_majority(const json_t *status)
 
 void fsd_warn_without_majority(const char *data)
 {
-	json_t *status = fsd_client_ask(data, json_pack("{s:s}", "command", "status"));
+	json_t *status = fsd_client_ask(data, fsd_client_brief_status());
 
 	if (status && !reaches_majority(status))
 		fsd_complain(

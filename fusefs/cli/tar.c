@@ -94,17 +94,18 @@ void fsd_tar_free(struct fsd_tar *t)
  * are marked.
  */
 
-static locale_t enter_locale(const char *name)
+/* `*kept` lasts until the process ends: loading a locale costs more than a small file does. */
+static locale_t enter_locale(const char *name, locale_t *kept)
 {
-	const locale_t locale = newlocale(LC_CTYPE_MASK, name, (locale_t)0);
-
-	return locale ? uselocale(locale) : (locale_t)0;
+	if (!*kept)
+		*kept = newlocale(LC_CTYPE_MASK, name, (locale_t)0);
+	return *kept ? uselocale(*kept) : (locale_t)0;
 }
 
 static void leave_locale(locale_t previous)
 {
 	if (previous)
-		freelocale(uselocale(previous));
+		uselocale(previous);
 }
 
 static bool conversion_changes(const char *name)
@@ -117,7 +118,8 @@ static bool conversion_changes(const char *name)
 
 static int write_header(struct fsd_tar *t, const char *path, const char *target)
 {
-	const locale_t previous = enter_locale("C.UTF-8");
+	static locale_t utf8;
+	const locale_t previous = enter_locale("C.UTF-8", &utf8);
 	int result;
 
 	/* There is no call that marks one member, but one text that is not UTF-8 does. No group has this name. */
@@ -465,7 +467,8 @@ static int check_list(struct fsd_tar *t, json_t **about)
 
 static int read_header(struct fsd_tar *t, struct fsd_tar_member *m)
 {
-	const locale_t previous = enter_locale("C");
+	static locale_t plain;
+	const locale_t previous = enter_locale("C", &plain);
 	const int result = archive_read_next_header(t->archive, &t->entry);
 
 	if (result == ARCHIVE_OK || result == ARCHIVE_WARN) {

@@ -42,7 +42,7 @@ int fsd_xattr_copy(const char *from, const char *to)
 
 void fsd_xattr_hidden(const char *data)
 {
-	json_t *status = fsd_client_call(data, json_pack("{s:s}", "command", "status"));
+	json_t *status = fsd_client_call(data, fsd_client_brief_status());
 
 	if (json_is_true(json_object_get(status, "hidden_xattrs")))
 		fsd_complain("extended attributes are left out: this node is mounted without "

@@ -6,7 +6,7 @@
  *                                          the others? With "brief": true, "databases" and "files" are left out
  *   {"command": "role"}                    {"serves": true, "leads": false, "has_leader": true, "forwards": true}
  *   {"command": "quorum", "index": 17}     see quorum.h; "index" may be absent
- *   {"command": "pid"}                     {"pid": 4711}
+ *   {"command": "pid"}                     {"pid": 4711, "descriptor_limit": 1024}
  *   {"command": "transfer", "to": "...",   {"leader": {...}}; "to" may be absent, and so may "keep_ms": for so long
  *    "keep_ms": 10000}                     the lead stays, wherever somebody wants to write
  *   {"command": "drain", "on": true}       {"leader": {...}}: this node leads no more, nor asks for the lead
@@ -16,8 +16,10 @@
  *   {"command": "token", "minutes": 60}    {"token": "..."}: for a node to join
  *   {"command": "events", "after": 17}     {"events": [...], "last": 18, "missed": 0}: see events.h; "after" may be
  *                                          absent: what is yet to come
- *   {"command": "verify", "to": "...", "name": "...", "page": 1}
- *                                          {"page": 0, "damaged": false, ...}: see wrep_verify_pages()
+ *   {"command": "verify", "to": "...", "name": "...", "page": 1, "more": ["...", ...]}
+ *                                          {"page": 0, "damaged": false, ..., "more": [{...}, ...]}: see
+ *                                          wrep_verify_pages(). "more" names files to go on with, and has such an answer
+ *                                          for each that was begun; it may be absent
  *   {"command": "archive", ...}            {}: see archives.h
  *   anything that fails                    {"error": "one line"}
  *
@@ -54,6 +56,7 @@
 #include "token.h"
 
 #define TRANSFER_TIMEOUT_MS 5000
+#define VERIFY_MORE_MS 500 /* no further file is begun after that */
 
 int fsd_control_listen(int state_fd, char errmsg[FSD_ERRMSG_SIZE])
 {
@@ -334,20 +337,17 @@ static json_t *answer_voters(struct fsd *fs, int wanted)
 	}
 }
 
-/* Some pages of one file on one node: whoever asks goes on with what the answer says. */
-static json_t *verify_pages(struct fsd *fs, const char *node, const char *name, uint32_t page)
+/* Some pages of one file: whoever asks goes on with what the answer says. */
+static json_t *verify_pages(struct wrep_verifier *by, const json_t *name_json, uint32_t page)
 {
 	struct wrep_verified v = {.page = page};
-	const struct rlog_member *member;
-	char reason[RLOG_ERRMSG_SIZE];
-	struct rlog_status status;
+	char reason[RLOG_ERRMSG_SIZE], *name = fsd_bytes_of(name_json);
 	int rv;
 
-	rlog_status(wrep_log(fs->wrep), &status);
-	member = find_member(&status, node);
-	if (!member)
-		return no_member(node);
-	rv = wrep_verify_pages(fs->wrep, member, name, &v, reason);
+	if (!name)
+		return error_answer("not a request");
+	rv = wrep_verify_pages(by, name, &v, reason);
+	free(name);
 	if (rv == -ENOENT)
 		return json_pack("{s:b}", "gone", 1);
 	if (rv)
@@ -359,16 +359,41 @@ static json_t *verify_pages(struct fsd *fs, const char *node, const char *name, 
 			 fsd_number_json(v.version), "checksum", fsd_hex_json(16, v.checksum));
 }
 
+/* After damage the node begins a repair, and cannot be asked for a moment. */
+static bool may_verify_next(const json_t *answer)
+{
+	return json_object_get(answer, "gone") ||
+	       (json_is_false(json_object_get(answer, "damaged")) &&
+		!fsd_number_of(json_object_get(answer, "page")));
+}
+
 static json_t *answer_verify(struct fsd *fs, const char *node, const json_t *request)
 {
-	char *name = fsd_bytes_of(json_object_get(request, "name"));
 	const uint64_t page = fsd_number_of(json_object_get(request, "page"));
-	json_t *reply = node && name && page && page <= UINT32_MAX
-				? verify_pages(fs, node, name, (uint32_t)page)
-				: error_answer("not a request");
+	const uint64_t until_ms = rlog_clock_ms() + VERIFY_MORE_MS;
+	const json_t *names = json_object_get(request, "more");
+	struct wrep_verifier by = {.w = fs->wrep};
+	json_t *first, *last, *more;
+	struct rlog_status status;
 
-	free(name);
-	return reply;
+	if (!node || !page || page > UINT32_MAX)
+		return error_answer("not a request");
+	rlog_status(wrep_log(fs->wrep), &status);
+	by.node = find_member(&status, node);
+	if (!by.node)
+		return no_member(node);
+	first = last = verify_pages(&by, json_object_get(request, "name"), (uint32_t)page);
+	more = json_array();
+	for (size_t i = 0;
+	     i < json_array_size(names) && may_verify_next(last) && rlog_clock_ms() < until_ms;
+	     i++) {
+		last = verify_pages(&by, json_array_get(names, i), 1);
+		if (json_array_append_new(more, last))
+			break;
+	}
+	wrep_verifier_hang_up(&by);
+	json_object_set_new(first, "more", more);
+	return first;
 }
 
 static json_t *answer_admits(struct fsd *fs, const char *name, const json_t *request)
@@ -450,7 +475,8 @@ char *fsd_control_answer(struct fsd *fs, const char *line, int fd)
 	    (to_json && !(to = fsd_bytes_of(to_json))))
 		reply = error_answer("not a request");
 	else if (!strcmp(command, "pid"))
-		reply = json_pack("{s:i}", "pid", getpid());
+		reply = json_pack("{s:i, s:I}", "pid", getpid(), "descriptor_limit",
+				  (json_int_t)sysconf(_SC_OPEN_MAX));
 	else if (!strcmp(command, "transfer"))
 		reply = answer_transfer(fs, to, keep_ms);
 	else if (!strcmp(command, "drain"))

@@ -523,11 +523,20 @@ struct wrep_verified {
 	uint64_t version, checksum;
 };
 
-/* Read pages of database `name` from the disk of `node`, from v->page on (1 is the first), for half a second or so, and
+/* Asks one node about one file after another, over one connection. Set `w` and `node`, and zero the rest. */
+struct wrep_verifier {
+	struct wrep *w;
+	const struct rlog_member *node;
+	bool is_connected;
+	int fd;
+};
+
+/* Read pages of database `name` from the disk of the node, from v->page on (1 is the first), for half a second or so, and
  * compare them with what was committed. 0; -ENOENT: there is no such database there; -ENOTSUP: that node is of an older
  * version; -errno. But for -ENOENT `errmsg` has a line. Blocks. [any thread but raftlog's] */
-int wrep_verify_pages(struct wrep *w, const struct rlog_member *node, const char *name,
-		      struct wrep_verified *v, char errmsg[RLOG_ERRMSG_SIZE]);
+int wrep_verify_pages(struct wrep_verifier *by, const char *name, struct wrep_verified *v,
+		      char errmsg[RLOG_ERRMSG_SIZE]);
+void wrep_verifier_hang_up(struct wrep_verifier *by);
 
 enum wrep_state {
 	WREP_CATCHING_UP, /* opens wait until what the cluster had committed at the start is applied */

@@ -17,6 +17,7 @@
 #include "db/table.h"
 #include "repair/scrubber.h"
 #include "repair/wire.h"
+#include "sqlite/names.h"
 #include "walrepl.h"
 
 #define MOMENT_MS 500
@@ -132,19 +133,38 @@ static int ask(struct wrep *w, int fd, uint64_t id, struct wrep_verified *v)
 	return rc;
 }
 
-int wrep_verify_pages(struct wrep *w, const struct rlog_member *node, const char *name,
-		      struct wrep_verified *v, char errmsg[RLOG_ERRMSG_SIZE])
+void wrep_verifier_hang_up(struct wrep_verifier *by)
 {
+	if (by->is_connected)
+		close(by->fd);
+	by->is_connected = false;
+}
+
+/* An empty file may yet become either, so its name decides. db->lock held. */
+static bool is_regular(struct wrep_db *db)
+{
+	enum wrep_kind kind;
+
+	return wrep_db_is_plain(db) ||
+	       (!db->state.sum.page_count &&
+		!wrep_names_kind(db->w->config.match, db->name, &kind, NULL));
+}
+
+int wrep_verify_pages(struct wrep_verifier *by, const char *name, struct wrep_verified *v,
+		      char errmsg[RLOG_ERRMSG_SIZE])
+{
+	const struct rlog_member *node = by->node;
+	struct wrep *w = by->w;
 	struct wrep_db *db = wrep_db_by_name(w, name);
 	const uint64_t id = db ? db->id : 0;
 	struct wrep_found found = {0};
-	int fd, rc;
+	int rc;
 
 	errmsg[0] = 0;
 	v->id = id;
 	if (db) {
 		pthread_mutex_lock(&db->lock);
-		v->plain = wrep_db_is_plain(db);
+		v->plain = is_regular(db);
 		pthread_mutex_unlock(&db->lock);
 	}
 	wrep_db_unref(db);
@@ -163,13 +183,16 @@ int wrep_verify_pages(struct wrep *w, const struct rlog_member *node, const char
 			 node->address);
 		return -ENOTSUP;
 	}
-	fd = rlog_dial(w->log, node->id, node->address, DIAL_MS, errmsg);
-	if (fd < 0)
-		return fd;
-	rc = ask(w, fd, id, v);
-	close(fd);
-	if (rc && rc != -ENOENT)
-		snprintf(errmsg, RLOG_ERRMSG_SIZE, "the node at %.128s does not answer: %s",
-			 node->address, strerror(-rc));
+	if (!by->is_connected)
+		by->fd = rlog_dial(w->log, node->id, node->address, DIAL_MS, errmsg);
+	if (by->fd < 0)
+		return by->fd;
+	by->is_connected = true;
+	rc = ask(w, by->fd, id, v);
+	if (!rc || rc == -ENOENT)
+		return rc;
+	wrep_verifier_hang_up(by);
+	snprintf(errmsg, RLOG_ERRMSG_SIZE, "the node at %.128s does not answer: %s", node->address,
+		 strerror(-rc));
 	return rc;
 }

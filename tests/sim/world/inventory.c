@@ -162,6 +162,7 @@ struct verification {
 static void verify_all(struct sim_node *asker, void *arg)
 {
 	struct verification *job = arg;
+	struct wrep_verifier by = {.w = asker->wrep, .node = &job->member};
 	struct sim_inventory all = {0};
 	char errmsg[RLOG_ERRMSG_SIZE];
 
@@ -172,10 +173,10 @@ static void verify_all(struct sim_node *asker, void *arg)
 
 		while (job->is_sound && v.page)
 			job->is_sound = !sim_daemons[asker->index].must_stop &&
-					!wrep_verify_pages(asker->wrep, &job->member,
-							   all.items[i].name, &v, errmsg) &&
+					!wrep_verify_pages(&by, all.items[i].name, &v, errmsg) &&
 					!v.damaged;
 	}
+	wrep_verifier_hang_up(&by);
 	clear(&all);
 }
 

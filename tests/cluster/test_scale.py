@@ -1,0 +1,146 @@
+"""What an operation costs for each file or database, counted in requests, entries and manifests."""
+
+import json
+import os
+import socket
+from pathlib import Path
+
+import pytest
+from harness import PROGRAM, LossyDisk, Node, Workspace, run, sql, until
+from test_files import cut_anywhere, lead, listing, make, ok, values
+
+
+def alone_at_level_6(workspace: Workspace, node: Node) -> Node:
+    """Only a cluster moves to that level, so another node joins for a moment."""
+    other = Node(workspace, "other")
+    node.follow_writer = other.follow_writer = "on"
+    other.start(join=lead(node).address)
+    until("the log needs level 6", lambda: node.status()["format"]["needed"] >= 6)
+    until("it is removed", lambda: run([PROGRAM, "member", "remove", node.mnt, other.address]).code == 0)
+    other.kill9()
+    return node
+
+
+def put_all_into_the_manifest(node: Node) -> None:
+    node.stop()
+    lead(node)
+
+
+def texts(node: Node) -> dict[str, str]:
+    paths = (path for path, about in listing(node).items() if about[0] == "f")
+    return {path: values(node, path) if path.endswith(".db") else node.path(path).read_text() for path in paths}
+
+
+def test_renames_of_old_files_share_a_manifest_and_survive(workspace: Workspace) -> None:
+    node = alone_at_level_6(workspace, Node(workspace, "n1"))
+    for i in range(40):
+        node.path(str(i)).write_text(str(i))
+    put_all_into_the_manifest(node)
+    manifest = node.data / ".dqlitefs" / "raft" / "snapshot"
+    manifests = set()
+    for i in reversed(range(40)):  # each takes the name that the one before has left
+        node.path(str(i)).rename(node.path(str(i + 1)))
+        manifests.add(manifest.read_bytes())
+    assert len(manifests) == 3
+    for _ in range(2):
+        node.kill9()
+        lead(node)
+        assert texts(node) == {str(i + 1): str(i) for i in range(40)}
+    assert "damaged" not in node.log_text()
+
+
+def test_rename_leaves_no_note_that_an_earlier_release_would_miss(node: Node) -> None:
+    node.path("old").write_text("text")
+    put_all_into_the_manifest(node)
+    node.path("old").rename(node.path("new"))
+    assert node.status()["format"]["needed"] < 6
+    assert not (node.data / ".dqlitefs" / "renamed").exists()
+
+
+@pytest.mark.limit(600)
+def test_power_cut_in_every_operation_of_noted_renames(workspace: Workspace, soak: bool) -> None:
+    node = Node(workspace, "n1", options=("--log-size", "16M"), disk=LossyDisk(workspace, "disk"))
+    node.disk.command("record")
+    alone_at_level_6(workspace, node)
+    ok("sh", "-c", "mkdir d; for name in a b c d/e; do echo $name >$name; done", node=node)
+    make(node, "x.db", 1)
+    put_all_into_the_manifest(node)
+    steps, first = [(0, 0, texts(node))], node.disk.ops()
+    for command in (
+        "mv a t",
+        "mv b a",
+        "mv t b",
+        "echo more >>b",
+        "mv x.db d/y.db",
+        "sqlite3 d/y.db 'INSERT INTO t VALUES(2)'",
+        "mv d/e c",
+        "mv d/y.db x.db",
+        "rmdir d",
+        "mv a d",
+        "mv c gone",
+        "rm gone",
+        "mkdir gone",
+        "mv b gone/b",
+        "mv gone kept",  # a directory writes a manifest
+        "mv kept/b d",
+    ):
+        began = node.disk.ops()
+        ok("sh", "-c", command, node=node)
+        steps.append((began, node.disk.ops(), texts(node)))
+    last = node.disk.ops()
+    assert node.disk.counts().get(("fsync", "renamed")) == 10
+    node.lose_power()
+    cut_anywhere(node, steps, (first, last), 0 if soak else 5, lambda: texts(node))
+
+
+def ask(node: Node, **request: object) -> dict:
+    directory = os.open(node.data / ".dqlitefs", os.O_PATH)
+    with socket.socket(socket.AF_UNIX) as control, control.makefile("rb") as answer:
+        control.settimeout(30)
+        control.connect(f"/proc/self/fd/{directory}/control")
+        os.close(directory)
+        control.sendall(json.dumps(request).encode() + b"\n")
+        return json.load(answer)
+
+
+def test_verify_asks_about_many_files_at_once_and_counts_empty_ones_as_regular(node: Node) -> None:
+    names = [f"{i:0100}" for i in range(60)]  # more than one request holds
+    for name in names:
+        node.path(name).write_text(name if name.endswith("7") else "")
+    node.path("empty.db").touch()
+    request = {"command": "verify", "to": node.address, "name": "missing", "page": 1, "more": [names[7]]}
+    assert until("both are answered at once", lambda: ask(node, **request)["more"])[0]["pages"] == 1
+    text = ok(PROGRAM, "verify", node.mnt)
+    assert [line.split()[0] for line in text.splitlines()] == ["NAME", "empty.db", "and"]
+    assert "and 60 copies of regular files, sound" in text
+    found = json.loads(ok(PROGRAM, "verify", node.mnt, "--json"))
+    assert sorted(one["name"] for one in found if one["plain"] and one["result"] == "sound") == names
+
+
+def test_restored_file_gets_its_attributes_with_its_content(node: Node, tmp_path: Path) -> None:
+    path = node.path("file")
+    path.write_text("text")
+    os.chown(path, 3, 4)
+    os.chmod(path, 0o666)
+    os.utime(path, (5, 6))
+    ok(PROGRAM, "backup", node.mnt, tmp_path / "backup")
+    path.unlink()
+    before = node.status()["commit_index"]
+    ok(PROGRAM, "restore", tmp_path / "backup", node.mnt)
+    assert node.status()["commit_index"] - before <= 3  # name, attributes, content
+    found = path.stat()
+    assert (found.st_uid, found.st_gid, found.st_mode & 0o777, found.st_mtime) == (3, 4, 0o666, 6)
+
+
+def test_backup_refuses_more_databases_than_descriptors_allow(workspace: Workspace, tmp_path: Path) -> None:
+    node = lead(Node(workspace, "n1", prefix=["prlimit", "--nofile=300:300"]))
+    names = [f"{i}.db" for i in range(13)]
+    for name in names:
+        sql(node, name, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
+    backup = [PROGRAM, "backup", node.mnt, tmp_path / "backup"]
+    result = run(backup)
+    assert result.code == 1 and "the daemon needs 309 file descriptors, and its limit is 300" in result.err, result
+    result = run(["prlimit", "--nofile=63:63", *backup, *names[:12]])
+    assert result.code == 1 and "this command needs 64 file descriptors" in result.err, result
+    ok("prlimit", "--nofile=64:64", *backup, *names[:12])
+    assert "out of file descriptors" not in node.log_text()
