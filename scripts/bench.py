@@ -20,6 +20,7 @@ from figures import Run, machine, ratio  # noqa: E402
 from harness import Workspace, run  # noqa: E402
 from places import DISK, Client  # noqa: E402
 from rows import PARTS, Rows  # noqa: E402
+from scale import SCALE, Growth  # noqa: E402
 from sheet import Sheet  # noqa: E402
 from spread import SPREAD  # noqa: E402
 from stage import Stage  # noqa: E402
@@ -163,13 +164,13 @@ def report_curves(curves, args, about, load):
 # ---- the targets ------------------------------------------------------------------------------
 
 
-def measure_part(name: str, client: Client, sheet: Sheet, args: argparse.Namespace) -> bool:
+def measure_part(name: str, client: Client, sheet: Sheet | Growth, args: argparse.Namespace) -> bool:
     """On nodes of its own, so that a part which fails leaves the others alone. Returns whether it could measure."""
     begun, watch = time.monotonic(), Run(name)
     try:
         with Workspace() as workspace:
             try:
-                (SPREAD if args.spread else COSTS)[name](Stage(workspace, client, sheet, args))
+                args.staged[name](Stage(workspace, client, sheet, args))
             except Exception:
                 for node, tail in workspace.log_tails(10):
                     print(f"=== {node}\n{tail}", file=sys.stderr)
@@ -182,7 +183,7 @@ def measure_part(name: str, client: Client, sheet: Sheet, args: argparse.Namespa
 
 
 def measure_targets(args: argparse.Namespace, workspace: Workspace, about: str, load: float) -> None:
-    client, sheet = Client(workspace), Sheet()
+    client, sheet = Client(workspace), Growth() if args.scale else Sheet()
     try:
         failed = [name for name in args.parts if not measure_part(name, client, sheet, args)]
     finally:  # also when it is interrupted
@@ -220,6 +221,8 @@ def arguments():
     kind.add_argument("--fallbacks", action="store_true")
     kind.add_argument("--spread", action="store_true")
     kind.add_argument("--costs", action="store_true")
+    kind.add_argument("--scale", action="store_true")
+    parser.add_argument("--size", type=float, metavar="FRACTION")
     parser.add_argument("--runs", type=int, metavar="N")
     parser.add_argument("--baseline", type=Path, metavar="PROGRAM")
     parser.add_argument("--quick", action="store_true")
@@ -228,10 +231,13 @@ def arguments():
     parser.add_argument("--install-peers", action="store_true")
     args = parser.parse_args()
     known = CURVES if args.scaling else FALLBACK_PARTS if args.fallbacks else PARTS
-    if args.spread or args.costs:
-        known = list(SPREAD if args.spread else COSTS)
-    elif args.runs is not None or args.baseline:
+    args.staged = SPREAD if args.spread else COSTS if args.costs else SCALE if args.scale else {}
+    known = list(args.staged or known)
+    if (args.runs is not None or args.baseline) and not (args.spread or args.costs):
         parser.error("--runs and --baseline need --spread or --costs")
+    if args.size is not None and not (args.scale and 0 < args.size <= 5):
+        parser.error("--size needs --scale, and is above 0 and at most 5")
+    args.size = args.size or (0.005 if args.quick else 1)
     if args.runs is None:
         args.runs = 1 if args.quick else 3
     if args.runs < 1:
@@ -257,7 +263,7 @@ def measure(args, workspace):
     load = os.getloadavg()[0]
     about = f"{machine()}, SQLite {run(['sqlite3', '--version']).out.split()[0]}"
     note(f"{about}, load {load:.2f}")
-    if args.spread or args.costs:
+    if args.staged:
         measure_targets(args, workspace, about, load)
         return
     subject = (Curves if args.scaling else Fallbacks if args.fallbacks else Rows)(workspace, args.quick, note)

@@ -12,6 +12,7 @@ import sys
 import time
 
 FILE_BYTES = 2000
+ROW_BYTES = 65536  # of the large database
 
 
 def connect(path):
@@ -116,6 +117,51 @@ def roam(stem, count):
         say(took=took)
 
 
+def many_files(top: str, count: str) -> None:
+    for first in range(0, int(count), 1000):
+        write_files(f"{top}/{first}", min(1000, int(count) - first))
+
+
+def many_databases(top: str, count: str) -> None:
+    for i in range(int(count)):
+        db = create(f"{top}/{i}.db")
+        commit(db)
+        db.close()
+
+
+def large_database(path: str, rows: str) -> None:
+    db = create(path)
+    for first in range(0, int(rows), 128):
+        db.execute("BEGIN")
+        for _ in range(min(128, int(rows) - first)):
+            db.execute("INSERT INTO t(b) VALUES(randomblob(?))", [ROW_BYTES])
+        db.execute("COMMIT")
+    db.close()
+
+
+def churn(path: str, snapshot: str, count: str) -> None:
+    """Rewrites random rows until the index in the snapshot's header has changed so often."""
+    db = create(path)
+    (rows,) = db.execute("SELECT coalesce(max(a), 16) FROM t").fetchone()
+    seen = set()
+    while len(seen) <= int(count):
+        db.execute("BEGIN")
+        for _ in range(16):
+            db.execute("REPLACE INTO t VALUES(?, randomblob(?))", [random.randint(1, rows), ROW_BYTES])
+        db.execute("COMMIT")
+        if os.path.exists(snapshot):
+            with open(snapshot, "rb") as file:
+                seen.add(file.read(24)[16:])
+    db.close()
+
+
+def rename_tenth(top: str) -> None:
+    for folder, _, names in os.walk(top):
+        for name in names[::10]:
+            os.rename(f"{folder}/{name}", f"{folder}/new-{name}")
+
+
 if __name__ == "__main__":
     JOBS = {job.__name__: job for job in (stale, small_files, copy, beside_copy, until_told, roam)}
+    JOBS |= {job.__name__: job for job in (many_files, many_databases, large_database, churn, rename_tenth)}
     JOBS[sys.argv[1]](*sys.argv[2:])

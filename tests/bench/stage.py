@@ -1,4 +1,4 @@
-"""What one part of scripts/bench --spread or --costs works with: a workspace of its own, and the shared sheet."""
+"""What one part of scripts/bench --spread, --costs or --scale works with: its own workspace, and the shared sheet."""
 
 import json
 import select
@@ -15,12 +15,13 @@ BASELINE = "the baseline"
 
 class Stage:
     def __init__(self, workspace, client, sheet, settings):
-        """`settings` has quick, runs and baseline, as the command line of scripts/bench gives them."""
+        """`settings` has quick, runs, size and baseline, as the command line of scripts/bench gives them."""
         self.workspace = workspace
         self.client = client
         self.sheet = sheet
         self.quick = settings.quick
         self.runs = range(settings.runs)
+        self.size = settings.size
         self.baseline = settings.baseline
         self.disk = workspace.base / "disk"
         self.disk.mkdir()
