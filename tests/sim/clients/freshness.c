@@ -14,6 +14,7 @@
 static struct {
 	uint64_t gave_up_at;
 	uint64_t apart_until_ns; /* it had no session with the leader */
+	uint64_t full_at_ns;	 /* when its disk last refused a write */
 	/* As a writer: until when it has not waited for each reader, and what the product does about that. */
 	uint64_t unawaited_until_ns[SIM_NODES_MAX];
 	void (*changed)(void *ctx, uint64_t node, bool is_late);
@@ -46,6 +47,8 @@ bool change_is_due(const struct change *c, uint64_t read_at)
 
 	if (!c->acknowledged_at || c->acknowledged_at > read_at || !(c->readers >> node & 1) ||
 	    of_node[node].gave_up_at > read_at)
+		return false;
+	if (of_node[node].full_at_ns >= c->began_ns) /* the commit may wait in a backlog */
 		return false;
 	return !c->is_pushed || (of_node[node].apart_until_ns < c->began_ns &&
 				 of_node[c->node].apart_until_ns < c->began_ns);
@@ -107,6 +110,7 @@ SIM_WRAPS(wrep_space_missed);
 void __wrap_wrep_space_missed(struct wrep *w)
 {
 	note_apart(here());
+	of_node[here()].full_at_ns = sim_now();
 	__real_wrep_space_missed(w);
 }
 
