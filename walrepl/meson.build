@@ -58,6 +58,7 @@ walrepl_sources = files(
   'base/array.c',
   'base/attr.c',
   'base/io.c',
+  'base/map.c',
   'base/phase.c',
   'base/report.c',
   'base/work.c',

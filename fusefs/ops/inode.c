@@ -7,12 +7,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include "guarded.h"
+#include "map.h"
 #include "mount/numbers.h"
 #include "ops/admission.h"
 
 struct fsd_inodes {
 	pthread_mutex_t lock;
-	struct fsd_inode *by_id GUARDED_BY(lock);
+	struct wrep_map by_id GUARDED_BY(lock);
 };
 
 struct fsd_inodes *fsd_inodes_new(void)
@@ -49,12 +50,14 @@ uint64_t fsd_inode_number_of_dir(struct fsd *fs, struct wrep_dir *dir)
 	return number_in(fs, wrep_dir_host_data(dir), false);
 }
 
+static bool has_id(const void *inode, const void *id)
+{
+	return ((const struct fsd_inode *)inode)->id == *(const uint64_t *)id;
+}
+
 static struct fsd_inode *find_locked(struct fsd *fs, uint64_t id) REQUIRES(fs->inodes->lock)
 {
-	struct fsd_inode *inode;
-
-	HASH_FIND(hh, fs->inodes->by_id, &id, sizeof id, inode);
-	return inode;
+	return wrep_map_find(&fs->inodes->by_id, &id, sizeof id, has_id);
 }
 
 struct fsd_inode *fsd_inode_find(struct fsd *fs, uint64_t id)
@@ -96,13 +99,10 @@ static struct fsd_inode *inode_of(struct fsd *fs, uint64_t id, struct wrep_file 
 
 	pthread_mutex_lock(&fs->inodes->lock);
 	inode = find_locked(fs, id);
-	if (inode) {
+	if (inode)
 		inode->refs++;
-	} else {
-		HASH_ADD(hh, fs->inodes->by_id, id, sizeof fresh->id, fresh);
-		if (fresh->hh.tbl)
-			inode = fresh;
-	}
+	else if (wrep_map_add(&fs->inodes->by_id, &id, sizeof id, fresh) == 0)
+		inode = fresh;
 	pthread_mutex_unlock(&fs->inodes->lock);
 
 	if (inode != fresh) {
@@ -146,7 +146,7 @@ static struct fsd_inode *unlink_if_unused(struct fsd *fs, struct fsd_inode *inod
 {
 	if (inode->refs || inode->lookups)
 		return NULL;
-	HASH_DELETE(hh, fs->inodes->by_id, inode);
+	wrep_map_remove(&fs->inodes->by_id, &inode->id, sizeof inode->id, inode);
 	return inode;
 }
 

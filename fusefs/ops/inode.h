@@ -10,7 +10,6 @@
 
 #include <stdatomic.h>
 #include <stdint.h>
-#include "hash.h"
 #include "mount/mount.h"
 #include "ops/cache.h"
 
@@ -23,8 +22,7 @@ struct fsd_inode {
 	_Atomic(struct wrep_file *) file;
 	struct wrep_dir *dir;
 	struct fsd_standin *standin; /* what it is as long as it is neither; or NULL */
-	UT_hash_handle hh;	     /* inode.c's alone, like the two below */
-	uint64_t lookups;	     /* the kernel's references */
+	uint64_t lookups;	     /* inode.c's alone, like the next: the kernel's references */
 	unsigned refs;		     /* ours (open files, requests) */
 	/* settle.c's alone: sizes that the kernel was told in answers to SETATTR, and those that it has taken in */
 	_Atomic unsigned told, settled;

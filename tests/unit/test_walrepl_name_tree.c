@@ -20,18 +20,36 @@ static int allocations_left = -1;
 
 void *__real_malloc(size_t bytes);
 void *__real_calloc(size_t count, size_t bytes);
+void *__real_reallocarray(void *items, size_t count, size_t bytes);
+char *__real_strdup(const char *text);
 void *__wrap_malloc(size_t bytes);
 void *__wrap_calloc(size_t count, size_t bytes);
+void *__wrap_reallocarray(void *items, size_t count, size_t bytes);
+char *__wrap_strdup(const char *text);
+
+static bool fails(void)
+{
+	return allocations_left >= 0 && allocations_left-- == 0;
+}
 
 void *__wrap_malloc(size_t bytes)
 {
-	return allocations_left >= 0 && allocations_left-- == 0 ? NULL : __real_malloc(bytes);
+	return fails() ? NULL : __real_malloc(bytes);
 }
 
 void *__wrap_calloc(size_t count, size_t bytes)
 {
-	return allocations_left >= 0 && allocations_left-- == 0 ? NULL
-								: __real_calloc(count, bytes);
+	return fails() ? NULL : __real_calloc(count, bytes);
+}
+
+void *__wrap_reallocarray(void *items, size_t count, size_t bytes)
+{
+	return fails() ? NULL : __real_reallocarray(items, count, bytes);
+}
+
+char *__wrap_strdup(const char *text)
+{
+	return fails() ? NULL : __real_strdup(text);
 }
 
 static int set_up(void **state)

@@ -8,6 +8,7 @@
 #include "base/phase.h"
 #include "base/writers.h"
 #include "delays.h"
+#include "map.h"
 #include "walrepl.h"
 
 struct wrep_children;
@@ -116,7 +117,7 @@ struct wrep {
 	/* ---- changed by db/ ---- */
 	/* `lock`. by_id follows the log, as `state` does. by_name and dirs are what applications see: the applier
 	 * moves them, and `names_index` with them: the entry that these are as of. */
-	struct wrep_db *by_name, *by_id;
+	struct wrep_map by_name, by_id; /* of struct wrep_db */
 	struct wrep_dir *dirs; /* by path */
 	struct wrep_children *files_by_dir, *dirs_by_dir; /* by_name and dirs, by directory */
 	uint64_t names_index;

@@ -159,12 +159,10 @@ struct wrep_db {
 	uint64_t id;		   /* index of the entry that created it */
 	const char *_Atomic name;  /* changed by the applier, w->lock held */
 	struct wrep_name *names;   /* w->lock; this and former ones */
-	UT_hash_handle in_by_name; /* w->lock; when it is `shown` */
-	struct wrep_child in_dir;  /* the same */
+	struct wrep_child in_dir;  /* w->lock; when it is `shown` */
 	char *link; /* set before anybody sees it: of a symbolic link where it leads, else NULL */
 	struct wrep_xattr *xattrs; /* w->lock; owned */
-	UT_hash_handle in_by_id;   /* w->lock; when it is `known` */
-	bool shown, known;	   /* w->lock */
+	bool shown, known;	   /* w->lock; it is in w->by_name, in w->by_id */
 	struct wrep_db *next_idle; /* w->idle_lock; the queue has a reference */
 	bool idle_listed;	   /* w->idle_lock */
 	bool used_listed;	   /* `lock`; it is in w->used, which has a reference */

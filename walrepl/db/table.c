@@ -57,12 +57,22 @@ void wrep_db_unref(struct wrep_db *db)
 	free(db);
 }
 
+static bool has_name(const void *db, const void *name)
+{
+	return strcmp(((const struct wrep_db *)db)->name, name) == 0;
+}
+
+static bool has_id(const void *db, const void *id)
+{
+	return ((const struct wrep_db *)db)->id == *(const uint64_t *)id;
+}
+
 struct wrep_db *wrep_db_by_name(struct wrep *w, const char *name)
 {
 	struct wrep_db *db;
 
 	pthread_mutex_lock(&w->lock);
-	HASH_FIND(in_by_name, w->by_name, name, strlen(name), db);
+	db = wrep_map_find(&w->by_name, name, strlen(name), has_name);
 	if (db)
 		wrep_db_ref(db);
 	pthread_mutex_unlock(&w->lock);
@@ -74,22 +84,28 @@ struct wrep_db *wrep_db_by_id(struct wrep *w, uint64_t id)
 	struct wrep_db *db;
 
 	pthread_mutex_lock(&w->lock);
-	HASH_FIND(in_by_id, w->by_id, &id, sizeof id, db);
+	db = wrep_map_find(&w->by_id, &id, sizeof id, has_id);
 	if (db)
 		wrep_db_ref(db);
 	pthread_mutex_unlock(&w->lock);
 	return db;
 }
 
+struct wrep_db *wrep_db_next_shown(const struct wrep *w, uint32_t *position)
+{
+	return wrep_map_next(&w->by_name, position);
+}
+
 /* Put all databases into `all`, if it is there. Returns how many they are. w->lock held. */
 static size_t collect(struct wrep *w, struct wrep_db **all)
 {
+	struct wrep_db *db;
 	size_t n = 0;
 
-	for (struct wrep_db *db = w->by_id; db; db = db->in_by_id.next, n++)
+	for (uint32_t at = 0; (db = wrep_map_next(&w->by_id, &at)); n++)
 		if (all)
 			all[n] = wrep_db_ref(db);
-	for (struct wrep_db *db = w->by_name; db; db = db->in_by_name.next) {
+	for (uint32_t at = 0; (db = wrep_db_next_shown(w, &at));) {
 		if (db->known)
 			continue;
 		if (all)
@@ -144,6 +160,7 @@ int wrep_db_set_name(struct wrep_db *db, const char *name)
 {
 	const char *fresh = wrep_name_add(&db->names, name);
 
+	assert(!db->shown); /* the name is its key */
 	if (!fresh)
 		return -ENOMEM;
 	atomic_store(&db->name, fresh);
@@ -172,8 +189,7 @@ struct wrep_db *wrep_db_new(struct wrep *w, const char *name, uint64_t id)
 	pthread_cond_init(&db->wal_free, NULL);
 	pthread_mutex_lock(&w->lock);
 	db->known = true;
-	HASH_ADD(in_by_id, w->by_id, id, sizeof db->id, db);
-	if (!db->in_by_id.tbl)
+	if (wrep_map_add(&w->by_id, &id, sizeof id, db))
 		abort(); /* as wrep_work_make() */
 	pthread_mutex_unlock(&w->lock);
 	return db;
@@ -194,7 +210,7 @@ void wrep_db_remove(struct wrep_db *db)
 	known = db->known;
 	db->known = false;
 	if (known)
-		HASH_DELETE(in_by_id, w->by_id, db);
+		wrep_map_remove(&w->by_id, &db->id, sizeof db->id, db);
 	pthread_mutex_unlock(&w->lock);
 	if (known)
 		wrep_db_unref(db);
@@ -209,8 +225,7 @@ void wrep_db_show_locked(struct wrep_db *db)
 		return;
 	db->shown = true;
 	wrep_db_ref(db);
-	HASH_ADD_KEYPTR(in_by_name, w->by_name, name, strlen(name), db);
-	if (!db->in_by_name.tbl)
+	if (wrep_map_add(&w->by_name, name, strlen(name), db))
 		abort(); /* as wrep_work_make() */
 	wrep_children_add(&w->files_by_dir, name, &db->in_dir);
 }
@@ -220,7 +235,7 @@ void wrep_db_hide_locked(struct wrep_db *db)
 	if (!db->shown)
 		return;
 	db->shown = false;
-	HASH_DELETE(in_by_name, db->w->by_name, db);
+	wrep_map_remove(&db->w->by_name, db->name, strlen(db->name), db);
 	wrep_children_remove(&db->w->files_by_dir, db->name, &db->in_dir);
 	wrep_db_unref(db); /* never the last: the caller has one */
 }

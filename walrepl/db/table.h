@@ -17,8 +17,10 @@ void wrep_db_hide(struct wrep_db *db, uint64_t index);
 void wrep_db_show_locked(struct wrep_db *db); /* w->lock held */
 void wrep_db_hide_locked(struct wrep_db *db);
 void wrep_names_as_of(struct wrep *w, uint64_t index); /* all that are shown. w->lock held */
-/* Give it another name. w->lock held. 0 or -ENOMEM. [applier] */
+/* Give it another name, while it is not shown. w->lock held. 0 or -ENOMEM. [applier] */
 int wrep_db_set_name(struct wrep_db *db, const char *name);
+/* Those that are shown, as wrep_map_next() gives them: without a reference. w->lock held throughout. */
+struct wrep_db *wrep_db_next_shown(const struct wrep *w, uint32_t *position);
 /* Snapshot of all databases, also of removed ones whose name is still there: references in a malloc'd
  * array. */
 int wrep_db_all(struct wrep *w, struct wrep_db ***out, size_t *count);

@@ -273,15 +273,16 @@ static int compare_named(const void *a, const void *b)
 static int list_names(struct wrep *w, struct wrep_manifest *m, struct named **list, size_t *count)
 {
 	bool is_sorted = true;
+	struct wrep_db *db;
 	size_t n = 0;
 	int rc;
 
 	pthread_mutex_lock(&w->lock);
 	if (w->names_index > m->names_index)
 		m->names_index = w->names_index;
-	*list = malloc((HASH_CNT(in_by_name, w->by_name) + 1) * sizeof **list);
+	*list = malloc((w->by_name.count + 1) * sizeof **list);
 	rc = *list ? 0 : -ENOMEM;
-	for (struct wrep_db *db = w->by_name; db && !rc; db = db->in_by_name.next) {
+	for (uint32_t at = 0; !rc && (db = wrep_db_next_shown(w, &at));) {
 		is_sorted = is_sorted && (!n || (*list)[n - 1].id < db->id);
 		(*list)[n++] = (struct named){db->id, wrep_db_ref(db), db->name};
 		if (db->link)

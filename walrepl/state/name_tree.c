@@ -1,26 +1,19 @@
-/* A hash over the nodes by id, and one over their names. A directory counts what is in it.
+/* A map of the nodes by id, and one by path. A directory counts what is in it.
  *
- * A name is a struct of its own, so that a rename enters the new one before it takes out the old one: where
- * memory is missing, nothing has happened. With a directory all that is in it gets another name. */
+ * A rename enters a node under its new path before it takes out the old one: where memory is missing, nothing has
+ * happened. With a directory all that is in it gets another path. */
 #include "state/name_tree.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include "base/array.h"
 #include "base/path.h"
+#include "map.h"
 #include "walrepl.h"
 
-struct wrep_tree_name {
-	struct wrep_tree_node *node;
-	struct wrep_tree_name
-		*next;	   /* while a directory is renamed: of those that are entered for it */
-	UT_hash_handle hh; /* by path */
-	char path[];
-};
-
 struct wrep_tree {
-	struct wrep_tree_name *names;
-	struct wrep_tree_node *nodes;
+	struct wrep_map by_id, by_path;
 };
 
 struct wrep_tree *wrep_tree_new(void)
@@ -28,37 +21,28 @@ struct wrep_tree *wrep_tree_new(void)
 	return calloc(1, sizeof(struct wrep_tree));
 }
 
-/* The name enters the table, beside another of the same path if there is one. NULL: out of memory. */
-static struct wrep_tree_name *enter_name(struct wrep_tree *t, const char *path,
-					 struct wrep_tree_node *n)
+/* Enters the node under `path`, beside another of the same path if there is one. Returns a copy of the path for
+ * leave_path(); NULL: out of memory. */
+static const char *enter_path(struct wrep_tree *t, const char *path, struct wrep_tree_node *n)
 {
-	size_t len = strlen(path);
-	struct wrep_tree_name *name = calloc(1, sizeof(*name) + len + 1);
+	char *copy = strdup(path);
 
-	if (!name)
-		return NULL;
-	memcpy(name->path, path, len);
-	name->node = n;
-	HASH_ADD(hh, t->names, path, len, name);
-	if (!name->hh.tbl) {
-		free(name);
-		return NULL;
-	}
-	return name;
+	if (copy && wrep_map_add(&t->by_path, path, strlen(path), n) == 0)
+		return copy;
+	free(copy);
+	return NULL;
 }
 
-static void leave_name(struct wrep_tree *t, struct wrep_tree_name *name)
+static void leave_path(struct wrep_tree *t, const char *path, const struct wrep_tree_node *n)
 {
-	HASH_DELETE(hh, t->names, name);
-	free(name);
+	wrep_map_remove(&t->by_path, path, strlen(path), n);
+	free((char *)path);
 }
 
-/* Its name is in the table. */
-static void set_name(struct wrep_tree_node *n, struct wrep_tree_name *name,
-		     struct wrep_tree_node *parent)
+static void set_parent(struct wrep_tree_node *n, struct wrep_tree_node *parent)
 {
-	n->name = name;
-	n->path = name->path;
+	if (n->parent)
+		n->parent->children--;
 	n->parent = parent;
 	if (parent)
 		parent->children++;
@@ -66,25 +50,22 @@ static void set_name(struct wrep_tree_node *n, struct wrep_tree_name *name,
 
 static void remove_node(struct wrep_tree *t, struct wrep_tree_node *n)
 {
-	if (n->parent)
-		n->parent->children--;
-	leave_name(t, n->name);
-	HASH_DELETE(hh, t->nodes, n);
+	set_parent(n, NULL);
+	leave_path(t, n->path, n);
+	wrep_map_remove(&t->by_id, &n->id, sizeof(n->id), n);
 	free(n);
 }
 
 void wrep_tree_clear(struct wrep_tree *t)
 {
-	struct wrep_tree_name *name, *next_name;
-	struct wrep_tree_node *n, *next;
+	struct wrep_tree_node *n;
 
-	HASH_ITER(hh, t->names, name, next_name)
-	leave_name(t, name);
-	HASH_ITER(hh, t->nodes, n, next)
-	{
-		HASH_DELETE(hh, t->nodes, n);
+	for (uint32_t at = 0; (n = wrep_map_next(&t->by_id, &at));) {
+		free((char *)n->path);
 		free(n);
 	}
+	wrep_map_clear(&t->by_id);
+	wrep_map_clear(&t->by_path);
 }
 
 void wrep_tree_free(struct wrep_tree *t)
@@ -94,26 +75,32 @@ void wrep_tree_free(struct wrep_tree *t)
 	free(t);
 }
 
+static bool has_id(const void *node, const void *id)
+{
+	return ((const struct wrep_tree_node *)node)->id == *(const uint64_t *)id;
+}
+
+static bool has_path(const void *node, const void *path)
+{
+	return strcmp(((const struct wrep_tree_node *)node)->path, path) == 0;
+}
+
 struct wrep_tree_node *wrep_tree_find(const struct wrep_tree *t, uint64_t id)
 {
-	struct wrep_tree_node *n;
-
-	HASH_FIND(hh, t->nodes, &id, sizeof(id), n);
-	return n;
+	return wrep_map_find(&t->by_id, &id, sizeof(id), has_id);
 }
 
 struct wrep_tree_node *wrep_tree_find_path(const struct wrep_tree *t, const char *path)
 {
-	struct wrep_tree_name *name;
-
-	HASH_FIND(hh, t->names, path, strlen(path), name);
-	return name ? name->node : NULL;
+	return wrep_map_find(&t->by_path, path, strlen(path), has_path);
 }
 
 void wrep_tree_each(const struct wrep_tree *t, void (*each)(void *arg, struct wrep_tree_node *n),
 		    void *arg)
 {
-	for (struct wrep_tree_node *n = t->nodes; n; n = n->hh.next)
+	struct wrep_tree_node *n;
+
+	for (uint32_t at = 0; (n = wrep_map_next(&t->by_id, &at));)
 		each(arg, n);
 }
 
@@ -137,7 +124,6 @@ static int find_parent(const struct wrep_tree *t, const char *path, struct wrep_
 int wrep_tree_add(struct wrep_tree *t, uint64_t id, const char *path, bool is_dir)
 {
 	struct wrep_tree_node *parent, *n;
-	struct wrep_tree_name *name;
 	int rc = find_parent(t, path, &parent);
 
 	if (rc)
@@ -145,20 +131,18 @@ int wrep_tree_add(struct wrep_tree *t, uint64_t id, const char *path, bool is_di
 	if (wrep_tree_find_path(t, path) || wrep_tree_find(t, id))
 		return -EEXIST;
 	n = calloc(1, sizeof *n);
-	name = n ? enter_name(t, path, n) : NULL;
-	if (!name) {
-		free(n);
+	if (!n)
 		return -ENOMEM;
-	}
 	n->id = id;
 	n->is_dir = is_dir;
-	HASH_ADD(hh, t->nodes, id, sizeof(n->id), n);
-	if (!n->hh.tbl) {
-		leave_name(t, name);
+	n->path = enter_path(t, path, n);
+	if (!n->path || wrep_map_add(&t->by_id, &id, sizeof(id), n)) {
+		if (n->path)
+			leave_path(t, n->path, n);
 		free(n);
 		return -ENOMEM;
 	}
-	set_name(n, name, parent);
+	set_parent(n, parent);
 	return 0;
 }
 
@@ -191,54 +175,67 @@ static int may_replace(const struct wrep_tree_node *n, const char *path,
 	return there->children ? -ENOTEMPTY : 0;
 }
 
-/* Enter the names that what is in the directory is to have when that is called `path`, and link them. They are free:
+/* The nodes that a rename has entered under a second path. */
+struct renaming {
+	struct renamed {
+		struct wrep_tree_node *node;
+		const char *path;
+	} *all;
+	size_t count, capacity;
+};
+
+/* 0 or -ENOMEM. */
+static int enter_renamed(struct wrep_tree *t, struct renaming *r, struct wrep_tree_node *n,
+			 const char *path)
+{
+	if (wrep_array_reserve(&r->all, &r->capacity, r->count + 1, sizeof(*r->all)))
+		return -ENOMEM;
+	r->all[r->count] = (struct renamed){n, enter_path(t, path, n)};
+	if (!r->all[r->count].path)
+		return -ENOMEM;
+	r->count++;
+	return 0;
+}
+
+/* Enter the paths that what is in the directory is to have when that is called `path`. They are free:
  * nothing is in the directory that is there now, if one is, and it is not in the one that is renamed. */
-static int enter_below(struct wrep_tree *t, const struct wrep_tree_node *dir, const char *path,
-		       struct wrep_tree_name **entered)
+static int enter_below(struct wrep_tree *t, struct renaming *r, const struct wrep_tree_node *dir,
+		       const char *path)
 {
 	const struct wrep_move move = {dir->path, path};
 	char fresh[WREP_PATH_MAX + 1];
+	struct wrep_tree_node *n;
+	int rc = 0;
 
-	for (struct wrep_tree_node *n = t->nodes; n; n = n->hh.next) {
-		struct wrep_tree_name *name;
-
+	for (uint32_t at = 0; !rc && (n = wrep_map_next(&t->by_id, &at));) {
 		if (!wrep_path_is_below(n->path, dir->path))
 			continue;
 		if (wrep_path_moved_size(n->path, &move) > sizeof(fresh))
 			return -ENAMETOOLONG;
 		wrep_path_moved(fresh, n->path, &move);
-		name = enter_name(t, fresh, n);
-		if (!name)
-			return -ENOMEM;
-		name->next = *entered;
-		*entered = name;
+		rc = enter_renamed(t, r, n, fresh);
 	}
-	return 0;
+	return rc;
 }
 
-/* They are the names of their nodes from now on, or with an error `rc` of none. */
-static void decide_names(struct wrep_tree *t, struct wrep_tree_name *entered, int rc)
+/* Each node keeps its new path, or with an error `rc` its old one. */
+static void decide_paths(struct wrep_tree *t, struct renaming *r, int rc)
 {
-	struct wrep_tree_name *name;
+	for (size_t i = 0; i < r->count; i++) {
+		struct renamed *one = &r->all[i];
 
-	while ((name = entered)) {
-		entered = name->next;
-		name->next = NULL;
-		if (rc) {
-			leave_name(t, name);
-			continue;
-		}
-		leave_name(t, name->node->name);
-		name->node->name = name;
-		name->node->path = name->path;
+		leave_path(t, rc ? one->path : one->node->path, one->node);
+		if (!rc)
+			one->node->path = one->path;
 	}
+	free(r->all);
 }
 
 int wrep_tree_rename(struct wrep_tree *t, uint64_t id, const char *path, bool keep,
 		     uint64_t *replaced)
 {
 	struct wrep_tree_node *n = wrep_tree_find(t, id), *there, *parent;
-	struct wrep_tree_name *name, *below = NULL;
+	struct renaming r = {0};
 	int rc;
 
 	*replaced = 0;
@@ -252,20 +249,16 @@ int wrep_tree_rename(struct wrep_tree *t, uint64_t id, const char *path, bool ke
 	if (rc || there == n)
 		return rc;
 	if (n->is_dir)
-		rc = enter_below(t, n, path, &below);
-	name = rc ? NULL : enter_name(t, path, n);
-	if (!name) {
-		decide_names(t, below, -1);
-		return rc ? rc : -ENOMEM;
-	}
-	decide_names(t, below, 0);
+		rc = enter_below(t, &r, n, path);
+	if (!rc)
+		rc = enter_renamed(t, &r, n, path);
+	decide_paths(t, &r, rc);
+	if (rc)
+		return rc;
 	if (there) {
 		*replaced = there->id;
 		remove_node(t, there);
 	}
-	if (n->parent)
-		n->parent->children--;
-	leave_name(t, n->name);
-	set_name(n, name, parent);
+	set_parent(n, parent);
 	return 1;
 }
