@@ -346,10 +346,12 @@ def check_owners(tree):
         for name, fields in parts(tree.text[file]).items():
             shared[name] = (library(file), fields)
     for name, (home, fields) in shared.items():
-        # Whatever is declared to point to one: a field anywhere, a parameter or variable in the file.
+        # Whatever is declared to point to one: a field or function anywhere, a parameter or variable in the file.
         declared = rf"struct {name} \*{{1,2}}(\w+)"
         fields_of_others = rf"struct {name} \*(\w+);"
         everywhere = {p for file in tree.files(".h") for p in re.findall(fields_of_others, tree.text[file])}
+        makers = {f for file in tree.files(".h") for f in re.findall(rf"struct {name} \*(\w+)\(", tree.text[file])}
+        everywhere |= {rf"{function}\([^()]*\)" for function in makers}
         for file in tree.files(".c"):
             if library(file) != home:
                 continue

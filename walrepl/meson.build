@@ -73,6 +73,7 @@ walrepl_sources = files(
   'db/copiers.c',
   'db/dir_move.c',
   'db/directory.c',
+  'db/extra.c',
   'db/files.c',
   'db/growth.c',
   'db/local.c',

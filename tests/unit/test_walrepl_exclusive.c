@@ -134,6 +134,7 @@ static int setup(void **state)
 		.number_of = host_number,
 		.log = host_log,
 	};
+	wrep_extra_init(&db);
 	db.refs = 1000;
 	db.w = &w;
 	db.name = "x.db";
@@ -150,6 +151,7 @@ static int teardown(void **state)
 {
 	wrep_exclusive_stop(&w);
 	assert_false(watched);
+	wrep_extra_free(&db);
 	return 0;
 }
 
@@ -232,7 +234,7 @@ static void released_lock_is_looked_at_until_the_session_ends(void **state)
 	call(NUMBER, F_UNLCK, 0);
 	for (bool there = true; there; usleep(1000)) {
 		pthread_mutex_lock(&db.lock);
-		there = db.watched;
+		there = db.extra->watched;
 		pthread_mutex_unlock(&db.lock);
 	}
 }
@@ -265,7 +267,7 @@ static void write_that_waits_at_the_end_fails(void **state)
 
 	begin_session(); /* nobody switches anything on for it: it is looked at, and goes on */
 	wrep_exclusive_stop(&w);
-	assert_null(db.watched);
+	assert_null(db.extra->watched);
 	assert_int_equal(wrep_exclusive_start(&w, look), 0);
 	wait_for_calls(&op);
 	wrep_exclusive_stop(&w);

@@ -258,14 +258,14 @@ static int write_through_sqlite(struct wrep_db *db, const struct wrep_gathered *
 		rc = append(db, g);
 	if (rc)
 		return rc;
-	db->frames_to_copy += g->txn.image_count;
-	if (db->frames_to_copy < CHECKPOINT_FRAMES)
+	wrep_db_extra(db)->frames_to_copy += g->txn.image_count;
+	if (db->extra->frames_to_copy < CHECKPOINT_FRAMES)
 		return 0;
 	wrep_reader_published(db); /* the writer need not wait for the checkpoint */
 	/* Readers may hold some frames back, or the disk is full; the next transaction tries again. */
 	rc = wrep_db_checkpoint(db, false, &frames, &copied);
 	if (rc == 0)
-		db->frames_to_copy = frames - copied;
+		wrep_db_extra(db)->frames_to_copy = frames - copied;
 	return rc == -EBUSY || rc == -ENOSPC ? 0 : rc;
 }
 
@@ -342,9 +342,10 @@ static void log_unnoticed(struct wrep_db *db)
 {
 	const uint64_t now = wrep_now_ms();
 
-	if (db->unnoticed_logged_ms && now - db->unnoticed_logged_ms < UNNOTICED_LOG_MS)
+	if (db->extra->unnoticed_logged_ms &&
+	    now - db->extra->unnoticed_logged_ms < UNNOTICED_LOG_MS)
 		return;
-	db->unnoticed_logged_ms = now;
+	wrep_db_extra(db)->unnoticed_logged_ms = now;
 	wrep_logf(
 		db->w, 'W',
 		"the file handles of a database are revoked, because applications would not notice "

@@ -229,7 +229,7 @@ void wrep_apply_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf,
 	t->work.entry = index;
 	t->work.bytes = buf->len;
 	pthread_mutex_lock(&db->lock);
-	t->work.can_wait = !spool && !e.plain && !db->opens && !db->question.node;
+	t->work.can_wait = !spool && !e.plain && !db->opens && !db->extra->question.node;
 	pthread_mutex_unlock(&db->lock);
 	wrep_work_is_about(&t->work, db->id);
 	if (spool)

@@ -89,10 +89,10 @@ void wrep_find_holder(struct wrep_db *db, char process[WREP_PROCESS_SIZE])
 
 	process[0] = '\0';
 	if (f && db->local_wal_mode)
-		holder = host->blocker(ctx, f, &writers, db->holder, process);
+		holder = host->blocker(ctx, f, &writers, db->extra->holder, process);
 	if (f && !holder)
-		holder = host->blocker(ctx, f, &all, db->holder, process);
-	db->holder = holder;
+		holder = host->blocker(ctx, f, &all, db->extra->holder, process);
+	wrep_db_extra(db)->holder = holder;
 }
 
 static void find_holder(struct wrep_db *db, char process[WREP_PROCESS_SIZE])

@@ -33,10 +33,10 @@ static int conn_mounted_open(void *ctx, const char *name, int flags)
 {
 	struct wrep_db *db = ctx;
 	struct wrep *w = db->w;
-	int fd = db->reserved;
+	int fd = db->extra->reserved;
 
 	if (fd >= 0 && strcmp(name, db->name) == 0) {
-		db->reserved = -1;
+		wrep_db_extra(db)->reserved = -1;
 		return fd;
 	}
 	fd = w->config.host.mounted_open(w->config.host_ctx, name, flags);
@@ -79,9 +79,10 @@ static void conn_removed(void *ctx, enum wrep_kind kind)
 
 void wrep_db_reserved(struct wrep_db *db, int fd)
 {
-	if (db->reserved >= 0)
-		close(db->reserved);
-	db->reserved = fd;
+	if (db->extra->reserved >= 0)
+		close(db->extra->reserved);
+	if (fd >= 0 || db->extra->reserved >= 0)
+		wrep_db_extra(db)->reserved = fd;
 }
 
 int wrep_db_attach(struct wrep_db *db)

@@ -82,7 +82,7 @@ static struct wrep_backlog *open_for(struct wrep_db *db, uint64_t version, int *
 	int fd;
 
 	pthread_mutex_lock(&db->lock);
-	b = db->backlog;
+	b = db->extra->backlog;
 	if (b && b->version <= db->local_version && (b->end || b->first != version))
 		b = NULL; /* of an earlier time */
 	last = b ? b->version : db->local_version;
@@ -106,8 +106,8 @@ static struct wrep_backlog *open_for(struct wrep_db *db, uint64_t version, int *
 	b->is_filled = true;
 	pthread_mutex_lock(&db->lock);
 	b->wal_mode = db->local_wal_mode;
-	b->former = db->backlog;
-	db->backlog = b;
+	b->former = db->extra->backlog;
+	wrep_db_extra(db)->backlog = b;
 	pthread_mutex_unlock(&db->lock);
 	return b;
 }
@@ -250,7 +250,7 @@ uint64_t wrep_backlog_bytes(const struct wrep_db *db)
 {
 	uint64_t bytes = 0;
 
-	for (const struct wrep_backlog *b = db->backlog; b; b = b->former)
+	for (const struct wrep_backlog *b = db->extra->backlog; b; b = b->former)
 		bytes += b->end;
 	return bytes;
 }
@@ -259,7 +259,7 @@ uint64_t wrep_backlog_bytes(const struct wrep_db *db)
 
 uint32_t wrep_backlog_needed(const struct wrep_db *db)
 {
-	const struct wrep_backlog *b = db->backlog;
+	const struct wrep_backlog *b = db->extra->backlog;
 
 	return b && b->version > db->local_version ? (uint32_t)(b->version - b->first + 1) : 0;
 }
@@ -286,7 +286,8 @@ void wrep_backlog_tidy(struct wrep_db *db, uint64_t version, uint32_t count)
 	struct wrep_backlog **p;
 
 	pthread_mutex_lock(&db->lock);
-	for (p = &db->backlog; *p;) {
+	p = db->extra->backlog ? &wrep_db_extra(db)->backlog : NULL;
+	while (p && *p) {
 		bool lags = (*p)->is_filled || (*p)->version > db->local_version;
 		bool is_needed = count && (*p)->first == version - count + 1;
 
@@ -301,8 +302,8 @@ void wrep_backlog_tidy(struct wrep_db *db, uint64_t version, uint32_t count)
 void wrep_backlog_remove(struct wrep_db *db)
 {
 	pthread_mutex_lock(&db->lock);
-	while (db->backlog)
-		drop(db, &db->backlog);
+	while (db->extra->backlog)
+		drop(db, &wrep_db_extra(db)->backlog);
 	pthread_mutex_unlock(&db->lock);
 }
 
@@ -408,7 +409,7 @@ int wrep_backlog_restore(struct wrep_db *db, uint64_t version, uint32_t count, i
 	if (!b)
 		return -ENOMEM;
 	b->version = version;
-	db->backlog = b;
+	wrep_db_extra(db)->backlog = b;
 	return rc;
 }
 
@@ -417,7 +418,7 @@ bool wrep_backlog_is_of(struct wrep_db *db, uint64_t first)
 	bool is = false;
 
 	pthread_mutex_lock(&db->lock);
-	for (struct wrep_backlog *b = db->backlog; b; b = b->former)
+	for (struct wrep_backlog *b = db->extra->backlog; b; b = b->former)
 		is |= b->first == first;
 	pthread_mutex_unlock(&db->lock);
 	return is;

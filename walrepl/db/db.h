@@ -14,6 +14,7 @@
 #include "base/wrep.h"
 #include "base/xattr.h"
 #include "db/children.h"
+#include "db/extra.h"
 #include "db/name.h"
 #include "hash.h"
 #include "pages/capture.h"
@@ -24,15 +25,10 @@
 #include "state/version.h"
 
 struct wrep_commit;
-struct wrep_streaming;
 struct wrep_due;
-struct wrep_outgoing;
 struct wrep_source;
-struct wrep_seen;
 struct wrep_spool;
 struct wrep_local;
-struct wrep_backlog;
-struct wrep_watched;
 struct wrep_copier;
 
 struct wrep_file {
@@ -74,7 +70,7 @@ static inline struct wrep_file *wrep_file_now(struct wrep_file *f)
 	return became ? became : f;
 }
 
-enum wrep_txn_kind {
+enum __attribute__((packed)) wrep_txn_kind {
 	WREP_TXN_NONE,
 	WREP_TXN_JOURNALED,   /* SQLite under a hot journal, whose end commits */
 	WREP_TXN_UNJOURNALED, /* SQLite with journal_mode MEMORY or OFF */
@@ -83,7 +79,7 @@ enum wrep_txn_kind {
 };
 
 /* txn/txn.h shows the allowed changes. */
-enum wrep_txn_state {
+enum __attribute__((packed)) wrep_txn_state {
 	WREP_TXN_IDLE,
 	WREP_TXN_WRITING,
 	WREP_TXN_COMMITTING, /* it is db->pending */
@@ -91,34 +87,23 @@ enum wrep_txn_state {
 	WREP_TXN_ABORTING, /* it will never commit; the applier is to discard it */
 };
 
-/* What is written into the database file and not committed. Its pages are db->overlay. All zero while IDLE. */
+/* What is written into the database file and not committed. Its pages are db->overlay, and its times are in db->writing. All
+ * zero while IDLE. */
 struct wrep_txn {
 	enum wrep_txn_kind kind;
 	enum wrep_txn_state state;
+	bool differs : 1; /* a write differed from what the file holds */
+	bool failed : 1;  /* it cannot commit; UNDONE: an earlier transaction may be lost with it */
+	bool revokes : 1; /* aborting it revokes all handles */
+	bool several : 1; /* more than one thread has written */
+	bool written : 1; /* COPY: it has done more than open the file with O_TRUNC */
+	bool strays;	  /* COPY: its copied side files are in it */
+	pid_t tid;	  /* of the last write; 0: of another pid namespace */
+	pid_t process;	  /* of that thread, unless it is JOURNALED */
+	enum wrep_hold lock; /* UNJOURNALED: what that process held at the first write */
 	/* The first is the owner. Only a PLAIN transaction has others. */
 	LIST_HEAD(, wrep_handle) writers;
-	pid_t tid;	     /* of the last write; 0: of another pid namespace */
-	pid_t process;	     /* of that thread, unless it is JOURNALED */
-	enum wrep_hold lock; /* UNJOURNALED: what that process held at the first write */
-	uint64_t since_ms;   /* when it began; UNDONE: when its owner last made progress */
-	bool differs;	     /* a write differed from what the file holds */
-	bool failed;  /* it cannot commit; UNDONE: an earlier transaction may be lost with it */
-	bool revokes; /* aborting it revokes all handles */
-	bool several; /* more than one thread has written */
-	bool written; /* COPY: it has done more than open the file with O_TRUNC */
-	bool strays;  /* COPY: its copied side files are in it */
-	struct wrep_attr
-		times; /* COPY, PLAIN: set meanwhile, and to be set again after the commit */
-	struct timespec mtime; /* PLAIN: of the last write */
-	/* PLAIN: when the owner appended a piece whose rest may follow, and since when that delays the commit; or 0 */
-	uint64_t piece_ms, delayed_ms;
-};
-
-/* The last use of the -journal. */
-struct wrep_journal_use {
-	pid_t tid; /* opened it for writing, or wrote its header */
-	bool is_open;	/* and no writable descriptor has been closed since */
-	bool announces; /* it wrote the header, and no page that differs since: see is_commit() in txn/commit.c */
+	uint64_t since_ms; /* when it began; UNDONE: when its owner last made progress */
 };
 
 /* Attributes that go with the content of an ordinary file: txn/kept_attr.h. */
@@ -127,14 +112,18 @@ struct wrep_kept_attr {
 	bool is_due; /* their entry has not been submitted yet */
 };
 
-/* The versions that another node has asked this one to confirm: fresh/reader.c. */
-struct wrep_question {
-	uint64_t node; /* 0: none */
-	uint64_t first, last;
+/* The bulky part of a transaction. It exists while that is not IDLE, and may outlast it: `kept` can still be due. */
+struct wrep_writing {
+	/* COPY, PLAIN: set meanwhile, and to be set again after the commit */
+	struct wrep_attr times;
+	struct timespec mtime; /* PLAIN: of the last write */
+	/* PLAIN: when the owner appended a piece whose rest may follow, and since when that delays the commit; or 0 */
+	uint64_t piece_ms, delayed_ms;
+	struct wrep_kept_attr kept;
 };
 
 /* It goes one way: LIVE ─→ REMOVED ─→ RETIRED, or at once to the last. */
-enum wrep_life {
+enum __attribute__((packed)) wrep_life {
 	WREP_LIVE,
 	/* An entry has removed it: its name and its files go when the applier has come to that. */
 	WREP_REMOVED,
@@ -143,30 +132,33 @@ enum wrep_life {
 };
 
 /* Who needs the -wal of a database: snapshot/wal_hold.c. */
-enum wrep_wal_hold {
+enum __attribute__((packed)) wrep_wal_hold {
 	WREP_WAL_FREE,
 	WREP_WAL_HELD,	    /* the manifest in force counts on frames of it */
 	WREP_WAL_RESETTING, /* the applier may be starting it over, or removing it */
 };
 
 /* Its fields stand in parts. A line above each part names the folders whose files alone change it, which
- * tests/layers.py checks; the others ask a function of theirs. Everybody may look, under the lock. */
+ * tests/layers.py checks; the others ask a function of theirs. Everybody may look, under the lock.
+ *
+ * Every regular file has one, so the small fields stand together, and what such a file seldom needs is in db/extra.h. */
 struct wrep_db {
 	/* ---- changed by db/ ---- */
 	_Atomic unsigned refs;
-	struct wrep *w; /* may be gone before the last reference */
+	bool shown, known; /* w->lock; it is in w->by_name, in w->by_id */
+	bool idle_listed;  /* w->idle_lock */
+	bool used_listed;  /* `lock`; it is in w->used, which has a reference */
+	struct wrep *w;	   /* may be gone before the last reference */
 	const struct wrep_up *up;
-	uint64_t id;		   /* index of the entry that created it */
-	const char *_Atomic name;  /* changed by the applier, w->lock held */
-	struct wrep_name *names;   /* w->lock; this and former ones */
-	struct wrep_child in_dir;  /* w->lock; when it is `shown` */
+	uint64_t id; /* index of the entry that created it */
+	/* The text of its newest struct wrep_name; changed by the applier, w->lock held. */
+	const char *_Atomic name;
+	struct wrep_child in_dir; /* w->lock; when it is `shown` */
 	char *link; /* set before anybody sees it: of a symbolic link where it leads, else NULL */
-	struct wrep_xattr *xattrs; /* w->lock; owned */
-	bool shown, known;	   /* w->lock; it is in w->by_name, in w->by_id */
-	struct wrep_db *next_idle; /* w->idle_lock; the queue has a reference */
-	bool idle_listed;	   /* w->idle_lock */
-	bool used_listed;	   /* `lock`; it is in w->used, which has a reference */
+	struct wrep_xattr *xattrs;    /* w->lock; owned */
+	struct wrep_db *next_idle;    /* w->idle_lock; the queue has a reference */
 	TAILQ_ENTRY(wrep_db) in_used; /* w->idle_lock */
+	const struct wrep_extra *_Atomic extra;
 
 	pthread_mutex_t lock; /* guards all that follows */
 
@@ -174,90 +166,46 @@ struct wrep_db {
 	struct wrep_version state; /* as the log says */
 
 	/* ---- changed by db/ ---- */
-	enum wrep_life life;
-	bool is_replaced; /* it is an ordinary file, and a rename removes it */
-	/* What the files show: table.c. */
-	uint64_t local_version, local_index;
-	bool local_wal_mode;
-	struct wrep_spool *unapplied; /* of transactions that they lag behind; references */
-	struct wrep_backlog *backlog; /* what they lag behind, on disk; or NULL */
+	/* Who has read it here while other nodes may write: copiers.c. */
+	struct wrep_copier *copiers;
+	uint64_t foreign_version; /* the last that another node has committed */
+	/* The applications that have it open: users.c. */
+	unsigned opens; /* of the database file */
+	pid_t user_tid; /* a thread of a process that has it open, or 0 */
 	/* The files: files.c, pin.c. */
 	struct wrep_file *files[4];   /* by enum wrep_kind; references */
 	struct wrep_capture *capture; /* over files[WREP_WAL]->fd */
 	unsigned pins;		      /* opens of its files, and others who use their descriptors */
-	struct wrep_seen *seen;	      /* by its name, while that changes: seen.c */
-	/* The applications that have it open: users.c. */
-	unsigned opens;		     /* of the database file */
-	pid_t user_tid;		     /* a thread of a process that has it open, or 0 */
-	pid_t refused_tid;	     /* was refused the -shm, and has not tried again; or 0 */
-	uint64_t stranger_logged_ms; /* when a line told last of one that has not */
-	/* Who has read it here while other nodes may write: copiers.c. */
-	struct wrep_copier *copiers;
-	uint64_t foreign_version; /* the last that another node has committed */
 	/* A regular file that grows: growth.c. */
 	_Atomic unsigned growth_hiders;
 	uint64_t shown_bytes;
-	/* A -wal that grows: long_wal.c. */
-	uint64_t long_wal_bytes;
-	bool long_wal_told;
 	/* The daemon's own connection: attach.c. */
 	struct wrep_conn *conn; /* the applier's own */
-	int reserved; /* as well: a mounted descriptor that holds RESERVED, for the next connection, or -1 */
-	bool fenced; /* it holds the writers' lock: applications here cannot write */
+	/* What the files show: table.c. */
+	struct wrep_spool *unapplied; /* of transactions that they lag behind; references */
+	uint64_t local_version, local_index;
+	bool local_wal_mode;
+	enum wrep_life life;
+	bool is_replaced; /* it is an ordinary file, and a rename removes it */
+	bool fenced;	  /* `conn` holds the writers' lock: applications here cannot write */
 
 	/* ---- changed by names/ ---- */
 	unsigned renames_pending; /* RENAME entries delivered that the applier has not got to */
 	bool removal_applied;	  /* the applier has come to the entry that removes it */
 
-	/* ---- changed by txn/ ---- */
-	/* What is written and not committed. */
-	struct wrep_txn txn;
-	struct wrep_overlay *overlay; /* the pages of `txn`; or NULL */
-	struct wrep_journal_use journal;
-	bool rename_is_unknown; /* a RENAME of it from this node may still commit: names/doubt.h */
-	struct wrep_kept_attr kept;
-	unsigned aborts; /* that the applier has not finished: opens go through its queue */
-	bool unreported_loss; /* writes were lost whose handles are gone: the next fsync or close fails */
-	struct wrep_watched *watched; /* exclusive.c: for the end of the session, or NULL */
-	bool syncs;		      /* the last session ended by fsync */
-	struct {
-		uint64_t index; /* of the COMMIT of what was copied here over it */
-		bool strays;	/* with what lay beside it */
-		uint64_t at_ms;
-	} copied;
-	/* What is on its way through Raft. */
-	struct wrep_commit *pending; /* the undecided transaction of an application here */
-	int wal_ended; /* how one in the -wal failed, if none has begun since: its rest may come */
-	struct wrep_streaming *streaming; /* parts that leave before it is complete */
-	/* Where entries to be submitted come from: the undecided transaction, and what leaves before there is one */
-	const struct wrep_source *commit_source, *stream_source;
-	bool sending;			  /* a thread is submitting them */
-	struct wrep_outgoing *to_discard; /* parts that wait for a DISCARD alone */
-	struct wrep_due *due;		  /* what wrep_txn_unlock() has to do without the lock */
-	_Atomic uint64_t refusal_logged_ms;
-
 	/* ---- changed by snapshot/ ---- */
 	enum wrep_wal_hold wal_hold;
-	pthread_cond_t wal_free; /* it is not RESETTING any more */
 	bool wal_moved_aside; /* restored: there may be a -wal that was moved aside (restore.c) */
 	bool lost;	      /* restored without its file */
 
 	/* ---- changed by apply/ ---- */
 	bool half_applied; /* part of a transaction is in its file: nobody reads it */
-	uint64_t
-		unnoticed_logged_ms; /* that applications lost it, as they would not notice a change */
 	bool left_behind; /* a transaction was passed over, as its file is gone: the next are, too */
 	bool conn_idle;	  /* the applier knows, or will, that nobody has it open */
 	bool last_closing; /* apply/last_close.c is due: opens go through the applier's queue */
 	bool found_unused; /* the applier gives up the fence, to write without a lock: the same */
-	uint32_t frames_to_copy; /* in the -wal that the daemon wrote, not checkpointed yet */
-	bool handover_queued;	 /* a work of apply/handover.c waits for it */
-	bool outlasts_pause;	 /* a writer did, the last time (apply/pause.c) */
-	pid_t holder; /* who kept it busy when that was asked last, or 0 (apply/waiting.c) */
-
-	/* ---- changed by fresh/ ---- */
-	struct wrep_question question;
-	uint64_t locked_ms; /* when an application's lock last kept a transaction out; 0: never */
+	bool handover_queued; /* a work of apply/handover.c waits for it */
+	bool outlasts_pause;  /* a writer did, the last time (apply/pause.c) */
 
 	/* ---- changed by fresh/ db/ ---- */
 	bool is_barred; /* `conn` admits no new reader until the files have caught up: fresh/reader.h */
@@ -270,6 +218,21 @@ struct wrep_db {
 	bool touched;  /* since the manifest last told of it */
 	bool unsynced; /* its files were written to since they were synced */
 	bool synced_early; /* it was `touched`, and its file has been synced since: db/sync.c */
+
+	/* ---- changed by txn/ ---- */
+	bool rename_is_unknown; /* a RENAME of it from this node may still commit: names/doubt.h */
+	bool unreported_loss; /* writes were lost whose handles are gone: the next fsync or close fails */
+	bool syncs;	      /* the last session ended by fsync */
+	bool sending;	      /* a thread is submitting its entries */
+	unsigned aborts; /* that the applier has not finished: opens go through its queue */
+	/* What is written and not committed. */
+	struct wrep_txn txn;
+	struct wrep_overlay *overlay; /* the pages of `txn`; or NULL */
+	struct wrep_writing *writing; /* owned; or NULL */
+	/* What is on its way through Raft. */
+	struct wrep_commit *pending; /* the undecided transaction of an application here */
+	const struct wrep_source *commit_source; /* where its entries come from */
+	struct wrep_due *due; /* what wrep_txn_unlock() has to do without the lock */
 };
 
 /* Is it an ordinary file, or about to be one? db->lock held. */

@@ -33,12 +33,14 @@ uint64_t wrep_long_wal(struct wrep_db *db, char process[WREP_PROCESS_SIZE])
 void wrep_long_wal_watch(struct wrep_db *db)
 {
 	char process[WREP_PROCESS_SIZE];
-	uint64_t bytes = wrep_long_wal(db, process), before = db->long_wal_bytes;
+	uint64_t bytes = wrep_long_wal(db, process), before = db->extra->long_wal_bytes;
 
-	db->long_wal_bytes = bytes;
+	if (!bytes && !before)
+		return;
+	wrep_db_extra(db)->long_wal_bytes = bytes;
 	if (!bytes)
-		db->long_wal_told = false;
-	if (!bytes || db->long_wal_told)
+		wrep_db_extra(db)->long_wal_told = false;
+	if (!bytes || db->extra->long_wal_told)
 		return;
 	if (process[0])
 		wrep_logf(
@@ -54,5 +56,5 @@ void wrep_long_wal_watch(struct wrep_db *db)
 			db->name, (unsigned long long)bytes >> 20);
 	else
 		return;
-	db->long_wal_told = true;
+	wrep_db_extra(db)->long_wal_told = true;
 }

@@ -1,5 +1,6 @@
 #include "db/name.h"
 
+#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,6 +14,11 @@ const char *wrep_name_add(struct wrep_name **names, const char *text)
 	n->former = *names;
 	*names = n;
 	return n->text;
+}
+
+struct wrep_name *wrep_name_of(const char *text)
+{
+	return text ? (struct wrep_name *)(text - offsetof(struct wrep_name, text)) : NULL;
 }
 
 void wrep_names_free(struct wrep_name *names)

@@ -254,7 +254,8 @@ static bool is_in_use(const struct wrep_db *db)
 	if (db->pins || db->pending)
 		return true;
 	/* What is left of a removed database goes with its last reference. */
-	return db->life == WREP_LIVE && (db->overlay || db->txn.kind || db->streaming || db->fenced);
+	return db->life == WREP_LIVE &&
+	       (db->overlay || db->txn.kind || db->extra->streaming || db->fenced);
 }
 
 void wrep_used_prune(struct wrep *w)

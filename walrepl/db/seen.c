@@ -22,16 +22,16 @@ void wrep_seen_begin(struct wrep_db *db, const struct wrep_file *former)
 	f->fd = -1;
 	f->db = wrep_db_ref(db);
 	seen->file = f;
-	db->seen = seen;
+	wrep_db_extra(db)->seen = seen;
 }
 
 void wrep_seen_end(struct wrep_db *db)
 {
-	struct wrep_seen *seen = db->seen;
+	struct wrep_seen *seen = db->extra->seen;
 
 	if (!seen)
 		return;
-	db->seen = NULL;
+	wrep_db_extra(db)->seen = NULL;
 	seen->file->revoked = true;
 	wrep_file_unref(seen->file);
 	free(seen);
@@ -41,5 +41,5 @@ struct wrep_file *wrep_db_seen(struct wrep_db *db, enum wrep_kind kind)
 {
 	struct wrep_file *f = wrep_db_file(db, kind);
 
-	return !f && kind == WREP_DB && db->seen ? wrep_file_ref(db->seen->file) : f;
+	return !f && kind == WREP_DB && db->extra->seen ? wrep_file_ref(db->extra->seen->file) : f;
 }

@@ -27,7 +27,7 @@ struct wrep_file *wrep_db_seen(struct wrep_db *db, enum wrep_kind kind);
 
 static inline bool wrep_seen_is(const struct wrep_db *db, const struct wrep_file *f)
 {
-	return db->seen && db->seen->file == f;
+	return db->extra->seen && db->extra->seen->file == f;
 }
 
 #endif

@@ -90,7 +90,7 @@ static bool take_idle(struct wrep_db *db, struct wrep_synced *s)
 		db->unsynced = false;
 		wrep_synced_take(db, s, db->files[WREP_WAL] != NULL);
 		/* A regular file is all there is to sync, so the next snapshot need not open it again. */
-		if (db->touched && db->state.plain && !db->backlog && !s->files[1] &&
+		if (db->touched && db->state.plain && !db->extra->backlog && !s->files[1] &&
 		    db->wal_hold == WREP_WAL_FREE) {
 			db->touched = false;
 			db->synced_early = true;

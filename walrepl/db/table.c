@@ -41,19 +41,21 @@ void wrep_db_unref(struct wrep_db *db)
 	wrep_copiers_free(db);
 	while (db->unapplied)
 		wrep_spool_applied(db, db->unapplied);
-	while (db->backlog) {
-		struct wrep_backlog *former = db->backlog->former;
+	while (db->extra->backlog) {
+		struct wrep_backlog *former = db->extra->backlog->former;
 
-		wrep_backlog_unref(db->backlog); /* its file stays: the next start may need it */
-		db->backlog = former;
+		/* Its file stays: the next start may need it. */
+		wrep_backlog_unref(db->extra->backlog);
+		wrep_db_extra(db)->backlog = former;
 	}
 	wrep_spool_unref(wrep_spool_take(wrep_version_take_parts(&db->state)));
 	wrep_version_clear(&db->state);
 	pthread_mutex_destroy(&db->lock);
-	pthread_cond_destroy(&db->wal_free);
+	wrep_extra_free(db);
+	free(db->writing);
 	free(db->link);
 	wrep_xattr_free(&db->xattrs);
-	wrep_names_free(db->names);
+	wrep_names_free(wrep_name_of(db->name));
 	free(db);
 }
 
@@ -158,7 +160,8 @@ int wrep_db_all_in(struct wrep *w, const char *path, struct wrep_db ***out, size
 
 int wrep_db_set_name(struct wrep_db *db, const char *name)
 {
-	const char *fresh = wrep_name_add(&db->names, name);
+	struct wrep_name *names = wrep_name_of(db->name);
+	const char *fresh = wrep_name_add(&names, name);
 
 	assert(!db->shown); /* the name is its key */
 	if (!fresh)
@@ -182,11 +185,10 @@ struct wrep_db *wrep_db_new(struct wrep *w, const char *name, uint64_t id)
 	db->w = w;
 	db->up = w->up;
 	db->id = db->local_index = id;
-	db->reserved = -1;
+	wrep_extra_init(db);
 	wrep_version_init(&db->state, id);
 	db->touched = true;
 	pthread_mutex_init(&db->lock, NULL);
-	pthread_cond_init(&db->wal_free, NULL);
 	pthread_mutex_lock(&w->lock);
 	db->known = true;
 	if (wrep_map_add(&w->by_id, &id, sizeof id, db))

@@ -78,14 +78,14 @@ bool wrep_users_is_stranger(struct wrep_db *db, pid_t tid)
 
 void wrep_users_refuse(struct wrep_db *db, pid_t tid)
 {
-	db->refused_tid = tid;
+	wrep_db_extra(db)->refused_tid = tid;
 }
 
 bool wrep_users_retries(struct wrep_db *db, pid_t tid)
 {
-	if (!tid || tid != db->refused_tid)
+	if (!tid || tid != db->extra->refused_tid)
 		return false;
-	db->refused_tid = 0;
+	wrep_db_extra(db)->refused_tid = 0;
 	return true;
 }
 
@@ -93,9 +93,9 @@ void wrep_users_log_stranger(struct wrep_db *db, pid_t tid, const char *what)
 {
 	uint64_t now = wrep_now_ms();
 
-	if (db->stranger_logged_ms && now - db->stranger_logged_ms < STRANGER_LOG_MS)
+	if (db->extra->stranger_logged_ms && now - db->extra->stranger_logged_ms < STRANGER_LOG_MS)
 		return;
-	db->stranger_logged_ms = now;
+	wrep_db_extra(db)->stranger_logged_ms = now;
 	wrep_logf(
 		db->w, 'W',
 		"refused %s to a program whose database was replaced: it must reopen the database "

@@ -22,13 +22,13 @@
 /* There is content that is not committed yet. db->lock held. */
 static void as_written(const struct wrep_db *db, struct stat *st)
 {
-	const struct wrep_attr set = db->txn.times;
+	const struct wrep_attr set = db->writing->times;
 
 	st->st_size = (off_t)wrep_overlay_size(db->overlay);
 	if (db->txn.kind != WREP_TXN_PLAIN)
 		return;
-	st->st_mtim = set.valid && set.mtime.tv_nsec != UTIME_OMIT ? set.mtime : db->txn.mtime;
-	st->st_ctim = db->txn.mtime;
+	st->st_mtim = set.valid && set.mtime.tv_nsec != UTIME_OMIT ? set.mtime : db->writing->mtime;
+	st->st_ctim = db->writing->mtime;
 	st->st_blocks = (st->st_size + 511) / 512; /* at most */
 	wrep_kept_attr_show(db, st);
 }
@@ -53,7 +53,7 @@ int wrep_file_stat(struct wrep_file *f, struct stat *st)
 	if (f->revoked || db->life == WREP_RETIRED)
 		rc = -ESTALE;
 	else if (wrep_seen_is(db, f))
-		*st = db->seen->st;
+		*st = db->extra->seen->st;
 	else if (f->fd >= 0)
 		rc = fstat(f->fd, st) < 0 ? -errno : 0;
 	else if (db->files[f->kind] != f)

@@ -96,7 +96,7 @@ static int write_overlay(struct wrep_db *db, struct wrep_file *f, const void *bu
 	rc = wrep_space_asked(db->w, look_for_room(f, len, off));
 	if (rc && !restores(f, buf, len, off))
 		return rc;
-	if ((!db->txn.differs || db->journal.announces) && !restores(f, buf, len, off))
+	if ((!db->txn.differs || db->extra->journal.announces) && !restores(f, buf, len, off))
 		wrep_txn_differs(db);
 	rc = wrep_space_asked(db->w, wrep_overlay_write(db->overlay, f->fd, buf, len, off));
 	if (!rc && !again)

@@ -40,10 +40,11 @@ bool wrep_reader_is_current(const struct wrep_db *db)
 
 static void answer(struct wrep_db *db, uint64_t shown) REQUIRES(db->lock)
 {
-	struct wrep_question *q = &db->question;
+	struct wrep_question *q;
 
-	if (!q->node || shown < q->first)
+	if (!db->extra->question.node || shown < db->extra->question.first)
 		return;
+	q = &wrep_db_extra(db)->question;
 	tell(db->w, q->node, WREP_FRESH_SHOWN, db->id, shown);
 	q->first = shown + 1;
 	if (q->first > q->last)
@@ -70,9 +71,10 @@ void wrep_reader_progress(struct wrep_db *db)
 	if (now_ms >= told_ms && now_ms - told_ms < RLOG_TICK_MS / 2)
 		return;
 	pthread_mutex_lock(&db->lock);
-	if (db->question.node) {
+	if (db->extra->question.node) {
 		told_ms = now_ms;
-		tell(db->w, db->question.node, WREP_FRESH_PROGRESS, db->id, db->question.first);
+		tell(db->w, db->extra->question.node, WREP_FRESH_PROGRESS, db->id,
+		     db->extra->question.first);
 	}
 	pthread_mutex_unlock(&db->lock);
 }
@@ -164,7 +166,7 @@ static void bar_soon(struct wrep_db *db)
 void wrep_reader_note_lock(struct wrep_db *db)
 {
 	pthread_mutex_lock(&db->lock);
-	db->locked_ms = wrep_now_ms();
+	wrep_db_extra(db)->locked_ms = wrep_now_ms();
 	pthread_mutex_unlock(&db->lock);
 }
 
@@ -176,7 +178,8 @@ void wrep_reader_excuse(struct wrep *w, uint64_t from, const struct wrep_fresh_n
 	if (!db)
 		return;
 	pthread_mutex_lock(&db->lock);
-	is_locked = wrep_db_lags(db) && db->locked_ms && wrep_now_ms() - db->locked_ms < LOCKED_MS;
+	is_locked = wrep_db_lags(db) && db->extra->locked_ms &&
+		    wrep_now_ms() - db->extra->locked_ms < LOCKED_MS;
 	pthread_mutex_unlock(&db->lock);
 	if (is_locked)
 		tell(w, from, WREP_FRESH_LOCKED, note->subject, note->version);
@@ -185,7 +188,7 @@ void wrep_reader_excuse(struct wrep *w, uint64_t from, const struct wrep_fresh_n
 
 static void remember(struct wrep_db *db, uint64_t from, uint64_t version) REQUIRES(db->lock)
 {
-	struct wrep_question *q = &db->question;
+	struct wrep_question *q = &wrep_db_extra(db)->question;
 
 	if (q->node != from)
 		*q = (struct wrep_question){.node = from, .first = version, .last = version};

@@ -66,9 +66,9 @@ static void note_versions(const struct point *p, struct wrep_db *db, struct wrep
 	d->wal_mode = db->local_wal_mode;
 	d->backlog = wrep_backlog_needed(db);
 	if (d->backlog) {
-		d->version = db->backlog->version;
-		d->index = db->backlog->index;
-		d->wal_mode = db->backlog->wal_mode;
+		d->version = db->extra->backlog->version;
+		d->index = db->extra->backlog->index;
+		d->wal_mode = db->extra->backlog->wal_mode;
 	}
 	d->checksum = db->state.sum.sum;
 	d->page_size = db->state.sum.page_size;
@@ -129,7 +129,7 @@ static int note(const struct point *p, struct wrep_db *db, struct wrep_manifest_
 		return rc;
 	note_versions(p, db, d);
 	if (d->backlog)
-		s->backlog = wrep_backlog_ref(db->backlog);
+		s->backlog = wrep_backlog_ref(db->extra->backlog);
 	if (rc)
 		return 0; /* its file is gone, and no other node has a copy */
 	wrep_synced_take(db, s, true);

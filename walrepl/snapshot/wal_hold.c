@@ -23,7 +23,7 @@
 static void wait_reset(struct wrep_db *db)
 {
 	while (db->wal_hold == WREP_WAL_RESETTING)
-		pthread_cond_wait(&db->wal_free, &db->lock);
+		pthread_cond_wait(&wrep_db_extra(db)->wal_free, &db->lock);
 }
 
 void wrep_wal_hold(struct wrep_db *db)
@@ -56,7 +56,7 @@ void wrep_wal_end_reset(struct wrep_db *db)
 	pthread_mutex_lock(&db->lock);
 	if (db->wal_hold == WREP_WAL_RESETTING)
 		db->wal_hold = WREP_WAL_FREE;
-	pthread_cond_broadcast(&db->wal_free);
+	pthread_cond_broadcast(&wrep_db_extra(db)->wal_free);
 	pthread_mutex_unlock(&db->lock);
 }
 

@@ -27,8 +27,8 @@ struct wrep_version {
 	uint16_t tail; /* as in struct wrep_entry */
 	/* The owner has no page images: checksums and sizes are the entries', and nothing is compared. */
 	bool without_sums;
-	struct wrep_pagesum sum;
 	bool unverified; /* restored, and what the log's tail holds is not all applied again yet */
+	struct wrep_pagesum sum;
 	struct wrep_parts *parts; /* of the open transaction; owned, or NULL */
 };
 

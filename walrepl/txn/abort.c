@@ -174,7 +174,8 @@ static void lose_plain(struct wrep_db *db, const struct abort_work *a) REQUIRES(
 	wrep_logf(db->w, 'W', "the last writes were not committed, and are rolled back name=%s",
 		  db->name);
 	db->unreported_loss |= !op && !wrep_txn_owner(db);
-	db->kept = (struct wrep_kept_attr){0};
+	if (db->writing)
+		db->writing->kept = (struct wrep_kept_attr){0};
 	wrep_txn_lose(db);
 	if (op)
 		note_told(db, op);

@@ -172,7 +172,7 @@ static void end_refused(struct wrep_db *db, struct wrep_commit *c, int result) R
 	wrep_commit_detach(db);
 	if (c->mode == WREP_COMMIT_WAL) {
 		wrep_capture_refused(db->capture);
-		db->wal_ended = result;
+		wrep_db_extra(db)->wal_ended = result;
 	}
 	unreserve(c);
 	wrep_db_settled(db);
@@ -358,7 +358,7 @@ static const struct wrep_source source = {
 
 void wrep_commit_log_refused(struct wrep_db *db, enum wrep_commit_refusal refusal)
 {
-	uint64_t now = wrep_now_ms(), last = atomic_load(&db->refusal_logged_ms);
+	uint64_t now = wrep_now_ms(), last = atomic_load(&db->extra->refusal_logged_ms);
 	const bool delegating = wrep_delegating(db->w);
 	const char *why = "the database has changed since it began";
 
@@ -366,7 +366,7 @@ void wrep_commit_log_refused(struct wrep_db *db, enum wrep_commit_refusal refusa
 		why = delegating ? "this node lacks the write delegation, or no leader took the commit"
 				 : "this node does not lead, or does not any more";
 	if ((!last || now - last >= REFUSED_LOG_MS) &&
-	    atomic_compare_exchange_strong(&db->refusal_logged_ms, &last, now))
+	    atomic_compare_exchange_strong(&wrep_db_extra(db)->refusal_logged_ms, &last, now))
 		wrep_logf(
 			db->w, 'W',
 			"commit refused, and certain not to happen: %s; the application got an error, and "
@@ -492,7 +492,7 @@ int wrep_commit_wal(struct wrep_db *db, const struct wrep_wal_txn *txn, struct w
 		return WREP_PENDING;
 fail:
 	wrep_capture_refused(db->capture);
-	db->wal_ended = rc;
+	wrep_db_extra(db)->wal_ended = rc;
 	wrep_commit_free(c); /* the caller has a reference to the database, too */
 	return rc;
 }
@@ -501,10 +501,10 @@ int wrep_commit_error_of_rest(struct wrep_db *db, uint64_t off)
 {
 	struct wrep_wal_position at;
 
-	if (db->wal_ended && (off == 0 || wrep_wal_content_position(db->capture, &at) < 0 ||
-			      off == wrep_wal_frame_offset(at.page_size, at.frame_count)))
-		db->wal_ended = 0;
-	return db->wal_ended;
+	if (db->extra->wal_ended && (off == 0 || wrep_wal_content_position(db->capture, &at) < 0 ||
+				     off == wrep_wal_frame_offset(at.page_size, at.frame_count)))
+		wrep_db_extra(db)->wal_ended = 0;
+	return db->extra->wal_ended;
 }
 
 /* Would the commit lead to what is committed? db->lock held. */
@@ -536,9 +536,10 @@ static bool is_older(struct wrep_db *db)
  * spilled pages changed back, without a journal or with synchronous=OFF. db->lock held. */
 static bool is_commit(struct wrep_db *db, const struct wrep_commit *c)
 {
-	const bool announced = db->journal.announces;
+	const bool announced = db->extra->journal.announces;
 
-	db->journal.announces = false;
+	if (announced)
+		wrep_db_extra(db)->journal.announces = false;
 	if (!wrep_overlay_dirty(db->overlay))
 		return false;
 	if (c->member_count || c->mode != WREP_COMMIT_ROLLBACK)

@@ -153,7 +153,7 @@ void wrep_exclusive_begin(struct wrep_db *db)
 {
 	struct wrep_exclusive *x = db->w->exclusive;
 	struct wrep_host *host = &db->w->config.host;
-	struct wrep_watched *e = db->watched;
+	struct wrep_watched *e = db->extra->watched;
 	const uint64_t now = wrep_now_ms();
 	int tracing = atomic_load(&x->tracing);
 
@@ -165,11 +165,11 @@ void wrep_exclusive_begin(struct wrep_db *db)
 	if (!e)
 		return; /* then it is committed when the file is closed */
 	pthread_mutex_lock(&x->lock);
-	if (!db->watched) {
+	if (!db->extra->watched) {
 		e->db = wrep_db_ref(db);
 		e->next = x->list;
 		x->list = e;
-		db->watched = e;
+		wrep_db_extra(db)->watched = e;
 	}
 	e->number = host->number_of(db->w->config.host_ctx, db->files[WREP_DB]);
 	e->retaken = e->called = e->logged = false;
@@ -187,12 +187,12 @@ bool wrep_exclusive_released(struct wrep_db *db)
 	struct wrep_exclusive *x = db->w->exclusive;
 	bool retaken;
 
-	if (!db->watched)
+	if (!db->extra->watched)
 		return false;
 	db->w->config.host.read_lock_calls(db->w->config.host_ctx);
 	pthread_mutex_lock(&x->lock);
-	retaken = db->watched->retaken;
-	db->watched->retaken = false;
+	retaken = db->extra->watched->retaken;
+	db->extra->watched->retaken = false;
 	pthread_mutex_unlock(&x->lock);
 	return retaken;
 }
@@ -243,7 +243,7 @@ static void forget(struct wrep_exclusive *x, struct wrep_watched *e)
 		p = &(*p)->next;
 	*p = e->next;
 	pthread_mutex_unlock(&x->lock);
-	db->watched = NULL;
+	wrep_db_extra(db)->watched = NULL;
 	pthread_mutex_unlock(&db->lock);
 	free(e);
 	wrep_db_unref(db);
@@ -416,7 +416,7 @@ void wrep_exclusive_stop(struct wrep *w)
 		struct wrep_watched *e = x->list;
 
 		x->list = e->next;
-		e->db->watched = NULL;
+		wrep_db_extra(e->db)->watched = NULL;
 		wrep_db_unref(e->db);
 		free(e);
 	}

@@ -26,17 +26,18 @@ bool wrep_kept_attr_add(struct wrep_db *db, const struct wrep_attr *attr, pid_t 
 	if (db->txn.kind != WREP_TXN_PLAIN || db->pending || !db->overlay || db->txn.several ||
 	    !tid || db->txn.tid != tid)
 		return false;
-	merge(&db->kept.attr, attr);
-	db->kept.is_due = true;
+	merge(&db->writing->kept.attr, attr);
+	db->writing->kept.is_due = true;
 	return true;
 }
 
 void wrep_kept_attr_show(const struct wrep_db *db, struct stat *st)
 {
-	const struct wrep_attr *attr = &db->kept.attr;
+	const struct wrep_attr *attr;
 
 	if (db->txn.kind != WREP_TXN_PLAIN)
 		return;
+	attr = &db->writing->kept.attr;
 	if (attr->valid & WREP_ATTR_MODE)
 		st->st_mode = (st->st_mode & S_IFMT) | attr->mode;
 	if (attr->valid & WREP_ATTR_UID)
@@ -72,11 +73,12 @@ void wrep_kept_attr_submit(struct wrep_db *db)
 	struct wrep_attr attr;
 
 	pthread_mutex_lock(&db->lock);
-	attr = db->kept.attr;
-	if (db->kept.is_due)
+	if (db->writing && db->writing->kept.is_due) {
+		attr = db->writing->kept.attr;
 		a = calloc(1, sizeof *a);
-	db->unreported_loss |= db->kept.is_due && !a;
-	db->kept.is_due = false;
+		db->unreported_loss |= !a;
+		db->writing->kept.is_due = false;
+	}
 	pthread_mutex_unlock(&db->lock);
 	if (!a)
 		return;

@@ -92,10 +92,10 @@ static int refuse_sqlite(struct wrep_db *db)
 
 static bool awaits_piece(struct wrep_db *db) REQUIRES(db->lock)
 {
-	struct wrep_txn *t = &db->txn;
-	const uint64_t now = t->piece_ms ? wrep_now_ms() : 0;
+	struct wrep_writing *t = db->writing;
+	const uint64_t now = t && t->piece_ms ? wrep_now_ms() : 0;
 
-	if (!t->piece_ms || now >= t->piece_ms + NEXT_PIECE_MS)
+	if (!t || !t->piece_ms || now >= t->piece_ms + NEXT_PIECE_MS)
 		return false;
 	if (!t->delayed_ms)
 		t->delayed_ms = now;
@@ -118,7 +118,7 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 {
 	const bool begun = db->txn.kind == WREP_TXN_PLAIN;
 	/* After a recall no new write(2) begins to append, so the commit falls between two of them. */
-	const bool goes_on = begun && (!w->op->is_piece || db->txn.piece_ms);
+	const bool goes_on = begun && (!w->op->is_piece || db->writing->piece_ms);
 
 	if (!db->up->flock_admits_write(db, w->op))
 		return -EIO;
@@ -131,8 +131,8 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 		return refuse_sqlite(db);
 	if (begun)
 		return 0;
-	if (!db->kept.is_due)
-		db->kept.attr.valid = 0;
+	if (db->writing && !db->writing->kept.is_due)
+		db->writing->kept.attr.valid = 0;
 	atomic_store(&db->w->plain_written, true);
 	return wrep_txn_begin(db, WREP_TXN_PLAIN);
 }
@@ -180,11 +180,11 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 	if (rc)
 		return rc;
 	rc = w->bytes ? write_overlay(db, w) : wrep_overlay_truncate(db->overlay, w->off);
-	db->txn.piece_ms = !rc && w->op->is_piece ? wrep_now_ms() : 0;
+	db->writing->piece_ms = !rc && w->op->is_piece ? wrep_now_ms() : 0;
 	if (rc)
 		return wrep_space_asked(db->w, rc);
-	clock_gettime(CLOCK_REALTIME, &db->txn.mtime);
-	db->txn.times.valid = 0; /* what was set before is outdated */
+	clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
+	db->writing->times.valid = 0; /* what was set before is outdated */
 	wrep_txn_join(db, w->op);
 	return 0;
 }
@@ -223,8 +223,8 @@ void wrep_plain_let_go(struct wrep_db *db)
 		return;
 	rc = wrep_overlay_commit(db->overlay, f->fd);
 	if (!rc)
-		rc = wrep_attr_set(f->fd, &db->kept.attr);
-	db->kept.is_due = false;
+		rc = wrep_attr_set(f->fd, &db->writing->kept.attr);
+	db->writing->kept.is_due = false;
 	if (rc)
 		wrep_logf(db->w, 'W',
 			  "the last writes to a removed file are lost name=%s error=\"%s\"",

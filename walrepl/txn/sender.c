@@ -123,8 +123,8 @@ struct rlog_request *wrep_outgoing_part(struct wrep_db *db, struct wrep_outgoing
 /* Nobody owns them any more, and none is in flight. */
 static void retire(struct wrep_db *db, struct wrep_outgoing *out)
 {
-	out->next = db->to_discard;
-	db->to_discard = out;
+	out->next = db->extra->to_discard;
+	wrep_db_extra(db)->to_discard = out;
 }
 
 /* Give them up before their COMMIT is submitted. db->lock held. */
@@ -146,10 +146,10 @@ void wrep_outgoing_give_up(struct wrep_db *db, struct wrep_outgoing *out, int er
 /* The next parts that nobody owns any more, or NULL. db->lock held. */
 static struct wrep_outgoing *take_discarded(struct wrep_db *db)
 {
-	struct wrep_outgoing *out = db->to_discard;
+	struct wrep_outgoing *out = db->extra->to_discard;
 
 	if (out)
-		db->to_discard = out->next;
+		wrep_db_extra(db)->to_discard = out->next;
 	return out;
 }
 
@@ -165,7 +165,7 @@ static void discard(struct wrep_db *db, struct wrep_outgoing *out)
 static struct rlog_request *next_request(struct wrep_db *db)
 {
 	const struct wrep_source *source =
-		db->commit_source ? db->commit_source : db->stream_source;
+		db->commit_source ? db->commit_source : db->extra->stream_source;
 
 	return source ? source->next(db) : NULL;
 }
@@ -228,7 +228,7 @@ static void submit_all(struct wrep_db *db)
 		struct rlog_request *req = discarded ? NULL : next_request(db);
 
 		/* Where the source gives up its parts, it returns no entry. */
-		if (!discarded && !req && !db->to_discard)
+		if (!discarded && !req && !db->extra->to_discard)
 			break;
 		pthread_mutex_unlock(&db->lock);
 		if (discarded)
@@ -244,7 +244,8 @@ static void submit_all(struct wrep_db *db)
 
 void wrep_txn_unlock(struct wrep_db *db)
 {
-	bool sends = !db->sending && (db->commit_source || db->stream_source || db->to_discard);
+	bool sends = !db->sending &&
+		     (db->commit_source || db->extra->stream_source || db->extra->to_discard);
 	struct wrep_due *due;
 
 	if (sends) {
@@ -344,7 +345,7 @@ bool wrep_part_not_kept(struct wrep_db *db, const struct wrep_spool *spool, int 
 	pthread_mutex_lock(&db->lock);
 	out = outgoing_of(db, db->commit_source, spool);
 	if (!out)
-		out = outgoing_of(db, db->stream_source, spool);
+		out = outgoing_of(db, db->extra->stream_source, spool);
 	if (out)
 		out->source->part_failed(db, out, error);
 	wrep_txn_unlock(db);

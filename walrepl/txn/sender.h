@@ -24,7 +24,7 @@ struct wrep_outgoing {
 	int failed;	    /* -errno: given up, their COMMIT will not be submitted */
 	bool is_lost;	    /* they failed by a change of leader, and may be sent again */
 	bool given_up;
-	struct wrep_outgoing *next; /* in db->to_discard */
+	struct wrep_outgoing *next; /* in db->extra->to_discard */
 	/* commit.c: the last index delivered, less its own parts; and up to which part others count as busy. */
 	uint64_t others_index;
 	uint32_t shared_until_part;

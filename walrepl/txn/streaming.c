@@ -109,19 +109,19 @@ static void stop(struct wrep_db *db, struct wrep_streaming *a)
 
 void wrep_streaming_stop(struct wrep_db *db)
 {
-	if (db->streaming)
-		stop(db, db->streaming);
+	if (db->extra->streaming)
+		stop(db, db->extra->streaming);
 }
 
 void wrep_streaming_forget(struct wrep_db *db)
 {
-	if (!db->streaming)
+	if (!db->extra->streaming)
 		return;
-	stop(db, db->streaming);
-	free(db->streaming->written);
-	free(db->streaming);
-	db->streaming = NULL;
-	db->stream_source = NULL;
+	stop(db, db->extra->streaming);
+	free(db->extra->streaming->written);
+	free(db->extra->streaming);
+	wrep_db_extra(db)->streaming = NULL;
+	wrep_db_extra(db)->stream_source = NULL;
 }
 
 static const struct wrep_source source;
@@ -132,15 +132,15 @@ static struct wrep_streaming *begin(struct wrep_db *db, enum wrep_commit_mode mo
 
 	if (a) {
 		a->mode = mode;
-		db->streaming = a;
-		db->stream_source = &source;
+		wrep_db_extra(db)->streaming = a;
+		wrep_db_extra(db)->stream_source = &source;
 	}
 	return a;
 }
 
 void wrep_streaming_wrote_wal(struct wrep_db *db)
 {
-	struct wrep_streaming *a = db->streaming;
+	struct wrep_streaming *a = db->extra->streaming;
 	uint32_t first, count, page_size;
 	uint64_t attempt = wrep_capture_appended(db->capture, &first, &count, &page_size);
 
@@ -173,7 +173,7 @@ static uint32_t page_size_of(struct wrep_db *db, size_t len)
 
 void wrep_streaming_wrote_overlay(struct wrep_db *db, size_t len, uint64_t off)
 {
-	struct wrep_streaming *a = db->streaming;
+	struct wrep_streaming *a = db->extra->streaming;
 	uint64_t pgno, end;
 
 	if (!a)
@@ -261,7 +261,7 @@ static int read_page(struct wrep_db *db, const struct wrep_streaming *a, const u
 static int encode(struct wrep_db *db, const uint8_t *frames, const struct pick *picks,
 		  uint32_t count, struct rlog_request **out)
 {
-	struct wrep_streaming *a = db->streaming;
+	struct wrep_streaming *a = db->extra->streaming;
 	struct wrep_entry e = {
 		.type = WREP_ENTRY_PAGES,
 		.db_id = db->id,
@@ -336,7 +336,7 @@ static int make_part(struct wrep_db *db, struct wrep_streaming *a, uint32_t coun
 
 static struct rlog_request *next(struct wrep_db *db)
 {
-	struct wrep_streaming *a = db->streaming;
+	struct wrep_streaming *a = db->extra->streaming;
 	struct rlog_request *req = NULL;
 
 	while (a && a->page_size && !req) {
@@ -360,13 +360,13 @@ static struct rlog_request *next(struct wrep_db *db)
 
 static struct wrep_outgoing *outgoing(struct wrep_db *db)
 {
-	return db->streaming->out;
+	return db->extra->streaming->out;
 }
 
 static void part_failed(struct wrep_db *db, struct wrep_outgoing *out, int error)
 {
 	wrep_outgoing_fail(db, out, error);
-	stop(db, db->streaming);
+	stop(db, db->extra->streaming);
 }
 
 static const struct wrep_source source = {
@@ -431,7 +431,7 @@ no:
 
 bool wrep_streaming_take(struct wrep_db *db, const struct wrep_complete *c, struct wrep_streamed *s)
 {
-	struct wrep_streaming *a = db->streaming;
+	struct wrep_streaming *a = db->extra->streaming;
 	uint32_t first, count, page_size;
 	bool of_use;
 
@@ -470,9 +470,9 @@ void wrep_streaming_tick(struct wrep *w, bool all)
 		return;
 	WREP_EACH_USED_DB(db, w) {
 		pthread_mutex_lock(&db->lock);
-		if (db->streaming && db->streaming->out &&
-		    (all || leads_nowhere(db, db->streaming)))
-			stop(db, db->streaming);
+		if (db->extra->streaming && db->extra->streaming->out &&
+		    (all || leads_nowhere(db, db->extra->streaming)))
+			stop(db, db->extra->streaming);
 		wrep_txn_unlock(db);
 	}
 }

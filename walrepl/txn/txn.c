@@ -3,6 +3,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 #include "base/io.h"
 #include "db/pin.h"
@@ -35,6 +36,10 @@ int wrep_txn_begin(struct wrep_db *db, enum wrep_txn_kind kind)
 	wrep_streaming_forget(db);
 	if (fstat(db->files[WREP_DB]->fd, &st) < 0)
 		return -errno;
+	if (!db->writing)
+		db->writing = calloc(1, sizeof *db->writing);
+	if (!db->writing)
+		return -ENOMEM;
 	rc = wrep_overlay_open(&db->overlay, db->w->config.data_fd, (uint64_t)st.st_size);
 	if (rc)
 		return rc;
@@ -74,20 +79,21 @@ void wrep_txn_join(struct wrep_db *db, const struct wrep_op *op)
 
 void wrep_txn_note_journal(struct wrep_db *db, pid_t tid, bool wrote_header)
 {
-	db->journal =
+	wrep_db_extra(db)->journal =
 		(struct wrep_journal_use){.tid = tid, .is_open = true, .announces = wrote_header};
 }
 
 void wrep_txn_note_journal_closed(const struct wrep_file *f, const struct wrep_handle *handle)
 {
 	if (f->db->files[WREP_JOURNAL] == f && (!handle || wrep_handle_may_write(handle)))
-		f->db->journal.is_open = false;
+		wrep_db_extra(f->db)->journal.is_open = false;
 }
 
 void wrep_txn_differs(struct wrep_db *db)
 {
 	db->txn.differs = true;
-	db->journal.announces = false;
+	if (db->extra->journal.announces)
+		wrep_db_extra(db)->journal.announces = false;
 	if (wrep_txn_owner(db))
 		wrep_txn_owner(db)->refused = false;
 }
@@ -104,6 +110,12 @@ void wrep_txn_drop(struct wrep_db *db, enum wrep_txn_state state)
 	while (wrep_txn_owner(db))
 		wrep_txn_leave(db, wrep_txn_owner(db));
 	db->txn = (struct wrep_txn){0};
+	if (db->writing && db->writing->kept.is_due) {
+		*db->writing = (struct wrep_writing){.kept = db->writing->kept};
+	} else {
+		free(db->writing);
+		db->writing = NULL;
+	}
 	wrep_db_close_unpinned(db);
 }
 
@@ -114,6 +126,7 @@ void wrep_txn_check(const struct wrep_db *db)
 
 	assert((t->state == WREP_TXN_IDLE) == (t->kind == WREP_TXN_NONE));
 	assert(t->state != WREP_TXN_IDLE || (!db->overlay && !owner));
+	assert(t->state == WREP_TXN_IDLE || db->writing);
 	assert(t->state != WREP_TXN_WRITING || db->overlay);
 	assert(t->state != WREP_TXN_COMMITTING || (db->overlay && db->pending));
 	assert(t->state != WREP_TXN_UNDONE || (!db->overlay && t->kind == WREP_TXN_UNJOURNALED));

@@ -67,13 +67,13 @@ void wrep_unjournaled_set_times(struct wrep_db *db, const struct wrep_attr *attr
 {
 	if ((attr->valid & WREP_ATTR_TIMES) &&
 	    (db->txn.kind == WREP_TXN_COPY || db->txn.kind == WREP_TXN_PLAIN))
-		db->txn.times = *attr;
+		db->writing->times = *attr;
 }
 
 /* ---- the commit ---------------------------------------------------------------------------------- */
 
 /* An ordinary file gets its time with the commit, on all nodes. */
-static int64_t last_written(const struct wrep_txn *t)
+static int64_t last_written(const struct wrep_writing *t)
 {
 	bool set = t->times.valid && t->times.mtime.tv_nsec != UTIME_OMIT;
 	struct timespec time = set ? t->times.mtime : t->mtime;
@@ -105,9 +105,9 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 	c->writers = writer;
 	c->strays = strays;
 	if (t->kind == WREP_TXN_PLAIN)
-		c->mtime_ns = last_written(t);
-	else if (!strays) /* with them it is not the file whose time the copier has set */
-		c->times = t->times;
+		c->mtime_ns = last_written(db->writing);
+	else if (db->writing && !strays) /* with them it is not the file that got the times */
+		c->times = db->writing->times;
 	if (writer)
 		writer->next = NULL;
 	db->syncs = trigger == WREP_TRIGGER_SYNC;
@@ -138,7 +138,7 @@ static void judge_content(struct wrep_db *db) REQUIRES(db->lock)
 	if (t->kind == WREP_TXN_COPY && db->w->config.replicates_files && !t->failed &&
 	    content_of(db) == WREP_CONTENT_OTHER) {
 		t->kind = WREP_TXN_PLAIN;
-		clock_gettime(CLOCK_REALTIME, &t->mtime);
+		clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
 	} else if (t->kind == WREP_TXN_PLAIN && wrep_unjournaled_is_whole(db) &&
 		   content_of(db) == WREP_CONTENT_DATABASE &&
 		   db->state.sum.page_count < wrep_lock_page(WREP_PLAIN_PAGE_BYTES)) {
@@ -360,18 +360,20 @@ int wrep_copy_begin(struct wrep_db *db)
 
 void wrep_copy_committed(struct wrep_db *db, uint64_t index, bool strays)
 {
-	db->copied.index = index;
-	db->copied.strays = strays;
-	db->copied.at_ms = wrep_now_ms();
+	wrep_db_extra(db)->copied.index = index;
+	wrep_db_extra(db)->copied.strays = strays;
+	wrep_db_extra(db)->copied.at_ms = wrep_now_ms();
 	wrep_strays_played(db, index);
 }
 
 bool wrep_copy_is_recent(const struct wrep_db *db, uint64_t played_index)
 {
-	return db->copied.index && (!db->copied.strays || db->copied.index == played_index) &&
-	       db->copied.index == db->local_index && db->local_version == db->state.version &&
-	       db->life == WREP_LIVE && db->files[WREP_DB] && !db->txn.kind && !db->pending &&
-	       wrep_now_ms() - db->copied.at_ms < PAIR_MS;
+	return db->extra->copied.index &&
+	       (!db->extra->copied.strays || db->extra->copied.index == played_index) &&
+	       db->extra->copied.index == db->local_index &&
+	       db->local_version == db->state.version && db->life == WREP_LIVE &&
+	       db->files[WREP_DB] && !db->txn.kind && !db->pending &&
+	       wrep_now_ms() - db->extra->copied.at_ms < PAIR_MS;
 }
 
 int wrep_copy_take_strays(struct wrep_db *db, struct wrep_op *op)
@@ -383,9 +385,9 @@ int wrep_copy_take_strays(struct wrep_db *db, struct wrep_op *op)
 		return rc;
 	rc = fstat(db->files[WREP_DB]->fd, &st) < 0 ? -errno : wrep_copy_begin(db);
 	if (!rc) { /* where they are empty the file keeps the times of the copy */
-		db->txn.times = (struct wrep_attr){.valid = WREP_ATTR_TIMES,
-						   .atime = st.st_atim,
-						   .mtime = st.st_mtim};
+		db->writing->times = (struct wrep_attr){.valid = WREP_ATTR_TIMES,
+							.atime = st.st_atim,
+							.mtime = st.st_mtim};
 		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
 	}
 	wrep_db_unpin(db);

@@ -105,8 +105,9 @@ static bool is_sqlite(struct wrep_db *db, const struct wrep_write *w, bool hot,
 		return false;
 	if (handle->is_sqlite && (hot || handle->writes))
 		return true;
-	if (hot && (tid == db->journal.tid ||
-		    wrep_users_process_of(db, tid) == wrep_users_process_of(db, db->journal.tid))) {
+	if (hot &&
+	    (tid == db->extra->journal.tid ||
+	     wrep_users_process_of(db, tid) == wrep_users_process_of(db, db->extra->journal.tid))) {
 		handle->is_sqlite = true;
 	} else {
 		*lock = lock_of(db, w);
@@ -196,7 +197,7 @@ int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w)
 	hot = db->txn.kind == WREP_TXN_JOURNALED || wrep_journal_is_hot(db);
 	/* A writer that began before the fence closed is refused at once, because readers here would see the overlay. */
 	if (hot && !wrep_db_may_write(db)) {
-		db->journal.announces = false;
+		wrep_db_extra(db)->journal.announces = false;
 		return refuse_follower(db);
 	}
 	if (is_sqlite(db, w, hot, &lock))

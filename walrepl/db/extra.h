@@ -1,0 +1,87 @@
+/* The fields of a database that a regular file seldom needs. There may be hundreds of thousands of regular files.
+ *
+ * Read them through db->extra, which is never NULL: at first it points to one constant struct with the initial values.
+ * Change them through wrep_db_extra(). Its first call gives the database a struct of its own, which lasts as long as the
+ * database does.
+ */
+#ifndef WALREPL_DB_EXTRA_H
+#define WALREPL_DB_EXTRA_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/types.h>
+
+struct wrep_backlog;
+struct wrep_db;
+struct wrep_outgoing;
+struct wrep_seen;
+struct wrep_source;
+struct wrep_streaming;
+struct wrep_watched;
+
+/* The last use of the -journal. */
+struct wrep_journal_use {
+	pid_t tid;    /* opened it for writing, or wrote its header */
+	bool is_open; /* and no writable descriptor has been closed since */
+	/* It wrote the header, and no page that differs since: see is_commit() in txn/commit.c. */
+	bool announces;
+};
+
+/* The versions that another node has asked this one to confirm: fresh/reader.c. */
+struct wrep_question {
+	uint64_t node; /* 0: none */
+	uint64_t first, last;
+};
+
+/* It has parts as struct wrep_db does, and db->lock guards it. */
+struct wrep_extra {
+	/* ---- changed by db/ ---- */
+	struct wrep_backlog *backlog; /* what the files lag behind, on disk; or NULL */
+	struct wrep_seen *seen;	      /* by its name, while that changes: seen.c */
+	/* A program whose database was replaced: users.c. */
+	uint64_t stranger_logged_ms; /* when a line last told of one */
+	pid_t refused_tid;	     /* was refused the -shm, and has not tried again; or 0 */
+	/* The applier's own: a mounted descriptor that holds RESERVED, for the next connection, or -1. */
+	int reserved;
+	/* A -wal that grows: long_wal.c. */
+	uint64_t long_wal_bytes;
+	bool long_wal_told;
+
+	/* ---- changed by txn/ ---- */
+	int wal_ended; /* how a transaction in the -wal failed, if none has begun since: its rest may come */
+	struct wrep_journal_use journal;
+	struct wrep_watched *watched; /* exclusive.c: for the end of the session, or NULL */
+	struct {
+		uint64_t index; /* of the COMMIT of what was copied here over it */
+		bool strays;	/* with what lay beside it */
+		uint64_t at_ms;
+	} copied;
+	struct wrep_streaming *streaming; /* parts that leave before the transaction is complete */
+	const struct wrep_source *stream_source; /* where their entries come from */
+	struct wrep_outgoing *to_discard;	 /* parts that wait for a DISCARD alone */
+	_Atomic uint64_t refusal_logged_ms;
+
+	/* ---- changed by snapshot/ ---- */
+	pthread_cond_t wal_free; /* db->wal_hold is not RESETTING any more */
+
+	/* ---- changed by apply/ ---- */
+	/* When a line told that applications lost it, as they would not notice a change. */
+	uint64_t unnoticed_logged_ms;
+	uint32_t frames_to_copy; /* in the -wal that the daemon wrote, not checkpointed yet */
+	pid_t holder; /* who kept it busy when that was asked last, or 0 (apply/waiting.c) */
+
+	/* ---- changed by fresh/ ---- */
+	struct wrep_question question;
+	uint64_t locked_ms; /* when an application's lock last kept a transaction out; 0: never */
+};
+
+/* For a new database, and for one that nobody refers to any more. */
+void wrep_extra_init(struct wrep_db *db);
+void wrep_extra_free(struct wrep_db *db);
+
+/* Aborts without memory, as wrep_work_make() does. Needs no lock. [any thread] */
+struct wrep_extra *wrep_db_extra(struct wrep_db *db);
+
+#endif
