@@ -35,37 +35,42 @@ struct wrep_file {
 	_Atomic unsigned refs;
 	enum wrep_kind kind;
 	struct wrep_db *db; /* a reference */
-	/* db->lock: the backing file, open while the database is held (db/pin.c), else perhaps -1 */
-	int fd;
-	ino_t ino; /* of the backing file, known while it is closed */
-	/* `own_name`, or since it was renamed with its database that of the database: it lasts as long as the file. */
+	/* `own_name`, or for WREP_DB a name of the database: it lasts as long as the file. */
 	const char *_Atomic name;
 	_Atomic(void *) host_data;
+	ino_t ino; /* of the backing file, known while it is closed */
+	/* db->lock: the backing file, open while the database is held (db/pin.c), else perhaps -1 */
+	int fd;
 	/* Guarded by the database's lock: another incarnation has taken its place, maybe under another name, and
 	 * who has this one open gets ESTALE. `lost`: a -journal whose pages were thrown away. */
 	bool revoked, lost;
 	bool is_new; /* the same lock: an application here has made it, so its time is this node's alone */
 	bool passing; /* it stands in for a database's: db/seen.h */
+	void (*freed)(struct wrep_file *f); /* NULL: nobody is to be told */
 	/* SUPER, STRAY and LOCAL, which have no db */
 	struct wrep *w;
-	struct wrep_stray *stray; /* owned */
-	struct wrep_local *local; /* owned by `freed` */
-	_Atomic(struct wrep_file *)
-		became; /* LOCAL: that of the database that it is now; a reference */
-	void (*freed)(struct wrep_file *f); /* NULL: nobody is to be told */
-	/* SUPER; guarded by w->lock */
-	struct wrep_file *next_super;
-	unsigned super_opens;
-	uint64_t super_closed_ms; /* when the last of them was closed */
-	bool super_gone;	  /* its name is */
-	bool super_deciding;	  /* the commit that its removal is waits for Raft */
+	union {					  /* by `kind` */
+		struct wrep_stray *stray;	  /* STRAY; owned */
+		struct {			  /* LOCAL */
+			struct wrep_local *local; /* owned by `freed` */
+			/* That of the database that it is now; a reference. */
+			_Atomic(struct wrep_file *) became;
+		};
+		struct { /* SUPER; guarded by w->lock */
+			struct wrep_file *next_super;
+			uint64_t super_closed_ms; /* when its last open was closed */
+			unsigned super_opens;
+			bool super_gone;     /* its name is */
+			bool super_deciding; /* the commit that its removal is waits for Raft */
+		};
+	};
 	char own_name[];
 };
 
 /* What a request for `f` is about: an empty local file may have become a database's (db/local.h). */
 static inline struct wrep_file *wrep_file_now(struct wrep_file *f)
 {
-	struct wrep_file *became = atomic_load(&f->became);
+	struct wrep_file *became = f->kind == WREP_LOCAL ? atomic_load(&f->became) : NULL;
 
 	return became ? became : f;
 }

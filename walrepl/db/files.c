@@ -56,8 +56,10 @@ void wrep_file_unref(struct wrep_file *f)
 	if (f->fd >= 0)
 		close(f->fd);
 	wrep_db_unref(f->db);
-	wrep_file_unref(atomic_load(&f->became));
-	wrep_stray_free(f->stray);
+	if (f->kind == WREP_LOCAL)
+		wrep_file_unref(atomic_load(&f->became));
+	if (f->kind == WREP_STRAY)
+		wrep_stray_free(f->stray);
 	if (f->freed)
 		f->freed(f);
 	free(f);
@@ -89,10 +91,10 @@ int wrep_db_place_file(struct wrep_db *db, enum wrep_kind kind, int fd, ino_t in
 	struct wrep_file *f;
 
 	wrep_db_backing_name(db, kind, name);
-	f = calloc(1, sizeof *f + strlen(name) + 1);
+	f = calloc(1, sizeof *f + (kind == WREP_DB ? 0 : strlen(name) + 1));
 	if (!f)
 		return -ENOMEM;
-	f->name = strcpy(f->own_name, name);
+	f->name = kind == WREP_DB ? db->name : strcpy(f->own_name, name);
 	atomic_init(&f->refs, 1);
 	f->kind = kind;
 	f->fd = fd;
