@@ -9,14 +9,14 @@ struct fsd_inode;
 
 /* Part of each inode, all zero at first. The fields are private, and the lock in cache.c guards them. */
 struct fsd_cache {
-	unsigned outdated; /* counts the changes that the kernel did not make itself */
-	unsigned dropped;  /* those of them whose pages are gone */
-	unsigned cleaned;  /* `dropped` at the end of the last cached write */
-	unsigned writes;   /* between fsd_cache_write_begin() and fsd_cache_write_end() */
-	uint64_t
-		known_end; /* the kernel takes the file for at least this long, unless it has been cut */
-	bool is_dropping; /* a thread is at work */
-	bool has_pages;	  /* a handle that can read has been opened */
+	unsigned outdated;    /* counts the changes that the kernel did not make itself */
+	unsigned dropped;     /* those of them whose pages are gone */
+	unsigned cleaned;     /* `dropped` at the end of the last cached write */
+	unsigned writes : 30; /* between fsd_cache_write_begin() and fsd_cache_write_end() */
+	bool is_dropping : 1; /* a thread is at work */
+	bool has_pages : 1;   /* a handle that can read has been opened */
+	/* The kernel takes the file for at least this long, unless it has been cut. */
+	uint64_t known_end;
 };
 
 /* Negotiates what the kernel offers. [the INIT request] */

@@ -26,9 +26,9 @@ struct fsd_inode {
 	unsigned refs;		     /* ours (open files, requests) */
 	/* settle.c's alone: sizes that the kernel was told in answers to SETATTR, and those that it has taken in */
 	_Atomic unsigned told, settled;
-	struct fsd_cache cache;
 	/* moved.c's alone: the number of its last rename by another node; 0: there was none */
 	_Atomic uint32_t move;
+	struct fsd_cache cache;
 	/* shm.c's alone; -shm only */
 	int backing_id; /* the kernel's for passthrough, else a descriptor of the backing file */
 	unsigned backing_opens;

@@ -131,7 +131,7 @@ struct wrep {
 	struct wrep_locals *locals; /* local.c */
 	/* The databases that are idle and not synced: pin.c. */
 	pthread_mutex_t idle_lock; /* a leaf; the next four */
-	TAILQ_HEAD(, wrep_db) used; /* see WREP_EACH_USED_DB() */
+	struct wrep_map used;	   /* by id; see WREP_EACH_USED_DB() */
 	struct wrep_db *idle, **idle_tail;
 	unsigned idle_count;
 	/* Descriptors of the process; those from fd_spare on are for the daemon alone. */

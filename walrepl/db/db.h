@@ -156,13 +156,12 @@ struct wrep_db {
 	struct wrep *w;	   /* may be gone before the last reference */
 	const struct wrep_up *up;
 	uint64_t id; /* index of the entry that created it */
-	/* The text of its newest struct wrep_name; changed by the applier, w->lock held. */
+	/* `first_name`, or the text of its newest struct wrep_name; changed by the applier, w->lock held. */
 	const char *_Atomic name;
 	struct wrep_child in_dir; /* w->lock; when it is `shown` */
 	char *link; /* set before anybody sees it: of a symbolic link where it leads, else NULL */
 	struct wrep_xattr *xattrs;    /* w->lock; owned */
 	struct wrep_db *next_idle;    /* w->idle_lock; the queue has a reference */
-	TAILQ_ENTRY(wrep_db) in_used; /* w->idle_lock */
 	const struct wrep_extra *_Atomic extra;
 
 	pthread_mutex_t lock; /* guards all that follows */
@@ -238,6 +237,9 @@ struct wrep_db {
 	struct wrep_commit *pending; /* the undecided transaction of an application here */
 	const struct wrep_source *commit_source; /* where its entries come from */
 	struct wrep_due *due; /* what wrep_txn_unlock() has to do without the lock */
+
+	/* ---- changed by db/ ---- */
+	char first_name[];
 };
 
 /* Is it an ordinary file, or about to be one? db->lock held. */

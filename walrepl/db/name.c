@@ -18,7 +18,7 @@ const char *wrep_name_add(struct wrep_name **names, const char *text)
 
 struct wrep_name *wrep_name_of(const char *text)
 {
-	return text ? (struct wrep_name *)(text - offsetof(struct wrep_name, text)) : NULL;
+	return (struct wrep_name *)(text - offsetof(struct wrep_name, text));
 }
 
 void wrep_names_free(struct wrep_name *names)

@@ -10,7 +10,7 @@ struct wrep_name {
 
 /* Make `text` the newest of `*names`. What it is now, or NULL: no memory, nothing has changed. */
 const char *wrep_name_add(struct wrep_name **names, const char *text);
-/* The name whose text wrep_name_add() has returned; NULL for NULL. */
+/* The name whose text wrep_name_add() has returned. */
 struct wrep_name *wrep_name_of(const char *text);
 void wrep_names_free(struct wrep_name *names);
 

@@ -43,7 +43,6 @@ void wrep_pin_init(struct wrep *w)
 
 	pthread_mutex_init(&w->idle_lock, NULL);
 	w->idle_tail = &w->idle;
-	TAILQ_INIT(&w->used);
 	w->fd_limit = w->fd_spare = INT32_MAX;
 	if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_cur < INT32_MAX) {
 		w->fd_limit = (int)files.rlim_cur;
@@ -53,7 +52,7 @@ void wrep_pin_init(struct wrep *w)
 
 void wrep_pin_destroy(struct wrep *w)
 {
-	assert(!w->idle && TAILQ_EMPTY(&w->used));
+	assert(!w->idle && !w->used.count);
 	pthread_mutex_destroy(&w->idle_lock);
 }
 
@@ -196,33 +195,35 @@ void wrep_db_close_unpinned(struct wrep_db *db)
 
 /* ---- the databases that are in use ------------------------------------------------------------- */
 
-/* Every use begins with a hold. db->lock held. */
-static void note_use(struct wrep_db *db)
+/* Every use begins with a hold. 0 or -ENOMEM. db->lock held. */
+static int note_use(struct wrep_db *db)
 {
+	int rc;
+
 	if (db->used_listed)
-		return;
-	db->used_listed = true;
-	wrep_db_ref(db);
+		return 0;
 	pthread_mutex_lock(&db->w->idle_lock);
-	TAILQ_INSERT_TAIL(&db->w->used, db, in_used);
+	rc = wrep_map_add(&db->w->used, &db->id, sizeof db->id, db);
+	if (!rc) {
+		db->used_listed = true;
+		wrep_db_ref(db);
+	}
 	pthread_mutex_unlock(&db->w->idle_lock);
+	return rc;
 }
 
 /* `in_tables`: only those that wrep_db_all() has too; then w->lock is held. */
 static int list_used(struct wrep *w, bool in_tables, struct wrep_db ***out, size_t *count)
 {
 	struct wrep_db *db;
-	size_t room = 0;
 	int rc;
 
 	*count = 0;
 	pthread_mutex_lock(&w->idle_lock);
-	TAILQ_FOREACH(db, &w->used, in_used)
-		room++;
-	*out = malloc((room + 1) * sizeof **out);
+	*out = malloc((w->used.count + 1) * sizeof **out);
 	rc = *out ? 0 : -ENOMEM;
-	TAILQ_FOREACH(db, &w->used, in_used)
-		if (!rc && (!in_tables || db->known || db->shown))
+	for (uint32_t at = 0; !rc && (db = wrep_map_next(&w->used, &at));)
+		if (!in_tables || db->known || db->shown)
 			(*out)[(*count)++] = wrep_db_ref(db);
 	pthread_mutex_unlock(&w->idle_lock);
 	return rc;
@@ -243,7 +244,7 @@ static void end_use(struct wrep_db *db)
 {
 	db->used_listed = false;
 	pthread_mutex_lock(&db->w->idle_lock);
-	TAILQ_REMOVE(&db->w->used, db, in_used);
+	wrep_map_remove(&db->w->used, &db->id, sizeof db->id, db);
 	pthread_mutex_unlock(&db->w->idle_lock);
 	wrep_db_unref(db);
 }
@@ -280,9 +281,10 @@ void wrep_used_prune(struct wrep *w)
 
 int wrep_db_pin(struct wrep_db *db, bool internal)
 {
-	int rc = 0;
+	int rc = note_use(db);
 
-	note_use(db);
+	if (rc)
+		return rc;
 	if (!db->pins)
 		rc = open_all(db, internal);
 	if (!rc)
@@ -332,10 +334,11 @@ void wrep_unsynced_clear(struct wrep *w)
 
 	while ((db = wrep_unsynced_pop(w, 0)))
 		wrep_db_unref(db);
-	while ((db = TAILQ_FIRST(&w->used))) { /* no other thread is left */
-		end_use(wrep_db_ref(db));
+	for (uint32_t at = 0; (db = wrep_map_next(&w->used, &at));) { /* no other thread is left */
+		db->used_listed = false;
 		wrep_db_unref(db);
 	}
+	wrep_map_clear(&w->used);
 }
 
 void wrep_db_settled(struct wrep_db *db)

@@ -29,6 +29,12 @@ struct wrep_db *wrep_db_ref(struct wrep_db *db)
 	return db;
 }
 
+/* Those that renames gave it, newest first; or NULL. */
+static struct wrep_name *later_names(const struct wrep_db *db)
+{
+	return db->name == db->first_name ? NULL : wrep_name_of(db->name);
+}
+
 void wrep_db_unref(struct wrep_db *db)
 {
 	if (!db || atomic_fetch_sub(&db->refs, 1) != 1)
@@ -55,7 +61,7 @@ void wrep_db_unref(struct wrep_db *db)
 	free(db->writing);
 	free(db->link);
 	wrep_xattr_free(&db->xattrs);
-	wrep_names_free(wrep_name_of(db->name));
+	wrep_names_free(later_names(db));
 	free(db);
 }
 
@@ -160,7 +166,7 @@ int wrep_db_all_in(struct wrep *w, const char *path, struct wrep_db ***out, size
 
 int wrep_db_set_name(struct wrep_db *db, const char *name)
 {
-	struct wrep_name *names = wrep_name_of(db->name);
+	struct wrep_name *names = later_names(db);
 	const char *fresh = wrep_name_add(&names, name);
 
 	assert(!db->shown); /* the name is its key */
@@ -173,14 +179,11 @@ int wrep_db_set_name(struct wrep_db *db, const char *name)
 /* A new database enters the table of ids, which holds one reference. */
 struct wrep_db *wrep_db_new(struct wrep *w, const char *name, uint64_t id)
 {
-	struct wrep_db *db = calloc(1, sizeof *db);
+	struct wrep_db *db = calloc(1, sizeof *db + strlen(name) + 1);
 
 	if (!db)
 		return NULL;
-	if (wrep_db_set_name(db, name)) {
-		free(db);
-		return NULL;
-	}
+	db->name = strcpy(db->first_name, name);
 	atomic_init(&db->refs, 1);
 	db->w = w;
 	db->up = w->up;

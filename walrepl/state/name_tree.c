@@ -21,22 +21,16 @@ struct wrep_tree *wrep_tree_new(void)
 	return calloc(1, sizeof(struct wrep_tree));
 }
 
-/* Enters the node under `path`, beside another of the same path if there is one. Returns a copy of the path for
- * leave_path(); NULL: out of memory. */
-static const char *enter_path(struct wrep_tree *t, const char *path, struct wrep_tree_node *n)
+static void free_path(const struct wrep_tree_node *n, const char *path)
 {
-	char *copy = strdup(path);
-
-	if (copy && wrep_map_add(&t->by_path, path, strlen(path), n) == 0)
-		return copy;
-	free(copy);
-	return NULL;
+	if (path != n->first_path)
+		free((char *)path);
 }
 
 static void leave_path(struct wrep_tree *t, const char *path, const struct wrep_tree_node *n)
 {
 	wrep_map_remove(&t->by_path, path, strlen(path), n);
-	free((char *)path);
+	free_path(n, path);
 }
 
 static void set_parent(struct wrep_tree_node *n, struct wrep_tree_node *parent)
@@ -61,7 +55,7 @@ void wrep_tree_clear(struct wrep_tree *t)
 	struct wrep_tree_node *n;
 
 	for (uint32_t at = 0; (n = wrep_map_next(&t->by_id, &at));) {
-		free((char *)n->path);
+		free_path(n, n->path);
 		free(n);
 	}
 	wrep_map_clear(&t->by_id);
@@ -130,15 +124,18 @@ int wrep_tree_add(struct wrep_tree *t, uint64_t id, const char *path, bool is_di
 		return rc;
 	if (wrep_tree_find_path(t, path) || wrep_tree_find(t, id))
 		return -EEXIST;
-	n = calloc(1, sizeof *n);
+	n = calloc(1, sizeof *n + strlen(path) + 1);
 	if (!n)
 		return -ENOMEM;
 	n->id = id;
 	n->is_dir = is_dir;
-	n->path = enter_path(t, path, n);
-	if (!n->path || wrep_map_add(&t->by_id, &id, sizeof(id), n)) {
-		if (n->path)
-			leave_path(t, n->path, n);
+	n->path = strcpy(n->first_path, path);
+	if (wrep_map_add(&t->by_path, path, strlen(path), n)) {
+		free(n);
+		return -ENOMEM;
+	}
+	if (wrep_map_add(&t->by_id, &id, sizeof(id), n)) {
+		leave_path(t, n->path, n);
 		free(n);
 		return -ENOMEM;
 	}
@@ -184,16 +181,18 @@ struct renaming {
 	size_t count, capacity;
 };
 
-/* 0 or -ENOMEM. */
+/* Enters the node under `path`, beside another of the same path if there is one. 0 or -ENOMEM. */
 static int enter_renamed(struct wrep_tree *t, struct renaming *r, struct wrep_tree_node *n,
 			 const char *path)
 {
-	if (wrep_array_reserve(&r->all, &r->capacity, r->count + 1, sizeof(*r->all)))
+	char *copy = strdup(path);
+
+	if (!copy || wrep_array_reserve(&r->all, &r->capacity, r->count + 1, sizeof(*r->all)) ||
+	    wrep_map_add(&t->by_path, path, strlen(path), n)) {
+		free(copy);
 		return -ENOMEM;
-	r->all[r->count] = (struct renamed){n, enter_path(t, path, n)};
-	if (!r->all[r->count].path)
-		return -ENOMEM;
-	r->count++;
+	}
+	r->all[r->count++] = (struct renamed){n, copy};
 	return 0;
 }
 

@@ -19,6 +19,7 @@ struct wrep_tree_node {
 	struct wrep_tree_node *parent; /* NULL: at the top */
 	unsigned children;	       /* of a directory */
 	bool is_dir;
+	char first_path[]; /* name_tree.c */
 };
 
 struct wrep_tree *wrep_tree_new(void); /* NULL: out of memory */
