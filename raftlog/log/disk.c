@@ -143,6 +143,17 @@ static int real_write_zeros(struct rlog_disk *d, int handle, uint64_t bytes)
 	return 0;
 }
 
+static int real_allocate(struct rlog_disk *d, int handle, uint64_t bytes)
+{
+	int rv;
+
+	(void)d;
+	do
+		rv = fallocate(handle, 0, 0, (off_t)bytes);
+	while (rv < 0 && errno == EINTR);
+	return rv < 0 || fdatasync(handle) < 0 ? -errno : 0;
+}
+
 /* A direct write of io_uring outlives the process that began it: that is gone, and the lock on its directory free, while the
  * disk is still at it. Before it allocates blocks, even where all are there, the kernel waits for all direct I/O of a
  * file. The write's own flush may come later still. */
@@ -256,6 +267,7 @@ int rlog_disk_open(struct rlog_disk **out, const char *path)
 		.pread = real_pread,
 		.pwritev = real_pwritev,
 		.write_zeros = real_write_zeros,
+		.allocate = real_allocate,
 		.settle = real_settle,
 		.rename = real_rename,
 		.replace = real_replace,
@@ -310,6 +322,7 @@ int rlog_disk_open_read_only(struct rlog_disk **out, const char *path)
 	d->open = read_only_open;
 	d->pwritev = no_pwritev;
 	d->write_zeros = NULL;
+	d->allocate = NULL;
 	d->rename = no_rename;
 	d->replace = no_rename;
 	d->unlink = no_unlink;

@@ -21,6 +21,8 @@ struct rlog_disk {
 			   uint64_t off);
 	/* The file's first bytes, zeros, durable as well, while others write: see disk.c. NULL: pwritev does it. */
 	int (*write_zeros)(struct rlog_disk *d, int handle, uint64_t bytes);
+	/* Gives an empty file that many zeros, durably, without writing them. NULL or -EOPNOTSUPP: they must be written. */
+	int (*allocate)(struct rlog_disk *d, int handle, uint64_t bytes);
 	/* Wait until what a process that was killed had begun to write to the file is written, and make that durable. */
 	int (*settle)(struct rlog_disk *d, int handle);
 	int (*rename)(struct rlog_disk *d, const char *from, const char *to);  /* -EEXIST */

@@ -72,6 +72,7 @@ struct rlog_log {
 	bool spare_again; /* FAILED: another attempt may be made */
 	bool spare_short; /* FAILED: there was no space, to be seen before anything was tried */
 	uint64_t spare_count;
+	bool is_bulk; /* a large record began the tail, so more of them are expected */
 	/* Files that were segments, to be used again. */
 	struct rlog_log_spare used[RLOG_USED_MAX];
 	unsigned used_count;

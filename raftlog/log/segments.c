@@ -31,6 +31,9 @@
 /* Left to the databases, and to what makes them durable: the log is cut behind that, and gives space back. */
 #define LEFT_BYTES (4u << 20)
 
+/* A record of this size takes far longer to write than the file system's note that its extent is no longer empty. */
+#define BULK_BYTES (256u << 10)
+
 static bool has_space(struct rlog_disk *d, uint64_t bytes)
 {
 	return d->space == NULL || d->space(d) >= bytes + LEFT_BYTES;
@@ -59,6 +62,18 @@ int rlog_log_write_zeros(struct rlog_disk *d, int handle, uint64_t from, uint64_
 	return 0;
 }
 
+/* The first write to an allocated extent has to record in the file system's journal that it is no longer empty. So small
+ * commits need written zeros. A large transaction outruns the reuse of segments, and would write every byte twice. */
+static int fill(struct rlog_disk *d, int handle, const struct rlog_log_spare *s)
+{
+	const int err = s->is_bulk && d->allocate ? d->allocate(d, handle, s->bytes) : -EOPNOTSUPP;
+
+	if (err != -EOPNOTSUPP)
+		return err;
+	return s->ahead && d->write_zeros != NULL ? d->write_zeros(d, handle, s->bytes)
+						  : rlog_log_write_zeros(d, handle, 0, s->bytes);
+}
+
 int rlog_log_spare_make(struct rlog_disk *d, const struct rlog_log_spare *s)
 {
 	int handle, err, close_err;
@@ -85,10 +100,7 @@ int rlog_log_spare_make(struct rlog_disk *d, const struct rlog_log_spare *s)
 	}
 	if (handle < 0)
 		return handle;
-	/* Zeros are written rather than blocks allocated: the first write to an allocated extent
-	 * has to record in the file system's journal that it is no longer empty. */
-	err = s->ahead && d->write_zeros != NULL ? d->write_zeros(d, handle, s->bytes)
-						 : rlog_log_write_zeros(d, handle, 0, s->bytes);
+	err = fill(d, handle, s);
 	close_err = d->close(d, handle);
 	if (err == 0)
 		err = close_err;
@@ -125,7 +137,7 @@ static void spare_fill(struct rlog_log *l, struct rlog_log_spare *s, uint64_t by
 		*s = l->used[--l->used_count];
 		return;
 	}
-	*s = (struct rlog_log_spare){.bytes = bytes};
+	*s = (struct rlog_log_spare){.bytes = bytes, .is_bulk = l->is_bulk};
 	spare_name(l, s->name);
 }
 
@@ -354,6 +366,7 @@ int rlog_log_next_segment(struct rlog_log *l, size_t record_bytes)
 	bool renamed = false;
 	int handle, err = 0;
 
+	l->is_bulk = record_bytes >= BULK_BYTES;
 	usual = l->spare_state == SPARE_READY ? l->spare.bytes : next_bytes(l);
 	if (bytes < usual)
 		bytes = usual;

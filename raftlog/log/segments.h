@@ -15,6 +15,7 @@ struct rlog_log_spare {
 	uint64_t bytes;
 	bool ahead; /* nobody waits for it, and the log is written meanwhile */
 	bool used;  /* the file is there, and was a segment before */
+	bool is_bulk;	 /* for large records: its blocks are allocated, not written */
 	bool is_surplus; /* no spare is wanted, but this old segment is to be removed */
 };
 bool rlog_log_spare_begin(struct rlog_log *l, struct rlog_log_spare *s);
