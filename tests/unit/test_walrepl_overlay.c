@@ -15,6 +15,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "../rig/random.h"
+#include "base/io.h"
 #include "pages/overlay.h"
 #include "pages/pagesum.h"
 
@@ -350,6 +351,39 @@ static void hashes_of_a_sequential_write_are_known_and_never_stale(void **state)
 	wrep_overlay_close(o);
 }
 
+static void shared_overlay_moves_in_slices_and_shows_the_same_all_the_time(void **state)
+{
+	const size_t size = 3 * WREP_SLICE_BYTES + 700;
+	const int read_only = openat(dir_fd, "base", O_RDONLY | O_CLOEXEC);
+	uint8_t *content = malloc(size), *bytes = malloc(size);
+	struct wrep_overlay *o;
+	int shared;
+
+	fill_base(BYTES_MAX);
+	for (size_t i = 0; i < size; i++)
+		content[i] = i < size - 50 ? (uint8_t)random64() : 0;
+	assert_int_equal(wrep_overlay_open(&o, dir_fd, BYTES_MAX), 0);
+	assert_int_equal(wrep_overlay_write(o, base_fd, content, size, 0), 0);
+	assert_int_equal(wrep_overlay_truncate(o, size - 50), 0);
+	assert_int_equal(wrep_overlay_truncate(o, size), 0);
+	shared = wrep_overlay_share(o);
+	for (int left = 3; left >= 0; left--) {
+		assert_int_equal(wrep_overlay_move(o, read_only), -EBADF);
+		assert_int_equal(wrep_overlay_move(o, base_fd), left ? -EINPROGRESS : 0);
+		assert_int_equal(lseek(shared, 0, SEEK_END), (size_t)left * WREP_SLICE_BYTES);
+		assert_int_equal(wrep_overlay_read(o, base_fd, bytes, size, 0), size);
+		assert_memory_equal(bytes, content, size);
+	}
+	assert_int_equal(wrep_overlay_move(o, base_fd), 0);
+	assert_int_equal(pread(base_fd, bytes, size, 0), size);
+	assert_memory_equal(bytes, content, size);
+	wrep_overlay_close(o);
+	close(shared);
+	close(read_only);
+	free(content);
+	free(bytes);
+}
+
 static int group_setup(void **state)
 {
 	(void)state;
@@ -374,6 +408,8 @@ int main(void)
 						teardown),
 		cmocka_unit_test_setup_teardown(offsets_beyond_a_file_are_refused, setup, teardown),
 		cmocka_unit_test(rewritten_file_is_never_cut),
+		cmocka_unit_test_setup_teardown(
+			shared_overlay_moves_in_slices_and_shows_the_same_all_the_time, setup, teardown),
 		cmocka_unit_test_setup_teardown(
 			hashes_of_a_sequential_write_are_known_and_never_stale, setup, teardown),
 		cmocka_unit_test_setup_teardown(pages_far_apart_are_found, setup, teardown),

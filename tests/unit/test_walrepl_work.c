@@ -302,6 +302,33 @@ static void sweep_passes_what_is_put_off_and_what_that_holds_back(void **state)
 	end(q);
 }
 
+static void work_that_yields_lets_other_lanes_pass_and_counts_as_running(void **state)
+{
+	struct wrep_queue *q = new_queue();
+	struct toy *open = new_toy(2, &quick);
+	struct wrep_work *work;
+
+	push(q, 1, 7, 0);
+	open->may_overtake = true;
+	wrep_work_is_about(&open->work, 7);
+	wrep_queue_push(q, &open->work);
+	push(q, 3, SWEEP, 0);
+	push(q, 4, 8, 0);
+	work = take(q, 1);
+	wrep_work_yield(work);
+	wrep_queue_done(q, work);
+	assert_false(wrep_queue_has_put_off(q));
+	push(q, 5, 9, 0); /* too late for this turn */
+	wrep_queue_done(q, take(q, 4));
+	wrep_work_yield(take(q, 1));
+	wrep_queue_done(q, work);
+	wrep_queue_done(q, take(q, 5));
+	wrep_queue_done(q, take(q, 1));
+	wrep_queue_done(q, take(q, 2));
+	wrep_queue_done(q, take(q, 3));
+	end(q);
+}
+
 static void sweep_does_not_pass_a_work_about_everything(void **state)
 {
 	struct wrep_queue *q = new_queue();
@@ -726,6 +753,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(lane_keeps_its_order),
+		cmocka_unit_test(work_that_yields_lets_other_lanes_pass_and_counts_as_running),
 		cmocka_unit_test(lanes_do_not_wait_for_each_other),
 		cmocka_unit_test(barrier_waits_for_its_lanes_and_holds_them),
 		cmocka_unit_test(request_is_held_up_through_the_lanes_between),

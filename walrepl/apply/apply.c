@@ -173,6 +173,19 @@ static int write_images(int fd, const struct wrep_conn_txn *txn)
 	return rc;
 }
 
+static int write_pages(int fd, const struct wrep_gathered *g)
+{
+	if (!g->spool)
+		return write_images(fd, &g->txn);
+	return g->mode == WREP_COMMIT_PLAIN ? wrep_spool_move(g->spool, fd)
+					    : wrep_spool_copy(g->spool, fd);
+}
+
+static bool is_moving(const struct wrep_gathered *g)
+{
+	return g->spool && g->spool->is_moving;
+}
+
 /* No application has it open, and opens come through this thread: nobody looks. Should it fail half-way, nobody gets it open
  * until it is done. Of an ordinary file all may look. */
 int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
@@ -188,12 +201,12 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 		wrep_db_unpin(db);
 	db->unsynced |= f != NULL;
 	db->half_applied |= f != NULL && !plain;
-	if (f && plain)
+	if (f && plain && !is_moving(g))
 		wrep_growth_hide(db, wrep_growth_size(db));
 	pthread_mutex_unlock(&db->lock);
 	if (!f)
 		return rc ? rc : -ENOENT;
-	rc = g->spool ? wrep_spool_copy(g->spool, f->fd) : write_images(f->fd, &g->txn);
+	rc = write_pages(f->fd, g);
 	if (!rc && ftruncate(f->fd, (off_t)g->file_bytes) < 0)
 		rc = -errno;
 	if (!rc && plain)
@@ -202,6 +215,8 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 	wrep_db_unpin(db);
 	pthread_mutex_unlock(&db->lock);
 	wrep_file_unref(f);
+	if (rc && is_moving(g)) /* its front is missing, so the growth stays hidden */
+		return rc;
 	wrep_db_invalidate(db, WREP_DB, 0,
 			   0); /* what the kernel kept from the last time it was open */
 	if (plain) {

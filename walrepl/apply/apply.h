@@ -54,6 +54,7 @@ enum {
 	WREP_APPLY_TO_FILE,	   /* nobody has */
 };
 int wrep_apply_make_ready(struct wrep_db *db, const struct wrep_gathered *g);
+/* -EINPROGRESS: a slice of a large regular file is written; call again. */
 int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g);
 int wrep_apply_through_sqlite(struct wrep_db *db, const struct wrep_gathered *g);
 /* The files of `db` show the transaction of entry `index`, which was built on `base_version`; */

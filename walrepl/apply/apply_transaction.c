@@ -15,6 +15,7 @@
 #include "base/io.h"
 #include "base/work.h"
 #include "db/table.h"
+#include "fresh/reader.h"
 
 #define BATCH_MAX 128U	       /* transactions */
 #define BATCH_BYTES (4U << 20) /* of their entries */
@@ -160,6 +161,11 @@ static void run_transaction(struct wrep *w, struct wrep_work *work)
 	rc = gather_once(w, t);
 	if (!rc && !t->changes_nothing)
 		rc = apply_once(w, t);
+	if (rc == -EINPROGRESS) {
+		wrep_reader_progress(t->db);
+		wrep_work_yield(work);
+		return;
+	}
 	if (!rc)
 		applied(t);
 	else if (wrep_apply_waits(rc))

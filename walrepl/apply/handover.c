@@ -1,8 +1,8 @@
 /* See handover.h.
  *
  * A recall ends no transaction. New ones find the database locked as soon as the fence has the writers' lock, and the
- * release follows when nothing is on its way. The work is a sweep, so that it holds up neither the commit that it waits
- * for nor any other file.
+ * release follows when nothing is on its way. The work is in no lane, so that it holds up neither the commit that it waits
+ * for nor any other file. Unlike a sweep, it does not wait for a large file that is written in slices.
  */
 #include "apply/handover.h"
 
@@ -109,7 +109,6 @@ void wrep_handover_look(struct wrep *w, uint64_t id)
 		struct handover *h = wrep_work_make(sizeof *h, &ops);
 
 		h->id = id;
-		wrep_work_is_sweep(&h->work);
 		wrep_queue_push(w->queue, &h->work);
 	}
 	wrep_db_unref(db);

@@ -34,7 +34,7 @@
 /* May be tried again when it failed. db->lock held. */
 static int install_overlay(struct wrep_db *db, const struct wrep_commit *c)
 {
-	int rc = db->files[WREP_DB] ? wrep_overlay_commit(db->overlay, db->files[WREP_DB]->fd)
+	int rc = db->files[WREP_DB] ? wrep_overlay_move(db->overlay, db->files[WREP_DB]->fd)
 				    : -ENOENT;
 
 	/* SQLite cuts a database that shrank only after its commit. */
@@ -101,11 +101,12 @@ static bool again_times(struct wrep_commit *c)
 	return false;
 }
 
-enum installed { INSTALLED, RETIRED, NO_SPACE };
+enum installed { INSTALLED, RETIRED, NO_SPACE, UNFINISHED };
 
 /* A rollback-journal transaction of an application here has committed: its pages move from the
  * overlay into the database file, and the journal goes. Or one in WAL mode: its last write is let
- * through, for which there was no room before. NO_SPACE: try again; RETIRED: its file has been. */
+ * through, for which there was no room before. NO_SPACE: try again; RETIRED: its file has been;
+ * UNFINISHED: a slice of a large regular file has moved. */
 static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct wrep_commit *c,
 				     struct wrep_spool *spool)
 {
@@ -124,9 +125,9 @@ static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct 
 	/* Nothing else is applied while it is undecided. */
 	assert(db->pending == c && db->local_version == c->base_version);
 	rc = install_once(db, c);
-	if (rc == -ENOSPC && !last) {
+	if (rc == -EINPROGRESS || (rc == -ENOSPC && !last)) {
 		pthread_mutex_unlock(&db->lock);
-		return NO_SPACE;
+		return rc == -ENOSPC ? NO_SPACE : UNFINISHED;
 	}
 	/* These may have joined after the delivery. A gate takes over its op's `next`. */
 	for (struct wrep_op **sharer = &c->sharers; *sharer; sharer = &(*sharer)->next)
@@ -167,6 +168,10 @@ static void run_install(struct wrep *w, struct wrep_work *work)
 	enum installed installed = install_commit(w, i->commit->db, i->commit, i->spool);
 	bool there = installed != RETIRED;
 
+	if (installed == UNFINISHED) {
+		wrep_work_yield(work);
+		return;
+	}
 	if (installed == NO_SPACE) {
 		wrep_put_off_for_space(w, work, i->commit->db->name, -ENOSPC, &i->logged);
 		return;

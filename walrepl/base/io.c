@@ -66,6 +66,24 @@ int wrep_write_all(int fd, const void *buf, size_t len, uint64_t off)
 	return 0;
 }
 
+int wrep_move_slice(int from_fd, int to_fd, uint64_t to_off, uint64_t *left)
+{
+	const uint64_t start = (*left - 1) / WREP_SLICE_BYTES * WREP_SLICE_BYTES;
+	uint8_t piece[64u << 10];
+
+	for (uint64_t at = start; at < *left; at += sizeof piece) {
+		const size_t len = *left - at < sizeof piece ? (size_t)(*left - at) : sizeof piece;
+		int rc = wrep_read_exact(from_fd, piece, len, at);
+
+		if (!rc)
+			rc = wrep_write_all(to_fd, piece, len, to_off + at);
+		if (rc)
+			return rc;
+	}
+	*left = start;
+	return ftruncate(from_fd, (off_t)start) < 0 ? -errno : 0;
+}
+
 DIR *wrep_opendir_at(int at_fd, const char *name)
 {
 	const int fd = openat(at_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);

@@ -17,6 +17,14 @@ int wrep_read_stored(int fd, void *buf, size_t len, uint64_t off);
 /* 0 or -errno: then some of it may have been written. */
 int wrep_write_all(int fd, const void *buf, size_t len, uint64_t off);
 
+/* A large regular file is moved from its temporary file to its place in slices. The page cache and the disk then hold it
+ * once, not twice, and other work goes on in between. The last slice moves first, because only truncation frees dirty pages
+ * on every kernel without writing them. */
+#define WREP_SLICE_BYTES (2u << 20)
+/* Copies the last slice of the first `*left` bytes (not 0) of `from_fd` to the same place behind `to_off` in `to_fd`. Then
+ * cuts it off `from_fd`, and subtracts it from `*left`. 0; -errno: the call can be repeated. */
+int wrep_move_slice(int from_fd, int to_fd, uint64_t to_off, uint64_t *left);
+
 /* Opens the directory `name` of `at_fd` for reading; a link leads nowhere. NULL with errno. */
 DIR *wrep_opendir_at(int at_fd, const char *name);
 /* Remove the directory `name` of `at_fd`, if it is one, with all that is in it, as far as that goes. Links lead nowhere. */

@@ -13,7 +13,7 @@
  *
  *	HELD ──→ READY ──→ RUNNING ──→ done
  *	  └── overtakes ──→ ↑   ↓
- *	                  PUT_OFF
+ *	             PUT_OFF, YIELDED
  *
  * A lane exists while a work is in it.
  */
@@ -44,6 +44,7 @@ struct wrep_queue {
 		GUARDED_BY(lock); /* of these, those in that state, by their sequence */
 	struct wrep_works running GUARDED_BY(lock);
 	struct wrep_works put_off GUARDED_BY(lock);    /* by the time when they are run again */
+	struct wrep_works yielded GUARDED_BY(lock);    /* in the order in which they did */
 	struct wrep_works barriers GUARDED_BY(lock);   /* those about everything */
 	struct wrep_works sweeps GUARDED_BY(lock);     /* that have not begun */
 	struct wrep_works overtaking GUARDED_BY(lock); /* those that may, and have not begun */
@@ -118,6 +119,12 @@ void wrep_work_put_off(struct wrep_work *work, unsigned ms)
 {
 	assert(ms && work->state == WREP_WORK_RUNNING);
 	work->again_ms = ms;
+}
+
+void wrep_work_yield(struct wrep_work *work)
+{
+	assert(work->state == WREP_WORK_RUNNING);
+	work->yields = true;
 }
 
 /* ---- lanes ----------------------------------------------------------------------------------------- */
@@ -204,6 +211,9 @@ static bool may_sweep(const struct wrep_queue *q, const struct wrep_work *sweep)
 	TAILQ_FOREACH(running, &q->running, state_link)
 		if (running->sequence < sweep->sequence)
 			return false;
+	TAILQ_FOREACH(running, &q->yielded, state_link)
+		if (running->sequence < sweep->sequence)
+			return false;
 	return !is_behind_barrier(q, sweep);
 }
 
@@ -253,6 +263,7 @@ static struct wrep_work *find_overtaking(struct wrep_queue *q) REQUIRES(q->lock)
 static struct wrep_work *find(struct wrep_queue *q, uint64_t *until_ns) REQUIRES(q->lock)
 {
 	struct wrep_work *work = find_overtaking(q), *sweep = TAILQ_FIRST(&q->sweeps);
+	struct wrep_work *yielded = TAILQ_FIRST(&q->yielded);
 
 	if (work)
 		return work;
@@ -261,7 +272,8 @@ static struct wrep_work *find(struct wrep_queue *q, uint64_t *until_ns) REQUIRES
 		return work;
 	if (work && work->again_at_ns < *until_ns)
 		*until_ns = work->again_at_ns;
-	return sweep && may_sweep(q, sweep) ? sweep : TAILQ_FIRST(&q->ready);
+	work = sweep && may_sweep(q, sweep) ? sweep : TAILQ_FIRST(&q->ready);
+	return yielded && (!work || work->sequence > yielded->yields_to) ? yielded : work;
 }
 
 /* ---- the queue ------------------------------------------------------------------------------------- */
@@ -272,6 +284,7 @@ static void start(struct wrep_queue *q) UNCHECKED /* nobody else knows it yet */
 	TAILQ_INIT(&q->ready);
 	TAILQ_INIT(&q->running);
 	TAILQ_INIT(&q->put_off);
+	TAILQ_INIT(&q->yielded);
 	TAILQ_INIT(&q->barriers);
 	TAILQ_INIT(&q->sweeps);
 	TAILQ_INIT(&q->overtaking);
@@ -336,12 +349,14 @@ void wrep_queue_hurry(struct wrep_queue *q)
 
 static void begin(struct wrep_queue *q, struct wrep_work *work) REQUIRES(q->lock)
 {
-	bool is_first_time = work->state != WREP_WORK_PUT_OFF;
+	bool is_first_time = work->state == WREP_WORK_HELD || work->state == WREP_WORK_READY;
 
 	if (work->state == WREP_WORK_READY)
 		TAILQ_REMOVE(&q->ready, work, state_link);
 	else if (work->state == WREP_WORK_PUT_OFF)
 		TAILQ_REMOVE(&q->put_off, work, state_link);
+	else if (work->state == WREP_WORK_YIELDED)
+		TAILQ_REMOVE(&q->yielded, work, state_link);
 	if (is_first_time && work->scope == WREP_WORK_SWEEP)
 		TAILQ_REMOVE(&q->sweeps, work, scope_link);
 	if (is_first_time && work->ops->overtakes)
@@ -350,6 +365,7 @@ static void begin(struct wrep_queue *q, struct wrep_work *work) REQUIRES(q->lock
 		work->amid = work->state == WREP_WORK_HELD && work->scope != WREP_WORK_SWEEP;
 	work->state = WREP_WORK_RUNNING;
 	work->again_ms = 0;
+	work->yields = false;
 	q->may_nap = work->can_wait;
 	TAILQ_INSERT_TAIL(&q->running, work, state_link);
 }
@@ -429,12 +445,16 @@ static void leave(struct wrep_queue *q, struct wrep_work *work) REQUIRES(q->lock
 
 void wrep_queue_done(struct wrep_queue *q, struct wrep_work *work)
 {
-	bool room = false, again = work->again_ms;
+	bool room = false, again = work->again_ms || work->yields;
 
 	pthread_mutex_lock(&q->lock);
 	assert(work->state == WREP_WORK_RUNNING);
 	TAILQ_REMOVE(&q->running, work, state_link);
-	if (again) {
+	if (work->yields) {
+		work->state = WREP_WORK_YIELDED;
+		work->yields_to = q->last_sequence;
+		TAILQ_INSERT_TAIL(&q->yielded, work, state_link);
+	} else if (again) {
 		wait_on(q, work);
 	} else {
 		leave(q, work);

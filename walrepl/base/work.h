@@ -17,6 +17,9 @@
  * A work that meets a lock, or a full disk, is *put off*: it keeps its places, is run again after a while, and holds
  * back its lanes alone. As long as none is, the works are done in the order of the pushes.
  *
+ * A long work *yields* between its slices: the works that were pushed by then and may begin go first. In all else it counts as
+ * running, so nothing overtakes it, and a sweep waits for it.
+ *
  * A *sweep* is about all databases as they are when everything has been tried: it waits for what is before it, but not
  * for what is put off, nor for what stands behind that. It holds nothing back.
  *
@@ -84,10 +87,18 @@ struct wrep_work {
 	uint64_t carries_out; /* `entry`, as it was pushed */
 	uint64_t sequence;
 	enum { WREP_WORK_LANES, WREP_WORK_ALL, WREP_WORK_SWEEP } scope;
-	enum { WREP_WORK_HELD, WREP_WORK_READY, WREP_WORK_RUNNING, WREP_WORK_PUT_OFF } state;
+	enum {
+		WREP_WORK_HELD,
+		WREP_WORK_READY,
+		WREP_WORK_RUNNING,
+		WREP_WORK_PUT_OFF,
+		WREP_WORK_YIELDED
+	} state;
 	bool amid; /* it runs before its turn */
 	unsigned again_ms;
 	uint64_t again_at_ns;
+	bool yields;
+	uint64_t yields_to; /* the works up to this sequence */
 	unsigned place_count, places_behind; /* the latter are not the first of their lanes */
 	struct wrep_place *places;
 	TAILQ_ENTRY(wrep_work) link, state_link, scope_link, overtaking_link;
@@ -105,6 +116,8 @@ void wrep_work_is_sweep(struct wrep_work *work);
 void wrep_work_drop(struct wrep_work *work);
 /* From its `run`: it could not be finished, and is to be run again in `ms` (not 0). */
 void wrep_work_put_off(struct wrep_work *work, unsigned ms);
+/* From its `run`: it has done a slice, and is to be run again after those that wait now. */
+void wrep_work_yield(struct wrep_work *work);
 
 /* `room`: something was done after wrep_queue_is_full() had said so; called without a lock. NULL: no memory. */
 struct wrep_queue *wrep_queue_new(void (*room)(void *ctx), void *ctx);
@@ -117,7 +130,7 @@ void wrep_queue_hurry(struct wrep_queue *q);
 /* The next that may begin; waits for one. NULL: none came for `timeout_ms` (negative: for ever), or the queue is
  * closed and holds none that may begin. It stays in its lanes until wrep_queue_done(). */
 struct wrep_work *wrep_queue_next(struct wrep_queue *q, int timeout_ms);
-/* It was run, or cancelled: unless it is put off, it leaves its lanes, and is released. */
+/* It was run, or cancelled: unless it is put off or yields, it leaves its lanes, and is released. */
 void wrep_queue_done(struct wrep_queue *q, struct wrep_work *work);
 /* Retire what is queued. */
 void wrep_queue_retire(struct wrep_queue *q);

@@ -214,3 +214,22 @@ int wrep_spool_copy(struct wrep_spool *s, int db_fd)
 	free(bytes);
 	return rc;
 }
+
+int wrep_spool_move(struct wrep_spool *s, int db_fd)
+{
+	const struct wrep_parts *p = s->parts;
+	const uint64_t bytes = (uint64_t)p->image_count * p->page_size;
+	int rc;
+
+	if (s->is_lent || p->slots || bytes <= WREP_SLICE_BYTES ||
+	    p->changes[p->image_count - 1].pgno - p->changes[0].pgno != p->image_count - 1)
+		return wrep_spool_copy(s, db_fd);
+	if (!s->is_moving)
+		s->unmoved_bytes = bytes;
+	s->is_moving = true;
+	if (!s->unmoved_bytes)
+		return 0;
+	rc = wrep_move_slice(s->fd, db_fd, (uint64_t)(p->changes[0].pgno - 1) * p->page_size,
+			     &s->unmoved_bytes);
+	return rc || !s->unmoved_bytes ? rc : -EINPROGRESS;
+}

@@ -33,6 +33,8 @@ struct wrep_spool {
 	int fd;		 /* -1: none yet */
 	bool is_lent;	 /* `fd` has the images of all PAGES entries already */
 	uint32_t stored; /* images */
+	bool is_moving;	 /* wrep_spool_move() has begun */
+	uint64_t unmoved_bytes;
 	uint8_t *buffer; /* what wrep_spool_fetch() returned last */
 };
 
@@ -70,5 +72,8 @@ int wrep_spool_fetch(void *s, uint32_t first, uint32_t count, uint32_t *pgnos, c
 
 /* Copy the image of each page to its place in the database file. 0 or -errno. */
 int wrep_spool_copy(struct wrep_spool *s, int db_fd);
+/* The same for a regular file, whose images are needed once. A long run of pages moves a slice in each call. -EINPROGRESS:
+ * call again. */
+int wrep_spool_move(struct wrep_spool *s, int db_fd);
 
 #endif

@@ -556,3 +556,23 @@ int wrep_overlay_share(struct wrep_overlay *o)
 	o->is_shared |= fd >= 0;
 	return fd;
 }
+
+int wrep_overlay_move(struct wrep_overlay *o, int base_fd)
+{
+	uint64_t left = o->unit_count * UNIT_BYTES < o->size ? o->unit_count * UNIT_BYTES : o->size;
+	int rc;
+
+	if (!o->is_shared || o->size <= WREP_SLICE_BYTES)
+		return wrep_overlay_commit(o, base_fd);
+	if (!left)
+		return 0;
+	/* The temporary file may end before the zeros of its last unit. */
+	if (left == o->size && ftruncate(o->fd, (off_t)o->size) != 0)
+		return -errno;
+	/* All units are written but those that have moved, and the database file has these. */
+	o->base_size = o->visible = o->size;
+	o->check = NULL;
+	rc = wrep_move_slice(o->fd, base_fd, 0, &left);
+	clear_units_from(o, (left + UNIT_BYTES - 1) / UNIT_BYTES);
+	return rc || !left ? rc : -EINPROGRESS;
+}

@@ -51,5 +51,8 @@ int wrep_overlay_commit(struct wrep_overlay *o, int base_fd);
 /* A new descriptor of a file with exactly the content that the overlay shows. Writes and truncations of the overlay fail with
  * -EIO from then on. -1: some of the content is in the database file, or there is no descriptor. */
 int wrep_overlay_share(struct wrep_overlay *o);
+/* As wrep_overlay_commit(), once nobody reads what was shared. A large shared overlay moves a slice in each call, and reads
+ * show the same all the time. -EINPROGRESS: call again. */
+int wrep_overlay_move(struct wrep_overlay *o, int base_fd);
 
 #endif

@@ -1,0 +1,92 @@
+"""A large regular file reaches its place in slices, the last one first. Other files go on, and nobody sees it in part."""
+
+import hashlib
+import os
+import subprocess
+
+import pytest
+from conftest import preloaded
+from harness import Cluster, Connection, run, sql, until
+
+MIB = 1 << 20
+
+
+def has_front(node, content):
+    """Looks at the backing file."""
+    with open(node.data / "large", "rb") as file:
+        return file.read(64) == content[:64]
+
+
+def is_moving(node, content):
+    backing = node.data / "large"
+    return backing.exists() and backing.stat().st_size >= len(content) and not has_front(node, content)
+
+
+def digest(node):
+    return run(["sh", "-c", 'md5sum < "$0"', node.path("large")], 60).out.split()[0]
+
+
+@pytest.fixture
+def slow(workspace, tmp_path_factory):
+    """A cluster whose nodes write the file "large" slowly, until the flag is removed."""
+    flag = workspace.base / "slow"
+    flag.touch()
+    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'slow_write')}", f"SLOW_WHILE={flag}"]
+    return Cluster(workspace, options=["--follow-writer=on"], prefixes=[prefix] * 3).start(), flag
+
+
+def begin_copy(cluster, node, content):
+    source = cluster.workspace.base / "source"
+    source.write_bytes(content)
+    copier = subprocess.Popen(["dd", f"if={source}", f"of={node.path('large')}", "bs=1M", "conv=fsync", "status=none"])
+    cluster.workspace.children.append(copier)
+    until("all nodes move the file", lambda: all(is_moving(each, content) for each in cluster.nodes), 60)
+    return copier
+
+
+def test_other_commits_pass_and_readers_get_all_of_it(slow):
+    cluster, flag = slow
+    writer, (reader, _) = cluster.leader(), cluster.followers()
+    content = os.urandom(MIB) * 48 + b"the end"
+    sql(writer, "a.db", "CREATE TABLE t(x)")  # with a rollback journal, the writer's applier has a part in each commit
+    writer.path("large").touch()
+    with Connection(reader, "a.db", busy_ms=20000) as other, open(reader.path("large"), "rb") as early:
+        assert other.value("SELECT count(*) FROM t") == 0
+        copier = begin_copy(cluster, writer, content)
+        sql(writer, "a.db", "INSERT INTO t VALUES(1)", busy_ms=20000)
+        until("the reader's node has the row", lambda: other.value("SELECT count(*) FROM t") == 1)
+        assert os.fstat(early.fileno()).st_size == 0 and early.read() == b""
+        assert is_moving(writer, content) and is_moving(reader, content)
+        late = subprocess.Popen(["md5sum", reader.path("large")], stdout=subprocess.PIPE, text=True)
+        cluster.workspace.children.append(late)
+        flag.unlink()
+        assert copier.wait(60) == 0
+        assert late.communicate(timeout=60)[0].split()[0] == hashlib.md5(content).hexdigest()
+        until("the early reader sees it grow", lambda: os.fstat(early.fileno()).st_size == len(content))
+        assert early.read() == content
+
+
+def test_nodes_that_are_killed_meanwhile_finish_it_from_the_log(slow):
+    cluster, flag = slow
+    content = os.urandom(MIB) * 24 + b"the end"
+    copier = begin_copy(cluster, cluster.leader(), content)
+    for node in cluster.nodes:
+        node.kill9()
+    copier.wait(60)
+    flag.unlink()
+    cluster.restart_dead()
+    cluster.wait_equal()
+    assert {digest(node) for node in cluster.nodes} == {hashlib.md5(content).hexdigest()}
+
+
+def test_replacing_appending_and_overwriting_give_the_same_bytes_everywhere(workspace):
+    cluster = Cluster(workspace, options=["--follow-writer=on"]).start()
+    content = bytearray()
+    steps = [("wb", 0, 9 * MIB + 1), ("wb", 0, 4 * MIB), ("ab", 4 * MIB, 5 * MIB - 7), ("r+b", MIB + 5, 3 * MIB)]
+    for i, (mode, offset, count) in enumerate(steps):
+        piece = os.urandom(count)
+        with open(cluster.nodes[i % 3].path("large"), mode) as file:
+            file.seek(offset)
+            file.write(piece)
+        content[offset:None if mode == "wb" else offset + count] = piece
+        assert {digest(node) for node in cluster.nodes} == {hashlib.md5(content).hexdigest()}, f"step {i}"
