@@ -13,6 +13,9 @@
 /* A durable point lets go of two segments, as a rule, and the next one comes when as many are full. */
 #define RLOG_USED_MAX 4
 
+/* A record of this size takes far longer to write than the file system's note that its extent is no longer empty. */
+#define RLOG_BULK_BYTES (256u << 10)
+
 struct rlog_log {
 	struct rlog_disk *d;
 	struct rlog_log_options opt;
@@ -72,7 +75,8 @@ struct rlog_log {
 	bool spare_again; /* FAILED: another attempt may be made */
 	bool spare_short; /* FAILED: there was no space, to be seen before anything was tried */
 	uint64_t spare_count;
-	bool is_bulk; /* a large record began the tail, so more of them are expected */
+	uint64_t bulk_bytes; /* of the large records in the tail */
+	bool is_bulk;	     /* they filled half of the segment before, or one began the tail */
 	/* Files that were segments, to be used again. */
 	struct rlog_log_spare used[RLOG_USED_MAX];
 	unsigned used_count;

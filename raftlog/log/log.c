@@ -162,6 +162,8 @@ static void stage_entry(struct rlog_log *l, uint64_t index, bool last)
 	};
 	rlog_index_place(&l->index, index, l->tail.seq, l->tail.offset);
 	stage_record(l, &r, buf->data);
+	if (e.len >= RLOG_BULK_BYTES)
+		l->bulk_bytes += e.len;
 	l->next_index = index + 1;
 }
 

@@ -31,9 +31,6 @@
 /* Left to the databases, and to what makes them durable: the log is cut behind that, and gives space back. */
 #define LEFT_BYTES (4u << 20)
 
-/* A record of this size takes far longer to write than the file system's note that its extent is no longer empty. */
-#define BULK_BYTES (256u << 10)
-
 static bool has_space(struct rlog_disk *d, uint64_t bytes)
 {
 	return d->space == NULL || d->space(d) >= bytes + LEFT_BYTES;
@@ -366,7 +363,7 @@ int rlog_log_next_segment(struct rlog_log *l, size_t record_bytes)
 	bool renamed = false;
 	int handle, err = 0;
 
-	l->is_bulk = record_bytes >= BULK_BYTES;
+	l->is_bulk = record_bytes >= RLOG_BULK_BYTES || 2 * l->bulk_bytes > l->tail.bytes;
 	usual = l->spare_state == SPARE_READY ? l->spare.bytes : next_bytes(l);
 	if (bytes < usual)
 		bytes = usual;
@@ -399,6 +396,7 @@ int rlog_log_next_segment(struct rlog_log *l, size_t record_bytes)
 		return -EIO;
 	}
 	l->d->close(l->d, l->tail.handle);
+	l->bulk_bytes = 0;
 	l->tail.seq = h.seq;
 	l->tail.bytes = bytes;
 	l->tail.offset = l->tail.durable_offset = RLOG_BLOCK;

@@ -116,7 +116,8 @@ void wrep_commit_end(struct wrep_commit *c, int result)
 /* PAGES entries in flight, of a MiB each: enough to keep disks and network busy, and what a large
  * transaction costs in memory here and in raftlog. */
 #define WINDOW_PARTS 8u
-/* Every other commit waits behind the parts in flight, so there are fewer while others commit. */
+/* Every other commit waits behind the parts in flight, so there are fewer while others commit, and at first, when that
+ * is not known yet. */
 #define SHARED_WINDOW_PARTS 2u
 #define SHARED_FOR_PARTS 32u /* after the last entry of others */
 #define REPETITIONS_MAX 16 /* a loss may be reported at once, so the timeout alone is no bound */
@@ -268,7 +269,9 @@ static unsigned window(struct wrep *w, struct wrep_outgoing *out)
 			out->shared_until_part = out->next_part + SHARED_FOR_PARTS;
 		out->others_index = others;
 	}
-	return out->next_part < out->shared_until_part ? SHARED_WINDOW_PARTS : WINDOW_PARTS;
+	return out->next_part < out->shared_until_part || out->next_part < WINDOW_PARTS
+		       ? SHARED_WINDOW_PARTS
+		       : WINDOW_PARTS;
 }
 
 /* As struct wrep_source says. */
