@@ -129,10 +129,14 @@ static void io_members(void *ctx)
 	const struct raft *r;
 	unsigned changed = 0;
 
-	if (n->server == NULL || !rlog_server_ready(n->server))
+	if (n->server == NULL)
 		return;
 	r = &n->server->raft;
-	if (r->configuration_uncommitted_index == 0)
+	/* As raftlog/net drops the link to a former member, and greets it again if it returns. */
+	for (unsigned i = 0; i < n->sim->count; i++)
+		if (rlog_configuration_find(&r->configuration, i + 1) == NULL)
+			n->greeted[i] = n->sim->nodes[i].greeted[n->number] = false;
+	if (!rlog_server_ready(n->server) || r->configuration_uncommitted_index == 0)
 		return;
 	for (uint64_t id = 1; id <= n->sim->count; id++) {
 		const struct raft_server *server = rlog_configuration_find(&r->configuration, id);
