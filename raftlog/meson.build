@@ -87,6 +87,7 @@ raftlog_sources = files(
   'server/start.c',
   'server/step.c',
   'server/sync.c',
+  'server/thrift.c',
   'server/transfer.c',
   'server/translate.c',
   'server/write.c',

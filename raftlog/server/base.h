@@ -30,6 +30,10 @@ struct peer {
 	uint64_t submitted;	  /* entries that it forwarded */
 	uint64_t awaits, told;	  /* the last entry that it waits for; that it knows about: commits.c */
 	struct rlog_question question; /* serial 0: none is open */
+	/* see thrift.c */
+	bool is_held;			 /* the pending range waits for a batch */
+	uint64_t batch_ms, exempt_ms;	 /* it may wait until the first, but not before the second */
+	uint64_t matched, matched_order; /* its match index, and which answer brought that */
 };
 
 TAILQ_HEAD(queue, rlog_request);
@@ -115,6 +119,12 @@ struct rlog_server {
 		uint64_t offered;      /* the highest `stored` that this leader has sent in its term */
 		uint64_t term, stored; /* the highest that the leader of `term` has sent here */
 	} commits;
+
+	/* see thrift.c */
+	struct {
+		uint64_t answers;
+		uint64_t commit_index, late_ms; /* when the entry behind it is late; or NEVER */
+	} thrift;
 
 	/* see sync.c */
 	struct {

@@ -10,7 +10,8 @@
  * is libraft's, with libraft's timer: repeated as soon, it might always be too soon for the disks that store it.
  *
  * Two nodes that ask at the same moment can take each other's votes away. So each asks in a slot of its own, as
- * many to a round as there are voters, early in the slot: the rest of it is for the votes.
+ * many to a round as there are voters, early in the slot: the rest of it is for the votes. A node that is asked by one
+ * with a shorter log takes over that slot, since a busy leader leaves some logs short (thrift.c).
  */
 #include "server/campaign.h"
 
@@ -78,6 +79,16 @@ static bool is_open(const struct rlog_server *s)
 	return r->state == RAFT_FOLLOWER
 		       ? r->follower_state.current_leader.id == 0
 		       : r->state == RAFT_CANDIDATE && r->candidate_state.in_pre_vote;
+}
+
+void rlog_server_campaign_asked(struct rlog_server *s, uint64_t last_term, uint64_t last_index)
+{
+	const uint64_t last = rlog_log_last(s->log), term = rlog_server_term_of(s, last);
+
+	if (s->campaign.at_ms != NEVER && s->raft.state == RAFT_FOLLOWER &&
+	    (last_term < term || (last_term == term && last_index < last)) &&
+	    !rlog_server_is_behind(s))
+		s->campaign.at_ms = s->now;
 }
 
 uint64_t rlog_server_campaign_deadline(const struct rlog_server *s)

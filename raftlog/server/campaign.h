@@ -8,5 +8,7 @@
 void rlog_server_campaign_turn(struct rlog_server *s);
 /* When rlog_server_campaign_turn() has something to do; NEVER: nothing, or a write has to end before. */
 uint64_t rlog_server_campaign_deadline(const struct rlog_server *s);
+/* Another node, whose log ends with this entry, has asked for this node's vote. */
+void rlog_server_campaign_asked(struct rlog_server *s, uint64_t last_term, uint64_t last_index);
 
 #endif

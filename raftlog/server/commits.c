@@ -19,6 +19,7 @@
 #include "server/peers.h"
 #include "server/send.h"
 #include "server/step.h"
+#include "server/thrift.h"
 
 #define PAIR_VOTERS_MAX 3 /* two voters are a majority of so many */
 
@@ -42,6 +43,8 @@ void rlog_server_await_commit(struct rlog_server *s, uint64_t id, uint64_t index
 		if (p->told >= p->awaits || p->told >= index)
 			p->told = index - 1;
 		p->awaits = higher(p->awaits, index);
+		rlog_server_thrift_exempt(s, p);
+		rlog_server_send_held(s, p);
 	}
 }
 

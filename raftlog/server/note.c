@@ -4,6 +4,7 @@
 #include <errno.h>
 #include "base/configuration.h"
 #include "server/format.h"
+#include "server/send.h"
 
 /* A new node knows its leader before it knows any member, and for as long as a snapshot transfer takes. */
 static bool is_known(const struct rlog_server *s, uint64_t id)
@@ -16,7 +17,7 @@ static bool is_known(const struct rlog_server *s, uint64_t id)
 int rlog_server_tell(struct rlog_server *s, uint64_t id, const struct rlog_note *note)
 {
 	struct rlog_message m = {.type = RLOG_MSG_NOTE, .note = *note};
-	const struct peer *p = NULL;
+	struct peer *p = NULL;
 
 	if (note->len > RLOG_NOTE_MAX)
 		return -EINVAL;
@@ -29,6 +30,7 @@ int rlog_server_tell(struct rlog_server *s, uint64_t id, const struct rlog_note 
 		return -EHOSTUNREACH;
 	if (p->reads < (note->len > RLOG_NOTE_SHORT ? RLOG_FORMAT_DELEGATIONS : RLOG_FORMAT_NOTES))
 		return -ENOTSUP;
+	rlog_server_send_held(s, p); /* the note may speak of those entries */
 	rlog_server_format_stamp(s, &m);
 	s->io.send(s->io.ctx, id, p->address, &m);
 	return 0;

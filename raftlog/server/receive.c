@@ -5,6 +5,7 @@
 #include "base/configuration.h"
 #include "log/compact.h"
 #include "log/snapshot.h"
+#include "server/campaign.h"
 #include "server/commits.h"
 #include "server/format.h"
 #include "server/forward.h"
@@ -18,6 +19,7 @@
 #include "server/snapshot.h"
 #include "server/step.h"
 #include "server/sync.h"
+#include "server/thrift.h"
 #include "server/translate.h"
 
 /* Give libraft entries [from, to) of an AppendEntries message; `message` has its sender. */
@@ -289,6 +291,10 @@ void rlog_server_receive(struct rlog_server *s, uint64_t from, const char *addre
 	if (rv != 0)
 		rlog_server_fail(s, "raft cannot continue after a message of node %08llx: %s",
 				 (unsigned long long)from, raft_strerror(rv));
+	else if (m->type == RLOG_MSG_APPEND_RESULT && (p = rlog_server_member(s, from)) != NULL)
+		rlog_server_thrift_answered(s, p);
+	else if (m->type == RLOG_MSG_VOTE)
+		rlog_server_campaign_asked(s, m->vote.last_log_term, m->vote.last_log_index);
 out:
 	rlog_message_clear(m);
 }

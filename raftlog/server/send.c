@@ -17,6 +17,7 @@
 #include "server/files.h"
 #include "server/format.h"
 #include "server/peers.h"
+#include "server/thrift.h"
 #include "server/translate.h"
 
 /* A message carries about this much payload at most, unless a single entry is larger. */
@@ -115,7 +116,7 @@ static bool must_store_first(const struct rlog_server *s, const struct peer *p)
 
 static void drain(struct rlog_server *s, struct peer *p)
 {
-	while (p->pending && !rlog_server_failed(s) && !must_store_first(s, p)) {
+	while (p->pending && !p->is_held && !rlog_server_failed(s) && !must_store_first(s, p)) {
 		int64_t room = s->io.room(s->io.ctx, p->id, p->address);
 
 		if (room < 0 || p->term != s->led_term || !rlog_server_format_may_send(s, p))
@@ -136,6 +137,23 @@ void rlog_server_room(struct rlog_server *s, uint64_t id)
 			drain(s, &s->peers[i]);
 }
 
+void rlog_server_send_held(struct rlog_server *s, struct peer *p)
+{
+	if (!p->is_held)
+		return;
+	p->is_held = false;
+	drain(s, p);
+}
+
+void rlog_server_send_turn(struct rlog_server *s)
+{
+	const bool is_late = rlog_server_thrift_is_late(s);
+
+	for (struct peer *p = s->peers; p < s->peers + s->peer_count; p++)
+		if (is_late || s->now >= rlog_server_thrift_deadline(s, p))
+			rlog_server_send_held(s, p);
+}
+
 static void send_append(struct rlog_server *s, struct peer *p,
 			const struct raft_append_entries *args)
 {
@@ -148,6 +166,7 @@ static void send_append(struct rlog_server *s, struct peer *p,
 		p->prev = args->prev_log_index;
 		p->count = args->n_entries;
 	}
+	rlog_server_thrift_decide(s, p);
 	drain(s, p);
 }
 

@@ -27,9 +27,11 @@
 #include "server/peers.h"
 #include "server/regain.h"
 #include "server/requests.h"
+#include "server/send.h"
 #include "server/start.h"
 #include "server/step.h"
 #include "server/sync.h"
+#include "server/thrift.h"
 #include "server/transfer.h"
 #include "server/write.h"
 #include "server/yield.h"
@@ -108,6 +110,8 @@ uint64_t rlog_server_deadline(const struct rlog_server *s)
 	at = earlier(at, rlog_server_campaign_deadline(s));
 	at = earlier(at, s->forward.probe_ms);
 	at = earlier(at, rlog_server_sync_deadline(s));
+	for (unsigned i = 0; i < s->peer_count; i++)
+		at = earlier(at, rlog_server_thrift_deadline(s, &s->peers[i]));
 	/* A long delivery goes on in the next turn. */
 	if (rlog_server_has_deliveries(s) || s->has_news)
 		at = s->now;
@@ -143,7 +147,8 @@ void rlog_server_turn(struct rlog_server *s)
 	static void (*const parts[])(struct rlog_server *) = {
 		rlog_server_regain,	  rlog_server_campaign_turn,  rlog_server_transfer_turn,
 		rlog_server_guests_turn,  rlog_server_submit_waiting, rlog_server_forward_turn,
-		rlog_server_commits_turn, rlog_server_sync_turn,      rlog_server_start_write,
+		rlog_server_send_turn,	  rlog_server_commits_turn,   rlog_server_sync_turn,
+		rlog_server_start_write,
 	};
 
 	s->has_news = false;
@@ -167,7 +172,7 @@ int rlog_server_new(struct rlog_server **out, const struct rlog_server_config *c
 	TAILQ_INIT(&s->in_flight);
 	STAILQ_INIT(&s->guests.queue);
 	TAILQ_INIT(&s->sync.calls);
-	s->forward.probe_ms = s->sync.ask_ms = NEVER;
+	s->forward.probe_ms = s->sync.ask_ms = s->thrift.late_ms = NEVER;
 	s->stream = XXH3_64bits_withSeed(&now_ms, sizeof now_ms, config->seed);
 	s->refuses_forwarded = config->refuses_forwarded;
 	s->log = log;

@@ -211,6 +211,21 @@ static void follower_whose_files_lag_lets_others_ask_first(void **state)
 	assert_int_equal(asked(r, THIRD, true), 1);
 }
 
+static void follower_that_is_asked_by_a_shorter_log_asks_in_its_place(void **state)
+{
+	struct rig *r = *state;
+
+	rlog_server_gone(r->server, OTHER);
+	assert_true(would_vote(r));
+	turns(r);
+	assert_int_equal(asked(r, THIRD, true), 0);
+	send_entries(r, TERM, 4, TERM, TERM, 1, 4);
+	rlog_server_gone(r->server, OTHER);
+	assert_false(would_vote(r));
+	turns(r);
+	assert_int_equal(asked(r, THIRD, true), 1);
+}
+
 int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
@@ -218,6 +233,7 @@ int main(void)
 		TEST(candidate_of_a_former_term_learns_the_newest_from_who_refuses),
 		TEST(follower_of_a_leader_that_has_gone_asks_for_votes_at_once),
 		TEST(refused_follower_asks_again_and_no_term_passes),
+		TEST(follower_that_is_asked_by_a_shorter_log_asks_in_its_place),
 		TEST(vote_itself_is_not_hurried),
 		TEST(follower_votes_for_another_as_soon_as_its_leader_has_gone),
 		TEST(leader_that_speaks_again_is_followed_again),
