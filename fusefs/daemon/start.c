@@ -482,6 +482,7 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	/* Entries of the log, about a MiB each, go from thread to thread: their memory goes back to the
 	 * system when they go, and not into an arena of whoever allocated them. */
 	mallopt(M_MMAP_THRESHOLD, 256 << 10);
+	rlog_buf_recycle();
 	if ((rv = check_log_backend(&st)) || (rv = fsd_start_check(&st)) ||
 	    (rv = make_directories(&st)) || (rv = check_sectors(&st)) || (rv = open_log(&st)) ||
 	    (rv = make_node(&st)) || (rv = fsd_top_open(fs, errmsg)))

@@ -35,6 +35,10 @@ struct rlog_buf {
 struct rlog_buf *rlog_buf_new(size_t len); /* refs = 1; NULL when out of memory */
 struct rlog_buf *rlog_buf_ref(struct rlog_buf *buf);
 void rlog_buf_unref(struct rlog_buf *buf); /* NULL is allowed */
+/* Lets the process keep up to 8 MiB of freed large buffers for reuse. Call it before the first buffer is made. */
+void rlog_buf_recycle(void);
+/* Frees what is kept, unless a large buffer was made since the previous call. The loop calls it with every tick. */
+void rlog_buf_trim(void);
 
 /* How a submission ended. UNKNOWN never turns into REFUSED: it says that the entry may still be
  * committed later, by this node or by another leader. */

@@ -325,6 +325,7 @@ static void take_events(struct rlog *l)
 	if (l->cb.tick != NULL && l->now >= l->tick_ms) {
 		l->tick_ms = l->now + RLOG_TICK_MS;
 		l->cb.tick(l->ctx);
+		rlog_buf_trim();
 	}
 	take_notes(l);
 	take_syncs(l);

@@ -11,6 +11,7 @@
 #include "net/envelope.h"
 
 #define BUFFER_BYTES (64u << 10)
+#define SHRINK_AFTER 32u /* small messages: the parts of a large transaction reuse the buffer */
 #define GREETING_BYTES 1024u /* all that who has not greeted yet may send, and all that it costs */
 
 static struct rlog_conn *conn_of(struct rlog_op *op, size_t offset)
@@ -260,6 +261,7 @@ static int parse(struct rlog_conn *c)
 		if (rv != 0)
 			return rv;
 		c->in_begin += need;
+		c->small_count = need > BUFFER_BYTES ? 0 : c->small_count + 1;
 		need = BUFFER_BYTES;
 		if (!c->ops->message(c, &m)) {
 			rlog_message_clear(&m);
@@ -281,7 +283,7 @@ static int parse(struct rlog_conn *c)
 	/* A large message: grow as its bytes come, so that a length alone costs nothing. */
 	if (c->in_end == c->in_size)
 		return resize(c, c->in_size * 2);
-	if (c->in_end == 0 && c->in_size > 16 * BUFFER_BYTES)
+	if (c->in_end == 0 && c->in_size > 16 * BUFFER_BYTES && c->small_count >= SHRINK_AFTER)
 		resize(c, BUFFER_BYTES); /* or it stays large */
 	return 0;
 }

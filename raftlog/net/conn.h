@@ -94,6 +94,7 @@ struct rlog_conn {
 	size_t out_sealed;		  /* the bytes of `out` that the cipher's output holds */
 	uint8_t *in; /* [in_begin, in_end) is not parsed yet */
 	size_t in_begin, in_end, in_size;
+	unsigned small_count; /* messages since the last large one */
 	struct rlog_frame *out, **out_tail;
 	size_t out_bytes; /* not sent yet; an envelope counts as the frame in it */
 	size_t out_skip;  /* of the first frame, already sent */
