@@ -364,6 +364,43 @@ static void next_segment_is_shorter_where_space_is_short(void **state)
 	memdisk_free(m);
 }
 
+static unsigned allocations;
+
+static int counted_allocate(struct rlog_disk *d, int handle, uint64_t bytes)
+{
+	allocations++;
+	return -EOPNOTSUPP;
+}
+
+static void only_segments_for_large_records_are_allocated(void **state)
+{
+	const struct rlog_log_options opt = {.cluster_id = 1, .node_id = 1, .segment_bytes = 1u << 20};
+	const struct {
+		size_t count, bytes;
+		unsigned allocations;
+	} steps[] = {{25, 100000, 0}, {4, 300000, 1}, {5, 100000, 2}, {25, 100000, 2}};
+	struct memdisk *m = memdisk_new(1);
+	char errmsg[RLOG_ERRMSG_SIZE];
+	struct rlog_log *l;
+
+	assert_int_equal(rlog_log_create(memdisk_disk(m), &opt, NULL, errmsg), 0);
+	assert_int_equal(rlog_log_open(&l, memdisk_disk(m), &opt, errmsg), 0);
+	rlog_log_set_meta(l, 1, 0);
+	memdisk_disk(m)->allocate = counted_allocate;
+	for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+		for (size_t k = 0; k < steps[i].count; k++) {
+			append(l, 1, rlog_log_last(l) + 1, steps[i].bytes);
+			write_all(m, l);
+		}
+		assert_int_equal(allocations, steps[i].allocations);
+	}
+	rlog_log_close(l);
+	assert_int_equal(rlog_log_open(&l, memdisk_disk(m), &opt, errmsg), 0);
+	assert_int_equal(rlog_log_last(l), 59);
+	rlog_log_close(l);
+	memdisk_free(m);
+}
+
 static uint64_t little(struct rlog_disk *d)
 {
 	(void)d;
@@ -1498,6 +1535,7 @@ int main(void)
 		cmocka_unit_test(entry_that_no_member_lacks_leaves_memory_before_the_bound),
 		cmocka_unit_test(segment_full_rolls_over),
 		cmocka_unit_test(spare_made_ahead_is_taken_into_use),
+		cmocka_unit_test(only_segments_for_large_records_are_allocated),
 		cmocka_unit_test(next_segment_is_shorter_where_space_is_short),
 		cmocka_unit_test(space_that_is_there_again_is_not_denied),
 		cmocka_unit_test(room_is_told_with_what_lies_behind_it),
