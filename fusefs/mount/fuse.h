@@ -10,11 +10,16 @@
 /* Of libfuse/0004-*.patch; without that it is no capability, and not to be had. */
 #define FSD_CAP_ALLOW_IDMAP (1ULL << 63)
 
-/* That patch is the last. Without the others libfuse loses replies over io_uring that come from another thread. */
+/* Without the patches before that one libfuse loses replies over io_uring that come from another thread. */
 #if defined(FUSE_CAP_ALLOW_IDMAP) && FUSE_CAP_ALLOW_IDMAP == FSD_CAP_ALLOW_IDMAP
 #define FSD_LIBFUSE_IS_PATCHED 1
 #else
 #define FSD_LIBFUSE_IS_PATCHED 0
+#endif
+
+/* Of libfuse/0005-*.patch; without that no interrupt is reported. */
+#ifndef FUSE_HAS_INTERRUPT_OP
+#define fuse_req_unique(req) 0
 #endif
 
 #if FUSE_VERSION < 318

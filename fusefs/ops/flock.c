@@ -20,14 +20,18 @@ static int check_wait(struct fsd_pend *pend, struct fsd_round *round)
 {
 	if (pend->since_ms && !fsd_process_has_signal(pend->tid))
 		pend->since_ms = 0;
-	return round->is_last ? -ETIMEDOUT : WREP_PENDING;
+	if (round->is_last)
+		return -ETIMEDOUT;
+	return pend->is_interrupted ? -EINTR : WREP_PENDING;
 }
 
 /* The kernel restarts a flock that gets EINTR, and the application sees errno 512 if its thread has no signal to handle
  * after all. A signal to a process goes to the main thread if that can take it. So it counts for another thread only when
- * it stays pending. */
+ * it stays pending. The kernel's interrupt leaves no such doubt. */
 static bool is_interrupted(struct fsd_pend *pend)
 {
+	if (pend->is_interrupted)
+		return true;
 	if (!pend->since_ms)
 		pend->since_ms = rlog_clock_ms();
 	return fsd_process_of(pend->tid) == pend->tid ||
@@ -78,10 +82,13 @@ static void reply_flock(struct fsd_pend *pend, int result)
 void fsd_op_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int operation)
 {
 	static const struct fsd_request_kind kind = {.start = start_flock, .reply = reply_flock};
+	/* /proc does not show the signals of a thread in another pid namespace. */
+	const uint64_t unique = fuse_req_ctx(req)->pid ? 0 : fuse_req_unique(req);
 
 	fsd_request_begin(req, &kind,
 			  &(struct fsd_pend){.handle = fsd_handle_of(fsd_of(req), fi),
-					     .flags = operation});
+					     .flags = operation,
+					     .unique = unique});
 }
 
 /* ---- other requests ------------------------------------------------------------------------------ */

@@ -34,6 +34,7 @@
 #include "ops/lookup.h"
 #include "ops/name.h"
 #include "ops/open.h"
+#include "ops/parking.h"
 #include "ops/shm.h"
 #include "ops/xattr.h"
 
@@ -62,7 +63,7 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 	conn->max_write = FSD_MAX_WRITE;
 	conn->max_background = 64;
 #if FUSE_VERSION >= 317
-	/* Interrupted opens are noticed by parking.c; commits are waited for. */
+	/* parking.c notices the signals of parked requests; commits are waited for. */
 	conn->no_interrupt = 1;
 #endif
 	fsd_session_init_done(fs->session, serves_shm);
@@ -124,4 +125,7 @@ const struct fuse_lowlevel_ops fsd_ops = {
 	.readlink = fsd_op_readlink,
 	.link = op_link,
 	.rename = fsd_op_rename,
+#ifdef FUSE_HAS_INTERRUPT_OP
+	.interrupt = fsd_op_interrupt,
+#endif
 };

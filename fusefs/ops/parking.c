@@ -1,5 +1,8 @@
-/* libfuse cannot report interrupted requests when they come over io_uring. So each round reads from /proc whether the
- * calling threads have a signal to handle. While nothing is parked there are no rounds.
+/* Each round reads from /proc whether the calling threads have a signal to handle. While nothing is parked there are no
+ * rounds.
+ *
+ * The kernel's interrupts do not tell whether a signal is fatal, and only the patched libfuse reports them. So they serve
+ * only where /proc cannot help and no deadline ends the wait: see flock.c.
  */
 #include "ops/parking.h"
 
@@ -14,6 +17,7 @@
 
 #define GIVEN_UP 32
 #define GIVEN_UP_MS 1000
+#define EARLY_INTERRUPTS 256
 
 struct given_up {
 	pid_t tid;
@@ -29,6 +33,9 @@ struct fsd_parking {
 	bool is_stopped GUARDED_BY(lock);
 	struct given_up given_up[GIVEN_UP] GUARDED_BY(lock); /* a ring */
 	unsigned given_up_count GUARDED_BY(lock);
+	/* A ring of the interrupts that found no parked request: one may overtake its request. */
+	uint64_t early[EARLY_INTERRUPTS] GUARDED_BY(lock);
+	unsigned early_count GUARDED_BY(lock);
 	_Atomic uint64_t looks;
 	_Atomic uint64_t given_up_ms; /* the latest; 0: never */
 };
@@ -56,10 +63,29 @@ bool fsd_park(struct fsd_pend *pend, const struct fsd_wait *wait)
 		pend->wait = wait;
 		TAILQ_INSERT_TAIL(&p->queue, pend, parked);
 		p->count++;
+		for (unsigned i = 0; pend->unique && i < EARLY_INTERRUPTS; i++)
+			if (p->early[i] == pend->unique)
+				pend->is_interrupted = true;
 	}
 	pthread_mutex_unlock(&p->lock);
 	fsd_task_schedule(&p->task, wait->first_ms);
 	return parks;
+}
+
+void fsd_op_interrupt(void *fs, uint64_t unique)
+{
+	struct fsd_parking *p = ((struct fsd *)fs)->parking;
+	struct fsd_pend *pend;
+
+	pthread_mutex_lock(&p->lock);
+	TAILQ_FOREACH(pend, &p->queue, parked)
+		if (pend->unique == unique)
+			break;
+	if (pend)
+		pend->is_interrupted = true;
+	else
+		p->early[p->early_count++ % EARLY_INTERRUPTS] = unique;
+	pthread_mutex_unlock(&p->lock);
 }
 
 void fsd_parking_look(struct fsd *fs)

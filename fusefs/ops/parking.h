@@ -45,6 +45,10 @@ uint64_t fsd_parking_looks(const struct fsd *fs);
 /* Does nothing to a request that is not parked. A check or resumption may still be under way. [any thread] */
 void fsd_unpark(struct fsd_pend *pend);
 
+/* The kernel has interrupted the request with this number. Sets `is_interrupted` of the request that has it as its `unique`,
+ * if that is parked now or in a moment. [any thread] */
+void fsd_op_interrupt(void *fs, uint64_t unique);
+
 /* Note that the request has waited in vain. Its thread's next request soon after belongs to the same attempt, and is
  * not to wait as long once more: SQLite opens again, for reading only; a program closes the file that it could not
  * write. [any thread] */

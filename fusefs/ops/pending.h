@@ -62,6 +62,8 @@ struct fsd_pend {
 	/* waits (parking.h) */
 	const struct fsd_wait *_Atomic wait; /* NULL: it is not parked */
 	TAILQ_ENTRY(fsd_pend) parked;
+	uint64_t unique;	     /* the kernel's number, if its interrupt matters; else 0 */
+	_Atomic bool is_interrupted; /* that has come */
 	uint64_t until_ms; /* for leadership */
 	uint64_t since_ms; /* for the node to catch up ... */
 	bool for_name;	   /* ... as a lookup, or the open of a directory ... */

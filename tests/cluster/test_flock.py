@@ -3,9 +3,10 @@
 import signal
 
 import pytest
-from harness import Cluster, Network, Workspace, sql, until
+from harness import Cluster, Network, Node, Workspace, over_io_uring, run, sql, until
 from test_lock_files import finish, start, wait_everywhere
 from test_ordinary_files import python
+from test_views import OF_ITS_OWN
 
 # Evaluates each line of its input, and prints the value or the error.
 AGENT = """
@@ -133,6 +134,38 @@ def test_wait_ends_with_a_signal_and_leaves_nothing(three, agents, name):
         agent.process.wait(20)
     assert patient.receive() == DONE
     assert interrupted.state() is None
+
+
+@pytest.mark.parametrize("transport", ["dev_fuse", "io_uring"])
+def test_wait_outside_the_pid_namespace_of_the_daemon_ends_with_a_signal(workspace, agents, transport):
+    options = ["--fuse-uring=off"] if transport == "dev_fuse" else over_io_uring()
+    if not options:
+        pytest.skip("this kernel has no FUSE over io_uring")
+    base = workspace.base / "n1"
+    base.mkdir()
+    assert run(["mount", "--bind", base, base]).code == 0
+    assert run(["mount", "--make-shared", base]).code == 0  # the daemon's mount shows outside its namespace
+    node = Node(workspace, "n1", options=options, prefix=[*OF_ITS_OWN, "--propagation=unchanged"])
+
+    def await_locks(*states):
+        """The daemon knows none of their process IDs."""
+        until("the locks are so", lambda: sorted(lock["state"] for lock in node.status()["flocks"]) == list(states))
+
+    node.start()
+    until("the node leads", lambda: node.status()["leads"])
+    holder, interrupted, killed, patient = agents(*[node] * 4, name="file")
+    assert holder("flock(fd, EX)") == DONE
+    for waiter in interrupted, killed, patient:
+        waiter.send("flock(fd, EX)")
+    await_locks("held", "waiting", "waiting", "waiting")
+    assert {lock["pid"] for lock in node.status()["flocks"]} == {None}
+    killed.process.kill()
+    killed.process.wait(20)
+    interrupted.process.send_signal(signal.SIGUSR1)
+    assert interrupted.receive() == "EINTR"
+    await_locks("held", "waiting")
+    assert holder("flock(fd, UN)") == DONE
+    assert patient.receive() == DONE
 
 
 COUNT = """
