@@ -79,11 +79,13 @@ def commit(stage):
         measure_cpu(stage, clusters)
 
 
-def against_disk(stage, words, options, most):
+def against_disk(stage, words, options, most, with_floor=False):
     _, places = disk_one_three(stage)
+    if with_floor:
+        places[FLOOR] = stage.floor()
     for _ in stage.runs:
         run = stage.measure(["commit", *options], places)
-        for place in (ONE, THREE):
+        for place in (each for each in places if each != DISK):
             figures = run.get(place, "median"), run.get(DISK, "median")
             stage.sheet.compare(f"{words}: {place} against {DISK}", *figures, "us", at_most=most.get(place))
 
@@ -96,7 +98,7 @@ def normal(stage):
 def bulk(stage):
     rows = stage.scaled(2000, 200000)
     options = ["--rows", rows, "--turn", 1, "--count", 1, "--pause", stage.scaled(0, 200)]
-    against_disk(stage, f"{rows:,} rows in one transaction", options, {ONE: 1.8, THREE: 2.2})
+    against_disk(stage, f"{rows:,} rows in one transaction", options, {ONE: 1.8, THREE: 2.2}, with_floor=True)
 
 
 def writers(stage):
