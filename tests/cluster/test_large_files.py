@@ -1,4 +1,4 @@
-"""A large regular file reaches its place in slices, the last one first. Other files go on, and nobody sees it in part."""
+"""A large regular file reaches its place in slices. Other files go on meanwhile, and nobody sees it in part."""
 
 import hashlib
 import os
