@@ -244,8 +244,9 @@ static int each_listed(struct backup *b, step_fn *step)
  * databases stand still none can be opened, nor closed. */
 static int try_to_begin(struct backup *b)
 {
-	json_t *still = fsd_client_call(b->data, json_pack("{s:s, s:i}", "command", "quiesce",
-							   "lasts_ms", LASTS_MS + (int)b->count));
+	json_t *still = fsd_client_call(b->data, json_pack("{s:s, s:i, s:o}", "command", "quiesce",
+							   "lasts_ms", LASTS_MS + (int)b->count,
+							   "opened", fsd_number_json(b->count)));
 	const json_t *listed = json_object_get(still, "databases");
 	const bool begins = still && is_all_open(b, listed);
 	json_t *end;

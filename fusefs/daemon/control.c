@@ -91,15 +91,19 @@ static json_t *error_answer(const char *format, ...)
 /* ---- commands ----------------------------------------------------------------------------------- */
 
 #define PATIENCE_MS 5000
+#define FENCE_MS 2	    /* more for each database that is open: its write fence has to be closed */
+#define FENCES_MOST 10000 /* a command waits 30 s for an answer */
 
-/* All databases stand still, until "resume", or for so long. */
-static json_t *answer_quiesce(struct fsd *fs, int lasts_ms)
+/* All databases stand still, until "resume", or for so long. `opened`: how many of them the command has open. */
+static json_t *answer_quiesce(struct fsd *fs, int lasts_ms, uint64_t opened)
 {
+	const unsigned patience_ms =
+		PATIENCE_MS + FENCE_MS * (unsigned)(opened < FENCES_MOST ? opened : FENCES_MOST);
 	struct wrep_files_status files;
 	struct wrep_quiesced still;
 	json_t *local = json_array();
 	const char *glob;
-	int rv = wrep_quiesce(fs->wrep, PATIENCE_MS, (unsigned)lasts_ms, &still);
+	int rv = wrep_quiesce(fs->wrep, patience_ms, (unsigned)lasts_ms, &still);
 
 	for (size_t i = 0; (glob = wrep_local_glob(fs->wrep, i)); i++)
 		json_array_append_new(local, fsd_bytes_json(glob));
@@ -110,8 +114,8 @@ static json_t *answer_quiesce(struct fsd *fs, int lasts_ms)
 	json_decref(local);
 	if (rv == -EBUSY)
 		return error_answer(
-			"a transaction is open on this node for %d s, or a reader delays the replication of a database: see 'dqlitefs status', then retry, or use another node",
-			PATIENCE_MS / 1000);
+			"a transaction is open on this node for %u s, or a reader delays the replication of a database: see 'dqlitefs status', then retry, or use another node",
+			patience_ms / 1000);
 	return error_answer(rv == -EAGAIN
 				    ? "this node is catching up, or leadership is moving: try again"
 				    : "the daemon is stopping: see the daemon log");
@@ -484,7 +488,8 @@ char *fsd_control_answer(struct fsd *fs, const char *line, int fd)
 	else if (!strcmp(command, "stand_by"))
 		reply = answer_stand_by(fs, json_is_true(json_object_get(request, "on")));
 	else if (!strcmp(command, "quiesce"))
-		reply = answer_quiesce(fs, lasts_ms);
+		reply = answer_quiesce(fs, lasts_ms,
+				       fsd_number_of(json_object_get(request, "opened")));
 	else if (!strcmp(command, "resume"))
 		reply = answer_resume(fs, fsd_number_of(ticket));
 	else if (!strcmp(command, "policy"))
