@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 from conftest import preloaded
-from harness import Cluster, Connection, run, sql, until
+from harness import Cluster, Connection, Node, run, sql, until
 
 MIB = 1 << 20
 
@@ -90,3 +90,18 @@ def test_replacing_appending_and_overwriting_give_the_same_bytes_everywhere(work
             file.write(piece)
         content[offset:None if mode == "wb" else offset + count] = piece
         assert {digest(node) for node in cluster.nodes} == {hashlib.md5(content).hexdigest()}, f"step {i}"
+
+
+def test_space_that_was_reserved_for_a_commit_is_free_after_a_crash(workspace):
+    node = Node(workspace, "n1", options=["--log-size", "4M"]).start()
+    node.path("large").write_bytes(b"first")
+    committed, written = node.status()["commit_index"], node.path("large").stat().st_mtime_ns
+    for i in range(8):
+        node.path(f"filler{i}").write_bytes(bytes([i + 1]) * 1_000_000)
+    until("a snapshot follows", lambda: node.status()["log"]["snapshot_index"] > committed)
+    node.kill9()
+    assert run(["fallocate", "--keep-size", "--length", "20M", node.data / "large"]).code == 0
+    os.utime(node.data / "large", ns=(written, written))
+    assert node.start().path("large").read_bytes() == b"first"
+    backing = (node.data / "large").stat()
+    assert backing.st_blocks * 512 < MIB and backing.st_mtime_ns == written

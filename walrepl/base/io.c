@@ -138,6 +138,16 @@ int wrep_ask_to_grow(int fd, uint64_t size, uint64_t more)
 }
 
 /* To ask first would not do: an attempt before this one may have taken it already. */
+int wrep_release_room(int fd)
+{
+	struct stat st;
+
+	if (fstat(fd, &st) < 0 || ftruncate(fd, st.st_size) < 0 ||
+	    futimens(fd, (struct timespec[]){st.st_atim, st.st_mtim}) < 0)
+		return -errno;
+	return 0;
+}
+
 int wrep_make_room(int fd, uint64_t size)
 {
 	struct stat st;
@@ -149,7 +159,7 @@ int wrep_make_room(int fd, uint64_t size)
 		rc = errno == ENOSPC || errno == EDQUOT ? -errno : wrep_ask_to_grow(fd, size, 0);
 	else
 		rc = wrep_ask_room(fd, 0);
-	if (rc && ftruncate(fd, st.st_size) < 0) /* what was taken goes back */
-		return -errno;
+	if (rc)
+		wrep_release_room(fd);
 	return rc;
 }

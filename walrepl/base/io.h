@@ -39,6 +39,8 @@ int wrep_ask_room(int fd, uint64_t bytes);
 int wrep_ask_to_grow(int fd, uint64_t size, uint64_t more);
 /* Take that room. 0 or -errno: nothing was taken. */
 int wrep_make_room(int fd, uint64_t size);
+/* Frees the blocks that were reserved behind the end of the file, and keeps its times. 0 or -errno. */
+int wrep_release_room(int fd);
 
 uint64_t wrep_now_ms(void); /* of a clock that only goes forward */
 

@@ -167,12 +167,23 @@ static int take_frames(struct wrep *w, const struct wrep_manifest_db *d, int db_
 
 /* ---- the databases ----------------------------------------------------------------------------- */
 
+/* Space that was reserved for a commit which a crash has ended. A failure costs nothing but that space. */
+static void release_reserved(int fd)
+{
+	const off_t slack = 1 << 20; /* for rounding and the file system's own blocks */
+	struct stat st;
+
+	if (fstat(fd, &st) == 0 && st.st_blocks * 512 > st.st_size + slack)
+		wrep_release_room(fd);
+}
+
 /* Bring the file to what the manifest says it is, together with what lies beside it. 0 or -errno; what is not there makes
  * the database a lost one. */
 static int complete(struct wrep_db *db, const struct wrep_manifest_db *d, int fd)
 {
 	int rc = 0;
 
+	release_reserved(fd);
 	db->unsynced = d->wal_frames || d->backlog;
 	if (d->wal_frames)
 		rc = take_frames(db->w, d, fd);

@@ -143,12 +143,12 @@ static int reserve(struct wrep_commit *c)
 static void unreserve(struct wrep_commit *c)
 {
 	struct wrep_file *f = c->db->files[WREP_DB];
-	struct stat st;
+	const int rc =
+		c->reserved && f && c->db->life != WREP_RETIRED ? wrep_release_room(f->fd) : 0;
 
-	if (c->reserved && f && c->db->life != WREP_RETIRED && fstat(f->fd, &st) == 0 &&
-	    ftruncate(f->fd, st.st_size) < 0)
+	if (rc)
 		wrep_logf(c->db->w, 'W', "cannot release disk space database=%s error=\"%s\"",
-			  c->db->name, strerror(errno));
+			  c->db->name, strerror(-rc));
 	c->reserved = false;
 }
 
