@@ -52,6 +52,7 @@ static void post(void *ctx, uint64_t to, const struct wrep_message *m)
 static void begin_session(struct node *n)
 {
 	wrep_session_begin(&n->session, leader, sessions.term);
+	wrep_claims_doubt_readers(&n->claims);
 	wrep_claims_report_all(&n->claims);
 	wrep_session_ready(&n->session);
 }
@@ -434,6 +435,22 @@ static void new_leader_moves_no_delegation(void **state)
 	}
 }
 
+static void holder_waits_for_a_reader_that_no_leader_has_told_of(void **state)
+{
+	begin(TIMEOUT_MS);
+	open_now(1, 1);
+	nodes[3].is_cut = true;
+	elect(2, TIMEOUT_MS);
+	begin_open(&nodes[2], 1);
+	for (uint64_t id = 1; !finish_open(&nodes[2], 1); id = 3 - id) {
+		wait_ms(TIMEOUT_MS / 4);
+		elect(id, TIMEOUT_MS);
+	}
+	assert_true(waits_for(&nodes[1], 1, 2) && waits_for(&nodes[1], 1, 3));
+	wait_ms(2 * TIMEOUT_MS);
+	assert_true(waits_for(&nodes[1], 1, 2) && !waits_for(&nodes[1], 1, 3));
+}
+
 static void creator_keeps_it_although_another_node_opens_first(void **state)
 {
 	begin(TIMEOUT_MS);
@@ -481,6 +498,8 @@ int main(void)
 					  end),
 		cmocka_unit_test_teardown(dead_holder_loses_it_at_once, end),
 		cmocka_unit_test_teardown(new_leader_moves_no_delegation, end),
+		cmocka_unit_test_teardown(holder_waits_for_a_reader_that_no_leader_has_told_of,
+					  end),
 		cmocka_unit_test_teardown(creator_keeps_it_although_another_node_opens_first, end),
 		cmocka_unit_test(malformed_messages_are_refused),
 	};

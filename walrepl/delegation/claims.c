@@ -38,6 +38,7 @@ struct wrep_claim {
 	bool owes_report; /* the leader waits for a confirmation */
 	int reader_count; /* -1: not known */
 	uint64_t *readers;
+	uint64_t readers_until_ms; /* they count until then, unless a verdict comes; 0: for ever */
 	/* The last report. A verdict that has not seen `holds_seq` says nothing about the delegation. */
 	uint8_t reported;
 	uint64_t holds_seq;
@@ -308,6 +309,8 @@ int wrep_claims_readers(const struct wrep_claims *c, uint64_t id, uint64_t out[R
 {
 	const struct wrep_claim *claim = find(c, id);
 
+	if (claim && claim->readers_until_ms && c->now_ms >= claim->readers_until_ms)
+		return -1;
 	if (claim && claim->reader_count > 0)
 		memcpy(out, claim->readers, (size_t)claim->reader_count * sizeof *out);
 	return claim ? claim->reader_count : -1;
@@ -320,6 +323,7 @@ static void set_readers(struct wrep_claim *claim, const struct wrep_message *m)
 	const size_t bytes = m->reader_count * sizeof *m->readers;
 
 	free(claim->readers);
+	claim->readers_until_ms = 0;
 	claim->readers = bytes ? malloc(bytes) : NULL;
 	claim->reader_count = bytes && !claim->readers ? -1 : (int)m->reader_count;
 	if (claim->readers)
@@ -390,6 +394,14 @@ void wrep_claims_report_all(struct wrep_claims *c)
 			note_change(c, claim);
 		settle(c, claim);
 	}
+}
+
+/* Longer than a new leader waits for a silent member, and shorter than an open waits for the leader. */
+void wrep_claims_doubt_readers(struct wrep_claims *c)
+{
+	for (struct wrep_claim *claim = c->by_id; claim; claim = claim->hh.next)
+		if (claim->reader_count >= 0 && !claim->readers_until_ms)
+			claim->readers_until_ms = c->now_ms + c->timeout_ms * 3 / 4;
 }
 
 void wrep_claims_adopt(struct wrep_claims *c)

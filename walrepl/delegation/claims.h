@@ -84,6 +84,9 @@ int wrep_claims_readers(const struct wrep_claims *c, uint64_t id, uint64_t out[R
 void wrep_claims_verdict(struct wrep_claims *c, const struct wrep_message *m);
 /* At the beginning of a session, and after a change of the settings. */
 void wrep_claims_report_all(struct wrep_claims *c);
+/* At the beginning of a session. If leaders change faster than they recover, none tells of new readers, and their opens give
+ * up waiting. So the readers of a file soon count as unknown, unless a verdict repeats them. */
+void wrep_claims_doubt_readers(struct wrep_claims *c);
 /* The node has been writing as the only one that may: it holds all files that are in use. */
 void wrep_claims_adopt(struct wrep_claims *c);
 /* The node holds nothing any more, whatever its writers are doing. */

@@ -337,6 +337,7 @@ bool wrep_delegation_is_vacant(const struct wrep *w, uint64_t id)
 static void begin_session(struct wrep_delegations *d) REQUIRES(d->lock)
 {
 	wrep_session_begin(&d->session, d->view.leader_id, d->view.term);
+	wrep_claims_doubt_readers(&d->claims);
 	wrep_claims_report_all(&d->claims);
 	wrep_flock_claims_report(&d->flocks, d->claims.now_ms);
 	wrep_session_ready(&d->session);
