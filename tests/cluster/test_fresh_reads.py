@@ -169,6 +169,21 @@ def test_long_reader_of_one_attached_database_locks_the_other_too(shared_cluster
     assert value(other) == 1
 
 
+def test_reader_of_two_attached_databases_is_not_deadlocked_between_them(shared_cluster, db, connect):
+    leader, follower, _ = fresh_nodes(shared_cluster)
+    writer = counter(connect(leader.path(db)), "DELETE")
+    counter(connect(leader.path(f"b_{db}")), "DELETE")
+    writer.execute("ATTACH ? AS b", (str(leader.path(f"b_{db}")),))
+    reader = connect(follower.path(db))
+    reader.execute("ATTACH ? AS b", (str(follower.path(f"b_{db}")),))
+    reader.execute("BEGIN")
+    assert value(reader) == 0
+    writer.executescript("BEGIN IMMEDIATE; UPDATE main.t SET n = 1; UPDATE b.t SET n = 1; COMMIT")
+    assert reader.execute("SELECT n FROM b.t").fetchall() == [(0,)]
+    reader.execute("COMMIT")
+    assert reader.execute("SELECT main.t.n, b.t.n FROM main.t, b.t").fetchall() == [(1, 1)]
+
+
 def test_database_that_is_opened_behind_a_waiting_transaction_is_locked(shared_cluster, db, connect):
     leader, follower, _ = fresh_nodes(shared_cluster)
     writer = counter(connect(leader.path(db)), "DELETE")

@@ -11,8 +11,10 @@
 #include "base/work.h"
 #include "base/wrep.h"
 #include "db/db.h"
+#include "db/files.h"
 #include "db/spool.h"
 #include "db/table.h"
+#include "db/users.h"
 #include "fresh/reader.h"
 #include "reads.h"
 #include "record/entry.h"
@@ -23,6 +25,10 @@
 /* With fresh reads, a repeated question of the writer bars all members for good (fresh/reader.h). Before that, a reader
  * of several members gets one chance to finish. */
 #define FRESH_HOLD_MS 20
+/* A reader that holds one member may itself wait at the bar of another. Once it has held the transaction up for so long, those
+ * bars open now and then, for longer than the pauses of SQLite's busy handler. */
+#define DEADLOCK_MS 3000
+#define UNBARRED_MS 300
 
 /* Readers of all members are welcome again. */
 static void let_in(const struct wrep_part *members, uint32_t count)
@@ -42,6 +48,7 @@ struct wrep_multi_attempt {
 	uint32_t
 		kept; /* so many members have the images that came with the COMMIT, and are gathered */
 	bool has_begun; /* half of it may be in the files: nobody is let in any more */
+	bool has_unbarred; /* for a reader that may be in a deadlock */
 	uint32_t at;	/* the member that ended it */
 	struct {
 		struct wrep_gathered gathered;
@@ -145,6 +152,36 @@ static int attempt(struct wrep *w, struct wrep_multi *multi, struct wrep_multi_a
 	return rc;
 }
 
+static bool may_have_open(pid_t process, struct wrep_db *db)
+{
+	struct wrep_file *f;
+	bool may;
+
+	pthread_mutex_lock(&db->lock);
+	f = wrep_db_file(db, WREP_DB);
+	pthread_mutex_unlock(&db->lock);
+	may = f && wrep_hold_of(db->w, process, f) != WREP_HOLD_NONE;
+	wrep_file_unref(f);
+	return may;
+}
+
+static void break_deadlock(struct wrep_multi *multi, struct wrep_multi_attempt *a)
+{
+	const uint64_t waited_ms = a->waiting.since ? wrep_now_ms() - a->waiting.since : 0;
+	const bool opens = waited_ms >= DEADLOCK_MS && waited_ms % DEADLOCK_MS < UNBARRED_MS;
+	const pid_t reader = multi->members[a->at].db->extra->holder;
+
+	for (uint32_t i = 0; i < multi->count; i++) {
+		struct wrep_db *db = multi->members[i].db;
+
+		if (opens && i != a->at && may_have_open(reader, db))
+			wrep_reader_unbar(db, true);
+		else if (!opens && a->has_unbarred)
+			wrep_reader_bar(db, waited_ms);
+	}
+	a->has_unbarred = opens;
+}
+
 /* One member was busy, or the disk is full. */
 static void put_off(struct wrep_multi *multi, struct wrep_multi_attempt *a, int rc)
 {
@@ -158,6 +195,7 @@ static void put_off(struct wrep_multi *multi, struct wrep_multi_attempt *a, int 
 			wrep_reader_unbar(multi->members[i].db, true);
 		let_in(multi->members, multi->count);
 	} else if (wrep_now_ms() - a->held_since_ms > hold_ms) {
+		break_deadlock(multi, a);
 		let_in(multi->members, multi->count);
 		wrep_work_put_off(&multi->work, LET_IN_MS);
 		a->held_since_ms = wrep_now_ms() + LET_IN_MS;

@@ -5,6 +5,7 @@
 #include "clients/history.h"
 #include "delegation/claims.h"
 #include "fresh/confirmations.h"
+#include "fresh/reader.h"
 #include "world/fiber.h"
 
 /* After an exception ends, the other nodes need a few messages to learn that. */
@@ -15,6 +16,7 @@ static struct {
 	uint64_t gave_up_at;
 	uint64_t apart_until_ns; /* it had no session with the leader */
 	uint64_t full_at_ns;	 /* when its disk last refused a write */
+	uint64_t unbarred_at_ns; /* when it last gave up a bar */
 	/* As a writer: until when it has not waited for each reader, and what the product does about that. */
 	uint64_t unawaited_until_ns[SIM_NODES_MAX];
 	void (*changed)(void *ctx, uint64_t node, bool is_late);
@@ -49,6 +51,8 @@ bool change_is_due(const struct change *c, uint64_t read_at)
 	    of_node[node].gave_up_at > read_at)
 		return false;
 	if (of_node[node].full_at_ns >= c->began_ns) /* the commit may wait in a backlog */
+		return false;
+	if (of_node[node].unbarred_at_ns >= c->began_ns)
 		return false;
 	return !c->is_pushed || (of_node[node].apart_until_ns < c->began_ns &&
 				 of_node[c->node].apart_until_ns < c->began_ns);
@@ -112,6 +116,15 @@ void __wrap_wrep_space_missed(struct wrep *w)
 	note_apart(here());
 	of_node[here()].full_at_ns = sim_now();
 	__real_wrep_space_missed(w);
+}
+
+/* A bar that is given up: for want of space, or for a reader of several databases. */
+SIM_WRAPS(wrep_reader_unbar);
+void __wrap_wrep_reader_unbar(struct wrep_db *db, bool gives_up)
+{
+	if (gives_up && db->is_barred)
+		of_node[here()].unbarred_at_ns = sim_now();
+	__real_wrep_reader_unbar(db, gives_up);
 }
 
 /* ---- late readers ---- */

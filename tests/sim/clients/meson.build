@@ -33,6 +33,7 @@ world_sources += files(
 )
 
 world_wraps += [
+  'wrep_reader_unbar',
   'wrep_space_missed',
   'rlog_submit',
   'rlog_sync',
