@@ -116,10 +116,10 @@ void wrep_commit_end(struct wrep_commit *c, int result)
 /* PAGES entries in flight, of a MiB each: enough to keep disks and network busy, and what a large
  * transaction costs in memory here and in raftlog. */
 #define WINDOW_PARTS 8u
-/* Every other commit waits behind the parts in flight, so there are fewer while others commit, and at first, when that
- * is not known yet. */
+/* Every other commit waits behind the parts in flight, so there are fewer while others commit. */
 #define SHARED_WINDOW_PARTS 2u
 #define SHARED_FOR_PARTS 32u /* after the last entry of others */
+#define RECENT_MS 100u
 #define REPETITIONS_MAX 16 /* a loss may be reported at once, so the timeout alone is no bound */
 
 /* ---- space --------------------------------------------------------------------------------------- */
@@ -269,9 +269,7 @@ static unsigned window(struct wrep *w, struct wrep_outgoing *out)
 			out->shared_until_part = out->next_part + SHARED_FOR_PARTS;
 		out->others_index = others;
 	}
-	return out->next_part < out->shared_until_part || out->next_part < WINDOW_PARTS
-		       ? SHARED_WINDOW_PARTS
-		       : WINDOW_PARTS;
+	return out->next_part < out->shared_until_part ? SHARED_WINDOW_PARTS : WINDOW_PARTS;
 }
 
 /* As struct wrep_source says. */
@@ -434,6 +432,13 @@ static void take_streamed(struct wrep_db *db, struct wrep_commit *c)
 	c->dropped_count = s.dropped_count;
 }
 
+/* Has this node just committed to another file? db->lock held. */
+static bool others_are_busy(const struct wrep_db *db)
+{
+	return atomic_load(&db->w->delivered) > db->state.index + WINDOW_PARTS &&
+	       wrep_now_ms() - atomic_load(&db->w->wrote_ms) < RECENT_MS;
+}
+
 /* Fill in what depends on the replicated state, and make it the undecided transaction. db->lock held. 0:
  * wrep_txn_unlock() is to follow, after which `c` belongs to its requests. */
 static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
@@ -456,6 +461,8 @@ static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 	c->checksum = wrep_pagesum_preview(&db->state.sum, c->page_size, c->page_count, c->changes,
 					   c->change_count);
 	wrep_commit_count_parts(c);
+	if (c->parts && others_are_busy(db))
+		c->out->shared_until_part = c->out->next_part + WINDOW_PARTS;
 	if (c->mode != WREP_COMMIT_WAL)
 		wrep_txn_enter(db, WREP_TXN_COMMITTING);
 	db->pending = c;
