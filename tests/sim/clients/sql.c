@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "clients/sqlite_os.h"
+#include "world/node.h"
 
 static const char *const schemas[] = {"main", "other"};
 static const char *const mode_words[] = {"wal", "delete", "truncate", "persist", "memory", "off"};
@@ -17,6 +18,14 @@ static unsigned count_of(const struct connection *c)
 }
 
 /* ---- statements ---- */
+
+/* With synchronous=OFF and no journal file, close() waits for a commit, and then drops the locks that another thread has taken
+ * meanwhile (docs/limits.md). */
+static bool has_lost_lock(const struct connection *c)
+{
+	return sqlite3_extended_errcode(c->db) == SQLITE_IOERR_RDLOCK &&
+	       process_has_had_threads() && c->databases[0]->modes >= 1u << JOURNAL_MEMORY;
+}
 
 static int judge(struct connection *c, const char *sql, int rc)
 {
@@ -30,7 +39,7 @@ static int judge(struct connection *c, const char *sql, int rc)
 	/* A read-only connection cannot take the lock that locking_mode=EXCLUSIVE needs in WAL mode. A huge
 	 * transaction may be refused after several changes of leader. */
 	if (rc == SQLITE_IOERR && sqlite3_extended_errcode(c->db) != SQLITE_IOERR_LOCK &&
-	    c->databases[0]->row_bytes_max < HUGE_BYTES)
+	    c->databases[0]->row_bytes_max < HUGE_BYTES && !has_lost_lock(c))
 		expect_no_error(c->databases[0]->timeline.path, sqlite3_errmsg(c->db));
 	return rc;
 }
@@ -434,6 +443,10 @@ static int commit(struct connection *c, struct version *v[2], const enum journal
 	}
 	rc = run(c, "COMMIT");
 	outcome = outcome_of_commit(rc, is_pair || !v[1]);
+	/* A daemon that stops may leave the pages in the kernel's cache, with no journal to undo them (docs/limits.md). */
+	for (unsigned i = 0; i < 2 && v[i] && rc; i++)
+		v[i]->is_early |= modes[i] >= JOURNAL_MEMORY &&
+				  sim_daemons[process_node()->index].state == SIM_STOPPING;
 	for (unsigned i = 0; i < 2 && v[i]; i++)
 		version_end(v[i], outcome);
 	if (rc)
@@ -490,12 +503,15 @@ int connection_maintain(struct connection *c)
 		"VACUUM",
 	};
 	const char *sql = ONE_OF(statements);
-	const int rc = connection_read(c, false);
+	int rc = connection_read(c, false);
 
 	if (rc || c->mode == JOURNAL_OFF)
 		return rc;
 	sim_trace("%s", sql);
-	return run(c, "%s", sql);
+	rc = run(c, "%s", sql);
+	if (!rc && c->databases[0]->modes & 1u << JOURNAL_WAL)
+		note_revocation(c, 0);
+	return rc;
 }
 
 /* ---- new databases ---- */
