@@ -133,6 +133,8 @@ static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct 
 	for (struct wrep_op **sharer = &c->sharers; *sharer; sharer = &(*sharer)->next)
 		*sharer = wrep_gate_commit(db, *sharer);
 	install_end(db, c, rc);
+	if (rc && c->mode != WREP_COMMIT_WAL) /* the node stops, and its overlay may go before that */
+		db->half_applied = true;
 	if (!rc) {
 		wrep_spool_applied(db, spool);
 		wrep_db_shows(db, c->base_version + 1, c->index,

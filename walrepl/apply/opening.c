@@ -62,6 +62,8 @@ int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_
 	}
 	if (f->fd < 0) /* it has lost its name, and the last who had it open is gone */
 		rc = -ESTALE;
+	else if (f->kind == WREP_DB && !internal && f->db->half_applied && wrep_stopping(f->db->w))
+		rc = -ENOTCONN; /* it will not be completed */
 	else if (f->kind == WREP_DB && !internal)
 		rc = admit(f, flags, op);
 	if (rc)
