@@ -200,4 +200,6 @@ class Catalog:
             # An emulated machine needs a core of its own. On two cores it begins first, beside one build at a time.
             if suite.name == "places/test_kernels":
                 suite.slots = 6
+                if not self.soak:
+                    continue
             yield suite

@@ -18,14 +18,9 @@ def check_main_job(machine, kernel):
     assert scenario.succeeded(machine.sh("cat /proc/sys/kernel/tainted")) == "0", "the kernel has logged a warning"
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize(
-    "kernel",
-    [
-        kernels.DEBIAN_12,
-        pytest.param(kernels.DEBIAN_11, marks=pytest.mark.soak),
-        pytest.param(kernels.DEBIAN_13, marks=pytest.mark.soak),
-    ],
-    ids=lambda kernel: kernel.suite,
+    "kernel", [kernels.DEBIAN_11, kernels.DEBIAN_12, kernels.DEBIAN_13], ids=lambda kernel: kernel.suite
 )
 def test_cluster_under_debians_kernel_loses_nothing(directory, kernel):
     with Machine(directory, kernel, PROGRAM) as machine:

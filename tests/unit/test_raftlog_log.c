@@ -1475,7 +1475,8 @@ static void random_steps_and_crashes_match_the_model(void **state)
 {
 	const char *seed = getenv("RLOG_TEST_SEED"), *runs = getenv("RLOG_TEST_RUNS");
 	uint64_t first = seed ? strtoull(seed, NULL, 0) : 1;
-	uint64_t count = runs ? strtoull(runs, NULL, 0) : seed ? 1 : 150;
+	const uint64_t usual = getenv("DQLITEFS_SOAK") ? 150 : 50;
+	uint64_t count = runs ? strtoull(runs, NULL, 0) : seed ? 1 : usual;
 
 	(void)state;
 	print_message("# seeds %llu to %llu\n", (unsigned long long)first,
