@@ -3,6 +3,7 @@
 import hashlib
 import os
 import subprocess
+import time
 
 import pytest
 from conftest import preloaded
@@ -57,8 +58,13 @@ def test_other_commits_pass_and_readers_get_all_of_it(slow):
         until("the reader's node has the row", lambda: other.value("SELECT count(*) FROM t") == 1)
         assert os.fstat(early.fileno()).st_size == 0 and early.read() == b""
         assert is_moving(writer, content) and is_moving(reader, content)
+        other.execute("BEGIN")
+        assert other.value("SELECT count(*) FROM t") == 1
+        sql(writer, "a.db", "INSERT INTO t VALUES(2)", busy_ms=20000)  # which the reader's node has to put off
         late = subprocess.Popen(["md5sum", reader.path("large")], stdout=subprocess.PIPE, text=True)
         cluster.workspace.children.append(late)
+        time.sleep(4)  # an open waits behind such a transaction for the election timeout only
+        other.execute("COMMIT")
         flag.unlink()
         assert copier.wait(60) == 0
         assert late.communicate(timeout=60)[0].split()[0] == hashlib.md5(content).hexdigest()

@@ -543,6 +543,19 @@ bool wrep_queue_has_put_off(struct wrep_queue *q)
 	return has;
 }
 
+bool wrep_queue_is_stuck(struct wrep_queue *q)
+{
+	const struct wrep_work *running;
+	bool is;
+
+	pthread_mutex_lock(&q->lock);
+	running = TAILQ_FIRST(&q->running);
+	is = !TAILQ_EMPTY(&q->put_off) && TAILQ_EMPTY(&q->yielded) &&
+	     !(running && running->yields_to);
+	pthread_mutex_unlock(&q->lock);
+	return is;
+}
+
 uint64_t wrep_queue_undone_entry(struct wrep_queue *q)
 {
 	struct wrep_work *work;

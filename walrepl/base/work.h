@@ -98,7 +98,7 @@ struct wrep_work {
 	unsigned again_ms;
 	uint64_t again_at_ns;
 	bool yields;
-	uint64_t yields_to; /* the works up to this sequence */
+	uint64_t yields_to; /* the works up to this sequence; 0: it has never yielded */
 	unsigned place_count, places_behind; /* the latter are not the first of their lanes */
 	struct wrep_place *places;
 	TAILQ_ENTRY(wrep_work) link, state_link, scope_link, overtaking_link;
@@ -146,6 +146,8 @@ bool wrep_queue_holds(struct wrep_queue *q,
 		      const char *name);	      /* one of that kind that does not run? */
 uint64_t wrep_queue_done_count(struct wrep_queue *q); /* so far */
 bool wrep_queue_has_put_off(struct wrep_queue *q);    /* any work but the one that runs? */
+/* The same, but false while a work that yields is under way: whoever waits may be waiting for that one. */
+bool wrep_queue_is_stuck(struct wrep_queue *q);
 /* The first entry that is not carried out and needs the log; 0: there is none. */
 uint64_t wrep_queue_oldest_entry(struct wrep_queue *q);
 /* The first entry that is not carried out, also if it is recorded; 0: there is none. Everything before it is in the

@@ -141,7 +141,7 @@ void wrep_arrivals_tick(struct wrep_fresh *f)
 		return;
 	if (!wrep_is_ready(f->w) || wrep_has_no_space(f->w))
 		limit_ms = 0;
-	else if (wrep_queue_has_put_off(f->w->queue))
+	else if (wrep_queue_is_stuck(f->w->queue))
 		limit_ms = f->election_ms;
 	while ((op = take_overdue(f, limit_ms)))
 		op->done(op, -ETIMEDOUT);
