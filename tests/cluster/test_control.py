@@ -167,6 +167,15 @@ def test_leader_whose_mount_is_taken_away_hands_over_while_files_are_open(worksp
     assert former.wait_ended() == 0
 
 
+def is_locked_out(application):
+    try:
+        application.execute("INSERT INTO t VALUES(2)")
+    except SqlError as error:
+        assert "SQLITE_BUSY" in str(error)
+        return True
+    return False
+
+
 def test_lead_does_not_follow_a_writer_whose_mount_is_taken_away(workspace, db):
     cluster = Cluster(workspace, options=("--follow-writer=on",)).start()
     former = cluster.leader()
@@ -176,9 +185,9 @@ def test_lead_does_not_follow_a_writer_whose_mount_is_taken_away(workspace, db):
         assert run(["umount", "-l", str(former.mnt)]).code == 0
         until("it leads no more", lambda: "role=follower" in former.log_text().split("unmounted, serving")[-1])
         led = former.log_text().count("role=leader")
+        until("it has released the delegation too", lambda: is_locked_out(application))
         for _ in range(50):
-            with pytest.raises(SqlError, match="SQLITE_BUSY"):
-                application.execute("INSERT INTO t VALUES(2)")
+            assert is_locked_out(application)
             time.sleep(0.02)
         assert former.log_text().count("role=leader") == led
     assert former.wait_ended() == 0
