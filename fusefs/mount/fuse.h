@@ -17,7 +17,7 @@
 #define FSD_LIBFUSE_IS_PATCHED 0
 #endif
 
-/* Of libfuse/0005-*.patch; without that no interrupt is reported. */
+/* Needs libfuse/0005-*.patch; without that no interrupt is reported. */
 #ifndef FUSE_HAS_INTERRUPT_OP
 #define fuse_req_unique(req) 0
 #endif
