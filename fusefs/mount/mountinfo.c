@@ -200,16 +200,7 @@ int fsd_mountinfo_open(void)
 	return fd < 0 ? -errno : fd;
 }
 
-bool fsd_mountinfo_has(int fd, int id)
+int fsd_mountinfo_by_id(int fd, int id, unsigned device, struct fsd_mountinfo *out)
 {
-	struct fsd_mountinfo m;
-
-	return find(fd, &(struct query){.id = &id}, &m) != -ENOENT;
-}
-
-bool fsd_mountinfo_is_read_only(int fd, int id)
-{
-	struct fsd_mountinfo m;
-
-	return !find(fd, &(struct query){.id = &id}, &m) && m.read_only;
+	return find(fd, &(struct query){.id = &id, .device = &device}, out);
 }

@@ -39,17 +39,15 @@ int fsd_mountinfo_aside(const char *data, struct fsd_mountinfo *out);
 /* A descriptor of it, which poll(2) knows for POLLPRI when the mounts have changed; or -errno. */
 int fsd_mountinfo_open(void);
 
-/* Is mount `id` still there? When that cannot be told, yes. `fd` is of fsd_mountinfo_open(), so that no
- * lack of descriptors stands in the way; -1: open one. */
-bool fsd_mountinfo_has(int fd, int id);
+/* Finds the mount `id` of the file system whose minor device number is `device`. The ID alone is not enough: the kernel
+ * gives it to the next mount as soon as this one is gone. `fd` is of fsd_mountinfo_open(), so that no lack of
+ * descriptors stands in the way; -1: open one. 0, -ENOENT, -errno. */
+int fsd_mountinfo_by_id(int fd, int id, unsigned device, struct fsd_mountinfo *out);
 
 /* Undo the \ooo escapes of a field, in place. */
 void fsd_mountinfo_unescape(char *field);
 
 /* One line into `out`; false when it is no line of mountinfo. */
 bool fsd_mountinfo_parse(char *line, struct fsd_mountinfo *out);
-
-/* Is that mount read-only? False also where that cannot be told. */
-bool fsd_mountinfo_is_read_only(int fd, int id);
 
 #endif

@@ -56,13 +56,14 @@ int fsd_place_watch(struct fsd_place *p)
 	return p->mounts_fd = fsd_mountinfo_open();
 }
 
-/* The id of the topmost mount at the mount point, without asking ourselves for anything. Its
+/* The id of the topmost mount at `path` ("": of `dir_fd` itself), without asking ourselves for anything. Its
  * connection's number, too. */
-static int read_mount_id(const char *mountpoint, unsigned *connection)
+static int read_mount_id(int dir_fd, const char *path, unsigned *connection)
 {
 	struct statx stx;
 
-	if (statx(AT_FDCWD, mountpoint, AT_STATX_DONT_SYNC | AT_NO_AUTOMOUNT, STATX_MNT_ID, &stx))
+	if (statx(dir_fd, path, AT_STATX_DONT_SYNC | AT_NO_AUTOMOUNT | AT_EMPTY_PATH, STATX_MNT_ID,
+		  &stx))
 		return -errno;
 	if (connection)
 		*connection = stx.stx_dev_minor;
@@ -122,6 +123,7 @@ static int move_to_mountpoint(struct fsd *fs, const char *aside)
 	fd = open_tree(AT_FDCWD, aside, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
 	if (fd < 0)
 		return -errno;
+	fs->place->mount_id = read_mount_id(fd, "", NULL);
 	if (fs->place->dead)
 		rv = replace_dead_mount(fs, fd);
 	else if (move_mount(fd, "", AT_FDCWD, fs->mountpoint, MOVE_MOUNT_F_EMPTY_PATH))
@@ -149,7 +151,7 @@ static int mount_by_way_of(struct fsd *fs, const char *aside, char errmsg[FSD_ER
 	if (rv)
 		return fsd_fail(errmsg, rv, "cannot mount at %s: %s", fs->mountpoint,
 				fsd_session_complaint("libfuse gave no reason"));
-	p->mount_id = read_mount_id(aside, &p->device);
+	p->mount_id = read_mount_id(AT_FDCWD, aside, &p->device);
 	start_guarding(fs, p->device);
 	rv = fsd_session_start(fs, errmsg);
 	if (rv)
@@ -166,7 +168,6 @@ static int mount_by_way_of(struct fsd *fs, const char *aside, char errmsg[FSD_ER
 					: "cannot mount at %s: %s",
 				fs->mountpoint, strerror(-rv));
 	p->dead = false;
-	p->mount_id = read_mount_id(fs->mountpoint, NULL);
 	return 0;
 }
 
@@ -196,20 +197,31 @@ int fsd_place_mount(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 	return 0;
 }
 
+/* No other file system gets our device number while the clone or the guard holds ours. */
+static int find_mount(const struct fsd_place *p, struct fsd_mountinfo *out)
+{
+	return fsd_mountinfo_by_id(p->mounts_fd, p->mount_id, p->device, out);
+}
+
 bool fsd_place_is_visible(const struct fsd *fs)
 {
-	return fsd_mountinfo_has(fs->place->mounts_fd, fs->place->mount_id);
+	struct fsd_mountinfo m;
+
+	return find_mount(fs->place, &m) != -ENOENT; /* also when that cannot be told */
 }
 
 void fsd_place_note_remount(struct fsd *fs)
 {
-	wrep_read_only(fs->wrep,
-		       fsd_mountinfo_is_read_only(fs->place->mounts_fd, fs->place->mount_id));
+	struct fsd_mountinfo m;
+
+	if (!find_mount(fs->place, &m))
+		wrep_read_only(fs->wrep, m.read_only);
 }
 
 void fsd_place_detach(struct fsd *fs)
 {
 	/* Somebody may have mounted something else on top: that stays. */
-	if (fsd_place_is_visible(fs) && read_mount_id(fs->mountpoint, NULL) == fs->place->mount_id)
+	if (fsd_place_is_visible(fs) &&
+	    read_mount_id(AT_FDCWD, fs->mountpoint, NULL) == fs->place->mount_id)
 		umount2(fs->mountpoint, MNT_DETACH | UMOUNT_NOFOLLOW);
 }

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from harness import PROGRAM, Connection, Node, is_mounted, run, sql, sql_file, until
+from harness import PROGRAM, PYTHON, WORKERS, Connection, Node, is_mounted, mounts_under, run, sql, sql_file, until
 
 PROTECTED = "protected from now on"
 
@@ -249,3 +249,24 @@ def test_umount_names_the_programs_that_use_the_mount_and_no_other(node):
         assert result.code == 1 and says in result.err, result
     result = run([PROGRAM, "umount", str(node.mnt)])
     assert result.code == 0, result
+
+
+@pytest.mark.parametrize("is_signalled", [False, True], ids=["unmounted", "unmounted and signalled"])
+def test_later_mount_with_the_same_id_is_not_taken_for_ours(node, is_signalled):
+    """On a machine where containers come and go, an ID is used again before the daemon has looked."""
+    for _ in range(20):
+        node.pause()
+        result = run([PYTHON, WORKERS / "reuse_mount_id.py", node.mnt])
+        assert result.code in (0, 3), result
+        successors = mounts_under(node.mnt)
+        if is_signalled:
+            node.process.terminate()
+        node.resume()
+        assert node.wait_ended() == 0
+        assert mounts_under(node.mnt) == successors
+        if result.code == 0:
+            return
+        for _ in successors:
+            assert run(["umount", node.mnt]).code == 0
+        node.start()
+    pytest.fail("other processes took the mount ID every time")

@@ -57,7 +57,7 @@ static void parse_of_a_short_line_is_refused(void **state)
 
 static void lookup_of_what_is_mounted_finds_it(void **state)
 {
-	struct fsd_mountinfo m;
+	struct fsd_mountinfo m, found;
 	int fd;
 
 	if (fsd_mountinfo_at("/proc", &m))
@@ -66,12 +66,14 @@ static void lookup_of_what_is_mounted_finds_it(void **state)
 	fd = fsd_mountinfo_open();
 	assert_true(fd >= 0);
 	for (int again = 0; again < 2; again++) {
-		assert_true(fsd_mountinfo_has(fd, m.id));
-		assert_false(fsd_mountinfo_has(fd, -1));
+		assert_int_equal(fsd_mountinfo_by_id(fd, m.id, m.device, &found), 0);
+		assert_string_equal(found.mountpoint, "/proc");
+		assert_int_equal(fsd_mountinfo_by_id(fd, -1, m.device, &found), -ENOENT);
+		assert_int_equal(fsd_mountinfo_by_id(fd, m.id, m.device + 1, &found), -ENOENT);
 	}
 	close(fd);
-	assert_true(fsd_mountinfo_has(-1, m.id));
-	assert_false(fsd_mountinfo_has(-1, -1));
+	assert_int_equal(fsd_mountinfo_by_id(-1, m.id, m.device, &found), 0);
+	assert_int_equal(fsd_mountinfo_by_id(-1, -1, m.device, &found), -ENOENT);
 	assert_int_equal(fsd_mountinfo_at("/proc/no such", &m), -ENOENT);
 	assert_true(fsd_mountinfo_count("/proc") > 0);
 	assert_int_equal(fsd_mountinfo_count("/proc/no such"), 0);
