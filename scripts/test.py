@@ -77,7 +77,7 @@ def print_totals(run: Run, seconds: float) -> None:
     for name, reasons in run.broken:  # once more, where one looks first
         print(f"failed: {name}")
         for reason in reasons[:10]:
-            print(f"     | {reason[:400]}")
+            print(f"     | {reason[:1200]}")
     skipped = f", {run.total.skipped} skipped" if run.total.skipped else ""
     print(f"{run.total.passed} passed, {run.total.failed} failed{skipped}", flush=True)
 

@@ -60,7 +60,7 @@ class Run:
         lines = text_of(suite.log).splitlines()
         if result.failed:
             self.broken.append((suite.name, [problem] * bool(problem) + result.reasons))
-            lines = lines[-SHOWN:]
+            lines = [line for line in lines if not re.search(r"::.* PASSED\b", line)][-SHOWN:]
         else:
             lines = [line for line in lines if re.search("# ?SKIP|^SKIPPED", line)]
         for line in lines if result.failed or result.skipped else ():

@@ -659,7 +659,10 @@ class Node:
 
     def stop(self, timeout=20):
         """`dqlitefs umount`, and all that it promises."""
-        result = run([self.program, "umount", str(self.mnt)], timeout)
+        try:
+            result = run([self.program, "umount", str(self.mnt)], timeout)
+        except Hang as hang:
+            raise Hang(f"{hang}\n{self.log_tail(3)}") from None
         assert result.code == 0, f"umount of {self}: {result}"
         code = self.wait_ended(timeout)
         assert code == 0, f"{self} ended with {code} after umount:\n{self.log_tail(15)}"
