@@ -260,7 +260,7 @@ static int take_batch(struct scan *s, uint64_t at, uint64_t end)
 	for (; at < end; at += rlog_record_bytes(r.len)) {
 		rlog_record_decode(s->bytes + at, s->header.bytes - at, s->meta->epoch, &r);
 		if (r.type == RLOG_RECORD_TRUNCATE) {
-			if (r.index >= s->next_index ||
+			if (r.index == 0 || r.index >= s->next_index ||
 			    (r.index < s->first_index && s->snapshot_index == 0))
 				return damaged(s, s->header.seq, at, "truncation outside the log");
 			s->next_index = r.index;

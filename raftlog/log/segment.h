@@ -7,6 +7,8 @@
 #include "raftlog.h"
 
 #define RLOG_SEGMENT_NAME_SIZE 32
+/* Indexes count from 1. No log reaches this one, and below it no arithmetic on them wraps around. */
+#define RLOG_INDEX_LIMIT (UINT64_C(1) << 63)
 
 /* "segment-0000000000000001.log" */
 void rlog_segment_name(char name[RLOG_SEGMENT_NAME_SIZE], uint64_t seq);

@@ -88,8 +88,8 @@ int rlog_snapshot_decode(struct rlog_buf *image, uint64_t cluster_id, struct rlo
 	out->conf_len = le32toh(h.conf_len);
 	out->payload = out->conf + out->conf_len;
 	out->payload_len = le32toh(h.payload_len);
-	if (out->index == 0 || out->term == 0 || out->taken_term < out->term ||
-	    out->conf_index == 0 || out->conf_index > out->index ||
+	if (out->index == 0 || out->index >= RLOG_INDEX_LIMIT || out->term == 0 ||
+	    out->taken_term < out->term || out->conf_index == 0 || out->conf_index > out->index ||
 	    rlog_configuration_check(out->conf, out->conf_len) != 0)
 		return -EBADMSG;
 	out->image = rlog_buf_ref(image);

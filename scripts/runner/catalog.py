@@ -141,7 +141,7 @@ class Catalog:
                 continue
             corpus = (builds.RELEASE if self.soak else OUT) / "fuzz" / name
             corpus.mkdir(parents=True, exist_ok=True)
-            short = ["-seed=1", f"-runs={FUZZ_RUNS.get(name, FUZZ_RUNS_OTHERWISE)}"]
+            short = ["-seed=1", "-reload=0", f"-runs={FUZZ_RUNS.get(name, FUZZ_RUNS_OTHERWISE)}"]
             command = [builds.SANITIZED.directory / "tests" / "fuzz" / source.stem, corpus]
             # Leaks are still reported at the end. Descriptor 2 gets a complaint for most inputs.
             words = ["-detect_leaks=0", "-close_fd_mask=2", "-timeout=120", f"-artifact_prefix={corpus}-"]

@@ -10,6 +10,7 @@
 #include "log/meta.h"
 #include "log/open.h"
 #include "log/read.h"
+#include "log/segment.h"
 #include "offline/dump.h"
 #include "samples.h"
 
@@ -27,6 +28,15 @@ static const struct file {
 };
 
 static _Alignas(RLOG_BLOCK) uint8_t content[SEGMENT_BLOCKS][RLOG_BLOCK];
+
+ssize_t __wrap_getrandom(void *bytes, size_t len, unsigned flags);
+
+/* A log's epoch is random. With a constant one the seeds, and so the run, repeat. */
+ssize_t __wrap_getrandom(void *bytes, size_t len, unsigned flags)
+{
+	memset(bytes, 0x5a, len);
+	return (ssize_t)len;
+}
 
 static void ignore_line(void *ctx, char level, const char *line)
 {
@@ -80,6 +90,10 @@ static void use_log(struct rlog_disk *d, struct rlog_log *log)
 	for (uint64_t index = rlog_log_first(log); index <= last; index++) {
 		MUST(rlog_log_read(log, index, &record) == 0 && record.index == index);
 		rlog_buf_unref(record.buf);
+	}
+	if (last >= RLOG_INDEX_LIMIT - 2) { /* the next segment would begin past the limit */
+		rlog_log_close(log);
+		return;
 	}
 	last += append(log, record.term) == 0;
 	rlog_log_close(log);

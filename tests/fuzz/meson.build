@@ -17,6 +17,10 @@ any_checksum = declare_dependency(
   sources: files('any_checksum.c'),
   link_args: '-Wl,--wrap=XXH3_64bits,--wrap=XXH3_64bits_digest')
 
+repeatable_disk = declare_dependency(
+  sources: files('../sim/memdisk.c'),
+  link_args: '-Wl,--wrap=getrandom')
+
 node = declare_dependency(sources: files('node.c'), link_args: '-Wl,--wrap=main')
 
 fuzzers = {
@@ -29,7 +33,7 @@ fuzzers = {
   'entry': [],
   'feed': [any_checksum],
   'journal': [],
-  'log': [any_checksum, declare_dependency(sources: files('../sim/memdisk.c'))],
+  'log': [any_checksum, repeatable_disk],
   'manifest': [],
   'message': [any_checksum],
   'page_server': [node],

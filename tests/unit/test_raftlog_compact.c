@@ -315,6 +315,41 @@ static bool keep_none(void *arg, size_t sector)
 
 /* The log on disk still ends in 40 entries of term 1 when power fails, since the truncation that replaces
  * them from 8 on was staged only. */
+/* No node writes this record, and its checksum is valid. */
+static void truncation_to_index_0_is_damage(void **state)
+{
+	static _Alignas(RLOG_BLOCK) uint8_t block[RLOG_BLOCK];
+	const struct iovec iov = {block, RLOG_BLOCK};
+	struct memdisk *m = disk_with(1, 1);
+	struct rlog_disk *d = memdisk_disk(m);
+	struct rlog_log *l = open_log(m);
+	struct rlog_record_header entry, truncation;
+	struct rlog_segment_header h;
+	char name[RLOG_SEGMENT_NAME_SIZE], errmsg[RLOG_ERRMSG_SIZE];
+	int handle;
+
+	(void)state;
+	assert_int_equal(take_snapshot(m, l, 1, 1), 0);
+	rlog_log_close(l);
+	rlog_segment_name(name, 1);
+	handle = d->open(d, name, false);
+	assert_int_equal(d->pread(d, handle, block, RLOG_BLOCK, 0), RLOG_BLOCK);
+	assert_int_equal(rlog_segment_header_decode(block, &h), 0);
+	assert_int_equal(d->pread(d, handle, block, RLOG_BLOCK, RLOG_BLOCK), RLOG_BLOCK);
+	assert_true(rlog_record_decode(block, RLOG_BLOCK, h.epoch, &entry));
+	truncation = (struct rlog_record_header){.type = RLOG_RECORD_TRUNCATE,
+						 .last = true,
+						 .epoch = h.epoch,
+						 .batch = entry.batch + 1,
+						 .chain = entry.checksum};
+	rlog_record_encode(block + rlog_record_bytes(LEN), &truncation, NULL);
+	assert_int_equal(d->pwritev(d, handle, &iov, 1, RLOG_BLOCK), RLOG_BLOCK);
+	assert_int_equal(d->close(d, handle), 0);
+	assert_int_equal(try_open(m, &l, errmsg), -EBADMSG);
+	assert_non_null(strstr(errmsg, "truncation outside the log"));
+	memdisk_free(m);
+}
+
 static void compaction_before_a_truncation_is_durable_waits(void **state)
 {
 	(void)state;
@@ -765,6 +800,7 @@ int main(void)
 		cmocka_unit_test(snapshot_without_its_log_is_damage),
 		cmocka_unit_test(segments_without_their_snapshot_are_damage),
 		cmocka_unit_test(truncation_below_the_first_segment_left_begins_the_log),
+		cmocka_unit_test(truncation_to_index_0_is_damage),
 		cmocka_unit_test(compaction_before_a_truncation_is_durable_waits),
 		cmocka_unit_test(replaced_log_begins_behind_the_snapshot),
 		cmocka_unit_test(snapshot_that_the_log_does_not_reach_or_contradicts_replaces_it),

@@ -75,6 +75,20 @@ static void header_encoded_decodes_and_any_flipped_bit_does_not(void **state)
 	assert_int_equal(rlog_segment_header_decode(block, &h), -EBADMSG);
 }
 
+static void header_with_an_impossible_first_index_is_refused(void **state)
+{
+	static const uint64_t indexes[] = {0, RLOG_INDEX_LIMIT, UINT64_MAX};
+	struct rlog_segment_header h = header;
+	uint8_t block[RLOG_BLOCK];
+
+	(void)state;
+	for (size_t i = 0; i < sizeof(indexes) / sizeof(*indexes); i++) {
+		h.first_index = indexes[i];
+		rlog_segment_header_encode(block, &h);
+		assert_int_equal(rlog_segment_header_decode(block, &h), -EBADMSG);
+	}
+}
+
 static void record_encoded_decodes_and_any_flipped_bit_does_not(void **state)
 {
 	static const size_t lens[] = {0, 1, 7, 8, 9, 64, 1000};
@@ -127,6 +141,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(name_parsed_only_in_its_exact_form),
 		cmocka_unit_test(header_encoded_decodes_and_any_flipped_bit_does_not),
+		cmocka_unit_test(header_with_an_impossible_first_index_is_refused),
 		cmocka_unit_test(record_encoded_decodes_and_any_flipped_bit_does_not),
 	};
 

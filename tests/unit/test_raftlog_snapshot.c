@@ -127,6 +127,7 @@ static void what_cannot_be_is_refused(void **state)
 	struct rlog_buf *conf = voters(NODE, NODE);
 	const struct rlog_snapshot cases[] = {
 		{0, 5, 5, 0, conf->data, NULL, conf->len, 0, NULL},
+		{UINT64_MAX, 5, 5, 2, conf->data, NULL, conf->len, 0, NULL},
 		{9, 0, 5, 2, conf->data, NULL, conf->len, 0, NULL},
 		{9, 5, 4, 2, conf->data, NULL, conf->len, 0, NULL},
 		{9, 5, 5, 0, conf->data, NULL, conf->len, 0, NULL},
