@@ -84,8 +84,8 @@ static int append(struct rlog_log *log, uint64_t term)
 static void use_log(struct rlog_disk *d, struct rlog_log *log)
 {
 	char errmsg[RLOG_ERRMSG_SIZE];
-	uint64_t last = rlog_log_last(log);
-	struct rlog_record record = {.term = 1};
+	uint64_t last = rlog_log_last(log), term, voted_for;
+	struct rlog_record record;
 
 	for (uint64_t index = rlog_log_first(log); index <= last; index++) {
 		MUST(rlog_log_read(log, index, &record) == 0 && record.index == index);
@@ -95,7 +95,8 @@ static void use_log(struct rlog_disk *d, struct rlog_log *log)
 		rlog_log_close(log);
 		return;
 	}
-	last += append(log, record.term) == 0;
+	rlog_log_meta(log, &term, &voted_for);
+	last += append(log, term) == 0;
 	rlog_log_close(log);
 	MUST(rlog_log_open(&log, d, &options, errmsg) == 0 && rlog_log_last(log) == last);
 	rlog_log_close(log);
