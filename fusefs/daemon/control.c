@@ -112,6 +112,10 @@ static json_t *answer_quiesce(struct fsd *fs, int lasts_ms, uint64_t opened)
 				 "index", fsd_number_json(still.index), "databases",
 				 fsd_status_databases(fs, &files), "local", local);
 	json_decref(local);
+	if (rv == -EMFILE)
+		return error_answer(
+			"the daemon is out of file descriptors, so it cannot pause the writers: raise its "
+			"limit (ulimit -Hn, or LimitNOFILE= of a service), or name fewer databases");
 	if (rv == -EBUSY)
 		return error_answer(
 			"a transaction is open on this node for %u s, or a reader delays the replication of a database: see 'dqlitefs status', then retry, or use another node",

@@ -1,5 +1,7 @@
 """What an operation costs for each file or database, counted in requests, entries and manifests."""
 
+import contextlib
+import itertools
 import json
 import os
 import socket
@@ -144,3 +146,20 @@ def test_backup_refuses_more_databases_than_descriptors_allow(workspace: Workspa
     assert result.code == 1 and "this command needs 64 file descriptors" in result.err, result
     ok("prlimit", "--nofile=64:64", *backup, *names[:12])
     assert "out of file descriptors" not in node.log_text()
+
+
+def test_backup_names_the_descriptors_that_applications_have_used_up(workspace: Workspace, tmp_path: Path) -> None:
+    """The estimate admits this backup, because it leaves out the files that applications have open."""
+    node = lead(Node(workspace, "n1", prefix=["prlimit", "--nofile=300:300"]))
+    for i in range(12):
+        sql(node, f"{i}.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
+    backup = [PROGRAM, "backup", node.mnt, tmp_path / "backup"]
+    numbers = itertools.count()
+    with contextlib.ExitStack() as stack:
+        while (result := run(backup)).code == 0:
+            (tmp_path / "backup").unlink()
+            for _ in range(8):
+                stack.enter_context(node.path(f"file-{next(numbers)}").open("wb"))
+    assert result.code == 1 and "the daemon is out of file descriptors" in result.err, result
+    assert not (tmp_path / "backup").exists()
+    ok(*backup)

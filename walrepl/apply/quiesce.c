@@ -244,15 +244,19 @@ static int pause_writers(struct wrep *w, uint64_t latest_ns)
 int wrep_quiesce(struct wrep *w, unsigned patience_ms, unsigned lasts_ms, struct wrep_quiesced *out)
 {
 	const uint64_t latest_ns = rlog_clock_ns() + patience_ms * RLOG_NS_PER_MS;
+	const unsigned shortages = atomic_load(&w->shortages);
 	int pause, rc = wrep_is_ready(w) ? begin(w, latest_ns, lasts_ms) : -EAGAIN;
 
 	if (rc)
 		return rc;
 	pause = pause_writers(w, latest_ns);
-	if (!pause || pause == -EROFS)
-		return wait(w, pause, out);
-	end(w, false);
-	return pause;
+	if (!pause || pause == -EROFS) {
+		rc = wait(w, pause, out);
+	} else {
+		end(w, false);
+		rc = pause;
+	}
+	return rc == -EBUSY && atomic_load(&w->shortages) != shortages ? -EMFILE : rc;
 }
 
 int wrep_quiesce_end(struct wrep *w, uint64_t ticket)

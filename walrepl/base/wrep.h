@@ -137,6 +137,7 @@ struct wrep {
 	/* Descriptors of the process; those from fd_spare on are for the daemon alone. */
 	int fd_limit, fd_spare;
 	_Atomic uint64_t short_logged_ms;
+	_Atomic unsigned shortages; /* how often there was none left */
 	unsigned closed_conns; /* the applier's own */
 
 	/* ---- changed by txn/ ---- */

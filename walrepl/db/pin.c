@@ -62,6 +62,7 @@ bool wrep_out_of_descriptors(struct wrep *w, int error, const char *name)
 
 	if (error != -EMFILE && error != -ENFILE)
 		return false;
+	atomic_fetch_add(&w->shortages, 1);
 	if ((!last || now - last > LOG_MS) &&
 	    atomic_compare_exchange_strong(&w->short_logged_ms, &last, now))
 		wrep_logf(

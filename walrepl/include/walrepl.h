@@ -307,7 +307,7 @@ struct wrep_quiesced {
  * as of one moment. Writers find them locked, opens wait. Waits for `patience_ms` until it is so, also behind somebody else.
  * 0; -EBUSY: an application here does not end its transaction, or keeps a database from showing what was committed, or
  * somebody else has them quiesced all the time; -EAGAIN: this node catches up, or its lead is just changing; -EIO: it stops.
- * [any thread that may wait] */
+ * -EMFILE: instead of -EBUSY, if the daemon lacked descriptors meanwhile. [any thread that may wait] */
 int wrep_quiesce(struct wrep *w, unsigned patience_ms, unsigned lasts_ms,
 		 struct wrep_quiesced *out);
 /* 0: it has lasted until now; -ETIMEDOUT: it had ended. */
