@@ -2,6 +2,7 @@
 was acknowledged stays, reads go on, and once there is space again everything goes on by itself."""
 
 import os
+import shutil
 import threading
 import time
 from contextlib import suppress
@@ -29,6 +30,9 @@ OPTIONS = ["--log-size", "16M", "--election-timeout", "3000"]
 MIB = 1 << 20
 FULL = "database or disk is full"
 OVERWRITE = "DELETE FROM t", "INSERT INTO t VALUES(randomblob(800000))"
+# mkfs.btrfs looks at the source of every mount, and fails on another test's disk that has no power.
+HIDE_MOUNTS = 'mount -t tmpfs none /proc && mkdir /proc/self && touch /proc/self/mounts && exec "$@"'
+WITHOUT_MOUNT_TABLE = ["unshare", "--mount", "sh", "-c", HIDE_MOUNTS, "sh"]
 
 
 class Disk:
@@ -42,16 +46,14 @@ class Disk:
         with open(image, "wb") as file:
             file.truncate(size_mib * MIB)
         options = ["-m", str(reserved), "-O", "^has_journal"] if kind == "ext4" else []
-        for command in (
-            [f"mkfs.{kind}", "-q", *options, str(image)],
-            ["mount", "-o", "loop", str(image), str(self.point)],
-        ):
-            try:
-                result = run(command, timeout=60)
-            except FileNotFoundError:
-                pytest.skip(f"needs {command[0]}")
-            if result.code != 0:
-                pytest.skip(f"no loop device with a file system: {result}")
+        if not shutil.which(f"mkfs.{kind}"):
+            pytest.skip(f"needs mkfs.{kind}")
+        prefix = WITHOUT_MOUNT_TABLE if kind == "btrfs" else []
+        result = run([*prefix, f"mkfs.{kind}", "-q", *options, image], timeout=60)
+        assert result.code == 0, result
+        result = run(["mount", "-o", "loop", image, self.point], timeout=60)
+        if result.code != 0:
+            pytest.skip(f"no loop device with a file system: {result}")
         node.data = self.point / "data"
         node.data.mkdir()
         self.balloon = self.point / "balloon"
