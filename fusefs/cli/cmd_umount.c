@@ -2,12 +2,10 @@
  * made the data directory clean, and is gone.
  */
 #include <errno.h>
-#include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mount.h>
-#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 #include "cli/cli.h"
@@ -20,15 +18,6 @@
 #include "node/paths.h"
 
 #define END_TIMEOUT_MS 60000
-
-/* A mount whose daemon was killed answers nothing but this, once the kernel asks it. */
-static bool is_dead(const char *path)
-{
-	struct statx st;
-
-	return statx(AT_FDCWD, path, AT_STATX_FORCE_SYNC, STATX_TYPE, &st) &&
-	       (errno == ENOTCONN || errno == ECONNABORTED);
-}
 
 static int wait_for_end(int pid_fd, const char *data)
 {
@@ -125,7 +114,7 @@ static int unmount(const char *path, const struct fsd_mountinfo *mount, bool for
 	int pid, pid_fd;
 
 	fsd_guard_stand_in(path);
-	if (is_dead(path)) {
+	if (fsd_path_is_dead(path)) {
 		fprintf(stderr, "dqlitefs: the daemon had died; removing the dead mount\n");
 		if (!umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW))
 			return 0;

@@ -94,7 +94,7 @@ static bool is_served(const char *mountpoint, struct fsd_mountinfo *mount)
 	if (fsd_mountinfo_at(mountpoint, mount) || strcmp(mount->fstype, FSD_FSTYPE) != 0)
 		return false;
 	fsd_guard_stand_in(mountpoint);
-	return !fsd_supervisor_is_dead(mountpoint);
+	return !fsd_path_is_dead(mountpoint);
 }
 
 /* `mount -a` recognizes a mounted line only if its source is spelled as in the mount table. */

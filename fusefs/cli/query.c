@@ -15,6 +15,7 @@
 #include "cli/client.h"
 #include "cli/programs.h"
 #include "node/identity.h"
+#include "node/paths.h"
 #include "node/status_name.h"
 #include "raftlog.h"
 
@@ -119,7 +120,7 @@ static void complain(const struct fsd_query *q)
 			"subdirectory is mounted there; use the whole mount, or run the command "
 			"as root where the data directory %s is visible",
 			mountpoint, q->mount.source);
-	else if (q->error == -ENOTCONN || q->error == -ECONNREFUSED || q->error == -ECONNABORTED)
+	else if (q->error == -ECONNREFUSED || fsd_path_error_is_dead(-q->error))
 		fsd_complain("the daemon of %s has ended: mount it again, and restart containers "
 			     "that have the previous mount",
 			     mountpoint);

@@ -17,7 +17,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
-#include <sys/stat.h>
 #include <sys/wait.h>
 #include <syslog.h>
 #include <unistd.h>
@@ -25,6 +24,7 @@
 #include "cli/command.h"
 #include "mount/mountinfo.h"
 #include "node/identity.h"
+#include "node/paths.h"
 
 #define PAUSE_MAX_S 32 /* between attempts that fail; the first pause is one second */
 
@@ -34,15 +34,6 @@ struct supervisor {
 	char directory[PATH_MAX];   /* where relative paths in the options start */
 	struct fsd_mountinfo mount; /* the daemon's */
 };
-
-bool fsd_supervisor_is_dead(const char *mountpoint)
-{
-	struct statx st;
-
-	return statx(AT_FDCWD, mountpoint, AT_STATX_FORCE_SYNC | AT_NO_AUTOMOUNT, STATX_TYPE,
-		     &st) &&
-	       (errno == ENOTCONN || errno == ECONNABORTED);
-}
 
 /* Forks a child that ends when its parent does. */
 static pid_t fork_dependent(void)
@@ -152,7 +143,7 @@ static bool has_dead_mount(const struct supervisor *s)
 	struct fsd_mountinfo now;
 
 	return !fsd_mountinfo_at(s->mountpoint, &now) && now.device == s->mount.device &&
-	       !strcmp(now.source, s->mount.source) && fsd_supervisor_is_dead(s->mountpoint);
+	       !strcmp(now.source, s->mount.source) && fsd_path_is_dead(s->mountpoint);
 }
 
 /* False: there is no dead mount to replace, or no longer. */

@@ -10,8 +10,4 @@
  * without leaving a dead mount. The caller must have no other thread. */
 int fsd_supervisor_mount(const struct fsd_fstab *line, const char *mountpoint);
 
-/* Is the mount at `mountpoint` one whose daemon has ended? Waits for a daemon that is alive to
- * answer. */
-bool fsd_supervisor_is_dead(const char *mountpoint);
-
 #endif

@@ -46,8 +46,7 @@ static int check_mountpoint(struct fsd_start *st)
 			return fsd_fail(st->errmsg, -ENOENT,
 					"the mount point %s does not exist: make it with mkdir",
 					given);
-		if ((errno != ENOTCONN && errno != ECONNABORTED) ||
-		    fsd_mountinfo_at(st->mountpoint, &mount)) {
+		if (!fsd_path_error_is_dead(errno) || fsd_mountinfo_at(st->mountpoint, &mount)) {
 			int rv = -errno;
 
 			return fsd_fail(st->errmsg, rv, "cannot use the mount point %s: %s", given,

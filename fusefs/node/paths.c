@@ -13,6 +13,20 @@
 
 #define LINKS_MAX 40 /* as the kernel's */
 
+/* ECANCELED: with FUSE over io_uring, the request went to a ring whose thread is ending. */
+bool fsd_path_error_is_dead(int error)
+{
+	return error == ENOTCONN || error == ECONNABORTED || error == ECANCELED;
+}
+
+bool fsd_path_is_dead(const char *path)
+{
+	struct statx st;
+
+	return statx(AT_FDCWD, path, AT_STATX_FORCE_SYNC | AT_NO_AUTOMOUNT, STATX_TYPE, &st) &&
+	       fsd_path_error_is_dead(errno);
+}
+
 int fsd_path_resolve(const char *path, char out[PATH_MAX])
 {
 	char parent[PATH_MAX], rest[PATH_MAX] = "", *slash, *last;
@@ -30,7 +44,7 @@ int fsd_path_resolve(const char *path, char out[PATH_MAX])
 	/* Take components off the end until the rest exists, then put them back. A directory whose
 	 * file system is dead counts as one that does not exist. */
 	while (!realpath(parent, out)) {
-		if (errno != ENOENT && errno != ENOTCONN && errno != ECONNABORTED)
+		if (errno != ENOENT && !fsd_path_error_is_dead(errno))
 			return -errno;
 		for (n = (int)strlen(parent); n > 1 && parent[n - 1] == '/'; n--)
 			parent[n - 1] = '\0';

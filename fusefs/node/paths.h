@@ -8,6 +8,12 @@
 /* `path` as an absolute path without links; its end need not exist yet. 0 or -errno. */
 int fsd_path_resolve(const char *path, char out[PATH_MAX]);
 
+/* Is this errno value that of a FUSE mount whose daemon has ended? */
+bool fsd_path_error_is_dead(int error);
+
+/* Is `path` on such a mount? Waits for a daemon that is alive to answer. */
+bool fsd_path_is_dead(const char *path);
+
 /* Does the way to `path` lead over a symbolic link that another user than root has made? `link` is it then. */
 bool fsd_path_strange_link(const char *path, char link[PATH_MAX]);
 

@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from conftest import preloaded
 from harness import PROGRAM, PYTHON, WORKERS, Connection, Node, is_mounted, mounts_under, run, sql, sql_file, until
 
 PROTECTED = "protected from now on"
@@ -270,3 +271,14 @@ def test_later_mount_with_the_same_id_is_not_taken_for_ours(node, is_signalled):
             assert run(["umount", node.mnt]).code == 0
         node.start()
     pytest.fail("other processes took the mount ID every time")
+
+
+def test_mount_that_cancels_requests_is_dead(node, tmp_path_factory):
+    sql(node, "a.db", "CREATE TABLE t AS SELECT 7 AS a", busy_ms=5000)
+    node.prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'cancelled_stat')}"]
+    node.kill9()
+    assert sql(node.start(), "a.db", "SELECT a FROM t") == "7"
+    node.kill9()
+    result = run([*node.prefix, PROGRAM, "umount", node.mnt])
+    assert result.code == 0 and "the daemon had died" in result.err, result
+    assert not is_mounted(node.mnt)
