@@ -3,7 +3,6 @@
  */
 #include "cli/client.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -23,19 +22,6 @@
 #define LEADER_MS 3000 /* within which a node that has just started hears of one */
 #define LOOK_MS 100
 
-static bool is_empty(const char *path)
-{
-	DIR *dir = opendir(path);
-	struct dirent *entry = NULL;
-
-	while (dir && (entry = readdir(dir)))
-		if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
-			break;
-	if (dir)
-		closedir(dir);
-	return dir && !entry;
-}
-
 static void complain_of_none(const char *path, const char *advice)
 {
 	const pid_t pid = fsd_programs_mounting(path);
@@ -46,7 +32,7 @@ static void complain_of_none(const char *path, const char *advice)
 			path, pid);
 	else if (advice)
 		fsd_complain("%s is not a dqlitefs mount: %s", path, advice);
-	else if (is_empty(path))
+	else if (fsd_path_is_empty(path))
 		fsd_complain("%s is not a dqlitefs mount: to start its node again, repeat the "
 			     "original 'dqlitefs mount' command; another data directory (--data) "
 			     "would start a new, empty node",

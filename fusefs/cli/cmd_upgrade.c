@@ -4,13 +4,17 @@
  * the command writes the hold into the data directory, where the next daemon finds it.
  */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 #include "cli/agreement.h"
 #include "cli/client.h"
 #include "cli/command.h"
 #include "cli/stopped.h"
 #include "daemon/policy_request.h"
+#include "node/paths.h"
 #include "node/text.h"
 #include "policy.h"
 
@@ -36,6 +40,9 @@ static void print_ruled_out(unsigned level)
 		printf("level %u rules out extended attributes\n", level);
 	if (level < RLOG_FORMAT_DELEGATIONS)
 		printf("level %u rules out writes on several nodes at once, and fresh reads\n",
+		       level);
+	if (level < RLOG_FORMAT_PRECONDITIONS)
+		printf("level %u can lose a file when two nodes rename and remove one name at once\n",
 		       level);
 }
 
@@ -65,6 +72,19 @@ static int hold_in_file(const char *data, unsigned level, unsigned needed)
 	return rv ? FSD_EXIT_FAILED : 0;
 }
 
+/* A node that founds a cluster raises the level at once, so its hold has to be there first. An empty directory gets the
+ * place for it. A path that does not exist is more likely a typing error. */
+static void prepare_if_empty(const char *data)
+{
+	const int fd = fsd_path_is_empty(data) ? fsd_path_open(data, O_RDONLY | O_DIRECTORY) : -1;
+
+	if (fd < 0)
+		return;
+	if (mkdirat(fd, FSD_STATE_DIR, 0700) == 0)
+		fsync(fd);
+	close(fd);
+}
+
 static int hold_stopped(const struct arguments *a)
 {
 	char errmsg[RLOG_ERRMSG_SIZE];
@@ -72,9 +92,13 @@ static int hold_stopped(const struct arguments *a)
 	int code = FSD_EXIT_FAILED;
 	unsigned needed;
 
+	if (a->level)
+		prepare_if_empty(a->data);
 	if (fsd_stopped_open(a->data, &node))
 		return code;
-	if (rlog_format_needed_in(node.raft, &needed, errmsg))
+	if (a->level && access(node.raft, F_OK) < 0 && errno == ENOENT)
+		code = hold_in_file(node.data, a->level, 1);
+	else if (rlog_format_needed_in(node.raft, &needed, errmsg))
 		fsd_complain("%s", errmsg);
 	else
 		code = hold_in_file(node.data, a->level ? a->level : needed, needed);

@@ -23,4 +23,7 @@ int fsd_path_open(const char *path, int flags);
 /* Is `path` equal to `dir`, or beneath it? Both absolute and resolved. */
 int fsd_path_within(const char *path, const char *dir);
 
+/* Is `path` a directory that can be read, with nothing in it? */
+bool fsd_path_is_empty(const char *path);
+
 #endif

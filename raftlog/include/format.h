@@ -32,8 +32,9 @@
  *   4      VERIFY of its page streams
  *   5      extended attributes: entries 4 and manifest 5 of walrepl
  *   6      write delegations, forwarded entries, read indexes, notes of more than 64 bytes, and frames between nodes in
- *          LZ4 envelopes. The leader of several members raises the log to this level by itself, as soon as all of them
- *          read it and no hold forbids it.
+ *          LZ4 envelopes. From this level on the leader raises the log by itself, to the highest level that all members
+ *          read and no hold forbids.
+ *   7      entries about names and extended attributes carry their preconditions: entries 6 of walrepl
  */
 #ifndef RAFTLOG_FORMAT_H
 #define RAFTLOG_FORMAT_H
@@ -41,10 +42,11 @@
 #include <stddef.h>
 
 /* The newest that this build reads, and may write. */
-#define RLOG_FORMAT_LEVEL 6u
+#define RLOG_FORMAT_LEVEL 7u
 #define RLOG_FORMAT_NOTES 3u /* from this one on */
 #define RLOG_FORMAT_DELEGATIONS 6u
 #define RLOG_FORMAT_COMPRESSION 6u
+#define RLOG_FORMAT_PRECONDITIONS 7u
 
 /* What 0 stands for: a node that says nothing, or a field that nobody set. */
 static inline unsigned rlog_format_or_first(unsigned level)

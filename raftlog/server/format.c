@@ -86,14 +86,15 @@ bool rlog_server_format_raise(struct rlog_server *s, unsigned level)
 	return true;
 }
 
-/* A single node stays where it is, so that it can return to the previous release. A silent member may be on its way
- * back to that release, whatever it said last. Without a limit this node exchanges no profiles, and would miss a hold. */
+/* A silent member may be on its way back to the previous release, whatever it said last. Without a limit this node
+ * exchanges no profiles, and would miss a hold. */
 bool rlog_server_format_is_due(const struct rlog_server *s)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
 
-	if (rlog_server_needs(s) >= RLOG_FORMAT_DELEGATIONS || !rlog_server_ready(s) ||
-	    conf->n < 2 || s->format_limit == 0 || rlog_server_format(s) < RLOG_FORMAT_DELEGATIONS)
+	if (rlog_server_needs(s) >= s->reads || !rlog_server_ready(s) || s->format_limit == 0 ||
+	    rlog_server_format(s) < RLOG_FORMAT_DELEGATIONS ||
+	    rlog_server_format(s) == rlog_server_needs(s))
 		return false;
 	for (unsigned i = 0; i < conf->n; i++)
 		if (conf->servers[i].id != s->id && conf->servers[i].role != RAFT_SPARE &&

@@ -9,7 +9,7 @@ bool rlog_server_format_allowed(const struct rlog_server *s, unsigned level);
 /* The log gets an entry of this level: it needs the level from now on, durably. False: it could not be noted,
  * and the server has failed. */
 bool rlog_server_format_raise(struct rlog_server *s, unsigned level);
-/* Should this node raise the log to RLOG_FORMAT_DELEGATIONS now? */
+/* Should this node raise the log to rlog_server_format() now? */
 bool rlog_server_format_is_due(const struct rlog_server *s);
 /* Put this node's levels into a message. */
 void rlog_server_format_stamp(const struct rlog_server *s, struct rlog_message *m);

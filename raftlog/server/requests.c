@@ -212,7 +212,7 @@ static bool submit_some(struct rlog_server *s)
 /* The barrier is the first entry of the new level, and carries it to every member. */
 static void raise_format(struct rlog_server *s)
 {
-	if (rlog_server_format_raise(s, RLOG_FORMAT_DELEGATIONS))
+	if (rlog_server_format_raise(s, rlog_server_format(s)))
 		submit_barrier(s);
 }
 
