@@ -65,7 +65,16 @@ static void header_encoded_decodes_and_any_flipped_bit_does_not(void **state)
 	assert_int_equal(block[31], 0x11);
 	assert_int_equal(block[48], 5);
 	assert_int_equal(rlog_segment_header_decode(block, &h), 0);
-	assert_memory_equal(&h, &header, sizeof(h));
+	assert_int_equal(h.cluster_id, header.cluster_id);
+	assert_int_equal(h.node_id, header.node_id);
+	assert_int_equal(h.epoch, header.epoch);
+	assert_int_equal(h.seq, header.seq);
+	assert_int_equal(h.bytes, header.bytes);
+	assert_int_equal(h.first_index, header.first_index);
+	assert_int_equal(h.batch, header.batch);
+	assert_int_equal(h.chain, header.chain);
+	assert_int_equal(h.replaced, header.replaced);
+	assert_int_equal(h.reused, header.reused);
 	for (size_t bit = 0; bit < 8 * RLOG_BLOCK; bit++) {
 		block[bit / 8] ^= (uint8_t)(1 << bit % 8);
 		assert_int_equal(rlog_segment_header_decode(block, &h), -EBADMSG);

@@ -53,6 +53,37 @@ static void fill(struct wrep_manifest *m)
 	}
 }
 
+/* Field by field: both structs have padding. */
+static void expect_same_db(const struct wrep_manifest_db *a, const struct wrep_manifest_db *b)
+{
+	assert_string_equal(a->name, b->name);
+	assert_int_equal(a->id, b->id);
+	assert_int_equal(a->version, b->version);
+	assert_int_equal(a->index, b->index);
+	assert_int_equal(a->checksum, b->checksum);
+	assert_int_equal(a->page_size, b->page_size);
+	assert_int_equal(a->page_count, b->page_count);
+	assert_int_equal(a->wal_mode, b->wal_mode);
+	assert_int_equal(a->plain, b->plain);
+	assert_int_equal(a->tail, b->tail);
+	assert_int_equal(a->gone, b->gone);
+	assert_int_equal(a->without_sumfile, b->without_sumfile);
+	assert_int_equal(a->wal_frames, b->wal_frames);
+	assert_int_equal(a->wal_salt[0], b->wal_salt[0]);
+	assert_int_equal(a->wal_salt[1], b->wal_salt[1]);
+	assert_int_equal(a->backlog, b->backlog);
+}
+
+static void expect_same_dir(const struct wrep_manifest_dir *a, const struct wrep_manifest_dir *b)
+{
+	assert_string_equal(a->path, b->path);
+	assert_int_equal(a->id, b->id);
+	assert_int_equal(a->mode, b->mode);
+	assert_int_equal(a->uid, b->uid);
+	assert_int_equal(a->gid, b->gid);
+	assert_int_equal(a->mtime_ns, b->mtime_ns);
+}
+
 static void round_trip_same(void **state)
 {
 	struct wrep_manifest m, back;
@@ -65,11 +96,8 @@ static void round_trip_same(void **state)
 	assert_int_equal(wrep_manifest_decode(buf, &back), 0);
 	assert_int_equal(back.redo_until, 77);
 	assert_int_equal(back.count, m.count);
-	for (size_t i = 0; i < m.count; i++) {
-		assert_string_equal(back.dbs[i].name, m.dbs[i].name);
-		back.dbs[i].name = m.dbs[i].name;
-		assert_memory_equal(&back.dbs[i], &m.dbs[i], sizeof(m.dbs[i]));
-	}
+	for (size_t i = 0; i < m.count; i++)
+		expect_same_db(&back.dbs[i], &m.dbs[i]);
 	back.dbs[3].id = 1000;
 	wrep_manifest_sort(&back);
 	assert_ptr_equal(wrep_manifest_find(&back, 1000), &back.dbs[back.count - 1]);
@@ -78,11 +106,8 @@ static void round_trip_same(void **state)
 	assert_null(wrep_manifest_find(&back, 4));
 	assert_int_equal(back.names_index, 300);
 	assert_int_equal(back.dir_count, m.dir_count);
-	for (size_t i = 0; i < m.dir_count; i++) {
-		assert_string_equal(back.dirs[i].path, m.dirs[i].path);
-		back.dirs[i].path = m.dirs[i].path;
-		assert_memory_equal(&back.dirs[i], &m.dirs[i], sizeof(m.dirs[i]));
-	}
+	for (size_t i = 0; i < m.dir_count; i++)
+		expect_same_dir(&back.dirs[i], &m.dirs[i]);
 	assert_null(wrep_manifest_find(&back, 41));
 	wrep_manifest_clear(&m);
 	wrep_manifest_clear(&back);
