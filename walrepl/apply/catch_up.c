@@ -147,7 +147,7 @@ static bool prove_all(struct wrep *w)
 
 static void run_caught_up(struct wrep *w, struct wrep_work *work)
 {
-	bool early;
+	bool early, serves;
 
 	(void)work;
 	wrep_phase_wait_opened(w); /* so that it is known whether this node is alone */
@@ -161,10 +161,13 @@ static void run_caught_up(struct wrep *w, struct wrep_work *work)
 		return; /* wrep_caught_up_delivered() comes back to it */
 	if (!prove_all(w))
 		return; /* raftlog tells again after the fetch */
-	if (wrep_phase_serve(w)) {
+	w->begins_to_serve = !wrep_is_ready(w);
+	serves = wrep_phase_serve(w);
+	if (serves)
 		wrep_delegations_review(w);
+	w->begins_to_serve = false;
+	if (serves)
 		wrep_opens_resume(w);
-	}
 }
 
 static const struct wrep_work_ops caught_up_ops = {.name = "caught up",

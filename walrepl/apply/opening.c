@@ -166,7 +166,7 @@ int wrep_open_park(struct wrep *w, struct wrep_work **work)
 	pthread_mutex_lock(&w->lock);
 	if (wrep_closing(w)) {
 		rc = -ENOTCONN;
-	} else if (!wrep_is_ready(w)) {
+	} else if (!wrep_is_ready(w) || w->begins_to_serve) {
 		list(waiter);
 		waiter->parked = true;
 		*work = NULL;

@@ -169,6 +169,7 @@ struct wrep {
 	uint64_t served_term; /* `lock`; the last in which it led with open fences */
 	/* `lock`; opening.c: who opens a database, or waits until this node has caught up */
 	TAILQ_HEAD(, wrep_waiter) waiters;
+	_Atomic bool begins_to_serve; /* the delegations may not know yet, so opens still wait */
 	_Atomic bool verify_waits; /* this node has caught up, but for `verify_from` */
 	pthread_t applier;
 	bool applier_running;

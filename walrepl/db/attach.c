@@ -97,8 +97,18 @@ int wrep_db_attach(struct wrep_db *db)
 		.removed = conn_removed,
 		.ctx = db,
 	};
+	struct wrep_conn *conn = NULL;
+	int rc;
 
-	return db->conn ? 0 : wrep_conn_open(&db->conn, db->name, &host);
+	if (db->conn)
+		return 0;
+	rc = wrep_conn_open(&conn, db->name, &host);
+	if (rc)
+		return rc;
+	pthread_mutex_lock(&db->lock);
+	db->conn = conn;
+	pthread_mutex_unlock(&db->lock);
+	return 0;
 }
 
 void wrep_db_fence(struct wrep_db *db)
@@ -130,7 +140,9 @@ void wrep_db_detach(struct wrep_db *db)
 	wrep_db_unfence(db);
 	pthread_mutex_unlock(&db->lock);
 	wrep_conn_close(db->conn);
+	pthread_mutex_lock(&db->lock);
 	db->conn = NULL;
+	pthread_mutex_unlock(&db->lock);
 	if (++db->w->closed_conns % TRIM_CONNS == 0)
 		malloc_trim(0);
 }

@@ -184,7 +184,7 @@ struct wrep_db {
 	_Atomic unsigned growth_hiders;
 	uint64_t shown_bytes;
 	/* The daemon's own connection: attach.c. */
-	struct wrep_conn *conn; /* the applier's own */
+	struct wrep_conn *conn; /* the applier's own; others may test for NULL under `lock` */
 	/* What the files show: table.c. */
 	struct wrep_spool *unapplied; /* of transactions that they lag behind; references */
 	uint64_t local_version, local_index;

@@ -112,6 +112,18 @@ static int open_again(struct wrep_postponed *r)
 	return wrep_file_open_with(r->file->db, r->file, r->flags, false, r->op);
 }
 
+/* Is the fence as it is going to stay? A program without a busy timeout must not meet one that the applier is about to open,
+ * nor the locks of a connection that it is closing. db->lock held. */
+static bool fence_is_settled(struct wrep_db *db) REQUIRES(db->lock)
+{
+	enum wrep_claim_state state;
+
+	if (wrep_db_needs_no_fence(db))
+		return !wrep_db_lags(db) && !db->conn;
+	state = wrep_delegation_state(db->w, db->id);
+	return db->fenced && state != WREP_CLAIM_GRANTED && state != WREP_CLAIM_HELD;
+}
+
 /* Does nothing have to be done first, by the applier? db->lock held. */
 static bool opens_at_once(struct wrep_db *db) REQUIRES(db->lock)
 {
@@ -124,8 +136,7 @@ static bool opens_at_once(struct wrep_db *db) REQUIRES(db->lock)
 		return !may_begin || !lags;
 	if (!wrep_reader_is_current(db) && wrep_catches_up(db->w))
 		return false;
-	return ((wrep_db_needs_no_fence(db) && !lags) || db->fenced) &&
-	       (db->opens || !wrep_last_close_is_due(db));
+	return fence_is_settled(db) && (db->opens || !wrep_last_close_is_due(db));
 }
 
 int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool internal,
