@@ -93,13 +93,20 @@ void wrep_deliver_discard_dead(struct wrep *w)
 static void open_existing(struct wrep_delivery *d, struct wrep_db *db)
 {
 	struct wrep_proposal *m = (struct wrep_proposal *)d->req;
+	const int flags = m ? m->open_flags : 0;
+	const bool opens = !(flags & O_EXCL) && (!db->link || (flags & O_PATH));
 
-	if (m && (db->id == d->at.index || !(m->open_flags & O_EXCL))) {
+	if (m && (db->id == d->at.index || opens)) {
 		wrep_open_push(wrep_open_new(db, NULL, m->open_flags, wrep_postpone_open, m->op));
 		free(m);
-	} else if (m) {
-		wrep_proposal_finish(d->req, -EEXIST);
+	} else if (m) { /* on ESTALE the kernel looks again, and follows the link */
+		wrep_proposal_finish(d->req, flags & O_EXCL ? -EEXIST : -ESTALE);
 	}
+}
+
+static bool is_exclusive(const struct wrep_delivery *d)
+{
+	return d->req && (((struct wrep_proposal *)d->req)->open_flags & O_EXCL);
 }
 
 static int deliver_create(struct wrep_delivery *d, struct wrep_db *none)
@@ -128,6 +135,8 @@ static int deliver_create(struct wrep_delivery *d, struct wrep_db *none)
 		db = wrep_db_by_id(d->w, effect.id);
 	if (db)
 		open_existing(d, db);
+	else if (effect.error == -EISDIR && is_exclusive(d))
+		wrep_proposal_finish(d->req, -EEXIST);
 	else
 		wrep_proposal_finish(d->req, effect.error);
 	wrep_db_unref(db);
@@ -190,13 +199,11 @@ static int deliver_xattr(struct wrep_delivery *d, struct wrep_db *db)
 
 	wrep_state_change_names(d->w->state, d->at.index, &d->e, &effect);
 	dir = effect.is_dir ? effect.data : NULL;
-	if (!db && !dir) {
-		wrep_proposal_finish(d->req, -ENOENT);
-		return 0;
-	}
-	rc = wrep_xattr_change(d->w, db ? wrep_db_xattrs(db) : &dir->xattrs, &d->e);
+	rc = db || dir ? wrep_xattr_apply(d->w, db ? wrep_db_xattrs(db) : &dir->xattrs, &d->e,
+					  d->at.index)
+		       : effect.error;
 	wrep_proposal_finish(d->req, rc);
-	if (rc)
+	if (rc == -ENOMEM)
 		wrep_fatalf(d->w, "out of memory while setting an extended attribute");
 	return 0;
 }
@@ -261,10 +268,8 @@ static void pass_over(struct wrep_delivery *d)
 		wrep_deliver_end_own((struct wrep_commit *)d->req, -EIO);
 	else if (d->e.type == WREP_ENTRY_PAGES)
 		wrep_part_delivered(d->req, d->at.term, false);
-	else if (d->e.type == WREP_ENTRY_DISCARD)
-		free(d->req);
 	else
-		wrep_proposal_finish(d->req, -ENOENT);
+		free(d->req);
 }
 
 struct handler {
@@ -274,7 +279,7 @@ struct handler {
 
 static const struct handler handlers[] = {
 	[WREP_ENTRY_CREATE] = {deliver_create, false},
-	[WREP_ENTRY_UNLINK] = {deliver_unlink, true},
+	[WREP_ENTRY_UNLINK] = {deliver_unlink, false},
 	[WREP_ENTRY_SETATTR] = {deliver_setattr, false},
 	[WREP_ENTRY_XATTR] = {deliver_xattr, false},
 	[WREP_ENTRY_PAGES] = {deliver_pages, true},

@@ -3,7 +3,7 @@
  *
  * A directory may be renamed between any two requests, by a program here or on another node. So a path is made of it and
  * led somewhere while no directory gets another one (wrep_paths_hold()). What takes a name to the log may still meet a
- * rename there: then there is no such path any more, and the request is made again (request.h).
+ * rename there: then the log refuses it, and the request is made again (request.h).
  */
 #include "ops/path.h"
 

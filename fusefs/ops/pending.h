@@ -44,7 +44,6 @@ struct fsd_pend {
 	bool owns_handle;	 /* an open whose handle the kernel does not have yet */
 	struct wrep_attr attr;	 /* setattr: what is still to do once the size is changed */
 	bool cuts;		 /* setattr: the size, too */
-	uint64_t dir_changes;	 /* wrep_dir_changes() at its beginning */
 	uint64_t looks;		 /* fsd_parking_looks() then */
 	uint64_t started_ms;
 	bool is_last;

@@ -66,31 +66,50 @@ static const struct fsd_wait for_leadership = {
 	.outlasts_signals = waits_for_delegation,
 };
 
-/* Is the request to be repeated? Then its deadline is set. Otherwise `*result` is the answer. */
-static bool is_repeated(struct fsd_pend *pend, int *result)
+/* ---- a request that another has overtaken -------------------------------------------------------- */
+
+static int check_nothing(struct fsd_pend *pend, struct fsd_round *round)
+{
+	return round->is_last ? -ETIMEDOUT : 0;
+}
+
+/* As on a local disk, where the call would have waited for the directory's lock. */
+static bool always(const struct fsd_pend *pend)
+{
+	return true;
+}
+
+static const struct fsd_wait at_once = {
+	.every_ms = 5,
+	.check = check_nothing,
+	.resume = repeat,
+	.outlasts_signals = always,
+};
+
+/* What the request waits for before it is repeated; then its deadline is set. NULL: `*result` is the answer. */
+static const struct fsd_wait *wait_for_repeat(struct fsd_pend *pend, int *result)
 {
 	struct fsd *fs = pend->fs;
+	const struct fsd_wait *wait = &for_leadership;
 	unsigned limit_ms = fs->commit_timeout_ms;
 
-	if (!pend->waits_ms)
-		return false;
-	if (*result == -EROFS) {
+	if (*result == WREP_OUTDATED) {
+		*result = -ESTALE; /* the kernel then walks the path again, once */
+		wait = &at_once;
+	} else if (*result == -EROFS && pend->waits_ms) {
 		note_if_in_vain(pend, rlog_clock_ms());
 		if (!may_come_to_write(fs))
-			return false;
+			return NULL;
 		if (pend->waits_ms < limit_ms)
 			limit_ms = pend->waits_ms;
-	} else if (*result == -ENOENT &&
-		   (pend->parent > FUSE_ROOT_ID || pend->new_parent > FUSE_ROOT_ID) &&
-		   pend->dir_changes != wrep_dir_changes(fs->wrep)) {
-		/* Its directory may have another path now. On ESTALE the kernel walks the path again, once. */
-		*result = -ESTALE;
 	} else {
-		return false;
+		return NULL;
 	}
 	pend->until_ms = pend->arrived_ms + limit_ms;
-	return !pend->is_last && wrep_is_ready(fs->wrep) && rlog_clock_ms() < pend->until_ms &&
-	       !fsd_parking_gave_up(pend, &for_leadership, 0);
+	if (pend->is_last || !wrep_is_ready(fs->wrep) || rlog_clock_ms() >= pend->until_ms ||
+	    fsd_parking_gave_up(pend, wait, 0))
+		return NULL;
+	return wait;
 }
 
 /* ---- attempts ------------------------------------------------------------------------------------ */
@@ -116,14 +135,16 @@ static void end_attempt(struct fsd_pend *pend)
 void fsd_request_done(struct wrep_op *op, int result)
 {
 	struct fsd_pend *pend = fsd_pend_of(op);
+	const struct fsd_wait *wait;
 
 	fsd_unpark(pend); /* an open, from its wait for the node to catch up */
 	/* A cached write is never repeated, nor one whose transaction was rolled back: see refusals.c. */
-	if (!(pend->bytes && op->forget_file) && is_repeated(pend, &result)) {
+	wait = pend->bytes && op->forget_file ? NULL : wait_for_repeat(pend, &result);
+	if (wait) {
 		end_attempt(pend);
 		/* A wait for leadership is not a stuck request (daemon/stall.h). */
 		fsd_inflight_end(FSD_STAGE_PENDING, pend->ticket);
-		if (fsd_park(pend, &for_leadership))
+		if (fsd_park(pend, wait))
 			return;
 		pend->ticket = fsd_inflight_begin(FSD_STAGE_PENDING);
 		refuse(pend, EIO);
@@ -144,7 +165,6 @@ static int start_at_path(struct fsd_pend *pend)
 	int rv;
 
 	pend->waits_ms = FSD_WAITS_LONG;
-	pend->dir_changes = wrep_dir_changes(w);
 	wrep_paths_hold(w);
 	rv = fsd_path(pend->fs, pend->parent, pend->name, path);
 	if (!rv)

@@ -7,7 +7,7 @@
  * refuses with EROFS. Such a request is parked (parking.h) and the node asks for leadership (daemon/wish.h). When the
  * node leads, the request gets another attempt. If leadership does not come in time, one last attempt decides the
  * answer. Where the node delegates, EROFS means that it lacks the file's delegation, for which walrepl has asked; the
- * request waits for that in the same way. A request that a directory's rename has overtaken is repeated in the same way.
+ * request waits for that in the same way. A request that ends with WREP_OUTDATED is repeated at once.
  *
  * The kernel holds the directory's lock meanwhile, and in a removal or rename the file's lock too. Nothing that the node
  * does to become the leader needs these locks: a leader whose own request is on its way through Raft is in the same

@@ -140,8 +140,14 @@ static void seed_names(struct fuzz_bytes *log)
 		{.type = WREP_ENTRY_RENAME, .db_id = 4, .name = "m", .condition = {true, 0, 0}},
 		{.type = WREP_ENTRY_CREATE, .name = "n", .mode = 0644},
 		{.type = WREP_ENTRY_RENAME, .db_id = 10, .name = "m", .condition = {true, 4, 0}},
+		{.type = WREP_ENTRY_RENAME,
+		 .db_id = 10,
+		 .name = "f/m",
+		 .precondition = {.is_set = true, .source_name = "m", .target_dir = 3}},
 		{.type = WREP_ENTRY_RMDIR, .db_id = 1},
-		{.type = WREP_ENTRY_UNLINK, .db_id = 2},
+		{.type = WREP_ENTRY_UNLINK,
+		 .db_id = 2,
+		 .precondition = {.is_set = true, .source_dir = 3, .source_name = "b.db"}},
 	};
 
 	log->len = 0;

@@ -92,6 +92,7 @@ unit_tests = {
   'test_walrepl_delegations': [walrepl_inside],
   'test_walrepl_phase': [walrepl_inside, threads],
   'test_walrepl_playback': [walrepl_inside],
+  'test_walrepl_precondition': [walrepl_inside],
   'test_walrepl_state': [walrepl_inside],
   'test_walrepl_sumfile': [walrepl_inside, threads],
   'test_walrepl_view': [walrepl_inside],
@@ -136,6 +137,7 @@ extra_sources = {
   'test_walrepl_large_file': replica_rig,
   'test_walrepl_refused_commit': replica_rig,
   'test_walrepl_refused_session': replica_rig,
+  'test_walrepl_precondition': files('../rig/state_rig.c'),
   'test_walrepl_state': files('../rig/state_entries.c', '../rig/state_rig.c', '../sim/simnet.c'),
 }
 

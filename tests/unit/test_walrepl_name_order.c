@@ -9,6 +9,7 @@
 #include "db/children.h"
 #include "db/db.h"
 #include "db/naming.h"
+#include "txn/abort.h"
 
 #define NEW_OP ((struct op){.op.done = op_done, .result = 1})
 
@@ -173,6 +174,47 @@ static void removal_before_a_rename_is_applied_spares_the_target(void **state)
 	assert_int_equal(id_of("a.db"), id);
 }
 
+/* ---- a name never overtakes its data ---- */
+
+static struct wrep_file *write_regular_file(const char *name)
+{
+	struct op o = NEW_OP;
+	struct wrep_file *file;
+
+	w->config.replicates_files = true;
+	w->config.max_file_bytes = PAGE;
+	lead();
+	file = make_database(name);
+	assert_int_equal(write_file(file, "text", 4, 0, &o.op), 0);
+	return file;
+}
+
+static void rename_fails_if_the_commit_before_it_does(void **state)
+{
+	struct wrep_file *file = write_regular_file("tmp.db");
+	struct op o = NEW_OP;
+
+	assert_int_equal(wrep_rename(w, "tmp.db", "a.db", 0, &o.op), WREP_PENDING);
+	await_submission();
+	end(take(), RLOG_REFUSED);
+	assert_int_equal(wait_op(&o), -EIO);
+	assert_int_equal(waiting(), 0);
+	close_database(file);
+}
+
+static void rename_reports_lost_writes_once(void **state)
+{
+	struct wrep_file *file = write_regular_file("tmp.db");
+	struct op o = NEW_OP;
+
+	wrep_txn_abort_plain(file->db);
+	assert_int_equal(wrep_rename(w, "tmp.db", "a.db", 0, &o.op), -EIO);
+	assert_int_equal(wrep_rename(w, "tmp.db", "a.db", 0, &o.op), WREP_PENDING);
+	assert_int_equal(deliver(true), WREP_ENTRY_RENAME);
+	assert_int_equal(wait_op(&o), 0);
+	close_database(file);
+}
+
 /* ---- an applier that lags ---- */
 
 /* A manifest takes the names that the applier shows. They must be those of one point of the log. */
@@ -262,6 +304,8 @@ static void names_beyond_the_limits_are_refused(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		TEST(rename_fails_if_the_commit_before_it_does),
+		TEST(rename_reports_lost_writes_once),
 		cmocka_unit_test_setup_teardown(names_beyond_the_limits_are_refused, setup,
 						teardown),
 		TEST(removal_after_unknown_rename_spares_the_target),

@@ -356,7 +356,7 @@ static void who_asks_for_a_name_is_told_why_not(void **state)
 	strcpy(e.name, "d");
 	name_effect(&e, 90, WREP_REFUSED, -EISDIR, d);
 	strcpy(e.name, "e/x.db");
-	name_effect(&e, 90, WREP_REFUSED, -ENOENT, 0);
+	name_effect(&e, 90, WREP_REFUSED, WREP_OUTDATED, 0);
 	strcpy(e.name, "a.db/x.db");
 	name_effect(&e, 90, WREP_REFUSED, -ENOTDIR, 0);
 	e = (struct wrep_entry){.type = WREP_ENTRY_MKDIR, .name = "d"};
@@ -368,11 +368,11 @@ static void who_asks_for_a_name_is_told_why_not(void **state)
 	e.db_id = a;
 	name_effect(&e, 90, WREP_REFUSED, -ENOTDIR, a);
 	e.db_id = 77;
-	name_effect(&e, 90, WREP_REFUSED, -ENOENT, 77);
+	name_effect(&e, 90, WREP_REFUSED, WREP_OUTDATED, 77);
 	e = (struct wrep_entry){.type = WREP_ENTRY_UNLINK, .db_id = d};
 	name_effect(&e, 90, WREP_REFUSED, -ENOENT, d);
 	e = (struct wrep_entry){.type = WREP_ENTRY_SETATTR, .db_id = 77};
-	name_effect(&e, 90, WREP_REFUSED, -ENOENT, 77);
+	name_effect(&e, 90, WREP_REFUSED, WREP_OUTDATED, 77);
 	e.db_id = d;
 	name_effect(&e, 90, WREP_TAKES_EFFECT, 0, d);
 	e = (struct wrep_entry){.type = WREP_ENTRY_RENAME, .db_id = a, .name = "a.db"};
@@ -595,7 +595,7 @@ static void names_up_to_the_restored_ones_change_none_again(void **state)
 	e = (struct wrep_entry){.type = WREP_ENTRY_RMDIR, .db_id = 3};
 	name_effect(&e, 7, WREP_PAST, -EIO, 3);
 	e = (struct wrep_entry){.type = WREP_ENTRY_UNLINK, .db_id = 1};
-	name_effect(&e, 7, WREP_PAST, -ENOENT, 1);
+	name_effect(&e, 7, WREP_PAST, -EIO, 1);
 	e = (struct wrep_entry){.type = WREP_ENTRY_RENAME, .db_id = 2, .name = "b.db"};
 	name_effect(&e, 8, WREP_PAST, -EIO, 2);
 	name_effect(&e, 9, WREP_TAKES_EFFECT, 0, 2);

@@ -121,7 +121,6 @@ struct wrep {
 	struct wrep_dir *dirs; /* by path */
 	struct wrep_children *files_by_dir, *dirs_by_dir; /* by_name and dirs, by directory */
 	uint64_t names_index;
-	_Atomic uint64_t dir_changes; /* see wrep_dir_changes() */
 	bool has_xattrs; /* something has, or had since the start, extended attributes */
 	struct wrep_dir *retired_dirs;	   /* while a fetch goes on */
 	/* Copied side files of no database: stray.c. */

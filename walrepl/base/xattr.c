@@ -58,7 +58,7 @@ size_t wrep_xattr_room(const struct wrep_xattr *list)
 	size_t room = 0;
 
 	for (; list; list = list->next)
-		room += wrep_xattr_room_of(list->name, list->size);
+		room += list->name[0] ? wrep_xattr_room_of(list->name, list->size) : 0;
 	return room;
 }
 

@@ -5,6 +5,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
+/* No application sees the attribute of this name, and it takes no room: see db/xattr.c. */
+#define WREP_XATTR_STAMP ""
+
 struct wrep_xattr {
 	struct wrep_xattr *next;
 	uint32_t size;	/* of the value */

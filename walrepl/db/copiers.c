@@ -14,23 +14,19 @@ struct wrep_copier {
 	uint64_t version; /* that the files showed at its open */
 };
 
-/* Forget that process, and those that have ended. True: what it has found is outdated. */
-static bool forget(struct wrep_db *db, pid_t process)
+/* Forget that process, and those that have ended. */
+static void forget(struct wrep_db *db, pid_t process)
 {
 	const struct wrep_config *config = &db->w->config;
-	bool outdated = false;
 
 	for (struct wrep_copier **p = &db->copiers, *c; (c = *p);) {
-		if (c->process == process) {
-			outdated = c->version < db->foreign_version;
-		} else if (!config->host.has_ended(config->host_ctx, c->process)) {
+		if (c->process != process && !config->host.has_ended(config->host_ctx, c->process)) {
 			p = &c->next;
 			continue;
 		}
 		*p = c->next;
 		free(c);
 	}
-	return outdated;
 }
 
 int wrep_copiers_open(struct wrep_db *db, pid_t tid, int flags, bool may_lag)
@@ -57,10 +53,18 @@ void wrep_copiers_outdate(struct wrep_db *db)
 	db->foreign_version = db->state.version;
 }
 
-int wrep_copiers_admit_removal(struct wrep_db *db, pid_t tid)
+int wrep_copiers_admit_removal(struct wrep_db *db, pid_t tid, uint64_t *version_below)
 {
-	if (!db->copiers || !forget(db, wrep_users_process_of(db, tid)))
+	const pid_t process = db->copiers ? wrep_users_process_of(db, tid) : 0;
+	const struct wrep_copier *c = db->copiers;
+
+	while (c && c->process != process)
+		c = c->next;
+	if (c)
+		*version_below = db->state.version + 1;
+	if (!c || c->version >= db->foreign_version)
 		return 0;
+	forget(db, process);
 	wrep_logf(db->w, 'W',
 		  "refused a removal: another node has committed more than this process has read, "
 		  "so the process's copy is incomplete; repeat the move process=%d name=%s",

@@ -225,6 +225,7 @@ struct wrep_db {
 
 	/* ---- changed by txn/ ---- */
 	bool rename_is_unknown; /* a RENAME of it from this node may still commit: names/doubt.h */
+	bool loss_bars_rename; /* writes were lost, and their handle has not reported it: names/data_first.h */
 	bool unreported_loss; /* writes were lost whose handles are gone: the next fsync or close fails */
 	bool syncs;	      /* the last session ended by fsync */
 	bool sending;	      /* a thread is submitting its entries */

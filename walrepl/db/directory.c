@@ -205,11 +205,6 @@ void wrep_paths_let_go(struct wrep *w) UNCHECKED
 	pthread_rwlock_unlock(&w->paths);
 }
 
-uint64_t wrep_dir_changes(const struct wrep *w)
-{
-	return atomic_load(&w->dir_changes);
-}
-
 static void set_path(struct wrep_dir *d, const char *path)
 {
 	const char *fresh = wrep_name_add(&d->names, path);
@@ -224,7 +219,6 @@ void wrep_dirs_move_locked(struct wrep *w, const struct wrep_move *m)
 	struct wrep_dir *d, *next, *moved = NULL; /* linked by `next`, since they are not retired */
 	char path[WREP_PATH_MAX + 1];
 
-	atomic_fetch_add(&w->dir_changes, 1);
 	HASH_ITER(hh, w->dirs, d, next)
 	{
 		if (!wrep_path_moves(d->path, m))
@@ -374,7 +368,6 @@ void wrep_dir_hide(struct wrep_dir *d, uint64_t index)
 	pthread_mutex_lock(&w->lock);
 	shown = d->shown;
 	d->shown = false;
-	atomic_fetch_add(&w->dir_changes, 1);
 	if (shown)
 		leave(w, d);
 	w->names_index = index;
@@ -551,7 +544,6 @@ void wrep_dirs_retire(struct wrep *w)
 	wrep_tree_clear(w->state->names);
 	pthread_rwlock_wrlock(&w->paths); /* nobody is still on his way to a file in one */
 	pthread_mutex_lock(&w->lock);
-	atomic_fetch_add(&w->dir_changes, 1);
 	while ((d = w->dirs)) { /* with the table's reference */
 		leave(w, d);
 		d->shown = false;

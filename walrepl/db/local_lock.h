@@ -8,8 +8,8 @@
  *
  * Changes that this node made do not count, as on a local disk.
  *
- * This node judges the entries that it has been delivered. The condition of the RENAME entry covers those that are still
- * to come before it (state/state.c). An UNLINK names the file by its id, which a replacement does not have.
+ * This node judges the entries that it has been delivered. The condition of the RENAME entry, and the precondition of
+ * the UNLINK, cover those that are still to come before it (state/state.c).
  *
  * Any thread, holding no lock of a database or of a table.
  */

@@ -36,6 +36,15 @@ enum wrep_kind wrep_name_resolve(struct wrep *w, const char *name, struct wrep_d
 	return by_glob || has ? kind : WREP_LOCAL;
 }
 
+bool wrep_name_has_changed(struct wrep *w, const char *name, const struct wrep_db *db)
+{
+	struct wrep_db *now = wrep_db_by_name(w, name);
+	const bool has = now && now != db;
+
+	wrep_db_unref(now);
+	return has;
+}
+
 /* Builds of SQLite that know journal_mode=WAL2 commit to another file, too, of which walrepl understands nothing. */
 static bool is_second_wal(struct wrep *w, const char *name)
 {

@@ -15,6 +15,9 @@ struct wrep_db;
  * name. `*db`, unless `db` is NULL, gets that database with a reference, or NULL if only a glob says so. An ordinary file has
  * no side files. No database's lock held. */
 enum wrep_kind wrep_name_resolve(struct wrep *w, const char *name, struct wrep_db **db);
+/* Does a replicated file other than `db`, which may be NULL, have the name? A request that has resolved it to `db` and then
+ * found nothing has met the applier, and has not seen the name free. */
+bool wrep_name_has_changed(struct wrep *w, const char *name, const struct wrep_db *db);
 /* Is a file that is made under that name a local one? */
 bool wrep_name_is_local(struct wrep *w, const char *name);
 /* Does a glob say that what is called so is local, always? */

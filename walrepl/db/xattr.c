@@ -1,12 +1,16 @@
 /* Extended attributes are in memory, and in the manifest: so each node has the same, whatever file system its data
  * directory is on, and a node that fetches has them with the names.
  *
- * An entry sets one, or removes it, whatever there was before. It takes effect when it is delivered, so a manifest may
- * know of entries behind its own. These come again after a restart, and lead to the same.
+ * An entry takes effect when it is delivered, so a manifest may know of entries behind its own, which come again after a
+ * restart. An entry without a precondition leads to the same then. One with a precondition might be judged otherwise. So it
+ * leaves its index in the list, as the attribute WREP_XATTR_STAMP, and entries up to that index are passed over.
  */
 #include "db/xattr.h"
 
 #include <errno.h>
+#include <string.h>
+#include <sys/xattr.h>
+#include "base/bytes.h"
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/table.h"
@@ -18,30 +22,82 @@ struct wrep_xattr **wrep_db_xattrs(struct wrep_db *db)
 	return &db->xattrs;
 }
 
+/* w->lock held. */
+static int judge(struct wrep_xattr *list, const struct wrep_entry *e)
+{
+	const struct wrep_xattr *x = wrep_xattr_find(list, e->name);
+	const size_t room = wrep_xattr_room(list) - (x ? wrep_xattr_room_of(x->name, x->size) : 0);
+
+	if (!x && (!e->value || e->precondition.xattr_flags & XATTR_REPLACE))
+		return -ENODATA;
+	if (x && e->precondition.xattr_flags & XATTR_CREATE)
+		return -EEXIST;
+	if (e->value && room + wrep_xattr_room_of(e->name, e->value_bytes) > WREP_XATTR_ROOM)
+		return -ENOSPC;
+	return !x || !e->value || x->size != e->value_bytes ||
+	       memcmp(x->value, e->value, x->size) != 0;
+}
+
+int wrep_xattr_judge(struct wrep *w, struct wrep_xattr **list, const struct wrep_entry *e)
+{
+	int rc;
+
+	pthread_mutex_lock(&w->lock);
+	rc = judge(*list, e);
+	pthread_mutex_unlock(&w->lock);
+	return rc;
+}
+
+/* Changes nothing unless it returns 0. w->lock held. */
+static int change(struct wrep_xattr **list, const struct wrep_entry *e, uint64_t index)
+{
+	const bool stamps = index && e->precondition.is_set;
+	struct wrep_xattr *x, *stamp;
+	uint8_t bytes[8];
+
+	wrep_put64(bytes, index);
+	x = e->value ? wrep_xattr_new(e->name, e->value, e->value_bytes) : NULL;
+	stamp = stamps ? wrep_xattr_new(WREP_XATTR_STAMP, bytes, sizeof bytes) : NULL;
+	if ((e->value && !x) || (stamps && !stamp)) {
+		wrep_xattr_free(&x);
+		wrep_xattr_free(&stamp);
+		return -ENOMEM;
+	}
+	if (x)
+		wrep_xattr_put(list, x);
+	else
+		wrep_xattr_remove(list, e->name);
+	if (stamp)
+		wrep_xattr_put(list, stamp);
+	return 0;
+}
+
+int wrep_xattr_apply(struct wrep *w, struct wrep_xattr **list, const struct wrep_entry *e,
+		     uint64_t index)
+{
+	const struct wrep_xattr *stamp;
+	int rc = 1;
+
+	pthread_mutex_lock(&w->lock);
+	stamp = wrep_xattr_find(*list, WREP_XATTR_STAMP);
+	if (index && stamp && index <= wrep_get64(stamp->value))
+		rc = -EIO;
+	else if (e->precondition.is_set)
+		rc = judge(*list, e);
+	if (rc > 0)
+		rc = change(list, e, index);
+	w->has_xattrs |= !rc && e->value;
+	pthread_mutex_unlock(&w->lock);
+	return rc;
+}
+
 /* Takes `x`. */
 static void put(struct wrep *w, struct wrep_xattr **list, struct wrep_xattr *x)
 {
 	pthread_mutex_lock(&w->lock);
-	w->has_xattrs = true;
+	w->has_xattrs |= x->name[0] != '\0';
 	wrep_xattr_put(list, x);
 	pthread_mutex_unlock(&w->lock);
-}
-
-int wrep_xattr_change(struct wrep *w, struct wrep_xattr **list, const struct wrep_entry *e)
-{
-	struct wrep_xattr *x;
-
-	if (!e->value) {
-		pthread_mutex_lock(&w->lock);
-		wrep_xattr_remove(list, e->name);
-		pthread_mutex_unlock(&w->lock);
-		return 0;
-	}
-	x = wrep_xattr_new(e->name, e->value, e->value_bytes);
-	if (!x)
-		return -ENOMEM;
-	put(w, list, x);
-	return 0;
 }
 
 static void forget(void *arg, struct wrep_tree_node *n)

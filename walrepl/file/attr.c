@@ -193,6 +193,19 @@ static void drop_needless(struct wrep_file *f, struct wrep_attr *attr)
 		attr->valid &= ~WREP_ATTR_TIMES;
 }
 
+/* A removed file is its holders' alone. Without any, the kernel resolves the path again. */
+static int set_on_removed(struct wrep_file *f, const struct wrep_attr *attr)
+{
+	struct wrep_db *db = f->db;
+	int rc = -ESTALE;
+
+	pthread_mutex_lock(&db->lock);
+	if (db->life == WREP_REMOVED && db->opens && !f->revoked && f->fd >= 0)
+		rc = wrep_attr_set(f->fd, attr);
+	pthread_mutex_unlock(&db->lock);
+	return rc;
+}
+
 int wrep_file_setattr(struct wrep_file *f, const struct wrep_attr *attr, struct wrep_op *op)
 {
 	struct wrep_db *db;
@@ -210,6 +223,8 @@ int wrep_file_setattr(struct wrep_file *f, const struct wrep_attr *attr, struct 
 		struct wrep_attr rest = *attr;
 		bool revoked;
 
+		if (wrep_db_is_removed(db))
+			return set_on_removed(f, attr);
 		if (!wrep_writers_may_go_on(db->w))
 			return -EROFS;
 		pthread_mutex_lock(&db->lock);

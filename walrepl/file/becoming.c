@@ -29,6 +29,7 @@
 #include "file/open.h"
 #include "record/entry.h"
 #include "sqlite/names.h"
+#include "txn/precondition.h"
 #include "txn/proposal.h"
 
 /* Is there a directory where the database's side files are to be? (One of a database whose name a glob tells
@@ -58,10 +59,11 @@ int wrep_database_create(struct wrep *w, const char *name, const struct wrep_new
 {
 	struct wrep_entry e = {.type = WREP_ENTRY_CREATE};
 	struct wrep_dir *dir;
+	int rc;
 
 	if (wrep_dir_lookup(w, name, &dir) == 0) {
 		wrep_dir_unref(dir);
-		return -EISDIR;
+		return as->flags & O_EXCL ? -EEXIST : -EISDIR;
 	}
 	if (side_is_taken(w, name))
 		return -EPERM;
@@ -73,23 +75,15 @@ int wrep_database_create(struct wrep *w, const char *name, const struct wrep_new
 	e.mode = as->mode & 07777;
 	e.uid = as->uid;
 	e.gid = as->gid;
-	return wrep_propose(w, NULL, &e, as->flags, op);
+	rc = wrep_assume_target(w, &e);
+	return rc ? rc : wrep_propose(w, NULL, &e, as->flags, op);
 }
 
 /* The entry is on its way. */
 struct becoming {
 	struct wrep_op op; /* first */
 	struct wrep_postponed *r;
-	char name[WREP_PATH_MAX + 1]; /* that the entry has */
 };
-
-/* A directory that it is in was renamed ahead of the entry. */
-static bool has_moved(const struct becoming *b)
-{
-	char name[WREP_PATH_MAX + 1];
-
-	return wrep_local_name(b->r->file, name) && strcmp(name, b->name) != 0;
-}
 
 static void became(struct wrep_op *op, int result)
 {
@@ -97,7 +91,7 @@ static void became(struct wrep_op *op, int result)
 	struct wrep_postponed *r = b->r;
 	struct wrep_op *asked = r->op;
 
-	if (result == -ENOENT && has_moved(b))
+	if (result == WREP_OUTDATED) /* a directory that it is in was renamed or removed */
 		result = wrep_become(r);
 	else if (!result) { /* an open, which nobody asked for */
 		wrep_file_release(op->file, NULL, false);
@@ -129,6 +123,7 @@ int wrep_become(const struct wrep_postponed *like)
 	struct wrep_file *f = like->file;
 	const struct wrep_op *op = like->op;
 	bool copies = wrep_stray_copies(like->flags);
+	char name[WREP_PATH_MAX + 1];
 	struct wrep_new_file as;
 	struct stat st;
 	int rc = 0;
@@ -140,12 +135,12 @@ int wrep_become(const struct wrep_postponed *like)
 		return -ENOMEM;
 	}
 	b->op = (struct wrep_op){.done = became, .tid = op->tid, .in_vain = op->in_vain};
-	rc = wrep_local_name(f, b->name) ? wrep_local_stat(f, &st) : -ESTALE;
+	rc = wrep_local_name(f, name) ? wrep_local_stat(f, &st) : -ESTALE;
 	if (!rc) {
 		as = (struct wrep_new_file){st.st_mode & 07777, st.st_uid, st.st_gid, like->flags};
-		rc = wrep_database_create(f->w, b->name, &as, !copies, &b->op);
+		rc = wrep_database_create(f->w, name, &as, !copies, &b->op);
 		if (copies)
-			rc = refuse_copy(f, b->name, rc);
+			rc = refuse_copy(f, name, rc);
 	}
 	if (rc == WREP_PENDING)
 		return rc;

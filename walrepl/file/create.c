@@ -106,6 +106,8 @@ static int create_in(struct wrep_db *db, const struct creation *c, struct wrep_o
 	f = rc ? NULL : wrep_db_file(db, c->kind);
 	if (f && (c->as->flags & O_EXCL))
 		rc = -EEXIST;
+	else if (f && db->link) /* it has come since the lookup; the kernel looks again, and follows it */
+		rc = -ESTALE;
 	else if (!rc && !f && c->kind != WREP_DB && !c->internal)
 		copied = is_copied(db, c->name, c->as->flags, op);
 	if (copied < 0)

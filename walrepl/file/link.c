@@ -19,6 +19,7 @@
 #include "db/naming.h"
 #include "record/entry.h"
 #include "sqlite/names.h"
+#include "txn/precondition.h"
 #include "txn/proposal.h"
 
 /* Is something called so? */
@@ -37,6 +38,7 @@ int wrep_link_create(struct wrep *w, const struct wrep_link *link, const struct 
 		     struct wrep_op *op)
 {
 	struct wrep_entry e = {.type = WREP_ENTRY_CREATE, .plain = true};
+	int rc;
 
 	if (!wrep_writers_may_go_on(w))
 		return -EROFS;
@@ -49,7 +51,8 @@ int wrep_link_create(struct wrep *w, const struct wrep_link *link, const struct 
 	e.mtime_ns = (int64_t)link->mtime.tv_sec * 1000000000 + link->mtime.tv_nsec;
 	e.target = link->target;
 	e.target_bytes = (uint32_t)strlen(link->target);
-	return wrep_propose(w, NULL, &e, O_EXCL, op);
+	rc = wrep_assume_target(w, &e);
+	return rc ? rc : wrep_propose(w, NULL, &e, O_EXCL, op);
 }
 
 int wrep_symlink(struct wrep *w, const char *target, const char *name,

@@ -59,9 +59,8 @@ struct wrep_promotion {
 	struct wrep_file *staged; /* a reference, from step 1 on */
 	struct wrep_handle handle; /* of `staged` */
 	int error;		  /* why it failed, while the staging file is removed */
-	unsigned flags;
 	char from[WREP_PATH_MAX + 1];
-	char to[];
+	struct wrep_entry rename; /* of step 3 */
 };
 
 typedef void step_fn(struct wrep_op *op, int result);
@@ -160,7 +159,7 @@ static void staging_found(struct wrep_op *op, int result)
  * CREATE entry, which follows any such RENAME in the log, first finds out which file has the staging name. */
 static void remove_staging(struct wrep_promotion *p)
 {
-	const struct wrep_new_file as = {.mode = 0600, .flags = O_RDONLY};
+	const struct wrep_new_file as = {.mode = 0600, .flags = O_PATH}; /* it may be a link */
 
 	proceed(p, wrep_database_create(p->w, p->staging, &as, true, then(p, staging_found)));
 }
@@ -219,7 +218,7 @@ static int hand_over(struct wrep_promotion *p)
 	wrep_logf(p->w, 'E',
 		  "a renamed file keeps its previous name too; remove that name name=%s to=%s "
 		  "error=\"%s\"",
-		  p->local->name, p->to, strerror(-rc));
+		  p->local->name, p->rename.name, strerror(-rc));
 	return -EIO;
 }
 
@@ -248,7 +247,7 @@ static void committed(struct wrep_op *op, int result)
 	op = then(p, renamed);
 	op->tid = p->asked->tid;
 	op->lock_file = wrep_is_lock_file(p->from) ? p->from : NULL;
-	proceed(p, wrep_db_rename(p->staged->db, p->to, p->flags, op));
+	proceed(p, wrep_db_rename(p->staged->db, &p->rename, op));
 }
 
 static struct wrep_attr times_of(const struct stat *st)
@@ -338,7 +337,6 @@ static int read_content(struct wrep_promotion *p)
 int wrep_promote(struct wrep *w, const char *from, const char *to, unsigned flags,
 		 struct wrep_op *op)
 {
-	const size_t to_size = strlen(to) + 1;
 	struct wrep_rename_condition unused;
 	struct wrep_promotion *p;
 	int rc;
@@ -347,15 +345,13 @@ int wrep_promote(struct wrep *w, const char *from, const char *to, unsigned flag
 		return -EROFS;
 	if (wrep_lock_file_admit(w, from, to, &unused)) /* saves the staging file */
 		return -ESTALE;
-	p = calloc(1, sizeof *p + to_size);
+	p = calloc(1, sizeof *p);
 	if (!p)
 		return -ENOMEM;
 	p->asked = op;
 	p->w = w;
-	p->flags = flags;
 	p->handle.flags = O_WRONLY;
 	snprintf(p->from, sizeof p->from, "%s", from);
-	memcpy(p->to, to, to_size);
 	rc = wrep_local_find(w, from, &p->local);
 	if (!rc)
 		rc = wrep_local_freeze(p->local);
@@ -365,7 +361,9 @@ int wrep_promote(struct wrep *w, const char *from, const char *to, unsigned flag
 		return rc;
 	}
 	take_slot(p);
-	rc = read_content(p);
+	rc = wrep_rename_entry(w, p->staging, to, flags, &p->rename);
+	if (!rc)
+		rc = read_content(p);
 	if (rc)
 		finish(p, rc);
 	else

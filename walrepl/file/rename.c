@@ -44,6 +44,11 @@ static bool may_be_called(struct wrep *w, const char *from, const char *to)
 /* What is no database's is renamed here alone. -EXDEV: who moves it copies. */
 static int rename_here(struct wrep *w, const char *from, const char *to, unsigned flags)
 {
+	struct wrep_file *f;
+
+	if (wrep_local_find(w, from, &f))
+		return -ENOENT;
+	wrep_file_unref(f);
 	if (!wrep_name_may_be_local(w, to))
 		return -EXDEV;
 	return may_be_called(w, from, to) ? wrep_local_rename(w, from, to, flags) : -EPERM;
@@ -60,7 +65,8 @@ static bool is_promoted(struct wrep *w, const char *from, const char *to)
 	bool is;
 
 	if (!w->config.replicates_files || !wrep_names_split(to, &kind, base) || kind != WREP_DB ||
-	    wrep_name_is_for_local(w, to) || wrep_local_find(w, from, &f))
+	    (wrep_name_is_for_local(w, to) && wrep_name_may_be_local(w, to)) ||
+	    wrep_local_find(w, from, &f))
 		return false;
 	is = wrep_local_stat(f, &st) == 0 && (S_ISREG(st.st_mode) || S_ISLNK(st.st_mode)) &&
 	     (st.st_size || !wrep_undecided_is_replicated(f) || !wrep_name_may_be_local(w, to));
@@ -120,11 +126,14 @@ static int confirm_source(struct wrep_db *db, const char *from, const char *to, 
 static int rename_database(struct wrep_db *db, const char *from, const char *to, unsigned flags,
 			   struct wrep_op *op)
 {
+	struct wrep_entry e;
 	int rc = admit_name(db->w, to, flags);
 
 	if (!rc)
+		rc = wrep_rename_entry(db->w, from, to, flags, &e);
+	if (!rc)
 		rc = confirm_source(db, from, to, flags, op);
-	return rc ? rc : wrep_db_rename(db, to, flags, op);
+	return rc ? rc : wrep_db_rename(db, &e, op);
 }
 
 static int rename_local(struct wrep *w, const char *from, const char *to, unsigned flags,
@@ -162,6 +171,8 @@ int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags
 		rc = -EXDEV;
 	else
 		rc = wrep_stray_rename(w, from, to, flags, op);
+	if (rc == -ENOENT && wrep_name_has_changed(w, from, db))
+		rc = WREP_OUTDATED;
 	wrep_db_unref(db);
 	return rc;
 }

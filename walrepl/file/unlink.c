@@ -1,6 +1,5 @@
 /* An application removes a file. */
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 #include "base/wrep.h"
@@ -23,6 +22,7 @@
 #include "txn/commit.h"
 #include "txn/lost.h"
 #include "txn/postponed.h"
+#include "txn/precondition.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/super_journal.h"
@@ -95,42 +95,21 @@ static int unlink_confirmed(struct wrep_postponed *r)
 	return wrep_unlink(r->db->w, r->bytes, r->op);
 }
 
-struct locked_removal {
-	struct wrep_op op; /* first */
-	struct wrep_op *asked;
-};
-
-/* -ENOENT would tell the holder of the lock file that the name is free, but another node may have replaced the file. */
-static void removed_under_lock(struct wrep_op *op, int result)
-{
-	struct wrep_op *asked = ((struct locked_removal *)op)->asked;
-
-	free(op);
-	asked->done(asked, result == -ENOENT ? -ESTALE : result);
-}
-
 /* Submits the UNLINK `e`, unless the caller holds an outdated lock file of `name` (db/local_lock.h). */
-static int propose_removal(struct wrep_db *db, const char *name, const struct wrep_entry *e,
+static int propose_removal(struct wrep_db *db, const char *name, struct wrep_entry *e,
 			   struct wrep_op *op)
 {
-	struct wrep_rename_condition unused;
+	struct wrep_rename_condition seen = {0};
 	char lock_file[WREP_PATH_MAX + 1];
-	struct locked_removal *r;
 	int rc;
 
-	if (!wrep_lock_file_is_held(db->w, name, op->tid, lock_file))
-		return wrep_propose(db->w, db, e, 0, op);
-	if (wrep_lock_file_admit(db->w, lock_file, name, &unused))
+	if (wrep_lock_file_is_held(db->w, name, op->tid, lock_file) &&
+	    wrep_lock_file_admit(db->w, lock_file, name, &seen))
 		return -ESTALE;
-	r = malloc(sizeof *r);
-	if (!r)
-		return -ENOMEM;
-	*r = (struct locked_removal){
-		{.done = removed_under_lock, .tid = op->tid, .in_vain = op->in_vain}, op};
-	rc = wrep_propose(db->w, db, e, 0, &r->op);
-	if (rc != WREP_PENDING)
-		free(r);
-	return rc;
+	if (seen.is_set && !e->precondition.version_below)
+		e->precondition.version_below = seen.version + 1;
+	rc = wrep_assume_source(db->w, name, e);
+	return rc ? rc : wrep_propose(db->w, db, e, 0, op);
 }
 
 /* It may go although its file is lost: nothing is opened for it. */
@@ -154,7 +133,7 @@ static int unlink_database(struct wrep_db *db, const char *name, struct wrep_op 
 	else if (!wrep_writers_may_go_on(db->w))
 		rc = -EROFS;
 	else
-		rc = wrep_copiers_admit_removal(db, op->tid);
+		rc = wrep_copiers_admit_removal(db, op->tid, &e.precondition.version_below);
 	pthread_mutex_unlock(&db->lock);
 	wrep_file_unref(f);
 	return rc ? rc : propose_removal(db, name, &e, op);
@@ -186,6 +165,8 @@ int wrep_unlink(struct wrep *w, const char *name, struct wrep_op *op)
 		rc = unlink_database(db, name, op);
 	else
 		rc = unlink_side_file(db, kind, name, op);
+	if (rc == -ENOENT && wrep_name_has_changed(w, name, db))
+		rc = WREP_OUTDATED;
 	wrep_db_unref(db);
 	return rc;
 }

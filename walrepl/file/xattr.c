@@ -1,7 +1,7 @@
 /* Extended attributes: read from memory, changed by an entry of the log (db/xattr.h).
  *
- * The kernel has its lock of the file from before the request until its answer, and one node leads. So what is looked at
- * here for XATTR_CREATE and XATTR_REPLACE is still so when the entry is delivered.
+ * The Raft log decides XATTR_CREATE, XATTR_REPLACE and the limit of their size. Where entries have no preconditions this node
+ * does, which is exact as long as one node writes: the kernel holds the file's lock until the answer.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -18,6 +18,7 @@
 #include "file/becoming.h"
 #include "file/undecided.h"
 #include "record/entry.h"
+#include "txn/precondition.h"
 #include "txn/proposal.h"
 
 #define PREFIX "user."
@@ -50,29 +51,6 @@ static bool find_owner(struct wrep_file *f, struct wrep_dir *d, struct owner *ou
 static bool may_be_called(const char *name)
 {
 	return !strncmp(name, PREFIX, strlen(PREFIX)) && name[strlen(PREFIX)];
-}
-
-/* 1: that needs an entry; 0: it is so already; -errno. */
-static int judge(const struct owner *o, const struct wrep_xattr_wish *wish)
-{
-	const struct wrep_xattr *x;
-	size_t room;
-	int rc = 1;
-
-	pthread_mutex_lock(&o->w->lock);
-	x = wrep_xattr_find(*o->list, wish->name);
-	room = wrep_xattr_room(*o->list) - (x ? wrep_xattr_room_of(x->name, x->size) : 0);
-	if (!x && (!wish->value || wish->flags & XATTR_REPLACE))
-		rc = -ENODATA;
-	else if (x && wish->flags & XATTR_CREATE)
-		rc = -EEXIST;
-	else if (wish->value && room + wrep_xattr_room_of(wish->name, wish->size) > WREP_XATTR_ROOM)
-		rc = -ENOSPC;
-	else if (x && wish->value && x->size == wish->size &&
-		 !memcmp(x->value, wish->value, x->size))
-		rc = 0;
-	pthread_mutex_unlock(&o->w->lock);
-	return rc;
 }
 
 static int set_again(struct wrep_postponed *r)
@@ -124,6 +102,7 @@ int wrep_xattr_set(struct wrep_file *f, struct wrep_dir *d, const struct wrep_xa
 			       .value = wish->value,
 			       .value_bytes = (uint32_t)wish->size};
 	struct owner o;
+	bool is_removed;
 	int rc;
 
 	if (!may_be_called(wish->name) || strlen(wish->name) > WREP_XATTR_NAME_MAX)
@@ -135,14 +114,19 @@ int wrep_xattr_set(struct wrep_file *f, struct wrep_dir *d, const struct wrep_xa
 		return -EOPNOTSUPP;
 	if (!wrep_writers_may_go_on(o.w))
 		return -EROFS;
-	rc = judge(&o, wish);
-	if (rc <= 0)
-		return rc;
+	if (wish->size > WREP_XATTR_ROOM)
+		return -ENOSPC;
+	if (d && wrep_dir_is_gone(d))
+		return -ESTALE;
 	e.db_id = o.id;
 	snprintf(e.name, sizeof e.name, "%s", wish->name);
-	if (o.db && wrep_db_is_removed(o.db)) /* only those who have it open know it */
-		return wrep_xattr_change(o.w, o.list, &e);
-	return wrep_propose(o.w, o.db, &e, 0, op);
+	e.precondition.xattr_flags = wish->flags & (XATTR_CREATE | XATTR_REPLACE);
+	is_removed = o.db && wrep_db_is_removed(o.db); /* only those who have it open know it */
+	e.precondition.is_set = is_removed || wrep_has_preconditions(o.w);
+	if (is_removed)
+		return wrep_xattr_apply(o.w, o.list, &e, 0);
+	rc = e.precondition.is_set ? 1 : wrep_xattr_judge(o.w, o.list, &e);
+	return rc <= 0 ? rc : wrep_propose(o.w, o.db, &e, 0, op);
 }
 
 ssize_t wrep_xattr_get(struct wrep_file *f, struct wrep_dir *d, const char *name,
@@ -155,7 +139,7 @@ ssize_t wrep_xattr_get(struct wrep_file *f, struct wrep_dir *d, const char *name
 	if (!find_owner(f, d, &o))
 		return -ENODATA;
 	pthread_mutex_lock(&o.w->lock);
-	x = wrep_xattr_find(*o.list, name);
+	x = may_be_called(name) ? wrep_xattr_find(*o.list, name) : NULL;
 	if (x) {
 		memcpy(value, x->value, x->size);
 		size = x->size;
@@ -175,6 +159,8 @@ ssize_t wrep_xattr_list(struct wrep_file *f, struct wrep_dir *d, char names[WREP
 	for (const struct wrep_xattr *x = *o.list; x && len >= 0; x = x->next) {
 		const size_t size = strlen(x->name) + 1;
 
+		if (!may_be_called(x->name))
+			continue;
 		if ((size_t)len + size > WREP_XATTR_ROOM) {
 			len = -E2BIG; /* one was given up as unknown, and committed after all */
 		} else {

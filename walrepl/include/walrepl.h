@@ -18,6 +18,7 @@
 #ifndef WALREPL_H
 #define WALREPL_H
 
+#include <errno.h>
 #include <fcntl.h>
 #include <stdbool.h>
 #include <stddef.h>
@@ -142,6 +143,9 @@ int wrep_admits_copy(struct wrep *w, const char *name, uint64_t bytes, bool is_d
 /* ---- operations that may wait -------------------------------------------------------------------- */
 
 #define WREP_PENDING 1
+/* The result of a request about a name or an attribute that has changed nothing, because another request changed what it
+ * assumed. This node shows that change by now. The host resolves the request's names again, and repeats it. */
+#define WREP_OUTDATED (-ERESTART)
 
 /* One open of a file by an application. The host provides the memory, zeroed but for `flags`, from the open until
  * wrep_file_release(). A write transaction belongs to the handle that writes. */
@@ -436,10 +440,6 @@ void wrep_paths_let_go(struct wrep *w);
 const char *wrep_dir_path(const struct wrep_dir *d);
 _Atomic(void *) *wrep_dir_host_data(struct wrep_dir *d);
 
-/* A number that grows whenever a directory is renamed or removed. While it stays the same, so do all paths of directories.
- * [any thread] */
-uint64_t wrep_dir_changes(const struct wrep *w);
-
 /* The directory now called `path`, with a reference; -ENOENT. */
 int wrep_dir_lookup(struct wrep *w, const char *path, struct wrep_dir **out);
 bool wrep_dir_is_gone(struct wrep_dir *d); /* removed, also if its name is another's by now */
@@ -581,6 +581,20 @@ enum wrep_description_kind {
 	WREP_DESCRIBES_XATTR,
 };
 
+/* What the request of an entry has assumed. Every node refuses the entry if that no longer holds. Directories are given by
+ * their IDs, and 0 is the top. */
+struct wrep_precondition {
+	bool is_set;
+	/* UNLINK, RMDIR, RENAME: the entry's file or directory has this name in this directory. */
+	uint64_t source_dir;
+	char source_name[256];
+	uint64_t version_below; /* UNLINK: the file's version is lower; 0: any */
+	uint64_t target_dir;	/* CREATE, MKDIR, RENAME: the new name is in this directory */
+	/* RENAME of a directory: the directory that had the new name has not been moved away; 0: there was none. */
+	uint64_t replaced_dir;
+	uint32_t xattr_flags; /* XATTR: XATTR_CREATE, XATTR_REPLACE or 0 */
+};
+
 /* What an entry says, without its page images. */
 struct wrep_description {
 	enum wrep_description_kind kind;
@@ -596,6 +610,7 @@ struct wrep_description {
 	/* RENAME: only if this file has the name (0: none), and has no later version */
 	bool is_conditional;
 	uint64_t target_id, target_version;
+	struct wrep_precondition precondition;
 	uint64_t
 		replaced; /* RENAME: by wrep_history_add(), the id of the database, or directory, that goes */
 	/* CREATE, MKDIR, SETATTR */

@@ -198,6 +198,7 @@ static void entry_of(const struct wrep_description *d, struct wrep_entry *e)
 		.db_id = d->db_id,
 		.keep = d->keep,
 		.condition = {d->is_conditional, d->target_id, d->target_version},
+		.precondition = d->precondition,
 		.origin = d->origin,
 		.sequence = d->sequence,
 		.part = d->part,

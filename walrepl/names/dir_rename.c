@@ -44,7 +44,9 @@
 #include "db/stray.h"
 #include "db/table.h"
 #include "db/users.h"
+#include "names/data_first.h"
 #include "names/former.h"
+#include "names/rename.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/restore.h"
 #include "snapshot/wal_hold.h"
@@ -53,10 +55,6 @@
 #include "txn/postponed.h"
 #include "txn/proposal.h"
 #include "txn/super_journal.h"
-
-#ifndef RENAME_NOREPLACE
-#define RENAME_NOREPLACE 1
-#endif
 
 #define SETTLE_MS 2 /* between looks at whether a transaction has been decided */
 
@@ -76,34 +74,32 @@ static struct wrep_db *find_open(struct wrep *w, const char *path)
 }
 
 /* What is this node's alone is in the way, too, and the log knows nothing of it. */
-static int check_place(struct wrep *w, const char *to, unsigned flags)
+static int check_place(struct wrep *w, struct wrep_entry *e)
 {
 	struct wrep_dir *there;
-	int rc = wrep_name_admits_directory(w, to);
+	int rc = wrep_name_admits_directory(w, e->name);
 
 	if (rc)
 		return rc;
-	if (wrep_dir_lookup(w, to, &there))
+	if (wrep_dir_lookup(w, e->name, &there))
 		return 0;
+	if (e->precondition.is_set && !e->precondition.replaced_dir)
+		e->precondition.replaced_dir = there->id;
 	wrep_dir_unref(there);
-	if (flags & RENAME_NOREPLACE)
+	if (e->keep)
 		return -EEXIST;
-	return wrep_strays_are_in(w, to) || wrep_locals_are_in(w, to) ? -ENOTEMPTY : 0;
+	return wrep_strays_are_in(w, e->name) || wrep_locals_are_in(w, e->name) ? -ENOTEMPTY : 0;
 }
 
-static int submit(struct wrep_dir *dir, const char *to, unsigned flags, struct wrep_op *op)
+static int submit(struct wrep_dir *dir, const struct wrep_entry *asked, struct wrep_op *op)
 {
-	struct wrep_entry e = {.type = WREP_ENTRY_RENAME,
-			       .db_id = dir->id,
-			       .keep = flags & RENAME_NOREPLACE};
+	struct wrep_entry e = *asked;
 	struct wrep *w = dir->w;
 	int rc;
 
 	if (wrep_dir_is_gone(dir))
-		return -ESTALE;
-	if (!wrep_writers_may_go_on(w))
-		return -EROFS;
-	rc = check_place(w, to, flags);
+		return WREP_OUTDATED;
+	rc = check_place(w, &e);
 	if (rc)
 		return rc;
 	if (rlog_format_level(w->log) < WREP_DIR_RENAME_LEVEL) {
@@ -114,46 +110,59 @@ static int submit(struct wrep_dir *dir, const char *to, unsigned flags, struct w
 			  wrep_dir_path(dir));
 		return -EXDEV;
 	}
-	strcpy(e.name, to);
 	return wrep_propose(w, NULL, &e, 0, op);
 }
 
-static int rename_again(struct wrep_postponed *r)
+static int wait_closed(const struct wrep_postponed *r, struct wrep_db *db)
 {
-	return wrep_dir_rename(r->dir, r->bytes, (unsigned)r->flags, r->op);
-}
+	const struct wrep_entry *e = r->bytes;
+	struct wrep_postponed like = *r;
 
-static int wait_closed(struct wrep_dir *dir, struct wrep_db *db, const char *to, unsigned flags,
-		       struct wrep_op *op)
-{
-	if (wrep_postponed_is_late(op)) {
+	if (wrep_postponed_is_late(r->op)) {
 		wrep_logf(db->w, 'W',
 			  "refused rename name=%s to=%s: an application has a database in it open; "
 			  "close it first database=%s",
-			  wrep_dir_path(dir), to, db->name);
+			  wrep_dir_path(r->dir), e->name, db->name);
 		return -EBUSY;
 	}
-	return wrep_postpone(&(struct wrep_postponed){.until = WREP_UNTIL_CLOSED,
-						      .again = rename_again,
-						      .op = op,
-						      .db = db,
-						      .dir = dir,
-						      .flags = (int)flags,
-						      .bytes = to,
-						      .len = strlen(to) + 1});
+	like.db = db;
+	return wrep_postpone(&like);
 }
 
-int wrep_dir_rename(struct wrep_dir *dir, const char *to, unsigned flags, struct wrep_op *op)
+/* `r->bytes` is the entry. */
+static int submit_when_closed(struct wrep_postponed *r)
 {
 	struct wrep_db *db;
 	int rc;
 
-	if (!wrep_writers_may_go_on(dir->w))
+	if (!wrep_writers_may_go_on(r->dir->w))
 		return -EROFS;
-	db = find_open(dir->w, wrep_dir_path(dir));
-	rc = db ? wait_closed(dir, db, to, flags, op) : submit(dir, to, flags, op);
+	db = find_open(r->dir->w, wrep_dir_path(r->dir));
+	rc = db ? wait_closed(r, db) : submit(r->dir, r->bytes, r->op);
 	wrep_db_unref(db);
 	return rc;
+}
+
+int wrep_dir_rename(struct wrep_dir *dir, const char *to, unsigned flags, struct wrep_op *op)
+{
+	struct wrep_entry e;
+	struct wrep_postponed then = {.until = WREP_UNTIL_CLOSED,
+				      .again = submit_when_closed,
+				      .op = op,
+				      .dir = dir,
+				      .bytes = &e,
+				      .len = sizeof e};
+	int rc;
+
+	if (!wrep_writers_may_go_on(dir->w))
+		return -EROFS;
+	rc = wrep_rename_entry(dir->w, wrep_dir_path(dir), to, flags, &e);
+	e.db_id = dir->id;
+	if (!rc)
+		rc = check_place(dir->w, &e);
+	if (!rc)
+		rc = wrep_commit_data_first(&then);
+	return rc ? rc : submit_when_closed(&then);
 }
 
 /* ---- on the disk --------------------------------------------------------------------------------- */

@@ -23,6 +23,7 @@
 #include "record/entry.h"
 #include "state/state.h"
 #include "state/version.h"
+#include "txn/precondition.h"
 #include "txn/proposal.h"
 
 /* ---- what applications ask for ------------------------------------------------------------------ */
@@ -40,13 +41,15 @@ int wrep_mkdir(struct wrep *w, const char *path, const struct wrep_new_file *as,
 	if (!wrep_writers_may_go_on(w))
 		return -EROFS;
 	strcpy(e.name, path);
-	return wrep_propose(w, NULL, &e, 0, op);
+	rc = wrep_assume_target(w, &e);
+	return rc ? rc : wrep_propose(w, NULL, &e, 0, op);
 }
 
 int wrep_rmdir(struct wrep *w, const char *path, struct wrep_op *op)
 {
 	struct wrep_entry e = {.type = WREP_ENTRY_RMDIR};
 	struct wrep_dir *d;
+	int rc;
 
 	if (wrep_dir_lookup(w, path, &d))
 		return -ENOENT;
@@ -56,7 +59,8 @@ int wrep_rmdir(struct wrep *w, const char *path, struct wrep_op *op)
 		return -ENOTEMPTY;
 	if (!wrep_writers_may_go_on(w))
 		return -EROFS;
-	return wrep_propose(w, NULL, &e, 0, op);
+	rc = wrep_assume_source(w, path, &e);
+	return rc ? rc : wrep_propose(w, NULL, &e, 0, op);
 }
 
 int wrep_dir_setattr(struct wrep_dir *d, const struct wrep_attr *attr, struct wrep_op *op)

@@ -4,14 +4,15 @@
 #include <errno.h>
 #include <string.h>
 #include "base/writers.h"
+#include "txn/precondition.h"
 #include "txn/proposal.h"
 
 static void decided(struct wrep_op *wake, int result)
 {
 	struct wrep_postponed *r = (struct wrep_postponed *)wake;
 
-	/* -ENOENT: the entry was committed, and found no file. */
-	if (!result || result == -ENOENT)
+	/* WREP_OUTDATED: the entry was committed, and found no file. */
+	if (!result || result == WREP_OUTDATED)
 		wrep_proposal_renames_decided(r->db);
 	wrep_postponed_resume(r, result);
 }
@@ -23,6 +24,8 @@ int wrep_name_confirm(const char *name, const struct wrep_postponed *then)
 	bool is_renamed, is_in_doubt;
 	int rc;
 
+	if (wrep_has_preconditions(db->w))
+		return 0;
 	pthread_mutex_lock(&db->lock);
 	is_renamed = strcmp(db->name, name) != 0;
 	is_in_doubt = db->rename_is_unknown || db->renames_pending;

@@ -1,4 +1,4 @@
-/* Names that the Raft log may already have changed.
+/* Names that the Raft log may already have changed, in a cluster whose entries have no preconditions (txn/precondition.h).
  *
  * An UNLINK or RENAME entry names its file by id. Suppose that `mv tmp target` has ended with an unknown outcome, and the
  * program removes `tmp`. If the rename commits first, that entry would remove `target`, whose previous content is gone too. The

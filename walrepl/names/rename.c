@@ -73,6 +73,7 @@
 #include "db/table.h"
 #include "db/undecided.h"
 #include "db/users.h"
+#include "names/data_first.h"
 #include "names/database.h"
 #include "names/former.h"
 #include "pages/sumfile.h"
@@ -86,6 +87,7 @@
 #include "state/version.h"
 #include "txn/plain.h"
 #include "txn/postponed.h"
+#include "txn/precondition.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/super_journal.h"
@@ -100,11 +102,21 @@
 
 /* ---- what applications ask for -------------------------------------------------------------------- */
 
-static int submit_alone(struct wrep_db *db, const char *to, unsigned flags, struct wrep_op *op)
+int wrep_rename_entry(struct wrep *w, const char *from, const char *to, unsigned flags,
+		      struct wrep_entry *e)
 {
-	struct wrep_entry e = {.type = WREP_ENTRY_RENAME,
-			       .db_id = db->id,
-			       .keep = flags & RENAME_NOREPLACE};
+	int rc;
+
+	*e = (struct wrep_entry){.type = WREP_ENTRY_RENAME, .keep = flags & RENAME_NOREPLACE};
+	snprintf(e->name, sizeof e->name, "%s", to);
+	rc = wrep_assume_source(w, from, e);
+	return rc ? rc : wrep_assume_target(w, e);
+}
+
+static int submit_alone(struct wrep_db *db, const struct wrep_entry *asked, struct wrep_op *op)
+{
+	struct wrep_entry e = *asked;
+	const char *to = e.name;
 	const char *lock_file = op->lock_file;
 	char held[WREP_PATH_MAX + 1];
 
@@ -114,7 +126,7 @@ static int submit_alone(struct wrep_db *db, const char *to, unsigned flags, stru
 		lock_file = held;
 	if (lock_file && wrep_lock_file_admit(db->w, lock_file, to, &e.condition))
 		return -ESTALE;
-	strcpy(e.name, to);
+	e.db_id = db->id;
 	return wrep_propose(db->w, db, &e, 0, op);
 }
 
@@ -122,9 +134,8 @@ static int submit_alone(struct wrep_db *db, const char *to, unsigned flags, stru
 struct paired {
 	struct wrep_op op;  /* first */
 	struct wrep_db *db; /* a reference */
-	unsigned flags;
+	struct wrep_entry entry;
 	struct wrep_op *asked;
-	char to[];
 };
 
 static void paired_done(struct wrep_op *op, int result)
@@ -132,7 +143,7 @@ static void paired_done(struct wrep_op *op, int result)
 	struct paired *p = (struct paired *)op;
 
 	if (!result)
-		result = submit_alone(p->db, p->to, p->flags, p->asked);
+		result = submit_alone(p->db, &p->entry, p->asked);
 	if (result != WREP_PENDING)
 		p->asked->done(p->asked, result);
 	wrep_db_unref(p->db);
@@ -145,15 +156,16 @@ static bool is_unused_copy(const struct wrep_db *db)
 	return wrep_copy_is_recent(db, 0) && wrep_db_may_write(db) && !db->opens;
 }
 
-static int submit(struct wrep_db *db, const char *to, unsigned flags, struct wrep_op *op)
+static int submit(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op *op)
 {
+	const char *to = e->name;
 	struct wrep *w = db->w;
 	struct paired *p;
 	bool is_copy;
 	int rc;
 
 	if (!wrep_strays_wait(w, to))
-		return submit_alone(db, to, flags, op);
+		return submit_alone(db, e, op);
 	pthread_mutex_lock(&db->lock);
 	is_copy = is_unused_copy(db);
 	pthread_mutex_unlock(&db->lock);
@@ -164,14 +176,13 @@ static int submit(struct wrep_db *db, const char *to, unsigned flags, struct wre
 			  db->name, to);
 		return -EBUSY;
 	}
-	p = calloc(1, sizeof *p + strlen(to) + 1);
+	p = calloc(1, sizeof *p);
 	if (!p)
 		return -ENOMEM;
 	p->op = (struct wrep_op){.done = paired_done, .tid = op->tid, .in_vain = op->in_vain};
 	p->db = wrep_db_ref(db);
-	p->flags = flags;
+	p->entry = *e;
 	p->asked = op;
-	strcpy(p->to, to);
 	rc = wrep_strays_move(w, to, db->name);
 	if (!rc) {
 		pthread_mutex_lock(&db->lock);
@@ -183,30 +194,36 @@ static int submit(struct wrep_db *db, const char *to, unsigned flags, struct wre
 	return WREP_PENDING;
 }
 
-static int rename_again(struct wrep_postponed *r)
+/* `r->bytes` is the entry. */
+static int submit_when_closed(struct wrep_postponed *r)
 {
-	return wrep_db_rename(r->db, r->bytes, (unsigned)r->flags, r->op);
-}
+	const struct wrep_entry *e = r->bytes;
+	struct wrep_db *db = r->db;
 
-int wrep_db_rename(struct wrep_db *db, const char *to, unsigned flags, struct wrep_op *op)
-{
 	if (!wrep_writers_may_go_on(db->w))
 		return -EROFS;
 	if (!wrep_users_keep(db))
-		return submit(db, to, flags, op);
-	if (!wrep_postponed_is_late(op))
-		return wrep_postpone(&(struct wrep_postponed){.until = WREP_UNTIL_CLOSED,
-							      .again = rename_again,
-							      .op = op,
-							      .db = db,
-							      .flags = (int)flags,
-							      .bytes = to,
-							      .len = strlen(to) + 1});
+		return submit(db, e, r->op);
+	if (!wrep_postponed_is_late(r->op))
+		return wrep_postpone(r);
 	wrep_logf(db->w, 'W',
 		  "refused rename name=%s to=%s: an application has the database open; "
 		  "close it first",
-		  db->name, to);
+		  db->name, e->name);
 	return -EBUSY;
+}
+
+int wrep_db_rename(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op *op)
+{
+	struct wrep_postponed then = {.until = WREP_UNTIL_CLOSED,
+				      .again = submit_when_closed,
+				      .op = op,
+				      .db = db,
+				      .bytes = e,
+				      .len = sizeof *e};
+	const int rc = wrep_writers_may_go_on(db->w) ? wrep_commit_data_first(&then) : -EROFS;
+
+	return rc ? rc : submit_when_closed(&then);
 }
 
 /* ---- on the disk --------------------------------------------------------------------------------- */

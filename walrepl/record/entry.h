@@ -81,6 +81,7 @@ struct wrep_entry {
 	const uint8_t *value; /* XATTR: its value; NULL: it is removed */
 	uint32_t value_bytes;
 	struct wrep_rename_condition condition; /* RENAME */
+	struct wrep_precondition precondition;
 	uint32_t member_count; /* GROUP: see wrep_entry_member() */
 	/* PAGES, COMMIT, DISCARD: which transaction; unique over all nodes and restarts. */
 	uint64_t origin, sequence;
@@ -107,6 +108,8 @@ struct wrep_entry {
 /* The level of the entry's form (format.h), for struct rlog_request. */
 static inline unsigned wrep_entry_level(const struct wrep_entry *e)
 {
+	if (e->precondition.is_set)
+		return RLOG_FORMAT_PRECONDITIONS;
 	if (e->condition.is_set)
 		return WREP_CONDITION_LEVEL;
 	return e->type == WREP_ENTRY_XATTR ? 5 : e->plain ? 3 : 1;

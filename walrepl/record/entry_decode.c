@@ -294,8 +294,45 @@ static int decode_group(const uint8_t *p, size_t len, struct wrep_entry *e)
 	return e->member_count >= 2 && at == len ? 0 : -EBADMSG;
 }
 
+/* Does the precondition have the parts that entries of this type have, and no others? */
+static bool suits(const struct wrep_precondition *c, enum wrep_entry_type type)
+{
+	const bool has_source =
+		type == WREP_ENTRY_UNLINK || type == WREP_ENTRY_RMDIR || type == WREP_ENTRY_RENAME;
+	const bool has_target =
+		type == WREP_ENTRY_CREATE || type == WREP_ENTRY_MKDIR || type == WREP_ENTRY_RENAME;
+	const uint32_t xattr_flags = type == WREP_ENTRY_XATTR ? XATTR_CREATE | XATTR_REPLACE : 0;
+
+	return (has_source || has_target || xattr_flags) && has_source == (c->source_name[0] != 0) &&
+	       (has_source || !c->source_dir) && (has_target || !c->target_dir) &&
+	       (type == WREP_ENTRY_UNLINK || !c->version_below) &&
+	       (type == WREP_ENTRY_RENAME || !c->replaced_dir) && !(c->xattr_flags & ~xattr_flags);
+}
+
+static int decode_envelope(const uint8_t *p, size_t len, struct wrep_entry *out)
+{
+	const size_t source_len = wrep_get16(p + 2), head = PRECONDITION_BYTES + source_len;
+	const uint8_t *source = p + PRECONDITION_BYTES;
+	struct wrep_precondition *c = &out->precondition;
+
+	if (len < head || source_len >= sizeof c->source_name || memchr(source, '\0', source_len) ||
+	    memchr(source, '/', source_len) || decode(p + head, len - head, out) != 0 ||
+	    out->type != p[0])
+		return -EBADMSG;
+	c->is_set = true;
+	c->xattr_flags = wrep_get32(p + 4);
+	c->version_below = wrep_get64(p + 8);
+	c->source_dir = wrep_get64(p + 16);
+	c->target_dir = wrep_get64(p + 24);
+	c->replaced_dir = wrep_get64(p + 32);
+	memcpy(c->source_name, source, source_len);
+	return suits(c, out->type) ? 0 : -EBADMSG;
+}
+
 int wrep_entry_decode(const struct rlog_buf *buf, struct wrep_entry *out)
 {
+	if (buf->len >= PRECONDITION_BYTES && buf->data[1] == ENTRY_VERSION_PRECONDITION)
+		return decode_envelope(buf->data, buf->len, out);
 	return decode(buf->data, buf->len, out);
 }
 

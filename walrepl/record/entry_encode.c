@@ -143,7 +143,7 @@ static struct rlog_buf *encode_discard(const struct wrep_entry *e)
 	return buf;
 }
 
-struct rlog_buf *wrep_entry_encode(const struct wrep_entry *e)
+static struct rlog_buf *encode_bare(const struct wrep_entry *e)
 {
 	struct wrep_entry copy;
 
@@ -170,6 +170,38 @@ struct rlog_buf *wrep_entry_encode(const struct wrep_entry *e)
 	assert(e->type == WREP_ENTRY_COMMIT && e->image_count == 0);
 	copy = *e;
 	return wrep_entry_alloc(&copy);
+}
+
+static struct rlog_buf *encode_envelope(const struct wrep_precondition *c,
+					const struct rlog_buf *bare)
+{
+	const size_t source_len = strlen(c->source_name);
+	struct rlog_buf *buf = rlog_buf_new(PRECONDITION_BYTES + source_len + bare->len);
+
+	if (buf == NULL)
+		return NULL;
+	buf->data[0] = bare->data[0];
+	buf->data[1] = ENTRY_VERSION_PRECONDITION;
+	wrep_put16(buf->data + 2, (uint16_t)source_len);
+	wrep_put32(buf->data + 4, c->xattr_flags);
+	wrep_put64(buf->data + 8, c->version_below);
+	wrep_put64(buf->data + 16, c->source_dir);
+	wrep_put64(buf->data + 24, c->target_dir);
+	wrep_put64(buf->data + 32, c->replaced_dir);
+	memcpy(buf->data + PRECONDITION_BYTES, c->source_name, source_len);
+	memcpy(buf->data + PRECONDITION_BYTES + source_len, bare->data, bare->len);
+	return buf;
+}
+
+struct rlog_buf *wrep_entry_encode(const struct wrep_entry *e)
+{
+	struct rlog_buf *bare = encode_bare(e), *buf;
+
+	if (bare == NULL || !e->precondition.is_set)
+		return bare;
+	buf = encode_envelope(&e->precondition, bare);
+	rlog_buf_unref(bare);
+	return buf;
 }
 
 /* Bytes of a PAGES or COMMIT entry. */

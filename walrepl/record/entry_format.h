@@ -36,6 +36,11 @@
  *   XATTR        2: u16 name_len | 4: u32 flags (1: it is removed)
  *               16: u32 value_bytes | 20: u32 0 | 24: name, without a NUL, and the value, to the end
  *
+ *   A CREATE, UNLINK, MKDIR, RMDIR, RENAME or XATTR with a precondition is an envelope of the same type, in version 6:
+ *                2: u16 source_len | 4: u32 xattr_flags (1: it is absent, 2: it is present) | 8: u64 version_below
+ *               16: u64 source_dir | 24: u64 target_dir | 32: u64 replaced_dir
+ *               40: source_name, without a NUL, and behind that the entry as drawn above, to the end
+ *
  * The images come before the page numbers so that they stay aligned.
  *
  * The version says how an entry reads. A later one is written only where rlog_format_level() allows its level
@@ -48,16 +53,19 @@
  *      alone are of this version.
  *   4 (level 5): XATTR, which alone is of this version.
  *   5 (level 6): a RENAME with a condition, which alone is of this version.
+ *   6 (level 7): the envelope with a precondition.
  */
 #ifndef WALREPL_RECORD_ENTRY_FORMAT_H
 #define WALREPL_RECORD_ENTRY_FORMAT_H
 
+#include <sys/xattr.h>
 #include "record/entry.h"
 
 #define ENTRY_VERSION 2	      /* but: */
 #define ENTRY_VERSION_PLAIN 3 /* of an ordinary file, or a symbolic link */
 #define ENTRY_VERSION_XATTR 4
 #define ENTRY_VERSION_CONDITION 5
+#define ENTRY_VERSION_PRECONDITION 6
 
 #define COMMON_BYTES 16u
 #define CREATE_BYTES 24u
@@ -72,12 +80,15 @@
 #define RENAME_BYTES 16u
 #define RENAME_CONDITION_BYTES 32u
 #define XATTR_BYTES 24u
+#define PRECONDITION_BYTES 40u
 
 _Static_assert(COMMIT_BYTES + 4 * WREP_ENTRY_DROPPED_MAX <= WREP_ENTRY_BYTES,
 	       "a COMMIT that drops as many as it may");
 _Static_assert((WREP_ENTRY_BYTES - COMMIT_BYTES) % (WREP_PLAIN_PAGE_BYTES + 4) >=
 		       COMMIT_PLAIN_BYTES - COMMIT_BYTES,
 	       "wrep_entry_images_max() goes for ordinary files, too");
+
+_Static_assert(XATTR_CREATE == 1 && XATTR_REPLACE == 2, "xattr_flags are stored as they are");
 
 #define RENAME_KEEP 1u
 #define XATTR_REMOVES 1u

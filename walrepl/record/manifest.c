@@ -29,7 +29,7 @@
  * A later version is written only where rlog_format_needed() allows its level (format.h): other nodes read
  * manifests, and the version before may have to. Versions 1 to 3 are of level 1, 4 of level 3, and 5 of level 5: the
  * latter are written only where there are ordinary files, or extended attributes, so the log has an entry of that level.
- * Version 6 is of level 6, and is written only if a file has flag 8.
+ * Version 6 is of level 6, and is written only if a file has flag 8; version 7, of level 7, only if there is a stamp.
  *
  * Who does not know of backlogs reads 0 there, and takes the database for gone, which it is told to be: so it
  * fetches the file, which is not whole. (Manifests that name backlogs are for this node alone.)
@@ -40,6 +40,7 @@
  *   4: ordinary files and symbolic links. In version 3 nothing stands behind the directories.
  *   5: extended attributes. In version 4 nothing stands behind the links.
  *   6: flag 8. The layout is that of version 5.
+ *   7: an extended attribute with an empty name is a stamp (db/xattr.c), and its value a u64.
  */
 #include "record/manifest.h"
 
@@ -56,6 +57,7 @@
 #define MANIFEST_VERSION_PLAIN 4 /* with ordinary files */
 #define MANIFEST_VERSION_XATTR 5 /* with extended attributes */
 #define MANIFEST_VERSION_SUMS 6	 /* with a file that has no file of hashes */
+#define MANIFEST_VERSION_STAMP 7 /* with a stamp among the extended attributes */
 #define HEAD_BYTES 24u
 #define DB_BYTES 64u
 #define FLAG_WAL_MODE 1u
@@ -304,6 +306,9 @@ static size_t extras_bytes(const struct wrep_manifest *m, uint32_t version)
 /* The first that can say all of it. */
 static uint32_t version_of(const struct wrep_manifest *m)
 {
+	for (size_t i = 0; i < m->xattr_count; i++)
+		if (!strcmp(m->xattrs[i].xattr->name, WREP_XATTR_STAMP))
+			return MANIFEST_VERSION_STAMP;
 	for (size_t i = 0; i < m->count; i++)
 		if (m->dbs[i].without_sumfile)
 			return MANIFEST_VERSION_SUMS;
@@ -404,7 +409,8 @@ static ssize_t decode_groups(const uint8_t *p, const uint8_t *end, uint32_t coun
 }
 
 /* The extended attributes of version 5, up to `end`. 0, -EBADMSG, -ENOMEM. */
-static int decode_xattrs(const uint8_t *p, const uint8_t *end, struct wrep_manifest *out)
+static int decode_xattrs(const uint8_t *p, const uint8_t *end, uint32_t version,
+			 struct wrep_manifest *out)
 {
 	char name[WREP_XATTR_NAME_MAX + 1];
 	uint32_t count;
@@ -420,7 +426,8 @@ static int decode_xattrs(const uint8_t *p, const uint8_t *end, struct wrep_manif
 			return -EBADMSG;
 		name_len = wrep_get16(p + 8);
 		size = wrep_get32(p + 12);
-		if (!name_len || name_len > WREP_XATTR_NAME_MAX || size > WREP_XATTR_ROOM ||
+		if ((!name_len && (version < MANIFEST_VERSION_STAMP || size != 8)) ||
+		    name_len > WREP_XATTR_NAME_MAX || size > WREP_XATTR_ROOM ||
 		    (size_t)(end - p) < XATTR_BYTES + name_len + size ||
 		    memchr(p + XATTR_BYTES, '\0', name_len))
 			return -EBADMSG;
@@ -459,7 +466,7 @@ static int decode_links(const uint8_t *p, const uint8_t *end, uint32_t version,
 		p += LINK_BYTES + len;
 	}
 	if (version >= MANIFEST_VERSION_XATTR)
-		return decode_xattrs(p, end, out);
+		return decode_xattrs(p, end, version, out);
 	return p == end ? 0 : -EBADMSG;
 }
 
@@ -538,7 +545,7 @@ int wrep_manifest_decode(const struct rlog_buf *buf, struct wrep_manifest *out)
 		return -EBADMSG;
 	version = wrep_get32(p + 4);
 	groups = wrep_get32(p + 20);
-	if (version < 1 || version > MANIFEST_VERSION_SUMS || (version < 2 && groups))
+	if (version < 1 || version > MANIFEST_VERSION_STAMP || (version < 2 && groups))
 		return -EBADMSG;
 	out->redo_until = wrep_get64(p + 8);
 	count = wrep_get32(p + 16);

@@ -22,6 +22,10 @@
  * first one moves; it takes effect if each COMMIT in it would. A name that is refused leaves the tree as it is
  * (state/name_tree.c).
  *
+ * Why a call changes only what it has named. An entry finds its file by id, and its new name by a path. Its precondition says
+ * what the caller's node had found: the directory and name of that id, and the directory of that path. Where the tree says
+ * otherwise by now, the entry is refused, and the call is made again on what the names mean then.
+ *
  * The checksum is a proof, not a rule. Where a COMMIT has to take effect, the pages that it carried must lead this
  * node to the checksum of its originator. If they do not, this node's copy differs, and it stops taking entries
  * (-EUCLEAN) before anything has moved: the databases are fetched, and the entry is delivered again.
@@ -38,6 +42,8 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
+#include "base/path.h"
 #include "record/entry.h"
 #include "record/manifest.h"
 #include "state/multi_list.h"
@@ -116,8 +122,8 @@ static int done(struct wrep_name_effect *out, int rc)
 {
 	if (rc == -ENOMEM)
 		return rc;
-	if (rc)
-		refuse(out, rc);
+	if (rc) /* -ENOENT: the directory of the new name is gone, or has moved */
+		refuse(out, rc == -ENOENT ? WREP_OUTDATED : rc);
 	else
 		out->verdict = WREP_TAKES_EFFECT;
 	return 0;
@@ -128,6 +134,52 @@ static void is_about(struct wrep_name_effect *out, const struct wrep_tree_node *
 	out->id = n->id;
 	out->is_dir = n->is_dir;
 	out->data = n->data;
+}
+
+static bool source_holds(const struct wrep_precondition *c, const struct wrep_tree_node *n)
+{
+	const char *name = n->parent ? n->path + strlen(n->parent->path) + 1 : n->path;
+
+	return (n->parent ? n->parent->id : 0) == c->source_dir && !strcmp(name, c->source_name);
+}
+
+static bool target_holds(const struct wrep_tree *t, uint64_t dir_id, const char *path)
+{
+	const struct wrep_tree_node *dir = dir_id ? wrep_tree_find(t, dir_id) : NULL;
+	const char *slash = strrchr(path, '/');
+
+	if (!dir || !slash)
+		return !dir_id && !slash;
+	return strlen(dir->path) == (size_t)(slash - path) && wrep_path_is_below(path, dir->path);
+}
+
+/* 0 if the precondition of `e` holds, else what its caller is told. `n`: what `e->db_id` is, or NULL for a new name.
+ *
+ * The caller's kernel takes a success to be about the directories that it has looked up: it moves the one, and bars the
+ * other from use. So a call is not repeated for another directory while the first lives on elsewhere. Its source name was
+ * free when that one left; for its target the kernel has to look again.
+ *
+ * After a restart a file may have a later version than it had at this entry. That decides alike, as for condition_holds().
+ */
+static int check_precondition(const struct wrep_replicated *s, const struct wrep_entry *e,
+			      const struct wrep_tree_node *n)
+{
+	const struct wrep_precondition *c = &e->precondition;
+	const struct wrep_version *v = n && !n->is_dir ? n->data : NULL;
+	const struct wrep_tree_node *replaced;
+
+	if (!c->is_set || e->type == WREP_ENTRY_XATTR) /* db/xattr.c judges that */
+		return 0;
+	if (n && !source_holds(c, n))
+		return n->is_dir ? -ENOENT : WREP_OUTDATED;
+	if (v && c->version_below && v->version >= c->version_below)
+		return WREP_OUTDATED;
+	if (e->type == WREP_ENTRY_UNLINK || e->type == WREP_ENTRY_RMDIR)
+		return 0;
+	if (!target_holds(s->names, c->target_dir, e->name))
+		return WREP_OUTDATED;
+	replaced = c->replaced_dir ? wrep_tree_find(s->names, c->replaced_dir) : NULL;
+	return replaced && strcmp(replaced->path, e->name) != 0 ? -ESTALE : 0;
 }
 
 static int create(struct wrep_replicated *s, uint64_t index, const struct wrep_entry *e,
@@ -163,7 +215,6 @@ static int make_directory(struct wrep_replicated *s, uint64_t index, const struc
 	const struct wrep_tree_node *n;
 	int rc;
 
-	out->is_dir = true;
 	if (index <= s->names_index) {
 		n = wrep_tree_find(s->names, index);
 		if (n)
@@ -260,26 +311,27 @@ int wrep_state_change_names(struct wrep_replicated *s, uint64_t index, const str
 				    struct wrep_name_effect *) = {
 		[WREP_ENTRY_UNLINK] = remove_database, [WREP_ENTRY_SETATTR] = set_attributes,
 		[WREP_ENTRY_XATTR] = set_attributes,   [WREP_ENTRY_RMDIR] = remove_directory,
-		[WREP_ENTRY_RENAME] = rename_any,
+		[WREP_ENTRY_RENAME] = rename_any,      [WREP_ENTRY_CREATE] = create,
+		[WREP_ENTRY_MKDIR] = make_directory,
 	};
-	const struct wrep_tree_node *n;
+	const bool makes = e->type == WREP_ENTRY_CREATE || e->type == WREP_ENTRY_MKDIR;
+	const bool is_past = index <= s->names_index;
+	const struct wrep_tree_node *n = makes ? NULL : wrep_tree_find(s->names, e->db_id);
+	int error = 0;
 
-	*out = (struct wrep_name_effect){0};
-	if (e->type == WREP_ENTRY_CREATE)
-		return create(s, index, e, out);
-	if (e->type == WREP_ENTRY_MKDIR)
-		return make_directory(s, index, e, out);
-	out->id = e->db_id;
-	n = wrep_tree_find(s->names, e->db_id);
-	if (n) {
+	*out = (struct wrep_name_effect){.id = makes ? 0 : e->db_id,
+					 .is_dir = e->type == WREP_ENTRY_MKDIR};
+	if (n)
 		is_about(out, n);
-		return rules[e->type](s, index, e, out);
-	}
-	if (index <= s->names_index)
-		leave(out, -ENOENT);
-	else
-		refuse(out, -ENOENT);
-	return 0;
+	if (!makes && !n)
+		error = WREP_OUTDATED;
+	else if (!is_past)
+		error = check_precondition(s, e, n);
+	if (error && is_past) /* it may be this entry that removed it */
+		leave(out, -EIO);
+	else if (error)
+		refuse(out, error);
+	return error ? 0 : rules[e->type](s, index, e, out);
 }
 
 /* ---- transactions ------------------------------------------------------------------------------ */

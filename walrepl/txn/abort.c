@@ -34,6 +34,7 @@ void wrep_txn_lose(struct wrep_db *db)
 
 	LIST_FOREACH(writer, &db->txn.writers, writers)
 		writer->lost = true;
+	db->loss_bars_rename |= db->txn.kind == WREP_TXN_PLAIN && !LIST_EMPTY(&db->txn.writers);
 	/* (A living writer keeps the files open.) */
 	if (db->overlay && journal && journal->fd >= 0 && wrep_journal_fd_is_hot(journal->fd)) {
 		journal->lost = true;
@@ -50,7 +51,7 @@ static void note_told(struct wrep_db *db, const struct wrep_op *op)
 	struct wrep_handle *handle = op->handle;
 
 	if (handle && handle->process && handle->process == wrep_users_process_of(db, op->tid))
-		handle->lost = false;
+		handle->lost = db->loss_bars_rename = false;
 }
 
 bool wrep_txn_reports_loss(struct wrep_db *db, const struct wrep_file *f, struct wrep_op *op,
@@ -60,8 +61,8 @@ bool wrep_txn_reports_loss(struct wrep_db *db, const struct wrep_file *f, struct
 
 	if (db->files[WREP_DB] != f) /* a revoked handle reports it for good */
 		return lost;
-	if (syncs)
-		op->handle->lost = false;
+	if (lost && syncs)
+		op->handle->lost = db->loss_bars_rename = false;
 	else if (lost)
 		note_told(db, op);
 	lost |= db->unreported_loss;
@@ -346,8 +347,10 @@ void wrep_txn_release(struct wrep_db *db, struct wrep_handle *handle)
 				  : t->kind == WREP_TXN_UNJOURNALED && handle && handle->writes;
 
 	wrep_txn_leave(db, handle);
-	if (handle && handle->lost)
+	if (handle && handle->lost) {
 		wrep_lost_forget(db->w, handle);
+		db->loss_bars_rename = false;
+	}
 	if (!ends || t->state == WREP_TXN_COMMITTING)
 		return;
 	if (t->state == WREP_TXN_UNDONE && !t->failed)

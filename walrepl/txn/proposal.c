@@ -99,8 +99,9 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *e,
 		free(m);
 		return -ENOMEM;
 	}
-	m->request.format =
-		e->type == WREP_ENTRY_RENAME && !db ? WREP_DIR_RENAME_LEVEL : wrep_entry_level(e);
+	m->request.format = wrep_entry_level(e);
+	if (e->type == WREP_ENTRY_RENAME && !db && m->request.format < WREP_DIR_RENAME_LEVEL)
+		m->request.format = WREP_DIR_RENAME_LEVEL;
 	m->request.done = meta_done;
 	m->w = w;
 	m->renamed = e->type == WREP_ENTRY_RENAME && db ? wrep_db_ref(db) : NULL;
@@ -119,38 +120,39 @@ int wrep_propose_attr(struct wrep_db *db, const struct wrep_attr *attr, struct w
 	return wrep_propose(db->w, db, &e, 0, op);
 }
 
-/* ---- a path that leads nowhere any more ---------------------------------------------------------- */
+/* ---- a refused entry ---------------------------------------------------------------------------- */
 
-struct lost {
+struct refusal {
 	struct wrep_work work; /* first */
 	struct wrep_op *op;
+	int error;
 };
 
-static void tell_lost(struct wrep *w, struct wrep_work *work)
+static void tell_refusal(struct wrep *w, struct wrep_work *work)
 {
-	struct wrep_op *op = ((struct lost *)work)->op;
+	const struct refusal *r = (struct refusal *)work;
 
-	(void)w;
-	op->done(op, -ENOENT);
+	r->op->done(r->op, r->error);
 }
 
-static const struct wrep_work_ops lost_ops = {
-	.name = "lost path",
-	.run = tell_lost,
-	.cancel = tell_lost,
+static const struct wrep_work_ops refusal_ops = {
+	.name = "refusal",
+	.run = tell_refusal,
+	.cancel = tell_refusal,
 	.release = wrep_work_free,
 };
 
-/* A directory may have been renamed ahead of the entry. Who is told so asks for its new path, which it has when the
- * applier has come there. */
-static void finish_lost(struct wrep *w, struct wrep_op *op)
+/* The caller acts on the error: it repeats the request, or opens the name that was taken. So it is told when this node shows
+ * the names that the entry has met. */
+static void finish_refused(struct wrep *w, struct wrep_op *op, int error)
 {
-	struct lost *l = wrep_work_make(sizeof *l, &lost_ops);
+	struct refusal *r = wrep_work_make(sizeof *r, &refusal_ops);
 
-	l->op = op;
-	l->work.is_awaited = true;
-	wrep_work_is_about(&l->work, WREP_LANE_NAMES);
-	wrep_queue_push(w->queue, &l->work);
+	r->op = op;
+	r->error = error;
+	r->work.is_awaited = true;
+	wrep_work_is_about(&r->work, WREP_LANE_NAMES);
+	wrep_queue_push(w->queue, &r->work);
 }
 
 void wrep_proposal_finish(struct rlog_request *req, int result)
@@ -159,8 +161,8 @@ void wrep_proposal_finish(struct rlog_request *req, int result)
 
 	if (!m)
 		return;
-	if (m->op && result == -ENOENT)
-		finish_lost(m->w, m->op);
+	if (m->op && result && result != -EIO && result != -ENOMEM)
+		finish_refused(m->w, m->op, result);
 	else if (m->op)
 		m->op->done(m->op, result);
 	proposal_free(m);

@@ -23,7 +23,7 @@ struct wrep_proposal {
 	int open_flags;
 	struct wrep_op *op;
 };
-/* End the request of a CREATE, UNLINK, SETATTR, MKDIR, RMDIR or RENAME; NULL: it was another node's. With -ENOENT it ends when
+/* End the request of a CREATE, UNLINK, SETATTR, MKDIR, RMDIR or RENAME; NULL: it was another node's. A refused one ends when
  * what the log had done to names before is done here. */
 void wrep_proposal_finish(struct rlog_request *req, int result);
 /* What the applier has to end when it has done `work`, which is awaited from now on; takes `req`. NULL: the entry was

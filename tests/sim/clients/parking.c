@@ -15,6 +15,10 @@ bool parking_repeats(struct mount *m, const struct parked *p, int rv)
 {
 	const uint64_t until = p->arrived_at + m->commit_timeout_ns;
 
+	if (rv == WREP_OUTDATED) {
+		sim_count("requests that another one overtook");
+		return m->state == MOUNT_SERVING && sim_now() < until && wrep_is_ready(m->wrep);
+	}
 	if (rv != -EROFS || !process_self() || m->state != MOUNT_SERVING ||
 	    !wrep_delegating(m->wrep))
 		return false;

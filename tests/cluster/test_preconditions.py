@@ -1,0 +1,156 @@
+"""Two calls on two nodes at once end as they do in one of their two orders on a local disk."""
+
+import json
+import sys
+from pathlib import Path
+
+import pytest
+from harness import PROGRAM, Cluster, Workspace, run, until
+from test_lock_files import finish, start
+from test_ordinary_files import python
+
+RACE = Path(__file__).parent / "workers" / "race.py"
+FILES = "put('a', 'a'); put('b', 'b')"
+SWAP = "os.rename('d', 'old'); os.rename('e', 'd')"
+TWO_DIRECTORIES = "os.mkdir('d'); os.mkdir('e'); put('d/a', 'of d'); put('e/a', 'of e')"
+SET = "os.setxattr('a', 'user.x', b'{}', os.XATTR_CREATE)"
+LARGE = "os.setxattr('a', 'user.{}', b'v' * 2500)"
+
+# What is there before, and the two calls.
+RACES = {
+    "rename_unlink": (FILES, "os.rename('a', 'b')", "os.unlink('a')"),
+    "rename_rename": (FILES, "os.rename('a', 'b')", "os.rename('a', 'c')"),
+    "rename_back": (FILES, "os.rename('a', 'b')", "os.rename('b', 'a')"),
+    "replace_unlink": (FILES, "os.rename('a', 'b')", "os.unlink('b')"),
+    "replace_rename": (FILES, "os.rename('a', 'b')", "os.rename('b', 'c')"),
+    "replace_chmod": (FILES, "os.rename('a', 'b')", "os.chmod('b', 0o600)"),
+    "database_name": ("put('a.db', ''); put('b.db', '')", "os.rename('a.db', 'b.db')", "os.unlink('a.db')"),
+    "directory_rmdir": ("os.mkdir('a')", "os.rename('a', 'b')", "os.rmdir('a')"),
+    "directory_rename": ("os.mkdir('a')", "os.rename('a', 'b')", "os.rename('a', 'c')"),
+    "directory_target": ("os.mkdir('a'); os.mkdir('b'); put('a/f', '')", "os.rename('a', 'b')", "os.rename('b', 'c')"),
+    "exclusive_mkdir": ("", "os.mkdir('a')", "open('a', 'x').close()"),
+    "symlink_mkdir": ("", "os.mkdir('a')", "os.symlink('b', 'a')"),
+    "swap_mkdir": (TWO_DIRECTORIES, SWAP, "os.mkdir('new', dir_fd=at)"),
+    "swap_rename": (TWO_DIRECTORIES, SWAP, "os.rename('a', 'b', src_dir_fd=at, dst_dir_fd=at)"),
+    "xattr_create": (FILES, SET.format("first"), SET.format("second")),
+    "xattr_remove": (f"{FILES}; {SET.format('v')}", *["os.removexattr('a', 'user.x')"] * 2),
+}
+
+
+@pytest.fixture(scope="module")
+def three():
+    with Workspace() as workspace:
+        yield at_level_7(Cluster(workspace, options=["--xattrs", "--follow-writer=on"]).start())
+
+
+def at_level_7(cluster):
+    until("level 7", lambda: all(node.status()["format"]["needed"] >= 7 for node in cluster.nodes))
+    return cluster
+
+
+def outcomes(rounds, left, right, race):
+    result = run([sys.executable, RACE, str(rounds), left, right, *race], timeout=240)
+    assert result.code == 0, result
+    lines = result.out.splitlines()
+    assert len(lines) == (rounds or 2)
+    return lines
+
+
+def on_followers(cluster, name, rounds, race):
+    return outcomes(rounds, *(node.path(name) for node in cluster.followers()), race)
+
+
+@pytest.mark.parametrize("name", RACES)
+def test_two_calls_at_once_end_as_in_one_of_their_orders(three, tmp_path, soak, name):
+    allowed = outcomes(0, tmp_path, tmp_path, RACES[name])
+    for outcome in on_followers(three, name, 200 if soak else 15, RACES[name]):
+        assert outcome in allowed
+
+
+def test_two_attributes_at_once_stay_within_the_limit(three):
+    for outcome in on_followers(three, "room", 15, (FILES, LARGE.format("x"), LARGE.format("y"))):
+        assert sorted(result for result, _ in json.loads(outcome)) == ["ENOSPC", "ok"]
+
+
+def test_attributes_are_the_same_after_the_log_is_replayed(workspace):
+    """Judged against the later list, the refused replacement would succeed, and the creation fail."""
+    cluster = at_level_7(Cluster(workspace, 1, options=["--xattrs"]).start())
+    node = cluster.nodes[0]
+    script = """
+import errno, os
+open("f", "w").write("content")
+os.mkdir("d")
+os.rename("d", "first")
+try:
+    os.setxattr("f", "user.x", b"refused", os.XATTR_REPLACE)
+except OSError as error:
+    assert error.errno == errno.ENODATA
+os.setxattr("f", "user.x", b"created", os.XATTR_CREATE)
+os.rename("first", "second")  # writes a manifest that knows the attribute, for an earlier index
+"""
+    python(node, script)
+    node.kill9()
+    node.start()
+    shown = "import os; print(os.listxattr('f'), os.getxattr('f', 'user.x'))"
+    assert python(node, shown) == "['user.x'] b'created'"
+
+
+def test_removed_file_takes_a_mode_from_its_holder(three):
+    script = """
+import os
+fd = os.open("removed", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o644)
+os.unlink("removed")
+os.fchmod(fd, 0o600)
+print(oct(os.fstat(fd).st_mode & 0o777))
+os.close(fd)
+"""
+    assert python(three.nodes[1], script) == "0o600"
+
+
+def test_local_file_replaces_a_replicated_file_with_a_local_name(three):
+    script = """
+import os
+open("shared", "w").write("old")
+os.rename("shared", "shared.pid")
+open("new.pid", "w").write("new")
+os.rename("new.pid", "shared.pid")
+"""
+    python(three.nodes[1], script)
+    assert [run(["cat", node.path("shared.pid")]).out for node in three.nodes] == ["new"] * 3
+
+
+PUBLISHER = """
+import os, sys
+os.makedirs(os.path.dirname(sys.argv[1]), exist_ok=True)
+fd = os.open(sys.argv[1], os.O_RDWR | os.O_CREAT | os.O_EXCL)
+os.write(fd, b"new")
+os.rename(sys.argv[2], sys.argv[3])
+print("renamed")
+input()
+os._exit(0)
+"""
+
+
+def test_rename_commits_the_writes_before_it(workspace):
+    cluster = at_level_7(Cluster(workspace, options=["--follow-writer=on"]).start())
+    writer, other = cluster.followers()
+    python(writer, "open('config', 'w').write('old')")
+    moves = [("./config.tmp", "config.tmp", "config"), ("staged/in/f", "staged", "published")]
+    publishers = [start(writer, PUBLISHER, *move) for move in moves]
+    assert [publisher.stdout.readline() for publisher in publishers] == ["renamed\n"] * 2
+    writer.kill9()
+    for publisher in publishers:
+        finish(publisher)
+    assert [run(["cat", other.path(name)]).out for name in ("config", "published/in/f")] == ["new"] * 2
+
+
+def test_log_command_follows_refused_entries(workspace):
+    cluster = at_level_7(Cluster(workspace, options=["--follow-writer=on"]).start())
+    on_followers(cluster, "log", 15, RACES["rename_unlink"])
+    node = cluster.leader()
+    names = run(["find", "log", "-type", "f"], cwd=node.mnt).out.split()
+    node.stop()
+    result = run([PROGRAM, "log", "--data", node.data, "--json"])
+    assert result.code == 0, result
+    lines = [json.loads(line) for line in result.out.splitlines()]
+    assert sorted(line["name"] for line in lines if line["kind"] == "database") == sorted(names)

@@ -1,0 +1,110 @@
+/* See data_first.h. The commits of a directory's files run side by side. */
+#include "names/data_first.h"
+
+#include <errno.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include "base/path.h"
+#include "base/report.h"
+#include "db/directory.h"
+#include "db/pin.h"
+#include "db/table.h"
+#include "txn/kept_attr.h"
+#include "txn/sender.h"
+#include "txn/unjournaled.h"
+
+struct batch {
+	struct wrep_postponed *then;
+	_Atomic unsigned awaited; /* the commits, and the caller while it starts them */
+	_Atomic int error;
+};
+
+struct commit {
+	struct wrep_op op; /* first */
+	struct batch *batch;
+};
+
+static void committed(struct wrep_op *op, int result)
+{
+	struct batch *b = ((struct commit *)op)->batch;
+
+	free(op);
+	if (result)
+		b->error = result;
+	if (atomic_fetch_sub(&b->awaited, 1) != 1)
+		return;
+	wrep_postponed_resume(b->then, b->error);
+	free(b);
+}
+
+/* Reports a loss once, so that a program which keeps the file open does not block its rotation for good. */
+static int check_loss(struct wrep_db *db) REQUIRES(db->lock)
+{
+	if (!db->loss_bars_rename)
+		return 0;
+	db->loss_bars_rename = false;
+	wrep_logf(
+		db->w, 'W',
+		"refused a rename: the last writes to the file were rolled back; write it again name=%s",
+		db->name);
+	return -EIO;
+}
+
+static void start_commit(struct batch *b, struct wrep_db *db)
+{
+	struct commit *c = malloc(sizeof *c);
+	int rc;
+
+	if (!c) {
+		b->error = -ENOMEM;
+		return;
+	}
+	*c = (struct commit){{.done = committed}, b};
+	b->awaited++;
+	wrep_kept_attr_submit(db);
+	pthread_mutex_lock(&db->lock);
+	rc = check_loss(db);
+	if (!rc && db->txn.kind == WREP_TXN_PLAIN)
+		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, &c->op);
+	wrep_txn_unlock(db);
+	if (rc == WREP_PENDING)
+		return; // NOLINT(clang-analyzer-unix.Malloc): committed() frees it
+	free(c);
+	b->awaited--;
+	if (rc)
+		b->error = rc;
+}
+
+static void start_commits_below(struct batch *b, struct wrep_dir *dir)
+{
+	const char *path = wrep_dir_path(dir);
+	struct wrep_db *db;
+
+	WREP_EACH_USED_DB(db, dir->w)
+		if (wrep_path_is_below(db->name, path))
+			start_commit(b, db);
+}
+
+int wrep_commit_data_first(const struct wrep_postponed *then)
+{
+	struct batch *b = calloc(1, sizeof *b);
+	int rc;
+
+	if (b)
+		b->then = wrep_postponed_copy(then);
+	if (!b || !b->then) {
+		free(b);
+		return -ENOMEM;
+	}
+	b->awaited = 1;
+	if (then->dir)
+		start_commits_below(b, then->dir);
+	else
+		start_commit(b, then->db);
+	if (atomic_fetch_sub(&b->awaited, 1) != 1)
+		return WREP_PENDING; // NOLINT(clang-analyzer-unix.Malloc): committed() frees it
+	rc = b->error;
+	wrep_postponed_free(b->then);
+	free(b);
+	return rc;
+}
