@@ -2,17 +2,19 @@
  *
  * The kernel keeps the names of databases and -wals, once found. A name without a lifetime would be dropped with its
  * last open file, its inode with it, and with that all that was cached of its content. The next program to open
- * the database would read it from the daemon again (ten times the price of a warm point select). It keeps the
- * names of directories, too, so that a path is not walked by requests. Names that are not there it does not keep, nor
- * those of ordinary files, which are replaced by renames all the time.
+ * the database would read it from the daemon again (ten times the price of a warm point select).
  *
  * A name that another node has changed is expired by moved.c, a moment later: the kernel takes the directory's lock for
- * that, so the applier cannot wait for it. Until then the change is noticed when the name is used. walrepl answers ESTALE
- * for a database that is no longer called so, and every question about a directory that is gone is answered ESTALE. Then
- * the kernel looks the name up again.
+ * that, so the applier cannot wait for it. Until then the change is noticed when the name is used: walrepl answers ESTALE
+ * for a database that is no longer called so, and the kernel looks the name up again.
  *
- * With fresh reads, a lookup first catches up with the cluster (reads.h), and a change to a name that the kernel keeps
- * does not return on the other node before this one has carried it out. SQLite's probes for side files do not wait.
+ * That cannot work for a renamed directory, which stays valid. So the kernel asks for a directory's name at every use, as
+ * for a regular file's. FUSE_NOTIFY_INC_EPOCH would expire names without a lock, but it also detaches everything that is
+ * mounted on them.
+ *
+ * With fresh reads, a lookup first catches up with the cluster (reads.h). A lookup that finds a directory need not, because
+ * a change to a directory or a database does not return on the other node before this one has carried it out. SQLite's
+ * probes for side files do not wait either.
  *
  * A directory that is renamed keeps its number, so that who has it open, or is in it, goes on. The kernel knows by the
  * answer what a program here has renamed. Of what happened elsewhere it learns when it looks up the new name: it
@@ -43,10 +45,7 @@ static double name_timeout(const struct fsd_inode *inode)
 {
 	struct wrep_file *file = inode->file;
 
-	return inode->dir || (file &&
-			      (wrep_file_kind(file) == WREP_WAL || wrep_file_is_database(file)))
-		       ? 3600
-		       : 0;
+	return file && (wrep_file_kind(file) == WREP_WAL || wrep_file_is_database(file)) ? 3600 : 0;
 }
 
 static int look_up_path(struct fsd *fs, fuse_ino_t parent, const char *name, struct fsd_inode **out)
@@ -141,7 +140,17 @@ static void reply_lookup(struct fsd_pend *pend, int result)
 		answer(pend->fs, pend->req, pend->parent, pend->name, pend);
 }
 
-/* Is the name one that another node may have changed? `path` gets its path. */
+static bool is_directory(struct fsd *fs, const char *path)
+{
+	struct wrep_dir *dir;
+
+	if (wrep_dir_lookup(fs->wrep, path, &dir))
+		return false;
+	wrep_dir_unref(dir);
+	return true;
+}
+
+/* May another node have changed the name without waiting for this one? `path` gets its path. */
 static bool is_shared(struct fsd *fs, fuse_ino_t parent, const char *name, char path[FSD_PATH_SIZE])
 {
 	bool is;
@@ -149,7 +158,8 @@ static bool is_shared(struct fsd *fs, fuse_ino_t parent, const char *name, char 
 	if (!wrep_catches_up(fs->wrep))
 		return false;
 	wrep_paths_hold(fs->wrep);
-	is = !fsd_path(fs, parent, name, path) && wrep_name_is_shared(fs->wrep, path);
+	is = !fsd_path(fs, parent, name, path) && !is_directory(fs, path) &&
+	     wrep_name_is_shared(fs->wrep, path);
 	wrep_paths_let_go(fs->wrep);
 	return is;
 }
