@@ -193,13 +193,10 @@ static bool is_reachable(const struct wrep_claims *c)
 }
 
 /* A holder has the newest content, and learns of readers anyway. */
-void wrep_claims_use(struct wrep_claims *c, uint64_t id, unsigned use)
+static void add_use(struct wrep_claims *c, struct wrep_claim *claim, unsigned use)
 {
-	struct wrep_claim *claim = find_or_add(c, id);
 	const unsigned news = use & ~claim->use & (c->may_hold ? ~0u : ~WREP_USE_WRITABLE);
 
-	claim->opening++;
-	claim->closing_until_ms = 0;
 	claim->use |= use;
 	if (news && (use & WREP_USE_DATABASE) && is_reachable(c) && !c->is_sole_writer &&
 	    (c->is_fresh || (c->may_hold && (use & WREP_USE_WRITABLE))) &&
@@ -208,6 +205,15 @@ void wrep_claims_use(struct wrep_claims *c, uint64_t id, unsigned use)
 		claim->is_answered = false;
 		claim->reported &= (uint8_t)~WREP_REPORT_OPENING;
 	}
+}
+
+void wrep_claims_use(struct wrep_claims *c, uint64_t id, unsigned use)
+{
+	struct wrep_claim *claim = find_or_add(c, id);
+
+	claim->opening++;
+	claim->closing_until_ms = 0;
+	add_use(c, claim, use);
 	settle(c, claim);
 }
 
@@ -241,6 +247,9 @@ void wrep_claims_opened(struct wrep_claims *c, uint64_t id, unsigned use, bool i
 {
 	struct wrep_claim *claim = find_or_add(c, id);
 
+	/* A local file that becomes a database brings its opens along, and the leader has yet to hear of them. */
+	if (!is_used(claim))
+		add_use(c, claim, use);
 	claim->open += is_first;
 	claim->use |= use;
 	settle(c, claim);

@@ -21,8 +21,8 @@ struct wrep_arrival {
 	struct wrep *w;
 	/* While the arrival is listed, whoever takes this under the folder's lock ends it. NULL: given up. */
 	struct wrep_op *op;
-	struct wrep_db *db;	/* a reference; NULL: whatever `path` leads to */
-	bool waits_for_readers; /* also a database that applications have open is waited for */
+	struct wrep_db *db; /* a reference; NULL: whatever `subject` or `path` leads to */
+	uint64_t subject;   /* of another node's question; 0: this is a request of the host */
 	bool names_lagged;
 	/* While it waits for the applier: */
 	LIST_ENTRY(wrep_arrival) link;
@@ -149,19 +149,27 @@ void wrep_arrivals_tick(struct wrep_fresh *f)
 
 /* ---- the steps ------------------------------------------------------------------------------------- */
 
+static bool is_needed(const struct wrep_arrival *a, const struct wrep_db *db) REQUIRES(db->lock)
+{
+	if (!a->subject)
+		return !db->opens || wrep_db_is_plain(db);
+	return db->opens || !wrep_subject_is_first(a->subject);
+}
+
 static int catch_up_file(struct wrep_arrival *a)
 {
 	struct wrep_db *db = a->db;
 	bool waits;
 
+	if (!db && wrep_subject_id(a->subject))
+		db = a->db = wrep_db_by_id(a->w, wrep_subject_id(a->subject));
 	if (!db && a->path[0])
 		db = a->db = wrep_db_by_name(a->w, a->path);
 	if (!db)
 		return 0;
 	pthread_mutex_lock(&db->lock);
 	/* A change of attributes waits in the file's lane, and does not show as a lag. */
-	waits = (a->names_lagged || wrep_db_lags(db)) &&
-		(a->waits_for_readers || !db->opens || wrep_db_is_plain(db));
+	waits = (a->names_lagged || wrep_db_lags(db)) && is_needed(a, db);
 	pthread_mutex_unlock(&db->lock);
 	return waits ? wait_in_lane(a, db->id) : 0;
 }
@@ -207,12 +215,11 @@ static int begin(struct wrep_arrival *a, bool is_synced)
 	return rc;
 }
 
-int wrep_arrival_at_index(struct wrep *w, uint64_t index, uint64_t id, struct wrep_op *op)
+int wrep_arrival_at_index(struct wrep *w, uint64_t index, uint64_t subject, struct wrep_op *op)
 {
 	struct wrep_arrival *a = arrival_new(w, "", op);
 
-	a->db = id ? wrep_db_by_id(w, id) : NULL;
-	a->waits_for_readers = true;
+	a->subject = subject;
 	return begin(a, atomic_load(&w->delivered) >= index);
 }
 

@@ -16,9 +16,9 @@
 
 struct wrep_fresh;
 
-/* Catches up with the names as of the committed entry `index`, and with the attributes of the database `id` unless that
- * is 0. Returns and ends like wrep_catch_up(). No lock held. */
-int wrep_arrival_at_index(struct wrep *w, uint64_t index, uint64_t id, struct wrep_op *op);
+/* Catches up with `subject` (note.h), one with WREP_SUBJECT_NAMES, as of the committed entry `index`. Returns and ends
+ * like wrep_catch_up(). No lock held. */
+int wrep_arrival_at_index(struct wrep *w, uint64_t index, uint64_t subject, struct wrep_op *op);
 
 /* Gives up on what has waited too long for the applier. No lock held. */
 void wrep_arrivals_tick(struct wrep_fresh *f);

@@ -10,6 +10,7 @@
 #include "db/table.h"
 #include "fresh/confirmations.h"
 #include "fresh/inside.h"
+#include "sqlite/names.h"
 
 /* It opens when both the op has ended and the wait is released, in either order. */
 struct wrep_gate {
@@ -60,6 +61,19 @@ static struct wrep_op *gate_for(struct wrep_fresh *f, const struct wrep_notice *
 	return op;
 }
 
+static struct wrep_op *gate_for_all(struct wrep *w, uint64_t subject, uint64_t index,
+				    struct wrep_op *op)
+{
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+	struct wrep_notice notice = {.subject = subject, .version = index};
+	const unsigned count = rlog_contacts(w->log, members);
+
+	for (unsigned i = 0; i < count; i++)
+		if (members[i].id != w->node_id)
+			notice.readers[notice.count++] = members[i];
+	return notice.count ? gate_for(w->fresh, &notice, op) : op;
+}
+
 /* ---- commits --------------------------------------------------------------------------------------- */
 
 /* False: the database has no readers on other nodes. */
@@ -102,10 +116,23 @@ bool wrep_gate_announce(struct wrep_db *db)
 	return true;
 }
 
+/* An empty local file on any node may have become this database beneath its open handles (db/undecided.h), and that node
+ * has had no time to become known as a reader. A name that matches a database pattern is never a local file's. */
+static bool may_have_unknown_readers(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	enum wrep_kind kind;
+
+	return db->state.version == 1 && atomic_load(&db->w->fresh->is_on) &&
+	       !wrep_db_is_plain(db) && !wrep_names_kind(db->w->config.match, db->name, &kind, NULL);
+}
+
 struct wrep_op *wrep_gate_commit(struct wrep_db *db, struct wrep_op *op)
 {
 	struct wrep_notice notice;
 
+	if (op && may_have_unknown_readers(db))
+		op = gate_for_all(db->w, WREP_SUBJECT_FIRST | db->id, atomic_load(&db->w->delivering),
+				  op);
 	if (!op || !find_readers(db, &notice))
 		return op;
 	notice.version = db->state.version;
@@ -147,25 +174,12 @@ static bool changes_kept_name(struct wrep *w, const struct wrep_entry *e, struct
 void wrep_gate_names(struct wrep *w, const struct wrep_entry *e, uint64_t index, struct wrep_db *db,
 		     struct wrep_op **op)
 {
-	struct rlog_contact members[RLOG_MEMBERS_MAX];
-	struct wrep_notice notice;
-	unsigned count;
+	const uint64_t id = db && e->type == WREP_ENTRY_SETATTR ? db->id : 0;
 
-	if (!op) {
+	if (!op)
 		atomic_store(&w->fresh->foreign_names, index);
-		return;
-	}
-	if (!*op || !atomic_load(&w->fresh->is_on) || !changes_kept_name(w, e, db))
-		return;
-	notice.subject = WREP_SUBJECT_NAMES | (db && e->type == WREP_ENTRY_SETATTR ? db->id : 0);
-	notice.version = index;
-	notice.count = 0;
-	count = rlog_contacts(w->log, members);
-	for (unsigned i = 0; i < count; i++)
-		if (members[i].id != w->node_id)
-			notice.readers[notice.count++] = members[i];
-	if (notice.count)
-		*op = gate_for(w->fresh, &notice, *op);
+	else if (*op && atomic_load(&w->fresh->is_on) && changes_kept_name(w, e, db))
+		*op = gate_for_all(w, WREP_SUBJECT_NAMES | id, index, *op);
 }
 
 /* ---- the rules' effects ---------------------------------------------------------------------------- */

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include "base/io.h"
 #include "base/work.h"
+#include "delegation/delegation.h"
 #include "fresh/arrival.h"
 #include "fresh/inside.h"
 
@@ -27,11 +28,15 @@ static void release(struct wrep_work *work)
 	free(q);
 }
 
-/* False: the kernel may still have an old name. */
+/* False: the kernel may still have an old name, or the writer may not know yet that this node reads its database. */
 static bool try_answer(struct question *q)
 {
 	const struct wrep_config *config = &q->w->config;
+	const uint64_t subject = q->answer.subject;
 
+	if (wrep_subject_is_first(subject) &&
+	    wrep_delegation_open_waits(q->w, wrep_subject_id(subject)))
+		return false;
 	if (config->host.expires_names && wrep_now_ms() < q->until_ms &&
 	    config->host.expires_names(config->host_ctx))
 		return false;
@@ -79,7 +84,7 @@ void wrep_fresh_names_asked(struct wrep *w, uint64_t from, const struct wrep_fre
 	q->answer.subject = note->subject;
 	q->answer.version = note->version;
 	q->answer.kind = WREP_FRESH_SHOWN;
-	rc = wrep_arrival_at_index(w, note->version, note->subject & ~WREP_SUBJECT_NAMES, &q->op);
+	rc = wrep_arrival_at_index(w, note->version, note->subject, &q->op);
 	if (rc != WREP_PENDING)
 		caught_up(&q->op, rc);
 }

@@ -8,6 +8,7 @@
  *	the ID of a database          its content; `version` is the database's version
  *	WREP_SUBJECT_NAMES            all names and directories; `version` is an index of the Raft log
  *	WREP_SUBJECT_NAMES | an ID    the same, and the attributes of that database
+ *	WREP_SUBJECT_FIRST | an ID    all names, and that database's first commit where applications have it open
  *
  * Pure.
  */
@@ -19,6 +20,18 @@
 #include "raftlog.h"
 
 #define WREP_SUBJECT_NAMES (UINT64_C(1) << 63)
+#define WREP_SUBJECT_FIRST (UINT64_C(3) << 62) /* includes WREP_SUBJECT_NAMES */
+
+/* The ID in a subject, or 0. */
+static inline uint64_t wrep_subject_id(uint64_t subject)
+{
+	return subject & ~WREP_SUBJECT_FIRST;
+}
+
+static inline bool wrep_subject_is_first(uint64_t subject)
+{
+	return (subject & WREP_SUBJECT_FIRST) == WREP_SUBJECT_FIRST;
+}
 
 enum wrep_fresh_kind {
 	/* From a writer's node. */

@@ -172,7 +172,7 @@ void wrep_reader_note_lock(struct wrep_db *db)
 
 void wrep_reader_excuse(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note)
 {
-	struct wrep_db *db = wrep_db_by_id(w, note->subject & ~WREP_SUBJECT_NAMES);
+	struct wrep_db *db = wrep_db_by_id(w, wrep_subject_id(note->subject));
 	bool is_locked;
 
 	if (!db)
