@@ -54,6 +54,7 @@ walrepl_sources = files(
   'apply/reserve.c',
   'apply/room.c',
   'apply/waiting.c',
+  'apply/witness.c',
   'base/alarm.c',
   'base/array.c',
   'base/attr.c',

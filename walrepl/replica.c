@@ -14,6 +14,7 @@
 #include "apply/handover.h"
 #include "apply/opening.h"
 #include "apply/quiesce.h"
+#include "apply/witness.h"
 #include "apply/waiting.h"
 #include "base/array.h"
 #include "base/phase.h"
@@ -160,6 +161,7 @@ static void on_delegation(struct wrep *w, uint64_t id)
 static void on_tick(void *ctx)
 {
 	wrep_delegations_tick(ctx);
+	wrep_witness_tick(ctx);
 	wrep_fresh_tick(ctx);
 	wrep_flocks_tick(ctx);
 }
@@ -236,6 +238,7 @@ static void on_log(void *ctx, char level, const char *line)
 static void release(struct wrep *w)
 {
 	rlog_free(w->log);
+	wrep_witness_free(w);
 	wrep_fresh_free(w);
 	wrep_lost_free(w);
 	wrep_unsynced_clear(w);
@@ -265,6 +268,7 @@ static void stop(struct wrep *w)
 	wrep_flocks_stop(w);
 	wrep_queue_close(w->queue);
 	wrep_postponed_tick(w);
+	wrep_witness_stop(w);
 	wrep_scrub_stop(w);
 	wrep_exclusive_stop(w);
 	wrep_page_servers_stop(w);
@@ -404,6 +408,8 @@ static int start(struct wrep *w, bool marked)
 		rc = w->config.scrub_rate == WREP_NEVER ? 0 : wrep_scrub_start(w);
 	if (!rc)
 		rc = wrep_exclusive_start(w, wrep_unjournaled_tick);
+	if (!rc)
+		rc = wrep_witness_start(w);
 	return rc;
 }
 
@@ -422,6 +428,8 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 		rc = wrep_delegations_new(w);
 	if (!rc)
 		rc = wrep_flocks_new(w);
+	if (!rc)
+		rc = wrep_witness_new(w);
 	if (!rc)
 		rc = wrep_snapshotter_new(w);
 	if (!rc)

@@ -22,6 +22,8 @@ static const char *reason_of(const struct wrep_delegation_status *d)
 		return "this node has yet to apply the last holder's commits";
 	if (d->is_held)
 		return "this node is handing the delegation over";
+	if (d->holder && d->is_holder_silent)
+		return "the holder has not answered the recall";
 	return d->holder ? "the holder is writing, or has a transaction open"
 			 : "the leader has not answered";
 }

@@ -66,7 +66,7 @@ static void tick_leader(void)
 							   .connected = !n->is_cut,
 							   .is_gone = n->is_dead};
 	wrep_table_forget(&table, wrep_sessions_tick(&sessions, members, NODES, now_ms));
-	wrep_table_tick(&table);
+	wrep_table_tick(&table, last_index);
 	wrep_table_review(&table);
 }
 

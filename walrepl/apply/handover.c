@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include "apply/fence.h"
+#include "base/io.h"
 #include "base/work.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
@@ -26,6 +27,7 @@ struct activity {
 	bool is_writing; /* a transaction is under way that has reached the daemon */
 	bool commits;
 	bool is_plain;
+	bool lags;
 };
 
 /* A journal that nobody has open is a dead writer's. */
@@ -38,6 +40,7 @@ static struct activity activity_of(struct wrep_db *db)
 	a.is_writing =
 		db->pending || (db->txn.kind && (db->opens || db->txn.kind != WREP_TXN_JOURNALED));
 	a.is_plain = wrep_db_is_plain(db);
+	a.lags = wrep_db_lags(db);
 	pthread_mutex_unlock(&db->lock);
 	return a;
 }
@@ -62,6 +65,9 @@ static unsigned step(struct wrep *w, struct wrep_db *db, uint64_t id, unsigned a
 		w->config.host.granted(w->config.host_ctx);
 	if (s.state == WREP_CLAIM_RELEASING && !is_busy)
 		wrep_delegation_release(w, id);
+	else if (s.state >= WREP_CLAIM_HELD && (is_busy || s.again_ms) && !before.lags &&
+		 wrep_now_ms() >= w->fences_not_before_ms)
+		wrep_delegation_blocked(w, id);
 	if (!is_busy || s.again_ms)
 		return s.again_ms;
 	return is_hot ? 1 : attempts / 8 < AGAIN_MAX_MS ? attempts / 8 + 1 : AGAIN_MAX_MS;

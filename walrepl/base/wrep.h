@@ -15,6 +15,7 @@ struct wrep_children;
 struct wrep_db;
 struct wrep_delegations;
 struct wrep_flocks;
+struct wrep_witness;
 struct wrep_dir;
 struct wrep_postponed;
 struct wrep_stray;
@@ -113,6 +114,7 @@ struct wrep {
 
 	/* ---- changed by delegation/ ---- */
 	struct wrep_delegations *delegations;
+	struct wrep_witness *witness;
 
 	/* ---- changed by db/ ---- */
 	/* `lock`. by_id follows the log, as `state` does. by_name and dirs are what applications see: the applier

@@ -16,6 +16,7 @@
 	100 /* from a close until the kernel reports it, unless the descriptor was not the last */
 #define COMMITTED_MS \
 	100 /* a writer may wait for its readers, with its lock, for so long after a commit */
+#define RENEW_MS 100 /* from a recall to its first renewal, and between two */
 #define UNUSED_MS 2000 /* a file that no node has open is given back after this time */
 
 struct wrep_claim {
@@ -35,6 +36,11 @@ struct wrep_claim {
 	/* From the leader. */
 	uint64_t index, holder;
 	bool is_recalled, is_shared;
+	bool is_holder_silent;
+	bool is_behind; /* it was revoked, and the applier has not come to `index` since */
+	/* When the next renewal is due; 0: the leader awaits none. */
+	uint64_t renew_ms, blocked_ms;
+	bool is_unrenewed; /* it is in `unrenewed` */
 	bool owes_report; /* the leader waits for a confirmation */
 	int reader_count; /* -1: not known */
 	uint64_t *readers;
@@ -95,7 +101,7 @@ static void enter(struct wrep_claims *c, struct wrep_claim *claim, enum wrep_cla
 	} else if (state == WREP_CLAIM_NONE) {
 		claim->is_recalled = claim->is_shared = false;
 		claim->reader_count = -1;
-		claim->holder = 0;
+		claim->holder = claim->renew_ms = 0;
 	}
 }
 
@@ -109,9 +115,10 @@ static bool is_used(const struct wrep_claim *claim)
 static uint8_t flags_of(const struct wrep_claims *c, const struct wrep_claim *claim)
 {
 	const bool is_open = is_used(claim) && (claim->use & WREP_USE_DATABASE);
-	const bool is_writable = is_open && c->may_hold && (claim->use & WREP_USE_WRITABLE);
+	const bool may_hold = c->may_hold && !claim->is_behind;
+	const bool is_writable = is_open && may_hold && (claim->use & WREP_USE_WRITABLE);
 	const bool holds = claim->state != WREP_CLAIM_NONE;
-	const bool wants = (c->may_hold && wrep_turn_is_wanted(&claim->turn, c->now_ms)) ||
+	const bool wants = (may_hold && wrep_turn_is_wanted(&claim->turn, c->now_ms)) ||
 			   (is_writable && c->wants_all);
 
 	return (is_open ? WREP_REPORT_OPEN : 0) | (is_open && c->is_fresh ? WREP_REPORT_FRESH : 0) |
@@ -120,10 +127,12 @@ static uint8_t flags_of(const struct wrep_claims *c, const struct wrep_claim *cl
 	       (holds ? WREP_REPORT_HOLDS : 0) | (wants && !holds ? WREP_REPORT_WANTS : 0);
 }
 
-static void report(struct wrep_claims *c, struct wrep_claim *claim)
+/* `renewal`: as for wrep_claims_renew(), or 0. */
+static void report(struct wrep_claims *c, struct wrep_claim *claim, uint8_t renewal)
 {
+	const uint8_t flags = flags_of(c, claim);
 	struct wrep_message m = {.kind = WREP_MSG_REPORT,
-				 .flags = flags_of(c, claim),
+				 .flags = flags | renewal,
 				 .id = claim->id,
 				 .index = c->delivering,
 				 .wake_ms = wrep_turn_wake_ms(&claim->turn, c->now_ms)};
@@ -133,7 +142,7 @@ static void report(struct wrep_claims *c, struct wrep_claim *claim)
 		claim->holds_seq = seq;
 	if (m.flags & ~claim->reported & WREP_REPORT_OPENING)
 		claim->open_seq = seq;
-	claim->reported = m.flags;
+	claim->reported = flags;
 	claim->owes_report = false;
 }
 
@@ -150,7 +159,8 @@ static bool is_unneeded(const struct wrep_claim *claim)
 
 static bool awaits_index(const struct wrep_claim *claim)
 {
-	return claim->state == WREP_CLAIM_GRANTED || (claim->open_until_ms && claim->is_answered);
+	return claim->state == WREP_CLAIM_GRANTED || claim->is_behind ||
+	       (claim->open_until_ms && claim->is_answered);
 }
 
 /* Follows every change. May free the claim. */
@@ -162,7 +172,7 @@ static void settle(struct wrep_claims *c, struct wrep_claim *claim)
 
 	if (flags_of(c, claim) != claim->reported ||
 	    (claim->owes_report && claim->closing_until_ms <= c->now_ms))
-		report(c, claim);
+		report(c, claim, 0);
 	if (claim->owes_report)
 		note_due(c, claim->closing_until_ms);
 	c->contested += (unsigned)(is_contested - claim->is_contested);
@@ -172,6 +182,7 @@ static void settle(struct wrep_claims *c, struct wrep_claim *claim)
 		c->awaited = claim->index;
 	note_due(c, claim->open_until_ms);
 	note_due(c, wish_ms);
+	note_due(c, claim->renew_ms);
 	if (is_unneeded(claim))
 		note_due(c, claim->unused_ms + UNUSED_MS);
 	if (claim->state != WREP_CLAIM_NONE || is_used(claim) || wish_ms)
@@ -356,7 +367,10 @@ static void take_grant(struct wrep_claims *c, struct wrep_claim *claim,
 	    WREP_CLAIM_GRANTED) /* a new leader may lack the entry that the last one named */
 		claim->index = m->index;
 	wrep_turn_recalled(&claim->turn, m->wake_ms, m->trip_ms, c->now_ms);
+	if (is_recalled && (m->flags & WREP_VERDICT_TIMED) && !claim->renew_ms)
+		claim->renew_ms = c->now_ms + RENEW_MS;
 	claim->is_recalled = is_recalled;
+	claim->is_behind = false;
 	claim->is_shared = m->flags & WREP_VERDICT_SHARED;
 	set_readers(claim, m);
 }
@@ -380,8 +394,13 @@ void wrep_claims_verdict(struct wrep_claims *c, const struct wrep_message *m)
 	} else if (m->ack >= claim->holds_seq && claim->state != WREP_CLAIM_NONE) {
 		enter(c, claim, WREP_CLAIM_NONE);
 		note_change(c, claim);
+		claim->is_behind = m->flags & WREP_VERDICT_REVOKED;
+		if (claim->is_behind)
+			claim->index = m->index;
 	}
 	claim->holder = m->node;
+	claim->is_holder_silent =
+		(m->flags & (WREP_VERDICT_TIMED | WREP_VERDICT_RENEWED)) == WREP_VERDICT_TIMED;
 	if ((m->flags & WREP_VERDICT_OPENED) && claim->open_until_ms && m->ack >= claim->open_seq) {
 		claim->is_answered = true;
 		claim->index = m->index;
@@ -399,6 +418,7 @@ void wrep_claims_report_all(struct wrep_claims *c)
 		next = claim->hh.next;
 		claim->reported = 0;
 		claim->holds_seq = 0;
+		claim->is_behind = false; /* a new leader may lack the entry that the last one named */
 		if (!c->may_hold && claim->state != WREP_CLAIM_NONE)
 			note_change(c, claim);
 		settle(c, claim);
@@ -435,6 +455,20 @@ void wrep_claims_drop(struct wrep_claims *c)
 	}
 }
 
+static void check_renewal(struct wrep_claims *c, struct wrep_claim *claim)
+{
+	if (!claim->renew_ms || c->now_ms < claim->renew_ms)
+		return;
+	claim->renew_ms = c->now_ms + RENEW_MS;
+	if (claim->is_unrenewed || claim->state == WREP_CLAIM_GRANTED)
+		return;
+	if (wrep_array_reserve(&c->unrenewed, &c->unrenewed_room, c->unrenewed_count + 1,
+			       sizeof *c->unrenewed))
+		abort(); /* as wrep_work_make() */
+	c->unrenewed[c->unrenewed_count++] = claim->id;
+	claim->is_unrenewed = true;
+}
+
 void wrep_claims_tick(struct wrep_claims *c)
 {
 	if (c->now_ms < c->due_ms && (!c->awaited || c->delivered < c->awaited))
@@ -444,6 +478,7 @@ void wrep_claims_tick(struct wrep_claims *c)
 	for (struct wrep_claim *claim = c->by_id, *next; claim; claim = next) {
 		next = claim->hh.next;
 		check_index(c, claim);
+		check_renewal(c, claim);
 		if (claim->open_until_ms && claim->open_until_ms <= c->now_ms) {
 			claim->open_until_ms = 0;
 			note_change(c, claim);
@@ -473,6 +508,12 @@ struct wrep_claim_step wrep_claims_step(struct wrep_claims *c, uint64_t id, bool
 
 	if (!claim)
 		return step;
+	if (claim->index <= c->delivered)
+		claim->is_behind = false;
+	if (claim->renew_ms && !claim->is_recalled) {
+		claim->renew_ms = 0;
+		report(c, claim, WREP_REPORT_KEEPS);
+	}
 	if (claim->state == WREP_CLAIM_GRANTED && claim->index <= c->delivered)
 		enter(c, claim, WREP_CLAIM_HELD);
 	if (claim->state == WREP_CLAIM_GRANTED) {
@@ -508,6 +549,39 @@ void wrep_claims_release(struct wrep_claims *c, uint64_t id)
 	}
 }
 
+void wrep_claims_blocked(struct wrep_claims *c, uint64_t id)
+{
+	struct wrep_claim *claim = find(c, id);
+
+	if (claim)
+		claim->blocked_ms = c->now_ms;
+}
+
+/* ---- renewals ------------------------------------------------------------------------------------ */
+
+uint64_t wrep_claims_next_unrenewed(struct wrep_claims *c, bool *is_blocked)
+{
+	while (c->unrenewed_count) {
+		struct wrep_claim *claim = find(c, c->unrenewed[--c->unrenewed_count]);
+
+		if (!claim)
+			continue;
+		claim->is_unrenewed = false;
+		*is_blocked = c->now_ms < claim->blocked_ms + RENEW_MS;
+		if (claim->renew_ms)
+			return claim->id;
+	}
+	return 0;
+}
+
+void wrep_claims_renew(struct wrep_claims *c, uint64_t id, uint8_t reason)
+{
+	struct wrep_claim *claim = find(c, id);
+
+	if (claim && claim->renew_ms)
+		report(c, claim, reason);
+}
+
 struct wrep_claim_status wrep_claims_status(const struct wrep_claims *c, uint64_t id)
 {
 	const struct wrep_claim *claim = find(c, id);
@@ -517,7 +591,9 @@ struct wrep_claim_status wrep_claims_status(const struct wrep_claims *c, uint64_
 	return (struct wrep_claim_status){
 		.state = claim->state,
 		.is_recalled = claim->is_recalled,
-		.holder = claim->holder,
+		.is_behind = claim->state == WREP_CLAIM_GRANTED || claim->is_behind,
+		.is_holder_silent = claim->is_holder_silent,
+		.holder = is_reachable(c) ? claim->holder : 0,
 		.waits_ms = claim->state == WREP_CLAIM_HELD
 				    ? 0
 				    : wrep_turn_waits_ms(&claim->turn, c->now_ms),
@@ -541,4 +617,5 @@ void wrep_claims_clear(struct wrep_claims *c)
 	while (c->by_id)
 		remove_claim(c, c->by_id); // NOLINT(clang-analyzer-unix.Malloc): as above
 	free(c->changed);
+	free(c->unrenewed);
 }

@@ -7,6 +7,7 @@
  *	       the fence is closed, and nothing is on its way
  *
  * The creator of a file begins at HELD. A verdict that the node does not hold the file leads to NONE from every state.
+ * A node that has lost a delegation for lack of an answer (table.h) asks for it again only after it has caught up.
  *
  * Pure: verdicts and the applications' doings go in, reports go out. No thread, no lock, no clock.
  */
@@ -51,6 +52,8 @@ struct wrep_claims {
 	struct wrep_claim *by_id;
 	uint64_t *changed;
 	size_t changed_count, changed_room;
+	uint64_t *unrenewed;
+	size_t unrenewed_count, unrenewed_room;
 	uint64_t due_ms;
 };
 
@@ -110,9 +113,22 @@ struct wrep_claim_step wrep_claims_step(struct wrep_claims *c, uint64_t id, bool
 /* The fence is closed and nothing is on its way. Gives a RELEASING delegation back. */
 void wrep_claims_release(struct wrep_claims *c, uint64_t id);
 
+/* The applier has just found an application in the way of a recall. */
+void wrep_claims_blocked(struct wrep_claims *c, uint64_t id);
+
+/* ---- renewals ------------------------------------------------------------------------------------ */
+
+/* The next file whose recall is unanswered for a while; 0: none. Ticks add to these, again and again. `*is_blocked`:
+ * wrep_claims_blocked() was called a moment ago. */
+uint64_t wrep_claims_next_unrenewed(struct wrep_claims *c, bool *is_blocked);
+/* Tells the leader why the node still holds it: WREP_REPORT_KEEPS or WREP_REPORT_COMMITS. */
+void wrep_claims_renew(struct wrep_claims *c, uint64_t id, uint8_t reason);
+
 struct wrep_claim_status {
 	enum wrep_claim_state state;
 	bool is_recalled;
+	bool is_behind;		  /* it has yet to apply the last holder's commits */
+	bool is_holder_silent; /* the holder has neither released nor renewed it */
 	uint64_t holder;   /* as the leader last said; 0: not known */
 	unsigned waits_ms; /* how long a writer has waited, at least 1; 0: none waits */
 };

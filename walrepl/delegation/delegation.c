@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include "base/report.h"
 #include "delegation/flock_claims.h"
 #include "delegation/flock_leader.h"
 #include "delegation/table.h"
@@ -29,6 +30,11 @@ struct wrep_delegations {
 	 * never reaches that on the other nodes. */
 	uint64_t log_delivered GUARDED_BY(lock);
 	bool is_invited GUARDED_BY(lock); /* the last leader that answered lets others write */
+	/* Since when the leader has delivered `lag_index` and this node has not; 0: it does not lag. */
+	uint64_t lag_index GUARDED_BY(lock), lag_since_ms GUARDED_BY(lock);
+	/* The end of the Raft log on this node's disk, and when that last moved or covered all that is committed. */
+	uint64_t stored_index GUARDED_BY(lock), stored_ms GUARDED_BY(lock);
+	bool has_peers GUARDED_BY(lock);
 	struct wrep_session session GUARDED_BY(lock);
 	struct wrep_claims claims GUARDED_BY(lock);
 	struct wrep_flock_claims flocks GUARDED_BY(lock);
@@ -101,7 +107,7 @@ static void refresh(const struct wrep *w, struct wrep_delegations *d) REQUIRES(d
 	d->claims.now_ms = d->table.now_ms = rlog_clock_ms();
 	d->claims.delivered = delivered > d->log_delivered ? delivered : d->log_delivered;
 	d->claims.delivering = delivering > delivered ? delivering : delivered;
-	d->table.delivered = d->claims.delivering;
+	d->table.delivered = d->sessions.delivered = d->claims.delivering;
 }
 
 static void enter(const struct wrep *w, struct wrep_delegations *d) ACQUIRES(d->lock)
@@ -259,25 +265,40 @@ static bool finish_recovery(struct wrep_delegations *d) REQUIRES(d->lock)
 	return true;
 }
 
-/* A lost holder's last commit may be anywhere in the log, up to `last_index`. */
-static void watch_members(struct wrep *w, struct wrep_delegations *d, uint64_t last_index)
+/* A lost holder's last commit may be anywhere in the log, up to `last_index`. Returns a member that has failed to
+ * answer a recall, or 0. */
+static uint64_t watch_members(struct wrep *w, struct wrep_delegations *d, uint64_t last_index)
 	REQUIRES(d->lock)
 {
 	const uint64_t now_ms = d->claims.now_ms;
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
 	const unsigned count = rlog_contacts(w->log, members);
-	uint32_t lost;
+	uint32_t lost, revoked;
 
-	if (now_ms > d->ticked_ms + d->timeout_ms / 2)
+	if (now_ms > d->ticked_ms + d->timeout_ms / 2) {
 		wrep_sessions_excuse(&d->sessions, now_ms);
+		wrep_table_excuse(&d->table);
+	}
 	d->ticked_ms = now_ms;
 	lost = wrep_sessions_tick(&d->sessions, members, count, now_ms);
 	if (lost && last_index > d->table.index)
 		d->table.index = last_index;
 	if (lost)
 		forget(d, lost);
-	wrep_table_tick(&d->table);
+	revoked = wrep_table_tick(&d->table, last_index);
+	d->has_lost_holders |= revoked > 0;
 	wrep_flock_leader_tick(&d->flock_leader, members, count, now_ms);
+	return revoked ? d->sessions.peers[__builtin_ctz(revoked)].node : 0;
+}
+
+/* A member that has just greeted may have no slot yet, and is noted at the next tick. */
+static void note_levels(struct wrep_delegations *d, const struct rlog_status *status)
+	REQUIRES(d->lock)
+{
+	for (struct wrep_peer *p = d->sessions.peers; p < d->sessions.peers + RLOG_MEMBERS_MAX; p++)
+		for (unsigned i = 0; i < status->member_count; i++)
+			if (status->members[i].id == p->node)
+				p->renews = status->members[i].format_reads >= WREP_FORMAT_RENEWALS;
 }
 
 /* `term` 0: this node does not lead. The former leader has been silent since before the election. */
@@ -376,10 +397,26 @@ void wrep_delegations_viewed(struct wrep *w, const struct rlog_view *view)
 		w->up->holders_lost(w);
 }
 
+static void note_progress(struct wrep_delegations *d, const struct rlog_status *status)
+	REQUIRES(d->lock)
+{
+	const uint64_t now_ms = d->claims.now_ms;
+
+	if (d->claims.delivered >= d->lag_index)
+		d->lag_since_ms = 0;
+	d->flocks.lag_ms = d->lag_since_ms ? now_ms - d->lag_since_ms : 0;
+	if (status->durable_index != d->stored_index ||
+	    status->durable_index >= status->commit_index || !d->stored_ms)
+		d->stored_ms = now_ms;
+	d->stored_index = status->durable_index;
+	d->has_peers = status->member_count > 1;
+}
+
 void wrep_delegations_tick(struct wrep *w)
 {
 	struct wrep_delegations *d = w->delegations;
 	struct rlog_status status;
+	uint64_t revoked = 0;
 	bool has_recovered;
 
 	if (rlog_format_needed(w->log) < RLOG_FORMAT_DELEGATIONS)
@@ -390,13 +427,30 @@ void wrep_delegations_tick(struct wrep *w)
 	refresh(w, d);
 	wrep_session_tick(&d->session, d->claims.now_ms);
 	wrep_claims_tick(&d->claims);
-	if (d->sessions.term)
-		watch_members(w, d, status.last_index);
+	note_progress(d, &status);
+	if (d->sessions.term) {
+		note_levels(d, &status);
+		revoked = watch_members(w, d, status.last_index);
+	}
 	has_recovered = finish_recovery(d);
 	leave(w, d);
+	if (revoked)
+		wrep_logf(w, 'W',
+			  "a node did not answer a recall in time, and loses the write delegation: "
+			  "check its disk and network node=%08llx",
+			  (unsigned long long)revoked);
 	wrep_delegations_review(w);
 	if (has_recovered)
 		w->up->holders_lost(w);
+}
+
+static void take_pong(struct wrep_delegations *d, const struct wrep_message *m) REQUIRES(d->lock)
+{
+	d->is_invited = !(m->flags & WREP_PONG_EXCLUSIVE);
+	if (d->lag_since_ms || m->index <= d->claims.delivered)
+		return;
+	d->lag_index = m->index;
+	d->lag_since_ms = d->claims.now_ms;
 }
 
 /* True: the leader's answer changes whether this node delegates. */
@@ -412,7 +466,7 @@ static bool take_as_member(struct wrep_delegations *d, uint64_t from, const stru
 	else if (event == WREP_SESSION_MESSAGE && m->kind == WREP_MSG_VERDICT)
 		wrep_claims_verdict(&d->claims, m);
 	else if (event == WREP_SESSION_MESSAGE && m->kind == WREP_MSG_PONG)
-		d->is_invited = !(m->flags & WREP_PONG_EXCLUSIVE);
+		take_pong(d, m);
 	else if (event == WREP_SESSION_MESSAGE)
 		wrep_flock_claims_receive(&d->flocks, m, d->claims.now_ms);
 	return d->is_invited != was_invited;
@@ -588,6 +642,15 @@ struct wrep_claim_step wrep_delegation_step(struct wrep *w, uint64_t id, bool is
 	return step;
 }
 
+void wrep_delegation_blocked(struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	enter(w, d);
+	wrep_claims_blocked(&d->claims, id);
+	pthread_mutex_unlock(&d->lock);
+}
+
 void wrep_delegation_release(struct wrep *w, uint64_t id)
 {
 	struct wrep_delegations *d = w->delegations;
@@ -599,6 +662,43 @@ void wrep_delegation_release(struct wrep *w, uint64_t id)
 	leave(w, d);
 	if (was_last) /* no transaction is left that may go on */
 		wrep_delegations_review(w);
+}
+
+/* ---- renewals ------------------------------------------------------------------------------------ */
+
+struct wrep_rights wrep_delegations_disk_stalls(struct wrep *w, uint64_t stalled_ms)
+{
+	struct wrep_delegations *d = w->delegations;
+	struct wrep_rights rights;
+	uint64_t log_ms;
+
+	enter(w, d);
+	log_ms = d->claims.now_ms - d->stored_ms;
+	d->flocks.stalled_ms = !d->has_peers ? 0 : stalled_ms > log_ms ? stalled_ms : log_ms;
+	rights.has_unrenewed = d->claims.unrenewed_count > 0;
+	rights.has_flocks = d->has_peers && d->flocks.by_ticket;
+	pthread_mutex_unlock(&d->lock);
+	return rights;
+}
+
+uint64_t wrep_delegation_next_unrenewed(struct wrep *w, bool *is_blocked)
+{
+	struct wrep_delegations *d = w->delegations;
+	uint64_t id;
+
+	enter(w, d);
+	id = wrep_claims_next_unrenewed(&d->claims, is_blocked);
+	pthread_mutex_unlock(&d->lock);
+	return id;
+}
+
+void wrep_delegation_renew(struct wrep *w, uint64_t id, uint8_t reason)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	enter(w, d);
+	wrep_claims_renew(&d->claims, id, reason);
+	pthread_mutex_unlock(&d->lock);
 }
 
 /* ---- flock --------------------------------------------------------------------------------------- */
@@ -632,7 +732,8 @@ void wrep_delegation_describe(const struct wrep *w, uint64_t id, struct wrep_del
 	enter(w, d);
 	claim = wrep_claims_status(&d->claims, id);
 	out->is_held = claim.state == WREP_CLAIM_HELD || claim.state == WREP_CLAIM_RELEASING;
-	out->is_granted = claim.state == WREP_CLAIM_GRANTED;
+	out->is_granted = claim.is_behind;
+	out->is_holder_silent = claim.is_holder_silent;
 	out->is_recalled = claim.is_recalled;
 	out->waits_ms = claim.waits_ms;
 	out->open_nodes = wrep_table_open_nodes(&d->table, id);

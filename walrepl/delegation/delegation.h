@@ -36,6 +36,17 @@ enum wrep_writers wrep_delegations_standing(const struct wrep *w);
 /* Is this node the leader, and certain that no node holds the file? */
 bool wrep_delegation_is_vacant(const struct wrep *w, uint64_t id);
 
+/* ---- renewals: see apply/witness.h --------------------------------------------------------------- */
+
+struct wrep_rights {
+	bool has_unrenewed; /* wrep_delegation_next_unrenewed() may name a file */
+	bool has_flocks;    /* the node holds or wants locks in a cluster of several members */
+};
+/* The disk has not answered for `stalled_ms`; 0: it does. Returns what depends on that. [raftlog's thread] */
+struct wrep_rights wrep_delegations_disk_stalls(struct wrep *w, uint64_t stalled_ms);
+uint64_t wrep_delegation_next_unrenewed(struct wrep *w, bool *is_blocked);
+void wrep_delegation_renew(struct wrep *w, uint64_t id, uint8_t reason);
+
 /* ---- flock --------------------------------------------------------------------------------------- */
 
 /* Take and release the lock, which guards this node's flock claims too. The table is empty unless this node leads. */
@@ -60,6 +71,7 @@ enum wrep_claim_state wrep_delegation_state(const struct wrep *w, uint64_t id);
 unsigned wrep_delegation_readers_of(const struct wrep *w, uint64_t id,
 				    uint64_t out[RLOG_MEMBERS_MAX]);
 struct wrep_claim_step wrep_delegation_step(struct wrep *w, uint64_t id, bool is_writing);
+void wrep_delegation_blocked(struct wrep *w, uint64_t id);
 void wrep_delegation_release(struct wrep *w, uint64_t id);
 void wrep_delegation_describe(const struct wrep *w, uint64_t id,
 			      struct wrep_delegation_status *out);

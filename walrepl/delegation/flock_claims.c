@@ -28,7 +28,7 @@ static void leave(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 	if (is_listed(c))
 		HASH_DELETE(hh, all->by_ticket, c); // NOLINT(clang-analyzer-*): the table has it
 	c->state = state;
-	c->probe = c->adopted_until_ms = 0;
+	c->probe = c->adopted_until_ms = c->catching_up_ms = c->committing_ms = 0;
 }
 
 static struct wrep_flock_claim *find(struct wrep_flock_claims *all, uint64_t ticket)
@@ -297,13 +297,29 @@ void wrep_flock_claims_receive(struct wrep_flock_claims *all, const struct wrep_
 	answer_probes(all);
 }
 
+static void require_progress(struct wrep_flock_claims *all, struct wrep_flock_claim *c)
+{
+	const uint64_t patience_ms = (uint64_t)all->lease_ms * 3 / 4;
+	const bool is_stalled = all->stalled_ms >= patience_ms;
+
+	if (c->catching_up_ms && (is_stalled || all->now_ms >= c->catching_up_ms + patience_ms))
+		fail(all, c, -ENOLCK);
+	else if (is_stalled || (c->committing_ms && all->now_ms >= c->committing_ms + patience_ms &&
+				all->lag_ms >= patience_ms / 2))
+		fail(all, c, -EIO);
+}
+
 void wrep_flock_claims_tick(struct wrep_flock_claims *all, uint64_t now_ms)
 {
 	all->now_ms = now_ms;
 	expire(all);
-	EACH_CLAIM(c, all)
-		if (!c->is_local && c->is_try && c->state != WREP_FLOCK_HELD &&
-		    now_ms >= c->asked_ms + all->lease_ms + TRY_PATIENCE_MS)
+	EACH_CLAIM(c, all) {
+		if (c->is_local)
+			continue;
+		if (c->state == WREP_FLOCK_HELD)
+			require_progress(all, c);
+		else if (c->is_try && now_ms >= c->asked_ms + all->lease_ms + TRY_PATIENCE_MS)
 			fail(all, c, -ENOLCK);
+	}
 	answer_probes(all);
 }

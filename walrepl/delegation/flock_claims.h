@@ -5,6 +5,12 @@
  * A release leads from any state to NONE, and a conversion from HELD to ASKING. UNLEASED is granted but waits for a lease. It
  * goes back to ASKING with a new session. A HELD lock is LOST when the lease ends (flock_leader.h), or when the leader drops it.
  *
+ * Progress keeps a lock, and the lease alone does not. After three quarters of a lease the node gives up:
+ *
+ *  - a lock that it has not caught up with, and that no application knows of yet (NONE, with -ENOLCK);
+ *  - a lock that waits for its last commit, if the node lags (LOST);
+ *  - all locks, if its disk does not answer or does not store the Raft log (LOST).
+ *
  * A *local* claim holds within this node. The node's own table decides it, at once and without a lease.
  *
  * Pure: no thread, no lock, no clock. Aborts when memory is missing.
@@ -34,6 +40,9 @@ struct wrep_flock_claim {
 	uint32_t process;
 	/* The owner sets this when a release may be imminent. Until then, no LOCK_NB is denied because of this lock. */
 	uint64_t leaving_until_ms;
+	/* The owner sets these while the lock is HELD but waits for the node: since when it catches up before the application
+	 * gets it, and since when it commits after the application has let go. A change of state resets them to 0. */
+	uint64_t catching_up_ms, committing_ms;
 
 	enum wrep_flock_state state;
 	uint64_t ticket, asked_ms;
@@ -53,9 +62,11 @@ struct wrep_flock_claims {
 	unsigned lease_ms;
 	uint64_t ticket; /* the last one; start it at a random number below 2^63 */
 	/* The claim has become HELD (`result` 0) or LOST (-EIO). Or it has become NONE, because another lock is in the way
-	 * (-EAGAIN) or no leader has answered a try (-ENOLCK). Must not call these functions. */
+	 * (-EAGAIN) or no leader has answered a try, or the node has not caught up (-ENOLCK). Must not call these functions. */
 	void (*changed)(void *ctx, struct wrep_flock_claim *claim, int result);
 	void *ctx;
+	/* The owner keeps these current: for how long the node has lagged behind the leader, and its disk has stalled. */
+	uint64_t lag_ms, stalled_ms;
 
 	struct wrep_flock_claim *by_ticket;
 	struct wrep_flock_table local;

@@ -123,7 +123,8 @@ enum wrep_session_event wrep_sessions_receive(struct wrep_sessions *s, uint64_t 
 					.node = from,
 					.session = m->session,
 					.received = m->seq,
-					.heard_ms = now_ms};
+					.heard_ms = now_ms,
+					.renews = p->renews};
 		return WREP_SESSION_BROKEN;
 	}
 	if (!has_session(p) || p->session != m->session) {
@@ -144,7 +145,8 @@ enum wrep_session_event wrep_sessions_receive(struct wrep_sessions *s, uint64_t 
 	if (m->kind == WREP_MSG_READY || m->kind == WREP_MSG_PING)
 		wrep_sessions_send(s, *slot,
 				   &(struct wrep_message){.kind = WREP_MSG_PONG,
-							  .flags = s->pong_flags});
+							  .flags = s->pong_flags,
+							  .index = p->renews ? s->delivered : 0});
 	return WREP_SESSION_MESSAGE;
 }
 

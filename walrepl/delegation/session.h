@@ -56,6 +56,7 @@ struct wrep_peer {
 	enum wrep_peer_state state;
 	uint64_t node, session, sent, received, heard_ms;
 	uint16_t trip_ms;
+	bool renews; /* it reads level 7; the owner keeps this current */
 };
 
 /* A member keeps its slot, so a set of members is a mask of slots. */
@@ -64,6 +65,7 @@ struct wrep_sessions {
 	uint64_t term;
 	unsigned timeout_ms; /* a member that is silent for this long is lost */
 	uint8_t pong_flags;
+	uint64_t delivered; /* by the leader; the owner keeps this current */
 	bool is_behind; /* the leader has yet to deliver the entries of earlier terms: it recovers until then */
 	struct wrep_peer peers[RLOG_MEMBERS_MAX];
 };

@@ -32,6 +32,10 @@ struct wrep_table_entry {
 	/* The readers that it knows for certain, and those that it will know once it has seen `confirm_seq`. */
 	uint32_t confirmed, confirming;
 	uint64_t confirm_seq;
+	/* When the holder was recalled, or last renewed; 0: it owes no answer. And what was delivered here by then. */
+	uint64_t recalled_ms, recalled_index;
+	TAILQ_ENTRY(wrep_table_entry) in_recalled;
+	bool is_renewed;
 };
 
 static uint32_t bit(int slot)
@@ -87,15 +91,37 @@ static void stop_awaiting_creator(struct wrep_table *t, struct wrep_table_entry 
 	e->creator_until_ms = 0;
 }
 
+static void stop_timing(struct wrep_table *t, struct wrep_table_entry *e)
+{
+	if (e->recalled_ms)
+		TAILQ_REMOVE(&t->recalled, e, in_recalled);
+	e->recalled_ms = 0;
+	e->is_renewed = false;
+}
+
+static void start_timing(struct wrep_table *t, struct wrep_table_entry *e)
+{
+	e->recalled_ms = t->now_ms;
+	e->recalled_index = t->delivered;
+	TAILQ_INSERT_TAIL(&t->recalled, e, in_recalled);
+}
+
+static bool renews(const struct wrep_table *t, int slot)
+{
+	return slot != NOBODY && t->sessions->peers[slot].renews;
+}
+
 static void remove_entry(struct wrep_table *t, struct wrep_table_entry *e)
 {
+	stop_timing(t, e);
 	stop_awaiting_creator(t, e);
 	HASH_DEL(t->entries, e); // NOLINT(clang-analyzer-unix.Malloc): it cannot follow uthash
 	free(e);
 }
 
-static void set_holder(struct wrep_table_entry *e, int slot)
+static void set_holder(struct wrep_table *t, struct wrep_table_entry *e, int slot)
 {
+	stop_timing(t, e);
 	if (e->holder != NOBODY)
 		e->last_holder = e->holder;
 	e->holder = (int8_t)slot;
@@ -157,6 +183,8 @@ static uint64_t send_verdict(struct wrep_table *t, const struct wrep_table_entry
 				 .index = t->index > t->delivered ? t->index : t->delivered,
 				 .node = node_of(t, e->holder)};
 
+	if (renews(t, slot) && renews(t, e->holder))
+		m.flags |= WREP_VERDICT_TIMED | (e->is_renewed ? WREP_VERDICT_RENEWED : 0);
 	if (slot == e->holder)
 		m.reader_count = nodes_of(t, e->told_readers, m.readers);
 	if (flags & WREP_VERDICT_RECALLED)
@@ -183,6 +211,9 @@ static void tell_holder(struct wrep_table *t, struct wrep_table_entry *e, bool i
 	    wakes_ms == e->told_wakes_ms)
 		return;
 	t->recalls += (flags & ~e->told_flags & WREP_VERDICT_RECALLED) != 0;
+	/* A withdrawn recall keeps its time, or writers that wait only briefly would never get their turn. */
+	if (next != NOBODY && !e->recalled_ms && renews(t, e->holder))
+		start_timing(t, e);
 	e->told_flags = flags;
 	e->told_readers = readers;
 	e->told_wakes_ms = wakes_ms;
@@ -218,7 +249,7 @@ static void decide(struct wrep_table *t, struct wrep_table_entry *e)
 	if (e->creator_until_ms || e->id > t->delivered || wrep_sessions_recover(t->sessions))
 		return;
 	if (is_free)
-		set_holder(e, successor(e));
+		set_holder(t, e, successor(e));
 	if (e->holder != NOBODY)
 		tell_holder(t, e, is_free);
 	tell_others(t, e);
@@ -233,15 +264,35 @@ static void set_bit(uint32_t *slots, int slot, bool on)
 	*slots = on ? *slots | bit(slot) : *slots & ~bit(slot);
 }
 
-static void take_holders_report(struct wrep_table_entry *e, const struct wrep_message *m)
+/* A node that lags cannot learn the outcome of its commit, which is in the Raft log already. */
+static void take_renewal(struct wrep_table *t, struct wrep_table_entry *e,
+			 const struct wrep_message *m)
+{
+	const bool was_renewed = e->is_renewed;
+
+	if (!(m->flags & WREP_REPORT_KEEPS) &&
+	    !((m->flags & WREP_REPORT_COMMITS) && m->index >= e->recalled_index))
+		return;
+	stop_timing(t, e);
+	if (successor(e) == NOBODY)
+		return;
+	start_timing(t, e);
+	e->is_renewed = true;
+	if (!was_renewed)
+		e->informed = 0;
+}
+
+static void take_holders_report(struct wrep_table *t, struct wrep_table_entry *e,
+				const struct wrep_message *m)
 {
 	if (m->flags & WREP_REPORT_HOLDS) {
+		take_renewal(t, e, m);
 		if (e->confirm_seq && m->ack >= e->confirm_seq) {
 			e->confirmed = e->confirming;
 			e->confirm_seq = 0;
 		}
 	} else if (m->ack >= e->grant_seq) {
-		set_holder(e, NOBODY);
+		set_holder(t, e, NOBODY);
 	} else {
 		e->told_flags =
 			0; /* it crossed the grant, which the node may have ignored for that */
@@ -257,10 +308,10 @@ void wrep_table_report(struct wrep_table *t, unsigned member, const struct wrep_
 	if (m->index > t->index)
 		t->index = m->index;
 	if (slot == e->holder) {
-		take_holders_report(e, m);
+		take_holders_report(t, e, m);
 	} else if ((m->flags & WREP_REPORT_HOLDS) && may_hold && e->holder == NOBODY) {
 		stop_awaiting_creator(t, e);
-		set_holder(e, slot);
+		set_holder(t, e, slot);
 	} else if (m->flags & WREP_REPORT_HOLDS) {
 		send_verdict(t, e, slot, 0); /* it has lost it */
 	}
@@ -288,7 +339,7 @@ void wrep_table_forget(struct wrep_table *t, uint32_t slots)
 {
 	for (struct wrep_table_entry *e = t->entries; e; e = e->hh.next) {
 		if (slots & bit(e->holder))
-			set_holder(e, NOBODY);
+			set_holder(t, e, NOBODY);
 		e->open &= ~slots;
 		e->fresh &= ~slots;
 		e->writable &= ~slots;
@@ -305,20 +356,52 @@ void wrep_table_review(struct wrep_table *t)
 	}
 }
 
-void wrep_table_tick(struct wrep_table *t)
+/* The holder's last commit may be anywhere in the log. */
+static void take_away(struct wrep_table *t, struct wrep_table_entry *e, uint64_t last_index)
+{
+	const int slot = e->holder; // NOLINT(bugprone-signed-char-misuse,cert-str34-c): a number
+
+	if (last_index > t->index)
+		t->index = last_index;
+	set_holder(t, e, NOBODY);
+	e->writable &= ~bit(slot);
+	send_verdict(t, e, slot, WREP_VERDICT_REVOKED);
+	decide(t, e);
+}
+
+void wrep_table_excuse(struct wrep_table *t)
 {
 	struct wrep_table_entry *e;
+
+	TAILQ_FOREACH(e, &t->recalled, in_recalled)
+		e->recalled_ms = t->now_ms;
+}
+
+uint32_t wrep_table_tick(struct wrep_table *t, uint64_t last_index)
+{
+	struct wrep_table_entry *e, *next;
+	uint32_t revoked = 0;
 
 	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): the entry has left the list before it is freed
 	while ((e = TAILQ_FIRST(&t->created)) && e->creator_until_ms <= t->now_ms) {
 		stop_awaiting_creator(t, e);
 		decide(t, e);
 	}
+	for (e = TAILQ_FIRST(&t->recalled);
+	     e && e->recalled_ms + wrep_table_patience_ms(t) <= t->now_ms; e = next) {
+		next = TAILQ_NEXT(e, in_recalled);
+		if (successor(e) == NOBODY)
+			continue;
+		revoked |= bit(e->holder);
+		take_away(t, e, last_index);
+	}
+	return revoked;
 }
 
 void wrep_table_init(struct wrep_table *t)
 {
 	TAILQ_INIT(&t->created);
+	TAILQ_INIT(&t->recalled);
 }
 
 void wrep_table_clear(struct wrep_table *t)

@@ -3,6 +3,9 @@
  * The table is not in the Raft log. A new leader rebuilds it from the reports of the members (session.h). Two nodes that
  * both believe that they hold a file cannot damage it, because every COMMIT names the version that it was built on.
  *
+ * A recall makes the delegation a short lease. The holder releases it, or renews it because an application is writing.
+ * The leader revokes it after wrep_table_patience_ms() without either, whatever the cause is.
+ *
  * Pure: reports go in, verdicts go out. No thread, no lock, no clock. Members are slots of `sessions`.
  */
 #ifndef WALREPL_DELEGATION_TABLE_H
@@ -25,7 +28,15 @@ struct wrep_table {
 	TAILQ_HEAD(, wrep_table_entry)
 	created;	  /* those that wait for their creator, oldest first */
 	uint64_t recalls; /* so far */
+	/* The entries whose holder has not answered a recall, the oldest first. */
+	TAILQ_HEAD(, wrep_table_entry) recalled;
 };
+
+/* With the wait for the former holder's confirmation of the next commit, this stays below three timeouts. */
+static inline unsigned wrep_table_patience_ms(const struct wrep_table *t)
+{
+	return t->sessions->timeout_ms * 3 / 2;
+}
 
 void wrep_table_init(struct wrep_table *t);
 void wrep_table_clear(struct wrep_table *t);
@@ -39,7 +50,10 @@ void wrep_table_created(struct wrep_table *t, uint64_t id);
 void wrep_table_forget(struct wrep_table *t, uint32_t slots);
 /* Decides about all files. Call it when the sessions may have finished their recovery. */
 void wrep_table_review(struct wrep_table *t);
-void wrep_table_tick(struct wrep_table *t);
+/* `last_index`: the end of the Raft log. Returns the slots of the members that have lost a delegation in this call. */
+uint32_t wrep_table_tick(struct wrep_table *t, uint64_t last_index);
+/* The leader itself has not run for a while, so the holders' time begins again. */
+void wrep_table_excuse(struct wrep_table *t);
 
 /* Node IDs: the holder of file `id`, or 0. Stores those that wait for it, and their number. */
 uint64_t wrep_table_holder(const struct wrep_table *t, uint64_t id,

@@ -8,6 +8,9 @@
  * the next exclusive holder first commits the file unchanged. The late commit then names an old version, and every node
  * refuses it.
  *
+ * A node that does not catch up in time gives the lock back (delegation/flock_claims.h). A call with LOCK_NB then fails with
+ * ENOLCK. Any other call catches up without the lock, and asks again.
+ *
  * decide() runs under the lock of the delegations, and names one action. That is carried out without the lock, and its
  * end makes the lock due again.
  */
@@ -55,6 +58,7 @@ void wrep_flock_changed(void *ctx, struct wrep_flock_claim *claim, int result)
 
 	if (claim->state == WREP_FLOCK_NONE)
 		l->result = result;
+	l->is_behind |= result == -ENOLCK;
 	l->is_tainted |= claim->state == WREP_FLOCK_LOST && l->is_reported;
 	wrep_flock_mark_due(l);
 }
@@ -113,9 +117,8 @@ static void ask(struct wrep_flock_claims *claims, struct wrep_flock *l,
 		const struct wrep_flock_call *call)
 {
 	choose_scope(claims, l);
-	l->is_reported = false;
+	l->is_reported = l->is_behind = false;
 	l->step = WREP_STEP_ASKING;
-	l->fence_rounds = 0;
 	l->claim.is_exclusive = call->operation == LOCK_EX;
 	l->claim.is_try = call->is_try;
 	l->claim.process = (uint32_t)call->process;
@@ -135,6 +138,7 @@ static void proceed(struct wrep_flock_claims *claims, struct wrep_flock *l, int 
 		let_go(claims, l);
 		answer(l, is_lost ? -EIO : result, a);
 	} else {
+		l->fence_rounds = 0;
 		ask(claims, l, call);
 	}
 }
@@ -151,6 +155,7 @@ static void begin(struct wrep_flock_claims *claims, struct wrep_flock *l, struct
 		memcpy(a->written, l->written, sizeof a->written);
 		memset(l->written, 0, sizeof l->written);
 		l->step = WREP_STEP_COMMITTING;
+		l->claim.committing_ms = rlog_clock_ms();
 		l->result = 0;
 	} else {
 		proceed(claims, l, 0, a);
@@ -171,6 +176,19 @@ static void begin_fence(struct wrep_flock *l, struct action *a)
 	l->fence_rounds++;
 }
 
+/* Begins to catch up, or rests after an attempt that has failed. */
+static void go_on_catching_up(struct wrep_flock *l, struct action *a)
+{
+	if (l->step != WREP_STEP_ASKING) {
+		l->step = WREP_STEP_RESTING;
+		return;
+	}
+	a->kind = CATCH_UP;
+	l->step = WREP_STEP_CATCHING_UP;
+	if (l->claim.state == WREP_FLOCK_HELD && !l->claim.catching_up_ms)
+		l->claim.catching_up_ms = rlog_clock_ms();
+}
+
 /* The call has been ASKING; or CATCHING_UP or FENCING, with the outcome l->result. */
 static void conclude(struct wrep_flock_claims *claims, struct wrep_flock *l, struct action *a)
 {
@@ -179,6 +197,10 @@ static void conclude(struct wrep_flock_claims *claims, struct wrep_flock *l, str
 
 	if (call->operation == LOCK_UN) { /* it was interrupted */
 		proceed(claims, l, 0, a);
+	} else if (l->is_behind && l->step == WREP_STEP_CATCHING_UP && !l->result) {
+		ask(claims, l, call);
+	} else if (l->is_behind) {
+		go_on_catching_up(l, a);
 	} else if (l->claim.state == WREP_FLOCK_NONE) {
 		answer(l, l->result, a);
 	} else if (l->claim.state == WREP_FLOCK_LOST) {
@@ -191,22 +213,33 @@ static void conclude(struct wrep_flock_claims *claims, struct wrep_flock *l, str
 		begin_fence(l, a);
 	} else if (l->claim.is_local || (has_caught_up && !l->result)) {
 		l->is_reported = true;
+		l->claim.catching_up_ms = 0;
 		answer(l, 0, a);
 	} else if (l->fence_rounds >= FENCE_ROUNDS_MAX) {
 		proceed(claims, l, -EIO, a);
-	} else if (has_caught_up) {
-		l->step = WREP_STEP_RESTING;
 	} else {
-		a->kind = CATCH_UP;
-		l->step = WREP_STEP_CATCHING_UP;
+		go_on_catching_up(l, a);
 	}
+}
+
+/* The action that is under way may never end. True: a call that must not wait for it is answered. */
+static bool answer_while_behind(struct wrep_flock *l, struct action *a)
+{
+	const struct wrep_flock_call *call = TAILQ_FIRST(&l->calls);
+
+	if (!l->awaited && l->step == WREP_STEP_IDLE)
+		l->is_behind = false;
+	if (!l->is_behind || !call || (!call->is_try && call->operation != LOCK_UN))
+		return false;
+	answer(l, call->operation == LOCK_UN ? 0 : -ENOLCK, a);
+	return true;
 }
 
 static void decide(struct wrep_flock_claims *claims, struct wrep_flock *l, struct action *a)
 {
 	struct wrep_flocks *all = l->w->flocks;
 
-	if (l->awaited)
+	if (answer_while_behind(l, a) || l->awaited)
 		return;
 	if (l->claim.state == WREP_FLOCK_HELD &&
 	    wrep_flock_claim_is_lost(claims, &l->claim, rlog_clock_ms()))

@@ -468,7 +468,8 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op);
 /* A file's write delegation, as this node knows it. All zero where the node does not delegate. */
 struct wrep_delegation_status {
 	bool is_held;	   /* by this node */
-	bool is_granted;   /* to this node, which has yet to apply the last holder's commits */
+	bool is_granted;   /* or revoked: this node has yet to apply the last holder's commits */
+	bool is_holder_silent; /* another node holds it, and has not answered the recall */
 	bool is_recalled;  /* from this node */
 	unsigned waits_ms; /* how long a writer has waited here; 0: none does */
 	/* Node IDs. Only the leader knows them for every file; a holder of 0 is none, or not known. */

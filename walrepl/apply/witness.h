@@ -1,0 +1,22 @@
+/* The witness: a thread that establishes whether this node may keep its rights.
+ *
+ * A recalled delegation stays only while the witness renews it (delegation/table.h). It does so if the disk answers and an
+ * application is writing the file. A flock stays only while the disk answers (delegation/flock_claims.h).
+ *
+ * The applier cannot do this, because a long work would cost an open transaction its delegation. The Raft loop cannot,
+ * because both questions may block. A witness that blocks renews nothing, which is the intended answer.
+ */
+#ifndef WALREPL_APPLY_WITNESS_H
+#define WALREPL_APPLY_WITNESS_H
+
+#include "base/wrep.h"
+
+int wrep_witness_new(struct wrep *w);	/* 0 or -ENOMEM */
+int wrep_witness_start(struct wrep *w); /* 0 or -errno */
+/* Wakes the thread if a right depends on it. No lock held. [raftlog's thread] */
+void wrep_witness_tick(struct wrep *w);
+/* Both accept a witness that was never started or made. */
+void wrep_witness_stop(struct wrep *w);
+void wrep_witness_free(struct wrep *w);
+
+#endif
