@@ -32,6 +32,7 @@ raftlog_sources = files(
   'loop/writer.c',
   'net/accept.c',
   'net/admission.c',
+  'net/bulk.c',
   'net/chain.c',
   'net/cipher.c',
   'net/compressor.c',

@@ -327,7 +327,8 @@ int rlog_transfer(struct rlog *log, uint64_t id, unsigned timeout_ms);
 int rlog_stand_by(struct rlog *log, bool stands_by);
 
 /* Have the owner of member `id` told something, soon, once or never: notes may be lost, but those to one member come in
- * their order, and before whatever this node sends it later, a transfer of leadership included. 0: it is on its way;
+ * their order, and before whatever this node sends it later, a transfer of leadership included. They may overtake
+ * entries. 0: it is on its way;
  * -EHOSTUNREACH; -ENOENT (no such member); -ENOTSUP (its version takes none); -EIO (the loop has ended). [any thread but
  * the loop] */
 int rlog_tell(struct rlog *log, uint64_t id, const struct rlog_note *note);

@@ -43,6 +43,8 @@ static bool conn_done(struct rlog_conn *c)
 		rlog_frame_free(c->out);
 		c->out = next;
 	}
+	rlog_bulk_clear(&c->bulk);
+	free(c->slices.bytes);
 	close(c->fd);
 	rlog_handshake_free(c->handshake);
 	rlog_cipher_free(c->cipher);
@@ -100,6 +102,28 @@ int rlog_conn_detach(struct rlog_conn *c)
 
 /* ---- sending ------------------------------------------------------------------------------ */
 
+static void append(struct rlog_conn *c, struct rlog_frame *f)
+{
+	for (*c->out_tail = f; f != NULL; f = f->next) {
+		c->out_tail = &f->next;
+		c->wire_bytes += f->bytes;
+	}
+}
+
+static void feed(struct rlog_conn *c)
+{
+	struct rlog_frame *f;
+	ssize_t growth;
+
+	if (c->bulk.first == NULL)
+		return;
+	rlog_bulk_measure(&c->bulk, c->fd);
+	while ((f = rlog_bulk_take(&c->bulk, c->wire_bytes, &growth)) != NULL) {
+		c->out_bytes += (size_t)growth;
+		append(c, f);
+	}
+}
+
 /* Fills `iov` with the beginning of what is not sent yet, and returns the number of elements. */
 static unsigned gather(struct rlog_conn *c)
 {
@@ -136,7 +160,10 @@ static void send_queued(struct rlog_conn *c)
 		c->iov[0] = rlog_cipher_output(c->cipher);
 		count = 1;
 	}
-	c->msg = (struct msghdr){.msg_iov = c->iov, .msg_iovlen = count};
+	/* Linux adds to its last buffer whatever TCP_NOTSENT_LOWAT says, unless that ends a record. */
+	c->msg = (struct msghdr){.msg_iov = c->iov,
+				 .msg_iovlen = count,
+				 .msg_flags = c->bulk.first != NULL ? MSG_EOR : 0};
 	c->sending = true;
 	queue(c, &c->send_op, (struct rlog_io){.kind = RLOG_IO_SENDMSG, .msg = &c->msg});
 }
@@ -163,6 +190,7 @@ static void send_done(struct rlog_op *op, int result)
 		c->out_sealed = 0;
 	}
 	c->out_bytes -= sent;
+	c->wire_bytes -= sent;
 	for (sent += c->out_skip; c->out != NULL && sent >= c->out->bytes;) {
 		struct rlog_frame *f = c->out;
 
@@ -189,15 +217,28 @@ bool rlog_conn_send_frame(struct rlog_conn *c, struct rlog_frame *f)
 		return false;
 	}
 	f->next = NULL;
-	*c->out_tail = f;
-	c->out_tail = &f->next;
+	append(c, f);
 	c->out_bytes += f->bytes + rlog_envelope_saved(f);
 	return true;
 }
 
+void rlog_conn_send_bulk(struct rlog_conn *c, struct rlog_frame *f)
+{
+	if (f == NULL || c->closing || c->reads < RLOG_FORMAT_SLICES) {
+		rlog_conn_send_frame(c, f);
+		return;
+	}
+	c->out_bytes += f->bytes + rlog_envelope_saved(f);
+	rlog_bulk_push(&c->bulk, f);
+	feed(c);
+}
+
 void rlog_conn_flush(struct rlog_conn *c)
 {
-	if (c->out != NULL && !c->sending && !c->closing && !c->dialing && c->handshake == NULL)
+	if (c->sending || c->closing || c->dialing || c->handshake != NULL)
+		return;
+	feed(c);
+	if (c->out != NULL)
 		send_queued(c);
 }
 
@@ -243,6 +284,28 @@ static int read_envelope(const uint8_t *at, size_t have, size_t *need, struct rl
 	return have < *need ? -EAGAIN : rlog_envelope_read(at, m);
 }
 
+static int read_whole(const struct rlog_conn *c, const uint8_t *at, size_t have, size_t *need,
+		      struct rlog_message *m)
+{
+	return c->trusted && rlog_envelope_begins(at) ? read_envelope(at, have, need, m)
+						      : read_frame(c, at, have, need, m);
+}
+
+/* The same for a slice. -EINPROGRESS: it is taken, and was not the last. */
+static int read_slice(struct rlog_conn *c, const uint8_t *at, size_t have, size_t *need,
+		      struct rlog_message *m)
+{
+	size_t size = 0;
+	int rv = rlog_slices_add(&c->slices, at, have, need);
+
+	if (rv != 0 || c->slices.missing > 0)
+		return rv != 0 ? rv : -EINPROGRESS;
+	rv = read_whole(c, c->slices.bytes, c->slices.len, &size, m);
+	if (rv == 0 && size != c->slices.len)
+		rlog_message_clear(m);
+	return rv == -EAGAIN || (rv == 0 && size != c->slices.len) ? -EPROTO : rv;
+}
+
 /* Handle all whole messages in the buffer. 0, or -errno: the connection is of no use. */
 static int parse(struct rlog_conn *c)
 {
@@ -252,18 +315,18 @@ static int parse(struct rlog_conn *c)
 		const uint8_t *at = c->in + c->in_begin;
 		const size_t have = c->in_end - c->in_begin;
 		struct rlog_message m;
-		const int rv = c->trusted && rlog_envelope_begins(at)
-				       ? read_envelope(at, have, &need, &m)
-				       : read_frame(c, at, have, &need, &m);
+		const bool is_slice = c->trusted && rlog_slice_begins(at);
+		const int rv = is_slice ? read_slice(c, at, have, &need, &m)
+					: read_whole(c, at, have, &need, &m);
 
 		if (rv == -EAGAIN)
 			break;
-		if (rv != 0)
+		if (rv != 0 && rv != -EINPROGRESS)
 			return rv;
 		c->in_begin += need;
-		c->small_count = need > BUFFER_BYTES ? 0 : c->small_count + 1;
+		c->small_count = is_slice || need > BUFFER_BYTES ? 0 : c->small_count + 1;
 		need = BUFFER_BYTES;
-		if (!c->ops->message(c, &m)) {
+		if (rv == 0 && !c->ops->message(c, &m)) {
 			rlog_message_clear(&m);
 			return -EPROTO;
 		}
@@ -278,6 +341,11 @@ static int parse(struct rlog_conn *c)
 	}
 	if (!c->trusted)
 		return c->in_size == 0 ? resize(c, GREETING_BYTES) : 0;
+	if (c->slices.room > BUFFER_BYTES && c->slices.missing == 0 &&
+	    c->small_count >= SHRINK_AFTER) {
+		free(c->slices.bytes);
+		c->slices = (struct rlog_slices){0};
+	}
 	if (c->in_size < BUFFER_BYTES)
 		return resize(c, BUFFER_BYTES);
 	/* A large message: grow as its bytes come, so that a length alone costs nothing. */
@@ -362,7 +430,8 @@ static void recv_done(struct rlog_op *op, int result)
 		close_with(c, rv);
 		return;
 	}
-	if (!c->closing && (c->in_end > c->in_begin || rlog_cipher_is_within_record(c->cipher)))
+	if (!c->closing && (c->in_end > c->in_begin || c->slices.missing > 0 ||
+			    rlog_cipher_is_within_record(c->cipher)))
 		c->ops->partial(c);
 	if (!c->closing && !c->silent)
 		receive(c);

@@ -16,6 +16,7 @@
 #include <sys/queue.h>
 #include <sys/socket.h>
 #include "base/address.h"
+#include "net/bulk.h"
 #include "net/cipher.h"
 #include "net/handshake.h"
 #include "ring/ring.h"
@@ -95,8 +96,11 @@ struct rlog_conn {
 	uint8_t *in; /* [in_begin, in_end) is not parsed yet */
 	size_t in_begin, in_end, in_size;
 	unsigned small_count; /* messages since the last large one */
-	struct rlog_frame *out, **out_tail;
-	size_t out_bytes; /* not sent yet; an envelope counts as the frame in it */
+	struct rlog_slices slices;
+	struct rlog_frame *out, **out_tail; /* in the order of the wire */
+	struct rlog_bulk bulk;
+	size_t wire_bytes; /* of `out`, not sent yet */
+	size_t out_bytes; /* of both, not sent yet; an envelope counts as the frame in it */
 	size_t out_skip;  /* of the first frame, already sent */
 	struct msghdr msg;
 	struct iovec iov[RLOG_CONN_IOV_MAX];
@@ -122,6 +126,8 @@ bool rlog_conn_receive(struct rlog_conn *c);
 bool rlog_conn_send(struct rlog_conn *c, const struct rlog_message *m);
 /* The same for a frame, which it takes over. NULL stands for a lack of memory. */
 bool rlog_conn_send_frame(struct rlog_conn *c, struct rlog_frame *f);
+/* The same for a frame that the others may overtake (bulk.h). Such frames keep their order. */
+void rlog_conn_send_bulk(struct rlog_conn *c, struct rlog_frame *f);
 /* Put what is queued into the ring. */
 void rlog_conn_flush(struct rlog_conn *c);
 /* Everything has been sent: tell the other side that nothing follows. */

@@ -137,7 +137,8 @@ size_t rlog_envelope_saved(const struct rlog_frame *f)
 {
 	const uint8_t *first = f->iov[0].iov_base;
 
-	return rlog_envelope_begins(first) ? header_of(first).frame_bytes - f->bytes : 0;
+	return f->bytes > 0 && rlog_envelope_begins(first) ? header_of(first).frame_bytes - f->bytes
+							   : 0;
 }
 
 /* ---- reading ------------------------------------------------------------------------------ */

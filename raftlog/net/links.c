@@ -508,6 +508,14 @@ int64_t rlog_net_room(struct rlog_net *net, uint64_t id, const char *address)
 	return QUEUE_BYTES - (int64_t)link->conn->out_bytes;
 }
 
+/* Entries, and what would be wrong or useless before the entries that were sent earlier. A heartbeat is among these,
+ * because it names the previous entry. The receiver takes any byte from the leader for one. */
+static bool follows_entries(enum rlog_message_type type)
+{
+	return type == RLOG_MSG_APPEND || type == RLOG_MSG_FORWARD || type == RLOG_MSG_COMMITTED ||
+	       type == RLOG_MSG_TIMEOUT_NOW || type == RLOG_MSG_NEEDS_STATE;
+}
+
 void rlog_net_send(struct rlog_net *net, uint64_t id, const char *address,
 		   const struct rlog_message *m)
 {
@@ -519,7 +527,10 @@ void rlog_net_send(struct rlog_net *net, uint64_t id, const char *address,
 	f = rlog_frame_new(m);
 	if (f != NULL)
 		f = rlog_compressor_apply(&net->compressor, link->conn, f);
-	rlog_conn_send_frame(link->conn, f);
+	if (follows_entries(m->type))
+		rlog_conn_send_bulk(link->conn, f);
+	else
+		rlog_conn_send_frame(link->conn, f);
 }
 
 bool rlog_net_connected(const struct rlog_net *net, uint64_t id)

@@ -94,7 +94,8 @@ static int perform(const struct rlog_io *io)
 	case RLOG_IO_RECV:
 		return result_of(recv(io->fd, io->buf, io->len, MSG_DONTWAIT));
 	case RLOG_IO_SENDMSG:
-		return result_of(sendmsg(io->fd, io->msg, MSG_DONTWAIT | MSG_NOSIGNAL));
+		return result_of(
+			sendmsg(io->fd, io->msg, io->msg->msg_flags | MSG_DONTWAIT | MSG_NOSIGNAL));
 	default:
 		assert(io->kind == RLOG_IO_READ_EVENT);
 		return result_of(read(io->fd, io->buf, sizeof(uint64_t)));

@@ -165,7 +165,7 @@ static void prepare(struct io_uring_sqe *sqe, const struct rlog_io *io)
 		io_uring_prep_recv(sqe, io->fd, io->buf, io->len, 0);
 		break;
 	case RLOG_IO_SENDMSG:
-		io_uring_prep_sendmsg(sqe, io->fd, io->msg, MSG_NOSIGNAL);
+		io_uring_prep_sendmsg(sqe, io->fd, io->msg, io->msg->msg_flags | MSG_NOSIGNAL);
 		break;
 	case RLOG_IO_READ_EVENT:
 		io_uring_prep_read(sqe, io->fd, io->buf, sizeof(uint64_t), 0);
