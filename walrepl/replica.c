@@ -502,11 +502,16 @@ pid_t wrep_applier_tid(const struct wrep *w)
 	return atomic_load(&w->applier_tid);
 }
 
-/* Who keeps applications, or replication, from what they want? db->lock held. */
+/* Who keeps applications, or replication, from what they want? Slow: no lock held. */
 static void note_holder(struct wrep_db *db, struct wrep_db_status *s)
 {
+	bool may_be_read;
+
+	pthread_mutex_lock(&db->lock);
+	may_be_read = !db->local_wal_mode && db->opens;
+	pthread_mutex_unlock(&db->lock);
 	s->long_wal_bytes = wrep_long_wal(db, s->held_by);
-	if (s->behind && !db->local_wal_mode && db->opens)
+	if (s->behind && may_be_read)
 		wrep_find_holder(db, s->held_by);
 }
 
@@ -520,7 +525,6 @@ static void fill_status(struct wrep_db *db, struct wrep_db_status *s)
 	s->page_count = db->state.sum.page_count;
 	s->behind = wrep_db_lag(db);
 	s->backlog_bytes = wrep_backlog_bytes(db);
-	note_holder(db, s);
 	wrep_delegation_describe(db->w, db->id, &s->delegation);
 	s->damaged = db->damaged;
 	s->uncommitted = db->txn.kind == WREP_TXN_UNJOURNALED && db->overlay;
@@ -559,6 +563,7 @@ int wrep_databases(struct wrep *w, struct wrep_db_status **out, size_t *count,
 		return rc;
 	for (size_t i = 0; i < n; i++) {
 		struct wrep_db *db = all[i];
+		const size_t listed = living;
 
 		pthread_mutex_lock(&db->lock);
 		if (!rc && db->life == WREP_LIVE && is_sound_file(db)) {
@@ -573,6 +578,8 @@ int wrep_databases(struct wrep *w, struct wrep_db_status **out, size_t *count,
 			}
 		}
 		pthread_mutex_unlock(&db->lock);
+		if (living > listed)
+			note_holder(db, &list[listed]);
 		wrep_db_unref(db);
 	}
 	free(all);

@@ -42,14 +42,16 @@ static bool is_only_open(struct wrep_db *db)
 						  WREP_SHM_READERS + WREP_SHM_READERS_COUNT - 1};
 	const struct wrep_host *host = &db->w->config.host;
 	char process[WREP_PROCESS_SIZE];
+	struct wrep_file *shm;
 	bool reads;
 
 	if (!db->conn || !wrep_conn_leaves_wal(db->conn))
 		return false;
 	pthread_mutex_lock(&db->lock);
-	reads = db->files[WREP_SHM] &&
-		host->blocker(db->w->config.host_ctx, db->files[WREP_SHM], &readers, 0, process);
+	shm = db->files[WREP_SHM] ? wrep_file_ref(db->files[WREP_SHM]) : NULL;
 	pthread_mutex_unlock(&db->lock);
+	reads = shm && host->blocker(db->w->config.host_ctx, shm, &readers, 0, process);
+	wrep_file_unref(shm);
 	return !reads;
 }
 
@@ -83,22 +85,24 @@ void wrep_find_holder(struct wrep_db *db, char process[WREP_PROCESS_SIZE])
 	static const struct wrep_bytes writers = {WREP_SHM_WRITE, WREP_SHM_READERS - 1},
 				       all = {0, UINT64_MAX};
 	const struct wrep_host *host = &db->w->config.host;
-	struct wrep_file *f = db->files[db->local_wal_mode ? WREP_SHM : WREP_DB];
 	void *ctx = db->w->config.host_ctx;
-	pid_t holder = 0;
+	pid_t holder = 0, known;
+	struct wrep_file *f;
 
 	process[0] = '\0';
-	if (f && db->local_wal_mode)
-		holder = host->blocker(ctx, f, &writers, db->extra->holder, process);
-	if (f && !holder)
-		holder = host->blocker(ctx, f, &all, db->extra->holder, process);
-	wrep_db_extra(db)->holder = holder;
-}
-
-static void find_holder(struct wrep_db *db, char process[WREP_PROCESS_SIZE])
-{
 	pthread_mutex_lock(&db->lock);
-	wrep_find_holder(db, process);
+	f = db->files[db->local_wal_mode ? WREP_SHM : WREP_DB];
+	if (f)
+		wrep_file_ref(f);
+	known = db->extra->holder;
+	pthread_mutex_unlock(&db->lock);
+	if (f && f->kind == WREP_SHM)
+		holder = host->blocker(ctx, f, &writers, known, process);
+	if (f && !holder)
+		holder = host->blocker(ctx, f, &all, known, process);
+	wrep_file_unref(f);
+	pthread_mutex_lock(&db->lock);
+	wrep_db_extra(db)->holder = holder;
 	pthread_mutex_unlock(&db->lock);
 }
 
@@ -106,7 +110,7 @@ static void log_busy(struct wrep_db *db)
 {
 	char process[WREP_PROCESS_SIZE];
 
-	find_holder(db, process);
+	wrep_find_holder(db, process);
 	if (db->conn && wrep_conn_waits_for_size(db->conn))
 		wrep_logf(db->w, 'W',
 			  "replication waits for the kernel, which has not accepted a file's new "
@@ -131,7 +135,7 @@ static void take_away(struct wrep_db *db, uint64_t waited_ms)
 	pthread_mutex_unlock(&db->lock);
 	if (undecided)
 		return;
-	find_holder(db, process);
+	wrep_find_holder(db, process);
 	if (wrep_db_revoke(db))
 		wrep_logf(
 			w, 'W',
@@ -171,7 +175,7 @@ void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc, stru
 	wrep_reader_note_lock(db);
 	waited = wrep_busy_for_ms(t, wrep_now_ms());
 	if (waited >= 2 * t->looked_ms + LOOK_MS) {
-		find_holder(db, process);
+		wrep_find_holder(db, process);
 		t->looked_ms = waited;
 	}
 	if (!t->logged && waited > BUSY_LOG_MS) {

@@ -16,7 +16,7 @@ struct wrep_retrying {
 
 /* Another attempt ends at `now_ms`, since somebody is busy: for how long has that been so? [any] */
 uint64_t wrep_busy_for_ms(struct wrep_retrying *t, uint64_t now_ms);
-/* Who keeps it busy, for people; "": not to be found out. db->lock held. [any] */
+/* Who keeps it busy, for people; "": not to be found out. Slow: no lock held. [any] */
 void wrep_find_holder(struct wrep_db *db, char process[WREP_PROCESS_SIZE]);
 
 /* Is it worth another attempt: did this one end because somebody is busy, or for want of space or descriptors? */

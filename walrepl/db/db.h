@@ -105,6 +105,7 @@ struct wrep_txn {
 	bool strays;	  /* COPY: its copied side files are in it */
 	pid_t tid;	  /* of the last write; 0: of another pid namespace */
 	pid_t process;	  /* of that thread, unless it is JOURNALED */
+	uint32_t write_count; /* may wrap */
 	enum wrep_hold lock; /* UNJOURNALED: what that process held at the first write */
 	/* The first is the owner. Only a PLAIN transaction has others. */
 	LIST_HEAD(, wrep_handle) writers;

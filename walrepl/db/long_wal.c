@@ -6,20 +6,33 @@
 
 #define LONG_BYTES (64u << 20) /* SQLite's default is 1000 pages: 4 MiB of the usual ones */
 
-uint64_t wrep_long_wal(struct wrep_db *db, char process[WREP_PROCESS_SIZE])
+/* `old`: the read marks that keep it long. db->lock held. */
+static uint64_t long_bytes(struct wrep_db *db, bool old[WREP_SHM_READERS_COUNT])
 {
-	const struct wrep_host *host = &db->w->config.host;
 	struct wrep_file *shm = db->files[WREP_SHM];
-	bool old[WREP_SHM_READERS_COUNT];
 	struct wrep_wal_index_head head;
 	uint64_t bytes;
 
-	process[0] = '\0';
 	if (!db->opens || !shm || shm->fd < 0)
 		return 0;
 	wrep_shm_read_head(shm, &head);
 	bytes = (uint64_t)wrep_wal_index_frames(&head, old) * db->state.sum.page_size;
-	if (bytes < LONG_BYTES)
+	return bytes < LONG_BYTES ? 0 : bytes;
+}
+
+uint64_t wrep_long_wal(struct wrep_db *db, char process[WREP_PROCESS_SIZE])
+{
+	const struct wrep_host *host = &db->w->config.host;
+	bool old[WREP_SHM_READERS_COUNT];
+	struct wrep_file *shm;
+	uint64_t bytes;
+
+	process[0] = '\0';
+	pthread_mutex_lock(&db->lock);
+	bytes = long_bytes(db, old);
+	shm = bytes ? wrep_file_ref(db->files[WREP_SHM]) : NULL;
+	pthread_mutex_unlock(&db->lock);
+	if (!bytes)
 		return 0;
 	for (uint64_t i = 0; i < WREP_SHM_READERS_COUNT && !process[0]; i++) {
 		const struct wrep_bytes lock = {WREP_SHM_READERS + i, WREP_SHM_READERS + i};
@@ -27,13 +40,14 @@ uint64_t wrep_long_wal(struct wrep_db *db, char process[WREP_PROCESS_SIZE])
 		if (old[i])
 			host->blocker(db->w->config.host_ctx, shm, &lock, 0, process);
 	}
+	wrep_file_unref(shm);
 	return bytes;
 }
 
-void wrep_long_wal_watch(struct wrep_db *db)
+/* db->lock held. */
+static void note_length(struct wrep_db *db, uint64_t bytes, const char *process)
 {
-	char process[WREP_PROCESS_SIZE];
-	uint64_t bytes = wrep_long_wal(db, process), before = db->extra->long_wal_bytes;
+	const uint64_t before = db->extra->long_wal_bytes;
 
 	if (!bytes && !before)
 		return;
@@ -57,4 +71,14 @@ void wrep_long_wal_watch(struct wrep_db *db)
 	else
 		return;
 	wrep_db_extra(db)->long_wal_told = true;
+}
+
+void wrep_long_wal_watch(struct wrep_db *db)
+{
+	char process[WREP_PROCESS_SIZE];
+	const uint64_t bytes = wrep_long_wal(db, process);
+
+	pthread_mutex_lock(&db->lock);
+	note_length(db, bytes, process);
+	pthread_mutex_unlock(&db->lock);
 }

@@ -1,6 +1,6 @@
 /* A -wal that grows and grows: somebody reads in a transaction that does not end, so that no checkpoint can start it
  * over, or nobody checkpoints it. Both are the applications' doing, as on a local disk, and harm nobody else; but the
- * disk fills, and reading becomes slow. All functions: db->lock held.
+ * disk fills, and reading becomes slow. All functions: no lock held, because finding the reader is slow.
  */
 #ifndef WALREPL_DB_LONG_WAL_H
 #define WALREPL_DB_LONG_WAL_H

@@ -30,25 +30,35 @@ static bool index_lags(struct wrep_file *shm, const struct wrep_wal_position *at
 	return wrep_wal_index_lags(&head, at->frame_count, at->salt);
 }
 
-/* db->lock held. */
-static void flush_shm(struct wrep_file *f, struct wrep_op *op)
+/* Under the fence only the daemon's SQLite writes, and it does not die half-way alone. db->lock held. */
+static bool commit_is_unpublished(struct wrep_file *f, struct wrep_wal_position *at)
+{
+	struct wrep_db *db = f->db;
+
+	return db->files[WREP_SHM] == f && !db->fenced && db->capture && !db->pending &&
+	       wrep_wal_content_position(db->capture, at) == 0 && at->frame_count > 0 &&
+	       index_lags(f, at);
+}
+
+/* db->lock held, and released while the host looks for the writer. */
+static void flush_shm(struct wrep_file *f, struct wrep_op *op) UNCHECKED
 {
 	struct wrep_db *db = f->db;
 	struct wrep_host *host = &db->w->config.host;
 	void *ctx = db->w->config.host_ctx;
+	const uint64_t version = db->local_version;
 	struct wrep_wal_position at;
 	pid_t holder;
 
-	/* Under the fence only the daemon's SQLite writes, and it does not die half-way alone. */
-	if (db->files[WREP_SHM] != f || db->fenced || !db->capture || db->pending ||
-	    wrep_wal_content_position(db->capture, &at) != 0 || at.frame_count == 0 ||
-	    !index_lags(f, &at))
+	if (!commit_is_unpublished(f, &at))
 		return;
-	/* Another process that holds the WAL write lock is about to update the wal-index itself. */
+	pthread_mutex_unlock(&db->lock);
 	holder = host->lock_holder(ctx, f, WREP_SHM_WRITE);
+	pthread_mutex_lock(&db->lock);
+	/* Another process that holds the WAL write lock is about to update the wal-index itself. */
 	if (holder > 0 && holder != host->process_of(ctx, op->tid))
 		return;
-	if (index_lags(f, &at) && wrep_shm_spoil(f) == 0)
+	if (db->local_version == version && commit_is_unpublished(f, &at) && wrep_shm_spoil(f) == 0)
 		wrep_logf(db->w, 'I',
 			  "a writer died between its commit and the wal-index; the next "
 			  "reader recovers it database=%s frames=%u",

@@ -157,10 +157,11 @@ static int fill_in(struct point *p, size_t i, struct wrep_synced *s)
 	const struct wrep_manifest_db *old = wrep_current_manifest_find(p->w, d->id);
 	const char *name = d->name;
 	struct wrep_db *db = p->all[i];
-	const bool with_manifest = wrep_wal_lock(db);
+	bool with_manifest;
 	int rc = 0;
 
 	wrep_long_wal_watch(db);
+	with_manifest = wrep_wal_lock(db);
 	stop_before_parts(p, db);
 	if (old && !db->touched && !db->synced_early) {
 		*d = *old;

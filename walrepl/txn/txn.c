@@ -62,6 +62,7 @@ void wrep_txn_join(struct wrep_db *db, const struct wrep_op *op)
 	struct wrep_txn *t = &db->txn;
 	struct wrep_handle *handle = op->handle;
 
+	t->write_count++;
 	if (t->tid != op->tid) {
 		t->several |= t->tid != 0;
 		t->tid = op->tid;

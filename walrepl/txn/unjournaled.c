@@ -8,7 +8,7 @@
  * transactions and nothing of the next one. Every write in the overlay was made under EXCLUSIVE and has been answered, so any
  * moment at which the owner lacks that lock is a boundary. Three things prove such a moment:
  *
- *  - The host finds that the writer does not hold the lock. db->lock is held, so nothing has been written since.
+ *  - The host finds that the writer does not hold the lock, and nothing has been written since it was asked.
  *  - Somebody has locked the bytes of EXCLUSIVE since the last write (wrep_exclusive_released()). The host knows of that
  *    call before the first write that follows it. So each write asks, and the first write of the next transaction waits
  *    until the earlier ones are committed. A process that dies in its next transaction loses only that one.
@@ -268,28 +268,39 @@ static int flush_copy(struct wrep_db *db, pid_t process, struct wrep_op *op) REQ
 	return wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
 }
 
-/* Is SQLite in the middle of a transaction? The kernel reports a close before it drops the locks. db->lock held. */
-static bool is_interrupted(struct wrep_db *db, const struct wrep_op *op)
+/* Does the writer hold its lock? The kernel reports a close before it drops the locks. db->lock held, and released while
+ * the host looks. */
+static bool holds_lock(struct wrep_db *db, const struct wrep_op *op) UNCHECKED
 {
 	const struct wrep_config *config = &db->w->config;
 	const struct wrep_txn *t = &db->txn;
-	bool holds;
+	const pid_t writer = t->lock == WREP_HOLD_POSIX ? t->process : -1;
+	struct wrep_file *f;
+	pid_t holder;
 
 	if (t->lock != WREP_HOLD_POSIX && t->lock != WREP_HOLD_OFD)
-		holds = config->host.is_killed(config->host_ctx, op->tid);
-	else
-		holds = config->host.lock_holder(config->host_ctx, db->files[WREP_DB],
-						 WREP_SHARED_FIRST) ==
-			(t->lock == WREP_HOLD_POSIX ? t->process : -1);
-	return holds && !(wrep_exclusive_released(db) && wrep_unjournaled_is_whole(db));
+		return config->host.is_killed(config->host_ctx, op->tid);
+	f = wrep_file_ref(db->files[WREP_DB]);
+	pthread_mutex_unlock(&db->lock);
+	holder = config->host.lock_holder(config->host_ctx, f, WREP_SHARED_FIRST);
+	wrep_file_unref(f);
+	pthread_mutex_lock(&db->lock);
+	return holder == writer;
 }
 
 static int flush_sqlite(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
 {
 	const struct wrep_txn *t = &db->txn;
+	const struct wrep_txn before = *t;
+	const bool holds = !db->pending && t->state != WREP_TXN_ABORTING && holds_lock(db, op);
 	bool may_have_ended;
 
-	if (db->pending || t->state == WREP_TXN_ABORTING || !is_interrupted(db, op))
+	/* The transaction may have ended meanwhile. Writes without that lock are those of a later one. */
+	if (t->kind != WREP_TXN_UNJOURNALED || t->process != before.process ||
+	    (!holds && (t->since_ms != before.since_ms || t->write_count != before.write_count)))
+		return op->handle->lost ? -EIO : 0;
+	if (db->pending || t->state == WREP_TXN_ABORTING || !holds ||
+	    (wrep_exclusive_released(db) && wrep_unjournaled_is_whole(db)))
 		return wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
 	/* The writer lives, and would write the rest without its lock, and commit that. */
 	if (wrep_hold_of(db->w, op->tid, db->files[WREP_DB]) != WREP_HOLD_NONE) {
