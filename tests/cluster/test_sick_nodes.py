@@ -1,0 +1,159 @@
+"""A node whose disk hangs or is full, or whose link is slow, keeps no healthy node from writing or locking.
+
+Each fault lasts until the healthy node has had its turn, so no test measures time. The simulator checks the bound.
+"""
+
+from contextlib import contextmanager
+
+import pytest
+from harness import Cluster, Connection, Network, SqlError, Workspace, run, sql, until
+from test_flock import DONE, Agent
+from test_full_disk import Disk
+from test_ordinary_files import python
+
+INCREMENT = "UPDATE counter SET value = value + 1"
+VALUE = "SELECT value FROM counter"
+
+
+@pytest.fixture(scope="module")
+def shared():
+    with Workspace() as workspace:
+        network = Network(workspace, 3)
+        options = ["--follow-writer=on", "--log-size", "16M"]
+        cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes())
+        cluster.network = network
+        cluster.disk = Disk(cluster.nodes[2])
+        yield cluster.start()
+
+
+@pytest.fixture
+def cluster(shared):
+    """The first node leads, and the last has a disk and a link that can fail."""
+    shared.wait_voters()
+    shared.wait_caught_up()
+    shared.have_lead(shared.nodes[0])
+    until("all nodes delegate", lambda: all(node.status()["delegations"]["on"] for node in shared.nodes))
+    return shared
+
+
+def must(*command):
+    result = run(command)
+    assert result.code == 0, result
+
+
+@contextmanager
+def hung_disk(cluster):
+    must("fsfreeze", "--freeze", cluster.disk.point)
+    try:
+        yield
+    finally:
+        must("fsfreeze", "--unfreeze", cluster.disk.point)
+
+
+@contextmanager
+def slow_link(cluster):
+    """Towards the last node."""
+    tc = ["tc", "-n", cluster.network.hub, "qdisc"]
+    must(*tc, "add", "dev", "p2", "root", "tbf", "rate", "1mbit", "burst", "5000", "latency", "50ms")
+    try:
+        yield
+    finally:
+        must(*tc, "del", "dev", "p2", "root")
+
+
+def upload(node, name, size):
+    python(node, f"import os, sys\nwith open(sys.argv[1], 'wb') as f: f.write(os.urandom({size}))", name)
+
+
+def last_writer(node, db, mode="WAL"):
+    sql(node, db, f"PRAGMA journal_mode={mode}; CREATE TABLE counter(value); INSERT INTO counter VALUES(0)", busy_ms=20000)
+    connection = Connection(node, db, busy_ms=20000, timeout=40)
+    connection.execute(INCREMENT)
+    return connection
+
+
+def succeeds(connection):
+    try:
+        connection.receive()
+    except SqlError:
+        return False
+    return True
+
+
+@pytest.mark.parametrize("mode, leads", [("WAL", False), ("DELETE", True)])
+def test_writer_on_a_hung_disk_loses_the_delegation_and_no_update_is_lost(cluster, db, mode, leads):
+    healthy, _, sick = cluster.nodes
+    if leads:
+        cluster.have_lead(sick)
+    with last_writer(sick, db, mode) as stuck, Connection(healthy, db, busy_ms=15000) as other:
+        with hung_disk(cluster):
+            stuck.send(INCREMENT)
+            for _ in range(3):
+                other.execute(INCREMENT)
+        acknowledged = 4 + succeeds(stuck)
+    cluster.check_sound(db)
+    assert [int(sql(node, db, VALUE, busy_ms=20000)) for node in cluster.nodes] == [acknowledged] * 3
+    sql(sick, db, INCREMENT, busy_ms=20000)
+
+
+def test_node_on_a_hung_disk_loses_its_flock(cluster):
+    healthy, _, sick = cluster.nodes
+    holder = Agent(sick, "hung.job")
+    assert holder("flock(fd, EX)") == DONE
+    waiter = Agent(healthy, "hung.job")
+    waiter.wait_for("EX")
+    with hung_disk(cluster):
+        until("the healthy node has it", lambda: waiter.state() == "held")
+    assert waiter.receive() == DONE
+    assert holder("os.write(fd, b'late')") == "EIO"
+    waiter.end()
+    holder.end()
+
+
+def test_slow_link_costs_an_idle_delegation_but_no_transaction_and_no_flock(cluster, db):
+    healthy, _, far = cluster.nodes
+    locker = Agent(far, "slow.job")
+    assert locker("flock(fd, EX)") == DONE
+    with last_writer(far, "idle.db"), last_writer(far, db) as busy:
+        with Connection(healthy, db, busy_ms=60000, timeout=60) as waiting:
+            busy.execute("BEGIN IMMEDIATE")
+            busy.execute(INCREMENT)
+            with slow_link(cluster):
+                upload(healthy, "upload", 5 << 20)
+                sql(healthy, "idle.db", INCREMENT, busy_ms=15000)
+                waiting.send(INCREMENT)
+                until("a lease has passed", lambda: healthy.database(db)["delegation"]["waits_ms"] > 5500)
+                assert "transaction open" in healthy.database(db)["delegation"]["waits_for"]
+                assert far.status()["commit_index"] < healthy.status()["commit_index"]
+                assert locker.state() == "held"
+            cluster.wait_caught_up()
+            busy.execute("COMMIT")
+            waiting.receive()
+            assert waiting.value(VALUE) == 3
+    assert locker("flock(fd, UN)") == DONE
+    locker.end()
+
+
+def test_full_node_gives_a_flock_back_and_gets_it_when_it_has_caught_up(cluster):
+    healthy, _, full = cluster.nodes
+    other = Agent(healthy, "full.job")
+    assert other("flock(fd, EX)") == other("flock(fd, UN)") == DONE
+    trier, waiter = Agent(full, "full.job"), Agent(full, "full.job")
+    cluster.disk.take()
+    try:
+        upload(healthy, "filler", 8 << 20)
+        trier.send("flock(fd, SH | NB)")
+        waiter.wait_for("SH")
+        until("the full node has it", lambda: waiter.state(healthy) == "held")
+        other.send("flock(fd, EX)")
+        until("the healthy node has it", lambda: other.state() == "held")
+        assert other.receive() == DONE
+        assert trier.receive() == "ENOLCK"
+        assert other("os.write(fd, b'new')") == "3"
+        assert other("flock(fd, UN)") == DONE
+    finally:
+        cluster.disk.balloon.unlink()
+    assert waiter.receive() == DONE
+    assert waiter("os.pread(fd, 9, 0)") == "b'new'"
+    for agent in (other, trier, waiter):
+        agent.end()
