@@ -68,7 +68,8 @@ static unsigned cut(const struct rlog_frame *f, size_t skip, size_t len, struct 
 static struct rlog_frame *slice_new(const struct rlog_frame *f, size_t skip, size_t len)
 {
 	const unsigned count = 1 + cut(f, skip, len, NULL);
-	struct rlog_frame *slice = malloc(sizeof *slice + count * sizeof *f->iov + RLOG_SLICE_HEADER);
+	struct rlog_frame *slice =
+		malloc(sizeof *slice + count * sizeof *f->iov + RLOG_SLICE_HEADER);
 	struct writer w;
 
 	if (slice == NULL)

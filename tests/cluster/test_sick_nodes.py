@@ -66,7 +66,8 @@ def upload(node, name, size):
 
 
 def last_writer(node, db, mode="WAL"):
-    sql(node, db, f"PRAGMA journal_mode={mode}; CREATE TABLE counter(value); INSERT INTO counter VALUES(0)", busy_ms=20000)
+    schema = "CREATE TABLE counter(value); INSERT INTO counter VALUES(0)"
+    sql(node, db, f"PRAGMA journal_mode={mode}; {schema}", busy_ms=20000)
     connection = Connection(node, db, busy_ms=20000, timeout=40)
     connection.execute(INCREMENT)
     return connection

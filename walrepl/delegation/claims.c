@@ -16,7 +16,7 @@
 	100 /* from a close until the kernel reports it, unless the descriptor was not the last */
 #define COMMITTED_MS \
 	100 /* a writer may wait for its readers, with its lock, for so long after a commit */
-#define RENEW_MS 100 /* from a recall to its first renewal, and between two */
+#define RENEW_MS 100   /* from a recall to its first renewal, and between two */
 #define UNUSED_MS 2000 /* a file that no node has open is given back after this time */
 
 struct wrep_claim {
@@ -41,8 +41,8 @@ struct wrep_claim {
 	/* When the next renewal is due; 0: the leader awaits none. */
 	uint64_t renew_ms, blocked_ms;
 	bool is_unrenewed; /* it is in `unrenewed` */
-	bool owes_report; /* the leader waits for a confirmation */
-	int reader_count; /* -1: not known */
+	bool owes_report;  /* the leader waits for a confirmation */
+	int reader_count;  /* -1: not known */
 	uint64_t *readers;
 	uint64_t readers_until_ms; /* they count until then, unless a verdict comes; 0: for ever */
 	/* The last report. A verdict that has not seen `holds_seq` says nothing about the delegation. */
@@ -418,7 +418,8 @@ void wrep_claims_report_all(struct wrep_claims *c)
 		next = claim->hh.next;
 		claim->reported = 0;
 		claim->holds_seq = 0;
-		claim->is_behind = false; /* a new leader may lack the entry that the last one named */
+		claim->is_behind =
+			false; /* a new leader may lack the entry that the last one named */
 		if (!c->may_hold && claim->state != WREP_CLAIM_NONE)
 			note_change(c, claim);
 		settle(c, claim);

@@ -127,10 +127,10 @@ void wrep_claims_renew(struct wrep_claims *c, uint64_t id, uint8_t reason);
 struct wrep_claim_status {
 	enum wrep_claim_state state;
 	bool is_recalled;
-	bool is_behind;		  /* it has yet to apply the last holder's commits */
+	bool is_behind;	       /* it has yet to apply the last holder's commits */
 	bool is_holder_silent; /* the holder has neither released nor renewed it */
-	uint64_t holder;   /* as the leader last said; 0: not known */
-	unsigned waits_ms; /* how long a writer has waited, at least 1; 0: none waits */
+	uint64_t holder;       /* as the leader last said; 0: not known */
+	unsigned waits_ms;     /* how long a writer has waited, at least 1; 0: none waits */
 };
 struct wrep_claim_status wrep_claims_status(const struct wrep_claims *c, uint64_t id);
 /* The largest `waits_ms` of all files. */

@@ -22,9 +22,10 @@ enum wrep_message_kind {
 	WREP_MSG_REPORT, /* all that the node has and wants of the file `id`: WREP_REPORT_* */
 	WREP_MSG_FLOCK_REPORT,
 	/* From the leader to a node. */
-	WREP_MSG_PONG = 0x50, /* WREP_PONG_*; from level 7, `index`: what the leader has delivered */
-	WREP_MSG_RESET,	      /* the leader does not know this session */
-	WREP_MSG_VERDICT,     /* all that the node has to know of the file `id`: WREP_VERDICT_* */
+	WREP_MSG_PONG =
+		0x50,	  /* WREP_PONG_*; from level 7, `index`: what the leader has delivered */
+	WREP_MSG_RESET,	  /* the leader does not know this session */
+	WREP_MSG_VERDICT, /* all that the node has to know of the file `id`: WREP_VERDICT_* */
 	WREP_MSG_FLOCK_VERDICT,
 	WREP_MSG_END = 0x60,
 };
@@ -39,7 +40,7 @@ enum wrep_message_kind {
 #define WREP_REPORT_WANTS 16u	/* a writer waits for the delegation */
 #define WREP_REPORT_HOLDS 32u
 /* These two renew a recalled delegation, and are sent only after WREP_VERDICT_TIMED. */
-#define WREP_REPORT_KEEPS 64u /* an application is writing, or the recall was withdrawn */
+#define WREP_REPORT_KEEPS 64u	 /* an application is writing, or the recall was withdrawn */
 #define WREP_REPORT_COMMITS 128u /* the same, but only if the node keeps up with the Raft log */
 
 /* `index` of a verdict: what the node applies before it writes or opens. `node`: the holder, or 0. */
@@ -50,8 +51,8 @@ enum wrep_message_kind {
 	8u /* to the holder: answer, because opens wait until it knows `readers` */
 #define WREP_VERDICT_OPENED 16u
 /* These three go only to nodes that read level 7. */
-#define WREP_VERDICT_TIMED 32u	 /* the holder must renew a recalled delegation, or it loses it */
-#define WREP_VERDICT_RENEWED 64u /* to a node that waits: the holder has done so */
+#define WREP_VERDICT_TIMED 32u	  /* the holder must renew a recalled delegation, or it loses it */
+#define WREP_VERDICT_RENEWED 64u  /* to a node that waits: the holder has done so */
 #define WREP_VERDICT_REVOKED 128u /* to the holder: it has not */
 
 struct wrep_message {

@@ -41,7 +41,7 @@ struct wrep_flock {
 	unsigned awaited;      /* actions that are under way, outside the lock */
 	int result;	       /* of the last of them, or of the claim */
 	bool is_reported;      /* the application was told that it holds the lock */
-	bool is_behind;	       /* it gave a lock back for that reason, and has not caught up since */
+	bool is_behind; /* it gave a lock back for that reason, and has not caught up since */
 	bool is_tainted; /* it is lost, and the writes that were made under it are not discarded yet */
 	uint64_t written[WREP_FLOCK_WRITTEN_MAX]; /* a ring of ids */
 	unsigned written_count;
