@@ -63,6 +63,7 @@ fusefs_sources = files(
   'cli/supervisor.c',
   'cli/tar.c',
   'cli/tree.c',
+  'cli/walk.c',
   'cli/xattr.c',
   'daemon/archives.c',
   'daemon/bare.c',

@@ -55,7 +55,9 @@ struct archive {
 	int dir_fd;
 	uint64_t interval_ms, base_every_ms, keep_ms; /* the last 0: for ever */
 	struct fsd_courier courier;
-	struct fsd_archive_report report;
+	struct fsd_archive_report report; /* without `data`, the node gets none */
+	void (*has_read)(void *ctx, size_t bytes); /* of a base; or NULL */
+	void *ctx;
 
 	uint64_t cluster_id;
 	uint32_t cluster;
@@ -148,7 +150,8 @@ static void report(struct archive *a, bool is_last)
 		a->report.problem =
 			"the cluster is in an earlier state than the archive: archive to "
 			"another directory";
-	fsd_archive_report_send(&a->report, &a->courier, is_last);
+	if (a->report.data)
+		fsd_archive_report_send(&a->report, &a->courier, is_last);
 }
 
 /* ---- the log ------------------------------------------------------------------------------------- */
@@ -409,6 +412,8 @@ static int write_files(struct archive *a, struct wrep_feed *feed, struct fsd_tar
 			rv = wrep_feed_read(feed, &bytes, &len);
 			if (!rv && len)
 				rv = fsd_tar_put(tar, bytes, len);
+			if (!rv && a->has_read)
+				a->has_read(a->ctx, len);
 			if (!rv)
 				rv = go_on(a, &looked_ms);
 		}
@@ -688,4 +693,28 @@ int fsd_archiver_run(const struct fsd_archiver_options *o)
 	hang_up(&a);
 	fsd_log_part_clear(&a.part);
 	return code;
+}
+
+int fsd_archiver_once(const char *data, int dir_fd, void (*has_read)(void *ctx, size_t bytes),
+		      void *ctx)
+{
+	struct archive a = {.data = data,
+			    .dir_fd = dir_fd,
+			    .interval_ms = UINT64_MAX,
+			    .has_read = has_read,
+			    .ctx = ctx};
+	int rv = connect_feed(&a);
+	const int fd = rv ? rv : fsd_client_feed(data);
+	struct wrep_feed *feed = fd < 0 ? NULL : wrep_feed_new(fd);
+
+	sigemptyset(&a.signals);
+	rv = fd < 0 ? fd : feed ? write_base(&a, feed) : -ENOMEM;
+	if (rv)
+		fsd_complain("cannot copy the files from the daemon: %s",
+			     feed && *wrep_feed_refusal(feed) ? wrep_feed_refusal(feed)
+							      : strerror(-rv));
+	wrep_feed_free(feed);
+	hang_up(&a);
+	fsd_log_part_clear(&a.part);
+	return rv;
 }

@@ -2,6 +2,7 @@
 #ifndef FUSEFS_ARCHIVER_H
 #define FUSEFS_ARCHIVER_H
 
+#include <stddef.h>
 #include <stdint.h>
 
 struct fsd_archiver_options {
@@ -15,5 +16,10 @@ struct fsd_archiver_options {
 
 /* Archives until SIGTERM or SIGINT, and logs to stderr. Returns the command's exit code. */
 int fsd_archiver_run(const struct fsd_archiver_options *options);
+
+/* Writes one base, with the log that completes it, into the empty directory `dir_fd`. The node's status does not show this
+ * archive. `has_read` is called with the size of each piece of the base. 0, or -errno after a line on stderr. */
+int fsd_archiver_once(const char *data, int dir_fd, void (*has_read)(void *ctx, size_t bytes),
+		      void *ctx);
 
 #endif

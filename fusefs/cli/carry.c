@@ -19,7 +19,7 @@
 #include "cli/cli.h"
 #include "cli/destination.h"
 #include "cli/tar.h"
-#include "cli/vanished.h"
+#include "cli/walk.h"
 #include "cli/xattr.h"
 #include "copies.h"
 #include "node/errmsg.h"
@@ -45,15 +45,6 @@ const char *fsd_carry_name(const char *path)
 	const char *slash = strrchr(path, '/');
 
 	return slash ? slash + 1 : path;
-}
-
-bool fsd_carry_has_vanished(const struct fsd_carry *c, const char *path)
-{
-	struct stat st;
-
-	return fstatat(c->from_fd, fsd_carry_name(path), &st, AT_SYMLINK_NOFOLLOW)
-		       ? fsd_has_vanished(errno)
-		       : !S_ISREG(st.st_mode);
 }
 
 /* The size of all files. Whoever cannot be read is told of later. */
@@ -84,14 +75,14 @@ static bool has_database(const struct fsd_carry *c, const char *name, size_t len
 	return !fstatat(c->from_fd, database, &st, AT_SYMLINK_NOFOLLOW) && S_ISREG(st.st_mode);
 }
 
-/* 0, also if it is there and leads to the same; or -errno. */
+/* 0, also if it is there and leads to the same; -ESTALE: the source is no link any more; or -errno. */
 static int make_link(const struct fsd_carry *c, const char *name, const struct stat *st)
 {
 	char target[PATH_MAX], there[PATH_MAX];
 	ssize_t len = readlinkat(c->from_fd, name, target, sizeof(target) - 1), there_len;
 
 	if (len < 0)
-		return fsd_has_vanished(errno) || errno == EINVAL ? 0 : -errno;
+		return fsd_has_vanished(errno) || errno == EINVAL ? -ESTALE : -errno;
 	target[len] = '\0';
 	if (!symlinkat(target, c->to_fd, name))
 		return fchownat(c->to_fd, name, st->st_uid, st->st_gid, AT_SYMLINK_NOFOLLOW)
@@ -149,23 +140,31 @@ static bool is_passed_over(const struct fsd_carry *c, const char *name)
 	return c->own_data;
 }
 
-static void carry(struct fsd_carry *c, const char *path, const struct stat *st);
+struct entry {
+	struct fsd_carry *c;
+	const char *path;
+};
+
+static int carry(void *entry, const struct stat *st);
 
 /* What has that name in the directory `path`. */
 static void carry_entry(struct fsd_carry *c, const char *path, const char *name)
 {
 	char inside[PATH_MAX];
-	struct stat st;
+	int rv;
 
 	if (!path[0] && is_passed_over(c, name))
 		return;
 	if (snprintf(inside, sizeof(inside), "%s%s%s", path, path[0] ? "/" : "", name) >=
-	    (int)sizeof(inside))
+	    (int)sizeof(inside)) {
 		fsd_carry_left_out(c, path, "a path in it is too long");
-	else if (!fstatat(c->from_fd, name, &st, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT))
-		carry(c, inside, &st);
-	else if (!fsd_has_vanished(errno))
-		fsd_carry_left_out(c, inside, "%s", strerror(errno));
+		return;
+	}
+	rv = fsd_name_use(c->from_fd, name, carry, &(struct entry){c, inside});
+	if (rv)
+		fsd_carry_left_out(c, inside, "%s",
+				   rv == -ESTALE ? "it is replaced faster than it can be copied"
+						 : strerror(-rv));
 }
 
 /* Carry all that is in the two directories, in the order of the names. 0 or -errno. */
@@ -218,18 +217,18 @@ static const char *enter(struct fsd_carry *c, int to_fd, const char *name)
 }
 
 /* No link leads into one: who may write there could have put it in the directory's place, to anywhere, and this is root. */
-static void carry_directory(struct fsd_carry *c, const char *path)
+static int carry_directory(struct fsd_carry *c, const char *path)
 {
 	const int from_fd = c->from_fd, to_fd = c->to_fd;
 	const char *why;
 	int rv;
 
+	rv = openat(from_fd, fsd_carry_name(path), DIRECTORY);
+	if (rv < 0)
+		return -errno;
+	c->from_fd = rv;
 	c->to_fd = -1;
-	c->from_fd = openat(from_fd, fsd_carry_name(path), DIRECTORY);
-	if (c->from_fd < 0)
-		why = fsd_has_vanished(errno) ? NULL : strerror(errno);
-	else
-		why = enter(c, to_fd, fsd_carry_name(path));
+	why = enter(c, to_fd, fsd_carry_name(path));
 	if (!why && c->to_fd >= 0) {
 		carry_xattrs(c, path, ".");
 		rv = carry_entries(c, path);
@@ -237,28 +236,31 @@ static void carry_directory(struct fsd_carry *c, const char *path)
 	}
 	if (why)
 		fsd_carry_left_out(c, path, "%s", why);
-	if (c->from_fd >= 0)
-		close(c->from_fd);
+	close(c->from_fd);
 	if (c->to_fd >= 0)
 		close(c->to_fd);
 	c->from_fd = from_fd;
 	c->to_fd = to_fd;
+	return 0;
 }
 
-static void carry(struct fsd_carry *c, const char *path, const struct stat *st)
+/* As `use` of fsd_name_use(). */
+static int carry(void *entry, const struct stat *st)
 {
+	struct fsd_carry *c = ((struct entry *)entry)->c;
+	const char *path = ((struct entry *)entry)->path, *name = fsd_carry_name(path);
 	const unsigned left_out = c->left_out;
-	const char *name = fsd_carry_name(path);
 	size_t length;
 	int rv;
 
 	if (S_ISDIR(st->st_mode)) {
 		if (st->st_dev == c->device)
-			carry_directory(c, path);
-		else
-			fsd_carry_left_out(c, path, "another file system is mounted there");
+			return carry_directory(c, path);
+		fsd_carry_left_out(c, path, "another file system is mounted there");
 	} else if (S_ISLNK(st->st_mode)) {
 		rv = make_link(c, name, st);
+		if (rv == -ESTALE)
+			return rv;
 		if (rv)
 			fsd_carry_left_out(c, path, "the link cannot be made: %s", strerror(-rv));
 		c->files += !rv;
@@ -267,12 +269,15 @@ static void carry(struct fsd_carry *c, const char *path, const struct stat *st)
 	} else if (wrep_is_side_file(name, &length) && has_database(c, name, length)) {
 		c->progress.passed += (uint64_t)st->st_size;
 	} else {
-		c->file(c, path, st);
+		rv = c->file(c, path, st);
+		if (rv)
+			return rv;
 		if (c->left_out == left_out)
 			carry_xattrs(c, path, name);
 		c->progress.passed += (uint64_t)st->st_size;
 	}
 	fsd_progress_show(&c->progress, 0);
+	return 0;
 }
 
 int fsd_carry_all(struct fsd_carry *c, const char *verb)

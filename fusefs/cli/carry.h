@@ -15,8 +15,9 @@ struct fsd_carry {
 	int from_fd, to_fd;
 	const char *from, *to;
 	/* Carry one regular file: fsd_carry_name(path) in both; `path` is for people. One line of
-	 * fsd_carry_left_out() where that is not possible. */
-	void (*file)(struct fsd_carry *c, const char *path, const struct stat *st);
+	 * fsd_carry_left_out() where that is not possible. Returns 0, or -ESTALE without a line if the name has to be
+	 * looked up again (walk.h). */
+	int (*file)(struct fsd_carry *c, const char *path, const struct stat *st);
 	void *ctx; /* of that function */
 	/* When `to` is a mount: its data directory, which is not read. Else NULL. */
 	const char *own_data;
@@ -36,9 +37,6 @@ int fsd_carry_all(struct fsd_carry *c, const char *verb);
 
 /* The last part of a path. */
 const char *fsd_carry_name(const char *path);
-
-/* Has the file been removed from the source since it was listed? Then it is passed over. */
-bool fsd_carry_has_vanished(const struct fsd_carry *c, const char *path);
 
 /* Name what stays behind, and why. */
 void fsd_carry_left_out(struct fsd_carry *c, const char *path, const char *format, ...)

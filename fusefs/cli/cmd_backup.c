@@ -4,40 +4,49 @@
  * each; they are open already. What is read in these is what the log says up to one entry, however long that takes, and
  * applications go on. Then come the other files, as they are by then: so a file that a row names is there, unless it was
  * removed since.
+ *
+ * All of that goes by names, so programs can disturb it: another node renames a database that is being read, a transaction
+ * does not end, a file moves to where the walk has been. The backup then starts over by another way, which depends on no
+ * name and no lock: it takes a base as the archive does, applies the Raft log to it in a temporary directory, and packs that.
  */
 #include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
-#include <fts.h>
 #include <inttypes.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <sys/statvfs.h>
 #include <time.h>
 #include <unistd.h>
+#include "cli/archiver.h"
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
+#include "cli/destination.h"
 #include "cli/majority.h"
+#include "cli/moment.h"
 #include "cli/option_value.h"
 #include "cli/output.h"
 #include "cli/progress.h"
 #include "cli/tar.h"
-#include "cli/vanished.h"
+#include "cli/walk.h"
 #include "cli/xattr.h"
 #include "copies.h"
-#include "node/paths.h"
 #include "raftlog.h"
 
 #define ATTEMPTS 20    /* databases come and go */
 #define LASTS_MS 2000  /* and one for each database */
-#define STALE_TIMES 20 /* a file that is replaced again and again */
 #define BEGINS_MS 1000 /* an SQLite writes the first pages of a database */
 /* Besides those for the databases; the daemon keeps up to 128 from applications. */
 #define OWN_DESCRIPTORS 16
 #define DAEMON_DESCRIPTORS 192
 #define PIECE (1u << 20)
+#define SPARE_BYTES (64u << 20) /* for the Raft log of a temporary copy */
+#define KEY_SIZE 24
+#define DISTURBED (-ERESTART) /* a result, without a line: see disturbed() */
 
 struct database {
 	char *name;
@@ -48,6 +57,9 @@ struct database {
 
 struct backup {
 	const char *mountpoint, *data;
+	int root_fd;	    /* of the mount, or of the temporary copy */
+	bool is_via_copy;   /* the second way */
+	char why[PATH_MAX]; /* the first way was given up; or "" */
 	char **wanted; /* names of databases, NULL behind the last; none: all, and the other files */
 	json_t *wanted_set; /* the same names */
 	struct fsd_output output;
@@ -55,10 +67,12 @@ struct backup {
 	struct database *databases; /* by name */
 	size_t count;
 	json_t *directories; /* those that are written: a set of paths */
+	json_t *owed; /* what was there at the start and is not written yet: a set of paths and inode_key()s */
+	int result;   /* for which a walk was stopped */
 	json_t *local; /* globs of files that are a node's alone */
 	uint64_t index, rate, begun_ms;
-	uint64_t file_bytes; /* of the regular files, at the start */
-	unsigned files;
+	uint64_t file_bytes, database_bytes; /* at the start */
+	size_t databases_written, files;
 	struct fsd_progress progress;
 };
 
@@ -82,28 +96,35 @@ static void forget(struct database *d)
 	free(d->name);
 }
 
-/* `advice` helps where another node has a copy, or it is not damaged. */
-static void complain_of(const struct backup *b, const char *name, const char *problem,
-			const char *advice)
+/* The first way cannot give a correct backup. */
+__attribute__((format(printf, 2, 3))) static int disturbed(struct backup *b, const char *format, ...)
 {
-	char path[2 * PATH_MAX];
-	int fd;
+	va_list args;
 
-	snprintf(path, sizeof(path), "%s/%s", b->mountpoint, name);
-	fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-	if (fd < 0 && errno == EBADMSG)
-		fsd_complain("%s is damaged, and no other node has a copy: restore it from an "
-			     "earlier backup, or list the other databases after FILE to back up "
-			     "only those",
-			     name);
-	else
-		fsd_complain("cannot read %s: %s%s", name, problem, advice);
-	if (fd >= 0)
-		close(fd);
+	va_start(args, format);
+	vsnprintf(b->why, sizeof(b->why), format, args);
+	va_end(args);
+	return DISTURBED;
 }
 
-/* 1: it is open; 0: it is none any more; -errno after a line. */
-static int open_database(const struct backup *b, const char *name, struct database *out)
+/* The second way reads every database that is not damaged. Returns DISTURBED, or -EBADMSG after a line. */
+static int cannot_read(struct backup *b, const char *name, const char *problem)
+{
+	struct stat st;
+	const int fd = fsd_name_open_file(b->root_fd, name, &st);
+
+	if (fd >= 0)
+		close(fd);
+	if (fd != -EBADMSG)
+		return disturbed(b, "%s could not be read (%s)", name, problem);
+	fsd_complain("%s is damaged, and no other node has a copy: restore it as the daemon log "
+		     "describes, or list the other databases after FILE to back up only those",
+		     name);
+	return fd;
+}
+
+/* 1: it is open; 0: not now; -EBADMSG after a line. */
+static int open_database(struct backup *b, const char *name, struct database *out)
 {
 	char path[2 * PATH_MAX], problem[WREP_PROBLEM_SIZE] = "";
 	int rv;
@@ -114,10 +135,8 @@ static int open_database(const struct backup *b, const char *name, struct databa
 		rv = wrep_view_open(&out->view, path, problem);
 	if (!rv)
 		return 1;
-	if (access(path, F_OK) && errno == ENOENT)
-		return 0;
-	complain_of(b, name, problem[0] ? problem : strerror(-rv), "");
-	return rv;
+	rv = cannot_read(b, name, problem[0] ? problem : strerror(-rv));
+	return rv == DISTURBED ? 0 : rv;
 }
 
 static bool is_wanted(const struct backup *b, const char *name)
@@ -139,16 +158,19 @@ static bool is_database_item(const struct backup *b, const json_t *item)
 	return is;
 }
 
+static int no_such_database(const struct backup *b, const char *name)
+{
+	fsd_complain("there is no database %s: 'dqlitefs status %s' lists the databases", name,
+		     b->mountpoint);
+	return -ENOENT;
+}
+
 /* Are those there that were asked for? 0; -ENOENT after a line. */
 static int find_wanted(const struct backup *b)
 {
 	for (char **wanted = b->wanted; *wanted; wanted++)
-		if (!find(b, *wanted)) {
-			fsd_complain("there is no database %s: 'dqlitefs status %s' lists the "
-				     "databases",
-				     *wanted, b->mountpoint);
-			return -ENOENT;
-		}
+		if (!find(b, *wanted))
+			return no_such_database(b, *wanted);
 	return 0;
 }
 
@@ -233,41 +255,69 @@ static int each_listed(struct backup *b, step_fn *step)
 	int rv = 0;
 
 	for (size_t i = 0; i < b->count && !rv; i++) {
-		rv = b->databases[i].listed ? step(b->databases[i].view, problem) : 0;
-		if (rv)
-			fsd_complain("cannot read %s: %s", b->databases[i].name, problem);
+		if (b->databases[i].listed && step(b->databases[i].view, problem))
+			rv = cannot_read(b, b->databases[i].name, problem);
 	}
 	return rv;
 }
 
-/* 1: all are in their transactions, as of b->index; 0: others are there now, and open; -errno after a line. While the
- * databases stand still none can be opened, nor closed. */
+/* A name that leads to the same inode before the open and after the moment has led to it at the moment: a database gets a new
+ * inode number with each name. */
+static int check_names(struct backup *b)
+{
+	for (const struct database *d = b->databases; d < b->databases + b->count; d++)
+		if (d->listed && !fsd_name_leads_to(b->root_fd, d->name, &d->st))
+			return disturbed(b, "%s was replaced, renamed or removed", d->name);
+	return 0;
+}
+
+/* Consumes the request. Returns the answer; or NULL, and then `*rv` becomes DISTURBED, or -EMFILE after a line, if it was 0. */
+static json_t *call(struct backup *b, json_t *request, const char *refusal, int *rv)
+{
+	json_t *answer = fsd_client_ask(b->data, request);
+
+	if (answer && !json_object_get(answer, "error"))
+		return answer;
+	if (!*rv && json_object_get(answer, "out_of_descriptors")) { /* which the second way needs too */
+		*rv = -EMFILE;
+		return fsd_client_unless_error(answer);
+	}
+	if (!*rv)
+		*rv = disturbed(b, "%s", refusal);
+	json_decref(answer);
+	return NULL;
+}
+
+/* 1: all are in their transactions, as of b->index; 0: others are there now, and open; DISTURBED; -errno after a line. While
+ * the databases stand still none can be opened, nor closed. */
 static int try_to_begin(struct backup *b)
 {
-	json_t *still = fsd_client_call(b->data, json_pack("{s:s, s:i, s:o}", "command", "quiesce",
-							   "lasts_ms", LASTS_MS + (int)b->count,
-							   "opened", fsd_number_json(b->count)));
+	int rv = 0;
+	json_t *still = call(b,
+			     json_pack("{s:s, s:i, s:o}", "command", "quiesce", "lasts_ms",
+				       LASTS_MS + (int)b->count, "opened", fsd_number_json(b->count)),
+			     "the node could not pause its writers, as when a transaction stays open",
+			     &rv);
 	const json_t *listed = json_object_get(still, "databases");
 	const bool begins = still && is_all_open(b, listed);
-	json_t *end;
-	int rv;
 
 	if (!still)
-		return -EIO;
+		return rv;
 	b->index = fsd_number_of(json_object_get(still, "index"));
 	rv = begins ? each_listed(b, wrep_view_hold) : 0;
-	end = fsd_client_call(b->data, json_pack("{s:s, s:O}", "command", "resume", "ticket",
-						 json_object_get(still, "ticket")));
-	if (!rv && !end)
-		rv = -EIO;
+	json_decref(call(b,
+			 json_pack("{s:s, s:O}", "command", "resume", "ticket",
+				   json_object_get(still, "ticket")),
+			 "it took too long to start reading all databases", &rv));
 	if (!rv && begins)
 		rv = each_listed(b, wrep_view_begin);
+	if (!rv && begins)
+		rv = check_names(b);
 	if (!rv)
 		rv = take_list(b, listed);
 	json_decref(b->local);
 	b->local = json_incref(json_object_get(still, "local"));
 	json_decref(still);
-	json_decref(end);
 	return rv ? rv : begins;
 }
 
@@ -306,43 +356,62 @@ static int check_descriptors(const struct backup *b, const json_t *listed)
 	return has_descriptors("this command", own, (uint64_t)sysconf(_SC_OPEN_MAX)) ? 0 : -EMFILE;
 }
 
-static int begin(struct backup *b)
+/* `listed`: the databases in the node's status. */
+static int begin(struct backup *b, const json_t *listed)
 {
-	json_t *status = fsd_client_call(b->data, json_pack("{s:s}", "command", "status"));
-	const json_t *listed = json_object_get(status, "databases");
-	int rv = status ? check_descriptors(b, listed) : -EIO;
+	int rv = check_descriptors(b, listed);
 
 	if (!rv)
 		rv = take_list(b, listed);
-	b->file_bytes = fsd_number_of(json_object_get(json_object_get(status, "files"), "bytes"));
-	json_decref(status);
-	if (!rv)
-		rv = find_wanted(b);
 	for (int i = 0; i < ATTEMPTS && rv >= 0; i++) {
 		rv = try_to_begin(b);
 		if (rv)
 			return rv < 0 ? rv : find_wanted(b);
 	}
-	if (rv >= 0)
-		fsd_complain("databases are constantly being created and removed: try again");
-	return rv < 0 ? rv : -EAGAIN;
+	if (rv < 0 || b->why[0])
+		return rv < 0 ? rv : DISTURBED;
+	return disturbed(b, "databases were being created all the time");
 }
 
 /* ---- what is written ------------------------------------------------------------------------------ */
 
-static int put(struct backup *b, const void *bytes, size_t len)
+/* Shows the progress, and keeps to --rate. */
+static void has_read(void *backup, size_t len)
 {
-	int rv = fsd_tar_put(b->tar, bytes, len);
-	uint64_t due;
+	struct backup *b = backup;
 
 	b->progress.passed += len;
 	fsd_progress_show(&b->progress, 0);
-	if (b->rate) {
-		due = b->begun_ms + b->progress.passed * 1000 / b->rate;
-		while (rlog_clock_ms() < due)
-			usleep(10000);
-	}
-	return rv;
+	while (b->rate && rlog_clock_ms() < b->begun_ms + b->progress.passed * 1000 / b->rate)
+		usleep(10000);
+}
+
+static int put(struct backup *b, const void *bytes, size_t len)
+{
+	const int rv = fsd_tar_put(b->tar, bytes, len);
+
+	has_read(b, len);
+	return rv ? rv : fsd_output_flow(&b->output);
+}
+
+/* No path begins with a slash. A regular file and a directory keep their inode number through a rename. */
+static const char *inode_key(const struct stat *st, char key[KEY_SIZE])
+{
+	snprintf(key, KEY_SIZE, "/%jx", (uintmax_t)st->st_ino);
+	return key;
+}
+
+/* Begins a member. `from` leads to its extended attributes, or is NULL. */
+static int add(struct backup *b, const char *path, const struct stat *st, const char *from,
+	       const char *target)
+{
+	char key[KEY_SIZE];
+
+	json_object_del(b->owed, path);
+	json_object_del(b->owed, inode_key(st, key));
+	fsd_tar_take_xattrs(b->tar, from);
+	return fsd_tar_add(b->tar, path, st, S_ISREG(st->st_mode) ? (uint64_t)st->st_size : 0,
+			   target);
 }
 
 static int put_database(struct backup *b, struct database *d)
@@ -359,13 +428,13 @@ static int put_database(struct backup *b, struct database *d)
 		json_object_set_new_nocheck(b->directories, path, json_true());
 	}
 	snprintf(path, sizeof(path), "%s/%s", b->mountpoint, d->name);
-	fsd_tar_take_xattrs(b->tar, path);
-	rv = fsd_tar_add(b->tar, d->name, &d->st, wrep_view_size(d->view), NULL);
+	d->st.st_size = (off_t)wrep_view_size(d->view);
+	rv = add(b, d->name, &d->st, path, NULL);
+	b->databases_written++;
 	while (!rv && len) {
 		rv = wrep_view_next(d->view, &page, &len, problem);
 		if (rv)
-			complain_of(b, d->name, problem,
-				    "; try again, preferably on a follower");
+			rv = cannot_read(b, d->name, problem);
 		else if (len)
 			rv = put(b, page, len);
 	}
@@ -398,6 +467,8 @@ static int put_content(struct backup *b, const char *path, int fd, const struct 
 		size_t want = left < PIECE ? (size_t)left : PIECE;
 		ssize_t got = read(fd, bytes, want);
 
+		if (got < 0 && errno == ESTALE)
+			return disturbed(b, "%s was overwritten", path);
 		if (got < 0) {
 			fsd_complain("cannot read %s: %s", path, strerror(errno));
 			return -EIO;
@@ -426,15 +497,15 @@ static bool has_header(int fd)
 
 /* Is it one, or about to be? An SQLite makes the -journal before it writes the first page, and others may see nothing of
  * that until it is committed. So what has content, and no -journal any more, has its header now, or is none. */
-static bool is_database(int fd, const char *path)
+static bool is_database(int fd, const struct fsd_walk_entry *e)
 {
 	const uint64_t until_ms = rlog_clock_ms() + BEGINS_MS;
-	char journal[2 * PATH_MAX];
+	char journal[NAME_MAX + 16];
 	bool begins;
 
-	snprintf(journal, sizeof(journal), "%s-journal", path);
+	snprintf(journal, sizeof(journal), "%s-journal", e->name);
 	for (;;) {
-		begins = !access(journal, F_OK);
+		begins = !faccessat(e->dir_fd, journal, F_OK, AT_SYMLINK_NOFOLLOW);
 		if (has_header(fd))
 			return true;
 		if (!begins || rlog_clock_ms() >= until_ms)
@@ -443,44 +514,49 @@ static bool is_database(int fd, const char *path)
 	}
 }
 
-static int put_file(struct backup *b, const char *path, const char *from)
+/* Makes the result of a function that has printed its line that of a visit (walk.h). */
+static int stop_unless_ok(struct backup *b, int rv)
 {
-	int fd = -1, rv = 0;
-	struct stat st;
-
-	errno = ESTALE;
-	for (int i = 0; i < STALE_TIMES && fd < 0 && errno == ESTALE; i++)
-		fd = fsd_path_open(from, O_RDONLY);
-	if (fd < 0 || fstat(fd, &st)) {
-		rv = errno != ESTALE && fsd_has_vanished(errno) ? 0 : -errno;
-		if (rv)
-			fsd_complain("cannot read %s: %s", path, strerror(-rv));
-	} else if (S_ISREG(st.st_mode) && !is_database(fd, from)) { /* else it is newer */
-		fsd_tar_take_xattrs(b->tar, from);
-		rv = fsd_tar_add(b->tar, path, &st, (uint64_t)st.st_size, NULL);
-		if (!rv)
-			rv = put_content(b, path, fd, &st);
-		b->files++;
-	}
-	if (fd >= 0)
-		close(fd);
-	return rv;
+	b->result = rv;
+	return rv ? FSD_WALK_STOP : 0;
 }
 
-static int put_link(struct backup *b, const char *path, const char *from, const struct stat *st)
+static int add_entry(struct backup *b, const struct fsd_walk_entry *e, const struct stat *st)
+{
+	char from[NAME_MAX + 32];
+
+	snprintf(from, sizeof(from), "/proc/self/fd/%d/%s", e->dir_fd, e->name);
+	return add(b, e->path, st, from, NULL);
+}
+
+static int put_file(struct backup *b, const struct fsd_walk_entry *e)
+{
+	struct stat st;
+	const int fd = fsd_name_open_file(e->dir_fd, e->name, &st);
+	int rv = 0;
+
+	if (fd < 0)
+		return fd;
+	if (b->is_via_copy || !is_database(fd, e)) { /* else it is newer than the moment */
+		rv = add_entry(b, e, &st);
+		if (!rv)
+			rv = put_content(b, e->path, fd, &st);
+		b->files++;
+	}
+	close(fd);
+	return stop_unless_ok(b, rv);
+}
+
+static int put_link(struct backup *b, const struct fsd_walk_entry *e)
 {
 	char target[PATH_MAX];
-	ssize_t len = readlink(from, target, sizeof(target) - 1);
+	const ssize_t len = readlinkat(e->dir_fd, e->name, target, sizeof(target) - 1);
 
-	if (len < 0 && (fsd_has_vanished(errno) || errno == EINVAL))
-		return 0;
-	if (len < 0) {
-		fsd_complain("cannot read %s: %s", path, strerror(errno));
-		return -EIO;
-	}
+	if (len < 0)
+		return errno == EINVAL ? -ESTALE : -errno;
 	target[len] = '\0';
 	b->files++;
-	return fsd_tar_add(b->tar, path, st, 0, target);
+	return stop_unless_ok(b, add(b, e->path, &e->st, NULL, target));
 }
 
 /* Is it a database's, or this node's alone? */
@@ -506,92 +582,232 @@ static bool is_left_out(const struct backup *b, const char *path, const char *na
 
 /* Each directory is written once, by the first walk that meets it. A name is of one kind in the backup, whatever it has
  * become meanwhile. */
-static int put_directory(struct backup *b, FTS *fts, FTSENT *f, const char *path)
+static int put_directory(void *backup, const struct fsd_walk_entry *e)
 {
-	if (find(b, path) || !leads_to_wanted(b, path))
-		return fts_set(fts, f, FTS_SKIP);
-	if (json_object_get(b->directories, path))
+	struct backup *b = backup;
+
+	if (!S_ISDIR(e->st.st_mode))
 		return 0;
-	json_object_set_new_nocheck(b->directories, path, json_true());
-	fsd_tar_take_xattrs(b->tar, f->fts_accpath);
-	return fsd_tar_add(b->tar, path, f->fts_statp, 0, NULL);
+	if (find(b, e->path) || !leads_to_wanted(b, e->path))
+		return FSD_WALK_SKIP;
+	if (json_object_get(b->directories, e->path))
+		return 0;
+	json_object_set_new_nocheck(b->directories, e->path, json_true());
+	return stop_unless_ok(b, add_entry(b, e, &e->st));
 }
 
-static int put_rest(struct backup *b, FTS *fts, FTSENT *f, bool directories)
+/* All that is not written yet. */
+static int put_rest(void *backup, const struct fsd_walk_entry *e)
 {
-	const char *path = f->fts_path + strlen(b->mountpoint);
+	struct backup *b = backup;
 
-	path += *path == '/';
-	if (f->fts_info == FTS_DNR || f->fts_info == FTS_ERR || f->fts_info == FTS_NS) {
-		if (*path && fsd_has_vanished(f->fts_errno))
-			return 0;
-		fsd_complain("cannot read %s: %s", f->fts_path, strerror(f->fts_errno));
-		return -EIO;
-	}
-	if (!*path || f->fts_info == FTS_DP)
+	if (S_ISDIR(e->st.st_mode))
+		return put_directory(b, e);
+	if (is_left_out(b, e->path, e->name))
 		return 0;
-	if (f->fts_info == FTS_D)
-		return put_directory(b, fts, f, path);
-	if (directories || is_left_out(b, path, f->fts_name))
-		return 0;
-	if (f->fts_info == FTS_F)
-		return put_file(b, path, f->fts_accpath);
-	return f->fts_info == FTS_SL || f->fts_info == FTS_SLNONE
-		       ? put_link(b, path, f->fts_accpath, f->fts_statp)
-		       : 0;
+	if (S_ISLNK(e->st.st_mode))
+		return put_link(b, e);
+	return S_ISREG(e->st.st_mode) ? put_file(b, e) : 0;
 }
 
-static int compare_names(const FTSENT **a, const FTSENT **b)
+/* `is_brief` as in walk.h. Returns 0, DISTURBED, or -errno after a line. */
+static int walk(struct backup *b, int (*visit)(void *, const struct fsd_walk_entry *),
+		bool is_brief)
 {
-	return strcmp((*a)->fts_name, (*b)->fts_name);
+	const struct fsd_walk walk = {b->mountpoint, visit, b, is_brief};
+	const int rv = fsd_walk(&walk, b->root_fd);
+
+	return rv == FSD_WALK_STOP ? b->result : rv;
 }
 
-/* The directories alone, or all that is not written yet. */
-static int walk(struct backup *b, bool directories)
+static int begin_tar(struct backup *b, uint64_t bytes)
 {
-	char *const roots[] = {(char *)b->mountpoint, NULL};
-	FTS *fts = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR | FTS_XDEV, compare_names);
-	FTSENT *f;
-	int rv = 0;
+	b->directories = json_object();
+	b->tar = fsd_tar_write(b->output.fd, b->output.shown);
+	b->begun_ms = rlog_clock_ms();
+	fsd_progress_begin(&b->progress, "backing up", bytes, NULL);
+	return b->tar ? 0 : -EIO;
+}
 
-	if (!fts) {
-		fsd_complain("cannot read %s: %s", b->mountpoint, strerror(errno));
-		return -EIO;
+static int finish_tar(struct backup *b, time_t taken)
+{
+	char when[32];
+
+	strftime(when, sizeof(when), "%Y-%m-%dT%H:%M:%SZ", gmtime(&taken));
+	return fsd_tar_finish(b->tar, json_pack("{s:s, s:o}", "taken", when, "index",
+						fsd_number_json(b->index)));
+}
+
+/* ---- the first way: through the mount ------------------------------------------------------------- */
+
+/* The base, and the files that are made of it. */
+static uint64_t room_for_copy(const struct backup *b)
+{
+	return 2 * (b->file_bytes + b->database_bytes) + SPARE_BYTES;
+}
+
+static bool lacks_room_for_copy(const struct backup *b)
+{
+	struct statvfs fs;
+
+	return !statvfs(fsd_temporary_directory(), &fs) &&
+	       (uint64_t)fs.f_bavail * fs.f_frsize < room_for_copy(b);
+}
+
+static int note_owed(void *backup, const struct fsd_walk_entry *e)
+{
+	struct backup *b = backup;
+	char key[KEY_SIZE];
+
+	if (S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode) || S_ISDIR(e->st.st_mode)) {
+		json_object_set_new_nocheck(b->owed, e->path, json_true());
+		json_object_set_new_nocheck(b->owed, inode_key(&e->st, key), json_true());
 	}
-	while (!rv && (errno = 0, f = fts_read(fts)))
-		rv = put_rest(b, fts, f, directories);
-	if (!rv && errno) {
-		rv = -errno;
-		fsd_complain("cannot read %s: %s", b->mountpoint, strerror(-rv));
-	}
-	fts_close(fts);
+	return 0;
+}
+
+/* A name or a file that is there before and after the backup has to be in it. The databases are complete even so, and are not
+ * given up if the backup cannot start over. */
+static int find_missed(void *backup, const struct fsd_walk_entry *e)
+{
+	struct backup *b = backup;
+	char key[KEY_SIZE];
+
+	if ((!json_object_get(b->owed, e->path) &&
+	     !json_object_get(b->owed, inode_key(&e->st, key))) ||
+	    is_left_out(b, e->path, e->name))
+		return 0;
+	if (fsd_output_can_rewind(&b->output) && !lacks_room_for_copy(b))
+		return stop_unless_ok(b, disturbed(b, "%s was moved or replaced", e->path));
+	fsd_progress_clear(&b->progress);
+	fsd_complain("%s was moved or replaced meanwhile, and is not in the backup: --via-copy "
+		     "prevents that",
+		     e->path);
+	return 0;
+}
+
+static int read_through_mount(struct backup *b, const json_t *listed)
+{
+	const bool is_all = !*b->wanted;
+	uint64_t bytes = is_all ? b->file_bytes : 0;
+	time_t taken;
+	int rv;
+
+	b->owed = json_object();
+	rv = is_all ? walk(b, note_owed, true) : 0;
+	if (!rv)
+		rv = begin(b, listed);
+	if (rv)
+		return rv;
+	taken = time(NULL);
+	for (size_t i = 0; i < b->count; i++)
+		bytes += wrep_view_size(b->databases[i].view);
+	rv = begin_tar(b, bytes);
+	if (!rv)
+		rv = walk(b, put_directory, true);
+	if (!rv)
+		rv = put_databases(b);
+	if (!rv && is_all)
+		rv = walk(b, put_rest, false);
+	if (!rv && json_object_size(b->owed))
+		rv = walk(b, find_missed, true);
+	return rv ? rv : finish_tar(b, taken);
+}
+
+/* ---- the second way: via a temporary copy --------------------------------------------------------- */
+
+/* Fills `copy` with all files as of one entry. 0, or -errno after a line. */
+static int make_copy(struct backup *b, const struct fsd_staging *copy, struct fsd_restored *out)
+{
+	struct fsd_staging archive;
+	const struct fsd_restore_request request = {.from.dir = archive.path,
+						    .moment.kind = FSD_MOMENT_LAST,
+						    .progress = &b->progress};
+	int rv = fsd_staging_begin_temporary(&archive);
+
+	if (rv)
+		return rv;
+	b->begun_ms = rlog_clock_ms();
+	fsd_progress_begin(&b->progress, "copying", b->file_bytes + b->database_bytes, NULL);
+	rv = fsd_archiver_once(b->data, archive.fd, has_read, b);
+	if (!rv)
+		rv = fsd_restore_moment_in(&request, copy, out);
+	fsd_staging_end(&archive, false);
 	return rv;
 }
 
-static int write_all(struct backup *b)
+static int put_wanted(void *backup, const struct fsd_walk_entry *e)
 {
-	char when[32];
-	const time_t now = time(NULL);
-	uint64_t bytes = *b->wanted ? 0 : b->file_bytes;
+	struct backup *b = backup;
+
+	if (S_ISDIR(e->st.st_mode))
+		return put_directory(b, e);
+	return is_wanted(b, e->path) ? put_rest(b, e) : 0;
+}
+
+static int find_wanted_in_copy(const struct backup *b)
+{
+	for (char **wanted = b->wanted; *wanted; wanted++) {
+		struct stat st;
+		const int fd = fsd_name_open_file(b->root_fd, *wanted, &st);
+		const bool is_there = fd >= 0 && (!st.st_size || has_header(fd));
+
+		if (fd >= 0)
+			close(fd);
+		if (!is_there)
+			return no_such_database(b, *wanted);
+	}
+	return 0;
+}
+
+static int pack_copy(struct backup *b, const struct fsd_restored *copied)
+{
+	int rv = find_wanted_in_copy(b);
+
+	b->rate = 0; /* the node is not read any more */
+	b->index = copied->index;
+	if (!rv)
+		rv = begin_tar(b, b->file_bytes + b->database_bytes);
+	if (!rv)
+		rv = walk(b, put_wanted, false);
+	if (!rv && *b->wanted && b->files < json_object_size(b->wanted_set)) {
+		fsd_complain("give each database as 'dqlitefs status %s' lists it", b->mountpoint);
+		rv = -ENOENT;
+	}
+	b->databases_written = *b->wanted ? b->files : copied->databases;
+	b->files = *b->wanted ? 0 : copied->files;
+	return rv ? rv : finish_tar(b, (time_t)(copied->from_ms / 1000));
+}
+
+static int read_via_copy(struct backup *b)
+{
+	const int mount_fd = b->root_fd;
+	struct fsd_restored copied;
+	struct fsd_staging copy;
 	int rv;
 
-	strftime(when, sizeof(when), "%Y-%m-%dT%H:%M:%SZ", gmtime(&now));
-	for (size_t i = 0; i < b->count; i++)
-		bytes += wrep_view_size(b->databases[i].view);
-	fsd_progress_begin(&b->progress, "backing up", bytes, NULL);
-	rv = walk(b, true);
+	if (lacks_room_for_copy(b)) {
+		fsd_complain("a temporary copy needs %" PRIu64 " MiB in %s: set TMPDIR to a "
+			     "directory with that much room",
+			     room_for_copy(b) >> 20, fsd_temporary_directory());
+		return -ENOSPC;
+	}
+	rv = fsd_staging_begin_temporary(&copy);
+	if (rv)
+		return rv;
+	b->is_via_copy = true;
+	b->root_fd = copy.fd;
+	rv = make_copy(b, &copy, &copied);
 	if (!rv)
-		rv = put_databases(b);
-	if (!rv && !*b->wanted)
-		rv = walk(b, false);
-	if (!rv)
-		rv = fsd_tar_finish(b->tar, json_pack("{s:s, s:o}", "taken", when, "index",
-						      fsd_number_json(b->index)));
+		rv = pack_copy(b, &copied);
+	b->root_fd = mount_fd;
+	fsd_staging_end(&copy, false);
 	return rv;
 }
 
 /* ---- the command ---------------------------------------------------------------------------------- */
 
+/* Of all that one way has read and written. */
 static void clear(struct backup *b)
 {
 	for (size_t i = 0; i < b->count; i++)
@@ -599,9 +815,12 @@ static void clear(struct backup *b)
 	free(b->databases);
 	json_decref(b->local);
 	json_decref(b->directories);
-	json_decref(b->wanted_set);
+	json_decref(b->owed);
 	fsd_tar_free(b->tar);
-	fsd_output_close(&b->output);
+	b->databases = NULL;
+	b->local = b->directories = b->owed = NULL;
+	b->tar = NULL;
+	b->count = b->databases_written = b->files = 0;
 }
 
 /* Each database takes some descriptors. */
@@ -615,6 +834,60 @@ static void raise_limit(void)
 	setrlimit(RLIMIT_NOFILE, &limit);
 }
 
+static int start_over(struct backup *b)
+{
+	int rv = -ESPIPE;
+
+	clear(b);
+	fsd_progress_clear(&b->progress);
+	if (fsd_output_rewind(&b->output))
+		rv = read_via_copy(b);
+	else
+		fsd_complain("cannot start over on %s: write to a file, or give --via-copy",
+			     b->output.shown);
+	if (rv)
+		fsd_complain("the backup could not be read through the mount: %s", b->why);
+	return rv;
+}
+
+static int write_all(struct backup *b)
+{
+	json_t *item, *status = fsd_client_call(b->data, json_pack("{s:s}", "command", "status"));
+	const json_t *listed = json_object_get(status, "databases");
+	size_t i;
+	int rv;
+
+	if (!status)
+		return -EIO;
+	b->file_bytes = fsd_number_of(json_object_get(json_object_get(status, "files"), "bytes"));
+	json_array_foreach(listed, i, item)
+	{
+		b->database_bytes += fsd_number_of(json_object_get(item, "pages")) *
+				     fsd_number_of(json_object_get(item, "page_size"));
+	}
+	fsd_warn_without_majority(b->data);
+	rv = b->is_via_copy ? read_via_copy(b) : read_through_mount(b, listed);
+	json_decref(status);
+	return rv == DISTURBED ? start_over(b) : rv;
+}
+
+static void print_summary(const struct backup *b)
+{
+	FILE *out = b->output.is_stdout ? stderr : stdout;
+
+	fprintf(out,
+		"backed up %zu database%s as of log index %" PRIu64 ", and %zu other file%s, %" PRIu64
+		" MiB\n",
+		b->databases_written, b->databases_written == 1 ? "" : "s", b->index, b->files,
+		b->files == 1 ? "" : "s", b->progress.passed >> 20);
+	if (b->is_via_copy && b->why[0]) {
+		char shown[FSD_SHOWN_SIZE];
+
+		fprintf(out, "it was made via a temporary copy, because %s\n",
+			fsd_shown(b->why, shown));
+	}
+}
+
 static int back_up(struct backup *b, const char *file, const struct fsd_mountinfo *mount)
 {
 	int rv = fsd_output_open(&b->output, file, mount);
@@ -623,24 +896,18 @@ static int back_up(struct backup *b, const char *file, const struct fsd_mountinf
 	b->wanted_set = json_object();
 	for (char **name = b->wanted; *name; name++)
 		json_object_set_new_nocheck(b->wanted_set, *name, json_true());
-	if (!rv)
-		rv = begin(b);
-	if (!rv) {
-		fsd_warn_without_majority(b->data);
-		b->directories = json_object();
-		b->tar = fsd_tar_write(b->output.fd, b->output.shown);
-		rv = b->tar ? write_all(b) : -EIO;
-	}
+	b->root_fd = rv ? rv : fsd_mount_root_open(mount);
+	rv = b->root_fd < 0 ? b->root_fd : write_all(b);
 	fsd_progress_clear(&b->progress);
 	if (!rv)
 		rv = fsd_output_commit(&b->output);
 	if (!rv)
-		fprintf(b->output.is_stdout ? stderr : stdout,
-			"backed up %zu database%s as of log index %" PRIu64
-			", and %u other file%s, %" PRIu64 " MiB\n",
-			b->count, b->count == 1 ? "" : "s", b->index, b->files,
-			b->files == 1 ? "" : "s", b->progress.passed >> 20);
+		print_summary(b);
 	clear(b);
+	if (b->root_fd >= 0)
+		close(b->root_fd);
+	json_decref(b->wanted_set);
+	fsd_output_close(&b->output);
 	return rv ? FSD_EXIT_FAILED : 0;
 }
 
@@ -649,7 +916,7 @@ int fsd_cmd_backup(int argc, char **argv)
 	const struct fsd_size_range rates = {.min_bytes = 1,
 					     .max_bytes = UINT64_MAX,
 					     .is_rate = true};
-	struct backup b = {.begun_ms = rlog_clock_ms()};
+	struct backup b = {0};
 	struct fsd_mountinfo mount;
 	const char *arguments[2];
 	char path[PATH_MAX];
@@ -660,6 +927,7 @@ int fsd_cmd_backup(int argc, char **argv)
 		if (c == '?')
 			return FSD_EXIT_USAGE;
 		wants_progress |= c == FSD_OPT_PROGRESS;
+		b.is_via_copy |= c == FSD_OPT_VIA_COPY;
 		if (c == FSD_OPT_RATE && !fsd_option_size("rate", optarg, &rates, &b.rate))
 			return FSD_EXIT_USAGE;
 	}

@@ -17,13 +17,11 @@
 #include "cli/majority.h"
 #include "cli/output.h"
 #include "cli/put.h"
-#include "cli/vanished.h"
+#include "cli/walk.h"
 #include "cli/xattr.h"
 #include "copies.h"
 
 #define PART ".dqlitefs-export" /* what is not complete yet; at most one */
-#define STALE_TIMES 20
-#define VANISHED 1
 
 static void shows(void *carry, uint64_t bytes)
 {
@@ -73,33 +71,16 @@ static bool may_replace(struct fsd_carry *c, const char *path, bool is_database)
 	return true;
 }
 
-/* The open of a file that is just being replaced fails with ESTALE. */
-static int open_file(const struct fsd_carry *c, const char *path)
-{
-	int fd = -1;
-
-	errno = ESTALE;
-	for (int i = 0; i < STALE_TIMES && fd < 0 && errno == ESTALE; i++)
-		fd = openat(c->from_fd, fsd_carry_name(path),
-			    O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
-	return fd;
-}
-
-/* 0, VANISHED or -errno. */
-static int copy_file(const struct fsd_carry *c, const char *path, int to)
+/* 0 or -errno. */
+static int copy_file(int from, int to)
 {
 	char bytes[1 << 16];
 	ssize_t got = 0;
-	int rv = 0, fd = open_file(c, path);
+	int rv = 0;
 
-	if (fd < 0)
-		return errno != ESTALE && fsd_has_vanished(errno) ? VANISHED : -errno;
-	while (!rv && (got = read(fd, bytes, sizeof(bytes))) > 0)
+	while (!rv && (got = read(from, bytes, sizeof(bytes))) > 0)
 		rv = fsd_write_all(to, bytes, (size_t)got);
-	if (got < 0)
-		rv = -errno;
-	close(fd);
-	return rv;
+	return got < 0 ? -errno : rv;
 }
 
 /* Make the part durable, and give it its place. */
@@ -112,55 +93,88 @@ static int put_in_place(const struct fsd_carry *c, const char *path, const struc
 		       : 0;
 }
 
-static bool is_database(const struct fsd_carry *c, const char *path)
+static bool is_database(int fd)
 {
-	int fd = open_file(c, path);
 	char head[16] = "";
-	bool is = fd >= 0 && read(fd, head, sizeof(head)) == sizeof(head) &&
-		  !memcmp(head, "SQLite format 3", sizeof(head));
 
-	if (fd >= 0)
-		close(fd);
-	return is;
+	return pread(fd, head, sizeof(head), 0) == sizeof(head) &&
+	       !memcmp(head, "SQLite format 3", sizeof(head));
 }
 
-static void export_file(struct fsd_carry *c, const char *path, const struct stat *st)
+/* The file that is exported. */
+struct source {
+	const char *path;
+	int fd;
+	struct stat st;
+	bool is_database;
+	char problem[WREP_PROBLEM_SIZE];
+};
+
+/* SQLite opens the database by its name. 0; -ESTALE: it may have met another file there; -errno. */
+static int copy_database(struct fsd_carry *c, struct source *s)
 {
-	char from[NAME_MAX + 32], to[NAME_MAX + 32], problem[WREP_PROBLEM_SIZE] = "";
-	bool database = is_database(c, path);
+	const char *name = fsd_carry_name(s->path);
+	char from[NAME_MAX + 32], to[NAME_MAX + 32];
+	struct stat now;
+	int rv;
+
+	snprintf(from, sizeof(from), "/proc/self/fd/%d/%s", c->from_fd, name);
+	snprintf(to, sizeof(to), "/proc/self/fd/%d/%s", c->to_fd, PART);
+	rv = wrep_copy_database(from, to, shows, c, s->problem);
+	if (!fsd_name_leads_to(c->from_fd, name, &s->st) || fstat(s->fd, &now))
+		return -ESTALE;
+	/* A program may also have copied something else over it. */
+	if (rv == -EUCLEAN && memcmp(&now.st_ctim, &s->st.st_ctim, sizeof(now.st_ctim)) != 0)
+		return -ESTALE;
+	return rv;
+}
+
+/* 0; -ESTALE: the source has changed its kind, or its handle was revoked; -errno. */
+static int write_copy(struct fsd_carry *c, struct source *s)
+{
 	struct stat copied;
 	int fd, rv;
 
-	if (!may_replace(c, path, database))
-		return;
 	unlinkat(c->to_fd, PART, 0);
 	fsd_remove_on_signal(c->to_fd, PART);
 	fd = openat(c->to_fd, PART, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
-	rv = fd < 0 ? -errno : 0;
-	snprintf(from, sizeof(from), "/proc/self/fd/%d/%s", c->from_fd, fsd_carry_name(path));
-	snprintf(to, sizeof(to), "/proc/self/fd/%d/%s", c->to_fd, PART);
+	rv = fd < 0 ? -errno : s->is_database ? copy_database(c, s) : copy_file(s->fd, fd);
+	if (!rv && !s->is_database && is_database(fd)) /* and was read without SQLite's locks */
+		rv = -ESTALE;
 	if (!rv)
-		rv = database ? wrep_copy_database(from, to, shows, c, problem)
-			      : copy_file(c, path, fd);
-	if (!rv)
-		rv = put_in_place(c, path, st, fd);
+		rv = put_in_place(c, s->path, &s->st, fd);
 	if (rv)
 		unlinkat(c->to_fd, PART, 0);
 	fsd_remove_on_signal(-1, NULL);
-	if (rv && (rv == VANISHED || fsd_carry_has_vanished(c, path))) {
-		/* It was removed meanwhile. */
-	} else if (rv) {
-		fsd_carry_left_out(c, path, "%s",
-				   rv == -EBADMSG ? "it is damaged: export again, and if that "
-						    "does not help, restore it from a backup"
-				   : problem[0]	  ? problem
-						  : strerror(-rv));
-	} else {
-		*(database ? &c->databases : &c->files) += 1;
+	if (!rv) {
+		*(s->is_database ? &c->databases : &c->files) += 1;
 		c->bytes += fstat(fd, &copied) ? 0 : (uint64_t)copied.st_size;
 	}
 	if (fd >= 0)
 		close(fd);
+	return rv;
+}
+
+static int export_file(struct fsd_carry *c, const char *path, const struct stat *listed)
+{
+	struct source s = {.path = path};
+	int rv;
+
+	(void)listed; /* the file that is opened counts */
+	s.fd = fsd_name_open_file(c->from_fd, fsd_carry_name(path), &s.st);
+	rv = s.fd < 0 ? s.fd : 0;
+	if (!rv) {
+		s.is_database = is_database(s.fd);
+		rv = may_replace(c, path, s.is_database) ? write_copy(c, &s) : 0;
+		close(s.fd);
+	}
+	if (rv && rv != -ESTALE)
+		fsd_carry_left_out(c, path, "%s",
+				   rv == -EBADMSG ? "it is damaged: export again, and if that "
+						    "does not help, restore it from a backup"
+				   : s.problem[0] ? s.problem
+						  : strerror(-rv));
+	return rv == -ESTALE ? rv : 0;
 }
 
 static int export_all(const struct fsd_mountinfo *mount, const char *dir)

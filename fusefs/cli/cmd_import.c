@@ -17,6 +17,7 @@
 #include "cli/destination.h"
 #include "cli/put.h"
 #include "cli/staging.h"
+#include "cli/walk.h"
 #include "copies.h"
 #include "mount/beneath.h"
 #include "node/paths.h"
@@ -148,7 +149,7 @@ static void import_image(struct fsd_carry *c, const char *path, const struct sta
 		verify(c, path, image);
 }
 
-static void import_file(struct fsd_carry *c, const char *path, const struct stat *st)
+static int import_file(struct fsd_carry *c, const char *path, const struct stat *st)
 {
 	const struct import *im = c->ctx;
 	struct wrep_image *image;
@@ -171,9 +172,12 @@ static void import_file(struct fsd_carry *c, const char *path, const struct stat
 				   "again",
 				   rv == -EXDEV ? "is part of a transaction over several databases"
 						: "belongs to another database");
-	} else if (!fsd_carry_has_vanished(c, path)) {
+	} else if (!fsd_name_leads_to(c->from_fd, fsd_carry_name(path), st)) {
+		return -ESTALE;
+	} else {
 		fsd_carry_left_out(c, path, "%s", strerror(-rv));
 	}
+	return 0;
 }
 
 /* ---- the command ------------------------------------------------------------------------------- */

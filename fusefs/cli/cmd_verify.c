@@ -7,7 +7,6 @@
  * Two copies of one version must have the same checksum; while applications write, nodes are at different versions.
  */
 #include <errno.h>
-#include <fts.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,8 +14,9 @@
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
+#include "cli/destination.h"
 #include "cli/progress.h"
-#include "cli/vanished.h"
+#include "cli/walk.h"
 
 #define EXIT_DAMAGED 6 /* as `status --check` */
 #define PAUSE_MS 200
@@ -193,36 +193,28 @@ static bool verify_one(struct verify *v, json_t *member, size_t k, int *patience
 	return true;
 }
 
-/* The names of all regular files in the mount, or NULL after a line on stderr. A part that cannot be listed must not pass as
- * sound. */
-static json_t *names_in(struct verify *v, const char *mountpoint)
+static int note_file(void *verify, const struct fsd_walk_entry *entry)
 {
-	char *const roots[] = {(char *)mountpoint, NULL};
-	FTS *fts = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR | FTS_XDEV, NULL);
-	json_t *names = json_array();
-	FTSENT *f;
+	struct verify *v = verify;
 
-	while (fts && (errno = 0, f = fts_read(fts))) {
-		const int info = f->fts_info;
+	if (S_ISREG(entry->st.st_mode)) {
+		json_array_append_new(v->names, fsd_bytes_json(entry->path));
+		json_array_append_new(v->sizes, json_integer(entry->st.st_size));
+	}
+	return 0;
+}
 
-		if ((info == FTS_DNR || info == FTS_ERR || info == FTS_NS) &&
-		    (!f->fts_level || !fsd_has_vanished(f->fts_errno))) {
-			fsd_complain("cannot list %s: %s", f->fts_path, strerror(f->fts_errno));
-			v->unasked = true;
-		} else if (info == FTS_F) {
-			json_array_append_new(names,
-					      fsd_bytes_json(f->fts_path + strlen(mountpoint) + 1));
-			json_array_append_new(v->sizes, json_integer(f->fts_statp->st_size));
-		}
-	}
-	if (!fts || errno) {
-		fsd_complain("cannot list %s: %s", mountpoint, strerror(errno));
-		json_decref(names);
-		names = NULL;
-	}
-	if (fts)
-		fts_close(fts);
-	return names;
+/* Finds all regular files in the mount; false after a line on stderr. A part that cannot be listed must not pass as sound. */
+static bool list_files(struct verify *v, const struct fsd_mountinfo *mount)
+{
+	const struct fsd_walk walk = {.root = mount->mountpoint, .visit = note_file, .ctx = v};
+	const int fd = fsd_mount_root_open(mount);
+
+	if (fd < 0)
+		return false;
+	v->unasked |= fsd_walk(&walk, fd) != 0;
+	close(fd);
+	return true;
 }
 
 static bool verify_all(struct verify *v, json_t *status)
@@ -270,8 +262,9 @@ int fsd_cmd_verify(int argc, char **argv)
 	v.data = mount.source;
 	status = fsd_client_call(v.data, fsd_client_brief_status());
 	v.sizes = json_array();
-	v.names = status ? names_in(&v, path) : NULL;
-	if (!v.names) {
+	v.names = json_array();
+	if (!status || !list_files(&v, &mount)) {
+		json_decref(v.names);
 		json_decref(v.sizes);
 		json_decref(status);
 		return FSD_EXIT_FAILED;

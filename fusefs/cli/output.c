@@ -7,14 +7,18 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 #include "cli/cli.h"
 #include "cli/destination.h"
+#include "cli/put.h"
 #include "node/identity.h"
 
 #define LINKS_MAX 40 /* as in the kernel */
+#define HELD_BYTES (32 << 20)
+#define BLOCK_BYTES 10240 /* a tape wants tar's */
 
 /* ---- signals ------------------------------------------------------------------------------------- */
 
@@ -146,11 +150,13 @@ static int use_stream(struct fsd_output *out, int fd, const struct fsd_mountinfo
 			     out->shown);
 		return -EINVAL;
 	}
-	if (!S_ISREG(st.st_mode))
-		return 0;
-	if (check_open_file(out, source))
+	if (S_ISREG(st.st_mode) && check_open_file(out, source))
 		return -EINVAL;
-	return !out->is_stdout && ftruncate(fd, 0) ? cannot_write(out, errno) : 0;
+	if (S_ISREG(st.st_mode) && !out->is_stdout && ftruncate(fd, 0))
+		return cannot_write(out, errno);
+	out->stream_fd = fd;
+	out->fd = memfd_create("backup", MFD_CLOEXEC);
+	return out->fd < 0 ? cannot_write(out, errno) : 0;
 }
 
 static void choose_draft_name(struct fsd_output *out)
@@ -184,7 +190,7 @@ int fsd_output_open(struct fsd_output *out, const char *path, const struct fsd_m
 	int rv, flags = O_WRONLY | O_NOCTTY | O_CLOEXEC;
 	struct stat st = {0};
 
-	*out = (struct fsd_output){.fd = -1, .dir_fd = -1, .shown = path};
+	*out = (struct fsd_output){.fd = -1, .dir_fd = -1, .stream_fd = -1, .shown = path};
 	if (!strcmp(path, "-")) {
 		out->shown = "standard output";
 		out->is_stdout = true;
@@ -204,6 +210,42 @@ int fsd_output_open(struct fsd_output *out, const char *path, const struct fsd_m
 	if (S_ISBLK(st.st_mode))
 		flags |= O_EXCL; /* refuses a disk that is mounted */
 	return use_stream(out, openat(out->dir_fd, out->name, flags | O_NOFOLLOW), source);
+}
+
+/* ---- starting over ------------------------------------------------------------------------------- */
+
+/* The stream gets what was held back, and takes the number of the memory's descriptor. 0 or -errno. */
+static int release(struct fsd_output *out)
+{
+	char block[BLOCK_BYTES];
+	ssize_t got = 0;
+	int rv = 0;
+
+	for (off_t at = 0; !rv && (got = pread(out->fd, block, sizeof(block), at)) > 0; at += got)
+		rv = fsd_write_all(out->stream_fd, block, (size_t)got);
+	if (!rv && (got < 0 || dup3(out->stream_fd, out->fd, O_CLOEXEC) < 0))
+		rv = -errno;
+	close(out->stream_fd);
+	out->stream_fd = -1;
+	return rv;
+}
+
+int fsd_output_flow(struct fsd_output *out)
+{
+	const bool is_due = out->stream_fd >= 0 && lseek(out->fd, 0, SEEK_CUR) >= HELD_BYTES;
+	const int rv = is_due ? release(out) : 0;
+
+	return rv ? cannot_write(out, -rv) : 0;
+}
+
+bool fsd_output_can_rewind(const struct fsd_output *out)
+{
+	return out->dir_fd >= 0 || out->stream_fd >= 0;
+}
+
+bool fsd_output_rewind(struct fsd_output *out)
+{
+	return fsd_output_can_rewind(out) && !ftruncate(out->fd, 0) && !lseek(out->fd, 0, SEEK_SET);
 }
 
 /* ---- the end ------------------------------------------------------------------------------------- */
@@ -227,10 +269,10 @@ static int give_name(struct fsd_output *out)
 int fsd_output_commit(struct fsd_output *out)
 {
 	const bool is_stream = out->dir_fd < 0;
-	int rv = 0;
+	int rv = out->stream_fd >= 0 ? release(out) : 0;
 
 	/* Pipes, sockets and character devices cannot be synced. */
-	if (fsync(out->fd) && !(is_stream && (errno == EINVAL || errno == EROFS)))
+	if (!rv && fsync(out->fd) && !(is_stream && (errno == EINVAL || errno == EROFS)))
 		rv = -errno;
 	if (!rv && !is_stream)
 		rv = give_name(out);
@@ -244,6 +286,8 @@ void fsd_output_close(struct fsd_output *out)
 {
 	if (out->fd >= 0)
 		close(out->fd);
+	if (out->stream_fd >= 0)
+		close(out->stream_fd);
 	if (out->draft[0])
 		unlinkat(out->dir_fd, out->draft, 0);
 	fsd_remove_on_signal(-1, NULL);

@@ -12,7 +12,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 #include "cli/cli.h"
-#include "cli/vanished.h"
+#include "cli/walk.h"
 #include "cli/xattr.h"
 #include "node/values.h"
 

@@ -113,7 +113,8 @@ static json_t *answer_quiesce(struct fsd *fs, int lasts_ms, uint64_t opened)
 				 fsd_status_databases(fs, &files), "local", local);
 	json_decref(local);
 	if (rv == -EMFILE)
-		return error_answer(
+		return json_pack(
+			"{s:b, s:s}", "out_of_descriptors", 1, "error",
 			"the daemon is out of file descriptors, so it cannot pause the writers: raise its "
 			"limit (ulimit -Hn, or LimitNOFILE= of a service), or name fewer databases");
 	if (rv == -EBUSY)

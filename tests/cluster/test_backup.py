@@ -199,14 +199,15 @@ def test_pipes_and_what_is_damaged(shared_cluster, workspace):
 
 
 def test_transaction_that_does_not_end(node, workspace):
-    """Nothing is held up for it, and nothing is left behind."""
+    """Nothing is held up for it, and the backup has what was committed."""
     sql(node, "a.db", "CREATE TABLE t(x)")
     file = workspace.base / "backup.tar"
     with Connection(node, "a.db") as writer:
         writer.execute("BEGIN IMMEDIATE")
+        writer.execute("INSERT INTO t VALUES(0)")
         result = backup(node, file)
-        assert result.code == 1 and "transaction is open" in result.err, result
-        assert not list(workspace.base.glob("backup*"))
+        assert result.code == 0 and "a transaction stays open" in result.out, result
+        assert sql_file(unpack(file, workspace.base / "unpacked") / "a.db", "SELECT count(*) FROM t") == "0"
         writer.execute("INSERT INTO t VALUES(1)")
         writer.execute("COMMIT")
     assert backup(node, file).code == 0

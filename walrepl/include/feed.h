@@ -56,8 +56,8 @@ struct wrep_feed_item {
 	struct stat st;	  /* type, mode, owner, size, time */
 };
 
-/* 1: the next file, or directory; a directory comes before what is in it; 0: it was the last. -EAGAIN: a file went while
- * it was read: begin again. */
+/* 1: the next file, or directory; a directory comes before what is in it; 0: it was the last. -EAGAIN: the daemon
+ * refuses now: begin again. */
 int wrep_feed_next(struct wrep_feed *f, struct wrep_feed_item *out);
 /* The next bytes of that file, good until the next call: st_size of them, in all. */
 int wrep_feed_read(struct wrep_feed *f, const void **bytes, size_t *len);

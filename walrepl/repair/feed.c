@@ -35,6 +35,7 @@ struct wrep_feed {
 	uint32_t first, count;
 	uint32_t next; /* the page that is to come */
 	uint64_t left; /* bytes */
+	bool is_superseded; /* it was removed, or got another page size, while it was read */
 	uint8_t *pages;
 	uint8_t question[WREP_STREAM_PAGES_HEAD + WREP_STREAM_PAGES_BYTES / 512 * 4];
 
@@ -103,7 +104,7 @@ static int ask(struct wrep_feed *f, enum wrep_wire_type type, size_t len,
 			 (const char *)f->stream.body);
 		return -EAGAIN;
 	case WREP_STREAM_CHANGED:
-		return -EAGAIN;
+		return -ESTALE;
 	default:
 		return -EBADMSG;
 	}
@@ -233,6 +234,7 @@ static int begin_file(struct wrep_feed *f, struct wrep_feed_item *out)
 	int rc;
 
 	f->next = 1;
+	f->is_superseded = false;
 	rc = ask_hashes(f);
 	if (rc)
 		return rc;
@@ -290,6 +292,16 @@ static int fetch_pages(struct wrep_feed *f, uint32_t count)
 	return rc;
 }
 
+/* The log up to `until` removes such a file, or writes all of its pages again. So the rest of it may be zeros. */
+static int note_superseded(struct wrep_feed *f, int rc)
+{
+	if (rc != -ENOENT && rc != -ESTALE)
+		return rc;
+	f->is_superseded = true;
+	f->count = 0;
+	return 0;
+}
+
 static int read_pages(struct wrep_feed *f, const void **bytes, size_t *len)
 {
 	const struct wrep_manifest_db *d = f->d;
@@ -297,13 +309,14 @@ static int read_pages(struct wrep_feed *f, const void **bytes, size_t *len)
 	uint32_t there = d->page_count - f->next + 1;
 	int rc = 0;
 
-	if (f->next >= f->first + f->count) {
+	if (!f->is_superseded && f->next >= f->first + f->count) {
 		rc = ask_hashes(f);
 		if (!rc && wrep_get32(f->stream.body) != d->page_size)
-			rc = -EAGAIN;
+			rc = -ESTALE;
+		rc = note_superseded(f, rc);
 	}
 	if (rc)
-		return rc == -ENOENT ? -EAGAIN : rc;
+		return rc;
 	if (count > there)
 		count = there;
 	if (f->count && count > f->first + f->count - f->next)
@@ -312,13 +325,18 @@ static int read_pages(struct wrep_feed *f, const void **bytes, size_t *len)
 		rc = fetch_pages(f, count);
 	else /* it has become shorter */
 		memset(f->pages, 0, (size_t)count * d->page_size);
+	/* A daemon of an earlier release also says "gone" of a file that is being renamed, but not for its hashes. */
+	if (rc == -ENOENT) {
+		rc = ask_hashes(f);
+		rc = rc ? rc : -EAGAIN;
+	}
 	f->next += count;
 	*bytes = f->pages;
 	*len = (size_t)count * d->page_size;
 	if (*len > f->left)
 		*len = (size_t)f->left;
 	f->left -= *len;
-	return rc == -ENOENT ? -EAGAIN : rc;
+	return note_superseded(f, rc);
 }
 
 /* What is in memory is a file, too. */

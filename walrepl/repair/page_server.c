@@ -30,6 +30,7 @@
 #include "db/files.h"
 #include "db/pin.h"
 #include "db/table.h"
+#include "guarded.h"
 #include "pages/capture.h"
 #include "pages/wal_content.h"
 #include "repair/log_server.h"
@@ -41,7 +42,7 @@
 #define OFFERS_MAX 6 /* an archive takes two */
 #define LINES_A_MINUTE 5
 #define POINT_MS 30000
-#define MOVES_MS 1000
+#define MOVES_MS 5000
 #define PAGES_LOCKED 16	      /* pages read under one hold of a database's lock */
 #define BUSY_RATE (32u << 20) /* bytes a second while applications commit */
 #define PAUSE_BYTES (256u << 10) /* between two pauses, at least */
@@ -145,34 +146,29 @@ static int send_image(struct wrep_page_server *o)
 	return rc;
 }
 
-/* The database in question, if it lives; `*moving`: it does, but must be asked for again. */
-static struct wrep_db *look_for(struct wrep_page_server *o, uint64_t id, bool *moving)
-{
-	struct wrep_db *db = wrep_db_by_id(o->w, id);
-	bool gone = true;
-
-	*moving = false;
-	if (db) {
-		pthread_mutex_lock(&db->lock);
-		*moving = db->life == WREP_LIVE && !db->files[WREP_DB];
-		gone = db->life != WREP_LIVE || *moving;
-		pthread_mutex_unlock(&db->lock);
-	}
-	if (!gone)
-		return db;
-	wrep_db_unref(db);
-	return NULL;
-}
-
-/* A rename takes a moment only. */
-static struct wrep_db *find(struct wrep_page_server *o, uint64_t id, bool *moving)
+/* A database has no file while it is renamed, which takes a moment only. Lets go of the lock meanwhile. 0; -ENOENT: it is gone;
+ * -EAGAIN: it is still being renamed. */
+static int await_file(struct wrep_db *db) REQUIRES(db->lock)
 {
 	const uint64_t until_ms = wrep_now_ms() + MOVES_MS;
-	struct wrep_db *db;
 
-	while (!(db = look_for(o, id, moving)) && *moving && wrep_now_ms() < until_ms)
+	while (db->life == WREP_LIVE && !db->files[WREP_DB] && wrep_now_ms() < until_ms) {
+		pthread_mutex_unlock(&db->lock);
 		usleep(1000);
-	return db;
+		pthread_mutex_lock(&db->lock);
+	}
+	return db->life != WREP_LIVE ? -ENOENT : db->files[WREP_DB] ? 0 : -EAGAIN;
+}
+
+/* Answers a question about a database that has ended with `rc`, or returns `rc` if no answer says that. */
+static int send_failure(struct wrep_page_server *o, int rc)
+{
+	if (rc == -EAGAIN)
+		return refuse(o, "a database is being renamed");
+	if (rc != -ENOENT && rc != -ESTALE)
+		return rc;
+	return wrep_wire_send(&o->stream, rc == -ENOENT ? WREP_STREAM_GONE : WREP_STREAM_CHANGED,
+			      "", 0);
 }
 
 static int send_sums(struct wrep_page_server *o)
@@ -180,25 +176,23 @@ static int send_sums(struct wrep_page_server *o)
 	uint32_t first, count = 0;
 	struct wrep_db *db;
 	struct stat st;
-	bool moving;
 	uint8_t *a = o->answer;
 	int rc = 0;
 
 	if (o->stream.len != 12)
 		return -EBADMSG;
 	first = wrep_get32(o->stream.body + 8);
-	db = find(o, wrep_get64(o->stream.body), &moving);
-	if (moving)
-		return refuse(o, "a database is being renamed");
+	db = wrep_db_by_id(o->w, wrep_get64(o->stream.body));
 	if (!db || !first) {
 		wrep_db_unref(db);
 		return wrep_wire_send(&o->stream, WREP_STREAM_GONE, "", 0);
 	}
 	memset(a, 0, WREP_STREAM_SUMS_HEAD);
 	pthread_mutex_lock(&db->lock);
-	if (!db->files[WREP_DB] || wrep_db_pin(db, true)) {
+	rc = await_file(db);
+	if (!rc && wrep_db_pin(db, true)) {
 		rc = -EIO;
-	} else {
+	} else if (!rc) {
 		rc = fstat(db->files[WREP_DB]->fd, &st) < 0 ? -EIO : 0;
 		wrep_db_unpin(db);
 	}
@@ -206,7 +200,7 @@ static int send_sums(struct wrep_page_server *o)
 	wrep_put32(a + 4, db->state.sum.page_count);
 	wrep_put16(a + 20, db->state.tail);
 	wrep_put16(a + 22, db->state.plain);
-	if (first <= db->state.sum.page_count) {
+	if (!rc && first <= db->state.sum.page_count) {
 		count = db->state.sum.page_count - first + 1;
 		if (count > WREP_STREAM_SUMS_MAX)
 			count = WREP_STREAM_SUMS_MAX;
@@ -216,7 +210,7 @@ static int send_sums(struct wrep_page_server *o)
 	pthread_mutex_unlock(&db->lock);
 	wrep_db_unref(db);
 	if (rc)
-		return rc;
+		return send_failure(o, rc);
 	wrep_put32(a + 8, st.st_mode & 07777);
 	wrep_put32(a + 12, st.st_uid);
 	wrep_put32(a + 16, st.st_gid);
@@ -231,7 +225,7 @@ struct wanted {
 };
 
 /* Some pages as newly committed as they are: from the -wal where it has them, else from the file.
- * 0, -ESTALE (the page size has changed), -EBADMSG (`*bad` is damaged here), -errno. */
+ * 0, -ESTALE (the page size has changed), -EBADMSG (`*bad` is damaged here), as await_file(), -errno. */
 static int read_pages(struct wrep_db *db, const struct wanted *wanted, uint8_t *out, uint32_t *bad)
 {
 	const uint32_t page_size = wanted->page_size, count = wanted->count;
@@ -244,9 +238,8 @@ static int read_pages(struct wrep_db *db, const struct wanted *wanted, uint8_t *
 	for (uint32_t i = 0; i < count; i++)
 		pgno[i] = wrep_get32(wanted->pgnos + (size_t)i * 4);
 	pthread_mutex_lock(&db->lock);
-	if (!db->files[WREP_DB] || db->life != WREP_LIVE)
-		rc = -ENOENT;
-	else if (db->state.sum.page_size != page_size)
+	rc = await_file(db);
+	if (!rc && db->state.sum.page_size != page_size)
 		rc = -ESTALE;
 	if (!rc)
 		rc = wrep_db_pin(db, true);
@@ -301,7 +294,6 @@ static int send_pages(struct wrep_page_server *o)
 	const uint8_t *b = o->stream.body;
 	uint32_t page_size, count, done = 0, bad = 0;
 	struct wrep_db *db;
-	bool moving;
 	int rc = 0;
 
 	if (o->stream.len < WREP_STREAM_PAGES_HEAD + 4)
@@ -311,9 +303,7 @@ static int send_pages(struct wrep_page_server *o)
 	if (page_size < 512 || page_size > 65536 ||
 	    (uint64_t)count * page_size > WREP_STREAM_PAGES_BYTES)
 		return -EBADMSG;
-	db = find(o, wrep_get64(b), &moving);
-	if (moving)
-		return refuse(o, "a database is being renamed");
+	db = wrep_db_by_id(o->w, wrep_get64(b));
 	if (!db)
 		return wrep_wire_send(&o->stream, WREP_STREAM_GONE, "", 0);
 	while (done < count && !rc) {
@@ -331,12 +321,8 @@ static int send_pages(struct wrep_page_server *o)
 	wrep_db_unref(db);
 	if (bad)
 		return refuse(o, "a page is damaged here");
-	if (rc == -ENOENT)
-		return wrep_wire_send(&o->stream, WREP_STREAM_GONE, "", 0);
-	if (rc == -ESTALE)
-		return wrep_wire_send(&o->stream, WREP_STREAM_CHANGED, "", 0);
 	if (rc)
-		return rc;
+		return send_failure(o, rc);
 	rc = wrep_wire_queue(&o->stream, WREP_STREAM_PAGES, o->answer, (size_t)count * page_size);
 	pause_for(o, (size_t)count * page_size);
 	return rc;

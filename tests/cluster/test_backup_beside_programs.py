@@ -1,0 +1,136 @@
+"""`backup`, `export`, `verify` and the archive's base succeed, and are right, whatever programs do to names meanwhile."""
+
+import os
+import signal
+import subprocess
+import tarfile
+from pathlib import Path
+
+import pytest
+from copies import dqlitefs, succeeds
+from harness import PROGRAM, PYTHON, run, sql, sql_file, until
+
+SLOTS = [f"{directory}slot{i}" for directory in ("", "a/b/") for i in range(2)]
+LARGE = "CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(3000000))"
+
+
+def unpack(file):
+    folder = file.with_suffix(".unpacked")
+    folder.mkdir()
+    assert run(["tar", "xf", file, "-C", folder]).code == 0
+    with tarfile.open(file) as tar:
+        names = tar.getnames()
+    assert len(names) == len(set(names)), names
+    return folder
+
+
+def check_slots(folder):
+    for slot in (folder / name for name in SLOTS):
+        if slot.is_symlink():
+            assert os.readlink(slot) == "target"
+        elif slot.read_bytes() != b"text" * 100:
+            assert sql_file(slot, "PRAGMA integrity_check; SELECT * FROM t") == "ok\n1", slot
+
+
+@pytest.mark.parametrize("rounds", [4, pytest.param(60, marks=pytest.mark.soak)])
+def test_names_that_change_their_kind(cluster, workspace, rounds):
+    node = cluster.nodes[0]
+    node.path("a/b").mkdir(parents=True)
+    for name in SLOTS:
+        node.path(name).write_text("text" * 100)
+    worker = Path(__file__).parent / "workers/changing_kinds.py"
+    programs = [
+        subprocess.Popen([PYTHON, worker, cluster.nodes[i].mnt, str(i)], stdout=subprocess.PIPE) for i in (1, 2)
+    ]
+    workspace.children.extend(programs)
+    assert all(program.stdout.readline() for program in programs)
+    for i in range(rounds):
+        file = workspace.base / f"{i}.tar"
+        result = dqlitefs("backup", node.mnt, file)
+        assert result.code == 0 and "not in the backup" not in result.err, result
+        check_slots(unpack(file))
+        succeeds("export", node.mnt, workspace.base / f"export{i}")
+        check_slots(workspace.base / f"export{i}")
+        succeeds("verify", node.mnt)
+    assert all(program.poll() is None for program in programs)
+
+
+def slow_backup(workspace, node, phase, *options, stdout=subprocess.PIPE):
+    """Returns a backup that has begun `phase`, and needs some seconds for it."""
+    command = [PROGRAM, "backup", node.mnt, *options, "--rate", "2M", "--progress"]
+    process = subprocess.Popen(command, stdout=stdout, stderr=subprocess.PIPE, text=True)
+    workspace.children.append(process)
+    assert any(phase in line for line in process.stderr)
+    process.send_signal(signal.SIGSTOP)
+    return process
+
+
+def finish(process):
+    process.send_signal(signal.SIGCONT)
+    out, err = process.communicate(timeout=60)
+    assert process.returncode == 0, err
+    return (out or "") + err
+
+
+def test_database_that_is_renamed_while_it_is_streamed(cluster, workspace):
+    node, other = cluster.nodes[:2]
+    sql(other, "a.db", f"PRAGMA journal_mode=WAL; {LARGE}", busy_ms=10000)
+    cluster.wait_shown("a.db")
+    file = workspace.base / "backup.tar"
+    with file.open("wb") as out:
+        backup = slow_backup(workspace, node, "backing up", "-", stdout=out)
+        other.path("a.db").rename(other.path("b.db"))
+        until("the node has renamed it", node.path("b.db").exists)
+        assert "via a temporary copy, because a.db" in finish(backup)
+    folder = workspace.base / "unpacked"
+    folder.mkdir()
+    assert run(["tar", "xf", file, "-C", folder]).code == 0
+    assert not (folder / "a.db").exists()
+    assert sql_file(folder / "b.db", "PRAGMA integrity_check; SELECT length(x) FROM t") == "ok\n3000000"
+    succeeds("restore", file, node.mnt, "--force")
+
+
+def test_file_that_moves_behind_the_walk(node, workspace):
+    for directory in ("done", "todo"):
+        node.path(directory).mkdir()
+    node.path("done/large").write_bytes(os.urandom(3_000_000))
+    node.path("todo/job").write_text("job")
+    file = workspace.base / "backup.tar"
+    backup = slow_backup(workspace, node, "backing up", file)
+    backup.send_signal(signal.SIGCONT)
+    until("it reads the large file", lambda: node.path("done/large") in open_files(backup.pid))
+    backup.send_signal(signal.SIGSTOP)
+    node.path("todo/job").rename(node.path("done/job"))
+    assert "done/job was moved" in finish(backup)
+    assert (unpack(file) / "done/job").read_text() == "job"
+
+
+def open_files(pid):
+    return [link.resolve() for link in Path(f"/proc/{pid}/fd").iterdir()]
+
+
+@pytest.mark.parametrize("change", ["removal", "page size"])
+def test_file_that_is_superseded_while_a_base_reads_it(node, workspace, change):
+    """`--via-copy` takes its base with the archiver's code, and `--rate` holds it inside the file."""
+    sql(node, "a.db", "CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(8000000))")
+    node.path("text").write_text("text")
+    file = workspace.base / "backup.tar"
+    backup = slow_backup(workspace, node, "copying", file, "--via-copy")
+    backup.send_signal(signal.SIGCONT)
+    until("it has stored a part", lambda: bytes_written(backup.pid) > 1 << 20)
+    backup.send_signal(signal.SIGSTOP)
+    if change == "removal":
+        node.path("a.db").unlink()
+    else:
+        sql(node, "a.db", "UPDATE t SET x = 7; PRAGMA page_size=8192; VACUUM")
+    finish(backup)
+    folder = unpack(file)
+    assert (folder / "text").read_text() == "text"
+    if change == "removal":
+        assert not (folder / "a.db").exists()
+    else:
+        assert sql_file(folder / "a.db", "PRAGMA integrity_check; PRAGMA page_size; SELECT * FROM t") == "ok\n8192\n7"
+
+
+def bytes_written(pid):
+    return int(Path(f"/proc/{pid}/io").read_text(encoding="ascii").split()[3])
