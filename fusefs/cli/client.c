@@ -123,17 +123,17 @@ bool fsd_client_is_cut_off(const char *data)
 	return fd == -ENOENT;
 }
 
+/* A socket with a timeout fails with EINTR when the process is stopped and continued, as by Ctrl-Z and fg. */
+static size_t receive_some(void *bytes, size_t room, void *fd)
+{
+	return (size_t)TEMP_FAILURE_RETRY(recv(*(int *)fd, bytes, room, 0));
+}
+
 static json_t *receive(int fd)
 {
-	FILE *stream = fdopen(fd, "r");
-	json_t *answer;
+	json_t *answer = json_load_callback(receive_some, &fd, 0, NULL);
 
-	if (!stream) {
-		close(fd);
-		return NULL;
-	}
-	answer = json_loadf(stream, 0, NULL);
-	fclose(stream);
+	close(fd);
 	return answer;
 }
 
@@ -225,16 +225,15 @@ json_t *fsd_client_call(const char *data, json_t *request)
 int fsd_client_feed(const char *data)
 {
 	static const char request[] = "{\"command\":\"feed\"}\n";
-	const int fd = dial(data);
+	int fd = dial(data);
 	char answer[512];
 	ssize_t n = 0;
 
 	if (fd < 0)
 		return fd;
 	if (send(fd, request, sizeof(request) - 1, MSG_NOSIGNAL) == sizeof(request) - 1)
-		n = recv(fd, answer, sizeof(answer),
-			 0); /* what comes behind it is asked for first */
-	if (n == 2)
+		n = (ssize_t)receive_some(answer, sizeof(answer), &fd);
+	if (n == 2) /* what comes behind it is asked for first */
 		return fd;
 	close(fd);
 	return n > 2 ? -ENOTSUP : -EIO;

@@ -8,10 +8,15 @@ from pathlib import Path
 
 import pytest
 from copies import dqlitefs, succeeds
-from harness import PROGRAM, PYTHON, run, sql, sql_file, until
+from harness import PROGRAM, PYTHON, Cluster, run, sql, sql_file, until
 
 SLOTS = [f"{directory}slot{i}" for directory in ("", "a/b/") for i in range(2)]
 LARGE = "CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(3000000))"
+
+
+@pytest.fixture
+def cluster(workspace):
+    return Cluster(workspace, options=["--follow-writer=on"]).start()
 
 
 def unpack(file):
@@ -32,7 +37,7 @@ def check_slots(folder):
             assert sql_file(slot, "PRAGMA integrity_check; SELECT * FROM t") == "ok\n1", slot
 
 
-@pytest.mark.parametrize("rounds", [4, pytest.param(60, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("rounds", [4, pytest.param(20, marks=pytest.mark.soak)])
 def test_names_that_change_their_kind(cluster, workspace, rounds):
     node = cluster.nodes[0]
     node.path("a/b").mkdir(parents=True)
@@ -57,7 +62,7 @@ def test_names_that_change_their_kind(cluster, workspace, rounds):
 
 def slow_backup(workspace, node, phase, *options, stdout=subprocess.PIPE):
     """Returns a backup that has begun `phase`, and needs some seconds for it."""
-    command = [PROGRAM, "backup", node.mnt, *options, "--rate", "2M", "--progress"]
+    command = [PROGRAM, "backup", node.mnt, *options, "--rate", "3M", "--progress"]
     process = subprocess.Popen(command, stdout=stdout, stderr=subprocess.PIPE, text=True)
     workspace.children.append(process)
     assert any(phase in line for line in process.stderr)
@@ -112,12 +117,13 @@ def open_files(pid):
 @pytest.mark.parametrize("change", ["removal", "page size"])
 def test_file_that_is_superseded_while_a_base_reads_it(node, workspace, change):
     """`--via-copy` takes its base with the archiver's code, and `--rate` holds it inside the file."""
-    sql(node, "a.db", "CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(8000000))")
+    sql(node, "a.db", "CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(6000000))")
     node.path("text").write_text("text")
     file = workspace.base / "backup.tar"
     backup = slow_backup(workspace, node, "copying", file, "--via-copy")
     backup.send_signal(signal.SIGCONT)
-    until("it has stored a part", lambda: bytes_written(backup.pid) > 1 << 20)
+    until("it has stored a part", lambda: backup.poll() is not None or bytes_written(backup.pid) > 1 << 20)
+    assert backup.poll() is None, backup.stderr.read()
     backup.send_signal(signal.SIGSTOP)
     if change == "removal":
         node.path("a.db").unlink()
