@@ -6,6 +6,7 @@ fusefs_sources = files(
   'cli/archive.c',
   'cli/archive_report.c',
   'cli/archiver.c',
+  'cli/backup.c',
   'cli/carry.c',
   'cli/catching_up.c',
   'cli/cli.c',

@@ -254,6 +254,46 @@ int fsd_archive_end(int dir_fd, const struct fsd_archived *a, int fd, int result
 
 /* ---- a part of the log --------------------------------------------------------------------------- */
 
+#define ROOM_STEP_BYTES (8u << 20)
+
+int fsd_log_part_add_mark(struct fsd_log_part *part, const struct fsd_mark *mark)
+{
+	struct fsd_mark *last = part->mark_count ? &part->marks[part->mark_count - 1] : NULL;
+	struct fsd_mark *more;
+
+	if (last && last->index >= mark->index) {
+		if (mark->to_ms)
+			last->to_ms = mark->to_ms;
+		return 0;
+	}
+	if (!part->marks || part->mark_count == part->mark_room) {
+		part->mark_room = 2 * part->mark_room + 64;
+		more = realloc(part->marks, part->mark_room * sizeof(*more));
+		if (!more)
+			return -ENOMEM;
+		part->marks = more;
+	}
+	part->marks[part->mark_count++] = *mark;
+	return 0;
+}
+
+int fsd_log_part_add_entries(struct fsd_log_part *part, const uint8_t *entries, size_t bytes)
+{
+	uint8_t *more;
+
+	if (part->room - part->bytes < bytes) {
+		part->room = part->bytes + bytes + ROOM_STEP_BYTES;
+		more = realloc(part->entries, part->room);
+		if (!more)
+			return -ENOMEM;
+		part->entries = more;
+	}
+	if (bytes)
+		memcpy(part->entries + part->bytes, entries, bytes);
+	part->bytes += bytes;
+	return 0;
+}
+
 void fsd_log_part_clear(struct fsd_log_part *part)
 {
 	free(part->entries);

@@ -79,6 +79,9 @@ struct fsd_log_part {
 int fsd_log_part_write(int dir_fd, const struct fsd_archived *a, const struct fsd_log_part *part);
 /* Checks all of it. 0 or -errno, after a line. `part` is empty, or that of another call. */
 int fsd_log_part_read(int dir_fd, const struct fsd_archived *a, struct fsd_log_part *part);
+/* Both append a copy, and return 0 or -ENOMEM. A mark that is not behind the last one only extends that in time. */
+int fsd_log_part_add_mark(struct fsd_log_part *part, const struct fsd_mark *mark);
+int fsd_log_part_add_entries(struct fsd_log_part *part, const uint8_t *entries, size_t bytes);
 void fsd_log_part_clear(struct fsd_log_part *part);
 
 /* Returns `name`. */

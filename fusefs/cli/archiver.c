@@ -156,27 +156,6 @@ static void report(struct archive *a, bool is_last)
 
 /* ---- the log ------------------------------------------------------------------------------------- */
 
-static int add_mark(struct fsd_log_part *part, const struct fsd_mark *mark)
-{
-	struct fsd_mark *last = part->mark_count ? &part->marks[part->mark_count - 1] : NULL;
-	struct fsd_mark *more;
-
-	if (last && last->index >= mark->index) {
-		if (mark->to_ms)
-			last->to_ms = mark->to_ms;
-		return 0;
-	}
-	if (!part->marks || part->mark_count == part->mark_room) {
-		part->mark_room = 2 * part->mark_room + 64;
-		more = realloc(part->marks, part->mark_room * sizeof(*more));
-		if (!more)
-			return -ENOMEM;
-		part->marks = more;
-	}
-	part->marks[part->mark_count++] = *mark;
-	return 0;
-}
-
 /* A node that is cut off hears of no commit, though there may be some. Its marks say nothing of TO: that is 0. */
 static struct fsd_mark mark_of(struct archive *a, const struct wrep_feed_log *log)
 {
@@ -200,23 +179,6 @@ static void write_idle_mark(struct archive *a)
 	if (!fsd_idle_mark_write(a->dir_fd, a->cluster, &mark))
 		fsd_courier_offer_idle_mark(&a->courier, a->cluster);
 	a->idle_ms = rlog_clock_ms() + (a->interval_ms < IDLE_MS ? a->interval_ms : IDLE_MS);
-}
-
-static int add_entries(struct fsd_log_part *part, const uint8_t *entries, size_t bytes)
-{
-	uint8_t *more;
-
-	if (part->room - part->bytes < bytes) {
-		part->room = part->bytes + bytes + PART_BYTES;
-		more = realloc(part->entries, part->room);
-		if (!more)
-			return -ENOMEM;
-		part->entries = more;
-	}
-	if (bytes)
-		memcpy(part->entries + part->bytes, entries, bytes);
-	part->bytes += bytes;
-	return 0;
 }
 
 /* The last mark that is written is the next file's first: what is true until something comes. */
@@ -322,9 +284,9 @@ static int take(struct archive *a, const struct wrep_feed_log *log)
 
 	if (!a->part.bytes)
 		a->begun_ms = rlog_clock_ms();
-	rv = add_entries(&a->part, log->entries, log->bytes);
+	rv = fsd_log_part_add_entries(&a->part, log->entries, log->bytes);
 	if (!rv)
-		rv = add_mark(&a->part, &mark);
+		rv = fsd_log_part_add_mark(&a->part, &mark);
 	if (rv)
 		return rv;
 	while ((rv = wrep_feed_entry(log->entries, log->bytes, &at, &entry)) > 0)
@@ -527,7 +489,7 @@ static int find_position(struct archive *a)
 	free(all);
 	/* The next file keeps what was known of the time behind the last one. */
 	if (a->last && fsd_idle_mark_read(a->dir_fd, a->cluster, &idle) && idle.index == a->last)
-		return add_mark(&a->part, &idle);
+		return fsd_log_part_add_mark(&a->part, &idle);
 	return 0;
 }
 

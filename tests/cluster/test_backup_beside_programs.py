@@ -1,4 +1,4 @@
-"""`backup`, `export`, `verify` and the archive's base succeed, and are right, whatever programs do to names meanwhile."""
+"""`backup`, `export`, `verify` and the archive's base are right, whatever programs do to names meanwhile."""
 
 import os
 import signal
