@@ -1,3 +1,4 @@
+subdir('posix')
 subdir('fuzz')
 subdir('unit')
 subdir('sim')

@@ -1,0 +1,202 @@
+/* See linux.h. */
+#include "posix/linux.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <setjmp.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/mman.h>
+#include <sys/uio.h>
+#include <time.h>
+#include <unistd.h>
+
+#define FDS_MAX 64
+
+static char *mappings[FDS_MAX];
+static sigjmp_buf after_sigbus;
+
+static int or_errno(ssize_t result)
+{
+	return result < 0 ? -errno : (int)result;
+}
+
+static int linux_open(const char *path, int flags, mode_t mode)
+{
+	return or_errno(open(path, flags, mode));
+}
+
+static int linux_close(int fd)
+{
+	if (fd < FDS_MAX && mappings[fd]) {
+		munmap(mappings[fd], 1);
+		mappings[fd] = NULL;
+	}
+	return or_errno(close(fd));
+}
+
+static ssize_t linux_pread(int fd, void *buf, size_t len, uint64_t off)
+{
+	return or_errno(pread(fd, buf, len, (off_t)off));
+}
+
+static ssize_t linux_pwrite(int fd, const void *buf, size_t len, uint64_t off, int flags)
+{
+	return or_errno(pwritev2(fd, &(struct iovec){(void *)buf, len}, 1, (off_t)off, flags));
+}
+
+static void on_sigbus(int number)
+{
+	siglongjmp(after_sigbus, 1); // NOLINT(bugprone-signal-handler): only the store raises it
+}
+
+static int linux_store(int fd, char byte)
+{
+	if (fd >= FDS_MAX)
+		return -EMFILE;
+	if (!mappings[fd]) {
+		void *page = mmap(NULL, 1, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+
+		if (page == MAP_FAILED)
+			return -errno;
+		mappings[fd] = page;
+	}
+	sigaction(SIGBUS, &(struct sigaction){.sa_handler = on_sigbus}, NULL);
+	if (sigsetjmp(after_sigbus, 1))
+		return -EFAULT;
+	*(volatile char *)mappings[fd] = byte;
+	return 0;
+}
+
+static int linux_ftruncate(int fd, uint64_t size)
+{
+	return or_errno(ftruncate(fd, (off_t)size));
+}
+
+static int linux_fallocate(int fd, uint64_t len)
+{
+	return or_errno(fallocate(fd, 0, 0, (off_t)len));
+}
+
+static int linux_fsync(int fd)
+{
+	return or_errno(fsync(fd));
+}
+
+static int linux_flock(int fd, int operation)
+{
+	return or_errno(flock(fd, operation));
+}
+
+static int linux_fstat(int fd, struct stat *st)
+{
+	return or_errno(fstat(fd, st));
+}
+
+static int linux_lstat(const char *path, struct stat *st)
+{
+	return or_errno(lstat(path, st));
+}
+
+static int linux_readlink(const char *path, char *target, size_t room)
+{
+	const ssize_t len = readlink(path, target, room - 1);
+
+	if (len < 0)
+		return -errno;
+	target[len] = 0;
+	return 0;
+}
+
+/* Only one getdents64() is atomic, and it has room for all entries. */
+static int linux_list(const char *path, uint32_t *names)
+{
+	_Alignas(struct dirent64) char entries[4096];
+	const int fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW);
+	const int len = or_errno(fd < 0 ? fd : getdents64(fd, entries, sizeof(entries)));
+
+	for (int at = 0; at < len; at += ((struct dirent64 *)(entries + at))->d_reclen) {
+		const char *name = ((struct dirent64 *)(entries + at))->d_name;
+
+		if (strcmp(name, ".") && strcmp(name, ".."))
+			posix_note_name(names, name);
+	}
+	if (fd >= 0)
+		close(fd);
+	return len < 0 ? len : 0;
+}
+
+static int linux_chmod(const char *path, mode_t mode)
+{
+	return or_errno(chmod(path, mode));
+}
+
+static int linux_truncate(const char *path, uint64_t size)
+{
+	return or_errno(truncate(path, (off_t)size));
+}
+
+static int linux_mkdir(const char *path, mode_t mode)
+{
+	return or_errno(mkdir(path, mode));
+}
+
+static int linux_symlink(const char *target, const char *path)
+{
+	return or_errno(symlink(target, path));
+}
+
+static int linux_unlink(const char *path)
+{
+	return or_errno(unlink(path));
+}
+
+static int linux_rmdir(const char *path)
+{
+	return or_errno(rmdir(path));
+}
+
+static int linux_rename(const char *from, const char *to, unsigned flags)
+{
+	return or_errno(renameat2(AT_FDCWD, from, AT_FDCWD, to, flags));
+}
+
+static uint64_t linux_now(void)
+{
+	struct timespec now;
+
+	clock_gettime(CLOCK_MONOTONIC, &now);
+	return (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
+}
+
+static void linux_pause(uint64_t ns)
+{
+	nanosleep(&(struct timespec){(time_t)(ns / 1000000000), (long)(ns % 1000000000)}, NULL);
+}
+
+const struct posix_system posix_linux = {
+	.open = linux_open,
+	.close = linux_close,
+	.pread = linux_pread,
+	.pwrite = linux_pwrite,
+	.store = linux_store,
+	.ftruncate = linux_ftruncate,
+	.fallocate = linux_fallocate,
+	.fsync = linux_fsync,
+	.flock = linux_flock,
+	.fstat = linux_fstat,
+	.lstat = linux_lstat,
+	.readlink = linux_readlink,
+	.list = linux_list,
+	.chmod = linux_chmod,
+	.truncate = linux_truncate,
+	.mkdir = linux_mkdir,
+	.symlink = linux_symlink,
+	.unlink = linux_unlink,
+	.rmdir = linux_rmdir,
+	.rename = linux_rename,
+	.now = linux_now,
+	.pause = linux_pause,
+};

@@ -1,0 +1,424 @@
+/* dqlitefs-posix runs rounds on real directories, with one process for each actor, and checks each round. */
+#include <errno.h>
+#include <fcntl.h>
+#include <getopt.h>
+#include <inttypes.h>
+#include <jansson.h>
+#include <limits.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+#include "posix/checker.h"
+#include "posix/differences.h"
+#include "posix/linux.h"
+
+#define SECOND_NS UINT64_C(1000000000)
+#define PATIENCE_S (options.has_faults ? 150U : 30U) /* detects a hang, and measures nothing */
+#define RETRY_NS (SECOND_NS / 10)
+
+static const char usage[] =
+	"Usage: dqlitefs-posix [OPTION...] DIRECTORY...\n"
+	"\n"
+	"Makes random concurrent calls, and checks their results against a model of POSIX.\n"
+	"Each DIRECTORY is the same directory on another node.\n"
+	"\n"
+	"  --dqlitefs PROGRAM  They are mount points. PROGRAM is asked for their status, and\n"
+	"                      the differences of docs/reference/differences.md are allowed.\n"
+	"  --in NAME           Work in this existing subdirectory of each.\n"
+	"  --faults            Also allow the differences that only a fault can cause.\n"
+	"  --bystanders        Other programs, such as a backup, may open the files.\n"
+	"  --seed N            That of the first round. It repeats the calls, not their timing.\n"
+	"  --repeat            Give every round the same seed.\n"
+	"  --rounds N          Stop after N rounds (100).\n"
+	"  --seconds N         Stop after N seconds instead.\n"
+	"  --without CALL,...  Leave out these calls, named as in a printed history.\n"
+	"\n"
+	"The exit code is 1 if a round fails, and 2 if the options are wrong.\n";
+
+static struct {
+	const char *program, *in;
+	char **points;
+	unsigned node_count;
+	bool has_faults, has_bystanders, repeats;
+	uint64_t seed, rounds, seconds;
+	uint32_t without;
+} options = {.in = ".", .rounds = 100};
+
+static struct {
+	unsigned passed, failed, calls, stale_rounds, most_states;
+	unsigned differences[DIFFERENCE_COUNT];
+} totals;
+
+/* Shared with the children. */
+static struct shared {
+	struct posix_round round;
+	unsigned ready; /* actors */
+} * shared;
+static char round_name[64];
+
+/* ---- what a user can know about a node ---- */
+
+struct status {
+	bool is_fresh, is_eventual;
+	json_int_t pid, stale_periods;
+};
+
+static pid_t fork_child(void)
+{
+	pid_t pid;
+
+	fflush(stdout);
+	if ((pid = fork()) < 0) {
+		perror("dqlitefs-posix: fork");
+		exit(2);
+	}
+	if (!pid)
+		prctl(PR_SET_PDEATHSIG, SIGKILL);
+	return pid;
+}
+
+static void on_alarm(int number)
+{
+}
+
+/* Returns whether the child has succeeded. */
+static bool await(pid_t pid)
+{
+	int status = 0;
+
+	alarm(PATIENCE_S);
+	if (waitpid(pid, &status, 0) < 0 || WIFSIGNALED(status)) {
+		printf("round %" PRIu64 ": a program %s\n", shared->round.seed,
+		       status ? "was killed" : "hangs");
+		for (unsigned i = 0; i < shared->round.history.count; i++) {
+			fputs("  ", stdout);
+			posix_call_print(&shared->round.history, i,
+					 shared->round.history.calls[0].began, stdout);
+		}
+		printf("%u passed, %u failed\n", totals.passed, totals.failed + 1);
+		exit(1);
+	}
+	alarm(0);
+	return !status;
+}
+
+/* A node that does not answer is not fresh. */
+static struct status ask_status(unsigned node)
+{
+	struct status status = {.is_fresh = !options.program};
+	const json_t *reads;
+	const char *mode;
+	json_t *answer;
+	int fd;
+	pid_t pid;
+
+	if (!options.program)
+		return status;
+	fd = memfd_create("status", MFD_CLOEXEC);
+	if (!(pid = fork_child())) {
+		dup2(fd, STDOUT_FILENO);
+		dup2(open("/dev/null", O_WRONLY), STDERR_FILENO);
+		execlp(options.program, options.program, "status", options.points[node], "--json",
+		       NULL);
+		_exit(127);
+	}
+	await(pid);
+	lseek(fd, 0, SEEK_SET);
+	answer = json_loadfd(fd, 0, NULL);
+	close(fd);
+	reads = json_object_get(answer, "reads");
+	mode = json_string_value(json_object_get(reads, "mode"));
+	status.is_fresh = json_is_true(json_object_get(reads, "fresh"));
+	status.is_eventual = mode && !strcmp(mode, "eventual");
+	status.pid = json_integer_value(json_object_get(answer, "pid"));
+	status.stale_periods = json_integer_value(json_object_get(reads, "stale_periods"));
+	json_decref(answer);
+	return status;
+}
+
+/* Marks the calls since `from` on each node that has not been fresh since `statuses`, and renews those. Returns false if that
+ * has hit a node that is meant to be fresh. */
+static bool mark_stale(struct status *statuses, uint64_t from)
+{
+	bool are_fresh = true;
+
+	for (unsigned node = 0; node < options.node_count; node++) {
+		const struct status before = statuses[node], now = ask_status(node);
+
+		statuses[node] = now;
+		if (before.is_fresh && now.is_fresh && before.pid == now.pid &&
+		    before.stale_periods == now.stale_periods)
+			continue;
+		posix_history_mark_stale(&shared->round.history, node, from, UINT64_MAX);
+		are_fresh &= now.is_eventual;
+	}
+	return are_fresh;
+}
+
+/* ---- the processes of a round ---- */
+
+enum job { MAKE, FURNISH, ACT, READ_BACK, CLEAR };
+
+/* Begins together with the other actors, unless a fault holds one up. */
+static void act(unsigned actor)
+{
+	const uint64_t until = posix_linux.now() + SECOND_NS / 10;
+
+	while (__atomic_load_n(&shared->ready, __ATOMIC_SEQ_CST) < shared->round.actor_count &&
+	       posix_linux.now() < until)
+		posix_linux.pause(20000);
+	/* The same tick of the clock wakes all. */
+	posix_linux.pause(500000 - posix_linux.now() % 500000);
+	posix_round_act(&shared->round, &posix_linux, actor);
+}
+
+/* The working directory keeps a process on its mount, even if that is unmounted. */
+static bool do_job(enum job job, unsigned node, unsigned actor)
+{
+	bool is_inside = !chdir(options.points[node]) && !chdir(options.in);
+
+	if (job == MAKE)
+		return is_inside && (!mkdir(round_name, 0755) || errno == EEXIST);
+	is_inside = is_inside && !chdir(round_name);
+	__atomic_fetch_add(&shared->ready, job == ACT, __ATOMIC_SEQ_CST);
+	if (!is_inside)
+		return false;
+	if (job == FURNISH)
+		posix_round_furnish(&shared->round, &posix_linux);
+	else if (job == ACT)
+		act(actor);
+	else if (job == READ_BACK)
+		return posix_round_read_back(&shared->round, &posix_linux, node);
+	else
+		return !posix_round_clear(&posix_linux) && !chdir("..") && !rmdir(round_name);
+	return true;
+}
+
+static pid_t start(enum job job, unsigned node, unsigned actor)
+{
+	const pid_t pid = fork_child();
+
+	if (!pid)
+		_exit(!do_job(job, node, actor));
+	return pid;
+}
+
+/* Returns false if a process could not do its job. */
+static bool race(struct posix_round *r)
+{
+	pid_t pids[POSIX_ACTORS_MAX + 1] = {0};
+	const unsigned count = r->actor_count;
+	bool is_whole = await(start(FURNISH, r->node_of[0], 0));
+
+	shared->ready = 0;
+	for (unsigned actor = 1; actor <= count; actor++)
+		pids[actor] = start(ACT, r->node_of[actor], actor);
+	for (unsigned actor = 1; actor <= count; actor++)
+		is_whole &= await(pids[actor]);
+	return is_whole;
+}
+
+static bool read_back(void)
+{
+	bool is_whole = true;
+
+	for (unsigned node = 0; node < options.node_count && is_whole; node++)
+		is_whole = await(start(READ_BACK, node, 0));
+	return is_whole;
+}
+
+/* ---- a round ---- */
+
+static void fail(const char *why)
+{
+	printf("round %" PRIu64 ": %s\n", shared->round.seed, why);
+	posix_report(&shared->round.history, stdout);
+	totals.failed++;
+}
+
+static void judge(struct posix_history *h, bool is_whole, uint64_t began)
+{
+	struct posix_result result;
+
+	h->has_bystanders = options.has_bystanders;
+	h->differences = options.program ? DIFFERENCES_WITHOUT_FAULTS : 0;
+	result = posix_check(h, POSIX_STATES_MAX);
+	if (options.has_faults && (result.verdict != VERDICT_EXPLAINED || !is_whole)) {
+		h->differences = DIFFERENCES_ALL;
+		result = posix_check(h, POSIX_STATES_MAX);
+		if (result.verdict == VERDICT_EXPLAINED) {
+			printf("round %" PRIu64 ": met a fault between %.3f and %.3f\n",
+			       shared->round.seed, (double)began / 1e9,
+			       (double)posix_linux.now() / 1e9);
+			h->differences = DIFFERENCES_WITHOUT_FAULTS;
+			posix_report(h, stdout);
+		}
+	}
+	totals.calls += h->count;
+	if (result.states > totals.most_states)
+		totals.most_states = result.states;
+	for (unsigned i = 0; i < DIFFERENCE_COUNT; i++)
+		totals.differences[i] += result.differences >> i & 1;
+	if (result.verdict == VERDICT_UNEXPLAINED)
+		fail("no order of the calls explains their results");
+	else if (result.verdict == VERDICT_GAVE_UP)
+		fail("the search gave up");
+	else if (!is_whole && !options.has_faults)
+		fail("a program could not enter or read the round's directory");
+	else
+		totals.passed++;
+}
+
+/* Waits a little, and returns true, unless a fault has lasted too long. */
+static bool may_retry(uint64_t began)
+{
+	posix_linux.pause(RETRY_NS);
+	return posix_linux.now() < began + PATIENCE_S * SECOND_NS;
+}
+
+static void run_round(uint64_t seed, struct status *statuses)
+{
+	struct posix_round *r = &shared->round;
+	const uint64_t began = posix_linux.now();
+	unsigned raced;
+	bool is_whole;
+
+	posix_round_plan(r, seed, options.node_count, options.without);
+	snprintf(round_name, sizeof(round_name), "round-%d-%u", getpid(),
+		 totals.passed + totals.failed);
+	while (!await(start(MAKE, r->node_of[0], 0)))
+		if (!options.has_faults || !may_retry(began)) {
+			fail("its directory cannot be created");
+			return;
+		}
+	is_whole = race(r);
+	raced = r->history.count;
+	for (uint64_t from = 0;; from = posix_linux.now()) {
+		const bool has_read = read_back(), are_fresh = mark_stale(statuses, from);
+
+		totals.stale_rounds += !from && !are_fresh;
+		is_whole &= has_read;
+		if (are_fresh && (has_read || !options.has_faults))
+			break;
+		if (!may_retry(began)) {
+			fail("the nodes do not become fresh and readable again");
+			return;
+		}
+		r->history.count = raced;
+	}
+	judge(&r->history, is_whole, began);
+	/* A fault can leave an empty file on any one node. */
+	for (unsigned i = 0; i < options.node_count; i++)
+		if (await(start(CLEAR, i, 0)) && is_whole)
+			break;
+}
+
+/* ---- the command ---- */
+
+_Noreturn static void refuse(const char *what, const char *word)
+{
+	fprintf(stderr, "dqlitefs-posix: %s: %s; see --help\n", what, word);
+	exit(2);
+}
+
+static uint64_t parse_number(const char *text)
+{
+	char *end;
+	const uint64_t number = strtoull(text, &end, 10);
+
+	if (*end || text[0] < '0' || text[0] > '9')
+		refuse("not a number", text);
+	return number;
+}
+
+static void parse_without(char *list)
+{
+	for (const char *word; (word = strsep(&list, ","));) {
+		unsigned verb = 0;
+
+		while (verb < CALL_VERBS && strcmp(word, posix_verb_names[verb]))
+			verb++;
+		if (verb == CALL_VERBS || verb == CALL_OPEN || verb == CALL_CLOSE)
+			refuse("no call that can be left out", word);
+		options.without |= 1U << verb;
+	}
+}
+
+static void parse(int argc, char **argv)
+{
+	static const struct option known[] = {{"dqlitefs", 1, NULL, 'd'},
+					      {"in", 1, NULL, 'i'},
+					      {"faults", 0, NULL, 'f'},
+					      {"bystanders", 0, NULL, 'b'},
+					      {"seed", 1, NULL, 's'},
+					      {"repeat", 0, NULL, 'p'},
+					      {"rounds", 1, NULL, 'r'},
+					      {"seconds", 1, NULL, 't'},
+					      {"without", 1, NULL, 'w'},
+					      {"help", 0, NULL, 'h'},
+					      {0}};
+
+	options.seed = posix_linux.now() % 1000000 * 10000;
+	for (int option; (option = getopt_long(argc, argv, "h", known, NULL)) != -1;) {
+		if (option == 'h' || option == '?') {
+			fputs(usage, option == 'h' ? stdout : stderr);
+			exit(option == 'h' ? 0 : 2);
+		}
+		options.program = option == 'd' ? optarg : options.program;
+		options.in = option == 'i' ? optarg : options.in;
+		options.has_faults |= option == 'f';
+		options.has_bystanders |= option == 'b';
+		options.repeats |= option == 'p';
+		if (option == 's')
+			options.seed = parse_number(optarg);
+		if (option == 'r' || option == 't')
+			*(option == 'r' ? &options.rounds : &options.seconds) =
+				parse_number(optarg);
+		if (option == 'w')
+			parse_without(optarg);
+	}
+	options.points = argv + optind;
+	options.node_count = argc - optind;
+	if (!options.node_count || options.node_count > POSIX_NODES_MAX)
+		refuse("wrong number of directories", "give 1 to 7");
+	if (!options.rounds)
+		refuse("--rounds", "0 would prove nothing");
+}
+
+static void print_totals(void)
+{
+#define X(name, title) title,
+	static const char *const titles[] = {POSIX_DIFFERENCES(X)};
+#undef X
+
+	printf("seeds from %" PRIu64 "; %u calls; %u rounds had a stale node; at most %u states\n",
+	       options.seed, totals.calls, totals.stale_rounds, totals.most_states);
+	for (unsigned i = 0; i < DIFFERENCE_COUNT; i++)
+		if (totals.differences[i])
+			printf("%6u rounds used: %s\n", totals.differences[i], titles[i]);
+	printf("%u passed, %u failed\n", totals.passed, totals.failed);
+}
+
+int main(int argc, char **argv)
+{
+	struct status statuses[POSIX_NODES_MAX] = {0};
+	uint64_t until;
+
+	parse(argc, argv);
+	umask(0);
+	sigaction(SIGALRM, &(struct sigaction){.sa_handler = on_alarm}, NULL);
+	shared = mmap(NULL, sizeof(*shared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1,
+		      0);
+	if (shared == MAP_FAILED)
+		refuse("mmap", strerror(errno));
+	mark_stale(statuses, 0);
+	until = posix_linux.now() + options.seconds * SECOND_NS;
+	for (uint64_t i = 0; options.seconds ? posix_linux.now() < until : i < options.rounds; i++)
+		run_round(options.seed + (options.repeats ? 0 : i), statuses);
+	print_totals();
+	return totals.failed > 0;
+}

@@ -1,0 +1,936 @@
+/* See model.h. Each function that takes a step returns whether the call's result allows it. */
+#include "posix/model.h"
+
+#include <assert.h>
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include "posix/differences.h"
+
+#define TOP 1 /* the inode of the round's directory */
+
+struct step {
+	const struct posix_history *history;
+	const struct posix_call *call;
+	const struct posix_role *role;
+	struct posix_state *state;
+	struct posix_progress *progress;
+	struct posix_choices *choices;
+	unsigned chosen; /* how many of the choices it has made */
+};
+
+#define EACH_FILE(f, s) \
+	for (struct posix_file *f = (s)->state->files + 1; f < (s)->state->files + MODEL_FILES; f++)
+
+/* ---- choices and results ---- */
+
+static unsigned choose(struct step *s, unsigned options)
+{
+	struct posix_choices *c = s->choices;
+
+	assert(s->chosen < MODEL_CHOICES);
+	c->of[s->chosen] = options;
+	c->count = s->chosen + 1;
+	return c->taken[s->chosen++];
+}
+
+bool posix_choices_next(struct posix_choices *c)
+{
+	while (c->count && ++c->taken[c->count - 1] == c->of[c->count - 1])
+		c->taken[--c->count] = 0;
+	return c->count;
+}
+
+/* Is the difference allowed? If so, the step relies on it. */
+static bool excuse(struct step *s, unsigned difference)
+{
+	s->choices->differences |= s->history->differences & difference;
+	return s->history->differences & difference;
+}
+
+/* The same for a difference that may or may not show. */
+static bool may(struct step *s, unsigned difference)
+{
+	return (s->history->differences & difference) && choose(s, 2) && excuse(s, difference);
+}
+
+static bool got(const struct step *s, int error)
+{
+	return s->role->is_unknown ? !error : s->call->error == error;
+}
+
+static bool returns(struct step *s, int error)
+{
+	*s->progress = (struct posix_progress){.phase = PHASE_DONE};
+	return got(s, error);
+}
+
+/* The call succeeds. A doubtful one can be undone later. */
+static bool succeeds(struct step *s, unsigned inode)
+{
+	const bool is_right = returns(s, 0);
+
+	if (s->role->is_doubtful)
+		*s->progress = (struct posix_progress){.phase = PHASE_LINGERING, .at[0] = inode};
+	return is_right;
+}
+
+static struct posix_inode *inode_at(const struct step *s, unsigned index)
+{
+	return &s->state->inodes[index];
+}
+
+static struct posix_version *version_at(const struct step *s, unsigned index)
+{
+	return &s->state->versions[index];
+}
+
+static struct posix_file *own_file(const struct step *s)
+{
+	return &s->state->files[s->role->file];
+}
+
+/* ---- the tree ---- */
+
+static bool is_directory(const struct step *s, unsigned inode)
+{
+	return inode == TOP || inode_at(s, inode)->type == DT_DIR;
+}
+
+static bool is_removed(const struct step *s, unsigned inode)
+{
+	return inode != TOP && !inode_at(s, inode)->name;
+}
+
+static bool is_within(const struct step *s, unsigned inode, unsigned directory)
+{
+	while (inode && inode != directory)
+		inode = inode_at(s, inode)->parent;
+	return inode;
+}
+
+static unsigned entry(const struct step *s, unsigned directory, char name, unsigned only_on)
+{
+	for (unsigned i = TOP + 1; i < MODEL_INODES; i++) {
+		const struct posix_inode *n = inode_at(s, i);
+
+		if (n->parent == directory && n->name == name && n->only_on == only_on)
+			return i;
+	}
+	return 0;
+}
+
+/* What the name means on the caller's node now. */
+static unsigned find(struct step *s, unsigned directory, char name)
+{
+	const unsigned shared = entry(s, directory, name, 0);
+	const unsigned own = entry(s, directory, name, s->call->node + 1);
+
+	return own && (!shared || choose(s, 2)) ? own : shared;
+}
+
+/* The same for a lookup that the Raft log does not check. */
+static unsigned look_up(struct step *s, unsigned directory, char name)
+{
+	unsigned former[MODEL_INODES], count = 0;
+
+	for (unsigned i = TOP + 1; i < MODEL_INODES && s->call->is_stale; i++)
+		if (inode_at(s, i)->names & POSIX_NAME_BIT(name))
+			former[count++] = i;
+	if (count && may(s, DIFFERENCE(STALE_NODE)))
+		return former[choose(s, count)];
+	return find(s, directory, name);
+}
+
+static uint32_t names_in(const struct step *s, unsigned directory)
+{
+	uint32_t names = 0;
+
+	for (unsigned i = TOP + 1; i < MODEL_INODES; i++) {
+		const struct posix_inode *n = inode_at(s, i);
+
+		if (n->parent == directory && (!n->only_on || n->only_on == s->call->node + 1))
+			names |= POSIX_NAME_BIT(n->name);
+	}
+	return names;
+}
+
+/* Another node has taken the database from under the programs that have it open. */
+static void revoke_below(struct step *s, unsigned inode)
+{
+	EACH_FILE(f, s)
+		if (f->node != s->call->node && is_within(s, f->inode, inode))
+			f->may_be_revoked |= inode_at(s, f->inode)->may_be_database;
+}
+
+/* With a `name` of 0, removes the inode. */
+static void place(struct step *s, unsigned inode, unsigned directory, char name)
+{
+	struct posix_inode *n = inode_at(s, inode);
+
+	revoke_below(s, inode);
+	n->parent = directory;
+	n->name = name;
+	n->names |= name ? POSIX_NAME_BIT(name) : 0;
+}
+
+static const char *last_name(const char *path)
+{
+	const char *slash = strrchr(path, '/');
+
+	return slash ? slash + 1 : path;
+}
+
+static unsigned create(struct step *s, uint8_t type, unsigned mode)
+{
+	const char *name = last_name(s->call->path);
+	struct posix_inode *n = inode_at(s, s->role->inode);
+
+	n->type = type;
+	n->mode = mode;
+	n->may_be_database = type == DT_REG && strstr(name, ".db");
+	place(s, s->role->inode, s->progress->at[0], name[0]);
+	return s->role->inode;
+}
+
+/* ---- contents ---- */
+
+static void commit(struct step *s, unsigned inode)
+{
+	inode_at(s, inode)->committed = inode_at(s, inode)->newest;
+}
+
+static unsigned committed_age(const struct step *s, unsigned inode)
+{
+	return version_at(s, inode_at(s, inode)->committed)->age;
+}
+
+/* Adds a copy of the newest version, for the caller to change. The node that wrote before commits first. */
+static struct posix_version *change(struct step *s, unsigned inode, unsigned slot)
+{
+	struct posix_inode *n = inode_at(s, inode);
+	struct posix_version *before = version_at(s, n->newest), *v = version_at(s, slot);
+
+	assert(slot);
+	if (before->node != s->call->node)
+		commit(s, inode);
+	*v = (struct posix_version){.content = before->content,
+				    .previous = n->newest,
+				    .age = before->age + 1,
+				    .node = s->call->node,
+				    .is_unspecified = before->is_unspecified};
+	n->newest = slot;
+	n->changed_on |= 1U << s->call->node;
+	EACH_FILE(f, s)
+		if (f->inode == inode && f->has_dirty_page && f->node != s->call->node)
+			n->is_overwritten |= excuse(s, DIFFERENCE(WHOLE_PAGES));
+	v->is_unspecified |= n->is_overwritten;
+	revoke_below(s, inode);
+	return v;
+}
+
+/* The model does not follow the bytes of a mixture of text and database. */
+static void resize(struct step *s, unsigned inode, unsigned size)
+{
+	struct posix_version *v = change(s, inode, s->role->version);
+
+	if (!size)
+		v->is_unspecified = inode_at(s, inode)->is_overwritten;
+	else if (v->content.size > POSIX_TEXT_MAX)
+		v->is_unspecified = true;
+	v->content.size = size;
+	memset(v->content.bytes + size, 0, sizeof(v->content.bytes) - size);
+}
+
+static void put_byte(struct posix_version *v, unsigned offset, char byte)
+{
+	if (offset >= POSIX_TEXT_MAX || v->content.size > POSIX_TEXT_MAX) {
+		v->is_unspecified = true;
+		return;
+	}
+	v->offset = offset + 1;
+	v->content.bytes[offset] = byte;
+	if (v->content.size <= offset)
+		v->content.size = offset + 1;
+}
+
+/* The age of the oldest version that the caller's node may still show, to a reader that is due to see `due_age`. */
+static unsigned oldest_visible(struct step *s, unsigned inode, unsigned due_age)
+{
+	const struct posix_version *v = version_at(s, inode_at(s, inode)->newest);
+	unsigned age = v->age;
+
+	for (; v->age > due_age; v = version_at(s, v->previous))
+		if ((v->node != s->call->node || v->is_loss) &&
+		    excuse(s, DIFFERENCE(CLOSE_TO_OPEN)))
+			age = v->age - 1;
+	return age;
+}
+
+/* A read is not atomic. Its size, and each of its bytes, come from some version since it began. */
+static void begin_reading(struct step *s, unsigned inode, unsigned due_age)
+{
+	s->progress->phase = PHASE_ACTING;
+	s->progress->at[0] = inode;
+	s->progress->first_age = version_at(s, inode_at(s, inode)->newest)->age;
+	s->progress->oldest_age = oldest_visible(s, inode, due_age);
+}
+
+static bool is_readable(struct step *s, bool only_size)
+{
+	const struct posix_content *seen = &s->call->content;
+	const struct posix_version *v = version_at(s, inode_at(s, s->progress->at[0])->newest);
+	const bool is_changing = v->age > s->progress->oldest_age;
+	unsigned explained = 0, settled = 0; /* a bit for each byte */
+	bool has_size = false;
+
+	for (;; v = version_at(s, v->previous)) {
+		if (v->is_unspecified)
+			return true;
+		has_size |= v->content.size == seen->size;
+		if (v->content.size > POSIX_TEXT_MAX && !only_size)
+			return is_changing || !memcmp(&v->content, seen, sizeof(*seen));
+		for (unsigned i = 0; i < POSIX_TEXT_MAX; i++)
+			if (v->content.bytes[i] == seen->bytes[i])
+				explained |= 1U << i & ~settled;
+		if (v->offset && v->node == s->call->node && v->age <= s->progress->first_age &&
+		    v->age > s->progress->oldest_age && !s->role->is_doubtful)
+			settled |= 1U << (v->offset - 1); /* a node reads its own writes */
+		if (v->age <= s->progress->oldest_age)
+			break;
+	}
+	if (only_size || !has_size)
+		return has_size;
+	return !(~explained & ((1U << seen->size) - 1));
+}
+
+static bool end_reading(struct step *s)
+{
+	struct posix_inode *n = inode_at(s, s->progress->at[0]);
+	struct posix_version *newest = version_at(s, n->newest);
+
+	if (!is_readable(s, false))
+		return false;
+	/* Whatever an unspecified content has become, all nodes must agree on it. */
+	if (s->call->is_quiet && newest->is_unspecified && n->committed == n->newest) {
+		newest->content = s->call->content;
+		newest->is_unspecified = false;
+	}
+	return returns(s, 0);
+}
+
+/* ---- databases ---- */
+
+/* Has another program on the caller's node opened the file? With `to_write`: and begun to overwrite it? */
+static bool is_in_use(struct step *s, unsigned inode, bool to_write)
+{
+	EACH_FILE(f, s)
+		if (f->inode == inode && f->node == s->call->node && f != own_file(s) &&
+		    (f->written || !to_write))
+			return true;
+	/* A CALL_CAT has its file open between its steps, and so has a CALL_OPEN. */
+	for (unsigned i = 0; i < s->history->count; i++) {
+		const struct posix_progress *p = &s->state->progress[i];
+		const struct posix_call *c = &s->history->calls[i];
+
+		if (c != s->call && c->node == s->call->node && p->phase == PHASE_ACTING &&
+		    p->at[0] == inode && (c->verb == CALL_CAT || c->verb == CALL_OPEN) &&
+		    ((c->flags & O_TRUNC) || !to_write))
+			return true;
+	}
+	return s->history->has_bystanders && !to_write;
+}
+
+/* Is this the refusal to move or overwrite a database, at or below `inode`, that is open? */
+static bool is_busy(struct step *s, unsigned inode)
+{
+	for (unsigned i = TOP + 1; i < MODEL_INODES && inode && got(s, EBUSY); i++)
+		if ((inode_at(s, i)->may_be_database || s->call->verb == CALL_COPY) &&
+		    is_within(s, i, inode) && is_in_use(s, i, false))
+			return excuse(s, DIFFERENCE(BUSY_DATABASE));
+	return false;
+}
+
+/* Is this the refusal to open a database that is being overwritten? */
+static bool is_being_copied(struct step *s, unsigned inode)
+{
+	return got(s, EBUSY) && inode_at(s, inode)->may_be_database && is_in_use(s, inode, true) &&
+	       excuse(s, DIFFERENCE(BUSY_DATABASE));
+}
+
+/* Is this the refusal of a change to a database that is no whole copy? */
+static bool is_refused_change(struct step *s, unsigned inode)
+{
+	return (got(s, EIO) || got(s, EROFS)) && inode_at(s, inode)->has_held_database &&
+	       s->call->verb != CALL_COPY && excuse(s, DIFFERENCE(WHOLE_DATABASES));
+}
+
+static bool is_revoked(struct step *s, bool may_be)
+{
+	return (got(s, EIO) || got(s, ESTALE)) && may_be && excuse(s, DIFFERENCE(REVOKED_DATABASE));
+}
+
+/* ---- calls on a descriptor ---- */
+
+static void sync_file(struct step *s, struct posix_file *f)
+{
+	struct posix_inode *n = inode_at(s, f->inode);
+	bool has_dirty_page = false;
+
+	if (version_at(s, f->written)->age > committed_age(s, f->inode))
+		n->committed = f->written;
+	if (n->is_overwritten && f->has_dirty_page)
+		commit(s, f->inode);
+	f->has_dirty_page = false;
+	EACH_FILE(other, s)
+		has_dirty_page |= other->inode == f->inode && other->has_dirty_page;
+	n->is_overwritten &= has_dirty_page;
+}
+
+static bool write_file(struct step *s, struct posix_file *f, int open_flags)
+{
+	const struct posix_call *c = s->call;
+	struct posix_inode *n = inode_at(s, f->inode);
+	const struct posix_version *before = version_at(s, n->newest);
+	struct posix_version *v;
+
+	if (is_busy(s, f->inode) || is_refused_change(s, f->inode))
+		return returns(s, c->error);
+	if (c->verb == CALL_FTRUNCATE) {
+		resize(s, f->inode, c->number);
+	} else if (c->verb == CALL_FALLOCATE) {
+		v = change(s, f->inode, s->role->version);
+		if (v->content.size < c->number)
+			v->content.size = c->number;
+	} else if (c->verb == CALL_WRITE) {
+		v = change(s, f->inode, s->role->version);
+		put_byte(v, open_flags & O_APPEND ? v->content.size : c->number, c->tag);
+	} else {
+		n->may_be_database = n->has_held_database = true;
+		v = change(s, f->inode, s->role->version);
+		v->is_unspecified |= (open_flags & O_APPEND) && before->content.size;
+		v->content = (struct posix_content){POSIX_DATABASE_BYTES, {c->tag}};
+	}
+	f->written = n->newest;
+	if (c->verb == CALL_WRITE && ((open_flags & O_DSYNC) || c->flags))
+		commit(s, f->inode);
+	return succeeds(s, f->inode);
+}
+
+static bool store(struct step *s, struct posix_file *f)
+{
+	struct posix_inode *n = inode_at(s, f->inode);
+	const struct posix_version *before = version_at(s, n->newest);
+
+	if (s->call->is_stale || oldest_visible(s, f->inode, f->oldest_age) < before->age)
+		n->is_overwritten |= excuse(s, DIFFERENCE(WHOLE_PAGES));
+	if (!before->content.size && !before->is_unspecified && !n->is_overwritten)
+		return false;
+	put_byte(change(s, f->inode, s->role->version), 0, s->call->tag);
+	f->written = n->newest;
+	f->has_dirty_page = true;
+	return succeeds(s, f->inode);
+}
+
+static bool is_locked_against(struct step *s, const struct posix_file *f, unsigned lock)
+{
+	bool is_elsewhere = false;
+
+	EACH_FILE(other, s) {
+		if (other == f || other->inode != f->inode || !other->lock ||
+		    !((other->lock | lock) & LOCK_EX))
+			continue;
+		if (other->node == f->node)
+			return true;
+		is_elsewhere = true;
+	}
+	return is_elsewhere && !(got(s, 0) && inode_at(s, f->inode)->may_be_database &&
+				 excuse(s, DIFFERENCE(DATABASE_FLOCK)));
+}
+
+static bool lock_file(struct step *s, struct posix_file *f)
+{
+	const unsigned lock = s->call->flags & (LOCK_SH | LOCK_EX);
+	const bool is_node_wide = inode_at(s, f->inode)->may_be_database;
+
+	if (!lock) {
+		if (f->lock && !is_node_wide)
+			sync_file(s, f);
+		f->lock = 0;
+		return returns(s, 0);
+	}
+	if (is_locked_against(s, f, lock))
+		return (s->call->flags & LOCK_NB) && returns(s, EWOULDBLOCK);
+	f->lock = lock;
+	if (!is_node_wide)
+		f->oldest_age = committed_age(s, f->inode);
+	return succeeds(s, f->inode);
+}
+
+/* Linux ends the description, and so its lock, after the file system has answered the close. */
+static bool close_file(struct step *s, struct posix_file *f)
+{
+	int error = 0;
+
+	if (s->progress->phase == PHASE_ACTING) {
+		*f = (struct posix_file){0};
+		return returns(s, s->role->is_unknown ? 0 : s->call->error);
+	}
+	if (!got(s, 0)) {
+		error = s->call->error;
+		if (!(f->written && is_refused_change(s, f->inode)) &&
+		    !is_revoked(s, f->may_be_revoked))
+			return false;
+	}
+	if (!error)
+		sync_file(s, f);
+	s->progress->phase = PHASE_ACTING;
+	return true;
+}
+
+static bool use_file(struct step *s)
+{
+	const struct posix_call *c = s->call;
+	struct posix_file *f = own_file(s);
+
+	if (!f->inode)
+		return false;
+	if (c->verb == CALL_CLOSE)
+		return !inode_at(s, f->inode)->only_on && close_file(s, f);
+	if (is_revoked(s, f->may_be_revoked))
+		return returns(s, c->error);
+	if (c->verb == CALL_READ && s->progress->phase == PHASE_ACTING)
+		return end_reading(s);
+	if (c->verb == CALL_READ) {
+		begin_reading(s, f->inode, f->oldest_age);
+		return true;
+	}
+	if (inode_at(s, f->inode)->only_on)
+		return false; /* it has to appear on the other nodes first */
+	if (c->verb == CALL_FLOCK)
+		return lock_file(s, f);
+	if (c->verb == CALL_STORE)
+		return store(s, f);
+	if (c->verb != CALL_FSYNC)
+		return write_file(s, f, s->history->calls[c->file].flags);
+	if (is_refused_change(s, f->inode))
+		return returns(s, c->error);
+	sync_file(s, f);
+	return returns(s, 0);
+}
+
+/* ---- effects after a call has returned ---- */
+
+/* A new file appears on the other nodes. If one of them has created the name meanwhile, the two are one file. */
+static bool publish(struct step *s, unsigned inode)
+{
+	struct posix_inode *n = inode_at(s, inode);
+	const unsigned rival = n->name ? entry(s, n->parent, n->name, 0) : 0;
+
+	if (n->name && is_removed(s, n->parent))
+		return false;
+	if (!rival) {
+		n->only_on = 0;
+		return true;
+	}
+	if (inode_at(s, rival)->type != DT_REG)
+		return false;
+	EACH_FILE(f, s)
+		if (f->inode == inode)
+			f->inode = rival;
+	*n = (struct posix_inode){0};
+	return true;
+}
+
+/* The call's write is undone, with all that followed it. */
+static bool lose_write(struct step *s, unsigned inode)
+{
+	const struct posix_version *lost = version_at(s, s->role->version);
+	const struct posix_version *kept = version_at(s, lost->previous);
+	struct posix_version *v;
+
+	if (lost->age <= committed_age(s, inode))
+		return false;
+	if (!(inode_at(s, inode)->has_held_database && excuse(s, DIFFERENCE(WHOLE_DATABASES))) &&
+	    !excuse(s, DIFFERENCE(LOST_WRITES)))
+		return false;
+	v = change(s, inode, s->role->undo);
+	v->content = kept->content;
+	v->is_unspecified = kept->is_unspecified;
+	v->is_loss = true;
+	commit(s, inode);
+	return true;
+}
+
+static bool linger(struct step *s)
+{
+	const unsigned inode = s->progress->at[0];
+
+	if (inode_at(s, inode)->only_on) {
+		*s->progress = (struct posix_progress){.phase = PHASE_DONE};
+		return publish(s, inode);
+	}
+	*s->progress = (struct posix_progress){.phase = PHASE_DONE};
+	if (s->call->verb != CALL_FLOCK)
+		return lose_write(s, inode);
+	own_file(s)->lock = 0;
+	return excuse(s, DIFFERENCE(LOST_LOCK));
+}
+
+/* ---- calls on the file that a path names ---- */
+
+static void note_reader(struct step *s, unsigned inode)
+{
+	inode_at(s, inode)->read_by |= 1U << s->call->actor % 16;
+}
+
+static void add_file(struct step *s, unsigned inode)
+{
+	if (s->role->file)
+		*own_file(s) = (struct posix_file){.inode = inode,
+						   .node = s->call->node,
+						   .oldest_age = committed_age(s, inode)};
+	if ((s->call->flags & O_ACCMODE) == O_RDONLY)
+		note_reader(s, inode);
+}
+
+static bool create_file(struct step *s)
+{
+	const unsigned inode = create(s, DT_REG, s->call->mode);
+
+	add_file(s, inode);
+	if (!returns(s, 0))
+		return false;
+	if (!(s->call->flags & O_EXCL) && may(s, DIFFERENCE(LATE_CREATION))) {
+		inode_at(s, inode)->only_on = s->call->node + 1;
+		*s->progress = (struct posix_progress){.phase = PHASE_LINGERING, .at[0] = inode};
+	}
+	return true;
+}
+
+static bool open_found(struct step *s, unsigned inode)
+{
+	if (inode_at(s, inode)->type == DT_LNK)
+		return returns(s, ELOOP);
+	if (is_directory(s, inode))
+		return returns(s, EISDIR); /* a program that can open it finds that out next */
+	if ((s->call->flags & O_TRUNC) ? is_busy(s, inode) : is_being_copied(s, inode))
+		return returns(s, EBUSY);
+	add_file(s, inode);
+	if (!(s->call->flags & O_TRUNC) || inode_at(s, inode)->only_on)
+		return returns(s, 0);
+	resize(s, inode, 0);
+	if (s->role->file)
+		own_file(s)->written = inode_at(s, inode)->newest;
+	return succeeds(s, inode);
+}
+
+static bool stat_found(struct step *s, unsigned inode)
+{
+	const struct posix_inode *n = inode_at(s, inode);
+
+	if (s->call->error || s->call->mode != (unsigned)(DTTOIF(n->type) | n->mode))
+		return false;
+	if (n->type == DT_REG && !is_readable(s, true)) {
+		s->progress->oldest_age = 0;
+		if (!n->may_be_database || !is_readable(s, true) ||
+		    !excuse(s, DIFFERENCE(DATABASE_SIZE)))
+			return false;
+	}
+	return returns(s, 0);
+}
+
+static bool truncate_found(struct step *s, unsigned inode)
+{
+	if (is_directory(s, inode))
+		return returns(s, EISDIR);
+	if (is_busy(s, inode) || is_refused_change(s, inode))
+		return returns(s, s->call->error);
+	if (inode_at(s, inode)->only_on)
+		return !s->call->number && returns(s, 0);
+	resize(s, inode, s->call->number);
+	commit(s, inode);
+	return returns(s, 0);
+}
+
+static bool act_on_found(struct step *s)
+{
+	const struct posix_call *c = s->call;
+	const unsigned inode = s->progress->at[0];
+	struct posix_inode *n = inode_at(s, inode);
+
+	if (!n->type && inode != TOP)
+		return false; /* it has merged with another file */
+	switch (c->verb) {
+	case CALL_OPEN:
+		return open_found(s, inode);
+	case CALL_STAT:
+		return stat_found(s, inode);
+	case CALL_READLINK:
+		return n->type == DT_LNK ? c->tag == n->link && returns(s, 0) : returns(s, EINVAL);
+	case CALL_CAT:
+		if (n->type != DT_REG)
+			return returns(s, n->type == DT_LNK ? ELOOP : EISDIR);
+		if (is_being_copied(s, inode) || is_revoked(s, n->may_be_database && !c->is_quiet))
+			return returns(s, c->error);
+		note_reader(s, inode);
+		return end_reading(s);
+	case CALL_LIST:
+		if (!is_directory(s, inode))
+			return returns(s, ENOTDIR);
+		if (is_removed(s, inode) && got(s, ENOENT))
+			return returns(s, ENOENT);
+		return c->names == names_in(s, inode) && returns(s, 0);
+	default:
+		break;
+	}
+	if (n->type == DT_LNK)
+		return returns(s, ENOENT);
+	if (c->verb == CALL_TRUNCATE)
+		return truncate_found(s, inode);
+	n->mode = c->mode;
+	return returns(s, 0);
+}
+
+static bool find_file(struct step *s)
+{
+	const struct posix_call *c = s->call;
+	const unsigned directory = s->progress->at[0];
+	const bool creates = c->verb == CALL_OPEN && (c->flags & O_CREAT);
+	const unsigned inode = c->path[0] ? look_up(s, directory, last_name(c->path)[0]) : TOP;
+
+	if (!inode)
+		return creates && !is_removed(s, directory) ? create_file(s) : returns(s, ENOENT);
+	if (creates && (c->flags & O_EXCL))
+		return returns(s, EEXIST);
+	if (c->verb == CALL_CAT || c->verb == CALL_STAT)
+		begin_reading(s, inode, committed_age(s, inode));
+	s->progress->phase = PHASE_ACTING;
+	s->progress->at[0] = inode;
+	return true;
+}
+
+/* ---- changes of names ---- */
+
+static bool make_name(struct step *s)
+{
+	if (is_removed(s, s->progress->at[0]))
+		return returns(s, ENOENT);
+	if (find(s, s->progress->at[0], last_name(s->call->path)[0]))
+		return returns(s, EEXIST);
+	if (s->call->verb == CALL_MKDIR)
+		create(s, DT_DIR, s->call->mode);
+	else
+		inode_at(s, create(s, DT_LNK, ACCESSPERMS))->link = s->call->tag;
+	return returns(s, 0);
+}
+
+static bool remove_name(struct step *s)
+{
+	const unsigned inode = find(s, s->progress->at[0], last_name(s->call->path)[0]);
+	const struct posix_inode *n = inode_at(s, inode);
+
+	if (!inode)
+		return returns(s, ENOENT);
+	if (is_directory(s, inode) != (s->call->verb == CALL_RMDIR))
+		return returns(s, is_directory(s, inode) ? EISDIR : ENOTDIR);
+	if (names_in(s, inode))
+		return returns(s, ENOTEMPTY);
+	if (got(s, EBUSY) && (n->read_by >> s->call->actor % 16 & 1) &&
+	    (n->changed_on & ~(1U << s->call->node)) && excuse(s, DIFFERENCE(CHANGED_SINCE_READ)))
+		return returns(s, EBUSY);
+	place(s, inode, 0, 0);
+	return returns(s, 0);
+}
+
+/* Where several errors apply, POSIX allows each. Returns the call's own if it is among them; 0 if none applies. */
+static int rename_error(struct step *s, unsigned moved, unsigned victim)
+{
+	const uint8_t *at = s->progress->at;
+	const bool swaps = s->call->flags & RENAME_EXCHANGE;
+	const bool replaces = moved && victim && victim != moved && !swaps;
+	const struct {
+		bool applies;
+		int error;
+	} rules[] = {
+		{!moved || is_removed(s, at[1]) || (swaps && !victim), ENOENT},
+		{victim && (s->call->flags & RENAME_NOREPLACE), EEXIST},
+		{moved && is_within(s, at[1], moved), EINVAL},
+		{swaps && victim && is_within(s, at[0], victim), EINVAL},
+		{replaces && is_directory(s, moved) && !is_directory(s, victim), ENOTDIR},
+		{replaces && !is_directory(s, moved) && is_directory(s, victim), EISDIR},
+		{replaces && names_in(s, victim), ENOTEMPTY},
+	};
+	int error = 0;
+
+	for (size_t i = 0; i < sizeof(rules) / sizeof(rules[0]); i++)
+		if (rules[i].applies && (!error || got(s, rules[i].error)))
+			error = rules[i].error;
+	return error;
+}
+
+static bool rename_name(struct step *s)
+{
+	const uint8_t *at = s->progress->at;
+	const char from = last_name(s->call->path)[0], to = last_name(s->call->target)[0];
+	const unsigned moved = find(s, at[0], from), victim = find(s, at[1], to);
+	const bool swaps = s->call->flags & RENAME_EXCHANGE;
+	const int error = rename_error(s, moved, victim);
+	const struct posix_version *newest = version_at(s, inode_at(s, moved)->newest);
+
+	if (swaps && got(s, EINVAL) && !error && excuse(s, DIFFERENCE(NO_EXCHANGE)))
+		return returns(s, EINVAL);
+	if (is_busy(s, moved) || is_busy(s, victim))
+		return returns(s, EBUSY);
+	if (error || moved == victim)
+		return returns(s, error);
+	if (inode_at(s, moved)->only_on || inode_at(s, victim)->only_on)
+		return false;
+	/* A name never overtakes its data. */
+	if (newest->node == s->call->node && !inode_at(s, moved)->may_be_database) {
+		if (newest->is_loss && !s->call->is_stale)
+			return false;
+		commit(s, moved);
+	}
+	if (victim)
+		place(s, victim, swaps ? at[0] : 0, swaps ? from : 0);
+	place(s, moved, at[1], to);
+	return returns(s, 0);
+}
+
+/* ---- paths ---- */
+
+/* The name of the next directory to walk through, or 0. `*which`: of the path or of the target. */
+static char next_directory(const struct step *s, unsigned *which)
+{
+	const char *const paths[] = {s->call->path, s->call->target};
+	unsigned skip = s->progress->walked;
+
+	for (*which = 0; *which < 2; ++*which)
+		for (const char *name = paths[*which]; strchr(name, '/');
+		     name = strchr(name, '/') + 1)
+			if (!skip--)
+				return name[0];
+	return 0;
+}
+
+static bool walk(struct step *s, unsigned which, char name)
+{
+	const unsigned inode = look_up(s, s->progress->at[which], name);
+
+	if (!is_directory(s, inode))
+		return returns(s, inode_at(s, inode)->type == DT_REG ? ENOTDIR : ENOENT);
+	s->progress->at[which] = inode;
+	s->progress->walked++;
+	return true;
+}
+
+bool posix_model_step(const struct posix_script *script, unsigned call, struct posix_state *state,
+		      struct posix_choices *choices)
+{
+	struct step s = {.history = script->history,
+			 .call = &script->history->calls[call],
+			 .role = &script->roles[call],
+			 .state = state,
+			 .progress = &state->progress[call],
+			 .choices = choices};
+	unsigned which;
+	char name;
+
+	choices->count = 0;
+	choices->differences = s.role->is_unknown ? DIFFERENCE(UNKNOWN_OUTCOME) : 0;
+	if (s.progress->phase == PHASE_LINGERING)
+		return linger(&s);
+	if (posix_call_has_file(s.call))
+		return use_file(&s);
+	if (s.progress->phase == PHASE_ACTING)
+		return act_on_found(&s);
+	if (!s.progress->walked)
+		s.progress->at[0] = s.progress->at[1] = TOP;
+	if ((name = next_directory(&s, &which)))
+		return walk(&s, which, name);
+	if (s.call->verb == CALL_MKDIR || s.call->verb == CALL_SYMLINK)
+		return make_name(&s);
+	if (s.call->verb == CALL_UNLINK || s.call->verb == CALL_RMDIR)
+		return remove_name(&s);
+	return s.call->verb == CALL_RENAME ? rename_name(&s) : find_file(&s);
+}
+
+/* ---- the script ---- */
+
+static bool changes_content(const struct posix_call *c)
+{
+	return (c->verb >= CALL_WRITE && c->verb <= CALL_FALLOCATE) || c->verb == CALL_TRUNCATE ||
+	       (c->verb == CALL_OPEN && (c->flags & O_TRUNC));
+}
+
+static bool has_failed(const struct posix_call *c)
+{
+	return !c->ended || (c->error && c->error != EWOULDBLOCK && c->error != EFAULT);
+}
+
+/* Does the descriptor fail, or its program end, before a call on it has made the effect of call `index` final? */
+static bool is_doubtful(const struct posix_history *h, unsigned index)
+{
+	const struct posix_call *c = &h->calls[index];
+	const unsigned file = c->verb == CALL_OPEN ? index : c->file;
+	const bool locks = c->verb == CALL_FLOCK && !(c->flags & LOCK_UN);
+
+	if (!locks && (!changes_content(c) || c->verb == CALL_TRUNCATE))
+		return false;
+	for (const struct posix_call *later = c + 1; later < h->calls + h->count; later++) {
+		if (!posix_call_has_file(later) || later->file != file)
+			continue;
+		if (has_failed(later) || (locks && later->is_stale))
+			return true;
+		if (later->verb == CALL_CLOSE || (later->verb == CALL_FSYNC && !locks) ||
+		    (locks && later->verb == CALL_FLOCK))
+			return false;
+	}
+	return true;
+}
+
+static bool is_left_out(const struct posix_history *h, const struct posix_call *c, bool is_unknown)
+{
+	if (c->verb == CALL_STORE && c->error == EFAULT)
+		return true;
+	if (is_unknown)
+		return posix_call_only_looks(c);
+	if (!c->is_stale || !(h->differences & DIFFERENCE(STALE_NODE)))
+		return false;
+	return posix_call_only_looks(c) ||
+	       (c->error && !posix_call_met_fault(c) && c->verb != CALL_CLOSE);
+}
+
+bool posix_script_make(struct posix_script *script, const struct posix_history *h)
+{
+	unsigned inodes = TOP, versions = 0, files = 0;
+
+	*script = (struct posix_script){.history = h};
+	for (unsigned i = 0; i < h->count; i++) {
+		const struct posix_call *c = &h->calls[i];
+		struct posix_role *r = &script->roles[i];
+
+		r->is_unknown =
+			(h->differences & DIFFERENCE(UNKNOWN_OUTCOME)) && posix_call_met_fault(c);
+		r->is_left_out = is_left_out(h, c, r->is_unknown);
+		r->is_doubtful = is_doubtful(h, i);
+		if (c->verb == CALL_MKDIR || c->verb == CALL_SYMLINK ||
+		    (c->verb == CALL_OPEN && (c->flags & O_CREAT)))
+			r->inode = ++inodes;
+		if (changes_content(c))
+			r->version = ++versions;
+		if (changes_content(c) && r->is_doubtful)
+			r->undo = ++versions;
+		if (c->verb == CALL_OPEN && c->ended && !c->error)
+			r->file = ++files;
+		else if (posix_call_has_file(c))
+			r->file = script->roles[c->file].file;
+		if (inodes >= MODEL_INODES || versions >= MODEL_VERSIONS || files >= MODEL_FILES)
+			return false;
+	}
+	return true;
+}
