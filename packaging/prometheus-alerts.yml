@@ -70,7 +70,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.database }} is damaged on {{ $labels.instance }}, and no other node has a copy"
-          description: Restore it from a backup, over the damaged one.
+          description: Check the disk and mount the node again. If the damage stays, copy the data directory before you restore a backup.
 
       - alert: DqlitefsDamageFound
         expr: increase(dqlitefs_damages_total[1h]) > 0

@@ -206,6 +206,7 @@ json_t *fsd_client_call(const char *data, json_t *request)
 		else if (error == -ENOENT)
 			fsd_complain(
 				"the data directory %s, or its control socket, was removed: "
+				"if it is the only node, first copy what can still be read out of the mount; then "
 				"'dqlitefs umount' the node, and mount it again, with --join if the cluster has other nodes",
 				data);
 		else if (error == -ECONNREFUSED)

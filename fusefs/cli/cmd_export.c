@@ -64,7 +64,7 @@ static bool may_replace(struct fsd_carry *c, const char *path, bool is_database)
 			continue;
 		fsd_carry_left_out(c, path,
 				   "%s/%s%s exists: stop the programs that use that copy, or "
-				   "remove both files",
+				   "open it with sqlite3 once",
 				   c->to, path, sides[i]);
 		return false;
 	}
@@ -171,7 +171,7 @@ static int export_file(struct fsd_carry *c, const char *path, const struct stat 
 	if (rv && rv != -ESTALE)
 		fsd_carry_left_out(c, path, "%s",
 				   rv == -EBADMSG ? "it is damaged: export again, and if that "
-						    "does not help, restore it from a backup"
+						    "does not help, see the daemon log"
 				   : s.problem[0] ? s.problem
 						  : strerror(-rv));
 	return rv == -ESTALE ? rv : 0;

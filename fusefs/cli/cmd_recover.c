@@ -199,7 +199,7 @@ static void show_plan(const struct recovery *r)
 	       "and,\n"
 	       "among those, at the highest index. The other nodes must not continue with their "
 	       "data:\n"
-	       "empty their data directories, then join them to this node.\n");
+	       "move their data directories aside, then join them to this node.\n");
 	if (!own || own->role != RLOG_VOTER)
 		printf("\nThis node was not a voter yet, and may lack many commits.\n");
 }

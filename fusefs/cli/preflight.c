@@ -159,7 +159,7 @@ static const char *obstacle(struct check *c, const struct member *m)
 	if (S_ISDIR(m->type))
 		return S_ISDIR(st.st_mode) ? NULL : fsd_put_why_not(-ENOTDIR, false);
 	if (S_ISDIR(st.st_mode))
-		return "the mount has a directory of that name: remove it";
+		return "the mount has a directory of that name: move it aside";
 	if (!fstat(c->p->source_fd, &source) && source.st_dev == st.st_dev &&
 	    source.st_ino == st.st_ino)
 		return "that file is the backup itself: copy it out of the mount first";
@@ -202,8 +202,8 @@ static int judge(struct check *c)
 	check_room(c);
 	if (c->present)
 		fsd_complain(
-			"%u file%s would be replaced, and nothing was changed: remove them, or use "
-			"--force",
+			"%u file%s would be replaced, and nothing was changed: move them aside, or "
+			"use --force",
 			c->present, c->present == 1 ? "" : "s");
 	else if (c->obstacles)
 		fsd_complain("nothing was changed");

@@ -15,7 +15,8 @@ const char *fsd_put_why_not(int result, bool is_database)
 			       : "the mount refuses a file of that name, or all regular files "
 				 "(--files=refuse)";
 	case EROFS:
-		return "this node may not write now: repeat the command on the leader";
+		return "this node may not write now: 'dqlitefs status' shows why, and which node is the "
+		       "leader";
 	case EBUSY:
 	case ETXTBSY:
 		return "an application has it open in the mount";
@@ -25,7 +26,8 @@ const char *fsd_put_why_not(int result, bool is_database)
 		return is_database ? "it is larger than --max-transaction (4G)"
 				   : "it is larger than --max-file (4G)";
 	case ENOTDIR:
-		return "the mount has a symbolic link or a file where it had a directory: remove it";
+		return "the mount has a symbolic link or a file where it had a directory: move it "
+		       "aside";
 	case EXDEV:
 		return "another file system is mounted on the way to it";
 	default:

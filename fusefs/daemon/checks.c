@@ -258,8 +258,9 @@ static int check_identity(struct fsd_start *st)
 	else if (identity->state == FSD_MEMBER)
 		return fsd_fail(
 			st->errmsg, -ENOENT,
-			"the log %s is gone: restore it from a backup, or empty the data directory "
-			"and join again with --join",
+			"the log %s is gone: keep this data directory, and join again with --join and "
+			"a new one; if there is no other node, mount a new one and 'dqlitefs "
+			"import' this directory",
 			st->raft);
 	if (identity->state == FSD_JOINING && !options->join[0])
 		return fsd_fail(st->errmsg, -EINVAL,
@@ -318,7 +319,7 @@ static int check_moved(struct fsd_start *st)
 	return fsd_fail(
 		st->errmsg, -EEXIST,
 		"the node in %s runs already, at %s: stop that one first; if this is a copy "
-		"of its data directory, empty it, and join as a new node",
+		"of its data directory, join as a new node with another directory",
 		st->data, identity->address);
 }
 
@@ -488,8 +489,8 @@ static int ask_again(struct fsd_start *st)
 	return fsd_fail(st->errmsg, rv,
 			"the data directory %s belongs to one cluster, "
 			"%s to another: leave out --join, or give another --data "
-			"DIR; if that cluster was recovered without this node, empty "
-			"the data directory and join again",
+			"DIR; if that cluster was recovered without this node, move "
+			"the data directory aside and join again",
 			st->data, st->peer);
 }
 

@@ -171,7 +171,7 @@ static void note(struct fsd_hasty *h)
 		fsd_process_name(pid, name, sizeof(name));
 		fsd_log('W',
 			"a program tries to write without a pause on this node, which may not "
-			"write now: give it a busy timeout, or run it on the leader process=\"%d "
+			"write now: give it a busy timeout, and see 'dqlitefs status' process=\"%d "
 			"(%s)\"",
 			pid, name);
 	}

@@ -73,7 +73,7 @@ static void tell(struct fsd_listing *l, unsigned *events, const char *kind, cons
 	if (!strcmp(kind, "database-damaged"))
 		fsd_events_add(
 			l->fs->events, &event,
-			"%s is damaged, and no other node has a copy: restore it from a backup",
+			"%s is damaged, and no other node has a copy: see the daemon log",
 			name);
 	else
 		fsd_events_add(l->fs->events, &event, "%s %s", name,

@@ -133,8 +133,8 @@ int fsd_identity_read(int state_fd, struct fsd_identity *out, char errmsg[FSD_ER
 	if (rv)
 		return fsd_fail(
 			errmsg, rv,
-			"%s/%s is damaged (%s): restore it from a backup, or empty the data "
-			"directory and join again with --join",
+			"%s/%s is damaged (%s): restore it from a backup, or keep this data "
+			"directory and join again with --join and a new one",
 			FSD_STATE_DIR, FSD_NODE_FILE, strerror(-rv));
 	return 0;
 }

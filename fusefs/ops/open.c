@@ -11,6 +11,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include "advice.h"
 #include "node/log.h"
 #include "ops/admission.h"
 #include "ops/cache.h"
@@ -184,11 +185,9 @@ static void create_elsewhere(struct fsd_pend *pend)
 		fsd_standin_create(pend);
 		return;
 	}
-	fsd_log_limited(
-		&limit, 'W',
-		"refused to create a %s: this node is not the leader; create it on the leader "
-		"name=%s",
-		kind == WREP_DB ? "database" : "file", pend->kept);
+	fsd_log_limited(&limit, 'W', "refused to create a %s: %s name=%s",
+			kind == WREP_DB ? "database" : "file", wrep_why_no_writes(pend->fs->wrep),
+			pend->kept);
 	fuse_reply_err(pend->req, EROFS);
 }
 

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include "advice.h"
 #include "node/log.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
@@ -38,11 +39,9 @@ int fsd_standin_change(const struct fsd_inode *inode)
 
 	if (is_taken(inode))
 		return -ESTALE;
-	fsd_log_limited(
-		&limit, 'W',
-		"write refused: the database is not created yet, and this node is not the leader; "
-		"write on the leader name=%s",
-		inode->standin->path);
+	fsd_log_limited(&limit, 'W',
+			"write refused: the database is not created yet, and %s name=%s",
+			wrep_why_no_writes(inode->standin->fs->wrep), inode->standin->path);
 	return -EROFS;
 }
 

@@ -7,7 +7,7 @@
 #include "log/segment.h"
 
 #define RLOG_RESTORE_HINT \
-	"restore this node from its peers: remove its data directory and join again"
+	"restore this node from its peers: move its data directory aside and join again"
 
 /* Called in log order; a value other than 0 ends the scan and is returned. Either may be NULL. */
 struct rlog_scan_ops {

@@ -201,7 +201,7 @@ int rlog_snapshot_load(struct rlog_disk *d, uint64_t cluster_id, struct rlog_sna
 	case -EXDEV:
 		snprintf(errmsg, RLOG_ERRMSG_SIZE,
 			 "raft log of another cluster file=" RLOG_SNAPSHOT_NAME
-			 ": give the data directory of this node, or remove it and join again");
+			 ": give the data directory of this node, or join again with a new one");
 		break;
 	default:
 		snprintf(errmsg, RLOG_ERRMSG_SIZE,

@@ -86,7 +86,7 @@ static void log_refusal(struct rlog_net *net, const struct rlog_message *m, enum
 	rlog_net_line(net, 'W', "refused a connection %s node=%08llx address=%s",
 		      answer == RLOG_ANSWER_OTHER_CLUSTER
 			      ? "of another cluster: if that node was a member before this "
-				"cluster was recovered, empty its data directory and join it "
+				"cluster was recovered, move its data directory aside and join it "
 				"again"
 			      : "for another node, or from a node that is not a member",
 		      (unsigned long long)m->hello.from, m->hello.address);

@@ -233,7 +233,7 @@ static int take_answer(const struct rlog_message *reply, struct rlog_joiner *sel
 		snprintf(
 			errmsg, RLOG_ERRMSG_SIZE,
 			"%.100s belongs to a different cluster than this data directory: join a "
-			"member of the same cluster, or empty the directory",
+			"member of the same cluster, or give another data directory",
 			at);
 		return -EXDEV;
 	case RLOG_ANSWER_ADDRESS_USED:

@@ -184,8 +184,8 @@ static void welcomed(struct rlog_conn *c, const struct rlog_message *m)
 				m->welcome.cluster_id != net->config.self.cluster_id &&
 						m->welcome.from == link->id
 					? "a member belongs to another cluster now: if that was "
-					  "recovered without this node, empty this node's data "
-					  "directory and join it again"
+					  "recovered without this node, move this node's data "
+					  "directory aside and join it again"
 					: "the node at an address is not the one expected, or "
 					  "belongs to another cluster: if it was set up again, "
 					  "remove the old member",

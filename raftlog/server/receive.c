@@ -62,7 +62,7 @@ static void receive_part(struct rlog_server *s, struct raft_message message,
 		rlog_server_fail(
 			s,
 			"raft cannot continue after a message of node %08llx: %s; if this node's "
-			"data directory was restored from a copy, remove it and join again",
+			"data directory was restored from a copy, move it aside and join again",
 			(unsigned long long)message.server_id, raft_strerror(rv));
 	else if (took)
 		raft_free(token);

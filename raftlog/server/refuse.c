@@ -115,11 +115,11 @@ static const char *refusal_of_append(const struct rlog_server *s, uint64_t from,
 		return NULL; /* it is told so */
 	if (is_second_leader(s, from, m->append.term))
 		return "another node is the leader in that term: one of the two runs twice, or was "
-		       "restored from an old copy; stop that one, empty its data directory and "
+		       "restored from an old copy; stop that one, move its data directory aside and "
 		       "join it again";
 	if (contradicts_what_is_committed(s, m))
 		return "it contradicts entries that this node has committed: one of the two nodes "
-		       "was restored from an old copy; stop that one, empty its data directory and "
+		       "was restored from an old copy; stop that one, move its data directory aside and "
 		       "join it again";
 	/* An entry of a newer format is refused by its level, which says so. */
 	if (m->needs <= s->reads && !is_understood(s, m))

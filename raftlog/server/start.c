@@ -85,7 +85,7 @@ static int load(struct rlog_server *s, struct raft_event *event, struct rlog_buf
 	return 0;
 err:
 	snprintf(errmsg, RLOG_ERRMSG_SIZE,
-		 "the log cannot be used: %s; remove the data directory and join again",
+		 "the log cannot be used: %s; move the data directory aside and join again",
 		 rv == -EBADMSG ? "it does not begin with a membership, or its terms contradict it"
 				: strerror(-rv));
 	free(entries);
@@ -139,8 +139,8 @@ int rlog_server_start(struct rlog_server *s, char errmsg[RLOG_ERRMSG_SIZE])
 		rv = load_snapshot(snapshot, &metadata);
 		if (rv != 0) {
 			snprintf(errmsg, RLOG_ERRMSG_SIZE,
-				 "the snapshot's membership cannot be used; remove the data "
-				 "directory and join again");
+				 "the snapshot's membership cannot be used; move the data "
+				 "directory aside and join again");
 			return rv;
 		}
 		event.start.metadata = &metadata;

@@ -309,7 +309,7 @@ def start_or_refuse(node, name):
         text = node.log_text()[skip:]
         assert node.process.poll() == 1, text
         line = text.splitlines()[-1]
-        assert f"file={name}" in line and "remove its data directory and join again" in line, line
+        assert f"file={name}" in line and "move its data directory aside and join again" in line, line
         return False
 
 

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <time.h>
 #include "base/io.h"
+#include "advice.h"
 #include "base/phase.h"
 #include "base/wrep.h"
 
@@ -41,6 +42,32 @@ void wrep_damagef(struct wrep *w, bool is_new, const char *format, ...)
 	pthread_mutex_unlock(&w->lock);
 	if (may_log)
 		w->config.host.log(w->config.host_ctx, 'E', line);
+}
+
+const char *wrep_why_no_writes(struct wrep *w)
+{
+	struct rlog_status status;
+	unsigned voters = 0, connected = 0;
+	bool leads, reaches_leader = false;
+
+	rlog_status(w->log, &status);
+	leads = status.view.role == RLOG_LEADER;
+	for (unsigned i = 0; i < status.member_count; i++) {
+		const struct rlog_member *m = &status.members[i];
+
+		voters += m->role == RLOG_VOTER;
+		connected += m->role == RLOG_VOTER && m->connected;
+		reaches_leader |= m->id == status.view.leader_id && m->connected;
+	}
+	if (status.removed)
+		return "this node was removed from the cluster; write on a member";
+	/* A leader keeps its role for a while after it has lost its majority. */
+	if (!reaches_leader || (leads && 2 * connected <= voters))
+		return "this node reaches no majority of the voters, or they are electing a leader; "
+		       "start the missing nodes, and check the network";
+	if (leads || w->config.follow_writer)
+		return "this node cannot write now; 'dqlitefs status' shows why";
+	return "this node is not the leader; write on the leader";
 }
 
 void wrep_health(struct wrep *w, struct wrep_health *out)

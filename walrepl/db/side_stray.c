@@ -111,7 +111,7 @@ int wrep_strays_admit(struct wrep_db *db, int flags)
 		wrep_logf(
 			w, 'W',
 			"refused to open a database: an orphaned side file beside it may hold "
-			"transactions: copy the database again, or remove that file database=%s "
+			"transactions: copy the database again, or move that file aside database=%s "
 			"file=%s",
 			db->name, name);
 	return rc;

@@ -20,6 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "apply/opening.h"
+#include "advice.h"
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/directory.h"
@@ -110,10 +111,8 @@ static void became(struct wrep_op *op, int result)
 static int refuse_copy(struct wrep_file *f, const char *name, int rc)
 {
 	if (rc == -EROFS && wrep_local_tell_once(f))
-		wrep_logf(f->w, 'W',
-			  "refused to create a database: this node is not the leader; create it on "
-			  "the leader name=%s",
-			  name);
+		wrep_logf(f->w, 'W', "refused to create a database: %s name=%s",
+			  wrep_why_no_writes(f->w), name);
 	return rc;
 }
 

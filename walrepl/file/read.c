@@ -25,6 +25,8 @@ ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 	n = wrep_read_some(f->fd, buf, len, off);
 	if (!f->db)
 		return n;
+	if (n < 0) /* one read proves nothing */
+		n = wrep_read_some(f->fd, buf, len, off);
 	/* Others write to the file then, and what was read may be half of it. Neither error is EIO, which
 	 * SQLite takes for a damaged database, where there is nothing that removing it would cure. What the
 	 * disk cannot read (`n`) is a damaged page like any other: another node has it. */
@@ -38,5 +40,5 @@ ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 	if (damaged ||
 	    (f->kind == WREP_DB && !wrep_pages_are_sound(f, buf, n < 0 ? 0 : (size_t)n, len, off)))
 		return -EBADMSG;
-	return n;
+	return n == -EIO && f->kind == WREP_DB ? -EBADMSG : n;
 }

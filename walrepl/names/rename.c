@@ -172,7 +172,7 @@ static int submit(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op
 	if (!is_copy) {
 		wrep_logf(w, 'W',
 			  "refused rename name=%s to=%s: a file was copied there that may hold "
-			  "transactions of another database; remove it, or copy its database",
+			  "transactions of another database; copy its database, or move it aside",
 			  db->name, to);
 		return -EBUSY;
 	}

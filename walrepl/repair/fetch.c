@@ -55,6 +55,7 @@
 #include "record/manifest.h"
 #include "repair/fetch_database.h"
 #include "repair/fetch_sync.h"
+#include "repair/page_check.h"
 #include "repair/page_server.h"
 #include "repair/wire.h"
 #include "snapshot/current_manifest.h"
@@ -478,15 +479,6 @@ static void queue(struct wrep *w)
 
 /* ---- wanting it ------------------------------------------------------------------------------------ */
 
-/* Nobody else has a copy. w->lock held. */
-static bool alone(struct wrep *w)
-{
-	struct rlog_status status;
-
-	rlog_status(w->log, &status);
-	return status.view.leader_id == w->node_id && voters(&status) == 1;
-}
-
 /* This node leads, and no other could take that over: all of them fetch themselves, or are not there. */
 static bool is_last(struct wrep *w)
 {
@@ -516,7 +508,7 @@ void wrep_fetch_wanted(struct wrep *w, const char *reason, struct wrep_db *db)
 		reason = "the database file is damaged";
 	pthread_mutex_lock(&w->lock);
 	first = wrep_phase_can_be_unfit(w);
-	if (first && db && alone(w)) {
+	if (first && db && wrep_has_only_copy(w)) {
 		pthread_mutex_lock(&db->lock);
 		given_up = !db->damaged;
 		db->damaged = true;
@@ -531,8 +523,9 @@ void wrep_fetch_wanted(struct wrep *w, const char *reason, struct wrep_db *db)
 	if (given_up)
 		wrep_damagef(
 			w, is_new,
-			"%s, and no other node has a copy: it cannot be opened any more; remove it "
-			"and restore it from a backup database=%s",
+			"%s, and no other node has a copy: check the disk and mount again; if the "
+			"damage stays, save a copy of the data directory before you restore a "
+			"backup database=%s",
 			reason, db->name);
 	if (!first)
 		return;

@@ -6,11 +6,15 @@
  * databases from the disk, slowly, again and again (scrubber.c). What is found makes this node get its databases from
  * the leader (fetch.c), which moves the damaged pages only.
  *
+ * One read proves nothing: a page counts as damaged only if further reads from the disk fail or differ too. A read that fails
+ * says nothing about the content, so it never takes the only copy of a database out of service.
+ *
  * The hash is that of the newest committed content. The file may rightly be older than that: where the
  * applier has not come so far, and for pages that are in the -wal. Those are not judged.
  */
 #include "repair/page_check.h"
 
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -23,6 +27,10 @@
 #include "pages/capture.h"
 #include "pages/pagesum.h"
 #include "pages/wal_content.h"
+
+#define READS 3 /* of a page, before it counts as damaged */
+
+enum verdict { SOUND, DIFFERS, UNREADABLE };
 
 /* Can nothing be said of the pages of `db` now? db->lock held. */
 static bool in_motion(const struct wrep_db *db)
@@ -65,34 +73,98 @@ void wrep_page_damaged(struct wrep_db *db, uint32_t pgno)
 	db->w->up->damaged(db->w, NULL, db);
 }
 
-/* The page as it is in the file under this hold of db->lock. */
-static bool read_page(struct wrep_db *db, uint32_t pgno, uint8_t *page)
+bool wrep_has_only_copy(struct wrep *w)
 {
-	uint32_t size = db->state.sum.page_size;
-	ssize_t n = pread(db->files[WREP_DB]->fd, page, size, (off_t)(pgno - 1) * size);
+	struct rlog_status status;
+	unsigned voters = 0;
 
-	if (n < 0)
-		return false;
-	memset(page + n, 0, size - (size_t)n);
-	return true;
+	rlog_status(w->log, &status);
+	for (unsigned i = 0; i < status.member_count; i++)
+		voters += status.members[i].role == RLOG_VOTER;
+	return status.view.leader_id == w->node_id && voters == 1;
 }
 
-/* Look again, under the lock, at a page that seemed to be damaged. */
-static void look_again(struct wrep_db *db, uint32_t pgno, struct wrep_found *found)
+static void page_unreadable(struct wrep_db *db, uint32_t pgno)
 {
+	if (!wrep_has_only_copy(db->w))
+		wrep_page_damaged(db, pgno);
+	else
+		wrep_damagef(db->w, true,
+			     "the disk cannot read a page: check the disk, and keep the file, "
+			     "because the next read tries again database=%s page=%u",
+			     db->name, pgno);
+}
+
+/* Reads the page into `page` until it `is_good`, from the second time on past the kernel's cache. db->lock held. */
+static enum verdict read_page(struct wrep_db *db, uint32_t pgno, uint8_t *page,
+			      bool (*is_good)(struct wrep_db *, uint32_t, const uint8_t *))
+{
+	const uint32_t size = db->state.sum.page_size;
+	const off_t off = (off_t)(pgno - 1) * size;
+	const int fd = db->files[WREP_DB]->fd;
+	enum verdict verdict = DIFFERS;
+
+	for (int i = 0; i < READS; i++) {
+		const ssize_t n = pread(fd, page, size, off);
+
+		if (n < 0) {
+			verdict = UNREADABLE;
+			continue;
+		}
+		memset(page + n, 0, size - (size_t)n);
+		if (is_good(db, pgno, page))
+			return SOUND;
+		wrep_page_uncache(fd, (uint64_t)off, size);
+	}
+	return verdict;
+}
+
+void wrep_page_uncache(int fd, uint64_t off, uint32_t size)
+{
+	/* The kernel drops only what lies wholly in the range, and caches in units of up to this size. */
+	const uint64_t unit = 2U << 20, first = off / unit * unit;
+
+	posix_fadvise(fd, (off_t)first, (off_t)((off + size - first + unit - 1) / unit * unit),
+		      POSIX_FADV_DONTNEED);
+}
+
+/* The bytes that were read from a file. */
+struct piece {
+	uint8_t *bytes;
+	size_t len;
+	uint64_t off;
+};
+
+/* Look again, under the lock, at a page that seemed to be damaged. If it is sound, it replaces what was read of it. */
+static void look_again(struct wrep_file *f, uint32_t pgno, const struct piece *piece,
+		       struct wrep_found *found)
+{
+	struct wrep_db *db = f->db;
 	uint8_t *page;
 
 	pthread_mutex_lock(&db->lock);
-	page = in_motion(db) ? NULL : malloc(db->state.sum.page_size);
-	if (!page)
+	page = in_motion(db) || db->files[WREP_DB] != f ? NULL : malloc(db->state.sum.page_size);
+	if (page) {
+		const enum verdict verdict = read_page(db, pgno, page, page_is_sound);
+		const uint64_t size = db->state.sum.page_size, at = (pgno - 1) * size;
+		const uint64_t end = piece->off + piece->len;
+		const uint64_t from = at > piece->off ? at : piece->off;
+		const uint64_t to = at + size < end ? at + size : end;
+
+		if (verdict != SOUND) {
+			found->damaged = pgno;
+			found->unreadable = verdict == UNREADABLE;
+		} else if (from < to) {
+			memcpy(piece->bytes + (from - piece->off), page + (from - at), to - from);
+		}
+	} else {
 		found->in_motion = true;
-	else if (!read_page(db, pgno, page) || !page_is_sound(db, pgno, page))
-		found->damaged = pgno;
+	}
 	pthread_mutex_unlock(&db->lock);
 	free(page);
 }
 
-struct wrep_found wrep_pages_look(struct wrep_file *f, const uint8_t *buf, size_t got, size_t len,
+struct wrep_found wrep_pages_look(struct wrep_file *f, uint8_t *buf, size_t got, size_t len,
 				  uint64_t off)
 {
 	struct wrep_db *db = f->db;
@@ -122,7 +194,7 @@ struct wrep_found wrep_pages_look(struct wrep_file *f, const uint8_t *buf, size_
 			  db->state.sum.hash[pgno - 1] && db->state.sum.hash[pgno - 1] != hash;
 		pthread_mutex_unlock(&db->lock);
 		if (differs)
-			look_again(db, pgno, &found);
+			look_again(f, pgno, &(struct piece){buf, got, off}, &found);
 	}
 	return found;
 }
@@ -135,20 +207,29 @@ static bool file_is_newest(const struct wrep_db *db)
 	       db->files[WREP_DB] && db->state.sum.page_count;
 }
 
-/* `page`: its content, or NULL if it has to be read. db->lock held. */
+static bool has_its_hash(struct wrep_db *db, uint32_t pgno, const uint8_t *page)
+{
+	return db->state.sum.hash[pgno - 1] == wrep_page_hash(pgno, page, db->state.sum.page_size);
+}
+
+/* `page`: what was read of it, or NULL if that is only a part. A bad read fails, and the damage is noted if further reads
+ * confirm it. db->lock held. */
 static bool base_page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t *page)
 {
-	const uint64_t hash = db->state.sum.hash[pgno - 1];
-	const uint32_t size = db->state.sum.page_size;
+	enum verdict verdict;
 	uint8_t *own;
-	bool sound;
 
-	if (!hash || page)
-		return !hash || hash == wrep_page_hash(pgno, page, size);
-	own = malloc(size);
-	sound = !own || (read_page(db, pgno, own) && hash == wrep_page_hash(pgno, own, size));
+	if (!db->state.sum.hash[pgno - 1] || (page && has_its_hash(db, pgno, page)))
+		return true;
+	own = malloc(db->state.sum.page_size);
+	verdict = own ? read_page(db, pgno, own, has_its_hash) : SOUND;
 	free(own);
-	return sound;
+	if (verdict == DIFFERS) {
+		atomic_store(&db->w->noted_page, pgno);
+		atomic_store(&db->w->noted_id, db->id);
+		db->w->up->housekeeping_due(db->w);
+	}
+	return !page && verdict == SOUND;
 }
 
 bool wrep_base_is_sound(void *ctx, const uint8_t *bytes, size_t len, uint64_t off)
@@ -162,12 +243,8 @@ bool wrep_base_is_sound(void *ctx, const uint8_t *bytes, size_t len, uint64_t of
 		const uint32_t pgno = (uint32_t)(at / size + 1);
 		const bool whole = at >= off && at + size <= off + len;
 
-		if (base_page_is_sound(db, pgno, whole ? bytes + (at - off) : NULL))
-			continue;
-		atomic_store(&db->w->noted_page, pgno);
-		atomic_store(&db->w->noted_id, db->id);
-		db->w->up->housekeeping_due(db->w);
-		return false;
+		if (!base_page_is_sound(db, pgno, whole ? bytes + (at - off) : NULL))
+			return false;
 	}
 	return true;
 }
@@ -186,12 +263,13 @@ void wrep_found_repair(struct wrep_db *db, const struct wrep_found *found)
 {
 	if (found->missing)
 		wrep_db_missing(db);
+	else if (found->unreadable)
+		page_unreadable(db, found->damaged);
 	else if (found->damaged)
 		wrep_page_damaged(db, found->damaged);
 }
 
-bool wrep_pages_are_sound(struct wrep_file *f, const uint8_t *buf, size_t got, size_t len,
-			  uint64_t off)
+bool wrep_pages_are_sound(struct wrep_file *f, uint8_t *buf, size_t got, size_t len, uint64_t off)
 {
 	const struct wrep_found found = wrep_pages_look(f, buf, got, len, off);
 

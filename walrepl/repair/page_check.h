@@ -6,24 +6,28 @@
 
 struct wrep_found {
 	uint32_t damaged; /* the first page that is; 0: none */
+	bool unreadable;  /* the disk gave an error for that page */
 	bool in_motion;	  /* of some nothing can be said now: they are being written */
 	bool missing;	  /* the file is not there */
 };
 
 /* `len` bytes were asked for of the database file at `off`, and `got` were read: what about the pages in there?
- * Nothing is done about it. */
-struct wrep_found wrep_pages_look(struct wrep_file *f, const uint8_t *buf, size_t got, size_t len,
+ * A page that is sound at a later read is corrected in `buf`. Nothing else is done about it. */
+struct wrep_found wrep_pages_look(struct wrep_file *f, uint8_t *buf, size_t got, size_t len,
 				  uint64_t off);
 /* `len` bytes were asked for of the database file at `off`, and `got` were read: are the pages in there
  * what was committed? If not, this node's copy is on its way to be repaired, and nobody shall get what
  * was read. */
-bool wrep_pages_are_sound(struct wrep_file *f, const uint8_t *buf, size_t got, size_t len,
-			  uint64_t off);
+bool wrep_pages_are_sound(struct wrep_file *f, uint8_t *buf, size_t got, size_t len, uint64_t off);
 /* Repair what was found, if anything was; no lock held. */
 void wrep_found_repair(struct wrep_db *db, const struct wrep_found *found);
 /* Is this the newest content of the page, as far as that can be said now? db->lock held. */
 bool wrep_page_is_newest(const struct wrep_db *db, uint32_t pgno, const uint8_t *page);
 void wrep_page_damaged(struct wrep_db *db, uint32_t pgno); /* say so, and repair; no lock held */
+/* Makes the next read of a page, at `off` in the file `fd`, come from the disk, unless the page is dirty. */
+void wrep_page_uncache(int fd, uint64_t off, uint32_t size);
+/* Is this node the only voter, so that no other can repair its files? */
+bool wrep_has_only_copy(struct wrep *w);
 
 /* The check of a transaction's overlay (pages/overlay.h), so that no commit carries damage to the other nodes. `db` is a
  * struct wrep_db whose lock is held, so damage is only noted. */

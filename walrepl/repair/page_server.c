@@ -224,6 +224,18 @@ struct wanted {
 	const uint8_t *pgnos; /* 4 bytes each */
 };
 
+/* 0; -EBADMSG: it is not the newest content; -EIO. db->lock held. */
+static int read_page(struct wrep_db *db, uint32_t pgno, int fd, uint64_t off, uint8_t *out)
+{
+	const uint32_t size = db->state.sum.page_size;
+	const ssize_t n = pgno ? pread(fd, out, size, (off_t)off) : 0;
+
+	if (n < 0)
+		return -EIO;
+	memset(out + n, 0, size - (size_t)n); /* the file has become shorter */
+	return !pgno || wrep_page_is_newest(db, pgno, out) ? 0 : -EBADMSG;
+}
+
 /* Some pages as newly committed as they are: from the -wal where it has them, else from the file.
  * 0, -ESTALE (the page size has changed), -EBADMSG (`*bad` is damaged here), as await_file(), -errno. */
 static int read_pages(struct wrep_db *db, const struct wanted *wanted, uint8_t *out, uint32_t *bad)
@@ -254,16 +266,14 @@ static int read_pages(struct wrep_db *db, const struct wanted *wanted, uint8_t *
 	for (uint32_t i = 0; i < count && !rc; i++) {
 		int fd = offset[i] ? wal->fd : db->files[WREP_DB]->fd;
 		uint64_t off = offset[i] ? offset[i] : (uint64_t)(pgno[i] - 1) * page_size;
-		ssize_t n = pgno[i] ? pread(fd, out, page_size, (off_t)off) : 0;
 
-		if (n < 0)
-			rc = -errno;
-		else
-			memset(out + n, 0, page_size - (size_t)n); /* the file has become shorter */
-		if (!rc && pgno[i] && !wrep_page_is_newest(db, pgno[i], out)) {
-			*bad = pgno[i];
-			rc = -EBADMSG;
+		rc = read_page(db, pgno[i], fd, off, out);
+		if (rc) { /* one read proves nothing */
+			wrep_page_uncache(fd, off, page_size);
+			rc = read_page(db, pgno[i], fd, off, out);
 		}
+		if (rc == -EBADMSG)
+			*bad = pgno[i];
 		out += page_size;
 	}
 	if (held)

@@ -43,6 +43,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "advice.h"
 #include "base/io.h"
 #include "base/report.h"
 #include "db/db.h"
@@ -360,19 +361,19 @@ static const struct wrep_source source = {
 void wrep_commit_log_refused(struct wrep_db *db, enum wrep_commit_refusal refusal)
 {
 	uint64_t now = wrep_now_ms(), last = atomic_load(&db->extra->refusal_logged_ms);
-	const bool delegating = wrep_delegating(db->w);
 	const char *why = "the database has changed since it began";
 
 	if (refusal == WREP_REFUSED_NO_LEADER)
-		why = delegating ? "this node lacks the write delegation, or no leader took the commit"
-				 : "this node does not lead, or does not any more";
+		why = wrep_delegating(db->w) && wrep_writers_may_go_on(db->w)
+			      ? "this node lacks the write delegation, or no leader took the commit"
+			      : wrep_why_no_writes(db->w);
 	if ((!last || now - last >= REFUSED_LOG_MS) &&
 	    atomic_compare_exchange_strong(&wrep_db_extra(db)->refusal_logged_ms, &last, now))
 		wrep_logf(
 			db->w, 'W',
 			"commit refused, and certain not to happen: %s; the application got an error, and "
-			"may try again%s database=%s",
-			why, delegating ? "" : " on the leader", db->name);
+			"may try again database=%s",
+			why, db->name);
 }
 
 /* raftlog: the COMMIT is refused, or unknown. */

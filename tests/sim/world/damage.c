@@ -129,7 +129,7 @@ static void hide_flips(uint8_t *buf, size_t got, uint64_t off)
 }
 
 SIM_WRAPS(wrep_pages_are_sound);
-bool __wrap_wrep_pages_are_sound(struct wrep_file *f, const uint8_t *buf, size_t got, size_t len,
+bool __wrap_wrep_pages_are_sound(struct wrep_file *f, uint8_t *buf, size_t got, size_t len,
 				 uint64_t off)
 {
 	const uint64_t version = f->db->state.version;
