@@ -103,7 +103,7 @@ class Demo:
         secret = self.workspace.base / "secret"
         created = run([PROGRAM, "secret", secret])
         assert created.code == 0, created
-        options = [*over_io_uring(), "--follow-writer=on", "--secret", str(secret)]
+        options = [*over_io_uring(), "--secret", str(secret)]
         self.cluster = Cluster(self.workspace, options=options)
         self.say("starting three nodes on 127.0.0.1, encrypted with one shared secret")
         self.cluster.start()

@@ -79,7 +79,7 @@ class Balanced:
     def __init__(self, workspace, site, say=lambda text: None):
         self.workspace = workspace
         self.site = site(workspace)
-        self.cluster = Cluster(workspace, options=["--follow-writer=on", *site.options])
+        self.cluster = Cluster(workspace, options=site.options)
         self.instances = {}
         self.say = say
         self.balancer = None

@@ -19,7 +19,7 @@ BEFORE = 2  # entries before a failover begins
 class Drive:
     def __init__(self, workspace, application, say=lambda text: None):
         self.application = application(workspace)
-        self.cluster = Cluster(workspace, options=["--follow-writer=on", *application.options])
+        self.cluster = Cluster(workspace, options=application.options)
         self.say = say
         self.count = 0
         self.stored = set()

@@ -8,7 +8,7 @@ from pathlib import Path
 import peers
 from django_site import Author, DjangoSite
 from harness import PROGRAM, Network, Node
-from places import DEFAULTS, DISK
+from places import DISK
 from sites import Instance, serve
 from spread import ONE, STALL, THREE
 from stage import BASELINE, cpu_us, figures_of, resident_kib, succeed
@@ -156,7 +156,7 @@ def record_stall(sheet, words, place, result):
 
 def join(stage, cluster, files, commit_us):
     for i in stage.runs:
-        node, leader = Node(stage.workspace, f"new{i}", options=DEFAULTS), cluster.wait_follows()
+        node, leader = Node(stage.workspace, f"new{i}"), cluster.wait_follows()
         stage.sync()
         begun = time.monotonic()
         node.start(leader.address, 200)

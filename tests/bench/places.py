@@ -11,7 +11,6 @@ SOURCES = Path(__file__).resolve().parent
 CLIENT_SOURCES = ["client.c", "connection.c", "access_sqlite.c", "access_dqlite.c", "access_etcd.c"]
 STATISTICS = ["median", "p99", "p99.9", "worst"]  # as client.c prints them, in microseconds
 DISK = "SQLite"
-DEFAULTS = ["--follow-writer=on"]  # what the harness sets otherwise for its tests
 
 
 def transports():
@@ -42,7 +41,7 @@ def build_client(workspace):
 
 class OneNode:
     def __init__(self, workspace, name, options, prefix=()):
-        self.node = Node(workspace, name, options=[*DEFAULTS, *options], prefix=prefix)
+        self.node = Node(workspace, name, options=options, prefix=prefix)
 
     def start(self):
         self.node.start()
@@ -60,7 +59,7 @@ class Nodes:
     """A cluster on this one machine, and its leader's mount."""
 
     def __init__(self, workspace, prefix, options, count=3, **more):
-        self.cluster = Cluster(workspace, count, options=[*DEFAULTS, *options], prefix=prefix, **more)
+        self.cluster = Cluster(workspace, count, options=options, prefix=prefix, **more)
 
     def start(self):
         self.cluster.start()

@@ -13,7 +13,6 @@ from pathlib import Path
 from urllib.request import urlopen
 
 from harness import PROGRAM, Node, free_port
-from places import DEFAULTS
 from sheet import number
 from stage import Stage, cpu_us, job_command, succeed
 
@@ -95,7 +94,7 @@ class Load:
         self.stage = stage
         self.name = name
         self.http = f"127.0.0.1:{free_port()}"
-        self.node = Node(stage.workspace, f"{name}{size}", options=[*DEFAULTS, "--http", self.http])
+        self.node = Node(stage.workspace, f"{name}{size}", options=["--http", self.http])
         self.nodes = [self.node]
         self.top = self.node.path("load")
         self.tar = self.node.dir / "backup.tar"
@@ -168,7 +167,7 @@ class Load:
                         answer.read()
 
     def join_and_verify(self) -> None:
-        new = Node(self.stage.workspace, f"{self.node.name}-new", options=DEFAULTS)
+        new = Node(self.stage.workspace, f"{self.node.name}-new")
         with self.measuring("join"):
             self.nodes.append(new)
             self.start(new, self.node.address)

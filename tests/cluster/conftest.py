@@ -5,6 +5,9 @@
 --soak (or DQLITEFS_SOAK=1) adds the tests marked `soak` or named in soak.list, and makes others longer.
 --share leaves the I-th of N shares of the tests, in their order: scripts/test runs those of a long
 file side by side.
+
+Any node writes, as by default. The marker `leader_only` gives one test a `cluster` or `shared_cluster` whose followers
+refuse writes.
 """
 
 import faulthandler
@@ -33,9 +36,11 @@ def soaking(config):
 
 
 def pytest_configure(config):
-    # What a shell runs in the background ignores it, and so would every daemon that a test starts.
+    # What a shell runs in the background ignores these, and so would every program that a test starts.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGQUIT, signal.SIG_DFL)
     config.addinivalue_line("markers", "soak: runs with --soak only")
+    config.addinivalue_line("markers", "leader_only: its cluster is mounted with --follow-writer=off")
     config.addinivalue_line("markers", "limit(seconds): the time limit of this test")
 
 
@@ -99,6 +104,9 @@ def pytest_runtest_setup(item):
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_call(item):
+    if item.get_closest_marker("leader_only"):  # a file's own fixture may know nothing of it
+        cluster = item.funcargs.get("cluster") or item.funcargs["shared_cluster"]
+        assert all(harness.LEADER_ONLY in node.options for node in cluster.nodes), "leader_only had no effect"
     marker = item.get_closest_marker("limit")
     seconds = marker.args[0] if marker else LIMIT
     with limited(seconds * 20 if soaking(item.config) else seconds, item.name):
@@ -177,6 +185,17 @@ def reused_cluster():
     reused.close()
 
 
+@pytest.fixture(scope="session")
+def reused_leader_only_cluster():
+    reused = Reused(lambda workspace: harness.Cluster(workspace, 3, [harness.LEADER_ONLY], prefix="shared").start())
+    yield reused
+    reused.close()
+
+
+def is_leader_only(request):
+    return request.node.get_closest_marker("leader_only") is not None
+
+
 @pytest.fixture
 def shared_node(reused_node):
     """A mount for tests that leave it as it was, but for their own database."""
@@ -186,9 +205,9 @@ def shared_node(reused_node):
 
 
 @pytest.fixture
-def shared_cluster(reused_cluster):
+def shared_cluster(request, reused_cluster, reused_leader_only_cluster):
     """Three nodes for tests that leave them running, but for their own database."""
-    cluster = reused_cluster.get()
+    cluster = (reused_leader_only_cluster if is_leader_only(request) else reused_cluster).get()
     cluster.wait_follows()
     return cluster
 
@@ -202,9 +221,9 @@ def node(workspace):
 
 
 @pytest.fixture
-def cluster(workspace):
+def cluster(request, workspace):
     """Three nodes for this test alone."""
-    return harness.Cluster(workspace).start()
+    return harness.Cluster(workspace, options=[harness.LEADER_ONLY] if is_leader_only(request) else []).start()
 
 
 @pytest.fixture

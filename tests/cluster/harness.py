@@ -22,7 +22,9 @@ import stat
 import subprocess
 import sys
 import tempfile
+import threading
 import time
+from contextlib import suppress
 from pathlib import Path
 
 TOP = Path(__file__).resolve().parents[2]
@@ -31,6 +33,10 @@ LOSSYFS = os.environ.get("LOSSYFS", str(TOP / "build" / "tests" / "lossy" / "los
 WORKERS = Path(__file__).resolve().parent / "workers"
 SQLITE3 = shutil.which("sqlite3") or "sqlite3"
 PYTHON = sys.executable
+# Any node writes, as for a user who gives no option. A test that needs a follower to refuse writes passes this.
+LEADER_ONLY = "--follow-writer=off"
+# The newest format level, to which a log rises unless it is held.
+LEVEL = int(re.search(r"define RLOG_FORMAT_LEVEL (\d+)", (TOP / "raftlog/include/format.h").read_text())[1])
 
 # Those alive, for the log tails of a failing test.
 workspaces = []
@@ -240,6 +246,11 @@ def tree(base):
                 content = hashlib.sha256(Path(path).read_bytes()).hexdigest()
             found[os.path.relpath(path, base)] = (about.st_mode, about.st_size, content)
     return found
+
+
+def stored(entry):
+    """What status says about a database, without its delegation: that differs from node to node, and moves by itself."""
+    return entry and {key: value for key, value in entry.items() if key != "delegation"}
 
 
 def sqlite3_command(path, busy_ms=0, options=()):
@@ -517,8 +528,6 @@ class LossyDisk:
 
 class Node:
     program = PROGRAM  # another one for a node that is to run another version
-    # Most tests say which node leads, and that others may not write. None: as who gives no option has it.
-    follow_writer = "off"
 
     def __init__(self, workspace, name, host="127.0.0.1", options=(), prefix=(), disk=None):
         self.workspace = workspace
@@ -555,10 +564,15 @@ class Node:
             command += ["--no-protect"]  # its directories will be removed
             if "--fuse-uring=on" not in self.options:  # that test is about the fast path
                 command += fallbacks()
-            if self.follow_writer:
-                command += [f"--follow-writer={self.follow_writer}"]
         command += self.options
         return command + (["--join", join] if join else [])
+
+    def hold_level(self, level):
+        """Before the first start: a node that is not held raises its log to the newest format level at once."""
+        self.data.mkdir(exist_ok=True)
+        result = run([PROGRAM, "upgrade", "hold", "--data", self.data, "--level", level])
+        assert result.code == 0, result
+        return self
 
     def launch(self, join=None):
         """Starts the daemon and returns at once."""
@@ -761,11 +775,10 @@ class Cluster:
 
     def start(self, timeout=30, hold=None):
         """`hold`: the format level at which the cluster stays."""
+        if hold:
+            self.nodes[0].hold_level(hold)
         self.nodes[0].start()
         self.wait_leader()
-        if hold:
-            result = run([PROGRAM, "upgrade", "hold", self.nodes[0].mnt, "--level", str(hold)])
-            assert result.code == 0, result
         for node in self.nodes[1:]:
             node.start(join=self.nodes[0].address)
         self.wait_voters(timeout=timeout)
@@ -997,8 +1010,32 @@ class Network:
             run(["ip", "netns", "del", name])
 
 
+def started_at(pid):
+    """In seconds since boot; -1: the process is gone."""
+    try:
+        ticks = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[19]
+    except (OSError, IndexError):
+        return -1
+    return int(ticks) / os.sysconf("SC_CLK_TCK")
+
+
+def command_line(pid, timeout=3):
+    """Empty if the process is gone, or hangs on some mount with its memory locked, which blocks who reads this."""
+    lines = [b""]
+
+    def read():
+        with suppress(OSError):
+            lines.append(Path(f"/proc/{pid}/cmdline").read_bytes())
+
+    reader = threading.Thread(target=read, daemon=True)
+    reader.start()
+    reader.join(timeout)
+    return lines[-1]
+
+
 class Workspace:
     def __init__(self):
+        self.made_at = int(time.clock_gettime(time.CLOCK_BOOTTIME)) - 1
         self.base = Path(
             tempfile.mkdtemp(prefix="dqlitefs-", dir=os.environ.get("DQLITEFS_TMP", "/var/tmp"))
         )
@@ -1038,16 +1075,9 @@ class Workspace:
 
     def strays(self):
         """Processes that have our directory in their command line and are not known."""
-        found = []
-        for entry in Path("/proc").iterdir():
-            if entry.name.isdigit() and int(entry.name) != os.getpid():
-                try:
-                    line = (entry / "cmdline").read_bytes()
-                except OSError:
-                    continue
-                if str(self.base).encode() in line:
-                    found.append(int(entry.name))
-        return found
+        pids = [int(name) for name in os.listdir("/proc") if name.isdigit()]
+        young = [pid for pid in pids if pid != os.getpid() and started_at(pid) >= self.made_at]
+        return [pid for pid in young if str(self.base).encode() in command_line(pid)]
 
     def close(self):
         """Ends all processes, then takes away all mounts, then the directory. Fails if a daemon has crashed."""

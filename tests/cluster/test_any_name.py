@@ -233,6 +233,7 @@ def test_ordinary_files_stay_on_their_node(workspace):
     until("the other is back", lambda: ok("cat", nodes[1].path("app.conf")) == nodes[1].name)
 
 
+@pytest.mark.leader_only
 @pytest.mark.parametrize("touched", [False, True])
 def test_writer_on_a_follower_finds_it_locked(cluster, touched):
     leader, node = cluster.wait_follows(), cluster.followers()[0]
@@ -262,6 +263,7 @@ def test_writer_on_a_follower_finds_it_locked(cluster, touched):
     assert cluster.wait_same("turndb", "SELECT a FROM t") == "1\n3"
 
 
+@pytest.mark.leader_only
 def test_writer_that_polls_while_the_database_comes_is_never_refused_otherwise(shared_cluster):
     """The lock passes from the undecided file to the fence."""
     leader, node = shared_cluster.wait_follows(), shared_cluster.followers()[0]
@@ -365,17 +367,25 @@ def test_without_a_majority_it_is_made_later(cluster):
     cluster.check_sound("turndb")
 
 
+CONTAINER = ["unshare", "-Urpfm", "--mount-proc", "--propagation", "slave", "sqlite3"]
+
+
 def test_application_in_namespaces_of_its_own_makes_databases(shared_cluster, unnamed):
     """What decides is asked about a process that has another number there."""
     leader, follower = shared_cluster.wait_follows(), shared_cluster.followers()[0]
-    container = ["unshare", "-Urpfm", "--mount-proc", "--propagation", "slave", "sqlite3"]
     for mode in ("DELETE", "WAL", "OFF"):
         name = f"{unnamed}_{mode}"
         script = f"PRAGMA journal_mode={mode}; CREATE TABLE t(a); INSERT INTO t VALUES(1);"
-        ok(*container, leader.path(name), script)
+        ok(*CONTAINER, leader.path(name), script)
         shared_cluster.check_sound(name)
         assert shared_cluster.wait_same(name, "SELECT a FROM t") == "1"
-    refused = run([*container, str(follower.path(unnamed)), "CREATE TABLE t(a)"])
+    ok(*CONTAINER, follower.path(unnamed), "CREATE TABLE t(a); INSERT INTO t VALUES(2);")
+    assert shared_cluster.wait_same(unnamed, "SELECT a FROM t") == "2"
+
+
+@pytest.mark.leader_only
+def test_application_in_namespaces_is_locked_out_by_a_refusing_follower(shared_cluster, unnamed):
+    refused = run([*CONTAINER, shared_cluster.followers()[0].path(unnamed), "CREATE TABLE t(a)"])
     assert "database is locked" in refused.err, refused
 
 

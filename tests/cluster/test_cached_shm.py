@@ -112,7 +112,7 @@ def test_follower_killed_together_with_its_guard_ends(cluster, db):
     cluster.wait_shown(db)
     with Connection(follower, db) as reader:
         assert reader.value("SELECT n FROM n") == 0
-        sql(leader, db, "UPDATE n SET n=1")
+        sql(leader, db, "UPDATE n SET n=1", busy_ms=10000)
         cluster.wait_shown(db)
         assert reader.value("SELECT n FROM n") == 1
         assert "-shm" not in Path(f"/proc/{follower.process.pid}/maps").read_text()

@@ -62,7 +62,7 @@ class Load:
 
 
 def test_writers_on_all_nodes_go_on_when_a_hold_ends(workspace):
-    cluster = Cluster(workspace, options=["--follow-writer=on"]).start(hold=5)
+    cluster = Cluster(workspace).start(hold=5)
     load = Load(cluster)
     load.wait_for_all()
     assert not any(node.status()["delegations"]["on"] for node in cluster.nodes)
@@ -80,7 +80,7 @@ def test_writers_on_all_nodes_go_on_while_the_release_is_upgraded_node_by_node(w
         release = former.program(former.RELEASE)
     except former.Unavailable as error:
         pytest.skip(str(error))
-    cluster = Cluster(workspace, options=["--follow-writer=on"])
+    cluster = Cluster(workspace)
     for node in cluster.nodes:
         node.program = release
     load = Load(cluster.start())
@@ -105,7 +105,7 @@ def test_creator_from_before_the_change_over_learns_that_it_has_no_readers(works
     with Connection(leader, db) as writer:
         writer.execute("CREATE TABLE t(x)")
         assert run([PROGRAM, "upgrade", "finalize", leader.mnt]).code == 0
-        until("the log needs level 6", lambda: leader.status()["format"]["needed"] == 6)
+        until("the log is raised", lambda: leader.status()["format"]["needed"] >= 6)
 
         def commits_alone():
             before = leader.status()["reads"]["waits"]
@@ -117,7 +117,7 @@ def test_creator_from_before_the_change_over_learns_that_it_has_no_readers(works
 
 
 def test_appends_of_two_nodes_are_kept_while_leadership_follows_the_writer(workspace):
-    cluster = Cluster(workspace, 2, ["--follow-writer=on"]).start(hold=5)
+    cluster = Cluster(workspace, 2).start(hold=5)
     cluster.nodes[0].path("log").write_text("start\n")
     until("both have the file", cluster.nodes[1].path("log").exists)
     with open(cluster.nodes[0].path("log"), "ab", 0) as first, open(cluster.nodes[1].path("log"), "ab", 0) as second:

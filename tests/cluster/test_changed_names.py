@@ -11,7 +11,7 @@ from test_ordinary_files import python
 def following():
     """Three nodes whose leadership follows the writer. No request gives up within a test's time limit."""
     with Workspace() as workspace:
-        options = ["--follow-writer=on", "--commit-timeout", "100", "--log-size", "4M"]
+        options = ["--commit-timeout", "100", "--log-size", "4M"]
         yield Cluster(workspace, options=options).start(hold=5)
 
 

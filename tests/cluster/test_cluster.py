@@ -202,6 +202,7 @@ def test_wal_on_followers_stays_bounded_under_constant_writing(shared_cluster, d
 # --- who may write -------------------------------------------------------------------------------
 
 
+@pytest.mark.leader_only
 @pytest.mark.parametrize("mode", ["delete", "wal"])
 def test_follower_refuses_writers_with_busy_and_serves_readers(shared_cluster, db, mode):
     leader = shared_cluster.leader()
@@ -225,6 +226,7 @@ def test_follower_refuses_writers_with_busy_and_serves_readers(shared_cluster, d
     assert shared_cluster.wait_same(db, "SELECT group_concat(a) FROM t") == "1,4"
 
 
+@pytest.mark.leader_only
 def test_follower_refuses_to_create_a_database(shared_cluster, db):
     follower = shared_cluster.followers()[0]
     with pytest.raises(SqlError):
@@ -235,6 +237,7 @@ def test_follower_refuses_to_create_a_database(shared_cluster, db):
     shared_cluster.check_sound(db)
 
 
+@pytest.mark.leader_only
 def test_follower_refuses_removal_and_attributes(shared_cluster, db):
     sql(shared_cluster.leader(), db, "CREATE TABLE t(a);")
     shared_cluster.wait_equal()
@@ -250,7 +253,7 @@ def test_follower_reader_with_a_long_snapshot_does_not_stop_the_others(shared_cl
     leader, follower = shared_cluster.leader(), shared_cluster.followers()[0]
     sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES(0);")
     assert shared_cluster.wait_same(db, "SELECT a FROM t") == "0"
-    with Connection(follower, db) as old, Connection(leader, db) as writer:
+    with Connection(follower, db) as old, Connection(leader, db, busy_ms=10000) as writer:
         old.execute("BEGIN")
         assert old.value("SELECT count(*) FROM t") == 1
         for _ in range(300):
@@ -310,8 +313,7 @@ def test_transfer_without_a_name_finds_a_successor(shared_cluster, db):
     new = transfer(shared_cluster)
     assert new is not old
     sql(new, db, "CREATE TABLE t(a);", busy_ms=10000)
-    with pytest.raises(SqlError):
-        sql(old, db, "CREATE TABLE u(a);")
+    sql(old, db, "CREATE TABLE u(a);", busy_ms=10000)
     shared_cluster.check_sound(db)
 
 
@@ -329,6 +331,7 @@ def test_transfer_from_a_follower_or_to_a_stranger_is_refused_in_one_line(shared
     shared_cluster.wait_follows()
 
 
+@pytest.mark.leader_only
 def test_waiting_writer_on_a_follower_goes_on_after_transfer(shared_cluster, db):
     """The busy timeout bridges the change of the leader."""
     old = shared_cluster.leader()
@@ -346,6 +349,7 @@ def test_waiting_writer_on_a_follower_goes_on_after_transfer(shared_cluster, db)
             former.execute("INSERT INTO t VALUES(3)")
 
 
+@pytest.mark.leader_only
 @pytest.mark.parametrize("mode", ["delete", "wal"])
 def test_writers_on_all_nodes_go_on_through_repeated_transfers(cluster, db, mode):
     sql(
@@ -475,7 +479,7 @@ def test_reader_that_holds_up_replication_can_open_other_databases(workspace, db
         reader.execute("BEGIN")
         assert reader.value("SELECT count(*) FROM t") == 1
         for name in (db, other):
-            sql(leader, name, "INSERT INTO t VALUES(2);")
+            sql(leader, name, "INSERT INTO t VALUES(2);", busy_ms=10000)
         sql(leader, third, "CREATE TABLE t(a);")
         until("the other has it", lambda: sql_so_far(follower, other, "SELECT count(*) FROM t") == "2")
         assert sql(follower, db, "SELECT count(*) FROM t", busy_ms=5000) == "1"

@@ -125,8 +125,6 @@ def test_every_unconventional_metric_name_has_a_conventional_twin(workspace):
     cluster = Cluster(workspace, 2)
     port = free_port()
     cluster.nodes[1].options += ["--http", f"127.0.0.1:{port}"]
-    for node in cluster.nodes:
-        node.follow_writer = "on"
     sql(cluster.start(hold=5).nodes[1], "app.db", "CREATE TABLE t(a)", busy_ms=20000)  # requests leadership
     text = get(port, "/metrics")[1]
     types = dict(re.findall(r"^# TYPE (\w+) (\w+)", text, re.M))

@@ -177,7 +177,7 @@ def is_locked_out(application):
 
 
 def test_lead_does_not_follow_a_writer_whose_mount_is_taken_away(workspace, db):
-    cluster = Cluster(workspace, options=("--follow-writer=on",)).start()
+    cluster = Cluster(workspace).start()
     former = cluster.leader()
     sql(former, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
     with Connection(former, db) as application:

@@ -119,7 +119,7 @@ def test_follower_that_cannot_create_a_wal_waits(workspace, db):
     with Connection(victim, db, busy_ms=5000) as reader:
         reader.execute("SELECT n FROM t")
         take_every_block(disk)
-        sql(first, db, "PRAGMA journal_mode=wal; UPDATE t SET n = 1;", busy_ms=5000)
+        sql(first, db, "BEGIN IMMEDIATE; COMMIT; PRAGMA journal_mode=wal; UPDATE t SET n = 1;", busy_ms=5000)
         until("it waits or has ended", lambda: "disk full" in victim.log_text() or not victim.running)
         assert victim.running
         make_room(disk)

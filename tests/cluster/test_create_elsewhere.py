@@ -1,4 +1,4 @@
-"""An application creates a database on a node that does not lead: it waits, as for any writer there."""
+"""An application creates a database on a node that does not lead. With --follow-writer=off it waits, as any writer there."""
 
 import os
 import signal
@@ -33,6 +33,7 @@ def follower(shared_cluster):
     return shared_cluster.followers()[0]
 
 
+@pytest.mark.leader_only
 def test_create_on_a_follower_finds_it_locked_and_leaves_nothing(shared_cluster, follower, db):
     with Connection(follower, db) as first, Connection(follower, db, busy_ms=300) as second:
         assert first.execute("SELECT count(*) FROM sqlite_schema") == [(0,)]
@@ -55,6 +56,7 @@ def test_create_on_a_follower_finds_it_locked_and_leaves_nothing(shared_cluster,
     assert sql(follower, db, "SELECT a FROM t", busy_ms=5000) == "1"
 
 
+@pytest.mark.leader_only
 @pytest.mark.parametrize("mode", MODES)
 def test_busy_timeout_bridges_until_the_node_leads(cluster, db, mode):
     node = cluster.followers()[0]
@@ -79,6 +81,7 @@ def test_busy_timeout_bridges_until_the_node_leads(cluster, db, mode):
     until("it is gone", lambda: all(db not in listed(one) for one in cluster.nodes))
 
 
+@pytest.mark.leader_only
 @pytest.mark.parametrize("mode", MODES)
 def test_open_database_is_that_which_another_node_creates(shared_cluster, follower, db, mode):
     with Connection(follower, db) as connection:
@@ -100,6 +103,7 @@ def test_open_database_is_that_which_another_node_creates(shared_cluster, follow
     shared_cluster.check_sound(db)
 
 
+@pytest.mark.leader_only
 def test_writer_that_polls_while_the_database_comes_is_never_refused_otherwise(
     shared_cluster, follower
 ):
@@ -133,6 +137,7 @@ def test_writer_that_polls_while_the_database_comes_is_never_refused_otherwise(
         assert not out, f"turn {turn}: {out}"
 
 
+@pytest.mark.leader_only
 def test_what_is_no_sqlite_cannot_write_there(shared_cluster, follower, workspace):
     source = workspace.base / "source.db"
     assert run(["sqlite3", str(source), "CREATE TABLE t(a)"]).code == 0
@@ -171,6 +176,7 @@ def test_what_is_no_sqlite_cannot_write_there(shared_cluster, follower, workspac
     check_nowhere(shared_cluster, "tool.db")
 
 
+@pytest.mark.leader_only
 def test_name_that_becomes_another_thing_is_lost_to_who_waits(cluster):
     leader, node = cluster.leader(), cluster.followers()[0]
     sql(leader, "old.db", "CREATE TABLE t(a); INSERT INTO t VALUES(3);")
@@ -192,6 +198,7 @@ def test_name_that_becomes_another_thing_is_lost_to_who_waits(cluster):
     cluster.check_sound("new.db")
 
 
+@pytest.mark.leader_only
 @pytest.mark.parametrize("how", ["term", "umount", "kill9"])
 def test_node_ends_while_a_database_is_waited_for(cluster, how):
     node = cluster.followers()[0]

@@ -4,9 +4,24 @@ The tests share one cluster. The rules themselves are tested in tests/unit/test_
 """
 
 import re
+import subprocess
 
 import pytest
-from harness import PROGRAM, PYTHON, WORKERS, Cluster, Connection, Network, SqlError, Workspace, run, sql, until
+from harness import (
+    LEADER_ONLY,
+    PROGRAM,
+    PYTHON,
+    WORKERS,
+    Cluster,
+    Connection,
+    Hang,
+    Network,
+    SqlError,
+    Workspace,
+    run,
+    sql,
+    until,
+)
 from test_follow import MODES, SCHEMA, acknowledged, check_order, counting, strike
 
 LOCKED = "SQLITE_BUSY"
@@ -23,7 +38,7 @@ def wait_delegating(cluster):
 def shared():
     with Workspace() as workspace:
         network = Network(workspace, 3)
-        cluster = Cluster(workspace, options=["--follow-writer=on"], hosts=network.hosts, prefixes=network.prefixes())
+        cluster = Cluster(workspace, hosts=network.hosts, prefixes=network.prefixes())
         cluster.network = network
         yield cluster.start()
 
@@ -57,6 +72,10 @@ def holder(cluster, db):
     return cluster.wait_leader().database(db)["delegation"]["holder"]
 
 
+def node_id(node):
+    return node.status()["node"]
+
+
 def is_refused(connection, statement=INCREMENT):
     try:
         connection.execute(statement)
@@ -82,6 +101,29 @@ def test_program_that_is_alone_needs_no_busy_timeout_on_any_node(cluster, db, mo
             sql(node, db, script)
     assert cluster.wait_same(db, VALUE) == str(len(scripts) * len(cluster.nodes))
     assert cluster.wait_follows().status()["term"] == term
+
+
+@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
+def test_open_does_not_overtake_the_opening_of_the_fence(cluster, db, mode):
+    """The delegation has come, but the applier has had no processor yet, and the fence is still closed."""
+    make(cluster, db, mode)
+    late, other = cluster.followers()
+    with alone(other, db), Connection(late, db) as fenced:
+        assert fenced.value(VALUE) == 0
+    wait_closed(cluster, db)
+    command = [PYTHON, "-B", WORKERS / "hold_thread.py", str(late.process.pid), "applier"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holding:
+        assert holding.stdout.readline() == b"held\n"
+        idle = Connection(late, db)
+        idle.send("SELECT 1")
+        until("its open has fetched the delegation", lambda: late.database(db)["delegation"]["holder"] == node_id(late))
+        writer = Connection(late, db)
+        writer.send(INCREMENT)
+        with pytest.raises(Hang):
+            writer.receive(0.5)
+    with idle, writer:
+        writer.receive()
+    assert cluster.wait_same(db, VALUE) == "1"
 
 
 def test_open_transactions_on_three_nodes_commit_side_by_side(cluster, db):
@@ -247,7 +289,7 @@ def test_leader_that_does_not_follow_writers_is_the_only_writer(cluster, db):
     make(cluster, db)
     jealous, other = cluster.followers()
     usual = jealous.options
-    jealous.options = ["--follow-writer=off"]
+    jealous.options = [LEADER_ONLY]
     restart(cluster, jealous)
     wait_closed(cluster, db)
     with alone(other, db) as first, Connection(jealous, db) as second:

@@ -13,7 +13,7 @@ def drain(node, *options):
 
 
 def test_drained_node_hands_over_and_asks_for_nothing(workspace, db):
-    cluster = Cluster(workspace, options=["--follow-writer=on"]).start()
+    cluster = Cluster(workspace).start()
     node = cluster.leader()
     sql(node, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
     cluster.wait_equal()

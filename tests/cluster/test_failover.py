@@ -174,6 +174,7 @@ def test_random_kills_of_any_number_of_nodes_lose_nothing(cluster, db):
     assert cluster.check_rows(db, writers) > 0
 
 
+@pytest.mark.leader_only
 def test_commits_refused_because_leadership_moved_are_told_in_the_log(cluster):
     leader = cluster.wait_leader()
     writers = {}
@@ -198,6 +199,7 @@ def test_commits_refused_because_leadership_moved_are_told_in_the_log(cluster):
         assert cluster.wait_same(db, "SELECT count(*) FROM t") == "0"
 
 
+@pytest.mark.leader_only
 def test_group_refused_because_leadership_moved_is_told_in_the_log(cluster):
     leader = cluster.wait_leader()
     with Connection(leader, "one.db") as writer:

@@ -12,7 +12,7 @@ CONFINED = ["setpriv", "--pdeathsig=KILL", "--bounding-set=-all," + ",".join(f"+
 
 @pytest.mark.parametrize("mode", ["WAL", "DELETE"])
 def test_follower_reads_and_writes_without_dac_read_search(workspace, db, mode):
-    cluster = Cluster(workspace, options=["--follow-writer=on"], prefixes=[CONFINED] * 3).start()
+    cluster = Cluster(workspace, prefixes=[CONFINED] * 3).start()
     sql(cluster.leader(), db, f"PRAGMA journal_mode={mode}; CREATE TABLE t(x); INSERT INTO t VALUES(1)")
     cluster.wait_shown(db)
     follower = cluster.followers()[0]

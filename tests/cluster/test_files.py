@@ -185,6 +185,16 @@ def test_error_reaches_the_command_that_caused_it(cluster):
     refused(leader, "too long", "mkdir", "n" * 256)
     assert "refused to create" in leader.log_text() or "refused link" in leader.log_text()
     follower = cluster.followers()[0]
+    refused(follower, "not empty", "rmdir", "a")
+    refused(follower, "File exists", "mkdir", "a")
+    wait_listed(cluster.nodes, ["a", "a/b", "a/x.db"])
+
+
+@pytest.mark.leader_only
+def test_refusing_follower_changes_no_name(cluster):
+    leader, follower = cluster.wait_leader(), cluster.followers()[0]
+    ok("mkdir", "-p", "a/b", node=leader)
+    make(leader, "a/x.db", 1)
     until("the follower has it", lambda: "a/x.db" in listing(follower))
     refused(follower, "Read-only", "mkdir", "c")
     refused(follower, "Read-only", "rmdir", "a/b")
@@ -363,7 +373,7 @@ def test_reader_of_a_renamed_database_loses_it(cluster, mode):
         reader.execute("BEGIN")
         assert reader.value("SELECT count(*) FROM t") == 1
         if mode == "WAL":
-            sql(leader, "x.db", "INSERT INTO t VALUES(2)")
+            sql(leader, "x.db", "INSERT INTO t VALUES(2)", busy_ms=10000)
         other.execute("BEGIN")
         assert other.value("SELECT x FROM t") == 5
         ok("mv", "x.db", "y.db", node=leader)

@@ -69,7 +69,7 @@ def wait_delegating(cluster):
 @pytest.fixture(scope="module")
 def nodes():
     with Workspace() as workspace:
-        cluster = Cluster(workspace, options=["--follow-writer=on", "--commit-timeout", "30"]).start()
+        cluster = Cluster(workspace, options=["--commit-timeout", "30"]).start()
         yield cluster
 
 
@@ -298,7 +298,7 @@ def test_files_and_databases_are_copied_in_on_any_node(cluster, tmp_path, tool):
 
 
 def test_import_and_restore_work_on_followers(workspace, tmp_path):
-    cluster = Cluster(workspace, options=["--follow-writer=on"]).start()
+    cluster = Cluster(workspace).start()
     wait_delegating(cluster)
     leader, (first, second) = cluster.wait_follows(), cluster.followers()
     source, backup = tmp_path / "source", tmp_path / "backup.tar"

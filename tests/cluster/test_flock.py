@@ -3,7 +3,7 @@
 import signal
 
 import pytest
-from harness import Cluster, Network, Node, Workspace, over_io_uring, run, sql, until
+from harness import LEADER_ONLY, PROGRAM, Cluster, Network, Node, Workspace, over_io_uring, run, sql, until
 from test_lock_files import finish, start, wait_everywhere
 from test_ordinary_files import python
 from test_views import OF_ITS_OWN
@@ -69,7 +69,7 @@ def start_cluster(workspace, *options, **places):
 def three():
     """Its lease is the shortest that there is."""
     with Workspace() as workspace:
-        yield start_cluster(workspace, "--follow-writer=on", "--election-timeout", "1250")
+        yield start_cluster(workspace, "--election-timeout", "1250")
 
 
 @pytest.fixture
@@ -262,7 +262,7 @@ def test_commit_that_arrives_after_the_lease_has_ended_is_refused(workspace, age
         network = Network(workspace, 3)
     except OSError as error:
         pytest.skip(f"no network namespaces here: {error}")
-    options = "--follow-writer=on", "--election-timeout", "1250", "--commit-timeout", "60"
+    options = "--election-timeout", "1250", "--commit-timeout", "60"
     cluster = start_cluster(workspace, *options, hosts=network.hosts, prefixes=network.prefixes())
     holder, waiter = agents(*cluster.followers(), name="late")
     assert holder("flock(fd, EX), os.write(fd, b'old'), os.fsync(fd)") == "(None, 3, None)"
@@ -279,14 +279,28 @@ def test_commit_that_arrives_after_the_lease_has_ended_is_refused(workspace, age
 
 
 def test_lock_of_a_single_node_excludes_the_node_that_joins(workspace, agents):
-    cluster = Cluster(workspace, 2, options=["--follow-writer=on"])
+    cluster = Cluster(workspace, 2)
     first, second = cluster.nodes
     first.start()
     python(first, "open('job', 'w').write('x')")
     (a,) = agents(first, name="job")
     assert a("flock(fd, EX)") == DONE
+    second.start(join=first.address)
+    (b,) = agents(second, name="job")
+    assert b("flock(fd, SH | NB)") == BUSY
+
+
+def test_lock_of_a_held_node_is_widened_when_the_hold_ends(workspace, agents):
+    cluster = Cluster(workspace, 2)
+    first, second = cluster.nodes
+    first.hold_level(5).start()
+    python(first, "open('job', 'w').write('x')")
+    (a,) = agents(first, name="job")
+    assert a("flock(fd, EX)") == DONE
     assert [lock["scope"] for lock in first.status()["flocks"]] == ["node"]
     second.start(join=first.address)
+    cluster.wait_voters()
+    assert run([PROGRAM, "upgrade", "finalize", first.mnt]).code == 0
     until("level 6", lambda: second.status()["format"]["needed"] >= 6)
     until("it is widened", lambda: first.status()["flocks"][0]["scope"] == "cluster")
     (b,) = agents(second, name="job")
@@ -294,7 +308,7 @@ def test_lock_of_a_single_node_excludes_the_node_that_joins(workspace, agents):
 
 
 def test_lock_holds_across_nodes_that_do_not_follow_writers(workspace, agents):
-    cluster = start_cluster(workspace, "--follow-writer=off")
+    cluster = start_cluster(workspace, LEADER_ONLY)
     leader, follower = cluster.wait_follows(), cluster.followers()[0]
     python(leader, "open('job', 'w').write('x')")
     wait_everywhere(cluster, "job", "x")

@@ -41,7 +41,6 @@ def cluster():
         network = Network(workspace, 3)
         cluster = Cluster(
             workspace,
-            options=["--follow-writer=on"],
             hosts=network.hosts,
             prefixes=network.prefixes(),
         )

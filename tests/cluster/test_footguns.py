@@ -72,6 +72,7 @@ def test_reader_that_keeps_replication_out_is_named(shared_cluster, db):
     assert follower.database(db)["held_by"] == ""
 
 
+@pytest.mark.leader_only
 @pytest.mark.limit(240)
 def test_loop_of_refused_writers_is_told_of_once_and_by_status(shared_cluster, db):
     leader, follower = shared_cluster.leader(), shared_cluster.followers()[0]

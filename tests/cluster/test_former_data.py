@@ -66,8 +66,9 @@ def test_former_data_is_all_there(former):
 
 def test_former_data_lets_the_lead_stay_until_somebody_switches_it_on(former):
     node = former[0].nodes[0]
+    usual = node.options
     for option, follows in ((None, False), ("on", True), (None, True), ("off", False), (None, True)):
-        node.follow_writer = option
+        node.options = [*usual, f"--follow-writer={option}"] if option else usual
         assert start(node).status()["follow_writer"]["on"] == follows, option
         node.stop()
     assert node.log_text().count("as before the upgrade") == 1

@@ -2,7 +2,7 @@
 on the wire and on the disk, in all roles; so a cluster is upgraded node by node, and back.
 
 Where this tree can write newer forms it does not before all members read them, so the former landing never
-meets one here.
+meets one here. A node of this tree that starts alone is held for that.
 """
 
 import json
@@ -145,7 +145,7 @@ def test_data_directory_is_read_by_the_other_version_and_back(workspace, program
     reader = programs[other(writer)]
     node = Node(workspace, "n1")
     node.program = programs[writer]
-    node.start()
+    node.hold_level(1).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     names = write_all_kinds(node, db)
     contents = {name: sql(node, name, ".sha3sum --schema", busy_ms=5000) for name in names}
@@ -185,7 +185,7 @@ def test_each_follows_the_other_and_takes_over_from_it(workspace, programs, db, 
     leader, second, third = cluster.nodes
     if first == "present":
         leader.options.append("--xattrs")
-    cluster.start()
+    cluster.start(hold=1 if first == "present" else None)
     names = write_all_kinds(leader, db)
     if first == "present":  # what the others cannot read is refused, and never sent
         assert run(["ln", "-s", names[0], leader.path("link")]).code == 1
@@ -228,6 +228,8 @@ def test_each_gets_its_databases_from_the_other(workspace, programs, db, first):
     programs = programs()
     cluster = mixed(workspace, programs, first, other(first), options=["--log-size", "16M"])
     old, new = cluster.nodes
+    if first == "present":
+        old.hold_level(1)
     old.start()
     until("the node leads", lambda: old.status()["role"] == "leader")
     beginning = segments(old)

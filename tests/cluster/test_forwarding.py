@@ -17,8 +17,6 @@ DRIFT_SECONDS = 16  # the most that the periods of fusefs/daemon/drift.h take
 def started():
     with Workspace() as workspace:
         cluster = Cluster(workspace)
-        for node in cluster.nodes:
-            node.follow_writer = "on"
         yield cluster.start()
 
 

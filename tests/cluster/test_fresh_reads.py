@@ -67,8 +67,6 @@ def test_new_connection_sees_each_commit(shared_cluster, db, connect, mode):
 @pytest.mark.parametrize("mode", ["WAL", "DELETE"])
 def test_every_node_sees_the_commits_of_every_other(workspace, connect, mode):
     cluster = Cluster(workspace)
-    for node in cluster.nodes:
-        node.follow_writer = "on"
     nodes = fresh_nodes(cluster.start())
     counter(connect(nodes[0].path("a.db")), mode)
     connections = [connect(node.path("a.db")) for node in nodes]

@@ -412,13 +412,15 @@ def test_leader_with_a_full_disk_hands_over(workspace, disks, db):
         # by its majority, while the first is still full
         until("another one writes", lambda: try_sql(new, db, again), 30, 0.2)
         assert connection.value("SELECT count(*) FROM t") == ROWS
-    writer = Writer([new], "more.db", "--rows", 20, "--body", 3000)
-    writer.wait_acks(50, 60)
+    # A fixed amount: a read on the full node takes seconds, in which a writer could exceed the whole disk.
+    options = ["more.db", "--rows", 20, "--body", 3000]
+    writers = [Writer([new], *options, "--count", 50)]
+    writers[0].wait()
     assert sql(leader, db, "SELECT count(*) FROM t", busy_ms=5000) == str(ROWS)
     disk.give_back()
-    writer.wait_acks(20, 60)
-    writer.stop()
-    cluster.check_rows("more.db", [writer], 60)
+    writers.append(Writer([new], *options, "--count", 20))
+    writers[1].wait()
+    cluster.check_rows("more.db", writers, 60)
     cluster.check_sound(db)
     check_turn(leader, db, turn + 1)
 

@@ -88,17 +88,18 @@ def hold(node):
 
 
 def make_it_wait_for_itself(cluster, db):
-    """A node that had to give up leadership, whose applier waits for the file that it opens to
+    """A node that has to give up a delegation, whose applier waits for the file that it opens to
     keep writers away; what holds it; and the application for whose sake it does so."""
-    node = cluster.wait_follows()
+    node, other = cluster.wait_follows(), cluster.followers()[0]
     sql(node, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES(1);")
     cluster.check_sound(db)
     application = Connection(node, db)
     assert application.value("SELECT count(*) FROM t") == 1
     holder = hold(node)
-    result = run([PROGRAM, "transfer", str(node.mnt)])
-    assert result.code == 0, result
+    rival = Connection(other, db, busy_ms=60000)
+    rival.send("BEGIN IMMEDIATE")
     until("the applier waits for itself", lambda: waits_for_itself(node))
+    rival.kill9()
     return node, holder, application
 
 

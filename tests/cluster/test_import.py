@@ -226,6 +226,7 @@ def test_import_of_the_mount_point_takes_what_the_mount_hides(workspace, source)
     assert run(["cat", node.path("notes.txt")]).out == "no database"
 
 
+@pytest.mark.leader_only
 def test_import_is_refused_where_nobody_may_write(shared_cluster, workspace):
     follower = shared_cluster.followers()[0]
     result = carry("import", workspace.base, follower.mnt)

@@ -5,7 +5,7 @@ import textwrap
 import time
 
 import pytest
-from harness import PYTHON, Cluster, Connection, SqlError, run, sql, until
+from harness import LEADER_ONLY, PYTHON, Cluster, Connection, SqlError, run, sql, until
 
 MAKE = "PRAGMA journal_mode=DELETE; CREATE TABLE t(x); INSERT INTO t VALUES(0);"
 # Such tests read the old state beside the reader. With fresh reads the database is locked then (test_fresh_reads.py).
@@ -125,6 +125,7 @@ def test_reader_does_not_make_the_log_grow(workspace, mode, size):
     until("status says so", lambda: follower.database("a.db")["behind"] == 0)
 
 
+@pytest.mark.parametrize("cluster", [(LEADER_ONLY,)], indirect=True, ids=["leader_only"])
 def test_node_whose_database_lags_can_lead(cluster, kept_out):
     """And takes the database away from who keeps it busy, since nobody could write it."""
     leader, follower, reader = kept_out
@@ -262,7 +263,8 @@ def make_wal_database(cluster):
 
 
 def leave_wal_mode(leader):
-    assert sql(leader, "a.db", "PRAGMA journal_mode=DELETE", busy_ms=5000) == "delete"
+    script = "BEGIN IMMEDIATE; COMMIT; PRAGMA journal_mode=DELETE"  # the PRAGMA does not ask for the delegation
+    assert sql(leader, "a.db", script, busy_ms=5000) == "delete"
     sql(leader, "a.db", "INSERT INTO t VALUES(1)", busy_ms=5000)
 
 

@@ -33,7 +33,7 @@ def slow(workspace, tmp_path_factory):
     flag = workspace.base / "slow"
     flag.touch()
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'slow_write')}", f"SLOW_WHILE={flag}"]
-    return Cluster(workspace, options=["--follow-writer=on"], prefixes=[prefix] * 3).start(), flag
+    return Cluster(workspace, prefixes=[prefix] * 3).start(), flag
 
 
 def begin_copy(cluster, node, content):
@@ -86,7 +86,7 @@ def test_nodes_that_are_killed_meanwhile_finish_it_from_the_log(slow):
 
 
 def test_replacing_appending_and_overwriting_give_the_same_bytes_everywhere(workspace):
-    cluster = Cluster(workspace, options=["--follow-writer=on"]).start()
+    cluster = Cluster(workspace).start()
     content = bytearray()
     steps = [("wb", 0, 9 * MIB + 1), ("wb", 0, 4 * MIB), ("ab", 4 * MIB, 5 * MIB - 7), ("r+b", MIB + 5, 3 * MIB)]
     for i, (mode, offset, count) in enumerate(steps):

@@ -17,6 +17,7 @@ from harness import (
     run,
     sql,
     sqlite3_command,
+    stored,
     until,
 )
 
@@ -135,7 +136,7 @@ def test_large_transaction_reaches_all_in_bounded_memory(cluster, mode, soak):
     hot, _ = cluster.followers()
     with Connection(hot, "a.db", busy_ms=10000, timeout=60) as reader:
         assert reader.value("SELECT count(*) FROM t") == 0
-        sql(leader, "a.db", load(pages), timeout=300)
+        sql(leader, "a.db", load(pages), timeout=300, busy_ms=10000)
         until(
             "the reader sees it",
             lambda: reader.value("SELECT count(*) FROM t") == pages,
@@ -143,7 +144,7 @@ def test_large_transaction_reaches_all_in_bounded_memory(cluster, mode, soak):
         )
         cluster.wait_equal(120)
         # VACUUM writes all of them again, and the database shrinks
-        sql(leader, "a.db", "DELETE FROM t WHERE i % 3; VACUUM;", timeout=300)
+        sql(leader, "a.db", "DELETE FROM t WHERE i % 3; VACUUM;", timeout=300, busy_ms=10000)
         cluster.wait_equal(120)
         assert reader.value("SELECT count(*) FROM t") == pages // 3
     check_memory(cluster, pages)
@@ -279,7 +280,7 @@ def test_transaction_over_the_limit_changes_nothing(limited_node, mode):
         with pytest.raises(SqlError, match="database or disk is full"):
             sql(node, db, attempt)
         assert sql(node, db, ".sha3sum --schema") == digest
-        assert node.database(db) == before
+        assert stored(node.database(db)) == stored(before)
     assert "--max-transaction" in node.log_text()
     with Connection(node, db) as connection:
         connection.execute("BEGIN")

@@ -13,7 +13,7 @@ from test_ordinary_files import python
 @pytest.fixture(scope="module")
 def three():
     with Workspace() as workspace:
-        cluster = Cluster(workspace, options=["--follow-writer=on"]).start()
+        cluster = Cluster(workspace).start()
         until("level 6", lambda: all(node.status()["format"]["needed"] >= 6 for node in cluster.nodes))
         yield cluster
 

@@ -24,7 +24,7 @@ for n in range(int(sys.argv[2])):
 def following():
     """Three nodes whose leadership follows the writer."""
     with Workspace() as workspace:
-        yield Cluster(workspace, options=["--follow-writer=on", "--max-file", "1M"]).start()
+        yield Cluster(workspace, options=["--max-file", "1M"]).start()
 
 
 def start(node, script, *words):

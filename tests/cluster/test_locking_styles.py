@@ -131,13 +131,15 @@ def test_closing_another_descriptor_ends_no_ofd_transaction(place, library):
 
 
 @pytest.mark.parametrize("mode", ["DELETE", "WAL"])
-def test_ofd_writer_meets_the_fence_of_a_follower(cluster, library, mode):
+def test_ofd_writer_meets_the_fence_and_gets_the_delegation(cluster, library, mode):
     leader, follower = cluster.wait_follows(), cluster.followers()[0]
     sql(leader, "a.db", f"PRAGMA journal_mode={mode}; CREATE TABLE t AS {FILL}", busy_ms=10000)
     cluster.wait_shown("a.db")
-    with Pool(follower, "a.db", "ofd", library, "busy_timeout=0") as pool:
-        with pytest.raises(SqlError, match="locked"):
-            pool.run(0, "BEGIN IMMEDIATE")
-        cluster.have_lead(follower)
-        pool.run(1, "PRAGMA busy_timeout=10000", "BEGIN IMMEDIATE", "UPDATE t SET v = 1", "COMMIT")
+    with Connection(leader, "a.db", busy_ms=10000) as holder:
+        holder.execute("BEGIN IMMEDIATE")
+        with Pool(follower, "a.db", "ofd", library, "busy_timeout=0") as pool:
+            with pytest.raises(SqlError, match="locked"):
+                pool.run(0, "BEGIN IMMEDIATE")
+            holder.execute("COMMIT")
+            pool.run(1, "PRAGMA busy_timeout=10000", "BEGIN IMMEDIATE", "UPDATE t SET v = 1", "COMMIT")
     assert cluster.wait_same("a.db", ROWS) == "200|200"

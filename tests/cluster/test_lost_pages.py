@@ -1,5 +1,6 @@
 """A writer loses the pages that it has written before it comes to commit them: its COMMIT fails."""
 
+import os
 import signal
 import textwrap
 from pathlib import Path
@@ -19,7 +20,8 @@ COMMITS = {
 def cluster(workspace, request):
     """With the parameter "contained" its daemons have processes of their own, and see no application's."""
     prefix = ["unshare", "--pid", "--fork", "--kill-child"] if getattr(request, "param", "") == "contained" else []
-    cluster = Cluster(workspace, options=("--reader-limit", "1"), prefixes=[prefix] * 3).start()
+    options = ("--reader-limit", "1", "--election-timeout", "1500")
+    cluster = Cluster(workspace, options=options, prefixes=[prefix] * 3).start()
     for db in ("a.db", "b.db"):
         sql(cluster.wait_follows(), db, "CREATE TABLE t(x); INSERT INTO t VALUES('first');", busy_ms=5000)
     return cluster
@@ -51,14 +53,22 @@ def check_rows(cluster, db, rows):
         assert sql(node, db, "SELECT group_concat(x) FROM t", busy_ms=5000) == rows
 
 
+def daemon_of(node):
+    """Its process ID here. A contained daemon is the child of `unshare`."""
+    pid = node.process.pid
+    return int(Path(f"/proc/{pid}/task/{pid}/children").read_text()) if node.prefix else pid
+
+
 def overtake(cluster, kill_at, how):
-    """(node, writer): another node has written a.db while the writer stood still; its own leads again."""
-    node, other = cluster.wait_follows(), cluster.followers()[0]
+    """(node, writer): another node has written a.db while the writer stood still, and its daemon too."""
+    node, other = cluster.followers()
     writer = stop_at_commit(node, kill_at, how)
-    cluster.have_lead(other)
-    sql(other, "a.db", "INSERT INTO t VALUES('other')", busy_ms=10000)
+    daemon = daemon_of(node)
+    os.kill(daemon, signal.SIGSTOP)  # until it has lost its delegations
+    sql(other, "a.db", "INSERT INTO t VALUES('other')", busy_ms=15000)
+    os.kill(daemon, signal.SIGCONT)
     until("it is taken away", lambda: "file handles are revoked" in node.log_text())
-    return cluster.have_lead(node), writer
+    return node, writer
 
 
 @pytest.mark.parametrize("how", COMMITS)

@@ -40,7 +40,10 @@ def test_dead_member_is_removed_and_counts_no_more(cluster, db):
     with pytest.raises(SqlError):
         sql(leader, db, "INSERT INTO t VALUES(2)")
     other.start()
-    sql(cluster.wait_leader(), db, "INSERT INTO t VALUES(3)", busy_ms=10000)  # either may be elected
+    leader = cluster.wait_leader()  # either may be elected
+    sql(leader, f"later_{db}", "CREATE TABLE t(a)", busy_ms=10000)  # behind it, the unknown outcome is decided
+    cluster.wait_shown(db)
+    sql(leader, db, "INSERT INTO t VALUES(3)", busy_ms=10000)
     cluster.check_sound(db)
 
 

@@ -171,7 +171,7 @@ def test_move_from_a_follower_removes_nothing_that_its_copy_lacks(cluster, works
 
 
 def test_move_from_a_follower_of_what_nobody_has_changed_succeeds(workspace):
-    cluster = Cluster(workspace, options=["--follow-writer=on"]).start()
+    cluster = Cluster(workspace).start()
     sql(cluster.wait_follows(), "x.db", "CREATE TABLE t(x); INSERT INTO t VALUES(1);", busy_ms=5000)
     cluster.wait_shown("x.db")
     ok("mv", cluster.followers()[0].path("x.db"), workspace.base / "moved")

@@ -7,6 +7,7 @@ import textwrap
 import pytest
 from fetching import outgrow
 from harness import (
+    LEADER_ONLY,
     PROGRAM,
     PYTHON,
     WORKERS,
@@ -215,7 +216,8 @@ def test_what_nobody_syncs_nor_closes_is_replicated_soon(cluster):
         program.stdin.close()
 
 
-def test_node_that_does_not_lead_reads_and_does_not_write(cluster):
+def test_refusing_follower_opens_no_file_for_writing(workspace):
+    cluster = Cluster(workspace, 2, options=[LEADER_ONLY]).start()
     leader, follower = cluster.wait_follows(), cluster.followers()[0]
     python(leader, "open('read.conf', 'w').write('first')")
     wait_same_files(cluster.nodes)
@@ -231,7 +233,12 @@ def test_node_that_does_not_lead_reads_and_does_not_write(cluster):
             """,
         )
         assert error == "EROFS", (how, error)
-    # who has it open sees what comes, and goes on with the file when another takes its name
+
+
+def test_reader_on_a_follower_sees_what_comes_and_keeps_a_file_that_is_replaced(cluster):
+    leader, follower = cluster.wait_follows(), cluster.followers()[0]
+    python(leader, "open('read.conf', 'w').write('first')")
+    wait_same_files(cluster.nodes)
     python(
         follower,
         """
@@ -471,7 +478,7 @@ def test_encrypted_database_is_refused(cluster):
 
 def test_files_are_written_on_the_node_where_their_program_runs(workspace):
     """The lead follows; a log that stays open loses no line when another node gets it."""
-    cluster = Cluster(workspace, options=["--follow-writer=on"]).start()
+    cluster = Cluster(workspace).start()
     script = """
         import os, sqlite3, sys, time
         name = sys.argv[1]

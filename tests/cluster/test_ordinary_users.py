@@ -5,7 +5,7 @@ import shutil
 import subprocess
 
 import pytest
-from harness import PROGRAM, Node, Workspace, flip, run, sql, until
+from harness import PROGRAM, Node, Workspace, flip, run, sql, stored, until
 
 ALICE, BOB, STAFF = 60001, 60002, 60010
 SOCKET = ".dqlitefs-status"
@@ -75,7 +75,7 @@ def test_user_gets_every_field_but_only_readable_databases(mounted):
     assert names(user(BOB, STAFF)) == {"public.db", "team/plans.db"}
     seen = status(mounted, user(BOB))
     assert set(seen) == set(mounted.status()) | {"withheld"}, "list new keys in fusefs/daemon/redact.c"
-    assert seen["databases"] == [mounted.database("public.db")] and seen["files"] is None
+    assert list(map(stored, seen["databases"])) == [stored(mounted.database("public.db"))] and seen["files"] is None
     text = run(command(mounted, user(BOB), "status")).out
     assert "public.db" in text and "payroll" not in text
     assert run(command(mounted, user(BOB), "status", "--check")).out == "ok: leader\n"

@@ -40,6 +40,7 @@ from harness import (
     mounts_from,
     run,
     sql,
+    stored,
     until,
 )
 from power import (
@@ -134,7 +135,7 @@ class Trio(Cluster):
                 assert status["state"] == "serving", f"{node} is {status['state']}"
                 applied = status["applied_index"]
                 assert applied >= goal["commit_index"], f"{node} has applied {applied}"
-                same = status["databases"] == goal["databases"]
+                same = list(map(stored, status["databases"])) == list(map(stored, goal["databases"]))
                 assert same, f"{node} has {status['databases']}, not {goal['databases']}"
             return True
 

@@ -3,7 +3,7 @@
 import time
 
 import pytest
-from harness import Cluster, Connection, Hang, Network, SqlError, Writer, run, sql, until
+from harness import LEADER_ONLY, Cluster, Connection, Hang, Network, SqlError, Writer, run, sql, until
 
 BUSY = "locked"
 
@@ -114,6 +114,21 @@ def without_majority(cluster, leader):
     until("the leader knows", lambda: leader.status()["role"] != "leader")
 
 
+def wait_locked(connection):
+    """Transactions may still begin for three election timeouts without a leader."""
+
+    def is_locked():
+        try:
+            connection.execute("BEGIN IMMEDIATE")
+            connection.execute("ROLLBACK")
+            return False
+        except SqlError as error:
+            assert "SQLITE_BUSY" in str(error), error
+            return True
+
+    until("the writer is told that the database is locked", is_locked, 30)
+
+
 def check_leads_on(cluster, leader, term):
     """It does so again, and no election was needed."""
     until("the leader leads again", lambda: leader.status()["role"] == "leader")
@@ -121,10 +136,10 @@ def check_leads_on(cluster, leader, term):
     assert cluster.wait_follows() is leader
 
 
-@pytest.mark.parametrize("follows", ["on", "off"])
-def test_program_that_writes_a_file_without_quorum_waits_once(workspace, follows):
+@pytest.mark.parametrize("more", [[], [LEADER_ONLY]], ids=["default", "leader_only"])
+def test_program_that_writes_a_file_without_quorum_waits_once(workspace, more):
     """And not again when it closes the file, as often as it does."""
-    options = ["--commit-timeout", "5", f"--follow-writer={follows}"]
+    options = ["--commit-timeout", "5", *more]
     cluster = Cluster(workspace, count=2, options=options).start()
     leader, other = cluster.leader(), cluster.followers()[0]
     other.kill9()
@@ -153,17 +168,7 @@ def test_writer_without_a_majority_is_told_before_it_begins(shared_cluster, db, 
         cluster.check_sound(db)
         term = leader.status()["term"]
         without_majority(cluster, leader)
-
-        def is_locked():
-            try:
-                writer.execute("BEGIN IMMEDIATE")
-                writer.execute("ROLLBACK")
-                return False
-            except SqlError as error:
-                assert "SQLITE_BUSY" in str(error), error
-                return True
-
-        until("the writer is told that the database is locked", is_locked)
+        wait_locked(writer)
         for _ in range(3):
             assert writer.value("SELECT count(*) FROM t") == 0
             assert sql(leader, db, "SELECT count(*) FROM t") == "0"
@@ -209,7 +214,8 @@ def test_commit_on_its_way_is_committed_when_the_majority_is_back(shared_cluster
     assert cluster.wait_same(db, "SELECT count(*) FROM t") == "198"
 
 
-def test_reads_go_on_upon_the_last_follower_without_quorum(cluster, db):
+def test_reads_go_on_upon_the_last_follower_without_quorum(workspace, db):
+    cluster = Cluster(workspace, options=["--election-timeout", "1000"]).start()
     leader = cluster.leader()
     sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES(1);")
     cluster.check_sound(db)
@@ -218,6 +224,8 @@ def test_reads_go_on_upon_the_last_follower_without_quorum(cluster, db):
         assert reader.value("SELECT count(*) FROM t") == 1
         other.kill9()  # first: the two that remain would have a majority, and elect at once
         leader.kill9()
+        assert reader.value("SELECT count(*) FROM t") == 1
+        wait_locked(reader)
         for _ in range(5):
             assert reader.value("SELECT count(*) FROM t") == 1
             assert sql(last, db, "SELECT count(*) FROM t") == "1"

@@ -110,8 +110,8 @@ def test_readers_in_a_storm_survive_changes_of_the_leader(cluster, db, soak):
     leader = cluster.leader()
     prepare(leader, db)
     cluster.check_sound(db)
-    # no invariant of its own, only a writer that follows the leader
-    writer = Writer(cluster.nodes, db, "--busy-ms", 20, "--pause-ms", 4)
+    # no invariant of its own, only writers between which the delegation moves
+    writers = [Writer([node], db, "--pause-ms", 8) for node in cluster.nodes[:2]]
     readers = [
         (node, Connection(node, db, busy_ms=1000)) for node in cluster.nodes for _ in range(2)
     ]
@@ -137,9 +137,10 @@ def test_readers_in_a_storm_survive_changes_of_the_leader(cluster, db, soak):
     finally:
         for _, reader in readers:
             reader.close()
-    writer.stop()
+    for writer in writers:
+        writer.stop()
     assert min(last) > 0
-    cluster.check_rows(db, [writer])
+    cluster.check_rows(db, writers)
 
 
 def test_size_of_the_wal_that_a_follower_knows_never_becomes_smaller(shared_cluster, db):

@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 import pytest
-from harness import PROGRAM, Cluster, Node, Writer, free_port, is_mounted, run, sql, tree, until
+from harness import PROGRAM, Cluster, Node, Writer, free_port, is_mounted, run, sql, stored, tree, until
 
 
 def recover(node_or_data, *options, env=None):
@@ -131,7 +131,7 @@ def test_survivor_has_all_that_was_acknowledged_and_takes_new_members(workspace,
     survivor.address = f"127.0.0.1:{free_port()}"  # its disk is in another machine now
     recovered(survivor, "--listen", survivor.address)
     mounted_alone(survivor)
-    until("it has applied its log", lambda: survivor.database(db) == database)
+    until("it has applied its log", lambda: stored(survivor.database(db)) == stored(database))
     again = Writer([survivor], db, "--mode", "wal")
     again.wait_acks(5)
     # under their old addresses, which nobody else has any more
@@ -251,7 +251,7 @@ def test_compacted_log_is_recovered(workspace, db):
     cluster.wait_equal()
     cluster.wait_shown(db)
     content = sql(survivor, db, ".sha3sum", timeout=60, busy_ms=5000)
-    known = {d["name"]: d for d in survivor.status()["databases"]}
+    known = {d["name"]: stored(d) for d in survivor.status()["databases"]}
     for node in cluster.nodes:
         end(node)
     for node in cluster.nodes:
@@ -271,7 +271,7 @@ def test_compacted_log_is_recovered(workspace, db):
     mounted_alone(survivor)
     until(
         "it has applied its log",
-        lambda: {d["name"]: d for d in survivor.status()["databases"]} == known,
+        lambda: {d["name"]: stored(d) for d in survivor.status()["databases"]} == known,
     )
     again = sql(survivor, db, ".sha3sum\nPRAGMA integrity_check", timeout=60, busy_ms=5000)
     assert again == f"{content}\nok"

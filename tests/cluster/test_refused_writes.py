@@ -17,6 +17,7 @@ from harness import (
     Workspace,
     run,
     sql,
+    stored,
     until,
 )
 
@@ -184,6 +185,7 @@ while True:
             assert writer.wait(20) in (errno.ENOTCONN, errno.ECONNABORTED, errno.ECANCELED)
 
 
+@pytest.mark.leader_only
 @pytest.mark.parametrize("how", ["nolock=1", "vfs=unix-excl", "vfs=unix-none"])
 @pytest.mark.parametrize("journal", ["DELETE", "PERSIST", "MEMORY", "OFF"])
 def test_program_without_locks_on_a_follower_shows_nobody_what_it_was_refused(
@@ -225,6 +227,7 @@ except sqlite3.OperationalError as error:
     assert leader.database(db)["version"] == 3
 
 
+@pytest.mark.leader_only
 @pytest.mark.parametrize("end", ["rollback", "kill"])
 @pytest.mark.parametrize("journal", ["DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"])
 def test_transaction_that_the_lead_leaves_is_refused_at_its_next_write_and_rolled_back(
@@ -307,7 +310,7 @@ def test_change_in_a_shared_mapping_is_refused_at_its_write_back(transport, db, 
     if reader:
         assert reader.execute(SEEN) == [(ROWS, ROWS, 0)]
         reader.close()
-    assert transport.database(db) == before
+    assert stored(transport.database(db)) == stored(before)
     assert "shared, writable mapping" in transport.log_text()
     try:
         sql(transport, db, "UPDATE t SET b = b || '.'")

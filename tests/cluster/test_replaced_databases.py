@@ -58,7 +58,7 @@ def replace(leader, workspace, name, how, mode="DELETE"):
 @pytest.mark.parametrize("how", ["renamed_over", "removed"])
 def test_who_writes_to_a_former_database_leaves_the_new_one_alone(workspace, how):
     """SQLite finds its journal by the name: it was that of the new one, and the next to open that played it back."""
-    cluster = Cluster(workspace, options=["--follow-writer=on"]).start()
+    cluster = Cluster(workspace).start()
     leader = cluster.wait_follows()
     follower = cluster.followers()[0]
     sql(leader, "a.db", FILL)
@@ -84,7 +84,7 @@ def test_who_writes_to_a_former_database_leaves_the_new_one_alone(workspace, how
 def test_connection_to_a_former_database_ends_beside_one_to_the_new_one(workspace, former, how, mode, first):
     """Both used the same -wal, with the pages of two databases in it: rows were lost, or the whole database. To SQLite
     the side files of an empty database are rubbish: it removed those of the new one."""
-    cluster = Cluster(workspace, options=["--follow-writer=on"]).start()
+    cluster = Cluster(workspace).start()
     leader = cluster.wait_follows()
     follower = cluster.followers()[0]
     if former == "empty":

@@ -8,9 +8,9 @@ def roles(node):
 
 
 def test_standby_replaces_a_voter_that_is_gone_until_that_is_back(workspace, db):
-    cluster = Cluster(workspace, options=["--replace-after=1", "--follow-writer=on"]).start()
+    cluster = Cluster(workspace, options=["--replace-after=1"]).start()
     leader, (gone, other) = cluster.leader(), cluster.followers()
-    options = ["--role=standby", "--replace-after=1", "--follow-writer=on"]
+    options = ["--role=standby", "--replace-after=1"]
     standby = Node(workspace, "standby", options=options)
     standby.start(join=leader.address)
     cluster.nodes.append(standby)

@@ -12,17 +12,6 @@ from harness import PROGRAM, LossyDisk, Node, Workspace, run, sql, until
 from test_files import cut_anywhere, lead, listing, make, ok, values
 
 
-def alone_at_level_6(workspace: Workspace, node: Node) -> Node:
-    """Only a cluster moves to that level, so another node joins for a moment."""
-    other = Node(workspace, "other")
-    node.follow_writer = other.follow_writer = "on"
-    other.start(join=lead(node).address)
-    until("the log needs level 6", lambda: node.status()["format"]["needed"] >= 6)
-    until("it is removed", lambda: run([PROGRAM, "member", "remove", node.mnt, other.address]).code == 0)
-    other.kill9()
-    return node
-
-
 def put_all_into_the_manifest(node: Node) -> None:
     node.stop()
     lead(node)
@@ -34,7 +23,7 @@ def texts(node: Node) -> dict[str, str]:
 
 
 def test_renames_of_old_files_share_a_manifest_and_survive(workspace: Workspace) -> None:
-    node = alone_at_level_6(workspace, Node(workspace, "n1"))
+    node = lead(Node(workspace, "n1"))
     for i in range(40):
         node.path(str(i)).write_text(str(i))
     put_all_into_the_manifest(node)
@@ -51,7 +40,8 @@ def test_renames_of_old_files_share_a_manifest_and_survive(workspace: Workspace)
     assert "damaged" not in node.log_text()
 
 
-def test_rename_leaves_no_note_that_an_earlier_release_would_miss(node: Node) -> None:
+def test_rename_leaves_no_note_that_an_earlier_release_would_miss(workspace: Workspace) -> None:
+    node = lead(Node(workspace, "n1").hold_level(5))
     node.path("old").write_text("text")
     put_all_into_the_manifest(node)
     node.path("old").rename(node.path("new"))
@@ -63,7 +53,7 @@ def test_rename_leaves_no_note_that_an_earlier_release_would_miss(node: Node) ->
 def test_power_cut_in_every_operation_of_noted_renames(workspace: Workspace, soak: bool) -> None:
     node = Node(workspace, "n1", options=("--log-size", "16M"), disk=LossyDisk(workspace, "disk"))
     node.disk.command("record")
-    alone_at_level_6(workspace, node)
+    lead(node)
     ok("sh", "-c", "mkdir d; for name in a b c d/e; do echo $name >$name; done", node=node)
     make(node, "x.db", 1)
     put_all_into_the_manifest(node)

@@ -138,9 +138,7 @@ def test_rename_of_a_new_file_writes_no_manifest_and_survives(node):
 
 
 def test_new_node_gets_small_files_of_every_shape_without_files_of_hashes(workspace, library):
-    nodes = leader, second, new = [Watched(workspace, f"n{i}", library) for i in (1, 2, 3)]
-    for node in nodes:
-        node.follow_writer = "on"
+    leader, second, new = [Watched(workspace, f"n{i}", library) for i in (1, 2, 3)]
     leader.start()
     second.start(join=leader.address)
     until("the log needs level 6", lambda: leader.status()["format"]["needed"] >= 6)

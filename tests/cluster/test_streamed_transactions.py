@@ -16,6 +16,7 @@ from harness import (
     run,
     sql,
     sql_file,
+    stored,
     until,
 )
 from test_durable_points import LOG_MAX, MIB, OPTIONS, log_bytes
@@ -99,7 +100,7 @@ def test_parts_arrive_before_the_commit(shared_cluster, mode):
         assert reader.value("SELECT count(*) FROM t") == 0
         begin(writer, LARGE)
         check_streamed(cluster, base, writer)
-        assert leader.database(db) == before
+        assert stored(leader.database(db)) == stored(before)
         assert reader.value("SELECT count(*) FROM t") == 0
         writer.execute("COMMIT")
         until("it is seen", lambda: reader.value("SELECT count(*) FROM t") == LARGE, 60)
@@ -287,6 +288,22 @@ def transfer(cluster, to=None):
 
 
 @pytest.mark.limit(180)
+def test_transaction_outlives_a_transfer_that_discards_its_parts(shared_cluster, db):
+    cluster, leader = shared_cluster, shared_cluster.wait_follows()
+    make(leader, db, "WAL")
+    with connect(leader, db) as writer:
+        base = commit_index(cluster)
+        begin(writer, LARGE)
+        check_streamed(cluster, base, writer)
+        assert transfer(cluster) is not leader
+        writer.execute("COMMIT")
+    cluster.check_sound(db, timeout=60)
+    assert count(cluster.wait_follows(), db) == LARGE
+    check_no_unnamed_files(cluster)
+
+
+@pytest.mark.leader_only
+@pytest.mark.limit(180)
 def test_transfer_leaves_nothing_and_a_leader_that_is_back_sends_it_anew(cluster):
     leader = cluster.wait_follows()
     make(leader, "a.db", "WAL")
@@ -327,7 +344,7 @@ def test_transaction_over_the_limit_leaves_nothing(workspace, mode):
             writer.execute(load(32 << 8))
         assert error.value.code == "SQLITE_FULL"
         until("parts of it had left", lambda: node.status()["commit_index"] > base + 1)
-        assert node.database("a.db") == before
+        assert stored(node.database("a.db")) == stored(before)
         # SQLite rolls its journal back when it reads again
         assert writer.value("SELECT count(*) FROM t") == 0
         until("no part is left", lambda: not unnamed_files(node))

@@ -58,8 +58,7 @@ def test_damaged_page_is_fetched_encrypted(encrypted):
     cluster.check_sound("a.db")
 
 
-def refused(node, join, says):
-    node.launch(join=join)
+def refused(node, says):
     assert node.wait_ended(40) != 0
     assert says in node.log_text(), node.log_text()
 
@@ -67,11 +66,13 @@ def refused(node, join, says):
 def test_node_without_a_certificate_of_the_authority_is_refused(workspace, encrypted):
     leader = encrypted.leader()
     members = [member["node"] for member in leader.status()["members"]]
-    refused(Node(workspace, "plain"), leader.address, "see --tls")
+    plain = Node(workspace, "plain").launch(join=leader.address)
     foreign = Node(workspace, "foreign")
     other = issue(workspace, ["foreign"], "another")
     foreign.options = ["--tls", str(other / "foreign")]
-    refused(foreign, leader.address, "certificates of one authority")
+    foreign.launch(join=leader.address)  # both try until their time is over
+    refused(plain, "see --tls")
+    refused(foreign, "certificates of one authority")
     assert [member["node"] for member in leader.status()["members"]] == members
     assert "refused a connection host=127.0.0.1" in leader.log_text()
 

@@ -10,7 +10,7 @@ import subprocess
 
 import former
 import pytest
-from harness import PROGRAM, TOP, Cluster, Node, run, sql, until
+from harness import LEVEL, PROGRAM, TOP, Cluster, Node, run, sql, until
 from peer import HELLO, NOTE, Peer, frame, identity, text
 
 VERSION = re.search(r'FSD_VERSION "(.*)"', (TOP / "fusefs/node/version.h").read_text())[1]
@@ -60,20 +60,7 @@ def wait_all_heard(node):
 
 
 def wait_raised(cluster):
-    until("all logs need level 6", lambda: all(node.status()["format"]["needed"] == 6 for node in cluster.running))
-
-
-def held_cluster(workspace, level):
-    """Three nodes whose hold precedes the first join."""
-    cluster = Cluster(workspace)
-    first = cluster.nodes[0].start()
-    cluster.wait_leader()
-    succeeds("upgrade", "hold", first.mnt, "--level", str(level))
-    for node in cluster.nodes[1:]:
-        node.start(join=first.address)
-    cluster.wait_voters()
-    cluster.wait_follows()
-    return cluster
+    until("all logs are raised", lambda: all(node.status()["format"]["needed"] == LEVEL for node in cluster.running))
 
 
 def test_version_is_one_line_with_the_commit_and_the_libraries():
@@ -118,15 +105,15 @@ def test_held_upgrade_is_rolled_back_and_a_finalized_one_is_not(workspace, old_p
     # Only the node that is upgraded last knows of the hold.
     assert "held at 1 from this node's next start" in succeeds("upgrade", "hold", first.mnt)
     change(third, PROGRAM)
-    expected = {first.address: ("0.1.0", 1), second.address: ("0.1.0", 1), third.address: (VERSION, 6)}
+    expected = {first.address: ("0.1.0", 1), second.address: ("0.1.0", 1), third.address: (VERSION, LEVEL)}
     until("the versions are known", lambda: versions(third) == expected)
-    assert re.search(rf"{third.address} +voter +yes +\S+ +{VERSION} +6\n", succeeds("member", "list", third.mnt))
+    assert re.search(rf"{third.address} +voter +yes +\S+ +{VERSION} +{LEVEL}\n", succeeds("member", "list", third.mnt))
     assert "finish the upgrade first" in fails("upgrade", "finalize", third.mnt)
     change(second, PROGRAM)
     cluster.wait_voters()
     cluster.have_lead(second)
     change(first, PROGRAM)
-    until("all are upgraded", lambda: set(versions(second).values()) == {(VERSION, 6)})
+    until("all are upgraded", lambda: set(versions(second).values()) == {(VERSION, LEVEL)})
     assert not writes_a_regular_file(second)
 
     # The hold survives the loss of that node, the restart of all, and another leader.
@@ -140,7 +127,7 @@ def test_held_upgrade_is_rolled_back_and_a_finalized_one_is_not(workspace, old_p
     wait_all_heard(cluster.have_lead(first))
     assert not writes_a_regular_file(first)
     sql(first, db, "INSERT INTO t VALUES('new')", busy_ms=10000)
-    assert first.status()["format"] == {"reads": 6, "needed": 1, "all_read": 1, "held": 1}
+    assert first.status()["format"] == {"reads": LEVEL, "needed": 1, "all_read": 1, "held": 1}
 
     for program, rows in ((old_program, "2"), (PROGRAM, "3")):
         for node in cluster.nodes:
@@ -151,32 +138,32 @@ def test_held_upgrade_is_rolled_back_and_a_finalized_one_is_not(workspace, old_p
 
     leader = cluster.wait_follows()
     assert not writes_a_regular_file(leader)
-    until("all are upgraded", lambda: all(set(versions(n).values()) == {(VERSION, 6)} for n in cluster.nodes))
+    until("all are upgraded", lambda: all(set(versions(n).values()) == {(VERSION, LEVEL)} for n in cluster.nodes))
     assert "no longer held" in succeeds("upgrade", "finalize", cluster.followers()[0].mnt)
     assert writes_a_regular_file(leader)
     wait_raised(cluster)
-    assert "already needs format level 6" in fails("upgrade", "hold", leader.mnt, "--level", "1")
+    assert f"already needs format level {LEVEL}" in fails("upgrade", "hold", leader.mnt, "--level", "1")
     leader.stop()
     leader.program = old_program
     assert leader.launch().wait_ended() == 1 and "later version" in leader.log_text()
 
 
-def test_level_rises_by_itself_with_a_second_member_and_stays(workspace, db):
+def test_level_of_a_single_node_rises_by_itself_and_stays(workspace, db):
     cluster = Cluster(workspace, count=2)
     first, second = cluster.nodes
     first.start()
     sql(cluster.wait_leader(), db, "CREATE TABLE t(a)", busy_ms=10000)
-    assert first.status()["format"] == {"reads": 6, "needed": 1, "all_read": 6, "held": None}
+    assert first.status()["format"] == {"reads": LEVEL, "needed": LEVEL, "all_read": LEVEL, "held": None}
     second.start(join=first.address)
     wait_raised(cluster)
     for node in cluster.nodes:
         node.kill9()
     for node in cluster.nodes:
-        assert "already needs format level 6" in fails("upgrade", "hold", "--data", node.data, "--level", "5")
+        assert f"already needs format level {LEVEL}" in fails("upgrade", "hold", "--data", node.data, "--level", "5")
 
 
 def test_member_that_was_down_gets_the_latest_decision(workspace):
-    cluster = held_cluster(workspace, 5)
+    cluster = Cluster(workspace).start(hold=5)
     first, _, away = cluster.nodes
     assert first.status()["refused"]["connections"] == 0, "a node that joins is not refused"
     cluster.have_lead(first)
@@ -198,7 +185,7 @@ def profile(version, level, serial):
 
 
 def test_leader_waits_for_the_profile_of_a_member_that_may_hold(workspace):
-    cluster = held_cluster(workspace, 5)
+    cluster = Cluster(workspace).start(hold=5)
     *others, away = cluster.nodes
     for node in (away, *others):
         node.stop()
@@ -230,12 +217,29 @@ def test_leader_waits_for_the_profile_of_a_member_that_may_hold(workspace):
         shows("9.0.4", 5)
 
 
-def test_stopped_node_is_held_in_its_data_directory(workspace):
-    node = Node(workspace, "n1").start()
+def test_new_node_is_held_in_its_empty_data_directory(workspace, db):
+    node = Node(workspace, "n1")
+    fails("upgrade", "hold", "--data", node.data)  # there is no log whose level it could take
+    fails("upgrade", "hold", "--data", node.dir / "mistyped", "--level", "5")
+    assert not list(node.data.iterdir()) and not (node.dir / "mistyped").exists()
+    assert "held at 5" in succeeds("upgrade", "hold", "--data", node.data, "--level", "5")
+    for table in ("first", "restarted"):
+        sql(node.start(), db, f"CREATE TABLE {table}(a)", busy_ms=10000)
+        assert writes_a_regular_file(node)
+        formats = node.status()["format"]
+        assert formats["held"] == 5 and formats["needed"] <= 5, formats
+        node.stop()
+
+
+def test_stopped_node_is_held_in_its_data_directory(workspace, old_program):
+    node = Node(workspace, "n1")
+    node.program = old_program
+    node.start()
     assert "in use" in fails("upgrade", "hold", "--data", node.data)
-    for words in (["hold", "--level", "7"], ["hold", "--force"], ["finalize", "--level", "1"], ["end"]):
+    for words in (["hold", "--level", str(LEVEL + 1)], ["hold", "--force"], ["finalize", "--level", "1"], ["end"]):
         fails("upgrade", *words, node.mnt, code=2)
     node.stop()
+    node.program = PROGRAM
     out = succeeds("upgrade", "hold", "--data", node.data)
     assert "held at 1" in out and "rules out regular files" in out and "rules out extended attributes" in out
     node.start()
@@ -243,7 +247,8 @@ def test_stopped_node_is_held_in_its_data_directory(workspace):
     assert not writes_a_regular_file(node)
     succeeds("upgrade", "finalize", node.mnt)
     assert writes_a_regular_file(node)
+    until("the log is raised", lambda: node.status()["format"]["needed"] == LEVEL)
     node.stop()
-    assert "already needs format level 3" in fails("upgrade", "hold", "--data", node.data, "--level", "1")
+    assert f"already needs format level {LEVEL}" in fails("upgrade", "hold", "--data", node.data, "--level", "1")
     (node.data / ".dqlitefs" / "policy").write_text("hold_serial=1 hold_le")
     assert node.launch().wait_ended() == 1 and "policy is damaged: remove it" in node.log_text()

@@ -65,7 +65,7 @@ def test_required_io_uring_is_refused_before_a_node_is_made(workspace, option):
 
 
 def test_killed_leader_loses_no_commit(workspace, db):
-    cluster = confined_cluster(workspace, ["--follow-writer=on"])
+    cluster = confined_cluster(workspace)
     writer = Writer(cluster.nodes, db, "--mode", "wal", "--busy-ms", 50, "--pause-ms", 5)
     writer.wait_acks(20)
     cluster.wait_leader().kill9()

@@ -425,7 +425,7 @@ def test_copy_without_quorum_fails_and_leaves_the_former_content(workspace, db):
     assert cluster.wait_same(db, "SELECT min(i) FROM t") in ("1", "9001")
 
 
-@pytest.mark.parametrize("end", ["transfer", "kill"])
+@pytest.mark.parametrize("end", [pytest.param("transfer", marks=pytest.mark.leader_only), "kill"])
 def test_copy_never_claims_success_when_the_lead_changes(cluster, workspace, db, end):
     """Written by hand, so that the lead is lost in the middle of it."""
     leader = cluster.leader()
@@ -507,6 +507,7 @@ def test_truncate_to_nothing_empties_it_everywhere(shared_cluster, workspace, db
     shared_cluster.check_sound(db)
 
 
+@pytest.mark.leader_only
 def test_copy_on_a_follower_is_refused(shared_cluster, workspace, db):
     leader = shared_cluster.leader()
     good = make(workspace.base / "good.db")
@@ -760,7 +761,7 @@ def test_reader_elsewhere_whose_cache_holds_all_notices_a_replaced_database(
     readers = [Connection(node, db, busy_ms=5000) for node in shared_cluster.followers()]
     for reader in readers:
         assert reader.value("SELECT max(i) FROM t") == 20
-    sql(leader, db, "INSERT INTO t VALUES(3000, 'in the -wal of the others')")
+    sql(leader, db, "INSERT INTO t VALUES(3000, 'in the -wal of the others')", busy_ms=10000)
     shared_cluster.wait_shown(db)
     for reader in readers:
         assert reader.value("SELECT max(i) FROM t") == 3000
@@ -854,6 +855,7 @@ def test_writers_are_known_among_many_locks_that_come_and_go(node, workspace, db
     assert sql(node, db, "SELECT count(*) FROM t; PRAGMA integrity_check") == "100\nok"
 
 
+@pytest.mark.leader_only
 def test_truncate_to_the_size_that_a_follower_shows_is_refused(shared_cluster, db):
     """The file may have another size on the leader by now."""
     sql(shared_cluster.leader(), db, "CREATE TABLE t(x)")
