@@ -44,6 +44,9 @@ SECONDS = {
 }
 SHARE = 90
 
+# The files of cluster tests that run an earlier commit's program.
+NEED_FORMER = ("test_former_landing", "test_previous_release", "test_upgrade")
+
 # The cluster tests that run under ThreadSanitizer. Many others measure memory, count threads or preload a library.
 THREAD_TESTS = """
     archive attach catch_up cluster events failover files follow members ordinary_files refused_writes
@@ -151,8 +154,8 @@ class Catalog:
 
     def cluster_file(self, folder: str, source: Path, env: dict[str, str]) -> Iterator[Suite]:
         needs = self.mounting_needs()
-        if source.stem == "test_former_landing" and not self.options.k:  # with -k, the test builds it if it runs
-            needs.append(self.step("former", [*PYTHON, "tests/cluster/former.py"], 50))
+        if source.stem in NEED_FORMER and not self.options.k:  # with -k, the test builds it if it runs
+            needs.append(self.step("former", [*PYTHON, "tests/cluster/former.py"], 100))
         guess = SECONDS.get(source.stem, min(SHARE, source.stat().st_size / 300))
         shares = 1 if self.options.k else math.ceil(guess / SHARE)
         for share in range(1, shares + 1):

@@ -2,9 +2,9 @@
 once, into build/former/COMMIT/dqlitefs. The dependencies are those of build/third-party, and SQLite gets
 the patches of that commit.
 
-`python3 tests/cluster/former.py` builds it; scripts/test does so ahead of the tests that need it.
+`python3 tests/cluster/former.py` builds COMMIT and PREVIOUS; scripts/test does so ahead of the tests that need them.
 
-A landing that changes a format moves COMMIT on to the landing before it, in the same commit.
+COMMIT reads format level 1. A landing that adds a format level moves PREVIOUS on to the release before it.
 """
 
 import fcntl
@@ -17,6 +17,7 @@ from pathlib import Path
 TOP = Path(__file__).resolve().parents[2]
 COMMIT = "d570f84216f7368a765705b9b3d62cc35027134c"
 RELEASE = "781d45647cc4979897603f3988f4324bcf705c60"  # the last one without delegations
+PREVIOUS = "5d3525b16f54bc79dd7dff4305b87310600842b6"  # the newest release, which reads format level 6
 BUILT = TOP / "build" / "former"
 THIRD = TOP / "build" / "third-party"
 LIMIT = 900  # seconds, for one step on a busy machine
@@ -100,7 +101,7 @@ def program(commit=COMMIT):
             shutil.rmtree(making, ignore_errors=True)
             compile_tree(making, commit)
             for entry in BUILT.iterdir():  # of landings before that one
-                if entry.is_dir() and entry != making and entry.name not in (COMMIT, RELEASE):
+                if entry.is_dir() and entry != making and entry.name not in (COMMIT, RELEASE, PREVIOUS):
                     shutil.rmtree(entry)
             os.rename(making, found.parent)
     return str(found)
@@ -108,6 +109,6 @@ def program(commit=COMMIT):
 
 if __name__ == "__main__":
     try:
-        print(program())
+        print(program(), program(PREVIOUS), sep="\n")
     except Unavailable as error:
         print(f"# SKIP {error}")

@@ -1,0 +1,88 @@
+"""A cluster with a member of the newest release stays at that release's format level, and works from both sides. It
+rises when the last member is upgraded."""
+
+import former
+import pytest
+from harness import LEVEL, PROGRAM, Cluster, run, sql, until
+from test_former_landing import change, no_complaints, write_all_kinds
+
+PREVIOUS_LEVEL = 6
+
+# The first test may have to build the release.
+pytestmark = pytest.mark.limit(600)
+
+# Every kind of change to a name or a regular file, in a directory of the node's own. It leaves LEFT.
+CHANGES = """
+    mkdir "$1" && cd "$1"
+    mkdir d empty && echo one >a && echo two >b && echo gone >c
+    echo more >>a && mv a d/a && mv b d/a.new && mv d e && rm c && rmdir empty
+    echo old >target && echo new >temporary && mv temporary target
+    ln -s target link && chmod 600 target && truncate -s 3 e/a.new
+"""
+LEFT = ["e d 755", "e/a f 644 one more", "e/a.new f 644 two", "link l 777 new", "target f 600 new"]
+LIST = """
+    cd "$1" && find . -mindepth 1 -printf '%P %y %m\\n' | LC_ALL=C sort |
+    while read -r name kind mode; do echo "$name" "$kind" "$mode" $([ "$kind" = d ] || cat "$name"); done
+"""
+
+
+@pytest.fixture
+def release():
+    try:
+        return former.program(former.PREVIOUS)
+    except former.Unavailable as error:
+        return pytest.skip(str(error))
+
+
+def shell(script, path):
+    result = run(["sh", "-ec", f"umask 022; {script}", "sh", path])
+    assert result.code == 0 and not result.err, result
+    return result.out.splitlines()
+
+
+def levels(cluster):
+    return {node.status()["format"]["needed"] for node in cluster.nodes}
+
+
+def check_all(cluster, folders, contents):
+    for node in cluster.nodes:
+        for folder in folders:
+            assert shell(LIST, node.path(folder)) == LEFT, f"{folder} on {node}"
+    for name, content in contents.items():
+        assert cluster.wait_same(name, ".sha3sum --schema\nPRAGMA integrity_check") == content
+
+
+def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, release):
+    cluster = Cluster(workspace)
+    old, new, _ = cluster.nodes
+    old.program = release
+    cluster.start()
+    until("the log has the release's level", lambda: levels(cluster) == {PREVIOUS_LEVEL})
+    folders, contents = [], {}
+
+    def write(node, name):
+        shell(CHANGES, node.path(name))
+        folders.append(name)
+        for db in write_all_kinds(node, f"{name}.db"):
+            contents[db] = sql(node, db, ".sha3sum --schema", busy_ms=5000) + "\nok"
+
+    for leader, follower in ((old, new), (new, old)):
+        cluster.have_lead(leader)
+        cluster.wait_follows()
+        write(follower, f"by_{follower}")
+        shell(CHANGES, leader.path(f"by_leading_{leader}"))
+        folders.append(f"by_leading_{leader}")
+    check_all(cluster, folders, contents)
+    assert levels(cluster) == {PREVIOUS_LEVEL}
+
+    change(old, PROGRAM)
+    cluster.wait_voters()
+    until("the log has the newest level", lambda: levels(cluster) == {LEVEL})
+    write(old, "upgraded")
+    for node in cluster.nodes:  # each replays entries of both levels
+        node.kill9()
+    cluster.restart_dead()
+    cluster.wait_voters()
+    cluster.wait_equal()
+    check_all(cluster, folders, contents)
+    no_complaints(cluster.nodes)
