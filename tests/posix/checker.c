@@ -1,6 +1,9 @@
 /* See checker.h. The search goes depth first, and remembers each state by a hash. A collision can only make it miss an order. */
 #include "posix/checker.h"
 
+#include <errno.h>
+#include <limits.h>
+#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 #include <xxhash.h>
@@ -26,6 +29,7 @@ struct search {
 	size_t slots;
 	struct posix_result result;
 	uint64_t farthest; /* horizon */
+	bool has_ebusy;
 };
 
 static void *must(void *memory)
@@ -116,6 +120,17 @@ static bool pick(const struct posix_script *script, struct frame *f, unsigned *c
 	return false;
 }
 
+/* A required call that can end now, and changes nothing, need not be tried at any later point. Only an EBUSY can depend on a
+ * call being under way. */
+static bool is_harmless(const struct search *s, const struct frame *f, unsigned call)
+{
+	const struct frame *next = f + 1;
+
+	return !s->has_ebusy && is_required(s->script, f, call) &&
+	       next->state.progress[call].phase == PHASE_DONE &&
+	       !memcmp(&next->state, &f->state, offsetof(struct posix_state, progress));
+}
+
 static enum posix_verdict explore(struct search *s, unsigned budget)
 {
 	memset(&s->frames[0].state, 0, sizeof(struct posix_state));
@@ -140,6 +155,8 @@ static enum posix_verdict explore(struct search *s, unsigned budget)
 		differences = f->differences | f->choices.differences;
 		if (!posix_choices_next(&f->choices))
 			f->tried++;
+		if (is_possible && is_harmless(s, f, call))
+			f->tried = UINT_MAX;
 		if (is_possible && is_new(s, &next->state))
 			push(s, differences);
 	}
@@ -150,6 +167,8 @@ static struct posix_result search(const struct posix_script *script, unsigned bu
 {
 	struct search s = {.script = script, .room = 64};
 
+	for (unsigned i = 0; i < script->history->count; i++)
+		s.has_ebusy |= script->history->calls[i].error == EBUSY;
 	s.frames = must(calloc(s.room, sizeof(*s.frames)));
 	s.result.verdict = explore(&s, budget);
 	free(s.frames);

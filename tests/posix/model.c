@@ -208,6 +208,21 @@ static unsigned committed_age(const struct step *s, unsigned inode)
 	return version_at(s, inode_at(s, inode)->committed)->age;
 }
 
+/* A call that commits its node's writes cannot succeed after their loss. */
+static bool has_lost_writes(const struct step *s, unsigned inode)
+{
+	const struct posix_version *newest = version_at(s, inode_at(s, inode)->newest);
+
+	return newest->is_loss && newest->node == s->call->node && !s->call->is_stale &&
+	       !inode_at(s, inode)->may_be_database;
+}
+
+/* The age of the version that an open or a lock brings a descriptor up to. */
+static unsigned due_age(struct step *s, unsigned inode)
+{
+	return s->call->is_stale && excuse(s, DIFFERENCE(STALE_NODE)) ? 0 : committed_age(s, inode);
+}
+
 /* Adds a copy of the newest version, for the caller to change. The node that wrote before commits first. */
 static struct posix_version *change(struct step *s, unsigned inode, unsigned slot)
 {
@@ -257,13 +272,13 @@ static void put_byte(struct posix_version *v, unsigned offset, char byte)
 		v->content.size = offset + 1;
 }
 
-/* The age of the oldest version that the caller's node may still show, to a reader that is due to see `due_age`. */
-static unsigned oldest_visible(struct step *s, unsigned inode, unsigned due_age)
+/* The age of the oldest version that the caller's node may still show, to a reader that is due to see that age. */
+static unsigned oldest_visible(struct step *s, unsigned inode, unsigned due)
 {
 	const struct posix_version *v = version_at(s, inode_at(s, inode)->newest);
 	unsigned age = v->age;
 
-	for (; v->age > due_age; v = version_at(s, v->previous))
+	for (; v->age > due; v = version_at(s, v->previous))
 		if ((v->node != s->call->node || v->is_loss) &&
 		    excuse(s, DIFFERENCE(CLOSE_TO_OPEN)))
 			age = v->age - 1;
@@ -271,12 +286,12 @@ static unsigned oldest_visible(struct step *s, unsigned inode, unsigned due_age)
 }
 
 /* A read is not atomic. Its size, and each of its bytes, come from some version since it began. */
-static void begin_reading(struct step *s, unsigned inode, unsigned due_age)
+static void begin_reading(struct step *s, unsigned inode, unsigned due)
 {
 	s->progress->phase = PHASE_ACTING;
 	s->progress->at[0] = inode;
 	s->progress->first_age = version_at(s, inode_at(s, inode)->newest)->age;
-	s->progress->oldest_age = oldest_visible(s, inode, due_age);
+	s->progress->oldest_age = oldest_visible(s, inode, due);
 }
 
 static bool is_readable(struct step *s, bool only_size)
@@ -284,6 +299,7 @@ static bool is_readable(struct step *s, bool only_size)
 	const struct posix_content *seen = &s->call->content;
 	const struct posix_version *v = version_at(s, inode_at(s, s->progress->at[0])->newest);
 	const bool is_changing = v->age > s->progress->oldest_age;
+	const bool is_behind = s->progress->first_age > s->progress->oldest_age;
 	unsigned explained = 0, settled = 0; /* a bit for each byte */
 	bool has_size = false;
 
@@ -291,6 +307,9 @@ static bool is_readable(struct step *s, bool only_size)
 		if (v->is_unspecified)
 			return true;
 		has_size |= v->content.size == seen->size;
+		/* A node that has missed a change takes the end of its own write for the size. */
+		has_size |= is_behind && v->node == s->call->node && v->offset == seen->size &&
+			    v->offset;
 		if (v->content.size > POSIX_TEXT_MAX && !only_size)
 			return is_changing || !memcmp(&v->content, seen, sizeof(*seen));
 		for (unsigned i = 0; i < POSIX_TEXT_MAX; i++)
@@ -364,8 +383,9 @@ static bool is_being_copied(struct step *s, unsigned inode)
 /* Is this the refusal of a change to a database that is no whole copy? */
 static bool is_refused_change(struct step *s, unsigned inode)
 {
-	return (got(s, EIO) || got(s, EROFS)) && inode_at(s, inode)->has_held_database &&
-	       s->call->verb != CALL_COPY && excuse(s, DIFFERENCE(WHOLE_DATABASES));
+	return (got(s, EIO) || got(s, EROFS) || got(s, EBUSY)) &&
+	       inode_at(s, inode)->has_held_database && s->call->verb != CALL_COPY &&
+	       excuse(s, DIFFERENCE(WHOLE_DATABASES));
 }
 
 static bool is_revoked(struct step *s, bool may_be)
@@ -457,7 +477,9 @@ static bool lock_file(struct step *s, struct posix_file *f)
 	const bool is_node_wide = inode_at(s, f->inode)->may_be_database;
 
 	if (!lock) {
-		if (f->lock && !is_node_wide)
+		if (f->written && has_lost_writes(s, f->inode))
+			return false;
+		if (!is_node_wide)
 			sync_file(s, f);
 		f->lock = 0;
 		return returns(s, 0);
@@ -466,7 +488,7 @@ static bool lock_file(struct step *s, struct posix_file *f)
 		return (s->call->flags & LOCK_NB) && returns(s, EWOULDBLOCK);
 	f->lock = lock;
 	if (!is_node_wide)
-		f->oldest_age = committed_age(s, f->inode);
+		f->oldest_age = due_age(s, f->inode);
 	return succeeds(s, f->inode);
 }
 
@@ -485,6 +507,8 @@ static bool close_file(struct step *s, struct posix_file *f)
 		    !is_revoked(s, f->may_be_revoked))
 			return false;
 	}
+	if (f->written)
+		revoke_below(s, f->inode);
 	if (!error)
 		sync_file(s, f);
 	s->progress->phase = PHASE_ACTING;
@@ -592,7 +616,7 @@ static void add_file(struct step *s, unsigned inode)
 	if (s->role->file)
 		*own_file(s) = (struct posix_file){.inode = inode,
 						   .node = s->call->node,
-						   .oldest_age = committed_age(s, inode)};
+						   .oldest_age = due_age(s, inode)};
 	if ((s->call->flags & O_ACCMODE) == O_RDONLY)
 		note_reader(s, inode);
 }
@@ -790,11 +814,10 @@ static bool rename_name(struct step *s)
 	if (inode_at(s, moved)->only_on || inode_at(s, victim)->only_on)
 		return false;
 	/* A name never overtakes its data. */
-	if (newest->node == s->call->node && !inode_at(s, moved)->may_be_database) {
-		if (newest->is_loss && !s->call->is_stale)
-			return false;
+	if (has_lost_writes(s, moved))
+		return false;
+	if (newest->node == s->call->node && !inode_at(s, moved)->may_be_database)
 		commit(s, moved);
-	}
 	if (victim)
 		place(s, victim, swaps ? at[0] : 0, swaps ? from : 0);
 	place(s, moved, at[1], to);

@@ -187,6 +187,7 @@ static const struct posix_call *perform(struct actor *a, struct posix_call call,
 					struct descriptor *d)
 {
 	struct posix_history *h = &a->round->history;
+	const uint64_t period = a->sys->fresh_period ? a->sys->fresh_period() : 0;
 	const unsigned index = __atomic_fetch_add(&h->count, 1, __ATOMIC_SEQ_CST);
 	struct posix_call *c = &h->calls[index];
 	int rv;
@@ -200,11 +201,13 @@ static const struct posix_call *perform(struct actor *a, struct posix_call call,
 		call.tag = tags[__atomic_fetch_add(&a->round->tags, 1, __ATOMIC_SEQ_CST) %
 				strlen(tags)];
 	snprintf(call.path, sizeof(call.path), "%s", path);
+	call.is_stale = a->sys->fresh_period; /* until it returns */
 	call.began = a->sys->now();
 	*c = call;
 	rv = posix_call_has_file(c) ? call_on_file(a->sys, c, d->fd) : call_on_path(a->sys, c);
 	c->error = rv < 0 ? -rv : 0;
 	c->ended = a->sys->now();
+	c->is_stale = c->is_stale && (!period || period != a->sys->fresh_period());
 	a->has_met_fault |= posix_call_met_fault(c);
 	if (c->verb == CALL_OPEN)
 		*d = (struct descriptor){rv >= 0, false, true, rv, index};

@@ -39,6 +39,9 @@ struct posix_system {
 
 	uint64_t (*now)(void); /* nanoseconds; never 0 */
 	void (*pause)(uint64_t ns);
+	/* 0 while the node is stale; otherwise a number that changes once it has been. If this is NULL, the caller marks the calls
+	 * on stale nodes afterwards. */
+	uint64_t (*fresh_period)(void);
 };
 
 /* Holds no pointers. */

@@ -1,0 +1,37 @@
+"""The model of POSIX in tests/posix describes a local disk, can fail, and allows only what the manual states.
+
+scripts/torture and scripts/simulate run it against dqlitefs.
+"""
+
+import re
+import tempfile
+
+import pytest
+from harness import PROGRAM, TOP, run
+
+CHECK = TOP / "build" / "tests" / "posix" / "dqlitefs-posix"
+
+
+@pytest.mark.parametrize("parent", ["/dev/shm", "/var/tmp"])
+def test_local_directory_needs_no_difference(parent):
+    with tempfile.TemporaryDirectory(dir=parent) as directory:
+        result = run([CHECK, "--rounds", "200", directory], 200)
+    assert result.code == 0 and result.out.endswith("\n200 passed, 0 failed\n"), result.out
+    assert "rounds used" not in result.out
+
+
+def test_nodes_that_share_nothing_are_found_out(tmp_path):
+    for node in ("one", "two"):
+        (tmp_path / node).mkdir()
+    result = run([CHECK, "--rounds", "3", tmp_path / "one", tmp_path / "two"], 60)
+    assert result.code == 1 and result.out.endswith("\n0 passed, 3 failed\n"), result.out
+
+
+def test_cluster_without_faults_is_explained(cluster):
+    result = run([CHECK, "--dqlitefs", PROGRAM, "--rounds", "60", *(node.mnt for node in cluster.nodes)], 200)
+    assert result.code == 0 and result.out.endswith("\n60 passed, 0 failed\n"), result.out
+
+
+def test_manual_lists_exactly_the_differences_of_the_model():
+    allowed = re.findall(r'^\tX\(\w+, "(.*)"\)', (TOP / "tests/posix/differences.h").read_text(), re.M)
+    assert allowed and allowed == re.findall(r"^### (.*)", (TOP / "docs/reference/differences.md").read_text(), re.M)

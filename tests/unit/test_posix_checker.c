@@ -1,0 +1,388 @@
+/* The checker of tests/posix rejects wrong histories, and accepts each difference only if it is allowed.
+ *
+ * Each call lasts from the end of the one before, unless beside() makes it overlap that one.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+
+#include <cmocka.h>
+
+#include "posix/checker.h"
+#include "posix/differences.h"
+
+#define ON(n, ...) add((struct posix_call){.node = (n), .actor = (n), .verb = __VA_ARGS__})
+#define TEXT(text) .content = {sizeof(text) - 1, text}
+#define DATABASE(tag) .content = {POSIX_DATABASE_BYTES, {tag}}
+
+static struct posix_history history;
+static unsigned shown_differences;
+
+static int reset(void **state)
+{
+	memset(&history, 0, sizeof(history));
+	return 0;
+}
+
+static unsigned add(struct posix_call call)
+{
+	call.began = 10 * history.count + 1;
+	call.ended = call.began + 5;
+	history.calls[history.count] = call;
+	return history.count++;
+}
+
+static void beside(unsigned call)
+{
+	history.calls[call].began = history.calls[call - 1].began;
+}
+
+static void forget_last(void)
+{
+	history.count--;
+}
+
+static unsigned opened(unsigned node, const char *path, int flags)
+{
+	const unsigned call = ON(node, CALL_OPEN, .flags = flags, .mode = 0600);
+
+	snprintf(history.calls[call].path, POSIX_PATH_BYTES, "%s", path);
+	return call;
+}
+
+static void make(const char *path, enum posix_verb verb, char tag)
+{
+	const unsigned file = opened(0, path, O_WRONLY | O_CREAT | O_EXCL);
+
+	ON(0, verb, .file = file, .tag = tag);
+	ON(0, CALL_CLOSE, .file = file);
+}
+
+static bool is_explained(unsigned differences)
+{
+	struct posix_result result;
+
+	history.differences = differences;
+	result = posix_check(&history, POSIX_STATES_MAX);
+	assert_int_not_equal(result.verdict, VERDICT_GAVE_UP);
+	return result.verdict == VERDICT_EXPLAINED;
+}
+
+#define assert_local() assert_true(is_explained(0))
+/* All calls but the last are fine, and no difference excuses that one. It is then forgotten. */
+#define assert_last_is_wrong()                               \
+	do {                                                 \
+		assert_false(is_explained(DIFFERENCES_ALL)); \
+		forget_last();                               \
+		assert_true(is_explained(DIFFERENCES_ALL));  \
+	} while (0)
+#define assert_needs(name)                                                       \
+	do {                                                                     \
+		assert_true(is_explained(DIFFERENCES_ALL));                      \
+		assert_false(is_explained(DIFFERENCES_ALL & ~DIFFERENCE(name))); \
+		shown_differences |= DIFFERENCE(name);                           \
+	} while (0)
+
+static void racing_changes_of_one_name_have_one_winner(void **state)
+{
+	make("a", CALL_WRITE, 'x');
+	ON(1, CALL_RENAME, .path = "a", .target = "b");
+	beside(ON(2, CALL_RENAME, .path = "a", .target = "d"));
+	assert_last_is_wrong();
+	beside(ON(2, CALL_UNLINK, .path = "a"));
+	assert_last_is_wrong();
+	beside(ON(2, CALL_UNLINK, .path = "a", .error = ENOENT));
+	opened(1, "d", O_WRONLY | O_CREAT | O_EXCL);
+	beside(opened(2, "d", O_WRONLY | O_CREAT | O_EXCL));
+	assert_last_is_wrong();
+	assert_local();
+}
+
+static void only_overlapping_calls_may_change_places(void **state)
+{
+	ON(0, CALL_MKDIR, .path = "a");
+	beside(ON(1, CALL_STAT, .path = "a", .error = ENOENT));
+	assert_local();
+	ON(1, CALL_STAT, .path = "a", .error = ENOENT);
+	assert_last_is_wrong();
+	ON(1, CALL_LIST, .names = POSIX_NAME_BIT('a') | POSIX_STRANGE_NAME);
+	assert_last_is_wrong();
+	ON(0, CALL_CHMOD, .path = "a", .mode = 0700);
+	ON(1, CALL_STAT, .path = "a", .mode = S_IFDIR);
+	assert_last_is_wrong();
+}
+
+static void directories_stay_a_tree(void **state)
+{
+	ON(0, CALL_MKDIR, .path = "a");
+	ON(0, CALL_MKDIR, .path = "b");
+	ON(1, CALL_SYMLINK, .path = "a/d");
+	beside(ON(2, CALL_RMDIR, .path = "a"));
+	assert_last_is_wrong();
+	ON(1, CALL_RENAME, .path = "a", .target = "b/a");
+	beside(ON(2, CALL_RENAME, .path = "b", .target = "a/b"));
+	assert_last_is_wrong();
+}
+
+/* No single moment has both "a" and, in that directory, "d". */
+static void walk_and_change_are_two_steps(void **state)
+{
+	unsigned slow;
+
+	ON(0, CALL_MKDIR, .path = "a");
+	slow = ON(1, CALL_RMDIR, .path = "a/d");
+	ON(2, CALL_RENAME, .path = "a", .target = "b");
+	ON(2, CALL_MKDIR, .path = "b/d");
+	assert_false(is_explained(DIFFERENCES_ALL));
+	history.calls[slow].ended = 1000;
+	assert_local();
+}
+
+static void replaced_name_is_never_missing(void **state)
+{
+	make("a", CALL_WRITE, 'x');
+	make("b", CALL_WRITE, 'y');
+	ON(0, CALL_RENAME, .path = "a", .target = "b");
+	beside(ON(1, CALL_CAT, .path = "b", .error = ENOENT));
+	assert_last_is_wrong();
+}
+
+static void other_node_may_lag_until_the_close_and_its_next_open(void **state)
+{
+	unsigned reader, writer;
+
+	make("a", CALL_WRITE, 'x');
+	reader = opened(1, "a", O_RDONLY);
+	writer = opened(0, "a", O_WRONLY | O_APPEND);
+	ON(0, CALL_WRITE, .file = writer, .tag = 'y');
+	ON(0, CALL_CAT, .path = "a", TEXT("x"));
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+	forget_last();
+	ON(1, CALL_CAT, .path = "a", TEXT("x"));
+	ON(0, CALL_CLOSE, .file = writer);
+	ON(1, CALL_READ, .file = reader, TEXT("x"));
+	assert_needs(CLOSE_TO_OPEN);
+	ON(1, CALL_READ, .file = reader, TEXT("xz"));
+	assert_last_is_wrong();
+	ON(1, CALL_CAT, .path = "a", TEXT("x"));
+	assert_last_is_wrong();
+}
+
+static void appends_do_not_overwrite_each_other(void **state)
+{
+	const unsigned one = opened(0, "a", O_WRONLY | O_CREAT | O_APPEND | O_DSYNC);
+	const unsigned two = opened(1, "a", O_WRONLY | O_CREAT | O_APPEND | O_DSYNC);
+
+	ON(0, CALL_WRITE, .file = one, .tag = 'x');
+	beside(ON(1, CALL_WRITE, .file = two, .tag = 'y'));
+	ON(2, CALL_CAT, .path = "a", TEXT("y"));
+	assert_last_is_wrong();
+	ON(2, CALL_CAT, .path = "a", TEXT("yx"));
+	assert_local();
+}
+
+static void new_file_may_be_missing_until_its_first_write(void **state)
+{
+	const unsigned file = opened(0, "a", O_WRONLY | O_CREAT);
+
+	ON(1, CALL_STAT, .path = "a", .error = ENOENT);
+	assert_needs(LATE_CREATION);
+	ON(0, CALL_WRITE, .file = file, .tag = 'x');
+	ON(1, CALL_STAT, .path = "a", .error = ENOENT);
+	assert_last_is_wrong();
+}
+
+static void lock_excludes_and_hands_over_what_was_mapped(void **state)
+{
+	unsigned one, two;
+
+	make("a", CALL_WRITE, 'x');
+	one = opened(0, "a", O_RDWR);
+	two = opened(1, "a", O_RDWR);
+	ON(0, CALL_FLOCK, .file = one, .flags = LOCK_EX);
+	ON(0, CALL_STORE, .file = one, .tag = 'y');
+	ON(0, CALL_FLOCK, .file = one, .flags = LOCK_UN);
+	ON(1, CALL_FLOCK, .file = two, .flags = LOCK_SH);
+	ON(1, CALL_READ, .file = two, TEXT("x"));
+	assert_last_is_wrong();
+	ON(0, CALL_FLOCK, .file = one, .flags = LOCK_EX);
+	ON(1, CALL_CLOSE, .file = two);
+	assert_false(is_explained(DIFFERENCES_ALL));
+	history.calls[history.count - 1].error = EIO;
+	assert_needs(LOST_LOCK);
+}
+
+static void mapping_may_undo_a_write_of_another_node(void **state)
+{
+	unsigned one, two;
+
+	make("a", CALL_WRITE, 'x');
+	one = opened(0, "a", O_RDWR);
+	two = opened(1, "a", O_RDWR);
+	ON(0, CALL_STORE, .file = one, .tag = 'y');
+	ON(1, CALL_WRITE, .file = two, .tag = 'z', .number = 1);
+	ON(1, CALL_CLOSE, .file = two);
+	ON(0, CALL_CLOSE, .file = one);
+	ON(0, CALL_CAT, .path = "a", TEXT("y"), .is_quiet = true);
+	assert_needs(WHOLE_PAGES);
+	ON(1, CALL_CAT, .path = "a", TEXT("yz"), .is_quiet = true);
+	assert_last_is_wrong();
+}
+
+static void database_has_its_own_refusals(void **state)
+{
+	unsigned file;
+
+	make("a", CALL_COPY, 'x');
+	ON(1, CALL_RENAME, .path = "a", .target = "b", .error = EBUSY);
+	assert_last_is_wrong();
+	file = opened(1, "a", O_RDWR);
+	ON(1, CALL_RENAME, .path = "a", .target = "b", .error = EBUSY);
+	assert_needs(BUSY_DATABASE);
+	ON(1, CALL_FLOCK, .file = file, .flags = LOCK_EX);
+	ON(2, CALL_FLOCK, .file = opened(2, "a", O_RDONLY), .flags = LOCK_EX);
+	ON(1, CALL_FLOCK, .file = file, .flags = LOCK_UN);
+	assert_needs(DATABASE_FLOCK);
+	ON(2, CALL_STAT, .path = "a", .mode = S_IFREG | 0600);
+	assert_needs(DATABASE_SIZE);
+	ON(2, CALL_CAT, .path = "a", DATABASE('y'));
+	assert_last_is_wrong();
+
+	ON(1, CALL_READ, .file = file, .error = EIO);
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+	beside(ON(0, CALL_RENAME, .path = "a", .target = "b"));
+	assert_true(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS & ~DIFFERENCE(REVOKED_DATABASE)));
+	ON(0, CALL_WRITE, .file = opened(0, "b", O_RDWR), .tag = 'y', .error = EROFS);
+	assert_true(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS & ~DIFFERENCE(WHOLE_DATABASES)));
+	shown_differences |= DIFFERENCE(REVOKED_DATABASE) | DIFFERENCE(WHOLE_DATABASES);
+}
+
+static void exchange_and_removal_may_be_refused(void **state)
+{
+	make("a", CALL_WRITE, 'x');
+	make("b", CALL_WRITE, 'y');
+	ON(1, CALL_RENAME, .path = "a", .target = "b", .flags = RENAME_EXCHANGE, .error = EINVAL);
+	assert_needs(NO_EXCHANGE);
+	ON(1, CALL_UNLINK, .path = "a", .error = EBUSY);
+	assert_last_is_wrong();
+	ON(1, CALL_CAT, .path = "a", TEXT("x"));
+	ON(0, CALL_TRUNCATE, .path = "a");
+	ON(1, CALL_UNLINK, .path = "a", .error = EBUSY);
+	assert_needs(CHANGED_SINCE_READ);
+}
+
+static void stale_node_may_read_old_names_but_not_change_them(void **state)
+{
+	make("a", CALL_WRITE, 'x');
+	ON(0, CALL_RENAME, .path = "a", .target = "b");
+	ON(1, CALL_CAT, .path = "a", TEXT("x"), .is_stale = true);
+	assert_needs(STALE_NODE);
+	ON(1, CALL_UNLINK, .path = "a", .is_stale = true);
+	assert_last_is_wrong();
+}
+
+static void unknown_call_takes_effect_later_or_never_but_once(void **state)
+{
+	ON(0, CALL_MKDIR, .path = "a", .error = EIO);
+	ON(1, CALL_LIST, .names = 0);
+	assert_needs(UNKNOWN_OUTCOME);
+	ON(1, CALL_RMDIR, .path = "a");
+	ON(1, CALL_LIST, .names = POSIX_NAME_BIT('a'));
+	assert_last_is_wrong();
+}
+
+/* Node 0 writes, makes one more call, and dies. */
+static void write_and_die(int flags, struct posix_call then)
+{
+	reset(NULL);
+	then.file = opened(0, "a", O_WRONLY | O_CREAT | O_EXCL | flags);
+	ON(0, CALL_WRITE, .file = then.file, .tag = 'x');
+	add(then);
+	ON(0, CALL_CLOSE, .file = then.file, .error = ENOTCONN);
+}
+
+static void crash_loses_only_what_was_not_synced(void **state)
+{
+	const struct posix_call look = {.verb = CALL_CAT, .path = "a", TEXT("x")};
+
+	write_and_die(0, look);
+	ON(0, CALL_CAT, .path = "a", TEXT(""));
+	assert_needs(LOST_WRITES);
+	write_and_die(O_SYNC, look);
+	ON(1, CALL_CAT, .path = "a", TEXT(""));
+	assert_last_is_wrong();
+	write_and_die(0, (struct posix_call){.verb = CALL_FSYNC});
+	ON(1, CALL_CAT, .path = "a", TEXT(""));
+	assert_last_is_wrong();
+	write_and_die(0, (struct posix_call){.verb = CALL_RENAME, .path = "a", .target = "b"});
+	ON(1, CALL_CAT, .path = "b", TEXT(""));
+	assert_last_is_wrong();
+}
+
+static void search_beyond_its_budget_is_no_pass(void **state)
+{
+	make("a", CALL_WRITE, 'x');
+	assert_int_equal(posix_check(&history, 2).verdict, VERDICT_GAVE_UP);
+	while (history.count < POSIX_CALLS_MAX)
+		ON(0, CALL_MKDIR, .path = "a", .error = EEXIST);
+	assert_int_equal(posix_check(&history, POSIX_STATES_MAX).verdict, VERDICT_GAVE_UP);
+}
+
+static void report_keeps_the_contradiction_and_drops_other_reads(void **state)
+{
+	char *text = NULL;
+	size_t size;
+	FILE *out = open_memstream(&text, &size);
+
+	ON(0, CALL_MKDIR, .path = "a");
+	ON(1, CALL_LIST, .names = POSIX_NAME_BIT('a'));
+	ON(1, CALL_RMDIR, .path = "a", .error = ENOENT);
+	ON(2, CALL_MKDIR, .path = "b");
+	posix_report(&history, out);
+	fclose(out);
+	assert_string_equal(text, "   began ms  ended ms\n"
+				  "      0.000     0.000  n1 p0  mkdir a 0 = ok\n"
+				  "!     0.000     0.000  n2 p1  rmdir a = ENOENT\n");
+	free(text);
+}
+
+static void each_difference_has_a_history_that_needs_it(void **state)
+{
+	assert_int_equal(shown_differences, DIFFERENCES_ALL);
+}
+
+int main(void)
+{
+#define TEST(name) cmocka_unit_test_setup(name, reset)
+	const struct CMUnitTest tests[] = {
+		TEST(racing_changes_of_one_name_have_one_winner),
+		TEST(only_overlapping_calls_may_change_places),
+		TEST(directories_stay_a_tree),
+		TEST(walk_and_change_are_two_steps),
+		TEST(replaced_name_is_never_missing),
+		TEST(other_node_may_lag_until_the_close_and_its_next_open),
+		TEST(appends_do_not_overwrite_each_other),
+		TEST(new_file_may_be_missing_until_its_first_write),
+		TEST(lock_excludes_and_hands_over_what_was_mapped),
+		TEST(mapping_may_undo_a_write_of_another_node),
+		TEST(database_has_its_own_refusals),
+		TEST(exchange_and_removal_may_be_refused),
+		TEST(stale_node_may_read_old_names_but_not_change_them),
+		TEST(unknown_call_takes_effect_later_or_never_but_once),
+		TEST(crash_loses_only_what_was_not_synced),
+		TEST(search_beyond_its_budget_is_no_pass),
+		TEST(report_keeps_the_contradiction_and_drops_other_reads),
+		TEST(each_difference_has_a_history_that_needs_it), /* last */
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
