@@ -33,7 +33,7 @@ endforeach
 if import('fs').exists('clients/meson.build')
   executable('dqlitefs-world', world_sources,
     include_directories: include_directories('.', '..'),
-    dependencies: [raftlog_inside, walrepl_inside, threads],
+    dependencies: [raftlog_inside, walrepl_inside, threads, posix],
     link_args: world_link_args,
     export_dynamic: true) # names in call stacks
 endif

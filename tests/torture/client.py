@@ -2,6 +2,7 @@
 
     client.py run WORKLOAD JOURNAL SEED honest|lying HOME NODE=MOUNTPOINT...
     client.py prepare MOUNTPOINT WORKLOAD...
+    client.py clear MOUNTPOINT
 """
 
 import random
@@ -13,11 +14,14 @@ from pathlib import Path
 from history import Journal
 from lifecycles import Copies, Names, Tenants
 from maintenance import Maintenance
+from posix_calls import PosixCalls
 from regular_files import RegularFiles
 from shared_files import SharedFiles
 from transactions import Transactions
 
-WORKLOADS = {each.name: each for each in (Transactions, RegularFiles, SharedFiles, Names, Copies, Tenants, Maintenance)}
+WORKLOADS = {
+    each.name: each for each in (Transactions, RegularFiles, SharedFiles, Names, Copies, Tenants, PosixCalls, Maintenance)
+}
 PAUSE_SECONDS = {Transactions.name: 0.04, Maintenance.name: 1.5}  # the longest rest between two steps
 OTHER_PAUSE_SECONDS = 0.15
 
@@ -37,5 +41,9 @@ def prepare(point, *names):
         WORKLOADS[name].prepare(Path(point, name))
 
 
+def clear(point):
+    PosixCalls.clear(Path(point, PosixCalls.name))
+
+
 if __name__ == "__main__":
-    {"run": run, "prepare": prepare}[sys.argv[1]](*sys.argv[2:])
+    {"run": run, "prepare": prepare, "clear": clear}[sys.argv[1]](*sys.argv[2:])

@@ -1,11 +1,13 @@
 """The checks at the end of a run, when all faults are healed and all clients have ended. Each yields its findings."""
 
 import re
+import sys
 
 import content
 import harness
+import posix_calls
 import promises
-from arena import PATIENCE_SECONDS, Node, run, wait
+from arena import HERE, PATIENCE_SECONDS, Node, run, wait
 from client import WORKLOADS
 from history import REFUSED
 from maintenance import Maintenance, unpack
@@ -82,7 +84,20 @@ def check_restart(arena, tree):
         yield f"after a crash of all nodes, {difference}"
 
 
+def clear_rounds(arena):
+    def is_clear():
+        for node in arena.nodes:
+            result = run(sys.executable, "-B", HERE / "client.py", "clear", node.mnt)
+            assert result.code == 0, result
+        return True
+
+    wait("the directories of interrupted rounds are removed", is_clear)
+
+
 def check_all(arena):
+    if posix_calls.PosixCalls.name in arena.workloads:
+        yield from posix_calls.check_errors(arena, promises.RETURN_SECONDS)
+        clear_rounds(arena)
     tree = agreed_tree(arena)
     yield from check_account(arena.history.refresh(), arena.workloads, tree)
     yield from promises.check_fresh_reads(arena, tree)

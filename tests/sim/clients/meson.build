@@ -20,6 +20,7 @@ world_sources += files(
   'mutex.c',
   'parking.c',
   'plants.c',
+  'posix.c',
   'process.c',
   'publish.c',
   'refs.c',

@@ -82,6 +82,7 @@ void *sys_map(int fd, size_t len, uint64_t off);
 
 int sys_stat(const char *path, struct stat *st); /* does not follow a link */
 int sys_setattr(const char *path, const struct wrep_attr *attr);
+int sys_chmod(const char *path, mode_t mode); /* every link dangles */
 int sys_truncate(const char *path, uint64_t size);
 int sys_unlink(const char *path);
 int sys_rename(const char *from, const char *to, unsigned flags);

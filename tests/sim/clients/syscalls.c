@@ -302,6 +302,23 @@ void *sys_map(int fd, size_t len, uint64_t off)
 
 /* ---- paths ---- */
 
+static int resolve_once(const char *path, struct inode **out, struct stat *st);
+
+/* Gives a reference. A walk name by name finds out why a path leads to no directory. Links count as dangling. */
+static int directory_of(const char *path, struct inode **out)
+{
+	struct stat st;
+	int rv = request_directory(process_self()->mount, path, out);
+
+	if (rv != -ENOENT)
+		return rv;
+	rv = resolve_once(path, out, &st);
+	if (rv || S_ISDIR(st.st_mode))
+		return rv;
+	inode_put(*out);
+	return S_ISLNK(st.st_mode) ? -ENOENT : -ENOTDIR;
+}
+
 /* Gives a reference to the directory that `path` lies in. */
 static int place_of(const char *path, struct place *at)
 {
@@ -310,7 +327,7 @@ static int place_of(const char *path, struct place *at)
 
 	snprintf(parent, sizeof(parent), "%.*s", slash ? (int)(slash - path) : 0, path);
 	*at = (struct place){.name = slash ? slash + 1 : path};
-	return request_directory(process_self()->mount, parent, &at->parent);
+	return directory_of(parent, &at->parent);
 }
 
 /* The directory is locked. Gives a reference, or NULL. */
@@ -443,15 +460,53 @@ int sys_setattr(const char *path, const struct wrep_attr *attr)
 	return leave(rv);
 }
 
-int sys_truncate(const char *path, uint64_t size)
+static int chmod_once(const char *path, mode_t mode)
 {
+	const struct wrep_attr attr = {.valid = WREP_ATTR_MODE, .mode = mode};
 	struct inode *inode;
-	int rv = resolve(path, &inode, &(struct stat){0});
+	struct stat st;
+	int rv = resolve_once(path, &inode, &st);
 
 	if (!rv)
+		rv = S_ISLNK(st.st_mode) ? -ENOENT : setattr_inode(inode, &attr);
+	return put(inode, rv);
+}
+
+int sys_chmod(const char *path, mode_t mode)
+{
+	int rv;
+
+	process_step(STEP_PLAIN);
+	rv = chmod_once(path, mode);
+	if (rv == -ESTALE)
+		rv = chmod_once(path, mode);
+	sim_trace("chmod %s: %d", path, rv);
+	return leave(rv);
+}
+
+static int truncate_once(const char *path, uint64_t size)
+{
+	struct inode *inode;
+	struct stat st;
+	int rv = resolve_once(path, &inode, &st);
+
+	if (!rv && S_ISLNK(st.st_mode))
+		rv = -ENOENT;
+	if (!rv)
 		rv = inode->file ? truncate_inode(inode, NULL, size) : -EISDIR;
+	return put(inode, rv);
+}
+
+int sys_truncate(const char *path, uint64_t size)
+{
+	int rv;
+
+	process_step(STEP_PLAIN);
+	rv = truncate_once(path, size);
+	if (rv == -ESTALE)
+		rv = truncate_once(path, size);
 	sim_trace("truncate %s to %llu: %d", path, (unsigned long long)size, rv);
-	return leave(put(inode, rv));
+	return leave(rv);
 }
 
 int sys_readlink(const char *path, char target[WREP_LINK_MAX + 1])
@@ -502,13 +557,13 @@ static int compare_names(const void *a, const void *b)
 	return strcmp(a, b);
 }
 
-int sys_list(const char *path, struct listing *out)
+static int list_once(const char *path, struct listing *out)
 {
 	struct inode *dir;
-	int rv;
+	int rv = request_directory(process_self()->mount, path, &dir);
 
-	process_step(STEP_PLAIN);
-	rv = request_directory(process_self()->mount, path, &dir);
+	if (rv == -ENOENT && !(rv = resolve_once(path, &dir, &(struct stat){0})) && dir->file)
+		return put(dir, -ENOTDIR);
 	if (rv)
 		return rv;
 	inode_lock_shared(dir);
@@ -517,6 +572,15 @@ int sys_list(const char *path, struct listing *out)
 	if (!rv)
 		qsort(out->names, out->count, sizeof(out->names[0]), compare_names);
 	return put(dir, rv);
+}
+
+int sys_list(const char *path, struct listing *out)
+{
+	int rv;
+
+	process_step(STEP_PLAIN);
+	rv = list_once(path, out);
+	return rv == -ESTALE ? list_once(path, out) : rv;
 }
 
 /* ---- changes of names ---- */
@@ -551,15 +615,13 @@ static int add_name(const struct place *at, const struct name_call *call)
 	return call->change == MKFIFO ? request_mkfifo(at) : request_symlink(at, call->target);
 }
 
-static int change_name(const struct name_call *call)
+static int change_name_once(const struct name_call *call)
 {
 	static const char *const words[] = {"unlink", "rmdir", "mkdir", "mkfifo", "symlink"};
 	struct inode *inode;
 	struct place at;
-	int rv;
+	int rv = place_of(call->path, &at);
 
-	process_step(STEP_DECISIVE);
-	rv = place_of(call->path, &at);
 	if (rv)
 		return rv;
 	inode_lock(at.parent);
@@ -571,7 +633,16 @@ static int change_name(const struct name_call *call)
 	inode_unlock(at.parent);
 	inode_put(at.parent);
 	sim_trace("%s %s: %d", words[call->change], call->path, rv);
-	return leave(put(inode, rv));
+	return put(inode, rv);
+}
+
+static int change_name(const struct name_call *call)
+{
+	int rv;
+
+	process_step(STEP_DECISIVE);
+	rv = change_name_once(call);
+	return leave(rv == -ESTALE ? change_name_once(call) : rv);
 }
 
 int sys_unlink(const char *path)
@@ -620,9 +691,11 @@ static void unlock_two(struct inode *a, struct inode *b)
 static int rename_refusal(const struct inode *moved, const struct inode *victim, unsigned flags)
 {
 	if (!victim)
-		return 0;
+		return flags & RENAME_EXCHANGE ? -ENOENT : 0;
 	if (flags & RENAME_NOREPLACE)
 		return -EEXIST;
+	if (flags & RENAME_EXCHANGE)
+		return 0;
 	if (!moved->file != !victim->file)
 		return moved->file ? -EISDIR : -ENOTDIR;
 	return 0;
@@ -643,7 +716,7 @@ static int rename_locked(const struct place *from, const struct place *to, unsig
 	if (!rv && moved == to->parent)
 		rv = -EINVAL;
 	if (!rv && victim == from->parent)
-		rv = -ENOTEMPTY;
+		rv = flags & RENAME_EXCHANGE ? -EINVAL : -ENOTEMPTY;
 	if (!rv && moved != victim) {
 		lock_two(moved, victim);
 		rv = request_rename(from, to, flags);
@@ -656,13 +729,11 @@ static int rename_locked(const struct place *from, const struct place *to, unsig
 	return put(moved, rv);
 }
 
-int sys_rename(const char *from_path, const char *to_path, unsigned flags)
+static int rename_once(const char *from_path, const char *to_path, unsigned flags)
 {
 	struct place from, to;
-	int rv;
+	int rv = place_of(from_path, &from);
 
-	process_step(STEP_DECISIVE);
-	rv = place_of(from_path, &from);
 	if (rv)
 		return rv;
 	rv = place_of(to_path, &to);
@@ -673,5 +744,14 @@ int sys_rename(const char *from_path, const char *to_path, unsigned flags)
 		inode_put(to.parent);
 	}
 	sim_trace("rename %s to %s: %d", from_path, to_path, rv);
-	return leave(put(from.parent, rv));
+	return put(from.parent, rv);
+}
+
+int sys_rename(const char *from, const char *to, unsigned flags)
+{
+	int rv;
+
+	process_step(STEP_DECISIVE);
+	rv = rename_once(from, to, flags);
+	return leave(rv == -ESTALE ? rename_once(from, to, flags) : rv);
 }

@@ -13,7 +13,7 @@ static const struct workload *const workloads[] = {
 	&databases_workload, &huge_workload,	&imports_workload, &trees_workload,
 	&publish_workload,   &ledger_workload,	&locals_workload,  &browser_workload,
 	&operator_workload,  &appends_workload, &winners_workload, &refs_workload,
-	&mutex_workload,
+	&mutex_workload,     &posix_workload,
 };
 
 static bool is_chosen[COUNT_OF(workloads)];
@@ -32,6 +32,14 @@ void workloads_configure(struct wrep_config *config)
 bool workloads_replicate_files(void)
 {
 	return rules.replicates_files;
+}
+
+bool workloads_include(const struct workload *workload)
+{
+	for (size_t i = 0; i < COUNT_OF(workloads); i++)
+		if (workloads[i] == workload)
+			return is_chosen[i];
+	return false;
 }
 
 bool workloads_are_ending(void)
