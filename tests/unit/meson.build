@@ -28,6 +28,7 @@ unit_tests = {
   'test_fusefs_timestamp': [fusefs],
   'test_posix_checker': [posix],
   'test_raftlog_buf': [raftlog],
+  'test_raftlog_bulk': [raftlog_inside],
   'test_raftlog_campaign': [raftlog_inside],
   'test_raftlog_change': [raftlog_inside],
   'test_raftlog_clock': [raftlog_inside, threads],

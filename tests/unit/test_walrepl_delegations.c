@@ -22,6 +22,9 @@ struct application {
 struct node {
 	uint64_t id;
 	bool is_cut, is_dead;
+	bool is_stuck;	 /* its applier does nothing */
+	bool is_lagging; /* nothing is delivered */
+	uint8_t reason;	 /* of its witness; 0: it renews nothing */
 	struct wrep_session session;
 	struct wrep_claims claims;
 	struct application files[FILES + 1];
@@ -33,6 +36,7 @@ static struct wrep_sessions sessions;
 static struct wrep_table table;
 static uint64_t now_ms, leader, last_index, last_commit[FILES + 1];
 static unsigned loss_per_mille, messages;
+static bool renewals; /* all nodes read the level for those */
 
 #define EACH_NODE(n) for (struct node * (n) = nodes + 1; (n) <= nodes + NODES; (n)++)
 
@@ -66,6 +70,8 @@ static void tick_leader(void)
 							   .connected = !n->is_cut,
 							   .is_gone = n->is_dead};
 	wrep_table_forget(&table, wrep_sessions_tick(&sessions, members, NODES, now_ms));
+	for (unsigned slot = 0; slot < RLOG_MEMBERS_MAX; slot++)
+		sessions.peers[slot].renews = renewals;
 	wrep_table_tick(&table, last_index);
 	wrep_table_review(&table);
 }
@@ -109,13 +115,23 @@ static void receive(struct node *n, uint64_t from)
 	}
 }
 
+static void renew(struct node *n)
+{
+	bool is_blocked;
+	uint64_t file;
+
+	while ((file = wrep_claims_next_unrenewed(&n->claims, &is_blocked)))
+		if (n->reason)
+			wrep_claims_renew(&n->claims, file, n->reason);
+}
+
 /* One millisecond. A message arrives, and a node applies the log, with a chance of `percent`. */
 static void advance(unsigned percent)
 {
 	now_ms++;
 	EACH_NODE(n) {
 		n->claims.now_ms = now_ms;
-		if (random_below(100) < percent)
+		if (random_below(100) < percent && !n->is_lagging)
 			n->claims.delivering = n->claims.delivered = last_index;
 	}
 	table.now_ms = now_ms;
@@ -128,7 +144,8 @@ static void advance(unsigned percent)
 		wrep_claims_tick(&n->claims);
 		while (wrep_claims_next_changed(&n->claims))
 			continue;
-		for (uint64_t file = 1; file <= FILES; file++)
+		renew(n);
+		for (uint64_t file = 1; file <= FILES && !n->is_stuck; file++)
 			if (wrep_claims_step(&n->claims, file, false).state ==
 				    WREP_CLAIM_RELEASING &&
 			    random_below(100) < percent)
@@ -150,6 +167,7 @@ static void begin(unsigned timeout_ms)
 	memset(last_commit, 0, sizeof last_commit);
 	now_ms = 1000;
 	last_index = FILES;
+	renewals = true;
 	loss_per_mille = 0;
 	table = (struct wrep_table){.sessions = &sessions};
 	wrep_table_init(&table);
@@ -413,6 +431,97 @@ static void silent_holder_loses_it_and_learns_that_when_it_is_back(void **state)
 	assert_true(holds(3, 1));
 }
 
+/* Node 2 holds the file, and cannot release it. */
+static void begin_with_stuck_holder(uint8_t reason)
+{
+	begin(TIMEOUT_MS);
+	wait_ms(RLOG_TICK_MS);
+	open_now(2, 1);
+	open_now(3, 1);
+	nodes[2].is_stuck = true;
+	nodes[2].reason = reason;
+}
+
+/* Node 3 tries every `pause_ms`. Returns how long it has waited, at most `limit_ms`. */
+static unsigned wait_for_turn(unsigned pause_ms, unsigned limit_ms)
+{
+	unsigned ms = 0;
+
+	for (; ms < limit_ms && !holds(3, 1); ms++) {
+		if (ms % pause_ms == 0)
+			wrep_claims_wish(&nodes[3].claims, 1, WREP_WISH_RETRIES);
+		advance(100);
+	}
+	return ms;
+}
+
+static void stuck_holder_loses_it_and_asks_again_only_when_it_has_caught_up(void **state)
+{
+	begin_with_stuck_holder(0);
+	wait_for_turn(10, TIMEOUT_MS);
+	assert_true(wrep_claims_status(&nodes[3].claims, 1).is_holder_silent);
+	assert_in_range(wait_for_turn(10, 9999), 1, TIMEOUT_MS / 2);
+	try_to_write(&nodes[3], 1);
+	for (unsigned ms = 0; ms < 1000; ms++) {
+		wrep_claims_wish(&nodes[2].claims, 1, WREP_WISH_RETRIES);
+		advance(100);
+		assert_true(holds(3, 1) && !holds(2, 1));
+	}
+	nodes[2].is_stuck = false;
+	wait_ms(40);
+	assert_true(holds(2, 1));
+}
+
+static void stuck_holder_loses_it_to_a_writer_that_waits_only_for_moments(void **state)
+{
+	begin_with_stuck_holder(0);
+	assert_in_range(wait_for_turn(3000, 9999), 3000, 3100);
+}
+
+static void withdrawn_recall_that_was_answered_does_not_count_against_the_next(void **state)
+{
+	begin_with_stuck_holder(0);
+	wait_for_turn(100, 200);
+	wait_ms(400);
+	nodes[2].is_stuck = false;
+	wait_ms(2000);
+	nodes[2].is_stuck = true;
+	assert_in_range(wait_for_turn(10, 9999), TIMEOUT_MS, 2 * TIMEOUT_MS);
+}
+
+static void open_transaction_keeps_it_although_its_node_lags(void **state)
+{
+	begin_with_stuck_holder(WREP_REPORT_KEEPS);
+	nodes[2].is_lagging = true;
+	last_index++;
+	assert_int_equal(wait_for_turn(10, 9999), 9999);
+	assert_false(wrep_claims_status(&nodes[3].claims, 1).is_holder_silent);
+}
+
+static void commit_keeps_it_only_while_its_node_keeps_up(void **state)
+{
+	begin_with_stuck_holder(WREP_REPORT_COMMITS);
+	for (unsigned i = 0; i < 10; i++, last_index++)
+		assert_int_equal(wait_for_turn(10, 300), 300);
+	nodes[2].is_lagging = true;
+	assert_in_range(wait_for_turn(10, 9999), TIMEOUT_MS, 2 * TIMEOUT_MS);
+}
+
+static void holder_whose_disk_is_known_to_hang_forfeits_it_at_once(void **state)
+{
+	begin_with_stuck_holder(0);
+	nodes[2].claims.stalls = true;
+	assert_in_range(wait_for_turn(10, 9999), 1, 10);
+}
+
+static void holder_of_an_earlier_level_needs_no_renewal(void **state)
+{
+	begin_with_stuck_holder(0);
+	renewals = false;
+	wait_ms(RLOG_TICK_MS);
+	assert_int_equal(wait_for_turn(10, 9999), 9999);
+}
+
 static void dead_holder_loses_it_at_once(void **state)
 {
 	begin(TIMEOUT_MS);
@@ -496,6 +605,13 @@ int main(void)
 		cmocka_unit_test_teardown(writer_that_retries_once_a_second_is_not_starved, end),
 		cmocka_unit_test_teardown(silent_holder_loses_it_and_learns_that_when_it_is_back,
 					  end),
+		cmocka_unit_test_teardown(stuck_holder_loses_it_and_asks_again_only_when_it_has_caught_up, end),
+		cmocka_unit_test_teardown(stuck_holder_loses_it_to_a_writer_that_waits_only_for_moments, end),
+		cmocka_unit_test_teardown(withdrawn_recall_that_was_answered_does_not_count_against_the_next, end),
+		cmocka_unit_test_teardown(open_transaction_keeps_it_although_its_node_lags, end),
+		cmocka_unit_test_teardown(commit_keeps_it_only_while_its_node_keeps_up, end),
+		cmocka_unit_test_teardown(holder_whose_disk_is_known_to_hang_forfeits_it_at_once, end),
+		cmocka_unit_test_teardown(holder_of_an_earlier_level_needs_no_renewal, end),
 		cmocka_unit_test_teardown(dead_holder_loses_it_at_once, end),
 		cmocka_unit_test_teardown(new_leader_moves_no_delegation, end),
 		cmocka_unit_test_teardown(holder_waits_for_a_reader_that_no_leader_has_told_of,
