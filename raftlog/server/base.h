@@ -72,6 +72,8 @@ struct rlog_server {
 	/* log */
 	bool writing, probing;	     /* the disk owes an answer to a write; to hang.c */
 	uint64_t write_ms, probe_ms; /* when that was begun */
+	size_t write_bytes;
+	bool is_outrun; /* the other voters have long stored what this write holds */
 	bool disk_full;
 	bool refusing; /* submissions, because the log has no room for them */
 	uint64_t disk_retry_ms;

@@ -61,6 +61,7 @@ void rlog_server_start_write(struct rlog_server *s)
 		return;
 	s->writing = true;
 	s->write_ms = s->now;
+	s->write_bytes = w.bytes;
 	s->io.write(s->io.ctx, &w);
 }
 
@@ -71,7 +72,7 @@ void rlog_server_written(struct rlog_server *s, int64_t result)
 	int rv;
 
 	assert(s->writing);
-	s->writing = false;
+	s->writing = s->is_outrun = false;
 	rlog_log_write_end(s->log, result);
 	if (rlog_server_failed(s))
 		return;
