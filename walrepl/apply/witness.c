@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include "base/report.h"
 #include "db/db.h"
@@ -14,6 +15,7 @@
 #include "txn/commit.h"
 #include "txn/sender.h"
 
+#define NICE (-10) /* as the Raft loop's: a busy machine is not a sick one */
 #define FLOCK_PROBE_MS 250 /* between two probes of the disk while the node has a flock */
 
 struct wrep_witness {
@@ -116,6 +118,7 @@ static void *witness_main(void *arg)
 	uint64_t before = 0;
 
 	prctl(PR_SET_NAME, "witness");
+	setpriority(PRIO_PROCESS, 0, NICE);
 	while (await_turn(w->witness)) {
 		const uint64_t delivered = w->delivered;
 

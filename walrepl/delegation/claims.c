@@ -37,7 +37,7 @@ struct wrep_claim {
 	uint64_t index, holder;
 	bool is_recalled, is_shared;
 	bool is_holder_silent;
-	bool is_behind; /* it was revoked, and the applier has not come to `index` since */
+	bool is_behind; /* it was revoked or forfeited, and the applier has not come to `index` since */
 	/* When the next renewal is due; 0: the leader awaits none. */
 	uint64_t renew_ms, blocked_ms;
 	bool is_unrenewed; /* it is in `unrenewed` */
@@ -385,6 +385,18 @@ static void check_index(struct wrep_claims *c, struct wrep_claim *claim)
 	note_change(c, claim);
 }
 
+/* The leader would revoke it after its patience, for each file again. The fence closes when the applier can. */
+static void forfeit_if_unable(struct wrep_claims *c, struct wrep_claim *claim)
+{
+	const bool is_behind = claim->state == WREP_CLAIM_GRANTED && claim->index > c->delivered;
+
+	if (!claim->is_recalled || !(c->stalls || (c->lags && is_behind)))
+		return;
+	enter(c, claim, WREP_CLAIM_NONE);
+	claim->is_behind = true;
+	note_change(c, claim);
+}
+
 void wrep_claims_verdict(struct wrep_claims *c, const struct wrep_message *m)
 {
 	struct wrep_claim *claim = find_or_add(c, m->id);
@@ -409,6 +421,7 @@ void wrep_claims_verdict(struct wrep_claims *c, const struct wrep_message *m)
 	check_index(c, claim);
 	if (m->flags & WREP_VERDICT_CONFIRM)
 		claim->owes_report = true;
+	forfeit_if_unable(c, claim);
 	settle(c, claim);
 }
 
@@ -479,6 +492,7 @@ void wrep_claims_tick(struct wrep_claims *c)
 	for (struct wrep_claim *claim = c->by_id, *next; claim; claim = next) {
 		next = claim->hh.next;
 		check_index(c, claim);
+		forfeit_if_unable(c, claim);
 		check_renewal(c, claim);
 		if (claim->open_until_ms && claim->open_until_ms <= c->now_ms) {
 			claim->open_until_ms = 0;

@@ -38,6 +38,8 @@ struct wrep_claims {
 	/* The owner keeps these current. */
 	uint64_t now_ms;
 	uint64_t delivering, delivered; /* the newest entries whose delivery has begun, and ended */
+	bool lags;   /* it is far behind the leader, so a recall ends a grant at once */
+	bool stalls; /* its disk hangs, so a recall ends any delegation at once */
 	/* After a change of these, the owner calls wrep_claims_report_all(). */
 	bool may_hold;
 	bool is_fresh;

@@ -387,8 +387,11 @@ void wrep_delegations_viewed(struct wrep *w, const struct rlog_view *view)
 		return;
 	enter(w, d);
 	d->view = *view;
-	if (view->leader_id || !d->leaderless_ms)
-		d->leaderless_ms = view->leader_id ? 0 : d->claims.now_ms;
+	/* A commit of unknown outcome may still take effect, until the leader has delivered its barrier. */
+	if (view->leader_id && (view->role != RLOG_LEADER || view->ready))
+		d->leaderless_ms = 0;
+	else if (!d->leaderless_ms)
+		d->leaderless_ms = d->claims.now_ms;
 	follow_view(w, d);
 	has_recovered = finish_recovery(d);
 	leave(w, d);
@@ -405,6 +408,7 @@ static void note_progress(struct wrep_delegations *d, const struct rlog_status *
 	if (d->claims.delivered >= d->lag_index)
 		d->lag_since_ms = 0;
 	d->flocks.lag_ms = d->lag_since_ms ? now_ms - d->lag_since_ms : 0;
+	d->claims.lags = d->flocks.lag_ms >= d->timeout_ms / 2;
 	if (status->durable_index != d->stored_index ||
 	    status->durable_index >= status->commit_index || !d->stored_ms)
 		d->stored_ms = now_ms;
@@ -675,6 +679,7 @@ struct wrep_rights wrep_delegations_disk_stalls(struct wrep *w, uint64_t stalled
 	enter(w, d);
 	log_ms = d->claims.now_ms - d->stored_ms;
 	d->flocks.stalled_ms = !d->has_peers ? 0 : stalled_ms > log_ms ? stalled_ms : log_ms;
+	d->claims.stalls = stalled_ms >= d->timeout_ms;
 	rights.has_unrenewed = d->claims.unrenewed_count > 0;
 	rights.has_flocks = d->has_peers && d->flocks.by_ticket;
 	pthread_mutex_unlock(&d->lock);

@@ -260,6 +260,17 @@ void wrep_flock_claims_report(struct wrep_flock_claims *all, uint64_t now_ms)
 	send_to_leader(all, WREP_FLOCK_MSG_END, NULL, 0);
 }
 
+/* A holder whose disk stalls lets its lease run down, because its Raft loop may soon be unable to send a release. */
+static bool keeps_silent(const struct wrep_flock_claims *all)
+{
+	if (all->stalled_ms < all->lease_ms / 10)
+		return false;
+	EACH_CLAIM(c, all)
+		if (!c->is_local && c->state == WREP_FLOCK_HELD)
+			return true;
+	return false;
+}
+
 static void renew(struct wrep_flock_claims *all, const struct wrep_flock_message *m)
 {
 	if (m->time_ms > all->until_ms)
@@ -282,6 +293,8 @@ void wrep_flock_claims_receive(struct wrep_flock_claims *all, const struct wrep_
 		return;
 	all->now_ms = now_ms;
 	expire(all);
+	if (m.type == WREP_FLOCK_MSG_CALL && keeps_silent(all))
+		return;
 	c = find(all, m.ticket);
 	if (c && m.type == WREP_FLOCK_MSG_GRANTED)
 		c->doubt = m.time_ms;

@@ -35,7 +35,7 @@ struct wrep_table {
 /* With the wait for the former holder's confirmation of the next commit, this stays below three timeouts. */
 static inline unsigned wrep_table_patience_ms(const struct wrep_table *t)
 {
-	return t->sessions->timeout_ms * 3 / 2;
+	return t->sessions->timeout_ms * 5 / 4;
 }
 
 void wrep_table_init(struct wrep_table *t);
