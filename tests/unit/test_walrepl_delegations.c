@@ -605,12 +605,16 @@ int main(void)
 		cmocka_unit_test_teardown(writer_that_retries_once_a_second_is_not_starved, end),
 		cmocka_unit_test_teardown(silent_holder_loses_it_and_learns_that_when_it_is_back,
 					  end),
-		cmocka_unit_test_teardown(stuck_holder_loses_it_and_asks_again_only_when_it_has_caught_up, end),
-		cmocka_unit_test_teardown(stuck_holder_loses_it_to_a_writer_that_waits_only_for_moments, end),
-		cmocka_unit_test_teardown(withdrawn_recall_that_was_answered_does_not_count_against_the_next, end),
+		cmocka_unit_test_teardown(
+			stuck_holder_loses_it_and_asks_again_only_when_it_has_caught_up, end),
+		cmocka_unit_test_teardown(
+			stuck_holder_loses_it_to_a_writer_that_waits_only_for_moments, end),
+		cmocka_unit_test_teardown(
+			withdrawn_recall_that_was_answered_does_not_count_against_the_next, end),
 		cmocka_unit_test_teardown(open_transaction_keeps_it_although_its_node_lags, end),
 		cmocka_unit_test_teardown(commit_keeps_it_only_while_its_node_keeps_up, end),
-		cmocka_unit_test_teardown(holder_whose_disk_is_known_to_hang_forfeits_it_at_once, end),
+		cmocka_unit_test_teardown(holder_whose_disk_is_known_to_hang_forfeits_it_at_once,
+					  end),
 		cmocka_unit_test_teardown(holder_of_an_earlier_level_needs_no_renewal, end),
 		cmocka_unit_test_teardown(dead_holder_loses_it_at_once, end),
 		cmocka_unit_test_teardown(new_leader_moves_no_delegation, end),

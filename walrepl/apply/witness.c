@@ -15,7 +15,7 @@
 #include "txn/commit.h"
 #include "txn/sender.h"
 
-#define NICE (-10) /* as the Raft loop's: a busy machine is not a sick one */
+#define NICE (-10)	   /* as the Raft loop's: a busy machine is not a sick one */
 #define FLOCK_PROBE_MS 250 /* between two probes of the disk while the node has a flock */
 
 struct wrep_witness {
