@@ -19,7 +19,7 @@ VALUE = "SELECT value FROM counter"
 def shared():
     with Workspace() as workspace:
         network = Network(workspace, 3)
-        options = ["--follow-writer=on", "--log-size", "16M"]
+        options = ["--log-size", "16M"]
         cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes())
         cluster.network = network
         cluster.disk = Disk(cluster.nodes[2])

@@ -23,6 +23,8 @@ HERE = Path(__file__).resolve().parent
 PATIENCE_SECONDS = 180
 ENDING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 ELECTION_TIMEOUT_SECONDS = 0.7
+# In a node's directory: its own file system, and a flag that keeps that slow.
+DISK, STUTTERS = "disk", "stutters"
 # The Raft log is the smallest possible. The nodes' network is private, so it needs no secret.
 NODE_OPTIONS = ("--log-size", "4M", "--commit-timeout", "3", "--insecure")
 NODE_OPTIONS += ("--election-timeout", f"{ELECTION_TIMEOUT_SECONDS * 1000:.0f}")
@@ -42,6 +44,15 @@ def remove_namespaces(pid):
             run("ip", "netns", "del", path.name)
 
 
+def close(workspace):
+    """No process can end while it waits for a frozen disk."""
+    for point in workspace.base.glob(f"n*/{DISK}"):
+        (point.parent / STUTTERS).unlink(missing_ok=True)
+        if os.path.ismount(point):
+            run("fsfreeze", "--unfreeze", point)
+    workspace.close()
+
+
 @contextmanager
 def guarded_workspace():
     """A Workspace. If this process is killed, a child that waits for that closes the workspace instead."""
@@ -55,7 +66,7 @@ def guarded_workspace():
             os.close(writing)
             os.read(reading, 1)
             if workspace.base.exists():
-                workspace.close()
+                close(workspace)
                 remove_namespaces(owner)
         finally:
             os._exit(0)
@@ -66,14 +77,13 @@ def guarded_workspace():
         for number in ENDING_SIGNALS:
             signal.signal(number, signal.SIG_IGN)
         try:
-            workspace.close()
+            close(workspace)
         finally:
             os.close(writing)
             os.waitpid(janitor, 0)
 
 
 class Node(harness.Node):
-    follow_writer = None
     is_down = False  # a fault has ended it
 
     def status(self, check=True, timeout=PATIENCE_SECONDS):
@@ -143,6 +153,20 @@ class Arena:
         return process
 
     # ---- nodes
+
+    def give_disk(self, node):
+        """Moves the data directory of a node that has not started to a file system that can hang or fill up."""
+        image, point = node.dir / "disk.img", node.dir / DISK
+        point.mkdir()
+        for command in (
+            ("truncate", "--size=400M", image),
+            ("mkfs.ext4", "-q", "-m", "0", "-O", "^has_journal", image),
+            ("mount", "-o", "loop", image, point),
+        ):
+            result = run(*command)
+            assert result.code == 0, f"cannot make a disk; leave sick out of --nemesis: {result}"
+        node.data = point / "data"
+        node.data.mkdir()
 
     def start(self):
         self.nodes[0].start(timeout=PATIENCE_SECONDS)

@@ -167,6 +167,8 @@ def go_back(arena):
 def torture(arena, options, struck):
     choice = random.Random(options.seed)
     arena.clients_lie = options.plant == "seen-refused"
+    if "sick" in options.nemesis:
+        arena.give_disk(arena.nodes[-1])
     arena.start()
     if Maintenance.name in options.workload:
         arena.start_archiver(choice.choice(arena.nodes))
@@ -243,11 +245,11 @@ def main():
     findings, struck = [], Counter()
     with guarded_workspace() as workspace:
         try:
-            has_network = "partition" in options.nemesis
+            has_network = bool({"partition", "sick"} & set(options.nemesis))
             mount_options = ("--reads=eventual",) if options.plant == "stale-reads" else ()
             arena = Arena(workspace, options.nodes, options.workload, options.seed, has_network, mount_options)
         except OSError as error:
-            sys.exit(f"torture: cannot make network namespaces; leave partition out of --nemesis: {error}")
+            sys.exit(f"torture: cannot make network namespaces; leave partition and sick out of --nemesis: {error}")
         try:
             torture(arena, options, struck)
             for finding in verdict.check_all(arena):

@@ -4,16 +4,22 @@ The seed determines every choice, but not the timing, and so not which node is t
 """
 
 import itertools
+import os
 import shutil
 import signal
+import time
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Callable
 
 import harness
-from arena import PATIENCE_SECONDS, run, wait
+from arena import DISK, ELECTION_TIMEOUT_SECONDS, PATIENCE_SECONDS, STUTTERS, run, wait
 
 BALLAST_BYTES = 16 << 20  # of Raft log, far above --log-size
+# docs/guarantees.md bounds the wait beside a sick node. A loaded machine gets five times as long.
+WRITE_SECONDS = 5 * 3 * ELECTION_TIMEOUT_SECONDS
+LOCK_SECONDS = 5 + WRITE_SECONDS
+TURN = "CREATE TABLE IF NOT EXISTS t(x); REPLACE INTO t(rowid, x) VALUES(1, randomblob(8))"
 NOBODY = "02:00:00:00:00:01"  # a link-layer address that no interface has
 
 
@@ -69,6 +75,21 @@ def unmount(arena, choice):
 
 
 @contextmanager
+def cut_off(arena, cuts):
+    """Drops the packets of each (sender, receiver)."""
+
+    def neighbour(verb, sender, receiver, *more):
+        namespace = arena.network.names[arena.nodes.index(sender)]
+        arena.network.ip("-n", namespace, "neigh", verb, receiver.address.partition(":")[0], "dev", "eth0", *more)
+
+    for cut in cuts:
+        neighbour("replace", *cut, "lladdr", NOBODY, "nud", "permanent")
+    yield
+    for cut in cuts:
+        neighbour("del", *cut)
+
+
+@contextmanager
 def partition(arena, choice):
     """packets vanish between two groups, in one direction or both, or on a single link"""
     inside = victims(arena, choice, len(arena.nodes) // 2)
@@ -79,16 +100,8 @@ def partition(arena, choice):
     cuts = [(near, far) for near in inside for far in outside]
     if shape != "one way":
         cuts += [(far, near) for near, far in cuts]
-
-    def neighbour(verb, sender, receiver, *more):
-        namespace = arena.network.names[arena.nodes.index(sender)]
-        arena.network.ip("-n", namespace, "neigh", verb, receiver.address.partition(":")[0], "dev", "eth0", *more)
-
-    for cut in cuts:
-        neighbour("replace", *cut, "lladdr", NOBODY, "nud", "permanent")
-    yield f"{names(inside)} from {names(outside)}, {shape}"
-    for cut in cuts:
-        neighbour("del", *cut)
+    with cut_off(arena, cuts):
+        yield f"{names(inside)} from {names(outside)}, {shape}"
 
 
 @contextmanager
@@ -153,6 +166,99 @@ def clients(arena, choice):
     stopped.process.send_signal(signal.SIGCONT)
 
 
+# ---- one node is sick
+
+
+def must(*command):
+    result = run(*command)
+    assert result.code == 0, result
+
+
+@contextmanager
+def hung_disk(arena, node):
+    must("fsfreeze", "--freeze", node.dir / DISK)
+    try:
+        yield
+    finally:
+        must("fsfreeze", "--unfreeze", node.dir / DISK)
+
+
+@contextmanager
+def slow_disk(arena, node):
+    """It hangs for 0.3 s at a time."""
+    flag, errors = node.dir / STUTTERS, node.dir / "stutters.errors"
+    flag.touch()
+    loop = 'while [ -e "$0" ]; do fsfreeze --freeze "$1"; sleep 0.3; fsfreeze --unfreeze "$1"; done'
+    process = arena.spawn(["sh", "-ec", loop, flag, node.dir / DISK], errors)
+    try:
+        yield
+    finally:
+        flag.unlink()
+        assert process.wait(PATIENCE_SECONDS) == 0, errors.read_text()
+
+
+@contextmanager
+def full_disk(arena, node):
+    balloon = node.dir / DISK / "balloon"
+    run("fallocate", "--length=1G", balloon)  # ext4 keeps what it has allocated before the failure
+    assert balloon.stat().st_blocks * 512 > 100 << 20, "the disk was not filled"
+    yield
+    balloon.unlink()
+
+
+@contextmanager
+def slow_link(arena, node):
+    tc, port = ("tc", "-n", arena.network.hub, "qdisc"), ("dev", f"p{arena.nodes.index(node)}", "root")
+    must(*tc, "add", *port, "tbf", "rate", "1mbit", "burst", "5000", "latency", "50ms")
+    yield
+    must(*tc, "del", *port)
+
+
+def deaf(arena, node):
+    return cut_off(arena, [(other, node) for other in arena.nodes if other is not node])
+
+
+SICKNESSES = (deaf, slow_link, hung_disk, slow_disk, full_disk)
+
+
+def take_turn(node):
+    """Writes and locks there, within the bound. Returns the seconds that each took."""
+    began = time.monotonic()
+    try:
+        harness.sql(node, "turn.ballast", TURN, WRITE_SECONDS, busy_ms=int(WRITE_SECONDS * 1000))
+        written = time.monotonic()
+        result = harness.run(["flock", node.path("job.ballast"), "true"], LOCK_SECONDS)
+    except (harness.SqlError, harness.Hang) as error:
+        raise AssertionError(f"bound: healthy {node} did not get its turn beside a sick node: {error}") from None
+    assert result.code == 0, f"bound: healthy {node} cannot lock beside a sick node: {result}"
+    return written - began, time.monotonic() - written
+
+
+@contextmanager
+def sick(arena, choice):
+    """a follower that wrote last gets a slow, hung or full disk, or a slow or deaf link; the others must go on"""
+    *others, node = arena.nodes
+    sickness = SICKNESSES[(arena.seed + sum(fault.name == "sick" for fault in arena.faults)) % len(SICKNESSES)]
+
+    def follows():
+        if arena.leader() is node:
+            run(harness.PROGRAM, "transfer", node.mnt)
+        return arena.leader() is not node
+
+    wait(f"{node} follows", follows)
+    must("touch", others[0].path("job.ballast"))
+    harness.sql(others[0], "turn.ballast", TURN, PATIENCE_SECONDS, busy_ms=60000)
+    arena.cluster.wait_caught_up(PATIENCE_SECONDS)
+    with harness.Connection(node, "turn.ballast", busy_ms=60000, timeout=PATIENCE_SECONDS) as holder:
+        holder.execute("UPDATE t SET x = randomblob(8)")
+        with sickness(arena, node):
+            # It may be granted the lock while it cannot catch up.
+            locker = arena.spawn(["flock", "--nonblock", node.path("job.ballast"), "true"], os.devnull)
+            seconds = take_turn(choice.choice(others))
+            yield "{}, {}; a write took {:.1f} s, a flock {:.1f} s".format(node, sickness.__name__, *seconds)
+    locker.wait(PATIENCE_SECONDS)
+
+
 @dataclass
 class Nemesis:
     strike: Callable
@@ -168,6 +274,7 @@ NEMESES = {
     "partition": Nemesis(partition, 2),
     "wipe": Nemesis(wipe, 3, combines=False),
     "small-log": Nemesis(small_log, 3, combines=False),
+    "sick": Nemesis(sick, 3, combines=False),
     "transfer": Nemesis(transfer, 2),
     "clients": Nemesis(clients),
 }
