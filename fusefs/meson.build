@@ -140,6 +140,7 @@ fusefs_sources = files(
   'node/words.c',
   'ops/admission.c',
   'ops/ahead.c',
+  'ops/alias.c',
   'ops/attr.c',
   'ops/cache.c',
   'ops/catch_up.c',
@@ -187,7 +188,7 @@ command_table = custom_target('command_table',
 
 fusefs_lib = static_library('fusefs', fusefs_sources, page, command_table,
   c_args: lock_check,
-  dependencies: [walrepl, libfuse, jansson, libarchive, microhttpd, openssl, threads])
+  dependencies: [walrepl, libfuse, libxxhash, jansson, libarchive, microhttpd, openssl, threads])
 
 fusefs = declare_dependency(
   link_with: fusefs_lib,

@@ -29,8 +29,10 @@
 #include <string.h>
 #include <unistd.h>
 #include "mount/clone.h"
+#include "mount/numbers.h"
 #include "mount/status_socket.h"
 #include "ops/admission.h"
+#include "ops/alias.h"
 #include "ops/attr.h"
 #include "ops/catch_up.h"
 #include "ops/fresh.h"
@@ -103,6 +105,17 @@ int fsd_entry_reply(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 	return rv;
 }
 
+static void reply_alias(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode)
+{
+	struct fuse_entry_param entry = {.ino = fsd_numbers_next(fs->numbers, false)};
+	const int rv = fsd_inode_attr(inode, &entry.attr);
+
+	if (rv)
+		fuse_reply_err(req, -rv);
+	else
+		fuse_reply_entry(req, &entry);
+}
+
 /* `waited`: the request's record if it has waited, else NULL. */
 static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name,
 		   const struct fsd_pend *waited)
@@ -115,6 +128,12 @@ static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char
 		rv = -ETIMEDOUT;
 	if (waited)
 		fsd_catch_up_report(waited, name, rv);
+	if (!fsd_is_internal(fs, req) && strcmp(name, ".") != 0 &&
+	    fsd_alias_is_due(fuse_req_ctx(req)->pid, parent, name, rv ? 0 : inode->id)) {
+		reply_alias(fs, req, inode);
+		fsd_inode_unref(fs, inode);
+		return;
+	}
 	if (rv) {
 		fuse_reply_err(req, -rv);
 		return;

@@ -5,6 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from conftest import preloaded
 from harness import PROGRAM, Cluster, Workspace, run, until
 from test_lock_files import finish, start
 from test_ordinary_files import python
@@ -20,6 +21,7 @@ LARGE = "os.setxattr('a', 'user.{}', b'v' * 2500)"
 RACES = {
     "rename_unlink": (FILES, "os.rename('a', 'b')", "os.unlink('a')"),
     "rename_rename": (FILES, "os.rename('a', 'b')", "os.rename('a', 'c')"),
+    "rename_twice": ("put('a', 'a')", *["os.rename('a', 'b')"] * 2),
     "rename_back": (FILES, "os.rename('a', 'b')", "os.rename('b', 'a')"),
     "replace_unlink": (FILES, "os.rename('a', 'b')", "os.unlink('b')"),
     "replace_rename": (FILES, "os.rename('a', 'b')", "os.rename('b', 'c')"),
@@ -27,6 +29,7 @@ RACES = {
     "database_name": ("put('a.db', ''); put('b.db', '')", "os.rename('a.db', 'b.db')", "os.unlink('a.db')"),
     "directory_rmdir": ("os.mkdir('a')", "os.rename('a', 'b')", "os.rmdir('a')"),
     "directory_rename": ("os.mkdir('a')", "os.rename('a', 'b')", "os.rename('a', 'c')"),
+    "directory_twice": ("os.mkdir('a')", *["os.rename('a', 'b')"] * 2),
     "directory_target": ("os.mkdir('a'); os.mkdir('b'); put('a/f', '')", "os.rename('a', 'b')", "os.rename('b', 'c')"),
     "exclusive_mkdir": ("", "os.mkdir('a')", "open('a', 'x').close()"),
     "symlink_mkdir": ("", "os.mkdir('a')", "os.symlink('b', 'a')"),
@@ -40,7 +43,7 @@ RACES = {
 @pytest.fixture(scope="module")
 def three():
     with Workspace() as workspace:
-        yield at_level_7(Cluster(workspace, options=["--xattrs", "--follow-writer=on"]).start())
+        yield at_level_7(Cluster(workspace, options=["--xattrs"]).start())
 
 
 def at_level_7(cluster):
@@ -65,6 +68,54 @@ def test_two_calls_at_once_end_as_in_one_of_their_orders(three, tmp_path, soak, 
     allowed = outcomes(0, tmp_path, tmp_path, RACES[name])
     for outcome in on_followers(three, name, 200 if soak else 15, RACES[name]):
         assert outcome in allowed
+
+
+RENAME = """
+import errno, os
+try:
+    os.rename("job", "claimed")
+    print("ok")
+except OSError as error:
+    print(errno.errorcode[error.errno])
+"""
+
+
+def test_rename_loses_to_the_same_rename_between_its_lookups(workspace, tmp_path_factory):
+    """The kernel finds one inode under both names, and would return success without asking."""
+    hold = tmp_path_factory.mktemp("lookup") / "hold"
+    holding = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_lookup')}", f"HOLD={hold}"]
+    cluster = at_level_7(Cluster(workspace, 3, ["--fuse-uring=off"], prefixes=[(), (), holding]).start())
+    winner, _, loser = cluster.nodes
+    python(winner, "open('job', 'w').write('work')")
+    cluster.wait_equal()
+    hold.touch()
+    late = start(loser, RENAME)
+    try:
+        until("the source's lookup is held back", hold.read_text)
+        assert python(winner, RENAME) == "ok"
+    finally:
+        hold.unlink()
+    assert finish(late) == "ENOENT"
+
+
+def test_thread_opens_a_file_under_its_new_name(three):
+    script = """
+import os
+for old, new in ("first", "second"), ("second", "third"):
+    os.stat(old)
+    print("seen")
+    input()
+    print(open(new).read())
+"""
+    mover, reader = three.followers()
+    python(mover, "open('first', 'w').write('content'); open('third', 'w').write('replaced')")
+    python(reader, "open('third').close()")
+    process = start(reader, script)
+    for old, new in ("first", "second"), ("second", "third"):
+        assert process.stdout.readline() == "seen\n"
+        python(mover, f"import os; os.rename({old!r}, {new!r})")
+        print(file=process.stdin, flush=True)
+        assert process.stdout.readline() == "content\n"
 
 
 def test_two_attributes_at_once_stay_within_the_limit(three):
@@ -132,7 +183,7 @@ os._exit(0)
 
 
 def test_rename_commits_the_writes_before_it(workspace):
-    cluster = at_level_7(Cluster(workspace, options=["--follow-writer=on"]).start())
+    cluster = at_level_7(Cluster(workspace).start())
     writer, other = cluster.followers()
     python(writer, "open('config', 'w').write('old')")
     moves = [("./config.tmp", "config.tmp", "config"), ("staged/in/f", "staged", "published")]
@@ -145,7 +196,7 @@ def test_rename_commits_the_writes_before_it(workspace):
 
 
 def test_log_command_follows_refused_entries(workspace):
-    cluster = at_level_7(Cluster(workspace, options=["--follow-writer=on"]).start())
+    cluster = at_level_7(Cluster(workspace, options=["--xattrs"]).start())
     on_followers(cluster, "log", 15, RACES["rename_unlink"])
     node = cluster.leader()
     names = run(["find", "log", "-type", "f"], cwd=node.mnt).out.split()

@@ -70,6 +70,7 @@ def main(rounds, left, right, setup, first, second):
     for top, code, pipe in zip((left, right), (first, second), pipes):
         arguments = (top, code, rounds, barrier, pipe[1], pipe is pipes[0])
         multiprocessing.Process(target=side, args=arguments, daemon=True).start()
+        pipe[1].close()
     for number in range(rounds or 2):
         os.makedirs(f"{left}/{number}")
         os.chdir(f"{left}/{number}")
