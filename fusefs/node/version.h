@@ -2,6 +2,6 @@
 #ifndef FUSEFS_VERSION_H
 #define FUSEFS_VERSION_H
 
-#define FSD_VERSION "0.2.0"
+#define FSD_VERSION "0.3.0"
 
 #endif
