@@ -154,6 +154,7 @@ fusefs_sources = files(
   'ops/inode.c',
   'ops/killpriv.c',
   'ops/lookup.c',
+  'ops/mapped.c',
   'ops/moved.c',
   'ops/name.c',
   'ops/open.c',

@@ -107,6 +107,7 @@ walrepl_sources = files(
   'delegation/turn.c',
   'deliver.c',
   'deliver_commit.c',
+  'file/allocate.c',
   'file/attr.c',
   'file/becoming.c',
   'file/create.c',

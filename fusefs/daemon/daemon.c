@@ -25,6 +25,7 @@
 #include "ops/fresh.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
+#include "ops/mapped.h"
 #include "ops/parking.h"
 #include "ops/refusals.h"
 #include "ops/settle.h"
@@ -76,6 +77,7 @@ void fsd_end_session(struct fsd *fs)
 	fsd_errands_stop(fs->refusals); /* while the requests are served that they may wait for */
 	fsd_errands_stop(fs->ahead);
 	fsd_errands_stop(fs->caught_up);
+	fsd_mapped_stop();
 	fsd_status_socket_close(fs);
 	fsd_clone_drop(fs->clone);
 	fsd_session_stop(fs);

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/capability.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -119,4 +120,60 @@ char fsd_process_state(pid_t pid)
 bool fsd_process_is_dying(pid_t pid)
 {
 	return fsd_process_state(pid) == 'Z';
+}
+
+/* Is the `first`th of the numbers in `text`, counted from 0, or a later one `id`? */
+static bool lists_id(const char *text, unsigned first, unsigned long id)
+{
+	for (unsigned i = 0;; i++) {
+		char *end;
+		const unsigned long number = strtoul(text, &end, 10);
+
+		if (end == text)
+			return false;
+		if (i >= first && number == id)
+			return true;
+		text = end;
+	}
+}
+
+static bool shares_user_namespace(pid_t tid)
+{
+	struct stat own, other;
+	char path[64];
+
+	snprintf(path, sizeof(path), "/proc/%d/ns/user", tid);
+	if (stat("/proc/self/ns/user", &own))
+		return errno == ENOENT; /* the kernel has only one */
+	return !stat(path, &other) && own.st_ino == other.st_ino;
+}
+
+/* The fourth number of "Uid:" and "Gid:" is the one that counts for files. */
+struct fsd_rights fsd_process_rights(pid_t tid, const struct stat *file)
+{
+	struct fsd_rights rights = {0};
+	unsigned long long capabilities = 0;
+	char path[64], *line = NULL;
+	size_t room = 0;
+	FILE *status;
+
+	snprintf(path, sizeof(path), "/proc/%d/status", tid);
+	status = fopen(path, "re");
+	if (!status)
+		return rights;
+	while (getline(&line, &room, status) > 0) {
+		if (!strncmp(line, "Uid:", 4))
+			rights.is_owner = lists_id(line + 4, 3, file->st_uid);
+		else if (!strncmp(line, "Gid:", 4))
+			rights.is_in_group = lists_id(line + 4, 3, file->st_gid);
+		else if (!strncmp(line, "Groups:", 7))
+			rights.is_in_group |= lists_id(line + 7, 0, file->st_gid);
+		else if (!strncmp(line, "CapEff:", 7) && shares_user_namespace(tid))
+			capabilities = strtoull(line + 7, NULL, 16);
+	}
+	free(line);
+	fclose(status);
+	rights.keeps_set_id = capabilities & 1ULL << CAP_FSETID;
+	rights.is_owner |= (capabilities & 1ULL << CAP_FOWNER) != 0;
+	return rights;
 }

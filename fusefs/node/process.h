@@ -5,6 +5,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <sys/stat.h>
 #include <sys/types.h>
 
 /* The process that the thread belongs to; the thread itself, if that cannot be told. */
@@ -19,5 +20,13 @@ bool fsd_process_has_signal(pid_t tid);
 char fsd_process_state(pid_t pid);
 /* The main thread has ended, but the process has not. */
 bool fsd_process_is_dying(pid_t pid);
+
+/* What decides whether a thread's changes leave the set-ID bits of a file. All false where /proc does not tell. */
+struct fsd_rights {
+	bool keeps_set_id; /* CAP_FSETID, in the daemon's user namespace */
+	bool is_owner;	   /* of the file, or CAP_FOWNER */
+	bool is_in_group;  /* of the file */
+};
+struct fsd_rights fsd_process_rights(pid_t tid, const struct stat *file);
 
 #endif

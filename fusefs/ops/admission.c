@@ -5,15 +5,26 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <sys/queue.h>
+#include <unistd.h>
+#include "guarded.h"
+#include "mount/clone.h"
 #include "ops/inflight.h"
+
+/* A thread in fsd_open_internal(). */
+struct opener {
+	pid_t tid;
+	LIST_ENTRY(opener) entry;
+};
 
 struct fsd_admission {
 	_Atomic enum fsd_admits admits;
 	_Atomic unsigned inside;	  /* requests that have entered */
 	_Atomic unsigned inside_to_write; /* those of them that may change something */
 	_Atomic pid_t applier; /* FSD_ADMITS_READING: the thread that may; walrepl may be gone */
-	_Atomic pid_t cleaner;
-	pthread_mutex_t lock; /* of `left` alone */
+	_Atomic unsigned opener_count;
+	pthread_mutex_t lock; /* a leaf; of `openers` and `left` alone */
+	LIST_HEAD(, opener) openers GUARDED_BY(lock);
 	pthread_cond_t left;  /* once not all are admitted: the last one inside has left */
 };
 
@@ -33,19 +44,45 @@ struct fsd *fsd_of(fuse_req_t req)
 	return fuse_req_userdata(req);
 }
 
-/* The daemon's own applier, and its cleaner (refusals.c), reach their files through the mount, too. */
+static bool is_opener(struct fsd_admission *a, pid_t tid)
+{
+	const struct opener *opener;
+	bool is = false;
+
+	if (!atomic_load(&a->opener_count))
+		return false;
+	pthread_mutex_lock(&a->lock);
+	LIST_FOREACH(opener, &a->openers, entry)
+		is |= opener->tid == tid;
+	pthread_mutex_unlock(&a->lock);
+	return is;
+}
+
+/* The daemon's own threads reach their files through the mount, too. */
 bool fsd_is_internal(struct fsd *fs, fuse_req_t req)
 {
 	pid_t tid = fuse_req_ctx(req)->pid;
 
 	/* 0 is a thread of a pid namespace that the daemon does not see. */
-	return tid &&
-	       (tid == wrep_applier_tid(fs->wrep) || tid == atomic_load(&fs->admission->cleaner));
+	return tid && (tid == wrep_applier_tid(fs->wrep) || is_opener(fs->admission, tid));
 }
 
-void fsd_admission_set_cleaner(struct fsd *fs, pid_t tid)
+int fsd_open_internal(struct fsd *fs, uint64_t number)
 {
-	atomic_store(&fs->admission->cleaner, tid);
+	struct fsd_admission *a = fs->admission;
+	struct opener self = {.tid = gettid()};
+	int fd;
+
+	pthread_mutex_lock(&a->lock);
+	LIST_INSERT_HEAD(&a->openers, &self, entry);
+	a->opener_count++;
+	pthread_mutex_unlock(&a->lock);
+	fd = fsd_clone_open_file(fs->clone, number, O_RDONLY | O_CLOEXEC);
+	pthread_mutex_lock(&a->lock);
+	LIST_REMOVE(&self, entry);
+	a->opener_count--;
+	pthread_mutex_unlock(&a->lock);
+	return fd;
 }
 
 static _Thread_local bool is_writing;	     /* this thread is inside, and entered to write */

@@ -23,10 +23,11 @@ struct fsd_admission *fsd_admission_new(void);
 
 struct fsd *fsd_of(fuse_req_t req);
 
-/* Does the request come from walrepl's applier, or the cleaner? Asks walrepl: only once inside. */
+/* Does the request come from walrepl's applier, or from fsd_open_internal()? Asks walrepl: only once inside. */
 bool fsd_is_internal(struct fsd *fs, fuse_req_t req);
-/* The thread on which the cleaner (refusals.c) is opening a file; 0: none. */
-void fsd_admission_set_cleaner(struct fsd *fs, pid_t tid);
+/* Opens the file of that number for reading, as the daemon and not as an application. Returns as fsd_clone_open_file().
+ * [any thread that the mount does not wait for] */
+int fsd_open_internal(struct fsd *fs, uint64_t number);
 
 /* False: walrepl is closing, and an answer must be made without it. `internal`: the handle says that the applier
  * opened it. A request that may change something, or submit to the log, enters to write: it is refused first. */

@@ -159,6 +159,17 @@ static void truncate_done(struct wrep_op *op, int result)
 		fsd_request_done(op, result);
 }
 
+static int change_attributes(struct fsd_pend *pend)
+{
+	int rv = 0;
+
+	if (pend->cuts) {
+		pend->op.done = truncate_done;
+		rv = wrep_file_truncate(pend->inode->file, pend->cut_to, &pend->op);
+	}
+	return rv == WREP_PENDING ? rv : setattr_rest(pend, rv);
+}
+
 static int start_setattr(struct fsd_pend *pend)
 {
 	struct fsd_inode *inode = pend->inode;
@@ -167,18 +178,12 @@ static int start_setattr(struct fsd_pend *pend)
 
 	fsd_settle_heard(pend->fs, inode);
 	pend->attr = pend->asked;
-	if (pend->fs->xattrs)
-		fsd_killpriv_setattr(inode, pend->flags, &pend->attr);
 	if (!inode->file && !inode->dir)
 		return fsd_standin_change(inode);
 	if (sizes && !pend->handle) /* truncate(2), by a path */
 		rv = fsd_moved_admit(inode, pend->tid);
 	pend->cuts = !rv && sizes && inode->file;
-	if (pend->cuts) {
-		pend->op.done = truncate_done;
-		rv = wrep_file_truncate(inode->file, pend->cut_to, &pend->op);
-	}
-	return rv == WREP_PENDING ? rv : setattr_rest(pend, rv);
+	return rv ? rv : fsd_killpriv_then(pend, inode, change_attributes);
 }
 
 static void wanted_times(const struct stat *st, int valid, struct wrep_attr *attr)
@@ -239,6 +244,7 @@ void fsd_op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int valid,
 	fsd_request_begin(req, &kind,
 			  &(struct fsd_pend){.ino = ino,
 					     .flags = valid,
+					     .killpriv = fsd_killpriv_of_setattr(valid),
 					     .asked = attr,
 					     .cut_to = (uint64_t)st->st_size,
 					     .handle = fi ? fsd_handle_of(fsd_of(req), fi) : NULL,

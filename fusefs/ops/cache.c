@@ -98,6 +98,16 @@ bool fsd_cache_write_end(struct fsd_inode *inode, bool from_mapping)
 	return is_outdated;
 }
 
+void fsd_cache_write_back_begin(struct fsd_inode *inode)
+{
+	atomic_fetch_add(&inode->cache.write_backs, 1);
+}
+
+bool fsd_cache_write_back_end(struct fsd_inode *inode)
+{
+	return atomic_fetch_sub(&inode->cache.write_backs, 1) == 1;
+}
+
 uint64_t fsd_cache_written(struct fsd_inode *inode, uint64_t off, uint64_t end)
 {
 	struct fsd_cache *c = &inode->cache;

@@ -15,6 +15,7 @@ struct fsd_cache {
 	unsigned writes : 30; /* between fsd_cache_write_begin() and fsd_cache_write_end() */
 	bool is_dropping : 1; /* a thread is at work */
 	bool has_pages : 1;   /* a handle that can read has been opened */
+	_Atomic unsigned write_backs; /* writes from a mapping that have not reached the file yet; needs no lock */
 	/* The kernel takes the file for at least this long, unless it has been cut. */
 	uint64_t known_end;
 };
@@ -33,6 +34,11 @@ bool fsd_cache_has_pages(struct fsd_inode *inode);
 void fsd_cache_write_begin(struct fsd_inode *inode);
 /* The write is about to be answered. True: the cache may be outdated, and has to be dropped first. [any thread] */
 bool fsd_cache_write_end(struct fsd_inode *inode, bool from_mapping);
+
+/* A write from a mapping arrives, and has reached the file or failed. The second returns whether no other one is waiting.
+ * [any thread] */
+void fsd_cache_write_back_begin(struct fsd_inode *inode);
+bool fsd_cache_write_back_end(struct fsd_inode *inode);
 
 /* The kernel's write of [off, end) has succeeded. Returns from where on the kernel may have zeroed cached bytes in front of
  * it, which it took for a hole behind the end of the file; `off` if it has not. [any thread] */

@@ -164,7 +164,9 @@ static bool look_at(struct fsd *fs, const char *path, const char *name, struct s
 		return true;
 	if (wrep_lookup(fs->wrep, full, &file))
 		return false;
-	st->st_mode = wrep_file_readlink(file, target) ? S_IFREG : S_IFLNK;
+	/* Only a local file can be a socket or a named pipe. */
+	if (wrep_file_kind(file) != WREP_LOCAL || wrep_file_stat(file, st))
+		st->st_mode = wrep_file_readlink(file, target) ? S_IFREG : S_IFLNK;
 	st->st_ino = fsd_inode_number(fs, file);
 	wrep_file_unref(file);
 	return true;

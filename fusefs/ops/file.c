@@ -2,6 +2,10 @@
  *
  * A write goes to walrepl, which answers it at once or later. A refused one goes to refusals.c when the
  * kernel has put its bytes into the cache already. So does a successful one that leaves the cache outdated.
+ *
+ * Two kinds of write are committed before they are answered, because no FSYNC or FLUSH follows them. One is a write with
+ * O_SYNC or O_DSYNC that bypasses the cache. The other is the last of a burst that the kernel writes back from a mapping:
+ * munmap(2) waits for it, and the descriptor may have been closed long before.
  */
 #include "ops/file.h"
 
@@ -135,12 +139,25 @@ static bool leaves_stale_pages(struct fsd_pend *pend, struct fsd_inode *inode)
 	return !pend->cached || (from < pend->off && wrep_file_is_regular(inode->file));
 }
 
+/* True: it was the last write from a mapping that this file had in the daemon. */
+static bool end_write_back(struct fsd_pend *pend)
+{
+	const bool was_counted = pend->is_write_back;
+
+	pend->is_write_back = false;
+	return was_counted && fsd_cache_write_back_end(pend->handle->inode);
+}
+
 static void reply_write(struct fsd_pend *pend, int result)
 {
 	struct fsd_inode *inode = pend->handle->inode;
 	struct wrep_op *op = &pend->op;
 	const bool is_stale = result ? pend->cached : leaves_stale_pages(pend, inode);
 
+	end_write_back(pend);
+	if (result && op->hides_growth) /* its commit has failed */
+		wrep_file_show_growth(inode->file);
+	op->hides_growth &= !result;
 	if (pend->holds_pages && fsd_cache_write_end(inode, pend->from_mapping))
 		op->forget_file = true;
 	op->forget_file |= pend->cached && op->offset != pend->off;
@@ -192,6 +209,9 @@ static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
 	if (pend->cached && is_ordinary && !pend->holds_pages) {
 		fsd_cache_write_begin(inode);
 		pend->holds_pages = true;
+		pend->is_write_back = pend->from_mapping;
+		if (pend->is_write_back)
+			fsd_cache_write_back_begin(inode);
 		is_ordinary = wrep_file_is_ordinary(inode->file); /* the applier did not know yet */
 	}
 	waits = is_ordinary || (delegates && !pend->cached);
@@ -200,6 +220,37 @@ static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
 	op->appends = (delegates || !pend->cached) && !pend->from_mapping && (pend->flags & O_APPEND);
 	op->is_piece = op->appends && may_be_piece(pend);
 	op->bypasses_cache = is_ordinary && !pend->cached && fsd_cache_has_pages(inode);
+}
+
+/* The write has ended with `result`. Commits it if that is due. Returns as walrepl does. */
+static int commit_write(struct fsd_pend *pend, int result)
+{
+	struct wrep_file *file = pend->handle->inode->file;
+	const bool is_due = pend->cached ? !result && end_write_back(pend) && wrep_file_is_regular(file)
+					 : !result && (pend->flags & O_DSYNC);
+
+	pend->op.done = fsd_request_done;
+	if (!is_due)
+		return result;
+	pend->waits_ms = 0; /* an append must not be repeated */
+	return wrep_file_sync_write(file, pend->op.offset + pend->size, &pend->op);
+}
+
+static void write_done(struct wrep_op *op, int result)
+{
+	result = commit_write(fsd_pend_of(op), result);
+	if (result != WREP_PENDING)
+		fsd_request_done(op, result);
+}
+
+static int write_bytes(struct fsd_pend *pend)
+{
+	int rv;
+
+	pend->op.done = write_done;
+	rv = wrep_file_write(pend->handle->inode->file, pend->bytes, pend->size, pend->off,
+			     &pend->op);
+	return rv == WREP_PENDING ? rv : commit_write(pend, rv);
 }
 
 /* Returns as walrepl does. */
@@ -212,15 +263,13 @@ static int write_file(struct fsd_pend *pend)
 		return fsd_standin_change(inode);
 	if (pend->from_mapping && !wrep_file_is_ordinary(file))
 		return refuse_mapped(pend, file);
-	if (pend->kills_suidgid)
-		fsd_killpriv_write(pend->fs, inode, pend->tid);
 	/* Writes to a -shm go to its backing file; one that comes here is a mistake. */
 	if (wrep_file_kind(file) == WREP_SHM)
 		return -EIO;
 	if (fsd_pend_is_too_many(pend))
 		return wrep_file_refuse_bytes(file, pend->size, -ENOMEM, &pend->op);
 	prepare_write(pend, inode);
-	return wrep_file_write(file, pend->bytes, pend->size, pend->off, &pend->op);
+	return fsd_killpriv_then(pend, inode, write_bytes);
 }
 
 /* A write that is not admitted cannot simply be answered: its bytes may be in the page cache. */
@@ -259,7 +308,7 @@ void fsd_op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t size, 
 				      .flags = fi->flags,
 				      .cached = handle->io != FSD_IO_UNCACHED || fi->writepage,
 				      .from_mapping = fi->writepage,
-				      .kills_suidgid = fsd_fi_kills_suidgid(fi)};
+				      .killpriv = fsd_killpriv_of_file(fi)};
 	struct fsd_pend *pend;
 
 	if (handle->io == FSD_IO_CACHED_SHM) {
@@ -275,4 +324,73 @@ void fsd_op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t size, 
 		fsd_request_run(pend, &kind);
 	else /* and another one waits to be refused for that */
 		fuse_reply_err(req, ENOMEM);
+}
+
+/* ---- fallocate --------------------------------------------------------------------------------- */
+
+/* As on a local disk, O_SYNC covers the new size. Returns as walrepl does. */
+static int commit_allocation(struct fsd_pend *pend, int result)
+{
+	pend->op.done = fsd_request_done;
+	if (result || !(pend->op.handle->flags & O_DSYNC))
+		return result;
+	return wrep_file_sync(pend->handle->inode->file, &pend->op);
+}
+
+static void allocation_done(struct wrep_op *op, int result)
+{
+	result = commit_allocation(fsd_pend_of(op), result);
+	if (result != WREP_PENDING)
+		fsd_request_done(op, result);
+}
+
+static int allocate(struct fsd_pend *pend)
+{
+	int rv;
+
+	pend->op.done = allocation_done;
+	rv = wrep_file_allocate(pend->handle->inode->file, pend->cut_to,
+				pend->flags & FALLOC_FL_KEEP_SIZE, &pend->op);
+	return rv == WREP_PENDING ? rv : commit_allocation(pend, rv);
+}
+
+static int start_fallocate(struct fsd_pend *pend)
+{
+	struct fsd_inode *inode = pend->handle->inode;
+
+	fsd_settle_heard(pend->fs, inode);
+	if ((pend->flags & ~FALLOC_FL_KEEP_SIZE) || !inode->file ||
+	    !wrep_file_is_ordinary(inode->file))
+		return -EOPNOTSUPP; /* after ENOSYS the kernel would ask for no file any more */
+	return fsd_killpriv_then(pend, inode, allocate);
+}
+
+/* After the answer, a recent kernel zeroes the cached bytes behind the size that it knows. Another node may have written
+ * them, so those pages are dropped first. */
+static void reply_fallocate(struct fsd_pend *pend, int result)
+{
+	struct fsd_inode *inode = pend->handle->inode;
+
+	pend->off = pend->cut_to;
+	if (!result && !(pend->flags & FALLOC_FL_KEEP_SIZE) && fsd_cache_has_pages(inode))
+		pend->off = fsd_cache_written(inode, pend->cut_to, pend->cut_to);
+	if (pend->off < pend->cut_to)
+		fsd_refusals_push(pend, 0);
+	else
+		fuse_reply_err(pend->req, -result);
+}
+
+void fsd_op_fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t off, off_t len,
+		      struct fuse_file_info *fi)
+{
+	static const struct fsd_request_kind kind = {.start = start_fallocate,
+						     .reply = reply_fallocate};
+
+	fsd_request_begin(req, &kind,
+			  &(struct fsd_pend){.ino = ino,
+					     .handle = fsd_handle_of(fsd_of(req), fi),
+					     .flags = mode,
+					     .cut_to = (uint64_t)off + (uint64_t)len,
+					     .killpriv = FSD_KILLPRIV_UNLESS_CAPABLE,
+					     .waits_ms = FSD_WAITS_LONG});
 }

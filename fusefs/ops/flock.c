@@ -2,16 +2,20 @@
 #include "ops/flock.h"
 
 #include <errno.h>
+#include <stdatomic.h>
 #include <sys/file.h>
 #include "flocks.h"
+#include "node/log.h"
 #include "node/process.h"
 #include "ops/admission.h"
 #include "ops/file.h"
 #include "ops/handle.h"
 #include "ops/inflight.h"
 #include "ops/inode.h"
+#include "ops/mapped.h"
 #include "ops/parking.h"
 #include "ops/request.h"
+#include "ops/standin_internal.h"
 
 #define CHECK_MS 20
 
@@ -74,21 +78,90 @@ static int start_flock(struct fsd_pend *pend)
 	return WREP_PENDING;
 }
 
+/* Programs must not take a lock that holds within one node for one that excludes the others. */
+static void report_scope(const struct fsd_pend *pend, struct wrep_file *file, int result)
+{
+	static struct fsd_log_limit limit;
+	static atomic_flag told = ATOMIC_FLAG_INIT;
+	struct rlog_status status;
+
+	if (result == -EROFS) {
+		fsd_log_limited(&limit, 'W',
+				"flock refused: the file is new, and this node cannot create it on the "
+				"other nodes now; create it on a node that may write name=%s",
+				file ? wrep_file_name(file) : pend->handle->inode->standin->path);
+	} else if (!result && pend->handle->has_flock && wrep_file_kind(file) == WREP_DB &&
+		   !wrep_flocks_span_nodes(pend->fs->wrep)) {
+		rlog_status(wrep_log(pend->fs->wrep), &status);
+		if (status.member_count > 1 && !atomic_flag_test_and_set(&told))
+			fsd_log('W',
+				"flock holds within this node only, because the cluster is below "
+				"format level 6; see dqlitefs upgrade (logged once) name=%s",
+				wrep_file_name(file));
+	}
+}
+
 static void reply_flock(struct fsd_pend *pend, int result)
 {
+	struct fsd_handle *handle = pend->handle;
+	struct wrep_file *file = handle->inode->file;
+
+	if (pend->flags & LOCK_UN) {
+		handle->has_flock = false;
+	} else if (!result && file && wrep_file_is_ordinary(file)) {
+		handle->flock_process = pend->tid ? fsd_process_of(pend->tid) : 0;
+		handle->has_flock = true;
+	}
+	report_scope(pend, file, result);
 	fuse_reply_err(pend->req, result == -EROFS ? ENOLCK : -result);
+}
+
+static void reply_uncommitted(struct fsd_pend *pend, int result)
+{
+	reply_flock(pend, -EIO);
+}
+
+static const struct fsd_request_kind flocks = {.start = start_flock, .reply = reply_flock};
+
+/* If the mappings could not be committed, the lock ends with an error, as it does for other writes. */
+static void resume_flock(struct fsd_pend *pend, int result)
+{
+	static const struct fsd_request_kind fails = {.start = start_flock,
+						      .reply = reply_uncommitted};
+
+	if (result)
+		pend->flags = LOCK_UN;
+	fsd_request_run(pend, result ? &fails : &flocks);
+}
+
+/* May the handle have a lock whose end must commit what was stored under it? */
+static bool guards_mappings(fuse_req_t req, const struct fsd_handle *handle)
+{
+	struct fsd *fs = fsd_of(req);
+	bool guards;
+
+	if (!handle->has_flock || !fsd_enter_as(fs, req, false))
+		return false;
+	guards = wrep_file_kind(handle->inode->file) == WREP_DB &&
+		 wrep_flocks_span_nodes(fs->wrep) && !wrep_flock_is_lost(fs->wrep, &handle->wrep);
+	fsd_leave(fs);
+	return guards;
 }
 
 void fsd_op_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int operation)
 {
-	static const struct fsd_request_kind kind = {.start = start_flock, .reply = reply_flock};
 	/* /proc does not show the signals of a thread in another pid namespace. */
 	const uint64_t unique = fuse_req_ctx(req)->pid ? 0 : fuse_req_unique(req);
+	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
+	const struct fsd_pend args = {.handle = handle, .flags = operation, .unique = unique};
+	struct fsd_pend *pend = fsd_pend_new(req, &args);
 
-	fsd_request_begin(req, &kind,
-			  &(struct fsd_pend){.handle = fsd_handle_of(fsd_of(req), fi),
-					     .flags = operation,
-					     .unique = unique});
+	if (!pend)
+		fuse_reply_err(req, ENOMEM);
+	else if (guards_mappings(req, handle))
+		fsd_mapped_commit(pend, pend->tid, resume_flock);
+	else
+		fsd_request_run(pend, &flocks);
 }
 
 /* ---- other requests ------------------------------------------------------------------------------ */
@@ -140,8 +213,28 @@ void fsd_op_locked_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *
 	fsd_op_flush(req, ino, fi);
 }
 
-void fsd_op_locked_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
+static void release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	tell_walrepl(req, fi, wrep_flock_release);
 	fsd_op_release(req, ino, fi);
+}
+
+/* Nobody waits for a RELEASE. The next msync, fsync or close of a mapped file reports a failure. */
+static void resume_release(struct fsd_pend *pend, int result)
+{
+	release(pend->req, pend->ino, &(struct fuse_file_info){.fh = pend->handle->number});
+	fsd_pend_unref(pend);
+}
+
+void fsd_op_locked_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
+{
+	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
+	struct fsd_pend *pend = NULL;
+
+	if (guards_mappings(req, handle))
+		pend = fsd_pend_new(req, &(struct fsd_pend){.ino = ino, .handle = handle});
+	if (pend)
+		fsd_mapped_commit(pend, handle->flock_process, resume_release);
+	else
+		release(req, ino, fi);
 }

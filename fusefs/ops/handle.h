@@ -40,6 +40,9 @@ struct fsd_handle {
 	/* walrepl counts it as an open of `inode->file`. With `standin`, the placeholders' lock guards this field. */
 	bool is_open;
 	struct fsd_standin *standin; /* the placeholder that was opened, or NULL */
+	/* flock.c's alone: it may hold a lock across the cluster, which this process has taken (0: not known) */
+	_Atomic bool has_flock;
+	_Atomic pid_t flock_process;
 	struct fsd_listing *listing; /* of a directory; dir.c's alone */
 	LIST_ENTRY(fsd_handle) entry; /* among the unused ones, or those of `standin` */
 };

@@ -1,74 +1,125 @@
-/* As a local file system does it. With --xattrs the kernel leaves that to us (FUSE_HANDLE_KILLPRIV_V2), or else
- * it would ask for `security.capability` before each write.
+/* The daemon clears the bits, and not the kernel (FUSE_HANDLE_KILLPRIV_V2). The kernel would skip writes that bypass its cache
+ * and opens with O_TRUNC, and it would judge by a mode that another node may have changed.
+ *
+ * The entry sets the owner -1, which clears the bits of whatever mode the file has by then. So it never undoes a chmod on
+ * another node. The request waits for the entry, so no node ever shows the new content with the old bits.
  */
 #include "ops/killpriv.h"
 
+#include <errno.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/stat.h>
-#include "mount/fuse.h"
+#include "mount/session.h"
+#include "node/process.h"
 #include "ops/inode.h"
+#include "ops/request.h"
 
-/* Its mode without these bits. False: it has none. */
-static bool is_privileged(struct fsd_inode *inode, mode_t *without)
+#define ATTRIBUTES_ONLY UINT64_MAX /* as the offset of an invalidation */
+
+static atomic_bool kernel_tells;
+
+void fsd_killpriv_init(struct fuse_conn_info *conn)
 {
-	struct wrep_file *file = inode->file;
-	enum wrep_kind kind = file ? wrep_file_kind(file) : WREP_SHM;
-	struct stat st;
-	mode_t bits;
+	atomic_store(&kernel_tells, FSD_CAP_HANDLE_KILLPRIV &&
+					    fuse_set_feature_flag(conn, FSD_CAP_HANDLE_KILLPRIV));
+}
 
-	if ((kind != WREP_DB && kind != WREP_LOCAL) || wrep_file_stat(file, &st) ||
-	    !S_ISREG(st.st_mode))
-		return false;
-	/* Without the right to execute the latter means something else. */
-	bits = S_ISUID | (st.st_mode & S_IXGRP ? S_ISGID : 0);
-	*without = st.st_mode & 07777 & ~bits;
-	return st.st_mode & bits;
+enum fsd_killpriv fsd_killpriv_of_file(const struct fuse_file_info *fi)
+{
+	if (fi->writepage) /* a local disk keeps them, too */
+		return FSD_KILLPRIV_NO;
+	if (!atomic_load(&kernel_tells))
+		return FSD_KILLPRIV_UNLESS_CAPABLE;
+	return fsd_fi_kills_suidgid(fi) ? FSD_KILLPRIV_YES : FSD_KILLPRIV_NO;
+}
+
+enum fsd_killpriv fsd_killpriv_of_setattr(int valid)
+{
+	if (valid & FUSE_SET_ATTR_MODE)
+		return FSD_KILLPRIV_NO;
+	if (valid & (FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID | FUSE_SET_ATTR_KILL_SUID))
+		return FSD_KILLPRIV_YES;
+	if (!valid) /* chown(2) to -1 and -1, for which the kernel checks nothing */
+		return FSD_KILLPRIV_IF_OWNER;
+	return valid & FUSE_SET_ATTR_SIZE && !atomic_load(&kernel_tells)
+		       ? FSD_KILLPRIV_UNLESS_CAPABLE
+		       : FSD_KILLPRIV_NO;
+}
+
+/* The change that the request causes; `valid` is 0 if there is none. */
+static struct wrep_attr change_for(const struct fsd_pend *pend, struct wrep_file *file)
+{
+	const enum wrep_kind kind = file ? wrep_file_kind(file) : WREP_SHM;
+	const struct wrep_attr none = {0};
+	struct fsd_rights rights;
+	struct stat st;
+
+	if (!pend->killpriv || (kind != WREP_DB && kind != WREP_LOCAL) ||
+	    wrep_file_stat(file, &st) || !S_ISREG(st.st_mode) ||
+	    !(st.st_mode & (S_ISUID | S_ISGID)))
+		return none;
+	rights = fsd_process_rights(pend->tid, &st);
+	if ((pend->killpriv == FSD_KILLPRIV_UNLESS_CAPABLE && rights.keeps_set_id) ||
+	    (pend->killpriv == FSD_KILLPRIV_IF_OWNER && !rights.is_owner))
+		return none;
+	/* Without the group's right to execute, set-group-ID is cleared only for a stranger to the group. */
+	if ((st.st_mode & (S_ISGID | S_IXGRP)) == S_ISGID && !rights.is_in_group &&
+	    !rights.keeps_set_id)
+		return (struct wrep_attr){.valid = WREP_ATTR_MODE, .mode = st.st_mode & 01777};
+	if (!(st.st_mode & (S_ISUID | S_IXGRP)))
+		return none;
+	return (struct wrep_attr){.valid = WREP_ATTR_UID, .uid = (uid_t)-1};
 }
 
 struct change {
 	struct wrep_op op; /* first */
 	struct fsd *fs;
 	struct fsd_inode *inode; /* a reference */
+	struct fsd_pend *pend;	 /* a reference; NULL: the request does not wait */
+	int (*next)(struct fsd_pend *pend);
 };
 
-/* Where that is refused, so is what was written. */
-static void done(struct wrep_op *op, int result)
+static void changed(struct wrep_op *op, int result)
 {
 	struct change *c = (struct change *)op;
 
-	(void)result;
+	if (!result) /* the kernel keeps the mode of a database */
+		fsd_session_invalidate(c->fs->session, c->inode->id, ATTRIBUTES_ONLY, 0);
+	if (c->pend) {
+		if (!result)
+			result = c->next(c->pend);
+		if (result != WREP_PENDING)
+			fsd_request_done(&c->pend->op, result);
+		fsd_pend_unref(c->pend);
+	}
 	fsd_inode_unref(c->fs, c->inode);
 	free(c);
 }
 
-void fsd_killpriv_write(struct fsd *fs, struct fsd_inode *inode, pid_t tid)
+int fsd_killpriv_then(struct fsd_pend *pend, struct fsd_inode *inode,
+		      int (*next)(struct fsd_pend *pend))
 {
-	struct wrep_attr attr = {.valid = WREP_ATTR_MODE};
+	const struct wrep_attr attr = change_for(pend, inode->file);
+	/* The applier may need the locked page of a cached write (cache.h). Its entry still precedes the content. */
+	const bool waits = !pend->cached || pend->holds_pages;
 	struct change *c;
 	int rv;
 
-	if (!is_privileged(inode, &attr.mode))
-		return;
-	c = calloc(1, sizeof(*c));
+	if (!attr.valid)
+		return next(pend);
+	c = fsd_pend_keep_bytes(pend) ? malloc(sizeof(*c)) : NULL;
 	if (!c)
-		return;
-	c->op.done = done;
-	c->op.tid = tid;
-	c->fs = fs;
-	c->inode = fsd_inode_find(fs, inode->id);
+		return -ENOMEM;
+	*c = (struct change){{.done = changed, .tid = pend->tid, .in_vain = pend->op.in_vain},
+			     pend->fs,
+			     fsd_inode_find(pend->fs, inode->id),
+			     waits ? fsd_pend_ref(pend) : NULL,
+			     next};
 	rv = wrep_file_setattr(inode->file, &attr, &c->op);
 	if (rv != WREP_PENDING)
-		done(&c->op, rv);
-}
-
-void fsd_killpriv_setattr(struct fsd_inode *inode, int valid, struct wrep_attr *attr)
-{
-	const bool owner = valid & (FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID);
-	const bool cuts = valid & FUSE_SET_ATTR_KILL_SUID;
-	mode_t mode;
-
-	if ((!owner && !cuts) || attr->valid & WREP_ATTR_MODE || !is_privileged(inode, &mode))
-		return;
-	attr->valid |= WREP_ATTR_MODE;
-	attr->mode = mode;
+		changed(&c->op, rv);
+	if (waits)
+		return WREP_PENDING;
+	return rv < 0 ? rv : next(pend); // NOLINT(clang-analyzer-unix.Malloc): changed() frees it
 }

@@ -1,14 +1,32 @@
-/* Who writes to a file without being root takes the set-user-ID and set-group-ID bits from its mode. */
+/* A write, truncation or fallocate without CAP_FSETID, and every chown, clears a file's set-user-ID and set-group-ID bits. */
 #ifndef FUSEFS_KILLPRIV_H
 #define FUSEFS_KILLPRIV_H
 
-#include "mount/mount.h"
+#include "mount/fuse.h"
 
 struct fsd_inode;
+struct fsd_pend;
 
-/* A write says so. Does not wait: the file gets its mode by an entry in front of what is written. */
-void fsd_killpriv_write(struct fsd *fs, struct fsd_inode *inode, pid_t tid);
-/* A change of size or owner (`valid`: FUSE_SET_ATTR_*) is about to be made, with `attr`, to which the mode is added. */
-void fsd_killpriv_setattr(struct fsd_inode *inode, int valid, struct wrep_attr *attr);
+/* Does a request clear the bits? */
+enum fsd_killpriv {
+	FSD_KILLPRIV_NO,
+	FSD_KILLPRIV_YES,
+	FSD_KILLPRIV_UNLESS_CAPABLE, /* the kernel does not tell: the caller's capabilities decide */
+	FSD_KILLPRIV_IF_OWNER,
+};
+
+/* Negotiates what the kernel offers. [the INIT request] */
+void fsd_killpriv_init(struct fuse_conn_info *conn);
+
+/* For a write, or an open with O_TRUNC. */
+enum fsd_killpriv fsd_killpriv_of_file(const struct fuse_file_info *fi);
+/* For a SETATTR; `valid` has its FUSE_SET_ATTR_* bits. */
+enum fsd_killpriv fsd_killpriv_of_setattr(int valid);
+
+/* Clears the bits on all nodes, as pend->killpriv says, and then calls `next`, which makes the request's own change. Returns
+ * as `next` does: 0, -errno, or WREP_PENDING, after which fsd_request_done() gets the result. If the bits cannot be cleared,
+ * `next` is not called. The request keeps `inode` alive. */
+int fsd_killpriv_then(struct fsd_pend *pend, struct fsd_inode *inode,
+		      int (*next)(struct fsd_pend *pend));
 
 #endif

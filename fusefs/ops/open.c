@@ -29,7 +29,8 @@
 #include "ops/standin_file.h"
 
 /* SQLite reads what it writes. A program that only writes needs no cache, and without one nobody sees what is refused
- * (refusals.c). A program that appends should have none either: the kernel would put the bytes at an outdated offset. */
+ * (refusals.c). A program that appends should have none either: the kernel would put the bytes at an outdated offset.
+ * With O_DIRECT on a cached handle, the kernel would truncate the file to an outdated size after a failed write. */
 static bool bypasses_cache(struct fsd *fs, const struct fsd_handle *handle)
 {
 	const int flags = handle->wrep.flags;
@@ -37,7 +38,8 @@ static bool bypasses_cache(struct fsd *fs, const struct fsd_handle *handle)
 	if (handle->opener != FSD_BY_APPLICATION || (flags & O_ACCMODE) == O_RDONLY)
 		return false;
 	return (flags & O_ACCMODE) == O_WRONLY ||
-	       ((flags & O_APPEND) && fsd_cache_maps_direct() && wrep_delegating(fs->wrep));
+	       ((flags & (O_APPEND | O_DIRECT)) && fsd_cache_maps_direct() &&
+		wrep_delegating(fs->wrep));
 }
 
 /* walrepl has opened the file: choose how the kernel treats it. 0 or -errno. */
@@ -106,6 +108,12 @@ static int make_handle(struct fsd_pend *pend)
 	return 0;
 }
 
+static int open_file(struct fsd_pend *pend)
+{
+	return wrep_file_open(pend->handle->inode->file, pend->flags,
+			      pend->handle->opener != FSD_BY_APPLICATION, &pend->op);
+}
+
 static int start_open(struct fsd_pend *pend)
 {
 	const bool writes = (pend->flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY;
@@ -125,7 +133,7 @@ static int start_open(struct fsd_pend *pend)
 		rv = fsd_catch_up_park(pend);
 	if (!rv && !internal && writes)
 		rv = fsd_moved_admit(inode, pend->tid);
-	return rv ? rv : wrep_file_open(inode->file, pend->flags, internal, &pend->op);
+	return rv ? rv : fsd_killpriv_then(pend, inode, open_file);
 }
 
 void fsd_op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
@@ -137,9 +145,11 @@ void fsd_op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	static const struct fsd_request_kind cuts = {.needs_inode = true,
 						     .start = start_open,
 						     .reply = reply_open};
+	struct fsd_pend args = {.ino = ino, .flags = fi->flags};
 
-	fsd_fresh_open(req, fi->flags & O_TRUNC ? &cuts : &opens,
-		       &(struct fsd_pend){.ino = ino, .flags = fi->flags});
+	if (fi->flags & O_TRUNC)
+		args.killpriv = fsd_killpriv_of_file(fi);
+	fsd_fresh_open(req, fi->flags & O_TRUNC ? &cuts : &opens, &args);
 }
 
 /* A database's open waits no longer than that for the lead: what it gets then has SQLite's busy timeout wait. */

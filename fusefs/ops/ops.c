@@ -21,7 +21,9 @@
 #include "ops/ops.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <stdatomic.h>
+#include <string.h>
 #include <sys/statvfs.h>
 #include "mount/session.h"
 #include "node/log.h"
@@ -31,6 +33,7 @@
 #include "ops/dir.h"
 #include "ops/file.h"
 #include "ops/flock.h"
+#include "ops/killpriv.h"
 #include "ops/lookup.h"
 #include "ops/name.h"
 #include "ops/open.h"
@@ -50,8 +53,9 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 	fuse_set_feature_flag(conn, FUSE_CAP_PARALLEL_DIROPS);
 	/* From then on only requests that make a file tell who asks: name.c and open.c need no more. */
 	fuse_set_feature_flag(conn, FSD_CAP_ALLOW_IDMAP);
-	if (fs->xattrs)
-		fuse_set_feature_flag(conn, FSD_CAP_HANDLE_KILLPRIV); /* killpriv.c */
+	fsd_killpriv_init(conn);
+	/* The pieces of a write must come in order, one at a time, and before the FSYNC of O_SYNC. */
+	fuse_unset_feature_flag(conn, FUSE_CAP_ASYNC_DIO);
 	fuse_unset_feature_flag(conn, FUSE_CAP_AUTO_INVAL_DATA);
 	fuse_unset_feature_flag(conn, FUSE_CAP_WRITEBACK_CACHE);
 	/* So that walrepl can refuse it before anything is open, and tells it from truncate(2). */
@@ -73,10 +77,12 @@ static void op_statfs(fuse_req_t req, fuse_ino_t ino)
 {
 	struct statvfs st;
 
-	if (fstatvfs(fsd_of(req)->data_fd, &st))
+	if (fstatvfs(fsd_of(req)->data_fd, &st)) {
 		fuse_reply_err(req, errno);
-	else
-		fuse_reply_statfs(req, &st);
+		return;
+	}
+	st.f_namemax = NAME_MAX - strlen("-journal"); /* any file may become a database */
+	fuse_reply_statfs(req, &st);
 }
 
 /* ---- what does not exist here ------------------------------------------------------------------ */
@@ -108,6 +114,7 @@ const struct fuse_lowlevel_ops fsd_ops = {
 	.create = fsd_op_create,
 	.read = fsd_op_locked_read,
 	.write = fsd_op_write,
+	.fallocate = fsd_op_fallocate,
 	.flush = fsd_op_locked_flush,
 	.fsync = fsd_op_locked_fsync,
 	.release = fsd_op_locked_release,

@@ -6,6 +6,7 @@
 #include "mount/fuse.h"
 #include "mount/mount.h"
 #include "node/task.h"
+#include "ops/killpriv.h"
 
 struct fsd_handle;
 struct fsd_inode;
@@ -21,13 +22,13 @@ struct fsd_pend {
 	const char *new_name; /* in `new_parent`, or the target of a link */
 	const char *bytes;  /* of a write, or of an attribute's value: see fsd_pend_keep_bytes() */
 	uint64_t off, size; /* of `bytes` */
-	uint64_t cut_to;    /* setattr: the new size */
+	uint64_t cut_to;    /* setattr: the new size; fallocate: the end of the range */
 	int flags;	    /* of the system call; setattr: FUSE_SET_ATTR_* */
 	struct wrep_attr asked;	   /* setattr; or the mode of a new file */
 	struct fsd_handle *handle; /* through which it came, or which it opens; or NULL */
 	bool cached;		   /* write: the kernel has put the bytes into its cache */
 	bool from_mapping;	   /* write: they are of a dirty page of a mapping */
-	bool kills_suidgid;	   /* write: see killpriv.h */
+	enum fsd_killpriv killpriv;
 	unsigned waits_ms; /* for leadership, from its arrival on; 0: it is never repeated */
 
 	struct fsd *fs;
@@ -50,6 +51,7 @@ struct fsd_pend {
 
 	/* write */
 	bool written_back;	       /* it is refused because it comes from a mapping */
+	bool is_write_back;	       /* cache.h counts it among those from a mapping */
 	bool holds_pages;	       /* cache.h counts it */
 	uint64_t stale_from;	       /* it has succeeded, and the cache is outdated from here to its end */
 	STAILQ_ENTRY(fsd_pend) queued; /* errands.c's alone */

@@ -39,7 +39,6 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
-#include "mount/clone.h"
 #include "mount/session.h"
 #include "node/log.h"
 #include "node/task.h"
@@ -92,9 +91,7 @@ static int is_readable(struct fsd *fs, uint64_t ino, uint64_t off)
 	int rv = 0, fd;
 	void *page;
 
-	fsd_admission_set_cleaner(fs, gettid());
-	fd = fsd_clone_open_file(fs->clone, ino, O_RDONLY | O_CLOEXEC);
-	fsd_admission_set_cleaner(fs, 0);
+	fd = fsd_open_internal(fs, ino);
 	if (fd < 0)
 		return fd;
 	page = mmap(NULL, PAGE_BYTES, PROT_READ, MAP_SHARED, fd, (off_t)off);
@@ -115,7 +112,7 @@ static int answer(void *arg)
 		return FSD_TASK_IDLE;
 	if (pend->op.hides_growth)
 		wrep_file_show_growth(pend->handle->inode->file);
-	if (pend->error)
+	if (pend->error || !pend->bytes) /* a fallocate has none */
 		fuse_reply_err(pend->req, pend->error);
 	else
 		fuse_reply_write(pend->req, pend->size);

@@ -1,6 +1,8 @@
 /* The fence: while this node may not write, the daemon's connection (conn.h) to every database that an
  * application has open holds the writers' lock.
  *
+ * An empty file has none until an SQLite looks for its -journal (file/undecided.c), because other programs lock all of such a file.
+ *
  * It is taken before an application's first open returns, and when this node leads no more: as soon as the writer that
  * holds it lets go. Until then his commits are refused by Raft, or wait there as long as no majority is heard. It is
  * opened when this node leads and everything before its barrier is applied to the database. Behind a closed fence nobody
@@ -32,6 +34,7 @@
 #include "db/shm.h"
 #include "db/side_stray.h"
 #include "db/table.h"
+#include "db/users.h"
 #include "pages/capture.h"
 #include "pages/wal_content.h"
 #include "record/entry.h"
@@ -272,13 +275,88 @@ void wrep_fence_idle(struct wrep_db *db)
 }
 
 /* close_fence(), and where descriptors are short, again without the connections that nobody needs. */
-int wrep_fence_close(struct wrep_db *db)
+static int close_with_descriptors(struct wrep_db *db)
 {
 	int rc = close_fence(db);
 
 	if ((rc == -EMFILE || rc == -ENFILE) && wrep_fences_trim(db->w, 0))
 		rc = close_fence(db);
 	return rc;
+}
+
+int wrep_fence_close(struct wrep_db *db)
+{
+	bool is_needless;
+
+	pthread_mutex_lock(&db->lock);
+	is_needless = wrep_users_lack_sqlite(db) && !wrep_db_lags(db);
+	pthread_mutex_unlock(&db->lock);
+	return is_needless ? 0 : close_with_descriptors(db);
+}
+
+int wrep_fence_prepare(struct wrep_db *db)
+{
+	bool lacks_sqlite, lags, is_leftover;
+
+	pthread_mutex_lock(&db->lock);
+	lacks_sqlite = wrep_users_lack_sqlite(db);
+	lags = wrep_db_lags(db);
+	is_leftover = lacks_sqlite && !lags;
+	if (is_leftover) /* under the lock, so that the next SQLite asks for a new one */
+		wrep_db_unfence(db);
+	pthread_mutex_unlock(&db->lock);
+	if (is_leftover)
+		wrep_db_detach(db);
+	if (lacks_sqlite || (!lags && wrep_db_needs_no_fence(db)) || wrep_fence_waits(db))
+		return 0;
+	return wrep_fence_close(db);
+}
+
+struct prepare_work {
+	struct wrep_work work; /* first */
+	struct wrep_db *db;    /* a reference */
+	struct wrep_op *op;
+};
+
+static void end_prepare(struct wrep *w, struct wrep_work *work)
+{
+	struct wrep_op *op = ((struct prepare_work *)work)->op;
+
+	op->done(op, 0);
+}
+
+static void run_prepare(struct wrep *w, struct wrep_work *work)
+{
+	struct wrep_db *db = ((struct prepare_work *)work)->db;
+	bool is_open;
+
+	pthread_mutex_lock(&db->lock);
+	is_open = db->opens && db->life == WREP_LIVE && db->files[WREP_DB];
+	pthread_mutex_unlock(&db->lock);
+	if (is_open && wrep_fence_prepare(db))
+		wrep_fences_settle_later(w);
+	end_prepare(w, work);
+}
+
+static void release_prepare(struct wrep_work *work)
+{
+	wrep_db_unref(((struct prepare_work *)work)->db);
+	free(work);
+}
+
+/* It is in no lane: a transaction that it stood behind might wait for the lock of the SQLite that asks. */
+int wrep_fence_prepare_later(struct wrep_db *db, struct wrep_op *op)
+{
+	static const struct wrep_work_ops ops = {.name = "fence",
+						 .run = run_prepare,
+						 .cancel = end_prepare,
+						 .release = release_prepare};
+	struct prepare_work *p = wrep_work_make(sizeof *p, &ops);
+
+	p->db = wrep_db_ref(db);
+	p->op = op;
+	wrep_queue_push(db->w->queue, &p->work);
+	return WREP_PENDING;
 }
 
 int wrep_fence_wal_goes(struct wrep_db *db)
@@ -356,7 +434,7 @@ int wrep_fence_last_checkpoint(struct wrep_db *db)
 		discard_overlay(db);
 		return 0;
 	}
-	rc = wrep_fence_close(db);
+	rc = close_with_descriptors(db);
 	if (!rc && has_frames) {
 		rc = wrep_fence_wal_goes(db);
 		if (!rc) {
@@ -440,7 +518,8 @@ bool wrep_fence_settle(struct wrep_db *db)
 
 	pthread_mutex_lock(&db->lock);
 	plain = wrep_db_is_plain(db);
-	is_missing = !may_write && db->opens > 0 && db->life == WREP_LIVE && !plain && !db->fenced;
+	is_missing = !may_write && db->opens > 0 && db->life == WREP_LIVE &&
+		     !wrep_users_lack_sqlite(db) && !db->fenced;
 	lags = wrep_db_lags(db);
 	pthread_mutex_unlock(&db->lock);
 	if (plain && !may_write)

@@ -6,8 +6,14 @@
 #include "db/db.h"
 #include "guarded.h"
 
-/* Close the fence of a database, making its connection if there is none. 0, -EBUSY, -errno. */
+/* Close the fence of a database, making its connection if there is none. An empty file that no SQLite uses gets none,
+ * unless a transaction is to be applied to it. 0, -EBUSY, -errno. */
 int wrep_fence_close(struct wrep_db *db);
+/* An application is about to use the file. Closes the fence if that may be an SQLite which must not write, and removes a
+ * leftover one if it is none. Returns as wrep_fence_close(). */
+int wrep_fence_prepare(struct wrep_db *db);
+/* Has the applier do that for a file that is open, and end `op` with 0. WREP_PENDING. [any thread] */
+int wrep_fence_prepare_later(struct wrep_db *db, struct wrep_op *op);
 /* Does somebody write there who may go on, although this node does not lead just now? Then the fence is not to be
  * closed: he waits for Raft, with his locks. */
 bool wrep_fence_waits(struct wrep_db *db);

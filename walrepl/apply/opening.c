@@ -338,19 +338,6 @@ int wrep_wait_ready(struct wrep *w, struct wrep_op *op)
 
 /* ---- an open ---------------------------------------------------------------------------------------- */
 
-/* Applications may not write to it: this node does not lead, or has yet to apply what another wrote. (No lock keeps them
- * from writing to an ordinary file.) */
-static bool is_fenced_off(struct wrep_db *db)
-{
-	bool lags, plain;
-
-	pthread_mutex_lock(&db->lock);
-	lags = wrep_db_lags(db);
-	plain = wrep_db_is_plain(db);
-	pthread_mutex_unlock(&db->lock);
-	return !plain && (lags || !wrep_db_needs_no_fence(db));
-}
-
 static void open_database(struct wrep *w, struct wrep_waiter *o, bool may_checkpoint)
 {
 	struct wrep_op *op = take_op(o);
@@ -375,8 +362,8 @@ static void open_database(struct wrep *w, struct wrep_waiter *o, bool may_checkp
 		wrep_handover_accept(db);
 	if (!rc && may_checkpoint)
 		wrep_last_close(db);
-	if (!rc && is_fenced_off(db) && !wrep_fence_waits(db)) {
-		rc = wrep_fence_close(db);
+	if (!rc) {
+		rc = wrep_fence_prepare(db);
 		/* A writer of before is still at it: it cannot commit, and readers are welcome. */
 		if (rc == -EBUSY)
 			rc = 0;

@@ -192,6 +192,7 @@ struct wrep_db {
 	bool local_wal_mode;
 	enum wrep_life life;
 	bool is_replaced; /* it is an ordinary file, and a rename removes it */
+	bool by_sqlite;	  /* an SQLite is among those who have it open while it is empty: users.c */
 	bool fenced;	  /* `conn` holds the writers' lock: applications here cannot write */
 
 	/* ---- changed by names/ ---- */

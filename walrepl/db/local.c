@@ -467,7 +467,8 @@ int wrep_local_truncate(struct wrep_file *f, uint64_t size)
 	return rc;
 }
 
-int wrep_local_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off)
+/* A change of the content begins, which needs no lock. Unless it is refused, end_write() is to follow. */
+static int begin_write(struct wrep_file *f)
 {
 	struct wrep_locals *l = f->w->locals;
 	int rc = 0;
@@ -482,13 +483,35 @@ int wrep_local_write(struct wrep_file *f, const void *buf, size_t len, uint64_t 
 	else
 		f->local->writes++;
 	pthread_mutex_unlock(&l->lock);
-	if (rc)
-		return rc;
-	rc = wrep_write_all(f->fd, buf, len, off);
+	return rc;
+}
+
+static int end_write(struct wrep_file *f, int result)
+{
+	struct wrep_locals *l = f->w->locals;
+
 	pthread_mutex_lock(&l->lock);
 	f->local->writes--;
 	pthread_mutex_unlock(&l->lock);
-	return rc;
+	return result;
+}
+
+int wrep_local_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off)
+{
+	const int rc = begin_write(f);
+
+	return rc ? rc : end_write(f, wrep_write_all(f->fd, buf, len, off));
+}
+
+/* The file shares its disk with the Raft log, which must keep some room. */
+int wrep_local_allocate(struct wrep_file *f, uint64_t end, bool keeps_size)
+{
+	int rc = wrep_ask_to_grow(f->fd, end, 0);
+
+	if (rc || keeps_size)
+		return rc;
+	rc = begin_write(f);
+	return rc ? rc : end_write(f, -posix_fallocate(f->fd, 0, (off_t)end));
 }
 
 /* ---- names --------------------------------------------------------------------------------------- */

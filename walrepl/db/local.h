@@ -31,9 +31,10 @@ int wrep_local_open(struct wrep_file *f, int flags,
 		    bool internal); /* -ESTALE: it is no longer called so */
 bool wrep_local_release(struct wrep_file *f, bool internal); /* false: it has become a database's */
 int wrep_local_stat(struct wrep_file *f, struct stat *st);
-/* These three: -EAGAIN: it has become a database's, and that is to be asked. */
+/* These four: -EAGAIN: it has become a database's, and that is to be asked. */
 int wrep_local_setattr(struct wrep_file *f, const struct wrep_attr *attr);
 int wrep_local_truncate(struct wrep_file *f, uint64_t size);
+int wrep_local_allocate(struct wrep_file *f, uint64_t end, bool keeps_size); /* it is open */
 int wrep_local_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off);
 int wrep_local_unlink(struct wrep *w, const char *name);
 int wrep_local_rename(struct wrep *w, const char *from, const char *to, unsigned flags);

@@ -12,6 +12,7 @@
 #include "base/wrep.h"
 #include "db/files.h"
 #include "db/local_table.h"
+#include "db/users.h"
 #include "sqlite/first_bytes.h"
 #include "sqlite/names.h"
 
@@ -124,6 +125,8 @@ static bool turn_into(struct wrep_file *f, struct wrep_file *db, wrep_local_adop
 		adopt(db, false);
 	for (unsigned i = 0; i < one->pins; i++)
 		adopt(db, true);
+	if (one->by_sqlite)
+		wrep_users_note_sqlite(db->db);
 	atomic_store(&f->became, wrep_file_ref(db));
 	return one->opens;
 }

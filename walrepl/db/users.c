@@ -31,8 +31,10 @@ bool wrep_users_remove(struct wrep_db *db)
 {
 	assert(db->opens > 0);
 	db->user_tid = 0; /* it may have been the one */
-	if (db->opens == 1)
+	if (db->opens == 1) {
 		wrep_delegation_closed(db->w, db->id);
+		db->by_sqlite = false;
+	}
 	return --db->opens == 0;
 }
 
@@ -42,6 +44,17 @@ void wrep_users_lose(struct wrep_db *db)
 		wrep_delegation_closed(db->w, db->id);
 	db->opens = 0;
 	db->user_tid = 0;
+	db->by_sqlite = false;
+}
+
+void wrep_users_note_sqlite(struct wrep_db *db)
+{
+	db->by_sqlite = db->opens > 0;
+}
+
+bool wrep_users_lack_sqlite(const struct wrep_db *db)
+{
+	return wrep_db_is_plain(db) || (wrep_db_keeps_users(db) && !db->by_sqlite);
 }
 
 pid_t wrep_users_process_of(struct wrep_db *db, pid_t tid)

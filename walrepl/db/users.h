@@ -12,6 +12,11 @@ void wrep_users_add(struct wrep_db *db, int flags);
 bool wrep_users_remove(struct wrep_db *db);
 /* All lose it: their descriptors are of a former incarnation. */
 void wrep_users_lose(struct wrep_db *db);
+/* One of them has looked for the -journal or the -wal of the empty file, as SQLite does before it takes a writer's lock. */
+void wrep_users_note_sqlite(struct wrep_db *db);
+/* Is it a regular file, or an empty one of which that is not known? Then it gets no write fence, which would block their
+ * own locks. */
+bool wrep_users_lack_sqlite(const struct wrep_db *db);
 
 /* The process of that thread; 0 of 0, a thread of another pid namespace. */
 pid_t wrep_users_process_of(struct wrep_db *db, pid_t tid);

@@ -206,6 +206,19 @@ static int set_on_removed(struct wrep_file *f, const struct wrep_attr *attr)
 	return rc;
 }
 
+/* Set-ID bits depend on the order of all changes of mode, owner and content, so the Raft log gets those at once. db->lock
+ * held. */
+static bool concerns_set_id(const struct wrep_file *f, const struct wrep_attr *attr)
+{
+	mode_t modes = attr->valid & WREP_ATTR_MODE ? attr->mode : 0;
+	struct stat st;
+
+	if (f->fd >= 0 && fstat(f->fd, &st) == 0)
+		modes |= st.st_mode;
+	return (modes & (S_ISUID | S_ISGID)) ||
+	       ((attr->valid & WREP_ATTR_UID) && attr->uid == (uid_t)-1);
+}
+
 int wrep_file_setattr(struct wrep_file *f, const struct wrep_attr *attr, struct wrep_op *op)
 {
 	struct wrep_db *db;
@@ -231,12 +244,16 @@ int wrep_file_setattr(struct wrep_file *f, const struct wrep_attr *attr, struct 
 		revoked = f->revoked;
 		wrep_unjournaled_set_times(db, attr);
 		drop_needless(f, &rest);
-		if (rest.valid && wrep_kept_attr_add(db, &rest, op->tid))
+		if (rest.valid && !concerns_set_id(f, &rest) &&
+		    wrep_kept_attr_add(db, &rest, op->tid))
 			rest.valid = 0;
 		pthread_mutex_unlock(&db->lock);
 		if (revoked)
 			return -ESTALE;
-		return rest.valid ? wrep_propose_attr(db, &rest, op) : 0;
+		if (!rest.valid)
+			return 0;
+		wrep_kept_attr_end(db);
+		return wrep_propose_attr(db, &rest, op);
 	}
 	if (db) { /* else it is a super-journal, open as long as it is there */
 		pthread_mutex_lock(&db->lock);

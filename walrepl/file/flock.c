@@ -12,7 +12,6 @@
 #include "file/flock_steps.h"
 #include "file/undecided.h"
 #include "flocks.h"
-#include "sqlite/names.h"
 
 /* For so long after a close, the kernel's RELEASE may be about to follow. The close may include a commit. */
 #define CLOSING_MS 10000
@@ -110,19 +109,16 @@ struct request {
 	struct wrep_op *asked;
 };
 
-/* The id of a replicated regular file, or of an empty one that is not called like a database; else 0. */
+/* The id of a replicated regular file, or of an empty one that may become one under any name; else 0. */
 static uint64_t shared_id(struct wrep_file *file)
 {
 	struct wrep_file *f = file ? wrep_file_now(file) : NULL;
-	enum wrep_kind kind;
 	bool is_shared;
 
 	if (!f || f->kind != WREP_DB)
 		return 0;
 	pthread_mutex_lock(&f->db->lock);
-	is_shared = wrep_db_is_plain(f->db) ||
-		    (wrep_db_keeps_users(f->db) &&
-		     !wrep_names_kind(f->db->w->config.match, f->db->name, &kind, NULL));
+	is_shared = wrep_db_keeps_users(f->db);
 	pthread_mutex_unlock(&f->db->lock);
 	return is_shared ? f->db->id : 0;
 }
@@ -202,20 +198,20 @@ static int submit(const struct request *r)
 	return rc;
 }
 
-/* A node that never follows writers cannot give the file to the others. Its lock is widened if another node does. */
-static int submit_created(const struct request *r, int result)
-{
-	return !result || (result == -EROFS && !r->w->config.follow_writer) ? submit(r) : result;
-}
-
 static void created(struct wrep_op *op, int result)
 {
 	const struct request r = *(struct request *)op;
 
 	free(op);
-	result = submit_created(&r, result);
+	if (!result)
+		result = submit(&r);
 	if (result != WREP_PENDING)
 		r.asked->done(r.asked, result);
+}
+
+bool wrep_flocks_span_nodes(struct wrep *w)
+{
+	return rlog_format_needed(w->log) >= RLOG_FORMAT_DELEGATIONS;
 }
 
 int wrep_flock(struct wrep *w, uint64_t number, struct wrep_file *file, int operation,
@@ -231,9 +227,11 @@ int wrep_flock(struct wrep *w, uint64_t number, struct wrep_file *file, int oper
 	struct request *kept;
 	int rc;
 
-	if ((operation & LOCK_UN) || !file || wrep_file_now(file)->kind != WREP_LOCAL ||
-	    rlog_format_needed(w->log) < RLOG_FORMAT_DELEGATIONS ||
-	    !wrep_undecided_is_replicated(file))
+	if ((operation & LOCK_UN) || !wrep_flocks_span_nodes(w))
+		return submit(&r);
+	if (!file) /* a placeholder, for a file that this node may not create */
+		return w->config.replicates_files ? -EROFS : submit(&r);
+	if (wrep_file_now(file)->kind != WREP_LOCAL || !wrep_undecided_is_replicated(file))
 		return submit(&r);
 	/* The file is new, and only this node knows it. An fsync creates it on all nodes. */
 	kept = malloc(sizeof *kept);
@@ -244,7 +242,7 @@ int wrep_flock(struct wrep *w, uint64_t number, struct wrep_file *file, int oper
 	if (rc == WREP_PENDING)
 		return rc; // NOLINT(clang-analyzer-unix.Malloc): created() frees it
 	free(kept);
-	return submit_created(&r, rc);
+	return rc ? rc : submit(&r);
 }
 
 /* True: `op` was that of a call of `l`, and is no longer. */

@@ -174,3 +174,16 @@ int wrep_file_sync(struct wrep_file *f, struct wrep_op *op)
 	/* What counts of a side file is in the Raft log. */
 	return f->kind == WREP_DB ? sync_database(f, op) : 0;
 }
+
+int wrep_file_sync_write(struct wrep_file *f, uint64_t end, struct wrep_op *op)
+{
+	bool is_unfinished = false;
+
+	f = wrep_file_now(f);
+	if (f->kind == WREP_DB) {
+		pthread_mutex_lock(&f->db->lock);
+		is_unfinished = wrep_copy_is_unfinished(f->db, end);
+		pthread_mutex_unlock(&f->db->lock);
+	}
+	return is_unfinished ? 0 : wrep_file_sync(f, op);
+}

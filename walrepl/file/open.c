@@ -118,7 +118,7 @@ static bool fence_is_settled(struct wrep_db *db) REQUIRES(db->lock)
 {
 	enum wrep_claim_state state;
 
-	if (wrep_db_needs_no_fence(db))
+	if (wrep_db_needs_no_fence(db) || wrep_users_lack_sqlite(db))
 		return !wrep_db_lags(db) && !db->conn;
 	state = wrep_delegation_state(db->w, db->id);
 	return db->fenced && state != WREP_CLAIM_GRANTED && state != WREP_CLAIM_HELD;
@@ -238,6 +238,7 @@ int wrep_file_adopt(struct wrep_file *f)
 
 	pthread_mutex_lock(&f->db->lock);
 	rc = wrep_file_opened(f, 0, false, &nobody);
+	wrep_users_note_sqlite(f->db); /* the placeholder was locked, and the fence takes over */
 	pthread_mutex_unlock(&f->db->lock);
 	return rc;
 }

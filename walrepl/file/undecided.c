@@ -18,6 +18,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
+#include "apply/fence.h"
 #include "apply/reserve.h"
 #include "base/io.h"
 #include "base/report.h"
@@ -26,6 +27,7 @@
 #include "db/files.h"
 #include "db/local.h"
 #include "db/naming.h"
+#include "db/permission.h"
 #include "db/stray.h"
 #include "db/table.h"
 #include "db/undecided.h"
@@ -182,21 +184,75 @@ int wrep_undecided_admit_wal(struct wrep *w, const char *name, int flags)
 	return -EISDIR; /* after any other error SQLite tries to open it for reading */
 }
 
+/* Does this node show the file as empty? Its first commit may be waiting for the applier. db->lock held. */
+static bool shows_nothing(const struct wrep_db *db)
+{
+	struct stat st;
+
+	if (wrep_db_is_plain(db) || !db->files[WREP_DB])
+		return false;
+	return !db->state.sum.page_count ||
+	       (wrep_db_lags(db) && !db->fenced && !db->by_sqlite &&
+		fstat(db->files[WREP_DB]->fd, &st) == 0 && !st.st_size);
+}
+
+/* The empty replicated file, open on this node, whose -journal or -wal is `name`; with a reference, or NULL. */
+static struct wrep_file *replicated_beside(struct wrep *w, const char *name)
+{
+	char base[WREP_PATH_MAX + 1];
+	struct wrep_file *f = NULL;
+	enum wrep_kind kind;
+	struct wrep_db *db;
+
+	if (!wrep_names_split(name, &kind, base) || (kind != WREP_JOURNAL && kind != WREP_WAL))
+		return NULL;
+	db = wrep_db_by_name(w, base);
+	if (!db)
+		return NULL;
+	pthread_mutex_lock(&db->lock);
+	if (db->opens && shows_nothing(db))
+		f = wrep_db_file(db, WREP_DB);
+	pthread_mutex_unlock(&db->lock);
+	wrep_db_unref(db);
+	return f;
+}
+
 bool wrep_side_may_be_asked_for(struct wrep *w, const char *name)
 {
 	struct wrep_file *f = wrep_undecided_beside(w, name, 0);
 
+	if (!f)
+		f = replicated_beside(w, name);
 	wrep_file_unref(f);
 	return f;
 }
 
+/* An SQLite has the empty file open. `op` waits until the daemon's lock keeps it from writing, if it may not. */
+static int fence_sqlite(struct wrep_file *f, struct wrep_op *op)
+{
+	const bool is_unreserved = f->kind == WREP_LOCAL && !wrep_local_is_by_sqlite(f);
+	struct wrep_db *db = wrep_file_now(f)->db;
+	bool lacks_fence;
+
+	if (!db)
+		return is_unreserved && !wrep_writers_may_begin(f->w) ? wrep_reserve(f, op) : 0;
+	pthread_mutex_lock(&db->lock);
+	wrep_users_note_sqlite(db);
+	lacks_fence =
+		!db->fenced && !db->txn.kind && (wrep_db_lags(db) || !wrep_db_needs_no_fence(db));
+	pthread_mutex_unlock(&db->lock);
+	return lacks_fence ? wrep_fence_prepare_later(db, op) : 0;
+}
+
 int wrep_side_asked_for(struct wrep *w, const char *name, struct wrep_op *op)
 {
-	struct wrep_file *f = wrep_undecided_beside(w, name, op->tid);
+	struct wrep_file *f = wrep_undecided_beside(w, name, 0);
 	int rc = 0;
 
-	if (f && !wrep_local_is_by_sqlite(f) && !wrep_writers_may_begin(w))
-		rc = wrep_reserve(f, op);
+	if (!f)
+		f = replicated_beside(w, name);
+	if (f && wrep_hold_of(w, op->tid, f) != WREP_HOLD_NONE)
+		rc = fence_sqlite(f, op);
 	wrep_file_unref(f);
 	return rc;
 }

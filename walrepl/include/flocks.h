@@ -13,6 +13,9 @@
 
 #include "walrepl.h"
 
+/* Has the cluster reached the format level from which locks hold across it? */
+bool wrep_flocks_span_nodes(struct wrep *w);
+
 /* flock(2) through op->handle, by the thread op->tid. `number` stands for the file on this node, like an inode number;
  * `file` is NULL if there is none yet. Returns 0, -errno, or WREP_PENDING; `done` may be called before the return.
  *   -EAGAIN  LOCK_NB, and another lock is in the way

@@ -234,7 +234,7 @@ uint64_t wrep_progress(struct wrep *w);
  * database to which it would belong. */
 int wrep_lookup(struct wrep *w, const char *name, struct wrep_file **out);
 
-/* Somebody is about to look for `name`. Is that the -journal or the -wal of an empty local file that is open? Then he may
+/* Somebody is about to look for `name`. Is that the -journal or the -wal of an empty file that is open? Then he may
  * be an SQLite, which is to write to it: tell, and go on when `done` is called, or with 0. On a node that may not write
  * the file is locked then, as a database would be. */
 bool wrep_side_may_be_asked_for(struct wrep *w, const char *name);
@@ -360,8 +360,15 @@ int wrep_file_truncate(struct wrep_file *f, uint64_t size, struct wrep_op *op);
 /* fsync. A database that is written without a journal is committed by it (txn/unjournaled.c): as
  * wrep_file_write(). */
 int wrep_file_sync(struct wrep_file *f, struct wrep_op *op);
+/* The same after a synchronous write that ended at byte `end`. A copy of a database is one transaction, so only the write
+ * that completes it commits. */
+int wrep_file_sync_write(struct wrep_file *f, uint64_t end, struct wrep_op *op);
+/* fallocate(2) up to byte `end`, through op->handle. It checks the free space and reserves none, because every write needs
+ * room in the Raft log as well. As wrep_file_truncate(); -EOPNOTSUPP for a database or a side file. */
+int wrep_file_allocate(struct wrep_file *f, uint64_t end, bool keeps_size, struct wrep_op *op);
 
-/* Mode, owner, times: of a database on every node, of side files locally. `valid` says which. */
+/* Mode, owner, times: of a database on every node, of side files locally. `valid` says which. As with chown(2), any owner
+ * clears the set-ID bits of the mode that the file has by then, and the owner -1 does nothing else. */
 #define WREP_ATTR_MODE 1u
 #define WREP_ATTR_UID 2u
 #define WREP_ATTR_GID 4u

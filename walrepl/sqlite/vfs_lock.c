@@ -294,7 +294,7 @@ static int shm_extend(struct wrep_vfs *v, off_t was, off_t size)
 {
 	int r;
 
-	if (v->mirror) { /* the mount has no fallocate(2) */
+	if (v->mirror) { /* the mount refuses fallocate(2) for a -shm */
 		void *zeros = calloc(1, (size_t)(size - was));
 
 		r = zeros ? -wrep_write_all(v->shm_fd, zeros, (size_t)(size - was), (uint64_t)was)

@@ -87,3 +87,12 @@ void wrep_kept_attr_submit(struct wrep_db *db)
 	if (wrep_propose_attr(db, &attr, &a->op) != WREP_PENDING)
 		attr_done(&a->op, -ENOMEM);
 }
+
+void wrep_kept_attr_end(struct wrep_db *db)
+{
+	wrep_kept_attr_submit(db);
+	pthread_mutex_lock(&db->lock);
+	if (db->writing && !db->writing->kept.is_due)
+		db->writing->kept.attr.valid = 0;
+	pthread_mutex_unlock(&db->lock);
+}

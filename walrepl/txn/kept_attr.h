@@ -17,5 +17,7 @@ bool wrep_kept_attr_add(struct wrep_db *db, const struct wrep_attr *attr, pid_t 
 void wrep_kept_attr_show(const struct wrep_db *db, struct stat *st);
 /* The content is about to be committed. No lock held. */
 void wrep_kept_attr_submit(struct wrep_db *db);
+/* A later change is about to be submitted, which they must neither overtake nor hide. No lock held. */
+void wrep_kept_attr_end(struct wrep_db *db);
 
 #endif

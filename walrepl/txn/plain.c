@@ -137,15 +137,21 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 	return wrep_txn_begin(db, WREP_TXN_PLAIN);
 }
 
+/* The size of a file that had `size` bytes before the truncation `w`. */
+static uint64_t size_after(const struct wrep_write *w, uint64_t size)
+{
+	return w->only_grows && size > w->off ? size : w->off;
+}
+
 static int write_removed(const struct wrep_db *db, const struct wrep_write *w)
 {
 	const int fd = w->file->fd;
 	struct stat st;
 
-	if (!w->bytes)
-		return ftruncate(fd, (off_t)w->off) < 0 ? -errno : 0;
 	if (fstat(fd, &st) < 0)
 		return -errno;
+	if (!w->bytes)
+		return ftruncate(fd, (off_t)size_after(w, (uint64_t)st.st_size)) < 0 ? -errno : 0;
 	return wrep_write_all(fd, w->bytes, w->len, offset_of(db, w, (uint64_t)st.st_size));
 }
 
@@ -179,7 +185,11 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 	rc = admit(db, w);
 	if (rc)
 		return rc;
-	rc = w->bytes ? write_overlay(db, w) : wrep_overlay_truncate(db->overlay, w->off);
+	if (w->bytes)
+		rc = write_overlay(db, w);
+	else
+		rc = wrep_overlay_truncate(db->overlay,
+					   size_after(w, wrep_overlay_size(db->overlay)));
 	db->writing->piece_ms = !rc && w->op->is_piece ? wrep_now_ms() : 0;
 	if (rc)
 		return wrep_space_asked(db->w, rc);

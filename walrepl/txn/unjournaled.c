@@ -128,6 +128,13 @@ static enum wrep_content content_of(struct wrep_db *db)
 	return len > 0 ? wrep_first_bytes(head, (size_t)len, 0) : WREP_CONTENT_ZEROS;
 }
 
+bool wrep_copy_is_unfinished(struct wrep_db *db, uint64_t end)
+{
+	return db->txn.kind == WREP_TXN_COPY && db->txn.state == WREP_TXN_WRITING &&
+	       db->files[WREP_DB] && content_of(db) != WREP_CONTENT_OTHER &&
+	       (end < wrep_overlay_size(db->overlay) || !wrep_unjournaled_is_whole(db));
+}
+
 /* A copier may put something else in the place of a database, which is an ordinary file from then on. (What begins with
  * zeros may be a copy that was given up.) An ordinary file that is written over with all of a database becomes one, unless
  * it had more than 1 GiB: the checksum of a database knows no page where SQLite locks, and could not drop that page. */

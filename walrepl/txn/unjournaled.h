@@ -37,5 +37,7 @@ int wrep_copy_take_strays(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->l
 bool wrep_copy_is_recent(const struct wrep_db *db, uint64_t played_index);
 /* A copy is committed at `index`; `strays`: with its side files. db->lock held. */
 void wrep_copy_committed(struct wrep_db *db, uint64_t index, bool strays);
+/* Is a database being copied, of which more must follow a write that ended at byte `end`? */
+bool wrep_copy_is_unfinished(struct wrep_db *db, uint64_t end) REQUIRES(db->lock);
 
 #endif

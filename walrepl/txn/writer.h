@@ -12,6 +12,7 @@ struct wrep_write {
 	size_t len;
 	uint64_t off;
 	struct wrep_op *op;
+	bool only_grows; /* a truncation of a regular file that leaves a longer file as it is */
 };
 
 /* Makes the request a writer of the transaction, which begins if there is none.
