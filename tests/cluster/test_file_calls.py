@@ -11,7 +11,7 @@ from test_ordinary_files import python
 def three():
     with Workspace() as workspace:
         workspace.base.chmod(0o755)
-        yield start_cluster(workspace, "--follow-writer=on", "--max-file", "8M")
+        yield start_cluster(workspace, "--max-file", "8M")
 
 
 @pytest.fixture

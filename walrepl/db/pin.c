@@ -345,8 +345,9 @@ void wrep_unsynced_clear(struct wrep *w)
 void wrep_db_settled(struct wrep_db *db)
 {
 	/* Until the applier removes it, SQLite must be able to roll back, and the applier to find the file: the kernel has
-	 * the pages of a refused transaction in its cache. */
-	if (db->life == WREP_LIVE || (db->life == WREP_REMOVED && !db->removal_applied)) {
+	 * the pages of a refused transaction in its cache. A regular file first gets its last writes (txn/abort.c). */
+	if (db->life == WREP_LIVE ||
+	    (db->life == WREP_REMOVED && (!db->removal_applied || db->txn.kind == WREP_TXN_PLAIN))) {
 		wrep_db_close_unpinned(db);
 		return;
 	}

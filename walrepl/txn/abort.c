@@ -244,11 +244,31 @@ static void tell(struct abort_work *a, int result)
 		a->op->done(a->op, result);
 }
 
+/* Has a removal overtaken the commit of a regular file? Then its holders keep what they wrote, and nothing has failed. */
+static bool keep_for_holders(const struct abort_work *a)
+{
+	struct wrep_db *db = a->db;
+	bool is_removed;
+
+	pthread_mutex_lock(&db->lock);
+	is_removed = a->commit && a->commit->mode == WREP_COMMIT_PLAIN && db->life == WREP_REMOVED;
+	if (is_removed && db->removal_applied) { /* else the removal does it */
+		wrep_plain_let_go(db);
+		wrep_txn_drop(db, WREP_TXN_IDLE);
+		wrep_db_forget_files(db);
+	}
+	wrep_txn_unlock(db);
+	return is_removed;
+}
+
 static void run(struct wrep *w, struct wrep_work *work)
 {
 	struct abort_work *a = (struct abort_work *)work;
 
-	discard(a);
+	if (keep_for_holders(a))
+		a->result = 0;
+	else
+		discard(a);
 	tell(a, a->result);
 	wrep_postponed_tick(w);
 }

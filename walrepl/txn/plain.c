@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
-#include "base/attr.h"
 #include "base/io.h"
 #include "base/report.h"
 #include "base/wrep.h"
@@ -222,23 +221,6 @@ void wrep_plain_lend_pages(struct wrep_db *db, struct wrep_spool *spool)
 	if (c && c->mode == WREP_COMMIT_PLAIN && !c->guessed && c->change_count == c->page_count &&
 	    wrep_spool_is_of(spool, db->w->origin, c->out->sequence))
 		wrep_spool_borrow(spool, wrep_overlay_share(db->overlay));
-}
-
-void wrep_plain_let_go(struct wrep_db *db)
-{
-	struct wrep_file *f = db->files[WREP_DB];
-	int rc;
-
-	if (db->txn.kind != WREP_TXN_PLAIN || db->pending || !db->overlay || !f || !db->opens)
-		return;
-	rc = wrep_overlay_commit(db->overlay, f->fd);
-	if (!rc)
-		rc = wrep_attr_set(f->fd, &db->writing->kept.attr);
-	db->writing->kept.is_due = false;
-	if (rc)
-		wrep_logf(db->w, 'W',
-			  "the last writes to a removed file are lost name=%s error=\"%s\"",
-			  db->name, strerror(-rc));
 }
 
 /* What nobody waits for. */

@@ -45,8 +45,6 @@ int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) REQ
 /* `spool` is new. If it is for this node's commit of a whole file, it uses the overlay's pages instead of a copy. */
 void wrep_plain_lend_pages(struct wrep_db *db, struct wrep_spool *spool) REQUIRES(db->lock);
 
-/* It is removed: who has it open goes on with what is written. db->lock held. */
-void wrep_plain_let_go(struct wrep_db *db);
 /* Nobody may begin to write the file here: what is written is committed, or taken back if this node may not write at all.
  * True: call again, because the commit is on its way or waits for the rest of an append. No lock held. [applier] */
 bool wrep_plain_settle(struct wrep_db *db);

@@ -4,8 +4,11 @@
 #include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
+#include "base/attr.h"
 #include "base/io.h"
+#include "base/report.h"
 #include "db/pin.h"
 #include "db/users.h"
 #include "pages/overlay.h"
@@ -118,6 +121,23 @@ void wrep_txn_drop(struct wrep_db *db, enum wrep_txn_state state)
 		db->writing = NULL;
 	}
 	wrep_db_close_unpinned(db);
+}
+
+void wrep_plain_let_go(struct wrep_db *db)
+{
+	struct wrep_file *f = db->files[WREP_DB];
+	int rc;
+
+	if (db->txn.kind != WREP_TXN_PLAIN || db->pending || !db->overlay || !f || !db->opens)
+		return;
+	rc = wrep_overlay_commit(db->overlay, f->fd);
+	if (!rc)
+		rc = wrep_attr_set(f->fd, &db->writing->kept.attr);
+	db->writing->kept.is_due = false;
+	if (rc)
+		wrep_logf(db->w, 'W',
+			  "the last writes to a removed file are lost name=%s error=\"%s\"",
+			  db->name, strerror(-rc));
 }
 
 void wrep_txn_check(const struct wrep_db *db)

@@ -48,5 +48,7 @@ static inline bool wrep_txn_lacks_journal(const struct wrep_db *db)
 {
 	return db->txn.kind != WREP_TXN_NONE && db->txn.kind != WREP_TXN_JOURNALED;
 }
+/* A regular file is removed: who has it open goes on with what is written. db->lock held. */
+void wrep_plain_let_go(struct wrep_db *db);
 
 #endif
