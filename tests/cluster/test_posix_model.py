@@ -7,7 +7,7 @@ import re
 import tempfile
 
 import pytest
-from harness import PROGRAM, TOP, run
+from harness import PROGRAM, TOP, Cluster, run, until
 
 CHECK = TOP / "build" / "tests" / "posix" / "dqlitefs-posix"
 
@@ -20,11 +20,17 @@ def test_local_directory_needs_no_difference(parent):
     assert "rounds used" not in result.out
 
 
-def test_nodes_that_share_nothing_are_found_out(tmp_path):
-    for node in ("one", "two"):
-        (tmp_path / node).mkdir()
-    result = run([CHECK, "--rounds", "3", tmp_path / "one", tmp_path / "two"], 60)
-    assert result.code == 1 and result.out.endswith("\n0 passed, 3 failed\n"), result.out
+@pytest.mark.limit(300)
+def test_two_winners_of_a_name_are_found_at_a_level_without_preconditions(workspace):
+    cluster = Cluster(workspace)
+    cluster.start(hold=6)
+    command = [CHECK, "--dqlitefs", PROGRAM, "--rounds", "10", "--without", "copy,store,flock,stat,list,cat,chmod"]
+
+    def has_found():
+        result = run([*command, *(node.mnt for node in cluster.nodes)], 200)
+        return result.code == 1 and re.search(r"^!.* (rename|unlink|rmdir) .* = ok$", result.out, re.M)
+
+    until("a call succeeds that one machine would refuse", has_found, 280)
 
 
 def test_cluster_without_faults_is_explained(cluster):

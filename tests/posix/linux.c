@@ -113,7 +113,7 @@ static int linux_readlink(const char *path, char *target, size_t room)
 /* Only one getdents64() is atomic, and it has room for all entries. */
 static int linux_list(const char *path, uint32_t *names)
 {
-	_Alignas(struct dirent64) char entries[4096];
+	_Alignas(struct dirent64) char entries[4096] = {0};
 	const int fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW);
 	const int len = or_errno(fd < 0 ? fd : getdents64(fd, entries, sizeof(entries)));
 

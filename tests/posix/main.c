@@ -41,7 +41,7 @@ static const char usage[] =
 
 static struct {
 	const char *program, *in;
-	char **points;
+	const char *points[POSIX_NODES_MAX];
 	unsigned node_count;
 	bool has_faults, has_bystanders, repeats;
 	uint64_t seed, rounds, seconds;
@@ -381,10 +381,10 @@ static void parse(int argc, char **argv)
 		if (option == 'w')
 			parse_without(optarg);
 	}
-	options.points = argv + optind;
 	options.node_count = argc - optind;
 	if (!options.node_count || options.node_count > POSIX_NODES_MAX)
 		refuse("wrong number of directories", "give 1 to 7");
+	memcpy(options.points, argv + optind, options.node_count * sizeof(*argv));
 	if (!options.rounds)
 		refuse("--rounds", "0 would prove nothing");
 }

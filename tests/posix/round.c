@@ -18,7 +18,7 @@ static const char *const all_names[] = {"a", "b", "c.db", "d"};
 static const char tags[] = "abcdefghijklmnopqrstuvwxyz0123456789ABCDEFGHIJKLMNOPQR";
 
 struct descriptor {
-	bool is_open, is_locked, is_fresh; /* fresh: no call has used it */
+	bool is_open, is_locked;
 	int fd;
 	unsigned opened_by; /* the index of the call */
 };
@@ -210,9 +210,7 @@ static const struct posix_call *perform(struct actor *a, struct posix_call call,
 	c->is_stale = c->is_stale && (!period || period != a->sys->fresh_period());
 	a->has_met_fault |= posix_call_met_fault(c);
 	if (c->verb == CALL_OPEN)
-		*d = (struct descriptor){rv >= 0, false, true, rv, index};
-	else if (d)
-		d->is_fresh = false;
+		*d = (struct descriptor){rv >= 0, false, rv, index};
 	if (c->verb == CALL_CLOSE)
 		d->is_open = d->is_locked = false;
 	if (c->verb == CALL_FLOCK)
@@ -223,7 +221,7 @@ static const struct posix_call *perform(struct actor *a, struct posix_call call,
 static const struct posix_call *on_path(struct actor *a, enum posix_verb verb, const char *path)
 {
 	return perform(a, (struct posix_call){.verb = verb, .mode = 0700 | below(&a->random, 0100)},
-		       path, NULL);
+		       path, &(struct descriptor){0});
 }
 
 static void on_file(struct actor *a, enum posix_verb verb, struct descriptor *d)
@@ -405,7 +403,7 @@ static void use_path(struct actor *a, enum posix_verb verb)
 			snprintf(call.target, sizeof(call.target), "%s", any_path(a));
 		call.flags = one_in(a, 4) ? RENAME_NOREPLACE : one_in(a, 12) ? RENAME_EXCHANGE : 0;
 	}
-	perform(a, call, path, NULL);
+	perform(a, call, path, &(struct descriptor){0});
 }
 
 static enum posix_verb any_verb(struct actor *a)

@@ -20,7 +20,8 @@ from shared_files import SharedFiles
 from transactions import Transactions
 
 WORKLOADS = {
-    each.name: each for each in (Transactions, RegularFiles, SharedFiles, Names, Copies, Tenants, PosixCalls, Maintenance)
+    each.name: each
+    for each in (Transactions, RegularFiles, SharedFiles, Names, Copies, Tenants, PosixCalls, Maintenance)
 }
 PAUSE_SECONDS = {Transactions.name: 0.04, Maintenance.name: 1.5}  # the longest rest between two steps
 OTHER_PAUSE_SECONDS = 0.15

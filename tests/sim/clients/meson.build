@@ -38,6 +38,7 @@ world_wraps += [
   'wrep_space_missed',
   'rlog_submit',
   'rlog_sync',
+  'wrep_assume_source',
   'wrep_claims_release',
   'wrep_claims_step',
   'wrep_claims_tick',

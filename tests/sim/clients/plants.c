@@ -10,6 +10,7 @@
 #include "txn/commit.h"
 #include "txn/exclusive.h"
 #include "txn/lost.h"
+#include "txn/precondition.h"
 #include "txn/proposal.h"
 #include "world/world.h"
 
@@ -33,6 +34,7 @@ const struct sim_plant clients_plants[] = {
 	{"reader-not-awaited", "a commit returns before the other nodes show it"},
 	{"reader-not-registered", "an open returns before the holder knows of the new reader"},
 	{"lookup-not-caught-up", "a lookup does not ask the leader what is committed"},
+	{"source-not-checked", "a rename or removal does not tell the log which name it has meant"},
 	{NULL, NULL},
 };
 
@@ -54,6 +56,12 @@ void __wrap_wrep_users_lose(struct wrep_db *db)
 	if (sim_planted("lost-journal") && db->files[WREP_JOURNAL])
 		db->files[WREP_JOURNAL]->lost = false;
 	__real_wrep_users_lose(db);
+}
+
+WRAP(wrep_assume_source);
+int __wrap_wrep_assume_source(struct wrep *w, const char *path, struct wrep_entry *e)
+{
+	return sim_planted("source-not-checked") ? 0 : __real_wrep_assume_source(w, path, e);
 }
 
 WRAP(wrep_file_sync);
