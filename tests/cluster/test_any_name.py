@@ -288,6 +288,7 @@ def test_writer_that_polls_while_the_database_comes_is_never_refused_otherwise(s
         assert not out, f"turn {turn}: {out}"
 
 
+@pytest.mark.leader_only
 def test_busy_timeout_bridges_until_the_node_leads(cluster):
     leader, node = cluster.wait_follows(), cluster.followers()[0]
     with Connection(node, "turndb", busy_ms=30000, timeout=40) as connection:

@@ -229,6 +229,7 @@ def test_empty_file_is_on_all_nodes_although_leadership_has_moved(following, cal
     finish(child)
 
 
+@pytest.mark.leader_only
 def test_empty_file_that_cannot_be_replicated_fails_its_close(cluster):
     child, outcome = call_after_leadership_has_moved(cluster, "done", "close")
     assert outcome == "EROFS"

@@ -68,6 +68,7 @@ def overtake(cluster, kill_at, how):
     sql(other, "a.db", "INSERT INTO t VALUES('other')", busy_ms=15000)
     os.kill(daemon, signal.SIGCONT)
     until("it is taken away", lambda: "file handles are revoked" in node.log_text())
+    cluster.wait_shown("a.db")  # the log tells of it before it is done
     return node, writer
 
 

@@ -163,7 +163,6 @@ def test_move_from_a_follower_removes_nothing_that_its_copy_lacks(cluster, works
     assert mover.stdout.readline() == "copied\n"
     ok("cksum", follower.path(name))  # other readers change nothing of that
     commit(2)
-    cluster.have_lead(follower)
     assert mover.communicate("\n", 20)[0] == "EBUSY\n"
     assert "repeat the move" in follower.log_text()
     ok("mv", follower.path(name), moved)
