@@ -114,7 +114,6 @@ struct wrep {
 
 	/* ---- changed by delegation/ ---- */
 	struct wrep_delegations *delegations;
-	struct wrep_witness *witness;
 
 	/* ---- changed by db/ ---- */
 	/* `lock`. by_id follows the log, as `state` does. by_name and dirs are what applications see: the applier
@@ -167,6 +166,7 @@ struct wrep {
 	uint64_t verify_from;
 
 	/* ---- changed by apply/ ---- */
+	struct wrep_witness *witness;
 	uint64_t served_term; /* `lock`; the last in which it led with open fences */
 	/* `lock`; opening.c: who opens a database, or waits until this node has caught up */
 	TAILQ_HEAD(, wrep_waiter) waiters;
