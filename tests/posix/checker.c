@@ -199,7 +199,8 @@ static void shorten(struct posix_script *script, unsigned stuck)
 
 		if (r->is_left_out || i == stuck ||
 		    !(posix_call_only_looks(c) ||
-		      (c->error && !r->is_unknown && c->verb != CALL_CLOSE)))
+		      (c->error && !r->is_unknown &&
+		       (!posix_call_has_file(c) || c->verb == CALL_FLOCK))))
 			continue;
 		r->is_left_out = true;
 		r->is_left_out = search(script, REPORT_STATES_MAX).verdict == VERDICT_UNEXPLAINED;

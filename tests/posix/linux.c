@@ -25,7 +25,14 @@ static int or_errno(ssize_t result)
 
 static int linux_open(const char *path, int flags, mode_t mode)
 {
-	return or_errno(open(path, flags, mode));
+	const int fd = or_errno(open(path, flags, mode));
+	char none;
+
+	if (fd < 0 || (flags & (O_ACCMODE | O_CREAT)) != O_RDONLY ||
+	    or_errno(read(fd, &none, 0)) != -EISDIR)
+		return fd;
+	close(fd);
+	return -EISDIR;
 }
 
 static int linux_close(int fd)
@@ -88,11 +95,6 @@ static int linux_fsync(int fd)
 static int linux_flock(int fd, int operation)
 {
 	return or_errno(flock(fd, operation));
-}
-
-static int linux_fstat(int fd, struct stat *st)
-{
-	return or_errno(fstat(fd, st));
 }
 
 static int linux_lstat(const char *path, struct stat *st)
@@ -186,7 +188,6 @@ const struct posix_system posix_linux = {
 	.fallocate = linux_fallocate,
 	.fsync = linux_fsync,
 	.flock = linux_flock,
-	.fstat = linux_fstat,
 	.lstat = linux_lstat,
 	.readlink = linux_readlink,
 	.list = linux_list,

@@ -326,12 +326,25 @@ static bool is_readable(struct step *s, bool only_size)
 	return !(~explained & ((1U << seen->size) - 1));
 }
 
+/* The kernel shows the bytes of a write until the daemon has refused it. */
+static bool overlaps_refused_write(struct step *s)
+{
+	const struct posix_history *h = s->history;
+
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
+		if (c->verb == CALL_WRITE && c->error && c->node == s->call->node &&
+		    c->began <= s->call->ended && c->ended >= s->call->began)
+			return inode_at(s, s->progress->at[0])->has_held_database &&
+			       excuse(s, DIFFERENCE(WHOLE_DATABASES));
+	return false;
+}
+
 static bool end_reading(struct step *s)
 {
 	struct posix_inode *n = inode_at(s, s->progress->at[0]);
 	struct posix_version *newest = version_at(s, n->newest);
 
-	if (!is_readable(s, false))
+	if (!is_readable(s, false) && !overlaps_refused_write(s))
 		return false;
 	/* Whatever an unspecified content has become, all nodes must agree on it. */
 	if (s->call->is_quiet && newest->is_unspecified && n->committed == n->newest) {
@@ -383,6 +396,9 @@ static bool is_being_copied(struct step *s, unsigned inode)
 /* Is this the refusal of a change to a database that is no whole copy? */
 static bool is_refused_change(struct step *s, unsigned inode)
 {
+	if (s->call->verb == CALL_FALLOCATE && got(s, EOPNOTSUPP))
+		return inode_at(s, inode)->has_held_database &&
+		       excuse(s, DIFFERENCE(WHOLE_DATABASES));
 	return (got(s, EIO) || got(s, EROFS) || got(s, EBUSY)) &&
 	       inode_at(s, inode)->has_held_database && s->call->verb != CALL_COPY &&
 	       excuse(s, DIFFERENCE(WHOLE_DATABASES));
@@ -417,8 +433,10 @@ static bool write_file(struct step *s, struct posix_file *f, int open_flags)
 	const struct posix_version *before = version_at(s, n->newest);
 	struct posix_version *v;
 
-	if (is_busy(s, f->inode) || is_refused_change(s, f->inode))
+	if (is_busy(s, f->inode) || is_refused_change(s, f->inode)) {
+		f->was_refused = true;
 		return returns(s, c->error);
+	}
 	if (c->verb == CALL_FTRUNCATE) {
 		resize(s, f->inode, c->number);
 	} else if (c->verb == CALL_FALLOCATE) {
@@ -467,14 +485,14 @@ static bool is_locked_against(struct step *s, const struct posix_file *f, unsign
 			return true;
 		is_elsewhere = true;
 	}
-	return is_elsewhere && !(got(s, 0) && inode_at(s, f->inode)->may_be_database &&
+	return is_elsewhere && !(got(s, 0) && inode_at(s, f->inode)->has_held_database &&
 				 excuse(s, DIFFERENCE(DATABASE_FLOCK)));
 }
 
 static bool lock_file(struct step *s, struct posix_file *f)
 {
 	const unsigned lock = s->call->flags & (LOCK_SH | LOCK_EX);
-	const bool is_node_wide = inode_at(s, f->inode)->may_be_database;
+	const bool is_node_wide = inode_at(s, f->inode)->has_held_database;
 
 	if (!lock) {
 		if (f->written && has_lost_writes(s, f->inode))
@@ -503,7 +521,7 @@ static bool close_file(struct step *s, struct posix_file *f)
 	}
 	if (!got(s, 0)) {
 		error = s->call->error;
-		if (!(f->written && is_refused_change(s, f->inode)) &&
+		if (!((f->written || f->was_refused) && is_refused_change(s, f->inode)) &&
 		    !is_revoked(s, f->may_be_revoked))
 			return false;
 	}
@@ -523,7 +541,7 @@ static bool use_file(struct step *s)
 	if (!f->inode)
 		return false;
 	if (c->verb == CALL_CLOSE)
-		return !inode_at(s, f->inode)->only_on && close_file(s, f);
+		return !(inode_at(s, f->inode)->only_on && f->has_created) && close_file(s, f);
 	if (is_revoked(s, f->may_be_revoked))
 		return returns(s, c->error);
 	if (c->verb == CALL_READ && s->progress->phase == PHASE_ACTING)
@@ -540,7 +558,7 @@ static bool use_file(struct step *s)
 		return store(s, f);
 	if (c->verb != CALL_FSYNC)
 		return write_file(s, f, s->history->calls[c->file].flags);
-	if (is_refused_change(s, f->inode))
+	if ((f->written || f->was_refused) && is_refused_change(s, f->inode))
 		return returns(s, c->error);
 	sync_file(s, f);
 	return returns(s, 0);
@@ -616,7 +634,8 @@ static void add_file(struct step *s, unsigned inode)
 	if (s->role->file)
 		*own_file(s) = (struct posix_file){.inode = inode,
 						   .node = s->call->node,
-						   .oldest_age = due_age(s, inode)};
+						   .oldest_age = due_age(s, inode),
+						   .has_created = inode == s->role->inode};
 	if ((s->call->flags & O_ACCMODE) == O_RDONLY)
 		note_reader(s, inode);
 }
@@ -640,7 +659,7 @@ static bool open_found(struct step *s, unsigned inode)
 	if (inode_at(s, inode)->type == DT_LNK)
 		return returns(s, ELOOP);
 	if (is_directory(s, inode))
-		return returns(s, EISDIR); /* a program that can open it finds that out next */
+		return returns(s, EISDIR);
 	if ((s->call->flags & O_TRUNC) ? is_busy(s, inode) : is_being_copied(s, inode))
 		return returns(s, EBUSY);
 	add_file(s, inode);

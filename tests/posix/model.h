@@ -61,7 +61,7 @@ struct posix_file {
 	uint8_t oldest_age; /* of the versions that it may read */
 	uint8_t written;    /* the version of its last write */
 	uint8_t lock;	    /* LOCK_SH, LOCK_EX or 0 */
-	bool has_dirty_page, may_be_revoked;
+	bool has_created, has_dirty_page, was_refused, may_be_revoked;
 };
 
 enum posix_phase {

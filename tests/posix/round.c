@@ -88,19 +88,6 @@ static int written(ssize_t result, size_t len)
 	return result < 0 ? (int)result : (size_t)result == len ? 0 : -EMSGSIZE;
 }
 
-/* A directory counts as EISDIR, also where it could be opened. */
-static int open_file(const struct posix_system *sys, const char *path, int flags, mode_t mode)
-{
-	const int fd = sys->open(path, flags | O_NOFOLLOW, mode);
-	struct stat st;
-
-	if (fd < 0 || (flags & (O_ACCMODE | O_CREAT)) != O_RDONLY || sys->fstat(fd, &st) ||
-	    !S_ISDIR(st.st_mode))
-		return fd;
-	sys->close(fd);
-	return -EISDIR;
-}
-
 static int call_on_file(const struct posix_system *sys, struct posix_call *c, int fd)
 {
 	char image[POSIX_DATABASE_BYTES];
@@ -136,7 +123,7 @@ static int look(const struct posix_system *sys, struct posix_call *c)
 
 	switch (c->verb) {
 	case CALL_CAT:
-		if ((fd = open_file(sys, c->path, O_RDONLY, 0)) < 0)
+		if ((fd = sys->open(c->path, O_RDONLY | O_NOFOLLOW, 0)) < 0)
 			return fd;
 		rv = read_content(sys, fd, &c->content);
 		sys->close(fd);
@@ -161,7 +148,7 @@ static int call_on_path(const struct posix_system *sys, struct posix_call *c)
 
 	switch (c->verb) {
 	case CALL_OPEN:
-		return open_file(sys, c->path, c->flags, c->mode);
+		return sys->open(c->path, c->flags | O_NOFOLLOW, c->mode);
 	case CALL_CHMOD:
 		return sys->chmod(c->path, c->mode);
 	case CALL_TRUNCATE:

@@ -15,8 +15,8 @@
 
 /* The system calls of a process whose working directory is the round's. Each returns its result or -errno. */
 struct posix_system {
-	int (*open)(const char *path, int flags, mode_t mode);
-	int (*close)(int fd); /* and ends its mapping */
+	int (*open)(const char *path, int flags, mode_t mode); /* -EISDIR for any directory */
+	int (*close)(int fd);				       /* and ends its mapping */
 	ssize_t (*pread)(int fd, void *buf, size_t len, uint64_t off);
 	ssize_t (*pwrite)(int fd, const void *buf, size_t len, uint64_t off, int rwf_flags);
 	int (*store)(int fd, char byte); /* see CALL_STORE; -EFAULT for SIGBUS */
@@ -24,7 +24,6 @@ struct posix_system {
 	int (*fallocate)(int fd, uint64_t len);
 	int (*fsync)(int fd);
 	int (*flock)(int fd, int operation);
-	int (*fstat)(int fd, struct stat *st);
 	int (*lstat)(const char *path, struct stat *st);
 	int (*readlink)(const char *path, char *target, size_t room); /* ends it with a zero */
 	/* Calls posix_note_name() for each entry but "." and "..". Does not follow a link. */

@@ -147,7 +147,6 @@ static const struct posix_system simulated = {
 	.ftruncate = sys_ftruncate,
 	.fsync = sys_fsync,
 	.flock = sys_flock,
-	.fstat = sys_fstat,
 	.lstat = do_lstat,
 	.readlink = do_readlink,
 	.list = do_list,

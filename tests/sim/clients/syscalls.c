@@ -89,6 +89,7 @@ ssize_t file_pread(struct open_file *f, void *buf, size_t len, uint64_t off)
 ssize_t file_pwrite(struct open_file *f, const void *buf, size_t len, uint64_t off)
 {
 	ssize_t rv;
+	int synced;
 
 	if ((f->handle.flags & O_ACCMODE) == O_RDONLY)
 		return -EBADF;
@@ -96,6 +97,8 @@ ssize_t file_pwrite(struct open_file *f, const void *buf, size_t len, uint64_t o
 		return or_errno(pwrite(request_backing_fd(f), buf, len, (off_t)off));
 	inode_lock(f->inode);
 	rv = cache_write(f, buf, len, off);
+	if (rv > 0 && (f->handle.flags & O_DSYNC) && (synced = request_sync(f)))
+		rv = synced;
 	inode_unlock(f->inode);
 	return rv;
 }
@@ -711,6 +714,11 @@ static int rename_locked(const struct place *from, const struct place *to, unsig
 	if (rv)
 		return rv;
 	rv = look_up(to, &victim, &st);
+	/* As fusefs/ops/alias.h: one file under two names is not the kernel's to judge. */
+	if (victim == moved && (from->parent != to->parent || strcmp(from->name, to->name))) {
+		inode_put(victim);
+		victim = NULL;
+	}
 	if (!rv || rv == -ENOENT)
 		rv = rename_refusal(moved, victim, flags);
 	if (!rv && moved == to->parent)
