@@ -67,7 +67,7 @@ static int observe(const char *path, struct entry *out)
 
 	*out = (struct entry){0};
 	if (rv)
-		return rv == -ENOENT ? 0 : rv;
+		return rv == -ENOENT || rv == -ENOTDIR ? 0 : rv;
 	if (S_ISLNK(st.st_mode)) {
 		out->kind = KIND_LINK;
 		rv = sys_readlink(path, text);
