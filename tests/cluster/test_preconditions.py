@@ -32,6 +32,8 @@ RACES = {
     "directory_twice": ("os.mkdir('a')", *["os.rename('a', 'b')"] * 2),
     "directory_target": ("os.mkdir('a'); os.mkdir('b'); put('a/f', '')", "os.rename('a', 'b')", "os.rename('b', 'c')"),
     "exclusive_mkdir": ("", "os.mkdir('a')", "open('a', 'x').close()"),
+    "create_mkdir": ("", "os.mkdir('a')", "os.close(os.open('a', os.O_RDWR | os.O_CREAT))"),
+    "create_rmdir": ("os.mkdir('a')", "os.rmdir('a')", "os.close(os.open('a/f', os.O_RDWR | os.O_CREAT))"),
     "symlink_mkdir": ("", "os.mkdir('a')", "os.symlink('b', 'a')"),
     "swap_mkdir": (TWO_DIRECTORIES, SWAP, "os.mkdir('new', dir_fd=at)"),
     "swap_rename": (TWO_DIRECTORIES, SWAP, "os.rename('a', 'b', src_dir_fd=at, dst_dir_fd=at)"),
@@ -156,6 +158,23 @@ print(oct(os.fstat(fd).st_mode & 0o777))
 os.close(fd)
 """
     assert python(three.nodes[1], script) == "0o600"
+
+
+def test_new_file_is_on_all_nodes_when_open_returns(three):
+    script = "import os, sys; os.open('opened', os.O_RDWR | os.O_CREAT); print(os.path.exists(sys.argv[1]))"
+    assert python(three.nodes[1], script, str(three.nodes[2].path("opened"))) == "True"
+
+
+def test_mode_set_through_a_descriptor_follows_an_earlier_chmod_elsewhere(three):
+    script = """
+import os, sys
+fd = os.open("mode", os.O_RDWR | os.O_CREAT, 0o600)
+for _ in range(30):
+    os.chmod(sys.argv[1], 0o640)
+    os.fchmod(fd, 0o600)
+    assert os.stat(sys.argv[1]).st_mode & 0o777 == 0o600
+"""
+    python(three.followers()[0], script, str(three.leader().path("mode")))
 
 
 def test_local_file_replaces_a_replicated_file_with_a_local_name(three):

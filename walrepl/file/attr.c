@@ -183,12 +183,11 @@ static void drop_needless(struct wrep_file *f, struct wrep_attr *attr)
 	if (wrep_db_lags(db) || f->fd < 0 || fstat(f->fd, &st) < 0)
 		return;
 	wrep_kept_attr_show(db, &st);
-	if (attr->mode == (st.st_mode & 07777))
-		attr->valid &= ~WREP_ATTR_MODE;
-	if (attr->uid == st.st_uid)
-		attr->valid &= ~WREP_ATTR_UID;
-	if (attr->gid == st.st_gid)
-		attr->valid &= ~WREP_ATTR_GID;
+	/* Another node's change of a regular file does not wait for this node, so `st` may be old. */
+	if (!wrep_db_keeps_users(db) || !wrep_delegating(db->w))
+		attr->valid &= ~((attr->mode == (st.st_mode & 07777) ? WREP_ATTR_MODE : 0) |
+				 (attr->uid == st.st_uid ? WREP_ATTR_UID : 0) |
+				 (attr->gid == st.st_gid ? WREP_ATTR_GID : 0));
 	if (attr->atime.tv_nsec == UTIME_OMIT && !db->pending && db->txn.kind == WREP_TXN_PLAIN)
 		attr->valid &= ~WREP_ATTR_TIMES;
 }

@@ -27,6 +27,7 @@
 #include "sqlite/names.h"
 #include "txn/lost.h"
 #include "txn/postponed.h"
+#include "txn/precondition.h"
 #include "txn/proposal.h"
 #include "txn/super_journal.h"
 
@@ -162,6 +163,13 @@ static bool is_local(struct wrep *w, const char *name)
 	return is;
 }
 
+/* The Raft log decides who has a new name. But while this node cannot write, a program that may be SQLite gets an undecided
+ * local file (db/undecided.h), on which its busy timeout works. */
+static bool is_created_by_log(struct wrep *w, int flags)
+{
+	return wrep_stray_copies(flags) || (wrep_has_preconditions(w) && wrep_writers_may_begin(w));
+}
+
 /* A file of no database. */
 static int create_of_none(struct wrep *w, const char *name, const struct wrep_new_file *as,
 			  struct wrep_op *op)
@@ -190,8 +198,7 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 		return rc;
 	if (!wrep_undecided_may_make(w, name, as->flags) && !is_local(w, name))
 		return -EROFS;
-	/* With O_EXCL the Raft log must decide who is first. For other programs that are not SQLite it saves the local file. */
-	if (is_shared && wrep_stray_copies(as->flags) && !is_local(w, name))
+	if (is_shared && is_created_by_log(w, as->flags) && !is_local(w, name))
 		return wrep_database_create(w, name, as, false, op);
 	rc = wrep_local_create(w, name, as, op);
 	if (rc)
