@@ -524,6 +524,7 @@ def test_local_database_of_before_is_read_and_can_be_taken_over(node, files):
     """A build that knew databases by their names only left it as a file of this node, perhaps with a -wal."""
     node.stop()
     node.options.append(f"--files={files}")
+    node.options += ["--commit-timeout", "60"]  # for which no refusal waits
     local = node.data / ".dqlitefs" / "local"
     db = sqlite3.connect(node.dir / "made", isolation_level=None)
     for statement in HOT["WAL"] + ["INSERT INTO t VALUES(1)"]:

@@ -282,5 +282,5 @@ int wrep_undecided_admit_open(struct wrep_file *f, int flags)
 			"it, replace it with a copy: sqlite3 NAME '.backup NAME.new' && mv "
 			"NAME.new NAME name=%s",
 			name);
-	return -EROFS;
+	return -EPERM; /* on -EROFS the host would wait for a delegation */
 }

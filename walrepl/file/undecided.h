@@ -37,7 +37,7 @@ bool wrep_undecided_refuse_side_file(struct wrep *w, const char *name, pid_t tid
  * the commits would succeed and reach no other node. 0; -EISDIR, with a log line. */
 int wrep_undecided_admit_wal(struct wrep *w, const char *name, int flags);
 
-/* May it be opened so? -EROFS, with a line: it is a database that no other node has, and SQLite is to write to it. Else as
+/* May it be opened so? -EPERM, with a line: it is a database that no other node has, and SQLite is to write to it. Else as
  * wrep_undecided_admit_wal(). */
 int wrep_undecided_admit_open(struct wrep_file *f, int flags);
 
