@@ -197,6 +197,14 @@ def test_attributes_set_are_kept_over_a_restart(node, db):
     assert sql(node, db, "INSERT INTO t VALUES(1); SELECT count(*) FROM t;") == "1"
 
 
+def test_open_after_a_crash_waits_for_no_election_timeout(workspace, db):
+    """The replayed log creates the database, and no other node can be its creator."""
+    node = Node(workspace, "n1", options=["--election-timeout", "60000"]).start()
+    sql(node, db, "CREATE TABLE t(a)", busy_ms=10000)
+    restart(node)
+    assert sql(node, db, "INSERT INTO t VALUES(1); SELECT count(*) FROM t") == "1"
+
+
 def test_modification_time_follows_writes(shared_node, db):
     before = time.time()
     sql(shared_node, db, "CREATE TABLE t(a);")
