@@ -57,6 +57,11 @@ static unsigned step(struct wrep *w, struct wrep_db *db, uint64_t id, unsigned a
 	if (db && wrep_delegating(w) && s.state == WREP_CLAIM_RELEASING) {
 		is_busy = is_hot && !before.is_plain ? wrep_fence_settle_promptly(db, AWAIT_NS)
 						     : wrep_fence_settle(db);
+		/* Without descriptors the fence has to follow later. Raft refuses an outdated commit anyway. */
+		if (is_busy && wrep_now_ms() < w->fences_not_before_ms) {
+			wrep_fences_settle_later(w);
+			is_busy = false;
+		}
 		is_busy = is_busy || activity_of(db).is_writing;
 	} else if (db && wrep_delegating(w)) {
 		is_busy = wrep_fence_settle(db);
