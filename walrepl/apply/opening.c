@@ -372,6 +372,8 @@ static void open_database(struct wrep *w, struct wrep_waiter *o, bool may_checkp
 	if (!rc) {
 		pthread_mutex_lock(&db->lock);
 		rc = wrep_file_opened(f, o->flags, false, op);
+		if (!rc)
+			wrep_users_know(db, op->tid);
 		pthread_mutex_unlock(&db->lock);
 	}
 	if (rc == -EAGAIN)
