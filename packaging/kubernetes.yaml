@@ -109,10 +109,8 @@ spec:
               port: 7080
             timeoutSeconds: 5
             failureThreshold: 6
-          lifecycle:
-            preStop:
-              exec:
-                command: [dqlitefs, drain, /shared/db, --force]
+          # No preStop hook: it would run while the application still writes. SIGTERM comes after the application has
+          # ended, and the daemon then hands leadership over.
           volumeMounts:
             - name: shared
               mountPath: /shared

@@ -19,6 +19,18 @@ groups:
           summary: "{{ $labels.job }} has no leader, so no application can write"
           description: A majority of the voters must run and reach each other. Run 'dqlitefs status' on each node.
 
+      # A node that is down has no metrics. The second half also covers targets that service discovery has dropped, and jobs
+      # of any name, for a day.
+      - alert: DqlitefsAllNodesDown
+        expr: >-
+          max by (job) (up{job=~".*dqlitefs.*"}) == 0
+          or (max by (job) (last_over_time(dqlitefs_leader[1d])) unless max by (job) (dqlitefs_leader))
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} answers, so probably no application can read or write"
+          description: Start the nodes, and read the end of their daemon logs. If they run, check the network to Prometheus.
+
       - alert: DqlitefsNodeDown
         expr: up{job=~".*dqlitefs.*"} == 0
         for: 2m

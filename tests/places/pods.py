@@ -175,8 +175,7 @@ class StatefulSet:
         return run([*self.host.engine, "logs", self.container(pod, container)], PATIENCE)
 
     def delete(self, pod):
-        """Returns the result of the preStop hook. The sidecar must exit cleanly and leave no mount behind."""
-        hook = self.execute(pod, self.sidecar, *self.sidecar["lifecycle"]["preStop"]["exec"]["command"])
+        """The sidecar must exit cleanly and leave no mount behind."""
         grace_s = self.spec["terminationGracePeriodSeconds"]
         for container in (self.app, self.sidecar):
             self.host.podman("stop", f"--time={grace_s}", self.container(pod, container))
@@ -188,4 +187,3 @@ class StatefulSet:
         self.publish()
         for volume in self.spec["volumes"]:
             output(*self.host.enter, "rm", "-r", "--one-file-system", self.volume(pod, volume["name"]))
-        return hook

@@ -131,8 +131,7 @@ def start(pods, *names):
 def replace(pods, pod, meanwhile=lambda: None):
     """Deletes a pod, and starts it with a new address. The other applications write before, between and after."""
     address = pods.addresses[pod]
-    hook = pods.delete(pod)
-    assert hook.code == 0 and "this node can be unmounted" in hook.out, hook
+    pods.delete(pod)
     wait_for_writes(pods)
     meanwhile()
     start(pods, pod)

@@ -39,6 +39,7 @@ def test_package_holds_a_program_that_runs_and_all_that_is_beside_it(made, root)
     assert output("dpkg-deb", "--field", made["package"], "Version").strip() == version
     assert (root / "usr/sbin/mount.dqlitefs").resolve() == program.resolve()
     assert "ExecStart=/usr/sbin/dqlitefs" in (root / "usr/lib/systemd/system/dqlitefs@.service").read_text()
+    assert (root / "etc/dqlitefs/archive").is_dir()
     page = gzip.decompress((root / "usr/share/man/man8/dqlitefs.8.gz").read_bytes()).decode()
     assert r"\-\-follow\-writer" in page and f'"dqlitefs {version}"' in page
     script = f"""source {root}/usr/share/bash-completion/completions/dqlitefs.bash
@@ -56,6 +57,19 @@ def test_package_has_every_page_that_the_program_or_another_page_names(root):
     for page in doc.rglob("*.md"):
         named |= {page.parent / link for link in re.findall(r"\]\(([^):#]+\.md)[)#]", page.read_text())}
     assert [path for path in named if not path.exists()] == []
+
+
+def test_purge_removes_the_links_to_the_units_and_no_others(made, directory):
+    wants = directory / "system/multi-user.target.wants"
+    wants.mkdir(parents=True)
+    for unit in ("dqlitefs", "dqlitefs-archive", "other"):
+        (wants / f"{unit}@var-lib-app.service").symlink_to(directory / f"{unit}@.service")
+    script = output("dpkg-deb", "--info", made["package"], "postrm")
+    script = script.replace("/etc/systemd", str(directory)).replace("/run/systemd", str(directory / "run"))
+    output("sh", "-c", script, "postrm", "remove")
+    assert len(list(wants.iterdir())) == 3
+    output("sh", "-c", script, "postrm", "purge")
+    assert [link.name for link in wants.iterdir()] == ["other@var-lib-app.service"]
 
 
 def test_source_archive_has_the_source_of_each_part_that_a_relink_needs(made):

@@ -1,0 +1,50 @@
+"""The shipped alerts fire when they should, and the manifest lets an application finish its writes."""
+
+import json
+import os
+import re
+import shutil
+
+import pytest
+from harness import TOP, run
+
+PROMTOOL = shutil.which("promtool", path=f"{os.environ['PATH']}:{TOP}/build/third-party/bin")
+
+# A minute for each value. Three nodes work for five minutes, and then each has its fate.
+WORKS, DOWN, DROPPED = "1x60", "1x5 0x55", "1x5 stale"
+LEADS, FOLLOWS, DEPOSED, GONE = "1x60", "0x60", "1x5 0x55", "0x5 stale"
+
+
+@pytest.mark.skipif(not PROMTOOL, reason="needs promtool (scripts/test unpacks it)")
+@pytest.mark.parametrize(
+    "job, nodes, critical",
+    [
+        ("dqlitefs", [(WORKS, LEADS), (WORKS, FOLLOWS), (WORKS, FOLLOWS)], None),
+        ("dqlitefs", [(WORKS, LEADS), (WORKS, FOLLOWS), (DOWN, GONE)], None),
+        ("dqlitefs", [(WORKS, DEPOSED), (DOWN, GONE), (DOWN, GONE)], "DqlitefsNobodyLeads"),
+        ("dqlitefs", [(DOWN, GONE)] * 3, "DqlitefsAllNodesDown"),
+        ("dqlitefs", [("0x60", "_x60")] * 3, "DqlitefsAllNodesDown"),
+        ("app", [(DROPPED, GONE)] * 3, "DqlitefsAllNodesDown"),
+    ],
+    ids=["healthy", "one_down", "no_majority", "all_down", "never_up", "targets_dropped"],
+)
+def test_critical_alert_fires_exactly_when_nobody_can_write(tmp_path, job, nodes, critical):
+    series = [
+        {"series": f'{metric}{{job="{job}",instance="n{i}"}}', "values": values}
+        for i, node in enumerate(nodes)
+        for metric, values in zip(("up", "dqlitefs_leader"), node)
+    ]
+    expected = [{"labels": f'{{alertname="{critical}"}}', "value": 1}] if critical else []
+    firing = 'count by (alertname) (ALERTS{alertstate="firing",severity="critical"})'
+    checks = [{"expr": firing, "eval_time": time, "exp_samples": expected} for time in ("9m", "50m")]
+    tests = [{"interval": "1m", "input_series": series, "promql_expr_test": checks}]
+    file = tmp_path / "test.yml"
+    file.write_text(json.dumps({"rule_files": [str(TOP / "packaging/prometheus-alerts.yml")], "tests": tests}))
+    result = run([PROMTOOL, "test", "rules", file], timeout=60)
+    assert result.code == 0, result
+
+
+def test_sidecar_is_not_drained_while_the_application_runs():
+    """The kubelet runs a sidecar's preStop hook at once, and sends it SIGTERM only after the application has ended."""
+    manifest = re.sub(r"#.*", "", (TOP / "packaging/kubernetes.yaml").read_text())
+    assert "restartPolicy: Always" in manifest and "preStop" not in manifest
