@@ -72,6 +72,7 @@ fusefs_sources = files(
   'daemon/clients.c',
   'daemon/control.c',
   'daemon/daemon.c',
+  'daemon/data_disk.c',
   'daemon/deadline.c',
   'daemon/delegations.c',
   'daemon/encryption.c',

@@ -76,7 +76,7 @@ static bool take_of_file(void *arg, int option, char *value)
 /* The unit names the file after its instance, in which systemd has escaped the mount point (optional_config.h). */
 static bool read_config(const char *path, struct given *out)
 {
-	const struct fsd_config config = {fsd_command_find("archive"), take_of_file, out};
+	const struct fsd_config config = {fsd_command_find("archive"), take_of_file, out, NULL};
 	char plain[PATH_MAX];
 
 	if (access(path, F_OK) && snprintf(plain, sizeof(plain), "%s", path) < (int)sizeof(plain) &&

@@ -566,10 +566,37 @@ static void print_summary(const struct fsd_backup *b)
 	}
 }
 
+#define NOT_A_DATABASE \
+	"a backup is a tar file, and 'dqlitefs export' writes files that SQLite can open"
+
+/* Who gives a database's name expects a database. 0, or -EEXIST after a line. */
+static int check_name(const char *file)
+{
+	static const char *const ends[] = {".db", ".db3", ".sqlite", ".sqlite3", ".sql"};
+	const char *end = strrchr(file, '.');
+	struct stat st;
+	const bool is_file = strcmp(file, "-") != 0 && !stat(file, &st) && S_ISREG(st.st_mode);
+	const int fd = is_file ? open(file, O_RDONLY | O_CLOEXEC | O_NONBLOCK) : -1;
+	const bool is_database = fd >= 0 && has_header(fd);
+
+	if (fd >= 0)
+		close(fd);
+	if (is_database) {
+		fsd_complain("%s is a database, and stays: give another name; " NOT_A_DATABASE, file);
+		return -EEXIST;
+	}
+	for (size_t i = 0; end && i < sizeof(ends) / sizeof(ends[0]); i++)
+		if (!strcasecmp(end, ends[i]))
+			fsd_complain("%s will not be a database: " NOT_A_DATABASE, file);
+	return 0;
+}
+
 static int back_up(struct fsd_backup *b, const char *file, const struct fsd_mountinfo *mount)
 {
 	int rv = fsd_output_open(&b->output, file, mount);
 
+	if (!rv)
+		rv = check_name(file);
 	raise_limit();
 	b->wanted_set = json_object();
 	for (char **name = b->wanted; *name; name++)

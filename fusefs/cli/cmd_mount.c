@@ -196,10 +196,12 @@ static bool add_mount_options(const char *text, const char **list)
 static bool parse_globs(const char *option, char *text, const char **list)
 {
 	const char *why = "a file name has no slash";
-	const int rv = strchr(text, '/')
-			       ? -EINVAL
-			       : fsd_list_parse(text, FSD_LIST_PATTERNS, list, FSD_MATCH_MAX, &why);
+	int rv = strchr(text, '/')
+			 ? -EINVAL
+			 : fsd_list_parse(text, FSD_LIST_PATTERNS, list, FSD_MATCH_MAX, &why);
 
+	if (!rv)
+		rv = fsd_list_expand_braces(list, FSD_MATCH_MAX, &why);
 	if (rv == -E2BIG)
 		fsd_complain("--%s takes %d patterns", option, FSD_MATCH_MAX);
 	else if (rv)
@@ -326,6 +328,9 @@ static bool take_as_given(int option, const char *text, struct fsd_options *o)
 	case FSD_OPT_FOREGROUND:
 		o->foreground = true;
 		return true;
+	case FSD_OPT_START_EMPTY:
+		o->starts_empty = true;
+		return true;
 	case FSD_OPT_XATTRS:
 		o->xattrs = true;
 		return true;
@@ -433,7 +438,9 @@ static bool take_of_file(void *arg, int option, char *value)
 
 	if (option == FSD_OPT_CONFIG)
 		fsd_complain("a configuration file cannot include another one");
-	if (option == '?' || option == FSD_OPT_CONFIG)
+	if (option == FSD_OPT_CHECK)
+		fsd_complain("--check belongs on the command line: remove it here");
+	if (option == '?' || option == FSD_OPT_CONFIG || option == FSD_OPT_CHECK)
 		return false;
 	if (p->on_command_line[slot_of(option)] ||
 	    (option == FSD_OPT_INSECURE && p->on_command_line[FSD_OPT_SECRET]))
@@ -446,29 +453,33 @@ static bool take_of_file(void *arg, int option, char *value)
 	return take(option, value, p->options);
 }
 
-static bool parse_options(int argc, char **argv, struct fsd_options *o)
+static bool parse_options(int argc, char **argv, struct fsd_options *o, bool *only_checks)
 {
 	struct parsed p = {.options = o};
-	const struct fsd_config config = {fsd_command_find("mount"), take_of_file, &p};
+	const struct fsd_config config = {fsd_command_find("mount"), take_of_file, &p, &o->config};
 	int c;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
 		if (c == FSD_OPT_CONFIG)
 			p.config = optarg;
+		else if (c == FSD_OPT_CHECK)
+			*only_checks = true;
 		else if (!take(c, optarg, o))
 			return false;
 		p.on_command_line[slot_of(c)] = true;
 	}
 	if (p.config && !fsd_config_read(&config, p.config))
 		return false;
+	if (p.config && !o->config)
+		o->missing_config = p.config + 1;
 	if (!o->secret)
 		o->secret = fsd_secret_credential();
 	return fit_together(o);
 }
 
-static int parse(int argc, char **argv, struct fsd_options *o)
+static int parse(int argc, char **argv, struct fsd_options *o, bool *only_checks)
 {
-	if (parse_options(argc, argv, o))
+	if (parse_options(argc, argv, o, only_checks))
 		o->mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	return o->mountpoint ? 0 : FSD_EXIT_USAGE;
 }
@@ -554,14 +565,31 @@ static int wait_until_ready(pid_t child, int ready_fd)
 	return FSD_EXIT_FAILED;
 }
 
+static int check(const struct fsd_options *options)
+{
+	static char shown[FSD_ESCAPED_SIZE(FSD_ERRMSG_SIZE)];
+	char line[FSD_ERRMSG_SIZE] = "";
+
+	if (options->missing_config) /* a line has said so */
+		return FSD_EXIT_FAILED;
+	if (fsd_start_preview(options, line)) {
+		fsd_complain("%s", line);
+		return FSD_EXIT_FAILED;
+	}
+	fsd_escape(FSD_FOR_PEOPLE, line, shown, sizeof(shown));
+	printf("ok: %s\n", shown);
+	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
+}
+
 int fsd_cmd_mount(int argc, char **argv)
 {
-	struct fsd_options options = {0};
-	int rv = parse(argc, argv, &options), pipe_fds[2];
+	static struct fsd_options options; /* what it points to stays until the process ends */
+	bool only_checks = false;
+	int rv = parse(argc, argv, &options, &only_checks), pipe_fds[2];
 	pid_t child;
 
-	if (rv)
-		return rv;
+	if (rv || only_checks)
+		return rv ? rv : check(&options);
 	if (options.foreground && !options.log)
 		return run(&options, -1);
 	options.tell = fsd_complain;

@@ -165,7 +165,8 @@ static int rotate(const char *path, bool adds, struct rlog_secret_list *list)
 	if (rv)
 		fsd_complain("cannot replace %s: %s", path, strerror(-rv));
 	else if (adds)
-		printf("added a secret to %s: copy the file to every node, and only then run "
+		printf("added a secret to %s: copy the file to every node, check that "
+		       "'dqlitefs status' shows the same fingerprints there, and only then run "
 		       "--retire\n",
 		       fsd_shown(path, shown));
 	else

@@ -177,6 +177,43 @@ static void print_network(json_t *network)
 		       : "use --secret");
 }
 
+static void print_setup(json_t *status)
+{
+	json_t *config = json_object_get(status, "config"), *fingerprint;
+	json_t *fingerprints =
+		json_object_get(json_object_get(status, "network"), "secret_fingerprints");
+	char shown[FSD_SHOWN_SIZE];
+	size_t i;
+
+	json_array_foreach(json_array_size(fingerprints) > 1 ? fingerprints : NULL, i, fingerprint)
+	{
+		if (json_is_string(fingerprint))
+			printf("secret   fingerprint %s%s\n",
+			       fsd_shown(json_string_value(fingerprint), shown),
+			       i + 1 == json_array_size(fingerprints) ? ", the newest" : "");
+	}
+	if (json_is_string(json_object_get(config, "file")))
+		printf("config   %s\n", fsd_client_text(config, "file", shown));
+	if (json_is_string(json_object_get(config, "missing")))
+		printf("config   NO FILE WAS READ: %s does not exist\n",
+		       fsd_client_text(config, "missing", shown));
+	if (json_array_size(json_object_get(status, "members")) == 1)
+		printf("copies   NOT REPLICATED: this node is the only member\n");
+}
+
+/* Only during a rotation, because it asks the other members. */
+static void print_secret_conflict(struct fsd_query *q, json_t *status)
+{
+	json_t *quorum = number_of(json_object_get(status, "network"), "secrets") > 1
+				 ? fsd_query_ask(q, json_pack("{s:s}", "command", "quorum"))
+				 : NULL;
+	char line[FSD_SHOWN_SIZE];
+
+	if (fsd_secrets_conflict(quorum, line))
+		printf("\nsecret   WARNING: %s\n", line);
+	json_decref(quorum);
+}
+
 static void print_fetch(json_t *fetch)
 {
 	const uint64_t of_files = number_of(fetch, "of_files");
@@ -232,6 +269,7 @@ static void print_node(json_t *status)
 	       fsd_client_text(status, "address", b));
 	print_tls(json_object_get(status, "tls"));
 	print_network(json_object_get(status, "network"));
+	print_setup(status);
 	printf("role     %s in term %" PRIu64 "\n", fsd_client_text(status, "role", a),
 	       number_of(status, "term"));
 	if (json_is_object(leader))
@@ -466,6 +504,8 @@ static int print_once(struct fsd_query *q, bool as_json)
 		print_json(status, 2);
 	else
 		print(status);
+	if (!as_json)
+		print_secret_conflict(q, status);
 	json_decref(status);
 	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
 }

@@ -37,6 +37,7 @@ static int unprotect(const char *path)
 
 	if (fd >= 0) {
 		rv = fsd_beneath_unprotect(fd);
+		fsd_beneath_write_note(fd, "", 0);
 		close(fd);
 	}
 	if (!rv || rv == -ENODATA) /* we have not protected it: it stays as it is */

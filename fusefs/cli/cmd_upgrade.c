@@ -117,7 +117,18 @@ static int hold_beside_old_daemon(const char *data, unsigned level)
 	if (!status)
 		return FSD_EXIT_FAILED;
 	json_decref(status);
-	return hold_in_file(data, level ? level : reads, needed);
+	if (hold_in_file(data, level ? level : reads, needed))
+		return FSD_EXIT_FAILED;
+	/* That daemon keeps the cluster at the level that it reads, and at no lower one. */
+	if (level && level < reads) {
+		fsd_complain("the hold is stored, but the running daemon ignores holds, and may move "
+			     "to level %u at any time: upgrade all members, and repeat the command",
+			     reads);
+		return FSD_EXIT_FAILED;
+	}
+	printf("nothing is held yet, because the running daemon is of a release without holds: "
+	       "restart this node with the new release, and do not replace or remove it before\n");
+	return 0;
 }
 
 static bool is_old_daemon(const char *data)

@@ -3,8 +3,10 @@
 #include <assert.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 #include "cli/cli.h"
 #include "cli/spelling.h"
+#include "node/text.h"
 
 #define LIST_SIZE 256
 
@@ -79,6 +81,28 @@ static void complain_of_option(const struct fsd_command *command, const char *wo
 			     name);
 }
 
+char *fsd_command_value(int option, char *text)
+{
+	char copy[PATH_MAX];
+	const char *visible;
+
+	if (option == FSD_OPT_COMMAND || option == FSD_OPT_LIST || option == FSD_OPT_FETCH)
+		return text; /* for a shell */
+	if ((option != FSD_OPT_DATA && !strchr(text, '/')) || strlen(text) >= sizeof(copy))
+		return text;
+	visible = fsd_text_trim_invisible(memcpy(copy, text, strlen(text) + 1));
+	if (!strcmp(visible, text))
+		return text;
+	if (!access(text, F_OK)) {
+		fsd_complain("using a path that has an invisible character beside '%s', because it "
+			     "exists: rename it, and correct the option",
+			     visible);
+		return text;
+	}
+	fsd_complain("ignoring an invisible character beside '%s'", visible);
+	return fsd_text_trim_invisible(text);
+}
+
 int fsd_command_next_option(const struct fsd_command *command, int argc, char **argv)
 {
 	int c, index = optind ? optind : 1;
@@ -94,6 +118,8 @@ int fsd_command_next_option(const struct fsd_command *command, int argc, char **
 			     command->name);
 	if (c == '?')
 		complain_of_option(command, argv[index]);
+	if (c != -1 && c != ':' && c != '?' && optarg)
+		optarg = fsd_command_value(c, optarg);
 	return c == ':' ? '?' : c;
 }
 

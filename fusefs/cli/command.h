@@ -35,6 +35,11 @@ int fsd_next_option(int argc, char **argv);
 /* The same for a given command. */
 int fsd_command_next_option(const struct fsd_command *command, int argc, char **argv);
 
+/* The value `text` of an option, which both functions above have passed through this one. A path loses the invisible
+ * characters around it, in place and with a warning. It keeps them if it exists so, because an earlier release may have
+ * created it. */
+char *fsd_command_value(int option, char *text);
+
 /* The name of the command's long option `id`, without dashes, or NULL. */
 const char *fsd_command_option_name(const struct fsd_command *command, int id);
 

@@ -9,6 +9,7 @@
 #include "cli/cli.h"
 #include "cli/option_value.h"
 #include "cli/optional_config.h"
+#include "node/paths.h"
 #include "node/text.h"
 
 #define TEXT_MAX (64u << 10)
@@ -193,9 +194,32 @@ static bool take_option(const struct fsd_config *config, const char *name, char 
 	if (option->has_arg == no_argument)
 		return take_flag(config, option, value);
 	if (value)
-		return config->take(config->arg, option->val, value);
+		return config->take(config->arg, option->val,
+				    fsd_command_value(option->val, value));
 	fsd_complain("'%s' needs a value: write %s = VALUE", name, name);
 	return false;
+}
+
+/* Release 0.1.0 took no-break spaces around a value for a part of it, and may have created a data directory of that name.
+ * Returns a copy of that reading, for the life of the process, if only it names something with content; otherwise NULL. */
+static char *as_first_release_read_it(const char *text)
+{
+	static char kept[PATH_MAX];
+	char value[PATH_MAX], trimmed[PATH_MAX];
+	const char *meant;
+	size_t len;
+
+	snprintf(value, sizeof(value), "%s", text + strspn(text, " \t"));
+	for (len = 0; value[len] && (value[len] != '#' || (len && !isblank((unsigned char)value[len - 1])));)
+		len++;
+	while (len && isspace((unsigned char)value[len - 1]))
+		len--;
+	value[len] = '\0';
+	meant = fsd_text_trim(memcpy(trimmed, value, len + 1));
+	if (!strcmp(meant, value) || access(value, F_OK) || fsd_path_is_empty(value) ||
+	    (!access(meant, F_OK) && !fsd_path_is_empty(meant)))
+		return NULL;
+	return memcpy(kept, value, len + 1);
 }
 
 static bool take_line(const struct fsd_config *config, char *line)
@@ -206,6 +230,8 @@ static bool take_line(const struct fsd_config *config, char *line)
 	if (*value)
 		*value++ = '\0';
 	name = fsd_text_trim(line);
+	if (has_value && !strcmp(name, "data") && as_first_release_read_it(value))
+		return take_option(config, name, as_first_release_read_it(value));
 	value = fsd_text_trim(value);
 	if (!name[0] && !has_value)
 		return true;
@@ -258,6 +284,8 @@ bool fsd_config_read(const struct fsd_config *config, const char *path)
 	int rv;
 
 	path = may_be_missing ? fsd_optional_config_find(path + 1) : path;
+	if (config->path)
+		*config->path = path;
 	if (!path)
 		return true;
 	free(whole);

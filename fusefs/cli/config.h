@@ -21,6 +21,8 @@ struct fsd_config {
 	/* `value` stays for as long as the process. False: it is no good, and a line has said so. */
 	bool (*take)(void *arg, int option, char *value);
 	void *arg;
+	/* If not NULL, it gets the path of the file that is read, or NULL if an optional one is missing. */
+	const char **path;
 };
 
 /* Hands over what is in the file, in its order. One that need not be there has a minus before its path. False after a

@@ -140,8 +140,28 @@ enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE])
 			 fsd_status_tls_warning(json_object_get(status, "tls")));
 		return FSD_EXPIRES;
 	}
-	snprintf(line, FSD_SHOWN_SIZE, "ok: %s", fsd_client_text(status, "role", text));
+	snprintf(line, FSD_SHOWN_SIZE, "ok: %.100s%s", fsd_client_text(status, "role", text),
+		 !json_is_string(json_object_get(json_object_get(status, "config"), "missing")) ? ""
+		 : json_array_size(json_object_get(status, "members")) > 1
+			 ? "; no configuration file was read"
+			 : "; no configuration file was read, and nothing is replicated");
 	return FSD_HEALTHY;
+}
+
+bool fsd_secrets_conflict(json_t *quorum, char line[FSD_SHOWN_SIZE])
+{
+	json_t *addresses = json_object_get(quorum, "secret_conflict");
+	const char *first = json_string_value(json_array_get(addresses, 0));
+	const char *other = json_string_value(json_array_get(addresses, 1));
+	char a[FSD_SHOWN_SIZE], b[FSD_SHOWN_SIZE];
+
+	if (!first || !other)
+		return false;
+	snprintf(line, FSD_SHOWN_SIZE,
+		 "%.300s and %.300s have different new secrets, so 'secret --retire' would "
+		 "disconnect them: first copy one node's secret file to all nodes",
+		 fsd_shown(first, a), fsd_shown(other, b));
+	return true;
 }
 
 enum fsd_health fsd_health_of_quorum(json_t *quorum, char line[FSD_SHOWN_SIZE])
@@ -153,6 +173,10 @@ enum fsd_health fsd_health_of_quorum(json_t *quorum, char line[FSD_SHOWN_SIZE])
 	char address[FSD_SHOWN_SIZE], why[FSD_SHOWN_SIZE];
 	size_t i, length;
 
+	if (healthy > needed && fsd_secrets_conflict(quorum, why)) {
+		snprintf(line, FSD_SHOWN_SIZE, "at risk: %.7900s", why);
+		return FSD_AT_RISK;
+	}
 	length = (size_t)snprintf(line, FSD_SHOWN_SIZE,
 				  "%s%" PRIu64 " of %" PRIu64 " voters healthy, %" PRIu64 " needed",
 				  healthy > needed    ? ""

@@ -24,6 +24,8 @@ enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE]);
 /* Judges the daemon's answer to "quorum" (daemon/quorum.h): FSD_HEALTHY, or FSD_AT_RISK if the next failure would stop
  * writes. `line` gets the counts and the causes, for people. */
 enum fsd_health fsd_health_of_quorum(json_t *quorum, char line[FSD_SHOWN_SIZE]);
+/* From the same answer: would the end of a rotation split the cluster? Then `line` gets the cause and the remedy. */
+bool fsd_secrets_conflict(json_t *quorum, char line[FSD_SHOWN_SIZE]);
 /* The entry of a database, or NULL. `name` may hold any byte. */
 json_t *fsd_status_database(json_t *status, const char *name);
 

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "daemon/data_disk.h"
 #include "daemon/encryption.h"
 #include "daemon/http.h"
 #include "daemon/probe.h"
@@ -561,6 +562,9 @@ static int check_machine(struct fsd_start *st, struct fsd_findings *f)
 	if ((rv = judge(st, f, false)) || (rv = check_nesting(st)) || (rv = check_data(st)) ||
 	    (rv = check_identity(st)) || (rv = check_secret_kept(st)))
 		return rv;
+	rv = st->has_identity ? 0 : fsd_data_disk_check(st->options, st->mountpoint, st->data, st->errmsg);
+	if (rv)
+		return rv;
 	/* A node that has run here before still starts: it may hold the only copy of its data. */
 	fsd_probe_capabilities(f);
 	fsd_probe_data_features(f, st->data);
@@ -588,4 +592,52 @@ int fsd_start_check(struct fsd_start *st)
 		return fsd_fail(st->errmsg, -ENOMEM, "out of memory");
 	rv = fsd_session_prepare(fs, &fsd_ops, st->options->mount_options, st->errmsg);
 	return rv ? rv : check_network(st);
+}
+
+static int read_identity_beside(struct fsd_start *st)
+{
+	char path[PATH_MAX + 32];
+	int fd, rv;
+
+	snprintf(path, sizeof(path), "%s/%s", st->data, FSD_STATE_DIR);
+	fd = fsd_path_open(path, O_RDONLY | O_DIRECTORY);
+	if (fd < 0 && errno != ENOENT)
+		return fsd_fail(st->errmsg, -errno, "cannot read %s (%s): run the check as root",
+				path, strerror(errno));
+	rv = fd < 0 ? -ENOENT : fsd_identity_read(fd, &st->fs->identity, st->errmsg);
+	if (fd >= 0)
+		close(fd);
+	st->has_identity = !rv;
+	st->has_raft = !access(st->raft, F_OK);
+	if (rv != -ENOENT)
+		return rv;
+	return access(st->data, F_OK) ? 0 : check_foreign(st);
+}
+
+int fsd_start_check_beside(struct fsd_start *st)
+{
+	struct fsd_mountinfo mount;
+	int rv;
+
+	if (fsd_path_resolve(st->options->mountpoint, st->mountpoint) ||
+	    (fsd_mountinfo_at(st->mountpoint, &mount) && access(st->mountpoint, F_OK)))
+		return fsd_fail(st->errmsg, -ENOENT,
+				"the mount point %s does not exist: make it with mkdir",
+				st->options->mountpoint);
+	if ((rv = check_paths(st)) || (rv = check_nesting(st)))
+		return rv;
+	if (!fsd_mountinfo_at(st->mountpoint, &mount) && !strcmp(mount.fstype, FSD_FSTYPE) &&
+	    strcmp(mount.source, st->data) != 0)
+		return fsd_fail(st->errmsg, -EINVAL,
+				"the running node has the data directory %s, and these options name "
+				"%s: correct --data, or stop the node and move its directory",
+				mount.source, st->data);
+	if ((rv = read_identity_beside(st)) || (rv = check_identity(st)) ||
+	    (rv = check_secret_kept(st)))
+		return rv;
+	st->fs->mountpoint = st->mountpoint;
+	rv = fsd_encryption_open(st->fs, st->options, st->errmsg);
+	if (rv || st->has_identity)
+		return rv;
+	return fsd_data_disk_check(st->options, st->mountpoint, st->data, st->errmsg);
 }

@@ -13,6 +13,7 @@
 #include "daemon/vitals.h"
 #include "guarded.h"
 #include "node/log.h"
+#include "tls.h"
 
 #define STATES_MS 500
 #define LEAD_MOVES_US 10000
@@ -233,6 +234,18 @@ int fsd_change_members(struct fsd *fs, const struct fsd_member_change *change,
 
 /* ---- answering ---------------------------------------------------------------------------------- */
 
+static uint32_t new_secret_bits(const struct fsd *fs)
+{
+	struct rlog_tls_state tls;
+	uint32_t bits;
+
+	rlog_tls_state(fs->tls, &tls);
+	if (tls.secret_count < 2)
+		return 0;
+	bits = tls.fingerprints[tls.secret_count - 1] & FSD_NEW_SECRET;
+	return bits ? bits : FSD_NEW_SECRET;
+}
+
 void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state)
 {
 	unsigned voters = 0, reached = 0;
@@ -252,7 +265,7 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state)
 	}
 	state->replied = true;
 	state->durable_low = (uint32_t)status.durable_index;
-	state->bits = FSD_TELLS_INDEX | (fs->drained ? FSD_IS_DRAINED : 0) |
+	state->bits = FSD_TELLS_INDEX | new_secret_bits(fs) | (fs->drained ? FSD_IS_DRAINED : 0) |
 		      (health.disk_full ? FSD_IS_FULL : 0) |
 		      (trouble.stuck_seconds ? FSD_IS_STUCK : 0) |
 		      (health.state != WREP_SERVING ? FSD_IS_CATCHING_UP : 0) |

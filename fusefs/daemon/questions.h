@@ -30,6 +30,8 @@ void fsd_questions_told(struct fsd_questions *q, uint64_t from, const struct fsd
 #define FSD_HAS_NO_LEADER 16u /* or no connection to it */
 #define FSD_REACHES_FEW 32u   /* it is connected to a bare majority of the voters at most */
 #define FSD_TELLS_INDEX 64u   /* `durable_low` is valid */
+/* The upper half: during a rotation, a part of the newest secret's fingerprint that is not 0; otherwise 0. */
+#define FSD_NEW_SECRET 0xffff0000u
 
 struct fsd_member_state {
 	bool replied;

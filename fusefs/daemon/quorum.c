@@ -51,6 +51,28 @@ static void check_successor(const struct rlog_status *status, const struct fsd_m
 			why[i] = "does not reach the other followers";
 }
 
+/* If the members' new secrets differ: the first member that has one, and those that have another. */
+static json_t *secret_conflict(const struct rlog_status *status,
+			       const struct fsd_member_state *states)
+{
+	json_t *addresses = json_array();
+	uint32_t first = 0;
+	bool differ = false;
+
+	for (unsigned i = 0; i < status->member_count; i++) {
+		const uint32_t secret = states[i].bits & FSD_NEW_SECRET;
+
+		if (!secret || secret == first)
+			continue;
+		differ = first != 0;
+		first = first ? first : secret;
+		json_array_append_new(addresses, fsd_bytes_json(status->members[i].address));
+	}
+	if (!differ)
+		json_array_clear(addresses);
+	return addresses;
+}
+
 json_t *fsd_quorum_answer(struct fsd *fs, uint64_t index)
 {
 	struct fsd_member_state states[RLOG_MEMBERS_MAX];
@@ -64,11 +86,11 @@ json_t *fsd_quorum_answer(struct fsd *fs, uint64_t index)
 		index = status.commit_index;
 	fsd_ask_states(fs->questions, status.members, status.member_count, states);
 	for (unsigned i = 0; i < status.member_count; i++) {
+		if (status.members[i].id == fs->identity.node)
+			fsd_own_state(fs, &states[i]);
 		if (status.members[i].role != RLOG_VOTER)
 			continue;
 		voters++;
-		if (status.members[i].id == fs->identity.node)
-			fsd_own_state(fs, &states[i]);
 		why[i] = why_unhealthy(&status.members[i], &states[i], index);
 	}
 	check_successor(&status, states, why);
@@ -82,6 +104,7 @@ json_t *fsd_quorum_answer(struct fsd *fs, uint64_t index)
 							fsd_bytes_json(m->address), "connected",
 							(int)m->connected, "why", why[i]));
 	}
-	return json_pack("{s:i, s:i, s:o, s:o}", "voters", voters, "needed", voters / 2 + 1,
-			 "index", fsd_number_json(index), "unhealthy", unhealthy);
+	return json_pack("{s:i, s:i, s:o, s:o, s:o}", "voters", voters, "needed", voters / 2 + 1,
+			 "index", fsd_number_json(index), "unhealthy", unhealthy,
+			 "secret_conflict", secret_conflict(&status, states));
 }

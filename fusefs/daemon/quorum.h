@@ -9,6 +9,8 @@
  *
  *   {"voters": 3, "needed": 2, "index": 17, "unhealthy": [{"node": "...", "address": "...", "connected": true, "why": "..."}]}
  *
+ * "secret_conflict" also lists the addresses of members whose new secrets differ during a rotation, or none.
+ *
  * A healthy voter has stored the Raft log up to "index". That is `index`, or the current commit index if `index` is 0. On a
  * busy cluster a voter is always a little behind, so a caller asks again with the "index" of the first answer.
  * Waits as long as fsd_ask_states(). [any thread that may wait for a peer] */

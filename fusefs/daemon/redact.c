@@ -16,6 +16,7 @@ static const char *const public_keys[] = {
 	"address",
 	"applied_index",
 	"archives",
+	"can_write",
 	"cannot_open",
 	"commit_index",
 	"damage",

@@ -25,6 +25,7 @@
 #include "daemon/checks.h"
 #include "daemon/control.h"
 #include "daemon/daemon.h"
+#include "daemon/data_disk.h"
 #include "daemon/host.h"
 #include "daemon/notice.h"
 #include "daemon/policy_request.h"
@@ -161,8 +162,11 @@ static int begin_cluster(struct fsd_start *st)
 					  .cluster_id = identity->cluster,
 					  .address = identity->address,
 					  .voters = st->options->voters};
+	const int rv = rlog_bootstrap(st->raft, &self, st->errmsg);
 
-	return rlog_bootstrap(st->raft, &self, st->errmsg);
+	if (!rv)
+		fsd_notice(st->options, 'I', "started a new, empty cluster");
+	return rv;
 }
 
 /* Sets what checks.c demands of the next start. */
@@ -374,6 +378,8 @@ static int start_replication(struct fsd_start *st)
 	fs->stands_by = st->options->stands_by;
 	snprintf(fs->zone, sizeof(fs->zone), "%s", st->options->zone ? st->options->zone : "");
 	fs->xattrs = st->options->xattrs;
+	fs->config = st->options->config;
+	fs->missing_config = st->options->missing_config;
 	fs->follow_writer = follows_writer(st);
 	fs->commit_timeout_ms = st->options->commit_timeout_ms ? st->options->commit_timeout_ms
 							       : RLOG_COMMIT_TIMEOUT_MS;
@@ -499,6 +505,7 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 		tell_of_former(fs, options);
 		tell_of_lead(fs, options);
 		tell_of_voters(fs, options);
+		fsd_data_disk_note(st.data, beneath_fd);
 		fsd_bare_settle(fs, options, beneath_fd);
 	} else {
 		if (beneath_fd >= 0)
@@ -510,4 +517,23 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 		unlinkat(fs->state_fd, FSD_CONTROL_SOCKET, 0);
 	}
 	return rv;
+}
+
+int fsd_start_preview(const struct fsd_options *options, char line[FSD_ERRMSG_SIZE])
+{
+	struct fsd fs = {0};
+	struct fsd_start st = {.fs = &fs, .options = options, .errmsg = line};
+	int rv = check_log_backend(&st);
+
+	if (!rv)
+		rv = fsd_start_check_beside(&st);
+	if (rv)
+		return rv;
+	if (st.has_identity)
+		snprintf(line, FSD_ERRMSG_SIZE, "node %08" PRIx32 " would start from %s",
+			 fs.identity.node, st.data);
+	else
+		snprintf(line, FSD_ERRMSG_SIZE, "a new, empty node in %s would %s", st.data,
+			 options->join[0] ? "join the nodes of --join" : "start a new cluster");
+	return 0;
 }

@@ -38,6 +38,9 @@ struct fsd_options {
 	const char *zone;	   /* NULL: it is not known */
 	unsigned voters;	   /* how many a cluster that this node begins is to have; 0: all */
 	bool foreground;
+	bool starts_empty; /* also where the data directory's disk seems to be missing */
+	/* The configuration file that was read, and an optional one that is missing; NULL: none. */
+	const char *config, *missing_config;
 	enum fsd_lead lead;
 	bool eventual_reads;
 	enum fsd_protect protect;
@@ -57,5 +60,9 @@ struct fsd_options {
  * changed on disk. */
 int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd,
 	      char errmsg[FSD_ERRMSG_SIZE]);
+
+/* Those checks of a start that can run beside the node: no lock, no port and no peer is touched, and nothing changes. 0 with
+ * what a start would do in `line`, or -errno with the cause and the remedy in it. */
+int fsd_start_preview(const struct fsd_options *options, char line[FSD_ERRMSG_SIZE]);
 
 #endif

@@ -231,6 +231,15 @@ static json_t *refused_by_json(const struct rlog_status *status)
 	return addresses;
 }
 
+static json_t *fingerprints_json(const struct rlog_tls_state *tls)
+{
+	json_t *list = json_array();
+
+	for (unsigned i = 0; i < tls->secret_count; i++)
+		json_array_append_new(list, fsd_hex_json(8, tls->fingerprints[i]));
+	return list;
+}
+
 /* How nodes of other machines talk to this one, and who of them may join. */
 static json_t *network_json(struct fsd *fs, const struct rlog_status *status)
 {
@@ -249,10 +258,10 @@ static json_t *network_json(struct fsd *fs, const struct rlog_status *status)
 		joining = "root";
 	else
 		joining = status->open_until > (uint64_t)time(NULL) ? "anybody" : "token";
-	return json_pack("{s:b, s:s, s:s, s:b, s:o, s:o, s:o}", "insecure", takes_plain && !alone,
+	return json_pack("{s:b, s:s, s:s, s:b, s:o, s:o, s:o, s:o}", "insecure", takes_plain && !alone,
 			 "joining", joining, "encryption", encryption, "also_plain",
 			 (int)tls.also_plain, "secrets", fsd_number_json(tls.secret_count),
-			 "secret_warning", text_or_null_json(tls.secret_warning), "refused_by",
+			 "secret_fingerprints", fingerprints_json(&tls), "secret_warning", text_or_null_json(tls.secret_warning), "refused_by",
 			 refused_by_json(status));
 }
 
@@ -265,6 +274,18 @@ static json_t *program_json(void)
 			 json_string(FSD_VERSION), "installed_version",
 			 text_or_null_json(installed.version), "installed_is_newer",
 			 (int)installed.is_newer);
+}
+
+static json_t *config_json(const struct fsd *fs)
+{
+	return json_pack("{s:o, s:o}", "file", text_or_null_json(fs->config ? fs->config : ""),
+			 "missing", text_or_null_json(fs->missing_config ? fs->missing_config : ""));
+}
+
+static bool can_write(struct fsd *fs)
+{
+	return !fs->read_only && !fs->removed && wrep_is_ready(fs->wrep) &&
+	       wrep_may_write(fs->wrep);
 }
 
 static json_t *node_json(struct fsd *fs, bool asks)
@@ -326,6 +347,8 @@ json_t *fsd_status_answer(struct fsd *fs, const json_t *request)
 	json_object_update_new(status, fsd_vitals_json(fs->vitals));
 	json_object_set_new(status, "delegations", fsd_delegations_json(fs->wrep));
 	json_object_update_new(status, program_json());
+	json_object_set_new(status, "can_write", json_boolean(can_write(fs)));
+	json_object_set_new(status, "config", config_json(fs));
 	json_object_set_new(status, "paths", fsd_paths_in_use(fs));
 	json_object_set_new(status, "reads", fsd_freshness_json(fs));
 	if (!brief)

@@ -18,6 +18,8 @@
 #include "mount/syscalls.h"
 
 #define MARK "trusted.dqlitefs.protected"
+#define NOTE "trusted.dqlitefs.data"
+#define NOTE_MAX 4096
 #define NAMES_SHOWN 4
 
 static int open_covered(const char *mountpoint)
@@ -119,6 +121,30 @@ int fsd_beneath_unprotect(int fd)
 		return -errno;
 	rv = set_immutable(fd, flags, false);
 	if (!rv && fremovexattr(fd, MARK))
+		rv = -errno;
+	return rv;
+}
+
+int fsd_beneath_read_note(int fd, char *out, size_t size)
+{
+	return fgetxattr(fd, NOTE, out, size) < 0 ? -errno : 0;
+}
+
+int fsd_beneath_write_note(int fd, const char *note, size_t len)
+{
+	char old[NOTE_MAX];
+	const ssize_t old_len = fgetxattr(fd, NOTE, old, sizeof(old));
+	int flags = 0, rv;
+	bool is_protected;
+
+	if (old_len < 0 ? !len : (size_t)old_len == len && !memcmp(old, note, len))
+		return 0;
+	is_protected = fgetxattr(fd, MARK, NULL, 0) >= 0 && !ioctl(fd, FS_IOC_GETFLAGS, &flags) &&
+		       (flags & FS_IMMUTABLE_FL);
+	rv = is_protected ? set_immutable(fd, flags, false) : 0;
+	if (!rv && (len ? fsetxattr(fd, NOTE, note, len, 0) : fremovexattr(fd, NOTE)))
+		rv = -errno;
+	if (is_protected && set_immutable(fd, flags, true))
 		rv = -errno;
 	return rv;
 }

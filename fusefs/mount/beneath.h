@@ -21,6 +21,12 @@ int fsd_beneath_protect(int fd);
 /* Undo that. 0: done; -ENODATA: we have not protected it; -errno. */
 int fsd_beneath_unprotect(int fd);
 
+/* A few bytes that the directory keeps between mounts, in an extended attribute. Reading leaves `out` unchanged if there are
+ * none. A `len` of 0 removes them. Writing lifts our protection for a moment, so a mount has to cover a protected directory.
+ * 0 or -errno. */
+int fsd_beneath_read_note(int fd, char *out, size_t size);
+int fsd_beneath_write_note(int fd, const char *note, size_t len);
+
 /* Some of the names in it, with commas between, and how many more there are. Returns how many there are in all, or
  * -errno. */
 int fsd_beneath_names(int fd, char *out, size_t size);

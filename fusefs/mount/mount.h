@@ -30,6 +30,7 @@
 struct fsd {
 	/* set before the threads start, constant then */
 	char *mountpoint, *data_path;
+	const char *config, *missing_config; /* as in struct fsd_options */
 	int data_fd, state_fd, shm_fd, lock_fd;
 	int top_fd; /* has the attributes of the mounted directory: daemon/top.h */
 	bool uring;

@@ -2,6 +2,8 @@
 
 #include <errno.h>
 #include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include "node/text.h"
 
@@ -21,12 +23,37 @@ static size_t element_len(const char *at)
 	return *end ? (size_t)(end + 1 - at) : 1;
 }
 
+/* The length of the group "{a,b}" at `at`, which may hold others. 0: there is none, or it has no comma of its own. */
+static size_t group_len(const char *at)
+{
+	bool has_comma = false;
+	size_t depth = 0;
+
+	if (*at != '{')
+		return 0;
+	for (const char *end = at; *end; end += element_len(end)) {
+		has_comma |= *end == ',' && depth == 1;
+		depth += *end == '{';
+		if (*end == '}' && !--depth)
+			return has_comma ? (size_t)(end + 1 - at) : 0;
+	}
+	return 0;
+}
+
+/* An element, or a group. */
+static size_t part_len(const char *at)
+{
+	const size_t len = group_len(at);
+
+	return len ? len : element_len(at);
+}
+
 static size_t item_len(const char *text, enum fsd_list_kind kind)
 {
 	const char *at = text;
 
 	while (*at && *at != ',' && (kind == FSD_LIST_PATTERNS || fsd_text_skip_blanks(at) == at))
-		at += kind == FSD_LIST_PATTERNS ? element_len(at) : 1;
+		at += kind == FSD_LIST_PATTERNS ? part_len(at) : 1;
 	return (size_t)(at - text);
 }
 
@@ -52,36 +79,43 @@ static bool is_one_pattern(const char *text)
 	return false;
 }
 
-/* Names the list syntax of other programs, which fnmatch() would accept and never match. */
-static const char *foreign_syntax(const char *text)
+/* Rewrites the list syntax of other programs, which fnmatch() would accept and never match, with commas. */
+static void translate(char *text)
 {
-	const char *brace = NULL;
+	const size_t text_len = strlen(text);
 
-	if (!strncmp(text, "[\"", 2) || !strncmp(text, "['", 2))
-		return "a list has no brackets or quotes: write *.a,*.b";
-	for (const char *at = text; *at; at += element_len(at)) {
-		if (*at == '{' || *at == '}')
-			brace = *at == '{' ? at : NULL;
-		if (*at == ',' && brace && strchr(at, '}'))
-			return "braces are not expanded: write *.a,*.b";
+	if (text[0] == '[' && (text[1] == '"' || text[1] == '\'') && text_len > 4 &&
+	    text[text_len - 2] == text[1] && text[text_len - 1] == ']') {
+		const char quote = text[1];
+
+		text[0] = text[text_len - 1] = ',';
+		for (char *at = text; (at = strchr(at, quote));)
+			*at = ',';
 	}
-	for (size_t len; *(text += separator_len(text)); text += len) {
-		len = item_len(text, FSD_LIST_PATTERNS);
-		for (const char *at = text; at < text + len; at += element_len(at))
-			if (!strncmp(text, "*.", 2) && strchr(" \t;|", *at) &&
-			    !strncmp(at + 1, "*.", 2))
-				return "only commas separate patterns: write *.a,*.b";
+	while (*(text += separator_len(text))) {
+		const bool is_suffix = !strncmp(text, "*.", 2);
+
+		for (; *text && *text != ','; text += part_len(text)) {
+			const size_t len = is_suffix ? strspn(text, " \t;|") : 0;
+
+			if (len && !strncmp(text + len, "*.", 2)) {
+				memset(text, ',', len);
+				break;
+			}
+		}
 	}
-	return NULL;
 }
 
 int fsd_list_parse(char *text, enum fsd_list_kind kind, const char **items, size_t max,
 		   const char **why)
 {
-	const bool is_single = kind == FSD_LIST_PATTERNS && is_one_pattern(text);
 	size_t count = 0;
+	bool is_single;
 
-	*why = kind == FSD_LIST_PATTERNS ? foreign_syntax(text) : NULL;
+	if (kind == FSD_LIST_PATTERNS)
+		translate(text);
+	is_single = kind == FSD_LIST_PATTERNS && is_one_pattern(text);
+	*why = NULL;
 	if (!text[is_single ? 0 : separator_len(text)])
 		*why = "it is empty";
 	if (*why)
@@ -103,4 +137,60 @@ int fsd_list_parse(char *text, enum fsd_list_kind kind, const char **items, size
 		text = next;
 	}
 	return 0;
+}
+
+/* Appends what `pattern` stands for. 0, -E2BIG or -ENOMEM. */
+static int expand(const char *pattern, const char **items, size_t max, size_t *count)
+{
+	const char *group = pattern, *end, *from;
+	int rv = 0;
+
+	while (*group && !group_len(group))
+		group += element_len(group);
+	if (!*group) {
+		if (*count == max)
+			return -E2BIG;
+		items[*count] = strdup(pattern);
+		return items[(*count)++] ? 0 : -ENOMEM;
+	}
+	end = group + group_len(group) - 1;
+	for (const char *at = from = group + 1; at <= end && !rv;) {
+		char *one;
+
+		if (at < end && *at != ',') {
+			at += part_len(at);
+			at = at < end ? at : end;
+			continue;
+		}
+		from = fsd_text_skip_blanks(from);
+		if (asprintf(&one, "%.*s%.*s%s", (int)(group - pattern), pattern, (int)(at - from),
+			     from, end + 1) < 0)
+			return -ENOMEM;
+		rv = expand(one, items, max, count);
+		free(one);
+		from = ++at;
+	}
+	return rv;
+}
+
+int fsd_list_expand_braces(const char **items, size_t max, const char **why)
+{
+	size_t count = 0;
+	int rv = 0;
+
+	while (items[count])
+		count++;
+	for (size_t i = count; !rv && i--;) {
+		const char *pattern = items[i], *at = pattern;
+
+		while (*at && !group_len(at))
+			at += element_len(at);
+		if (!*at)
+			continue;
+		items[i] = items[--count];
+		rv = expand(pattern, items, max, &count);
+		items[count] = NULL;
+	}
+	*why = rv ? strerror(-rv) : NULL;
+	return rv;
 }

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <iconv.h>
+#include <stdbool.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
@@ -40,6 +41,50 @@ char *fsd_text_trim(char *text)
 			end = ++at;
 	}
 	*end = '\0';
+	return text;
+}
+
+/* 0: `at` is visible, or a space. */
+static size_t invisible_len(const char *at)
+{
+	/* In UTF-8 the order of the bytes is that of the code points. */
+	static const char *const ranges[][2] = {
+		{"\x01", "\x1f"},     {"\x7f", "\x7f"},	    {"\xc2\x80", NO_BREAK_SPACE},
+		{"\u00ad", "\u00ad"}, {"\u2000", "\u200f"}, {"\u2028", "\xe2\x80\xaf"},
+		{"\u205f", "\u206f"}, {"\u3000", "\u3000"}, {UTF8_MARK, UTF8_MARK},
+	};
+
+	for (size_t i = 0; i < sizeof(ranges) / sizeof(ranges[0]); i++) {
+		const size_t len = strlen(ranges[i][0]);
+
+		if (strnlen(at, len) == len && memcmp(at, ranges[i][0], len) >= 0 &&
+		    memcmp(at, ranges[i][1], len) <= 0)
+			return len;
+	}
+	return 0;
+}
+
+char *fsd_text_trim_invisible(char *text)
+{
+	bool ends_invisible = false;
+	char *end;
+
+	while (invisible_len(text))
+		text += invisible_len(text);
+	end = text;
+	for (char *at = text; *at;) {
+		const size_t len = invisible_len(at);
+
+		if (len || *at == ' ') {
+			ends_invisible |= len > 0;
+			at += len ? len : 1;
+		} else {
+			ends_invisible = false;
+			end = ++at;
+		}
+	}
+	if (ends_invisible)
+		*end = '\0';
 	return text;
 }
 

@@ -13,6 +13,10 @@ const char *fsd_text_skip_blanks(const char *text);
 /* Cuts the blanks off the end of `text`, and returns its first character that is no blank. */
 char *fsd_text_trim(char *text);
 
+/* Like fsd_text_trim(), but for what a terminal does not show, or shows as a space without being one: control characters, and
+ * Unicode's other spaces, zero-width characters and direction marks. Spaces go only together with such a character. */
+char *fsd_text_trim_invisible(char *text);
+
 /* Reads all of a small text file, which may be a pipe. `*out` is the text, which the caller frees. It
  * has no byte order mark, and its lines end with LF, also where the file has CRLF or CR. A file that
  * starts with the byte order mark of UTF-16 is converted to UTF-8.

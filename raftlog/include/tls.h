@@ -66,6 +66,8 @@ void rlog_tls_expiry(struct rlog_tls *tls, struct rlog_tls_expiry *out);
 struct rlog_tls_state {
 	bool has_certificates;
 	unsigned secret_count; /* more than one during a rotation */
+	/* The oldest first. Each is the start of the secret's name, which a handshake sends in the clear. */
+	uint32_t fingerprints[RLOG_SECRETS_MAX];
 	bool also_plain;
 	/* Why the secret file is unusable now, so that the previous secrets stay in use; empty: it is usable. */
 	char secret_warning[RLOG_ERRMSG_SIZE];

@@ -31,7 +31,7 @@ void rlog_secrets_free(struct rlog_secrets *s);
 /* These two functions first read the secrets again, unless that was done a moment ago. */
 /* The caller wipes `out` with OPENSSL_cleanse() when it is done. */
 void rlog_secrets_keyring(struct rlog_secrets *s, struct rlog_keyring *out);
-/* Sets `secret_count` and `secret_warning`. */
+/* Sets `secret_count`, `fingerprints` and `secret_warning`. */
 void rlog_secrets_state(struct rlog_secrets *s, struct rlog_tls_state *out);
 
 /* Is the chosen key of `ring` still one of the secrets? Waits for no file, so the loop may call it. */

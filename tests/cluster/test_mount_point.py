@@ -37,7 +37,7 @@ def mount(place, *options):
     (place / "mnt").mkdir(exist_ok=True)
     result = run([PROGRAM, "mount", place / "mnt", "--data", place / "data", *options])
     assert result.code == 0, result
-    return result.err
+    return result.err.removeprefix("dqlitefs: started a new, empty cluster\n")
 
 
 def umount(place, *options):

@@ -41,8 +41,6 @@ def test_ordinary_form_is_accepted_as_flag_and_in_a_file(tmp_path, option, value
         (["--commit-timeout", "5000"], "a number of seconds"),
         (["--election-timeout", "5"], "a number of milliseconds"),
         (["--replace-after", "1:30"], "a colon is ambiguous"),
-        (["--local", "*.{log,tmp}"], "braces are not expanded"),
-        (["--local", "*.log *.tmp"], "only commas separate"),
     ],
 )
 def test_ambiguous_value_is_refused_with_its_cause(tmp_path, words, cause):

@@ -41,7 +41,7 @@ static bool take(void *arg, int option, char *value)
 
 static const struct fsd_command command = {
 	.name = "mount", .options = options, .spellings = options, .short_options = ":o:"};
-static const struct fsd_config config = {&command, take, NULL};
+static const struct fsd_config config = {.command = &command, .take = take};
 
 /* What it was understood as; NULL: it was refused, with a line on stderr that has `complaint` in it. */
 static const char *read_it(const char *text, const char *complaint)

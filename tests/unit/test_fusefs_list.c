@@ -63,13 +63,13 @@ static void single_pattern_stays_as_it_is(void **state)
 	}
 }
 
-static void list_syntax_of_other_programs_is_refused(void **state)
+static void list_syntax_of_other_programs_is_understood(void **state)
 {
 	(void)state;
-	assert_non_null(strstr(split("*.{log,tmp}", FSD_LIST_PATTERNS), "braces"));
-	assert_non_null(strstr(split("*.log *.tmp", FSD_LIST_PATTERNS), "only commas"));
-	assert_non_null(strstr(split("*.log;*.tmp", FSD_LIST_PATTERNS), "only commas"));
-	assert_non_null(strstr(split("[\"*.log\", \"*.tmp\"]", FSD_LIST_PATTERNS), "brackets"));
+	assert_string_equal(split("*.{log,tmp},a", FSD_LIST_PATTERNS), "<*.{log,tmp}><a>");
+	assert_string_equal(split("*.log  *.tmp *.a b", FSD_LIST_PATTERNS), "<*.log><*.tmp><*.a b>");
+	assert_string_equal(split("*.log; *.tmp|*.a", FSD_LIST_PATTERNS), "<*.log><*.tmp><*.a>");
+	assert_string_equal(split("[\"*.log\", \"*.tmp\"]", FSD_LIST_PATTERNS), "<*.log><*.tmp>");
 	assert_string_equal(split("", FSD_LIST_PATTERNS), "it is empty");
 }
 
@@ -79,7 +79,7 @@ int main(void)
 		cmocka_unit_test(words_are_split_at_commas_and_blanks),
 		cmocka_unit_test(patterns_are_split_at_commas),
 		cmocka_unit_test(single_pattern_stays_as_it_is),
-		cmocka_unit_test(list_syntax_of_other_programs_is_refused),
+		cmocka_unit_test(list_syntax_of_other_programs_is_understood),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,179 @@
+"""Mistakes of an operator do not pass for a healthy node."""
+
+import contextlib
+import json
+import shutil
+import socket
+import threading
+
+import pytest
+from copies import dqlitefs, fails, succeeds
+from harness import LEADER_ONLY, Cluster, Node, run, sql, sql_file, until
+
+FOUNDED = "started a new, empty cluster"
+
+
+@contextlib.contextmanager
+def mounted(*words):
+    assert run(["mount", *words]).code == 0
+    try:
+        yield
+    finally:
+        assert run(["umount", "--lazy", words[-1]]).code == 0
+
+
+@pytest.mark.parametrize("protect", ["--protect", "--no-protect"])
+def test_node_does_not_start_empty_while_its_disk_is_missing(workspace, protect):
+    mnt, disk, real = (workspace.base / name for name in ("mnt", "disk", "real"))
+    for directory in (mnt, disk, real):
+        directory.mkdir()
+    mount = ["mount", mnt, "--data", disk / "data", protect]
+    try:
+        # A mount point that is protected already has to learn of the disk too.
+        assert dqlitefs("mount", mnt, "--data", workspace.base / "earlier", protect).code == 0
+        succeeds("umount", mnt)
+        with mounted("--bind", real, disk):
+            assert FOUNDED in dqlitefs(*mount).err
+            assert FOUNDED in (disk / "data/.dqlitefs/log").read_text()
+            sql_file(mnt / "a.db", "CREATE TABLE t(x)", busy_ms=10000)
+            succeeds("umount", mnt)
+        for more in ([], ["--check"], ["--join", "127.0.0.1:1"]):
+            fails(f"is not mounted at {disk}: mount it, or give --start-empty", *mount, *more)
+        assert not list(disk.iterdir())
+        with mounted("-t", "tmpfs", "wrong", disk):
+            fails("was on another file system last time", *mount)
+        with mounted("--bind", real, disk):
+            assert FOUNDED not in dqlitefs(*mount).err and (mnt / "a.db").exists()
+            succeeds("umount", mnt)
+        assert FOUNDED in dqlitefs(*mount, "--start-empty").err and not list(mnt.iterdir())
+    finally:
+        dqlitefs("umount", mnt, "--unprotect")
+
+
+def test_status_says_that_no_file_was_read(workspace):
+    missing = workspace.base / "app.conf"
+    node = Node(workspace, "n1", options=["--config", f"-{missing}"]).start()
+    until("it leads", lambda: node.status()["leads"])
+    assert node.status()["config"] == {"file": None, "missing": str(missing)}
+    assert f"NO FILE WAS READ: {missing}" in node.text_status() and "NOT REPLICATED" in node.text_status()
+    assert "no configuration file was read, and nothing is replicated" in succeeds("status", node.mnt, "--check").out
+    fails("there is no configuration file", "mount", node.mnt, "--config", f"-{missing}", "--check")
+
+
+def test_configuration_is_checked_beside_the_running_node(node, workspace):
+    config = workspace.base / "node.conf"
+
+    def check(text):
+        config.write_text(f"listen = {node.address}\n{text}")
+        return dqlitefs("mount", node.mnt, "--config", config, "--check")
+
+    data, pid = f"data = {node.data}\n", node.status()["pid"]
+    assert check(data).out == f"ok: node {node.status()['node']} would start from {node.data}\n"
+    for text, code, cause in (
+        (data + "log-size = soon", 2, f"{config}:3"),
+        (data + f"secret = {workspace.base}/none", 1, "--secret"),
+        (f"data = {node.data}2", 1, f"the running node has the data directory {node.data},"),
+    ):
+        result = check(text)
+        assert result.code == code and cause in result.err, result
+    assert node.status()["pid"] == pid and not node.data.with_name("data2").exists()
+
+
+def test_lists_of_patterns_are_read_as_meant(workspace):
+    config = workspace.base / "node.conf"
+    config.write_text("local = *.{log,t{mp,xt}}\nlocal = *.a *.b\n")
+    node = Node(workspace, "n1", options=["--config", config]).start()
+    for suffix in ("log", "tmp", "txt", "a", "b", "other"):
+        node.path(f"file.{suffix}").write_text("text")
+    assert node.status()["files"]["count"] == 1 and node.status()["config"]["file"] == str(config)
+
+
+@pytest.mark.parametrize("character", ["\u200b", "\u00a0", "\ufeff", " \u200e"], ids=ascii)
+def test_invisible_character_names_no_other_directory_unless_that_holds_the_node(workspace, character):
+    node = Node(workspace, "n1").start()
+    node.stop()
+    config, odd = workspace.base / "node.conf", f"{node.data}{character}"
+    config.write_text(f"data = {odd}\n")
+    forms = (["--config", config], ["--data", odd])
+    for form in forms:
+        assert dqlitefs("mount", node.mnt, *form, "--check").out.endswith(f"would start from {node.data}\n")
+    node.data.rename(odd)
+    for form in forms:
+        result = dqlitefs("mount", node.mnt, *form, "--check")
+        assert "would start from" in result.out and "invisible character" in result.err, result
+
+
+def test_different_new_secrets_are_noticed_before_the_old_one_is_retired(workspace):
+    cluster = Cluster(workspace)
+    files = [workspace.base / f"secret{i}" for i in range(3)]
+    succeeds("secret", workspace.base / "secret")
+    for node, file in zip(cluster.nodes, files):
+        shutil.copy(workspace.base / "secret", file)
+        node.options += ["--secret", str(file)]
+    cluster.start()
+
+    def fingerprints():
+        return [tuple(node.status()["network"]["secret_fingerprints"]) for node in cluster.nodes]
+
+    def check():
+        return dqlitefs("status", cluster.nodes[2].mnt, "--check=cluster")
+
+    succeeds("secret", files[0], "--add")
+    until("one node has a new secret", lambda: len(fingerprints()[0]) == 2)
+    until("the rotation may go on node by node", lambda: check().code == 0)
+    succeeds("secret", files[1], "--add")
+    until("two have different ones", lambda: len(set(fingerprints())) == 3)
+    assert len({each[0] for each in fingerprints()}) == 1
+    assert check().code == 11 and "different new secrets" in check().out
+    assert "different new secrets" in cluster.nodes[0].text_status()
+    for file in files[1:]:
+        shutil.copy(files[0], workspace.base / "aside")
+        (workspace.base / "aside").replace(file)
+    until("all have the same", lambda: len(set(fingerprints())) == 1 and check().code == 0)
+
+
+def test_can_write_is_true_where_a_write_succeeds(workspace):
+    cluster = Cluster(workspace)
+    _, follower, refusing = cluster.nodes
+    refusing.options.append(LEADER_ONLY)
+    cluster.start()
+    sql(follower, "a.db", "CREATE TABLE t(x)", busy_ms=10000)
+    until("it is told", lambda: [node.status()["can_write"] for node in cluster.nodes] == [True, True, False])
+    assert not follower.status()["leads"]
+    succeeds("drain", follower.mnt)
+    until("a drained node cannot write", lambda: not follower.status()["can_write"])
+
+
+def test_backup_is_not_taken_for_a_database(shared_node, workspace):
+    file = workspace.base / "copy.db"
+    result = dqlitefs("backup", shared_node.mnt, file)
+    assert result.code == 0 and "will not be a database" in result.err, result
+    file.unlink()
+    sql_file(file, "CREATE TABLE t(x)")
+    fails("is a database, and stays", "backup", shared_node.mnt, file)
+    assert sql_file(file, "SELECT count(*) FROM t") == "0"
+
+
+def answer_as_a_release_without_holds(listener):
+    with contextlib.suppress(OSError):
+        while True:
+            with listener.accept()[0] as connection:
+                if line := connection.makefile().readline():
+                    is_status = json.loads(line)["command"] == "status"
+                    answer = {"format": {"reads": 5, "needed": 3}} if is_status else {"error": "unknown command"}
+                    connection.sendall(json.dumps(answer).encode())
+
+
+def test_hold_beside_a_daemon_without_holds_promises_no_more_than_it_does(node):
+    control = node.data / ".dqlitefs/control"
+    real = control.rename(control.with_name("real"))
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(str(control))
+        listener.listen()
+        threading.Thread(target=answer_as_a_release_without_holds, args=[listener], daemon=True).start()
+        try:
+            fails("ignores holds, and may move to level 5", "upgrade", "hold", node.mnt, "--level", "3")
+            assert "nothing is held yet" in succeeds("upgrade", "hold", node.mnt).out
+        finally:
+            listener.shutdown(socket.SHUT_RDWR)
+            real.replace(control)
