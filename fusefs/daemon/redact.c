@@ -19,6 +19,7 @@ static const char *const public_keys[] = {
 	"can_write",
 	"cannot_open",
 	"commit_index",
+	"config", /* its paths are on the command line too */
 	"damage",
 	"databases",
 	"delegations",

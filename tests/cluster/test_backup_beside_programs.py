@@ -7,16 +7,11 @@ import tarfile
 from pathlib import Path
 
 import pytest
-from copies import dqlitefs, succeeds
-from harness import PROGRAM, PYTHON, Cluster, run, sql, sql_file, until
+from copies import describe, dqlitefs, fails, succeeds
+from harness import PROGRAM, PYTHON, run, sql, sql_file, until
 
 SLOTS = [f"{directory}slot{i}" for directory in ("", "a/b/") for i in range(2)]
 LARGE = "CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(3000000))"
-
-
-@pytest.fixture
-def cluster(workspace):
-    return Cluster(workspace, options=["--follow-writer=on"]).start()
 
 
 def unpack(file):
@@ -140,3 +135,29 @@ def test_file_that_is_superseded_while_a_base_reads_it(node, workspace, change):
 
 def bytes_written(pid):
     return int(Path(f"/proc/{pid}/io").read_text(encoding="ascii").split()[3])
+
+
+def test_both_ways_give_the_same_backup(node, workspace):
+    """The large file exceeds what a stream holds back."""
+    succeeds("backup", node.mnt, workspace.base / "empty.tar", "--via-copy")
+    node.path("a/b").mkdir(parents=True, mode=0o750)
+    sql(node, "a/wal.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(x); INSERT INTO t VALUES(1)")
+    sql(node, "plain", "CREATE TABLE t(x)")
+    node.path("a/large").write_bytes(os.urandom(33 << 20))
+    node.path("link").symlink_to("a/large")
+    node.path("app.pid").write_text("local")
+    found = []
+    for options in ("", "--via-copy"):
+        file = workspace.base / f"backup{options}.tar"
+        script = f'"$0" backup "$1" - {options} | cat >"$2"'
+        result = run(["bash", "-o", "pipefail", "-c", script, PROGRAM, node.mnt, file], timeout=60)
+        assert result.code == 0 and "2 databases" in result.err and "2 other files" in result.err, result
+        folder = workspace.base / f"unpacked{options}"
+        folder.mkdir()
+        assert run(["tar", "xpf", file, "-C", folder, "--exclude=.dqlitefs-backup.json"]).code == 0
+        found.append(describe(folder))
+    assert found[0] == found[1] and len(found[0]) == 6
+    succeeds("backup", node.mnt, workspace.base / "one.tar", "a/wal.db", "--via-copy")
+    with tarfile.open(workspace.base / "one.tar") as tar:
+        assert tar.getnames() == ["a", "a/wal.db", ".dqlitefs-backup.json"]
+    fails("there is no database a/large", "backup", node.mnt, workspace.base / "none.tar", "a/large", "--via-copy")

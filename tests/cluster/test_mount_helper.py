@@ -61,7 +61,7 @@ def test_options_that_any_file_system_takes_are_accepted(line):
         "-t",
         "fuse.dqlitefs",
     )
-    assert (result.out, result.err) == ("", "")
+    assert (result.out, result.err) == ("", "dqlitefs: started a new, empty cluster\n")
     assert {"rw", "nosuid", "nodev", "nodiratime"} <= line.flags()
 
 

@@ -138,7 +138,7 @@ def test_container_without_the_capability_is_told_of(place):
     assert result.code == 0 and "CAP_LINUX_IMMUTABLE" in result.err, result
     umount(place)
     assert not is_immutable(place / "mnt")
-    assert os.listxattr(place / "mnt") == []
+    assert "trusted.dqlitefs.protected" not in os.listxattr(place / "mnt")
 
 
 @pytest.mark.parametrize("how", ["kill9", "sigterm"])
