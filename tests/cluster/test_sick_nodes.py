@@ -81,6 +81,18 @@ def succeeds(connection):
     return True
 
 
+def test_idle_holder_whose_applier_hangs_loses_the_delegation(cluster, db):
+    healthy, _, sick = cluster.nodes
+    with last_writer(sick, db) as idle, Connection(healthy, db, busy_ms=15000) as other:
+        with hung_disk(cluster):
+            python(healthy, "import os, sys\nos.mkdir(sys.argv[1])", "never-applied")
+            other.execute(INCREMENT)
+        cluster.wait_shown(db)
+        idle.execute(INCREMENT)
+        assert idle.value(VALUE) == 3
+
+
+@pytest.mark.soak
 @pytest.mark.parametrize("mode, leads", [("WAL", False), ("DELETE", True)])
 def test_writer_on_a_hung_disk_loses_the_delegation_and_no_update_is_lost(cluster, db, mode, leads):
     healthy, _, sick = cluster.nodes
