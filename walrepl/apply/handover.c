@@ -52,7 +52,7 @@ static unsigned step(struct wrep *w, struct wrep_db *db, uint64_t id, unsigned a
 	const uint64_t grants = wrep_grants(w);
 	const struct wrep_claim_step s = wrep_delegation_step(w, id, before.is_writing);
 	const bool is_hot = s.is_hot || before.commits;
-	bool is_busy = false, lacks_descriptors;
+	bool is_busy = false;
 
 	if (db && wrep_delegating(w) && s.state == WREP_CLAIM_RELEASING) {
 		is_busy = is_hot && !before.is_plain ? wrep_fence_settle_promptly(db, AWAIT_NS)
@@ -68,13 +68,9 @@ static unsigned step(struct wrep *w, struct wrep_db *db, uint64_t id, unsigned a
 	}
 	if (wrep_grants(w) != grants && w->config.host.granted)
 		w->config.host.granted(w->config.host_ctx);
-	/* Then no fence can close, and Raft refuses an outdated commit without one. */
-	lacks_descriptors = is_busy && wrep_now_ms() < w->fences_not_before_ms;
-	if (s.state == WREP_CLAIM_RELEASING &&
-	    (!is_busy || (lacks_descriptors && !activity_of(db).is_writing)))
+	if (s.state == WREP_CLAIM_RELEASING && !is_busy)
 		wrep_delegation_release(w, id);
-	else if (s.state >= WREP_CLAIM_HELD && (is_busy || s.again_ms) && !before.lags &&
-		 !lacks_descriptors)
+	else if (s.state >= WREP_CLAIM_HELD && (is_busy || s.again_ms) && !before.lags)
 		wrep_delegation_blocked(w, id);
 	if (!is_busy || s.again_ms)
 		return s.again_ms;
