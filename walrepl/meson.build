@@ -102,6 +102,7 @@ walrepl_sources = files(
   'delegation/flock_leader.c',
   'delegation/flock_table.c',
   'delegation/message.c',
+  'delegation/per_file.c',
   'delegation/session.c',
   'delegation/table.c',
   'delegation/turn.c',
