@@ -222,11 +222,16 @@ static void version_show(struct version *v, unsigned node)
 	}
 }
 
+/* May the node show `v` without having learned that it is replicated? */
+static bool is_early_on(const struct version *v, const struct sim_node *node)
+{
+	return v->is_early && v->node == node->index && v->life == node->life;
+}
+
 /* Does seeing `v` on this node prove that it is replicated? */
 static bool is_proved(const struct version *v, const struct sim_node *node)
 {
-	return v->is_confirmed || !(v->is_revocable || (v->is_early && v->node == node->index &&
-							v->life == node->life));
+	return v->is_confirmed || !(v->is_revocable || is_early_on(v, node));
 }
 
 void version_end(struct version *v, enum outcome outcome)
@@ -282,5 +287,8 @@ void version_seen(struct version *v, uint64_t began_at)
 		sim_finding("%s: node %u shows version %u, but had shown the later version %u",
 			    path_of(v), node->index, seen->id, v->next->id);
 	check_version_is_fresh(v, began_at);
+	/* If the outcome stays unknown, its node shows the previous state again until it learns more (docs/limits.md). */
+	while (v && is_early_on(v, node) && !sim_is_gentle())
+		v = v->parent;
 	version_show(v, node->index);
 }
