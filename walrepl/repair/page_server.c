@@ -410,12 +410,12 @@ static void *offer_main(void *arg)
 		log_end(o, rc);
 	if (o->holds)
 		wrep_snapshotter_unhold(w);
-	close(o->stream.fd);
 	wrep_wire_clear(&o->stream);
 	pthread_mutex_lock(&w->lock);
 	for (p = &w->page_servers; *p != o; p = &(*p)->next)
 		;
 	*p = o->next;
+	close(o->stream.fd); /* not before: wrep_page_servers_stop() uses those in the list */
 	w->page_server_count--;
 	pthread_cond_broadcast(&w->peers_gone);
 	pthread_mutex_unlock(&w->lock);
