@@ -88,6 +88,7 @@ unit_tests = {
   'test_walrepl_parts': [walrepl_inside, threads],
   'test_walrepl_pause': [walrepl_inside, threads],
   'test_walrepl_large_file': [walrepl_inside, threads],
+  'test_walrepl_races': [walrepl_inside, threads],
   'test_walrepl_refused_commit': [walrepl_inside, threads],
   'test_walrepl_refused_session': [walrepl_inside, threads],
   'test_walrepl_pin': [walrepl_inside, threads],
@@ -137,6 +138,7 @@ extra_sources = {
   'test_walrepl_parts': replica_rig,
   'test_walrepl_pause': replica_rig,
   'test_walrepl_large_file': replica_rig,
+  'test_walrepl_races': replica_rig,
   'test_walrepl_refused_commit': replica_rig,
   'test_walrepl_refused_session': replica_rig,
   'test_walrepl_precondition': files('../rig/state_rig.c'),
@@ -167,6 +169,7 @@ wrapped = {
   'test_walrepl_parts': raftlog_is_rig,
   'test_walrepl_pause': raftlog_is_rig,
   'test_walrepl_large_file': raftlog_is_rig,
+  'test_walrepl_races': raftlog_is_rig + ['-Wl,--wrap=wrep_db_attach,--wrap=wrep_wire_clear,--wrap=shutdown'],
   'test_walrepl_refused_commit': raftlog_is_rig,
   'test_walrepl_refused_session': raftlog_is_rig,
 }

@@ -118,17 +118,27 @@ static int take_writers_lock(struct wrep_db *db, bool wal_mode)
 	return rc ? rc : wrep_conn_fence_close(db->conn, wal_mode);
 }
 
+/* A transaction without a journal may begin, and even be acknowledged, until the fence is closed. One that can still commit
+ * must not be discarded. db->lock held. */
+static bool can_still_commit(const struct wrep_db *db)
+{
+	return !wrep_db_lags(db) && wrep_db_may_go_on(db) && !wrep_db_may_begin(db);
+}
+
 /* Close the fence of a database, making its connection if there is none. 0, -EBUSY, -errno. */
 static int close_fence(struct wrep_db *db)
 {
-	bool wal_mode, alone = false, direct;
+	bool wal_mode, alone = false, direct, waits;
 	int rc = 0;
 
 	pthread_mutex_lock(&db->lock);
 	wal_mode = db->local_wal_mode;
 	/* The fence would stop neither a copier, nor a writer that is leaving WAL mode. */
 	direct = db->txn.kind == WREP_TXN_COPY || (wal_mode && wrep_txn_lacks_journal(db));
+	waits = direct && can_still_commit(db);
 	pthread_mutex_unlock(&db->lock);
+	if (waits)
+		return -EBUSY;
 	if (direct)
 		wrep_db_revoke_writer(db);
 	rc = wrep_db_attach(db);
@@ -139,11 +149,14 @@ static int close_fence(struct wrep_db *db)
 		alone = !rc;
 		pthread_mutex_lock(&db->lock);
 		direct = alone && wrep_txn_lacks_journal(db) && !db->pending;
+		waits = direct && can_still_commit(db);
 		pthread_mutex_unlock(&db->lock);
-		if (direct) { /* written without fsync, and others may have read it since */
+		if (waits)
+			wrep_conn_let_in(db->conn);
+		else if (direct) /* written without fsync, and others may have read it since */
 			wrep_db_revoke(db);
+		if (direct)
 			return -EBUSY;
-		}
 	}
 	if (!rc)
 		rc = take_writers_lock(db, wal_mode);
@@ -155,7 +168,7 @@ static int close_fence(struct wrep_db *db)
 	pthread_mutex_lock(&db->lock);
 	/* The lock of one who waits for Raft is his; without it he lost it, and is waited for. So is
 	 * one who has just begun to roll a dead writer's journal back, which takes no RESERVED. */
-	if (db->pending || (db->overlay && !wal_mode && !alone))
+	if (db->pending || (db->overlay && !alone && (!wal_mode || wrep_txn_lacks_journal(db))))
 		rc = -EBUSY;
 	else
 		wrep_db_fence(db);

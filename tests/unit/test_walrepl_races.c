@@ -1,0 +1,188 @@
+/* One thread of the daemon stands still between two of its steps, while another one acts. The linker's --wrap stops it. */
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/socket.h>
+#include <unistd.h>
+#include "../rig/foreign.h"
+#include "db/db.h"
+#include "repair/page_server.h"
+#include "repair/wire.h"
+#include "sqlite/file_format.h"
+
+#define PAGES 4u
+#define SQLITE 7
+
+/* A place where threads stop while it is closed. */
+struct gate {
+	_Atomic bool is_closed;
+	_Atomic unsigned arrivals;
+};
+
+static struct gate attaching, clearing;
+
+static void pass(struct gate *gate)
+{
+	gate->arrivals++;
+	while (gate->is_closed)
+		usleep(500);
+}
+
+static void shut(struct gate *gate)
+{
+	gate->arrivals = 0;
+	gate->is_closed = true;
+}
+
+static void await_arrival(struct gate *gate)
+{
+	while (!gate->arrivals)
+		usleep(500);
+}
+
+// NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names
+int __real_wrep_db_attach(struct wrep_db *db);
+int __wrap_wrep_db_attach(struct wrep_db *db);
+void __real_wrep_wire_clear(struct wrep_wire *wire);
+void __wrap_wrep_wire_clear(struct wrep_wire *wire);
+int __real_shutdown(int fd, int how);
+int __wrap_shutdown(int fd, int how);
+
+int __wrap_wrep_db_attach(struct wrep_db *db)
+{
+	pass(&attaching);
+	return __real_wrep_db_attach(db);
+}
+
+void __wrap_wrep_wire_clear(struct wrep_wire *wire)
+{
+	pass(&clearing);
+	__real_wrep_wire_clear(wire);
+}
+
+int __wrap_shutdown(int fd, int how)
+{
+	const int rc = __real_shutdown(fd, how);
+
+	clearing.is_closed = false;
+	return rc;
+}
+// NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp)
+
+/* ---- the write fence ---- */
+
+static struct wrep_file *database_of_content(uint8_t content)
+{
+	struct wrep_file *file;
+	struct op o;
+
+	lead();
+	file = make_database("a.db");
+	assert_int_equal(write_transaction(file, PAGES, content, &o), WREP_PENDING);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	assert_int_equal(wait_op(&o), 0);
+	return file;
+}
+
+/* As SQLite with journal_mode=MEMORY and synchronous=OFF. */
+static void write_without_journal(struct wrep_file *file, uint8_t content)
+{
+	uint8_t page[PAGE];
+
+	locker = SQLITE;
+	for (uint32_t pgno = 1; pgno <= PAGES;) {
+		struct op o = {.op = {.done = op_done, .tid = SQLITE}, .result = 1};
+		int rc;
+
+		fill_page(page, pgno, content);
+		rc = write_file(file, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &o.op);
+		if (rc == WREP_PENDING)
+			rc = wait_op(&o);
+		assert_true(!rc || rc == -EINTR);
+		pgno += !rc;
+	}
+}
+
+static void report_release_of_lock(void)
+{
+	locker = 0;
+	wrep_lock_called(w, &(struct wrep_lock_call){.number = 1,
+						     .first = WREP_SHARED_FIRST,
+						     .last = WREP_SHARED_FIRST,
+						     .type = F_RDLCK});
+}
+
+static void *pause_writers(void *result)
+{
+	*(int *)result = wrep_pause_writers(w, 30000);
+	return NULL;
+}
+
+static bool has_tried_fence(struct wrep_db *db)
+{
+	bool has;
+
+	pthread_mutex_lock(&db->lock);
+	has = db->outlasts_pause;
+	pthread_mutex_unlock(&db->lock);
+	return has;
+}
+
+/* The applier has found no writer. SQLite then commits, and releases its lock before the applier takes it. */
+static void closing_fence_keeps_a_transaction_that_was_just_acknowledged(void **state)
+{
+	struct wrep_file *file = database_of_content(1);
+	uint8_t page[PAGE];
+	pthread_t pauser;
+	int paused = 1;
+
+	shut(&attaching);
+	assert_int_equal(pthread_create(&pauser, NULL, pause_writers, &paused), 0);
+	await_arrival(&attaching);
+	write_without_journal(file, 2);
+	attaching.is_closed = false;
+	while (!has_tried_fence(file->db))
+		usleep(100);
+	assert_int_equal(wrep_file_read(file, page, PAGE, PAGE), PAGE);
+
+	report_release_of_lock();
+	while (!waiting())
+		usleep(500);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	pthread_join(pauser, NULL);
+	assert_int_equal(paused, 0);
+	wait_local_version("a.db", 2);
+	expect_content("a.db", PAGES, 2);
+	close_database(file);
+}
+
+/* ---- page servers ---- */
+
+/* A new socket gets the lowest free descriptor. */
+static void stop_beside_an_ending_page_server_spares_other_sockets(void **state)
+{
+	int peer[2], other[2];
+
+	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, peer), 0);
+	shut(&clearing);
+	wrep_page_server_start(w, peer[0], 2);
+	close(peer[1]);
+	await_arrival(&clearing);
+	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, other), 0);
+	wrep_page_servers_stop(w);
+	assert_int_equal(send(other[0], "x", 1, MSG_NOSIGNAL), 1);
+	close(other[0]);
+	close(other[1]);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(
+			stop_beside_an_ending_page_server_spares_other_sockets, setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			closing_fence_keeps_a_transaction_that_was_just_acknowledged, setup,
+			teardown),
+	};
+
+	return replica_run("races", tests, sizeof tests / sizeof *tests);
+}
