@@ -37,6 +37,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -55,8 +56,15 @@
 #define DEATH_SIGNAL SIGUSR1
 #define SOCKET 0 /* the guard's only descriptor, at first */
 
-/* The daemon's messages to it, a byte each. Others are an enum fsd_guarded, and the descriptor. */
-enum { CRASHING = 100, ABORT, STOPPED };
+/* The first byte of the daemon's messages to it. Others are an enum fsd_guarded, and come with the descriptor. */
+enum { CRASHING = 100, ABORT, STOPPED, PROBE };
+
+/* Only PROBE, which comes with a descriptor, and its answer need more than `kind`. */
+struct message {
+	uint8_t kind;
+	int result;
+	uint64_t number, off;
+};
 
 /* ---- in the guard ------------------------------------------------------------------------------ */
 
@@ -102,14 +110,13 @@ static void on_death(int signal)
 }
 
 /* The next message's byte; -1: the daemon is dead. `*fd`: the descriptor that came along. */
-static int next_message(int *fd)
+static int next_message(struct message *message, int *fd)
 {
 	union {
 		struct cmsghdr header;
 		char bytes[CMSG_SPACE(sizeof(int))];
 	} control;
-	uint8_t byte;
-	struct iovec iov = {.iov_base = &byte, .iov_len = 1};
+	struct iovec iov = {.iov_base = message, .iov_len = sizeof(*message)};
 	struct msghdr msg = {.msg_iov = &iov,
 			     .msg_iovlen = 1,
 			     .msg_control = &control,
@@ -119,23 +126,47 @@ static int next_message(int *fd)
 	do
 		got = recvmsg(SOCKET, &msg, MSG_CMSG_CLOEXEC);
 	while (got < 0 && errno == EINTR);
-	if (got == 1 && msg.msg_controllen >= CMSG_LEN(sizeof(int)))
+	*fd = -1;
+	if (got > 0 && msg.msg_controllen >= CMSG_LEN(sizeof(int)))
 		memcpy(fd, CMSG_DATA(&control.header), sizeof(int));
-	return got == 1 ? byte : -1;
+	return got > 0 ? message->kind : -1;
+}
+
+/* The child answers first. Its exit unmaps the page, and may wait for the daemon. */
+static void probe(struct message *message, int fd)
+{
+	const pid_t child = _Fork();
+	unsigned char is_there = 0;
+	void *page;
+
+	message->result = -errno;
+	if (!child) {
+		page = mmap(NULL, 1, PROT_READ, MAP_SHARED, fd, (off_t)message->off);
+		message->result =
+			page == MAP_FAILED || mincore(page, 1, &is_there) ? -errno : is_there & 1;
+	}
+	if (child <= 0)
+		send(SOCKET, message, sizeof(*message), MSG_NOSIGNAL);
+	if (!child)
+		_exit(0);
+	close(fd);
 }
 
 /* Until the daemon stops, or is dead. Which? */
 static bool hold_until_dead(void)
 {
-	int message, fd = -1;
+	struct message message;
+	int kind, fd;
 
-	while ((message = next_message(&fd)) >= 0 && message != CRASHING && message != STOPPED) {
-		if (message == ABORT)
+	while ((kind = next_message(&message, &fd)) >= 0 && kind != CRASHING && kind != STOPPED) {
+		if (kind == ABORT)
 			end_connection();
+		else if (kind == PROBE)
+			probe(&message, fd);
 		else
-			guarded[message] = fd;
+			guarded[kind] = fd;
 	}
-	return message != STOPPED;
+	return kind != STOPPED;
 }
 
 static void keep_nothing(int socket)
@@ -180,6 +211,7 @@ static void guard_main(int socket)
 	int answer;
 
 	sigaction(DEATH_SIGNAL, &action, NULL);
+	signal(SIGCHLD, SIG_IGN); /* its children leave no zombies */
 	sigfillset(&signals);
 	sigdelset(&signals, DEATH_SIGNAL);
 	sigprocmask(SIG_SETMASK, &signals, NULL);
@@ -204,6 +236,7 @@ struct fsd_guard {
 	pthread_t thread; /* the guard's parent */
 	sem_t forked;
 	bool is_there;
+	uint64_t probes;
 	_Atomic bool stopping;
 };
 
@@ -329,7 +362,7 @@ int fsd_guard_watch(struct fsd_guard *guard, unsigned connection)
 	return answer;
 }
 
-int fsd_guard_hold(struct fsd_guard *guard, enum fsd_guarded what, int fd)
+static int send_with(struct fsd_guard *guard, struct message *message, int fd)
 {
 	union {
 		struct cmsghdr header;
@@ -337,8 +370,7 @@ int fsd_guard_hold(struct fsd_guard *guard, enum fsd_guarded what, int fd)
 	} control = {.header = {.cmsg_level = SOL_SOCKET,
 				.cmsg_type = SCM_RIGHTS,
 				.cmsg_len = CMSG_LEN(sizeof(int))}};
-	uint8_t holds = (uint8_t)what;
-	struct iovec iov = {.iov_base = &holds, .iov_len = 1};
+	struct iovec iov = {.iov_base = message, .iov_len = sizeof(*message)};
 	struct msghdr msg = {.msg_iov = &iov,
 			     .msg_iovlen = 1,
 			     .msg_control = &control,
@@ -346,6 +378,28 @@ int fsd_guard_hold(struct fsd_guard *guard, enum fsd_guarded what, int fd)
 
 	memcpy(CMSG_DATA(&control.header), &fd, sizeof(fd));
 	return sendmsg(guard->fd, &msg, MSG_NOSIGNAL) < 0 ? -errno : 0;
+}
+
+int fsd_guard_hold(struct fsd_guard *guard, enum fsd_guarded what, int fd)
+{
+	return send_with(guard, &(struct message){.kind = (uint8_t)what}, fd);
+}
+
+int fsd_guard_has_page(struct fsd_guard *guard, int fd, uint64_t off)
+{
+	struct pollfd pfd = {.fd = guard->fd, .events = POLLIN};
+	struct message message = {.kind = PROBE, .number = ++guard->probes, .off = off};
+	const int rv = send_with(guard, &message, fd);
+
+	if (rv)
+		return rv;
+	do { /* an earlier answer may have come too late */
+		if (poll(&pfd, 1, ANSWER_TIMEOUT_MS) != 1)
+			return -ETIMEDOUT;
+		if (read(guard->fd, &message, sizeof(message)) != sizeof(message))
+			return -EPIPE;
+	} while (message.number != guard->probes);
+	return message.result;
 }
 
 void fsd_guard_abort(struct fsd_guard *guard)

@@ -15,6 +15,7 @@
 #ifndef FUSEFS_GUARD_H
 #define FUSEFS_GUARD_H
 
+#include <stdint.h>
 #include "node/errmsg.h"
 
 struct fsd_guard;
@@ -39,6 +40,13 @@ enum fsd_guarded {
 /* Keep what `fd` refers to until the daemon is gone, or the guard is stopped. `fd` stays the caller's. At
  * any time after fsd_guard_watch(), each at most once. 0 or -errno. [main thread] */
 int fsd_guard_hold(struct fsd_guard *guard, enum fsd_guarded what, int fd);
+
+/* Is the page at `off` of the mounted file `fd` in the kernel's cache and up to date? 1, 0 or -errno.
+ *
+ * Only mincore(2) tells that. But munmap(2) waits until the file's dirty pages are written back, and meanwhile no other
+ * thread of the process can allocate memory. In the daemon that is a deadlock, so a child of the guard looks.
+ * [one thread at a time, which the mount does not wait for] */
+int fsd_guard_has_page(struct fsd_guard *guard, int fd, uint64_t off);
 
 /* Abort the connection, and make the kernel forget the databases: now. [any thread] */
 void fsd_guard_abort(struct fsd_guard *guard);

@@ -113,6 +113,10 @@ void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	if (!rv && inode->file && !st.st_nlink &&
 	    wrep_file_is_superseded(inode->file, fuse_req_ctx(req)->pid))
 		rv = -ESTALE;
+	/* To take in another size the kernel locks the last page, which a write may hold until the cleaner has opened the
+	 * file (refusals.c). After an invalidation it ignores the answer. */
+	if (!rv && fsd_is_internal(fs, req) && fuse_req_ctx(req)->pid != wrep_applier_tid(fs->wrep))
+		fsd_session_invalidate(fs->session, ino, FSD_ATTRIBUTES_ONLY, 0);
 	if (rv)
 		fsd_reply_read_err(req, rv);
 	else
@@ -183,6 +187,11 @@ static int start_setattr(struct fsd_pend *pend)
 	if (sizes && !pend->handle) /* truncate(2), by a path */
 		rv = fsd_moved_admit(inode, pend->tid);
 	pend->cuts = !rv && sizes && inode->file;
+	/* Until the answer the kernel writes back no mapped page, so the applier must not wait for a drop (cache.c). */
+	if (pend->cuts && !pend->cut_inode && wrep_file_is_regular(inode->file)) {
+		pend->cut_inode = fsd_inode_find(pend->fs, inode->id);
+		fsd_cache_write_begin(inode);
+	}
 	return rv ? rv : fsd_killpriv_then(pend, inode, change_attributes);
 }
 

@@ -1,6 +1,7 @@
 /* A write to a regular file waits for the file's delegation, and for the applier to bring in what the previous holder
  * committed. The applier then has to drop the kernel's pages. But a write through the cache keeps its last page locked until
  * the answer, and a dirty page of a mapping is written back before it can be dropped. So each would wait for the other.
+ * A truncation counts as such a write, because it holds back the writeback.
  *
  * Therefore another thread drops the pages of such a file. The applier waits for that thread only while no such write is
  * in the daemon. If it goes ahead, nobody is handed the outdated pages:
@@ -31,9 +32,8 @@
 #include "node/log.h"
 #include "ops/inode.h"
 
-/* A truncation that waits for the applier holds back the writeback of mapped pages, and with that the drop. */
+/* The kernel may hold back a drop for a request that has yet to reach the daemon. */
 #define PATIENCE_S 1
-#define ATTRIBUTES_ONLY UINT64_MAX /* as the offset of an invalidation */
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;  /* a leaf; every struct fsd_cache */
 static pthread_cond_t changed = PTHREAD_COND_INITIALIZER; /* `dropped` or `writes` */
@@ -230,7 +230,7 @@ static bool drop(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file
 	if (!takes)
 		return false;
 	if (!has_pages)
-		report(inode, fsd_session_invalidate(fs->session, inode->id, ATTRIBUTES_ONLY, 0));
+		report(inode, fsd_session_invalidate(fs->session, inode->id, FSD_ATTRIBUTES_ONLY, 0));
 	else if (starts && !dropper_start(fs, inode))
 		drop_here(fs, inode);
 	else

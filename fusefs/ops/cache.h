@@ -7,6 +7,8 @@
 
 struct fsd_inode;
 
+#define FSD_ATTRIBUTES_ONLY UINT64_MAX /* as the offset of an invalidation, which then waits for nothing */
+
 /* Part of each inode, all zero at first. The fields are private, and the lock in cache.c guards them. */
 struct fsd_cache {
 	unsigned outdated;    /* counts the changes that the kernel did not make itself */

@@ -15,8 +15,6 @@
 #include "ops/inode.h"
 #include "ops/request.h"
 
-#define ATTRIBUTES_ONLY UINT64_MAX /* as the offset of an invalidation */
-
 static atomic_bool kernel_tells;
 
 void fsd_killpriv_init(struct fuse_conn_info *conn)
@@ -85,7 +83,7 @@ static void changed(struct wrep_op *op, int result)
 	struct change *c = (struct change *)op;
 
 	if (!result) /* the kernel keeps the mode of a database */
-		fsd_session_invalidate(c->fs->session, c->inode->id, ATTRIBUTES_ONLY, 0);
+		fsd_session_invalidate(c->fs->session, c->inode->id, FSD_ATTRIBUTES_ONLY, 0);
 	if (c->pend) {
 		if (!result)
 			result = c->next(c->pend);

@@ -6,6 +6,7 @@
 #include <unistd.h>
 #include "ops/admission.h"
 #include "ops/inflight.h"
+#include "ops/inode.h"
 
 static _Atomic unsigned count;
 static struct fsd_pend spare;
@@ -57,6 +58,10 @@ void fsd_pend_unref(struct fsd_pend *pend)
 		return;
 	atomic_fetch_sub(&count, 1);
 	fsd_inflight_end(FSD_STAGE_PENDING, pend->ticket);
+	if (pend->cut_inode) {
+		fsd_cache_write_end(pend->cut_inode, true);
+		fsd_inode_unref(pend->fs, pend->cut_inode);
+	}
 	free(pend->kept);
 	if (pend == &spare)
 		atomic_store(&spare_is_used, false);

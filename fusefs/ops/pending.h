@@ -40,6 +40,8 @@ struct fsd_pend {
 	uint64_t arrived_ms;
 	char *kept; /* owned: the copy of `bytes`, or the path of a file that is created */
 
+	struct fsd_inode *cut_inode; /* setattr: cache.h counts the truncation as a write; a reference, or NULL */
+
 	/* of the current attempt */
 	struct fsd_inode *inode; /* that of `ino`: a reference, or NULL */
 	bool owns_handle;	 /* an open whose handle the kernel does not have yet */

@@ -37,8 +37,8 @@
 #include <fcntl.h>
 #include <stdatomic.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <unistd.h>
+#include "mount/guard.h"
 #include "mount/session.h"
 #include "node/log.h"
 #include "node/task.h"
@@ -87,20 +87,14 @@ static uint64_t behind(const struct fsd_pend *pend)
 /* Is the page at `off` in the cache, for everybody to read? -errno: not known. */
 static int is_readable(struct fsd *fs, uint64_t ino, uint64_t off)
 {
-	unsigned char there = 0;
-	int rv = 0, fd;
-	void *page;
+	const int fd = fsd_open_internal(fs, ino);
+	int rv;
 
-	fd = fsd_open_internal(fs, ino);
 	if (fd < 0)
 		return fd;
-	page = mmap(NULL, PAGE_BYTES, PROT_READ, MAP_SHARED, fd, (off_t)off);
-	if (page == MAP_FAILED || mincore(page, PAGE_BYTES, &there))
-		rv = -errno;
-	if (page != MAP_FAILED)
-		munmap(page, PAGE_BYTES);
+	rv = fsd_guard_has_page(fs->guard, fd, off);
 	close(fd);
-	return rv ? rv : there & 1;
+	return rv;
 }
 
 /* Answer it, unless that is done. */

@@ -3,7 +3,7 @@
 import pytest
 from harness import PYTHON, Cluster, SqlError, Workspace, run, sql, until
 from test_flock import BUSY, DONE, Agent, start_cluster
-from test_lock_files import start
+from test_lock_files import finish, start
 from test_ordinary_files import python
 
 
@@ -281,3 +281,48 @@ def test_listing_has_the_type_of_a_pipe_and_pathconf_the_longest_name(three):
     python(node, "import os; os.mkdir('types'); os.mkfifo('types/pipe')")
     assert python(node, "import os; print([entry.is_file() for entry in os.scandir('types')])") == "[False]"
     python(node, "import os; open('n' * os.pathconf('.', 'PC_NAME_MAX'), 'w').close()")
+
+
+# ---- several nodes at once ----
+
+MIXED = """
+import mmap, os, random
+print("ready")
+input()
+for turn in range(8):
+    fd = os.open("mixed", random.choice([os.O_RDWR, os.O_RDWR | os.O_DSYNC, os.O_RDWR | os.O_APPEND]))
+    os.ftruncate(fd, random.randrange(5, 20))
+    with mmap.mmap(fd, 4) as mapping:
+        for _ in range(3):
+            mapping[0] = turn
+            os.pwrite(fd, b"y", 3)
+        os.ftruncate(fd, random.randrange(5, 20))
+    os.close(fd)
+"""
+
+
+def test_writes_and_truncations_beside_dirty_mappings_end_without_an_error(three):
+    """The write-back of a page waits for the delegation. No thread that the grant needs may wait for that page."""
+    python(three.nodes[0], "open('mixed', 'w').write('0123456789')")
+    writers = [start(node, MIXED) for node in three.nodes * 2]
+    assert [writer.stdout.readline() for writer in writers] == ["ready\n"] * 6
+    for writer in writers:
+        print(file=writer.stdin, flush=True)
+    for writer in writers:
+        finish(writer)
+    assert len({python(node, "print(open('mixed', 'rb').read())") for node in three.nodes}) == 1
+
+
+@pytest.mark.parametrize("removal", ["os.unlink(name)", "os.rename('other', name)"])
+def test_holder_keeps_its_writes_when_a_removal_overtakes_their_commit(three, agents, removal):
+    """The holder's node is paused, so it commits before it has heard of the removal."""
+    leader, node = three.wait_follows(), three.followers()[0]
+    for _ in range(2):
+        python(leader, "open('other', 'w').write('other')")
+        (holder,) = agents("overtaken", node)
+        assert holder("os.ftruncate(fd, 0), os.write(fd, b'mine')") == "(None, 4)"
+        node.pause()
+        holder.send("os.fsync(fd), os.write(fd, b'!'), os.pread(fd, 9, 0), os.close(fd)")
+        python(leader, f"import os; name = 'overtaken'; {removal}")
+        node.resume()
+        assert holder.receive() == "(None, 1, b'mine!', None)"
