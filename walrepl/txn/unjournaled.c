@@ -150,6 +150,9 @@ static void judge_content(struct wrep_db *db) REQUIRES(db->lock)
 		   content_of(db) == WREP_CONTENT_DATABASE &&
 		   db->state.sum.page_count < wrep_lock_page(WREP_PLAIN_PAGE_BYTES)) {
 		t->kind = WREP_TXN_COPY;
+		/* A copy has one writer. If it is refused, all handles are revoked, so the others learn of that too. */
+		while (wrep_txn_owner(db) && LIST_NEXT(wrep_txn_owner(db), writers))
+			wrep_txn_leave(db, LIST_NEXT(wrep_txn_owner(db), writers));
 	}
 }
 
