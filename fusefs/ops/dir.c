@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "locals.h"
 #include "ops/admission.h"
 #include "ops/catch_up.h"
 #include "ops/fresh.h"
@@ -248,4 +249,19 @@ void fsd_op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 		read_names(req, handle, size, off);
 	else
 		fsd_fresh_names(req, &first, &(struct fsd_pend){.handle = handle, .size = size});
+}
+
+/* Replicated names are durable already. After ENOSYS the kernel answers 0 by itself, which saves SQLite a request. */
+void fsd_op_fsyncdir(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
+{
+	struct fsd *fs = fsd_of(req);
+	char path[FSD_PATH_SIZE];
+
+	if (!fsd_enter(fs, req))
+		return;
+	wrep_paths_hold(fs->wrep);
+	snprintf(path, sizeof(path), "%s", path_of(fsd_handle_of(fs, fi)));
+	wrep_paths_let_go(fs->wrep);
+	fuse_reply_err(req, -wrep_locals_sync(fs->wrep, path));
+	fsd_leave(fs);
 }

@@ -15,8 +15,11 @@
  *
  * fsync is a commit for a database that is written without a journal, and nothing otherwise: what was
  * committed is durable in the Raft log before the write returned, what was not need not be durable at
- * all. fsyncdir is not implemented on purpose: the kernel then answers 0 by itself and asks no more.
- * The same goes for extended attributes, unless they are wanted (xattr.c).
+ * all. Where fsyncdir has nothing to do (dir.c) it answers ENOSYS, and the kernel asks no more. The same goes for
+ * extended attributes, unless they are wanted (xattr.c).
+ *
+ * For the missing operations the kernel has a fallback or an error: lseek finds no holes, copy_file_range reads and
+ * writes, poll is always ready, ioctl gives ENOTTY and O_TMPFILE gives EOPNOTSUPP. It sends no syncfs.
  */
 #include "ops/ops.h"
 
@@ -121,6 +124,7 @@ const struct fuse_lowlevel_ops fsd_ops = {
 	.flock = fsd_op_flock,
 	.opendir = fsd_op_opendir,
 	.readdir = fsd_op_readdir,
+	.fsyncdir = fsd_op_fsyncdir,
 	.releasedir = fsd_op_releasedir,
 	.unlink = fsd_op_unlink,
 	.retrieve_reply = fsd_op_retrieve_reply,

@@ -1,7 +1,7 @@
 """Calls on an open file do what they do on a local disk: O_SYNC, mappings, locks, set-ID bits, fallocate."""
 
 import pytest
-from harness import PYTHON, Cluster, SqlError, Workspace, run, sql, until
+from harness import PYTHON, Cluster, LossyDisk, Node, SqlError, Workspace, run, sql, until
 from test_flock import BUSY, DONE, Agent, start_cluster
 from test_lock_files import finish, start
 from test_ordinary_files import python
@@ -326,3 +326,22 @@ def test_holder_keeps_its_writes_when_a_removal_overtakes_their_commit(three, ag
         python(leader, f"import os; name = 'overtaken'; {removal}")
         node.resume()
         assert holder.receive() == "(None, 1, b'mine!', None)"
+
+
+def test_fsync_of_a_directory_keeps_the_name_of_a_local_file(workspace):
+    disk = LossyDisk(workspace, "disk")
+    node = Node(workspace, "n1", options=["--files=local"], disk=disk).start()
+    script = """
+        import os, sys
+        os.makedirs(sys.argv[1])
+        os.write(os.open(sys.argv[1] + "/new", os.O_WRONLY | os.O_CREAT | os.O_SYNC), b"kept")
+        os.rename(sys.argv[1] + "/new", sys.argv[1] + "/final")
+        os.fsync(os.open(sys.argv[1], os.O_RDONLY))
+    """
+    for seed in range(4):
+        until("the node leads", lambda: node.status()["leads"])
+        python(node, script, f"{seed}/inner")
+        node.lose_power()
+        disk.restore(seed)
+        node.start(timeout=30)
+        assert read(node, f"{seed}/inner/final") == "kept"

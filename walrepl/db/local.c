@@ -13,6 +13,7 @@
 #include <string.h>
 #include <sys/queue.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 #include "base/attr.h"
 #include "base/io.h"
@@ -24,6 +25,7 @@
 #include "db/naming.h"
 #include "db/pin.h"
 #include "guarded.h"
+#include "locals.h"
 
 #define DIRECTORY "local"
 
@@ -559,6 +561,57 @@ int wrep_local_rename(struct wrep *w, const char *from, const char *to, unsigned
 		wrep_lock_file_made(w, to, NULL);
 	}
 	free(path);
+	return rc;
+}
+
+/* SQLite syncs the directory in each commit with journal_mode=DELETE, so an unchanged one is skipped. Its time proves that
+ * only once it is old: two changes within a tick of the file system's clock leave the same time. */
+static int sync_dir(struct wrep_locals *l, int fd)
+{
+	struct wrep_synced_dir *known;
+	struct timespec now;
+	struct stat st;
+	bool is_synced;
+
+	clock_gettime(CLOCK_REALTIME, &now);
+	if (fstat(fd, &st) < 0)
+		return -errno;
+	pthread_mutex_lock(&l->lock);
+	known = &l->synced[st.st_ino % (sizeof l->synced / sizeof *l->synced)];
+	is_synced = known->ino == st.st_ino && known->ctime.tv_sec == st.st_ctim.tv_sec &&
+		    known->ctime.tv_nsec == st.st_ctim.tv_nsec;
+	pthread_mutex_unlock(&l->lock);
+	if (is_synced)
+		return 0;
+	if (fsync(fd) < 0)
+		return -errno;
+	pthread_mutex_lock(&l->lock);
+	if (st.st_ctim.tv_sec + 2 < now.tv_sec)
+		*known = (struct wrep_synced_dir){st.st_ino, st.st_ctim};
+	pthread_mutex_unlock(&l->lock);
+	return 0;
+}
+
+/* Its parents here were made for its first local file, which no program could sync. */
+int wrep_locals_sync(struct wrep *w, const char *path)
+{
+	char dir[WREP_PATH_MAX + 3], *slash;
+	int rc = 0;
+
+	if (!w->config.all_local && !(w->config.local_names && w->config.local_names[0]))
+		return -ENOSYS;
+	snprintf(dir, sizeof dir, *path ? "./%s" : ".%s", path);
+	do {
+		const int fd = openat(w->locals->fd, dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+
+		if (fd < 0)
+			return errno == ENOENT || errno == ENOTDIR ? 0 : -errno;
+		rc = sync_dir(w->locals, fd);
+		close(fd);
+		slash = strrchr(dir, '/');
+		if (slash)
+			*slash = '\0';
+	} while (!rc && slash);
 	return rc;
 }
 

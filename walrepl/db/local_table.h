@@ -32,6 +32,11 @@ struct wrep_locals {
 	pthread_mutex_t lock;
 	struct wrep_local *all GUARDED_BY(lock);
 	LIST_HEAD(, wrep_local) living GUARDED_BY(lock); /* also those that are gone */
+	/* Directories that were synced and have not changed since, by inode number modulo the size. */
+	struct wrep_synced_dir {
+		ino_t ino;
+		struct timespec ctime;
+	} synced[16] GUARDED_BY(lock);
 	uint64_t told_second GUARDED_BY(lock); /* when lines were last written about them ... */
 	unsigned told GUARDED_BY(lock);	       /* ... and how many in that second */
 };

@@ -1,0 +1,12 @@
+/* The names of local files, which are not in the Raft log. */
+#ifndef WALREPL_LOCALS_H
+#define WALREPL_LOCALS_H
+
+#include "walrepl.h"
+
+/* fsync of the directory `path` ("": the top): makes the names of the local files in it durable. Waits for the disk if they
+ * have changed. 0 or -errno; -ENOSYS: the only local files of this mount are those of running programs, such as locks, so
+ * it never has anything to do. [any thread, no lock held] */
+int wrep_locals_sync(struct wrep *w, const char *path);
+
+#endif
