@@ -134,6 +134,9 @@ struct rlog_server {
 		uint64_t serial;	       /* of the last question */
 		uint64_t ask_ms;	       /* NEVER: the last question is answered */
 		uint64_t term, leader;	       /* as last looked at */
+		uint64_t last, delivered;      /* indexes, as last looked at */
+		uint64_t
+			arriving_ms; /* since when a message arrives in pieces, after these moved; or 0 */
 		bool is_unanswered;	       /* a call timed out, and no leader has answered since */
 		bool is_asked;		       /* some peer has a `question` */
 	} sync;

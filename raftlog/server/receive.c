@@ -302,6 +302,8 @@ out:
 void rlog_server_hears(struct rlog_server *s, uint64_t from, const char *address)
 {
 	if (!rlog_server_failed(s) && s->raft.state == RAFT_FOLLOWER &&
-	    s->raft.follower_state.current_leader.id == from)
+	    s->raft.follower_state.current_leader.id == from) {
 		rlog_server_keepalive(s, from, address);
+		rlog_server_sync_arriving(s);
+	}
 }

@@ -15,6 +15,8 @@
 #include "server/peers.h"
 #include "server/send.h"
 
+#define ARRIVAL_TIMEOUTS 20 /* election timeouts for one message on a slow link */
+
 /* ---- the leader ---------------------------------------------------------------------------- */
 
 /* Until when this node takes itself for the only leader; 0: it does not. */
@@ -161,10 +163,33 @@ void rlog_server_sync_turn(struct rlog_server *s)
 	s->sync.is_asked = false;
 }
 
+static void prolong(struct rlog_server *s)
+{
+	struct rlog_sync *sync;
+
+	TAILQ_FOREACH(sync, &s->sync.calls, entry)
+		sync->deadline_ms = s->now + s->election_timeout_ms;
+}
+
+/* A leader also repeats entries that this node cannot store or acknowledge, so bytes alone count only for a while. */
+void rlog_server_sync_arriving(struct rlog_server *s)
+{
+	if (s->sync.arriving_ms == 0)
+		s->sync.arriving_ms = s->now;
+	if (s->now < s->sync.arriving_ms + (uint64_t)ARRIVAL_TIMEOUTS * s->election_timeout_ms)
+		prolong(s);
+}
+
 void rlog_server_sync_settle(struct rlog_server *s)
 {
 	struct rlog_sync *sync, *next;
 
+	if (rlog_log_last(s->log) > s->sync.last || s->delivered > s->sync.delivered) {
+		s->sync.arriving_ms = 0;
+		prolong(s);
+	}
+	s->sync.last = rlog_log_last(s->log);
+	s->sync.delivered = s->delivered;
 	for (sync = TAILQ_FIRST(&s->sync.calls); sync != NULL; sync = next) {
 		next = TAILQ_NEXT(sync, entry);
 		if (sync->index == UNPLACED && s->now >= sync->deadline_ms)

@@ -10,6 +10,8 @@ void rlog_server_sync_asked(struct rlog_server *s, struct peer *p, const struct 
 void rlog_server_sync_answered(struct rlog_server *s, const struct rlog_committed *notice);
 /* Asks the leader for the calls that have no index yet. */
 void rlog_server_sync_turn(struct rlog_server *s);
+/* A piece of a large message has arrived from the leader. The calls wait while the node makes progress. */
+void rlog_server_sync_arriving(struct rlog_server *s);
 /* Ends the calls whose index is delivered, or whose time is over. */
 void rlog_server_sync_settle(struct rlog_server *s);
 uint64_t rlog_server_sync_deadline(const struct rlog_server *s);
