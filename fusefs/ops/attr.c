@@ -2,8 +2,8 @@
  *
  * The kernel keeps a database's attributes, since SQLite asks for its size in every transaction while
  * the -wal is empty. It knows the changes that applications here make. The daemon's own changes are
- * invalidated together with the content. The attributes of side files and of directories it does not keep, those of
- * the directory at the top for a moment.
+ * invalidated together with the content. The attributes of side files it does not keep, and those of directories only
+ * for a moment (lookup.c).
  *
  * The directory at the top has its owner and mode from daemon/top.h, the rest from this node's data directory.
  */
@@ -107,6 +107,8 @@ void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	if (!fsd_enter(fs, req))
 		return;
 	inode = fsd_inode_find(fs, ino);
+	if (inode && inode->dir)
+		atomic_store(&inode->is_known, true);
 	rv = inode ? fsd_inode_attr(inode, &st) : -ESTALE;
 	/* SQLite asks how long a database is before each transaction, unless it has the -wal open, and before it opens that:
 	 * so the connections that knew the former one end here, and no other does. */

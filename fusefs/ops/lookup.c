@@ -42,6 +42,10 @@
 #include "ops/request.h"
 #include "reads.h"
 
+/* The kernel checks a directory's mode right after it has looked it up. This saves that request: it is rounded up to one
+ * jiffy. Another node's change of the mode ends it sooner (moved.c). */
+#define DIRECTORY_ATTR_TIMEOUT_S 1e-6
+
 /* Seconds for which the kernel may keep the name. */
 static double name_timeout(const struct fsd_inode *inode)
 {
@@ -86,7 +90,7 @@ static int look_up(struct fsd *fs, fuse_ino_t parent, const char *name, struct f
 	return rv;
 }
 
-/* The kernel may not keep the attributes of this answer. Until it has taken the answer in, it does not know the inode and
+/* The kernel may not keep the attributes of a new inode. Until it has taken the answer in, it does not know the inode and
  * ignores the applier's invalidations of it. It asks again by GETATTR, whose answer an invalidation overrides. */
 int fsd_entry_reply(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 		    const struct fuse_file_info *fi)
@@ -98,6 +102,8 @@ int fsd_entry_reply(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 		fuse_reply_err(req, -rv);
 		return rv;
 	}
+	if (inode->dir && atomic_load(&inode->is_known))
+		entry.attr_timeout = DIRECTORY_ATTR_TIMEOUT_S;
 	fsd_inode_looked_up(fs, inode);
 	rv = fi ? fuse_reply_create(req, &entry, fi) : fuse_reply_entry(req, &entry);
 	if (rv)

@@ -1,4 +1,4 @@
-/* The kernel keeps the names of databases and directories for long (lookup.c). Each name that another node changes is
+/* The kernel keeps the names of databases for long (lookup.c). Each name that another node changes is
  * expired, so that the kernel looks it up at its next use. The new name of a directory is also looked up here: that makes
  * the kernel move what it knows of the directory, for programs that are in it.
  *
@@ -25,9 +25,11 @@
 #include <unistd.h>
 #include "guarded.h"
 #include "mount/clone.h"
+#include "mount/forget.h"
 #include "mount/session.h"
 #include "node/log.h"
 #include "ops/inode.h"
+#include "ops/path.h"
 
 /* ---- names --------------------------------------------------------------------------------------- */
 
@@ -190,8 +192,24 @@ static void queue(struct fsd *fs, struct wrep_dir *parent, const char *name, boo
 		complain(name, -rv);
 }
 
+/* If the name is a directory's, its attributes may have changed. Dropping those needs no lock of a directory. */
+static void drop_attributes(struct fsd *fs, struct wrep_dir *parent, const char *name)
+{
+	char path[FSD_PATH_SIZE];
+	struct wrep_dir *dir;
+
+	snprintf(path, sizeof(path), "%s%s%s", parent ? wrep_dir_path(parent) : "",
+		 parent ? "/" : "", name);
+	if (!fsd_clone_is_there(fs->clone) || wrep_dir_lookup(fs->wrep, path, &dir))
+		return;
+	if (atomic_load(wrep_dir_host_data(dir)))
+		fsd_forget_inode(fsd_session_device(fs->session), fsd_inode_number_of_dir(fs, dir));
+	wrep_dir_unref(dir);
+}
+
 void fsd_moved_name(struct fsd *fs, struct wrep_dir *parent, const char *name)
 {
+	drop_attributes(fs, parent, name);
 	queue(fs, parent, name, false);
 }
 

@@ -194,6 +194,8 @@ static void run_dirattr(struct wrep *w, struct wrep_work *work)
 	pthread_mutex_lock(&w->lock);
 	d->changed = true;
 	pthread_mutex_unlock(&w->lock);
+	if (!change->op && !rc)
+		wrep_announce_name(w, d->path);
 	finish(change, rc);
 }
 
