@@ -177,7 +177,7 @@ static void on_view(void *ctx, const struct rlog_view *view)
 	bool other;
 
 	wrep_delegations_viewed(w, view);
-	wrep_fresh_viewed(w);
+	wrep_fresh_viewed(w, view);
 	pthread_mutex_lock(&w->lock);
 	other = view->term != w->view.term || (view->role != RLOG_LEADER && !wrep_delegating(w));
 	w->view = *view;
@@ -471,7 +471,7 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 		wrep_fetch_wanted(w, "a snapshot transfer was interrupted",
 				  NULL);
 	wrep_phase_opened(w);
-	wrep_fresh_viewed(w);
+	wrep_fresh_opened(w);
 	rlog_resume(w->log); /* until now nothing was taken */
 	*out = w;
 	return 0;

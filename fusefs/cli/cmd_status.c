@@ -99,6 +99,10 @@ static void print_reads(json_t *reads)
 	else
 		printf("reads    may be stale on this node: %s\n",
 		       fsd_client_text(reads, "stale_because", text));
+	if (number_of(reads, "stale_periods") > 1)
+		printf("reads    stale %" PRIu64 " times since the mount, for %.1f s in all\n",
+		       number_of(reads, "stale_periods"),
+		       (double)number_of(reads, "stale_ms") / 1000);
 	json_array_foreach(json_object_get(reads, "late_nodes"), i, node)
 		printf("reads    may be stale on %.16s: it does not confirm this node's commits\n",
 		       json_is_string(node) ? json_string_value(node) : "?");

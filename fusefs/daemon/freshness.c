@@ -1,9 +1,8 @@
 #include "daemon/freshness.h"
 
 #include "node/values.h"
-#include "reads.h"
 
-json_t *fsd_freshness_json(struct fsd *fs)
+const char *fsd_freshness_reason(enum wrep_staleness staleness)
 {
 	static const char *const reasons[] = {
 		[WREP_NOT_STALE] = NULL,
@@ -13,16 +12,34 @@ json_t *fsd_freshness_json(struct fsd *fs)
 		[WREP_STALE_OLD_FORMAT] = "the cluster is below format level 6",
 		[WREP_STALE_NO_SPACE] = "its disk is full",
 		[WREP_STALE_LATE] = "it has not confirmed a commit in time",
+		[WREP_STALE_NO_LEASE] = "the leader has not renewed its read lease",
+		[WREP_STALE_GAVE_UP] = "a request has given up waiting for the cluster",
+		[WREP_STALE_LOCKED] = "an application's lock keeps a change out",
+		[WREP_STALE_STOPPING] = "it is stopping",
 	};
+
+	return reasons[staleness];
+}
+
+bool fsd_freshness_is_lost(enum wrep_staleness staleness)
+{
+	return staleness != WREP_NOT_STALE && staleness != WREP_STALE_BY_OPTION &&
+	       staleness != WREP_STALE_OLD_FORMAT;
+}
+
+json_t *fsd_freshness_json(struct fsd *fs)
+{
 	struct wrep_reads_status reads;
 	json_t *late = json_array();
 
 	wrep_reads_status(fs->wrep, &reads);
 	for (unsigned i = 0; i < reads.late_count; i++)
 		json_array_append_new(late, fsd_hex_json(8, reads.late[i]));
-	return json_pack("{s:s, s:b, s:s?, s:o, s:o, s:o}", "mode",
+	return json_pack("{s:s, s:b, s:s?, s:o, s:o, s:o, s:o, s:o}", "mode",
 			 reads.staleness == WREP_STALE_BY_OPTION ? "eventual" : "fresh", "fresh",
 			 (int)(reads.staleness == WREP_NOT_STALE), "stale_because",
-			 reasons[reads.staleness], "late_nodes", late, "waits",
+			 fsd_freshness_reason(reads.staleness), "stale_periods",
+			 fsd_number_json(reads.stale_periods), "stale_ms",
+			 fsd_number_json(reads.stale_ms), "late_nodes", late, "waits",
 			 fsd_number_json(reads.waits), "timeouts", fsd_number_json(reads.timeouts));
 }

@@ -3,8 +3,8 @@
  *   /          a page for people (page.html), which asks for what follows
  *   /metrics   numbers for Prometheus
  *   /livez     200 unless a request is stuck, which only a restart ends
- *   /readyz    200 when databases can be opened here and no request is stuck, else 503
- *   /leader    200 when they can be written here, too, else 503 with the leader's address between nodes
+ *   /readyz    200 when databases can be opened here, no request is stuck and the node is not stale, else 503
+ *   /leader    200 when they can be opened and this node leads, else 503 with the leader's address between nodes
  *   /status    what `dqlitefs status --json` prints
  *   /events    what has happened: events.h; ?after=N: since then
  *   /history   how much was committed: history.h; the same
@@ -25,6 +25,7 @@
 #include <unistd.h>
 #include "daemon/control.h"
 #include "daemon/events.h"
+#include "daemon/freshness.h"
 #include "daemon/history.h"
 #include "daemon/metrics.h"
 #include "daemon/page.h"
@@ -77,11 +78,18 @@ static bool is_ready(struct fsd *fs, const struct rlog_status *status)
 
 static struct answer answer_ready(struct fsd *fs)
 {
+	struct wrep_reads_status reads;
 	struct rlog_status status;
+	char line[128];
 
 	rlog_status(wrep_log(fs->wrep), &status);
-	return is_ready(fs, &status) ? plain(MHD_HTTP_OK, "ready\n")
-				     : plain(MHD_HTTP_SERVICE_UNAVAILABLE, "not ready\n");
+	if (!is_ready(fs, &status))
+		return plain(MHD_HTTP_SERVICE_UNAVAILABLE, "not ready\n");
+	wrep_reads_status(fs->wrep, &reads);
+	if (!fsd_freshness_is_lost(reads.staleness))
+		return plain(MHD_HTTP_OK, "ready\n");
+	snprintf(line, sizeof(line), "stale: %s\n", fsd_freshness_reason(reads.staleness));
+	return plain(MHD_HTTP_SERVICE_UNAVAILABLE, line);
 }
 
 static struct answer answer_live(struct fsd_http *http)

@@ -80,6 +80,8 @@ static void write_reads(FILE *out, struct fsd *fs)
 	wrep_reads_status(fs->wrep, &reads);
 	number(out, "reads_fresh", reads.staleness == WREP_NOT_STALE,
 	       "Whether reads on this node see every change that has returned on another.");
+	count(out, "stale_periods_total", reads.stale_periods,
+	      "How often this node has become stale, its start included.");
 	number(out, "late_readers", reads.late_count,
 	       "Nodes that the commits of this node do not wait for, because they are late.");
 	count(out, "reader_waits_total", reads.waits,

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <time.h>
 #include "daemon/events.h"
+#include "daemon/freshness.h"
 #include "daemon/history.h"
 #include "daemon/listing.h"
 #include "daemon/vitals.h"
@@ -20,6 +21,7 @@
 #define LOOK_MS 1000
 #define NO_LEADER_MS 2000 /* an election is over by then */
 #define LEAD_EVENTS 20	  /* a minute */
+#define STALE_EVENTS 6	  /* a minute */
 #define GONE_LOOKS 2	  /* for so many a member is not connected that is gone */
 #define EXPIRED 4	  /* of closeness() */
 #define LAG_LOOKS \
@@ -55,7 +57,9 @@ struct fsd_watch {
 	unsigned member_count;
 	uint64_t committed[LAG_LOOKS]; /* the latest first */
 	struct wrep_health health;
-	bool has_looked, was_damaged;
+	bool has_looked, was_damaged, is_stale;
+	uint64_t stale_periods;
+	struct rlog_allowance stale_events;
 	unsigned looks;
 	uint64_t next_look_ms;
 	unsigned expires; /* as closeness() says */
@@ -311,6 +315,28 @@ static void look_at_databases(struct fsd_watch *w)
 		fsd_listing_look(w->databases);
 }
 
+/* The first period is the node's start, which has its own event. A period may be over before the look that finds it. */
+static void look_at_reads(struct fsd_watch *w)
+{
+	struct wrep_reads_status reads;
+
+	wrep_reads_status(w->fs->wrep, &reads);
+	if (!w->is_stale && reads.stale_periods > 1 && reads.stale_periods != w->stale_periods) {
+		if (!rlog_allowance_take(&w->stale_events, rlog_clock_ms(), STALE_EVENTS))
+			return; /* a later look tells */
+		w->is_stale = true;
+		fsd_events_add(w->fs->events, &(struct fsd_event){.kind = "stale"},
+			       "this node has become stale, so its reads may return old data: %s",
+			       fsd_freshness_reason(reads.staleness ? reads.staleness
+								    : reads.last_cause));
+	}
+	if (w->is_stale && !reads.staleness) {
+		w->is_stale = false;
+		tell(w, "fresh", "this node has caught up, and its reads are fresh again");
+	}
+	w->stale_periods = reads.stale_periods;
+}
+
 /* How close the end of the certificates is: 0 is far, EXPIRED is over. */
 static unsigned closeness(const struct rlog_tls_expiry *expiry)
 {
@@ -373,6 +399,7 @@ static void look(struct fsd_watch *w)
 	look_at_members(w);
 	look_at_membership(w);
 	look_at_databases(w);
+	look_at_reads(w);
 	fsd_vitals_look(w->fs->vitals, &w->status, &w->health);
 	if (w->health.disk_full != was_full)
 		tell(w, was_full ? "disk-free" : "disk-full",

@@ -67,6 +67,7 @@ unit_tests = {
   'test_walrepl_copy': [walrepl_inside, threads],
   'test_walrepl_describe': [walrepl_inside],
   'test_walrepl_entry': [walrepl_inside],
+  'test_walrepl_read_leases': [walrepl_inside],
   'test_walrepl_flock': [walrepl_inside],
   'test_walrepl_exclusive': [walrepl_inside, threads],
   'test_walrepl_footprint': [walrepl_inside, threads],

@@ -42,7 +42,9 @@ static void changed(void *ctx, uint64_t node, bool is_late)
 
 static int set_up(void **state)
 {
-	static const struct wrep_confirmation_effects effects = {send_note, release, changed, NULL};
+	static const struct wrep_confirmation_effects effects = {.send = send_note,
+								 .release = release,
+								 .changed = changed};
 
 	t = (__typeof__(t)){
 		.rules = wrep_confirmations_new(PATIENCE_MS, &effects),
@@ -62,7 +64,10 @@ static int tear_down(void **state)
 /* `readers`: 1 is B alone, 2 is B and C. */
 static struct wrep_notice notice(uint64_t subject, uint64_t version, unsigned readers)
 {
-	return (struct wrep_notice){subject, version, readers, {t.members[0], t.members[1]}};
+	return (struct wrep_notice){.subject = subject,
+				    .version = version,
+				    .count = readers,
+				    .readers = {t.members[0], t.members[1]}};
 }
 
 static void submit(uint64_t subject, uint64_t version, unsigned readers)

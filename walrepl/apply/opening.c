@@ -369,6 +369,8 @@ static void open_database(struct wrep *w, struct wrep_waiter *o, bool may_checkp
 			rc = 0;
 		wrep_reader_bar(db, 0); /* if this open has overtaken a transaction */
 	}
+	if (!rc && !may_checkpoint)
+		wrep_reader_overtakes(db);
 	if (!rc) {
 		pthread_mutex_lock(&db->lock);
 		rc = wrep_file_opened(f, o->flags, false, op);

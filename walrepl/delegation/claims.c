@@ -378,6 +378,9 @@ static void take_grant(struct wrep_claims *c, struct wrep_claim *claim,
 /* Lets the opens and the fence go on whose entries have been delivered. */
 static void check_index(struct wrep_claims *c, struct wrep_claim *claim)
 {
+	if (claim->open_until_ms && claim->is_answered &&
+	    claim->open_until_ms < c->progress_ms + c->timeout_ms)
+		claim->open_until_ms = c->progress_ms + c->timeout_ms;
 	if (!awaits_index(claim) || claim->index > c->delivered)
 		return;
 	if (claim->is_answered)
@@ -485,6 +488,9 @@ static void check_renewal(struct wrep_claims *c, struct wrep_claim *claim)
 
 void wrep_claims_tick(struct wrep_claims *c)
 {
+	if (c->delivered + c->received != c->progress)
+		c->progress_ms = c->now_ms;
+	c->progress = c->delivered + c->received;
 	if (c->now_ms < c->due_ms && (!c->awaited || c->delivered < c->awaited))
 		return;
 	c->due_ms = UINT64_MAX;
@@ -496,6 +502,7 @@ void wrep_claims_tick(struct wrep_claims *c)
 		check_renewal(c, claim);
 		if (claim->open_until_ms && claim->open_until_ms <= c->now_ms) {
 			claim->open_until_ms = 0;
+			c->opens_given_up++;
 			note_change(c, claim);
 		} else if (is_unneeded(claim) && claim->unused_ms + UNUSED_MS <= c->now_ms) {
 			note_change(c, claim);

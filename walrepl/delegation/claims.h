@@ -34,12 +34,13 @@ struct wrep_claim;
 /* Zero it, and set `session` and `timeout_ms`. */
 struct wrep_claims {
 	struct wrep_session *session;
-	unsigned timeout_ms; /* the longest that an open waits for the leader */
+	unsigned timeout_ms; /* an open waits so long for the leader, or for the next entry */
 	/* The owner keeps these current. */
 	uint64_t now_ms;
 	uint64_t delivering, delivered; /* the newest entries whose delivery has begun, and ended */
 	bool lags;   /* it is far behind the leader, so a recall ends a grant at once */
 	bool stalls; /* its disk hangs, so a recall ends any delegation at once */
+	uint64_t received;		/* the end of this node's Raft log */
 	/* After a change of these, the owner calls wrep_claims_report_all(). */
 	bool may_hold;
 	bool is_fresh;
@@ -50,7 +51,10 @@ struct wrep_claims {
 	unsigned held;	    /* claims that are not NONE */
 	unsigned contested; /* open databases whose writers may meet a fence */
 	uint64_t grants;    /* so far */
+	uint64_t opens_given_up; /* so far */
 	/* Private. */
+	uint64_t progress,
+		progress_ms; /* `delivered` plus `received`, and when a tick saw that change */
 	struct wrep_claim *by_id;
 	uint64_t *changed;
 	size_t changed_count, changed_room;

@@ -364,6 +364,7 @@ void wrep_delegations_tick(struct wrep *w)
 	rlog_status(w->log, &status);
 	pthread_mutex_lock(&d->lock);
 	d->log_delivered = status.delivered_index;
+	d->claims.received = status.last_index;
 	refresh(w, d);
 	wrep_session_tick(&d->session, d->claims.now_ms);
 	wrep_claims_tick(&d->claims);
@@ -542,4 +543,54 @@ void wrep_delegations_count(struct wrep *w, struct wrep_delegation_counts *out)
 			.is_recovering = d->sessions.term && wrep_sessions_recover(&d->sessions),
 		};
 	pthread_mutex_unlock(&d->lock);
+}
+
+/* ---- readers ------------------------------------------------------------------------------------- */
+
+unsigned wrep_delegation_session_ms(const struct wrep *w)
+{
+	return w->delegations->timeout_ms;
+}
+
+unsigned wrep_delegation_reader_ms(const struct wrep *w, uint64_t node, bool is_new)
+{
+	struct wrep_delegations *d = w->delegations;
+	unsigned left_ms = 0;
+
+	enter(w, d);
+	for (unsigned slot = 0; d->sessions.term && slot < RLOG_MEMBERS_MAX; slot++) {
+		const struct wrep_peer *p = &d->sessions.peers[slot];
+
+		if (p->node != node || p->state == WREP_PEER_FREE || p->state == WREP_PEER_LOST ||
+		    p->heard_ms + d->timeout_ms <= d->claims.now_ms)
+			continue;
+		if (!is_new || (!d->has_lost_holders && !wrep_sessions_recover(&d->sessions) &&
+				wrep_table_knows_reader(&d->table, slot)))
+			left_ms = (unsigned)(p->heard_ms + d->timeout_ms - d->claims.now_ms);
+	}
+	pthread_mutex_unlock(&d->lock);
+	return left_ms;
+}
+
+bool wrep_delegation_knows_readers(const struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+	uint64_t readers[RLOG_MEMBERS_MAX];
+	bool knows;
+
+	pthread_mutex_lock(&d->lock);
+	knows = wrep_claims_readers(&d->claims, id, readers) >= 0;
+	pthread_mutex_unlock(&d->lock);
+	return knows;
+}
+
+uint64_t wrep_delegation_opens_given_up(const struct wrep *w)
+{
+	struct wrep_delegations *d = w->delegations;
+	uint64_t count;
+
+	pthread_mutex_lock(&d->lock);
+	count = d->claims.opens_given_up;
+	pthread_mutex_unlock(&d->lock);
+	return count;
 }

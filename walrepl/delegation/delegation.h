@@ -47,6 +47,18 @@ struct wrep_rights wrep_delegations_disk_stalls(struct wrep *w, uint64_t stalled
 uint64_t wrep_delegation_next_unrenewed(struct wrep *w, bool *is_blocked);
 void wrep_delegation_renew(struct wrep *w, uint64_t id, uint8_t reason);
 
+/* ---- readers ------------------------------------------------------------------------------------- */
+
+/* The leader keeps the session of a silent node for so long. */
+unsigned wrep_delegation_session_ms(const struct wrep *w);
+/* On the leader: for how long `node` is certain to stay on the lists of readers; otherwise 0. With `is_new`, it is also 0
+ * until all holders know the node. */
+unsigned wrep_delegation_reader_ms(const struct wrep *w, uint64_t node, bool is_new);
+/* Has the leader told this node the readers of the file? */
+bool wrep_delegation_knows_readers(const struct wrep *w, uint64_t id);
+/* How often an open has gone on without the leader's answer, or without the entries that it names. */
+uint64_t wrep_delegation_opens_given_up(const struct wrep *w);
+
 /* ---- flock --------------------------------------------------------------------------------------- */
 
 /* Take and release the lock, which guards this node's flock claims too. The table is empty unless this node leads. */

@@ -426,3 +426,16 @@ unsigned wrep_table_open_nodes(const struct wrep_table *t, uint64_t id)
 
 	return e ? (unsigned)__builtin_popcount(e->open) : 0;
 }
+
+bool wrep_table_knows_reader(const struct wrep_table *t, unsigned slot)
+{
+	for (const struct wrep_table_entry *e = t->entries; e; e = e->hh.next) {
+		const uint32_t known = e->creator_until_ms   ? 0
+				       : e->holder == NOBODY ? UINT32_MAX
+							     : e->confirmed | bit(e->holder);
+
+		if (e->fresh & ~e->opening & ~known & bit((int)slot))
+			return false;
+	}
+	return true;
+}

@@ -58,6 +58,8 @@ void wrep_table_excuse(struct wrep_table *t);
 /* Node IDs: the holder of file `id`, or 0. Stores those that wait for it, and their number. */
 uint64_t wrep_table_holder(const struct wrep_table *t, uint64_t id,
 			   uint64_t waiting[RLOG_MEMBERS_MAX], unsigned *count);
+/* Does each holder know of the member in `slot`, where that reads its database? An open that still waits does not count. */
+bool wrep_table_knows_reader(const struct wrep_table *t, unsigned slot);
 /* How many nodes have the database open. */
 unsigned wrep_table_open_nodes(const struct wrep_table *t, uint64_t id);
 

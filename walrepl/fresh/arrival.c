@@ -12,6 +12,7 @@
 #include "db/naming.h"
 #include "db/table.h"
 #include "fresh/inside.h"
+#include "fresh/stale.h"
 #include "reads.h"
 
 #define BUSY_LIMIT_MS 30000U /* for an applier that is at work, perhaps on a very large file */
@@ -41,13 +42,22 @@ static void arrival_free(struct wrep_arrival *a)
 	free(a);
 }
 
+/* A question that fails stays unanswered, so its writer goes on waiting. */
+static void note_result(struct wrep *w, bool is_request, int rc)
+{
+	if (is_request && rc < 0)
+		wrep_stale_declare(w, WREP_STALE_GAVE_UP);
+}
+
 /* Ends the arrival, unless `rc` says that it waits. */
 static void go_on(struct wrep_arrival *a, int rc)
 {
 	if (rc == WREP_PENDING)
 		return;
-	if (a->op)
+	if (a->op) {
+		note_result(a->w, !a->subject, rc);
 		a->op->done(a->op, rc);
+	}
 	arrival_free(a);
 }
 
@@ -111,7 +121,7 @@ static int wait_in_lane(struct wrep_arrival *a, uint64_t lane)
 	return WREP_PENDING;
 }
 
-static struct wrep_op *take_overdue(struct wrep_fresh *f, uint64_t limit_ms)
+static struct wrep_op *take_overdue(struct wrep_fresh *f, uint64_t limit_ms, bool *is_request)
 {
 	struct wrep_op *op = NULL;
 	struct wrep_arrival *a;
@@ -122,6 +132,7 @@ static struct wrep_op *take_overdue(struct wrep_fresh *f, uint64_t limit_ms)
 			break;
 	if (a) {
 		op = a->op;
+		*is_request = !a->subject;
 		a->op = NULL;
 	}
 	pthread_mutex_unlock(&f->lock);
@@ -132,7 +143,7 @@ void wrep_arrivals_tick(struct wrep_fresh *f)
 {
 	uint64_t limit_ms = BUSY_LIMIT_MS;
 	struct wrep_op *op;
-	bool is_idle;
+	bool is_idle, is_request;
 
 	pthread_mutex_lock(&f->lock);
 	is_idle = LIST_EMPTY(&f->arrivals);
@@ -143,8 +154,10 @@ void wrep_arrivals_tick(struct wrep_fresh *f)
 		limit_ms = 0;
 	else if (wrep_queue_is_stuck(f->w->queue))
 		limit_ms = f->election_ms;
-	while ((op = take_overdue(f, limit_ms)))
+	while ((op = take_overdue(f, limit_ms, &is_request))) {
+		note_result(f->w, is_request, -ETIMEDOUT);
 		op->done(op, -ETIMEDOUT);
+	}
 }
 
 /* ---- the steps ------------------------------------------------------------------------------------- */
@@ -210,8 +223,10 @@ static int begin(struct wrep_arrival *a, bool is_synced)
 	const int rc =
 		is_synced || rlog_sync(a->w->log, &a->sync) ? catch_up_names(a) : WREP_PENDING;
 
-	if (rc != WREP_PENDING)
-		arrival_free(a);
+	if (rc == WREP_PENDING)
+		return rc;
+	note_result(a->w, !a->subject, rc);
+	arrival_free(a);
 	return rc;
 }
 

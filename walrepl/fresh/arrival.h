@@ -6,8 +6,8 @@
  *	3. The applier brings the one file up to date. A database that applications have open is skipped: its commits
  *	   have waited for this node already, and one of its readers may hold up the applier for minutes.
  *
- * A step with nothing to do costs no change of thread. A step that cannot finish is given up, and the request is served
- * with what the node has.
+ * A step with nothing to do costs no change of thread. A step that cannot finish is given up: the node declares itself
+ * stale, and the request is served with what the node has.
  */
 #ifndef WALREPL_FRESH_ARRIVAL_H
 #define WALREPL_FRESH_ARRIVAL_H

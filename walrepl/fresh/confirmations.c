@@ -7,13 +7,16 @@
 #define FORGET_MS 2000U		     /* a subject of which nothing is owed is kept so long */
 #define STALL_MS (4U * RLOG_TICK_MS) /* without a tick: this node has stood still */
 #define LATE_QUESTIONS 32U	     /* repeated in one tick */
+#define WAIVER_AGAIN_MS (RLOG_TICK_MS / 2) /* between two requests for a waiver */
 
 struct reader {
 	LIST_ENTRY(reader) link;
 	uint64_t id;
 	bool is_connected; /* as of the last tick */
 	bool has_spoken, is_eventual;
+	bool is_slow;			   /* this tick has repeated a question */
 	unsigned late_count, missed_count; /* of its debts */
+	uint64_t waived_until_ms, waiver_asked_ms;
 };
 
 /* What one reader owes of one subject. */
@@ -23,6 +26,7 @@ struct debt {
 	uint64_t asked, committed, shown; /* versions */
 	uint64_t asked_ms, due_ms;
 	bool is_late, is_missed;
+	bool is_guess;	/* the node may be no reader at all */
 	bool is_locked; /* the reader has said so since its last confirmation */
 	/* While it is late: a version whose confirmation would be in time until `due_ms`; 0: none. */
 	uint64_t trial;
@@ -39,6 +43,7 @@ struct subject {
 struct wrep_confirmations {
 	struct wrep_confirmation_effects effects;
 	unsigned patience_ms;
+	unsigned waiver_limit_ms; /* 0: no waivers are needed */
 	struct subject *subjects;
 	LIST_HEAD(, reader) readers;
 	uint64_t ticked_ms;
@@ -161,25 +166,92 @@ static void send_question(struct wrep_confirmations *c, uint64_t subject, const 
 	c->effects.send(c->effects.ctx, d->reader->id, &note);
 }
 
-static bool holds_up(const struct subject *s, uint64_t version)
+static void ask_for_waiver(struct wrep_confirmations *c, struct reader *r, uint64_t now_ms)
 {
-	const struct debt *d;
-
-	LIST_FOREACH(d, &s->debts, link)
-		if (!d->is_late && d->committed >= version && d->shown < version)
-			return true;
-	return false;
+	if (c->waiver_limit_ms && (r->late_count || r->is_slow) &&
+	    now_ms - r->waiver_asked_ms >= WAIVER_AGAIN_MS) {
+		r->waiver_asked_ms = now_ms;
+		c->effects.ask_for_waiver(c->effects.ctx, r->id, r->late_count);
+	}
+	r->is_slow = false;
 }
 
-static void release_waits(struct wrep_confirmations *c, struct subject *s, bool all)
+static void cancel_debt(struct wrep_confirmations *c, struct debt *d)
+{
+	set_late(c, d, false);
+	LIST_REMOVE(d, link);
+	free(d);
+}
+
+enum lack { LACKS_NOTHING, LACKS_WAIVER, LACKS_CONFIRMATION };
+
+static enum lack lack_of(const struct wrep_confirmations *c, const struct subject *s,
+			 uint64_t version, uint64_t now_ms)
+{
+	enum lack lack = LACKS_NOTHING;
+	const struct debt *d;
+
+	LIST_FOREACH(d, &s->debts, link) {
+		if (d->committed < version || d->shown >= version ||
+		    now_ms < d->reader->waived_until_ms)
+			continue;
+		if (!d->is_late)
+			return LACKS_CONFIRMATION;
+		if (c->waiver_limit_ms)
+			lack = LACKS_WAIVER;
+	}
+	return lack;
+}
+
+static void release(struct wrep_confirmations *c, struct wrep_confirmation_wait *w)
+{
+	LIST_REMOVE(w, link);
+	c->effects.release(c->effects.ctx, w);
+}
+
+/* `passed_ms`: since the last tick, if this is one. */
+static void release_waits(struct wrep_confirmations *c, struct subject *s, uint64_t now_ms,
+			  unsigned passed_ms)
 {
 	for (struct wrep_confirmation_wait *w = LIST_FIRST(&s->waits), *next; w; w = next) {
+		const enum lack lack = lack_of(c, s, w->version, now_ms);
+
 		next = LIST_NEXT(w, link);
-		if (all || !holds_up(s, w->version)) {
-			LIST_REMOVE(w, link);
-			c->effects.release(c->effects.ctx, w);
+		if (lack == LACKS_WAIVER)
+			w->unwaived_ms += passed_ms;
+		if (lack == LACKS_WAIVER && w->unwaived_ms >= c->waiver_limit_ms) {
+			c->effects.abandoned(c->effects.ctx);
+			release(c, w);
+		} else if (lack == LACKS_NOTHING) {
+			release(c, w);
 		}
 	}
+}
+
+/* ---- waivers --------------------------------------------------------------------------------------- */
+
+void wrep_confirmations_need_waivers(struct wrep_confirmations *c, unsigned limit_ms)
+{
+	c->waiver_limit_ms = limit_ms;
+}
+
+void wrep_confirmations_waived(struct wrep_confirmations *c, uint64_t node, uint64_t until_ms,
+			       uint64_t now_ms)
+{
+	struct reader *r = reader_of(c, node);
+	const bool is_news = r->waived_until_ms <= now_ms;
+
+	r->waived_until_ms = until_ms;
+	for (struct subject *s = c->subjects; s && is_news; s = s->hh.next)
+		release_waits(c, s, now_ms, 0);
+}
+
+void wrep_confirmations_forget_waivers(struct wrep_confirmations *c)
+{
+	struct reader *r;
+
+	LIST_FOREACH(r, &c->readers, link)
+		r->waived_until_ms = r->waiver_asked_ms = 0;
 }
 
 /* ---- a change -------------------------------------------------------------------------------------- */
@@ -238,16 +310,21 @@ bool wrep_confirmations_await(struct wrep_confirmations *c, const struct wrep_no
 		if (d->shown >= notice->version)
 			continue;
 		/* A node that is not awaited is still asked, and its answer changes that. */
+		d->is_guess = notice->is_guess && (d->is_guess || !is_owed(d));
 		if (is_awaited(d->reader, contact))
 			owe(c, d, notice->version, contact->connected, now_ms);
+		else if (c->waiver_limit_ms && !d->reader->is_eventual)
+			owe(c, d, notice->version, false, now_ms);
+		ask_for_waiver(c, d->reader, now_ms);
 		if (contact->connected && d->asked < notice->version) {
 			d->asked = notice->version;
 			send_question(c, s->id, d, notice->version, WREP_CONFIRM_COMMITTED);
 		}
 	}
-	if (!holds_up(s, notice->version))
+	if (lack_of(c, s, notice->version, now_ms) == LACKS_NOTHING)
 		return false;
 	wait->version = notice->version;
+	wait->unwaived_ms = 0;
 	LIST_INSERT_HEAD(&s->waits, wait, link);
 	c->waits++;
 	return true;
@@ -268,17 +345,15 @@ static void confirmed(struct wrep_confirmations *c, struct debt *d, uint64_t ver
 		d->due_ms = now_ms + c->patience_ms;
 }
 
-static void cancel_debts(struct wrep_confirmations *c, const struct reader *r)
+static void cancel_debts(struct wrep_confirmations *c, const struct reader *r, uint64_t now_ms)
 {
 	for (struct subject *s = c->subjects; s; s = s->hh.next) {
 		struct debt *d = find_debt(s, r);
 
 		if (!d)
 			continue;
-		set_late(c, d, false);
-		LIST_REMOVE(d, link);
-		free(d);
-		release_waits(c, s, false);
+		cancel_debt(c, d);
+		release_waits(c, s, now_ms, 0);
 	}
 }
 
@@ -293,10 +368,10 @@ void wrep_confirmations_heard(struct wrep_confirmations *c, uint64_t node,
 	r->has_spoken = true;
 	r->is_eventual = note->kind == WREP_FRESH_EVENTUAL;
 	if (r->is_eventual && !was_eventual) {
-		cancel_debts(c, r);
+		cancel_debts(c, r, now_ms);
 	} else if (d && note->kind == WREP_FRESH_SHOWN) {
 		confirmed(c, d, note->version, now_ms);
-		release_waits(c, s, false);
+		release_waits(c, s, now_ms, 0);
 	} else if (d && note->kind == WREP_FRESH_ASK_AGAIN) {
 		d->asked = d->committed;
 		if (is_owed(d))
@@ -317,7 +392,7 @@ struct tick {
 };
 
 static void update_readers(struct wrep_confirmations *c, const struct rlog_contact *members,
-			   unsigned count)
+			   unsigned count, uint64_t now_ms)
 {
 	for (struct reader *r = LIST_FIRST(&c->readers), *next; r; r = next) {
 		bool is_member = false;
@@ -328,8 +403,11 @@ static void update_readers(struct wrep_confirmations *c, const struct rlog_conta
 			is_member |= members[i].id == r->id;
 			r->is_connected |= members[i].id == r->id && members[i].connected;
 		}
+		if (c->waiver_limit_ms &&
+		    !r->is_connected) /* it may come back with another option */
+			r->is_eventual = false;
 		if (!is_member) {
-			cancel_debts(c, r);
+			cancel_debts(c, r, now_ms);
 			LIST_REMOVE(r, link);
 			free(r);
 		}
@@ -361,7 +439,19 @@ static void tick_debt(struct wrep_confirmations *c, const struct subject *s, str
 	if (d->is_late && t->late_questions++ >= LATE_QUESTIONS)
 		return;
 	d->asked_ms = t->now_ms;
+	r->is_slow = true;
 	send_question(c, s->id, d, d->committed, WREP_CONFIRM_COMMITTED | WREP_CONFIRM_REPEATED);
+}
+
+/* A suspended node catches up with everything by itself, so one debt is enough to remember that it is away. */
+static bool is_void(const struct wrep_confirmations *c, const struct subject *s,
+		    const struct debt *d, uint64_t now_ms)
+{
+	const struct reader *r = d->reader;
+
+	if (d->is_guess && !c->effects.may_read(c->effects.ctx, s->id, r->id))
+		return true;
+	return !r->is_connected && now_ms < r->waived_until_ms && r->missed_count > d->is_missed;
 }
 
 void wrep_confirmations_tick(struct wrep_confirmations *c, const struct rlog_contact *members,
@@ -369,23 +459,29 @@ void wrep_confirmations_tick(struct wrep_confirmations *c, const struct rlog_con
 {
 	const uint64_t gap_ms = c->ticked_ms ? now_ms - c->ticked_ms : 0;
 	struct tick t = {.now_ms = now_ms, .stalled_ms = gap_ms > STALL_MS ? gap_ms : 0};
+	struct reader *r;
 
 	c->ticked_ms = now_ms;
-	update_readers(c, members, count);
+	update_readers(c, members, count, now_ms);
 	for (struct subject *s = c->subjects, *next; s; s = next) {
 		bool owes = false;
-		struct debt *d;
 
 		next = s->hh.next;
-		LIST_FOREACH(d, &s->debts, link) {
-			if (is_owed(d))
+		for (struct debt *d = LIST_FIRST(&s->debts), *after; d; d = after) {
+			after = LIST_NEXT(d, link);
+			if (is_owed(d) && is_void(c, s, d, now_ms)) {
+				cancel_debt(c, d);
+			} else if (is_owed(d)) {
 				tick_debt(c, s, d, &t);
-			owes |= is_owed(d);
+				owes = true;
+			}
 		}
-		release_waits(c, s, false);
+		release_waits(c, s, now_ms, (unsigned)(gap_ms - t.stalled_ms));
 		if (!owes && now_ms - s->used_ms >= FORGET_MS)
 			forget_subject(c, s);
 	}
+	LIST_FOREACH(r, &c->readers, link)
+		ask_for_waiver(c, r, now_ms);
 }
 
 /* ---- beginning and end ----------------------------------------------------------------------------- */
@@ -408,7 +504,8 @@ void wrep_confirmations_free(struct wrep_confirmations *c)
 		return;
 	for (struct subject *s = c->subjects, *next; s; s = next) {
 		next = s->hh.next;
-		release_waits(c, s, true);
+		while (!LIST_EMPTY(&s->waits))
+			release(c, LIST_FIRST(&s->waits));
 		forget_subject(c, s);
 	}
 	for (struct reader *r = LIST_FIRST(&c->readers), *next; r; r = next) {

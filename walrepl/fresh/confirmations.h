@@ -12,6 +12,10 @@
  * until it has made up for the subjects that it *missed*, it is late at once for every other one, and delays the writer
  * only once. A subject that is merely locked by an application there (WREP_FRESH_LOCKED) does not count as missed.
  *
+ * With read leases (stale.h), being late is not enough. The wait ends only while this node has a *waiver*: the leader's word
+ * that the reader has no lease, and so knows that it is stale. If no leader answers, the wait is *abandoned* after a limit.
+ * A reader that has lost its lease already is waived before it is late, so it does not cost every writer the patience.
+ *
  * Pure: no thread, no lock and no clock. Times are in milliseconds of one clock. One caller at a time.
  */
 #ifndef WALREPL_FRESH_CONFIRMATIONS_H
@@ -31,6 +35,7 @@ struct wrep_confirmations;
 /* One wait. The caller provides the memory, until `release`. The fields are private. */
 struct wrep_confirmation_wait {
 	uint64_t version;
+	unsigned unwaived_ms; /* for so long it has lacked nothing but waivers */
 	LIST_ENTRY(wrep_confirmation_wait) link;
 };
 
@@ -41,12 +46,19 @@ struct wrep_confirmation_effects {
 	void (*release)(void *ctx, struct wrep_confirmation_wait *wait);
 	/* The node has become late for a first subject, or is late for none any more. */
 	void (*changed)(void *ctx, uint64_t node, bool is_late);
+	/* These three are called only after wrep_confirmations_need_waivers(). */
+	/* Unless the node `is_late`, the leader is to grant it only if the node has no lease anyway. */
+	void (*ask_for_waiver)(void *ctx, uint64_t node, bool is_late);
+	void (*abandoned)(void *ctx); /* a wait is about to be released without a waiver */
+	/* False: the node has turned out to be no reader of a subject whose readers were a guess. */
+	bool (*may_read)(void *ctx, uint64_t subject, uint64_t node);
 	void *ctx;
 };
 
 /* A change, and the nodes that read it. */
 struct wrep_notice {
 	uint64_t subject, version;
+	bool is_guess; /* the readers are not known, so all members are listed */
 	unsigned count;
 	struct rlog_contact readers[RLOG_MEMBERS_MAX];
 };
@@ -63,6 +75,13 @@ struct wrep_confirmations *wrep_confirmations_new(unsigned patience_ms,
 						  const struct wrep_confirmation_effects *effects);
 /* Releases all waits. Accepts NULL. */
 void wrep_confirmations_free(struct wrep_confirmations *c);
+
+/* From now on a late reader holds up a wait until there is a waiver, for at most `limit_ms`, which is not 0. */
+void wrep_confirmations_need_waivers(struct wrep_confirmations *c, unsigned limit_ms);
+/* A waiver has arrived, which is valid before `until_ms`. */
+void wrep_confirmations_waived(struct wrep_confirmations *c, uint64_t node, uint64_t until_ms,
+			       uint64_t now_ms);
+void wrep_confirmations_forget_waivers(struct wrep_confirmations *c);
 
 /* The change is submitted. Asking now saves a message's delay after the commit. */
 void wrep_confirmations_ask(struct wrep_confirmations *c, const struct wrep_notice *notice,

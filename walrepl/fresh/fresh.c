@@ -14,11 +14,13 @@
 #include "fresh/inside.h"
 #include "fresh/names.h"
 #include "fresh/reader.h"
+#include "fresh/stale.h"
 #include "reads.h"
 
 /* A writer reminds a late node once in WREP_CONFIRM_LATE_AGAIN_MS. */
 #define UNAWAITED_MS (WREP_CONFIRM_LATE_AGAIN_MS * 3 / 2)
 #define GREET_AGAIN_MS 2000U
+#define FORMAT_READ_LEASES 7U
 
 static void nudged(struct rlog_sync *sync, int result)
 {
@@ -35,10 +37,11 @@ int wrep_fresh_new(struct wrep *w)
 	f->w = w;
 	f->election_ms = w->config.log.election_timeout_ms ? w->config.log.election_timeout_ms
 							   : RLOG_ELECTION_TIMEOUT_MS;
+	f->started_ms = wrep_now_ms();
 	f->nudge.done = nudged;
 	pthread_mutex_init(&f->lock, NULL);
 	w->fresh = f;
-	return wrep_gates_start(f);
+	return wrep_stale_new(w) ? -ENOMEM : wrep_gates_start(f);
 }
 
 void wrep_fresh_stop(struct wrep *w)
@@ -51,18 +54,33 @@ void wrep_fresh_free(struct wrep *w)
 	if (!w->fresh)
 		return;
 	wrep_gates_stop(w->fresh);
+	wrep_stale_free(w);
 	pthread_mutex_destroy(&w->fresh->lock);
 	free(w->fresh);
 }
 
 /* ---- raftlog's callbacks --------------------------------------------------------------------------- */
 
-void wrep_fresh_viewed(struct wrep *w)
+/* Until the replica is opened, w->log may not be set. The next tick comes back here. */
+void wrep_fresh_opened(struct wrep *w)
 {
-	/* Until the replica is opened, w->log may not be set. The next tick comes back here. */
-	if (!atomic_load(&w->fresh->is_on) && wrep_opened(w) &&
-	    rlog_format_needed(w->log) >= RLOG_FORMAT_DELEGATIONS)
-		atomic_store(&w->fresh->is_on, true);
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+	struct wrep_fresh *f = w->fresh;
+
+	if (!wrep_opened(w))
+		return;
+	atomic_store(&f->has_peers, rlog_contacts(w->log, members) > 1);
+	if (rlog_format_needed(w->log) >= RLOG_FORMAT_DELEGATIONS)
+		atomic_store(&f->is_on, true);
+	if (rlog_format_needed(w->log) >= FORMAT_READ_LEASES)
+		atomic_store(&f->may_lease, true);
+}
+
+void wrep_fresh_viewed(struct wrep *w, const struct rlog_view *view)
+{
+	wrep_fresh_opened(w);
+	wrep_stale_viewed(w, view);
+	wrep_gates_viewed(w->fresh, view);
 }
 
 static void say_mode(struct wrep *w, uint64_t node)
@@ -71,14 +89,6 @@ static void say_mode(struct wrep *w, uint64_t node)
 									      : WREP_FRESH_HELLO};
 
 	wrep_fresh_post(w, node, &note);
-}
-
-static bool votes(const struct wrep *w, const struct rlog_contact *members, unsigned count)
-{
-	for (unsigned i = 0; i < count; i++)
-		if (members[i].id == w->node_id)
-			return members[i].role == RLOG_VOTER;
-	return false;
 }
 
 /* Tells each member whether to wait for this node: when a connection is up, and again in case that note was lost. */
@@ -112,12 +122,14 @@ void wrep_fresh_tick(struct wrep *w)
 	struct wrep_fresh *f = w->fresh;
 	unsigned count;
 
-	wrep_fresh_viewed(w);
+	if (!wrep_opened(w))
+		return;
+	wrep_fresh_opened(w);
+	wrep_stale_tick(w);
 	if (!atomic_load(&f->is_on))
 		return;
 	count = rlog_contacts(w->log, members);
-	if (w->config.eventual_reads || !votes(w, members, count))
-		greet(f, members, count);
+	greet(f, members, count);
 	wrep_gates_tick(f, members, count);
 	wrep_arrivals_tick(f);
 }
@@ -145,13 +157,14 @@ static void asked(struct wrep *w, uint64_t from, const struct wrep_fresh_note *n
 	if (note->flags & WREP_CONFIRM_REPEATED)
 		wrep_reader_excuse(w, from, note);
 	if (!wrep_is_ready(w)) {
-		/* No application can read. An open waits until the node is ready, and then catches up. */
+		/* An open waits until the node is ready, and then catches up. */
 		const struct wrep_fresh_note answer = {
 			.kind = is_committed ? WREP_FRESH_SHOWN : WREP_FRESH_ASK_AGAIN,
 			.subject = note->subject,
 			.version = note->version,
 		};
 
+		wrep_stale_declare(w, WREP_STALE_CATCHING_UP);
 		wrep_fresh_post(w, from, &answer);
 	} else if (note->subject & WREP_SUBJECT_NAMES) {
 		wrep_fresh_names_asked(w, from, note);
@@ -166,37 +179,18 @@ bool wrep_fresh_told(struct wrep *w, uint64_t from, const struct rlog_note *byte
 
 	if (!wrep_fresh_note_decode(bytes, &note))
 		return wrep_fresh_note_is_ours(bytes);
-	if (note.kind != WREP_FRESH_CONFIRM)
+	if (note.kind == WREP_FRESH_CONFIRM) {
+		if (wrep_opened(w))
+			asked(w, from, &note);
+	} else if (note.kind < WREP_FRESH_RENEW || note.kind == WREP_FRESH_SUSPENDED) {
 		wrep_gates_heard(w->fresh, from, &note);
-	else if (wrep_opened(w))
-		asked(w, from, &note);
+	} else if (wrep_opened(w)) {
+		wrep_stale_told(w, from, &note);
+	}
 	return true;
 }
 
 /* ---- status ---------------------------------------------------------------------------------------- */
-
-static enum wrep_staleness staleness(struct wrep *w)
-{
-	struct rlog_contact members[RLOG_MEMBERS_MAX];
-	bool knows_leader;
-
-	pthread_mutex_lock(&w->lock);
-	knows_leader = w->view.leader_id;
-	pthread_mutex_unlock(&w->lock);
-	if (w->config.eventual_reads)
-		return WREP_STALE_BY_OPTION;
-	if (!knows_leader)
-		return WREP_STALE_NO_LEADER;
-	if (!wrep_is_ready(w))
-		return WREP_STALE_CATCHING_UP;
-	if (!atomic_load(&w->fresh->is_on) && rlog_contacts(w->log, members) > 1)
-		return WREP_STALE_OLD_FORMAT;
-	if (wrep_has_no_space(w))
-		return WREP_STALE_NO_SPACE;
-	if (wrep_now_ms() < atomic_load(&w->fresh->unawaited_until_ms))
-		return WREP_STALE_LATE;
-	return WREP_NOT_STALE;
-}
 
 void wrep_reads_status(struct wrep *w, struct wrep_reads_status *out)
 {
@@ -207,9 +201,14 @@ void wrep_reads_status(struct wrep *w, struct wrep_reads_status *out)
 	if (f->confirmations)
 		wrep_confirmations_count(f->confirmations, &counts);
 	pthread_mutex_unlock(&f->lock);
-	*out = (struct wrep_reads_status){.staleness = staleness(w),
-					  .waits = counts.waits,
+	*out = (struct wrep_reads_status){.waits = counts.waits,
 					  .timeouts = counts.timeouts,
 					  .late_count = counts.late_count};
 	memcpy(out->late, counts.late, sizeof out->late);
+	wrep_stale_describe(w, out);
+	if (w->config.eventual_reads) {
+		out->staleness = out->last_cause = WREP_STALE_BY_OPTION;
+		out->stale_periods = 1;
+		out->stale_ms = wrep_now_ms() - f->started_ms;
+	}
 }

@@ -2,7 +2,8 @@
  *
  * There are two ways. What the kernel uses without asking the daemon is *pushed*: the writer's answer waits (gate.h) until
  * the other nodes confirm the change (reader.h, names.h). That covers open databases, and the names of databases and
- * directories. Everything else is *pulled*: the reader's request catches up first (arrival.h).
+ * directories. Everything else is *pulled*: the reader's request catches up first (arrival.h). A node
+ * on which either way fails is stale (stale.h).
  *
  * This header connects the folder to the replica.
  */
@@ -12,12 +13,13 @@
 #include "base/wrep.h"
 
 int wrep_fresh_new(struct wrep *w); /* 0 or -ENOMEM */
+void wrep_fresh_opened(struct wrep *w); /* w->log is set */
 void wrep_fresh_stop(
 	struct wrep *w); /* raftlog has stopped: no answer waits for a reader any more */
 void wrep_fresh_free(struct wrep *w);
 
 /* As raftlog's callbacks `view`, `tick` and `told`. The last returns false for a note of another folder. */
-void wrep_fresh_viewed(struct wrep *w);
+void wrep_fresh_viewed(struct wrep *w, const struct rlog_view *view);
 void wrep_fresh_tick(struct wrep *w);
 bool wrep_fresh_told(struct wrep *w, uint64_t from, const struct rlog_note *bytes);
 

@@ -8,8 +8,11 @@
 #include "base/report.h"
 #include "db/permission.h"
 #include "db/table.h"
+#include "delegation/delegation.h"
 #include "fresh/confirmations.h"
 #include "fresh/inside.h"
+#include "fresh/lessor.h"
+#include "fresh/stale.h"
 #include "sqlite/names.h"
 
 /* It opens when both the op has ended and the wait is released, in either order. */
@@ -18,6 +21,7 @@ struct wrep_gate {
 	struct wrep_op *application; /* NULL: it has been told of a failure */
 	struct wrep_confirmation_wait wait;
 	_Atomic unsigned closed;
+	int result; /* set before the wait is released */
 	SLIST_ENTRY(wrep_gate) link;
 };
 
@@ -26,7 +30,7 @@ static void pass(struct wrep_gate *gate)
 	if (atomic_fetch_sub(&gate->closed, 1) != 1)
 		return;
 	if (gate->application)
-		gate->application->done(gate->application, 0);
+		gate->application->done(gate->application, gate->result);
 	free(gate);
 }
 
@@ -52,6 +56,9 @@ static struct wrep_op *gate_for(struct wrep_fresh *f, const struct wrep_notice *
 	*gate = (struct wrep_gate){.op = *op, .application = op, .closed = 2};
 	gate->op.done = op_done;
 	pthread_mutex_lock(&f->lock);
+	if (f->confirmations && wrep_fresh_has_leases(f))
+		wrep_confirmations_need_waivers(f->confirmations,
+						wrep_delegation_session_ms(f->w) * 3 / 2);
 	waits = f->confirmations &&
 		wrep_confirmations_await(f->confirmations, notice, &gate->wait, wrep_now_ms());
 	pthread_mutex_unlock(&f->lock);
@@ -76,6 +83,20 @@ static struct wrep_op *gate_for_all(struct wrep *w, uint64_t subject, uint64_t i
 
 /* ---- commits --------------------------------------------------------------------------------------- */
 
+/* Without a lease, the leader may have admitted readers of which it could not tell this node. */
+static bool knows_readers(struct wrep *w, uint64_t id)
+{
+	return !wrep_fresh_has_leases(w->fresh) ||
+	       (wrep_stale_has_lease(w) && wrep_delegation_knows_readers(w, id));
+}
+
+static bool is_among(uint64_t id, const uint64_t *ids, unsigned count)
+{
+	while (count && ids[count - 1] != id)
+		count--;
+	return count;
+}
+
 /* False: the database has no readers on other nodes. */
 static bool find_readers(struct wrep_db *db, struct wrep_notice *notice)
 {
@@ -86,18 +107,17 @@ static bool find_readers(struct wrep_db *db, struct wrep_notice *notice)
 	/* A regular file is consistent from close to open: its open catches up (arrival.h). */
 	if (!atomic_load(&db->w->fresh->is_on) || wrep_db_is_plain(db))
 		return false;
+	notice->is_guess = !knows_readers(db->w, db->id);
 	id_count = wrep_delegation_readers(db, ids);
-	if (!id_count)
+	if (!id_count && !notice->is_guess)
 		return false;
 	member_count = rlog_contacts(db->w->log, members);
 	notice->subject = db->id;
 	notice->count = 0;
 	for (unsigned m = 0; m < member_count; m++)
-		for (unsigned i = 0; i < id_count; i++)
-			if (ids[i] == members[m].id && ids[i] != db->w->node_id) {
-				notice->readers[notice->count++] = members[m];
-				break;
-			}
+		if (members[m].id != db->w->node_id &&
+		    (notice->is_guess || is_among(members[m].id, ids, id_count)))
+			notice->readers[notice->count++] = members[m];
 	return notice->count;
 }
 
@@ -171,11 +191,38 @@ static bool changes_kept_name(struct wrep *w, const struct wrep_entry *e, struct
 	return replaces_database;
 }
 
+static bool is_open_database(struct wrep_db *db)
+{
+	bool is;
+
+	if (!is_database(db))
+		return false;
+	pthread_mutex_lock(&db->lock);
+	is = db->opens;
+	pthread_mutex_unlock(&db->lock);
+	return is;
+}
+
+static bool removes_open_database(struct wrep *w, const struct wrep_entry *e, struct wrep_db *db)
+{
+	struct wrep_db *replaced;
+	bool removes;
+
+	if (e->type != WREP_ENTRY_RENAME)
+		return e->type == WREP_ENTRY_UNLINK && is_open_database(db);
+	replaced = wrep_db_by_name(w, e->name);
+	removes = is_open_database(replaced);
+	wrep_db_unref(replaced);
+	return removes;
+}
+
 void wrep_gate_names(struct wrep *w, const struct wrep_entry *e, uint64_t index, struct wrep_db *db,
 		     struct wrep_op **op)
 {
 	const uint64_t id = db && e->type == WREP_ENTRY_SETATTR ? db->id : 0;
 
+	if (!op && removes_open_database(w, e, db))
+		atomic_store(&w->fresh->open_removed, index);
 	if (!op)
 		atomic_store(&w->fresh->foreign_names, index);
 	else if (*op && atomic_load(&w->fresh->is_on) && changes_kept_name(w, e, db))
@@ -199,6 +246,32 @@ static void release(void *ctx, struct wrep_confirmation_wait *wait) UNCHECKED
 	struct wrep_fresh *f = ctx;
 
 	SLIST_INSERT_HEAD(&f->released, gate, link);
+}
+
+static void ask_for_waiver(void *ctx, uint64_t node, bool is_late) UNCHECKED
+{
+	const struct wrep_fresh *f = ctx;
+	const struct wrep_fresh_note note = {.kind = WREP_FRESH_SUSPEND,
+					     .flags = is_late ? 0 : WREP_SUSPEND_IF_OUT,
+					     .subject = node,
+					     .version = wrep_now_ms()};
+
+	if (f->leader)
+		wrep_fresh_post(f->w, f->leader, &note);
+}
+
+static void abandoned(void *ctx)
+{
+	wrep_stale_declare(((const struct wrep_fresh *)ctx)->w, WREP_STALE_GAVE_UP);
+}
+
+static bool may_read(void *ctx, uint64_t subject, uint64_t node)
+{
+	struct wrep *w = ((const struct wrep_fresh *)ctx)->w;
+	uint64_t ids[RLOG_MEMBERS_MAX];
+
+	return !knows_readers(w, subject) ||
+	       is_among(node, ids, wrep_delegation_readers_of(w, subject, ids));
 }
 
 static void log_change(void *ctx, uint64_t node, bool is_late)
@@ -231,6 +304,9 @@ int wrep_gates_start(struct wrep_fresh *f) UNCHECKED /* no other thread knows it
 	const struct wrep_confirmation_effects effects = {.send = send_note,
 							  .release = release,
 							  .changed = log_change,
+							  .ask_for_waiver = ask_for_waiver,
+							  .abandoned = abandoned,
+							  .may_read = may_read,
 							  .ctx = f};
 	/* A deadline is noticed up to one tick late. */
 	const unsigned patience_ms =
@@ -242,17 +318,38 @@ int wrep_gates_start(struct wrep_fresh *f) UNCHECKED /* no other thread knows it
 
 void wrep_gates_stop(struct wrep_fresh *f)
 {
+	struct wrep_gate *gate;
+
 	pthread_mutex_lock(&f->lock);
 	wrep_confirmations_free(f->confirmations);
 	f->confirmations = NULL;
+	SLIST_FOREACH(gate, &f->released, link)
+		gate->result = -EIO;
 	unlock_and_answer(f);
+}
+
+/* A new leader knows of no suspension. */
+void wrep_gates_viewed(struct wrep_fresh *f, const struct rlog_view *view)
+{
+	pthread_mutex_lock(&f->lock);
+	if (f->confirmations && (view->leader_id != f->leader || view->term != f->term)) {
+		f->leader = view->leader_id;
+		f->term = view->term;
+		f->viewed_ms = wrep_now_ms();
+		wrep_confirmations_forget_waivers(f->confirmations);
+	}
+	pthread_mutex_unlock(&f->lock);
 }
 
 void wrep_gates_heard(struct wrep_fresh *f, uint64_t from, const struct wrep_fresh_note *note)
 {
 	pthread_mutex_lock(&f->lock);
-	if (f->confirmations)
+	if (f->confirmations && note->kind != WREP_FRESH_SUSPENDED)
 		wrep_confirmations_heard(f->confirmations, from, note, wrep_now_ms());
+	else if (f->confirmations && from == f->leader && note->version >= f->viewed_ms)
+		wrep_confirmations_waived(f->confirmations, note->subject,
+					  note->version + WREP_SUSPENSION_MS * 15 / 16,
+					  wrep_now_ms());
 	unlock_and_answer(f);
 }
 

@@ -1,7 +1,7 @@
 /* The writer's side of fresh reads: the answer to a committed change waits until the other nodes show the change.
  *
  * Only the answer waits. The change is installed as always, so to the rest of this node the application merely looks
- * slow: it still holds SQLite's locks. A gate never changes the result.
+ * slow: it still holds SQLite's locks. A gate changes the result only when the node stops: then the outcome is unknown.
  */
 #ifndef WALREPL_FRESH_GATE_H
 #define WALREPL_FRESH_GATE_H
@@ -32,7 +32,8 @@ void wrep_gate_names(struct wrep *w, const struct wrep_entry *e, uint64_t index,
 /* ---- for fresh.c; no lock held ---- */
 
 int wrep_gates_start(struct wrep_fresh *f); /* 0 or -ENOMEM */
-void wrep_gates_stop(struct wrep_fresh *f); /* no answer waits any more */
+void wrep_gates_stop(struct wrep_fresh *f); /* the answers that still wait become -EIO */
+void wrep_gates_viewed(struct wrep_fresh *f, const struct rlog_view *view);
 void wrep_gates_heard(struct wrep_fresh *f, uint64_t from, const struct wrep_fresh_note *note);
 void wrep_gates_tick(struct wrep_fresh *f, const struct rlog_contact *members, unsigned count);
 

@@ -12,22 +12,30 @@
 struct wrep_arrival;
 struct wrep_confirmations;
 struct wrep_gate;
+struct wrep_stale;
 
 struct wrep_fresh {
 	struct wrep *w;
 	unsigned election_ms;
-	_Atomic bool is_on; /* the log has reached the format level */
+	uint64_t started_ms;
+	struct wrep_stale *stale;
+	_Atomic bool is_on;	/* the log has reached the format level of fresh reads */
+	_Atomic bool may_lease; /* ... and that of read leases */
+	_Atomic bool has_peers;
 	/* The last entry of another node that has changed a name or an attribute. */
 	_Atomic uint64_t foreign_names;
+	/* The last entry of another node that has removed or replaced a database that is open here. */
+	_Atomic uint64_t open_removed;
 	/* Until then a writer is known not to wait for this node. */
 	_Atomic uint64_t unawaited_until_ms;
 
-	pthread_mutex_t
-		lock; /* taken after a database's; only rlog_post() and log lines under it */
+	pthread_mutex_t lock; /* taken after a database's, and before that of stale.c */
 	/* gate.c */
 	struct wrep_confirmations *confirmations
 		GUARDED_BY(lock); /* NULL once the node has stopped */
 	SLIST_HEAD(, wrep_gate) released GUARDED_BY(lock);
+	uint64_t leader GUARDED_BY(lock), term GUARDED_BY(lock);
+	uint64_t viewed_ms GUARDED_BY(lock); /* when one of the two last changed */
 	/* arrival.c: those that wait for the applier */
 	LIST_HEAD(, wrep_arrival) arrivals GUARDED_BY(lock);
 
@@ -46,6 +54,18 @@ struct wrep_fresh {
 static inline bool wrep_fresh_is_wanted(const struct wrep_fresh *f)
 {
 	return atomic_load(&f->is_on) && !f->w->config.eventual_reads;
+}
+
+/* Does this node need a read lease to be fresh, and a waiver to stop waiting for another one? */
+static inline bool wrep_fresh_has_leases(const struct wrep_fresh *f)
+{
+	return atomic_load(&f->may_lease) && atomic_load(&f->has_peers);
+}
+
+/* Has the kernel yet to learn that a name has changed? */
+static inline bool wrep_fresh_expires_names(const struct wrep *w)
+{
+	return w->config.host.expires_names && w->config.host.expires_names(w->config.host_ctx);
 }
 
 static inline void wrep_fresh_post(struct wrep *w, uint64_t node,

@@ -8,6 +8,7 @@
 #include "delegation/delegation.h"
 #include "fresh/arrival.h"
 #include "fresh/inside.h"
+#include "fresh/stale.h"
 
 #define EXPIRY_LIMIT_MS 50U
 #define QUESTIONS_MAX 1024U /* a further one is dropped, and repeated by its sender */
@@ -28,18 +29,25 @@ static void release(struct wrep_work *work)
 	free(q);
 }
 
+static bool needs_expiry(const struct question *q)
+{
+	return atomic_load(&q->w->fresh->open_removed) >= q->answer.version;
+}
+
 /* False: the kernel may still have an old name, or the writer may not know yet that this node reads its database. */
 static bool try_answer(struct question *q)
 {
-	const struct wrep_config *config = &q->w->config;
 	const uint64_t subject = q->answer.subject;
 
 	if (wrep_subject_is_first(subject) &&
 	    wrep_delegation_open_waits(q->w, wrep_subject_id(subject)))
 		return false;
-	if (config->host.expires_names && wrep_now_ms() < q->until_ms &&
-	    config->host.expires_names(config->host_ctx))
-		return false;
+	if (wrep_fresh_expires_names(q->w)) {
+		if (wrep_now_ms() < q->until_ms)
+			return false;
+		if (needs_expiry(q))
+			wrep_stale_declare(q->w, WREP_STALE_LOCKED);
+	}
 	wrep_fresh_post(q->w, q->from, &q->answer);
 	return true;
 }
@@ -62,7 +70,8 @@ static void caught_up(struct wrep_op *op, int result)
 {
 	struct question *q = (struct question *)((char *)op - offsetof(struct question, op));
 
-	q->until_ms = wrep_now_ms() + EXPIRY_LIMIT_MS;
+	q->until_ms =
+		wrep_now_ms() + (needs_expiry(q) ? q->w->fresh->election_ms / 2 : EXPIRY_LIMIT_MS);
 	if (result || try_answer(q))
 		wrep_work_drop(&q->work);
 	else

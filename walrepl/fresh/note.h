@@ -10,6 +10,13 @@
  *	WREP_SUBJECT_NAMES | an ID    the same, and the attributes of that database
  *	WREP_SUBJECT_FIRST | an ID    all names, and that database's first commit where applications have it open
  *
+ * The messages about read leases (stale.h) exist from format level 7 on, and use the two numbers otherwise:
+ *
+ *	                     subject               version
+ *	RENEW                the lease's serial    the sender's clock, in milliseconds
+ *	LEASE                the same              the end of the lease, on that clock
+ *	SUSPEND, SUSPENDED   the ID of a node      the writer's clock, at its request
+ *
  * Pure.
  */
 #ifndef WALREPL_FRESH_NOTE_H
@@ -42,7 +49,14 @@ enum wrep_fresh_kind {
 	WREP_FRESH_PROGRESS,  /* the node is applying a large transaction of the subject */
 	WREP_FRESH_EVENTUAL,  /* the node does not want to be waited for */
 	WREP_FRESH_ASK_AGAIN, /* the node can answer only once `version` is committed */
-	WREP_FRESH_HELLO,     /* a standby can answer, and wants to be waited for */
+	WREP_FRESH_HELLO,     /* the node can answer, and wants to be waited for */
+	/* To the leader. */
+	WREP_FRESH_RENEW,
+	WREP_FRESH_SUSPEND, /* a writer wants to stop waiting for a node */
+	/* From the leader. */
+	WREP_FRESH_LEASE,
+	WREP_FRESH_REVOKE,    /* the node is suspended */
+	WREP_FRESH_SUSPENDED, /* that node has no lease, and gets none for WREP_SUSPENSION_MS */
 	WREP_FRESH_END,
 };
 
@@ -50,6 +64,11 @@ enum wrep_fresh_kind {
 #define WREP_CONFIRM_COMMITTED 1U /* otherwise the version is only submitted, and may never come */
 #define WREP_CONFIRM_REPEATED 2U
 #define WREP_CONFIRM_UNAWAITED 4U /* the writer does not wait, because the node is late */
+/* Flags of WREP_FRESH_RENEW. */
+#define WREP_RENEW_NEW 1U  /* the node has no lease */
+#define WREP_RENEW_NONE 2U /* ... and wants none yet */
+/* Flag of WREP_FRESH_SUSPEND. */
+#define WREP_SUSPEND_IF_OUT 1U /* only if the node neither has a lease nor asks for one */
 
 struct wrep_fresh_note {
 	enum wrep_fresh_kind kind;

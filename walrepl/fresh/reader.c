@@ -12,6 +12,7 @@
 #include "db/table.h"
 #include "fresh/confirmations.h"
 #include "fresh/inside.h"
+#include "fresh/stale.h"
 #include "sqlite/conn.h"
 
 #define LOCKED_MS 250U /* longer than the pause between two attempts of the applier */
@@ -110,9 +111,20 @@ void wrep_reader_unbar(struct wrep_db *db, bool gives_up)
 	ends = !db->half_applied && (gives_up || db->local_version == db->state.version);
 	if (ends)
 		db->is_barred = false;
+	if (ends && db->local_version != db->state.version) /* the node has confirmed more */
+		wrep_stale_declare(db->w, wrep_has_no_space(db->w) ? WREP_STALE_NO_SPACE
+								   : WREP_STALE_LOCKED);
 	pthread_mutex_unlock(&db->lock);
 	if (ends)
 		wrep_conn_unbar(db->conn);
+}
+
+void wrep_reader_overtakes(struct wrep_db *db)
+{
+	pthread_mutex_lock(&db->lock);
+	if (!db->opens && db->life == WREP_LIVE && !wrep_reader_is_current(db))
+		wrep_stale_declare(db->w, WREP_STALE_GAVE_UP);
+	pthread_mutex_unlock(&db->lock);
 }
 
 void wrep_readers_unbar_all(struct wrep *w)

@@ -30,8 +30,10 @@ void wrep_reader_progress(struct wrep_db *db);
 void wrep_reader_bar(struct wrep_db *db, uint64_t busy_ms);
 /* An application's lock has just kept a transaction out. */
 void wrep_reader_note_lock(struct wrep_db *db);
-/* End the bar if the files have caught up, or if `gives_up`: they will not do so soon. */
+/* End the bar if the files have caught up, or if `gives_up`: they will not do so soon, so the node is stale. */
 void wrep_reader_unbar(struct wrep_db *db, bool gives_up);
+/* An open is admitted before a transaction that had to be put off. No writer has waited for a database that was closed. */
+void wrep_reader_overtakes(struct wrep_db *db);
 /* The disk is full, and any database may wait behind what has no room: end every bar. */
 void wrep_readers_unbar_all(struct wrep *w);
 

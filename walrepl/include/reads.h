@@ -12,13 +12,14 @@ bool wrep_catches_up(struct wrep *w);
 bool wrep_name_is_shared(struct wrep *w, const char *path);
 
 /* Waits until this node shows every name change that was committed before the call, and the content of the file at
- * `path` unless that is "". Returns 0; WREP_PENDING; or -ETIMEDOUT: no leader answers or the applier is stuck, and the
- * host serves what the node has. `done` gets 0 or -ETIMEDOUT, on the applier or on raftlog's thread. */
+ * `path` unless that is "". It waits while the node makes progress. Returns 0; WREP_PENDING; or -ETIMEDOUT: no leader answers
+ * or the applier is stuck. Then the node has declared itself stale, and the host serves what it has. `done` gets 0 or
+ * -ETIMEDOUT, on the applier or on raftlog's thread. */
 int wrep_catch_up(struct wrep *w, const char *path, struct wrep_op *op);
 /* The same for a file that a request has reached without a lookup. */
 int wrep_catch_up_file(struct wrep_file *f, struct wrep_op *op);
 
-/* Why reads on this node may be stale. */
+/* Why this node is stale. Only a stale node answers with old data. */
 enum wrep_staleness {
 	WREP_NOT_STALE,
 	WREP_STALE_BY_OPTION,
@@ -26,11 +27,19 @@ enum wrep_staleness {
 	WREP_STALE_CATCHING_UP,
 	WREP_STALE_OLD_FORMAT,
 	WREP_STALE_NO_SPACE,
-	WREP_STALE_LATE, /* it has not confirmed a commit in time */
+	WREP_STALE_LATE,     /* it has not confirmed a commit in time */
+	WREP_STALE_NO_LEASE, /* the leader has not renewed its read lease */
+	WREP_STALE_GAVE_UP,  /* a request has given up waiting for the cluster */
+	WREP_STALE_LOCKED,   /* an application's lock keeps a change out */
+	WREP_STALE_STOPPING,
 };
 
 struct wrep_reads_status {
 	enum wrep_staleness staleness;
+	enum wrep_staleness last_cause; /* why it last had to catch up; never WREP_NOT_STALE */
+	/* How often, and for how long in all, it has been stale. It starts stale. It was fresh all the time between two
+	 * statuses if the first is WREP_NOT_STALE and both have the same `stale_periods`. */
+	uint64_t stale_periods, stale_ms;
 	uint64_t waits;	   /* changes of this node that have waited for a reader's node */
 	uint64_t timeouts; /* how often such a node has not confirmed one in time */
 	unsigned late_count;

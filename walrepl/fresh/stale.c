@@ -1,0 +1,388 @@
+/* See stale.h. */
+#include "fresh/stale.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include "base/io.h"
+#include "base/phase.h"
+#include "base/report.h"
+#include "base/work.h"
+#include "delegation/delegation.h"
+#include "fresh/inside.h"
+#include "fresh/lessor.h"
+
+#define RENEW_MS 90U	/* every other tick */
+#define DRIFT_SHARE 16U /* a node counts on its lease for all but this part */
+
+enum step { BEHIND, SYNCING, APPLYING, CAUGHT_UP };
+
+struct wrep_stale {
+	struct rlog_sync sync; /* first */
+	struct wrep *w;
+	_Atomic uint64_t lease_until_ms; /* 0: none; changed under the lock */
+
+	pthread_mutex_t lock; /* taken before that of the delegations, and after all others */
+	enum step step GUARDED_BY(lock);
+	bool is_trial GUARDED_BY(lock); /* it has left BEHIND without a lease, on probation */
+	enum wrep_staleness cause GUARDED_BY(lock); /* of the last step back to BEHIND */
+	uint64_t serial GUARDED_BY(lock);	    /* of the lease: lessor.h */
+	uint64_t opens_given_up GUARDED_BY(lock);   /* as last seen */
+	struct rlog_view view GUARDED_BY(lock);
+	/* What users are told. */
+	enum wrep_staleness staleness GUARDED_BY(lock);
+	uint64_t periods GUARDED_BY(lock), since_ms GUARDED_BY(lock), earlier_ms GUARDED_BY(lock);
+
+	/* Only raftlog's thread uses these. */
+	bool is_syncing, is_on_probation;
+	uint64_t began_ms;  /* when it last left BEHIND */
+	uint64_t passed_ms; /* when it last passed a probation */
+	uint64_t target;    /* APPLYING: the last entry that the files must show */
+	uint64_t
+		expired; /* the kernel has forgotten the names of open databases up to this entry */
+	uint64_t renewed_ms;
+	struct wrep_lessor lessor;
+};
+
+/* ---- the state ------------------------------------------------------------------------------------- */
+
+static void show(struct wrep_stale *s, enum wrep_staleness staleness, uint64_t at_ms)
+	REQUIRES(s->lock)
+{
+	if (staleness && !s->staleness) {
+		s->periods++;
+		s->since_ms = at_ms;
+	} else if (!staleness && s->staleness) {
+		s->earlier_ms += at_ms - s->since_ms;
+	}
+	s->staleness = staleness;
+}
+
+static void fall_behind(struct wrep_stale *s, enum wrep_staleness cause, uint64_t at_ms)
+	REQUIRES(s->lock)
+{
+	s->step = BEHIND;
+	s->cause = cause;
+	show(s, cause, at_ms);
+}
+
+static void end_lease(struct wrep_stale *s, enum wrep_staleness cause, uint64_t at_ms)
+	REQUIRES(s->lock)
+{
+	s->serial++;
+	atomic_store(&s->lease_until_ms, 0);
+	fall_behind(s, cause, at_ms);
+}
+
+/* Why the node is stale however far it has caught up, apart from the leader and the lease. */
+static enum wrep_staleness condition(struct wrep *w)
+{
+	const struct wrep_fresh *f = w->fresh;
+
+	if (wrep_stopping(w))
+		return WREP_STALE_STOPPING;
+	if (!wrep_is_ready(w))
+		return WREP_STALE_CATCHING_UP;
+	if (!atomic_load(&f->is_on) && atomic_load(&f->has_peers))
+		return WREP_STALE_OLD_FORMAT;
+	if (wrep_has_no_space(w))
+		return WREP_STALE_NO_SPACE;
+	if (!wrep_fresh_has_leases(f) && wrep_now_ms() < atomic_load(&f->unawaited_until_ms))
+		return WREP_STALE_LATE;
+	return WREP_NOT_STALE;
+}
+
+/* Takes the lock, and brings the state up to date. */
+static void enter(struct wrep_stale *s) ACQUIRES(s->lock)
+{
+	const enum wrep_staleness standing = condition(s->w);
+	const bool needs_lease = wrep_fresh_has_leases(s->w->fresh);
+	uint64_t now_ms, until_ms, opens_given_up;
+
+	pthread_mutex_lock(&s->lock);
+	now_ms = wrep_now_ms();
+	if (!needs_lease)
+		atomic_store(&s->lease_until_ms, 0);
+	until_ms = atomic_load(&s->lease_until_ms);
+	opens_given_up = wrep_delegation_opens_given_up(s->w);
+	if (needs_lease && until_ms <= now_ms && (until_ms || (s->step != BEHIND && !s->is_trial)))
+		end_lease(s, WREP_STALE_NO_LEASE, until_ms ? until_ms : now_ms);
+	if (opens_given_up != s->opens_given_up) /* a writer may not know of this reader */
+		end_lease(s, WREP_STALE_GAVE_UP, now_ms);
+	s->opens_given_up = opens_given_up;
+	if (!s->view.leader_id && (!needs_lease || s->step != CAUGHT_UP))
+		fall_behind(s, WREP_STALE_NO_LEADER, now_ms);
+	else if (standing)
+		show(s, standing, now_ms);
+	else
+		show(s, s->step == CAUGHT_UP ? WREP_NOT_STALE : s->cause, now_ms);
+}
+
+void wrep_stale_declare(struct wrep *w, enum wrep_staleness cause)
+{
+	struct wrep_stale *s = w->fresh->stale;
+
+	pthread_mutex_lock(&s->lock);
+	fall_behind(s, cause, wrep_now_ms());
+	pthread_mutex_unlock(&s->lock);
+}
+
+bool wrep_stale_has_lease(struct wrep *w)
+{
+	return !wrep_fresh_has_leases(w->fresh) ||
+	       wrep_now_ms() < atomic_load(&w->fresh->stale->lease_until_ms);
+}
+
+void wrep_stale_describe(struct wrep *w, struct wrep_reads_status *out)
+{
+	struct wrep_stale *s = w->fresh->stale;
+
+	enter(s);
+	out->staleness = s->staleness;
+	out->last_cause = s->cause;
+	out->stale_periods = s->periods;
+	out->stale_ms = s->earlier_ms + (s->staleness ? wrep_now_ms() - s->since_ms : 0);
+	pthread_mutex_unlock(&s->lock);
+}
+
+/* ---- catching up ----------------------------------------------------------------------------------- */
+
+/* False: the node is not at the step `from`, or has fallen behind since. */
+static bool advance(struct wrep_stale *s, enum step from, enum step to)
+{
+	bool may;
+
+	enter(s);
+	if (s->step == BEHIND)
+		s->is_trial = s->is_on_probation;
+	may = s->step == from && s->view.leader_id && (s->is_trial || wrep_stale_has_lease(s->w));
+	if (may)
+		s->step = to;
+	pthread_mutex_unlock(&s->lock);
+	return may;
+}
+
+static bool is_applied(struct wrep_stale *s)
+{
+	const uint64_t undone = wrep_queue_undone_entry(s->w->queue);
+	const uint64_t removed = atomic_load(&s->w->fresh->open_removed);
+
+	if (undone && undone <= s->target)
+		return false;
+	if (removed > s->expired && wrep_fresh_expires_names(s->w))
+		return false;
+	if (removed <= s->target)
+		s->expired = removed;
+	return true;
+}
+
+static void finish(struct wrep_stale *s)
+{
+	if (!advance(s, APPLYING, APPLYING) || !is_applied(s))
+		return;
+	if (!s->is_on_probation) {
+		advance(s, APPLYING, CAUGHT_UP);
+	} else if (advance(s, APPLYING, BEHIND) &&
+		   wrep_now_ms() - s->began_ms <= s->w->fresh->election_ms / 2 + RLOG_TICK_MS) {
+		s->is_on_probation = false;
+		s->passed_ms = wrep_now_ms();
+	}
+}
+
+static void synced(struct rlog_sync *sync, int result)
+{
+	struct wrep_stale *s = (struct wrep_stale *)sync;
+
+	s->is_syncing = false;
+	s->target = atomic_load(&s->w->delivered);
+	if (advance(s, SYNCING, result ? BEHIND : APPLYING))
+		finish(s);
+}
+
+static void catch_up(struct wrep_stale *s)
+{
+	if (s->is_syncing)
+		return;
+	if (!advance(s, BEHIND, SYNCING)) {
+		finish(s);
+		return;
+	}
+	s->is_syncing = true;
+	s->began_ms = wrep_now_ms();
+	if (rlog_sync(s->w->log, &s->sync))
+		synced(&s->sync, 0);
+}
+
+/* ---- this node's lease ----------------------------------------------------------------------------- */
+
+static void renew(struct wrep_stale *s)
+{
+	struct wrep_fresh_note note = {.kind = WREP_FRESH_RENEW};
+
+	if (!wrep_fresh_has_leases(s->w->fresh))
+		return;
+	enter(s);
+	note.flags = atomic_load(&s->lease_until_ms) ? 0 : WREP_RENEW_NEW;
+	note.flags |= s->is_on_probation ? WREP_RENEW_NONE : 0;
+	note.subject = s->serial;
+	note.version = s->renewed_ms = wrep_now_ms();
+	if (s->view.leader_id)
+		wrep_fresh_post(s->w, s->view.leader_id, &note);
+	pthread_mutex_unlock(&s->lock);
+}
+
+static void take_lease(struct wrep_stale *s, uint64_t from, const struct wrep_fresh_note *note)
+{
+	bool is_new;
+
+	enter(s);
+	is_new = !atomic_load(&s->lease_until_ms);
+	if (from == s->view.leader_id && note->subject == s->serial &&
+	    note->version > atomic_load(&s->lease_until_ms) && note->version > wrep_now_ms())
+		atomic_store(&s->lease_until_ms, note->version);
+	pthread_mutex_unlock(&s->lock);
+	if (is_new)
+		catch_up(s);
+}
+
+/* The next request gives the lease back, so the writer need not wait for its end. A suspension outlasts its cause, so it
+ * starts no second probation right after the first. */
+static void give_up_lease(struct wrep_stale *s)
+{
+	bool begins;
+
+	enter(s);
+	begins = atomic_load(&s->lease_until_ms) ||
+		 (!s->is_on_probation && wrep_now_ms() - s->passed_ms > 4 * WREP_SUSPENSION_MS);
+	if (begins)
+		end_lease(s, WREP_STALE_LATE, wrep_now_ms());
+	s->cause = WREP_STALE_LATE;
+	pthread_mutex_unlock(&s->lock);
+	s->is_on_probation |= begins;
+	if (begins)
+		renew(s);
+}
+
+/* ---- the leader ------------------------------------------------------------------------------------ */
+
+static void grant(struct wrep_stale *s, uint64_t node, const struct wrep_fresh_note *note)
+{
+	const bool is_new = note->flags & WREP_RENEW_NEW;
+	const struct wrep_lease_request request = {
+		.node = node,
+		.serial = note->subject,
+		.is_new = is_new,
+		.wants_none = note->flags & WREP_RENEW_NONE,
+		.lease_ms = wrep_delegation_reader_ms(s->w, node, is_new),
+	};
+	struct wrep_fresh_note answer = {
+		.kind = WREP_FRESH_LEASE,
+		.subject = note->subject,
+		.version = note->version + request.lease_ms - request.lease_ms / DRIFT_SHARE,
+	};
+
+	if (!wrep_lessor_renew(&s->lessor, &request, wrep_now_ms()))
+		answer.kind = WREP_FRESH_REVOKE;
+	if (!request.wants_none && (request.lease_ms || answer.kind == WREP_FRESH_REVOKE))
+		wrep_fresh_post(s->w, node, &answer);
+}
+
+static bool is_gone(struct wrep *w, uint64_t node)
+{
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+
+	for (unsigned i = rlog_contacts(w->log, members); i-- > 0;)
+		if (members[i].id == node)
+			return members[i].is_gone;
+	return false;
+}
+
+static void suspend(struct wrep_stale *s, uint64_t writer, const struct wrep_fresh_note *note)
+{
+	const uint64_t node = note->subject;
+	struct wrep_fresh_note answer = *note;
+
+	if ((note->flags & WREP_SUSPEND_IF_OUT) &&
+	    !wrep_lessor_is_out(&s->lessor, node, wrep_now_ms()))
+		return;
+	answer.kind = WREP_FRESH_SUSPENDED;
+	if (wrep_lessor_suspend(&s->lessor, node, is_gone(s->w, node), wrep_now_ms()))
+		wrep_fresh_post(s->w, writer, &answer);
+	else
+		wrep_fresh_post(s->w, node, &(struct wrep_fresh_note){.kind = WREP_FRESH_REVOKE});
+}
+
+/* ---- raftlog's thread ------------------------------------------------------------------------------ */
+
+void wrep_stale_told(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note)
+{
+	struct wrep_stale *s = w->fresh->stale;
+	bool leads;
+
+	pthread_mutex_lock(&s->lock);
+	leads = s->view.role == RLOG_LEADER;
+	pthread_mutex_unlock(&s->lock);
+	if (note->kind == WREP_FRESH_LEASE)
+		take_lease(s, from, note);
+	else if (note->kind == WREP_FRESH_REVOKE)
+		give_up_lease(s);
+	else if (note->kind == WREP_FRESH_RENEW && leads)
+		grant(s, from, note);
+	else if (note->kind == WREP_FRESH_SUSPEND && leads)
+		suspend(s, from, note);
+}
+
+void wrep_stale_viewed(struct wrep *w, const struct rlog_view *view)
+{
+	struct wrep_stale *s = w->fresh->stale;
+	const bool leads = view->role == RLOG_LEADER;
+	bool led, is_new_term;
+
+	pthread_mutex_lock(&s->lock);
+	led = s->view.role == RLOG_LEADER;
+	is_new_term = view->term != s->view.term;
+	s->view = *view;
+	/* The successor does not wait for the session of a silent leader to end. */
+	if (led && !leads)
+		end_lease(s, view->leader_id ? WREP_STALE_NO_LEASE : WREP_STALE_NO_LEADER,
+			  wrep_now_ms());
+	else if (!view->leader_id && !wrep_fresh_has_leases(w->fresh))
+		fall_behind(s, WREP_STALE_NO_LEADER, wrep_now_ms());
+	pthread_mutex_unlock(&s->lock);
+	if (leads && (!led || is_new_term))
+		wrep_lessor_begin(&s->lessor, wrep_delegation_session_ms(w), wrep_now_ms());
+	s->renewed_ms = 0;
+}
+
+void wrep_stale_tick(struct wrep *w)
+{
+	struct wrep_stale *s = w->fresh->stale;
+
+	if (wrep_now_ms() - s->renewed_ms >= RENEW_MS || !wrep_stale_has_lease(w))
+		renew(s);
+	catch_up(s);
+}
+
+/* ---- beginning and end ----------------------------------------------------------------------------- */
+
+int wrep_stale_new(struct wrep *w) UNCHECKED /* no other thread knows it yet */
+{
+	struct wrep_stale *s = calloc(1, sizeof *s);
+
+	if (!s)
+		return -ENOMEM;
+	s->sync.done = synced;
+	s->w = w;
+	s->serial = w->origin;
+	pthread_mutex_init(&s->lock, NULL);
+	fall_behind(s, WREP_STALE_CATCHING_UP, wrep_now_ms());
+	w->fresh->stale = s;
+	return 0;
+}
+
+void wrep_stale_free(struct wrep *w)
+{
+	if (!w->fresh->stale)
+		return;
+	pthread_mutex_destroy(&w->fresh->stale->lock);
+	free(w->fresh->stale);
+}

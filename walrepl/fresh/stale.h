@@ -1,0 +1,52 @@
+/* The declared state: a node is fresh or *stale*, and only a stale node answers with old data.
+ *
+ * A wait for the cluster that ends without its condition makes the node stale before its request goes on. The node is fresh
+ * again when it has caught up with everything that was committed by then:
+ *
+ *	          has a lease: asks            that is             the files
+ *	          for a read index             delivered           show it
+ *	BEHIND ─────────────────────→ SYNCING ──────────→ APPLYING ─────────→ CAUGHT_UP
+ *	   ↑                             │                    │                   │
+ *	   └─────────────────────────────┴────────────────────┴───────────────────┘
+ *	                     a wait gives up, or the lease ends
+ *
+ * A node cannot see that a writer has stopped waiting for it. So from format level 7 on it needs a *read lease* from the
+ * leader (lessor.h), which it renews ten times a second, and counts from the moment of its request. There are two ways
+ * to be left out, and both end the lease first:
+ *
+ *  - The leader loses the node's session, and takes it off the lists of readers. No lease outlasts the session, and a new
+ *    one begins only when all holders of delegations know the node again.
+ *  - A writer has waited in vain. It goes on only when the leader has suspended the node (confirmations.h).
+ *
+ * A node with a lease can delay each writer by an election timeout. So a suspended node is *on probation*: it asks for no
+ * lease until it has gone through the steps above within half an election timeout.
+ *
+ * The state is worked out from the clock whenever it is read, so it is right even just after a pause of the process.
+ */
+#ifndef WALREPL_FRESH_STALE_H
+#define WALREPL_FRESH_STALE_H
+
+#include "base/wrep.h"
+#include "fresh/note.h"
+#include "reads.h"
+
+int wrep_stale_new(struct wrep *w); /* 0 or -ENOMEM; the node begins stale */
+void wrep_stale_free(struct wrep *w);
+
+/* The node may answer with old data from now on. [any thread; a database's lock may be held] */
+void wrep_stale_declare(struct wrep *w, enum wrep_staleness cause);
+
+/* Does the leader keep this node's lists of readers complete? True where there are no leases. [any thread, any lock] */
+bool wrep_stale_has_lease(struct wrep *w);
+
+/* Fills in the fields about this node's own state. [any thread, no lock held] */
+void wrep_stale_describe(struct wrep *w, struct wrep_reads_status *out);
+
+/* ---- raftlog's thread, with no lock held ---- */
+
+void wrep_stale_viewed(struct wrep *w, const struct rlog_view *view);
+void wrep_stale_tick(struct wrep *w);
+/* WREP_FRESH_RENEW, WREP_FRESH_LEASE, WREP_FRESH_REVOKE or WREP_FRESH_SUSPEND has arrived. */
+void wrep_stale_told(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note);
+
+#endif
