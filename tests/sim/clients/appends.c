@@ -36,7 +36,7 @@ static int append_record(int fd, struct batch *batch)
 		return -EFBIG;
 	records[record_count++] =
 		(struct record){.outcome = OUTCOME_UNKNOWN, .began_at = history_now()};
-	change_begin(&records[record].change, false);
+	change_begin(&records[record].change);
 	content = bytes_pattern(record, RECORD_BYTES);
 	sim_trace("appends record %u", record);
 	rv = write_all(fd, content, 0);
@@ -140,9 +140,9 @@ static const char *look(bool is_final)
 		if (is_there[i] || records[i].outcome != OUTCOME_ACKNOWLEDGED)
 			continue;
 		if (change_is_due(&records[i].change, began_at))
-			sim_finding(JOURNAL " lacks record %u on node %u, after node %u has "
-					    "acknowledged it",
-				    i, process_node()->index, records[i].change.node);
+			change_missed(JOURNAL " lacks record %u on node %u, after node %u has "
+					      "acknowledged it",
+				      i, process_node()->index, records[i].change.node);
 		if (is_final)
 			return missing("record %u of " JOURNAL " is lost", i);
 	}

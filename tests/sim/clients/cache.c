@@ -204,7 +204,7 @@ int inode_stat(struct inode *inode, bool force, struct stat *st)
 	rv = request_getattr(inode, st, &is_cacheable);
 	/* While a cached write that extends the file waits for its delegation, reads end at the previous size. */
 	if (!rv && inode->size_is_unstable && st->st_size > inode->st.st_size)
-		freshness_gave_up();
+		freshness_excuse();
 	if (rv || inode->st_version > version || inode->size_is_unstable)
 		return rv;
 	if (st->st_size != inode->st.st_size)

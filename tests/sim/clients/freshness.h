@@ -1,12 +1,11 @@
-/* Where a read on one node must show what another node has acknowledged.
+/* Where a read on one node must show what another node has acknowledged: docs/guarantees.md, "Read consistency".
  *
- * The promise holds at the format level of delegations, for a node without --reads=eventual. It has these exceptions, for
- * which freshness.c watches the product:
+ * The checker learns that a node is stale as a user does. It polls each node's status, and holds a read against the node if
+ * a status before it and one after it are fresh and count the same stale periods. So a finding comes with the next status.
+ * There are two more exceptions, which the manual lists:
  *
- *  - A lookup or listing has given up catching up, or the kernel has ignored a file's new size.
- *  - With a rollback journal, the reader's process has several connections.
- *  - For the content of a database: the leader has lost the reader or the writer, the reader's open has given up waiting for
- *    the leader, the writer has given up waiting for the reader, or the reader's disk is too full to apply a commit.
+ *  - The writer's call took longer than an election timeout, and its own node became stale meanwhile.
+ *  - The caller of freshness_excuse() names the case.
  *
  * Moments are those of history_now(). The functions use the node of the calling fiber. None switches fibers.
  */
@@ -17,21 +16,20 @@
 
 /* A commit, or a change of a name. */
 struct change {
-	uint64_t began_ns;
+	uint64_t began_ns, acknowledged_ns;
 	uint64_t acknowledged_at; /* 0: it was not */
 	unsigned node;
-	unsigned readers; /* a bit for each node that promised fresh reads when it began */
-	bool is_pushed;	  /* a commit to a database, which open connections must see too */
+	bool is_slow; /* its call took longer than an election timeout */
 };
 
-void change_begin(struct change *c, bool is_pushed);
+void change_begin(struct change *c);
 void change_acknowledge(struct change *c);
-/* Must a read that began at `read_at`, and ends now, show the change? */
+/* Must a read that began at `read_at`, and ends now, show the change, as far as the statuses so far tell? */
 bool change_is_due(const struct change *c, uint64_t read_at);
+/* Such a read lacks the change. That is a finding with this text, unless the next status excuses it. */
+void change_missed(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
-/* A request is served without having caught up. */
-void freshness_gave_up(void);
-/* An open has ended after this time. */
-void freshness_opened(uint64_t waited_ns);
+/* The reads that are under way on this node fall under an exception of the manual. */
+void freshness_excuse(void);
 
 #endif

@@ -80,7 +80,7 @@ struct generation *generation_begin(struct timeline *t, bool is_void)
 	g->timeline = t;
 	g->serial = t->newest ? t->newest->serial + 1 : 0;
 	g->is_void = is_void;
-	change_begin(&g->change, false);
+	change_begin(&g->change);
 	return t->newest = g;
 }
 
@@ -116,10 +116,11 @@ static void check_generation_is_fresh(const struct generation *g, uint64_t opene
 
 	for (const struct generation *later = t->newest; later != g; later = later->previous)
 		if (change_is_due(&later->change, opened_at))
-			sim_finding("%s is stale on node %u: it shows generation %u, after node %u "
-				    "has acknowledged %u",
-				    t->path, process_node()->index, g->serial, later->change.node,
-				    later->serial);
+			change_missed(
+				"%s is stale on node %u: it shows generation %u, after node %u "
+				"has acknowledged %u",
+				t->path, process_node()->index, g->serial, later->change.node,
+				later->serial);
 }
 
 void generation_seen(struct generation *g, uint64_t opened_at)
@@ -162,7 +163,7 @@ struct version *version_begin(struct generation *g, struct version *parent, uint
 	v->generation = g;
 	v->parent = parent;
 	v->began_at = began_at;
-	change_begin(&v->change, !g->timeline->is_regular);
+	change_begin(&v->change);
 	v->node = process_node()->index;
 	v->life = process_node()->life;
 	if (parent)
@@ -261,7 +262,7 @@ static void check_version_is_fresh(const struct version *v, uint64_t began_at)
 		return;
 	for (const struct version *later = v->next; later; later = later->next)
 		if (change_is_due(&later->change, began_at))
-			sim_finding(
+			change_missed(
 				"%s is stale on node %u: it shows version %u, after node %u has "
 				"acknowledged %u",
 				path_of(v), process_node()->index, v->id, later->node, later->id);

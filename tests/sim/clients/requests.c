@@ -5,7 +5,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include "clients/databases.h"
-#include "clients/freshness.h"
 #include "clients/kernel.h"
 #include "flocks.h"
 #include "reads.h"
@@ -204,8 +203,8 @@ static void catch_up(struct mount *m, const char *path)
 	struct request r = {0};
 
 	begin(&r, m, false);
-	if (!wrep_catches_up(m->wrep) || end(&r, wrep_catch_up(m->wrep, path, &r.op)))
-		freshness_gave_up();
+	if (wrep_catches_up(m->wrep))
+		end(&r, wrep_catch_up(m->wrep, path, &r.op));
 }
 
 static void catch_up_name(const struct place *at)
@@ -318,7 +317,6 @@ int request_open(struct inode *inode, int flags, unsigned moves, struct open_fil
 		rv = end(&r, rv ? rv : wrep_file_open(inode->file, flags, false, &r.op));
 		file_opened(f, rv ? NULL : inode_get(inode), rv, out);
 	} while (writes && is_repeated(&r, rv));
-	freshness_opened(sim_now() - r.parked.arrived_at);
 	return rv;
 }
 

@@ -289,7 +289,7 @@ static int read_version(struct connection *c, unsigned i, uint64_t began_at, str
 		began_at = c->opened_at;
 	/* SQLite lets a connection share the SHARED lock of another one in its process, past the daemon's PENDING lock. */
 	if (process_has_had_threads() && c->databases[i]->modes != 1u << JOURNAL_WAL)
-		freshness_gave_up();
+		freshness_excuse();
 	version_seen(v, began_at);
 	*out = v;
 	return SQLITE_OK;

@@ -169,9 +169,11 @@ static bool shows_model(struct tree *t)
 		return false;
 	if (!change_is_due(&t->last, began_at))
 		return false;
-	if (compare(t, &t->now, &found))
-		sim_finding("node %u is stale: %s", process_node()->index,
-			    compare(t, &t->now, &found));
+	if (compare(t, &t->now, &found)) {
+		change_missed("node %u is stale: %s", process_node()->index,
+			      compare(t, &t->now, &found));
+		return false;
+	}
 	sim_count("fresh reads of a tree");
 	return true;
 }
@@ -184,7 +186,7 @@ static void propose(struct tree *t, bool is_valid)
 	if (!is_valid)
 		t->next = t->now;
 	t->is_undecided = true;
-	change_begin(&t->proposed, false);
+	change_begin(&t->proposed);
 }
 
 static int conclude(struct tree *t, unsigned name, bool is_valid, int rv)
