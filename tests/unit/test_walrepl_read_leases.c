@@ -182,6 +182,12 @@ static void new_leader_waits_out_the_leases_of_the_last(void **state)
 	assert_int_equal(t.waiting, 0);
 }
 
+static void new_leader_renews_at_once(void **state)
+{
+	wrep_lessor_begin(&t.lessor, LEASE_MS, t.now_ms);
+	assert_true(renew(1, false, false));
+}
+
 static void wait_without_a_leader_is_abandoned_and_says_so(void **state)
 {
 	t.has_leader = false;
@@ -216,6 +222,7 @@ int main(void)
 		TEST(reader_without_a_lease_does_not_cost_the_patience),
 		TEST(reader_that_asks_for_a_lease_is_not_kept_out_for_being_distant),
 		TEST(new_leader_waits_out_the_leases_of_the_last),
+		TEST(new_leader_renews_at_once),
 		TEST(wait_without_a_leader_is_abandoned_and_says_so),
 		TEST(guessed_reader_that_is_none_is_not_waited_for),
 	};

@@ -18,8 +18,8 @@ static struct wrep_lessee *lessee_of(struct wrep_lessor *l, uint64_t node, uint6
 	for (struct wrep_lessee *e = l->lessees; e < l->lessees + RLOG_MEMBERS_MAX; e++) {
 		if (e->node == node)
 			return e;
-		if (later(later(e->leased_until_ms, e->suspended_until_ms), e->wants_until_ms) <=
-		    now_ms)
+		if (!e->node || (later(e->leased_until_ms, e->suspended_until_ms) <= now_ms &&
+				 e->wants_until_ms <= now_ms))
 			unused = e;
 	}
 	if (unused)

@@ -100,7 +100,7 @@ static void enter(struct wrep_stale *s) ACQUIRES(s->lock)
 
 	pthread_mutex_lock(&s->lock);
 	now_ms = wrep_now_ms();
-	if (!needs_lease)
+	if (!needs_lease && atomic_load(&s->lease_until_ms) <= now_ms)
 		atomic_store(&s->lease_until_ms, 0);
 	until_ms = atomic_load(&s->lease_until_ms);
 	opens_given_up = wrep_delegation_opens_given_up(s->w);
@@ -109,6 +109,8 @@ static void enter(struct wrep_stale *s) ACQUIRES(s->lock)
 	if (opens_given_up != s->opens_given_up) /* a writer may not know of this reader */
 		end_lease(s, WREP_STALE_GAVE_UP, now_ms);
 	s->opens_given_up = opens_given_up;
+	if (!atomic_load(&s->w->fresh->has_peers) && s->view.role == RLOG_LEADER)
+		s->step = CAUGHT_UP; /* every change is its own */
 	if (!s->view.leader_id && (!needs_lease || s->step != CAUGHT_UP))
 		fall_behind(s, WREP_STALE_NO_LEADER, now_ms);
 	else if (standing)
@@ -218,7 +220,7 @@ static void renew(struct wrep_stale *s)
 {
 	struct wrep_fresh_note note = {.kind = WREP_FRESH_RENEW};
 
-	if (!wrep_fresh_has_leases(s->w->fresh))
+	if (!atomic_load(&s->w->fresh->may_lease)) /* a single node is ready for a second one */
 		return;
 	enter(s);
 	note.flags = atomic_load(&s->lease_until_ms) ? 0 : WREP_RENEW_NEW;
