@@ -666,12 +666,13 @@ int fsd_archiver_once(const char *data, int dir_fd, void (*has_read)(void *ctx, 
 			    .has_read = has_read,
 			    .ctx = ctx};
 	int rv = connect_feed(&a);
+	const bool has_nothing = !rv && is_empty(&a);
 	const int fd = rv ? rv : fsd_client_feed(data);
 	struct wrep_feed *feed = fd < 0 ? NULL : wrep_feed_new(fd);
 
 	sigemptyset(&a.signals);
-	rv = fd < 0 ? fd : feed ? write_base(&a, feed) : -ENOMEM;
-	if (rv)
+	rv = fd < 0 ? fd : has_nothing ? 1 : feed ? write_base(&a, feed) : -ENOMEM;
+	if (rv < 0)
 		fsd_complain("cannot copy the files from the daemon: %s",
 			     feed && *wrep_feed_refusal(feed) ? wrep_feed_refusal(feed)
 							      : strerror(-rv));

@@ -18,7 +18,8 @@ struct fsd_archiver_options {
 int fsd_archiver_run(const struct fsd_archiver_options *options);
 
 /* Writes one base, with the log that completes it, into the empty directory `dir_fd`. The node's status does not show this
- * archive. `has_read` is called with the size of each piece of the base. 0, or -errno after a line on stderr. */
+ * archive. `has_read` is called with the size of each piece of the base. Returns 0; 1 without a base if nothing was ever
+ * written to the mount; or -errno after a line on stderr. */
 int fsd_archiver_once(const char *data, int dir_fd, void (*has_read)(void *ctx, size_t bytes),
 		      void *ctx);
 

@@ -413,8 +413,10 @@ static int make_copy(struct fsd_backup *b, const struct fsd_staging *copy, struc
 	rv = fsd_archiver_once(b->data, archive.fd, has_read, b);
 	if (!rv)
 		rv = fsd_restore_moment_in(&request, copy, out);
+	else
+		*out = (struct fsd_restored){.from_ms = (int64_t)time(NULL) * 1000};
 	fsd_staging_end(&archive, false);
-	return rv;
+	return rv < 0 ? rv : 0;
 }
 
 static int put_wanted(void *backup, const struct fsd_walk_entry *e)

@@ -157,6 +157,8 @@ def test_both_ways_give_the_same_backup(node, workspace):
         assert run(["tar", "xpf", file, "-C", folder, "--exclude=.dqlitefs-backup.json"]).code == 0
         found.append(describe(folder))
     assert found[0] == found[1] and len(found[0]) == 6
+    node.stop()
+    succeeds("wait", node.start().mnt)
     succeeds("backup", node.mnt, workspace.base / "one.tar", "a/wal.db", "--via-copy")
     with tarfile.open(workspace.base / "one.tar") as tar:
         assert tar.getnames() == ["a", "a/wal.db", ".dqlitefs-backup.json"]
