@@ -7,7 +7,6 @@
 
 #define POSIX_DIFFERENCES(X)                                                          \
 	X(CLOSE_TO_OPEN, "Content is consistent from close to open")                  \
-	X(LATE_CREATION, "A new file appears at its first write")                     \
 	X(WHOLE_PAGES, "A mapping writes whole pages")                                \
 	X(NO_EXCHANGE, "Names cannot be exchanged")                                   \
 	X(BUSY_DATABASE, "An open database cannot be renamed or overwritten")         \
@@ -17,6 +16,7 @@
 	X(DATABASE_FLOCK, "flock on a database holds within one node")                \
 	X(CHANGED_SINCE_READ, "A file that changed since it was read is not removed") \
 	X(STALE_NODE, "A stale node answers with old data")                           \
+	X(LATE_CREATION, "A new file can appear at its first write")                  \
 	X(UNKNOWN_OUTCOME, "A call that meets a fault has an unknown outcome")        \
 	X(LOST_WRITES, "A fault can lose writes that were not synced")                \
 	X(LOST_LOCK, "A fault can end a lock")
@@ -31,8 +31,9 @@ enum posix_difference {
 /* Sets of differences. */
 #define DIFFERENCE(name) (1U << DIFFERENCE_##name)
 #define DIFFERENCES_ALL ((1U << DIFFERENCE_COUNT) - 1)
-#define DIFFERENCES_OF_FAULTS \
-	(DIFFERENCE(UNKNOWN_OUTCOME) | DIFFERENCE(LOST_WRITES) | DIFFERENCE(LOST_LOCK))
+#define DIFFERENCES_OF_FAULTS                                                                \
+	(DIFFERENCE(LATE_CREATION) | DIFFERENCE(UNKNOWN_OUTCOME) | DIFFERENCE(LOST_WRITES) | \
+	 DIFFERENCE(LOST_LOCK))
 #define DIFFERENCES_WITHOUT_FAULTS (DIFFERENCES_ALL & ~DIFFERENCES_OF_FAULTS)
 
 #endif

@@ -482,10 +482,10 @@ static bool is_locked_against(struct step *s, const struct posix_file *f, unsign
 		    !((other->lock | lock) & LOCK_EX))
 			continue;
 		if (got(s, 0) && other->may_be_revoked && excuse(s, DIFFERENCE(REVOKED_DATABASE)))
- continue;
- if (other->node == f->node)
- return true;
- is_elsewhere = true;
+			continue;
+		if (other->node == f->node)
+			return true;
+		is_elsewhere = true;
 	}
 	return is_elsewhere && !(got(s, 0) && inode_at(s, f->inode)->has_held_database &&
 				 excuse(s, DIFFERENCE(DATABASE_FLOCK)));

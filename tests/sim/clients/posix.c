@@ -136,7 +136,7 @@ static uint64_t fresh_period(void)
 	struct wrep_reads_status status;
 
 	wrep_reads_status(process_node()->wrep, &status);
-	return status.staleness == WREP_NOT_STALE ? 1 : 0;
+	return status.staleness == WREP_NOT_STALE ? 1 + status.stale_periods : 0;
 }
 
 static const struct posix_system simulated = {

@@ -714,11 +714,6 @@ static int rename_locked(const struct place *from, const struct place *to, unsig
 	if (rv)
 		return rv;
 	rv = look_up(to, &victim, &st);
-	/* As fusefs/ops/alias.h: one file under two names is not the kernel's to judge. */
-	if (victim == moved && (from->parent != to->parent || strcmp(from->name, to->name))) {
-		inode_put(victim);
-		victim = NULL;
-	}
 	if (!rv || rv == -ENOENT)
 		rv = rename_refusal(moved, victim, flags);
 	if (!rv && moved == to->parent)
