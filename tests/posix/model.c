@@ -535,6 +535,16 @@ static bool close_file(struct step *s, struct posix_file *f)
 	return true;
 }
 
+/* Has another node taken the name of a file that only this node knows, or removed its directory? */
+static bool is_displaced(struct step *s, unsigned inode)
+{
+	const struct posix_inode *n = inode_at(s, inode);
+	const unsigned rival = n->name ? entry(s, n->parent, n->name, 0) : 0;
+
+	return n->only_on && n->name &&
+	       (is_removed(s, n->parent) || (rival && inode_at(s, rival)->type != DT_REG));
+}
+
 static bool use_file(struct step *s)
 {
 	const struct posix_call *c = s->call;
@@ -542,6 +552,8 @@ static bool use_file(struct step *s)
 
 	if (!f->inode)
 		return false;
+	if (is_displaced(s, f->inode) && (got(s, EISDIR) || got(s, ENOENT)))
+		return returns(s, c->error);
 	if (c->verb == CALL_CLOSE)
 		return !(inode_at(s, f->inode)->only_on && f->has_created) && close_file(s, f);
 	if (is_revoked(s, f->may_be_revoked))
@@ -574,14 +586,16 @@ static bool publish(struct step *s, unsigned inode)
 	struct posix_inode *n = inode_at(s, inode);
 	const unsigned rival = n->name ? entry(s, n->parent, n->name, 0) : 0;
 
-	if (n->name && is_removed(s, n->parent))
+	if (choose(s, 2)) {
+		place(s, inode, 0, 0); /* it fails to, and so will every call that needs it to */
+		return true;
+	}
+	if (is_displaced(s, inode))
 		return false;
 	if (!rival) {
 		n->only_on = 0;
 		return true;
 	}
-	if (inode_at(s, rival)->type != DT_REG)
-		return false;
 	EACH_FILE(f, s)
 		if (f->inode == inode)
 			f->inode = rival;
@@ -642,14 +656,14 @@ static void add_file(struct step *s, unsigned inode)
 		note_reader(s, inode);
 }
 
-static bool create_file(struct step *s)
+static bool create_file(struct step *s, bool is_late)
 {
 	const unsigned inode = create(s, DT_REG, s->call->mode);
 
 	add_file(s, inode);
 	if (!returns(s, 0))
 		return false;
-	if (!(s->call->flags & O_EXCL) && may(s, DIFFERENCE(LATE_CREATION))) {
+	if (is_late) {
 		inode_at(s, inode)->only_on = s->call->node + 1;
 		*s->progress = (struct posix_progress){.phase = PHASE_LINGERING, .at[0] = inode};
 	}
@@ -677,7 +691,10 @@ static bool stat_found(struct step *s, unsigned inode)
 {
 	const struct posix_inode *n = inode_at(s, inode);
 
-	if (s->call->error || s->call->mode != (unsigned)(DTTOIF(n->type) | n->mode))
+	if (s->call->error || IFTODT(s->call->mode) != n->type)
+		return false;
+	if ((s->call->mode & ALLPERMS) != n->mode &&
+	    !(s->history->failing_disks >> s->call->node & 1 && excuse(s, DIFFERENCE(OLD_MODE))))
 		return false;
 	if (n->type == DT_REG && !is_readable(s, true)) {
 		s->progress->oldest_age = 0;
@@ -747,8 +764,13 @@ static bool find_file(struct step *s)
 	const bool creates = c->verb == CALL_OPEN && (c->flags & O_CREAT);
 	const unsigned inode = c->path[0] ? look_up(s, directory, last_name(c->path)[0]) : TOP;
 
+	if (creates && !(c->flags & O_EXCL) &&
+	    (c->is_stale || (!inode && !is_removed(s, directory))) &&
+	    may(s, DIFFERENCE(LATE_CREATION)))
+		return create_file(s, true);
 	if (!inode)
-		return creates && !is_removed(s, directory) ? create_file(s) : returns(s, ENOENT);
+		return creates && !is_removed(s, directory) ? create_file(s, false)
+							    : returns(s, ENOENT);
 	if (creates && (c->flags & O_EXCL))
 		return returns(s, EEXIST);
 	if (c->verb == CALL_CAT || c->verb == CALL_STAT)

@@ -721,7 +721,8 @@ static int rename_locked(const struct place *from, const struct place *to, unsig
 	if (!rv && victim == from->parent)
 		rv = flags & RENAME_EXCHANGE ? -EINVAL : -ENOTEMPTY;
 	/* One inode under two names reaches the daemon too: see fusefs/ops/alias.h. */
-	if (!rv && (from->parent != to->parent || strcmp(from->name, to->name) != 0)) {
+	if (!rv &&
+	    (moved != victim || from->parent != to->parent || strcmp(from->name, to->name) != 0)) {
 		lock_two(moved, victim);
 		rv = request_rename(from, to, flags);
 		inode_forget_stat(moved);
