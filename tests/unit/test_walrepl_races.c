@@ -155,6 +155,27 @@ static void closing_fence_keeps_a_transaction_that_was_just_acknowledged(void **
 	close_database(file);
 }
 
+/* ---- closing ---- */
+
+/* The rig's process always has another descriptor. Its next lock would end with the answer to this close. */
+static void close_beside_another_connection_does_not_wait_for_raft(void **state)
+{
+	struct op o = {.op = {.done = op_done, .tid = SQLITE}, .result = 1};
+	struct wrep_file *file = database_of_content(1);
+
+	write_without_journal(file, 2);
+	locker = 0;
+	assert_int_equal(flush_file(file, &o.op), 0);
+	while (!waiting())
+		usleep(500);
+	assert_int_equal(flush_file(file, &o.op), 0);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	wait_local_version("a.db", 2);
+	expect_content("a.db", PAGES, 2);
+	assert_int_equal(o.result, 1);
+	close_database(file);
+}
+
 /* ---- page servers ---- */
 
 /* A new socket gets the lowest free descriptor. */
@@ -182,6 +203,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(
 			closing_fence_keeps_a_transaction_that_was_just_acknowledged, setup,
 			teardown),
+		cmocka_unit_test_setup_teardown(
+			close_beside_another_connection_does_not_wait_for_raft, setup, teardown),
 	};
 
 	return replica_run("races", tests, sizeof tests / sizeof *tests);

@@ -298,6 +298,19 @@ static bool holds_lock(struct wrep_db *db, const struct wrep_op *op) UNCHECKED
 	return holder == writer;
 }
 
+/* The kernel drops the process's POSIX locks when the close is answered, and SQLite lets the process's other connections take
+ * new ones meanwhile. They would go on without those locks, so only the close of the last descriptor waits for Raft. */
+static int commit_at_close(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+{
+	const bool has_other_descriptor =
+		db->txn.lock == WREP_HOLD_POSIX && db->files[WREP_DB] &&
+		wrep_hold_of(db->w, op->tid, db->files[WREP_DB]) >= WREP_HOLD_OPEN;
+	const int rc =
+		wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, has_other_descriptor ? NULL : op);
+
+	return has_other_descriptor && rc == WREP_PENDING ? 0 : rc;
+}
+
 static int flush_sqlite(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
 {
 	const struct wrep_txn *t = &db->txn;
@@ -311,7 +324,7 @@ static int flush_sqlite(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->loc
 		return op->handle->lost ? -EIO : 0;
 	if (db->pending || t->state == WREP_TXN_ABORTING || !holds ||
 	    (wrep_exclusive_released(db) && wrep_unjournaled_is_whole(db)))
-		return wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
+		return commit_at_close(db, op);
 	/* The writer lives, and would write the rest without its lock, and commit that. */
 	if (wrep_hold_of(db->w, op->tid, db->files[WREP_DB]) != WREP_HOLD_NONE) {
 		wrep_logf(

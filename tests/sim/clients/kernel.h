@@ -85,6 +85,7 @@ struct process {
 	unsigned kill_odds, stall_odds, upset_odds; /* one step in so many; 0: none */
 	bool mutexes[MUTEX_COUNT];
 	struct open_file *fds[PROCESS_FDS];
+	LIST_HEAD(, closing) closings; /* its threads that are in close(2) */
 };
 
 struct traced_call {

@@ -19,14 +19,6 @@ static unsigned count_of(const struct connection *c)
 
 /* ---- statements ---- */
 
-/* With synchronous=OFF and no journal file, close() waits for a commit, and then drops the locks that another thread has taken
- * meanwhile (docs/limits.md). */
-static bool has_lost_lock(const struct connection *c)
-{
-	return sqlite3_extended_errcode(c->db) == SQLITE_IOERR_RDLOCK &&
-	       process_has_had_threads() && c->databases[0]->modes >= 1u << JOURNAL_MEMORY;
-}
-
 static int judge(struct connection *c, const char *sql, int rc)
 {
 	if (rc == SQLITE_OK || rc == SQLITE_ROW || rc == SQLITE_DONE)
@@ -39,7 +31,7 @@ static int judge(struct connection *c, const char *sql, int rc)
 	/* A read-only connection cannot take the lock that locking_mode=EXCLUSIVE needs in WAL mode. A huge
 	 * transaction may be refused after several changes of leader. */
 	if (rc == SQLITE_IOERR && sqlite3_extended_errcode(c->db) != SQLITE_IOERR_LOCK &&
-	    c->databases[0]->row_bytes_max < HUGE_BYTES && !has_lost_lock(c))
+	    c->databases[0]->row_bytes_max < HUGE_BYTES)
 		expect_no_error(c->databases[0]->timeline.path, sqlite3_errmsg(c->db));
 	return rc;
 }

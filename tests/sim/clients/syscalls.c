@@ -195,13 +195,43 @@ static int leave(int rv)
 	return rv;
 }
 
+struct closing {
+	LIST_ENTRY(closing) link;
+	const struct inode *inode;
+};
+
 int sys_close(int fd)
 {
-	struct open_file *f = enter(fd, STEP_PLAIN);
 	struct process *p = process_self();
+	struct closing *closing = sim_alloc(sizeof(*closing));
+	struct open_file *f;
+	int rv;
 
+	closing->inode = p->fds[fd - SYS_FD_FIRST]->inode;
+	LIST_INSERT_HEAD(&p->closings, closing, link);
+	f = enter(fd, STEP_PLAIN);
 	p->fds[fd - SYS_FD_FIRST] = NULL;
-	return file_close(p, f);
+	rv = file_close(p, f);
+	LIST_REMOVE(closing, link);
+	free(closing);
+	if (p->threads > 1)
+		sim_wake(p);
+	return rv;
+}
+
+/* As docs/limits.md asks, no thread takes a POSIX lock while another one closes the same file. */
+static void await_closings(const struct inode *inode)
+{
+	struct process *p = process_self();
+	const struct closing *closing = LIST_FIRST(&p->closings);
+
+	while (closing && !p->is_killed) {
+		const bool waits = closing->inode == inode;
+
+		if (waits)
+			sim_wait(p, SIM_NEVER);
+		closing = waits ? LIST_FIRST(&p->closings) : LIST_NEXT(closing, link);
+	}
 }
 
 int sys_dup(int fd)
@@ -273,8 +303,11 @@ int sys_lock(int fd, int command, struct flock *lock)
 	static const char *const types[] =
 		{[F_RDLCK] = "read lock", [F_WRLCK] = "write lock", [F_UNLCK] = "unlock"};
 	struct open_file *f = enter(fd, STEP_PLAIN);
-	const int rv = lock_call(f, command, lock);
+	int rv;
 
+	if (command == F_SETLK && lock->l_type != F_UNLCK)
+		await_closings(f->inode);
+	rv = lock_call(f, command, lock);
 	if (sim_tracing && sim_setting("trace-locks", 0))
 		sim_trace("%s of inode %llu, %lld bytes at %#llx: %d", types[lock->l_type],
 			  (unsigned long long)f->inode->number, (long long)lock->l_len,
