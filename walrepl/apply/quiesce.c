@@ -115,11 +115,12 @@ static void rest(struct wrep *w, struct wrep_quiesce *q) REQUIRES(q->lock)
 	q->state = QUIESCE_ENDS;
 }
 
-/* A leader that has lost its majority lets nobody begin to write, but a transaction that has begun goes on. When no such
- * transaction is left, all fences are closed, as they are in a pause. */
+/* A node that lets nobody begin to write may still have a writer. Without a majority its transaction goes on. Under another
+ * leader its commit may have taken effect, and be missing from the wal-index until the writer publishes it. When no writer is
+ * left, all fences are closed, as they are in a pause. */
 static bool writers_linger(struct wrep *w)
 {
-	if (!wrep_writers_may_go_on(w) || wrep_writers_may_begin(w))
+	if (wrep_writers_may_begin(w))
 		return false;
 	wrep_fences_settle(w);
 	return w->fences_unsettled;
