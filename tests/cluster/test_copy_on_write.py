@@ -122,10 +122,14 @@ def test_follower_that_cannot_create_a_wal_waits(workspace, db):
         sql(first, db, "BEGIN IMMEDIATE; COMMIT; PRAGMA journal_mode=wal; UPDATE t SET n = 1;", busy_ms=5000)
         until("it waits or has ended", lambda: "disk full" in victim.log_text() or not victim.running)
         assert victim.running
+        reader.execute("PRAGMA busy_timeout = 600")  # lets the applier make further attempts
+        with pytest.raises(SqlError, match="locked"):
+            reader.execute("SELECT n FROM t")
         make_room(disk)
         # The change of mode is half applied, so reads fail until the applier's next attempt.
         until("it is readable", lambda: try_sql(victim, db, "SELECT n FROM t;"), 60, 0.2)
         until("it has caught up", lambda: turn_seen(victim, db) == "1", 60)
+        assert reader.execute("SELECT DISTINCT n FROM t") == [(1,)]
     cluster.check_sound(db, 60)
 
 

@@ -27,6 +27,7 @@ uint64_t index_now, term_now;
 struct rlog_buf *restored;
 uint64_t restored_index, restored_last;
 bool only_voter;
+uint64_t other_leader;
 struct rlog_buf *snapshot;
 uint64_t snapshot_index;
 
@@ -87,6 +88,9 @@ void __wrap_rlog_status(struct rlog *log, struct rlog_status *out)
 	(void)log;
 	/* No log to speak of: a durable point is taken when asked for. */
 	*out = (struct rlog_status){.log_room = UINT64_MAX};
+	out->view.leader_id = other_leader;
+	if (other_leader)
+		strcpy(out->leader_address, "leader.invalid:1");
 	if (!only_voter)
 		return;
 	out->view.leader_id = 1;
@@ -201,7 +205,7 @@ uint64_t foreign_database(const char *name)
 /* ---- in the place of fusefs -------------------------------------------------------------------- */
 
 pid_t locker;
-_Atomic unsigned latecomers;
+_Atomic unsigned latecomers, refused_sizes;
 
 static int host_open(void *ctx, const char *name, int flags)
 {
@@ -216,7 +220,10 @@ static void host_invalidate(void *ctx, struct wrep_file *file, uint64_t off, uin
 
 static int host_settle(void *ctx, struct wrep_file *file, int fd)
 {
-	return 0;
+	if (!refused_sizes)
+		return 0;
+	refused_sizes--;
+	return -EAGAIN;
 }
 
 static pid_t host_process_of(void *ctx, pid_t tid)

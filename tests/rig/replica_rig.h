@@ -43,6 +43,7 @@ extern uint64_t index_now, term_now;
 extern struct rlog_buf *restored;
 extern uint64_t restored_index, restored_last;
 extern bool only_voter;		  /* no other node */
+extern uint64_t other_leader;	  /* that the status names, or 0 */
 extern struct rlog_buf *snapshot; /* the last one that it took */
 extern uint64_t snapshot_index;
 
@@ -67,6 +68,9 @@ extern pid_t locker;
 
 /* So often somebody committed where a pause had waited in vain. */
 extern _Atomic unsigned latecomers;
+
+/* So many more times the kernel does not accept a file's new size. */
+extern _Atomic unsigned refused_sizes;
 
 /* An operation that somebody waits for. */
 struct op {

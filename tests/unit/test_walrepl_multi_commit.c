@@ -643,6 +643,33 @@ static void nothing_is_applied_behind_a_group_that_a_fetch_passes_over(void **st
 	close_database(a);
 }
 
+/* The second attempt finds the new change counter in the first database, which is no reason to revoke its handles. */
+static void group_that_takes_two_attempts_revokes_no_handle(void **state)
+{
+	struct foreign t[2] = {{.pages = 3, .content = 3}, {.pages = 3, .content = 3}};
+
+	(void)state;
+	t[0].db_id = foreign_database("a.db");
+	t[1].db_id = foreign_database("b.db");
+	a = open_database("a.db");
+	b = open_database("b.db");
+	deliver_foreign(t, 2);
+	wait_local_version("b.db", 1);
+	t[0].base_version = t[1].base_version = 1;
+	t[0].content = t[1].content = 5;
+	t[1].pages = 4;
+	refused_sizes = 1;
+	deliver_foreign(t, 2);
+	wait_local_version("b.db", 2);
+	assert_int_equal(refused_sizes, 0);
+	expect_content("a.db", 3, 5);
+	expect_content("b.db", 4, 5);
+	assert_false(a->revoked);
+	assert_false(b->revoked);
+	close_database(a);
+	close_database(b);
+}
+
 static void names_do_not_move_behind_what_a_fetch_passes_over(void **state)
 {
 	struct foreign t = {.pages = 3, .content = 3};
@@ -798,7 +825,7 @@ static void group_goes_on_without_a_file_that_is_gone_for_good(void **state)
 	deliver_foreign(t, 2);
 	wait_local_version("b.db", 2);
 	expect_content("b.db", 4, 5);
-	assert_non_null(strstr(last_error, "cannot be opened any more"));
+	assert_non_null(strstr(last_error, "no other node has a copy"));
 	/* it comes back, but what came meanwhile is not in it */
 	assert_int_equal(renameat(dir_fd, "away", dir_fd, "a.db"), 0);
 	t[0].base_version = t[1].base_version = 2;
@@ -981,6 +1008,7 @@ int main(void)
 		TEST(copy_that_differs_stops_the_group_before_it_begins),
 		TEST(nothing_is_applied_behind_what_a_fetch_passes_over),
 		TEST(nothing_is_applied_behind_a_group_that_a_fetch_passes_over),
+		TEST(group_that_takes_two_attempts_revokes_no_handle),
 		TEST(names_do_not_move_behind_what_a_fetch_passes_over),
 		TEST(no_durable_point_counts_on_what_a_fetch_passes_over),
 		TEST(durable_point_lies_in_front_of_what_is_kept_out),

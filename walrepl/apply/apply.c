@@ -378,7 +378,8 @@ int wrep_apply_make_ready(struct wrep_db *db, const struct wrep_gathered *g)
 	open = db->opens > 0;
 	undecided = db->pending;
 	db->found_unused = !open && !undecided && g->mode != WREP_COMMIT_PLAIN;
-	noticed = !open || is_noticed(db, g);
+	/* After a failed attempt, the file may have this transaction's own counter. */
+	noticed = !open || db->half_applied || g->was_written || is_noticed(db, g);
 	pthread_mutex_unlock(&db->lock);
 	if (undecided) /* it will be refused, being built on what was before */
 		return -EBUSY;

@@ -30,6 +30,7 @@ struct wrep_gathered {
 	const void **images;
 	bool sets_wal_mode, wal_mode;
 	bool changes_nothing; /* but the version */
+	bool was_written;     /* completely, by an attempt that failed in another database */
 	uint64_t file_bytes;  /* how long the database's file is then */
 	int64_t mtime_ns;     /* PLAIN: and when it was written */
 };

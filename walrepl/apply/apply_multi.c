@@ -133,6 +133,7 @@ static int apply_all(struct wrep_multi *multi, struct wrep_multi_attempt *a)
 			rc = wrep_apply_to_file(db, &a->of[i].gathered);
 		else if (a->of[i].way == THROUGH_SQLITE)
 			rc = wrep_apply_through_sqlite(db, &a->of[i].gathered);
+		a->of[i].gathered.was_written |= !rc;
 	}
 	return rc;
 }
