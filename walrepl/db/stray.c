@@ -239,10 +239,9 @@ static int load(struct wrep *w, uint64_t number)
 		return (int)len;
 	text[len] = '\0';
 	left = strncmp(text, "left ", 5) == 0;
-	if (sscanf(text, left ? "left %" SCNu64 " %n" : "copied %" SCNu64 " %n", &index, &at) ==
-		    1 &&
-	    at && is_name(w, text + at))
-		s = wrep_stray_new(w, text + at, number, left);
+	if (sscanf(text, left ? "left %" SCNu64 "%n" : "copied %" SCNu64 "%n", &index, &at) == 1 &&
+	    text[at] == ' ' && is_name(w, text + at + 1)) /* the name may begin with a space */
+		s = wrep_stray_new(w, text + at + 1, number, left);
 	else
 		wrep_stray_remove_files(w, number);
 	if (s) {
