@@ -2,6 +2,7 @@
 #include "node/addr.h"
 
 #include <errno.h>
+#include <jansson.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <poll.h>
@@ -12,6 +13,18 @@
 #include <unistd.h>
 #include "walrepl.h"
 
+/* The node's identity holds its addresses as JSON strings without escapes. */
+static bool needs_no_escape(const char *host)
+{
+	json_t *utf8 = json_string(host);
+	bool is_plain = utf8;
+
+	json_decref(utf8);
+	for (const char *at = host; *at && is_plain; at++)
+		is_plain = (unsigned char)*at >= ' ' && *at != '"' && *at != '\\';
+	return is_plain;
+}
+
 int fsd_addr_split(const char *address, char host[FSD_ADDRESS_SIZE], char port[FSD_ADDRESS_SIZE])
 {
 	size_t port_len;
@@ -21,7 +34,7 @@ int fsd_addr_split(const char *address, char host[FSD_ADDRESS_SIZE], char port[F
 	if (address[0] != '[' && strchr(host, ':'))
 		return -EINVAL;
 	/* Brackets that are left belong to no pair. */
-	if (strpbrk(host, " \t/@,[]"))
+	if (strpbrk(host, " /@,[]") || !needs_no_escape(host))
 		return -EINVAL;
 	port_len = strlen(port);
 	if (port_len > 5 || strspn(port, "0123456789") != port_len ||

@@ -32,6 +32,7 @@ static void split_of_a_bad_address_is_refused(void **state)
 	static const char *const bad[] = {
 		"",	 "host",   ":1",   "host:", "host:65536", "host:-1",	 "host:1x", "::1",
 		"::1:4", "[::1:4", "[]:4", "a b:1", "a/b:1",	  "host:123456", "a:1 ",
+		"a\"b:1", "a\\b:1", "a\nb:1", "a\xff:1",
 	};
 	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE], longest[400];
 
