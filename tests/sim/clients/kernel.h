@@ -56,6 +56,7 @@ struct inode {
 	struct stat st;
 	bool st_is_valid;
 	bool size_is_unstable; /* a write or truncation that changes the size is under way */
+	bool is_cut_by_name;   /* that is a call of truncate(2) */
 	uint64_t st_version;
 	bool was_lengthened; /* by the daemon, after the last write */
 

@@ -110,12 +110,13 @@ static int truncate_inode(struct inode *inode, struct open_file *f, uint64_t siz
 
 	inode_lock(inode);
 	inode->size_is_unstable = true;
+	inode->is_cut_by_name = !f;
 	rv = request_truncate(inode, f, size);
 	if (rv)
 		inode_invalidate(inode, 0, 0);
 	else
 		inode_set_size(inode, size);
-	inode->size_is_unstable = false;
+	inode->size_is_unstable = inode->is_cut_by_name = false;
 	inode_unlock(inode);
 	return rv;
 }
