@@ -1,8 +1,9 @@
 """Runs applications on every node of a real cluster while faults strike it, and checks every outcome.
 
 An acknowledged operation must be on every node at the end, and a refused one on none. An unknown one may be on all
-nodes or on none. Readers, backups and restored archives must show a prefix of the final history. Away from
-partitions and stopped nodes, reads must be fresh, and a commit on a surviving node must get no I/O error.
+nodes or on none. Readers, backups and restored archives must show a prefix of the final history. Reads must be
+fresh unless their node's status says otherwise. Away from partitions and stopped nodes, a commit on a surviving
+node must get no I/O error.
 
 The run lasts until --seconds have passed and each nemesis has struck. After each fault a write must succeed. After the
 last, each workload must succeed on each node, and 40 times in all. The last line reads "N passed, N failed". A finding
@@ -107,7 +108,7 @@ def wait_quota(arena, since=0):
 
 
 def wait_calm_reads(arena):
-    """Most faults excuse stale reads, so some reads come before the first fault."""
+    """Most faults make nodes stale, so some reads come before the first fault."""
 
     def has_reads():
         arena.check_processes()
@@ -170,6 +171,7 @@ def torture(arena, options, struck):
     if "sick" in options.nemesis:
         arena.give_disk(arena.nodes[-1])
     arena.start()
+    promises.observe(arena)
     if Maintenance.name in options.workload:
         arena.start_archiver(choice.choice(arena.nodes))
         wait("the archiver starts", arena.archive.exists)

@@ -1,15 +1,13 @@
-"""The checks of promises that hold only while no timeout has passed: fresh reads, and no error on a surviving node.
+"""The checks of promises that the manual limits: fresh reads, and no error on a surviving node.
 
-A loaded machine can cause a timeout without any fault. So these checks go by what the run has recorded: the faults, the
-daemon logs, and how long each operation took.
+A loaded machine can cause a timeout without any fault. These checks learn of that as a user does, from each node's status.
 """
 
 import bisect
 import itertools
-import re
-import time
-from datetime import datetime
+import sys
 
+import observer
 from arena import ELECTION_TIMEOUT_SECONDS
 from history import ACKNOWLEDGED, UNKNOWN
 from shared_files import SharedFiles
@@ -18,9 +16,25 @@ from transactions import Transactions
 READERS = (Transactions.name, SharedFiles.name)  # the workloads that record their reads
 # During one of these alone a majority stays in touch, and the connections to a dead node are refused at once.
 GENTLE = ("kill", "unmount", "transfer")
-PATIENCE_SECONDS = 0.8 * ELECTION_TIMEOUT_SECONDS  # an operation that took longer may have met a timeout
-RETURN_SECONDS = 3  # after a fault or a timeout, until all nodes know that it is over
-LATENESS = re.compile(r"^(\S+)Z I commits (no longer )?wait for a node.* node=(\w+)", re.M)
+RETURN_SECONDS = 3  # after a fault, until all nodes know that it is over
+
+
+def observe(arena):
+    """Starts to record the nodes' statuses."""
+    for node in arena.nodes:
+        output = arena.scratch / f"{node.name}.statuses"
+        arena.spawn([sys.executable, "-B", observer.__file__, node.data, output], output.with_suffix(".errors"))
+
+
+def freshness(arena):
+    """Returns a function: was the named node fresh all the time between two moments?"""
+    periods = {node.name: list(observer.fresh_periods(arena.scratch / f"{node.name}.statuses")) for node in arena.nodes}
+    return lambda name, began, ended: any(first <= began and ended <= last for first, last in periods[name])
+
+
+def has_timed_out(operation, was_fresh):
+    is_slow = operation.ended - operation.began > ELECTION_TIMEOUT_SECONDS
+    return is_slow and not was_fresh(operation.node, operation.began, operation.ended)
 
 
 def is_disturbed(periods, began, ended):
@@ -31,26 +45,14 @@ def rough_periods(arena):
     return [(fault.began, fault.ended) for fault in arena.faults if fault.name not in GENTLE or not fault.is_alone]
 
 
-def late_periods(arena):
-    """Yields the periods in which a writer's node did not wait for a reader's node that had not ended."""
-    offset = time.time() - time.monotonic()
-    for node in arena.nodes:
-        since = {}
-        for stamp, is_late, reader in LATENESS.findall(node.stderr_path.read_text(errors="replace")):
-            moment = datetime.fromisoformat(f"{stamp}+00:00").timestamp() - offset
-            if is_late:
-                since.setdefault(reader, moment)
-            elif reader in since:
-                yield since.pop(reader), moment
-        yield from ((moment, moment + RETURN_SECONDS) for moment in since.values())
-
-
-def stale_reads(history, workload, tree, periods):
-    """Yields (moment, description) for each stale read, and (moment, None) for each fresh one."""
+def stale_reads(history, workload, tree, was_fresh):
+    """Of the reads on fresh nodes, yields a description for each stale one, and None for each other."""
     for target, operations in history.by_target(workload).items():
         ids = tree.get(f"{workload}/{target}", {}).get("ids", [])
         positions = {id: position for position, id in enumerate(ids, 1)}
         done = [each for each in operations if each.outcome == ACKNOWLEDGED and each.id in positions]
+        # The writer's node may have lost the leader while it waited for a reader: docs/guarantees.md, "Read leases".
+        done = [each for each in done if not has_timed_out(each, was_fresh)]
         done.sort(key=lambda each: each.ended)
         ends = [each.ended for each in done]
         newest = list(itertools.accumulate(done, lambda a, b: max(a, b, key=lambda each: positions[each.id])))
@@ -58,31 +60,27 @@ def stale_reads(history, workload, tree, periods):
             if (read["workload"], read["target"]) != (workload, target):
                 continue
             before = bisect.bisect_left(ends, read["began"])
-            if not before or read["ended"] - read["began"] > PATIENCE_SECONDS:
-                continue
-            due = newest[before - 1]
-            if not is_disturbed(periods, due.began, read["ended"]):
+            if before and was_fresh(read["node"], read["began"], read["ended"]):
+                due = newest[before - 1]
                 text = f"a reader of {workload}/{target} on {read['node']} missed {due}"
-                yield read["began"], text if read["count"] < positions[due.id] else None
+                yield text if read["count"] < positions[due.id] else None
 
 
 def check_fresh_reads(arena, tree):
-    """The leader logs nothing when it loses a node that stood still for a moment, so one episode proves nothing."""
-    periods = [*rough_periods(arena), *late_periods(arena)]
-    reads = []
-    for workload in READERS:
-        reads += stale_reads(arena.history, workload, tree, periods)
-    stale = sorted(read for read in reads if read[1])
+    was_fresh = freshness(arena)
+    reads = [read for workload in READERS for read in stale_reads(arena.history, workload, tree, was_fresh)]
+    stale = [text for text in reads if text]
     arena.say(f"of {len(reads)} reads that had to be fresh, {len(stale)} were stale")
-    if stale and stale[-1][0] - stale[0][0] > RETURN_SECONDS:
-        yield from (f"stale: {text}" for _, text in stale)
+    if arena.history.reads and not reads:
+        yield "stale: no node was fresh during any read"
+    yield from (f"stale: {text}" for text in stale)
 
 
 def check_survivors(arena):
     """A commit that is under way during a gentle fault gets no I/O error, unless its own node ends."""
-    rough = rough_periods(arena)
+    rough, was_fresh = rough_periods(arena), freshness(arena)
     for operation in arena.history.of(Transactions.name):
-        if operation.outcome != UNKNOWN or operation.ended - operation.began > PATIENCE_SECONDS:
+        if operation.outcome != UNKNOWN or has_timed_out(operation, was_fresh):
             continue
         ends = [(began, ended) for node, began, ended in arena.downtimes if node == operation.node]
         if not is_disturbed(rough + ends, operation.began, operation.ended):
