@@ -13,6 +13,7 @@
 #define TOP 1 /* the inode of the round's directory */
 
 struct step {
+	const struct posix_script *script;
 	const struct posix_history *history;
 	const struct posix_call *call;
 	const struct posix_role *role;
@@ -55,6 +56,11 @@ static bool excuse(struct step *s, unsigned difference)
 static bool may(struct step *s, unsigned difference)
 {
 	return (s->history->differences & difference) && choose(s, 2) && excuse(s, difference);
+}
+
+static bool overlaps(const struct step *s, const struct posix_call *other)
+{
+	return other->began <= s->call->ended && (!other->ended || other->ended >= s->call->began);
 }
 
 static bool got(const struct step *s, int error)
@@ -236,6 +242,7 @@ static struct posix_version *change(struct step *s, unsigned inode, unsigned slo
 				    .previous = n->newest,
 				    .age = before->age + 1,
 				    .node = s->call->node,
+				    .call = s->call - s->history->calls,
 				    .is_unspecified = before->is_unspecified};
 	n->newest = slot;
 	n->changed_on |= 1U << s->call->node;
@@ -278,6 +285,10 @@ static unsigned oldest_visible(struct step *s, unsigned inode, unsigned due)
 	const struct posix_version *v = version_at(s, inode_at(s, inode)->newest);
 	unsigned age = v->age;
 
+	/* Linux changes the pages and the size of a file one after the other. */
+	if (age && !v->offset && v->node == s->call->node &&
+	    overlaps(s, &s->history->calls[v->call]))
+		age--;
 	for (; v->age > due; v = version_at(s, v->previous))
 		if ((v->node != s->call->node || v->is_loss) &&
 		    excuse(s, DIFFERENCE(CLOSE_TO_OPEN)))
@@ -294,12 +305,27 @@ static void begin_reading(struct step *s, unsigned inode, unsigned due)
 	s->progress->oldest_age = oldest_visible(s, inode, due);
 }
 
+/* Is a write to the file under way on the reader's node, which ends with an error or without? */
+static bool is_beside_write(struct step *s, bool is_refused)
+{
+	for (unsigned i = 0; i < s->history->count; i++) {
+		const struct posix_call *c = &s->history->calls[i];
+
+		if (c->verb == CALL_WRITE && c->node == s->call->node && overlaps(s, c) &&
+		    (c->error || !is_refused) &&
+		    s->state->files[s->script->roles[i].file].inode == s->progress->at[0])
+			return true;
+	}
+	return false;
+}
+
 static bool is_readable(struct step *s, bool only_size)
 {
 	const struct posix_content *seen = &s->call->content;
 	const struct posix_version *v = version_at(s, inode_at(s, s->progress->at[0])->newest);
 	const bool is_changing = v->age > s->progress->oldest_age;
 	const bool is_behind = s->progress->first_age > s->progress->oldest_age;
+	const unsigned newest_size = v->content.size;
 	unsigned explained = 0, settled = 0; /* a bit for each byte */
 	bool has_size = false;
 
@@ -321,22 +347,12 @@ static bool is_readable(struct step *s, bool only_size)
 		if (v->age <= s->progress->oldest_age)
 			break;
 	}
+	if (!has_size && !only_size && seen->size < newest_size && is_beside_write(s, false) &&
+	    inode_at(s, s->progress->at[0])->changed_on & ~(1U << s->call->node))
+		has_size = excuse(s, DIFFERENCE(PREVIOUS_SIZE));
 	if (only_size || !has_size)
 		return has_size;
 	return !(~explained & ((1U << seen->size) - 1));
-}
-
-/* The kernel shows the bytes of a write until the daemon has refused it. */
-static bool overlaps_refused_write(struct step *s)
-{
-	const struct posix_history *h = s->history;
-
-	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
-		if (c->verb == CALL_WRITE && c->error && c->node == s->call->node &&
-		    c->began <= s->call->ended && c->ended >= s->call->began)
-			return inode_at(s, s->progress->at[0])->has_held_database &&
-			       excuse(s, DIFFERENCE(WHOLE_DATABASES));
-	return false;
 }
 
 static bool end_reading(struct step *s)
@@ -344,7 +360,9 @@ static bool end_reading(struct step *s)
 	struct posix_inode *n = inode_at(s, s->progress->at[0]);
 	struct posix_version *newest = version_at(s, n->newest);
 
-	if (!is_readable(s, false) && !overlaps_refused_write(s))
+	/* The kernel shows the bytes of a write until the daemon has refused it. */
+	if (!is_readable(s, false) && !(n->has_held_database && is_beside_write(s, true) &&
+					excuse(s, DIFFERENCE(WHOLE_DATABASES))))
 		return false;
 	/* Whatever an unspecified content has become, all nodes must agree on it. */
 	if (s->call->is_quiet && newest->is_unspecified && n->committed == n->newest) {
@@ -897,7 +915,8 @@ static bool walk(struct step *s, unsigned which, char name)
 bool posix_model_step(const struct posix_script *script, unsigned call, struct posix_state *state,
 		      struct posix_choices *choices)
 {
-	struct step s = {.history = script->history,
+	struct step s = {.script = script,
+			 .history = script->history,
 			 .call = &script->history->calls[call],
 			 .role = &script->roles[call],
 			 .state = state,

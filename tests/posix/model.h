@@ -48,7 +48,7 @@ struct posix_inode {
 struct posix_version {
 	struct posix_content content;
 	uint8_t previous, age; /* the empty file of a creation is version 0, of age 0 */
-	uint8_t node;
+	uint8_t node, call;
 	uint8_t offset;	     /* 1 + the one byte that was written; or 0 */
 	bool is_unspecified; /* `content` is void */
 	bool is_loss;

@@ -177,6 +177,21 @@ static void other_node_may_lag_until_the_close_and_its_next_open(void **state)
 	assert_last_is_wrong();
 }
 
+static void read_may_end_early_beside_a_write_of_its_node(void **state)
+{
+	unsigned file;
+
+	make("a", CALL_WRITE, 'x');
+	file = opened(1, "a", O_RDWR);
+	ON(0, CALL_TRUNCATE, .path = "a", .number = 3);
+	ON(1, CALL_WRITE, .file = file, .tag = 'y', .number = 1);
+	ON(1, CALL_CAT, .path = "a", TEXT("xy"));
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+	beside(history.count - 1);
+	ON(1, CALL_CLOSE, .file = file);
+	assert_needs(PREVIOUS_SIZE);
+}
+
 static void appends_do_not_overwrite_each_other(void **state)
 {
 	const unsigned one = opened(0, "a", O_WRONLY | O_CREAT | O_APPEND | O_DSYNC);
@@ -372,6 +387,7 @@ int main(void)
 		TEST(walk_and_change_are_two_steps),
 		TEST(replaced_name_is_never_missing),
 		TEST(other_node_may_lag_until_the_close_and_its_next_open),
+		TEST(read_may_end_early_beside_a_write_of_its_node),
 		TEST(appends_do_not_overwrite_each_other),
 		TEST(new_file_may_be_missing_until_its_first_write),
 		TEST(lock_excludes_and_hands_over_what_was_mapped),

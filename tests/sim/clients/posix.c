@@ -1,7 +1,7 @@
 /* Rounds of random calls on all nodes, which the model of tests/posix has to explain.
  *
  * Each round is read back and checked when its programs have ended, and again after the faults. The simulated kernel has no
- * fallocate(), and maps no regular file.
+ * fallocate(), and maps no regular file. No round runs where a node has --follow-writer=off, which promises less.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -287,7 +287,7 @@ static bool has_preconditions(void)
 static void rounds_main(void *arg)
 {
 	while (!workloads_are_ending() && trial_count < ROUNDS) {
-		if (has_preconditions())
+		if (sim_all_may_write() && has_preconditions())
 			run_round();
 		sim_sleep(sim_below(PAUSE_NS));
 	}
