@@ -1,4 +1,4 @@
-/* See alias.h. A table holds each thread's last lookup. */
+/* See alias.h. A table holds what each thread has found under the last two names that it looked up. */
 #include "ops/alias.h"
 
 #include <stdatomic.h>
@@ -13,7 +13,8 @@
 struct last_lookup {
 	_Atomic pid_t tid;
 	_Atomic unsigned aliases;
-	_Atomic uint64_t found, name_hash;
+	_Atomic uint64_t name_hash, found;
+	_Atomic uint64_t found_before; /* under the previous name */
 };
 
 static struct last_lookup slots[SLOTS];
@@ -25,12 +26,15 @@ bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t fou
 
 	if (!tid)
 		return false;
-	if (found && last->tid == tid && last->found == found && last->name_hash != name_hash &&
-	    last->aliases++ < ALIASES_MAX)
-		return true;
-	last->tid = tid;
-	last->aliases = 0;
+	if (last->tid != tid || last->name_hash != name_hash) {
+		last->found_before = last->tid == tid ? last->found : 0;
+		last->tid = tid;
+		last->name_hash = name_hash;
+		last->aliases = 0;
+	}
 	last->found = found;
-	last->name_hash = name_hash;
-	return false;
+	if (!found || found != last->found_before || last->aliases == ALIASES_MAX)
+		return false;
+	last->aliases++;
+	return true;
 }
