@@ -300,7 +300,12 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 
 void wrep_attr_report(struct wrep *w, const char *name, int rc)
 {
-	if (rc && rc != -ENOENT) /* it is removed, or will be fetched */
+	if (rc == -EIO) /* otherwise this node would show the previous mode or owner for good */
+		wrep_fatalf(w,
+			    "cannot set mode, owner or times name=%s error=%s; repair the disk and "
+			    "mount again",
+			    name, strerror(-rc));
+	else if (rc && rc != -ENOENT) /* it is removed, or will be fetched */
 		wrep_logf(w, 'E',
 			  "cannot set mode, owner or times on this node; remove the cause and set them "
 			  "again name=%s error=\"%s\"",
