@@ -187,7 +187,7 @@ static int start_setattr(struct fsd_pend *pend)
 	if (!inode->file && !inode->dir)
 		return fsd_standin_change(inode);
 	if (sizes && !pend->handle) /* truncate(2), by a path */
-		rv = fsd_moved_admit(inode, pend->tid);
+		rv = fsd_moved_admit(pend->fs, inode, pend->tid);
 	pend->cuts = !rv && sizes && inode->file;
 	/* Until the answer the kernel writes back no mapped page, so the applier must not wait for a drop (cache.c). */
 	if (pend->cuts && !pend->cut_inode && wrep_file_is_regular(inode->file)) {

@@ -69,7 +69,7 @@ static int open_dir(struct fsd *fs, struct fsd_handle *handle, uint64_t number)
 	if (number == FUSE_ROOT_ID)
 		return 0;
 	handle->inode = fsd_inode_find(fs, number);
-	if (!handle->inode || !handle->inode->dir || wrep_dir_is_gone(handle->inode->dir))
+	if (!handle->inode || !handle->inode->dir || wrep_dir_check(handle->inode->dir) == -ESTALE)
 		return -ESTALE;
 	return 0;
 }

@@ -7,7 +7,8 @@
  *
  * A regular file keeps its inode when it is renamed. An open may therefore arrive by the previous name: before the name has
  * expired, or after it has waited for leadership. If it would write, it is answered with ESTALE, and the kernel resolves the
- * path again. That happens once for each thread that has not looked the file up since the rename.
+ * path again. That happens once for each thread that has not looked the file up since the rename. With fresh reads the
+ * rename can only have come after the call began, and the open goes on with the file that it found, as on a local disk.
  */
 #include "ops/moved.h"
 
@@ -29,6 +30,7 @@
 #include "mount/session.h"
 #include "node/log.h"
 #include "ops/inode.h"
+#include "reads.h"
 #include "ops/path.h"
 
 /* ---- names --------------------------------------------------------------------------------------- */
@@ -259,11 +261,11 @@ void fsd_moved_looked_up(const struct fsd_inode *inode, pid_t tid, uint32_t move
 		atomic_store(&moves_known[tid % MAX_THREADS], moves);
 }
 
-int fsd_moved_admit(struct fsd_inode *inode, pid_t tid)
+int fsd_moved_admit(struct fsd *fs, struct fsd_inode *inode, pid_t tid)
 {
 	const uint32_t move = atomic_load(&inode->move);
 
-	if (!move || atomic_load(&moves_known[tid % MAX_THREADS]) >= move)
+	if (!move || wrep_catches_up(fs->wrep) || atomic_load(&moves_known[tid % MAX_THREADS]) >= move)
 		return 0;
 	/* The second attempt may come without a lookup, by /proc/PID/fd. */
 	fsd_moved_looked_up(inode, tid, move);

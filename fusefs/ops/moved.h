@@ -20,6 +20,6 @@ uint32_t fsd_moved_count(void);
 void fsd_moved_looked_up(const struct fsd_inode *inode, pid_t tid, uint32_t moves);
 /* Thread `tid` has come to the inode by a path, and wants to change its content. 0; -ESTALE, once: that may have been a
  * previous path, and the kernel is to resolve it again. [any thread] */
-int fsd_moved_admit(struct fsd_inode *inode, pid_t tid);
+int fsd_moved_admit(struct fsd *fs, struct fsd_inode *inode, pid_t tid);
 
 #endif

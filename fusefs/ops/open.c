@@ -132,7 +132,7 @@ static int start_open(struct fsd_pend *pend)
 	if (!internal)
 		rv = fsd_catch_up_park(pend);
 	if (!rv && !internal && writes)
-		rv = fsd_moved_admit(inode, pend->tid);
+		rv = fsd_moved_admit(pend->fs, inode, pend->tid);
 	return rv ? rv : fsd_killpriv_then(pend, inode, open_file);
 }
 

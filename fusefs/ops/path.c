@@ -1,5 +1,6 @@
 /* Requests name a thing by the number of its directory and its name there; walrepl knows it by its path.
- * A directory that is gone, or whose name is another's by now, answers ESTALE, on which the kernel walks the path again.
+ * A removed directory answers ENOENT, as on a local disk. One that a snapshot transfer has taken away answers ESTALE, on which
+ * the kernel walks the path again.
  *
  * A directory may be renamed between any two requests, by a program here or on another node. So a path is made of it and
  * led somewhere while no directory gets another one (wrep_paths_hold()). What takes a name to the log may still meet a
@@ -19,7 +20,7 @@
 int fsd_path(struct fsd *fs, fuse_ino_t parent, const char *name, char path[FSD_PATH_SIZE])
 {
 	struct fsd_inode *inode;
-	int rv = 0;
+	int rv;
 
 	if (strlen(name) > NAME_BYTES)
 		return -ENAMETOOLONG;
@@ -30,12 +31,9 @@ int fsd_path(struct fsd *fs, fuse_ino_t parent, const char *name, char path[FSD_
 	inode = fsd_inode_find(fs, parent);
 	if (!inode)
 		return -ESTALE;
-	if (!inode->dir)
-		rv = -ENOTDIR;
-	else if (wrep_dir_is_gone(inode->dir))
-		rv = -ESTALE;
-	else if (snprintf(path, FSD_PATH_SIZE, "%s/%s", wrep_dir_path(inode->dir), name) >=
-		 FSD_PATH_SIZE)
+	rv = inode->dir ? wrep_dir_check(inode->dir) : -ENOTDIR;
+	if (!rv &&
+	    snprintf(path, FSD_PATH_SIZE, "%s/%s", wrep_dir_path(inode->dir), name) >= FSD_PATH_SIZE)
 		rv = -ENAMETOOLONG;
 	fsd_inode_unref(fs, inode);
 	return rv;

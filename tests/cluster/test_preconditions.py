@@ -177,6 +177,21 @@ for _ in range(30):
     python(three.followers()[0], script, str(three.leader().path("mode")))
 
 
+def test_directory_that_another_node_removed_is_empty_for_its_holder(three):
+    script = """
+import errno, os, sys
+os.mkdir("left")
+os.chdir("left")
+os.rmdir(sys.argv[1])
+os.mkdir(sys.argv[1])
+try:
+    open("f", "w")
+except OSError as error:
+    print(errno.errorcode[error.errno], os.listdir("."), os.stat(".").st_nlink)
+"""
+    assert python(three.nodes[1], script, str(three.nodes[2].path("left"))) == "ENOENT [] 0"
+
+
 def test_local_file_replaces_a_replicated_file_with_a_local_name(three):
     script = """
 import os

@@ -99,6 +99,16 @@ bool wrep_dir_is_gone(struct wrep_dir *d)
 	return gone;
 }
 
+int wrep_dir_check(struct wrep_dir *d)
+{
+	int rc;
+
+	pthread_mutex_lock(&d->w->lock);
+	rc = d->shown ? 0 : d->last.st_mode ? -ENOENT : -ESTALE;
+	pthread_mutex_unlock(&d->w->lock);
+	return rc;
+}
+
 /* Is `path` in the directory `dir` itself? What is behind the directory's name, or NULL. */
 const char *wrep_dir_name_in(const char *path, const char *dir)
 {
@@ -168,7 +178,7 @@ void wrep_dir_leaves(struct wrep_dir *d)
 	pthread_mutex_unlock(&w->lock);
 }
 
-/* 0; -ESTALE: another node has removed it, so the kernel looks for it where it is not. */
+/* 0; -ESTALE: a snapshot transfer has taken it away. */
 static int last_seen(struct wrep_dir *d, struct stat *st)
 {
 	pthread_mutex_lock(&d->w->lock);

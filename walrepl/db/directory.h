@@ -24,7 +24,7 @@ struct wrep_dir {
 	bool changed;		   /* w->lock: the directory itself is not synced */
 	struct wrep_dir *next;	   /* w->lock: in w->retired_dirs */
 	struct wrep_xattr *xattrs; /* w->lock; owned */
-	struct stat last;	   /* w->lock: if an application here has removed it; else zeros */
+	struct stat last;	   /* w->lock: if it is removed; else zeros */
 	_Atomic(void *) host_data;
 	const char *_Atomic path; /* changed by the applier, w->lock held */
 	struct wrep_name *names;  /* w->lock; this and former ones */
@@ -39,7 +39,7 @@ void wrep_dir_show(struct wrep_dir *d, uint64_t index);
 void wrep_dir_hide(struct wrep_dir *d, uint64_t index);
 /* What is shown of the directory, and of those in it, gets its new path. w->lock held. [applier] */
 void wrep_dirs_move_locked(struct wrep *w, const struct wrep_move *m);
-/* An application here is about to remove it: who is in it sees it as it was, with no links. [applier] */
+/* It is about to be removed: who is in it sees it as it was, with no links. [applier] */
 void wrep_dir_leaves(struct wrep_dir *d);
 bool wrep_dir_is_retired(struct wrep_dir *d);
 /* A directory is at `path` then, of the databases and on the tmpfs, whatever else was. `e`: what the former shall look

@@ -450,7 +450,9 @@ _Atomic(void *) *wrep_dir_host_data(struct wrep_dir *d);
 /* The directory now called `path`, with a reference; -ENOENT. */
 int wrep_dir_lookup(struct wrep *w, const char *path, struct wrep_dir **out);
 bool wrep_dir_is_gone(struct wrep_dir *d); /* removed, also if its name is another's by now */
-/* Attributes; st_ino is not filled in. 0; -ESTALE when it is gone; -errno. */
+/* 0 if it is there; -ENOENT: it was removed; -ESTALE: a snapshot transfer has taken it away. */
+int wrep_dir_check(struct wrep_dir *d);
+/* Attributes, of a removed one its last; st_ino is not filled in. 0, -ESTALE as above, or -errno. */
 int wrep_dir_stat(struct wrep_dir *d, struct stat *st);
 /* How many directories are in the directory `path` ("": the top). */
 unsigned wrep_dir_count(struct wrep *w, const char *path);

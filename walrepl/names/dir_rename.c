@@ -365,8 +365,7 @@ static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 	int rc;
 
 	if (r->replaced) { /* as when it is removed */
-		if (r->op)
-			wrep_dir_leaves(r->replaced);
+		wrep_dir_leaves(r->replaced);
 		wrep_strays_end_in(w, m->to);
 		wrep_locals_end_in(w, m->to);
 	}

@@ -155,8 +155,7 @@ static void run_rmdir(struct wrep *w, struct wrep_work *work)
 		finish(change, -EIO);
 		return;
 	}
-	if (change->op)
-		wrep_dir_leaves(d);
+	wrep_dir_leaves(d);
 	wrep_dir_hide(d, change->index);
 	wrep_strays_end_in(w, d->path);
 	wrep_locals_end_in(w, d->path);

@@ -151,7 +151,7 @@ static int path_of(const struct place *at, char path[PATH_BYTES])
 	struct wrep_dir *dir = at->parent->dir;
 
 	if (dir && wrep_dir_is_gone(dir))
-		return -ESTALE;
+		return wrep_dir_check(dir);
 	if (snprintf(path, PATH_BYTES, "%s%s%s", dir ? wrep_dir_path(dir) : "",
 		     dir && *at->name ? "/" : "", at->name) >= PATH_BYTES)
 		return -ENAMETOOLONG;
@@ -312,7 +312,8 @@ int request_open(struct inode *inode, int flags, unsigned moves, struct open_fil
 		r.op.handle = &f->handle;
 		r.is_interruptible = true;
 		/* As fsd_moved_admit(). */
-		if (!rv && writes && inode->moves != moves && wrep_file_is_ordinary(inode->file))
+		if (!rv && writes && inode->moves != moves && wrep_file_is_ordinary(inode->file) &&
+		    !wrep_catches_up(inode->mount->wrep))
 			rv = -ESTALE;
 		rv = end(&r, rv ? rv : wrep_file_open(inode->file, flags, false, &r.op));
 		file_opened(f, rv ? NULL : inode_get(inode), rv, out);
