@@ -605,6 +605,10 @@ static int end(struct archive *a)
 	}
 	if (!rv)
 		rv = finish_part(a);
+	if (!rv && a->is_behind) {
+		fsd_log('W', "the last commits are not archived; the next start continues there");
+		rv = -ETIMEDOUT;
+	}
 	if (fsd_courier_carries_idle_mark(&a->courier))
 		wait_for_courier(a, until_ms);
 	write_idle_mark(a);
