@@ -115,6 +115,25 @@ def test_directory_swap_shows_on_a_node_whose_kernel_has_the_parent_locked(works
     assert (os.listdir(here.path("current")), os.listdir(here.path("old"))) == (["upload"], [])
 
 
+def test_node_that_cannot_expire_the_name_of_an_open_database_is_stale(workspace):
+    cluster = Cluster(workspace, options=["--election-timeout", "2000"]).start()
+    here, there, paused = fresh_nodes(cluster)
+    for name in ("junk1", "junk2"):
+        here.path(name).mkdir()
+    sql(here, "a.db", "CREATE TABLE t AS SELECT 0 AS n")
+    with Connection(there, "a.db", busy_ms=20000) as reader:
+        assert reader.value(VALUE) == 0
+        periods = reads(there)["stale_periods"]
+        paused.pause()
+        try:
+            slow = lock_directory(there, "junk2", here)
+            os.unlink(here.path("a.db"))
+            assert not there.path("a.db").exists() or reads(there)["stale_periods"] > periods
+            assert slow.wait(20) == 0
+        finally:
+            paused.resume()
+
+
 def test_directory_mode_shows_through_a_descriptor_right_after_a_walk(cluster):
     here, there, _ = fresh_nodes(cluster)
     here.path("modes").mkdir()

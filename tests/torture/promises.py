@@ -1,6 +1,6 @@
 """The checks of promises that the manual limits: fresh reads, and no error on a surviving node.
 
-A loaded machine can cause a timeout without any fault. These checks learn of that as a user does, from each node's status.
+A loaded machine can cause a timeout without any fault. These checks learn of that as a user does, from `status`.
 """
 
 import bisect

@@ -69,7 +69,7 @@ void wrep_fresh_opened(struct wrep *w)
 
 	if (!wrep_opened(w))
 		return;
-	atomic_store(&f->has_peers, rlog_contacts(w->log, members) > 1);
+	atomic_store(&f->has_peers, atomic_load(&f->follows) || rlog_contacts(w->log, members) > 1);
 	if (rlog_format_needed(w->log) >= RLOG_FORMAT_DELEGATIONS)
 		atomic_store(&f->is_on, true);
 	if (rlog_format_needed(w->log) >= FORMAT_READ_LEASES)
@@ -78,6 +78,7 @@ void wrep_fresh_opened(struct wrep *w)
 
 void wrep_fresh_viewed(struct wrep *w, const struct rlog_view *view)
 {
+	atomic_store(&w->fresh->follows, view->leader_id && view->leader_id != w->node_id);
 	wrep_fresh_opened(w);
 	wrep_stale_viewed(w, view);
 	wrep_gates_viewed(w->fresh, view);

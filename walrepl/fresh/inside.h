@@ -22,6 +22,8 @@ struct wrep_fresh {
 	_Atomic bool is_on;	/* the log has reached the format level of fresh reads */
 	_Atomic bool may_lease; /* ... and that of read leases */
 	_Atomic bool has_peers;
+	_Atomic bool
+		follows; /* another node leads; a node that joins knows that before it knows the members */
 	/* The last entry of another node that has changed a name or an attribute. */
 	_Atomic uint64_t foreign_names;
 	/* The last entry of another node that has removed or replaced a database that is open here. */
