@@ -27,8 +27,8 @@ bool posix_call_only_looks(const struct posix_call *call)
 
 bool posix_call_met_fault(const struct posix_call *call)
 {
-	static const int errors[] = {EIO,    ENOTCONN, ECONNABORTED, ETIMEDOUT, ENOSPC, EROFS,
-				     ENOLCK, ESTALE,   EINTR,	     ENOMEM,	EBADMSG};
+	static const int errors[] = {EIO,    ENOTCONN, ECONNABORTED, ETIMEDOUT, ENOSPC,	 EROFS,
+				     ENOLCK, ESTALE,   EINTR,	     ENOMEM,	EBADMSG, EMFILE};
 
 	for (size_t i = 0; i < sizeof(errors) / sizeof(errors[0]); i++)
 		if (call->error == errors[i])

@@ -638,6 +638,23 @@ static bool lose_write(struct step *s, unsigned inode)
 	v->is_unspecified = kept->is_unspecified;
 	v->is_loss = true;
 	commit(s, inode);
+	*s->progress = (struct posix_progress){.phase = PHASE_LINGERING, .at[0] = inode};
+	return true;
+}
+
+/* The node has given the writes up, but their commit arrives after all. */
+static bool regain_write(struct step *s, unsigned inode)
+{
+	const struct posix_version *sent = version_at(s, version_at(s, s->role->undo)->previous);
+	struct posix_version *v;
+
+	if (inode_at(s, inode)->newest != s->role->undo || !excuse(s, DIFFERENCE(UNKNOWN_OUTCOME)))
+		return false;
+	v = change(s, inode, s->role->redo);
+	v->content = sent->content;
+	v->is_unspecified = sent->is_unspecified;
+	v->is_loss = true;
+	commit(s, inode);
 	return true;
 }
 
@@ -651,7 +668,8 @@ static bool linger(struct step *s)
 	}
 	*s->progress = (struct posix_progress){.phase = PHASE_DONE};
 	if (s->call->verb != CALL_FLOCK)
-		return lose_write(s, inode);
+		return version_at(s, s->role->undo)->age ? regain_write(s, inode)
+							 : lose_write(s, inode);
 	own_file(s)->lock = 0;
 	return excuse(s, DIFFERENCE(LOST_LOCK));
 }
@@ -1008,8 +1026,10 @@ bool posix_script_make(struct posix_script *script, const struct posix_history *
 			r->inode = ++inodes;
 		if (changes_content(c))
 			r->version = ++versions;
-		if (changes_content(c) && r->is_doubtful)
+		if (changes_content(c) && r->is_doubtful) {
 			r->undo = ++versions;
+			r->redo = ++versions;
+		}
 		if (c->verb == CALL_OPEN && c->ended && !c->error)
 			r->file = ++files;
 		else if (posix_call_has_file(c))

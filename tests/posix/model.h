@@ -11,7 +11,7 @@
 #include "posix/history.h"
 
 #define MODEL_INODES 64
-#define MODEL_VERSIONS 96
+#define MODEL_VERSIONS 128
 #define MODEL_FILES 48
 #define MODEL_CHOICES 12
 
@@ -20,7 +20,7 @@ struct posix_role {
 	bool is_left_out; /* it has no effect, and its result proves nothing */
 	bool is_unknown;  /* it may succeed at any time after its beginning, or never */
 	bool is_doubtful; /* its descriptor failed before its write was synced, or its lock released */
-	uint8_t inode, version, undo, file; /* the entries of the state that it may fill */
+	uint8_t inode, version, undo, redo, file; /* the entries of the state that it may fill */
 };
 
 struct posix_script {
@@ -51,7 +51,7 @@ struct posix_version {
 	uint8_t node, call;
 	uint8_t offset;	     /* 1 + the one byte that was written; or 0 */
 	bool is_unspecified; /* `content` is void */
-	bool is_loss;
+	bool is_loss;	     /* no call has made it */
 };
 
 /* An open file description. */
