@@ -20,8 +20,7 @@
 	X(LATE_CREATION, "A new file can appear at its first write")                  \
 	X(UNKNOWN_OUTCOME, "A call that meets a fault has an unknown outcome")        \
 	X(LOST_WRITES, "A fault can lose writes that were not synced")                \
-	X(LOST_LOCK, "A fault can end a lock")                                        \
-	X(OLD_MODE, "A failing disk can keep an old mode")
+	X(LOST_LOCK, "A fault can end a lock")
 
 enum posix_difference {
 #define X(name, title) DIFFERENCE_##name,
@@ -35,7 +34,7 @@ enum posix_difference {
 #define DIFFERENCES_ALL ((1U << DIFFERENCE_COUNT) - 1)
 #define DIFFERENCES_OF_FAULTS                                                                \
 	(DIFFERENCE(LATE_CREATION) | DIFFERENCE(UNKNOWN_OUTCOME) | DIFFERENCE(LOST_WRITES) | \
-	 DIFFERENCE(LOST_LOCK) | DIFFERENCE(OLD_MODE))
+	 DIFFERENCE(LOST_LOCK))
 #define DIFFERENCES_WITHOUT_FAULTS (DIFFERENCES_ALL & ~DIFFERENCES_OF_FAULTS)
 
 #endif

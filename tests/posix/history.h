@@ -75,9 +75,8 @@ struct posix_call {
 
 struct posix_history {
 	unsigned count;
-	unsigned differences;	/* those that may explain it: see differences.h */
-	bool has_bystanders;	/* other programs, such as a backup, may have opened its files */
-	unsigned failing_disks; /* a bit for each node whose disk has returned errors */
+	unsigned differences; /* those that may explain it: see differences.h */
+	bool has_bystanders;  /* other programs, such as a backup, may have opened its files */
 	struct posix_call calls[POSIX_CALLS_MAX];
 };
 

@@ -727,10 +727,7 @@ static bool stat_found(struct step *s, unsigned inode)
 {
 	const struct posix_inode *n = inode_at(s, inode);
 
-	if (s->call->error || IFTODT(s->call->mode) != n->type)
-		return false;
-	if ((s->call->mode & ALLPERMS) != n->mode &&
-	    !(s->history->failing_disks >> s->call->node & 1 && excuse(s, DIFFERENCE(OLD_MODE))))
+	if (s->call->error || s->call->mode != (unsigned)(DTTOIF(n->type) | n->mode))
 		return false;
 	if (n->type == DT_REG && !is_readable(s, true)) {
 		s->progress->oldest_age = 0;

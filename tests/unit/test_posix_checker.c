@@ -116,9 +116,7 @@ static void only_overlapping_calls_may_change_places(void **state)
 	assert_last_is_wrong();
 	ON(0, CALL_CHMOD, .path = "a", .mode = 0700);
 	ON(1, CALL_STAT, .path = "a", .mode = S_IFDIR);
-	assert_false(is_explained(DIFFERENCES_ALL));
-	history.failing_disks = 1U << 1;
-	assert_needs(OLD_MODE);
+	assert_last_is_wrong();
 }
 
 static void directories_stay_a_tree(void **state)

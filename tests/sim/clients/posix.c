@@ -221,8 +221,6 @@ static void judge(struct trial *t)
 
 	h->has_bystanders = workloads_include(&browser_workload);
 	h->differences = t->is_calm ? DIFFERENCES_WITHOUT_FAULTS : DIFFERENCES_ALL;
-	for (unsigned i = 0; i < sim_node_count; i++)
-		h->failing_disks |= (sim_nodes[i].failed_since != 0) << i;
 	result = posix_check(h, POSIX_STATES_MAX);
 	if (result.verdict == VERDICT_EXPLAINED)
 		return;
