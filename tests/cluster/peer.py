@@ -5,6 +5,8 @@ import json
 import socket
 import struct
 
+from harness import LEVEL
+
 HELLO, WELCOME, APPEND, APPEND_RESULT, VOTE, VOTE_RESULT, TIMEOUT_NOW, NEEDS_STATE = range(1, 9)
 JOIN, JOINED, STREAM, NOTE = range(9, 13)
 LAST = 2**64 - 1
@@ -20,7 +22,7 @@ def identity(node):
     return int(found["cluster"], 16), int(found["node"], 16)
 
 
-def frame(kind, body, claimed=None, reads=6):
+def frame(kind, body, claimed=None, reads=LEVEL):
     """A message; `claimed`: so many bytes its header says it has."""
     size = len(body) if claimed is None else claimed
     head = b"dqlR" + struct.pack("<BBHIIQ", 1, kind, reads, size, 0, _hash(body, len(body)))
