@@ -104,7 +104,7 @@ static int receive_sums(struct wrep_fetch *f, struct file *file, struct theirs *
 	d->page_count = wrep_get32(body + 4);
 	d->tail = wrep_get16(body + 20);
 	d->plain = wrep_get16(body + 22);
-	if (d->tail >= WREP_PLAIN_PAGE_BYTES ||
+	if (d->tail >= WREP_PLAIN_PAGE_BYTES || (d->plain && d->tail && d->tail >= d->page_size) ||
 	    (d->plain && d->page_count && d->page_size != WREP_PLAIN_PAGE_BYTES))
 		return -EBADMSG;
 	if (theirs->first == 1)
