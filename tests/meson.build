@@ -1,5 +1,5 @@
 subdir('posix')
-subdir('fuzz')
 subdir('unit')
+subdir('fuzz')
 subdir('sim')
 subdir('lossy')

@@ -58,10 +58,19 @@ SIMULATORS = {"log": ("dqlitefs-sim", 25, 1), "replica": ("tests/sim/dqlitefs-wo
 SOAK_FACTOR = 60
 
 # Inputs of a default run: about a second for each fuzzer.
-FUZZ_RUNS = {"archive": 2000, "backup_names": 2000, "control": 2000, "page_server": 1000}
+FUZZ_RUNS = {
+    "archive": 2000,
+    "backup_names": 2000,
+    "control": 2000,
+    "http": 1000,
+    "node_files": 5000,
+    "page_server": 1000,
+    "replica_files": 1000,
+    "transfer": 100,
+}
 FUZZ_RUNS_OTHERWISE = 10000
 FUZZ_SOAK_SECONDS = 300
-FUZZERS_THAT_MOUNT = ("control", "page_server")
+FUZZERS_THAT_MOUNT = ("control", "http", "page_server")
 
 # The default quarantine of 256 MiB doubles the time of the tests that allocate much.
 SANITIZERS = {"ASAN_OPTIONS": "quarantine_size_mb=32", "UBSAN_OPTIONS": "print_stacktrace=1"}

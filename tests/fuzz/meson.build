@@ -23,6 +23,13 @@ repeatable_disk = declare_dependency(
 
 node = declare_dependency(sources: files('node.c'), link_args: '-Wl,--wrap=main')
 
+replica = declare_dependency(
+  sources: [files('scratch.c', '../rig/replica_rig.c')],
+  link_args: raftlog_is_rig + ['-Wl,--wrap=fsync,--wrap=fdatasync,--wrap=syncfs'],
+  dependencies: cmocka)
+
+leader = declare_dependency(link_args: '-Wl,--wrap=rlog_dial,--wrap=rlog_install,--wrap=nanosleep')
+
 fuzzers = {
   'archive': [],
   'backup': [],
@@ -32,13 +39,17 @@ fuzzers = {
   'control': [node],
   'entry': [],
   'feed': [any_checksum],
+  'http': [node],
   'journal': [],
   'log': [any_checksum, repeatable_disk],
   'manifest': [],
   'message': [any_checksum],
+  'node_files': [declare_dependency(link_args: '-Wl,--wrap=fsync,--wrap=opendir')],
   'page_server': [node],
+  'replica_files': [any_checksum, replica],
   'text': [],
   'time': [],
+  'transfer': [any_checksum, replica, leader],
 }
 
 foreach name, more : fuzzers

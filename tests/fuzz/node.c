@@ -79,7 +79,8 @@ static void *run_fuzzer(void *argv)
 static void run_daemon(void)
 {
 	static char words[][32] = {"mount",    "--foreground", "--no-protect", "--fuse-uring=off",
-				   "--listen", NODE_ADDRESS,   "--data"};
+				   "--listen", NODE_ADDRESS,   "--http",       NODE_HTTP_ADDRESS,
+				   "--data"};
 	char *argv[FUZZ_COUNT(words) + 3] = {[FUZZ_COUNT(words)] = data, mountpoint};
 	sigset_t timer;
 
