@@ -172,6 +172,35 @@ static void index_restarted_or_truncated_is_left_alone(void **state)
 	stop(&f);
 }
 
+static bool is_copied(const struct fixture *f)
+{
+	struct wrep_wal_index_head head;
+
+	assert_int_equal(wrep_wal_index_read(f->shm, &head), 0);
+	return wrep_wal_index_copied(&head, f->frames, f->salt);
+}
+
+/* `f` describes a -wal that SQLite has failed to cut. The next writer overwrites it, so no snapshot may rely on it. */
+static void frames_before_a_restart_of_the_index_count_as_copied(void **state)
+{
+	struct fixture f;
+
+	start(&f);
+	look(&f);
+	assert_false(is_copied(&f));
+	for (int attempt = 0; attempt < 2; attempt++) {
+		exec(f.db, "PRAGMA wal_checkpoint(TRUNCATE)");
+		assert_true(is_copied(&f));
+	}
+	/* A commit of the new generation that is not published yet. */
+	look(&f);
+	f.frames = 1;
+	assert_false(is_copied(&f));
+	f.salt[0] ^= 0x8080; /* of an unrelated generation */
+	assert_false(is_copied(&f));
+	stop(&f);
+}
+
 static void index_missing_or_being_written_is_left_alone(void **state)
 {
 	struct fixture f;
@@ -256,6 +285,7 @@ int main(void)
 		cmocka_unit_test(index_behind_is_recovered),
 		cmocka_unit_test(index_of_another_generation_is_recovered),
 		cmocka_unit_test(index_restarted_or_truncated_is_left_alone),
+		cmocka_unit_test(frames_before_a_restart_of_the_index_count_as_copied),
 		cmocka_unit_test(index_missing_or_being_written_is_left_alone),
 		cmocka_unit_test(invalid_under_writer_who_commits_harmless),
 		cmocka_unit_test(invalid_under_writer_who_rolls_back_harmless),

@@ -46,6 +46,8 @@
 #include "base/bytes.h"
 #include "walrepl.h"
 
+#define RESTARTS_MAX 255u /* few, so that a random salt does not pass for a restart */
+
 struct shm_header {
 	uint32_t version;
 	uint32_t unused;
@@ -135,13 +137,26 @@ uint32_t wrep_wal_index_frames(const struct wrep_wal_index_head *head,
 	return index.h[0].max_frame;
 }
 
+/* Has SQLite started the wal-index over since that generation? It does so only when all frames are copied, and before it
+ * changes the -wal. Each attempt adds 1 to the first salt, and a TRUNCATE checkpoint that fails can be repeated. */
+static bool header_is_restarted(const struct shm_header *h, const uint32_t salt[2])
+{
+	const uint32_t restarts =
+		wrep_get_be32((const uint8_t *)h->salt) - wrep_get_be32((const uint8_t *)salt);
+
+	return !h->max_frame && h->salt[1] && restarts >= 1 && restarts <= RESTARTS_MAX;
+}
+
 bool wrep_wal_index_copied(const struct wrep_wal_index_head *head, uint32_t frames,
 			   const uint32_t salt[2])
 {
 	struct shm_head index;
 
-	return parse(head, &index) && memcmp(index.h[0].salt, salt, sizeof(index.h[0].salt)) == 0 &&
-	       index.backfill >= frames;
+	if (!parse(head, &index))
+		return false;
+	if (memcmp(index.h[0].salt, salt, sizeof(index.h[0].salt)) == 0)
+		return index.backfill >= frames;
+	return header_is_restarted(&index.h[0], salt);
 }
 
 int wrep_wal_index_spoil(int shm_fd)

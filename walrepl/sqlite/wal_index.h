@@ -37,7 +37,7 @@ uint32_t wrep_wal_index_frames(const struct wrep_wal_index_head *head,
 			       bool old[WREP_SHM_READERS_COUNT]);
 
 /* Does the wal-index say that the first `frames` frames of that generation have all been copied into
- * the database file (nBackfill)? False also when there is no valid wal-index. */
+ * the database file (nBackfill), or has it started over since? False also when there is no valid wal-index. */
 bool wrep_wal_index_copied(const struct wrep_wal_index_head *head, uint32_t frames,
 			   const uint32_t salt[2]);
 
