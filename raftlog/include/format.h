@@ -34,7 +34,8 @@
  *   6      write delegations, forwarded entries, read indexes, notes of more than 64 bytes, and frames between nodes in
  *          LZ4 envelopes. From this level on the leader raises the log by itself, to the highest level that all members
  *          read and no hold forbids.
- *   7      entries about names and extended attributes carry their preconditions: entries 6 of walrepl
+ *   7      entries about names and extended attributes carry their preconditions: entries 6 and manifest 7 of walrepl;
+ *          read leases; renewals of recalled delegations; frames between nodes in slices (net/bulk.h)
  */
 #ifndef RAFTLOG_FORMAT_H
 #define RAFTLOG_FORMAT_H
