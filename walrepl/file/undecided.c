@@ -227,21 +227,41 @@ bool wrep_side_may_be_asked_for(struct wrep *w, const char *name)
 	return f;
 }
 
+/* db->lock held. */
+static bool lacks_fence(const struct wrep_db *db)
+{
+	return !db->fenced && !db->txn.kind && (wrep_db_lags(db) || !wrep_db_needs_no_fence(db));
+}
+
+/* Would it change anything if an SQLite had the empty file open? Finding that out costs a look at all its descriptors. */
+static bool awaits_sqlite(struct wrep_file *f)
+{
+	const bool is_unreserved = f->kind == WREP_LOCAL && !wrep_local_is_by_sqlite(f);
+	struct wrep_db *db = wrep_file_now(f)->db;
+	bool awaits;
+
+	if (!db)
+		return is_unreserved && !wrep_writers_may_begin(f->w);
+	pthread_mutex_lock(&db->lock);
+	awaits = !db->by_sqlite || lacks_fence(db);
+	pthread_mutex_unlock(&db->lock);
+	return awaits;
+}
+
 /* An SQLite has the empty file open. `op` waits until the daemon's lock keeps it from writing, if it may not. */
 static int fence_sqlite(struct wrep_file *f, struct wrep_op *op)
 {
 	const bool is_unreserved = f->kind == WREP_LOCAL && !wrep_local_is_by_sqlite(f);
 	struct wrep_db *db = wrep_file_now(f)->db;
-	bool lacks_fence;
+	bool lacks;
 
 	if (!db)
 		return is_unreserved && !wrep_writers_may_begin(f->w) ? wrep_reserve(f, op) : 0;
 	pthread_mutex_lock(&db->lock);
 	wrep_users_note_sqlite(db);
-	lacks_fence =
-		!db->fenced && !db->txn.kind && (wrep_db_lags(db) || !wrep_db_needs_no_fence(db));
+	lacks = lacks_fence(db);
 	pthread_mutex_unlock(&db->lock);
-	return lacks_fence ? wrep_fence_prepare_later(db, op) : 0;
+	return lacks ? wrep_fence_prepare_later(db, op) : 0;
 }
 
 int wrep_side_asked_for(struct wrep *w, const char *name, struct wrep_op *op)
@@ -251,7 +271,7 @@ int wrep_side_asked_for(struct wrep *w, const char *name, struct wrep_op *op)
 
 	if (!f)
 		f = replicated_beside(w, name);
-	if (f && wrep_hold_of(w, op->tid, f) != WREP_HOLD_NONE)
+	if (f && awaits_sqlite(f) && wrep_hold_of(w, op->tid, f) != WREP_HOLD_NONE)
 		rc = fence_sqlite(f, op);
 	wrep_file_unref(f);
 	return rc;
