@@ -22,19 +22,21 @@ SWITCHES = {
 # Seconds that a file of cluster tests takes, more or less, where that is far from what its size says. A file that takes
 # longer than SHARE is split into several suites. Each share makes the fixtures for itself.
 SECONDS = {
-    "test_any_name": 110,
+    "test_any_name": 90,
     "test_applications": 60,
     "test_attach": 160,
     "test_bad_input": 25,
     "test_catch_up": 130,
-    "test_create_elsewhere": 120,
+    "test_create_elsewhere": 30,
     "test_durable_points": 150,
     "test_former_landing": 100,
+    "test_full_disk": 110,
     "test_large_transactions": 90,
     "test_many_databases": 100,
     "test_moves": 120,
     "test_power_loss": 120,
     "test_power_loss_follower": 120,
+    "test_quorum": 170,
     "test_reads_that_end": 130,
     "test_recover": 100,
     "test_streamed_transactions": 160,
