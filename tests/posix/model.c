@@ -129,26 +129,52 @@ static unsigned entry(const struct step *s, unsigned directory, char name, unsig
 	return 0;
 }
 
-/* What the name means on the caller's node now. */
+/* May the caller's node still lack the change that `call` makes to a directory or a database? */
+static bool is_under_way(const struct step *s, unsigned inode, unsigned call)
+{
+	const struct posix_call *c = &s->history->calls[call];
+
+	return (is_directory(s, inode) || inode_at(s, inode)->has_held_database) &&
+	       c->node != s->call->node && overlaps(s, c);
+}
+
+/* What had the name until a change that is under way; or 0. */
+static unsigned predecessor(struct step *s, unsigned directory, char name)
+{
+	for (unsigned i = TOP + 1; i < MODEL_INODES; i++) {
+		const struct posix_inode *n = inode_at(s, i);
+
+		if (n->former_parent == directory && n->former_name == name &&
+		    is_under_way(s, i, n->moved_by) && may(s, DIFFERENCE(CHANGE_UNDER_WAY)))
+			return i;
+	}
+	return 0;
+}
+
+/* What the name means on the caller's node now. Only a call that fails, and so changes nothing, may rest on an earlier meaning. */
 static unsigned find(struct step *s, unsigned directory, char name)
 {
+	const unsigned former = got(s, 0) ? 0 : predecessor(s, directory, name);
 	const unsigned shared = entry(s, directory, name, 0);
 	const unsigned own = entry(s, directory, name, s->call->node + 1);
 
+	if (former)
+		return former;
 	return own && (!shared || choose(s, 2)) ? own : shared;
 }
 
 /* The same for a lookup that the Raft log does not check. */
 static unsigned look_up(struct step *s, unsigned directory, char name)
 {
-	unsigned former[MODEL_INODES], count = 0;
+	unsigned former[MODEL_INODES], count = 0, inode;
 
 	for (unsigned i = TOP + 1; i < MODEL_INODES && s->call->is_stale; i++)
 		if (inode_at(s, i)->names & POSIX_NAME_BIT(name))
 			former[count++] = i;
 	if (count && may(s, DIFFERENCE(STALE_NODE)))
 		return former[choose(s, count)];
-	return find(s, directory, name);
+	inode = got(s, 0) ? predecessor(s, directory, name) : 0;
+	return inode ? inode : find(s, directory, name);
 }
 
 static uint32_t names_in(const struct step *s, unsigned directory)
@@ -178,6 +204,9 @@ static void place(struct step *s, unsigned inode, unsigned directory, char name)
 	struct posix_inode *n = inode_at(s, inode);
 
 	revoke_below(s, inode);
+	n->former_parent = n->parent;
+	n->former_name = n->name;
+	n->moved_by = s->call - s->history->calls;
 	n->parent = directory;
 	n->name = name;
 	n->names |= name ? POSIX_NAME_BIT(name) : 0;
@@ -726,8 +755,13 @@ static bool open_found(struct step *s, unsigned inode)
 static bool stat_found(struct step *s, unsigned inode)
 {
 	const struct posix_inode *n = inode_at(s, inode);
+	const unsigned mode = s->call->mode & ALLPERMS;
 
-	if (s->call->error || s->call->mode != (unsigned)(DTTOIF(n->type) | n->mode))
+	if (s->call->error || IFTODT(s->call->mode) != n->type)
+		return false;
+	if (mode != n->mode &&
+	    !(mode && mode == n->former_mode && is_under_way(s, inode, n->chmod_by) &&
+	      excuse(s, DIFFERENCE(CHANGE_UNDER_WAY))))
 		return false;
 	if (n->type == DT_REG && !is_readable(s, true)) {
 		s->progress->oldest_age = 0;
@@ -786,6 +820,8 @@ static bool act_on_found(struct step *s)
 		return returns(s, ENOENT);
 	if (c->verb == CALL_TRUNCATE)
 		return truncate_found(s, inode);
+	n->former_mode = n->mode;
+	n->chmod_by = c - s->history->calls;
 	n->mode = c->mode;
 	return returns(s, 0);
 }

@@ -34,6 +34,10 @@ struct posix_inode {
 	char name;	 /* the first letter; 0 once it is removed */
 	uint8_t only_on; /* 1 + the only node that knows of it; or 0 */
 	uint16_t mode;
+	/* Before the last change of its name, and of its mode; and the calls that made these. */
+	uint8_t former_parent, moved_by, chmod_by;
+	char former_name;
+	uint16_t former_mode;
 	char link;
 	uint8_t newest, committed; /* versions */
 	bool may_be_database;	   /* by its first name, or by its content */

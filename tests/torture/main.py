@@ -6,8 +6,8 @@ fresh unless their node's status says otherwise. Away from partitions and stoppe
 node must get no I/O error.
 
 The run lasts until --seconds have passed and each nemesis has struck. After each fault a write must succeed. After the
-last, each workload must succeed on each node, and 40 times in all. The last line reads "N passed, N failed". A finding
-makes the exit code 1, and keeps the logs and the clients' journals.
+last, each workload must succeed on each node, and 40 times in all (posix: 10 rounds). The last line reads
+"N passed, N failed". A finding makes the exit code 1, and keeps the logs and the clients' journals.
 """
 
 import argparse
@@ -30,6 +30,7 @@ from client import WORKLOADS
 from history import ACKNOWLEDGED, OUTCOMES
 from maintenance import COMMANDS, Maintenance
 from nemesis import NEMESES
+from posix_calls import PosixCalls
 from transactions import Transactions
 
 PLANTS = {
@@ -94,6 +95,10 @@ def wait_progress(arena, everywhere):
     wait("writes are acknowledged", has_progress)
 
 
+def quota(workload):
+    return QUOTA // 4 if workload == PosixCalls.name else QUOTA  # its operations are rounds of some 40 calls
+
+
 def wait_quota(arena, since=0):
     """A slow machine makes the run longer, not weaker."""
 
@@ -101,10 +106,10 @@ def wait_quota(arena, since=0):
         arena.check_processes()
         operations = arena.history.refresh().operations.values()
         counts = Counter(each.workload for each in operations if each.outcome == ACKNOWLEDGED and each.began > since)
-        assert all(counts[name] >= QUOTA for name in set(arena.workloads) - {Maintenance.name}), dict(counts)
+        assert all(counts[name] >= quota(name) for name in set(arena.workloads) - {Maintenance.name}), dict(counts)
         return True
 
-    wait(f"each workload has {QUOTA} acknowledged operations", has_quota)
+    wait("each workload has its quota of acknowledged operations", has_quota)
 
 
 def wait_calm_reads(arena):

@@ -145,6 +145,21 @@ static void walk_and_change_are_two_steps(void **state)
 	assert_local();
 }
 
+static void other_node_may_keep_a_directory_until_its_removal_returns(void **state)
+{
+	unsigned removal;
+
+	ON(0, CALL_MKDIR, .path = "a");
+	removal = ON(0, CALL_RMDIR, .path = "a");
+	ON(1, CALL_STAT, .path = "a", .error = ENOENT);
+	ON(2, CALL_MKDIR, .path = "a", .error = EEXIST);
+	assert_false(is_explained(DIFFERENCES_ALL));
+	history.calls[removal].ended = 1000;
+	assert_needs(CHANGE_UNDER_WAY);
+	ON(2, CALL_RMDIR, .path = "a");
+	assert_last_is_wrong();
+}
+
 static void replaced_name_is_never_missing(void **state)
 {
 	make("a", CALL_WRITE, 'x');
@@ -383,6 +398,7 @@ int main(void)
 		TEST(only_overlapping_calls_may_change_places),
 		TEST(directories_stay_a_tree),
 		TEST(walk_and_change_are_two_steps),
+		TEST(other_node_may_keep_a_directory_until_its_removal_returns),
 		TEST(replaced_name_is_never_missing),
 		TEST(other_node_may_lag_until_the_close_and_its_next_open),
 		TEST(read_may_end_early_beside_a_write_of_its_node),
