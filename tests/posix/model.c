@@ -826,6 +826,30 @@ static bool act_on_found(struct step *s)
 	return returns(s, 0);
 }
 
+static bool leads_through(const char *path, const char *part)
+{
+	const size_t len = strlen(part);
+
+	return len && !strncmp(path, part, len) && (!path[len] || path[len] == '/');
+}
+
+/* The kernel repeats a call once after ESTALE. A rename onto the name can cause two: see fusefs/ops/alias.h. */
+static bool is_overtaken(struct step *s)
+{
+	const struct posix_history *h = s->history;
+	const enum posix_verb verb = s->call->verb;
+	unsigned changes = 0;
+
+	if (!got(s, ESTALE) || (verb != CALL_OPEN && verb != CALL_CAT && verb != CALL_TRUNCATE))
+		return false;
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
+		if (c->verb >= CALL_UNLINK && !c->error && c->node != s->call->node &&
+		    overlaps(s, c))
+			changes += leads_through(s->call->path, c->path) +
+				   2 * leads_through(s->call->path, c->target);
+	return changes >= 2 && excuse(s, DIFFERENCE(OVERTAKEN_OPEN));
+}
+
 static bool find_file(struct step *s)
 {
 	const struct posix_call *c = s->call;
@@ -984,6 +1008,8 @@ bool posix_model_step(const struct posix_script *script, unsigned call, struct p
 		return use_file(&s);
 	if (s.progress->phase == PHASE_ACTING)
 		return act_on_found(&s);
+	if (is_overtaken(&s))
+		return returns(&s, ESTALE);
 	if (!s.progress->walked)
 		s.progress->at[0] = s.progress->at[1] = TOP;
 	if ((name = next_directory(&s, &which)))

@@ -160,6 +160,21 @@ static void other_node_may_keep_a_directory_until_its_removal_returns(void **sta
 	assert_last_is_wrong();
 }
 
+static void open_may_fail_beside_two_removals_but_not_one(void **state)
+{
+	unsigned slow;
+
+	make("a", CALL_WRITE, 'x');
+	slow = ON(1, CALL_TRUNCATE, .path = "a", .error = ESTALE);
+	history.calls[slow].ended = 1000;
+	ON(0, CALL_UNLINK, .path = "a");
+	make("a", CALL_WRITE, 'y');
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+	ON(0, CALL_UNLINK, .path = "a");
+	assert_true(is_explained(DIFFERENCE(OVERTAKEN_OPEN)));
+	shown_differences |= DIFFERENCE(OVERTAKEN_OPEN);
+}
+
 static void replaced_name_is_never_missing(void **state)
 {
 	make("a", CALL_WRITE, 'x');
@@ -399,6 +414,7 @@ int main(void)
 		TEST(directories_stay_a_tree),
 		TEST(walk_and_change_are_two_steps),
 		TEST(other_node_may_keep_a_directory_until_its_removal_returns),
+		TEST(open_may_fail_beside_two_removals_but_not_one),
 		TEST(replaced_name_is_never_missing),
 		TEST(other_node_may_lag_until_the_close_and_its_next_open),
 		TEST(read_may_end_early_beside_a_write_of_its_node),
