@@ -176,7 +176,21 @@ static void close_beside_another_connection_does_not_wait_for_raft(void **state)
 	close_database(file);
 }
 
-/* ---- page servers ---- */
+/* ---- stopping ---- */
+
+/* SQLite has an empty database open, and looks for its journal. */
+static void lookup_behind_a_stop_does_not_wait_for_the_applier(void **state)
+{
+	struct op o = {.op = {.done = op_done, .tid = SQLITE}, .result = 1};
+	struct wrep_file *file;
+
+	foreign_database("a.db");
+	file = open_database("a.db");
+	wrep_stop(w);
+	assert_true(wrep_side_may_be_asked_for(w, "a.db-journal"));
+	assert_int_equal(wrep_side_asked_for(w, "a.db-journal", &o.op), 0);
+	close_database(file);
+}
 
 /* A new socket gets the lowest free descriptor. */
 static void stop_beside_an_ending_page_server_spares_other_sockets(void **state)
@@ -205,6 +219,8 @@ int main(void)
 			teardown),
 		cmocka_unit_test_setup_teardown(
 			close_beside_another_connection_does_not_wait_for_raft, setup, teardown),
+		cmocka_unit_test_setup_teardown(lookup_behind_a_stop_does_not_wait_for_the_applier,
+						setup, teardown),
 	};
 
 	return replica_run("races", tests, sizeof tests / sizeof *tests);

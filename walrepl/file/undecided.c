@@ -271,7 +271,9 @@ int wrep_side_asked_for(struct wrep *w, const char *name, struct wrep_op *op)
 
 	if (!f)
 		f = replicated_beside(w, name);
-	if (f && awaits_sqlite(f) && wrep_hold_of(w, op->tid, f) != WREP_HOLD_NONE)
+	/* A daemon that stops takes no write, and may have no applier to close a fence. */
+	if (f && awaits_sqlite(f) && wrep_hold_of(w, op->tid, f) != WREP_HOLD_NONE &&
+	    !wrep_closing(w))
 		rc = fence_sqlite(f, op);
 	wrep_file_unref(f);
 	return rc;
