@@ -260,13 +260,9 @@ ssize_t cache_read(struct open_file *f, void *buf, size_t len, uint64_t off)
 {
 	struct inode *inode = f->inode;
 	size_t done = 0;
-	struct stat st = {0};
+	struct stat st;
 	int rv = off + len > size_of(inode) ? inode_stat(inode, false, &st) : 0;
 
-	/* The read ends at an outdated size, which SQLite reports as damage (docs/limits.md). It gets a plain error here. */
-	if (!rv && off + len > size_of(inode) && inode->is_cut_by_name &&
-	    st.st_size > inode->st.st_size && wrep_file_is_database(inode->file))
-		return -ESTALE;
 	while (!rv && done < len && off + done < size_of(inode)) {
 		const uint64_t at = off + done;
 		const struct page *page = page_await(inode, at / PAGE_BYTES);

@@ -98,9 +98,14 @@ static int os_fcntl(int fd, int command, ...)
 	return (int)as_libc(sys_lock(fd, command, lock));
 }
 
+/* During truncate(2) the kernel keeps an outdated size, and SQLite may report damage (docs/limits.md). Here it gets a plain
+ * error instead. */
 static ssize_t os_pread(int fd, void *buf, size_t len, off_t off)
 {
-	return as_libc(sys_pread(fd, buf, len, (uint64_t)off));
+	const bool was_being_cut = sys_is_being_cut(fd);
+	const ssize_t rv = sys_pread(fd, buf, len, (uint64_t)off);
+
+	return as_libc(was_being_cut || sys_is_being_cut(fd) ? -ESTALE : rv);
 }
 
 static ssize_t os_pwrite(int fd, const void *buf, size_t len, off_t off)

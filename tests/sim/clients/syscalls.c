@@ -235,6 +235,11 @@ static void await_closings(const struct inode *inode)
 	}
 }
 
+bool sys_is_being_cut(int fd)
+{
+	return process_self()->fds[fd - SYS_FD_FIRST]->inode->is_cut_by_name;
+}
+
 int sys_dup(int fd)
 {
 	struct open_file *f = enter(fd, STEP_PLAIN);
