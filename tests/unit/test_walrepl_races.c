@@ -4,8 +4,10 @@
 #include <sys/socket.h>
 #include <unistd.h>
 #include "../rig/foreign.h"
+#include "base/bytes.h"
 #include "db/db.h"
 #include "repair/page_server.h"
+#include "repair/verify.h"
 #include "repair/wire.h"
 #include "sqlite/file_format.h"
 
@@ -176,6 +178,52 @@ static void close_beside_another_connection_does_not_wait_for_raft(void **state)
 	close_database(file);
 }
 
+/* ---- verifying ---- */
+
+static bool never(void *unused)
+{
+	return false;
+}
+
+static void *verify(void *question)
+{
+	return wrep_verify_answer(w, question) ? NULL : question;
+}
+
+/* A hung disk can keep the database's lock for longer than one step of a verification may take. */
+static void verification_of_an_empty_database_ends_however_late_it_begins(void **state)
+{
+	uint8_t body[WREP_VERIFY_QUESTION];
+	struct wrep_wire here, peer;
+	struct wrep_file *file;
+	pthread_t verifier;
+	void *verified;
+	int fds[2];
+
+	wrep_put64(body, foreign_database("a.db"));
+	wrep_put32(body + 8, 1);
+	file = open_database("a.db");
+	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, fds), 0);
+	wrep_wire_init(&here, fds[0], never, NULL);
+	wrep_wire_init(&peer, fds[1], never, NULL);
+	assert_int_equal(wrep_wire_send(&peer, WREP_STREAM_VERIFY, body, sizeof body), 0);
+	assert_int_equal(wrep_wire_receive(&here), 0);
+	pthread_mutex_lock(&file->db->lock);
+	assert_int_equal(pthread_create(&verifier, NULL, verify, &here), 0);
+	usleep(700000);
+	pthread_mutex_unlock(&file->db->lock);
+	pthread_join(verifier, &verified);
+	assert_non_null(verified);
+	assert_int_equal(wrep_wire_receive(&peer), 0);
+	assert_int_equal(peer.type, WREP_STREAM_VERIFY);
+	assert_int_equal(wrep_get32(peer.body), 0); /* the next page */
+	wrep_wire_clear(&here);
+	wrep_wire_clear(&peer);
+	close(fds[0]);
+	close(fds[1]);
+	close_database(file);
+}
+
 /* ---- stopping ---- */
 
 /* SQLite has an empty database open, and looks for its journal. */
@@ -191,6 +239,8 @@ static void lookup_behind_a_stop_does_not_wait_for_the_applier(void **state)
 	assert_int_equal(wrep_side_asked_for(w, "a.db-journal", &o.op), 0);
 	close_database(file);
 }
+
+/* ---- page servers ---- */
 
 /* A new socket gets the lowest free descriptor. */
 static void stop_beside_an_ending_page_server_spares_other_sockets(void **state)
@@ -221,6 +271,9 @@ int main(void)
 			close_beside_another_connection_does_not_wait_for_raft, setup, teardown),
 		cmocka_unit_test_setup_teardown(lookup_behind_a_stop_does_not_wait_for_the_applier,
 						setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			verification_of_an_empty_database_ends_however_late_it_begins, setup,
+			teardown),
 	};
 
 	return replica_run("races", tests, sizeof tests / sizeof *tests);

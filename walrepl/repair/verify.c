@@ -47,7 +47,7 @@ static struct wrep_found read_pages(struct wrep_db *db, uint8_t *chunk, struct w
 	}
 	pthread_mutex_lock(&db->lock);
 	v->damaged = found.damaged || found.missing || db->damaged;
-	v->page = end || v->damaged || db->state.sum.page_size != page_size
+	v->page = end || v->damaged || !page_size || db->state.sum.page_size != page_size
 			  ? 0
 			  : (uint32_t)(off / page_size + 1);
 	v->page_count = db->state.sum.page_count;
