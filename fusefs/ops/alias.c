@@ -38,3 +38,25 @@ bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t fou
 	last->aliases++;
 	return true;
 }
+
+static void forget(_Atomic uint64_t *found, uint64_t id)
+{
+	if (*found == id)
+		atomic_compare_exchange_strong(found, &id, 0);
+}
+
+void fsd_alias_forget(uint64_t id)
+{
+	for (struct last_lookup *last = slots; last < slots + SLOTS; last++) {
+		forget(&last->found, id);
+		forget(&last->found_before, id);
+	}
+}
+
+void fsd_alias_used(pid_t tid, uint64_t id)
+{
+	struct last_lookup *last = &slots[tid % SLOTS];
+
+	if (last->tid == tid)
+		forget(&last->found, id);
+}

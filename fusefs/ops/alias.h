@@ -6,6 +6,11 @@
  *
  * The second lookup is therefore answered with an alias: a node ID that stands for nothing. A rename goes on to the daemon,
  * which finds its source gone. Any other call gets ESTALE when it uses the alias, and the kernel resolves its path again.
+ *
+ * An alias has a price. The kernel drops its entry for the name, with all mounts beneath it, and neither connect(2) nor the
+ * holder of an O_PATH descriptor tries again. So a rename on this node causes none: it cannot fall between the two lookups,
+ * during which the kernel has both directories locked. Nor does a lookup whose thread has asked for the attributes since:
+ * a rename asks for none in between.
  */
 #ifndef FUSEFS_ALIAS_H
 #define FUSEFS_ALIAS_H
@@ -17,5 +22,11 @@
 /* Notes that thread `tid` has looked up `name` in `parent` and found the inode `found`, or nothing (0). True: answer with an
  * alias. Always false for the threads of an unseen PID namespace (`tid` 0). [any thread] */
 bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t found);
+
+/* A program on this node has renamed the inode `id`, so all threads may find it under its new name. [any thread] */
+void fsd_alias_forget(uint64_t id);
+
+/* Thread `tid` has asked for the attributes of the inode `id`, so it may find it under another name. [any thread] */
+void fsd_alias_used(pid_t tid, uint64_t id);
 
 #endif

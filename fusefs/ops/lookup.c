@@ -156,6 +156,16 @@ void fsd_lookup_reply(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const c
 	answer(fs, req, parent, name, NULL);
 }
 
+void fsd_lookup_renamed(struct fsd *fs, fuse_ino_t parent, const char *name)
+{
+	struct fsd_inode *inode;
+
+	if (look_up(fs, parent, name, &inode))
+		return;
+	fsd_alias_forget(inode->id);
+	fsd_inode_unref(fs, inode);
+}
+
 /* After a time-out the node answers with what it knows. */
 static void reply_lookup(struct fsd_pend *pend, int result)
 {

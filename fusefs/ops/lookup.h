@@ -11,6 +11,8 @@ int fsd_entry_reply(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 		    const struct fuse_file_info *fi);
 /* The same with whatever the name means now. */
 void fsd_lookup_reply(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name);
+/* A program on this node has renamed something to `name`. Call it before the answer: see alias.h. */
+void fsd_lookup_renamed(struct fsd *fs, fuse_ino_t parent, const char *name);
 
 void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name);
 void fsd_op_forget(fuse_req_t req, fuse_ino_t ino, uint64_t lookups);

@@ -172,10 +172,18 @@ static int start_rename(struct fsd_pend *pend, const char *from)
 	return rv;
 }
 
+static void reply_rename(struct fsd_pend *pend, int result)
+{
+	if (!result)
+		fsd_lookup_renamed(pend->fs, pend->new_parent, pend->new_name);
+	fuse_reply_err(pend->req, -result);
+}
+
 void fsd_op_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t newparent,
 		   const char *newname, unsigned int flags)
 {
-	static const struct fsd_request_kind kind = {.start_at = start_rename};
+	static const struct fsd_request_kind kind = {.start_at = start_rename,
+						     .reply = reply_rename};
 
 	fsd_request_begin(req, &kind,
 			  &(struct fsd_pend){.parent = parent,

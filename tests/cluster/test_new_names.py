@@ -1,0 +1,85 @@
+"""What a program has renamed is the same file under its new name, from the first use on."""
+
+import pytest
+from harness import Cluster, Workspace
+from test_ordinary_files import python
+
+# A script, and what it prints on a local disk.
+USES = {
+    "path_descriptor": (
+        """
+open("a", "w").write("content")
+os.rename("a", "b")
+print(os.fstat(os.open("b", os.O_PATH)).st_size)
+""",
+        "7",
+    ),
+    "other_thread": (
+        """
+os.mkdir("a")
+mover = threading.Thread(target=os.rename, args=("a", "b"))
+mover.start()
+mover.join()
+os.mkdir("inner", dir_fd=os.open("b", os.O_PATH))
+print(*os.listdir("b"))
+""",
+        "inner",
+    ),
+    "socket": (
+        """
+server, client = socket.socket(socket.AF_UNIX), socket.socket(socket.AF_UNIX)
+server.bind("a.sock")
+server.listen()
+os.rename("a.sock", "b.sock")
+print(client.connect_ex("b.sock"))
+""",
+        "0",
+    ),
+    "renamed_twice": (
+        """
+os.mkdir("a")
+fd = os.open("a", os.O_RDONLY)
+os.rename("a", "b")
+os.rename("b", "c")
+print(os.path.basename(os.readlink(f"/proc/self/fd/{fd}")))
+""",
+        "c",
+    ),
+    "local_file": (
+        """
+open("a.lock", "w").write("content")
+os.rename("a.lock", "a")
+print(os.fstat(os.open("a", os.O_PATH)).st_size)
+""",
+        "7",
+    ),
+}
+
+
+@pytest.fixture(scope="module")
+def nodes():
+    with Workspace() as workspace:
+        yield Cluster(workspace).start().nodes
+
+
+@pytest.mark.parametrize("name", USES)
+def test_new_name_works_at_its_first_use(nodes, name):
+    script, expected = USES[name]
+    start = f"import os, socket, threading; os.mkdir({name!r}); os.chdir({name!r})"
+    assert python(nodes[1], start + script) == expected
+
+
+# Only a thread that has not used the file under its previous name can be in the middle of a rename.
+@pytest.mark.parametrize(
+    ("before", "flags"), [("os.stat(old)", "O_PATH"), ("os.open(old, os.O_PATH)", "O_RDONLY")], ids=["used", "found"]
+)
+def test_new_name_from_another_node_works_at_its_first_use(nodes, before, flags):
+    script = f"""
+import os, subprocess, sys
+old, new = "old-{flags}", "new-{flags}"
+open(os.path.join(sys.argv[1], old), "w").write("content")
+{before}
+subprocess.run(["mv", os.path.join(sys.argv[1], old), os.path.join(sys.argv[1], new)], cwd="/", check=True)
+print(os.fstat(os.open(new, os.{flags})).st_size)
+"""
+    assert python(nodes[1], script, str(nodes[2].mnt)) == "7"
