@@ -61,6 +61,11 @@ void rlog_forward(struct rlog *l, bool on)
 	rlog_loop_wake(l);
 }
 
+bool rlog_may_have_successor(struct rlog *l)
+{
+	return atomic_load(&l->may_have_successor);
+}
+
 bool rlog_sync(struct rlog *l, struct rlog_sync *sync)
 {
 	const uint64_t until_ms = atomic_load(&l->synced_until_ms);

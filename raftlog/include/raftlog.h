@@ -313,6 +313,9 @@ struct rlog_sync {
  * majority within the election timeout. [any thread, under any lock that `done` does not take] */
 bool rlog_sync(struct rlog *log, struct rlog_sync *sync);
 
+/* Has this leader asked another node to take over, which may have done so unnoticed? [any thread, under any lock] */
+bool rlog_may_have_successor(struct rlog *log);
+
 /* Deliver again after `deliver` returned -EAGAIN. [any thread] */
 void rlog_resume(struct rlog *log);
 

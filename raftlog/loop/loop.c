@@ -365,6 +365,7 @@ static void sleep_until_event(struct rlog *l)
 static void publish_synced(struct rlog *l)
 {
 	atomic_store(&l->synced_until_ms, rlog_server_synced_until(l->server));
+	atomic_store(&l->may_have_successor, rlog_server_may_have_successor(l->server));
 }
 
 static void turn(struct rlog *l)

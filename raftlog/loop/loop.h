@@ -76,6 +76,7 @@ struct rlog {
 	_Atomic bool dead; /* the loop has ended */
 
 	_Atomic uint64_t synced_until_ms; /* rlog_server_synced_until(), as last published */
+	_Atomic bool may_have_successor;
 
 	pthread_mutex_t lock;
 	pthread_cond_t has_started;

@@ -92,6 +92,8 @@ struct rlog_server {
 	uint64_t replace_after_ms; /* see roles.c; 0: never */
 	bool transferring, transfer_fired;
 	uint64_t transfer_to, transfer_until_ms;
+	/* In this term, the target of a failed attempt may still take over until then. */
+	uint64_t doubted_term, doubted_until_ms;
 	uint64_t hold_until_ms; /* submissions wait for the transfer until then; 0: they do not */
 	uint64_t rest_until_ms; /* and then go on at least until then */
 	int transfer_result;	/* of the last one that ended */

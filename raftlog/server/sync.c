@@ -5,7 +5,8 @@
  * question is repeated with every heartbeat, and in every new term, whose log may be shorter than the old index.
  *
  * The leader runs no round of heartbeats for a question. It answers while a majority has acknowledged its term within
- * the election timeout and it has sent no successor on its way. With up to three voters, a voter that asks in the leader's
+ * the election timeout and it has sent no successor on its way. A successor need not wait for an election
+ * timeout, so after a failed transfer only acknowledgements count that arrive another one later. With up to three voters, a voter that asks in the leader's
  * term completes a majority by itself, so its answer depends on no clock.
  */
 #include "server/sync.h"
@@ -18,6 +19,16 @@
 #define ARRIVAL_TIMEOUTS 20 /* election timeouts for one message on a slow link */
 
 /* ---- the leader ---------------------------------------------------------------------------- */
+
+static bool is_doubted(const struct rlog_server *s, uint64_t at_ms)
+{
+	return s->doubted_term == s->raft.current_term && at_ms < s->doubted_until_ms;
+}
+
+bool rlog_server_may_have_successor(const struct rlog_server *s)
+{
+	return s->raft.state == RAFT_LEADER && (s->transfer_fired || is_doubted(s, s->now));
+}
 
 /* Until when this node takes itself for the only leader; 0: it does not. */
 static uint64_t lease_ms(const struct rlog_server *s)
@@ -45,6 +56,8 @@ static uint64_t lease_ms(const struct rlog_server *s)
 		if (since > voters / 2 && acknowledged[i] > best)
 			best = acknowledged[i];
 	}
+	if (is_doubted(s, best))
+		return 0;
 	return best == 0 || best == NEVER ? best : best + s->election_timeout_ms;
 }
 

@@ -48,6 +48,10 @@ static void end_hold(struct rlog_server *s)
 		s->raft.leader_state.transferee = 0;
 		s->raft.leader_state.transferring = false;
 	}
+	if (s->transfer_fired && s->raft.state == RAFT_LEADER) {
+		s->doubted_term = s->raft.current_term;
+		s->doubted_until_ms = s->now + s->election_timeout_ms;
+	}
 	s->transfer_fired = false;
 	s->hold_until_ms = 0;
 	s->rest_until_ms = s->now + s->raft.election_timeout;

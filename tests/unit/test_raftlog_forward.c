@@ -181,6 +181,26 @@ static void only_those_that_wait_are_told_and_the_leader_then_waits_too(void **s
 	assert_in_range(rlog_server_synced_until(r->server), r->now, r->now + ELECTION_MS);
 }
 
+/* The target may take over at any moment, while older acknowledgements are still on their way. */
+static void leader_gives_no_read_index_right_after_a_failed_transfer(void **state)
+{
+	struct rig *r = *state;
+
+	assert_int_equal(rlog_server_transfer(r->server, THIRD, HEARTBEAT_MS), 0);
+	turns(r);
+	assert_non_null(sent(r, RLOG_MSG_TIMEOUT_NOW));
+	pass(r, 2 * HEARTBEAT_MS);
+	assert_int_equal(rlog_server_transfer_result(r->server), -ETIMEDOUT);
+	acknowledge(r);
+	assert_int_equal(rlog_server_synced_until(r->server), 0);
+	for (unsigned ms = 0; ms < ELECTION_MS; ms += HEARTBEAT_MS) {
+		r->sent_count = 0;
+		pass(r, HEARTBEAT_MS);
+		acknowledge(r);
+	}
+	assert_true(rlog_server_synced_until(r->server) > r->now);
+}
+
 /* ---- a follower ---------------------------------------------------------------------------- */
 
 static void receive_tagged(struct rig *r, uint64_t origin, uint64_t stream)
@@ -299,6 +319,21 @@ static void sync_needs_a_newer_answer_and_its_index(void **state)
 	assert_int_equal(sync_result, 0);
 }
 
+static void sync_waits_while_entries_arrive(void **state)
+{
+	struct rig *r = *state;
+	struct rlog_sync sync;
+	const uint64_t serial = begin_sync(r, &sync);
+
+	for (uint64_t last = LAST; last < LAST + 4; last++) {
+		pass(r, ELECTION_MS / 2);
+		send_entries(r, TERM, last, TERM, TERM, 1, LAST);
+	}
+	assert_int_equal(sync_result, WAITS);
+	answer_sync(r, serial, LAST);
+	assert_int_equal(sync_result, 0);
+}
+
 static void silent_leader_delays_one_sync_only(void **state)
 {
 	struct rig *r = *state;
@@ -331,11 +366,13 @@ int main(void)
 		AS_LEADER(refusal_holds_when_its_cause_has_gone),
 		AS_LEADER(damaged_entry_stays_out_of_the_log),
 		AS_LEADER(only_those_that_wait_are_told_and_the_leader_then_waits_too),
+		AS_LEADER(leader_gives_no_read_index_right_after_a_failed_transfer),
 		AS_FOLLOWER(same_bytes_of_another_node_or_process_are_not_ours),
 		AS_FOLLOWER(only_the_leader_refuses),
 		AS_FOLLOWER(follower_commits_only_what_it_has_stored_of_its_leader),
 		AS_FOLLOWER(restarted_follower_catches_up_with_all_that_it_has_stored),
 		AS_FOLLOWER(sync_needs_a_newer_answer_and_its_index),
+		AS_FOLLOWER(sync_waits_while_entries_arrive),
 		AS_FOLLOWER(silent_leader_delays_one_sync_only),
 	};
 

@@ -106,6 +106,8 @@ static void enter(struct wrep_stale *s) ACQUIRES(s->lock)
 	opens_given_up = wrep_delegation_opens_given_up(s->w);
 	if (needs_lease && until_ms <= now_ms && (until_ms || (s->step != BEHIND && !s->is_trial)))
 		end_lease(s, WREP_STALE_NO_LEASE, until_ms ? until_ms : now_ms);
+	else if (needs_lease && until_ms && rlog_may_have_successor(s->w->log))
+		end_lease(s, WREP_STALE_NO_LEASE, now_ms);
 	if (opens_given_up != s->opens_given_up) /* a writer may not know of this reader */
 		end_lease(s, WREP_STALE_GAVE_UP, now_ms);
 	s->opens_given_up = opens_given_up;
@@ -327,7 +329,7 @@ void wrep_stale_told(struct wrep *w, uint64_t from, const struct wrep_fresh_note
 		take_lease(s, from, note);
 	else if (note->kind == WREP_FRESH_REVOKE)
 		give_up_lease(s);
-	else if (note->kind == WREP_FRESH_RENEW && leads)
+	else if (note->kind == WREP_FRESH_RENEW && leads && !rlog_may_have_successor(w->log))
 		grant(s, from, note);
 	else if (note->kind == WREP_FRESH_SUSPEND && leads)
 		suspend(s, from, note);
