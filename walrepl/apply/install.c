@@ -178,8 +178,10 @@ static void run_install(struct wrep *w, struct wrep_work *work)
 		wrep_put_off_for_space(w, work, i->commit->db->name, -ENOSPC, &i->logged);
 		return;
 	}
-	/* The kernel knows what was copied, but not what lay beside it. */
-	if (there && i->commit->strays)
+	/* The kernel knows what was copied, but not what lay beside it. It learns of truncate(2) only from the answer, which
+	 * may wait for other nodes while programs open the database. */
+	if (there && (i->commit->strays ||
+		      (i->commit->mode == WREP_COMMIT_REPLACE && !i->commit->page_count)))
 		wrep_db_invalidate(i->commit->db, WREP_DB, 0, 0);
 
 	/* It is committed, whatever became of this copy. */
