@@ -20,6 +20,7 @@ def test_local_directory_needs_no_difference(parent):
     assert "rounds used" not in result.out
 
 
+@pytest.mark.soak
 @pytest.mark.limit(300)
 def test_two_winners_of_a_name_are_found_at_a_level_without_preconditions(workspace):
     cluster = Cluster(workspace)
