@@ -340,6 +340,20 @@ static void shortage_is_told_now_and_then(void **state)
 	assert_false(wrep_out_of_descriptors(&w, 0, "a.db"));
 }
 
+/* A regular file that was a database can keep the record of a side file in a directory that it has left. */
+static void side_file_whose_directory_has_become_a_file_is_gone(void **state)
+{
+	struct wrep_db *moved = wrep_db_new(&w, "d/b.db", 2);
+
+	assert_int_equal(wrep_db_place_file(moved, WREP_JOURNAL, -1, 1), 0);
+	close(open_backing("d"));
+
+	assert_int_equal(wrep_db_pin(moved, true), 0);
+	assert_null(moved->files[WREP_JOURNAL]);
+	wrep_db_unpin(moved);
+	assert_int_equal(unlinkat(w.config.data_fd, "d", 0), 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -361,6 +375,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(last_descriptors_are_not_for_applications, setup,
 						teardown),
 		cmocka_unit_test_setup_teardown(shortage_is_told_now_and_then, setup, teardown),
+		cmocka_unit_test_setup_teardown(side_file_whose_directory_has_become_a_file_is_gone,
+						setup, teardown),
 	};
 	int failed;
 

@@ -88,7 +88,7 @@ static int reopen(struct wrep_file *f, bool may_use_spare)
 	int rc = 0, fd = openat(wrep_dir_fd(w, f->kind), f->name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
 
 	if (fd < 0)
-		return errno == ELOOP ? -ENOENT : -errno;
+		return errno == ELOOP || errno == ENOTDIR ? -ENOENT : -errno;
 	if (!may_use_spare && wrep_descriptor_is_spare(w, fd))
 		rc = -EMFILE;
 	else if (fstat(fd, &st) < 0)
