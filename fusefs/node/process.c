@@ -177,3 +177,47 @@ struct fsd_rights fsd_process_rights(pid_t tid, const struct stat *file)
 	rights.is_owner |= (capabilities & 1ULL << CAP_FOWNER) != 0;
 	return rights;
 }
+
+/* /proc does not tell whether the program is a 32-bit one, so the numbers of i386 and arm count too. */
+static bool is_rename(long number)
+{
+	static const long numbers[] = {
+#ifdef SYS_rename
+		SYS_rename,
+#endif
+#ifdef SYS_renameat
+		SYS_renameat,
+#endif
+		SYS_renameat2, 38, 302, 353, 329, 382};
+
+	for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
+		if (number == numbers[i])
+			return true;
+	return false;
+}
+
+/* /proc/TID/syscall has "running", or the call's number first and the program counter last. That is 0 for a thread of the
+ * kernel, such as a worker of io_uring, whose number means nothing. */
+bool fsd_process_may_be_renaming(pid_t tid)
+{
+	char path[64], text[256], *last;
+	ssize_t len = 0;
+	long number;
+	int fd;
+
+	snprintf(path, sizeof(path), "/proc/%d/syscall", tid);
+	fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (fd < 0)
+		return true;
+	for (int i = 0; i < 500; i++) {
+		len = pread(fd, text, sizeof(text) - 1, 0);
+		if (len <= 0 || text[0] != 'r')
+			break;
+		usleep(200);
+	}
+	close(fd);
+	text[len > 0 ? len : 0] = '\0';
+	last = strrchr(text, ' ');
+	number = strtol(text, NULL, 10);
+	return !last || !strtoull(last, NULL, 16) || number < 0 || is_rename(number);
+}

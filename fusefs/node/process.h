@@ -20,6 +20,9 @@ bool fsd_process_has_signal(pid_t tid);
 char fsd_process_state(pid_t pid);
 /* The main thread has ended, but the process has not. */
 bool fsd_process_is_dying(pid_t pid);
+/* The thread waits for an answer of the daemon. False if it is certain to be in another system call than a rename. Waits up to
+ * 100 ms for the thread to go to sleep. */
+bool fsd_process_may_be_renaming(pid_t tid);
 
 /* What decides whether a thread's changes leave the set-ID bits of a file. All false where /proc does not tell. */
 struct fsd_rights {

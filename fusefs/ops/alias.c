@@ -52,11 +52,3 @@ void fsd_alias_forget(uint64_t id)
 		forget(&last->found_before, id);
 	}
 }
-
-void fsd_alias_used(pid_t tid, uint64_t id)
-{
-	struct last_lookup *last = &slots[tid % SLOTS];
-
-	if (last->tid == tid)
-		forget(&last->found, id);
-}

@@ -9,8 +9,7 @@
  *
  * An alias has a price. The kernel drops its entry for the name, with all mounts beneath it, and neither connect(2) nor the
  * holder of an O_PATH descriptor tries again. So a rename on this node causes none: it cannot fall between the two lookups,
- * during which the kernel has both directories locked. Nor does a lookup whose thread has asked for the attributes since:
- * a rename asks for none in between.
+ * during which the kernel has both directories locked. And lookup.c gives none to a thread that /proc shows in another call.
  */
 #ifndef FUSEFS_ALIAS_H
 #define FUSEFS_ALIAS_H
@@ -25,8 +24,5 @@ bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t fou
 
 /* A program on this node has renamed the inode `id`, so all threads may find it under its new name. [any thread] */
 void fsd_alias_forget(uint64_t id);
-
-/* Thread `tid` has asked for the attributes of the inode `id`, so it may find it under another name. [any thread] */
-void fsd_alias_used(pid_t tid, uint64_t id);
 
 #endif

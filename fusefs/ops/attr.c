@@ -18,7 +18,6 @@
 #include "mount/session.h"
 #include "mount/status_socket.h"
 #include "ops/admission.h"
-#include "ops/alias.h"
 #include "ops/handle.h"
 #include "ops/killpriv.h"
 #include "ops/moved.h"
@@ -107,7 +106,6 @@ void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	}
 	if (!fsd_enter(fs, req))
 		return;
-	fsd_alias_used(fuse_req_ctx(req)->pid, ino);
 	inode = fsd_inode_find(fs, ino);
 	if (inode && inode->dir)
 		atomic_store(&inode->is_known, true);

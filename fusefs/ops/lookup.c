@@ -31,6 +31,7 @@
 #include "mount/clone.h"
 #include "mount/numbers.h"
 #include "mount/status_socket.h"
+#include "node/process.h"
 #include "ops/admission.h"
 #include "ops/alias.h"
 #include "ops/attr.h"
@@ -135,7 +136,8 @@ static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char
 	if (waited)
 		fsd_catch_up_report(waited, name, rv);
 	if (!fsd_is_internal(fs, req) && strcmp(name, ".") != 0 &&
-	    fsd_alias_is_due(fuse_req_ctx(req)->pid, parent, name, rv ? 0 : inode->id)) {
+	    fsd_alias_is_due(fuse_req_ctx(req)->pid, parent, name, rv ? 0 : inode->id) &&
+	    fsd_process_may_be_renaming(fuse_req_ctx(req)->pid)) {
 		reply_alias(fs, req, inode);
 		fsd_inode_unref(fs, inode);
 		return;

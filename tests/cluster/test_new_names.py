@@ -69,17 +69,15 @@ def test_new_name_works_at_its_first_use(nodes, name):
     assert python(nodes[1], start + script) == expected
 
 
-# Only a thread that has not used the file under its previous name can be in the middle of a rename.
-@pytest.mark.parametrize(
-    ("before", "flags"), [("os.stat(old)", "O_PATH"), ("os.open(old, os.O_PATH)", "O_RDONLY")], ids=["used", "found"]
-)
-def test_new_name_from_another_node_works_at_its_first_use(nodes, before, flags):
-    script = f"""
+@pytest.mark.parametrize("make", ["mkdir", "touch"])
+def test_new_name_from_another_node_works_at_its_first_use(nodes, make):
+    script = """
 import os, subprocess, sys
-old, new = "old-{flags}", "new-{flags}"
-open(os.path.join(sys.argv[1], old), "w").write("content")
-{before}
-subprocess.run(["mv", os.path.join(sys.argv[1], old), os.path.join(sys.argv[1], new)], cwd="/", check=True)
-print(os.fstat(os.open(new, os.{flags})).st_size)
+make, elsewhere = sys.argv[1:]
+old, new = f"old-{make}", f"new-{make}"
+subprocess.run([make, f"{elsewhere}/{old}"], cwd="/", check=True)
+before = os.stat(old)
+subprocess.run(["mv", f"{elsewhere}/{old}", f"{elsewhere}/{new}"], cwd="/", check=True)
+print(os.path.samestat(before, os.fstat(os.open(new, os.O_PATH))))
 """
-    assert python(nodes[1], script, str(nodes[2].mnt)) == "7"
+    assert python(nodes[1], script, make, str(nodes[2].mnt)) == "True"
