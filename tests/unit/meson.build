@@ -151,11 +151,12 @@ extra_sources = {
 raftlog_is_rig = ['-Wl,--wrap=rlog_open,--wrap=rlog_stop,--wrap=rlog_free,--wrap=rlog_submit,--wrap=rlog_resume',
   '-Wl,--wrap=rlog_status,--wrap=rlog_snapshot,--wrap=rlog_format_needed,--wrap=rlog_contacts']
 wrapped = {
-  'test_fusefs_admission': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_reply_err,--wrap=wrep_applier_tid'],
+  'test_fusefs_admission': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_reply_err,--wrap=wrep_applier_tid',
+    '-Wl,--wrap=fsd_clone_open_file'],
   'test_fusefs_open': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_req_userdata,--wrap=fuse_reply_open',
     '-Wl,--wrap=fuse_passthrough_open,--wrap=fuse_passthrough_close,--wrap=wrep_applier_tid',
     '-Wl,--wrap=wrep_file_host_data,--wrap=wrep_file_kind,--wrap=wrep_file_fd,--wrap=wrep_file_open',
-    '-Wl,--wrap=wrep_file_release,--wrap=wrep_file_is_ordinary'],
+    '-Wl,--wrap=wrep_file_release,--wrap=wrep_file_is_ordinary,--wrap=wrep_catches_up'],
   'test_fusefs_pending': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_reply_err,--wrap=wrep_applier_tid',
     '-Wl,--wrap=fuse_req_userdata,--wrap=sysconf'],
   'test_walrepl_answered': raftlog_is_rig,

@@ -12,11 +12,13 @@
 #include <semaphore.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <unistd.h>
+#include "mount/clone.h"
 #include "ops/admission.h"
 
 #define APPLIER 4711
 #define SOMEBODY 4712
-#define CLEANER 4713
+#define OPENED_FD 77
 
 static struct fsd fs;
 static int replied;
@@ -71,15 +73,26 @@ static void all_are_admitted_at_first(void **state)
 	assert_int_equal(replied, 0);
 }
 
-static void applier_and_cleaner_are_internal(void **state)
+__typeof__(fsd_clone_open_file) __wrap_fsd_clone_open_file;
+
+/* The OPEN request arrives while its thread is in this call. */
+int __wrap_fsd_clone_open_file(struct fsd_clone *clone, uint64_t number, int flags)
 {
-	struct fuse_ctx of_cleaner = {.pid = CLEANER};
+	struct fuse_ctx of_opener = {.pid = gettid()};
+
+	assert_true(fsd_is_internal(&fs, from(&of_opener)));
+	assert_false(fsd_is_internal(&fs, from(&of_somebody)));
+	return OPENED_FD;
+}
+
+static void applier_and_opening_thread_are_internal(void **state)
+{
+	struct fuse_ctx of_opener = {.pid = gettid()};
 
 	assert_true(fsd_is_internal(&fs, from(&of_applier)));
-	assert_false(fsd_is_internal(&fs, from(&of_cleaner)));
-	fsd_admission_set_cleaner(&fs, CLEANER);
-	assert_true(fsd_is_internal(&fs, from(&of_cleaner)));
-	assert_false(fsd_is_internal(&fs, from(&of_somebody)));
+	assert_false(fsd_is_internal(&fs, from(&of_opener)));
+	assert_int_equal(fsd_open_internal(&fs, 1), OPENED_FD);
+	assert_false(fsd_is_internal(&fs, from(&of_opener)));
 }
 
 static void restricted_to_reading_refuses_all_writers_but_the_applier(void **state)
@@ -167,7 +180,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(all_are_admitted_at_first, begin, end),
-		cmocka_unit_test_setup_teardown(applier_and_cleaner_are_internal, begin, end),
+		cmocka_unit_test_setup_teardown(applier_and_opening_thread_are_internal, begin, end),
 		cmocka_unit_test_setup_teardown(
 			restricted_to_reading_refuses_all_writers_but_the_applier, begin, end),
 		cmocka_unit_test_setup_teardown(restricted_to_none_refuses_all, begin, end),

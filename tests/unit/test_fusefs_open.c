@@ -141,6 +141,14 @@ static void handles_keep_their_numbers_while_the_table_grows(void **state)
 	assert_int_equal(fsd_handle_new(&own, FSD_BY_APPLIER, 0)->number, freed);
 }
 
+bool __wrap_wrep_catches_up(struct wrep *w);
+
+/* With fresh reads the node would admit every thread. */
+bool __wrap_wrep_catches_up(struct wrep *w)
+{
+	return false;
+}
+
 static void lookup_of_a_moved_file_admits_no_other_thread(void **state)
 {
 	enum { THREAD = 100 };
@@ -152,22 +160,22 @@ static void lookup_of_a_moved_file_admits_no_other_thread(void **state)
 	if (!fs.inodes)
 		fs.inodes = fsd_inodes_new();
 	inode = fsd_inode_of(&fs, file);
-	assert_int_equal(fsd_moved_admit(inode, THREAD), 0);
+	assert_int_equal(fsd_moved_admit(&fs, inode, THREAD), 0);
 
 	before = fsd_moved_count();
 	fsd_moved_file(&fs, file);
 	fsd_moved_looked_up(inode, THREAD, fsd_moved_count());
-	assert_int_equal(fsd_moved_admit(inode, THREAD), 0);
+	assert_int_equal(fsd_moved_admit(&fs, inode, THREAD), 0);
 	for (pid_t other = THREAD + 1; other < THREAD + 1000; other++) {
-		assert_int_equal(fsd_moved_admit(inode, other), -ESTALE);
-		assert_int_equal(fsd_moved_admit(inode, other), 0);
+		assert_int_equal(fsd_moved_admit(&fs, inode, other), -ESTALE);
+		assert_int_equal(fsd_moved_admit(&fs, inode, other), 0);
 	}
 
 	/* A lookup that the rename has overtaken may have found the previous name. */
 	fsd_moved_looked_up(inode, THREAD - 1, before);
-	assert_int_equal(fsd_moved_admit(inode, THREAD - 1), -ESTALE);
+	assert_int_equal(fsd_moved_admit(&fs, inode, THREAD - 1), -ESTALE);
 	fsd_moved_file(&fs, file);
-	assert_int_equal(fsd_moved_admit(inode, THREAD), -ESTALE);
+	assert_int_equal(fsd_moved_admit(&fs, inode, THREAD), -ESTALE);
 }
 
 int main(void)
