@@ -55,7 +55,7 @@ struct archive {
 	int dir_fd;
 	uint64_t interval_ms, base_every_ms, keep_ms; /* the last 0: for ever */
 	struct fsd_courier courier;
-	struct fsd_archive_report report; /* without `data`, the node gets none */
+	struct fsd_archive_report report;	   /* without `data`, the node gets none */
 	void (*has_read)(void *ctx, size_t bytes); /* of a base; or NULL */
 	void *ctx;
 

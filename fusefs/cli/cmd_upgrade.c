@@ -121,9 +121,10 @@ static int hold_beside_old_daemon(const char *data, unsigned level)
 		return FSD_EXIT_FAILED;
 	/* That daemon keeps the cluster at the level that it reads, and at no lower one. */
 	if (level && level < reads) {
-		fsd_complain("the hold is stored, but the running daemon ignores holds, and may move "
-			     "to level %u at any time: upgrade all members, and repeat the command",
-			     reads);
+		fsd_complain(
+			"the hold is stored, but the running daemon ignores holds, and may move "
+			"to level %u at any time: upgrade all members, and repeat the command",
+			reads);
 		return FSD_EXIT_FAILED;
 	}
 	printf("nothing is held yet, because the running daemon is of a release without holds: "

@@ -105,6 +105,6 @@ json_t *fsd_quorum_answer(struct fsd *fs, uint64_t index)
 							(int)m->connected, "why", why[i]));
 	}
 	return json_pack("{s:i, s:i, s:o, s:o, s:o}", "voters", voters, "needed", voters / 2 + 1,
-			 "index", fsd_number_json(index), "unhealthy", unhealthy,
-			 "secret_conflict", secret_conflict(&status, states));
+			 "index", fsd_number_json(index), "unhealthy", unhealthy, "secret_conflict",
+			 secret_conflict(&status, states));
 }

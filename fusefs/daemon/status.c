@@ -258,10 +258,12 @@ static json_t *network_json(struct fsd *fs, const struct rlog_status *status)
 		joining = "root";
 	else
 		joining = status->open_until > (uint64_t)time(NULL) ? "anybody" : "token";
-	return json_pack("{s:b, s:s, s:s, s:b, s:o, s:o, s:o, s:o}", "insecure", takes_plain && !alone,
-			 "joining", joining, "encryption", encryption, "also_plain",
-			 (int)tls.also_plain, "secrets", fsd_number_json(tls.secret_count),
-			 "secret_fingerprints", fingerprints_json(&tls), "secret_warning", text_or_null_json(tls.secret_warning), "refused_by",
+	return json_pack("{s:b, s:s, s:s, s:b, s:o, s:o, s:o, s:o}", "insecure",
+			 takes_plain && !alone, "joining", joining, "encryption", encryption,
+			 "also_plain", (int)tls.also_plain, "secrets",
+			 fsd_number_json(tls.secret_count), "secret_fingerprints",
+			 fingerprints_json(&tls), "secret_warning",
+			 text_or_null_json(tls.secret_warning), "refused_by",
 			 refused_by_json(status));
 }
 
@@ -279,7 +281,8 @@ static json_t *program_json(void)
 static json_t *config_json(const struct fsd *fs)
 {
 	return json_pack("{s:o, s:o}", "file", text_or_null_json(fs->config ? fs->config : ""),
-			 "missing", text_or_null_json(fs->missing_config ? fs->missing_config : ""));
+			 "missing",
+			 text_or_null_json(fs->missing_config ? fs->missing_config : ""));
 }
 
 static bool can_write(struct fsd *fs)

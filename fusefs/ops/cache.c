@@ -230,7 +230,8 @@ static bool drop(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file
 	if (!takes)
 		return false;
 	if (!has_pages)
-		report(inode, fsd_session_invalidate(fs->session, inode->id, FSD_ATTRIBUTES_ONLY, 0));
+		report(inode,
+		       fsd_session_invalidate(fs->session, inode->id, FSD_ATTRIBUTES_ONLY, 0));
 	else if (starts && !dropper_start(fs, inode))
 		drop_here(fs, inode);
 	else

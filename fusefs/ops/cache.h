@@ -7,7 +7,8 @@
 
 struct fsd_inode;
 
-#define FSD_ATTRIBUTES_ONLY UINT64_MAX /* as the offset of an invalidation, which then waits for nothing */
+#define FSD_ATTRIBUTES_ONLY \
+	UINT64_MAX /* as the offset of an invalidation, which then waits for nothing */
 
 /* Part of each inode, all zero at first. The fields are private, and the lock in cache.c guards them. */
 struct fsd_cache {
@@ -17,7 +18,8 @@ struct fsd_cache {
 	unsigned writes : 30; /* between fsd_cache_write_begin() and fsd_cache_write_end() */
 	bool is_dropping : 1; /* a thread is at work */
 	bool has_pages : 1;   /* a handle that can read has been opened */
-	_Atomic unsigned write_backs; /* writes from a mapping that have not reached the file yet; needs no lock */
+	_Atomic unsigned
+		write_backs; /* writes from a mapping that have not reached the file yet; needs no lock */
 	/* The kernel takes the file for at least this long, unless it has been cut. */
 	uint64_t known_end;
 };

@@ -86,10 +86,11 @@ static void report_scope(const struct fsd_pend *pend, struct wrep_file *file, in
 	struct rlog_status status;
 
 	if (result == -EROFS) {
-		fsd_log_limited(&limit, 'W',
-				"flock refused: the file is new, and this node cannot create it on the "
-				"other nodes now; create it on a node that may write name=%s",
-				file ? wrep_file_name(file) : pend->handle->inode->standin->path);
+		fsd_log_limited(
+			&limit, 'W',
+			"flock refused: the file is new, and this node cannot create it on the "
+			"other nodes now; create it on a node that may write name=%s",
+			file ? wrep_file_name(file) : pend->handle->inode->standin->path);
 	} else if (!result && pend->handle->has_flock && wrep_file_kind(file) == WREP_DB &&
 		   !wrep_flocks_span_nodes(pend->fs->wrep)) {
 		rlog_status(wrep_log(pend->fs->wrep), &status);

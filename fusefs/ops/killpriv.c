@@ -19,7 +19,7 @@ static atomic_bool kernel_tells;
 
 void fsd_killpriv_init(struct fuse_conn_info *conn)
 {
-	atomic_store(&kernel_tells, FSD_CAP_HANDLE_KILLPRIV &&
+	atomic_store(&kernel_tells, FSD_CAP_HANDLE_KILLPRIV != 0 &&
 					    fuse_set_feature_flag(conn, FSD_CAP_HANDLE_KILLPRIV));
 }
 

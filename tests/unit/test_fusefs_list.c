@@ -67,7 +67,8 @@ static void list_syntax_of_other_programs_is_understood(void **state)
 {
 	(void)state;
 	assert_string_equal(split("*.{log,tmp},a", FSD_LIST_PATTERNS), "<*.{log,tmp}><a>");
-	assert_string_equal(split("*.log  *.tmp *.a b", FSD_LIST_PATTERNS), "<*.log><*.tmp><*.a b>");
+	assert_string_equal(split("*.log  *.tmp *.a b", FSD_LIST_PATTERNS),
+			    "<*.log><*.tmp><*.a b>");
 	assert_string_equal(split("*.log; *.tmp|*.a", FSD_LIST_PATTERNS), "<*.log><*.tmp><*.a>");
 	assert_string_equal(split("[\"*.log\", \"*.tmp\"]", FSD_LIST_PATTERNS), "<*.log><*.tmp>");
 	assert_string_equal(split("", FSD_LIST_PATTERNS), "it is empty");

@@ -38,19 +38,19 @@ struct wrep_claims {
 	/* The owner keeps these current. */
 	uint64_t now_ms;
 	uint64_t delivering, delivered; /* the newest entries whose delivery has begun, and ended */
-	bool lags;   /* it is far behind the leader, so a recall ends a grant at once */
-	bool stalls; /* its disk hangs, so a recall ends any delegation at once */
-	uint64_t received;		/* the end of this node's Raft log */
+	bool lags;	   /* it is far behind the leader, so a recall ends a grant at once */
+	bool stalls;	   /* its disk hangs, so a recall ends any delegation at once */
+	uint64_t received; /* the end of this node's Raft log */
 	/* After a change of these, the owner calls wrep_claims_report_all(). */
 	bool may_hold;
 	bool is_fresh;
 	bool is_sole_writer; /* no other node writes, so no open has to wait */
 	bool wants_all; /* it cannot see refused writers, so it asks for every database that is open for writing */
 	/* Results. */
-	uint64_t awaited;   /* call wrep_claims_tick() once this entry is delivered; 0: none */
-	unsigned held;	    /* claims that are not NONE */
-	unsigned contested; /* open databases whose writers may meet a fence */
-	uint64_t grants;    /* so far */
+	uint64_t awaited;	 /* call wrep_claims_tick() once this entry is delivered; 0: none */
+	unsigned held;		 /* claims that are not NONE */
+	unsigned contested;	 /* open databases whose writers may meet a fence */
+	uint64_t grants;	 /* so far */
 	uint64_t opens_given_up; /* so far */
 	/* Private. */
 	uint64_t progress,

@@ -4,9 +4,9 @@
 #include <stdlib.h>
 #include "hash.h"
 
-#define FORGET_MS 2000U		     /* a subject of which nothing is owed is kept so long */
-#define STALL_MS (4U * RLOG_TICK_MS) /* without a tick: this node has stood still */
-#define LATE_QUESTIONS 32U	     /* repeated in one tick */
+#define FORGET_MS 2000U			   /* a subject of which nothing is owed is kept so long */
+#define STALL_MS (4U * RLOG_TICK_MS)	   /* without a tick: this node has stood still */
+#define LATE_QUESTIONS 32U		   /* repeated in one tick */
 #define WAIVER_AGAIN_MS (RLOG_TICK_MS / 2) /* between two requests for a waiver */
 
 struct reader {
@@ -192,6 +192,7 @@ static enum lack lack_of(const struct wrep_confirmations *c, const struct subjec
 	const struct debt *d;
 
 	LIST_FOREACH(d, &s->debts, link) {
+		// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it does not follow LIST_REMOVE
 		if (d->committed < version || d->shown >= version ||
 		    now_ms < d->reader->waived_until_ms)
 			continue;
@@ -481,6 +482,7 @@ void wrep_confirmations_tick(struct wrep_confirmations *c, const struct rlog_con
 			forget_subject(c, s);
 	}
 	LIST_FOREACH(r, &c->readers, link)
+		// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it does not follow LIST_REMOVE
 		ask_for_waiver(c, r, now_ms);
 }
 

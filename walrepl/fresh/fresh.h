@@ -12,7 +12,7 @@
 
 #include "base/wrep.h"
 
-int wrep_fresh_new(struct wrep *w); /* 0 or -ENOMEM */
+int wrep_fresh_new(struct wrep *w);	/* 0 or -ENOMEM */
 void wrep_fresh_opened(struct wrep *w); /* w->log is set */
 void wrep_fresh_stop(
 	struct wrep *w); /* raftlog has stopped: no answer waits for a reader any more */

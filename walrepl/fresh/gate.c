@@ -143,7 +143,8 @@ static bool may_have_unknown_readers(const struct wrep_db *db) REQUIRES(db->lock
 	enum wrep_kind kind;
 
 	return db->state.version == 1 && atomic_load(&db->w->fresh->is_on) &&
-	       !wrep_db_is_plain(db) && !wrep_names_kind(db->w->config.match, db->name, &kind, NULL);
+	       !wrep_db_is_plain(db) &&
+	       !wrep_names_kind(db->w->config.match, db->name, &kind, NULL);
 }
 
 struct wrep_op *wrep_gate_commit(struct wrep_db *db, struct wrep_op *op)
@@ -151,8 +152,8 @@ struct wrep_op *wrep_gate_commit(struct wrep_db *db, struct wrep_op *op)
 	struct wrep_notice notice;
 
 	if (op && may_have_unknown_readers(db))
-		op = gate_for_all(db->w, WREP_SUBJECT_FIRST | db->id, atomic_load(&db->w->delivering),
-				  op);
+		op = gate_for_all(db->w, WREP_SUBJECT_FIRST | db->id,
+				  atomic_load(&db->w->delivering), op);
 	if (!op || !find_readers(db, &notice))
 		return op;
 	notice.version = db->state.version;

@@ -2,10 +2,10 @@
 
     race.py ROUNDS LEFT RIGHT SETUP FIRST SECOND
 
-Each round runs SETUP in a new directory below LEFT, and then FIRST there and SECOND below RIGHT. These are Python, with `os`
-and the helpers below. `at` is a descriptor of the subdirectory `d`, if SETUP has made one. The program prints a line of JSON
-for each round: the result of both calls, and the tree that each side then shows. With ROUNDS 0 it makes the calls one after
-the other instead, in both orders.
+Each round runs SETUP in a new directory below LEFT, and then FIRST there and SECOND below RIGHT. These are Python, with
+`os` and the helpers below. `at` is a descriptor of the subdirectory `d`, if SETUP has made one. The program prints a
+line of JSON for each round: the result of both calls, and the tree that each side then shows. With ROUNDS 0 it makes
+the calls one after the other instead, in both orders.
 """
 
 import errno
