@@ -29,6 +29,7 @@ world_sources += files(
   'sqlite_os.c',
   'syscalls.c',
   'trees.c',
+  'turns.c',
   'winners.c',
   'workloads.c',
 )

@@ -42,7 +42,7 @@ void clients_node_configure(struct sim_node *node, struct wrep_config *config)
 
 	m->node = node;
 	m->top = (struct inode){.mount = m, .number = ++m->last_number, .refs = 1};
-	m->can_trace = sim_setting("lock-tracing", !sim_one_in(4));
+	m->can_trace = sim_setting("lock-tracing", !sim_one_in(4) || sim_has_sickness());
 	m->caches_appends = sim_one_in(3);
 	m->commit_timeout_ns =
 		SIM_MS * (config->log.commit_timeout_ms ? config->log.commit_timeout_ms

@@ -268,7 +268,7 @@ void processes_begin(void)
 
 	odds.kill = sim_is_gentle() ? 0 : ONE_OF(kills);
 	odds.stall = sim_is_gentle() ? 0 : ONE_OF(stalls);
-	odds.upset = (unsigned)sim_setting("upset-odds", ONE_OF(upsets));
+	odds.upset = sim_has_sickness() ? 0 : (unsigned)sim_setting("upset-odds", ONE_OF(upsets));
 }
 
 static void thread_main(void *arg)

@@ -14,9 +14,11 @@
 #define MIB (1u << 20)
 
 static uint64_t trouble_until, pause_ns;
-static bool aims_crashes, is_gentle;
+static bool aims_crashes, is_gentle, has_sickness;
+static struct sim_sickness sickness;
 static unsigned whole_lives; /* sum_of_lives() when all nodes last served and voted */
-static struct sim_timer space_timers[SIM_NODES_MAX];
+static struct sim_timer space_timers[SIM_NODES_MAX], stutter_timers[SIM_NODES_MAX];
+static uint64_t stutters_until[SIM_NODES_MAX];
 
 bool sim_in_trouble(void)
 {
@@ -28,8 +30,20 @@ bool sim_is_gentle(void)
 	return is_gentle;
 }
 
+bool sim_has_sickness(void)
+{
+	return has_sickness;
+}
+
+const struct sim_sickness *sim_sickness(void)
+{
+	return &sickness;
+}
+
 static bool is_allowed(const char *name)
 {
+	if (has_sickness)
+		return false;
 	return !is_gentle || !strcmp(name, "transfers") || !strcmp(name, "crashes") ||
 	       !strcmp(name, "stops");
 }
@@ -44,12 +58,12 @@ bool sim_nemesis_chooses(const char *name, unsigned percent)
 	return chosen;
 }
 
-/* Mostly short, sometimes several election timeouts, and never beyond the end of the trouble. */
+/* Mostly short, sometimes several election timeouts, and never beyond the end of the trouble. A sickness lasts until then. */
 static uint64_t some_time_from_now(void)
 {
 	const uint64_t until = sim_now() + sim_below(sim_one_in(3) ? 4 * SIM_S : SIM_S);
 
-	return until < trouble_until ? until : trouble_until;
+	return until < trouble_until && !has_sickness ? until : trouble_until;
 }
 
 static uint64_t ms_until(uint64_t until)
@@ -223,6 +237,29 @@ static void hang_disk(struct sim_node *node)
 		  ms_until(m->hung_until));
 }
 
+static void stutter(struct sim_timer *timer)
+{
+	const unsigned index = (unsigned)(timer - stutter_timers);
+	const uint64_t until = sim_now() + sim_between(20 * SIM_MS, 300 * SIM_MS);
+
+	if (until >= stutters_until[index])
+		return;
+	if (sim_machines[index].hung_until < until)
+		sim_machines[index].hung_until = until;
+	sim_timer_set(timer, until + 100 * SIM_US);
+}
+
+/* It hangs again and again, and serves a few calls in between. */
+static void slow_disk(struct sim_node *node)
+{
+	stutters_until[node->index] = some_time_from_now();
+	sim_daemons[node->index].disk_has_hung = true;
+	sim_trace("world: the disk of node %u is slow for %" PRIu64 " ms", node->index,
+		  ms_until(stutters_until[node->index]));
+	stutter_timers[node->index].fire = stutter;
+	sim_timer_set(&stutter_timers[node->index], sim_now());
+}
+
 /* ---- the network ---- */
 
 static void cut(unsigned from, unsigned to, uint64_t until)
@@ -277,6 +314,39 @@ static void degrade(struct sim_node *node)
 	}
 }
 
+/* The node hears nothing, or is not heard. */
+static void cut_one_way(struct sim_node *node)
+{
+	const uint64_t until = some_time_from_now();
+	const bool is_deaf = sim_one_in(2);
+
+	for (unsigned i = 0; i < sim_node_count; i++)
+		if (i != node->index)
+			cut(is_deaf ? i : node->index, is_deaf ? node->index : i, until);
+}
+
+/* 0.5 to 4 Mbit/s towards the node, and in half of the cases from it too. */
+static void throttle(struct sim_node *node)
+{
+	const uint64_t until = some_time_from_now(), byte_ns = (2 * SIM_US) << sim_below(4);
+	const bool is_mutual = sim_one_in(2);
+
+	sickness.is_slow = is_mutual;
+	sim_trace("world: the links %s node %u carry %" PRIu64 " bytes a second for %" PRIu64 " ms",
+		  is_mutual ? "of" : "to", node->index, (uint64_t)SIM_S / byte_ns, ms_until(until));
+	for (unsigned i = 0; i < sim_node_count; i++) {
+		struct sim_route *out = &sim_routes[node->index][i],
+				 *in = &sim_routes[i][node->index];
+
+		if (i == node->index)
+			continue;
+		in->slow_until = until;
+		in->byte_ns = out->byte_ns = byte_ns;
+		if (is_mutual)
+			out->slow_until = until;
+	}
+}
+
 static void reset_connection(struct sim_node *node)
 {
 	sim_trace("world: a connection of node %u is reset", node->index);
@@ -299,6 +369,8 @@ static struct fault {
 	{"full-disks", "faults: full disk", fill_disk, 30, 3},
 	{"disk-errors", "faults: failing call", fail_call, 25, 4},
 	{"hung-disks", "faults: hung disk", hang_disk, 20, 2},
+	{"slow-disks", "faults: slow disk", slow_disk, 15, 2},
+	{"slow-links", "faults: slow link", throttle, 20, 2},
 	{"splits", "faults: partition", split, 55, 4},
 	{"cuts", "faults: cut between two nodes", cut_pair, 25, 2},
 	{"losses", "faults: lossy network", degrade, 30, 2},
@@ -310,9 +382,10 @@ static struct fault {
 void sim_nemesis_begin(void)
 {
 	trouble_until = sim_setting("seconds", TROUBLE_S) * SIM_S;
-	is_gentle = sim_setting("gentle", sim_one_in(5));
+	has_sickness = sim_setting("sick", sim_one_in(10) && sim_setting("faults", 1));
+	is_gentle = has_sickness || sim_setting("gentle", sim_one_in(5));
 	if (is_gentle)
-		sim_trace("world: this run is gentle");
+		sim_trace("world: this run is gentle%s", has_sickness ? ", with a sick node" : "");
 	pause_ns = (400 * SIM_MS) << sim_below(4);
 	for (size_t i = 0; i < FAULT_COUNT; i++) {
 		if (!sim_nemesis_chooses(faults[i].name, faults[i].percent))
@@ -339,8 +412,52 @@ static void strike(void)
 	chosen->strike(node ? node : &sim_nodes[sim_below(sim_node_count)]);
 }
 
+static bool all_are_whole(void)
+{
+	for (unsigned i = 0; i < sim_node_count; i++)
+		if (!is_whole(&sim_nodes[i]))
+			return false;
+	return sim_leader() != NULL;
+}
+
+static void make_sick(void)
+{
+	static const struct {
+		void (*strike)(struct sim_node *node);
+		const char *counter;
+		bool is_slow, spares_leader;
+	} kinds[] = {
+		{hang_disk, "sickness: hung disk", false, false},
+		{fill_disk, "sickness: full disk", false, false},
+		{slow_disk, "sickness: slow disk", true, true},
+		{throttle, "sickness: slow link", false, true},
+		{cut_one_way, "sickness: one-way cut", false, false},
+	};
+	/* Every commit passes the leader's disk and links, so the bound does not cover slow ones there. */
+	const size_t count = sizeof kinds / sizeof *kinds;
+	const size_t kind = sim_setting("sickness", sim_below(count)) % count;
+	struct sim_node *node;
+
+	sim_sleep(2 * SIM_S + sim_below(SIM_S));
+	while (sim_in_trouble() && !all_are_whole())
+		sim_sleep(100 * SIM_MS);
+	node = sim_leader();
+	if (!node || !sim_in_trouble())
+		return;
+	if (!sim_setting("sick-leader", !kinds[kind].spares_leader && sim_one_in(3)))
+		node = &sim_nodes[(node->index + sim_between(1, sim_node_count - 1)) %
+				  sim_node_count];
+	sickness = (struct sim_sickness){node, sim_now(), trouble_until,
+					 node == sim_leader() || kinds[kind].spares_leader ? 5 : 3,
+					 kinds[kind].is_slow};
+	sim_count(kinds[kind].counter);
+	kinds[kind].strike(node);
+}
+
 void sim_nemesis_run(void)
 {
+	if (has_sickness)
+		make_sick();
 	for (;;) {
 		/* Sometimes the next fault comes while the cluster reacts to this one. */
 		const uint64_t at = sim_now() + sim_below(sim_one_in(5) ? 30 * SIM_MS : pause_ns);
@@ -348,7 +465,7 @@ void sim_nemesis_run(void)
 		sim_block(NULL, at < trouble_until ? at : trouble_until);
 		if (!sim_in_trouble())
 			break;
-		if (is_gentle)
+		if (is_gentle && !has_sickness)
 			note_if_whole();
 		strike();
 	}

@@ -13,6 +13,17 @@ void sim_nemesis_run(void);
  * it for one kind, and `--set faults=0` turns off all the others. */
 bool sim_nemesis_chooses(const char *name, unsigned percent);
 
+/* Some gentle runs have a single fault instead of the usual ones: once the cluster has formed, one node is sick until the
+ * faults end. Its disk is slow, hung or full, or its links are slow or cut in one direction. `--set sick=1` forces such a
+ * run, `--set sickness=N` chooses the kind, and `--set sick-leader=0` or `=1` the node. */
+struct sim_sickness {
+	const struct sim_node *node; /* NULL: none has fallen sick yet */
+	uint64_t since, until;
+	unsigned timeouts; /* the bound of docs/guarantees.md, in election timeouts */
+	bool is_slow; /* its own applications make progress, but slowly */
+};
+const struct sim_sickness *sim_sickness(void);
+
 /* How long a daemon that has just ended stays down. */
 uint64_t sim_nemesis_downtime(void);
 

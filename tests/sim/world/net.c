@@ -16,6 +16,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 #include "world/descriptor.h"
 
@@ -24,7 +25,9 @@
 #define RETRY_MOST_NS (3200 * SIM_MS)
 #define GIVE_UP_NS (120 * SIM_S) /* without TCP_USER_TIMEOUT */
 #define KEEPALIVE_NS (2 * SIM_S)
-#define LOST_ONE_IN 8 /* on a poor route */
+#define SEGMENT_BYTES 1448u
+#define SLOW_SEGMENTS 4u /* the congestion window on a slow route */
+#define LOST_ONE_IN 8	 /* on a poor route */
 
 enum packet_kind { SYN, SYN_ACK, DATA, PROBE, FIN, RESET };
 
@@ -49,6 +52,8 @@ struct sim_socket {
 	bool sent_fin, got_fin;
 	struct packets out, in;
 	size_t unread; /* bytes that it has sent, and that the peer has not read */
+	size_t queued; /* of those, the bytes in `out` */
+	size_t lowat;  /* TCP_NOTSENT_LOWAT; 0: none */
 	struct sim_timer arrival, keepalive;
 	uint64_t retry_ns, give_up_ns;
 	STAILQ_HEAD(, sim_socket) backlog;
@@ -61,6 +66,7 @@ struct sim_route sim_routes[SIM_NODES_MAX][SIM_NODES_MAX];
 static struct sim_socket *newest;
 static uint64_t latency_ns;
 static size_t window_bytes;
+static unsigned congestion_segments;
 static uint16_t next_port = 30000;
 
 void sim_net_begin(void)
@@ -69,6 +75,7 @@ void sim_net_begin(void)
 
 	latency_ns = latencies[sim_below(sizeof latencies / sizeof *latencies)];
 	window_bytes = (size_t)16384 << sim_below(8);
+	congestion_segments = 10u << sim_below(7);
 }
 
 /* ---- packets ---- */
@@ -76,6 +83,23 @@ void sim_net_begin(void)
 static struct sim_route *route_of(const struct sim_socket *s)
 {
 	return &sim_routes[s->machine->node->index][s->peer_machine->node->index];
+}
+
+static bool is_slow(const struct sim_socket *s)
+{
+	return s->peer_machine && route_of(s)->slow_until > sim_now();
+}
+
+static unsigned segments_of(const struct sim_socket *s)
+{
+	return is_slow(s) ? SLOW_SEGMENTS : congestion_segments;
+}
+
+/* What is queued beyond the congestion window counts as unsent. */
+static bool has_room(const struct sim_socket *s)
+{
+	return s->unread < window_bytes &&
+	       (!s->lowat || s->queued < (size_t)segments_of(s) * SEGMENT_BYTES + s->lowat);
 }
 
 static void drop_all(struct packets *queue)
@@ -90,13 +114,21 @@ static void drop_all(struct packets *queue)
 
 static struct packet *transmit(struct sim_socket *s, enum packet_kind kind, size_t len)
 {
-	const struct sim_route *route = route_of(s);
+	struct sim_route *route = route_of(s);
 	struct packet *p = sim_realloc(NULL, sizeof *p + len);
 
 	*p = (struct packet){.kind = kind,
 			     .sent_at = sim_now(),
 			     .arrives_at = sim_now(),
 			     .len = len};
+	if (is_slow(s)) {
+		route->free_at = (route->free_at > sim_now() ? route->free_at : sim_now()) +
+				 len * route->byte_ns;
+		if (route->free_at > route->slow_until)
+			route->free_at = route->slow_until;
+		p->arrives_at = route->free_at;
+	}
+	s->queued += len;
 	if (s->machine != s->peer_machine)
 		p->arrives_at += sim_between(latency_ns / 2, latency_ns) + len;
 	if (route->poor_until > sim_now())
@@ -110,6 +142,7 @@ static struct packet *transmit(struct sim_socket *s, enum packet_kind kind, size
 static void fall_silent(struct sim_socket *s)
 {
 	drop_all(&s->out);
+	s->queued = 0;
 	sim_timer_cancel(&s->arrival);
 	sim_timer_cancel(&s->keepalive);
 }
@@ -206,6 +239,9 @@ static void arrive(struct sim_timer *timer)
 	}
 	s->retry_ns = RETRY_NS;
 	STAILQ_REMOVE_HEAD(&s->out, link);
+	if (s->lowat)
+		sim_wake(s->machine);
+	s->queued -= p->len;
 	if (!STAILQ_EMPTY(&s->out))
 		sim_timer_set(&s->arrival, STAILQ_FIRST(&s->out)->arrives_at);
 	if (!receive(s, p))
@@ -308,7 +344,7 @@ unsigned sim_socket_readiness(const struct sim_socket *s)
 	if (s->state != CONNECTED)
 		return POLLIN | POLLOUT | POLLHUP | (s->error ? POLLERR : 0);
 	return (s->got_fin || !STAILQ_EMPTY(&s->in) ? POLLIN : 0) |
-	       (s->sent_fin || s->unread < window_bytes ? POLLOUT : 0) |
+	       (s->sent_fin || has_room(s) ? POLLOUT : 0) |
 	       (s->got_fin && s->sent_fin ? POLLHUP : 0);
 }
 
@@ -436,10 +472,24 @@ int __wrap_accept4(int fd, struct sockaddr *from, socklen_t *len, int type)
 	return (int)sim_file_put(f, f ? take_connection(f, type) : -EBADF);
 }
 
+/* Fills `p` with the bytes of `iov` from `skip` on. */
+static void copy_out(struct packet *p, const struct iovec *iov, size_t skip)
+{
+	for (size_t done = 0; done < p->len; iov++) {
+		const size_t passed = MIN(skip, iov->iov_len);
+		const size_t part = MIN(iov->iov_len - passed, p->len - done);
+
+		if (part)
+			memcpy(p->bytes + done, (const uint8_t *)iov->iov_base + passed, part);
+		skip -= passed;
+		done += part;
+	}
+}
+
 static ssize_t send_some(struct sim_file *f, const struct iovec *iov, size_t count, int flags)
 {
 	struct sim_socket *s = f->socket;
-	size_t len = 0, done = 0;
+	size_t len = 0;
 	struct packet *p;
 
 	if (!await(f, POLLOUT, flags))
@@ -458,13 +508,9 @@ static ssize_t send_some(struct sim_file *f, const struct iovec *iov, size_t cou
 		len = sim_between(1, len);
 	if (!len)
 		return 0;
-	p = transmit(s, DATA, len);
-	for (const struct iovec *end = iov + count; iov < end; iov++) {
-		const size_t part = iov->iov_len < len - done ? iov->iov_len : len - done;
-
-		if (part)
-			memcpy(p->bytes + done, iov->iov_base, part);
-		done += part;
+	for (size_t done = 0; done < len; done += p->len) {
+		p = transmit(s, DATA, is_slow(s) ? MIN(len - done, SEGMENT_BYTES) : len - done);
+		copy_out(p, iov, done);
 	}
 	s->unread += len;
 	return (ssize_t)len;
@@ -551,6 +597,8 @@ int __wrap_setsockopt(int fd, int level, int option, const void *value, socklen_
 
 	if (f && level == IPPROTO_TCP && option == TCP_USER_TIMEOUT && *(const unsigned *)value)
 		f->socket->give_up_ns = *(const unsigned *)value * SIM_MS;
+	if (f && level == IPPROTO_TCP && option == TCP_NOTSENT_LOWAT)
+		f->socket->lowat = *(const unsigned *)value;
 	if (f && level == SOL_SOCKET && option == SO_KEEPALIVE)
 		sim_timer_set(&f->socket->keepalive, sim_now() + KEEPALIVE_NS);
 	return (int)sim_file_put(f, f ? 0 : -EBADF);
@@ -561,6 +609,12 @@ int __wrap_getsockopt(int fd, int level, int option, void *value, socklen_t *len
 {
 	struct sim_file *f = get(fd);
 
+	if (f && level == IPPROTO_TCP && option == TCP_INFO) {
+		*(struct tcp_info *)value =
+			(struct tcp_info){.tcpi_snd_cwnd = segments_of(f->socket),
+					  .tcpi_snd_mss = SEGMENT_BYTES};
+		return (int)sim_file_put(f, 0);
+	}
 	if (!f || level != SOL_SOCKET || option != SO_ERROR)
 		return (int)sim_file_put(f, f ? -ENOPROTOOPT : -EBADF);
 	*(int *)value = -take_error(f->socket, 0);

@@ -9,6 +9,8 @@ struct sim_route {
 	uint64_t cut_until;  /* every packet is lost */
 	uint64_t poor_until; /* some are, and all are late by up to `extra_ns` */
 	uint64_t extra_ns;
+	uint64_t slow_until; /* each byte takes `byte_ns`, and the route is busy until `free_at` */
+	uint64_t byte_ns, free_at;
 };
 
 extern struct sim_route sim_routes[SIM_NODES_MAX][SIM_NODES_MAX]; /* from, to */

@@ -505,6 +505,13 @@ static void choose_cluster(void)
 	cluster.log_bytes = (uint64_t)64 * KIB * KIB;
 }
 
+uint64_t sim_election_ns(void)
+{
+	return (cluster.election_timeout_ms ? cluster.election_timeout_ms
+					    : RLOG_ELECTION_TIMEOUT_MS) *
+	       SIM_MS;
+}
+
 void sim_nodes_begin(void)
 {
 	choose_cluster();

@@ -10,15 +10,16 @@
  *              any number at once, and again while they start, fetch or stop.
  *   Power      A power cut loses, keeps or tears by sectors whatever was not synced, and a suffix of the changes of names
  *              (tests/lossy/disk.h). What was synced stays. The peers are not told.
- *   Disks      A disk fills up, hangs for up to 4 s, or fails one call with EIO or EMFILE. After a failed fsync the data
+ *   Disks      A disk fills up, is slow or hangs for up to 4 s, or fails one call with EIO or EMFILE. After a failed fsync the data
  *              is still read, and is never written. A bit flips in a replicated file of one node, or in the snapshot or
  *              an old segment of a stopped one. No bit flips in a -wal, a journal, the page hashes or the newest segments.
  *              A read that the daemon cannot check does not show a flip (damage.c).
- *   Network    TCP with small buffers and short writes. Packets are late or lost, connections are reset, and the network
- *              splits, also in one direction only. No byte is changed, and members do not lie.
+ *   Network    TCP with small buffers and short writes. Packets are late or lost, links are slow, connections are reset, and
+ *              the network splits, also in one direction only. No byte is changed, and members do not lie.
  *   Operator   Hands leadership over, changes the voters, moves a node to another address, removes and wipes a node,
  *              verifies, and archives. Data is destroyed only while at least three nodes vote and all others are sound.
  *   Settings   Most runs delegate writes. mode.c has the others. One run in five is gentle (sim_is_gentle()).
+ *              One in ten has a node that stays sick, and no other fault (sim_sickness()).
  *
  * The checks of the world (../clients has those of the applications' history)
  *

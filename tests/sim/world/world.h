@@ -159,6 +159,8 @@ bool sim_in_trouble(void);
 /* In a gentle run, leadership is handed over, and one node at a time ends while all others serve and vote. Nothing else goes
  * wrong, so applications on the other nodes must get no I/O error. */
 bool sim_is_gentle(void);
+/* A gentle run in which one node stays sick, and nothing else goes wrong (nemesis.h). */
+bool sim_has_sickness(void);
 /* May the node end now? Always, unless the run is gentle. */
 bool sim_node_may_end(void);
 /* Is the run gentle, has the cluster formed, and has this node neither just rebooted nor begun to stop? */
