@@ -10,6 +10,7 @@
 #include "db/db.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
+#include "fresh/arrival.h"
 #include "sqlite/file_format.h"
 #include "sqlite/wal_index.h"
 #include "txn/commit.h"
@@ -75,8 +76,11 @@ static void renew_delegations(struct wrep *w, bool has_advanced)
 
 	while ((id = wrep_delegation_next_unrenewed(w, &is_blocked))) {
 		struct wrep_db *db = wrep_db_by_id(w, id);
-		const uint8_t reason = db ? reason_of(db, is_blocked, has_advanced) : 0;
+		uint8_t reason = db ? reason_of(db, is_blocked, has_advanced) : 0;
 
+		/* The writer may be waiting for the node, in a lookup. */
+		if (reason && wrep_arrivals_hold_up_requests(w))
+			reason = WREP_REPORT_COMMITS;
 		if (reason)
 			wrep_delegation_renew(w, id, reason);
 		wrep_db_unref(db);

@@ -25,6 +25,7 @@ struct wrep_arrival {
 	struct wrep_db *db; /* a reference; NULL: whatever `subject` or `path` leads to */
 	uint64_t subject;   /* of another node's question; 0: this is a request of the host */
 	bool names_lagged;
+	bool is_request; /* of an application */
 	/* While it waits for the applier: */
 	LIST_ENTRY(wrep_arrival) link;
 	uint64_t lane, since_ms;
@@ -38,6 +39,7 @@ struct turn {
 
 static void arrival_free(struct wrep_arrival *a)
 {
+	a->w->fresh->request_arrivals -= a->is_request;
 	wrep_db_unref(a->db);
 	free(a);
 }
@@ -263,9 +265,21 @@ bool wrep_name_is_shared(struct wrep *w, const char *path)
 	return kind == WREP_DB || (kind == WREP_LOCAL && !is_local_file(w, path));
 }
 
+bool wrep_arrivals_hold_up_requests(const struct wrep *w)
+{
+	return w->fresh->request_arrivals > 0;
+}
+
+static int begin_request(struct wrep_arrival *a)
+{
+	a->is_request = true;
+	a->w->fresh->request_arrivals++;
+	return begin(a, false);
+}
+
 int wrep_catch_up(struct wrep *w, const char *path, struct wrep_op *op)
 {
-	return wrep_catches_up(w) ? begin(arrival_new(w, path, op), false) : 0;
+	return wrep_catches_up(w) ? begin_request(arrival_new(w, path, op)) : 0;
 }
 
 int wrep_catch_up_file(struct wrep_file *f, struct wrep_op *op)
@@ -277,5 +291,5 @@ int wrep_catch_up_file(struct wrep_file *f, struct wrep_op *op)
 		return 0;
 	a = arrival_new(db->w, "", op);
 	a->db = wrep_db_ref(db);
-	return begin(a, false);
+	return begin_request(a);
 }

@@ -20,6 +20,9 @@ struct wrep_fresh;
  * like wrep_catch_up(). No lock held. */
 int wrep_arrival_at_index(struct wrep *w, uint64_t index, uint64_t subject, struct wrep_op *op);
 
+/* Does a request of an application wait for the node to catch up? [any thread, any lock] */
+bool wrep_arrivals_hold_up_requests(const struct wrep *w);
+
 /* Gives up on what has waited too long for the applier. No lock held. */
 void wrep_arrivals_tick(struct wrep_fresh *f);
 
