@@ -524,6 +524,10 @@ void rlog_net_send(struct rlog_net *net, uint64_t id, const char *address,
 
 	if (link == NULL || !link->up || link->conn->out_bytes >= QUEUE_BYTES_MAX)
 		return;
+	/* A node that has the entries already needs a read index at once. The repetition commits those that are on their way. */
+	if (m->type == RLOG_MSG_COMMITTED && m->committed.serial != 0 &&
+	    link->conn->bulk.first != NULL)
+		rlog_conn_send(link->conn, m);
 	f = rlog_frame_new(m);
 	if (f != NULL)
 		f = rlog_compressor_apply(&net->compressor, link->conn, f);
