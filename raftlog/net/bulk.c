@@ -11,6 +11,7 @@
 #include "net/envelope.h"
 
 #define SLICE_MIN RLOG_FRAME_HEADER /* a receiver waits for so many bytes before it looks */
+#define MEASURE_BYTES (16u << 10)   /* a large quantum must not outlive the link that it was for */
 #define SLICE_MAX (RLOG_QUANTUM_MAX + SLICE_MIN)
 
 static const uint8_t magic[4] = {'d', 'q', 'l', 'S'};
@@ -36,7 +37,7 @@ void rlog_bulk_measure(struct rlog_bulk *b, int fd)
 	socklen_t len = sizeof info;
 	unsigned quantum = RLOG_QUANTUM_MAX;
 
-	if (b->taken < b->quantum)
+	if (b->taken < smaller(b->quantum, MEASURE_BYTES))
 		return;
 	b->taken = 0;
 	if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0)
