@@ -20,7 +20,7 @@ struct sim_sickness {
 	const struct sim_node *node; /* NULL: none has fallen sick yet */
 	uint64_t since, until;
 	unsigned timeouts; /* the bound of docs/guarantees.md, in election timeouts */
-	bool is_slow; /* its own applications make progress, but slowly */
+	bool is_slow;	   /* its own applications make progress, but slowly */
 };
 const struct sim_sickness *sim_sickness(void);
 
