@@ -634,6 +634,19 @@ unsigned wrep_claims_longest_wait_ms(const struct wrep_claims *c)
 	return longest;
 }
 
+unsigned wrep_claims_behind_wait_ms(const struct wrep_claims *c)
+{
+	unsigned longest = 0;
+
+	for (const struct wrep_claim *claim = c->by_id; claim; claim = claim->hh.next) {
+		const struct wrep_claim_status s = wrep_claims_status(c, claim->id);
+
+		if (s.is_behind && s.waits_ms > longest)
+			longest = s.waits_ms;
+	}
+	return longest;
+}
+
 void wrep_claims_clear(struct wrep_claims *c)
 {
 	while (c->by_id)

@@ -141,5 +141,7 @@ struct wrep_claim_status {
 struct wrep_claim_status wrep_claims_status(const struct wrep_claims *c, uint64_t id);
 /* The largest `waits_ms` of all files. */
 unsigned wrep_claims_longest_wait_ms(const struct wrep_claims *c);
+/* The same of the files that are `is_behind`. */
+unsigned wrep_claims_behind_wait_ms(const struct wrep_claims *c);
 
 #endif

@@ -458,6 +458,13 @@ struct wrep_rights wrep_delegations_disk_stalls(struct wrep *w, uint64_t stalled
 	enter(w, d);
 	log_ms = d->claims.now_ms - d->stored_ms;
 	d->flocks.stalled_ms = !d->has_peers ? 0 : stalled_ms > log_ms ? stalled_ms : log_ms;
+	/* A node that lags too far to write has stalled too. */
+	if (d->flocks.by_ticket && d->flocks.lag_ms >= 2ull * d->timeout_ms) {
+		const unsigned waits_ms = wrep_claims_behind_wait_ms(&d->claims);
+
+		if (waits_ms > d->flocks.stalled_ms)
+			d->flocks.stalled_ms = waits_ms;
+	}
 	d->claims.stalls = stalled_ms >= d->timeout_ms;
 	rights.has_unrenewed = d->claims.unrenewed_count > 0;
 	rights.has_flocks = d->has_peers && d->flocks.by_ticket;

@@ -9,7 +9,7 @@
  *
  *  - a lock that it has not caught up with, and that no application knows of yet (NONE, with -ENOLCK);
  *  - a lock that waits for its last commit, if the node lags (LOST);
- *  - all locks, if its disk does not answer or does not store the Raft log (LOST).
+ *  - all locks, if its disk does not answer or does not store the Raft log, or if it lags too far to write (LOST).
  *
  * A *local* claim holds within this node. The node's own table decides it, at once and without a lease.
  *
