@@ -102,11 +102,11 @@ struct wrep_txn {
 	bool revokes : 1; /* aborting it revokes all handles */
 	bool several : 1; /* more than one thread has written */
 	bool written : 1; /* COPY: it has done more than open the file with O_TRUNC */
-	bool strays;	  /* COPY: its copied side files are in it */
+	bool strays : 1;  /* COPY: its copied side files are in it */
+	enum wrep_hold lock : 8; /* UNJOURNALED: what `process` held at the first write */
 	pid_t tid;	  /* of the last write; 0: of another pid namespace */
 	pid_t process;	  /* of that thread, unless it is JOURNALED */
 	uint32_t write_count; /* may wrap */
-	enum wrep_hold lock; /* UNJOURNALED: what that process held at the first write */
 	/* The first is the owner. Only a PLAIN transaction has others. */
 	LIST_HEAD(, wrep_handle) writers;
 	uint64_t since_ms; /* when it began; UNDONE: when its owner last made progress */
@@ -191,8 +191,8 @@ struct wrep_db {
 	uint64_t local_version, local_index;
 	bool local_wal_mode;
 	enum wrep_life life;
-	bool is_replaced; /* it is an ordinary file, and a rename removes it */
-	bool by_sqlite;	  /* an SQLite is among those who have it open while it is empty: users.c */
+	bool is_replaced : 1; /* it is an ordinary file, and a rename removes it */
+	bool by_sqlite : 1; /* an SQLite is among those who have it open while it is empty: users.c */
 	bool fenced;	  /* `conn` holds the writers' lock: applications here cannot write */
 
 	/* ---- changed by names/ ---- */
@@ -227,8 +227,8 @@ struct wrep_db {
 
 	/* ---- changed by txn/ ---- */
 	bool rename_is_unknown; /* a RENAME of it from this node may still commit: names/doubt.h */
-	bool loss_bars_rename; /* writes were lost, and their handle has not reported it: names/data_first.h */
-	bool unreported_loss; /* writes were lost whose handles are gone: the next fsync or close fails */
+	bool loss_bars_rename : 1; /* writes were lost, and their handle has not reported it: names/data_first.h */
+	bool unreported_loss : 1; /* writes were lost whose handles are gone: the next fsync or close fails */
 	bool syncs;	      /* the last session ended by fsync */
 	bool sending;	      /* a thread is submitting its entries */
 	unsigned aborts; /* that the applier has not finished: opens go through its queue */

@@ -9,6 +9,7 @@
 #include "db/directory.h"
 #include "db/pin.h"
 #include "db/table.h"
+#include "txn/abort.h"
 #include "txn/kept_attr.h"
 #include "txn/sender.h"
 #include "txn/unjournaled.h"
@@ -37,12 +38,10 @@ static void committed(struct wrep_op *op, int result)
 	free(b);
 }
 
-/* Reports a loss once, so that a program which keeps the file open does not block its rotation for good. */
 static int check_loss(struct wrep_db *db) REQUIRES(db->lock)
 {
-	if (!db->loss_bars_rename)
+	if (!wrep_txn_bars_rename(db))
 		return 0;
-	db->loss_bars_rename = false;
 	wrep_logf(
 		db->w, 'W',
 		"refused a rename: the last writes to the file were rolled back; write it again name=%s",

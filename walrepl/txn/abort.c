@@ -70,6 +70,14 @@ bool wrep_txn_reports_loss(struct wrep_db *db, const struct wrep_file *f, struct
 	return lost;
 }
 
+bool wrep_txn_bars_rename(struct wrep_db *db)
+{
+	const bool bars = db->loss_bars_rename;
+
+	db->loss_bars_rename = false;
+	return bars;
+}
+
 /* ---- revoking ------------------------------------------------------------------------------------ */
 
 /* It goes after the kernel has forgotten the pages: without it a reader would take them for committed. */

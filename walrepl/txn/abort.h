@@ -27,6 +27,9 @@ void wrep_txn_lose(struct wrep_db *db) REQUIRES(db->lock);
 /* Must this fsync (`syncs`) or close of `f` report lost writes? */
 bool wrep_txn_reports_loss(struct wrep_db *db, const struct wrep_file *f, struct wrep_op *op,
 			   bool syncs) REQUIRES(db->lock);
+/* Must this rename of a regular file report lost writes? True once for each loss that no handle has reported, so that a
+ * program which keeps the file open does not block its rotation for good. */
+bool wrep_txn_bars_rename(struct wrep_db *db) REQUIRES(db->lock);
 /* A handle of the database file is gone; NULL: one that never wrote. wrep_txn_unlock() is to follow. */
 void wrep_txn_release(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
 

@@ -191,8 +191,12 @@ int wrep_unjournaled_commit(struct wrep_db *db, enum wrep_trigger trigger, struc
 	if (drop_rollback(db)) /* it may be a commit (journal_mode=OFF rolls nothing back) */
 		return -EIO;
 	judge_content(db);
-	if (t->kind == WREP_TXN_COPY && !t->failed && wrep_strays_play(db, &t->strays))
-		t->failed = true;
+	if (t->kind == WREP_TXN_COPY && !t->failed) {
+		bool strays = t->strays;
+
+		t->failed |= wrep_strays_play(db, &strays) != 0;
+		t->strays = strays;
+	}
 	if (t->kind != WREP_TXN_COPY || wrep_unjournaled_is_whole(db))
 		return submit(db, trigger, op, NULL);
 	wrep_logf(db->w, 'W',
