@@ -44,6 +44,7 @@
 #include "cli/log_printer.h"
 #include "cli/log_text.h"
 #include "cli/stopped.h"
+#include "inspect.h"
 #include "node/identity.h"
 #include "walrepl.h"
 

@@ -19,6 +19,7 @@
 #include "cli/cli.h"
 #include "cli/command.h"
 #include "cli/stopped.h"
+#include "inspect.h"
 #include "node/identity.h"
 #include "node/words.h"
 #include "walrepl.h"

@@ -6,6 +6,7 @@
 #define FUSEFS_LOG_PRINTER_H
 
 #include <stdint.h>
+#include "inspect.h"
 #include "walrepl.h"
 
 /* Counted on the way. */

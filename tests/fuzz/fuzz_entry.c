@@ -2,6 +2,7 @@
  * then added to the replicated state, as `dqlitefs log` and `dqlitefs recover` do. */
 #include <errno.h>
 #include <string.h>
+#include "inspect.h"
 #include "record/entry.h"
 #include "samples.h"
 

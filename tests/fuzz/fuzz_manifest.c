@@ -1,6 +1,7 @@
 /* The manifest in a snapshot. An accepted one survives encoding and decoding, and is restored into
  * the replicated state. */
 #include <string.h>
+#include "inspect.h"
 #include "record/manifest.h"
 #include "samples.h"
 

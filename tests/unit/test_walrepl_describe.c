@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include "inspect.h"
 #include "record/entry.h"
 #include "record/manifest.h"
 #include "walrepl.h"

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include "inspect.h"
 #include "record/entry.h"
 #include "walrepl.h"
 

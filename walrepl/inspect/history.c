@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "base/array.h"
+#include "inspect.h"
 #include "record/entry.h"
 #include "record/manifest.h"
 #include "state/name_tree.h"

@@ -51,6 +51,7 @@
 #include "db/shm.h"
 #include "db/state_files.h"
 #include "db/table.h"
+#include "inspect.h"
 #include "pages/pagesum.h"
 #include "record/manifest.h"
 #include "repair/fetch_database.h"

@@ -1,6 +1,7 @@
 #include "world/afterlife.h"
 
 #include <string.h>
+#include "inspect.h"
 #include "world/archive.h"
 #include "world/node.h"
 #include "world/witness.h"

@@ -12,6 +12,7 @@
 #include <string.h>
 #include <xxhash.h>
 #include "db/db.h"
+#include "inspect.h"
 #include "log/open.h"
 #include "repair/fetch.h"
 #include "world/nemesis.h"
