@@ -22,6 +22,7 @@
 #include "apply/applier.h"
 #include "apply/fence.h"
 #include "apply/room.h"
+#include "apply/witness.h"
 #include "base/attr.h"
 #include "base/io.h"
 #include "base/phase.h"
@@ -302,6 +303,7 @@ int wrep_apply_through_sqlite(struct wrep_db *db, const struct wrep_gathered *g)
 {
 	struct watched_fetch fetch = {.db = db, .txn = &g->txn};
 	struct wrep_gathered large;
+	int rc;
 
 	if (!g->txn.fetch)
 		return write_through_sqlite(db, g);
@@ -309,7 +311,10 @@ int wrep_apply_through_sqlite(struct wrep_db *db, const struct wrep_gathered *g)
 	large = *g;
 	large.txn.fetch = fetch_and_report;
 	large.txn.ctx = &fetch;
-	return write_through_sqlite(db, &large);
+	wrep_witness_applies(db->w, (uint64_t)g->txn.image_count * g->txn.page_size);
+	rc = write_through_sqlite(db, &large);
+	wrep_witness_applies(db->w, 0);
+	return rc;
 }
 
 /* Is there one in its file, until now? Applications have it open. db->lock held. */

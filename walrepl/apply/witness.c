@@ -16,8 +16,9 @@
 #include "txn/commit.h"
 #include "txn/sender.h"
 
-#define NICE (-10)	   /* as the Raft loop's: a busy machine is not a sick one */
-#define FLOCK_PROBE_MS 250 /* between two probes of the disk while the node has a flock */
+#define NICE (-10)		/* as the Raft loop's: a busy machine is not a sick one */
+#define FLOCK_PROBE_MS 250	/* between two probes of the disk while the node has a flock */
+#define SLOW_BYTES_PER_MS 10000 /* a node that applies less counts as sick */
 
 struct wrep_witness {
 	pthread_t thread;
@@ -27,6 +28,7 @@ struct wrep_witness {
 	bool is_due GUARDED_BY(lock), must_stop GUARDED_BY(lock);
 	bool is_probing GUARDED_BY(lock);
 	uint64_t probed_ms GUARDED_BY(lock); /* when the last probe began */
+	_Atomic uint64_t excused_until_ms;   /* the applier writes a large transaction */
 };
 
 /* ---- one file ------------------------------------------------------------------------------------ */
@@ -78,6 +80,9 @@ static void renew_delegations(struct wrep *w, bool has_advanced)
 		struct wrep_db *db = wrep_db_by_id(w, id);
 		uint8_t reason = db ? reason_of(db, is_blocked, has_advanced) : 0;
 
+		/* No fence can close now. After a revocation, writers here would fail instead of waiting. */
+		if (db && rlog_clock_ms() < w->witness->excused_until_ms)
+			reason = WREP_REPORT_KEEPS;
 		/* The writer may be waiting for the node, in a lookup. */
 		if (reason && wrep_arrivals_hold_up_requests(w))
 			reason = WREP_REPORT_COMMITS;
@@ -85,6 +90,11 @@ static void renew_delegations(struct wrep *w, bool has_advanced)
 			wrep_delegation_renew(w, id, reason);
 		wrep_db_unref(db);
 	}
+}
+
+void wrep_witness_applies(struct wrep *w, uint64_t bytes)
+{
+	w->witness->excused_until_ms = bytes ? rlog_clock_ms() + bytes / SLOW_BYTES_PER_MS : 0;
 }
 
 /* ---- the thread ---------------------------------------------------------------------------------- */
