@@ -491,3 +491,17 @@ def test_node_alone_starts_without_a_file_of_one_database(workspace, which):
     node.start()
     assert sql(node, "bad.db", "SELECT x FROM fresh", busy_ms=5000) == "1"
     assert sql(node, "good.db", "SELECT count(*) FROM t", busy_ms=5000) == "100"
+
+
+def test_follower_writes_again_after_a_repair_that_takes_a_moment(cluster):
+    """Such a snapshot transfer can begin and end between two ticks of the delegations."""
+    node = cluster.followers()[0]
+    sql(node, "small.db", "CREATE TABLE t(x); INSERT INTO t VALUES(zeroblob(20000))", busy_ms=20000)
+    for number in range(8):
+        cluster.wait_equal()
+        seen = Fetches(node)
+        flip(node.data / "small.db", PAGE * 3 + 100)
+        run([PROGRAM, "verify", node.mnt])
+        seen.wait()
+        until("the node serves", lambda: node.status()["state"] == "serving")
+        sql(node, "other.db", f"CREATE TABLE t{number}(x)", busy_ms=20000)

@@ -147,7 +147,7 @@ static bool prove_all(struct wrep *w)
 
 static void run_caught_up(struct wrep *w, struct wrep_work *work)
 {
-	bool early, serves;
+	bool early, serves, was_welcome;
 
 	(void)work;
 	wrep_phase_wait_opened(w); /* so that it is known whether this node is alone */
@@ -162,9 +162,13 @@ static void run_caught_up(struct wrep *w, struct wrep_work *work)
 	if (!prove_all(w))
 		return; /* raftlog tells again after the fetch */
 	w->begins_to_serve = !wrep_is_ready(w);
+	was_welcome = wrep_delegating(w) && wrep_delegations_standing(w) == WREP_WRITERS_WELCOME;
 	serves = wrep_phase_serve(w);
 	if (serves)
 		wrep_delegations_review(w);
+	/* A snapshot transfer keeps writers out. If it fell between two reviews, none has seen a change. */
+	if (serves && was_welcome && !wrep_writers_may_go_on(w))
+		w->up->standing_changed(w);
 	w->begins_to_serve = false;
 	if (serves)
 		wrep_opens_resume(w);
