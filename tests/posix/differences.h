@@ -9,7 +9,7 @@
 	X(CLOSE_TO_OPEN, "Content is consistent from close to open")                  \
 	X(PREVIOUS_SIZE, "A read beside a waiting write can end early")               \
 	X(CHANGE_UNDER_WAY, "A change under way can show on one node before another") \
-	X(OVERTAKEN_OPEN, "An open can be overtaken by changes of its name")          \
+	X(OVERTAKEN_OPEN, "A call can be overtaken by changes of its name")           \
 	X(WHOLE_PAGES, "A mapping writes whole pages")                                \
 	X(NO_EXCHANGE, "Names cannot be exchanged")                                   \
 	X(BUSY_DATABASE, "An open database cannot be renamed or overwritten")         \

@@ -833,6 +833,30 @@ static bool leads_through(const char *path, const char *part)
 	return len && !strncmp(path, part, len) && (!path[len] || path[len] == '/');
 }
 
+/* The kernel cannot move its entry of a directory that another node has renamed while it holds the lock of a rename between
+ * two directories (d_splice_alias()). */
+static bool meets_moved_directory(struct step *s)
+{
+	const struct posix_history *h = s->history;
+	const char *from = s->call->path, *to = s->call->target;
+	const size_t above = (size_t)(last_name(from) - from);
+	bool has_directory = false;
+
+	if (!got(s, ESTALE) || s->call->verb != CALL_RENAME ||
+	    (above == (size_t)(last_name(to) - to) && !strncmp(from, to, above)))
+		return false;
+	for (unsigned i = TOP + 1; i < MODEL_INODES; i++)
+		has_directory |=
+			is_directory(s, i) && (inode_at(s, i)->name == last_name(from)[0] ||
+					       inode_at(s, i)->name == last_name(to)[0]);
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count && has_directory; c++)
+		if (c->verb == CALL_RENAME && !c->error && c->node != s->call->node &&
+		    c->began <= s->call->ended &&
+		    (!strcmp(c->target, from) || !strcmp(c->target, to)))
+			return excuse(s, DIFFERENCE(OVERTAKEN_OPEN));
+	return false;
+}
+
 /* The kernel repeats a call once after ESTALE. A rename onto the name can cause two: see fusefs/ops/alias.h. */
 static bool is_overtaken(struct step *s)
 {
@@ -840,13 +864,18 @@ static bool is_overtaken(struct step *s)
 	const enum posix_verb verb = s->call->verb;
 	unsigned changes = 0;
 
-	if (!got(s, ESTALE) || (verb != CALL_OPEN && verb != CALL_CAT && verb != CALL_TRUNCATE))
+	if (!got(s, ESTALE) ||
+	    (verb != CALL_OPEN && verb != CALL_CAT && verb != CALL_TRUNCATE && verb != CALL_CHMOD))
 		return false;
-	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
-		if (c->verb >= CALL_UNLINK && !c->error && c->node != s->call->node &&
-		    overlaps(s, c))
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++) {
+		if (c->error || c->node == s->call->node || !overlaps(s, c))
+			continue;
+		if (c->verb >= CALL_UNLINK)
 			changes += leads_through(s->call->path, c->path) +
 				   2 * leads_through(s->call->path, c->target);
+		else if (c->verb == CALL_CLOSE && (h->calls[c->file].flags & O_TRUNC))
+			changes += leads_through(s->call->path, h->calls[c->file].path);
+	}
 	return changes >= 2 && excuse(s, DIFFERENCE(OVERTAKEN_OPEN));
 }
 
@@ -1008,7 +1037,7 @@ bool posix_model_step(const struct posix_script *script, unsigned call, struct p
 		return use_file(&s);
 	if (s.progress->phase == PHASE_ACTING)
 		return act_on_found(&s);
-	if (is_overtaken(&s))
+	if (is_overtaken(&s) || meets_moved_directory(&s))
 		return returns(&s, ESTALE);
 	if (!s.progress->walked)
 		s.progress->at[0] = s.progress->at[1] = TOP;
