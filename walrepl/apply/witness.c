@@ -78,11 +78,13 @@ static void renew_delegations(struct wrep *w, bool has_advanced)
 
 	while ((id = wrep_delegation_next_unrenewed(w, &is_blocked))) {
 		struct wrep_db *db = wrep_db_by_id(w, id);
-		uint8_t reason = db ? reason_of(db, is_blocked, has_advanced) : 0;
+		uint8_t reason = 0;
 
 		/* No fence can close now. After a revocation, writers here would fail instead of waiting. */
 		if (db && rlog_clock_ms() < w->witness->excused_until_ms)
 			reason = WREP_REPORT_KEEPS;
+		else if (db)
+			reason = reason_of(db, is_blocked, has_advanced);
 		/* The writer may be waiting for the node, in a lookup. */
 		if (reason && wrep_arrivals_hold_up_requests(w))
 			reason = WREP_REPORT_COMMITS;

@@ -584,8 +584,11 @@ void wrep_claims_blocked(struct wrep_claims *c, uint64_t id)
 uint64_t wrep_claims_next_unrenewed(struct wrep_claims *c, bool *is_blocked)
 {
 	while (c->unrenewed_count) {
-		struct wrep_claim *claim = find(c, c->unrenewed[--c->unrenewed_count]);
+		struct wrep_claim *claim = find(c, c->unrenewed[0]);
 
+		/* The oldest first: a look at one file can take so long that others are due again. */
+		memmove(c->unrenewed, c->unrenewed + 1,
+			--c->unrenewed_count * sizeof *c->unrenewed);
 		if (!claim)
 			continue;
 		claim->is_unrenewed = false;
