@@ -320,7 +320,7 @@ def test_copied_side_file_without_its_database_is_never_passed_over(node, worksp
     for _ in range(2):
         result = run(["sqlite3", str(node.path("x.db")), "SELECT x FROM t"])
         assert result.code != 0 and "7" not in result.out, result
-        assert "copy the database again, or remove" in node.log_text()
+        assert "copy the database again, or move that file aside" in node.log_text()
         node.kill9()
         node.start()
         assert ok("cmp", source / "x.db-wal", node.path("x.db-wal")) == ""

@@ -50,7 +50,7 @@ struct wrep_fresh {
 	bool has_barred; /* the applier's: a database may be barred */
 
 	_Atomic unsigned request_arrivals; /* those that applications wait for */
-	_Atomic unsigned name_questions; /* that this node has yet to answer */
+	_Atomic unsigned name_questions;   /* that this node has yet to answer */
 };
 
 /* Are commits of other nodes to wait for this one, and its lookups to catch up? */
