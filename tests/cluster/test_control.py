@@ -217,7 +217,8 @@ def test_node_whose_data_directory_was_removed_is_unmounted(node):
 
     until("it is removed", is_removed)
     result = run([PROGRAM, "status", str(node.mnt)])
-    assert result.code == 1 and "was removed: 'dqlitefs umount' the node" in result.err, result
+    assert result.code == 1 and "was removed: if it is the only node, first copy" in result.err, result
+    assert "'dqlitefs umount' the node" in result.err, result
     result = run([PROGRAM, "umount", str(node.mnt)])
     assert result.code == 0 and "was removed" in result.err and result.err.count("\n") == 1, result
     assert not is_mounted(node.mnt)
