@@ -384,11 +384,41 @@ static bool is_readable(struct step *s, bool only_size)
 	return !(~explained & ((1U << seen->size) - 1));
 }
 
+/* The kernel takes the file for empty when an open with O_TRUNC is answered, also if a later write has overtaken the answer. */
+static bool is_beside_emptying(const struct step *s)
+{
+	const struct posix_history *h = s->history;
+
+	for (unsigned i = 0; i < h->count; i++) {
+		const struct posix_call *c = &h->calls[i];
+
+		if (c->verb == CALL_OPEN && (c->flags & O_TRUNC) && c->node == s->call->node &&
+		    overlaps(s, c) &&
+		    s->state->files[s->script->roles[i].file].inode == s->progress->at[0])
+			return true;
+	}
+	return false;
+}
+
+/* The kernel reports the refusal of a mapped page through every descriptor that the node has of the file. */
+static bool follows_store(const struct step *s)
+{
+	const struct posix_history *h = s->history;
+
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
+		if (c->verb == CALL_STORE && c->node == s->call->node && c->began <= s->call->ended)
+			return got(s, EIO);
+	return false;
+}
+
 static bool end_reading(struct step *s)
 {
 	struct posix_inode *n = inode_at(s, s->progress->at[0]);
 	struct posix_version *newest = version_at(s, n->newest);
 
+	if (!s->call->content.size && !is_readable(s, false) && is_beside_emptying(s) &&
+	    excuse(s, DIFFERENCE(PREVIOUS_SIZE)))
+		return returns(s, 0);
 	/* The kernel shows the bytes of a write until the daemon has refused it. */
 	if (!is_readable(s, false) && !(n->has_held_database && is_beside_write(s, true) &&
 					excuse(s, DIFFERENCE(WHOLE_DATABASES))))
@@ -570,7 +600,8 @@ static bool close_file(struct step *s, struct posix_file *f)
 	}
 	if (!got(s, 0)) {
 		error = s->call->error;
-		if (!((f->written || f->was_refused) && is_refused_change(s, f->inode)) &&
+		if (!((f->written || f->was_refused || follows_store(s)) &&
+		      is_refused_change(s, f->inode)) &&
 		    !is_revoked(s, f->may_be_revoked))
 			return false;
 	}
@@ -619,7 +650,7 @@ static bool use_file(struct step *s)
 		return store(s, f);
 	if (c->verb != CALL_FSYNC)
 		return write_file(s, f, s->history->calls[c->file].flags);
-	if ((f->written || f->was_refused) && is_refused_change(s, f->inode))
+	if ((f->written || f->was_refused || follows_store(s)) && is_refused_change(s, f->inode))
 		return returns(s, c->error);
 	sync_file(s, f);
 	return returns(s, 0);
@@ -785,6 +816,16 @@ static bool truncate_found(struct step *s, unsigned inode)
 	return returns(s, 0);
 }
 
+static bool is_beside_change(const struct step *s)
+{
+	const struct posix_history *h = s->history;
+
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
+		if (!posix_call_only_looks(c) && overlaps(s, c))
+			return !s->call->is_quiet;
+	return false;
+}
+
 static bool act_on_found(struct step *s)
 {
 	const struct posix_call *c = s->call;
@@ -803,7 +844,8 @@ static bool act_on_found(struct step *s)
 	case CALL_CAT:
 		if (n->type != DT_REG)
 			return returns(s, n->type == DT_LNK ? ELOOP : EISDIR);
-		if (is_being_copied(s, inode) || is_revoked(s, n->may_be_database && !c->is_quiet))
+		if (is_being_copied(s, inode) ||
+		    is_revoked(s, n->may_be_database && is_beside_change(s)))
 			return returns(s, c->error);
 		note_reader(s, inode);
 		return end_reading(s);
@@ -857,6 +899,23 @@ static bool meets_moved_directory(struct step *s)
 	return false;
 }
 
+/* A renamed database has a new inode, and the kernel may still have the previous one under the new name. */
+static bool is_renamed_database(struct step *s)
+{
+	const struct posix_history *h = s->history;
+	bool has_database = false;
+
+	for (unsigned i = TOP + 1; i < MODEL_INODES; i++)
+		has_database |=
+			inode_at(s, i)->may_be_database &&
+			(inode_at(s, i)->names & POSIX_NAME_BIT(last_name(s->call->path)[0]));
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count && has_database; c++)
+		if (c->verb == CALL_RENAME && !c->error && c->began <= s->call->began &&
+		    leads_through(s->call->path, c->target))
+			return true;
+	return false;
+}
+
 /* The kernel repeats a call once after ESTALE. A rename onto the name can cause two: see fusefs/ops/alias.h. */
 static bool is_overtaken(struct step *s)
 {
@@ -876,6 +935,8 @@ static bool is_overtaken(struct step *s)
 		else if (c->verb == CALL_CLOSE && (h->calls[c->file].flags & O_TRUNC))
 			changes += leads_through(s->call->path, h->calls[c->file].path);
 	}
+	if (changes == 1 && is_renamed_database(s))
+		changes++;
 	return changes >= 2 && excuse(s, DIFFERENCE(OVERTAKEN_OPEN));
 }
 
