@@ -490,7 +490,7 @@ static int read_via_copy(struct fsd_backup *b)
 
 /* ---- the command ---------------------------------------------------------------------------------- */
 
-/* Of all that one way has read and written. */
+/* Forgets what one attempt at the backup has read and written. */
 static void clear(struct fsd_backup *b)
 {
 	fsd_backup_close_databases(b);
@@ -571,7 +571,7 @@ static void print_summary(const struct fsd_backup *b)
 #define NOT_A_DATABASE \
 	"a backup is a tar file, and 'dqlitefs export' writes files that SQLite can open"
 
-/* Who gives a database's name expects a database. 0, or -EEXIST after a line. */
+/* A user who gives a database's name expects a database. 0, or -EEXIST after a line. */
 static int check_name(const char *file)
 {
 	static const char *const ends[] = {".db", ".db3", ".sqlite", ".sqlite3", ".sql"};
