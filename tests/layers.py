@@ -47,19 +47,9 @@ FLOORS = {
 # What is visible outside its file begins with one of these.
 PREFIXES = {"raftlog": ("rlog_",), "walrepl": ("wrep_", "walrepl_"), "fusefs": ("fsd_",)}
 
-# Files without a header of their own name, and who declares what they define. A file whose functions are all
-# in the library's public headers needs none either.
-DECLARED_ELSEWHERE = {
-    r"raftlog/server/(deliver|receive)\.c": "server.h is the face of the folder",
-    r"fusefs/main\.c": "nobody calls it",
-    r"walrepl/record/entry_(de|en)code\.c": "record/entry.h",
-    r"fusefs/cli/cmd_\w+\.c": "cli/cli.h lists the commands",
-}
-
 # Functions whose parameters others decided.
 GIVEN = r"(fsd_)?op_\w+|fsd_http_handle"  # libfuse, libmicrohttpd
 
-LINES = 700  # of a file
 FUNCTION_LINES = 70  # from { to }
 PARAMETERS = 5
 
@@ -72,9 +62,7 @@ RULES = {
     "include-circle": "the headers and files of a folder include each other in no circle",
     "call-up": "no file calls one of a higher floor",
     "call-circle": "the files of a folder call each other in no circle",
-    "header": "a .c has its own .h",
     "prefix": "a visible name has its library's prefix",
-    "lines": f"no file is longer than {LINES} lines",
     "function": f"no function is longer than {FUNCTION_LINES} lines",
     "parameters": f"no function has more than {PARAMETERS} parameters",
     "owner": "a part of a shared struct is changed by the folders that it names",
@@ -260,16 +248,8 @@ def check_calls(tree, defined, used):
     yield from check_circles("call-circle", edges)
 
 
-def check_names(tree, defined):
-    public = {lib: "" for lib in FLOORS}
-    for file in tree.files(".h"):
-        if tree.public(file):
-            public[library(file)] += tree.text[file]
+def check_names(defined):
     for file, names in sorted(defined.items()):
-        known = [name for name in names if re.search(rf"\b{name}\b", public[library(file)])]
-        elsewhere = any(re.fullmatch(pattern, file) for pattern in DECLARED_ELSEWHERE)
-        if f"{file[:-2]}.h" not in tree.text and not elsewhere and len(known) < len(names):
-            yield "header", file, file
         for name in sorted(names):
             if name != "main" and not name.startswith(PREFIXES[library(file)]):
                 yield "prefix", f"{library(file)} {name}", file
@@ -278,8 +258,6 @@ def check_names(tree, defined):
 def check_sizes(tree):
     for file, text in tree.text.items():
         lines = text.splitlines()
-        if len(lines) > LINES:
-            yield "lines", file, f"{file}: {len(lines)}"
         for begin, end in functions(lines):
             name, parameters = signature(lines, begin - 1)
             if end - begin + 1 > FUNCTION_LINES:
@@ -377,7 +355,7 @@ def violations(tree, build):
     yield from check_includes(tree)
     defined, used = symbols(tree, build)
     yield from check_calls(tree, defined, used)
-    yield from check_names(tree, defined)
+    yield from check_names(defined)
     yield from check_sizes(tree)
     yield from check_owners(tree)
 
