@@ -129,12 +129,18 @@ static size_t receive_some(void *bytes, size_t room, void *fd)
 	return (size_t)TEMP_FAILURE_RETRY(recv(*(int *)fd, bytes, room, 0));
 }
 
-static json_t *receive(int fd)
+json_t *fsd_client_exchange(int fd, const json_t *request)
 {
-	json_t *answer = json_load_callback(receive_some, &fd, 0, NULL);
+	char *line = json_dumps(request, JSON_COMPACT);
+	const size_t length = line ? strlen(line) + 1 : 0;
+	bool is_sent;
 
-	close(fd);
-	return answer;
+	if (!line)
+		return NULL;
+	line[length - 1] = '\n';
+	is_sent = send(fd, line, length, MSG_NOSIGNAL) == (ssize_t)length;
+	free(line);
+	return is_sent ? json_load_callback(receive_some, &fd, JSON_DISABLE_EOF_CHECK, NULL) : NULL;
 }
 
 const char *fsd_client_text(json_t *object, const char *key, char out[FSD_SHOWN_SIZE])
@@ -149,18 +155,13 @@ const char *fsd_client_text(json_t *object, const char *key, char out[FSD_SHOWN_
 /* NULL: `*error` is -errno, or 0 when it hung up. The request is consumed. */
 static json_t *exchange(const char *data, json_t *request, int *error)
 {
-	char *text = json_dumps(request, JSON_COMPACT);
-	json_t *answer = NULL;
-	int fd = dial(data);
+	const int fd = dial(data);
+	json_t *answer = fd < 0 ? NULL : fsd_client_exchange(fd, request);
 
 	json_decref(request);
 	*error = fd < 0 ? fd : 0;
-	if (fd >= 0 && text && send(fd, text, strlen(text), MSG_NOSIGNAL) > 0 &&
-	    send(fd, "\n", 1, MSG_NOSIGNAL) == 1)
-		answer = receive(fd);
-	else if (fd >= 0)
+	if (fd >= 0)
 		close(fd);
-	free(text);
 	return answer;
 }
 

@@ -21,6 +21,9 @@ json_t *fsd_client_call(const char *data, json_t *request);
 /* The same without a line; NULL when there is no answer. */
 json_t *fsd_client_ask(const char *data, json_t *request);
 
+/* Sends the request on a connection to either socket. Returns the answer, or NULL; errno is EAGAIN after a timeout. */
+json_t *fsd_client_exchange(int fd, const json_t *request);
+
 /* The request for a status without "databases", "files" and "flocks", whose cost does not grow with those. */
 json_t *fsd_client_brief_status(void);
 

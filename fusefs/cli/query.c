@@ -86,24 +86,22 @@ static int dial(struct fsd_query *q)
 		return -errno;
 	setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof(patience));
 	rv = connect_by_child(q->mount.mountpoint, fd);
-	if (!rv) {
-		q->stream = fdopen(fd, "r");
-		rv = q->stream ? 0 : -ENOMEM;
-	}
 	if (rv)
 		close(fd);
+	else
+		q->fd = fd;
 	return rv;
 }
 
 /* The pause also keeps a caller that wakes at SIGCHLD from spinning. */
 static bool is_connected(struct fsd_query *q)
 {
-	if (q->stream || rlog_clock_ms() < q->retry_ms)
-		return q->stream;
+	if (q->fd >= 0 || rlog_clock_ms() < q->retry_ms)
+		return q->fd >= 0;
 	q->error = dial(q);
 	if (q->error)
 		q->retry_ms = rlog_clock_ms() + RETRY_MS;
-	return q->stream;
+	return !q->error;
 }
 
 static void complain(const struct fsd_query *q)
@@ -145,7 +143,7 @@ int fsd_query_open(struct fsd_query *q, const char *mountpoint)
 	char path[PATH_MAX];
 	int rv;
 
-	*q = (struct fsd_query){0};
+	*q = (struct fsd_query){.fd = -1};
 	rv = fsd_client_find(mountpoint, path, &q->mount);
 	if (rv)
 		return rv;
@@ -161,54 +159,39 @@ int fsd_query_open(struct fsd_query *q, const char *mountpoint)
 
 void fsd_query_close(struct fsd_query *q)
 {
-	if (q->stream)
-		fclose(q->stream);
-	q->stream = NULL;
+	if (q->fd >= 0)
+		close(q->fd);
+	q->fd = -1;
 }
 
 /* ---- asking --------------------------------------------------------------------------------------- */
 
-static json_t *exchange(struct fsd_query *q, const char *line, size_t length)
+static json_t *exchange(struct fsd_query *q, const json_t *request)
 {
-	json_t *answer = NULL;
-	char *text = NULL;
-	size_t room = 0;
+	json_t *answer;
 
 	if (!is_connected(q))
 		return NULL;
 	errno = 0;
-	if (send(fileno(q->stream), line, length, MSG_NOSIGNAL) == (ssize_t)length &&
-	    getline(&text, &room, q->stream) > 0)
-		answer = json_loads(text, 0, NULL);
+	answer = fsd_client_exchange(q->fd, request);
 	if (!answer) {
 		q->error = errno == EAGAIN ? -ETIMEDOUT : -ECONNRESET;
 		fsd_query_close(q);
 	}
-	free(text);
 	return answer;
 }
 
 json_t *fsd_query_ask(struct fsd_query *q, json_t *request)
 {
 	json_t *answer;
-	size_t length;
-	char *line;
 
 	if (q->uses_control)
 		return fsd_client_ask(q->mount.source, request);
-	line = json_dumps(request, JSON_COMPACT);
-	json_decref(request);
-	if (!line) {
-		q->error = -ENOMEM;
-		return NULL;
-	}
-	length = strlen(line) + 1;
-	line[length - 1] = '\n';
-	answer = exchange(q, line, length);
+	answer = exchange(q, request);
 	/* The daemon closes idle connections when it has too many, and a new daemon may have replaced it. */
 	if (!answer && q->error == -ECONNRESET)
-		answer = exchange(q, line, length);
-	free(line);
+		answer = exchange(q, request);
+	json_decref(request);
 	return answer;
 }
 

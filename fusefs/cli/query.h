@@ -8,14 +8,13 @@
 
 #include <jansson.h>
 #include <stdint.h>
-#include <stdio.h>
 #include "mount/mountinfo.h"
 
 /* All fields are private to query.c. */
 struct fsd_query {
 	struct fsd_mountinfo mount;
 	bool uses_control;
-	FILE *stream;	   /* the connection to the status socket, or NULL */
+	int fd;		   /* the connection to the status socket, or -1 */
 	int error;	   /* -errno of the last failure */
 	uint64_t retry_ms; /* by rlog_clock_ms(): no new connection before */
 };

@@ -1,6 +1,6 @@
-/* The daemon's answers at the control socket, DATA/.dqlitefs/control. clients.c talks to the clients.
+/* The daemon's answers at the control socket, DATA/.dqlitefs/control, and at the status socket.
  *
- * A client connects, sends one line of JSON and gets one line back:
+ * A client connects, sends one line of JSON and gets JSON back:
  *
  *   {"command": "status", "ask": true}     the keys of `status --json`; "ask" may be absent: whose disk is full among
  *                                          the others? With "brief": true, "databases" and "files" are left out
@@ -50,6 +50,7 @@
 #include "daemon/vitals.h"
 #include "daemon/wish.h"
 #include "node/secret.h"
+#include "node/stop.h"
 #include "node/values.h"
 #include "node/words.h"
 #include "tls.h"
@@ -446,7 +447,7 @@ static json_t *answer_events(struct fsd *fs, const json_t *after)
 /* An archive asks walrepl from now on, when it has read this answer. */
 static json_t *answer_feed(struct fsd *fs, int fd)
 {
-	const int own = fd < 0 ? -1 : fcntl(fd, F_DUPFD_CLOEXEC, 0);
+	const int own = fcntl(fd, F_DUPFD_CLOEXEC, 0);
 
 	if (own < 0)
 		return error_answer("not a request");
@@ -454,7 +455,8 @@ static json_t *answer_feed(struct fsd *fs, int fd)
 	return json_object();
 }
 
-json_t *fsd_control_query(struct fsd *fs, const json_t *request)
+/* NULL for any request but those that change nothing and reveal no secret, and when out of memory. */
+static json_t *answer_query(struct fsd *fs, const json_t *request)
 {
 	const char *command = json_string_value(json_object_get(request, "command"));
 
@@ -471,12 +473,12 @@ json_t *fsd_control_query(struct fsd *fs, const json_t *request)
 	return NULL;
 }
 
-char *fsd_control_answer(struct fsd *fs, const char *line, int fd)
+static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_caller *caller)
 {
-	json_t *request = json_loads(line, 0, NULL), *reply;
+	json_t *reply;
 	const char *command = NULL;
 	json_t *to_json = NULL, *ticket = NULL;
-	char *text, *to = NULL;
+	char *to = NULL;
 	int keep_ms = 0, lasts_ms = 0;
 
 	if (json_unpack(request, "{s:s, s?o, s?i, s?i, s?o}", "command", &command, "to", &to_json,
@@ -504,7 +506,7 @@ char *fsd_control_answer(struct fsd *fs, const char *line, int fd)
 	else if (!strcmp(command, "remove"))
 		reply = answer_remove(fs, to);
 	else if (!strcmp(command, "feed"))
-		reply = answer_feed(fs, fd);
+		reply = answer_feed(fs, caller->fd);
 	else if (!strcmp(command, "archive"))
 		reply = fsd_archives_answer(fs->state_fd, request);
 	else if (!strcmp(command, "voters"))
@@ -515,14 +517,68 @@ char *fsd_control_answer(struct fsd *fs, const char *line, int fd)
 	else if (!strcmp(command, "verify"))
 		reply = answer_verify(fs, to, request);
 	else
-		reply = fsd_control_query(fs, request);
+		reply = answer_query(fs, request);
 	if (!reply)
 		reply = error_answer(
 			"unknown command: the daemon is older than this program; mount "
 			"again");
-	json_decref(request);
 	free(to);
-	text = json_dumps(reply, JSON_COMPACT);
-	json_decref(reply);
-	return text;
+	fsd_stop_wake(fs->stop); /* the node may have been drained */
+	return reply;
 }
+
+const struct fsd_service fsd_control_service = {
+	.thread_name = "fsd-clients",
+	.worker_name = "fsd-control",
+	.connections_max = 32,
+	.workers_max = 32,
+	.answer = answer_root,
+};
+
+/* ---- the status socket -------------------------------------------------------------------------- */
+
+static bool is_command(const json_t *request, const char *command)
+{
+	const char *given = json_string_value(json_object_get(request, "command"));
+
+	return given && !strcmp(given, command);
+}
+
+/* `dqlitefs run` and the report of a stuck request must not wait for a peer, or for the lock of a database. */
+static bool is_quick(const json_t *request)
+{
+	if (is_command(request, "status"))
+		return json_is_true(json_object_get(request, "brief")) &&
+		       !json_is_true(json_object_get(request, "ask"));
+	return !is_command(request, "quorum");
+}
+
+static json_t *answer_user(struct fsd *fs, json_t *request, const struct fsd_caller *caller)
+{
+	json_t *answer = answer_query(fs, request);
+	char *named;
+
+	if (!answer)
+		return error_answer(
+			"the status socket only answers queries: run this command as root "
+			"on the daemon's host, or in its container");
+	if (is_command(request, "status")) {
+		named = fsd_bytes_of(json_object_get(request, "database"));
+		fsd_redact_status(fs, &caller->user, named, answer);
+		free(named);
+	} else if (is_command(request, "events")) {
+		fsd_redact_events(fs, &caller->user, answer);
+	}
+	return answer;
+}
+
+const struct fsd_service fsd_status_service = {
+	.thread_name = "fsd-observers",
+	.worker_name = "fsd-observed",
+	.connections_max = 128,
+	.workers_max = 1,
+	.keeps_connections = true,
+	.is_rationed = true,
+	.is_quick = is_quick,
+	.answer = answer_user,
+};

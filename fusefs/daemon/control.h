@@ -2,18 +2,16 @@
 #ifndef FUSEFS_CONTROL_H
 #define FUSEFS_CONTROL_H
 
-#include <jansson.h>
-#include "mount/mount.h"
+#include "daemon/server.h"
 
 /* The socket in the state directory. A listening descriptor, or -errno with one line. */
 int fsd_control_listen(int state_fd, char errmsg[FSD_ERRMSG_SIZE]);
 
-/* The line that answers a request, to be freed; NULL: out of memory. `fd`: the connection that it came on, which stays the
- * caller's; -1: there is none. [any thread] */
-char *fsd_control_answer(struct fsd *fs, const char *request, int fd);
+/* All requests, for root. */
+extern const struct fsd_service fsd_control_service;
 
-/* The answer to a request that changes nothing and reveals no secret: "status", "role", "quorum" or "events". A new
- * reference; NULL for any other request, and when out of memory. [any thread that may wait for a peer] */
-json_t *fsd_control_query(struct fsd *fs, const json_t *request);
+/* For the status socket (mount/status_socket.h), whose users are not trusted: only "status", "role", "quorum" and
+ * "events", without what redact.h removes. */
+extern const struct fsd_service fsd_status_service;
 
 #endif

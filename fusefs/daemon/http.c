@@ -23,12 +23,12 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
-#include "daemon/control.h"
 #include "daemon/events.h"
 #include "daemon/freshness.h"
 #include "daemon/history.h"
 #include "daemon/metrics.h"
 #include "daemon/page.h"
+#include "daemon/status.h"
 #include "daemon/vitals.h"
 #include "node/addr.h"
 
@@ -119,12 +119,12 @@ static struct answer json(char *text)
 	return (struct answer){MHD_HTTP_OK, "application/json", text};
 }
 
-static struct answer answer_events(struct fsd *fs, uint64_t after)
+/* Consumes `value`. */
+static struct answer dumped(json_t *value)
 {
-	json_t *events = fsd_events_json(fs->events, after);
-	char *text = json_dumps(events, JSON_COMPACT);
+	char *text = json_dumps(value, JSON_COMPACT);
 
-	json_decref(events);
+	json_decref(value);
 	return json(text);
 }
 
@@ -141,8 +141,7 @@ static struct answer answer_listing(struct fsd_http *http, bool as_metrics)
 	if (pthread_mutex_timedlock(&http->listing, &until))
 		return plain(MHD_HTTP_SERVICE_UNAVAILABLE,
 			     "busy: an earlier request has not finished\n");
-	a = as_metrics ? metrics(fsd_metrics(http->fs))
-		       : json(fsd_control_answer(http->fs, "{\"command\":\"status\"}", -1));
+	a = as_metrics ? metrics(fsd_metrics(http->fs)) : dumped(fsd_status_answer(http->fs, NULL));
 	pthread_mutex_unlock(&http->listing);
 	return a;
 }
@@ -173,7 +172,7 @@ static struct answer answer_to(struct fsd_http *http, const char *url, const cha
 	if (!strcmp(url, "/status"))
 		return serves ? answer_listing(http, false) : starting();
 	if (!strcmp(url, "/events"))
-		return serves ? answer_events(fs, number) : starting();
+		return serves ? dumped(fsd_events_json(fs->events, number)) : starting();
 	if (!strcmp(url, "/history"))
 		return serves ? json(fsd_history_json(fs->history, number)) : starting();
 	return plain(MHD_HTTP_NOT_FOUND, "not found: try /, /livez, /readyz, /leader, /metrics, "

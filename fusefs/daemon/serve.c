@@ -1,7 +1,6 @@
 /* The daemon's main loop, and its end.
  *
- * The loop sleeps until a signal asks it to stop, a client of the control socket (clients.c) says
- * something, the table of mounts changes, or somebody wakes it. It ends when the visible mount is gone and
+ * The loop sleeps until a signal asks it to stop, the table of mounts changes, or somebody wakes it. It ends when the visible mount is gone and
  * no application has a file open: `umount` refuses while one has, `umount -l` does not, and then the
  * applications go on until they close their files, but not as the leader's (handover.c), nor with what they
  * were writing under a rollback journal (wrep_unmounted()).
@@ -25,7 +24,7 @@
 #include <sys/eventfd.h>
 #include <sys/signalfd.h>
 #include <unistd.h>
-#include "daemon/clients.h"
+#include "daemon/control.h"
 #include "daemon/daemon.h"
 #include "daemon/deadline.h"
 #include "daemon/follow.h"
@@ -33,12 +32,12 @@
 #include "daemon/hasty.h"
 #include "daemon/http.h"
 #include "daemon/notify.h"
-#include "daemon/observers.h"
 #include "daemon/questions.h"
 #include "daemon/vitals.h"
 #include "daemon/watch.h"
 #include "daemon/wish.h"
 #include "mount/place.h"
+#include "mount/status_socket.h"
 #include "node/log.h"
 #include "node/stop.h"
 #include "ops/admission.h"
@@ -49,9 +48,27 @@
 
 /* What the loop has beside the mount. */
 struct serving {
-	struct fsd_clients *clients;
-	struct fsd_observers *observers;
+	int control_fd;
+	struct fsd_server *control, *status;
 };
+
+static void start_servers(struct fsd *fs, struct serving *s)
+{
+	s->control = fsd_server_start(fs, &fsd_control_service, s->control_fd);
+	if (!s->control) {
+		fsd_log('E', "cannot serve the control socket error=\"%s\"", strerror(errno));
+		fsd_stop_ask(fs->stop, 1);
+	}
+	if (fs->status_fd < 0)
+		return;
+	s->status = fsd_server_start(fs, &fsd_status_service, fs->status_fd);
+	if (!s->status) {
+		fsd_log('W',
+			"cannot serve the status socket, so only root can query this node error=\"%s\"",
+			strerror(errno));
+		fsd_status_socket_close(fs);
+	}
+}
 
 static void start_threads(struct fsd *fs, struct serving *s)
 {
@@ -63,7 +80,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_questions_start(fs->questions);
 	fsd_watch_start(fs->watch);
 	fsd_vitals_start(fs->vitals);
-	s->observers = fsd_observers_start(fs);
+	start_servers(fs, s);
 	fsd_http_note_serving(fs->http);
 }
 
@@ -82,9 +99,10 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_questions_stop(fs->questions);
 	/* Their threads use walrepl. */
 	fsd_http_stop(fs->http);
-	fsd_observers_stop(s->observers);
-	if (s->clients)
-		fsd_clients_free(s->clients);
+	fsd_server_stop(s->status);
+	fsd_status_socket_close(fs);
+	fsd_server_stop(s->control);
+	close(s->control_fd);
 	fsd_handover_stop();
 	fsd_admission_restrict(fs, FSD_ADMITS_READING);
 	fsd_parking_stop(fs);
@@ -143,21 +161,18 @@ static bool look_at_mount(struct fsd *fs)
 
 int fsd_serve(struct fsd *fs, int control_fd)
 {
-	enum { SIGNALS, WAKE, MOUNTS, CLIENTS, ROOM = CLIENTS + FSD_CLIENTS_POLLED };
-	struct fsd_clients *clients = fsd_clients_new(fs, control_fd);
-	struct pollfd fds[ROOM] = {
+	enum { SIGNALS, WAKE, MOUNTS, COUNT };
+	struct pollfd fds[COUNT] = {
 		[SIGNALS] = {.fd = signals_open(), .events = POLLIN},
 		[WAKE] = {.fd = fsd_stop_fd(fs->stop), .events = POLLIN},
 		[MOUNTS] = {.events = POLLPRI},
 	};
-	struct serving serving = {.clients = clients};
+	struct serving serving = {.control_fd = control_fd};
 	bool visible;
-	int clients_ms;
-	unsigned count;
 
 	fds[MOUNTS].fd = fsd_place_watch(fs->place);
-	if (fds[SIGNALS].fd < 0 || fds[MOUNTS].fd < 0 || !clients) {
-		fsd_log('E', "cannot watch for signals, mounts or commands: is /proc mounted?");
+	if (fds[SIGNALS].fd < 0 || fds[MOUNTS].fd < 0) {
+		fsd_log('E', "cannot watch for signals or mounts: is /proc mounted?");
 		fsd_stop_ask(fs->stop, 1);
 	}
 	/* It may have gone before we watched. */
@@ -174,11 +189,10 @@ int fsd_serve(struct fsd *fs, int control_fd)
 			fsd_stop_ask(fs->stop, 0);
 			break;
 		}
-		count = CLIENTS + fsd_clients_watch(clients, fds + CLIENTS, &clients_ms);
 		fsd_catch_up_look(fs);
 		if (!visible)
 			fsd_handover_look();
-		if (poll(fds, count, clients_ms) < 0) {
+		if (poll(fds, COUNT, -1) < 0) {
 			if (errno == EINTR)
 				continue;
 			fsd_log('E', "poll failed error=%s", strerror(errno));
@@ -190,7 +204,6 @@ int fsd_serve(struct fsd *fs, int control_fd)
 			take_signals(fs, fds[SIGNALS].fd);
 		if ((fds[MOUNTS].revents & (POLLPRI | POLLERR)) && visible)
 			visible = look_at_mount(fs);
-		fsd_clients_turn(clients, fds + CLIENTS);
 	}
 	fsd_notify("STOPPING=1");
 	shut_down(fs, &serving);

@@ -2,7 +2,7 @@
  *
  * An ordinary user cannot enter the data directory, and an application's container does not have it. Both have the mount.
  * A socket with a path works across network and pid namespaces, and gives the daemon the caller's credentials, which
- * FUSE requests lack on a file system that allows idmapped mounts. daemon/observers.h serves the connections.
+ * FUSE requests lack on a file system that allows idmapped mounts. daemon/control.h serves the connections.
  *
  * The socket is not stored, replicated or listed. Its name is one of those that no file can have (WREP_STATE_DIR).
  */
