@@ -6,6 +6,7 @@ raftlog_sources = files(
   'base/clock.c',
   'base/configuration.c',
   'base/delays.c',
+  'base/durable.c',
   'base/format.c',
   'base/libraries.c',
   'base/policy_file.c',

@@ -309,7 +309,7 @@ static void log_view(struct fsd_host *host, const struct rlog_view *view)
 
 	if ((view->role == last->role && view->term == last->term &&
 	     view->leader_id == last->leader_id) ||
-	    !rlog_allowance_take(&host->lines, rlog_clock_ms(), RLOG_LEAD_LINES))
+	    !rlog_allowance_take(&host->lines, rlog_clock_ms(), RLOG_LEAD_LINES, RLOG_MINUTE_MS))
 		return;
 	fsd_log('I', "role changed role=%s term=%" PRIu64 " leader=%08" PRIx64 "%s",
 		fsd_role_word(view->role), view->term, view->leader_id,

@@ -180,7 +180,7 @@ static void tell_lead(struct fsd_watch *w)
 	pthread_mutex_unlock(&w->lock);
 	if (lead.leader == w->leader || (!lead.leader && now - lead.since_ms < NO_LEADER_MS))
 		return;
-	if (!rlog_allowance_take(&w->lead_events, now, LEAD_EVENTS))
+	if (!rlog_allowance_take(&w->lead_events, now, LEAD_EVENTS, RLOG_MINUTE_MS))
 		return; /* a later look tells where it is then */
 	if (lead.moves > 1)
 		snprintf(others, sizeof(others), " (leadership has moved %u times)", lead.moves);
@@ -322,7 +322,8 @@ static void look_at_reads(struct fsd_watch *w)
 
 	wrep_reads_status(w->fs->wrep, &reads);
 	if (!w->is_stale && reads.stale_periods > 1 && reads.stale_periods != w->stale_periods) {
-		if (!rlog_allowance_take(&w->stale_events, rlog_clock_ms(), STALE_EVENTS))
+		if (!rlog_allowance_take(&w->stale_events, rlog_clock_ms(), STALE_EVENTS,
+					 RLOG_MINUTE_MS))
 			return; /* a later look tells */
 		w->is_stale = true;
 		fsd_events_add(w->fs->events, &(struct fsd_event){.kind = "stale"},

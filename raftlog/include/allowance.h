@@ -1,31 +1,43 @@
-/* So many lines a minute: for what may happen several times a second, and is of interest as long as it is rare. */
+/* Limits how often a log line or an event is written. [any thread, any lock] */
 #ifndef RAFTLOG_ALLOWANCE_H
 #define RAFTLOG_ALLOWANCE_H
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Zeroed before its first use; one thread's. */
+/* Zero it before its first use, or to start afresh. */
 struct rlog_allowance {
-	uint64_t since_ms;
-	unsigned used, held_back; /* the latter since a line got through */
+	_Atomic uint64_t until_ms; /* the end of the current period */
+	_Atomic unsigned used;
+	_Atomic unsigned held_back;
 };
 
-#define RLOG_LEAD_LINES 40 /* a minute, of who leads */
+#define RLOG_MINUTE_MS 60000
+#define RLOG_LEAD_LINES 40 /* lines a minute about changes of leadership */
 
-/* May one more be written? Else it is counted in `held_back`, which the writer of the next one tells, and clears. */
-static inline bool rlog_allowance_take(struct rlog_allowance *a, uint64_t now_ms, unsigned a_minute)
+/* Returns whether one more line may be written: at most `lines` in a period, which begins with its first line. Threads that
+ * meet at the start of a period may get one line more or less. */
+static inline bool rlog_allowance_take(struct rlog_allowance *a, uint64_t now_ms, unsigned lines,
+				       uint64_t period_ms)
 {
-	if (a->since_ms == 0 || now_ms - a->since_ms >= 60000) {
-		a->since_ms = now_ms;
-		a->used = 0;
-	}
-	if (a->used < a_minute) {
-		a->used++;
+	uint64_t until_ms = atomic_load(&a->until_ms);
+
+	if (now_ms >= until_ms &&
+	    atomic_compare_exchange_strong(&a->until_ms, &until_ms, now_ms + period_ms)) {
+		atomic_store(&a->used, 1);
 		return true;
 	}
-	a->held_back++;
+	if (atomic_fetch_add(&a->used, 1) < lines)
+		return true;
+	atomic_fetch_add(&a->held_back, 1);
 	return false;
+}
+
+/* Returns how many lines were refused since the last call. */
+static inline unsigned rlog_allowance_held_back(struct rlog_allowance *a)
+{
+	return atomic_exchange(&a->held_back, 0);
 }
 
 #endif

@@ -1,17 +1,40 @@
-/* Whole sends and receives over a socket, by whoever waits for them. [any thread] */
+/* Whole reads and writes: each function repeats its system call after a short transfer or a signal. [any thread] */
 #ifndef RAFTLOG_WHOLE_H
 #define RAFTLOG_WHOLE_H
 
 #include <stddef.h>
+#include <stdint.h>
+#include <sys/types.h>
 
-/* How a caller waits: until `fd` is ready for `events` of poll(), or no longer. 0 (perhaps it is), or -errno, with
- * which the send or receive ends. */
+/* ---- files, at a byte offset ---- */
+
+/* Reads at most `len` bytes, and fewer only at the end of the file. Returns their count, or -errno. */
+ssize_t rlog_read_some(int fd, void *buf, size_t len, uint64_t off);
+/* Returns 0, -EIO if the file ends early, or -errno. */
+int rlog_read_exact(int fd, void *buf, size_t len, uint64_t off);
+/* Returns 0, -EBADMSG if the file ends early, or another -errno. A short file is damaged, whereas a failed read says
+ * nothing about the content. */
+int rlog_read_stored(int fd, void *buf, size_t len, uint64_t off);
+/* Returns 0 or -errno. After an error, a part may have been written. */
+int rlog_write_all(int fd, const void *buf, size_t len, uint64_t off);
+
+/* ---- files and pipes, at the descriptor's position ---- */
+
+/* Like rlog_write_all(). */
+int rlog_stream_write(int fd, const void *buf, size_t len);
+/* Reads to the end of the input. Returns the count of bytes, -EFBIG if it exceeds `max_bytes`, or -errno. On success the
+ * caller frees `*out`, which has a NUL after the bytes. */
+ssize_t rlog_stream_read_all(int fd, size_t max_bytes, char **out);
+
+/* ---- sockets ---- */
+
+/* wait() returns 0 when `fd` may be ready for the poll() `events`, or the -errno that ends the transfer. */
 struct rlog_waiter {
 	int (*wait)(void *arg, int fd, short events);
 	void *arg;
 };
 
-/* All of it: 0, or -errno; -ECONNRESET where the other side has closed. The socket may be a blocking one. */
+/* Return 0, -ECONNRESET if the peer has closed the connection, or -errno. The socket may be a blocking one. */
 int rlog_send_whole(int fd, const void *bytes, size_t len, const struct rlog_waiter *waiter);
 int rlog_receive_whole(int fd, void *bytes, size_t len, const struct rlog_waiter *waiter);
 

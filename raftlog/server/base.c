@@ -26,7 +26,7 @@ void rlog_server_log_lead(struct rlog_server *s, char level, const char *fmt, ..
 	char line[400];
 	va_list ap;
 
-	if (!rlog_allowance_take(&s->lead_lines, s->now, RLOG_LEAD_LINES))
+	if (!rlog_allowance_take(&s->lead_lines, s->now, RLOG_LEAD_LINES, RLOG_MINUTE_MS))
 		return;
 	va_start(ap, fmt);
 	vsnprintf(line, sizeof line, fmt, ap);

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "base/bytes.h"
+#include "bytes.h"
 #include "cli/archive.h"
 #include "cli/tar.h"
 #include "feed.h"
@@ -119,7 +119,7 @@ void fuzz_seeds(void)
 	static struct fuzz_bytes input;
 	struct fsd_archived file = sample;
 
-	wrep_put32(entries + 16, 5);
+	rlog_put32(entries + 16, 5);
 	for (int is_base = 0; is_base <= 1; is_base++) {
 		file.is_base = is_base;
 		fsd_archived_name(&file, name);

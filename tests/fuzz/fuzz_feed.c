@@ -3,7 +3,7 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
-#include "base/bytes.h"
+#include "bytes.h"
 #include "feed.h"
 #include "frames.h"
 #include "samples.h"
@@ -87,11 +87,11 @@ static void add_file(struct fuzz_bytes *to, uint32_t page_size, uint32_t page_co
 	uint8_t sums[WREP_STREAM_SUMS_HEAD + 2 * 8] = {0};
 	const bool is_database = page_size == SAMPLE_PAGE_BYTES;
 
-	wrep_put32(sums, page_size);
-	wrep_put32(sums + 4, page_count);
-	wrep_put16(sums + 20, tail);
-	wrep_put16(sums + 22, !is_database);
-	wrep_put64(sums + WREP_STREAM_SUMS_HEAD, is_database);
+	rlog_put32(sums, page_size);
+	rlog_put32(sums + 4, page_count);
+	rlog_put16(sums + 20, tail);
+	rlog_put16(sums + 22, !is_database);
+	rlog_put64(sums + WREP_STREAM_SUMS_HEAD, is_database);
 	frame_append(to, WREP_STREAM_SUMS, sums, WREP_STREAM_SUMS_HEAD + (size_t)page_count * 8);
 	if (is_database)
 		frame_append(to, WREP_STREAM_PAGES, (uint8_t[SAMPLE_PAGE_BYTES]){0},
@@ -110,8 +110,8 @@ void fuzz_seeds(void)
 	add_file(&answers, 4096, 1, 10);
 	add_file(&answers, 0, 0, 0);
 	frame_append(&answers, WREP_STREAM_END, (uint8_t[8]){10}, 8);
-	wrep_put64(log + WREP_STREAM_LOG_HEAD, 10);
-	wrep_put32(log + WREP_STREAM_LOG_HEAD + 16, 5);
+	rlog_put64(log + WREP_STREAM_LOG_HEAD, 10);
+	rlog_put32(log + WREP_STREAM_LOG_HEAD + 16, 5);
 	frame_append(&answers, WREP_STREAM_LOG, log, sizeof log);
 	fuzz_seed(answers.data, answers.len);
 	rlog_buf_unref(manifest);

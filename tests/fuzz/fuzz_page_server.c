@@ -3,7 +3,7 @@
 #include <errno.h>
 #include <string.h>
 #include <unistd.h>
-#include "base/bytes.h"
+#include "bytes.h"
 #include "frames.h"
 #include "node.h"
 
@@ -25,7 +25,7 @@ bool fuzz_one(const uint8_t *input, size_t len)
 	begin(&wire);
 	while (!rc && (question = fuzz_next_piece(&input, &len))) {
 		if (question->len == 13 && question->data[0] == WREP_STREAM_LOG)
-			wrep_put32(question->data + 9, 0); /* how long to wait for new entries */
+			rlog_put32(question->data + 9, 0); /* how long to wait for new entries */
 		rc = question->len ? frame_send(&wire, question) : -EINVAL;
 		rlog_buf_unref(question);
 		if (!rc)
@@ -44,14 +44,14 @@ static bool seed_file(uint64_t id)
 	static struct fuzz_bytes questions;
 
 	questions.len = 0;
-	wrep_put64(body, id);
-	wrep_put32(body + 8, 1);
+	rlog_put64(body, id);
+	rlog_put32(body + 8, 1);
 	frame_append(&questions, WREP_STREAM_SUMS, body, 12);
 	if (!fuzz_one(questions.data, questions.len))
 		return false;
 	frame_append(&questions, WREP_STREAM_VERIFY, body, 12);
-	wrep_put32(body + 8, 512);
-	wrep_put32(body + WREP_STREAM_PAGES_HEAD, 1);
+	rlog_put32(body + 8, 512);
+	rlog_put32(body + WREP_STREAM_PAGES_HEAD, 1);
 	frame_append(&questions, WREP_STREAM_PAGES, body, sizeof body);
 	fuzz_seed(questions.data, questions.len);
 	return true;

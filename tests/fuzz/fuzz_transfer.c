@@ -7,8 +7,8 @@
 #include <time.h>
 #include <unistd.h>
 #include "../rig/replica_rig.h"
-#include "base/bytes.h"
 #include "base/phase.h"
+#include "bytes.h"
 #include "frames.h"
 #include "record/manifest.h"
 #include "repair/fetch.h"
@@ -80,13 +80,13 @@ static void add_sums(struct fuzz_bytes *to, uint32_t page_size, uint32_t page_co
 {
 	uint8_t sums[WREP_STREAM_SUMS_HEAD + 2 * 8] = {0};
 
-	wrep_put32(sums, page_size);
-	wrep_put32(sums + 4, page_count);
-	wrep_put32(sums + 8, 0644);
-	wrep_put32(sums + 12, geteuid());
-	wrep_put32(sums + 16, getegid());
-	wrep_put16(sums + 20, tail);
-	wrep_put16(sums + 22, page_size != SAMPLE_PAGE_BYTES);
+	rlog_put32(sums, page_size);
+	rlog_put32(sums + 4, page_count);
+	rlog_put32(sums + 8, 0644);
+	rlog_put32(sums + 12, geteuid());
+	rlog_put32(sums + 16, getegid());
+	rlog_put16(sums + 20, tail);
+	rlog_put16(sums + 22, page_size != SAMPLE_PAGE_BYTES);
 	memset(sums + WREP_STREAM_SUMS_HEAD, 1, (size_t)page_count * 8); /* no page has that hash */
 	frame_append(to, WREP_STREAM_SUMS, sums, WREP_STREAM_SUMS_HEAD + (size_t)page_count * 8);
 }

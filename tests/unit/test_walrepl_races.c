@@ -4,7 +4,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 #include "../rig/foreign.h"
-#include "base/bytes.h"
+#include "bytes.h"
 #include "db/db.h"
 #include "repair/page_server.h"
 #include "repair/verify.h"
@@ -200,8 +200,8 @@ static void verification_of_an_empty_database_ends_however_late_it_begins(void *
 	void *verified;
 	int fds[2];
 
-	wrep_put64(body, foreign_database("a.db"));
-	wrep_put32(body + 8, 1);
+	rlog_put64(body, foreign_database("a.db"));
+	rlog_put32(body + 8, 1);
 	file = open_database("a.db");
 	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, fds), 0);
 	wrep_wire_init(&here, fds[0], never, NULL);
@@ -216,7 +216,7 @@ static void verification_of_an_empty_database_ends_however_late_it_begins(void *
 	assert_non_null(verified);
 	assert_int_equal(wrep_wire_receive(&peer), 0);
 	assert_int_equal(peer.type, WREP_STREAM_VERIFY);
-	assert_int_equal(wrep_get32(peer.body), 0); /* the next page */
+	assert_int_equal(rlog_get32(peer.body), 0); /* the next page */
 	wrep_wire_clear(&here);
 	wrep_wire_clear(&peer);
 	close(fds[0]);

@@ -12,7 +12,7 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
-#include "base/bytes.h"
+#include "bytes.h"
 #include "repair/wire.h"
 
 #define HEAD 16
@@ -108,7 +108,7 @@ static void body_without_measure_refused(void **state)
 
 	(void)state;
 	start(&p);
-	wrep_put32(head + 4, WREP_STREAM_BODY_MAX + 1);
+	rlog_put32(head + 4, WREP_STREAM_BODY_MAX + 1);
 	assert_int_equal(send(p.a.fd, head, sizeof(head), 0), sizeof(head));
 	assert_int_equal(wrep_wire_receive(&p.b), -EBADMSG);
 	assert_null(p.b.body);

@@ -168,7 +168,7 @@ static int write_images(int fd, const struct wrep_conn_txn *txn)
 			count = WREP_CONN_FETCH_MAX;
 		rc = wrep_conn_txn_fetch(txn, first, count, pgnos, images);
 		for (uint32_t i = 0; i < count && !rc; i++)
-			rc = wrep_write_all(fd, images[i], txn->page_size,
+			rc = rlog_write_all(fd, images[i], txn->page_size,
 					    (uint64_t)(pgnos[i] - 1) * txn->page_size);
 	}
 	return rc;
@@ -323,7 +323,7 @@ static bool shows_database(struct wrep_db *db)
 	uint8_t head[WREP_MAGIC_BYTES];
 
 	return db->files[WREP_DB] &&
-	       wrep_read_exact(db->files[WREP_DB]->fd, head, sizeof head, 0) == 0 &&
+	       rlog_read_exact(db->files[WREP_DB]->fd, head, sizeof head, 0) == 0 &&
 	       wrep_first_bytes(head, sizeof head, 0) == WREP_CONTENT_DATABASE;
 }
 
@@ -352,7 +352,7 @@ static bool is_noticed(struct wrep_db *db, const struct wrep_gathered *g)
 	uint32_t pgno;
 
 	if (g->mode != WREP_COMMIT_ROLLBACK || db->local_wal_mode || !g->txn.image_count ||
-	    !db->files[WREP_DB] || wrep_read_exact(db->files[WREP_DB]->fd, head, sizeof head, 0))
+	    !db->files[WREP_DB] || rlog_read_exact(db->files[WREP_DB]->fd, head, sizeof head, 0))
 		return true;
 	return wrep_conn_txn_fetch(&g->txn, 0, 1, &pgno, &image) == 0 && pgno == 1 &&
 	       (int32_t)(wrep_db_counter(image) - wrep_db_counter(head)) > 0;

@@ -1,4 +1,4 @@
-/* System calls that may do less than they were asked to, again until all is done; and for all that is in a directory. */
+/* See io.h. */
 #include "base/io.h"
 
 #include <dirent.h>
@@ -11,61 +11,6 @@
 
 #define LEFT (4u << 20) /* free bytes, at the least */
 
-ssize_t wrep_read_some(int fd, void *buf, size_t len, uint64_t off)
-{
-	uint8_t *p = buf;
-	size_t done = 0;
-
-	while (done < len) {
-		ssize_t n = pread(fd, p + done, len - done, (off_t)(off + done));
-
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0)
-			return -errno;
-		if (n == 0)
-			break;
-		done += (size_t)n;
-	}
-	return (ssize_t)done;
-}
-
-int wrep_read_exact(int fd, void *buf, size_t len, uint64_t off)
-{
-	ssize_t n = wrep_read_some(fd, buf, len, off);
-
-	if (n < 0)
-		return (int)n;
-	return n == (ssize_t)len ? 0 : -EIO;
-}
-
-int wrep_read_stored(int fd, void *buf, size_t len, uint64_t off)
-{
-	ssize_t n = wrep_read_some(fd, buf, len, off);
-
-	if (n < 0)
-		return n == -EBADMSG ? -EIO : (int)n; /* as a file system reports a bad checksum */
-	return n == (ssize_t)len ? 0 : -EBADMSG;
-}
-
-int wrep_write_all(int fd, const void *buf, size_t len, uint64_t off)
-{
-	const uint8_t *p = buf;
-
-	while (len > 0) {
-		ssize_t n = pwrite(fd, p, len, (off_t)off);
-
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0)
-			return -errno;
-		p += n;
-		len -= (size_t)n;
-		off += (uint64_t)n;
-	}
-	return 0;
-}
-
 int wrep_move_slice(int from_fd, int to_fd, uint64_t to_off, uint64_t *left)
 {
 	const uint64_t start = (*left - 1) / WREP_SLICE_BYTES * WREP_SLICE_BYTES;
@@ -73,10 +18,10 @@ int wrep_move_slice(int from_fd, int to_fd, uint64_t to_off, uint64_t *left)
 
 	for (uint64_t at = start; at < *left; at += sizeof piece) {
 		const size_t len = *left - at < sizeof piece ? (size_t)(*left - at) : sizeof piece;
-		int rc = wrep_read_exact(from_fd, piece, len, at);
+		int rc = rlog_read_exact(from_fd, piece, len, at);
 
 		if (!rc)
-			rc = wrep_write_all(to_fd, piece, len, to_off + at);
+			rc = rlog_write_all(to_fd, piece, len, to_off + at);
 		if (rc)
 			return rc;
 	}

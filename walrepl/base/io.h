@@ -1,4 +1,4 @@
-/* Whole reads and writes of files, and the clock. Private to walrepl. */
+/* Disk space, directories, moving a large file, and the clock. Private to walrepl. */
 #ifndef WALREPL_BASE_IO_H
 #define WALREPL_BASE_IO_H
 
@@ -6,16 +6,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
-#include <sys/types.h>
-
-/* Read at most `len` bytes; fewer only at the end of the file. Their number, or -errno. */
-ssize_t wrep_read_some(int fd, void *buf, size_t len, uint64_t off);
-/* 0; -EIO when the file ends before; -errno. */
-int wrep_read_exact(int fd, void *buf, size_t len, uint64_t off);
-/* The same, but -EBADMSG when the file ends before. That is damage; a read that fails says nothing of the content. */
-int wrep_read_stored(int fd, void *buf, size_t len, uint64_t off);
-/* 0 or -errno: then some of it may have been written. */
-int wrep_write_all(int fd, const void *buf, size_t len, uint64_t off);
+#include "whole.h"
 
 /* A large regular file is moved from its temporary file to its place in slices. The page cache and the disk then hold it
  * once, not twice, and other work goes on in between. The last slice moves first, because only truncation frees dirty pages

@@ -38,7 +38,8 @@ void wrep_damagef(struct wrep *w, bool is_new, const char *format, ...)
 	w->damages += is_new;
 	memcpy(w->last_damage, line, sizeof line);
 	w->last_damage_at = time(NULL);
-	may_log = rlog_allowance_take(&w->damage_lines, rlog_clock_ms(), DAMAGE_LINES);
+	may_log = rlog_allowance_take(&w->damage_lines, rlog_clock_ms(), DAMAGE_LINES,
+				      RLOG_MINUTE_MS);
 	pthread_mutex_unlock(&w->lock);
 	if (may_log)
 		w->config.host.log(w->config.host_ctx, 'E', line);

@@ -12,11 +12,11 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "base/io.h"
 #include "pages/overlay.h"
 #include "pages/playback.h"
 #include "sqlite/file_format.h"
 #include "sqlite/names.h"
+#include "whole.h"
 
 struct wrep_image {
 	int fd;
@@ -99,7 +99,7 @@ static bool has_header(int fd)
 	uint8_t header[WREP_DB_HEADER_BYTES];
 	uint32_t page_size, page_count;
 
-	return wrep_read_exact(fd, header, sizeof(header), 0) == 0 &&
+	return rlog_read_exact(fd, header, sizeof(header), 0) == 0 &&
 	       wrep_db_header_parse(header, &page_size, &page_count);
 }
 
@@ -184,7 +184,7 @@ int wrep_image_read(struct wrep_image *image, void *buf, size_t len, uint64_t of
 	ssize_t got;
 
 	if (!image->overlay)
-		return wrep_read_exact(image->fd, buf, len, off);
+		return rlog_read_exact(image->fd, buf, len, off);
 	got = wrep_overlay_read(image->overlay, image->fd, buf, len, off);
 	return got < 0 ? (int)got : (size_t)got == len ? 0 : -EIO;
 }

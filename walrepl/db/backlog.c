@@ -20,9 +20,9 @@
 #include <string.h>
 #include <unistd.h>
 #include <xxhash.h>
-#include "base/bytes.h"
 #include "base/io.h"
 #include "base/wrep.h"
+#include "bytes.h"
 #include "sqlite/file_format.h"
 
 #define PREFIX "backlog-"
@@ -123,14 +123,14 @@ static uint8_t *make_head(const struct wrep_backlog_entry *e, const uint32_t *pg
 	if (!head)
 		return NULL;
 	memcpy(head, magic, sizeof magic);
-	wrep_put32(head + 4, e->sets_wal_mode && e->wal_mode ? FLAG_WAL_MODE : 0);
-	wrep_put64(head + 8, e->version);
-	wrep_put64(head + 16, e->index);
-	wrep_put32(head + 24, txn->page_size);
-	wrep_put32(head + 28, txn->page_count);
-	wrep_put32(head + 32, txn->image_count);
+	rlog_put32(head + 4, e->sets_wal_mode && e->wal_mode ? FLAG_WAL_MODE : 0);
+	rlog_put64(head + 8, e->version);
+	rlog_put64(head + 16, e->index);
+	rlog_put32(head + 24, txn->page_size);
+	rlog_put32(head + 28, txn->page_count);
+	rlog_put32(head + 32, txn->image_count);
 	for (uint32_t i = 0; i < txn->image_count; i++)
-		wrep_put32(head + HEAD_BYTES + (size_t)i * 4, pgnos[i]);
+		rlog_put32(head + HEAD_BYTES + (size_t)i * 4, pgnos[i]);
 	return head;
 }
 
@@ -152,7 +152,7 @@ static int write_images(int fd, const struct wrep_conn_txn *txn, uint64_t at, ui
 			count = WREP_CONN_FETCH_MAX;
 		rc = wrep_conn_txn_fetch(txn, first, count, pgnos + first, images);
 		for (uint32_t i = 0; i < count && !rc; i++)
-			rc = wrep_write_all(fd, images[i], txn->page_size,
+			rc = rlog_write_all(fd, images[i], txn->page_size,
 					    at + (uint64_t)(first + i) * txn->page_size);
 	}
 	return rc;
@@ -173,8 +173,8 @@ static int64_t write_record(const struct wrep_backlog *b, const struct wrep_back
 		rc = head ? 0 : -ENOMEM;
 	}
 	if (!rc) {
-		wrep_put64(head + HASHED_BYTES, hash_head(head, len));
-		rc = wrep_write_all(b->fd, head, len, b->end);
+		rlog_put64(head + HASHED_BYTES, hash_head(head, len));
+		rc = rlog_write_all(b->fd, head, len, b->end);
 	}
 	free(head);
 	free(pgnos);
@@ -227,13 +227,13 @@ int wrep_backlog_fetch(void *record, uint32_t first, uint32_t count, uint32_t *p
 		r->buffer = malloc((size_t)WREP_CONN_FETCH_MAX * r->page_size);
 	if (!r->buffer)
 		return -ENOMEM;
-	rc = wrep_read_exact(r->backlog->fd, numbers, (size_t)count * 4,
+	rc = rlog_read_exact(r->backlog->fd, numbers, (size_t)count * 4,
 			     r->at + (uint64_t)first * 4);
 	if (!rc)
-		rc = wrep_read_exact(r->backlog->fd, r->buffer, (size_t)count * r->page_size,
+		rc = rlog_read_exact(r->backlog->fd, r->buffer, (size_t)count * r->page_size,
 				     images_at + (uint64_t)first * r->page_size);
 	for (uint32_t i = 0; i < count; i++) {
-		pgnos[i] = wrep_get32(numbers + (size_t)i * 4);
+		pgnos[i] = rlog_get32(numbers + (size_t)i * 4);
 		images[i] = r->buffer + (size_t)i * r->page_size;
 	}
 	return rc;
@@ -321,14 +321,14 @@ static int read_head(int fd, uint64_t at, struct head *h)
 {
 	uint8_t bytes[HEAD_BYTES], *all;
 	size_t len;
-	int rc = wrep_read_stored(fd, bytes, sizeof bytes, at);
+	int rc = rlog_read_stored(fd, bytes, sizeof bytes, at);
 
 	if (rc || memcmp(bytes, magic, sizeof magic) != 0)
 		return rc ? rc : -EBADMSG;
-	h->version = wrep_get64(bytes + 8);
-	h->page_size = wrep_get32(bytes + 24);
-	h->page_count = wrep_get32(bytes + 28);
-	h->count = wrep_get32(bytes + 32);
+	h->version = rlog_get64(bytes + 8);
+	h->page_size = rlog_get32(bytes + 24);
+	h->page_count = rlog_get32(bytes + 28);
+	h->count = rlog_get32(bytes + 32);
 	if (h->count > h->page_count || (h->count && !wrep_page_size_valid(h->page_size)))
 		return -EBADMSG;
 	len = HEAD_BYTES + numbers_bytes(h->count);
@@ -336,8 +336,8 @@ static int read_head(int fd, uint64_t at, struct head *h)
 	if (!all)
 		return -ENOMEM;
 	memcpy(all, bytes, sizeof bytes);
-	rc = wrep_read_stored(fd, all + HEAD_BYTES, len - HEAD_BYTES, at + HEAD_BYTES);
-	if (rc || hash_head(all, len) != wrep_get64(bytes + HASHED_BYTES)) {
+	rc = rlog_read_stored(fd, all + HEAD_BYTES, len - HEAD_BYTES, at + HEAD_BYTES);
+	if (rc || hash_head(all, len) != rlog_get64(bytes + HASHED_BYTES)) {
 		free(all);
 		return rc ? rc : -EBADMSG;
 	}
@@ -354,14 +354,14 @@ static int copy_images(int fd, uint64_t at, const struct head *h, int db_fd)
 	int rc = page ? 0 : -ENOMEM;
 
 	for (uint32_t i = 0; i < h->count && !rc; i++) {
-		uint32_t pgno = wrep_get32(h->numbers + (size_t)i * 4);
+		uint32_t pgno = rlog_get32(h->numbers + (size_t)i * 4);
 
 		if (!pgno || pgno > h->page_count)
 			rc = -EBADMSG;
 		else
-			rc = wrep_read_stored(fd, page, h->page_size, at + (uint64_t)i * h->page_size);
+			rc = rlog_read_stored(fd, page, h->page_size, at + (uint64_t)i * h->page_size);
 		if (!rc)
-			rc = wrep_write_all(db_fd, page, h->page_size,
+			rc = rlog_write_all(db_fd, page, h->page_size,
 					    (uint64_t)(pgno - 1) * h->page_size);
 	}
 	free(page);

@@ -41,7 +41,7 @@ int wrep_dir_move_note(struct wrep *w, const struct wrep_move *m, uint64_t index
 
 	if (fd < 0)
 		return -errno;
-	rc = wrep_write_all(fd, text, (size_t)len + 1, 0);
+	rc = rlog_write_all(fd, text, (size_t)len + 1, 0);
 	if (!rc && fsync(fd) < 0)
 		rc = -errno;
 	close(fd);
@@ -72,7 +72,7 @@ static int read_note(struct wrep *w, struct note *n)
 	if (fd < 0)
 		return -errno;
 	memset(n, 0, sizeof(*n)); /* so there are zeros behind it */
-	len = wrep_read_some(fd, n->text, NOTE_BYTES_MAX, 0);
+	len = rlog_read_some(fd, n->text, NOTE_BYTES_MAX, 0);
 	close(fd);
 	if (len < 0)
 		return (int)len;

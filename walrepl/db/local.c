@@ -502,7 +502,7 @@ int wrep_local_write(struct wrep_file *f, const void *buf, size_t len, uint64_t 
 {
 	const int rc = begin_write(f);
 
-	return rc ? rc : end_write(f, wrep_write_all(f->fd, buf, len, off));
+	return rc ? rc : end_write(f, rlog_write_all(f->fd, buf, len, off));
 }
 
 /* The file shares its disk with the Raft log, which must keep some room. */

@@ -128,7 +128,7 @@ int wrep_spool_store(struct wrep_spool *s, int dir_fd, const struct wrep_entry *
 		if (s->fd < 0)
 			return -errno;
 	}
-	rc = wrep_write_all(s->fd, e->images, bytes, (uint64_t)s->stored * e->page_size);
+	rc = rlog_write_all(s->fd, e->images, bytes, (uint64_t)s->stored * e->page_size);
 	if (rc == 0)
 		s->stored += e->image_count;
 	return rc;
@@ -165,7 +165,7 @@ int wrep_spool_fetch(void *ctx, uint32_t first, uint32_t count, uint32_t *pgnos,
 		return -ENOMEM;
 	for (uint32_t i = 0, run; i < count && rc == 0; i += run) {
 		run = slot_run(s, first + i, count - i);
-		rc = wrep_read_exact(s->fd, s->buffer + (size_t)i * s->parts->page_size,
+		rc = rlog_read_exact(s->fd, s->buffer + (size_t)i * s->parts->page_size,
 				     (size_t)run * s->parts->page_size,
 				     (uint64_t)slot_of(s, first + i) * s->parts->page_size);
 	}
@@ -187,9 +187,9 @@ static int copy_run(struct wrep_spool *s, uint32_t first, uint32_t count, int db
 	while (rc == 0 && left > 0) {
 		size_t part = left < COPY_BYTES ? (size_t)left : COPY_BYTES;
 
-		rc = wrep_read_exact(s->fd, bytes, part, from);
+		rc = rlog_read_exact(s->fd, bytes, part, from);
 		if (rc == 0)
-			rc = wrep_write_all(db_fd, bytes, part, to);
+			rc = rlog_write_all(db_fd, bytes, part, to);
 		from += part;
 		to += part;
 		left -= part;

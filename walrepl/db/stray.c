@@ -49,7 +49,7 @@ int wrep_stray_describe(const struct wrep_stray *s)
 	fd = openat(state_fd, fresh, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
 	if (fd < 0)
 		return -errno;
-	rc = wrep_write_all(fd, text, strlen(text), 0);
+	rc = rlog_write_all(fd, text, strlen(text), 0);
 	if (!rc && s->left && fsync(fd) < 0)
 		rc = -errno;
 	close(fd);
@@ -233,7 +233,7 @@ static int load(struct wrep *w, uint64_t number)
 	fd = openat(w->config.state_fd, about, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 	if (fd < 0)
 		return -errno;
-	len = wrep_read_some(fd, text, sizeof text - 1, 0);
+	len = rlog_read_some(fd, text, sizeof text - 1, 0);
 	close(fd);
 	if (len < 0)
 		return (int)len;

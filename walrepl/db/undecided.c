@@ -76,7 +76,7 @@ int wrep_local_write_first(struct wrep_file *f, const void *buf, size_t len, uin
 	if (f->local->displaced)
 		rc = -ESTALE;
 	else
-		rc = atomic_load(&f->became) ? -EAGAIN : wrep_write_all(f->fd, buf, len, off);
+		rc = atomic_load(&f->became) ? -EAGAIN : rlog_write_all(f->fd, buf, len, off);
 	pthread_mutex_unlock(&l->lock);
 	return rc;
 }
@@ -201,7 +201,7 @@ static bool is_side_file(struct wrep_locals *l, const char *name)
 
 	if (fd < 0)
 		return false;
-	if (wrep_read_exact(fd, head, sizeof head, 0) == 0)
+	if (rlog_read_exact(fd, head, sizeof head, 0) == 0)
 		content = wrep_first_bytes(head, sizeof head, 0);
 	close(fd);
 	return content == WREP_CONTENT_SIDE_FILE || content == WREP_CONTENT_ZEROS;

@@ -10,7 +10,7 @@
 #include <errno.h>
 #include <string.h>
 #include <sys/xattr.h>
-#include "base/bytes.h"
+#include "bytes.h"
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/table.h"
@@ -55,7 +55,7 @@ static int change(struct wrep_xattr **list, const struct wrep_entry *e, uint64_t
 	struct wrep_xattr *x, *stamp;
 	uint8_t bytes[8];
 
-	wrep_put64(bytes, index);
+	rlog_put64(bytes, index);
 	x = e->value ? wrep_xattr_new(e->name, e->value, e->value_bytes) : NULL;
 	stamp = stamps ? wrep_xattr_new(WREP_XATTR_STAMP, bytes, sizeof bytes) : NULL;
 	if ((e->value && !x) || (stamps && !stamp)) {
@@ -80,7 +80,7 @@ int wrep_xattr_apply(struct wrep *w, struct wrep_xattr **list, const struct wrep
 
 	pthread_mutex_lock(&w->lock);
 	stamp = wrep_xattr_find(*list, WREP_XATTR_STAMP);
-	if (index && stamp && index <= wrep_get64(stamp->value))
+	if (index && stamp && index <= rlog_get64(stamp->value))
 		rc = -EIO;
 	else if (e->precondition.is_set)
 		rc = judge(*list, e);

@@ -1,7 +1,7 @@
 /* See message.h. */
 #include "delegation/message.h"
+#include "bytes.h"
 
-#include "base/bytes.h"
 
 #define HEADER_BYTES 56u
 
@@ -13,17 +13,17 @@ void wrep_message_encode(const struct wrep_message *m, struct rlog_note *out)
 
 	p[0] = (uint8_t)m->kind;
 	p[1] = m->flags;
-	wrep_put16(p + 2, (uint16_t)m->reader_count);
-	wrep_put64(p + 4, m->session);
-	wrep_put64(p + 12, m->seq);
-	wrep_put64(p + 20, m->ack);
-	wrep_put64(p + 28, m->id);
-	wrep_put64(p + 36, m->index);
-	wrep_put64(p + 44, m->node);
-	wrep_put16(p + 52, m->wake_ms);
-	wrep_put16(p + 54, m->trip_ms);
+	rlog_put16(p + 2, (uint16_t)m->reader_count);
+	rlog_put64(p + 4, m->session);
+	rlog_put64(p + 12, m->seq);
+	rlog_put64(p + 20, m->ack);
+	rlog_put64(p + 28, m->id);
+	rlog_put64(p + 36, m->index);
+	rlog_put64(p + 44, m->node);
+	rlog_put16(p + 52, m->wake_ms);
+	rlog_put16(p + 54, m->trip_ms);
 	for (size_t i = 0; i < m->reader_count; i++)
-		wrep_put64(p + HEADER_BYTES + 8 * i, m->readers[i]);
+		rlog_put64(p + HEADER_BYTES + 8 * i, m->readers[i]);
 	out->len = HEADER_BYTES + 8 * m->reader_count;
 }
 
@@ -35,19 +35,19 @@ bool wrep_message_decode(const struct rlog_note *note, struct wrep_message *out)
 		return false;
 	out->kind = p[0];
 	out->flags = p[1];
-	out->reader_count = wrep_get16(p + 2);
+	out->reader_count = rlog_get16(p + 2);
 	if (out->reader_count > RLOG_MEMBERS_MAX ||
 	    note->len != HEADER_BYTES + 8 * out->reader_count)
 		return false;
-	out->session = wrep_get64(p + 4);
-	out->seq = wrep_get64(p + 12);
-	out->ack = wrep_get64(p + 20);
-	out->id = wrep_get64(p + 28);
-	out->index = wrep_get64(p + 36);
-	out->node = wrep_get64(p + 44);
-	out->wake_ms = wrep_get16(p + 52);
-	out->trip_ms = wrep_get16(p + 54);
+	out->session = rlog_get64(p + 4);
+	out->seq = rlog_get64(p + 12);
+	out->ack = rlog_get64(p + 20);
+	out->id = rlog_get64(p + 28);
+	out->index = rlog_get64(p + 36);
+	out->node = rlog_get64(p + 44);
+	out->wake_ms = rlog_get16(p + 52);
+	out->trip_ms = rlog_get16(p + 54);
 	for (size_t i = 0; i < out->reader_count; i++)
-		out->readers[i] = wrep_get64(p + HEADER_BYTES + 8 * i);
+		out->readers[i] = rlog_get64(p + HEADER_BYTES + 8 * i);
 	return true;
 }

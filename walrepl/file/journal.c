@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <string.h>
-#include "base/io.h"
 #include "db/db.h"
 #include "db/users.h"
 #include "file/file.h"
@@ -12,6 +11,7 @@
 #include "txn/sender.h"
 #include "txn/side_files.h"
 #include "txn/txn.h"
+#include "whole.h"
 
 int wrep_journal_end(struct wrep_db *db, const struct wrep_commit *how, struct wrep_op *op)
 {
@@ -60,7 +60,7 @@ int wrep_journal_write(struct wrep_file *f, const uint8_t *buf, size_t len, uint
 	pthread_mutex_lock(&db->lock);
 	rc = wrep_file_is_unlinked(f) || f->lost ? -EIO : admit(db, buf, len, off, op);
 	if (rc == 0)
-		rc = wrep_write_all(f->fd, buf, len, off);
+		rc = rlog_write_all(f->fd, buf, len, off);
 	wrep_txn_unlock(db);
 	return rc;
 }

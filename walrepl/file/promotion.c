@@ -24,7 +24,6 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "base/io.h"
 #include "base/report.h"
 #include "db/db.h"
 #include "db/files.h"
@@ -41,6 +40,7 @@
 #include "record/entry.h"
 #include "txn/proposal.h"
 #include "txn/unjournaled.h"
+#include "whole.h"
 
 #define BYTES_MAX (64u << 20) /* the content is held in memory */
 #define STAGING_PREFIX ".~dqlitefs-staging-"
@@ -329,7 +329,7 @@ static int read_content(struct wrep_promotion *p)
 	rc = wrep_local_open(p->local, 0, true);
 	if (rc)
 		return rc;
-	rc = wrep_read_exact(p->local->fd, p->content, (size_t)p->st.st_size, 0);
+	rc = rlog_read_exact(p->local->fd, p->content, (size_t)p->st.st_size, 0);
 	wrep_file_release(p->local, NULL, true);
 	return rc;
 }

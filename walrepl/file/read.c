@@ -1,9 +1,9 @@
 /* An application reads a file. */
 #include <errno.h>
-#include "base/io.h"
 #include "db/db.h"
 #include "pages/overlay.h"
 #include "repair/page_check.h"
+#include "whole.h"
 
 ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 {
@@ -22,11 +22,11 @@ ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 		}
 		pthread_mutex_unlock(&db->lock);
 	}
-	n = wrep_read_some(f->fd, buf, len, off);
+	n = rlog_read_some(f->fd, buf, len, off);
 	if (!f->db)
 		return n;
 	if (n < 0) /* one read proves nothing */
-		n = wrep_read_some(f->fd, buf, len, off);
+		n = rlog_read_some(f->fd, buf, len, off);
 	/* Others write to the file then, and what was read may be half of it. Neither error is EIO, which
 	 * SQLite takes for a damaged database, where there is nothing that removing it would cure. What the
 	 * disk cannot read (`n`) is a damaged page like any other: another node has it. */

@@ -8,7 +8,6 @@
 #include <string.h>
 #include <sys/sendfile.h>
 #include <unistd.h>
-#include "base/io.h"
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/attach.h"
@@ -24,6 +23,7 @@
 #include "txn/postponed.h"
 #include "txn/sender.h"
 #include "txn/unjournaled.h"
+#include "whole.h"
 
 /* ---- on the disk --------------------------------------------------------------------------------- */
 
@@ -138,7 +138,7 @@ int wrep_stray_write(struct wrep_file *f, const void *buf, size_t len, uint64_t 
 	int rc = change(f, off);
 
 	if (!rc)
-		rc = wrep_write_all(f->fd, buf, len, off);
+		rc = rlog_write_all(f->fd, buf, len, off);
 	return rc ? wrep_stray_write_failed(f, rc) : 0;
 }
 

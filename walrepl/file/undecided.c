@@ -20,7 +20,6 @@
 #include <string.h>
 #include "apply/fence.h"
 #include "apply/reserve.h"
-#include "base/io.h"
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
@@ -37,6 +36,7 @@
 #include "sqlite/first_bytes.h"
 #include "sqlite/names.h"
 #include "txn/plain.h"
+#include "whole.h"
 
 #define MIN_PAGE_BYTES 512u
 
@@ -291,7 +291,7 @@ int wrep_undecided_admit_open(struct wrep_file *f, int flags)
 		return wrep_undecided_admit_wal(f->w, name, flags);
 	if (wrep_local_open(f, 0, true))
 		return 0;
-	is_database = wrep_read_exact(f->fd, head, sizeof head, 0) == 0 &&
+	is_database = rlog_read_exact(f->fd, head, sizeof head, 0) == 0 &&
 		      wrep_first_bytes(head, sizeof head, 0) == WREP_CONTENT_DATABASE;
 	if (!wrep_local_release(f, true)) /* it has become a database's meanwhile */
 		wrep_file_unpin_db(wrep_file_now(f)->db);

@@ -166,7 +166,7 @@ static int write_locked(struct wrep_db *db, const struct wrep_write *w)
 	if ((outside && only_grows(f, w->bytes, w->len, w->off)) ||
 	    (wal && wrep_wal_check_checkpoint(db, w->bytes, w->len, w->off) == 0)) {
 		db->unsynced = true;
-		return wrep_write_all(f->fd, w->bytes, w->len, w->off);
+		return rlog_write_all(f->fd, w->bytes, w->len, w->off);
 	}
 	if (wal && wrep_wal_has_frames(db))
 		return wrep_file_refuse_write(db, "content that no transaction has committed");
@@ -257,7 +257,7 @@ static int capture_wal(struct wrep_db *db, const struct wrep_write *w, bool *unf
 	} else if (rc == 0) {
 		rc = ask_to_grow(f, w->len, w->off);
 		if (!rc)
-			rc = wrep_write_all(f->fd, w->bytes, w->len, w->off);
+			rc = rlog_write_all(f->fd, w->bytes, w->len, w->off);
 		if (wrep_space_asked(db->w, rc)) {
 			*unfit = wrep_capture_write_failed(db->capture, w->off) < 0;
 			return rc;
@@ -366,7 +366,7 @@ int wrep_file_write(struct wrep_file *f, const void *buf, size_t len, uint64_t o
 	case WREP_JOURNAL:
 		return write_journal(&w);
 	case WREP_SUPER:
-		return wrep_space_asked(f->w, wrep_write_all(f->fd, buf, len, off));
+		return wrep_space_asked(f->w, rlog_write_all(f->fd, buf, len, off));
 	case WREP_LOCAL:
 		return write_local(&w);
 	case WREP_STRAY:

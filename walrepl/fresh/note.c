@@ -1,6 +1,6 @@
 #include "fresh/note.h"
+#include "bytes.h"
 
-#include "base/bytes.h"
 
 enum { AT_KIND, AT_FLAGS, AT_SUBJECT, AT_VERSION = 10, NOTE_BYTES = 18, KINDS = 0x20 };
 
@@ -15,8 +15,8 @@ void wrep_fresh_note_encode(const struct wrep_fresh_note *note, struct rlog_note
 	out->len = NOTE_BYTES;
 	out->bytes[AT_KIND] = (uint8_t)note->kind;
 	out->bytes[AT_FLAGS] = note->flags;
-	wrep_put64(out->bytes + AT_SUBJECT, note->subject);
-	wrep_put64(out->bytes + AT_VERSION, note->version);
+	rlog_put64(out->bytes + AT_SUBJECT, note->subject);
+	rlog_put64(out->bytes + AT_VERSION, note->version);
 }
 
 bool wrep_fresh_note_decode(const struct rlog_note *bytes, struct wrep_fresh_note *out)
@@ -27,8 +27,8 @@ bool wrep_fresh_note_decode(const struct rlog_note *bytes, struct wrep_fresh_not
 	*out = (struct wrep_fresh_note){
 		.kind = (enum wrep_fresh_kind)bytes->bytes[AT_KIND],
 		.flags = bytes->bytes[AT_FLAGS],
-		.subject = wrep_get64(bytes->bytes + AT_SUBJECT),
-		.version = wrep_get64(bytes->bytes + AT_VERSION),
+		.subject = rlog_get64(bytes->bytes + AT_SUBJECT),
+		.version = rlog_get64(bytes->bytes + AT_VERSION),
 	};
 	return true;
 }

@@ -9,9 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "base/bytes.h"
-#include "base/io.h"
 #include "base/wrep.h"
+#include "bytes.h"
 #include "db/attach.h"
 #include "db/files.h"
 #include "db/pin.h"
@@ -30,6 +29,7 @@
 #include "txn/abort.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
+#include "whole.h"
 
 #define COPIED_PAGES 64u
 
@@ -114,10 +114,10 @@ void wrep_former_clear(struct wrep_former *old)
 static int last_size(int wal_fd, const struct wrep_wal_position *at, uint32_t *page_count)
 {
 	uint8_t head[WREP_FRAME_HEADER_BYTES];
-	int rc = wrep_read_exact(wal_fd, head, sizeof head,
+	int rc = rlog_read_exact(wal_fd, head, sizeof head,
 				 wrep_wal_frame_offset(at->page_size, at->frame_count - 1));
 
-	*page_count = wrep_get_be32(head + 4);
+	*page_count = rlog_get_be32(head + 4);
 	return rc ? rc : *page_count ? 0 : -EBADMSG;
 }
 
@@ -150,10 +150,10 @@ static int copy_wal(struct wrep_former *old)
 		for (uint32_t i = 0; i < n && !rc; i++) {
 			if (!offset[i])
 				continue;
-			rc = wrep_read_exact(old->files[WREP_WAL]->fd, page, at.page_size,
+			rc = rlog_read_exact(old->files[WREP_WAL]->fd, page, at.page_size,
 					     offset[i]);
 			if (!rc)
-				rc = wrep_write_all(old->files[WREP_DB]->fd, page, at.page_size,
+				rc = rlog_write_all(old->files[WREP_DB]->fd, page, at.page_size,
 						    (uint64_t)(pgno[i] - 1) * at.page_size);
 		}
 	}

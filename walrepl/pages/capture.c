@@ -34,12 +34,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "base/array.h"
-#include "base/bytes.h"
-#include "base/io.h"
+#include "bytes.h"
 #include "pages/capture_state.h"
 #include "pages/wal_append.h"
 #include "pages/wal_chain.h"
 #include "sqlite/file_format.h"
+#include "whole.h"
 
 #define RESERVE_BYTES (256u << 10) /* of room in the backing file, ahead */
 
@@ -125,10 +125,10 @@ int wrep_capture_write_failed(struct wrep_capture *c, uint64_t off)
 		at = at > wrep_wal_chain_offset(&c->chain, expected)
 			     ? at
 			     : wrep_wal_chain_offset(&c->chain, expected);
-	rc = wrep_read_exact(c->chain.fd, &byte, 1, at);
+	rc = rlog_read_exact(c->chain.fd, &byte, 1, at);
 	byte ^= 0xff;
 	if (rc == 0)
-		rc = wrep_write_all(c->chain.fd, &byte, 1, at);
+		rc = rlog_write_all(c->chain.fd, &byte, 1, at);
 	wrep_wal_chain_reset(&c->chain);
 	return rc;
 }
@@ -234,7 +234,7 @@ static int check_committed(const struct wrep_capture *c, const struct wrep_wal_w
 	for (uint64_t off = w->off; off < end;) {
 		size_t part = end - off < sizeof(bytes) ? (size_t)(end - off) : sizeof(bytes);
 
-		if (wrep_read_exact(c->chain.fd, bytes, part, off) != 0)
+		if (rlog_read_exact(c->chain.fd, bytes, part, off) != 0)
 			return -EIO;
 		if (memcmp(bytes, w->data + (off - w->off), part) != 0)
 			return -EPERM;
@@ -252,7 +252,7 @@ static int write_header(struct wrep_capture *c, const struct wrep_wal_write *w, 
 	bool valid;
 
 	if ((w->off > 0 || w->len < sizeof(bytes)) &&
-	    wrep_read_some(c->chain.fd, bytes, sizeof(bytes), 0) < 0)
+	    rlog_read_some(c->chain.fd, bytes, sizeof(bytes), 0) < 0)
 		return -EIO;
 	wrep_wal_write_overlay(w, bytes, 0, sizeof(bytes));
 	valid = (wrep_wal_write_end(w) >= sizeof(bytes) || c->chain.size >= sizeof(bytes)) &&
@@ -365,7 +365,7 @@ static int check_checksums_will_come(struct wrep_capture *c, const struct wrep_w
 		memset(header, 0, sizeof(header));
 		if (frame == c->chain.scanned)
 			memcpy(header, c->chain.cache, sizeof(header));
-		else if (wrep_read_some(c->chain.fd, header, sizeof(header),
+		else if (rlog_read_some(c->chain.fd, header, sizeof(header),
 					wrep_wal_chain_offset(&c->chain, frame)) < 0)
 			return -EIO;
 		wrep_wal_write_overlay(w, header, wrep_wal_chain_offset(&c->chain, frame),
@@ -487,14 +487,14 @@ uint64_t wrep_capture_appended(const struct wrep_capture *c, uint32_t *first, ui
 int wrep_capture_read_frames(const struct wrep_capture *c, uint32_t first, uint32_t count,
 			     void *bytes)
 {
-	return wrep_read_exact(c->chain.fd, bytes,
+	return rlog_read_exact(c->chain.fd, bytes,
 			       count * (size_t)wrep_wal_frame_bytes(c->chain.header.page_size),
 			       wrep_wal_chain_offset(&c->chain, first));
 }
 
 uint32_t wrep_capture_frame_pgno(const struct wrep_capture *c, const uint8_t *header)
 {
-	uint32_t pgno = wrep_get_be32(header);
+	uint32_t pgno = rlog_get_be32(header);
 
 	if (wrep_wal_frame_is_unsummed(header) || memcmp(header + 8, c->chain.header.salt, 8) == 0)
 		return pgno;
@@ -504,7 +504,7 @@ uint32_t wrep_capture_frame_pgno(const struct wrep_capture *c, const uint8_t *he
 /* Behind the end of the file lies the hole that the write leaves. */
 static int read_or_zeros(int fd, uint8_t *bytes, size_t len, uint64_t off)
 {
-	ssize_t n = wrep_read_some(fd, bytes, len, off);
+	ssize_t n = rlog_read_some(fd, bytes, len, off);
 
 	if (n < 0)
 		return (int)n;
@@ -562,7 +562,7 @@ int wrep_capture_committed(struct wrep_capture *c)
 	int rc;
 
 	assert(c->undecided);
-	rc = wrep_write_all(c->chain.fd, c->held, c->held_len, c->held_off);
+	rc = rlog_write_all(c->chain.fd, c->held, c->held_len, c->held_off);
 	if (rc == -ENOSPC || rc == -EDQUOT)
 		return -ENOSPC;
 	c->undecided = false;

@@ -133,7 +133,7 @@ static void clear_units_from(struct wrep_overlay *o, uint64_t first)
 /* Behind the end of the file there are zeros. */
 static int read_all(int fd, void *buf, size_t len, uint64_t off)
 {
-	ssize_t n = wrep_read_some(fd, buf, len, off);
+	ssize_t n = rlog_read_some(fd, buf, len, off);
 
 	if (n < 0)
 		return (int)n;
@@ -321,7 +321,7 @@ static int move_to_disk(struct wrep_overlay *o, size_t len, uint64_t off)
 	     unit = next_unit(o, unit + 1, end, true)) {
 		rc = read_all(o->fd, bytes, sizeof(bytes), unit * UNIT_BYTES);
 		if (!rc)
-			rc = wrep_write_all(fd, bytes, sizeof(bytes), unit * UNIT_BYTES);
+			rc = rlog_write_all(fd, bytes, sizeof(bytes), unit * UNIT_BYTES);
 	}
 	if (rc) {
 		close(fd);
@@ -342,7 +342,7 @@ static int fill_unit(struct wrep_overlay *o, int base_fd, uint64_t unit)
 	if (unit_written(o, unit))
 		return 0;
 	rc = read_range(o, base_fd, bytes, sizeof(bytes), unit * UNIT_BYTES);
-	return rc != 0 ? rc : wrep_write_all(o->fd, bytes, sizeof(bytes), unit * UNIT_BYTES);
+	return rc != 0 ? rc : rlog_write_all(o->fd, bytes, sizeof(bytes), unit * UNIT_BYTES);
 }
 
 /* Does a read give these bytes anyway? */
@@ -380,7 +380,7 @@ int wrep_overlay_write(struct wrep_overlay *o, int base_fd, const void *buf, siz
 	if (rc == 0 && end % UNIT_BYTES != 0 && (last != first || off % UNIT_BYTES == 0))
 		rc = fill_unit(o, base_fd, last);
 	if (rc == 0)
-		rc = wrep_write_all(o->fd, buf, len, off);
+		rc = rlog_write_all(o->fd, buf, len, off);
 	if (rc != 0) {
 		/* The bytes that came through behind the end must not show when the file grows. */
 		if (end > o->size && ftruncate(o->fd, (off_t)o->size) != 0)
@@ -470,7 +470,7 @@ static int zero_base(int base_fd, uint8_t *bytes, size_t room, uint64_t off, uin
 		if (rc || (!bytes[0] && !memcmp(bytes, bytes + 1, part - 1)))
 			continue;
 		memset(bytes, 0, part);
-		rc = wrep_write_all(base_fd, bytes, part, off);
+		rc = rlog_write_all(base_fd, bytes, part, off);
 	}
 	return rc;
 }
@@ -508,7 +508,7 @@ static int copy_written(const struct wrep_overlay *o, int base_fd, uint8_t *byte
 			int rc = read_all(o->fd, bytes, part, off);
 
 			if (rc == 0)
-				rc = wrep_write_all(base_fd, bytes, part, off);
+				rc = rlog_write_all(base_fd, bytes, part, off);
 			if (rc != 0)
 				return rc;
 			off += part;

@@ -7,12 +7,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include "base/bytes.h"
-#include "base/io.h"
+#include "bytes.h"
 #include "pages/overlay.h"
 #include "sqlite/file_format.h"
 #include "sqlite/journal_format.h"
 #include "sqlite/wal_format.h"
+#include "whole.h"
 
 /* The page size of the database that the overlay shows; 0: an empty one, or none. */
 static uint32_t page_size_of(struct wrep_overlay *o, int base_fd)
@@ -37,7 +37,7 @@ struct wal {
 static int open_wal(struct wal *w, int fd)
 {
 	uint8_t bytes[WREP_WAL_HEADER_BYTES];
-	const ssize_t got = wrep_read_some(fd, bytes, sizeof bytes, 0);
+	const ssize_t got = rlog_read_some(fd, bytes, sizeof bytes, 0);
 
 	*w = (struct wal){.fd = fd};
 	return got < 0 ? (int)got : got == sizeof bytes && wrep_wal_header_parse(bytes, &w->header);
@@ -55,7 +55,7 @@ static int go_through(struct wal *w, uint32_t max, struct wrep_overlay *o, int b
 	w->count = w->page_count = 0;
 	for (uint32_t i = 0; i < max && !rc; i++) {
 		const uint8_t *page = bytes + WREP_FRAME_HEADER_BYTES;
-		const ssize_t got = wrep_read_some(w->fd, bytes, frame_bytes,
+		const ssize_t got = rlog_read_some(w->fd, bytes, frame_bytes,
 						   wrep_wal_frame_offset(h->page_size, i));
 		struct wrep_wal_frame f;
 
@@ -133,11 +133,11 @@ static int play_record(struct journal *j, uint64_t off, uint32_t nonce)
 
 	if (off + page_size + 8 > j->size)
 		return 0;
-	if (wrep_read_exact(j->fd, j->record, page_size + 8, off))
+	if (rlog_read_exact(j->fd, j->record, page_size + 8, off))
 		return -EIO;
-	pgno = wrep_get_be32(j->record);
+	pgno = rlog_get_be32(j->record);
 	if (!pgno || pgno == wrep_lock_page(page_size) ||
-	    wrep_journal_checksum(page, page_size, nonce) != wrep_get_be32(page + page_size))
+	    wrep_journal_checksum(page, page_size, nonce) != rlog_get_be32(page + page_size))
 		return 0;
 	if (pgno > j->first.page_count || (j->done[pgno / 8] & 1u << pgno % 8))
 		return 1;

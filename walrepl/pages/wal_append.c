@@ -1,13 +1,13 @@
 #include "pages/wal_append.h"
 
 #include <string.h>
-#include "base/bytes.h"
+#include "bytes.h"
 
 bool wrep_wal_frame_is_unsummed(const uint8_t header[WREP_FRAME_HEADER_BYTES])
 {
 	static const uint8_t zeros[16];
 
-	return memcmp(header + 8, zeros, sizeof(zeros)) == 0 && wrep_get_be32(header) != 0;
+	return memcmp(header + 8, zeros, sizeof(zeros)) == 0 && rlog_get_be32(header) != 0;
 }
 
 /* Follows the part of `w` in the frame [start, end). Does that part end a transaction? */
@@ -25,7 +25,7 @@ static bool follow_frame(struct wrep_wal_append *a, const struct wrep_wal_write 
 		return false;
 	a->end = reached;
 	wrep_wal_write_overlay(w, a->header, start, sizeof(a->header));
-	if (reached < page || wrep_get_be32(a->header + 4) == 0)
+	if (reached < page || rlog_get_be32(a->header + 4) == 0)
 		return false;
 	if (!wrep_wal_frame_is_unsummed(a->header))
 		return reached == end || a->unsummed == start;

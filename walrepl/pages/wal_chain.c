@@ -21,8 +21,8 @@
 #include <string.h>
 #include <sys/stat.h>
 #include "base/array.h"
-#include "base/io.h"
 #include "pages/pagesum.h"
+#include "whole.h"
 
 const struct wrep_wal_write wrep_wal_write_nothing = {.data = (const uint8_t *)"",
 						      .len = 0,
@@ -99,7 +99,7 @@ static int view_frame(struct wrep_wal_chain *c, const struct wrep_wal_write *w,
 		return rc;
 	if (c->cached < bytes) {
 		size_t rest = bytes - c->cached;
-		ssize_t n = wrep_read_some(c->fd, c->cache + c->cached, rest, start + c->cached);
+		ssize_t n = rlog_read_some(c->fd, c->cache + c->cached, rest, start + c->cached);
 
 		if (n < 0)
 			return -EIO;
@@ -186,7 +186,7 @@ static bool committed_frames_remain(struct wrep_wal_chain *c, const uint8_t *hea
 	    memcmp(header_bytes, c->header_bytes, sizeof(c->header_bytes)) != 0)
 		return false;
 	last = &c->frames[c->committed - 1];
-	if (wrep_read_exact(c->fd, bytes, sizeof(bytes),
+	if (rlog_read_exact(c->fd, bytes, sizeof(bytes),
 			    wrep_wal_chain_offset(c, c->committed - 1)) != 0)
 		return false;
 	wrep_wal_frame_header(&c->header, last->pgno, last->page_count, last->sum, expected);
@@ -207,7 +207,7 @@ int wrep_wal_chain_load(struct wrep_wal_chain *c)
 	if (fstat(c->fd, &st) != 0)
 		return -EIO;
 	c->size = (uint64_t)st.st_size;
-	n = wrep_read_some(c->fd, bytes, sizeof(bytes), 0);
+	n = rlog_read_some(c->fd, bytes, sizeof(bytes), 0);
 	if (n < 0)
 		return -EIO;
 	if (n < (ssize_t)sizeof(bytes) || !wrep_wal_header_parse(bytes, &header)) {

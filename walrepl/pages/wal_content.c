@@ -4,10 +4,10 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include "base/io.h"
 #include "pages/capture_state.h"
 #include "pages/pagesum.h"
 #include "pages/wal_chain.h"
+#include "whole.h"
 
 int wrep_wal_content_position(struct wrep_capture *c, struct wrep_wal_position *out)
 {
@@ -100,7 +100,7 @@ bool wrep_wal_content_copied(struct wrep_capture *c, int db_fd, const struct wre
 		if (f->pgno > page_count || (seen[f->pgno / 8] & bit))
 			continue; /* cut off, or not the newest */
 		seen[f->pgno / 8] |= bit;
-		copied = wrep_read_exact(db_fd, page, page_size,
+		copied = rlog_read_exact(db_fd, page, page_size,
 					 (uint64_t)(f->pgno - 1) * page_size) == 0 &&
 			 wrep_page_hash(f->pgno, page, page_size) == f->hash;
 	}

@@ -2,9 +2,9 @@
 
 #include <errno.h>
 #include <stdlib.h>
-#include "base/bytes.h"
-#include "base/io.h"
+#include "bytes.h"
 #include "sqlite/wal_format.h"
+#include "whole.h"
 
 #define STAMP_BYTES 8
 #define RESERVED_AT 20 /* in page 1: SQLite's file format, section 1.3.4 */
@@ -16,18 +16,18 @@ static bool is_stamped(const uint8_t *page, uint32_t page_size)
 	uint32_t sum[2] = {0, 0};
 
 	wrep_wal_checksum(false, page, page_size - STAMP_BYTES, sum);
-	return wrep_get32(stamp) == sum[0] && wrep_get32(stamp + 4) == sum[1];
+	return rlog_get32(stamp) == sum[0] && rlog_get32(stamp + 4) == sum[1];
 }
 
 /* 1: the database has stamps, or `txn` makes room for them; 0; -errno. `page` is scratch space. */
 static int wants_stamps(struct wrep_capture *c, const struct wrep_wal_txn *txn, int db_fd,
 			uint8_t *page)
 {
-	ssize_t n = wrep_read_some(db_fd, page, RESERVED_AT + 1, 0);
+	ssize_t n = rlog_read_some(db_fd, page, RESERVED_AT + 1, 0);
 	int rc;
 
 	if (n > RESERVED_AT && page[RESERVED_AT] == STAMP_BYTES) {
-		n = wrep_read_some(db_fd, page, txn->page_size, 0);
+		n = rlog_read_some(db_fd, page, txn->page_size, 0);
 		return n < 0 ? (int)n : n == txn->page_size && is_stamped(page, txn->page_size);
 	}
 	if (n < 0)

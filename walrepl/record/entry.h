@@ -17,7 +17,7 @@
 #define WALREPL_RECORD_ENTRY_H
 
 #include <stdbool.h>
-#include "base/bytes.h"
+#include "bytes.h"
 #include "raftlog.h"
 #include "walrepl.h"
 
@@ -123,7 +123,7 @@ static inline uint64_t wrep_entry_file_bytes(const struct wrep_entry *e)
 
 static inline uint32_t wrep_entry_number(const uint8_t *numbers, uint32_t i)
 {
-	return wrep_get32(numbers + (size_t)i * 4);
+	return rlog_get32(numbers + (size_t)i * 4);
 }
 
 static inline uint32_t wrep_entry_pgno(const struct wrep_entry *e, uint32_t i)

@@ -5,7 +5,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <string.h>
-#include "base/bytes.h"
+#include "bytes.h"
 #include "record/entry_format.h"
 #include "sqlite/file_format.h"
 #include "sqlite/names.h"
@@ -17,7 +17,7 @@
 /* A path from `from` to the end. */
 static int decode_name(const uint8_t *p, size_t from, size_t len, struct wrep_entry *e)
 {
-	size_t name_len = wrep_get16(p + 2);
+	size_t name_len = rlog_get16(p + 2);
 
 	if (name_len > WREP_NAME_MAX || len != from + name_len ||
 	    !wrep_names_path_valid((const char *)p + from, name_len))
@@ -29,12 +29,12 @@ static int decode_name(const uint8_t *p, size_t from, size_t len, struct wrep_en
 
 static int decode_link(const uint8_t *p, size_t len, struct wrep_entry *e)
 {
-	size_t named = CREATE_LINK_BYTES + wrep_get16(p + 2);
+	size_t named = CREATE_LINK_BYTES + rlog_get16(p + 2);
 
 	if (len <= named || len - named > WREP_LINK_MAX || memchr(p + named, '\0', len - named))
 		return -EBADMSG;
 	e->plain = true;
-	e->mtime_ns = (int64_t)wrep_get64(p + 24);
+	e->mtime_ns = (int64_t)rlog_get64(p + 24);
 	e->target = (const char *)p + named;
 	e->target_bytes = (uint32_t)(len - named);
 	return decode_name(p, CREATE_LINK_BYTES, named, e);
@@ -44,9 +44,9 @@ static int decode_create(const uint8_t *p, size_t len, struct wrep_entry *e)
 {
 	if (len < CREATE_BYTES || e->db_id != 0)
 		return -EBADMSG;
-	e->mode = wrep_get32(p + 4);
-	e->uid = wrep_get32(p + 16);
-	e->gid = wrep_get32(p + 20);
+	e->mode = rlog_get32(p + 4);
+	e->uid = rlog_get32(p + 16);
+	e->gid = rlog_get32(p + 20);
 	if (e->mode & ~MODE_ALL)
 		return -EBADMSG;
 	if (p[1] == ENTRY_VERSION_PLAIN)
@@ -56,14 +56,14 @@ static int decode_create(const uint8_t *p, size_t len, struct wrep_entry *e)
 
 static int decode_rename(const uint8_t *p, size_t len, struct wrep_entry *e)
 {
-	if (wrep_get32(p + 4) & ~RENAME_KEEP)
+	if (rlog_get32(p + 4) & ~RENAME_KEEP)
 		return -EBADMSG;
-	e->keep = (wrep_get32(p + 4) & RENAME_KEEP) != 0;
+	e->keep = (rlog_get32(p + 4) & RENAME_KEEP) != 0;
 	if (p[1] != ENTRY_VERSION_CONDITION)
 		return decode_name(p, RENAME_BYTES, len, e);
 	if (len < RENAME_CONDITION_BYTES)
 		return -EBADMSG;
-	e->condition = (struct wrep_rename_condition){true, wrep_get64(p + 16), wrep_get64(p + 24)};
+	e->condition = (struct wrep_rename_condition){true, rlog_get64(p + 16), rlog_get64(p + 24)};
 	if (!e->condition.id && e->condition.version)
 		return -EBADMSG;
 	return decode_name(p, RENAME_CONDITION_BYTES, len, e);
@@ -73,15 +73,15 @@ static int decode_setattr(const uint8_t *p, size_t len, struct wrep_entry *e)
 {
 	uint32_t omit;
 
-	if (len != SETATTR_BYTES || wrep_get16(p + 2) != 0)
+	if (len != SETATTR_BYTES || rlog_get16(p + 2) != 0)
 		return -EBADMSG;
-	e->mode = wrep_get32(p + 4);
-	e->uid = wrep_get32(p + 16);
-	e->gid = wrep_get32(p + 20);
-	e->attr_valid = wrep_get32(p + 24);
-	omit = wrep_get32(p + 28);
-	e->atime_ns = (int64_t)wrep_get64(p + 32);
-	e->mtime_ns = (int64_t)wrep_get64(p + 40);
+	e->mode = rlog_get32(p + 4);
+	e->uid = rlog_get32(p + 16);
+	e->gid = rlog_get32(p + 20);
+	e->attr_valid = rlog_get32(p + 24);
+	omit = rlog_get32(p + 28);
+	e->atime_ns = (int64_t)rlog_get64(p + 32);
+	e->mtime_ns = (int64_t)rlog_get64(p + 40);
 	e->atime_omit = (omit & OMIT_ATIME) != 0;
 	e->mtime_omit = (omit & OMIT_MTIME) != 0;
 	if (e->mode & ~MODE_ALL || e->attr_valid & ~ATTR_ALL || omit & ~(OMIT_ATIME | OMIT_MTIME))
@@ -91,15 +91,15 @@ static int decode_setattr(const uint8_t *p, size_t len, struct wrep_entry *e)
 
 static int decode_xattr(const uint8_t *p, size_t len, struct wrep_entry *e)
 {
-	size_t name_len = wrep_get16(p + 2), named = XATTR_BYTES + name_len;
-	uint32_t flags = wrep_get32(p + 4), size;
+	size_t name_len = rlog_get16(p + 2), named = XATTR_BYTES + name_len;
+	uint32_t flags = rlog_get32(p + 4), size;
 
 	if (len < XATTR_BYTES)
 		return -EBADMSG;
-	size = wrep_get32(p + 16);
+	size = rlog_get32(p + 16);
 	if (!name_len || name_len > WREP_XATTR_NAME_MAX || size > WREP_XATTR_ROOM ||
 	    len != named + size || memchr(p + XATTR_BYTES, '\0', name_len) ||
-	    flags & ~XATTR_REMOVES || (flags && size) || wrep_get32(p + 20) != 0)
+	    flags & ~XATTR_REMOVES || (flags && size) || rlog_get32(p + 20) != 0)
 		return -EBADMSG;
 	memcpy(e->name, p + XATTR_BYTES, name_len);
 	e->name[name_len] = '\0';
@@ -110,10 +110,10 @@ static int decode_xattr(const uint8_t *p, size_t len, struct wrep_entry *e)
 
 static int decode_discard(const uint8_t *p, size_t len, struct wrep_entry *e)
 {
-	if (len != DISCARD_BYTES || wrep_get16(p + 2) != 0 || wrep_get32(p + 4) != 0)
+	if (len != DISCARD_BYTES || rlog_get16(p + 2) != 0 || rlog_get32(p + 4) != 0)
 		return -EBADMSG;
-	e->origin = wrep_get64(p + 16);
-	e->sequence = wrep_get64(p + 24);
+	e->origin = rlog_get64(p + 16);
+	e->sequence = rlog_get64(p + 24);
 	return 0;
 }
 
@@ -153,14 +153,14 @@ static int check_commit(const struct wrep_entry *e)
 /* What those of ordinary files say in addition. */
 static int decode_plain(const uint8_t *p, struct wrep_entry *e)
 {
-	uint16_t said = wrep_get16(p + 2);
+	uint16_t said = rlog_get16(p + 2);
 
 	if (!e->plain)
 		return said ? -EBADMSG : 0;
 	if (e->type == WREP_ENTRY_PAGES)
 		return said == 1 ? 0 : -EBADMSG;
 	e->tail = said;
-	e->mtime_ns = (int64_t)wrep_get64(p + 72);
+	e->mtime_ns = (int64_t)rlog_get64(p + 72);
 	return 0;
 }
 
@@ -174,18 +174,18 @@ static int decode_images(const uint8_t *p, size_t len, struct wrep_entry *e)
 	head = header_bytes(e);
 	if (len < head || decode_plain(p, e))
 		return -EBADMSG;
-	e->part = wrep_get32(p + 4);
-	e->origin = wrep_get64(p + 16);
-	e->sequence = wrep_get64(p + 24);
-	e->page_size = wrep_get32(p + 32);
-	e->image_count = wrep_get32(p + 36);
+	e->part = rlog_get32(p + 4);
+	e->origin = rlog_get64(p + 16);
+	e->sequence = rlog_get64(p + 24);
+	e->page_size = rlog_get32(p + 32);
+	e->image_count = rlog_get32(p + 36);
 	if (e->type == WREP_ENTRY_COMMIT) {
-		e->base_version = wrep_get64(p + 40);
-		e->checksum = wrep_get64(p + 48);
-		e->page_count = wrep_get32(p + 56);
-		e->total_pages = wrep_get32(p + 60);
-		e->commit_mode = wrep_get32(p + 64);
-		e->dropped_count = wrep_get32(p + 68);
+		e->base_version = rlog_get64(p + 40);
+		e->checksum = rlog_get64(p + 48);
+		e->page_count = rlog_get32(p + 56);
+		e->total_pages = rlog_get32(p + 60);
+		e->commit_mode = rlog_get32(p + 64);
+		e->dropped_count = rlog_get32(p + 68);
 		if (e->dropped_count && p[1] < 2)
 			return -EBADMSG;
 		rc = check_commit(e);
@@ -228,7 +228,7 @@ static int decode(const uint8_t *p, size_t len, struct wrep_entry *out)
 		return -EBADMSG;
 	if (p[1] == ENTRY_VERSION_CONDITION && out->type != WREP_ENTRY_RENAME)
 		return -EBADMSG;
-	out->db_id = wrep_get64(p + 8);
+	out->db_id = rlog_get64(p + 8);
 	if (out->type != WREP_ENTRY_CREATE && out->type != WREP_ENTRY_MKDIR &&
 	    out->type != WREP_ENTRY_GROUP && out->db_id == 0)
 		return -EBADMSG;
@@ -240,7 +240,7 @@ static int decode(const uint8_t *p, size_t len, struct wrep_entry *out)
 		return decode_rename(p, len, out);
 	case WREP_ENTRY_UNLINK:
 	case WREP_ENTRY_RMDIR:
-		return len == COMMON_BYTES && wrep_get16(p + 2) == 0 && wrep_get32(p + 4) == 0
+		return len == COMMON_BYTES && rlog_get16(p + 2) == 0 && rlog_get32(p + 4) == 0
 			       ? 0
 			       : -EBADMSG;
 	case WREP_ENTRY_SETATTR:
@@ -263,9 +263,9 @@ static int decode_member(const uint8_t *p, size_t len, size_t *at, struct wrep_e
 {
 	size_t start = *at + MEMBER_BYTES, bytes;
 
-	if (len < start || wrep_get32(p + *at + 4) != 0)
+	if (len < start || rlog_get32(p + *at + 4) != 0)
 		return -EBADMSG;
-	bytes = wrep_get32(p + *at);
+	bytes = rlog_get32(p + *at);
 	if (bytes < COMMIT_BYTES || bytes > len - start || padded(bytes) > len - start ||
 	    p[start] != WREP_ENTRY_COMMIT || p[start + 1] == ENTRY_VERSION_PLAIN)
 		return -EBADMSG;
@@ -281,9 +281,9 @@ static int decode_group(const uint8_t *p, size_t len, struct wrep_entry *e)
 	uint64_t last = 0;
 	size_t at = GROUP_BYTES;
 
-	if (len > WREP_ENTRY_BYTES || e->db_id != 0 || wrep_get32(p + 4) != 0)
+	if (len > WREP_ENTRY_BYTES || e->db_id != 0 || rlog_get32(p + 4) != 0)
 		return -EBADMSG;
-	e->member_count = wrep_get16(p + 2);
+	e->member_count = rlog_get16(p + 2);
 	for (uint32_t i = 0; i < e->member_count; i++) {
 		struct wrep_entry member;
 
@@ -311,7 +311,7 @@ static bool suits(const struct wrep_precondition *c, enum wrep_entry_type type)
 
 static int decode_envelope(const uint8_t *p, size_t len, struct wrep_entry *out)
 {
-	const size_t source_len = wrep_get16(p + 2), head = PRECONDITION_BYTES + source_len;
+	const size_t source_len = rlog_get16(p + 2), head = PRECONDITION_BYTES + source_len;
 	const uint8_t *source = p + PRECONDITION_BYTES;
 	struct wrep_precondition *c = &out->precondition;
 
@@ -320,11 +320,11 @@ static int decode_envelope(const uint8_t *p, size_t len, struct wrep_entry *out)
 	    out->type != p[0])
 		return -EBADMSG;
 	c->is_set = true;
-	c->xattr_flags = wrep_get32(p + 4);
-	c->version_below = wrep_get64(p + 8);
-	c->source_dir = wrep_get64(p + 16);
-	c->target_dir = wrep_get64(p + 24);
-	c->replaced_dir = wrep_get64(p + 32);
+	c->xattr_flags = rlog_get32(p + 4);
+	c->version_below = rlog_get64(p + 8);
+	c->source_dir = rlog_get64(p + 16);
+	c->target_dir = rlog_get64(p + 24);
+	c->replaced_dir = rlog_get64(p + 32);
 	memcpy(c->source_name, source, source_len);
 	return suits(c, out->type) ? 0 : -EBADMSG;
 }

@@ -3,7 +3,7 @@
 
 #include <assert.h>
 #include <string.h>
-#include "base/bytes.h"
+#include "bytes.h"
 #include "record/entry_format.h"
 
 uint32_t wrep_entry_images_max(uint32_t page_size)
@@ -41,7 +41,7 @@ static void put_common(uint8_t *p, const struct wrep_entry *e, size_t zeroed)
 	p[1] = e->type == WREP_ENTRY_XATTR ? ENTRY_VERSION_XATTR
 	       : e->plain		   ? ENTRY_VERSION_PLAIN
 					   : ENTRY_VERSION;
-	wrep_put64(p + 8,
+	rlog_put64(p + 8,
 		   e->type == WREP_ENTRY_CREATE || e->type == WREP_ENTRY_MKDIR ? 0 : e->db_id);
 }
 
@@ -66,12 +66,12 @@ static struct rlog_buf *encode_create(const struct wrep_entry *e)
 	assert(e->plain == (e->target_bytes > 0));
 	if (buf == NULL)
 		return NULL;
-	wrep_put16(buf->data + 2, (uint16_t)name_len);
-	wrep_put32(buf->data + 4, e->mode);
-	wrep_put32(buf->data + 16, e->uid);
-	wrep_put32(buf->data + 20, e->gid);
+	rlog_put16(buf->data + 2, (uint16_t)name_len);
+	rlog_put32(buf->data + 4, e->mode);
+	rlog_put32(buf->data + 16, e->uid);
+	rlog_put32(buf->data + 20, e->gid);
 	if (e->plain) {
-		wrep_put64(buf->data + 24, (uint64_t)e->mtime_ns);
+		rlog_put64(buf->data + 24, (uint64_t)e->mtime_ns);
 		memcpy(buf->data + head + name_len, e->target, e->target_bytes);
 	}
 	memcpy(buf->data + head, e->name, name_len);
@@ -87,12 +87,12 @@ static struct rlog_buf *encode_rename(const struct wrep_entry *e)
 	assert(name_len > 0 && name_len <= WREP_NAME_MAX);
 	if (buf == NULL)
 		return NULL;
-	wrep_put16(buf->data + 2, (uint16_t)name_len);
-	wrep_put32(buf->data + 4, e->keep ? RENAME_KEEP : 0);
+	rlog_put16(buf->data + 2, (uint16_t)name_len);
+	rlog_put32(buf->data + 4, e->keep ? RENAME_KEEP : 0);
 	if (e->condition.is_set) {
 		buf->data[1] = ENTRY_VERSION_CONDITION;
-		wrep_put64(buf->data + 16, e->condition.id);
-		wrep_put64(buf->data + 24, e->condition.version);
+		rlog_put64(buf->data + 16, e->condition.id);
+		rlog_put64(buf->data + 24, e->condition.version);
 	}
 	memcpy(buf->data + head, e->name, name_len);
 	return buf;
@@ -104,14 +104,14 @@ static struct rlog_buf *encode_setattr(const struct wrep_entry *e)
 
 	if (buf == NULL)
 		return NULL;
-	wrep_put32(buf->data + 4, e->mode);
-	wrep_put32(buf->data + 16, e->uid);
-	wrep_put32(buf->data + 20, e->gid);
-	wrep_put32(buf->data + 24, e->attr_valid);
-	wrep_put32(buf->data + 28,
+	rlog_put32(buf->data + 4, e->mode);
+	rlog_put32(buf->data + 16, e->uid);
+	rlog_put32(buf->data + 20, e->gid);
+	rlog_put32(buf->data + 24, e->attr_valid);
+	rlog_put32(buf->data + 28,
 		   (e->atime_omit ? OMIT_ATIME : 0) | (e->mtime_omit ? OMIT_MTIME : 0));
-	wrep_put64(buf->data + 32, (uint64_t)e->atime_ns);
-	wrep_put64(buf->data + 40, (uint64_t)e->mtime_ns);
+	rlog_put64(buf->data + 32, (uint64_t)e->atime_ns);
+	rlog_put64(buf->data + 40, (uint64_t)e->mtime_ns);
 	return buf;
 }
 
@@ -123,9 +123,9 @@ static struct rlog_buf *encode_xattr(const struct wrep_entry *e)
 	assert(name_len > 0 && name_len <= WREP_XATTR_NAME_MAX);
 	if (buf == NULL)
 		return NULL;
-	wrep_put16(buf->data + 2, (uint16_t)name_len);
-	wrep_put32(buf->data + 4, e->value ? 0 : XATTR_REMOVES);
-	wrep_put32(buf->data + 16, e->value_bytes);
+	rlog_put16(buf->data + 2, (uint16_t)name_len);
+	rlog_put32(buf->data + 4, e->value ? 0 : XATTR_REMOVES);
+	rlog_put32(buf->data + 16, e->value_bytes);
 	memcpy(buf->data + XATTR_BYTES, e->name, name_len);
 	if (e->value_bytes)
 		memcpy(buf->data + XATTR_BYTES + name_len, e->value, e->value_bytes);
@@ -138,8 +138,8 @@ static struct rlog_buf *encode_discard(const struct wrep_entry *e)
 
 	if (buf == NULL)
 		return NULL;
-	wrep_put64(buf->data + 16, e->origin);
-	wrep_put64(buf->data + 24, e->sequence);
+	rlog_put64(buf->data + 16, e->origin);
+	rlog_put64(buf->data + 24, e->sequence);
 	return buf;
 }
 
@@ -182,12 +182,12 @@ static struct rlog_buf *encode_envelope(const struct wrep_precondition *c,
 		return NULL;
 	buf->data[0] = bare->data[0];
 	buf->data[1] = ENTRY_VERSION_PRECONDITION;
-	wrep_put16(buf->data + 2, (uint16_t)source_len);
-	wrep_put32(buf->data + 4, c->xattr_flags);
-	wrep_put64(buf->data + 8, c->version_below);
-	wrep_put64(buf->data + 16, c->source_dir);
-	wrep_put64(buf->data + 24, c->target_dir);
-	wrep_put64(buf->data + 32, c->replaced_dir);
+	rlog_put16(buf->data + 2, (uint16_t)source_len);
+	rlog_put32(buf->data + 4, c->xattr_flags);
+	rlog_put64(buf->data + 8, c->version_below);
+	rlog_put64(buf->data + 16, c->source_dir);
+	rlog_put64(buf->data + 24, c->target_dir);
+	rlog_put64(buf->data + 32, c->replaced_dir);
 	memcpy(buf->data + PRECONDITION_BYTES, c->source_name, source_len);
 	memcpy(buf->data + PRECONDITION_BYTES + source_len, bare->data, bare->len);
 	return buf;
@@ -219,23 +219,23 @@ static void put_images_entry(uint8_t *p, struct wrep_entry *e)
 	assert(!e->dropped_count || (e->type == WREP_ENTRY_COMMIT && !e->image_count));
 	assert(e->type != WREP_ENTRY_COMMIT || e->plain == (e->commit_mode == WREP_COMMIT_PLAIN));
 	put_common(p, e, head);
-	wrep_put32(p + 4, e->part);
-	wrep_put64(p + 16, e->origin);
-	wrep_put64(p + 24, e->sequence);
-	wrep_put32(p + 32, e->page_size);
-	wrep_put32(p + 36, e->image_count);
+	rlog_put32(p + 4, e->part);
+	rlog_put64(p + 16, e->origin);
+	rlog_put64(p + 24, e->sequence);
+	rlog_put32(p + 32, e->page_size);
+	rlog_put32(p + 36, e->image_count);
 	if (e->type == WREP_ENTRY_COMMIT) {
-		wrep_put64(p + 40, e->base_version);
-		wrep_put64(p + 48, e->checksum);
-		wrep_put32(p + 56, e->page_count);
-		wrep_put32(p + 60, e->total_pages);
-		wrep_put32(p + 64, e->commit_mode);
-		wrep_put32(p + 68, e->dropped_count);
+		rlog_put64(p + 40, e->base_version);
+		rlog_put64(p + 48, e->checksum);
+		rlog_put32(p + 56, e->page_count);
+		rlog_put32(p + 60, e->total_pages);
+		rlog_put32(p + 64, e->commit_mode);
+		rlog_put32(p + 68, e->dropped_count);
 	}
 	if (e->plain)
-		wrep_put16(p + 2, e->type == WREP_ENTRY_COMMIT ? e->tail : 1);
+		rlog_put16(p + 2, e->type == WREP_ENTRY_COMMIT ? e->tail : 1);
 	if (e->plain && e->type == WREP_ENTRY_COMMIT)
-		wrep_put64(p + 72, (uint64_t)e->mtime_ns);
+		rlog_put64(p + 72, (uint64_t)e->mtime_ns);
 	e->images = p + head;
 	e->pgnos = e->images + (size_t)e->image_count * e->page_size;
 	e->dropped = e->pgnos + (size_t)e->image_count * 4;
@@ -267,13 +267,13 @@ struct rlog_buf *wrep_entry_alloc_group(struct wrep_entry *members, uint32_t cou
 	if (buf == NULL)
 		return NULL;
 	put_common(buf->data, &group, GROUP_BYTES);
-	wrep_put16(buf->data + 2, (uint16_t)count);
+	rlog_put16(buf->data + 2, (uint16_t)count);
 	p = buf->data + GROUP_BYTES;
 	for (uint32_t i = 0; i < count; i++) {
 		size_t bytes = images_entry_bytes(&members[i]);
 
-		wrep_put32(p, (uint32_t)bytes);
-		wrep_put32(p + 4, 0);
+		rlog_put32(p, (uint32_t)bytes);
+		rlog_put32(p + 4, 0);
 		p += MEMBER_BYTES;
 		put_images_entry(p, &members[i]);
 		memset(p + bytes, 0, padded(bytes) - bytes);
@@ -285,11 +285,11 @@ struct rlog_buf *wrep_entry_alloc_group(struct wrep_entry *members, uint32_t cou
 void wrep_entry_set_pgno(struct wrep_entry *e, uint32_t i, uint32_t pgno)
 {
 	assert(i < e->image_count);
-	wrep_put32((uint8_t *)e->pgnos + (size_t)i * 4, pgno);
+	rlog_put32((uint8_t *)e->pgnos + (size_t)i * 4, pgno);
 }
 
 void wrep_entry_set_dropped(struct wrep_entry *e, uint32_t i, uint32_t pgno)
 {
 	assert(i < e->dropped_count);
-	wrep_put32((uint8_t *)e->dropped + (size_t)i * 4, pgno);
+	rlog_put32((uint8_t *)e->dropped + (size_t)i * 4, pgno);
 }

@@ -49,7 +49,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "base/array.h"
-#include "base/bytes.h"
+#include "bytes.h"
 #include "sqlite/file_format.h"
 #include "sqlite/names.h"
 
@@ -245,25 +245,25 @@ static uint8_t *encode_dir(uint8_t *p, const struct wrep_manifest_dir *d)
 {
 	size_t path_len = strlen(d->path);
 
-	wrep_put64(p, d->id);
-	wrep_put64(p + 8, (uint64_t)d->mtime_ns);
-	wrep_put32(p + 16, d->mode);
-	wrep_put32(p + 20, d->uid);
-	wrep_put32(p + 24, d->gid);
-	wrep_put16(p + 28, (uint16_t)path_len);
+	rlog_put64(p, d->id);
+	rlog_put64(p + 8, (uint64_t)d->mtime_ns);
+	rlog_put32(p + 16, d->mode);
+	rlog_put32(p + 20, d->uid);
+	rlog_put32(p + 24, d->gid);
+	rlog_put16(p + 28, (uint16_t)path_len);
 	memcpy(p + DIR_BYTES, d->path, path_len);
 	return p + DIR_BYTES + path_len;
 }
 
 static uint8_t *encode_links(const struct wrep_manifest *m, uint8_t *p)
 {
-	wrep_put32(p, (uint32_t)m->link_count);
+	rlog_put32(p, (uint32_t)m->link_count);
 	p += LINKS_HEAD_BYTES;
 	for (size_t i = 0; i < m->link_count; i++) {
 		size_t len = strlen(m->links[i].target);
 
-		wrep_put64(p, m->links[i].id);
-		wrep_put16(p + 8, (uint16_t)len);
+		rlog_put64(p, m->links[i].id);
+		rlog_put16(p + 8, (uint16_t)len);
 		memcpy(p + LINK_BYTES, m->links[i].target, len);
 		p += LINK_BYTES + len;
 	}
@@ -272,15 +272,15 @@ static uint8_t *encode_links(const struct wrep_manifest *m, uint8_t *p)
 
 static void encode_xattrs(const struct wrep_manifest *m, uint8_t *p)
 {
-	wrep_put32(p, (uint32_t)m->xattr_count);
+	rlog_put32(p, (uint32_t)m->xattr_count);
 	p += XATTRS_HEAD_BYTES;
 	for (size_t i = 0; i < m->xattr_count; i++) {
 		const struct wrep_xattr *x = m->xattrs[i].xattr;
 		size_t name_len = strlen(x->name);
 
-		wrep_put64(p, m->xattrs[i].id);
-		wrep_put16(p + 8, (uint16_t)name_len);
-		wrep_put32(p + 12, x->size);
+		rlog_put64(p, m->xattrs[i].id);
+		rlog_put16(p + 8, (uint16_t)name_len);
+		rlog_put32(p + 12, x->size);
 		memcpy(p + XATTR_BYTES, x->name, name_len);
 		memcpy(p + XATTR_BYTES + name_len, x->value, x->size);
 		p += XATTR_BYTES + name_len + x->size;
@@ -344,39 +344,39 @@ struct rlog_buf *wrep_manifest_encode(const struct wrep_manifest *m)
 	memset(buf->data, 0, len);
 	p = buf->data;
 	memcpy(p, magic, sizeof magic);
-	wrep_put32(p + 4, version);
-	wrep_put64(p + 8, m->redo_until);
-	wrep_put32(p + 16, (uint32_t)m->count);
-	wrep_put32(p + 20, (uint32_t)m->group_count);
+	rlog_put32(p + 4, version);
+	rlog_put64(p + 8, m->redo_until);
+	rlog_put32(p + 16, (uint32_t)m->count);
+	rlog_put32(p + 20, (uint32_t)m->group_count);
 	p += HEAD_BYTES;
 	for (size_t i = 0; i < m->count; i++) {
 		const struct wrep_manifest_db *d = &m->dbs[i];
 		size_t name_len = strlen(d->name);
 
-		wrep_put64(p, d->id);
-		wrep_put64(p + 8, d->version);
-		wrep_put64(p + 16, d->index);
-		wrep_put64(p + 24, d->checksum);
-		wrep_put32(p + 32, d->page_size);
-		wrep_put32(p + 36, d->page_count);
-		wrep_put32(p + 40, (d->wal_mode ? FLAG_WAL_MODE : 0) |
+		rlog_put64(p, d->id);
+		rlog_put64(p + 8, d->version);
+		rlog_put64(p + 16, d->index);
+		rlog_put64(p + 24, d->checksum);
+		rlog_put32(p + 32, d->page_size);
+		rlog_put32(p + 36, d->page_count);
+		rlog_put32(p + 40, (d->wal_mode ? FLAG_WAL_MODE : 0) |
 					   (d->gone || d->backlog ? FLAG_GONE : 0) |
 					   (d->plain ? FLAG_PLAIN : 0) |
 					   (d->without_sumfile ? FLAG_WITHOUT_SUMFILE : 0));
-		wrep_put32(p + 44, d->wal_frames);
+		rlog_put32(p + 44, d->wal_frames);
 		memcpy(p + 48, d->wal_salt, 8);
-		wrep_put16(p + 56, (uint16_t)name_len);
-		wrep_put16(p + 58, d->tail);
-		wrep_put32(p + 60, d->backlog);
+		rlog_put16(p + 56, (uint16_t)name_len);
+		rlog_put16(p + 58, d->tail);
+		rlog_put32(p + 60, d->backlog);
 		memcpy(p + DB_BYTES, d->name, name_len);
 		p += DB_BYTES + name_len;
 	}
-	wrep_put64(p, m->judged_until);
+	rlog_put64(p, m->judged_until);
 	for (size_t i = 0; i < m->group_count; i++)
-		wrep_put64(p + 8 + i * 8, m->groups[i]);
+		rlog_put64(p + 8 + i * 8, m->groups[i]);
 	p += 8 + m->group_count * 8;
-	wrep_put64(p, m->names_index);
-	wrep_put32(p + 8, (uint32_t)m->dir_count);
+	rlog_put64(p, m->names_index);
+	rlog_put32(p + 8, (uint32_t)m->dir_count);
 	p += DIRS_HEAD_BYTES;
 	for (size_t i = 0; i < m->dir_count; i++)
 		p = encode_dir(p, dirs[i]);
@@ -394,12 +394,12 @@ static ssize_t decode_groups(const uint8_t *p, const uint8_t *end, uint32_t coun
 {
 	if ((size_t)(end - p) < 8 || (size_t)(end - p - 8) / 8 < count)
 		return -EBADMSG;
-	out->judged_until = wrep_get64(p);
+	out->judged_until = rlog_get64(p);
 	out->groups = malloc(((size_t)count + 1) * sizeof *out->groups);
 	if (!out->groups)
 		return -ENOMEM;
 	for (uint32_t i = 0; i < count; i++) {
-		out->groups[i] = wrep_get64(p + 8 + (size_t)i * 8);
+		out->groups[i] = rlog_get64(p + 8 + (size_t)i * 8);
 		if (out->groups[i] > out->judged_until ||
 		    (i && out->groups[i] <= out->groups[i - 1]))
 			return -EBADMSG;
@@ -417,15 +417,15 @@ static int decode_xattrs(const uint8_t *p, const uint8_t *end, uint32_t version,
 
 	if ((size_t)(end - p) < XATTRS_HEAD_BYTES)
 		return -EBADMSG;
-	count = wrep_get32(p);
+	count = rlog_get32(p);
 	p += XATTRS_HEAD_BYTES;
 	for (uint32_t i = 0; i < count; i++) {
 		size_t name_len, size;
 
 		if ((size_t)(end - p) < XATTR_BYTES)
 			return -EBADMSG;
-		name_len = wrep_get16(p + 8);
-		size = wrep_get32(p + 12);
+		name_len = rlog_get16(p + 8);
+		size = rlog_get32(p + 12);
 		if ((!name_len && (version < MANIFEST_VERSION_STAMP || size != 8)) ||
 		    name_len > WREP_XATTR_NAME_MAX || size > WREP_XATTR_ROOM ||
 		    (size_t)(end - p) < XATTR_BYTES + name_len + size ||
@@ -433,7 +433,7 @@ static int decode_xattrs(const uint8_t *p, const uint8_t *end, uint32_t version,
 			return -EBADMSG;
 		memcpy(name, p + XATTR_BYTES, name_len);
 		name[name_len] = '\0';
-		if (add_xattr(out, wrep_get64(p),
+		if (add_xattr(out, rlog_get64(p),
 			      wrep_xattr_new(name, p + XATTR_BYTES + name_len, (uint32_t)size)))
 			return -ENOMEM;
 		p += XATTR_BYTES + name_len + size;
@@ -449,7 +449,7 @@ static int decode_links(const uint8_t *p, const uint8_t *end, uint32_t version,
 
 	if ((size_t)(end - p) < LINKS_HEAD_BYTES)
 		return -EBADMSG;
-	count = wrep_get32(p);
+	count = rlog_get32(p);
 	p += LINKS_HEAD_BYTES;
 	for (uint32_t i = 0; i < count; i++) {
 		const uint8_t *target = p + LINK_BYTES;
@@ -457,11 +457,11 @@ static int decode_links(const uint8_t *p, const uint8_t *end, uint32_t version,
 
 		if ((size_t)(end - p) < LINK_BYTES)
 			return -EBADMSG;
-		len = wrep_get16(p + 8);
+		len = rlog_get16(p + 8);
 		if (!len || len > WREP_LINK_MAX || (size_t)(end - target) < len ||
 		    memchr(target, '\0', len))
 			return -EBADMSG;
-		if (wrep_manifest_add_link(out, wrep_get64(p), (const char *)target, len))
+		if (wrep_manifest_add_link(out, rlog_get64(p), (const char *)target, len))
 			return -ENOMEM;
 		p += LINK_BYTES + len;
 	}
@@ -478,8 +478,8 @@ static int decode_dirs(const uint8_t *p, const uint8_t *end, uint32_t version,
 
 	if ((size_t)(end - p) < DIRS_HEAD_BYTES)
 		return -EBADMSG;
-	out->names_index = wrep_get64(p);
-	count = wrep_get32(p + 8);
+	out->names_index = rlog_get64(p);
+	count = rlog_get32(p + 8);
 	p += DIRS_HEAD_BYTES;
 	for (uint32_t i = 0; i < count; i++) {
 		struct wrep_manifest_dir *d;
@@ -487,19 +487,19 @@ static int decode_dirs(const uint8_t *p, const uint8_t *end, uint32_t version,
 
 		if ((size_t)(end - p) < DIR_BYTES)
 			return -EBADMSG;
-		path_len = wrep_get16(p + 28);
-		if ((size_t)(end - p) < DIR_BYTES + path_len || !wrep_get64(p) ||
-		    wrep_get32(p + 16) & ~07777u ||
+		path_len = rlog_get16(p + 28);
+		if ((size_t)(end - p) < DIR_BYTES + path_len || !rlog_get64(p) ||
+		    rlog_get32(p + 16) & ~07777u ||
 		    !wrep_names_path_valid((const char *)p + DIR_BYTES, path_len))
 			return -EBADMSG;
 		d = wrep_manifest_add_dir(out);
 		if (!d)
 			return -ENOMEM;
-		d->id = wrep_get64(p);
-		d->mtime_ns = (int64_t)wrep_get64(p + 8);
-		d->mode = wrep_get32(p + 16);
-		d->uid = wrep_get32(p + 20);
-		d->gid = wrep_get32(p + 24);
+		d->id = rlog_get64(p);
+		d->mtime_ns = (int64_t)rlog_get64(p + 8);
+		d->mode = rlog_get32(p + 16);
+		d->uid = rlog_get32(p + 20);
+		d->gid = rlog_get32(p + 24);
 		d->path = wrep_manifest_keep(out, (const char *)p + DIR_BYTES, path_len);
 		if (!d->path)
 			return -ENOMEM;
@@ -516,21 +516,21 @@ static int decode_dirs(const uint8_t *p, const uint8_t *end, uint32_t version,
 /* All but its name. */
 static void decode_database(const uint8_t *p, uint32_t version, struct wrep_manifest_db *d)
 {
-	d->id = wrep_get64(p);
-	d->version = wrep_get64(p + 8);
-	d->index = wrep_get64(p + 16);
-	d->checksum = wrep_get64(p + 24);
-	d->page_size = wrep_get32(p + 32);
-	d->page_count = wrep_get32(p + 36);
+	d->id = rlog_get64(p);
+	d->version = rlog_get64(p + 8);
+	d->index = rlog_get64(p + 16);
+	d->checksum = rlog_get64(p + 24);
+	d->page_size = rlog_get32(p + 32);
+	d->page_count = rlog_get32(p + 36);
 	/* (0.1 kept the flag of a database that was emptied.) */
-	d->wal_mode = d->page_count && wrep_get32(p + 40) & FLAG_WAL_MODE;
-	d->backlog = version > 2 ? wrep_get32(p + 60) : 0;
-	d->gone = version > 2 && !d->backlog && wrep_get32(p + 40) & FLAG_GONE;
-	d->plain = version >= MANIFEST_VERSION_PLAIN && wrep_get32(p + 40) & FLAG_PLAIN;
+	d->wal_mode = d->page_count && rlog_get32(p + 40) & FLAG_WAL_MODE;
+	d->backlog = version > 2 ? rlog_get32(p + 60) : 0;
+	d->gone = version > 2 && !d->backlog && rlog_get32(p + 40) & FLAG_GONE;
+	d->plain = version >= MANIFEST_VERSION_PLAIN && rlog_get32(p + 40) & FLAG_PLAIN;
 	d->without_sumfile =
-		version >= MANIFEST_VERSION_SUMS && wrep_get32(p + 40) & FLAG_WITHOUT_SUMFILE;
-	d->tail = d->plain ? wrep_get16(p + 58) : 0;
-	d->wal_frames = wrep_get32(p + 44);
+		version >= MANIFEST_VERSION_SUMS && rlog_get32(p + 40) & FLAG_WITHOUT_SUMFILE;
+	d->tail = d->plain ? rlog_get16(p + 58) : 0;
+	d->wal_frames = rlog_get32(p + 44);
 	memcpy(d->wal_salt, p + 48, 8);
 }
 
@@ -543,12 +543,12 @@ int wrep_manifest_decode(const struct rlog_buf *buf, struct wrep_manifest *out)
 	memset(out, 0, sizeof *out);
 	if (buf->len < HEAD_BYTES || memcmp(p, magic, sizeof magic) != 0)
 		return -EBADMSG;
-	version = wrep_get32(p + 4);
-	groups = wrep_get32(p + 20);
+	version = rlog_get32(p + 4);
+	groups = rlog_get32(p + 20);
 	if (version < 1 || version > MANIFEST_VERSION_STAMP || (version < 2 && groups))
 		return -EBADMSG;
-	out->redo_until = wrep_get64(p + 8);
-	count = wrep_get32(p + 16);
+	out->redo_until = rlog_get64(p + 8);
+	count = rlog_get32(p + 16);
 	p += HEAD_BYTES;
 	for (uint32_t i = 0; i < count; i++) {
 		struct wrep_manifest_db *d;
@@ -556,7 +556,7 @@ int wrep_manifest_decode(const struct rlog_buf *buf, struct wrep_manifest *out)
 
 		if ((size_t)(end - p) < DB_BYTES)
 			goto bad;
-		name_len = wrep_get16(p + 56);
+		name_len = rlog_get16(p + 56);
 		if (name_len == 0 || name_len > WREP_NAME_MAX ||
 		    (size_t)(end - p) < DB_BYTES + name_len)
 			goto bad;

@@ -13,7 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "base/bytes.h"
+#include "bytes.h"
 #include "pages/pagesum.h"
 #include "record/manifest.h"
 #include "repair/wire.h"
@@ -117,18 +117,18 @@ int wrep_feed_log(struct wrep_feed *f, uint64_t first, unsigned wait_ms, struct 
 	const uint8_t *b;
 	int rc;
 
-	wrep_put64(f->question, first);
-	wrep_put32(f->question + 8, wait_ms);
+	rlog_put64(f->question, first);
+	rlog_put32(f->question + 8, wait_ms);
 	rc = ask(f, WREP_STREAM_LOG, 12, WREP_STREAM_LOG);
 	if (!rc && f->stream.len < WREP_STREAM_LOG_HEAD)
 		rc = -EBADMSG;
 	if (rc)
 		return rc;
 	b = f->stream.body;
-	*out = (struct wrep_feed_log){.next = wrep_get64(b),
-				      .committed = wrep_get64(b + 8),
-				      .before_ms = (int64_t)wrep_get64(b + 16),
-				      .after_ms = (int64_t)wrep_get64(b + 24),
+	*out = (struct wrep_feed_log){.next = rlog_get64(b),
+				      .committed = rlog_get64(b + 8),
+				      .before_ms = (int64_t)rlog_get64(b + 16),
+				      .after_ms = (int64_t)rlog_get64(b + 24),
 				      .entries = b + WREP_STREAM_LOG_HEAD,
 				      .bytes = f->stream.len - WREP_STREAM_LOG_HEAD};
 	return 0;
@@ -143,9 +143,9 @@ int wrep_feed_entry(const uint8_t *entries, size_t bytes, size_t *at, struct rlo
 		return 0;
 	if (left < WREP_STREAM_ENTRY_HEAD)
 		return -EBADMSG;
-	out->index = wrep_get64(e);
-	out->term = wrep_get64(e + 8);
-	out->len = wrep_get32(e + 16);
+	out->index = rlog_get64(e);
+	out->term = rlog_get64(e + 8);
+	out->len = rlog_get32(e + 16);
 	out->bytes = e + WREP_STREAM_ENTRY_HEAD;
 	padded = (out->len + 7) / 8 * 8;
 	if (left - WREP_STREAM_ENTRY_HEAD < padded)
@@ -163,7 +163,7 @@ int wrep_feed_begin(struct wrep_feed *f, uint64_t cluster_id, struct wrep_feed_b
 
 	*out = (struct wrep_feed_base){0};
 	f->base = out;
-	wrep_put64(f->question, 0);
+	rlog_put64(f->question, 0);
 	rc = ask(f, WREP_STREAM_OPEN, 8, WREP_STREAM_IMAGE);
 	if (!rc) {
 		image = rlog_buf_new(f->stream.len);
@@ -199,8 +199,8 @@ static int ask_hashes(struct wrep_feed *f)
 	size_t bytes;
 	int rc;
 
-	wrep_put64(f->question, f->d->id);
-	wrep_put32(f->question + 8, f->next);
+	rlog_put64(f->question, f->d->id);
+	rlog_put32(f->question + 8, f->next);
 	rc = ask(f, WREP_STREAM_SUMS, 12, WREP_STREAM_SUMS);
 	if (rc)
 		return rc;
@@ -239,10 +239,10 @@ static int begin_file(struct wrep_feed *f, struct wrep_feed_item *out)
 	if (rc)
 		return rc;
 	b = f->stream.body;
-	d->page_size = wrep_get32(b);
-	d->page_count = wrep_get32(b + 4);
-	d->tail = wrep_get16(b + 20);
-	d->plain = wrep_get16(b + 22);
+	d->page_size = rlog_get32(b);
+	d->page_count = rlog_get32(b + 4);
+	d->tail = rlog_get16(b + 20);
+	d->plain = rlog_get16(b + 22);
 	if (is_odd(d) || f->count > d->page_count)
 		return -EBADMSG;
 	free(f->hash);
@@ -250,11 +250,11 @@ static int begin_file(struct wrep_feed *f, struct wrep_feed_item *out)
 	if (!f->hash)
 		return -ENOMEM;
 	f->left = (uint64_t)d->page_count * d->page_size - (d->tail ? d->page_size - d->tail : 0);
-	mtime_ns = (int64_t)wrep_get64(b + 24);
+	mtime_ns = (int64_t)rlog_get64(b + 24);
 	out->path = d->name;
-	out->st = (struct stat){.st_mode = S_IFREG | (wrep_get32(b + 8) & 07777),
-				.st_uid = wrep_get32(b + 12),
-				.st_gid = wrep_get32(b + 16),
+	out->st = (struct stat){.st_mode = S_IFREG | (rlog_get32(b + 8) & 07777),
+				.st_uid = rlog_get32(b + 12),
+				.st_gid = rlog_get32(b + 16),
 				.st_size = (off_t)f->left,
 				.st_mtim = {.tv_sec = (time_t)(mtime_ns / 1000000000),
 					    .tv_nsec = (long)(mtime_ns % 1000000000)}};
@@ -271,20 +271,20 @@ static int fetch_pages(struct wrep_feed *f, uint32_t count)
 	memset(f->pages, 0, (size_t)count * size);
 	for (uint32_t i = 0; i < count; i++)
 		if (f->theirs[f->next + i - f->first])
-			wrep_put32(f->question + WREP_STREAM_PAGES_HEAD + (size_t)wanted++ * 4,
+			rlog_put32(f->question + WREP_STREAM_PAGES_HEAD + (size_t)wanted++ * 4,
 				   f->next + i);
 	if (!wanted)
 		return 0;
-	wrep_put64(f->question, f->d->id);
-	wrep_put32(f->question + 8, size);
-	wrep_put32(f->question + 12, 0);
+	rlog_put64(f->question, f->d->id);
+	rlog_put32(f->question + 8, size);
+	rlog_put32(f->question + 12, 0);
 	rc = ask(f, WREP_STREAM_PAGES, WREP_STREAM_PAGES_HEAD + (size_t)wanted * 4,
 		 WREP_STREAM_PAGES);
 	if (!rc && f->stream.len != (size_t)wanted * size)
 		rc = -EBADMSG;
 	for (uint32_t i = 0; i < wanted && !rc; i++) {
 		const uint8_t *page = f->stream.body + (size_t)i * size;
-		uint32_t pgno = wrep_get32(f->question + WREP_STREAM_PAGES_HEAD + (size_t)i * 4);
+		uint32_t pgno = rlog_get32(f->question + WREP_STREAM_PAGES_HEAD + (size_t)i * 4);
 
 		memcpy(f->pages + (size_t)(pgno - f->next) * size, page, size);
 		f->hash[pgno - 1] = wrep_page_hash(pgno, page, size);
@@ -311,7 +311,7 @@ static int read_pages(struct wrep_feed *f, const void **bytes, size_t *len)
 
 	if (!f->is_superseded && f->next >= f->first + f->count) {
 		rc = ask_hashes(f);
-		if (!rc && wrep_get32(f->stream.body) != d->page_size)
+		if (!rc && rlog_get32(f->stream.body) != d->page_size)
 			rc = -ESTALE;
 		rc = note_superseded(f, rc);
 	}
@@ -358,7 +358,7 @@ static int finish(struct wrep_feed *f, struct wrep_feed_item *out)
 		rc = -EBADMSG;
 	if (rc)
 		return rc;
-	f->base->until = f->m.redo_until = wrep_get64(f->stream.body);
+	f->base->until = f->m.redo_until = rlog_get64(f->stream.body);
 	f->manifest = wrep_manifest_encode(&f->m);
 	if (!f->manifest)
 		return -ENOMEM;

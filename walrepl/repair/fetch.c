@@ -36,12 +36,12 @@
 #include <time.h>
 #include <unistd.h>
 #include "base/attr.h"
-#include "base/bytes.h"
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
+#include "bytes.h"
 #include "db/announce.h"
 #include "db/attach.h"
 #include "db/db.h"
@@ -186,7 +186,7 @@ static int fetch_databases(struct wrep_fetch *f, struct wrep_manifest *m)
 	if (!rc && f->stream.len != 8)
 		rc = -EBADMSG;
 	if (!rc) {
-		m->redo_until = wrep_get64(f->stream.body);
+		m->redo_until = rlog_get64(f->stream.body);
 		rc = wrep_dirs_prepare(f->w, m, true);
 	}
 	if (!rc)
@@ -207,7 +207,7 @@ static int copy_image(struct wrep_fetch *f, struct rlog_buf **out)
 
 	/* The log stays, and must go on from the image without a gap. */
 	rlog_status(f->w->log, &status);
-	wrep_put64(oldest, status.first_index - 1);
+	rlog_put64(oldest, status.first_index - 1);
 	rc = wrep_fetch_ask(f, WREP_STREAM_OPEN, oldest, sizeof oldest, WREP_STREAM_IMAGE);
 	if (rc)
 		return rc;

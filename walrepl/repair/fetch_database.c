@@ -12,11 +12,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "base/attr.h"
-#include "base/bytes.h"
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
 #include "base/wrep.h"
+#include "bytes.h"
 #include "db/state_files.h"
 #include "pages/pagesum.h"
 #include "pages/sumfile.h"
@@ -82,8 +82,8 @@ static int ask_sums(struct wrep_fetch *f, const struct wrep_manifest_db *d, uint
 {
 	uint8_t question[12];
 
-	wrep_put64(question, d->id);
-	wrep_put32(question + 8, first);
+	rlog_put64(question, d->id);
+	rlog_put32(question + 8, first);
 	return wrep_wire_queue(&f->stream, WREP_STREAM_SUMS, question, sizeof question);
 }
 
@@ -100,16 +100,16 @@ static int receive_sums(struct wrep_fetch *f, struct file *file, struct theirs *
 		return -EBADMSG;
 	theirs->count = (uint32_t)((f->stream.len - WREP_STREAM_SUMS_HEAD) / 8);
 	theirs->hashes = body + WREP_STREAM_SUMS_HEAD;
-	d->page_size = wrep_get32(body);
-	d->page_count = wrep_get32(body + 4);
-	d->tail = wrep_get16(body + 20);
-	d->plain = wrep_get16(body + 22);
+	d->page_size = rlog_get32(body);
+	d->page_count = rlog_get32(body + 4);
+	d->tail = rlog_get16(body + 20);
+	d->plain = rlog_get16(body + 22);
 	if (d->tail >= WREP_PLAIN_PAGE_BYTES || (d->plain && d->tail && d->tail >= d->page_size) ||
 	    (d->plain && d->page_count && d->page_size != WREP_PLAIN_PAGE_BYTES))
 		return -EBADMSG;
 	if (theirs->first == 1)
 		memcpy(file->about, body, sizeof file->about);
-	else if (d->page_size != wrep_get32(file->about))
+	else if (d->page_size != rlog_get32(file->about))
 		return -ESTALE;
 	if (theirs->count > WREP_STREAM_SUMS_MAX ||
 	    (theirs->count && (!wrep_page_size_valid(d->page_size) ||
@@ -121,9 +121,9 @@ static int receive_sums(struct wrep_fetch *f, struct file *file, struct theirs *
 /* Asks for the wanted pages, whose numbers are in f->question. */
 static int ask_pages(struct wrep_fetch *f, const struct file *file)
 {
-	wrep_put64(f->question, file->d->id);
-	wrep_put32(f->question + 8, file->d->page_size);
-	wrep_put32(f->question + 12, 0);
+	rlog_put64(f->question, file->d->id);
+	rlog_put32(f->question + 8, file->d->page_size);
+	rlog_put32(f->question + 12, 0);
 	return wrep_wire_queue(&f->stream, WREP_STREAM_PAGES, f->question,
 			       WREP_STREAM_PAGES_HEAD + (size_t)file->wanted * 4);
 }
@@ -134,7 +134,7 @@ static int write_at(struct file *file, const void *bytes, size_t len, uint64_t o
 		len = off < file->end ? (size_t)(file->end - off) : 0;
 	if (len && off + len > file->size)
 		file->size = off + len;
-	return wrep_write_all(file->fd, bytes, len, off);
+	return rlog_write_all(file->fd, bytes, len, off);
 }
 
 /* Writes the wanted pages, whose numbers are `pgnos`, and keeps their hashes. */
@@ -148,14 +148,14 @@ static int receive_pages(struct wrep_fetch *f, struct file *file, const uint8_t 
 	if (!rc && f->stream.len != count * page_size)
 		rc = -EBADMSG;
 	for (size_t i = 0; i < count && !rc; i++) {
-		const uint32_t pgno = wrep_get32(pgnos + i * 4);
+		const uint32_t pgno = rlog_get32(pgnos + i * 4);
 
 		file->hash[pgno - 1] =
 			wrep_page_hash(pgno, f->stream.body + i * page_size, page_size);
-		if (i + 1 < count && wrep_get32(pgnos + (i + 1) * 4) == pgno + 1)
+		if (i + 1 < count && rlog_get32(pgnos + (i + 1) * 4) == pgno + 1)
 			continue;
 		rc = write_at(file, f->stream.body + run * page_size, (i + 1 - run) * page_size,
-			      (uint64_t)(wrep_get32(pgnos + run * 4) - 1) * page_size);
+			      (uint64_t)(rlog_get32(pgnos + run * 4) - 1) * page_size);
 		run = i + 1;
 	}
 	atomic_fetch_add(&f->w->fetched_bytes, count * page_size);
@@ -234,7 +234,7 @@ static uint32_t read_pages(struct wrep_fetch *f, const struct file *file, uint32
 		return 0;
 	/* From the disk: what a failed sync left in memory passes for written, and is not. */
 	posix_fadvise(file->fd, (off_t)off, (off_t)len, POSIX_FADV_DONTNEED);
-	got = wrep_read_some(file->fd, f->pages, len, off);
+	got = rlog_read_some(file->fd, f->pages, len, off);
 	if (got <= 0)
 		return 0;
 	/* The last page of an ordinary file may end before it is full. */
@@ -263,7 +263,7 @@ static int compare_pages(struct wrep_fetch *f, struct file *file, const struct t
 
 		for (uint32_t i = 0; i < n && !rc; i++) {
 			const uint32_t pgno = theirs->first + at + i;
-			const uint64_t their = wrep_get64(theirs->hashes + (size_t)(at + i) * 8);
+			const uint64_t their = rlog_get64(theirs->hashes + (size_t)(at + i) * 8);
 
 			hash[pgno - 1] = 0;
 			/* Never written: what is there does not matter to SQLite, but a hole reads as zeros. */
@@ -276,7 +276,7 @@ static int compare_pages(struct wrep_fetch *f, struct file *file, const struct t
 						       d->page_size);
 			if (hash[pgno - 1] == their)
 				continue;
-			wrep_put32(f->question + WREP_STREAM_PAGES_HEAD + (size_t)file->wanted * 4,
+			rlog_put32(f->question + WREP_STREAM_PAGES_HEAD + (size_t)file->wanted * 4,
 				   pgno);
 			if (++file->wanted == per_read)
 				rc = fetch_pages(f, file);
@@ -297,9 +297,9 @@ static uint64_t bytes_of(const struct wrep_manifest_db *d)
 static int set_attributes(int fd, const uint8_t *answer)
 {
 	struct timespec times[2] = {{.tv_nsec = UTIME_NOW},
-				    wrep_attr_time((int64_t)wrep_get64(answer + 24), false)};
-	int rc = wrep_attr_own(fd, wrep_get32(answer + 8), wrep_get32(answer + 12),
-			       wrep_get32(answer + 16));
+				    wrep_attr_time((int64_t)rlog_get64(answer + 24), false)};
+	int rc = wrep_attr_own(fd, rlog_get32(answer + 8), rlog_get32(answer + 12),
+			       rlog_get32(answer + 16));
 
 	if (rc)
 		return rc;

@@ -11,8 +11,8 @@
 #include <string.h>
 #include <time.h>
 #include "base/array.h"
-#include "base/bytes.h"
 #include "base/phase.h"
+#include "bytes.h"
 
 #define LOOK_MS 100
 
@@ -37,9 +37,9 @@ static int put_entry(void *ctx, const struct rlog_kept *entry)
 		return rc;
 	at = a->bytes + a->len;
 	memset(at, 0, WREP_STREAM_ENTRY_HEAD);
-	wrep_put64(at, entry->index);
-	wrep_put64(at + 8, entry->term);
-	wrep_put32(at + 16, (uint32_t)entry->len);
+	rlog_put64(at, entry->index);
+	rlog_put64(at + 8, entry->term);
+	rlog_put32(at + 16, (uint32_t)entry->len);
 	memcpy(at + WREP_STREAM_ENTRY_HEAD, entry->bytes, entry->len);
 	memset(at + WREP_STREAM_ENTRY_HEAD + entry->len, 0, padded - entry->len);
 	a->len += WREP_STREAM_ENTRY_HEAD + padded;
@@ -73,18 +73,18 @@ int wrep_log_answer(struct wrep *w, struct wrep_wire *stream)
 	int rc = stream->len == 12 ? make_room(&a, 0) : -EBADMSG;
 
 	if (!rc) {
-		r.next = wrep_get64(stream->body);
-		wait_for(w, r.next, wrep_get32(stream->body + 8));
+		r.next = rlog_get64(stream->body);
+		wait_for(w, r.next, rlog_get32(stream->body + 8));
 		before_ms = since_1970_ms();
 		rc = rlog_read(w->log, &r);
 	}
 	if (rc == -ENOENT) {
 		rc = wrep_wire_send(stream, WREP_STREAM_GONE, "", 0);
 	} else if (!rc) {
-		wrep_put64(a.bytes, r.next);
-		wrep_put64(a.bytes + 8, r.delivered);
-		wrep_put64(a.bytes + 16, before_ms);
-		wrep_put64(a.bytes + 24, since_1970_ms());
+		rlog_put64(a.bytes, r.next);
+		rlog_put64(a.bytes + 8, r.delivered);
+		rlog_put64(a.bytes + 16, before_ms);
+		rlog_put64(a.bytes + 24, since_1970_ms());
 		rc = wrep_wire_send(stream, WREP_STREAM_LOG, a.bytes, a.len);
 	}
 	free(a.bytes);

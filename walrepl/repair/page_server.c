@@ -21,11 +21,11 @@
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
-#include "base/bytes.h"
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
 #include "base/wrep.h"
+#include "bytes.h"
 #include "db/db.h"
 #include "db/files.h"
 #include "db/pin.h"
@@ -127,7 +127,7 @@ static int send_image(struct wrep_page_server *o)
 
 	if (o->stream.len != 8)
 		return -EBADMSG;
-	oldest = wrep_get64(o->stream.body);
+	oldest = rlog_get64(o->stream.body);
 	if (!wrep_is_ready(w))
 		return send_image_only(o, oldest);
 	rc = o->holds ? 0 : wrep_snapshotter_hold(w, POINT_MS);
@@ -181,8 +181,8 @@ static int send_sums(struct wrep_page_server *o)
 
 	if (o->stream.len != 12)
 		return -EBADMSG;
-	first = wrep_get32(o->stream.body + 8);
-	db = wrep_db_by_id(o->w, wrep_get64(o->stream.body));
+	first = rlog_get32(o->stream.body + 8);
+	db = wrep_db_by_id(o->w, rlog_get64(o->stream.body));
 	if (!db || !first) {
 		wrep_db_unref(db);
 		return wrep_wire_send(&o->stream, WREP_STREAM_GONE, "", 0);
@@ -196,10 +196,10 @@ static int send_sums(struct wrep_page_server *o)
 		rc = fstat(db->files[WREP_DB]->fd, &st) < 0 ? -EIO : 0;
 		wrep_db_unpin(db);
 	}
-	wrep_put32(a, db->state.sum.page_size);
-	wrep_put32(a + 4, db->state.sum.page_count);
-	wrep_put16(a + 20, db->state.tail);
-	wrep_put16(a + 22, db->state.plain);
+	rlog_put32(a, db->state.sum.page_size);
+	rlog_put32(a + 4, db->state.sum.page_count);
+	rlog_put16(a + 20, db->state.tail);
+	rlog_put16(a + 22, db->state.plain);
 	if (!rc && first <= db->state.sum.page_count) {
 		count = db->state.sum.page_count - first + 1;
 		if (count > WREP_STREAM_SUMS_MAX)
@@ -211,10 +211,10 @@ static int send_sums(struct wrep_page_server *o)
 	wrep_db_unref(db);
 	if (rc)
 		return send_failure(o, rc);
-	wrep_put32(a + 8, st.st_mode & 07777);
-	wrep_put32(a + 12, st.st_uid);
-	wrep_put32(a + 16, st.st_gid);
-	wrep_put64(a + 24, (uint64_t)st.st_mtim.tv_sec * 1000000000 + (uint64_t)st.st_mtim.tv_nsec);
+	rlog_put32(a + 8, st.st_mode & 07777);
+	rlog_put32(a + 12, st.st_uid);
+	rlog_put32(a + 16, st.st_gid);
+	rlog_put64(a + 24, (uint64_t)st.st_mtim.tv_sec * 1000000000 + (uint64_t)st.st_mtim.tv_nsec);
 	return wrep_wire_queue(&o->stream, WREP_STREAM_SUMS, a,
 			       WREP_STREAM_SUMS_HEAD + (size_t)count * 8);
 }
@@ -248,7 +248,7 @@ static int read_pages(struct wrep_db *db, const struct wanted *wanted, uint8_t *
 	int rc = 0;
 
 	for (uint32_t i = 0; i < count; i++)
-		pgno[i] = wrep_get32(wanted->pgnos + (size_t)i * 4);
+		pgno[i] = rlog_get32(wanted->pgnos + (size_t)i * 4);
 	pthread_mutex_lock(&db->lock);
 	rc = await_file(db);
 	if (!rc && db->state.sum.page_size != page_size)
@@ -308,12 +308,12 @@ static int send_pages(struct wrep_page_server *o)
 
 	if (o->stream.len < WREP_STREAM_PAGES_HEAD + 4)
 		return -EBADMSG;
-	page_size = wrep_get32(b + 8);
+	page_size = rlog_get32(b + 8);
 	count = (uint32_t)((o->stream.len - WREP_STREAM_PAGES_HEAD) / 4);
 	if (page_size < 512 || page_size > 65536 ||
 	    (uint64_t)count * page_size > WREP_STREAM_PAGES_BYTES)
 		return -EBADMSG;
-	db = wrep_db_by_id(o->w, wrep_get64(b));
+	db = wrep_db_by_id(o->w, rlog_get64(b));
 	if (!db)
 		return wrep_wire_send(&o->stream, WREP_STREAM_GONE, "", 0);
 	while (done < count && !rc) {
@@ -346,7 +346,7 @@ static int send_end(struct wrep_page_server *o)
 		       delivered = atomic_load(&o->w->delivered);
 	uint8_t index[8];
 
-	wrep_put64(index, delivering > delivered ? delivering : delivered);
+	rlog_put64(index, delivering > delivered ? delivering : delivered);
 	return wrep_wire_send(&o->stream, WREP_STREAM_END, index, sizeof index);
 }
 
@@ -358,7 +358,8 @@ static void log_end(struct wrep_page_server *o, int error)
 	bool may;
 
 	pthread_mutex_lock(&w->lock);
-	may = rlog_allowance_take(&w->broken_lines, rlog_clock_ms(), LINES_A_MINUTE);
+	may = rlog_allowance_take(&w->broken_lines, rlog_clock_ms(), LINES_A_MINUTE,
+				  RLOG_MINUTE_MS);
 	held_back = w->broken_lines.held_back;
 	if (may)
 		w->broken_lines.held_back = 0;

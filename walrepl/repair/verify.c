@@ -11,8 +11,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "base/bytes.h"
 #include "base/phase.h"
+#include "bytes.h"
 #include "db/db.h"
 #include "db/table.h"
 #include "repair/scrubber.h"
@@ -83,13 +83,13 @@ int wrep_verify_answer(struct wrep *w, struct wrep_wire *asked)
 
 	if (asked->len != WREP_VERIFY_QUESTION)
 		return -EBADMSG;
-	v.page = wrep_get32(asked->body + 8);
-	rc = v.page ? verify_here(w, wrep_get64(asked->body), &v, &db, &found) : -EBADMSG;
-	wrep_put32(answer, v.page);
-	wrep_put32(answer + 4, v.page_count);
-	wrep_put32(answer + 8, v.damaged);
-	wrep_put64(answer + 16, v.version);
-	wrep_put64(answer + 24, v.checksum);
+	v.page = rlog_get32(asked->body + 8);
+	rc = v.page ? verify_here(w, rlog_get64(asked->body), &v, &db, &found) : -EBADMSG;
+	rlog_put32(answer, v.page);
+	rlog_put32(answer + 4, v.page_count);
+	rlog_put32(answer + 8, v.damaged);
+	rlog_put64(answer + 16, v.version);
+	rlog_put64(answer + 24, v.checksum);
 	if (rc == -ENOENT)
 		rc = wrep_wire_send(asked, WREP_STREAM_GONE, "", 0);
 	else if (!rc)
@@ -112,8 +112,8 @@ static int ask(struct wrep *w, int fd, uint64_t id, struct wrep_verified *v)
 	struct wrep_wire wire;
 	int rc;
 
-	wrep_put64(question, id);
-	wrep_put32(question + 8, v->page);
+	rlog_put64(question, id);
+	rlog_put32(question + 8, v->page);
 	wrep_wire_init(&wire, fd, closing, w);
 	rc = wrep_wire_send(&wire, WREP_STREAM_VERIFY, question, sizeof question);
 	if (!rc)
@@ -123,11 +123,11 @@ static int ask(struct wrep *w, int fd, uint64_t id, struct wrep_verified *v)
 	else if (!rc && (wire.type != WREP_STREAM_VERIFY || wire.len != WREP_VERIFY_ANSWER))
 		rc = -EBADMSG;
 	if (!rc) {
-		v->page = wrep_get32(wire.body);
-		v->page_count = wrep_get32(wire.body + 4);
-		v->damaged = wrep_get32(wire.body + 8) != 0;
-		v->version = wrep_get64(wire.body + 16);
-		v->checksum = wrep_get64(wire.body + 24);
+		v->page = rlog_get32(wire.body);
+		v->page_count = rlog_get32(wire.body + 4);
+		v->damaged = rlog_get32(wire.body + 8) != 0;
+		v->version = rlog_get64(wire.body + 16);
+		v->checksum = rlog_get64(wire.body + 24);
 	}
 	wrep_wire_clear(&wire);
 	return rc;

@@ -7,7 +7,7 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <xxhash.h>
-#include "base/bytes.h"
+#include "bytes.h"
 #include "whole.h"
 
 #define HEAD_BYTES 16
@@ -95,9 +95,9 @@ int wrep_wire_queue(struct wrep_wire *s, enum wrep_wire_type type, const void *b
 	uint8_t head[HEAD_BYTES];
 	int rc = need_buffers(s);
 
-	wrep_put32(head, type);
-	wrep_put32(head + 4, (uint32_t)len);
-	wrep_put64(head + 8, XXH3_64bits(body, len));
+	rlog_put32(head, type);
+	rlog_put32(head + 4, (uint32_t)len);
+	rlog_put64(head + 8, XXH3_64bits(body, len));
 	if (!rc)
 		rc = put(s, head, sizeof head);
 	return rc ? rc : put(s, body, len);
@@ -165,8 +165,8 @@ int wrep_wire_receive(struct wrep_wire *s)
 		rc = get(s, head, sizeof head);
 	if (rc)
 		return rc;
-	s->type = wrep_get32(head);
-	s->len = wrep_get32(head + 4);
+	s->type = rlog_get32(head);
+	s->len = rlog_get32(head + 4);
 	if (s->len > s->most)
 		return -EBADMSG;
 	if (!s->body || s->len > s->room) {
@@ -178,7 +178,7 @@ int wrep_wire_receive(struct wrep_wire *s)
 		s->room = s->len;
 	}
 	rc = get(s, s->body, s->len);
-	if (!rc && XXH3_64bits(s->body, s->len) != wrep_get64(head + 8))
+	if (!rc && XXH3_64bits(s->body, s->len) != rlog_get64(head + 8))
 		rc = -EBADMSG;
 	return rc;
 }

@@ -19,11 +19,11 @@
 #include <unistd.h>
 #include <xxhash.h>
 #include "base/array.h"
-#include "base/bytes.h"
-#include "base/io.h"
+#include "bytes.h"
 #include "db/directory.h"
 #include "db/state_files.h"
 #include "sqlite/names.h"
+#include "whole.h"
 
 #define NOTES "renamed"
 #define HASH_BYTES 8u
@@ -37,7 +37,7 @@ static int append(int state_fd, const uint8_t *bytes, size_t len, uint64_t at)
 
 	if (fd < 0)
 		return -errno;
-	rc = wrep_write_all(fd, bytes, len, at);
+	rc = rlog_write_all(fd, bytes, len, at);
 	if (!rc && (fsync(fd) < 0 || (!at && fsync(state_fd) < 0)))
 		rc = -errno;
 	close(fd);
@@ -51,11 +51,11 @@ int wrep_rename_notes_add(struct wrep_rename_notes *notes, int state_fd,
 	uint8_t bytes[HEAD_BYTES + WREP_PATH_MAX + 1];
 	int rc;
 
-	wrep_put64(bytes + 8, note->index);
-	wrep_put64(bytes + 16, note->id);
-	wrep_put16(bytes + 24, (uint16_t)name_bytes);
+	rlog_put64(bytes + 8, note->index);
+	rlog_put64(bytes + 16, note->id);
+	rlog_put16(bytes + 24, (uint16_t)name_bytes);
 	memcpy(bytes + HEAD_BYTES, note->name, name_bytes);
-	wrep_put64(bytes, XXH3_64bits(bytes + HASH_BYTES, len - HASH_BYTES));
+	rlog_put64(bytes, XXH3_64bits(bytes + HASH_BYTES, len - HASH_BYTES));
 	notes->last_index = note->index;
 	rc = append(state_fd, bytes, len, notes->bytes);
 	notes->has_failed = rc;
@@ -84,13 +84,13 @@ int wrep_rename_notes_discard(int state_fd)
 /* The length of the note at `bytes`, or 0 if there is none. */
 static size_t parse(const uint8_t *bytes, size_t left, struct wrep_rename_note *out)
 {
-	const size_t len = left > HEAD_BYTES ? HEAD_BYTES + wrep_get16(bytes + 24) : 0;
+	const size_t len = left > HEAD_BYTES ? HEAD_BYTES + rlog_get16(bytes + 24) : 0;
 
 	if (len <= HEAD_BYTES || len > left || bytes[len - 1] ||
-	    wrep_get64(bytes) != XXH3_64bits(bytes + HASH_BYTES, len - HASH_BYTES))
+	    rlog_get64(bytes) != XXH3_64bits(bytes + HASH_BYTES, len - HASH_BYTES))
 		return 0;
-	*out = (struct wrep_rename_note){.index = wrep_get64(bytes + 8),
-					 .id = wrep_get64(bytes + 16),
+	*out = (struct wrep_rename_note){.index = rlog_get64(bytes + 8),
+					 .id = rlog_get64(bytes + 16),
 					 .name = (const char *)bytes + HEAD_BYTES};
 	return wrep_names_path_valid(out->name, len - HEAD_BYTES - 1) ? len : 0;
 }
@@ -160,7 +160,7 @@ int wrep_rename_notes_undo(int data_fd, int state_fd, uint64_t names_index)
 	rc = fstat(fd, &st) < 0 ? -errno : 0;
 	if (!rc) {
 		bytes = malloc((size_t)st.st_size + 1);
-		rc = bytes ? wrep_read_exact(fd, bytes, (size_t)st.st_size, 0) : -ENOMEM;
+		rc = bytes ? rlog_read_exact(fd, bytes, (size_t)st.st_size, 0) : -ENOMEM;
 	}
 	close(fd);
 	if (!rc)

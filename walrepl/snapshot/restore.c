@@ -92,7 +92,7 @@ static int open_generation(int dir_fd, const char *name, const struct wrep_manif
 
 	if (fd < 0)
 		return errno == ENOENT || errno == ENOTDIR || errno == ELOOP ? -EBADMSG : -errno;
-	rc = wrep_read_stored(fd, bytes, sizeof bytes, 0);
+	rc = rlog_read_stored(fd, bytes, sizeof bytes, 0);
 	if (!rc &&
 	    (!wrep_wal_header_parse(bytes, h) || memcmp(h->salt, d->wal_salt, sizeof h->salt) != 0))
 		rc = -EBADMSG;
@@ -115,14 +115,14 @@ static int copy_frames(int wal_fd, const struct wrep_wal_header *h,
 		struct wrep_wal_frame f;
 		const uint8_t *page = bytes + WREP_FRAME_HEADER_BYTES;
 
-		rc = wrep_read_stored(wal_fd, bytes, frame_bytes,
+		rc = rlog_read_stored(wal_fd, bytes, frame_bytes,
 				      wrep_wal_frame_offset(h->page_size, i));
 		if (!rc && !wrep_wal_frame_parse(h, sum, bytes, page, &f))
 			rc = -EBADMSG;
 		if (rc)
 			break;
 		memcpy(sum, f.sum, sizeof sum);
-		rc = wrep_write_all(db_fd, page, h->page_size,
+		rc = rlog_write_all(db_fd, page, h->page_size,
 				    (uint64_t)(f.pgno - 1) * h->page_size);
 		page_count = f.page_count;
 	}

@@ -6,7 +6,6 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
 #include "base/wrep.h"
@@ -14,6 +13,7 @@
 #include "db/table.h"
 #include "record/entry.h"
 #include "sqlite/names.h"
+#include "whole.h"
 
 #define NOTES "retired"
 #define CREATE_BYTES_MAX (WREP_PATH_MAX + WREP_LINK_MAX + 64) /* larger entries are of other types */
@@ -109,7 +109,7 @@ int wrep_retired_tidy(struct wrep *w)
 	else if (!(notes = calloc(1, (size_t)st.st_size + 1)))
 		rc = -ENOMEM;
 	else
-		len = wrep_read_some(fd, notes, (size_t)st.st_size, 0);
+		len = rlog_read_some(fd, notes, (size_t)st.st_size, 0);
 	close(fd);
 	/* The last may be cut short: then it is the name of nothing, or of what is known. */
 	for (ssize_t at = 0; !rc && at < len; at += (ssize_t)strlen(notes + at) + 1)

@@ -36,12 +36,12 @@
 
 #include <sqlite3.h>
 
-#include "base/io.h"
 #include "sqlite/conn.h"
 #include "sqlite/file_format.h"
 #include "sqlite/vfs.h"
 #include "sqlite/vfs_io.h"
 #include "sqlite/vfs_lock.h"
+#include "whole.h"
 
 struct wrep_conn {
 	struct wrep_vfs *vfs;
@@ -428,7 +428,7 @@ static int write_database(struct wrep_conn *c, const struct wrep_conn_txn *txn)
 		for (uint32_t i = 0; i < b.count; i++) {
 			uint64_t off = (b.pgnos[i] - 1) * page_size;
 
-			r = wrep_write_all(fd, b.images[i], page_size, off);
+			r = rlog_write_all(fd, b.images[i], page_size, off);
 			if (r)
 				return r;
 			if (off != run_end && run_end > run_start)

@@ -3,7 +3,7 @@
 
 #include <assert.h>
 #include <string.h>
-#include "base/bytes.h"
+#include "bytes.h"
 
 bool wrep_page_size_valid(uint32_t page_size)
 {
@@ -12,7 +12,7 @@ bool wrep_page_size_valid(uint32_t page_size)
 
 uint32_t wrep_page1_page_size(const uint8_t *page1)
 {
-	uint16_t size = wrep_get_be16(page1 + 16);
+	uint16_t size = rlog_get_be16(page1 + 16);
 
 	return size == 1 ? 65536 : size;
 }
@@ -24,17 +24,17 @@ bool wrep_page1_is_wal(const uint8_t *page1)
 
 uint32_t wrep_db_counter(const uint8_t *page1)
 {
-	return wrep_get_be32(page1 + 24);
+	return rlog_get_be32(page1 + 24);
 }
 
 bool wrep_db_header_parse(const uint8_t bytes[WREP_DB_HEADER_BYTES], uint32_t *page_size,
 			  uint32_t *page_count)
 {
 	static const char magic[16] = "SQLite format 3";
-	bool counted = wrep_db_counter(bytes) == wrep_get_be32(bytes + 92);
+	bool counted = wrep_db_counter(bytes) == rlog_get_be32(bytes + 92);
 
 	*page_size = wrep_page1_page_size(bytes);
-	*page_count = counted ? wrep_get_be32(bytes + 28) : 0;
+	*page_count = counted ? rlog_get_be32(bytes + 28) : 0;
 	return memcmp(bytes, magic, sizeof magic) == 0 && wrep_page_size_valid(*page_size);
 }
 

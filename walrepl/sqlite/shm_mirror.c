@@ -15,8 +15,8 @@
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-#include "base/io.h"
 #include "sqlite/wal_index.h"
+#include "whole.h"
 
 #define HEADER_BYTES ((size_t)48)
 #define HEADERS_BYTES (2 * HEADER_BYTES)
@@ -67,7 +67,7 @@ static int load_region(struct wrep_shm_mirror *m, size_t region, size_t from)
 {
 	const struct region *r = &m->regions[region];
 	const size_t len = m->region_bytes - from;
-	int rc = wrep_read_exact(m->fd, r->stored + from, len, region * m->region_bytes + from);
+	int rc = rlog_read_exact(m->fd, r->stored + from, len, region * m->region_bytes + from);
 
 	if (!rc)
 		memcpy(r->mine + from, r->stored + from, len);
@@ -106,7 +106,7 @@ static bool differs(const struct region *r, size_t off, size_t len)
 static int store_range(struct wrep_shm_mirror *m, size_t region, size_t off, size_t len)
 {
 	const struct region *r = &m->regions[region];
-	int rc = wrep_write_all(m->fd, r->mine + off, len, region * m->region_bytes + off);
+	int rc = rlog_write_all(m->fd, r->mine + off, len, region * m->region_bytes + off);
 
 	if (!rc)
 		memcpy(r->stored + off, r->mine + off, len);
@@ -169,11 +169,11 @@ int wrep_shm_mirror_store(struct wrep_shm_mirror *m, bool writer)
 static int read_head(int fd, uint8_t head[HEAD_BYTES])
 {
 	uint8_t before[HEAD_BYTES];
-	int rc = wrep_read_exact(fd, head, HEAD_BYTES, 0);
+	int rc = rlog_read_exact(fd, head, HEAD_BYTES, 0);
 
 	while (!rc) {
 		memcpy(before, head, HEAD_BYTES);
-		rc = wrep_read_exact(fd, head, HEAD_BYTES, 0);
+		rc = rlog_read_exact(fd, head, HEAD_BYTES, 0);
 		if (!memcmp(before, head, HEAD_BYTES))
 			break;
 	}

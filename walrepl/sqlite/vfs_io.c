@@ -7,9 +7,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/io.h"
 #include "sqlite/vfs_file.h"
 #include "sqlite/wal_format.h"
+#include "whole.h"
 
 int wrep_vfs_read(sqlite3_file *file, void *buf, int len, sqlite3_int64 off)
 {
@@ -66,7 +66,7 @@ static int spoil_cut_frame(struct wrep_vfs_file *f, uint64_t size, uint64_t off)
 	start = size - (size - sizeof bytes) % wrep_wal_frame_bytes(header.page_size);
 	if (start < off || size - start < sizeof no_page)
 		return SQLITE_OK;
-	rc = wrep_write_all(f->fd, no_page, sizeof no_page, start);
+	rc = rlog_write_all(f->fd, no_page, sizeof no_page, start);
 	if (rc)
 		return fails_to_write(f, "pwrite", -rc, SQLITE_IOERR_WRITE);
 	f->v->host.invalidate(f->v->host.ctx, WREP_WAL, start, sizeof no_page);

@@ -25,11 +25,11 @@
 #include <unistd.h>
 
 #include "base/alarm.h"
-#include "base/io.h"
 #include "sqlite/file_format.h"
 #include "sqlite/shm_mirror.h"
 #include "sqlite/vfs_file.h"
 #include "sqlite/wal_index.h"
+#include "whole.h"
 
 #define SHM_LOCK_BASE WREP_SHM_WRITE /* the byte of SQLite's lock 0 */
 #define SHM_WRITE 0
@@ -297,7 +297,7 @@ static int shm_extend(struct wrep_vfs *v, off_t was, off_t size)
 	if (v->mirror) { /* the mount refuses fallocate(2) for a -shm */
 		void *zeros = calloc(1, (size_t)(size - was));
 
-		r = zeros ? -wrep_write_all(v->shm_fd, zeros, (size_t)(size - was), (uint64_t)was)
+		r = zeros ? -rlog_write_all(v->shm_fd, zeros, (size_t)(size - was), (uint64_t)was)
 			  : ENOMEM;
 		free(zeros);
 	} else {

@@ -43,7 +43,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "base/bytes.h"
+#include "bytes.h"
 #include "walrepl.h"
 
 #define RESTARTS_MAX 255u /* few, so that a random salt does not pass for a restart */
@@ -86,7 +86,7 @@ static bool header_lags(const struct shm_header *h, uint32_t frames, const uint3
 	/* All frames were checkpointed and the log restarted, which the -wal itself will not show
 	 * before the next commit: walRestartHdr() adds 1 to the first salt. */
 	return h->max_frame > 0 ||
-	       wrep_get_be32((const uint8_t *)h->salt) != wrep_get_be32((const uint8_t *)salt) + 1;
+	       rlog_get_be32((const uint8_t *)h->salt) != rlog_get_be32((const uint8_t *)salt) + 1;
 }
 
 struct shm_head {
@@ -142,7 +142,7 @@ uint32_t wrep_wal_index_frames(const struct wrep_wal_index_head *head,
 static bool header_is_restarted(const struct shm_header *h, const uint32_t salt[2])
 {
 	const uint32_t restarts =
-		wrep_get_be32((const uint8_t *)h->salt) - wrep_get_be32((const uint8_t *)salt);
+		rlog_get_be32((const uint8_t *)h->salt) - rlog_get_be32((const uint8_t *)salt);
 
 	return !h->max_frame && h->salt[1] && restarts >= 1 && restarts <= RESTARTS_MAX;
 }

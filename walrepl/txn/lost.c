@@ -71,7 +71,8 @@ static bool bars(struct wrep *w, const char *name, pid_t tid, bool removes)
 			continue;
 		if (!tid) {
 			barred = true;
-			logs = rlog_allowance_take(&lost->lines, wrep_now_ms(), LINES_A_MINUTE);
+			logs = rlog_allowance_take(&lost->lines, wrep_now_ms(), LINES_A_MINUTE,
+						   RLOG_MINUTE_MS);
 		} else if (tid == lost->tid ||
 			   w->config.host.process_of(w->config.host_ctx, tid) == lost->process) {
 			barred = removes;

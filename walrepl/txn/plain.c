@@ -151,7 +151,7 @@ static int write_removed(const struct wrep_db *db, const struct wrep_write *w)
 		return -errno;
 	if (!w->bytes)
 		return ftruncate(fd, (off_t)size_after(w, (uint64_t)st.st_size)) < 0 ? -errno : 0;
-	return wrep_write_all(fd, w->bytes, w->len, offset_of(db, w, (uint64_t)st.st_size));
+	return rlog_write_all(fd, w->bytes, w->len, offset_of(db, w, (uint64_t)st.st_size));
 }
 
 static int write_overlay(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)

@@ -6,12 +6,12 @@
 #include <string.h>
 #include <sys/stat.h>
 #include "base/array.h"
-#include "base/io.h"
 #include "db/db.h"
 #include "pages/overlay.h"
 #include "pages/pagesum.h"
 #include "record/entry.h"
 #include "sqlite/file_format.h"
+#include "whole.h"
 
 /* With SQLITE_FCNTL_CHUNK_SIZE there may be a piece of a page behind the last one. db->lock held. */
 static bool ends_with_zeros(struct wrep_db *db, uint64_t file_size, uint32_t page_size)
@@ -168,7 +168,7 @@ bool wrep_overlay_restores(struct wrep_db *db)
 		uint64_t off = (uint64_t)(at - 1) * COMPARED_BYTES;
 		ssize_t len = wrep_overlay_read(db->overlay, fd, shown, COMPARED_BYTES, off);
 
-		if (len < 0 || wrep_read_some(fd, held, COMPARED_BYTES, off) != len ||
+		if (len < 0 || rlog_read_some(fd, held, COMPARED_BYTES, off) != len ||
 		    memcmp(shown, held, (size_t)len) != 0 || at == UINT32_MAX)
 			return false;
 	}

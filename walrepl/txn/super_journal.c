@@ -331,7 +331,7 @@ static int read_content(const struct wrep_file *f, char **out, size_t *len)
 	*out = calloc(1, *len);
 	if (!*out)
 		return -ENOMEM;
-	rc = wrep_read_exact(f->fd, *out, (size_t)st.st_size, 0);
+	rc = rlog_read_exact(f->fd, *out, (size_t)st.st_size, 0);
 	if (rc)
 		free(*out);
 	return rc;

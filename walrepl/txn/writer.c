@@ -80,7 +80,7 @@ static bool begins_commit(struct wrep_db *db, const struct wrep_write *w)
 	if (db->overlay)
 		wrep_overlay_read(db->overlay, w->file->fd, head, sizeof head, 0);
 	else
-		wrep_read_some(w->file->fd, head, sizeof head, 0);
+		rlog_read_some(w->file->fd, head, sizeof head, 0);
 	return wrep_db_counter(w->bytes) == wrep_db_counter(head) + 1;
 }
 
