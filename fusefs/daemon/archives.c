@@ -10,6 +10,7 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+#include "durable.h"
 #include "guarded.h"
 #include "node/log.h"
 #include "node/values.h"
@@ -144,21 +145,13 @@ json_t *fsd_archives_json(int state_fd)
 
 static int write_file(int state_fd, const json_t *list)
 {
-	const int flags = O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW;
-	int rv = 0, fd = openat(state_fd, NEW_FILE_NAME, flags, 0600);
+	const int fd = rlog_draft_open(state_fd, NEW_FILE_NAME);
 
 	if (fd < 0)
-		return -errno;
+		return fd;
 	errno = EIO;
-	if (json_dumpfd(list, fd, 0) || fsync(fd))
-		rv = -errno;
-	if (close(fd) && !rv)
-		rv = -errno;
-	if (!rv && (renameat(state_fd, NEW_FILE_NAME, state_fd, FILE_NAME) || fsync(state_fd)))
-		rv = -errno;
-	if (rv)
-		unlinkat(state_fd, NEW_FILE_NAME, 0);
-	return rv;
+	return rlog_draft_finish(state_fd, NEW_FILE_NAME, FILE_NAME, fd,
+				 json_dumpfd(list, fd, 0) ? -errno : 0);
 }
 
 static int save(int state_fd)

@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "whole.h"
 
 void fsd_mountinfo_unescape(char *field)
 {
@@ -71,35 +72,6 @@ bool fsd_mountinfo_parse(char *line, struct fsd_mountinfo *out)
 	       copy_field(out->source, sizeof(out->source), strtok_r(NULL, " ", &save));
 }
 
-/* All of it, to be freed; NULL with errno. */
-static char *read_all(int fd)
-{
-	size_t len = 0, room = 16384;
-	char *text = malloc(room), *more;
-	ssize_t n = 0;
-
-	if (lseek(fd, 0, SEEK_SET) < 0) {
-		free(text);
-		return NULL;
-	}
-	while (text && (n = read(fd, text + len, room - 1 - len)) > 0) {
-		len += (size_t)n;
-		if (room - len > 4096)
-			continue;
-		more = realloc(text, room *= 2);
-		if (!more)
-			free(text);
-		text = more;
-	}
-	if (text && n < 0) {
-		free(text);
-		return NULL;
-	}
-	if (text)
-		text[len] = '\0';
-	return text;
-}
-
 static bool is_made_from(const char *template, const char *path)
 {
 	const size_t len = strlen(template), common = len - strlen("XXXXXX");
@@ -136,13 +108,15 @@ static int search(int fd, const struct query *q, struct fsd_mountinfo *out)
 {
 	const int table = fd < 0 ? fsd_mountinfo_open() : fd;
 	struct fsd_mountinfo m;
-	char *text, *rest, *line;
+	char *text = NULL, *rest, *line;
+	ssize_t len;
 	int count;
 
 	if (table < 0)
 		return table;
-	text = rest = read_all(table);
-	count = text ? 0 : -errno;
+	len = lseek(table, 0, SEEK_SET) < 0 ? -errno : rlog_stream_read_all(table, SIZE_MAX, &text);
+	count = len < 0 ? (int)len : 0;
+	rest = text;
 	while ((line = strsep(&rest, "\n"))) {
 		if (fsd_mountinfo_parse(line, &m) && matches(&m, q)) {
 			*out = m;

@@ -26,7 +26,9 @@
 #include <sys/random.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "durable.h"
 #include "node/text.h"
+#include "whole.h"
 
 #define VERSION 1
 #define FILE_MAX 4096
@@ -139,31 +141,15 @@ int fsd_identity_read(int state_fd, struct fsd_identity *out, char errmsg[FSD_ER
 	return 0;
 }
 
-/* All of `text` into a file of its own, then over the name, so that a crash leaves the old one or
- * the new one. */
 static int replace(int state_fd, const char *text)
 {
-	static const char temp[] = FSD_NODE_FILE ".new";
-	size_t len = strlen(text);
-	int rv = 0;
-	int fd =
-		openat(state_fd, temp, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
+	static const char draft[] = FSD_NODE_FILE ".new";
+	const int fd = rlog_draft_open(state_fd, draft);
 
 	if (fd < 0)
-		return -errno;
-	if (write(fd, text, len) != (ssize_t)len)
-		rv = errno ? -errno : -ENOSPC;
-	if (!rv && (fchmod(fd, 0600) || fsync(fd)))
-		rv = -errno;
-	if (close(fd) && !rv)
-		rv = -errno;
-	if (!rv && renameat(state_fd, temp, state_fd, FSD_NODE_FILE))
-		rv = -errno;
-	if (rv) {
-		unlinkat(state_fd, temp, 0);
-		return rv;
-	}
-	return fsync(state_fd) ? -errno : 0;
+		return fd;
+	return rlog_draft_finish(state_fd, draft, FSD_NODE_FILE, fd,
+				 fchmod(fd, 0600) ? -errno : rlog_write_all(fd, text, strlen(text), 0));
 }
 
 int fsd_identity_write(int state_fd, const struct fsd_identity *identity,

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "whole.h"
 
 #define NO_BREAK_SPACE "\xc2\xa0"
 #define UTF8_MARK "\xef\xbb\xbf"
@@ -132,22 +133,11 @@ static int normalize(char *text, size_t len)
 
 int fsd_text_read(int fd, size_t max_bytes, char **out)
 {
-	char *text = malloc(max_bytes + 1);
-	int rv = text ? 0 : -ENOMEM;
-	size_t len = 0;
+	char *text = NULL;
+	const ssize_t got = rlog_stream_read_all(fd, max_bytes, &text);
+	size_t len = got < 0 ? 0 : (size_t)got;
+	int rv = got < 0 ? (int)got : 0;
 
-	while (!rv) {
-		const ssize_t got = read(fd, text + len, max_bytes + 1 - len);
-
-		if (!got)
-			break;
-		if (got > 0)
-			len += (size_t)got;
-		else if (errno != EINTR)
-			rv = -errno;
-		if (len > max_bytes)
-			rv = -EFBIG;
-	}
 	if (!rv && len >= 2 && (!memcmp(text, "\xff\xfe", 2) || !memcmp(text, "\xfe\xff", 2)))
 		rv = convert_utf16(&text, &len);
 	if (!rv)

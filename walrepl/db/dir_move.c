@@ -17,6 +17,7 @@
 #include "db/local_table.h"
 #include "db/state_files.h"
 #include "db/stray.h"
+#include "durable.h"
 #include "sqlite/names.h"
 
 #define NOTE "renaming"
@@ -32,22 +33,11 @@ struct note {
 
 int wrep_dir_move_note(struct wrep *w, const struct wrep_move *m, uint64_t index)
 {
-	const int state_fd = w->config.state_fd;
 	char text[NOTE_BYTES_MAX + 1];
-	int rc, len = snprintf(text, sizeof(text), "%" PRIu64 "%c%s%c%s", index, '\0', m->from,
-			       '\0', m->to);
-	int fd = openat(state_fd, NOTE "~", O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW,
-			0600);
+	const int len = snprintf(text, sizeof(text), "%" PRIu64 "%c%s%c%s", index, '\0', m->from,
+				 '\0', m->to);
 
-	if (fd < 0)
-		return -errno;
-	rc = rlog_write_all(fd, text, (size_t)len + 1, 0);
-	if (!rc && fsync(fd) < 0)
-		rc = -errno;
-	close(fd);
-	if (!rc && (renameat(state_fd, NOTE "~", state_fd, NOTE) < 0 || fsync(state_fd) < 0))
-		rc = -errno;
-	return rc;
+	return rlog_replace_file(w->config.state_fd, NOTE "~", NOTE, text, (size_t)len + 1);
 }
 
 static int forget(struct wrep *w)
