@@ -6,11 +6,11 @@
 #ifndef RAFTLOG_CURSOR_H
 #define RAFTLOG_CURSOR_H
 
-#include <endian.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
+#include "bytes.h"
 
 struct writer {
 	uint8_t *at;
@@ -23,22 +23,19 @@ static inline void put8(struct writer *w, uint8_t v)
 
 static inline void put16(struct writer *w, uint16_t v)
 {
-	v = htole16(v);
-	memcpy(w->at, &v, sizeof v);
+	rlog_put16(w->at, v);
 	w->at += sizeof v;
 }
 
 static inline void put32(struct writer *w, uint32_t v)
 {
-	v = htole32(v);
-	memcpy(w->at, &v, sizeof v);
+	rlog_put32(w->at, v);
 	w->at += sizeof v;
 }
 
 static inline void put64(struct writer *w, uint64_t v)
 {
-	v = htole64(v);
-	memcpy(w->at, &v, sizeof v);
+	rlog_put64(w->at, v);
 	w->at += sizeof v;
 }
 
@@ -72,26 +69,26 @@ static inline uint8_t get8(struct reader *r)
 
 static inline uint16_t get16(struct reader *r)
 {
-	uint16_t v;
+	uint8_t bytes[2];
 
-	take(r, &v, sizeof v);
-	return le16toh(v);
+	take(r, bytes, sizeof bytes);
+	return rlog_get16(bytes);
 }
 
 static inline uint32_t get32(struct reader *r)
 {
-	uint32_t v;
+	uint8_t bytes[4];
 
-	take(r, &v, sizeof v);
-	return le32toh(v);
+	take(r, bytes, sizeof bytes);
+	return rlog_get32(bytes);
 }
 
 static inline uint64_t get64(struct reader *r)
 {
-	uint64_t v;
+	uint8_t bytes[8];
 
-	take(r, &v, sizeof v);
-	return le64toh(v);
+	take(r, bytes, sizeof bytes);
+	return rlog_get64(bytes);
 }
 
 #endif

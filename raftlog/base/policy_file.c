@@ -10,13 +10,14 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <libgen.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+#include "durable.h"
+#include "scope.h"
 
 #define LINE_BYTES 128
 
@@ -88,61 +89,20 @@ static int parse(const char *text, struct rlog_policy *out)
 
 int rlog_policy_read(const char *path, struct rlog_policy *out)
 {
-	const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	AUTO_CLOSE const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 	char text[LINE_BYTES] = "";
-	int rv;
 
 	*out = (struct rlog_policy){0};
 	if (fd < 0)
 		return errno == ENOENT ? 0 : -errno;
-	rv = read(fd, text, sizeof text - 1) < 0 ? -errno : parse(text, out);
-	close(fd);
-	return rv;
-}
-
-static int write_new(const char *path, struct rlog_policy policy)
-{
-	const int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
-	char line[LINE_BYTES];
-	const size_t len = print(policy, line);
-	ssize_t written;
-	int rv = 0;
-
-	if (fd < 0)
-		return -errno;
-	written = write(fd, line, len);
-	if (written >= 0 && (size_t)written < len)
-		rv = -ENOSPC;
-	else if (written < 0 || fsync(fd) != 0)
-		rv = -errno;
-	if (close(fd) != 0 && rv == 0)
-		rv = -errno;
-	return rv;
-}
-
-/* Overwrites `path`. */
-static int sync_parent(char *path)
-{
-	const int fd = open(dirname(path), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	const int rv = fd < 0 || fsync(fd) != 0 ? -errno : 0;
-
-	if (fd >= 0)
-		close(fd);
-	return rv;
+	return read(fd, text, sizeof text - 1) < 0 ? -errno : parse(text, out);
 }
 
 int rlog_policy_write(const char *path, struct rlog_policy policy)
 {
-	char aside[PATH_MAX];
-	int rv;
+	char draft[PATH_MAX], line[LINE_BYTES];
 
-	if (snprintf(aside, sizeof aside, "%s.new", path) >= (int)sizeof aside)
+	if (snprintf(draft, sizeof draft, "%s.new", path) >= (int)sizeof draft)
 		return -ENAMETOOLONG;
-	rv = write_new(aside, policy);
-	if (rv == 0 && rename(aside, path) != 0)
-		rv = -errno;
-	if (rv == 0)
-		return sync_parent(aside);
-	unlink(aside);
-	return rv;
+	return rlog_replace_file(AT_FDCWD, draft, path, line, print(policy, line));
 }

@@ -2,25 +2,25 @@
 #include "token.h"
 
 #include <assert.h>
-#include <endian.h>
 #include <inttypes.h>
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 #include <stdio.h>
 #include <string.h>
+#include "bytes.h"
 
 void rlog_token_make(uint64_t cluster_id, uint32_t node, uint32_t expires, struct rlog_token *out)
 {
 	static const char purpose[] = "dqlitefs member token";
-	const uint64_t key = htole64(cluster_id);
-	uint8_t said[sizeof purpose + 8], proof[EVP_MAX_MD_SIZE];
+	uint8_t key[8], said[sizeof purpose + 8], proof[EVP_MAX_MD_SIZE];
 	unsigned len = 0;
 
 	memcpy(said, purpose, sizeof purpose);
-	memcpy(said + sizeof purpose, &(uint32_t){htole32(node)}, 4);
-	memcpy(said + sizeof purpose + 4, &(uint32_t){htole32(expires)}, 4);
-	if (HMAC(EVP_sha256(), &key, sizeof key, said, sizeof said, proof, &len) == NULL)
+	rlog_put32(said + sizeof purpose, node);
+	rlog_put32(said + sizeof purpose + 4, expires);
+	rlog_put64(key, cluster_id);
+	if (HMAC(EVP_sha256(), key, sizeof key, said, sizeof said, proof, &len) == NULL)
 		assert(!"HMAC-SHA-256 is there");
 	out->node = node;
 	out->expires = expires;

@@ -81,7 +81,7 @@ static void log_refusal(struct rlog_net *net, const struct rlog_message *m, enum
 	}
 	if (m->hello.cluster_id == 0) /* a node that looks for its cluster */
 		return;
-	if (!rlog_net_may_log(net, &net->logged_ms))
+	if (!rlog_net_may_log(net, &net->lines))
 		return;
 	rlog_net_line(net, 'W', "refused a connection %s node=%08llx address=%s",
 		      answer == RLOG_ANSWER_OTHER_CLUSTER
@@ -408,7 +408,7 @@ static void accept_done(struct rlog_op *op, int result)
 	if (result < 0 && result != -ECONNABORTED && result != -EINTR && result != -EAGAIN) {
 		/* The kernel keeps who waits, and would say the same again at once. */
 		net->accept_ms = net->now + SHORTAGE_MS;
-		if (rlog_net_may_log(net, &net->shortage_logged_ms))
+		if (rlog_net_may_log(net, &net->shortage_lines))
 			rlog_net_line(
 				net, 'W',
 				"cannot accept connections from other nodes error=\"%s\": raise "

@@ -31,8 +31,8 @@ struct rlog_link {
 	uint64_t at_once_ms; /* when it was last dialled as soon as it broke */
 	unsigned backoff_ms;
 	unsigned hang_ups;	   /* greetings in a row that it closed without an answer */
-	uint64_t logged_ms;	   /* that it cannot be reached */
-	uint64_t answer_logged_ms; /* that it answers, and is not the member that it was */
+	struct rlog_allowance lines;	    /* that it cannot be reached */
+	struct rlog_allowance answer_lines; /* that it answers, and is not the member that it was */
 };
 
 #define PROFILES_MAX (RLOG_MEMBERS_MAX + 8)
@@ -59,13 +59,13 @@ struct rlog_net {
 	struct rlog_op accept_op, stop_op;
 	bool accepting, stopping;
 	uint64_t accept_ms; /* no connection is being accepted before; 0: one is */
-	uint64_t shortage_logged_ms;
-	uint64_t logged_ms; /* refusals of strangers */
+	struct rlog_allowance shortage_lines;
+	struct rlog_allowance lines; /* refusals of strangers */
 	struct {
 		uint64_t count, untold; /* connections; of them those that no line tells of yet */
-		uint64_t logged_ms;
+		struct rlog_allowance lines;
 	} refusals;
-	uint64_t older_logged_ms; /* refusals of nodes of older versions, or of this one */
+	struct rlog_allowance older_lines; /* refusals of nodes of older versions, or of this one */
 
 	/* hosts that `peers` name */
 	struct sockaddr_storage named[RLOG_MEMBERS_MAX];

@@ -23,7 +23,7 @@ bool rlog_net_reads_enough(const struct rlog_net *net, const struct rlog_message
 void rlog_net_line_older(struct rlog_net *net, uint64_t id, const char *address,
 			 const struct rlog_message *m)
 {
-	if (rlog_net_may_log(net, &net->older_logged_ms))
+	if (rlog_net_may_log(net, &net->older_lines))
 		rlog_net_line(net, 'W',
 			      "refused a node of an older version, which does not read this log: "
 			      "upgrade that node node=%08llx address=%s reads=%u level=%u",
@@ -34,7 +34,7 @@ void rlog_net_line_older(struct rlog_net *net, uint64_t id, const char *address,
 void rlog_net_line_too_old(struct rlog_net *net, uint64_t id, const char *address,
 			   const struct rlog_message *m)
 {
-	if (rlog_net_may_log(net, &net->older_logged_ms))
+	if (rlog_net_may_log(net, &net->older_lines))
 		rlog_net_line(
 			net, 'W',
 			"refused by a member: its log has entries of a newer format than this "

@@ -9,8 +9,6 @@
 #include <sys/socket.h>
 #include "net/inside.h"
 
-#define LOG_INTERVAL_MS 60000
-
 void rlog_net_line(const struct rlog_net *net, char level, const char *format, ...)
 {
 	const struct rlog_net_owner *owner = &net->config.owner;
@@ -23,12 +21,9 @@ void rlog_net_line(const struct rlog_net *net, char level, const char *format, .
 	owner->log(owner->ctx, level, line);
 }
 
-bool rlog_net_may_log(const struct rlog_net *net, uint64_t *logged_ms)
+bool rlog_net_may_log(const struct rlog_net *net, struct rlog_allowance *lines)
 {
-	if (*logged_ms != 0 && net->now - *logged_ms < LOG_INTERVAL_MS)
-		return false;
-	*logged_ms = net->now;
-	return true;
+	return rlog_allowance_take(lines, net->now, 1, RLOG_MINUTE_MS);
 }
 
 /* Where the other end of `fd` is; it may be the signal of a handshake, which knows no host. */
@@ -52,7 +47,7 @@ void rlog_net_refuse(struct rlog_net *net, int fd, uint64_t id, const char *why)
 
 	net->refusals.count++;
 	net->refusals.untold++;
-	if (!rlog_net_may_log(net, &net->refusals.logged_ms))
+	if (!rlog_net_may_log(net, &net->refusals.lines))
 		return;
 	rlog_net_line(net, 'W', "closed a connection: %s host=%s node=%08llx times=%llu", why,
 		      host_of(fd, host), (unsigned long long)id,

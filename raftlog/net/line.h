@@ -6,9 +6,8 @@
 
 void rlog_net_line(const struct rlog_net *net, char level, const char *format, ...)
 	__attribute__((format(printf, 3, 4)));
-/* One line now and then, not one per attempt: may there be one, when the last was at `*logged_ms` (0: none
- * was)? It is now, then. */
-bool rlog_net_may_log(const struct rlog_net *net, uint64_t *logged_ms);
+/* Allows one line a minute. */
+bool rlog_net_may_log(const struct rlog_net *net, struct rlog_allowance *lines);
 /* The connection `fd`, of node `id` by its own word (0: it said none), is closed for what it did. That is counted;
  * one line a minute says how often, and tells of the last. */
 void rlog_net_refuse(struct rlog_net *net, int fd, uint64_t id, const char *why);

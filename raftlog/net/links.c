@@ -94,7 +94,7 @@ static void link_connected(struct rlog_conn *c, int result)
 	if (result != 0) {
 		c->link->hang_ups = 0;
 		look_whether_gone(c->link);
-		if (c->link->id != 0 && rlog_net_may_log(c->net, &c->link->logged_ms))
+		if (c->link->id != 0 && rlog_net_may_log(c->net, &c->link->lines))
 			rlog_net_line(c->net, 'W', "cannot reach node=%08llx address=%s: %s",
 				      (unsigned long long)c->link->id, place_of(c->link),
 				      strerror(-result));
@@ -139,7 +139,7 @@ static bool is_removed(struct rlog_conn *c, const struct rlog_message *m)
 	if (m->welcome.answer != RLOG_ANSWER_NO_MEMBER || m->welcome.from != link->id)
 		return false;
 	net->removed = net->removed || link->unknown_there;
-	if (link->unknown_there && rlog_net_may_log(net, &link->answer_logged_ms))
+	if (link->unknown_there && rlog_net_may_log(net, &link->answer_lines))
 		rlog_net_line(net, 'W',
 			      "this node was removed from the cluster, and receives no updates: "
 			      "unmount it, or mount it again with --join %s to add it",
@@ -178,7 +178,7 @@ static void welcomed(struct rlog_conn *c, const struct rlog_message *m)
 	if (one_is_older(c, m) || is_removed(c, m))
 		return;
 	if (m->welcome.answer != RLOG_ANSWER_OK || m->welcome.from != link->id) {
-		if (rlog_net_may_log(net, &link->answer_logged_ms))
+		if (rlog_net_may_log(net, &link->answer_lines))
 			rlog_net_line(
 				net, 'W', "%s address=%s expected=%08llx found=%08llx",
 				m->welcome.cluster_id != net->config.self.cluster_id &&
@@ -202,7 +202,8 @@ static void welcomed(struct rlog_conn *c, const struct rlog_message *m)
 	link->up = true;
 	link->lost = link->refused = link->unknown_there = false;
 	link->backoff_ms = BACKOFF_MIN_MS;
-	link->logged_ms = link->answer_logged_ms = 0;
+	link->lines = (struct rlog_allowance){0};
+	link->answer_lines = (struct rlog_allowance){0};
 	net->config.owner.reads(net->config.owner.ctx, link->id, link->address, m->reads);
 	net->config.owner.changed(net->config.owner.ctx);
 	net->config.owner.room(net->config.owner.ctx, link->id);
@@ -240,7 +241,7 @@ static void count_hang_up(struct rlog_conn *c)
 	if (c->state != CONN_GREETING || c->reads != 0 || link->id == 0 ||
 	    net->now >= c->greet_until_ms || ++link->hang_ups < HANG_UPS_TO_LOG)
 		return;
-	if (rlog_net_may_log(net, &link->answer_logged_ms))
+	if (rlog_net_may_log(net, &link->answer_lines))
 		rlog_net_line(net, 'W',
 			      "a member hangs up without an answer: mount both nodes with the same "
 			      "--secret or --tls node=%08llx address=%s",
@@ -346,7 +347,7 @@ static void resolve_done(struct rlog_job *job)
 		if (j->result == 0 && strcmp(place_of(link), j->address) == 0) {
 			dial_address(link, &j->found, j->len);
 		} else {
-			if (j->result != 0 && rlog_net_may_log(link->net, &link->logged_ms))
+			if (j->result != 0 && rlog_net_may_log(link->net, &link->lines))
 				rlog_net_line(link->net, 'W',
 					      "cannot resolve node=%08llx address=%s",
 					      (unsigned long long)link->id, place_of(link));

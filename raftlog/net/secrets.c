@@ -18,6 +18,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include "bytes.h"
 #include "guarded.h"
 
 #define NAME_LABEL "dqlitefs psk identity 1"
@@ -138,12 +139,8 @@ void rlog_secrets_state(struct rlog_secrets *s, struct rlog_tls_state *out)
 	pthread_mutex_lock(&s->lock);
 	follow_source(s);
 	out->secret_count = s->count;
-	for (unsigned i = 0; i < s->count; i++) {
-		const uint8_t *name = s->keys[s->count - 1 - i].name;
-
-		out->fingerprints[i] = (uint32_t)name[0] << 24 | (uint32_t)name[1] << 16 |
-				       (uint32_t)name[2] << 8 | name[3];
-	}
+	for (unsigned i = 0; i < s->count; i++)
+		out->fingerprints[i] = rlog_get_be32(s->keys[s->count - 1 - i].name);
 	memcpy(out->secret_warning, s->warning, sizeof s->warning);
 	pthread_mutex_unlock(&s->lock);
 }

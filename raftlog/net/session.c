@@ -49,11 +49,9 @@ static bool has_vanished(const struct rlog_session *s, int result)
 static void log_failure(struct rlog_session *s, const char *why)
 {
 	struct rlog_tls *tls = s->tls;
-	uint64_t last = atomic_load(&tls->logged_ms), now = rlog_clock_ms();
 	char host[INET6_ADDRSTRLEN] = "?", line[512];
 
-	if ((last != 0 && now - last < LOG_INTERVAL_MS) ||
-	    !atomic_compare_exchange_strong(&tls->logged_ms, &last, now))
+	if (!rlog_allowance_take(&tls->lines, rlog_clock_ms(), 1, LOG_INTERVAL_MS))
 		return;
 	inet_ntop(s->peer.ss_family,
 		  s->peer.ss_family == AF_INET

@@ -2,6 +2,7 @@
 #ifndef RAFTLOG_NET_TRUST_H
 #define RAFTLOG_NET_TRUST_H
 
+#include "allowance.h"
 #include "net/credentials.h"
 #include "net/secrets.h"
 
@@ -14,7 +15,7 @@ struct rlog_tls {
 	void (*log)(void *ctx, char level, const char *line);
 	void *ctx;
 
-	_Atomic uint64_t logged_ms;
+	struct rlog_allowance lines;
 	_Atomic uint64_t refused;
 };
 

@@ -13,33 +13,13 @@
 #include <unistd.h>
 #include "base/address.h"
 #include "base/configuration.h"
+#include "durable.h"
 #include "log/open.h"
 
 static int fail(char errmsg[RLOG_ERRMSG_SIZE], int error, const char *what, const char *path)
 {
 	snprintf(errmsg, RLOG_ERRMSG_SIZE, "%s %.150s: %s", what, path, strerror(-error));
 	return error;
-}
-
-int rlog_directory_sync_parent(const char *path)
-{
-	char parent[4096];
-	char *slash;
-	int fd, rv = 0;
-
-	snprintf(parent, sizeof parent, "%s", path);
-	slash = strrchr(parent, '/');
-	if (slash == NULL)
-		strcpy(parent, ".");
-	else
-		slash[slash == parent ? 1 : 0] = 0;
-	fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (fd < 0)
-		return -errno;
-	if (fsync(fd) != 0)
-		rv = -errno;
-	close(fd);
-	return rv;
 }
 
 int rlog_directory_remove(const char *path)
@@ -104,7 +84,7 @@ static int make_log(const char *path, uint64_t id, uint64_t cluster_id,
 		rlog_directory_remove(aside);
 		return rv;
 	}
-	rv = rlog_directory_sync_parent(path);
+	rv = rlog_sync_parent(AT_FDCWD, path);
 	if (rv != 0)
 		return fail(errmsg, rv, "cannot sync the directory of", path);
 	return 0;

@@ -44,6 +44,7 @@
 #include <unistd.h>
 #include "base/address.h"
 #include "base/configuration.h"
+#include "durable.h"
 #include "log/compact.h"
 #include "log/meta.h"
 #include "log/open.h"
@@ -247,7 +248,7 @@ int rlog_new_cluster_prepare(const char *dir, const struct rlog_new_cluster_opti
 		return failed(errmsg, err, "remove what an earlier attempt left");
 	err = prepare(&n, opt, errmsg);
 	if (err == 0) {
-		err = rlog_directory_sync_parent(dir);
+		err = rlog_sync_parent(AT_FDCWD, dir);
 		if (err < 0)
 			failed(errmsg, err, "sync the new raft log");
 	}
@@ -280,10 +281,10 @@ static int swap(const struct names *n)
 	if (rename(n->dir, n->old) && errno != ENOENT)
 		return -errno;
 	/* In this order also on disk: the second would fail where the first had not happened. */
-	err = rlog_directory_sync_parent(n->dir);
+	err = rlog_sync_parent(AT_FDCWD, n->dir);
 	if (err == 0 && rename(n->aside, n->dir))
 		err = -errno;
-	return err ? err : rlog_directory_sync_parent(n->dir);
+	return err ? err : rlog_sync_parent(AT_FDCWD, n->dir);
 }
 
 int rlog_new_cluster_finish(const char *dir, uint64_t new_cluster_id, char errmsg[RLOG_ERRMSG_SIZE])
@@ -306,7 +307,7 @@ int rlog_new_cluster_finish(const char *dir, uint64_t new_cluster_id, char errms
 	}
 	err = rlog_directory_remove(n.old);
 	if (err == 0)
-		err = rlog_directory_sync_parent(dir);
+		err = rlog_sync_parent(AT_FDCWD, dir);
 	return err < 0 ? failed(errmsg, err, "remove the old raft log") : 0;
 }
 

@@ -13,6 +13,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "whole.h"
 
 #if __BYTE_ORDER__ != __ORDER_LITTLE_ENDIAN__
 #error "page hashes are stored as they are in memory: little-endian"
@@ -63,11 +64,9 @@ int wrep_sumfile_write(int state_fd, uint64_t id, struct wrep_pagesum *sum, pthr
 	if (fd < 0)
 		return -errno;
 	while (!rc && (n = take_block(sum, lock, &block, hashes))) {
-		size_t len = n * sizeof *hashes;
-		ssize_t done = pwrite(fd, hashes, len, (off_t)block * WREP_SUM_BLOCK * 8);
-
-		if (done != (ssize_t)len) {
-			rc = done < 0 ? -errno : -ENOSPC;
+		rc = rlog_write_all(fd, hashes, n * sizeof *hashes,
+				    (uint64_t)block * sizeof hashes);
+		if (rc) {
 			pthread_mutex_lock(lock);
 			wrep_pagesum_mark(sum, block * WREP_SUM_BLOCK + 1);
 			pthread_mutex_unlock(lock);
@@ -98,9 +97,9 @@ int wrep_sumfile_sync(int fd, struct wrep_pagesum *sum, pthread_mutex_t *lock)
 
 int wrep_sumfile_load(int state_fd, uint64_t id, uint32_t page_count, uint64_t **out)
 {
-	size_t len = (size_t)page_count * sizeof **out, got = 0;
 	char name[NAME_SIZE];
-	int fd, rc = 0;
+	ssize_t got;
+	int fd;
 
 	*out = NULL;
 	if (!page_count)
@@ -112,23 +111,13 @@ int wrep_sumfile_load(int state_fd, uint64_t id, uint32_t page_count, uint64_t *
 	fd = openat(state_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 	if (fd < 0)
 		return errno == ENOENT ? 0 : -errno;
-	while (got < len) {
-		ssize_t n = pread(fd, (char *)*out + got, len - got, (off_t)got);
-
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0)
-			rc = -errno;
-		if (n <= 0)
-			break;
-		got += (size_t)n;
-	}
+	got = rlog_read_some(fd, *out, (size_t)page_count * sizeof **out, 0);
 	close(fd);
-	if (rc) {
-		free(*out);
-		*out = NULL;
-	}
-	return rc;
+	if (got >= 0)
+		return 0;
+	free(*out);
+	*out = NULL;
+	return (int)got;
 }
 
 int wrep_sumfile_remove(int state_fd, uint64_t id)

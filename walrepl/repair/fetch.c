@@ -51,6 +51,7 @@
 #include "db/shm.h"
 #include "db/state_files.h"
 #include "db/table.h"
+#include "durable.h"
 #include "inspect.h"
 #include "pages/pagesum.h"
 #include "record/manifest.h"
@@ -106,13 +107,6 @@ static int set_mark(struct wrep *w)
 	return fsync(w->config.state_fd) < 0 ? -errno : 0;
 }
 
-static int remove_mark(struct wrep *w)
-{
-	if (unlinkat(w->config.state_fd, MARK, 0) < 0 && errno != ENOENT)
-		return -errno;
-	return fsync(w->config.state_fd) < 0 ? -errno : 0;
-}
-
 static unsigned voters(const struct rlog_status *status)
 {
 	unsigned n = 0;
@@ -151,9 +145,7 @@ static int sync_dirs(struct wrep *w, const struct wrep_manifest *m)
 		int fd = openat(w->config.data_fd, m->dirs[i].path,
 				O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
 
-		rc = fd < 0 || fsync(fd) < 0 ? -errno : 0;
-		if (fd >= 0)
-			close(fd);
+		rc = fd < 0 ? -errno : rlog_sync_and_close(fd, 0);
 	}
 	return rc;
 }
@@ -266,7 +258,7 @@ static int fetch_all(struct wrep_fetch *f)
 					   : rlog_install(w->log, image, ours);
 	}
 	if (!rc)
-		rc = remove_mark(w);
+		rc = rlog_remove_file(w->config.state_fd, MARK);
 	if (!rc) {
 		rc = wrep_restore(w, &m, m.redo_until);
 		if (!rc) {

@@ -354,20 +354,13 @@ static int send_end(struct wrep_page_server *o)
 static void log_end(struct wrep_page_server *o, int error)
 {
 	struct wrep *w = o->w;
-	unsigned held_back;
-	bool may;
 
-	pthread_mutex_lock(&w->lock);
-	may = rlog_allowance_take(&w->broken_lines, rlog_clock_ms(), LINES_A_MINUTE,
-				  RLOG_MINUTE_MS);
-	held_back = w->broken_lines.held_back;
-	if (may)
-		w->broken_lines.held_back = 0;
-	pthread_mutex_unlock(&w->lock);
-	if (may)
-		wrep_logf(w, 'W', "a snapshot transfer to a peer was interrupted node=%08llx "
-				  "error=\"%s\" held_back=%u",
-			  (unsigned long long)o->from, strerror(-error), held_back);
+	if (rlog_allowance_take(&w->broken_lines, rlog_clock_ms(), LINES_A_MINUTE, RLOG_MINUTE_MS))
+		wrep_logf(w, 'W',
+			  "a snapshot transfer to a peer was interrupted node=%08llx "
+			  "error=\"%s\" held_back=%u",
+			  (unsigned long long)o->from, strerror(-error),
+			  rlog_allowance_held_back(&w->broken_lines));
 }
 
 static void *offer_main(void *arg)

@@ -22,6 +22,7 @@
 #include "bytes.h"
 #include "db/directory.h"
 #include "db/state_files.h"
+#include "durable.h"
 #include "sqlite/names.h"
 #include "whole.h"
 
@@ -37,11 +38,8 @@ static int append(int state_fd, const uint8_t *bytes, size_t len, uint64_t at)
 
 	if (fd < 0)
 		return -errno;
-	rc = rlog_write_all(fd, bytes, len, at);
-	if (!rc && (fsync(fd) < 0 || (!at && fsync(state_fd) < 0)))
-		rc = -errno;
-	close(fd);
-	return rc;
+	rc = rlog_sync_and_close(fd, rlog_write_all(fd, bytes, len, at));
+	return rc || at ? rc : rlog_sync_parent(state_fd, NOTES);
 }
 
 int wrep_rename_notes_add(struct wrep_rename_notes *notes, int state_fd,
@@ -74,9 +72,7 @@ void wrep_rename_notes_outdate(struct wrep_rename_notes *notes, int state_fd, ui
 
 int wrep_rename_notes_discard(int state_fd)
 {
-	if (unlinkat(state_fd, NOTES, 0) < 0 && errno != ENOENT)
-		return -errno;
-	return fsync(state_fd) < 0 ? -errno : 0;
+	return rlog_remove_file(state_fd, NOTES);
 }
 
 /* ---- after a restart --------------------------------------------------------------------------- */
@@ -95,22 +91,6 @@ static size_t parse(const uint8_t *bytes, size_t left, struct wrep_rename_note *
 	return wrep_names_path_valid(out->name, len - HEAD_BYTES - 1) ? len : 0;
 }
 
-static int sync_parent(int data_fd, const char *name)
-{
-	const char *slash = strrchr(name, '/');
-	char parent[WREP_PATH_MAX + 1] = ".";
-	int fd, rc;
-
-	if (slash)
-		snprintf(parent, sizeof parent, "%.*s", (int)(slash - name), name);
-	fd = wrep_dir_open(data_fd, parent);
-	if (fd < 0)
-		return fd;
-	rc = fsync(fd) < 0 ? -errno : 0;
-	close(fd);
-	return rc;
-}
-
 static int take_back(int data_fd, int state_fd, const struct wrep_rename_note *note)
 {
 	char moved[WREP_MOVED_SIZE];
@@ -127,7 +107,7 @@ static int take_back(int data_fd, int state_fd, const struct wrep_rename_note *n
 		return 0;
 	if (renameat(data_fd, note->name, state_fd, moved) < 0 || fsync(state_fd) < 0)
 		return -errno;
-	return sync_parent(data_fd, note->name);
+	return rlog_sync_parent(data_fd, note->name);
 }
 
 static int undo_all(int data_fd, int state_fd, const uint8_t *bytes, size_t len,

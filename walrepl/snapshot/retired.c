@@ -11,6 +11,7 @@
 #include "base/wrep.h"
 #include "db/files.h"
 #include "db/table.h"
+#include "durable.h"
 #include "record/entry.h"
 #include "sqlite/names.h"
 #include "whole.h"
@@ -58,13 +59,11 @@ static int note_created(void *ctx, const struct rlog_kept *entry)
 
 static int sync_notes(struct wrep *w)
 {
-	int fd = openat(w->config.state_fd, NOTES, O_RDONLY | O_CLOEXEC | O_NOFOLLOW), rc;
+	int fd = openat(w->config.state_fd, NOTES, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 
 	if (fd < 0)
 		return errno == ENOENT ? 0 : -errno;
-	rc = fsync(fd) < 0 ? -errno : 0;
-	close(fd);
-	return rc;
+	return rlog_sync_and_close(fd, 0);
 }
 
 void wrep_retired_note_log(struct wrep *w, uint64_t names_index)

@@ -14,24 +14,14 @@
 int wrep_vfs_read(sqlite3_file *file, void *buf, int len, sqlite3_int64 off)
 {
 	struct wrep_vfs_file *f = (struct wrep_vfs_file *)file;
-	char *p = buf;
+	const ssize_t got = rlog_read_some(f->fd, buf, (size_t)len, (uint64_t)off);
 
-	while (len > 0) {
-		ssize_t n = pread(f->fd, p, (size_t)len, off);
-
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0)
-			return wrep_vfs_fails(f->v, "pread", errno, SQLITE_IOERR_READ);
-		if (n == 0) {
-			memset(p, 0, (size_t)len);
-			return wrep_vfs_fails(f->v, "pread", 0, SQLITE_IOERR_SHORT_READ);
-		}
-		p += n;
-		len -= (int)n;
-		off += n;
-	}
-	return SQLITE_OK;
+	if (got < 0)
+		return wrep_vfs_fails(f->v, "pread", (int)-got, SQLITE_IOERR_READ);
+	if (got == len)
+		return SQLITE_OK;
+	memset((char *)buf + got, 0, (size_t)(len - got));
+	return wrep_vfs_fails(f->v, "pread", 0, SQLITE_IOERR_SHORT_READ);
 }
 
 #define WAL_GROWTH (1 << 20)
