@@ -1,3 +1,5 @@
+#include "daemon/notes.h"
+
 #include <string.h>
 #include "bytes.h"
 
