@@ -10,8 +10,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include "delegation/flock_claims.h"
-#include "delegation/flock_leader.h"
+#include "delegation/flock.h"
 
 #define NODES 3
 #define CLAIMS 3

@@ -7,7 +7,6 @@
 #include <cmocka.h>
 
 #include "fresh/confirmations.h"
-#include "fresh/lessor.h"
 
 enum { READER = 2, DB = 7, PATIENCE_MS = 450, LEASE_MS = 500, LIMIT_MS = 750, WAITS = 8 };
 

@@ -7,8 +7,176 @@
 #include <stdlib.h>
 #include <string.h>
 #include "base/array.h"
-#include "delegation/turn.h"
 #include "hash.h"
+
+/* ---- turns -------------------------------------------------------------------------------------- */
+
+/* When a node asks for a file's delegation, and how long it keeps one that is recalled.
+ *
+ * A refused SQLite sleeps before it tries again, and the node sees only the attempts. So it predicts the next attempt from
+ * the last pause. It wants the delegation until then, and keeps it until then, because otherwise the writer would never
+ * find the fence open. These times decide only who writes next, never what is committed.
+ *
+ * SQLite's busy handler sleeps as sleeps_ms says (sqliteDefaultBusyCallback()). Built without usleep(), it sleeps for whole
+ * seconds, and so do many programs' own retry loops.
+ */
+
+#define FORGET_MS 2000	  /* an attempt after a longer pause is a new writer's */
+#define LATE_MS 50	  /* how late a program may be on a busy machine */
+#define GROWTH_MAX_MS 50  /* a sleep is at most this much longer than the one before */
+#define LONG_SLEEP_MS 300 /* other nodes write during a sleep of this length ... */
+#define EARLY_MS 150	  /* ... until so long before its end */
+#define BLOCKS_MS 1250	  /* a writer that waits in the lock call gives no sign of life */
+#define REQUEST_MS 100	  /* the host repeats a waiting request sooner than this */
+#define HOT_MS 2	  /* a writer that commits again within this time is not pausing */
+/* Writers that do not pause keep a recalled delegation for a quantum that pays for the handover. With this one, three
+ * nodes come round within 100 ms. */
+#define QUANTUM_MS 15
+#define QUANTUM_TRIPS 10
+#define HANDOVER_MS 4 /* from the decision to release until the next holder's fence is open ... */
+#define HANDOVER_TRIPS 3 /* ... including the last commit, and the age of the recall */
+#define SLEEP_MAX_MS 100
+
+/* All zero at first. */
+struct turn {
+	enum wrep_wish wish;
+	uint64_t since_ms, tried_ms; /* the first and the last attempt of the waiting writers */
+	unsigned attempts;
+	uint64_t next_ms;   /* the earliest time of the next one */
+	uint64_t wakes_ms;  /* a writer that sleeps for long is not expected before */
+	uint64_t until_ms;  /* the next attempt is expected by then */
+	uint64_t held_ms;   /* when the node got the delegation */
+	uint64_t wrote_ms;  /* its last commit */
+	uint64_t began_ms;  /* its first commit since `held_ms`; until then that time */
+	unsigned trip_ms;   /* as of the last recall */
+	uint64_t needed_ms; /* a release before this time would leave the file idle */
+};
+
+static const uint8_t sleeps_ms[] = {1, 2, 5, 10, 15, 20, 25, 25, 25, 50, 50, SLEEP_MAX_MS};
+
+static uint64_t lesser(uint64_t a, uint64_t b)
+{
+	return a < b ? a : b;
+}
+
+/* A commit since the last attempt ends the wait. */
+static bool is_waiting(const struct turn *t, uint64_t now_ms)
+{
+	return now_ms < t->until_ms && (t->wrote_ms < t->tried_ms || t->held_ms < t->tried_ms);
+}
+
+static uint64_t sleep_behind(unsigned attempt)
+{
+	return sleeps_ms[lesser(attempt, sizeof sleeps_ms - 1)];
+}
+
+/* The sleep that follows attempt number `attempt`, from 0. If the last pause was not SQLite's, the next is as long. */
+static uint64_t next_sleep(unsigned attempt, uint64_t pause)
+{
+	const uint64_t usual = attempt ? sleep_behind(attempt - 1) : 0;
+
+	if (pause + 1 >= usual && pause <= usual + HANDOVER_MS)
+		return sleep_behind(attempt);
+	return lesser(pause, SLEEP_MAX_MS);
+}
+
+/* A writer was refused. */
+static void turn_wish(struct turn *t, enum wrep_wish wish, uint64_t now_ms)
+{
+	const bool is_new =
+		!t->tried_ms || now_ms - t->tried_ms > FORGET_MS || t->wrote_ms > t->tried_ms;
+	const uint64_t pause = is_new ? 0 : now_ms - t->tried_ms;
+	uint64_t until = now_ms + pause + lesser(2 * pause, GROWTH_MAX_MS) + LATE_MS;
+
+	if (wish != WREP_WISH_RETRIES)
+		until = now_ms + (wish == WREP_WISH_BLOCKS ? BLOCKS_MS : REQUEST_MS);
+	if (is_new)
+		t->since_ms = now_ms;
+	if (is_new || until > t->until_ms)
+		t->until_ms = until;
+	t->wakes_ms =
+		wish == WREP_WISH_RETRIES && pause > LONG_SLEEP_MS ? now_ms + pause - EARLY_MS : 0;
+	t->attempts = is_new ? 0 : t->attempts + 1;
+	t->next_ms = wish == WREP_WISH_RETRIES ? now_ms + next_sleep(t->attempts, pause) : 0;
+	t->wish = wish;
+	t->tried_ms = now_ms;
+	t->wrote_ms = lesser(t->wrote_ms, now_ms - 1);
+}
+
+/* The last application has closed the file, so no SQLite waits. */
+static void turn_forget_sqlite(struct turn *t)
+{
+	if (t->wish != WREP_WISH_REQUEST)
+		t->until_ms = t->tried_ms = 0;
+}
+
+/* The node has got the delegation. */
+static void turn_begin(struct turn *t, uint64_t now_ms)
+{
+	t->held_ms = t->began_ms = now_ms;
+}
+
+static void turn_committed(struct turn *t, uint64_t now_ms)
+{
+	if (t->wrote_ms < t->held_ms)
+		t->began_ms = now_ms;
+	t->wrote_ms = now_ms;
+}
+
+/* The leader recalls it for a writer that wakes in `wake_ms`, at a distance of `trip_ms`. */
+static void turn_recalled(struct turn *t, unsigned wake_ms, unsigned trip_ms, uint64_t now_ms)
+{
+	const uint64_t handover_ms = HANDOVER_MS + (uint64_t)HANDOVER_TRIPS * trip_ms;
+
+	t->trip_ms = trip_ms;
+	t->needed_ms = wake_ms > handover_ms ? now_ms + wake_ms - handover_ms : 0;
+}
+
+/* In how many milliseconds the waiting writer tries again; 0: very soon, or it is not known. */
+static uint16_t turn_wake_ms(const struct turn *t, uint64_t now_ms)
+{
+	return t->next_ms > now_ms + HANDOVER_MS ? (uint16_t)(t->next_ms - now_ms) : 0;
+}
+
+/* Should the node ask for the delegation now? */
+static bool turn_is_wanted(const struct turn *t, uint64_t now_ms)
+{
+	return is_waiting(t, now_ms) && now_ms >= t->wakes_ms;
+}
+
+/* When that answer changes by itself; 0: never. */
+static uint64_t turn_next_change(const struct turn *t, uint64_t now_ms)
+{
+	if (!is_waiting(t, now_ms))
+		return 0;
+	return now_ms < t->wakes_ms ? t->wakes_ms : t->until_ms;
+}
+
+/* How long a writer has waited, at least 1; 0: none waits. */
+static unsigned turn_waits_ms(const struct turn *t, uint64_t now_ms)
+{
+	return is_waiting(t, now_ms) ? (unsigned)(now_ms - t->since_ms) + 1 : 0;
+}
+
+/* The last writer may still wait for the readers' confirmations, or begin again at once. */
+static bool is_hot(const struct turn *t, uint64_t now_ms)
+{
+	return now_ms <= t->wrote_ms + HOT_MS + 2ull * t->trip_ms;
+}
+
+/* The delegation is recalled. 0: release it; otherwise ask again after so many milliseconds, or after a commit. */
+static unsigned turn_keeps_ms(const struct turn *t, bool is_writing, uint64_t now_ms)
+{
+	const uint64_t ends_ms = t->began_ms + QUANTUM_MS + (uint64_t)QUANTUM_TRIPS * t->trip_ms;
+
+	if (t->wrote_ms < t->held_ms && !is_writing)
+		return turn_is_wanted(t, now_ms) ? 1 : 0;
+	if (!is_writing && !is_hot(t, now_ms))
+		return 0;
+	return now_ms < ends_ms || (now_ms < t->needed_ms && now_ms < ends_ms + SLEEP_MAX_MS);
+}
+
+/* ---- claims ------------------------------------------------------------------------------------- */
 
 #define BEHIND_MS 50   /* between two looks at a grant that the node is behind */
 #define RECHECK_MS 200 /* until the leader has acknowledged a report, mostly */
@@ -23,7 +191,7 @@ struct wrep_claim {
 	uint64_t id;
 	UT_hash_handle hh;
 	enum wrep_claim_state state;
-	struct wrep_turn turn;
+	struct turn turn;
 	/* Local use. */
 	unsigned opening; /* opens that have begun */
 	unsigned open;	  /* more than 1 only while a snapshot transfer replaces the file */
@@ -97,7 +265,7 @@ static void enter(struct wrep_claims *c, struct wrep_claim *claim, enum wrep_cla
 	if (state == WREP_CLAIM_HELD) {
 		c->grants++;
 		claim->unused_ms = c->now_ms;
-		wrep_turn_begin(&claim->turn, c->now_ms);
+		turn_begin(&claim->turn, c->now_ms);
 	} else if (state == WREP_CLAIM_NONE) {
 		claim->is_recalled = claim->is_shared = false;
 		claim->reader_count = -1;
@@ -118,7 +286,7 @@ static uint8_t flags_of(const struct wrep_claims *c, const struct wrep_claim *cl
 	const bool may_hold = c->may_hold && !claim->is_behind;
 	const bool is_writable = is_open && may_hold && (claim->use & WREP_USE_WRITABLE);
 	const bool holds = claim->state != WREP_CLAIM_NONE;
-	const bool wants = (may_hold && wrep_turn_is_wanted(&claim->turn, c->now_ms)) ||
+	const bool wants = (may_hold && turn_is_wanted(&claim->turn, c->now_ms)) ||
 			   (is_writable && c->wants_all);
 
 	return (is_open ? WREP_REPORT_OPEN : 0) | (is_open && c->is_fresh ? WREP_REPORT_FRESH : 0) |
@@ -135,7 +303,7 @@ static void report(struct wrep_claims *c, struct wrep_claim *claim, uint8_t rene
 				 .flags = flags | renewal,
 				 .id = claim->id,
 				 .index = c->delivering,
-				 .wake_ms = wrep_turn_wake_ms(&claim->turn, c->now_ms)};
+				 .wake_ms = turn_wake_ms(&claim->turn, c->now_ms)};
 	const uint64_t seq = wrep_session_send(c->session, &m);
 
 	if ((m.flags ^ claim->reported) & WREP_REPORT_HOLDS)
@@ -168,7 +336,7 @@ static void settle(struct wrep_claims *c, struct wrep_claim *claim)
 {
 	const bool is_contested = claim->open && (claim->use & WREP_USE_DATABASE) &&
 				  (claim->state != WREP_CLAIM_HELD || claim->is_shared);
-	const uint64_t wish_ms = wrep_turn_next_change(&claim->turn, c->now_ms);
+	const uint64_t wish_ms = turn_next_change(&claim->turn, c->now_ms);
 
 	if (flags_of(c, claim) != claim->reported ||
 	    (claim->owes_report && claim->closing_until_ms <= c->now_ms))
@@ -234,7 +402,7 @@ static void settle_use(struct wrep_claims *c, struct wrep_claim *claim)
 		claim->use = 0;
 		claim->unused_ms = c->now_ms;
 		claim->open_until_ms = 0;
-		wrep_turn_forget_sqlite(&claim->turn);
+		turn_forget_sqlite(&claim->turn);
 	}
 	settle(c, claim);
 }
@@ -288,7 +456,7 @@ void wrep_claims_created(struct wrep_claims *c, uint64_t id)
 {
 	struct wrep_claim *claim = find_or_add(c, id);
 
-	wrep_turn_wish(&claim->turn, WREP_WISH_REQUEST, c->now_ms);
+	turn_wish(&claim->turn, WREP_WISH_REQUEST, c->now_ms);
 	enter(c, claim, WREP_CLAIM_HELD);
 	claim->reader_count = 0;
 	claim->use |= WREP_USE_WRITABLE;
@@ -300,9 +468,9 @@ void wrep_claims_wish(struct wrep_claims *c, uint64_t id, enum wrep_wish wish)
 	struct wrep_claim *claim = find_or_add(c, id);
 
 	if (claim->state != WREP_CLAIM_HELD)
-		wrep_turn_wish(&claim->turn, wish, c->now_ms);
+		turn_wish(&claim->turn, wish, c->now_ms);
 	/* The holder is to know of each long sleep, so that it can go on writing meanwhile. */
-	if (wrep_turn_wake_ms(&claim->turn, c->now_ms) && (flags_of(c, claim) & WREP_REPORT_WANTS))
+	if (turn_wake_ms(&claim->turn, c->now_ms) && (flags_of(c, claim) & WREP_REPORT_WANTS))
 		claim->reported &= (uint8_t)~WREP_REPORT_WANTS;
 	settle(c, claim);
 }
@@ -313,7 +481,7 @@ bool wrep_claims_committed(struct wrep_claims *c, uint64_t id)
 
 	if (!claim)
 		return false;
-	wrep_turn_committed(&claim->turn, c->now_ms);
+	turn_committed(&claim->turn, c->now_ms);
 	claim->unused_ms = c->now_ms;
 	return claim->is_recalled;
 }
@@ -366,7 +534,7 @@ static void take_grant(struct wrep_claims *c, struct wrep_claim *claim,
 	if (claim->state ==
 	    WREP_CLAIM_GRANTED) /* a new leader may lack the entry that the last one named */
 		claim->index = m->index;
-	wrep_turn_recalled(&claim->turn, m->wake_ms, m->trip_ms, c->now_ms);
+	turn_recalled(&claim->turn, m->wake_ms, m->trip_ms, c->now_ms);
 	if (is_recalled && (m->flags & WREP_VERDICT_TIMED) && !claim->renew_ms)
 		claim->renew_ms = c->now_ms + RENEW_MS;
 	claim->is_recalled = is_recalled;
@@ -548,7 +716,7 @@ struct wrep_claim_step wrep_claims_step(struct wrep_claims *c, uint64_t id, bool
 	} else if (claim->state == WREP_CLAIM_HELD && must_release(c, claim)) {
 		enter(c, claim, WREP_CLAIM_RELEASING);
 	} else if (claim->state == WREP_CLAIM_HELD && claim->is_recalled) {
-		step.again_ms = wrep_turn_keeps_ms(&claim->turn, is_writing, c->now_ms);
+		step.again_ms = turn_keeps_ms(&claim->turn, is_writing, c->now_ms);
 		if (!step.again_ms)
 			enter(c, claim, WREP_CLAIM_RELEASING);
 	} else if (claim->state == WREP_CLAIM_RELEASING && !claim->is_recalled &&
@@ -621,7 +789,7 @@ struct wrep_claim_status wrep_claims_status(const struct wrep_claims *c, uint64_
 		.holder = is_reachable(c) ? claim->holder : 0,
 		.waits_ms = claim->state == WREP_CLAIM_HELD
 				    ? 0
-				    : wrep_turn_waits_ms(&claim->turn, c->now_ms),
+				    : turn_waits_ms(&claim->turn, c->now_ms),
 	};
 }
 

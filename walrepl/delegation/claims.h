@@ -9,14 +9,23 @@
  * The creator of a file begins at HELD. A verdict that the node does not hold the file leads to NONE from every state.
  * A node that has lost a delegation for lack of an answer (table.h) asks for it again only after it has caught up.
  *
- * Pure: verdicts and the applications' doings go in, reports go out. No thread, no lock, no clock.
+ * Pure: verdicts and the applications' doings go in, reports go out. No thread, no lock, no clock. Times are
+ * milliseconds of one monotonic clock, which is never 0.
  */
 #ifndef WALREPL_DELEGATION_CLAIMS_H
 #define WALREPL_DELEGATION_CLAIMS_H
 
+#include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 #include "delegation/session.h"
-#include "delegation/turn.h"
+
+/* The kind of writer that waits. */
+enum wrep_wish {
+	WREP_WISH_REQUEST, /* a request, which is repeated at the grant */
+	WREP_WISH_RETRIES, /* SQLite, which sleeps and tries again */
+	WREP_WISH_BLOCKS,  /* SQLite, which waits in the lock call */
+};
 
 enum wrep_claim_state {
 	WREP_CLAIM_NONE,

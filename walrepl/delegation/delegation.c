@@ -4,12 +4,75 @@
 #include <errno.h>
 #include <stdlib.h>
 #include "base/report.h"
-#include "delegation/inside.h"
+#include "delegation/flock.h"
+#include "delegation/table.h"
 
 #define TIMEOUT_MIN_MS 400u /* a few PINGs */
 #define OPEN_TIMEOUTS 2 /* an open waits long enough for the leader to give up a silent holder */
 #define LEADERLESS_TIMEOUTS \
 	3 /* transactions may begin during an election, but not without a majority */
+
+struct wrep_delegations {
+	_Atomic bool delegates;
+	_Atomic int standing;	   /* enum wrep_writers */
+	_Atomic uint64_t awaited;  /* as in `claims` */
+	_Atomic uint64_t grants;   /* as in `claims` */
+	_Atomic bool is_contested; /* `claims` counts some */
+	_Atomic bool stands_by, is_blind;
+	unsigned timeout_ms;
+
+	pthread_mutex_t lock;
+	struct rlog_view view GUARDED_BY(lock);
+	uint64_t leaderless_ms GUARDED_BY(lock); /* since when no leader is known; 0: one is */
+	uint64_t former_leader GUARDED_BY(lock);
+	/* What raftlog has delivered. A snapshot's index, which reports may name, can be that of a barrier, and w->delivered
+	 * never reaches that on the other nodes. */
+	uint64_t log_delivered GUARDED_BY(lock);
+	bool is_invited GUARDED_BY(lock); /* the last leader that answered lets others write */
+	/* Since when the leader has delivered `lag_index` and this node has not; 0: it does not lag. */
+	uint64_t lag_index GUARDED_BY(lock), lag_since_ms GUARDED_BY(lock);
+	/* The end of the Raft log on this node's disk, and when that last moved or covered all that is committed. */
+	uint64_t stored_index GUARDED_BY(lock), stored_ms GUARDED_BY(lock);
+	bool has_peers GUARDED_BY(lock);
+	struct wrep_session session GUARDED_BY(lock);
+	struct wrep_claims claims GUARDED_BY(lock);
+	struct wrep_flock_claims flocks GUARDED_BY(lock);
+	/* The leader's, while sessions.term is not 0. */
+	struct wrep_sessions sessions GUARDED_BY(lock);
+	struct wrep_table table GUARDED_BY(lock);
+	struct wrep_flock_leader flock_leader GUARDED_BY(lock);
+	uint64_t ticked_ms GUARDED_BY(lock);
+	bool has_lost_holders GUARDED_BY(lock); /* since the last recovery */
+};
+
+static void refresh(const struct wrep *w, struct wrep_delegations *d) REQUIRES(d->lock)
+{
+	const uint64_t delivered = w->delivered, delivering = w->delivering;
+
+	d->claims.now_ms = d->table.now_ms = rlog_clock_ms();
+	d->claims.delivered = delivered > d->log_delivered ? delivered : d->log_delivered;
+	d->claims.delivering = delivering > delivered ? delivering : delivered;
+	d->table.delivered = d->sessions.delivered = d->claims.delivering;
+}
+
+static void enter(const struct wrep *w, struct wrep_delegations *d) ACQUIRES(d->lock)
+{
+	pthread_mutex_lock(&d->lock);
+	refresh(w, d);
+}
+
+static void leave(const struct wrep *w, struct wrep_delegations *d) RELEASES(d->lock)
+{
+	const struct wrep_host *host = &w->config.host;
+	const bool is_contested = d->claims.contested;
+	const bool is_news = is_contested != d->is_contested;
+
+	d->awaited = d->claims.awaited;
+	d->is_contested = is_contested;
+	pthread_mutex_unlock(&d->lock);
+	if (is_news && d->delegates && host->contested)
+		host->contested(w->config.host_ctx);
+}
 
 static void post(void *ctx, uint64_t to, const struct wrep_message *m)
 {
@@ -600,4 +663,164 @@ uint64_t wrep_delegation_opens_given_up(const struct wrep *w)
 	count = d->claims.opens_given_up;
 	pthread_mutex_unlock(&d->lock);
 	return count;
+}
+
+/* ---- one file ----------------------------------------------------------------------------------- */
+
+void wrep_delegation_use(struct wrep *w, uint64_t id, unsigned use)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	enter(w, d);
+	wrep_claims_use(&d->claims, id, use);
+	leave(w, d);
+}
+
+void wrep_delegation_unuse(struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	enter(w, d);
+	wrep_claims_unuse(&d->claims, id);
+	leave(w, d);
+}
+
+bool wrep_delegation_open_waits(const struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+	bool waits;
+
+	pthread_mutex_lock(&d->lock);
+	waits = wrep_claims_open_waits(&d->claims, id);
+	pthread_mutex_unlock(&d->lock);
+	return waits;
+}
+
+void wrep_delegation_opened(struct wrep *w, uint64_t id, unsigned use, bool is_first)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	enter(w, d);
+	wrep_claims_opened(&d->claims, id, use, is_first);
+	leave(w, d);
+}
+
+void wrep_delegation_closing(struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	enter(w, d);
+	wrep_claims_closing(&d->claims, id);
+	leave(w, d);
+}
+
+void wrep_delegation_closed(struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	enter(w, d);
+	wrep_claims_closed(&d->claims, id);
+	leave(w, d);
+}
+
+void wrep_delegation_created(struct wrep *w, uint64_t id, bool is_own)
+{
+	struct wrep_delegations *d = w->delegations;
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+
+	enter(w, d);
+	if (is_own && d->claims.may_hold)
+		wrep_claims_created(&d->claims, id);
+	/* A single node that replays its log has no creator to wait for. */
+	if (d->sessions.term && (is_own || rlog_contacts(w->log, members) > 1))
+		wrep_table_created(&d->table, id);
+	leave(w, d);
+}
+
+void wrep_delegation_wish(struct wrep *w, uint64_t id, enum wrep_wish wish)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	if (!d->delegates)
+		return;
+	enter(w, d);
+	wrep_claims_wish(&d->claims, id, wish);
+	leave(w, d);
+}
+
+bool wrep_delegation_committed(struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+	bool is_recalled;
+
+	if (!d->delegates)
+		return false;
+	enter(w, d);
+	is_recalled = wrep_claims_committed(&d->claims, id);
+	pthread_mutex_unlock(&d->lock);
+	return is_recalled;
+}
+
+enum wrep_claim_state wrep_delegation_state(const struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+	enum wrep_claim_state state;
+
+	pthread_mutex_lock(&d->lock);
+	state = wrep_claims_state(&d->claims, id);
+	pthread_mutex_unlock(&d->lock);
+	return state;
+}
+
+unsigned wrep_delegation_readers_of(const struct wrep *w, uint64_t id,
+				    uint64_t out[RLOG_MEMBERS_MAX])
+{
+	struct wrep_delegations *d = w->delegations;
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+	unsigned count = 0;
+	int known;
+
+	pthread_mutex_lock(&d->lock);
+	known = d->view.term ? wrep_claims_readers(&d->claims, id, out) : 0;
+	pthread_mutex_unlock(&d->lock);
+	if (known >= 0)
+		return (unsigned)known;
+	for (unsigned i = rlog_contacts(w->log, members); i-- > 0;)
+		if (members[i].connected && members[i].id != w->node_id)
+			out[count++] = members[i].id;
+	return count;
+}
+
+struct wrep_claim_step wrep_delegation_step(struct wrep *w, uint64_t id, bool is_writing)
+{
+	struct wrep_delegations *d = w->delegations;
+	struct wrep_claim_step step;
+
+	enter(w, d);
+	step = wrep_claims_step(&d->claims, id, is_writing);
+	d->grants = d->claims.grants;
+	leave(w, d);
+	return step;
+}
+
+void wrep_delegation_blocked(struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	enter(w, d);
+	wrep_claims_blocked(&d->claims, id);
+	pthread_mutex_unlock(&d->lock);
+}
+
+void wrep_delegation_release(struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+	bool was_last;
+
+	enter(w, d);
+	wrep_claims_release(&d->claims, id);
+	was_last = !d->claims.may_hold && !d->claims.held;
+	leave(w, d);
+	if (was_last) /* no transaction is left that may go on */
+		wrep_delegations_review(w);
 }

@@ -11,7 +11,7 @@
 #define WALREPL_DELEGATION_DELEGATION_H
 
 #include "base/wrep.h"
-#include "delegation/per_file.h"
+#include "delegation/claims.h"
 
 struct wrep_flock_claims;
 struct wrep_flock_table;
@@ -35,6 +35,26 @@ void wrep_delegations_review(struct wrep *w);
 enum wrep_writers wrep_delegations_standing(const struct wrep *w);
 /* Is this node the leader, and certain that no node holds the file? */
 bool wrep_delegation_is_vacant(const struct wrep *w, uint64_t id);
+
+/* ---- one file: see the functions of the same names in claims.h ---------------------------------- */
+
+void wrep_delegation_use(struct wrep *w, uint64_t id, unsigned use);
+void wrep_delegation_unuse(struct wrep *w, uint64_t id);
+bool wrep_delegation_open_waits(const struct wrep *w, uint64_t id);
+void wrep_delegation_opened(struct wrep *w, uint64_t id, unsigned use, bool is_first);
+void wrep_delegation_closing(struct wrep *w, uint64_t id);
+void wrep_delegation_closed(struct wrep *w, uint64_t id);
+/* Its CREATE has been delivered. `is_own`: an application here waits for it. */
+void wrep_delegation_created(struct wrep *w, uint64_t id, bool is_own);
+void wrep_delegation_wish(struct wrep *w, uint64_t id, enum wrep_wish wish);
+bool wrep_delegation_committed(struct wrep *w, uint64_t id);
+enum wrep_claim_state wrep_delegation_state(const struct wrep *w, uint64_t id);
+/* Where this node does not know them: all members that it is connected to. */
+unsigned wrep_delegation_readers_of(const struct wrep *w, uint64_t id,
+				    uint64_t out[RLOG_MEMBERS_MAX]);
+struct wrep_claim_step wrep_delegation_step(struct wrep *w, uint64_t id, bool is_writing);
+void wrep_delegation_blocked(struct wrep *w, uint64_t id);
+void wrep_delegation_release(struct wrep *w, uint64_t id);
 
 /* ---- renewals: see apply/witness.h --------------------------------------------------------------- */
 

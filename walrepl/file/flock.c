@@ -1,5 +1,5 @@
 /* flock(2): the calls of the host and of the replica. flock_steps.c carries them out, by the rules of
- * delegation/flock_claims.h. A handle has a `struct wrep_flock` while it holds, requests or has lost a lock. */
+ * delegation/flock.h. A handle has a `struct wrep_flock` while it holds, requests or has lost a lock. */
 #include "file/flock.h"
 
 #include <errno.h>

@@ -4,7 +4,7 @@
 #define WALREPL_FILE_FLOCK_STEPS_H
 
 #include "db/db.h"
-#include "delegation/flock_claims.h"
+#include "delegation/flock.h"
 
 /* So many other files are committed before a lock ends: those that its process began to write last. */
 #define WREP_FLOCK_WRITTEN_MAX 16

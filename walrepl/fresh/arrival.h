@@ -16,7 +16,7 @@
 
 struct wrep_fresh;
 
-/* Catches up with `subject` (note.h), one with WREP_SUBJECT_NAMES, as of the committed entry `index`. Returns and ends
+/* Catches up with `subject` (confirmations.h), one with WREP_SUBJECT_NAMES, as of the committed entry `index`. Returns and ends
  * like wrep_catch_up(). No lock held. */
 int wrep_arrival_at_index(struct wrep *w, uint64_t index, uint64_t subject, struct wrep_op *op);
 

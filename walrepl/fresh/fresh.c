@@ -12,7 +12,6 @@
 #include "fresh/confirmations.h"
 #include "fresh/gate.h"
 #include "fresh/inside.h"
-#include "fresh/names.h"
 #include "fresh/reader.h"
 #include "fresh/stale.h"
 #include "reads.h"

@@ -11,7 +11,6 @@
 #include "delegation/delegation.h"
 #include "fresh/confirmations.h"
 #include "fresh/inside.h"
-#include "fresh/lessor.h"
 #include "fresh/stale.h"
 #include "sqlite/names.h"
 

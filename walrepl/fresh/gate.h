@@ -7,7 +7,7 @@
 #define WALREPL_FRESH_GATE_H
 
 #include "db/db.h"
-#include "fresh/note.h"
+#include "fresh/confirmations.h"
 #include "guarded.h"
 #include "record/entry.h"
 

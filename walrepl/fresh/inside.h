@@ -6,7 +6,7 @@
 #include <stdatomic.h>
 #include <sys/queue.h>
 #include "base/wrep.h"
-#include "fresh/note.h"
+#include "fresh/confirmations.h"
 #include "guarded.h"
 
 struct wrep_arrival;

@@ -8,8 +8,8 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "delegation/delegation.h"
+#include "fresh/confirmations.h"
 #include "fresh/inside.h"
-#include "fresh/lessor.h"
 
 #define RENEW_MS 90U	/* every other tick */
 #define DRIFT_SHARE 16U /* a node counts on its lease for all but this part */
@@ -25,7 +25,7 @@ struct wrep_stale {
 	enum step step GUARDED_BY(lock);
 	bool is_trial GUARDED_BY(lock); /* it has left BEHIND without a lease, on probation */
 	enum wrep_staleness cause GUARDED_BY(lock); /* of the last step back to BEHIND */
-	uint64_t serial GUARDED_BY(lock);	    /* of the lease: lessor.h */
+	uint64_t serial GUARDED_BY(lock);	    /* of the lease: confirmations.h */
 	uint64_t opens_given_up GUARDED_BY(lock);   /* as last seen */
 	struct rlog_view view GUARDED_BY(lock);
 	/* What users are told. */

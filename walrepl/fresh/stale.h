@@ -11,7 +11,7 @@
  *	                     a wait gives up, or the lease ends
  *
  * A node cannot see that a writer has stopped waiting for it. So from format level 7 on it needs a *read lease* from the
- * leader (lessor.h), which it renews ten times a second, and counts from the moment of its request. There are two ways
+ * leader (confirmations.h), which it renews ten times a second, and counts from the moment of its request. There are two ways
  * to be left out, and both end the lease first:
  *
  *  - The leader loses the node's session, and takes it off the lists of readers. No lease outlasts the session, and a new
@@ -27,7 +27,7 @@
 #define WALREPL_FRESH_STALE_H
 
 #include "base/wrep.h"
-#include "fresh/note.h"
+#include "fresh/confirmations.h"
 #include "reads.h"
 
 int wrep_stale_new(struct wrep *w); /* 0 or -ENOMEM; the node begins stale */

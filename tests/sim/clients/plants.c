@@ -4,7 +4,7 @@
 #include "db/shm.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
-#include "delegation/flock_claims.h"
+#include "delegation/flock.h"
 #include "fresh/gate.h"
 #include "record/entry.h"
 #include "txn/commit.h"

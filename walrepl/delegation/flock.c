@@ -1,0 +1,902 @@
+/* See flock.h. */
+#include "delegation/flock.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include "hash.h"
+
+/* ---- messages ----------------------------------------------------------------------------------- */
+
+/* The messages about flock, inside WREP_MSG_FLOCK_REPORT and WREP_MSG_FLOCK_VERDICT (session.h):
+ *
+ *	flags       type in the low four bits; 0x10 exclusive, 0x20 LOCK_NB, 0x40 adopted,
+ *	            0x80 has lost
+ *	id          file
+ *	index       ticket
+ *	node        value
+ *	readers[0]  time_ms
+ *	readers[1]  process
+ *
+ * A clock is only ever compared with itself: a time that comes from the other side is sent back, or added to.
+ */
+
+enum type {
+	/* From a node. `time_ms` is its clock. */
+	MSG_BEGIN, /* a CLAIM or an ASK for all that it has follows, and then END */
+	MSG_END,
+	MSG_CLAIM,
+	MSG_ASK, /* `value`: the ticket of the lock that it converts, or 0 */
+	MSG_RELEASE,
+	MSG_KEPT, /* `value`: that of PROBED */
+	MSG_ECHO, /* `value`: `time_ms` of CALL */
+	/* From the leader. The first four are in the order of enum wrep_flock_verdict. */
+	MSG_GRANTED, /* `time_ms`: the leader's `doubt` */
+	MSG_DENIED,
+	MSG_DROPPED,
+	MSG_PROBED, /* `value`: a serial number */
+	MSG_CALL,   /* `time_ms`: the leader's clock */
+	MSG_LEASE,  /* until `time_ms` of the node's clock; `value`: the length of a full lease */
+};
+
+struct message {
+	enum type type;
+	bool is_exclusive, is_try;
+	bool is_adopted; /* CLAIM: the lock has held within its node so far */
+	bool has_lost;	 /* the node has lost a lock lately */
+	uint64_t file, ticket, value, time_ms;
+	uint32_t process;
+};
+
+static struct wrep_message pack(const struct message *m)
+{
+	return (struct wrep_message){
+		.kind = m->type < MSG_GRANTED ? WREP_MSG_FLOCK_REPORT : WREP_MSG_FLOCK_VERDICT,
+		.flags = (uint8_t)(m->type | (m->is_exclusive ? 0x10u : 0) |
+				   (m->is_try ? 0x20u : 0) | (m->is_adopted ? 0x40u : 0) |
+				   (m->has_lost ? 0x80u : 0)),
+		.id = m->file,
+		.index = m->ticket,
+		.node = m->value,
+		.reader_count = 2,
+		.readers = {m->time_ms, m->process},
+	};
+}
+
+/* False: it is not a message about flock. */
+static bool unpack(const struct wrep_message *m, struct message *out)
+{
+	if ((m->kind != WREP_MSG_FLOCK_REPORT && m->kind != WREP_MSG_FLOCK_VERDICT) ||
+	    m->reader_count != 2 || (m->flags & 0xfu) > MSG_LEASE)
+		return false;
+	*out = (struct message){
+		.type = m->flags & 0xfu,
+		.is_exclusive = m->flags & 0x10u,
+		.is_try = m->flags & 0x20u,
+		.is_adopted = m->flags & 0x40u,
+		.has_lost = m->flags & 0x80u,
+		.file = m->id,
+		.ticket = m->index,
+		.value = m->node,
+		.time_ms = m->readers[0],
+		.process = (uint32_t)m->readers[1],
+	};
+	return true;
+}
+
+/* ---- the table ---------------------------------------------------------------------------------- */
+
+/* Every change of a file's rows ends with settle(). */
+
+struct wrep_flock_file {
+	uint64_t id;
+	TAILQ_HEAD(, wrep_flock_row) rows; /* in the order of their arrival */
+	UT_hash_handle hh;
+};
+
+/* The body may remove `r`, or settle `f`. */
+#define EACH_ROW(r, f)                                                      \
+	for (struct wrep_flock_row * (r) = TAILQ_FIRST(&(f)->rows), *next_; \
+	     (r) && (next_ = TAILQ_NEXT(r, link), true); (r) = next_)
+#define EACH_FILE(f, t)                                          \
+	for (struct wrep_flock_file * (f) = (t)->files, *later_; \
+	     (f) && (later_ = (f)->hh.next, true); (f) = later_)
+
+static struct wrep_flock_file *find_file(const struct wrep_flock_table *t, uint64_t id)
+{
+	struct wrep_flock_file *f;
+
+	HASH_FIND(hh, t->files, &id, sizeof id, f);
+	return f;
+}
+
+static struct wrep_flock_file *file_of(struct wrep_flock_table *t, uint64_t id)
+{
+	struct wrep_flock_file *f = find_file(t, id);
+
+	if (f)
+		return f;
+	f = calloc(1, sizeof *f);
+	if (!f)
+		abort();
+	f->id = id;
+	TAILQ_INIT(&f->rows);
+	HASH_ADD(hh, t->files, id, sizeof f->id, f);
+	if (!f->hh.tbl)
+		abort();
+	return f;
+}
+
+static struct wrep_flock_row *find_row(const struct wrep_flock_file *f, uint64_t node,
+				       uint64_t ticket)
+{
+	EACH_ROW(r, f)
+		if (r->key.node == node && r->key.ticket == ticket)
+			return r;
+	return NULL;
+}
+
+static struct wrep_flock_row *add_row(struct wrep_flock_file *f, const struct wrep_flock_row *like)
+{
+	struct wrep_flock_row *r = malloc(sizeof *r);
+
+	if (!r)
+		abort();
+	*r = *like;
+	r->is_stale = false;
+	r->serial = 0;
+	TAILQ_INSERT_TAIL(&f->rows, r, link);
+	return r;
+}
+
+static void remove_row(struct wrep_flock_file *f, struct wrep_flock_row *r)
+{
+	TAILQ_REMOVE(&f->rows, r, link);
+	free(r);
+}
+
+static bool blocks(const struct wrep_flock_row *holder, const struct wrep_flock_row *r)
+{
+	return holder->standing == WREP_FLOCK_HOLDS && (holder->is_exclusive || r->is_exclusive);
+}
+
+static bool is_blocked(const struct wrep_flock_file *f, const struct wrep_flock_row *r)
+{
+	EACH_ROW(holder, f)
+		if (blocks(holder, r))
+			return true;
+	return false;
+}
+
+static void grant(struct wrep_flock_table *t, struct wrep_flock_row *r)
+{
+	r->standing = WREP_FLOCK_HOLDS;
+	r->serial = 0;
+	t->tell(t->ctx, r, WREP_FLOCK_GRANTED);
+}
+
+static void probe_holders(struct wrep_flock_table *t, const struct wrep_flock_file *f,
+			  const struct wrep_flock_row *try)
+{
+	EACH_ROW(holder, f) {
+		if (!blocks(holder, try) || holder->serial >= try->serial)
+			continue;
+		holder->serial = try->serial;
+		t->tell(t->ctx, holder, WREP_FLOCK_PROBED);
+	}
+}
+
+/* Grants what can be granted. Frees `f` if it has no rows. */
+static void settle(struct wrep_flock_table *t, struct wrep_flock_file *f)
+{
+	EACH_ROW(r, f) {
+		if (r->standing == WREP_FLOCK_HOLDS || r->is_stale)
+			continue;
+		if (!t->is_frozen && !is_blocked(f, r))
+			grant(t, r);
+		else if (r->standing == WREP_FLOCK_TRIES)
+			probe_holders(t, f, r);
+	}
+	if (TAILQ_EMPTY(&f->rows)) {
+		HASH_DELETE(hh, t->files, f); // NOLINT(clang-analyzer-*): the table has it
+		free(f);
+	}
+}
+
+void wrep_flock_table_clear(struct wrep_flock_table *t)
+{
+	EACH_FILE(f, t) {
+		EACH_ROW(r, f)
+			remove_row(f, r);
+		settle(t, f);
+	}
+}
+
+/* A request, which WAITS or TRIES; it may be a repetition. It converts the node's lock with the ticket `replaces`, unless
+ * that is 0: that lock ends, and the request gets the first turn. */
+static void table_ask(struct wrep_flock_table *t, const struct wrep_flock_row *like,
+		      uint64_t replaces)
+{
+	struct wrep_flock_file *f = file_of(t, like->key.file);
+	struct wrep_flock_row *old = replaces ? find_row(f, like->key.node, replaces) : NULL;
+	/* A lock that was exclusive proves that no holder is missing. */
+	const bool goes_first =
+		old && old->standing == WREP_FLOCK_HOLDS && (!t->is_frozen || old->is_exclusive);
+	struct wrep_flock_row *r;
+
+	if (old)
+		remove_row(f, old);
+	r = find_row(f, like->key.node, like->key.ticket);
+	if (!r)
+		r = add_row(f, like);
+	r->is_stale = false;
+	if (r->standing == WREP_FLOCK_HOLDS || (goes_first && !is_blocked(f, r)))
+		grant(t, r);
+	else if (r->standing == WREP_FLOCK_TRIES)
+		r->serial = ++t->serial;
+	settle(t, f);
+}
+
+/* A node says that it HOLDS this lock. A lock that the table does not have is entered if `may_add` and if no other is in
+ * the way, and is DROPPED otherwise. */
+static void table_claim(struct wrep_flock_table *t, const struct wrep_flock_row *like, bool may_add)
+{
+	struct wrep_flock_file *f = file_of(t, like->key.file);
+	struct wrep_flock_row *r = find_row(f, like->key.node, like->key.ticket);
+
+	if (r && r->standing == WREP_FLOCK_HOLDS) {
+		r->is_stale = false;
+		r->serial = 0; /* a probe may have been lost */
+	} else if (!r && may_add && !is_blocked(f, like)) {
+		add_row(f, like);
+	} else {
+		t->tell(t->ctx, like, WREP_FLOCK_DROPPED);
+	}
+	settle(t, f);
+}
+
+/* Ends a lock or a request. Ignores a key that is not there. */
+static void table_release(struct wrep_flock_table *t, struct wrep_flock_key key)
+{
+	struct wrep_flock_file *f = find_file(t, key.file);
+	struct wrep_flock_row *r = f ? find_row(f, key.node, key.ticket) : NULL;
+
+	if (!r)
+		return;
+	remove_row(f, r);
+	settle(t, f);
+}
+
+static void deny(struct wrep_flock_table *t, struct wrep_flock_file *f, struct wrep_flock_row *r)
+{
+	t->tell(t->ctx, r, WREP_FLOCK_DENIED);
+	remove_row(f, r);
+}
+
+static void table_kept(struct wrep_flock_table *t, struct wrep_flock_key key, uint64_t serial)
+{
+	struct wrep_flock_file *f = find_file(t, key.file);
+	const struct wrep_flock_row *holder = f ? find_row(f, key.node, key.ticket) : NULL;
+
+	if (!holder || holder->standing != WREP_FLOCK_HOLDS)
+		return;
+	EACH_ROW(r, f)
+		if (r != holder && r->standing == WREP_FLOCK_TRIES && r->serial <= serial &&
+		    blocks(holder, r))
+			deny(t, f, r);
+}
+
+/* The node begins to report all that it has. */
+static void table_mark_stale(struct wrep_flock_table *t, uint64_t node)
+{
+	EACH_FILE(f, t)
+		EACH_ROW(r, f)
+			r->is_stale |= r->key.node == node;
+}
+
+/* Removes what the node has not reported again, or with `all` everything of that node, which is then DROPPED. */
+static void table_drop(struct wrep_flock_table *t, uint64_t node, bool all)
+{
+	EACH_FILE(f, t) {
+		EACH_ROW(r, f) {
+			if (r->key.node != node || !(all || r->is_stale))
+				continue;
+			if (all)
+				t->tell(t->ctx, r, WREP_FLOCK_DROPPED);
+			remove_row(f, r);
+		}
+		settle(t, f);
+	}
+}
+
+static void table_thaw(struct wrep_flock_table *t)
+{
+	t->is_frozen = false;
+	EACH_FILE(f, t)
+		settle(t, f);
+}
+
+static void table_tick(struct wrep_flock_table *t, uint64_t now_ms)
+{
+	EACH_FILE(f, t)
+		EACH_ROW(r, f)
+			if (r->standing == WREP_FLOCK_TRIES &&
+			    now_ms >= r->since_ms + WREP_FLOCK_PROBE_MS && is_blocked(f, r))
+				deny(t, f, r);
+}
+
+void wrep_flock_table_each(const struct wrep_flock_table *t,
+			   void (*each)(void *arg, const struct wrep_flock_row *row), void *arg)
+{
+	EACH_FILE(f, t)
+		EACH_ROW(r, f)
+			each(arg, r);
+}
+
+/* ---- the leader's side -------------------------------------------------------------------------- */
+
+#define CALL_MS 200
+
+static struct wrep_flock_peer *find_peer(struct wrep_flock_leader *l, uint64_t node)
+{
+	for (struct wrep_flock_peer *p = l->peers; p < l->peers + RLOG_MEMBERS_MAX; p++)
+		if (p->node == node)
+			return p;
+	return NULL;
+}
+
+/* A node without a session reports all again before it hears anything more. */
+static void send_to(struct wrep_flock_leader *l, const struct wrep_flock_peer *p,
+		    const struct message *m)
+{
+	const unsigned slot = (unsigned)(p - l->peers);
+	const struct wrep_peer *session = &l->sessions->peers[slot];
+	struct wrep_message message = pack(m);
+
+	if (session->node == p->node &&
+	    (session->state == WREP_PEER_REPORTING || session->state == WREP_PEER_UP))
+		wrep_sessions_send(l->sessions, slot, &message);
+}
+
+static void tell(void *ctx, const struct wrep_flock_row *row, enum wrep_flock_verdict verdict)
+{
+	struct wrep_flock_leader *l = ctx;
+	const struct wrep_flock_peer *p = find_peer(l, row->key.node);
+
+	if (p)
+		send_to(l, p,
+			&(struct message){.type = MSG_GRANTED + (int)verdict,
+					  .file = row->key.file,
+					  .ticket = row->key.ticket,
+					  .value = row->serial,
+					  .time_ms = l->doubt});
+}
+
+void wrep_flock_leader_reset(struct wrep_flock_leader *l, uint64_t now_ms)
+{
+	wrep_flock_table_clear(&l->table);
+	*l = (struct wrep_flock_leader){.sessions = l->sessions,
+					.lease_ms = l->lease_ms,
+					.table = {.tell = tell, .ctx = l, .is_frozen = true},
+					.since_ms = now_ms};
+}
+
+/* ---- leases -------------------------------------------------------------------------------------- */
+
+/* The last CALL that a majority of the voters has answered; 0: none. */
+static uint64_t confirmed_ms(struct wrep_flock_leader *l)
+{
+	uint64_t echoes[RLOG_MEMBERS_MAX], best = 0;
+	unsigned voters = 0;
+
+	for (unsigned i = 0; i < l->member_count; i++) {
+		const struct wrep_flock_peer *p = find_peer(l, l->members[i].id);
+
+		if (l->members[i].role == RLOG_VOTER)
+			echoes[voters++] = p ? p->echoed_ms : 0;
+	}
+	for (unsigned i = 0; i < voters; i++) {
+		unsigned as_late = 0;
+
+		for (unsigned k = 0; k < voters; k++)
+			as_late += echoes[k] >= echoes[i];
+		if (as_late > voters / 2 && echoes[i] > best)
+			best = echoes[i];
+	}
+	return best;
+}
+
+static void renew_leases(struct wrep_flock_leader *l)
+{
+	const uint64_t confirmed = confirmed_ms(l), length = l->lease_ms - l->lease_ms / 10;
+
+	for (struct wrep_flock_peer *p = l->peers; p < l->peers + RLOG_MEMBERS_MAX; p++) {
+		const uint64_t doubt = p->heard_ms > confirmed ? p->heard_ms - confirmed : 0;
+		const uint64_t until = p->sent_ms + length - doubt;
+
+		if (!confirmed || !p->may_have_rows || p->is_reporting || doubt >= length ||
+		    until < p->until_ms + CALL_MS / 2)
+			continue;
+		p->until_ms = until;
+		send_to(l, p,
+			&(struct message){.type = MSG_LEASE, .time_ms = until, .value = length});
+	}
+}
+
+static void call(struct wrep_flock_leader *l, const struct wrep_flock_peer *p, uint64_t now_ms)
+{
+	send_to(l, p, &(struct message){.type = MSG_CALL, .time_ms = now_ms});
+}
+
+static void keep_leases(struct wrep_flock_leader *l, uint64_t now_ms)
+{
+	if (!l->table.files)
+		return;
+	renew_leases(l);
+	if (l->called_ms && now_ms < l->called_ms + CALL_MS)
+		return;
+	l->called_ms = now_ms;
+	for (const struct wrep_flock_peer *p = l->peers; p < l->peers + RLOG_MEMBERS_MAX; p++)
+		if (p->node)
+			call(l, p, now_ms);
+}
+
+/* No other leader uses the same number. */
+static void raise_doubt(struct wrep_flock_leader *l)
+{
+	l->doubt = (l->doubt ? l->doubt : l->sessions->term << 32u) + 1;
+}
+
+static void drop_all(struct wrep_flock_leader *l, struct wrep_flock_peer *p)
+{
+	if (p->may_have_rows && l->table.files) {
+		raise_doubt(l);
+		table_drop(&l->table, p->node, true);
+	}
+	p->may_have_rows = false;
+}
+
+static void end_grace_if_due(struct wrep_flock_leader *l, uint64_t now_ms)
+{
+	bool have_reported = l->member_count > 0;
+
+	if (!l->table.is_frozen)
+		return;
+	for (unsigned i = 0; i < l->member_count; i++) {
+		const struct wrep_flock_peer *p = find_peer(l, l->members[i].id);
+
+		have_reported = have_reported && p && p->has_reported;
+	}
+	if (!have_reported && now_ms < l->since_ms + l->lease_ms)
+		return;
+	if (!have_reported)
+		raise_doubt(l);
+	table_thaw(&l->table);
+}
+
+void wrep_flock_leader_tick(struct wrep_flock_leader *l, const struct rlog_contact *members,
+			    unsigned count, uint64_t now_ms)
+{
+	memcpy(l->members, members, count * sizeof *members);
+	l->member_count = count;
+	for (struct wrep_flock_peer *p = l->peers; p < l->peers + RLOG_MEMBERS_MAX; p++)
+		if (now_ms >= p->heard_ms + l->lease_ms)
+			drop_all(l, p);
+	end_grace_if_due(l, now_ms);
+	table_tick(&l->table, now_ms);
+	keep_leases(l, now_ms);
+}
+
+/* ---- messages ------------------------------------------------------------------------------------ */
+
+/* A member may have another slot by now, and a slot may pass from a removed member to a new one. */
+static struct wrep_flock_peer *peer_in(struct wrep_flock_leader *l, unsigned slot)
+{
+	const uint64_t node = l->sessions->peers[slot].node;
+	struct wrep_flock_peer *p = &l->peers[slot], *previous;
+
+	if (p->node == node)
+		return p;
+	drop_all(l, p);
+	previous = find_peer(l, node);
+	*p = previous ? *previous : (struct wrep_flock_peer){.node = node};
+	if (previous)
+		*previous = (struct wrep_flock_peer){0};
+	return p;
+}
+
+static void process(struct wrep_flock_leader *l, struct wrep_flock_peer *p, const struct message *m,
+		    uint64_t now_ms)
+{
+	struct wrep_flock_row row = {.key = {m->file, p->node, m->ticket},
+				     .standing = m->is_try ? WREP_FLOCK_TRIES : WREP_FLOCK_WAITS,
+				     .is_exclusive = m->is_exclusive,
+				     .process = m->process,
+				     .since_ms = now_ms};
+
+	if (m->has_lost && (m->type == MSG_BEGIN || m->type == MSG_RELEASE))
+		raise_doubt(l);
+	switch (m->type) {
+	case MSG_BEGIN:
+		p->is_reporting = true;
+		p->until_ms = 0;
+		table_mark_stale(&l->table, p->node);
+		break;
+	case MSG_END:
+		p->is_reporting = false;
+		p->has_reported = true;
+		table_drop(&l->table, p->node, false);
+		end_grace_if_due(l, now_ms);
+		if (l->table.files)
+			call(l, p, now_ms);
+		break;
+	case MSG_CLAIM:
+		p->may_have_rows = true;
+		row.standing = WREP_FLOCK_HOLDS;
+		table_claim(&l->table, &row, l->table.is_frozen || m->is_adopted);
+		break;
+	case MSG_ASK:
+		p->may_have_rows = true;
+		table_ask(&l->table, &row, m->value);
+		break;
+	case MSG_RELEASE:
+		table_release(&l->table, row.key);
+		break;
+	case MSG_KEPT:
+		table_kept(&l->table, row.key, m->value);
+		break;
+	case MSG_ECHO:
+		if (m->value > p->echoed_ms && m->value <= now_ms)
+			p->echoed_ms = m->value;
+		break;
+	default:
+		break;
+	}
+}
+
+void wrep_flock_leader_receive(struct wrep_flock_leader *l, unsigned slot,
+			       const struct wrep_message *message, uint64_t now_ms)
+{
+	struct message m;
+	struct wrep_flock_peer *p;
+
+	if (!unpack(message, &m))
+		return;
+	p = peer_in(l, slot);
+	p->heard_ms = now_ms;
+	p->sent_ms = m.time_ms;
+	process(l, p, &m, now_ms);
+	keep_leases(l, now_ms);
+}
+
+/* ---- a node's side ------------------------------------------------------------------------------ */
+
+/* A try waits for a new leader's first grants, and this much longer. */
+#define TRY_PATIENCE_MS 3000
+
+/* For so long a new session is told that a lock was lost. No commit is on its way for longer. */
+#define LOSS_MS 3600000
+
+/* The body may end `c`, and no other claim. */
+#define EACH_CLAIM(c, all)                                             \
+	for (struct wrep_flock_claim * (c) = (all)->by_ticket, *next_; \
+	     (c) && (next_ = (c)->hh.next, true); (c) = next_)
+
+static bool is_listed(const struct wrep_flock_claim *c)
+{
+	return c->state != WREP_FLOCK_NONE && c->state != WREP_FLOCK_LOST;
+}
+
+/* `state` is NONE or LOST. */
+static void leave(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
+		  enum wrep_flock_state state)
+{
+	if (is_listed(c))
+		HASH_DELETE(hh, all->by_ticket, c); // NOLINT(clang-analyzer-*): the table has it
+	c->state = state;
+	c->probe = c->adopted_until_ms = c->catching_up_ms = c->committing_ms = 0;
+}
+
+static struct wrep_flock_claim *find(struct wrep_flock_claims *all, uint64_t ticket)
+{
+	struct wrep_flock_claim *c;
+
+	HASH_FIND(hh, all->by_ticket, &ticket, sizeof ticket, c);
+	return c;
+}
+
+/* `c` may be NULL. */
+static void send_to_leader(struct wrep_flock_claims *all, enum type type,
+			   const struct wrep_flock_claim *c, uint64_t value)
+{
+	static const struct wrep_flock_claim none;
+	const struct wrep_flock_claim *of = c ? c : &none;
+	const bool has_lost = type == MSG_BEGIN
+				      ? all->lost_ms && all->now_ms < all->lost_ms + LOSS_MS
+				      : of->state == WREP_FLOCK_LOST;
+	struct wrep_message message = pack(&(struct message){.type = type,
+							     .is_exclusive = of->is_exclusive,
+							     .is_try = of->is_try,
+							     .is_adopted = of->adopted_until_ms > 0,
+							     .has_lost = has_lost,
+							     .file = of->file,
+							     .ticket = of->ticket,
+							     .value = value,
+							     .time_ms = all->now_ms,
+							     .process = of->process});
+
+	wrep_session_send(all->session, &message);
+}
+
+static struct wrep_flock_key local_key(const struct wrep_flock_claim *c)
+{
+	return (struct wrep_flock_key){.file = c->file, .ticket = c->ticket};
+}
+
+/* ---- the lease ----------------------------------------------------------------------------------- */
+
+bool wrep_flock_claim_is_lost(const struct wrep_flock_claims *all, const struct wrep_flock_claim *c,
+			      uint64_t now_ms)
+{
+	return c->state == WREP_FLOCK_LOST ||
+	       (c->state == WREP_FLOCK_HELD && !c->is_local && now_ms >= all->until_ms &&
+		now_ms >= c->adopted_until_ms);
+}
+
+/* Ends a claim of the cluster against its owner's will. */
+static void fail(struct wrep_flock_claims *all, struct wrep_flock_claim *c, int error)
+{
+	leave(all, c, error == -EIO ? WREP_FLOCK_LOST : WREP_FLOCK_NONE);
+	if (c->state == WREP_FLOCK_LOST)
+		all->lost_ms = all->now_ms;
+	send_to_leader(all, MSG_RELEASE, c, 0);
+	all->changed(all->ctx, c, error);
+}
+
+/* Before any renewal: a lease that has had a gap does not revive a lock. */
+static void expire(struct wrep_flock_claims *all)
+{
+	if (all->now_ms < all->until_ms)
+		return;
+	EACH_CLAIM(c, all)
+		if (wrep_flock_claim_is_lost(all, c, all->now_ms))
+			fail(all, c, -EIO);
+}
+
+/* The rest of an old lease would not last until its renewal. */
+static void hold_if_leased(struct wrep_flock_claims *all, struct wrep_flock_claim *c)
+{
+	if (c->state != WREP_FLOCK_UNLEASED ||
+	    (!c->is_local && all->until_ms <= all->now_ms + all->length_ms / 2))
+		return;
+	c->state = WREP_FLOCK_HELD;
+	all->changed(all->ctx, c, 0);
+}
+
+/* ---- verdicts ------------------------------------------------------------------------------------ */
+
+static void take_verdict(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
+			 enum wrep_flock_verdict verdict, uint64_t serial)
+{
+	if (verdict == WREP_FLOCK_PROBED) {
+		if (!c->probe)
+			c->probed_ms = all->now_ms;
+		c->probe = serial;
+		all->has_probes = true;
+	} else if (c->state == WREP_FLOCK_HELD) {
+		if (verdict == WREP_FLOCK_DROPPED)
+			fail(all, c, -EIO);
+	} else if (verdict == WREP_FLOCK_GRANTED) {
+		c->state = WREP_FLOCK_UNLEASED;
+		hold_if_leased(all, c);
+	} else if (verdict == WREP_FLOCK_DENIED) {
+		leave(all, c, WREP_FLOCK_NONE);
+		all->changed(all->ctx, c, -EAGAIN);
+	} else {
+		c->state = WREP_FLOCK_ASKING;
+		send_to_leader(all, MSG_ASK, c, 0);
+	}
+}
+
+static void tell_local(void *ctx, const struct wrep_flock_row *row, enum wrep_flock_verdict verdict)
+{
+	take_verdict(ctx, find(ctx, row->key.ticket), verdict, row->serial);
+}
+
+/* The next claim whose probe is to be answered now. */
+static struct wrep_flock_claim *next_probed(struct wrep_flock_claims *all)
+{
+	all->has_probes = false;
+	EACH_CLAIM(c, all) {
+		all->has_probes |= c->probe > 0;
+		if (c->probe && (all->now_ms >= c->leaving_until_ms ||
+				 all->now_ms >= c->probed_ms + WREP_FLOCK_LEAVING_MS))
+			return c;
+	}
+	return NULL;
+}
+
+static void answer_probes(struct wrep_flock_claims *all)
+{
+	struct wrep_flock_claim *c;
+
+	while (all->has_probes && (c = next_probed(all))) {
+		const uint64_t serial = c->probe;
+
+		c->probe = 0;
+		if (c->is_local)
+			table_kept(&all->local, local_key(c), serial);
+		else
+			send_to_leader(all, MSG_KEPT, c, serial);
+	}
+}
+
+/* ---- the owner's calls ---------------------------------------------------------------------------- */
+
+void wrep_flock_claims_ask(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
+			   uint64_t now_ms)
+{
+	const uint64_t replaces = c->state == WREP_FLOCK_HELD ? c->ticket : 0;
+
+	all->now_ms = now_ms;
+	leave(all, c, WREP_FLOCK_NONE);
+	c->state = WREP_FLOCK_ASKING;
+	c->ticket = ++all->ticket;
+	c->asked_ms = now_ms;
+	HASH_ADD(hh, all->by_ticket, ticket, sizeof c->ticket, c);
+	if (!c->hh.tbl)
+		abort();
+	if (!c->is_local) {
+		send_to_leader(all, MSG_ASK, c, replaces);
+		return;
+	}
+	all->local.tell = tell_local;
+	all->local.ctx = all;
+	table_ask(&all->local,
+		  &(struct wrep_flock_row){.key = local_key(c),
+					   .standing =
+						   c->is_try ? WREP_FLOCK_TRIES : WREP_FLOCK_WAITS,
+					   .is_exclusive = c->is_exclusive},
+		  replaces);
+	answer_probes(all);
+}
+
+void wrep_flock_claims_release(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
+			       uint64_t now_ms)
+{
+	const bool was_listed = is_listed(c);
+
+	all->now_ms = now_ms;
+	leave(all, c, WREP_FLOCK_NONE);
+	if (was_listed && c->is_local)
+		table_release(&all->local, local_key(c));
+	else if (was_listed)
+		send_to_leader(all, MSG_RELEASE, c, 0);
+	answer_probes(all);
+}
+
+static void report_one(struct wrep_flock_claims *all, struct wrep_flock_claim *c)
+{
+	c->probe = 0;
+	if (c->state == WREP_FLOCK_UNLEASED)
+		c->state = WREP_FLOCK_ASKING;
+	send_to_leader(all, c->state == WREP_FLOCK_HELD ? MSG_CLAIM : MSG_ASK, c, 0);
+}
+
+static void adopt_those(struct wrep_flock_claims *all, uint64_t number, uint64_t id,
+			enum wrep_flock_state state)
+{
+	EACH_CLAIM(c, all) {
+		if (!c->is_local || c->file != number || c->state != state)
+			continue;
+		table_release(&all->local, local_key(c));
+		c->is_local = false;
+		c->file = id;
+		c->adopted_until_ms = state == WREP_FLOCK_HELD ? all->now_ms + all->lease_ms : 0;
+		report_one(all, c);
+	}
+}
+
+/* The holders come first, and the frozen table does not pass their locks on. */
+void wrep_flock_claims_adopt(struct wrep_flock_claims *all, uint64_t number, uint64_t id,
+			     uint64_t now_ms)
+{
+	all->now_ms = now_ms;
+	all->local.is_frozen = true;
+	adopt_those(all, number, id, WREP_FLOCK_HELD);
+	adopt_those(all, number, id, WREP_FLOCK_ASKING);
+	all->local.is_frozen = false;
+}
+
+/* ---- the session --------------------------------------------------------------------------------- */
+
+void wrep_flock_claims_report(struct wrep_flock_claims *all, uint64_t now_ms)
+{
+	all->now_ms = now_ms;
+	expire(all);
+	send_to_leader(all, MSG_BEGIN, NULL, 0);
+	EACH_CLAIM(c, all)
+		if (!c->is_local && c->state == WREP_FLOCK_HELD)
+			report_one(all, c);
+	EACH_CLAIM(c, all)
+		if (!c->is_local && c->state != WREP_FLOCK_HELD)
+			report_one(all, c);
+	send_to_leader(all, MSG_END, NULL, 0);
+}
+
+/* A holder whose disk stalls lets its lease run down, because its Raft loop may soon be unable to send a release. */
+static bool keeps_silent(const struct wrep_flock_claims *all)
+{
+	if (all->stalled_ms < all->lease_ms / 10)
+		return false;
+	EACH_CLAIM(c, all)
+		if (!c->is_local && c->state == WREP_FLOCK_HELD)
+			return true;
+	return false;
+}
+
+static void renew(struct wrep_flock_claims *all, const struct message *m)
+{
+	if (m->time_ms > all->until_ms)
+		all->until_ms = m->time_ms;
+	all->length_ms = m->value;
+	EACH_CLAIM(c, all) {
+		if (c->adopted_until_ms <= all->until_ms)
+			c->adopted_until_ms = 0;
+		hold_if_leased(all, c);
+	}
+}
+
+void wrep_flock_claims_receive(struct wrep_flock_claims *all, const struct wrep_message *message,
+			       uint64_t now_ms)
+{
+	struct message m;
+	struct wrep_flock_claim *c;
+
+	if (!unpack(message, &m) || m.type < MSG_GRANTED)
+		return;
+	all->now_ms = now_ms;
+	expire(all);
+	if (m.type == MSG_CALL && keeps_silent(all))
+		return;
+	c = find(all, m.ticket);
+	if (c && m.type == MSG_GRANTED)
+		c->doubt = m.time_ms;
+	if (m.type == MSG_CALL)
+		send_to_leader(all, MSG_ECHO, NULL, m.time_ms);
+	else if (m.type == MSG_LEASE)
+		renew(all, &m);
+	else if (c && !c->is_local)
+		take_verdict(all, c, m.type - MSG_GRANTED, m.value);
+	else if (m.type == MSG_GRANTED) /* perhaps the repetition of a denied request */
+		send_to_leader(all, MSG_RELEASE,
+			       &(struct wrep_flock_claim){.file = m.file, .ticket = m.ticket}, 0);
+	answer_probes(all);
+}
+
+static void require_progress(struct wrep_flock_claims *all, struct wrep_flock_claim *c)
+{
+	const uint64_t patience_ms = (uint64_t)all->lease_ms * 3 / 4;
+	const bool is_stalled = all->stalled_ms >= patience_ms;
+
+	if (c->catching_up_ms && (is_stalled || all->now_ms >= c->catching_up_ms + patience_ms))
+		fail(all, c, -ENOLCK);
+	else if (is_stalled || (c->committing_ms && all->now_ms >= c->committing_ms + patience_ms &&
+				all->lag_ms >= patience_ms / 2))
+		fail(all, c, -EIO);
+}
+
+void wrep_flock_claims_tick(struct wrep_flock_claims *all, uint64_t now_ms)
+{
+	all->now_ms = now_ms;
+	expire(all);
+	EACH_CLAIM(c, all) {
+		if (c->is_local)
+			continue;
+		if (c->state == WREP_FLOCK_HELD)
+			require_progress(all, c);
+		else if (c->is_try && now_ms >= c->asked_ms + all->lease_ms + TRY_PATIENCE_MS)
+			fail(all, c, -ENOLCK);
+	}
+	answer_probes(all);
+}

@@ -1,0 +1,219 @@
+/* flock(2) across the cluster: the table of who holds and waits, the leader's side with its leases, and a node's claims.
+ *
+ * Pure: no thread, no lock, no clock. Aborts when memory is missing.
+ */
+#ifndef WALREPL_DELEGATION_FLOCK_H
+#define WALREPL_DELEGATION_FLOCK_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/queue.h>
+#include "delegation/session.h"
+#include "hash.h"
+
+/* ---- the table ---------------------------------------------------------------------------------- */
+
+/* The rules of flock(2): who holds a file, who waits, and who is next. The leader has a table for the cluster, and each
+ * node has one for the locks that hold within that node.
+ *
+ * As in Linux, only holders stand in the way of a request. A shared request therefore passes an exclusive one that waits.
+ *
+ * A request with LOCK_NB that meets a holder is not denied at once, because the holder's unlock or close may have
+ * returned while its release is still on the way. The table probes the holder, and denies when that has kept its lock.
+ */
+
+#define WREP_FLOCK_PROBE_MS 1000 /* a holder that does not answer for this long has kept its lock */
+
+/* One lock or request. A node gives each of its requests a new ticket. */
+struct wrep_flock_key {
+	uint64_t file, node, ticket;
+};
+
+enum wrep_flock_standing { WREP_FLOCK_HOLDS, WREP_FLOCK_WAITS, WREP_FLOCK_TRIES };
+
+struct wrep_flock_row {
+	struct wrep_flock_key key;
+	enum wrep_flock_standing standing;
+	bool is_exclusive;
+	uint32_t process;  /* for status */
+	uint64_t since_ms; /* of the request */
+	/* The table's own. */
+	bool is_stale;	 /* its node reports again, and has not named it yet */
+	uint64_t serial; /* of a try; of a holder, that of the last try for which it was probed */
+	TAILQ_ENTRY(wrep_flock_row) link;
+};
+
+enum wrep_flock_verdict {
+	WREP_FLOCK_GRANTED,
+	WREP_FLOCK_DENIED,
+	WREP_FLOCK_DROPPED, /* the table does not have this lock or request */
+	WREP_FLOCK_PROBED,  /* answer with a release, or with KEPT and `serial` */
+};
+
+struct wrep_flock_file;
+
+/* Begins zeroed, but for `tell`, `ctx` and `is_frozen`. */
+struct wrep_flock_table {
+	/* Must not call the table. */
+	void (*tell)(void *ctx, const struct wrep_flock_row *row, enum wrep_flock_verdict verdict);
+	void *ctx;
+	bool is_frozen; /* holders may be missing from it, so it grants nothing */
+	struct wrep_flock_file *files;
+	uint64_t serial;
+};
+
+/* Forgets everything, and tells nobody. */
+void wrep_flock_table_clear(struct wrep_flock_table *t);
+
+void wrep_flock_table_each(const struct wrep_flock_table *t,
+			   void (*each)(void *arg, const struct wrep_flock_row *row), void *arg);
+
+/* ---- the leader's side -------------------------------------------------------------------------- */
+
+/* The leader's side of flock: its table, and the lease under which each node holds its locks.
+ *
+ * Why no two nodes believe in conflicting locks. Let T be `lease_ms`. A node's lease ends, by its own clock, less than T
+ * after it sent the last message that the leader has received. It also ends less than T after the last CALL that a
+ * majority of the voters has answered, which was before any later leader was elected. Therefore:
+ *
+ *  - The leader may drop the locks of a node from which it has heard nothing for T.
+ *  - A new leader may grant once every member has reported its locks, or else after T.
+ *
+ * The clocks need not agree, but their rates must within a tenth, and all nodes must have the same T. While the table is
+ * empty, nothing is sent.
+ */
+
+/* T, which is long enough for an election. */
+static inline unsigned wrep_flock_lease_ms(unsigned election_timeout_ms)
+{
+	return election_timeout_ms > 1250 ? 4 * election_timeout_ms : 5000;
+}
+
+/* By the slots of struct wrep_sessions. */
+struct wrep_flock_peer {
+	uint64_t node;	    /* 0: it has sent nothing */
+	bool is_reporting;  /* between BEGIN and END */
+	bool has_reported;  /* to this leader */
+	bool may_have_rows; /* in the table */
+	uint64_t heard_ms;  /* when its last message came ... */
+	uint64_t sent_ms;   /* ... and when that was sent, by its clock */
+	uint64_t echoed_ms; /* the last CALL that it has answered */
+	uint64_t until_ms;  /* its last LEASE, by its clock */
+};
+
+/* Begins zeroed, but for `sessions` and `lease_ms`. */
+struct wrep_flock_leader {
+	struct wrep_sessions *sessions;
+	unsigned lease_ms;
+	struct wrep_flock_table table;
+	struct wrep_flock_peer peers[RLOG_MEMBERS_MAX];
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+	unsigned member_count; /* 0 until the first tick */
+	uint64_t since_ms, called_ms;
+	/* Changes whenever a node may have lost a lock, with a commit that could still enter the log. 0: none has. */
+	uint64_t doubt;
+};
+
+/* Forgets everything. Call it whenever `sessions` begins again or ends, and before the struct is freed. */
+void wrep_flock_leader_reset(struct wrep_flock_leader *l, uint64_t now_ms);
+/* A message of the session in `slot`. Ignores those that are not about flock. */
+void wrep_flock_leader_receive(struct wrep_flock_leader *l, unsigned slot,
+			       const struct wrep_message *message, uint64_t now_ms);
+/* Several times a second, while this node leads. */
+void wrep_flock_leader_tick(struct wrep_flock_leader *l, const struct rlog_contact *members,
+			    unsigned count, uint64_t now_ms);
+
+/* ---- a node's side ------------------------------------------------------------------------------ */
+
+/* A node's side of flock: the locks that its applications hold or wait for.
+ *
+ *	NONE --> ASKING --> UNLEASED --> HELD --> LOST
+ *
+ * A release leads from any state to NONE, and a conversion from HELD to ASKING. UNLEASED is granted but waits for a lease. It
+ * goes back to ASKING with a new session. A HELD lock is LOST when the lease ends, or when the leader drops it.
+ *
+ * Progress keeps a lock, and the lease alone does not. After three quarters of a lease the node gives up:
+ *
+ *  - a lock that it has not caught up with, and that no application knows of yet (NONE, with -ENOLCK);
+ *  - a lock that waits for its last commit, if the node lags (LOST);
+ *  - all locks, if its disk does not answer or does not store the Raft log, or if it lags too far to write (LOST).
+ *
+ * A *local* claim holds within this node. The node's own table decides it, at once and without a lease.
+ */
+
+enum wrep_flock_state {
+	WREP_FLOCK_NONE,
+	WREP_FLOCK_ASKING,
+	WREP_FLOCK_UNLEASED,
+	WREP_FLOCK_HELD,
+	WREP_FLOCK_LOST,
+};
+
+/* The lock of one open file. Its owner provides the memory, zeroed, and frees it only in the state NONE. */
+struct wrep_flock_claim {
+	/* The owner sets these two in the state NONE ... */
+	bool is_local;
+	uint64_t file; /* its id; of a local claim any number that stands for the file */
+	/* ... and these before each request. */
+	bool is_exclusive, is_try;
+	uint32_t process;
+	/* The owner sets this when a release may be imminent. Until then, no LOCK_NB is denied because of this lock. */
+	uint64_t leaving_until_ms;
+	/* The owner sets these while the lock is HELD but waits for the node: since when it catches up before the application
+	 * gets it, and since when it commits after the application has let go. A change of state resets them to 0. */
+	uint64_t catching_up_ms, committing_ms;
+
+	enum wrep_flock_state state;
+	uint64_t ticket, asked_ms;
+	uint64_t doubt;		   /* the leader's, at the grant */
+	uint64_t probe;		   /* the serial number that is not answered yet, or 0 */
+	uint64_t probed_ms;	   /* when the first of those came */
+	uint64_t adopted_until_ms; /* it was local, and needs no lease until then */
+	UT_hash_handle hh;	   /* by ticket, unless it is NONE or LOST */
+};
+
+/* A probe of a lock that may be leaving is answered after this time. */
+#define WREP_FLOCK_LEAVING_MS 200
+
+/* Begins zeroed, but for the first five fields. */
+struct wrep_flock_claims {
+	struct wrep_session *session;
+	unsigned lease_ms;
+	uint64_t ticket; /* the last one; start it at a random number below 2^63 */
+	/* The claim has become HELD (`result` 0) or LOST (-EIO). Or it has become NONE, because another lock is in the way
+	 * (-EAGAIN) or no leader has answered a try, or the node has not caught up (-ENOLCK). Must not call these functions. */
+	void (*changed)(void *ctx, struct wrep_flock_claim *claim, int result);
+	void *ctx;
+	/* The owner keeps these current: for how long the node has lagged behind the leader, and its disk has stalled. */
+	uint64_t lag_ms, stalled_ms;
+
+	struct wrep_flock_claim *by_ticket;
+	struct wrep_flock_table local;
+	uint64_t until_ms, length_ms; /* of the last lease */
+	uint64_t now_ms;	      /* of the call that is under way */
+	uint64_t lost_ms;	      /* when a lock was last lost; 0: never */
+	bool has_probes;
+};
+
+/* Requests the lock; the claim is NONE, or HELD and to be converted. `changed` may be called before this returns. */
+void wrep_flock_claims_ask(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
+			   uint64_t now_ms);
+/* Ends the lock or the request, in any state. `changed` is not called for this claim. */
+void wrep_flock_claims_release(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
+			       uint64_t now_ms);
+/* The local claims of `number` hold across the cluster from now on, as those of the file `id`. */
+void wrep_flock_claims_adopt(struct wrep_flock_claims *all, uint64_t number, uint64_t id,
+			     uint64_t now_ms);
+/* Is it LOST, or will it be at the next call that names this time? */
+bool wrep_flock_claim_is_lost(const struct wrep_flock_claims *all, const struct wrep_flock_claim *c,
+			      uint64_t now_ms);
+
+/* Between wrep_session_begin() and wrep_session_ready(). */
+void wrep_flock_claims_report(struct wrep_flock_claims *all, uint64_t now_ms);
+/* A message of the session. Ignores those that are not about flock. */
+void wrep_flock_claims_receive(struct wrep_flock_claims *all, const struct wrep_message *message,
+			       uint64_t now_ms);
+/* Several times a second. */
+void wrep_flock_claims_tick(struct wrep_flock_claims *all, uint64_t now_ms);
+
+#endif
