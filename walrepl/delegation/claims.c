@@ -4,6 +4,7 @@
  */
 #include "delegation/claims.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 #include "base/array.h"
@@ -260,6 +261,9 @@ static void note_change(struct wrep_claims *c, const struct wrep_claim *claim)
 
 static void enter(struct wrep_claims *c, struct wrep_claim *claim, enum wrep_claim_state state)
 {
+	assert(state != WREP_CLAIM_GRANTED || claim->state == WREP_CLAIM_NONE);
+	assert(state != WREP_CLAIM_RELEASING || claim->state == WREP_CLAIM_HELD);
+	assert(state != WREP_CLAIM_NONE || (claim->state != WREP_CLAIM_NONE && c->held > 0));
 	c->held += (unsigned)((state != WREP_CLAIM_NONE) - (claim->state != WREP_CLAIM_NONE));
 	claim->state = state;
 	if (state == WREP_CLAIM_HELD) {
@@ -338,6 +342,9 @@ static void settle(struct wrep_claims *c, struct wrep_claim *claim)
 				  (claim->state != WREP_CLAIM_HELD || claim->is_shared);
 	const uint64_t wish_ms = turn_next_change(&claim->turn, c->now_ms);
 
+	assert(claim->state != WREP_CLAIM_NONE || !(claim->is_recalled || claim->is_shared));
+	assert(!claim->is_contested || c->contested > 0);
+	assert(claim->reader_count <= 0 || claim->readers);
 	if (flags_of(c, claim) != claim->reported ||
 	    (claim->owes_report && claim->closing_until_ms <= c->now_ms))
 		report(c, claim, 0);
@@ -411,6 +418,7 @@ void wrep_claims_unuse(struct wrep_claims *c, uint64_t id)
 {
 	struct wrep_claim *claim = find(c, id);
 
+	assert(claim && claim->opening > 0);
 	claim->opening--;
 	settle_use(c, claim);
 }
@@ -446,6 +454,7 @@ void wrep_claims_closed(struct wrep_claims *c, uint64_t id)
 {
 	struct wrep_claim *claim = find(c, id);
 
+	assert(claim && claim->open > 0);
 	claim->open--;
 	claim->closing_until_ms = 0;
 	settle_use(c, claim);
@@ -572,6 +581,7 @@ void wrep_claims_verdict(struct wrep_claims *c, const struct wrep_message *m)
 {
 	struct wrep_claim *claim = find_or_add(c, m->id);
 
+	assert(m->kind == WREP_MSG_VERDICT);
 	if (m->ack >= claim->holds_seq && (m->flags & WREP_VERDICT_GRANTED)) {
 		take_grant(c, claim, m);
 	} else if (m->ack >= claim->holds_seq && claim->state != WREP_CLAIM_NONE) {
@@ -771,6 +781,7 @@ void wrep_claims_renew(struct wrep_claims *c, uint64_t id, uint8_t reason)
 {
 	struct wrep_claim *claim = find(c, id);
 
+	assert(reason == WREP_REPORT_KEEPS || reason == WREP_REPORT_COMMITS);
 	if (claim && claim->renew_ms)
 		report(c, claim, reason);
 }

@@ -1,6 +1,7 @@
 /* See flock.h. */
 #include "delegation/flock.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -186,6 +187,17 @@ static void probe_holders(struct wrep_flock_table *t, const struct wrep_flock_fi
 	}
 }
 
+static bool has_conflicting_holders(const struct wrep_flock_file *f)
+{
+	unsigned holders = 0, exclusive = 0;
+
+	EACH_ROW(r, f) {
+		holders += r->standing == WREP_FLOCK_HOLDS;
+		exclusive += r->standing == WREP_FLOCK_HOLDS && r->is_exclusive;
+	}
+	return exclusive && holders > 1;
+}
+
 /* Grants what can be granted. Frees `f` if it has no rows. */
 static void settle(struct wrep_flock_table *t, struct wrep_flock_file *f)
 {
@@ -197,6 +209,7 @@ static void settle(struct wrep_flock_table *t, struct wrep_flock_file *f)
 		else if (r->standing == WREP_FLOCK_TRIES)
 			probe_holders(t, f, r);
 	}
+	assert(!has_conflicting_holders(f));
 	if (TAILQ_EMPTY(&f->rows)) {
 		HASH_DELETE(hh, t->files, f); // NOLINT(clang-analyzer-*): the table has it
 		free(f);
@@ -224,6 +237,7 @@ static void table_ask(struct wrep_flock_table *t, const struct wrep_flock_row *l
 		old && old->standing == WREP_FLOCK_HOLDS && (!t->is_frozen || old->is_exclusive);
 	struct wrep_flock_row *r;
 
+	assert(like->standing != WREP_FLOCK_HOLDS);
 	if (old)
 		remove_row(f, old);
 	r = find_row(f, like->key.node, like->key.ticket);
@@ -244,6 +258,7 @@ static void table_claim(struct wrep_flock_table *t, const struct wrep_flock_row 
 	struct wrep_flock_file *f = file_of(t, like->key.file);
 	struct wrep_flock_row *r = find_row(f, like->key.node, like->key.ticket);
 
+	assert(like->standing == WREP_FLOCK_HOLDS);
 	if (r && r->standing == WREP_FLOCK_HOLDS) {
 		r->is_stale = false;
 		r->serial = 0; /* a probe may have been lost */
@@ -269,6 +284,7 @@ static void table_release(struct wrep_flock_table *t, struct wrep_flock_key key)
 
 static void deny(struct wrep_flock_table *t, struct wrep_flock_file *f, struct wrep_flock_row *r)
 {
+	assert(r->standing == WREP_FLOCK_TRIES);
 	t->tell(t->ctx, r, WREP_FLOCK_DENIED);
 	remove_row(f, r);
 }
@@ -353,6 +369,7 @@ static void send_to(struct wrep_flock_leader *l, const struct wrep_flock_peer *p
 	const struct wrep_peer *session = &l->sessions->peers[slot];
 	struct wrep_message message = pack(m);
 
+	assert(m->type >= MSG_GRANTED);
 	if (session->node == p->node &&
 	    (session->state == WREP_PEER_REPORTING || session->state == WREP_PEER_UP))
 		wrep_sessions_send(l->sessions, slot, &message);
@@ -477,6 +494,7 @@ static void end_grace_if_due(struct wrep_flock_leader *l, uint64_t now_ms)
 void wrep_flock_leader_tick(struct wrep_flock_leader *l, const struct rlog_contact *members,
 			    unsigned count, uint64_t now_ms)
 {
+	assert(count <= RLOG_MEMBERS_MAX);
 	memcpy(l->members, members, count * sizeof *members);
 	l->member_count = count;
 	for (struct wrep_flock_peer *p = l->peers; p < l->peers + RLOG_MEMBERS_MAX; p++)
@@ -560,6 +578,7 @@ void wrep_flock_leader_receive(struct wrep_flock_leader *l, unsigned slot,
 	struct message m;
 	struct wrep_flock_peer *p;
 
+	assert(slot < RLOG_MEMBERS_MAX);
 	if (!unpack(message, &m))
 		return;
 	p = peer_in(l, slot);
@@ -591,6 +610,7 @@ static bool is_listed(const struct wrep_flock_claim *c)
 static void leave(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 		  enum wrep_flock_state state)
 {
+	assert(state == WREP_FLOCK_NONE || state == WREP_FLOCK_LOST);
 	if (is_listed(c))
 		HASH_DELETE(hh, all->by_ticket, c); // NOLINT(clang-analyzer-*): the table has it
 	c->state = state;
@@ -625,6 +645,8 @@ static void send_to_leader(struct wrep_flock_claims *all, enum type type,
 							     .time_ms = all->now_ms,
 							     .process = of->process});
 
+	assert(type < MSG_GRANTED);
+	assert(!of->is_local);
 	wrep_session_send(all->session, &message);
 }
 
@@ -646,6 +668,7 @@ bool wrep_flock_claim_is_lost(const struct wrep_flock_claims *all, const struct 
 /* Ends a claim of the cluster against its owner's will. */
 static void fail(struct wrep_flock_claims *all, struct wrep_flock_claim *c, int error)
 {
+	assert(is_listed(c));
 	leave(all, c, error == -EIO ? WREP_FLOCK_LOST : WREP_FLOCK_NONE);
 	if (c->state == WREP_FLOCK_LOST)
 		all->lost_ms = all->now_ms;
@@ -777,6 +800,7 @@ void wrep_flock_claims_release(struct wrep_flock_claims *all, struct wrep_flock_
 
 static void report_one(struct wrep_flock_claims *all, struct wrep_flock_claim *c)
 {
+	assert(is_listed(c));
 	c->probe = 0;
 	if (c->state == WREP_FLOCK_UNLEASED)
 		c->state = WREP_FLOCK_ASKING;

@@ -1,6 +1,7 @@
 /* See session.h. */
 #include "delegation/session.h"
 
+#include <assert.h>
 #include "bytes.h"
 
 /* ---- messages ----------------------------------------------------------------------------------- */
@@ -14,6 +15,7 @@ void wrep_message_encode(const struct wrep_message *m, struct rlog_note *out)
 {
 	uint8_t *p = out->bytes;
 
+	assert(m->reader_count <= RLOG_MEMBERS_MAX);
 	p[0] = (uint8_t)m->kind;
 	p[1] = m->flags;
 	rlog_put16(p + 2, (uint16_t)m->reader_count);
@@ -59,6 +61,7 @@ bool wrep_message_decode(const struct rlog_note *note, struct wrep_message *out)
 
 uint64_t wrep_session_send(struct wrep_session *s, struct wrep_message *m)
 {
+	assert(wrep_message_is_for_leader(m));
 	if (!s->leader)
 		return 0;
 	m->session = s->id;
@@ -71,6 +74,7 @@ uint64_t wrep_session_send(struct wrep_session *s, struct wrep_message *m)
 
 void wrep_session_begin(struct wrep_session *s, uint64_t leader, uint64_t term)
 {
+	assert(leader != 0);
 	s->id++;
 	s->leader = leader;
 	s->term = term;
@@ -148,6 +152,7 @@ uint64_t wrep_sessions_send(struct wrep_sessions *s, unsigned slot, struct wrep_
 {
 	struct wrep_peer *p = &s->peers[slot];
 
+	assert(slot < RLOG_MEMBERS_MAX && !wrep_message_is_for_leader(m));
 	m->session = p->session;
 	m->seq = ++p->sent;
 	m->ack = p->received;

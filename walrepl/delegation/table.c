@@ -9,6 +9,7 @@
  */
 #include "delegation/table.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include "hash.h"
 
@@ -101,6 +102,7 @@ static void stop_timing(struct wrep_table *t, struct wrep_table_entry *e)
 
 static void start_timing(struct wrep_table *t, struct wrep_table_entry *e)
 {
+	assert(!e->recalled_ms && e->holder != NOBODY);
 	e->recalled_ms = t->now_ms;
 	e->recalled_index = t->delivered;
 	TAILQ_INSERT_TAIL(&t->recalled, e, in_recalled);
@@ -170,6 +172,7 @@ static void describe_recall(const struct wrep_table *t, const struct wrep_table_
 	const struct wrep_peer *next = &t->sessions->peers[successor(e)];
 	const uint32_t wake_ms = e->told_wakes_ms - (uint32_t)t->now_ms;
 
+	assert(e->holder != NOBODY && successor(e) != NOBODY);
 	m->wake_ms = wake_ms <= UINT16_MAX ? (uint16_t)wake_ms : 0;
 	m->trip_ms = holder->trip_ms > next->trip_ms ? holder->trip_ms : next->trip_ms;
 }
@@ -183,6 +186,7 @@ static uint64_t send_verdict(struct wrep_table *t, const struct wrep_table_entry
 				 .index = t->index > t->delivered ? t->index : t->delivered,
 				 .node = node_of(t, e->holder)};
 
+	assert(!(flags & WREP_VERDICT_GRANTED) || slot == e->holder);
 	if (renews(t, slot) && renews(t, e->holder))
 		m.flags |= WREP_VERDICT_TIMED | (e->is_renewed ? WREP_VERDICT_RENEWED : 0);
 	if (slot == e->holder)
@@ -203,6 +207,7 @@ static void tell_holder(struct wrep_table *t, struct wrep_table_entry *e, bool i
 	uint8_t once = e->opening & own ? WREP_VERDICT_OPENED : 0;
 	uint64_t seq;
 
+	assert(e->holder != NOBODY && !e->creator_until_ms);
 	e->confirmed = is_new ? readers : e->confirmed & readers;
 	e->confirming &= readers;
 	if (!e->confirm_seq && readers != e->confirmed)
@@ -246,6 +251,8 @@ static void decide(struct wrep_table *t, struct wrep_table_entry *e)
 {
 	const bool is_free = e->holder == NOBODY;
 
+	assert(!(e->wants & bit(e->holder)));
+	assert(e->holder != NOBODY || !(e->recalled_ms || e->confirm_seq));
 	if (e->creator_until_ms || e->id > t->delivered || wrep_sessions_recover(t->sessions))
 		return;
 	if (is_free)
@@ -305,6 +312,7 @@ void wrep_table_report(struct wrep_table *t, unsigned member, const struct wrep_
 	const bool may_hold = !t->is_exclusive || node_of(t, slot) == t->self;
 	struct wrep_table_entry *e = find_or_add(t, m->id);
 
+	assert(member < RLOG_MEMBERS_MAX && m->kind == WREP_MSG_REPORT);
 	if (m->index > t->index)
 		t->index = m->index;
 	if (slot == e->holder) {
@@ -361,6 +369,7 @@ static void take_away(struct wrep_table *t, struct wrep_table_entry *e, uint64_t
 {
 	const int slot = e->holder; // NOLINT(bugprone-signed-char-misuse,cert-str34-c): a number
 
+	assert(e->holder != NOBODY && e->recalled_ms);
 	if (last_index > t->index)
 		t->index = last_index;
 	set_holder(t, e, NOBODY);

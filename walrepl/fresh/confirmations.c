@@ -1,6 +1,7 @@
 /* See confirmations.h. */
 #include "fresh/confirmations.h"
 
+#include <assert.h>
 #include <stddef.h>
 #include <stdlib.h>
 #include "bytes.h"
@@ -222,6 +223,7 @@ static struct debt *debt_of(struct subject *s, struct reader *r)
 
 static void forget_subject(struct wrep_confirmations *c, struct subject *s)
 {
+	assert(LIST_EMPTY(&s->waits));
 	for (struct debt *d = LIST_FIRST(&s->debts), *next; d; d = next) {
 		next = LIST_NEXT(d, link);
 		free(d);
@@ -241,6 +243,9 @@ static void set_late(struct wrep_confirmations *c, struct debt *d, bool is_late)
 {
 	struct reader *r = d->reader;
 
+	assert(!d->is_missed || d->is_late);
+	assert(r->missed_count <= r->late_count && r->late_count >= d->is_late);
+	assert(!is_late || is_owed(d));
 	if (d->is_late == is_late)
 		return;
 	d->is_late = is_late;
@@ -338,6 +343,7 @@ static void release_waits(struct wrep_confirmations *c, struct subject *s, uint6
 
 void wrep_confirmations_need_waivers(struct wrep_confirmations *c, unsigned limit_ms)
 {
+	assert(limit_ms > 0);
 	c->waiver_limit_ms = limit_ms;
 }
 
@@ -381,6 +387,7 @@ void wrep_confirmations_ask(struct wrep_confirmations *c, const struct wrep_noti
 static void owe(struct wrep_confirmations *c, struct debt *d, uint64_t version, bool is_connected,
 		uint64_t now_ms)
 {
+	assert(d->shown < version);
 	if (!is_owed(d)) {
 		d->asked_ms = now_ms;
 		d->due_ms = now_ms + c->patience_ms;
@@ -408,6 +415,7 @@ bool wrep_confirmations_await(struct wrep_confirmations *c, const struct wrep_no
 {
 	struct subject *s = subject_of(c, notice->subject);
 
+	assert(notice->count <= RLOG_MEMBERS_MAX);
 	s->used_ms = now_ms;
 	for (unsigned i = 0; i < notice->count; i++) {
 		const struct rlog_contact *contact = &notice->readers[i];
@@ -514,6 +522,7 @@ static void update_readers(struct wrep_confirmations *c, const struct rlog_conta
 			r->is_eventual = false;
 		if (!is_member) {
 			cancel_debts(c, r, now_ms);
+			assert(!r->late_count);
 			LIST_REMOVE(r, link);
 			free(r);
 		}
@@ -525,6 +534,7 @@ static void tick_debt(struct wrep_confirmations *c, const struct subject *s, str
 {
 	struct reader *r = d->reader;
 
+	assert(is_owed(d));
 	d->due_ms += t->stalled_ms;
 	if (!r->is_connected) {
 		miss(c, d);
