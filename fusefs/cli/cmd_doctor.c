@@ -8,7 +8,6 @@
 #include "cli/cli.h"
 #include "cli/command.h"
 #include "daemon/probe.h"
-#include "daemon/probe_data.h"
 #include "node/paths.h"
 #include "node/values.h"
 

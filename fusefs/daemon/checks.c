@@ -14,7 +14,6 @@
 #include "daemon/encryption.h"
 #include "daemon/http.h"
 #include "daemon/probe.h"
-#include "daemon/probe_data.h"
 #include "mount/guard.h"
 #include "mount/mountinfo.h"
 #include "mount/place.h"

@@ -1,8 +1,10 @@
 /* The control socket, and the daemon's answers to requests. */
-#ifndef FUSEFS_CONTROL_H
-#define FUSEFS_CONTROL_H
+#ifndef FUSEFS_DAEMON_CONTROL_H
+#define FUSEFS_DAEMON_CONTROL_H
 
+#include <jansson.h>
 #include "daemon/server.h"
+#include "mount/mount.h"
 
 /* The socket in the state directory. A listening descriptor, or -errno with one line. */
 int fsd_control_listen(int state_fd, char errmsg[FSD_ERRMSG_SIZE]);

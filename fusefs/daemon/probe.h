@@ -1,14 +1,52 @@
-/* What the kernel offers a node. `mount` refuses to start by these findings, and `doctor` prints them.
+/* What the kernel and the data directory offer a node. `mount` refuses to start by these findings, and `doctor` prints them.
  *
  * The probes try the real system calls, and leave nothing behind: no mount, no changed setting.
  */
-#ifndef FUSEFS_PROBE_H
-#define FUSEFS_PROBE_H
+#ifndef FUSEFS_DAEMON_PROBE_H
+#define FUSEFS_DAEMON_PROBE_H
 
 #include <jansson.h>
 #include <stdbool.h>
-#include "daemon/findings.h"
 #include "mount/mount.h"
+#include "node/errmsg.h"
+
+/* ---- findings ----------------------------------------------------------------------------------- */
+
+enum fsd_found {
+	FSD_FOUND_OK,
+	FSD_FOUND_UNKNOWN, /* this user cannot test it */
+	FSD_FOUND_LIMITED, /* a node runs, at the cost that the finding names */
+	FSD_FOUND_MISSING, /* a node cannot run, or would fail later */
+};
+
+/* Its texts are phrases without a final period. `cost` and `remedy` may be empty. */
+struct fsd_finding {
+	const char *name; /* a constant, for programs */
+	enum fsd_found verdict;
+	char found[FSD_ERRMSG_SIZE];
+	const char *cost; /* a constant */
+	char remedy[512];
+};
+
+#define FSD_FINDINGS_MAX 20
+
+/* Zero it before the first probe. It is too large for a thread's stack. */
+struct fsd_findings {
+	unsigned count;
+	struct fsd_finding all[FSD_FINDINGS_MAX];
+};
+
+/* `cost` and `remedy` may be NULL. */
+struct fsd_outcome {
+	enum fsd_found verdict;
+	const char *cost, *remedy;
+};
+
+/* Appends a finding; `format` gives its text `found`. */
+void fsd_findings_add(struct fsd_findings *f, const char *name, struct fsd_outcome outcome,
+		      const char *format, ...) __attribute__((format(printf, 4, 5)));
+
+/* ---- the kernel --------------------------------------------------------------------------------- */
 
 struct fsd_fuse_support {
 	bool works;		    /* this process can make a FUSE file system */
@@ -27,5 +65,18 @@ json_t *fsd_probe_paths(struct fsd_findings *f, const struct fsd_fuse_support *f
 
 /* A new object, "paths" of `status --json`: what this running node uses. [any thread] */
 json_t *fsd_paths_in_use(struct fsd *fs);
+
+/* ---- the data directory ------------------------------------------------------------------------- */
+
+/* Can a directory hold a node's data? The probe writes to unnamed files only, so it leaves nothing behind. */
+
+/* `data` is an absolute, resolved path. If it does not exist yet, both functions probe its nearest ancestor. */
+
+/* Adds where it lies. Returns false if that rules it out: in a dqlitefs mount, or beneath something that is no
+ * directory. Sends no request to a dqlitefs mount. */
+bool fsd_probe_data_place(struct fsd_findings *f, const char *data);
+
+/* Adds what its file system can do: O_TMPFILE, O_DIRECT, the size of its sectors. */
+void fsd_probe_data_features(struct fsd_findings *f, const char *data);
 
 #endif

@@ -20,31 +20,103 @@
 #include <errno.h>
 #include <poll.h>
 #include <signal.h>
+#include <stddef.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/signalfd.h>
+#include <sys/socket.h>
+#include <sys/un.h>
 #include <unistd.h>
 #include "daemon/control.h"
 #include "daemon/daemon.h"
-#include "daemon/deadline.h"
 #include "daemon/follow.h"
 #include "daemon/handover.h"
 #include "daemon/hasty.h"
 #include "daemon/http.h"
-#include "daemon/notify.h"
 #include "daemon/questions.h"
 #include "daemon/vitals.h"
 #include "daemon/watch.h"
 #include "daemon/wish.h"
+#include "mount/guard.h"
 #include "mount/place.h"
 #include "mount/status_socket.h"
 #include "node/log.h"
 #include "node/stop.h"
+#include "node/task.h"
 #include "ops/admission.h"
 #include "ops/catch_up.h"
 #include "ops/handle.h"
 #include "ops/parking.h"
 #include "ops/standin.h"
+
+/* Tells systemd a state such as "READY=1", by the protocol of sd_notify(3). Does nothing without Type=notify. */
+static void notify(const char *state)
+{
+	const char *path = getenv("NOTIFY_SOCKET");
+	struct sockaddr_un to = {.sun_family = AF_UNIX};
+	size_t len = path ? strlen(path) : 0;
+	int fd;
+
+	if (!len || len >= sizeof(to.sun_path) || (path[0] != '/' && path[0] != '@'))
+		return;
+	memcpy(to.sun_path, path, len);
+	if (path[0] == '@') /* an abstract name */
+		to.sun_path[0] = '\0';
+	fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	if (fd < 0)
+		return;
+	sendto(fd, state, strlen(state), MSG_NOSIGNAL, (struct sockaddr *)&to,
+	       (socklen_t)(offsetof(struct sockaddr_un, sun_path) + len));
+	close(fd);
+}
+
+/* ---- the deadline for stopping ------------------------------------------------------------------ */
+
+/* The daemon ends once it is asked to, whatever holds it up.
+ *
+ * To end in order it uses its own mount, and waits for threads that may wait for the kernel. Should that take too long,
+ * the guard aborts the FUSE connection, on which all of that fails. Applications get the errors that they would get a
+ * moment later. If even that does not help, the process ends as if it were killed, and the next mount applies
+ * what the log holds.
+ */
+
+#define ABORT_AFTER_S 30
+#define EXIT_AFTER_S 120 /* behind that: what is synced at the end may be large */
+
+static struct fsd_task task;
+
+static int give_up(void *arg)
+{
+	static bool has_aborted;
+	struct fsd *fs = arg;
+
+	if (has_aborted) {
+		fsd_log('E',
+			"cannot shut down cleanly: the daemon exits at once, and the next mount "
+			"replays the Raft log");
+		_exit(1);
+	}
+	has_aborted = true;
+	fsd_log('W', "shutting down takes longer than %d s: the FUSE connection is aborted",
+		ABORT_AFTER_S);
+	fsd_guard_abort(fs->guard);
+	return EXIT_AFTER_S * 1000;
+}
+
+/* From now on. [main thread] */
+static void deadline_set(struct fsd *fs)
+{
+	fsd_task_start(&task, FSD_ON_TIMER, give_up, fs, ABORT_AFTER_S * 1000);
+}
+
+/* It has ended. [main thread] */
+static void deadline_met(void)
+{
+	fsd_task_stop(&task);
+}
+
+/* ---- the loop ----------------------------------------------------------------------------------- */
 
 /* What the loop has beside the mount. */
 struct serving {
@@ -87,7 +159,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 static void shut_down(struct fsd *fs, const struct serving *s)
 {
 	fsd_log('I', "shutting down");
-	fsd_deadline_set(fs);
+	deadline_set(fs);
 	/* This node neither gets the lead any more, nor gives it but for this: */
 	fsd_wish_stop(fs->wish);
 	fsd_follow_stop(fs->follow);
@@ -112,7 +184,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_admission_restrict(fs, FSD_ADMITS_NONE);
 	wrep_close(fs->wrep);
 	fsd_end_session(fs);
-	fsd_deadline_met();
+	deadline_met();
 	unlinkat(fs->state_fd, FSD_CONTROL_SOCKET, 0);
 	fsd_log('I', "ended exit=%d", fsd_stop_exit_code(fs->stop));
 }
@@ -181,7 +253,7 @@ int fsd_serve(struct fsd *fs, int control_fd)
 		wrep_unmounted(fs->wrep);
 
 	start_threads(fs, &serving);
-	fsd_notify("READY=1");
+	notify("READY=1");
 	while (!fsd_stop_is_asked(fs->stop)) {
 		fsd_wish_look(fs->wish);
 		if (!visible && !fsd_app_opens(fs)) {
@@ -205,7 +277,7 @@ int fsd_serve(struct fsd *fs, int control_fd)
 		if ((fds[MOUNTS].revents & (POLLPRI | POLLERR)) && visible)
 			visible = look_at_mount(fs);
 	}
-	fsd_notify("STOPPING=1");
+	notify("STOPPING=1");
 	shut_down(fs, &serving);
 	if (fds[SIGNALS].fd >= 0)
 		close(fds[SIGNALS].fd);

@@ -1,6 +1,6 @@
 /* The daemon's main loop. */
-#ifndef FUSEFS_SERVE_H
-#define FUSEFS_SERVE_H
+#ifndef FUSEFS_DAEMON_SERVE_H
+#define FUSEFS_DAEMON_SERVE_H
 
 #include "mount/mount.h"
 

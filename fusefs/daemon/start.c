@@ -29,11 +29,11 @@
 #include "daemon/host.h"
 #include "daemon/notice.h"
 #include "daemon/policy_request.h"
-#include "daemon/top.h"
 #include "mount/beneath.h"
 #include "mount/former.h"
 #include "mount/numbers.h"
 #include "mount/place.h"
+#include "node/errmsg.h"
 #include "node/log.h"
 #include "node/paths.h"
 #include "node/process.h"
@@ -46,6 +46,63 @@
 #define REPLACE_AFTER_MS 600000
 #define MEMBERS_PATIENCE_MS 3000
 #define NAMES_ELECTIONS 4 /* timeouts, after which one would have had a result */
+
+/* ---- the top directory -------------------------------------------------------------------------- */
+
+/* Whose the mounted directory is, and who may write there, applications decide with chown(1) and chmod(1). These are not
+ * the attributes of the data directory: who owned that could go past the mount, and put links where the daemon, which is
+ * root, writes files. So they are those of an empty directory beside the node's state, DATA/.dqlitefs/top, and the data
+ * directory is root's alone.
+ *
+ * Where there is none yet the data directory tells them, once: it was made for this node, or versions before this one
+ * kept them there. It is closed only when they are safe.
+ */
+
+#define TOP "top"
+#define TOP_NEW "top.new"
+
+/* Made whole, or not at all. */
+static int make(const struct fsd *fs)
+{
+	struct stat st;
+	int fd, rv = 0;
+
+	if (fstat(fs->data_fd, &st) || (mkdirat(fs->state_fd, TOP_NEW, 0700) && errno != EEXIST))
+		return -errno;
+	fd = openat(fs->state_fd, TOP_NEW, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+	if (fd < 0)
+		return -errno;
+	/* chown() takes bits from the mode */
+	if (fchown(fd, st.st_uid, st.st_gid) || fchmod(fd, st.st_mode & 07777) || fsync(fd) ||
+	    renameat(fs->state_fd, TOP_NEW, fs->state_fd, TOP) || fsync(fs->state_fd))
+		rv = -errno;
+	close(fd);
+	return rv;
+}
+
+static int open_top(const struct fsd *fs)
+{
+	return openat(fs->state_fd, TOP, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+}
+
+/* Open fs->top_fd, and see to it that the data directory is root's alone. 0 or -errno with one line. [while it starts] */
+static int top_open(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
+{
+	int rv = 0;
+
+	fs->top_fd = open_top(fs);
+	if (fs->top_fd < 0 && errno == ENOENT) {
+		rv = make(fs);
+		fs->top_fd = rv ? -1 : open_top(fs);
+	}
+	if (!rv && fs->top_fd < 0)
+		rv = -errno;
+	if (!rv && (fchown(fs->data_fd, 0, 0) || fchmod(fs->data_fd, 0700)))
+		rv = -errno;
+	return rv ? fsd_fail(errmsg, rv, "cannot restrict the data directory %s to root: %s",
+			     fs->data_path, strerror(-rv))
+		  : 0;
+}
 
 /* ---- the data directory ------------------------------------------------------------------------ */
 
@@ -214,8 +271,8 @@ static int make_node(struct fsd_start *st)
 	if (!fsd_identity_read(fs->state_fd, &there, st->errmsg) && there.node == identity->node &&
 	    there.cluster == identity->cluster && there.state == identity->state &&
 	    there.lead_follows == identity->lead_follows &&
-	    there.had_secret == identity->had_secret &&
-	    !strcmp(there.address, identity->address) && !strcmp(there.listen, identity->listen))
+	    there.had_secret == identity->had_secret && !strcmp(there.address, identity->address) &&
+	    !strcmp(there.listen, identity->listen))
 		return 0;
 	return fsd_identity_write(fs->state_fd, identity, st->errmsg);
 }
@@ -405,10 +462,9 @@ static int start_replication(struct fsd_start *st)
 static void tell_of_lead(struct fsd *fs, const struct fsd_options *options)
 {
 	if (!fs->identity.lead_follows && options->lead == FSD_LEAD_AS_BEFORE)
-		fsd_notice(
-			options, 'I',
-			"leadership does not follow writers, as before the upgrade: with "
-			"--follow-writer=on programs may write on any node");
+		fsd_notice(options, 'I',
+			   "leadership does not follow writers, as before the upgrade: with "
+			   "--follow-writer=on programs may write on any node");
 }
 
 static bool knows_itself(const struct fsd *fs, const struct rlog_status *status)
@@ -472,11 +528,10 @@ static void tell_of_former(struct fsd *fs, const struct fsd_options *options)
 					len ? ", " : "", pids[i], name);
 	}
 	if (count)
-		fsd_notice(
-			options, 'W',
-			"programs still have files open on a previous mount, and get errors or "
-			"stale data: restart them: %s",
-			names);
+		fsd_notice(options, 'W',
+			   "programs still have files open on a previous mount, and get errors or "
+			   "stale data: restart them: %s",
+			   names);
 }
 
 int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd,
@@ -491,7 +546,7 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	rlog_buf_recycle();
 	if ((rv = check_log_backend(&st)) || (rv = fsd_start_check(&st)) ||
 	    (rv = make_directories(&st)) || (rv = check_sectors(&st)) || (rv = open_log(&st)) ||
-	    (rv = make_node(&st)) || (rv = fsd_top_open(fs, errmsg)))
+	    (rv = make_node(&st)) || (rv = top_open(fs, errmsg)))
 		return rv;
 	*control_fd = fsd_control_listen(fs->state_fd, errmsg);
 	if (*control_fd < 0)

@@ -1,6 +1,6 @@
 /* From options to a running mount. */
-#ifndef FUSEFS_START_H
-#define FUSEFS_START_H
+#ifndef FUSEFS_DAEMON_START_H
+#define FUSEFS_DAEMON_START_H
 
 #include "mount/kernel.h"
 #include "mount/mount.h"
@@ -27,8 +27,8 @@ struct fsd_options {
 	const char *local[FSD_MATCH_MAX + 1]; /* the same */
 	enum fsd_files files;
 	bool xattrs;
-	const char *http; /* HOST:PORT, or NULL */
-	const char *tls;  /* the directory of the certificates, or NULL */
+	const char *http;   /* HOST:PORT, or NULL */
+	const char *tls;    /* the directory of the certificates, or NULL */
 	const char *secret; /* the file with the cluster's secret, or NULL */
 	bool tls_also_plain;
 	bool insecure;		   /* plain TCP between machines is what is wanted */
@@ -45,7 +45,7 @@ struct fsd_options {
 	bool eventual_reads;
 	enum fsd_protect protect;
 	void (*tell)(const char *format,
-		     ...); /* to who has typed the command; NULL: the log does */
+		     ...);	  /* to who has typed the command; NULL: the log does */
 	enum fsd_use uring;	  /* FUSE requests over io_uring */
 	enum fsd_use passthrough; /* for -shm files */
 	enum fsd_use io_uring;	  /* for the Raft log and the network */

@@ -6,7 +6,6 @@
 #include <time.h>
 #include <unistd.h>
 #include "daemon/archives.h"
-#include "daemon/delegations.h"
 #include "daemon/follow.h"
 #include "daemon/freshness.h"
 #include "daemon/hasty.h"
@@ -23,6 +22,47 @@
 #include "node/words.h"
 #include "ops/catch_up.h"
 #include "tls.h"
+
+/* The value of "delegations". */
+static json_t *delegations_json(struct wrep *w)
+{
+	struct wrep_delegation_counts counts;
+
+	wrep_delegations_count(w, &counts);
+	return json_pack("{s:b, s:o, s:o, s:o, s:b}", "on", (int)wrep_delegating(w), "held",
+			 fsd_number_json(counts.held), "grants", fsd_number_json(counts.grants),
+			 "recalls", fsd_number_json(counts.recalls), "recovering",
+			 (int)counts.is_recovering);
+}
+
+/* Why a writer waits on this node; NULL: none does. */
+static const char *reason_of(const struct wrep_delegation_status *d)
+{
+	if (!d->waits_ms)
+		return NULL;
+	if (d->is_granted)
+		return "this node has yet to apply the last holder's commits";
+	if (d->is_held)
+		return "this node is handing the delegation over";
+	if (d->holder && d->is_holder_silent)
+		return "the holder has not answered the recall";
+	return d->holder ? "the holder is writing, or has a transaction open"
+			 : "the leader has not answered";
+}
+
+/* The value of a database's "delegation". */
+static json_t *delegation_json(const struct wrep_delegation_status *d)
+{
+	json_t *waiting = json_array();
+
+	for (unsigned i = 0; i < d->waiting_count; i++)
+		json_array_append_new(waiting, fsd_hex_json(8, d->waiting[i]));
+	return json_pack("{s:o, s:b, s:o, s:o, s:s?, s:o}", "holder",
+			 d->holder ? fsd_hex_json(8, d->holder) : json_null(), "recalled",
+			 (int)d->is_recalled, "waiting", waiting, "waits_ms",
+			 fsd_number_json(d->waits_ms), "waits_for", reason_of(d), "open_nodes",
+			 fsd_number_json(d->open_nodes));
+}
 
 static json_t *text_or_null_json(const char *text)
 {
@@ -83,7 +123,7 @@ static json_t *database_json(const struct wrep_db_status *db)
 			 fsd_number_json(db->backlog_bytes), "long_wal_bytes",
 			 fsd_number_json(db->long_wal_bytes), "held_by",
 			 fsd_bytes_json(db->held_by), "damaged", (int)db->damaged, "uncommitted",
-			 (int)db->uncommitted, "delegation", fsd_delegation_json(&db->delegation));
+			 (int)db->uncommitted, "delegation", delegation_json(&db->delegation));
 }
 
 json_t *fsd_status_databases(struct fsd *fs, struct wrep_files_status *files)
@@ -348,7 +388,7 @@ json_t *fsd_status_answer(struct fsd *fs, const json_t *request)
 	json_t *status = node_json(fs, json_is_true(json_object_get(request, "ask")));
 
 	json_object_update_new(status, fsd_vitals_json(fs->vitals));
-	json_object_set_new(status, "delegations", fsd_delegations_json(fs->wrep));
+	json_object_set_new(status, "delegations", delegations_json(fs->wrep));
 	json_object_update_new(status, program_json());
 	json_object_set_new(status, "can_write", json_boolean(can_write(fs)));
 	json_object_set_new(status, "config", config_json(fs));

@@ -1,10 +1,11 @@
 /* The node's status as JSON, with the keys of docs/reference/formats.md. Each function returns a new reference, or
  * NULL when out of memory. [any thread that may wait for a peer] */
-#ifndef FUSEFS_STATUS_H
-#define FUSEFS_STATUS_H
+#ifndef FUSEFS_DAEMON_STATUS_H
+#define FUSEFS_DAEMON_STATUS_H
 
 #include <jansson.h>
 #include "mount/mount.h"
+#include "walrepl.h"
 
 /* The answer to a "status" request at the control socket (control.c). */
 json_t *fsd_status_answer(struct fsd *fs, const json_t *request);

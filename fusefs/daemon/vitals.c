@@ -1,4 +1,4 @@
-/* Stuck requests: a watchdog task ages the requests in flight (ops/inflight.h) once a second, and stall.c judges.
+/* Stuck requests: a watchdog task ages the requests in flight (ops/inflight.h) once a second, and vitals.c judges.
  * The task takes no lock of walrepl, so it survives a deadlock there. It counts its own ticks rather than the
  * clock's: time in which the whole process was stopped, or got no CPU, does not make a request older.
  *
@@ -16,7 +16,6 @@
 #include <string.h>
 #include <unistd.h>
 #include "daemon/events.h"
-#include "daemon/stall.h"
 #include "guarded.h"
 #include "mount/clone.h"
 #include "node/log.h"
@@ -24,6 +23,25 @@
 #include "node/values.h"
 #include "ops/catch_up.h"
 #include "ops/inflight.h"
+
+/* ---- stuck requests ----------------------------------------------------------------------------- */
+
+/* A handler never waits, so its age alone decides. A pending request may wait for a majority, or for a large
+ * transaction. It is stuck when nothing happens that could end its wait, or when it has outlived every timeout.
+ */
+
+unsigned fsd_stall_seconds(const struct fsd_stall *s)
+{
+	const bool forgotten = s->pending_s >= FSD_STUCK_SECONDS && s->idle_s >= FSD_STUCK_SECONDS;
+	const bool overdue =
+		s->serves && s->pending_s >= s->commit_timeout_s + FSD_STUCK_BUSY_SECONDS;
+
+	if (s->handler_s >= FSD_STUCK_SECONDS)
+		return s->handler_s;
+	return forgotten || overdue ? s->pending_s : 0;
+}
+
+/* ---- the watchdog ------------------------------------------------------------------------------- */
 
 #define RETRY_LOOKS 3 /* between two attempts to open a file that could not be opened */
 #define DATABASE_FDS 8

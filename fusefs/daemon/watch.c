@@ -9,7 +9,6 @@
 #include "daemon/events.h"
 #include "daemon/freshness.h"
 #include "daemon/history.h"
-#include "daemon/listing.h"
 #include "daemon/vitals.h"
 #include "guarded.h"
 #include "node/log.h"
@@ -17,6 +16,133 @@
 #include "node/words.h"
 #include "ops/handle.h"
 #include "tls.h"
+
+/* ---- databases that were created, removed or given up as damaged -------------------------------- */
+
+#define SHARE 100  /* looks take at most one in so many parts of the time */
+#define EVENTS 20u /* of one look; then how many more */
+
+struct known {
+	char *name;
+	bool damaged;
+};
+
+struct listing {
+	struct fsd *fs;
+	struct known *all; /* by name */
+	size_t count;
+	bool has_looked;
+	uint64_t next_ms;
+};
+
+/* NULL: out of memory */
+static struct listing *listing_new(struct fsd *fs)
+{
+	struct listing *l = calloc(1, sizeof(*l));
+
+	if (l)
+		l->fs = fs;
+	return l;
+}
+
+static int by_name(const void *a, const void *b)
+{
+	return strcmp(((const struct known *)a)->name, ((const struct known *)b)->name);
+}
+
+static void let_go(struct known *all, size_t count)
+{
+	for (size_t i = 0; i < count; i++)
+		free(all[i].name);
+	free(all);
+}
+
+/* Those that there are now. NULL: out of memory, or there are none. */
+static struct known *list(struct fsd *fs, size_t *count)
+{
+	struct wrep_files_status files;
+	struct wrep_db_status *dbs;
+	struct known *all;
+
+	if (wrep_databases(fs->wrep, &dbs, count, &files))
+		return NULL;
+	all = calloc(*count + 1, sizeof(*all));
+	for (size_t i = 0; all && i < *count; i++) {
+		all[i] = (struct known){strdup(dbs[i].name), dbs[i].damaged};
+		if (all[i].name)
+			continue;
+		let_go(all, i);
+		all = NULL;
+	}
+	free(dbs);
+	if (all)
+		qsort(all, *count, sizeof(*all), by_name);
+	return all;
+}
+
+static void tell_change(struct listing *l, unsigned *events, const char *kind, const char *name)
+{
+	const struct fsd_event event = {.kind = kind, .database = name};
+
+	if (++*events > EVENTS)
+		return;
+	if (!strcmp(kind, "database-damaged"))
+		fsd_events_add(l->fs->events, &event,
+			       "%s is damaged, and no other node has a copy: see the daemon log",
+			       name);
+	else
+		fsd_events_add(l->fs->events, &event, "%s %s", name,
+			       !strcmp(kind, "database-made") ? "was created" : "was removed");
+}
+
+/* Both are sorted. */
+static void compare(struct listing *l, const struct known *now, size_t count)
+{
+	unsigned events = 0;
+	size_t i = 0, j = 0;
+
+	while (i < l->count || j < count) {
+		const int order = i == l->count ? 1
+				  : j == count	? -1
+						: strcmp(l->all[i].name, now[j].name);
+
+		if (order < 0)
+			tell_change(l, &events, "database-removed", l->all[i].name);
+		else if (order > 0)
+			tell_change(l, &events, "database-made", now[j].name);
+		if (order >= 0 && now[j].damaged && (order > 0 || !l->all[i].damaged))
+			tell_change(l, &events, "database-damaged", now[j].name);
+		i += order <= 0;
+		j += order >= 0;
+	}
+	if (events > EVENTS)
+		fsd_events_add(l->fs->events, &(struct fsd_event){.kind = "databases-changed"},
+			       "%u more databases were created, removed or found damaged",
+			       events - EVENTS);
+}
+
+/* The first look takes them as they are. Where there are very many, not each look is one. [one thread] */
+static void listing_look(struct listing *l)
+{
+	const uint64_t begin_ms = rlog_clock_ms();
+	struct known *now;
+	size_t count = 0;
+
+	if (begin_ms < l->next_ms)
+		return;
+	now = list(l->fs, &count);
+	if (!now)
+		return;
+	if (l->has_looked)
+		compare(l, now, count);
+	let_go(l->all, l->count);
+	l->all = now;
+	l->count = count;
+	l->has_looked = true;
+	l->next_ms = rlog_clock_ms() + (rlog_clock_ms() - begin_ms) * SHARE;
+}
+
+/* ---- the node ----------------------------------------------------------------------------------- */
 
 #define LOOK_MS 1000
 #define NO_LEADER_MS 2000 /* an election is over by then */
@@ -63,7 +189,7 @@ struct fsd_watch {
 	unsigned looks;
 	uint64_t next_look_ms;
 	unsigned expires; /* as closeness() says */
-	struct fsd_listing *databases;
+	struct listing *databases;
 };
 
 struct fsd_watch *fsd_watch_new(struct fsd *fs)
@@ -74,7 +200,7 @@ struct fsd_watch *fsd_watch_new(struct fsd *fs)
 		return NULL;
 	w->fs = fs;
 	pthread_mutex_init(&w->lock, NULL);
-	w->databases = fsd_listing_new(fs);
+	w->databases = listing_new(fs);
 	if (w->databases)
 		return w;
 	free(w);
@@ -312,7 +438,7 @@ static void look_at_databases(struct fsd_watch *w)
 	else if (now->state != WREP_SERVING && last.state == WREP_SERVING)
 		tell(w, "waits", "applications wait to open databases while this node catches up");
 	if (now->state == WREP_SERVING)
-		fsd_listing_look(w->databases);
+		listing_look(w->databases);
 }
 
 /* The first period is the node's start, which has its own event. A period may be over before the look that finds it. */

@@ -3,8 +3,8 @@
  *
  * Changes of the lead are told at once. Where it moves many times a minute, as the writers do, one event stands for several.
  */
-#ifndef FUSEFS_WATCH_H
-#define FUSEFS_WATCH_H
+#ifndef FUSEFS_DAEMON_WATCH_H
+#define FUSEFS_DAEMON_WATCH_H
 
 #include "mount/mount.h"
 

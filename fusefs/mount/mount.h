@@ -32,7 +32,7 @@ struct fsd {
 	char *mountpoint, *data_path;
 	const char *config, *missing_config; /* as in struct fsd_options */
 	int data_fd, state_fd, shm_fd, lock_fd;
-	int top_fd; /* has the attributes of the mounted directory: daemon/top.h */
+	int top_fd; /* has the attributes of the mounted directory: daemon/start.h */
 	bool uring;
 	bool cached_shm; /* there is no passthrough: ops/shm.h */
 	bool read_only;	 /* -o ro: for applications, not for the daemon */

@@ -5,7 +5,7 @@
  * invalidated together with the content. The attributes of side files it does not keep, and those of directories only
  * for a moment (lookup.c).
  *
- * The directory at the top has its owner and mode from daemon/top.h, the rest from this node's data directory.
+ * The directory at the top has its owner and mode from daemon/start.h, the rest from this node's data directory.
  */
 #include "ops/attr.h"
 

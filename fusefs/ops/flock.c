@@ -69,7 +69,7 @@ static int start_flock(struct fsd_pend *pend)
 	pend->waits_ms = FSD_WAITS_LONG; /* for the creation of a new file */
 	if (!(pend->flags & LOCK_UN) && !fsd_park(pend, &for_lock))
 		return -EIO;
-	/* A wait for a lock is not a stuck request (daemon/stall.h). */
+	/* A wait for a lock is not a stuck request (daemon/vitals.h). */
 	fsd_inflight_end(FSD_STAGE_PENDING, pend->ticket);
 	pend->op.done = attempt_done;
 	rv = wrep_flock(pend->fs->wrep, inode->id, inode->file, pend->flags, &pend->op);

@@ -142,7 +142,7 @@ void fsd_request_done(struct wrep_op *op, int result)
 	wait = pend->bytes && op->forget_file ? NULL : wait_for_repeat(pend, &result);
 	if (wait) {
 		end_attempt(pend);
-		/* A wait for leadership is not a stuck request (daemon/stall.h). */
+		/* A wait for leadership is not a stuck request (daemon/vitals.h). */
 		fsd_inflight_end(FSD_STAGE_PENDING, pend->ticket);
 		if (fsd_park(pend, wait))
 			return;

@@ -57,7 +57,7 @@ def test_exit_codes_of_the_health_check_are_listed():
 
 
 def test_every_event_kind_is_listed():
-    code = source("daemon/watch.c") + source("daemon/listing.c")
+    code = source("daemon/watch.c")
     hyphenated = set(re.findall(r'"((?!fsd-)[a-z]+(?:-[a-z]+)+)"', code))
     plain = set(re.findall(r'(?:\.kind = |tell\(w, |tell\(w, [^,;]*: )"([a-z]+)"', code))
     assert {"lead-won", "database-made", "fetched", "ready"} <= hyphenated | plain

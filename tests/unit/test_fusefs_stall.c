@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "daemon/stall.h"
+#include "daemon/vitals.h"
 #include "ops/inflight.h"
 
 static void requests_that_overlap_for_ever_do_not_age(void **state)
