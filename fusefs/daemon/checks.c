@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "daemon/daemon.h"
 #include "daemon/data_disk.h"
 #include "daemon/encryption.h"
 #include "daemon/http.h"
@@ -142,13 +143,14 @@ static int check_lock(struct fsd_start *st)
 	pid_t owner;
 
 	for (int waited_ms = 0;; waited_ms += 100) {
-		st->fs->lock_fd = fsd_identity_lock(st->fs->state_fd, false, &owner);
-		if (st->fs->lock_fd >= 0 || st->fs->lock_fd == -ENOENT)
+		st->fs->daemon->lock_fd =
+			fsd_identity_lock(st->fs->daemon->state_fd, false, &owner);
+		if (st->fs->daemon->lock_fd >= 0 || st->fs->daemon->lock_fd == -ENOENT)
 			return 0;
-		if (st->fs->lock_fd != -EWOULDBLOCK)
-			return fsd_fail(st->errmsg, st->fs->lock_fd,
+		if (st->fs->daemon->lock_fd != -EWOULDBLOCK)
+			return fsd_fail(st->errmsg, st->fs->daemon->lock_fd,
 					"cannot lock the data directory %s: %s", st->data,
-					strerror(-st->fs->lock_fd));
+					strerror(-st->fs->daemon->lock_fd));
 		if (!fsd_mountinfo_of_data(st->data, &mount) &&
 		    !(fsd_place_is_dead(st->fs->place) &&
 		      !strcmp(mount.mountpoint, st->mountpoint)))
@@ -226,13 +228,13 @@ static int check_data(struct fsd_start *st)
 			st->errmsg, -errno,
 			"cannot use the data directory %s (%s): give another with --data DIR",
 			st->data, strerror(errno));
-	fs->state_fd =
+	fs->daemon->state_fd =
 		openat(fs->data_fd, FSD_STATE_DIR, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
-	if (fs->state_fd >= 0) {
+	if (fs->daemon->state_fd >= 0) {
 		rv = check_lock(st);
 		if (rv)
 			return rv;
-		rv = fsd_identity_read(fs->state_fd, &fs->identity, st->errmsg);
+		rv = fsd_identity_read(fs->daemon->state_fd, &fs->daemon->identity, st->errmsg);
 		if (rv && rv != -ENOENT)
 			return rv;
 		st->has_identity = !rv;
@@ -244,7 +246,7 @@ static int check_data(struct fsd_start *st)
 static int check_identity(struct fsd_start *st)
 {
 	const struct fsd_options *options = st->options;
-	struct fsd_identity *identity = &st->fs->identity;
+	struct fsd_identity *identity = &st->fs->daemon->identity;
 
 	if (!st->has_identity)
 		return 0;
@@ -279,7 +281,8 @@ static int check_secret_kept(const struct fsd_start *st)
 {
 	const struct fsd_options *options = st->options;
 
-	if (!st->fs->identity.had_secret || options->secret || options->tls || options->insecure)
+	if (!st->fs->daemon->identity.had_secret || options->secret || options->tls ||
+	    options->insecure)
 		return 0;
 	return fsd_fail(st->errmsg, -EINVAL,
 			"the node in %s has run with --secret: mount it with --secret FILE again, "
@@ -292,9 +295,9 @@ static int check_secret_kept(const struct fsd_start *st)
 static int check_peer(struct fsd_start *st)
 {
 	struct rlog_joiner nobody = {.id = fsd_identity_random32(),
-				     .address = st->fs->identity.address,
+				     .address = st->fs->daemon->identity.address,
 				     .cluster_id = fsd_identity_random64(),
-				     .tls = st->fs->tls};
+				     .tls = st->fs->daemon->tls};
 	int rv = rlog_join(st->peer, &nobody, FSD_JOIN_TIMEOUT_MS, st->errmsg);
 
 	return rv == -EXDEV ? 0 : rv ? rv : -EPROTO;
@@ -304,11 +307,11 @@ static int check_peer(struct fsd_start *st)
  * address that is in it. */
 static int check_moved(struct fsd_start *st)
 {
-	const struct fsd_identity *identity = &st->fs->identity;
+	const struct fsd_identity *identity = &st->fs->daemon->identity;
 	const struct rlog_joiner asks = {.id = identity->node,
 					 .address = identity->address,
 					 .cluster_id = identity->cluster,
-					 .tls = st->fs->tls};
+					 .tls = st->fs->daemon->tls};
 	const struct fsd_options *options = st->options;
 	const bool moves = options->listen && strcmp(options->listen, identity->address) != 0;
 
@@ -326,7 +329,7 @@ static int check_moved(struct fsd_start *st)
 static int listen_at(struct fsd_start *st)
 {
 	const struct fsd_options *options = st->options;
-	struct fsd_identity *identity = &st->fs->identity;
+	struct fsd_identity *identity = &st->fs->daemon->identity;
 	const bool apart = options->advertise || (!options->listen && identity->listen[0]);
 	char actual[FSD_ADDRESS_SIZE];
 	const char *address = options->listen	 ? options->listen
@@ -362,7 +365,7 @@ static int listen_at(struct fsd_start *st)
 /* The others dial a member: it would be one that nobody reaches. */
 static int check_reachable(struct fsd_start *st)
 {
-	const char *address = st->fs->identity.address;
+	const char *address = st->fs->daemon->identity.address;
 	char host[FSD_ADDRESS_SIZE];
 
 	if (!st->peer || st->has_raft || !fsd_addr_is_loopback(address) ||
@@ -448,17 +451,17 @@ static int gather(struct fsd_start *st, const struct rlog_gathering *gathering)
 static int find_cluster(struct fsd_start *st)
 {
 	struct rlog_gathering gathering = {
-		.id = st->has_identity ? st->fs->identity.node : fsd_identity_random32(),
+		.id = st->has_identity ? st->fs->daemon->identity.node : fsd_identity_random32(),
 		.listen_fd = st->listen_fd,
 		.all = st->options->join,
-		.tls = st->fs->tls,
+		.tls = st->fs->daemon->tls,
 		.stop = is_stopped,
 		.timeout_ms = GATHER_TIMEOUT_MS,
 	};
 	unsigned count = 0;
 
 	for (const char *const *join = gathering.all; *join; join++) {
-		if (fsd_addr_same(*join, st->fs->identity.address))
+		if (fsd_addr_same(*join, st->fs->daemon->identity.address))
 			gathering.address = *join;
 		else
 			st->peers[count++] = *join;
@@ -476,11 +479,11 @@ static int find_cluster(struct fsd_start *st)
 /* A member that has been removed is one again by this, and one whose address has changed says so. */
 static int ask_again(struct fsd_start *st)
 {
-	struct fsd_identity *identity = &st->fs->identity;
+	struct fsd_identity *identity = &st->fs->daemon->identity;
 	struct rlog_joiner self = {.id = identity->node,
 				   .address = identity->address,
 				   .cluster_id = identity->cluster,
-				   .tls = st->fs->tls};
+				   .tls = st->fs->daemon->tls};
 	int rv = rlog_join(st->peer, &self, RECHECK_TIMEOUT_MS, st->errmsg);
 
 	identity->cluster = self.cluster_id;
@@ -603,7 +606,7 @@ static int read_identity_beside(struct fsd_start *st)
 	if (fd < 0 && errno != ENOENT)
 		return fsd_fail(st->errmsg, -errno, "cannot read %s (%s): run the check as root",
 				path, strerror(errno));
-	rv = fd < 0 ? -ENOENT : fsd_identity_read(fd, &st->fs->identity, st->errmsg);
+	rv = fd < 0 ? -ENOENT : fsd_identity_read(fd, &st->fs->daemon->identity, st->errmsg);
 	if (fd >= 0)
 		close(fd);
 	st->has_identity = !rv;

@@ -40,6 +40,7 @@
 #include <time.h>
 #include <unistd.h>
 #include "daemon/archives.h"
+#include "daemon/daemon.h"
 #include "daemon/events.h"
 #include "daemon/follow.h"
 #include "daemon/handover.h"
@@ -183,9 +184,9 @@ static json_t *quorum_answer(struct fsd *fs, uint64_t index)
 	rlog_status(wrep_log(fs->wrep), &status);
 	if (!index)
 		index = status.commit_index;
-	fsd_ask_states(fs->questions, status.members, status.member_count, states);
+	fsd_ask_states(fs->daemon->questions, status.members, status.member_count, states);
 	for (unsigned i = 0; i < status.member_count; i++) {
-		if (status.members[i].id == fs->identity.node)
+		if (status.members[i].id == fs->daemon->identity.node)
 			fsd_own_state(fs, &states[i]);
 		if (status.members[i].role != RLOG_VOTER)
 			continue;
@@ -302,7 +303,7 @@ static bool is_drained(struct fsd *fs, const struct rlog_member *member)
 {
 	struct fsd_member_state state;
 
-	fsd_ask_states(fs->questions, member, 1, &state);
+	fsd_ask_states(fs->daemon->questions, member, 1, &state);
 	return state.bits & FSD_IS_DRAINED;
 }
 
@@ -355,10 +356,10 @@ static json_t *answer_transfer(struct fsd *fs, const char *to, int keep_ms)
 	json_t *answer;
 
 	if (keep_ms > 0)
-		fsd_follow_pin(fs->follow, (unsigned)keep_ms);
+		fsd_follow_pin(fs->daemon->follow, (unsigned)keep_ms);
 	answer = transfer(fs, to, "handed over by 'dqlitefs transfer'");
 	if (keep_ms > 0 && !json_object_get(answer, "leader"))
-		fsd_follow_pin(fs->follow, 0);
+		fsd_follow_pin(fs->daemon->follow, 0);
 	return answer;
 }
 
@@ -370,14 +371,14 @@ static json_t *answer_drain(struct fsd *fs, bool on)
 	rlog_status(wrep_log(fs->wrep), &status);
 	if (on && !status.leader_address[0])
 		return not_the_leader(&status);
-	fs->drained = on;
+	fs->daemon->drained = on;
 	if (!on || status.view.role != RLOG_LEADER)
 		answer = json_pack("{s:o}", "leader", fsd_status_leader(&status));
 	else
 		answer = transfer(fs, NULL, "handed over because this node is drained");
 	if (json_object_get(answer, "error"))
-		fs->drained = false;
-	wrep_leads_last(fs->wrep, fs->drained);
+		fs->daemon->drained = false;
+	wrep_leads_last(fs->wrep, fs->daemon->drained);
 	return answer;
 }
 
@@ -387,7 +388,7 @@ static json_t *answer_stand_by(struct fsd *fs, bool stands_by)
 
 	if (rv)
 		return error_answer("the daemon is stopping");
-	fs->stands_by = stands_by;
+	fs->daemon->stands_by = stands_by;
 	return json_object();
 }
 
@@ -404,7 +405,7 @@ static json_t *answer_remove(struct fsd *fs, const char *name)
 	if (!found)
 		return no_member(name ? name : "");
 	member = *found;
-	if (member.id == fs->identity.node && status.view.role != RLOG_LEADER)
+	if (member.id == fs->daemon->identity.node && status.view.role != RLOG_LEADER)
 		return error_answer("a node cannot remove itself: run the command on another node");
 	switch (fsd_change_members(fs, &(struct fsd_member_change){.remove = member.id}, &left,
 				   &status)) {
@@ -552,15 +553,15 @@ static json_t *answer_token(struct fsd *fs, const json_t *request)
 		for (unsigned i = 0; i < status.member_count; i++)
 			taken = taken || status.members[i].id == id;
 	} while (taken);
-	rlog_token_make(fs->identity.cluster, id, (uint32_t)expires, &token);
+	rlog_token_make(fs->daemon->identity.cluster, id, (uint32_t)expires, &token);
 	rlog_token_print(&token, text);
 	return json_pack("{s:s}", "token", text);
 }
 
 static json_t *answer_events(struct fsd *fs, const json_t *after)
 {
-	return fsd_events_json(fs->events,
-			       after ? fsd_number_of(after) : fsd_events_last(fs->events));
+	return fsd_events_json(fs->daemon->events,
+			       after ? fsd_number_of(after) : fsd_events_last(fs->daemon->events));
 }
 
 /* An archive asks walrepl from now on, when it has read this answer. */
@@ -627,7 +628,7 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 	else if (!strcmp(command, "feed"))
 		reply = answer_feed(fs, caller->fd);
 	else if (!strcmp(command, "archive"))
-		reply = fsd_archives_answer(fs->state_fd, request);
+		reply = fsd_archives_answer(fs->daemon->state_fd, request);
 	else if (!strcmp(command, "voters"))
 		reply = answer_voters(fs,
 				      (int)json_integer_value(json_object_get(request, "wanted")));

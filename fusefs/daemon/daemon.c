@@ -34,17 +34,22 @@
 struct fsd *fsd_new(void)
 {
 	struct fsd *fs = calloc(1, sizeof(*fs));
+	struct fsd_daemon *d = calloc(1, sizeof(*d));
 
-	if (!fs)
+	if (!fs || !d) {
+		free(fs);
+		free(d);
 		return NULL;
-	fs->data_fd = fs->top_fd = fs->state_fd = fs->shm_fd = fs->lock_fd = fs->status_fd = -1;
+	}
+	fs->daemon = d;
+	fs->data_fd = fs->top_fd = d->state_fd = fs->shm_fd = d->lock_fd = fs->status_fd = -1;
 	fs->ask_for_leadership = fsd_wish_add;
 	fsd_installed_init();
 	fs->stop = fsd_stop_new();
 	fs->numbers = fsd_numbers_new();
 	fs->place = fsd_place_new();
 	fs->clone = fsd_clone_new();
-	fs->former = fsd_former_new();
+	d->former = fsd_former_new();
 	fs->admission = fsd_admission_new();
 	fs->inodes = fsd_inodes_new();
 	fs->handles = fsd_handles_new();
@@ -55,19 +60,19 @@ struct fsd *fsd_new(void)
 	fs->caught_up = fsd_errands_new(fsd_fresh_resume);
 	fs->settling = fsd_settling_new();
 	fs->standins = fsd_standins_new(fs);
-	fs->host = fsd_host_new();
-	fs->hasty = fsd_hasty_new(fs);
-	fs->wish = fsd_wish_new(fs);
-	fs->follow = fsd_follow_new(fs);
-	fs->questions = fsd_questions_new(fs);
-	fs->events = fsd_events_new();
-	fs->watch = fsd_watch_new(fs);
-	fs->vitals = fsd_vitals_new(fs);
-	fs->history = fsd_history_new(fs);
-	if (fs->stop && fs->numbers && fs->place && fs->clone && fs->former && fs->admission &&
+	d->host = fsd_host_new();
+	d->hasty = fsd_hasty_new(fs);
+	d->wish = fsd_wish_new(fs);
+	d->follow = fsd_follow_new(fs);
+	d->questions = fsd_questions_new(fs);
+	d->events = fsd_events_new();
+	d->watch = fsd_watch_new(fs);
+	d->vitals = fsd_vitals_new(fs);
+	d->history = fsd_history_new(fs);
+	if (fs->stop && fs->numbers && fs->place && fs->clone && d->former && fs->admission &&
 	    fs->inodes && fs->handles && fs->parking && fs->catch_up && fs->refusals && fs->ahead &&
-	    fs->caught_up && fs->settling && fs->standins && fs->host && fs->hasty && fs->wish &&
-	    fs->follow && fs->questions && fs->events && fs->watch && fs->vitals && fs->history)
+	    fs->caught_up && fs->settling && fs->standins && d->host && d->hasty && d->wish &&
+	    d->follow && d->questions && d->events && d->watch && d->vitals && d->history)
 		return fs;
 	return NULL; /* and with it the process ends */
 }

@@ -4,6 +4,34 @@
 
 #include "mount/mount.h"
 
+#define FSD_ZONE_SIZE 33 /* of the name of a zone, with the terminating zero */
+
+/* The part of a mount that only this folder knows: the node as a member of its cluster. */
+struct fsd_daemon {
+	/* Set before the threads start. */
+	const char *config, *missing_config; /* as in struct fsd_options */
+	int state_fd, lock_fd;
+	struct fsd_identity identity;
+	struct rlog_tls *tls;	  /* or NULL */
+	struct fsd_http *http;	  /* or NULL */
+	char zone[FSD_ZONE_SIZE]; /* which may fail as one; empty: not known */
+
+	_Atomic bool stands_by; /* it can lead only while it votes in the place of another one */
+	_Atomic bool drained;	/* it neither leads nor asks for the lead, if another one can */
+	_Atomic bool unmounted; /* nor when nobody sees its mount any more (umount -l) */
+
+	struct fsd_former *former;
+	struct fsd_host *host;
+	struct fsd_hasty *hasty;
+	struct fsd_wish *wish;
+	struct fsd_follow *follow;
+	struct fsd_questions *questions;
+	struct fsd_events *events;
+	struct fsd_watch *watch;
+	struct fsd_vitals *vitals;
+	struct fsd_history *history;
+};
+
 /* With all its rooms. NULL: out of memory. It lives as long as the process. */
 struct fsd *fsd_new(void);
 

@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "daemon/daemon.h"
 #include "node/log.h"
 #include "node/paths.h"
 #include "node/secret.h"
@@ -106,7 +107,7 @@ int fsd_encryption_open(struct fsd *fs, const struct fsd_options *options,
 	rv = options->secret ? open_source(fs, options->secret, errmsg) : 0;
 	if (rv)
 		return rv;
-	rv = rlog_tls_open(&fs->tls, &config, reason);
+	rv = rlog_tls_open(&fs->daemon->tls, &config, reason);
 	if (!rv)
 		return 0;
 	if (!options->tls)

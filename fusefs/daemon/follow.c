@@ -26,6 +26,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include "daemon/daemon.h"
 #include "daemon/tenure.h"
 #include "daemon/watch.h"
 #include "guarded.h"
@@ -149,7 +150,7 @@ void fsd_follow_pin(struct fsd_follow *f, unsigned ms)
 	pthread_mutex_unlock(&f->lock);
 	rlog_status(wrep_log(f->fs->wrep), &status);
 	for (unsigned i = 0; i < status.member_count; i++)
-		if (status.members[i].id != f->fs->identity.node)
+		if (status.members[i].id != f->fs->daemon->identity.node)
 			tell(f, status.members[i].id, &note);
 }
 
@@ -209,10 +210,11 @@ static int move(struct fsd_follow *f, uint64_t node, unsigned patience_ms, uint6
 	*begun_ms = rlog_clock_ms();
 	if (rv)
 		return rv;
-	fsd_watch_gives(f->fs->watch, "handed over because an application there wants to write");
+	fsd_watch_gives(f->fs->daemon->watch,
+			"handed over because an application there wants to write");
 	rv = rlog_transfer(wrep_log(f->fs->wrep), node, TRANSFER_MS);
 	if (rv)
-		fsd_watch_gives(f->fs->watch, NULL);
+		fsd_watch_gives(f->fs->daemon->watch, NULL);
 	wrep_resume_writers(f->fs->wrep);
 	return rv;
 }
@@ -276,10 +278,10 @@ static uint64_t drift(struct fsd_follow *f, uint64_t now) REQUIRES(f->lock)
 	pthread_mutex_unlock(&f->lock);
 	result = may_go(f, node);
 	if (!result) {
-		fsd_watch_gives(f->fs->watch, "handed over because that node commits most");
+		fsd_watch_gives(f->fs->daemon->watch, "handed over because that node commits most");
 		result = rlog_transfer(log, node, TRANSFER_MS);
 		if (result)
-			fsd_watch_gives(f->fs->watch, NULL);
+			fsd_watch_gives(f->fs->daemon->watch, NULL);
 	}
 	pthread_mutex_lock(&f->lock);
 	if (!result)

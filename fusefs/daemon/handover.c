@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <string.h>
+#include "daemon/daemon.h"
 #include "daemon/watch.h"
 #include "mount/mount.h"
 #include "node/log.h"
@@ -29,10 +30,10 @@ int fsd_transfer(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *w
 	bool pause = !wrep_delegating(fs->wrep) && !wrep_pause_writers(fs->wrep, PATIENCE_MS);
 	int rv;
 
-	fsd_watch_gives(fs->watch, why);
+	fsd_watch_gives(fs->daemon->watch, why);
 	rv = rlog_transfer(wrep_log(fs->wrep), to, timeout_ms);
 	if (rv)
-		fsd_watch_gives(fs->watch, NULL);
+		fsd_watch_gives(fs->daemon->watch, NULL);
 	if (pause)
 		wrep_resume_writers(fs->wrep);
 	return rv;
@@ -53,7 +54,7 @@ static bool reaches_a_voter(struct fsd *fs)
 	rlog_status(wrep_log(fs->wrep), &status);
 	for (unsigned i = 0; i < status.member_count; i++)
 		if (status.members[i].role == RLOG_VOTER && status.members[i].connected &&
-		    status.members[i].id != fs->identity.node)
+		    status.members[i].id != fs->daemon->identity.node)
 			return true;
 	return false;
 }

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include "daemon/daemon.h"
 #include "daemon/follow.h"
 #include "daemon/questions.h"
 #include "daemon/watch.h"
@@ -259,25 +260,25 @@ static int watch_locks(void *ctx, uint64_t byte, bool on)
 	struct fsd *fs = ctx;
 
 	if (!on) {
-		fsd_locktrace_off(fs->host->locktrace);
+		fsd_locktrace_off(fs->daemon->host->locktrace);
 		return 0;
 	}
-	return fsd_locktrace_on(fs->host->locktrace, fsd_place_device(fs->place), byte, lock_called,
-				fs);
+	return fsd_locktrace_on(fs->daemon->host->locktrace, fsd_place_device(fs->place), byte,
+				lock_called, fs);
 }
 
 static void read_lock_calls(void *ctx)
 {
 	struct fsd *fs = ctx;
 
-	fsd_locktrace_read(fs->host->locktrace);
+	fsd_locktrace_read(fs->daemon->host->locktrace);
 }
 
 static void wait_lock_calls(void *ctx, int timeout_ms)
 {
 	struct fsd *fs = ctx;
 
-	fsd_locktrace_wait(fs->host->locktrace, timeout_ms);
+	fsd_locktrace_wait(fs->daemon->host->locktrace, timeout_ms);
 }
 
 static bool is_killed(void *ctx, pid_t tid)
@@ -320,13 +321,13 @@ static void log_view(struct fsd_host *host, const struct rlog_view *view)
 static void view(void *ctx, const struct rlog_view *view)
 {
 	struct fsd *fs = ctx;
-	struct rlog_view *last = &fs->host->last_view;
+	struct rlog_view *last = &fs->daemon->host->last_view;
 
-	const uint64_t expects_ms = fsd_wish_viewed(fs->wish, view);
+	const uint64_t expects_ms = fsd_wish_viewed(fs->daemon->wish, view);
 
-	log_view(fs->host, view);
-	fsd_watch_viewed(fs->watch, view, expects_ms);
-	fsd_follow_viewed(fs->follow, view, expects_ms);
+	log_view(fs->daemon->host, view);
+	fsd_watch_viewed(fs->daemon->watch, view, expects_ms);
+	fsd_follow_viewed(fs->daemon->follow, view, expects_ms);
 	if (view->role != last->role)
 		fsd_stop_wake(fs->stop); /* leadership may have to go: handover.c */
 	*last = *view;
@@ -340,16 +341,16 @@ static void told(void *ctx, uint64_t from, const struct rlog_note *bytes)
 	if (!fsd_note_read(bytes, &note))
 		return;
 	if (note.kind == FSD_NOTE_ANSWER)
-		fsd_wish_answered(fs->wish, (enum fsd_answer)note.a);
+		fsd_wish_answered(fs->daemon->wish, (enum fsd_answer)note.a);
 	else if (note.kind == FSD_NOTE_QUESTION || note.kind == FSD_NOTE_REPLY)
-		fsd_questions_told(fs->questions, from, &note);
+		fsd_questions_told(fs->daemon->questions, from, &note);
 	else
-		fsd_follow_told(fs->follow, from, &note);
+		fsd_follow_told(fs->daemon->follow, from, &note);
 }
 
 static void latecomer(void *ctx)
 {
-	fsd_follow_try(((struct fsd *)ctx)->follow);
+	fsd_follow_try(((struct fsd *)ctx)->daemon->follow);
 }
 
 static void granted(void *ctx)
@@ -359,7 +360,7 @@ static void granted(void *ctx)
 
 static void contested(void *ctx)
 {
-	fsd_wish_wake(((struct fsd *)ctx)->wish);
+	fsd_wish_wake(((struct fsd *)ctx)->daemon->wish);
 }
 
 static bool appears(void *ctx, const char *name, struct wrep_file *file)

@@ -23,6 +23,7 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+#include "daemon/daemon.h"
 #include "daemon/events.h"
 #include "daemon/freshness.h"
 #include "daemon/history.h"
@@ -70,7 +71,7 @@ static bool is_ready(struct fsd *fs, const struct rlog_status *status)
 	struct fsd_trouble trouble;
 	struct wrep_health health;
 
-	if (fsd_vitals_trouble(fs->vitals, &trouble) || fs->removed)
+	if (fsd_vitals_trouble(fs->daemon->vitals, &trouble) || fs->removed)
 		return false;
 	wrep_health(fs->wrep, &health);
 	return health.state == WREP_SERVING && has_leader(status);
@@ -97,7 +98,7 @@ static struct answer answer_live(struct fsd_http *http)
 	struct fsd_trouble trouble = {0};
 
 	if (atomic_load(&http->serves))
-		fsd_vitals_trouble(http->fs->vitals, &trouble);
+		fsd_vitals_trouble(http->fs->daemon->vitals, &trouble);
 	return trouble.stuck_seconds ? plain(MHD_HTTP_SERVICE_UNAVAILABLE, "a request is stuck\n")
 				     : plain(MHD_HTTP_OK, "alive\n");
 }
@@ -172,9 +173,9 @@ static struct answer answer_to(struct fsd_http *http, const char *url, const cha
 	if (!strcmp(url, "/status"))
 		return serves ? answer_listing(http, false) : starting();
 	if (!strcmp(url, "/events"))
-		return serves ? dumped(fsd_events_json(fs->events, number)) : starting();
+		return serves ? dumped(fsd_events_json(fs->daemon->events, number)) : starting();
 	if (!strcmp(url, "/history"))
-		return serves ? json(fsd_history_json(fs->history, number)) : starting();
+		return serves ? json(fsd_history_json(fs->daemon->history, number)) : starting();
 	return plain(MHD_HTTP_NOT_FOUND, "not found: try /, /livez, /readyz, /leader, /metrics, "
 					 "/status, /events or /history\n");
 }
@@ -234,7 +235,7 @@ int fsd_http_start(struct fsd *fs, const char *address, char errmsg[FSD_ERRMSG_S
 						(size_t)CLIENT_BYTES, MHD_OPTION_END);
 	}
 	if (http && http->daemon) {
-		fs->http = http;
+		fs->daemon->http = http;
 		return 0;
 	}
 	error = errno ? errno : ENOMEM;

@@ -2,12 +2,13 @@
 #ifndef FUSEFS_HTTP_H
 #define FUSEFS_HTTP_H
 
+#include "daemon/daemon.h"
 #include "mount/mount.h"
 #include "node/errmsg.h"
 
 struct fsd_http;
 
-/* Listens at `address` and sets fs->http. The server reports that the node is starting, and reads nothing from `fs`, until
+/* Listens at `address` and sets fs->daemon->http. The server reports that the node is starting, and reads nothing from `fs`, until
  * fsd_http_note_serving(). Returns 0, or -errno with one line. */
 int fsd_http_start(struct fsd *fs, const char *address, char errmsg[FSD_ERRMSG_SIZE]);
 

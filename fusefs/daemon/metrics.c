@@ -8,6 +8,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 #include "daemon/archives.h"
+#include "daemon/daemon.h"
 #include "daemon/follow.h"
 #include "daemon/installed.h"
 #include "daemon/vitals.h"
@@ -93,7 +94,7 @@ static void write_reads(FILE *out, struct fsd *fs)
 static void write_node(FILE *out, struct fsd *fs, const struct rlog_status *s)
 {
 	struct fsd_trouble trouble;
-	const bool troubled = fsd_vitals_trouble(fs->vitals, &trouble);
+	const bool troubled = fsd_vitals_trouble(fs->daemon->vitals, &trouble);
 	struct rlog_tls_state tls;
 	struct wrep_health health;
 
@@ -123,11 +124,11 @@ static void write_node(FILE *out, struct fsd *fs, const struct rlog_status *s)
 	number(out, "format_needed", s->format_needed, "The format level that the Raft log needs.");
 	number(out, "format_held", s->format_held,
 	       "The format level at which the cluster is held; 0 without a hold.");
-	rlog_tls_state(fs->tls, &tls);
+	rlog_tls_state(fs->daemon->tls, &tls);
 	if (tls.has_certificates) {
 		struct rlog_tls_expiry expiry;
 
-		rlog_tls_expiry(fs->tls, &expiry);
+		rlog_tls_expiry(fs->daemon->tls, &expiry);
 		number(out, "certificate_expires_seconds", (uint64_t)expiry.expires,
 		       "The Unix time of the first expiry in the certificate chain.");
 		number(out, "certificate_warn_from_seconds", (uint64_t)expiry.warn_from,
@@ -158,8 +159,8 @@ static void write_follow(FILE *out, struct fsd *fs)
 	struct fsd_follow_state f;
 	struct fsd_wish_state w;
 
-	fsd_follow_state(fs->follow, &f);
-	fsd_wish_state(fs->wish, &w);
+	fsd_follow_state(fs->daemon->follow, &f);
+	fsd_wish_state(fs->daemon->wish, &w);
 	wrep_delegations_count(fs->wrep, &d);
 	count(out, "lead_asked_total", w.asked,
 	      "Leadership requests by this node for an application that wants to write.");
@@ -306,7 +307,7 @@ static void write_archive_field(FILE *out, const json_t *archives, const char *f
 
 static void write_archives(FILE *out, const struct fsd *fs)
 {
-	json_t *archives = fsd_archives_json(fs->state_fd);
+	json_t *archives = fsd_archives_json(fs->daemon->state_fd);
 
 	write_archive_field(out, archives, "running", "Whether the archiver runs.");
 	write_archive_field(out, archives, "lag_seconds",

@@ -12,6 +12,7 @@
 #include <sys/syscall.h>
 #include <sys/utsname.h>
 #include <unistd.h>
+#include "daemon/daemon.h"
 #include "daemon/wish.h"
 #include "mount/kernel.h"
 #include "mount/locktrace.h"
@@ -309,7 +310,7 @@ static bool has_tracepoint(struct fsd *fs)
 		rv = fsd_locktrace_check_rights();
 	if (rv != -EMFILE && rv != -ENFILE && rv != -ENOMEM)
 		atomic_store(&known, rv);
-	fsd_wish_state(fs->wish, &wish);
+	fsd_wish_state(fs->daemon->wish, &wish);
 	return rv == 0 && !wish.is_deaf;
 }
 

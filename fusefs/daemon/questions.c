@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <unistd.h>
+#include "daemon/daemon.h"
 #include "daemon/vitals.h"
 #include "guarded.h"
 #include "node/log.h"
@@ -162,13 +163,13 @@ void fsd_ask_states(struct fsd_questions *q, const struct rlog_member *members, 
 	struct asking a = {0};
 
 	for (unsigned i = 0; i < count; i++)
-		if (members[i].connected && members[i].id != q->fs->identity.node)
+		if (members[i].connected && members[i].id != q->fs->daemon->identity.node)
 			a.asked[a.count++].node = members[i].id;
 	ask(q, &a, &(struct fsd_note){.kind = FSD_NOTE_QUESTION, .b = ASKS_STATE}, STATES_MS);
 	for (unsigned i = 0; i < count; i++) {
 		states[i] = (struct fsd_member_state){0};
-		if (members[i].id == q->fs->identity.node)
-			strcpy(states[i].zone, q->fs->zone);
+		if (members[i].id == q->fs->daemon->identity.node)
+			strcpy(states[i].zone, q->fs->daemon->zone);
 		for (unsigned k = 0; k < a.count; k++) {
 			if (a.asked[k].node != members[i].id || !a.asked[k].replied)
 				continue;
@@ -220,10 +221,11 @@ int fsd_change_members(struct fsd *fs, const struct fsd_member_change *change,
 
 	for (;;) {
 		rlog_status(log, status);
-		if (status->view.leader_id == fs->identity.node)
+		if (status->view.leader_id == fs->daemon->identity.node)
 			rv = change_here(fs, change, left);
 		else if (status->view.leader_id)
-			rv = ask_leader(fs->questions, status->view.leader_id, change, left);
+			rv = ask_leader(fs->daemon->questions, status->view.leader_id, change,
+					left);
 		if (rv != -EALREADY ||
 		    rlog_clock_ms() - begin_ms >=
 			    (status->view.leader_id ? FSD_CHANGE_MS : NO_LEADER_MS))
@@ -239,7 +241,7 @@ static uint32_t new_secret_bits(const struct fsd *fs)
 	struct rlog_tls_state tls;
 	uint32_t bits;
 
-	rlog_tls_state(fs->tls, &tls);
+	rlog_tls_state(fs->daemon->tls, &tls);
 	if (tls.secret_count < 2)
 		return 0;
 	bits = tls.fingerprints[tls.secret_count - 1] & FSD_NEW_SECRET;
@@ -256,7 +258,7 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state)
 
 	rlog_status(wrep_log(fs->wrep), &status);
 	wrep_health(fs->wrep, &health);
-	fsd_vitals_trouble(fs->vitals, &trouble);
+	fsd_vitals_trouble(fs->daemon->vitals, &trouble);
 	for (const struct rlog_member *m = status.members; m < status.members + status.member_count;
 	     m++) {
 		voters += m->role == RLOG_VOTER;
@@ -265,12 +267,12 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state)
 	}
 	state->replied = true;
 	state->durable_low = (uint32_t)status.durable_index;
-	state->bits = FSD_TELLS_INDEX | new_secret_bits(fs) | (fs->drained ? FSD_IS_DRAINED : 0) |
-		      (health.disk_full ? FSD_IS_FULL : 0) |
-		      (trouble.stuck_seconds ? FSD_IS_STUCK : 0) |
-		      (health.state != WREP_SERVING ? FSD_IS_CATCHING_UP : 0) |
-		      (has_leader ? 0 : FSD_HAS_NO_LEADER) |
-		      (reached <= voters / 2 + 1 ? FSD_REACHES_FEW : 0);
+	state->bits =
+		FSD_TELLS_INDEX | new_secret_bits(fs) | (fs->daemon->drained ? FSD_IS_DRAINED : 0) |
+		(health.disk_full ? FSD_IS_FULL : 0) | (trouble.stuck_seconds ? FSD_IS_STUCK : 0) |
+		(health.state != WREP_SERVING ? FSD_IS_CATCHING_UP : 0) |
+		(has_leader ? 0 : FSD_HAS_NO_LEADER) |
+		(reached <= voters / 2 + 1 ? FSD_REACHES_FEW : 0);
 }
 
 static void change_members(const struct fsd *fs, const struct fsd_member_change *change,
@@ -294,7 +296,7 @@ static void answer(struct fsd_questions *q, const struct waiting *w)
 		fsd_own_state(q->fs, &own);
 		reply.b = own.bits;
 		reply.c = own.durable_low;
-		strcpy(reply.text, q->fs->zone);
+		strcpy(reply.text, q->fs->daemon->zone);
 	} else if (w->question.b == ASKS_REMOVAL && w->question.c) {
 		change_members(q->fs, &(struct fsd_member_change){.remove = w->question.c}, &reply);
 	} else if (w->question.b == ASKS_VOTERS) {

@@ -6,6 +6,7 @@
 #ifndef FUSEFS_QUESTIONS_H
 #define FUSEFS_QUESTIONS_H
 
+#include "daemon/daemon.h"
 #include "daemon/notes.h"
 #include "mount/mount.h"
 

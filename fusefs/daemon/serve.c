@@ -146,14 +146,14 @@ static void start_threads(struct fsd *fs, struct serving *s)
 {
 	fsd_parking_start(fs);
 	fsd_handover_start(fs);
-	fsd_hasty_start(fs->hasty);
-	fsd_wish_start(fs->wish);
-	fsd_follow_start(fs->follow);
-	fsd_questions_start(fs->questions);
-	fsd_watch_start(fs->watch);
-	fsd_vitals_start(fs->vitals);
+	fsd_hasty_start(fs->daemon->hasty);
+	fsd_wish_start(fs->daemon->wish);
+	fsd_follow_start(fs->daemon->follow);
+	fsd_questions_start(fs->daemon->questions);
+	fsd_watch_start(fs->daemon->watch);
+	fsd_vitals_start(fs->daemon->vitals);
 	start_servers(fs, s);
-	fsd_http_note_serving(fs->http);
+	fsd_http_note_serving(fs->daemon->http);
 }
 
 static void shut_down(struct fsd *fs, const struct serving *s)
@@ -161,16 +161,16 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_log('I', "shutting down");
 	deadline_set(fs);
 	/* This node neither gets the lead any more, nor gives it but for this: */
-	fsd_wish_stop(fs->wish);
-	fsd_follow_stop(fs->follow);
+	fsd_wish_stop(fs->daemon->wish);
+	fsd_follow_stop(fs->daemon->follow);
 	if (!fsd_stop_exit_code(fs->stop))
 		fsd_hand_over(fs, "handed over because this node is stopping");
-	fsd_vitals_stop(fs->vitals);
-	fsd_watch_stop(fs->watch);
-	fsd_hasty_stop(fs->hasty);
-	fsd_questions_stop(fs->questions);
+	fsd_vitals_stop(fs->daemon->vitals);
+	fsd_watch_stop(fs->daemon->watch);
+	fsd_hasty_stop(fs->daemon->hasty);
+	fsd_questions_stop(fs->daemon->questions);
 	/* Their threads use walrepl. */
-	fsd_http_stop(fs->http);
+	fsd_http_stop(fs->daemon->http);
 	fsd_server_stop(s->status);
 	fsd_status_socket_close(fs);
 	fsd_server_stop(s->control);
@@ -185,7 +185,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	wrep_close(fs->wrep);
 	fsd_end_session(fs);
 	deadline_met();
-	unlinkat(fs->state_fd, FSD_CONTROL_SOCKET, 0);
+	unlinkat(fs->daemon->state_fd, FSD_CONTROL_SOCKET, 0);
 	fsd_log('I', "ended exit=%d", fsd_stop_exit_code(fs->stop));
 }
 
@@ -221,7 +221,7 @@ static bool look_at_mount(struct fsd *fs)
 		fsd_place_note_remount(fs);
 		return true;
 	}
-	fs->unmounted = true;
+	fs->daemon->unmounted = true;
 	wrep_unmounted(fs->wrep);
 	if (fsd_app_opens(fs))
 		fsd_log('I',
@@ -255,7 +255,7 @@ int fsd_serve(struct fsd *fs, int control_fd)
 	start_threads(fs, &serving);
 	notify("READY=1");
 	while (!fsd_stop_is_asked(fs->stop)) {
-		fsd_wish_look(fs->wish);
+		fsd_wish_look(fs->daemon->wish);
 		if (!visible && !fsd_app_opens(fs)) {
 			fsd_log('I', "unmounted");
 			fsd_stop_ask(fs->stop, 0);

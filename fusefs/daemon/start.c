@@ -67,14 +67,16 @@ static int make(const struct fsd *fs)
 	struct stat st;
 	int fd, rv = 0;
 
-	if (fstat(fs->data_fd, &st) || (mkdirat(fs->state_fd, TOP_NEW, 0700) && errno != EEXIST))
+	if (fstat(fs->data_fd, &st) ||
+	    (mkdirat(fs->daemon->state_fd, TOP_NEW, 0700) && errno != EEXIST))
 		return -errno;
-	fd = openat(fs->state_fd, TOP_NEW, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+	fd = openat(fs->daemon->state_fd, TOP_NEW, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
 	if (fd < 0)
 		return -errno;
 	/* chown() takes bits from the mode */
 	if (fchown(fd, st.st_uid, st.st_gid) || fchmod(fd, st.st_mode & 07777) || fsync(fd) ||
-	    renameat(fs->state_fd, TOP_NEW, fs->state_fd, TOP) || fsync(fs->state_fd))
+	    renameat(fs->daemon->state_fd, TOP_NEW, fs->daemon->state_fd, TOP) ||
+	    fsync(fs->daemon->state_fd))
 		rv = -errno;
 	close(fd);
 	return rv;
@@ -82,7 +84,7 @@ static int make(const struct fsd *fs)
 
 static int open_top(const struct fsd *fs)
 {
-	return openat(fs->state_fd, TOP, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+	return openat(fs->daemon->state_fd, TOP, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
 }
 
 /* Open fs->top_fd, and see to it that the data directory is root's alone. 0 or -errno with one line. [while it starts] */
@@ -140,21 +142,22 @@ static int make_directories(struct fsd_start *st)
 					"cannot make the data directory %s: %s", st->data,
 					strerror(rv ? -rv : errno));
 	}
-	if (fs->state_fd < 0) {
+	if (fs->daemon->state_fd < 0) {
 		if (!mkdirat(fs->data_fd, FSD_STATE_DIR, 0700))
 			st->made_state = true;
-		fs->state_fd = openat(fs->data_fd, FSD_STATE_DIR,
-				      O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
-		if (fs->state_fd < 0 || fsync(fs->data_fd))
+		fs->daemon->state_fd = openat(fs->data_fd, FSD_STATE_DIR,
+					      O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+		if (fs->daemon->state_fd < 0 || fsync(fs->data_fd))
 			return fsd_fail(st->errmsg, -errno, "cannot make %s/%s: %s", st->data,
 					FSD_STATE_DIR, strerror(errno));
 	}
-	if (fs->lock_fd < 0)
-		fs->lock_fd = fsd_identity_lock(fs->state_fd, true, &owner);
-	if (fs->lock_fd < 0)
-		return fsd_fail(st->errmsg, fs->lock_fd, "cannot lock the data directory %s: %s",
-				st->data, strerror(-fs->lock_fd));
-	rv = fsd_identity_sign_lock(fs->lock_fd);
+	if (fs->daemon->lock_fd < 0)
+		fs->daemon->lock_fd = fsd_identity_lock(fs->daemon->state_fd, true, &owner);
+	if (fs->daemon->lock_fd < 0)
+		return fsd_fail(st->errmsg, fs->daemon->lock_fd,
+				"cannot lock the data directory %s: %s", st->data,
+				strerror(-fs->daemon->lock_fd));
+	rv = fsd_identity_sign_lock(fs->daemon->lock_fd);
 	if (rv)
 		return fsd_fail(st->errmsg, rv, "cannot write in the data directory %s: %s",
 				st->data, strerror(-rv));
@@ -168,9 +171,9 @@ static void unmake(struct fsd_start *st)
 
 	if (!st->made_state)
 		return;
-	unlinkat(fs->state_fd, FSD_NODE_FILE, 0);
-	unlinkat(fs->state_fd, FSD_LOCK_FILE, 0);
-	unlinkat(fs->state_fd, FSD_LOG_FILE, 0);
+	unlinkat(fs->daemon->state_fd, FSD_NODE_FILE, 0);
+	unlinkat(fs->daemon->state_fd, FSD_LOCK_FILE, 0);
+	unlinkat(fs->daemon->state_fd, FSD_LOG_FILE, 0);
 	unlinkat(fs->data_fd, FSD_STATE_DIR, AT_REMOVEDIR);
 	if (st->made_data)
 		rmdir(st->data);
@@ -179,7 +182,7 @@ static void unmake(struct fsd_start *st)
 static int check_sectors(struct fsd_start *st)
 {
 	char why[RLOG_ERRMSG_SIZE];
-	const int rv = rlog_sectors_check(st->fs->state_fd, why);
+	const int rv = rlog_sectors_check(st->fs->daemon->state_fd, why);
 
 	if (!rv)
 		return 0;
@@ -189,11 +192,11 @@ static int check_sectors(struct fsd_start *st)
 
 static int join(struct fsd_start *st)
 {
-	struct fsd_identity *identity = &st->fs->identity;
+	struct fsd_identity *identity = &st->fs->daemon->identity;
 	struct rlog_joiner self = {.id = identity->node,
 				   .address = identity->address,
 				   .cluster_id = identity->cluster,
-				   .tls = st->fs->tls,
+				   .tls = st->fs->daemon->tls,
 				   .token =
 					   st->options->token.expires ? &st->options->token : NULL};
 	int rv = rlog_join(st->peer, &self, FSD_JOIN_TIMEOUT_MS, st->errmsg);
@@ -206,7 +209,7 @@ static int join(struct fsd_start *st)
 			unmake(st);
 		return rv;
 	}
-	rv = fsd_identity_write(st->fs->state_fd, identity, st->errmsg);
+	rv = fsd_identity_write(st->fs->daemon->state_fd, identity, st->errmsg);
 	if (!rv)
 		rv = rlog_init_member(st->raft, identity->node, identity->cluster, st->errmsg);
 	return rv;
@@ -214,7 +217,7 @@ static int join(struct fsd_start *st)
 
 static int begin_cluster(struct fsd_start *st)
 {
-	const struct fsd_identity *identity = &st->fs->identity;
+	const struct fsd_identity *identity = &st->fs->daemon->identity;
 	const struct rlog_founder self = {.id = identity->node,
 					  .cluster_id = identity->cluster,
 					  .address = identity->address,
@@ -239,7 +242,7 @@ static void note_secret(const struct fsd_options *options, struct fsd_identity *
 static int make_node(struct fsd_start *st)
 {
 	struct fsd *fs = st->fs;
-	struct fsd_identity *identity = &fs->identity, there;
+	struct fsd_identity *identity = &fs->daemon->identity, there;
 	int rv;
 
 	/* A cluster that takes tokens is one that has been set up. */
@@ -257,24 +260,24 @@ static int make_node(struct fsd_start *st)
 		identity->cluster = st->peer ? 0 : fsd_identity_random64();
 	}
 	if (!st->has_raft) {
-		rv = fsd_identity_write(fs->state_fd, identity, st->errmsg);
+		rv = fsd_identity_write(fs->daemon->state_fd, identity, st->errmsg);
 		if (rv)
 			return rv;
 		rv = identity->state == FSD_JOINING ? join(st) : begin_cluster(st);
 		if (rv)
 			return rv;
-		fsync(fs->state_fd);
+		fsync(fs->daemon->state_fd);
 	}
 	rlog_new_cluster_forget(st->raft); /* of a recovery that got nowhere */
 	identity->state = FSD_MEMBER;
 	/* A full disk keeps no node from starting. */
-	if (!fsd_identity_read(fs->state_fd, &there, st->errmsg) && there.node == identity->node &&
-	    there.cluster == identity->cluster && there.state == identity->state &&
-	    there.lead_follows == identity->lead_follows &&
+	if (!fsd_identity_read(fs->daemon->state_fd, &there, st->errmsg) &&
+	    there.node == identity->node && there.cluster == identity->cluster &&
+	    there.state == identity->state && there.lead_follows == identity->lead_follows &&
 	    there.had_secret == identity->had_secret && !strcmp(there.address, identity->address) &&
 	    !strcmp(there.listen, identity->listen))
 		return 0;
-	return fsd_identity_write(fs->state_fd, identity, st->errmsg);
+	return fsd_identity_write(fs->daemon->state_fd, identity, st->errmsg);
 }
 
 /* SIGHUP opens it again by its name, from another working directory. */
@@ -303,7 +306,7 @@ static int open_log(struct fsd_start *st)
 /* Until when nodes of other machines may join without a token. */
 static uint64_t open_until(const struct fsd_start *st)
 {
-	const uint64_t made = st->fs->identity.made;
+	const uint64_t made = st->fs->daemon->identity.made;
 
 	return st->options->insecure ? UINT64_MAX : made ? made + OPEN_SECONDS : 0;
 }
@@ -313,10 +316,10 @@ static void warn_of_plain_tcp(const struct fsd_start *st)
 	const struct fsd *fs = st->fs;
 	struct rlog_status status;
 
-	if (!rlog_tls_admits_plain(fs->tls) || st->options->insecure ||
-	    fsd_identity_is_local(&fs->identity))
+	if (!rlog_tls_admits_plain(fs->daemon->tls) || st->options->insecure ||
+	    fsd_identity_is_local(&fs->daemon->identity))
 		return;
-	if (fs->tls) {
+	if (fs->daemon->tls) {
 		fsd_log('W', "this node also accepts plain TCP: mount it without --tls-also-plain "
 			     "when all members use TLS");
 		return;
@@ -330,7 +333,7 @@ static void warn_of_plain_tcp(const struct fsd_start *st)
 			? ", and any host can join during a node's first hour (end that with "
 			  "'dqlitefs member close')"
 			: "",
-		fs->identity.address);
+		fs->daemon->identity.address);
 }
 
 /* As raftlog has it: 0 is never. */
@@ -378,7 +381,7 @@ static int check_log_backend(const struct fsd_start *st)
 
 static bool follows_writer(const struct fsd_start *st)
 {
-	return st->fs->identity.lead_follows && st->options->lead != FSD_LEAD_STAYS;
+	return st->fs->daemon->identity.lead_follows && st->options->lead != FSD_LEAD_STAYS;
 }
 
 static int open_replica(struct fsd_start *st)
@@ -387,7 +390,7 @@ static int open_replica(struct fsd_start *st)
 	char policy_file[PATH_MAX + 32];
 	const struct wrep_config config = {
 		.data_fd = fs->data_fd,
-		.state_fd = fs->state_fd,
+		.state_fd = fs->daemon->state_fd,
 		.log_bytes = st->options->log_bytes,
 		.scrub_rate = st->options->scrub_rate,
 		.reader_limit_ms = st->options->reader_limit_ms,
@@ -402,12 +405,12 @@ static int open_replica(struct fsd_start *st)
 		.max_file_bytes = st->options->max_file_bytes,
 		.follow_writer = follows_writer(st),
 		.log = {.dir = st->raft,
-			.id = fs->identity.node,
-			.cluster_id = fs->identity.cluster,
-			.address = fs->identity.address,
+			.id = fs->daemon->identity.node,
+			.cluster_id = fs->daemon->identity.cluster,
+			.address = fs->daemon->identity.address,
 			.listen_fd = st->listen_fd,
 			.peers = st->peers,
-			.tls = fs->tls,
+			.tls = fs->daemon->tls,
 			.open_until = open_until(st),
 			.version = FSD_VERSION,
 			.policy_file = policy_file,
@@ -432,11 +435,12 @@ static int start_replication(struct fsd_start *st)
 	struct fsd *fs = st->fs;
 	int rv;
 
-	fs->stands_by = st->options->stands_by;
-	snprintf(fs->zone, sizeof(fs->zone), "%s", st->options->zone ? st->options->zone : "");
+	fs->daemon->stands_by = st->options->stands_by;
+	snprintf(fs->daemon->zone, sizeof(fs->daemon->zone), "%s",
+		 st->options->zone ? st->options->zone : "");
 	fs->xattrs = st->options->xattrs;
-	fs->config = st->options->config;
-	fs->missing_config = st->options->missing_config;
+	fs->daemon->config = st->options->config;
+	fs->daemon->missing_config = st->options->missing_config;
 	fs->follow_writer = follows_writer(st);
 	fs->commit_timeout_ms = st->options->commit_timeout_ms ? st->options->commit_timeout_ms
 							       : RLOG_COMMIT_TIMEOUT_MS;
@@ -448,8 +452,8 @@ static int start_replication(struct fsd_start *st)
 	/* No line names the cluster's id: without TLS that is what a member proves to know, and a log has more readers
 	 * than the data directory. */
 	fsd_log('I', "starting node=%08" PRIx32 " address=%s%s%s version=" FSD_VERSION,
-		fs->identity.node, fs->identity.address, fs->identity.listen[0] ? " listen=" : "",
-		fs->identity.listen);
+		fs->daemon->identity.node, fs->daemon->identity.address,
+		fs->daemon->identity.listen[0] ? " listen=" : "", fs->daemon->identity.listen);
 	rv = open_replica(st);
 	if (!rv)
 		warn_of_plain_tcp(st);
@@ -461,7 +465,7 @@ static int start_replication(struct fsd_start *st)
 /* Who has upgraded may have something that starts where the lead is, or counts on writers being refused elsewhere. */
 static void tell_of_lead(struct fsd *fs, const struct fsd_options *options)
 {
-	if (!fs->identity.lead_follows && options->lead == FSD_LEAD_AS_BEFORE)
+	if (!fs->daemon->identity.lead_follows && options->lead == FSD_LEAD_AS_BEFORE)
 		fsd_notice(options, 'I',
 			   "leadership does not follow writers, as before the upgrade: with "
 			   "--follow-writer=on programs may write on any node");
@@ -470,7 +474,7 @@ static void tell_of_lead(struct fsd *fs, const struct fsd_options *options)
 static bool knows_itself(const struct fsd *fs, const struct rlog_status *status)
 {
 	for (unsigned i = 0; i < status->member_count; i++)
-		if (status->members[i].id == fs->identity.node)
+		if (status->members[i].id == fs->daemon->identity.node)
 			return true;
 	return false;
 }
@@ -520,8 +524,8 @@ static void tell_of_former(struct fsd *fs, const struct fsd_options *options)
 	size_t count, len = 0;
 
 	fsd_numbers_of_databases(fs->numbers, &mounted.first);
-	fsd_former_mounted(fs->former, fs->state_fd, &mounted);
-	count = fsd_former_users(fs->former, pids);
+	fsd_former_mounted(fs->daemon->former, fs->daemon->state_fd, &mounted);
+	count = fsd_former_users(fs->daemon->former, pids);
 	for (size_t i = 0; i < count; i++) {
 		fsd_process_name(pids[i], name, sizeof(name));
 		len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%d (%s)",
@@ -548,7 +552,7 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	    (rv = make_directories(&st)) || (rv = check_sectors(&st)) || (rv = open_log(&st)) ||
 	    (rv = make_node(&st)) || (rv = top_open(fs, errmsg)))
 		return rv;
-	*control_fd = fsd_control_listen(fs->state_fd, errmsg);
+	*control_fd = fsd_control_listen(fs->daemon->state_fd, errmsg);
 	if (*control_fd < 0)
 		return *control_fd;
 	rv = start_replication(&st);
@@ -569,14 +573,14 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 		fsd_place_detach(fs);
 		fsd_end_session(fs);
 		wrep_close(fs->wrep);
-		unlinkat(fs->state_fd, FSD_CONTROL_SOCKET, 0);
+		unlinkat(fs->daemon->state_fd, FSD_CONTROL_SOCKET, 0);
 	}
 	return rv;
 }
 
 int fsd_start_preview(const struct fsd_options *options, char line[FSD_ERRMSG_SIZE])
 {
-	struct fsd fs = {0};
+	struct fsd fs = {.daemon = &(struct fsd_daemon){0}};
 	struct fsd_start st = {.fs = &fs, .options = options, .errmsg = line};
 	int rv = check_log_backend(&st);
 
@@ -586,7 +590,7 @@ int fsd_start_preview(const struct fsd_options *options, char line[FSD_ERRMSG_SI
 		return rv;
 	if (st.has_identity)
 		snprintf(line, FSD_ERRMSG_SIZE, "node %08" PRIx32 " would start from %s",
-			 fs.identity.node, st.data);
+			 fs.daemon->identity.node, st.data);
 	else
 		snprintf(line, FSD_ERRMSG_SIZE, "a new, empty node in %s would %s", st.data,
 			 options->join[0] ? "join the nodes of --join" : "start a new cluster");

@@ -6,6 +6,7 @@
 #include <time.h>
 #include <unistd.h>
 #include "daemon/archives.h"
+#include "daemon/daemon.h"
 #include "daemon/follow.h"
 #include "daemon/freshness.h"
 #include "daemon/hasty.h"
@@ -100,7 +101,8 @@ static json_t *members_json(struct fsd *fs, const struct rlog_status *status, bo
 	json_t *list = json_array(), *member;
 
 	if (asks)
-		fsd_ask_states(fs->questions, status->members, status->member_count, states);
+		fsd_ask_states(fs->daemon->questions, status->members, status->member_count,
+			       states);
 	for (unsigned i = 0; i < status->member_count; i++) {
 		member = fsd_status_member(&status->members[i]);
 		if (asks)
@@ -194,7 +196,7 @@ static json_t *former_json(struct fsd *fs)
 {
 	pid_t pids[FSD_FORMER_USERS];
 
-	return processes_json(pids, fsd_former_users(fs->former, pids));
+	return processes_json(pids, fsd_former_users(fs->daemon->former, pids));
 }
 
 /* Programs that try to write without a pause where they may not. */
@@ -202,7 +204,7 @@ static json_t *hasty_json(struct fsd *fs)
 {
 	pid_t pids[FSD_HASTY_MAX];
 
-	return processes_json(pids, fsd_hasty_writers(fs->hasty, pids));
+	return processes_json(pids, fsd_hasty_writers(fs->daemon->hasty, pids));
 }
 
 static json_t *askers_json(const struct fsd_follow_state *s)
@@ -225,10 +227,10 @@ static json_t *follow_json(struct fsd *fs)
 	struct fsd_follow_state f;
 	struct fsd_wish_state w;
 
-	fsd_follow_state(fs->follow, &f);
-	fsd_wish_state(fs->wish, &w);
+	fsd_follow_state(fs->daemon->follow, &f);
+	fsd_wish_state(fs->daemon->wish, &w);
 	return json_pack("{s:b, s:b, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "on",
-			 (int)fs->follow_writer, "drained", (int)fs->drained, "deaf",
+			 (int)fs->follow_writer, "drained", (int)fs->daemon->drained, "deaf",
 			 (int)w.is_deaf, "asked", fsd_number_json(w.asked), "got",
 			 fsd_number_json(w.got), "got_after_ms", fsd_number_json(w.last_ms),
 			 "waits_ms", fsd_number_json(w.waits_ms), "waits_for",
@@ -244,10 +246,10 @@ static json_t *tls_json(struct fsd *fs)
 	struct rlog_tls_expiry expiry;
 	struct rlog_tls_state state;
 
-	rlog_tls_state(fs->tls, &state);
+	rlog_tls_state(fs->daemon->tls, &state);
 	if (!state.has_certificates)
 		return json_null();
-	rlog_tls_expiry(fs->tls, &expiry);
+	rlog_tls_expiry(fs->daemon->tls, &expiry);
 	return json_pack("{s:o, s:o, s:s?}", "expires", fsd_number_json((uint64_t)expiry.expires),
 			 "warn_from", fsd_number_json((uint64_t)expiry.warn_from), "warning",
 			 expiry.warning[0] ? expiry.warning : NULL);
@@ -283,14 +285,14 @@ static json_t *fingerprints_json(const struct rlog_tls_state *tls)
 /* How nodes of other machines talk to this one, and who of them may join. */
 static json_t *network_json(struct fsd *fs, const struct rlog_status *status)
 {
-	const bool alone = fsd_identity_is_local(&fs->identity);
+	const bool alone = fsd_identity_is_local(&fs->daemon->identity);
 	const char *encryption = "none", *joining;
 	struct rlog_tls_state tls;
 	bool takes_plain;
 
-	rlog_tls_state(fs->tls, &tls);
-	takes_plain = !fs->tls || tls.also_plain;
-	if (fs->tls)
+	rlog_tls_state(fs->daemon->tls, &tls);
+	takes_plain = !fs->daemon->tls || tls.also_plain;
+	if (fs->daemon->tls)
 		encryption = tls.has_certificates ? "certificate" : "secret";
 	if (!takes_plain)
 		joining = encryption;
@@ -320,9 +322,10 @@ static json_t *program_json(void)
 
 static json_t *config_json(const struct fsd *fs)
 {
-	return json_pack("{s:o, s:o}", "file", text_or_null_json(fs->config ? fs->config : ""),
-			 "missing",
-			 text_or_null_json(fs->missing_config ? fs->missing_config : ""));
+	return json_pack("{s:o, s:o}", "file",
+			 text_or_null_json(fs->daemon->config ? fs->daemon->config : ""), "missing",
+			 text_or_null_json(fs->daemon->missing_config ? fs->daemon->missing_config
+								      : ""));
 }
 
 static bool can_write(struct fsd *fs)
@@ -343,8 +346,8 @@ static json_t *node_json(struct fsd *fs, bool asks)
 	return json_pack(
 		"{s:o, s:o, s:o, s:s, s:b, s:s, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, "
 		"s:o, s:o, s:o, s:o, s:o, s:o, s:i, s:b, s:b}",
-		"node", fsd_hex_json(8, fs->identity.node), "address",
-		fsd_bytes_json(fs->identity.address), "tls", tls_json(fs), "role",
+		"node", fsd_hex_json(8, fs->daemon->identity.node), "address",
+		fsd_bytes_json(fs->daemon->identity.address), "tls", tls_json(fs), "role",
 		fsd_role_word(status.view.role), "leads", (int)wrep_leads(fs->wrep), "state",
 		states[health.state], "removed", (int)status.removed, "waits",
 		reason ? fsd_bytes_json(reason) : json_null(), "leader", fsd_status_leader(&status),
@@ -387,7 +390,7 @@ json_t *fsd_status_answer(struct fsd *fs, const json_t *request)
 	json_t *databases = brief ? NULL : fsd_status_databases(fs, &files);
 	json_t *status = node_json(fs, json_is_true(json_object_get(request, "ask")));
 
-	json_object_update_new(status, fsd_vitals_json(fs->vitals));
+	json_object_update_new(status, fsd_vitals_json(fs->daemon->vitals));
 	json_object_set_new(status, "delegations", delegations_json(fs->wrep));
 	json_object_update_new(status, program_json());
 	json_object_set_new(status, "can_write", json_boolean(can_write(fs)));
@@ -396,7 +399,7 @@ json_t *fsd_status_answer(struct fsd *fs, const json_t *request)
 	json_object_set_new(status, "reads", fsd_freshness_json(fs));
 	if (!brief)
 		json_object_set_new(status, "flocks", flocks_json(fs));
-	json_object_set_new(status, "archives", fsd_archives_json(fs->state_fd));
+	json_object_set_new(status, "archives", fsd_archives_json(fs->daemon->state_fd));
 	if (!brief)
 		json_object_update_new(status,
 				       json_pack("{s:o, s:{s:o, s:o}}", "databases", databases,

@@ -212,11 +212,10 @@ const char *fsd_answer_words(enum fsd_answer answer)
 		[FSD_ANSWER_CANNOT_SERVE] = "this node's files are behind, or its disk is full",
 		[FSD_ANSWER_DRAINED] = "this node is drained",
 		[FSD_ANSWER_UNMOUNTED] = "this node is unmounted",
-		[FSD_ANSWER_NO_VOTE] = "this node is a standby, and cannot become the leader "
-				       "(--role=standby)",
+		[FSD_ANSWER_NO_VOTE] =
+			"this node is a standby, and cannot become the leader (--role=standby)",
 		[FSD_ANSWER_NO_LEADER] =
-			"there is no leader, and an election needs a majority of the voters: start "
-			"the others",
+			"there is no leader, and an election needs a majority of the voters: start the others",
 		[FSD_ANSWER_OFF] = "the leader was mounted without --follow-writer=on, or with off",
 	};
 

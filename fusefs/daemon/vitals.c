@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "daemon/daemon.h"
 #include "daemon/events.h"
 #include "guarded.h"
 #include "mount/clone.h"
@@ -125,11 +126,11 @@ static void tell_of_opens(struct fsd *fs, const char *name, int error)
 		fsd_log('E',
 			"this node is not ready: a database cannot be opened name=%s error=\"%s\"",
 			name, strerror(error));
-		fsd_events_add(fs->events, &event, "%s cannot be opened on this node: %s", name,
-			       strerror(error));
+		fsd_events_add(fs->daemon->events, &event, "%s cannot be opened on this node: %s",
+			       name, strerror(error));
 	} else {
 		fsd_log('I', "databases can be opened again");
-		fsd_events_add(fs->events, &event, "databases can be opened again");
+		fsd_events_add(fs->daemon->events, &event, "databases can be opened again");
 	}
 }
 
@@ -168,7 +169,7 @@ void fsd_vitals_look(struct fsd_vitals *v, const struct rlog_status *status,
 	atomic_store(&v->idle_s,
 		     waits || progress != v->progress ? 0 : atomic_load(&v->idle_s) + 1);
 	v->progress = progress;
-	if (serves && !v->fs->unmounted)
+	if (serves && !v->fs->daemon->unmounted)
 		look_at_opens(v);
 }
 
@@ -180,13 +181,14 @@ static void tell_of_requests(struct fsd *fs, unsigned seconds)
 
 	/* The event comes first: the log may be on the disk that hangs. */
 	if (seconds) {
-		fsd_events_add(fs->events, &event, "a request has had no answer for %u s", seconds);
+		fsd_events_add(fs->daemon->events, &event, "a request has had no answer for %u s",
+			       seconds);
 		fsd_log('E',
 			"this node is not ready: a request is stuck; check the disk of the data "
 			"directory, and if it works, kill the daemon and mount again seconds=%u",
 			seconds);
 	} else {
-		fsd_events_add(fs->events, &event, "requests are answered again");
+		fsd_events_add(fs->daemon->events, &event, "requests are answered again");
 		fsd_log('I', "requests are answered again");
 	}
 }

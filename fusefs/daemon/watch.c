@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include "daemon/daemon.h"
 #include "daemon/events.h"
 #include "daemon/freshness.h"
 #include "daemon/history.h"
@@ -87,11 +88,11 @@ static void tell_change(struct listing *l, unsigned *events, const char *kind, c
 	if (++*events > EVENTS)
 		return;
 	if (!strcmp(kind, "database-damaged"))
-		fsd_events_add(l->fs->events, &event,
+		fsd_events_add(l->fs->daemon->events, &event,
 			       "%s is damaged, and no other node has a copy: see the daemon log",
 			       name);
 	else
-		fsd_events_add(l->fs->events, &event, "%s %s", name,
+		fsd_events_add(l->fs->daemon->events, &event, "%s %s", name,
 			       !strcmp(kind, "database-made") ? "was created" : "was removed");
 }
 
@@ -116,7 +117,8 @@ static void compare(struct listing *l, const struct known *now, size_t count)
 		j += order >= 0;
 	}
 	if (events > EVENTS)
-		fsd_events_add(l->fs->events, &(struct fsd_event){.kind = "databases-changed"},
+		fsd_events_add(l->fs->daemon->events,
+			       &(struct fsd_event){.kind = "databases-changed"},
 			       "%u more databases were created, removed or found damaged",
 			       events - EVENTS);
 }
@@ -211,7 +213,7 @@ struct fsd_watch *fsd_watch_new(struct fsd *fs)
 
 void fsd_watch_viewed(struct fsd_watch *w, const struct rlog_view *view, bool asked)
 {
-	const uint64_t self = w->fs->identity.node;
+	const uint64_t self = w->fs->daemon->identity.node;
 	const bool leads = view->role == RLOG_LEADER && view->ready;
 	const uint64_t leader = leads ? self : view->leader_id == self ? 0 : view->leader_id;
 
@@ -256,36 +258,36 @@ static const char *address_of(const struct rlog_status *status, uint64_t id)
 
 static void tell_won(struct fsd_watch *w, const struct lead *lead, const char *others)
 {
-	const struct fsd_event event = {.kind = "lead-won", .node = w->fs->identity.node};
+	const struct fsd_event event = {.kind = "lead-won", .node = w->fs->daemon->identity.node};
 	const struct rlog_member *former = find(&w->status, w->leader);
 
 	if (lead->asked)
-		fsd_events_add(w->fs->events, &event,
+		fsd_events_add(w->fs->daemon->events, &event,
 			       "this node is the leader in term %" PRIu64
 			       ": an application on this node wants to write%s",
 			       lead->term, others);
 	else if (!w->leader && lead->term == w->term)
-		fsd_events_add(w->fs->events, &event,
+		fsd_events_add(w->fs->daemon->events, &event,
 			       "this node is the leader again: a majority answers%s", others);
-	else if (former && former->id != w->fs->identity.node)
-		fsd_events_add(w->fs->events, &event,
+	else if (former && former->id != w->fs->daemon->identity.node)
+		fsd_events_add(w->fs->daemon->events, &event,
 			       "this node is the leader in term %" PRIu64
 			       ": elected after %08" PRIx64 " at %s%s%s",
 			       lead->term, former->id, former->address,
 			       former->connected ? "" : ", which is not connected", others);
 	else
-		fsd_events_add(w->fs->events, &event,
+		fsd_events_add(w->fs->daemon->events, &event,
 			       "this node is the leader in term %" PRIu64 ": elected%s", lead->term,
 			       others);
 }
 
 static void tell_other(struct fsd_watch *w, const struct lead *lead, const char *others)
 {
-	const bool lost = w->leader == w->fs->identity.node;
+	const bool lost = w->leader == w->fs->daemon->identity.node;
 	const struct fsd_event event = {.kind = lost ? "lead-lost" : "lead-moved",
 					.node = lead->leader};
 
-	fsd_events_add(w->fs->events, &event,
+	fsd_events_add(w->fs->daemon->events, &event,
 		       "%08" PRIx64 " at %s is the leader in term %" PRIu64 "%s%s%s", lead->leader,
 		       address_of(&w->status, lead->leader), lead->term, lost ? ": " : "",
 		       !lost	       ? ""
@@ -311,13 +313,13 @@ static void tell_lead(struct fsd_watch *w)
 	if (lead.moves > 1)
 		snprintf(others, sizeof(others), " (leadership has moved %u times)", lead.moves);
 	rlog_status(wrep_log(w->fs->wrep), &w->status);
-	if (lead.leader == w->fs->identity.node)
+	if (lead.leader == w->fs->daemon->identity.node)
 		tell_won(w, &lead, others);
 	else if (lead.leader)
 		tell_other(w, &lead, others);
 	else
 		fsd_events_add(
-			w->fs->events, &(struct fsd_event){.kind = "lead-none"},
+			w->fs->daemon->events, &(struct fsd_event){.kind = "lead-none"},
 			"there is no leader, so no application can write: check that a majority of the voters is running and reachable");
 	w->leader = lead.leader;
 	w->term = lead.term;
@@ -332,7 +334,7 @@ static void tell_lead(struct fsd_watch *w)
 static void tell_member(struct fsd_watch *w, const char *kind, const struct rlog_member *m,
 			const char *what)
 {
-	fsd_events_add(w->fs->events, &(struct fsd_event){.kind = kind, .node = m->id},
+	fsd_events_add(w->fs->daemon->events, &(struct fsd_event){.kind = kind, .node = m->id},
 		       "%08" PRIx64 " at %s %s", m->id, m->address, what);
 }
 
@@ -413,7 +415,7 @@ static void look_at_members(struct fsd_watch *w)
 
 static void tell(struct fsd_watch *w, const char *kind, const char *text)
 {
-	fsd_events_add(w->fs->events, &(struct fsd_event){.kind = kind}, "%s", text);
+	fsd_events_add(w->fs->daemon->events, &(struct fsd_event){.kind = kind}, "%s", text);
 }
 
 static void look_at_databases(struct fsd_watch *w)
@@ -424,8 +426,8 @@ static void look_at_databases(struct fsd_watch *w)
 	wrep_health(w->fs->wrep, &w->health);
 	if (now->damages != last.damages) {
 		w->was_damaged = true;
-		fsd_events_add(w->fs->events, &(struct fsd_event){.kind = "damage-found"}, "%s",
-			       now->last_damage);
+		fsd_events_add(w->fs->daemon->events, &(struct fsd_event){.kind = "damage-found"},
+			       "%s", now->last_damage);
 	}
 	if (now->fetches != last.fetches)
 		tell(w, w->was_damaged ? "damage-repaired" : "fetched",
@@ -452,7 +454,7 @@ static void look_at_reads(struct fsd_watch *w)
 					 RLOG_MINUTE_MS))
 			return; /* a later look tells */
 		w->is_stale = true;
-		fsd_events_add(w->fs->events, &(struct fsd_event){.kind = "stale"},
+		fsd_events_add(w->fs->daemon->events, &(struct fsd_event){.kind = "stale"},
 			       "this node has become stale, so its reads may return old data: %s",
 			       fsd_freshness_reason(reads.staleness ? reads.staleness
 								    : reads.last_cause));
@@ -483,12 +485,13 @@ static void look_at_certificate(struct fsd_watch *w)
 	struct rlog_tls_expiry expiry;
 	unsigned now;
 
-	if (!w->fs->tls)
+	if (!w->fs->daemon->tls)
 		return;
-	rlog_tls_expiry(w->fs->tls, &expiry);
+	rlog_tls_expiry(w->fs->daemon->tls, &expiry);
 	now = closeness(&expiry);
 	if (now > w->expires)
-		fsd_events_add(w->fs->events, &(struct fsd_event){.kind = "certificate-expires"},
+		fsd_events_add(w->fs->daemon->events,
+			       &(struct fsd_event){.kind = "certificate-expires"},
 			       "%s%s: see 'dqlitefs help tls'", expiry.warning,
 			       now == EXPIRED ? ", so new connections fail" : "");
 	else if (!now && w->expires)
@@ -527,7 +530,7 @@ static void look(struct fsd_watch *w)
 	look_at_membership(w);
 	look_at_databases(w);
 	look_at_reads(w);
-	fsd_vitals_look(w->fs->vitals, &w->status, &w->health);
+	fsd_vitals_look(w->fs->daemon->vitals, &w->status, &w->health);
 	if (w->health.disk_full != was_full)
 		tell(w, was_full ? "disk-free" : "disk-full",
 		     was_full
@@ -535,7 +538,7 @@ static void look(struct fsd_watch *w)
 			     : "the disk is full, and this node falls behind or refuses commits: free some space");
 	look_at_certificate(w);
 	if (++w->looks % FSD_HISTORY_SECONDS == 0)
-		fsd_history_look(w->fs->history, w->status.commit_index);
+		fsd_history_look(w->fs->daemon->history, w->status.commit_index);
 	w->has_looked = true;
 }
 

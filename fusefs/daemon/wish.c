@@ -12,6 +12,7 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+#include "daemon/daemon.h"
 #include "guarded.h"
 #include "mount/attempts.h"
 #include "mount/locktrace.h"
@@ -125,7 +126,7 @@ static void add(struct fsd_wish *w, unsigned count, bool waits) REQUIRES(w->lock
 
 bool fsd_wish_add(struct fsd *fs)
 {
-	struct fsd_wish *w = fs->wish;
+	struct fsd_wish *w = fs->daemon->wish;
 	enum fsd_answer answer;
 
 	pthread_mutex_lock(&w->lock);
@@ -205,13 +206,14 @@ static enum fsd_answer judge_self(const struct fsd *fs, const struct rlog_status
 		const bool is_voter = status->members[i].role == RLOG_VOTER;
 
 		voters += is_voter;
-		votes |= is_voter && status->members[i].id == fs->identity.node;
+		votes |= is_voter && status->members[i].id == fs->daemon->identity.node;
 	}
 	/* Or it will soon. */
-	votes |= !fs->stands_by && (!status->voters_wanted || voters < status->voters_wanted);
+	votes |= !fs->daemon->stands_by &&
+		 (!status->voters_wanted || voters < status->voters_wanted);
 	return !status->view.leader_id ? FSD_ANSWER_NO_LEADER
-	       : fs->unmounted	       ? FSD_ANSWER_UNMOUNTED
-	       : fs->drained	       ? FSD_ANSWER_DRAINED
+	       : fs->daemon->unmounted ? FSD_ANSWER_UNMOUNTED
+	       : fs->daemon->drained   ? FSD_ANSWER_DRAINED
 	       : !votes		       ? FSD_ANSWER_NO_VOTE
 	       : status->behind /* nobody could write here yet */
 		       ? FSD_ANSWER_CANNOT_SERVE
@@ -228,7 +230,7 @@ static void ask(struct fsd_wish *w)
 	bool sends;
 
 	rlog_status(log, &status);
-	if (status.view.leader_id == w->fs->identity.node)
+	if (status.view.leader_id == w->fs->daemon->identity.node)
 		return;
 	why_not = judge_self(w->fs, &status);
 	if (why_not) {

@@ -21,7 +21,6 @@
 /* Every write that SQLite makes fits in one request (its pages end at 64 KiB), and the kernel's
  * read-ahead is 128 KiB: larger requests would only make the rings' buffers larger. */
 #define FSD_MAX_WRITE (128u << 10)
-#define FSD_ZONE_SIZE 33 /* of the name of a zone, with the terminating zero */
 
 /* Requests in flight for each CPU's ring, to begin with. One that waits keeps its place, so the ring gets others
  * before they run out (libfuse/0002-*.patch). */
@@ -30,8 +29,7 @@
 struct fsd {
 	/* set before the threads start, constant then */
 	char *mountpoint, *data_path;
-	const char *config, *missing_config; /* as in struct fsd_options */
-	int data_fd, state_fd, shm_fd, lock_fd;
+	int data_fd, shm_fd;
 	int top_fd; /* has the attributes of the mounted directory: daemon/start.h */
 	bool uring;
 	bool cached_shm; /* there is no passthrough: ops/shm.h */
@@ -39,19 +37,11 @@ struct fsd {
 	bool xattrs;	 /* it has extended attributes, which the kernel asks for */
 	unsigned commit_timeout_ms;
 	unsigned names_timeout_ms; /* without progress, names are told as of before */
-	struct fsd_identity identity;
-	struct rlog_tls *tls;	  /* or NULL */
-	bool follow_writer;	  /* the lead goes where somebody wants to write */
-	char zone[FSD_ZONE_SIZE]; /* which may fail as one; empty: not known */
-	int status_fd;		  /* listening: status_socket.h; or -1 */
-	struct fsd_http *http;	  /* or NULL */
+	bool follow_writer;	   /* the lead goes where somebody wants to write */
+	int status_fd;		   /* listening: status_socket.h; or -1 */
 	struct wrep *wrep;
 	bool (*ask_for_leadership)(struct fsd *fs); /* fsd_wish_add(), for ops/ */
 
-	/* these change */
-	_Atomic bool stands_by; /* it can lead only while it votes in the place of another one */
-	_Atomic bool drained;	/* it neither leads nor asks for the lead, if another one can */
-	_Atomic bool unmounted; /* nor when nobody sees its mount any more (umount -l) */
 	_Atomic bool removed;	/* from the cluster: applications get I/O errors */
 
 	struct fsd_stop *stop; /* node/ */
@@ -61,7 +51,6 @@ struct fsd {
 	struct fsd_session *session;
 	struct fsd_place *place;
 	struct fsd_clone *clone;
-	struct fsd_former *former;
 
 	struct fsd_admission *admission; /* ops/ */
 	struct fsd_inodes *inodes;
@@ -72,15 +61,7 @@ struct fsd {
 	struct fsd_settling *settling;
 	struct fsd_standins *standins;
 
-	struct fsd_host *host; /* daemon/ */
-	struct fsd_hasty *hasty;
-	struct fsd_wish *wish;
-	struct fsd_follow *follow;
-	struct fsd_questions *questions;
-	struct fsd_events *events;
-	struct fsd_watch *watch;
-	struct fsd_vitals *vitals;
-	struct fsd_history *history;
+	struct fsd_daemon *daemon; /* daemon/ */
 };
 
 #endif
