@@ -70,8 +70,8 @@ def compile_tree(folder, commit):
         sqlite = unpack(source, commit)
         for patch in sorted((source / "walrepl" / "sqlite").glob("*.patch")):
             step(log, "patch", "-d", sqlite, "-p1", "--batch", "--forward", "-i", patch)
-        # Nobody measures it, and -O2 takes three times as long to compile. The last -O counts.
-        setup = ["meson", "setup", "--buildtype=plain", "-Dc_args=-Og", "-Dtests=disabled"]
+        # Nobody measures it, and any optimization doubles the time to compile. The last -O counts.
+        setup = ["meson", "setup", "--buildtype=plain", "-Dc_args=-O0", "-Dtests=disabled"]
         setup.append(f"-Dpkg_config_path={THIRD / 'prefix' / 'lib' / 'pkgconfig'}")
         step(log, *setup, source / "build", source)
         step(log, "ninja", "-C", source / "build", "dqlitefs")
