@@ -65,8 +65,8 @@ void wrep_deliver_discard_dead(struct wrep *w)
 	bool may;
 
 	pthread_mutex_lock(&w->lock);
-	may = w->view.role == RLOG_LEADER && w->view.ready;
-	term = w->view.term;
+	may = w->leadership.view.role == RLOG_LEADER && w->leadership.view.ready;
+	term = w->leadership.view.term;
 	pthread_mutex_unlock(&w->lock);
 	if (!may)
 		return;
@@ -310,7 +310,7 @@ static bool is_proposal(enum wrep_entry_type type)
 	       type != WREP_ENTRY_DISCARD && type != WREP_ENTRY_GROUP;
 }
 
-/* w->delivery held. */
+/* w->delivery.lock held. */
 static int deliver_entry(struct wrep_delivery *d)
 {
 	struct wrep *w = d->w;
@@ -324,11 +324,11 @@ static int deliver_entry(struct wrep_delivery *d)
 	 * counts as committed here that all others refuse. */
 	if (wrep_queue_is_full(w->queue) || !wrep_delivers(w))
 		return -EAGAIN;
-	if (d->at.term > w->delivered_term) {
-		w->delivered_term = d->at.term;
+	if (d->at.term > w->delivery.term) {
+		w->delivery.term = d->at.term;
 		wrep_parts_drop_dead(w, d->at.term);
 	}
-	atomic_store(&w->delivering, d->at.index);
+	atomic_store(&w->delivery.current, d->at.index);
 	if (wrep_entry_decode(d->buf, &d->e) < 0) {
 		wrep_fatalf(w,
 			    "an entry of the log cannot be understood index=%llu; run the same "
@@ -361,14 +361,14 @@ int wrep_deliver(void *ctx, uint64_t index, uint64_t term, struct rlog_buf *buf,
 	int rc;
 
 	if (req)
-		rlog_delays_add(&w->commit_delays, rlog_clock_ns() - req->submitted_ns);
-	pthread_mutex_lock(&w->delivery);
+		rlog_delays_add(&w->delivery.commit_delays, rlog_clock_ns() - req->submitted_ns);
+	pthread_mutex_lock(&w->delivery.lock);
 	rc = deliver_entry(&d);
 	if (rc == 0) {
-		atomic_store(&w->delivered, index);
+		atomic_store(&w->delivery.last, index);
 		wrep_snapshotter_delivered(w, buf->len);
 	}
-	pthread_mutex_unlock(&w->delivery);
+	pthread_mutex_unlock(&w->delivery.lock);
 	if (rc == 0) {
 		wrep_caught_up_delivered(w, index);
 		wrep_delegations_delivered(w, index);

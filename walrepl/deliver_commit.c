@@ -100,7 +100,7 @@ static void prepare(const struct members *m)
 		if (!m->of[i].db)
 			continue;
 		c->v = &m->of[i].db->state;
-		c->lost = m->of[i].db->lost;
+		c->lost = m->of[i].db->local.lost;
 		if (own)
 			c->pages = (struct wrep_pages){
 				.known = true,
@@ -162,7 +162,7 @@ static int change_all(const struct members *m, struct wrep_log_position at,
 		wrep_change_clear(&m->changes[i]);
 		if (rc != WREP_TAKES_EFFECT || !wrep_change_concerns(&m->changes[i]))
 			continue;
-		m->of[i].db->touched = m->of[i].db->unsynced = true;
+		wrep_db_written(m->of[i].db);
 		if (!m->of[i].own)
 			wrep_copiers_outdate(m->of[i].db);
 		wrep_reader_review(m->of[i].db);
@@ -186,7 +186,7 @@ static bool is_moving(struct wrep_db *db)
 	bool moving;
 
 	pthread_mutex_lock(&db->lock);
-	moving = db->renames_pending > 0 && !wrep_db_keeps_users(db);
+	moving = db->names.renames_pending > 0 && !wrep_db_keeps_users(db);
 	pthread_mutex_unlock(&db->lock);
 	return moving;
 }
@@ -217,7 +217,7 @@ static int let_through(struct wrep_db *db, struct wrep_commit *c, struct wrep_sp
 	}
 	wrep_commit_detach(db);
 	if (!rc) { /* else a durable point would count on what is not there */
-		assert(db->local_version == c->base_version &&
+		assert(db->local.version == c->base_version &&
 		       db->state.version == c->base_version + 1);
 		wrep_db_shows(db, db->state.version, db->state.index, db->state.wal_mode);
 	}
@@ -289,7 +289,7 @@ int wrep_deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 		if (rc == WREP_REFUSED && own && wrep_commit_send_again(own))
 			return 0;
 		if (rc == WREP_REFUSED && own)
-			wrep_commit_log_refused(db, WREP_REFUSED_TOO_LATE);
+			wrep_commit_report_refused(db, WREP_REFUSED_TOO_LATE);
 		if (asked)
 			wrep_deliver_end_own(asked, -EIO);
 		return 0;

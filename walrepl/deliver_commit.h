@@ -1,4 +1,4 @@
-/* A COMMIT, or a GROUP, is delivered. [loop; w->delivery held, no other lock] */
+/* A COMMIT, or a GROUP, is delivered. [loop; w->delivery.lock held, no other lock] */
 #ifndef WALREPL_DELIVER_COMMIT_H
 #define WALREPL_DELIVER_COMMIT_H
 

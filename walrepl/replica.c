@@ -13,9 +13,8 @@
 #include "apply/catch_up.h"
 #include "apply/handover.h"
 #include "apply/opening.h"
-#include "apply/quiesce.h"
-#include "apply/witness.h"
 #include "apply/waiting.h"
+#include "apply/witness.h"
 #include "base/array.h"
 #include "base/phase.h"
 #include "base/report.h"
@@ -49,7 +48,6 @@
 #include "state/state.h"
 #include "txn/abort.h"
 #include "txn/exclusive.h"
-#include "txn/lost.h"
 #include "txn/postponed.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
@@ -72,15 +70,15 @@ static int on_restore(void *ctx, uint64_t index, struct rlog_buf *payload, uint6
 	rc = wrep_manifest_decode(payload, &m);
 	if (!rc && !m.names_index)
 		m.names_index = index; /* of an earlier version */
-	w->made_until = last_index;
+	w->restart.made_until = last_index;
 	if (!rc)
 		rc = wrep_restore(w, &m, last_index);
 	if (rc) {
 		wrep_logf(w, 'E', "cannot load the databases error=\"%s\"", strerror(-rc));
 	} else {
-		atomic_store(&w->delivered, index);
+		atomic_store(&w->delivery.last, index);
 		wrep_current_manifest_adopt(w, &m, index);
-		w->restored = true;
+		w->restart.restored = true;
 	}
 	wrep_manifest_clear(&m);
 	return rc;
@@ -110,15 +108,15 @@ static uint64_t on_missing(void *ctx)
 {
 	struct wrep *w = ctx;
 
-	if (!wrep_is_ready(w) || wrep_fetching(w) || atomic_load(&w->unmounted) ||
-	    atomic_load(&w->leads_last) || wrep_has_no_space(w))
+	if (!wrep_is_ready(w) || wrep_fetching(w) || atomic_load(&w->standing.unmounted) ||
+	    atomic_load(&w->standing.leads_last) || wrep_has_no_space(w))
 		return 1; /* nothing */
 	return wrep_queue_undone_entry(w->queue);
 }
 
 void wrep_leads_last(struct wrep *w, bool on)
 {
-	atomic_store(&w->leads_last, on);
+	atomic_store(&w->standing.leads_last, on);
 	wrep_delegations_review(w);
 }
 
@@ -129,15 +127,15 @@ static uint64_t restrict_writers(struct wrep *w)
 
 	if (wrep_delegating(w))
 		most = wrep_delegations_standing(w);
-	else if (w->view.leader_id && w->view.leader_id != w->node_id)
+	else if (w->leadership.view.leader_id && w->leadership.view.leader_id != w->node_id)
 		most = WREP_WRITERS_KEPT_OUT;
-	else if (w->view.role != RLOG_LEADER)
+	else if (w->leadership.view.role != RLOG_LEADER)
 		most = WREP_WRITERS_GO_ON;
 	if (most == WREP_WRITERS_KEPT_OUT)
 		wrep_writers_keep_out(w);
 	else if (most == WREP_WRITERS_GO_ON)
 		wrep_writers_suspend(w);
-	return ++w->view_sequence;
+	return ++w->leadership.sequence;
 }
 
 static void on_standing(struct wrep *w)
@@ -179,10 +177,11 @@ static void on_view(void *ctx, const struct rlog_view *view)
 	wrep_delegations_viewed(w, view);
 	wrep_fresh_viewed(w, view);
 	pthread_mutex_lock(&w->lock);
-	other = view->term != w->view.term || (view->role != RLOG_LEADER && !wrep_delegating(w));
-	w->view = *view;
+	other = view->term != w->leadership.view.term ||
+		(view->role != RLOG_LEADER && !wrep_delegating(w));
+	w->leadership.view = *view;
 	if (view->leader_id)
-		w->led_term = view->term;
+		w->leadership.led_term = view->term;
 	sequence = restrict_writers(w);
 	pthread_mutex_unlock(&w->lock);
 	wrep_view_queue(w, sequence);
@@ -238,23 +237,21 @@ static void on_log(void *ctx, char level, const char *line)
 static void release(struct wrep *w)
 {
 	rlog_free(w->log);
-	wrep_witness_free(w);
+	wrep_applier_free(w);
 	wrep_fresh_free(w);
-	wrep_lost_free(w);
-	wrep_unsynced_clear(w);
+	wrep_pins_free(w);
+	wrep_txns_free(w);
+	wrep_repair_free(w);
 	wrep_snapshotter_free(w);
-	wrep_discards_free(w);
-	wrep_quiesce_free(w);
-	wrep_pin_destroy(w);
 	wrep_state_free(w->state);
-	pthread_cond_destroy(&w->peers_gone);
-	pthread_mutex_destroy(&w->delivery);
+	pthread_mutex_destroy(&w->delivery.lock);
 	pthread_mutex_destroy(&w->stray_lock);
-	pthread_mutex_destroy(&w->lost_lock);
 	wrep_phase_destroy(&w->phase);
 	wrep_queue_free(w->queue);
 	wrep_flocks_free(w);
 	wrep_delegations_free(w);
+	wrep_tables_free(w);
+	wrep_report_free(w);
 	pthread_mutex_destroy(&w->lock);
 	pthread_rwlock_destroy(&w->paths);
 	free(w);
@@ -284,7 +281,7 @@ static void end(struct wrep *w)
 {
 	struct wrep_db *db;
 
-	if (w->applier_running)
+	if (wrep_applier_runs(w))
 		stop(w);
 	wrep_applier_end_rest(w);
 	wrep_flocks_clear(w);
@@ -341,15 +338,11 @@ static struct wrep *make(const struct wrep_config *config)
 	if (!w->config.reader_limit_ms)
 		w->config.reader_limit_ms = WREP_READER_LIMIT_DEFAULT_MS;
 	w->node_id = config->log.id;
-	wrep_pin_init(w);
 	pthread_rwlock_init(&w->paths, NULL);
 	pthread_mutex_init(&w->lock, NULL);
 	wrep_phase_init(&w->phase);
-	pthread_cond_init(&w->peers_gone, NULL);
-	pthread_mutex_init(&w->delivery, NULL);
+	pthread_mutex_init(&w->delivery.lock, NULL);
 	pthread_mutex_init(&w->stray_lock, NULL);
-	pthread_mutex_init(&w->lost_lock, NULL);
-	w->fetch_fd = -1;
 	w->state = wrep_state_new();
 	w->queue = wrep_queue_new(on_room, w);
 	return w;
@@ -395,13 +388,13 @@ static int start(struct wrep *w, bool marked)
 	int rc = 0;
 
 	rlog_status(w->log, &status);
-	w->made_until = status.last_index;
-	if (!marked && !w->restored)
+	w->restart.made_until = status.last_index;
+	if (!marked && !w->restart.restored)
 		rc = wrep_restore_nothing(w);
 	if (!rc)
 		rc = wrep_strays_load(w);
 	if (!rc)
-		rc = wrep_dir_move_finish(w, !marked && w->restored);
+		rc = wrep_dir_move_finish(w, !marked && w->restart.restored);
 	if (!rc)
 		rc = wrep_snapshotter_start(w);
 	if (!rc)
@@ -415,6 +408,11 @@ static int start(struct wrep *w, bool marked)
 
 int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[RLOG_ERRMSG_SIZE])
 {
+	static int (*const parts[])(struct wrep *) = {
+		wrep_report_new,      wrep_tables_new,	    wrep_pins_new,   wrep_txns_new,
+		wrep_repair_new,      wrep_delegations_new, wrep_flocks_new, wrep_applier_new,
+		wrep_snapshotter_new, wrep_fresh_new,
+	};
 	struct wrep *w = make(config);
 	bool marked = false;
 	int rc;
@@ -424,18 +422,8 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 	rc = w->state && w->queue ? wrep_conn_init() : -ENOMEM;
 	if (!rc && getrandom(&w->origin, sizeof w->origin, 0) != sizeof w->origin)
 		rc = -EIO;
-	if (!rc)
-		rc = wrep_delegations_new(w);
-	if (!rc)
-		rc = wrep_flocks_new(w);
-	if (!rc)
-		rc = wrep_witness_new(w);
-	if (!rc)
-		rc = wrep_snapshotter_new(w);
-	if (!rc)
-		rc = wrep_quiesce_new(w);
-	if (!rc)
-		rc = wrep_fresh_new(w);
+	for (size_t i = 0; i < sizeof parts / sizeof *parts && !rc; i++)
+		rc = parts[i](w);
 	if (rc) {
 		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot prepare to replicate: %s",
 			 strerror(-rc));
@@ -487,7 +475,7 @@ void wrep_stop(struct wrep *w)
 
 void wrep_close(struct wrep *w)
 {
-	if (w->applier_running)
+	if (wrep_applier_runs(w))
 		wrep_stop(w);
 	end(w);
 }
@@ -497,18 +485,13 @@ struct rlog *wrep_log(struct wrep *w)
 	return w->log;
 }
 
-pid_t wrep_applier_tid(const struct wrep *w)
-{
-	return atomic_load(&w->applier_tid);
-}
-
 /* Who keeps applications, or replication, from what they want? Slow: no lock held. */
 static void note_holder(struct wrep_db *db, struct wrep_db_status *s)
 {
 	bool may_be_read;
 
 	pthread_mutex_lock(&db->lock);
-	may_be_read = !db->local_wal_mode && db->opens;
+	may_be_read = !db->local.wal_mode && db->opens;
 	pthread_mutex_unlock(&db->lock);
 	s->long_wal_bytes = wrep_long_wal(db, s->held_by);
 	if (s->behind && may_be_read)
@@ -526,7 +509,7 @@ static void fill_status(struct wrep_db *db, struct wrep_db_status *s)
 	s->behind = wrep_db_lag(db);
 	s->backlog_bytes = wrep_backlog_bytes(db);
 	wrep_delegation_describe(db->w, db->id, &s->delegation);
-	s->damaged = db->damaged;
+	s->damaged = db->local.damaged;
 	s->uncommitted = db->txn.kind == WREP_TXN_UNJOURNALED && db->overlay;
 	s->mode = !db->state.sum.page_count ? "empty"
 		  : db->state.plain	    ? "file"
@@ -539,7 +522,7 @@ static bool is_sound_file(struct wrep_db *db)
 {
 	enum wrep_kind kind;
 
-	return !db->damaged && !wrep_db_lags(db) &&
+	return !db->local.damaged && !wrep_db_lags(db) &&
 	       (wrep_db_is_plain(db) ||
 		(!db->state.sum.page_count &&
 		 !wrep_names_kind(db->w->config.match, db->name, &kind, NULL)));
@@ -547,7 +530,7 @@ static bool is_sound_file(struct wrep_db *db)
 
 const struct rlog_delays *wrep_commit_delays(const struct wrep *w)
 {
-	return &w->commit_delays;
+	return &w->delivery.commit_delays;
 }
 
 int wrep_databases(struct wrep *w, struct wrep_db_status **out, size_t *count,

@@ -160,9 +160,10 @@ bool fuzz_one(const uint8_t *input, size_t len)
 	start();
 	w->config.log.cluster_id = FUZZ_CLUSTER;
 	wrep_fetch_wanted(w, "the node is new", NULL);
-	while (!w->fetches && !wrep_stopping(w))
+	while (!w->transfer.fetches && !wrep_stopping(w))
 		usleep(100);
-	has_files = w->fetches; /* or it has ended, because the manifest contradicts itself */
+	has_files =
+		w->transfer.fetches; /* or it has ended, because the manifest contradicts itself */
 	MUST(!has_files || !wrep_fetch_marked(w));
 	wrep_close(w);
 	if (attempt_count > 1) {

@@ -182,7 +182,7 @@ static void first_write_waits_until_the_host_tells(void **state)
 
 static void session_that_may_end_by_fsync_waits_for_nothing(void **state)
 {
-	db.syncs = true;
+	db.sender.syncs = true;
 	goes_on = false;
 	assert_false(wrep_exclusive_must_wait(&db));
 	begin_session();

@@ -975,9 +975,9 @@ static void manifest_names_the_groups_behind_its_snapshot(void **state)
 		t[1].base_version++;
 		deliver_foreign(t, 2);
 	}
-	pthread_mutex_lock(&w->delivery);
+	pthread_mutex_lock(&w->delivery.lock);
 	assert_int_equal(w->state->multi.count, 3);
-	pthread_mutex_unlock(&w->delivery);
+	pthread_mutex_unlock(&w->delivery.lock);
 	memset(&m, 0, sizeof(m));
 	wrep_multi_commits_forget(w, index_now - 2);
 	assert_int_equal(wrep_multi_commits_note(w, &m), 0);

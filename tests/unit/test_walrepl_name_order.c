@@ -8,6 +8,7 @@
 #include "../rig/replica_rig.h"
 #include "db/children.h"
 #include "db/db.h"
+#include "db/inside.h"
 #include "db/naming.h"
 #include "txn/abort.h"
 
@@ -278,15 +279,15 @@ static void check_limit(const char *path, size_t count, const char *name)
 
 	pthread_mutex_lock(&w->lock);
 	for (size_t i = 0; i < count; i++)
-		wrep_children_add(&w->files_by_dir, path, &children[i]);
+		wrep_children_add(&w->tables->files_by_dir, path, &children[i]);
 	pthread_mutex_unlock(&w->lock);
 	assert_int_equal(wrep_create(w, name, &as, false, &o.op), -ENOSPC);
 	assert_int_equal(wrep_mkdir(w, "d", &as, &o.op), -ENOSPC);
 	assert_int_equal(waiting(), 0);
-	wrep_children_remove(&w->files_by_dir, path, &children[--count]);
+	wrep_children_remove(&w->tables->files_by_dir, path, &children[--count]);
 	close_database(make_database(name));
 	while (count)
-		wrep_children_remove(&w->files_by_dir, path, &children[--count]);
+		wrep_children_remove(&w->tables->files_by_dir, path, &children[--count]);
 	free(children);
 }
 

@@ -22,6 +22,7 @@
 #include <unistd.h>
 #include "../rig/random.h"
 #include "../rig/replica_rig.h"
+#include "base/report.h"
 #include "db/db.h"
 #include "db/pin.h"
 #include "db/spool.h"
@@ -82,7 +83,7 @@ static uint64_t local_version(void)
 	uint64_t version;
 
 	pthread_mutex_lock(&db->lock);
-	version = db->local_version;
+	version = db->local.version;
 	pthread_mutex_unlock(&db->lock);
 	wrep_db_unref(db);
 	return version;
@@ -1148,7 +1149,7 @@ static void own_transaction_without_space_in_the_database_is_refused(void **stat
 	lead();
 	f = make_database("a.db");
 	take_space(3u << 20);
-	while (!atomic_load(&w->is_nearly_full))
+	while (!wrep_space_is_short(w, 0))
 		usleep(500);
 	assert_int_equal(write_uncommitted(f, 800, 3), -ENOSPC);
 	assert_int_equal(waiting(), 0);

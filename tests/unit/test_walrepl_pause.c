@@ -123,7 +123,7 @@ static void *write_all_the_time(void *arg)
 		if (fd < 0)
 			continue;
 		pthread_mutex_lock(&a->db->lock);
-		fenced = a->db->fenced;
+		fenced = wrep_db_is_fenced(a->db);
 		pthread_mutex_unlock(&a->db->lock);
 		a->wrote++;
 		a->refused += fenced;

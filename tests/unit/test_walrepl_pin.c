@@ -12,9 +12,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include "apply/opening.h"
+#include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
 #include "db/db.h"
@@ -97,9 +99,9 @@ static int setup(void **state)
 	w.config.host.log = host_log;
 	pthread_mutex_init(&w.lock, NULL);
 	w.up = &up;
-	wrep_pin_init(&w);
 	lines = 0;
-	if (w.config.data_fd < 0 || wrep_snapshotter_new(&w))
+	if (w.config.data_fd < 0 || wrep_report_new(&w) || wrep_tables_new(&w) ||
+	    wrep_pins_new(&w) || wrep_txns_new(&w) || wrep_snapshotter_new(&w))
 		return -1;
 	db = make("a.db", 1);
 	return 0;
@@ -109,9 +111,11 @@ static int teardown(void **state)
 {
 	(void)state;
 	remove_all();
-	wrep_unsynced_clear(&w);
 	wrep_snapshotter_free(&w);
-	wrep_pin_destroy(&w);
+	wrep_pins_free(&w);
+	wrep_txns_free(&w);
+	wrep_tables_free(&w);
+	wrep_report_free(&w);
 	pthread_mutex_destroy(&w.lock);
 	close(w.config.data_fd);
 	return 0;
@@ -249,7 +253,7 @@ static void idle_file_that_is_removed_is_closed_at_once(void **state)
 {
 	struct wrep_file *f;
 
-	db->unsynced = true;
+	db->sync.unsynced = true;
 	assert_int_equal(wrep_db_pin(db, false), 0);
 	wrep_db_unpin(db);
 	f = wrep_file_ref(db->files[WREP_DB]);
@@ -275,7 +279,7 @@ static void unfinished_business_keeps_files_open(void **state)
 	assert_false(is_open(WREP_DB));
 
 	assert_int_equal(wrep_db_pin(db, true), 0);
-	db->lost = true;
+	db->local.lost = true;
 	wrep_db_unpin(db);
 	assert_true(is_open(WREP_DB));
 }
@@ -290,7 +294,7 @@ static void unsynced_files_stay_open_up_to_a_number(void **state)
 		snprintf(name, sizeof(name), "b%u.db", i);
 		dbs[i] = make(name, i + 2);
 		assert_int_equal(wrep_db_pin(dbs[i], true), 0);
-		dbs[i]->unsynced = true;
+		dbs[i]->sync.unsynced = true;
 		wrep_db_unpin(dbs[i]);
 		assert_true(dbs[i]->files[WREP_DB]->fd >= 0);
 	}
@@ -301,14 +305,27 @@ static void unsynced_files_stay_open_up_to_a_number(void **state)
 	for (unsigned i = 0; i < MANY; i++)
 		open_count += dbs[i]->files[WREP_DB]->fd >= 0;
 	assert_in_range(open_count, 1, MANY / 2);
-	assert_true(dbs[0]->unsynced && dbs[0]->files[WREP_DB]->fd >= 0);
-	assert_false(dbs[1]->unsynced);
+	assert_true(dbs[0]->sync.unsynced && dbs[0]->files[WREP_DB]->fd >= 0);
+	assert_false(dbs[1]->sync.unsynced);
 	assert_int_equal(dbs[1]->files[WREP_DB]->fd, -1);
-	assert_true(dbs[MANY - 1]->unsynced && dbs[MANY - 1]->files[WREP_DB]->fd >= 0);
+	assert_true(dbs[MANY - 1]->sync.unsynced && dbs[MANY - 1]->files[WREP_DB]->fd >= 0);
 	/* A durable point comes. */
-	dbs[0]->unsynced = false;
+	dbs[0]->sync.unsynced = false;
 	wrep_db_unpin(dbs[0]);
 	assert_int_equal(dbs[0]->files[WREP_DB]->fd, -1);
+}
+
+/* Under a low limit the upper half of the descriptors is spare. */
+static void spare_from(int fd)
+{
+	struct rlimit usual;
+
+	assert_int_equal(getrlimit(RLIMIT_NOFILE, &usual), 0);
+	assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){2 * (rlim_t)fd, usual.rlim_max}),
+			 0);
+	wrep_pins_free(&w);
+	assert_int_equal(wrep_pins_new(&w), 0);
+	assert_int_equal(setrlimit(RLIMIT_NOFILE, &usual), 0);
 }
 
 static void last_descriptors_are_not_for_applications(void **state)
@@ -317,7 +334,7 @@ static void last_descriptors_are_not_for_applications(void **state)
 
 	close(next);
 	unlinkat(w.config.data_fd, "next", 0);
-	w.fd_spare = next;
+	spare_from(next);
 	assert_int_equal(wrep_db_pin(db, false), -EMFILE);
 	assert_int_equal(db->pins, 0);
 	assert_false(is_open(WREP_DB));
@@ -326,7 +343,7 @@ static void last_descriptors_are_not_for_applications(void **state)
 	assert_int_equal(wrep_db_pin(db, false), 0);
 	wrep_db_unpin(db);
 	wrep_db_unpin(db);
-	w.fd_spare = next + 1;
+	spare_from(next + 1);
 	assert_int_equal(wrep_db_pin(db, false), 0);
 	wrep_db_unpin(db);
 }

@@ -124,7 +124,7 @@ static bool has_tried_fence(struct wrep_db *db)
 	bool has;
 
 	pthread_mutex_lock(&db->lock);
-	has = db->outlasts_pause;
+	has = db->apply.outlasts_pause;
 	pthread_mutex_unlock(&db->lock);
 	return has;
 }

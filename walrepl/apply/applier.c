@@ -22,8 +22,11 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 #include "apply/fence.h"
+#include "apply/inside.h"
 #include "apply/opening.h"
+#include "apply/quiesce.h"
 #include "apply/reserve.h"
+#include "apply/witness.h"
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
@@ -64,8 +67,8 @@ void wrep_put_off_for_space(struct wrep *w, struct wrep_work *work, const char *
 static void recorded(struct wrep *w, struct wrep_work *work)
 {
 	(void)work;
-	w->recorded_ms = wrep_now_ms();
-	w->records = false;
+	w->applier->recorded_ms = wrep_now_ms();
+	w->applier->records = false;
 }
 
 static void run_record(struct wrep *w, struct wrep_work *work)
@@ -88,10 +91,10 @@ static void make_room(struct wrep *w)
 {
 	struct wrep_work *work;
 
-	if (w->records || !wrep_queue_is_heavy(w->queue) ||
-	    wrep_now_ms() - w->recorded_ms < WREP_FULL_RETRY_MS)
+	if (w->applier->records || !wrep_queue_is_heavy(w->queue) ||
+	    wrep_now_ms() - w->applier->recorded_ms < WREP_FULL_RETRY_MS)
 		return;
-	w->records = true;
+	w->applier->records = true;
 	work = wrep_work_make(sizeof *work, &record_ops);
 	wrep_work_is_sweep(work); /* parts that are to be kept have been by then */
 	wrep_queue_push(w->queue, work);
@@ -128,9 +131,9 @@ static void *applier_main(void *arg)
 	uint64_t settled_ms = 0;
 
 	prctl(PR_SET_NAME, "applier");
-	atomic_store(&w->applier_tid, gettid());
+	atomic_store(&w->applier->tid, gettid());
 	for (;;) {
-		bool settles = w->fences_unsettled && !wrep_stopping(w);
+		bool settles = w->applier->fences_unsettled && !wrep_stopping(w);
 		struct wrep_work *work = wrep_queue_next(w->queue, settles ? RETRY_MS : -1);
 
 		if (work) {
@@ -147,16 +150,47 @@ static void *applier_main(void *arg)
 	}
 }
 
+int wrep_applier_new(struct wrep *w)
+{
+	int rc;
+
+	w->applier = calloc(1, sizeof *w->applier);
+	if (!w->applier)
+		return -ENOMEM;
+	STAILQ_INIT(&w->applier->idle_conns);
+	rc = wrep_witness_new(w);
+	return rc ? rc : wrep_quiesce_new(w);
+}
+
+void wrep_applier_free(struct wrep *w)
+{
+	if (!w->applier)
+		return;
+	assert(!w->applier->is_running);
+	wrep_witness_free(w);
+	wrep_quiesce_free(w);
+	free(w->applier);
+}
+
+bool wrep_applier_runs(const struct wrep *w)
+{
+	return w->applier->is_running;
+}
+
+pid_t wrep_applier_tid(const struct wrep *w)
+{
+	return atomic_load(&w->applier->tid);
+}
+
 int wrep_applier_start(struct wrep *w)
 {
 	int rc;
 
 	TAILQ_INIT(&w->waiters);
-	STAILQ_INIT(&w->idle_conns);
-	rc = pthread_create(&w->applier, NULL, applier_main, w);
+	rc = pthread_create(&w->applier->thread, NULL, applier_main, w);
 	if (rc)
 		return -rc;
-	w->applier_running = true;
+	w->applier->is_running = true;
 	return 0;
 }
 
@@ -172,12 +206,12 @@ void wrep_applier_stop(struct wrep *w)
 {
 	struct wrep_db *db;
 
-	if (!w->applier_running)
+	if (!w->applier->is_running)
 		return;
 	assert(wrep_queue_is_closed(w->queue));
 	wrep_opens_end(w);
-	pthread_join(w->applier, NULL);
-	w->applier_running = false;
+	pthread_join(w->applier->thread, NULL);
+	w->applier->is_running = false;
 	/* What raftlog's last deliveries queued when the applier had gone already. */
 	wrep_applier_end_rest(w);
 	/* The connections were the applier's; it is gone. */

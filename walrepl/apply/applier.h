@@ -9,6 +9,10 @@
 
 #define WREP_FULL_RETRY_MS 250 /* between attempts at a full disk, or for want of descriptors */
 
+/* With its witness. 0 or -ENOMEM; wrep_applier_free() follows in either case. */
+int wrep_applier_new(struct wrep *w);
+void wrep_applier_free(struct wrep *w);
+bool wrep_applier_runs(const struct wrep *w); /* from the start to the stop */
 int wrep_applier_start(struct wrep *w);
 void wrep_applier_stop(struct wrep *w); /* the queue is closed */
 void wrep_applier_end_rest(

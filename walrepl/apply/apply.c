@@ -67,8 +67,8 @@ bool wrep_apply_takes(struct wrep_db *db, uint64_t base_version)
 	bool takes;
 
 	pthread_mutex_lock(&db->lock);
-	takes = !wrep_db_is_passed_over(db) && !db->left_behind;
-	assert(!takes || db->local_version == base_version);
+	takes = !wrep_db_is_passed_over(db) && !db->local.left_behind;
+	assert(!takes || db->local.version == base_version);
 	pthread_mutex_unlock(&db->lock);
 	return takes;
 }
@@ -200,8 +200,8 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 	f = rc ? NULL : wrep_db_file(db, WREP_DB);
 	if (!rc && !f)
 		wrep_db_unpin(db);
-	db->unsynced |= f != NULL;
-	db->half_applied |= f != NULL && !plain;
+	db->sync.unsynced |= f != NULL;
+	db->local.half_applied |= f != NULL && !plain;
 	if (f && plain && !is_moving(g))
 		wrep_growth_hide(db, wrep_growth_size(db));
 	pthread_mutex_unlock(&db->lock);
@@ -249,9 +249,21 @@ static int apply_direct(struct wrep_db *db, const struct wrep_gathered *g)
 		return rc;
 	/* The connection still has its EXCLUSIVE lock; should that go, nobody reads the file even so. */
 	pthread_mutex_lock(&db->lock);
-	db->half_applied = true;
+	db->local.half_applied = true;
 	pthread_mutex_unlock(&db->lock);
 	return rc;
+}
+
+/* Counts the frames that the daemon has appended to the -wal; `is_total`: these are all that are left to copy. Returns
+ * the new count. */
+static uint32_t count_frames(struct wrep_db *db, uint32_t frames, bool is_total)
+{
+	pthread_mutex_lock(&db->lock);
+	if (!is_total)
+		frames += db->extra->frames_to_copy;
+	wrep_db_extra(db)->frames_to_copy = frames;
+	pthread_mutex_unlock(&db->lock);
+	return frames;
 }
 
 static int write_through_sqlite(struct wrep_db *db, const struct wrep_gathered *g)
@@ -274,14 +286,13 @@ static int write_through_sqlite(struct wrep_db *db, const struct wrep_gathered *
 		rc = append(db, g);
 	if (rc)
 		return rc;
-	wrep_db_extra(db)->frames_to_copy += g->txn.image_count;
-	if (db->extra->frames_to_copy < CHECKPOINT_FRAMES)
+	if (count_frames(db, g->txn.image_count, false) < CHECKPOINT_FRAMES)
 		return 0;
 	wrep_reader_published(db); /* the writer need not wait for the checkpoint */
 	/* Readers may hold some frames back, or the disk is full; the next transaction tries again. */
 	rc = wrep_db_checkpoint(db, false, &frames, &copied);
 	if (rc == 0)
-		wrep_db_extra(db)->frames_to_copy = frames - copied;
+		count_frames(db, frames - copied, true);
 	return rc == -EBUSY || rc == -ENOSPC ? 0 : rc;
 }
 
@@ -351,7 +362,7 @@ static bool is_noticed(struct wrep_db *db, const struct wrep_gathered *g)
 	const void *image;
 	uint32_t pgno;
 
-	if (g->mode != WREP_COMMIT_ROLLBACK || db->local_wal_mode || !g->txn.image_count ||
+	if (g->mode != WREP_COMMIT_ROLLBACK || db->local.wal_mode || !g->txn.image_count ||
 	    !db->files[WREP_DB] || rlog_read_exact(db->files[WREP_DB]->fd, head, sizeof head, 0))
 		return true;
 	return wrep_conn_txn_fetch(&g->txn, 0, 1, &pgno, &image) == 0 && pgno == 1 &&
@@ -361,11 +372,16 @@ static bool is_noticed(struct wrep_db *db, const struct wrep_gathered *g)
 static void log_unnoticed(struct wrep_db *db)
 {
 	const uint64_t now = wrep_now_ms();
+	bool is_due;
 
-	if (db->extra->unnoticed_logged_ms &&
-	    now - db->extra->unnoticed_logged_ms < UNNOTICED_LOG_MS)
+	pthread_mutex_lock(&db->lock);
+	is_due = !db->extra->unnoticed_logged_ms ||
+		 now - db->extra->unnoticed_logged_ms >= UNNOTICED_LOG_MS;
+	if (is_due)
+		wrep_db_extra(db)->unnoticed_logged_ms = now;
+	pthread_mutex_unlock(&db->lock);
+	if (!is_due)
 		return;
-	wrep_db_extra(db)->unnoticed_logged_ms = now;
 	wrep_logf(
 		db->w, 'W',
 		"the file handles of a database are revoked, because applications would not notice "
@@ -382,9 +398,9 @@ int wrep_apply_make_ready(struct wrep_db *db, const struct wrep_gathered *g)
 	pthread_mutex_lock(&db->lock);
 	open = db->opens > 0;
 	undecided = db->pending;
-	db->found_unused = !open && !undecided && g->mode != WREP_COMMIT_PLAIN;
+	db->apply.found_unused = !open && !undecided && g->mode != WREP_COMMIT_PLAIN;
 	/* After a failed attempt, the file may have this transaction's own counter. */
-	noticed = !open || db->half_applied || g->was_written || is_noticed(db, g);
+	noticed = !open || db->local.half_applied || g->was_written || is_noticed(db, g);
 	pthread_mutex_unlock(&db->lock);
 	if (undecided) /* it will be refused, being built on what was before */
 		return -EBUSY;
@@ -400,7 +416,7 @@ int wrep_apply_make_ready(struct wrep_db *db, const struct wrep_gathered *g)
 	rc = open ? -EBUSY : wrep_fence_last_checkpoint(db);
 	/* Without a fence, opens of a database that lags come through this thread (file/open.c): nobody gets in. */
 	pthread_mutex_lock(&db->lock);
-	db->found_unused = false;
+	db->apply.found_unused = false;
 	pthread_mutex_unlock(&db->lock);
 	if (rc == 0)
 		return WREP_APPLY_TO_FILE;
@@ -446,11 +462,11 @@ void wrep_applied(struct wrep_db *db, uint64_t base_version, const struct wrep_g
 	bool lags;
 
 	pthread_mutex_lock(&db->lock);
-	assert(db->local_version == base_version);
+	assert(db->local.version == base_version);
 	wrep_db_shows(db, base_version + 1, index,
-		      g->sets_wal_mode ? g->wal_mode : db->local_wal_mode);
-	db->half_applied = false;
-	db->touched = db->unsynced = true;
+		      g->sets_wal_mode ? g->wal_mode : db->local.wal_mode);
+	db->local.half_applied = false;
+	wrep_db_written(db);
 	wrep_spool_applied(db, spool);
 	if (db->capture && !db->pending) /* what changes nothing does not wait for that */
 		wrep_capture_forget(db->capture);
@@ -475,7 +491,7 @@ void wrep_cannot_apply(struct wrep_db *db, int rc)
 	if (rc == -ENOENT) {
 		wrep_db_missing(db);
 		pthread_mutex_lock(&db->lock);
-		db->left_behind = true;
+		db->local.left_behind = true;
 		pthread_mutex_unlock(&db->lock);
 	} else if (!wrep_closing(db->w)) {
 		if (db->conn)
@@ -483,7 +499,7 @@ void wrep_cannot_apply(struct wrep_db *db, int rc)
 		wrep_fatalf(db->w,
 			    "cannot apply a committed transaction database=%s version=%llu "
 			    "error=%s%s; repair the disk and mount again",
-			    db->name, (unsigned long long)db->local_version + 1, strerror(-rc),
+			    db->name, (unsigned long long)db->local.version + 1, strerror(-rc),
 			    failure);
 	}
 }

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 #include "apply/fence.h"
+#include "apply/inside.h"
 #include "apply/opening.h"
 #include "base/phase.h"
 #include "base/work.h"
@@ -24,7 +25,7 @@ bool wrep_knows_names(struct wrep *w)
 	bool knows;
 
 	pthread_mutex_lock(&w->lock);
-	knows = wrep_is_ready(w) || (w->names_index && !wrep_fetching(w));
+	knows = wrep_is_ready(w) || (wrep_names_index(w) && !wrep_fetching(w));
 	pthread_mutex_unlock(&w->lock);
 	return knows;
 }
@@ -34,10 +35,10 @@ uint64_t wrep_progress(struct wrep *w)
 	uint64_t steps;
 
 	pthread_mutex_lock(&w->lock);
-	steps = w->led_term;
+	steps = w->leadership.led_term;
 	pthread_mutex_unlock(&w->lock);
-	return steps + atomic_load(&w->delivered_bytes) + wrep_queue_done_count(w->queue) +
-	       atomic_load(&w->compared_bytes) + atomic_load(&w->fetched_bytes);
+	return steps + atomic_load(&w->delivery.bytes) + wrep_queue_done_count(w->queue) +
+	       atomic_load(&w->transfer.compared_bytes) + atomic_load(&w->transfer.fetched_bytes);
 }
 
 /* Leadership has changed. A database that keeps others out of its files does not hold that up: where one still lags its
@@ -50,7 +51,7 @@ struct view_work {
 /* w->lock held. */
 static bool leads(const struct wrep *w)
 {
-	return w->view.role == RLOG_LEADER && w->view.ready;
+	return w->leadership.view.role == RLOG_LEADER && w->leadership.view.ready;
 }
 
 /* w->lock held. */
@@ -65,17 +66,17 @@ static void run_view(struct wrep *w, struct wrep_work *work)
 	bool latest;
 
 	pthread_mutex_lock(&w->lock);
-	latest = v->sequence == w->view_sequence;
+	latest = v->sequence == w->leadership.sequence;
 	/* Only the latest view opens the fence: a later one may lie behind entries yet to come. */
-	if (latest && admits_writers(w) && !w->writers_paused && !wrep_fetching(w))
+	if (latest && admits_writers(w) && !w->leadership.writers_paused && !wrep_fetching(w))
 		wrep_writers_welcome(w);
 	pthread_mutex_unlock(&w->lock);
 	if (!latest)
 		return;
 	wrep_fences_settle(w);
 	pthread_mutex_lock(&w->lock);
-	if (v->sequence == w->view_sequence && leads(w) && wrep_writers_may_begin(w))
-		w->served_term = w->view.term;
+	if (v->sequence == w->leadership.sequence && leads(w) && wrep_writers_may_begin(w))
+		w->leadership.served_term = w->leadership.view.term;
 	pthread_mutex_unlock(&w->lock);
 }
 
@@ -106,7 +107,7 @@ static bool file_is_whole(struct wrep_db *db)
 	bool whole;
 	int rc;
 
-	if (db->opens || db->local_version != db->state.version || db->overlay ||
+	if (db->opens || db->local.version != db->state.version || db->overlay ||
 	    !db->files[WREP_DB])
 		return true; /* what is read is checked then */
 	while (pages && !db->state.sum.hash[pages - 1])
@@ -134,7 +135,7 @@ static bool prove_all(struct wrep *w)
 		bool sound;
 
 		pthread_mutex_lock(&db->lock);
-		sound = db->life != WREP_LIVE || db->damaged ||
+		sound = db->life != WREP_LIVE || db->local.damaged ||
 			(wrep_verify(db) && file_is_whole(db));
 		pthread_mutex_unlock(&db->lock);
 		if (!sound)
@@ -152,10 +153,10 @@ static void run_caught_up(struct wrep *w, struct wrep_work *work)
 	(void)work;
 	wrep_phase_wait_opened(w); /* so that it is known whether this node is alone */
 	pthread_mutex_lock(&w->lock);
-	atomic_store(&w->verify_waits, true);
-	early = atomic_load(&w->delivered) < w->verify_from;
+	atomic_store(&w->applier->verify_waits, true);
+	early = atomic_load(&w->delivery.last) < w->restart.verify_from;
 	if (!early)
-		atomic_store(&w->verify_waits, false);
+		atomic_store(&w->applier->verify_waits, false);
 	pthread_mutex_unlock(&w->lock);
 	if (early)
 		return; /* wrep_caught_up_delivered() comes back to it */
@@ -190,11 +191,11 @@ void wrep_caught_up_delivered(struct wrep *w, uint64_t index)
 {
 	bool proves;
 
-	if (!atomic_load(&w->verify_waits))
+	if (!atomic_load(&w->applier->verify_waits))
 		return;
 	pthread_mutex_lock(&w->lock);
-	proves = index >= w->verify_from;
+	proves = index >= w->restart.verify_from;
 	pthread_mutex_unlock(&w->lock);
-	if (proves && atomic_exchange(&w->verify_waits, false))
+	if (proves && atomic_exchange(&w->applier->verify_waits, false))
 		wrep_caught_up_queue(w);
 }

@@ -13,7 +13,7 @@ static void evict_from(struct wrep_db *db)
 	bool can;
 
 	pthread_mutex_lock(&db->lock);
-	can = db->opens && db->life == WREP_LIVE && !db->pending && !db->half_applied;
+	can = db->opens && db->life == WREP_LIVE && !db->pending && !db->local.half_applied;
 	pthread_mutex_unlock(&db->lock);
 	if (!can)
 		return;

@@ -20,6 +20,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "apply/applier.h"
+#include "apply/inside.h"
 #include "apply/reserve.h"
 #include "base/io.h"
 #include "base/priority.h"
@@ -70,7 +71,7 @@ static void discard_overlay(struct wrep_db *db)
 	bool changed, has_super;
 
 	pthread_mutex_lock(&db->lock);
-	changed = db->overlay && !db->pending && (db->fenced || !db->opens);
+	changed = db->overlay && !db->pending && (wrep_db_is_fenced(db) || !db->opens);
 	if (changed)
 		wrep_txn_drop(db, WREP_TXN_IDLE);
 	wrep_txn_unlock(db);
@@ -86,7 +87,7 @@ static void discard_overlay(struct wrep_db *db)
 		wrep_db_unpin(db);
 	}
 	wrep_file_unref(journal);
-	changed = !db->overlay && !db->pending && (db->fenced || !db->opens) &&
+	changed = !db->overlay && !db->pending && (wrep_db_is_fenced(db) || !db->opens) &&
 		  unlinkat(wrep_dir_fd(db->w, WREP_JOURNAL), name, 0) == 0;
 	if (changed)
 		wrep_db_forget_file(db, WREP_JOURNAL);
@@ -108,7 +109,7 @@ static bool has_overlay(struct wrep_db *db)
 /* wrep_conn_fence_close(). Where writers pause, the one who has the lock is waited for. */
 static int take_writers_lock(struct wrep_db *db, bool wal_mode)
 {
-	const uint64_t until = db->w->fences_await_until_ns;
+	const uint64_t until = db->w->applier->fences_await_until_ns;
 	uint64_t now;
 	int rc = wrep_conn_fence_close(db->conn, wal_mode);
 
@@ -132,7 +133,7 @@ static int close_fence(struct wrep_db *db)
 	int rc = 0;
 
 	pthread_mutex_lock(&db->lock);
-	wal_mode = db->local_wal_mode;
+	wal_mode = db->local.wal_mode;
 	/* The fence would stop neither a copier, nor a writer that is leaving WAL mode. */
 	direct = db->txn.kind == WREP_TXN_COPY || (wal_mode && wrep_txn_lacks_journal(db));
 	waits = direct && can_still_commit(db);
@@ -191,7 +192,7 @@ static void drop_idle_conn(struct wrep_db *db)
 	bool idle;
 
 	pthread_mutex_lock(&db->lock);
-	db->conn_idle = false;
+	db->apply.conn_idle = false;
 	idle = !db->opens && !db->pending;
 	if (idle)
 		wrep_db_unfence(db);
@@ -204,11 +205,11 @@ unsigned wrep_fences_trim(struct wrep *w, unsigned max)
 {
 	unsigned dropped = 0;
 
-	while (w->idle_conn_count > max) {
-		struct wrep_idle_conn *idle = STAILQ_FIRST(&w->idle_conns);
+	while (w->applier->idle_conn_count > max) {
+		struct wrep_idle_conn *idle = STAILQ_FIRST(&w->applier->idle_conns);
 
-		STAILQ_REMOVE_HEAD(&w->idle_conns, link);
-		w->idle_conn_count--;
+		STAILQ_REMOVE_HEAD(&w->applier->idle_conns, link);
+		w->applier->idle_conn_count--;
 		dropped++;
 		drop_idle_conn(idle->db);
 		wrep_db_unref(idle->db);
@@ -229,8 +230,8 @@ static void run_idle_amid(struct wrep *w, struct wrep_work *work)
 	struct idle_work *i = (struct idle_work *)work;
 
 	i->idle->db = i->db;
-	STAILQ_INSERT_TAIL(&w->idle_conns, i->idle, link);
-	w->idle_conn_count++;
+	STAILQ_INSERT_TAIL(&w->applier->idle_conns, i->idle, link);
+	w->applier->idle_conn_count++;
 	i->db = NULL;
 	i->idle = NULL;
 }
@@ -275,9 +276,9 @@ void wrep_fence_idle(struct wrep_db *db)
 {
 	struct idle_work *i;
 
-	if (db->conn_idle)
+	if (db->apply.conn_idle)
 		return;
-	db->conn_idle = true;
+	db->apply.conn_idle = true;
 	i = wrep_work_make(sizeof *i, &idle_ops);
 	i->idle = calloc(1, sizeof *i->idle);
 	if (!i->idle)
@@ -404,7 +405,7 @@ bool wrep_fence_wal_is_used_up(struct wrep_db *db)
 	bool used_up;
 
 	pthread_mutex_lock(&db->lock);
-	used_up = db->wal_hold == WREP_WAL_HELD && frames_in_use(db) == 0;
+	used_up = db->sync.wal_hold == WREP_WAL_HELD && frames_in_use(db) == 0;
 	pthread_mutex_unlock(&db->lock);
 	return used_up;
 }
@@ -477,18 +478,18 @@ static bool is_awaited(struct wrep_db *db)
 	bool commits;
 
 	pthread_mutex_lock(&db->lock);
-	commits = db->pending && db->local_wal_mode && !db->txn.kind;
+	commits = db->pending && db->local.wal_mode && !db->txn.kind;
 	pthread_mutex_unlock(&db->lock);
-	return commits && db->w->fences_await_until_ns;
+	return commits && db->w->applier->fences_await_until_ns;
 }
 
 /* Where writers pause: his next commit is the time to try again. */
 static void note_outlasting(struct wrep_db *db, bool is)
 {
-	if (!db->w->fences_await_until_ns)
+	if (!db->w->applier->fences_await_until_ns)
 		return;
 	pthread_mutex_lock(&db->lock);
-	db->outlasts_pause = is;
+	db->apply.outlasts_pause = is;
 	pthread_mutex_unlock(&db->lock);
 }
 
@@ -508,14 +509,14 @@ static bool may_be_abandoned(struct wrep_db *db)
 static bool try_to_close(struct wrep_db *db)
 {
 	struct wrep *w = db->w;
-	const bool waits = wrep_now_ms() < w->fences_not_before_ms ||
+	const bool waits = wrep_now_ms() < w->applier->fences_not_before_ms ||
 			   (wrep_fence_waits(db) && !is_awaited(db) && !may_be_abandoned(db));
 	const int rc = waits ? -EBUSY : wrep_fence_close(db);
 
 	note_outlasting(db, rc == -EBUSY);
 	if (wrep_out_of_descriptors(w, rc, db->name)) {
 		/* Raft refuses an outdated commit even without the fence. */
-		w->fences_not_before_ms = wrep_now_ms() + WREP_FULL_RETRY_MS;
+		w->applier->fences_not_before_ms = wrep_now_ms() + WREP_FULL_RETRY_MS;
 		return true;
 	}
 	if (rc < 0 && rc != -EBUSY)
@@ -532,7 +533,7 @@ bool wrep_fence_settle(struct wrep_db *db)
 	pthread_mutex_lock(&db->lock);
 	plain = wrep_db_is_plain(db);
 	is_missing = !may_write && db->opens > 0 && db->life == WREP_LIVE &&
-		     !wrep_users_lack_sqlite(db) && !db->fenced;
+		     !wrep_users_lack_sqlite(db) && !wrep_db_is_fenced(db);
 	lags = wrep_db_lags(db);
 	pthread_mutex_unlock(&db->lock);
 	if (plain && !may_write)
@@ -549,9 +550,9 @@ bool wrep_fence_settle_promptly(struct wrep_db *db, uint64_t await_ns)
 	const struct wrep_priority priority = wrep_priority_raise();
 	bool again;
 
-	db->w->fences_await_until_ns = rlog_clock_ns() + await_ns;
+	db->w->applier->fences_await_until_ns = rlog_clock_ns() + await_ns;
 	again = wrep_fence_settle(db);
-	db->w->fences_await_until_ns = 0;
+	db->w->applier->fences_await_until_ns = 0;
 	wrep_priority_restore(priority);
 	return again;
 }
@@ -563,13 +564,13 @@ static void settle(struct wrep *w, int (*list)(struct wrep *, struct wrep_db ***
 	bool again = list(w, &all, &count) < 0;
 
 	if (again)
-		w->fences_sequence = UINT64_MAX;
+		w->applier->fences_sequence = UINT64_MAX;
 	for (size_t i = 0; i < count; i++) {
 		again |= wrep_fence_settle(all[i]);
 		wrep_db_unref(all[i]);
 	}
 	free(all);
-	w->fences_unsettled = wrep_reserved_settle(w) || again;
+	w->applier->fences_unsettled = wrep_reserved_settle(w) || again;
 }
 
 static uint64_t view_sequence(struct wrep *w)
@@ -577,7 +578,7 @@ static uint64_t view_sequence(struct wrep *w)
 	uint64_t sequence;
 
 	pthread_mutex_lock(&w->lock);
-	sequence = w->view_sequence;
+	sequence = w->leadership.sequence;
 	pthread_mutex_unlock(&w->lock);
 	return sequence;
 }
@@ -586,13 +587,13 @@ static uint64_t view_sequence(struct wrep *w)
  * lock of every database; from then on, those in use are all that can lack a fence. */
 void wrep_fences_settle_anew(struct wrep *w)
 {
-	w->fences_sequence = view_sequence(w);
+	w->applier->fences_sequence = view_sequence(w);
 	settle(w, wrep_db_all);
 }
 
 void wrep_fences_settle(struct wrep *w)
 {
-	if (w->fences_unsettled && w->fences_sequence == view_sequence(w))
+	if (w->applier->fences_unsettled && w->applier->fences_sequence == view_sequence(w))
 		settle(w, wrep_db_all_used);
 	else
 		wrep_fences_settle_anew(w);
@@ -600,7 +601,7 @@ void wrep_fences_settle(struct wrep *w)
 
 void wrep_fences_settle_later(struct wrep *w)
 {
-	w->fences_unsettled = true;
+	w->applier->fences_unsettled = true;
 }
 
 static void run_settle(struct wrep *w, struct wrep_work *work)
@@ -620,7 +621,7 @@ void wrep_read_only(struct wrep *w, bool on)
 {
 	struct wrep_work *work;
 
-	if (atomic_exchange(&w->read_only, on) == on)
+	if (atomic_exchange(&w->standing.read_only, on) == on)
 		return;
 	work = wrep_work_make(sizeof *work, &settle_ops);
 	wrep_work_is_sweep(work);

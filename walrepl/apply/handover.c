@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include "apply/fence.h"
+#include "apply/inside.h"
 #include "base/io.h"
 #include "base/work.h"
 #include "db/table.h"
@@ -58,7 +59,7 @@ static unsigned step(struct wrep *w, struct wrep_db *db, uint64_t id, unsigned a
 		is_busy = is_hot && !before.is_plain ? wrep_fence_settle_promptly(db, AWAIT_NS)
 						     : wrep_fence_settle(db);
 		/* Without descriptors the fence has to follow later. Raft refuses an outdated commit anyway. */
-		if (is_busy && wrep_now_ms() < w->fences_not_before_ms) {
+		if (is_busy && wrep_now_ms() < w->applier->fences_not_before_ms) {
 			wrep_fences_settle_later(w);
 			is_busy = false;
 		}
@@ -85,8 +86,8 @@ static bool set_queued(struct wrep_db *db, bool is_queued)
 	if (!db)
 		return false;
 	pthread_mutex_lock(&db->lock);
-	was = db->handover_queued;
-	db->handover_queued = is_queued;
+	was = db->apply.handover_queued;
+	db->apply.handover_queued = is_queued;
 	pthread_mutex_unlock(&db->lock);
 	return was;
 }

@@ -123,7 +123,7 @@ static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct 
 		return RETIRED;
 	}
 	/* Nothing else is applied while it is undecided. */
-	assert(db->pending == c && db->local_version == c->base_version);
+	assert(db->pending == c && db->local.version == c->base_version);
 	rc = install_once(db, c);
 	if (rc == -EINPROGRESS || (rc == -ENOSPC && !last)) {
 		pthread_mutex_unlock(&db->lock);
@@ -134,14 +134,14 @@ static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct 
 		*sharer = wrep_gate_commit(db, *sharer);
 	install_end(db, c, rc);
 	if (rc && c->mode != WREP_COMMIT_WAL) /* the node stops, and its overlay may go before that */
-		db->half_applied = true;
+		db->local.half_applied = true;
 	if (!rc) {
 		wrep_spool_applied(db, spool);
 		wrep_db_shows(db, c->base_version + 1, c->index,
-			      c->sets_wal_mode ? c->wal_mode : db->local_wal_mode);
+			      c->sets_wal_mode ? c->wal_mode : db->local.wal_mode);
 	}
 	wrep_reader_review(db);
-	db->touched = db->unsynced = true;
+	wrep_db_written(db);
 	if (!rc && c->mode == WREP_COMMIT_REPLACE)
 		wrep_copy_committed(db, c->index, c->strays);
 	wrep_db_settled(db);

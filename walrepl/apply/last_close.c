@@ -34,8 +34,8 @@
 
 static bool is_idle(const struct wrep_db *db)
 {
-	return !db->opens && db->life == WREP_LIVE && !db->damaged && !db->half_applied &&
-	       !db->pending && db->files[WREP_DB];
+	return !db->opens && db->life == WREP_LIVE && !db->local.damaged &&
+	       !db->local.half_applied && !db->pending && db->files[WREP_DB];
 }
 
 /* Of a side file in the backing directory, which need not be open. st_nlink 0: there is none. db->lock held. */
@@ -84,7 +84,7 @@ static void remove_empty(struct wrep_db *db, const struct stat before[3])
 	char name[WREP_NAME_MAX + 16];
 
 	pthread_mutex_lock(&db->lock);
-	for (int i = 0; i < 3 && is_idle(db) && !db->fenced; i++) {
+	for (int i = 0; i < 3 && is_idle(db) && !wrep_db_is_fenced(db); i++) {
 		if (kinds[i] != WREP_JOURNAL && !look(db, WREP_WAL).st_size) {
 			wrep_db_backing_name(db, kinds[i], name);
 			if (unlinkat(wrep_dir_fd(db->w, kinds[i]), name, 0) == 0)
@@ -104,7 +104,7 @@ void wrep_last_close(struct wrep_db *db)
 
 	pthread_mutex_lock(&db->lock);
 	due = !fetching && wrep_last_close_is_due(db);
-	db->last_closing = due; /* until it is over nobody gets in */
+	db->apply.last_closing = due; /* until it is over nobody gets in */
 	for (int i = 0; i < 3; i++)
 		before[i] = look(db, kinds[i]);
 	pthread_mutex_unlock(&db->lock);
@@ -116,7 +116,7 @@ void wrep_last_close(struct wrep_db *db)
 	else if (wrep_db_may_begin(db))
 		wrep_db_detach(db);
 	pthread_mutex_lock(&db->lock);
-	db->last_closing = false;
+	db->apply.last_closing = false;
 	pthread_mutex_unlock(&db->lock);
 }
 
@@ -153,9 +153,9 @@ void wrep_last_close_later(struct wrep_db *db)
 {
 	struct last_close_work *f;
 
-	if (db->last_closing)
+	if (db->apply.last_closing)
 		return;
-	db->last_closing = true;
+	db->apply.last_closing = true;
 	f = wrep_work_make(sizeof *f, &last_close_ops);
 	f->db = wrep_db_ref(db);
 	wrep_work_is_about(&f->work, db->id);

@@ -62,7 +62,8 @@ int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_
 	}
 	if (f->fd < 0) /* it has lost its name, and the last who had it open is gone */
 		rc = -ESTALE;
-	else if (f->kind == WREP_DB && !internal && f->db->half_applied && wrep_stopping(f->db->w))
+	else if (f->kind == WREP_DB && !internal && f->db->local.half_applied &&
+		 wrep_stopping(f->db->w))
 		rc = -ENOTCONN; /* it will not be completed */
 	else if (f->kind == WREP_DB && !internal)
 		rc = admit(f, flags, op);
@@ -350,7 +351,7 @@ static void open_database(struct wrep *w, struct wrep_waiter *o, bool may_checkp
 		return;
 	pthread_mutex_lock(&db->lock);
 	f = db->life != WREP_LIVE ? NULL : wrep_db_file(db, WREP_DB);
-	damaged = db->damaged;
+	damaged = db->local.damaged;
 	pthread_mutex_unlock(&db->lock);
 	if (!f)
 		rc = -ESTALE; /* the kernel looks the name up again */
@@ -449,7 +450,7 @@ static bool open_overtakes(const struct wrep_work *work)
 
 	pthread_mutex_lock(&db->lock);
 	/* Else its CREATE comes first, it is being renamed, or what is being applied is half in its file. */
-	can = db->life != WREP_LIVE || (db->files[WREP_DB] && !db->half_applied);
+	can = db->life != WREP_LIVE || (db->files[WREP_DB] && !db->local.half_applied);
 	pthread_mutex_unlock(&db->lock);
 	return can;
 }

@@ -17,6 +17,7 @@
 #include <time.h>
 #include "apply/catch_up.h"
 #include "apply/fence.h"
+#include "apply/inside.h"
 #include "base/priority.h"
 #include "base/work.h"
 #include "base/wrep.h"
@@ -91,7 +92,7 @@ static enum commits find_commits(struct wrep *w)
 
 	WREP_EACH_USED_DB(db, w) {
 		pthread_mutex_lock(&db->lock);
-		if (db->pending && !db->local_wal_mode)
+		if (db->pending && !db->local.wal_mode)
 			found = COMMITS_FOR_APPLIER;
 		else if (db->pending && !found)
 			found = COMMITS_IN_WAL;
@@ -110,16 +111,16 @@ static enum commits try_to_close(struct wrep *w, struct pause_work *work)
 	do {
 		if (now) /* it is busy for another reason than a lock, or just lost one */
 			nanosleep(&(struct timespec){.tv_nsec = NAP_NS}, NULL);
-		w->fences_await_until_ns = rlog_clock_ns() + AWAIT_NS;
+		w->applier->fences_await_until_ns = rlog_clock_ns() + AWAIT_NS;
 		if (work->has_looked)
 			wrep_fences_settle(w);
 		else
 			wrep_fences_settle_anew(w);
 		work->has_looked = true;
-		w->fences_await_until_ns = 0;
-		commits = w->fences_unsettled ? find_commits(w) : COMMITS_NONE;
+		w->applier->fences_await_until_ns = 0;
+		commits = w->applier->fences_unsettled ? find_commits(w) : COMMITS_NONE;
 		now = rlog_clock_ns();
-	} while (w->fences_unsettled && commits != COMMITS_FOR_APPLIER && now < until_ns);
+	} while (w->applier->fences_unsettled && commits != COMMITS_FOR_APPLIER && now < until_ns);
 	return commits;
 }
 
@@ -141,7 +142,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 		pause->until_ns = now + pause->patience_ns;
 	if (!wrep_writers_may_go_on(w))
 		end(pause, -EROFS); /* another node leads */
-	else if (!w->fences_unsettled)
+	else if (!w->applier->fences_unsettled)
 		end(pause, 0);
 	else if (now >= pause->until_ns)
 		end(pause, -EBUSY);
@@ -175,13 +176,14 @@ static int begin(struct wrep *w)
 	int rc = 0;
 
 	pthread_mutex_lock(&w->lock);
-	if (w->writers_paused)
+	if (w->leadership.writers_paused)
 		rc = -EBUSY; /* for somebody else */
 	else if (!wrep_writers_may_go_on(w) ||
-		 (!wrep_delegating(w) && (w->view.role != RLOG_LEADER || !w->view.ready)))
+		 (!wrep_delegating(w) &&
+		  (w->leadership.view.role != RLOG_LEADER || !w->leadership.view.ready)))
 		rc = -EROFS;
 	else
-		w->writers_paused = true;
+		w->leadership.writers_paused = true;
 	pthread_mutex_unlock(&w->lock);
 	return rc;
 }
@@ -235,13 +237,8 @@ void wrep_resume_writers(struct wrep *w)
 	uint64_t sequence;
 
 	pthread_mutex_lock(&w->lock);
-	w->writers_paused = false;
-	sequence = w->view_sequence;
+	w->leadership.writers_paused = false;
+	sequence = w->leadership.sequence;
 	pthread_mutex_unlock(&w->lock);
 	wrep_view_queue(w, sequence);
-}
-
-uint64_t wrep_wrote_ms(const struct wrep *w)
-{
-	return atomic_load(&w->wrote_ms);
 }

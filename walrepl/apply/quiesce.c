@@ -16,11 +16,13 @@
 #include <stdlib.h>
 #include <time.h>
 #include "apply/fence.h"
+#include "apply/inside.h"
 #include "base/phase.h"
 #include "base/work.h"
 #include "base/wrep.h"
 #include "db/backlog.h"
 #include "db/db.h"
+#include "db/pin.h"
 #include "db/table.h"
 #include "guarded.h"
 
@@ -47,18 +49,18 @@ int wrep_quiesce_new(struct wrep *w)
 		return -ENOMEM;
 	pthread_mutex_init(&q->lock, NULL);
 	pthread_cond_init(&q->changed, NULL);
-	w->quiesce = q;
+	w->applier->quiesce = q;
 	return 0;
 }
 
 void wrep_quiesce_free(struct wrep *w)
 {
-	if (!w->quiesce)
+	if (!w->applier->quiesce)
 		return;
-	pthread_cond_destroy(&w->quiesce->changed);
-	pthread_mutex_destroy(&w->quiesce->lock);
-	free(w->quiesce);
-	w->quiesce = NULL;
+	pthread_cond_destroy(&w->applier->quiesce->changed);
+	pthread_mutex_destroy(&w->applier->quiesce->lock);
+	free(w->applier->quiesce);
+	w->applier->quiesce = NULL;
 }
 
 struct quiesce_work {
@@ -96,7 +98,7 @@ static void tell(struct wrep_quiesce *q, int result) REQUIRES(q->lock)
 /* Writers go on, and others may ask. */
 static void end(struct wrep *w, bool paused)
 {
-	struct wrep_quiesce *q = w->quiesce;
+	struct wrep_quiesce *q = w->applier->quiesce;
 
 	if (paused)
 		wrep_resume_writers(w);
@@ -123,15 +125,15 @@ static bool writers_linger(struct wrep *w)
 	if (wrep_writers_may_begin(w))
 		return false;
 	wrep_fences_settle(w);
-	return w->fences_unsettled;
+	return w->applier->fences_unsettled;
 }
 
 static void run(struct wrep *w, struct wrep_work *work)
 {
-	struct wrep_quiesce *q = w->quiesce;
+	struct wrep_quiesce *q = w->applier->quiesce;
 	const bool may_begin = wrep_writers_may_begin(w), lingers = writers_linger(w);
 	/* In this order: what comes between the two is queued. */
-	const uint64_t delivered = atomic_load(&w->delivered);
+	const uint64_t delivered = atomic_load(&w->delivery.last);
 	const uint64_t undone = wrep_queue_undone_entry(w->queue);
 	const bool held_up = wrep_queue_has_put_off(w->queue) || some_lag(w);
 	bool rested = false, paused = false;
@@ -159,10 +161,10 @@ static void run(struct wrep *w, struct wrep_work *work)
 
 static void cancel(struct wrep *w, struct wrep_work *work)
 {
-	pthread_mutex_lock(&w->quiesce->lock);
-	if (w->quiesce->ticket == ((struct quiesce_work *)work)->ticket)
-		tell(w->quiesce, -EIO);
-	pthread_mutex_unlock(&w->quiesce->lock);
+	pthread_mutex_lock(&w->applier->quiesce->lock);
+	if (w->applier->quiesce->ticket == ((struct quiesce_work *)work)->ticket)
+		tell(w->applier->quiesce, -EIO);
+	pthread_mutex_unlock(&w->applier->quiesce->lock);
 }
 
 static const struct wrep_work_ops ops = {
@@ -179,7 +181,7 @@ static const struct wrep_work_ops ops = {
 /* Behind the one that is asked for already, or just ends. */
 static int begin(struct wrep *w, uint64_t latest_ns, unsigned lasts_ms)
 {
-	struct wrep_quiesce *q = w->quiesce;
+	struct wrep_quiesce *q = w->applier->quiesce;
 	int rc = 0;
 
 	pthread_mutex_lock(&q->lock);
@@ -201,7 +203,7 @@ static int begin(struct wrep *w, uint64_t latest_ns, unsigned lasts_ms)
 static int wait(struct wrep *w, int pause, struct wrep_quiesced *out)
 {
 	struct quiesce_work *work = wrep_work_make(sizeof *work, &ops);
-	struct wrep_quiesce *q = w->quiesce;
+	struct wrep_quiesce *q = w->applier->quiesce;
 	uint64_t latest_ns, ticket;
 	bool is_mine;
 	int result;
@@ -245,7 +247,7 @@ static int pause_writers(struct wrep *w, uint64_t latest_ns)
 int wrep_quiesce(struct wrep *w, unsigned patience_ms, unsigned lasts_ms, struct wrep_quiesced *out)
 {
 	const uint64_t latest_ns = rlog_clock_ns() + patience_ms * RLOG_NS_PER_MS;
-	const unsigned shortages = atomic_load(&w->shortages);
+	const unsigned shortages = wrep_descriptor_shortages(w);
 	int pause, rc = wrep_is_ready(w) ? begin(w, latest_ns, lasts_ms) : -EAGAIN;
 
 	if (rc)
@@ -257,12 +259,12 @@ int wrep_quiesce(struct wrep *w, unsigned patience_ms, unsigned lasts_ms, struct
 		end(w, false);
 		rc = pause;
 	}
-	return rc == -EBUSY && atomic_load(&w->shortages) != shortages ? -EMFILE : rc;
+	return rc == -EBUSY && wrep_descriptor_shortages(w) != shortages ? -EMFILE : rc;
 }
 
 int wrep_quiesce_end(struct wrep *w, uint64_t ticket)
 {
-	struct wrep_quiesce *q = w->quiesce;
+	struct wrep_quiesce *q = w->applier->quiesce;
 	bool lasted;
 
 	pthread_mutex_lock(&q->lock);

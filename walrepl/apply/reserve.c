@@ -17,6 +17,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "apply/inside.h"
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
@@ -120,7 +121,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 	struct reserve_work *r = (struct reserve_work *)work;
 
 	if (r->file ? settle(r->file) != 0 : wrep_reserved_settle(w))
-		w->fences_unsettled = true; /* as soon as the other one has let go of it */
+		w->applier->fences_unsettled = true; /* as soon as the other one has let go of it */
 	if (r->op)
 		r->op->done(r->op, 0);
 }

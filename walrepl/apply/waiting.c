@@ -63,12 +63,12 @@ static bool is_overdue(const struct wrep_work *work, struct wrep_db *db, uint64_
 	bool blocks_writers, moving;
 
 	pthread_mutex_lock(&w->lock);
-	blocks_writers = w->view.role == RLOG_LEADER;
+	blocks_writers = w->leadership.view.role == RLOG_LEADER;
 	pthread_mutex_unlock(&w->lock);
 	/* With delegations, other nodes write on, and this node's writers wait for its readers as on a local disk. */
 	blocks_writers &= !wrep_delegating(w);
 	pthread_mutex_lock(&db->lock);
-	moving = db->renames_pending >
+	moving = db->names.renames_pending >
 		 0; /* who has it open loses it anyway, and all names wait for that */
 	pthread_mutex_unlock(&db->lock);
 	if (moving || waited_ms >= w->config.reader_limit_ms)
@@ -91,7 +91,7 @@ void wrep_find_holder(struct wrep_db *db, char process[WREP_PROCESS_SIZE])
 
 	process[0] = '\0';
 	pthread_mutex_lock(&db->lock);
-	f = db->files[db->local_wal_mode ? WREP_SHM : WREP_DB];
+	f = db->files[db->local.wal_mode ? WREP_SHM : WREP_DB];
 	if (f)
 		wrep_file_ref(f);
 	known = db->extra->holder;
@@ -213,7 +213,7 @@ void wrep_let_readers_in(struct wrep_db *db, int rc, const struct wrep_retrying 
 	    (rc == -EBUSY && (waited < LET_IN_AFTER_MS || waited % LET_IN_AFTER_MS < KEEP_OUT_MS)))
 		return;
 	pthread_mutex_lock(&db->lock);
-	half_applied = db->half_applied;
+	half_applied = db->local.half_applied;
 	pthread_mutex_unlock(&db->lock);
 	if (!half_applied)
 		wrep_conn_let_in(db->conn);

@@ -6,6 +6,7 @@
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include "apply/inside.h"
 #include "base/report.h"
 #include "db/db.h"
 #include "db/table.h"
@@ -57,8 +58,8 @@ static uint8_t reason_of(struct wrep_db *db, bool is_blocked, bool has_advanced)
 		reason = reason_of_commit(db, has_advanced);
 	else if (is_blocked || (db->txn.kind && db->opens))
 		reason = WREP_REPORT_KEEPS;
-	else if (db->opens && !db->fenced && !wrep_db_is_plain(db))
-		lockable = db->files[db->local_wal_mode ? WREP_SHM : WREP_DB];
+	else if (db->opens && !wrep_db_is_fenced(db) && !wrep_db_is_plain(db))
+		lockable = db->files[db->local.wal_mode ? WREP_SHM : WREP_DB];
 	if (lockable)
 		wrep_file_ref(lockable);
 	pthread_mutex_unlock(&db->lock);
@@ -81,7 +82,7 @@ static void renew_delegations(struct wrep *w, bool has_advanced)
 		uint8_t reason = 0;
 
 		/* No fence can close now. After a revocation, writers here would fail instead of waiting. */
-		if (db && rlog_clock_ms() < w->witness->excused_until_ms)
+		if (db && rlog_clock_ms() < w->applier->witness->excused_until_ms)
 			reason = WREP_REPORT_KEEPS;
 		else if (db)
 			reason = reason_of(db, is_blocked, has_advanced);
@@ -96,7 +97,8 @@ static void renew_delegations(struct wrep *w, bool has_advanced)
 
 void wrep_witness_applies(struct wrep *w, uint64_t bytes)
 {
-	w->witness->excused_until_ms = bytes ? rlog_clock_ms() + bytes / SLOW_BYTES_PER_MS : 0;
+	w->applier->witness->excused_until_ms =
+		bytes ? rlog_clock_ms() + bytes / SLOW_BYTES_PER_MS : 0;
 }
 
 /* ---- the thread ---------------------------------------------------------------------------------- */
@@ -120,7 +122,7 @@ static bool await_turn(struct wrep_witness *t)
 /* A change that needs no space and no flush. It waits where an application's write would. An error is an answer too. */
 static void probe_disk(struct wrep *w)
 {
-	struct wrep_witness *t = w->witness;
+	struct wrep_witness *t = w->applier->witness;
 
 	futimens(w->config.state_fd, NULL);
 	pthread_mutex_lock(&t->lock);
@@ -135,8 +137,8 @@ static void *witness_main(void *arg)
 
 	prctl(PR_SET_NAME, "witness");
 	setpriority(PRIO_PROCESS, 0, NICE);
-	while (await_turn(w->witness)) {
-		const uint64_t delivered = w->delivered;
+	while (await_turn(w->applier->witness)) {
+		const uint64_t delivered = w->delivery.last;
 
 		probe_disk(w);
 		renew_delegations(w, delivered != before);
@@ -147,7 +149,7 @@ static void *witness_main(void *arg)
 
 void wrep_witness_tick(struct wrep *w)
 {
-	struct wrep_witness *t = w->witness;
+	struct wrep_witness *t = w->applier->witness;
 	struct wrep_rights rights;
 	uint64_t since_ms;
 	bool is_probing;
@@ -175,21 +177,21 @@ int wrep_witness_new(struct wrep *w)
 		return -ENOMEM;
 	pthread_mutex_init(&t->lock, NULL);
 	pthread_cond_init(&t->wake, NULL);
-	w->witness = t;
+	w->applier->witness = t;
 	return 0;
 }
 
 int wrep_witness_start(struct wrep *w)
 {
-	const int rc = pthread_create(&w->witness->thread, NULL, witness_main, w);
+	const int rc = pthread_create(&w->applier->witness->thread, NULL, witness_main, w);
 
-	w->witness->is_running = !rc;
+	w->applier->witness->is_running = !rc;
 	return -rc;
 }
 
 void wrep_witness_stop(struct wrep *w)
 {
-	struct wrep_witness *t = w->witness;
+	struct wrep_witness *t = w->applier->witness;
 
 	if (!t || !t->is_running)
 		return;
@@ -203,10 +205,10 @@ void wrep_witness_stop(struct wrep *w)
 
 void wrep_witness_free(struct wrep *w)
 {
-	if (!w->witness)
+	if (!w->applier->witness)
 		return;
-	pthread_cond_destroy(&w->witness->wake);
-	pthread_mutex_destroy(&w->witness->lock);
-	free(w->witness);
-	w->witness = NULL;
+	pthread_cond_destroy(&w->applier->witness->wake);
+	pthread_mutex_destroy(&w->applier->witness->lock);
+	free(w->applier->witness);
+	w->applier->witness = NULL;
 }

@@ -5,14 +5,51 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
-#include "base/io.h"
 #include "advice.h"
+#include "base/io.h"
 #include "base/phase.h"
 #include "base/wrep.h"
 
 #define DAMAGE_LINES 30 /* a minute */
+
+struct wrep_report {
+	/* For wrep_health(): */
+	pthread_mutex_t lock; /* a leaf */
+	unsigned damages GUARDED_BY(lock);
+	char last_damage[WREP_DAMAGE_SIZE] GUARDED_BY(lock);
+	int64_t last_damage_at GUARDED_BY(lock);
+	struct rlog_allowance damage_lines GUARDED_BY(lock);
+	_Atomic bool has_xattrs;
+
+	_Atomic uint64_t no_space_ms; /* when a write last found the disk full; 0: never */
+	_Atomic uint64_t no_space_logged_ms;
+	_Atomic bool is_nearly_full;
+	_Atomic uint64_t written_bytes; /* since the free space was checked */
+};
+
+int wrep_report_new(struct wrep *w)
+{
+	w->report = calloc(1, sizeof *w->report);
+	if (!w->report)
+		return -ENOMEM;
+	pthread_mutex_init(&w->report->lock, NULL);
+	return 0;
+}
+
+void wrep_report_free(struct wrep *w)
+{
+	if (w->report)
+		pthread_mutex_destroy(&w->report->lock);
+	free(w->report);
+}
+
+void wrep_report_xattrs(struct wrep *w)
+{
+	w->report->has_xattrs = true;
+}
 
 void wrep_logf(struct wrep *w, char level, const char *format, ...)
 {
@@ -27,20 +64,20 @@ void wrep_logf(struct wrep *w, char level, const char *format, ...)
 
 void wrep_damagef(struct wrep *w, bool is_new, const char *format, ...)
 {
-	char line[sizeof w->last_damage];
+	char line[sizeof w->report->last_damage];
 	bool may_log; /* who reads a damaged page, and cannot get another one, does it again and again */
 	va_list ap;
 
 	va_start(ap, format);
 	vsnprintf(line, sizeof line, format, ap);
 	va_end(ap);
-	pthread_mutex_lock(&w->lock);
-	w->damages += is_new;
-	memcpy(w->last_damage, line, sizeof line);
-	w->last_damage_at = time(NULL);
-	may_log = rlog_allowance_take(&w->damage_lines, rlog_clock_ms(), DAMAGE_LINES,
+	pthread_mutex_lock(&w->report->lock);
+	w->report->damages += is_new;
+	memcpy(w->report->last_damage, line, sizeof line);
+	w->report->last_damage_at = time(NULL);
+	may_log = rlog_allowance_take(&w->report->damage_lines, rlog_clock_ms(), DAMAGE_LINES,
 				      RLOG_MINUTE_MS);
-	pthread_mutex_unlock(&w->lock);
+	pthread_mutex_unlock(&w->report->lock);
 	if (may_log)
 		w->config.host.log(w->config.host_ctx, 'E', line);
 }
@@ -80,19 +117,21 @@ void wrep_health(struct wrep *w, struct wrep_health *out)
 	out->state = wrep_fetching(w)	? WREP_FETCHING
 		     : wrep_is_ready(w) ? WREP_SERVING
 					: WREP_CATCHING_UP;
-	out->leader_id = w->view.leader_id;
-	out->compared_bytes = atomic_load(&w->compared_bytes);
-	out->fetched_bytes = atomic_load(&w->fetched_bytes);
-	out->fetched_files = atomic_load(&w->fetched_files);
-	out->bytes_to_compare = atomic_load(&w->bytes_to_compare);
-	out->files_to_fetch = atomic_load(&w->files_to_fetch);
-	out->fetches = atomic_load(&w->fetches);
-	out->damages = w->damages;
-	memcpy(out->last_damage, w->last_damage, sizeof out->last_damage);
-	out->last_damage_at = w->last_damage_at;
-	out->has_xattrs = w->has_xattrs;
-	out->disk_full = disk_full;
+	out->leader_id = w->leadership.view.leader_id;
 	pthread_mutex_unlock(&w->lock);
+	out->compared_bytes = atomic_load(&w->transfer.compared_bytes);
+	out->fetched_bytes = atomic_load(&w->transfer.fetched_bytes);
+	out->fetched_files = atomic_load(&w->transfer.fetched_files);
+	out->bytes_to_compare = atomic_load(&w->transfer.bytes_to_compare);
+	out->files_to_fetch = atomic_load(&w->transfer.files_to_fetch);
+	out->fetches = atomic_load(&w->transfer.fetches);
+	pthread_mutex_lock(&w->report->lock);
+	out->damages = w->report->damages;
+	memcpy(out->last_damage, w->report->last_damage, sizeof out->last_damage);
+	out->last_damage_at = w->report->last_damage_at;
+	out->has_xattrs = w->report->has_xattrs;
+	out->disk_full = disk_full;
+	pthread_mutex_unlock(&w->report->lock);
 }
 
 void wrep_fatalf(struct wrep *w, const char *format, ...)
@@ -114,25 +153,25 @@ void wrep_fatalf(struct wrep *w, const char *format, ...)
 
 void wrep_space_missed(struct wrep *w)
 {
-	atomic_store(&w->no_space_ms, wrep_now_ms());
+	atomic_store(&w->report->no_space_ms, wrep_now_ms());
 }
 
 int wrep_space_asked(struct wrep *w, int rc)
 {
-	uint64_t now = wrep_now_ms(), last = atomic_load(&w->no_space_logged_ms);
+	uint64_t now = wrep_now_ms(), last = atomic_load(&w->report->no_space_logged_ms);
 
 	if (rc != -ENOSPC && rc != -EDQUOT)
 		return rc;
 	wrep_space_missed(w);
 	if ((!last || now - last >= NO_SPACE_LOG_MS) &&
-	    atomic_compare_exchange_strong(&w->no_space_logged_ms, &last, now))
+	    atomic_compare_exchange_strong(&w->report->no_space_logged_ms, &last, now))
 		wrep_logf(w, 'E', "disk full, applications get errors: free some space");
 	return rc;
 }
 
 bool wrep_has_no_space(const struct wrep *w)
 {
-	const uint64_t at = atomic_load(&w->no_space_ms);
+	const uint64_t at = atomic_load(&w->report->no_space_ms);
 
 	return at && wrep_now_ms() - at < NO_SPACE_MS;
 }
@@ -142,20 +181,21 @@ bool wrep_has_no_space(const struct wrep *w)
 
 void wrep_space_look(struct wrep *w)
 {
-	atomic_store(&w->written, 0);
-	atomic_store(&w->is_nearly_full, wrep_ask_room(w->config.data_fd, NEARLY_FULL) != 0);
+	atomic_store(&w->report->written_bytes, 0);
+	atomic_store(&w->report->is_nearly_full,
+		     wrep_ask_room(w->config.data_fd, NEARLY_FULL) != 0);
 }
 
 bool wrep_space_is_short(struct wrep *w, size_t bytes)
 {
-	if (atomic_fetch_add(&w->written, bytes) > LOOK_BYTES)
+	if (atomic_fetch_add(&w->report->written_bytes, bytes) > LOOK_BYTES)
 		wrep_space_look(w);
-	return atomic_load(&w->is_nearly_full);
+	return atomic_load(&w->report->is_nearly_full);
 }
 
 bool wrep_log_is_cut_short(const struct wrep *w)
 {
-	return atomic_load(&w->is_nearly_full) || wrep_disk_is_full(w);
+	return atomic_load(&w->report->is_nearly_full) || wrep_disk_is_full(w);
 }
 
 bool wrep_disk_is_full(const struct wrep *w)

@@ -7,6 +7,11 @@
 
 struct wrep;
 
+int wrep_report_new(struct wrep *w); /* 0 or -ENOMEM */
+void wrep_report_free(struct wrep *w);
+/* A file has an extended attribute. wrep_health() says so from now on. */
+void wrep_report_xattrs(struct wrep *w);
+
 void wrep_logf(struct wrep *w, char level, const char *format, ...)
 	__attribute__((format(printf, 3, 4)));
 /* A line that says what is damaged here; wrep_health() tells of it, too. `is_new`: it counts there, since no line has told

@@ -5,6 +5,7 @@
 #include "base/wrep.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/inside.h"
 
 typedef void tell_fn(void *ctx, struct wrep_dir *parent, const char *name);
 
@@ -54,6 +55,6 @@ void wrep_announce_file(struct wrep_db *db)
 void wrep_announce_all_dirs(struct wrep *w)
 {
 	/* Only this thread changes the table, so it may read it without the lock. */
-	for (struct wrep_dir *d = w->dirs; d; d = d->hh.next)
+	for (struct wrep_dir *d = w->tables->dirs; d; d = d->hh.next)
 		wrep_announce_name(w, d->path);
 }

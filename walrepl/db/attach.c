@@ -1,6 +1,7 @@
 /* The daemon's own connection to a database is made and dropped. apply/fence.c decides when. */
 #include "db/attach.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <malloc.h>
 #include <string.h>
@@ -12,6 +13,7 @@
 #include "db/permission.h"
 #include "db/pin.h"
 #include "pages/capture.h"
+#include "scope.h"
 #include "sqlite/conn.h"
 #include "sqlite/conn_host.h"
 
@@ -29,16 +31,25 @@ void wrep_db_invalidate(struct wrep_db *db, enum wrep_kind kind, uint64_t off, u
 	wrep_file_unref(f);
 }
 
+/* The descriptor that wrep_db_reserved() has left, or -1. */
+static int take_reserved(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+	const int fd = db->extra->reserved;
+
+	if (fd >= 0)
+		wrep_db_extra(db)->reserved = -1;
+	return fd;
+}
+
 static int conn_mounted_open(void *ctx, const char *name, int flags)
 {
 	struct wrep_db *db = ctx;
 	struct wrep *w = db->w;
-	int fd = db->extra->reserved;
+	int fd = strcmp(name, db->name) ? -1 : take_reserved(db);
 
-	if (fd >= 0 && strcmp(name, db->name) == 0) {
-		wrep_db_extra(db)->reserved = -1;
+	if (fd >= 0)
 		return fd;
-	}
 	fd = w->config.host.mounted_open(w->config.host_ctx, name, flags);
 	if (fd >= 0 && wrep_descriptor_is_spare(w, fd)) {
 		close(fd);
@@ -111,9 +122,23 @@ int wrep_db_attach(struct wrep_db *db)
 	return 0;
 }
 
+void wrep_db_set_fence(struct wrep_db *db, enum wrep_fence fence)
+{
+	static const bool may_become[][WREP_FENCE_BARRED + 1] = {
+		[WREP_FENCE_OPEN] = {[WREP_FENCE_OPEN] = true, [WREP_FENCE_CLOSED] = true},
+		[WREP_FENCE_CLOSED] = {[WREP_FENCE_OPEN] = true, [WREP_FENCE_BARRED] = true},
+		[WREP_FENCE_BARRED] = {[WREP_FENCE_OPEN] = true, [WREP_FENCE_CLOSED] = true},
+	};
+
+	assert(may_become[db->apply.fence][fence]);
+	assert(fence == WREP_FENCE_OPEN || db->conn);
+	db->apply.fence = fence;
+}
+
 void wrep_db_fence(struct wrep_db *db)
 {
-	db->fenced = true;
+	if (!wrep_db_is_fenced(db))
+		wrep_db_set_fence(db, WREP_FENCE_CLOSED);
 	if (db->capture)
 		wrep_capture_forget(db->capture);
 }
@@ -121,18 +146,20 @@ void wrep_db_fence(struct wrep_db *db)
 void wrep_db_unfence(struct wrep_db *db)
 {
 	/* Where the lock was not to be had, nothing was written, and a commit may be undecided. */
-	if (db->fenced && db->capture)
+	if (wrep_db_is_fenced(db) && db->capture)
 		wrep_capture_forget(db->capture);
-	db->fenced = db->is_barred = false;
+	wrep_db_set_fence(db, WREP_FENCE_OPEN);
 }
 
 bool wrep_db_may_write(const struct wrep_db *db)
 {
-	return wrep_db_may_go_on(db) && !db->fenced;
+	return wrep_db_may_go_on(db) && !wrep_db_is_fenced(db);
 }
 
 void wrep_db_detach(struct wrep_db *db)
 {
+	static _Thread_local unsigned closed_conns;
+
 	if (!db->conn)
 		return;
 	/* Before its locks go: who waits for them writes a moment later, and is not to be refused for that. */
@@ -143,14 +170,14 @@ void wrep_db_detach(struct wrep_db *db)
 	pthread_mutex_lock(&db->lock);
 	db->conn = NULL;
 	pthread_mutex_unlock(&db->lock);
-	if (++db->w->closed_conns % TRIM_CONNS == 0)
+	if (++closed_conns % TRIM_CONNS == 0)
 		malloc_trim(0);
 }
 
 int wrep_db_checkpoint(struct wrep_db *db, bool all, uint32_t *frames, uint32_t *copied)
 {
 	pthread_mutex_lock(&db->lock);
-	db->unsynced = true;
+	db->sync.unsynced = true;
 	pthread_mutex_unlock(&db->lock);
 	return wrep_conn_checkpoint(db->conn, all, frames, copied);
 }

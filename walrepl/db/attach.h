@@ -9,6 +9,8 @@
 void wrep_db_reserved(struct wrep_db *db, int fd);
 /* Make the connection, if there is none. 0 or -errno. */
 int wrep_db_attach(struct wrep_db *db);
+/* Asserts that the change is allowed. */
+void wrep_db_set_fence(struct wrep_db *db, enum wrep_fence fence) REQUIRES(db->lock);
 /* Its connection holds the writers' lock from now on, or is about to let go of it. What the daemon writes behind it,
  * it writes behind the capture's back. db->lock held. */
 void wrep_db_fence(struct wrep_db *db);

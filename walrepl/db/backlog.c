@@ -83,9 +83,9 @@ static struct wrep_backlog *open_for(struct wrep_db *db, uint64_t version, int *
 
 	pthread_mutex_lock(&db->lock);
 	b = db->extra->backlog;
-	if (b && b->version <= db->local_version && (b->end || b->first != version))
+	if (b && b->version <= db->local.version && (b->end || b->first != version))
 		b = NULL; /* of an earlier time */
-	last = b ? b->version : db->local_version;
+	last = b ? b->version : db->local.version;
 	*rc = version == last + 1 ? 0 : -EINVAL;
 	if (b && !*rc)
 		b->is_filled = true;
@@ -105,7 +105,7 @@ static struct wrep_backlog *open_for(struct wrep_db *db, uint64_t version, int *
 	b->version = version - 1;
 	b->is_filled = true;
 	pthread_mutex_lock(&db->lock);
-	b->wal_mode = db->local_wal_mode;
+	b->wal_mode = db->local.wal_mode;
 	b->former = db->extra->backlog;
 	wrep_db_extra(db)->backlog = b;
 	pthread_mutex_unlock(&db->lock);
@@ -208,7 +208,7 @@ int wrep_backlog_add(struct wrep_db *db, const struct wrep_backlog_entry *e,
 		if (e->sets_wal_mode)
 			b->wal_mode = e->wal_mode;
 		b->end += (uint64_t)size;
-		db->touched = true;
+		wrep_db_touch(db);
 	}
 	pthread_mutex_unlock(&db->lock);
 	return size < 0 ? (int)size : 0;
@@ -261,7 +261,7 @@ uint32_t wrep_backlog_needed(const struct wrep_db *db)
 {
 	const struct wrep_backlog *b = db->extra->backlog;
 
-	return b && b->version > db->local_version ? (uint32_t)(b->version - b->first + 1) : 0;
+	return b && b->version > db->local.version ? (uint32_t)(b->version - b->first + 1) : 0;
 }
 
 int wrep_backlog_sync(struct wrep_backlog *b)
@@ -288,7 +288,7 @@ void wrep_backlog_tidy(struct wrep_db *db, uint64_t version, uint32_t count)
 	pthread_mutex_lock(&db->lock);
 	p = db->extra->backlog ? &wrep_db_extra(db)->backlog : NULL;
 	while (p && *p) {
-		bool lags = (*p)->is_filled || (*p)->version > db->local_version;
+		bool lags = (*p)->is_filled || (*p)->version > db->local.version;
 		bool is_needed = count && (*p)->first == version - count + 1;
 
 		if (lags || is_needed)

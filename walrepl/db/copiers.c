@@ -19,7 +19,7 @@ static void forget(struct wrep_db *db, pid_t process)
 {
 	const struct wrep_config *config = &db->w->config;
 
-	for (struct wrep_copier **p = &db->copiers, *c; (c = *p);) {
+	for (struct wrep_copier **p = &db->users.copiers, *c; (c = *p);) {
 		if (c->process != process && !config->host.has_ended(config->host_ctx, c->process)) {
 			p = &c->next;
 			continue;
@@ -32,7 +32,7 @@ static void forget(struct wrep_db *db, pid_t process)
 int wrep_copiers_open(struct wrep_db *db, pid_t tid, int flags, bool may_lag)
 {
 	bool copies = (flags & O_ACCMODE) == O_RDONLY && may_lag;
-	pid_t process = copies || db->copiers ? wrep_users_process_of(db, tid) : 0;
+	pid_t process = copies || db->users.copiers ? wrep_users_process_of(db, tid) : 0;
 	struct wrep_copier *c;
 
 	if (!process)
@@ -43,26 +43,26 @@ int wrep_copiers_open(struct wrep_db *db, pid_t tid, int flags, bool may_lag)
 	c = malloc(sizeof *c);
 	if (!c)
 		return -ENOMEM;
-	*c = (struct wrep_copier){db->copiers, process, db->local_version};
-	db->copiers = c;
+	*c = (struct wrep_copier){db->users.copiers, process, db->local.version};
+	db->users.copiers = c;
 	return 0;
 }
 
 void wrep_copiers_outdate(struct wrep_db *db)
 {
-	db->foreign_version = db->state.version;
+	db->local.foreign_version = db->state.version;
 }
 
 int wrep_copiers_admit_removal(struct wrep_db *db, pid_t tid, uint64_t *version_below)
 {
-	const pid_t process = db->copiers ? wrep_users_process_of(db, tid) : 0;
-	const struct wrep_copier *c = db->copiers;
+	const pid_t process = db->users.copiers ? wrep_users_process_of(db, tid) : 0;
+	const struct wrep_copier *c = db->users.copiers;
 
 	while (c && c->process != process)
 		c = c->next;
 	if (c)
 		*version_below = db->state.version + 1;
-	if (!c || c->version >= db->foreign_version)
+	if (!c || c->version >= db->local.foreign_version)
 		return 0;
 	forget(db, process);
 	wrep_logf(db->w, 'W',
@@ -74,7 +74,7 @@ int wrep_copiers_admit_removal(struct wrep_db *db, pid_t tid, uint64_t *version_
 
 void wrep_copiers_free(struct wrep_db *db)
 {
-	for (struct wrep_copier *c = db->copiers, *next; c; c = next) {
+	for (struct wrep_copier *c = db->users.copiers, *next; c; c = next) {
 		next = c->next;
 		free(c);
 	}

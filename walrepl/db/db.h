@@ -144,106 +144,166 @@ enum __attribute__((packed)) wrep_wal_hold {
 	WREP_WAL_RESETTING, /* the applier may be starting it over, or removing it */
 };
 
-/* Its fields stand in parts. A line above each part names the folders whose files alone change it, which
- * tests/layers.py checks; the others ask a function of theirs. Everybody may look, under the lock.
- *
- * Every regular file has one, so the small fields stand together, and what such a file seldom needs is in db/extra.h. */
+/* What the backing files show. They follow the replicated version. */
+struct wrep_db_local {
+	uint64_t version, index;      /* `index`: the entry that led to `version` */
+	uint64_t foreign_version;     /* the last one that another node has committed */
+	struct wrep_spool *unapplied; /* of large transactions that the files lack; references */
+	bool wal_mode;
+	/* Independent reasons why the files are not as `version` says: */
+	bool half_applied; /* part of a transaction is in the file, so nobody may read it */
+	bool left_behind;  /* the file is gone, and the applier skips all further transactions */
+	bool lost;	   /* restored without its file */
+	bool damaged;	   /* and no other node has a copy, so nobody can open it */
+};
+
+/* The applications that use the file. */
+struct wrep_db_users {
+	struct wrep_copier *copiers; /* have read it while other nodes may write */
+	uint64_t shown_bytes;	     /* its size while growth is hidden */
+	pid_t tid;		     /* a thread of a process that has it open, or 0 */
+	bool by_sqlite;		     /* it is empty, and an SQLite has it open */
+};
+
+/* What txn/ still has to do, or to report, for the transactions of applications here. */
+struct wrep_db_sender {
+	struct wrep_due *due;  /* what wrep_txn_unlock() runs without the lock */
+	unsigned aborts;       /* that the applier has not finished; opens go through its queue */
+	bool sending;	       /* a thread is submitting entries */
+	bool syncs;	       /* the last transaction without a journal ended by fsync */
+	bool loss_bars_rename; /* writes were lost, and their handle has not reported it */
+	bool unreported_loss;  /* and their handles are gone: the next fsync or close fails */
+};
+
+/* The write fence. Only the applier changes it, by wrep_db_set_fence(): OPEN <-> CLOSED <-> BARRED -> OPEN. */
+enum __attribute__((packed)) wrep_fence {
+	WREP_FENCE_OPEN,
+	WREP_FENCE_CLOSED, /* db->conn holds the writers' lock: applications here cannot write */
+	WREP_FENCE_BARRED, /* it also admits no new reader until the files have caught up */
+};
+
+/* What the applier is doing with the database. */
+struct wrep_db_apply {
+	enum wrep_fence fence;
+	/* Opens go through the applier's queue while either of these holds. Both can. */
+	bool last_closing : 1;	  /* the checkpoint after the last close is due */
+	bool found_unused : 1;	  /* the applier gives up the fence, to write without a lock */
+	bool conn_idle : 1;	  /* the applier knows, or will, that nobody has it open */
+	bool handover_queued : 1; /* a job for its delegation is queued */
+	bool outlasts_pause : 1;  /* a writer kept the fence from closing in the last pause */
+};
+
+/* How the database compares with the manifest of the last snapshot. Any state becomes CHANGED by wrep_db_touch(). */
+enum __attribute__((packed)) wrep_noted {
+	WREP_NOTED_CHANGED, /* the next snapshot syncs it, and notes its version */
+	WREP_NOTED_SYNCED, /* from CHANGED: a regular file that was synced; only the version is left */
+	WREP_NOTED_CURRENT, /* a snapshot has noted it */
+};
+
+/* What is durable. */
+struct wrep_db_sync {
+	enum wrep_noted noted;
+	bool unsynced; /* its files were written since they were synced */
+	enum wrep_wal_hold wal_hold;
+	bool wal_moved_aside; /* a restore may have moved its -wal aside */
+};
+
+/* Changes of its name that are under way. */
+struct wrep_db_names {
+	unsigned renames_pending; /* RENAME entries that are delivered and not applied */
+	bool rename_is_unknown;	  /* a RENAME from this node may still commit */
+	bool removal_applied;	  /* the applier has reached the entry that removes it */
+	bool is_replaced;	  /* it is a regular file, and a rename removes it */
+};
+
+/* Its place in the lists of the replica. Other locks than db->lock guard it. */
+struct wrep_db_listing {
+	/* w->lock: */
+	struct wrep_child in_dir;  /* while it is `shown` */
+	struct wrep_xattr *xattrs; /* owned */
+	bool shown, known;	   /* it is in the table of names; in that of ids */
+	/* The lock of w->pins: */
+	bool is_idle; /* it is in the queue of idle and unsynced databases, which has a reference */
+	bool is_used; /* it is among those in use, likewise; a change takes db->lock too */
+	struct wrep_db *next_idle;
+};
+
+/* A database or a regular file. There may be hundreds of thousands, so the parts are embedded and ordered for size, and
+ * what a regular file seldom needs is in db/extra.h. The marked folders alone change a field; tests/layers.py checks it. */
 struct wrep_db {
 	/* ---- changed by db/ ---- */
+	/* The inode. */
 	_Atomic unsigned refs;
-	bool shown, known; /* w->lock; it is in w->by_name, in w->by_id */
-	bool idle_listed;  /* w->idle_lock */
-	bool used_listed;  /* `lock`; it is in w->used, which has a reference */
-	struct wrep *w;	   /* may be gone before the last reference */
+	_Atomic unsigned growth_hiders; /* see db/growth.h */
+	struct wrep *w;			/* may be gone before the last reference */
 	const struct wrep_up *up;
 	uint64_t id; /* index of the entry that created it */
-	/* `first_name`, or the text of its newest struct wrep_name; changed by the applier, w->lock held. */
+	/* `first_name`, or the text of its newest struct wrep_name. The applier changes it under w->lock. */
 	const char *_Atomic name;
-	struct wrep_child in_dir; /* w->lock; when it is `shown` */
-	char *link; /* set before anybody sees it: of a symbolic link where it leads, else NULL */
-	struct wrep_xattr *xattrs;    /* w->lock; owned */
-	struct wrep_db *next_idle;    /* w->idle_lock; the queue has a reference */
-	const struct wrep_extra *_Atomic extra;
+	char *link; /* the target of a symbolic link, else NULL; constant */
+	struct wrep_db_listing listing;
 
-	pthread_mutex_t lock; /* guards all that follows */
+	pthread_mutex_t lock;
+	const struct wrep_extra *extra GUARDED_BY(lock);
+
+	/* The open files. Their descriptors are there while it is pinned. */
+	struct wrep_file *files[4] GUARDED_BY(lock);   /* by enum wrep_kind; references */
+	struct wrep_capture *capture GUARDED_BY(lock); /* over files[WREP_WAL]->fd */
+	unsigned pins GUARDED_BY(lock);	 /* handles, and other users of the descriptors */
+	unsigned opens GUARDED_BY(lock); /* applications' handles of the database file */
+	struct wrep_db_users users GUARDED_BY(lock);
+	/* The daemon's own connection, or NULL. It is the applier's, which changes the pointer under `lock`. */
+	struct wrep_conn *conn;
 
 	/* ---- changed by state/ ---- */
-	struct wrep_version state; /* as the log says */
-
-	/* ---- changed by db/ ---- */
-	/* Who has read it here while other nodes may write: copiers.c. */
-	struct wrep_copier *copiers;
-	uint64_t foreign_version; /* the last that another node has committed */
-	/* The applications that have it open: users.c. */
-	unsigned opens; /* of the database file */
-	pid_t user_tid; /* a thread of a process that has it open, or 0 */
-	/* The files: files.c, pin.c. */
-	struct wrep_file *files[4];   /* by enum wrep_kind; references */
-	struct wrep_capture *capture; /* over files[WREP_WAL]->fd */
-	unsigned pins;		      /* opens of its files, and others who use their descriptors */
-	/* A regular file that grows: growth.c. */
-	_Atomic unsigned growth_hiders;
-	uint64_t shown_bytes;
-	/* The daemon's own connection: attach.c. */
-	struct wrep_conn *conn; /* the applier's own; others may test for NULL under `lock` */
-	/* What the files show: table.c. */
-	struct wrep_spool *unapplied; /* of transactions that they lag behind; references */
-	uint64_t local_version, local_index;
-	bool local_wal_mode;
-	enum wrep_life life;
-	bool is_replaced : 1; /* it is an ordinary file, and a rename removes it */
-	bool by_sqlite : 1; /* an SQLite is among those who have it open while it is empty: users.c */
-	bool fenced;	  /* `conn` holds the writers' lock: applications here cannot write */
-
-	/* ---- changed by names/ ---- */
-	unsigned renames_pending; /* RENAME entries delivered that the applier has not got to */
-	bool removal_applied;	  /* the applier has come to the entry that removes it */
-
-	/* ---- changed by snapshot/ ---- */
-	enum wrep_wal_hold wal_hold;
-	bool wal_moved_aside; /* restored: there may be a -wal that was moved aside (restore.c) */
-	bool lost;	      /* restored without its file */
-
-	/* ---- changed by apply/ ---- */
-	bool half_applied; /* part of a transaction is in its file: nobody reads it */
-	bool left_behind; /* a transaction was passed over, as its file is gone: the next are, too */
-	bool conn_idle;	  /* the applier knows, or will, that nobody has it open */
-	bool last_closing; /* apply/last_close.c is due: opens go through the applier's queue */
-	bool found_unused; /* the applier gives up the fence, to write without a lock: the same */
-	bool handover_queued; /* a work of apply/handover.c waits for it */
-	bool outlasts_pause;  /* a writer did, the last time (apply/pause.c) */
-
-	/* ---- changed by fresh/ db/ ---- */
-	bool is_barred; /* `conn` admits no new reader until the files have caught up: fresh/reader.h */
-
-	/* ---- changed by repair/ ---- */
-	bool damaged; /* its file is, and no other node has a copy: nobody can open it */
-
-	/* ---- changed by all ---- */
-	/* Marks, made by whoever changes something. */
-	bool touched;  /* since the manifest last told of it */
-	bool unsynced; /* its files were written to since they were synced */
-	bool synced_early; /* it was `touched`, and its file has been synced since: db/sync.c */
+	struct wrep_version state GUARDED_BY(lock); /* as the Raft log says */
 
 	/* ---- changed by txn/ ---- */
-	bool rename_is_unknown; /* a RENAME of it from this node may still commit: names/doubt.h */
-	bool loss_bars_rename : 1; /* writes were lost, and their handle has not reported it: names/data_first.h */
-	bool unreported_loss : 1; /* writes were lost whose handles are gone: the next fsync or close fails */
-	bool syncs;	      /* the last session ended by fsync */
-	bool sending;	      /* a thread is submitting its entries */
-	unsigned aborts; /* that the applier has not finished: opens go through its queue */
-	/* What is written and not committed. */
-	struct wrep_txn txn;
-	struct wrep_overlay *overlay; /* the pages of `txn`; or NULL */
-	struct wrep_writing *writing; /* owned; or NULL */
-	/* What is on its way through Raft. */
-	struct wrep_commit *pending; /* the undecided transaction of an application here */
-	const struct wrep_source *commit_source; /* where its entries come from */
-	struct wrep_due *due; /* what wrep_txn_unlock() has to do without the lock */
+	/* The write transaction of an application here, from its first write to its outcome. */
+	struct wrep_txn txn GUARDED_BY(lock);
+	struct wrep_overlay *overlay GUARDED_BY(lock); /* the pages of `txn`, or NULL */
+	struct wrep_writing *writing GUARDED_BY(lock); /* owned, or NULL */
+	struct wrep_commit *pending GUARDED_BY(lock);  /* on its way through Raft, or NULL */
+	struct wrep_db_sender sender GUARDED_BY(lock);
+
+	/* ---- changed by all ---- */
+	struct wrep_db_local local GUARDED_BY(lock);
+	struct wrep_db_names names GUARDED_BY(lock);
+	struct wrep_db_sync sync GUARDED_BY(lock);
+
+	/* ---- changed by apply/ db/ ---- */
+	struct wrep_db_apply apply GUARDED_BY(lock);
 
 	/* ---- changed by db/ ---- */
+	enum wrep_life life GUARDED_BY(lock);
 	char first_name[];
 };
+
+/* For changing db->extra. Aborts without memory, as wrep_work_make() does. */
+struct wrep_extra *wrep_db_extra(struct wrep_db *db) REQUIRES(db->lock);
+
+static inline bool wrep_db_is_fenced(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->apply.fence != WREP_FENCE_OPEN;
+}
+
+static inline bool wrep_db_is_barred(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->apply.fence == WREP_FENCE_BARRED;
+}
+
+/* Something that the manifest says of it has changed. */
+static inline void wrep_db_touch(struct wrep_db *db) REQUIRES(db->lock)
+{
+	db->sync.noted = WREP_NOTED_CHANGED;
+}
+
+/* The same, and its files were written. */
+static inline void wrep_db_written(struct wrep_db *db) REQUIRES(db->lock)
+{
+	wrep_db_touch(db);
+	db->sync.unsynced = true;
+}
 
 /* Is it an ordinary file, or about to be one? db->lock held. */
 static inline bool wrep_db_is_plain(const struct wrep_db *db)

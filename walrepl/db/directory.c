@@ -19,6 +19,7 @@
 #include <unistd.h>
 #include "base/attr.h"
 #include "base/wrep.h"
+#include "db/inside.h"
 #include "db/local_move.h"
 #include "guarded.h"
 #include "record/entry.h"
@@ -75,7 +76,7 @@ static struct wrep_dir *find_shown(struct wrep *w, const char *path, size_t len)
 {
 	struct wrep_dir *d;
 
-	HASH_FIND(hh, w->dirs, path, len, d);
+	HASH_FIND(hh, w->tables->dirs, path, len, d);
 	return d;
 }
 
@@ -126,17 +127,17 @@ static void enter(struct wrep_dir *d)
 	const char *path = d->path; /* lasts as long as the directory */
 	struct wrep *w = d->w;
 
-	HASH_ADD_KEYPTR(hh, w->dirs, path, strlen(path), d);
+	HASH_ADD_KEYPTR(hh, w->tables->dirs, path, strlen(path), d);
 	if (!d->hh.tbl)
 		abort(); /* as wrep_work_make() */
-	wrep_children_add(&w->dirs_by_dir, path, &d->in_dir);
+	wrep_children_add(&w->tables->dirs_by_dir, path, &d->in_dir);
 }
 
 /* w->lock held. */
 static void leave(struct wrep *w, struct wrep_dir *d)
 {
-	HASH_DELETE(hh, w->dirs, d);
-	wrep_children_remove(&w->dirs_by_dir, d->path, &d->in_dir);
+	HASH_DELETE(hh, w->tables->dirs, d);
+	wrep_children_remove(&w->tables->dirs_by_dir, d->path, &d->in_dir);
 }
 
 unsigned wrep_dir_count(struct wrep *w, const char *path)
@@ -144,7 +145,7 @@ unsigned wrep_dir_count(struct wrep *w, const char *path)
 	size_t count;
 
 	pthread_mutex_lock(&w->lock);
-	wrep_children_of(w->dirs_by_dir, path, &count);
+	wrep_children_of(w->tables->dirs_by_dir, path, &count);
 	pthread_mutex_unlock(&w->lock);
 	return (unsigned)count;
 }
@@ -157,7 +158,7 @@ struct wrep_dir **wrep_dirs_in(struct wrep *w, const char *path)
 	size_t count;
 
 	pthread_mutex_lock(&w->lock);
-	child = wrep_children_of(w->dirs_by_dir, path, &count);
+	child = wrep_children_of(w->tables->dirs_by_dir, path, &count);
 	all = calloc(count + 1, sizeof *all);
 	for (size_t n = 0; all && child; child = child->next)
 		all[n++] = wrep_dir_ref(WREP_CHILD_OWNER(child, struct wrep_dir, in_dir));
@@ -229,7 +230,7 @@ void wrep_dirs_move_locked(struct wrep *w, const struct wrep_move *m)
 	struct wrep_dir *d, *next, *moved = NULL; /* linked by `next`, since they are not retired */
 	char path[WREP_PATH_MAX + 1];
 
-	HASH_ITER(hh, w->dirs, d, next)
+	HASH_ITER(hh, w->tables->dirs, d, next)
 	{
 		if (!wrep_path_moves(d->path, m))
 			continue;
@@ -295,8 +296,8 @@ int wrep_dirs_sync(struct wrep *w)
 	size_t n = 0;
 
 	pthread_mutex_lock(&w->lock);
-	changed = calloc(HASH_COUNT(w->dirs) + 1, sizeof *changed);
-	for (struct wrep_dir *d = w->dirs; changed && d; d = d->hh.next)
+	changed = calloc(HASH_COUNT(w->tables->dirs) + 1, sizeof *changed);
+	for (struct wrep_dir *d = w->tables->dirs; changed && d; d = d->hh.next)
 		if (d->changed)
 			changed[n++] = wrep_dir_ref(d);
 	pthread_mutex_unlock(&w->lock);
@@ -365,7 +366,7 @@ void wrep_dir_show(struct wrep_dir *d, uint64_t index)
 	pthread_mutex_lock(&w->lock);
 	d->shown = d->changed = true;
 	enter(wrep_dir_ref(d));
-	w->names_index = index;
+	w->tables->names_index = index;
 	pthread_mutex_unlock(&w->lock);
 	wrep_dir_touch(w, d->path);
 }
@@ -380,7 +381,7 @@ void wrep_dir_hide(struct wrep_dir *d, uint64_t index)
 	d->shown = false;
 	if (shown)
 		leave(w, d);
-	w->names_index = index;
+	w->tables->names_index = index;
 	pthread_mutex_unlock(&w->lock);
 	wrep_dir_touch(w, d->path);
 	if (shown)
@@ -401,7 +402,7 @@ bool wrep_dir_is_retired(struct wrep_dir *d)
 
 int wrep_dirs_note(struct wrep *w, struct wrep_manifest *m)
 {
-	for (struct wrep_dir *d = w->dirs; d; d = d->hh.next) {
+	for (struct wrep_dir *d = w->tables->dirs; d; d = d->hh.next) {
 		struct wrep_manifest_dir *md = wrep_manifest_add_dir(m);
 
 		if (md)
@@ -470,7 +471,7 @@ static struct wrep_dir *take_retired(struct wrep *w, const struct wrep_manifest_
 
 	*moved = false;
 	pthread_mutex_lock(&w->lock);
-	for (p = &w->retired_dirs; (d = *p); p = &d->next) {
+	for (p = &w->tables->retired_dirs; (d = *p); p = &d->next) {
 		if (d->id != md->id)
 			continue;
 		*p = d->next;
@@ -531,10 +532,10 @@ static void keep_locals(struct wrep *w)
 	size_t count = 0, n = 0;
 
 	pthread_mutex_lock(&w->lock);
-	for (struct wrep_dir *d = w->retired_dirs; d; d = d->next)
+	for (struct wrep_dir *d = w->tables->retired_dirs; d; d = d->next)
 		count++;
 	all = calloc(count + 1, sizeof *all);
-	for (struct wrep_dir *d = w->retired_dirs; all && d; d = d->next)
+	for (struct wrep_dir *d = w->tables->retired_dirs; all && d; d = d->next)
 		all[n++] = wrep_dir_ref(d);
 	pthread_mutex_unlock(&w->lock);
 	if (n)
@@ -554,12 +555,12 @@ void wrep_dirs_retire(struct wrep *w)
 	wrep_tree_clear(w->state->names);
 	pthread_rwlock_wrlock(&w->paths); /* nobody is still on his way to a file in one */
 	pthread_mutex_lock(&w->lock);
-	while ((d = w->dirs)) { /* with the table's reference */
+	while ((d = w->tables->dirs)) { /* with the table's reference */
 		leave(w, d);
 		d->shown = false;
 		d->retired = true;
-		d->next = w->retired_dirs;
-		w->retired_dirs = d;
+		d->next = w->tables->retired_dirs;
+		w->tables->retired_dirs = d;
 	}
 	pthread_mutex_unlock(&w->lock);
 	pthread_rwlock_unlock(&w->paths);
@@ -572,8 +573,8 @@ void wrep_dirs_release(struct wrep *w)
 	struct wrep_dir *d;
 
 	pthread_mutex_lock(&w->lock);
-	while ((d = w->retired_dirs)) {
-		w->retired_dirs = d->next;
+	while ((d = w->tables->retired_dirs)) {
+		w->tables->retired_dirs = d->next;
 		wrep_dir_unref(d);
 	}
 	pthread_mutex_unlock(&w->lock);

@@ -17,12 +17,12 @@ struct wrep_dir {
 	_Atomic unsigned refs;
 	struct wrep *w;
 	uint64_t id;
-	UT_hash_handle hh;	   /* w->lock: in w->dirs */
-	struct wrep_child in_dir;  /* w->lock: in w->dirs_by_dir */
+	UT_hash_handle hh;	   /* w->lock: in w->tables->dirs */
+	struct wrep_child in_dir;  /* w->lock: in w->tables->dirs_by_dir */
 	bool shown;		   /* w->lock: it is there */
 	bool retired;		   /* w->lock: what the log says of it comes again, after a fetch */
 	bool changed;		   /* w->lock: the directory itself is not synced */
-	struct wrep_dir *next;	   /* w->lock: in w->retired_dirs */
+	struct wrep_dir *next;	   /* w->lock: in w->tables->retired_dirs */
 	struct wrep_xattr *xattrs; /* w->lock; owned */
 	struct stat last;	   /* w->lock: if it is removed; else zeros */
 	_Atomic(void *) host_data;

@@ -8,7 +8,6 @@
 #define WALREPL_DB_EXTRA_H
 
 #include <pthread.h>
-#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
@@ -43,7 +42,7 @@ struct wrep_extra {
 	/* A program whose database was replaced: users.c. */
 	uint64_t stranger_logged_ms; /* when a line last told of one */
 	pid_t refused_tid;	     /* was refused the -shm, and has not tried again; or 0 */
-	/* The applier's own: a mounted descriptor that holds RESERVED, for the next connection, or -1. */
+	/* A mounted descriptor that holds RESERVED, for the next connection, or -1. */
 	int reserved;
 	/* A -wal that grows: long_wal.c. */
 	uint64_t long_wal_bytes;
@@ -61,10 +60,10 @@ struct wrep_extra {
 	struct wrep_streaming *streaming; /* parts that leave before the transaction is complete */
 	const struct wrep_source *stream_source; /* where their entries come from */
 	struct wrep_outgoing *to_discard;	 /* parts that wait for a DISCARD alone */
-	_Atomic uint64_t refusal_logged_ms;
+	uint64_t refusal_logged_ms;
 
 	/* ---- changed by snapshot/ ---- */
-	pthread_cond_t wal_free; /* db->wal_hold is not RESETTING any more */
+	pthread_cond_t wal_free; /* db->sync.wal_hold is not RESETTING any more */
 
 	/* ---- changed by apply/ ---- */
 	/* When a line told that applications lost it, as they would not notice a change. */
@@ -80,8 +79,5 @@ struct wrep_extra {
 /* For a new database, and for one that nobody refers to any more. */
 void wrep_extra_init(struct wrep_db *db);
 void wrep_extra_free(struct wrep_db *db);
-
-/* Aborts without memory, as wrep_work_make() does. Needs no lock. [any thread] */
-struct wrep_extra *wrep_db_extra(struct wrep_db *db);
 
 #endif

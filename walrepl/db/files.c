@@ -199,7 +199,7 @@ struct wrep_capture *wrep_db_take_capture(struct wrep_db *db)
 	struct wrep_capture *c = db->capture;
 
 	db->capture = NULL;
-	if (c && db->fenced) /* the daemon's SQLite wrote behind its back */
+	if (c && wrep_db_is_fenced(db)) /* the daemon's SQLite wrote behind its back */
 		wrep_capture_forget(c);
 	return c;
 }

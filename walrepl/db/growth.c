@@ -16,7 +16,7 @@ uint64_t wrep_growth_size(const struct wrep_db *db)
 void wrep_growth_hide(struct wrep_db *db, uint64_t size_bytes)
 {
 	if (!atomic_fetch_add(&db->growth_hiders, 1))
-		db->shown_bytes = size_bytes;
+		db->users.shown_bytes = size_bytes;
 }
 
 void wrep_growth_show(struct wrep_db *db)
@@ -28,8 +28,8 @@ void wrep_growth_show(struct wrep_db *db)
 
 void wrep_growth_limit(const struct wrep_db *db, struct stat *st)
 {
-	if (atomic_load(&db->growth_hiders) && (uint64_t)st->st_size > db->shown_bytes)
-		st->st_size = (off_t)db->shown_bytes;
+	if (atomic_load(&db->growth_hiders) && (uint64_t)st->st_size > db->users.shown_bytes)
+		st->st_size = (off_t)db->users.shown_bytes;
 }
 
 void wrep_file_show_growth(struct wrep_file *f)

@@ -38,7 +38,7 @@ struct record {
 	bool is_outdated;  /* another node has changed which file has NAME */
 	bool is_exclusive; /* `process` made it with O_EXCL */
 	bool is_tracked;   /* this process has seen every entry since */
-	unsigned fetches;  /* w->fetches when it was made */
+	unsigned fetches;  /* w->transfer.fetches when it was made */
 	pid_t process;
 };
 
@@ -160,8 +160,8 @@ static struct shown look(struct wrep *w, const char *name)
 	if (!db)
 		return shown;
 	pthread_mutex_lock(&db->lock);
-	shown = (struct shown){db->id, db->local_version, db->state.version, db->state.index,
-			       db->foreign_version};
+	shown = (struct shown){db->id, db->local.version, db->state.version, db->state.index,
+			       db->local.foreign_version};
 	pthread_mutex_unlock(&db->lock);
 	wrep_db_unref(db);
 	return shown;
@@ -204,10 +204,10 @@ void wrep_lock_file_made(struct wrep *w, const char *path, const struct wrep_op 
 	(void)snprintf(stem, sizeof stem, "%.*s", (int)stem_length(path), path);
 	f->record = (struct record){.is_exclusive = creator != NULL,
 				    .is_tracked = true,
-				    .fetches = w->fetches,
+				    .fetches = w->transfer.fetches,
 				    .process = creator ? process_of(w, creator->tid) : 0};
 	shown = look(w, stem);
-	seen = f->record.seen = (struct seen){shown.id, shown.local_version, w->delivered};
+	seen = f->record.seen = (struct seen){shown.id, shown.local_version, w->delivery.last};
 	exchange_copy(w, path, &seen, true);
 	pthread_mutex_lock(&all->lock);
 	drop(all, find(all, path, ""));
@@ -228,7 +228,7 @@ static bool get_record(struct wrep *w, const char *path, struct record *out)
 	f = find(all, path, "");
 	*out = f ? f->record : (struct record){0};
 	pthread_mutex_unlock(&all->lock);
-	out->is_tracked = out->is_tracked && out->fetches == w->fetches;
+	out->is_tracked = out->is_tracked && out->fetches == w->transfer.fetches;
 	return f != NULL;
 }
 

@@ -22,7 +22,7 @@ bool wrep_db_may_go_on(const struct wrep_db *db)
 
 bool wrep_db_needs_no_fence(const struct wrep_db *db)
 {
-	return wrep_db_may_begin(db) && !atomic_load(&db->w->read_only);
+	return wrep_db_may_begin(db) && !atomic_load(&db->w->standing.read_only);
 }
 
 int wrep_delegation_ask(const struct wrep_db *db)

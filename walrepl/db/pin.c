@@ -37,46 +37,90 @@
 #define RESERVE 128  /* descriptors that applications cannot use up, or half of what there is */
 #define LOG_MS 60000 /* between two lines that say that there are none left */
 
-void wrep_pin_init(struct wrep *w)
+struct wrep_pins {
+	pthread_mutex_t lock;		       /* a leaf */
+	struct wrep_map used GUARDED_BY(lock); /* by id; see WREP_EACH_USED_DB() */
+	/* The databases that are idle and unsynced, oldest first; references. */
+	struct wrep_db *idle GUARDED_BY(lock), **idle_tail GUARDED_BY(lock);
+	unsigned idle_count GUARDED_BY(lock);
+	/* Descriptors of the process. Those from `fd_spare` on are for the daemon alone. */
+	int fd_limit, fd_spare;
+	_Atomic uint64_t short_logged_ms;
+	_Atomic unsigned shortages; /* how often none was left */
+};
+
+int wrep_pins_new(struct wrep *w) UNCHECKED /* nobody else knows it yet */
 {
 	struct rlimit files;
 
-	pthread_mutex_init(&w->idle_lock, NULL);
-	w->idle_tail = &w->idle;
-	w->fd_limit = w->fd_spare = INT32_MAX;
+	w->pins = calloc(1, sizeof *w->pins);
+	if (!w->pins)
+		return -ENOMEM;
+	pthread_mutex_init(&w->pins->lock, NULL);
+	w->pins->idle_tail = &w->pins->idle;
+	w->pins->fd_limit = w->pins->fd_spare = INT32_MAX;
 	if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_cur < INT32_MAX) {
-		w->fd_limit = (int)files.rlim_cur;
-		w->fd_spare = w->fd_limit > 2 * RESERVE ? w->fd_limit - RESERVE : w->fd_limit / 2;
+		w->pins->fd_limit = (int)files.rlim_cur;
+		w->pins->fd_spare = w->pins->fd_limit > 2 * RESERVE ? w->pins->fd_limit - RESERVE
+								    : w->pins->fd_limit / 2;
 	}
+	return 0;
 }
 
-void wrep_pin_destroy(struct wrep *w)
+static void forget_all(struct wrep *w) UNCHECKED /* no other thread is left */
 {
-	assert(!w->idle && !w->used.count);
-	pthread_mutex_destroy(&w->idle_lock);
+	struct wrep_db *db;
+
+	while ((db = wrep_unsynced_pop(w, 0)))
+		wrep_db_unref(db);
+	for (uint32_t at = 0; (db = wrep_map_next(&w->pins->used, &at));) {
+		db->listing.is_used = false;
+		wrep_db_unref(db);
+	}
+	wrep_map_clear(&w->pins->used);
+}
+
+void wrep_pins_free(struct wrep *w) UNCHECKED /* no other thread is left */
+{
+	if (!w->pins)
+		return;
+	forget_all(w);
+	assert(!w->pins->idle && !w->pins->used.count);
+	pthread_mutex_destroy(&w->pins->lock);
+	free(w->pins);
+}
+
+int wrep_descriptor_limit(const struct wrep *w)
+{
+	return w->pins->fd_limit;
+}
+
+unsigned wrep_descriptor_shortages(const struct wrep *w)
+{
+	return w->pins->shortages;
 }
 
 bool wrep_out_of_descriptors(struct wrep *w, int error, const char *name)
 {
-	uint64_t now = wrep_now_ms(), last = atomic_load(&w->short_logged_ms);
+	uint64_t now = wrep_now_ms(), last = atomic_load(&w->pins->short_logged_ms);
 
 	if (error != -EMFILE && error != -ENFILE)
 		return false;
-	atomic_fetch_add(&w->shortages, 1);
+	atomic_fetch_add(&w->pins->shortages, 1);
 	if ((!last || now - last > LOG_MS) &&
-	    atomic_compare_exchange_strong(&w->short_logged_ms, &last, now))
+	    atomic_compare_exchange_strong(&w->pins->short_logged_ms, &last, now))
 		wrep_logf(
 			w, 'E',
 			"out of file descriptors, opens fail or wait: close databases, or mount again "
 			"with a higher limit (ulimit -Hn, LimitNOFILE= of a service%s) limit=%d "
 			"database=%s",
-			error == -ENFILE ? ", /proc/sys/fs/file-max" : "", w->fd_limit, name);
+			error == -ENFILE ? ", /proc/sys/fs/file-max" : "", w->pins->fd_limit, name);
 	return true;
 }
 
 bool wrep_descriptor_is_spare(const struct wrep *w, int fd)
 {
-	return fd >= w->fd_spare;
+	return fd >= w->pins->fd_spare;
 }
 
 /* ---- opening and closing ----------------------------------------------------------------------- */
@@ -147,16 +191,16 @@ static void enlist(struct wrep_db *db)
 	struct wrep *w = db->w;
 	bool many;
 
-	pthread_mutex_lock(&w->idle_lock);
-	if (!db->idle_listed) {
-		db->idle_listed = true;
-		db->next_idle = NULL;
-		*w->idle_tail = wrep_db_ref(db);
-		w->idle_tail = &db->next_idle;
-		w->idle_count++;
+	pthread_mutex_lock(&w->pins->lock);
+	if (!db->listing.is_idle) {
+		db->listing.is_idle = true;
+		db->listing.next_idle = NULL;
+		*w->pins->idle_tail = wrep_db_ref(db);
+		w->pins->idle_tail = &db->listing.next_idle;
+		w->pins->idle_count++;
 	}
-	many = w->idle_count > WREP_UNSYNCED_MAX;
-	pthread_mutex_unlock(&w->idle_lock);
+	many = w->pins->idle_count > WREP_UNSYNCED_MAX;
+	pthread_mutex_unlock(&w->pins->lock);
 	if (many)
 		w->up->housekeeping_due(w);
 }
@@ -166,26 +210,26 @@ struct wrep_db *wrep_unsynced_pop(struct wrep *w, unsigned max)
 {
 	struct wrep_db *db = NULL;
 
-	pthread_mutex_lock(&w->idle_lock);
-	if (w->idle_count > max) {
-		db = w->idle;
-		w->idle = db->next_idle;
-		if (!w->idle)
-			w->idle_tail = &w->idle;
-		w->idle_count--;
-		db->idle_listed = false;
+	pthread_mutex_lock(&w->pins->lock);
+	if (w->pins->idle_count > max) {
+		db = w->pins->idle;
+		w->pins->idle = db->listing.next_idle;
+		if (!w->pins->idle)
+			w->pins->idle_tail = &w->pins->idle;
+		w->pins->idle_count--;
+		db->listing.is_idle = false;
 	}
-	pthread_mutex_unlock(&w->idle_lock);
+	pthread_mutex_unlock(&w->pins->lock);
 	return db;
 }
 
 void wrep_db_close_unpinned(struct wrep_db *db)
 {
 	/* What stands in for a lost file has no name by which it could be opened again. */
-	if (db->pins || db->pending || db->overlay || db->lost || !db->files[WREP_DB] ||
+	if (db->pins || db->pending || db->overlay || db->local.lost || !db->files[WREP_DB] ||
 	    db->files[WREP_DB]->fd < 0)
 		return;
-	if (db->unsynced) {
+	if (db->sync.unsynced) {
 		enlist(db);
 		return;
 	}
@@ -201,15 +245,15 @@ static int note_use(struct wrep_db *db)
 {
 	int rc;
 
-	if (db->used_listed)
+	if (db->listing.is_used)
 		return 0;
-	pthread_mutex_lock(&db->w->idle_lock);
-	rc = wrep_map_add(&db->w->used, &db->id, sizeof db->id, db);
+	pthread_mutex_lock(&db->w->pins->lock);
+	rc = wrep_map_add(&db->w->pins->used, &db->id, sizeof db->id, db);
 	if (!rc) {
-		db->used_listed = true;
+		db->listing.is_used = true;
 		wrep_db_ref(db);
 	}
-	pthread_mutex_unlock(&db->w->idle_lock);
+	pthread_mutex_unlock(&db->w->pins->lock);
 	return rc;
 }
 
@@ -220,13 +264,13 @@ static int list_used(struct wrep *w, bool in_tables, struct wrep_db ***out, size
 	int rc;
 
 	*count = 0;
-	pthread_mutex_lock(&w->idle_lock);
-	*out = malloc((w->used.count + 1) * sizeof **out);
+	pthread_mutex_lock(&w->pins->lock);
+	*out = malloc((w->pins->used.count + 1) * sizeof **out);
 	rc = *out ? 0 : -ENOMEM;
-	for (uint32_t at = 0; !rc && (db = wrep_map_next(&w->used, &at));)
-		if (!in_tables || db->known || db->shown)
+	for (uint32_t at = 0; !rc && (db = wrep_map_next(&w->pins->used, &at));)
+		if (!in_tables || db->listing.known || db->listing.shown)
 			(*out)[(*count)++] = wrep_db_ref(db);
-	pthread_mutex_unlock(&w->idle_lock);
+	pthread_mutex_unlock(&w->pins->lock);
 	return rc;
 }
 
@@ -243,10 +287,10 @@ int wrep_db_all_used(struct wrep *w, struct wrep_db ***out, size_t *count)
 /* db->lock held, and a reference besides that of the list. */
 static void end_use(struct wrep_db *db)
 {
-	db->used_listed = false;
-	pthread_mutex_lock(&db->w->idle_lock);
-	wrep_map_remove(&db->w->used, &db->id, sizeof db->id, db);
-	pthread_mutex_unlock(&db->w->idle_lock);
+	db->listing.is_used = false;
+	pthread_mutex_lock(&db->w->pins->lock);
+	wrep_map_remove(&db->w->pins->used, &db->id, sizeof db->id, db);
+	pthread_mutex_unlock(&db->w->pins->lock);
 	wrep_db_unref(db);
 }
 
@@ -257,7 +301,7 @@ static bool is_in_use(const struct wrep_db *db)
 		return true;
 	/* What is left of a removed database goes with its last reference. */
 	return db->life == WREP_LIVE &&
-	       (db->overlay || db->txn.kind || db->extra->streaming || db->fenced);
+	       (db->overlay || db->txn.kind || db->extra->streaming || wrep_db_is_fenced(db));
 }
 
 void wrep_used_prune(struct wrep *w)
@@ -323,23 +367,10 @@ bool wrep_unsynced_many(struct wrep *w)
 {
 	bool many;
 
-	pthread_mutex_lock(&w->idle_lock);
-	many = w->idle_count > WREP_UNSYNCED_MAX;
-	pthread_mutex_unlock(&w->idle_lock);
+	pthread_mutex_lock(&w->pins->lock);
+	many = w->pins->idle_count > WREP_UNSYNCED_MAX;
+	pthread_mutex_unlock(&w->pins->lock);
 	return many;
-}
-
-void wrep_unsynced_clear(struct wrep *w)
-{
-	struct wrep_db *db;
-
-	while ((db = wrep_unsynced_pop(w, 0)))
-		wrep_db_unref(db);
-	for (uint32_t at = 0; (db = wrep_map_next(&w->used, &at));) { /* no other thread is left */
-		db->used_listed = false;
-		wrep_db_unref(db);
-	}
-	wrep_map_clear(&w->used);
 }
 
 void wrep_db_settled(struct wrep_db *db)
@@ -347,7 +378,8 @@ void wrep_db_settled(struct wrep_db *db)
 	/* Until the applier removes it, SQLite must be able to roll back, and the applier to find the file: the kernel has
 	 * the pages of a refused transaction in its cache. A regular file first gets its last writes (txn/abort.c). */
 	if (db->life == WREP_LIVE ||
-	    (db->life == WREP_REMOVED && (!db->removal_applied || db->txn.kind == WREP_TXN_PLAIN))) {
+	    (db->life == WREP_REMOVED &&
+	     (!db->names.removal_applied || db->txn.kind == WREP_TXN_PLAIN))) {
 		wrep_db_close_unpinned(db);
 		return;
 	}

@@ -5,8 +5,11 @@
 #include "db/db.h"
 #include "db/table.h"
 
-void wrep_pin_init(struct wrep *w);
-void wrep_pin_destroy(struct wrep *w);
+int wrep_pins_new(struct wrep *w);   /* 0 or -ENOMEM */
+void wrep_pins_free(struct wrep *w); /* no other thread is left */
+/* How many descriptors the process may have, and how often it has run out of them. */
+int wrep_descriptor_limit(const struct wrep *w);
+unsigned wrep_descriptor_shortages(const struct wrep *w);
 /* Until the counterpart the descriptors of all incarnations in db->files are there. 0; -ENOENT: the
  * database's own is gone from the data directory (wrep_db_missing()); -EMFILE; -errno. `internal`: not
  * for an application. db->lock held. */
@@ -22,7 +25,6 @@ void wrep_db_missing(struct wrep_db *db);
 bool wrep_out_of_descriptors(struct wrep *w, int error, const char *name);
 /* Sync and close some of those that are idle, if they are many. Keeper only. */
 bool wrep_unsynced_many(struct wrep *w);
-void wrep_unsynced_clear(struct wrep *w); /* nothing is enlisted any more */
 /* The undecided transaction is decided: if the applier has removed the database meanwhile, let its files go.
  * db->lock held. */
 void wrep_db_settled(struct wrep_db *db);

@@ -84,14 +84,14 @@ bool wrep_spool_is_of(const struct wrep_spool *s, uint64_t origin, uint64_t sequ
 uint64_t wrep_parts_first_index(const struct wrep_db *db)
 {
 	/* Those that are committed came before the one that is open. */
-	if (db->unapplied)
-		return db->unapplied->first_index;
+	if (db->local.unapplied)
+		return db->local.unapplied->first_index;
 	return db->state.parts ? db->state.parts->first_index : 0;
 }
 
 void wrep_spool_queued(struct wrep_db *db, struct wrep_spool *s)
 {
-	struct wrep_spool **last = &db->unapplied;
+	struct wrep_spool **last = &db->local.unapplied;
 
 	if (!s)
 		return;
@@ -104,8 +104,8 @@ void wrep_spool_applied(struct wrep_db *db, struct wrep_spool *s)
 {
 	if (!s)
 		return;
-	assert(db->unapplied == s);
-	db->unapplied = s->next;
+	assert(db->local.unapplied == s);
+	db->local.unapplied = s->next;
 	wrep_spool_unref(s); /* the work has another reference: nothing is closed here */
 }
 

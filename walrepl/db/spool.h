@@ -24,7 +24,7 @@ struct wrep_spool {
 	_Atomic unsigned refs;
 	/* Its COMMIT can never take effect on this node's files: the images need not be kept. */
 	_Atomic bool dead;
-	struct wrep_spool *next; /* in db->unapplied; guarded by the database's lock */
+	struct wrep_spool *next; /* in db->local.unapplied; guarded by the database's lock */
 	/* Constant: of which transaction */
 	uint64_t origin, sequence, first_index;
 	/* Owned once the transaction is decided, and constant then; until then NULL, and the state's. */

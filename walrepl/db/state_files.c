@@ -69,7 +69,7 @@ static int put_aside(struct wrep *w, const char *path)
 
 int wrep_make_way(struct wrep *w, const char *path, uint64_t index)
 {
-	if (index > w->made_until)
+	if (index > w->restart.made_until)
 		return put_aside(w, path);
 	if (unlinkat(w->config.data_fd, path, 0) < 0)
 		wrep_remove_tree(w->config.data_fd, path);

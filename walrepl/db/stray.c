@@ -91,7 +91,7 @@ struct wrep_stray *wrep_stray_new(struct wrep *w, const char *name, uint64_t num
 	s->file = f;
 	s->number = number;
 	s->left = left;
-	s->index = atomic_load(&w->delivered);
+	s->index = atomic_load(&w->delivery.last);
 	return s;
 }
 

@@ -86,15 +86,13 @@ void wrep_synced_drop(struct wrep_db *db, struct wrep_synced *s)
 static bool take_idle(struct wrep_db *db, struct wrep_synced *s)
 {
 	pthread_mutex_lock(&db->lock);
-	if (!db->pins && db->unsynced && db->files[WREP_DB] && !wrep_db_pin(db, true)) {
-		db->unsynced = false;
+	if (!db->pins && db->sync.unsynced && db->files[WREP_DB] && !wrep_db_pin(db, true)) {
+		db->sync.unsynced = false;
 		wrep_synced_take(db, s, db->files[WREP_WAL] != NULL);
 		/* A regular file is all there is to sync, so the next snapshot need not open it again. */
-		if (db->touched && db->state.plain && !db->extra->backlog && !s->files[1] &&
-		    db->wal_hold == WREP_WAL_FREE) {
-			db->touched = false;
-			db->synced_early = true;
-		}
+		if (db->sync.noted == WREP_NOTED_CHANGED && db->state.plain &&
+		    !db->extra->backlog && !s->files[1] && db->sync.wal_hold == WREP_WAL_FREE)
+			db->sync.noted = WREP_NOTED_SYNCED;
 	}
 	pthread_mutex_unlock(&db->lock);
 	return s->files[0];
@@ -120,7 +118,7 @@ static bool trim_some(struct wrep *w)
 	for (size_t i = 0; i < count; i++) {
 		if (some[i].synced.files[0] && wrep_db_sync(some[i].db, &some[i].synced)) {
 			pthread_mutex_lock(&some[i].db->lock);
-			some[i].db->touched = true;
+			wrep_db_touch(some[i].db);
 			pthread_mutex_unlock(&some[i].db->lock);
 		}
 		wrep_synced_drop(some[i].db, &some[i].synced);

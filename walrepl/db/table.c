@@ -16,12 +16,24 @@
 #include "db/backlog.h"
 #include "db/copiers.h"
 #include "db/db.h"
+#include "db/inside.h"
 #include "db/spool.h"
 #include "pages/capture.h"
 #include "pages/overlay.h"
 #include "state/version.h"
 
 /* ---- the table -------------------------------------------------------------------------------- */
+
+int wrep_tables_new(struct wrep *w)
+{
+	w->tables = calloc(1, sizeof(struct wrep_tables));
+	return w->tables ? 0 : -ENOMEM;
+}
+
+void wrep_tables_free(struct wrep *w)
+{
+	free(w->tables);
+}
 
 struct wrep_db *wrep_db_ref(struct wrep_db *db)
 {
@@ -35,7 +47,7 @@ static struct wrep_name *later_names(const struct wrep_db *db)
 	return db->name == db->first_name ? NULL : wrep_name_of(db->name);
 }
 
-void wrep_db_unref(struct wrep_db *db)
+void wrep_db_unref(struct wrep_db *db) UNCHECKED /* the last reference needs no lock */
 {
 	if (!db || atomic_fetch_sub(&db->refs, 1) != 1)
 		return;
@@ -45,8 +57,8 @@ void wrep_db_unref(struct wrep_db *db)
 		wrep_capture_close(db->capture);
 	db->up->db_freed(db); /* `w` may be gone */
 	wrep_copiers_free(db);
-	while (db->unapplied)
-		wrep_spool_applied(db, db->unapplied);
+	while (db->local.unapplied)
+		wrep_spool_applied(db, db->local.unapplied);
 	while (db->extra->backlog) {
 		struct wrep_backlog *former = db->extra->backlog->former;
 
@@ -60,7 +72,7 @@ void wrep_db_unref(struct wrep_db *db)
 	wrep_extra_free(db);
 	free(db->writing);
 	free(db->link);
-	wrep_xattr_free(&db->xattrs);
+	wrep_xattr_free(&db->listing.xattrs);
 	wrep_names_free(later_names(db));
 	free(db);
 }
@@ -80,7 +92,7 @@ struct wrep_db *wrep_db_by_name(struct wrep *w, const char *name)
 	struct wrep_db *db;
 
 	pthread_mutex_lock(&w->lock);
-	db = wrep_map_find(&w->by_name, name, strlen(name), has_name);
+	db = wrep_map_find(&w->tables->by_name, name, strlen(name), has_name);
 	if (db)
 		wrep_db_ref(db);
 	pthread_mutex_unlock(&w->lock);
@@ -92,7 +104,7 @@ struct wrep_db *wrep_db_by_id(struct wrep *w, uint64_t id)
 	struct wrep_db *db;
 
 	pthread_mutex_lock(&w->lock);
-	db = wrep_map_find(&w->by_id, &id, sizeof id, has_id);
+	db = wrep_map_find(&w->tables->by_id, &id, sizeof id, has_id);
 	if (db)
 		wrep_db_ref(db);
 	pthread_mutex_unlock(&w->lock);
@@ -101,7 +113,7 @@ struct wrep_db *wrep_db_by_id(struct wrep *w, uint64_t id)
 
 struct wrep_db *wrep_db_next_shown(const struct wrep *w, uint32_t *position)
 {
-	return wrep_map_next(&w->by_name, position);
+	return wrep_map_next(&w->tables->by_name, position);
 }
 
 /* Put all databases into `all`, if it is there. Returns how many they are. w->lock held. */
@@ -110,11 +122,11 @@ static size_t collect(struct wrep *w, struct wrep_db **all)
 	struct wrep_db *db;
 	size_t n = 0;
 
-	for (uint32_t at = 0; (db = wrep_map_next(&w->by_id, &at)); n++)
+	for (uint32_t at = 0; (db = wrep_map_next(&w->tables->by_id, &at)); n++)
 		if (all)
 			all[n] = wrep_db_ref(db);
 	for (uint32_t at = 0; (db = wrep_db_next_shown(w, &at));) {
-		if (db->known)
+		if (db->listing.known)
 			continue;
 		if (all)
 			all[n] = wrep_db_ref(db);
@@ -156,10 +168,10 @@ int wrep_db_all_in(struct wrep *w, const char *path, struct wrep_db ***out, size
 	struct wrep_child *child;
 
 	pthread_mutex_lock(&w->lock);
-	child = wrep_children_of(w->files_by_dir, path, count);
+	child = wrep_children_of(w->tables->files_by_dir, path, count);
 	*out = malloc((*count + 1) * sizeof **out);
 	for (size_t n = 0; *out && child; child = child->next)
-		(*out)[n++] = wrep_db_ref(WREP_CHILD_OWNER(child, struct wrep_db, in_dir));
+		(*out)[n++] = wrep_db_ref(WREP_CHILD_OWNER(child, struct wrep_db, listing.in_dir));
 	pthread_mutex_unlock(&w->lock);
 	return *out ? 0 : -ENOMEM;
 }
@@ -169,7 +181,7 @@ int wrep_db_set_name(struct wrep_db *db, const char *name)
 	struct wrep_name *names = later_names(db);
 	const char *fresh = wrep_name_add(&names, name);
 
-	assert(!db->shown); /* the name is its key */
+	assert(!db->listing.shown); /* the name is its key */
 	if (!fresh)
 		return -ENOMEM;
 	atomic_store(&db->name, fresh);
@@ -177,7 +189,8 @@ int wrep_db_set_name(struct wrep_db *db, const char *name)
 }
 
 /* A new database enters the table of ids, which holds one reference. */
-struct wrep_db *wrep_db_new(struct wrep *w, const char *name, uint64_t id)
+struct wrep_db *wrep_db_new(struct wrep *w, const char *name,
+			    uint64_t id) UNCHECKED /* nobody else knows it yet */
 {
 	struct wrep_db *db = calloc(1, sizeof *db + strlen(name) + 1);
 
@@ -187,14 +200,13 @@ struct wrep_db *wrep_db_new(struct wrep *w, const char *name, uint64_t id)
 	atomic_init(&db->refs, 1);
 	db->w = w;
 	db->up = w->up;
-	db->id = db->local_index = id;
+	db->id = db->local.index = id;
 	wrep_extra_init(db);
 	wrep_version_init(&db->state, id);
-	db->touched = true;
 	pthread_mutex_init(&db->lock, NULL);
 	pthread_mutex_lock(&w->lock);
-	db->known = true;
-	if (wrep_map_add(&w->by_id, &id, sizeof id, db))
+	db->listing.known = true;
+	if (wrep_map_add(&w->tables->by_id, &id, sizeof id, db))
 		abort(); /* as wrep_work_make() */
 	pthread_mutex_unlock(&w->lock);
 	return db;
@@ -212,10 +224,10 @@ void wrep_db_remove(struct wrep_db *db)
 	bool known;
 
 	pthread_mutex_lock(&w->lock);
-	known = db->known;
-	db->known = false;
+	known = db->listing.known;
+	db->listing.known = false;
 	if (known)
-		wrep_map_remove(&w->by_id, &db->id, sizeof db->id, db);
+		wrep_map_remove(&w->tables->by_id, &db->id, sizeof db->id, db);
 	pthread_mutex_unlock(&w->lock);
 	if (known)
 		wrep_db_unref(db);
@@ -226,35 +238,57 @@ void wrep_db_show_locked(struct wrep_db *db)
 	struct wrep *w = db->w;
 	const char *name = db->name; /* lasts as long as the database */
 
-	if (db->shown)
+	if (db->listing.shown)
 		return;
-	db->shown = true;
+	db->listing.shown = true;
 	wrep_db_ref(db);
-	if (wrep_map_add(&w->by_name, name, strlen(name), db))
+	if (wrep_map_add(&w->tables->by_name, name, strlen(name), db))
 		abort(); /* as wrep_work_make() */
-	wrep_children_add(&w->files_by_dir, name, &db->in_dir);
+	wrep_children_add(&w->tables->files_by_dir, name, &db->listing.in_dir);
 }
 
 void wrep_db_hide_locked(struct wrep_db *db)
 {
-	if (!db->shown)
+	if (!db->listing.shown)
 		return;
-	db->shown = false;
-	wrep_map_remove(&db->w->by_name, db->name, strlen(db->name), db);
-	wrep_children_remove(&db->w->files_by_dir, db->name, &db->in_dir);
+	db->listing.shown = false;
+	wrep_map_remove(&db->w->tables->by_name, db->name, strlen(db->name), db);
+	wrep_children_remove(&db->w->tables->files_by_dir, db->name, &db->listing.in_dir);
 	wrep_db_unref(db); /* never the last: the caller has one */
+}
+
+size_t wrep_db_shown_count(const struct wrep *w)
+{
+	return w->tables->by_name.count;
+}
+
+size_t wrep_names_count(struct wrep *w, size_t *path_bytes)
+{
+	size_t count, file_bytes, dir_bytes;
+
+	pthread_mutex_lock(&w->lock);
+	count = wrep_children_total(w->tables->files_by_dir, &file_bytes) +
+		wrep_children_total(w->tables->dirs_by_dir, &dir_bytes);
+	pthread_mutex_unlock(&w->lock);
+	*path_bytes = file_bytes + dir_bytes;
+	return count;
+}
+
+uint64_t wrep_names_index(const struct wrep *w)
+{
+	return w->tables->names_index;
 }
 
 void wrep_names_as_of(struct wrep *w, uint64_t index)
 {
-	w->names_index = index;
+	w->tables->names_index = index;
 }
 
 void wrep_db_show(struct wrep_db *db, uint64_t index)
 {
 	pthread_mutex_lock(&db->w->lock);
 	wrep_db_show_locked(db);
-	db->w->names_index = index;
+	db->w->tables->names_index = index;
 	pthread_mutex_unlock(&db->w->lock);
 }
 
@@ -262,7 +296,7 @@ void wrep_db_hide(struct wrep_db *db, uint64_t index)
 {
 	pthread_mutex_lock(&db->w->lock);
 	wrep_db_hide_locked(db);
-	db->w->names_index = index;
+	db->w->tables->names_index = index;
 	pthread_mutex_unlock(&db->w->lock);
 }
 
@@ -277,7 +311,7 @@ void wrep_db_end(struct wrep_db *db, enum wrep_life life)
 
 bool wrep_db_is_passed_over(const struct wrep_db *db)
 {
-	return db->life == WREP_RETIRED || (db->life == WREP_REMOVED && !db->is_replaced);
+	return db->life == WREP_RETIRED || (db->life == WREP_REMOVED && !db->names.is_replaced);
 }
 
 bool wrep_db_passes_over(struct wrep_db *db)
@@ -293,7 +327,7 @@ bool wrep_db_passes_over(struct wrep_db *db)
 void wrep_db_will_be_replaced(struct wrep_db *db)
 {
 	pthread_mutex_lock(&db->lock);
-	db->is_replaced = wrep_db_keeps_users(db);
+	db->names.is_replaced = wrep_db_keeps_users(db);
 	pthread_mutex_unlock(&db->lock);
 }
 
@@ -309,19 +343,19 @@ bool wrep_db_is_removed(struct wrep_db *db)
 
 void wrep_db_shows(struct wrep_db *db, uint64_t version, uint64_t index, bool wal_mode)
 {
-	db->local_version = version;
-	db->local_index = index;
-	db->local_wal_mode = wal_mode;
+	db->local.version = version;
+	db->local.index = index;
+	db->local.wal_mode = wal_mode;
 }
 
 bool wrep_db_lags(const struct wrep_db *db)
 {
-	return !db->pending && db->local_version != db->state.version;
+	return !db->pending && db->local.version != db->state.version;
 }
 
 uint64_t wrep_db_lag(const struct wrep_db *db)
 {
-	return wrep_db_lags(db) ? db->state.version - db->local_version : 0;
+	return wrep_db_lags(db) ? db->state.version - db->local.version : 0;
 }
 
 void wrep_db_retire(struct wrep_db *db)

@@ -4,6 +4,9 @@
 
 #include "db/db.h"
 
+int wrep_tables_new(struct wrep *w); /* 0 or -ENOMEM */
+void wrep_tables_free(struct wrep *w);
+
 struct wrep_db *wrep_db_ref(struct wrep_db *db);
 void wrep_db_unref(struct wrep_db *db);
 struct wrep_db *wrep_db_by_name(struct wrep *w, const char *name); /* a reference, or NULL */
@@ -17,6 +20,10 @@ void wrep_db_hide(struct wrep_db *db, uint64_t index);
 void wrep_db_show_locked(struct wrep_db *db); /* w->lock held */
 void wrep_db_hide_locked(struct wrep_db *db);
 void wrep_names_as_of(struct wrep *w, uint64_t index); /* all that are shown. w->lock held */
+uint64_t wrep_names_index(const struct wrep *w) REQUIRES(w->lock); /* that entry */
+size_t wrep_db_shown_count(const struct wrep *w) REQUIRES(w->lock);
+/* How many files and directories are shown. `*path_bytes`: the total length of their paths. */
+size_t wrep_names_count(struct wrep *w, size_t *path_bytes);
 /* Give it another name, while it is not shown. w->lock held. 0 or -ENOMEM. [applier] */
 int wrep_db_set_name(struct wrep_db *db, const char *name);
 /* Those that are shown, as wrep_map_next() gives them: without a reference. w->lock held throughout. */

@@ -30,10 +30,10 @@ void wrep_users_add(struct wrep_db *db, int flags)
 bool wrep_users_remove(struct wrep_db *db)
 {
 	assert(db->opens > 0);
-	db->user_tid = 0; /* it may have been the one */
+	db->users.tid = 0; /* it may have been the one */
 	if (db->opens == 1) {
 		wrep_delegation_closed(db->w, db->id);
-		db->by_sqlite = false;
+		db->users.by_sqlite = false;
 	}
 	return --db->opens == 0;
 }
@@ -43,18 +43,18 @@ void wrep_users_lose(struct wrep_db *db)
 	if (db->opens)
 		wrep_delegation_closed(db->w, db->id);
 	db->opens = 0;
-	db->user_tid = 0;
-	db->by_sqlite = false;
+	db->users.tid = 0;
+	db->users.by_sqlite = false;
 }
 
 void wrep_users_note_sqlite(struct wrep_db *db)
 {
-	db->by_sqlite = db->opens > 0;
+	db->users.by_sqlite = db->opens > 0;
 }
 
 bool wrep_users_lack_sqlite(const struct wrep_db *db)
 {
-	return wrep_db_is_plain(db) || (wrep_db_keeps_users(db) && !db->by_sqlite);
+	return wrep_db_is_plain(db) || (wrep_db_keeps_users(db) && !db->users.by_sqlite);
 }
 
 pid_t wrep_users_process_of(struct wrep_db *db, pid_t tid)
@@ -69,7 +69,7 @@ enum wrep_hold wrep_hold_of(struct wrep *w, pid_t tid, struct wrep_file *file)
 
 void wrep_users_know(struct wrep_db *db, pid_t tid)
 {
-	db->user_tid = tid;
+	db->users.tid = tid;
 }
 
 bool wrep_users_is_stranger(struct wrep_db *db, pid_t tid)
@@ -77,15 +77,16 @@ bool wrep_users_is_stranger(struct wrep_db *db, pid_t tid)
 	const struct wrep_host *host = &db->w->config.host;
 	void *ctx = db->w->config.host_ctx;
 
-	if (!tid || tid == db->user_tid)
+	if (!tid || tid == db->users.tid)
 		return false;
 	if (!db->files[WREP_DB])
 		return true;
 	/* The first is for processes with many threads, which have many descriptors, too. */
-	if ((!db->user_tid || host->process_of(ctx, tid) != host->process_of(ctx, db->user_tid)) &&
+	if ((!db->users.tid ||
+	     host->process_of(ctx, tid) != host->process_of(ctx, db->users.tid)) &&
 	    wrep_hold_of(db->w, tid, db->files[WREP_DB]) == WREP_HOLD_NONE)
 		return true;
-	db->user_tid = tid;
+	db->users.tid = tid;
 	return false;
 }
 

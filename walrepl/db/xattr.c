@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <string.h>
 #include <sys/xattr.h>
+#include "base/report.h"
 #include "bytes.h"
 #include "db/db.h"
 #include "db/directory.h"
@@ -19,7 +20,7 @@
 
 struct wrep_xattr **wrep_db_xattrs(struct wrep_db *db)
 {
-	return &db->xattrs;
+	return &db->listing.xattrs;
 }
 
 /* w->lock held. */
@@ -86,7 +87,8 @@ int wrep_xattr_apply(struct wrep *w, struct wrep_xattr **list, const struct wrep
 		rc = judge(*list, e);
 	if (rc > 0)
 		rc = change(list, e, index);
-	w->has_xattrs |= !rc && e->value;
+	if (!rc && e->value)
+		wrep_report_xattrs(w);
 	pthread_mutex_unlock(&w->lock);
 	return rc;
 }
@@ -95,7 +97,8 @@ int wrep_xattr_apply(struct wrep *w, struct wrep_xattr **list, const struct wrep
 static void put(struct wrep *w, struct wrep_xattr **list, struct wrep_xattr *x)
 {
 	pthread_mutex_lock(&w->lock);
-	w->has_xattrs |= x->name[0] != '\0';
+	if (x->name[0])
+		wrep_report_xattrs(w);
 	wrep_xattr_put(list, x);
 	pthread_mutex_unlock(&w->lock);
 }
@@ -119,7 +122,7 @@ static int restore(struct wrep *w, const struct wrep_manifest_xattr *m)
 		return 0;
 	x = wrep_xattr_new(m->xattr->name, m->xattr->value, m->xattr->size);
 	if (x)
-		put(w, db ? &db->xattrs : &dir->xattrs, x);
+		put(w, db ? &db->listing.xattrs : &dir->xattrs, x);
 	wrep_db_unref(db);
 	return x ? 0 : -ENOMEM;
 }

@@ -25,7 +25,7 @@ struct wrep_delegations {
 	struct rlog_view view GUARDED_BY(lock);
 	uint64_t leaderless_ms GUARDED_BY(lock); /* since when no leader is known; 0: one is */
 	uint64_t former_leader GUARDED_BY(lock);
-	/* What raftlog has delivered. A snapshot's index, which reports may name, can be that of a barrier, and w->delivered
+	/* What raftlog has delivered. A snapshot's index, which reports may name, can be that of a barrier, and w->delivery.last
 	 * never reaches that on the other nodes. */
 	uint64_t log_delivered GUARDED_BY(lock);
 	bool is_invited GUARDED_BY(lock); /* the last leader that answered lets others write */
@@ -47,7 +47,7 @@ struct wrep_delegations {
 
 static void refresh(const struct wrep *w, struct wrep_delegations *d) REQUIRES(d->lock)
 {
-	const uint64_t delivered = w->delivered, delivering = w->delivering;
+	const uint64_t delivered = w->delivery.last, delivering = w->delivery.current;
 
 	d->claims.now_ms = d->table.now_ms = rlog_clock_ms();
 	d->claims.delivered = delivered > d->log_delivered ? delivered : d->log_delivered;
@@ -187,7 +187,7 @@ void wrep_delegations_review(struct wrep *w)
 {
 	struct wrep_delegations *d = w->delegations;
 	const bool is_fit = wrep_is_ready(w) && wrep_goes_on(w);
-	const bool is_eligible = !w->leads_last && !w->unmounted && votes(w);
+	const bool is_eligible = !w->standing.leads_last && !w->standing.unmounted && votes(w);
 	enum wrep_writers standing;
 	bool leads, delegates, is_news;
 

@@ -31,7 +31,7 @@ void wrep_delegations_delivered(struct wrep *w, uint64_t index);
 
 /* Something has changed that decides whether this node may write. No lock held. */
 void wrep_delegations_review(struct wrep *w);
-/* What w->writers is to be while the node delegates. */
+/* What w->standing.writers is to be while the node delegates. */
 enum wrep_writers wrep_delegations_standing(const struct wrep *w);
 /* Is this node the leader, and certain that no node holds the file? */
 bool wrep_delegation_is_vacant(const struct wrep *w, uint64_t id);

@@ -60,7 +60,7 @@ int wrep_file_stat(struct wrep_file *f, struct stat *st)
 		rc = -ESTALE;
 	else if (fstatat(wrep_dir_fd(db->w, f->kind), f->name, st, AT_SYMLINK_NOFOLLOW) < 0)
 		rc = -errno;
-	if (rc == -ENOENT && f->kind == WREP_DB && db->damaged) {
+	if (rc == -ENOENT && f->kind == WREP_DB && db->local.damaged) {
 		/* Nobody has a copy: it can be removed, and so it must be found. */
 		*st = (struct stat){.st_mode = S_IFREG, .st_nlink = 1};
 		rc = 0;

@@ -102,8 +102,8 @@ bool wrep_leads(struct wrep *w)
 	bool leads;
 
 	pthread_mutex_lock(&w->lock);
-	leads = w->view.role == RLOG_LEADER && w->served_term == w->view.term &&
-		wrep_writers_may_go_on(w);
+	leads = w->leadership.view.role == RLOG_LEADER &&
+		w->leadership.served_term == w->leadership.view.term && wrep_writers_may_go_on(w);
 	pthread_mutex_unlock(&w->lock);
 	return leads;
 }

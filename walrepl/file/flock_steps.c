@@ -166,7 +166,7 @@ static void begin(struct wrep_flock_claims *claims, struct wrep_flock *l, struct
 static void begin_fence(struct wrep_flock *l, struct action *a)
 {
 	struct wrep_flocks *all = l->w->flocks;
-	const uint64_t delivered = l->w->delivered, delivering = l->w->delivering;
+	const uint64_t delivered = l->w->delivery.last, delivering = l->w->delivery.current;
 
 	if (all->doubt != l->claim.doubt)
 		all->doubt_index = delivering > delivered ? delivering : delivered;
@@ -393,7 +393,7 @@ static void fence(struct wrep_flock *l, uint64_t index)
 	*c = (struct commit){.op.done = fence_committed, .lock = l};
 	if (db) {
 		pthread_mutex_lock(&db->lock);
-		if (db->local_index <= index && db->life == WREP_LIVE && db->opens &&
+		if (db->local.index <= index && db->life == WREP_LIVE && db->opens &&
 		    db->files[WREP_DB] && wrep_db_keeps_users(db) && wrep_writers_may_go_on(l->w))
 			rc = commit_unchanged(db, &c->op);
 		wrep_txn_unlock(db);

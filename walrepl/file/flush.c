@@ -35,7 +35,7 @@ static bool commit_is_unpublished(struct wrep_file *f, struct wrep_wal_position 
 {
 	struct wrep_db *db = f->db;
 
-	return db->files[WREP_SHM] == f && !db->fenced && db->capture && !db->pending &&
+	return db->files[WREP_SHM] == f && !wrep_db_is_fenced(db) && db->capture && !db->pending &&
 	       wrep_wal_content_position(db->capture, at) == 0 && at->frame_count > 0 &&
 	       index_lags(f, at);
 }
@@ -46,7 +46,7 @@ static void flush_shm(struct wrep_file *f, struct wrep_op *op) UNCHECKED
 	struct wrep_db *db = f->db;
 	struct wrep_host *host = &db->w->config.host;
 	void *ctx = db->w->config.host_ctx;
-	const uint64_t version = db->local_version;
+	const uint64_t version = db->local.version;
 	struct wrep_wal_position at;
 	pid_t holder;
 
@@ -58,7 +58,7 @@ static void flush_shm(struct wrep_file *f, struct wrep_op *op) UNCHECKED
 	/* Another process that holds the WAL write lock is about to update the wal-index itself. */
 	if (holder > 0 && holder != host->process_of(ctx, op->tid))
 		return;
-	if (db->local_version == version && commit_is_unpublished(f, &at) && wrep_shm_spoil(f) == 0)
+	if (db->local.version == version && commit_is_unpublished(f, &at) && wrep_shm_spoil(f) == 0)
 		wrep_logf(db->w, 'I',
 			  "a writer died between its commit and the wal-index; the next "
 			  "reader recovers it database=%s frames=%u",

@@ -54,9 +54,9 @@ static int empty_side_file(struct wrep_file *f)
 	if (f->kind == WREP_JOURNAL)
 		in_use = db->overlay || db->pending;
 	else if (f->kind == WREP_SHM)
-		in_use = db->opens || db->fenced; /* mapped */
+		in_use = db->opens || wrep_db_is_fenced(db); /* mapped */
 	else if (f->kind == WREP_WAL)
-		in_use = db->fenced || wrep_wal_content_position(db->capture, &at) < 0 ||
+		in_use = wrep_db_is_fenced(db) || wrep_wal_content_position(db->capture, &at) < 0 ||
 			 at.frame_count;
 	if (in_use) {
 		wrep_logf(db->w, 'W',
@@ -121,7 +121,7 @@ static bool fence_is_settled(struct wrep_db *db) REQUIRES(db->lock)
 	if (wrep_db_needs_no_fence(db) || wrep_users_lack_sqlite(db))
 		return !wrep_db_lags(db) && !db->conn;
 	state = wrep_delegation_state(db->w, db->id);
-	return db->fenced && state != WREP_CLAIM_GRANTED && state != WREP_CLAIM_HELD;
+	return wrep_db_is_fenced(db) && state != WREP_CLAIM_GRANTED && state != WREP_CLAIM_HELD;
 }
 
 /* Does nothing have to be done first, by the applier? db->lock held. */
@@ -129,7 +129,7 @@ static bool opens_at_once(struct wrep_db *db) REQUIRES(db->lock)
 {
 	bool may_begin = wrep_db_may_begin(db), lags = wrep_db_lags(db);
 
-	if (db->aborts || db->last_closing || db->found_unused ||
+	if (db->sender.aborts || db->apply.last_closing || db->apply.found_unused ||
 	    wrep_delegation_open_waits(db->w, db->id))
 		return false;
 	if (wrep_db_is_plain(db)) /* who reads it where another node leads gets what is there */
@@ -151,7 +151,7 @@ int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool
 		pthread_mutex_lock(&db->lock);
 		if (!internal && db->files[f->kind] != f && !wrep_seen_is(db, f))
 			rc = -ESTALE;
-		else if (!internal && db->damaged)
+		else if (!internal && db->local.damaged)
 			rc = -EBADMSG;
 		else if (now && !internal)
 			rc = admit_to_side_file(db, f, flags, op);
@@ -281,7 +281,7 @@ void wrep_file_release(struct wrep_file *f, struct wrep_handle *handle, bool int
 		wrep_streaming_stop(db);
 		if (wrep_last_close_is_due(db))
 			wrep_last_close_later(db);
-		if (db->fenced || (!wrep_db_is_plain(db) && !wrep_db_may_begin(db)))
+		if (wrep_db_is_fenced(db) || (!wrep_db_is_plain(db) && !wrep_db_may_begin(db)))
 			wrep_fence_idle(db);
 	}
 	wrep_db_ref(db);

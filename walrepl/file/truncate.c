@@ -41,7 +41,7 @@ static bool is_checkpoint_size(struct wrep_db *db, uint64_t size)
 
 	if (!pages)
 		return false;
-	return (db->local_version == db->state.version && pages >= db->state.sum.page_count) ||
+	return (db->local.version == db->state.version && pages >= db->state.sum.page_count) ||
 	       (wrep_wal_capture(db) &&
 		(wrep_wal_content_fits(db->capture, pages) ||
 		 (wrep_wal_look_again(db) && wrep_wal_content_fits(db->capture, pages))));
@@ -119,11 +119,11 @@ static int truncate_locked(struct wrep_db *db, const struct wrep_write *w) REQUI
 		return keep_size(db, w);
 	if (!written &&
 	    (size > (uint64_t)st.st_size ? opened && db->state.sum.page_count /* as only_grows() */
-					 : db->local_wal_mode && is_checkpoint_size(db, size))) {
-		db->unsynced = true;
+					 : db->local.wal_mode && is_checkpoint_size(db, size))) {
+		db->sync.unsynced = true;
 		return ftruncate(f->fd, (off_t)size) < 0 ? -errno : 0;
 	}
-	if (!written && db->local_wal_mode && wrep_wal_has_frames(db))
+	if (!written && db->local.wal_mode && wrep_wal_has_frames(db))
 		return wrep_file_refuse_write(db, "a truncation outside of a transaction");
 	if (opened && wrep_file_is_rollback(db) && (uint64_t)st.st_size == size)
 		return db->overlay ? wrep_overlay_truncate(db->overlay, size) : 0;
@@ -165,11 +165,11 @@ static int truncate_wal(struct wrep_file *f, uint64_t size, struct wrep_op *op)
 	int rc = 0;
 
 	pthread_mutex_lock(&db->lock);
-	if (wrep_file_is_unlinked(f) || db->fenced) {
+	if (wrep_file_is_unlinked(f) || wrep_db_is_fenced(db)) {
 		rc = -EIO;
 	} else if (wrep_wal_is_cut(db, size)) {
 		rc = wrep_wal_may_go(db) ? 0 : -EIO;
-		put_off = !rc && db->wal_hold == WREP_WAL_HELD;
+		put_off = !rc && db->sync.wal_hold == WREP_WAL_HELD;
 	}
 	if (!rc && !put_off)
 		rc = wrep_capture_truncate(db->capture, size);

@@ -192,7 +192,7 @@ static bool shows_nothing(const struct wrep_db *db)
 	if (wrep_db_is_plain(db) || !db->files[WREP_DB])
 		return false;
 	return !db->state.sum.page_count ||
-	       (wrep_db_lags(db) && !db->fenced && !db->by_sqlite &&
+	       (wrep_db_lags(db) && !wrep_db_is_fenced(db) && !db->users.by_sqlite &&
 		fstat(db->files[WREP_DB]->fd, &st) == 0 && !st.st_size);
 }
 
@@ -230,7 +230,8 @@ bool wrep_side_may_be_asked_for(struct wrep *w, const char *name)
 /* db->lock held. */
 static bool lacks_fence(const struct wrep_db *db)
 {
-	return !db->fenced && !db->txn.kind && (wrep_db_lags(db) || !wrep_db_needs_no_fence(db));
+	return !wrep_db_is_fenced(db) && !db->txn.kind &&
+	       (wrep_db_lags(db) || !wrep_db_needs_no_fence(db));
 }
 
 /* Would it change anything if an SQLite had the empty file open? Finding that out costs a look at all its descriptors. */
@@ -243,7 +244,7 @@ static bool awaits_sqlite(struct wrep_file *f)
 	if (!db)
 		return is_unreserved && !wrep_writers_may_begin(f->w);
 	pthread_mutex_lock(&db->lock);
-	awaits = !db->by_sqlite || lacks_fence(db);
+	awaits = !db->users.by_sqlite || lacks_fence(db);
 	pthread_mutex_unlock(&db->lock);
 	return awaits;
 }

@@ -42,7 +42,7 @@ static int admit_removal(struct wrep_db *db, enum wrep_kind kind, struct wrep_op
 {
 	/* Under the fence the daemon's SQLite has -wal and -shm open. */
 	if ((db->pending && !(kind == WREP_JOURNAL && wrep_unjournaled_is_ending(db))) ||
-	    (db->fenced && db->local_wal_mode && kind != WREP_JOURNAL))
+	    (wrep_db_is_fenced(db) && db->local.wal_mode && kind != WREP_JOURNAL))
 		return -EBUSY;
 	/* Who has them open would go on with those, and who opens the database next make new ones. */
 	if (kind != WREP_JOURNAL && db->opens && wrep_users_is_stranger(db, op->tid))
@@ -51,7 +51,7 @@ static int admit_removal(struct wrep_db *db, enum wrep_kind kind, struct wrep_op
 		return -EBUSY;
 	if (kind == WREP_JOURNAL && db->files[kind]->lost)
 		return -EIO;
-	*put_off = kind == WREP_WAL && db->wal_hold == WREP_WAL_HELD;
+	*put_off = kind == WREP_WAL && db->sync.wal_hold == WREP_WAL_HELD;
 	if (kind != WREP_JOURNAL)
 		return 0;
 	return wrep_journal_end(db, &(struct wrep_commit){.trigger = WREP_TRIGGER_UNLINK}, op);

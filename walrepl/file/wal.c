@@ -25,9 +25,9 @@ struct wrep_capture *wrep_wal_capture(struct wrep_db *db)
 
 bool wrep_wal_look_again(struct wrep_db *db)
 {
-	if (db->fenced)
+	if (wrep_db_is_fenced(db))
 		wrep_capture_forget(db->capture);
-	return db->fenced;
+	return wrep_db_is_fenced(db);
 }
 
 int wrep_wal_check_checkpoint(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off)
@@ -59,7 +59,7 @@ bool wrep_wal_may_go(struct wrep_db *db)
 {
 	struct wrep_file *f = db->files[WREP_DB];
 
-	if (!db->capture || !f || db->local_version != db->state.version ||
+	if (!db->capture || !f || db->local.version != db->state.version ||
 	    wrep_wal_content_copied(db->capture, f->fd, &db->state.sum))
 		return true;
 	wrep_logf(db->w, 'W',

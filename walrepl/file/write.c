@@ -162,10 +162,10 @@ static int write_locked(struct wrep_db *db, const struct wrep_write *w)
 		return 0;
 	}
 	outside = !db->overlay && !wrep_journal_is_hot(db);
-	wal = outside && db->local_wal_mode;
+	wal = outside && db->local.wal_mode;
 	if ((outside && only_grows(f, w->bytes, w->len, w->off)) ||
 	    (wal && wrep_wal_check_checkpoint(db, w->bytes, w->len, w->off) == 0)) {
-		db->unsynced = true;
+		db->sync.unsynced = true;
 		return rlog_write_all(f->fd, w->bytes, w->len, w->off);
 	}
 	if (wal && wrep_wal_has_frames(db))
@@ -208,10 +208,10 @@ static int admit_to_wal(struct wrep_file *f, const uint8_t *buf, size_t len, uin
 	if (wrep_wal_starts_over(f, buf, len, off)) {
 		if (!wrep_wal_may_go(db))
 			return -EIO;
-		if (db->wal_hold == WREP_WAL_HELD)
+		if (db->sync.wal_hold == WREP_WAL_HELD)
 			return WREP_PENDING;
 	}
-	if (db->fenced) {
+	if (wrep_db_is_fenced(db)) {
 		wrep_commit_log_refused(db, WREP_REFUSED_NO_LEADER);
 		return -EIO;
 	}

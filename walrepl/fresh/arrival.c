@@ -237,7 +237,7 @@ int wrep_arrival_at_index(struct wrep *w, uint64_t index, uint64_t subject, stru
 	struct wrep_arrival *a = arrival_new(w, "", op);
 
 	a->subject = subject;
-	return begin(a, atomic_load(&w->delivered) >= index);
+	return begin(a, atomic_load(&w->delivery.last) >= index);
 }
 
 /* ---- the host's requests --------------------------------------------------------------------------- */

@@ -152,7 +152,7 @@ struct wrep_op *wrep_gate_commit(struct wrep_db *db, struct wrep_op *op)
 
 	if (op && may_have_unknown_readers(db))
 		op = gate_for_all(db->w, WREP_SUBJECT_FIRST | db->id,
-				  atomic_load(&db->w->delivering), op);
+				  atomic_load(&db->w->delivery.current), op);
 	if (!op || !find_readers(db, &notice))
 		return op;
 	notice.version = db->state.version;

@@ -10,6 +10,7 @@
 #include "base/io.h"
 #include "base/report.h"
 #include "base/work.h"
+#include "db/attach.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
 #include "fresh/arrival.h"
@@ -34,12 +35,13 @@ static void tell(struct wrep *w, uint64_t node, enum wrep_fresh_kind kind, uint6
 /* The oldest version that a read can see if it begins now. */
 static uint64_t shown_version(const struct wrep_db *db) REQUIRES(db->lock)
 {
-	return db->is_barred || db->life != WREP_LIVE ? db->state.version : db->local_version;
+	return wrep_db_is_barred(db) || db->life != WREP_LIVE ? db->state.version
+							      : db->local.version;
 }
 
 bool wrep_reader_is_current(const struct wrep_db *db)
 {
-	return db->is_barred || !wrep_db_lags(db);
+	return wrep_db_is_barred(db) || !wrep_db_lags(db);
 }
 
 static void answer(struct wrep_db *db, uint64_t shown) REQUIRES(db->lock)
@@ -63,7 +65,7 @@ void wrep_reader_review(struct wrep_db *db)
 void wrep_reader_published(struct wrep_db *db)
 {
 	pthread_mutex_lock(&db->lock);
-	answer(db, db->local_version + 1);
+	answer(db, db->local.version + 1);
 	pthread_mutex_unlock(&db->lock);
 }
 
@@ -90,8 +92,9 @@ void wrep_reader_bar(struct wrep_db *db, uint64_t busy_ms)
 	bool may;
 
 	pthread_mutex_lock(&db->lock);
-	may = !db->is_barred && db->fenced && !db->left_behind && db->life == WREP_LIVE &&
-	      wrep_db_lags(db) && (db->opens <= 1 || busy_ms >= WREP_CONFIRM_AGAIN_MS);
+	may = db->apply.fence == WREP_FENCE_CLOSED && !db->local.left_behind &&
+	      db->life == WREP_LIVE && wrep_db_lags(db) &&
+	      (db->opens <= 1 || busy_ms >= WREP_CONFIRM_AGAIN_MS);
 	pthread_mutex_unlock(&db->lock);
 	/* Only this thread ends the lag or opens the fence. */
 	if (!may || !wrep_fresh_is_wanted(db->w->fresh) || wrep_has_no_space(db->w) ||
@@ -99,7 +102,7 @@ void wrep_reader_bar(struct wrep_db *db, uint64_t busy_ms)
 		return;
 	db->w->fresh->has_barred = true;
 	pthread_mutex_lock(&db->lock);
-	db->is_barred = true;
+	wrep_db_set_fence(db, WREP_FENCE_BARRED);
 	wrep_reader_review(db);
 	pthread_mutex_unlock(&db->lock);
 }
@@ -108,13 +111,12 @@ void wrep_reader_unbar(struct wrep_db *db, bool gives_up)
 {
 	bool ends;
 
-	if (!db->is_barred) /* only this thread changes it */
-		return;
 	pthread_mutex_lock(&db->lock);
-	ends = !db->half_applied && (gives_up || db->local_version == db->state.version);
+	ends = wrep_db_is_barred(db) && !db->local.half_applied &&
+	       (gives_up || db->local.version == db->state.version);
 	if (ends)
-		db->is_barred = false;
-	if (ends && db->local_version != db->state.version) /* the node has confirmed more */
+		wrep_db_set_fence(db, WREP_FENCE_CLOSED);
+	if (ends && db->local.version != db->state.version) /* the node has confirmed more */
 		wrep_stale_declare(db->w, wrep_has_no_space(db->w) ? WREP_STALE_NO_SPACE
 								   : WREP_STALE_LOCKED);
 	pthread_mutex_unlock(&db->lock);
@@ -219,7 +221,7 @@ bool wrep_reader_asked(struct wrep *w, uint64_t from, const struct wrep_fresh_no
 	bool is_delivered, is_owed, may_bar;
 
 	if (!db) {
-		is_delivered = note->subject <= atomic_load(&w->delivered);
+		is_delivered = note->subject <= atomic_load(&w->delivery.last);
 		if (is_delivered) /* it has been removed */
 			tell(w, from, WREP_FRESH_SHOWN, note->subject, note->version);
 		return is_delivered;
@@ -231,7 +233,7 @@ bool wrep_reader_asked(struct wrep *w, uint64_t from, const struct wrep_fresh_no
 		remember(db, from, note->version);
 	else
 		tell(w, from, WREP_FRESH_SHOWN, db->id, shown_version(db));
-	may_bar = db->fenced && !db->local_wal_mode;
+	may_bar = wrep_db_is_fenced(db) && !db->local.wal_mode;
 	pthread_mutex_unlock(&db->lock);
 	if (is_owed && is_delivered)
 		wrep_queue_hurry(w->queue);

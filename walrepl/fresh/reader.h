@@ -23,7 +23,7 @@ void wrep_reader_review(struct wrep_db *db) REQUIRES(db->lock);
 
 /* The applier calls these, with no lock held. */
 
-/* Applications see the version after db->local_version already. */
+/* Applications see the version after db->local.version already. */
 void wrep_reader_published(struct wrep_db *db);
 /* Another piece of a large transaction is done, so the writer is to go on waiting. */
 void wrep_reader_progress(struct wrep_db *db);

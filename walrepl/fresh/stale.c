@@ -197,7 +197,7 @@ static void synced(struct rlog_sync *sync, int result)
 	struct wrep_stale *s = (struct wrep_stale *)sync;
 
 	s->is_syncing = false;
-	s->target = atomic_load(&s->w->delivered);
+	s->target = atomic_load(&s->w->delivery.last);
 	if (advance(s, SYNCING, result ? BEHIND : APPLYING))
 		finish(s);
 }

@@ -230,7 +230,9 @@ static void run_create(struct wrep *w, struct wrep_work *work)
 	/* Who asked for it may write as soon as he is answered, unless writers pause, or another node leads by now. */
 	if (adopted || (c->op && !copies && !wrep_db_may_begin(db)))
 		hand_to_fence(w, db);
+	pthread_mutex_lock(&db->lock);
 	wrep_db_reserved(db, -1); /* the fence has it, or nobody */
+	pthread_mutex_unlock(&db->lock);
 	wrep_out_of_descriptors(w, open_rc, db->name);
 	end(c, rc ? rc : open_rc);
 	if (rc < 0) {
@@ -255,7 +257,7 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 
 	wrep_db_detach(db);
 	pthread_mutex_lock(&db->lock);
-	db->removal_applied = true;
+	db->names.removal_applied = true;
 	wrep_plain_let_go(db);
 	retired = db->life == WREP_RETIRED;
 	is_written = db->overlay && !wrep_db_is_plain(db);
@@ -332,7 +334,7 @@ static void run_setattr(struct wrep *w, struct wrep_work *work)
 		rc = wrep_attr_set(f->fd, &attr);
 	}
 	pthread_mutex_lock(&db->lock);
-	db->touched = true;
+	wrep_db_touch(db);
 	if (f && !rc && (e.attr_valid & WREP_ATTR_TIMES))
 		f->is_new = false;
 	if (f)

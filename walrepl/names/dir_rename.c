@@ -208,11 +208,11 @@ static int keep_file(struct moved *one, const struct wrep_former *old)
 	if (fstat(f->fd, &st) < 0)
 		return -errno;
 	one->ino = st.st_ino;
-	if (one->db->lost)
+	if (one->db->local.lost)
 		one->fd = fcntl(f->fd, F_DUPFD_CLOEXEC, 0);
 	if (old->super[0])
 		one->super = strdup(old->super);
-	return one->db->lost && one->fd < 0 ? -errno : 0;
+	return one->db->local.lost && one->fd < 0 ? -errno : 0;
 }
 
 static bool keeps_users(struct wrep_db *db)
@@ -297,7 +297,7 @@ static int place_file(struct moved *one)
 	if (rc)
 		return rc;
 	one->fd = -1; /* the database's */
-	db->unsynced = false;
+	db->sync.unsynced = false;
 	return 0;
 }
 
@@ -316,9 +316,9 @@ static int give_name(struct moved *one, const struct wrep_move *m)
 	if (!rc)
 		rc = one->goes_on ? let_go_of_file(one) : place_file(one);
 	if (!rc) {
-		db->touched = true;
+		wrep_db_touch(db);
 		wrep_wal_unhold(db);
-		db->renames_pending--;
+		db->names.renames_pending--;
 	}
 	pthread_mutex_unlock(&db->lock);
 	return rc;
@@ -531,7 +531,7 @@ static void gather(void *arg, struct wrep_tree_node *n)
 	}
 	r->dbs[r->count++] = (struct moved){.db = db, .fd = -1};
 	pthread_mutex_lock(&db->lock);
-	db->renames_pending++;
+	db->names.renames_pending++;
 	pthread_mutex_unlock(&db->lock);
 	wrep_work_is_about(&r->work, db->id);
 }

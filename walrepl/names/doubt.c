@@ -28,7 +28,7 @@ int wrep_name_confirm(const char *name, const struct wrep_postponed *then)
 		return 0;
 	pthread_mutex_lock(&db->lock);
 	is_renamed = strcmp(db->name, name) != 0;
-	is_in_doubt = db->rename_is_unknown || db->renames_pending;
+	is_in_doubt = db->names.rename_is_unknown || db->names.renames_pending;
 	pthread_mutex_unlock(&db->lock);
 	if (is_renamed || !is_in_doubt)
 		return is_renamed ? -ENOENT : 0;

@@ -292,10 +292,10 @@ static int swap(struct rename_work *r, const char *to, const struct wrep_file *f
 	else if (!rc && db->files[WREP_DB])
 		wrep_db_file_renamed(db);
 	if (!rc) {
-		db->touched = true;
+		wrep_db_touch(db);
 		wrep_wal_unhold(db);
-		db->unsynced = db->unsynced && r->former.goes_on;
-		db->renames_pending--;
+		db->sync.unsynced = db->sync.unsynced && r->former.goes_on;
+		db->names.renames_pending--;
 		wrep_names_as_of(w, r->index);
 	}
 	pthread_mutex_unlock(&db->lock);
@@ -310,7 +310,7 @@ static void let_go(struct wrep_db *db)
 	struct wrep_file *f;
 
 	pthread_mutex_lock(&db->lock);
-	db->removal_applied = true;
+	db->names.removal_applied = true;
 	f = wrep_db_file(db, WREP_DB);
 	wrep_plain_let_go(db);
 	if (!db->pending) {
@@ -523,7 +523,7 @@ void wrep_rename_delivered(struct wrep_db *db, uint64_t index, const struct wrep
 		wrep_db_unlinked(replaced);
 	}
 	pthread_mutex_lock(&db->lock);
-	db->renames_pending++;
+	db->names.renames_pending++;
 	pthread_mutex_unlock(&db->lock);
 	r = wrep_work_make(sizeof *r, &rename_ops);
 	r->db = wrep_db_ref(db);

@@ -57,6 +57,7 @@
 #include "record/manifest.h"
 #include "repair/fetch_database.h"
 #include "repair/fetch_sync.h"
+#include "repair/inside.h"
 #include "repair/page_check.h"
 #include "repair/page_server.h"
 #include "repair/wire.h"
@@ -157,15 +158,15 @@ static int sync_dirs(struct wrep *w, const struct wrep_manifest *m)
  * over several databases take effect. */
 static int fetch_databases(struct wrep_fetch *f, struct wrep_manifest *m)
 {
-	uint64_t bytes = atomic_load(&f->w->compared_bytes); /* in earlier attempts */
+	uint64_t bytes = atomic_load(&f->w->transfer.compared_bytes); /* in earlier attempts */
 	int rc = wrep_dirs_prepare(f->w, m, false);
 	struct rlog_status status;
 
 	for (size_t i = 0; i < m->count; i++)
 		bytes += m->dbs[i].gone ? 0 : (uint64_t)m->dbs[i].page_count * m->dbs[i].page_size;
-	atomic_store(&f->w->bytes_to_compare, bytes);
-	atomic_store(&f->w->fetched_files, 0);
-	atomic_store(&f->w->files_to_fetch, m->count);
+	atomic_store(&f->w->transfer.bytes_to_compare, bytes);
+	atomic_store(&f->w->transfer.fetched_files, 0);
+	atomic_store(&f->w->transfer.files_to_fetch, m->count);
 
 	rlog_status(f->w->log, &status);
 	f->may_omit_sumfiles = status.format_needed >= WREP_WITHOUT_SUMFILE_LEVEL;
@@ -262,7 +263,7 @@ static int fetch_all(struct wrep_fetch *f)
 	if (!rc) {
 		rc = wrep_restore(w, &m, m.redo_until);
 		if (!rc) {
-			atomic_store(&w->delivered, index);
+			atomic_store(&w->delivery.last, index);
 			wrep_current_manifest_adopt(w, &m, index);
 		} else {
 			wrep_fatalf(w,
@@ -291,11 +292,11 @@ static int call(struct wrep_fetch *f, const struct rlog_status *status, int time
 	fd = rlog_dial(w->log, status->view.leader_id, status->leader_address, timeout_ms, errmsg);
 	if (fd < 0)
 		return fd;
-	pthread_mutex_lock(&w->lock);
+	pthread_mutex_lock(&w->repair->lock);
 	stop = wrep_closing(w);
 	if (!stop)
-		w->fetch_fd = fd;
-	pthread_mutex_unlock(&w->lock);
+		w->repair->fetch_fd = fd;
+	pthread_mutex_unlock(&w->repair->lock);
 	wrep_wire_init(&f->stream, fd, stopping, f);
 	if (!stop)
 		return 0;
@@ -305,9 +306,9 @@ static int call(struct wrep_fetch *f, const struct rlog_status *status, int time
 
 static void hang_up(struct wrep_fetch *f)
 {
-	pthread_mutex_lock(&f->w->lock);
-	f->w->fetch_fd = -1;
-	pthread_mutex_unlock(&f->w->lock);
+	pthread_mutex_lock(&f->w->repair->lock);
+	f->w->repair->fetch_fd = -1;
+	pthread_mutex_unlock(&f->w->repair->lock);
 	close(f->stream.fd);
 	wrep_wire_clear(&f->stream);
 }
@@ -374,9 +375,19 @@ static void retire(struct wrep_db *db)
 	wrep_db_remove(db);
 }
 
+static uint64_t shown_index(struct wrep *w)
+{
+	uint64_t index;
+
+	pthread_mutex_lock(&w->lock);
+	index = wrep_names_index(w);
+	pthread_mutex_unlock(&w->lock);
+	return index;
+}
+
 static void retire_all(struct wrep *w)
 {
-	const uint64_t names_index = w->names_index; /* only this thread changes it */
+	const uint64_t names_index = shown_index(w);
 	struct wrep_db **all;
 	size_t count;
 
@@ -430,13 +441,13 @@ static void run(struct wrep *w, struct wrep_work *work)
 	if (!wrep_phase_fetch(w))
 		return;
 	/* What raftlog's thread was at is done; now it sees that nothing may be delivered. */
-	pthread_mutex_lock(&w->delivery);
-	pthread_mutex_unlock(&w->delivery);
-	atomic_store(&w->compared_bytes, 0);
-	atomic_store(&w->fetched_bytes, 0);
-	atomic_store(&w->bytes_to_compare, 0);
-	atomic_store(&w->fetched_files, 0);
-	atomic_store(&w->files_to_fetch, 0);
+	pthread_mutex_lock(&w->delivery.lock);
+	pthread_mutex_unlock(&w->delivery.lock);
+	atomic_store(&w->transfer.compared_bytes, 0);
+	atomic_store(&w->transfer.fetched_bytes, 0);
+	atomic_store(&w->transfer.bytes_to_compare, 0);
+	atomic_store(&w->transfer.fetched_files, 0);
+	atomic_store(&w->transfer.files_to_fetch, 0);
 	wrep_snapshotter_void(w);
 	wrep_page_servers_stop(w);
 	retire_all(w);
@@ -451,10 +462,10 @@ static void run(struct wrep *w, struct wrep_work *work)
 		wrep_logf(w, 'I',
 			  "the snapshot transfer has finished; applying later entries "
 			  "compared_bytes=%llu fetched_bytes=%llu seconds=%.1f",
-			  (unsigned long long)atomic_load(&w->compared_bytes),
-			  (unsigned long long)atomic_load(&w->fetched_bytes),
+			  (unsigned long long)atomic_load(&w->transfer.compared_bytes),
+			  (unsigned long long)atomic_load(&w->transfer.fetched_bytes),
 			  (double)(wrep_now_ms() - begun_ms) / 1000);
-	atomic_fetch_add(&w->fetches, !rc);
+	atomic_fetch_add(&w->transfer.fetches, !rc);
 	wrep_phase_fetched(w, !rc);
 	if (!rc)
 		rlog_resume(w->log);
@@ -503,8 +514,8 @@ void wrep_fetch_wanted(struct wrep *w, const char *reason, struct wrep_db *db)
 	first = wrep_phase_can_be_unfit(w);
 	if (first && db && wrep_has_only_copy(w)) {
 		pthread_mutex_lock(&db->lock);
-		given_up = !db->damaged;
-		db->damaged = true;
+		given_up = !db->local.damaged;
+		db->local.damaged = true;
 		pthread_mutex_unlock(&db->lock);
 		first = false;
 	}
@@ -556,7 +567,7 @@ static void run_look(struct wrep *w, struct wrep_work *work)
 		rlog_buf_unref(image);
 		hang_up(&f);
 	}
-	atomic_store(&w->looks, false);
+	atomic_store(&w->repair->looks, false);
 	if (!rc)
 		wrep_fetch_wanted(w, "the leader's Raft log no longer holds the entries that this "
 				     "node lacks",
@@ -570,7 +581,7 @@ void wrep_fetch_offered(struct wrep *w, uint64_t leader)
 						      .release = wrep_work_free};
 	struct look *look;
 
-	if (!wrep_phase_can_be_unfit(w) || atomic_exchange(&w->looks, true))
+	if (!wrep_phase_can_be_unfit(w) || atomic_exchange(&w->repair->looks, true))
 		return;
 	look = wrep_work_make(sizeof *look, &look_ops);
 	look->leader = leader;
@@ -579,9 +590,29 @@ void wrep_fetch_offered(struct wrep *w, uint64_t leader)
 
 void wrep_fetch_stop(struct wrep *w)
 {
-	pthread_mutex_lock(&w->lock);
-	if (w->fetch_fd >= 0)
-		shutdown(w->fetch_fd, SHUT_RDWR);
-	pthread_mutex_unlock(&w->lock);
+	pthread_mutex_lock(&w->repair->lock);
+	if (w->repair->fetch_fd >= 0)
+		shutdown(w->repair->fetch_fd, SHUT_RDWR);
+	pthread_mutex_unlock(&w->repair->lock);
 	wrep_phase_wait_fetched(w);
+}
+
+int wrep_repair_new(struct wrep *w)
+{
+	w->repair = malloc(sizeof *w->repair);
+	if (!w->repair)
+		return -ENOMEM;
+	*w->repair = (struct wrep_repair){.fetch_fd = -1};
+	pthread_mutex_init(&w->repair->lock, NULL);
+	pthread_cond_init(&w->repair->peers_gone, NULL);
+	return 0;
+}
+
+void wrep_repair_free(struct wrep *w)
+{
+	if (!w->repair)
+		return;
+	pthread_cond_destroy(&w->repair->peers_gone);
+	pthread_mutex_destroy(&w->repair->lock);
+	free(w->repair);
 }

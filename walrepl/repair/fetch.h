@@ -16,4 +16,8 @@ void wrep_fetch_offered(struct wrep *w, uint64_t leader);
 void wrep_fetch_stop(struct wrep *w); /* the node is closing: ends it, and waits */
 bool wrep_fetch_marked(struct wrep *w);
 
+/* The state of this folder. 0 or -ENOMEM. */
+int wrep_repair_new(struct wrep *w);
+void wrep_repair_free(struct wrep *w);
+
 #endif

@@ -17,6 +17,7 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "bytes.h"
+#include "db/pin.h"
 #include "db/state_files.h"
 #include "pages/pagesum.h"
 #include "pages/sumfile.h"
@@ -158,7 +159,7 @@ static int receive_pages(struct wrep_fetch *f, struct file *file, const uint8_t 
 			      (uint64_t)(rlog_get32(pgnos + run * 4) - 1) * page_size);
 		run = i + 1;
 	}
-	atomic_fetch_add(&f->w->fetched_bytes, count * page_size);
+	atomic_fetch_add(&f->w->transfer.fetched_bytes, count * page_size);
 	return rc;
 }
 
@@ -216,9 +217,9 @@ static void log_progress(struct wrep_fetch *f, const struct wrep_manifest_db *d,
 	f->logged_ms = wrep_now_ms();
 	wrep_logf(f->w, 'I',
 		  "catching up database=%s page=%u of=%u files=%zu of_files=%zu fetched_bytes=%llu",
-		  d->name, pgno, d->page_count, atomic_load(&f->w->fetched_files),
-		  atomic_load(&f->w->files_to_fetch),
-		  (unsigned long long)atomic_load(&f->w->fetched_bytes));
+		  d->name, pgno, d->page_count, atomic_load(&f->w->transfer.fetched_files),
+		  atomic_load(&f->w->transfer.files_to_fetch),
+		  (unsigned long long)atomic_load(&f->w->transfer.fetched_bytes));
 }
 
 /* Reads up to `count` pages into f->pages. Returns how many of them are there. */
@@ -281,7 +282,7 @@ static int compare_pages(struct wrep_fetch *f, struct file *file, const struct t
 			if (++file->wanted == per_read)
 				rc = fetch_pages(f, file);
 		}
-		atomic_fetch_add(&f->w->compared_bytes, (uint64_t)n * d->page_size);
+		atomic_fetch_add(&f->w->transfer.compared_bytes, (uint64_t)n * d->page_size);
 		log_progress(f, d, theirs->first + at);
 	}
 	return rc;
@@ -478,7 +479,7 @@ static int fetch_group(struct wrep_fetch *f, struct wrep_manifest_db *dbs, size_
 
 int wrep_fetch_files(struct wrep_fetch *f, struct wrep_manifest_db *dbs, size_t count)
 {
-	const size_t affordable = (size_t)f->w->fd_limit / DESCRIPTORS_PER_FILE;
+	const size_t affordable = (size_t)wrep_descriptor_limit(f->w) / DESCRIPTORS_PER_FILE;
 	/* A leader that refuses hangs up, and unread questions could make its kernel discard the refusal. The refusal of the
 	 * first question matters (fetch.c), so that goes alone. */
 	size_t most = 0;
@@ -497,7 +498,7 @@ int wrep_fetch_files(struct wrep_fetch *f, struct wrep_manifest_db *dbs, size_t 
 			most = affordable < GROUP_FILES ? affordable : GROUP_FILES;
 		rc = n ? fetch_group(f, dbs + done, n) : fetch_alone(f, &dbs[done]);
 		done += n ? n : 1;
-		atomic_store(&f->w->fetched_files, done);
+		atomic_store(&f->w->transfer.fetched_files, done);
 	}
 	return rc;
 }

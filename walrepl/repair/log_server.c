@@ -52,7 +52,7 @@ static void wait_for(struct wrep *w, uint64_t entry, uint32_t ms)
 
 	for (uint32_t waited = 0; waited < ms && wrep_goes_on(w); waited += LOOK_MS) {
 		nanosleep(&look, NULL);
-		if (atomic_load(&w->delivered) >= entry)
+		if (atomic_load(&w->delivery.last) >= entry)
 			return;
 	}
 }

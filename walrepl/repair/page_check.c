@@ -27,6 +27,7 @@
 #include "pages/capture.h"
 #include "pages/pagesum.h"
 #include "pages/wal_content.h"
+#include "repair/inside.h"
 
 #define READS 3 /* of a page, before it counts as damaged */
 
@@ -35,8 +36,8 @@ enum verdict { SOUND, DIFFERS, UNREADABLE };
 /* Can nothing be said of the pages of `db` now? db->lock held. */
 static bool in_motion(const struct wrep_db *db)
 {
-	return db->life != WREP_LIVE || db->damaged || db->state.unverified ||
-	       db->local_version != db->state.version || db->overlay || db->pending ||
+	return db->life != WREP_LIVE || db->local.damaged || db->state.unverified ||
+	       db->local.version != db->state.version || db->overlay || db->pending ||
 	       !db->files[WREP_DB] || !db->state.sum.page_count;
 }
 
@@ -60,7 +61,7 @@ static bool page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t *page
 		wrep_file_unref(wrep_db_file(db, WREP_WAL));
 	if (!db->capture)
 		return false;
-	if (db->fenced)
+	if (wrep_db_is_fenced(db))
 		wrep_capture_forget(db->capture);
 	return wrep_wal_content_holds(db->capture, pgno, db->state.sum.hash[pgno - 1]);
 }
@@ -202,8 +203,8 @@ struct wrep_found wrep_pages_look(struct wrep_file *f, uint8_t *buf, size_t got,
 /* Does the database file itself hold the newest committed pages? db->lock held. */
 static bool file_is_newest(const struct wrep_db *db)
 {
-	return db->life == WREP_LIVE && !db->state.unverified && !db->half_applied &&
-	       db->local_version == db->state.version && !db->state.wal_mode &&
+	return db->life == WREP_LIVE && !db->state.unverified && !db->local.half_applied &&
+	       db->local.version == db->state.version && !db->state.wal_mode &&
 	       db->files[WREP_DB] && db->state.sum.page_count;
 }
 
@@ -225,8 +226,8 @@ static bool base_page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t 
 	verdict = own ? read_page(db, pgno, own, has_its_hash) : SOUND;
 	free(own);
 	if (verdict == DIFFERS) {
-		atomic_store(&db->w->noted_page, pgno);
-		atomic_store(&db->w->noted_id, db->id);
+		atomic_store(&db->w->repair->noted_page, pgno);
+		atomic_store(&db->w->repair->noted_id, db->id);
 		db->w->up->housekeeping_due(db->w);
 	}
 	return !page && verdict == SOUND;
@@ -251,11 +252,11 @@ bool wrep_base_is_sound(void *ctx, const uint8_t *bytes, size_t len, uint64_t of
 
 void wrep_noted_damage_repair(struct wrep *w)
 {
-	const uint64_t id = atomic_exchange(&w->noted_id, 0);
+	const uint64_t id = atomic_exchange(&w->repair->noted_id, 0);
 	struct wrep_db *db = id ? wrep_db_by_id(w, id) : NULL;
 
 	if (db)
-		wrep_page_damaged(db, atomic_load(&w->noted_page));
+		wrep_page_damaged(db, atomic_load(&w->repair->noted_page));
 	wrep_db_unref(db);
 }
 

@@ -33,6 +33,7 @@
 #include "guarded.h"
 #include "pages/capture.h"
 #include "pages/wal_content.h"
+#include "repair/inside.h"
 #include "repair/log_server.h"
 #include "repair/page_check.h"
 #include "repair/verify.h"
@@ -49,7 +50,7 @@
 
 struct wrep_page_server {
 	struct wrep *w;
-	struct wrep_page_server *next; /* in w->page_servers */
+	struct wrep_page_server *next; /* in w->repair->page_servers */
 	uint64_t from;
 	struct wrep_wire stream;
 	uint64_t delivered; /* when last looked at: have there been commits? */
@@ -259,7 +260,7 @@ static int read_pages(struct wrep_db *db, const struct wanted *wanted, uint8_t *
 	wal = rc ? NULL : wrep_db_file(db, WREP_WAL);
 	memset(offset, 0, sizeof offset);
 	if (wal) {
-		if (db->fenced && !db->pending)
+		if (wrep_db_is_fenced(db) && !db->pending)
 			wrep_capture_forget(db->capture);
 		rc = wrep_wal_content_find(db->capture, page_size, pgno, count, offset);
 	}
@@ -286,7 +287,7 @@ static int read_pages(struct wrep_db *db, const struct wanted *wanted, uint8_t *
 /* While applications commit, this may cost them only so much. */
 static void pause_for(struct wrep_page_server *o, size_t bytes)
 {
-	uint64_t delivered = atomic_load(&o->w->delivered);
+	uint64_t delivered = atomic_load(&o->w->delivery.last);
 	struct timespec t = {0};
 
 	o->unpaused_bytes += bytes;
@@ -342,8 +343,8 @@ static int send_end(struct wrep_page_server *o)
 {
 	/* Hashes and pages that were served are of this entry or earlier ones: the second, while none has been
 	 * delivered since the start. */
-	const uint64_t delivering = atomic_load(&o->w->delivering),
-		       delivered = atomic_load(&o->w->delivered);
+	const uint64_t delivering = atomic_load(&o->w->delivery.current),
+		       delivered = atomic_load(&o->w->delivery.last);
 	uint8_t index[8];
 
 	rlog_put64(index, delivering > delivered ? delivering : delivered);
@@ -355,12 +356,13 @@ static void log_end(struct wrep_page_server *o, int error)
 {
 	struct wrep *w = o->w;
 
-	if (rlog_allowance_take(&w->broken_lines, rlog_clock_ms(), LINES_A_MINUTE, RLOG_MINUTE_MS))
+	if (rlog_allowance_take(&w->repair->broken_lines, rlog_clock_ms(), LINES_A_MINUTE,
+				RLOG_MINUTE_MS))
 		wrep_logf(w, 'W',
 			  "a snapshot transfer to a peer was interrupted node=%08llx "
 			  "error=\"%s\" held_back=%u",
 			  (unsigned long long)o->from, strerror(-error),
-			  rlog_allowance_held_back(&w->broken_lines));
+			  rlog_allowance_held_back(&w->repair->broken_lines));
 }
 
 static void *offer_main(void *arg)
@@ -405,14 +407,14 @@ static void *offer_main(void *arg)
 	if (o->holds)
 		wrep_snapshotter_unhold(w);
 	wrep_wire_clear(&o->stream);
-	pthread_mutex_lock(&w->lock);
-	for (p = &w->page_servers; *p != o; p = &(*p)->next)
+	pthread_mutex_lock(&w->repair->lock);
+	for (p = &w->repair->page_servers; *p != o; p = &(*p)->next)
 		;
 	*p = o->next;
 	close(o->stream.fd); /* not before: wrep_page_servers_stop() uses those in the list */
-	w->page_server_count--;
-	pthread_cond_broadcast(&w->peers_gone);
-	pthread_mutex_unlock(&w->lock);
+	w->repair->page_server_count--;
+	pthread_cond_broadcast(&w->repair->peers_gone);
+	pthread_mutex_unlock(&w->repair->lock);
 	free(o->answer);
 	free(o);
 	return NULL;
@@ -432,21 +434,21 @@ void wrep_page_server_start(struct wrep *w, int fd, uint64_t from_id)
 		o->stream.most = WREP_STREAM_ASKED_MAX;
 	}
 	if (o && o->answer) {
-		pthread_mutex_lock(&w->lock);
-		go = wrep_goes_on(w) && wrep_opened(w) && w->page_server_count < OFFERS_MAX;
+		pthread_mutex_lock(&w->repair->lock);
+		go = wrep_goes_on(w) && wrep_opened(w) && w->repair->page_server_count < OFFERS_MAX;
 		if (go) {
-			w->page_server_count++;
-			o->next = w->page_servers;
-			w->page_servers = o;
+			w->repair->page_server_count++;
+			o->next = w->repair->page_servers;
+			w->repair->page_servers = o;
 			go = pthread_create(&thread, NULL, offer_main, o) == 0;
 			if (go) {
 				pthread_detach(thread);
 			} else {
-				w->page_servers = o->next;
-				w->page_server_count--;
+				w->repair->page_servers = o->next;
+				w->repair->page_server_count--;
 			}
 		}
-		pthread_mutex_unlock(&w->lock);
+		pthread_mutex_unlock(&w->repair->lock);
 	}
 	if (go)
 		return;
@@ -458,10 +460,10 @@ void wrep_page_server_start(struct wrep *w, int fd, uint64_t from_id)
 
 void wrep_page_servers_stop(struct wrep *w)
 {
-	pthread_mutex_lock(&w->lock);
-	for (struct wrep_page_server *o = w->page_servers; o; o = o->next)
+	pthread_mutex_lock(&w->repair->lock);
+	for (struct wrep_page_server *o = w->repair->page_servers; o; o = o->next)
 		shutdown(o->stream.fd, SHUT_RDWR);
-	while (w->page_server_count)
-		pthread_cond_wait(&w->peers_gone, &w->lock);
-	pthread_mutex_unlock(&w->lock);
+	while (w->repair->page_server_count)
+		pthread_cond_wait(&w->repair->peers_gone, &w->repair->lock);
+	pthread_mutex_unlock(&w->repair->lock);
 }

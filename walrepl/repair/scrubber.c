@@ -11,6 +11,7 @@
 #include "db/files.h"
 #include "db/pin.h"
 #include "db/table.h"
+#include "repair/inside.h"
 #include "repair/page_check.h"
 
 #define SCRUB_RATE (8u << 20) /* bytes a second, default of wrep_config.scrub_rate */
@@ -139,13 +140,13 @@ int wrep_scrub_start(struct wrep *w)
 		free(s);
 		return rc;
 	}
-	w->scrub = s;
+	w->repair->scrub = s;
 	return 0;
 }
 
 void wrep_scrub_stop(struct wrep *w)
 {
-	struct wrep_scrub *s = w->scrub;
+	struct wrep_scrub *s = w->repair->scrub;
 
 	if (!s)
 		return;
@@ -157,5 +158,5 @@ void wrep_scrub_stop(struct wrep *w)
 	pthread_cond_destroy(&s->wake);
 	pthread_mutex_destroy(&s->lock);
 	free(s);
-	w->scrub = NULL;
+	w->repair->scrub = NULL;
 }

@@ -46,7 +46,7 @@ static struct wrep_found read_pages(struct wrep_db *db, uint8_t *chunk, struct w
 		usleep(AGAIN_US);
 	}
 	pthread_mutex_lock(&db->lock);
-	v->damaged = found.damaged || found.missing || db->damaged;
+	v->damaged = found.damaged || found.missing || db->local.damaged;
 	v->page = end || v->damaged || !page_size || db->state.sum.page_size != page_size
 			  ? 0
 			  : (uint32_t)(off / page_size + 1);

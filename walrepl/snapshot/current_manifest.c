@@ -278,17 +278,17 @@ static int list_names(struct wrep *w, struct wrep_manifest *m, struct named **li
 	int rc;
 
 	pthread_mutex_lock(&w->lock);
-	if (w->names_index > m->names_index)
-		m->names_index = w->names_index;
-	*list = malloc((w->by_name.count + 1) * sizeof **list);
+	if (wrep_names_index(w) > m->names_index)
+		m->names_index = wrep_names_index(w);
+	*list = malloc((wrep_db_shown_count(w) + 1) * sizeof **list);
 	rc = *list ? 0 : -ENOMEM;
 	for (uint32_t at = 0; !rc && (db = wrep_db_next_shown(w, &at));) {
 		is_sorted = is_sorted && (!n || (*list)[n - 1].id < db->id);
 		(*list)[n++] = (struct named){db->id, wrep_db_ref(db), db->name};
 		if (db->link)
 			rc = wrep_manifest_add_link(m, db->id, db->link, strlen(db->link));
-		if (!rc && db->xattrs)
-			rc = wrep_manifest_add_xattrs(m, db->id, db->xattrs);
+		if (!rc && db->listing.xattrs)
+			rc = wrep_manifest_add_xattrs(m, db->id, db->listing.xattrs);
 	}
 	if (!rc)
 		rc = wrep_dirs_note(w, m);

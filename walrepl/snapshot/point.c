@@ -61,9 +61,9 @@ struct point {
 static void note_versions(const struct point *p, struct wrep_db *db, struct wrep_manifest_db *d)
 	REQUIRES(db->lock)
 {
-	d->version = db->local_version;
-	d->index = db->local_index;
-	d->wal_mode = db->local_wal_mode;
+	d->version = db->local.version;
+	d->index = db->local.index;
+	d->wal_mode = db->local.wal_mode;
 	d->backlog = wrep_backlog_needed(db);
 	if (d->backlog) {
 		d->version = db->extra->backlog->version;
@@ -76,7 +76,7 @@ static void note_versions(const struct point *p, struct wrep_db *db, struct wrep
 	d->plain = db->state.plain;
 	d->tail = db->state.tail;
 	d->without_sumfile = p->may_omit_sumfiles && d->page_count == 1;
-	db->touched = db->synced_early = false;
+	db->sync.noted = WREP_NOTED_CURRENT;
 }
 
 /* Holds the -wal if the database file lacks some of its frames; otherwise the -wal needs no sync. */
@@ -88,7 +88,7 @@ static void note_wal(struct wrep_db *db, struct wrep_manifest_db *d, struct wrep
 
 	if (s->files[1]) {
 		/* Behind the fence the daemon's SQLite writes it. */
-		if (db->fenced && !db->pending)
+		if (wrep_db_is_fenced(db) && !db->pending)
 			wrep_capture_forget(db->capture);
 		if (wrep_wal_content_position(db->capture, &at) < 0)
 			at.frame_count = 0;
@@ -120,12 +120,12 @@ static int note(const struct point *p, struct wrep_db *db, struct wrep_manifest_
 	}
 	if (!db->files[WREP_DB])
 		return -EAGAIN;
-	if (db->synced_early && !db->touched) {
+	if (db->sync.noted == WREP_NOTED_SYNCED) {
 		note_versions(p, db, d);
 		return 0;
 	}
 	rc = wrep_db_pin(db, true);
-	if (rc && !(rc == -ENOENT && db->damaged))
+	if (rc && !(rc == -ENOENT && db->local.damaged))
 		return rc;
 	note_versions(p, db, d);
 	if (d->backlog)
@@ -134,7 +134,7 @@ static int note(const struct point *p, struct wrep_db *db, struct wrep_manifest_
 		return 0; /* its file is gone, and no other node has a copy */
 	wrep_synced_take(db, s, true);
 	note_wal(db, d, s);
-	db->unsynced = false;
+	db->sync.unsynced = false;
 	return 0;
 }
 
@@ -146,7 +146,7 @@ static void stop_before_parts(struct point *p, struct wrep_db *db) REQUIRES(db->
 	if (!first || first > p->index)
 		return;
 	p->index = first - 1;
-	p->limit->db_id = db->unapplied ? 0 : db->id;
+	p->limit->db_id = db->local.unapplied ? 0 : db->id;
 	p->limit->first_index = first;
 }
 
@@ -163,7 +163,7 @@ static int fill_in(struct point *p, size_t i, struct wrep_synced *s)
 	wrep_long_wal_watch(db);
 	with_manifest = wrep_wal_lock(db);
 	stop_before_parts(p, db);
-	if (old && !db->touched && !db->synced_early) {
+	if (old && db->sync.noted == WREP_NOTED_CURRENT) {
 		*d = *old;
 		d->name = name;
 	} else if (wrep_array_reserve(&p->changed, &p->changed_capacity, p->changed_count + 1,
@@ -264,7 +264,7 @@ static void drop_released_frames(struct point *p)
 		if (!p->m.dbs[i].wal_frames)
 			continue;
 		pthread_mutex_lock(&db->lock);
-		if (db->wal_hold != WREP_WAL_HELD)
+		if (db->sync.wal_hold != WREP_WAL_HELD)
 			p->m.dbs[i].wal_frames = 0;
 		pthread_mutex_unlock(&db->lock);
 	}
@@ -292,7 +292,7 @@ static int publish(struct point *p)
 static void touch(struct wrep_db *db)
 {
 	pthread_mutex_lock(&db->lock);
-	db->touched = true;
+	wrep_db_touch(db);
 	pthread_mutex_unlock(&db->lock);
 }
 

@@ -184,7 +184,7 @@ static int complete(struct wrep_db *db, const struct wrep_manifest_db *d, int fd
 	int rc = 0;
 
 	release_reserved(fd);
-	db->unsynced = d->wal_frames || d->backlog;
+	db->sync.unsynced = d->wal_frames || d->backlog;
 	if (d->wal_frames)
 		rc = take_frames(db->w, d, fd);
 	if (!rc && d->backlog)
@@ -195,7 +195,7 @@ static int complete(struct wrep_db *db, const struct wrep_manifest_db *d, int fd
 		  "the -wal, or the backlog, does not match the last snapshot database=%s "
 		  "frames=%u transactions=%u",
 		  d->name, d->wal_frames, d->backlog);
-	db->lost = true;
+	db->local.lost = true;
 	return 0;
 }
 
@@ -241,13 +241,13 @@ static int restore_database(struct wrep *w, const struct wrep_manifest_db *d, ui
 	if (rc)
 		return rc;
 	wrep_db_shows(db, d->version, d->index, d->wal_mode);
-	db->wal_moved_aside = d->wal_frames;
-	db->touched = d->wal_frames || d->backlog;
+	db->sync.wal_moved_aside = d->wal_frames;
+	db->sync.noted = d->wal_frames || d->backlog ? WREP_NOTED_CHANGED : WREP_NOTED_CURRENT;
 	fd = d->gone ? -1 : openat(w->config.data_fd, d->name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
 	if (fd < 0 && (d->gone || errno == ENOENT)) {
 		/* Removed by an entry that comes yet, or by somebody: then it is fetched. What stands in
 		 * for it has no name: the next start must not find it. */
-		db->lost = true;
+		db->local.lost = true;
 		fd = openat(w->config.data_fd, ".", O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
 	}
 	if (fd < 0)
@@ -257,7 +257,7 @@ static int restore_database(struct wrep *w, const struct wrep_manifest_db *d, ui
 		close(fd);
 		return rc;
 	}
-	if (!db->lost)
+	if (!db->local.lost)
 		rc = complete(db, d, fd);
 	wrep_db_close_unpinned(db);
 	return rc;
@@ -344,7 +344,7 @@ static bool is_known(void *arg, uint64_t id)
 static bool has_wal_aside(void *arg, uint64_t id)
 {
 	struct wrep_db *db = wrep_db_by_id(arg, id);
-	bool has = db && db->wal_moved_aside;
+	bool has = db && db->sync.wal_moved_aside;
 
 	wrep_db_unref(db);
 	return has;
@@ -396,14 +396,14 @@ int wrep_restore(struct wrep *w, const struct wrep_manifest *m, uint64_t last_in
 		rc = wrep_xattrs_restore(w, m);
 	pthread_mutex_lock(&w->lock);
 	wrep_names_as_of(w, m->names_index);
-	w->verify_from = m->redo_until;
+	w->restart.verify_from = m->redo_until;
 	pthread_mutex_unlock(&w->lock);
 	return rc ? rc : wrep_restore_nothing(w);
 }
 
 bool wrep_verify(struct wrep_db *db)
 {
-	if (db->lost && db->state.unverified)
+	if (db->local.lost && db->state.unverified)
 		return false;
 	return wrep_version_verify(&db->state);
 }

@@ -68,7 +68,7 @@ static int sync_notes(struct wrep *w)
 
 void wrep_retired_note_log(struct wrep *w, uint64_t names_index)
 {
-	struct rlog_reading r = {.until = w->made_until, .entry = note_created, .ctx = w};
+	struct rlog_reading r = {.until = w->restart.made_until, .entry = note_created, .ctx = w};
 	struct rlog_status status;
 	int rc = 0;
 

@@ -217,7 +217,7 @@ static bool point_due(struct wrep *w)
 /* Raft's own entries count, too: where the log is full there may be no other since the last point. 0: nothing yet. */
 static uint64_t last_delivered(struct wrep *w)
 {
-	const uint64_t own = atomic_load(&w->delivered);
+	const uint64_t own = atomic_load(&w->delivery.last);
 	struct rlog_status status;
 
 	rlog_status(w->log, &status);
@@ -236,7 +236,7 @@ static bool still_held(struct wrep_snapshotter *k)
 		return false;
 	pthread_mutex_lock(&db->lock);
 	/* (One that is complete by now may wait for a reader for long: the next points see to it that it is recorded.) */
-	held = db->life == WREP_LIVE && !db->unapplied &&
+	held = db->life == WREP_LIVE && !db->local.unapplied &&
 	       wrep_parts_first_index(db) == k->held_from;
 	pthread_mutex_unlock(&db->lock);
 	wrep_db_unref(db);
@@ -285,7 +285,7 @@ static void run_barrier(struct wrep *w, struct wrep_work *work)
 		bool wal;
 
 		pthread_mutex_lock(&db->lock);
-		wal = db->fenced && db->local_wal_mode && db->life == WREP_LIVE &&
+		wal = wrep_db_is_fenced(db) && db->local.wal_mode && db->life == WREP_LIVE &&
 		      !wrep_db_lags(db);
 		pthread_mutex_unlock(&db->lock);
 		if (wal && db->conn && wrep_conn_fence_closed(db->conn))
@@ -456,7 +456,7 @@ void wrep_snapshotter_wake(struct wrep *w)
 void wrep_snapshotter_delivered(struct wrep *w, size_t bytes)
 {
 	uint64_t step = wrep_log_bytes(w) / LOG_LOOKS + 1;
-	uint64_t before = atomic_fetch_add(&w->delivered_bytes, bytes);
+	uint64_t before = atomic_fetch_add(&w->delivery.bytes, bytes);
 
 	if ((before + bytes) / step != before / step)
 		wrep_snapshotter_wake(w);

@@ -22,20 +22,20 @@
 
 static void wait_reset(struct wrep_db *db)
 {
-	while (db->wal_hold == WREP_WAL_RESETTING)
+	while (db->sync.wal_hold == WREP_WAL_RESETTING)
 		pthread_cond_wait(&wrep_db_extra(db)->wal_free, &db->lock);
 }
 
 void wrep_wal_hold(struct wrep_db *db)
 {
-	assert(db->wal_hold != WREP_WAL_RESETTING);
-	db->wal_hold = WREP_WAL_HELD;
+	assert(db->sync.wal_hold != WREP_WAL_RESETTING);
+	db->sync.wal_hold = WREP_WAL_HELD;
 }
 
 void wrep_wal_unhold(struct wrep_db *db)
 {
-	if (db->wal_hold == WREP_WAL_HELD)
-		db->wal_hold = WREP_WAL_FREE;
+	if (db->sync.wal_hold == WREP_WAL_HELD)
+		db->sync.wal_hold = WREP_WAL_FREE;
 }
 
 bool wrep_wal_begin_reset(struct wrep_db *db)
@@ -44,9 +44,9 @@ bool wrep_wal_begin_reset(struct wrep_db *db)
 
 	pthread_mutex_lock(&db->lock);
 	/* wrep_wal_release() ends no hold on a database that the log has removed. */
-	can = db->wal_hold != WREP_WAL_HELD || db->life != WREP_LIVE;
+	can = db->sync.wal_hold != WREP_WAL_HELD || db->life != WREP_LIVE;
 	if (can)
-		db->wal_hold = WREP_WAL_RESETTING;
+		db->sync.wal_hold = WREP_WAL_RESETTING;
 	pthread_mutex_unlock(&db->lock);
 	return can;
 }
@@ -54,8 +54,8 @@ bool wrep_wal_begin_reset(struct wrep_db *db)
 void wrep_wal_end_reset(struct wrep_db *db)
 {
 	pthread_mutex_lock(&db->lock);
-	if (db->wal_hold == WREP_WAL_RESETTING)
-		db->wal_hold = WREP_WAL_FREE;
+	if (db->sync.wal_hold == WREP_WAL_RESETTING)
+		db->sync.wal_hold = WREP_WAL_FREE;
 	pthread_cond_broadcast(&wrep_db_extra(db)->wal_free);
 	pthread_mutex_unlock(&db->lock);
 }
@@ -64,7 +64,7 @@ bool wrep_wal_lock(struct wrep_db *db) UNCHECKED
 {
 	pthread_mutex_lock(&db->lock);
 	wait_reset(db);
-	if (db->wal_hold != WREP_WAL_HELD)
+	if (db->sync.wal_hold != WREP_WAL_HELD)
 		return false;
 	pthread_mutex_unlock(&db->lock);
 	wrep_current_manifest_lock(db->w);
@@ -84,11 +84,11 @@ void wrep_wal_hold_end(struct wrep_db *db) UNCHECKED
 {
 	const bool with_manifest = wrep_wal_lock(db);
 	const struct wrep_manifest_db *d = wrep_current_manifest_find(db->w, db->id);
-	const bool aside = db->wal_moved_aside;
+	const bool aside = db->sync.wal_moved_aside;
 
 	if (!d || !d->wal_frames)
 		wrep_wal_unhold(db);
-	db->wal_moved_aside = false;
+	db->sync.wal_moved_aside = false;
 	wrep_wal_unlock(db, with_manifest);
 	if (aside)
 		wrep_wal_aside_remove(db->w, db->id);
@@ -104,7 +104,7 @@ int wrep_wal_release(struct wrep_db *db)
 
 	wrep_current_manifest_lock(w);
 	pthread_mutex_lock(&db->lock);
-	held = db->wal_hold == WREP_WAL_HELD && db->life == WREP_LIVE;
+	held = db->sync.wal_hold == WREP_WAL_HELD && db->life == WREP_LIVE;
 	rc = wrep_current_manifest_is_closed(w) ? -EBUSY : 0;
 	if (held && !rc && db->files[WREP_DB])
 		rc = wrep_db_pin(db, true);
@@ -112,7 +112,7 @@ int wrep_wal_release(struct wrep_db *db)
 	    db->files[WREP_DB]) /* else it is being renamed, and this is done there */
 		wrep_synced_take(db, &s, false);
 	if (s.files[0] && db->capture) {
-		if (db->fenced && !db->pending)
+		if (wrep_db_is_fenced(db) && !db->pending)
 			wrep_capture_forget(db->capture);
 		copied = wrep_wal_content_copied(db->capture, s.files[0]->fd, &db->state.sum);
 	}

@@ -34,7 +34,8 @@ void wrep_txn_lose(struct wrep_db *db)
 
 	LIST_FOREACH(writer, &db->txn.writers, writers)
 		writer->lost = true;
-	db->loss_bars_rename |= db->txn.kind == WREP_TXN_PLAIN && !LIST_EMPTY(&db->txn.writers);
+	db->sender.loss_bars_rename |=
+		db->txn.kind == WREP_TXN_PLAIN && !LIST_EMPTY(&db->txn.writers);
 	/* (A living writer keeps the files open.) */
 	if (db->overlay && journal && journal->fd >= 0 && wrep_journal_fd_is_hot(journal->fd)) {
 		journal->lost = true;
@@ -51,7 +52,7 @@ static void note_told(struct wrep_db *db, const struct wrep_op *op)
 	struct wrep_handle *handle = op->handle;
 
 	if (handle && handle->process && handle->process == wrep_users_process_of(db, op->tid))
-		handle->lost = db->loss_bars_rename = false;
+		handle->lost = db->sender.loss_bars_rename = false;
 }
 
 bool wrep_txn_reports_loss(struct wrep_db *db, const struct wrep_file *f, struct wrep_op *op,
@@ -62,19 +63,19 @@ bool wrep_txn_reports_loss(struct wrep_db *db, const struct wrep_file *f, struct
 	if (db->files[WREP_DB] != f) /* a revoked handle reports it for good */
 		return lost;
 	if (lost && syncs)
-		op->handle->lost = db->loss_bars_rename = false;
+		op->handle->lost = db->sender.loss_bars_rename = false;
 	else if (lost)
 		note_told(db, op);
-	lost |= db->unreported_loss;
-	db->unreported_loss = false;
+	lost |= db->sender.unreported_loss;
+	db->sender.unreported_loss = false;
 	return lost;
 }
 
 bool wrep_txn_bars_rename(struct wrep_db *db)
 {
-	const bool bars = db->loss_bars_rename;
+	const bool bars = db->sender.loss_bars_rename;
 
-	db->loss_bars_rename = false;
+	db->sender.loss_bars_rename = false;
 	return bars;
 }
 
@@ -182,7 +183,7 @@ static void lose_plain(struct wrep_db *db, const struct abort_work *a) REQUIRES(
 
 	wrep_logf(db->w, 'W', "the last writes were not committed, and are rolled back name=%s",
 		  db->name);
-	db->unreported_loss |= !op && !wrep_txn_owner(db);
+	db->sender.unreported_loss |= !op && !wrep_txn_owner(db);
 	if (db->writing)
 		db->writing->kept = (struct wrep_kept_attr){0};
 	wrep_txn_lose(db);
@@ -244,7 +245,7 @@ static void discard(const struct abort_work *a)
 static void tell(struct abort_work *a, int result)
 {
 	pthread_mutex_lock(&a->db->lock);
-	a->db->aborts--;
+	a->db->sender.aborts--;
 	pthread_mutex_unlock(&a->db->lock);
 	if (a->commit)
 		wrep_commit_tell(a->commit, result);
@@ -260,7 +261,7 @@ static bool keep_for_holders(const struct abort_work *a)
 
 	pthread_mutex_lock(&db->lock);
 	is_removed = a->commit && a->commit->mode == WREP_COMMIT_PLAIN && db->life == WREP_REMOVED;
-	if (is_removed && db->removal_applied) { /* else the removal does it */
+	if (is_removed && db->names.removal_applied) { /* else the removal does it */
 		wrep_plain_let_go(db);
 		wrep_txn_drop(db, WREP_TXN_IDLE);
 		wrep_db_forget_files(db);
@@ -325,7 +326,7 @@ static struct abort_work *queue(struct wrep_db *db, int result) REQUIRES(db->loc
 
 	a->db = wrep_db_ref(db);
 	a->result = result;
-	db->aborts++;
+	db->sender.aborts++;
 	wrep_work_is_about(&a->work, db->id);
 	wrep_txn_push_later(db, &a->work);
 	return a;
@@ -333,7 +334,7 @@ static struct abort_work *queue(struct wrep_db *db, int result) REQUIRES(db->loc
 
 int wrep_txn_abort(struct wrep_db *db, enum wrep_abort how, struct wrep_op *op, int result)
 {
-	const bool is_queued = db->txn.state == WREP_TXN_ABORTING && db->aborts;
+	const bool is_queued = db->txn.state == WREP_TXN_ABORTING && db->sender.aborts;
 
 	wrep_txn_enter(db, WREP_TXN_ABORTING);
 	db->txn.revokes |= how == WREP_ABORT_REVOKING;
@@ -377,7 +378,7 @@ void wrep_txn_release(struct wrep_db *db, struct wrep_handle *handle)
 	wrep_txn_leave(db, handle);
 	if (handle && handle->lost) {
 		wrep_lost_forget(db->w, handle);
-		db->loss_bars_rename = false;
+		db->sender.loss_bars_rename = false;
 	}
 	if (!ends || t->state == WREP_TXN_COMMITTING)
 		return;
@@ -410,7 +411,7 @@ static void run_unmounted(struct wrep *w, struct wrep_work *work)
 		bool is_journaled;
 
 		pthread_mutex_lock(&db->lock);
-		is_journaled = db->txn.kind == WREP_TXN_JOURNALED && !db->half_applied;
+		is_journaled = db->txn.kind == WREP_TXN_JOURNALED && !db->local.half_applied;
 		pthread_mutex_unlock(&db->lock);
 		if (is_journaled && wrep_db_revoke_writer(db))
 			wrep_logf(w, 'W',
@@ -431,7 +432,7 @@ void wrep_txns_abort_unmounted(struct wrep *w)
 {
 	struct wrep_work *work;
 
-	if (!atomic_load(&w->unmounted) || wrep_queue_holds(w->queue, unmounted_ops.name))
+	if (!atomic_load(&w->standing.unmounted) || wrep_queue_holds(w->queue, unmounted_ops.name))
 		return;
 	work = wrep_work_make(sizeof *work, &unmounted_ops);
 	wrep_work_is_sweep(work);
@@ -440,6 +441,6 @@ void wrep_txns_abort_unmounted(struct wrep *w)
 
 void wrep_unmounted(struct wrep *w)
 {
-	atomic_store(&w->unmounted, true);
+	atomic_store(&w->standing.unmounted, true);
 	wrep_txns_abort_unmounted(w);
 }

@@ -59,6 +59,7 @@
 #include "record/entry.h"
 #include "sqlite/file_format.h"
 #include "txn/commit_entries.h"
+#include "txn/inside.h"
 #include "txn/sender.h"
 #include "txn/shape.h"
 #include "txn/streaming.h"
@@ -164,7 +165,6 @@ void wrep_commit_detach(struct wrep_db *db)
 		wrep_txn_enter(db,
 			       wrep_txn_lacks_journal(db) ? WREP_TXN_ABORTING : WREP_TXN_WRITING);
 	db->pending = NULL;
-	db->commit_source = NULL;
 }
 
 /* The transaction ended without effect; tell_refused() is to follow. db->lock held. */
@@ -263,7 +263,7 @@ bool wrep_commit_send_again(struct wrep_commit *c)
 static unsigned window(struct wrep *w, struct wrep_outgoing *out)
 {
 	/* Off by one while a part is being delivered. */
-	const uint64_t others = atomic_load(&w->delivered) - (out->next_part - out->in_flight);
+	const uint64_t others = atomic_load(&w->delivery.last) - (out->next_part - out->in_flight);
 
 	if (others > out->others_index + 1) {
 		if (out->others_index)
@@ -360,20 +360,28 @@ static const struct wrep_source source = {
 
 void wrep_commit_log_refused(struct wrep_db *db, enum wrep_commit_refusal refusal)
 {
-	uint64_t now = wrep_now_ms(), last = atomic_load(&db->extra->refusal_logged_ms);
+	const uint64_t now = wrep_now_ms(), last = db->extra->refusal_logged_ms;
 	const char *why = "the database has changed since it began";
 
+	if (last && now - last < REFUSED_LOG_MS)
+		return;
+	wrep_db_extra(db)->refusal_logged_ms = now;
 	if (refusal == WREP_REFUSED_NO_LEADER)
 		why = wrep_delegating(db->w) && wrep_writers_may_go_on(db->w)
 			      ? "this node lacks the write delegation, or no leader took the commit"
 			      : wrep_why_no_writes(db->w);
-	if ((!last || now - last >= REFUSED_LOG_MS) &&
-	    atomic_compare_exchange_strong(&wrep_db_extra(db)->refusal_logged_ms, &last, now))
-		wrep_logf(
-			db->w, 'W',
-			"commit refused, and certain not to happen: %s; the application got an error, and "
-			"may try again database=%s",
-			why, db->name);
+	wrep_logf(
+		db->w, 'W',
+		"commit refused, and certain not to happen: %s; the application got an error, and "
+		"may try again database=%s",
+		why, db->name);
+}
+
+void wrep_commit_report_refused(struct wrep_db *db, enum wrep_commit_refusal refusal)
+{
+	pthread_mutex_lock(&db->lock);
+	wrep_commit_log_refused(db, refusal);
+	pthread_mutex_unlock(&db->lock);
 }
 
 /* raftlog: the COMMIT is refused, or unknown. */
@@ -394,7 +402,7 @@ static void commit_done(struct rlog_request *req, enum rlog_outcome outcome)
 			"files; upgrade it, or end a hold with 'dqlitefs upgrade finalize' name=%s",
 			db->name);
 	else if (wrep_commit_error(req, outcome) == -EIO)
-		wrep_commit_log_refused(db, WREP_REFUSED_NO_LEADER);
+		wrep_commit_report_refused(db, WREP_REFUSED_NO_LEADER);
 	pthread_mutex_lock(&db->lock);
 	if (outcome == RLOG_REFUSED)
 		wrep_outgoing_forget(db, c->out);
@@ -436,8 +444,8 @@ static void take_streamed(struct wrep_db *db, struct wrep_commit *c)
 /* Has this node just committed to another file? db->lock held. */
 static bool others_are_busy(const struct wrep_db *db)
 {
-	return atomic_load(&db->w->delivered) > db->state.index + WINDOW_PARTS &&
-	       wrep_now_ms() - atomic_load(&db->w->wrote_ms) < RECENT_MS;
+	return atomic_load(&db->w->delivery.last) > db->state.index + WINDOW_PARTS &&
+	       wrep_now_ms() - atomic_load(&db->w->txns->wrote_ms) < RECENT_MS;
 }
 
 /* Fill in what depends on the replicated state, and make it the undecided transaction. db->lock held. 0:
@@ -445,8 +453,8 @@ static bool others_are_busy(const struct wrep_db *db)
 static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 {
 	/* (Who has an ordinary file open keeps it when it is renamed.) */
-	if (db->life != WREP_LIVE || (db->renames_pending && !wrep_db_keeps_users(db)) ||
-	    db->local_version != db->state.version) {
+	if (db->life != WREP_LIVE || (db->names.renames_pending && !wrep_db_keeps_users(db)) ||
+	    db->local.version != db->state.version) {
 		wrep_commit_log_refused(db, WREP_REFUSED_TOO_LATE);
 		return -EIO; /* built on a state that is no longer the database's */
 	}
@@ -467,10 +475,9 @@ static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 	if (c->mode != WREP_COMMIT_WAL)
 		wrep_txn_enter(db, WREP_TXN_COMMITTING);
 	db->pending = c;
-	db->commit_source = &source;
 	c->request.urgent = wrep_gate_announce(db);
-	atomic_store(&db->w->wrote_ms, wrep_now_ms());
-	if (db->outlasts_pause && db->w->config.host.latecomer)
+	atomic_store(&db->w->txns->wrote_ms, wrep_now_ms());
+	if (db->apply.outlasts_pause && db->w->config.host.latecomer)
 		db->w->config.host.latecomer(db->w->config.host_ctx);
 	return 0;
 }
@@ -521,7 +528,7 @@ int wrep_commit_error_of_rest(struct wrep_db *db, uint64_t off)
 /* Would the commit lead to what is committed? db->lock held. */
 static bool changes_nothing(const struct wrep_db *db, const struct wrep_commit *c)
 {
-	return db->local_version == db->state.version && !c->change_count &&
+	return db->local.version == db->state.version && !c->change_count &&
 	       c->page_count == db->state.sum.page_count &&
 	       (c->page_size == db->state.sum.page_size || !c->page_count);
 }
@@ -531,7 +538,7 @@ static bool changes_nothing(const struct wrep_db *db, const struct wrep_commit *
  * db->lock held. */
 static bool is_older(struct wrep_db *db)
 {
-	return db->local_version != db->state.version && wrep_overlay_restores(db);
+	return db->local.version != db->state.version && wrep_overlay_restores(db);
 }
 
 /* The overlay may hold what is committed already. Has a transaction committed all the same, on which its application relies

@@ -53,12 +53,14 @@ void wrep_commit_dismiss(struct wrep_commit *c, bool refused);
 /* `db` has no undecided transaction any more. db->lock held. */
 void wrep_commit_detach(struct wrep_db *db) REQUIRES(db->lock);
 
-/* A commit was refused for certain: a line says why, now and then. [any thread, any lock] */
+/* A commit was refused for certain: a line says why, now and then. */
 enum wrep_commit_refusal {
 	WREP_REFUSED_NO_LEADER, /* this node may not write, or no leader took the entry */
 	WREP_REFUSED_TOO_LATE,	/* the database has changed since the transaction began */
 };
 void wrep_commit_log_refused(struct wrep_db *db, enum wrep_commit_refusal refusal);
+/* The same, with no lock held. */
+void wrep_commit_report_refused(struct wrep_db *db, enum wrep_commit_refusal refusal);
 
 /* A transaction is larger than it may be: a line that says so. Returns -ENOSPC. */
 int wrep_refuse_large(struct wrep_db *db);

@@ -107,7 +107,7 @@ bool wrep_exclusive_is_blind(const struct wrep_db *db)
 
 bool wrep_exclusive_must_wait(const struct wrep_db *db)
 {
-	return !db->syncs && wrep_exclusive_is_blind(db);
+	return !db->sender.syncs && wrep_exclusive_is_blind(db);
 }
 
 /* An op that is to wait until lock calls are told. */
@@ -175,7 +175,7 @@ void wrep_exclusive_begin(struct wrep_db *db)
 	e->retaken = e->called = e->logged = false;
 	e->since_ms = now;
 	e->look_at_ms = now + (tracing == TRACING_ON ? LOOK_LAST_MS
-			       : db->syncs	     ? SYNC_GRACE_MS
+			       : db->sender.syncs    ? SYNC_GRACE_MS
 						     : LOOK_FIRST_MS);
 	/* Where lock calls are told, the thread is to wait for these instead. */
 	wake_before(x, tracing == TRACING_ON ? now : e->look_at_ms);

@@ -60,7 +60,7 @@ static void attr_done(struct wrep_op *op, int result)
 
 	if (result) {
 		pthread_mutex_lock(&db->lock);
-		db->unreported_loss = true;
+		db->sender.unreported_loss = true;
 		pthread_mutex_unlock(&db->lock);
 	}
 	wrep_db_unref(db);
@@ -76,7 +76,7 @@ void wrep_kept_attr_submit(struct wrep_db *db)
 	if (db->writing && db->writing->kept.is_due) {
 		attr = db->writing->kept.attr;
 		a = calloc(1, sizeof *a);
-		db->unreported_loss |= !a;
+		db->sender.unreported_loss |= !a;
 		db->writing->kept.is_due = false;
 	}
 	pthread_mutex_unlock(&db->lock);

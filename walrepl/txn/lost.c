@@ -9,6 +9,7 @@
 #include "db/users.h"
 #include "sqlite/journal_format.h"
 #include "sqlite/names.h"
+#include "txn/inside.h"
 
 #define LINES_A_MINUTE 6
 
@@ -36,16 +37,16 @@ void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal)
 	snprintf(lost->journal, sizeof lost->journal, "%s", journal->name);
 	if (!wrep_journal_super(journal->fd, lost->super))
 		lost->super[0] = '\0';
-	pthread_mutex_lock(&w->lost_lock);
-	lost->next = w->lost;
-	w->lost = lost;
-	pthread_mutex_unlock(&w->lost_lock);
+	pthread_mutex_lock(&w->txns->lost_lock);
+	lost->next = w->txns->lost;
+	w->txns->lost = lost;
+	pthread_mutex_unlock(&w->txns->lost_lock);
 }
 
 void wrep_lost_forget(struct wrep *w, const struct wrep_handle *handle)
 {
-	pthread_mutex_lock(&w->lost_lock);
-	for (struct wrep_lost **at = &w->lost, *lost; (lost = *at);) {
+	pthread_mutex_lock(&w->txns->lost_lock);
+	for (struct wrep_lost **at = &w->txns->lost, *lost; (lost = *at);) {
 		if (handle && lost->handle != handle) {
 			at = &lost->next;
 			continue;
@@ -53,20 +54,15 @@ void wrep_lost_forget(struct wrep *w, const struct wrep_handle *handle)
 		*at = lost->next;
 		free(lost);
 	}
-	pthread_mutex_unlock(&w->lost_lock);
-}
-
-void wrep_lost_free(struct wrep *w)
-{
-	wrep_lost_forget(w, NULL);
+	pthread_mutex_unlock(&w->txns->lost_lock);
 }
 
 static bool bars(struct wrep *w, const char *name, pid_t tid, bool removes)
 {
 	bool barred = false, logs = false;
 
-	pthread_mutex_lock(&w->lost_lock);
-	for (struct wrep_lost *lost = w->lost; lost && !barred; lost = lost->next) {
+	pthread_mutex_lock(&w->txns->lost_lock);
+	for (struct wrep_lost *lost = w->txns->lost; lost && !barred; lost = lost->next) {
 		if (strcmp(lost->journal, name) != 0 || !tid != !lost->tid)
 			continue;
 		if (!tid) {
@@ -81,7 +77,7 @@ static bool bars(struct wrep *w, const char *name, pid_t tid, bool removes)
 				lost->journal[0] = '\0';
 		}
 	}
-	pthread_mutex_unlock(&w->lost_lock);
+	pthread_mutex_unlock(&w->txns->lost_lock);
 	if (logs)
 		wrep_logf(
 			w, 'W',
@@ -106,13 +102,13 @@ bool wrep_lost_bars_super(struct wrep *w, const char *name)
 {
 	bool barred = false;
 
-	pthread_mutex_lock(&w->lost_lock);
-	for (struct wrep_lost *lost = w->lost; lost; lost = lost->next) {
+	pthread_mutex_lock(&w->txns->lost_lock);
+	for (struct wrep_lost *lost = w->txns->lost; lost; lost = lost->next) {
 		if (wrep_names_path_means(lost->super, name)) {
 			lost->super[0] = '\0';
 			barred = true;
 		}
 	}
-	pthread_mutex_unlock(&w->lost_lock);
+	pthread_mutex_unlock(&w->txns->lost_lock);
 	return barred;
 }

@@ -13,7 +13,7 @@
 
 /* Records the owner of the transaction, which has `journal` open or has just closed it. db->lock held. */
 void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal);
-/* The handle is closed. */
+/* The handle is closed. NULL: all are. */
 void wrep_lost_forget(struct wrep *w, const struct wrep_handle *handle);
 /* May the thread neither create nor open the -journal `name`? If it may, it has begun anew, and its record ends. */
 bool wrep_lost_bars_open(struct wrep *w, const char *name, pid_t tid);
@@ -21,7 +21,5 @@ bool wrep_lost_bars_open(struct wrep *w, const char *name, pid_t tid);
 bool wrep_lost_bars_removal(struct wrep *w, const char *name, pid_t tid);
 /* The same for a super-journal, whoever asks. */
 bool wrep_lost_bars_super(struct wrep *w, const char *name);
-/* Frees all records, when no other thread runs. */
-void wrep_lost_free(struct wrep *w);
 
 #endif

@@ -67,7 +67,7 @@ static void group_refused(struct rlog_request *req, enum rlog_outcome outcome)
 			  "got EIO databases=%u first=%s",
 			  g->count, g->members[0]->db->name);
 	else if (wrep_commit_error(req, outcome) == -EIO)
-		wrep_commit_log_refused(g->members[0]->db, WREP_REFUSED_NO_LEADER);
+		wrep_commit_report_refused(g->members[0]->db, WREP_REFUSED_NO_LEADER);
 	dismiss(g, outcome == RLOG_REFUSED, wrep_commit_error(req, outcome));
 }
 
@@ -158,7 +158,7 @@ static void go_on(struct wrep_multi_commit *g)
 	if (!rc)
 		rc = encode(g);
 	if (rc == -EIO)
-		wrep_commit_log_refused(g->members[0]->db, WREP_REFUSED_NO_LEADER);
+		wrep_commit_report_refused(g->members[0]->db, WREP_REFUSED_NO_LEADER);
 	if (rc) {
 		dismiss(g, true, rc);
 		return;
@@ -254,15 +254,15 @@ int wrep_multi_commits_note(struct wrep *w, struct wrep_manifest *m)
 {
 	int rc;
 
-	pthread_mutex_lock(&w->delivery);
-	rc = wrep_multi_list_note(&w->state->multi, atomic_load(&w->delivered), m);
-	pthread_mutex_unlock(&w->delivery);
+	pthread_mutex_lock(&w->delivery.lock);
+	rc = wrep_multi_list_note(&w->state->multi, atomic_load(&w->delivery.last), m);
+	pthread_mutex_unlock(&w->delivery.lock);
 	return rc;
 }
 
 void wrep_multi_commits_forget(struct wrep *w, uint64_t index)
 {
-	pthread_mutex_lock(&w->delivery);
+	pthread_mutex_lock(&w->delivery.lock);
 	wrep_multi_list_forget(&w->state->multi, index);
-	pthread_mutex_unlock(&w->delivery);
+	pthread_mutex_unlock(&w->delivery.lock);
 }

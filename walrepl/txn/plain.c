@@ -21,6 +21,7 @@
 #include "sqlite/first_bytes.h"
 #include "txn/abort.h"
 #include "txn/commit.h"
+#include "txn/inside.h"
 #include "txn/kept_attr.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
@@ -105,7 +106,7 @@ static bool awaits_piece(struct wrep_db *db) REQUIRES(db->lock)
  * taken back. In any other case its offset stands: it may be that of a write with RWF_NOAPPEND. */
 static uint64_t offset_of(const struct wrep_db *db, const struct wrep_write *w, uint64_t size)
 {
-	if (!w->op->appends || w->off == size || (!db->foreign_version && w->off < size))
+	if (!w->op->appends || w->off == size || (!db->local.foreign_version && w->off < size))
 		return w->off;
 	w->op->offset = size;
 	return size;
@@ -132,7 +133,7 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 		return 0;
 	if (db->writing && !db->writing->kept.is_due)
 		db->writing->kept.attr.valid = 0;
-	atomic_store(&db->w->plain_written, true);
+	atomic_store(&db->w->txns->plain_written, true);
 	return wrep_txn_begin(db, WREP_TXN_PLAIN);
 }
 
@@ -178,7 +179,7 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 		return write_removed(db, w);
 	if (db->files[WREP_DB] != f)
 		return -ESTALE;
-	if (!(w->op->appends && db->foreign_version) &&
+	if (!(w->op->appends && db->local.foreign_version) &&
 	    w->off + w->len > db->w->config.max_file_bytes)
 		return -EFBIG;
 	rc = admit(db, w);
@@ -258,7 +259,7 @@ void wrep_plain_tick(struct wrep *w)
 	struct wrep_db *db;
 	bool stays = false, looked = false;
 
-	if (!atomic_exchange(&w->plain_written, false))
+	if (!atomic_exchange(&w->txns->plain_written, false))
 		return;
 	WREP_EACH_USED_DB(db, w) {
 		bool is_written, is_due;
@@ -274,5 +275,5 @@ void wrep_plain_tick(struct wrep *w)
 		looked = true;
 	}
 	if (stays || !looked)
-		atomic_store(&w->plain_written, true);
+		atomic_store(&w->txns->plain_written, true);
 }

@@ -12,6 +12,7 @@
 #include "db/db.h"
 #include "db/table.h"
 #include "record/entry.h"
+#include "txn/inside.h"
 #include "txn/sender.h"
 
 /* A manifest takes 64 bytes and the path for each name, and a snapshot transfer carries one of at most 256 MiB. The rest
@@ -29,7 +30,7 @@ static void proposal_free(struct wrep_proposal *m)
 static void set_rename_is_unknown(struct wrep_db *db, bool is_unknown)
 {
 	pthread_mutex_lock(&db->lock);
-	db->rename_is_unknown = is_unknown;
+	db->names.rename_is_unknown = is_unknown;
 	pthread_mutex_unlock(&db->lock);
 }
 
@@ -59,7 +60,7 @@ static bool knows_leader(struct wrep *w)
 	bool knows;
 
 	pthread_mutex_lock(&w->lock);
-	knows = w->view.leader_id;
+	knows = w->leadership.view.leader_id;
 	pthread_mutex_unlock(&w->lock);
 	return knows;
 }
@@ -67,13 +68,10 @@ static bool knows_leader(struct wrep *w)
 /* 0, or -ENOSPC as from a file system without free inodes. */
 static int admit_name(struct wrep *w, const char *name)
 {
-	size_t count, file_bytes, dir_bytes;
+	size_t path_bytes;
+	const size_t count = wrep_names_count(w, &path_bytes);
 
-	pthread_mutex_lock(&w->lock);
-	count = wrep_children_total(w->files_by_dir, &file_bytes) +
-		wrep_children_total(w->dirs_by_dir, &dir_bytes);
-	pthread_mutex_unlock(&w->lock);
-	if (count < NAMES_MAX && file_bytes + dir_bytes < PATH_BYTES_MAX)
+	if (count < NAMES_MAX && path_bytes < PATH_BYTES_MAX)
 		return 0;
 	wrep_logf(w, 'W',
 		  "refused to create a name: a mount holds at most %u files and directories, with "
@@ -107,7 +105,7 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *e,
 	m->renamed = e->type == WREP_ENTRY_RENAME && db ? wrep_db_ref(db) : NULL;
 	m->open_flags = open_flags;
 	m->op = op;
-	atomic_store(&w->wrote_ms, wrep_now_ms());
+	atomic_store(&w->txns->wrote_ms, wrep_now_ms());
 	rlog_submit(w->log, &m->request);
 	return WREP_PENDING;
 }

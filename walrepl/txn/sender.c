@@ -13,6 +13,8 @@
 #include "db/spool.h"
 #include "db/table.h"
 #include "record/entry.h"
+#include "txn/commit_state.h"
+#include "txn/inside.h"
 
 static void part_done(struct rlog_request *req, enum rlog_outcome outcome);
 
@@ -33,14 +35,14 @@ static void discard_done(struct rlog_request *req, enum rlog_outcome outcome)
 		free(d);
 		return;
 	}
-	d->next = atomic_load(&d->w->refused_discards);
-	while (!atomic_compare_exchange_weak(&d->w->refused_discards, &d->next, d))
+	d->next = atomic_load(&d->w->txns->refused_discards);
+	while (!atomic_compare_exchange_weak(&d->w->txns->refused_discards, &d->next, d))
 		;
 }
 
 void wrep_discards_again(struct wrep *w)
 {
-	struct wrep_discard *d = atomic_exchange(&w->refused_discards, NULL), *next;
+	struct wrep_discard *d = atomic_exchange(&w->txns->refused_discards, NULL), *next;
 
 	for (; d; d = next) {
 		next = d->next;
@@ -51,7 +53,7 @@ void wrep_discards_again(struct wrep *w)
 
 void wrep_discards_free(struct wrep *w)
 {
-	struct wrep_discard *d = atomic_exchange(&w->refused_discards, NULL), *next;
+	struct wrep_discard *d = atomic_exchange(&w->txns->refused_discards, NULL), *next;
 
 	for (; d; d = next) {
 		next = d->next;
@@ -96,7 +98,7 @@ struct wrep_outgoing *wrep_outgoing_new(struct wrep *w, const struct wrep_source
 
 	if (out) {
 		out->source = source;
-		out->sequence = atomic_fetch_add(&w->sequence, 1);
+		out->sequence = atomic_fetch_add(&w->txns->sequence, 1);
 	}
 	return out;
 }
@@ -161,18 +163,24 @@ static void discard(struct wrep_db *db, struct wrep_outgoing *out)
 	free(out);
 }
 
+/* Where the entries of the undecided transaction come from, or NULL. */
+static const struct wrep_source *commit_source(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->pending ? db->pending->out->source : NULL;
+}
+
 /* db->lock held. */
 static struct rlog_request *next_request(struct wrep_db *db)
 {
 	const struct wrep_source *source =
-		db->commit_source ? db->commit_source : db->extra->stream_source;
+		db->pending ? commit_source(db) : db->extra->stream_source;
 
 	return source ? source->next(db) : NULL;
 }
 
 void wrep_txn_later(struct wrep_db *db, struct wrep_due *due)
 {
-	struct wrep_due **last = &db->due;
+	struct wrep_due **last = &db->sender.due;
 
 	while (*last)
 		last = &(*last)->next;
@@ -209,7 +217,7 @@ void wrep_txn_push_later(struct wrep_db *db, struct wrep_work *work)
 /* Will the end of a part bring another thread here? db->lock held. */
 static bool has_parts_in_flight(struct wrep_db *db)
 {
-	const struct wrep_outgoing *out = db->commit_source ? db->commit_source->outgoing(db) : NULL;
+	const struct wrep_outgoing *out = db->pending ? commit_source(db)->outgoing(db) : NULL;
 
 	return out && out->in_flight;
 }
@@ -222,7 +230,7 @@ static void submit_all(struct wrep_db *db) REQUIRES(db->lock);
 
 static void submit_all(struct wrep_db *db)
 {
-	db->sending = true;
+	db->sender.sending = true;
 	for (unsigned turn = 0; turn < TURN_ENTRIES || !has_parts_in_flight(db); turn++) {
 		struct wrep_outgoing *discarded = take_discarded(db);
 		struct rlog_request *req = discarded ? NULL : next_request(db);
@@ -237,23 +245,23 @@ static void submit_all(struct wrep_db *db)
 			rlog_submit(db->w->log, req);
 		pthread_mutex_lock(&db->lock);
 	}
-	db->sending = false;
-	if (db->commit_source)
-		db->commit_source->drained(db);
+	db->sender.sending = false;
+	if (db->pending)
+		commit_source(db)->drained(db);
 }
 
 void wrep_txn_unlock(struct wrep_db *db)
 {
-	bool sends = !db->sending &&
-		     (db->commit_source || db->extra->stream_source || db->extra->to_discard);
+	bool sends = !db->sender.sending &&
+		     (db->pending || db->extra->stream_source || db->extra->to_discard);
 	struct wrep_due *due;
 
 	if (sends) {
 		wrep_db_ref(db);
 		submit_all(db);
 	}
-	due = db->due;
-	db->due = NULL;
+	due = db->sender.due;
+	db->sender.due = NULL;
 	pthread_mutex_unlock(&db->lock);
 	while (due) {
 		struct wrep_due *next = due->next;
@@ -343,7 +351,7 @@ bool wrep_part_not_kept(struct wrep_db *db, const struct wrep_spool *spool, int 
 	struct wrep_outgoing *out;
 
 	pthread_mutex_lock(&db->lock);
-	out = outgoing_of(db, db->commit_source, spool);
+	out = outgoing_of(db, commit_source(db), spool);
 	if (!out)
 		out = outgoing_of(db, db->extra->stream_source, spool);
 	if (out)

@@ -33,7 +33,7 @@ struct wrep_outgoing {
 /* Something that is to be done once db->lock is free: wrep_txn_later(). */
 struct wrep_due {
 	void (*run)(struct wrep_due *due);
-	struct wrep_due *next; /* in db->due */
+	struct wrep_due *next; /* in db->sender.due */
 };
 
 /* Where entries come from. All are called with db->lock held, and keep it. */

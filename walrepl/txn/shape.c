@@ -161,7 +161,7 @@ bool wrep_overlay_restores(struct wrep_db *db)
 	uint32_t at = 1;
 	struct stat st;
 
-	if (db->half_applied || fstat(fd, &st) < 0 ||
+	if (db->local.half_applied || fstat(fd, &st) < 0 ||
 	    (uint64_t)st.st_size != wrep_overlay_size(db->overlay))
 		return false;
 	for (; (at = wrep_overlay_next(db->overlay, COMPARED_BYTES, at)) != 0; at++) {

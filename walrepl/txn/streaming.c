@@ -44,6 +44,7 @@
 #include "record/entry.h"
 #include "sqlite/file_format.h"
 #include "sqlite/wal_format.h"
+#include "txn/inside.h"
 #include "txn/sender.h"
 #include "txn/shape.h"
 
@@ -95,7 +96,7 @@ static void stop(struct wrep_db *db, struct wrep_streaming *a)
 	uint64_t count = written(db, a), sent = a->next - a->first;
 
 	if (a->out) {
-		atomic_fetch_sub(&db->w->streaming_count, 1);
+		atomic_fetch_sub(&db->w->txns->streaming_count, 1);
 		wrep_outgoing_give_up(db, a->out, -ECANCELED);
 	}
 	a->out = NULL;
@@ -319,8 +320,8 @@ static int make_part(struct wrep_db *db, struct wrep_streaming *a, uint32_t coun
 		a->out = wrep_outgoing_new(db->w, &source);
 		rc = a->out ? 0 : -ENOMEM;
 		if (!rc)
-			atomic_fetch_add(&db->w->streaming_count, 1);
-		a->log_begin = atomic_load(&db->w->delivered_bytes);
+			atomic_fetch_add(&db->w->txns->streaming_count, 1);
+		a->log_begin = atomic_load(&db->w->delivery.bytes);
 	}
 	if (!rc) {
 		uint32_t kept = pick_pages(db, a, frames, count, picks);
@@ -445,7 +446,7 @@ bool wrep_streaming_take(struct wrep_db *db, const struct wrep_complete *c, stru
 	if (of_use) {
 		s->out = a->out;
 		a->out = NULL;
-		atomic_fetch_sub(&db->w->streaming_count, 1);
+		atomic_fetch_sub(&db->w->txns->streaming_count, 1);
 	}
 	wrep_streaming_forget(db);
 	return of_use;
@@ -456,7 +457,7 @@ bool wrep_streaming_take(struct wrep_db *db, const struct wrep_complete *c, stru
 static bool leads_nowhere(struct wrep_db *db, struct wrep_streaming *a)
 {
 	struct wrep *w = db->w;
-	uint64_t since = atomic_load(&w->delivered_bytes) - a->log_begin;
+	uint64_t since = atomic_load(&w->delivery.bytes) - a->log_begin;
 
 	return wrep_now_ms() - a->written_ms > IDLE_MS ||
 	       since > a->sent_bytes + wrep_log_bytes(w) / 2;
@@ -466,7 +467,7 @@ void wrep_streaming_tick(struct wrep *w, bool all)
 {
 	struct wrep_db *db;
 
-	if (!atomic_load(&w->streaming_count))
+	if (!atomic_load(&w->txns->streaming_count))
 		return;
 	WREP_EACH_USED_DB(db, w) {
 		pthread_mutex_lock(&db->lock);

@@ -12,6 +12,9 @@
 #include "db/pin.h"
 #include "db/users.h"
 #include "pages/overlay.h"
+#include "txn/inside.h"
+#include "txn/lost.h"
+#include "txn/sender.h"
 #include "txn/streaming.h"
 
 #define TO(state) (1u << WREP_TXN_##state)
@@ -153,5 +156,29 @@ void wrep_txn_check(const struct wrep_db *db)
 	assert(t->state != WREP_TXN_UNDONE || (!db->overlay && t->kind == WREP_TXN_UNJOURNALED));
 	assert(t->state != WREP_TXN_ABORTING || wrep_txn_lacks_journal(db));
 	assert(t->kind == WREP_TXN_PLAIN || !owner || !LIST_NEXT(owner, writers));
-	assert(db->local_version <= db->state.version);
+	assert(db->local.version <= db->state.version);
+}
+
+int wrep_txns_new(struct wrep *w)
+{
+	w->txns = calloc(1, sizeof *w->txns);
+	if (!w->txns)
+		return -ENOMEM;
+	pthread_mutex_init(&w->txns->lost_lock, NULL);
+	return 0;
+}
+
+void wrep_txns_free(struct wrep *w)
+{
+	if (!w->txns)
+		return;
+	wrep_lost_forget(w, NULL);
+	wrep_discards_free(w);
+	pthread_mutex_destroy(&w->txns->lost_lock);
+	free(w->txns);
+}
+
+uint64_t wrep_wrote_ms(const struct wrep *w)
+{
+	return atomic_load(&w->txns->wrote_ms);
 }

@@ -17,6 +17,9 @@
 #include "db/db.h"
 #include "guarded.h"
 
+int wrep_txns_new(struct wrep *w);   /* 0 or -ENOMEM */
+void wrep_txns_free(struct wrep *w); /* no other thread is left */
+
 /* Asserts that the change of state is allowed. */
 void wrep_txn_enter(struct wrep_db *db, enum wrep_txn_state state) REQUIRES(db->lock);
 /* Begins a transaction with an empty overlay. The database is pinned. 0 or -errno. */

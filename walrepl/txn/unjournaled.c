@@ -110,12 +110,12 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 		c->times = db->writing->times;
 	if (writer)
 		writer->next = NULL;
-	db->syncs = trigger == WREP_TRIGGER_SYNC;
+	db->sender.syncs = trigger == WREP_TRIGGER_SYNC;
 	/* Should it be refused: only an SQLite in its fsync still holds the lock, and has been alone with the pages. */
 	t->revokes = copies || trigger != WREP_TRIGGER_SYNC;
 	rc = wrep_commit_overlay(db, c);
 	if (rc == 0 && copies) /* the same as before */
-		wrep_copy_committed(db, db->local_index, strays);
+		wrep_copy_committed(db, db->local.index, strays);
 	return rc < 0 ? wrep_txn_abort(db, WREP_ABORT_QUIETLY, op, rc) : rc;
 }
 
@@ -384,7 +384,7 @@ int wrep_copy_begin(struct wrep_db *db)
 {
 	const char *reason = NULL;
 
-	if (db->local_version != db->state.version || db->pending)
+	if (db->local.version != db->state.version || db->pending)
 		reason = "a transaction is being written into the file; try again";
 	else if (wrep_journal_is_hot(db))
 		reason = "its -journal holds an unfinished transaction; let SQLite roll it back "
@@ -408,8 +408,8 @@ bool wrep_copy_is_recent(const struct wrep_db *db, uint64_t played_index)
 {
 	return db->extra->copied.index &&
 	       (!db->extra->copied.strays || db->extra->copied.index == played_index) &&
-	       db->extra->copied.index == db->local_index &&
-	       db->local_version == db->state.version && db->life == WREP_LIVE &&
+	       db->extra->copied.index == db->local.index &&
+	       db->local.version == db->state.version && db->life == WREP_LIVE &&
 	       db->files[WREP_DB] && !db->txn.kind && !db->pending &&
 	       wrep_now_ms() - db->extra->copied.at_ms < PAIR_MS;
 }

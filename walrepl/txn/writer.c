@@ -127,7 +127,7 @@ static int refuse_follower(struct wrep_db *db)
 /* A copier takes no lock, so no fence keeps it from beginning. */
 static bool may_copy(const struct wrep_db *db)
 {
-	return wrep_db_may_begin(db) && !db->fenced;
+	return wrep_db_may_begin(db) && !wrep_db_is_fenced(db);
 }
 
 /* `own`: how many of the opens are the copier's. */

@@ -110,7 +110,7 @@ bool sim_damage_log(struct sim_node *node)
 
 static bool cannot_be_checked(const struct wrep_db *db)
 {
-	return db->local_version != db->state.version || db->state.unverified || db->pending ||
+	return db->local.version != db->state.version || db->state.unverified || db->pending ||
 	       db->overlay || db->life != WREP_LIVE || (db->state.wal_mode && db->files[WREP_WAL]);
 }
 

@@ -1,0 +1,31 @@
+/* What the files of this folder share. Other folders do not include it. */
+#ifndef WALREPL_APPLY_INSIDE_H
+#define WALREPL_APPLY_INSIDE_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <sys/queue.h>
+#include "base/wrep.h"
+
+struct wrep_applier {
+	pthread_t thread;
+	bool is_running; /* of the thread that opens and closes the replica */
+	_Atomic pid_t tid;
+	struct wrep_witness *witness;
+	struct wrep_quiesce *quiesce;
+	_Atomic bool verify_waits; /* this node has caught up, except for w->restart.verify_from */
+
+	/* Only the applier's thread uses the rest. */
+	/* Databases that nobody has open and that keep their connection, oldest first. */
+	STAILQ_HEAD(, wrep_idle_conn) idle_conns;
+	unsigned idle_conn_count;
+	uint64_t
+		fences_not_before_ms; /* descriptors were short, so no fence is closed until then */
+	uint64_t fences_await_until_ns; /* closing a fence waits for the writer until then; or 0 */
+	bool fences_unsettled;		/* a fence could not be closed yet */
+	uint64_t fences_sequence;	/* w->leadership.sequence at the last visit of all fences */
+	bool records;	      /* a job is queued that moves deferred entries into backlogs */
+	uint64_t recorded_ms; /* when the last one did */
+};
+
+#endif

@@ -1,0 +1,26 @@
+/* What the files of this folder share. Other folders do not include it. */
+#ifndef WALREPL_REPAIR_INSIDE_H
+#define WALREPL_REPAIR_INSIDE_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include "base/wrep.h"
+
+struct wrep_repair {
+	struct wrep_scrub *scrub;
+	/* A damaged page that was found under its database's lock, and is not reported yet. An id of 0: none. */
+	_Atomic uint64_t noted_id;
+	_Atomic uint32_t noted_page;
+	_Atomic bool looks; /* a job is queued that asks the leader for the databases */
+
+	pthread_mutex_t lock; /* before the phase's */
+	int fetch_fd
+		GUARDED_BY(lock); /* the connection of a snapshot transfer to this node, or -1 */
+	/* Snapshot transfers to peers. */
+	struct wrep_page_server *page_servers GUARDED_BY(lock);
+	unsigned page_server_count GUARDED_BY(lock);
+	struct rlog_allowance broken_lines GUARDED_BY(lock); /* about those that broke off */
+	pthread_cond_t peers_gone;			     /* one has ended */
+};
+
+#endif
