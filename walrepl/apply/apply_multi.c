@@ -18,6 +18,7 @@
 #include "fresh/reader.h"
 #include "reads.h"
 #include "record/entry.h"
+#include "scope.h"
 #include "sqlite/conn.h"
 
 #define HOLD_MS 200  /* readers are kept out of what is ready meanwhile */
@@ -166,11 +167,17 @@ static bool may_have_open(pid_t process, struct wrep_db *db)
 	return may;
 }
 
+static pid_t holder_of(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+	return db->extra->holder;
+}
+
 static void break_deadlock(struct wrep_multi *multi, struct wrep_multi_attempt *a)
 {
 	const uint64_t waited_ms = a->waiting.since ? wrep_now_ms() - a->waiting.since : 0;
 	const bool opens = waited_ms >= DEADLOCK_MS && waited_ms % DEADLOCK_MS < UNBARRED_MS;
-	const pid_t reader = multi->members[a->at].db->extra->holder;
+	const pid_t reader = holder_of(multi->members[a->at].db);
 
 	for (uint32_t i = 0; i < multi->count; i++) {
 		struct wrep_db *db = multi->members[i].db;

@@ -68,9 +68,14 @@ static bool page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t *page
 
 void wrep_page_damaged(struct wrep_db *db, uint32_t pgno)
 {
+	uint32_t page_size;
+
+	pthread_mutex_lock(&db->lock);
+	page_size = db->state.sum.page_size;
+	pthread_mutex_unlock(&db->lock);
 	wrep_damagef(db->w, true,
 		     "a page of a database file is damaged database=%s page=%u offset=%llu",
-		     db->name, pgno, (unsigned long long)(pgno - 1) * db->state.sum.page_size);
+		     db->name, pgno, (unsigned long long)(pgno - 1) * page_size);
 	db->w->up->damaged(db->w, NULL, db);
 }
 

@@ -55,6 +55,7 @@
 #include "pages/wal_chain.h"
 #include "record/entry.h"
 #include "record/manifest.h"
+#include "scope.h"
 #include "snapshot/rename_notes.h"
 #include "snapshot/retired.h"
 #include "sqlite/names.h"
@@ -200,7 +201,7 @@ static int complete(struct wrep_db *db, const struct wrep_manifest_db *d, int fd
 }
 
 /* Its replicated state, with the hashes of its pages. */
-static int restore_version(struct wrep_db *db, const struct wrep_manifest_db *d)
+static int restore_version(struct wrep_db *db, const struct wrep_manifest_db *d) REQUIRES(db->lock)
 {
 	uint64_t *hash = NULL;
 	int rc = 0;
@@ -220,24 +221,13 @@ static int restore_version(struct wrep_db *db, const struct wrep_manifest_db *d)
 	return rc;
 }
 
-static int restore_database(struct wrep *w, const struct wrep_manifest_db *d, uint64_t names_index)
+/* Its version and its file. After a snapshot transfer other threads can find the database already. */
+static int restore_content(struct wrep_db *db, const struct wrep_manifest_db *d)
 {
-	struct wrep_db *db;
-	int fd, rc;
+	LOCK_SCOPE(db->lock);
+	struct wrep *w = db->w;
+	int fd, rc = restore_version(db, d);
 
-	db = wrep_db_new(w, d->name, d->id);
-	if (!db)
-		return -ENOMEM;
-	rc = wrep_state_restore_name(w->state, d->id, d->name, false, &db->state);
-	if (rc)
-		return rc;
-	wrep_db_show(db, names_index);
-	wrep_local_yield(w, db->name, false);
-	/* A directory may have got the name since. All that is in it comes again, and no file of the manifest is there. */
-	wrep_remove_tree(w->config.data_fd, d->name);
-	rc = wrep_moved_place(w, d->id, d->name, names_index);
-	if (!rc)
-		rc = restore_version(db, d);
 	if (rc)
 		return rc;
 	wrep_db_shows(db, d->version, d->index, d->wal_mode);
@@ -261,6 +251,25 @@ static int restore_database(struct wrep *w, const struct wrep_manifest_db *d, ui
 		rc = complete(db, d, fd);
 	wrep_db_close_unpinned(db);
 	return rc;
+}
+
+static int restore_database(struct wrep *w, const struct wrep_manifest_db *d, uint64_t names_index)
+{
+	struct wrep_db *db;
+	int rc;
+
+	db = wrep_db_new(w, d->name, d->id);
+	if (!db)
+		return -ENOMEM;
+	rc = wrep_state_restore_name(w->state, d->id, d->name, false, &db->state);
+	if (rc)
+		return rc;
+	wrep_db_show(db, names_index);
+	wrep_local_yield(w, db->name, false);
+	/* A directory may have got the name since. All that is in it comes again, and no file of the manifest is there. */
+	wrep_remove_tree(w->config.data_fd, d->name);
+	rc = wrep_moved_place(w, d->id, d->name, names_index);
+	return rc ? rc : restore_content(db, d);
 }
 
 /* (It is not to be found yet: this node has not caught up.) */
@@ -344,8 +353,12 @@ static bool is_known(void *arg, uint64_t id)
 static bool has_wal_aside(void *arg, uint64_t id)
 {
 	struct wrep_db *db = wrep_db_by_id(arg, id);
-	bool has = db && db->sync.wal_moved_aside;
+	bool has = false;
 
+	if (db) {
+		LOCK_SCOPE(db->lock);
+		has = db->sync.wal_moved_aside;
+	}
 	wrep_db_unref(db);
 	return has;
 }
