@@ -310,8 +310,7 @@ static bool is_proposal(enum wrep_entry_type type)
 	       type != WREP_ENTRY_DISCARD && type != WREP_ENTRY_GROUP;
 }
 
-/* w->delivery.lock held. */
-static int deliver_entry(struct wrep_delivery *d)
+static int deliver_entry(struct wrep_delivery *d) REQUIRES(d->w->delivery.lock)
 {
 	struct wrep *w = d->w;
 	const bool is_own = d->req;

@@ -91,7 +91,7 @@ static void tell_damage(const struct members *m, const struct wrep_change *c)
 }
 
 /* What the state needs to know of the databases. All locks held. */
-static void prepare(const struct members *m)
+static void prepare(const struct members *m) UNCHECKED
 {
 	for (uint32_t i = 0; i < m->count; i++) {
 		struct wrep_change *c = &m->changes[i];
@@ -112,7 +112,7 @@ static void prepare(const struct members *m)
 	}
 }
 
-static void log_refused(const struct members *m)
+static void log_refused(const struct members *m) UNCHECKED /* only this thread changes a version */
 {
 	for (uint32_t i = 0; i < m->count; i++)
 		if (wrep_change_concerns(&m->changes[i]) && !m->of[i].own)

@@ -121,7 +121,7 @@ void wrep_leads_last(struct wrep *w, bool on)
 }
 
 /* Takes away at once what writers may no longer do. Returns the sequence for wrep_view_queue(). w->lock held. */
-static uint64_t restrict_writers(struct wrep *w)
+static uint64_t restrict_writers(struct wrep *w) REQUIRES(w->lock)
 {
 	enum wrep_writers most = WREP_WRITERS_WELCOME;
 
@@ -301,7 +301,7 @@ static void end(struct wrep *w)
 	release(w);
 }
 
-static void db_freed(struct wrep_db *db)
+static void db_freed(struct wrep_db *db) UNCHECKED /* the last reference needs no lock */
 {
 	wrep_streaming_forget(db);
 	wrep_sender_free(db);
@@ -499,7 +499,7 @@ static void note_holder(struct wrep_db *db, struct wrep_db_status *s)
 }
 
 /* db->lock held. */
-static void fill_status(struct wrep_db *db, struct wrep_db_status *s)
+static void fill_status(struct wrep_db *db, struct wrep_db_status *s) REQUIRES(db->lock)
 {
 	snprintf(s->name, sizeof s->name, "%s", db->name);
 	s->version = db->state.version;
@@ -518,7 +518,7 @@ static void fill_status(struct wrep_db *db, struct wrep_db_status *s)
 }
 
 /* Is it no database, and is there nothing to be said of it? db->lock held. */
-static bool is_sound_file(struct wrep_db *db)
+static bool is_sound_file(struct wrep_db *db) REQUIRES(db->lock)
 {
 	enum wrep_kind kind;
 

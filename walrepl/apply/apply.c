@@ -329,7 +329,7 @@ int wrep_apply_through_sqlite(struct wrep_db *db, const struct wrep_gathered *g)
 }
 
 /* Is there one in its file, until now? Applications have it open. db->lock held. */
-static bool shows_database(struct wrep_db *db)
+static bool shows_database(struct wrep_db *db) REQUIRES(db->lock)
 {
 	uint8_t head[WREP_MAGIC_BYTES];
 
@@ -356,7 +356,7 @@ static int make_plain_ready(struct wrep_db *db)
  * counter in page 1. A writer with locking_mode=EXCLUSIVE leaves that as it is, since nobody reads where he is; and
  * SQLite brings an older one back where it undoes what was committed here already (ATTACH without journals), which
  * the next transaction may have again. db->lock held. */
-static bool is_noticed(struct wrep_db *db, const struct wrep_gathered *g)
+static bool is_noticed(struct wrep_db *db, const struct wrep_gathered *g) REQUIRES(db->lock)
 {
 	uint8_t head[WREP_DB_HEADER_BYTES];
 	const void *image;
@@ -494,13 +494,17 @@ void wrep_cannot_apply(struct wrep_db *db, int rc)
 		db->local.left_behind = true;
 		pthread_mutex_unlock(&db->lock);
 	} else if (!wrep_closing(db->w)) {
+		uint64_t version;
+
+		pthread_mutex_lock(&db->lock);
+		version = db->local.version + 1;
+		pthread_mutex_unlock(&db->lock);
 		if (db->conn)
 			wrep_conn_failure(db->conn, rc, failure);
 		wrep_fatalf(db->w,
 			    "cannot apply a committed transaction database=%s version=%llu "
 			    "error=%s%s; repair the disk and mount again",
-			    db->name, (unsigned long long)db->local.version + 1, strerror(-rc),
-			    failure);
+			    db->name, (unsigned long long)version, strerror(-rc), failure);
 	}
 }
 

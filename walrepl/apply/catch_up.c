@@ -49,13 +49,13 @@ struct view_work {
 };
 
 /* w->lock held. */
-static bool leads(const struct wrep *w)
+static bool leads(const struct wrep *w) REQUIRES(w->lock)
 {
 	return w->leadership.view.role == RLOG_LEADER && w->leadership.view.ready;
 }
 
 /* w->lock held. */
-static bool admits_writers(const struct wrep *w)
+static bool admits_writers(const struct wrep *w) REQUIRES(w->lock)
 {
 	return wrep_delegating(w) ? wrep_delegations_standing(w) == WREP_WRITERS_WELCOME : leads(w);
 }
@@ -98,7 +98,7 @@ void wrep_view_queue(struct wrep *w, uint64_t sequence)
 
 /* The file is as long as its pages need, and no longer missing. Everything is applied, and nobody has it
  * open. db->lock held. */
-static bool file_is_whole(struct wrep_db *db)
+static bool file_is_whole(struct wrep_db *db) REQUIRES(db->lock)
 {
 	uint32_t pages = db->state.sum.page_count;
 	/* An ordinary file may end within its last page. */

@@ -121,7 +121,7 @@ static int take_writers_lock(struct wrep_db *db, bool wal_mode)
 
 /* A transaction without a journal may begin, and even be acknowledged, until the fence is closed. One that can still commit
  * must not be discarded. db->lock held. */
-static bool can_still_commit(const struct wrep_db *db)
+static bool can_still_commit(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return !wrep_db_lags(db) && wrep_db_may_go_on(db) && !wrep_db_may_begin(db);
 }
@@ -388,7 +388,7 @@ int wrep_fence_wal_goes(struct wrep_db *db)
 }
 
 /* Frames of the -wal that have to stay, 0 if all have been copied to the database file; -1: not known. db->lock held. */
-static int64_t frames_in_use(struct wrep_db *db)
+static int64_t frames_in_use(struct wrep_db *db) REQUIRES(db->lock)
 {
 	struct wrep_file *shm = db->capture ? wrep_db_file(db, WREP_SHM) : NULL;
 	struct wrep_wal_position at;
@@ -421,7 +421,7 @@ uint32_t wrep_fence_wal_frames(struct wrep_db *db)
 }
 
 /* db->lock held. */
-static bool has_content(const struct wrep_file *wal)
+static bool has_content(const struct wrep_file *wal) REQUIRES(wal->db->lock)
 {
 	int dir_fd = wrep_dir_fd(wal->db->w, WREP_WAL), rc;
 	struct stat st;

@@ -32,7 +32,7 @@
 #include "txn/unjournaled.h"
 
 /* May be tried again when it failed. db->lock held. */
-static int install_overlay(struct wrep_db *db, const struct wrep_commit *c)
+static int install_overlay(struct wrep_db *db, const struct wrep_commit *c) REQUIRES(db->lock)
 {
 	int rc = db->files[WREP_DB] ? wrep_overlay_move(db->overlay, db->files[WREP_DB]->fd)
 				    : -ENOENT;
@@ -47,7 +47,7 @@ static int install_overlay(struct wrep_db *db, const struct wrep_commit *c)
 
 /* Put what a transaction of an application here consists of where it belongs. May be tried again when it
  * failed for lack of space. db->lock held. */
-static int install_once(struct wrep_db *db, const struct wrep_commit *c)
+static int install_once(struct wrep_db *db, const struct wrep_commit *c) REQUIRES(db->lock)
 {
 	return c->mode == WREP_COMMIT_WAL ? wrep_capture_committed(db->capture)
 					  : install_overlay(db, c);

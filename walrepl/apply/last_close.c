@@ -32,7 +32,7 @@
 #include "sqlite/journal_format.h"
 #include "txn/sender.h"
 
-static bool is_idle(const struct wrep_db *db)
+static bool is_idle(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return !db->opens && db->life == WREP_LIVE && !db->local.damaged &&
 	       !db->local.half_applied && !db->pending && db->files[WREP_DB];

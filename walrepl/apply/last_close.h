@@ -6,7 +6,7 @@
 #include "guarded.h"
 
 /* Has the last who had it open left something? db->lock held. */
-bool wrep_last_close_is_due(struct wrep_db *db);
+bool wrep_last_close_is_due(struct wrep_db *db) REQUIRES(db->lock);
 /* See to that; `db->apply.last_closing` ends. Applier only, no lock held, not the snapshotter's either. */
 void wrep_last_close(struct wrep_db *db);
 /* The same, in its turn; until then nobody gets in who does not come through the applier. wrep_txn_unlock() is to

@@ -10,7 +10,8 @@ enum { WREP_OP_OPEN, WREP_OP_CREATE }; /* wrep_op.state: does a failure own op->
 /* The last steps of an open, on whatever thread: holds the database, and counts an application's, unless
  * it is refused. `op` tells who asks; NULL: `internal`. 0, as wrep_db_pin(), -EAGAIN: then
  * it is to be put off, or -errno. db->lock held. */
-int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_op *op);
+int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
+	REQUIRES(f->db->lock);
 void wrep_op_drop_file(struct wrep_op *op);
 void wrep_op_finish_open(struct wrep_op *op, int result);
 /* An open of `f` that met others (-EAGAIN) waits until they are gone. WREP_PENDING or -errno. No lock held. */

@@ -52,7 +52,7 @@ void wrep_announce_file(struct wrep_db *db)
 	wrep_file_unref(f);
 }
 
-void wrep_announce_all_dirs(struct wrep *w)
+void wrep_announce_all_dirs(struct wrep *w) UNCHECKED
 {
 	/* Only this thread changes the table, so it may read it without the lock. */
 	for (struct wrep_dir *d = w->tables->dirs; d; d = d->hh.next)

@@ -6,15 +6,15 @@
 
 /* Its next connection takes the writers' lock over that is held by the mounted descriptor `fd`; -1: none. Closes a former
  * one that no connection has taken. [applier] */
-void wrep_db_reserved(struct wrep_db *db, int fd);
+void wrep_db_reserved(struct wrep_db *db, int fd) REQUIRES(db->lock);
 /* Make the connection, if there is none. 0 or -errno. */
 int wrep_db_attach(struct wrep_db *db);
 /* Asserts that the change is allowed. */
 void wrep_db_set_fence(struct wrep_db *db, enum wrep_fence fence) REQUIRES(db->lock);
 /* Its connection holds the writers' lock from now on, or is about to let go of it. What the daemon writes behind it,
  * it writes behind the capture's back. db->lock held. */
-void wrep_db_fence(struct wrep_db *db);
-void wrep_db_unfence(struct wrep_db *db);
+void wrep_db_fence(struct wrep_db *db) REQUIRES(db->lock);
+void wrep_db_unfence(struct wrep_db *db) REQUIRES(db->lock);
 /* Let the writers of a database in; its connection goes. */
 void wrep_db_detach(struct wrep_db *db);
 /* As wrep_conn_checkpoint(). What is copied into the database file is not on the disk yet. */
@@ -22,6 +22,6 @@ int wrep_db_checkpoint(struct wrep_db *db, bool all, uint32_t *frames, uint32_t 
 /* Drop what the kernel keeps of the database's file of `kind`: as struct wrep_host's `invalidate`. */
 void wrep_db_invalidate(struct wrep_db *db, enum wrep_kind kind, uint64_t off, uint64_t len);
 /* Does this node lead, and is the fence open? db->lock held. */
-bool wrep_db_may_write(const struct wrep_db *db);
+bool wrep_db_may_write(const struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

@@ -58,12 +58,13 @@ int wrep_backlog_fetch(void *record, uint32_t first, uint32_t count, uint32_t *p
 		       const void **images);
 void wrep_backlog_record_clear(struct wrep_backlog_record *r);
 
-uint64_t wrep_backlog_bytes(const struct wrep_db *db); /* on disk. db->lock held. [any thread] */
+uint64_t wrep_backlog_bytes(const struct wrep_db *db)
+	REQUIRES(db->lock); /* on disk. db->lock held. [any thread] */
 
 /* ---- the snapshotter's ---- */
 
 /* What the manifest has to say of a database that lags: the number of its records, 0 when it needs none. db->lock held. */
-uint32_t wrep_backlog_needed(const struct wrep_db *db);
+uint32_t wrep_backlog_needed(const struct wrep_db *db) REQUIRES(db->lock);
 /* Make the records durable. No lock held. As fdatasync(2). */
 int wrep_backlog_sync(struct wrep_backlog *b);
 struct wrep_backlog *wrep_backlog_ref(struct wrep_backlog *b); /* NULL for NULL */
@@ -76,7 +77,8 @@ void wrep_backlog_tidy(struct wrep_db *db, uint64_t version, uint32_t count);
 
 /* Write the pages of `count` records, the last of which leads to `version`, into the database file, and let the database
  * know of them. 0, -EBADMSG (they are not all there), -errno. */
-int wrep_backlog_restore(struct wrep_db *db, uint64_t version, uint32_t count, int db_fd);
+int wrep_backlog_restore(struct wrep_db *db, uint64_t version, uint32_t count, int db_fd)
+	REQUIRES(db->lock);
 /* Has the database one that begins with that version? */
 bool wrep_backlog_is_of(struct wrep_db *db, uint64_t first);
 /* Remove the files of all databases but those that `keep` tells of, by the database's id and the first version. 0 or

@@ -15,13 +15,14 @@
 
 /* The thread `tid` of an application opens the database, or the ordinary file, with these flags. `may_lag`: the files
  * may lack a commit. 0 or -ENOMEM. */
-int wrep_copiers_open(struct wrep_db *db, pid_t tid, int flags, bool may_lag);
+int wrep_copiers_open(struct wrep_db *db, pid_t tid, int flags, bool may_lag) REQUIRES(db->lock);
 /* The version that the state has come to is another node's commit. */
-void wrep_copiers_outdate(struct wrep_db *db);
+void wrep_copiers_outdate(struct wrep_db *db) REQUIRES(db->lock);
 /* The thread `tid` removes it. 0; -EBUSY, with a line. If its process may have copied the file, `*version_below` gets the
  * limit for the precondition of the UNLINK. */
-int wrep_copiers_admit_removal(struct wrep_db *db, pid_t tid, uint64_t *version_below);
+int wrep_copiers_admit_removal(struct wrep_db *db, pid_t tid, uint64_t *version_below)
+	REQUIRES(db->lock);
 /* The last reference is gone. */
-void wrep_copiers_free(struct wrep_db *db);
+void wrep_copiers_free(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

@@ -24,6 +24,12 @@
 #include "state/parts.h"
 #include "state/version.h"
 
+/* One database is reached as `db`, `f->db` or `c->db`, and clang cannot tell that these are the same. So the lock check
+ * accepts the lock of any database for a REQUIRES, as it does for a field. */
+#if defined(__clang__) && __clang_major__ >= 19
+#pragma clang diagnostic ignored "-Wthread-safety-precise"
+#endif
+
 struct wrep_commit;
 struct wrep_due;
 struct wrep_source;
@@ -306,13 +312,13 @@ static inline void wrep_db_written(struct wrep_db *db) REQUIRES(db->lock)
 }
 
 /* Is it an ordinary file, or about to be one? db->lock held. */
-static inline bool wrep_db_is_plain(const struct wrep_db *db)
+static inline bool wrep_db_is_plain(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return db->state.plain || db->txn.kind == WREP_TXN_PLAIN || db->link;
 }
 
 /* Does who has it open keep it when it is renamed? An ordinary file, or what may become one. db->lock held. */
-static inline bool wrep_db_keeps_users(const struct wrep_db *db)
+static inline bool wrep_db_keeps_users(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return wrep_db_is_plain(db) ||
 	       (db->w->config.replicates_files && !db->state.sum.page_count && !db->overlay &&

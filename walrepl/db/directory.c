@@ -72,7 +72,7 @@ struct wrep_dir *wrep_dir_new(struct wrep *w, const char *path, uint64_t id)
 }
 
 /* w->lock held. */
-static struct wrep_dir *find_shown(struct wrep *w, const char *path, size_t len)
+static struct wrep_dir *find_shown(struct wrep *w, const char *path, size_t len) REQUIRES(w->lock)
 {
 	struct wrep_dir *d;
 
@@ -122,10 +122,9 @@ const char *wrep_dir_name_in(const char *path, const char *dir)
 }
 
 /* Lets it be found under its path. w->lock held. */
-static void enter(struct wrep_dir *d)
+static void enter(struct wrep *w, struct wrep_dir *d) REQUIRES(w->lock)
 {
 	const char *path = d->path; /* lasts as long as the directory */
-	struct wrep *w = d->w;
 
 	HASH_ADD_KEYPTR(hh, w->tables->dirs, path, strlen(path), d);
 	if (!d->hh.tbl)
@@ -134,7 +133,7 @@ static void enter(struct wrep_dir *d)
 }
 
 /* w->lock held. */
-static void leave(struct wrep *w, struct wrep_dir *d)
+static void leave(struct wrep *w, struct wrep_dir *d) REQUIRES(w->lock)
 {
 	HASH_DELETE(hh, w->tables->dirs, d);
 	wrep_children_remove(&w->tables->dirs_by_dir, d->path, &d->in_dir);
@@ -243,7 +242,7 @@ void wrep_dirs_move_locked(struct wrep *w, const struct wrep_move *m)
 		d->next = NULL;
 		wrep_path_moved(path, d->path, m); /* the log has judged how long it is */
 		set_path(d, path);
-		enter(d);
+		enter(w, d);
 	}
 }
 
@@ -365,7 +364,7 @@ void wrep_dir_show(struct wrep_dir *d, uint64_t index)
 
 	pthread_mutex_lock(&w->lock);
 	d->shown = d->changed = true;
-	enter(wrep_dir_ref(d));
+	enter(w, wrep_dir_ref(d));
 	w->tables->names_index = index;
 	pthread_mutex_unlock(&w->lock);
 	wrep_dir_touch(w, d->path);

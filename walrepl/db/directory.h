@@ -38,7 +38,7 @@ struct wrep_dir *wrep_dir_new(struct wrep *w, const char *path, uint64_t id); /*
 void wrep_dir_show(struct wrep_dir *d, uint64_t index);
 void wrep_dir_hide(struct wrep_dir *d, uint64_t index);
 /* What is shown of the directory, and of those in it, gets its new path. w->lock held. [applier] */
-void wrep_dirs_move_locked(struct wrep *w, const struct wrep_move *m);
+void wrep_dirs_move_locked(struct wrep *w, const struct wrep_move *m) REQUIRES(w->lock);
 /* It is about to be removed: who is in it sees it as it was, with no links. [applier] */
 void wrep_dir_leaves(struct wrep_dir *d);
 bool wrep_dir_is_retired(struct wrep_dir *d);
@@ -53,7 +53,7 @@ void wrep_dir_touch(struct wrep *w, const char *path);
 /* Sync the directories that have changed; the top always. 0 or -errno. [snapshotter, applier] */
 int wrep_dirs_sync(struct wrep *w);
 /* Enter all of them into the manifest; w->lock held. 0 or -ENOMEM. Then say what they look like; 0 or -errno. */
-int wrep_dirs_note(struct wrep *w, struct wrep_manifest *m);
+int wrep_dirs_note(struct wrep *w, struct wrep_manifest *m) REQUIRES(w->lock);
 int wrep_dirs_describe(struct wrep *w, struct wrep_manifest *m);
 /* Make those of the manifest on the disk, with `attributes` as it says, and let them be found. */
 int wrep_dirs_prepare(struct wrep *w, const struct wrep_manifest *m, bool attributes);

@@ -14,11 +14,11 @@
 
 /* The size as applications here have written it, with what is not committed. 0 if it cannot be read. The database is pinned,
  * and db->lock held. */
-uint64_t wrep_growth_size(const struct wrep_db *db);
+uint64_t wrep_growth_size(const struct wrep_db *db) REQUIRES(db->lock);
 /* The file appears no longer than `size_bytes` until wrep_growth_show(). Calls may overlap. db->lock held. */
-void wrep_growth_hide(struct wrep_db *db, uint64_t size_bytes);
+void wrep_growth_hide(struct wrep_db *db, uint64_t size_bytes) REQUIRES(db->lock);
 void wrep_growth_show(struct wrep_db *db); /* any thread; takes no lock */
 /* Limits the size in `st` accordingly. db->lock held. */
-void wrep_growth_limit(const struct wrep_db *db, struct stat *st);
+void wrep_growth_limit(const struct wrep_db *db, struct stat *st) REQUIRES(db->lock);
 
 #endif

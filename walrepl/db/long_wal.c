@@ -7,7 +7,7 @@
 #define LONG_BYTES (64u << 20) /* SQLite's default is 1000 pages: 4 MiB of the usual ones */
 
 /* `old`: the read marks that keep it long. db->lock held. */
-static uint64_t long_bytes(struct wrep_db *db, bool old[WREP_SHM_READERS_COUNT])
+static uint64_t long_bytes(struct wrep_db *db, bool old[WREP_SHM_READERS_COUNT]) REQUIRES(db->lock)
 {
 	struct wrep_file *shm = db->files[WREP_SHM];
 	struct wrep_wal_index_head head;
@@ -45,7 +45,7 @@ uint64_t wrep_long_wal(struct wrep_db *db, char process[WREP_PROCESS_SIZE])
 }
 
 /* db->lock held. */
-static void note_length(struct wrep_db *db, uint64_t bytes, const char *process)
+static void note_length(struct wrep_db *db, uint64_t bytes, const char *process) REQUIRES(db->lock)
 {
 	const uint64_t before = db->extra->long_wal_bytes;
 

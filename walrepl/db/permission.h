@@ -19,9 +19,10 @@ int wrep_delegation_ask(const struct wrep_db *db);
 
 /* The other nodes that have the database open and want fresh reads: stores their IDs and returns their number. Where
  * this node does not know them, these are all members that it is connected to. db->lock held. */
-unsigned wrep_delegation_readers(const struct wrep_db *db, uint64_t out[RLOG_MEMBERS_MAX]);
+unsigned wrep_delegation_readers(const struct wrep_db *db, uint64_t out[RLOG_MEMBERS_MAX])
+	REQUIRES(db->lock);
 
 /* WREP_USE_* (delegation/claims.h) of an open with these flags. db->lock held. */
-unsigned wrep_db_use(const struct wrep_db *db, int flags);
+unsigned wrep_db_use(const struct wrep_db *db, int flags) REQUIRES(db->lock);
 
 #endif

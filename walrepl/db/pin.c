@@ -125,7 +125,7 @@ bool wrep_descriptor_is_spare(const struct wrep *w, int fd)
 
 /* ---- opening and closing ----------------------------------------------------------------------- */
 
-static int reopen(struct wrep_file *f, bool may_use_spare)
+static int reopen(struct wrep_file *f, bool may_use_spare) REQUIRES(f->db->lock)
 {
 	struct wrep *w = f->db->w;
 	struct stat st;
@@ -151,7 +151,7 @@ static int reopen(struct wrep_file *f, bool may_use_spare)
 	return 0;
 }
 
-static void close_file(struct wrep_file *f)
+static void close_file(struct wrep_file *f) REQUIRES(f->db->lock)
 {
 	struct wrep_db *db = f->db;
 	struct stat st;
@@ -169,7 +169,7 @@ static void close_file(struct wrep_file *f)
 	f->fd = -1;
 }
 
-static int open_all(struct wrep_db *db, bool may_use_spare)
+static int open_all(struct wrep_db *db, bool may_use_spare) REQUIRES(db->lock)
 {
 	int rc = 0;
 
@@ -295,7 +295,7 @@ static void end_use(struct wrep_db *db)
 }
 
 /* db->lock held. */
-static bool is_in_use(const struct wrep_db *db)
+static bool is_in_use(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	if (db->pins || db->pending)
 		return true;

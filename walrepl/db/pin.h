@@ -13,12 +13,12 @@ unsigned wrep_descriptor_shortages(const struct wrep *w);
 /* Until the counterpart the descriptors of all incarnations in db->files are there. 0; -ENOENT: the
  * database's own is gone from the data directory (wrep_db_missing()); -EMFILE; -errno. `internal`: not
  * for an application. db->lock held. */
-int wrep_db_pin(struct wrep_db *db, bool internal);
-void wrep_db_unpin(struct wrep_db *db);
+int wrep_db_pin(struct wrep_db *db, bool internal) REQUIRES(db->lock);
+void wrep_db_unpin(struct wrep_db *db) REQUIRES(db->lock);
 /* The counterpart of the hold that an open of `f` took. db->lock held. */
-void wrep_file_unpin(struct wrep_file *f);
+void wrep_file_unpin(struct wrep_file *f) REQUIRES(f->db->lock);
 /* Something that kept the files open has ended: close them if it was the last. db->lock held. */
-void wrep_db_close_unpinned(struct wrep_db *db);
+void wrep_db_close_unpinned(struct wrep_db *db) REQUIRES(db->lock);
 /* A hold found the database file missing: repair it. No lock held. */
 void wrep_db_missing(struct wrep_db *db);
 /* Does `error` say that there are no descriptors left? Then a line says so, now and then. */
@@ -27,7 +27,7 @@ bool wrep_out_of_descriptors(struct wrep *w, int error, const char *name);
 bool wrep_unsynced_many(struct wrep *w);
 /* The undecided transaction is decided: if the applier has removed the database meanwhile, let its files go.
  * db->lock held. */
-void wrep_db_settled(struct wrep_db *db);
+void wrep_db_settled(struct wrep_db *db) REQUIRES(db->lock);
 
 /* As wrep_db_all() and WREP_EACH_DB(), for the databases that are open or have a transaction, and a few that had
  * recently. The cost does not depend on the others. */

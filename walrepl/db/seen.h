@@ -18,14 +18,15 @@ struct wrep_seen {
 /* All with db->lock held. */
 
 /* The database file, which is open, is about to go. Where memory is missing, the name leads nowhere then. [applier] */
-void wrep_seen_begin(struct wrep_db *db, const struct wrep_file *former);
+void wrep_seen_begin(struct wrep_db *db, const struct wrep_file *former) REQUIRES(db->lock);
 /* The name is another, or will not be. The kernel has kept nothing of what was seen: to it that was no
  * database (wrep_file_is_database()). */
-void wrep_seen_end(struct wrep_db *db);
+void wrep_seen_end(struct wrep_db *db) REQUIRES(db->lock);
 /* What has that kind: as wrep_db_file(), or this. */
-struct wrep_file *wrep_db_seen(struct wrep_db *db, enum wrep_kind kind);
+struct wrep_file *wrep_db_seen(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock);
 
 static inline bool wrep_seen_is(const struct wrep_db *db, const struct wrep_file *f)
+	REQUIRES(db->lock)
 {
 	return db->extra->seen && db->extra->seen->file == f;
 }

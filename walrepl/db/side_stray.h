@@ -12,7 +12,7 @@ void wrep_stray_leave(struct wrep_db *db, enum wrep_kind kind, uint64_t index);
 void wrep_strays_take_local(struct wrep *w, const char *db);
 void wrep_strays_begin(struct wrep *w, const char *name, uint64_t index, bool copied);
 /* An application opens the database. 0; -EBUSY, with a line: something waits there. db->lock held. */
-int wrep_strays_admit(struct wrep_db *db, int flags);
+int wrep_strays_admit(struct wrep_db *db, int flags) REQUIRES(db->lock);
 /* Would a database that comes to this name meet one that waits there? */
 bool wrep_strays_wait(struct wrep *w, const char *name);
 /* They belong to the database `to`, which is about to get the name `from`. 0 or -errno. */

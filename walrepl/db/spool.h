@@ -16,9 +16,8 @@
 #define WALREPL_DB_SPOOL_H
 
 #include <stdatomic.h>
+#include "db/db.h"
 #include "state/parts.h"
-
-struct wrep_db;
 
 struct wrep_spool {
 	_Atomic unsigned refs;
@@ -55,11 +54,11 @@ bool wrep_spool_is_of(const struct wrep_spool *s, uint64_t origin, uint64_t sequ
 /* Index of the first entry of the oldest transaction in parts that is open, or committed but not in the
  * files yet; 0 when there is none. The log must keep what is there from it on, and a snapshot must lie
  * before it: a node that lacked a part would judge the COMMIT otherwise than the rest. db->lock held. */
-uint64_t wrep_parts_first_index(const struct wrep_db *db);
+uint64_t wrep_parts_first_index(const struct wrep_db *db) REQUIRES(db->lock);
 /* The transaction of `s` (NULL: it had no parts) is committed, and queued for the applier; later, it is
  * in the files. db->lock held. */
 void wrep_spool_queued(struct wrep_db *db, struct wrep_spool *s);
-void wrep_spool_applied(struct wrep_db *db, struct wrep_spool *s);
+void wrep_spool_applied(struct wrep_db *db, struct wrep_spool *s) REQUIRES(db->lock);
 
 /* ---- the applier ---- */
 

@@ -10,7 +10,7 @@ struct wrep_synced {
 	struct wrep_backlog *backlog; /* a reference, or NULL */
 };
 /* Of a database that is held; the hold passes to `s`. db->lock held. */
-void wrep_synced_take(struct wrep_db *db, struct wrep_synced *s, bool wal);
+void wrep_synced_take(struct wrep_db *db, struct wrep_synced *s, bool wal) REQUIRES(db->lock);
 void wrep_synced_drop(struct wrep_db *db, struct wrep_synced *s); /* no lock held */
 /* Make them durable. 0, or -errno: the node stops. No lock held. */
 int wrep_db_sync(struct wrep_db *db, const struct wrep_synced *s);

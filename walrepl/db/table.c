@@ -117,7 +117,7 @@ struct wrep_db *wrep_db_next_shown(const struct wrep *w, uint32_t *position)
 }
 
 /* Put all databases into `all`, if it is there. Returns how many they are. w->lock held. */
-static size_t collect(struct wrep *w, struct wrep_db **all)
+static size_t collect(struct wrep *w, struct wrep_db **all) REQUIRES(w->lock)
 {
 	struct wrep_db *db;
 	size_t n = 0;

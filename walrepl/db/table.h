@@ -17,9 +17,10 @@ void wrep_db_remove(struct wrep_db *db);
 /* Let its name be found, or not; as of entry `index`. Nothing where it is so already. [applier] */
 void wrep_db_show(struct wrep_db *db, uint64_t index);
 void wrep_db_hide(struct wrep_db *db, uint64_t index);
-void wrep_db_show_locked(struct wrep_db *db); /* w->lock held */
-void wrep_db_hide_locked(struct wrep_db *db);
-void wrep_names_as_of(struct wrep *w, uint64_t index); /* all that are shown. w->lock held */
+void wrep_db_show_locked(struct wrep_db *db) REQUIRES(db->w->lock); /* w->lock held */
+void wrep_db_hide_locked(struct wrep_db *db) REQUIRES(db->w->lock);
+void wrep_names_as_of(struct wrep *w, uint64_t index)
+	REQUIRES(w->lock); /* all that are shown. w->lock held */
 uint64_t wrep_names_index(const struct wrep *w) REQUIRES(w->lock); /* that entry */
 size_t wrep_db_shown_count(const struct wrep *w) REQUIRES(w->lock);
 /* How many files and directories are shown. `*path_bytes`: the total length of their paths. */
@@ -27,7 +28,7 @@ size_t wrep_names_count(struct wrep *w, size_t *path_bytes);
 /* Give it another name, while it is not shown. w->lock held. 0 or -ENOMEM. [applier] */
 int wrep_db_set_name(struct wrep_db *db, const char *name);
 /* Those that are shown, as wrep_map_next() gives them: without a reference. w->lock held throughout. */
-struct wrep_db *wrep_db_next_shown(const struct wrep *w, uint32_t *position);
+struct wrep_db *wrep_db_next_shown(const struct wrep *w, uint32_t *position) REQUIRES(w->lock);
 /* Snapshot of all databases, also of removed ones whose name is still there: references in a malloc'd
  * array. */
 int wrep_db_all(struct wrep *w, struct wrep_db ***out, size_t *count);
@@ -45,22 +46,23 @@ struct wrep_db_walk {
 };
 struct wrep_db *wrep_db_walk_next(struct wrep_db_walk *walk, struct wrep *w);
 /* Its life is over, in this way; it may have been before. db->lock held. */
-void wrep_db_end(struct wrep_db *db, enum wrep_life life);
+void wrep_db_end(struct wrep_db *db, enum wrep_life life) REQUIRES(db->lock);
 bool wrep_db_is_removed(struct wrep_db *db); /* or retired. Takes the lock */
 /* Does the applier pass over what the log says of its content? As soon as it is removed, or retired; but an ordinary file that
  * another one replaces is seen until then. db->lock held. */
-bool wrep_db_is_passed_over(const struct wrep_db *db);
+bool wrep_db_is_passed_over(const struct wrep_db *db) REQUIRES(db->lock);
 bool wrep_db_passes_over(struct wrep_db *db); /* the same; takes the lock */
 /* A rename is about to remove it. Takes the lock */
 void wrep_db_will_be_replaced(struct wrep_db *db);
 /* Its files show this version from now on, which entry `index` led to. db->lock held. */
 /* It is a symbolic link, which leads to these `len` bytes. 0 or -ENOMEM. */
 int wrep_db_make_link(struct wrep_db *db, const char *target, size_t len);
-void wrep_db_shows(struct wrep_db *db, uint64_t version, uint64_t index, bool wal_mode);
+void wrep_db_shows(struct wrep_db *db, uint64_t version, uint64_t index, bool wal_mode)
+	REQUIRES(db->lock);
 /* Are there transactions that took effect and are not in its files yet, an application's own here aside? db->lock
  * held. */
-bool wrep_db_lags(const struct wrep_db *db);
-uint64_t wrep_db_lag(const struct wrep_db *db); /* how many */
+bool wrep_db_lags(const struct wrep_db *db) REQUIRES(db->lock);
+uint64_t wrep_db_lag(const struct wrep_db *db) REQUIRES(db->lock); /* how many */
 /* What the log says of it comes again. Takes the lock. */
 void wrep_db_retire(struct wrep_db *db);
 

@@ -114,6 +114,7 @@ static struct wrep_file *take_living(struct wrep_locals *l, const char *name) RE
 
 /* Who has `f` open has `db` open from now on. */
 static bool turn_into(struct wrep_file *f, struct wrep_file *db, wrep_local_adopt_fn *adopt)
+	REQUIRES(db->db->lock)
 {
 	struct wrep *w = f->w;
 	struct wrep_local *one = f->local;

@@ -33,7 +33,8 @@ typedef void wrep_local_adopt_fn(struct wrep_file *db, bool internal);
 /* `db` is the file of a database that was just made, and that nobody can find yet. What is empty and has its name
  * turns into it. Returns whether applications have it open. `*reserved`: a descriptor that is the caller's now, or -1;
  * see below. db->lock held. [applier] */
-bool wrep_local_becomes(struct wrep_file *db, wrep_local_adopt_fn *adopt, int *reserved);
+bool wrep_local_becomes(struct wrep_file *db, wrep_local_adopt_fn *adopt, int *reserved)
+	REQUIRES(db->db->lock);
 /* A database that there was before gets the name: nobody goes on with what is empty. What is not is hidden, or with
  * `replaced` gone, and with it the side files that SQLite has made for it. [applier] */
 void wrep_local_yield(struct wrep *w, const char *name, bool replaced);
@@ -46,7 +47,7 @@ void wrep_local_thaw(struct wrep_file *f);
 /* The copy is committed under its final name: `f` loses its own. Its open handles continue with `successor`, whose
  * database is locked and pinned; with NULL they are revoked. 0, or -errno and nothing has changed. */
 int wrep_local_hand_over(struct wrep_file *f, struct wrep_file *successor,
-			 wrep_local_adopt_fn *adopt);
+			 wrep_local_adopt_fn *adopt) REQUIRES(successor->db->lock);
 
 /* It was to be on all nodes, which was refused, or nobody knows of: if it is still without content when the last application
  * closes it, its name goes. */

@@ -8,15 +8,15 @@
 /* An open of the database file by an application begins, and ends. True: it was the last. */
 /* Are there any who would lose it if it was renamed? Then it stays where it is. Takes the lock. */
 bool wrep_users_keep(struct wrep_db *db);
-void wrep_users_add(struct wrep_db *db, int flags);
-bool wrep_users_remove(struct wrep_db *db);
+void wrep_users_add(struct wrep_db *db, int flags) REQUIRES(db->lock);
+bool wrep_users_remove(struct wrep_db *db) REQUIRES(db->lock);
 /* All lose it: their descriptors are of a former incarnation. */
-void wrep_users_lose(struct wrep_db *db);
+void wrep_users_lose(struct wrep_db *db) REQUIRES(db->lock);
 /* One of them has looked for the -journal or the -wal of the empty file, as SQLite does before it takes a writer's lock. */
-void wrep_users_note_sqlite(struct wrep_db *db);
+void wrep_users_note_sqlite(struct wrep_db *db) REQUIRES(db->lock);
 /* Is it a regular file, or an empty one of which that is not known? Then it gets no write fence, which would block their
  * own locks. */
-bool wrep_users_lack_sqlite(const struct wrep_db *db);
+bool wrep_users_lack_sqlite(const struct wrep_db *db) REQUIRES(db->lock);
 
 /* The process of that thread; 0 of 0, a thread of another pid namespace. */
 pid_t wrep_users_process_of(struct wrep_db *db, pid_t tid);
@@ -27,7 +27,7 @@ static inline bool wrep_hold_is_exclusive(enum wrep_hold hold)
 	return hold >= WREP_HOLD_KEPT;
 }
 /* That thread's process has it open. */
-void wrep_users_know(struct wrep_db *db, pid_t tid);
+void wrep_users_know(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
 /* Is it certain that the process of that thread has not the database open? SQLite opens a database before it goes by its
  * side files. So this program is none, or has another file open that was called so before: one that was replaced or removed,
  * or of the directory beneath the mount, or of a mount that has ended. */

@@ -20,7 +20,7 @@
 #include "txn/unjournaled.h"
 
 /* There is content that is not committed yet. db->lock held. */
-static void as_written(const struct wrep_db *db, struct stat *st)
+static void as_written(const struct wrep_db *db, struct stat *st) REQUIRES(db->lock)
 {
 	const struct wrep_attr set = db->writing->times;
 
@@ -175,7 +175,7 @@ bool wrep_file_is_regular(struct wrep_file *f)
 
 /* What is so already needs no entry, nor a time that goes along with what is written: tar, cp and rsync set all that there
  * is. (What was set before is in the file: who asked for it was answered then.) db->lock held. */
-static void drop_needless(struct wrep_file *f, struct wrep_attr *attr)
+static void drop_needless(struct wrep_file *f, struct wrep_attr *attr) REQUIRES(f->db->lock)
 {
 	const struct wrep_db *db = f->db;
 	struct stat st;

@@ -33,7 +33,7 @@
 
 /* A side file springs into being: local to this node. db->lock held. */
 static int create_side_file(struct wrep_db *db, enum wrep_kind kind, const struct wrep_new_file *as,
-			    bool internal, struct wrep_file **out)
+			    bool internal, struct wrep_file **out) REQUIRES(db->lock)
 {
 	char name[WREP_NAME_MAX + 16];
 	int fd, rc = 0;
@@ -63,6 +63,7 @@ static int create_side_file(struct wrep_db *db, enum wrep_kind kind, const struc
  * database's. -EAGAIN: an application has that open, perhaps not for long; -EBUSY, with a line: it stays so.
  * db->lock held. */
 static int is_copied(struct wrep_db *db, const char *name, int flags, struct wrep_op *op)
+	REQUIRES(db->lock)
 {
 	struct wrep *w = db->w;
 

@@ -29,14 +29,14 @@ int wrep_file_refuse_write(struct wrep_db *db, const char *what);
 int wrep_file_write_later(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 /* Unlinked, by others (SQLite does not write to what it removed): a transaction that ends there would count as
  * committed, and nobody else would ever see it. db->lock held. */
-bool wrep_file_is_unlinked(const struct wrep_file *f);
+bool wrep_file_is_unlinked(const struct wrep_file *f) REQUIRES(f->db->lock);
 /* The overlay belongs to a transaction that waits for Raft. (In WAL mode a checkpoint goes on
  * beside a commit of another process.) db->lock held. */
-bool wrep_file_rollback_pending(const struct wrep_db *db);
+bool wrep_file_rollback_pending(const struct wrep_db *db) REQUIRES(db->lock);
 /* What a node that may not write takes nevertheless: a rollback by a journal, of a transaction whose writes it has
  * refused, or that began while it led. It brings back what is in the database file already, so nobody can
  * be shown anything else by it. A journal that is older than the file is refused: its pages
  * differ. (What was written without a journal the applier takes back.) db->lock held. */
-bool wrep_file_is_rollback(const struct wrep_db *db);
+bool wrep_file_is_rollback(const struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

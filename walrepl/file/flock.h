@@ -17,7 +17,7 @@ void wrep_flocks_tick(struct wrep *w);
 void wrep_flocks_settle(struct wrep *w);
 
 /* `op` is about to write the regular file `db`. False: its handle has lost its lock. db->lock held. */
-bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op);
+bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock);
 /* May the gathered writes of `db` be committed? Not if they were made under a lock that is lost. db->lock held. */
 bool wrep_flocks_admit_commit(struct wrep_db *db);
 

@@ -32,6 +32,7 @@ static bool index_lags(struct wrep_file *shm, const struct wrep_wal_position *at
 
 /* Under the fence only the daemon's SQLite writes, and it does not die half-way alone. db->lock held. */
 static bool commit_is_unpublished(struct wrep_file *f, struct wrep_wal_position *at)
+	REQUIRES(f->db->lock)
 {
 	struct wrep_db *db = f->db;
 
@@ -92,6 +93,7 @@ static int replicate_empty(struct wrep_file *f, int (*again)(struct wrep_postpon
 /* The same for one whose name said that it is a database, or that has become one without being written. Its time is this
  * node's: does it have to be told? `times` gets it. db->lock held. */
 static bool is_left_empty(struct wrep_file *f, const struct wrep_op *op, struct wrep_attr *times)
+	REQUIRES(f->db->lock)
 {
 	struct wrep_db *db = f->db;
 	struct stat st;

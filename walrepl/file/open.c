@@ -39,7 +39,7 @@
 
 /* A side file is opened with O_TRUNC. SQLite does not, but some programs' own VFS, and whatever copies files.
  * Nothing that is committed by the existence of its content goes so. db->lock held, the database too. */
-static int empty_side_file(struct wrep_file *f)
+static int empty_side_file(struct wrep_file *f) REQUIRES(f->db->lock)
 {
 	struct wrep_db *db = f->db;
 	struct wrep_wal_position at;

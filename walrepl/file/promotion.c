@@ -191,7 +191,7 @@ static int staging_error(struct wrep_promotion *p, int error)
 
 /* ---- the steps, last to first -------------------------------------------------------------------- */
 
-static void adopt_handle(struct wrep_file *f, bool internal)
+static void adopt_handle(struct wrep_file *f, bool internal) REQUIRES(f->db->lock)
 {
 	int rc = wrep_db_pin(f->db, true); /* it is pinned already */
 

@@ -34,7 +34,7 @@
  * come since, and elsewhere the files lag what the log says; but what lies behind the end of any transaction in
  * this generation of the -wal, and is of the database now, came with a later one, so it is in there, too.
  * db->lock held. */
-static bool is_checkpoint_size(struct wrep_db *db, uint64_t size)
+static bool is_checkpoint_size(struct wrep_db *db, uint64_t size) REQUIRES(db->lock)
 {
 	uint64_t whole = db->state.sum.page_size ? size / db->state.sum.page_size : 0;
 	uint32_t pages = whole < UINT32_MAX ? (uint32_t)whole : UINT32_MAX;

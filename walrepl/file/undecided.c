@@ -185,7 +185,7 @@ int wrep_undecided_admit_wal(struct wrep *w, const char *name, int flags)
 }
 
 /* Does this node show the file as empty? Its first commit may be waiting for the applier. db->lock held. */
-static bool shows_nothing(const struct wrep_db *db)
+static bool shows_nothing(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	struct stat st;
 
@@ -228,7 +228,7 @@ bool wrep_side_may_be_asked_for(struct wrep *w, const char *name)
 }
 
 /* db->lock held. */
-static bool lacks_fence(const struct wrep_db *db)
+static bool lacks_fence(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return !wrep_db_is_fenced(db) && !db->txn.kind &&
 	       (wrep_db_lags(db) || !wrep_db_needs_no_fence(db));

@@ -125,7 +125,7 @@ static bool misses_commit(struct wrep_capture *c, const struct wrep_wal_write *w
 }
 
 /* The capture holds `txn` back. 1, or -errno when it has been dropped. */
-static int check_stamps(struct wrep_db *db, const struct wrep_wal_txn *txn)
+static int check_stamps(struct wrep_db *db, const struct wrep_wal_txn *txn) REQUIRES(db->lock)
 {
 	const struct wrep_file *f = db->files[WREP_DB];
 	const int rc = f ? wrep_wal_stamps_check(db->capture, txn, f->fd) : 0;

@@ -63,7 +63,7 @@ static int ask_to_grow(const struct wrep_file *f, size_t len, uint64_t off)
 /* A commit needs room in the log, and then in the file. Where little is left that is looked for with each page: a write that
  * fails tells the application that the disk is full, the end of the journal, which commits, only that there was an error. 0
  * or -ENOSPC. */
-static int look_for_room(const struct wrep_file *f, size_t len, uint64_t off)
+static int look_for_room(const struct wrep_file *f, size_t len, uint64_t off) REQUIRES(f->db->lock)
 {
 	const struct wrep_db *db = f->db;
 	struct rlog_status log;
@@ -109,6 +109,7 @@ static int write_overlay(struct wrep_db *db, struct wrep_file *f, const void *bu
  * nothing but the size: what is of the database behind the end of the file is in the -wal, and what is not is
  * nobody's. No other node hears of it, and the next one to cut the file may cut it off. db->lock held. */
 static bool only_grows(struct wrep_file *f, const uint8_t *buf, size_t len, uint64_t off)
+	REQUIRES(f->db->lock)
 {
 	struct stat st;
 
@@ -198,6 +199,7 @@ static int write_database(const struct wrep_write *w)
 
 /* May this be written? 0; WREP_PENDING: when the manifest needs the -wal no more; -errno. db->lock held. */
 static int admit_to_wal(struct wrep_file *f, const uint8_t *buf, size_t len, uint64_t off)
+	REQUIRES(f->db->lock)
 {
 	struct wrep_db *db = f->db;
 	int rc = wrep_commit_error_of_rest(db, off);
@@ -226,7 +228,7 @@ static int admit_to_wal(struct wrep_file *f, const uint8_t *buf, size_t len, uin
  * he has: what is written to the -wal meanwhile is his, and of that transaction. (Without a wal-index,
  * locking_mode=EXCLUSIVE, nobody can tell. Nor by an old one: a new transaction would pass for the last one, and be
  * acknowledged without a majority.) db->lock held. */
-static bool is_unpublished(struct wrep_db *db)
+static bool is_unpublished(struct wrep_db *db) REQUIRES(db->lock)
 {
 	struct wrep_file *shm = wrep_db_file(db, WREP_SHM);
 	struct wrep_wal_position at;

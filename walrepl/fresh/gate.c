@@ -97,7 +97,7 @@ static bool is_among(uint64_t id, const uint64_t *ids, unsigned count)
 }
 
 /* False: the database has no readers on other nodes. */
-static bool find_readers(struct wrep_db *db, struct wrep_notice *notice)
+static bool find_readers(struct wrep_db *db, struct wrep_notice *notice) REQUIRES(db->lock)
 {
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
 	uint64_t ids[RLOG_MEMBERS_MAX];

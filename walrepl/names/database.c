@@ -110,7 +110,7 @@ static void push(struct change_work *c, struct wrep_db *db, uint64_t index, stru
 	wrep_queue_push(db->w->queue, &c->work);
 }
 
-static void adopt_reader(struct wrep_file *f, bool internal)
+static void adopt_reader(struct wrep_file *f, bool internal) REQUIRES(f->db->lock)
 {
 	struct wrep_op nobody = {0};
 	int rc = wrep_file_opened(f, 0, internal, &nobody);
@@ -119,7 +119,7 @@ static void adopt_reader(struct wrep_file *f, bool internal)
 }
 
 /* What was copied beside it is to stay. */
-static void adopt_copier(struct wrep_file *f, bool internal)
+static void adopt_copier(struct wrep_file *f, bool internal) REQUIRES(f->db->lock)
 {
 	struct wrep_op nobody = {0};
 	int rc = wrep_file_opened(f, O_WRONLY, internal, &nobody);
@@ -129,7 +129,7 @@ static void adopt_copier(struct wrep_file *f, bool internal)
 
 /* An empty file of this node had the name: it is the database's now. Returns whether applications have it open.
  * db->lock held. */
-static bool take_over(struct wrep_file *f, bool copies)
+static bool take_over(struct wrep_file *f, bool copies) REQUIRES(f->db->lock)
 {
 	int reserved;
 	bool opened = wrep_local_becomes(f, copies ? adopt_copier : adopt_reader, &reserved);

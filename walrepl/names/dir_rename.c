@@ -199,6 +199,7 @@ static int keep_file(struct moved *one, const struct wrep_former *old)
 {
 	const struct wrep_file *f = old->files[WREP_DB];
 	struct stat st;
+	bool is_lost;
 
 	if (!f)
 		return 0;
@@ -208,11 +209,14 @@ static int keep_file(struct moved *one, const struct wrep_former *old)
 	if (fstat(f->fd, &st) < 0)
 		return -errno;
 	one->ino = st.st_ino;
-	if (one->db->local.lost)
+	pthread_mutex_lock(&one->db->lock);
+	is_lost = one->db->local.lost;
+	pthread_mutex_unlock(&one->db->lock);
+	if (is_lost)
 		one->fd = fcntl(f->fd, F_DUPFD_CLOEXEC, 0);
 	if (old->super[0])
 		one->super = strdup(old->super);
-	return one->db->local.lost && one->fd < 0 ? -errno : 0;
+	return is_lost && one->fd < 0 ? -errno : 0;
 }
 
 static bool keeps_users(struct wrep_db *db)
@@ -264,7 +268,7 @@ static void hold_file(struct moved *one)
 }
 
 /* It has its new name. db->lock held. */
-static int let_go_of_file(struct moved *one)
+static int let_go_of_file(struct moved *one) REQUIRES(one->db->lock)
 {
 	struct wrep_db *db = one->db;
 	int rc = 0;
@@ -281,7 +285,7 @@ static int let_go_of_file(struct moved *one)
 }
 
 /* The file is the database's again. db->lock held. */
-static int place_file(struct moved *one)
+static int place_file(struct moved *one) REQUIRES(one->db->lock)
 {
 	struct wrep_db *db = one->db;
 	int rc;
@@ -302,7 +306,7 @@ static int place_file(struct moved *one)
 }
 
 /* It has its new name, and its file with it. w->lock held. */
-static int give_name(struct moved *one, const struct wrep_move *m)
+static int give_name(struct moved *one, const struct wrep_move *m) REQUIRES(one->db->w->lock)
 {
 	char name[WREP_PATH_MAX + 1];
 	struct wrep_db *db = one->db;

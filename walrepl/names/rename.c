@@ -151,7 +151,7 @@ static void paired_done(struct wrep_op *op, int result)
 }
 
 /* db->lock held. */
-static bool is_unused_copy(const struct wrep_db *db)
+static bool is_unused_copy(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return wrep_copy_is_recent(db, 0) && wrep_db_may_write(db) && !db->opens;
 }

@@ -34,7 +34,7 @@
 enum verdict { SOUND, DIFFERS, UNREADABLE };
 
 /* Can nothing be said of the pages of `db` now? db->lock held. */
-static bool in_motion(const struct wrep_db *db)
+static bool in_motion(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return db->life != WREP_LIVE || db->local.damaged || db->state.unverified ||
 	       db->local.version != db->state.version || db->overlay || db->pending ||
@@ -52,7 +52,7 @@ bool wrep_page_is_newest(const struct wrep_db *db, uint32_t pgno, const uint8_t 
 }
 
 /* Is the page, read from the file under this hold of db->lock, what it may be? */
-static bool page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t *page)
+static bool page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t *page) REQUIRES(db->lock)
 {
 	if (wrep_page_is_newest(db, pgno, page))
 		return true;
@@ -104,6 +104,7 @@ static void page_unreadable(struct wrep_db *db, uint32_t pgno)
 /* Reads the page into `page` until it `is_good`, from the second time on past the kernel's cache. db->lock held. */
 static enum verdict read_page(struct wrep_db *db, uint32_t pgno, uint8_t *page,
 			      bool (*is_good)(struct wrep_db *, uint32_t, const uint8_t *))
+	REQUIRES(db->lock)
 {
 	const uint32_t size = db->state.sum.page_size;
 	const off_t off = (off_t)(pgno - 1) * size;
@@ -206,14 +207,14 @@ struct wrep_found wrep_pages_look(struct wrep_file *f, uint8_t *buf, size_t got,
 }
 
 /* Does the database file itself hold the newest committed pages? db->lock held. */
-static bool file_is_newest(const struct wrep_db *db)
+static bool file_is_newest(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return db->life == WREP_LIVE && !db->state.unverified && !db->local.half_applied &&
 	       db->local.version == db->state.version && !db->state.wal_mode &&
 	       db->files[WREP_DB] && db->state.sum.page_count;
 }
 
-static bool has_its_hash(struct wrep_db *db, uint32_t pgno, const uint8_t *page)
+static bool has_its_hash(struct wrep_db *db, uint32_t pgno, const uint8_t *page) REQUIRES(db->lock)
 {
 	return db->state.sum.hash[pgno - 1] == wrep_page_hash(pgno, page, db->state.sum.page_size);
 }
@@ -221,6 +222,7 @@ static bool has_its_hash(struct wrep_db *db, uint32_t pgno, const uint8_t *page)
 /* `page`: what was read of it, or NULL if that is only a part. A bad read fails, and the damage is noted if further reads
  * confirm it. db->lock held. */
 static bool base_page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t *page)
+	REQUIRES(db->lock)
 {
 	enum verdict verdict;
 	uint8_t *own;
@@ -238,7 +240,8 @@ static bool base_page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t 
 	return !page && verdict == SOUND;
 }
 
-bool wrep_base_is_sound(void *ctx, const uint8_t *bytes, size_t len, uint64_t off)
+bool wrep_base_is_sound(void *ctx, const uint8_t *bytes, size_t len,
+			uint64_t off) UNCHECKED /* the overlay calls it */
 {
 	struct wrep_db *db = ctx;
 	const uint64_t size = db->state.sum.page_size, end = db->state.sum.page_count * size;

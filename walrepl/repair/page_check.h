@@ -22,7 +22,8 @@ bool wrep_pages_are_sound(struct wrep_file *f, uint8_t *buf, size_t got, size_t 
 /* Repair what was found, if anything was; no lock held. */
 void wrep_found_repair(struct wrep_db *db, const struct wrep_found *found);
 /* Is this the newest content of the page, as far as that can be said now? db->lock held. */
-bool wrep_page_is_newest(const struct wrep_db *db, uint32_t pgno, const uint8_t *page);
+bool wrep_page_is_newest(const struct wrep_db *db, uint32_t pgno, const uint8_t *page)
+	REQUIRES(db->lock);
 void wrep_page_damaged(struct wrep_db *db, uint32_t pgno); /* say so, and repair; no lock held */
 /* Makes the next read of a page, at `off` in the file `fd`, come from the disk, unless the page is dirty. */
 void wrep_page_uncache(int fd, uint64_t off, uint32_t size);

@@ -227,6 +227,7 @@ struct wanted {
 
 /* 0; -EBADMSG: it is not the newest content; -EIO. db->lock held. */
 static int read_page(struct wrep_db *db, uint32_t pgno, int fd, uint64_t off, uint8_t *out)
+	REQUIRES(db->lock)
 {
 	const uint32_t size = db->state.sum.page_size;
 	const ssize_t n = pgno ? pread(fd, out, size, (off_t)off) : 0;

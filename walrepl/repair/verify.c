@@ -141,7 +141,7 @@ void wrep_verifier_hang_up(struct wrep_verifier *by)
 }
 
 /* An empty file may yet become either, so its name decides. db->lock held. */
-static bool is_regular(struct wrep_db *db)
+static bool is_regular(struct wrep_db *db) REQUIRES(db->lock)
 {
 	enum wrep_kind kind;
 

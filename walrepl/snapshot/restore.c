@@ -180,7 +180,7 @@ static void release_reserved(int fd)
 
 /* Bring the file to what the manifest says it is, together with what lies beside it. 0 or -errno; what is not there makes
  * the database a lost one. */
-static int complete(struct wrep_db *db, const struct wrep_manifest_db *d, int fd)
+static int complete(struct wrep_db *db, const struct wrep_manifest_db *d, int fd) REQUIRES(db->lock)
 {
 	int rc = 0;
 

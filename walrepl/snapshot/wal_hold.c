@@ -20,7 +20,7 @@
 #include "snapshot/restore.h"
 #include "txn/postponed.h"
 
-static void wait_reset(struct wrep_db *db)
+static void wait_reset(struct wrep_db *db) REQUIRES(db->lock)
 {
 	while (db->sync.wal_hold == WREP_WAL_RESETTING)
 		pthread_cond_wait(&wrep_db_extra(db)->wal_free, &db->lock);

@@ -47,7 +47,7 @@ void wrep_txn_lose(struct wrep_db *db)
 
 /* The request gets an error. That counts as telling the handle only if it reaches the process that wrote: a child that
  * closes an inherited descriptor heeds no error. db->lock held. */
-static void note_told(struct wrep_db *db, const struct wrep_op *op)
+static void note_told(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock)
 {
 	struct wrep_handle *handle = op->handle;
 
@@ -100,7 +100,7 @@ static int remove_lost_journal(struct wrep_db *db)
 }
 
 /* Puts a new incarnation in the place of `old`. db->lock held. */
-static int renew(struct wrep_db *db, struct wrep_file *old)
+static int renew(struct wrep_db *db, struct wrep_file *old) REQUIRES(db->lock)
 {
 	int fd = old->fd < 0 ? -1 : fcntl(old->fd, F_DUPFD_CLOEXEC, 0);
 	int rc = fd < 0 && old->fd >= 0 ? -errno : wrep_db_place_file(db, WREP_DB, fd, old->ino);

@@ -127,7 +127,7 @@ void wrep_commit_end(struct wrep_commit *c, int result)
 /* ---- space --------------------------------------------------------------------------------------- */
 
 /* What is committed in rollback mode must find room in the database file. 0 or -ENOSPC. db->lock held. */
-static int reserve(struct wrep_commit *c)
+static int reserve(struct wrep_commit *c) REQUIRES(c->db->lock)
 {
 	uint64_t size = (uint64_t)c->page_count * c->page_size;
 	int fd = c->db->files[WREP_DB]->fd;
@@ -142,7 +142,7 @@ static int reserve(struct wrep_commit *c)
 }
 
 /* It will not be. db->lock held. */
-static void unreserve(struct wrep_commit *c)
+static void unreserve(struct wrep_commit *c) REQUIRES(c->db->lock)
 {
 	struct wrep_file *f = c->db->files[WREP_DB];
 	const int rc =
@@ -302,7 +302,7 @@ static struct rlog_request *next(struct wrep_db *db)
 	return req;
 }
 
-static struct wrep_outgoing *outgoing(struct wrep_db *db)
+static struct wrep_outgoing *outgoing(struct wrep_db *db) REQUIRES(db->lock)
 {
 	return db->pending->sent ? NULL : db->pending->out;
 }
@@ -412,7 +412,7 @@ static void commit_done(struct rlog_request *req, enum rlog_outcome outcome)
 }
 
 /* Take over what left before the transaction was complete, if it is of use. db->lock held. */
-static void take_streamed(struct wrep_db *db, struct wrep_commit *c)
+static void take_streamed(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 {
 	const struct wrep_complete complete = {
 		.mode = c->mode,
@@ -442,7 +442,7 @@ static void take_streamed(struct wrep_db *db, struct wrep_commit *c)
 }
 
 /* Has this node just committed to another file? db->lock held. */
-static bool others_are_busy(const struct wrep_db *db)
+static bool others_are_busy(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return atomic_load(&db->w->delivery.last) > db->state.index + WINDOW_PARTS &&
 	       wrep_now_ms() - atomic_load(&db->w->txns->wrote_ms) < RECENT_MS;
@@ -527,6 +527,7 @@ int wrep_commit_error_of_rest(struct wrep_db *db, uint64_t off)
 
 /* Would the commit lead to what is committed? db->lock held. */
 static bool changes_nothing(const struct wrep_db *db, const struct wrep_commit *c)
+	REQUIRES(db->lock)
 {
 	return db->local.version == db->state.version && !c->change_count &&
 	       c->page_count == db->state.sum.page_count &&
@@ -536,7 +537,7 @@ static bool changes_nothing(const struct wrep_db *db, const struct wrep_commit *
 /* Has a transaction been rolled back while newer ones wait to be applied? They wait for the lock of who does so:
  * on a node that no longer leads, mostly a reader, who finds the journal of a commit that was refused.
  * db->lock held. */
-static bool is_older(struct wrep_db *db)
+static bool is_older(struct wrep_db *db) REQUIRES(db->lock)
 {
 	return db->local.version != db->state.version && wrep_overlay_restores(db);
 }
@@ -552,7 +553,7 @@ static bool is_older(struct wrep_db *db)
  *
  * This errs towards a majority if a rolled-back transaction last spilled unchanged pages. It errs the other way only if
  * spilled pages changed back, without a journal or with synchronous=OFF. db->lock held. */
-static bool is_commit(struct wrep_db *db, const struct wrep_commit *c)
+static bool is_commit(struct wrep_db *db, const struct wrep_commit *c) REQUIRES(db->lock)
 {
 	const bool announced = db->extra->journal.announces;
 

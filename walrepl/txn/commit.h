@@ -31,7 +31,7 @@ int wrep_commit_wal(struct wrep_db *db, const struct wrep_wal_txn *txn, struct w
  * up to the write that begins another one: with the frame behind the committed end, or a header. That is no other
  * place if Raft commits the former after all; then the end has moved, and the wal-index told the writer. The error
  * is that of the transaction: for SQLite a full disk is none of I/O. db->lock held. */
-int wrep_commit_error_of_rest(struct wrep_db *db, uint64_t off);
+int wrep_commit_error_of_rest(struct wrep_db *db, uint64_t off) REQUIRES(db->lock);
 /* A journal is being removed, truncated or zeroed by the application, or what stands for that without one: agree on
  * what the overlay holds. WREP_PENDING: it is the undecided transaction, submitted by wrep_txn_unlock(), which is to
  * follow. 0: nothing is to be agreed on, and the caller does what was asked; or -errno. Then `c` is freed. db->lock
@@ -58,7 +58,8 @@ enum wrep_commit_refusal {
 	WREP_REFUSED_NO_LEADER, /* this node may not write, or no leader took the entry */
 	WREP_REFUSED_TOO_LATE,	/* the database has changed since the transaction began */
 };
-void wrep_commit_log_refused(struct wrep_db *db, enum wrep_commit_refusal refusal);
+void wrep_commit_log_refused(struct wrep_db *db, enum wrep_commit_refusal refusal)
+	REQUIRES(db->lock);
 /* The same, with no lock held. */
 void wrep_commit_report_refused(struct wrep_db *db, enum wrep_commit_refusal refusal);
 

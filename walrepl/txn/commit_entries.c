@@ -23,6 +23,7 @@ static uint32_t page_number(const struct wrep_commit *c, uint32_t i)
 
 /* Reads the image of the `i`-th page, and of up to `most - 1` that follow it in the overlay. Their number, or -errno. */
 static int read_images(struct wrep_commit *c, uint32_t i, uint32_t most, uint8_t *pages)
+	REQUIRES(c->db->lock)
 {
 	const uint32_t pgno = page_number(c, i);
 	struct wrep_db *db = c->db;
@@ -47,6 +48,7 @@ static int read_images(struct wrep_commit *c, uint32_t i, uint32_t most, uint8_t
 
 /* Put images [from, from + e->image_count) into their places in the entry. */
 static int fill_piece(struct wrep_commit *c, struct wrep_entry *e, uint32_t from)
+	REQUIRES(c->db->lock)
 {
 	for (uint32_t i = 0, read = 0; i < e->image_count; i++) {
 		uint8_t *page = (uint8_t *)e->images + (size_t)i * c->page_size;
@@ -67,7 +69,7 @@ static int fill_piece(struct wrep_commit *c, struct wrep_entry *e, uint32_t from
 
 /* Encode them into one entry. */
 static int encode_piece(struct wrep_commit *c, struct wrep_entry *e, uint32_t from,
-			struct rlog_buf **out)
+			struct rlog_buf **out) REQUIRES(c->db->lock)
 {
 	struct rlog_buf *buf = wrep_entry_alloc(e);
 	int rc = buf ? fill_piece(c, e, from) : -ENOMEM;

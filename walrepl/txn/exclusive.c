@@ -416,7 +416,9 @@ void wrep_exclusive_stop(struct wrep *w)
 		struct wrep_watched *e = x->list;
 
 		x->list = e->next;
+		pthread_mutex_lock(&e->db->lock);
 		wrep_db_extra(e->db)->watched = NULL;
+		pthread_mutex_unlock(&e->db->lock);
 		wrep_db_unref(e->db);
 		free(e);
 	}

@@ -21,13 +21,13 @@ void wrep_exclusive_stop(struct wrep *w);
 bool wrep_exclusive_is_blind(const struct wrep_db *db);
 /* Is it to, before a session of this database begins? Then `op`, which would begin it, waits, from wrep_txn_unlock() on, which is to follow: WREP_PENDING, and it is told
  * -EINTR, to try again, or -EIO; or -ENOMEM. */
-bool wrep_exclusive_must_wait(const struct wrep_db *db);
+bool wrep_exclusive_must_wait(const struct wrep_db *db) REQUIRES(db->lock);
 int wrep_exclusive_wait(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 
 /* A session begins, by a write that follows. db->lock held. */
-void wrep_exclusive_begin(struct wrep_db *db);
+void wrep_exclusive_begin(struct wrep_db *db) REQUIRES(db->lock);
 /* Has anybody locked those bytes since the session's last write, as far as the host tells? Then all that was
  * written until now is whole transactions. Asked before each write; says so once. db->lock held. */
-bool wrep_exclusive_released(struct wrep_db *db);
+bool wrep_exclusive_released(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

@@ -12,9 +12,10 @@
 #include "db/db.h"
 
 /* True: nobody has to wait for that alone. db->lock held. */
-bool wrep_kept_attr_add(struct wrep_db *db, const struct wrep_attr *attr, pid_t tid);
+bool wrep_kept_attr_add(struct wrep_db *db, const struct wrep_attr *attr, pid_t tid)
+	REQUIRES(db->lock);
 /* The file is seen with them. db->lock held. */
-void wrep_kept_attr_show(const struct wrep_db *db, struct stat *st);
+void wrep_kept_attr_show(const struct wrep_db *db, struct stat *st) REQUIRES(db->lock);
 /* The content is about to be committed. No lock held. */
 void wrep_kept_attr_submit(struct wrep_db *db);
 /* A later change is about to be submitted, which they must neither overtake nor hide. No lock held. */

@@ -12,7 +12,7 @@
 #include "db/db.h"
 
 /* Records the owner of the transaction, which has `journal` open or has just closed it. db->lock held. */
-void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal);
+void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal) REQUIRES(db->lock);
 /* The handle is closed. NULL: all are. */
 void wrep_lost_forget(struct wrep *w, const struct wrep_handle *handle);
 /* May the thread neither create nor open the -journal `name`? If it may, it has begun anew, and its record ends. */

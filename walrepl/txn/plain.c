@@ -29,14 +29,14 @@
 #include "txn/unjournaled.h"
 
 /* It has no content, and no SQLite is about to give it some. db->lock held. */
-static bool is_open_to_all(const struct wrep_db *db)
+static bool is_open_to_all(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return db->w->config.replicates_files && !db->state.sum.page_count && !db->txn.kind &&
 	       !db->pending;
 }
 
 /* It was removed, and is its holders' alone. db->lock held. */
-static bool is_removed(const struct wrep_file *f)
+static bool is_removed(const struct wrep_file *f) REQUIRES(f->db->lock)
 {
 	return f->db->files[WREP_DB] != f && f->db->life == WREP_REMOVED;
 }
@@ -105,6 +105,7 @@ static bool awaits_piece(struct wrep_db *db) REQUIRES(db->lock)
 /* The kernel appends at the size that it learned last. That is wrong after a commit of another node, or after writes were
  * taken back. In any other case its offset stands: it may be that of a write with RWF_NOAPPEND. */
 static uint64_t offset_of(const struct wrep_db *db, const struct wrep_write *w, uint64_t size)
+	REQUIRES(db->lock)
 {
 	if (!w->op->appends || w->off == size || (!db->local.foreign_version && w->off < size))
 		return w->off;
@@ -143,7 +144,7 @@ static uint64_t size_after(const struct wrep_write *w, uint64_t size)
 	return w->only_grows && size > w->off ? size : w->off;
 }
 
-static int write_removed(const struct wrep_db *db, const struct wrep_write *w)
+static int write_removed(const struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	const int fd = w->file->fd;
 	struct stat st;

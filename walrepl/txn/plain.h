@@ -34,9 +34,10 @@ pid_t wrep_plain_suspect(const struct wrep_op *op);
 
 /* Is it an ordinary file, or does this make it one: `len` bytes that thread `tid` writes at `off`, or (`buf` NULL) to
  * have it that long? db->lock held. */
-bool wrep_plain_takes(struct wrep_file *f, const void *buf, size_t len, uint64_t off, pid_t tid);
+bool wrep_plain_takes(struct wrep_file *f, const void *buf, size_t len, uint64_t off, pid_t tid)
+	REQUIRES(f->db->lock);
 /* The same for an open that empties it, on which nothing hangs yet. */
-bool wrep_plain_takes_open(const struct wrep_db *db, int flags);
+bool wrep_plain_takes_open(const struct wrep_db *db, int flags) REQUIRES(db->lock);
 
 /* A write or a truncation. 0; -EAGAIN: when what is on its way has been decided; -EROFS: this node may not write; -EFBIG; -errno. db->lock held. */
 int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);

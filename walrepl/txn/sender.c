@@ -123,7 +123,7 @@ struct rlog_request *wrep_outgoing_part(struct wrep_db *db, struct wrep_outgoing
 }
 
 /* Nobody owns them any more, and none is in flight. */
-static void retire(struct wrep_db *db, struct wrep_outgoing *out)
+static void retire(struct wrep_db *db, struct wrep_outgoing *out) REQUIRES(db->lock)
 {
 	out->next = db->extra->to_discard;
 	wrep_db_extra(db)->to_discard = out;
@@ -146,7 +146,7 @@ void wrep_outgoing_give_up(struct wrep_db *db, struct wrep_outgoing *out, int er
 }
 
 /* The next parts that nobody owns any more, or NULL. db->lock held. */
-static struct wrep_outgoing *take_discarded(struct wrep_db *db)
+static struct wrep_outgoing *take_discarded(struct wrep_db *db) REQUIRES(db->lock)
 {
 	struct wrep_outgoing *out = db->extra->to_discard;
 
@@ -170,7 +170,7 @@ static const struct wrep_source *commit_source(const struct wrep_db *db) REQUIRE
 }
 
 /* db->lock held. */
-static struct rlog_request *next_request(struct wrep_db *db)
+static struct rlog_request *next_request(struct wrep_db *db) REQUIRES(db->lock)
 {
 	const struct wrep_source *source =
 		db->pending ? commit_source(db) : db->extra->stream_source;
@@ -215,7 +215,7 @@ void wrep_txn_push_later(struct wrep_db *db, struct wrep_work *work)
 #define TURN_ENTRIES 8
 
 /* Will the end of a part bring another thread here? db->lock held. */
-static bool has_parts_in_flight(struct wrep_db *db)
+static bool has_parts_in_flight(struct wrep_db *db) REQUIRES(db->lock)
 {
 	const struct wrep_outgoing *out = db->pending ? commit_source(db)->outgoing(db) : NULL;
 

@@ -62,12 +62,14 @@ struct wrep_outgoing *wrep_outgoing_new(struct wrep *w,
 struct rlog_request *wrep_outgoing_part(struct wrep_db *db, struct wrep_outgoing *out,
 					struct rlog_buf *buf);
 /* Their COMMIT will not be submitted. db->lock held. */
-void wrep_outgoing_fail(struct wrep_db *db, struct wrep_outgoing *out, int error);
+void wrep_outgoing_fail(struct wrep_db *db, struct wrep_outgoing *out, int error)
+	REQUIRES(db->lock);
 /* The same, and the owner lets go of them. Whoever calls this ends with wrep_txn_unlock(). db->lock held. */
-void wrep_outgoing_give_up(struct wrep_db *db, struct wrep_outgoing *out, int error);
+void wrep_outgoing_give_up(struct wrep_db *db, struct wrep_outgoing *out, int error)
+	REQUIRES(db->lock);
 /* Their COMMIT will never commit: the images of the parts need not be kept here. The replicated state
  * goes on to count them, until the log says otherwise. db->lock held. */
-void wrep_outgoing_forget(struct wrep_db *db, const struct wrep_outgoing *out);
+void wrep_outgoing_forget(struct wrep_db *db, const struct wrep_outgoing *out) REQUIRES(db->lock);
 
 /* A PAGES entry of this node that is on its way. */
 struct wrep_part_request {
@@ -94,6 +96,6 @@ void wrep_submit_discard(struct wrep *w, uint64_t db_id, uint64_t origin, uint64
 void wrep_discards_again(struct wrep *w);
 void wrep_discards_free(struct wrep *w); /* raftlog has stopped */
 /* Nothing is submitted any more: free what a DISCARD would have been submitted for. [the last reference] */
-void wrep_sender_free(struct wrep_db *db);
+void wrep_sender_free(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

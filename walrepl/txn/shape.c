@@ -15,6 +15,7 @@
 
 /* With SQLITE_FCNTL_CHUNK_SIZE there may be a piece of a page behind the last one. db->lock held. */
 static bool ends_with_zeros(struct wrep_db *db, uint64_t file_size, uint32_t page_size)
+	REQUIRES(db->lock)
 {
 	size_t len = (size_t)(file_size % page_size);
 	uint8_t *piece = malloc(len);
@@ -74,7 +75,7 @@ void wrep_overlay_plain_shape(struct wrep_db *db, uint32_t *page_size, uint32_t 
 	*tail = (uint16_t)(size % WREP_PLAIN_PAGE_BYTES);
 }
 
-static bool writes_plain(const struct wrep_db *db)
+static bool writes_plain(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return db->txn.kind == WREP_TXN_PLAIN;
 }
@@ -83,7 +84,7 @@ static bool writes_plain(const struct wrep_db *db)
  * within it writes nothing, and what was behind counts as zeros then. Where one becomes a database all of them may: it was
  * cut into others. */
 static uint32_t next_page(struct wrep_db *db, uint32_t page_size, uint32_t page_count,
-			  uint32_t pgno)
+			  uint32_t pgno) REQUIRES(db->lock)
 {
 	uint32_t next = wrep_overlay_next(db->overlay, page_size, pgno);
 
@@ -95,7 +96,7 @@ static uint32_t next_page(struct wrep_db *db, uint32_t page_size, uint32_t page_
 
 /* `page`: room for one. */
 static int hash_page(struct wrep_db *db, uint32_t page_size, uint32_t pgno, uint8_t *page,
-		     uint64_t *hash)
+		     uint64_t *hash) REQUIRES(db->lock)
 {
 	ssize_t got;
 

@@ -6,20 +6,21 @@
 
 /* The shape that the overlay leaves behind, from the header of page 1; false: no database. Both 0: an
  * empty one. `whole`: all pages that the header speaks of are there. db->lock held. */
-bool wrep_overlay_shape(struct wrep_db *db, uint32_t *page_size, uint32_t *page_count, bool *whole);
+bool wrep_overlay_shape(struct wrep_db *db, uint32_t *page_size, uint32_t *page_count, bool *whole)
+	REQUIRES(db->lock);
 /* The page count of that shape, with the committed pages behind it that the file still has. SQLite cuts a shrunken
  * database only when nothing can undo the transaction, and does not journal those pages. So they stay until that
  * truncation, which is a commit of its own (file/truncate.c). db->lock held. */
-uint32_t wrep_overlay_uncut_pages(const struct wrep_db *db, uint32_t page_size,
-				  uint32_t page_count);
+uint32_t wrep_overlay_uncut_pages(const struct wrep_db *db, uint32_t page_size, uint32_t page_count)
+	REQUIRES(db->lock);
 /* The shape of an ordinary file; `tail` as in struct wrep_entry. db->lock held. */
 void wrep_overlay_plain_shape(struct wrep_db *db, uint32_t *page_size, uint32_t *page_count,
-			      uint16_t *tail);
+			      uint16_t *tail) REQUIRES(db->lock);
 /* The pages of the overlay that differ from the committed ones: malloc'd. 0 or -errno. db->lock held. */
 int wrep_overlay_changes(struct wrep_db *db, uint32_t page_size, uint32_t page_count,
-			 struct wrep_page_change **out, uint32_t *count);
+			 struct wrep_page_change **out, uint32_t *count) REQUIRES(db->lock);
 /* Does the overlay show just what the database file holds? (Which may be older than what is committed.) db->lock
  * held. */
-bool wrep_overlay_restores(struct wrep_db *db);
+bool wrep_overlay_restores(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

@@ -16,6 +16,7 @@
 #include "sqlite/names.h"
 
 static int play_locked(struct wrep_db *db, struct wrep_stray *s, enum wrep_kind kind, bool *some)
+	REQUIRES(db->lock)
 {
 	struct stat st;
 	int rc = wrep_stray_open_locked(s);

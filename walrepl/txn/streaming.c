@@ -78,7 +78,7 @@ struct wrep_streaming {
 /* ---- beginning and end --------------------------------------------------------------------------- */
 
 /* How many frames or pages the transaction has written. */
-static uint64_t written(const struct wrep_db *db, const struct wrep_streaming *a)
+static uint64_t written(const struct wrep_db *db, const struct wrep_streaming *a) REQUIRES(db->lock)
 {
 	uint32_t first, count, page_size;
 
@@ -91,7 +91,7 @@ static uint64_t written(const struct wrep_db *db, const struct wrep_streaming *a
 }
 
 /* Stop sending, and have what was sent discarded. */
-static void stop(struct wrep_db *db, struct wrep_streaming *a)
+static void stop(struct wrep_db *db, struct wrep_streaming *a) REQUIRES(db->lock)
 {
 	uint64_t count = written(db, a), sent = a->next - a->first;
 
@@ -128,6 +128,7 @@ void wrep_streaming_forget(struct wrep_db *db)
 static const struct wrep_source source;
 
 static struct wrep_streaming *begin(struct wrep_db *db, enum wrep_commit_mode mode)
+	REQUIRES(db->lock)
 {
 	struct wrep_streaming *a = calloc(1, sizeof *a);
 
@@ -162,7 +163,7 @@ void wrep_streaming_wrote_wal(struct wrep_db *db)
 }
 
 /* The page size of what is being written: as page 1 says now, or the first page that was written. */
-static uint32_t page_size_of(struct wrep_db *db, size_t len)
+static uint32_t page_size_of(struct wrep_db *db, size_t len) REQUIRES(db->lock)
 {
 	uint32_t page_size, page_count;
 	bool whole;
@@ -217,6 +218,7 @@ static int compare_picks(const void *a, const void *b)
  * changes again with the commit, and says what mode the database is in. */
 static uint32_t pick_pages(struct wrep_db *db, const struct wrep_streaming *a,
 			   const uint8_t *frames, uint32_t count, struct pick *picks)
+	REQUIRES(db->lock)
 {
 	uint32_t found = 0, kept = 0;
 
@@ -240,7 +242,7 @@ static uint32_t pick_pages(struct wrep_db *db, const struct wrep_streaming *a,
 }
 
 static int read_page(struct wrep_db *db, const struct wrep_streaming *a, const uint8_t *frames,
-		     const struct pick *pick, uint8_t *page)
+		     const struct pick *pick, uint8_t *page) REQUIRES(db->lock)
 {
 	uint64_t frame_bytes = wrep_wal_frame_bytes(a->page_size);
 	ssize_t n;
@@ -260,7 +262,7 @@ static int read_page(struct wrep_db *db, const struct wrep_streaming *a, const u
 
 /* An entry of the pages picked. */
 static int encode(struct wrep_db *db, const uint8_t *frames, const struct pick *picks,
-		  uint32_t count, struct rlog_request **out)
+		  uint32_t count, struct rlog_request **out) REQUIRES(db->lock)
 {
 	struct wrep_streaming *a = db->extra->streaming;
 	struct wrep_entry e = {
@@ -305,7 +307,7 @@ static int encode(struct wrep_db *db, const uint8_t *frames, const struct pick *
 
 /* A part of the next `count` frames or pages. It may be that none is worth it. 0 or -errno. */
 static int make_part(struct wrep_db *db, struct wrep_streaming *a, uint32_t count,
-		     struct rlog_request **out)
+		     struct rlog_request **out) REQUIRES(db->lock)
 {
 	struct pick *picks = malloc(count * sizeof *picks);
 	uint8_t *frames = NULL;
@@ -335,7 +337,7 @@ static int make_part(struct wrep_db *db, struct wrep_streaming *a, uint32_t coun
 	return rc;
 }
 
-static struct rlog_request *next(struct wrep_db *db)
+static struct rlog_request *next(struct wrep_db *db) REQUIRES(db->lock)
 {
 	struct wrep_streaming *a = db->extra->streaming;
 	struct rlog_request *req = NULL;
@@ -359,12 +361,12 @@ static struct rlog_request *next(struct wrep_db *db)
 	return req;
 }
 
-static struct wrep_outgoing *outgoing(struct wrep_db *db)
+static struct wrep_outgoing *outgoing(struct wrep_db *db) REQUIRES(db->lock)
 {
 	return db->extra->streaming->out;
 }
 
-static void part_failed(struct wrep_db *db, struct wrep_outgoing *out, int error)
+static void part_failed(struct wrep_db *db, struct wrep_outgoing *out, int error) REQUIRES(db->lock)
 {
 	wrep_outgoing_fail(db, out, error);
 	stop(db, db->extra->streaming);

@@ -7,9 +7,9 @@
 #include "txn/sender.h"
 
 /* An ordinary write of the application's is in the -wal: due. */
-void wrep_streaming_wrote_wal(struct wrep_db *db);
+void wrep_streaming_wrote_wal(struct wrep_db *db) REQUIRES(db->lock);
 /* One is in the overlay, where there was nothing yet: due. */
-void wrep_streaming_wrote_overlay(struct wrep_db *db, size_t len, uint64_t off);
+void wrep_streaming_wrote_overlay(struct wrep_db *db, size_t len, uint64_t off) REQUIRES(db->lock);
 /* A complete transaction. */
 struct wrep_complete {
 	enum wrep_commit_mode mode;
@@ -26,11 +26,12 @@ struct wrep_streamed {
 	uint32_t dropped_count;
 };
 /* The caller owns them from now on. False: there are none, or none of use. */
-bool wrep_streaming_take(struct wrep_db *db, const struct wrep_complete *c,
-			 struct wrep_streamed *s);
+bool wrep_streaming_take(struct wrep_db *db, const struct wrep_complete *c, struct wrep_streamed *s)
+	REQUIRES(db->lock);
 /* Send no more of the transaction that the application is at, and have discarded what was: due. */
-void wrep_streaming_stop(struct wrep_db *db);
-void wrep_streaming_forget(struct wrep_db *db); /* and that transaction is over: due */
+void wrep_streaming_stop(struct wrep_db *db) REQUIRES(db->lock);
+void wrep_streaming_forget(struct wrep_db *db)
+	REQUIRES(db->lock); /* and that transaction is over: due */
 /* Stop those that lead nowhere, or all. No lock held. */
 void wrep_streaming_tick(struct wrep *w, bool all);
 

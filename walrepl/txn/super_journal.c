@@ -272,7 +272,7 @@ static struct wrep_file *find_path(struct wrep *w, const char *path)
 /* Does the -journal of the database name a super-journal, and `super`, if that is not NULL? Fills `path`.
  * db->lock held. */
 static bool names_super(struct wrep_db *db, const struct wrep_file *super,
-			char path[WREP_SUPER_PATH_MAX])
+			char path[WREP_SUPER_PATH_MAX]) REQUIRES(db->lock)
 {
 	struct wrep_file *journal = wrep_db_file(db, WREP_JOURNAL);
 	bool named;
@@ -365,7 +365,7 @@ static bool is_retired(const struct wrep_file *super)
 
 /* Does the -journal of a database with uncommitted pages name `super`? 1, 0, or -EIO: a journal that cannot be read must not leave
  * its database out of the commit. db->lock held. */
-static int is_member(struct wrep_db *db, const struct wrep_file *super)
+static int is_member(struct wrep_db *db, const struct wrep_file *super) REQUIRES(db->lock)
 {
 	char path[WREP_SUPER_PATH_MAX];
 	const struct wrep_file *journal;

@@ -29,16 +29,17 @@ void wrep_txn_join(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lo
 /* The handle is no longer a writer, if it was one. */
 void wrep_txn_leave(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
 /* The thread has opened the -journal for writing, or has written its header. db->lock held. */
-void wrep_txn_note_journal(struct wrep_db *db, pid_t tid, bool wrote_header);
+void wrep_txn_note_journal(struct wrep_db *db, pid_t tid, bool wrote_header) REQUIRES(db->lock);
 /* A descriptor of the file, which may be the -journal, is closed. The lock of its database is held. */
-void wrep_txn_note_journal_closed(const struct wrep_file *f, const struct wrep_handle *handle);
+void wrep_txn_note_journal_closed(const struct wrep_file *f, const struct wrep_handle *handle)
+	REQUIRES(f->db->lock);
 /* A write differs from what the database file holds. */
 void wrep_txn_differs(struct wrep_db *db) REQUIRES(db->lock);
 /* Frees the overlay, and enters `state`: IDLE, UNDONE or ABORTING. The writers learn nothing: if they may still commit, use abort.h instead.
  * wrep_txn_unlock() then tells the other nodes to drop any streamed pages. */
 void wrep_txn_drop(struct wrep_db *db, enum wrep_txn_state state) REQUIRES(db->lock);
 /* Asserts the invariants of the transaction. db->lock held. */
-void wrep_txn_check(const struct wrep_db *db);
+void wrep_txn_check(const struct wrep_db *db) REQUIRES(db->lock);
 
 /* The handle that wrote last; NULL if it is closed, or if there is no transaction. db->lock held. */
 static inline struct wrep_handle *wrep_txn_owner(const struct wrep_db *db)
@@ -47,11 +48,11 @@ static inline struct wrep_handle *wrep_txn_owner(const struct wrep_db *db)
 }
 
 /* Is there a transaction that no journal covers? db->lock held. */
-static inline bool wrep_txn_lacks_journal(const struct wrep_db *db)
+static inline bool wrep_txn_lacks_journal(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return db->txn.kind != WREP_TXN_NONE && db->txn.kind != WREP_TXN_JOURNALED;
 }
 /* A regular file is removed: who has it open goes on with what is written. db->lock held. */
-void wrep_plain_let_go(struct wrep_db *db);
+void wrep_plain_let_go(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

@@ -120,7 +120,7 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 }
 
 /* What the first bytes say. db->lock held. */
-static enum wrep_content content_of(struct wrep_db *db)
+static enum wrep_content content_of(struct wrep_db *db) REQUIRES(db->lock)
 {
 	uint8_t head[WREP_MAGIC_BYTES];
 	ssize_t len = wrep_overlay_read(db->overlay, db->files[WREP_DB]->fd, head, sizeof head, 0);

@@ -18,11 +18,12 @@ int wrep_unjournaled_yield(struct wrep_db *db, bool released, struct wrep_op *op
 /* As exclusive.h wants it. No lock held. */
 bool wrep_unjournaled_tick(struct wrep_db *db);
 /* Is the overlay a complete database by its own header, with no failed write? db->lock held. */
-bool wrep_unjournaled_is_whole(struct wrep_db *db);
+bool wrep_unjournaled_is_whole(struct wrep_db *db) REQUIRES(db->lock);
 /* Is the undecided commit one that its writer does not wait for? db->lock held. */
-bool wrep_unjournaled_is_ending(const struct wrep_db *db);
+bool wrep_unjournaled_is_ending(const struct wrep_db *db) REQUIRES(db->lock);
 /* `cp -p` and others set the times before they close the file, so the commit sets them again. db->lock held. */
-void wrep_unjournaled_set_times(struct wrep_db *db, const struct wrep_attr *attr);
+void wrep_unjournaled_set_times(struct wrep_db *db, const struct wrep_attr *attr)
+	REQUIRES(db->lock);
 
 /* ---- copies ---- */
 
@@ -34,9 +35,9 @@ int wrep_copy_refuse(struct wrep_db *db, const char *reason);
 int wrep_copy_take_strays(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 /* Is the database a recent copy, with no commit since? It includes no side file, or the one played at `played_index`.
  * db->lock held. */
-bool wrep_copy_is_recent(const struct wrep_db *db, uint64_t played_index);
+bool wrep_copy_is_recent(const struct wrep_db *db, uint64_t played_index) REQUIRES(db->lock);
 /* A copy is committed at `index`; `strays`: with its side files. db->lock held. */
-void wrep_copy_committed(struct wrep_db *db, uint64_t index, bool strays);
+void wrep_copy_committed(struct wrep_db *db, uint64_t index, bool strays) REQUIRES(db->lock);
 /* Is a database being copied, of which more must follow a write that ended at byte `end`? */
 bool wrep_copy_is_unfinished(struct wrep_db *db, uint64_t end) REQUIRES(db->lock);
 

@@ -69,7 +69,7 @@ static bool has_dot_lock(const struct wrep_db *db)
 	return fstatat(db->w->config.data_fd, name, &st, AT_SYMLINK_NOFOLLOW) == 0;
 }
 
-static bool begins_commit(struct wrep_db *db, const struct wrep_write *w)
+static bool begins_commit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	uint8_t head[WREP_DB_HEADER_BYTES] = {0};
 	uint32_t page_size, page_count;
@@ -85,6 +85,7 @@ static bool begins_commit(struct wrep_db *db, const struct wrep_write *w)
 }
 
 static bool looks_like_sqlite(struct wrep_db *db, const struct wrep_write *w, enum wrep_hold lock)
+	REQUIRES(db->lock)
 {
 	if (wrep_hold_is_exclusive(lock))
 		return true;
@@ -96,7 +97,7 @@ static bool looks_like_sqlite(struct wrep_db *db, const struct wrep_write *w, en
 
 /* Sets `*lock` where the write may begin a transaction without a journal. */
 static bool is_sqlite(struct wrep_db *db, const struct wrep_write *w, bool hot,
-		      enum wrep_hold *lock)
+		      enum wrep_hold *lock) REQUIRES(db->lock)
 {
 	struct wrep_handle *handle = w->op->handle;
 	const pid_t tid = w->op->tid;
@@ -118,14 +119,14 @@ static bool is_sqlite(struct wrep_db *db, const struct wrep_write *w, bool hot,
 
 /* ---- admission ----------------------------------------------------------------------------------- */
 
-static int refuse_follower(struct wrep_db *db)
+static int refuse_follower(struct wrep_db *db) REQUIRES(db->lock)
 {
 	wrep_commit_log_refused(db, WREP_REFUSED_NO_LEADER);
 	return wrep_delegation_ask(db);
 }
 
 /* A copier takes no lock, so no fence keeps it from beginning. */
-static bool may_copy(const struct wrep_db *db)
+static bool may_copy(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return wrep_db_may_begin(db) && !wrep_db_is_fenced(db);
 }
