@@ -157,9 +157,6 @@ fusefs_sources = files(
   'ops/request.c',
   'ops/settle.c',
   'ops/shm.c',
-  'ops/standin.c',
-  'ops/standin_file.c',
-  'ops/standin_task.c',
   'ops/xattr.c',
 )
 

@@ -29,7 +29,6 @@
 #include "ops/parking.h"
 #include "ops/refusals.h"
 #include "ops/settle.h"
-#include "ops/standin.h"
 
 struct fsd *fsd_new(void)
 {
@@ -59,7 +58,6 @@ struct fsd *fsd_new(void)
 	fs->ahead = fsd_errands_new(fsd_ahead_store);
 	fs->caught_up = fsd_errands_new(fsd_fresh_resume);
 	fs->settling = fsd_settling_new();
-	fs->standins = fsd_standins_new(fs);
 	d->host = fsd_host_new();
 	d->hasty = fsd_hasty_new(fs);
 	d->wish = fsd_wish_new(fs);
@@ -71,7 +69,7 @@ struct fsd *fsd_new(void)
 	d->history = fsd_history_new(fs);
 	if (fs->stop && fs->numbers && fs->place && fs->clone && d->former && fs->admission &&
 	    fs->inodes && fs->handles && fs->parking && fs->catch_up && fs->refusals && fs->ahead &&
-	    fs->caught_up && fs->settling && fs->standins && d->host && d->hasty && d->wish &&
+	    fs->caught_up && fs->settling && d->host && d->hasty && d->wish &&
 	    d->follow && d->questions && d->events && d->watch && d->vitals && d->history)
 		return fs;
 	return NULL; /* and with it the process ends */

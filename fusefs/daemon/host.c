@@ -32,7 +32,6 @@
 #include "ops/parking.h"
 #include "ops/settle.h"
 #include "ops/shm.h"
-#include "ops/standin.h"
 
 struct fsd_host {
 	struct fsd_locktrace *locktrace;
@@ -109,11 +108,6 @@ static int mounted_open(void *ctx, const char *name, int flags)
 	inode = fsd_inode_of(fs, file);
 	if (!inode)
 		return -ENOMEM;
-	rv = inode->standin ? fsd_standin_hand_over(fs, inode) : -ENOENT;
-	if (rv != -ENOENT) {
-		fsd_inode_unref(fs, inode);
-		return rv;
-	}
 	rv = fsd_clone_open_file(fs->clone, inode->id,
 				 (flags & ~(O_CREAT | O_EXCL)) | O_CLOEXEC | O_NOFOLLOW);
 	if (created)
@@ -363,24 +357,12 @@ static void contested(void *ctx)
 	fsd_wish_wake(((struct fsd *)ctx)->daemon->wish);
 }
 
-static bool appears(void *ctx, const char *name, struct wrep_file *file)
-{
-	return fsd_standins_appears(ctx, name, file);
-}
-
-static void let_go(void *ctx, const char *name)
-{
-	fsd_standins_let_go(ctx, name);
-}
-
 const struct wrep_host fsd_host_calls = {
 	.mounted_open = mounted_open,
 	.invalidate = invalidate,
 	.settle = settle,
 	.read_cached = read_cached,
 	.spoil_cached = spoil_cached,
-	.appears = appears,
-	.let_go = let_go,
 	.name_changed = name_changed,
 	.dir_moved = dir_moved,
 	.file_moved = file_moved,

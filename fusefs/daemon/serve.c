@@ -48,7 +48,6 @@
 #include "ops/catch_up.h"
 #include "ops/handle.h"
 #include "ops/parking.h"
-#include "ops/standin.h"
 
 /* Tells systemd a state such as "READY=1", by the protocol of sd_notify(3). Does nothing without Type=notify. */
 static void notify(const char *state)
@@ -178,7 +177,6 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_handover_stop();
 	fsd_admission_restrict(fs, FSD_ADMITS_READING);
 	fsd_parking_stop(fs);
-	fsd_standins_stop(fs);
 	wrep_stop(fs->wrep);
 	fsd_place_detach(fs);
 	fsd_admission_restrict(fs, FSD_ADMITS_NONE);

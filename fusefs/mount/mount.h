@@ -5,9 +5,8 @@
  * daemon/host.c; replies to requests that waited come from walrepl's and raftlog's threads. The main thread starts
  * and stops the mount and, between, runs the loop of daemon/serve.c. Background work runs as tasks (node/task.h).
  *
- * Lock order: the lock of the stand-ins, then that of the inodes; all others by
- * themselves. A task may be scheduled under any lock. Nothing calls walrepl
- * while holding one of them, except for reference counts, and wrep_file_adopt().
+ * Every lock is held alone, but a task may be scheduled under any of them. Nothing calls walrepl while holding one,
+ * except for reference counts.
  */
 #ifndef FUSEFS_MOUNT_H
 #define FUSEFS_MOUNT_H
@@ -59,7 +58,6 @@ struct fsd {
 	struct fsd_catch_up *catch_up;
 	struct fsd_errands *refusals, *ahead, *caught_up;
 	struct fsd_settling *settling;
-	struct fsd_standins *standins;
 
 	struct fsd_daemon *daemon; /* daemon/ */
 };

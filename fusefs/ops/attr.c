@@ -25,7 +25,6 @@
 #include "ops/reply.h"
 #include "ops/request.h"
 #include "ops/settle.h"
-#include "ops/standin_file.h"
 
 /* The kernel asks for them whenever a path leads through there: five times for a commit with journal_mode=DELETE. Names
  * that come from other nodes change them without its knowledge. */
@@ -52,8 +51,7 @@ static double attr_timeout(const struct fsd_inode *inode, const struct stat *st)
 {
 	struct wrep_file *file = inode->file;
 
-	/* An answer of a stand-in goes for that alone. */
-	return file && !inode->standin && st->st_nlink && wrep_file_is_database(file) ? 3600 : 0;
+	return file && st->st_nlink && wrep_file_is_database(file) ? 3600 : 0;
 }
 
 /* The number of a database whose name has gone, or is another one's, while somebody has it open. The kernel goes on to ask
@@ -71,7 +69,7 @@ int fsd_inode_attr(struct fsd_inode *inode, struct stat *st)
 	if (inode->dir)
 		rv = wrep_dir_stat(inode->dir, st);
 	else
-		rv = file ? wrep_file_stat(file, st) : fsd_standin_attr(inode, st);
+		rv = wrep_file_stat(file, st);
 	st->st_ino = inode->id;
 	if (!rv && file && !st->st_nlink && wrep_file_is_database(file))
 		st->st_ino |= LOST_ITS_NAME;
@@ -184,8 +182,6 @@ static int start_setattr(struct fsd_pend *pend)
 
 	fsd_settle_heard(pend->fs, inode);
 	pend->attr = pend->asked;
-	if (!inode->file && !inode->dir)
-		return fsd_standin_change(inode);
 	if (sizes && !pend->handle) /* truncate(2), by a path */
 		rv = fsd_moved_admit(pend->fs, inode, pend->tid);
 	pend->cuts = !rv && sizes && inode->file;

@@ -25,7 +25,6 @@
 #include "ops/request.h"
 #include "ops/settle.h"
 #include "ops/shm.h"
-#include "ops/standin_file.h"
 
 /* Closing a descriptor, and fsync: both may be a commit (walrepl's txn/unjournaled.c). A file that was made here may have
  * to be told to the other nodes then, whoever has got the lead since. */
@@ -53,9 +52,8 @@ void fsd_op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
 
 	(void)ino;
-	/* Before Linux 5.16 the kernel sends it for the daemon's own files, too, although they were opened with `noflush`.
-	 * Nothing is in a placeholder. */
-	if (handle->opener != FSD_BY_APPLICATION || !handle->inode->file)
+	/* Before Linux 5.16 the kernel sends it for the daemon's own files, too, although they were opened with `noflush`. */
+	if (handle->opener != FSD_BY_APPLICATION)
 		fuse_reply_err(req, 0);
 	else
 		fsd_request_begin(req, &kind, &(struct fsd_pend){.handle = handle});
@@ -70,8 +68,8 @@ void fsd_op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file
 	(void)ino;
 	(void)datasync;
 	fsd_settle_heard(fsd_of(req), handle->inode);
-	if (!file || (wrep_file_kind(file) != WREP_DB && wrep_file_kind(file) != WREP_STRAY &&
-		      wrep_file_kind(file) != WREP_LOCAL))
+	if (wrep_file_kind(file) != WREP_DB && wrep_file_kind(file) != WREP_STRAY &&
+	    wrep_file_kind(file) != WREP_LOCAL)
 		fuse_reply_err(req, 0); /* what counts of it is in the Raft log */
 	else
 		fsd_request_begin(req, &kind, &(struct fsd_pend){.handle = handle});
@@ -115,10 +113,7 @@ void fsd_op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct 
 	}
 	if (size > room)
 		buf = allocated = malloc(size);
-	if (!file)
-		len = fsd_standin_read(handle->inode);
-	else
-		len = buf ? wrep_file_read(file, buf, size, (uint64_t)off) : -ENOMEM;
+	len = buf ? wrep_file_read(file, buf, size, (uint64_t)off) : -ENOMEM;
 	if (len < 0)
 		fsd_reply_read_err(req, (int)len);
 	else
@@ -259,8 +254,6 @@ static int write_file(struct fsd_pend *pend)
 	struct fsd_inode *inode = pend->handle->inode;
 	struct wrep_file *file = inode->file;
 
-	if (!file)
-		return fsd_standin_change(inode);
 	if (pend->from_mapping && !wrep_file_is_ordinary(file))
 		return refuse_mapped(pend, file);
 	/* Writes to a -shm go to its backing file; one that comes here is a mistake. */
@@ -359,8 +352,7 @@ static int start_fallocate(struct fsd_pend *pend)
 	struct fsd_inode *inode = pend->handle->inode;
 
 	fsd_settle_heard(pend->fs, inode);
-	if ((pend->flags & ~FALLOC_FL_KEEP_SIZE) || !inode->file ||
-	    !wrep_file_is_ordinary(inode->file))
+	if ((pend->flags & ~FALLOC_FL_KEEP_SIZE) || !wrep_file_is_ordinary(inode->file))
 		return -EOPNOTSUPP; /* after ENOSYS the kernel would ask for no file any more */
 	return fsd_killpriv_then(pend, inode, allocate);
 }

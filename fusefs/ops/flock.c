@@ -15,7 +15,6 @@
 #include "ops/mapped.h"
 #include "ops/parking.h"
 #include "ops/request.h"
-#include "ops/standin_internal.h"
 
 #define CHECK_MS 20
 
@@ -90,7 +89,7 @@ static void report_scope(const struct fsd_pend *pend, struct wrep_file *file, in
 			&limit, 'W',
 			"flock refused: the file is new, and this node cannot create it on the "
 			"other nodes now; create it on a node that may write name=%s",
-			file ? wrep_file_name(file) : pend->handle->inode->standin->path);
+			wrep_file_name(file));
 	} else if (!result && pend->handle->has_flock && wrep_file_kind(file) == WREP_DB &&
 		   !wrep_flocks_span_nodes(pend->fs->wrep)) {
 		rlog_status(wrep_log(pend->fs->wrep), &status);

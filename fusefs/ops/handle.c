@@ -9,7 +9,6 @@
 #include "node/stop.h"
 #include "ops/inode.h"
 #include "ops/shm.h"
-#include "ops/standin_file.h"
 
 #define BLOCK_HANDLES 1024
 #define MAX_BLOCKS 65536 /* only the used part of the array occupies memory */
@@ -106,8 +105,6 @@ void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
 	of_app = handle->opener == FSD_BY_APPLICATION;
 	if (handle->io == FSD_IO_CACHED_SHM || handle->io == FSD_IO_PASSTHROUGH)
 		fsd_shm_release(fs, req, handle->inode);
-	if (handle->standin) /* `is_open` is final afterwards */
-		fsd_standin_release(handle);
 	if (handle->is_open)
 		wrep_file_release(handle->inode->file, &handle->wrep, !of_app);
 	if (handle->inode)

@@ -13,12 +13,10 @@
 struct fsd_handles;
 struct fsd_inode;
 struct fsd_listing;
-struct fsd_standin;
 
 enum fsd_opener {
 	FSD_BY_APPLICATION,
 	FSD_BY_APPLIER, /* or by another of the daemon's threads that fsd_is_internal() knows */
-	FSD_BY_STANDIN, /* the descriptor that locks a placeholder (standin.h) */
 	FSD_BY_READER,	/* of a directory, whoever that is */
 };
 
@@ -37,14 +35,13 @@ struct fsd_handle {
 	enum fsd_io io;
 	bool drops_cache;	 /* the kernel's pages may be outdated at the open: cache.h */
 	struct fsd_inode *inode; /* a reference; NULL at first, and for the top directory */
-	/* walrepl counts it as an open of `inode->file`. With `standin`, the placeholders' lock guards this field. */
+	/* walrepl counts it as an open of `inode->file`. */
 	bool is_open;
-	struct fsd_standin *standin; /* the placeholder that was opened, or NULL */
 	/* flock.c's alone: it may hold a lock across the cluster, which this process has taken (0: not known) */
 	_Atomic bool has_flock;
 	_Atomic pid_t flock_process;
 	struct fsd_listing *listing; /* of a directory; dir.c's alone */
-	LIST_ENTRY(fsd_handle) entry; /* among the unused ones, or those of `standin` */
+	LIST_ENTRY(fsd_handle) entry; /* among the unused ones */
 };
 
 /* NULL: out of memory. */

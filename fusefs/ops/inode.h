@@ -14,14 +14,12 @@
 #include "ops/cache.h"
 
 struct fsd_inodes;
-struct fsd_standin;
 
 struct fsd_inode {
 	uint64_t id;
-	/* One of the two, a reference; of a stand-in (standin.c) none yet. The directory at the top has no inode. */
-	_Atomic(struct wrep_file *) file;
+	/* One of the two, a reference. The directory at the top has no inode. */
+	struct wrep_file *file;
 	struct wrep_dir *dir;
-	struct fsd_standin *standin; /* what it is as long as it is neither; or NULL */
 	uint64_t lookups;	     /* inode.c's alone, like the next: the kernel's references */
 	unsigned refs;		     /* ours (open files, requests) */
 	/* settle.c's alone: sizes that the kernel was told in answers to SETATTR, and those that it has taken in */
@@ -46,11 +44,6 @@ uint64_t fsd_inode_number_of_dir(struct fsd *fs, struct wrep_dir *dir);
  * out of memory. */
 struct fsd_inode *fsd_inode_of(struct fsd *fs, struct wrep_file *file);
 struct fsd_inode *fsd_inode_of_dir(struct fsd *fs, struct wrep_dir *dir);
-
-/* A new one, of a stand-in, which it frees at its end. With a reference; NULL when out of memory. */
-struct fsd_inode *fsd_inode_of_standin(struct fsd *fs, struct fsd_standin *standin);
-/* Make the number of `inode` that of `file`. False: that has another one. */
-bool fsd_inode_give_number(const struct fsd_inode *inode, struct wrep_file *file);
 
 /* The inode that the kernel calls `id`, with a reference; NULL when there is none. */
 struct fsd_inode *fsd_inode_find(struct fsd *fs, uint64_t id);

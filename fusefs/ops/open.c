@@ -2,7 +2,7 @@
  *
  * An application's open is parked until it is answered (catch_up.h), and counts among the files that applications have
  * open from its beginning on. The applier's own opens, through the clone, do neither. A database that this node
- * may not create gets a stand-in (standin.c).
+ * may not create gets a placeholder.
  */
 #include "ops/open.h"
 
@@ -25,8 +25,6 @@
 #include "ops/reply.h"
 #include "ops/request.h"
 #include "ops/shm.h"
-#include "ops/standin.h"
-#include "ops/standin_file.h"
 
 /* SQLite reads what it writes. A program that only writes needs no cache, and without one nobody sees what is refused
  * (refusals.c). A program that appends should have none either: the kernel would put the bytes at an outdated offset.
@@ -72,7 +70,7 @@ static void reply_open(struct fsd_pend *pend, int result)
 
 	if (result)
 		fsd_catch_up_report(pend, file ? wrep_file_name(file) : NULL, result);
-	else if (!handle->standin)
+	else
 		result = choose_io(pend, &fi);
 	if (result) {
 		fuse_reply_err(pend->req, -result);
@@ -98,8 +96,6 @@ static int make_handle(struct fsd_pend *pend)
 			"host (--pid=host)");
 	if (fsd_is_internal(pend->fs, pend->req))
 		opener = FSD_BY_APPLIER;
-	else if (fsd_standin_is_locker(pend->fs, pend->tid))
-		opener = FSD_BY_STANDIN;
 	pend->handle = fsd_handle_new(pend->fs, opener, pend->flags);
 	pend->owns_handle = true;
 	if (!pend->handle)
@@ -125,8 +121,6 @@ static int start_open(struct fsd_pend *pend)
 		return rv;
 	pend->handle->inode = inode;
 	pend->inode = NULL;
-	if (!inode->file && !inode->dir)
-		return fsd_standin_open(pend->handle);
 	pend->waits_ms = writes ? FSD_WAITS_LONG : 0;
 	internal = pend->handle->opener != FSD_BY_APPLICATION;
 	if (!internal)
@@ -177,28 +171,28 @@ static int start_create(struct fsd_pend *pend, const char *path)
 	as = fsd_new_file(fs, pend->req, pend->parent, pend->asked.mode);
 	as.flags = pend->flags;
 	pend->attr = (struct wrep_attr){.mode = as.mode, .uid = as.uid, .gid = as.gid};
-	if (kind == WREP_DB && fsd_standin_suits(pend->flags))
+	if (wrep_placeholder_suits(fs->wrep, path, pend->flags))
 		pend->waits_ms = CREATE_WAITS_MS;
 	internal = pend->handle->opener != FSD_BY_APPLICATION;
 	rv = internal ? 0 : fsd_catch_up_park(pend); /* it may be there, and its open wait */
 	return rv ? rv : wrep_create(fs->wrep, path, &as, internal, &pend->op);
 }
 
-/* Only the leader makes a database. */
-static void create_elsewhere(struct fsd_pend *pend)
+/* This node may not write, and the request waits no longer. Returns as wrep_create(), but never WREP_PENDING. */
+static int create_without_writing(struct fsd_pend *pend)
 {
 	static struct fsd_log_limit limit;
+	const struct wrep_new_file as = {pend->attr.mode, pend->attr.uid, pend->attr.gid,
+					 pend->flags};
+	struct wrep *w = pend->fs->wrep;
 	enum wrep_kind kind = WREP_LOCAL;
 
-	if (wrep_name_kind(pend->fs->wrep, pend->kept, &kind) && kind == WREP_DB &&
-	    fsd_standin_suits(pend->flags)) {
-		fsd_standin_create(pend);
-		return;
-	}
+	if (wrep_placeholder_suits(w, pend->kept, pend->flags))
+		return wrep_placeholder_create(w, pend->kept, &as, &pend->op);
+	wrep_name_kind(w, pend->kept, &kind);
 	fsd_log_limited(&limit, 'W', "refused to create a %s: %s name=%s",
-			kind == WREP_DB ? "database" : "file", wrep_why_no_writes(pend->fs->wrep),
-			pend->kept);
-	fuse_reply_err(pend->req, EROFS);
+			kind == WREP_DB ? "database" : "file", wrep_why_no_writes(w), pend->kept);
+	return -EROFS;
 }
 
 static void reply_create(struct fsd_pend *pend, int result)
@@ -210,10 +204,8 @@ static void reply_create(struct fsd_pend *pend, int result)
 	if (result == -EROFS && !wrep_is_ready(fs->wrep))
 		result = -ETIMEDOUT; /* a fetch has begun: it may be there */
 	fsd_catch_up_report(pend, pend->kept, result);
-	if (result == -EROFS && handle->opener == FSD_BY_APPLICATION) {
-		create_elsewhere(pend);
-		return;
-	}
+	if (result == -EROFS && handle->opener == FSD_BY_APPLICATION)
+		result = create_without_writing(pend);
 	if (!result) {
 		handle->inode = fsd_inode_of(fs, wrep_file_ref(pend->op.file));
 		result = handle->inode ? choose_io(pend, &fi) : -ENOMEM;

@@ -71,8 +71,6 @@ struct fsd_pend {
 	uint64_t since_ms; /* for the node to catch up ... */
 	bool for_name;	   /* ... as a lookup, or the open of a directory ... */
 	bool is_known;	   /* ... for which an earlier answer exists */
-
-	SLIST_ENTRY(fsd_pend) held; /* a create that a placeholder holds back */
 };
 
 static inline struct fsd_pend *fsd_pend_of(struct wrep_op *op)

@@ -23,7 +23,6 @@
 #include "ops/reply.h"
 #include "ops/request.h"
 #include "ops/settle.h"
-#include "ops/standin_file.h"
 
 #define OWN "user.dqlitefs."
 
@@ -121,8 +120,6 @@ static int start_change(struct fsd_pend *pend)
 		pend->waits_ms = FSD_WAITS_LONG;
 	wish.value = pend->bytes;
 	fsd_settle_heard(pend->fs, inode);
-	if (!inode->file && !inode->dir)
-		return fsd_standin_change(inode);
 	return wrep_xattr_set(inode->file, inode->dir, &wish, &pend->op);
 }
 

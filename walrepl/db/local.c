@@ -94,6 +94,7 @@ void wrep_local_take_out(struct wrep_locals *l, struct wrep_local *one)
 {
 	if (!one->gone)
 		HASH_DELETE(hh, l->all, one);
+	one->displaced |= one->is_placeholder && !one->gone;
 	one->gone = true;
 }
 
@@ -228,6 +229,8 @@ static void drop_refused(struct wrep_locals *l, struct wrep_file *f) REQUIRES(l-
 	struct wrep_local *one = f->local;
 	struct stat st;
 
+	if (one->is_placeholder)
+		wrep_local_take_out(l, one);
 	if (!one->refused || one->gone || one->pins || fstat(f->fd, &st) < 0 || st.st_size)
 		return;
 	if (unlinkat(l->fd, one->path, 0) == 0)
@@ -356,6 +359,46 @@ int wrep_local_create(struct wrep *w, const char *name, const struct wrep_new_fi
 	return rc;
 }
 
+static int make_placeholder(struct wrep_locals *l, struct wrep_file *f,
+			    const struct wrep_new_file *as) REQUIRES(l->lock)
+{
+	f->local->is_placeholder = true;
+	f->fd = openat(l->fd, ".", O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
+	if (f->fd < 0)
+		return -errno;
+	if (wrep_descriptor_is_spare(f->w, f->fd))
+		return -EMFILE;
+	return wrep_attr_own(f->fd, as->mode & 07777, as->uid, as->gid);
+}
+
+int wrep_local_create_placeholder(struct wrep *w, const char *name, const struct wrep_new_file *as,
+				  struct wrep_op *op)
+{
+	struct wrep_locals *l = w->locals;
+	struct wrep_file *f;
+	int rc = -ENOMEM;
+
+	pthread_mutex_lock(&l->lock);
+	f = file_of(w, l, name);
+	if (f)
+		rc = f->local->is_placeholder ? 0 : make_placeholder(l, f, as);
+	if (!rc)
+		f->local->opens++;
+	else if (f)
+		wrep_local_take_out(l, f->local);
+	pthread_mutex_unlock(&l->lock);
+	if (rc)
+		wrep_file_unref(f);
+	else
+		op->file = f;
+	return rc;
+}
+
+bool wrep_local_is_placeholder(const struct wrep_file *f)
+{
+	return f->kind == WREP_LOCAL && f->local->is_placeholder;
+}
+
 int wrep_local_mknod(struct wrep *w, const char *name, mode_t type, const struct wrep_new_file *as)
 {
 	struct wrep_locals *l = w->locals;
@@ -417,6 +460,8 @@ int wrep_local_stat(struct wrep_file *f, struct stat *st)
 		rc = fstat(f->fd, st) < 0 ? -errno : 0;
 	else if (f->local->gone || fstatat(l->fd, f->local->path, st, AT_SYMLINK_NOFOLLOW) < 0)
 		rc = -ESTALE;
+	if (f->local->is_placeholder)
+		st->st_nlink = 1;
 	pthread_mutex_unlock(&l->lock);
 	return rc;
 }
@@ -444,6 +489,8 @@ int wrep_local_setattr(struct wrep_file *f, const struct wrep_attr *attr)
 	pthread_mutex_lock(&l->lock);
 	if (atomic_load(&f->became))
 		rc = -EAGAIN;
+	else if (f->local->is_placeholder && !wrep_writers_may_go_on(f->w))
+		rc = -EROFS;
 	else if (f->fd >= 0)
 		rc = wrep_attr_set(f->fd, attr);
 	else

@@ -21,6 +21,10 @@ int wrep_local_find(struct wrep *w, const char *name, struct wrep_file **out);
 /* As wrep_create(): made if need be, and opened. */
 int wrep_local_create(struct wrep *w, const char *name, const struct wrep_new_file *as,
 		      struct wrep_op *op);
+/* The same for a placeholder (undecided.h). */
+int wrep_local_create_placeholder(struct wrep *w, const char *name, const struct wrep_new_file *as,
+				  struct wrep_op *op);
+bool wrep_local_is_placeholder(const struct wrep_file *f);
 /* A socket or a named pipe, which the kernel serves. */
 int wrep_local_mknod(struct wrep *w, const char *name, mode_t type, const struct wrep_new_file *as);
 int wrep_local_symlink(struct wrep *w, const char *name, const char *target,

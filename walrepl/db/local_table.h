@@ -14,6 +14,7 @@ struct wrep_local {
 	char *path;
 	bool gone;	   /* its name is, or another file has it */
 	bool displaced;	   /* by a database: nobody is to go on with it */
+	bool is_placeholder; /* it has a database's name, and no name on disk */
 	bool told;	   /* a line says that a write to it was refused */
 	bool refused;	   /* it was to be on all nodes, and is not: see wrep_local_refused() */
 	bool frozen;	   /* its content is being copied: see wrep_local_freeze() */

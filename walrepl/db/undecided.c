@@ -128,6 +128,7 @@ static bool turn_into(struct wrep_file *f, struct wrep_file *db, wrep_local_adop
 		adopt(db, true);
 	if (one->by_sqlite)
 		wrep_users_note_sqlite(db->db);
+	one->displaced = false;
 	atomic_store(&f->became, wrep_file_ref(db));
 	return one->opens;
 }
@@ -135,14 +136,15 @@ static bool turn_into(struct wrep_file *f, struct wrep_file *db, wrep_local_adop
 /* 0: there is no file; 1: it has no content; -1: it has. */
 static int look(struct wrep_locals *l, const char *name) REQUIRES(l->lock)
 {
-	struct wrep_local *one;
+	struct wrep_local *one = wrep_local_known(l, name);
 	struct stat st;
 
+	if (one && one->is_placeholder)
+		return 1;
 	if (fstatat(l->fd, name, &st, AT_SYMLINK_NOFOLLOW) < 0 || S_ISDIR(st.st_mode))
 		return 0;
 	if (!S_ISREG(st.st_mode) || st.st_size)
 		return -1;
-	one = wrep_local_known(l, name);
 	return one && one->writes ? -1 : 1;
 }
 
@@ -179,7 +181,8 @@ bool wrep_local_becomes(struct wrep_file *db, wrep_local_adopt_fn *adopt, int *r
 	if (there > 0) {
 		keep_times(l, db);
 		f = take_living(l, db->name);
-		unlinkat(l->fd, db->name, 0);
+		if (!f || !f->local->is_placeholder)
+			unlinkat(l->fd, db->name, 0);
 	}
 	if (f) {
 		opened = turn_into(f, db, adopt);
@@ -236,13 +239,14 @@ void wrep_local_yield(struct wrep *w, const char *name, bool replaced)
 	there = look(l, name);
 	if (there > 0 || (there && replaced)) {
 		f = take_living(l, name);
-		unlinkat(l->fd, name, 0);
+		if (!f || !f->local->is_placeholder)
+			unlinkat(l->fd, name, 0);
 	}
 	if (there < 0 && replaced)
 		remove_side_files(l, name);
 	/* Who has an ordinary file open goes on with that when another takes its name. */
 	if (f)
-		f->local->displaced = there > 0 && (!replaced || f->local->by_sqlite);
+		f->local->displaced |= there > 0 && (!replaced || f->local->by_sqlite);
 	pthread_mutex_unlock(&l->lock);
 	wrep_file_unref(f);
 	if (there < 0 && !replaced)

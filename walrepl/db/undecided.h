@@ -10,6 +10,9 @@
  * is an ordinary one, which the database hides. Or it has become the database's: then the write is asked for again, of
  * that. Nobody ever writes to what is hidden and believes that it is the database.
  *
+ * A *placeholder* is such a file with the name of a database, on a node that may not create that (walrepl.h). It never
+ * gets content, no listing shows it, and it loses its name with its last close. It has no name on disk.
+ *
  * Any thread; the table's lock is a leaf, but for what the host is asked under a database's lock.
  */
 #ifndef WALREPL_DB_UNDECIDED_H

@@ -175,23 +175,10 @@ static bool is_created_by_log(struct wrep *w, int flags)
 static int create_of_none(struct wrep *w, const char *name, const struct wrep_new_file *as,
 			  struct wrep_op *op)
 {
-	struct wrep_file *f =
-		wrep_stray_copies(as->flags) ? NULL : wrep_undecided_beside(w, name, op->tid);
 	const bool is_shared = wrep_delegating(w) && wrep_undecided_name_is_replicated(w, name);
 	bool arrives;
 	int rc;
 
-	if (f) {
-		rc = wrep_become(&(struct wrep_postponed){.again = create_again,
-							  .op = op,
-							  .file = f,
-							  .flags = O_RDWR,
-							  .as = *as,
-							  .bytes = name,
-							  .len = strlen(name) + 1});
-		wrep_file_unref(f);
-		return rc;
-	}
 	if (!wrep_stray_copies(as->flags) && wrep_undecided_refuse_side_file(w, name, op->tid))
 		return -EIO;
 	rc = wrep_undecided_admit_wal(w, name, as->flags);
@@ -216,9 +203,23 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 		       : wrep_create(w, name, as, false, op);
 }
 
+/* SQLite makes the side file `name` of the undecided file `f`, which therefore becomes a database first. */
+static int create_beside(struct wrep_file *f, const char *name, const struct wrep_new_file *as,
+			 struct wrep_op *op)
+{
+	return wrep_become(&(struct wrep_postponed){.again = create_again,
+						    .op = op,
+						    .file = f,
+						    .flags = O_RDWR,
+						    .as = *as,
+						    .bytes = name,
+						    .len = strlen(name) + 1});
+}
+
 int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as, bool internal,
 		struct wrep_op *op)
 {
+	struct wrep_file *undecided = NULL;
 	enum wrep_kind kind;
 	struct wrep_db *db;
 	int rc;
@@ -228,7 +229,11 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 	if (!internal && wrep_lost_bars_open(w, name, op->tid))
 		return -EIO;
 	kind = wrep_name_resolve(w, name, &db);
-	if (kind == WREP_SUPER)
+	if (!db && !wrep_stray_copies(as->flags))
+		undecided = wrep_undecided_beside(w, name, op->tid);
+	if (undecided)
+		rc = create_beside(undecided, name, as, op);
+	else if (kind == WREP_SUPER)
 		rc = wrep_super_create(w, db, name, as, op);
 	else if (db)
 		rc = create_in(db, &(struct creation){name, kind, as, internal}, op);
@@ -240,8 +245,38 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 		rc = wrep_stray_create(w, name, as, op);
 	else /* SQLite makes no side file without its database */
 		rc = -EPERM;
+	wrep_file_unref(undecided);
 	wrep_db_unref(db);
 	return rc;
+}
+
+bool wrep_placeholder_suits(struct wrep *w, const char *name, int flags)
+{
+	enum wrep_kind kind;
+
+	return (flags & O_ACCMODE) == O_RDWR && !wrep_stray_copies(flags) &&
+	       wrep_names_kind(w->config.match, name, &kind, NULL) && kind == WREP_DB;
+}
+
+int wrep_placeholder_create(struct wrep *w, const char *name, const struct wrep_new_file *as,
+			    struct wrep_op *op)
+{
+	const int rc = wrep_local_create_placeholder(w, name, as, op);
+
+	if (rc)
+		return rc;
+	if (is_arriving(w, name) && wrep_file_now(op->file) == op->file) {
+		wrep_file_release(op->file, NULL, false);
+		wrep_op_drop_file(op);
+		return -ESTALE; /* the kernel looks the name up again */
+	}
+	if (wrep_local_tell_once(op->file))
+		wrep_logf(
+			w, 'I',
+			"an application creates a database on a follower: the database is locked "
+			"until the cluster has created it name=%s",
+			name);
+	return 0;
 }
 
 int wrep_mknod(struct wrep *w, const char *name, mode_t type, const struct wrep_new_file *as)

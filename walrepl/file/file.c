@@ -68,6 +68,8 @@ int wrep_lookup(struct wrep *w, const char *name, struct wrep_file **out)
 	}
 	if (!*out && kind != WREP_DB)
 		*out = wrep_stray_find(w, name);
+	else if (!db && wrep_is_ready(w))
+		*out = wrep_local_open_and_empty(w, name); /* a placeholder */
 	if (!db && !*out)
 		return wrep_is_ready(w) ? -ENOENT : -EAGAIN;
 	wrep_db_unref(db);

@@ -112,7 +112,7 @@ struct request {
 /* The id of a replicated regular file, or of an empty one that may become one under any name; else 0. */
 static uint64_t shared_id(struct wrep_file *file)
 {
-	struct wrep_file *f = file ? wrep_file_now(file) : NULL;
+	struct wrep_file *f = wrep_file_now(file);
 	bool is_shared;
 
 	if (!f || f->kind != WREP_DB)
@@ -138,7 +138,7 @@ static struct wrep_flock *add_lock(const struct request *r)
 	}
 	l->w = r->w;
 	l->number = r->number;
-	l->file = r->file ? wrep_file_ref(r->file) : NULL;
+	l->file = wrep_file_ref(r->file);
 	TAILQ_INIT(&l->calls);
 	TAILQ_INSERT_TAIL(&all->all, l, link);
 	all->count++;
@@ -229,8 +229,6 @@ int wrep_flock(struct wrep *w, uint64_t number, struct wrep_file *file, int oper
 
 	if ((operation & LOCK_UN) || !wrep_flocks_span_nodes(w))
 		return submit(&r);
-	if (!file) /* a placeholder, for a file that this node may not create */
-		return w->config.replicates_files ? -EROFS : submit(&r);
 	if (wrep_file_now(file)->kind != WREP_LOCAL || !wrep_undecided_is_replicated(file))
 		return submit(&r);
 	/* The file is new, and only this node knows it. An fsync creates it on all nodes. */

@@ -6,6 +6,7 @@
 #include "db/db.h"
 #include "db/local.h"
 #include "db/shm.h"
+#include "db/stray.h"
 #include "db/undecided.h"
 #include "delegation/delegation.h"
 #include "file/becoming.h"
@@ -90,6 +91,16 @@ static int replicate_empty(struct wrep_file *f, int (*again)(struct wrep_postpon
 	return rc;
 }
 
+/* A program that may be SQLite closes a placeholder without an error while this node may not write. */
+static bool close_replicates(struct wrep_file *f, const struct wrep_handle *handle)
+{
+	if (!wrep_handle_may_write(handle))
+		return false;
+	if (!wrep_local_is_placeholder(f))
+		return wrep_undecided_is_replicated(f);
+	return wrep_stray_copies(handle->flags) || wrep_writers_may_begin(f->w);
+}
+
 /* The same for one whose name said that it is a database, or that has become one without being written. Its time is this
  * node's: does it have to be told? `times` gets it. db->lock held. */
 static bool is_left_empty(struct wrep_file *f, const struct wrep_op *op, struct wrep_attr *times)
@@ -122,8 +133,7 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op)
 	db = f->db;
 	if (f->kind == WREP_STRAY)
 		return wrep_stray_flush(f, op);
-	if (f->kind == WREP_LOCAL && wrep_handle_may_write(op->handle) &&
-	    wrep_undecided_is_replicated(f))
+	if (f->kind == WREP_LOCAL && close_replicates(f, op->handle))
 		return replicate_empty(f, close_again, op);
 	if (f->kind != WREP_SHM && f->kind != WREP_DB && f->kind != WREP_JOURNAL)
 		return 0;

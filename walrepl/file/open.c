@@ -231,18 +231,6 @@ int wrep_file_open(struct wrep_file *f, int flags, bool internal, struct wrep_op
 	return wrep_file_open_with(f->db, f, flags, internal, op);
 }
 
-int wrep_file_adopt(struct wrep_file *f)
-{
-	struct wrep_op nobody = {0};
-	int rc;
-
-	pthread_mutex_lock(&f->db->lock);
-	rc = wrep_file_opened(f, 0, false, &nobody);
-	wrep_users_note_sqlite(f->db); /* the placeholder was locked, and the fence takes over */
-	pthread_mutex_unlock(&f->db->lock);
-	return rc;
-}
-
 /* False: it is a database's by now. */
 static bool release_local(struct wrep_file *f, bool internal)
 {

@@ -16,8 +16,8 @@
 /* Has the cluster reached the format level from which locks hold across it? */
 bool wrep_flocks_span_nodes(struct wrep *w);
 
-/* flock(2) through op->handle, by the thread op->tid. `number` stands for the file on this node, like an inode number;
- * `file` is NULL if there is none yet. Returns 0, -errno, or WREP_PENDING; `done` may be called before the return.
+/* flock(2) through op->handle, by the thread op->tid. `number` stands for the file on this node, like an inode number.
+ * Returns 0, -errno, or WREP_PENDING; `done` may be called before the return.
  *   -EAGAIN  LOCK_NB, and another lock is in the way
  *   -ENOLCK  LOCK_NB, and no leader has answered
  *   -EIO     the handle has lost its lock, which LOCK_UN acknowledges; or its writes could not be committed

@@ -284,14 +284,19 @@ struct wrep_new_file {
  * comes in op->file. */
 int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as, bool internal,
 		struct wrep_op *op);
+/* SQLite turns every error of open(2) into "unable to open database file", which no busy timeout bridges. So when
+ * wrep_create() has refused a database with -EROFS, an open like SQLite's can get a placeholder: an empty local file in
+ * which writers get SQLITE_BUSY. It becomes the database when the cluster creates that, and otherwise goes with its last
+ * close. wrep_placeholder_create() returns 0 with the open file in op->file, or -errno. [any thread] */
+bool wrep_placeholder_suits(struct wrep *w, const char *name, int flags);
+int wrep_placeholder_create(struct wrep *w, const char *name, const struct wrep_new_file *as,
+			    struct wrep_op *op);
 
 /* An application opens the file: -ESTALE when it is no longer called so; waits until this node has
  * caught up and, on a node that may not write, until the fence of the database is closed. -EBUSY while
  * the database is being replaced (txn/unjournaled.c), and with O_TRUNC where somebody has it open; -EMFILE, -ENFILE,
  * and a line in the log, where the daemon has no descriptors left. */
 int wrep_file_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op);
-/* The same for who had it open before it was there; waits for nothing. From the host's `appears` only. */
-int wrep_file_adopt(struct wrep_file *f);
 /* May applications write here, as far as is known? */
 bool wrep_may_write(const struct wrep *w);
 /* Does each file have a delegation of its own? Otherwise only the leader writes. [any thread, under any lock] */

@@ -55,12 +55,6 @@ struct wrep_host {
 	bool (*read_cached)(void *ctx, struct wrep_file *shm, void *buf, size_t len);
 	/* Do to the kernel's cache of it what wrep_wal_index_spoil() did to the backing file. 0 or -errno. [the same] */
 	int (*spoil_cached)(void *ctx, struct wrep_file *shm);
-	/* `file`, of a database that was just created, is about to be found as `name`. True: applications have it
-	 * open already, since the mount gave them something in its place, and were counted by
-	 * wrep_file_adopt(); they cannot write to it until `let_go` is called, nor as long as `mounted_open`'s next
-	 * descriptor of it lives, if that comes first: it has RESERVED locked. Both may be NULL. [applier] */
-	bool (*appears)(void *ctx, const char *name, struct wrep_file *file);
-	void (*let_go)(void *ctx, const char *name);
 	/* These three report changes that no application of this node asked for, so the kernel has not seen them. They wait for
 	 * nothing, and may be NULL. [applier]
 	 *   name_changed  `name` in `parent` (NULL: the top) no longer leads to what it did

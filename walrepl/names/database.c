@@ -49,8 +49,6 @@ static void hand_to_fence(struct wrep *w, struct wrep_db *db)
 {
 	int rc = wrep_db_may_begin(db) || db->link ? 0 : wrep_fence_close(db);
 
-	if (w->config.host.let_go)
-		w->config.host.let_go(w->config.host_ctx, db->name);
 	if (rc && rc != -EBUSY && !wrep_out_of_descriptors(w, rc, db->name))
 		wrep_logf(w, 'E', "cannot close the write fence of a new database name=%s error=%s",
 			  db->name, strerror(-rc));
@@ -222,8 +220,6 @@ static void run_create(struct wrep *w, struct wrep_work *work)
 	}
 	pthread_mutex_unlock(&db->lock);
 	if (rc == 0) {
-		if (w->config.host.appears)
-			adopted |= w->config.host.appears(w->config.host_ctx, db->name, f);
 		wrep_db_show(db, c->index);
 		wrep_dir_touch(w, db->name);
 	}
