@@ -1,19 +1,17 @@
 #include "cli/archive.h"
 
-#include <dirent.h>
-#include <errno.h>
+#include <assert.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <openssl/evp.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <time.h>
-#include <unistd.h>
 #include "cli/cli.h"
 #include "cli/tar.h"
+#include "durable.h"
 #include "node/values.h"
+#include "scope.h"
 
 #define ENTRIES "entries"
 #define IDLE "%08" PRIx32 "-idle.json"
@@ -130,42 +128,46 @@ void fsd_archive_sort(struct fsd_archived *files, size_t count)
 		qsort(files, count, sizeof(*files), by_last);
 }
 
+int fsd_archive_append(struct fsd_archived **all, size_t *count, const struct fsd_archived *file)
+{
+	if (!(*count & (*count + 1))) { /* the array has room for 0, 1, 3, 7, ... */
+		struct fsd_archived *more = reallocarray(*all, 2 * *count + 1, sizeof(*more));
+
+		if (!more)
+			return -ENOMEM;
+		*all = more;
+	}
+	(*all)[(*count)++] = *file;
+	return 0;
+}
+
+struct found {
+	struct fsd_archived *all;
+	size_t count;
+};
+
+static int note_name(void *ctx, const char *name)
+{
+	struct found *found = ctx;
+	struct fsd_archived file;
+
+	return fsd_archived_parse(name, &file)
+		       ? fsd_archive_append(&found->all, &found->count, &file)
+		       : 0;
+}
+
 int fsd_archive_list(int dir_fd, struct fsd_archived **out, size_t *count)
 {
-	int fd = openat(dir_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	DIR *dir = fd < 0 ? NULL : fdopendir(fd);
-	struct fsd_archived *list = NULL, one;
-	struct dirent *entry;
-	size_t n = 0;
-	int rv = dir ? 0 : -errno;
+	struct found found = {0};
+	const int rv = fsd_each_name(dir_fd, note_name, &found);
 
-	while (!rv && (entry = readdir(dir))) {
-		struct fsd_archived *more = NULL;
-
-		if (!fsd_archived_parse(entry->d_name, &one))
-			continue;
-		if (!(n & (n + 1))) /* it has room for 0, 1, 3, 7, ... */
-			more = realloc(list, 2 * (n + 1) * sizeof(*list));
-		else
-			more = list;
-		if (!more) {
-			rv = -ENOMEM;
-			break;
-		}
-		list = more;
-		list[n++] = one;
-	}
-	if (dir)
-		closedir(dir);
-	else if (fd >= 0)
-		close(fd);
 	if (rv) {
-		free(list);
+		free(found.all);
 		return rv;
 	}
-	fsd_archive_sort(list, n);
-	*out = list;
-	*count = n;
+	fsd_archive_sort(found.all, found.count);
+	*out = found.all;
+	*count = found.count;
 	return 0;
 }
 
@@ -174,7 +176,7 @@ void fsd_archive_remove_old(int dir_fd, uint32_t cluster, int64_t since_ms)
 {
 	const struct fsd_archived *oldest = NULL;
 	char name[FSD_ARCHIVED_NAME_SIZE];
-	struct fsd_archived *all;
+	AUTO_FREE struct fsd_archived *all = NULL;
 	size_t count;
 
 	if (fsd_archive_list(dir_fd, &all, &count))
@@ -186,7 +188,6 @@ void fsd_archive_remove_old(int dir_fd, uint32_t cluster, int64_t since_ms)
 		if (all[i].cluster == cluster &&
 		    all[i].last < (all[i].is_base ? oldest->last : oldest->first + 1))
 			unlinkat(dir_fd, fsd_archived_name(&all[i], name), 0);
-	free(all);
 }
 
 int fsd_archive_set_gap(int dir_fd, uint32_t cluster, bool has_gap)
@@ -197,8 +198,8 @@ int fsd_archive_set_gap(int dir_fd, uint32_t cluster, bool has_gap)
 	snprintf(name, sizeof(name), GAP, cluster);
 	if (!has_gap)
 		return unlinkat(dir_fd, name, 0) && errno != ENOENT ? -errno : 0;
-	fd = openat(dir_fd, name, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
-	return fd < 0 || close(fd) ? -errno : 0;
+	fd = rlog_draft_open(dir_fd, name);
+	return fd < 0 ? fd : close(fd) ? -errno : 0;
 }
 
 bool fsd_archive_has_gap(int dir_fd, uint32_t cluster)
@@ -229,27 +230,14 @@ static const char *part_name(const struct fsd_archived *a)
 
 int fsd_archive_begin(int dir_fd, const struct fsd_archived *a)
 {
-	int fd = openat(dir_fd, part_name(a), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW,
-			0600);
-
-	return fd < 0 ? -errno : fd;
+	return rlog_draft_open(dir_fd, part_name(a));
 }
 
 int fsd_archive_end(int dir_fd, const struct fsd_archived *a, int fd, int result)
 {
 	char name[FSD_ARCHIVED_NAME_SIZE];
 
-	if (!result && fsync(fd))
-		result = -errno;
-	if (close(fd) && !result)
-		result = -errno;
-	if (!result && renameat(dir_fd, part_name(a), dir_fd, fsd_archived_name(a, name)))
-		result = -errno;
-	if (!result && fsync(dir_fd))
-		result = -errno;
-	if (result)
-		unlinkat(dir_fd, part_name(a), 0);
-	return result;
+	return rlog_draft_finish(dir_fd, part_name(a), fsd_archived_name(a, name), fd, result);
 }
 
 /* ---- a part of the log --------------------------------------------------------------------------- */
@@ -266,11 +254,12 @@ int fsd_log_part_add_mark(struct fsd_log_part *part, const struct fsd_mark *mark
 			last->to_ms = mark->to_ms;
 		return 0;
 	}
+	assert(part->mark_count <= part->mark_room);
 	if (!part->marks || part->mark_count == part->mark_room) {
-		part->mark_room = 2 * part->mark_room + 64;
-		more = realloc(part->marks, part->mark_room * sizeof(*more));
+		more = reallocarray(part->marks, 2 * part->mark_room + 64, sizeof(*more));
 		if (!more)
 			return -ENOMEM;
+		part->mark_room = 2 * part->mark_room + 64;
 		part->marks = more;
 	}
 	part->marks[part->mark_count++] = *mark;
@@ -281,11 +270,12 @@ int fsd_log_part_add_entries(struct fsd_log_part *part, const uint8_t *entries, 
 {
 	uint8_t *more;
 
+	assert(part->bytes <= part->room);
 	if (part->room - part->bytes < bytes) {
-		part->room = part->bytes + bytes + ROOM_STEP_BYTES;
-		more = realloc(part->entries, part->room);
+		more = realloc(part->entries, part->bytes + bytes + ROOM_STEP_BYTES);
 		if (!more)
 			return -ENOMEM;
+		part->room = part->bytes + bytes + ROOM_STEP_BYTES;
 		part->entries = more;
 	}
 	if (bytes)
@@ -328,15 +318,19 @@ static json_t *marks_json(const struct fsd_log_part *part)
 
 int fsd_log_part_write(int dir_fd, const struct fsd_archived *a, const struct fsd_log_part *part)
 {
-	const struct stat st = {.st_mode = S_IFREG | 0600, .st_mtime = (time_t)(a->at_ms / 1000)};
+	const struct fsd_entry entries = {.path = ENTRIES,
+					  .st = {.st_mode = S_IFREG | 0600,
+						 .st_size = (off_t)part->bytes,
+						 .st_mtime = (time_t)(a->at_ms / 1000)}};
 	char name[FSD_ARCHIVED_NAME_SIZE];
 	int rv, fd = fsd_archive_begin(dir_fd, a);
 	struct fsd_tar *tar;
 
+	assert(!a->is_base && part->bytes);
 	if (fd < 0)
 		return fd;
 	tar = fsd_tar_write(fd, fsd_archived_name(a, name));
-	rv = tar ? fsd_tar_add(tar, ENTRIES, &st, part->bytes, NULL) : -EIO;
+	rv = tar ? fsd_tar_add(tar, &entries) : -EIO;
 	if (!rv)
 		rv = fsd_tar_put(tar, part->entries, part->bytes);
 	if (!rv)
@@ -345,28 +339,15 @@ int fsd_log_part_write(int dir_fd, const struct fsd_archived *a, const struct fs
 	return fsd_archive_end(dir_fd, a, fd, rv);
 }
 
-static int read_entries(struct fsd_tar *tar, uint64_t size, struct fsd_log_part *part)
+static int read_entries(void *part, struct fsd_entry *e)
 {
 	const void *bytes;
-	size_t len = 1;
+	ssize_t len = 0;
 	int rv = 0;
 
-	if (size > part->room) {
-		free(part->entries);
-		part->entries = malloc(size);
-		part->room = part->entries ? size : 0;
-		if (!part->entries)
-			return -ENOMEM;
-	}
-	while (!rv && len) {
-		rv = fsd_tar_get(tar, &bytes, &len);
-		if (!rv && len > part->room - part->bytes)
-			rv = -EBADMSG;
-		if (!rv && len)
-			memcpy(part->entries + part->bytes, bytes, len);
-		part->bytes += rv ? 0 : len;
-	}
-	return rv;
+	while (!rv && !strcmp(e->path, ENTRIES) && (len = e->read(e, &bytes)) > 0)
+		rv = fsd_log_part_add_entries(part, bytes, (size_t)len);
+	return len < 0 ? (int)len : rv;
 }
 
 static int read_marks(const json_t *marks, struct fsd_log_part *part)
@@ -379,6 +360,7 @@ static int read_marks(const json_t *marks, struct fsd_log_part *part)
 	if (!more)
 		return -ENOMEM;
 	part->marks = more;
+	part->mark_room = count + 1;
 	part->mark_count = count;
 	json_array_foreach(marks, i, mark)
 	{
@@ -391,24 +373,20 @@ static int read_marks(const json_t *marks, struct fsd_log_part *part)
 int fsd_log_part_read(int dir_fd, const struct fsd_archived *a, struct fsd_log_part *part)
 {
 	char name[FSD_ARCHIVED_NAME_SIZE];
-	int rv, fd = openat(dir_fd, fsd_archived_name(a, name), O_RDONLY | O_CLOEXEC);
-	struct fsd_tar *tar = fd < 0 ? NULL : fsd_tar_read(fd);
-	struct fsd_tar_member m;
-	json_t *about = NULL;
+	AUTO_CLOSE const int fd = openat(dir_fd, fsd_archived_name(a, name), O_RDONLY | O_CLOEXEC);
+	struct fsd_tar *tar = fd < 0 ? NULL : fsd_tar_read(fd, NULL);
+	int rv = fd < 0 ? -errno : -EIO;
 
+	assert(!a->is_base);
 	part->bytes = part->mark_count = 0;
-	rv = fd < 0 ? -errno : tar ? 0 : -EIO;
-	while (!rv && (rv = fsd_tar_next(tar, &m, &about)) > 0)
-		rv = strcmp(m.path, ENTRIES) ? 0 : read_entries(tar, (uint64_t)m.st.st_size, part);
+	if (tar)
+		rv = fsd_tar_walk(tar, NULL, read_entries, part);
 	if (!rv)
-		rv = read_marks(json_object_get(about, "marks"), part);
+		rv = read_marks(json_object_get(fsd_tar_list(tar), "marks"), part);
 	if (rv)
 		fsd_complain("%s cannot be used%s%s: replace it with another copy", name,
 			     fd < 0 ? ": " : "", fd < 0 ? strerror(-rv) : "");
-	json_decref(about);
 	fsd_tar_free(tar);
-	if (fd >= 0)
-		close(fd);
 	return rv;
 }
 
@@ -422,18 +400,15 @@ const char *fsd_idle_mark_name(uint32_t cluster, char name[FSD_ARCHIVED_NAME_SIZ
 
 int fsd_idle_mark_write(int dir_fd, uint32_t cluster, const struct fsd_mark *mark)
 {
-	const int flags = O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW;
+	json_auto_t *json = json_pack("{s:o}", "mark", mark_json(mark));
 	char name[FSD_ARCHIVED_NAME_SIZE];
-	int rv = 0, fd = openat(dir_fd, IDLE_PART, flags, 0600);
-	json_t *json;
+	int rv = 0, fd = rlog_draft_open(dir_fd, IDLE_PART);
 
 	if (fd < 0)
-		return -errno;
-	json = json_pack("{s:o}", "mark", mark_json(mark));
+		return fd;
 	errno = ENOMEM;
 	if (!json || json_dumpfd(json, fd, 0))
 		rv = -errno;
-	json_decref(json);
 	if (close(fd) && !rv)
 		rv = -errno;
 	fsd_idle_mark_name(cluster, name);
@@ -447,17 +422,9 @@ int fsd_idle_mark_write(int dir_fd, uint32_t cluster, const struct fsd_mark *mar
 bool fsd_idle_mark_read(int dir_fd, uint32_t cluster, struct fsd_mark *mark)
 {
 	char name[FSD_ARCHIVED_NAME_SIZE];
-	json_t *json;
-	bool found;
-	int fd;
+	AUTO_CLOSE const int fd = openat(dir_fd, fsd_idle_mark_name(cluster, name),
+					 O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+	json_auto_t *json = fd < 0 ? NULL : json_loadfd(fd, 0, NULL);
 
-	fsd_idle_mark_name(cluster, name);
-	fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-	if (fd < 0)
-		return false;
-	json = json_loadfd(fd, 0, NULL);
-	close(fd);
-	found = read_mark(json_object_get(json, "mark"), mark);
-	json_decref(json);
-	return found;
+	return read_mark(json_object_get(json, "mark"), mark);
 }

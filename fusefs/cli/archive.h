@@ -46,6 +46,8 @@ bool fsd_archived_parse(const char *text, struct fsd_archived *out);
 
 /* Those in a directory, in the order of their last entries; malloc'd. 0 or -errno. */
 int fsd_archive_list(int dir_fd, struct fsd_archived **out, size_t *count);
+/* Adds a file to an array that is empty, or that only these two functions have filled. 0 or -ENOMEM. */
+int fsd_archive_append(struct fsd_archived **all, size_t *count, const struct fsd_archived *file);
 /* Puts files into that order. */
 void fsd_archive_sort(struct fsd_archived *files, size_t count);
 /* Removes the cluster's files that no moment from `since_ms` on needs. Errors are ignored. */

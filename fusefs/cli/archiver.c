@@ -369,7 +369,7 @@ static int write_files(struct archive *a, struct wrep_feed *feed, struct fsd_tar
 	int rv;
 
 	while ((rv = wrep_feed_next(feed, &item)) > 0) {
-		rv = fsd_tar_add(tar, item.path, &item.st, (uint64_t)item.st.st_size, NULL);
+		rv = fsd_tar_add(tar, &(struct fsd_entry){.path = item.path, .st = item.st});
 		for (len = 1; !rv && len;) {
 			rv = wrep_feed_read(feed, &bytes, &len);
 			if (!rv && len)

@@ -3,6 +3,7 @@
  */
 #include "cli/backup.h"
 
+#include <assert.h>
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -12,6 +13,7 @@
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/walk.h"
+#include "scope.h"
 
 #define ATTEMPTS 20   /* databases come and go */
 #define LASTS_MS 2000 /* and one for each database */
@@ -56,10 +58,8 @@ int fsd_backup_disturbed(struct fsd_backup *b, const char *format, ...)
 int fsd_backup_cannot_read(struct fsd_backup *b, const char *name, const char *problem)
 {
 	struct stat st;
-	const int fd = fsd_name_open_file(b->root_fd, name, &st);
+	AUTO_CLOSE const int fd = fsd_name_open_file(b->root_fd, name, &st);
 
-	if (fd >= 0)
-		close(fd);
 	if (fd != -EBADMSG)
 		return fsd_backup_disturbed(b, "%s could not be read (%s)", name, problem);
 	fsd_complain("%s is damaged, and no other node has a copy: restore it as the daemon log "
@@ -89,18 +89,13 @@ bool fsd_backup_is_wanted(const struct fsd_backup *b, const char *name)
 	return !*b->wanted || json_object_get(b->wanted_set, name);
 }
 
-/* Is the item to be backed up? Not an ordinary file that is damaged, or behind. */
+/* Is this item of the daemon's list a wanted database? The list also has regular files that are damaged or behind. */
 static bool is_database_item(const struct fsd_backup *b, const json_t *item)
 {
-	char *name;
-	bool is;
+	AUTO_FREE char *name = fsd_bytes_of(json_object_get(item, "name"));
 
-	if (!strcmp(json_string_value(json_object_get(item, "mode")), "file"))
-		return false;
-	name = fsd_bytes_of(json_object_get(item, "name"));
-	is = !name || fsd_backup_is_wanted(b, name); /* without memory it fails later */
-	free(name);
-	return is;
+	return strcmp(json_string_value(json_object_get(item, "mode")), "file") != 0 &&
+	       (!name || fsd_backup_is_wanted(b, name)); /* without memory it fails later */
 }
 
 int fsd_backup_no_such_database(const struct fsd_backup *b, const char *name)
@@ -167,12 +162,11 @@ static bool is_all_open(struct fsd_backup *b, const json_t *listed)
 	json_array_foreach(listed, i, item)
 	{
 		const bool counts = is_database_item(b, item);
-		char *name = counts ? fsd_bytes_of(json_object_get(item, "name")) : NULL;
+		AUTO_FREE char *name = counts ? fsd_bytes_of(json_object_get(item, "name")) : NULL;
 		struct fsd_backup_database *known = name ? fsd_backup_find(b, name) : NULL;
 
 		if (known)
 			known->listed = true;
-		free(name);
 		if (!known && counts)
 			return false;
 	}
@@ -187,6 +181,7 @@ static int each_listed(struct fsd_backup *b, step_fn *step)
 	int rv = 0;
 
 	for (size_t i = 0; i < b->count && !rv; i++) {
+		assert(b->databases[i].view); /* none can be opened while writers are paused */
 		if (b->databases[i].listed && step(b->databases[i].view, problem))
 			rv = fsd_backup_cannot_read(b, b->databases[i].name, problem);
 	}

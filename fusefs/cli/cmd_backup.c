@@ -9,6 +9,7 @@
  * does not end, a file moves to where the walk has been. The backup then starts over by another way, which depends on no
  * name and no lock: it takes a base as the archive does, applies the Raft log to it in a temporary directory, and packs that.
  */
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
@@ -33,12 +34,11 @@
 #include "cli/progress.h"
 #include "cli/tar.h"
 #include "cli/walk.h"
-#include "cli/xattr.h"
 #include "copies.h"
 #include "raftlog.h"
+#include "scope.h"
 
-#define BEGINS_MS 1000 /* an SQLite writes the first pages of a database */
-#define PIECE (1u << 20)
+#define BEGINS_MS 1000		/* an SQLite writes the first pages of a database */
 #define SPARE_BYTES (64u << 20) /* for the Raft log of a temporary copy */
 #define KEY_SIZE 24
 
@@ -81,22 +81,20 @@ static const char *inode_key(const struct stat *st, char key[KEY_SIZE])
 	return key;
 }
 
-/* Begins a member. `from` leads to its extended attributes, or is NULL. */
-static int add(struct fsd_backup *b, const char *path, const struct stat *st, const char *from,
-	       const char *target)
+/* Begins a member. */
+static int add(struct fsd_backup *b, const struct fsd_entry *e)
 {
 	char key[KEY_SIZE];
 
-	json_object_del(b->owed, path);
-	json_object_del(b->owed, inode_key(st, key));
-	fsd_tar_take_xattrs(b->tar, from);
-	return fsd_tar_add(b->tar, path, st, S_ISREG(st->st_mode) ? (uint64_t)st->st_size : 0,
-			   target);
+	json_object_del(b->owed, e->path);
+	json_object_del(b->owed, inode_key(&e->st, key));
+	return fsd_tar_add(b->tar, e);
 }
 
 static int put_database(struct fsd_backup *b, struct fsd_backup_database *d)
 {
-	char problem[WREP_PROBLEM_SIZE] = "", path[2 * PATH_MAX];
+	struct fsd_entry e = {.path = d->name, .st = d->st, .dir_fd = b->root_fd, .name = d->name};
+	char problem[WREP_PROBLEM_SIZE] = "", path[PATH_MAX];
 	const void *page;
 	size_t len = 1;
 	int rv;
@@ -107,9 +105,8 @@ static int put_database(struct fsd_backup *b, struct fsd_backup_database *d)
 		*slash = '\0';
 		json_object_set_new_nocheck(b->directories, path, json_true());
 	}
-	snprintf(path, sizeof(path), "%s/%s", b->mountpoint, d->name);
-	d->st.st_size = (off_t)wrep_view_size(d->view);
-	rv = add(b, d->name, &d->st, path, NULL);
+	e.st.st_size = (off_t)wrep_view_size(d->view);
+	rv = add(b, &e);
 	b->databases_written++;
 	while (!rv && len) {
 		rv = wrep_view_next(d->view, &page, &len, problem);
@@ -136,48 +133,40 @@ static int put_databases(struct fsd_backup *b)
 	return rv;
 }
 
-/* As long as its header says, whatever becomes of it. */
-static int put_content(struct fsd_backup *b, const char *path, int fd, const struct stat *st)
+/* Writes as many bytes as the member's header says, whatever becomes of the file. */
+static int put_content(struct fsd_backup *b, struct fsd_entry *e)
 {
-	static char bytes[PIECE];
+	static const char zeros[1 << 16];
 	struct stat now;
 	int rv = 0;
 
-	for (uint64_t left = (uint64_t)st->st_size; left && !rv;) {
-		size_t want = left < PIECE ? (size_t)left : PIECE;
-		ssize_t got = read(fd, bytes, want);
+	for (off_t left = e->st.st_size, len; left && !rv; left -= len) {
+		const void *bytes;
 
-		if (got < 0 && errno == ESTALE)
-			return fsd_backup_disturbed(b, "%s was overwritten", path);
-		if (got < 0) {
-			fsd_complain("cannot read %s: %s", path, strerror(errno));
+		len = e->read(e, &bytes);
+		if (len == -ESTALE)
+			return fsd_backup_disturbed(b, "%s was overwritten", e->path);
+		if (len < 0) {
+			fsd_complain("cannot read %s: %s", e->path, strerror((int)-len));
 			return -EIO;
 		}
-		if (!got) /* it was cut meanwhile */
-			memset(bytes, 0, want);
-		rv = put(b, bytes, got ? (size_t)got : want);
-		left -= got ? (size_t)got : want;
+		if (!len) { /* it was truncated meanwhile */
+			bytes = zeros;
+			len = sizeof(zeros);
+		}
+		len = len < left ? len : left;
+		rv = put(b, bytes, (size_t)len);
 	}
-	if (!rv && st->st_size &&
-	    (fstat(fd, &now) || now.st_size != st->st_size ||
-	     memcmp(&now.st_mtim, &st->st_mtim, sizeof(now.st_mtim)))) {
-		fsd_progress_clear(&b->progress);
-		fsd_complain("%s changed while it was read", path);
-	}
+	if (!rv && e->st.st_size &&
+	    (fstat(e->fd, &now) || now.st_size != e->st.st_size ||
+	     memcmp(&now.st_mtim, &e->st.st_mtim, sizeof(now.st_mtim)) != 0))
+		fsd_complain("%s changed while it was read", e->path);
 	return rv;
-}
-
-static bool has_header(int fd)
-{
-	char head[16] = "";
-
-	return pread(fd, head, sizeof(head), 0) == sizeof(head) &&
-	       !memcmp(head, "SQLite format 3", sizeof(head));
 }
 
 /* Is it one, or about to be? An SQLite makes the -journal before it writes the first page, and others may see nothing of
  * that until it is committed. So what has content, and no -journal any more, has its header now, or is none. */
-static bool is_database(int fd, const struct fsd_walk_entry *e)
+static bool is_database(const struct fsd_entry *e)
 {
 	const uint64_t until_ms = rlog_clock_ms() + BEGINS_MS;
 	char journal[NAME_MAX + 16];
@@ -186,7 +175,7 @@ static bool is_database(int fd, const struct fsd_walk_entry *e)
 	snprintf(journal, sizeof(journal), "%s-journal", e->name);
 	for (;;) {
 		begins = !faccessat(e->dir_fd, journal, F_OK, AT_SYMLINK_NOFOLLOW);
-		if (has_header(fd))
+		if (fsd_file_is_database(e->fd))
 			return true;
 		if (!begins || rlog_clock_ms() >= until_ms)
 			return false;
@@ -201,42 +190,18 @@ static int stop_unless_ok(struct fsd_backup *b, int rv)
 	return rv ? FSD_WALK_STOP : 0;
 }
 
-static int add_entry(struct fsd_backup *b, const struct fsd_walk_entry *e, const struct stat *st)
+/* A regular file or a link. */
+static int put_file(struct fsd_backup *b, struct fsd_entry *e)
 {
-	char from[NAME_MAX + 32];
+	int rv = fsd_entry_open(e);
 
-	snprintf(from, sizeof(from), "/proc/self/fd/%d/%s", e->dir_fd, e->name);
-	return add(b, e->path, st, from, NULL);
-}
-
-static int put_file(struct fsd_backup *b, const struct fsd_walk_entry *e)
-{
-	struct stat st;
-	const int fd = fsd_name_open_file(e->dir_fd, e->name, &st);
-	int rv = 0;
-
-	if (fd < 0)
-		return fd;
-	if (b->is_via_copy || !is_database(fd, e)) { /* else it is newer than the moment */
-		rv = add_entry(b, e, &st);
-		if (!rv)
-			rv = put_content(b, e->path, fd, &st);
-		b->files++;
-	}
-	close(fd);
-	return stop_unless_ok(b, rv);
-}
-
-static int put_link(struct fsd_backup *b, const struct fsd_walk_entry *e)
-{
-	char target[PATH_MAX];
-	const ssize_t len = readlinkat(e->dir_fd, e->name, target, sizeof(target) - 1);
-
-	if (len < 0)
-		return errno == EINVAL ? -ESTALE : -errno;
-	target[len] = '\0';
+	if (rv)
+		return rv;
+	if (e->read && !b->is_via_copy && is_database(e)) /* it is newer than the moment */
+		return 0;
 	b->files++;
-	return stop_unless_ok(b, add(b, e->path, &e->st, NULL, target));
+	rv = add(b, e);
+	return stop_unless_ok(b, rv || !e->read ? rv : put_content(b, e));
 }
 
 /* Is it a database's, or this node's alone? */
@@ -250,11 +215,9 @@ static bool is_left_out(const struct fsd_backup *b, const char *path, const char
 		return true;
 	json_array_foreach(b->local, i, glob)
 	{
-		char *pattern = fsd_bytes_of(glob);
-		bool matches = pattern && !fnmatch(pattern, name, 0);
+		AUTO_FREE char *pattern = fsd_bytes_of(glob);
 
-		free(pattern);
-		if (matches)
+		if (pattern && !fnmatch(pattern, name, 0))
 			return true;
 	}
 	return false;
@@ -262,7 +225,7 @@ static bool is_left_out(const struct fsd_backup *b, const char *path, const char
 
 /* Each directory is written once, by the first walk that meets it. A name is of one kind in the backup, whatever it has
  * become meanwhile. */
-static int put_directory(void *backup, const struct fsd_walk_entry *e)
+static int put_directory(void *backup, struct fsd_entry *e)
 {
 	struct fsd_backup *b = backup;
 
@@ -273,11 +236,11 @@ static int put_directory(void *backup, const struct fsd_walk_entry *e)
 	if (json_object_get(b->directories, e->path))
 		return 0;
 	json_object_set_new_nocheck(b->directories, e->path, json_true());
-	return stop_unless_ok(b, add_entry(b, e, &e->st));
+	return stop_unless_ok(b, add(b, e));
 }
 
 /* All that is not written yet. */
-static int put_rest(void *backup, const struct fsd_walk_entry *e)
+static int put_rest(void *backup, struct fsd_entry *e)
 {
 	struct fsd_backup *b = backup;
 
@@ -285,23 +248,22 @@ static int put_rest(void *backup, const struct fsd_walk_entry *e)
 		return put_directory(b, e);
 	if (is_left_out(b, e->path, e->name))
 		return 0;
-	if (S_ISLNK(e->st.st_mode))
-		return put_link(b, e);
-	return S_ISREG(e->st.st_mode) ? put_file(b, e) : 0;
+	return S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode) ? put_file(b, e) : 0;
 }
 
 /* `is_brief` as in walk.h. Returns 0, FSD_DISTURBED, or -errno after a line. */
-static int walk(struct fsd_backup *b, int (*visit)(void *, const struct fsd_walk_entry *),
-		bool is_brief)
+static int walk(struct fsd_backup *b, fsd_visit_fn *visit, bool is_brief)
 {
-	const struct fsd_walk walk = {b->mountpoint, visit, b, is_brief};
+	const struct fsd_walk walk = {visit, .ctx = b, .root = b->mountpoint, .is_brief = is_brief};
 	const int rv = fsd_walk(&walk, b->root_fd);
 
+	assert(rv != FSD_WALK_STOP || b->result < 0); /* a stopped walk is no complete backup */
 	return rv == FSD_WALK_STOP ? b->result : rv;
 }
 
 static int begin_tar(struct fsd_backup *b, uint64_t bytes)
 {
+	assert(!b->tar && !b->files && !b->databases_written); /* nothing of an earlier attempt */
 	b->directories = json_object();
 	b->tar = fsd_tar_write(b->output.fd, b->output.shown);
 	b->begun_ms = rlog_clock_ms();
@@ -334,7 +296,7 @@ static bool lacks_room_for_copy(const struct fsd_backup *b)
 	       (uint64_t)fs.f_bavail * fs.f_frsize < room_for_copy(b);
 }
 
-static int note_owed(void *backup, const struct fsd_walk_entry *e)
+static int note_owed(void *backup, struct fsd_entry *e)
 {
 	struct fsd_backup *b = backup;
 	char key[KEY_SIZE];
@@ -348,7 +310,7 @@ static int note_owed(void *backup, const struct fsd_walk_entry *e)
 
 /* A name or a file that is there before and after the backup has to be in it. The databases are complete even so, and are not
  * given up if the backup cannot start over. */
-static int find_missed(void *backup, const struct fsd_walk_entry *e)
+static int find_missed(void *backup, struct fsd_entry *e)
 {
 	struct fsd_backup *b = backup;
 	char key[KEY_SIZE];
@@ -360,7 +322,6 @@ static int find_missed(void *backup, const struct fsd_walk_entry *e)
 	if (fsd_output_can_rewind(&b->output) && !lacks_room_for_copy(b))
 		return stop_unless_ok(b,
 				      fsd_backup_disturbed(b, "%s was moved or replaced", e->path));
-	fsd_progress_clear(&b->progress);
 	fsd_complain("%s was moved or replaced meanwhile, and is not in the backup: --via-copy "
 		     "prevents that",
 		     e->path);
@@ -419,7 +380,7 @@ static int make_copy(struct fsd_backup *b, const struct fsd_staging *copy, struc
 	return rv < 0 ? rv : 0;
 }
 
-static int put_wanted(void *backup, const struct fsd_walk_entry *e)
+static int put_wanted(void *backup, struct fsd_entry *e)
 {
 	struct fsd_backup *b = backup;
 
@@ -432,12 +393,9 @@ static int find_wanted_in_copy(const struct fsd_backup *b)
 {
 	for (char **wanted = b->wanted; *wanted; wanted++) {
 		struct stat st;
-		const int fd = fsd_name_open_file(b->root_fd, *wanted, &st);
-		const bool is_there = fd >= 0 && (!st.st_size || has_header(fd));
+		AUTO_CLOSE const int fd = fsd_name_open_file(b->root_fd, *wanted, &st);
 
-		if (fd >= 0)
-			close(fd);
-		if (!is_there)
+		if (fd < 0 || (st.st_size && !fsd_file_is_database(fd)))
 			return fsd_backup_no_such_database(b, *wanted);
 	}
 	return 0;
@@ -578,13 +536,11 @@ static int check_name(const char *file)
 	const char *end = strrchr(file, '.');
 	struct stat st;
 	const bool is_file = strcmp(file, "-") != 0 && !stat(file, &st) && S_ISREG(st.st_mode);
-	const int fd = is_file ? open(file, O_RDONLY | O_CLOEXEC | O_NONBLOCK) : -1;
-	const bool is_database = fd >= 0 && has_header(fd);
+	AUTO_CLOSE const int fd = is_file ? open(file, O_RDONLY | O_CLOEXEC | O_NONBLOCK) : -1;
 
-	if (fd >= 0)
-		close(fd);
-	if (is_database) {
-		fsd_complain("%s is a database, and stays: give another name; " NOT_A_DATABASE, file);
+	if (fd >= 0 && fsd_file_is_database(fd)) {
+		fsd_complain("%s is a database, and stays: give another name; " NOT_A_DATABASE,
+			     file);
 		return -EEXIST;
 	}
 	for (size_t i = 0; end && i < sizeof(ends) / sizeof(ends[0]); i++)
@@ -647,6 +603,6 @@ int fsd_cmd_backup(int argc, char **argv)
 	b.mountpoint = path;
 	b.data = mount.source;
 	fsd_progress_init(&b.progress, wants_progress);
-	fsd_xattr_hidden(mount.source);
+	fsd_warn_of_hidden_xattrs(mount.source);
 	return back_up(&b, arguments[1], &mount);
 }

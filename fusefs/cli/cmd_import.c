@@ -1,37 +1,44 @@
-/* dqlitefs import DIR MOUNTPOINT: take the databases of a directory into the mount, and what else that keeps.
+/* dqlitefs import DIR MOUNTPOINT: copies the databases and the other files of a directory into a mount.
  *
- * Each is written as `cp` would write it, so it is one transaction, which everybody has when it is closed, or nobody:
- * what an import that was interrupted leaves is an empty file at most. Then it is read back and compared, and SQLite checks
- * it. DIR is not changed. (walrepl/include/copies.h tells how a database that was left with a -wal or -journal is read.)
+ * Each database is one transaction, so an interrupted import leaves an empty file at most. The copy is read back and compared,
+ * and SQLite checks it. DIR is not changed. copies.h describes how a database with a -wal or a -journal is read.
  */
-#include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 #include "cli/carry.h"
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
 #include "cli/destination.h"
-#include "cli/put.h"
 #include "cli/staging.h"
-#include "cli/walk.h"
 #include "copies.h"
 #include "mount/beneath.h"
 #include "node/paths.h"
+#include "scope.h"
 
-#define PIECE (1u << 20)
+#define PIECE_BYTES (1u << 20)
 
-struct import {
-	int temp_fd;
-	char *a, *b; /* PIECE bytes each */
+/* The source of an entry that is read as SQLite would read it. */
+struct image_reader {
+	struct wrep_image *image;
+	uint64_t off;
 };
 
-/* ---- one file ---------------------------------------------------------------------------------- */
+static ssize_t read_image(struct fsd_entry *e, const void **bytes)
+{
+	static char piece[PIECE_BYTES];
+	struct image_reader *reader = e->source;
+	const uint64_t left = wrep_image_size(reader->image) - reader->off;
+	const size_t len = left < PIECE_BYTES ? left : PIECE_BYTES;
+	const int rv = len ? wrep_image_read(reader->image, piece, len, reader->off) : 0;
 
-/* Where a database's header counts how often it, and its schema, were changed, which each copy by SQLite does anew. */
+	*bytes = piece;
+	reader->off += len;
+	return rv ? rv : (ssize_t)len;
+}
+
+/* Clears the change counters of a database's header, which differ in each copy that SQLite makes. */
 static void forget_counts(char *head)
 {
 	static const struct {
@@ -45,63 +52,37 @@ static void forget_counts(char *head)
 enum likeness { SAME_BYTES, SAME_CONTENT };
 
 /* 1: the file in the mount is what the image holds; 0: it is not; -errno. */
-static int is_equal(struct fsd_carry *c, const char *path, struct wrep_image *image,
-		    enum likeness likeness)
+static int is_equal(const struct fsd_sink *place, struct wrep_image *image, enum likeness likeness)
 {
-	const struct import *im = c->ctx;
+	static char ours[PIECE_BYTES], theirs[PIECE_BYTES];
+	AUTO_CLOSE const int fd =
+		openat(place->dir_fd, place->name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 	const uint64_t size = wrep_image_size(image);
-	int fd = openat(c->to_fd, fsd_carry_name(path), O_RDONLY | O_CLOEXEC | O_NOFOLLOW), rv = 0;
 	struct stat st;
-	size_t len;
 
-	if (fd < 0)
+	if (fd < 0 || fstat(fd, &st))
 		return -errno;
-	if (fstat(fd, &st))
-		rv = -errno;
-	else if (S_ISREG(st.st_mode) && (uint64_t)st.st_size == size)
-		rv = 1;
-	for (uint64_t off = 0; off < size && rv == 1; off += len) {
-		len = size - off < PIECE ? size - off : PIECE;
-		rv = wrep_image_read(image, im->a, len, off);
-		if (rv)
-			break;
-		rv = pread(fd, im->b, len, (off_t)off) == (ssize_t)len;
-		if (rv && !off && likeness == SAME_CONTENT && wrep_image_is_database(image)) {
-			forget_counts(im->a);
-			forget_counts(im->b);
+	if (!S_ISREG(st.st_mode) || (uint64_t)st.st_size != size)
+		return 0;
+	for (uint64_t off = 0; off < size; off += PIECE_BYTES) {
+		const size_t len = size - off < PIECE_BYTES ? size - off : PIECE_BYTES;
+		const int rv = wrep_image_read(image, ours, len, off);
+
+		if (rv || pread(fd, theirs, len, (off_t)off) != (ssize_t)len)
+			return rv;
+		if (!off && likeness == SAME_CONTENT && wrep_image_is_database(image)) {
+			forget_counts(ours);
+			forget_counts(theirs);
 		}
-		rv = rv && !memcmp(im->a, im->b, len);
+		if (memcmp(ours, theirs, len) != 0)
+			return 0;
 	}
-	close(fd);
-	return rv;
+	return 1;
 }
 
-static int copy(struct fsd_carry *c, const char *path, const struct stat *st,
-		struct wrep_image *image)
+static void check_copy(struct fsd_carry *c, const char *path, struct wrep_image *image)
 {
-	const struct import *im = c->ctx;
-	const uint64_t size = wrep_image_size(image);
-	struct fsd_put put;
-	int rv = fsd_put_begin(&put, c->to_fd, fsd_carry_name(path), st->st_mode);
-	size_t len;
-
-	if (rv)
-		return rv;
-	for (uint64_t off = 0; off < size && !rv; off += len) {
-		len = size - off < PIECE ? size - off : PIECE;
-		rv = wrep_image_read(image, im->a, len, off);
-		if (!rv)
-			rv = fsd_put_write(&put, im->a, len);
-		fsd_progress_show(&c->progress, off);
-	}
-	return fsd_put_end(&put, st, rv);
-}
-
-/* It was copied: is it sound? */
-static void verify(struct fsd_carry *c, const char *path, struct wrep_image *image)
-{
-	char full[NAME_MAX + 32], problem[WREP_PROBLEM_SIZE];
-	int rv = is_equal(c, path, image, SAME_BYTES);
+	const int rv = is_equal(&c->place, image, SAME_BYTES);
 
 	if (rv <= 0) {
 		fsd_carry_left_out(c, path, "the copy differs from its source: %s",
@@ -109,70 +90,71 @@ static void verify(struct fsd_carry *c, const char *path, struct wrep_image *ima
 		return;
 	}
 	c->bytes += wrep_image_size(image);
-	if (!wrep_image_is_database(image)) {
+	if (wrep_image_is_database(image)) {
+		c->databases++;
+		c->unsound += !fsd_sink_check_database(&c->place, path, "copied");
+	} else {
 		c->files++;
-		return;
 	}
-	c->databases++;
-	snprintf(full, sizeof(full), "/proc/self/fd/%d/%s", c->to_fd, fsd_carry_name(path));
-	if (!wrep_check_database(full, problem))
-		return;
-	c->unsound++;
-	fsd_complain("%s was copied unchanged, but SQLite reports a problem: %s", path, problem);
 }
 
-static void import_image(struct fsd_carry *c, const char *path, const struct stat *st,
-			 struct wrep_image *image)
+static void import_image(struct fsd_carry *c, const struct fsd_entry *e, struct wrep_image *image)
 {
+	struct image_reader reader = {.image = image};
 	struct stat there;
 	int rv;
 
-	if (!fstatat(c->to_fd, fsd_carry_name(path), &there, AT_SYMLINK_NOFOLLOW) &&
+	if (!fstatat(c->place.dir_fd, e->name, &there, AT_SYMLINK_NOFOLLOW) &&
 	    (there.st_size || !wrep_image_size(image))) {
-		rv = is_equal(c, path, image, SAME_CONTENT);
+		rv = is_equal(&c->place, image, SAME_CONTENT);
 		if (rv > 0)
 			c->present++;
 		else
-			fsd_carry_left_out(c, path, "the mount has another file of that name%s%s",
+			fsd_carry_left_out(c, e->path,
+					   "the mount has another file of that name%s%s",
 					   rv ? ": " : "", rv ? strerror(-rv) : "");
 		return;
 	}
-	rv = copy(c, path, st, image);
+	rv = fsd_sink_store(&c->place, &(struct fsd_entry){.st = e->st,
+							   .read = read_image,
+							   .source = &reader});
 	if (rv == -EIO && wrep_image_is_cut(image))
-		fsd_carry_left_out(c, path,
+		fsd_carry_left_out(c, e->path,
 				   "it is damaged, its end is missing: restore it from a backup, "
 				   "or try the .recover command of sqlite3");
 	else if (rv)
-		fsd_carry_left_out(c, path, "%s",
-				   fsd_put_why_not(rv, wrep_image_is_database(image)));
+		fsd_carry_left_out(c, e->path, "%s",
+				   fsd_sink_why_not(rv, wrep_image_is_database(image)));
 	else
-		verify(c, path, image);
+		check_copy(c, e->path, image);
 }
 
-static int import_file(struct fsd_carry *c, const char *path, const struct stat *st)
+static int import_file(struct fsd_carry *c, struct fsd_entry *e)
 {
-	const struct import *im = c->ctx;
+	const char *path = e->path;
 	struct wrep_image *image;
 	pid_t user;
-	int rv = wrep_image_open(&image, c->from_fd, fsd_carry_name(path), im->temp_fd, &user);
+	const int rv = wrep_image_open(&image, e->dir_fd, e->name, c->temp_fd, &user);
 
 	if (!rv) {
-		import_image(c, path, st, image);
+		import_image(c, e, image);
 		wrep_image_close(image);
 	} else if (rv == -EBUSY && user) {
-		fsd_carry_left_out(c, path, "process %d has it open: stop that program, and import "
-					    "again",
+		fsd_carry_left_out(c, path,
+				   "process %d has it open: stop that program, and import "
+				   "again",
 				   user);
 	} else if (rv == -EBUSY) {
-		fsd_carry_left_out(c, path, "a program has it open: stop that program, and import "
-					    "again");
+		fsd_carry_left_out(c, path,
+				   "a program has it open: stop that program, and import "
+				   "again");
 	} else if (rv == -EXDEV || rv == -EBADMSG) {
 		fsd_carry_left_out(c, path,
 				   "its -journal or -wal %s: open it with sqlite3 once, and import "
 				   "again",
 				   rv == -EXDEV ? "is part of a transaction over several databases"
 						: "belongs to another database");
-	} else if (!fsd_name_leads_to(c->from_fd, fsd_carry_name(path), st)) {
+	} else if (!fsd_name_leads_to(e->dir_fd, e->name, &e->st)) {
 		return -ESTALE;
 	} else {
 		fsd_carry_left_out(c, path, "%s", strerror(-rv));
@@ -180,9 +162,7 @@ static int import_file(struct fsd_carry *c, const char *path, const struct stat 
 	return 0;
 }
 
-/* ---- the command ------------------------------------------------------------------------------- */
-
-/* Of the mount point itself: what the mount hides. */
+/* For the mount point itself, this opens the directory that the mount hides. */
 static int open_source(const char *dir, const char *mountpoint)
 {
 	char path[PATH_MAX];
@@ -205,34 +185,27 @@ static int open_source(const char *dir, const char *mountpoint)
 
 static int import_all(const char *dir, const struct fsd_mountinfo *mount)
 {
-	const char *temp = fsd_temporary_directory(), *mountpoint = mount->mountpoint;
-	struct import im = {.a = malloc(PIECE), .b = malloc(PIECE)};
-	struct fsd_carry c = {.from = dir, .to = mountpoint, .file = import_file, .ctx = &im};
-	int rv = FSD_EXIT_FAILED;
+	const char *temp = fsd_temporary_directory();
+	AUTO_CLOSE const int from_fd = open_source(dir, mount->mountpoint);
+	AUTO_CLOSE const int to_fd = fsd_mount_root_open(mount);
+	AUTO_CLOSE const int temp_fd = open(temp, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	struct fsd_carry c = {.from = dir,
+			      .to = mount->mountpoint,
+			      .own_data = mount->source,
+			      .temp_fd = temp_fd,
+			      .file = import_file};
 
-	c.from_fd = open_source(dir, mountpoint);
-	c.to_fd = fsd_mount_root_open(mount);
-	c.own_data = mount->source;
-	im.temp_fd = open(temp, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (im.temp_fd < 0)
+	if (temp_fd < 0)
 		fsd_complain("cannot open %s for temporary files: %s: set TMPDIR", temp,
 			     strerror(errno));
-	else if (c.from_fd >= 0 && fsd_directory_is_within(c.from_fd, mount->source))
+	else if (from_fd >= 0 && fsd_directory_is_within(from_fd, mount->source))
 		fsd_complain(
 			"%s is in the data directory of this mount, so each file would be "
 			"written over itself: import it into a node with another data directory",
 			dir);
-	else if (im.a && im.b && c.from_fd >= 0 && c.to_fd >= 0)
-		rv = fsd_carry_all(&c, "imported");
-	if (c.from_fd >= 0)
-		close(c.from_fd);
-	if (c.to_fd >= 0)
-		close(c.to_fd);
-	if (im.temp_fd >= 0)
-		close(im.temp_fd);
-	free(im.a);
-	free(im.b);
-	return rv;
+	else if (from_fd >= 0 && to_fd >= 0)
+		return fsd_carry_all(&c, from_fd, to_fd);
+	return FSD_EXIT_FAILED;
 }
 
 int fsd_cmd_import(int argc, char **argv)

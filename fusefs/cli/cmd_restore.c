@@ -1,294 +1,392 @@
-/* dqlitefs restore FILE MOUNTPOINT: what `backup` wrote, into a mount. (Of a directory that `archive` wrote see moment.c.)
+/* dqlitefs restore: a backup or an archive, into a mount or a directory.
  *
- * All of the file is read first, and checked against the mount (preflight.c). Then each database is one transaction, as if `cp`
- * had written it. Every name is reached from a descriptor of the mount's root, without following a symbolic link: whoever can
- * write to the mount could have made one, to anywhere.
+ * An archive first becomes a tree of files (moment.h). For a mount, the source is therefore a tar file or a temporary tree, and
+ * it is read twice. The first pass changes nothing: it checks the source, and every entry against the mount. The second pass
+ * stores the entries, each database as one transaction.
  */
-#include <errno.h>
+#include <assert.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
+#include <sys/statvfs.h>
 #include "cli/archive.h"
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
 #include "cli/destination.h"
 #include "cli/moment.h"
-#include "cli/preflight.h"
-#include "cli/put.h"
+#include "cli/sink.h"
 #include "cli/staging.h"
 #include "cli/tar.h"
-#include "cli/tree.h"
-#include "cli/xattr.h"
-#include "copies.h"
 #include "node/paths.h"
+#include "scope.h"
 
-struct restore {
-	struct fsd_preflight what;
-	/* Where the member at hand goes: a directory of the mount, and its name in there. */
-	int at_fd;
-	char name[NAME_MAX + 1];
-	unsigned databases, files, unsound;
-	struct fsd_progress *progress;
+#define SHOWN 10      /* lines of each kind */
+#define BUSY_LOOKS 20 /* the daemon learns of a close(2) a moment after it has returned */
+#define BUSY_US 50000
+
+/* What the first pass keeps of an entry. */
+struct member {
+	char *path;
+	mode_t type;
+	uint64_t bytes;
+	bool is_database, lacks_target;
 };
 
-/* ---- before anything is changed ------------------------------------------------------------------- */
+struct restore {
+	const char *data; /* the mount's data directory, through which the daemon is asked */
+	int mount_fd;
+	bool force;
+	struct fsd_progress *progress;
 
-/* Copy a pipe into a temporary file. A descriptor, or -1 after a line. */
-static int spool(int from, const char *shown)
+	const char *source;  /* in messages */
+	int source_fd;	     /* the backup, or the root of the tree */
+	struct fsd_tar *tar; /* NULL for a tree */
+	char taken[FSD_SHOWN_SIZE];
+	struct member *members; /* sorted by path after the first pass */
+	size_t count, room;
+
+	unsigned present, obstacles, busy_looks;
+	uint64_t new_bytes, replaced_bytes;
+	unsigned databases, files, unsound;
+};
+
+/* ---- the source ---------------------------------------------------------------------------------- */
+
+/* Copies a pipe into a temporary file. Returns a descriptor, or -1 after a line. */
+static int spool(int from_fd, const char *shown)
 {
 	const char *temp = fsd_temporary_directory();
-	int rv = 0, fd = open(temp, O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
-	char bytes[1 << 16];
-	ssize_t got = 0;
+	AUTO_CLOSE int fd = open(temp, O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
+	int rv;
 
 	if (fd < 0) {
 		fsd_complain("cannot make a temporary file in %s: %s: set TMPDIR", temp,
 			     strerror(errno));
 		return -1;
 	}
-	while (!rv && (got = read(from, bytes, sizeof(bytes))) > 0)
-		rv = fsd_write_all(fd, bytes, (size_t)got);
-	if (!rv && !got)
-		return fd;
+	rv = fsd_sink_content(fd, &(struct fsd_entry){.read = fsd_entry_read_fd, .fd = from_fd},
+			      NULL);
 	if (rv)
 		fsd_complain("cannot store the input from %s in %s: %s", shown, temp,
 			     strerror(-rv));
-	else
-		fsd_complain("cannot read %s: %s", shown, strerror(errno));
-	close(fd);
-	return -1;
+	return rv ? -1 : TAKE_FD(fd);
 }
 
-/* What can be read twice; -1 after a line. */
-static int open_source(const char *file, const char *shown)
+/* Returns a descriptor that can be read twice, or -1 after a line. */
+static int open_backup(const char *file, const char *shown)
 {
+	AUTO_CLOSE int fd = -1;
 	struct stat st;
-	int fd, copy;
 
 	if (!strcmp(file, "-"))
 		return spool(STDIN_FILENO, shown);
 	fd = open(file, O_RDONLY | O_NOCTTY | O_CLOEXEC);
-	if (fd < 0)
+	if (fd < 0 || fstat(fd, &st)) {
 		fsd_complain("cannot read %s: %s", file, strerror(errno));
-	if (fd < 0 || (!fstat(fd, &st) && (S_ISREG(st.st_mode) || S_ISBLK(st.st_mode))))
-		return fd;
-	copy = spool(fd, shown);
-	close(fd);
-	return copy;
+		return -1;
+	}
+	return S_ISREG(st.st_mode) || S_ISBLK(st.st_mode) ? TAKE_FD(fd) : spool(fd, shown);
 }
 
-/* ---- into the mount -------------------------------------------------------------------------------- */
-
-/* A backup lacks the member of a directory that was made, or renamed, while it was taken. 0; -errno after a line. */
-static int find_place(struct restore *r, const struct fsd_tar_member *m)
+/* One pass. Returns 0, or something else after a line. */
+static int read_source(struct restore *r, const char *doing, fsd_visit_fn *visit)
 {
-	r->at_fd = fsd_put_place(r->what.mount_fd, m->path, true, r->name);
-	if (r->at_fd >= 0)
-		return 0;
-	fsd_complain("cannot restore %s: %s", m->path, fsd_put_why_not(r->at_fd, false));
-	return r->at_fd;
+	if (r->tar)
+		return fsd_tar_walk(r->tar, doing, visit, r);
+	if (r->new_bytes) /* the first pass reads too little to show */
+		fsd_progress_begin(r->progress, doing, r->new_bytes, NULL);
+	return fsd_walk(&(struct fsd_walk){visit, .ctx = r, .root = r->source}, r->source_fd);
 }
 
-static int restore_directory(struct restore *r, const struct fsd_tar_member *m)
-{
-	int fd, rv = 0;
+/* ---- the first pass ------------------------------------------------------------------------------ */
 
-	if (mkdirat(r->at_fd, r->name, m->st.st_mode & 07777) && errno != EEXIST)
-		return -errno;
-	fd = openat(r->at_fd, r->name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-	if (fd < 0 || fchown(fd, m->st.st_uid, m->st.st_gid) || fchmod(fd, m->st.st_mode & 07777))
-		rv = -errno;
-	if (fd >= 0)
-		close(fd);
+/* Only the list at the end of a tar file tells whether it is a backup. So the entries are collected first, and judged then. */
+static int note_member(void *restore, struct fsd_entry *e)
+{
+	struct restore *r = restore;
+	struct member *more = r->members;
+	const void *bytes = NULL;
+	ssize_t got = fsd_entry_open(e);
+	char *path;
+
+	if (!got && S_ISREG(e->st.st_mode))
+		got = e->read(e, &bytes);
+	if (got < 0)
+		return (int)got;
+	if (r->count == r->room) {
+		r->room = 2 * r->room + 64;
+		more = reallocarray(r->members, r->room, sizeof(*more));
+	}
+	path = more ? strdup(e->path) : NULL;
+	r->members = more ? more : r->members;
+	if (!path) {
+		fsd_complain("out of memory");
+		return FSD_WALK_STOP;
+	}
+	more[r->count++] = (struct member){
+		.path = path,
+		.type = e->st.st_mode & S_IFMT,
+		.bytes = S_ISREG(e->st.st_mode) ? (uint64_t)e->st.st_size : 0,
+		.is_database = fsd_bytes_are_database(bytes, got),
+		.lacks_target = S_ISLNK(e->st.st_mode) && (!e->target || !e->target[0]),
+	};
+	return 0;
+}
+
+/* Takes the backup's time and its true names from its list. 0 or -errno. */
+static int use_list(struct restore *r, json_t *list)
+{
+	const bool is_base = json_object_get(list, "term");
+	int rv = 0;
+
+	if (is_base || json_object_get(list, "marks")) {
+		fsd_complain("%s is %s of an archive, and cannot be restored alone: give the "
+			     "directory that holds all files of the archive",
+			     r->source, is_base ? "a base" : "a part of the log");
+		return -EINVAL;
+	}
+	fsd_client_text(list, "taken", r->taken);
+	for (size_t i = 0; i < r->count && !rv; i++)
+		rv = fsd_tar_correct_name(r->tar, &r->members[i].path);
 	return rv;
 }
 
-static int restore_link(struct restore *r, const struct fsd_tar_member *m)
+static int by_path(const void *a, const void *b)
 {
-	if (r->what.force)
-		unlinkat(r->at_fd, r->name, 0);
-	r->files++;
-	return symlinkat(m->target, r->at_fd, r->name) ||
-			       fchownat(r->at_fd, r->name, m->st.st_uid, m->st.st_gid,
-					AT_SYMLINK_NOFOLLOW)
-		       ? -errno
-		       : 0;
+	return strcmp(((const struct member *)a)->path, ((const struct member *)b)->path);
 }
 
-/* What SQLite says of it. */
-static void look_at(struct restore *r, const char *path)
+static struct member *find_member(const struct restore *r, const char *path)
 {
-	char full[NAME_MAX + 32], problem[WREP_PROBLEM_SIZE];
+	const struct member key = {.path = (char *)path};
 
-	r->databases++;
-	snprintf(full, sizeof(full), "/proc/self/fd/%d/%s", r->at_fd, r->name);
-	if (!wrep_check_database(full, problem))
+	return r->count ? bsearch(&key, r->members, r->count, sizeof(key), by_path) : NULL;
+}
+
+/* Why the backup contradicts itself at this member; NULL: it does not. */
+static const char *contradiction(const struct restore *r, const struct member *m)
+{
+	char above[PATH_MAX], *slash;
+
+	if (!S_ISREG(m->type) && !S_ISDIR(m->type) && !S_ISLNK(m->type))
+		return "it is a hard link, a device or a pipe, which no backup has";
+	if (m->lacks_target)
+		return "it is a symbolic link without a target";
+	if (m > r->members && !by_path(m, m - 1))
+		return "the backup has that name twice; 'tar -xf' unpacks it";
+	if (snprintf(above, sizeof(above), "%s", m->path) >= (int)sizeof(above))
+		return strerror(ENAMETOOLONG);
+	while ((slash = strrchr(above, '/'))) {
+		const struct member *found;
+
+		*slash = '\0';
+		found = find_member(r, above);
+		if (found && !S_ISDIR(found->type))
+			return "the backup has a symbolic link or a file in the place of its directory";
+	}
+	return NULL;
+}
+
+/* A daemon that does not know this question refuses the file when it is written. */
+static int ask_daemon(const struct restore *r, const struct member *m)
+{
+	json_auto_t *answer =
+		fsd_client_ask(r->data, json_pack("{s:s, s:o, s:o, s:b}", "command", "admits", "to",
+						  fsd_bytes_json(m->path), "bytes",
+						  fsd_number_json(m->bytes), "database",
+						  (int)m->is_database));
+
+	return answer ? -(int)json_integer_value(json_object_get(answer, "refusal")) : -ENOTCONN;
+}
+
+static const char *refusal(struct restore *r, const struct member *m)
+{
+	int rv;
+
+	while ((rv = ask_daemon(r, m)) == -EBUSY && r->busy_looks++ < BUSY_LOOKS)
+		usleep(BUSY_US);
+	return rv ? fsd_sink_why_not(rv, m->is_database) : NULL;
+}
+
+/* What the mount has at the member's path. 0, or -errno as fsd_sink_find(). */
+static int look_up(const struct restore *r, const struct member *m, struct stat *st)
+{
+	struct fsd_sink place;
+	AUTO_CLOSE const int dir_fd = fsd_sink_find(&place, r->mount_fd, m->path, false);
+
+	if (dir_fd < 0)
+		return dir_fd;
+	return fstatat(dir_fd, place.name, st, AT_SYMLINK_NOFOLLOW) ? -errno : 0;
+}
+
+/* What keeps the member from its place, with or without --force; NULL: nothing. */
+static const char *obstacle(struct restore *r, const struct member *m)
+{
+	struct stat st = {0}, source;
+	const int rv = look_up(r, m, &st);
+
+	if (rv && rv != -ENOENT)
+		return fsd_sink_why_not(rv, m->is_database);
+	r->new_bytes += m->bytes;
+	if (rv)
+		return refusal(r, m);
+	if (S_ISDIR(m->type))
+		return S_ISDIR(st.st_mode) ? NULL : fsd_sink_why_not(-ENOTDIR, false);
+	if (S_ISDIR(st.st_mode))
+		return "the mount has a directory of that name: move it aside";
+	if (!fstat(r->source_fd, &source) && source.st_dev == st.st_dev &&
+	    source.st_ino == st.st_ino)
+		return "that file is the backup itself: copy it out of the mount first";
+	r->replaced_bytes += (uint64_t)st.st_size;
+	if (r->force)
+		return refusal(r, m);
+	if (r->present++ < SHOWN)
+		fsd_complain("the mount has %s already", m->path);
+	return NULL;
+}
+
+/* This is the least that is needed: the Raft log takes more for a while. */
+static void check_room(struct restore *r)
+{
+	struct statvfs fs;
+	uint64_t free_bytes;
+
+	if (r->new_bytes <= r->replaced_bytes || fstatvfs(r->mount_fd, &fs) || !fs.f_blocks)
 		return;
-	r->unsound++;
-	fsd_complain("%s was restored unchanged, but SQLite reports a problem: %s", path,
-		     problem);
+	free_bytes = (uint64_t)fs.f_bfree * fs.f_frsize;
+	if (r->new_bytes - r->replaced_bytes <= free_bytes)
+		return;
+	r->obstacles++;
+	fsd_complain("the files need %" PRIu64 " MiB more, and the mount has %" PRIu64
+		     " MiB free: make room on the disk of %s",
+		     ((r->new_bytes - r->replaced_bytes) >> 20) + 1, free_bytes >> 20, r->data);
 }
 
-static int restore_file(struct restore *r, struct fsd_tar *tar, const struct fsd_tar_member *m)
+static int judge(struct restore *r)
 {
-	bool is_database = false, first = true;
-	const void *bytes;
-	struct fsd_put put;
-	size_t len = 1;
-	int rv = fsd_put_begin(&put, r->at_fd, r->name, m->st.st_mode);
+	if (r->count)
+		qsort(r->members, r->count, sizeof(*r->members), by_path);
+	for (size_t i = 0; i < r->count; i++) {
+		const char *why = contradiction(r, &r->members[i]);
 
-	/* It is damaged, or a symbolic link. */
-	if ((rv == -EBADMSG || rv == -ELOOP) && r->what.force && !unlinkat(r->at_fd, r->name, 0))
-		rv = fsd_put_begin(&put, r->at_fd, r->name, m->st.st_mode);
-	if (rv)
-		goto out;
-	while (!rv && len) {
-		rv = fsd_tar_get(tar, &bytes, &len);
-		if (first)
-			is_database = !rv && len >= 16 && !memcmp(bytes, "SQLite format 3", 16);
-		first = false;
-		if (!rv && len)
-			rv = fsd_put_write(&put, bytes, len);
+		why = why ? why : obstacle(r, &r->members[i]);
+		if (why && r->obstacles++ < SHOWN)
+			fsd_complain("cannot restore %s: %s", r->members[i].path, why);
 	}
-	rv = fsd_put_end(&put, &m->st, rv);
-	if (!rv && is_database)
-		look_at(r, m->path);
-	r->files += !rv && !is_database;
-out:
-	if (rv)
-		fsd_complain("cannot restore %s: %s", m->path, fsd_put_why_not(rv, is_database));
-	return rv;
-}
-
-static void restore_xattrs(const struct restore *r, struct fsd_tar *tar,
-			   const struct fsd_tar_member *m)
-{
-	char full[NAME_MAX + 32];
-	int rv;
-
-	snprintf(full, sizeof(full), "/proc/self/fd/%d/%s", r->at_fd, r->name);
-	rv = fsd_tar_give_xattrs(tar, full);
-	if (rv)
-		fsd_xattr_lost(m->path, rv);
-}
-
-static int restore_member(struct restore *r, struct fsd_tar *tar, const struct fsd_tar_member *m)
-{
-	int rv;
-
-	if (S_ISREG(m->st.st_mode)) {
-		rv = restore_file(r, tar, m);
-	} else {
-		rv = S_ISDIR(m->st.st_mode)   ? restore_directory(r, m)
-		     : S_ISLNK(m->st.st_mode) ? restore_link(r, m)
-					      : 0;
-		if (rv)
-			fsd_complain("cannot restore %s: %s", m->path, strerror(-rv));
-	}
-	if (!rv && (S_ISREG(m->st.st_mode) || S_ISDIR(m->st.st_mode)))
-		restore_xattrs(r, tar, m);
-	return rv;
-}
-
-static int restore_all(struct restore *r, struct fsd_tar *tar)
-{
-	struct fsd_tar_member m;
-	int rv = fsd_tar_rewind(tar, r->what.source_fd);
-
-	fsd_tar_show_progress(tar, r->what.source_fd, r->progress, "restoring");
-	while (!rv && (rv = fsd_tar_next(tar, &m, NULL)) > 0) {
-		rv = find_place(r, &m);
-		if (rv)
-			break;
-		rv = restore_member(r, tar, &m);
-		close(r->at_fd);
-	}
-	return rv;
-}
-
-/* ---- the command ------------------------------------------------------------------------------------ */
-
-static int finish(const struct restore *r, int rv, const json_t *about)
-{
-	char taken[FSD_SHOWN_SIZE];
-
-	fsd_progress_clear(r->progress);
-	if (rv) {
+	check_room(r);
+	if (r->present)
 		fsd_complain(
-			"the files restored so far stay: remove the cause, and repeat the command "
-			"with --force");
-		return FSD_EXIT_FAILED;
-	}
-	printf("restored %u database%s and %u other file%s, as of %s\n", r->databases,
-	       r->databases == 1 ? "" : "s", r->files, r->files == 1 ? "" : "s",
-	       fsd_client_text((json_t *)about, "taken", taken));
-	return r->unsound || fflush(stdout) ? FSD_EXIT_FAILED : 0;
+			"%u file%s would be replaced, and nothing was changed: move them aside, or "
+			"use --force",
+			r->present, r->present == 1 ? "" : "s");
+	else if (r->obstacles)
+		fsd_complain("nothing was changed");
+	return r->present || r->obstacles ? -ECANCELED : 0;
 }
 
-/* Closes `fd`, which is negative after a line. */
-static int restore(struct restore *r, int fd)
-{
-	struct fsd_tar *tar = fd < 0 ? NULL : fsd_tar_read(fd);
-	int code = FSD_EXIT_FAILED;
-	json_t *about = NULL;
+/* ---- the second pass ----------------------------------------------------------------------------- */
 
-	r->what.source_fd = fd;
-	if (tar)
-		fsd_tar_show_progress(tar, fd, r->progress, "checking");
-	if (tar && !fsd_preflight(&r->what, tar, &about))
-		code = finish(r, restore_all(r, tar), about);
-	json_decref(about);
-	fsd_tar_free(tar);
-	if (fd >= 0)
-		close(fd);
+/* Missing directories are made: a backup lacks the member of one that appeared while it was taken. */
+static int store_member(void *restore, struct fsd_entry *e)
+{
+	struct restore *r = restore;
+	const struct member *m = find_member(r, e->path);
+	const bool is_database = m && m->is_database;
+	struct fsd_sink to = {.overwrites = r->force, .progress = r->tar ? NULL : r->progress};
+	AUTO_CLOSE const int dir_fd = fsd_sink_find(&to, r->mount_fd, e->path, true);
+	int rv = dir_fd < 0 ? dir_fd : fsd_entry_open(e);
+
+	assert(!r->present && !r->obstacles);
+	if (!rv)
+		rv = fsd_sink_store(&to, e);
+	if (rv) {
+		fsd_complain("cannot restore %s: %s", e->path, fsd_sink_why_not(rv, is_database));
+		return FSD_WALK_STOP;
+	}
+	if (is_database)
+		r->unsound += !fsd_sink_check_database(&to, e->path, "restored");
+	r->databases += is_database;
+	r->files += !is_database && !S_ISDIR(e->st.st_mode);
+	fsd_sink_xattrs(&to, e);
+	if (to.progress && m)
+		to.progress->passed += m->bytes;
+	return 0;
+}
+
+/* ---- the command --------------------------------------------------------------------------------- */
+
+static int print_summary(size_t databases, size_t files, const char *taken)
+{
+	printf("restored %zu database%s and %zu other file%s, as of %s\n", databases,
+	       databases == 1 ? "" : "s", files, files == 1 ? "" : "s", taken);
+	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
+}
+
+/* Both passes. Returns the exit code. */
+static int restore_source(struct restore *r)
+{
+	int rv = read_source(r, "checking", note_member);
+
+	if (rv || (r->tar && use_list(r, fsd_tar_list(r->tar))) || judge(r))
+		return FSD_EXIT_FAILED;
+	rv = read_source(r, "restoring", store_member);
+	fsd_progress_clear(r->progress);
+	if (!rv)
+		return print_summary(r->databases, r->files, r->taken) || r->unsound;
+	fsd_complain("the files restored so far stay: remove the cause, and repeat the command "
+		     "with --force");
+	return FSD_EXIT_FAILED;
+}
+
+static int restore_backup(struct restore *r, const char *file)
+{
+	AUTO_CLOSE const int fd = open_backup(file, r->source);
+	int code;
+
+	r->source_fd = fd;
+	r->tar = fd < 0 ? NULL : fsd_tar_read(fd, r->progress);
+	code = r->tar ? restore_source(r) : FSD_EXIT_FAILED;
+	fsd_tar_free(r->tar);
 	return code;
 }
 
-/* ---- from an archive -------------------------------------------------------------------------------- */
-
-/* When it was so. */
-static const char *taken(const struct fsd_restored *restored, char out[2 * FSD_TIME_SIZE])
+static const char *moment_text(const struct fsd_restored *restored, char out[FSD_SHOWN_SIZE])
 {
 	char when[FSD_TIME_SIZE];
 
-	snprintf(out, 2 * FSD_TIME_SIZE, "%s, log index %" PRIu64,
+	snprintf(out, FSD_SHOWN_SIZE, "%s, log index %" PRIu64,
 		 fsd_time_text(restored->from_ms, when), restored->index);
 	return out;
 }
 
-/* Into a directory. */
-static int restore_moment(const struct fsd_restore_request *request, const char *dir)
+static int restore_archive(struct restore *r, const struct fsd_restore_request *request)
 {
 	struct fsd_restored restored;
-	char when[2 * FSD_TIME_SIZE];
+	struct fsd_staging staging;
+	int code = FSD_EXIT_FAILED;
+
+	if (fsd_staging_begin_temporary(&staging))
+		return code;
+	if (!fsd_restore_moment_in(request, &staging, &restored)) {
+		r->source_fd = staging.fd;
+		moment_text(&restored, r->taken);
+		code = restore_source(r);
+	}
+	fsd_staging_end(&staging, false);
+	return code;
+}
+
+static int restore_into_directory(const struct fsd_restore_request *request, const char *dir)
+{
+	struct fsd_restored restored;
+	char taken[FSD_SHOWN_SIZE];
 
 	if (fsd_restore_moment(request, dir, &restored))
 		return FSD_EXIT_FAILED;
 	fsd_progress_clear(request->progress);
-	printf("restored %zu database%s and %zu other file%s, as of %s\n", restored.databases,
-	       restored.databases == 1 ? "" : "s", restored.files, restored.files == 1 ? "" : "s",
-	       taken(&restored, when));
-	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
-}
-
-/* And from there into the mount, as a backup. */
-static int restore_moment_there(struct restore *r, const struct fsd_restore_request *request)
-{
-	char when[2 * FSD_TIME_SIZE];
-	struct fsd_restored restored;
-	struct fsd_staging staging;
-	int fd = -1;
-
-	if (fsd_staging_begin_temporary(&staging))
-		return FSD_EXIT_FAILED;
-	if (!fsd_restore_moment_in(request, &staging, &restored))
-		fd = fsd_tree_pack(staging.path, fsd_temporary_directory(), taken(&restored, when));
-	fsd_staging_end(&staging, false);
-	return restore(r, fd);
+	return print_summary(restored.databases, restored.files, moment_text(&restored, taken));
 }
 
 static bool is_directory(const char *path)
@@ -368,7 +466,7 @@ int fsd_cmd_restore(int argc, char **argv)
 	}
 	archived = !file || is_directory(file);
 	if (archived && !is_mount(a.target))
-		return restore_moment(&a.request, a.target);
+		return restore_into_directory(&a.request, a.target);
 	if (!archived && (a.request.moment.kind != FSD_MOMENT_LAST || a.request.from.fetch)) {
 		fsd_complain("%s is for a directory that 'dqlitefs archive' wrote, and %s is not "
 			     "one",
@@ -381,14 +479,16 @@ int fsd_cmd_restore(int argc, char **argv)
 		    &mount) ||
 	    fsd_client_wants_lead(&mount, "restore"))
 		return FSD_EXIT_FAILED;
-	r.what.data = mount.source;
-	r.what.force = a.force;
-	r.what.source = !file ? "the archive" : strcmp(file, "-") ? file : "standard input";
-	r.what.mount_fd = fsd_mount_root_open(&mount);
-	if (r.what.mount_fd < 0)
+	r.data = mount.source;
+	r.force = a.force;
+	r.source = !file ? "the archive" : strcmp(file, "-") ? file : "standard input";
+	r.mount_fd = fsd_mount_root_open(&mount);
+	if (r.mount_fd < 0)
 		return FSD_EXIT_FAILED;
-	code = archived ? restore_moment_there(&r, &a.request)
-			: restore(&r, open_source(file, r.what.source));
-	close(r.what.mount_fd);
+	code = archived ? restore_archive(&r, &a.request) : restore_backup(&r, file);
+	for (size_t i = 0; i < r.count; i++)
+		free(r.members[i].path);
+	free(r.members);
+	close(r.mount_fd);
 	return code;
 }

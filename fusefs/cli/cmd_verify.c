@@ -193,7 +193,7 @@ static bool verify_one(struct verify *v, json_t *member, size_t k, int *patience
 	return true;
 }
 
-static int note_file(void *verify, const struct fsd_walk_entry *entry)
+static int note_file(void *verify, struct fsd_entry *entry)
 {
 	struct verify *v = verify;
 

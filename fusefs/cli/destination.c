@@ -1,14 +1,13 @@
 #include "cli/destination.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
-#include <unistd.h>
 #include "cli/cli.h"
 #include "node/identity.h"
+#include "scope.h"
 
 #define DIRECTORY (O_RDONLY | O_DIRECTORY | O_CLOEXEC)
 
@@ -20,7 +19,7 @@ static bool is_same(const struct stat *a, const struct stat *b)
 /* Does `test` hold for the directory, or for one above it? */
 static bool any_ancestor(int dir_fd, bool (*test)(int fd, const void *arg), const void *arg)
 {
-	int fd = openat(dir_fd, ".", O_PATH | O_CLOEXEC);
+	AUTO_CLOSE int fd = openat(dir_fd, ".", O_PATH | O_CLOEXEC);
 	bool found = false, at_top = false;
 
 	while (fd >= 0 && !found && !at_top) {
@@ -33,8 +32,6 @@ static bool any_ancestor(int dir_fd, bool (*test)(int fd, const void *arg), cons
 		close(fd);
 		fd = parent;
 	}
-	if (fd >= 0)
-		close(fd);
 	return found;
 }
 
@@ -131,31 +128,24 @@ int fsd_parent_open(const char *path, char name[NAME_MAX + 1])
 static int create_directory(const char *path, mode_t mode, const struct fsd_mountinfo *source)
 {
 	char name[NAME_MAX + 1];
-	const int parent = fsd_parent_open(path, name);
-	int fd = parent;
+	AUTO_CLOSE const int parent = fsd_parent_open(path, name);
+	int fd = -1;
 
-	if (parent >= 0) {
-		if (fsd_destination_check(parent, path, source)) {
-			close(parent);
-			return -EINVAL;
-		}
-		if ((mkdirat(parent, name, mode) && errno != EEXIST) ||
-		    (fsync(parent) && errno != EINVAL))
-			fd = -1;
-		else
-			fd = openat(parent, name, DIRECTORY | O_NOFOLLOW);
-		if (fd < 0)
-			fd = -errno;
-		close(parent);
-	}
-	if (fd < 0)
+	if (parent >= 0 && fsd_destination_check(parent, path, source))
+		return -EINVAL;
+	if (parent >= 0 && (!mkdirat(parent, name, mode) || errno == EEXIST) &&
+	    (!fsync(parent) || errno == EINVAL))
+		fd = openat(parent, name, DIRECTORY | O_NOFOLLOW);
+	if (fd < 0) {
+		fd = parent < 0 ? parent : -errno;
 		fsd_complain("cannot make the directory %s: %s", path, strerror(-fd));
+	}
 	return fd;
 }
 
 int fsd_destination_open(const char *path, mode_t mode, const struct fsd_mountinfo *source)
 {
-	int fd = open(path, DIRECTORY);
+	AUTO_CLOSE int fd = open(path, DIRECTORY);
 
 	if (fd < 0 && errno == ENOENT) {
 		fd = create_directory(path, mode, source);
@@ -163,11 +153,7 @@ int fsd_destination_open(const char *path, mode_t mode, const struct fsd_mountin
 		fd = -errno;
 		fsd_complain("cannot use the directory %s: %s", path, strerror(-fd));
 	}
-	if (fd >= 0 && fsd_destination_check(fd, path, source)) {
-		close(fd);
-		return -EINVAL;
-	}
-	return fd;
+	return fd >= 0 && fsd_destination_check(fd, path, source) ? -EINVAL : TAKE_FD(fd);
 }
 
 int fsd_mount_root_open(const struct fsd_mountinfo *mount)

@@ -51,3 +51,12 @@ bool fsd_is_in_touch(const char *data)
 	json_decref(role);
 	return is;
 }
+
+void fsd_warn_of_hidden_xattrs(const char *data)
+{
+	json_auto_t *status = fsd_client_call(data, fsd_client_brief_status());
+
+	if (json_is_true(json_object_get(status, "hidden_xattrs")))
+		fsd_complain("extended attributes are left out: this node is mounted without "
+			     "--xattrs; run the command on a node that has that option");
+}

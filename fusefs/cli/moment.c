@@ -5,25 +5,23 @@
  */
 #include "cli/moment.h"
 
+#include <assert.h>
 #include <ctype.h>
-#include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
-#include <sys/stat.h>
-#include <unistd.h>
 #include "cli/archive.h"
 #include "cli/cli.h"
-#include "cli/put.h"
 #include "cli/replay.h"
+#include "cli/sink.h"
 #include "cli/tar.h"
-#include "cli/tree.h"
 #include "feed.h"
 #include "node/identity.h"
 #include "node/timestamp.h"
+#include "scope.h"
+#include "whole.h"
 
 #define VAGUE_MS 2000  /* marks that are so far apart leave a gap; the archiver looks each second */
 #define AWAIT_MS 30000 /* for a running archiver to get past the moment */
@@ -187,6 +185,7 @@ static int choose_base(struct plan *p)
 /* The part that holds the next entry; NULL: there is none. They are in the order of their last ones. */
 static const struct fsd_archived *next_part(struct plan *p)
 {
+	assert(p->base->is_base && p->at <= p->count);
 	while (p->at < p->count && p->all[p->at].last < p->next)
 		p->at++;
 	for (size_t i = p->at; i < p->count; i++)
@@ -235,6 +234,7 @@ static const char *advice(const struct plan *p, char out[ADVICE_SIZE])
 	char when[FSD_TIME_SIZE];
 	uint64_t last = 0;
 
+	assert(p->base >= p->all && p->base < p->all + p->count); /* chosen from the last listing */
 	for (size_t i = (size_t)(p->base - p->all) + 1; !last && i--;)
 		if (p->all[i].is_base && p->all[i].cluster == p->base->cluster)
 			last = reach_of(p, &p->all[i]);
@@ -353,10 +353,9 @@ static bool is_reached(const struct plan *p, int64_t to_ms)
 /* Downloads the base, and the parts that look_at_log() will read as far as their names tell. */
 static int prefetch(struct plan *p)
 {
-	struct fsd_archived *needed = calloc(p->count, sizeof(*needed));
+	AUTO_FREE struct fsd_archived *needed = calloc(p->count, sizeof(*needed));
 	const struct fsd_archived *a = p->base;
 	size_t count = 0;
-	int rv;
 
 	if (!needed) {
 		fsd_complain("out of memory");
@@ -365,15 +364,14 @@ static int prefetch(struct plan *p)
 	needed[count++] = *a;
 	p->next = a->first + 1;
 	for (int64_t at_ms = a->at_ms; !is_reached(p, at_ms) && (a = next_part(p));) {
+		assert(count < p->count); /* no file is needed twice */
 		needed[count++] = *a;
 		p->next = a->last + 1;
 		at_ms = a->at_ms;
 	}
 	p->at = 0;
 	p->parts = count - 1;
-	rv = fsd_source_prefetch(&p->source, needed, count, p->progress);
-	free(needed);
-	return rv;
+	return fsd_source_prefetch(&p->source, needed, count, p->progress);
 }
 
 /* An intact file can still be another one than its name says, if it was copied or downloaded wrongly. */
@@ -436,87 +434,60 @@ static int look_at_log(struct plan *p)
 struct target {
 	int fd;
 	char log[PATH_MAX];
+	uint64_t index, term; /* of the base */
 };
 
-static int write_file(const struct target *t, struct fsd_tar *tar, const struct fsd_tar_member *m)
+static int write_member(void *target, struct fsd_entry *e)
 {
-	const struct timespec times[2] = {m->st.st_mtim, m->st.st_mtim};
-	int rv = 0, fd = openat(t->fd, m->path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	const void *bytes;
-	size_t len = 1;
-
-	if (fd < 0)
-		return -errno;
-	while (!rv && len) {
-		rv = fsd_tar_get(tar, &bytes, &len);
-		if (!rv)
-			rv = fsd_write_all(fd, bytes, len);
-	}
-	if (!rv && (fchown(fd, m->st.st_uid, m->st.st_gid) || fchmod(fd, m->st.st_mode & 07777) ||
-		    futimens(fd, times)))
-		rv = -errno;
-	return close(fd) && !rv ? -errno : rv;
-}
-
-static int write_member(const struct target *t, struct fsd_tar *tar, const struct fsd_tar_member *m)
-{
+	struct fsd_sink to = {.keeps_setuid = true};
+	AUTO_CLOSE const int dir_fd =
+		fsd_sink_find(&to, ((const struct target *)target)->fd, e->path, false);
 	int rv;
 
-	if (!S_ISDIR(m->st.st_mode))
-		rv = write_file(t, tar, m);
-	else
-		rv = mkdirat(t->fd, m->path, 0700) ||
-				     fchownat(t->fd, m->path, m->st.st_uid, m->st.st_gid, 0) ||
-				     fchmodat(t->fd, m->path, m->st.st_mode & 07777, 0)
-			     ? -errno
-			     : 0;
+	/* A data directory has no links: it stores each as an empty file. */
+	if (!S_ISDIR(e->st.st_mode))
+		e->st.st_mode = S_IFREG | (e->st.st_mode & 07777);
+	e->st.st_atim = e->st.st_mtim;
+	rv = dir_fd < 0 ? dir_fd : fsd_sink_store(&to, e);
 	if (rv)
-		fsd_complain("cannot write %s: %s", m->path, strerror(-rv));
+		fsd_complain("cannot write %s: %s", e->path, strerror(-rv));
 	return rv;
 }
 
-static int write_base(struct plan *p, const struct target *t, json_t **about)
+static int write_base(struct plan *p, struct target *t)
 {
 	const int dir_fd = fsd_source_directory_of(&p->source, p->base);
 	char name[FSD_ARCHIVED_NAME_SIZE];
-	int rv, fd = openat(dir_fd, fsd_archived_name(p->base, name), O_RDONLY | O_CLOEXEC);
-	struct fsd_tar *tar = fd < 0 ? NULL : fsd_tar_read(fd);
-	struct fsd_tar_member m;
+	AUTO_CLOSE const int fd =
+		openat(dir_fd, fsd_archived_name(p->base, name), O_RDONLY | O_CLOEXEC);
+	struct fsd_tar *tar = fd < 0 ? NULL : fsd_tar_read(fd, p->progress);
+	int rv = fd < 0 ? -errno : -EIO;
 
-	rv = fd < 0 ? -errno : tar ? 0 : -EIO;
+	if (tar) /* nothing damaged is written */
+		rv = fsd_tar_walk(tar, "checking the base", NULL, NULL);
 	if (!rv)
-		fsd_tar_show_progress(tar, fd, p->progress, "checking the base");
-	while (!rv && (rv = fsd_tar_next(tar, &m, NULL)) > 0) /* nothing damaged is written */
-		rv = 0;
-	if (!rv)
-		rv = fsd_tar_rewind(tar, fd);
-	if (!rv)
-		fsd_tar_show_progress(tar, fd, p->progress, "unpacking the base");
-	while (!rv && (rv = fsd_tar_next(tar, &m, about)) > 0)
-		rv = write_member(t, tar, &m);
-	if (rv)
+		rv = fsd_tar_walk(tar, "unpacking the base", write_member, t);
+	if (rv) {
 		fsd_complain("%s was not restored", name);
+	} else {
+		t->index =
+			(uint64_t)json_integer_value(json_object_get(fsd_tar_list(tar), "index"));
+		t->term = (uint64_t)json_integer_value(json_object_get(fsd_tar_list(tar), "term"));
+	}
 	fsd_tar_free(tar);
-	if (fd >= 0)
-		close(fd);
 	return rv;
 }
 
 static struct rlog_buf *read_manifest(const struct target *t)
 {
-	int fd = openat(t->fd, WREP_FEED_MANIFEST, O_RDONLY | O_CLOEXEC);
-	struct rlog_buf *buf = NULL;
 	struct stat st;
+	AUTO_CLOSE const int fd = fsd_name_open_file(t->fd, WREP_FEED_MANIFEST, &st);
+	struct rlog_buf *buf = fd < 0 ? NULL : rlog_buf_new((size_t)st.st_size);
 
-	if (fd >= 0 && !fstat(fd, &st))
-		buf = rlog_buf_new((size_t)st.st_size);
-	if (buf && read(fd, buf->data, buf->len) != (ssize_t)buf->len) {
-		rlog_buf_unref(buf);
-		buf = NULL;
-	}
-	if (fd >= 0)
-		close(fd);
-	return buf;
+	if (!buf || !rlog_read_exact(fd, buf->data, buf->len, 0))
+		return buf;
+	rlog_buf_unref(buf);
+	return NULL;
 }
 
 /* Entries of the part that is read, from behind `*last` on. */
@@ -559,15 +530,13 @@ static int write_entries(struct plan *p, struct rlog_composing *log)
 	return rv;
 }
 
-static int write_log(struct plan *p, const struct target *t, const json_t *about)
+static int write_log(struct plan *p, const struct target *t)
 {
 	struct rlog_compose_options options = {.id = FSD_REPLAY_NODE,
 					       .cluster_id = 1,
 					       .address = FSD_REPLAY_ADDRESS,
-					       .index = (uint64_t)json_integer_value(
-						       json_object_get(about, "index")),
-					       .term = (uint64_t)json_integer_value(
-						       json_object_get(about, "term")),
+					       .index = t->index,
+					       .term = t->term,
 					       .payload = read_manifest(t)};
 	char errmsg[RLOG_ERRMSG_SIZE] = "its manifest cannot be read";
 	struct rlog_composing *log = NULL;
@@ -600,15 +569,13 @@ static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_re
 				    .first = p->base->first,
 				    .last = p->index,
 				    .progress = p->progress};
-	json_t *about = NULL;
 	int rv = mkdirat(t.fd, FSD_STATE_DIR, 0700) ? -errno : 0;
 
 	snprintf(t.log, sizeof(t.log), "%s/%s/%s", staging->path, FSD_STATE_DIR, FSD_LOG_DIR);
 	if (!rv)
-		rv = write_base(p, &t, &about);
+		rv = write_base(p, &t);
 	if (!rv)
-		rv = write_log(p, &t, about);
-	json_decref(about);
+		rv = write_log(p, &t);
 	if (!rv)
 		rv = fsd_replay(&replay);
 	if (!rv)

@@ -1,6 +1,6 @@
 #include "cli/output.h"
 
-#include <errno.h>
+#include <assert.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <linux/magic.h>
@@ -8,13 +8,13 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/stat.h>
 #include <sys/vfs.h>
-#include <unistd.h>
 #include "cli/cli.h"
 #include "cli/destination.h"
-#include "cli/put.h"
+#include "cli/walk.h"
 #include "node/identity.h"
+#include "scope.h"
+#include "whole.h"
 
 #define LINKS_MAX 40 /* as in the kernel */
 #define HELD_BYTES (32 << 20)
@@ -72,13 +72,13 @@ static bool is_in_proc(int dir_fd)
 /* Go on to where the link `link_fd`, which is in out->dir_fd, leads. 0 or -errno. */
 static int follow_link(struct fsd_output *out, int link_fd)
 {
-	char target[PATH_MAX] = "", path[PATH_MAX + 32];
+	char target[PATH_MAX] = "", path[FSD_NAME_PATH_SIZE];
 	int fd;
 
 	if (readlinkat(link_fd, "", target, sizeof(target) - 1) < 0)
 		return -errno;
-	snprintf(path, sizeof(path), "/proc/self/fd/%d/%s", out->dir_fd, target);
-	fd = fsd_parent_open(target[0] == '/' ? target : path, out->name);
+	fd = fsd_parent_open(target[0] == '/' ? target : fsd_name_path(out->dir_fd, target, path),
+			     out->name);
 	if (fd < 0)
 		return fd;
 	close(out->dir_fd);
@@ -97,14 +97,14 @@ static int find_place(struct fsd_output *out, const char *path, struct stat *st)
 		return cannot_write(out, -out->dir_fd);
 	for (int i = 0; !rv && i < LINKS_MAX; i++) {
 		const int follow = is_in_proc(out->dir_fd) ? 0 : O_NOFOLLOW;
-		const int fd = openat(out->dir_fd, out->name, O_PATH | O_CLOEXEC | follow);
+		AUTO_CLOSE const int fd =
+			openat(out->dir_fd, out->name, O_PATH | O_CLOEXEC | follow);
 
 		*st = (struct stat){0};
 		if (fd < 0)
 			return errno == ENOENT ? 0 : cannot_write(out, errno);
 		rv = fstat(fd, st) ? -errno : 0;
 		if (!rv && S_ISLNK(st->st_mode) && st->st_uid != 0 && st->st_uid != geteuid()) {
-			close(fd);
 			fsd_complain("%s passes through a symbolic link of user %u, who could "
 				     "point it at any file: give the path that it leads to",
 				     out->shown, st->st_uid);
@@ -112,7 +112,6 @@ static int find_place(struct fsd_output *out, const char *path, struct stat *st)
 		}
 		if (!rv && S_ISLNK(st->st_mode))
 			rv = follow_link(out, fd);
-		close(fd);
 		if (!rv && !S_ISLNK(st->st_mode))
 			return 0;
 	}
@@ -123,16 +122,14 @@ static int find_place(struct fsd_output *out, const char *path, struct stat *st)
 static int check_open_file(const struct fsd_output *out, const struct fsd_mountinfo *source)
 {
 	char link[32], path[PATH_MAX] = "", name[NAME_MAX + 1];
-	int rv, dir_fd = -1;
+	AUTO_CLOSE int dir_fd = -1;
 
 	snprintf(link, sizeof(link), "/proc/self/fd/%d", out->fd);
 	if (readlink(link, path, sizeof(path) - 1) > 0)
 		dir_fd = fsd_parent_open(path, name);
 	if (dir_fd < 0) /* it has no name that this process can see */
 		return 0;
-	rv = fsd_destination_check(dir_fd, path, source);
-	close(dir_fd);
-	return rv;
+	return fsd_destination_check(dir_fd, path, source);
 }
 
 static int use_stream(struct fsd_output *out, int fd, const struct fsd_mountinfo *source)
@@ -221,8 +218,9 @@ static int release(struct fsd_output *out)
 	ssize_t got = 0;
 	int rv = 0;
 
+	assert(out->stream_fd >= 0 && out->dir_fd < 0);
 	for (off_t at = 0; !rv && (got = pread(out->fd, block, sizeof(block), at)) > 0; at += got)
-		rv = fsd_write_all(out->stream_fd, block, (size_t)got);
+		rv = rlog_stream_write(out->stream_fd, block, (size_t)got);
 	if (!rv && (got < 0 || dup3(out->stream_fd, out->fd, O_CLOEXEC) < 0))
 		rv = -errno;
 	close(out->stream_fd);

@@ -10,6 +10,7 @@
 #include <unistd.h>
 #include "cli/cli.h"
 #include "cli/shell.h"
+#include "whole.h"
 
 #define SEPARATORS " \t\r\n/\"',<>"
 #define LISTING_MAX (1u << 30) /* bytes; ten years of files at the default interval */
@@ -45,25 +46,12 @@ void fsd_remote_close(struct fsd_remote *r)
 /* Reads to the end. A NUL, as `find -print0` writes it, becomes a newline. */
 static int read_listing(struct fsd_remote *r, int fd)
 {
-	size_t size, total = 0;
-	FILE *text = open_memstream(&r->listing, &size);
-	char bytes[1 << 14];
-	ssize_t got = 0;
-	int rv = text ? 0 : -ENOMEM;
+	const ssize_t len = rlog_stream_read_all(fd, LISTING_MAX, &r->listing);
 
-	while (!rv && (got = read(fd, bytes, sizeof(bytes))) > 0) {
-		for (ssize_t i = 0; i < got; i++)
-			if (!bytes[i])
-				bytes[i] = '\n';
-		total += (size_t)got;
-		if (total > LISTING_MAX)
-			rv = -EFBIG;
-		else if (fwrite(bytes, (size_t)got, 1, text) != 1)
-			rv = -ENOMEM;
-	}
-	if (got < 0)
-		rv = -errno;
-	return text && fclose(text) && !rv ? -ENOMEM : rv;
+	for (ssize_t i = 0; i < len; i++)
+		if (!r->listing[i])
+			r->listing[i] = '\n';
+	return len < 0 ? (int)len : 0;
 }
 
 /* A listing that breaks off could hide the newest files, so only exit code 0 counts. */
@@ -95,7 +83,6 @@ static int run_list(struct fsd_remote *r)
 
 int fsd_remote_list(struct fsd_remote *r, struct fsd_archived **all, size_t *count)
 {
-	size_t room = *count;
 	int rv;
 
 	free(r->listing);
@@ -104,23 +91,16 @@ int fsd_remote_list(struct fsd_remote *r, struct fsd_archived **all, size_t *cou
 	for (const char *at = rv ? "" : r->listing; *at; at += strspn(at, SEPARATORS)) {
 		const size_t len = strcspn(at, SEPARATORS);
 		char name[FSD_ARCHIVED_NAME_SIZE] = "";
-		struct fsd_archived file, *more;
+		struct fsd_archived file;
 
 		if (len < sizeof(name))
 			memcpy(name, at, len);
 		at += len;
-		if (!fsd_archived_parse(name, &file) || file.is_sent)
-			continue;
-		if (*count == room) {
-			room = 2 * room + 64;
-			more = reallocarray(*all, room, sizeof(*more));
-			if (!more) {
-				fsd_complain("out of memory");
-				return -ENOMEM;
-			}
-			*all = more;
+		if (fsd_archived_parse(name, &file) && !file.is_sent &&
+		    fsd_archive_append(all, count, &file)) {
+			fsd_complain("out of memory");
+			return -ENOMEM;
 		}
-		(*all)[(*count)++] = file;
 	}
 	return rv;
 }

@@ -3,20 +3,15 @@
  */
 #include "cli/replay.h"
 
-#include <errno.h>
 #include <fcntl.h>
-#include <fts.h>
-#include <pthread.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
-#include <sys/stat.h>
 #include <sys/xattr.h>
-#include <unistd.h>
 #include "cli/cli.h"
-#include "cli/xattr.h"
+#include "cli/sink.h"
 #include "node/identity.h"
+#include "scope.h"
 
 #define LOOK_NS 100000000L /* at the progress */
 
@@ -26,9 +21,10 @@ struct node {
 	int data_fd, state_fd, shm_fd, listen_fd;
 	struct wrep *wrep;
 	size_t hidden, hidden_databases; /* see is_hidden(); the first includes the second */
+	struct link *links;
 	pthread_mutex_t lock;
 	pthread_cond_t changed;
-	bool is_ready, failed; /* `lock` */
+	bool is_ready GUARDED_BY(lock), failed GUARDED_BY(lock);
 };
 
 /* ---- in the place of a mount --------------------------------------------------------------------- */
@@ -45,30 +41,26 @@ static int mounted_open(void *ctx, const char *name, int flags)
 
 static void invalidate(void *ctx, struct wrep_file *file, uint64_t off, uint64_t len)
 {
-	(void)ctx, (void)file, (void)off, (void)len;
 }
 
 static int settle(void *ctx, struct wrep_file *file, int fd)
 {
-	(void)ctx, (void)file, (void)fd;
 	return 0;
 }
 
 static pid_t blocker(void *ctx, struct wrep_file *file, const struct wrep_bytes *bytes, pid_t known,
 		     char out[WREP_PROCESS_SIZE])
 {
-	(void)ctx, (void)file, (void)bytes, (void)known;
 	out[0] = '\0';
 	return 0;
 }
 
 static void change(struct node *n, bool ready)
 {
-	pthread_mutex_lock(&n->lock);
+	LOCK_SCOPE(n->lock);
 	n->is_ready |= ready;
 	n->failed |= !ready;
 	pthread_cond_broadcast(&n->changed);
-	pthread_mutex_unlock(&n->lock);
 }
 
 static void fatal(void *ctx, const char *msg)
@@ -79,14 +71,12 @@ static void fatal(void *ctx, const char *msg)
 
 static void log_line(void *ctx, char level, const char *line)
 {
-	(void)ctx;
 	if (level != 'I')
 		fsd_complain("%s", line);
 }
 
 static void view(void *ctx, const struct rlog_view *view)
 {
-	(void)ctx, (void)view;
 }
 
 static const struct wrep_host host = {
@@ -105,12 +95,10 @@ static const struct wrep_host host = {
 static int listen_to_nobody(void)
 {
 	const struct sockaddr any = {.sa_family = AF_UNIX};
-	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+	AUTO_CLOSE int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 
 	if (fd >= 0 && !bind(fd, &any, sizeof(any.sa_family)) && !listen(fd, 1))
-		return fd;
-	if (fd >= 0)
-		close(fd);
+		return TAKE_FD(fd);
 	return -1;
 }
 
@@ -232,15 +220,14 @@ struct link {
 	struct stat st;
 };
 
-static int note_link(const char *path, const char *target, const struct stat *st,
-		     struct link **links)
+static int note_link(struct node *n, const struct fsd_entry *e, const char *target)
 {
 	struct link *link = calloc(1, sizeof(*link));
 
 	if (!link)
 		return -ENOMEM;
-	*link = (struct link){*links, strdup(path), target ? strdup(target) : NULL, *st};
-	*links = link;
+	*link = (struct link){n->links, strdup(e->path), target ? strdup(target) : NULL, e->st};
+	n->links = link;
 	return link->path && (link->target || !target) ? 0 : -ENOMEM;
 }
 
@@ -259,49 +246,32 @@ static int give_xattrs(struct wrep_file *file, struct wrep_dir *dir, const char 
 	return 0;
 }
 
-static int complete(struct node *n, const FTSENT *f, struct link **links)
+static int complete(void *node, struct fsd_entry *e)
 {
-	const char *path = f->fts_path + strlen(n->r->dir) + 1;
-	char target[WREP_LINK_MAX + 1];
+	char target[WREP_LINK_MAX + 1], path[FSD_NAME_PATH_SIZE];
+	struct node *n = node;
 	struct wrep_file *file = NULL;
 	struct wrep_dir *dir = NULL;
 	int rv = 0;
 
-	if (!f->fts_level || f->fts_info == FTS_DP ||
-	    (f->fts_info == FTS_D ? wrep_dir_lookup(n->wrep, path, &dir)
-				  : wrep_lookup(n->wrep, path, &file)))
+	if (!strcmp(e->path, FSD_STATE_DIR))
+		return FSD_WALK_SKIP;
+	if (S_ISDIR(e->st.st_mode) ? wrep_dir_lookup(n->wrep, e->path, &dir)
+				   : wrep_lookup(n->wrep, e->path, &file))
 		return 0;
-	if (file && is_hidden(n, path)) {
+	if (file && is_hidden(n, e->path)) {
 		n->hidden++;
-		rv = note_link(path, NULL, f->fts_statp, links);
+		rv = note_link(n, e, NULL);
 	} else if (file && !wrep_file_readlink(file, target)) {
-		rv = note_link(path, target, f->fts_statp, links);
+		rv = note_link(n, e, target);
 	} else {
-		const int lost = give_xattrs(file, dir, f->fts_accpath);
+		const int lost = give_xattrs(file, dir, fsd_name_path(e->dir_fd, e->name, path));
 
 		if (lost)
-			fsd_xattr_lost(path, lost);
+			fsd_sink_lost_xattrs(e->path, lost);
 	}
 	wrep_file_unref(file);
 	wrep_dir_unref(dir);
-	return rv;
-}
-
-static int complete_all(struct node *n, struct link **links)
-{
-	char *const roots[] = {(char *)n->r->dir, NULL};
-	FTS *fts = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR | FTS_XDEV, NULL);
-	FTSENT *f;
-	int rv = fts ? 0 : -errno;
-
-	while (!rv && (f = fts_read(fts))) {
-		if (f->fts_level == 1 && !strcmp(f->fts_name, FSD_STATE_DIR))
-			fts_set(fts, f, FTS_SKIP);
-		else
-			rv = complete(n, f, links);
-	}
-	if (fts)
-		fts_close(fts);
 	return rv;
 }
 
@@ -348,7 +318,6 @@ int fsd_replay(struct fsd_replay *r)
 			 .listen_fd = listen_to_nobody(),
 			 .lock = PTHREAD_MUTEX_INITIALIZER,
 			 .changed = PTHREAD_COND_INITIALIZER};
-	struct link *links = NULL;
 	int rv = n.listen_fd < 0 ? -errno : open_directories(&n);
 
 	if (rv)
@@ -358,10 +327,10 @@ int fsd_replay(struct fsd_replay *r)
 	if (!rv)
 		rv = check(&n);
 	if (!rv)
-		rv = complete_all(&n, &links);
+		rv = fsd_walk(&(struct fsd_walk){complete, .ctx = &n, .root = r->dir}, n.data_fd);
 	if (n.wrep)
 		wrep_close(n.wrep);
-	rv = make_links(&n, links, rv);
+	rv = make_links(&n, n.links, rv);
 	close_all(&n);
 	r->databases -= n.hidden_databases;
 	r->files -= n.hidden - n.hidden_databases;

@@ -3,26 +3,22 @@
  */
 #include "cli/staging.h"
 
-#include <dirent.h>
-#include <errno.h>
+#include <assert.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
-#include <sys/stat.h>
 #include <sys/wait.h>
-#include <unistd.h>
 #include "cli/cli.h"
 #include "cli/destination.h"
-#include "cli/tree.h"
+#include "cli/sink.h"
 #include "node/identity.h"
+#include "scope.h"
 
 #define UNFINISHED ".dqlitefs-restore" /* no file of a mount has such a name */
 #define TREE "tree"
-#define DIRECTORY (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
 
 const char *fsd_temporary_directory(void)
 {
@@ -31,46 +27,25 @@ const char *fsd_temporary_directory(void)
 	return dir && *dir ? dir : "/var/tmp";
 }
 
-static int is_entry(const struct dirent *entry)
-{
-	return strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0;
-}
-
-/* Call `each` for all names in a directory, until it returns other than 0. Returns that, 0, or -errno. */
-static int each_name(int dir_fd, int (*each)(const struct fsd_staging *s, const char *name),
-		     const struct fsd_staging *s)
-{
-	struct dirent **entries;
-	const int count = scandirat(dir_fd, ".", &entries, is_entry, NULL);
-	int rv = 0;
-
-	if (count < 0)
-		return -errno;
-	for (int i = 0; i < count; i++) {
-		rv = rv ? rv : each(s, entries[i]->d_name);
-		free(entries[i]);
-	}
-	free(entries);
-	return rv;
-}
-
 /* ---- removal ------------------------------------------------------------------------------------- */
 
-/* The root of a new file system counts as empty. */
-static bool belongs_to_file_system(const char *name)
+/* The root of a new file system, with its lost+found, counts as empty. */
+static int is_in_the_way(void *staging, const char *name)
 {
-	return !strcmp(name, "lost+found");
+	const struct fsd_staging *s = staging;
+
+	return strcmp(name, "lost+found") != 0 && strcmp(name, s->name) != 0;
 }
 
-static int remove_result(const struct fsd_staging *s, const char *name)
+static int remove_result(void *staging, const char *name)
 {
-	if (!belongs_to_file_system(name) && strcmp(name, s->name) != 0)
-		fsd_tree_remove(s->parent_fd, name);
+	if (is_in_the_way(staging, name))
+		fsd_tree_remove(((const struct fsd_staging *)staging)->parent_fd, name);
 	return 0;
 }
 
 /* The private directory goes last: as long as anything is left, it marks the destination as unfinished. */
-static _Noreturn void wait_and_remove(const struct fsd_staging *s, int fd)
+static _Noreturn void wait_and_remove(struct fsd_staging *s, int fd)
 {
 	char byte;
 
@@ -80,7 +55,7 @@ static _Noreturn void wait_and_remove(const struct fsd_staging *s, int fd)
 	while (read(fd, &byte, 1) < 0 && errno == EINTR)
 		;
 	if (s->is_for_parent)
-		each_name(s->parent_fd, remove_result, s);
+		fsd_each_name(s->parent_fd, remove_result, s);
 	fsd_tree_remove(s->parent_fd, s->name);
 	_exit(0);
 }
@@ -124,23 +99,20 @@ static void finish(const struct fsd_staging *s, bool keep)
  * 0 or -errno. */
 static int make_private(struct fsd_staging *s)
 {
+	AUTO_CLOSE const int fd = mkdirat(s->parent_fd, s->name, 0700)
+					  ? -1
+					  : openat(s->parent_fd, s->name, FSD_OPEN_DIRECTORY);
 	struct stat st;
-	int fd, rv = 0;
 
-	if (mkdirat(s->parent_fd, s->name, 0700))
-		return -errno;
-	fd = openat(s->parent_fd, s->name, DIRECTORY);
 	if (fd < 0)
 		return -errno;
 	if (fstat(fd, &st) || st.st_uid != geteuid() || (st.st_mode & 022))
-		rv = -EPERM;
-	else if (!mkdirat(fd, TREE, 0700))
-		s->fd = openat(fd, TREE, DIRECTORY);
-	if (!rv && s->fd < 0)
-		rv = -errno;
-	close(fd);
+		return -EPERM;
+	s->fd = mkdirat(fd, TREE, 0700) ? -1 : openat(fd, TREE, FSD_OPEN_DIRECTORY);
+	if (s->fd < 0)
+		return -errno;
 	snprintf(s->path, sizeof(s->path), "/proc/self/fd/%d/.", s->fd);
-	return rv;
+	return 0;
 }
 
 /* `rv`: the result so far, after a line. */
@@ -158,23 +130,18 @@ static int begin(struct fsd_staging *s, const char *dir, int rv)
 	return rv;
 }
 
-static int is_in_the_way(const struct fsd_staging *s, const char *name)
-{
-	return !belongs_to_file_system(name) && strcmp(name, s->name) != 0;
-}
-
 static bool has(const struct fsd_staging *s, const char *name)
 {
 	return !faccessat(s->parent_fd, name, F_OK, AT_SYMLINK_NOFOLLOW);
 }
 
 /* The lock is inherited by the remover, so this also waits for the cleanup after a restore that was killed. */
-static int claim(const struct fsd_staging *s, const char *dir)
+static int claim(struct fsd_staging *s, const char *dir)
 {
 	int rv;
 
 	if (flock(s->parent_fd, LOCK_EX | LOCK_NB) && errno == EWOULDBLOCK) {
-		if (each_name(s->parent_fd, is_in_the_way, s) > 0 && !has(s, s->name)) {
+		if (fsd_each_name(s->parent_fd, is_in_the_way, s) > 0 && !has(s, s->name)) {
 			fsd_complain("%s is not an empty directory, and another command uses it",
 				     dir);
 			return -EBUSY;
@@ -182,7 +149,7 @@ static int claim(const struct fsd_staging *s, const char *dir)
 		fsd_complain("waiting for another command that uses %s", dir);
 		flock(s->parent_fd, LOCK_EX);
 	}
-	rv = each_name(s->parent_fd, is_in_the_way, s);
+	rv = fsd_each_name(s->parent_fd, is_in_the_way, s);
 	if (rv > 0 && (has(s, s->name) || has(s, FSD_STATE_DIR)))
 		fsd_complain("%s holds the unfinished result of a restore that was interrupted: "
 			     "do not use those files; empty the directory, and restore again",
@@ -247,15 +214,20 @@ int fsd_staging_begin_temporary(struct fsd_staging *s)
 /* ---- the end ------------------------------------------------------------------------------------- */
 
 /* This replaces an empty lost+found, if the tree has one too. */
-static int move_out(const struct fsd_staging *s, const char *name)
+static int move_out(void *staging, const char *name)
 {
+	const struct fsd_staging *s = staging;
+
 	return renameat(s->fd, name, s->parent_fd, name) ? -errno : 0;
 }
 
 int fsd_staging_end(struct fsd_staging *s, bool keep)
 {
-	int rv = keep ? each_name(s->fd, move_out, s) : 0;
+	int rv;
 
+	assert(s->fd >= 0 && s->remover > 0); /* it has begun */
+	assert(!keep || s->is_for_parent);
+	rv = keep ? fsd_each_name(s->fd, move_out, s) : 0;
 	/* The mark goes when all else is on the disk. */
 	if (keep && !rv)
 		rv = syncfs(s->parent_fd) ? -errno : fsd_tree_remove(s->parent_fd, s->name);

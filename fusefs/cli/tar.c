@@ -2,19 +2,15 @@
 
 #include <archive.h>
 #include <archive_entry.h>
+#include <assert.h>
 #include <ctype.h>
-#include <errno.h>
 #include <linux/limits.h>
 #include <locale.h>
 #include <openssl/evp.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/xattr.h>
-#include <unistd.h>
 #include "cli/cli.h"
-#include "cli/walk.h"
-#include "cli/xattr.h"
 #include "node/values.h"
+#include "scope.h"
 
 #define FORMAT 1 /* of the list */
 #define BLOCK (64u << 10)
@@ -23,46 +19,51 @@
 
 struct fsd_tar {
 	struct archive *archive;
-	bool writes;
-	const char *name;	     /* of the file that is written, for messages */
-	struct archive_entry *entry; /* that is being written or read */
-	const char *xattrs_of;	     /* of the next that is written, or NULL */
-	bool has_content;
-	char *key; /* its name, as the list has it; NULL: there is none */
+	struct archive_entry *entry; /* the current member */
+	char *key;		     /* its name as the list has it, if it is a file; else NULL */
 	EVP_MD_CTX *digest;
-	json_t *sums; /* of those that are done, by name */
-	json_t *true_names; /* of files and directories whose headers have another, by that one */
-	char *path;	    /* of the member that is being read */
+	json_t *sums; /* of the files before it, by name */
+
+	/* writing */
+	const char *name; /* in messages; NULL when reading */
+
+	/* reading */
+	int fd;
 	struct fsd_progress *progress;
+	bool has_content;
+	json_t *list;
+	json_t *true_names; /* of members whose headers have another name, by that name */
 };
 
 static int fail(const struct fsd_tar *t, const char *what)
 {
 	int error = archive_errno(t->archive);
 
-	if (t->writes && error > 0) /* libarchive's own text is "Write error" */
+	if (t->name && error > 0) /* libarchive's own text is "Write error" */
 		fsd_complain("cannot %s %s: %s", what, t->name, strerror(error));
 	else
 		fsd_complain("cannot %s the backup: %s", what, archive_error_string(t->archive));
 	return error > 0 ? -error : -EIO;
 }
 
-static struct fsd_tar *make(struct archive *archive, bool writes)
+static int out_of_memory(void)
+{
+	fsd_complain("out of memory");
+	return -ENOMEM;
+}
+
+static struct fsd_tar *make(void)
 {
 	struct fsd_tar *t = calloc(1, sizeof(*t));
 
 	if (t) {
-		t->archive = archive;
-		t->writes = writes;
 		t->digest = EVP_MD_CTX_new();
 		t->sums = json_object();
 		t->true_names = json_object();
 	}
-	if (t && archive && t->digest && t->sums && t->true_names)
+	if (t && t->digest && t->sums && t->true_names)
 		return t;
-	fsd_complain("out of memory");
-	if (!t && archive)
-		archive_free(archive);
+	out_of_memory();
 	fsd_tar_free(t);
 	return NULL;
 }
@@ -71,14 +72,14 @@ void fsd_tar_free(struct fsd_tar *t)
 {
 	if (!t)
 		return;
-	if (t->writes)
+	if (t->name)
 		archive_entry_free(t->entry); /* that of a reader is its archive's */
 	if (t->archive)
 		archive_free(t->archive);
 	EVP_MD_CTX_free(t->digest);
 	json_decref(t->sums);
 	json_decref(t->true_names);
-	free(t->path);
+	json_decref(t->list);
 	free(t->key);
 	free(t);
 }
@@ -151,14 +152,11 @@ static void decode_xattr_name(const char *text, char out[XATTR_NAME_MAX + 2])
 
 static int begin_sum(struct fsd_tar *t, const char *path)
 {
-	json_t *name = fsd_bytes_json(path);
+	json_auto_t *name = fsd_bytes_json(path);
 
+	assert(!t->key); /* the previous sum is in t->sums */
 	t->key = name ? strdup(json_string_value(name)) : NULL;
-	json_decref(name);
-	if (t->key && EVP_DigestInit_ex(t->digest, EVP_sha256(), NULL))
-		return 0;
-	fsd_complain("out of memory");
-	return -ENOMEM;
+	return t->key && EVP_DigestInit_ex(t->digest, EVP_sha256(), NULL) ? 0 : out_of_memory();
 }
 
 static void end_sum(struct fsd_tar *t)
@@ -202,15 +200,20 @@ static int add_filter(struct archive *a, const char *name)
 
 struct fsd_tar *fsd_tar_write(int fd, const char *name)
 {
-	struct fsd_tar *t = make(archive_write_new(), true);
+	struct fsd_tar *t = make();
 
 	if (!t)
 		return NULL;
 	t->name = name;
-	archive_write_set_bytes_in_last_block(t->archive,
-					      1); /* no zeros behind it, in pipes either */
+	t->archive = archive_write_new();
+	if (!t->archive) {
+		out_of_memory();
+		fsd_tar_free(t);
+		return NULL;
+	}
+	archive_write_set_bytes_in_last_block(t->archive, 1); /* no padding, even in pipes */
 	if (archive_write_set_format_pax(t->archive) == ARCHIVE_OK &&
-	    /* (Of the other form GNU tar says that it does not know it.) */
+	    /* GNU tar warns of the other form. */
 	    archive_write_set_format_option(t->archive, "pax", "xattrheader", "SCHILY") ==
 		    ARCHIVE_OK &&
 	    add_filter(t->archive, name) == ARCHIVE_OK &&
@@ -229,49 +232,46 @@ static int end_member(struct fsd_tar *t)
 	return archive_write_finish_entry(t->archive) < ARCHIVE_WARN ? fail(t, "write") : 0;
 }
 
-void fsd_tar_take_xattrs(struct fsd_tar *t, const char *from)
-{
-	t->xattrs_of = from;
-}
-
 static int take_xattr(void *entry, const char *name, const void *value, size_t size)
 {
 	archive_entry_xattr_add_entry(entry, name, value, size);
 	return 0;
 }
 
-int fsd_tar_add(struct fsd_tar *t, const char *path, const struct stat *st, uint64_t size,
-		const char *target)
+int fsd_tar_add(struct fsd_tar *t, const struct fsd_entry *e)
 {
+	const struct stat *st = &e->st;
 	int rv = t->entry ? end_member(t) : 0;
 
+	assert(t->name);
 	if (rv)
 		return rv;
 	t->entry = archive_entry_new();
 	if (!t->entry)
-		return -ENOMEM;
-	/* (Of more GNU tar says that it does not know it.) */
+		return out_of_memory();
+	/* GNU tar warns of further attributes. */
 	archive_entry_set_mode(t->entry, st->st_mode);
 	archive_entry_set_uid(t->entry, st->st_uid);
 	archive_entry_set_gid(t->entry, st->st_gid);
 	archive_entry_set_mtime(t->entry, st->st_mtim.tv_sec, st->st_mtim.tv_nsec);
-	archive_entry_copy_pathname(t->entry, path);
-	archive_entry_set_size(t->entry, (int64_t)size);
-	if (target)
-		archive_entry_copy_symlink(t->entry, target);
-	rv = t->xattrs_of ? fsd_xattr_each(t->xattrs_of, take_xattr, t->entry) : 0;
-	t->xattrs_of = NULL;
+	archive_entry_copy_pathname(t->entry, e->path);
+	archive_entry_set_size(t->entry, S_ISREG(st->st_mode) ? st->st_size : 0);
+	if (e->target)
+		archive_entry_copy_symlink(t->entry, e->target);
+	rv = fsd_entry_each_xattr(e, take_xattr, t->entry);
 	if (rv && !fsd_has_vanished(-rv)) {
-		fsd_complain("cannot read the extended attributes of %s: %s", path, strerror(-rv));
+		fsd_complain("cannot read the extended attributes of %s: %s", e->path,
+			     strerror(-rv));
 		return rv;
 	}
-	if (write_header(t, path, target) < ARCHIVE_WARN)
+	if (write_header(t, e->path, e->target) < ARCHIVE_WARN)
 		return fail(t, "write");
-	return S_ISREG(st->st_mode) ? begin_sum(t, path) : 0;
+	return S_ISREG(st->st_mode) ? begin_sum(t, e->path) : 0;
 }
 
 int fsd_tar_put(struct fsd_tar *t, const void *bytes, size_t len)
 {
+	assert(t->name && t->entry);
 	if (t->key)
 		EVP_DigestUpdate(t->digest, bytes, len);
 	return archive_write_data(t->archive, bytes, len) == (la_ssize_t)len ? 0 : fail(t, "write");
@@ -279,82 +279,100 @@ int fsd_tar_put(struct fsd_tar *t, const void *bytes, size_t len)
 
 int fsd_tar_finish(struct fsd_tar *t, json_t *about)
 {
-	const struct stat st = {.st_mode = S_IFREG | 0600, .st_mtime = time(NULL)};
-	char *text = NULL;
+	struct fsd_entry list = {.path = FSD_TAR_LIST,
+				 .st = {.st_mode = S_IFREG | 0600, .st_mtime = time(NULL)}};
+	AUTO_FREE char *text = NULL;
 	int rv = t->entry ? end_member(t) : 0;
 
 	json_object_set_new(about, "format", json_integer(FORMAT));
 	json_object_set(about, "sha256", t->sums);
 	if (!rv) {
 		text = json_dumps(about, JSON_INDENT(1));
-		rv = text ? fsd_tar_add(t, FSD_TAR_LIST, &st, strlen(text), NULL) : -ENOMEM;
+		list.st.st_size = text ? (off_t)strlen(text) : 0;
+		rv = text ? fsd_tar_add(t, &list) : out_of_memory();
 	}
 	if (!rv)
-		rv = fsd_tar_put(t, text, strlen(text));
+		rv = fsd_tar_put(t, text, (size_t)list.st.st_size);
 	if (!rv)
 		rv = end_member(t);
 	if (!rv && archive_write_close(t->archive) != ARCHIVE_OK)
 		rv = fail(t, "write");
 	json_decref(about);
-	free(text);
 	return rv;
 }
 
 /* ---- reading ------------------------------------------------------------------------------------- */
 
-static int begin_reading(struct fsd_tar *t, int fd)
+struct fsd_tar *fsd_tar_read(int fd, struct fsd_progress *progress)
 {
-	lseek(fd, 0, SEEK_SET);
-	archive_read_support_filter_all(t->archive);
-	archive_read_support_format_tar(t->archive);
-	return archive_read_open_fd(t->archive, fd, BLOCK) == ARCHIVE_OK ? 0 : fail(t, "read");
+	struct fsd_tar *t = make();
+	struct stat st;
+
+	if (t) {
+		t->fd = fd;
+		t->progress = !fstat(fd, &st) && st.st_size ? progress : NULL; /* not of a device */
+	}
+	return t;
 }
 
-struct fsd_tar *fsd_tar_read(int fd)
+json_t *fsd_tar_list(const struct fsd_tar *t)
 {
-	struct fsd_tar *t = make(archive_read_new(), false);
-
-	if (t && !begin_reading(t, fd))
-		return t;
-	fsd_tar_free(t);
-	return NULL;
+	assert(t->list);
+	return t->list;
 }
 
-int fsd_tar_rewind(struct fsd_tar *t, int fd)
-{
-	archive_free(t->archive);
-	json_object_clear(t->sums);
-	t->archive = archive_read_new();
-	if (t->archive)
-		return begin_reading(t, fd);
-	fsd_complain("out of memory");
-	return -ENOMEM;
-}
-
-void fsd_tar_show_progress(struct fsd_tar *t, int fd, struct fsd_progress *progress,
-			   const char *doing)
+static int begin_reading(struct fsd_tar *t, const char *doing)
 {
 	struct stat st;
 
-	t->progress = !fstat(fd, &st) && st.st_size ? progress : NULL; /* a device has no size */
-	fsd_progress_begin(t->progress, doing, t->progress ? (uint64_t)st.st_size : 0, NULL);
+	if (t->archive)
+		archive_free(t->archive);
+	t->archive = archive_read_new();
+	if (!t->archive)
+		return out_of_memory();
+	json_object_clear(t->sums);
+	json_decref(t->list);
+	t->list = NULL;
+	if (!fstat(t->fd, &st))
+		fsd_progress_begin(t->progress, doing, (uint64_t)st.st_size, NULL);
+	lseek(t->fd, 0, SEEK_SET);
+	archive_read_support_filter_all(t->archive);
+	archive_read_support_format_tar(t->archive);
+	return archive_read_open_fd(t->archive, t->fd, BLOCK) == ARCHIVE_OK ? 0 : fail(t, "read");
 }
 
-int fsd_tar_get(struct fsd_tar *t, const void **bytes, size_t *len)
+static ssize_t read_member(struct fsd_entry *e, const void **bytes)
 {
 	static char block[BLOCK];
-	la_ssize_t n = t->has_content ? archive_read_data(t->archive, block, sizeof(block)) : 0;
+	struct fsd_tar *t = e->source;
+	const ssize_t len = t->has_content ? archive_read_data(t->archive, block, BLOCK) : 0;
 
-	if (n < 0)
-		return fail(t, "read");
-	if (t->progress)
-		fsd_progress_show(t->progress, (uint64_t)archive_filter_bytes(t->archive, -1));
-	t->has_content = n > 0;
 	*bytes = block;
-	*len = (size_t)n;
-	if (n && t->key)
-		EVP_DigestUpdate(t->digest, block, (size_t)n);
-	return 0;
+	if (len < 0)
+		return fail(t, "read");
+	fsd_progress_show(t->progress, (uint64_t)archive_filter_bytes(t->archive, -1));
+	t->has_content = len > 0;
+	if (t->key)
+		EVP_DigestUpdate(t->digest, block, (size_t)len);
+	return len;
+}
+
+static int each_xattr(const struct fsd_entry *e, fsd_xattr_fn *each, void *ctx)
+{
+	const struct fsd_tar *t = e->source;
+	char decoded[XATTR_NAME_MAX + 2];
+	const char *name;
+	const void *value;
+	size_t size;
+	int rv = 0;
+
+	archive_entry_xattr_reset(t->entry);
+	while (!rv && archive_entry_xattr_next(t->entry, &name, &value, &size) == ARCHIVE_OK) {
+		decode_xattr_name(name, decoded);
+		if (!strncmp(decoded, "user.", 5))
+			rv = each(ctx, decoded, value, size);
+	}
+	return rv;
 }
 
 static int refuse(const char *why)
@@ -388,7 +406,7 @@ static bool note_true_name(struct fsd_tar *t, char *read, char *listed)
 	}
 }
 
-/* The first release did not mark the members whose names a conversion changes. Its list has their true names, in the order
+/* Release 0.1.0 did not mark the members whose names a conversion changes. Its list has their true names, in the order
  * of the members. */
 static bool is_as_listed(struct fsd_tar *t, json_t *listed)
 {
@@ -399,16 +417,14 @@ static bool is_as_listed(struct fsd_tar *t, json_t *listed)
 		return true;
 	for (; a && b && same;
 	     a = json_object_iter_next(t->sums, a), b = json_object_iter_next(listed, b)) {
-		char *read = strdup(json_object_iter_key(a)),
-		     *name = strdup(json_object_iter_key(b));
+		AUTO_FREE char *read = strdup(json_object_iter_key(a));
+		AUTO_FREE char *name = strdup(json_object_iter_key(b));
 
 		same = read && name && !fsd_unescape(read) && !fsd_unescape(name) &&
 		       json_equal(json_object_iter_value(a), json_object_iter_value(b));
 		if (same && strcmp(read, name))
 			same = conversion_changes(name) && is_harmless(name) &&
 			       note_true_name(t, read, name);
-		free(read);
-		free(name);
 	}
 	return same && !a && !b;
 }
@@ -430,136 +446,100 @@ int fsd_tar_correct_name(const struct fsd_tar *t, char **path)
 	return known && !name ? -ENOMEM : 0;
 }
 
-/* The list is the member at hand: is what came before as it says? */
-static int check_list(struct fsd_tar *t, json_t **about)
+/* Compares the members before the list with it. */
+static int check_list(struct fsd_tar *t, struct fsd_entry *e)
 {
+	json_auto_t *list = NULL;
+	AUTO_FREE char *text = NULL;
 	const void *bytes;
-	char *text = NULL;
-	size_t len = 0, size = 0;
-	json_t *list;
-	int rv;
+	size_t size = 0;
+	ssize_t len;
 
-	while (!(rv = fsd_tar_get(t, &bytes, &len)) && len && size + len < LIST_MAX) {
-		char *longer = realloc(text, size + len);
+	while ((len = read_member(e, &bytes)) > 0 && size + (size_t)len < LIST_MAX) {
+		char *longer = realloc(text, size + (size_t)len);
 
-		if (!longer) {
-			free(text);
-			return -ENOMEM;
-		}
+		if (!longer)
+			return out_of_memory();
 		text = longer;
-		memcpy(text + size, bytes, len);
-		size += len;
+		memcpy(text + size, bytes, (size_t)len);
+		size += (size_t)len;
 	}
-	list = rv ? NULL : json_loadb(text ? text : "", size, 0, NULL);
-	free(text);
-	if (!rv && json_integer_value(json_object_get(list, "format")) != FORMAT)
-		rv = refuse(list ? "the backup was made by a newer version: restore it with that "
-				   "version"
-				 : "the backup's list of its files cannot be read: it is damaged");
-	if (!rv && !is_as_listed(t, json_object_get(list, "sha256")))
-		rv = refuse("the backup is damaged: its content does not match its list of files; "
-			    "use another backup");
-	if (!rv && about)
-		*about = json_incref(list);
-	json_decref(list);
-	return rv;
+	if (len < 0)
+		return (int)len;
+	list = json_loadb(text ? text : "", size, 0, NULL);
+	if (!list)
+		return refuse("the backup's list of its files cannot be read: it is damaged");
+	if (json_integer_value(json_object_get(list, "format")) != FORMAT)
+		return refuse(
+			"the backup was made by a newer version: restore it with that version");
+	if (!is_as_listed(t, json_object_get(list, "sha256")))
+		return refuse(
+			"the backup is damaged: its content does not match its list of files; "
+			"use another backup");
+	t->list = json_incref(list);
+	return 0;
 }
 
-static int read_header(struct fsd_tar *t, struct fsd_tar_member *m)
+static int read_header(struct fsd_tar *t, struct fsd_entry *e)
 {
 	static locale_t plain;
 	const locale_t previous = enter_locale("C", &plain);
 	const int result = archive_read_next_header(t->archive, &t->entry);
 
-	if (result == ARCHIVE_OK || result == ARCHIVE_WARN) {
-		m->path = archive_entry_pathname(t->entry);
-		m->target = archive_entry_symlink(t->entry);
-		m->st = *archive_entry_stat(t->entry);
+	*e = (struct fsd_entry){.read = read_member, .each_xattr = each_xattr, .source = t};
+	t->has_content = result == ARCHIVE_OK || result == ARCHIVE_WARN;
+	if (t->has_content) {
+		e->path = archive_entry_pathname(t->entry);
+		e->target = archive_entry_symlink(t->entry);
+		e->st = *archive_entry_stat(t->entry);
 		if (archive_entry_hardlink(t->entry))
-			m->st.st_mode &= ~(mode_t)S_IFMT;
+			e->st.st_mode &= ~(mode_t)S_IFMT;
 	}
 	leave_locale(previous);
-	return result;
-}
-
-int fsd_tar_next(struct fsd_tar *t, struct fsd_tar_member *m, json_t **about)
-{
-	const void *bytes;
-	size_t len = 1;
-	int rv = 0, result;
-
-	while (t->key && !rv && len) /* its sum is wanted */
-		rv = fsd_tar_get(t, &bytes, &len);
-	if (rv)
-		return rv;
-	end_sum(t);
-	result = read_header(t, m);
 	if (result == ARCHIVE_EOF)
 		return refuse("the backup is truncated, or is not a dqlitefs backup: use another "
 			      "one");
-	if (result != ARCHIVE_OK && result != ARCHIVE_WARN)
+	if (!t->has_content)
 		return fail(t, "read");
-	t->has_content = true;
-	if (!m->path || !is_harmless(m->path)) {
-		fsd_complain("the backup has a file that would be written outside of the mount, "
-			     "%s: 'dqlitefs backup' writes no such name",
-			     m->path ? m->path : "");
-		return -EBADMSG;
-	}
-	if (!strcmp(m->path, FSD_TAR_LIST))
-		return check_list(t, about);
-	free(t->path);
-	t->path = strdup(m->path);
-	if (!t->path || fsd_tar_correct_name(t, &t->path)) {
-		fsd_complain("out of memory");
-		return -ENOMEM;
-	}
-	m->path = t->path;
-	rv = S_ISREG(m->st.st_mode) ? begin_sum(t, m->path) : 0;
-	return rv ? rv : 1;
+	if (e->path && is_harmless(e->path))
+		return 0;
+	fsd_complain("the backup has a file that would be written outside of the mount, %s: "
+		     "'dqlitefs backup' writes no such name",
+		     e->path ? e->path : "");
+	return -EBADMSG;
 }
 
-struct given {
-	struct archive_entry *entry;
-	const char *to;
-};
-
-static int remove_other(void *arg, const char *name, const void *value, size_t size)
+static int visit_member(struct fsd_tar *t, struct fsd_entry *e, fsd_visit_fn *visit, void *ctx)
 {
-	const struct given *given = arg;
-	char decoded[XATTR_NAME_MAX + 2];
-	const char *has;
-	const void *its;
-	size_t len;
+	AUTO_FREE char *path = strdup(e->path);
+	const void *bytes;
+	ssize_t len = 1;
+	int rv;
 
-	(void)value;
-	(void)size;
-	archive_entry_xattr_reset(given->entry);
-	while (archive_entry_xattr_next(given->entry, &has, &its, &len) == ARCHIVE_OK) {
-		decode_xattr_name(has, decoded);
-		if (!strcmp(decoded, name))
-			return 0;
-	}
-	return lremovexattr(given->to, name) && errno != ENODATA ? -errno : 0;
+	if (!path || fsd_tar_correct_name(t, &path))
+		return out_of_memory();
+	e->path = path;
+	rv = S_ISREG(e->st.st_mode) ? begin_sum(t, path) : 0;
+	if (!rv && visit)
+		rv = visit(ctx, e);
+	while (!rv && t->key && len > 0) /* the sum covers what the visit has not read */
+		len = read_member(e, &bytes);
+	end_sum(t);
+	e->path = NULL;
+	return len < 0 ? (int)len : rv;
 }
 
-int fsd_tar_give_xattrs(struct fsd_tar *t, const char *to)
+int fsd_tar_walk(struct fsd_tar *t, const char *doing, fsd_visit_fn *visit, void *ctx)
 {
-	char decoded[XATTR_NAME_MAX + 2];
-	const char *name;
-	const void *value;
-	size_t size;
-	int rv = 0;
+	struct fsd_entry e;
+	int rv;
 
-	if (archive_entry_filetype(t->entry) == AE_IFREG) /* first, since there is little room */
-		rv = fsd_xattr_each(to, remove_other, &(struct given){t->entry, to});
-	if (rv)
-		return rv;
-	archive_entry_xattr_reset(t->entry);
-	while (archive_entry_xattr_next(t->entry, &name, &value, &size) == ARCHIVE_OK) {
-		decode_xattr_name(name, decoded);
-		if (!strncmp(decoded, "user.", 5) && lsetxattr(to, decoded, value, size, 0))
-			return -errno;
+	assert(!t->name);
+	rv = begin_reading(t, doing);
+	while (!rv && !(rv = read_header(t, &e))) {
+		if (!strcmp(e.path, FSD_TAR_LIST))
+			return check_list(t, &e);
+		rv = visit_member(t, &e, visit, ctx);
 	}
-	return 0;
+	return rv;
 }

@@ -3,23 +3,29 @@
  */
 #include "cli/walk.h"
 
-#include <dirent.h>
-#include <errno.h>
+#include <assert.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/sysmacros.h>
-#include <unistd.h>
+#include <sys/xattr.h>
 #include "cli/cli.h"
 #include "raftlog.h"
+#include "scope.h"
 
 #define PATIENCE_MS 30000
 #define AGAIN_US 1000
-#define DIRECTORY (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+#define PIECE_BYTES (1u << 20)
+#define SQLITE_HEADER "SQLite format 3"
 
-/* ---- one name ------------------------------------------------------------------------------------ */
+/* ---- names --------------------------------------------------------------------------------------- */
+
+const char *fsd_name_path(int dir_fd, const char *name, char out[FSD_NAME_PATH_SIZE])
+{
+	assert(dir_fd >= 0 && name[0] != '/');
+	snprintf(out, FSD_NAME_PATH_SIZE, "/proc/self/fd/%d/%s", dir_fd, name);
+	return out;
+}
 
 bool fsd_has_vanished(int error)
 {
@@ -36,73 +42,34 @@ bool fsd_name_leads_to(int dir_fd, const char *name, const struct stat *st)
 	       makedev(now.stx_dev_major, now.stx_dev_minor) == st->st_dev;
 }
 
-/* In a directory that another node has removed, every lookup fails with ESTALE. */
-static bool is_removed(int dir_fd)
-{
-	const int fd = openat(dir_fd, ".", DIRECTORY);
-
-	if (fd < 0)
-		return fsd_has_vanished(errno);
-	close(fd);
-	return false;
-}
-
-int fsd_name_use(int dir_fd, const char *name, int (*use)(void *ctx, const struct stat *st),
-		 void *ctx)
-{
-	const uint64_t until_ms = rlog_clock_ms() + PATIENCE_MS;
-
-	do {
-		struct stat st;
-		int rv = fstatat(dir_fd, name, &st, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT) ? -errno
-											   : 0;
-
-		if (rv == -ENOENT)
-			return 0;
-		if (!rv)
-			rv = use(ctx, &st);
-		if (!fsd_has_vanished(-rv))
-			return rv;
-		if (is_removed(dir_fd))
-			return 0;
-		usleep(AGAIN_US);
-	} while (rlog_clock_ms() < until_ms);
-	return -ESTALE;
-}
-
 int fsd_name_open_file(int dir_fd, const char *name, struct stat *st)
 {
-	const int fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
-	const int error = fd < 0 || fstat(fd, st) ? errno : S_ISREG(st->st_mode) ? 0 : ESTALE;
+	AUTO_CLOSE int fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
 
-	if (!error)
-		return fd;
-	if (fd >= 0)
-		close(fd);
-	return fsd_has_vanished(error) ? -ESTALE : -error;
+	if (fd < 0 || fstat(fd, st))
+		return fsd_has_vanished(errno) ? -ESTALE : -errno;
+	return S_ISREG(st->st_mode) ? TAKE_FD(fd) : -ESTALE;
 }
 
-/* ---- a tree -------------------------------------------------------------------------------------- */
+bool fsd_bytes_are_database(const void *bytes, ssize_t len)
+{
+	return len >= (ssize_t)sizeof(SQLITE_HEADER) &&
+	       !memcmp(bytes, SQLITE_HEADER, sizeof(SQLITE_HEADER));
+}
+
+bool fsd_file_is_database(int fd)
+{
+	char head[sizeof(SQLITE_HEADER)];
+
+	return fsd_bytes_are_database(head, pread(fd, head, sizeof(head), 0));
+}
+
+/* ---- listings ------------------------------------------------------------------------------------ */
 
 struct listing {
 	int fd; /* -1: no directory is open */
 	struct dirent **entries;
 	int count;
-};
-
-struct walker {
-	const struct fsd_walk *walk;
-	dev_t device;
-	bool has_failed;
-	char path[PATH_MAX];
-};
-
-/* The visit of one name. */
-struct step {
-	struct walker *walker;
-	struct fsd_walk_entry entry;
-	struct listing listing;
-	bool is_visited;
 };
 
 static int is_entry(const struct dirent *entry)
@@ -125,66 +92,197 @@ static void listing_close(struct listing *l)
 	*l = (struct listing){.fd = -1};
 }
 
-/* `st` gets the directory's attributes. 0 or -errno. */
+/* `st` gets the directory's attributes. 0 or -errno. Close the listing in both cases. */
 static int listing_open(struct listing *l, int dir_fd, const char *name, struct stat *st)
 {
-	int rv;
+	*l = (struct listing){.fd = openat(dir_fd, name, FSD_OPEN_DIRECTORY)};
+	if (l->fd < 0 || fstat(l->fd, st))
+		return -errno;
+	l->count = scandirat(l->fd, ".", &l->entries, is_entry, by_name);
+	return l->count < 0 ? -errno : 0;
+}
 
-	*l = (struct listing){.fd = openat(dir_fd, name, DIRECTORY)};
-	if (l->fd >= 0 && !fstat(l->fd, st)) {
-		l->count = scandirat(l->fd, ".", &l->entries, is_entry, by_name);
-		if (l->count >= 0)
-			return 0;
-	}
-	rv = -errno;
-	listing_close(l);
+int fsd_each_name(int dir_fd, int (*each)(void *ctx, const char *name), void *ctx)
+{
+	struct listing l;
+	struct stat st;
+	int rv = listing_open(&l, dir_fd, ".", &st);
+
+	for (int i = 0; i < l.count && !rv; i++)
+		rv = each(ctx, l.entries[i]->d_name);
+	listing_close(&l);
 	return rv;
 }
 
-static int use_entry(void *ctx, const struct stat *st)
+/* ---- entries ------------------------------------------------------------------------------------- */
+
+ssize_t fsd_entry_read_fd(struct fsd_entry *e, const void **bytes)
 {
-	struct step *s = ctx;
-	const struct fsd_walk *walk = s->walker->walk;
+	static char piece[PIECE_BYTES];
+	const ssize_t got = read(e->fd, piece, sizeof(piece));
+
+	*bytes = piece;
+	return got < 0 ? -errno : got;
+}
+
+int fsd_entry_open(struct fsd_entry *e)
+{
+	static char target[PATH_MAX];
+
+	if (e->name && S_ISLNK(e->st.st_mode)) {
+		const ssize_t len = readlinkat(e->dir_fd, e->name, target, sizeof(target) - 1);
+
+		if (len < 0)
+			return errno == EINVAL || fsd_has_vanished(errno) ? -ESTALE : -errno;
+		target[len] = '\0';
+		e->target = target;
+	} else if (e->name && S_ISREG(e->st.st_mode)) {
+		assert(e->fd < 0); /* the walk closes only one descriptor */
+		e->fd = fsd_name_open_file(e->dir_fd, e->name, &e->st);
+		if (e->fd < 0)
+			return e->fd;
+		e->read = fsd_entry_read_fd;
+	}
+	return 0;
+}
+
+int fsd_entry_each_xattr(const struct fsd_entry *e, fsd_xattr_fn *each, void *ctx)
+{
+	char path[FSD_NAME_PATH_SIZE], names[XATTR_LIST_MAX], value[XATTR_SIZE_MAX];
+	ssize_t len, size;
 	int rv = 0;
 
-	s->entry.st = *st;
-	if (S_ISDIR(st->st_mode) && st->st_dev == s->walker->device)
-		rv = listing_open(&s->listing, s->entry.dir_fd, s->entry.name, &s->entry.st);
+	if (e->each_xattr)
+		return e->each_xattr(e, each, ctx);
+	if (!e->name || S_ISLNK(e->st.st_mode))
+		return 0;
+	len = llistxattr(fsd_name_path(e->dir_fd, e->name, path), names, sizeof(names));
+	if (len < 0)
+		return errno == EOPNOTSUPP ? 0 : -errno;
+	for (const char *name = names; name < names + len && !rv; name += strlen(name) + 1) {
+		if (strncmp(name, "user.", 5) != 0)
+			continue;
+		size = lgetxattr(path, name, value, sizeof(value));
+		if (size >= 0)
+			rv = each(ctx, name, value, (size_t)size);
+		else if (errno != ENODATA) /* else it was removed meanwhile */
+			rv = -errno;
+	}
+	return rv;
+}
+
+/* ---- a tree -------------------------------------------------------------------------------------- */
+
+struct walker {
+	const struct fsd_walk *walk;
+	dev_t device;
+	bool has_failed;
+	char path[PATH_MAX];
+};
+
+/* The visit of one name. */
+struct step {
+	struct fsd_entry entry;
+	struct listing listing; /* of a directory */
+	bool is_visited;
+};
+
+/* One attempt, with what s->entry.st describes. A directory is listed first, so the visit sees the one that is entered. */
+static int visit_once(const struct walker *w, struct step *s)
+{
+	struct fsd_entry *e = &s->entry;
+	int rv = 0;
+
+	listing_close(&s->listing);
+	if (S_ISDIR(e->st.st_mode) && e->st.st_dev == w->device)
+		rv = listing_open(&s->listing, e->dir_fd, e->name, &e->st);
 	s->is_visited = !rv;
-	return rv ? rv : walk->visit(walk->ctx, &s->entry);
+	if (!rv)
+		rv = w->walk->visit(w->walk->ctx, e);
+	assert(rv <= FSD_WALK_STOP);
+	if (e->fd >= 0)
+		close(e->fd);
+	e->fd = -1;
+	e->read = NULL;
+	e->target = NULL;
+	return rv;
+}
+
+/* In a directory that another node has removed, every lookup fails with ESTALE. */
+static bool is_removed(int dir_fd)
+{
+	AUTO_CLOSE const int fd = openat(dir_fd, ".", FSD_OPEN_DIRECTORY);
+
+	return fd < 0 && fsd_has_vanished(errno);
+}
+
+/* The rule of walk.h. Returns the result of the last visit, FSD_WALK_SKIP if the name is gone, or -errno. */
+static int visit_name(const struct walker *w, struct step *s)
+{
+	const uint64_t until_ms = rlog_clock_ms() + PATIENCE_MS;
+	struct fsd_entry *e = &s->entry;
+
+	do {
+		const int flags = AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT;
+		int rv = fstatat(e->dir_fd, e->name, &e->st, flags) ? -errno : 0;
+
+		if (rv == -ENOENT)
+			return FSD_WALK_SKIP;
+		if (!rv)
+			rv = visit_once(w, s);
+		if (!fsd_has_vanished(-rv))
+			return rv;
+		if (is_removed(e->dir_fd))
+			return FSD_WALK_SKIP;
+		usleep(AGAIN_US);
+	} while (rlog_clock_ms() < until_ms);
+	return -ESTALE;
 }
 
 static void fail(struct walker *w, const char *verb, int error)
 {
-	fsd_complain("cannot %s %s%s%s: %s", verb, w->walk->root, w->path[0] ? "/" : "", w->path,
-		     strerror(error));
+	if (w->walk->fail)
+		w->walk->fail(w->walk->ctx, w->path, error);
+	else
+		fsd_complain("cannot %s %s%s%s: %s", verb, w->walk->root, w->path[0] ? "/" : "",
+			     w->path, strerror(error));
 	w->has_failed = true;
 }
 
 /* w->path is that of the directory, before and after. Returns 0 or FSD_WALK_STOP. */
-static int walk_listing(struct walker *w, const struct listing *l) // NOLINT(misc-no-recursion)
+// NOLINTNEXTLINE(misc-no-recursion): PATH_MAX limits the depth
+static int walk_listing(struct walker *w, const struct listing *l, unsigned depth)
 {
 	const size_t length = strlen(w->path), room = sizeof(w->path) - length;
 	int rv = 0;
 
+	assert(!depth == !length && depth <= length);
 	for (int i = 0; i < l->count && rv != FSD_WALK_STOP; i++) {
 		const struct dirent *d = l->entries[i];
-		struct step s = {.walker = w,
-				 .entry = {.dir_fd = l->fd, .name = d->d_name, .path = w->path},
+		struct step s = {.entry = {.path = w->path,
+					   .st = {.st_mode = DTTOIF(d->d_type), .st_ino = d->d_ino},
+					   .dir_fd = l->fd,
+					   .name = d->d_name,
+					   .depth = depth,
+					   .fd = -1},
 				 .listing.fd = -1};
 
 		if (snprintf(w->path + length, room, "%s%s", length ? "/" : "", d->d_name) >=
-		    (int)room)
+		    (int)room) {
+			w->path[length] = '\0';
 			rv = -ENAMETOOLONG;
-		else if (w->walk->is_brief && d->d_type != DT_DIR && d->d_type != DT_UNKNOWN)
-			rv = use_entry(&s, &(struct stat){.st_mode = DTTOIF(d->d_type),
-							  .st_ino = d->d_ino});
-		else
-			rv = fsd_name_use(l->fd, d->d_name, use_entry, &s);
-		if (rv < 0)
+		} else if (w->walk->is_brief && d->d_type != DT_DIR && d->d_type != DT_UNKNOWN) {
+			rv = visit_once(w, &s);
+		} else {
+			rv = visit_name(w, &s);
+		}
+		if (rv < 0) {
 			fail(w, s.is_visited ? "read" : "list", -rv);
-		else if (!rv && s.listing.fd >= 0 && s.entry.st.st_dev == w->device)
-			rv = walk_listing(w, &s.listing);
+		} else if (!rv && s.listing.fd >= 0 && s.entry.st.st_dev == w->device) {
+			rv = walk_listing(w, &s.listing, depth + 1);
+			if (w->walk->leave)
+				w->walk->leave(w->walk->ctx, &s.entry);
+		}
 		listing_close(&s.listing);
 		w->path[length] = '\0';
 	}
@@ -198,11 +296,12 @@ int fsd_walk(const struct fsd_walk *walk, int root_fd)
 	struct stat st = {0};
 	int rv = listing_open(&top, root_fd, ".", &st);
 
+	assert(walk->fail || walk->root); /* no failure is silent by accident */
 	w.device = st.st_dev;
 	if (rv)
 		fail(&w, "list", -rv);
 	else
-		rv = walk_listing(&w, &top);
+		rv = walk_listing(&w, &top, 0);
 	listing_close(&top);
 	return w.has_failed ? -EIO : rv;
 }

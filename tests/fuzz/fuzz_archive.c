@@ -55,10 +55,10 @@ static bool is_idle_mark(int dir_fd, const struct rlog_buf *piece)
 /* Consumes `about`. */
 static void write_part(int fd, json_t *about, const struct rlog_buf *entries)
 {
-	const struct stat st = {.st_mode = S_IFREG | 0600};
+	const struct stat st = {.st_mode = S_IFREG | 0600, .st_size = (off_t)entries->len};
 	struct fsd_tar *tar = fsd_tar_write(fd, "part.tar");
 
-	MUST(tar && fsd_tar_add(tar, "entries", &st, entries->len, NULL) == 0);
+	MUST(tar && fsd_tar_add(tar, &(struct fsd_entry){.path = "entries", .st = st}) == 0);
 	MUST(fsd_tar_put(tar, entries->data, entries->len) == 0 && fsd_tar_finish(tar, about) == 0);
 	fsd_tar_free(tar);
 }

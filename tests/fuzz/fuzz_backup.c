@@ -29,20 +29,17 @@ static void check_path(const char *path)
 	MUST(!strstr(path, "/../") && (len < 3 || strcmp(path + len - 3, "/..")));
 }
 
-static bool reads_whole(struct fsd_tar *tar)
+static int read_member(void *ctx, struct fsd_entry *e)
 {
-	struct fsd_tar_member member;
-	const void *bytes;
-	size_t len;
-	int rc;
+	const void *bytes = NULL;
+	const ssize_t len = e->st.st_size > MEMBER_BYTES_MAX ? -1 : e->read(e, &bytes);
 
-	while ((rc = fsd_tar_next(tar, &member, NULL)) == 1) {
-		check_path(member.path);
-		if (member.st.st_size > MEMBER_BYTES_MAX || fsd_tar_get(tar, &bytes, &len))
-			return false;
-		fuzz_touch(bytes, len);
-	}
-	return rc == 0;
+	(void)ctx;
+	check_path(e->path);
+	if (len < 0)
+		return FSD_WALK_STOP;
+	fuzz_touch(bytes, (size_t)len);
+	return 0;
 }
 
 bool fuzz_one(const uint8_t *input, size_t len)
@@ -60,10 +57,10 @@ bool fuzz_one(const uint8_t *input, size_t len)
 		if (!memcmp(file->data + at + MAGIC_AT, "ustar", 5))
 			correct_checksum(file->data + at);
 	fd = fuzz_file(file->data, len);
-	tar = fsd_tar_read(fd);
-	accepted = tar && reads_whole(tar);
+	tar = fsd_tar_read(fd, NULL);
+	accepted = tar && fsd_tar_walk(tar, NULL, read_member, NULL) == 0;
 	if (accepted) /* as `restore` does: once to check it, and once to unpack it */
-		MUST(fsd_tar_rewind(tar, fd) == 0 && reads_whole(tar));
+		MUST(fsd_tar_walk(tar, NULL, read_member, NULL) == 0);
 	fsd_tar_free(tar);
 	close(fd);
 	rlog_buf_unref(file);
@@ -72,15 +69,15 @@ bool fuzz_one(const uint8_t *input, size_t len)
 
 static void seed(const char *name, const char *target)
 {
-	const struct stat directory = {.st_mode = S_IFDIR | 0755};
-	const struct stat st = {.st_mode = (target ? S_IFLNK : S_IFREG) | 0644};
+	const struct fsd_entry directory = {.path = "first", .st.st_mode = S_IFDIR | 0755};
+	const struct stat st = {.st_mode = (target ? S_IFLNK : S_IFREG) | 0644, .st_size = 4};
 	const int fd = fuzz_file("", 0);
 	struct fsd_tar *tar = fsd_tar_write(fd, "seed.tar");
 	static struct fuzz_bytes file;
 	ssize_t len;
 
-	MUST(tar && fsd_tar_add(tar, "first", &directory, 0, NULL) == 0);
-	MUST(fsd_tar_add(tar, name, &st, target ? 0 : 4, target) == 0);
+	MUST(tar && fsd_tar_add(tar, &directory) == 0);
+	MUST(fsd_tar_add(tar, &(struct fsd_entry){.path = name, .st = st, .target = target}) == 0);
 	MUST(target || fsd_tar_put(tar, "text", 4) == 0);
 	MUST(fsd_tar_finish(tar, json_object()) == 0);
 	fsd_tar_free(tar);

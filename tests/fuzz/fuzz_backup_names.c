@@ -9,23 +9,37 @@
 
 static void write_backup(int fd, const char *name)
 {
+	const struct fsd_entry file = {.path = name, .st.st_mode = S_IFREG | 0644};
+	const struct fsd_entry link = {.path = "link",
+				       .st.st_mode = S_IFLNK | 0777,
+				       .target = name};
 	struct fsd_tar *tar = fsd_tar_write(fd, "backup.tar");
 
-	MUST(tar && !fsd_tar_add(tar, name, &(struct stat){.st_mode = S_IFREG | 0644}, 0, NULL));
-	MUST(!fsd_tar_add(tar, "link", &(struct stat){.st_mode = S_IFLNK | 0777}, 0, name));
+	MUST(tar && !fsd_tar_add(tar, &file) && !fsd_tar_add(tar, &link));
 	MUST(!fsd_tar_finish(tar, json_object()));
 	fsd_tar_free(tar);
 }
 
+struct expected {
+	const char *name;
+	unsigned seen;
+};
+
+static int compare(void *ctx, struct fsd_entry *e)
+{
+	struct expected *expected = ctx;
+	const char *name = expected->seen++ ? e->target : e->path;
+
+	MUST(name && !strcmp(name, expected->name));
+	return 0;
+}
+
 static void read_backup(int fd, const char *name)
 {
-	struct fsd_tar *tar = fsd_tar_read(fd);
-	struct fsd_tar_member member;
+	struct fsd_tar *tar = fsd_tar_read(fd, NULL);
+	struct expected expected = {.name = name};
 
-	MUST(tar && fsd_tar_next(tar, &member, NULL) == 1 && !strcmp(member.path, name));
-	MUST(fsd_tar_next(tar, &member, NULL) == 1 && member.target &&
-	     !strcmp(member.target, name));
-	MUST(fsd_tar_next(tar, &member, NULL) == 0);
+	MUST(tar && fsd_tar_walk(tar, NULL, compare, &expected) == 0 && expected.seen == 2);
 	fsd_tar_free(tar);
 }
 

@@ -1,0 +1,309 @@
+#include "cli/sink.h"
+
+#include <assert.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/xattr.h>
+#include "cli/cli.h"
+#include "copies.h"
+#include "scope.h"
+#include "whole.h"
+
+#define ROLLBACK_LOOKS 50
+#define ROLLBACK_US 20000 /* between two looks */
+
+const char *fsd_sink_why_not(int result, bool is_database)
+{
+	switch (-result) {
+	case EPERM:
+		return is_database ? "the mount refuses a database of that name"
+				   : "the mount refuses a file of that name, or all regular files "
+				     "(--files=refuse)";
+	case EROFS:
+		return "this node may not write now: 'dqlitefs status' shows why, and which node is the "
+		       "leader";
+	case EBUSY:
+	case ETXTBSY:
+		return "an application has it open in the mount";
+	case ENOSPC:
+		return "there is no space left, or it is larger than --max-transaction (4G)";
+	case EFBIG:
+		return is_database ? "it is larger than --max-transaction (4G)"
+				   : "it is larger than --max-file (4G)";
+	case ENOTDIR:
+		return "the mount has a symbolic link or a file where it had a directory: move it "
+		       "aside";
+	case EXDEV:
+		return "another file system is mounted on the way to it";
+	default:
+		return strerror(-result);
+	}
+}
+
+/* ---- directories --------------------------------------------------------------------------------- */
+
+static int set_owner_and_mode(int fd, const struct stat *st, mode_t mask)
+{
+	/* In this order, because a new owner clears the set-user-ID bit. */
+	return fchown(fd, st->st_uid, st->st_gid) || fchmod(fd, st->st_mode & mask) ? -errno : 0;
+}
+
+/* With `resets`, an existing directory also gets the owner and the mode. */
+static int open_directory(const struct fsd_sink *to, const struct stat *st, bool resets)
+{
+	const bool is_new = !mkdirat(to->dir_fd, to->name, 0700);
+	AUTO_CLOSE int fd =
+		is_new || errno == EEXIST ? openat(to->dir_fd, to->name, FSD_OPEN_DIRECTORY) : -1;
+
+	assert(S_ISDIR(st->st_mode));
+	if (fd < 0 || ((is_new || resets) && set_owner_and_mode(fd, st, 07777)))
+		return -errno;
+	return TAKE_FD(fd);
+}
+
+int fsd_sink_directory(const struct fsd_sink *to, const struct stat *st)
+{
+	return open_directory(to, st, false);
+}
+
+static int enter(const struct fsd_sink *to, bool create)
+{
+	AUTO_CLOSE int fd = openat(to->dir_fd, to->name, FSD_OPEN_DIRECTORY);
+	struct stat above, st;
+
+	if ((fd < 0 && (errno != ENOENT || !create)) || fstat(to->dir_fd, &above))
+		return -errno;
+	if (fd < 0)
+		fd = fsd_sink_directory(to, &above);
+	if (fd < 0 || fstat(fd, &st))
+		return fd < 0 ? fd : -errno;
+	return st.st_dev == above.st_dev ? TAKE_FD(fd) : -EXDEV;
+}
+
+int fsd_sink_find(struct fsd_sink *to, int root_fd, const char *path, bool create)
+{
+	assert(path[0] && path[0] != '/'); /* every source refuses such paths */
+	to->dir_fd = fcntl(root_fd, F_DUPFD_CLOEXEC, 0);
+	if (to->dir_fd < 0)
+		to->dir_fd = -errno;
+	while (to->dir_fd >= 0) {
+		const size_t len = strcspn(path, "/");
+		int next = -ENAMETOOLONG;
+
+		if (len <= NAME_MAX) {
+			snprintf(to->name, sizeof(to->name), "%.*s", (int)len, path);
+			path += len + strspn(path + len, "/");
+			if (!*path)
+				break;
+			next = enter(to, create);
+		}
+		close(to->dir_fd);
+		to->dir_fd = next;
+	}
+	return to->dir_fd;
+}
+
+/* ---- files and links ----------------------------------------------------------------------------- */
+
+int fsd_sink_content(int fd, struct fsd_entry *e, struct fsd_progress *progress)
+{
+	const void *bytes;
+	uint64_t done = 0;
+	ssize_t len;
+
+	assert(e->read); /* the entry is open */
+	while ((len = e->read(e, &bytes)) > 0) {
+		const int rv = rlog_stream_write(fd, bytes, (size_t)len);
+
+		if (rv)
+			return rv;
+		done += (uint64_t)len;
+		fsd_progress_show(progress, done);
+	}
+	return (int)len;
+}
+
+/* A mount rolls back what it refused at the close, a moment later. If the outcome was unknown, the commit may still succeed,
+ * and an application may use the file by now. So only an empty file is removed. */
+static void remove_if_empty(const struct fsd_sink *to)
+{
+	struct stat st;
+
+	for (int i = 0; i < ROLLBACK_LOOKS; i++) {
+		if (fstatat(to->dir_fd, to->name, &st, AT_SYMLINK_NOFOLLOW))
+			return;
+		if (!st.st_size) {
+			unlinkat(to->dir_fd, to->name, 0);
+			return;
+		}
+		usleep(ROLLBACK_US);
+	}
+}
+
+static int open_empty(const struct fsd_sink *to, mode_t mode, bool *is_new)
+{
+	const int flags = O_WRONLY | O_CLOEXEC | O_NOFOLLOW;
+	int fd = openat(to->dir_fd, to->name, flags | O_CREAT | O_EXCL, mode & 0777);
+
+	*is_new = fd >= 0;
+	if (fd < 0 && errno == EEXIST)
+		fd = openat(to->dir_fd, to->name, flags | O_TRUNC);
+	return fd < 0 ? -errno : fd;
+}
+
+static int store_file(const struct fsd_sink *to, struct fsd_entry *e)
+{
+	const struct timespec times[2] = {e->st.st_atim, e->st.st_mtim};
+	bool is_new;
+	int rv, fd = open_empty(to, e->st.st_mode, &is_new);
+
+	if ((fd == -EBADMSG || fd == -ELOOP) && to->overwrites &&
+	    !unlinkat(to->dir_fd, to->name, 0))
+		fd = open_empty(to, e->st.st_mode, &is_new);
+	if (fd < 0)
+		return fd;
+	rv = fsd_sink_content(fd, e, to->progress);
+	/* In a mount the close commits, so the attributes are set before it and share that commit. */
+	if (!rv)
+		rv = set_owner_and_mode(fd, &e->st, to->keeps_setuid ? 07777 : 0777);
+	if (!rv && futimens(fd, times))
+		rv = -errno;
+	if (close(fd) && !rv)
+		rv = -errno;
+	if (rv && is_new)
+		remove_if_empty(to);
+	return rv;
+}
+
+static int store_link(const struct fsd_sink *to, const struct fsd_entry *e)
+{
+	char there[PATH_MAX] = "";
+
+	if (to->overwrites)
+		unlinkat(to->dir_fd, to->name, 0);
+	if (!symlinkat(e->target, to->dir_fd, to->name))
+		return fchownat(to->dir_fd, to->name, e->st.st_uid, e->st.st_gid,
+				AT_SYMLINK_NOFOLLOW)
+			       ? -errno
+			       : 0;
+	if (errno != EEXIST)
+		return -errno;
+	if (readlinkat(to->dir_fd, to->name, there, sizeof(there) - 1) < 0)
+		return -EEXIST;
+	return strcmp(there, e->target) ? -EEXIST : 0;
+}
+
+int fsd_sink_store(const struct fsd_sink *to, struct fsd_entry *e)
+{
+	assert(!strchr(to->name, '/')); /* the kernel would follow links on the way */
+	if (S_ISDIR(e->st.st_mode)) {
+		AUTO_CLOSE const int fd = open_directory(to, &e->st, true);
+
+		return fd < 0 ? fd : 0;
+	}
+	if (S_ISLNK(e->st.st_mode) && e->target)
+		return store_link(to, e);
+	return S_ISREG(e->st.st_mode) ? store_file(to, e) : -EINVAL;
+}
+
+bool fsd_sink_check_database(const struct fsd_sink *to, const char *path, const char *done)
+{
+	char full[FSD_NAME_PATH_SIZE], problem[WREP_PROBLEM_SIZE];
+
+	if (!wrep_check_database(fsd_name_path(to->dir_fd, to->name, full), problem))
+		return true;
+	fsd_complain("%s was %s unchanged, but SQLite reports a problem: %s", path, done, problem);
+	return false;
+}
+
+/* ---- extended attributes ------------------------------------------------------------------------- */
+
+struct xattr_copy {
+	const struct fsd_entry *from;
+	char to[FSD_NAME_PATH_SIZE];
+};
+
+static int has_name(void *wanted, const char *name, const void *value, size_t size)
+{
+	return !strcmp(wanted, name);
+}
+
+static int remove_other(void *ctx, const char *name, const void *value, size_t size)
+{
+	const struct xattr_copy *copy = ctx;
+
+	if (fsd_entry_each_xattr(copy->from, has_name, (void *)name))
+		return 0;
+	return lremovexattr(copy->to, name) && errno != ENODATA ? -errno : 0;
+}
+
+static int set_xattr(void *path, const char *name, const void *value, size_t size)
+{
+	return lsetxattr(path, name, value, size, 0) ? -errno : 0;
+}
+
+void fsd_sink_xattrs(const struct fsd_sink *to, const struct fsd_entry *e)
+{
+	const struct fsd_entry stored = {.dir_fd = to->dir_fd, .name = to->name};
+	struct xattr_copy copy = {.from = e};
+	int rv = 0;
+
+	fsd_name_path(to->dir_fd, to->name, copy.to);
+	if (to->overwrites && S_ISREG(e->st.st_mode)) /* first, because a mount has little room */
+		rv = fsd_entry_each_xattr(&stored, remove_other, &copy);
+	if (!rv && !S_ISLNK(e->st.st_mode))
+		rv = fsd_entry_each_xattr(e, set_xattr, copy.to);
+	if (rv && !fsd_has_vanished(-rv))
+		fsd_sink_lost_xattrs(e->path, rv);
+}
+
+void fsd_sink_lost_xattrs(const char *path, int result)
+{
+	static bool is_told;
+
+	if (result != -EOPNOTSUPP)
+		fsd_complain("%s has lost its extended attributes: %s", path, strerror(-result));
+	else if (!is_told)
+		fsd_complain(
+			"extended attributes are lost, such as those of %s: mount with --xattrs to "
+			"keep them",
+			path);
+	is_told |= result == -EOPNOTSUPP;
+}
+
+/* ---- removal ------------------------------------------------------------------------------------- */
+
+static void note_failure(void *result, const char *path, int error)
+{
+	if (!*(int *)result && error != ENOENT)
+		*(int *)result = -error;
+}
+
+static int remove_file(void *result, struct fsd_entry *e)
+{
+	if (!S_ISDIR(e->st.st_mode) && unlinkat(e->dir_fd, e->name, 0))
+		note_failure(result, e->path, errno);
+	return 0;
+}
+
+static void remove_directory(void *result, const struct fsd_entry *e)
+{
+	if (unlinkat(e->dir_fd, e->name, AT_REMOVEDIR))
+		note_failure(result, e->path, errno);
+}
+
+int fsd_tree_remove(int dir_fd, const char *name)
+{
+	AUTO_CLOSE const int fd = openat(dir_fd, name, FSD_OPEN_DIRECTORY);
+	struct stat outer, inner;
+	int rv = 0;
+
+	assert(name[0] && !strchr(name, '/') && strcmp(name, ".") && strcmp(name, ".."));
+	if (fd < 0)
+		return unlinkat(dir_fd, name, 0) && errno != ENOENT ? -errno : 0;
+	if (fstat(dir_fd, &outer) || fstat(fd, &inner) || outer.st_dev != inner.st_dev)
+		return -EXDEV;
+	fsd_walk(&(struct fsd_walk){remove_file, remove_directory, note_failure, .ctx = &rv}, fd);
+	return !rv && unlinkat(dir_fd, name, AT_REMOVEDIR) ? -errno : rv;
+}

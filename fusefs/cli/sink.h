@@ -1,0 +1,51 @@
+/* Writes entries (walk.h) into a mount or any other directory.
+ *
+ * Root runs these functions where other users can write. So they reach every name from the descriptor of its directory, and
+ * follow no symbolic link. A file is written as `cp` writes it: in a mount, others see all of a database or nothing.
+ */
+#ifndef FUSEFS_SINK_H
+#define FUSEFS_SINK_H
+
+#include "cli/progress.h"
+#include "cli/walk.h"
+
+/* The place of one entry. */
+struct fsd_sink {
+	int dir_fd;
+	char name[NAME_MAX + 1];
+	bool overwrites;	       /* also a link and a damaged file */
+	bool keeps_setuid;	       /* a file keeps the bits 07000 of its mode */
+	struct fsd_progress *progress; /* gets the position in a file; or NULL */
+};
+
+/* Sets to->name to the last part of `path`, and opens the directory that holds it, beneath `root_fd`. Enters no other file
+ * system. With `create`, a missing directory is made, with the owner and the mode of the one above. Returns to->dir_fd, which the
+ * caller closes: a descriptor; -ENOTDIR if something else is in the place of a directory; -EXDEV; or -errno. */
+int fsd_sink_find(struct fsd_sink *to, int root_fd, const char *path, bool create);
+
+/* Stores a directory, or an open file or link, with its owner and mode; a file also gets its times. A file or a directory that
+ * exists is reused, and an equal link stays. Returns 0 or -errno. After an error a new file is removed, unless it got content. */
+int fsd_sink_store(const struct fsd_sink *to, struct fsd_entry *e);
+
+/* Opens a directory. A missing one is made with the owner and the mode in `st`. Returns a descriptor, or -errno. */
+int fsd_sink_directory(const struct fsd_sink *to, const struct stat *st);
+
+/* Writes the rest of an open file to `fd`. `progress` may be NULL. 0 or -errno. */
+int fsd_sink_content(int fd, struct fsd_entry *e, struct fsd_progress *progress);
+
+/* Gives the stored entry its extended attributes; with `overwrites`, a file loses its others. A failure only gets a line. */
+void fsd_sink_xattrs(const struct fsd_sink *to, const struct fsd_entry *e);
+/* Prints that line; only once for a file system without attributes. `result` is -errno. */
+void fsd_sink_lost_xattrs(const char *path, int result);
+
+/* Runs SQLite's check on a stored database. False after a line, which says that `path` was `done` ("copied") unchanged. */
+bool fsd_sink_check_database(const struct fsd_sink *to, const char *path, const char *done);
+
+/* What the -errno of a mount means for a file that is stored there. */
+const char *fsd_sink_why_not(int result, bool is_database);
+
+/* Removes `name` from the directory `dir_fd`, with everything beneath it on the same file system. Returns 0, also if it is
+ * missing, or the first -errno. */
+int fsd_tree_remove(int dir_fd, const char *name);
+
+#endif
