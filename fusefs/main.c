@@ -2,7 +2,6 @@
 #include <commit_id.h>
 #include <stdio.h>
 #include <string.h>
-#include "cli/about.h"
 #include "cli/cli.h"
 #include "cli/command.h"
 #include "cli/mount_helper.h"

@@ -4,7 +4,7 @@
  *   CLUSTER-log-FIRST-LAST-HASH-TIME.tar.zst   entries of the log; at TIME LAST had been committed
  *
  * HASH is that of entry LAST: who goes on finds out whether the log is still the same. CLUSTER tells apart what `dqlitefs recover` has parted; no cluster's id can be made of it. A file has such a name when it
- * is whole, and on the disk; and .sent behind it when a command has taken it (courier.h) and it is empty. The files are
+ * is whole, and on the disk; and .sent behind it when a command has taken it (remote.h) and it is empty. The files are
  * what tar.h says. In a log's member "entries" is what wrep_feed_entry() reads, and its list has "marks": [INDEX, FROM, TO], in
  * ms since 1970. At FROM all up to INDEX had been committed, at TO nothing behind it, and nothing is known of the time
  * between two marks.

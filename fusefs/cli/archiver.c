@@ -25,15 +25,80 @@
 #include <time.h>
 #include <unistd.h>
 #include "cli/archive.h"
-#include "cli/archive_report.h"
 #include "cli/cli.h"
 #include "cli/client.h"
-#include "cli/courier.h"
-#include "cli/majority.h"
+#include "cli/health.h"
+#include "cli/remote.h"
 #include "cli/tar.h"
 #include "feed.h"
 #include "node/identity.h"
 #include "node/log.h"
+
+/* ---- reports to the daemon ---------------------------------------------------------------------- */
+
+/* The archiver's reports to its daemon, which shows them in its status and metrics (daemon/archives.h).
+ *
+ * The central figure is the time up to which every commit is at the archive's destination. With a command, that is after
+ * the upload. An archiver that hangs, fails or is killed stops advancing it.
+ */
+
+/* The files up to entry `index` restore every commit made until `until_ms`, since 1970. */
+struct fsd_coverage {
+	uint64_t index;
+	int64_t until_ms;
+};
+
+struct fsd_archive_report {
+	const char *data, *dir; /* the node's data directory, and the archive's; absolute */
+	uint64_t interval_ms;
+	struct fsd_coverage written; /* by the files in `dir`; the archiver advances it */
+	int64_t base_at_ms;	     /* 0: there is no usable base */
+	const char *problem;	     /* or NULL */
+
+	/* private; zeros at first */
+	struct fsd_coverage uploading, safe;
+	uint64_t due_ms;
+};
+
+#define REPORT_MS 1000
+
+/* Under steady writes the uploads never catch up with `written`, so they are measured against an earlier value of it. */
+static void advance(struct fsd_archive_report *r, uint64_t oldest_unsent)
+{
+	if (oldest_unsent > r->uploading.index) {
+		r->safe = r->uploading;
+		r->uploading = r->written;
+	}
+	if (oldest_unsent > r->written.index)
+		r->safe = r->written;
+}
+
+/* Reports, at most once a second unless `is_last`. A daemon that is away or too old is no error. */
+static void archive_report_send(struct fsd_archive_report *r, const struct fsd_courier *courier,
+				bool is_last)
+{
+	const char *problem = r->problem ? r->problem : fsd_courier_problem(courier);
+	uint64_t oldest_unsent;
+	size_t unsent;
+
+	if (!is_last && rlog_clock_ms() < r->due_ms)
+		return;
+	unsent = fsd_courier_backlog(courier, &oldest_unsent);
+	advance(r, oldest_unsent);
+	json_decref(fsd_client_ask(r->data,
+				   json_pack("{s:s, s:o, s:b, s:I, s:o, s:I, s:o, s:o, s:o*}",
+					     "command", "archive", "directory",
+					     fsd_bytes_json(r->dir), "running", (int)!is_last,
+					     "until", (json_int_t)(r->safe.until_ms / 1000),
+					     "index", fsd_number_json(r->safe.index), "base_at",
+					     (json_int_t)(r->base_at_ms / 1000), "interval_seconds",
+					     fsd_number_json((r->interval_ms + 999) / 1000),
+					     "unsent_files", fsd_number_json(unsent), "problem",
+					     problem ? fsd_bytes_json(problem) : NULL)));
+	r->due_ms = rlog_clock_ms() + REPORT_MS;
+}
+
+/* ---- the archiver ------------------------------------------------------------------------------- */
 
 #define PART_BYTES (8u << 20) /* of entries: then it becomes a file */
 #define LOOK_MS 1000
@@ -151,7 +216,7 @@ static void report(struct archive *a, bool is_last)
 			"the cluster is in an earlier state than the archive: archive to "
 			"another directory";
 	if (a->report.data)
-		fsd_archive_report_send(&a->report, &a->courier, is_last);
+		archive_report_send(&a->report, &a->courier, is_last);
 }
 
 /* ---- the log ------------------------------------------------------------------------------------- */

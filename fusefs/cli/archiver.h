@@ -1,6 +1,6 @@
 /* The process of `dqlitefs archive`: follows a node's Raft log into an archive (archive.h). */
-#ifndef FUSEFS_ARCHIVER_H
-#define FUSEFS_ARCHIVER_H
+#ifndef FUSEFS_CLI_ARCHIVER_H
+#define FUSEFS_CLI_ARCHIVER_H
 
 #include <stddef.h>
 #include <stdint.h>
@@ -9,7 +9,7 @@ struct fsd_archiver_options {
 	const char *data;    /* the node's data directory */
 	const char *dir;     /* the archive; absolute */
 	int dir_fd;	     /* of `dir`, locked by the caller */
-	const char *command; /* uploads a file (courier.h), or NULL */
+	const char *command; /* uploads a file (remote.h), or NULL */
 	uint64_t interval_ms, base_every_ms;
 	uint64_t keep_ms; /* 0: forever */
 };

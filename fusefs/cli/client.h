@@ -1,7 +1,9 @@
 /* The command line's side: from a mount point to its daemon. */
-#ifndef FUSEFS_CLIENT_H
-#define FUSEFS_CLIENT_H
+#ifndef FUSEFS_CLI_CLIENT_H
+#define FUSEFS_CLI_CLIENT_H
 
+#include <jansson.h>
+#include <stdint.h>
 #include "cli/cli.h"
 #include "mount/mountinfo.h"
 #include "node/values.h"
@@ -20,9 +22,6 @@ json_t *fsd_client_call(const char *data, json_t *request);
 
 /* The same without a line; NULL when there is no answer. */
 json_t *fsd_client_ask(const char *data, json_t *request);
-
-/* Sends the request on a connection to either socket. Returns the answer, or NULL; errno is EAGAIN after a timeout. */
-json_t *fsd_client_exchange(int fd, const json_t *request);
 
 /* The request for a status without "databases", "files" and "flocks", whose cost does not grow with those. */
 json_t *fsd_client_brief_status(void);
@@ -56,5 +55,33 @@ void fsd_print_members(json_t *status);
 
 /* The addresses of the members that refuse this node's handshake, as a borrowed array. NULL from an older daemon. */
 json_t *fsd_client_refused_by(const json_t *status);
+
+/* ---- queries ------------------------------------------------------------------------------------ */
+
+/* Read-only requests to the daemon of a mount, for `status`, `wait`, `events` and `run`.
+ *
+ * Root beside the data directory uses the control socket. Every other caller uses the status socket in the mount
+ * (mount/status_socket.h), and keeps the connection, so that polling does not keep the mount busy.
+ */
+
+/* All fields are private to client.c. */
+struct fsd_query {
+	struct fsd_mountinfo mount;
+	bool uses_control;
+	int fd;		   /* the connection to the status socket, or -1 */
+	int error;	   /* -errno of the last failure */
+	uint64_t retry_ms; /* by rlog_clock_ms(): no new connection before */
+};
+
+/* Finds the mount and a socket that the caller may use. Returns 0, also if the daemon does not answer at the moment.
+ * Otherwise prints a line on stderr and returns -errno. */
+int fsd_query_open(struct fsd_query *q, const char *mountpoint);
+void fsd_query_close(struct fsd_query *q);
+
+/* Sends the request and consumes it. Returns the answer, or NULL after a line on stderr, also for an answer that is an error. */
+json_t *fsd_query_call(struct fsd_query *q, json_t *request);
+
+/* The same without a line. Returns NULL if there is no answer; a later call reaches a new daemon at the same mount point. */
+json_t *fsd_query_ask(struct fsd_query *q, json_t *request);
 
 #endif

@@ -4,14 +4,12 @@
 #include <string.h>
 #include <sys/file.h>
 #include <unistd.h>
-#include "cli/archive_report.h"
 #include "cli/archiver.h"
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
 #include "cli/config.h"
 #include "cli/destination.h"
-#include "cli/option_value.h"
 #include "node/log.h"
 #include "node/paths.h"
 #include "node/quantity.h"
@@ -73,7 +71,7 @@ static bool take_of_file(void *arg, int option, char *value)
 	return false;
 }
 
-/* The unit names the file after its instance, in which systemd has escaped the mount point (optional_config.h). */
+/* The unit names the file after its instance, in which systemd has escaped the mount point (config.h). */
 static bool read_config(const char *path, struct given *out)
 {
 	const struct fsd_config config = {fsd_command_find("archive"), take_of_file, out, NULL};
@@ -140,6 +138,18 @@ static int open_archive(const char *dir, const struct fsd_mountinfo *mount)
 	return fd;
 }
 
+/* Makes the daemon stop watching the archive in `dir`. 0, or -errno after a line. */
+static int forget(const char *data, const char *dir)
+{
+	json_t *answer =
+		fsd_client_call(data, json_pack("{s:s, s:o, s:b}", "command", "archive",
+						"directory", fsd_bytes_json(dir), "forget", 1));
+	const int rv = answer ? 0 : -EIO;
+
+	json_decref(answer);
+	return rv;
+}
+
 int fsd_cmd_archive(int argc, char **argv)
 {
 	char path[PATH_MAX], dir[PATH_MAX];
@@ -154,7 +164,7 @@ int fsd_cmd_archive(int argc, char **argv)
 		return FSD_EXIT_FAILED;
 	rv = fsd_path_resolve(g.options.dir, dir);
 	if (g.forgets)
-		return fsd_archive_report_forget(mount.source, rv ? g.options.dir : dir)
+		return forget(mount.source, rv ? g.options.dir : dir)
 			       ? FSD_EXIT_FAILED
 			       : 0;
 	if (fsd_client_wants_member(&mount))

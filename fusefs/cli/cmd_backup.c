@@ -14,22 +14,24 @@
 #include <fcntl.h>
 #include <fnmatch.h>
 #include <inttypes.h>
+#include <jansson.h>
+#include <limits.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <time.h>
 #include <unistd.h>
 #include "cli/archiver.h"
-#include "cli/backup.h"
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
 #include "cli/destination.h"
-#include "cli/majority.h"
+#include "cli/health.h"
 #include "cli/moment.h"
-#include "cli/option_value.h"
 #include "cli/output.h"
 #include "cli/progress.h"
 #include "cli/tar.h"
@@ -41,11 +43,345 @@
 #define BEGINS_MS 1000		/* an SQLite writes the first pages of a database */
 #define SPARE_BYTES (64u << 20) /* for the Raft log of a temporary copy */
 #define KEY_SIZE 24
+#define ATTEMPTS 20   /* databases come and go */
+#define LASTS_MS 2000 /* and one for each database */
+/* Besides those for the databases; the daemon keeps up to 128 from applications. */
+#define OWN_DESCRIPTORS 16
+#define DAEMON_DESCRIPTORS 192
+
+/* A result without a line on stderr: reading through the mount cannot give a correct backup. `why` has the reason. */
+#define DISTURBED (-ERESTART)
+
+struct backup_database {
+	char *name;
+	struct wrep_view *view;
+	struct stat st;
+	bool listed; /* it was there when all stood still */
+};
+
+struct backup {
+	const char *mountpoint, *data;
+	int root_fd;	    /* of the mount, or of the temporary copy */
+	bool is_via_copy;   /* the second way */
+	char why[PATH_MAX]; /* the first way was given up; or "" */
+	char **wanted; /* names of databases, NULL behind the last; none: all, and the other files */
+	json_t *wanted_set; /* the same names */
+	struct fsd_output output;
+	struct fsd_tar *tar;
+	struct backup_database *databases; /* by name */
+	size_t count;
+	json_t *directories; /* those that are written: a set of paths */
+	json_t *owed; /* what was there at the start and is not written yet: a set of paths and inode_key()s */
+	int result;    /* for which a walk was stopped */
+	json_t *local; /* globs of files that are a node's alone */
+	uint64_t index, rate, begun_ms;
+	uint64_t file_bytes, database_bytes; /* at the start */
+	size_t databases_written, files;
+	struct fsd_progress progress;
+};
+
+/* Opens the wanted databases, and begins a read transaction in each, all as of b->index. `listed`: the databases in the node's
+ * status. 0, DISTURBED, or -errno after a line. Close them in every case. */
+
+/* The open database of that name, or NULL. */
+
+/* ---- the databases as of one moment ------------------------------------------------------------- */
+
+/* No database can be opened while the daemon lets all of them stand still. So they are opened first; if the daemon then lists
+ * others, those are opened too, and the attempt is repeated.
+ */
+
+static int by_name(const void *a, const void *b)
+{
+	return strcmp(((const struct backup_database *)a)->name,
+		      ((const struct backup_database *)b)->name);
+}
+
+/* The open database of that name, or NULL. */
+static struct backup_database *find_database(const struct backup *b, const char *name)
+{
+	const struct backup_database key = {.name = (char *)name};
+
+	return b->count ? bsearch(&key, b->databases, b->count, sizeof(key), by_name) : NULL;
+}
+
+static void close_databases(struct backup *b)
+{
+	for (size_t i = 0; i < b->count; i++) {
+		wrep_view_close(b->databases[i].view);
+		free(b->databases[i].name);
+	}
+	free(b->databases);
+	b->databases = NULL;
+	b->count = 0;
+}
+
+/* Notes the reason, and returns DISTURBED. */
+static __attribute__((format(printf, 2, 3))) int disturbed(struct backup *b, const char *format,
+							   ...)
+{
+	va_list args;
+
+	va_start(args, format);
+	vsnprintf(b->why, sizeof(b->why), format, args);
+	va_end(args);
+	return DISTURBED;
+}
+
+/* The second way reads every database that is not damaged. Returns DISTURBED, or -EBADMSG after a line. */
+static int cannot_read(struct backup *b, const char *name, const char *problem)
+{
+	struct stat st;
+	AUTO_CLOSE const int fd = fsd_name_open_file(b->root_fd, name, &st);
+
+	if (fd != -EBADMSG)
+		return disturbed(b, "%s could not be read (%s)", name, problem);
+	fsd_complain("%s is damaged, and no other node has a copy: restore it as the daemon log "
+		     "describes, or list the other databases after FILE to back up only those",
+		     name);
+	return fd;
+}
+
+/* 1: it is open; 0: not now; -EBADMSG after a line. */
+static int open_database(struct backup *b, const char *name, struct backup_database *out)
+{
+	char path[2 * PATH_MAX], problem[WREP_PROBLEM_SIZE] = "";
+	int rv;
+
+	snprintf(path, sizeof(path), "%s/%s", b->mountpoint, name);
+	rv = lstat(path, &out->st) ? -errno : 0;
+	if (!rv)
+		rv = wrep_view_open(&out->view, path, problem);
+	if (!rv)
+		return 1;
+	rv = cannot_read(b, name, problem[0] ? problem : strerror(-rv));
+	return rv == DISTURBED ? 0 : rv;
+}
+
+static bool is_wanted(const struct backup *b, const char *name)
+{
+	return !*b->wanted || json_object_get(b->wanted_set, name);
+}
+
+/* Is this item of the daemon's list a wanted database? The list also has regular files that are damaged or behind. */
+static bool is_database_item(const struct backup *b, const json_t *item)
+{
+	AUTO_FREE char *name = fsd_bytes_of(json_object_get(item, "name"));
+
+	return strcmp(json_string_value(json_object_get(item, "mode")), "file") != 0 &&
+	       (!name || is_wanted(b, name)); /* without memory it fails later */
+}
+
+/* Returns -ENOENT after a line. */
+static int no_such_database(const struct backup *b, const char *name)
+{
+	fsd_complain("there is no database %s: 'dqlitefs status %s' lists the databases", name,
+		     b->mountpoint);
+	return -ENOENT;
+}
+
+/* Are those there that were asked for? 0; -ENOENT after a line. */
+static int find_wanted(const struct backup *b)
+{
+	for (char **wanted = b->wanted; *wanted; wanted++)
+		if (!find_database(b, *wanted))
+			return no_such_database(b, *wanted);
+	return 0;
+}
+
+/* Take `listed`, what the daemon says there is, for what is to be backed up, and open what is not open yet. 0 or -errno. */
+static int take_list(struct backup *b, const json_t *listed)
+{
+	struct backup_database *now = calloc(json_array_size(listed) + 1, sizeof(*now));
+	size_t n = 0, i;
+	json_t *item;
+	int rv = now ? 0 : -ENOMEM;
+
+	json_array_foreach(listed, i, item)
+	{
+		struct backup_database *known;
+
+		if (rv < 0 || !is_database_item(b, item))
+			continue;
+		now[n].name = fsd_bytes_of(json_object_get(item, "name"));
+		known = now[n].name ? find_database(b, now[n].name) : NULL;
+		if (known && known->view) {
+			now[n].view = known->view;
+			now[n].st = known->st;
+			known->view = NULL;
+			rv = 1;
+		} else {
+			rv = now[n].name ? open_database(b, now[n].name, &now[n]) : -ENOMEM;
+		}
+		if (rv > 0)
+			n++;
+		else
+			free(now[n].name);
+	}
+	close_databases(b);
+	b->databases = now;
+	b->count = n;
+	if (n)
+		qsort(now, n, sizeof(*now), by_name);
+	return rv < 0 ? rv : 0;
+}
+
+/* Are all of those open? */
+static bool is_all_open(struct backup *b, const json_t *listed)
+{
+	json_t *item;
+	size_t i;
+
+	for (i = 0; i < b->count; i++)
+		b->databases[i].listed = false;
+	json_array_foreach(listed, i, item)
+	{
+		const bool counts = is_database_item(b, item);
+		AUTO_FREE char *name = counts ? fsd_bytes_of(json_object_get(item, "name")) : NULL;
+		struct backup_database *known = name ? find_database(b, name) : NULL;
+
+		if (known)
+			known->listed = true;
+		if (!known && counts)
+			return false;
+	}
+	return true;
+}
+
+typedef int step_fn(struct wrep_view *v, char problem[WREP_PROBLEM_SIZE]);
+
+static int each_listed(struct backup *b, step_fn *step)
+{
+	char problem[WREP_PROBLEM_SIZE] = "";
+	int rv = 0;
+
+	for (size_t i = 0; i < b->count && !rv; i++) {
+		assert(b->databases[i].view); /* none can be opened while writers are paused */
+		if (b->databases[i].listed && step(b->databases[i].view, problem))
+			rv = cannot_read(b, b->databases[i].name, problem);
+	}
+	return rv;
+}
+
+/* A name that leads to the same inode before the open and after the moment has led to it at the moment: a database gets a new
+ * inode number with each name. */
+static int check_names(struct backup *b)
+{
+	for (const struct backup_database *d = b->databases; d < b->databases + b->count; d++)
+		if (d->listed && !fsd_name_leads_to(b->root_fd, d->name, &d->st))
+			return disturbed(b, "%s was replaced, renamed or removed", d->name);
+	return 0;
+}
+
+/* Consumes the request. Returns the answer; or NULL, and then `*rv` becomes DISTURBED, or -EMFILE after a line, if it was 0. */
+static json_t *call(struct backup *b, json_t *request, const char *refusal, int *rv)
+{
+	json_t *answer = fsd_client_ask(b->data, request);
+
+	if (answer && !json_object_get(answer, "error"))
+		return answer;
+	if (!*rv &&
+	    json_object_get(answer, "out_of_descriptors")) { /* which the second way needs too */
+		*rv = -EMFILE;
+		return fsd_client_unless_error(answer);
+	}
+	if (!*rv)
+		*rv = disturbed(b, "%s", refusal);
+	json_decref(answer);
+	return NULL;
+}
+
+/* 1: all are in their transactions, as of b->index; 0: others are there now, and open; DISTURBED; -errno after a line. While
+ * the databases stand still none can be opened, nor closed. */
+static int try_to_begin(struct backup *b)
+{
+	int rv = 0;
+	json_t *still =
+		call(b,
+		     json_pack("{s:s, s:i, s:o}", "command", "quiesce", "lasts_ms",
+			       LASTS_MS + (int)b->count, "opened", fsd_number_json(b->count)),
+		     "the node could not pause its writers, as when a transaction stays open", &rv);
+	const json_t *listed = json_object_get(still, "databases");
+	const bool begins = still && is_all_open(b, listed);
+
+	if (!still)
+		return rv;
+	b->index = fsd_number_of(json_object_get(still, "index"));
+	rv = begins ? each_listed(b, wrep_view_hold) : 0;
+	json_decref(call(b,
+			 json_pack("{s:s, s:O}", "command", "resume", "ticket",
+				   json_object_get(still, "ticket")),
+			 "it took too long to start reading all databases", &rv));
+	if (!rv && begins)
+		rv = each_listed(b, wrep_view_begin);
+	if (!rv && begins)
+		rv = check_names(b);
+	if (!rv)
+		rv = take_list(b, listed);
+	json_decref(b->local);
+	b->local = json_incref(json_object_get(still, "local"));
+	json_decref(still);
+	return rv ? rv : begins;
+}
+
+static bool has_descriptors(const char *whose, uint64_t needed, uint64_t limit)
+{
+	if (needed > limit)
+		fsd_complain(
+			"a backup opens all its databases at once, so %s needs %" PRIu64
+			" file descriptors, and its limit is %" PRIu64
+			": raise that (ulimit -Hn, or LimitNOFILE= of a service), or name fewer "
+			"databases after FILE",
+			whose, needed, limit);
+	return needed <= limit;
+}
+
+/* Refuses before the daemon runs out of them, which would fail its applications too. 0; -EMFILE after a line. */
+static int check_descriptors(const struct backup *b, const json_t *listed)
+{
+	json_t *item, *daemon = fsd_client_ask(b->data, json_pack("{s:s}", "command", "pid"));
+	const uint64_t limit = fsd_number_of(json_object_get(daemon, "descriptor_limit"));
+	uint64_t own = OWN_DESCRIPTORS, daemons = DAEMON_DESCRIPTORS;
+	size_t i;
+
+	json_decref(daemon);
+	json_array_foreach(listed, i, item)
+	{
+		const bool is_wal =
+			!strcmp(json_string_value(json_object_get(item, "mode")), "wal");
+
+		if (!is_database_item(b, item))
+			continue;
+		own += is_wal ? 4 : 2;
+		daemons += is_wal ? 9 : 3; /* with the write fence */
+	}
+	if (limit && !has_descriptors("the daemon", daemons, limit))
+		return -EMFILE;
+	return has_descriptors("this command", own, (uint64_t)sysconf(_SC_OPEN_MAX)) ? 0 : -EMFILE;
+}
+
+/* Opens the wanted databases, and begins a read transaction in each, all as of b->index. `listed`: the databases in the node's
+ * status. 0, DISTURBED, or -errno after a line. Close them in every case. */
+static int begin_reading(struct backup *b, const json_t *listed)
+{
+	int rv = check_descriptors(b, listed);
+
+	if (!rv)
+		rv = take_list(b, listed);
+	for (int i = 0; i < ATTEMPTS && rv >= 0; i++) {
+		rv = try_to_begin(b);
+		if (rv)
+			return rv < 0 ? rv : find_wanted(b);
+	}
+	if (rv < 0 || b->why[0])
+		return rv < 0 ? rv : DISTURBED;
+	return disturbed(b, "databases were being created all the time");
+}
 
 /* ---- what is written ------------------------------------------------------------------------------ */
 
 /* Is a database that was asked for in the directory `path`? */
-static bool leads_to_wanted(const struct fsd_backup *b, const char *path)
+static bool leads_to_wanted(const struct backup *b, const char *path)
 {
 	const size_t len = strlen(path);
 	char **wanted = b->wanted;
@@ -58,7 +394,7 @@ static bool leads_to_wanted(const struct fsd_backup *b, const char *path)
 /* Shows the progress, and keeps to --rate. */
 static void has_read(void *backup, size_t len)
 {
-	struct fsd_backup *b = backup;
+	struct backup *b = backup;
 
 	b->progress.passed += len;
 	fsd_progress_show(&b->progress, 0);
@@ -66,7 +402,7 @@ static void has_read(void *backup, size_t len)
 		usleep(10000);
 }
 
-static int put(struct fsd_backup *b, const void *bytes, size_t len)
+static int put(struct backup *b, const void *bytes, size_t len)
 {
 	const int rv = fsd_tar_put(b->tar, bytes, len);
 
@@ -82,7 +418,7 @@ static const char *inode_key(const struct stat *st, char key[KEY_SIZE])
 }
 
 /* Begins a member. */
-static int add(struct fsd_backup *b, const struct fsd_entry *e)
+static int add(struct backup *b, const struct fsd_entry *e)
 {
 	char key[KEY_SIZE];
 
@@ -91,7 +427,7 @@ static int add(struct fsd_backup *b, const struct fsd_entry *e)
 	return fsd_tar_add(b->tar, e);
 }
 
-static int put_database(struct fsd_backup *b, struct fsd_backup_database *d)
+static int put_database(struct backup *b, struct backup_database *d)
 {
 	struct fsd_entry e = {.path = d->name, .st = d->st, .dir_fd = b->root_fd, .name = d->name};
 	char problem[WREP_PROBLEM_SIZE] = "", path[PATH_MAX];
@@ -111,7 +447,7 @@ static int put_database(struct fsd_backup *b, struct fsd_backup_database *d)
 	while (!rv && len) {
 		rv = wrep_view_next(d->view, &page, &len, problem);
 		if (rv)
-			rv = fsd_backup_cannot_read(b, d->name, problem);
+			rv = cannot_read(b, d->name, problem);
 		else if (len)
 			rv = put(b, page, len);
 	}
@@ -121,7 +457,7 @@ static int put_database(struct fsd_backup *b, struct fsd_backup_database *d)
 }
 
 /* Those first that keep writers out as long as they are read. */
-static int put_databases(struct fsd_backup *b)
+static int put_databases(struct backup *b)
 {
 	int rv = 0;
 
@@ -134,7 +470,7 @@ static int put_databases(struct fsd_backup *b)
 }
 
 /* Writes as many bytes as the member's header says, whatever becomes of the file. */
-static int put_content(struct fsd_backup *b, struct fsd_entry *e)
+static int put_content(struct backup *b, struct fsd_entry *e)
 {
 	static const char zeros[1 << 16];
 	struct stat now;
@@ -145,7 +481,7 @@ static int put_content(struct fsd_backup *b, struct fsd_entry *e)
 
 		len = e->read(e, &bytes);
 		if (len == -ESTALE)
-			return fsd_backup_disturbed(b, "%s was overwritten", e->path);
+			return disturbed(b, "%s was overwritten", e->path);
 		if (len < 0) {
 			fsd_complain("cannot read %s: %s", e->path, strerror((int)-len));
 			return -EIO;
@@ -184,14 +520,14 @@ static bool is_database(const struct fsd_entry *e)
 }
 
 /* Makes the result of a function that has printed its line that of a visit (walk.h). */
-static int stop_unless_ok(struct fsd_backup *b, int rv)
+static int stop_unless_ok(struct backup *b, int rv)
 {
 	b->result = rv;
 	return rv ? FSD_WALK_STOP : 0;
 }
 
 /* A regular file or a link. */
-static int put_file(struct fsd_backup *b, struct fsd_entry *e)
+static int put_file(struct backup *b, struct fsd_entry *e)
 {
 	int rv = fsd_entry_open(e);
 
@@ -205,12 +541,12 @@ static int put_file(struct fsd_backup *b, struct fsd_entry *e)
 }
 
 /* Is it a database's, or this node's alone? */
-static bool is_left_out(const struct fsd_backup *b, const char *path, const char *name)
+static bool is_left_out(const struct backup *b, const char *path, const char *name)
 {
 	size_t length, i;
 	json_t *glob;
 
-	if (fsd_backup_find(b, path) || json_object_get(b->directories, path) ||
+	if (find_database(b, path) || json_object_get(b->directories, path) ||
 	    !strcmp(path, FSD_TAR_LIST) || wrep_is_side_file(path, &length))
 		return true;
 	json_array_foreach(b->local, i, glob)
@@ -227,11 +563,11 @@ static bool is_left_out(const struct fsd_backup *b, const char *path, const char
  * become meanwhile. */
 static int put_directory(void *backup, struct fsd_entry *e)
 {
-	struct fsd_backup *b = backup;
+	struct backup *b = backup;
 
 	if (!S_ISDIR(e->st.st_mode))
 		return 0;
-	if (fsd_backup_find(b, e->path) || !leads_to_wanted(b, e->path))
+	if (find_database(b, e->path) || !leads_to_wanted(b, e->path))
 		return FSD_WALK_SKIP;
 	if (json_object_get(b->directories, e->path))
 		return 0;
@@ -242,7 +578,7 @@ static int put_directory(void *backup, struct fsd_entry *e)
 /* All that is not written yet. */
 static int put_rest(void *backup, struct fsd_entry *e)
 {
-	struct fsd_backup *b = backup;
+	struct backup *b = backup;
 
 	if (S_ISDIR(e->st.st_mode))
 		return put_directory(b, e);
@@ -251,8 +587,8 @@ static int put_rest(void *backup, struct fsd_entry *e)
 	return S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode) ? put_file(b, e) : 0;
 }
 
-/* `is_brief` as in walk.h. Returns 0, FSD_DISTURBED, or -errno after a line. */
-static int walk(struct fsd_backup *b, fsd_visit_fn *visit, bool is_brief)
+/* `is_brief` as in walk.h. Returns 0, DISTURBED, or -errno after a line. */
+static int walk(struct backup *b, fsd_visit_fn *visit, bool is_brief)
 {
 	const struct fsd_walk walk = {visit, .ctx = b, .root = b->mountpoint, .is_brief = is_brief};
 	const int rv = fsd_walk(&walk, b->root_fd);
@@ -261,7 +597,7 @@ static int walk(struct fsd_backup *b, fsd_visit_fn *visit, bool is_brief)
 	return rv == FSD_WALK_STOP ? b->result : rv;
 }
 
-static int begin_tar(struct fsd_backup *b, uint64_t bytes)
+static int begin_tar(struct backup *b, uint64_t bytes)
 {
 	assert(!b->tar && !b->files && !b->databases_written); /* nothing of an earlier attempt */
 	b->directories = json_object();
@@ -271,7 +607,7 @@ static int begin_tar(struct fsd_backup *b, uint64_t bytes)
 	return b->tar ? 0 : -EIO;
 }
 
-static int finish_tar(struct fsd_backup *b, time_t taken)
+static int finish_tar(struct backup *b, time_t taken)
 {
 	char when[32];
 
@@ -283,12 +619,12 @@ static int finish_tar(struct fsd_backup *b, time_t taken)
 /* ---- the first way: through the mount ------------------------------------------------------------- */
 
 /* The base, and the files that are made of it. */
-static uint64_t room_for_copy(const struct fsd_backup *b)
+static uint64_t room_for_copy(const struct backup *b)
 {
 	return 2 * (b->file_bytes + b->database_bytes) + SPARE_BYTES;
 }
 
-static bool lacks_room_for_copy(const struct fsd_backup *b)
+static bool lacks_room_for_copy(const struct backup *b)
 {
 	struct statvfs fs;
 
@@ -298,7 +634,7 @@ static bool lacks_room_for_copy(const struct fsd_backup *b)
 
 static int note_owed(void *backup, struct fsd_entry *e)
 {
-	struct fsd_backup *b = backup;
+	struct backup *b = backup;
 	char key[KEY_SIZE];
 
 	if (S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode) || S_ISDIR(e->st.st_mode)) {
@@ -312,7 +648,7 @@ static int note_owed(void *backup, struct fsd_entry *e)
  * given up if the backup cannot start over. */
 static int find_missed(void *backup, struct fsd_entry *e)
 {
-	struct fsd_backup *b = backup;
+	struct backup *b = backup;
 	char key[KEY_SIZE];
 
 	if ((!json_object_get(b->owed, e->path) &&
@@ -320,15 +656,14 @@ static int find_missed(void *backup, struct fsd_entry *e)
 	    is_left_out(b, e->path, e->name))
 		return 0;
 	if (fsd_output_can_rewind(&b->output) && !lacks_room_for_copy(b))
-		return stop_unless_ok(b,
-				      fsd_backup_disturbed(b, "%s was moved or replaced", e->path));
+		return stop_unless_ok(b, disturbed(b, "%s was moved or replaced", e->path));
 	fsd_complain("%s was moved or replaced meanwhile, and is not in the backup: --via-copy "
 		     "prevents that",
 		     e->path);
 	return 0;
 }
 
-static int read_through_mount(struct fsd_backup *b, const json_t *listed)
+static int read_through_mount(struct backup *b, const json_t *listed)
 {
 	const bool is_all = !*b->wanted;
 	uint64_t bytes = is_all ? b->file_bytes : 0;
@@ -338,7 +673,7 @@ static int read_through_mount(struct fsd_backup *b, const json_t *listed)
 	b->owed = json_object();
 	rv = is_all ? walk(b, note_owed, true) : 0;
 	if (!rv)
-		rv = fsd_backup_begin(b, listed);
+		rv = begin_reading(b, listed);
 	if (rv)
 		return rv;
 	taken = time(NULL);
@@ -359,7 +694,7 @@ static int read_through_mount(struct fsd_backup *b, const json_t *listed)
 /* ---- the second way: via a temporary copy --------------------------------------------------------- */
 
 /* Fills `copy` with all files as of one entry. 0, or -errno after a line. */
-static int make_copy(struct fsd_backup *b, const struct fsd_staging *copy, struct fsd_restored *out)
+static int make_copy(struct backup *b, const struct fsd_staging *copy, struct fsd_restored *out)
 {
 	struct fsd_staging archive;
 	const struct fsd_restore_request request = {.from.dir = archive.path,
@@ -382,26 +717,26 @@ static int make_copy(struct fsd_backup *b, const struct fsd_staging *copy, struc
 
 static int put_wanted(void *backup, struct fsd_entry *e)
 {
-	struct fsd_backup *b = backup;
+	struct backup *b = backup;
 
 	if (S_ISDIR(e->st.st_mode))
 		return put_directory(b, e);
-	return fsd_backup_is_wanted(b, e->path) ? put_rest(b, e) : 0;
+	return is_wanted(b, e->path) ? put_rest(b, e) : 0;
 }
 
-static int find_wanted_in_copy(const struct fsd_backup *b)
+static int find_wanted_in_copy(const struct backup *b)
 {
 	for (char **wanted = b->wanted; *wanted; wanted++) {
 		struct stat st;
 		AUTO_CLOSE const int fd = fsd_name_open_file(b->root_fd, *wanted, &st);
 
 		if (fd < 0 || (st.st_size && !fsd_file_is_database(fd)))
-			return fsd_backup_no_such_database(b, *wanted);
+			return no_such_database(b, *wanted);
 	}
 	return 0;
 }
 
-static int pack_copy(struct fsd_backup *b, const struct fsd_restored *copied)
+static int pack_copy(struct backup *b, const struct fsd_restored *copied)
 {
 	int rv = find_wanted_in_copy(b);
 
@@ -420,7 +755,7 @@ static int pack_copy(struct fsd_backup *b, const struct fsd_restored *copied)
 	return rv ? rv : finish_tar(b, (time_t)(copied->from_ms / 1000));
 }
 
-static int read_via_copy(struct fsd_backup *b)
+static int read_via_copy(struct backup *b)
 {
 	const int mount_fd = b->root_fd;
 	struct fsd_restored copied;
@@ -449,9 +784,9 @@ static int read_via_copy(struct fsd_backup *b)
 /* ---- the command ---------------------------------------------------------------------------------- */
 
 /* Forgets what one attempt at the backup has read and written. */
-static void clear(struct fsd_backup *b)
+static void clear(struct backup *b)
 {
-	fsd_backup_close_databases(b);
+	close_databases(b);
 	json_decref(b->local);
 	json_decref(b->directories);
 	json_decref(b->owed);
@@ -472,7 +807,7 @@ static void raise_limit(void)
 	setrlimit(RLIMIT_NOFILE, &limit);
 }
 
-static int start_over(struct fsd_backup *b)
+static int start_over(struct backup *b)
 {
 	int rv = -ESPIPE;
 
@@ -488,7 +823,7 @@ static int start_over(struct fsd_backup *b)
 	return rv;
 }
 
-static int write_all(struct fsd_backup *b)
+static int write_all(struct backup *b)
 {
 	json_t *item, *status = fsd_client_call(b->data, json_pack("{s:s}", "command", "status"));
 	const json_t *listed = json_object_get(status, "databases");
@@ -506,10 +841,10 @@ static int write_all(struct fsd_backup *b)
 	fsd_warn_without_majority(b->data);
 	rv = b->is_via_copy ? read_via_copy(b) : read_through_mount(b, listed);
 	json_decref(status);
-	return rv == FSD_DISTURBED ? start_over(b) : rv;
+	return rv == DISTURBED ? start_over(b) : rv;
 }
 
-static void print_summary(const struct fsd_backup *b)
+static void print_summary(const struct backup *b)
 {
 	FILE *out = b->output.is_stdout ? stderr : stdout;
 
@@ -549,7 +884,7 @@ static int check_name(const char *file)
 	return 0;
 }
 
-static int back_up(struct fsd_backup *b, const char *file, const struct fsd_mountinfo *mount)
+static int back_up(struct backup *b, const char *file, const struct fsd_mountinfo *mount)
 {
 	int rv = fsd_output_open(&b->output, file, mount);
 
@@ -579,7 +914,7 @@ int fsd_cmd_backup(int argc, char **argv)
 	const struct fsd_size_range rates = {.min_bytes = 1,
 					     .max_bytes = UINT64_MAX,
 					     .is_rate = true};
-	struct fsd_backup b = {0};
+	struct backup b = {0};
 	struct fsd_mountinfo mount;
 	const char *arguments[2];
 	char path[PATH_MAX];

@@ -6,7 +6,7 @@
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
-#include "cli/leave.h"
+#include "cli/health.h"
 
 static bool is_only_voter(json_t *status)
 {

@@ -8,7 +8,6 @@
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
-#include "cli/query.h"
 
 #define PAUSE_US 200000
 

@@ -7,7 +7,6 @@
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
-#include "cli/option_value.h"
 
 #define ROLE_S 5
 #define DEFAULT_MINUTES 60

@@ -20,7 +20,6 @@
 #include "cli/cli.h"
 #include "cli/command.h"
 #include "cli/config.h"
-#include "cli/option_value.h"
 #include "daemon/daemon.h"
 #include "daemon/serve.h"
 #include "daemon/start.h"

@@ -16,8 +16,6 @@
 #include "cli/client.h"
 #include "cli/command.h"
 #include "cli/health.h"
-#include "cli/option_value.h"
-#include "cli/query.h"
 #include "raftlog.h"
 
 #define LOOK_MS 100

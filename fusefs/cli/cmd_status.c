@@ -1,21 +1,117 @@
 /* dqlitefs status MOUNTPOINT [--json|--check[=node|cluster]|--watch]: what the daemon says of itself, for people or for programs. */
+#include <inttypes.h>
+#include <jansson.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
-#include "cli/archive_report.h"
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
-#include "cli/delegation_report.h"
 #include "cli/health.h"
-#include "cli/query.h"
+#include "node/values.h"
 #include "node/version.h"
 #include "raftlog.h"
 
+/* ---- delegations -------------------------------------------------------------------------------- */
+
+static uint64_t number_at(json_t *object, const char *key)
+{
+	return fsd_number_of(json_object_get(object, key));
+}
+
+/* Does the node whose status this is use delegations? */
+static bool delegations_are_on(json_t *status)
+{
+	return json_is_true(json_object_get(json_object_get(status, "delegations"), "on"));
+}
+
+static void print_waits(json_t *db)
+{
+	json_t *d = json_object_get(db, "delegation"), *node;
+	char name[FSD_SHOWN_SIZE], text[FSD_SHOWN_SIZE];
+	size_t i;
+
+	fsd_client_text(db, "name", name);
+	if (number_at(d, "waits_ms"))
+		printf("writes   an application on this node has waited %" PRIu64
+		       " ms to write %s: %s\n",
+		       number_at(d, "waits_ms"), name, fsd_client_text(d, "waits_for", text));
+	else if (json_is_true(json_object_get(d, "recalled")))
+		printf("writes   another node waits for %s, which this node is writing\n", name);
+	json_array_foreach(json_object_get(d, "waiting"), i, node)
+	{
+		if (json_is_string(node))
+			printf("writes   %s waits for %s\n",
+			       fsd_shown(json_string_value(node), text), name);
+	}
+}
+
+/* The lines about the node, and one for each database that a writer waits for. */
+static void delegations_print(json_t *status)
+{
+	json_t *all = json_object_get(status, "delegations"), *db;
+	size_t i;
+
+	if (!delegations_are_on(status))
+		return;
+	printf("writes   by delegation: this node holds %" PRIu64 ", and has received %" PRIu64
+	       "\n",
+	       number_at(all, "held"), number_at(all, "grants"));
+	if (json_is_true(json_object_get(all, "recovering")))
+		printf("writes   no delegation moves until all members have reported what they hold\n");
+	json_array_foreach(json_object_get(status, "databases"), i, db) print_waits(db);
+}
+
+/* The end of a database's row. */
+static void delegation_print_holder(json_t *db)
+{
+	json_t *d = json_object_get(db, "delegation");
+	char holder[FSD_SHOWN_SIZE];
+
+	if (json_is_string(json_object_get(d, "holder")))
+		printf(" delegated to %s", fsd_client_text(d, "holder", holder));
+}
+
+/* ---- archives ----------------------------------------------------------------------------------- */
+
+#define BEHIND_SECONDS 60 /* beyond the interval */
+
+static void print_archive(json_t *archive)
+{
+	const uint64_t lag = number_at(archive, "lag_seconds");
+	const uint64_t unsent = number_at(archive, "unsent_files");
+	char text[FSD_SHOWN_SIZE];
+
+	printf("archive  %s: ", fsd_client_text(archive, "directory", text));
+	if (!json_is_true(json_object_get(archive, "running")))
+		printf("STOPPED, ");
+	else if (lag > number_at(archive, "interval_seconds") + BEHIND_SECONDS)
+		printf("BEHIND, ");
+	if (number_at(archive, "until"))
+		printf("complete until %" PRIu64 " s ago, log index %" PRIu64, lag,
+		       number_at(archive, "index"));
+	else
+		printf("nothing can be restored yet");
+	if (unsent)
+		printf("; %" PRIu64 " file%s to upload", unsent, unsent == 1 ? "" : "s");
+	putchar('\n');
+	if (json_is_string(json_object_get(archive, "problem")))
+		printf("         %s\n", fsd_client_text(archive, "problem", text));
+}
+
+/* `archives` may be NULL. */
+static void print_archives(json_t *archives)
+{
+	for (size_t i = 0; i < json_array_size(archives); i++)
+		print_archive(json_array_get(archives, i));
+}
+
+/* ---- the node ----------------------------------------------------------------------------------- */
+
 #define VERDICT_SIZE (2 * FSD_SHOWN_SIZE + 2) /* of the node and of the cluster */
-#define QUORUM_PATIENCE_MS 3000 /* for a connected voter to answer and to catch up */
+#define QUORUM_PATIENCE_MS 3000		      /* for a connected voter to answer and to catch up */
 #define QUORUM_PAUSE_US 50000
 
 static uint64_t number_of(json_t *object, const char *key)
@@ -289,13 +385,14 @@ static void print_node(json_t *status)
 		printf("voters   %" PRIu64 " are configured; further nodes are standbys\n",
 		       number_of(status, "voters_wanted"));
 	print_follow(json_object_get(status, "follow_writer"),
-		     !strcmp(fsd_client_text(status, "role", a), "leader"), fsd_delegations_are_on(status));
-	fsd_delegations_print(status);
+		     !strcmp(fsd_client_text(status, "role", a), "leader"),
+		     delegations_are_on(status));
+	delegations_print(status);
 	print_reads(json_object_get(status, "reads"));
 	print_program(status);
 	print_format(json_object_get(status, "format"));
 	print_paths(json_object_get(status, "paths"));
-	fsd_archive_reports_print(json_object_get(status, "archives"));
+	print_archives(json_object_get(status, "archives"));
 	if (json_is_true(json_object_get(status, "disk_full")))
 		printf("disk     FULL: this node falls behind or refuses commits; free some space\n");
 	if (json_is_true(json_object_get(status, "removed")))
@@ -361,7 +458,7 @@ static void print_databases(json_t *status)
 			       number_of(db, "long_wal_bytes") >> 20);
 		if (json_string_length(json_object_get(db, "held_by")))
 			printf(" held by %s", fsd_client_text(db, "held_by", mode));
-		fsd_delegation_print_holder(db);
+		delegation_print_holder(db);
 		putchar('\n');
 	}
 }

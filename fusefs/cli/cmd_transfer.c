@@ -4,7 +4,6 @@
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
-#include "cli/option_value.h"
 
 #define KEEP_MS 3000 /* less than programs wait that want to write elsewhere */
 

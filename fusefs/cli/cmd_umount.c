@@ -11,7 +11,7 @@
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
-#include "cli/leave.h"
+#include "cli/health.h"
 #include "cli/programs.h"
 #include "mount/beneath.h"
 #include "mount/guard.h"

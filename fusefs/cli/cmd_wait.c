@@ -1,15 +1,51 @@
 /* dqlitefs wait: until the node is what a script needs it to be. */
+#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
-#include "cli/catching_up.h"
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
 #include "cli/health.h"
-#include "cli/option_value.h"
-#include "cli/query.h"
+#include "cli/progress.h"
+#include "node/values.h"
+
+/* ---- progress ----------------------------------------------------------------------------------- */
+
+static uint64_t number_of(const json_t *object, const char *key)
+{
+	return fsd_number_of(json_object_get(object, key));
+}
+
+static void show(struct fsd_progress *p, const char *doing, const char *unit, uint64_t done,
+		 uint64_t total)
+{
+	if (total)
+		fsd_progress_set(p, doing, unit, done, total);
+}
+
+/* Shows the snapshot transfer or the replay of the Raft log that `status`, an answer to "status", reports. Shows nothing for a
+ * node that serves, or whose goal is not known yet. */
+static void catching_up_show(struct fsd_progress *p, const json_t *status)
+{
+	const char *state = json_string_value(json_object_get(status, "state"));
+	const json_t *fetch = json_object_get(status, "fetch");
+
+	if (!state)
+		return;
+	if (!strcmp(state, "catching up"))
+		show(p, "catching up", "entries", number_of(status, "applied_index"),
+		     number_of(status, "commit_index"));
+	else if (!strcmp(state, "fetching") && number_of(fetch, "of_bytes"))
+		show(p, "snapshot transfer", NULL, number_of(fetch, "compared_bytes"),
+		     number_of(fetch, "of_bytes"));
+	else if (!strcmp(state, "fetching")) /* release 0.1.0 reports no size */
+		show(p, "snapshot transfer", "files", number_of(fetch, "files"),
+		     number_of(fetch, "of_files"));
+}
+
+/* ---- the command -------------------------------------------------------------------------------- */
 
 #define LOOK_MS 50
 #define TIMEOUT_MS 30000
@@ -105,12 +141,12 @@ static int wait_until(const struct wish *w, struct fsd_query *q)
 
 	fsd_progress_init(&progress, w->progress);
 	for (;;) {
-		json_t *status = fsd_query_call(q, is_brief ? fsd_client_brief_status()
-							    : full_status(w));
+		json_t *status =
+			fsd_query_call(q, is_brief ? fsd_client_brief_status() : full_status(w));
 		bool so = status && is_so(w, status, line);
 
 		is_brief = status && !w->database && !serves(status);
-		fsd_catching_up_show(&progress, status);
+		catching_up_show(&progress, status);
 		json_decref(status);
 		if (so)
 			return 0;

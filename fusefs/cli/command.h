@@ -4,12 +4,14 @@
  * long option, and declares fsd_cmd_NAME() for each command. A command gets its own name as argv[0], and returns the
  * exit code. Only the main thread may call these functions.
  */
-#ifndef FUSEFS_COMMAND_H
-#define FUSEFS_COMMAND_H
+#ifndef FUSEFS_CLI_COMMAND_H
+#define FUSEFS_CLI_COMMAND_H
 
 #include <command_ids.h>
 #include <getopt.h>
 #include <stdbool.h>
+#include <stdint.h>
+#include "node/quantity.h"
 
 struct fsd_command {
 	const char *name;
@@ -52,5 +54,37 @@ int fsd_command_unknown(const char *word);
 /* Complains that the subcommand `word` is missing (NULL), unknown, or has the wrong arguments. Returns
  * FSD_EXIT_USAGE. */
 int fsd_subcommand_misused(const char *command_name, const char *word);
+
+/* Prints one line whose second word is the program's version. `commit` is the commit that it was built from. */
+void fsd_about_print(const char *commit);
+
+/* ---- values ------------------------------------------------------------------------------------- */
+
+/* The value of an option, parsed and checked against its range.
+ *
+ * `option` is the option's name without dashes. Each function returns false after one line on stderr
+ * that names the option, the value, the accepted forms and the cause. The forms are described in
+ * node/quantity.h.
+ */
+
+struct fsd_size_range {
+	uint64_t min_bytes, max_bytes;
+	bool is_rate;	  /* "/s" may follow */
+	bool may_be_zero; /* 0 is accepted besides the range, also as "never" or "off" */
+};
+
+struct fsd_duration_range {
+	uint64_t bare_unit_ms; /* 1, FSD_SECOND_MS, FSD_MINUTE_MS, FSD_HOUR_MS or FSD_DAY_MS */
+	uint64_t min_ms, max_ms;
+	bool may_be_zero; /* as above */
+};
+
+bool fsd_option_size(const char *option, const char *text, const struct fsd_size_range *range,
+		     uint64_t *bytes);
+bool fsd_option_duration(const char *option, const char *text,
+			 const struct fsd_duration_range *range, uint64_t *ms);
+
+/* Returns 1 for yes, on, true or 1, in either case; 0 for their opposites; else -1, without a line. */
+int fsd_option_boolean(const char *text);
 
 #endif

@@ -5,12 +5,54 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include "cli/cli.h"
-#include "cli/option_value.h"
-#include "cli/optional_config.h"
+#include "cli/command.h"
+#include "node/escape.h"
 #include "node/paths.h"
 #include "node/text.h"
+
+/* ---- an optional file --------------------------------------------------------------------------- */
+
+/* Finds the file of `--config -/PATH`, which need not exist.
+ *
+ * The unit dqlitefs@.service names that file after its instance, where systemd has escaped the mount
+ * point: /srv/my-app is "srv-my\x2dapp" (systemd.unit(5)). People write srv-my-app.conf.
+ */
+
+static bool is_missing(const char *path)
+{
+	struct stat st;
+
+	return lstat(path, &st) && errno == ENOENT;
+}
+
+/* Returns `path` if it exists; else the same name with each \xNN decoded, in a static buffer, if that
+ * exists; else NULL. A broken symbolic link exists, so that reading it fails. One line on stderr
+ * reports that neither name exists, or that both do. */
+static const char *optional_config_find(const char *path)
+{
+	static char plain[PATH_MAX];
+
+	if (strlen(path) >= sizeof(plain))
+		return path; /* reading it fails */
+	snprintf(plain, sizeof(plain), "%s", path);
+	if (fsd_unescape(plain))
+		snprintf(plain, sizeof(plain), "%s", path);
+	if (!is_missing(path)) {
+		if (strcmp(path, plain) != 0 && !is_missing(plain))
+			fsd_complain("ignoring %s, because %s exists too: remove one", plain, path);
+		return path;
+	}
+	if (!is_missing(plain))
+		return plain;
+	fsd_complain(
+		"there is no configuration file %s: without --join, a new node starts a cluster "
+		"of its own",
+		plain);
+	return NULL;
+}
 
 #define TEXT_MAX (64u << 10)
 #define WORDS_MAX 256
@@ -79,16 +121,17 @@ static char *bare_value(const char *name, char *text)
 
 	if (!access(value, F_OK)) {
 		if (strstr(value, " ;") || strstr(value, "\t;"))
-			fsd_complain("'%s' exists, so its ; starts no comment: put the value in quotes",
-				     value);
+			fsd_complain(
+				"'%s' exists, so its ; starts no comment: put the value in quotes",
+				value);
 		return value;
 	}
 	value = without_comment(value, ';');
 	ambiguity = ambiguity_of(value);
 	if (!ambiguity)
 		return value;
-	fsd_complain("%s = %s is ambiguous (%s): correct the value, or put it in quotes", name, value,
-		     ambiguity);
+	fsd_complain("%s = %s is ambiguous (%s): correct the value, or put it in quotes", name,
+		     value, ambiguity);
 	return NULL;
 }
 
@@ -210,7 +253,8 @@ static char *as_first_release_read_it(const char *text)
 	size_t len;
 
 	snprintf(value, sizeof(value), "%s", text + strspn(text, " \t"));
-	for (len = 0; value[len] && (value[len] != '#' || (len && !isblank((unsigned char)value[len - 1])));)
+	for (len = 0;
+	     value[len] && (value[len] != '#' || (len && !isblank((unsigned char)value[len - 1])));)
 		len++;
 	while (len && isspace((unsigned char)value[len - 1]))
 		len--;
@@ -283,7 +327,7 @@ bool fsd_config_read(const struct fsd_config *config, const char *path)
 	bool good = true;
 	int rv;
 
-	path = may_be_missing ? fsd_optional_config_find(path + 1) : path;
+	path = may_be_missing ? optional_config_find(path + 1) : path;
 	if (config->path)
 		*config->path = path;
 	if (!path)

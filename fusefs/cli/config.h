@@ -10,8 +10,8 @@
  *
  * A comment starts with # or ; at the start of a line or after a blank. node/text.h lists the accepted encodings.
  */
-#ifndef FUSEFS_CONFIG_H
-#define FUSEFS_CONFIG_H
+#ifndef FUSEFS_CLI_CONFIG_H
+#define FUSEFS_CLI_CONFIG_H
 
 #include <stdbool.h>
 #include "cli/command.h"

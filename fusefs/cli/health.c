@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include "cli/cli.h"
 #include "cli/client.h"
 #include "node/secret.h"
 
@@ -56,7 +57,8 @@ const char *fsd_status_tls_warning(json_t *tls)
 	/* A daemon of an older version reports only the time. */
 	if (expires < now)
 		return "this node's certificate has expired";
-	return expires < now + SOON_SECONDS ? "this node's certificate expires within 30 days" : NULL;
+	return expires < now + SOON_SECONDS ? "this node's certificate expires within 30 days"
+					    : NULL;
 }
 
 /* A node goes on naming a leader for an election timeout after that one has died, or has removed the node. */
@@ -89,7 +91,8 @@ static enum fsd_health health_of_serving(json_t *status, char line[FSD_SHOWN_SIZ
 	}
 	if (!json_is_object(failure))
 		return FSD_HEALTHY;
-	snprintf(line, FSD_SHOWN_SIZE, "a database cannot be opened (%.100s), see the daemon log: %.7800s",
+	snprintf(line, FSD_SHOWN_SIZE,
+		 "a database cannot be opened (%.100s), see the daemon log: %.7800s",
 		 fsd_client_text(failure, "error", error), fsd_client_text(failure, "name", name));
 	return FSD_CANNOT_OPEN;
 }
@@ -195,4 +198,104 @@ enum fsd_health fsd_health_of_quorum(json_t *quorum, char line[FSD_SHOWN_SIZE])
 		snprintf(line + length, FSD_SHOWN_SIZE - length,
 			 "; a cluster needs three voters to survive a failure");
 	return healthy > needed ? FSD_HEALTHY : FSD_AT_RISK;
+}
+
+/* ---- before a copy ------------------------------------------------------------------------------ */
+
+static bool has_text(const json_t *object, const char *key, const char *text)
+{
+	const char *value = json_string_value(json_object_get(object, key));
+
+	return value && !strcmp(value, text);
+}
+
+/* A leader that has lost its majority keeps its role for an election timeout. */
+static bool reaches_majority(const json_t *status)
+{
+	const json_t *members = json_object_get(status, "members");
+	size_t voters = 0, connected = 0;
+
+	if (!has_text(status, "role", "leader"))
+		return json_is_object(json_object_get(status, "leader"));
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		const json_t *member = json_array_get(members, i);
+
+		if (!has_text(member, "role", "voter"))
+			continue;
+		voters++;
+		connected += json_is_true(json_object_get(member, "connected"));
+	}
+	return 2 * connected > voters;
+}
+
+void fsd_warn_without_majority(const char *data)
+{
+	json_t *status = fsd_client_ask(data, fsd_client_brief_status());
+
+	if (status && !reaches_majority(status))
+		fsd_complain(
+			"this node does not reach a majority of the voters: the copy holds what "
+			"this node has, and other nodes may have committed more");
+	json_decref(status);
+}
+
+bool fsd_is_in_touch(const char *data)
+{
+	json_t *role = fsd_client_ask(data, json_pack("{s:s}", "command", "role"));
+	/* A daemon of the first release does not report "has_leader". */
+	const bool is = json_is_true(json_object_get(role, "serves")) &&
+			!json_is_false(json_object_get(role, "has_leader"));
+
+	json_decref(role);
+	return is;
+}
+
+void fsd_warn_of_hidden_xattrs(const char *data)
+{
+	json_auto_t *status = fsd_client_call(data, fsd_client_brief_status());
+
+	if (json_is_true(json_object_get(status, "hidden_xattrs")))
+		fsd_complain("extended attributes are left out: this node is mounted without "
+			     "--xattrs; run the command on a node that has that option");
+}
+
+/* ---- before a node leaves ----------------------------------------------------------------------- */
+
+/* A node counts those voters that it has a connection to, and whose disks are not full: these store no commit. A standby that goes costs nothing, and where there is no majority
+ * nothing is lost any more. */
+
+bool fsd_leave_stops_others(json_t *status, const char *remedy)
+{
+	const char *own = json_string_value(json_object_get(status, "node"));
+	unsigned voters = 0, answering = 0, needed;
+	char full[FSD_SHOWN_SIZE] = "";
+	bool votes = false;
+	json_t *member;
+	size_t i;
+
+	json_array_foreach(json_object_get(status, "members"), i, member)
+	{
+		const char *role = json_string_value(json_object_get(member, "role"));
+		const char *node = json_string_value(json_object_get(member, "node"));
+
+		if (!own || !role || !node || strcmp(role, "voter"))
+			continue;
+		voters++;
+		if (!strcmp(node, own))
+			votes = true;
+		else if (json_is_true(json_object_get(member, "disk_full")))
+			fsd_client_text(member, "address", full);
+		else if (json_is_true(json_object_get(member, "connected")))
+			answering++;
+	}
+	needed = voters / 2 + 1;
+	if (json_is_true(json_object_get(status, "removed")) ||
+	    json_is_true(json_object_get(status, "disk_full")) || !votes || !answering ||
+	    answering >= needed || answering + 1 < needed)
+		return false;
+	fsd_complain("without this node the cluster has %u of %u voters%s%s%s, and %u are needed: "
+		     "no application could write any more; %s",
+		     answering, voters, full[0] ? " (the disk of " : "", full,
+		     full[0] ? " is full)" : "", needed, remedy);
+	return true;
 }

@@ -1,7 +1,8 @@
-/* What a node's status comes to, for programs: the exit codes of `status --check`. */
-#ifndef FUSEFS_HEALTH_H
-#define FUSEFS_HEALTH_H
+/* Judges a node's status: the exit codes of `status --check`, and the warnings of other commands. */
+#ifndef FUSEFS_CLI_HEALTH_H
+#define FUSEFS_CLI_HEALTH_H
 
+#include <stdbool.h>
 #include "cli/cli.h"
 #include "node/values.h"
 
@@ -31,5 +32,19 @@ json_t *fsd_status_database(json_t *status, const char *name);
 
 /* What is wrong with the certificates in the status' "tls", which may be null; NULL if nothing is. */
 const char *fsd_status_tls_warning(json_t *tls);
+
+/* Prints a line on stderr if the node with the data directory `data` is cut off from a majority of the voters, so that a copy
+ * may lack the newest commits. */
+void fsd_warn_without_majority(const char *data);
+
+/* Prints a line on stderr if copies lack extended attributes, because the node was mounted without --xattrs. */
+void fsd_warn_of_hidden_xattrs(const char *data);
+
+/* Does that node serve, and know a leader? False when its daemon does not answer. Costs no look at the databases. */
+bool fsd_is_in_touch(const char *data);
+
+/* The daemon's answer to "status" with "ask": would they lose their majority, which there is now, if this node went? Then a line on
+ * stderr says the numbers, and `remedy`. */
+bool fsd_leave_stops_others(json_t *status, const char *remedy);
 
 #endif

@@ -7,13 +7,17 @@
 
 #include <assert.h>
 #include <ctype.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <unistd.h>
 #include "cli/archive.h"
 #include "cli/cli.h"
+#include "cli/remote.h"
 #include "cli/replay.h"
 #include "cli/sink.h"
 #include "cli/tar.h"
@@ -23,13 +27,148 @@
 #include "scope.h"
 #include "whole.h"
 
+/* ---- the archive's files ------------------------------------------------------------------------ */
+
+/* Its functions return 0, or -errno after a line. Close it also after a failed open. */
+struct source {
+	int dir_fd;		  /* -1 without a directory */
+	struct fsd_archived *all; /* sorted as by fsd_archive_list(), each once */
+	size_t count;
+	struct fsd_archived last_sent; /* the newest .sent file left out of `all`; or zeros */
+	const char *dir;
+	bool has_remote;
+	struct fsd_remote remote;
+};
+
+static int cannot_read(const struct source *s, int rv)
+{
+	fsd_complain("cannot read %s: %s", s->dir, strerror(-rv));
+	return rv;
+}
+
+/* Functions that return int give 0, or -errno after a line on stderr. Close also after a failed open. */
+static int source_open(struct source *s, const struct fsd_source_place *place)
+{
+	int rv;
+
+	*s = (struct source){.dir_fd = -1, .dir = place->dir};
+	if (place->dir) {
+		s->dir_fd = open(place->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+		if (s->dir_fd < 0)
+			return cannot_read(s, -errno);
+	}
+	rv = place->fetch ? fsd_remote_open(&s->remote, place->list, place->fetch) : 0;
+	s->has_remote = place->fetch && !rv;
+	return rv;
+}
+
+static void source_close(struct source *s)
+{
+	if (s->has_remote)
+		fsd_remote_close(&s->remote);
+	if (s->dir_fd >= 0)
+		close(s->dir_fd);
+	free(s->all);
+}
+
+static bool is_same(const struct fsd_archived *a, const struct fsd_archived *b)
+{
+	char left[FSD_ARCHIVED_NAME_SIZE], right[FSD_ARCHIVED_NAME_SIZE];
+
+	return a->last == b->last &&
+	       !strcmp(fsd_archived_name(a, left), fsd_archived_name(b, right));
+}
+
+/* The directory is listed first: a file that the archiver uploads meanwhile is then in at least one listing. A file marked
+ * as sent counts if there is a remote, so that a remote which lacks it gives an error instead of an older state. */
+/* Fills `all` again. With `is_final`, it runs the remote's list command. */
+static int source_list(struct source *s, bool is_final)
+{
+	size_t kept = 0;
+	int rv;
+
+	free(s->all);
+	s->all = NULL;
+	s->count = 0;
+	rv = s->dir_fd < 0 ? 0 : fsd_archive_list(s->dir_fd, &s->all, &s->count);
+	if (rv)
+		return cannot_read(s, rv);
+	if (s->has_remote && is_final)
+		rv = fsd_remote_list(&s->remote, &s->all, &s->count);
+	fsd_archive_sort(s->all, s->count);
+	for (size_t i = 0; i < s->count; i++) {
+		if (!s->has_remote && s->all[i].is_sent) {
+			if (s->all[i].at_ms >= s->last_sent.at_ms)
+				s->last_sent = s->all[i];
+		} else if (!kept || !is_same(&s->all[kept - 1], &s->all[i])) {
+			s->all[kept++] = s->all[i];
+		}
+	}
+	s->count = kept;
+	return rv;
+}
+
+static bool is_remote(const struct source *s, const struct fsd_archived *file)
+{
+	char name[FSD_ARCHIVED_NAME_SIZE];
+
+	return s->has_remote &&
+	       (s->dir_fd < 0 || faccessat(s->dir_fd, fsd_archived_name(file, name), F_OK, 0));
+}
+
+/* Downloads those of the files that the directory lacks. Reorders the array. */
+static int source_prefetch(struct source *s, struct fsd_archived *files, size_t count,
+			   struct fsd_progress *progress)
+{
+	size_t missing = 0;
+
+	for (size_t i = 0; i < count; i++)
+		if (is_remote(s, &files[i]))
+			files[missing++] = files[i];
+	if (!missing)
+		return 0;
+	fsd_progress_begin(progress, "downloading", missing, "files");
+	return fsd_remote_fetch(&s->remote, files, missing, progress);
+}
+
+/* Returns a directory that holds the file, after a download if needed; or -errno. The descriptor stays the source's. */
+static int source_directory_of(struct source *s, const struct fsd_archived *file)
+{
+	int rv;
+
+	if (!is_remote(s, file))
+		return s->dir_fd;
+	rv = fsd_remote_fetch(&s->remote, file, 1, NULL);
+	return rv ? rv : s->remote.downloads.fd;
+}
+
+/* Reads the cluster's newest idle mark. Returns 1; 0 with zeros in `mark` if there is no readable one; or -errno if the
+ * directory has none and the download of the remote's fails. */
+static int source_idle_mark(struct source *s, uint32_t cluster, struct fsd_mark *mark)
+{
+	const bool is_local = s->dir_fd >= 0 && fsd_idle_mark_read(s->dir_fd, cluster, mark);
+	const int rv = s->has_remote ? fsd_remote_fetch_idle_mark(&s->remote, cluster) : 0;
+	struct fsd_mark uploaded;
+
+	if (!is_local)
+		*mark = (struct fsd_mark){0};
+	if (!s->has_remote || rv || !fsd_idle_mark_read(s->remote.downloads.fd, cluster, &uploaded))
+		return is_local ? 1 : rv;
+	if (uploaded.index > mark->index ||
+	    (uploaded.index == mark->index && uploaded.to_ms > mark->to_ms))
+		*mark = uploaded;
+	return 1;
+}
+
+/* ---- the plan ----------------------------------------------------------------------------------- */
+
 #define VAGUE_MS 2000  /* marks that are so far apart leave a gap; the archiver looks each second */
 #define AWAIT_MS 30000 /* for a running archiver to get past the moment */
 #define LOOK_MS 200
 #define ADVICE_SIZE 96
 
 struct plan {
-	struct fsd_source source;
+	struct source source;
 	const struct fsd_moment *moment;
 	struct fsd_progress *progress;
 	const struct fsd_archived *all; /* the source's */
@@ -65,11 +204,9 @@ bool fsd_moment_parse(const char *text, struct fsd_moment *out)
 	return false;
 }
 
-/* ---- the plan ------------------------------------------------------------------------------------ */
-
 static int list(struct plan *p, bool is_final)
 {
-	const int rv = fsd_source_list(&p->source, is_final);
+	const int rv = source_list(&p->source, is_final);
 
 	p->all = p->source.all;
 	p->count = rv ? 0 : p->source.count;
@@ -102,7 +239,7 @@ static bool is_past_moment(struct plan *p)
 	for (size_t i = 0; i < p->count; i++)
 		if (p->all[i].at_ms >= p->moment->ms + VAGUE_MS)
 			return true;
-	return fsd_source_idle_mark(&p->source, newest_cluster(p), &idle) > 0 &&
+	return source_idle_mark(&p->source, newest_cluster(p), &idle) > 0 &&
 	       idle.to_ms >= p->moment->ms;
 }
 
@@ -120,7 +257,7 @@ static int read_idle_mark(struct plan *p)
 	if (!last || (p->moment->kind == FSD_MOMENT_INDEX && p->moment->index <= last->last) ||
 	    (p->moment->kind == FSD_MOMENT_TIME && p->moment->ms < last->at_ms))
 		return 0;
-	rv = fsd_source_idle_mark(&p->source, cluster, &p->idle);
+	rv = source_idle_mark(&p->source, cluster, &p->idle);
 	p->idle_cluster = cluster;
 	p->is_idle_lost = rv < 0;
 	return rv > 0 && p->idle.index > last->last ? list(p, true) : 0;
@@ -335,7 +472,7 @@ static int look_at_idle_mark(struct plan *p)
 	if (p->moment->kind != FSD_MOMENT_TIME || p->is_found || p->next <= p->base->last)
 		return 0;
 	if (p->idle_cluster != p->base->cluster)
-		fsd_source_idle_mark(&p->source, p->base->cluster, &idle);
+		source_idle_mark(&p->source, p->base->cluster, &idle);
 	if (!idle.index || idle.index != p->next - 1)
 		return 0;
 	return look_at_mark(p, idle, idle.index);
@@ -371,13 +508,13 @@ static int prefetch(struct plan *p)
 	}
 	p->at = 0;
 	p->parts = count - 1;
-	return fsd_source_prefetch(&p->source, needed, count, p->progress);
+	return source_prefetch(&p->source, needed, count, p->progress);
 }
 
 /* An intact file can still be another one than its name says, if it was copied or downloaded wrongly. */
 static int read_part(struct plan *p, const struct fsd_archived *a)
 {
-	const int dir_fd = fsd_source_directory_of(&p->source, a);
+	const int dir_fd = source_directory_of(&p->source, a);
 	int rv = dir_fd < 0 ? dir_fd : fsd_log_part_read(dir_fd, a, &p->part);
 	struct rlog_kept entry, last = {0};
 	char name[FSD_ARCHIVED_NAME_SIZE];
@@ -456,7 +593,7 @@ static int write_member(void *target, struct fsd_entry *e)
 
 static int write_base(struct plan *p, struct target *t)
 {
-	const int dir_fd = fsd_source_directory_of(&p->source, p->base);
+	const int dir_fd = source_directory_of(&p->source, p->base);
 	char name[FSD_ARCHIVED_NAME_SIZE];
 	AUTO_CLOSE const int fd =
 		openat(dir_fd, fsd_archived_name(p->base, name), O_RDONLY | O_CLOEXEC);
@@ -591,7 +728,7 @@ static int make_plan(struct plan *p, const struct fsd_restore_request *request)
 	int rv;
 
 	*p = (struct plan){.moment = &request->moment, .progress = request->progress};
-	rv = fsd_source_open(&p->source, &request->from);
+	rv = source_open(&p->source, &request->from);
 	if (!rv)
 		rv = list_up_to_moment(p);
 	if (!rv)
@@ -604,7 +741,7 @@ static int make_plan(struct plan *p, const struct fsd_restore_request *request)
 static void clear_plan(struct plan *p)
 {
 	fsd_log_part_clear(&p->part);
-	fsd_source_close(&p->source);
+	source_close(&p->source);
 }
 
 int fsd_restore_moment_in(const struct fsd_restore_request *request,

@@ -1,13 +1,19 @@
 /* The files of a mount as they were at a moment, from an archive (archive.h). */
-#ifndef FUSEFS_MOMENT_H
-#define FUSEFS_MOMENT_H
+#ifndef FUSEFS_CLI_MOMENT_H
+#define FUSEFS_CLI_MOMENT_H
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "cli/progress.h"
-#include "cli/source.h"
 #include "cli/staging.h"
+
+/* The files from which an archive is restored: those of a directory, those of a remote (remote.h), or both. The directory
+ * may be that of a running archiver, which holds the files that are not uploaded yet. It is only read. */
+struct fsd_source_place {
+	const char *dir;	  /* or NULL */
+	const char *list, *fetch; /* the commands of a remote; both or neither NULL */
+};
 
 struct fsd_moment {
 	enum { FSD_MOMENT_LAST, FSD_MOMENT_INDEX, FSD_MOMENT_TIME } kind;

@@ -1,14 +1,55 @@
-/* The place to which `archive --command` has sent an archive, reached through the commands of `restore --list` and `--fetch`.
- * Downloads go to a private temporary directory, which is removed however the process ends (staging.h).
- */
-#ifndef FUSEFS_REMOTE_H
-#define FUSEFS_REMOTE_H
+/* An archive's remote storage, which the user's shell commands reach: `archive --command`, and `restore --list --fetch`. */
+#ifndef FUSEFS_CLI_REMOTE_H
+#define FUSEFS_CLI_REMOTE_H
 
 #include <limits.h>
+#include <sys/types.h>
 #include "cli/archive.h"
 #include "cli/progress.h"
 #include "cli/staging.h"
 
+/* ---- uploads ------------------------------------------------------------------------------------ */
+
+/* The courier uploads the finished files of an archive one at a time, and repeats the command until it succeeds. An uploaded
+ * file becomes empty, and its name tells a later start where the archive ends. When no file waits, the courier uploads the idle
+ * mark now and then. That stays in the directory, and its failure delays nothing. */
+struct fsd_courier {
+	const char *command; /* for sh, with the file as $1; NULL: nothing is uploaded */
+	const char *dir;     /* absolute */
+	int dir_fd;
+	uint64_t idle_every_ms;
+	/* private; zeros at first */
+	pid_t child;
+	struct fsd_archived carries;
+	unsigned failures;
+	uint64_t not_before_ms;
+	char problem[128];
+	bool has_idle_mark, carries_idle_mark, idle_mark_fails;
+	uint32_t idle_cluster;
+	uint64_t idle_not_before_ms;
+};
+
+/* Takes the result of a command that has ended, and starts the next one. Does not wait. */
+void fsd_courier_turn(struct fsd_courier *c);
+/* Is every file uploaded, or has the last attempt failed? */
+bool fsd_courier_rests(const struct fsd_courier *c);
+/* Makes the next turn act at once, whatever pause it was in. */
+void fsd_courier_hurry(struct fsd_courier *c);
+
+/* The idle mark must not be replaced while this is true. */
+bool fsd_courier_carries_idle_mark(const struct fsd_courier *c);
+/* The cluster's idle mark is new. */
+void fsd_courier_offer_idle_mark(struct fsd_courier *c, uint32_t cluster);
+
+/* Returns the number of files that wait, and the lowest of their last entries in `*oldest`: UINT64_MAX if none waits, 0 if the
+ * directory cannot be read. */
+size_t fsd_courier_backlog(const struct fsd_courier *c, uint64_t *oldest);
+/* Why the last upload failed, or NULL. */
+const char *fsd_courier_problem(const struct fsd_courier *c);
+
+/* ---- downloads ---------------------------------------------------------------------------------- */
+
+/* Downloads go to a private temporary directory, which is removed however the process ends. */
 struct fsd_remote {
 	struct fsd_staging downloads; /* `downloads.fd` is the directory */
 

@@ -7,7 +7,7 @@
 #include <unistd.h>
 #include "cli/command.h"
 #include "cli/config.h"
-#include "cli/fstab.h"
+#include "cli/mount_helper.h"
 #include "fuzz.h"
 #include "node/secret.h"
 
