@@ -91,7 +91,7 @@ bool fsd_archived_parse(const char *text, struct fsd_archived *out)
 	*out = (struct fsd_archived){0};
 	if (sscanf(text, "%8" SCNx32 "-%4[a-z]-%" SCNu64 "-%" SCNu64 "-%n", &out->cluster, kind,
 		   &out->first, &out->last, &length) != 4 ||
-	    !length)
+	    !length || out->last > INT64_MAX)
 		return false;
 	out->is_base = !strcmp(kind, "base");
 	if (!out->is_base &&
@@ -171,7 +171,7 @@ int fsd_archive_list(int dir_fd, struct fsd_archived **out, size_t *count)
 	return 0;
 }
 
-/* What lies before the newest base that is old enough is not needed. */
+/* Nothing before the newest base that is old enough is needed. */
 void fsd_archive_remove_old(int dir_fd, uint32_t cluster, int64_t since_ms)
 {
 	const struct fsd_archived *oldest = NULL;
@@ -222,7 +222,7 @@ bool fsd_archive_has_gap_since(int dir_fd, uint32_t cluster, int64_t since_ms)
 
 /* ---- files --------------------------------------------------------------------------------------- */
 
-/* There is one writer (archiver.c), so what an earlier one left is written over. */
+/* There is one writer (archiver.c), so it overwrites what an earlier one left. */
 static const char *part_name(const struct fsd_archived *a)
 {
 	return a->is_base ? "base.tar.zst" FSD_ARCHIVE_PART : "log.tar.zst" FSD_ARCHIVE_PART;

@@ -1,13 +1,15 @@
 /* An archive: a directory of files that `dqlitefs archive` writes and `dqlitefs restore` reads.
  *
- *   CLUSTER-base-INDEX-UNTIL-TIME.tar.zst   all files; the log from behind INDEX up to UNTIL, or more, completes them
- *   CLUSTER-log-FIRST-LAST-HASH-TIME.tar.zst   entries of the log; at TIME LAST had been committed
+ *   CLUSTER-base-INDEX-UNTIL-TIME.tar.zst      all files; the entries after INDEX, at least up to UNTIL, complete them
+ *   CLUSTER-log-FIRST-LAST-HASH-TIME.tar.zst   entries of the Raft log; LAST had been committed at TIME
  *
- * HASH is that of entry LAST: who goes on finds out whether the log is still the same. CLUSTER tells apart what `dqlitefs recover` has parted; no cluster's id can be made of it. A file has such a name when it
- * is whole, and on the disk; and .sent behind it when a command has taken it (remote.h) and it is empty. The files are
- * what tar.h says. In a log's member "entries" is what wrep_feed_entry() reads, and its list has "marks": [INDEX, FROM, TO], in
- * ms since 1970. At FROM all up to INDEX had been committed, at TO nothing behind it, and nothing is known of the time
- * between two marks.
+ * HASH is that of entry LAST, so an archiver that continues can tell whether the log is still the same. CLUSTER is a hash of the
+ * cluster ID, which changes with `dqlitefs recover`. A file gets such a name when it is complete and durable. After its upload
+ * (remote.h) it is empty, and its name ends in .sent.
+ *
+ * tar.h describes the files. In a part of the log, wrep_feed_entry() reads the member "entries", and the list has "marks":
+ * [INDEX, FROM, TO], in ms since 1970. At FROM all entries up to INDEX had been committed, and at TO no later one. Nothing is
+ * known of the time between two marks.
  *
  *   CLUSTER-idle.json   {"mark": [INDEX, FROM, TO]}: the newest mark, when the files above hold everything up to it
  *
@@ -36,7 +38,7 @@ struct fsd_archived {
 	int64_t at_ms;	      /* since 1970 */
 };
 
-/* What stands for the cluster with that id. */
+/* CLUSTER and HASH of the names. */
 uint32_t fsd_archive_cluster(uint64_t cluster_id);
 uint32_t fsd_archive_hash(const struct rlog_kept *entry);
 /* Without .sent. Returns `name`. */
@@ -44,7 +46,7 @@ const char *fsd_archived_name(const struct fsd_archived *a, char name[FSD_ARCHIV
 /* The reverse, also with .sent. False if `text` is no such name. */
 bool fsd_archived_parse(const char *text, struct fsd_archived *out);
 
-/* Those in a directory, in the order of their last entries; malloc'd. 0 or -errno. */
+/* The files of a directory, in the order of their last entries; malloc'd. 0 or -errno. */
 int fsd_archive_list(int dir_fd, struct fsd_archived **out, size_t *count);
 /* Adds a file to an array that is empty, or that only these two functions have filled. 0 or -ENOMEM. */
 int fsd_archive_append(struct fsd_archived **all, size_t *count, const struct fsd_archived *file);
@@ -59,9 +61,9 @@ bool fsd_archive_has_gap(int dir_fd, uint32_t cluster);
 /* Was the mark set at `since_ms` or later? An older one can outlive its gap, after a crash or in a copy of the directory. */
 bool fsd_archive_has_gap_since(int dir_fd, uint32_t cluster, int64_t since_ms);
 
-/* Write a file, of which nothing counts yet but whether it is a base. A descriptor, or -errno. */
+/* Begins a file; only a->is_base matters yet. Returns a descriptor, or -errno. */
 int fsd_archive_begin(int dir_fd, const struct fsd_archived *a);
-/* Closes it, and gives it its name. `result`: what became of it so far; when that is not 0 the file goes. 0 or -errno. */
+/* Closes it, and gives it its name. If `result` is an error, it removes the file instead. 0 or -errno. */
 int fsd_archive_end(int dir_fd, const struct fsd_archived *a, int fd, int result);
 
 /* ---- a part of the log --------------------------------------------------------------------------- */
@@ -81,7 +83,7 @@ struct fsd_log_part {
 int fsd_log_part_write(int dir_fd, const struct fsd_archived *a, const struct fsd_log_part *part);
 /* Checks all of it. 0 or -errno, after a line. `part` is empty, or that of another call. */
 int fsd_log_part_read(int dir_fd, const struct fsd_archived *a, struct fsd_log_part *part);
-/* Both append a copy, and return 0 or -ENOMEM. A mark that is not behind the last one only extends that in time. */
+/* Both append a copy, and return 0 or -ENOMEM. A mark that has no later index than the last one only extends that in time. */
 int fsd_log_part_add_mark(struct fsd_log_part *part, const struct fsd_mark *mark);
 int fsd_log_part_add_entries(struct fsd_log_part *part, const uint8_t *entries, size_t bytes);
 void fsd_log_part_clear(struct fsd_log_part *part);

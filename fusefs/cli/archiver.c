@@ -1,29 +1,26 @@
-/* dqlitefs archive MOUNTPOINT DIR: the files and the log, so that any moment can be restored (replay.c).
+/* The archiver runs beside a mount, and asks its daemon for the new entries of the Raft log. It writes them into a file of the
+ * archive every interval, and now and then writes all files of the mount as a base (archive.h). Any node will do, and another
+ * one may continue, because the entries are the same everywhere.
  *
- * It runs beside a mount and asks its daemon, ten times a second, for what the log has got since. Now and then that becomes
- * a file in DIR, and once in a while so do all files of the mount: a base (archive.h). Any node will do, and another one may
- * go on: the entries are the same everywhere.
- *
- * Why what is restored is right. What the daemon hands out is committed, and on its disk, so no failover takes it back.
- * Each file begins with the entry behind the last one's, and gets its name when it is on the disk: so a start goes on behind
- * the newest name, and what had not become a file is read again. When the log has let go of the next entry (the archive was
- * away for too long, or its disk too slow) that is told, and a new base is taken: between the two there is a gap in the
- * names, over which nothing is ever restored. A base gets its name when the entries that complete it have theirs. The
- * proof is made at the end: who restores applies the log as a node does after a restart, and each database then has to have
- * the checksum that its last entry names.
+ * Why a restore is correct:
+ * - The daemon hands out only committed entries that are on its disk, so no failover rolls them back.
+ * - Each file begins with the entry after the previous file's last, and gets its name when it is durable. A start continues
+ *   after the newest name, so entries that had not become a file are read again.
+ * - If the log was compacted before the next entry was archived, the archiver warns and takes a new base. The names then have a
+ *   gap, which no restore crosses.
+ * - A base gets its name after the files with the entries that complete it.
+ * - A restore applies the log as a node does after a restart. Each database must then have the checksum of its last entry.
  */
 #include "cli/archiver.h"
 
-#include <errno.h>
+#include <assert.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <time.h>
-#include <unistd.h>
 #include "cli/archive.h"
 #include "cli/cli.h"
 #include "cli/client.h"
@@ -33,6 +30,7 @@
 #include "feed.h"
 #include "node/identity.h"
 #include "node/log.h"
+#include "scope.h"
 
 /* ---- reports to the daemon ---------------------------------------------------------------------- */
 
@@ -118,7 +116,7 @@ enum trouble { TROUBLE_DAEMON, TROUBLE_DISK, TROUBLE_BASE, TROUBLE_MEMBER, TROUB
 struct archive {
 	const char *data; /* of the node */
 	int dir_fd;
-	uint64_t interval_ms, base_every_ms, keep_ms; /* the last 0: for ever */
+	uint64_t interval_ms, base_every_ms, keep_ms; /* keep_ms 0: forever */
 	struct fsd_courier courier;
 	struct fsd_archive_report report;	   /* without `data`, the node gets none */
 	void (*has_read)(void *ctx, size_t bytes); /* of a base; or NULL */
@@ -127,23 +125,23 @@ struct archive {
 	uint64_t cluster_id;
 	uint32_t cluster;
 	struct wrep_feed *feed; /* NULL: the daemon is away */
-	/* What does not work, and has been told: -errno of each. */
+	/* The -errno of each trouble that has been logged. */
 	int told[TROUBLES];
 	char problems[TROUBLES][256];
-	bool is_behind; /* there is more to be taken */
+	bool is_behind; /* the daemon has more entries */
 
-	/* What is to become a file: entries from `first` on, up to the one before `next`. */
+	/* The next file: the entries from `first` to the one before `next`. */
 	struct fsd_log_part part;
 	uint64_t first, next; /* 0: a base says where it begins */
 	uint64_t begun_ms;
 	int64_t at_ms;
-	/* The last entry that was taken; 0: none. Whenever the daemon was away it is to be seen again, before others count:
-	 * the log may be another one by now. */
+	/* The last entry that was taken, or 0. After each new connection it is compared again before others are taken,
+	 * because the log may be a different one by then. */
 	uint64_t last;
 	uint32_t last_hash;
 	bool is_sure;
 	uint64_t unsure_ms;  /* since when */
-	bool is_parted;	     /* it is another one */
+	bool is_parted;	     /* the log is a different one */
 	uint64_t trusted_ms; /* from then on the node's silence means that nothing is committed */
 	uint64_t idle_ms;    /* when the next idle mark is due */
 
@@ -163,7 +161,7 @@ static void take_signal(struct archive *a, unsigned ms)
 	a->is_to_end |= signal == SIGTERM || signal == SIGINT;
 }
 
-/* A line when something begins to fail, and one when it works again. */
+/* Logs when something begins to fail, and when it works again. */
 static int tell_why(struct archive *a, enum trouble trouble, int rv, const char *why)
 {
 	static const char *const what[] = {[TROUBLE_DAEMON] = "the daemon does not answer",
@@ -221,7 +219,7 @@ static void report(struct archive *a, bool is_last)
 
 /* ---- the log ------------------------------------------------------------------------------------- */
 
-/* A node that is cut off hears of no commit, though there may be some. Its marks say nothing of TO: that is 0. */
+/* A node that is cut off may miss commits, so its marks have 0 for TO. */
 static struct fsd_mark mark_of(struct archive *a, const struct wrep_feed_log *log)
 {
 	if (!fsd_is_in_touch(a->data))
@@ -230,7 +228,7 @@ static struct fsd_mark mark_of(struct archive *a, const struct wrep_feed_log *lo
 				 rlog_clock_ms() >= a->trusted_ms ? log->before_ms : 0};
 }
 
-/* A mark that cannot be written makes the archive end sooner, and no more. */
+/* If the mark cannot be written, the archive only ends sooner. */
 static void write_idle_mark(struct archive *a)
 {
 	struct fsd_mark mark;
@@ -246,7 +244,7 @@ static void write_idle_mark(struct archive *a)
 	a->idle_ms = rlog_clock_ms() + (a->interval_ms < IDLE_MS ? a->interval_ms : IDLE_MS);
 }
 
-/* The last mark that is written is the next file's first: what is true until something comes. */
+/* The file's last mark is also the next file's first, because it holds until the next commit. */
 static int finish_part(struct archive *a)
 {
 	const struct fsd_archived file = {.cluster = a->cluster,
@@ -279,7 +277,7 @@ static bool part_is_due(const struct archive *a)
 	       (a->part.bytes && rlog_clock_ms() - a->begun_ms >= a->interval_ms);
 }
 
-/* What the log has let go of is lost to the archive: what comes begins with a base. That base is due until it is written,
+/* Compacted entries are lost to the archive, which continues with a new base. That base is due until it is written,
  * also after a failed attempt or a restart. */
 static int miss(struct archive *a)
 {
@@ -293,6 +291,7 @@ static int miss(struct archive *a)
 		"the Raft log was compacted before it was archived: no moment before the next base "
 		"backup can be restored; mount with a larger --log-size entry=%" PRIu64,
 		a->next);
+	assert(!a->part.bytes); /* no file spans the gap */
 	a->part.mark_count = 0;
 	a->first = a->next = a->last = 0;
 	a->base = (struct fsd_archived){0};
@@ -307,9 +306,8 @@ static void hang_up(struct archive *a)
 	a->trusted_ms = rlog_clock_ms() + TOUCH_MS;
 }
 
-/* Is the entry that was taken last still what it was? Not where all nodes were brought back to an earlier state: they go on
- * from there with other entries. 1: it is, and `log` goes on behind it; 0: it is not, or the node does not have it (yet);
- * -errno. */
+/* Compares the last entry with the node's. They differ if all nodes were reset to an earlier state. 1: they are equal, and `log`
+ * continues after that entry; 0: they differ, or the node does not have the entry yet; -errno. */
 static int compare_last(struct archive *a, struct wrep_feed_log *log)
 {
 	struct rlog_kept entry;
@@ -347,6 +345,7 @@ static int take(struct archive *a, const struct wrep_feed_log *log)
 	size_t at = 0;
 	int rv;
 
+	assert(a->is_sure); /* no entry of a different log is taken */
 	if (!a->part.bytes)
 		a->begun_ms = rlog_clock_ms();
 	rv = fsd_log_part_add_entries(&a->part, log->entries, log->bytes);
@@ -365,7 +364,7 @@ static int take(struct archive *a, const struct wrep_feed_log *log)
 	return rv;
 }
 
-/* Take what has come; wait for something for up to so long. 0 or -errno: the feed is gone, or the disk is full. */
+/* Takes the new entries, and waits up to `wait_ms` for some. 0 or -errno: the feed is gone, or the disk is full. */
 static int look(struct archive *a, unsigned wait_ms)
 {
 	struct wrep_feed_log log;
@@ -410,7 +409,7 @@ static bool is_empty(const struct archive *a)
 	       log.next > log.committed;
 }
 
-/* While files are read the log goes on. */
+/* The log is archived while a base is read, too. */
 static int go_on(struct archive *a, uint64_t *looked_ms)
 {
 	int rv = a->feed ? 0 : -EIO;
@@ -450,7 +449,7 @@ static int write_files(struct archive *a, struct wrep_feed *feed, struct fsd_tar
 	return rv;
 }
 
-/* The entries that complete it are in files, and there is a time at which all of them were committed. */
+/* Writes the entries that complete the base, and notes a time at which all of them were committed. */
 static int complete(struct archive *a, struct fsd_archived *file, uint64_t until)
 {
 	int rv = 0;
@@ -489,6 +488,7 @@ static int write_base(struct archive *a, struct wrep_feed *feed)
 		rv = complete(a, &file, base.until);
 	rv = fsd_archive_end(a->dir_fd, &file, fd, rv);
 	if (!rv) {
+		assert(a->next > file.last && !a->part.bytes); /* its entries are in files */
 		a->base = file;
 		fsd_archive_set_gap(a->dir_fd, a->cluster,
 				    false); /* if it stays, it costs a base */
@@ -523,12 +523,12 @@ static int take_base(struct archive *a)
 	return rv;
 }
 
-/* ---- going on ------------------------------------------------------------------------------------ */
+/* ---- the loop ------------------------------------------------------------------------------------ */
 
-/* Behind what is there of this cluster. */
+/* Continues after this cluster's newest file. */
 static int find_position(struct archive *a)
 {
-	struct fsd_archived *all;
+	AUTO_FREE struct fsd_archived *all = NULL;
 	struct fsd_mark idle;
 	size_t count;
 	int rv = fsd_archive_list(a->dir_fd, &all, &count);
@@ -551,8 +551,7 @@ static int find_position(struct archive *a)
 	if (!a->last || fsd_archive_has_gap(a->dir_fd, a->cluster))
 		a->base = (struct fsd_archived){0};
 	a->first = a->next = a->last ? a->last + 1 : 0;
-	free(all);
-	/* The next file keeps what was known of the time behind the last one. */
+	/* The next file keeps what was known of the time after the last one. */
 	if (a->last && fsd_idle_mark_read(a->dir_fd, a->cluster, &idle) && idle.index == a->last)
 		return fsd_log_part_add_mark(&a->part, &idle);
 	return 0;
@@ -563,18 +562,18 @@ static int find_cluster(struct archive *a)
 {
 	char path[PATH_MAX + 16], errmsg[FSD_ERRMSG_SIZE];
 	struct fsd_identity identity = {0};
-	int fd, rv;
+	AUTO_CLOSE int fd = -1;
+	int rv;
 
 	snprintf(path, sizeof(path), "%s/%s", a->data, FSD_STATE_DIR);
 	fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	rv = fd < 0 ? -errno : fsd_identity_read(fd, &identity, errmsg);
-	if (fd >= 0)
-		close(fd);
 	if (rv || identity.cluster == a->cluster_id)
 		return rv;
 	rv = finish_part(a);
 	if (rv)
 		return rv;
+	assert(!a->part.bytes); /* no entry is dropped, or filed under another cluster */
 	fsd_log_part_clear(&a->part);
 	a->cluster_id = identity.cluster;
 	a->cluster = fsd_archive_cluster(identity.cluster);
@@ -583,16 +582,14 @@ static int find_cluster(struct archive *a)
 
 static int connect_feed(struct archive *a)
 {
-	int fd = fsd_client_feed(a->data);
+	AUTO_CLOSE int fd = fsd_client_feed(a->data);
 	int rv = fd < 0 ? fd : find_cluster(a);
 
 	if (!rv) {
-		a->feed = wrep_feed_new(fd);
+		a->feed = wrep_feed_new(TAKE_FD(fd));
 		rv = a->feed ? 0 : -ENOMEM;
 		a->is_sure = false;
 		a->unsure_ms = rlog_clock_ms();
-	} else if (fd >= 0) {
-		close(fd);
 	}
 	return rv;
 }
@@ -655,7 +652,7 @@ static void wait_for_courier(struct archive *a, uint64_t until_ms)
 	} while (!fsd_courier_rests(&a->courier) && rlog_clock_ms() < until_ms);
 }
 
-/* What is committed by now is archived when it ends. */
+/* Archives and uploads what is committed by now. */
 static int end(struct archive *a)
 {
 	const uint64_t until_ms = rlog_clock_ms() + LAST_MS;

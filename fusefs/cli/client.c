@@ -3,19 +3,16 @@
  */
 #include "cli/client.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/time.h>
 #include <sys/un.h>
 #include <sys/wait.h>
-#include <unistd.h>
 #include "cli/cli.h"
 #include "cli/programs.h"
 #include "node/identity.h"
@@ -24,9 +21,11 @@
 #include "node/secret.h"
 #include "node/status_name.h"
 #include "raftlog.h"
+#include "scope.h"
 
 #define LEADER_MS 3000 /* within which a node that has just started hears of one */
 #define LOOK_MS 100
+#define ANSWER_S 30
 
 static void complain_of_none(const char *path, const char *advice)
 {
@@ -51,46 +50,33 @@ static void complain_of_none(const char *path, const char *advice)
 
 static int dial(const char *data)
 {
-	const struct timeval patience = {.tv_sec = 30};
+	const struct timeval patience = {.tv_sec = ANSWER_S};
 	struct sockaddr_un sa = {.sun_family = AF_UNIX};
+	AUTO_CLOSE int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	AUTO_CLOSE int dir_fd = -1;
 	char dir[PATH_MAX + 16];
-	int dir_fd, rv = 0, fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
 
 	if (fd < 0)
 		return -errno;
 	snprintf(dir, sizeof(dir), "%s/%s", data, FSD_STATE_DIR);
 	dir_fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
-	if (dir_fd < 0) {
-		rv = -errno;
-	} else {
-		snprintf(sa.sun_path, sizeof(sa.sun_path), "/proc/self/fd/%d/%s", dir_fd,
-			 FSD_CONTROL_SOCKET);
-		setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof(patience));
-		if (connect(fd, (struct sockaddr *)&sa, sizeof(sa)))
-			rv = -errno;
-		close(dir_fd);
-	}
-	if (rv) {
-		close(fd);
-		return rv;
-	}
-	return fd;
+	if (dir_fd < 0)
+		return -errno;
+	snprintf(sa.sun_path, sizeof(sa.sun_path), "/proc/self/fd/%d/%s", dir_fd,
+		 FSD_CONTROL_SOCKET);
+	setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof(patience));
+	return connect(fd, (struct sockaddr *)&sa, sizeof(sa)) ? -errno : TAKE_FD(fd);
 }
 
 /* A command that touches the mount of a stopped daemon hangs, and cannot even be killed. 0; else a line and -EAGAIN. */
 static int refuse_stopped(const struct fsd_mountinfo *mount)
 {
-	const int fd = dial(mount->source);
+	AUTO_CLOSE const int fd = dial(mount->source);
 	struct ucred daemon;
 	socklen_t size = sizeof(daemon);
-	bool stopped;
 
-	if (fd < 0)
-		return 0;
-	stopped = !getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &daemon, &size) &&
-		  fsd_process_state(daemon.pid) == 'T';
-	close(fd);
-	if (!stopped)
+	if (fd < 0 || getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &daemon, &size) ||
+	    fsd_process_state(daemon.pid) != 'T')
 		return 0;
 	fsd_complain("the daemon of %s is stopped by a signal: 'kill -CONT %d' resumes it, "
 		     "'kill -KILL %d' ends it",
@@ -122,10 +108,8 @@ int fsd_client_find(const char *mountpoint, char *path, struct fsd_mountinfo *ou
 
 bool fsd_client_is_cut_off(const char *data)
 {
-	const int fd = dial(data);
+	AUTO_CLOSE const int fd = dial(data);
 
-	if (fd >= 0)
-		close(fd);
 	return fd == -ENOENT;
 }
 
@@ -152,23 +136,36 @@ static json_t *client_exchange(int fd, const json_t *request)
 
 const char *fsd_client_text(json_t *object, const char *key, char out[FSD_SHOWN_SIZE])
 {
-	char *bytes = fsd_bytes_of(json_object_get(object, key));
+	AUTO_FREE char *bytes = fsd_bytes_of(json_object_get(object, key));
 
-	fsd_shown(bytes ? bytes : "-", out);
-	free(bytes);
-	return out;
+	return fsd_shown(bytes ? bytes : "-", out);
+}
+
+uint64_t fsd_client_number(const json_t *object, const char *key)
+{
+	return fsd_number_of(json_object_get(object, key));
+}
+
+bool fsd_client_flag(const json_t *object, const char *key)
+{
+	return json_is_true(json_object_get(object, key));
+}
+
+bool fsd_client_says(const json_t *object, const char *key, const char *text)
+{
+	const char *value = json_string_value(json_object_get(object, key));
+
+	return value && !strcmp(value, text);
 }
 
 /* NULL: `*error` is -errno, or 0 when it hung up. The request is consumed. */
 static json_t *exchange(const char *data, json_t *request, int *error)
 {
-	const int fd = dial(data);
+	AUTO_CLOSE const int fd = dial(data);
 	json_t *answer = fd < 0 ? NULL : client_exchange(fd, request);
 
 	json_decref(request);
 	*error = fd < 0 ? fd : 0;
-	if (fd >= 0)
-		close(fd);
 	return answer;
 }
 
@@ -256,17 +253,15 @@ json_t *fsd_client_refused_by(const json_t *status)
 /* May applications write on that node while another one leads? */
 static bool forwards(const struct fsd_mountinfo *mount)
 {
-	json_t *role = fsd_client_ask(mount->source, json_pack("{s:s}", "command", "role"));
-	const bool does = json_is_true(json_object_get(role, "forwards"));
+	json_auto_t *role = fsd_client_ask(mount->source, json_pack("{s:s}", "command", "role"));
 
-	json_decref(role);
-	return does;
+	return fsd_client_flag(role, "forwards");
 }
 
 int fsd_client_wants_lead(const struct fsd_mountinfo *mount, const char *what)
 {
-	json_t *status = fsd_client_call(mount->source, fsd_client_brief_status());
-	char role[FSD_SHOWN_SIZE], leader[FSD_SHOWN_SIZE], own[FSD_SHOWN_SIZE];
+	json_auto_t *status = fsd_client_call(mount->source, fsd_client_brief_status());
+	char leader[FSD_SHOWN_SIZE], own[FSD_SHOWN_SIZE];
 	int rv = 0;
 
 	if (!status)
@@ -280,23 +275,21 @@ int fsd_client_wants_lead(const struct fsd_mountinfo *mount, const char *what)
 			"cannot %s without a leader, which needs a majority of the voters: start the others, or, if they are lost for good, see 'dqlitefs help recover'",
 			what);
 		rv = -EAGAIN;
-	} else if (strcmp(fsd_client_text(status, "role", role), "leader") && !forwards(mount)) {
+	} else if (!fsd_client_says(status, "role", "leader") && !forwards(mount)) {
 		fsd_complain(
 			"this node is not the leader: %s on the leader (%s), or run 'dqlitefs transfer MOUNTPOINT --to %s' there",
 			what, fsd_client_text(json_object_get(status, "leader"), "address", leader),
 			fsd_client_text(status, "address", own));
 		rv = -EROFS;
 	}
-	json_decref(status);
 	return rv;
 }
 
 const char *fsd_client_why_outdated(const char *data)
 {
-	json_t *status = fsd_client_ask(data, fsd_client_brief_status());
-	const bool removed = json_is_true(json_object_get(status, "removed"));
+	json_auto_t *status = fsd_client_ask(data, fsd_client_brief_status());
+	const bool removed = fsd_client_flag(status, "removed");
 
-	json_decref(status);
 	return removed ? "this node was removed from the cluster, and receives no updates" : NULL;
 }
 
@@ -316,14 +309,13 @@ int fsd_client_wants_databases(const struct fsd_mountinfo *mount)
 	bool waits = true;
 
 	for (int waited = 0; waits && waited <= LEADER_MS; waited += LOOK_MS) {
-		json_t *status = fsd_client_call(mount->source, fsd_client_brief_status());
+		json_auto_t *status = fsd_client_call(mount->source, fsd_client_brief_status());
 
 		if (!status)
 			return -EIO;
 		waits = json_is_string(json_object_get(status, "waits")) &&
 			!json_is_object(json_object_get(status, "leader"));
 		fsd_client_text(status, "waits", why);
-		json_decref(status);
 		if (waits)
 			usleep(LOOK_MS * 1000);
 	}
@@ -336,7 +328,6 @@ int fsd_client_wants_databases(const struct fsd_mountinfo *mount)
 /* ---- queries ------------------------------------------------------------------------------------ */
 
 #define CONNECT_MS 10000
-#define ANSWER_S 30
 #define RETRY_MS 50
 
 /* Returns 0 or a positive errno. */

@@ -50,6 +50,11 @@ int fsd_client_wants_databases(const struct fsd_mountinfo *mount);
 /* The text of an answer under `key`, for people; "-" when there is none. Returns `out`. */
 const char *fsd_client_text(json_t *object, const char *key, char out[FSD_SHOWN_SIZE]);
 
+/* The number under `key`, or 0; whether it is true; and whether it is this string. `object` may be NULL. */
+uint64_t fsd_client_number(const json_t *object, const char *key);
+bool fsd_client_flag(const json_t *object, const char *key);
+bool fsd_client_says(const json_t *object, const char *key, const char *text);
+
 /* The table of members in the daemon's answer to "status". */
 void fsd_print_members(json_t *status);
 

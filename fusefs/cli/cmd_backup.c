@@ -1,9 +1,8 @@
-/* dqlitefs backup MOUNTPOINT FILE [DATABASE...]: all databases as of one moment, and the files beside them; or these databases.
+/* dqlitefs backup MOUNTPOINT FILE [DATABASE...]: all databases as of one moment and the other files, or the named databases.
  *
- * The daemon lets all databases stand still for some milliseconds (wrep_quiesce()). Meanwhile a read transaction is begun in
- * each; they are open already. What is read in these is what the log says up to one entry, however long that takes, and
- * applications go on. Then come the other files, as they are by then: so a file that a row names is there, unless it was
- * removed since.
+ * The daemon pauses the writers of all databases for some milliseconds (wrep_quiesce()). Meanwhile this command begins a read
+ * transaction in each, which shows the state as of one Raft log entry while applications continue. The other files follow as
+ * they are by then. So a file that a row names is in the backup, unless it was removed since.
  *
  * All of that goes by names, so programs can disturb it: another node renames a database that is being read, a transaction
  * does not end, a file moves to where the walk has been. The backup then starts over by another way, which depends on no
@@ -56,7 +55,7 @@ struct backup_database {
 	char *name;
 	struct wrep_view *view;
 	struct stat st;
-	bool listed; /* it was there when all stood still */
+	bool listed; /* it existed during the pause */
 };
 
 struct backup {
@@ -64,7 +63,7 @@ struct backup {
 	int root_fd;	    /* of the mount, or of the temporary copy */
 	bool is_via_copy;   /* the second way */
 	char why[PATH_MAX]; /* the first way was given up; or "" */
-	char **wanted; /* names of databases, NULL behind the last; none: all, and the other files */
+	char **wanted;	    /* names of databases, then NULL; none: all, and the other files */
 	json_t *wanted_set; /* the same names */
 	struct fsd_output output;
 	struct fsd_tar *tar;
@@ -73,7 +72,7 @@ struct backup {
 	json_t *directories; /* those that are written: a set of paths */
 	json_t *owed; /* what was there at the start and is not written yet: a set of paths and inode_key()s */
 	int result;    /* for which a walk was stopped */
-	json_t *local; /* globs of files that are a node's alone */
+	json_t *local; /* the patterns of local files */
 	uint64_t index, rate, begun_ms;
 	uint64_t file_bytes, database_bytes; /* at the start */
 	size_t databases_written, files;
@@ -87,7 +86,7 @@ struct backup {
 
 /* ---- the databases as of one moment ------------------------------------------------------------- */
 
-/* No database can be opened while the daemon lets all of them stand still. So they are opened first; if the daemon then lists
+/* No database can be opened while the daemon pauses the writers. So they are opened first; if the daemon then lists
  * others, those are opened too, and the attempt is repeated.
  */
 
@@ -168,7 +167,7 @@ static bool is_database_item(const struct backup *b, const json_t *item)
 {
 	AUTO_FREE char *name = fsd_bytes_of(json_object_get(item, "name"));
 
-	return strcmp(json_string_value(json_object_get(item, "mode")), "file") != 0 &&
+	return !fsd_client_says(item, "mode", "file") &&
 	       (!name || is_wanted(b, name)); /* without memory it fails later */
 }
 
@@ -189,7 +188,7 @@ static int find_wanted(const struct backup *b)
 	return 0;
 }
 
-/* Take `listed`, what the daemon says there is, for what is to be backed up, and open what is not open yet. 0 or -errno. */
+/* Makes the daemon's list that of the backup, and opens the databases that are new in it. 0 or -errno. */
 static int take_list(struct backup *b, const json_t *listed)
 {
 	struct backup_database *now = calloc(json_array_size(listed) + 1, sizeof(*now));
@@ -306,7 +305,7 @@ static int try_to_begin(struct backup *b)
 
 	if (!still)
 		return rv;
-	b->index = fsd_number_of(json_object_get(still, "index"));
+	b->index = fsd_client_number(still, "index");
 	rv = begins ? each_listed(b, wrep_view_hold) : 0;
 	json_decref(call(b,
 			 json_pack("{s:s, s:O}", "command", "resume", "ticket",
@@ -340,15 +339,14 @@ static bool has_descriptors(const char *whose, uint64_t needed, uint64_t limit)
 static int check_descriptors(const struct backup *b, const json_t *listed)
 {
 	json_t *item, *daemon = fsd_client_ask(b->data, json_pack("{s:s}", "command", "pid"));
-	const uint64_t limit = fsd_number_of(json_object_get(daemon, "descriptor_limit"));
+	const uint64_t limit = fsd_client_number(daemon, "descriptor_limit");
 	uint64_t own = OWN_DESCRIPTORS, daemons = DAEMON_DESCRIPTORS;
 	size_t i;
 
 	json_decref(daemon);
 	json_array_foreach(listed, i, item)
 	{
-		const bool is_wal =
-			!strcmp(json_string_value(json_object_get(item, "mode")), "wal");
+		const bool is_wal = fsd_client_says(item, "mode", "wal");
 
 		if (!is_database_item(b, item))
 			continue;
@@ -456,7 +454,7 @@ static int put_database(struct backup *b, struct backup_database *d)
 	return rv;
 }
 
-/* Those first that keep writers out as long as they are read. */
+/* Begins with the databases whose writers wait while they are read. */
 static int put_databases(struct backup *b)
 {
 	int rv = 0;
@@ -500,8 +498,8 @@ static int put_content(struct backup *b, struct fsd_entry *e)
 	return rv;
 }
 
-/* Is it one, or about to be? An SQLite makes the -journal before it writes the first page, and others may see nothing of
- * that until it is committed. So what has content, and no -journal any more, has its header now, or is none. */
+/* Also waits for a database that is being created. SQLite makes the -journal before it writes the first page, which others may
+ * not see before the commit. So a file without a -journal has its header by now, or is no database. */
 static bool is_database(const struct fsd_entry *e)
 {
 	const uint64_t until_ms = rlog_clock_ms() + BEGINS_MS;
@@ -540,7 +538,7 @@ static int put_file(struct backup *b, struct fsd_entry *e)
 	return stop_unless_ok(b, rv || !e->read ? rv : put_content(b, e));
 }
 
-/* Is it a database's, or this node's alone? */
+/* Databases, side files and local files are not among the other files. */
 static bool is_left_out(const struct backup *b, const char *path, const char *name)
 {
 	size_t length, i;
@@ -825,22 +823,22 @@ static int start_over(struct backup *b)
 
 static int write_all(struct backup *b)
 {
-	json_t *item, *status = fsd_client_call(b->data, json_pack("{s:s}", "command", "status"));
+	json_t *item;
+	json_auto_t *status = fsd_client_call(b->data, json_pack("{s:s}", "command", "status"));
 	const json_t *listed = json_object_get(status, "databases");
 	size_t i;
 	int rv;
 
 	if (!status)
 		return -EIO;
-	b->file_bytes = fsd_number_of(json_object_get(json_object_get(status, "files"), "bytes"));
+	b->file_bytes = fsd_client_number(json_object_get(status, "files"), "bytes");
 	json_array_foreach(listed, i, item)
 	{
-		b->database_bytes += fsd_number_of(json_object_get(item, "pages")) *
-				     fsd_number_of(json_object_get(item, "page_size"));
+		b->database_bytes +=
+			fsd_client_number(item, "pages") * fsd_client_number(item, "page_size");
 	}
 	fsd_warn_without_majority(b->data);
 	rv = b->is_via_copy ? read_via_copy(b) : read_through_mount(b, listed);
-	json_decref(status);
 	return rv == DISTURBED ? start_over(b) : rv;
 }
 

@@ -2,18 +2,16 @@
  *
  * A running node reads the file at any moment, so a change replaces it atomically.
  */
-#include <errno.h>
 #include <fcntl.h>
-#include <libgen.h>
 #include <openssl/rand.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <unistd.h>
 #include "cli/cli.h"
 #include "cli/command.h"
+#include "durable.h"
 #include "node/secret.h"
+#include "scope.h"
 
 #define RANDOM_BYTES 32
 
@@ -42,26 +40,6 @@ static int write_secrets(int fd, const struct rlog_secret_list *list, unsigned f
 	return 0;
 }
 
-/* Makes the content durable unless `rv` is an error, and closes `fd`. Returns the first error, or 0. */
-static int finish(int fd, int rv)
-{
-	if (!rv && fsync(fd))
-		rv = -errno;
-	if (close(fd) && !rv)
-		rv = -errno;
-	return rv;
-}
-
-static int sync_parent(const char *path)
-{
-	char copy[PATH_MAX];
-	int fd;
-
-	snprintf(copy, sizeof(copy), "%s", path);
-	fd = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	return fd < 0 ? -errno : finish(fd, 0);
-}
-
 static int create_file(const char *path, const struct rlog_secret_list *list)
 {
 	const int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
@@ -69,9 +47,9 @@ static int create_file(const char *path, const struct rlog_secret_list *list)
 
 	if (fd < 0)
 		return -errno;
-	rv = finish(fd, write_secrets(fd, list, 0));
+	rv = rlog_sync_and_close(fd, write_secrets(fd, list, 0));
 	if (!rv)
-		rv = sync_parent(path);
+		rv = rlog_sync_parent(AT_FDCWD, path);
 	if (rv)
 		unlink(path);
 	return rv;
@@ -115,31 +93,22 @@ static int replace_file(const char *path, const struct stat *st,
 	rv = write_secrets(fd, list, first);
 	if (!rv && (fchown(fd, st->st_uid, st->st_gid) || fchmod(fd, st->st_mode & 0777)))
 		rv = -errno;
-	rv = finish(fd, rv);
-	if (!rv && rename(aside, target))
-		rv = -errno;
-	if (!rv)
-		return sync_parent(target);
-	unlink(aside);
-	return rv;
+	return rlog_draft_finish(AT_FDCWD, aside, target, fd, rv);
 }
 
 /* Returns false after a complaint. */
 static bool read_file(const char *path, struct rlog_secret_list *list, struct stat *st)
 {
 	char errmsg[RLOG_ERRMSG_SIZE];
-	const int fd = fsd_secret_open(path, O_NONBLOCK, errmsg);
-	bool good = false;
+	AUTO_CLOSE const int fd = fsd_secret_open(path, O_NONBLOCK, errmsg);
 
 	if (fd >= 0 && (fstat(fd, st) || !S_ISREG(st->st_mode)))
 		fsd_complain("%s is not a regular file: give the file of --secret", path);
 	else if (fd < 0 || fsd_secret_read(fd, path, list, errmsg))
 		fsd_complain("%s", errmsg);
 	else
-		good = true;
-	if (fd >= 0)
-		close(fd);
-	return good;
+		return true;
+	return false;
 }
 
 static int rotate(const char *path, bool adds, struct rlog_secret_list *list)

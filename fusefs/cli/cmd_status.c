@@ -16,15 +16,10 @@
 
 /* ---- delegations -------------------------------------------------------------------------------- */
 
-static uint64_t number_at(json_t *object, const char *key)
-{
-	return fsd_number_of(json_object_get(object, key));
-}
-
 /* Does the node whose status this is use delegations? */
 static bool delegations_are_on(json_t *status)
 {
-	return json_is_true(json_object_get(json_object_get(status, "delegations"), "on"));
+	return fsd_client_flag(json_object_get(status, "delegations"), "on");
 }
 
 static void print_waits(json_t *db)
@@ -34,11 +29,12 @@ static void print_waits(json_t *db)
 	size_t i;
 
 	fsd_client_text(db, "name", name);
-	if (number_at(d, "waits_ms"))
+	if (fsd_client_number(d, "waits_ms"))
 		printf("writes   an application on this node has waited %" PRIu64
 		       " ms to write %s: %s\n",
-		       number_at(d, "waits_ms"), name, fsd_client_text(d, "waits_for", text));
-	else if (json_is_true(json_object_get(d, "recalled")))
+		       fsd_client_number(d, "waits_ms"), name,
+		       fsd_client_text(d, "waits_for", text));
+	else if (fsd_client_flag(d, "recalled"))
 		printf("writes   another node waits for %s, which this node is writing\n", name);
 	json_array_foreach(json_object_get(d, "waiting"), i, node)
 	{
@@ -49,7 +45,7 @@ static void print_waits(json_t *db)
 }
 
 /* The lines about the node, and one for each database that a writer waits for. */
-static void delegations_print(json_t *status)
+static void print_delegations(json_t *status)
 {
 	json_t *all = json_object_get(status, "delegations"), *db;
 	size_t i;
@@ -58,14 +54,14 @@ static void delegations_print(json_t *status)
 		return;
 	printf("writes   by delegation: this node holds %" PRIu64 ", and has received %" PRIu64
 	       "\n",
-	       number_at(all, "held"), number_at(all, "grants"));
-	if (json_is_true(json_object_get(all, "recovering")))
+	       fsd_client_number(all, "held"), fsd_client_number(all, "grants"));
+	if (fsd_client_flag(all, "recovering"))
 		printf("writes   no delegation moves until all members have reported what they hold\n");
 	json_array_foreach(json_object_get(status, "databases"), i, db) print_waits(db);
 }
 
 /* The end of a database's row. */
-static void delegation_print_holder(json_t *db)
+static void print_holder(json_t *db)
 {
 	json_t *d = json_object_get(db, "delegation");
 	char holder[FSD_SHOWN_SIZE];
@@ -80,18 +76,18 @@ static void delegation_print_holder(json_t *db)
 
 static void print_archive(json_t *archive)
 {
-	const uint64_t lag = number_at(archive, "lag_seconds");
-	const uint64_t unsent = number_at(archive, "unsent_files");
+	const uint64_t lag = fsd_client_number(archive, "lag_seconds");
+	const uint64_t unsent = fsd_client_number(archive, "unsent_files");
 	char text[FSD_SHOWN_SIZE];
 
 	printf("archive  %s: ", fsd_client_text(archive, "directory", text));
-	if (!json_is_true(json_object_get(archive, "running")))
+	if (!fsd_client_flag(archive, "running"))
 		printf("STOPPED, ");
-	else if (lag > number_at(archive, "interval_seconds") + BEHIND_SECONDS)
+	else if (lag > fsd_client_number(archive, "interval_seconds") + BEHIND_SECONDS)
 		printf("BEHIND, ");
-	if (number_at(archive, "until"))
+	if (fsd_client_number(archive, "until"))
 		printf("complete until %" PRIu64 " s ago, log index %" PRIu64, lag,
-		       number_at(archive, "index"));
+		       fsd_client_number(archive, "index"));
 	else
 		printf("nothing can be restored yet");
 	if (unsent)
@@ -101,23 +97,11 @@ static void print_archive(json_t *archive)
 		printf("         %s\n", fsd_client_text(archive, "problem", text));
 }
 
-/* `archives` may be NULL. */
-static void print_archives(json_t *archives)
-{
-	for (size_t i = 0; i < json_array_size(archives); i++)
-		print_archive(json_array_get(archives, i));
-}
-
 /* ---- the node ----------------------------------------------------------------------------------- */
 
 #define VERDICT_SIZE (2 * FSD_SHOWN_SIZE + 2) /* of the node and of the cluster */
 #define QUORUM_PATIENCE_MS 3000		      /* for a connected voter to answer and to catch up */
 #define QUORUM_PAUSE_US 50000
-
-static uint64_t number_of(json_t *object, const char *key)
-{
-	return fsd_number_of(json_object_get(object, key));
-}
 
 /* A daemon from before the levels says nothing of them. */
 static void print_format(json_t *format)
@@ -125,12 +109,12 @@ static void print_format(json_t *format)
 	if (!json_is_object(format))
 		return;
 	printf("format   reads level %" PRIu64 ", the log needs %" PRIu64,
-	       number_of(format, "reads"), number_of(format, "needed"));
-	if (number_of(format, "held"))
+	       fsd_client_number(format, "reads"), fsd_client_number(format, "needed"));
+	if (fsd_client_number(format, "held"))
 		printf("; HELD at level %" PRIu64 " until 'dqlitefs upgrade finalize'",
-		       number_of(format, "held"));
+		       fsd_client_number(format, "held"));
 	else if (json_is_integer(json_object_get(format, "all_read")))
-		printf(", all members read %" PRIu64, number_of(format, "all_read"));
+		printf(", all members read %" PRIu64, fsd_client_number(format, "all_read"));
 	printf("\n");
 }
 
@@ -143,10 +127,10 @@ static void print_program(json_t *status)
 	if (json_object_get(status, "program_version"))
 		fsd_client_text(status, "program_version", running);
 	printf("daemon   version %s", running);
-	if (number_of(status, "pid"))
-		printf(", pid %" PRIu64, number_of(status, "pid"));
+	if (fsd_client_number(status, "pid"))
+		printf(", pid %" PRIu64, fsd_client_number(status, "pid"));
 	putchar('\n');
-	if (json_is_true(json_object_get(status, "installed_is_newer")))
+	if (fsd_client_flag(status, "installed_is_newer"))
 		printf("UPGRADE  version %s is installed: restart this node to run it\n",
 		       fsd_client_text(status, "installed_version", installed));
 	else if (strverscmp(FSD_VERSION, running) > 0)
@@ -156,7 +140,7 @@ static void print_program(json_t *status)
 
 static void print_tls(json_t *tls)
 {
-	time_t expires = (time_t)number_of(tls, "expires");
+	time_t expires = (time_t)fsd_client_number(tls, "expires");
 	const char *warning = fsd_status_tls_warning(tls);
 	char until[32];
 
@@ -190,15 +174,15 @@ static void print_reads(json_t *reads)
 
 	if (!json_is_object(reads))
 		return;
-	if (json_is_true(json_object_get(reads, "fresh")))
+	if (fsd_client_flag(reads, "fresh"))
 		printf("reads    fresh\n");
 	else
 		printf("reads    may be stale on this node: %s\n",
 		       fsd_client_text(reads, "stale_because", text));
-	if (number_of(reads, "stale_periods") > 1)
+	if (fsd_client_number(reads, "stale_periods") > 1)
 		printf("reads    stale %" PRIu64 " times since the mount, for %.1f s in all\n",
-		       number_of(reads, "stale_periods"),
-		       (double)number_of(reads, "stale_ms") / 1000);
+		       fsd_client_number(reads, "stale_periods"),
+		       (double)fsd_client_number(reads, "stale_ms") / 1000);
 	json_array_foreach(json_object_get(reads, "late_nodes"), i, node)
 		printf("reads    may be stale on %.16s: it does not confirm this node's commits\n",
 		       json_is_string(node) ? json_string_value(node) : "?");
@@ -209,13 +193,13 @@ static void print_handovers(json_t *follow)
 	char text[FSD_SHOWN_SIZE];
 
 	printf("follow   leadership follows the writer: requested %" PRIu64 ", received %" PRIu64,
-	       number_of(follow, "asked"), number_of(follow, "got"));
-	if (number_of(follow, "got"))
-		printf(" (last after %" PRIu64 " ms)", number_of(follow, "got_after_ms"));
-	printf(", handed over %" PRIu64, number_of(follow, "given"));
-	if (number_of(follow, "given"))
+	       fsd_client_number(follow, "asked"), fsd_client_number(follow, "got"));
+	if (fsd_client_number(follow, "got"))
+		printf(" (last after %" PRIu64 " ms)", fsd_client_number(follow, "got_after_ms"));
+	printf(", handed over %" PRIu64, fsd_client_number(follow, "given"));
+	if (fsd_client_number(follow, "given"))
 		printf(" (last to %s in %" PRIu64 " ms)", fsd_client_text(follow, "given_to", text),
-		       number_of(follow, "given_within_ms"));
+		       fsd_client_number(follow, "given_within_ms"));
 	printf("\n");
 }
 
@@ -228,28 +212,29 @@ static void print_follow(json_t *follow, bool leads, bool delegates)
 
 	if (!json_is_object(follow))
 		return;
-	if (json_is_true(json_object_get(follow, "drained")))
+	if (fsd_client_flag(follow, "drained"))
 		print_drained(leads);
-	if (!json_is_true(json_object_get(follow, "on"))) {
+	if (!fsd_client_flag(follow, "on")) {
 		printf("follow   off: leadership does not move to a writer's node (see --follow-writer)\n");
 		return;
 	}
 	if (!delegates)
 		print_handovers(follow);
-	if (json_is_true(json_object_get(follow, "deaf")))
+	if (fsd_client_flag(follow, "deaf"))
 		printf("follow   not to this node: lock tracing is unavailable, see the daemon log\n");
-	if (number_of(follow, "pinned_ms"))
+	if (fsd_client_number(follow, "pinned_ms"))
 		printf("follow   'dqlitefs transfer' has pinned leadership for another %" PRIu64
 		       " s\n",
-		       (number_of(follow, "pinned_ms") + 999) / 1000);
-	if (number_of(follow, "waits_ms"))
+		       (fsd_client_number(follow, "pinned_ms") + 999) / 1000);
+	if (fsd_client_number(follow, "waits_ms"))
 		printf("follow   an application on this node has waited %" PRIu64
 		       " ms to write: %s\n",
-		       number_of(follow, "waits_ms"), fsd_client_text(follow, "waits_for", text));
+		       fsd_client_number(follow, "waits_ms"),
+		       fsd_client_text(follow, "waits_for", text));
 	json_array_foreach(json_object_get(follow, "askers"), i, asker)
 	{
 		printf("follow   %s has requested leadership for %" PRIu64 " ms: ",
-		       fsd_client_text(asker, "node", text), number_of(asker, "waits_ms"));
+		       fsd_client_text(asker, "node", text), fsd_client_number(asker, "waits_ms"));
 		printf("%s\n", fsd_client_text(asker, "answer", text));
 	}
 }
@@ -258,21 +243,21 @@ static void print_network(json_t *network)
 {
 	char warning[FSD_SHOWN_SIZE];
 
-	if (number_of(network, "secrets") > 1)
+	if (fsd_client_number(network, "secrets") > 1)
 		printf("secret   TLS with %" PRIu64 " secrets: a rotation is in progress\n",
-		       number_of(network, "secrets"));
-	else if (number_of(network, "secrets"))
+		       fsd_client_number(network, "secrets"));
+	else if (fsd_client_number(network, "secrets"))
 		printf("secret   TLS with the cluster's secret\n");
 	if (json_is_string(json_object_get(network, "secret_warning")))
 		printf("secret   WARNING: %s\n",
 		       fsd_client_text(network, "secret_warning", warning));
-	if (!json_is_true(json_object_get(network, "insecure")))
+	if (!fsd_client_flag(network, "insecure"))
 		return;
 	printf("network  INSECURE: plain TCP between machines, and %s; %s (docs/security.md)\n",
 	       !strcmp(json_string_value(json_object_get(network, "joining")), "anybody")
 		       ? "any host that reaches the port can join"
 		       : "joining needs a token",
-	       json_is_true(json_object_get(network, "also_plain"))
+	       fsd_client_flag(network, "also_plain")
 		       ? "remove --tls-also-plain when all nodes use TLS"
 		       : "use --secret");
 }
@@ -304,25 +289,26 @@ static void print_setup(json_t *status)
 /* Only during a rotation, because it asks the other members. */
 static void print_secret_conflict(struct fsd_query *q, json_t *status)
 {
-	json_t *quorum = number_of(json_object_get(status, "network"), "secrets") > 1
-				 ? fsd_query_ask(q, json_pack("{s:s}", "command", "quorum"))
-				 : NULL;
+	json_auto_t *quorum = fsd_client_number(json_object_get(status, "network"), "secrets") > 1
+				      ? fsd_query_ask(q, json_pack("{s:s}", "command", "quorum"))
+				      : NULL;
 	char line[FSD_SHOWN_SIZE];
 
 	if (fsd_secrets_conflict(quorum, line))
 		printf("\nsecret   WARNING: %s\n", line);
-	json_decref(quorum);
 }
 
 static void print_fetch(json_t *fetch)
 {
-	const uint64_t of_files = number_of(fetch, "of_files");
+	const uint64_t of_files = fsd_client_number(fetch, "of_files");
 
 	printf("fetch    ");
 	if (of_files) /* the leader has said what there is */
-		printf("%" PRIu64 " of %" PRIu64 " files, ", number_of(fetch, "files"), of_files);
+		printf("%" PRIu64 " of %" PRIu64 " files, ", fsd_client_number(fetch, "files"),
+		       of_files);
 	printf("%" PRIu64 " MiB compared, %" PRIu64 " MiB transferred\n",
-	       number_of(fetch, "compared_bytes") >> 20, number_of(fetch, "fetched_bytes") >> 20);
+	       fsd_client_number(fetch, "compared_bytes") >> 20,
+	       fsd_client_number(fetch, "fetched_bytes") >> 20);
 }
 
 /* An older daemon does not report them. */
@@ -334,7 +320,7 @@ static void print_paths(json_t *paths)
 		printf("paths    -shm %s, FUSE over %s, log by %s, %slock tracepoint\n",
 		       fsd_client_text(paths, "shm", shm), fsd_client_text(paths, "fuse", fuse),
 		       fsd_client_text(paths, "log", log),
-		       json_is_true(json_object_get(paths, "lock_tracepoint")) ? "" : "no ");
+		       fsd_client_flag(paths, "lock_tracepoint") ? "" : "no ");
 }
 
 static void print_trouble(json_t *status)
@@ -351,9 +337,9 @@ static void print_trouble(json_t *status)
 			       "same --secret or --tls\n",
 			       fsd_shown(json_string_value(address), name));
 	}
-	if (number_of(status, "stuck_seconds"))
+	if (fsd_client_number(status, "stuck_seconds"))
 		printf("STUCK    a request has had no answer for %" PRIu64 " s\n",
-		       number_of(status, "stuck_seconds"));
+		       fsd_client_number(status, "stuck_seconds"));
 	if (json_is_object(failure))
 		printf("FAILING  %s cannot be opened: %s\n", fsd_client_text(failure, "name", name),
 		       fsd_client_text(failure, "error", error));
@@ -363,6 +349,7 @@ static void print_node(json_t *status)
 {
 	json_t *leader = json_object_get(status, "leader"), *log = json_object_get(status, "log");
 	json_t *damage = json_object_get(status, "damage");
+	json_t *archives = json_object_get(status, "archives");
 	char a[FSD_SHOWN_SIZE], b[FSD_SHOWN_SIZE];
 
 	printf("node     %s at %s\n", fsd_client_text(status, "node", a),
@@ -371,7 +358,7 @@ static void print_node(json_t *status)
 	print_network(json_object_get(status, "network"));
 	print_setup(status);
 	printf("role     %s in term %" PRIu64 "\n", fsd_client_text(status, "role", a),
-	       number_of(status, "term"));
+	       fsd_client_number(status, "term"));
 	if (json_is_object(leader))
 		printf("leader   %s at %s\n", fsd_client_text(leader, "node", a),
 		       fsd_client_text(leader, "address", b));
@@ -379,23 +366,25 @@ static void print_node(json_t *status)
 		printf("leader   none known\n");
 	printf("log      committed %" PRIu64 ", applied %" PRIu64 ", kept from %" PRIu64
 	       ", size %" PRIu64 " MiB\n",
-	       number_of(status, "commit_index"), number_of(status, "applied_index"),
-	       number_of(log, "first_index"), number_of(log, "bytes") >> 20);
-	if (number_of(status, "voters_wanted"))
+	       fsd_client_number(status, "commit_index"),
+	       fsd_client_number(status, "applied_index"), fsd_client_number(log, "first_index"),
+	       fsd_client_number(log, "bytes") >> 20);
+	if (fsd_client_number(status, "voters_wanted"))
 		printf("voters   %" PRIu64 " are configured; further nodes are standbys\n",
-		       number_of(status, "voters_wanted"));
+		       fsd_client_number(status, "voters_wanted"));
 	print_follow(json_object_get(status, "follow_writer"),
 		     !strcmp(fsd_client_text(status, "role", a), "leader"),
 		     delegations_are_on(status));
-	delegations_print(status);
+	print_delegations(status);
 	print_reads(json_object_get(status, "reads"));
 	print_program(status);
 	print_format(json_object_get(status, "format"));
 	print_paths(json_object_get(status, "paths"));
-	print_archives(json_object_get(status, "archives"));
-	if (json_is_true(json_object_get(status, "disk_full")))
+	for (size_t i = 0; i < json_array_size(archives); i++)
+		print_archive(json_array_get(archives, i));
+	if (fsd_client_flag(status, "disk_full"))
 		printf("disk     FULL: this node falls behind or refuses commits; free some space\n");
-	if (json_is_true(json_object_get(status, "removed")))
+	if (fsd_client_flag(status, "removed"))
 		printf("member   removed; mount it again with --join to add it\n");
 	print_trouble(status);
 	printf("state    %s\n", fsd_client_text(status, "state", a));
@@ -403,13 +392,14 @@ static void print_node(json_t *status)
 		printf("waits    opens wait: %s\n", fsd_client_text(status, "waits", b));
 	if (!strcmp(a, "fetching"))
 		print_fetch(json_object_get(status, "fetch"));
-	if (number_of(damage, "found")) {
-		time_t at = (time_t)number_of(damage, "last_at");
+	if (fsd_client_number(damage, "found")) {
+		time_t at = (time_t)fsd_client_number(damage, "last_at");
 		char when[32];
 
 		strftime(when, sizeof(when), "%Y-%m-%dT%H:%M:%SZ", gmtime(&at));
 		printf("damage   found %" PRIu64 " time%s, last at %s: %s\n",
-		       number_of(damage, "found"), number_of(damage, "found") == 1 ? "" : "s", when,
+		       fsd_client_number(damage, "found"),
+		       fsd_client_number(damage, "found") == 1 ? "" : "s", when,
 		       fsd_client_text(damage, "last", a));
 	}
 }
@@ -421,7 +411,7 @@ static void print_processes(json_t *list, const char *title, const char *what)
 	size_t i;
 
 	json_array_foreach(list, i, process)
-		printf("%-8s %" PRIu64 " (%s): %s\n", title, number_of(process, "pid"),
+		printf("%-8s %" PRIu64 " (%s): %s\n", title, fsd_client_number(process, "pid"),
 		       fsd_client_text(process, "name", name), what);
 }
 
@@ -432,10 +422,11 @@ static void print_databases(json_t *status)
 	char name[FSD_SHOWN_SIZE], checksum[FSD_SHOWN_SIZE], mode[FSD_SHOWN_SIZE];
 	size_t i;
 
-	if (number_of(files, "count"))
-		printf("\n%" PRIu64 " regular file%s, %" PRIu64 " KiB\n", number_of(files, "count"),
-		       number_of(files, "count") == 1 ? "" : "s",
-		       (number_of(files, "bytes") + 1023) >> 10);
+	if (fsd_client_number(files, "count"))
+		printf("\n%" PRIu64 " regular file%s, %" PRIu64 " KiB\n",
+		       fsd_client_number(files, "count"),
+		       fsd_client_number(files, "count") == 1 ? "" : "s",
+		       (fsd_client_number(files, "bytes") + 1023) >> 10);
 	if (!json_array_size(list)) {
 		printf(json_object_get(status, "withheld") ? "\nno databases that you may read\n"
 							   : "\nno databases yet\n");
@@ -446,19 +437,20 @@ static void print_databases(json_t *status)
 	json_array_foreach(list, i, db)
 	{
 		printf("%-24s %10" PRIu64 "  %-16s %9" PRIu64 " %10" PRIu64 "  %s%s%s",
-		       fsd_client_text(db, "name", name), number_of(db, "version"),
-		       fsd_client_text(db, "checksum", checksum), number_of(db, "page_size"),
-		       number_of(db, "pages"), fsd_client_text(db, "mode", mode),
-		       json_is_true(json_object_get(db, "damaged")) ? " DAMAGED" : "",
-		       json_is_true(json_object_get(db, "uncommitted")) ? " UNCOMMITTED" : "");
-		if (number_of(db, "behind"))
-			printf(" BEHIND by %" PRIu64, number_of(db, "behind"));
-		if (number_of(db, "long_wal_bytes"))
+		       fsd_client_text(db, "name", name), fsd_client_number(db, "version"),
+		       fsd_client_text(db, "checksum", checksum),
+		       fsd_client_number(db, "page_size"), fsd_client_number(db, "pages"),
+		       fsd_client_text(db, "mode", mode),
+		       fsd_client_flag(db, "damaged") ? " DAMAGED" : "",
+		       fsd_client_flag(db, "uncommitted") ? " UNCOMMITTED" : "");
+		if (fsd_client_number(db, "behind"))
+			printf(" BEHIND by %" PRIu64, fsd_client_number(db, "behind"));
+		if (fsd_client_number(db, "long_wal_bytes"))
 			printf(" LONG -WAL of %" PRIu64 " MiB",
-			       number_of(db, "long_wal_bytes") >> 20);
+			       fsd_client_number(db, "long_wal_bytes") >> 20);
 		if (json_string_length(json_object_get(db, "held_by")))
 			printf(" held by %s", fsd_client_text(db, "held_by", mode));
-		delegation_print_holder(db);
+		print_holder(db);
 		putchar('\n');
 	}
 }
@@ -487,7 +479,7 @@ static bool may_recover(json_t *quorum)
 
 	json_array_foreach(json_object_get(quorum, "unhealthy"), i, member)
 	{
-		if (json_is_true(json_object_get(member, "connected")))
+		if (fsd_client_flag(member, "connected"))
 			return true;
 	}
 	return false;
@@ -500,18 +492,15 @@ static int check_quorum(struct fsd_query *q, char line[FSD_SHOWN_SIZE])
 	uint64_t index = 0;
 
 	for (;;) {
-		json_t *quorum = fsd_query_call(q, json_pack("{s:s, s:o}", "command", "quorum",
-							     "index", fsd_number_json(index)));
-		bool is_final;
+		json_auto_t *quorum = fsd_query_call(q, json_pack("{s:s, s:o}", "command", "quorum",
+								  "index", fsd_number_json(index)));
 		int code;
 
 		if (!quorum)
 			return FSD_EXIT_FAILED;
 		code = fsd_health_of_quorum(quorum, line);
-		is_final = code == FSD_HEALTHY || !may_recover(quorum);
-		index = number_of(quorum, "index");
-		json_decref(quorum);
-		if (is_final || rlog_clock_ms() >= until_ms)
+		index = fsd_client_number(quorum, "index");
+		if (code == FSD_HEALTHY || !may_recover(quorum) || rlog_clock_ms() >= until_ms)
 			return code;
 		usleep(QUORUM_PAUSE_US);
 	}
@@ -544,12 +533,11 @@ static void print_json(const json_t *status, size_t indent)
 /* The full status may wait for a stuck request, so the brief one is asked first. */
 static int check(struct fsd_query *q, bool of_cluster, bool as_json)
 {
-	json_t *status =
-		fsd_query_call(q, json_pack("{s:s, s:b}", "command", "status", "brief", 1));
+	json_auto_t *status = fsd_query_call(q, fsd_client_brief_status());
 	char line[VERDICT_SIZE];
 	int code;
 
-	if (status && !number_of(status, "stuck_seconds")) {
+	if (status && !fsd_client_number(status, "stuck_seconds")) {
 		json_decref(status);
 		status = ask(q);
 	}
@@ -566,7 +554,6 @@ static int check(struct fsd_query *q, bool of_cluster, bool as_json)
 	} else if (code != FSD_EXIT_FAILED) {
 		printf("%s\n", line);
 	}
-	json_decref(status);
 	return fflush(stdout) ? FSD_EXIT_FAILED : code;
 }
 
@@ -597,7 +584,7 @@ static int watch(struct fsd_query *q, bool as_json)
 
 static int print_once(struct fsd_query *q, bool as_json)
 {
-	json_t *status = ask(q);
+	json_auto_t *status = ask(q);
 
 	if (!status)
 		return FSD_EXIT_FAILED;
@@ -607,7 +594,6 @@ static int print_once(struct fsd_query *q, bool as_json)
 		print(status);
 	if (!as_json)
 		print_secret_conflict(q, status);
-	json_decref(status);
 	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
 }
 

@@ -1,22 +1,15 @@
 /* dqlitefs wait: until the node is what a script needs it to be. */
-#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
+#include <unistd.h>
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/command.h"
 #include "cli/health.h"
 #include "cli/progress.h"
-#include "node/values.h"
 
 /* ---- progress ----------------------------------------------------------------------------------- */
-
-static uint64_t number_of(const json_t *object, const char *key)
-{
-	return fsd_number_of(json_object_get(object, key));
-}
 
 static void show(struct fsd_progress *p, const char *doing, const char *unit, uint64_t done,
 		 uint64_t total)
@@ -27,7 +20,7 @@ static void show(struct fsd_progress *p, const char *doing, const char *unit, ui
 
 /* Shows the snapshot transfer or the replay of the Raft log that `status`, an answer to "status", reports. Shows nothing for a
  * node that serves, or whose goal is not known yet. */
-static void catching_up_show(struct fsd_progress *p, const json_t *status)
+static void show_catching_up(struct fsd_progress *p, const json_t *status)
 {
 	const char *state = json_string_value(json_object_get(status, "state"));
 	const json_t *fetch = json_object_get(status, "fetch");
@@ -35,14 +28,14 @@ static void catching_up_show(struct fsd_progress *p, const json_t *status)
 	if (!state)
 		return;
 	if (!strcmp(state, "catching up"))
-		show(p, "catching up", "entries", number_of(status, "applied_index"),
-		     number_of(status, "commit_index"));
-	else if (!strcmp(state, "fetching") && number_of(fetch, "of_bytes"))
-		show(p, "snapshot transfer", NULL, number_of(fetch, "compared_bytes"),
-		     number_of(fetch, "of_bytes"));
+		show(p, "catching up", "entries", fsd_client_number(status, "applied_index"),
+		     fsd_client_number(status, "commit_index"));
+	else if (!strcmp(state, "fetching") && fsd_client_number(fetch, "of_bytes"))
+		show(p, "snapshot transfer", NULL, fsd_client_number(fetch, "compared_bytes"),
+		     fsd_client_number(fetch, "of_bytes"));
 	else if (!strcmp(state, "fetching")) /* release 0.1.0 reports no size */
-		show(p, "snapshot transfer", "files", number_of(fetch, "files"),
-		     number_of(fetch, "of_files"));
+		show(p, "snapshot transfer", "files", fsd_client_number(fetch, "files"),
+		     fsd_client_number(fetch, "of_files"));
 }
 
 /* ---- the command -------------------------------------------------------------------------------- */
@@ -86,13 +79,12 @@ static bool parse_timeout(const char *text, struct wish *w)
 static bool is_so(const struct wish *w, json_t *status, char line[FSD_SHOWN_SIZE])
 {
 	enum fsd_health health = fsd_health_of(status, line);
-	char role[FSD_SHOWN_SIZE];
 	json_t *db;
 
 	if (health == FSD_NO_LEADER || health == FSD_NOT_READY || health == FSD_REMOVED ||
 	    health == FSD_CANNOT_OPEN || health == FSD_STUCK)
 		return false;
-	if (w->leader && strcmp(fsd_client_text(status, "role", role), "leader")) {
+	if (w->leader && !fsd_client_says(status, "role", "leader")) {
 		snprintf(line, FSD_SHOWN_SIZE, "another node is the leader");
 		return false;
 	}
@@ -105,16 +97,8 @@ static bool is_so(const struct wish *w, json_t *status, char line[FSD_SHOWN_SIZE
 	db = fsd_status_database(status, w->database);
 	snprintf(line, FSD_SHOWN_SIZE,
 		 "the database is missing, unreadable for this user, or at an earlier version");
-	return db && fsd_number_of(json_object_get(db, "version")) >=
-			     w->version + fsd_number_of(json_object_get(db, "behind"));
-}
-
-static int64_t now_ms(void)
-{
-	struct timespec t;
-
-	clock_gettime(CLOCK_MONOTONIC, &t);
-	return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+	return db &&
+	       fsd_client_number(db, "version") >= w->version + fsd_client_number(db, "behind");
 }
 
 static json_t *full_status(const struct wish *w)
@@ -134,7 +118,7 @@ static bool serves(json_t *status)
 
 static int wait_until(const struct wish *w, struct fsd_query *q)
 {
-	const int64_t until_ms = now_ms() + (int64_t)w->timeout_ms;
+	const uint64_t until_ms = rlog_clock_ms() + w->timeout_ms;
 	struct fsd_progress progress;
 	char line[FSD_SHOWN_SIZE];
 	bool is_brief = false;
@@ -146,15 +130,15 @@ static int wait_until(const struct wish *w, struct fsd_query *q)
 		bool so = status && is_so(w, status, line);
 
 		is_brief = status && !w->database && !serves(status);
-		catching_up_show(&progress, status);
+		show_catching_up(&progress, status);
 		json_decref(status);
 		if (so)
 			return 0;
 		if (!status)
 			return FSD_EXIT_FAILED;
-		if (now_ms() >= until_ms)
+		if (rlog_clock_ms() >= until_ms)
 			break;
-		nanosleep(&(struct timespec){.tv_nsec = LOOK_MS * 1000000L}, NULL);
+		usleep(LOOK_MS * 1000);
 	}
 	fsd_complain("timed out after %g s: %s", (double)w->timeout_ms / 1000, line);
 	return FSD_EXIT_FAILED;

@@ -1,12 +1,12 @@
 #include "cli/health.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "node/secret.h"
+#include "scope.h"
 
 #define SOON_SECONDS (30 * 24 * 3600)
 
@@ -17,11 +17,10 @@ json_t *fsd_status_database(json_t *status, const char *name)
 
 	json_array_foreach(json_object_get(status, "databases"), i, db)
 	{
-		char *bytes = fsd_bytes_of(json_object_get(db, "name"));
+		AUTO_FREE char *bytes = fsd_bytes_of(json_object_get(db, "name"));
 
 		if (bytes && !strcmp(bytes, name))
 			found = db;
-		free(bytes);
 	}
 	return found;
 }
@@ -44,12 +43,12 @@ static bool any_database(json_t *status, const char *key, const char *withheld,
 		return true;
 	}
 	snprintf(name, FSD_SHOWN_SIZE, "a database that you may not read");
-	return json_is_true(json_object_get(json_object_get(status, "withheld"), withheld));
+	return fsd_client_flag(json_object_get(status, "withheld"), withheld);
 }
 
 const char *fsd_status_tls_warning(json_t *tls)
 {
-	const uint64_t expires = fsd_number_of(json_object_get(tls, "expires"));
+	const uint64_t expires = fsd_client_number(tls, "expires");
 	const uint64_t now = (uint64_t)time(NULL);
 
 	if (!json_is_object(tls) || json_object_get(tls, "warning"))
@@ -78,7 +77,7 @@ static bool is_cut_off_from(json_t *status, json_t *leader)
 /* Does the node fail its applications, although the cluster is in order? */
 static enum fsd_health health_of_serving(json_t *status, char line[FSD_SHOWN_SIZE])
 {
-	const uint64_t stuck_s = fsd_number_of(json_object_get(status, "stuck_seconds"));
+	const uint64_t stuck_s = fsd_client_number(status, "stuck_seconds");
 	json_t *failure = json_object_get(status, "cannot_open");
 	char name[FSD_SHOWN_SIZE], error[FSD_SHOWN_SIZE];
 
@@ -103,7 +102,7 @@ enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE])
 	char text[FSD_SHOWN_SIZE];
 	enum fsd_health serving;
 
-	if (json_is_true(json_object_get(status, "removed"))) {
+	if (fsd_client_flag(status, "removed")) {
 		snprintf(line, FSD_SHOWN_SIZE,
 			 "removed from the cluster: mount it again with --join");
 		return FSD_REMOVED;
@@ -120,7 +119,7 @@ enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE])
 			 text);
 		return FSD_NOT_READY;
 	}
-	if (json_is_true(json_object_get(status, "disk_full"))) {
+	if (fsd_client_flag(status, "disk_full")) {
 		snprintf(line, FSD_SHOWN_SIZE,
 			 "the disk is full, and this node falls behind: free some space");
 		return FSD_NOT_READY;
@@ -170,8 +169,8 @@ bool fsd_secrets_conflict(json_t *quorum, char line[FSD_SHOWN_SIZE])
 enum fsd_health fsd_health_of_quorum(json_t *quorum, char line[FSD_SHOWN_SIZE])
 {
 	json_t *unhealthy = json_object_get(quorum, "unhealthy"), *member;
-	const uint64_t voters = fsd_number_of(json_object_get(quorum, "voters"));
-	const uint64_t needed = fsd_number_of(json_object_get(quorum, "needed"));
+	const uint64_t voters = fsd_client_number(quorum, "voters");
+	const uint64_t needed = fsd_client_number(quorum, "needed");
 	const uint64_t healthy = voters - json_array_size(unhealthy);
 	char address[FSD_SHOWN_SIZE], why[FSD_SHOWN_SIZE];
 	size_t i, length;
@@ -202,68 +201,57 @@ enum fsd_health fsd_health_of_quorum(json_t *quorum, char line[FSD_SHOWN_SIZE])
 
 /* ---- before a copy ------------------------------------------------------------------------------ */
 
-static bool has_text(const json_t *object, const char *key, const char *text)
-{
-	const char *value = json_string_value(json_object_get(object, key));
-
-	return value && !strcmp(value, text);
-}
-
 /* A leader that has lost its majority keeps its role for an election timeout. */
 static bool reaches_majority(const json_t *status)
 {
 	const json_t *members = json_object_get(status, "members");
 	size_t voters = 0, connected = 0;
 
-	if (!has_text(status, "role", "leader"))
+	if (!fsd_client_says(status, "role", "leader"))
 		return json_is_object(json_object_get(status, "leader"));
 	for (size_t i = 0; i < json_array_size(members); i++) {
 		const json_t *member = json_array_get(members, i);
 
-		if (!has_text(member, "role", "voter"))
+		if (!fsd_client_says(member, "role", "voter"))
 			continue;
 		voters++;
-		connected += json_is_true(json_object_get(member, "connected"));
+		connected += fsd_client_flag(member, "connected");
 	}
 	return 2 * connected > voters;
 }
 
 void fsd_warn_without_majority(const char *data)
 {
-	json_t *status = fsd_client_ask(data, fsd_client_brief_status());
+	json_auto_t *status = fsd_client_ask(data, fsd_client_brief_status());
 
 	if (status && !reaches_majority(status))
 		fsd_complain(
 			"this node does not reach a majority of the voters: the copy holds what "
 			"this node has, and other nodes may have committed more");
-	json_decref(status);
 }
 
 bool fsd_is_in_touch(const char *data)
 {
-	json_t *role = fsd_client_ask(data, json_pack("{s:s}", "command", "role"));
-	/* A daemon of the first release does not report "has_leader". */
-	const bool is = json_is_true(json_object_get(role, "serves")) &&
-			!json_is_false(json_object_get(role, "has_leader"));
+	json_auto_t *role = fsd_client_ask(data, json_pack("{s:s}", "command", "role"));
 
-	json_decref(role);
-	return is;
+	/* A daemon of release 0.1.0 does not report "has_leader". */
+	return fsd_client_flag(role, "serves") &&
+	       !json_is_false(json_object_get(role, "has_leader"));
 }
 
 void fsd_warn_of_hidden_xattrs(const char *data)
 {
 	json_auto_t *status = fsd_client_call(data, fsd_client_brief_status());
 
-	if (json_is_true(json_object_get(status, "hidden_xattrs")))
+	if (fsd_client_flag(status, "hidden_xattrs"))
 		fsd_complain("extended attributes are left out: this node is mounted without "
 			     "--xattrs; run the command on a node that has that option");
 }
 
 /* ---- before a node leaves ----------------------------------------------------------------------- */
 
-/* A node counts those voters that it has a connection to, and whose disks are not full: these store no commit. A standby that goes costs nothing, and where there is no majority
- * nothing is lost any more. */
-
+/* A voter counts if this node has a connection to it and its disk is not full. A standby may always leave, and so may any node
+ * of a cluster that has no majority anyway. */
 bool fsd_leave_stops_others(json_t *status, const char *remedy)
 {
 	const char *own = json_string_value(json_object_get(status, "node"));
@@ -283,15 +271,14 @@ bool fsd_leave_stops_others(json_t *status, const char *remedy)
 		voters++;
 		if (!strcmp(node, own))
 			votes = true;
-		else if (json_is_true(json_object_get(member, "disk_full")))
+		else if (fsd_client_flag(member, "disk_full"))
 			fsd_client_text(member, "address", full);
-		else if (json_is_true(json_object_get(member, "connected")))
+		else if (fsd_client_flag(member, "connected"))
 			answering++;
 	}
 	needed = voters / 2 + 1;
-	if (json_is_true(json_object_get(status, "removed")) ||
-	    json_is_true(json_object_get(status, "disk_full")) || !votes || !answering ||
-	    answering >= needed || answering + 1 < needed)
+	if (fsd_client_flag(status, "removed") || fsd_client_flag(status, "disk_full") || !votes ||
+	    !answering || answering >= needed || answering + 1 < needed)
 		return false;
 	fsd_complain("without this node the cluster has %u of %u voters%s%s%s, and %u are needed: "
 		     "no application could write any more; %s",

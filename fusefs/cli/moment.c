@@ -1,7 +1,6 @@
-/* First the plan: the newest base that is not behind the moment, and the log's parts from there on, one behind the other
- * without a gap. All of them are read, which finds out where in them the moment is, and whether one is damaged or missing. Then
- * they become a data directory with a log that ends at the moment, which replay.c applies. The names alone tell which files
- * that takes, so only those are downloaded from a remote.
+/* A plan comes first: the newest base before the moment, and the parts of the log from there on, without a gap. Reading these
+ * parts finds the moment's entry, and any damage. The files then become a data directory whose log ends with that entry, and
+ * replay.c applies it. The names alone tell which files are needed, so only those are downloaded.
  */
 #include "cli/moment.h"
 
@@ -172,7 +171,7 @@ struct plan {
 	const struct fsd_moment *moment;
 	struct fsd_progress *progress;
 	const struct fsd_archived *all; /* the source's */
-	size_t count, at;		/* those in front of `at` are done with */
+	size_t count, at;		/* the files before `at` have been used */
 	size_t parts;			/* of the log that are expected to be read */
 	const struct fsd_archived *base;
 	struct fsd_log_part part;
@@ -180,7 +179,7 @@ struct plan {
 	uint32_t idle_cluster;
 	bool is_idle_lost; /* the remote lists an idle mark, and its download failed */
 
-	/* The log up to here has been looked at; then, as of which entry the moment is. */
+	/* The first entry that has not been read, and the moment's entry as far as it is known. */
 	uint64_t next, index;
 	int64_t from_ms, to_ms;
 	bool is_found;
@@ -213,7 +212,7 @@ static int list(struct plan *p, bool is_final)
 	return rv;
 }
 
-/* The cluster of the newest file: an index says nothing of other ones. */
+/* An index refers to the cluster of the newest file. */
 static uint32_t newest_cluster(const struct plan *p)
 {
 	size_t newest = 0;
@@ -413,7 +412,7 @@ static int ends(const struct plan *p)
 	return -ENOENT;
 }
 
-/* Does the part that is read, or one before it, hold an entry behind p->index and up to `index`? An election takes an index,
+/* Does the part that is read, or one before it, hold an entry after p->index and up to `index`? An election takes an index,
  * and changes no file. */
 static bool has_entry_up_to(const struct plan *p, uint64_t index)
 {
@@ -428,24 +427,24 @@ static bool has_entry_up_to(const struct plan *p, uint64_t index)
 	return false;
 }
 
-/* Nothing is known of the time between the mark before the moment and this one, which is behind it. */
-static int find_time(struct plan *p, const struct fsd_mark *behind)
+/* Nothing is known of the time between the mark before the moment and this one, which follows it. */
+static int find_time(struct plan *p, const struct fsd_mark *after)
 {
 	char from[FSD_TIME_SIZE], to[FSD_TIME_SIZE];
 
 	p->is_found = true;
-	if (p->moment->ms <= p->to_ms || behind->from_ms - p->to_ms < VAGUE_MS ||
-	    !has_entry_up_to(p, behind->index))
+	if (p->moment->ms <= p->to_ms || after->from_ms - p->to_ms < VAGUE_MS ||
+	    !has_entry_up_to(p, after->index))
 		return 0;
 	fsd_complain("the archive does not cover that time: nothing was archived from %s to %s, so "
 		     "the times of the commits in between are unknown; --to %" PRIu64
 		     " restores the state before them, and --to %" PRIu64 " the state after them",
-		     fsd_time_text(p->to_ms, from), fsd_time_text(behind->from_ms, to), p->index,
-		     behind->index);
+		     fsd_time_text(p->to_ms, from), fsd_time_text(after->from_ms, to), p->index,
+		     after->index);
 	return -ENOENT;
 }
 
-/* Of the part that ends with entry `last`. Behind that, up to a mark, there is nothing that matters here. */
+/* Takes a mark of the part that ends with entry `last`. Any entries between that and the mark change no file. */
 static int look_at_mark(struct plan *p, struct fsd_mark mark, uint64_t last)
 {
 	const bool is_by_time = p->moment->kind == FSD_MOMENT_TIME;
@@ -463,7 +462,7 @@ static int look_at_mark(struct plan *p, struct fsd_mark mark, uint64_t last)
 	return 0;
 }
 
-/* It counts only behind the very entry with which the files end. */
+/* The idle mark counts only if it names the entry with which the files end. */
 static int look_at_idle_mark(struct plan *p)
 {
 	struct fsd_mark idle = p->idle;
@@ -627,7 +626,7 @@ static struct rlog_buf *read_manifest(const struct target *t)
 	return NULL;
 }
 
-/* Entries of the part that is read, from behind `*last` on. */
+/* Adds the entries of the current part that follow `*last`. */
 static int add_entries(const struct plan *p, struct rlog_composing *log, uint64_t *last)
 {
 	struct rlog_kept entry;

@@ -32,12 +32,11 @@ struct fsd_restore_request {
 
 struct fsd_restored {
 	uint64_t index;	 /* as of this entry */
-	int64_t from_ms; /* when all up to it had been committed, and nothing behind it */
+	int64_t from_ms; /* when it had been committed, and no later one */
 	size_t databases, files;
 };
 
-/* Make `dir`, which is empty or missing, hold them. Everything that is needed of the archive is read before. 0, or -errno after
- * a line: then nothing is left in there. */
+/* Restores into `dir`, which is empty or missing. Returns 0, or -errno after a line; then nothing is left in `dir`. */
 int fsd_restore_moment(const struct fsd_restore_request *request, const char *dir,
 		       struct fsd_restored *out);
 

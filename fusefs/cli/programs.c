@@ -1,17 +1,15 @@
 #include "cli/programs.h"
 
 #include <ctype.h>
-#include <dirent.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <stdint.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <unistd.h>
 #include "node/paths.h"
 #include "node/process.h"
+#include "scope.h"
 
 #define NAMED_MAX 5
 
@@ -41,37 +39,32 @@ static bool leads_in(int dir_fd, const char *name, int mount_id)
 static bool any_leads_in(int process_fd, const char *name, int mount_id)
 {
 	const int fd = openat(process_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	DIR *dir = fd < 0 ? NULL : fdopendir(fd);
+	AUTO_CLOSEDIR DIR *dir = fd < 0 ? NULL : fdopendir(fd);
 	struct dirent *entry;
 	bool any = false;
 
 	while (dir && !any && (entry = readdir(dir)))
 		any = entry->d_name[0] != '.' && leads_in(fd, entry->d_name, mount_id);
-	if (dir)
-		closedir(dir);
 	return any;
 }
 
 static bool uses(pid_t pid, int mount_id)
 {
 	char path[32];
-	bool any;
-	int fd;
+	AUTO_CLOSE int fd = -1;
 
 	snprintf(path, sizeof(path), "/proc/%d", pid);
 	fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (fd < 0)
 		return false;
-	any = leads_in(fd, "cwd", mount_id) || leads_in(fd, "root", mount_id) ||
+	return leads_in(fd, "cwd", mount_id) || leads_in(fd, "root", mount_id) ||
 	      any_leads_in(fd, "fd", mount_id) || any_leads_in(fd, "map_files", mount_id);
-	close(fd);
-	return any;
 }
 
 bool fsd_programs_in(int mount_id, char *out, size_t size)
 {
 	FILE *to = fmemopen(out, size, "w");
-	DIR *proc = opendir("/proc");
+	AUTO_CLOSEDIR DIR *proc = opendir("/proc");
 	unsigned count = 0;
 	char name[64];
 	pid_t pid;
@@ -84,8 +77,6 @@ bool fsd_programs_in(int mount_id, char *out, size_t size)
 	}
 	if (count > NAMED_MAX)
 		fprintf(to, " and %u more", count - NAMED_MAX);
-	if (proc)
-		closedir(proc);
 	if (to)
 		fclose(to);
 	return count;
@@ -138,7 +129,7 @@ static bool has_open(pid_t pid, const char *path, bool below)
 	char fds[32], target[PATH_MAX];
 	struct dirent *entry;
 	bool has = false;
-	DIR *dir;
+	AUTO_CLOSEDIR DIR *dir = NULL;
 
 	snprintf(fds, sizeof(fds), "/proc/%d/fd", pid);
 	dir = opendir(fds);
@@ -148,22 +139,18 @@ static bool has_open(pid_t pid, const char *path, bool below)
 		has = (below ? len > path_len && target[path_len] == '/' : len == path_len) &&
 		      !memcmp(target, path, (size_t)path_len);
 	}
-	if (dir)
-		closedir(dir);
 	return has;
 }
 
 pid_t fsd_programs_mounting(const char *mountpoint)
 {
-	DIR *proc = opendir("/proc");
+	AUTO_CLOSEDIR DIR *proc = opendir("/proc");
 	pid_t pid = 0;
 
 	/* A process with the device has mounted already, and ends when its files are closed. */
 	while (proc && (pid = next_process(proc)))
 		if (!has_open(pid, "/dev/fuse", false) && is_mount_of(pid, mountpoint))
 			break;
-	if (proc)
-		closedir(proc);
 	return pid;
 }
 
@@ -181,13 +168,11 @@ static bool shares_mounts(pid_t pid)
 
 bool fsd_programs_hold(const char *path)
 {
-	DIR *proc = opendir("/proc");
+	AUTO_CLOSEDIR DIR *proc = opendir("/proc");
 	pid_t pid = 0;
 
 	while (proc && (pid = next_process(proc)))
 		if (shares_mounts(pid) && has_open(pid, path, true))
 			break;
-	if (proc)
-		closedir(proc);
 	return pid;
 }

@@ -1,19 +1,19 @@
 #include "cli/remote.h"
 
-#include <errno.h>
+#include <assert.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
-#include <unistd.h>
 #include "cli/cli.h"
+#include "durable.h"
 #include "node/log.h"
 #include "raftlog.h"
+#include "scope.h"
 #include "whole.h"
 
 #define FAILURE_SIZE 32
@@ -59,16 +59,17 @@ static bool shell_has_failed(int status, char why[FAILURE_SIZE])
 static int note_sent(const struct fsd_courier *c)
 {
 	char name[FSD_ARCHIVED_NAME_SIZE], sent[FSD_ARCHIVED_NAME_SIZE + 8];
-	struct fsd_archived *all;
+	AUTO_FREE struct fsd_archived *all = NULL;
 	size_t count;
 	int fd, rv;
 
+	assert(!c->carries.is_sent && !c->carries_idle_mark);
 	fsd_archived_name(&c->carries, name);
 	snprintf(sent, sizeof(sent), "%s" FSD_ARCHIVE_SENT, name);
 	if (renameat(c->dir_fd, name, c->dir_fd, sent))
 		return -errno;
 	/* Replaced, not truncated: a restore may have the file open, and the command may have made a hard link to it. */
-	fd = openat(c->dir_fd, EMPTY, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+	fd = rlog_draft_open(c->dir_fd, EMPTY);
 	if (fd >= 0 && !close(fd))
 		renameat(c->dir_fd, EMPTY, c->dir_fd, sent);
 	rv = fsd_archive_list(c->dir_fd, &all, &count);
@@ -82,7 +83,6 @@ static int note_sent(const struct fsd_courier *c)
 			 fsd_archived_name(&all[i], name));
 		unlinkat(c->dir_fd, sent, 0);
 	}
-	free(all);
 	return fsync(c->dir_fd) ? -errno : 0;
 }
 
@@ -139,19 +139,16 @@ static void end_upload(struct fsd_courier *c)
 
 static bool find_unsent(struct fsd_courier *c)
 {
-	struct fsd_archived *all;
+	AUTO_FREE struct fsd_archived *all = NULL;
 	size_t count, i = 0;
-	bool found;
 
 	if (fsd_archive_list(c->dir_fd, &all, &count))
 		return false;
 	while (i < count && all[i].is_sent)
 		i++;
-	found = i < count;
-	if (found)
+	if (i < count)
 		c->carries = all[i];
-	free(all);
-	return found;
+	return i < count;
 }
 
 static void start_upload(struct fsd_courier *c, const char *name, bool is_idle_mark)
@@ -159,6 +156,7 @@ static void start_upload(struct fsd_courier *c, const char *name, bool is_idle_m
 	char path[PATH_MAX + FSD_ARCHIVED_NAME_SIZE];
 	pid_t child;
 
+	assert(!c->child); /* one upload at a time keeps the order */
 	snprintf(path, sizeof(path), "%s/%s", c->dir, name);
 	c->carries_idle_mark = is_idle_mark;
 	c->not_before_ms = 0;
@@ -206,7 +204,7 @@ void fsd_courier_offer_idle_mark(struct fsd_courier *c, uint32_t cluster)
 
 size_t fsd_courier_backlog(const struct fsd_courier *c, uint64_t *oldest)
 {
-	struct fsd_archived *all;
+	AUTO_FREE struct fsd_archived *all = NULL;
 	size_t count, unsent = 0;
 
 	*oldest = c->command ? 0 : UINT64_MAX;
@@ -216,7 +214,6 @@ size_t fsd_courier_backlog(const struct fsd_courier *c, uint64_t *oldest)
 	for (size_t i = 0; i < count; i++)
 		if (!all[i].is_sent && !unsent++)
 			*oldest = all[i].last;
-	free(all);
 	return unsent;
 }
 

@@ -1,5 +1,5 @@
-/* The same code as in a daemon applies the log, and finds out whether the files are what it says (walrepl/snapshot/restore.c).
- * There are no applications, so it never waits for a lock; and nobody else has a vote, so all is committed at once.
+/* The daemon's own code applies the log, and compares the files with it (walrepl/snapshot/restore.c). Without applications it
+ * never waits for a lock, and as the only voter it commits everything at once.
  */
 #include "cli/replay.h"
 
