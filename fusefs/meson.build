@@ -125,7 +125,6 @@ fusefs_sources = files(
   'ops/name.c',
   'ops/open.c',
   'ops/ops.c',
-  'ops/parking.c',
   'ops/path.c',
   'ops/pending.c',
   'ops/refusals.c',

@@ -26,7 +26,6 @@
 #include "db/xattr.h"
 #include "delegation/delegation.h"
 #include "deliver_commit.h"
-#include "file/open.h"
 #include "fresh/gate.h"
 #include "names/database.h"
 #include "names/dir_rename.h"
@@ -97,7 +96,7 @@ static void open_existing(struct wrep_delivery *d, struct wrep_db *db)
 	const bool opens = !(flags & O_EXCL) && (!db->link || (flags & O_PATH));
 
 	if (m && (db->id == d->at.index || opens)) {
-		wrep_open_push(wrep_open_new(db, NULL, m->open_flags, wrep_postpone_open, m->op));
+		wrep_open_push(wrep_open_new(db, NULL, m->open_flags, m->op));
 		free(m);
 	} else if (m) { /* on ESTALE the kernel looks again, and follows the link */
 		wrep_proposal_finish(d->req, flags & O_EXCL ? -EEXIST : -ESTALE);

@@ -195,7 +195,6 @@ walrepl_sources = files(
   'txn/lost.c',
   'txn/multi_commit.c',
   'txn/plain.c',
-  'txn/postponed.c',
   'txn/precondition.c',
   'txn/proposal.c',
   'txn/sender.c',
@@ -206,6 +205,7 @@ walrepl_sources = files(
   'txn/super_journal.c',
   'txn/txn.c',
   'txn/unjournaled.c',
+  'txn/waits.c',
   'txn/writer.c',
 )
 

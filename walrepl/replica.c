@@ -48,12 +48,12 @@
 #include "state/state.h"
 #include "txn/abort.h"
 #include "txn/exclusive.h"
-#include "txn/postponed.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
 #include "txn/super_journal.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
+#include "txn/waits.h"
 
 #define CLOSE_POINT_MS 2000 /* for a last durable point */
 
@@ -236,6 +236,8 @@ static void on_log(void *ctx, char level, const char *line)
 /* Free what never had a thread, or no longer has. */
 static void release(struct wrep *w)
 {
+	wrep_waits_free(w);
+	wrep_exclusive_free(w);
 	rlog_free(w->log);
 	wrep_applier_free(w);
 	wrep_fresh_free(w);
@@ -264,7 +266,7 @@ static void stop(struct wrep *w)
 	wrep_phase_close(w);
 	wrep_flocks_stop(w);
 	wrep_queue_close(w->queue);
-	wrep_postponed_tick(w);
+	wrep_waits_look(w);
 	wrep_witness_stop(w);
 	wrep_scrub_stop(w);
 	wrep_exclusive_stop(w);
@@ -275,6 +277,7 @@ static void stop(struct wrep *w)
 		rlog_stop(w->log); /* pending commits end as unknown */
 	wrep_fresh_stop(w);
 	wrep_applier_stop(w);
+	wrep_waits_stop(w);
 }
 
 static void end(struct wrep *w)
@@ -318,6 +321,8 @@ static const struct wrep_up up = {
 	.delegation_changed = on_delegation,
 	.standing_changed = on_standing,
 	.holders_lost = wrep_deliver_discard_dead,
+	.progress = wrep_progress,
+	.leads = wrep_leads,
 	.flock_admits_write = wrep_flocks_admit_write,
 	.flock_admits_commit = wrep_flocks_admit_commit,
 };
@@ -412,6 +417,7 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 		wrep_report_new,      wrep_tables_new,	    wrep_pins_new,   wrep_txns_new,
 		wrep_repair_new,      wrep_delegations_new, wrep_flocks_new, wrep_applier_new,
 		wrep_snapshotter_new, wrep_fresh_new,
+		wrep_waits_new,
 	};
 	struct wrep *w = make(config);
 	bool marked = false;

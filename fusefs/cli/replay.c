@@ -11,12 +11,14 @@
 #include "cli/cli.h"
 #include "cli/sink.h"
 #include "node/identity.h"
+#include "requests.h"
 #include "scope.h"
 
 #define LOOK_NS 100000000L /* at the progress */
 
 struct node {
-	struct wrep_op op; /* first */
+	struct wrep_request request; /* first */
+	struct wrep_op op;
 	struct fsd_replay *r;
 	int data_fd, state_fd, shm_fd, listen_fd;
 	struct wrep *wrep;
@@ -111,9 +113,21 @@ static int open_directories(struct node *n)
 	return n->shm_fd < 0 ? -errno : 0;
 }
 
-static void caught_up(struct wrep_op *op, int result)
+static bool has_no_signal(struct wrep_request *request)
 {
-	change((struct node *)op, !result);
+	return false;
+}
+
+static void await_ready(struct wrep_request *request, int result)
+{
+	struct node *n = (struct node *)request;
+
+	if (result == WREP_AGAIN) {
+		wrep_request_begin(n->wrep, request, &n->op);
+		result = wrep_wait_ready(n->wrep, &n->op);
+	}
+	if (!wrep_request_waits(n->wrep, request, &result))
+		change(n, !result);
 }
 
 /* Waits for a moment. 1: the log is still being applied; 0: it is applied; -EIO. */
@@ -167,10 +181,10 @@ static int start(struct node *n)
 		return rv;
 	}
 	n->listen_fd = -1; /* raftlog's */
-	n->op.done = caught_up;
-	rv = wrep_wait_ready(n->wrep, &n->op);
-	if (rv != WREP_PENDING)
-		change(n, !rv);
+	n->request = (struct wrep_request){.resume = await_ready,
+					   .has_signal = has_no_signal,
+					   .catch_up_ms = WREP_WAITS_LONG};
+	await_ready(&n->request, WREP_AGAIN);
 	fsd_progress_begin(n->r->progress, "applying", n->r->last - n->r->first, "entries");
 	while ((rv = wait_ready(n)) > 0)
 		show_progress(n);

@@ -26,7 +26,6 @@
 #include "ops/handle.h"
 #include "ops/inode.h"
 #include "ops/mapped.h"
-#include "ops/parking.h"
 #include "ops/refusals.h"
 #include "ops/settle.h"
 
@@ -42,7 +41,6 @@ struct fsd *fsd_new(void)
 	}
 	fs->daemon = d;
 	fs->data_fd = fs->top_fd = d->state_fd = fs->shm_fd = d->lock_fd = fs->status_fd = -1;
-	fs->ask_for_leadership = fsd_wish_add;
 	fsd_installed_init();
 	fs->stop = fsd_stop_new();
 	fs->numbers = fsd_numbers_new();
@@ -52,7 +50,6 @@ struct fsd *fsd_new(void)
 	fs->admission = fsd_admission_new();
 	fs->inodes = fsd_inodes_new();
 	fs->handles = fsd_handles_new();
-	fs->parking = fsd_parking_new();
 	fs->catch_up = fsd_catch_up_new();
 	fs->refusals = fsd_errands_new(fsd_refusals_clean);
 	fs->ahead = fsd_errands_new(fsd_ahead_store);
@@ -68,7 +65,7 @@ struct fsd *fsd_new(void)
 	d->vitals = fsd_vitals_new(fs);
 	d->history = fsd_history_new(fs);
 	if (fs->stop && fs->numbers && fs->place && fs->clone && d->former && fs->admission &&
-	    fs->inodes && fs->handles && fs->parking && fs->catch_up && fs->refusals && fs->ahead &&
+	    fs->inodes && fs->handles && fs->catch_up && fs->refusals && fs->ahead &&
 	    fs->caught_up && fs->settling && d->host && d->hasty && d->wish &&
 	    d->follow && d->questions && d->events && d->watch && d->vitals && d->history)
 		return fs;

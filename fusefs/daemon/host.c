@@ -29,7 +29,6 @@
 #include "ops/cache.h"
 #include "ops/inode.h"
 #include "ops/moved.h"
-#include "ops/parking.h"
 #include "ops/settle.h"
 #include "ops/shm.h"
 
@@ -347,9 +346,9 @@ static void latecomer(void *ctx)
 	fsd_follow_try(((struct fsd *)ctx)->daemon->follow);
 }
 
-static void granted(void *ctx)
+static bool ask_for_leadership(void *ctx)
 {
-	fsd_parking_look(ctx);
+	return fsd_wish_add(ctx);
 }
 
 static void contested(void *ctx)
@@ -382,6 +381,6 @@ const struct wrep_host fsd_host_calls = {
 	.view = view,
 	.told = told,
 	.latecomer = latecomer,
-	.granted = granted,
+	.ask_for_leadership = ask_for_leadership,
 	.contested = contested,
 };

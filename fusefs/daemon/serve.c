@@ -45,9 +45,8 @@
 #include "node/stop.h"
 #include "node/task.h"
 #include "ops/admission.h"
-#include "ops/catch_up.h"
 #include "ops/handle.h"
-#include "ops/parking.h"
+#include "requests.h"
 
 /* Tells systemd a state such as "READY=1", by the protocol of sd_notify(3). Does nothing without Type=notify. */
 static void notify(const char *state)
@@ -143,7 +142,6 @@ static void start_servers(struct fsd *fs, struct serving *s)
 
 static void start_threads(struct fsd *fs, struct serving *s)
 {
-	fsd_parking_start(fs);
 	fsd_handover_start(fs);
 	fsd_hasty_start(fs->daemon->hasty);
 	fsd_wish_start(fs->daemon->wish);
@@ -176,7 +174,6 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	close(s->control_fd);
 	fsd_handover_stop();
 	fsd_admission_restrict(fs, FSD_ADMITS_READING);
-	fsd_parking_stop(fs);
 	wrep_stop(fs->wrep);
 	fsd_place_detach(fs);
 	fsd_admission_restrict(fs, FSD_ADMITS_NONE);
@@ -259,7 +256,7 @@ int fsd_serve(struct fsd *fs, int control_fd)
 			fsd_stop_ask(fs->stop, 0);
 			break;
 		}
-		fsd_catch_up_look(fs);
+		wrep_note_progress(fs->wrep);
 		if (!visible)
 			fsd_handover_look();
 		if (poll(fds, COUNT, -1) < 0) {

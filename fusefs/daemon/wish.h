@@ -25,7 +25,7 @@ void fsd_wish_look(struct fsd_wish *w);
 /* Whether writers can be refused here may have changed. [any thread, under any lock of walrepl] */
 void fsd_wish_wake(struct fsd_wish *w);
 
-/* Somebody here wants to change what only the leader can, of whom no lock tells (ops/request.h). To be called again as long as
+/* Somebody here wants to change what only the leader can, of whom no lock tells (requests.h). To be called again as long as
  * he waits. False: the leader will not hand over soon, or this node could not serve. [any thread] */
 bool fsd_wish_add(struct fsd *fs);
 

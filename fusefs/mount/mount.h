@@ -39,7 +39,6 @@ struct fsd {
 	bool follow_writer;	   /* the lead goes where somebody wants to write */
 	int status_fd;		   /* listening: status_socket.h; or -1 */
 	struct wrep *wrep;
-	bool (*ask_for_leadership)(struct fsd *fs); /* fsd_wish_add(), for ops/ */
 
 	_Atomic bool removed;	/* from the cluster: applications get I/O errors */
 
@@ -54,7 +53,6 @@ struct fsd {
 	struct fsd_admission *admission; /* ops/ */
 	struct fsd_inodes *inodes;
 	struct fsd_handles *handles;
-	struct fsd_parking *parking;
 	struct fsd_catch_up *catch_up;
 	struct fsd_errands *refusals, *ahead, *caught_up;
 	struct fsd_settling *settling;

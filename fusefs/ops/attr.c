@@ -255,5 +255,5 @@ void fsd_op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int valid,
 					     .asked = attr,
 					     .cut_to = (uint64_t)st->st_size,
 					     .handle = fi ? fsd_handle_of(fsd_of(req), fi) : NULL,
-					     .waits_ms = FSD_WAITS_LONG});
+					     .request.waits_ms = WREP_WAITS_LONG});
 }

@@ -1,13 +1,5 @@
-/* Opens that wait until the node has caught up, lookups of names that it does not know yet among them. They
- * must neither hang a process that somebody wants to end, nor starve other requests.
- *
- * Catching up takes as long as it takes, but only where it goes on: a node that has no majority to hear from
- * never comes to an end. So what waits is given up, with ETIMEDOUT, once the node has made no progress for
- * --commit-timeout. An open's time counts from when it began to wait, so that a program started on a node that
- * boots before the others waits for them; but the next open of a thread whose last was just given up is answered
- * at once: SQLite tries it again, for reading only. A name's time counts from the last progress: the kernel
- * keeps the directory locked while it asks for one that an open with O_CREAT may make, and `ls` would wait with
- * it. It must not be ENOENT, on which SQLite makes a new database.
+/* Opens and lookups wait until the node has caught up, or end with ETIMEDOUT (requests.h). The answer for an unknown name
+ * must not be ENOENT, on which SQLite makes a new database.
  *
  * A name that the node knows from before it started, and what a directory held then, it tells as soon as it does
  * not look as if it would know better in a moment: after some election timeouts without progress. An open of
@@ -25,13 +17,10 @@
 #include "node/secret.h"
 #include "ops/handle.h"
 #include "ops/inode.h"
-#include "ops/parking.h"
 #include "ops/pending.h"
 
 struct fsd_catch_up {
-	pthread_mutex_t lock;		       /* a leaf */
-	uint64_t progress GUARDED_BY(lock);    /* wrep_progress() ... */
-	uint64_t progress_ms GUARDED_BY(lock); /* ... and when it was last seen to change */
+	pthread_mutex_t lock;				 /* a leaf */
 	char failed[WREP_PATH_MAX + 1] GUARDED_BY(lock); /* see fsd_opens_take_failure() */
 };
 
@@ -44,85 +33,11 @@ struct fsd_catch_up *fsd_catch_up_new(void)
 	return c;
 }
 
-/* When the node last made progress in catching up; 0: it has caught up. */
-static uint64_t last_progress_ms(struct fsd *fs)
+int fsd_catch_up_wait(struct fsd_pend *pend, bool is_known)
 {
-	struct fsd_catch_up *c = fs->catch_up;
-	uint64_t progress, at_ms;
-
-	if (wrep_is_ready(fs->wrep))
-		return 0;
-	progress = wrep_progress(fs->wrep);
-	pthread_mutex_lock(&c->lock);
-	if (!c->progress_ms || progress != c->progress)
-		c->progress_ms = rlog_clock_ms();
-	c->progress = progress;
-	at_ms = c->progress_ms;
-	pthread_mutex_unlock(&c->lock);
-	return at_ms;
-}
-
-void fsd_catch_up_look(struct fsd *fs)
-{
-	last_progress_ms(fs);
-}
-
-static bool has_waited(const struct fsd_pend *pend, uint64_t progress_ms, uint64_t now_ms)
-{
-	const struct fsd *fs = pend->fs;
-	const uint64_t from_ms =
-		!pend->for_name && pend->since_ms > progress_ms ? pend->since_ms : progress_ms;
-
-	return progress_ms &&
-	       now_ms >= from_ms + (pend->is_known ? fs->names_timeout_ms : fs->commit_timeout_ms);
-}
-
-static const struct fsd_wait for_catching_up;
-
-/* walrepl has the op, and ends it when the node has caught up, or stops. So only the deadline is checked here. */
-static int check_deadline(struct fsd_pend *pend, struct fsd_round *round)
-{
-	if (!has_waited(pend, last_progress_ms(pend->fs), round->now_ms))
-		return WREP_PENDING;
-	fsd_parking_give_up(pend, &for_catching_up);
-	return -ETIMEDOUT;
-}
-
-/* walrepl ignores this if the op has ended meanwhile. */
-static void end_op(struct fsd_pend *pend, int result)
-{
-	if (result == -EINTR)
-		wrep_op_interrupt(pend->fs->wrep, &pend->op);
-	else
-		wrep_op_time_out(pend->fs->wrep, &pend->op);
-}
-
-static const struct fsd_wait for_catching_up = {
-	.first_ms = 100,
-	.every_ms = 100,
-	.check = check_deadline,
-	.resume = end_op,
-};
-
-int fsd_catch_up_park(struct fsd_pend *pend)
-{
-	const uint64_t progress_ms = last_progress_ms(pend->fs);
-
-	pend->since_ms = rlog_clock_ms();
-	if (has_waited(pend, progress_ms, pend->since_ms) ||
-	    (progress_ms && fsd_parking_gave_up(pend, &for_catching_up, progress_ms)))
-		return -ETIMEDOUT;
-	fsd_park(pend, &for_catching_up);
-	return 0;
-}
-
-int fsd_catch_up_wait(struct fsd_pend *pend)
-{
-	int rv;
-
-	pend->for_name = true;
-	rv = fsd_catch_up_park(pend);
-	return rv ? rv : wrep_wait_ready(pend->fs->wrep, &pend->op);
+	pend->request.reads_names = true;
+	pend->request.catch_up_ms = is_known ? pend->fs->names_timeout_ms : 0;
+	return wrep_wait_ready(pend->fs->wrep, &pend->op);
 }
 
 const char *fsd_opens_reason(struct fsd *fs)
@@ -192,6 +107,6 @@ void fsd_catch_up_report(const struct fsd_pend *pend, const char *path, int resu
 	if (reason)
 		fsd_log_limited(&limit, 'W',
 				"%s failed, since this node has not caught up: %s name=%s",
-				pend->for_name ? "looking up a name" : "opening a file", reason,
-				path ? path : "");
+				pend->request.reads_names ? "looking up a name" : "opening a file",
+				reason, path ? path : "");
 }

@@ -10,14 +10,9 @@ struct fsd_pend;
 /* NULL: out of memory. */
 struct fsd_catch_up *fsd_catch_up_new(void);
 
-/* Note whether the node has made progress. [any thread] */
-void fsd_catch_up_look(struct fsd *fs);
-
-/* An application's open is about to go to walrepl, where it may wait. Park it, so that it can be interrupted and given
- * up. 0, or -ETIMEDOUT where there is no sense in waiting. */
-int fsd_catch_up_park(struct fsd_pend *pend);
-/* The same for a name, and wait until the node has caught up. Returns as walrepl does. */
-int fsd_catch_up_wait(struct fsd_pend *pend);
+/* The lookup or listing waits until the node has caught up. `is_known`: an earlier answer exists. Returns as
+ * wrep_wait_ready(). */
+int fsd_catch_up_wait(struct fsd_pend *pend, bool is_known);
 /* The open or lookup has this result. Log a time-out, and note a failure of the node. `path` is that of the file, or
  * NULL. */
 void fsd_catch_up_report(const struct fsd_pend *pend, const char *path, int result);

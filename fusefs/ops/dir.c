@@ -103,8 +103,7 @@ static int start_opendir(struct fsd_pend *pend)
 	/* The daemon opens the root of its own mount for its clone. */
 	if (wrep_is_ready(fs->wrep) || pend->tid == getpid() || fsd_is_internal(fs, pend->req))
 		return 0;
-	pend->is_known = wrep_knows_names(fs->wrep);
-	return fsd_catch_up_wait(pend);
+	return fsd_catch_up_wait(pend, wrep_knows_names(fs->wrep));
 }
 
 void fsd_op_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)

@@ -33,7 +33,7 @@ static int start_flush(struct fsd_pend *pend)
 	struct wrep_file *file = pend->handle->inode->file;
 
 	if (wrep_handle_may_write(pend->op.handle) && wrep_file_is_ordinary(file))
-		pend->waits_ms = FSD_WAITS_LONG;
+		pend->request.waits_ms = WREP_WAITS_LONG;
 	return wrep_file_flush(file, &pend->op);
 }
 
@@ -42,7 +42,7 @@ static int start_fsync(struct fsd_pend *pend)
 	struct wrep_file *file = pend->handle->inode->file;
 
 	if (wrep_file_kind(file) == WREP_LOCAL)
-		pend->waits_ms = FSD_WAITS_LONG;
+		pend->request.waits_ms = WREP_WAITS_LONG;
 	return wrep_file_sync(file, &pend->op);
 }
 
@@ -197,7 +197,7 @@ static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
 	struct wrep_op *op = &pend->op;
 	bool is_ordinary, waits;
 
-	pend->waits_ms = 0;
+	pend->request.waits_ms = 0;
 	if (pend->cached && (!delegates || wrep_file_kind(inode->file) == WREP_WAL))
 		return;
 	is_ordinary = wrep_file_is_ordinary(inode->file);
@@ -211,7 +211,7 @@ static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
 	}
 	waits = is_ordinary || (delegates && !pend->cached);
 	if (waits && fsd_pend_keep_bytes(pend))
-		pend->waits_ms = FSD_WAITS_LONG;
+		pend->request.waits_ms = WREP_WAITS_LONG;
 	op->appends = (delegates || !pend->cached) && !pend->from_mapping && (pend->flags & O_APPEND);
 	op->is_piece = op->appends && may_be_piece(pend);
 	op->bypasses_cache = is_ordinary && !pend->cached && fsd_cache_has_pages(inode);
@@ -227,7 +227,7 @@ static int commit_write(struct fsd_pend *pend, int result)
 	pend->op.done = fsd_request_done;
 	if (!is_due)
 		return result;
-	pend->waits_ms = 0; /* an append must not be repeated */
+	pend->request.waits_ms = 0; /* an append must not be repeated */
 	return wrep_file_sync_write(file, pend->op.offset + pend->size, &pend->op);
 }
 
@@ -270,16 +270,17 @@ static int start_write(struct fsd_pend *pend)
 {
 	struct fsd *fs = pend->fs;
 	struct wrep_file *file = pend->handle->inode->file;
+	bool is_admitted;
 	int rv;
 
 	pend->op.offset = pend->off;
 	pend->op.hasty = pend->cached; /* while it waits, everybody reads it */
-	if (fsd_enter_to_write_as(fs, pend->req, false))
-		rv = write_file(pend);
-	else if (file && fsd_enter_as(fs, pend->req, false)) /* others go on reading */
-		rv = wrep_file_refuse_bytes(file, pend->size, -EIO, &pend->op);
-	else
+	is_admitted = fsd_enter_to_write_as(fs, pend->req, false);
+	if (!is_admitted && !(file && fsd_enter_as(fs, pend->req, false))) /* others go on reading */
 		return -EIO;
+	wrep_request_begin(fs->wrep, &pend->request, &pend->op);
+	rv = is_admitted ? write_file(pend)
+			 : wrep_file_refuse_bytes(file, pend->size, -EIO, &pend->op);
 	if (rv != WREP_PENDING)
 		fsd_request_done(&pend->op, rv);
 	fsd_leave(fs);
@@ -384,5 +385,5 @@ void fsd_op_fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t off, off_t
 					     .flags = mode,
 					     .cut_to = (uint64_t)off + (uint64_t)len,
 					     .killpriv = FSD_KILLPRIV_UNLESS_CAPABLE,
-					     .waits_ms = FSD_WAITS_LONG});
+					     .request.waits_ms = WREP_WAITS_LONG});
 }

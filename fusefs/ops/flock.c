@@ -1,62 +1,88 @@
-/* See flock.h. walrepl decides every lock (flocks.h). A request is parked while it waits, so that a signal ends it. */
+/* See flock.h. walrepl decides every lock (flocks.h). A signal to the caller ends a request that waits. */
 #include "ops/flock.h"
 
 #include <errno.h>
+#include <pthread.h>
 #include <stdatomic.h>
 #include <sys/file.h>
 #include "flocks.h"
+#include "guarded.h"
 #include "node/log.h"
 #include "node/process.h"
 #include "ops/admission.h"
 #include "ops/file.h"
 #include "ops/handle.h"
-#include "ops/inflight.h"
 #include "ops/inode.h"
 #include "ops/mapped.h"
-#include "ops/parking.h"
 #include "ops/request.h"
 
-#define CHECK_MS 20
+#define SIGNAL_STAYS_MS 60
+#define EARLY_INTERRUPTS 256
 
-/* `since_ms` is when a signal was first found pending, or 0. */
-static int check_wait(struct fsd_pend *pend, struct fsd_round *round)
+/* The requests of threads in another pid namespace, whose signals /proc does not show. The kernel's interrupts serve for
+ * these alone: they do not tell whether a signal is fatal, and only the patched libfuse reports them. */
+static struct {
+	pthread_mutex_t lock; /* a leaf */
+	LIST_HEAD(, fsd_pend) list GUARDED_BY(lock);
+	/* A ring of the interrupts that found no request: one may overtake its request. */
+	uint64_t early[EARLY_INTERRUPTS] GUARDED_BY(lock);
+	unsigned early_count GUARDED_BY(lock);
+} unseen = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+void fsd_op_interrupt(void *fs, uint64_t unique)
 {
-	if (pend->since_ms && !fsd_process_has_signal(pend->tid))
-		pend->since_ms = 0;
-	if (round->is_last)
-		return -ETIMEDOUT;
-	return pend->is_interrupted ? -EINTR : WREP_PENDING;
+	struct fsd_pend *pend;
+
+	pthread_mutex_lock(&unseen.lock);
+	LIST_FOREACH(pend, &unseen.list, unseen)
+		if (pend->unique == unique)
+			break;
+	if (pend)
+		pend->is_interrupted = true;
+	else
+		unseen.early[unseen.early_count++ % EARLY_INTERRUPTS] = unique;
+	pthread_mutex_unlock(&unseen.lock);
+}
+
+/* It listens for interrupts until attempt_done(). */
+static void listen_for_interrupts(struct fsd_pend *pend)
+{
+	pthread_mutex_lock(&unseen.lock);
+	LIST_INSERT_HEAD(&unseen.list, pend, unseen);
+	for (unsigned i = 0; i < EARLY_INTERRUPTS; i++)
+		if (unseen.early[i] == pend->unique)
+			pend->is_interrupted = true;
+	pthread_mutex_unlock(&unseen.lock);
 }
 
 /* The kernel restarts a flock that gets EINTR, and the application sees errno 512 if its thread has no signal to handle
  * after all. A signal to a process goes to the main thread if that can take it. So it counts for another thread only when
  * it stays pending. The kernel's interrupt leaves no such doubt. */
-static bool is_interrupted(struct fsd_pend *pend)
+static bool flock_has_signal(struct fsd_pend *pend)
 {
+	const uint64_t now_ms = rlog_clock_ms();
+
 	if (pend->is_interrupted)
 		return true;
-	if (!pend->since_ms)
-		pend->since_ms = rlog_clock_ms();
+	if (!fsd_process_has_signal(pend->tid)) {
+		pend->signal_ms = 0;
+		return false;
+	}
+	if (!pend->signal_ms)
+		pend->signal_ms = now_ms;
 	return fsd_process_of(pend->tid) == pend->tid ||
-	       rlog_clock_ms() >= pend->since_ms + 3 * (uint64_t)CHECK_MS;
+	       now_ms >= pend->signal_ms + SIGNAL_STAYS_MS;
 }
-
-static void end_wait(struct fsd_pend *pend, int result)
-{
-	if (result != -EINTR || is_interrupted(pend))
-		wrep_flock_interrupt(pend->fs->wrep, &pend->op, result == -EINTR ? -EINTR : -EIO);
-}
-
-static const struct fsd_wait for_lock = {
-	.first_ms = CHECK_MS,
-	.every_ms = CHECK_MS,
-	.check = check_wait,
-	.resume = end_wait,
-};
 
 static void attempt_done(struct wrep_op *op, int result)
 {
-	fsd_pend_of(op)->ticket = fsd_inflight_begin(FSD_STAGE_PENDING);
+	struct fsd_pend *pend = fsd_pend_of(op);
+
+	if (pend->unique) {
+		pthread_mutex_lock(&unseen.lock);
+		LIST_REMOVE(pend, unseen);
+		pthread_mutex_unlock(&unseen.lock);
+	}
 	fsd_request_done(op, result);
 }
 
@@ -65,11 +91,10 @@ static int start_flock(struct fsd_pend *pend)
 	const struct fsd_inode *inode = pend->handle->inode;
 	int rv;
 
-	pend->waits_ms = FSD_WAITS_LONG; /* for the creation of a new file */
-	if (!(pend->flags & LOCK_UN) && !fsd_park(pend, &for_lock))
-		return -EIO;
-	/* A wait for a lock is not a stuck request (daemon/vitals.h). */
-	fsd_inflight_end(FSD_STAGE_PENDING, pend->ticket);
+	pend->request.waits_ms = WREP_WAITS_LONG; /* for the creation of a new file */
+	if (pend->unique)
+		listen_for_interrupts(pend);
+	fsd_pend_count(pend, false);
 	pend->op.done = attempt_done;
 	rv = wrep_flock(pend->fs->wrep, inode->id, inode->file, pend->flags, &pend->op);
 	if (rv != WREP_PENDING)
@@ -121,7 +146,9 @@ static void reply_uncommitted(struct fsd_pend *pend, int result)
 	reply_flock(pend, -EIO);
 }
 
-static const struct fsd_request_kind flocks = {.start = start_flock, .reply = reply_flock};
+static const struct fsd_request_kind flocks = {.start = start_flock,
+					       .reply = reply_flock,
+					       .has_signal = flock_has_signal};
 
 /* If the mappings could not be committed, the lock ends with an error, as it does for other writes. */
 static void resume_flock(struct fsd_pend *pend, int result)

@@ -13,4 +13,7 @@ void fsd_op_locked_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fu
 void fsd_op_locked_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
 void fsd_op_locked_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
 
+/* The kernel has interrupted the request with this number. [any thread] */
+void fsd_op_interrupt(void *fs, uint64_t unique);
+
 #endif

@@ -234,11 +234,11 @@ static void reply_ready(struct fsd_pend *pend, int result)
 static int start_waiting(struct fsd_pend *pend)
 {
 	struct fsd_inode *inode = NULL;
+	const bool is_known = look_up(pend->fs, pend->parent, pend->name, &inode) != -EAGAIN;
 
-	pend->is_known = look_up(pend->fs, pend->parent, pend->name, &inode) != -EAGAIN;
 	if (inode)
 		fsd_inode_unref(pend->fs, inode);
-	return fsd_catch_up_wait(pend);
+	return fsd_catch_up_wait(pend, is_known);
 }
 
 /* An SQLite looks for the -journal before it writes to a file: walrepl is to know, where that is about to become a

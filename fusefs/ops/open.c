@@ -1,8 +1,7 @@
 /* Files opened and created.
  *
- * An application's open is parked until it is answered (catch_up.h), and counts among the files that applications have
- * open from its beginning on. The applier's own opens, through the clone, do neither. A database that this node
- * may not create gets a placeholder.
+ * An application's open counts among the files that applications have open from its beginning on. The applier's own
+ * opens, through the clone, do not. A database that this node may not create gets a placeholder.
  */
 #include "ops/open.h"
 
@@ -121,11 +120,9 @@ static int start_open(struct fsd_pend *pend)
 		return rv;
 	pend->handle->inode = inode;
 	pend->inode = NULL;
-	pend->waits_ms = writes ? FSD_WAITS_LONG : 0;
+	pend->request.waits_ms = writes ? WREP_WAITS_LONG : 0;
 	internal = pend->handle->opener != FSD_BY_APPLICATION;
-	if (!internal)
-		rv = fsd_catch_up_park(pend);
-	if (!rv && !internal && writes)
+	if (!internal && writes)
 		rv = fsd_moved_admit(pend->fs, inode, pend->tid);
 	return rv ? rv : fsd_killpriv_then(pend, inode, open_file);
 }
@@ -172,10 +169,9 @@ static int start_create(struct fsd_pend *pend, const char *path)
 	as.flags = pend->flags;
 	pend->attr = (struct wrep_attr){.mode = as.mode, .uid = as.uid, .gid = as.gid};
 	if (wrep_placeholder_suits(fs->wrep, path, pend->flags))
-		pend->waits_ms = CREATE_WAITS_MS;
+		pend->request.waits_ms = CREATE_WAITS_MS;
 	internal = pend->handle->opener != FSD_BY_APPLICATION;
-	rv = internal ? 0 : fsd_catch_up_park(pend); /* it may be there, and its open wait */
-	return rv ? rv : wrep_create(fs->wrep, path, &as, internal, &pend->op);
+	return wrep_create(fs->wrep, path, &as, internal, &pend->op);
 }
 
 /* This node may not write, and the request waits no longer. Returns as wrep_create(), but never WREP_PENDING. */

@@ -40,7 +40,6 @@
 #include "ops/lookup.h"
 #include "ops/name.h"
 #include "ops/open.h"
-#include "ops/parking.h"
 #include "ops/shm.h"
 #include "ops/xattr.h"
 
@@ -70,7 +69,7 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 	conn->max_write = FSD_MAX_WRITE;
 	conn->max_background = 64;
 #if FUSE_VERSION >= 317
-	/* parking.c notices the signals of parked requests; commits are waited for. */
+	/* walrepl asks for the signals of waiting requests; commits are waited for. */
 	conn->no_interrupt = 1;
 #endif
 	fsd_session_init_done(fs->session, serves_shm);

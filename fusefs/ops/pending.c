@@ -12,6 +12,15 @@ static _Atomic unsigned count;
 static struct fsd_pend spare;
 static _Atomic bool spare_is_used;
 
+void fsd_pend_count(struct fsd_pend *pend, bool counts)
+{
+	if (counts && !pend->is_counted)
+		pend->ticket = fsd_inflight_begin(FSD_STAGE_PENDING);
+	else if (!counts && pend->is_counted)
+		fsd_inflight_end(FSD_STAGE_PENDING, pend->ticket);
+	pend->is_counted = counts;
+}
+
 static struct fsd_pend *init(struct fsd_pend *pend, fuse_req_t req, const struct fsd_pend *args)
 {
 	atomic_fetch_add(&count, 1);
@@ -19,8 +28,9 @@ static struct fsd_pend *init(struct fsd_pend *pend, fuse_req_t req, const struct
 	pend->fs = fsd_of(req);
 	pend->req = req;
 	pend->tid = fuse_req_ctx(req)->pid;
-	pend->ticket = fsd_inflight_begin(FSD_STAGE_PENDING);
-	pend->arrived_ms = rlog_clock_ms();
+	pend->request.tid = pend->tid;
+	pend->request.arrived_ms = rlog_clock_ms();
+	fsd_pend_count(pend, true);
 	atomic_init(&pend->refs, 1);
 	return pend;
 }
@@ -57,7 +67,7 @@ void fsd_pend_unref(struct fsd_pend *pend)
 	if (atomic_fetch_sub(&pend->refs, 1) != 1)
 		return;
 	atomic_fetch_sub(&count, 1);
-	fsd_inflight_end(FSD_STAGE_PENDING, pend->ticket);
+	fsd_pend_count(pend, false);
 	if (pend->cut_inode) {
 		fsd_cache_write_end(pend->cut_inode, true);
 		fsd_inode_unref(pend->fs, pend->cut_inode);
@@ -71,6 +81,8 @@ void fsd_pend_unref(struct fsd_pend *pend)
 
 bool fsd_pend_keep_bytes(struct fsd_pend *pend)
 {
+	if (pend->has_lost_bytes)
+		return false;
 	if (pend->kept || !pend->size)
 		return true;
 	pend->kept = malloc(pend->size);
@@ -86,6 +98,6 @@ bool fsd_pend_is_too_many(const struct fsd_pend *pend)
 	if (!atomic_load(&most)) /* the same, whoever comes first */
 		atomic_store(&most, (unsigned)(sysconf(_SC_PHYS_PAGES) / 4 /
 					       (FSD_MAX_WRITE / sysconf(_SC_PAGESIZE))));
-	return pend == &spare ||
+	return pend == &spare || pend->has_lost_bytes ||
 	       (atomic_load(&count) > atomic_load(&most) && !fsd_is_internal(pend->fs, pend->req));
 }

@@ -7,11 +7,11 @@
 #include "mount/mount.h"
 #include "node/task.h"
 #include "ops/killpriv.h"
+#include "requests.h"
 
 struct fsd_handle;
 struct fsd_inode;
 struct fsd_request_kind;
-struct fsd_wait;
 
 struct fsd_pend {
 	struct wrep_op op; /* first: walrepl hands this back */
@@ -29,7 +29,7 @@ struct fsd_pend {
 	bool cached;		   /* write: the kernel has put the bytes into its cache */
 	bool from_mapping;	   /* write: they are of a dirty page of a mapping */
 	enum fsd_killpriv killpriv;
-	unsigned waits_ms; /* for leadership, from its arrival on; 0: it is never repeated */
+	struct wrep_request request; /* how it waits; a handler may set `waits_ms` */
 
 	struct fsd *fs;
 	fuse_req_t req;
@@ -37,7 +37,8 @@ struct fsd_pend {
 	pid_t tid; /* the thread that asks */
 	_Atomic unsigned refs;
 	unsigned ticket; /* inflight.h */
-	uint64_t arrived_ms;
+	bool is_counted; /* there */
+	bool has_lost_bytes; /* there was no memory to keep them */
 	char *kept; /* owned: the copy of `bytes`, or the path of a file that is created */
 
 	struct fsd_inode *cut_inode; /* setattr: cache.h counts the truncation as a write; a reference, or NULL */
@@ -47,9 +48,6 @@ struct fsd_pend {
 	bool owns_handle;	 /* an open whose handle the kernel does not have yet */
 	struct wrep_attr attr;	 /* setattr: what is still to do once the size is changed */
 	bool cuts;		 /* setattr: the size, too */
-	uint64_t looks;		 /* fsd_parking_looks() then */
-	uint64_t started_ms;
-	bool is_last;
 
 	/* write */
 	bool written_back;	       /* it is refused because it comes from a mapping */
@@ -62,15 +60,11 @@ struct fsd_pend {
 	_Atomic bool answered;
 	struct fsd_task late;
 
-	/* waits (parking.h) */
-	const struct fsd_wait *_Atomic wait; /* NULL: it is not parked */
-	TAILQ_ENTRY(fsd_pend) parked;
+	/* flock.c's alone */
 	uint64_t unique;	     /* the kernel's number, if its interrupt matters; else 0 */
 	_Atomic bool is_interrupted; /* that has come */
-	uint64_t until_ms; /* for leadership */
-	uint64_t since_ms; /* for the node to catch up ... */
-	bool for_name;	   /* ... as a lookup, or the open of a directory ... */
-	bool is_known;	   /* ... for which an earlier answer exists */
+	LIST_ENTRY(fsd_pend) unseen;
+	uint64_t signal_ms; /* when a signal was first found pending, or 0 */
 };
 
 static inline struct fsd_pend *fsd_pend_of(struct wrep_op *op)
@@ -85,6 +79,10 @@ struct fsd_pend *fsd_pend_spare(fuse_req_t req, const struct fsd_pend *args);
 
 struct fsd_pend *fsd_pend_ref(struct fsd_pend *pend);
 void fsd_pend_unref(struct fsd_pend *pend);
+
+/* Does the watchdog count the request? A wait for leadership, a delegation or a lock is not a stuck request
+ * (daemon/stall.h). */
+void fsd_pend_count(struct fsd_pend *pend, bool counts);
 
 /* `bytes` lies in libfuse's buffer, which lasts only while the handler runs. Make it a copy, unless it is one. False: out
  * of memory. */

@@ -1,118 +1,12 @@
 #include "ops/request.h"
 
 #include <errno.h>
+#include <stddef.h>
+#include "node/process.h"
 #include "ops/admission.h"
 #include "ops/handle.h"
-#include "ops/inflight.h"
 #include "ops/inode.h"
-#include "ops/parking.h"
 #include "ops/path.h"
-
-/* ---- waiting for leadership or a delegation ------------------------------------------------------ */
-
-#define AGAIN_MS 50 /* a request asks for a delegation so often */
-
-static const struct fsd_wait for_leadership;
-
-/* On the leader, writers only pause: for a backup or a transfer. */
-static bool may_come_to_write(struct fsd *fs)
-{
-	return fs->follow_writer || wrep_leads(fs->wrep);
-}
-
-static void note_if_in_vain(const struct fsd_pend *pend, uint64_t now_ms)
-{
-	if (now_ms >= pend->arrived_ms + pend->fs->commit_timeout_ms)
-		fsd_parking_give_up(pend, &for_leadership);
-}
-
-static int check_leadership(struct fsd_pend *pend, struct fsd_round *round)
-{
-	struct fsd *fs = pend->fs;
-
-	note_if_in_vain(pend, round->now_ms);
-	if (round->is_last || round->now_ms >= pend->until_ms || !may_come_to_write(fs))
-		return -ETIMEDOUT;
-	if (wrep_may_write(fs->wrep)) {
-		const bool is_due = !wrep_delegating(fs->wrep) ||
-				    fsd_parking_looks(fs) != pend->looks ||
-				    round->now_ms >= pend->started_ms + AGAIN_MS;
-
-		return is_due ? 0 : WREP_PENDING;
-	}
-	if (!round->has_asked)
-		round->is_denied = !fs->ask_for_leadership(fs);
-	round->has_asked = true;
-	return round->is_denied ? -ETIMEDOUT : WREP_PENDING;
-}
-
-static void repeat(struct fsd_pend *pend, int result)
-{
-	fsd_unpark(pend);
-	pend->ticket = fsd_inflight_begin(FSD_STAGE_PENDING);
-	pend->is_last = result;
-	fsd_request_run(pend, pend->kind);
-}
-
-static bool waits_for_delegation(const struct fsd_pend *pend)
-{
-	return wrep_delegating(pend->fs->wrep) && wrep_may_write(pend->fs->wrep);
-}
-
-static const struct fsd_wait for_leadership = {
-	.every_ms = 5,
-	.check = check_leadership,
-	.resume = repeat,
-	.outlasts_signals = waits_for_delegation,
-};
-
-/* ---- a request that another has overtaken -------------------------------------------------------- */
-
-static int check_nothing(struct fsd_pend *pend, struct fsd_round *round)
-{
-	return round->is_last ? -ETIMEDOUT : 0;
-}
-
-/* As on a local disk, where the call would have waited for the directory's lock. */
-static bool always(const struct fsd_pend *pend)
-{
-	return true;
-}
-
-static const struct fsd_wait at_once = {
-	.every_ms = 5,
-	.check = check_nothing,
-	.resume = repeat,
-	.outlasts_signals = always,
-};
-
-/* What the request waits for before it is repeated; then its deadline is set. NULL: `*result` is the answer. */
-static const struct fsd_wait *wait_for_repeat(struct fsd_pend *pend, int *result)
-{
-	struct fsd *fs = pend->fs;
-	const struct fsd_wait *wait = &for_leadership;
-	unsigned limit_ms = fs->commit_timeout_ms;
-
-	if (*result == WREP_OUTDATED) {
-		*result = -ESTALE; /* the kernel then walks the path again, once */
-		wait = &at_once;
-	} else if (*result == -EROFS && pend->waits_ms) {
-		note_if_in_vain(pend, rlog_clock_ms());
-		if (!may_come_to_write(fs))
-			return NULL;
-		if (pend->waits_ms < limit_ms)
-			limit_ms = pend->waits_ms;
-	} else {
-		return NULL;
-	}
-	pend->until_ms = pend->arrived_ms + limit_ms;
-	if (pend->is_last || !wrep_is_ready(fs->wrep) || rlog_clock_ms() >= pend->until_ms ||
-	    fsd_parking_gave_up(pend, wait, 0))
-		return NULL;
-	return wait;
-}
-
-/* ---- attempts ------------------------------------------------------------------------------------ */
 
 static void refuse(struct fsd_pend *pend, int error)
 {
@@ -135,21 +29,17 @@ static void end_attempt(struct fsd_pend *pend)
 void fsd_request_done(struct wrep_op *op, int result)
 {
 	struct fsd_pend *pend = fsd_pend_of(op);
-	const struct fsd_wait *wait;
 
-	fsd_unpark(pend); /* an open, from its wait for the node to catch up */
-	/* A cached write is never repeated, nor one whose transaction was rolled back: see refusals.c. */
-	wait = pend->bytes && op->forget_file ? NULL : wait_for_repeat(pend, &result);
-	if (wait) {
-		end_attempt(pend);
-		/* A wait for leadership is not a stuck request (daemon/vitals.h). */
-		fsd_inflight_end(FSD_STAGE_PENDING, pend->ticket);
-		if (fsd_park(pend, wait))
-			return;
-		pend->ticket = fsd_inflight_begin(FSD_STAGE_PENDING);
-		refuse(pend, EIO);
+	/* A write's attempt ends so before its handler returns, while libfuse's buffer is still there. */
+	if (result == WREP_AGAIN && pend->bytes)
+		pend->has_lost_bytes = !fsd_pend_keep_bytes(pend);
+	if (pend->bytes && op->forget_file) /* its transaction was rolled back: see refusals.c */
+		pend->request.waits_ms = 0;
+	if (result == -EROFS)
+		fsd_pend_count(pend, false);
+	if (wrep_request_waits(pend->fs->wrep, &pend->request, &result))
 		return;
-	}
+	fsd_pend_count(pend, true);
 	if (pend->kind->reply)
 		pend->kind->reply(pend, result);
 	else
@@ -158,13 +48,39 @@ void fsd_request_done(struct wrep_op *op, int result)
 	fsd_pend_unref(pend);
 }
 
+static struct fsd_pend *pend_of_request(struct wrep_request *request)
+{
+	return (struct fsd_pend *)((char *)request - offsetof(struct fsd_pend, request));
+}
+
+static void resume(struct wrep_request *request, int result)
+{
+	struct fsd_pend *pend = pend_of_request(request);
+
+	if (result != WREP_AGAIN) {
+		fsd_request_done(&pend->op, result);
+		return;
+	}
+	end_attempt(pend);
+	fsd_pend_count(pend, true);
+	fsd_request_run(pend, pend->kind);
+}
+
+static bool has_signal(struct wrep_request *request)
+{
+	struct fsd_pend *pend = pend_of_request(request);
+
+	return pend->kind->has_signal ? pend->kind->has_signal(pend)
+				      : fsd_process_has_signal(pend->tid);
+}
+
 static int start_at_path(struct fsd_pend *pend)
 {
 	struct wrep *w = pend->fs->wrep;
 	char path[FSD_PATH_SIZE];
 	int rv;
 
-	pend->waits_ms = FSD_WAITS_LONG;
+	pend->request.waits_ms = WREP_WAITS_LONG;
 	wrep_paths_hold(w);
 	rv = fsd_path(pend->fs, pend->parent, pend->name, path);
 	if (!rv)
@@ -180,11 +96,13 @@ static void start(struct fsd_pend *pend)
 	pend->op = (struct wrep_op){.done = fsd_request_done,
 				    .handle = pend->handle ? &pend->handle->wrep : NULL,
 				    .tid = pend->tid,
-				    .in_vain = fsd_parking_gave_up(pend, &for_leadership, 0)};
-	pend->looks = fsd_parking_looks(pend->fs);
-	pend->started_ms = pend->started_ms ? rlog_clock_ms() : pend->arrived_ms;
-	fsd_pend_ref(
-		pend); /* walrepl may still read the arguments when another thread has answered */
+				    .notes = pend->op.notes};
+	pend->request.resume = resume;
+	pend->request.has_signal = has_signal;
+	if (pend->kind->enters != FSD_ENTERS_ITSELF)
+		wrep_request_begin(pend->fs->wrep, &pend->request, &pend->op);
+	/* walrepl may still read the arguments when another thread has answered. */
+	fsd_pend_ref(pend);
 	rv = pend->kind->start ? pend->kind->start(pend) : start_at_path(pend);
 	if (rv != WREP_PENDING)
 		fsd_request_done(&pend->op, rv);

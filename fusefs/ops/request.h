@@ -3,11 +3,8 @@
  * The handler puts its arguments into a record (pending.h) and names the request's kind. An attempt enters
  * (admission.h), hands the request to walrepl, and leaves. The thread that learns the outcome replies.
  *
- * Without delegations, only the leader can make a directory, create, rename or remove a database, or write a regular file. Elsewhere walrepl
- * refuses with EROFS. Such a request is parked (parking.h) and the node asks for leadership (daemon/wish.h). When the
- * node leads, the request gets another attempt. If leadership does not come in time, one last attempt decides the
- * answer. Where the node delegates, EROFS means that it lacks the file's delegation, for which walrepl has asked; the
- * request waits for that in the same way. A request that ends with WREP_OUTDATED is repeated at once.
+ * An attempt that walrepl cannot complete now waits in walrepl's queue, which says when to make the next one (requests.h).
+ * What the attempt has acquired stays until then, so that `reply` can use it after a wait that fails.
  *
  * The kernel holds the directory's lock meanwhile, and in a removal or rename the file's lock too. Nothing that the node
  * does to become the leader needs these locks: a leader whose own request is on its way through Raft is in the same
@@ -21,20 +18,21 @@
 
 #include "ops/pending.h"
 
-#define FSD_WAITS_LONG UINT32_MAX /* as `waits_ms`: until --commit-timeout */
-
 struct fsd_request_kind {
-	/* How an attempt enters. Unless it does so by itself, it is answered with an error while the daemon ends, on a node
+	/* How an attempt enters. One that does so by itself then calls wrep_request_begin(), if it uses `op`. Any other
+	 * one is answered with an error while the daemon ends, on a node
 	 * that was removed from the cluster, and when requests are too many. */
 	enum { FSD_ENTERS_TO_WRITE, FSD_ENTERS_TO_READ, FSD_ENTERS_ITSELF } enters;
 	bool needs_inode; /* each attempt finds `inode`, or is answered with ESTALE */
-	/* Hand `op` to walrepl: 0, -errno or WREP_PENDING. A kind has one of the two. `path` is that of `name` in `parent`,
-	 * and wrep_paths_hold() is in force. With `start_at`, `waits_ms` begins as FSD_WAITS_LONG. */
+	/* Hand `op` to walrepl: 0, -errno, WREP_AGAIN or WREP_PENDING. A kind has one of the two. `path` is that of `name` in `parent`,
+	 * and wrep_paths_hold() is in force. With `start_at`, `waits_ms` begins as WREP_WAITS_LONG. */
 	int (*start)(struct fsd_pend *pend);
 	int (*start_at)(struct fsd_pend *pend, const char *path);
 	/* Answer with the final result, on any thread. NULL: the answer is nothing but an error, or none. Afterwards
 	 * `inode` is released, and so is `handle` if the record still owns it. */
 	void (*reply)(struct fsd_pend *pend, int result);
+	/* Does a signal end its wait? NULL: any that its thread has to handle. */
+	bool (*has_signal)(struct fsd_pend *pend);
 };
 
 /* Serve a request. `args` has the arguments and nothing else. [request threads] */
@@ -43,7 +41,7 @@ void fsd_request_begin(fuse_req_t req, const struct fsd_request_kind *kind,
 /* The same with a record that the caller has made, whose reference it takes. */
 void fsd_request_run(struct fsd_pend *pend, const struct fsd_request_kind *kind);
 
-/* The `done` of every attempt: park the request, or answer it. */
+/* The `done` of every attempt: the request waits, or is answered. */
 void fsd_request_done(struct wrep_op *op, int result);
 
 #endif

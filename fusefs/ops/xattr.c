@@ -117,7 +117,7 @@ static int start_change(struct fsd_pend *pend)
 				       .flags = pend->flags};
 
 	if (fsd_pend_keep_bytes(pend))
-		pend->waits_ms = FSD_WAITS_LONG;
+		pend->request.waits_ms = WREP_WAITS_LONG;
 	wish.value = pend->bytes;
 	fsd_settle_heard(pend->fs, inode);
 	return wrep_xattr_set(inode->file, inode->dir, &wish, &pend->op);

@@ -309,6 +309,38 @@ int wait_op(struct op *o)
 	return o->result;
 }
 
+static void attempt_done(struct wrep_op *op, int result)
+{
+	if (!wrep_request_waits(w, op->request, &result))
+		op_done(op, result);
+}
+
+static void resume(struct wrep_request *request, int result)
+{
+	struct op *o = (struct op *)((char *)request - offsetof(struct op, request));
+
+	if (result == WREP_AGAIN) {
+		wrep_request_begin(w, request, &o->op);
+		result = o->attempt(&o->op);
+	}
+	if (result != WREP_PENDING)
+		attempt_done(&o->op, result);
+}
+
+static bool has_no_signal(struct wrep_request *request)
+{
+	return false;
+}
+
+void serve(struct op *o, int (*attempt)(struct wrep_op *op))
+{
+	*o = (struct op){.op.done = attempt_done, .result = 1, .attempt = attempt};
+	o->request = (struct wrep_request){.resume = resume,
+					   .has_signal = has_no_signal,
+					   .arrived_ms = rlog_clock_ms()};
+	resume(&o->request, WREP_AGAIN);
+}
+
 static struct {
 	struct wrep_file *file;
 	struct wrep_handle handle;

@@ -18,6 +18,7 @@
 #include "base/work.h"
 #include "base/wrep.h"
 #include "record/entry.h"
+#include "requests.h"
 
 #define PAGE 4096u
 #define ROOM 64u
@@ -76,10 +77,14 @@ extern _Atomic unsigned refused_sizes;
 struct op {
 	struct wrep_op op;
 	_Atomic int result; /* 1: not ended */
+	struct wrep_request request; /* serve()'s */
+	int (*attempt)(struct wrep_op *op);
 };
 
 void op_done(struct wrep_op *op, int result);
 int wait_op(struct op *o);
+/* Serves a request as the mount does: `attempt` is repeated as long as walrepl says so. wait_op() gives the answer. */
+void serve(struct op *o, int (*attempt)(struct wrep_op *op));
 /* The application's one handle of the file, which close_database() releases, and its requests through that handle. */
 struct wrep_handle *handle_of(struct wrep_file *f);
 int write_file(struct wrep_file *f, const void *buf, size_t len, uint64_t off, struct wrep_op *op);

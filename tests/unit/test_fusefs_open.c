@@ -13,7 +13,6 @@
 #include "ops/inode.h"
 #include "ops/moved.h"
 #include "ops/open.h"
-#include "ops/parking.h"
 
 #define APPLIER 7
 
@@ -108,7 +107,6 @@ static void request_is_not_used_behind_its_answer(void **state)
 
 	(void)state;
 	fs.admission = fsd_admission_new();
-	fs.parking = fsd_parking_new();
 	fs.handles = fsd_handles_new();
 	fs.inodes = fsd_inodes_new();
 	inode = fsd_inode_of(&fs, (struct wrep_file *)&fs); /* neither is looked into */

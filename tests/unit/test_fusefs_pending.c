@@ -9,7 +9,6 @@
 #include <errno.h>
 #include <unistd.h>
 #include "ops/admission.h"
-#include "ops/parking.h"
 #include "ops/request.h"
 
 #define APPLIER 4711
@@ -76,7 +75,6 @@ static void more_than_memory_allows_get_an_error(void **state)
 	struct fsd_pend *pends[MOST], *of_daemon;
 
 	fs.admission = fsd_admission_new();
-	fs.parking = fsd_parking_new();
 	for (int i = 0; i < MOST; i++)
 		assert_non_null(pends[i] = begin(&of_somebody));
 	assert_null(begin(&of_somebody));

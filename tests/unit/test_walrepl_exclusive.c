@@ -20,7 +20,6 @@
 #include "sqlite/file_format.h"
 #include "txn/commit.h"
 #include "txn/exclusive.h"
-#include "txn/sender.h"
 #include "txn/streaming.h"
 #include "txn/unjournaled.h"
 
@@ -29,8 +28,7 @@
 static struct wrep w;
 static struct wrep_db db;
 static struct wrep_file file;
-static _Atomic int watch_result, watched, looks, lines, last_result, told;
-static _Atomic bool was_watched, had_to_wait; /* when the last one who waited was told */
+static _Atomic int watch_result, watched, looks, lines;
 static _Atomic bool goes_on;
 /* What the host has to tell when it is asked to the next time. */
 static pthread_mutex_t calls_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -83,14 +81,6 @@ static bool look(struct wrep_db *at)
 	return goes_on;
 }
 
-static void done(struct wrep_op *op, int result)
-{
-	last_result = result;
-	was_watched = watched;
-	had_to_wait = wrep_exclusive_must_wait(&db);
-	told++;
-}
-
 static void call(uint64_t number, int type, int result)
 {
 	pthread_mutex_lock(&calls_lock);
@@ -140,7 +130,7 @@ static int setup(void **state)
 	db.name = "x.db";
 	db.files[WREP_DB] = &file;
 	pthread_mutex_init(&db.lock, NULL);
-	watch_result = watched = looks = lines = told = 0;
+	watch_result = watched = looks = lines = 0;
 	goes_on = true;
 	has_call = false;
 	alarm(60);
@@ -150,30 +140,27 @@ static int setup(void **state)
 static int teardown(void **state)
 {
 	wrep_exclusive_stop(&w);
+	wrep_exclusive_free(&w);
 	assert_false(watched);
 	wrep_extra_free(&db);
 	return 0;
 }
 
 /* As the first write of a session does. */
-static void wait_for_calls(struct wrep_op *op)
+static void wait_for_calls(void)
 {
 	pthread_mutex_lock(&db.lock);
-	assert_int_equal(wrep_exclusive_wait(&db, op), WREP_PENDING);
-	wrep_txn_unlock(&db);
+	assert_int_equal(wrep_exclusive_wait(&db, &(struct wrep_op){0}), WREP_AGAIN);
+	pthread_mutex_unlock(&db.lock);
+	while (wrep_exclusive_must_wait(&db))
+		usleep(1000);
 }
 
 static void first_write_waits_until_the_host_tells(void **state)
 {
-	struct wrep_op op = {.done = done};
-
 	assert_true(wrep_exclusive_must_wait(&db));
-	wait_for_calls(&op);
-	while (!told)
-		usleep(1000);
-	assert_int_equal(last_result, -EINTR);
-	assert_true(was_watched);
-	assert_false(had_to_wait);
+	wait_for_calls();
+	assert_true(watched);
 	/* and for a moment longer than it is needed */
 	while (watched)
 		usleep(1000);
@@ -196,11 +183,7 @@ static void session_that_may_end_by_fsync_waits_for_nothing(void **state)
 
 static void lock_taken_since_the_last_write_is_told_once(void **state)
 {
-	struct wrep_op op = {.done = done};
-
-	wait_for_calls(&op);
-	while (!told)
-		usleep(1000);
+	wait_for_calls();
 	call(NUMBER, F_WRLCK, 0); /* by which the session begins */
 	begin_session();
 	assert_false(retaken());
@@ -219,12 +202,9 @@ static void lock_taken_since_the_last_write_is_told_once(void **state)
 
 static void released_lock_is_looked_at_until_the_session_ends(void **state)
 {
-	struct wrep_op op = {.done = done};
 	int before;
 
-	wait_for_calls(&op);
-	while (!told)
-		usleep(1000);
+	wait_for_calls();
 	begin_session();
 	before = looks;
 	call(NUMBER, F_RDLCK, 0);
@@ -241,13 +221,8 @@ static void released_lock_is_looked_at_until_the_session_ends(void **state)
 
 static void host_that_cannot_tell_is_named_once_and_sessions_are_looked_at(void **state)
 {
-	struct wrep_op op = {.done = done};
-
 	watch_result = -EPERM;
-	wait_for_calls(&op);
-	while (!told)
-		usleep(1000);
-	assert_int_equal(last_result, -EINTR);
+	wait_for_calls();
 	for (int i = 0; i < 3; i++) {
 		assert_false(wrep_exclusive_must_wait(&db));
 		goes_on = true;
@@ -261,19 +236,14 @@ static void host_that_cannot_tell_is_named_once_and_sessions_are_looked_at(void 
 	assert_int_equal(lines, 1);
 }
 
-static void write_that_waits_at_the_end_fails(void **state)
+/* The mount refuses writes while the replica stops, and that asks about lock tracing. */
+static void write_after_the_end_is_told_to_wait(void **state)
 {
-	struct wrep_op op = {.done = done};
-
 	begin_session(); /* nobody switches anything on for it: it is looked at, and goes on */
 	wrep_exclusive_stop(&w);
 	assert_null(db.extra->watched);
-	assert_int_equal(wrep_exclusive_start(&w, look), 0);
-	wait_for_calls(&op);
-	wrep_exclusive_stop(&w);
-	assert_int_equal(told, 1);
-	assert_true(last_result == -EIO || last_result == -EINTR);
-	assert_int_equal(wrep_exclusive_start(&w, look), 0);
+	assert_true(wrep_exclusive_is_blind(&db));
+	assert_int_equal(wrep_exclusive_wait(&db, &(struct wrep_op){0}), WREP_AGAIN);
 }
 
 int main(void)
@@ -290,7 +260,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(
 			host_that_cannot_tell_is_named_once_and_sessions_are_looked_at, setup,
 			teardown),
-		cmocka_unit_test_setup_teardown(write_that_waits_at_the_end_fails, setup, teardown),
+		cmocka_unit_test_setup_teardown(write_after_the_end_is_told_to_wait, setup, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -24,7 +24,6 @@
 #include "db/pin.h"
 #include "db/table.h"
 #include "file/file.h"
-#include "file/open.h"
 #include "repair/fetch.h"
 #include "snapshot/snapshotter.h"
 #include "state/state.h"
@@ -794,15 +793,11 @@ static void opens_behind_what_a_fetch_passes_over_wait_for_it(void **state)
 	deliver_foreign(&t, 1);
 	queue_unlock(&unlock_ops, fd);
 	o.op.state = WREP_OP_OPEN;
-	work = wrep_open_new(f->db, NULL, O_RDWR, wrep_postpone_open, &o.op);
+	work = wrep_open_new(f->db, NULL, O_RDWR, &o.op);
 	/* Else it is served while the transaction is tried again. */
 	assert_true(wrep_phase_unfit(w));
 	wrep_open_push(work);
-	while (o.result == 1) { /* only what waits for the end of the fetch is timed out */
-		wrep_op_time_out(w, &o.op);
-		usleep(500);
-	}
-	assert_int_equal(wait_op(&o), -ETIMEDOUT);
+	assert_int_equal(wait_op(&o), WREP_AGAIN);
 	wrep_file_unref(f);
 	close_database(a);
 }

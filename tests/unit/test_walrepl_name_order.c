@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "../rig/replica_rig.h"
+#include "../rig/foreign.h"
 #include "db/children.h"
 #include "db/db.h"
 #include "db/inside.h"
@@ -39,6 +39,16 @@ static uint64_t make_closed(const char *name)
 {
 	close_database(make_database(name));
 	return id_of(name);
+}
+
+static int remove_tmp(struct wrep_op *op)
+{
+	return wrep_unlink(w, "tmp.db", op);
+}
+
+static int rename_tmp(struct wrep_op *op)
+{
+	return wrep_rename(w, "tmp.db", "b.db", 0, op);
 }
 
 static void await_submission(void)
@@ -121,9 +131,7 @@ static void request_after_rename_that_commits_late(bool removes)
 	make_closed("a.db");
 	id = make_closed("tmp.db");
 	entry = rename_in_doubt();
-	assert_int_equal(removes ? wrep_unlink(w, "tmp.db", &o.op)
-				 : wrep_rename(w, "tmp.db", "b.db", 0, &o.op),
-			 WREP_PENDING);
+	serve(&o, removes ? remove_tmp : rename_tmp);
 	deliver_buf(entry, NULL);
 	rlog_buf_unref(entry);
 	deliver(true);
@@ -150,7 +158,7 @@ static void removal_after_unknown_rename_that_is_lost_succeeds(void **state)
 	id = make_closed("a.db");
 	make_closed("tmp.db");
 	rlog_buf_unref(rename_in_doubt());
-	assert_int_equal(wrep_unlink(w, "tmp.db", &o.op), WREP_PENDING);
+	serve(&o, remove_tmp);
 	assert_int_equal(deliver(true), WREP_ENTRY_SETATTR);
 	await_submission();
 	assert_int_equal(deliver(true), WREP_ENTRY_UNLINK);
@@ -168,7 +176,7 @@ static void removal_before_a_rename_is_applied_spares_the_target(void **state)
 	id = make_closed("tmp.db");
 	hold_applier();
 	deliver_entry(&(struct wrep_entry){.type = WREP_ENTRY_RENAME, .db_id = id, .name = "a.db"});
-	assert_int_equal(wrep_unlink(w, "tmp.db", &o.op), WREP_PENDING);
+	serve(&o, remove_tmp);
 	deliver(true);
 	is_held = false;
 	assert_int_equal(wait_op(&o), -ENOENT);
@@ -195,7 +203,7 @@ static void rename_fails_if_the_commit_before_it_does(void **state)
 	struct wrep_file *file = write_regular_file("tmp.db");
 	struct op o = NEW_OP;
 
-	assert_int_equal(wrep_rename(w, "tmp.db", "a.db", 0, &o.op), WREP_PENDING);
+	serve(&o, rename_tmp);
 	await_submission();
 	end(take(), RLOG_REFUSED);
 	assert_int_equal(wait_op(&o), -EIO);
@@ -214,6 +222,53 @@ static void rename_reports_lost_writes_once(void **state)
 	assert_int_equal(deliver(true), WREP_ENTRY_RENAME);
 	assert_int_equal(wait_op(&o), 0);
 	close_database(file);
+}
+
+static struct wrep_file *busy;
+
+static int write_and_rename(struct wrep_op *op)
+{
+	const int rc = write_file(busy, "more", 4, 0, &(struct wrep_op){0});
+
+	return rc ? rc : rename_tmp(op);
+}
+
+static void rename_commits_once_although_the_file_is_written_again(void **state)
+{
+	struct op o;
+
+	busy = write_regular_file("tmp.db");
+	serve(&o, write_and_rename);
+	await_submission();
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	await_submission();
+	assert_int_equal(deliver(true), WREP_ENTRY_RENAME);
+	assert_int_equal(wait_op(&o), 0);
+	close_database(busy);
+}
+
+/* The commit has ended, and has told everybody, before the request is parked. */
+static int write_and_decide(struct wrep_op *op)
+{
+	const int rc = write_file(busy, "more", 4, 0, op);
+
+	if (rc == WREP_AGAIN) {
+		deliver(true);
+		wait_local_version("tmp.db", 1);
+	}
+	return rc;
+}
+
+static void condition_that_comes_true_before_the_parking_is_seen(void **state)
+{
+	struct op sync = NEW_OP, o;
+
+	busy = write_regular_file("tmp.db");
+	assert_int_equal(sync_file(busy, &sync.op), WREP_PENDING);
+	serve(&o, write_and_decide);
+	assert_int_equal(wait_op(&sync), 0);
+	assert_int_equal(wait_op(&o), 0);
+	close_database(busy);
 }
 
 /* ---- an applier that lags ---- */
@@ -307,6 +362,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(rename_fails_if_the_commit_before_it_does),
 		TEST(rename_reports_lost_writes_once),
+		TEST(rename_commits_once_although_the_file_is_written_again),
+		TEST(condition_that_comes_true_before_the_parking_is_seen),
 		cmocka_unit_test_setup_teardown(names_beyond_the_limits_are_refused, setup,
 						teardown),
 		TEST(removal_after_unknown_rename_spares_the_target),

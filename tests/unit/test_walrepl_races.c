@@ -99,7 +99,7 @@ static void write_without_journal(struct wrep_file *file, uint8_t content)
 		rc = write_file(file, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &o.op);
 		if (rc == WREP_PENDING)
 			rc = wait_op(&o);
-		assert_true(!rc || rc == -EINTR);
+		assert_true(!rc || rc == WREP_AGAIN);
 		pgno += !rc;
 	}
 }

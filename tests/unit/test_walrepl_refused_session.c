@@ -21,12 +21,12 @@ static int write_page(uint32_t pgno, uint8_t content, struct op *o)
 	int rc;
 
 	fill_page(page, pgno, content);
-	do { /* as SQLite does */
+	do { /* as the mount does */
 		*o = (struct op){.op = {.done = op_done, .tid = SQLITE}, .result = 1};
 		rc = write_file(file, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &o->op);
 		if (rc == WREP_PENDING)
 			rc = wait_op(o);
-	} while (rc == -EINTR);
+	} while (rc == WREP_AGAIN);
 	return rc;
 }
 

@@ -186,7 +186,7 @@ int wrep_applier_start(struct wrep *w)
 {
 	int rc;
 
-	TAILQ_INIT(&w->waiters);
+	TAILQ_INIT(&w->applier->opens);
 	rc = pthread_create(&w->applier->thread, NULL, applier_main, w);
 	if (rc)
 		return -rc;

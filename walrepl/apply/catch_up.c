@@ -10,7 +10,6 @@
 #include <sys/stat.h>
 #include "apply/fence.h"
 #include "apply/inside.h"
-#include "apply/opening.h"
 #include "base/phase.h"
 #include "base/work.h"
 #include "base/wrep.h"
@@ -19,6 +18,7 @@
 #include "db/table.h"
 #include "delegation/delegation.h"
 #include "snapshot/restore.h"
+#include "txn/waits.h"
 
 bool wrep_knows_names(struct wrep *w)
 {
@@ -172,7 +172,7 @@ static void run_caught_up(struct wrep *w, struct wrep_work *work)
 		w->up->standing_changed(w);
 	w->begins_to_serve = false;
 	if (serves)
-		wrep_opens_resume(w);
+		wrep_waits_look(w);
 }
 
 static const struct wrep_work_ops caught_up_ops = {.name = "caught up",

@@ -14,6 +14,7 @@
 #include "base/work.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
+#include "txn/waits.h"
 
 #define AWAIT_NS RLOG_NS_PER_MS /* in the lock of a writer that does not pause */
 #define AGAIN_MAX_MS 20u	/* between attempts beside a long transaction */
@@ -67,8 +68,8 @@ static unsigned step(struct wrep *w, struct wrep_db *db, uint64_t id, unsigned a
 	} else if (db && wrep_delegating(w)) {
 		is_busy = wrep_fence_settle(db);
 	}
-	if (wrep_grants(w) != grants && w->config.host.granted)
-		w->config.host.granted(w->config.host_ctx);
+	if (wrep_grants(w) != grants)
+		wrep_waits_granted(w);
 	if (s.state == WREP_CLAIM_RELEASING && !is_busy)
 		wrep_delegation_release(w, id);
 	else if (s.state >= WREP_CLAIM_HELD && (is_busy || s.again_ms) && !before.lags)

@@ -88,7 +88,7 @@ static bool again_times(struct wrep_commit *c)
 {
 	struct times *t;
 
-	if (!c->times.valid || c->sharers || c->writers)
+	if (!c->times.valid || c->sharers)
 		return false;
 	t = calloc(1, sizeof *t);
 	if (!t)

@@ -1,8 +1,8 @@
 /* An application opens a database.
  *
- * It waits until this node has caught up. Where this node may not write, and where something is left to be seen to, the
- * applier serves it: the fence is closed before the open returns. The last step, on whatever thread, is
- * wrep_file_opened(), which counts it.
+ * Where this node may not write, and where something is left to be seen to, the applier serves it: the fence is closed
+ * before the open returns. The first open of a database goes to the applier when the leader has answered. The last step, on
+ * whatever thread, is wrep_file_opened(), which counts it.
  */
 #include "apply/opening.h"
 
@@ -11,6 +11,7 @@
 #include <string.h>
 #include "apply/fence.h"
 #include "apply/handover.h"
+#include "apply/inside.h"
 #include "apply/last_close.h"
 #include "base/phase.h"
 #include "base/report.h"
@@ -31,6 +32,7 @@
 #include "txn/lost.h"
 #include "txn/plain.h"
 #include "txn/txn.h"
+#include "txn/waits.h"
 #include "txn/writer.h"
 
 /* An application opens the database, or the ordinary file. db->lock held. */
@@ -89,39 +91,19 @@ void wrep_op_finish_open(struct wrep_op *op, int result)
 
 /* ---- who waits ------------------------------------------------------------------------------------- */
 
-/* Who opens a database, or waits until this node has caught up: from the request until it is ended. */
+/* An open, from its attempt until it is ended. */
 struct wrep_waiter {
 	struct wrep_work work;	       /* first */
 	TAILQ_ENTRY(wrep_waiter) link; /* w->lock */
 	struct wrep_op *op;	       /* w->lock; NULL: it has been ended */
 	bool listed;		       /* w->lock */
-	bool parked;		       /* w->lock: in no queue, until this node has caught up */
 	bool awaits_leader;	       /* w->lock: in no queue, until the leader has answered */
 	bool is_announced;	       /* to the delegations */
 	struct wrep *w;
-	/* An open: */
-	struct wrep_db *db;	/* a reference, or NULL */
+	struct wrep_db *db;	/* a reference */
 	struct wrep_file *file; /* the one meant, a reference; NULL: whatever has the name */
 	int flags;
-	wrep_put_off_fn *put_off;
 };
-
-static struct wrep_waiter *new_waiter(struct wrep *w, const struct wrep_work_ops *ops,
-				      struct wrep_op *op)
-{
-	struct wrep_waiter *waiter = wrep_work_make(sizeof *waiter, ops);
-
-	waiter->w = w;
-	waiter->op = op;
-	return waiter;
-}
-
-/* From now on it can be interrupted. w->lock held. */
-static void list(struct wrep_waiter *waiter)
-{
-	TAILQ_INSERT_TAIL(&waiter->w->waiters, waiter, link);
-	waiter->listed = true;
-}
 
 static void release(struct wrep_work *work)
 {
@@ -129,7 +111,7 @@ static void release(struct wrep_work *work)
 
 	pthread_mutex_lock(&waiter->w->lock);
 	if (waiter->listed)
-		TAILQ_REMOVE(&waiter->w->waiters, waiter, link);
+		TAILQ_REMOVE(&waiter->w->applier->opens, waiter, link);
 	pthread_mutex_unlock(&waiter->w->lock);
 	if (waiter->is_announced)
 		wrep_delegation_unuse(waiter->w, waiter->db->id);
@@ -159,22 +141,20 @@ static void cancel(struct wrep *w, struct wrep_work *work)
 		wrep_op_finish_open(op, -ENOTCONN);
 }
 
-int wrep_open_park(struct wrep *w, struct wrep_work **work)
+static void withdraw(struct wrep *w, struct wrep_op *op)
 {
-	struct wrep_waiter *waiter = (struct wrep_waiter *)*work;
-	int rc = 0;
+	struct wrep_waiter *waiter;
 
 	pthread_mutex_lock(&w->lock);
-	if (wrep_closing(w)) {
-		rc = -ENOTCONN;
-	} else if (!wrep_is_ready(w) || w->begins_to_serve) {
-		list(waiter);
-		waiter->parked = true;
-		*work = NULL;
-		rc = WREP_PENDING;
+	TAILQ_FOREACH(waiter, &w->applier->opens, link) {
+		if (waiter->op == op)
+			break;
 	}
+	if (waiter)
+		waiter->op = NULL;
 	pthread_mutex_unlock(&w->lock);
-	return rc;
+	if (waiter)
+		wrep_op_finish_open(op, -EINTR);
 }
 
 void wrep_open_announce(struct wrep_work *work)
@@ -182,7 +162,7 @@ void wrep_open_announce(struct wrep_work *work)
 	struct wrep_waiter *waiter = (struct wrep_waiter *)work;
 	struct wrep_db *db = waiter->db;
 
-	if (!db || waiter->is_announced)
+	if (waiter->is_announced)
 		return;
 	waiter->is_announced = true;
 	pthread_mutex_lock(&db->lock);
@@ -193,8 +173,7 @@ void wrep_open_announce(struct wrep_work *work)
 /* w->lock held. */
 static bool awaits_leader(const struct wrep_waiter *waiter)
 {
-	return waiter->db && !wrep_closing(waiter->w) &&
-	       wrep_delegation_open_waits(waiter->w, waiter->db->id);
+	return !wrep_closing(waiter->w) && wrep_delegation_open_waits(waiter->w, waiter->db->id);
 }
 
 void wrep_open_push(struct wrep_work *work)
@@ -204,9 +183,10 @@ void wrep_open_push(struct wrep_work *work)
 	bool awaits;
 
 	wrep_open_announce(work);
+	wrep_wait_watch(w, waiter->op, withdraw);
 	pthread_mutex_lock(&w->lock);
-	if (!waiter->listed)
-		list(waiter);
+	TAILQ_INSERT_TAIL(&w->applier->opens, waiter, link);
+	waiter->listed = true;
 	awaits = waiter->awaits_leader = awaits_leader(waiter);
 	pthread_mutex_unlock(&w->lock);
 	if (!awaits)
@@ -219,7 +199,7 @@ static struct wrep_waiter *take_answered(struct wrep *w, uint64_t id)
 	struct wrep_waiter *waiter;
 
 	pthread_mutex_lock(&w->lock);
-	TAILQ_FOREACH(waiter, &w->waiters, link) {
+	TAILQ_FOREACH(waiter, &w->applier->opens, link) {
 		if (waiter->awaits_leader && (!id || waiter->db->id == id) &&
 		    !awaits_leader(waiter))
 			break;
@@ -238,117 +218,26 @@ void wrep_opens_answered(struct wrep *w, uint64_t id)
 		wrep_queue_push(w->queue, &waiter->work);
 }
 
-/* The first that is parked, which it is no longer; NULL: none is. */
-static struct wrep_waiter *unpark(struct wrep *w)
-{
-	struct wrep_waiter *waiter;
-
-	pthread_mutex_lock(&w->lock);
-	TAILQ_FOREACH(waiter, &w->waiters, link) {
-		if (waiter->parked)
-			break;
-	}
-	if (waiter) {
-		waiter->parked = false;
-		/* Those looked at need not be looked at again. */
-		TAILQ_REMOVE(&w->waiters, waiter, link);
-		TAILQ_INSERT_TAIL(&w->waiters, waiter, link);
-	}
-	pthread_mutex_unlock(&w->lock);
-	return waiter;
-}
-
-void wrep_opens_resume(struct wrep *w)
-{
-	struct wrep_waiter *waiter;
-
-	while ((waiter = unpark(w)))
-		wrep_open_push(&waiter->work);
-}
-
 void wrep_opens_end(struct wrep *w)
 {
 	struct wrep_waiter *waiter;
 
-	while ((waiter = unpark(w)) || (waiter = take_answered(w, 0))) {
+	while ((waiter = take_answered(w, 0))) {
 		cancel(w, &waiter->work);
 		wrep_work_drop(&waiter->work);
 	}
 }
 
-/* End the wait for `op`; `parked_only`: unless it waits for something else than that this node catches up. */
-static void end_wait(struct wrep *w, struct wrep_op *op, bool parked_only, int result)
-{
-	struct wrep_waiter *waiter;
-	bool parked = false;
-
-	pthread_mutex_lock(&w->lock);
-	TAILQ_FOREACH(waiter, &w->waiters, link) {
-		if (waiter->op == op && (waiter->parked || !parked_only))
-			break;
-	}
-	if (waiter) {
-		waiter->op = NULL;
-		parked = waiter->parked;
-		waiter->parked = false;
-	}
-	pthread_mutex_unlock(&w->lock);
-	if (parked)
-		wrep_work_drop(&waiter->work);
-	if (waiter)
-		wrep_op_finish_open(op, result);
-}
-
-void wrep_op_interrupt(struct wrep *w, struct wrep_op *op)
-{
-	end_wait(w, op, false, -EINTR);
-}
-
-void wrep_op_time_out(struct wrep *w, struct wrep_op *op)
-{
-	end_wait(w, op, true, -ETIMEDOUT);
-}
-
-/* ---- until this node has caught up ------------------------------------------------------------------ */
-
-static void run_ready(struct wrep *w, struct wrep_work *work)
-{
-	struct wrep_op *op = take_op((struct wrep_waiter *)work);
-
-	(void)w;
-	if (op)
-		op->done(op, 0);
-}
-
-static const struct wrep_work_ops ready_ops = {.name = "ready",
-					       .run = run_ready,
-					       .cancel = cancel,
-					       .release = release};
-
-int wrep_wait_ready(struct wrep *w, struct wrep_op *op)
-{
-	struct wrep_waiter *waiter = new_waiter(w, &ready_ops, op);
-	struct wrep_work *work = &waiter->work;
-	int rc;
-
-	op->state = WREP_OP_OPEN;
-	rc = wrep_open_park(w, &work); /* what it waits for is over when it is queued: no lane */
-	wrep_work_drop(work);
-	return rc;
-}
-
 /* ---- an open ---------------------------------------------------------------------------------------- */
 
-static void open_database(struct wrep *w, struct wrep_waiter *o, bool may_checkpoint)
+static int open_database(struct wrep *w, struct wrep_waiter *o, struct wrep_op *op)
 {
-	struct wrep_op *op = take_op(o);
+	const bool may_checkpoint = !o->work.amid;
 	struct wrep_db *db = o->db;
 	struct wrep_file *f;
 	bool damaged;
 	int rc = 0;
 
-	if (!op)
-		return;
 	pthread_mutex_lock(&db->lock);
 	f = db->life != WREP_LIVE ? NULL : wrep_db_file(db, WREP_DB);
 	damaged = db->local.damaged;
@@ -379,11 +268,7 @@ static void open_database(struct wrep *w, struct wrep_waiter *o, bool may_checkp
 			wrep_users_know(db, op->tid);
 		pthread_mutex_unlock(&db->lock);
 	}
-	if (rc == -EAGAIN)
-		rc = o->put_off(f, o->flags, op);
-	if (rc == WREP_PENDING) {
-		/* Its turn comes when the last other one has gone. */
-	} else if (!rc) {
+	if (!rc) {
 		if (op->state == WREP_OP_CREATE && !op->file)
 			op->file = wrep_file_ref(f);
 	} else if (rc == -ENOENT) {
@@ -392,54 +277,26 @@ static void open_database(struct wrep *w, struct wrep_waiter *o, bool may_checkp
 	} else if (rc == -EUCLEAN && w->up->suspected(db)) {
 		rc = -EIO; /* until it is repaired */
 	} else if (!wrep_out_of_descriptors(w, rc, db->name) && rc != -ESTALE && !damaged &&
-		   rc != -EROFS && rc != -EBUSY) { /* (those are reported where they arise) */
+		   rc != WREP_AGAIN && rc != -EROFS && rc != -EBUSY) { /* (reported where they arise) */
 		wrep_logf(w, 'E', "cannot attach to a database name=%s error=%s", db->name,
 			  strerror(-rc));
 	}
 	wrep_file_unref(f);
-	if (rc != WREP_PENDING)
-		wrep_op_finish_open(op, rc);
-}
-
-/* While a fetch is due an open waits for its end: what the file shows will not go on, and the applier may have
- * been stopped in the middle of a transaction. */
-static bool waits_for_fetch(struct wrep *w, struct wrep_waiter *o)
-{
-	struct wrep_waiter *later;
-	bool waits, parked;
-
-	if (!wrep_fetching(w))
-		return false;
-	later = (struct wrep_waiter *)wrep_open_new(o->db, o->file, o->flags, o->put_off, NULL);
-	pthread_mutex_lock(&w->lock);
-	waits = wrep_fetching(w) && !wrep_stopping(w);
-	if (waits && o->op) {
-		list(later);
-		later->parked = true;
-		later->op = o->op;
-		o->op = NULL;
-	}
-	parked = later->parked;
-	pthread_mutex_unlock(&w->lock);
-	if (!parked)
-		wrep_work_drop(&later->work);
-	return waits;
+	return rc;
 }
 
 static void run_open(struct wrep *w, struct wrep_work *work)
 {
 	struct wrep_waiter *o = (struct wrep_waiter *)work;
+	struct wrep_op *op = take_op(o);
+	int rc;
 
-	if (!waits_for_fetch(w, o))
-		open_database(w, o, true);
-}
-
-static void run_open_amid(struct wrep *w, struct wrep_work *work)
-{
-	struct wrep_waiter *o = (struct wrep_waiter *)work;
-
-	if (!waits_for_fetch(w, o))
-		open_database(w, o, false);
+	if (!op)
+		return;
+	/* During a snapshot transfer the open waits for its end: what the file shows will not go on, and the applier may have
+	 * been stopped in the middle of a transaction. */
+	rc = wrep_fetching(w) ? wrep_wait_ready(w, op) : 0;
+	wrep_op_finish_open(op, rc ? rc : open_database(w, o, op));
 }
 
 /* What it finds is as old as what those see who are in already. */
@@ -463,7 +320,6 @@ static void retire_open(struct wrep_work *work)
 static const struct wrep_work_ops open_ops = {
 	.name = "open",
 	.run = run_open,
-	.run_amid = run_open_amid,
 	.cancel = cancel,
 	.overtakes = open_overtakes,
 	.retire = retire_open,
@@ -471,14 +327,15 @@ static const struct wrep_work_ops open_ops = {
 };
 
 struct wrep_work *wrep_open_new(struct wrep_db *db, struct wrep_file *f, int flags,
-				wrep_put_off_fn *put_off, struct wrep_op *op)
+				struct wrep_op *op)
 {
-	struct wrep_waiter *o = new_waiter(db->w, &open_ops, op);
+	struct wrep_waiter *o = wrep_work_make(sizeof *o, &open_ops);
 
+	o->w = db->w;
+	o->op = op;
 	o->db = wrep_db_ref(db);
 	o->file = f ? wrep_file_ref(f) : NULL;
 	o->flags = flags;
-	o->put_off = put_off;
 	wrep_work_is_about(&o->work, db->id);
 	return &o->work;
 }

@@ -35,6 +35,9 @@ struct wrep_up {
 	void (*delegation_changed)(struct wrep *w, uint64_t id);
 	void (*standing_changed)(struct wrep *w);
 	void (*holders_lost)(struct wrep *w);
+	/* As wrep_progress() and wrep_leads(). */
+	uint64_t (*progress)(struct wrep *w);
+	bool (*leads)(struct wrep *w);
 	/* As wrep_flocks_admit_write() and wrep_flocks_admit_commit(). */
 	bool (*flock_admits_write)(struct wrep_db *db, const struct wrep_op *op);
 	bool (*flock_admits_commit)(struct wrep_db *db);
@@ -115,6 +118,7 @@ struct wrep {
 	struct wrep_locals *locals;			    /* db/ */
 	struct wrep_fresh *fresh;			    /* fresh/ */
 	struct wrep_txns *txns;				    /* txn/ */
+	struct wrep_waits *waits;			    /* txn/ */
 	struct wrep_snapshotter *snapshotter;		    /* snapshot/ */
 	struct wrep_current_manifest *manifest;		    /* snapshot/ */
 	struct wrep_applier *applier;			    /* apply/ */
@@ -127,10 +131,6 @@ struct wrep {
 	uint64_t stray_next;
 	struct wrep_file *supers; /* `lock`; txn/super_journal.c: references */
 	struct wrep_exclusive *exclusive;
-	struct wrep_postponed *postponed; /* `lock`; oldest first */
-	_Atomic unsigned wal_waiters;	  /* of those, how many wait for a -wal */
-	/* `lock`; apply/opening.c: who opens a database, or waits until this node has caught up */
-	TAILQ_HEAD(, wrep_waiter) waiters;
 	_Atomic bool begins_to_serve; /* the delegations may not know yet, so opens still wait */
 };
 

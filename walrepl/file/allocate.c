@@ -11,34 +11,15 @@
 #include "file/becoming.h"
 #include "file/undecided.h"
 #include "txn/plain.h"
-#include "txn/postponed.h"
 #include "txn/sender.h"
-
-static int allocate_again(struct wrep_postponed *r)
-{
-	return wrep_file_allocate(r->file, r->off, false, r->op);
-}
-
-static struct wrep_postponed later(struct wrep_file *f, uint64_t end, struct wrep_op *op)
-{
-	return (struct wrep_postponed){.until = WREP_UNTIL_DECIDED,
-				       .again = allocate_again,
-				       .op = op,
-				       .db = f->db,
-				       .own = 1,
-				       .file = f,
-				       .flags = O_RDWR,
-				       .off = end};
-}
 
 static int allocate_local(struct wrep_file *f, uint64_t end, bool keeps_size, struct wrep_op *op)
 {
-	const struct wrep_postponed r = later(f, end, op);
 	int rc;
 
 	switch (keeps_size ? WREP_DECIDED : wrep_undecided_judge(f, NULL, 0, end, op)) {
 	case WREP_IS_PLAIN:
-		return wrep_become(&r);
+		return wrep_become(f, O_RDWR, op);
 	case WREP_IS_REFUSED:
 		return -EPERM;
 	case WREP_IS_COPY:
@@ -69,7 +50,6 @@ int wrep_file_allocate(struct wrep_file *f, uint64_t end, bool keeps_size, struc
 {
 	struct wrep_file *now = wrep_file_now(f);
 	const struct wrep_write w = {.file = now, .off = end, .op = op, .only_grows = true};
-	const struct wrep_postponed r = later(now, end, op);
 	struct wrep_db *db = now->db;
 	int rc;
 
@@ -80,5 +60,5 @@ int wrep_file_allocate(struct wrep_file *f, uint64_t end, bool keeps_size, struc
 	pthread_mutex_lock(&db->lock);
 	rc = allocate_regular(db, &w, keeps_size);
 	wrep_txn_unlock(db);
-	return rc == -EAGAIN ? wrep_postpone(&r) : rc;
+	return rc;
 }

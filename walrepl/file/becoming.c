@@ -32,6 +32,7 @@
 #include "sqlite/names.h"
 #include "txn/precondition.h"
 #include "txn/proposal.h"
+#include "txn/waits.h"
 
 /* Is there a directory where the database's side files are to be? (One of a database whose name a glob tells
  * cannot be called so.) */
@@ -83,28 +84,33 @@ int wrep_database_create(struct wrep *w, const char *name, const struct wrep_new
 /* The entry is on its way. */
 struct becoming {
 	struct wrep_op op; /* first */
-	struct wrep_postponed *r;
+	struct wrep_file *file; /* a reference */
+	struct wrep_request *request;
 };
+
+static void finish(struct becoming *b, int result)
+{
+	wrep_wait_wake(b->file->w, b->request, result);
+	wrep_file_unref(b->file);
+	free(b);
+}
 
 static void became(struct wrep_op *op, int result)
 {
 	struct becoming *b = (struct becoming *)op;
-	struct wrep_postponed *r = b->r;
-	struct wrep_op *asked = r->op;
+	const bool is_local = wrep_file_now(b->file) == b->file;
 
-	if (result == WREP_OUTDATED) /* a directory that it is in was renamed or removed */
-		result = wrep_become(r);
-	else if (!result) { /* an open, which nobody asked for */
+	/* Its directory was renamed or removed, or the open has met others. The next attempt sees what is left to do. */
+	if (result == WREP_OUTDATED || result == WREP_AGAIN) {
+		result = 0;
+	} else if (!result) { /* an open, which nobody asked for */
 		wrep_file_release(op->file, NULL, false);
 		wrep_file_unref(op->file);
-		result = wrep_file_now(r->file) == r->file ? -ESTALE : r->again(r);
+		result = is_local ? -ESTALE : 0;
 	}
-	if (result < 0 && wrep_file_now(r->file) == r->file)
-		wrep_local_refused(r->file);
-	if (result != WREP_PENDING)
-		asked->done(asked, result);
-	wrep_postponed_free(r);
-	free(b);
+	if (result && is_local)
+		wrep_local_refused(b->file);
+	finish(b, result);
 }
 
 /* (The mount tells of a -journal that could not be made.) */
@@ -116,36 +122,34 @@ static int refuse_copy(struct wrep_file *f, const char *name, int rc)
 	return rc;
 }
 
-int wrep_become(const struct wrep_postponed *like)
+int wrep_become(struct wrep_file *f, int flags, struct wrep_op *op)
 {
-	struct becoming *b = calloc(1, sizeof *b);
-	struct wrep_file *f = like->file;
-	const struct wrep_op *op = like->op;
-	bool copies = wrep_stray_copies(like->flags);
+	struct becoming *b = malloc(sizeof *b);
+	const bool copies = wrep_stray_copies(flags);
 	char name[WREP_PATH_MAX + 1];
 	struct wrep_new_file as;
 	struct stat st;
-	int rc = 0;
+	int rc;
 
-	if (b)
-		b->r = wrep_postponed_copy(like);
-	if (!b || !b->r) {
-		free(b);
+	if (!b)
 		return -ENOMEM;
-	}
-	b->op = (struct wrep_op){.done = became, .tid = op->tid, .in_vain = op->in_vain};
+	*b = (struct becoming){{.done = became, .tid = op->tid, .in_vain = op->in_vain},
+			       wrep_file_ref(f),
+			       wrep_wait_for_step(op)};
 	rc = wrep_local_name(f, name) ? wrep_local_stat(f, &st) : -ESTALE;
 	if (!rc) {
-		as = (struct wrep_new_file){st.st_mode & 07777, st.st_uid, st.st_gid, like->flags};
+		as = (struct wrep_new_file){st.st_mode & 07777, st.st_uid, st.st_gid, flags};
 		rc = wrep_database_create(f->w, name, &as, !copies, &b->op);
 		if (copies)
 			rc = refuse_copy(f, name, rc);
 	}
 	if (rc == WREP_PENDING)
-		return rc;
-	if (wrep_file_now(f) != f) /* another request's entry has just converted it */
-		rc = b->r->again(b->r);
-	wrep_postponed_free(b->r);
+		return WREP_AGAIN; // NOLINT(clang-analyzer-unix.Malloc): became() frees it
+	if (wrep_file_now(f) != f) { /* another request's entry has just converted it */
+		finish(b, 0);
+		return WREP_AGAIN;
+	}
+	wrep_file_unref(f);
 	free(b);
 	return rc;
 }

@@ -26,10 +26,10 @@
 #include "record/entry.h"
 #include "sqlite/names.h"
 #include "txn/lost.h"
-#include "txn/postponed.h"
 #include "txn/precondition.h"
 #include "txn/proposal.h"
 #include "txn/super_journal.h"
+#include "txn/waits.h"
 
 /* A side file springs into being: local to this node. db->lock held. */
 static int create_side_file(struct wrep_db *db, enum wrep_kind kind, const struct wrep_new_file *as,
@@ -60,7 +60,7 @@ static int create_side_file(struct wrep_db *db, enum wrep_kind kind, const struc
 }
 
 /* Who makes a side file that is not there, and has not the database open as SQLite has, copies it: 1. 0: it is the
- * database's. -EAGAIN: an application has that open, perhaps not for long; -EBUSY, with a line: it stays so.
+ * database's. WREP_AGAIN: an application has that open, perhaps not for long; -EBUSY, with a line: it stays so.
  * db->lock held. */
 static int is_copied(struct wrep_db *db, const char *name, int flags, struct wrep_op *op)
 	REQUIRES(db->lock)
@@ -73,19 +73,14 @@ static int is_copied(struct wrep_db *db, const char *name, int flags, struct wre
 		return 1;
 	if (!op->tid || wrep_hold_of(w, op->tid, db->files[WREP_DB]) >= WREP_HOLD_OPEN)
 		return 0; /* some programs' own VFS truncates */
-	if (!wrep_postponed_is_late(op))
-		return -EAGAIN;
+	if (!wrep_wait_is_late(op))
+		return wrep_wait_closed(op, db, 0);
 	wrep_logf(
 		w, 'W',
 		"refused to create a file name=%s: an application has the database open; close it, "
 		"then copy the database and its side files",
 		name);
 	return -EBUSY;
-}
-
-static int create_again(struct wrep_postponed *r)
-{
-	return wrep_create(r->db ? r->db->w : r->file->w, r->bytes, &r->as, false, r->op);
 }
 
 struct creation {
@@ -120,15 +115,7 @@ static int create_in(struct wrep_db *db, const struct creation *c, struct wrep_o
 			     ? create_side_file(db, c->kind, c->as, c->internal, &f)
 			     : -EPERM;
 	pthread_mutex_unlock(&db->lock);
-	if (rc == -EAGAIN) {
-		rc = wrep_postpone(&(struct wrep_postponed){.until = WREP_UNTIL_CLOSED,
-							    .again = create_again,
-							    .op = op,
-							    .db = db,
-							    .as = *c->as,
-							    .bytes = c->name,
-							    .len = strlen(c->name) + 1});
-	} else if (copied > 0) {
+	if (copied > 0) {
 		rc = wrep_stray_create(db->w, c->name, c->as, op);
 	} else if (rc) {
 		wrep_file_unref(f);
@@ -203,19 +190,6 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 		       : wrep_create(w, name, as, false, op);
 }
 
-/* SQLite makes the side file `name` of the undecided file `f`, which therefore becomes a database first. */
-static int create_beside(struct wrep_file *f, const char *name, const struct wrep_new_file *as,
-			 struct wrep_op *op)
-{
-	return wrep_become(&(struct wrep_postponed){.again = create_again,
-						    .op = op,
-						    .file = f,
-						    .flags = O_RDWR,
-						    .as = *as,
-						    .bytes = name,
-						    .len = strlen(name) + 1});
-}
-
 int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as, bool internal,
 		struct wrep_op *op)
 {
@@ -231,8 +205,8 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 	kind = wrep_name_resolve(w, name, &db);
 	if (!db && !wrep_stray_copies(as->flags))
 		undecided = wrep_undecided_beside(w, name, op->tid);
-	if (undecided)
-		rc = create_beside(undecided, name, as, op);
+	if (undecided) /* SQLite makes its side file, so it becomes a database first */
+		rc = wrep_become(undecided, O_RDWR, op);
 	else if (kind == WREP_SUPER)
 		rc = wrep_super_create(w, db, name, as, op);
 	else if (db)

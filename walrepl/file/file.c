@@ -21,6 +21,7 @@
 #include "txn/super_journal.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
+#include "txn/waits.h"
 
 /* Has a rename given the name to another database since `db` was found by it? */
 static bool is_replaced(struct wrep_db *db, const char *name)
@@ -147,11 +148,7 @@ bool wrep_file_rollback_pending(const struct wrep_db *db)
 
 int wrep_file_write_later(struct wrep_db *db, struct wrep_op *op)
 {
-	if (!wrep_unjournaled_is_ending(db))
-		return -EIO;
-	op->next = db->pending->writers;
-	db->pending->writers = op;
-	return WREP_PENDING;
+	return wrep_unjournaled_is_ending(db) ? wrep_wait_decided(op, db) : -EIO;
 }
 
 bool wrep_file_is_unlinked(const struct wrep_file *f)

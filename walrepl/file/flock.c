@@ -6,12 +6,16 @@
 #include <stdlib.h>
 #include <sys/file.h>
 #include "base/array.h"
+#include "db/local.h"
 #include "db/table.h"
+#include "db/undecided.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
+#include "file/becoming.h"
 #include "file/flock_steps.h"
 #include "file/undecided.h"
 #include "flocks.h"
+#include "txn/waits.h"
 
 /* For so long after a close, the kernel's RELEASE may be about to follow. The close may include a commit. */
 #define CLOSING_MS 10000
@@ -101,7 +105,6 @@ static struct wrep_flock *find(const struct wrep *w, const struct wrep_handle *h
 /* ---- a call -------------------------------------------------------------------------------------- */
 
 struct request {
-	struct wrep_op op; /* first; of the creation of the file */
 	struct wrep *w;
 	uint64_t number;
 	struct wrep_file *file;
@@ -175,74 +178,6 @@ static pid_t process_of(struct wrep *w, pid_t tid)
 	return tid ? w->config.host.process_of(w->config.host_ctx, tid) : 0;
 }
 
-static int submit(const struct request *r)
-{
-	const bool unlocks = r->operation & LOCK_UN;
-	const uint64_t id = unlocks ? 0 : shared_id(r->file);
-	struct wrep_flock_call *call = malloc(sizeof *call);
-	struct wrep *w = r->w;
-	int rc;
-
-	if (!call)
-		return -ENOMEM;
-	*call = (struct wrep_flock_call){.op = r->asked,
-					 .operation = r->operation & ~LOCK_NB,
-					 .is_try = r->operation & LOCK_NB,
-					 .process = unlocks ? 0 : process_of(w, r->asked->tid)};
-	wrep_delegations_enter_flock(w);
-	rc = enqueue(r, call, id);
-	wrep_delegations_leave_flock(w);
-	if (rc != WREP_PENDING)
-		free(call);
-	wrep_flock_advance(w);
-	return rc;
-}
-
-static void created(struct wrep_op *op, int result)
-{
-	const struct request r = *(struct request *)op;
-
-	free(op);
-	if (!result)
-		result = submit(&r);
-	if (result != WREP_PENDING)
-		r.asked->done(r.asked, result);
-}
-
-bool wrep_flocks_span_nodes(struct wrep *w)
-{
-	return rlog_format_needed(w->log) >= RLOG_FORMAT_DELEGATIONS;
-}
-
-int wrep_flock(struct wrep *w, uint64_t number, struct wrep_file *file, int operation,
-	       struct wrep_op *op)
-{
-	const struct request r =
-		{{.done = created, .handle = op->handle, .tid = op->tid, .in_vain = op->in_vain},
-		 w,
-		 number,
-		 file,
-		 operation,
-		 op};
-	struct request *kept;
-	int rc;
-
-	if ((operation & LOCK_UN) || !wrep_flocks_span_nodes(w))
-		return submit(&r);
-	if (wrep_file_now(file)->kind != WREP_LOCAL || !wrep_undecided_is_replicated(file))
-		return submit(&r);
-	/* The file is new, and only this node knows it. An fsync creates it on all nodes. */
-	kept = malloc(sizeof *kept);
-	if (!kept)
-		return -ENOMEM;
-	*kept = r;
-	rc = wrep_file_sync(file, &kept->op);
-	if (rc == WREP_PENDING)
-		return rc; // NOLINT(clang-analyzer-unix.Malloc): created() frees it
-	free(kept);
-	return rc ? rc : submit(&r);
-}
-
 /* True: `op` was that of a call of `l`, and is no longer. */
 static bool withdraw(struct wrep_flock *l, const struct wrep_op *op)
 {
@@ -264,7 +199,7 @@ static bool withdraw(struct wrep_flock *l, const struct wrep_op *op)
 	return true;
 }
 
-void wrep_flock_interrupt(struct wrep *w, struct wrep_op *op, int error)
+static void interrupt(struct wrep *w, struct wrep_op *op)
 {
 	bool was_waiting = false;
 	struct wrep_flock *l;
@@ -275,7 +210,54 @@ void wrep_flock_interrupt(struct wrep *w, struct wrep_op *op, int error)
 	wrep_delegations_leave_flock(w);
 	wrep_flock_advance(w);
 	if (was_waiting)
-		op->done(op, error);
+		op->done(op, -EINTR);
+}
+
+static int submit(const struct request *r)
+{
+	const bool unlocks = r->operation & LOCK_UN;
+	const uint64_t id = unlocks ? 0 : shared_id(r->file);
+	struct wrep_flock_call *call = malloc(sizeof *call);
+	struct wrep *w = r->w;
+	int rc;
+
+	if (!call)
+		return -ENOMEM;
+	*call = (struct wrep_flock_call){.op = r->asked,
+					 .operation = r->operation & ~LOCK_NB,
+					 .is_try = r->operation & LOCK_NB,
+					 .process = unlocks ? 0 : process_of(w, r->asked->tid)};
+	if (!unlocks)
+		wrep_wait_watch(w, r->asked, interrupt);
+	wrep_delegations_enter_flock(w);
+	rc = enqueue(r, call, id);
+	wrep_delegations_leave_flock(w);
+	if (rc != WREP_PENDING)
+		free(call);
+	wrep_flock_advance(w);
+	return rc;
+}
+
+bool wrep_flocks_span_nodes(struct wrep *w)
+{
+	return rlog_format_needed(w->log) >= RLOG_FORMAT_DELEGATIONS;
+}
+
+int wrep_flock(struct wrep *w, uint64_t number, struct wrep_file *file, int operation,
+	       struct wrep_op *op)
+{
+	const struct request r = {w, number, file, operation, op};
+	int rc;
+
+	if ((operation & LOCK_UN) || !wrep_flocks_span_nodes(w))
+		return submit(&r);
+	if (wrep_file_now(file)->kind != WREP_LOCAL || !wrep_undecided_is_replicated(file))
+		return submit(&r);
+	/* The file is new, and only this node knows it. It is created on all nodes first. */
+	rc = wrep_become(file, O_RDWR, op);
+	if (rc != WREP_AGAIN)
+		wrep_local_refused(file);
+	return rc;
 }
 
 /* ---- the end of a handle -------------------------------------------------------------------------- */

@@ -67,26 +67,13 @@ static void flush_shm(struct wrep_file *f, struct wrep_op *op) UNCHECKED
 			  db->name, at.frame_count);
 }
 
-/* It is there on all nodes, and is to have its time on all of them. */
-static int close_again(struct wrep_postponed *r)
-{
-	return wrep_file_flush(r->file, r->op);
-}
-
-static int sync_again(struct wrep_postponed *r)
-{
-	return wrep_file_sync(r->file, r->op);
-}
-
-/* A new file is closed or synced without content: `touch`, or a mark. It is created on all nodes, then `again` is called.
+/* A new file is closed or synced without content: `touch`, or a mark. It is created on all nodes, and the request is repeated.
  * -EROFS where another node leads: the mount repeats the request when this one does. */
-static int replicate_empty(struct wrep_file *f, int (*again)(struct wrep_postponed *r),
-			   struct wrep_op *op)
+static int replicate_empty(struct wrep_file *f, struct wrep_op *op)
 {
-	int rc = wrep_become(
-		&(struct wrep_postponed){.again = again, .op = op, .file = f, .flags = O_RDWR});
+	const int rc = wrep_become(f, O_RDWR, op);
 
-	if (rc < 0)
+	if (rc != WREP_AGAIN)
 		wrep_local_refused(f);
 	return rc;
 }
@@ -134,7 +121,7 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op)
 	if (f->kind == WREP_STRAY)
 		return wrep_stray_flush(f, op);
 	if (f->kind == WREP_LOCAL && close_replicates(f, op->handle))
-		return replicate_empty(f, close_again, op);
+		return replicate_empty(f, op);
 	if (f->kind != WREP_SHM && f->kind != WREP_DB && f->kind != WREP_JOURNAL)
 		return 0;
 	if (f->kind == WREP_DB && wrep_handle_may_write(op->handle))
@@ -180,7 +167,7 @@ int wrep_file_sync(struct wrep_file *f, struct wrep_op *op)
 {
 	f = wrep_file_now(f);
 	if (f->kind == WREP_LOCAL && wrep_undecided_is_replicated(f))
-		return replicate_empty(f, sync_again, op);
+		return replicate_empty(f, op);
 	if (f->kind == WREP_STRAY || f->kind == WREP_LOCAL)
 		return fsync(f->fd) < 0 ? -errno : 0;
 	/* What counts of a side file is in the Raft log. */

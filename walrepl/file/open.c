@@ -30,12 +30,12 @@
 #include "pages/wal_content.h"
 #include "reads.h"
 #include "txn/abort.h"
-#include "txn/postponed.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
 #include "txn/streaming.h"
 #include "txn/super_journal.h"
 #include "txn/txn.h"
+#include "txn/waits.h"
 
 /* A side file is opened with O_TRUNC. SQLite does not, but some programs' own VFS, and whatever copies files.
  * Nothing that is committed by the existence of its content goes so. db->lock held, the database too. */
@@ -72,7 +72,7 @@ static int empty_side_file(struct wrep_file *f) REQUIRES(f->db->lock)
 
 /* May this program write to the -wal or -shm that is there, or to the -journal of a transaction? One that has not the
  * database open may not. What it copied there would count as the transactions of who has. And if it is an SQLite,
- * it takes the files for those of another database: it would play the journal back, and remove it. 0; -EAGAIN: an
+ * it takes the files for those of another database: it would play the journal back, and remove it. 0; WREP_AGAIN: an
  * application has the database open, perhaps not for long; -EBUSY, -EISDIR, with a line. db->lock held. */
 static int admit_to_side_file(struct wrep_db *db, struct wrep_file *f, int flags,
 			      struct wrep_op *op) REQUIRES(db->lock);
@@ -97,19 +97,14 @@ static int admit_to_side_file(struct wrep_db *db, struct wrep_file *f, int flags
 			wrep_users_refuse(db, op->tid);
 		return -EISDIR; /* after any other error SQLite tries to open it for reading */
 	}
-	if (db->opens && !wrep_postponed_is_late(op))
-		return -EAGAIN;
+	if (db->opens && !wrep_wait_is_late(op))
+		return wrep_wait_closed(op, db, 0);
 	wrep_logf(
 		db->w, 'W',
 		"refused to write over a file that is in use name=%s: close the database, and copy "
 		"the database itself first",
 		f->name);
 	return -EBUSY;
-}
-
-static int open_again(struct wrep_postponed *r)
-{
-	return wrep_file_open_with(r->file->db, r->file, r->flags, false, r->op);
 }
 
 /* Is the fence as it is going to stay? A program without a busy timeout must not meet one that the applier is about to open,
@@ -164,13 +159,13 @@ int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool
 		}
 		pthread_mutex_unlock(&db->lock);
 	}
-	if (rc == -EAGAIN && now)
-		rc = wrep_postpone_open(f, flags, op);
 	if (rc || now)
 		return wrep_file_cannot_open(db, rc);
-	work = wrep_open_new(db, f, flags, wrep_postpone_open, op);
-	rc = wrep_open_park(w, &work);
-	if (!rc && f) {
+	rc = wrep_wait_ready(w, op);
+	if (rc)
+		return rc;
+	work = wrep_open_new(db, f, flags, op);
+	if (f) {
 		wrep_open_announce(work);
 		pthread_mutex_lock(&db->lock);
 		if (wrep_seen_is(db, f))
@@ -184,31 +179,14 @@ int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool
 		if (!rc)
 			wrep_users_know(db, op->tid);
 		pthread_mutex_unlock(&db->lock);
-	} else if (!rc) {
+	} else {
 		rc = WREP_PENDING;
 	}
-	if (work && rc == WREP_PENDING)
+	if (rc == WREP_PENDING)
 		wrep_open_push(work);
 	else
 		wrep_work_drop(work);
-	if (rc == -EAGAIN)
-		rc = wrep_postpone_open(f, flags, op);
 	return wrep_file_cannot_open(db, rc);
-}
-
-int wrep_postpone_open(struct wrep_file *f, int flags, struct wrep_op *op)
-{
-	struct wrep_postponed like = {.again = open_again,
-				      .end = wrep_op_finish_open,
-				      .op = op,
-				      .db = f->db,
-				      .file = f,
-				      .flags = flags};
-
-	pthread_mutex_lock(&f->db->lock);
-	like.until = wrep_db_is_plain(f->db) ? WREP_UNTIL_DECIDED : WREP_UNTIL_CLOSED;
-	pthread_mutex_unlock(&f->db->lock);
-	return wrep_postpone(&like);
 }
 
 static int open_local(struct wrep_file *f, int flags, bool internal)
@@ -275,7 +253,6 @@ void wrep_file_release(struct wrep_file *f, struct wrep_handle *handle, bool int
 	wrep_db_ref(db);
 	wrep_file_unpin(f);
 	wrep_txn_unlock(db);
-	if (last)
-		wrep_postponed_tick(db->w);
+	wrep_waits_look(db->w);
 	wrep_db_unref(db);
 }

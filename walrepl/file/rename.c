@@ -98,30 +98,6 @@ static int admit_name(struct wrep *w, const char *to, unsigned flags)
 	return 0;
 }
 
-/* `r->bytes` holds both names, each with its NUL. */
-static int rename_confirmed(struct wrep_postponed *r)
-{
-	const char *from = r->bytes;
-
-	return wrep_rename(r->db->w, from, from + strlen(from) + 1, (unsigned)r->flags, r->op);
-}
-
-/* As wrep_name_confirm(). */
-static int confirm_source(struct wrep_db *db, const char *from, const char *to, unsigned flags,
-			  struct wrep_op *op)
-{
-	char names[2 * (WREP_PATH_MAX + 1)];
-	const int len = snprintf(names, sizeof names, "%s%c%s", from, '\0', to);
-	const struct wrep_postponed then = {.again = rename_confirmed,
-					    .op = op,
-					    .db = db,
-					    .flags = (int)flags,
-					    .bytes = names,
-					    .len = (size_t)len + 1};
-
-	return (size_t)len < sizeof names ? wrep_name_confirm(from, &then) : -ENAMETOOLONG;
-}
-
 /* A database stays one, whatever it is called then. */
 static int rename_database(struct wrep_db *db, const char *from, const char *to, unsigned flags,
 			   struct wrep_op *op)
@@ -132,7 +108,7 @@ static int rename_database(struct wrep_db *db, const char *from, const char *to,
 	if (!rc)
 		rc = wrep_rename_entry(db->w, from, to, flags, &e);
 	if (!rc)
-		rc = confirm_source(db, from, to, flags, op);
+		rc = wrep_name_confirm(db, from, op);
 	return rc ? rc : wrep_db_rename(db, &e, op);
 }
 
@@ -157,6 +133,8 @@ int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags
 
 	if (flags & ~RENAME_NOREPLACE)
 		return -EINVAL;
+	if (op->notes.has_renamed)
+		return wrep_stray_renamed(w, to, op);
 	if (wrep_dir_lookup(w, from, &dir) == 0) {
 		rc = wrep_dir_rename(dir, to, flags, op);
 		wrep_dir_unref(dir);

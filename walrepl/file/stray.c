@@ -20,9 +20,9 @@
 #include "db/users.h"
 #include "record/entry.h"
 #include "sqlite/names.h"
-#include "txn/postponed.h"
 #include "txn/sender.h"
 #include "txn/unjournaled.h"
+#include "txn/waits.h"
 #include "whole.h"
 
 /* ---- on the disk --------------------------------------------------------------------------------- */
@@ -164,13 +164,8 @@ int wrep_stray_truncate(struct wrep_file *f, uint64_t size)
 
 /* ---- a copy is complete ----------------------------------------------------------------------------- */
 
-static int flush_again(struct wrep_postponed *r)
-{
-	return wrep_stray_flush(r->file, r->op);
-}
-
 /* The stray of that name is whole. If its database is a copy, closed and complete as well, it becomes a part of
- * that. As wrep_file_flush(). `f`: a stray to ask again for. */
+ * that. As wrep_file_flush(). */
 static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wrep_op *op)
 {
 	struct wrep_db *db;
@@ -192,18 +187,14 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 	if (belongs && !busy) /* the copier must learn that this file stays uncommitted */
 		rc = wrep_db_may_write(db) ? wrep_copy_take_strays(db, op) : wrep_delegation_ask(db);
 	wrep_txn_unlock(db);
-	if (!belongs || (busy && wrep_postponed_is_late(op)))
+	if (!belongs || (busy && wrep_wait_is_late(op)))
 		wrep_logf(
 			w, 'I',
 			"an orphaned side file waits for its database to be copied: until then the "
 			"database cannot be opened name=%s",
 			name);
 	else if (busy)
-		rc = wrep_postpone(&(struct wrep_postponed){.until = WREP_UNTIL_CLOSED,
-							    .again = flush_again,
-							    .op = op,
-							    .db = db,
-							    .file = f});
+		rc = wrep_wait_closed(op, db, 0);
 	wrep_db_unref(db);
 	return rc;
 }
@@ -213,7 +204,7 @@ int wrep_stray_flush(struct wrep_file *f, struct wrep_op *op)
 	struct wrep *w = f->w;
 	struct wrep_stray *s = f->stray;
 	char name[WREP_NAME_MAX + 16];
-	bool whole, has_gap, again = op->until_ms; /* it waited for the database's last close */
+	bool whole, has_gap, again = op->notes.late_ms; /* it waited for the database's last close */
 
 	whole = !w->config.host.is_killed(w->config.host_ctx, op->tid);
 	pthread_mutex_lock(&w->stray_lock);
@@ -252,6 +243,15 @@ static int check_free(struct wrep *w, const char *name)
 		"it first",
 		name);
 	return -EBUSY;
+}
+
+int wrep_stray_renamed(struct wrep *w, const char *name, struct wrep_op *op)
+{
+	struct wrep_file *f = wrep_stray_find(w, name);
+	const int rc = f ? pair(w, f, name, op) : 0;
+
+	wrep_file_unref(f);
+	return rc;
 }
 
 int wrep_stray_rename(struct wrep *w, const char *from, const char *to, unsigned flags,
@@ -305,6 +305,7 @@ int wrep_stray_rename(struct wrep *w, const char *from, const char *to, unsigned
 	}
 	pthread_mutex_unlock(&w->stray_lock);
 	free(name);
+	op->notes.has_renamed = f;
 	if (f)
 		rc = pair(w, f, to, op);
 	wrep_file_unref(f);

@@ -15,5 +15,7 @@ int wrep_stray_truncate(struct wrep_file *f, uint64_t size);
 int wrep_stray_flush(struct wrep_file *f, struct wrep_op *op);
 int wrep_stray_rename(struct wrep *w, const char *from, const char *to, unsigned flags,
 		      struct wrep_op *op);
+/* What is left of that once the file is called `name`: it may join its database. */
+int wrep_stray_renamed(struct wrep *w, const char *name, struct wrep_op *op);
 
 #endif

@@ -18,15 +18,16 @@
 #include "pages/capture.h"
 #include "pages/overlay.h"
 #include "pages/wal_content.h"
+#include "snapshot/snapshotter.h"
 #include "sqlite/journal_format.h"
 #include "txn/commit.h"
 #include "txn/kept_attr.h"
 #include "txn/plain.h"
-#include "txn/postponed.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
+#include "txn/waits.h"
 #include "txn/writer.h"
 
 /* Does the database fit into a file that is cut to `size`? A checkpoint gives the file the size that the database
@@ -45,25 +46,6 @@ static bool is_checkpoint_size(struct wrep_db *db, uint64_t size) REQUIRES(db->l
 	       (wrep_wal_capture(db) &&
 		(wrep_wal_content_fits(db->capture, pages) ||
 		 (wrep_wal_look_again(db) && wrep_wal_content_fits(db->capture, pages))));
-}
-
-static int truncate_again(struct wrep_postponed *r)
-{
-	return wrep_file_truncate(r->file, r->off, r->op);
-}
-
-/* The truncation, to be made again when `until` holds. */
-static struct wrep_postponed later(struct wrep_file *f, uint64_t size, struct wrep_op *op,
-				   enum wrep_until until)
-{
-	return (struct wrep_postponed){.until = until,
-				       .again = truncate_again,
-				       .op = op,
-				       .db = f->db,
-				       .own = op->handle != NULL,
-				       .file = f,
-				       .flags = O_RDWR,
-				       .off = size};
 }
 
 /* A cut that is of no transaction yet. As wrep_writer_admit(). wrep_txn_unlock() is to follow. */
@@ -127,8 +109,8 @@ static int truncate_locked(struct wrep_db *db, const struct wrep_write *w) REQUI
 		return wrep_file_refuse_write(db, "a truncation outside of a transaction");
 	if (opened && wrep_file_is_rollback(db) && (uint64_t)st.st_size == size)
 		return db->overlay ? wrep_overlay_truncate(db->overlay, size) : 0;
-	if (!opened && db->opens && !wrep_postponed_is_late(w->op))
-		return -EAGAIN;
+	if (!opened && db->opens && !wrep_wait_is_late(w->op))
+		return wrep_wait_closed(w->op, db, 0);
 	if (!opened && (written || db->opens))
 		return -EBUSY; /* truncate(2), beside a writer */
 	return truncate_uncommitted(db, w);
@@ -150,12 +132,7 @@ static int truncate_database(struct wrep_file *f, uint64_t size, struct wrep_op 
 	if (plain && by_name && !rc && db->txn.kind)
 		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
 	wrep_txn_unlock(db);
-	if (rc != -EAGAIN)
-		return rc;
-	const struct wrep_postponed r =
-		later(f, size, op, plain ? WREP_UNTIL_DECIDED : WREP_UNTIL_CLOSED);
-
-	return wrep_postpone(&r);
+	return rc;
 }
 
 static int truncate_wal(struct wrep_file *f, uint64_t size, struct wrep_op *op)
@@ -178,11 +155,7 @@ static int truncate_wal(struct wrep_file *f, uint64_t size, struct wrep_op *op)
 		wrep_capture_forget(db->capture);
 	}
 	wrep_txn_unlock(db);
-	if (!put_off)
-		return rc;
-	const struct wrep_postponed r = later(f, size, op, WREP_UNTIL_WAL_FREE);
-
-	return wrep_postpone(&r);
+	return put_off ? wrep_snapshotter_free_wal(db, op) : rc;
 }
 
 static int truncate_journal(struct wrep_file *f, uint64_t size, struct wrep_op *op)
@@ -226,11 +199,10 @@ static int truncate_file(struct wrep_file *f, uint64_t size, struct wrep_op *op)
 static int truncate_local(struct wrep_file *f, uint64_t size, struct wrep_op *op)
 {
 	enum wrep_decision is = size ? wrep_undecided_judge(f, NULL, 0, size, op) : WREP_DECIDED;
-	const struct wrep_postponed r = later(f, size, op, WREP_UNTIL_DECIDED);
 	int rc;
 
 	if (is == WREP_IS_DATABASE || is == WREP_IS_PLAIN)
-		return wrep_become(&r);
+		return wrep_become(f, O_RDWR, op);
 	if (is == WREP_IS_REFUSED)
 		return -EPERM;
 	rc = wrep_local_truncate(f, size);

@@ -18,20 +18,15 @@
 #include "file/wal.h"
 #include "names/doubt.h"
 #include "record/entry.h"
+#include "snapshot/snapshotter.h"
 #include "sqlite/names.h"
 #include "txn/commit.h"
 #include "txn/lost.h"
-#include "txn/postponed.h"
 #include "txn/precondition.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/super_journal.h"
 #include "txn/unjournaled.h"
-
-static int unlink_again(struct wrep_postponed *r)
-{
-	return wrep_unlink(r->file->db->w, r->file->name, r->op);
-}
 
 /* May this side file go now? 0, WREP_PENDING, -errno; `*put_off`: when the manifest needs the -wal no more.
  * db->lock held; wrep_txn_unlock() is to follow. */
@@ -80,19 +75,10 @@ static int unlink_side_file(struct wrep_db *db, enum wrep_kind kind, const char 
 	}
 	wrep_txn_unlock(db);
 	if (put_off)
-		rc = wrep_postpone(&(struct wrep_postponed){.until = WREP_UNTIL_WAL_FREE,
-							    .again = unlink_again,
-							    .op = op,
-							    .db = db,
-							    .file = f});
+		rc = wrep_snapshotter_free_wal(db, op);
 	wrep_file_unpin_db(db);
 	wrep_file_unref(f);
 	return rc;
-}
-
-static int unlink_confirmed(struct wrep_postponed *r)
-{
-	return wrep_unlink(r->db->w, r->bytes, r->op);
 }
 
 /* Submits the UNLINK `e`, unless the caller holds an outdated lock file of `name` (db/local_lock.h). */
@@ -115,14 +101,9 @@ static int propose_removal(struct wrep_db *db, const char *name, struct wrep_ent
 /* It may go although its file is lost: nothing is opened for it. */
 static int unlink_database(struct wrep_db *db, const char *name, struct wrep_op *op)
 {
-	const struct wrep_postponed then = {.again = unlink_confirmed,
-					    .op = op,
-					    .db = db,
-					    .bytes = name,
-					    .len = strlen(name) + 1};
 	struct wrep_entry e = {.type = WREP_ENTRY_UNLINK, .db_id = db->id};
 	struct wrep_file *f;
-	int rc = wrep_name_confirm(name, &then);
+	int rc = wrep_name_confirm(db, name, op);
 
 	if (rc)
 		return rc;

@@ -20,10 +20,10 @@
 #include "pages/capture.h"
 #include "pages/overlay.h"
 #include "pages/wal_content.h"
+#include "snapshot/snapshotter.h"
 #include "txn/commit.h"
 #include "txn/exclusive.h"
 #include "txn/plain.h"
-#include "txn/postponed.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
 #include "txn/streaming.h"
@@ -117,25 +117,6 @@ static bool only_grows(struct wrep_file *f, const uint8_t *buf, size_t len, uint
 	       off >= (uint64_t)st.st_size && buf[0] == 0 && memcmp(buf, buf + 1, len - 1) == 0;
 }
 
-static int write_again(struct wrep_postponed *r)
-{
-	return wrep_file_write(r->file, r->bytes, r->len, r->off, r->op);
-}
-
-/* The write, to be made again when `until` holds. */
-static struct wrep_postponed later(const struct wrep_write *w, enum wrep_until until)
-{
-	return (struct wrep_postponed){.until = until,
-				       .again = write_again,
-				       .op = w->op,
-				       .db = w->file->db,
-				       .own = 1,
-				       .file = w->file,
-				       .off = w->off,
-				       .bytes = w->bytes,
-				       .len = w->len};
-}
-
 /* Content of a transaction that is not committed yet. As wrep_writer_admit(). wrep_txn_unlock() is to follow. */
 static int write_uncommitted(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
@@ -188,11 +169,7 @@ static int write_database(const struct wrep_write *w)
 	plain = wrep_plain_takes(w->file, w->bytes, w->len, w->off, wrep_plain_suspect(w->op));
 	rc = plain ? wrep_plain_write(db, w) : write_locked(db, w);
 	wrep_txn_unlock(db);
-	if (rc != -EAGAIN)
-		return rc;
-	const struct wrep_postponed r = later(w, plain ? WREP_UNTIL_DECIDED : WREP_UNTIL_CLOSED);
-
-	return wrep_postpone(&r);
+	return rc;
 }
 
 /* ---- a -wal ---------------------------------------------------------------------------------------- */
@@ -292,11 +269,8 @@ static int write_wal(const struct wrep_write *w)
 			rc = capture_wal(db, w, &unfit);
 	}
 	wrep_txn_unlock(db);
-	if (put_off) {
-		const struct wrep_postponed r = later(w, WREP_UNTIL_WAL_FREE);
-
-		return wrep_postpone(&r);
-	}
+	if (put_off)
+		return wrep_snapshotter_free_wal(db, w->op);
 	if (unfit)
 		wrep_fatalf(
 			db->w,
@@ -323,10 +297,9 @@ static int write_journal(const struct wrep_write *w)
 static int write_local(const struct wrep_write *w)
 {
 	enum wrep_decision is = wrep_undecided_judge(w->file, w->bytes, w->len, w->off, w->op);
-	struct wrep_postponed r = later(w, WREP_UNTIL_DECIDED);
 	int rc;
 
-	w->op->is_plain = is == WREP_IS_PLAIN; /* to look for locks once is enough */
+	w->op->notes.is_plain = is == WREP_IS_PLAIN; /* to look for locks once is enough */
 	switch (is) {
 	case WREP_DECIDED:
 		rc = wrep_local_write(w->file, w->bytes, w->len, w->off);
@@ -337,8 +310,7 @@ static int write_local(const struct wrep_write *w)
 	case WREP_IS_PLAIN:
 	case WREP_IS_COPY:
 	case WREP_IS_DATABASE:
-		r.flags = is == WREP_IS_COPY ? O_WRONLY : O_RDWR;
-		return wrep_become(&r);
+		return wrep_become(w->file, is == WREP_IS_COPY ? O_WRONLY : O_RDWR, w->op);
 	case WREP_IS_ORDINARY:
 		break;
 	}

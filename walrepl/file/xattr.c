@@ -53,46 +53,15 @@ static bool may_be_called(const char *name)
 	return !strncmp(name, PREFIX, strlen(PREFIX)) && name[strlen(PREFIX)];
 }
 
-static int set_again(struct wrep_postponed *r)
-{
-	const char *name = r->bytes;
-	const size_t name_size = strlen(name) + 1;
-
-	return wrep_xattr_set(r->file, NULL,
-			      &(struct wrep_xattr_wish){.name = name,
-							.value = name + name_size,
-							.size = r->len - name_size,
-							.flags = (int)r->off},
-			      r->op);
-}
-
 /* A new file that nothing was written to is on all nodes from then on: `cp -a` and tar set them first. */
 static int set_undecided(struct wrep_file *f, const struct wrep_xattr_wish *wish,
 			 struct wrep_op *op)
 {
-	const size_t name_size = strlen(wish->name) + 1;
-	struct wrep_postponed like = {.again = set_again,
-				      .op = op,
-				      .file = f,
-				      .flags = O_RDWR,
-				      .off = (uint64_t)wish->flags,
-				      .len = name_size + wish->size};
-	uint8_t *bytes;
-	int rc;
-
 	if (!wish->value || wish->flags & XATTR_REPLACE)
 		return -ENODATA;
 	if (wish->size > WREP_XATTR_ROOM)
 		return -ENOSPC;
-	bytes = malloc(like.len);
-	if (!bytes)
-		return -ENOMEM;
-	memcpy(bytes, wish->name, name_size);
-	memcpy(bytes + name_size, wish->value, wish->size);
-	like.bytes = bytes;
-	rc = wrep_become(&like);
-	free(bytes);
-	return rc;
+	return wrep_become(f, O_RDWR, op);
 }
 
 int wrep_xattr_set(struct wrep_file *f, struct wrep_dir *d, const struct wrep_xattr_wish *wish,

@@ -17,15 +17,14 @@
 bool wrep_flocks_span_nodes(struct wrep *w);
 
 /* flock(2) through op->handle, by the thread op->tid. `number` stands for the file on this node, like an inode number.
- * Returns 0, -errno, or WREP_PENDING; `done` may be called before the return.
+ * Returns 0, -errno, WREP_AGAIN or WREP_PENDING; `done` may be called before the return.
  *   -EAGAIN  LOCK_NB, and another lock is in the way
+ *   -EINTR   the caller has got a signal (requests.h)
  *   -ENOLCK  LOCK_NB, and no leader has answered
  *   -EIO     the handle has lost its lock, which LOCK_UN acknowledges; or its writes could not be committed
  *   -EROFS   the file is new, and this node may not create it on the others */
 int wrep_flock(struct wrep *w, uint64_t number, struct wrep_file *file, int operation,
 	       struct wrep_op *op);
-/* Ends the wait of `op` with `error`. Does nothing if it has ended, or is a LOCK_UN. */
-void wrep_flock_interrupt(struct wrep *w, struct wrep_op *op, int error);
 
 /* A descriptor of the handle is being closed. The kernel tells of the last one only after close(2) has returned, so
  * requests with LOCK_NB wait a moment for this lock. */

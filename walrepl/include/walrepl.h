@@ -7,7 +7,8 @@
  *
  * Threads. File functions are called by request threads, any number at once; they never wait for
  * Raft or for a lock of SQLite's. What must wait takes a `struct wrep_op` and returns WREP_PENDING;
- * its `done` is called later, once, from another thread. The applier thread (one per wrep) is the
+ * its `done` is called later, once, from another thread. What must be tried again later returns WREP_AGAIN
+ * (requests.h). The applier thread (one per wrep) is the
  * only one that calls the host's `mounted_open` and `invalidate`.
  *
  * Lock order: that of the manifest in force, or wrep->delivery; then wrep->lock (the table of databases), then a
@@ -32,6 +33,7 @@
 struct wrep;
 struct wrep_file;
 struct wrep_dir;
+struct wrep_request;
 
 /* Names are paths relative to the mount, of at most so many bytes (those of side files end with a suffix
  * more), each part of at most 255. */
@@ -160,6 +162,9 @@ struct wrep_precondition {
 /* The result of a request about a name or an attribute that has changed nothing, because another request changed what it
  * assumed. This node shows that change by now. The host resolves the request's names again, and repeats it. */
 #define WREP_OUTDATED (-ERESTART)
+/* The result of a call that has to be made again when a condition holds (requests.h). `done` may get it too, but not for a
+ * call that is given bytes to write. */
+#define WREP_AGAIN (-EINPROGRESS)
 
 /* One open of a file by an application. The host provides the memory, zeroed but for `flags`, from the open until
  * wrep_file_release(). A write transaction belongs to the handle that writes. */
@@ -179,6 +184,14 @@ static inline bool wrep_handle_may_write(const struct wrep_handle *handle)
 {
 	return (handle->flags & (O_ACCMODE | O_TRUNC | O_CREAT)) != O_RDONLY;
 }
+
+/* What an attempt leaves for the next one of the same request. Private. */
+struct wrep_op_notes {
+	uint64_t late_ms;      /* from then on it does not wait for others to close the database; 0: not set */
+	uint64_t committed_id; /* a rename has committed the writes to this file or directory */
+	bool has_renamed;      /* a side file has its new name, and waits to join its database */
+	bool is_plain;	       /* it writes without SQLite's locks */
+};
 
 struct wrep_op {
 	/* `result` is 0 or -errno. After it walrepl does not touch the op again. */
@@ -202,17 +215,11 @@ struct wrep_op {
 	 * keeps of the file may be of it. It is to forget that before the answer. */
 	bool forget_file;
 	const char *lock_file; /* private: the rename is that of this lock file */
-	bool is_plain;	      /* private: it writes without SQLite's locks */
 	struct wrep_op *next; /* private */
 	int state;	      /* private */
-	uint64_t until_ms;    /* private; 0 at first */
+	struct wrep_request *request; /* private; NULL: it cannot wait */
+	struct wrep_op_notes notes;
 };
-
-/* Give up waiting, for an op of wrep_file_open() or wrep_wait_ready() only (the caller was
- * interrupted): its `done` gets -EINTR. Any other op ignores this: the outcome of a commit is waited for. */
-void wrep_op_interrupt(struct wrep *w, struct wrep_op *op);
-/* The same with -ETIMEDOUT, as long as the op waits for this node to catch up, and for nothing else. */
-void wrep_op_time_out(struct wrep *w, struct wrep_op *op);
 
 /* ---- files ------------------------------------------------------------------------------------ */
 
@@ -234,8 +241,6 @@ void wrep_file_show_growth(struct wrep_file *f);
 
 /* Has this node caught up? Before, it knows neither all names nor their content. */
 bool wrep_is_ready(struct wrep *w);
-/* 0 when it has, else WREP_PENDING: `done` once it has (interruptible, see wrep_op_interrupt()). */
-int wrep_wait_ready(struct wrep *w, struct wrep_op *op);
 
 /* Does it know names from an earlier time at least? They may have changed since; that is noticed when they are
  * used: opens wait. */
@@ -371,7 +376,7 @@ ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 int wrep_file_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off,
 		    struct wrep_op *op);
 /* The mount refuses a write of `len` bytes itself: the transaction to which it belongs is not to be committed
- * either. Returns `error`; or WREP_PENDING, as wrep_file_write(): it is to be made again first. */
+ * either. Returns `error`, or WREP_AGAIN. */
 int wrep_file_refuse_bytes(struct wrep_file *f, size_t len, int error, struct wrep_op *op);
 /* Without op->handle it is truncate(2), by a name: of a database then a transaction of its own. */
 int wrep_file_truncate(struct wrep_file *f, uint64_t size, struct wrep_op *op);

@@ -102,8 +102,8 @@ struct wrep_host {
 	/* A writer commits, so he is about to let go of his lock, of a database for which the last wrep_pause_writers() has
 	 * waited in vain. May be NULL. [any thread, under a database's lock] */
 	void (*latecomer)(void *ctx);
-	/* This node has got a delegation: requests that ended with -EROFS may succeed now. May be NULL. [applier] */
-	void (*granted)(void *ctx);
+	/* A request waits for this node to lead. False: that will not happen soon, as with NULL. [the `waits` thread] */
+	bool (*ask_for_leadership)(void *ctx);
 	/* wrep_is_contested(), wrep_delegating() or wrep_may_write() may have changed. May be NULL. [any thread, even under a
 	 * database's lock] */
 	void (*contested)(void *ctx);

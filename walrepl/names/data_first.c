@@ -13,9 +13,12 @@
 #include "txn/kept_attr.h"
 #include "txn/sender.h"
 #include "txn/unjournaled.h"
+#include "txn/waits.h"
 
 struct batch {
-	struct wrep_postponed *then;
+	struct wrep *w;
+	struct wrep_request *request;
+	bool has_commits;
 	_Atomic unsigned awaited; /* the commits, and the caller while it starts them */
 	_Atomic int error;
 };
@@ -25,6 +28,14 @@ struct commit {
 	struct batch *batch;
 };
 
+static void leave(struct batch *b)
+{
+	if (atomic_fetch_sub(&b->awaited, 1) != 1)
+		return;
+	wrep_wait_wake(b->w, b->request, b->error);
+	free(b);
+}
+
 static void committed(struct wrep_op *op, int result)
 {
 	struct batch *b = ((struct commit *)op)->batch;
@@ -32,10 +43,7 @@ static void committed(struct wrep_op *op, int result)
 	free(op);
 	if (result)
 		b->error = result;
-	if (atomic_fetch_sub(&b->awaited, 1) != 1)
-		return;
-	wrep_postponed_resume(b->then, b->error);
-	free(b);
+	leave(b);
 }
 
 static int check_loss(struct wrep_db *db) REQUIRES(db->lock)
@@ -66,6 +74,7 @@ static void start_commit(struct batch *b, struct wrep_db *db)
 	if (!rc && db->txn.kind == WREP_TXN_PLAIN)
 		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, &c->op);
 	wrep_txn_unlock(db);
+	b->has_commits |= rc == WREP_PENDING;
 	if (rc == WREP_PENDING)
 		return; // NOLINT(clang-analyzer-unix.Malloc): committed() frees it
 	free(c);
@@ -84,26 +93,30 @@ static void start_commits_below(struct batch *b, struct wrep_dir *dir)
 			start_commit(b, db);
 }
 
-int wrep_commit_data_first(const struct wrep_postponed *then)
+int wrep_commit_data_first(struct wrep_db *db, struct wrep_dir *dir, struct wrep_op *op)
 {
-	struct batch *b = calloc(1, sizeof *b);
+	const uint64_t id = dir ? dir->id : db->id;
+	struct batch *b;
 	int rc;
 
-	if (b)
-		b->then = wrep_postponed_copy(then);
-	if (!b || !b->then) {
-		free(b);
+	if (op->notes.committed_id == id)
+		return 0;
+	b = calloc(1, sizeof *b);
+	if (!b)
 		return -ENOMEM;
-	}
+	b->w = dir ? dir->w : db->w;
 	b->awaited = 1;
-	if (then->dir)
-		start_commits_below(b, then->dir);
+	if (dir)
+		start_commits_below(b, dir);
 	else
-		start_commit(b, then->db);
-	if (atomic_fetch_sub(&b->awaited, 1) != 1)
-		return WREP_PENDING; // NOLINT(clang-analyzer-unix.Malloc): committed() frees it
+		start_commit(b, db);
+	if (b->has_commits) {
+		op->notes.committed_id = id; /* a failure ends the request */
+		b->request = wrep_wait_for_step(op);
+		leave(b);
+		return WREP_AGAIN; // NOLINT(clang-analyzer-unix.Malloc): leave() frees it
+	}
 	rc = b->error;
-	wrep_postponed_free(b->then);
 	free(b);
 	return rc;
 }

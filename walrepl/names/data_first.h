@@ -7,11 +7,11 @@
 #ifndef WALREPL_NAMES_DATA_FIRST_H
 #define WALREPL_NAMES_DATA_FIRST_H
 
-#include "txn/postponed.h"
+#include "db/db.h"
 
-/* Commits the writes to `then->db`, or to all files below `then->dir`. Returns 0 if there are none; WREP_PENDING if a copy
- * of `then` is resumed with the outcome; -EIO if writes are lost and no call has reported that yet; or -errno.
- * No lock held. */
-int wrep_commit_data_first(const struct wrep_postponed *then);
+/* Commits the writes to `db`, or to all files below `dir`; the other one is NULL. A request does that once, so a busy writer
+ * cannot keep it waiting. Returns 0 if there is nothing to do; WREP_AGAIN; -EIO if writes are lost and no call has reported
+ * that yet; or -errno. No lock held. */
+int wrep_commit_data_first(struct wrep_db *db, struct wrep_dir *dir, struct wrep_op *op);
 
 #endif

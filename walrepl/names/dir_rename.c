@@ -52,9 +52,9 @@
 #include "snapshot/wal_hold.h"
 #include "sqlite/names.h"
 #include "state/state.h"
-#include "txn/postponed.h"
 #include "txn/proposal.h"
 #include "txn/super_journal.h"
+#include "txn/waits.h"
 
 #define SETTLE_MS 2 /* between looks at whether a transaction has been decided */
 
@@ -113,45 +113,21 @@ static int submit(struct wrep_dir *dir, const struct wrep_entry *asked, struct w
 	return wrep_propose(w, NULL, &e, 0, op);
 }
 
-static int wait_closed(const struct wrep_postponed *r, struct wrep_db *db)
+static int wait_closed(struct wrep_dir *dir, const char *to, struct wrep_db *db, struct wrep_op *op)
 {
-	const struct wrep_entry *e = r->bytes;
-	struct wrep_postponed like = *r;
-
-	if (wrep_postponed_is_late(r->op)) {
-		wrep_logf(db->w, 'W',
-			  "refused rename name=%s to=%s: an application has a database in it open; "
-			  "close it first database=%s",
-			  wrep_dir_path(r->dir), e->name, db->name);
-		return -EBUSY;
-	}
-	like.db = db;
-	return wrep_postpone(&like);
-}
-
-/* `r->bytes` is the entry. */
-static int submit_when_closed(struct wrep_postponed *r)
-{
-	struct wrep_db *db;
-	int rc;
-
-	if (!wrep_writers_may_go_on(r->dir->w))
-		return -EROFS;
-	db = find_open(r->dir->w, wrep_dir_path(r->dir));
-	rc = db ? wait_closed(r, db) : submit(r->dir, r->bytes, r->op);
-	wrep_db_unref(db);
-	return rc;
+	if (!wrep_wait_is_late(op))
+		return wrep_wait_closed(op, db, 0);
+	wrep_logf(db->w, 'W',
+		  "refused rename name=%s to=%s: an application has a database in it open; "
+		  "close it first database=%s",
+		  wrep_dir_path(dir), to, db->name);
+	return -EBUSY;
 }
 
 int wrep_dir_rename(struct wrep_dir *dir, const char *to, unsigned flags, struct wrep_op *op)
 {
 	struct wrep_entry e;
-	struct wrep_postponed then = {.until = WREP_UNTIL_CLOSED,
-				      .again = submit_when_closed,
-				      .op = op,
-				      .dir = dir,
-				      .bytes = &e,
-				      .len = sizeof e};
+	struct wrep_db *db;
 	int rc;
 
 	if (!wrep_writers_may_go_on(dir->w))
@@ -161,8 +137,13 @@ int wrep_dir_rename(struct wrep_dir *dir, const char *to, unsigned flags, struct
 	if (!rc)
 		rc = check_place(dir->w, &e);
 	if (!rc)
-		rc = wrep_commit_data_first(&then);
-	return rc ? rc : submit_when_closed(&then);
+		rc = wrep_commit_data_first(NULL, dir, op);
+	if (rc)
+		return rc;
+	db = find_open(dir->w, wrep_dir_path(dir));
+	rc = db ? wait_closed(dir, to, db, op) : submit(dir, &e, op);
+	wrep_db_unref(db);
+	return rc;
 }
 
 /* ---- on the disk --------------------------------------------------------------------------------- */

@@ -2,25 +2,35 @@
 #include "names/doubt.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 #include "base/writers.h"
+#include "db/table.h"
 #include "txn/precondition.h"
 #include "txn/proposal.h"
+#include "txn/waits.h"
 
-static void decided(struct wrep_op *wake, int result)
+struct probe {
+	struct wrep_op op;  /* first */
+	struct wrep_db *db; /* a reference */
+	struct wrep_request *request;
+};
+
+static void decided(struct wrep_op *op, int result)
 {
-	struct wrep_postponed *r = (struct wrep_postponed *)wake;
+	struct probe *p = (struct probe *)op;
 
 	/* WREP_OUTDATED: the entry was committed, and found no file. */
 	if (!result || result == WREP_OUTDATED)
-		wrep_proposal_renames_decided(r->db);
-	wrep_postponed_resume(r, result);
+		wrep_proposal_renames_decided(p->db);
+	wrep_wait_wake(p->db->w, p->request, result);
+	wrep_db_unref(p->db);
+	free(p);
 }
 
-int wrep_name_confirm(const char *name, const struct wrep_postponed *then)
+int wrep_name_confirm(struct wrep_db *db, const char *name, struct wrep_op *op)
 {
-	struct wrep_db *db = then->db;
-	struct wrep_postponed *r;
+	struct probe *p;
 	bool is_renamed, is_in_doubt;
 	int rc;
 
@@ -34,12 +44,16 @@ int wrep_name_confirm(const char *name, const struct wrep_postponed *then)
 		return is_renamed ? -ENOENT : 0;
 	if (!wrep_writers_may_go_on(db->w))
 		return -EROFS;
-	r = wrep_postponed_copy(then);
-	if (!r)
+	p = malloc(sizeof *p);
+	if (!p)
 		return -ENOMEM;
-	r->wake = (struct wrep_op){.done = decided, .in_vain = then->op->in_vain};
-	rc = wrep_propose_attr(db, &(struct wrep_attr){0}, &r->wake);
-	if (rc != WREP_PENDING)
-		wrep_postponed_free(r);
+	*p = (struct probe){{.done = decided, .in_vain = op->in_vain},
+			    wrep_db_ref(db),
+			    wrep_wait_for_step(op)};
+	rc = wrep_propose_attr(db, &(struct wrep_attr){0}, &p->op);
+	if (rc == WREP_PENDING)
+		return WREP_AGAIN; // NOLINT(clang-analyzer-unix.Malloc): decided() frees it
+	wrep_db_unref(db);
+	free(p);
 	return rc;
 }

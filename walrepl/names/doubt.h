@@ -8,10 +8,10 @@
 #ifndef WALREPL_NAMES_DOUBT_H
 #define WALREPL_NAMES_DOUBT_H
 
-#include "txn/postponed.h"
+#include "db/db.h"
 
-/* `then->db` was found as `name`. Returns 0 if the log still calls it so; -ENOENT if it has been renamed since; WREP_PENDING
- * if a copy of `then` is resumed once that is decided; or -errno. No lock held. */
-int wrep_name_confirm(const char *name, const struct wrep_postponed *then);
+/* `db` was found as `name`. Returns 0 if the log still calls it so; -ENOENT if it has been renamed since; WREP_AGAIN if
+ * that has yet to be decided; or -errno. No lock held. */
+int wrep_name_confirm(struct wrep_db *db, const char *name, struct wrep_op *op);
 
 #endif

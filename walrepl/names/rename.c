@@ -2,7 +2,7 @@
  * that has that name, which is removed with it.
  *
  * SQLite says that renaming a database that is open corrupts it: so while an application of this node has
- * it open, the request waits a little (txn/postponed.h), then gets EBUSY.
+ * it open, the request waits a little (include/requests.h), then gets EBUSY.
  * On other nodes, and here when somebody opens it while the entry is on its way, readers lose it: their
  * descriptors are of an incarnation that is *revoked*. Reads and writes through it fail (ESTALE), what the
  * kernel kept of it is dropped, and its locks meet nobody's. The database goes on in another incarnation,
@@ -86,13 +86,13 @@
 #include "state/state.h"
 #include "state/version.h"
 #include "txn/plain.h"
-#include "txn/postponed.h"
 #include "txn/precondition.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/super_journal.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
+#include "txn/waits.h"
 
 #ifndef RENAME_NOREPLACE
 #define RENAME_NOREPLACE 1
@@ -194,36 +194,21 @@ static int submit(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op
 	return WREP_PENDING;
 }
 
-/* `r->bytes` is the entry. */
-static int submit_when_closed(struct wrep_postponed *r)
+int wrep_db_rename(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op *op)
 {
-	const struct wrep_entry *e = r->bytes;
-	struct wrep_db *db = r->db;
+	const int rc = wrep_writers_may_go_on(db->w) ? wrep_commit_data_first(db, NULL, op) : -EROFS;
 
-	if (!wrep_writers_may_go_on(db->w))
-		return -EROFS;
+	if (rc)
+		return rc;
 	if (!wrep_users_keep(db))
-		return submit(db, e, r->op);
-	if (!wrep_postponed_is_late(r->op))
-		return wrep_postpone(r);
+		return submit(db, e, op);
+	if (!wrep_wait_is_late(op))
+		return wrep_wait_closed(op, db, 0);
 	wrep_logf(db->w, 'W',
 		  "refused rename name=%s to=%s: an application has the database open; "
 		  "close it first",
 		  db->name, e->name);
 	return -EBUSY;
-}
-
-int wrep_db_rename(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op *op)
-{
-	struct wrep_postponed then = {.until = WREP_UNTIL_CLOSED,
-				      .again = submit_when_closed,
-				      .op = op,
-				      .db = db,
-				      .bytes = e,
-				      .len = sizeof *e};
-	const int rc = wrep_writers_may_go_on(db->w) ? wrep_commit_data_first(&then) : -EROFS;
-
-	return rc ? rc : submit_when_closed(&then);
 }
 
 /* ---- on the disk --------------------------------------------------------------------------------- */

@@ -64,14 +64,21 @@
 #include "sqlite/conn.h"
 #include "txn/abort.h"
 #include "txn/plain.h"
-#include "txn/postponed.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
+#include "txn/waits.h"
 
 #define LOOK_MS 200   /* between looks at the size of the log */
 #define RETRY_MS 2000 /* after a point that failed */
 #define LOG_LOOKS 16u /* looks, at least, while log_bytes are delivered */
 #define HOLD_MS 10000 /* after a peer has fetched: until its log follows that of the leader */
+
+/* A request that waits for the releaser. */
+struct wal_wish {
+	struct wrep_db *db; /* a reference */
+	struct wrep_request *request;
+	STAILQ_ENTRY(wal_wish) link;
+};
 
 struct wrep_snapshotter {
 	struct wrep *w;
@@ -93,6 +100,7 @@ struct wrep_snapshotter {
 
 	pthread_mutex_t lock; /* guards all below */
 	pthread_cond_t wake, told, wake_releaser;
+	STAILQ_HEAD(, wal_wish) wal_wishes;
 	bool stop;
 	unsigned wanted, done; /* points asked for, and how many of these requests were served */
 	int done_rc;
@@ -388,7 +396,6 @@ static void keep_house(struct wrep *w)
 		wrep_unsynced_trim(w);
 	wrep_used_prune(w);
 	wrep_discards_again(w);
-	wrep_postponed_tick(w);
 	wrep_plain_tick(w);
 	wrep_txns_abort_unmounted(w);
 	wrep_strays_tidy(w);
@@ -423,23 +430,58 @@ static void *snapshotter_main(void *arg)
 	return NULL;
 }
 
+static void release_wal(struct wrep *w, struct wal_wish *wish, bool stops)
+{
+	const int rc = stops ? -EIO : wrep_space_asked(w, wrep_wal_release(wish->db));
+
+	/* -EBUSY: the -wal holds what the database file does not, as file/wal.c says. */
+	wrep_wait_wake(w, wish->request, rc == -EBUSY ? -EIO : rc);
+	wrep_db_unref(wish->db);
+	free(wish);
+}
+
 static void *releaser_main(void *arg)
 {
 	struct wrep_snapshotter *k = arg;
+	struct wal_wish *wish;
 
 	prctl(PR_SET_NAME, "wal-releaser");
 	pthread_mutex_lock(&k->lock);
-	while (!k->stop) {
-		if (!k->w->wal_waiters) {
+	while ((wish = STAILQ_FIRST(&k->wal_wishes)) || !k->stop) {
+		const bool stops = k->stop;
+
+		if (!wish) {
 			pthread_cond_wait(&k->wake_releaser, &k->lock);
 			continue;
 		}
+		STAILQ_REMOVE_HEAD(&k->wal_wishes, link);
 		pthread_mutex_unlock(&k->lock);
-		wrep_wal_requests_serve(k->w);
+		release_wal(k->w, wish, stops);
 		pthread_mutex_lock(&k->lock);
 	}
 	pthread_mutex_unlock(&k->lock);
 	return NULL;
+}
+
+int wrep_snapshotter_free_wal(struct wrep_db *db, struct wrep_op *op)
+{
+	struct wrep_snapshotter *k = db->w->snapshotter;
+	struct wal_wish *wish = malloc(sizeof *wish);
+	bool stops;
+
+	if (!wish)
+		return -ENOMEM;
+	pthread_mutex_lock(&k->lock);
+	stops = k->stop;
+	if (stops) {
+		free(wish);
+	} else {
+		*wish = (struct wal_wish){.db = wrep_db_ref(db), .request = wrep_wait_for_step(op)};
+		STAILQ_INSERT_TAIL(&k->wal_wishes, wish, link);
+		pthread_cond_signal(&k->wake_releaser);
+	}
+	pthread_mutex_unlock(&k->lock);
+	return stops ? -EIO : WREP_AGAIN;
 }
 
 void wrep_snapshotter_wake(struct wrep *w)
@@ -448,8 +490,6 @@ void wrep_snapshotter_wake(struct wrep *w)
 
 	pthread_mutex_lock(&k->lock);
 	pthread_cond_signal(&k->wake);
-	if (w->wal_waiters)
-		pthread_cond_signal(&k->wake_releaser);
 	pthread_mutex_unlock(&k->lock);
 }
 
@@ -476,6 +516,7 @@ int wrep_snapshotter_new(struct wrep *w)
 	pthread_cond_init(&k->wake, NULL);
 	pthread_cond_init(&k->told, NULL);
 	pthread_cond_init(&k->wake_releaser, NULL);
+	STAILQ_INIT(&k->wal_wishes);
 	w->snapshotter = k;
 	return 0;
 }

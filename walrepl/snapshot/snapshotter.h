@@ -11,6 +11,9 @@ void wrep_snapshotter_stop(struct wrep *w); /* no manifest is written after it *
 void wrep_snapshotter_free(struct wrep *w);
 void wrep_snapshotter_wake(
 	struct wrep *w); /* to trim the idle ones; any lock but the snapshotter's may be held */
+/* The request waits until the manifest needs the -wal of `db` no more. WREP_AGAIN; -EIO: the node stops; -ENOMEM. No lock
+ * held. */
+int wrep_snapshotter_free_wal(struct wrep_db *db, struct wrep_op *op);
 /* An entry of that many bytes has been delivered. */
 void wrep_snapshotter_delivered(struct wrep *w, size_t bytes);
 /* Take a durable point now; waits until it is taken. 0, -EAGAIN (this node is not whole itself),

@@ -1,4 +1,4 @@
-/* A -wal that the manifest in force needs, and the requests that wait for it. See snapshotter.c for the reasons. */
+/* A -wal that the manifest in force needs. See snapshotter.c for the reasons. */
 #include "snapshot/wal_hold.h"
 
 #include <assert.h>
@@ -18,7 +18,6 @@
 #include "record/manifest.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/restore.h"
-#include "txn/postponed.h"
 
 static void wait_reset(struct wrep_db *db) REQUIRES(db->lock)
 {
@@ -130,17 +129,4 @@ int wrep_wal_release(struct wrep_db *db)
 	wrep_synced_drop(db, &s);
 	wrep_current_manifest_unlock(w);
 	return rc;
-}
-
-bool wrep_wal_requests_serve(struct wrep *w)
-{
-	struct wrep_postponed *r = wrep_postponed_take_wal(w);
-	int rc;
-
-	if (!r)
-		return false;
-	rc = wrep_space_asked(w, wrep_wal_release(r->db));
-	/* -EBUSY: the -wal holds what the database file does not, as file/wal.c says. */
-	wrep_postponed_resume(r, rc == -EBUSY ? -EIO : rc);
-	return true;
 }

@@ -1,4 +1,4 @@
-/* A -wal that the manifest in force needs, and the requests that wait for it. */
+/* A -wal that the manifest in force needs. */
 #ifndef WALREPL_SNAPSHOT_WAL_HOLD_H
 #define WALREPL_SNAPSHOT_WAL_HOLD_H
 
@@ -24,8 +24,5 @@ void wrep_wal_hold_end(struct wrep_db *db);
  * held. 0, -EBUSY (the file does not hold all of it), -errno. Blocks on the disk. db->lock not held;
  * not on raftlog's thread nor on one that serves requests. */
 int wrep_wal_release(struct wrep_db *db);
-
-/* Serves the first request that waits for a -wal (txn/postponed.h). False: there is none. No lock held. [releaser] */
-bool wrep_wal_requests_serve(struct wrep *w);
 
 #endif

@@ -21,9 +21,9 @@
 #include "record/entry.h"
 #include "sqlite/journal_format.h"
 #include "txn/lost.h"
-#include "txn/postponed.h"
 #include "txn/sender.h"
 #include "txn/txn.h"
+#include "txn/waits.h"
 
 /* ---- writers learn of it ------------------------------------------------------------------------- */
 
@@ -279,7 +279,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 	else
 		discard(a);
 	tell(a, a->result);
-	wrep_postponed_tick(w);
+	wrep_waits_look(w);
 }
 
 /* The daemon stops. */
@@ -347,8 +347,6 @@ void wrep_txn_abort_refused(struct wrep_commit *c, int result)
 {
 	struct wrep_db *db = c->db;
 
-	/* The waiting writers keep pages locked in the kernel's cache, which the abort must empty. */
-	wrep_commit_tell_writers(c, -EIO);
 	pthread_mutex_lock(&db->lock);
 	queue(db, result)->commit = c;
 	wrep_txn_unlock(db);

@@ -64,6 +64,7 @@
 #include "txn/shape.h"
 #include "txn/streaming.h"
 #include "txn/txn.h"
+#include "txn/waits.h"
 
 void wrep_commit_free(struct wrep_commit *c)
 {
@@ -90,19 +91,12 @@ static void tell(struct wrep_op *op, int result)
 
 void wrep_commit_tell(struct wrep_commit *c, int result)
 {
-	struct wrep_op *op = c->op, *sharers = c->sharers, *writers = c->writers;
+	struct wrep_op *op = c->op, *sharers = c->sharers;
 
-	/* `sharers` and `writers` are not linked behind `op`, whose `next` is somebody else's. */
+	/* `sharers` are not linked behind `op`, whose `next` is somebody else's. */
 	if (op)
 		op->done(op, result);
 	tell(sharers, result);
-	tell(writers, result < 0 ? -EIO : -EINTR);
-}
-
-void wrep_commit_tell_writers(struct wrep_commit *c, int result)
-{
-	tell(c->writers, result);
-	c->writers = NULL;
 }
 
 void wrep_commit_end(struct wrep_commit *c, int result)
@@ -165,6 +159,7 @@ void wrep_commit_detach(struct wrep_db *db)
 		wrep_txn_enter(db,
 			       wrep_txn_lacks_journal(db) ? WREP_TXN_ABORTING : WREP_TXN_WRITING);
 	db->pending = NULL;
+	wrep_waits_look(db->w);
 }
 
 /* The transaction ended without effect; tell_refused() is to follow. db->lock held. */

@@ -15,8 +15,6 @@ static inline uint64_t wrep_commit_file_bytes(const struct wrep_commit *c)
 void wrep_commit_free(struct wrep_commit *c);
 /* Tell all who wait for it; the caller frees it. No lock held. */
 void wrep_commit_tell(struct wrep_commit *c, int result);
-/* Tell the processes that write, before the others. No lock held. */
-void wrep_commit_tell_writers(struct wrep_commit *c, int result);
 /* It is not decided any more (`db->pending` is cleared), and its application's files show the state
  * before, or, with `result` 0, what others made of it. Tells, and frees, at once or later. No lock held. */
 void wrep_commit_end(struct wrep_commit *c, int result);

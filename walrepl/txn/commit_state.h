@@ -39,7 +39,6 @@ struct wrep_commit {
 	bool strays;		 /* a copy that has what lay beside it */
 	struct wrep_attr times;	 /* to be set behind it; valid 0: none */
 	struct wrep_op *sharers; /* more ops, linked by `next`, that end as `op` does */
-	struct wrep_op *writers; /* and of processes that write: they shall try again */
 	uint64_t base_version;
 	uint64_t index; /* of its COMMIT, once that is committed */
 	uint64_t checksum;

@@ -21,7 +21,7 @@
 #include "db/db.h"
 #include "db/table.h"
 #include "sqlite/file_format.h"
-#include "txn/sender.h"
+#include "txn/waits.h"
 
 #define SYNC_GRACE_MS 100 /* in which the fsync usually comes */
 #define LOOK_FIRST_MS 2
@@ -51,7 +51,7 @@ struct wrep_exclusive {
 	pthread_mutex_t lock; /* a leaf, but for the host's; guards all below */
 	pthread_cond_t wake;
 	struct wrep_watched *list;
-	struct wrep_op *waiting; /* until lock calls are told */
+	bool is_wanted; /* a request waits until lock calls are told */
 	/* When the thread will go on by itself; 0: it is not waiting for `wake`. */
 	uint64_t wake_at_ms;
 	bool stopping;
@@ -59,16 +59,6 @@ struct wrep_exclusive {
 	bool logged, try_again;
 	_Atomic int tracing; /* enum tracing; changed by the thread */
 };
-
-static void tell(struct wrep_op *op, int result)
-{
-	while (op) {
-		struct wrep_op *next = op->next;
-
-		op->done(op, result);
-		op = next;
-	}
-}
 
 /* ---- the list ---------------------------------------------------------------------------------- */
 
@@ -110,43 +100,24 @@ bool wrep_exclusive_must_wait(const struct wrep_db *db)
 	return !db->sender.syncs && wrep_exclusive_is_blind(db);
 }
 
-/* An op that is to wait until lock calls are told. */
-struct waiter {
-	struct wrep_due due; /* first */
-	struct wrep_exclusive *x;
-	struct wrep_op *op;
-};
-
-static void enlist(struct wrep_due *due)
+/* Asks for it as often as it is not so, because tracing may have ended again before the request's turn came. */
+static bool has_sight(struct wrep_db *db)
 {
-	struct waiter *waiter = (struct waiter *)due;
-	struct wrep_exclusive *x = waiter->x;
-	struct wrep_op *op = waiter->op;
-	bool waits, stopping;
+	struct wrep_exclusive *x = db->w->exclusive;
 
-	free(waiter);
+	if (!wrep_exclusive_is_blind(db))
+		return true;
 	pthread_mutex_lock(&x->lock);
-	stopping = x->stopping;
-	waits = !stopping && atomic_load(&x->tracing) == TRACING_OFF;
-	if (waits) {
-		op->next = x->waiting;
-		x->waiting = op;
-		pthread_cond_signal(&x->wake);
-	}
+	x->is_wanted = true;
+	pthread_cond_signal(&x->wake);
 	pthread_mutex_unlock(&x->lock);
-	if (!waits)
-		op->done(op, stopping ? -EIO : -EINTR);
+	return false;
 }
 
 int wrep_exclusive_wait(struct wrep_db *db, struct wrep_op *op)
 {
-	struct waiter *waiter = malloc(sizeof *waiter);
-
-	if (!waiter)
-		return -ENOMEM;
-	*waiter = (struct waiter){.due.run = enlist, .x = db->w->exclusive, .op = op};
-	wrep_txn_later(db, &waiter->due);
-	return WREP_PENDING;
+	has_sight(db);
+	return wrep_wait_until(op, db, has_sight);
 }
 
 void wrep_exclusive_begin(struct wrep_db *db)
@@ -216,6 +187,7 @@ static void trace(struct wrep_exclusive *x)
 	x->logged |= rc != 0;
 	x->try_again = wrep_is_shortage(rc) || rc == -ENOMEM;
 	atomic_store(&x->tracing, rc ? TRACING_IMPOSSIBLE : TRACING_ON);
+	wrep_waits_look(w);
 }
 
 /* And off some more, as the kernel waits for all CPUs: who begins a session meanwhile waits, too. */
@@ -347,27 +319,24 @@ static void *run(void *arg)
 	prctl(PR_SET_NAME, "exclusive");
 	pthread_mutex_lock(&x->lock);
 	while (!x->stopping) {
-		struct wrep_op *waiting = x->waiting;
+		const bool is_wanted = x->is_wanted;
 		struct wrep_watched *e;
 
 		now = wrep_now_ms();
-		if (x->list || waiting)
+		if (x->list || is_wanted)
 			idle_since = now;
 		e = due(x, now);
-		if (!e && !waiting && !(lingers(x) && !x->list && now >= idle_since + LINGER_MS)) {
+		if (!e && !is_wanted && !(lingers(x) && !x->list && now >= idle_since + LINGER_MS)) {
 			wait(x, now, idle_since);
 			continue;
 		}
-		x->waiting = NULL;
+		x->is_wanted = false;
 		pthread_mutex_unlock(&x->lock);
-		if (waiting) {
-			if (atomic_load(&x->tracing) == TRACING_OFF)
-				trace(x);
-			tell(waiting, -EINTR);
-		}
+		if (is_wanted && atomic_load(&x->tracing) == TRACING_OFF)
+			trace(x);
 		if (e)
 			look(x, e);
-		else if (!waiting)
+		else if (!is_wanted)
 			trace_no_more(x);
 		pthread_mutex_lock(&x->lock);
 	}
@@ -392,10 +361,7 @@ int wrep_exclusive_start(struct wrep *w, wrep_exclusive_tick *look_at)
 	rc = pthread_create(&x->thread, NULL, run, x);
 	if (!rc)
 		return 0;
-	pthread_cond_destroy(&x->wake);
-	pthread_mutex_destroy(&x->lock);
-	free(x);
-	w->exclusive = NULL;
+	wrep_exclusive_free(w);
 	return -rc;
 }
 
@@ -404,14 +370,13 @@ void wrep_exclusive_stop(struct wrep *w)
 {
 	struct wrep_exclusive *x = w->exclusive;
 
-	if (!x)
+	if (!x || x->stopping)
 		return;
 	pthread_mutex_lock(&x->lock);
 	x->stopping = true;
 	pthread_cond_signal(&x->wake);
 	pthread_mutex_unlock(&x->lock);
 	pthread_join(x->thread, NULL);
-	tell(x->waiting, -EIO);
 	while (x->list) {
 		struct wrep_watched *e = x->list;
 
@@ -422,6 +387,14 @@ void wrep_exclusive_stop(struct wrep *w)
 		wrep_db_unref(e->db);
 		free(e);
 	}
+}
+
+void wrep_exclusive_free(struct wrep *w)
+{
+	struct wrep_exclusive *x = w->exclusive;
+
+	if (!x)
+		return;
 	pthread_cond_destroy(&x->wake);
 	pthread_mutex_destroy(&x->lock);
 	free(x);

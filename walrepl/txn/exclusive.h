@@ -16,12 +16,13 @@ typedef bool wrep_exclusive_tick(struct wrep_db *db);
 
 int wrep_exclusive_start(struct wrep *w, wrep_exclusive_tick *look); /* 0 or -errno */
 void wrep_exclusive_stop(struct wrep *w);
+void wrep_exclusive_free(struct wrep *w); /* it has stopped, and no request is left */
 
 /* Does the host not tell of lock calls, though it could? */
 bool wrep_exclusive_is_blind(const struct wrep_db *db);
-/* Is it to, before a session of this database begins? Then `op`, which would begin it, waits, from wrep_txn_unlock() on, which is to follow: WREP_PENDING, and it is told
- * -EINTR, to try again, or -EIO; or -ENOMEM. */
+/* Is it to, before a session of this database begins? */
 bool wrep_exclusive_must_wait(const struct wrep_db *db) REQUIRES(db->lock);
+/* The request waits until the host tells of lock calls, or has failed to. WREP_AGAIN. */
 int wrep_exclusive_wait(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 
 /* A session begins, by a write that follows. db->lock held. */

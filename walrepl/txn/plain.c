@@ -27,6 +27,7 @@
 #include "txn/side_files.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
+#include "txn/waits.h"
 
 /* It has no content, and no SQLite is about to give it some. db->lock held. */
 static bool is_open_to_all(const struct wrep_db *db) REQUIRES(db->lock)
@@ -50,7 +51,7 @@ pid_t wrep_plain_suspect(const struct wrep_op *op)
 {
 	const int flags = op->handle ? op->handle->flags : 0;
 
-	return op->is_plain || (flags & O_ACCMODE) == O_WRONLY || (flags & (O_APPEND | O_TRUNC))
+	return op->notes.is_plain || (flags & O_ACCMODE) == O_WRONLY || (flags & (O_APPEND | O_TRUNC))
 		       ? 0
 		       : op->tid;
 }
@@ -124,7 +125,7 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 	if (!db->up->flock_admits_write(db, w->op))
 		return -EIO;
 	if (db->pending || (db->txn.kind && !begun))
-		return db->pending ? -EAGAIN : -EIO;
+		return db->pending ? wrep_wait_decided(w->op, db) : -EIO;
 	if (!(goes_on ? wrep_db_may_go_on(db) : wrep_db_may_begin(db)) || wrep_db_lags(db))
 		return wrep_delegation_ask(db);
 	if ((!begun || db->txn.tid != w->op->tid) && db->state.plain &&

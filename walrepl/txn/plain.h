@@ -39,7 +39,7 @@ bool wrep_plain_takes(struct wrep_file *f, const void *buf, size_t len, uint64_t
 /* The same for an open that empties it, on which nothing hangs yet. */
 bool wrep_plain_takes_open(const struct wrep_db *db, int flags) REQUIRES(db->lock);
 
-/* A write or a truncation. 0; -EAGAIN: when what is on its way has been decided; -EROFS: this node may not write; -EFBIG; -errno. db->lock held. */
+/* A write or a truncation. 0; WREP_AGAIN: a commit is undecided; -EROFS: this node may not write; -EFBIG; -errno. db->lock held. */
 int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) REQUIRES(db->lock);
 

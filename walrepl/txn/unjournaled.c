@@ -43,6 +43,7 @@
 #include "txn/side_files.h"
 #include "txn/stray_copy.h"
 #include "txn/txn.h"
+#include "txn/waits.h"
 
 #define PAIR_MS 60000 /* what is closed that long after a copy is not of the same copy */
 /* The writer of an UNDONE transaction that has neither released its lock nor restored a page for so long keeps the lock. */
@@ -81,9 +82,9 @@ static int64_t last_written(const struct wrep_writing *t)
 	return (int64_t)time.tv_sec * 1000000000 + time.tv_nsec;
 }
 
-/* `op` waits for the outcome, and `writer` to write next; both may be NULL. 0: there was nothing to commit. */
-static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op *op,
-		  struct wrep_op *writer) REQUIRES(db->lock)
+/* `op` waits for the outcome, and may be NULL. 0: there was nothing to commit. */
+static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op *op)
+	REQUIRES(db->lock)
 {
 	static const enum wrep_commit_mode modes[] = {
 		[WREP_TXN_UNJOURNALED] = WREP_COMMIT_ROLLBACK,
@@ -102,14 +103,11 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 	c->may_be_undone = t->kind == WREP_TXN_UNJOURNALED && trigger == WREP_TRIGGER_SYNC;
 	c->refused = wrep_txn_abort_refused;
 	c->op = op;
-	c->writers = writer;
 	c->strays = strays;
 	if (t->kind == WREP_TXN_PLAIN)
 		c->mtime_ns = last_written(db->writing);
 	else if (db->writing && !strays) /* with them it is not the file that got the times */
 		c->times = db->writing->times;
-	if (writer)
-		writer->next = NULL;
 	db->sender.syncs = trigger == WREP_TRIGGER_SYNC;
 	/* Should it be refused: only an SQLite in its fsync still holds the lock, and has been alone with the pages. */
 	t->revokes = copies || trigger != WREP_TRIGGER_SYNC;
@@ -198,7 +196,7 @@ int wrep_unjournaled_commit(struct wrep_db *db, enum wrep_trigger trigger, struc
 		t->strays = strays;
 	}
 	if (t->kind != WREP_TXN_COPY || wrep_unjournaled_is_whole(db))
-		return submit(db, trigger, op, NULL);
+		return submit(db, trigger, op);
 	wrep_logf(db->w, 'W',
 		  "not committed: the content is not a complete SQLite database, or a write failed "
 		  "database=%s",
@@ -209,9 +207,9 @@ int wrep_unjournaled_commit(struct wrep_db *db, enum wrep_trigger trigger, struc
 
 /* ---- SQLite releases its lock ----------------------------------------------------------------------- */
 
-/* Ends a transaction whose owner waits for nothing. `writer` is the next write, or NULL. It does not wait for an abort,
+/* Ends a transaction whose owner waits for nothing. The next write does not wait for an abort,
  * because the kernel may keep its page locked until the answer. 0: it has ended; WREP_PENDING; -errno. */
-static int end_unasked(struct wrep_db *db, bool released, struct wrep_op *writer) REQUIRES(db->lock)
+static int end_unasked(struct wrep_db *db, bool released) REQUIRES(db->lock)
 {
 	const struct wrep_txn *t = &db->txn;
 
@@ -221,15 +219,15 @@ static int end_unasked(struct wrep_db *db, bool released, struct wrep_op *writer
 	if (t->state == WREP_TXN_UNDONE)
 		wrep_txn_drop(db, WREP_TXN_IDLE);
 	else if (!drop_rollback(db))
-		return submit(db, WREP_TRIGGER_CLOSE, NULL, writer);
+		return submit(db, WREP_TRIGGER_CLOSE, NULL);
 	return 0;
 }
 
 int wrep_unjournaled_yield(struct wrep_db *db, bool released, struct wrep_op *op)
 {
-	const int rc = end_unasked(db, released, op);
+	const int rc = end_unasked(db, released);
 
-	return rc ? rc : -EINTR;
+	return rc < 0 ? rc : wrep_wait_decided(op, db);
 }
 
 bool wrep_unjournaled_tick(struct wrep_db *db)
@@ -252,7 +250,7 @@ bool wrep_unjournaled_tick(struct wrep_db *db)
 		else
 			goes_on = !released || !(t->failed || wrep_unjournaled_is_whole(db));
 		if (!goes_on)
-			end_unasked(db, released, NULL);
+			end_unasked(db, released);
 	}
 	wrep_txn_unlock(db);
 	return goes_on;

@@ -12,7 +12,7 @@ int wrep_unjournaled_commit(struct wrep_db *db, enum wrep_trigger trigger, struc
 /* wrep_file_flush() of a handle of the database file. */
 int wrep_unjournaled_flush(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 /* Ends SQLite's transaction, on which the write `op` would build. `released`: the owner has released its lock.
- * WREP_PENDING; -EINTR: repeat the write; -EIO. */
+ * WREP_AGAIN or -EIO. */
 int wrep_unjournaled_yield(struct wrep_db *db, bool released, struct wrep_op *op)
 	REQUIRES(db->lock);
 /* As exclusive.h wants it. No lock held. */

@@ -35,10 +35,10 @@
 #include "txn/abort.h"
 #include "txn/commit.h"
 #include "txn/exclusive.h"
-#include "txn/postponed.h"
 #include "txn/side_files.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
+#include "txn/waits.h"
 
 #define MIN_PAGE_BYTES 512u
 
@@ -136,8 +136,8 @@ static int admit_copy(struct wrep_db *db, unsigned own, struct wrep_op *op) REQU
 {
 	int rc;
 
-	if (db->opens > own && !wrep_postponed_is_late(op))
-		return -EAGAIN;
+	if (db->opens > own && !wrep_wait_is_late(op))
+		return wrep_wait_closed(op, db, own);
 	if (db->opens > own || db->txn.kind)
 		return wrep_copy_refuse(db, "an application has the database open; copy into it "
 					    "with: sqlite3 DB '.restore FILE'");
@@ -215,7 +215,7 @@ int wrep_writer_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 
 	/* The copier may be about to close the file: a failed copy ends only with its RELEASE. */
 	if (db->txn.kind == WREP_TXN_COPY)
-		return wrep_postponed_is_late(op) ? -EBUSY : -EAGAIN;
+		return wrep_wait_is_late(op) ? -EBUSY : wrep_wait_closed(op, db, 0);
 	if (!(flags & O_TRUNC))
 		return 0;
 	if (!may_copy(db))
@@ -235,8 +235,8 @@ int wrep_writer_failed(struct wrep_db *db, const struct wrep_write *w, int error
 {
 	struct wrep_txn *t = &db->txn;
 
-	if (!wrep_txn_lacks_journal(db) || t->kind == WREP_TXN_PLAIN || !w->op->handle->writes ||
-	    t->state == WREP_TXN_COMMITTING)
+	if (error == WREP_AGAIN || !wrep_txn_lacks_journal(db) || t->kind == WREP_TXN_PLAIN ||
+	    !w->op->handle->writes || t->state == WREP_TXN_COMMITTING)
 		return error;
 	/* SQLite ignores the failure of the single byte by which it extends a file (SQLITE_FCNTL_SIZE_HINT). With a journal it
 	 * rolls back, unless it can write no more. */
@@ -249,8 +249,8 @@ int wrep_writer_failed(struct wrep_db *db, const struct wrep_write *w, int error
 		wrep_txn_abort(db, WREP_ABORT_REVOKING, NULL, 0);
 		wrep_txn_drop(db, WREP_TXN_ABORTING);
 	} else {
-		if (wrep_exclusive_is_blind(db) && wrep_exclusive_wait(db, w->op) == WREP_PENDING)
-			return WREP_PENDING;
+		if (wrep_exclusive_is_blind(db))
+			return wrep_exclusive_wait(db, w->op);
 		wrep_exclusive_released(db); /* earlier lock calls do not count */
 		t->failed |= wrep_overlay_holds(db->overlay, 0);
 		t->since_ms = wrep_now_ms();

@@ -17,13 +17,12 @@ struct wrep_write {
 
 /* Makes the request a writer of the transaction, which begins if there is none.
  *   0             the change may go into the overlay
- *   WREP_PENDING  an earlier transaction commits first; then the request gets -EINTR, and SQLite repeats it
- *   -EAGAIN       it is a copy, and others have the database open: postpone it until they have closed it
- *   -EBUSY        they have not; -EROFS: this node may not write; -EINTR; -errno */
+ *   WREP_AGAIN    an earlier transaction commits first; or it is a copy, and others have the database open
+ *   -EBUSY        they have not closed it; -EROFS: this node may not write; -errno */
 int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
-/* The same for an open, which begins a copy if `flags` has O_TRUNC. Never WREP_PENDING. */
+/* The same for an open, which begins a copy if `flags` has O_TRUNC. */
 int wrep_writer_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) REQUIRES(db->lock);
-/* The write has failed with `error`, which is returned; or WREP_PENDING, as above. May set `forget_file` of its op. */
+/* The write has failed with `error`, which is returned; or WREP_AGAIN. May set `forget_file` of its op. */
 int wrep_writer_failed(struct wrep_db *db, const struct wrep_write *w, int error)
 	REQUIRES(db->lock);
 /* The transaction is UNDONE, and the write brings back what the database file holds. */

@@ -287,5 +287,4 @@ const struct wrep_host mount_host = {
 	.wait_lock_calls = wait_lock_calls,
 	.is_killed = is_killed,
 	.has_ended = has_ended,
-	.granted = parking_granted,
 };

@@ -5,7 +5,7 @@
  *	cache.c      inodes, their attributes and their pages
  *	locks.c      POSIX and OFD locks, and their tracing
  *	requests.c   FUSE requests, answered by walrepl   \
- *	parking.c    writers that wait for a delegation    | only these pass requests to walrepl
+ *	tracepoint.c lock calls that meet the fence        | only these pass requests to walrepl
  *	control.c    requests on the control socket        |
  *	host.c       struct wrep_host                     /
  *
@@ -117,8 +117,6 @@ struct mount {
 	STAILQ_HEAD(, traced_call) traced;
 	pthread_mutex_t trace_reader;
 
-	uint64_t commit_timeout_ns;
-	unsigned grants; /* calls of wrep_host's granted */
 	uint64_t refused
 		[16]; /* the inodes of writers' lock calls that the daemon has yet to hear of */
 	unsigned refused_count;
@@ -249,20 +247,12 @@ void request_evict(struct mount *m);
 /* A finding if the daemon has found damage that no fault explains. */
 void request_check_health(struct mount *m);
 
-/* ---- parking.c ---- */
+/* ---- tracepoint.c ---- */
 
-struct parked {
-	uint64_t arrived_at; /* of the request's first attempt */
-	unsigned grants;     /* the mount's, when its last attempt began */
-};
-
-/* An attempt has ended with `rv`. Waits and returns true if the request is to be repeated. */
-bool parking_repeats(struct mount *m, const struct parked *p, int rv);
-void parking_granted(void *mount); /* as wrep_host's granted */
 /* A lock call has met another lock. */
-void parking_lock_refused(struct inode *inode, const struct byte_lock *wanted);
+void tracepoint_lock_refused(struct inode *inode, const struct byte_lock *wanted);
 /* The fiber that tells the daemon of such calls. */
-void parking_listen(void *mount);
+void tracepoint_listen(void *mount);
 
 /* ---- host.c ---- */
 

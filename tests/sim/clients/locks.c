@@ -145,7 +145,7 @@ int lock_call(struct open_file *f, int command, struct flock *lock)
 		return -EBADF;
 	while (lock->l_type != F_UNLCK && conflict(inode, &wanted)) {
 		trace(inode, &wanted, lock->l_type, -EAGAIN);
-		parking_lock_refused(inode, &wanted);
+		tracepoint_lock_refused(inode, &wanted);
 		if (command != F_OFD_SETLKW)
 			return -EAGAIN;
 		if (sim_wait(&inode->locks, SIM_NEVER) == -EINTR)

@@ -1,6 +1,7 @@
 /* FUSE requests, handed to walrepl as fusefs/ops does it. Each function waits for the answer. */
 #include <errno.h>
 #include <stdatomic.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,95 +9,115 @@
 #include "clients/kernel.h"
 #include "flocks.h"
 #include "reads.h"
+#include "requests.h"
 
-#define TICK_NS (100 * SIM_MS)
 /* A request waits so long for a node that makes no progress in catching up. */
-#define CATCH_UP_NS (2 * SIM_S)
+#define CATCH_UP_MS 2000
 /* As in fusefs/ops/attr.c. */
 #define LOST_ITS_NAME (UINT64_C(1) << 62)
 
 struct request {
 	struct wrep_op op; /* first */
 	struct mount *mount;
+	const struct process *process; /* NULL: the daemon asks */
 	bool changes;
-	bool is_interruptible, awaits_flock;
-	bool is_answered;
+	bool has_ended;	  /* the attempt has its result */
+	bool is_answered; /* `result` is the answer, or WREP_AGAIN */
 	int result;
-	struct parked parked;
+	struct wrep_request waits;
 };
 
-static void answer(struct wrep_op *op, int result)
+static struct request *request_of(struct wrep_request *waits)
 {
-	struct request *r = (struct request *)op;
+	return (struct request *)((char *)waits - offsetof(struct request, waits));
+}
 
-	if (r->is_answered)
-		sim_finding("a request was answered twice");
+static void answer(struct request *r, int result)
+{
 	r->is_answered = true;
 	r->result = result;
 	sim_wake(r);
+}
+
+static void wait_or_answer(struct request *r, int result)
+{
+	if (!wrep_request_waits(r->mount->wrep, &r->waits, &result))
+		answer(r, result);
+}
+
+static void attempt_done(struct wrep_op *op, int result)
+{
+	struct request *r = (struct request *)op;
+
+	if (r->has_ended)
+		sim_finding("a request was answered twice");
+	r->has_ended = true;
+	if (op->forget_file)
+		r->waits.waits_ms = 0;
+	if (result == WREP_OUTDATED)
+		sim_count("requests that another one overtook");
+	wait_or_answer(r, result);
+}
+
+/* The application's own fiber makes the next attempt. */
+static void resume(struct wrep_request *waits, int result)
+{
+	if (result == WREP_AGAIN) {
+		sim_count("requests repeated");
+		answer(request_of(waits), result);
+	} else {
+		wait_or_answer(request_of(waits), result);
+	}
+}
+
+static bool has_signal(struct wrep_request *waits)
+{
+	const struct process *p = request_of(waits)->process;
+
+	return p && p->is_killed;
 }
 
 /* Begins an attempt. `r` is zeroed before the first one. Returns 0, or -EIO for a change after the daemon has begun to stop.
  * end() follows in either case. */
 static int begin(struct request *r, struct mount *m, bool changes)
 {
-	const uint64_t arrived_at = r->mount ? r->parked.arrived_at : sim_now();
-
+	if (!r->mount)
+		r->waits = (struct wrep_request){.resume = resume,
+						 .has_signal = has_signal,
+						 .tid = process_visible_tid(),
+						 .arrived_ms = rlog_clock_ms(),
+						 .catch_up_ms = CATCH_UP_MS};
 	sim_yield();
-	*r = (struct request){
-		.op = {.done = answer, .tid = process_visible_tid()},
-		.mount = m,
-		.changes = changes,
-		.parked = {arrived_at, m->grants},
-	};
+	r->op = (struct wrep_op){.done = attempt_done, .tid = r->waits.tid, .notes = r->op.notes};
+	r->mount = m;
+	r->process = process_self();
+	r->changes = changes;
+	r->has_ended = r->is_answered = false;
+	r->waits.waits_ms = r->process ? WREP_WAITS_LONG : 0;
 	m->changing += changes;
+	wrep_request_begin(m->wrep, &r->waits, &r->op);
 	return changes && m->state != MOUNT_SERVING ? -EIO : 0;
 }
 
-/* As fusefs/ops/open_queue.c: a signal, or a node that does not catch up, ends the wait. */
-static void await_interruptibly(struct request *r)
+/* Unless `waits`, -EROFS is the attempt's answer. */
+static void wait_for_right_if(struct request *r, bool waits)
 {
-	struct wrep *w = r->mount->wrep;
-	uint64_t progress = 0, since = sim_now();
-
-	while (!r->is_answered) {
-		uint64_t now;
-
-		if (sim_wait(r, sim_now() + TICK_NS) != -ETIMEDOUT)
-			continue;
-		now = wrep_progress(w);
-		if (now != progress)
-			since = sim_now();
-		progress = now;
-		if (process_self()->is_killed)
-			wrep_op_interrupt(w, &r->op);
-		else if (sim_now() - since > CATCH_UP_NS && !wrep_is_ready(w))
-			wrep_op_time_out(w, &r->op);
-	}
+	if (!waits)
+		r->waits.waits_ms = 0;
 }
 
-/* `rv`: what the handler returned. Returns the answer. */
+/* `rv`: what the handler returned. Returns the answer, or WREP_AGAIN when it is time for another attempt. */
 static int end(struct request *r, int rv)
 {
+	if (rv != WREP_PENDING)
+		attempt_done(&r->op, rv);
 	r->mount->changing -= r->changes;
 	if (r->mount->state == MOUNT_STOPPING)
 		sim_wake(&r->mount->changing);
-	if (rv != WREP_PENDING && r->is_answered)
-		sim_finding("a request that returned %d was also answered by its callback", rv);
-	if (rv == WREP_PENDING && r->is_interruptible)
-		await_interruptibly(r);
-	while (rv == WREP_PENDING && r->awaits_flock && !r->is_answered)
-		if (sim_wait(r, sim_now() + TICK_NS) && process_self()->is_killed)
-			wrep_flock_interrupt(r->mount->wrep, &r->op, -EINTR);
-	while (rv == WREP_PENDING && !r->is_answered)
+	while (!r->is_answered)
 		sim_wait(r, SIM_NEVER);
 	sim_yield();
-	return rv == WREP_PENDING ? r->result : rv;
-}
-
-static bool is_repeated(const struct request *r, int rv)
-{
-	return parking_repeats(r->mount, &r->parked, rv);
+	return r->result;
 }
 
 /* SQLite takes these errors for a damaged database; see fusefs/ops/reply.c. */
@@ -176,12 +197,13 @@ static int end_at(struct request *r, int rv)
 static int await_ready(struct mount *m)
 {
 	struct request r = {0};
+	int rv = wrep_is_ready(m->wrep) ? 0 : WREP_AGAIN;
 
-	if (wrep_is_ready(m->wrep))
-		return 0;
-	begin(&r, m, false);
-	r.is_interruptible = true;
-	return end(&r, wrep_wait_ready(m->wrep, &r.op));
+	while (rv == WREP_AGAIN) {
+		begin(&r, m, false);
+		rv = end(&r, wrep_wait_ready(m->wrep, &r.op));
+	}
+	return rv;
 }
 
 /* The kernel keeps the name of a database, so only the open makes its content fresh. */
@@ -290,12 +312,11 @@ int request_create(const struct place *at, int flags, mode_t mode, struct open_f
 
 		rv = begin_at(&r, at, true, path);
 		r.op.handle = &f->handle;
-		r.is_interruptible = true;
 		if (!rv && !wrep_name_kind(m->wrep, path, &kind))
 			rv = wrep_name_refusal(path);
 		rv = end_at(&r, rv ? rv : wrep_create(m->wrep, path, &as, false, &r.op));
 		file_opened(f, rv ? NULL : inode_of(m, r.op.file, NULL), rv, out);
-	} while (is_repeated(&r, rv));
+	} while (rv == WREP_AGAIN);
 	return rv;
 }
 
@@ -310,14 +331,14 @@ int request_open(struct inode *inode, int flags, unsigned moves, struct open_fil
 
 		rv = begin(&r, inode->mount, flags & O_TRUNC);
 		r.op.handle = &f->handle;
-		r.is_interruptible = true;
+		wait_for_right_if(&r, writes);
 		/* As fsd_moved_admit(). */
 		if (!rv && writes && inode->moves != moves && wrep_file_is_ordinary(inode->file) &&
 		    !wrep_catches_up(inode->mount->wrep))
 			rv = -ESTALE;
 		rv = end(&r, rv ? rv : wrep_file_open(inode->file, flags, false, &r.op));
 		file_opened(f, rv ? NULL : inode_get(inode), rv, out);
-	} while (writes && is_repeated(&r, rv));
+	} while (rv == WREP_AGAIN);
 	return rv;
 }
 
@@ -363,16 +384,16 @@ int request_flush(struct open_file *f)
 {
 	struct wrep_file *file = f->inode->file;
 	struct request r = {0};
-	bool waits;
 	int rv;
 
 	wrep_flock_closing(f->inode->mount->wrep, &f->handle);
 	do {
 		rv = begin(&r, f->inode->mount, true);
 		r.op.handle = &f->handle;
-		waits = wrep_handle_may_write(&f->handle) && wrep_file_is_ordinary(file);
+		wait_for_right_if(&r,
+				  wrep_handle_may_write(&f->handle) && wrep_file_is_ordinary(file));
 		rv = end(&r, rv ? rv : wrep_file_flush(file, &r.op));
-	} while (waits && is_repeated(&r, rv));
+	} while (rv == WREP_AGAIN);
 	return rv;
 }
 
@@ -389,8 +410,9 @@ int request_sync(struct open_file *f)
 	do {
 		rv = begin(&r, f->inode->mount, true);
 		r.op.handle = &f->handle;
+		wait_for_right_if(&r, kind == WREP_LOCAL);
 		rv = end(&r, rv ? rv : wrep_file_sync(f->inode->file, &r.op));
-	} while (kind == WREP_LOCAL && is_repeated(&r, rv));
+	} while (rv == WREP_AGAIN);
 	return rv;
 }
 
@@ -411,12 +433,11 @@ int request_flock(struct open_file *f, int operation)
 	do {
 		rv = begin(&r, m, true);
 		r.op.handle = &f->handle;
-		r.awaits_flock = true;
 		if (!rv)
 			rv = wrep_flock(m->wrep, f->inode->number, f->inode->file, operation,
 					&r.op);
 		rv = end(&r, rv);
-	} while (is_repeated(&r, rv));
+	} while (rv == WREP_AGAIN);
 	return rv == -EROFS ? -ENOLCK : rv;
 }
 
@@ -459,7 +480,7 @@ int request_setattr(struct inode *inode, const struct wrep_attr *attr)
 			rv = inode->file ? wrep_file_setattr(inode->file, attr, &r.op)
 					 : wrep_dir_setattr(inode->dir, attr, &r.op);
 		rv = end(&r, rv);
-	} while (is_repeated(&r, rv));
+	} while (rv == WREP_AGAIN);
 	return rv;
 }
 
@@ -472,7 +493,7 @@ int request_truncate(struct inode *inode, struct open_file *f, uint64_t size)
 		rv = begin(&r, inode->mount, !f || !f->is_own);
 		r.op.handle = f ? &f->handle : NULL;
 		rv = end(&r, rv ? rv : wrep_file_truncate(inode->file, size, &r.op));
-	} while (is_repeated(&r, rv));
+	} while (rv == WREP_AGAIN);
 	return rv;
 }
 
@@ -484,7 +505,7 @@ int request_setxattr(struct inode *inode, const struct wrep_xattr_wish *wish)
 	do {
 		rv = begin(&r, inode->mount, true);
 		rv = end(&r, rv ? rv : wrep_xattr_set(inode->file, inode->dir, wish, &r.op));
-	} while (is_repeated(&r, rv));
+	} while (rv == WREP_AGAIN);
 	return rv;
 }
 
@@ -545,7 +566,6 @@ int request_write(struct open_file *f, struct write_request *w)
 {
 	struct wrep_file *file = f->inode->file;
 	struct request r = {0};
-	bool waits;
 	int rv;
 
 	do {
@@ -553,10 +573,10 @@ int request_write(struct open_file *f, struct write_request *w)
 		r.op.handle = &f->handle;
 		if (!rv && is_overloaded(f->inode))
 			rv = -ENOMEM;
-		waits = prepare_write(f, w, &r.op);
+		wait_for_right_if(&r, prepare_write(f, w, &r.op));
 		rv = end(&r, rv ? wrep_file_refuse_bytes(file, w->len, rv, &r.op)
 				: wrep_file_write(file, w->buf, w->len, w->off, &r.op));
-	} while (waits && !r.op.forget_file && is_repeated(&r, rv));
+	} while (rv == WREP_AGAIN);
 	f->inode->was_lengthened = r.op.longer;
 	w->longer = r.op.longer;
 	w->forget_file = r.op.forget_file || r.op.offset != w->off;
@@ -585,7 +605,7 @@ int request_unlink(const struct place *at)
 	do {
 		rv = begin_at(&r, at, true, path);
 		rv = end_at(&r, rv ? rv : wrep_unlink(r.mount->wrep, path, &r.op));
-	} while (is_repeated(&r, rv));
+	} while (rv == WREP_AGAIN);
 	return rv;
 }
 
@@ -602,7 +622,7 @@ int request_rename(const struct place *from, const struct place *to, unsigned fl
 		if (!rv)
 			rv = wrep_rename(r.mount->wrep, from_path, to_path, flags, &r.op);
 		rv = end_at(&r, rv);
-	} while (is_repeated(&r, rv));
+	} while (rv == WREP_AGAIN);
 	return rv;
 }
 
@@ -616,7 +636,7 @@ int request_mkdir(const struct place *at, mode_t mode)
 	do {
 		rv = begin_at(&r, at, true, path);
 		rv = end_at(&r, rv ? rv : wrep_mkdir(r.mount->wrep, path, &as, &r.op));
-	} while (is_repeated(&r, rv));
+	} while (rv == WREP_AGAIN);
 	return rv;
 }
 
@@ -629,7 +649,7 @@ int request_rmdir(const struct place *at)
 	do {
 		rv = begin_at(&r, at, true, path);
 		rv = end_at(&r, rv ? rv : wrep_rmdir(r.mount->wrep, path, &r.op));
-	} while (is_repeated(&r, rv));
+	} while (rv == WREP_AGAIN);
 	return rv;
 }
 
@@ -653,7 +673,7 @@ int request_symlink(const struct place *at, const char *target)
 	do {
 		rv = begin_at(&r, at, true, path);
 		rv = end_at(&r, rv ? rv : wrep_symlink(r.mount->wrep, target, path, &as, &r.op));
-	} while (is_repeated(&r, rv));
+	} while (rv == WREP_AGAIN);
 	if (!rv && r.op.file) {
 		wrep_file_release(r.op.file, NULL, false);
 		wrep_file_unref(r.op.file);

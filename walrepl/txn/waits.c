@@ -1,0 +1,679 @@
+/* The queue of waiting requests, and its thread. include/requests.h has the rules, and explains why no wake-up is lost.
+ *
+ *	           wrep_wait_watch()
+ *	ACTIVE ──────────────────────→ WATCHED
+ *	 ↑  │  ←──────────────────────
+ *	 │  │    wrep_request_waits()
+ *	 │  ↓
+ *	PARKED     by wrep_request_waits(), until a round finds an outcome
+ */
+#include "txn/waits.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <sys/prctl.h>
+#include "base/io.h"
+#include "base/phase.h"
+#include "base/wrep.h"
+#include "db/table.h"
+#include "guarded.h"
+
+#define CLOSE_MS 1000 /* how long a request waits for others to close the database */
+#define ASK_MS 50     /* how often a request asks for a delegation */
+#define WATCH_MS 20   /* how often the caller of a pending op is checked for signals */
+#define GIVEN_UP_COUNT 32
+#define GIVEN_UP_MS 1000
+#define NEVER UINT64_MAX
+
+TAILQ_HEAD(requests, wrep_request);
+
+struct given_up {
+	pid_t tid;
+	enum wrep_until until;
+	uint64_t at_ms;
+};
+
+struct wrep_waits {
+	struct wrep *w;
+	pthread_t thread;
+	_Atomic unsigned parked_count;
+	_Atomic uint64_t grants;
+	_Atomic uint64_t given_up_ms; /* the latest; 0: never */
+	pthread_mutex_t lock;	      /* a leaf */
+	pthread_cond_t wake;
+	struct requests list GUARDED_BY(lock); /* parked and watched, oldest first */
+	struct wrep_request *examined
+		GUARDED_BY(lock);	    /* only the thread may take it off the list */
+	bool is_due GUARDED_BY(lock);	    /* a round is wanted now */
+	uint64_t round_ms GUARDED_BY(lock); /* or else at this time */
+	enum { RUNNING, STOPPING, STOPPED } life GUARDED_BY(lock);
+	struct given_up given_up[GIVEN_UP_COUNT] GUARDED_BY(lock); /* a ring */
+	unsigned given_up_count GUARDED_BY(lock);
+	uint64_t progress GUARDED_BY(lock);    /* wrep_progress() ... */
+	uint64_t progress_ms GUARDED_BY(lock); /* ... and when it was last seen to change */
+};
+
+/* One pass over the list. */
+struct round {
+	struct wrep *w;
+	uint64_t now_ms;
+	bool has_asked; /* for leadership, which happens once in a round ... */
+	bool is_denied; /* ... and it will not come soon */
+};
+
+static unsigned commit_timeout_ms(const struct wrep *w)
+{
+	return w->config.log.commit_timeout_ms ? w->config.log.commit_timeout_ms
+					       : RLOG_COMMIT_TIMEOUT_MS;
+}
+
+/* ---- threads that have waited in vain --------------------------------------------------------------- */
+
+/* The thread's next request soon after belongs to the same call of the program, and is not to wait as long once more: SQLite
+ * opens again, for reading only; a program closes the file that it could not write. */
+static void give_up(struct wrep_waits *all, const struct wrep_request *r, enum wrep_until until)
+{
+	const uint64_t now_ms = wrep_now_ms();
+
+	if (!r->tid) /* of a pid namespace that the daemon does not see: it may be anybody */
+		return;
+	pthread_mutex_lock(&all->lock);
+	all->given_up[all->given_up_count++ % GIVEN_UP_COUNT] =
+		(struct given_up){r->tid, until, now_ms};
+	all->given_up_ms = now_ms;
+	pthread_mutex_unlock(&all->lock);
+}
+
+/* Has the request's thread given that wait up within the last second, and not before `since_ms`? */
+static bool gave_up(struct wrep_waits *all, const struct wrep_request *r, enum wrep_until until,
+		    uint64_t since_ms)
+{
+	const uint64_t last_ms = all->given_up_ms, now_ms = last_ms ? wrep_now_ms() : 0;
+	bool has = false;
+
+	if (!last_ms || now_ms >= last_ms + GIVEN_UP_MS)
+		return false;
+	pthread_mutex_lock(&all->lock);
+	for (const struct given_up *g = all->given_up; g < all->given_up + GIVEN_UP_COUNT; g++)
+		has |= g->tid == r->tid && g->until == until && g->at_ms >= since_ms &&
+		       now_ms < g->at_ms + GIVEN_UP_MS;
+	pthread_mutex_unlock(&all->lock);
+	return has;
+}
+
+/* ---- conditions of a database ----------------------------------------------------------------------- */
+
+/* Notes the condition of the attempt. NULL: the op belongs to no request. */
+static struct wrep_wait *note(struct wrep_op *op, enum wrep_until until, struct wrep_db *db)
+{
+	struct wrep_wait *wait = op->request ? &op->request->wait : NULL;
+
+	if (!wait)
+		return NULL;
+	assert(!wait->db); /* an attempt ends with its first condition */
+	wait->until = until;
+	wait->db = db ? wrep_db_ref(db) : NULL;
+	return wait;
+}
+
+bool wrep_wait_is_late(struct wrep_op *op)
+{
+	if (!op->notes.late_ms)
+		op->notes.late_ms = wrep_now_ms() + CLOSE_MS;
+	return op->hasty || wrep_now_ms() >= op->notes.late_ms;
+}
+
+int wrep_wait_closed(struct wrep_op *op, struct wrep_db *db, unsigned own_opens)
+{
+	struct wrep_wait *wait = note(op, WREP_UNTIL_CLOSED, db);
+
+	assert(op->notes.late_ms && !op->hasty); /* the caller has asked wrep_wait_is_late() */
+	if (wait) {
+		wait->own_opens = own_opens;
+		wait->until_ms = op->notes.late_ms;
+	}
+	return WREP_AGAIN;
+}
+
+static int check_closed(struct wrep_request *r, struct round *round)
+{
+	struct wrep_db *db = r->wait.db;
+	bool is_alone;
+
+	pthread_mutex_lock(&db->lock);
+	/* A copy may outlast its handle, until the applier has committed or discarded it. */
+	is_alone = db->opens <= r->wait.own_opens && db->txn.kind != WREP_TXN_COPY;
+	pthread_mutex_unlock(&db->lock);
+	return is_alone || round->now_ms >= r->wait.until_ms ? WREP_AGAIN : WREP_PENDING;
+}
+
+int wrep_wait_until(struct wrep_op *op, struct wrep_db *db, bool (*holds)(struct wrep_db *db))
+{
+	struct wrep_wait *wait = note(op, WREP_UNTIL_TRUE, db);
+
+	if (wait)
+		wait->holds = holds;
+	return WREP_AGAIN;
+}
+
+static int check_true(struct wrep_request *r, struct round *round)
+{
+	struct wrep_db *db = r->wait.db;
+	bool holds;
+
+	pthread_mutex_lock(&db->lock);
+	holds = r->wait.holds(db);
+	pthread_mutex_unlock(&db->lock);
+	return holds ? WREP_AGAIN : WREP_PENDING;
+}
+
+static bool is_decided(struct wrep_db *db) REQUIRES(db->lock)
+{
+	return !db->pending;
+}
+
+int wrep_wait_decided(struct wrep_op *op, struct wrep_db *db)
+{
+	return wrep_wait_until(op, db, is_decided);
+}
+
+/* ---- a step that is made for the request ------------------------------------------------------------ */
+
+struct wrep_request *wrep_wait_for_step(struct wrep_op *op)
+{
+	note(op, WREP_UNTIL_WOKEN, NULL);
+	return op->request;
+}
+
+void wrep_wait_wake(struct wrep *w, struct wrep_request *request, int result)
+{
+	int before;
+
+	assert(result <= 0);
+	if (!request)
+		return;
+	assert(request->wait.until == WREP_UNTIL_WOKEN);
+	before = atomic_exchange(&request->wait.outcome, result ? result : WREP_AGAIN);
+	assert(before == WREP_PENDING); /* a step ends once; the request may be gone by now */
+	wrep_waits_look(w);
+}
+
+static int check_woken(struct wrep_request *r, struct round *round)
+{
+	return r->wait.outcome;
+}
+
+/* ---- the node catches up ---------------------------------------------------------------------------- */
+
+/* Catching up takes as long as it takes, but a node that hears from no majority never comes to an end. So the wait is given
+ * up once the node has made no progress for a while. An open's time counts from its attempt, so that a program on a node that
+ * boots before the others waits for them. A name's time counts from the last progress: the kernel keeps the directory
+ * locked while it asks for a name that an open with O_CREAT may make, and `ls` would wait with it. */
+
+static bool serves(struct wrep *w)
+{
+	return wrep_is_ready(w) && !w->begins_to_serve;
+}
+
+int wrep_wait_ready(struct wrep *w, struct wrep_op *op)
+{
+	if (wrep_closing(w))
+		return -ENOTCONN;
+	if (serves(w))
+		return 0;
+	note(op, WREP_UNTIL_READY, NULL);
+	return WREP_AGAIN;
+}
+
+/* When the node last made progress in catching up; 0: it has caught up. */
+static uint64_t last_progress_ms(struct wrep *w)
+{
+	struct wrep_waits *all = w->waits;
+	uint64_t progress, at_ms;
+
+	if (wrep_is_ready(w))
+		return 0;
+	progress = w->up->progress(w);
+	pthread_mutex_lock(&all->lock);
+	if (!all->progress_ms || progress != all->progress)
+		all->progress_ms = wrep_now_ms();
+	all->progress = progress;
+	at_ms = all->progress_ms;
+	pthread_mutex_unlock(&all->lock);
+	return at_ms;
+}
+
+void wrep_note_progress(struct wrep *w)
+{
+	last_progress_ms(w);
+}
+
+static bool is_stalled(struct wrep *w, const struct wrep_request *r, uint64_t progress_ms)
+{
+	const uint64_t since_ms = r->reads_names ? 0 : r->wait.attempt_ms;
+	const unsigned limit_ms = r->catch_up_ms ? r->catch_up_ms : commit_timeout_ms(w);
+
+	return progress_ms &&
+	       wrep_now_ms() >= (since_ms > progress_ms ? since_ms : progress_ms) + limit_ms;
+}
+
+static bool may_await_ready(struct wrep *w, const struct wrep_request *r)
+{
+	const uint64_t progress_ms = last_progress_ms(w);
+
+	return !is_stalled(w, r, progress_ms) &&
+	       !(progress_ms && gave_up(w->waits, r, WREP_UNTIL_READY, progress_ms));
+}
+
+static int check_ready(struct wrep_request *r, struct round *round)
+{
+	struct wrep *w = round->w;
+
+	if (serves(w))
+		return WREP_AGAIN;
+	if (!is_stalled(w, r, last_progress_ms(w)))
+		return WREP_PENDING;
+	give_up(w->waits, r, WREP_UNTIL_READY);
+	return -ETIMEDOUT;
+}
+
+/* ---- the right to write ----------------------------------------------------------------------------- */
+
+/* Where the node delegates, -EROFS means that it lacks the file's delegation, for which the attempt has asked. Otherwise only
+ * the leader writes, and the host asks for leadership. */
+
+/* On the leader, writers only pause: for a backup or a transfer. */
+static bool may_come_to_write(struct wrep *w)
+{
+	return w->config.follow_writer || w->up->leads(w);
+}
+
+static void note_if_in_vain(struct wrep *w, const struct wrep_request *r)
+{
+	if (wrep_now_ms() >= r->arrived_ms + commit_timeout_ms(w))
+		give_up(w->waits, r, WREP_UNTIL_RIGHT);
+}
+
+/* Sets the deadline, `limit_ms` after the arrival. False: the result is final. */
+static bool may_repeat(struct wrep *w, struct wrep_request *r, unsigned limit_ms)
+{
+	r->wait.until_ms =
+		r->arrived_ms + (limit_ms < commit_timeout_ms(w) ? limit_ms : commit_timeout_ms(w));
+	return !r->wait.is_last && wrep_is_ready(w) && wrep_now_ms() < r->wait.until_ms;
+}
+
+static bool may_await_right(struct wrep *w, struct wrep_request *r)
+{
+	note_if_in_vain(w, r);
+	return may_come_to_write(w) && may_repeat(w, r, r->waits_ms) &&
+	       !gave_up(w->waits, r, WREP_UNTIL_RIGHT, 0);
+}
+
+/* The request's own attempt knows the right error, so a wait that is given up ends in one more. */
+static int last_attempt(struct wrep_request *r)
+{
+	r->wait.is_last = true;
+	return WREP_AGAIN;
+}
+
+static int check_right(struct wrep_request *r, struct round *round)
+{
+	struct wrep *w = round->w;
+	const struct wrep_config *config = &w->config;
+
+	note_if_in_vain(w, r);
+	if (round->now_ms >= r->wait.until_ms || !may_come_to_write(w))
+		return last_attempt(r);
+	if (wrep_writers_may_begin(w)) {
+		const bool is_due = !wrep_delegating(w) || w->waits->grants != r->wait.grants ||
+				    round->now_ms >= r->wait.attempt_ms + ASK_MS;
+
+		return is_due ? WREP_AGAIN : WREP_PENDING;
+	}
+	if (!round->has_asked)
+		round->is_denied = !config->host.ask_for_leadership ||
+				   !config->host.ask_for_leadership(config->host_ctx);
+	round->has_asked = true;
+	return round->is_denied ? last_attempt(r) : WREP_PENDING;
+}
+
+void wrep_waits_granted(struct wrep *w)
+{
+	w->waits->grants++;
+	wrep_waits_look(w);
+}
+
+static int check_nothing(struct wrep_request *r, struct round *round)
+{
+	return WREP_AGAIN;
+}
+
+/* ---- rounds ----------------------------------------------------------------------------------------- */
+
+static const struct rule {
+	/* WREP_PENDING: the request waits on; else what `resume` gets. */
+	int (*check)(struct wrep_request *r, struct round *round);
+	unsigned every_ms; /* for its deadline and for signals; 0: it has neither */
+} rules[] = {
+	[WREP_UNTIL_NOW] = {check_nothing, 5},	 [WREP_UNTIL_CLOSED] = {check_closed, 10},
+	[WREP_UNTIL_TRUE] = {check_true, 0},	 [WREP_UNTIL_WOKEN] = {check_woken, 0},
+	[WREP_UNTIL_READY] = {check_ready, 100}, [WREP_UNTIL_RIGHT] = {check_right, 5},
+};
+
+/* The host reads /proc for signals, so it is not asked in every round. */
+static bool is_time_for_signals(struct wrep_request *r, const struct round *round,
+				unsigned every_ms)
+{
+	if (round->now_ms < r->wait.signals_ms + every_ms)
+		return false;
+	r->wait.signals_ms = round->now_ms;
+	return true;
+}
+
+/* Where a call on a local disk would wait for a lock, only a fatal signal ends the wait. */
+static bool is_interrupted(struct wrep_request *r, const struct round *round)
+{
+	const enum wrep_until until = r->wait.until;
+	struct wrep *w = round->w;
+
+	if ((until != WREP_UNTIL_NOW && until != WREP_UNTIL_READY && until != WREP_UNTIL_RIGHT) ||
+	    !is_time_for_signals(r, round, rules[until].every_ms))
+		return false;
+	if (until == WREP_UNTIL_NOW ||
+	    (until == WREP_UNTIL_RIGHT && wrep_delegating(w) && wrep_writers_may_begin(w)))
+		return w->config.host.is_killed(w->config.host_ctx, r->tid);
+	return r->has_signal(r);
+}
+
+static int examine_parked(struct wrep_request *r, struct round *round)
+{
+	const enum wrep_until until = r->wait.until;
+
+	/* A step refers to its request, and ends by itself when the replica stops. */
+	if (until != WREP_UNTIL_WOKEN && wrep_closing(round->w))
+		return last_attempt(r);
+	if (is_interrupted(r, round))
+		return until == WREP_UNTIL_READY ? -EINTR : last_attempt(r);
+	return rules[until].check(r, round);
+}
+
+static void unlist(struct wrep_waits *all, struct wrep_request *r) REQUIRES(all->lock)
+{
+	assert(r->wait.state != WREP_WAIT_ACTIVE && r != all->examined);
+	if (r->wait.state == WREP_WAIT_PARKED) {
+		assert(all->parked_count > 0);
+		all->parked_count--;
+	}
+	r->wait.state = WREP_WAIT_ACTIVE;
+	TAILQ_REMOVE(&all->list, r, wait.link);
+}
+
+/* Releases the lock meanwhile. Returns whether the request has its outcome. */
+static bool examine(struct wrep_waits *all, struct wrep_request *r, struct round *round)
+	REQUIRES(all->lock)
+{
+	const bool is_parked = r->wait.state == WREP_WAIT_PARKED;
+	int result = WREP_PENDING;
+
+	all->examined = r;
+	pthread_mutex_unlock(&all->lock);
+	if (is_parked)
+		result = examine_parked(r, round);
+	else if (is_time_for_signals(r, round, WATCH_MS) && r->has_signal(r))
+		r->wait.withdraw(round->w, r->wait.watched);
+	pthread_mutex_lock(&all->lock);
+	all->examined = NULL;
+	if (result != WREP_PENDING)
+		r->wait.outcome = result;
+	return r->wait.outcome != WREP_PENDING;
+}
+
+static void forget_condition(struct wrep_request *r)
+{
+	if (r->wait.db)
+		wrep_db_unref(r->wait.db);
+	r->wait.db = NULL;
+	r->wait.watched = NULL;
+}
+
+/* Releases the lock meanwhile. */
+static void make_round(struct wrep_waits *all) REQUIRES(all->lock)
+{
+	struct round round = {.w = all->w, .now_ms = wrep_now_ms()};
+	struct requests ended = TAILQ_HEAD_INITIALIZER(ended);
+	struct wrep_request *r, *next;
+
+	all->is_due = false;
+	all->round_ms = NEVER;
+	for (r = TAILQ_FIRST(&all->list); r; r = next) {
+		const unsigned every_ms = r->wait.state == WREP_WAIT_PARKED
+						  ? rules[r->wait.until].every_ms
+						  : WATCH_MS;
+		const bool has_ended = examine(all, r, &round);
+
+		next = TAILQ_NEXT(r, wait.link);
+		if (has_ended) {
+			unlist(all, r);
+			TAILQ_INSERT_TAIL(&ended, r, wait.link);
+		} else if (every_ms && round.now_ms + every_ms < all->round_ms) {
+			all->round_ms = round.now_ms + every_ms;
+		}
+	}
+	pthread_mutex_unlock(&all->lock);
+	while ((r = TAILQ_FIRST(&ended))) {
+		TAILQ_REMOVE(&ended, r, wait.link);
+		forget_condition(r);
+		r->resume(r, r->wait.outcome);
+	}
+	pthread_mutex_lock(&all->lock);
+}
+
+static void *waits_main(void *arg)
+{
+	struct wrep_waits *all = arg;
+
+	prctl(PR_SET_NAME, "waits");
+	pthread_mutex_lock(&all->lock);
+	while (all->life == RUNNING || all->parked_count) {
+		if (all->is_due || wrep_now_ms() >= all->round_ms)
+			make_round(all);
+		else if (all->round_ms == NEVER)
+			pthread_cond_wait(&all->wake, &all->lock);
+		else
+			rlog_cond_wait(&all->wake, &all->lock, all->round_ms * RLOG_NS_PER_MS);
+	}
+	all->life = STOPPED;
+	pthread_mutex_unlock(&all->lock);
+	return NULL;
+}
+
+static void want_round(struct wrep_waits *all) REQUIRES(all->lock)
+{
+	all->is_due = true;
+	pthread_cond_signal(&all->wake);
+}
+
+void wrep_waits_look(struct wrep *w)
+{
+	struct wrep_waits *all = w->waits;
+
+	if (!all || !all->parked_count)
+		return;
+	pthread_mutex_lock(&all->lock);
+	want_round(all);
+	pthread_mutex_unlock(&all->lock);
+}
+
+/* ---- attempts --------------------------------------------------------------------------------------- */
+
+void wrep_request_begin(struct wrep *w, struct wrep_request *request, struct wrep_op *op)
+{
+	struct wrep_wait *wait = &request->wait;
+
+	assert(wait->state == WREP_WAIT_ACTIVE && !wait->db && !wait->watched);
+	/* The notes are of one try of the whole request, which starts over after -EROFS or WREP_OUTDATED. */
+	if (wait->until == WREP_UNTIL_NOW || wait->until == WREP_UNTIL_RIGHT)
+		op->notes = (struct wrep_op_notes){0};
+	op->request = request;
+	op->in_vain = gave_up(w->waits, request, WREP_UNTIL_RIGHT, 0);
+	wait->until = WREP_UNTIL_NOW;
+	atomic_store_explicit(&wait->outcome, WREP_PENDING, memory_order_relaxed);
+	wait->grants = w->waits->grants;
+	wait->attempt_ms = wait->attempt_ms ? wrep_now_ms() : request->arrived_ms;
+	if (!wait->signals_ms)
+		wait->signals_ms = request->arrived_ms;
+}
+
+void wrep_wait_watch(struct wrep *w, struct wrep_op *op,
+		     void (*withdraw)(struct wrep *w, struct wrep_op *op))
+{
+	struct wrep_waits *all = w->waits;
+	struct wrep_request *r = op->request;
+	const uint64_t at_ms = wrep_now_ms() + WATCH_MS;
+
+	if (!r)
+		return;
+	r->wait.watched = op;
+	r->wait.withdraw = withdraw;
+	pthread_mutex_lock(&all->lock);
+	assert(r->wait.state == WREP_WAIT_ACTIVE && r->wait.outcome == WREP_PENDING);
+	r->wait.state = WREP_WAIT_WATCHED;
+	TAILQ_INSERT_TAIL(&all->list, r, wait.link);
+	if (at_ms < all->round_ms) {
+		all->round_ms = at_ms;
+		pthread_cond_signal(&all->wake);
+	}
+	pthread_mutex_unlock(&all->lock);
+}
+
+/* A watched op has ended. False: the thread is examining its request just now, and passes the result on. */
+static bool unwatch(struct wrep_waits *all, struct wrep_request *r, int result)
+{
+	bool is_examined;
+
+	pthread_mutex_lock(&all->lock);
+	assert(r->wait.state == WREP_WAIT_WATCHED);
+	is_examined = all->examined == r;
+	if (is_examined)
+		r->wait.outcome = result;
+	else
+		unlist(all, r);
+	pthread_mutex_unlock(&all->lock);
+	return !is_examined;
+}
+
+/* False: the replica stops. */
+static bool park(struct wrep *w, struct wrep_request *r)
+{
+	struct wrep_waits *all = w->waits;
+	const bool has_step = r->wait.until == WREP_UNTIL_WOKEN;
+	bool parks = has_step || !wrep_closing(w);
+
+	r->wait.watched = NULL;
+	if (!has_step)
+		r->wait.outcome = WREP_PENDING;
+	pthread_mutex_lock(&all->lock);
+	assert(r->wait.state == WREP_WAIT_ACTIVE);
+	assert(!has_step || all->life != STOPPED); /* no step starts so late */
+	parks = parks && all->life != STOPPED;
+	if (parks) {
+		r->wait.state = WREP_WAIT_PARKED;
+		TAILQ_INSERT_TAIL(&all->list, r, wait.link);
+		all->parked_count++;
+		want_round(all);
+	}
+	pthread_mutex_unlock(&all->lock);
+	return parks;
+}
+
+/* Is the request to be parked? Sets `*result` to the answer that it gets otherwise. */
+static bool may_wait(struct wrep *w, struct wrep_request *r, int *result)
+{
+	struct wrep_wait *wait = &r->wait;
+
+	if (*result == -EROFS) {
+		wait->until = WREP_UNTIL_RIGHT;
+		return r->waits_ms && may_await_right(w, r);
+	}
+	/* WREP_AGAIN without a condition comes from an inner op, which could not wait. */
+	if (*result == WREP_OUTDATED || (*result == WREP_AGAIN && wait->until == WREP_UNTIL_NOW)) {
+		*result = -ESTALE; /* the kernel then walks the path again, once */
+		wait->until = WREP_UNTIL_NOW;
+		return may_repeat(w, r, WREP_WAITS_LONG);
+	}
+	if (*result != WREP_AGAIN || wait->until != WREP_UNTIL_READY)
+		return *result == WREP_AGAIN;
+	*result = -ETIMEDOUT;
+	return may_await_ready(w, r);
+}
+
+bool wrep_request_waits(struct wrep *w, struct wrep_request *request, int *result)
+{
+	assert(*result <= 0);
+	if (request->wait.watched && !unwatch(w->waits, request, *result))
+		return true;
+	if (may_wait(w, request, result)) {
+		if (park(w, request))
+			return true;
+		*result = request->wait.until == WREP_UNTIL_READY ? -ENOTCONN : -EIO;
+	}
+	forget_condition(request);
+	assert(*result != WREP_AGAIN && *result != WREP_OUTDATED);
+	return false;
+}
+
+/* ---- its life --------------------------------------------------------------------------------------- */
+
+/* No other thread knows it before pthread_create(). */
+int wrep_waits_new(struct wrep *w) UNCHECKED
+{
+	struct wrep_waits *all = calloc(1, sizeof *all);
+	int rc;
+
+	if (!all)
+		return -ENOMEM;
+	all->w = w;
+	all->round_ms = NEVER;
+	pthread_mutex_init(&all->lock, NULL);
+	pthread_cond_init(&all->wake, NULL);
+	TAILQ_INIT(&all->list);
+	w->waits = all;
+	rc = pthread_create(&all->thread, NULL, waits_main, all);
+	if (rc)
+		all->life = STOPPED;
+	return -rc;
+}
+
+void wrep_waits_stop(struct wrep *w)
+{
+	struct wrep_waits *all = w->waits;
+	bool runs;
+
+	if (!all)
+		return;
+	pthread_mutex_lock(&all->lock);
+	runs = all->life == RUNNING;
+	if (runs)
+		all->life = STOPPING;
+	want_round(all);
+	pthread_mutex_unlock(&all->lock);
+	if (runs)
+		pthread_join(all->thread, NULL);
+}
+
+/* No other thread knows it any more. */
+void wrep_waits_free(struct wrep *w) UNCHECKED
+{
+	struct wrep_waits *all = w->waits;
+
+	if (!all)
+		return;
+	wrep_waits_stop(w);
+	assert(!all->parked_count);
+	pthread_cond_destroy(&all->wake);
+	pthread_mutex_destroy(&all->lock);
+	free(all);
+	w->waits = NULL;
+}

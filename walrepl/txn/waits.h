@@ -1,0 +1,44 @@
+/* How an attempt says what it waits for. include/requests.h describes the waits.
+ *
+ * Each function that returns WREP_AGAIN only notes the condition. Its caller releases what it holds, and returns that result
+ * to the host. These functions may be called under any lock.
+ */
+#ifndef WALREPL_TXN_WAITS_H
+#define WALREPL_TXN_WAITS_H
+
+#include "db/db.h"
+#include "requests.h"
+
+/* Starts the thread. 0 or -errno. */
+int wrep_waits_new(struct wrep *w);
+/* The replica is closing, and has ended its commits and jobs. Returns when no request is parked. */
+void wrep_waits_stop(struct wrep *w);
+void wrep_waits_free(struct wrep *w);
+
+/* Has the request waited long enough for others to close the database? Its first call starts the time. */
+bool wrep_wait_is_late(struct wrep_op *op);
+/* Until only `own_opens` handles of the database are open, or wrep_wait_is_late(). A program that has just closed the
+ * database still counts for a moment: close(2) waits for FLUSH, but the kernel sends RELEASE later. WREP_AGAIN. */
+int wrep_wait_closed(struct wrep_op *op, struct wrep_db *db, unsigned own_opens);
+/* Until `holds`, which is called with db->lock held. Whoever makes it true calls wrep_waits_look(). WREP_AGAIN. */
+int wrep_wait_until(struct wrep_op *op, struct wrep_db *db, bool (*holds)(struct wrep_db *db));
+/* Until the database has no undecided commit. WREP_AGAIN. */
+int wrep_wait_decided(struct wrep_op *op, struct wrep_db *db);
+
+/* The attempt is about to start a step, such as an entry, for which the request waits. If the step starts, the attempt must
+ * return WREP_AGAIN, and the step must end in wrep_wait_wake() with the pointer that is returned here. That may be NULL. */
+struct wrep_request *wrep_wait_for_step(struct wrep_op *op);
+/* The step has ended. `result` 0: the request is repeated; -errno: that is the attempt's result. */
+void wrep_wait_wake(struct wrep *w, struct wrep_request *request, int result);
+
+/* `op` is about to be pending, for a time without a bound. If its caller gets a signal, `withdraw` is called with no lock
+ * held, perhaps several times. It ends the op with -EINTR, unless that has ended or cannot be withdrawn. */
+void wrep_wait_watch(struct wrep *w, struct wrep_op *op,
+		     void (*withdraw)(struct wrep *w, struct wrep_op *op));
+
+/* A condition may have come true. */
+void wrep_waits_look(struct wrep *w);
+/* The same after this node has got a delegation. */
+void wrep_waits_granted(struct wrep *w);
+
+#endif
