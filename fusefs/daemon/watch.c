@@ -500,7 +500,7 @@ static void look_at_certificate(struct fsd_watch *w)
 }
 
 /* A removed node hears of no commit, so whatever it served would be outdated for ever. A leader may also take a member
- * out for a moment (raftlog/server/amnesia.c): then the node serves again as soon as it follows that leader. */
+ * out for a moment (raftlog/server/members.c): then the node serves again as soon as it follows that leader. */
 static void look_at_membership(struct fsd_watch *w)
 {
 	struct fsd *fs = w->fs;

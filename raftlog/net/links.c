@@ -5,7 +5,7 @@
  * bounded: above QUEUE_BYTES rlog_net_room() says 0, and the owner keeps the rest as an index range.
  *
  * Where a node listens it says in its greeting. If that is not what the members' list says, it has another address by
- * now, and the list follows (server/change.c); meanwhile it is dialled where it says. When all nodes have others, no
+ * now, and the list follows (server/members.c); meanwhile it is dialled where it says. When all nodes have others, no
  * greeting would ever come: so each asks at the addresses that it was given at its start who is there. One such
  * greeting is enough for both of them.
  *
@@ -130,7 +130,7 @@ static bool one_is_older(struct rlog_conn *c, const struct rlog_message *m)
 }
 
 /* The leader says that this node is none of the members. Once that may be because it is about to be taken in again
- * (server/amnesia.c). */
+ * (server/members.c). */
 static bool is_removed(struct rlog_conn *c, const struct rlog_message *m)
 {
 	struct rlog_net *net = c->net;

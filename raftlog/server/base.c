@@ -1,5 +1,5 @@
 /* What all parts of a server stand on: its failure, its lines, what it knows of its leadership and its log. */
-#include "server/base.h"
+#include "server/inside.h"
 
 #include <errno.h>
 #include <stdarg.h>

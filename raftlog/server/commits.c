@@ -13,13 +13,9 @@
  * A follower can therefore deliver an entry before the leader knows that it is committed. The read index includes every
  * entry for which that is possible.
  */
-#include "server/commits.h"
+#include "server/inside.h"
 
 #include "base/configuration.h"
-#include "server/peers.h"
-#include "server/send.h"
-#include "server/step.h"
-#include "server/thrift.h"
 
 #define PAIR_VOTERS_MAX 3 /* two voters are a majority of so many */
 

@@ -4,16 +4,12 @@
  * commit an entry before this disk has it, and an application that saw it must not find it gone
  * after a crash of this node.
  */
-#include "server/base.h"
+#include "server/inside.h"
 
 #include <assert.h>
 #include <errno.h>
 #include <string.h>
 #include "log/read.h"
-#include "server/forward.h"
-#include "server/peers.h"
-#include "server/requests.h"
-#include "server/sync.h"
 
 #define DELIVER_MAX 1024 /* entries of one turn: heartbeats go on during a long catch-up */
 

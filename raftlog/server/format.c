@@ -11,11 +11,10 @@
  * have stayed, which an upgrade of these mends; the other way round would let a node meet an entry that it
  * does not read.
  */
-#include "server/format.h"
+#include "server/inside.h"
 
 #include <errno.h>
 #include <string.h>
-#include "server/peers.h"
 
 #define LOG_INTERVAL_MS 10000
 

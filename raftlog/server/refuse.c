@@ -14,7 +14,7 @@
  *    a copy of an old disk. Who was heard first stays the leader of that term here; the next election settles it.
  *  - What is committed is in the log of every later leader, with its term.
  */
-#include "server/refuse.h"
+#include "server/inside.h"
 
 #include <string.h>
 #include "log/log.h"

@@ -17,17 +17,11 @@
  * rules end goes back to `waiting` instead. Nothing leaves `waiting` in a new term before the requests
  * of the old term are decided, so the order of submission survives a change of leader.
  */
-#include "server/requests.h"
+#include "server/inside.h"
 
 #include <errno.h>
 #include <string.h>
 #include "log/segments.h"
-#include "server/commits.h"
-#include "server/format.h"
-#include "server/peers.h"
-#include "server/step.h"
-#include "server/transfer.h"
-#include "server/write.h"
 
 #define SUBMIT_MAX 1024 /* entries of one step */
 

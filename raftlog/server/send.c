@@ -6,19 +6,196 @@
  * begins elsewhere (libraft starts again after a rejection) replaces it: what is dropped so is asked
  * for again. So a peer costs a bounded queue, however far it is behind.
  */
-#include "server/send.h"
+#include "server/inside.h"
 
 #include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include "base/configuration.h"
+#include "log/log.h"
 #include "log/read.h"
-#include "server/files.h"
-#include "server/format.h"
-#include "server/peers.h"
-#include "server/thrift.h"
-#include "server/translate.h"
+
+/* ---- translate ---- */
+
+/* A message as libraft has it, and as it goes over the wire. */
+
+/* False: it is no message that is translated as it is: AppendEntries carries entries (send.c, receive.c), and of a
+ * snapshot the receiver hears only that it needs one (snapshot.c). */
+static bool server_to_wire(const struct raft_message *message, struct rlog_message *m)
+{
+	switch (message->type) {
+	case RAFT_APPEND_ENTRIES_RESULT:
+		m->type = RLOG_MSG_APPEND_RESULT;
+		m->append_result = message->append_entries_result;
+		/* libraft leaves it unset when it refuses a former term. */
+		if (m->append_result.rejected != 0 &&
+		    m->append_result.last_log_index >= m->append_result.rejected)
+			m->append_result.last_log_index = m->append_result.rejected - 1;
+		return true;
+	case RAFT_REQUEST_VOTE:
+		m->type = RLOG_MSG_VOTE;
+		m->vote = message->request_vote;
+		return true;
+	case RAFT_REQUEST_VOTE_RESULT:
+		m->type = RLOG_MSG_VOTE_RESULT;
+		m->vote_result = message->request_vote_result;
+		return true;
+	case RAFT_TIMEOUT_NOW:
+		m->type = RLOG_MSG_TIMEOUT_NOW;
+		m->timeout_now = message->timeout_now;
+		return true;
+	case RAFT_INSTALL_SNAPSHOT:
+		m->type = RLOG_MSG_NEEDS_STATE;
+		m->needs_state.term = message->install_snapshot.term;
+		m->needs_state.index = message->install_snapshot.last_index;
+		m->needs_state.index_term = message->install_snapshot.last_term;
+		return true;
+	default:
+		return false;
+	}
+}
+
+bool rlog_server_from_wire(const struct rlog_message *m, struct raft_message *message)
+{
+	switch (m->type) {
+	case RLOG_MSG_APPEND_RESULT:
+		message->type = RAFT_APPEND_ENTRIES_RESULT;
+		message->append_entries_result = m->append_result;
+		return true;
+	case RLOG_MSG_VOTE:
+		message->type = RAFT_REQUEST_VOTE;
+		message->request_vote = m->vote;
+		return true;
+	case RLOG_MSG_VOTE_RESULT:
+		message->type = RAFT_REQUEST_VOTE_RESULT;
+		message->request_vote_result = m->vote_result;
+		return true;
+	case RLOG_MSG_TIMEOUT_NOW:
+		message->type = RAFT_TIMEOUT_NOW;
+		message->timeout_now = m->timeout_now;
+		return true;
+	default:
+		return false;
+	}
+}
+
+/* ---- thrift ---- */
+
+/* The term is from Moraru et al., "There Is More Consensus in Egalitarian Parliaments" (SOSP 2013).
+ *
+ * A commit needs a majority. For any other member, a message, a wake-up and a durable write for each entry are wasted, so
+ * it gets one batch every BATCH_MS. Holding a message back is a delay of the network, and has no bearing on safety.
+ *
+ * The members that are furthest ahead, and got there first, are the fast ones. Each batch leaves together with a new entry,
+ * which is a race that can change their order. An entry after a pause therefore goes to all members at once.
+ *
+ * A fast member may hang or die. So all batches leave when this node has stored an entry for LATE_MS and it is still not
+ * committed.
+ */
+
+#define BATCH_MS 10
+#define BATCH_ENTRIES 64
+#define BATCH_BYTES (256U << 10)
+#define LATE_MS 2 /* of a clock that counts milliseconds: at least one */
+#define EXEMPT_MS 100
+
+static bool is_ahead(const struct rlog_server *s, const struct peer *p, const struct peer *of)
+{
+	const uint64_t match = rlog_server_match(s, p->id), other = rlog_server_match(s, of->id);
+
+	return match > other || (match == other && p->matched_order < of->matched_order);
+}
+
+/* Do this node and the voters that are ahead of `p` form a majority? */
+static bool is_spare(struct rlog_server *s, const struct peer *p)
+{
+	const struct raft_configuration *conf = &s->raft.configuration;
+	unsigned voters = 0, ahead = 0;
+
+	for (unsigned i = 0; i < conf->n; i++) {
+		const struct peer *other = rlog_server_member(s, conf->servers[i].id);
+
+		if (conf->servers[i].role != RAFT_VOTER)
+			continue;
+		voters++;
+		ahead += conf->servers[i].id == s->id || (other && is_ahead(s, other, p));
+	}
+	return ahead > voters / 2;
+}
+
+/* Is the pending range the end of the log, and small? A member that catches up is never held back. */
+static bool is_small_tail(const struct rlog_server *s, const struct peer *p)
+{
+	size_t bytes = 0;
+
+	if (p->count == 0 || p->count >= BATCH_ENTRIES ||
+	    p->prev + p->count != rlog_log_last(s->log))
+		return false;
+	for (uint64_t index = p->prev + 1; index <= p->prev + p->count; index++) {
+		uint64_t term;
+		uint8_t type;
+		size_t len;
+
+		if (rlog_log_describe(s->log, index, &term, &type, &len) != 0)
+			return false;
+		bytes += len;
+	}
+	return bytes < BATCH_BYTES;
+}
+
+/* Below the level of delegations, leadership follows the writers, and any member may need the whole log at any moment. */
+static bool is_calm(const struct rlog_server *s)
+{
+	return rlog_server_ready(s) && !s->transferring && s->conf_uncommitted == 0 &&
+	       rlog_server_needs(s) >= RLOG_FORMAT_DELEGATIONS;
+}
+
+/* The pending range of `p` has changed. Decides whether it is held back, and sets p->is_held. */
+static void server_thrift_decide(struct rlog_server *s, struct peer *p)
+{
+	p->is_held = s->now < p->batch_ms && s->now >= p->exempt_ms && is_calm(s) &&
+		     is_small_tail(s, p) && is_spare(s, p);
+	if (!p->is_held && p->count > 0)
+		p->batch_ms = s->now + BATCH_MS;
+}
+
+void rlog_server_thrift_exempt(struct rlog_server *s, struct peer *p)
+{
+	p->exempt_ms = s->now + EXEMPT_MS;
+}
+
+void rlog_server_thrift_answered(struct rlog_server *s, struct peer *p)
+{
+	const uint64_t match = rlog_server_match(s, p->id);
+
+	if (match != p->matched)
+		p->matched_order = ++s->thrift.answers;
+	p->matched = match;
+}
+
+/* Call in every turn. True: a commit is late, so nothing may be held back any longer. */
+static bool server_thrift_is_late(struct rlog_server *s)
+{
+	if (s->raft.last_stored <= s->raft.commit_index)
+		s->thrift.late_ms = NEVER;
+	else if (s->thrift.late_ms == NEVER || s->thrift.commit_index != s->raft.commit_index)
+		s->thrift.late_ms = s->now + LATE_MS;
+	s->thrift.commit_index = s->raft.commit_index;
+	return s->now >= s->thrift.late_ms || !is_calm(s);
+}
+
+uint64_t rlog_server_thrift_deadline(const struct rlog_server *s, const struct peer *p)
+{
+	/* A little after its time, so that the next entry usually takes it along. */
+	const uint64_t due_ms = p->batch_ms + LATE_MS;
+
+	if (!p->is_held)
+		return NEVER;
+	return s->thrift.late_ms < due_ms ? s->thrift.late_ms : due_ms;
+}
+
+/* ---- send ---- */
 
 /* A message carries about this much payload at most, unless a single entry is larger. */
 #define MESSAGE_PAYLOAD (1u << 20)
@@ -147,7 +324,7 @@ void rlog_server_send_held(struct rlog_server *s, struct peer *p)
 
 void rlog_server_send_turn(struct rlog_server *s)
 {
-	const bool is_late = rlog_server_thrift_is_late(s);
+	const bool is_late = server_thrift_is_late(s);
 
 	for (struct peer *p = s->peers; p < s->peers + s->peer_count; p++)
 		if (is_late || s->now >= rlog_server_thrift_deadline(s, p))
@@ -166,7 +343,7 @@ static void send_append(struct rlog_server *s, struct peer *p,
 		p->prev = args->prev_log_index;
 		p->count = args->n_entries;
 	}
-	rlog_server_thrift_decide(s, p);
+	server_thrift_decide(s, p);
 	drain(s, p);
 }
 
@@ -180,8 +357,7 @@ void rlog_server_send(struct rlog_server *s, const struct raft_message *message)
 		return;
 	if (message->type == RAFT_APPEND_ENTRIES)
 		send_append(s, p, &message->append_entries);
-	else if (rlog_server_to_wire(message, &m) &&
-		 s->io.room(s->io.ctx, p->id, p->address) >= 0) {
+	else if (server_to_wire(message, &m) && s->io.room(s->io.ctx, p->id, p->address) >= 0) {
 		if (m.type == RLOG_MSG_VOTE_RESULT && !m.vote_result.vote_granted &&
 		    m.vote_result.term < s->raft.current_term)
 			m.vote_result.term = s->raft.current_term; /* see step.c */

@@ -4,7 +4,7 @@
  * decision made here is that of a server that is alone: it will lead at once, and must not do so in
  * the term it had before (see step.c).
  */
-#include "server/start.h"
+#include "server/inside.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -14,7 +14,6 @@
 #include "log/compact.h"
 #include "log/read.h"
 #include "log/snapshot.h"
-#include "server/step.h"
 
 #define INFLIGHT_ENTRIES 4096
 /* After it libraft looks anew at what a follower that fetches the state has, which costs nothing. Until then

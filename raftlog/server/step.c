@@ -34,15 +34,12 @@
  *    case it is left to the caller. The payloads here live in counted buffers, so the batch is a
  *    token of one byte that exists to be freed.
  */
-#include "server/step.h"
+#include "server/inside.h"
 
 #include <assert.h>
 #include <errno.h>
 #include <string.h>
 #include "log/read.h"
-#include "server/peers.h"
-#include "server/refuse.h"
-#include "server/send.h"
 
 void rlog_server_save_meta(struct rlog_server *s)
 {

@@ -9,12 +9,9 @@
  * timeout, so after a failed transfer only acknowledgements count that arrive another one later. With up to three voters, a voter that asks in the leader's
  * term completes a majority by itself, so its answer depends on no clock.
  */
-#include "server/sync.h"
+#include "server/inside.h"
 
 #include <errno.h>
-#include "server/commits.h"
-#include "server/peers.h"
-#include "server/send.h"
 
 #define ARRIVAL_TIMEOUTS 20 /* election timeouts for one message on a slow link */
 

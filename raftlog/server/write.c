@@ -1,11 +1,9 @@
 /* The log write: begun by the turn, and what its end means. */
-#include "server/write.h"
+#include "server/inside.h"
 
 #include <assert.h>
 #include <errno.h>
 #include <string.h>
-#include "server/step.h"
-#include "server/transfer.h"
 
 #define DISK_RETRY_MS 1000
 

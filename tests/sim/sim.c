@@ -32,7 +32,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <xxhash.h>
-#include "server/roles.h"
+#include "server/inside.h"
 #include "sim.h"
 #include "simformat.h"
 #include "simforward.h"

@@ -9,8 +9,7 @@
 #include "log/segments.h"
 #include "log/snapshot.h"
 #include "memdisk.h"
-#include "server/base.h"
-#include "server/peers.h"
+#include "server/inside.h"
 #include "simcheck.h"
 #include "simnet.h"
 

@@ -5,7 +5,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
-#include "server/format.h"
+#include "server/inside.h"
 #include "simformat.h"
 
 static unsigned any_level(struct sim *sim)

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "../rig/server_rig.h"
-#include "server/format.h"
+#include "server/inside.h"
 
 enum { TERM = 2, LAST = 4, STREAM = 77, ELECTION_MS = 500, HEARTBEAT_MS = 50, WAITS = 1 };
 

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "../rig/server_rig.h"
-#include "server/format.h"
+#include "server/inside.h"
 
 enum {
 	TERM = 2,
