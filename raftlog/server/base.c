@@ -1,4 +1,4 @@
-/* What all parts of a server stand on: its failure, its lines, what it knows of its leadership and its log. */
+/* What every part of a server uses: its failure, its log lines, and simple facts about leadership and the log. */
 #include "server/inside.h"
 
 #include <errno.h>
@@ -24,18 +24,19 @@ void rlog_server_log(struct rlog_server *s, char level, const char *fmt, ...)
 void rlog_server_log_lead(struct rlog_server *s, char level, const char *fmt, ...)
 {
 	char line[400];
+	unsigned held_back;
 	va_list ap;
 
-	if (!rlog_allowance_take(&s->lead_lines, s->now, RLOG_LEAD_LINES, RLOG_MINUTE_MS))
+	if (!rlog_allowance_take(&s->lead.lines, s->now, RLOG_LEAD_LINES, RLOG_MINUTE_MS))
 		return;
 	va_start(ap, fmt);
 	vsnprintf(line, sizeof line, fmt, ap);
 	va_end(ap);
-	if (s->lead_lines.held_back != 0)
-		rlog_server_log(s, level, "%s held_back=%u", line, s->lead_lines.held_back);
+	held_back = rlog_allowance_held_back(&s->lead.lines);
+	if (held_back != 0)
+		rlog_server_log(s, level, "%s held_back=%u", line, held_back);
 	else
 		rlog_server_log(s, level, "%s", line);
-	s->lead_lines.held_back = 0;
 }
 
 void rlog_server_fail(struct rlog_server *s, const char *fmt, ...)
@@ -61,12 +62,13 @@ const char *rlog_server_failure(const struct rlog_server *s)
 
 bool rlog_server_leads(const struct rlog_server *s)
 {
-	return s->led_term != 0;
+	return s->lead.term != 0;
 }
 
 bool rlog_server_ready(const struct rlog_server *s)
 {
-	return s->led_term != 0 && s->barrier_index != 0 && s->delivered >= s->barrier_index;
+	return s->lead.term != 0 && s->lead.barrier_index != 0 &&
+	       s->delivery.index >= s->lead.barrier_index;
 }
 
 uint64_t rlog_server_term_of(const struct rlog_server *s, uint64_t index)
@@ -86,16 +88,16 @@ int rlog_server_scratch(struct rlog_server *s, size_t count)
 	struct raft_entry *entries;
 	struct rlog_record *records;
 
-	if (count <= s->scratch_count)
+	if (count <= s->scratch.count)
 		return 0;
-	entries = realloc(s->entries, count * sizeof *entries);
+	entries = realloc(s->scratch.entries, count * sizeof *entries);
 	if (entries == NULL)
 		return -ENOMEM;
-	s->entries = entries;
-	records = realloc(s->records, count * sizeof *records);
+	s->scratch.entries = entries;
+	records = realloc(s->scratch.records, count * sizeof *records);
 	if (records == NULL)
 		return -ENOMEM;
-	s->records = records;
-	s->scratch_count = count;
+	s->scratch.records = records;
+	s->scratch.count = count;
 	return 0;
 }

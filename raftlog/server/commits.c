@@ -15,6 +15,7 @@
  */
 #include "server/inside.h"
 
+#include <assert.h>
 #include "base/configuration.h"
 
 #define PAIR_VOTERS_MAX 3 /* two voters are a majority of so many */
@@ -33,6 +34,7 @@ static uint64_t lower(uint64_t a, uint64_t b)
 
 void rlog_server_await_commit(struct rlog_server *s, uint64_t id, uint64_t index)
 {
+	assert(index > 0);
 	for (struct peer *p = s->peers; p < s->peers + s->peer_count; p++) {
 		if ((id != 0 && p->id != id) || p->reads < RLOG_FORMAT_DELEGATIONS)
 			continue;
@@ -46,7 +48,7 @@ void rlog_server_await_commit(struct rlog_server *s, uint64_t id, uint64_t index
 
 uint64_t rlog_server_read_index(const struct rlog_server *s)
 {
-	return higher(higher(s->raft.commit_index, s->barrier_index), s->commits.offered);
+	return higher(higher(s->raft.commit_index, s->lead.barrier_index), s->commits.offered);
 }
 
 /* How much of this node's log counts for `p` as stored by the rest of a majority; 0: none. */
@@ -55,7 +57,7 @@ static uint64_t stored_for(const struct rlog_server *s, const struct peer *p)
 	const struct raft *r = &s->raft;
 	unsigned voters = 0, of_pair = 0;
 
-	if (r->configuration_uncommitted_index != 0 || r->commit_index < s->barrier_index)
+	if (r->configuration_uncommitted_index != 0 || r->commit_index < s->lead.barrier_index)
 		return 0;
 	for (unsigned i = 0; i < r->configuration.n; i++) {
 		const struct raft_server *server = &r->configuration.servers[i];
@@ -71,7 +73,8 @@ void rlog_server_tell_commit(struct rlog_server *s, struct peer *p, struct rlog_
 {
 	struct rlog_message m = {.type = RLOG_MSG_COMMITTED, .committed = notice};
 
-	m.committed.term = s->led_term;
+	assert(rlog_server_leads(s));
+	m.committed.term = s->lead.term;
 	m.committed.index = s->raft.commit_index;
 	/* Only for a member that waits: an offer raises the read index. */
 	m.committed.stored = p->awaits > s->raft.commit_index ? stored_for(s, p) : 0;

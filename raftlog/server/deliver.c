@@ -20,6 +20,8 @@ static int deliver_one(struct rlog_server *s, uint64_t index)
 	size_t len;
 	int rv;
 
+	assert(index == s->delivery.index + 1);
+	assert(index <= s->raft.commit_index && index <= rlog_log_durable(s->log));
 	rv = rlog_log_describe(s->log, index, &rec.term, &rec.type, &len);
 	if (rv == 0 && rec.type == RAFT_BARRIER)
 		rv = rlog_server_forward_barrier(s, index, len);
@@ -42,41 +44,45 @@ static int deliver_one(struct rlog_server *s, uint64_t index)
 				 (unsigned long long)index);
 		return rv;
 	}
-	s->delivered = index;
+	s->delivery.index = index;
 	rlog_server_refuse_dead(s, index, rec.term);
 	return 0;
 }
 
 static bool was_handed_over(const struct rlog_server *s)
 {
-	return s->now < s->transfer_until_ms && s->transfer_result == 0;
+	return s->now < s->transfer.until_ms && s->transfer.result == 0;
 }
 
 static void tell_view(struct rlog_server *s)
 {
 	struct rlog_view view = {.term = s->raft.current_term, .ready = rlog_server_ready(s)};
 	const unsigned needs = rlog_server_needs(s);
-	const bool raised = needs > s->view_needs && needs >= RLOG_FORMAT_DELEGATIONS;
+	const bool raised = needs > s->delivery.view_needs && needs >= RLOG_FORMAT_DELEGATIONS;
 	const char *address;
 
-	s->view_needs = needs;
+	s->delivery.view_needs = needs;
 	view.leader_id = rlog_server_leader(s, &address);
 	view.role = s->raft.state == RAFT_LEADER      ? RLOG_LEADER
 		    : s->raft.state == RAFT_CANDIDATE ? RLOG_CANDIDATE
 						      : RLOG_FOLLOWER;
-	if (view.role == s->view.role && view.ready == s->view.ready && view.term == s->view.term &&
-	    view.leader_id == s->view.leader_id && !raised)
+	assert(view.term >= s->delivery.view.term);
+	assert(!view.ready || view.role == RLOG_LEADER);
+	if (view.role == s->delivery.view.role && view.ready == s->delivery.view.ready &&
+	    view.term == s->delivery.view.term && view.leader_id == s->delivery.view.leader_id &&
+	    !raised)
 		return;
 	if (view.role == RLOG_FOLLOWER && view.leader_id != 0 &&
-	    (view.leader_id != s->view.leader_id || s->view.role != RLOG_FOLLOWER))
+	    (view.leader_id != s->delivery.view.leader_id ||
+	     s->delivery.view.role != RLOG_FOLLOWER))
 		rlog_server_log_lead(s, 'I', "following node=%08llx address=%s term=%llu",
 				     (unsigned long long)view.leader_id, address,
 				     (unsigned long long)view.term);
-	else if (view.role != RLOG_LEADER && s->view.role == RLOG_LEADER)
+	else if (view.role != RLOG_LEADER && s->delivery.view.role == RLOG_LEADER)
 		rlog_server_log_lead(s, was_handed_over(s) ? 'I' : 'W',
 				     "this node is no longer the leader term=%llu",
 				     (unsigned long long)view.term);
-	s->view = view;
+	s->delivery.view = view;
 	s->cb.view(s->ctx, &view);
 }
 
@@ -86,16 +92,17 @@ static bool is_caught_up(const struct rlog_server *s)
 		return rlog_server_ready(s);
 	/* An entry of the leader's own term is committed after everything that earlier leaders
 	 * committed, also what this leader did not yet know to be when it first spoke. */
-	return s->catch_up_term == s->raft.current_term && s->catch_up_term != 0 &&
-	       s->delivered >= s->catch_up_index && s->delivered > 0 &&
-	       rlog_server_term_of(s, s->delivered) == s->raft.current_term;
+	return s->delivery.catch_up_term == s->raft.current_term &&
+	       s->delivery.catch_up_term != 0 && s->delivery.index >= s->delivery.catch_up_index &&
+	       s->delivery.index > 0 &&
+	       rlog_server_term_of(s, s->delivery.index) == s->raft.current_term;
 }
 
-/* Up to where no member that answers lacks entries. Others ask their leader alone. */
+/* The last entry that every answering member has. Only the leader sends entries, so a follower need keep none. */
 static uint64_t spread(const struct rlog_server *s)
 {
 	const struct raft_configuration *members = &s->raft.configuration;
-	uint64_t index = s->delivered;
+	uint64_t index = s->delivery.index;
 
 	for (unsigned i = 0; i < members->n && rlog_server_leads(s); i++) {
 		const uint64_t id = members->servers[i].id;
@@ -108,26 +115,26 @@ static uint64_t spread(const struct rlog_server *s)
 
 static void deliver_some(struct rlog_server *s)
 {
-	const uint64_t before = s->delivered;
+	const uint64_t before = s->delivery.index;
 
 	tell_view(s);
-	for (unsigned i = 0; i < DELIVER_MAX && !s->stalled; i++) {
+	for (unsigned i = 0; i < DELIVER_MAX && !s->delivery.stalled; i++) {
 		uint64_t durable = rlog_log_durable(s->log);
 
-		if (s->delivered >= s->raft.commit_index || s->delivered >= durable)
+		if (s->delivery.index >= s->raft.commit_index || s->delivery.index >= durable)
 			break;
-		if (deliver_one(s, s->delivered + 1) == -EAGAIN)
-			s->stalled = true;
+		if (deliver_one(s, s->delivery.index + 1) == -EAGAIN)
+			s->delivery.stalled = true;
 		if (rlog_server_failed(s))
 			return;
 	}
-	if (s->delivered == before && s->caught_up)
+	if (s->delivery.index == before && s->delivery.caught_up)
 		return;
-	rlog_log_delivered(s->log, s->delivered);
+	rlog_log_delivered(s->log, s->delivery.index);
 	rlog_log_spread(s->log, spread(s));
 	tell_view(s);
-	if (!s->caught_up && is_caught_up(s)) {
-		s->caught_up = true;
+	if (!s->delivery.caught_up && is_caught_up(s)) {
+		s->delivery.caught_up = true;
 		if (s->cb.caught_up != NULL)
 			s->cb.caught_up(s->ctx);
 	}
@@ -142,21 +149,21 @@ void rlog_server_deliver(struct rlog_server *s)
 	if (!rlog_server_failed(s))
 		rlog_server_sync_settle(s);
 	if (awaited && !rlog_server_awaits_old_term(s))
-		s->has_news = true;
+		s->requests.has_news = true;
 }
 
 void rlog_server_resume(struct rlog_server *s)
 {
-	s->stalled = false;
+	s->delivery.stalled = false;
 }
 
 uint64_t rlog_server_delivered(const struct rlog_server *s)
 {
-	return s->delivered;
+	return s->delivery.index;
 }
 
 bool rlog_server_has_deliveries(const struct rlog_server *s)
 {
-	return !s->stalled && s->delivered < s->raft.commit_index &&
-	       s->delivered < rlog_log_durable(s->log);
+	return !s->delivery.stalled && s->delivery.index < s->raft.commit_index &&
+	       s->delivery.index < rlog_log_durable(s->log);
 }

@@ -1,18 +1,16 @@
-/* Levels of formats: what the members read, what the log needs. format.h tells the rules.
+/* Format levels: what the members read, and what the log needs. format.h has the rules.
  *
- * In the good case all members read the same level, messages say so, and nothing here does anything. During an
- * upgrade the lowest of them counts, as far as this node has heard: from greetings (rlog_server_reads()) and
- * from each message. The first entry of a higher level raises what the log needs, here and, ahead of the
- * entry, on each node that gets it: a leader's messages say what its log needs, and a follower notes that
- * before it looks at the entries. So whoever has an entry has noted its level, and so has the leader of any
- * later term if the entry was committed.
+ * Normally all members read the same level. During an upgrade the lowest one counts, as this node has heard it in
+ * greetings (rlog_server_reads()) and messages. The first entry of a higher level raises the level that the log needs.
+ * A leader's messages carry that level, and a follower stores it before it looks at the entries. So every node that has
+ * an entry has stored its level, and so has the leader of any later term if the entry was committed.
  *
- * What a leader noted and never got to send may be more than the cluster needs. That refuses nodes that could
- * have stayed, which an upgrade of these mends; the other way round would let a node meet an entry that it
- * does not read.
+ * A leader may store a level and never send an entry of it. That refuses nodes that could have stayed, until they are
+ * upgraded. The opposite order would let a node meet an entry that it cannot read.
  */
 #include "server/inside.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <string.h>
 
@@ -33,15 +31,15 @@ unsigned rlog_server_format(const struct rlog_server *s)
 		return needs;
 	for (unsigned i = 0; i < conf->n && count < RLOG_MEMBERS_MAX; i++)
 		levels[count++] = rlog_server_format_of(s, conf->servers[i].id);
-	lowest = rlog_format_lowest(s->reads, levels, count);
-	if (s->format_limit != 0 && s->format_limit < lowest)
-		lowest = s->format_limit;
+	lowest = rlog_format_lowest(s->format.reads, levels, count);
+	if (s->format.limit != 0 && s->format.limit < lowest)
+		lowest = s->format.limit;
 	return lowest > needs ? lowest : needs;
 }
 
 void rlog_server_limit_format(struct rlog_server *s, unsigned level)
 {
-	s->format_limit = level;
+	s->format.limit = level;
 }
 
 void rlog_server_reads(struct rlog_server *s, uint64_t id, const char *address, unsigned level)
@@ -60,7 +58,7 @@ void rlog_server_reads(struct rlog_server *s, uint64_t id, const char *address, 
 bool rlog_server_format_allowed(const struct rlog_server *s, unsigned level)
 {
 	return level <= rlog_server_needs(s) ||
-	       (level <= rlog_server_format(s) && level <= s->reads);
+	       (level <= rlog_server_format(s) && level <= s->format.reads);
 }
 
 bool rlog_server_format_raise(struct rlog_server *s, unsigned level)
@@ -69,6 +67,7 @@ bool rlog_server_format_raise(struct rlog_server *s, unsigned level)
 
 	if (level <= rlog_server_needs(s))
 		return true;
+	assert(level <= s->format.reads);
 	rv = rlog_log_raise_format(s->log, level);
 	if (rv != 0 && rv != -ENOSPC) { /* as for term and vote, in step.c */
 		rlog_server_fail(
@@ -91,8 +90,8 @@ bool rlog_server_format_is_due(const struct rlog_server *s)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
 
-	if (rlog_server_needs(s) >= s->reads || !rlog_server_ready(s) || s->format_limit == 0 ||
-	    rlog_server_format(s) < RLOG_FORMAT_DELEGATIONS ||
+	if (rlog_server_needs(s) >= s->format.reads || !rlog_server_ready(s) ||
+	    s->format.limit == 0 || rlog_server_format(s) < RLOG_FORMAT_DELEGATIONS ||
 	    rlog_server_format(s) == rlog_server_needs(s))
 		return false;
 	for (unsigned i = 0; i < conf->n; i++)
@@ -104,7 +103,7 @@ bool rlog_server_format_is_due(const struct rlog_server *s)
 
 void rlog_server_format_stamp(const struct rlog_server *s, struct rlog_message *m)
 {
-	m->reads = s->reads;
+	m->reads = s->format.reads;
 	m->needs = rlog_server_needs(s);
 }
 
@@ -113,7 +112,7 @@ bool rlog_server_format_may_send(const struct rlog_server *s, const struct peer 
 	return rlog_format_or_first(p->reads) >= rlog_server_needs(s);
 }
 
-/* What a leader says of its log is so of this one as soon as it follows. */
+/* A follower's log needs the same level as its leader's. */
 static bool is_of_a_leader(const struct rlog_server *s, const struct rlog_message *m)
 {
 	return (m->type == RLOG_MSG_APPEND && m->append.term >= s->raft.current_term) ||
@@ -123,14 +122,13 @@ static bool is_of_a_leader(const struct rlog_server *s, const struct rlog_messag
 bool rlog_server_format_receive(struct rlog_server *s, struct peer *p, const struct rlog_message *m)
 {
 	p->reads = m->reads;
-	if (m->needs > s->reads) {
-		if (s->now < s->too_old_ms)
+	if (m->needs > s->format.reads) {
+		if (!rlog_allowance_take(&s->format.too_old_lines, s->now, 1, LOG_INTERVAL_MS))
 			return false;
-		s->too_old_ms = s->now + LOG_INTERVAL_MS;
 		rlog_server_log(s, 'W',
 				"the log of another member has entries of a newer format than this "
 				"version reads: upgrade this node node=%08llx level=%u reads=%u",
-				(unsigned long long)p->id, m->needs, s->reads);
+				(unsigned long long)p->id, m->needs, s->format.reads);
 		return false;
 	}
 	return !is_of_a_leader(s, m) || rlog_server_format_raise(s, m->needs);

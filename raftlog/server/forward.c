@@ -1,4 +1,5 @@
-/* The origin's side of forwarding: a follower sends its requests to the leader. forward.c is the leader's side.
+/* Forwarding: a follower, the origin, sends its requests to the leader. The first part of this file is the origin's
+ * side.
  *
  * The requests of one process form a stream, numbered in the order in which they are sent. Each is sent for one term,
  * and the leader appends it in that term or never, right after a barrier that holds its tag (wire/message.h). When the
@@ -12,20 +13,21 @@
  */
 #include "server/inside.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include "base/configuration.h"
 #include "log/read.h"
 #include "log/segments.h"
 
-/* ---- forward ---- */
+/* ---- the origin ---- */
 
 /* The oldest request that was sent in this term and has no index yet, or NULL. All later ones have none either. */
 static struct rlog_request *first_unplaced(const struct rlog_server *s)
 {
 	struct rlog_request *req;
 
-	TAILQ_FOREACH(req, &s->in_flight, entry)
+	TAILQ_FOREACH(req, &s->requests.in_flight, entry)
 		if (req->index == UNPLACED && req->term == s->raft.current_term)
 			return req;
 	return NULL;
@@ -36,7 +38,7 @@ static struct rlog_request *find_unplaced(const struct rlog_server *s, uint64_t 
 {
 	struct rlog_request *req;
 
-	TAILQ_FOREACH(req, &s->in_flight, entry)
+	TAILQ_FOREACH(req, &s->requests.in_flight, entry)
 		if (req->index == UNPLACED && req->term == term && req->sequence == sequence)
 			return req;
 	return NULL;
@@ -48,6 +50,7 @@ static void send_one(struct rlog_server *s, const struct peer *leader,
 {
 	struct rlog_message m = {.type = RLOG_MSG_FORWARD};
 
+	assert(leader->id != s->id);
 	m.forward = (struct rlog_forward){
 		.term = s->raft.current_term,
 		.stream = s->stream,
@@ -95,12 +98,12 @@ static void send_waiting(struct rlog_server *s, const struct peer *leader)
 
 	if (!rlog_server_forwards(s) || rlog_server_awaits_old_term(s))
 		return;
-	while ((req = TAILQ_FIRST(&s->waiting)) != NULL && has_room(s, leader)) {
-		TAILQ_REMOVE(&s->waiting, req, entry);
+	while ((req = TAILQ_FIRST(&s->requests.waiting)) != NULL && has_room(s, leader)) {
+		TAILQ_REMOVE(&s->requests.waiting, req, entry);
 		req->index = UNPLACED;
 		req->term = s->raft.current_term;
 		req->sequence = ++s->forward.last;
-		TAILQ_INSERT_TAIL(&s->in_flight, req, entry);
+		rlog_server_launch(s, req);
 		send_one(s, leader, req);
 	}
 }
@@ -109,7 +112,7 @@ void rlog_server_forward_turn(struct rlog_server *s)
 {
 	const struct peer *leader;
 
-	if (TAILQ_EMPTY(&s->waiting) && s->forward.probe_ms == NEVER)
+	if (TAILQ_EMPTY(&s->requests.waiting) && s->forward.probe_ms == NEVER)
 		return;
 	leader = rlog_server_followed(s);
 	if (leader != NULL && send_lost(s, leader))
@@ -117,9 +120,9 @@ void rlog_server_forward_turn(struct rlog_server *s)
 	if (rlog_server_leads(s) || first_unplaced(s) == NULL) {
 		s->forward.probe_ms = NEVER;
 	} else if (s->forward.probe_ms == NEVER) {
-		s->forward.probe_ms = s->now + s->heartbeat_ms;
+		s->forward.probe_ms = s->now + s->timing.heartbeat_ms;
 	} else if (s->now >= s->forward.probe_ms) {
-		s->forward.probe_ms = s->now + s->heartbeat_ms;
+		s->forward.probe_ms = s->now + s->timing.heartbeat_ms;
 		if (leader != NULL && has_room(s, leader))
 			send_one(s, leader, NULL);
 	}
@@ -135,7 +138,8 @@ void rlog_server_forward_answered(struct rlog_server *s, uint64_t from,
 	};
 	struct rlog_request *req;
 
-	if (result->stream != s->stream || result->term != s->terms.led || from != s->terms.leader)
+	if (result->stream != s->stream || result->term != s->lead.known_term ||
+	    from != s->lead.known_id)
 		return;
 	req = find_unplaced(s, result->term, result->sequence);
 	if (req == NULL)
@@ -144,7 +148,7 @@ void rlog_server_forward_answered(struct rlog_server *s, uint64_t from,
 		/* The leader has dropped what came after it. A probe finds that gap. */
 		s->forward.probe_ms = s->now;
 		req->error = errors[result->verdict];
-		rlog_server_end_request(&s->in_flight, req, RLOG_REFUSED);
+		rlog_server_end_request(&s->requests.in_flight, req, RLOG_REFUSED);
 	} else if (result->round == s->forward.round) {
 		s->forward.round++;
 		s->forward.cursor = result->sequence;
@@ -158,7 +162,7 @@ int rlog_server_forward_barrier(struct rlog_server *s, uint64_t index, size_t le
 	struct rlog_tag tag;
 	int rv;
 
-	if (len != RLOG_TAG_BYTES || TAILQ_EMPTY(&s->in_flight))
+	if (len != RLOG_TAG_BYTES || TAILQ_EMPTY(&s->requests.in_flight))
 		return 0;
 	rv = rlog_log_read(s->log, index, &rec);
 	if (rv != 0)
@@ -173,9 +177,9 @@ int rlog_server_forward_barrier(struct rlog_server *s, uint64_t index, size_t le
 	return 0;
 }
 
-/* ---- guests ---- */
+/* ---- the leader ---- */
 
-/* The leader's side of forwarding: it appends the entries of other members. forward.c is the origin's side.
+/* The leader's side: it appends the entries of other members, its guests.
  *
  * Messages wait in one queue until the log takes entries. For each stream, the leader remembers the next number that it
  * expects, for the whole term. An entry with that number is appended after its tag. A lower number is a repetition, and
@@ -217,7 +221,7 @@ void rlog_server_guest_arrived(struct rlog_server *s, uint64_t from,
 {
 	struct guest *g;
 
-	if (forward->term != s->led_term || s->guests.bytes + cost_of(forward) > QUEUE_BYTES_MAX)
+	if (forward->term != s->lead.term || s->guests.bytes + cost_of(forward) > QUEUE_BYTES_MAX)
 		return;
 	g = malloc(sizeof *g);
 	if (g == NULL)
@@ -233,6 +237,7 @@ static void drop_first(struct rlog_server *s)
 {
 	struct guest *g = STAILQ_FIRST(&s->guests.queue);
 
+	assert(s->guests.bytes >= cost_of(&g->forward));
 	STAILQ_REMOVE_HEAD(&s->guests.queue, entry);
 	s->guests.bytes -= cost_of(&g->forward);
 	rlog_buf_unref(g->forward.buf);
@@ -254,8 +259,8 @@ static struct stream *stream_of(struct rlog_server *s, const struct guest *g)
 {
 	struct stream *streams = s->guests.streams;
 
-	if (s->guests.term != s->led_term) {
-		s->guests.term = s->led_term;
+	if (s->guests.term != s->lead.term) {
+		s->guests.term = s->lead.term;
 		s->guests.stream_count = 0;
 	}
 	for (size_t i = s->guests.stream_count; i-- > 0;)
@@ -280,7 +285,7 @@ static void answer(struct rlog_server *s, const struct peer *p, const struct gue
 	struct rlog_message m = {.type = RLOG_MSG_FORWARD_RESULT};
 
 	m.forward_result = (struct rlog_forward_result){
-		.term = s->led_term,
+		.term = s->lead.term,
 		.stream = stream->id,
 		.sequence = stream->next,
 		.round = g->forward.round,
@@ -306,12 +311,14 @@ static bool append(struct rlog_server *s, struct peer *p, const struct guest *g)
 	uint64_t index = 0;
 	int rv = -EAGAIN;
 
+	assert(g->forward.term == s->lead.term);
 	if (barrier == NULL || rlog_server_scratch(s, 2) != 0) {
 		rlog_server_fail(s, "out of memory");
 	} else if (rlog_server_format_raise(s, level_of(g))) {
 		rlog_tag_write(&tag, barrier->data);
-		s->records[0] = (struct rlog_record){.type = RAFT_BARRIER, .buf = barrier};
-		s->records[1] = (struct rlog_record){.type = RAFT_COMMAND, .buf = g->forward.buf};
+		s->scratch.records[0] = (struct rlog_record){.type = RAFT_BARRIER, .buf = barrier};
+		s->scratch.records[1] =
+			(struct rlog_record){.type = RAFT_COMMAND, .buf = g->forward.buf};
 		p->submitted++;
 		rv = rlog_server_submit_records(s, 2, &index);
 	}
@@ -327,7 +334,7 @@ static bool admit(struct rlog_server *s, struct peer *p, const struct guest *g,
 {
 	int rv;
 
-	if (s->refuses_forwarded) {
+	if (s->guests.are_refused) {
 		stream->refusal = RLOG_FORWARD_UNWANTED;
 	} else if (!rlog_server_format_allowed(s, level_of(g))) {
 		stream->refusal = RLOG_FORWARD_UNREADABLE;
@@ -349,7 +356,7 @@ static bool handle(struct rlog_server *s, const struct guest *g)
 {
 	const struct rlog_forward *f = &g->forward;
 	struct peer *p = rlog_server_member(s, g->from);
-	struct stream *stream = p != NULL && f->term == s->led_term ? stream_of(s, g) : NULL;
+	struct stream *stream = p != NULL && f->term == s->lead.term ? stream_of(s, g) : NULL;
 
 	if (stream == NULL)
 		return true;

@@ -1,5 +1,8 @@
-/* A server, as the files of this folder see it, and what all of them stand on. Others (but for tests, which look
- * inside) know server.h. The thread that owns the server owns it all. */
+/* The inside of a Raft server, for the files of this folder and for tests. Other code uses server.h.
+ *
+ * The thread that owns the server owns all of it. Each part of the struct names the file that explains it. The functions
+ * follow in the order of their files: a file calls only those above it. deliver.c, receive.c and server.c come last.
+ */
 #ifndef RAFTLOG_SERVER_INSIDE_H
 #define RAFTLOG_SERVER_INSIDE_H
 
@@ -8,31 +11,36 @@
 #define NEVER UINT64_MAX
 #define UNPLACED UINT64_MAX /* the index of a forwarded request, or of a sync, until it is known */
 
-/* Another node, as long as this one leads or talks to it. */
+/* Another node that this one talks to. */
 struct peer {
 	uint64_t id;
 	char address[RLOG_ADDRESS_MAX];
-	char listens[RLOG_ADDRESS_MAX]; /* where it says that it does; empty: it said nothing */
-	uint64_t heard_ms;		/* when it last sent anything; 0: never */
-	uint64_t keepalive_ms;		/* when this node last said "still receiving" to it */
-	uint64_t ends;			/* its log, as it said last */
-	uint64_t forgot_ms;		/* since when that lacks some; 0: it does not (members.c) */
-	unsigned reads;	  /* the format level that it last said it reads; 0: it said nothing */
-	uint64_t missing; /* the first entry that its owner's files lack; 0: it said nothing */
-	bool stands_by;	  /* it wants no vote, as it said last: members.c */
-	uint16_t zone;	  /* the same; 0: it said none */
+	uint64_t heard_ms;     /* its last message of any kind; 0: never */
+	uint64_t keepalive_ms; /* when this node last told it that a message is still arriving */
+
+	/* The peer's last report about itself. Zero or empty: it has reported nothing. */
+	char listens[RLOG_ADDRESS_MAX];
+	uint64_t ends;	  /* the last index of its log */
+	unsigned reads;	  /* the format level that it reads */
+	uint64_t missing; /* the first entry that its files lack */
+	bool stands_by;	  /* it wants no vote */
+	uint16_t zone;
+
 	/* Entries that libraft believes sent and that wait for room: [prev + 1, prev + count] of
 	 * `term`, or one empty message when count is 0. */
 	bool pending;
 	uint64_t term, prev, count;
-	/* while this node leads */
-	uint64_t acknowledged_ms; /* when it last answered in this term; 0: never */
-	uint64_t submitted;	  /* entries that it forwarded */
-	uint64_t awaits, told;	  /* the last entry that it waits for; that it knows about: commits.c */
+
+	/* While this node leads. */
+	uint64_t acknowledged_ms; /* its last answer in this term; 0: none */
+	uint64_t forgot_ms;    /* since when its log lacks acknowledged entries; 0: it lacks none */
+	uint64_t submitted;    /* entries that it forwarded */
+	uint64_t awaits, told; /* the last entry that it waits for; that it knows to be committed */
 	struct rlog_question question; /* serial 0: none is open */
-	/* see send.c */
-	bool is_held;			 /* the pending range waits for a batch */
-	uint64_t batch_ms, exempt_ms;	 /* it may wait until the first, but not before the second */
+
+	/* Thrifty replication. */
+	bool is_held;		      /* the pending range waits for a batch */
+	uint64_t batch_ms, exempt_ms; /* it may wait until the first, but not before the second */
 	uint64_t matched, matched_order; /* its match index, and which answer brought that */
 };
 
@@ -46,71 +54,121 @@ struct rlog_server {
 	void *ctx;
 	char address[RLOG_ADDRESS_MAX];
 	uint64_t id, now;
-	unsigned seed, heartbeat_ms, election_timeout_ms, commit_timeout_ms;
+	uint64_t stream; /* distinguishes this process from earlier ones of the same node */
 	char failure[RLOG_ERRMSG_SIZE]; /* empty: none */
-	uint64_t raft_rests_until_ms;	/* libraft gets no timeout before; see server.c */
 
-	/* leadership, as last looked at */
-	uint64_t led_term;	/* the term this server leads, or 0 */
-	uint64_t barrier_index; /* the first entry of led_term */
-	uint64_t led_since_ms;
-	uint64_t put_off_ms;   /* see rlog_server_awaits_change(); 0: never */
-	struct rlog_view view; /* as last told */
-	unsigned view_needs;   /* the level that the log needed then */
+	/* server.c */
+	struct {
+		unsigned seed, heartbeat_ms, election_timeout_ms, commit_timeout_ms;
+		uint64_t raft_rests_until_ms; /* libraft gets no timeout before this */
+	} timing;
 
-	/* requests */
-	struct queue waiting;	/* not given to Raft yet, in the order of arrival */
-	struct queue in_flight; /* given to Raft: terms never fall along the queue */
-	uint64_t arrived;	/* the `order` of the latest request */
-	uint64_t submitted;	/* entries of this node that it appended as the leader */
-	bool has_news;		/* a delivery may have freed requests that wait */
-	uint64_t delivered;	/* the last entry handed up */
-	bool stalled;		/* `deliver` said -EAGAIN */
-	bool caught_up;
-	uint64_t catch_up_term, catch_up_index; /* what the leader of that term had committed */
+	/* base.c: reused by every step that carries entries */
+	struct {
+		struct raft_entry *entries;
+		struct rlog_record *records;
+		size_t count;
+	} scratch;
 
-	/* log */
-	bool writing, probing;	     /* the disk owes an answer to a write; to leadership.c */
-	uint64_t write_ms, probe_ms; /* when that was begun */
-	size_t write_bytes;
-	bool is_outrun; /* the other voters have long stored what this write holds */
-	bool disk_full;
-	bool refusing; /* submissions, because the log has no room for them */
-	uint64_t disk_retry_ms;
-
-	/* members */
+	/* peers.c */
 	struct peer peers[RLOG_MEMBERS_MAX + 1];
 	unsigned peer_count;
-	uint64_t conf_uncommitted, conf_committed; /* libraft's, as last told through io.members */
-	uint64_t conf_term;			   /* of the uncommitted one */
-	unsigned voters;     /* how many the cluster wants, by the newest; 0: it does not say */
-	uint64_t promote_ms; /* next look at standbys */
-	uint64_t mark_ms;    /* when `marks` moved last */
-	uint64_t marks[2];   /* last index, now-ish and at least a second before */
-	bool stands_by;	     /* this node wants no vote */
-	uint16_t zone;	     /* where it stands; 0: not known */
-	uint64_t replace_after_ms; /* see members.c; 0: never */
-	bool transferring, transfer_fired;
-	uint64_t transfer_to, transfer_until_ms;
-	/* In this term, the target of a failed attempt may still take over until then. */
-	uint64_t doubted_term, doubted_until_ms;
-	uint64_t hold_until_ms; /* submissions wait for the transfer until then; 0: they do not */
-	uint64_t rest_until_ms; /* and then go on at least until then */
-	int transfer_result;	/* of the last one that ended */
+	struct {
+		uint64_t missing;  /* the owner's last answer; 0: none yet */
+		uint64_t asked_ms; /* when it was asked */
+		uint64_t marks[2]; /* the delivered index: recently, and at least a second before */
+		uint64_t mark_ms;
+	} files;
 
-	uint64_t stream; /* tells this process from earlier ones of the same node */
+	/* format.c */
+	struct {
+		unsigned reads; /* the level that this node reads */
+		unsigned limit; /* see rlog_server_limit_format(); 0: none */
+		struct rlog_allowance too_old_lines;
+	} format;
 
-	/* see forward.c */
+	/* refuse.c */
+	struct {
+		uint64_t first_term, first_ms; /* the term at this server's start, and the time */
+		uint64_t count;		       /* of refused messages */
+		struct rlog_allowance lines;
+	} refusals;
+
+	/* send.c */
+	struct {
+		uint64_t answers;
+		uint64_t commit_index, late_ms; /* when the entry after it is late; or NEVER */
+	} thrift;
+
+	/* step.c: leadership, as of the last step */
+	struct {
+		uint64_t term;		/* that this server leads, or 0 */
+		uint64_t barrier_index; /* the first entry of that term */
+		uint64_t since_ms;
+		bool serves;	   /* its files have been up to date in this term */
+		uint64_t yield_ms; /* it makes no other attempt to yield before this */
+		uint64_t known_term,
+			known_id; /* the last term whose leader is known, and that leader */
+		struct rlog_allowance lines;
+	} lead;
+
+	/* commits.c */
+	struct {
+		uint64_t offered; /* the highest `stored` that this leader has sent in its term */
+		uint64_t term, stored; /* the highest that the leader of `term` has sent here */
+	} commits;
+
+	/* leadership.c */
+	struct {
+		bool is_on;
+		bool fired;  /* the target has been told to start an election */
+		uint64_t to; /* 0: any voter */
+		uint64_t until_ms;
+		uint64_t hold_until_ms; /* submissions wait until then; 0: they do not wait */
+		uint64_t rest_until_ms; /* and then continue at least until then */
+		int result;		/* of the last transfer that ended */
+		/* In this term, the target of a failed attempt may still take over until then. */
+		uint64_t doubted_term, doubted_until_ms;
+	} transfer;
+	struct {
+		uint64_t at_ms; /* when to ask for votes; NEVER: at the election timeout */
+		uint64_t term, until_ms;
+		unsigned round_ms;
+	} campaign;
+	struct {
+		uint64_t term; /* that this node led, and may lead again; 0: none */
+		uint64_t since_ms;
+	} regain;
+
+	/* write.c, and the probes of leadership.c */
+	struct {
+		bool writing, probing;	     /* the disk owes an answer */
+		uint64_t write_ms, probe_ms; /* since when */
+		size_t write_bytes;
+		bool is_outrun; /* the other voters have long stored what this write holds */
+		bool is_full;
+		bool refusing; /* submissions, because the log has no room for them */
+		uint64_t retry_ms;
+	} disk;
+
+	/* requests.c */
+	struct {
+		struct queue waiting;	/* not given to Raft yet, in the order of arrival */
+		struct queue in_flight; /* given to Raft: terms never fall along the queue */
+		uint64_t arrived;	/* the `order` of the latest request */
+		uint64_t submitted;	/* entries of this node that it appended as the leader */
+		bool has_news;		/* a delivery may have freed requests that wait */
+	} requests;
+
+	/* forward.c: as the origin, and as the leader */
 	struct {
 		bool is_on;
 		uint64_t last, cursor; /* sequence numbers: the highest given; the next to send */
 		uint32_t round;
 		uint64_t probe_ms; /* NEVER: every request of this term has its index */
 	} forward;
-
-	/* see forward.c */
-	bool refuses_forwarded;
 	struct {
+		bool are_refused;
 		STAILQ_HEAD(, guest) queue;
 		size_t bytes;
 		struct stream *streams; /* of `term` */
@@ -118,93 +176,58 @@ struct rlog_server {
 		uint64_t term;
 	} guests;
 
-	/* see commits.c */
-	struct {
-		uint64_t offered;      /* the highest `stored` that this leader has sent in its term */
-		uint64_t term, stored; /* the highest that the leader of `term` has sent here */
-	} commits;
-
-	/* see send.c */
-	struct {
-		uint64_t answers;
-		uint64_t commit_index, late_ms; /* when the entry behind it is late; or NEVER */
-	} thrift;
-
-	/* see sync.c */
+	/* sync.c */
 	struct {
 		TAILQ_HEAD(, rlog_sync) calls; /* oldest first */
 		uint64_t serial;	       /* of the last question */
 		uint64_t ask_ms;	       /* NEVER: the last question is answered */
-		uint64_t term, leader;	       /* as last looked at */
-		uint64_t last, delivered;      /* indexes, as last looked at */
-		uint64_t
-			arriving_ms; /* since when a message arrives in pieces, after these moved; or 0 */
-		bool is_unanswered;	       /* a call timed out, and no leader has answered since */
-		bool is_asked;		       /* some peer has a `question` */
+		uint64_t term, leader;	       /* as last seen */
+		uint64_t last, delivered;      /* indexes, as last seen */
+		uint64_t arriving_ms; /* since when a message arrives without moving them; or 0 */
+		bool is_unanswered;   /* a call timed out, and no leader has answered since */
+		bool is_asked;	      /* some peer has a `question` */
 	} sync;
 
-	/* see leadership.c */
+	/* members.c */
 	struct {
-		uint64_t
-			at_ms; /* when this node asks for votes; NEVER: when its election timer says so */
-		uint64_t term, until_ms;
-		unsigned round_ms;
-	} campaign;
+		uint64_t uncommitted,
+			committed;  /* libraft's indexes, as last told through io.members */
+		uint64_t term;	    /* of the uncommitted membership */
+		unsigned voters;    /* the configured number; 0: none is configured */
+		uint64_t review_ms; /* when the leader next checks roles and addresses */
+		uint64_t marks[2];  /* the last index: recently, and at least a second before */
+		uint64_t mark_ms;
+		bool stands_by;		   /* this node wants no vote */
+		uint16_t zone;		   /* of this node; 0: unknown */
+		uint64_t replace_after_ms; /* 0: a silent voter is never replaced */
+		uint64_t put_off_ms;	   /* when a removal was last deferred; 0: never */
+		struct {
+			uint64_t id,
+				term; /* the member that was removed to be added again; 0: none */
+			char address[RLOG_ADDRESS_MAX];
+			uint64_t quiet_until_ms;
+		} amnesia;
+	} members;
 
-	/* see leadership.c */
+	/* deliver.c */
 	struct {
-		uint64_t term; /* that this node led, and may lead again; 0: none */
-		uint64_t since_ms;
-	} regain;
-
-	/* see peers.c */
-	struct {
-		uint64_t missing, asked_ms; /* what the owner said, and when; 0: nothing yet */
-		uint64_t marks[2],
-			mark_ms; /* `delivered`, at least so many seconds ago; and when */
-	} files;
-
-	/* see leadership.c */
-	struct {
-		bool serves;	   /* since this node leads its files have been up to date */
-		uint64_t again_ms; /* no other attempt to hand over before */
-	} yield;
-
-	/* see members.c */
-	struct {
-		uint64_t id, term; /* who was taken out, to be taken in again; 0: nobody */
-		char address[RLOG_ADDRESS_MAX];
-		uint64_t quiet_until_ms;
-	} amnesia;
-
-	/* formats: see format.c */
-	unsigned reads;	     /* the level that this node reads */
-	unsigned format_limit; /* see rlog_server_limit_format(); 0: none */
-	uint64_t too_old_ms; /* no line about that before */
-
-	struct rlog_allowance lead_lines;
-	/* see refuse.c */
-	struct {
-		uint64_t first,
-			since_ms;     /* the term when this server was started, and when that was */
-		uint64_t led, leader; /* the last term of which it knows who leads it, and who */
-	} terms;
-	struct {
-		uint64_t count, untold; /* messages; of them those that no line tells of yet */
-		uint64_t quiet_until_ms;
-	} refusals;
-
-	/* scratch, reused */
-	struct raft_entry *entries;
-	struct rlog_record *records;
-	size_t scratch_count;
+		uint64_t index; /* the last delivered entry */
+		bool stalled;	/* `deliver` returned -EAGAIN */
+		bool caught_up;
+		uint64_t catch_up_term,
+			catch_up_index; /* what the leader of that term had committed */
+		struct rlog_view view;	/* as last told */
+		unsigned view_needs;	/* the level that the log needed then */
+	} delivery;
 };
 
-/* Make room for `count` of `entries` and of `records`. 0 or -ENOMEM. */
+/* ---- base.c ---- */
+
+/* Makes room for `count` entries and records in the scratch. Returns 0 or -ENOMEM. */
 int rlog_server_scratch(struct rlog_server *s, size_t count);
 void rlog_server_log(struct rlog_server *s, char level, const char *fmt, ...)
 	__attribute__((format(printf, 3, 4)));
-/* The same of who leads, which may change several times a second where it follows the writers. */
+/* Logs a change of leadership. These lines are limited, because leadership may follow the writers. */
 void rlog_server_log_lead(struct rlog_server *s, char level, const char *fmt, ...)
 	__attribute__((format(printf, 3, 4)));
 bool rlog_server_failed(const struct rlog_server *s);
@@ -214,115 +237,99 @@ uint64_t rlog_server_term_of(const struct rlog_server *s, uint64_t index); /* 0:
 
 /* ---- peers.c ---- */
 
-/* The peer `id`, made when it is not known; its address follows `address`. NULL when there is no
- * room for one more, which only strangers can bring about. */
+/* Finds or adds the peer `id`, and sets its address. Returns NULL if the address is too long or the table is full. */
 struct peer *rlog_server_peer(struct rlog_server *s, uint64_t id, const char *address);
-/* The peer that is member `id`, or NULL. */
+/* Returns the peer `id`, or NULL. */
+const struct peer *rlog_server_find(const struct rlog_server *s, uint64_t id);
+/* The same, but only if it is a member. */
 struct peer *rlog_server_member(struct rlog_server *s, uint64_t id);
-/* The leader that this node follows, if that reads RLOG_FORMAT_DELEGATIONS; else NULL. */
+/* Returns the leader that this node follows, if that reads RLOG_FORMAT_DELEGATIONS; else NULL. */
 const struct peer *rlog_server_followed(const struct rlog_server *s);
-/* How much of the log it has; 0 where this node does not lead. */
+/* Returns the member's match index; 0 if this node does not lead. */
 uint64_t rlog_server_match(const struct rlog_server *s, uint64_t id);
-/* Within the election timeout. */
+/* Was the node heard within the election timeout? */
 bool rlog_server_heard(const struct rlog_server *s, uint64_t id);
-/* Where it listens, by its own word, else by the list; "": it is no member. */
+/* Returns the address that the node reported, else the one in the membership, else "". */
 const char *rlog_server_place_of(const struct rlog_server *s, uint64_t id);
-/* Has its log lacked for an election timeout what it had acknowledged? See members.c. */
+/* Has the node's log lacked acknowledged entries for an election timeout? */
 bool rlog_server_forgot(const struct rlog_server *s, uint64_t id);
-/* Has this node led for so long that whoever answers its heartbeats was heard? */
+/* Has this node led long enough to have heard every member that answers heartbeats? */
 bool rlog_server_knows_who_answers(const struct rlog_server *s);
 bool rlog_server_sole_voter(const struct rlog_server *s);
-/* This follower knows of no leader any more, so it may vote for another. */
+/* Makes this follower forget its leader, so that it may vote for another. */
 void rlog_server_forget_leader(struct rlog_server *s);
-/* Called after every step: notices a membership that came with an entry, or left with one. */
+/* Call after every step. Notices a membership that an entry has added or a truncation has removed. */
 void rlog_server_members_changed(struct rlog_server *s);
-
-/* How far the owners' files are. */
-
-/* The first entry that this node's files lack, as of a moment ago; 0: its owner does not say. */
+/* Returns the first entry that this node's files lacked a moment ago; 0 if the owner does not report it. */
 uint64_t rlog_server_missing(struct rlog_server *s);
-/* The same of a member, or what its log lacks where it does not say. */
+/* The same for a member. Without a report, returns the first entry that its log lacks. */
 uint64_t rlog_server_missing_of(const struct rlog_server *s, uint64_t id);
-/* Have this node's files been behind for a while? */
+/* Have this node's files lagged for a while? The second does not ask the owner again. */
 bool rlog_server_is_behind(struct rlog_server *s);
-/* The same, when that was last looked at. */
 bool rlog_server_was_behind(const struct rlog_server *s);
 
 /* ---- format.c ---- */
 
-/* May an entry of this level be appended, as far as is known of the members? On the leader. */
+/* May the leader append an entry of this level, as far as it knows the members? */
 bool rlog_server_format_allowed(const struct rlog_server *s, unsigned level);
-/* The log gets an entry of this level: it needs the level from now on, durably. False: it could not be noted,
- * and the server has failed. */
+/* Records durably that the log needs this level. Returns false if the server has failed to. */
 bool rlog_server_format_raise(struct rlog_server *s, unsigned level);
 /* Should this node raise the log to rlog_server_format() now? */
 bool rlog_server_format_is_due(const struct rlog_server *s);
-/* Put this node's levels into a message. */
+/* Puts this node's levels into a message. */
 void rlog_server_format_stamp(const struct rlog_server *s, struct rlog_message *m);
-/* Can this peer be sent entries? */
+/* Can this peer read the log's entries? */
 bool rlog_server_format_may_send(const struct rlog_server *s, const struct peer *p);
-/* A message of `p` has come. False: this node must not look at it. */
+/* Notes the levels in a message of `p`. Returns false if this node must ignore the message. */
 bool rlog_server_format_receive(struct rlog_server *s, struct peer *p,
 				const struct rlog_message *m);
 
 /* ---- refuse.c ---- */
 
-/* A word on what is wrong with the message of node `from`; NULL: it can be. */
+/* Returns what is wrong with the message of node `from`, or NULL. */
 const char *rlog_server_refusal(struct rlog_server *s, uint64_t from, const struct rlog_message *m);
-/* Count it; one line a minute says how many there were, and tells of the last. */
+/* Counts a refused message, and logs one a minute. */
 void rlog_server_refuse(struct rlog_server *s, uint64_t from, const struct rlog_message *m,
 			const char *why);
 /* Can elections have led to that term by now? */
 bool rlog_server_term_can_be(const struct rlog_server *s, uint64_t term);
-/* Node `id` leads the term that this server is in. */
+/* Records that node `id` leads the current term. */
 void rlog_server_note_leader(struct rlog_server *s, uint64_t id);
 
 /* ---- send.c ---- */
 
-/* A message as libraft has it, and as it goes over the wire. */
-
-/* False: it is no message that is translated as it is: AppendEntries carries entries (send.c, receive.c), and of a
- * snapshot the receiver hears only that it needs one (snapshot.c). */
-bool rlog_server_from_wire(const struct rlog_message *m, struct raft_message *message);
-
-/* Thrifty replication: a busy leader sends each entry at once to the fastest majority, and to the others in batches. */
-
-/* Somebody on `p` waits for entries: nothing is held back from it for a while. */
-void rlog_server_thrift_exempt(struct rlog_server *s, struct peer *p);
-/* libraft has taken an AppendEntries result of `p`. */
-void rlog_server_thrift_answered(struct rlog_server *s, struct peer *p);
-/* When the range that is held back from `p` is due, in ms; NEVER: none is held back. */
-uint64_t rlog_server_thrift_deadline(const struct rlog_server *s, const struct peer *p);
-
-/* A message of libraft's, to be sent now. */
+/* Sends a message of libraft's. */
 void rlog_server_send(struct rlog_server *s, const struct raft_message *message);
-/* Tell the leader, `from`, that this node lives, and take it for a sign of life too. */
+/* Resets the election timer, and tells the leader `from` that this node is alive. */
 void rlog_server_keepalive(struct rlog_server *s, uint64_t from, const char *address);
 /* Stamps a message and queues it, unless this node owes its disk the term or the vote. */
 void rlog_server_post(struct rlog_server *s, const struct peer *p, struct rlog_message *m);
-/* Sends what send.c has held back from `p`, if anything. */
+/* Sends the entries that thrifty replication has held back from `p`, if any. */
 void rlog_server_send_held(struct rlog_server *s, struct peer *p);
 /* The same for all peers whose batch is due. */
 void rlog_server_send_turn(struct rlog_server *s);
+/* A program on `p` waits for entries, so none are held back from it for a while. */
+void rlog_server_thrift_exempt(struct rlog_server *s, struct peer *p);
+/* Call when libraft has taken an AppendEntries result of `p`. */
+void rlog_server_thrift_answered(struct rlog_server *s, struct peer *p);
+/* Returns when the entries that are held back from `p` are due, or NEVER. */
+uint64_t rlog_server_thrift_deadline(const struct rlog_server *s, const struct peer *p);
 
 /* ---- step.c ---- */
 
-/* One event through libraft. `entries` and `records` run in parallel and are what the event carries.
- * Returns libraft's code; `*took_entries` says whether entries were staged. */
+/* Passes one event through libraft. `entries` and `records` run in parallel and are what the event carries.
+ * Returns libraft's code. Sets `*took_entries`, unless that is NULL, if entries were staged. */
 int rlog_server_step(struct rlog_server *s, struct raft_event *event,
 		     const struct raft_entry *entries, const struct rlog_record *records,
 		     bool *took_entries);
-/* Submit records[0 .. count) of the scratch, whose type and buf are set. 0, or -EAGAIN when this
+/* Submits the first `count` records of the scratch, whose type and buf are set. Returns 0, or -EAGAIN if this
  * server may not append now. */
 int rlog_server_submit_records(struct rlog_server *s, size_t count, uint64_t *first_index);
 /* This follower has learned outside libraft that its log is committed up to `index`. */
 void rlog_server_commit(struct rlog_server *s, uint64_t index);
-/* Make libraft's term and vote durable. */
-void rlog_server_save_meta(struct rlog_server *s);
-/* libraft's timer has run out. */
+/* Call when libraft's timer has run out. */
 void rlog_server_timeout(struct rlog_server *s);
-/* This node, which does not lead and has stored all its entries, asks who would vote for it: now, not when its
- * election timer says so. */
+/* Starts a pre-vote at once. This node must not lead, and must have stored all its entries. */
 void rlog_server_stand(struct rlog_server *s);
 
 /* ---- commits.c ---- */
@@ -340,64 +347,54 @@ void rlog_server_commits_turn(struct rlog_server *s);
 
 /* ---- leadership.c ---- */
 
-/* A disk that does not answer. */
-
-/* Does it owe this node an answer for longer than any that works? */
+/* Has the disk owed an answer for longer than a working disk does? */
 bool rlog_server_disk_hangs(const struct rlog_server *s);
-
-/* Handing leadership over. */
-
-/* Begin, go on with, or end a transfer. */
+/* Continues or ends a transfer of leadership. */
 void rlog_server_transfer_turn(struct rlog_server *s);
 uint64_t rlog_server_transfer_deadline(const struct rlog_server *s); /* of one under way */
 bool rlog_server_holds_submissions(const struct rlog_server *s);
-
-/* A leader whose process has ended is succeeded at once. */
-
-/* Ask for votes, if it is time to. */
+/* Asks for votes, if the campaign is due. */
 void rlog_server_campaign_turn(struct rlog_server *s);
-/* When rlog_server_campaign_turn() has something to do; NEVER: nothing, or a write has to end before. */
+/* Returns when the campaign is due; NEVER if there is none, or a write has to end first. */
 uint64_t rlog_server_campaign_deadline(const struct rlog_server *s);
 /* Another node, whose log ends with this entry, has asked for this node's vote. */
 void rlog_server_campaign_asked(struct rlog_server *s, uint64_t last_term, uint64_t last_index);
-
-/* A leader that lost its majority leads on when that is back. */
-
-/* Lead the term again that this node led, if it may, and if a majority is heard. */
+/* Resumes the term that this node led, if it may and a majority is heard. */
 void rlog_server_regain(struct rlog_server *s);
-
-/* Hand leadership over, if this node has it, cannot serve, and another can. To be called every now and then. */
+/* Hands leadership over if this node cannot serve and another can. Call it at every tick. */
 void rlog_server_yield_tick(struct rlog_server *s);
 
 /* ---- write.c ---- */
 
 void rlog_server_start_write(struct rlog_server *s);
-/* The disk is full: somebody with space should lead. */
+/* Logs that the disk is full, and hands leadership over. */
 void rlog_server_disk_full(struct rlog_server *s);
 
 /* ---- requests.c ---- */
 
 /* Takes `req` out of `q` and calls its `done`. */
 void rlog_server_end_request(struct queue *q, struct rlog_request *req, enum rlog_outcome outcome);
+/* Appends `req`, whose term is set, to the requests in flight. */
+void rlog_server_launch(struct rlog_server *s, struct rlog_request *req);
 /* Is forwarding switched on, and does the log's level allow it? */
 bool rlog_server_forwards(const struct rlog_server *s);
 /* Must new requests wait, because an earlier one of a past term may have to be submitted again? */
 bool rlog_server_awaits_old_term(const struct rlog_server *s);
 /* Can this leader append records of so many bytes now? Returns 0, -EAGAIN (perhaps later) or -ENOSPC. */
 int rlog_server_room_for(struct rlog_server *s, uint64_t bytes);
-/* Those that wait go to libraft, or to whoever knows better, or stay until there is a leader. */
+/* Gives the waiting requests to libraft. A follower that cannot forward refuses them; without a leader they stay. */
 void rlog_server_submit_waiting(struct rlog_server *s);
 void rlog_server_expire(struct rlog_server *s);
 void rlog_server_end_all(struct rlog_server *s);
-/* Entries up to `index` will not be delivered: whether they are those of requests nobody will tell. */
+/* Entries up to `index` will not be delivered, so the outcome of their requests is unknown. */
 void rlog_server_end_passed_over(struct rlog_server *s, uint64_t index);
-/* The request that made entry (index, term), unlinked, or NULL. `*behind` is where it was. */
+/* Unlinks and returns the request that made entry (index, term), or NULL. `*behind` is its predecessor. */
 struct rlog_request *rlog_server_take(struct rlog_server *s, uint64_t index, uint64_t term,
 				      struct rlog_request **behind);
-/* It stays in flight, where it was. */
+/* Undoes rlog_server_take(). */
 void rlog_server_put_back(struct rlog_server *s, struct rlog_request *behind,
 			  struct rlog_request *req);
-/* Entry (index, term) is committed and delivered: end what can never commit any more, or submit it again. */
+/* Entry (index, term) is delivered. Refuses or resubmits the requests that can no longer commit. */
 void rlog_server_refuse_dead(struct rlog_server *s, uint64_t index, uint64_t term);
 
 /* ---- forward.c ---- */
@@ -410,9 +407,6 @@ void rlog_server_forward_answered(struct rlog_server *s, uint64_t from,
 /* The barrier at `index`, of `len` bytes, is being delivered. If it is the tag of a request of this node, that request
  * learns its index. Returns 0, or -errno if the log cannot be read. */
 int rlog_server_forward_barrier(struct rlog_server *s, uint64_t index, size_t len);
-
-/* The leader's side of forwarding: it appends the entries of other members. */
-
 /* Queues a FORWARD of node `from`, with a reference of its own to the entry. */
 void rlog_server_guest_arrived(struct rlog_server *s, uint64_t from,
 			       const struct rlog_forward *forward);
@@ -438,37 +432,28 @@ void rlog_server_sync_end(struct rlog_server *s);
 
 /* ---- members.c ---- */
 
-/* Which role a member is to have. */
-
-/* This node leads. The RAFT_ role that the member should have by now; its present one, where that is right. */
+/* On the leader: returns the RAFT_ role that the member should have now. */
 int rlog_server_role_due(const struct rlog_server *s, const struct raft_server *member);
-
-/* Changes of who belongs to the cluster. */
-
-/* Promote a standby, or follow a node's new address. */
+/* Gives a member the role that is due, or follows its new address. */
 void rlog_server_members_tick(struct rlog_server *s);
-/* Was a member's removal put off a moment ago, which this node can make once it has led for long enough? */
+/* Was a removal deferred a moment ago, which this node can make once it has led for long enough? */
 bool rlog_server_awaits_change(const struct rlog_server *s);
-
-/* This node leads, and the member `p` has answered so. */
+/* On the leader: notes where the log of member `p` ends, from its answer. */
 void rlog_server_note_end(struct rlog_server *s, struct peer *p,
 			  const struct raft_append_entries_result *result);
-/* Take one that forgot out, or in again. True: something of that is still to be done. */
+/* Removes a member that has lost acknowledged entries, or adds it again. Returns true while work remains. */
 bool rlog_server_amnesia_tick(struct rlog_server *s);
 
 /* ---- start.c ---- */
 
-int rlog_server_core(struct rlog_server *s,
-		     char errmsg[RLOG_ERRMSG_SIZE]); /* libraft, before its start */
+/* The first initializes libraft, and the second starts it from the log. Both return 0, or -errno with `errmsg`. */
+int rlog_server_core(struct rlog_server *s, char errmsg[RLOG_ERRMSG_SIZE]);
 int rlog_server_start(struct rlog_server *s, char errmsg[RLOG_ERRMSG_SIZE]);
 
 /* ---- snapshot.c ---- */
 
+/* Handles a NEEDS_STATE of node `from`. */
 void rlog_server_needs_state(struct rlog_server *s, uint64_t from, const char *address,
 			     const struct rlog_message *m);
-
-/* ---- receive.c ---- */
-
-
 
 #endif

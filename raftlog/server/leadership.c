@@ -1,9 +1,8 @@
-/* Leadership goes to who can serve.
+/* Which node leads: transfers of leadership, fast failover, and a leader that resumes its term or yields.
  *
- * A leader that hands over without a name given chooses a node whose files are up to date (leadership.c), and a follower
- * whose files lag lets others stand first for the place of a leader that has gone (leadership.c). Whoever leads all the same,
- * and cannot serve for a while, hands over to a node that can: because its files still lack entries of before its time,
- * or its disk does not answer.
+ * A transfer without a named target chooses a node whose files are up to date. After a leader's death, a follower whose
+ * files lag lets the others campaign first. A leader that still cannot serve for a while yields to a node that can. Its
+ * files may lack entries of earlier terms, or its disk may hang.
  */
 #include "server/inside.h"
 
@@ -12,17 +11,15 @@
 #include "base/configuration.h"
 #include "log/log.h"
 
-/* ---- hang ---- */
+/* ---- a disk that hangs ---- */
 
-/* A disk that does not answer.
+/* A write that never returns is no error: the node continues, its heartbeats prevent an election, and nobody can write.
+ * So a leader times its write. Applications may hang before they commit, so without a write it reads a block now and
+ * then. After a while it yields. It does so sooner if a majority of the others has stored the entries, because that
+ * rules out a cause that all disks share.
  *
- * A write that never returns is no error: the node goes on, its heartbeats keep the others from electing a leader, and
- * nobody can write. So a leader looks at how long its write takes, and where there is none, as applications hang before they
- * come to commit, it reads a block now and then. After a while it hands over (leadership.c). It does so sooner if a majority of
- * the others has stored the entries, because that rules out a cause that all disks share.
- *
- * Term and vote are stored while everything else waits. So a node whose disk hangs does not hear of a later term, until it
- * can store that: it answers what can be answered, and takes no part.
+ * Storing the term and vote blocks the whole loop. So a node whose disk hangs ignores later terms until the disk
+ * answers.
  */
 
 #define PATIENCE_MS 3000
@@ -31,20 +28,20 @@
 #define OUTRUN_LEVEL 7u
 #define SLOW_BYTES_PER_MS 4000 /* a large write gets more time */
 
-/* So long a leader puts up with what keeps it from serving. */
-static uint64_t server_patience_ms(const struct rlog_server *s)
+/* How long a leader tolerates a condition that keeps it from serving. */
+static uint64_t patience_ms(const struct rlog_server *s)
 {
-	const uint64_t elections = (uint64_t)s->election_timeout_ms * PATIENCE_ELECTIONS;
+	const uint64_t elections = (uint64_t)s->timing.election_timeout_ms * PATIENCE_ELECTIONS;
 
 	return elections > PATIENCE_MS ? elections : PATIENCE_MS;
 }
 
 bool rlog_server_disk_hangs(const struct rlog_server *s)
 {
-	const uint64_t patience = server_patience_ms(s);
+	const uint64_t patience = patience_ms(s);
 
-	return s->is_outrun || (s->writing && s->now - s->write_ms >= patience) ||
-	       (s->probing && s->now - s->probe_ms >= patience);
+	return s->disk.is_outrun || (s->disk.writing && s->now - s->disk.write_ms >= patience) ||
+	       (s->disk.probing && s->now - s->disk.probe_ms >= patience);
 }
 
 static bool majority_is_ahead(const struct rlog_server *s)
@@ -63,42 +60,39 @@ static bool majority_is_ahead(const struct rlog_server *s)
 	return ahead > voters / 2;
 }
 
-/* Ask the disk for a sign of life, if this node leads others and has none. To be called every now and then. */
-static void server_probe_tick(struct rlog_server *s)
+/* Checks the write in progress. Without one, a leader of several voters probes the disk. */
+static void probe_tick(struct rlog_server *s)
 {
-	const uint64_t allowed_ms =
-		(uint64_t)s->election_timeout_ms * 5 / 4 + s->write_bytes / SLOW_BYTES_PER_MS;
+	const uint64_t allowed_ms = (uint64_t)s->timing.election_timeout_ms * 5 / 4 +
+				    s->disk.write_bytes / SLOW_BYTES_PER_MS;
 
-	if (s->writing && s->now - s->write_ms >= allowed_ms && rlog_server_leads(s) &&
+	if (s->disk.writing && s->now - s->disk.write_ms >= allowed_ms && rlog_server_leads(s) &&
 	    rlog_server_needs(s) >= OUTRUN_LEVEL && majority_is_ahead(s))
-		s->is_outrun = true;
-	if (s->io.probe == NULL || s->writing || s->probing || !rlog_server_leads(s) ||
-	    rlog_server_sole_voter(s) || s->now - s->probe_ms < PROBE_MS)
+		s->disk.is_outrun = true;
+	if (s->io.probe == NULL || s->disk.writing || s->disk.probing || !rlog_server_leads(s) ||
+	    rlog_server_sole_voter(s) || s->now - s->disk.probe_ms < PROBE_MS)
 		return;
-	s->probing = true;
-	s->probe_ms = s->now;
+	s->disk.probing = true;
+	s->disk.probe_ms = s->now;
 	s->io.probe(s->io.ctx);
 }
 
 void rlog_server_probed(struct rlog_server *s)
 {
-	s->probing = false;
+	assert(s->disk.probing);
+	s->disk.probing = false;
 }
 
-/* ---- transfer ---- */
+/* ---- transferring leadership ---- */
 
-/* Handing leadership over.
- *
- * A hand-over keeps new submissions back once the target is close, waits until it has everything,
- * and only then lets libraft send it on its way: libraft itself would send it when it has what it
- * had acknowledged, and the target ignores that when there is more. Only a target that was heard within
- * the election timeout is worth that: nobody writes meanwhile.
- */
+/* A transfer holds new submissions back once the target is close, and waits until the target has every entry. Only then
+ * does libraft tell the target to start an election: libraft itself would do so too early, and a target that lacks
+ * entries ignores it. No application writes meanwhile, so the target must have been heard within the election timeout. */
 
 #define HOLD_BEHIND 256 /* entries a transfer's target may lack when submissions stop */
 
-/* Whom to hand over to, of the voters that answer: the one asked for, else that whose owner's files are the most up to
- * date, and of equal ones that which has most of the log. 0: none. */
+/* Chooses among the voters that answer: the requested one, else the one whose files are furthest, and among equals the
+ * one with the longest log. Returns 0 if there is none. */
 static uint64_t transfer_target(const struct rlog_server *s)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
@@ -110,7 +104,7 @@ static uint64_t transfer_target(const struct rlog_server *s)
 		const uint64_t match = rlog_server_match(s, server->id);
 
 		if (server->id == s->raft.id || server->role != RAFT_VOTER ||
-		    (s->transfer_to != 0 && server->id != s->transfer_to) ||
+		    (s->transfer.to != 0 && server->id != s->transfer.to) ||
 		    !rlog_server_heard(s, server->id))
 			continue;
 		if (best == 0 || missing > best_missing ||
@@ -123,33 +117,33 @@ static uint64_t transfer_target(const struct rlog_server *s)
 	return best;
 }
 
-/* Submissions go on. What the target was sent already it may still heed: it becomes a candidate then, as any
- * node may at any time. */
+/* Lets submissions continue. The target may still start the election that it was told to, as any node may at any time. */
 static void end_hold(struct rlog_server *s)
 {
 	if (s->raft.state == RAFT_LEADER) {
 		s->raft.leader_state.transferee = 0;
 		s->raft.leader_state.transferring = false;
 	}
-	if (s->transfer_fired && s->raft.state == RAFT_LEADER) {
-		s->doubted_term = s->raft.current_term;
-		s->doubted_until_ms = s->now + s->election_timeout_ms;
+	if (s->transfer.fired && s->raft.state == RAFT_LEADER) {
+		s->transfer.doubted_term = s->raft.current_term;
+		s->transfer.doubted_until_ms = s->now + s->timing.election_timeout_ms;
 	}
-	s->transfer_fired = false;
-	s->hold_until_ms = 0;
-	s->rest_until_ms = s->now + s->raft.election_timeout;
+	s->transfer.fired = false;
+	s->transfer.hold_until_ms = 0;
+	s->transfer.rest_until_ms = s->now + s->raft.election_timeout;
 }
 
 static void end_transfer(struct rlog_server *s, int result)
 {
+	assert(s->transfer.is_on);
 	end_hold(s);
-	s->transferring = false;
-	s->transfer_result = result;
+	s->transfer.is_on = false;
+	s->transfer.result = result;
 	if (result != 0)
 		rlog_server_log(s, 'W', "leadership stays here: %s node=%08llx",
 				result == -EHOSTUNREACH ? "no other node answers"
 							: "no other node took over in time",
-				(unsigned long long)s->transfer_to);
+				(unsigned long long)s->transfer.to);
 }
 
 int rlog_server_transfer(struct rlog_server *s, uint64_t id, unsigned timeout_ms)
@@ -165,115 +159,117 @@ int rlog_server_transfer(struct rlog_server *s, uint64_t id, unsigned timeout_ms
 			found = true;
 	if (!found)
 		return -ENOENT;
-	if (s->transferring)
+	if (s->transfer.is_on)
 		return -EBUSY;
-	s->transfer_to = id;
+	s->transfer.to = id;
 	if (transfer_target(s) == 0 && rlog_server_knows_who_answers(s))
 		return -EHOSTUNREACH;
-	s->transferring = true;
-	s->transfer_fired = false;
-	s->hold_until_ms = s->rest_until_ms = 0;
-	s->transfer_until_ms = s->now + timeout_ms;
-	s->transfer_result = 0;
+	s->transfer.is_on = true;
+	s->transfer.fired = false;
+	s->transfer.hold_until_ms = s->transfer.rest_until_ms = 0;
+	s->transfer.until_ms = s->now + timeout_ms;
+	s->transfer.result = 0;
 	return 0;
 }
 
 int rlog_server_transfer_result(const struct rlog_server *s)
 {
-	return s->transferring || !rlog_server_leads(s) ? 0 : s->transfer_result;
+	return s->transfer.is_on || !rlog_server_leads(s) ? 0 : s->transfer.result;
 }
 
 bool rlog_server_holds_submissions(const struct rlog_server *s)
 {
-	return s->transferring && s->hold_until_ms != 0;
+	return s->transfer.is_on && s->transfer.hold_until_ms != 0;
 }
 
 uint64_t rlog_server_transfer_deadline(const struct rlog_server *s)
 {
-	uint64_t at = s->transfer_until_ms;
+	uint64_t at = s->transfer.until_ms;
 
-	if (s->hold_until_ms != 0 && s->hold_until_ms < at)
-		at = s->hold_until_ms;
-	if (s->rest_until_ms > s->now && s->rest_until_ms < at)
-		at = s->rest_until_ms;
+	if (s->transfer.hold_until_ms != 0 && s->transfer.hold_until_ms < at)
+		at = s->transfer.hold_until_ms;
+	if (s->transfer.rest_until_ms > s->now && s->transfer.rest_until_ms < at)
+		at = s->transfer.rest_until_ms;
 	return at;
 }
 
-/* Send the target on its way, once it has everything. */
+/* Tells the target to start an election, once it has every entry. */
 static void fire(struct rlog_server *s, uint64_t target)
 {
 	struct raft_event event = {.type = RAFT_TRANSFER};
 
+	assert(s->raft.state == RAFT_LEADER && !s->transfer.fired);
+	assert(target != s->id);
 	if (s->raft.leader_state.transferee != 0 ||
 	    rlog_server_match(s, target) != rlog_log_last(s->log))
 		return;
 	event.transfer.server_id = target;
-	s->transfer_fired = rlog_server_step(s, &event, NULL, NULL, NULL) == 0;
+	s->transfer.fired = rlog_server_step(s, &event, NULL, NULL, NULL) == 0;
 	rlog_server_log_lead(s, 'I', "handing leadership over node=%08llx",
 			     (unsigned long long)target);
 }
 
-/* An attempt holds submissions back for an election timeout at most: whoever lives has taken over by then.
- * After it they go on for as long, and then, until the transfer's time is over, comes the next. A target
- * that falls silent ends all at once, unless it is on its way: then it may be writing its own vote to a slow disk,
+/* An attempt holds submissions back for at most an election timeout, in which a live target takes over. They then
+ * continue for as long, and the next attempt follows until the transfer's time is over. A target that falls silent ends
+ * the transfer at once, unless it has been told to start an election. It may then be writing its vote to a slow disk,
  * and has until the end of the attempt. */
 void rlog_server_transfer_turn(struct rlog_server *s)
 {
 	uint64_t target;
 
-	if (!s->transferring)
+	if (!s->transfer.is_on)
 		return;
 	if (!rlog_server_leads(s)) {
 		end_transfer(s, 0);
 		return;
 	}
-	if (s->hold_until_ms != 0 && s->now >= s->hold_until_ms)
+	if (s->transfer.hold_until_ms != 0 && s->now >= s->transfer.hold_until_ms)
 		end_hold(s);
 	target = transfer_target(s);
-	if (target == 0 && !s->transfer_fired && rlog_server_knows_who_answers(s)) {
+	if (target == 0 && !s->transfer.fired && rlog_server_knows_who_answers(s)) {
 		end_transfer(s, -EHOSTUNREACH);
 		return;
 	}
-	if (s->now >= s->transfer_until_ms) {
+	if (s->now >= s->transfer.until_ms) {
 		end_transfer(s, -ETIMEDOUT);
 		return;
 	}
-	if (target == 0 || s->now < s->rest_until_ms)
+	if (target == 0 || s->now < s->transfer.rest_until_ms)
 		return;
-	if (s->hold_until_ms == 0 &&
+	if (s->transfer.hold_until_ms == 0 &&
 	    rlog_server_match(s, target) + HOLD_BEHIND >= rlog_log_last(s->log))
-		s->hold_until_ms = s->now + s->raft.election_timeout;
-	if (!s->transfer_fired)
+		s->transfer.hold_until_ms = s->now + s->raft.election_timeout;
+	if (!s->transfer.fired)
 		fire(s, target);
 }
 
-/* ---- campaign ---- */
+/* ---- fast failover ---- */
 
 /* A leader whose process has ended is succeeded at once.
  *
- * In the good case all followers learn of it within a moment (rlog_server_gone()), and forget the leader. The
- * first of them asks for votes a few milliseconds later, the others grant them, and nobody has waited for an
- * election timer.
+ * Normally all followers learn of it within a moment (rlog_server_gone()), and forget the leader. The first of them
+ * asks for votes a few milliseconds later, so no node waits for an election timer.
  *
- * It asks with pre-vote only, which changes nothing anywhere: no term, no vote, no timer. So a node that was told
- * wrongly disturbs nobody: the leader refuses, and so does each node that hears the leader. And so it may ask
- * again soon, should a node that was not told yet have refused. The vote itself, once a majority would grant it,
- * is libraft's, with libraft's timer: repeated as soon, it might always be too soon for the disks that store it.
+ * It asks with pre-vote only, which changes no term, vote or timer. So a node that was told wrongly does no harm: the
+ * leader refuses, and so does each node that hears the leader. It may also ask again soon, if a node that was not told
+ * yet has refused. The real vote uses libraft's timer, because faster repetitions could always be too fast for the
+ * disks that store it.
  *
  * Two nodes that ask at the same moment can take each other's votes away. So each asks in a slot of its own, as
  * many to a round as there are voters, early in the slot: the rest of it is for the votes. A node that is asked by one
  * with a shorter log takes over that slot, since a busy leader leaves some logs short (send.c).
  */
 
-/* So long that everybody, also those whose files lag, has asked before election timers run out. */
+/* Short enough for every voter, even one whose files lag, to ask before the election timers run out. */
 static unsigned slot_ms(const struct rlog_server *s)
 {
-	const unsigned third = s->election_timeout_ms / (3 * s->raft.configuration.n);
+	const unsigned third = s->timing.election_timeout_ms / (3 * s->raft.configuration.n);
 
-	return third < s->heartbeat_ms ? third : s->heartbeat_ms;
+	return third < s->timing.heartbeat_ms ? third : s->timing.heartbeat_ms;
 }
 
-/* From now until this node asks, once node `gone` has gone; NEVER: it has no vote. Whose files lag asks a round later. */
+/* Returns the delay until this node asks for votes after node `gone` has ended; NEVER if it has no vote. A node whose
+ * files lag asks a round later. */
 static uint64_t delay_ms(struct rlog_server *s, uint64_t gone)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
@@ -284,7 +280,7 @@ static uint64_t delay_ms(struct rlog_server *s, uint64_t gone)
 			continue;
 		if (conf->servers[i].id == s->id)
 			return slot * slot_ms(s) +
-			       raft_random(&s->seed, slot_ms(s) / 10, slot_ms(s) / 2 + 1);
+			       raft_random(&s->timing.seed, slot_ms(s) / 10, slot_ms(s) / 2 + 1);
 		slot++;
 	}
 	return NEVER;
@@ -338,7 +334,7 @@ void rlog_server_campaign_asked(struct rlog_server *s, uint64_t last_term, uint6
 
 uint64_t rlog_server_campaign_deadline(const struct rlog_server *s)
 {
-	/* libraft lets nobody stand who still writes entries, and looks again an election timeout later. */
+	/* libraft starts no election while entries are being written, and then waits for another election timeout. */
 	return s->raft.last_stored == rlog_log_last(s->log) ? s->campaign.at_ms : NEVER;
 }
 
@@ -354,9 +350,9 @@ void rlog_server_campaign_turn(struct rlog_server *s)
 	rlog_server_stand(s);
 }
 
-/* ---- regain ---- */
+/* ---- resuming a term ---- */
 
-/* A leader that lost its majority leads on when that is back.
+/* A leader that lost its majority resumes its term when the majority is back.
  *
  * libraft steps down when a majority has not answered for an election timeout, which is right: the fences close,
  * and others that hear each other may elect a leader. Often nobody does, because all were cut off from each other,
@@ -366,13 +362,13 @@ void rlog_server_campaign_turn(struct rlog_server *s)
  * This is no second leader of that term, but the same one, which had been silent for a while, as any leader may.
  * It has the votes of a majority for the term, and nobody gives a second one. Its log is what it was: as long as
  * the term lasts, only its leader adds entries, and that is this node. A term ends when a node votes in a later
- * one, or hears of it; a restart forgets (base.h), and so does an install, which may take entries out of the log.
+ * one, or hears of it; a restart forgets (inside.h), and so does an install, which may take entries out of the log.
  *
- * Whoever is heard need not hear this node. So there is one attempt; the next, after a majority has committed
- * something of this node's again. In between it votes as any other does.
+ * A node that is heard may not hear this one. So there is one attempt, and the next only after a majority has committed
+ * another entry of this node. In between, it votes like any other node.
  */
 
-/* Since this node does not lead any more. */
+/* Has a majority been heard since this node stepped down? */
 static bool is_majority_heard(const struct rlog_server *s)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
@@ -444,12 +440,12 @@ void rlog_server_regain(struct rlog_server *s)
 		count_votes(s);
 }
 
-/* ---- yield ---- */
+/* ---- yielding ---- */
 
 #define TIMEOUT_MS 1000 /* for the other to take over */
 
-/* The voter that answers and has the most, and more than up to `index`: in its files, or in its log. 0: there is none. */
-static uint64_t who_has(const struct rlog_server *s, uint64_t index, bool files)
+/* Returns the answering voter whose files, or log, reach furthest and at least to `index`; 0 if there is none. */
+static uint64_t furthest_voter(const struct rlog_server *s, uint64_t index, bool files)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
 	uint64_t best = 0;
@@ -468,23 +464,23 @@ static uint64_t who_has(const struct rlog_server *s, uint64_t index, bool files)
 	return best;
 }
 
-/* Have its files been up to date since it leads? Later they may lag by what is written here. But its owner may say at
- * any time that it can serve nothing: when the disk is full, for example. */
+/* Have this leader's files been up to date in its term? They may lag later by what is written here. The owner may also
+ * report at any time that it can serve nothing, as with a full disk. */
 static bool serves(struct rlog_server *s)
 {
 	const uint64_t missing = rlog_server_missing(s);
 
 	if (missing == 1)
 		return false;
-	s->yield.serves = s->yield.serves || missing == 0 || missing > s->barrier_index;
-	return s->yield.serves;
+	s->lead.serves = s->lead.serves || missing == 0 || missing > s->lead.barrier_index;
+	return s->lead.serves;
 }
 
 static void hand_over(struct rlog_server *s, uint64_t to, const char *reason)
 {
 	if (to == 0)
 		return;
-	s->yield.again_ms = s->now + server_patience_ms(s);
+	s->lead.yield_ms = s->now + patience_ms(s);
 	rlog_server_log(s, 'W',
 			"this node is the leader, but %s: leadership goes to another "
 			"node=%08llx",
@@ -494,13 +490,13 @@ static void hand_over(struct rlog_server *s, uint64_t to, const char *reason)
 
 void rlog_server_yield_tick(struct rlog_server *s)
 {
-	if (!rlog_server_leads(s) || s->transferring || s->now < s->yield.again_ms)
+	if (!rlog_server_leads(s) || s->transfer.is_on || s->now < s->lead.yield_ms)
 		return;
-	server_probe_tick(s);
+	probe_tick(s);
 	if (rlog_server_disk_hangs(s))
-		hand_over(s, who_has(s, s->raft.last_stored, false), "its disk does not answer");
-	else if (rlog_server_ready(s) && !serves(s) &&
-		 s->now - s->led_since_ms >= server_patience_ms(s))
-		hand_over(s, who_has(s, s->barrier_index, true),
+		hand_over(s, furthest_voter(s, s->raft.last_stored, false),
+			  "its disk does not answer");
+	else if (rlog_server_ready(s) && !serves(s) && s->now - s->lead.since_ms >= patience_ms(s))
+		hand_over(s, furthest_voter(s, s->lead.barrier_index, true),
 			  "its files are not up to date, or its disk is full");
 }

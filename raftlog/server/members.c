@@ -1,81 +1,64 @@
-/* A member whose log ends before what it has acknowledged: its disk was restored from an old copy, or loses writes.
- *
- * What a majority had acknowledged may be on fewer disks then than it takes, and with the vote of that member a leader
- * could be elected that lacks it. Libraft does not expect it: it sends that node only what comes next, for ever. So the
- * leader, who knows what was acknowledged, takes the member out and adds it again. As a standby it gets the log from where
- * its own ends, counts for nothing meanwhile, and becomes a voter as any other (members.c).
- *
- * Without a majority of others nobody can be taken out, and commits wait until one more member answers. A leader that was
- * elected later knows of no acknowledgement before; it sends what is missing.
- */
+/* The membership: which members vote, adding and removing members, and members that have lost entries. */
 #include "server/inside.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <string.h>
 #include "base/configuration.h"
 
 /* ---- roles ---- */
 
-/* Who votes, and who stands by.
+/* Which members vote.
  *
- * Each member says itself, with its answers, whether it wants to vote or to stand by. Who wants to vote becomes a voter as
- * soon as it has the log (members.c). Who stands by has the log, too, and takes the place of a voter that has been silent for
- * `replace_after_ms`: first the one votes, then the other does not any more, so that the majority is one of those that are
- * there. Who lost his place so is a spare: that is how every later leader knows that somebody stands in for him. When he is
- * heard he gets the log again, and his vote, and then who stood in stands by.
+ * Each member reports in its answers whether it wants to vote or to be a standby. One that wants to vote becomes a
+ * voter as soon as it has the log. A standby has the log too, and replaces a voter that has been silent for
+ * `replace_after_ms`. The standby gets its vote first, and then the silent voter loses its own, so that the answering
+ * members keep a majority. The silent voter becomes a spare, which shows every later leader that a substitute votes for
+ * it. When it is heard again it gets the log and its vote back, and the substitute becomes a standby again.
  *
- * Nobody gives up his vote so that an even number is left: three of four voters have to answer, as two of three. So a
- * stand-in stays when the other one is taken out of the cluster for good.
+ * No member gives up its vote if that leaves an even number: three of four voters have to answer, but only two of
+ * three. So a substitute stays when the spare is removed from the cluster.
  *
- *	             has the log                silent, and somebody stands in
+ *	             has the log                silent, and has a substitute
  *	  standby ────────────────→ voter ────────────────────────────────────→ spare
- *	     ↑ ↑                      │ stands in for nobody any more             │
+ *	     ↑ ↑                      │ is no longer a substitute                 │
  *	     │ └──────────────────────┘                                           │ is back
  *	     └────────────────────────────────────────────────────────────────────┘
  *
- * The cluster may want a number of voters (`voters` in its newest membership, so every leader knows the same). Then who
- * wants to vote does so while there is place, and the others are standbys like those that asked for it. Nobody has a place
- * of his own: who was replaced stands by when he is back. Otherwise a cluster of four would move its votes twice for each
- * node that restarts slowly.
+ * The newest membership may configure a number of voters, which every leader therefore knows. Members that want to vote
+ * then do so while there is a place, and the others are standbys. No member owns its place: one that was replaced
+ * returns as a standby. Otherwise a cluster of four would move its votes twice for each node that restarts slowly.
  *
- * Every change is one of one vote, and members.c makes none before the last is committed, nor one that takes a vote away
- * and leaves no majority among those that answer, nor gives one to a node that lacks the log.
+ * Every change moves one vote, and waits until the previous change is committed. No change leaves the answering members
+ * without a majority, or gives a vote to a node that lacks the log.
  */
 
 #define PROMOTE_BEHIND 16 /* entries a standby may lack */
 
 struct tally {
 	unsigned voters;
-	unsigned missing;   /* who would vote, and are not there */
-	unsigned spares;    /* of them: without a vote already */
-	unsigned stand_ins; /* who vote instead */
-	unsigned waiting;   /* who want to vote, and have no vote yet */
-	unsigned ready;	    /* of them: who answer */
+	unsigned missing;     /* members that would vote, but are silent */
+	unsigned spares;      /* of those: already without a vote */
+	unsigned substitutes; /* standbys by choice that vote instead */
+	unsigned waiting;     /* members that want to vote, and have no vote yet */
+	unsigned ready;	      /* of those: the ones that answer */
 };
-
-static const struct peer *peer_of(const struct rlog_server *s, uint64_t id)
-{
-	for (unsigned i = 0; i < s->peer_count; i++)
-		if (s->peers[i].id == id)
-			return &s->peers[i];
-	return NULL;
-}
 
 static bool stands_by(const struct rlog_server *s, uint64_t id)
 {
-	const struct peer *p = peer_of(s, id);
+	const struct peer *p = rlog_server_find(s, id);
 
-	return id == s->id ? s->stands_by : p != NULL && p->stands_by;
+	return id == s->id ? s->members.stands_by : p != NULL && p->stands_by;
 }
 
 static bool is_gone(const struct rlog_server *s, const struct raft_server *member)
 {
-	const struct peer *p = peer_of(s, member->id);
+	const struct peer *p = rlog_server_find(s, member->id);
 	const uint64_t heard =
-		p != NULL && p->heard_ms > s->led_since_ms ? p->heard_ms : s->led_since_ms;
+		p != NULL && p->heard_ms > s->lead.since_ms ? p->heard_ms : s->lead.since_ms;
 
-	return member->role == RAFT_VOTER && member->id != s->id && s->replace_after_ms != 0 &&
-	       s->now - heard >= s->replace_after_ms;
+	return member->role == RAFT_VOTER && member->id != s->id &&
+	       s->members.replace_after_ms != 0 && s->now - heard >= s->members.replace_after_ms;
 }
 
 /* A spare is sent nothing, so it may say nothing but its greeting. */
@@ -98,36 +81,38 @@ static struct tally count(const struct rlog_server *s)
 		if (member->role == RAFT_SPARE || is_gone(s, member))
 			t.missing++;
 		else if (member->role == RAFT_VOTER)
-			t.stand_ins += stands_by(s, member->id);
+			t.substitutes += stands_by(s, member->id);
 		else if (!stands_by(s, member->id)) {
 			t.waiting++;
 			t.ready += rlog_server_heard(s, member->id);
 		}
 	}
+	assert(t.spares <= t.missing && t.ready <= t.waiting);
+	assert(t.missing - t.spares + t.substitutes <= t.voters);
 	return t;
 }
 
-/* All who stand in for nobody give it up, or none. */
+/* The substitutes that are no longer needed all give up their votes, or none does. */
 static bool may_stand_by_again(const struct tally *t)
 {
-	return t->waiting == 0 && t->stand_ins > t->missing &&
-	       (t->voters - (t->stand_ins - t->missing)) % 2 != 0;
+	return t->waiting == 0 && t->substitutes > t->missing &&
+	       (t->voters - (t->substitutes - t->missing)) % 2 != 0;
 }
 
-/* May this member vote? It has to know itself that it is one: see the votes of standbys in step.c. */
-static bool server_has_the_log(const struct rlog_server *s, uint64_t id)
+/* May this member vote? It must have the membership that tells it so: see the votes of standbys in step.c. */
+static bool has_the_log(const struct rlog_server *s, uint64_t id)
 {
 	const uint64_t match = rlog_server_match(s, id);
 
 	return match >= s->raft.configuration_committed_index && rlog_server_heard(s, id) &&
-	       (match + PROMOTE_BEHIND >= rlog_log_last(s->log) || match >= s->marks[1]);
+	       (match + PROMOTE_BEHIND >= rlog_log_last(s->log) || match >= s->members.marks[1]);
 }
 
 static unsigned zone_of(const struct rlog_server *s, uint64_t id)
 {
-	const struct peer *p = peer_of(s, id);
+	const struct peer *p = rlog_server_find(s, id);
 
-	return id == s->id ? s->zone : p != NULL ? p->zone : 0;
+	return id == s->id ? s->members.zone : p != NULL ? p->zone : 0;
 }
 
 /* How many others vote in the zone of this member. */
@@ -143,8 +128,8 @@ static unsigned crowd(const struct rlog_server *s, uint64_t id)
 	return others;
 }
 
-/* Who loses his vote where all want theirs: one who does not answer just now, else one of the fullest zone, else the last of
- * the list. Not this node: a leader does not take its own vote. */
+/* Chooses the voter that loses its vote when all want theirs: one that does not answer, else one of the fullest zone,
+ * else the last of the list. A leader never takes its own vote. */
 static uint64_t one_too_many(const struct rlog_server *s)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
@@ -174,15 +159,14 @@ static bool comes_after_another(const struct rlog_server *s, uint64_t id)
 		const struct raft_server *other = &conf->servers[i];
 
 		if (other->role == RAFT_STANDBY && !stands_by(s, other->id) &&
-		    crowd(s, other->id) < crowd(s, id) && server_has_the_log(s, other->id))
+		    crowd(s, other->id) < crowd(s, id) && has_the_log(s, other->id))
 			return true;
 	}
 	return false;
 }
 
-/* There is no place, but a voter that can lose his vote has more beside him than this one would. Then it gets a vote, and
- * one_too_many() finds one of the fullest zone. So each such change makes the numbers of the zones more even, and they
- * come to an end. */
+/* No place is free, but some voter has more others in its zone than this member would. The member then gets a vote, and
+ * one_too_many() picks a voter of the fullest zone. Each such change evens the zones out, so the changes end. */
 static bool spreads(const struct rlog_server *s, uint64_t id)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
@@ -196,49 +180,50 @@ static bool spreads(const struct rlog_server *s, uint64_t id)
 
 static bool gets_a_vote(const struct rlog_server *s, uint64_t id, const struct tally *t)
 {
-	const unsigned regular = t->voters - (t->missing - t->spares) - t->stand_ins;
+	const unsigned regular = t->voters - (t->missing - t->spares) - t->substitutes;
 
-	return regular < s->voters
-		       ? !comes_after_another(s, id)
-		       : t->voters == s->voters && regular == s->voters && spreads(s, id);
+	return regular < s->members.voters ? !comes_after_another(s, id)
+					   : t->voters == s->members.voters &&
+						     regular == s->members.voters && spreads(s, id);
 }
 
-/* The role that is due to a voter or a standby where the cluster wants a number of voters. Of several who could get a vote,
- * or lose it, each is told so; the first change that is made settles it for the others.
+/* Returns the role that is due to a voter or standby when a number of voters is configured. Several members may be due
+ * for the same change; the first change that is made settles it for the others.
  *
- * A standby gets a vote while fewer than that number are there who want to vote, and have one. Whoever has been silent for
- * too long is not there, so this replaces him, and for a moment there is one voter more. That costs nothing: where a
- * majority answers it does so with one more who answers. Who rather stands by is asked last, and only where somebody is
- * missing. Where members say in which zone they are, the voters are spread over these.
+ * A standby gets a vote while fewer than that number of willing voters are present. A voter that has been silent for
+ * too long is not present, so this replaces it, and for a moment there is one voter more. That is harmless: an
+ * answering majority stays one with another answering voter. A standby by choice gets a vote last, and only if a voter
+ * is missing. Voters are spread over the zones that the members report.
  *
- * While there are too many voters one loses his vote: who is silent, which makes the majority one of those who answer. Then
- * who would rather stand by. Where all are there, and want to vote, the cluster wants fewer than before, or somebody has
- * come back while he was replaced: then one_too_many() chooses. */
+ * While there are too many voters, one loses its vote: first a silent one, then a standby by choice. If all are present
+ * and willing, the number has been lowered or a replaced voter has come back, and one_too_many() chooses.
+ */
 static int due_by_number(const struct rlog_server *s, const struct raft_server *member,
 			 const struct tally *t)
 {
 	const unsigned gone = t->missing - t->spares, there = t->voters - gone;
-	const bool too_many = t->voters > s->voters, rather_not = stands_by(s, member->id);
+	const bool too_many = t->voters > s->members.voters, rather_not = stands_by(s, member->id);
 
 	if (member->role == RAFT_STANDBY && rather_not)
-		return t->missing > t->stand_ins && there + t->ready < s->voters ? RAFT_VOTER
-										 : RAFT_STANDBY;
+		return t->missing > t->substitutes && there + t->ready < s->members.voters
+			       ? RAFT_VOTER
+			       : RAFT_STANDBY;
 	if (member->role == RAFT_STANDBY)
 		return gets_a_vote(s, member->id, t) ? RAFT_VOTER : RAFT_STANDBY;
 	if (is_gone(s, member))
-		return too_many || t->stand_ins > t->spares ? RAFT_SPARE : RAFT_VOTER;
+		return too_many || t->substitutes > t->spares ? RAFT_SPARE : RAFT_VOTER;
 	if (rather_not)
 		return (too_many && gone == 0) || may_stand_by_again(t) ? RAFT_STANDBY : RAFT_VOTER;
-	return too_many && gone == 0 && t->stand_ins == 0 && one_too_many(s) == member->id
+	return too_many && gone == 0 && t->substitutes == 0 && one_too_many(s) == member->id
 		       ? RAFT_STANDBY
 		       : RAFT_VOTER;
 }
 
-/* So early the leader does not know who is there. But a cluster that has just begun need not wait. */
+/* A new leader does not know yet which members answer. But a cluster that has just begun need not wait. */
 static int due_at_first(const struct rlog_server *s, const struct raft_server *member,
 			const struct tally *t)
 {
-	const bool has_place = s->voters == 0 || t->voters < s->voters;
+	const bool has_place = s->members.voters == 0 || t->voters < s->members.voters;
 
 	return member->role == RAFT_STANDBY && !stands_by(s, member->id) && has_place
 		       ? RAFT_VOTER
@@ -253,46 +238,41 @@ int rlog_server_role_due(const struct rlog_server *s, const struct raft_server *
 		return due_at_first(s, member, &t);
 	if (member->role == RAFT_SPARE)
 		return is_back(s, member->id) ? RAFT_STANDBY : RAFT_SPARE;
-	if (s->voters != 0)
+	if (s->members.voters != 0)
 		return due_by_number(s, member, &t);
 	if (member->role == RAFT_STANDBY)
-		return !stands_by(s, member->id) || t.missing > t.stand_ins ? RAFT_VOTER
-									    : RAFT_STANDBY;
+		return !stands_by(s, member->id) || t.missing > t.substitutes ? RAFT_VOTER
+									      : RAFT_STANDBY;
 	if (is_gone(s, member))
-		return t.stand_ins > t.spares ? RAFT_SPARE : RAFT_VOTER;
+		return t.substitutes > t.spares ? RAFT_SPARE : RAFT_VOTER;
 	return stands_by(s, member->id) && may_stand_by_again(&t) ? RAFT_STANDBY : RAFT_VOTER;
 }
 
-/* Does who has which role depend on the time that passes? */
-static bool server_has_stand_ins(const struct rlog_server *s)
+static bool roles_depend_on_time(const struct rlog_server *s)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
 
 	for (unsigned i = 0; i < conf->n; i++)
 		if (conf->servers[i].role == RAFT_SPARE || stands_by(s, conf->servers[i].id))
 			return true;
-	return s->voters != 0;
+	return s->members.voters != 0;
 }
 
 void rlog_server_stand_by(struct rlog_server *s, bool stands_by)
 {
-	s->stands_by = stands_by;
-	s->promote_ms = s->now;
+	s->members.stands_by = stands_by;
+	s->members.review_ms = s->now;
 }
 
-/* ---- change ---- */
+/* ---- adding and removing ---- */
 
-/* Changes of who belongs to the cluster: adding, promoting and removing.
+/* A node that asks to join becomes a standby, which gets the log and has no vote. The leader promotes a standby that
+ * has nearly the whole log and was heard within the election timeout. It makes one change at a time, and none before
+ * its barrier is committed: Raft's single-server changes are unsafe before that.
  *
- * A node that asks to join is made a standby: it gets the log and counts for nothing. The leader
- * watches how far each standby is; one that has (nearly) all of the log and was heard within the
- * election timeout is made a voter. One change at a time, and none before this leadership's barrier
- * is committed: Raft's single-server changes are unsafe before that.
- *
- * A node that was set up anew asks under a new id, and often at the address that its former self had. That one is
- * removed first, if nobody is connected to it and it has been silent for an election timeout: where the new one
- * listens, it cannot. Should the former self come back elsewhere, with its log, it is no member any more, and
- * counts for nothing.
+ * A node that was set up again asks under a new ID, often at its old address. The old member is removed first, if it is
+ * not connected and has been silent for an election timeout. If the old member comes back elsewhere with its log, it is
+ * no member any more.
  */
 
 #define PROMOTE_INTERVAL_MS 50
@@ -300,20 +280,20 @@ void rlog_server_stand_by(struct rlog_server *s, bool stands_by)
 
 static bool can_change(const struct rlog_server *s)
 {
-	return rlog_server_ready(s) && !s->transferring && !s->disk_full &&
+	return rlog_server_ready(s) && !s->transfer.is_on && !s->disk.is_full &&
 	       s->raft.leader_state.transferee == 0 && s->raft.configuration_uncommitted_index == 0;
 }
 
 /* What a change does to one node, and how many voters the cluster wants from then on. */
 struct wanted {
 	uint64_t id;
-	const char *address; /* NULL: it goes */
+	const char *address; /* NULL: it is removed */
 	int role;
 	unsigned voters;
 };
 
-/* The present membership with that, as bytes; the others where they listen now, if `moved`, else where the list has them.
- * 0 or libraft's code. */
+/* Encodes the current membership with the change. The other members get the addresses that they report if `moved`, else
+ * their listed ones. Returns 0 or libraft's code. */
 static int encode(const struct rlog_server *s, const struct wanted *w, bool moved,
 		  struct rlog_buf **out)
 {
@@ -341,13 +321,14 @@ static int encode(const struct rlog_server *s, const struct wanted *w, bool move
 	return rv;
 }
 
-/* Submit the present membership with that. All others are entered where they listen now: two may have exchanged their
- * addresses. But one that has the address of a member that is gone keeps no other change from being made. */
+/* Submits the current membership with the change. All other members get the addresses that they report, because two may
+ * have exchanged them. If that makes a duplicate, they keep their listed addresses. */
 static int submit(struct rlog_server *s, const struct wanted *wanted, uint64_t *index)
 {
 	struct rlog_buf *buf;
 	int rv = encode(s, wanted, true, &buf);
 
+	assert(can_change(s));
 	if (rv == RAFT_DUPLICATEADDRESS)
 		rv = encode(s, wanted, false, &buf);
 	if (rv == RAFT_DUPLICATEADDRESS)
@@ -356,17 +337,17 @@ static int submit(struct rlog_server *s, const struct wanted *wanted, uint64_t *
 		rlog_buf_unref(buf);
 		return -ENOMEM;
 	}
-	s->records[0] = (struct rlog_record){.type = RAFT_CHANGE, .buf = buf};
+	s->scratch.records[0] = (struct rlog_record){.type = RAFT_CHANGE, .buf = buf};
 	rv = rlog_server_submit_records(s, 1, index);
 	rlog_buf_unref(buf);
 	return rv;
 }
 
-/* Node `id` is to have `role` and `address`; NULL: it goes. */
+/* Gives node `id` that role and address. An address of NULL removes it. */
 static int change(struct rlog_server *s, uint64_t id, const char *address, int role,
 		  uint64_t *index)
 {
-	return submit(s, &(struct wanted){id, address, role, s->voters}, index);
+	return submit(s, &(struct wanted){id, address, role, s->members.voters}, index);
 }
 
 int rlog_server_want_voters(struct rlog_server *s, unsigned voters, uint64_t *index, uint64_t *term)
@@ -382,11 +363,11 @@ int rlog_server_want_voters(struct rlog_server *s, unsigned voters, uint64_t *in
 		return -EAGAIN;
 	*term = s->raft.current_term;
 	rlog_server_log(s, 'I', "the configured number of voters has changed voters=%u before=%u",
-			voters, s->voters);
+			voters, s->members.voters);
 	return submit(s, &(struct wanted){s->id, self->address, self->role, voters}, index);
 }
 
-/* Of the voters without `id`. A silent one may well live when this node leads since just now. */
+/* Does a majority of the voters other than `id` answer? Under a new leader, a silent voter may well be alive. */
 static bool majority_stays(const struct rlog_server *s, uint64_t id, struct rlog_quorum *left)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
@@ -419,7 +400,7 @@ int rlog_server_remove(struct rlog_server *s, uint64_t id, struct rlog_quorum *l
 	if (id == s->raft.id)
 		return -EBUSY;
 	if (!can_change(s) || !rlog_server_knows_who_answers(s)) {
-		s->put_off_ms = s->now;
+		s->members.put_off_ms = s->now;
 		return -EAGAIN;
 	}
 	if (!majority_stays(s, id, left))
@@ -431,7 +412,8 @@ int rlog_server_remove(struct rlog_server *s, uint64_t id, struct rlog_quorum *l
 	return rv;
 }
 
-/* Another node wants the address of this member. -EADDRINUSE; -EAGAIN: it is its former self, mostly, and goes. */
+/* Another node wants this member's address. Returns -EADDRINUSE, or -EAGAIN if the member is probably that node's old
+ * identity, which is then removed. */
 static int free_address(struct rlog_server *s, const struct raft_server *member)
 {
 	struct rlog_quorum left;
@@ -445,8 +427,8 @@ static int free_address(struct rlog_server *s, const struct raft_server *member)
 	return -EAGAIN;
 }
 
-/* All places are taken. A standby that has nothing and is not heard goes: it was added, and never came. -EAGAIN;
- * -ENFILE: there is none. */
+/* The membership is full. Removes a standby that was added and never came, and returns -EAGAIN. Returns -ENFILE if
+ * there is none. */
 static int free_place(struct rlog_server *s)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
@@ -465,12 +447,12 @@ static int free_place(struct rlog_server *s)
 	return -ENFILE;
 }
 
-/* It is tried again all the time: by who wants to join, or by who has asked for it. */
+/* The joining node, or the command that asked for the removal, retries more often than this. */
 #define TRIED_AGAIN_MS 500
 
 bool rlog_server_awaits_change(const struct rlog_server *s)
 {
-	return s->put_off_ms != 0 && s->now - s->put_off_ms < TRIED_AGAIN_MS;
+	return s->members.put_off_ms != 0 && s->now - s->members.put_off_ms < TRIED_AGAIN_MS;
 }
 
 int rlog_server_add(struct rlog_server *s, uint64_t id, const char *address, uint64_t *index,
@@ -507,10 +489,10 @@ void rlog_server_listens(struct rlog_server *s, uint64_t id, const char *address
 	if (p == NULL || strcmp(p->listens, address) == 0)
 		return;
 	strcpy(p->listens, address);
-	s->promote_ms = s->now;
+	s->members.review_ms = s->now;
 }
 
-/* `server` is gone when this returns 0: the list is another one then. */
+/* If this returns 0, the membership has changed and `server` is invalid. */
 static int follow_address(struct rlog_server *s, const struct raft_server *server)
 {
 	const uint64_t id = server->id;
@@ -530,14 +512,14 @@ static void mark_end(struct rlog_server *s)
 {
 	const uint64_t last = rlog_log_last(s->log);
 
-	if (s->now - s->mark_ms < MARK_MS)
+	if (s->now - s->members.mark_ms < MARK_MS)
 		return;
-	s->marks[1] = s->marks[0] != 0 ? s->marks[0] : last;
-	s->marks[0] = last;
-	s->mark_ms = s->now;
+	s->members.marks[1] = s->members.marks[0] != 0 ? s->members.marks[0] : last;
+	s->members.marks[0] = last;
+	s->members.mark_ms = s->now;
 }
 
-/* True: `member` is gone, the list is another one now. */
+/* If this returns true, the membership has changed and `member` is invalid. */
 static bool give_role(struct rlog_server *s, const struct raft_server *member, int role)
 {
 	const char *what = role == RAFT_VOTER ? "promoting to voter"
@@ -547,7 +529,7 @@ static bool give_role(struct rlog_server *s, const struct raft_server *member, i
 	struct rlog_quorum left;
 	uint64_t index;
 
-	if (!can_change(s) || (role == RAFT_VOTER && !server_has_the_log(s, member->id)) ||
+	if (!can_change(s) || (role == RAFT_VOTER && !has_the_log(s, member->id)) ||
 	    (member->role == RAFT_VOTER && !majority_stays(s, member->id, &left)))
 		return false;
 	rlog_server_log(s, 'I', "%s node=%08llx match_index=%llu", what,
@@ -557,17 +539,16 @@ static bool give_role(struct rlog_server *s, const struct raft_server *member, i
 	return true;
 }
 
-/* Give a member the role that is due, or follow its new address. */
 void rlog_server_members_tick(struct rlog_server *s)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
 	bool waiting = false;
 
-	if (s->now < s->promote_ms)
+	if (s->now < s->members.review_ms)
 		return;
-	s->promote_ms = NEVER;
+	s->members.review_ms = NEVER;
 	if (!rlog_server_leads(s))
-		return; /* becoming the leader changes led_term, and rlog_server_step() asks again */
+		return; /* becoming the leader changes lead.term, and rlog_server_step() asks again */
 	mark_end(s);
 	for (unsigned i = 0; i < conf->n; i++) {
 		const struct raft_server *server = &conf->servers[i];
@@ -586,9 +567,9 @@ void rlog_server_members_tick(struct rlog_server *s)
 			break;
 	}
 	if (waiting)
-		s->promote_ms = s->now + PROMOTE_INTERVAL_MS;
-	else if (server_has_stand_ins(s))
-		s->promote_ms = s->now + MARK_MS;
+		s->members.review_ms = s->now + PROMOTE_INTERVAL_MS;
+	else if (roles_depend_on_time(s))
+		s->members.review_ms = s->now + MARK_MS;
 }
 
 int rlog_server_outcome_of(const struct rlog_server *s, uint64_t index, uint64_t term)
@@ -600,7 +581,17 @@ int rlog_server_outcome_of(const struct rlog_server *s, uint64_t index, uint64_t
 	return there == term ? 1 : -ECANCELED;
 }
 
-/* ---- amnesia ---- */
+/* ---- members that have lost entries ---- */
+
+/* A member's log may end before what it has acknowledged: its disk was restored from an old copy, or loses writes.
+ *
+ * A committed entry may then be on less than a majority of disks, and that member's vote could elect a leader that lacks
+ * it. libraft does not expect this, and sends the member only later entries, for ever. So the leader removes the member
+ * and adds it again. As a standby it gets the log from where its own ends, and is promoted like any other.
+ *
+ * Without a majority of the others no member can be removed, and commits wait until another member answers. A later
+ * leader knows nothing of the old acknowledgements, and sends what is missing.
+ */
 
 #define LOG_INTERVAL_MS 60000
 
@@ -615,7 +606,7 @@ void rlog_server_note_end(struct rlog_server *s, struct peer *p,
 	else if (result->rejected != 0 && p->forgot_ms == 0)
 		p->forgot_ms = s->now;
 	if (rlog_server_forgot(s, p->id))
-		s->promote_ms = s->now;
+		s->members.review_ms = s->now;
 }
 
 static bool take_out(struct rlog_server *s, const struct peer *p)
@@ -626,16 +617,17 @@ static bool take_out(struct rlog_server *s, const struct peer *p)
 	uint64_t index, term;
 	int rv;
 
+	assert(s->members.amnesia.id == 0);
 	strcpy(address, rlog_server_place_of(s, id));
 	rv = rlog_server_remove(s, id, &left, &index, &term);
 	if (rv == 0) {
-		s->amnesia.id = id;
-		s->amnesia.term = term;
-		strcpy(s->amnesia.address, address);
+		s->members.amnesia.id = id;
+		s->members.amnesia.term = term;
+		strcpy(s->members.amnesia.address, address);
 	}
-	if (rv == -EAGAIN || (rv != 0 && s->now < s->amnesia.quiet_until_ms))
+	if (rv == -EAGAIN || (rv != 0 && s->now < s->members.amnesia.quiet_until_ms))
 		return true;
-	s->amnesia.quiet_until_ms = s->now + LOG_INTERVAL_MS;
+	s->members.amnesia.quiet_until_ms = s->now + LOG_INTERVAL_MS;
 	rlog_server_log(
 		s, 'W',
 		"a member has lost entries that it had acknowledged: it was restored from an old "
@@ -651,18 +643,19 @@ static void take_in(struct rlog_server *s)
 {
 	uint64_t index, term;
 
-	if (s->amnesia.term != s->raft.current_term ||
-	    rlog_server_add(s, s->amnesia.id, s->amnesia.address, &index, &term) != -EAGAIN)
-		s->amnesia.id = 0;
+	if (s->members.amnesia.term != s->raft.current_term ||
+	    rlog_server_add(s, s->members.amnesia.id, s->members.amnesia.address, &index, &term) !=
+		    -EAGAIN)
+		s->members.amnesia.id = 0;
 }
 
 bool rlog_server_amnesia_tick(struct rlog_server *s)
 {
 	if (!rlog_server_leads(s))
 		return false;
-	if (s->amnesia.id != 0) {
+	if (s->members.amnesia.id != 0) {
 		take_in(s);
-		return s->amnesia.id != 0;
+		return s->members.amnesia.id != 0;
 	}
 	for (unsigned i = 0; i < s->peer_count; i++)
 		if (rlog_server_forgot(s, s->peers[i].id))

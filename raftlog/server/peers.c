@@ -1,4 +1,4 @@
-/* Other nodes: those that this one talks to, and the members. */
+/* What a server knows about the nodes: its peers, the members, and how far each one's files are. */
 #include "server/inside.h"
 
 #include <assert.h>
@@ -8,12 +8,11 @@
 
 /* ---- peers ---- */
 
-/* The peer `id`, made when it is not known; its address follows `address`. NULL when there is no
- * room for one more, which only strangers can bring about. */
 struct peer *rlog_server_peer(struct rlog_server *s, uint64_t id, const char *address)
 {
 	struct peer *p = NULL;
 
+	assert(s->peer_count <= sizeof s->peers / sizeof s->peers[0]);
 	if (strlen(address) >= RLOG_ADDRESS_MAX)
 		return NULL;
 	for (unsigned i = 0; i < s->peer_count && p == NULL; i++)
@@ -21,7 +20,7 @@ struct peer *rlog_server_peer(struct rlog_server *s, uint64_t id, const char *ad
 			p = &s->peers[i];
 	if (p == NULL) {
 		if (s->peer_count == sizeof s->peers / sizeof s->peers[0]) {
-			/* Whoever is not a member makes place. */
+			/* A node that is no member gives up its place. */
 			for (unsigned i = 0; i < s->peer_count && p == NULL; i++)
 				if (rlog_configuration_find(&s->raft.configuration,
 							    s->peers[i].id) == NULL)
@@ -39,6 +38,14 @@ struct peer *rlog_server_peer(struct rlog_server *s, uint64_t id, const char *ad
 	return p;
 }
 
+const struct peer *rlog_server_find(const struct rlog_server *s, uint64_t id)
+{
+	for (unsigned i = 0; i < s->peer_count; i++)
+		if (s->peers[i].id == id)
+			return &s->peers[i];
+	return NULL;
+}
+
 struct peer *rlog_server_member(struct rlog_server *s, uint64_t id)
 {
 	for (unsigned i = 0; i < s->peer_count; i++)
@@ -50,12 +57,9 @@ struct peer *rlog_server_member(struct rlog_server *s, uint64_t id)
 const struct peer *rlog_server_followed(const struct rlog_server *s)
 {
 	const char *address;
-	const uint64_t id = rlog_server_leader(s, &address);
+	const struct peer *p = rlog_server_find(s, rlog_server_leader(s, &address));
 
-	for (unsigned i = 0; i < s->peer_count; i++)
-		if (s->peers[i].id == id && s->peers[i].reads >= RLOG_FORMAT_DELEGATIONS)
-			return &s->peers[i];
-	return NULL;
+	return p != NULL && p->reads >= RLOG_FORMAT_DELEGATIONS ? p : NULL;
 }
 
 uint64_t rlog_server_match(const struct rlog_server *s, uint64_t id)
@@ -65,14 +69,11 @@ uint64_t rlog_server_match(const struct rlog_server *s, uint64_t id)
 	return raft_match_index(&s->raft, id, &index) == 0 ? index : 0;
 }
 
-/* Within the election timeout. */
 bool rlog_server_heard(const struct rlog_server *s, uint64_t id)
 {
-	for (unsigned i = 0; i < s->peer_count; i++)
-		if (s->peers[i].id == id)
-			return s->peers[i].heard_ms != 0 &&
-			       s->now - s->peers[i].heard_ms < s->raft.election_timeout;
-	return false;
+	const struct peer *p = rlog_server_find(s, id);
+
+	return p != NULL && p->heard_ms != 0 && s->now - p->heard_ms < s->raft.election_timeout;
 }
 
 const char *rlog_server_place_of(const struct rlog_server *s, uint64_t id)
@@ -89,16 +90,14 @@ const char *rlog_server_place_of(const struct rlog_server *s, uint64_t id)
 
 bool rlog_server_forgot(const struct rlog_server *s, uint64_t id)
 {
-	for (unsigned i = 0; i < s->peer_count; i++)
-		if (s->peers[i].id == id)
-			return s->peers[i].forgot_ms != 0 &&
-			       s->now - s->peers[i].forgot_ms >= s->raft.election_timeout;
-	return false;
+	const struct peer *p = rlog_server_find(s, id);
+
+	return p != NULL && p->forgot_ms != 0 && s->now - p->forgot_ms >= s->raft.election_timeout;
 }
 
 bool rlog_server_knows_who_answers(const struct rlog_server *s)
 {
-	return s->now - s->led_since_ms >= s->raft.election_timeout;
+	return s->now - s->lead.since_ms >= s->raft.election_timeout;
 }
 
 bool rlog_server_sole_voter(const struct rlog_server *s)
@@ -106,15 +105,16 @@ bool rlog_server_sole_voter(const struct rlog_server *s)
 	return rlog_configuration_sole_voter(&s->raft.configuration, s->raft.id);
 }
 
-/* What a membership says beside what libraft knows of it. */
+/* Reads the configured number of voters, which libraft does not know. */
 static void read_wish(struct rlog_server *s)
 {
-	const uint64_t index = s->conf_uncommitted != 0 ? s->conf_uncommitted : s->conf_committed;
+	const uint64_t index =
+		s->members.uncommitted != 0 ? s->members.uncommitted : s->members.committed;
 	struct rlog_buf *members;
 	uint64_t at;
 	int rv;
 
-	s->voters = 0;
+	s->members.voters = 0;
 	if (index == 0)
 		return;
 	rv = rlog_log_members_at(s->log, index, &at, &members);
@@ -123,23 +123,22 @@ static void read_wish(struct rlog_server *s)
 				 strerror(-rv), (unsigned long long)index);
 		return;
 	}
-	s->voters = rlog_configuration_voters(members->data, members->len);
+	s->members.voters = rlog_configuration_voters(members->data, members->len);
 	rlog_buf_unref(members);
 }
 
-/* Called after every step: notices a membership that came with an entry, or left with one. */
 void rlog_server_members_changed(struct rlog_server *s)
 {
 	const struct raft *r = &s->raft;
 	const uint64_t uncommitted = r->configuration_uncommitted_index;
 	const uint64_t term = uncommitted != 0 ? rlog_server_term_of(s, uncommitted) : 0;
 
-	if (s->conf_uncommitted == uncommitted && s->conf_term == term &&
-	    s->conf_committed == r->configuration_committed_index)
+	if (s->members.uncommitted == uncommitted && s->members.term == term &&
+	    s->members.committed == r->configuration_committed_index)
 		return;
-	s->conf_uncommitted = uncommitted;
-	s->conf_term = term;
-	s->conf_committed = r->configuration_committed_index;
+	s->members.uncommitted = uncommitted;
+	s->members.term = term;
+	s->members.committed = r->configuration_committed_index;
 	read_wish(s);
 	for (unsigned i = 0; i < s->peer_count;) {
 		const uint64_t id = s->peers[i].id;
@@ -152,18 +151,15 @@ void rlog_server_members_changed(struct rlog_server *s)
 		}
 		i++;
 	}
-	s->promote_ms = s->now;
+	s->members.review_ms = s->now;
 	s->io.members(s->io.ctx);
 }
 
 unsigned rlog_server_format_of(const struct rlog_server *s, uint64_t id)
 {
-	if (id == s->id)
-		return s->reads;
-	for (unsigned i = 0; i < s->peer_count; i++)
-		if (s->peers[i].id == id)
-			return rlog_format_or_first(s->peers[i].reads);
-	return 1;
+	const struct peer *p = rlog_server_find(s, id);
+
+	return id == s->id ? s->format.reads : p != NULL ? rlog_format_or_first(p->reads) : 1;
 }
 
 unsigned rlog_server_members(const struct rlog_server *s, struct rlog_member out[RLOG_MEMBERS_MAX])
@@ -173,7 +169,7 @@ unsigned rlog_server_members(const struct rlog_server *s, struct rlog_member out
 	for (unsigned i = 0; i < count; i++) {
 		out[i].match_index = rlog_server_match(s, out[i].id);
 		out[i].format_reads = rlog_server_format_of(s, out[i].id);
-		out[i].submitted = out[i].id == s->id ? s->submitted : 0;
+		out[i].submitted = out[i].id == s->id ? s->requests.submitted : 0;
 		for (unsigned k = 0; k < s->peer_count; k++) {
 			if (s->peers[k].id != out[i].id || !rlog_server_leads(s))
 				continue;
@@ -214,22 +210,20 @@ void rlog_server_forget_leader(struct rlog_server *s)
 	r->follower_state.current_leader.id = 0;
 }
 
-/* ---- files ---- */
+/* ---- how far the files are ---- */
 
-/* How far the owners' files are: who has all of the log may still be of no use as the leader.
- *
- * Applications may keep the log out of a database, or a node fetches its files just now. So each owner says which entry
- * is the first that its files lack (struct rlog_callbacks), and followers pass that on with their answers to the leader.
- */
+/* A node that has the whole log may still be useless as the leader: applications may keep entries out of a database, or
+ * a snapshot transfer may be running. So each owner reports the first entry that its files lack (struct
+ * rlog_callbacks), and followers pass that on in their answers to the leader. */
 
-#define FILES_MARK_MS 1000 /* who lacks what is older than that, or than twice that, is behind */
+#define FILES_MARK_MS 1000 /* files that lack an entry of one to two times this age are behind */
 
 static void mark(struct rlog_server *s)
 {
 	if (s->now - s->files.mark_ms < FILES_MARK_MS)
 		return;
 	s->files.marks[1] = s->files.marks[0];
-	s->files.marks[0] = s->delivered;
+	s->files.marks[0] = s->delivery.index;
 	s->files.mark_ms = s->now;
 }
 
@@ -237,22 +231,21 @@ uint64_t rlog_server_missing(struct rlog_server *s)
 {
 	if (s->cb.missing == NULL)
 		return 0;
-	if (s->files.missing == 0 || s->now - s->files.asked_ms >= s->heartbeat_ms) {
+	if (s->files.missing == 0 || s->now - s->files.asked_ms >= s->timing.heartbeat_ms) {
 		const uint64_t missing = s->cb.missing(s->ctx);
 
 		mark(s);
 		s->files.asked_ms = s->now;
-		s->files.missing = missing != 0 ? missing : s->delivered + 1;
+		s->files.missing = missing != 0 ? missing : s->delivery.index + 1;
 	}
 	return s->files.missing;
 }
 
 uint64_t rlog_server_missing_of(const struct rlog_server *s, uint64_t id)
 {
-	for (unsigned i = 0; i < s->peer_count; i++)
-		if (s->peers[i].id == id && s->peers[i].missing != 0)
-			return s->peers[i].missing;
-	return rlog_server_match(s, id) + 1;
+	const struct peer *p = rlog_server_find(s, id);
+
+	return p != NULL && p->missing != 0 ? p->missing : rlog_server_match(s, id) + 1;
 }
 
 bool rlog_server_was_behind(const struct rlog_server *s)

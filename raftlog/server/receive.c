@@ -1,12 +1,13 @@
-/* Messages in. */
+/* Handles the messages of the peers: checks each, and passes it to libraft or to the part of the server that it is for. */
 #include "server/inside.h"
 
+#include <assert.h>
 #include <errno.h>
 #include "base/configuration.h"
 #include "log/compact.h"
 #include "log/snapshot.h"
 
-/* ---- note ---- */
+/* ---- notes ---- */
 
 /* Notes between owners. They touch neither the log nor libraft. */
 
@@ -41,13 +42,13 @@ int rlog_server_tell(struct rlog_server *s, uint64_t id, const struct rlog_note 
 }
 
 /* One has come. */
-static void server_take_note(struct rlog_server *s, uint64_t from, const struct rlog_note *note)
+static void take_note(struct rlog_server *s, uint64_t from, const struct rlog_note *note)
 {
 	if (s->cb.told != NULL && is_known(s, from))
 		s->cb.told(s->ctx, from, note);
 }
 
-/* ---- receive ---- */
+/* ---- Raft's messages ---- */
 
 /* Give libraft entries [from, to) of an AppendEntries message; `message` has its sender. */
 static void receive_part(struct rlog_server *s, struct raft_message message,
@@ -59,6 +60,8 @@ static void receive_part(struct rlog_server *s, struct raft_message message,
 	char *token = NULL;
 	int rv;
 
+	assert(from <= to && to <= m->append.count);
+	assert(to <= s->scratch.count);
 	if (to > from) {
 		token = raft_malloc(1);
 		if (token == NULL) {
@@ -67,11 +70,11 @@ static void receive_part(struct rlog_server *s, struct raft_message message,
 		}
 	}
 	for (unsigned i = from; i < to; i++) {
-		s->entries[i].term = records[i].term;
-		s->entries[i].type = (enum raft_entry_type)records[i].type;
-		s->entries[i].buf.base = records[i].buf->data;
-		s->entries[i].buf.len = records[i].buf->len;
-		s->entries[i].batch = token;
+		s->scratch.entries[i].term = records[i].term;
+		s->scratch.entries[i].type = (enum raft_entry_type)records[i].type;
+		s->scratch.entries[i].buf.base = records[i].buf->data;
+		s->scratch.entries[i].buf.len = records[i].buf->len;
+		s->scratch.entries[i].batch = token;
 	}
 	message.append_entries = (struct raft_append_entries){
 		.term = m->append.term,
@@ -80,11 +83,11 @@ static void receive_part(struct rlog_server *s, struct raft_message message,
 		.leader_commit = m->append.prev_index + to < s->raft.commit_index
 					 ? 0
 					 : m->append.leader_commit,
-		.entries = s->entries + from,
+		.entries = s->scratch.entries + from,
 		.n_entries = to - from,
 	};
 	event.receive.message = &message;
-	rv = rlog_server_step(s, &event, s->entries, records, &took);
+	rv = rlog_server_step(s, &event, s->scratch.entries, records, &took);
 	if (rv != 0) /* the token is gone already */
 		rlog_server_fail(
 			s,
@@ -158,15 +161,16 @@ static void receive_append(struct rlog_server *s, uint64_t from_id, const char *
 	/* What a node must have delivered to serve what its leader had committed. */
 	if (!rlog_server_failed(s) && r->state == RAFT_FOLLOWER &&
 	    r->current_term == m->append.term && r->follower_state.match > 0 &&
-	    s->catch_up_term != m->append.term &&
+	    s->delivery.catch_up_term != m->append.term &&
 	    r->follower_state.match >= m->append.prev_index + count) {
 		const uint64_t last = rlog_log_last(s->log);
 
-		s->catch_up_term = m->append.term;
-		s->catch_up_index = m->append.leader_commit;
+		s->delivery.catch_up_term = m->append.term;
+		s->delivery.catch_up_index = m->append.leader_commit;
 		/* Before a restart this node may have delivered more than the leader knows to be committed (commits.c). */
-		if (last > s->catch_up_index && rlog_server_term_of(s, last) == m->append.term)
-			s->catch_up_index = last;
+		if (last > s->delivery.catch_up_index &&
+		    rlog_server_term_of(s, last) == m->append.term)
+			s->delivery.catch_up_index = last;
 	}
 }
 
@@ -195,6 +199,31 @@ static int step_vote(struct rlog_server *s, struct raft_event *event, uint64_t c
 	if (self != NULL)
 		self->role = role;
 	return rv;
+}
+
+/* Returns false for a message that libraft does not get as it is. */
+static bool from_wire(const struct rlog_message *m, struct raft_message *message)
+{
+	switch (m->type) {
+	case RLOG_MSG_APPEND_RESULT:
+		message->type = RAFT_APPEND_ENTRIES_RESULT;
+		message->append_entries_result = m->append_result;
+		return true;
+	case RLOG_MSG_VOTE:
+		message->type = RAFT_REQUEST_VOTE;
+		message->request_vote = m->vote;
+		return true;
+	case RLOG_MSG_VOTE_RESULT:
+		message->type = RAFT_REQUEST_VOTE_RESULT;
+		message->request_vote_result = m->vote_result;
+		return true;
+	case RLOG_MSG_TIMEOUT_NOW:
+		message->type = RAFT_TIMEOUT_NOW;
+		message->timeout_now = m->timeout_now;
+		return true;
+	default:
+		return false;
+	}
 }
 
 /* Would libraft misread this message in its present state? */
@@ -244,7 +273,7 @@ static bool is_ahead(const struct rlog_server *s, const struct rlog_message *m)
 static void receive_beside_raft(struct rlog_server *s, struct peer *p, const struct rlog_message *m)
 {
 	if (m->type == RLOG_MSG_NOTE) {
-		server_take_note(s, p->id, &m->note);
+		take_note(s, p->id, &m->note);
 	} else if (m->type == RLOG_MSG_FORWARD) {
 		rlog_server_guest_arrived(s, p->id, &m->forward);
 	} else if (m->type == RLOG_MSG_FORWARD_RESULT) {
@@ -261,10 +290,10 @@ static void note_answer(struct rlog_server *s, struct peer *p, const struct rlog
 {
 	p->missing = m->missing;
 	if (p->stands_by != m->stands_by || p->zone != m->zone)
-		s->promote_ms = s->now;
+		s->members.review_ms = s->now;
 	p->stands_by = m->stands_by;
 	p->zone = m->zone;
-	if (m->append_result.term == s->led_term)
+	if (m->append_result.term == s->lead.term)
 		p->acknowledged_ms = s->now;
 	rlog_server_note_end(s, p, &m->append_result);
 }
@@ -308,7 +337,7 @@ void rlog_server_receive(struct rlog_server *s, uint64_t from, const char *addre
 		receive_append(s, from, address, m);
 	else if (m->type == RLOG_MSG_NEEDS_STATE)
 		rlog_server_needs_state(s, from, address, m);
-	if (!rlog_server_from_wire(m, &message))
+	if (!from_wire(m, &message))
 		goto out;
 	if (m->type == RLOG_MSG_APPEND_RESULT)
 		note_answer(s, p, m);

@@ -1,9 +1,9 @@
 /* Messages that no node of the cluster sends.
  *
- * libraft takes what a peer says for true: it stores a term that nothing can follow, and gives up where a message
- * contradicts what is committed. Whoever sends such a thing is damaged, was restored from an old copy, or is no
- * node at all, and none of this is a reason for this node to stop. So each message is looked at first. In the good
- * case that costs a few comparisons, and for an entry that is new the time to decode it.
+ * libraft trusts its peers: it stores a term that nothing can follow, and gives up when a message contradicts what is
+ * committed. The sender of such a message is damaged, was restored from an old copy, or is no node at all. That is no
+ * reason for this node to stop, so each message is checked first. The check normally costs a few comparisons, and the
+ * decoding of each new entry.
  *
  * What is refused changes nothing, and is not answered: to Raft it is a message that was lost.
  *
@@ -20,7 +20,6 @@
 #include "log/log.h"
 
 #define TERMS_MISSED_MAX ((uint64_t)1 << 36)
-#define LOG_INTERVAL_MS 60000
 
 static uint64_t term_of(const struct rlog_message *m)
 {
@@ -52,9 +51,9 @@ static uint64_t term_of(const struct rlog_message *m)
 
 bool rlog_server_term_can_be(const struct rlog_server *s, uint64_t term)
 {
-	const uint64_t missed = TERMS_MISSED_MAX + (s->now - s->terms.since_ms);
+	const uint64_t missed = TERMS_MISSED_MAX + (s->now - s->refusals.first_ms);
 
-	return term <= s->raft.current_term || term - s->terms.first < missed;
+	return term <= s->raft.current_term || term - s->refusals.first_term < missed;
 }
 
 /* A node without a log knows no term yet, and takes that of its cluster. */
@@ -62,20 +61,21 @@ static bool is_first(struct rlog_server *s, uint64_t term)
 {
 	if (rlog_log_last(s->log) != 0 || term >= UINT64_MAX / 2)
 		return false;
-	s->terms.first = term;
-	s->terms.since_ms = s->now;
+	s->refusals.first_term = term;
+	s->refusals.first_ms = s->now;
 	return true;
 }
 
 void rlog_server_note_leader(struct rlog_server *s, uint64_t id)
 {
-	s->terms.led = s->raft.current_term;
-	s->terms.leader = id;
+	s->lead.known_term = s->raft.current_term;
+	s->lead.known_id = id;
 }
 
 static bool is_second_leader(const struct rlog_server *s, uint64_t from, uint64_t term)
 {
-	return term == s->raft.current_term && term == s->terms.led && from != s->terms.leader;
+	return term == s->raft.current_term && term == s->lead.known_term &&
+	       from != s->lead.known_id;
 }
 
 static bool differs(const struct rlog_server *s, uint64_t index, uint64_t term)
@@ -112,7 +112,7 @@ static const char *refusal_of_append(const struct rlog_server *s, uint64_t from,
 				     const struct rlog_message *m)
 {
 	if (m->append.term < s->raft.current_term)
-		return NULL; /* it is told so */
+		return NULL; /* libraft answers with the current term */
 	if (is_second_leader(s, from, m->append.term))
 		return "another node is the leader in that term: one of the two runs twice, or was "
 		       "restored from an old copy; stop that one, move its data directory aside and "
@@ -122,7 +122,7 @@ static const char *refusal_of_append(const struct rlog_server *s, uint64_t from,
 		       "was restored from an old copy; stop that one, move its data directory aside and "
 		       "join it again";
 	/* An entry of a newer format is refused by its level, which says so. */
-	if (m->needs <= s->reads && !is_understood(s, m))
+	if (m->needs <= s->format.reads && !is_understood(s, m))
 		return "its entries are damaged, or from another program";
 	return NULL;
 }
@@ -138,8 +138,9 @@ const char *rlog_server_refusal(struct rlog_server *s, uint64_t from, const stru
 	    is_second_leader(s, from, term_of(m)))
 		return "another node is the leader in that term";
 	/* An entry of a newer format is refused by its level, in an answer. */
-	if (m->type == RLOG_MSG_FORWARD && m->forward.buf != NULL && m->forward.format <= s->reads &&
-	    s->cb.understands != NULL && !s->cb.understands(s->ctx, m->forward.buf))
+	if (m->type == RLOG_MSG_FORWARD && m->forward.buf != NULL &&
+	    m->forward.format <= s->format.reads && s->cb.understands != NULL &&
+	    !s->cb.understands(s->ctx, m->forward.buf))
 		return "its entry is damaged, or from another program";
 	return NULL;
 }
@@ -148,12 +149,9 @@ void rlog_server_refuse(struct rlog_server *s, uint64_t from, const struct rlog_
 			const char *why)
 {
 	s->refusals.count++;
-	s->refusals.untold++;
-	if (s->now < s->refusals.quiet_until_ms)
-		return;
-	s->refusals.quiet_until_ms = s->now + LOG_INTERVAL_MS;
-	rlog_server_log(s, 'W', "refused a message of a peer: %s node=%08llx term=%llu times=%llu",
-			why, (unsigned long long)from, (unsigned long long)term_of(m),
-			(unsigned long long)s->refusals.untold);
-	s->refusals.untold = 0;
+	if (rlog_allowance_take(&s->refusals.lines, s->now, 1, RLOG_MINUTE_MS))
+		rlog_server_log(s, 'W',
+				"refused a message of a peer: %s node=%08llx term=%llu times=%u",
+				why, (unsigned long long)from, (unsigned long long)term_of(m),
+				rlog_allowance_held_back(&s->refusals.lines) + 1);
 }

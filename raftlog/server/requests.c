@@ -19,6 +19,7 @@
  */
 #include "server/inside.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <string.h>
 #include "log/segments.h"
@@ -33,29 +34,39 @@ void rlog_server_end_request(struct queue *q, struct rlog_request *req, enum rlo
 	req->done(req, outcome);
 }
 
-/* The first of those that wait, which nobody has seen, finds no room in the log (-ENOSPC), or is of a format
- * that a member does not read (-ENOTSUP). */
+/* Refuses the first waiting request, which no other node has seen. The log has no room for it (-ENOSPC), or a member
+ * cannot read its format (-ENOTSUP). */
 static void refuse_first(struct rlog_server *s, int error)
 {
-	TAILQ_FIRST(&s->waiting)->error = error;
-	rlog_server_end_request(&s->waiting, TAILQ_FIRST(&s->waiting), RLOG_REFUSED);
+	TAILQ_FIRST(&s->requests.waiting)->error = error;
+	rlog_server_end_request(&s->requests.waiting, TAILQ_FIRST(&s->requests.waiting),
+				RLOG_REFUSED);
 }
 
 /* ---- submission --------------------------------------------------------------------------- */
 
 void rlog_server_submit(struct rlog_server *s, struct rlog_request *req)
 {
-	req->deadline_ms = s->now + s->commit_timeout_ms;
+	req->deadline_ms = s->now + s->timing.commit_timeout_ms;
 	req->error = 0;
-	req->order = ++s->arrived;
-	TAILQ_INSERT_TAIL(&s->waiting, req, entry);
+	req->order = ++s->requests.arrived;
+	TAILQ_INSERT_TAIL(&s->requests.waiting, req, entry);
 	if (rlog_server_failed(s))
-		rlog_server_end_request(&s->waiting, req, RLOG_REFUSED);
+		rlog_server_end_request(&s->requests.waiting, req, RLOG_REFUSED);
 }
 
 void rlog_server_forward(struct rlog_server *s, bool on)
 {
 	s->forward.is_on = on;
+}
+
+void rlog_server_launch(struct rlog_server *s, struct rlog_request *req)
+{
+	const struct rlog_request *last = TAILQ_LAST(&s->requests.in_flight, queue);
+
+	assert(last == NULL || last->term <= req->term);
+	assert(req->term <= s->raft.current_term);
+	TAILQ_INSERT_TAIL(&s->requests.in_flight, req, entry);
 }
 
 bool rlog_server_forwards(const struct rlog_server *s)
@@ -65,7 +76,7 @@ bool rlog_server_forwards(const struct rlog_server *s)
 
 bool rlog_server_awaits_old_term(const struct rlog_server *s)
 {
-	const struct rlog_request *req = TAILQ_FIRST(&s->in_flight);
+	const struct rlog_request *req = TAILQ_FIRST(&s->requests.in_flight);
 
 	for (; req != NULL && req->term < s->raft.current_term; req = TAILQ_NEXT(req, entry))
 		if (req->buf != NULL)
@@ -75,7 +86,7 @@ bool rlog_server_awaits_old_term(const struct rlog_server *s)
 
 static bool can_submit(const struct rlog_server *s)
 {
-	return rlog_server_leads(s) && !s->disk_full && !rlog_server_holds_submissions(s) &&
+	return rlog_server_leads(s) && !s->disk.is_full && !rlog_server_holds_submissions(s) &&
 	       s->raft.leader_state.transferee == 0;
 }
 
@@ -84,20 +95,21 @@ static bool is_readable(const struct rlog_server *s, const struct rlog_request *
 	return rlog_server_format_allowed(s, rlog_format_or_first(req->format));
 }
 
-/* What is larger than a segment gets one of its own, if it comes `alone`. */
+/* An entry that is larger than a segment gets one of its own, if it comes `alone`. */
 static bool fits(const struct rlog_log_room *room, uint64_t bytes, bool alone)
 {
 	return bytes <= room->bytes || room->beyond == 0 || (alone && room->idle && room->spare);
 }
 
-/* Those at the front that go into one step, as records in the scratch; `*level` is the highest of theirs. */
+/* Puts the waiting requests that fit into one step into the scratch. Raises `*level` to the highest of their levels. */
 static size_t gather(struct rlog_server *s, const struct rlog_log_room *room, unsigned *level)
 {
 	struct rlog_request *req;
 	uint64_t bytes = 0;
 	size_t count = 0;
 
-	TAILQ_FOREACH(req, &s->waiting, entry) {
+	assert(s->scratch.count >= SUBMIT_MAX);
+	TAILQ_FOREACH(req, &s->requests.waiting, entry) {
 		if (count == SUBMIT_MAX || !is_readable(s, req))
 			break;
 		bytes += rlog_log_record_bytes(req->buf->len);
@@ -105,12 +117,13 @@ static size_t gather(struct rlog_server *s, const struct rlog_log_room *room, un
 			break;
 		if (req->format > *level)
 			*level = req->format;
-		s->records[count++] = (struct rlog_record){.type = RAFT_COMMAND, .buf = req->buf};
+		s->scratch.records[count++] =
+			(struct rlog_record){.type = RAFT_COMMAND, .buf = req->buf};
 	}
 	return count;
 }
 
-/* Also a full log has room for a barrier (rlog_log_room()). */
+/* Even a full log has room for a barrier (rlog_log_room()). */
 static void submit_barrier(struct rlog_server *s)
 {
 	struct rlog_buf *buf = rlog_buf_new(8);
@@ -121,8 +134,8 @@ static void submit_barrier(struct rlog_server *s)
 		return;
 	}
 	memset(buf->data, 0, buf->len);
-	s->records[0] = (struct rlog_record){.type = RAFT_BARRIER, .buf = buf};
-	/* (If this server may not append now another one is to lead, and needs the room no more.) */
+	s->scratch.records[0] = (struct rlog_record){.type = RAFT_BARRIER, .buf = buf};
+	/* If this server may not append now, another one is about to lead, and the barrier is not needed. */
 	rlog_server_submit_records(s, 1, &index);
 	rlog_buf_unref(buf);
 }
@@ -130,8 +143,8 @@ static void submit_barrier(struct rlog_server *s)
 static int room_for(struct rlog_server *s, const struct rlog_log_room *room, uint64_t bytes)
 {
 	if (fits(room, bytes, true)) {
-		if (s->refusing && room->spare) {
-			s->refusing = false;
+		if (s->disk.refusing && room->spare) {
+			s->disk.refusing = false;
 			rlog_server_log(s, 'I', "the log can grow again");
 		}
 		return 0;
@@ -139,10 +152,10 @@ static int room_for(struct rlog_server *s, const struct rlog_log_room *room, uin
 	if (room->beyond != -ENOSPC)
 		return -EAGAIN;
 	/* The owner can make room by a newer snapshot, which takes an entry after the last one. */
-	if (!s->refusing)
+	if (!s->disk.refusing)
 		submit_barrier(s);
 	rlog_server_disk_full(s);
-	s->refusing = true;
+	s->disk.refusing = true;
 	return -ENOSPC;
 }
 
@@ -150,7 +163,7 @@ int rlog_server_room_for(struct rlog_server *s, uint64_t bytes)
 {
 	struct rlog_log_room room;
 
-	if (s->disk_full)
+	if (s->disk.is_full)
 		return -ENOSPC;
 	if (!can_submit(s))
 		return -EAGAIN;
@@ -158,9 +171,8 @@ int rlog_server_room_for(struct rlog_server *s, uint64_t bytes)
 	return room_for(s, &room, bytes);
 }
 
-/* The first of those that wait, as one step; what would find no room in the log is not even begun. False:
- * none can be taken now. After a failure in the middle of the step a follower may have been sent them:
- * they are in flight, and end as UNKNOWN. */
+/* Submits the first waiting requests in one step, as far as the log has room. Returns false if none can be taken now.
+ * After a failure in the middle of the step a follower may have them, so they are in flight and end as UNKNOWN. */
 static bool submit_some(struct rlog_server *s)
 {
 	struct rlog_request *req;
@@ -170,12 +182,12 @@ static bool submit_some(struct rlog_server *s)
 	size_t count;
 	int rv;
 
-	if (!is_readable(s, TAILQ_FIRST(&s->waiting))) {
+	if (!is_readable(s, TAILQ_FIRST(&s->requests.waiting))) {
 		refuse_first(s, -ENOTSUP);
 		return true;
 	}
 	rlog_log_room(s->log, &room);
-	rv = room_for(s, &room, rlog_log_record_bytes(TAILQ_FIRST(&s->waiting)->buf->len));
+	rv = room_for(s, &room, rlog_log_record_bytes(TAILQ_FIRST(&s->requests.waiting)->buf->len));
 	if (rv == -ENOSPC)
 		refuse_first(s, -ENOSPC);
 	if (rv != 0)
@@ -187,18 +199,18 @@ static bool submit_some(struct rlog_server *s)
 	if (rv == -EAGAIN)
 		return false;
 	while (count-- > 0) {
-		req = TAILQ_FIRST(&s->waiting);
-		TAILQ_REMOVE(&s->waiting, req, entry);
+		req = TAILQ_FIRST(&s->requests.waiting);
+		TAILQ_REMOVE(&s->requests.waiting, req, entry);
 		req->index = first_index++;
-		req->term = s->records[0].term;
+		req->term = s->scratch.records[0].term;
 		if (!rlog_server_forwards(s)) {
 			rlog_buf_unref(req->buf); /* the log has its own */
 			req->buf = NULL;
 		}
 		if (req->urgent)
 			rlog_server_await_commit(s, 0, req->index);
-		s->submitted++;
-		TAILQ_INSERT_TAIL(&s->in_flight, req, entry);
+		s->requests.submitted++;
+		rlog_server_launch(s, req);
 	}
 	return true;
 }
@@ -210,14 +222,13 @@ static void raise_format(struct rlog_server *s)
 		submit_barrier(s);
 }
 
-/* Those that wait go to libraft, or to whoever knows better, or stay until there is a leader. */
 void rlog_server_submit_waiting(struct rlog_server *s)
 {
 	const char *address;
 
-	if (can_submit(s) && !s->refusing && rlog_server_format_is_due(s))
+	if (can_submit(s) && !s->disk.refusing && rlog_server_format_is_due(s))
 		raise_format(s);
-	while (!TAILQ_EMPTY(&s->waiting) && !rlog_server_failed(s) && can_submit(s) &&
+	while (!TAILQ_EMPTY(&s->requests.waiting) && !rlog_server_failed(s) && can_submit(s) &&
 	       !rlog_server_awaits_old_term(s)) {
 		if (rlog_server_scratch(s, SUBMIT_MAX) != 0) {
 			rlog_server_fail(s, "out of memory");
@@ -226,14 +237,15 @@ void rlog_server_submit_waiting(struct rlog_server *s)
 		if (!submit_some(s))
 			break;
 	}
-	while (!TAILQ_EMPTY(&s->waiting) && rlog_server_leads(s) && s->disk_full &&
+	while (!TAILQ_EMPTY(&s->requests.waiting) && rlog_server_leads(s) && s->disk.is_full &&
 	       !rlog_server_failed(s))
 		refuse_first(s, -ENOSPC);
 	if (rlog_server_failed(s) || rlog_server_leads(s) || rlog_server_leader(s, &address) == 0 ||
 	    (rlog_server_forwards(s) && rlog_server_followed(s) != NULL))
 		return;
-	while (!TAILQ_EMPTY(&s->waiting))
-		rlog_server_end_request(&s->waiting, TAILQ_FIRST(&s->waiting), RLOG_REFUSED);
+	while (!TAILQ_EMPTY(&s->requests.waiting))
+		rlog_server_end_request(&s->requests.waiting, TAILQ_FIRST(&s->requests.waiting),
+					RLOG_REFUSED);
 }
 
 /* Deadlines never fall along either queue: all requests have the same timeout. */
@@ -245,41 +257,42 @@ static void expire(struct rlog_server *s, struct queue *q, enum rlog_outcome out
 
 void rlog_server_expire(struct rlog_server *s)
 {
-	expire(s, &s->waiting, RLOG_REFUSED);
-	expire(s, &s->in_flight, RLOG_UNKNOWN);
+	expire(s, &s->requests.waiting, RLOG_REFUSED);
+	expire(s, &s->requests.in_flight, RLOG_UNKNOWN);
 }
 
 void rlog_server_end_passed_over(struct rlog_server *s, uint64_t index)
 {
 	struct rlog_request *req, *next;
 
-	for (req = TAILQ_FIRST(&s->in_flight); req != NULL; req = next) {
+	for (req = TAILQ_FIRST(&s->requests.in_flight); req != NULL; req = next) {
 		next = TAILQ_NEXT(req, entry);
 		if (req->index <= index || req->index == UNPLACED)
-			rlog_server_end_request(&s->in_flight, req, RLOG_UNKNOWN);
+			rlog_server_end_request(&s->requests.in_flight, req, RLOG_UNKNOWN);
 	}
 }
 
 void rlog_server_end_all(struct rlog_server *s)
 {
-	while (!TAILQ_EMPTY(&s->in_flight))
-		rlog_server_end_request(&s->in_flight, TAILQ_FIRST(&s->in_flight), RLOG_UNKNOWN);
-	while (!TAILQ_EMPTY(&s->waiting))
-		rlog_server_end_request(&s->waiting, TAILQ_FIRST(&s->waiting), RLOG_REFUSED);
+	while (!TAILQ_EMPTY(&s->requests.in_flight))
+		rlog_server_end_request(&s->requests.in_flight, TAILQ_FIRST(&s->requests.in_flight),
+					RLOG_UNKNOWN);
+	while (!TAILQ_EMPTY(&s->requests.waiting))
+		rlog_server_end_request(&s->requests.waiting, TAILQ_FIRST(&s->requests.waiting),
+					RLOG_REFUSED);
 }
 
-/* ---- what a delivered entry says of them ---------------------------------------------------- */
+/* ---- what a delivered entry decides --------------------------------------------------------- */
 
-/* The request that made entry (index, term), unlinked, or NULL. `*behind` is where it was. */
 struct rlog_request *rlog_server_take(struct rlog_server *s, uint64_t index, uint64_t term,
 				      struct rlog_request **behind)
 {
 	struct rlog_request *req;
 
-	TAILQ_FOREACH(req, &s->in_flight, entry) {
+	TAILQ_FOREACH(req, &s->requests.in_flight, entry) {
 		if (req->index == index && req->term == term) {
 			*behind = TAILQ_PREV(req, queue, entry);
-			TAILQ_REMOVE(&s->in_flight, req, entry);
+			TAILQ_REMOVE(&s->requests.in_flight, req, entry);
 			rlog_buf_unref(req->buf);
 			req->buf = NULL;
 			return req;
@@ -294,10 +307,11 @@ struct rlog_request *rlog_server_take(struct rlog_server *s, uint64_t index, uin
 void rlog_server_put_back(struct rlog_server *s, struct rlog_request *behind,
 			  struct rlog_request *req)
 {
+	assert(req->index == s->delivery.index + 1);
 	if (behind == NULL)
-		TAILQ_INSERT_HEAD(&s->in_flight, req, entry);
+		TAILQ_INSERT_HEAD(&s->requests.in_flight, req, entry);
 	else
-		TAILQ_INSERT_AFTER(&s->in_flight, behind, req, entry);
+		TAILQ_INSERT_AFTER(&s->requests.in_flight, behind, req, entry);
 }
 
 /* Its entry will never commit. */
@@ -306,25 +320,27 @@ static void lose(struct rlog_server *s, struct rlog_request *req)
 	struct rlog_request *later;
 
 	if (req->buf == NULL || req->single_term || !rlog_server_forwards(s)) {
-		rlog_server_end_request(&s->in_flight, req, RLOG_REFUSED);
+		rlog_server_end_request(&s->requests.in_flight, req, RLOG_REFUSED);
 		return;
 	}
-	TAILQ_REMOVE(&s->in_flight, req, entry);
-	TAILQ_FOREACH(later, &s->waiting, entry)
+	TAILQ_REMOVE(&s->requests.in_flight, req, entry);
+	TAILQ_FOREACH(later, &s->requests.waiting, entry)
 		if (later->order > req->order)
 			break;
 	if (later != NULL)
 		TAILQ_INSERT_BEFORE(later, req, entry);
 	else
-		TAILQ_INSERT_TAIL(&s->waiting, req, entry);
+		TAILQ_INSERT_TAIL(&s->requests.waiting, req, entry);
 }
 
 void rlog_server_refuse_dead(struct rlog_server *s, uint64_t index, uint64_t term)
 {
-	struct rlog_request *req = TAILQ_FIRST(&s->in_flight), *next;
+	struct rlog_request *req = TAILQ_FIRST(&s->requests.in_flight), *next;
 
-	if (req == NULL || (req->term == term && TAILQ_LAST(&s->in_flight, queue)->term == term &&
-			    req->index > index))
+	assert(index == s->delivery.index);
+	if (req == NULL ||
+	    (req->term == term && TAILQ_LAST(&s->requests.in_flight, queue)->term == term &&
+	     req->index > index))
 		return;
 	for (; req != NULL; req = next) {
 		next = TAILQ_NEXT(req, entry);

@@ -1,10 +1,9 @@
-/* What goes to the peers.
+/* Sends messages to the peers.
  *
- * libraft says of an AppendEntries only "so many entries after this one", and believes them sent.
- * Entries are read, put into messages of about a MiB, and sent as far as the connection has room;
- * the rest is a pending range, which later ranges extend when they begin where it ends. A range that
- * begins elsewhere (libraft starts again after a rejection) replaces it: what is dropped so is asked
- * for again. So a peer costs a bounded queue, however far it is behind.
+ * For an AppendEntries, libraft only names a range of entries, and believes them sent. This file reads the entries,
+ * puts them into messages of about a MiB, and sends as many as the connection has room for. The rest is the pending
+ * range. A later range extends it if it begins where that ends. Any other range replaces it: libraft starts again after
+ * a rejection, and asks again for what was dropped. So a peer costs a bounded queue, however far it lags.
  */
 #include "server/inside.h"
 
@@ -16,13 +15,11 @@
 #include "log/log.h"
 #include "log/read.h"
 
-/* ---- translate ---- */
+/* ---- from libraft to the wire ---- */
 
-/* A message as libraft has it, and as it goes over the wire. */
-
-/* False: it is no message that is translated as it is: AppendEntries carries entries (send.c, receive.c), and of a
- * snapshot the receiver hears only that it needs one (snapshot.c). */
-static bool server_to_wire(const struct raft_message *message, struct rlog_message *m)
+/* Returns false for an AppendEntries, which send_append() handles. Of a snapshot, the receiver learns only that it
+ * needs one (snapshot.c). */
+static bool to_wire(const struct raft_message *message, struct rlog_message *m)
 {
 	switch (message->type) {
 	case RAFT_APPEND_ENTRIES_RESULT:
@@ -56,33 +53,10 @@ static bool server_to_wire(const struct raft_message *message, struct rlog_messa
 	}
 }
 
-bool rlog_server_from_wire(const struct rlog_message *m, struct raft_message *message)
-{
-	switch (m->type) {
-	case RLOG_MSG_APPEND_RESULT:
-		message->type = RAFT_APPEND_ENTRIES_RESULT;
-		message->append_entries_result = m->append_result;
-		return true;
-	case RLOG_MSG_VOTE:
-		message->type = RAFT_REQUEST_VOTE;
-		message->request_vote = m->vote;
-		return true;
-	case RLOG_MSG_VOTE_RESULT:
-		message->type = RAFT_REQUEST_VOTE_RESULT;
-		message->request_vote_result = m->vote_result;
-		return true;
-	case RLOG_MSG_TIMEOUT_NOW:
-		message->type = RAFT_TIMEOUT_NOW;
-		message->timeout_now = m->timeout_now;
-		return true;
-	default:
-		return false;
-	}
-}
+/* ---- thrifty replication ---- */
 
-/* ---- thrift ---- */
-
-/* The term is from Moraru et al., "There Is More Consensus in Egalitarian Parliaments" (SOSP 2013).
+/* Thrifty replication: a busy leader sends each entry at once to the fastest majority, and to the others in batches.
+ * The term is from Moraru et al., "There Is More Consensus in Egalitarian Parliaments" (SOSP 2013).
  *
  * A commit needs a majority. For any other member, a message, a wake-up and a durable write for each entry are wasted, so
  * it gets one batch every BATCH_MS. Holding a message back is a delay of the network, and has no bearing on safety.
@@ -147,13 +121,14 @@ static bool is_small_tail(const struct rlog_server *s, const struct peer *p)
 /* Below the level of delegations, leadership follows the writers, and any member may need the whole log at any moment. */
 static bool is_calm(const struct rlog_server *s)
 {
-	return rlog_server_ready(s) && !s->transferring && s->conf_uncommitted == 0 &&
+	return rlog_server_ready(s) && !s->transfer.is_on && s->members.uncommitted == 0 &&
 	       rlog_server_needs(s) >= RLOG_FORMAT_DELEGATIONS;
 }
 
 /* The pending range of `p` has changed. Decides whether it is held back, and sets p->is_held. */
-static void server_thrift_decide(struct rlog_server *s, struct peer *p)
+static void thrift_decide(struct rlog_server *s, struct peer *p)
 {
+	assert(p->pending);
 	p->is_held = s->now < p->batch_ms && s->now >= p->exempt_ms && is_calm(s) &&
 		     is_small_tail(s, p) && is_spare(s, p);
 	if (!p->is_held && p->count > 0)
@@ -175,7 +150,7 @@ void rlog_server_thrift_answered(struct rlog_server *s, struct peer *p)
 }
 
 /* Call in every turn. True: a commit is late, so nothing may be held back any longer. */
-static bool server_thrift_is_late(struct rlog_server *s)
+static bool thrift_is_late(struct rlog_server *s)
 {
 	if (s->raft.last_stored <= s->raft.commit_index)
 		s->thrift.late_ms = NEVER;
@@ -195,7 +170,7 @@ uint64_t rlog_server_thrift_deadline(const struct rlog_server *s, const struct p
 	return s->thrift.late_ms < due_ms ? s->thrift.late_ms : due_ms;
 }
 
-/* ---- send ---- */
+/* ---- sending ---- */
 
 /* A message carries about this much payload at most, unless a single entry is larger. */
 #define MESSAGE_PAYLOAD (1u << 20)
@@ -208,8 +183,8 @@ void rlog_server_post(struct rlog_server *s, const struct peer *p, struct rlog_m
 	rlog_server_format_stamp(s, m);
 	if (m->type == RLOG_MSG_APPEND_RESULT && p->reads >= 2)
 		m->missing = rlog_server_missing(s);
-	m->stands_by = m->type == RLOG_MSG_APPEND_RESULT && s->stands_by;
-	m->zone = m->type == RLOG_MSG_APPEND_RESULT ? s->zone : 0;
+	m->stands_by = m->type == RLOG_MSG_APPEND_RESULT && s->members.stands_by;
+	m->zone = m->type == RLOG_MSG_APPEND_RESULT ? s->members.zone : 0;
 	s->io.send(s->io.ctx, p->id, p->address, m);
 }
 
@@ -223,6 +198,8 @@ static void send_some(struct rlog_server *s, struct peer *p)
 	unsigned done = 0;
 	int rv = 0;
 
+	assert(p->pending && !p->is_held);
+	assert(p->term == s->lead.term);
 	m.append.term = p->term;
 	m.append.prev_index = p->prev;
 	m.append.prev_term = p->prev == 0 ? 0 : rlog_server_term_of(s, p->prev);
@@ -260,6 +237,7 @@ static void send_some(struct rlog_server *s, struct peer *p)
 		if (rv == 0)
 			done++;
 	}
+	assert(done <= p->count);
 	m.append.count = done;
 	if (rv == 0) {
 		rlog_server_post(s, p, &m);
@@ -296,7 +274,7 @@ static void drain(struct rlog_server *s, struct peer *p)
 	while (p->pending && !p->is_held && !rlog_server_failed(s) && !must_store_first(s, p)) {
 		int64_t room = s->io.room(s->io.ctx, p->id, p->address);
 
-		if (room < 0 || p->term != s->led_term || !rlog_server_format_may_send(s, p))
+		if (room < 0 || p->term != s->lead.term || !rlog_server_format_may_send(s, p))
 			p->pending = false;
 		else if (room == 0)
 			break;
@@ -324,7 +302,7 @@ void rlog_server_send_held(struct rlog_server *s, struct peer *p)
 
 void rlog_server_send_turn(struct rlog_server *s)
 {
-	const bool is_late = server_thrift_is_late(s);
+	const bool is_late = thrift_is_late(s);
 
 	for (struct peer *p = s->peers; p < s->peers + s->peer_count; p++)
 		if (is_late || s->now >= rlog_server_thrift_deadline(s, p))
@@ -334,7 +312,7 @@ void rlog_server_send_turn(struct rlog_server *s)
 static void send_append(struct rlog_server *s, struct peer *p,
 			const struct raft_append_entries *args)
 {
-	assert(args->term == s->led_term);
+	assert(args->term == s->lead.term);
 	if (p->pending && p->term == args->term && p->prev + p->count == args->prev_log_index) {
 		p->count += args->n_entries;
 	} else {
@@ -343,11 +321,10 @@ static void send_append(struct rlog_server *s, struct peer *p,
 		p->prev = args->prev_log_index;
 		p->count = args->n_entries;
 	}
-	server_thrift_decide(s, p);
+	thrift_decide(s, p);
 	drain(s, p);
 }
 
-/* A message of libraft's, to be sent now. */
 void rlog_server_send(struct rlog_server *s, const struct raft_message *message)
 {
 	struct rlog_message m = {0};
@@ -357,7 +334,7 @@ void rlog_server_send(struct rlog_server *s, const struct raft_message *message)
 		return;
 	if (message->type == RAFT_APPEND_ENTRIES)
 		send_append(s, p, &message->append_entries);
-	else if (server_to_wire(message, &m) && s->io.room(s->io.ctx, p->id, p->address) >= 0) {
+	else if (to_wire(message, &m) && s->io.room(s->io.ctx, p->id, p->address) >= 0) {
 		if (m.type == RLOG_MSG_VOTE_RESULT && !m.vote_result.vote_granted &&
 		    m.vote_result.term < s->raft.current_term)
 			m.vote_result.term = s->raft.current_term; /* see step.c */

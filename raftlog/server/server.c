@@ -32,19 +32,19 @@ void rlog_server_now(struct rlog_server *s, uint64_t now_ms)
 
 static void look_at_members(struct rlog_server *s)
 {
-	const bool again = s->now >= s->promote_ms && rlog_server_amnesia_tick(s);
+	const bool again = s->now >= s->members.review_ms && rlog_server_amnesia_tick(s);
 
 	if (!rlog_server_failed(s))
 		rlog_server_members_tick(s);
-	if (again && s->promote_ms > s->now + AGAIN_MS)
-		s->promote_ms = s->now + AGAIN_MS;
+	if (again && s->members.review_ms > s->now + AGAIN_MS)
+		s->members.review_ms = s->now + AGAIN_MS;
 }
 
 static uint64_t raft_deadline(const struct rlog_server *s)
 {
 	const uint64_t at = raft_timeout(&s->raft);
 
-	return at > s->raft_rests_until_ms ? at : s->raft_rests_until_ms;
+	return at > s->timing.raft_rests_until_ms ? at : s->timing.raft_rests_until_ms;
 }
 
 /* A leader's timer counts from its last message to each member, even to a spare that it no longer sends to. Such a timer
@@ -53,7 +53,7 @@ static void time_out(struct rlog_server *s)
 {
 	rlog_server_timeout(s);
 	if (raft_timeout(&s->raft) <= s->now)
-		s->raft_rests_until_ms = s->now + 1 + s->heartbeat_ms / 5;
+		s->timing.raft_rests_until_ms = s->now + 1 + s->timing.heartbeat_ms / 5;
 }
 
 void rlog_server_tick(struct rlog_server *s)
@@ -81,29 +81,29 @@ uint64_t rlog_server_deadline(const struct rlog_server *s)
 
 	if (rlog_server_failed(s))
 		return s->now;
-	if (!TAILQ_EMPTY(&s->waiting))
-		at = earlier(at, TAILQ_FIRST(&s->waiting)->deadline_ms);
-	if (!TAILQ_EMPTY(&s->in_flight))
-		at = earlier(at, TAILQ_FIRST(&s->in_flight)->deadline_ms);
-	if (s->disk_full && !s->writing)
-		at = earlier(at, s->disk_retry_ms);
-	if (s->transferring)
+	if (!TAILQ_EMPTY(&s->requests.waiting))
+		at = earlier(at, TAILQ_FIRST(&s->requests.waiting)->deadline_ms);
+	if (!TAILQ_EMPTY(&s->requests.in_flight))
+		at = earlier(at, TAILQ_FIRST(&s->requests.in_flight)->deadline_ms);
+	if (s->disk.is_full && !s->disk.writing)
+		at = earlier(at, s->disk.retry_ms);
+	if (s->transfer.is_on)
 		at = earlier(at, rlog_server_transfer_deadline(s));
-	at = earlier(at, s->promote_ms);
+	at = earlier(at, s->members.review_ms);
 	at = earlier(at, rlog_server_campaign_deadline(s));
 	at = earlier(at, s->forward.probe_ms);
 	at = earlier(at, rlog_server_sync_deadline(s));
 	for (unsigned i = 0; i < s->peer_count; i++)
 		at = earlier(at, rlog_server_thrift_deadline(s, &s->peers[i]));
 	/* A long delivery goes on in the next turn. */
-	if (rlog_server_has_deliveries(s) || s->has_news)
+	if (rlog_server_has_deliveries(s) || s->requests.has_news)
 		at = s->now;
 	return at;
 }
 
 uint64_t rlog_server_advanced(const struct rlog_server *s)
 {
-	const uint64_t parts[] = {s->raft.commit_index, s->delivered, rlog_log_last(s->log),
+	const uint64_t parts[] = {s->raft.commit_index, s->delivery.index, rlog_log_last(s->log),
 				  rlog_log_durable(s->log)};
 
 	return XXH3_64bits(parts, sizeof parts);
@@ -111,13 +111,13 @@ uint64_t rlog_server_advanced(const struct rlog_server *s)
 
 uint64_t rlog_server_moved(const struct rlog_server *s)
 {
-	const uint64_t parts[] = {s->disk_full,
-				  s->refusing,
-				  s->view.term,
-				  s->view.leader_id,
-				  (uint64_t)s->view.role * 2 + s->view.ready,
-				  s->conf_committed,
-				  s->conf_uncommitted,
+	const uint64_t parts[] = {s->disk.is_full,
+				  s->disk.refusing,
+				  s->delivery.view.term,
+				  s->delivery.view.leader_id,
+				  (uint64_t)s->delivery.view.role * 2 + s->delivery.view.ready,
+				  s->members.committed,
+				  s->members.uncommitted,
 				  rlog_server_format(s),
 				  rlog_server_needs(s),
 				  rlog_server_was_behind(s)};
@@ -125,16 +125,31 @@ uint64_t rlog_server_moved(const struct rlog_server *s)
 	return XXH3_64bits(parts, sizeof parts);
 }
 
+static void assert_invariants(const struct rlog_server *s)
+{
+	const bool leads = s->raft.state == RAFT_LEADER;
+
+	assert(s->lead.term == (leads ? s->raft.current_term : 0));
+	assert((s->lead.barrier_index != 0) == leads);
+	assert(s->lead.barrier_index <= rlog_log_last(s->log));
+	assert(s->transfer.is_on || !s->transfer.fired);
+	assert(s->disk.writing || !s->disk.is_outrun);
+	assert(s->forward.cursor <= s->forward.last + 1);
+	assert(STAILQ_EMPTY(&s->guests.queue) == (s->guests.bytes == 0));
+}
+
 void rlog_server_turn(struct rlog_server *s)
 {
 	static void (*const parts[])(struct rlog_server *) = {
-		rlog_server_regain,	  rlog_server_campaign_turn,  rlog_server_transfer_turn,
-		rlog_server_guests_turn,  rlog_server_submit_waiting, rlog_server_forward_turn,
-		rlog_server_send_turn,	  rlog_server_commits_turn,   rlog_server_sync_turn,
+		rlog_server_regain,	 rlog_server_campaign_turn,  rlog_server_transfer_turn,
+		rlog_server_guests_turn, rlog_server_submit_waiting, rlog_server_forward_turn,
+		rlog_server_send_turn,	 rlog_server_commits_turn,   rlog_server_sync_turn,
 		rlog_server_start_write,
 	};
 
-	s->has_news = false;
+	if (!rlog_server_failed(s))
+		assert_invariants(s);
+	s->requests.has_news = false;
 	for (size_t i = 0; i < sizeof parts / sizeof parts[0] && !rlog_server_failed(s); i++)
 		parts[i](s);
 }
@@ -151,21 +166,21 @@ int rlog_server_new(struct rlog_server **out, const struct rlog_server_config *c
 		snprintf(errmsg, RLOG_ERRMSG_SIZE, "out of memory");
 		return -ENOMEM;
 	}
-	TAILQ_INIT(&s->waiting);
-	TAILQ_INIT(&s->in_flight);
+	TAILQ_INIT(&s->requests.waiting);
+	TAILQ_INIT(&s->requests.in_flight);
 	STAILQ_INIT(&s->guests.queue);
 	TAILQ_INIT(&s->sync.calls);
 	s->forward.probe_ms = s->sync.ask_ms = s->thrift.late_ms = NEVER;
 	s->stream = XXH3_64bits_withSeed(&now_ms, sizeof now_ms, config->seed);
-	s->refuses_forwarded = config->refuses_forwarded;
+	s->guests.are_refused = config->refuses_forwarded;
 	s->log = log;
 	s->io = config->io;
 	s->cb = config->cb;
 	s->ctx = config->ctx;
 	s->now = now_ms;
-	s->promote_ms = NEVER;
+	s->members.review_ms = NEVER;
 	s->campaign.at_ms = NEVER;
-	s->commit_timeout_ms =
+	s->timing.commit_timeout_ms =
 		config->commit_timeout_ms != 0 ? config->commit_timeout_ms : RLOG_COMMIT_TIMEOUT_MS;
 	if (strlen(config->address) >= sizeof s->address) {
 		snprintf(errmsg, RLOG_ERRMSG_SIZE, "address too long address=%.64s...",
@@ -175,14 +190,16 @@ int rlog_server_new(struct rlog_server **out, const struct rlog_server_config *c
 	}
 	strcpy(s->address, config->address);
 	s->id = config->id;
-	s->seed = config->seed;
-	s->reads = config->format_reads != 0 ? config->format_reads : RLOG_FORMAT_LEVEL;
-	s->stands_by = config->stands_by;
-	s->replace_after_ms = config->replace_after_ms;
-	s->zone = config->zone;
-	s->heartbeat_ms = config->heartbeat_ms != 0 ? config->heartbeat_ms : DEFAULT_HEARTBEAT_MS;
-	s->election_timeout_ms = config->election_timeout_ms != 0 ? config->election_timeout_ms
-								  : RLOG_ELECTION_TIMEOUT_MS;
+	s->timing.seed = config->seed;
+	s->format.reads = config->format_reads != 0 ? config->format_reads : RLOG_FORMAT_LEVEL;
+	s->members.stands_by = config->stands_by;
+	s->members.replace_after_ms = config->replace_after_ms;
+	s->members.zone = config->zone;
+	s->timing.heartbeat_ms =
+		config->heartbeat_ms != 0 ? config->heartbeat_ms : DEFAULT_HEARTBEAT_MS;
+	s->timing.election_timeout_ms = config->election_timeout_ms != 0
+						? config->election_timeout_ms
+						: RLOG_ELECTION_TIMEOUT_MS;
 	rv = rlog_server_core(s, errmsg);
 	if (rv != 0) {
 		free(s);
@@ -193,8 +210,8 @@ int rlog_server_new(struct rlog_server **out, const struct rlog_server_config *c
 		rlog_server_free(s);
 		return rv;
 	}
-	s->terms.first = s->raft.current_term;
-	s->terms.since_ms = now_ms;
+	s->refusals.first_term = s->raft.current_term;
+	s->refusals.first_ms = now_ms;
 	*out = s;
 	return 0;
 }
@@ -213,15 +230,15 @@ void rlog_server_free(struct rlog_server *s)
 	rlog_server_end(s);
 	raft_close(&s->raft, NULL);
 	rlog_server_guests_free(s);
-	free(s->entries);
-	free(s->records);
+	free(s->scratch.entries);
+	free(s->scratch.records);
 	free(s);
 }
 
 void rlog_server_progress(const struct rlog_server *s, struct rlog_status *status)
 {
 	status->commit_index = s->raft.commit_index;
-	status->delivered_index = s->delivered;
+	status->delivered_index = s->delivery.index;
 	status->last_index = rlog_log_last(s->log);
 	status->durable_index = rlog_log_durable(s->log);
 	status->log_bytes = rlog_log_bytes(s->log);
@@ -238,20 +255,20 @@ void rlog_server_status(struct rlog_server *s, struct rlog_status *out)
 	memset(out, 0, sizeof *out);
 	rlog_log_room(s->log, &room);
 	out->log_room = room.beyond == -ENOSPC ? room.bytes : UINT64_MAX;
-	out->view = s->view;
+	out->view = s->delivery.view;
 	rlog_server_leader(s, &address);
 	snprintf(out->leader_address, sizeof out->leader_address, "%s", address);
 	out->first_index = rlog_log_first(s->log);
 	out->snapshot_index =
 		rlog_log_snapshot(s->log) != NULL ? rlog_log_snapshot(s->log)->index : 0;
-	out->format_reads = s->reads;
+	out->format_reads = s->format.reads;
 	out->format_needed = rlog_server_needs(s);
 	out->format_level = rlog_server_format(s);
-	out->disk_full = s->disk_full || (s->refusing && !room.spare);
+	out->disk_full = s->disk.is_full || (s->disk.refusing && !room.spare);
 	out->behind = !rlog_server_failed(s) && rlog_server_is_behind(s);
 	out->refused_messages = s->refusals.count;
 	out->awaits_change = rlog_server_awaits_change(s);
-	out->voters_wanted = s->voters;
+	out->voters_wanted = s->members.voters;
 	out->member_count = rlog_server_members(s, out->members);
 	rlog_server_progress(s, out);
 }

@@ -46,8 +46,8 @@ struct rlog_server_config {
 	const char *address;
 	unsigned election_timeout_ms, heartbeat_ms, commit_timeout_ms; /* 0: the default */
 	unsigned seed;
-	unsigned format_reads; /* the level that this node reads; 0: RLOG_FORMAT_LEVEL */
-	bool stands_by;	       /* as of struct rlog_config */
+	unsigned format_reads;	/* the level that this node reads; 0: RLOG_FORMAT_LEVEL */
+	bool stands_by;		/* as of struct rlog_config */
 	bool refuses_forwarded; /* the same */
 	unsigned replace_after_ms;
 	uint16_t zone; /* 0: it is not known */

@@ -6,13 +6,13 @@
  * time, then libraft is told, and segments are let go (rlog_server_snapshot()).
  *
  * libraft's way of bringing a snapshot to a follower is not used. What it would send becomes a notice,
- * NEEDS_STATE. The follower's owner fetches the leader's state by itself; meanwhile libraft on the leader
+ * NEEDS_STATE. The follower's owner runs a snapshot transfer by itself; meanwhile libraft on the leader
  * keeps the follower in its "snapshot" state and sends heartbeats at the snapshot's index, which the
  * follower rejects, upon which the notice is sent again. When the follower has installed this snapshot, the
  * next heartbeat finds the entry it is anchored at, is accepted, and libraft goes on from there. With a newer
  * snapshot on the leader it is rejected and the notice comes once more; the answer to that tells what is
  * committed on the follower, and if the leader's log still has what is behind that, libraft sends it when it
- * looks anew (INSTALL_TIMEOUT_MS).
+ * looks again (INSTALL_TIMEOUT_MS).
  *
  * Why rlog_server_install() loses nothing that this node has promised. The image is of a committed prefix
  * of the cluster's log, up to (index, term). If the local log has that entry, it has the same prefix (the
@@ -65,7 +65,7 @@ int rlog_server_image(struct rlog_server *s, uint64_t index, const struct rlog_b
 
 	if (rlog_server_failed(s))
 		return -EIO;
-	if (index == 0 || index > s->delivered || (old != NULL && index < old->index))
+	if (index == 0 || index > s->delivery.index || (old != NULL && index < old->index))
 		return -EINVAL;
 	next.term = rlog_server_term_of(s, index);
 	if (next.term == 0)
@@ -73,6 +73,7 @@ int rlog_server_image(struct rlog_server *s, uint64_t index, const struct rlog_b
 	rv = rlog_log_members_at(s->log, index, &next.conf_index, &conf);
 	if (rv != 0)
 		return rv;
+	assert(next.conf_index <= index);
 	next.conf = conf->data;
 	next.conf_len = conf->len;
 	next.payload = payload->data;
@@ -92,6 +93,7 @@ static void step_snapshot(struct rlog_server *s)
 				  .len = snapshot->conf_len};
 	int rv;
 
+	assert(rlog_log_first(s->log) - 1 <= snapshot->index);
 	event.snapshot.metadata.index = snapshot->index;
 	event.snapshot.metadata.term = snapshot->term;
 	event.snapshot.metadata.configuration_index = snapshot->conf_index;
@@ -130,11 +132,11 @@ static int start_again(struct rlog_server *s)
 
 	rlog_server_end_all(s);
 	raft_close(&s->raft, NULL);
-	s->led_term = s->barrier_index = 0;
-	s->catch_up_term = s->catch_up_index = 0;
-	s->conf_uncommitted = s->conf_committed = s->conf_term = 0;
-	s->transferring = s->transfer_fired = false;
-	s->promote_ms = NEVER;
+	s->lead.term = s->lead.barrier_index = 0;
+	s->delivery.catch_up_term = s->delivery.catch_up_index = 0;
+	s->members.uncommitted = s->members.committed = s->members.term = 0;
+	s->transfer.is_on = s->transfer.fired = false;
+	s->members.review_ms = NEVER;
 	for (unsigned i = 0; i < s->peer_count; i++)
 		s->peers[i].pending = false;
 	rv = rlog_server_core(s, errmsg);
@@ -216,7 +218,7 @@ int rlog_server_install(struct rlog_server *s, struct rlog_disk *d, struct rlog_
 	struct rlog_snapshot of;
 	int has_it, rv;
 
-	assert(!s->writing);
+	assert(!s->disk.writing);
 	if (rlog_server_failed(s))
 		return -EIO;
 	if (s->raft.state == RAFT_LEADER)
@@ -242,11 +244,11 @@ int rlog_server_install(struct rlog_server *s, struct rlog_disk *d, struct rlog_
 	s->regain.term = 0;
 	if (rv == 0) {
 		rlog_server_end_passed_over(s, of.index);
-		s->delivered = of.index;
-		s->stalled = false;
-		s->caught_up = false;
+		s->delivery.index = of.index;
+		s->delivery.stalled = false;
+		s->delivery.caught_up = false;
 		/* What the leader had committed it says again, with what it sends next. */
-		s->catch_up_term = s->catch_up_index = 0;
+		s->delivery.catch_up_term = s->delivery.catch_up_index = 0;
 		rlog_server_log(s, 'I', "state installed index=%llu term=%llu log=%s",
 				(unsigned long long)of.index, (unsigned long long)of.term,
 				has_it ? "kept" : "replaced");

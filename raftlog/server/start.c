@@ -6,6 +6,7 @@
  */
 #include "server/inside.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,8 +17,8 @@
 #include "log/snapshot.h"
 
 #define INFLIGHT_ENTRIES 4096
-/* After it libraft looks anew at what a follower that fetches the state has, which costs nothing. Until then
- * it does not notice that it has a newer snapshot than the one that it told the follower of. */
+/* After this time libraft checks again what a follower in a snapshot transfer has, which costs nothing. Until then it
+ * does not notice that it has a newer snapshot than the one that it told the follower of. */
 #define INSTALL_TIMEOUT_MS 1000
 
 /* The state on disk, as RAFT_START wants it: all entries, with a payload only where libraft looks at
@@ -134,6 +135,7 @@ int rlog_server_start(struct rlog_server *s, char errmsg[RLOG_ERRMSG_SIZE])
 	size_t buf_count = 0;
 	int rv;
 
+	assert(!s->disk.writing && !rlog_server_leads(s));
 	if (snapshot != NULL) {
 		rv = load_snapshot(snapshot, &metadata);
 		if (rv != 0) {
@@ -143,7 +145,7 @@ int rlog_server_start(struct rlog_server *s, char errmsg[RLOG_ERRMSG_SIZE])
 			return rv;
 		}
 		event.start.metadata = &metadata;
-		s->delivered = snapshot->index;
+		s->delivery.index = snapshot->index;
 	}
 	rv = load(s, &event, &bufs, &buf_count, errmsg);
 	if (rv != 0)
@@ -186,11 +188,11 @@ int rlog_server_core(struct rlog_server *s, char errmsg[RLOG_ERRMSG_SIZE])
 		return -ENOMEM;
 	}
 	s->raft.tracer = NULL; /* it formats its lines even when nobody reads them */
-	raft_seed(&s->raft, s->seed);
+	raft_seed(&s->raft, s->timing.seed);
 	raft_set_pre_vote(&s->raft, true);
 	raft_set_max_inflight_entries(&s->raft, INFLIGHT_ENTRIES);
-	raft_set_heartbeat_timeout(&s->raft, s->heartbeat_ms);
-	raft_set_election_timeout(&s->raft, s->election_timeout_ms);
+	raft_set_heartbeat_timeout(&s->raft, s->timing.heartbeat_ms);
+	raft_set_election_timeout(&s->raft, s->timing.election_timeout_ms);
 	raft_set_install_snapshot_timeout(&s->raft, INSTALL_TIMEOUT_MS);
 	return 0;
 }

@@ -41,12 +41,14 @@
 #include <string.h>
 #include "log/read.h"
 
-void rlog_server_save_meta(struct rlog_server *s)
+/* Makes libraft's term and vote durable. */
+static void save_meta(struct rlog_server *s)
 {
 	uint64_t term, vote;
 	int rv;
 
 	rlog_log_meta(s->log, &term, &vote);
+	assert(s->raft.current_term >= term);
 	if (term == s->raft.current_term && vote == s->raft.voted_for)
 		return;
 	rv = rlog_log_set_meta(s->log, s->raft.current_term, s->raft.voted_for);
@@ -100,6 +102,7 @@ static void submit_barrier(struct rlog_server *s)
 	struct raft_event event = {.type = RAFT_SUBMIT};
 	int rv;
 
+	assert(s->raft.state == RAFT_LEADER && s->lead.barrier_index == 0);
 	rec.index = raft_last_index(&s->raft) + 1;
 	rec.buf = rlog_buf_new(8);
 	if (rec.buf == NULL) {
@@ -112,7 +115,7 @@ static void submit_barrier(struct rlog_server *s)
 	entry.batch = rec.buf;
 	event.submit.entries = &entry;
 	event.submit.n = 1;
-	s->barrier_index = rec.index;
+	s->lead.barrier_index = rec.index;
 	rv = rlog_server_step(s, &event, &entry, &rec, NULL);
 	if (rv != 0)
 		rlog_server_fail(s, "cannot become the leader: %s", raft_strerror(rv));
@@ -158,12 +161,11 @@ static void follow_commit_index(struct rlog_server *s)
 void rlog_server_commit(struct rlog_server *s, uint64_t index)
 {
 	assert(s->raft.state == RAFT_FOLLOWER && index <= rlog_log_last(s->log));
+	assert(index > s->raft.commit_index);
 	s->raft.commit_index = index;
 	follow_commit_index(s);
 }
 
-/* One event through libraft. `entries` and `records` run in parallel and are what the event carries.
- * Returns libraft's code; `*took_entries` says whether entries were staged. */
 int rlog_server_step(struct rlog_server *s, struct raft_event *event,
 		     const struct raft_entry *entries, const struct rlog_record *records,
 		     bool *took_entries)
@@ -185,7 +187,7 @@ int rlog_server_step(struct rlog_server *s, struct raft_event *event,
 		*took_entries = has_entries && !own_barrier;
 
 	if (update.flags & (RAFT_UPDATE_CURRENT_TERM | RAFT_UPDATE_VOTED_FOR))
-		rlog_server_save_meta(s);
+		save_meta(s);
 	if (own_barrier) {
 		stage_barrier(s, update.entries.index);
 	} else if (has_entries && !rlog_server_failed(s)) {
@@ -195,23 +197,24 @@ int rlog_server_step(struct rlog_server *s, struct raft_event *event,
 	}
 	/* A new leadership is noted before its first messages go out. */
 	if (r->state != RAFT_LEADER) {
-		if (s->led_term == r->current_term && r->commit_index >= s->barrier_index) {
-			s->regain.term = s->led_term;
+		if (s->lead.term == r->current_term && r->commit_index >= s->lead.barrier_index) {
+			s->regain.term = s->lead.term;
 			s->regain.since_ms = s->now;
 		}
-		s->led_term = 0;
-		s->barrier_index = 0;
-	} else if (s->led_term != r->current_term) {
-		s->led_term = r->current_term;
-		s->led_since_ms = s->now;
+		s->lead.term = 0;
+		s->lead.barrier_index = 0;
+	} else if (s->lead.term != r->current_term) {
+		s->lead.term = r->current_term;
+		s->lead.since_ms = s->now;
 		rlog_server_note_leader(s, s->id);
-		s->yield.serves = false;
-		s->barrier_index = own_barrier ? update.entries.index : 0;
-		s->promote_ms = s->now;
+		s->lead.serves = false;
+		s->lead.barrier_index = own_barrier ? update.entries.index : 0;
+		s->members.review_ms = s->now;
 		for (struct peer *p = s->peers; p < s->peers + s->peer_count; p++)
 			p->forgot_ms = p->acknowledged_ms = p->awaits = p->told = 0;
 		s->commits.offered = 0; /* the barrier is above every earlier offer that counts */
-		rlog_server_log_lead(s, 'I', "this node is the leader now term=%llu last_index=%llu",
+		rlog_server_log_lead(s, 'I',
+				     "this node is the leader now term=%llu last_index=%llu",
 				     (unsigned long long)r->current_term,
 				     (unsigned long long)rlog_log_last(s->log));
 	}
@@ -222,24 +225,23 @@ int rlog_server_step(struct rlog_server *s, struct raft_event *event,
 	if (rlog_server_failed(s))
 		return 0;
 
-	if (s->led_term != 0 && s->barrier_index == 0)
+	if (s->lead.term != 0 && s->lead.barrier_index == 0)
 		submit_barrier(s);
 	follow_commit_index(s);
 	return 0;
 }
 
-/* Submit records[0 .. count) of the scratch, whose type and buf are set. 0, or -EAGAIN when this
- * server may not append now. */
 int rlog_server_submit_records(struct rlog_server *s, size_t count, uint64_t *first_index)
 {
 	static char token; /* SUBMIT only wants it not to be NULL */
 	struct raft_event event = {.type = RAFT_SUBMIT};
 	int rv;
 
+	assert(count > 0 && count <= s->scratch.count);
 	*first_index = raft_last_index(&s->raft) + 1;
 	for (size_t i = 0; i < count; i++) {
-		struct rlog_record *rec = &s->records[i];
-		struct raft_entry *entry = &s->entries[i];
+		struct rlog_record *rec = &s->scratch.records[i];
+		struct raft_entry *entry = &s->scratch.entries[i];
 
 		rec->index = *first_index + i;
 		rec->term = s->raft.current_term;
@@ -249,9 +251,9 @@ int rlog_server_submit_records(struct rlog_server *s, size_t count, uint64_t *fi
 		entry->buf.len = rec->buf->len;
 		entry->batch = &token;
 	}
-	event.submit.entries = s->entries;
+	event.submit.entries = s->scratch.entries;
 	event.submit.n = (unsigned)count;
-	rv = rlog_server_step(s, &event, s->entries, s->records, NULL);
+	rv = rlog_server_step(s, &event, s->scratch.entries, s->scratch.records, NULL);
 	if (rv == RAFT_NOTLEADER || rv == RAFT_CANTCHANGE)
 		return -EAGAIN;
 	if (rv != 0)
@@ -268,7 +270,7 @@ void rlog_server_timeout(struct rlog_server *s)
 	if (r->state == RAFT_FOLLOWER && rlog_server_sole_voter(s)) {
 		r->current_term++;
 		r->voted_for = r->id;
-		rlog_server_save_meta(s);
+		save_meta(s);
 	}
 	if (rlog_server_failed(s))
 		return;
@@ -281,7 +283,8 @@ void rlog_server_stand(struct rlog_server *s)
 {
 	struct raft *r = &s->raft;
 
-	/* libraft sets the timer anew in this very step. */
+	assert(r->state != RAFT_LEADER);
+	/* libraft sets the timer again in this very step. */
 	r->election_timer_start = s->now;
 	if (r->state == RAFT_FOLLOWER)
 		r->follower_state.randomized_election_timeout = 0;

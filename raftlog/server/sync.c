@@ -5,12 +5,13 @@
  * question is repeated with every heartbeat, and in every new term, whose log may be shorter than the old index.
  *
  * The leader runs no round of heartbeats for a question. It answers while a majority has acknowledged its term within
- * the election timeout and it has sent no successor on its way. A successor need not wait for an election
- * timeout, so after a failed transfer only acknowledgements count that arrive another one later. With up to three voters, a voter that asks in the leader's
- * term completes a majority by itself, so its answer depends on no clock.
+ * the election timeout, and it has told no successor to start an election. A successor need not wait for an election
+ * timeout, so after a failed transfer only acknowledgements count that arrive one timeout later. With up to three
+ * voters, a voter that asks in the leader's term completes a majority by itself, so its answer depends on no clock.
  */
 #include "server/inside.h"
 
+#include <assert.h>
 #include <errno.h>
 
 #define ARRIVAL_TIMEOUTS 20 /* election timeouts for one message on a slow link */
@@ -19,12 +20,13 @@
 
 static bool is_doubted(const struct rlog_server *s, uint64_t at_ms)
 {
-	return s->doubted_term == s->raft.current_term && at_ms < s->doubted_until_ms;
+	return s->transfer.doubted_term == s->raft.current_term &&
+	       at_ms < s->transfer.doubted_until_ms;
 }
 
 bool rlog_server_may_have_successor(const struct rlog_server *s)
 {
-	return s->raft.state == RAFT_LEADER && (s->transfer_fired || is_doubted(s, s->now));
+	return s->raft.state == RAFT_LEADER && (s->transfer.fired || is_doubted(s, s->now));
 }
 
 /* Until when this node takes itself for the only leader; 0: it does not. */
@@ -34,7 +36,7 @@ static uint64_t lease_ms(const struct rlog_server *s)
 	uint64_t acknowledged[RLOG_MEMBERS_MAX], best = 0;
 	unsigned voters = 0;
 
-	if (!rlog_server_leads(s) || s->transfer_fired)
+	if (!rlog_server_leads(s) || s->transfer.fired)
 		return 0;
 	for (unsigned i = 0; i < conf->n && voters < RLOG_MEMBERS_MAX; i++) {
 		if (conf->servers[i].role != RAFT_VOTER)
@@ -55,15 +57,16 @@ static uint64_t lease_ms(const struct rlog_server *s)
 	}
 	if (is_doubted(s, best))
 		return 0;
-	return best == 0 || best == NEVER ? best : best + s->election_timeout_ms;
+	return best == 0 || best == NEVER ? best : best + s->timing.election_timeout_ms;
 }
 
 uint64_t rlog_server_synced_until(const struct rlog_server *s)
 {
 	if (rlog_server_needs(s) < RLOG_FORMAT_DELEGATIONS)
 		return NEVER;
-	return !rlog_server_failed(s) && s->delivered >= rlog_server_read_index(s) ? lease_ms(s)
-										   : 0;
+	return !rlog_server_failed(s) && s->delivery.index >= rlog_server_read_index(s)
+		       ? lease_ms(s)
+		       : 0;
 }
 
 static void answer(struct rlog_server *s, struct peer *p)
@@ -81,7 +84,7 @@ static void answer(struct rlog_server *s, struct peer *p)
 /* The answer to a member's latest question serves its earlier ones too. */
 void rlog_server_sync_asked(struct rlog_server *s, struct peer *p, const struct rlog_question *q)
 {
-	if (q->term != s->led_term)
+	if (q->term != s->lead.term)
 		return;
 	p->question = *q;
 	s->sync.is_asked = true;
@@ -99,7 +102,7 @@ void rlog_server_sync(struct rlog_server *s, struct rlog_sync *sync)
 {
 	sync->serial = s->sync.serial + 1;
 	sync->index = UNPLACED;
-	sync->deadline_ms = s->now + s->election_timeout_ms;
+	sync->deadline_ms = s->now + s->timing.election_timeout_ms;
 	s->sync.ask_ms = s->now;
 	TAILQ_INSERT_TAIL(&s->sync.calls, sync, entry);
 	if (rlog_server_failed(s))
@@ -112,6 +115,7 @@ static void learn(struct rlog_server *s, uint64_t serial, uint64_t index)
 {
 	struct rlog_sync *sync;
 
+	assert(serial <= s->sync.serial);
 	s->sync.is_unanswered = false;
 	TAILQ_FOREACH(sync, &s->sync.calls, entry) {
 		if (sync->serial > serial)
@@ -154,7 +158,7 @@ static void ask(struct rlog_server *s)
 	struct rlog_message m = {.type = RLOG_MSG_SYNC};
 
 	m.question = (struct rlog_question){s->raft.current_term, s->stream, ++s->sync.serial};
-	s->sync.ask_ms = s->now + s->heartbeat_ms;
+	s->sync.ask_ms = s->now + s->timing.heartbeat_ms;
 	if (leader != NULL && s->io.room(s->io.ctx, leader->id, leader->address) >= 0)
 		rlog_server_post(s, leader, &m);
 }
@@ -168,7 +172,7 @@ void rlog_server_sync_turn(struct rlog_server *s)
 		return;
 	learn(s, s->sync.serial, rlog_server_read_index(s));
 	for (unsigned i = 0; i < s->peer_count; i++)
-		if (s->peers[i].question.serial != 0 && s->peers[i].question.term == s->led_term)
+		if (s->peers[i].question.serial != 0 && s->peers[i].question.term == s->lead.term)
 			answer(s, &s->peers[i]);
 	s->sync.is_asked = false;
 }
@@ -178,7 +182,7 @@ static void prolong(struct rlog_server *s)
 	struct rlog_sync *sync;
 
 	TAILQ_FOREACH(sync, &s->sync.calls, entry)
-		sync->deadline_ms = s->now + s->election_timeout_ms;
+		sync->deadline_ms = s->now + s->timing.election_timeout_ms;
 }
 
 /* A leader also repeats entries that this node cannot store or acknowledge, so bytes alone count only for a while. */
@@ -186,7 +190,8 @@ void rlog_server_sync_arriving(struct rlog_server *s)
 {
 	if (s->sync.arriving_ms == 0)
 		s->sync.arriving_ms = s->now;
-	if (s->now < s->sync.arriving_ms + (uint64_t)ARRIVAL_TIMEOUTS * s->election_timeout_ms)
+	if (s->now <
+	    s->sync.arriving_ms + (uint64_t)ARRIVAL_TIMEOUTS * s->timing.election_timeout_ms)
 		prolong(s);
 }
 
@@ -194,17 +199,17 @@ void rlog_server_sync_settle(struct rlog_server *s)
 {
 	struct rlog_sync *sync, *next;
 
-	if (rlog_log_last(s->log) > s->sync.last || s->delivered > s->sync.delivered) {
+	if (rlog_log_last(s->log) > s->sync.last || s->delivery.index > s->sync.delivered) {
 		s->sync.arriving_ms = 0;
 		prolong(s);
 	}
 	s->sync.last = rlog_log_last(s->log);
-	s->sync.delivered = s->delivered;
+	s->sync.delivered = s->delivery.index;
 	for (sync = TAILQ_FIRST(&s->sync.calls); sync != NULL; sync = next) {
 		next = TAILQ_NEXT(sync, entry);
 		if (sync->index == UNPLACED && s->now >= sync->deadline_ms)
 			s->sync.is_unanswered = true;
-		if (sync->index <= s->delivered)
+		if (sync->index <= s->delivery.index)
 			end(s, sync, 0);
 		else if (s->now >= sync->deadline_ms ||
 			 (sync->index == UNPLACED && s->sync.is_unanswered))

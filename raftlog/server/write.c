@@ -1,4 +1,4 @@
-/* The log write: begun by the turn, and what its end means. */
+/* Starts the log write in each turn, and handles its result. */
 #include "server/inside.h"
 
 #include <assert.h>
@@ -7,10 +7,9 @@
 
 #define DISK_RETRY_MS 1000
 
-/* Somebody with space should lead. */
 void rlog_server_disk_full(struct rlog_server *s)
 {
-	if (!s->disk_full && !s->refusing)
+	if (!s->disk.is_full && !s->disk.refusing)
 		rlog_server_log(
 			s, 'E',
 			"disk full, the log cannot grow: free some space; trying again every "
@@ -22,15 +21,15 @@ void rlog_server_disk_full(struct rlog_server *s)
 static void wait_for_space(struct rlog_server *s)
 {
 	rlog_server_disk_full(s);
-	s->disk_full = true;
-	s->disk_retry_ms = s->now + DISK_RETRY_MS;
+	s->disk.is_full = true;
+	s->disk.retry_ms = s->now + DISK_RETRY_MS;
 }
 
 static void note_space(struct rlog_server *s)
 {
-	if (!s->disk_full || rlog_log_is_stalled(s->log))
+	if (!s->disk.is_full || rlog_log_is_stalled(s->log))
 		return;
-	s->disk_full = false;
+	s->disk.is_full = false;
 	rlog_server_log(s, 'I', "the log can grow again");
 }
 
@@ -39,7 +38,7 @@ void rlog_server_start_write(struct rlog_server *s)
 	struct rlog_log_write w;
 	int rv;
 
-	if (s->writing || (s->disk_full && s->now < s->disk_retry_ms))
+	if (s->disk.writing || (s->disk.is_full && s->now < s->disk.retry_ms))
 		return;
 	rv = rlog_log_write_begin(s->log, &w);
 	if (rv == -ENOSPC) {
@@ -57,9 +56,10 @@ void rlog_server_start_write(struct rlog_server *s)
 	note_space(s);
 	if (rv == 0)
 		return;
-	s->writing = true;
-	s->write_ms = s->now;
-	s->write_bytes = w.bytes;
+	assert(w.bytes > 0);
+	s->disk.writing = true;
+	s->disk.write_ms = s->now;
+	s->disk.write_bytes = w.bytes;
 	s->io.write(s->io.ctx, &w);
 }
 
@@ -69,8 +69,8 @@ void rlog_server_written(struct rlog_server *s, int64_t result)
 	uint64_t durable;
 	int rv;
 
-	assert(s->writing);
-	s->writing = s->is_outrun = false;
+	assert(s->disk.writing);
+	s->disk.writing = s->disk.is_outrun = false;
 	rlog_log_write_end(s->log, result);
 	if (rlog_server_failed(s))
 		return;
@@ -89,6 +89,7 @@ void rlog_server_written(struct rlog_server *s, int64_t result)
 	note_space(s);
 	/* Entries truncated while they were being written do not count as durable any more. */
 	durable = rlog_log_durable(s->log);
+	assert(durable <= rlog_log_last(s->log));
 	if (durable <= s->raft.last_stored)
 		return;
 	event.persisted_entries.index = durable;
@@ -99,5 +100,5 @@ void rlog_server_written(struct rlog_server *s, int64_t result)
 
 bool rlog_server_writing(const struct rlog_server *s)
 {
-	return s->writing;
+	return s->disk.writing;
 }

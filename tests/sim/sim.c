@@ -485,12 +485,12 @@ static void node_round(struct node *n)
 	simforward_round(n);
 	if (rlog_server_deadline(n->server) <= sim->now)
 		rlog_server_tick(n->server);
-	sim->counts->yielded += n->server->yield.again_ms != n->again_ms;
-	n->again_ms = n->server->yield.again_ms;
+	sim->counts->yielded += n->server->lead.yield_ms != n->again_ms;
+	n->again_ms = n->server->lead.yield_ms;
 	rlog_server_turn(n->server);
 	if (sim_chance(r, 70)) /* the power may fail in between */
 		rlog_server_deliver(n->server);
-	if (n->server->stalled && sim_chance(r, 20))
+	if (n->server->delivery.stalled && sim_chance(r, 20))
 		rlog_server_resume(n->server);
 	if (rlog_server_failure(n->server) == NULL)
 		owner_round(n);
@@ -717,7 +717,7 @@ static void heal(struct sim *sim)
 static bool has_its_voters(const struct sim *sim, const struct node *leader)
 {
 	const struct raft_configuration *conf = &leader->server->raft.configuration;
-	const unsigned wanted = leader->server->voters;
+	const unsigned wanted = leader->server->members.voters;
 	unsigned voters = 0, willing = 0, stand_ins = 0;
 
 	for (unsigned i = 0; i < sim->count; i++) {
@@ -749,13 +749,13 @@ static bool converged(struct sim *sim)
 		const struct raft *r;
 
 		if (n->server == NULL || !n->caught_up || !owner_quiet(n) ||
-		    n->server->delivered < simcheck_last(sim->check) ||
+		    n->server->delivery.index < simcheck_last(sim->check) ||
 		    n->owner.chain != simcheck_chain(sim->check, simcheck_last(sim->check)))
 			return false;
 		r = &n->server->raft;
 		if (r->configuration.n != sim->count || r->configuration_uncommitted_index != 0)
 			return false;
-		if (n->server->voters != leader->server->voters)
+		if (n->server->members.voters != leader->server->members.voters)
 			return false;
 	}
 	return has_its_voters(sim, leader);
@@ -840,7 +840,7 @@ static void finish(struct sim *sim)
 				(unsigned long long)rlog_log_last(n->log),
 				(unsigned long long)rlog_log_durable(n->log),
 				(unsigned long long)n->server->raft.commit_index,
-				(unsigned long long)n->server->delivered,
+				(unsigned long long)n->server->delivery.index,
 				n->server->raft.configuration.n, n->caught_up);
 			sim_say(sim, n, line);
 		}

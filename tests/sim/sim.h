@@ -71,7 +71,7 @@ struct node {
 	unsigned reads, needs;	     /* levels: of its version; of its log when it stopped */
 	bool greeted[SIM_NODES_MAX]; /* and been greeted by */
 	uint64_t missing;	     /* the first entry that its files lack; 0: none */
-	uint64_t again_ms;	     /* as server->yield.again_ms was last */
+	uint64_t again_ms;	     /* as server->lead.yield_ms was last */
 	uint64_t led_term;	     /* the last that it led */
 	bool leads;
 	bool refuses_forwarded;

@@ -91,10 +91,10 @@ static void synced(struct rlog_sync *sync, int result)
 	if (result == 0 && rlog_server_needs(n->server) >= RLOG_FORMAT_DELEGATIONS &&
 	    n->server->raft.current_term >= call->applied.term) {
 		n->sim->counts->syncs++;
-		if (n->server->delivered < call->applied.index)
+		if (n->server->delivery.index < call->applied.index)
 			simcheck_fail(n->sim->check,
 				      "node %u has synced to %llu, but %llu was applied",
-				      n->number + 1, (unsigned long long)n->server->delivered,
+				      n->number + 1, (unsigned long long)n->server->delivery.index,
 				      (unsigned long long)call->applied.index);
 	}
 	n->sim->ended += result != 0;

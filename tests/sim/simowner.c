@@ -137,7 +137,7 @@ static void make_entries(struct node *n)
 
 	o->made_at = o->made_count = 0;
 	/* Nobody writes before the state is what it was. */
-	if (!o->damaged && n->server->delivered >= o->state->as_of)
+	if (!o->damaged && n->server->delivery.index >= o->state->as_of)
 		o->made_count = rig_entries(&author, o->state, o->made);
 }
 
@@ -232,7 +232,7 @@ static void begin_snapshot(struct node *n)
 {
 	struct sim_random *r = &n->sim->random;
 	struct owner *o = &n->owner;
-	const uint64_t old = snapshot_index(n), applied = n->server->delivered;
+	const uint64_t old = snapshot_index(n), applied = n->server->delivery.index;
 	uint64_t index = applied;
 
 	if (applied == 0 || applied < old || applied < o->state->as_of)
@@ -251,7 +251,7 @@ static void take_snapshot(struct node *n)
 {
 	struct sim_random *r = &n->sim->random;
 	struct owner *o = &n->owner;
-	struct rlog_buf *state = rig_snapshot_end(&o->noting, o->state, n->server->delivered);
+	struct rlog_buf *state = rig_snapshot_end(&o->noting, o->state, n->server->delivery.index);
 	const uint64_t index = o->noting.index;
 	struct rlog_buf *payload;
 	int rv;
@@ -443,9 +443,9 @@ static void install(struct node *n)
 			sim->counts->replaced++;
 		else
 			sim->counts->kept++;
-		if (n->server->delivered != p.index)
+		if (n->server->delivery.index != p.index)
 			simcheck_fail(sim->check, "node %u goes on from %llu after installing %llu",
-				      n->number + 1, (unsigned long long)n->server->delivered,
+				      n->number + 1, (unsigned long long)n->server->delivery.index,
 				      (unsigned long long)p.index);
 	} else if (rv == -EAGAIN) {
 		sim->counts->too_old++;

@@ -157,7 +157,7 @@ static void leader_that_speaks_again_is_followed_again(void **state)
 	pass(r, AT_ONCE_MS);
 	assert_int_equal(r->server->raft.state, RAFT_CANDIDATE);
 	send_entries(r, TERM, 4, TERM, TERM, 0, 4);
-	assert_int_equal(r->server->view.leader_id, OTHER);
+	assert_int_equal(r->server->delivery.view.leader_id, OTHER);
 	pass(r, ELECTION_MS - 1);
 	assert_int_equal(asked(r, THIRD, true), 0);
 	assert_int_equal(r->server->raft.current_term, TERM);

@@ -155,7 +155,7 @@ static void standby_votes_for_whom_is_gone_and_stays_when_that_is_taken_out(void
 	struct rig *r = *state;
 	uint64_t index, term;
 
-	r->server->replace_after_ms = REPLACE_MS;
+	r->server->members.replace_after_ms = REPLACE_MS;
 	assert_int_equal(rlog_server_add(r->server, STANDBY, "node4:1", &index, &term), 0);
 	answers_as_standby(r, 2 * REPLACE_MS);
 	assert_int_equal(role_of(r, STANDBY), RLOG_STANDBY); /* nobody is gone */
@@ -175,7 +175,7 @@ static void standby_votes_no_more_when_the_other_is_back(void **state)
 	struct rig *r = *state;
 	uint64_t index, term;
 
-	r->server->replace_after_ms = REPLACE_MS;
+	r->server->members.replace_after_ms = REPLACE_MS;
 	assert_int_equal(rlog_server_add(r->server, STANDBY, "node4:1", &index, &term), 0);
 	r->lives[THIRD] = false;
 	answers_as_standby(r, REPLACE_MS + 4000);
@@ -192,7 +192,7 @@ static void leader_with_a_spare_sleeps_between_heartbeats(void **state)
 	struct rig *r = *state;
 	uint64_t index, term;
 
-	r->server->replace_after_ms = REPLACE_MS;
+	r->server->members.replace_after_ms = REPLACE_MS;
 	assert_int_equal(rlog_server_add(r->server, STANDBY, "node4:1", &index, &term), 0);
 	r->lives[THIRD] = false;
 	answers_as_standby(r, REPLACE_MS + 4000);
@@ -200,7 +200,7 @@ static void leader_with_a_spare_sleeps_between_heartbeats(void **state)
 	rlog_server_tick(r->server);
 	turns(r);
 	assert_in_range(rlog_server_deadline(r->server), r->now + 1,
-			r->now + r->server->heartbeat_ms);
+			r->now + r->server->timing.heartbeat_ms);
 }
 
 /* Node 4 answers, and wants to vote. */
@@ -216,7 +216,7 @@ static void want(struct rig *r, unsigned voters)
 	assert_int_equal(rlog_server_want_voters(r->server, voters, &index, &term), 0);
 	answers_as_fourth(r, 200);
 	assert_int_equal(rlog_server_outcome_of(r->server, index, term), 1);
-	assert_int_equal(r->server->voters, voters);
+	assert_int_equal(r->server->members.voters, voters);
 }
 
 static void fourth_node_votes_only_when_a_voter_is_gone_and_keeps_the_vote(void **state)
@@ -224,7 +224,7 @@ static void fourth_node_votes_only_when_a_voter_is_gone_and_keeps_the_vote(void 
 	struct rig *r = *state;
 	uint64_t index, term;
 
-	r->server->replace_after_ms = REPLACE_MS;
+	r->server->members.replace_after_ms = REPLACE_MS;
 	want(r, 3);
 	assert_int_equal(rlog_server_add(r->server, STANDBY, "node4:1", &index, &term), 0);
 	answers_as_fourth(r, 2 * REPLACE_MS);
@@ -240,7 +240,7 @@ static void fourth_node_votes_only_when_a_voter_is_gone_and_keeps_the_vote(void 
 	answers_as_fourth(r, 4000);
 	assert_int_equal(role_of(r, STANDBY), RLOG_VOTER);
 	assert_int_equal(role_of(r, THIRD), RLOG_STANDBY);
-	assert_int_equal(r->server->voters, 3); /* after all these changes */
+	assert_int_equal(r->server->members.voters, 3); /* after all these changes */
 }
 
 static void number_of_voters_is_followed_up_and_down(void **state)
@@ -251,7 +251,7 @@ static void number_of_voters_is_followed_up_and_down(void **state)
 	assert_int_equal(rlog_server_add(r->server, STANDBY, "node4:1", &index, &term), 0);
 	answers_as_fourth(r, 1000);
 	assert_int_equal(role_of(r, STANDBY), RLOG_VOTER); /* nobody has said how many */
-	r->server->led_since_ms = r->now;		   /* it does not know yet who answers */
+	r->server->lead.since_ms = r->now;		   /* it does not know yet who answers */
 	want(r, 3);
 	answers_as_fourth(r, 2000);
 	assert_int_equal(role_of(r, STANDBY), RLOG_STANDBY);
@@ -271,7 +271,7 @@ static void voters_are_spread_over_the_zones(void **state)
 	struct rig *r = *state;
 	uint64_t index, term;
 
-	r->server->zone = r->zone[OTHER] = 1;
+	r->server->members.zone = r->zone[OTHER] = 1;
 	r->zone[THIRD] = 2;
 	want(r, 3);
 	assert_int_equal(rlog_server_add(r->server, STANDBY, "node4:1", &index, &term), 0);
@@ -280,9 +280,9 @@ static void voters_are_spread_over_the_zones(void **state)
 	answers_as(r, false, 3, 5000);
 	assert_int_equal(role_of(r, STANDBY), RLOG_VOTER);
 	assert_int_equal(role_of(r, OTHER), RLOG_STANDBY);
-	index = r->server->conf_committed;
+	index = r->server->members.committed;
 	answers_as(r, false, 3, 5000);
-	assert_int_equal(r->server->conf_committed, index); /* and that is the end of it */
+	assert_int_equal(r->server->members.committed, index); /* and that is the end of it */
 }
 
 static void newcomer_replaces_who_is_gone_from_its_address(void **state)

@@ -65,7 +65,7 @@ static void acknowledge(struct rig *r)
 
 	m.append_result =
 		(struct raft_append_entries_result){.version = 2,
-						    .term = r->server->led_term,
+						    .term = r->server->lead.term,
 						    .last_log_index = rlog_log_last(r->log)};
 	receive(r, THIRD, m);
 }
@@ -95,7 +95,7 @@ static uint64_t forward(struct rig *r, struct rlog_forward f)
 {
 	const uint64_t last = rlog_log_last(r->log);
 
-	f.term = f.term != 0 ? f.term : r->server->led_term;
+	f.term = f.term != 0 ? f.term : r->server->lead.term;
 	f.stream += STREAM;
 	f.buf = entry();
 	r->sent_count = 0;
@@ -134,10 +134,10 @@ static void refusal_holds_when_its_cause_has_gone(void **state)
 {
 	struct rig *r = *state;
 
-	r->server->disk_full = true;
+	r->server->disk.is_full = true;
 	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 1, .first = 1}), 0);
 	assert_answer(r, 1, RLOG_FORWARD_NO_SPACE);
-	r->server->disk_full = false;
+	r->server->disk.is_full = false;
 	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 1, .first = 1}), 0);
 	assert_answer(r, 1, RLOG_FORWARD_NO_SPACE);
 	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 2, .first = 2}), 1);
@@ -146,7 +146,7 @@ static void refusal_holds_when_its_cause_has_gone(void **state)
 	forward(r,
 		(struct rlog_forward){.sequence = 3, .first = 3, .format = RLOG_FORMAT_LEVEL + 1});
 	assert_answer(r, 3, RLOG_FORWARD_UNREADABLE);
-	r->server->refuses_forwarded = true;
+	r->server->guests.are_refused = true;
 	forward(r, (struct rlog_forward){.sequence = 4, .first = 4});
 	assert_answer(r, 4, RLOG_FORWARD_UNWANTED);
 }

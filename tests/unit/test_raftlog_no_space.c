@@ -44,13 +44,13 @@ static void failed_write_is_repeated_and_not_acknowledged_before(void **state)
 		turns(r);
 		assert_false(r->writing);
 		wait_for_retry(r);
-		assert_true(r->server->disk_full);
+		assert_true(r->server->disk.is_full);
 		assert_int_equal(rlog_log_durable(r->log), 1);
 		assert_int_equal(r->sent_count, 0);
 	}
 	r->hangs = false;
 	turns(r);
-	assert_false(r->server->disk_full);
+	assert_false(r->server->disk.is_full);
 	assert_int_equal(answer(r).last_log_index, 4);
 	stop(r);
 	start(r);
@@ -96,7 +96,7 @@ static struct rig *asked_for_vote_without_space(void)
 	memdisk_fail_at(r->disk, 1, -ENOSPC);
 	turns(r);
 	assert_int_equal(r->server->raft.voted_for, OTHER);
-	assert_true(r->server->disk_full);
+	assert_true(r->server->disk.is_full);
 	assert_int_equal(r->sent_count, 0);
 	return r;
 }
@@ -124,7 +124,7 @@ static void term_is_stored_when_there_is_space_again(void **state)
 	(void)state;
 	send_entries(r, 5, 1, 1, 5, 2, 1);
 	wait_for_retry(r);
-	assert_false(r->server->disk_full);
+	assert_false(r->server->disk.is_full);
 	assert_int_equal(answer(r).last_log_index, 3);
 	assert_int_equal(stored_term(r), 5);
 	assert_int_equal(r->server->raft.voted_for, OTHER);

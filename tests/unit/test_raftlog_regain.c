@@ -27,7 +27,7 @@ static int set_up(void **state)
 	send_entries(r, 1, 1, 1, 1, 3, 4);
 	lead(r);
 	pass(r, 2 * ELECTION_MS);
-	assert_true(r->server->view.ready);
+	assert_true(r->server->delivery.view.ready);
 	*state = r;
 	return 0;
 }
@@ -44,10 +44,10 @@ static uint64_t lose_majority(struct rig *r)
 
 	r->lives[OTHER] = r->lives[THIRD] = false;
 	pass(r, ELECTION_MS - HEARTBEAT_MS);
-	assert_int_equal(r->server->view.role, RLOG_LEADER);
+	assert_int_equal(r->server->delivery.view.role, RLOG_LEADER);
 	pass(r, 2 * HEARTBEAT_MS);
-	assert_int_not_equal(r->server->view.role, RLOG_LEADER);
-	assert_int_equal(r->server->view.leader_id, 0);
+	assert_int_not_equal(r->server->delivery.view.role, RLOG_LEADER);
+	assert_int_equal(r->server->delivery.view.leader_id, 0);
 	r->sent_count = 0;
 	return term;
 }
@@ -87,8 +87,8 @@ static void leader_whose_majority_is_back_goes_on_in_its_term(void **state)
 	r->lives[OTHER] = true;
 	rlog_server_reads(r->server, OTHER, "node2:1", 1); /* a greeting */
 	pass(r, 10);
-	assert_int_equal(r->server->view.role, RLOG_LEADER);
-	assert_true(r->server->view.ready);
+	assert_int_equal(r->server->delivery.view.role, RLOG_LEADER);
+	assert_true(r->server->delivery.view.ready);
 	assert_int_equal(r->server->raft.current_term, term);
 	assert_int_equal(r->committed, 1);
 	assert_int_equal(r->unknown, 0);
@@ -102,7 +102,7 @@ static void leader_refuses_its_vote_to_a_node_that_makes_its_majority(void **sta
 	assert_false(is_asked_for_its_vote(r));
 	r->lives[THIRD] = true;
 	pass(r, 10);
-	assert_true(r->server->view.ready);
+	assert_true(r->server->delivery.view.ready);
 	assert_int_equal(r->server->raft.current_term, term);
 }
 
@@ -114,10 +114,10 @@ static void leader_that_is_not_answered_votes_the_next_time(void **state)
 	lose_majority(r);
 	assert_false(is_asked_for_its_vote(r));
 	pass(r, ELECTION_MS + 2 * HEARTBEAT_MS);
-	assert_int_not_equal(r->server->view.role, RLOG_LEADER);
+	assert_int_not_equal(r->server->delivery.view.role, RLOG_LEADER);
 	r->sent_count = 0;
 	assert_true(is_asked_for_its_vote(r));
-	assert_int_not_equal(r->server->view.role, RLOG_LEADER);
+	assert_int_not_equal(r->server->delivery.view.role, RLOG_LEADER);
 }
 
 static void leader_of_a_term_that_has_passed_does_not_go_on(void **state)
@@ -136,7 +136,7 @@ static void leader_of_a_term_that_has_passed_does_not_go_on(void **state)
 	turns(r);
 	rlog_server_reads(r->server, OTHER, "node2:1", 1);
 	turns(r);
-	assert_int_not_equal(r->server->view.role, RLOG_LEADER);
+	assert_int_not_equal(r->server->delivery.view.role, RLOG_LEADER);
 }
 
 /* Its log may have lost what it had sent in that term. */
@@ -149,7 +149,7 @@ static void leader_that_started_again_does_not_go_on(void **state)
 	start(r);
 	rlog_server_reads(r->server, OTHER, "node2:1", 1);
 	turns(r);
-	assert_int_not_equal(r->server->view.role, RLOG_LEADER);
+	assert_int_not_equal(r->server->delivery.view.role, RLOG_LEADER);
 	assert_true(is_asked_for_its_vote(r));
 }
 

@@ -253,7 +253,7 @@ static void leader_with_a_newer_snapshot_sends_what_is_in_its_log(void **state)
 	m.append_result.last_log_index = last;
 	rlog_server_receive(r->server, OTHER, "node2:1", &m);
 	turns(r);
-	assert_int_equal(r->server->delivered, last);
+	assert_int_equal(r->server->delivery.index, last);
 	assert_int_equal(take(r, 60), 0);
 	for (unsigned i = 0; i < 60 && !sent; i++) {
 		r->sent_count = 0;
@@ -525,7 +525,7 @@ static void disk_full_changes_nothing(void **state)
 		assert_null(rlog_server_failure(r->server));
 		assert_null(rlog_log_snapshot(r->log));
 		assert_int_equal(rlog_log_last(r->log), 5);
-		assert_int_equal(r->server->delivered, 5);
+		assert_int_equal(r->server->delivery.index, 5);
 	}
 	assert_true(failed > 6);
 	send_entries(r, 1, 100, 1, 1, 1, 101);
@@ -552,7 +552,7 @@ static void error_while_storing_stops_the_node_and_opening_goes_on(void **state)
 		start(r);
 		stored = call > 3;
 		assert_int_equal(rlog_log_last(r->log), stored ? 100 : 5);
-		assert_int_equal(r->server->delivered, stored ? 100 : 0);
+		assert_int_equal(r->server->delivery.index, stored ? 100 : 0);
 		assert_int_equal(install(r, 100, 1), 0);
 		send_entries(r, 1, 100, 1, 1, 1, 101);
 		assert_int_equal(rlog_log_last(r->log), 101);

@@ -38,7 +38,7 @@ static void acknowledge(struct rig *r, uint64_t from)
 	struct rlog_message m = {.type = RLOG_MSG_APPEND_RESULT, .reads = RLOG_FORMAT_LEVEL};
 
 	m.append_result = (struct raft_append_entries_result){.version = 2,
-							      .term = r->server->led_term,
+							      .term = r->server->lead.term,
 							      .last_log_index = sent_to(r, from)};
 	rlog_server_receive(r->server, from, from == OTHER ? "node2:1" : "node3:1", &m);
 	turns(r);

@@ -15,7 +15,7 @@ struct cluster {
 
 static bool transfers(const struct cluster *c)
 {
-	return c->rig->server->transferring;
+	return c->rig->server->transfer.is_on;
 }
 
 /* Submit; true when it commits within `ms`. */
@@ -233,7 +233,7 @@ static void leader_that_could_serve_once_does_not_hand_over(void **state)
 	pass(r, 200);
 	/* What it writes itself may be on its way to the files for long. */
 	assert_true(write_within(*state, 10));
-	r->missing[SELF] = r->server->delivered;
+	r->missing[SELF] = r->server->delivery.index;
 	pass(r, 2 * YIELD_MS);
 	assert_int_equal(r->asked[OTHER] + r->asked[THIRD], 0);
 }
