@@ -5,7 +5,7 @@
  */
 #include <errno.h>
 #include <raft.h>
-#include "log/places.h"
+#include "log/log.h"
 #include "loop/loop.h"
 
 struct places_call {

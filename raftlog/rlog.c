@@ -8,9 +8,8 @@
 #include <sys/random.h>
 #include <unistd.h>
 #include <xxhash.h>
-#include "log/compact.h"
 #include "log/disk.h"
-#include "log/open.h"
+#include "log/log.h"
 #include "log/snapshot.h"
 #include "loop/loop.h"
 #include "net/dial.h"

@@ -1,6 +1,6 @@
 /* The disk beneath the log: one directory. The simulator has one of its own. */
-#ifndef RAFTLOG_DISK_H
-#define RAFTLOG_DISK_H
+#ifndef RAFTLOG_LOG_DISK_H
+#define RAFTLOG_LOG_DISK_H
 
 #include <stdbool.h>
 #include <stddef.h>

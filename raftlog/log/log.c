@@ -16,19 +16,605 @@
  *     +------------------------+--------------+------------------------+
  *                    | cache_first: payloads in memory from here on
  *
- * New segments: segments.c. Opening and closing: open.c. Reading back: read.c, and cache.c for what is in
+ * New segments: log.c. Opening and closing: log.c. Reading back: log.c, and log.c for what is in
  * memory. Formats: segment.c and meta.c. What a crash leaves: scan.c. */
 #include "log/log.h"
 
 #include <assert.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <raft.h>
+#include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/random.h>
+#include "log/index.h"
+#include "log/meta.h"
+#include "log/scan.h"
+#include "log/snapshot.h"
 
-#include "log/cache.h"
-#include "log/inside.h"
-#include "log/line.h"
+/* ---- inside ---- */
+
+/* A log, as the files of this folder see it; nobody else includes this. The thread that owns the log owns it
+ * all. */
+
+/* A durable point lets go of two segments, as a rule, and the next one comes when as many are full. */
+#define RLOG_USED_MAX 4
+
+/* A record of this size takes far longer to write than the file system's note that its extent is no longer empty. */
+#define RLOG_BULK_BYTES (256u << 10)
+
+struct rlog_log {
+	struct rlog_disk *d;
+	struct rlog_log_options opt;
+	bool failed; /* a write failed: what the disk holds is unknown */
+
+	struct rlog_meta meta;
+	int meta_handle;
+	unsigned meta_owed; /* slots that still lack `meta`, because the disk was full */
+
+	struct rlog_snapshot snapshot;
+	uint64_t bytes_since; /* of records behind it */
+	/* The files, in order; the last one is the tail. */
+	struct rlog_log_segment {
+		uint64_t seq, bytes;
+	} * segments;
+	size_t segment_count, segment_room;
+
+	struct rlog_index index;
+	uint64_t durable, placed, delivered;
+	uint64_t spread;	/* no member is known to lack those up to here */
+	uint64_t truncate_from; /* of the truncation that is staged; 0: none */
+
+	/* Payloads of [cache_first, last], at their index modulo the room. */
+	struct rlog_buf **cache;
+	size_t cache_room, cache_bytes;
+	uint64_t cache_first;
+
+	/* The end of the log, including the write in flight. */
+	struct {
+		uint64_t seq, bytes, offset;
+		int handle;
+		uint64_t durable_offset;
+	} tail;
+	uint64_t chain, batch;
+	bool replacing;	     /* the next segment begins the log anew */
+	uint64_t next_index; /* that the next entry has as long as no truncation is written */
+
+	/* The block in which the log ends (from offset & ~4095 on), then the write in flight. */
+	uint8_t *stage;
+	size_t stage_room;
+	size_t write_bytes;   /* 0: none in flight */
+	bool write_truncates; /* a truncation is part of it */
+	bool write_again;     /* it found the disk full, and is not out or is out once more */
+	uint64_t write_base, write_last;
+
+	/* A window of a segment, for reading. */
+	struct {
+		uint64_t seq, offset;
+		int handle; /* -1: the tail's */
+		uint8_t *bytes;
+		size_t len, room;
+	} window;
+
+	enum { SPARE_NONE, SPARE_MAKING, SPARE_READY, SPARE_FAILED } spare_state;
+	struct rlog_log_spare spare;
+	int spare_error;  /* of the last one, or 0 */
+	bool spare_again; /* FAILED: another attempt may be made */
+	bool spare_short; /* FAILED: there was no space, to be seen before anything was tried */
+	uint64_t spare_count;
+	uint64_t bulk_bytes; /* of the large records in the tail */
+	bool is_bulk;	     /* they filled half of the segment before, or one began the tail */
+	/* Files that were segments, to be used again. */
+	struct rlog_log_spare used[RLOG_USED_MAX];
+	unsigned used_count;
+	/* The numbers of old segments that whoever makes the spares is to remove. */
+	uint64_t surplus_first, surplus_end;
+	bool has_spare_maker, removes_surplus; /* there is one; it is removing one now */
+};
+
+/* A full disk is the one failure that may pass by itself. */
+static bool is_no_space(int err)
+{
+	return err == -ENOSPC || err == -EDQUOT;
+}
+
+/* ---- line ---- */
+
+/* Log lines of the log. */
+
+__attribute__((format(printf, 3, 4))) static void log_line(const struct rlog_log *l, char level,
+							   const char *format, ...)
+{
+	char line[512];
+	va_list args;
+
+	if (!l->opt.log)
+		return;
+	va_start(args, format);
+	vsnprintf(line, sizeof(line), format, args);
+	va_end(args);
+	l->opt.log(l->opt.ctx, level, line);
+}
+
+/* ---- cache ---- */
+
+/* Payloads in memory. */
+
+/* the memory that it takes */
+static size_t cache_cost(const struct rlog_buf *buf)
+{
+	return sizeof(*buf) + buf->len;
+}
+
+/* Room for `count` more. 0 or -ENOMEM. */
+static int cache_reserve(struct rlog_log *l, size_t count)
+{
+	size_t need = (size_t)(l->index.last + 1 - l->cache_first) + count, room = l->cache_room;
+	struct rlog_buf **bigger;
+
+	if (need <= room)
+		return 0;
+	for (room = room ? room : 64; room < need;)
+		room *= 2;
+	bigger = malloc(room * sizeof(struct rlog_buf *));
+	if (!bigger)
+		return -ENOMEM;
+	for (uint64_t i = l->cache_first; i <= l->index.last; i++)
+		bigger[i % room] = l->cache[i % l->cache_room];
+	free(l->cache);
+	l->cache = bigger;
+	l->cache_room = room;
+	return 0;
+}
+
+/* Where the payload of `index`, which is in memory, is held. */
+static struct rlog_buf **cache_at(struct rlog_log *l, uint64_t index)
+{
+	assert(index >= l->cache_first && index <= l->index.last);
+	return &l->cache[index % l->cache_room];
+}
+
+static void cache_drop(struct rlog_log *l, uint64_t index)
+{
+	struct rlog_buf **at = cache_at(l, index);
+
+	l->cache_bytes -= cache_cost(*at);
+	rlog_buf_unref(*at);
+	*at = NULL;
+}
+
+/* Of those that nobody is known to lack. */
+#define SPREAD_BYTES (64u << 10)
+
+/* How much may stay in memory from `index` on, which may leave it. What nobody will ask for goes soon, and its
+ * memory serves the next entries. To keep it as long as there is room would cost every commit some memory that was
+ * never touched before, until the room is filled: page faults, in a virtual machine some 10 us each. */
+static size_t kept_from(const struct rlog_log *l, uint64_t index)
+{
+	const size_t most = l->opt.cache_bytes;
+
+	return index > l->spread || most < SPREAD_BYTES ? most : SPREAD_BYTES;
+}
+
+/* Drop those that are on disk and delivered, oldest first, while there are more than cache_bytes; and sooner, if no
+ * member lacks them. */
+static void cache_trim(struct rlog_log *l)
+{
+	uint64_t limit = l->delivered < l->durable ? l->delivered : l->durable;
+
+	for (; l->cache_first <= limit && l->cache_bytes > kept_from(l, l->cache_first);
+	     l->cache_first++)
+		cache_drop(l, l->cache_first);
+}
+
+/* ---- segments ---- */
+
+/* New segments: made of zeros under a temporary name, ahead of time when the owner has a thread for
+ * it, given a header when they are taken into use, and only then their name. A crash on the way
+ * leaves a file that the next opening removes.
+ *
+ * Better than a new file is one that was a segment and is not needed any more. It gets a temporary name, too, and keeps
+ * its content: scan.c says why none of that can be taken for the log. So a log in use writes each byte once, and neither
+ * takes blocks nor gives them back, for which commits would wait (of a file system that tells the disk, `discard`,
+ * several ms). The former name has to be gone for good before the file gets its new header: else a crash could bring
+ * back a segment with another one's number.
+ *
+ * A large transaction leaves more old segments than can be used again. They get temporary names as well, and whoever makes
+ * the spares removes them one by one: freeing their blocks takes milliseconds each, which commits must not wait for. */
+
+/* Left for barriers and membership changes: a node with a full disk can be started, and lead, often. */
+#define ROOM_RESERVE (64u << 10)
+
+/* One takes any record that walrepl submits. */
+#define SHORT_SEGMENT (2u << 20)
+
+/* Left to the databases, and to what makes them durable: the log is cut behind that, and gives space back. */
+#define LEFT_BYTES (4u << 20)
+
+static bool has_space(struct rlog_disk *d, uint64_t bytes)
+{
+	return d->space == NULL || d->space(d) >= bytes + LEFT_BYTES;
+}
+
+/* Zeros from `from` to `to`, durable on return. */
+static int write_zeros(struct rlog_disk *d, int handle, uint64_t from, uint64_t to)
+{
+	static _Alignas(RLOG_BLOCK) uint8_t zeros[64u << 10];
+	struct iovec iov[16];
+	int64_t rv;
+
+	for (; from < to; from += (uint64_t)rv) {
+		uint64_t left = to - from;
+		int count = 0;
+
+		for (; count < 16 && left > 0; count++) {
+			size_t len = left < sizeof(zeros) ? (size_t)left : sizeof(zeros);
+
+			iov[count] = (struct iovec){zeros, len};
+			left -= len;
+		}
+		rv = d->pwritev(d, handle, iov, count, from);
+		if (rv < 0)
+			return (int)rv;
+	}
+	return 0;
+}
+
+/* The first write to an allocated extent has to record in the file system's journal that it is no longer empty. So small
+ * commits need written zeros. A large transaction outruns the reuse of segments, and would write every byte twice. */
+static int fill(struct rlog_disk *d, int handle, const struct rlog_log_spare *s)
+{
+	const int err = s->is_bulk && d->allocate ? d->allocate(d, handle, s->bytes) : -EOPNOTSUPP;
+
+	if (err != -EOPNOTSUPP)
+		return err;
+	return s->ahead && d->write_zeros != NULL ? d->write_zeros(d, handle, s->bytes)
+						  : write_zeros(d, handle, 0, s->bytes);
+}
+
+int rlog_log_spare_make(struct rlog_disk *d, const struct rlog_log_spare *s)
+{
+	int handle, err, close_err;
+
+	if (s->is_surplus) {
+		d->unlink(d, s->name); /* or the next opening does it */
+		return 0;
+	}
+	if (s->used) {
+		err = d->sync_dir(d); /* its former name is gone */
+		if (err < 0)
+			d->unlink(d, s->name);
+		return err;
+	}
+	/* What is too little is left to others, to whom it may be enough. */
+	if (!has_space(d, s->bytes))
+		return -ENOSPC;
+	handle = d->open(d, s->name, true);
+	if (handle == -EEXIST) {
+		/* Left by an earlier process that could not remove it; nobody else has this
+		 * name. */
+		err = d->unlink(d, s->name);
+		handle = err < 0 ? err : d->open(d, s->name, true);
+	}
+	if (handle < 0)
+		return handle;
+	err = fill(d, handle, s);
+	close_err = d->close(d, handle);
+	if (err == 0)
+		err = close_err;
+	if (err < 0)
+		d->unlink(d, s->name);
+	return err;
+}
+
+static void spare_name(struct rlog_log *l, char name[32])
+{
+	snprintf(name, 32, "spare-%08" PRIu64 ".tmp", l->spare_count++ % 100000000);
+}
+
+static void surplus_name(char name[32], uint64_t number)
+{
+	snprintf(name, 32, "spare-old-%08" PRIu64 ".tmp", number % 100000000);
+}
+
+/* How long the next segment is to be. Less than usual where that finds no room: the ones before it can go once there is one
+ * behind them. */
+static uint64_t next_bytes(const struct rlog_log *l)
+{
+	uint64_t bytes = l->opt.segment_bytes;
+
+	while (l->used_count == 0 && bytes / 2 >= SHORT_SEGMENT && !has_space(l->d, bytes))
+		bytes = bytes / 2 / RLOG_BLOCK * RLOG_BLOCK;
+	return bytes;
+}
+
+/* What to make the next segment of. */
+static void spare_fill(struct rlog_log *l, struct rlog_log_spare *s, uint64_t bytes)
+{
+	if (l->used_count > 0 && l->used[l->used_count - 1].bytes == bytes) {
+		*s = l->used[--l->used_count];
+		return;
+	}
+	*s = (struct rlog_log_spare){.bytes = bytes, .is_bulk = l->is_bulk};
+	spare_name(l, s->name);
+}
+
+/* Removes the old segments that wait for rlog_log_spare_make(). */
+static void surplus_remove(struct rlog_log *l)
+{
+	char name[32];
+
+	while (l->surplus_first < l->surplus_end) {
+		surplus_name(name, l->surplus_first++);
+		l->d->unlink(l->d, name);
+	}
+}
+
+/* Others need the space more. */
+static void give_used_back(struct rlog_log *l)
+{
+	while (l->used_count > 0)
+		l->d->unlink(l->d, l->used[--l->used_count].name);
+	surplus_remove(l);
+}
+
+static bool set_aside(struct rlog_log *l, const char *segment)
+{
+	char name[32];
+
+	surplus_name(name, l->surplus_end);
+	if (!l->has_spare_maker || l->d->rename(l->d, segment, name) < 0)
+		return false;
+	l->surplus_end++;
+	return true;
+}
+
+/* Rather than remove the first segment, which is not needed any more, keep its file for the next, or leave its removal to
+ * rlog_log_spare_make(). False: it is to be removed now. */
+static bool segment_keep(struct rlog_log *l)
+{
+	const struct rlog_log_segment *first = &l->segments[0];
+	struct rlog_log_spare *s = &l->used[l->used_count];
+	char name[RLOG_SEGMENT_NAME_SIZE];
+
+	if (!has_space(l->d, RLOG_USED_MAX * first->bytes)) {
+		give_used_back(l);
+		return false;
+	}
+	rlog_segment_name(name, first->seq);
+	if (l->used_count == RLOG_USED_MAX || first->bytes != l->opt.segment_bytes)
+		return set_aside(l, name);
+	*s = (struct rlog_log_spare){.bytes = first->bytes, .used = true};
+	spare_name(l, s->name);
+	if (l->d->rename(l->d, name, s->name) < 0)
+		return false;
+	l->used_count++;
+	return true;
+}
+
+/* Has somebody made room since the last attempt? Who asks for space then is not to hear that there is none. (What failed though
+ * there was space, by a quota, is tried again after a while: see rlog_log_spare_again().) */
+static bool has_space_again(const struct rlog_log *l)
+{
+	return l->spare_state == SPARE_FAILED && l->spare_short && has_space(l->d, next_bytes(l));
+}
+
+static bool surplus_begin(struct rlog_log *l, struct rlog_log_spare *s)
+{
+	if (l->surplus_first == l->surplus_end || l->spare_state == SPARE_MAKING)
+		return false;
+	*s = (struct rlog_log_spare){.is_surplus = true};
+	surplus_name(s->name, l->surplus_first++);
+	l->removes_surplus = true;
+	return true;
+}
+
+bool rlog_log_spare_begin(struct rlog_log *l, struct rlog_log_spare *s)
+{
+	l->has_spare_maker = true;
+	if (l->failed || l->removes_surplus)
+		return false;
+	if (l->spare_state != SPARE_NONE && !(l->spare_state == SPARE_FAILED && l->spare_again) &&
+	    !has_space_again(l))
+		return surplus_begin(l, s);
+	spare_fill(l, &l->spare, next_bytes(l));
+	l->spare.ahead = true;
+	l->spare_state = SPARE_MAKING;
+	*s = l->spare;
+	return true;
+}
+
+void rlog_log_spare_end(struct rlog_log *l, int result)
+{
+	if (l->removes_surplus) {
+		l->removes_surplus = false;
+		return;
+	}
+	assert(l->spare_state == SPARE_MAKING);
+	/* A failure is not told again until the segment is needed: then it either works or
+	 * counts. */
+	l->spare_state = result < 0 ? SPARE_FAILED : SPARE_READY;
+	l->spare_error = result;
+	l->spare_short = is_no_space(result) && !has_space(l->d, next_bytes(l));
+	l->spare_again = false;
+}
+
+void rlog_log_spare_again(struct rlog_log *l)
+{
+	l->spare_again = true;
+}
+
+size_t rlog_log_record_bytes(size_t payload_bytes)
+{
+	return rlog_record_bytes(payload_bytes);
+}
+
+static uint64_t all_staged_bytes(const struct rlog_log *l)
+{
+	uint64_t bytes = l->truncate_from ? RLOG_RECORD_HEADER : 0;
+	struct rlog_index_entry e;
+
+	for (uint64_t i = l->placed + 1; i <= l->index.last; i++)
+		if (rlog_index_get(&l->index, i, &e))
+			bytes += rlog_record_bytes(e.len);
+	return bytes;
+}
+
+void rlog_log_room(struct rlog_log *l, struct rlog_log_room *room)
+{
+	const uint64_t staged = all_staged_bytes(l) + ROOM_RESERVE;
+	uint64_t bytes = l->tail.bytes - l->tail.offset;
+
+	*room = (struct rlog_log_room){.idle = l->placed == l->index.last,
+				       .spare = l->spare_state == SPARE_READY};
+	/* The end of the tail may be too short for a record. */
+	if (l->spare_state == SPARE_READY && l->spare.bytes - RLOG_BLOCK > bytes)
+		bytes = l->spare.bytes - RLOG_BLOCK;
+	room->bytes = bytes > staged ? bytes - staged : 0;
+	/* As long as nothing failed, what finds no spare has its segment made (next_segment()). */
+	if (l->spare_state == SPARE_READY)
+		room->beyond = -EAGAIN;
+	else if (l->spare_state == SPARE_MAKING &&
+		 (is_no_space(l->spare_error) || l->spare.bytes < l->opt.segment_bytes))
+		room->beyond = -EAGAIN;
+	else if (l->spare_state == SPARE_FAILED && is_no_space(l->spare_error))
+		room->beyond = has_space_again(l) ? -EAGAIN : -ENOSPC;
+}
+
+int rlog_log_spare_now(struct rlog_log *l)
+{
+	struct rlog_log_spare spare;
+	int err;
+
+	if (l->failed)
+		return -EIO;
+	if (l->spare_state == SPARE_READY)
+		return 0;
+	assert(l->spare_state != SPARE_MAKING);
+	spare_fill(l, &spare, next_bytes(l));
+	err = rlog_log_spare_make(l->d, &spare);
+	if (err < 0)
+		return err;
+	l->spare = spare;
+	l->spare_state = SPARE_READY;
+	return 0;
+}
+
+/* Write the header into the file `from`, give it its name, return its handle. `*renamed` says
+ * whether the name may have changed. */
+static int segment_install(struct rlog_disk *d, const char *from,
+			   const struct rlog_segment_header *h, bool *renamed)
+{
+	char name[RLOG_SEGMENT_NAME_SIZE];
+	uint8_t *block = aligned_alloc(RLOG_BLOCK, RLOG_BLOCK);
+	struct iovec iov = {block, RLOG_BLOCK};
+	int handle, err;
+	int64_t rv;
+
+	*renamed = false;
+	if (!block)
+		return -ENOMEM;
+	rlog_segment_header_encode(block, h);
+	rlog_segment_name(name, h->seq);
+	handle = d->open(d, from, false);
+	if (handle < 0) {
+		free(block);
+		return handle;
+	}
+	rv = d->pwritev(d, handle, &iov, 1, 0);
+	free(block);
+	if (rv >= 0) {
+		err = d->rename(d, from, name);
+		*renamed = err != -ENOSPC && err != -EDQUOT;
+		if (err == 0)
+			err = d->sync_dir(d);
+		rv = err;
+	}
+	if (rv < 0) {
+		d->close(d, handle);
+		return (int)rv;
+	}
+	return handle;
+}
+
+/* Note a file at the end of l->segments. 0 or -ENOMEM. */
+static int note_segment(struct rlog_log *l, uint64_t seq, uint64_t bytes)
+{
+	if (l->segment_count == l->segment_room) {
+		size_t room = l->segment_room ? 2 * l->segment_room : 16;
+		struct rlog_log_segment *more = reallocarray(l->segments, room, sizeof(*more));
+
+		if (!more)
+			return -ENOMEM;
+		l->segments = more;
+		l->segment_room = room;
+	}
+	l->segments[l->segment_count++] = (struct rlog_log_segment){seq, bytes};
+	return 0;
+}
+
+/* Go on in a new segment with room for a record of `record_bytes`. All before is durable. 0,
+ * -ENOSPC or -ENOMEM (nothing has changed), or -EIO (the log accepts no more writes). */
+static int next_segment(struct rlog_log *l, size_t record_bytes)
+{
+	uint64_t bytes = (2 * RLOG_BLOCK + record_bytes - 1) / RLOG_BLOCK * RLOG_BLOCK, usual;
+	struct rlog_segment_header h = {
+		.cluster_id = l->opt.cluster_id,
+		.node_id = l->opt.node_id,
+		.epoch = l->meta.epoch,
+		.seq = l->tail.seq + 1,
+		.first_index = l->next_index,
+		.batch = l->batch,
+		.chain = l->chain,
+		.replaced = l->replacing,
+	};
+	struct rlog_log_spare spare;
+	bool renamed = false;
+	int handle, err = 0;
+
+	l->is_bulk = record_bytes >= RLOG_BULK_BYTES || 2 * l->bulk_bytes > l->tail.bytes;
+	usual = l->spare_state == SPARE_READY ? l->spare.bytes : next_bytes(l);
+	if (bytes < usual)
+		bytes = usual;
+	if (note_segment(l, h.seq, bytes) < 0)
+		return -ENOMEM;
+	if (l->spare_state == SPARE_READY && l->spare.bytes == bytes) {
+		spare = l->spare;
+		l->spare_state = SPARE_NONE;
+	} else {
+		spare_fill(l, &spare, bytes);
+		err = rlog_log_spare_make(l->d, &spare);
+	}
+	if (l->spare_state == SPARE_FAILED)
+		l->spare_state = SPARE_NONE;
+	h.bytes = bytes;
+	h.reused = spare.used;
+	handle = err < 0 ? err : segment_install(l->d, spare.name, &h, &renamed);
+	if (handle < 0) {
+		l->segment_count--;
+		if (err == 0 && !renamed)
+			l->d->unlink(l->d, spare.name);
+		if (!renamed && is_no_space(handle))
+			return -ENOSPC;
+		if (!renamed && handle == -ENOMEM)
+			return -ENOMEM;
+		l->failed = true;
+		log_line(l, 'E', "cannot make a raft log segment segment=%" PRIu64 " error=\"%s\"",
+			 h.seq, strerror(-handle));
+		return -EIO;
+	}
+	l->d->close(l->d, l->tail.handle);
+	l->bulk_bytes = 0;
+	l->tail.seq = h.seq;
+	l->tail.bytes = bytes;
+	l->tail.offset = l->tail.durable_offset = RLOG_BLOCK;
+	l->tail.handle = handle;
+	return 0;
+}
+
+/* ---- log ---- */
 
 #define WRITE_BYTES (4u << 20) /* records in one write, unless one alone is larger */
 #define STAGE_KEEP (WRITE_BYTES + 2 * RLOG_BLOCK)
@@ -42,7 +628,7 @@ static bool nothing_staged(const struct rlog_log *l)
 
 static size_t staged_bytes(struct rlog_log *l, uint64_t index)
 {
-	return rlog_record_bytes((*rlog_cache_at(l, index))->len);
+	return rlog_record_bytes((*cache_at(l, index))->len);
 }
 
 int rlog_log_append(struct rlog_log *l, const struct rlog_record *records, size_t count)
@@ -55,17 +641,17 @@ int rlog_log_append(struct rlog_log *l, const struct rlog_record *records, size_
 		if (records[i].buf->len > RLOG_RECORD_PAYLOAD_MAX)
 			return -EFBIG;
 	}
-	if (rlog_index_reserve(&l->index, count) < 0 || rlog_cache_reserve(l, count) < 0)
+	if (rlog_index_reserve(&l->index, count) < 0 || cache_reserve(l, count) < 0)
 		return -ENOMEM;
 	for (size_t i = 0; i < count; i++) {
 		const struct rlog_record *r = &records[i];
 
 		rlog_index_add(&l->index, r->term, r->type, (uint32_t)r->buf->len);
-		*rlog_cache_at(l, r->index) = rlog_buf_ref(r->buf);
-		l->cache_bytes += rlog_cache_cost(r->buf);
+		*cache_at(l, r->index) = rlog_buf_ref(r->buf);
+		l->cache_bytes += cache_cost(r->buf);
 		l->bytes_since += rlog_record_bytes(r->buf->len);
 	}
-	rlog_cache_trim(l);
+	cache_trim(l);
 	return 0;
 }
 
@@ -78,7 +664,7 @@ int rlog_log_truncate(struct rlog_log *l, uint64_t index)
 	if (index > l->index.last)
 		return 0;
 	for (uint64_t i = l->index.last; i >= index && i >= l->cache_first; i--)
-		rlog_cache_drop(l, i);
+		cache_drop(l, i);
 	if (l->cache_first > index)
 		l->cache_first = index;
 	rlog_index_truncate(&l->index, index);
@@ -111,7 +697,8 @@ static uint64_t choose_batch(struct rlog_log *l, size_t *bytes)
 	return last;
 }
 
-int rlog_log_stage_reserve(struct rlog_log *l, size_t need)
+/* For the files of the log: memory to stage `need` bytes. 0 or -ENOMEM. */
+static int stage_reserve(struct rlog_log *l, size_t need)
 {
 	size_t room = l->stage_room;
 	uint8_t *bigger;
@@ -148,7 +735,7 @@ static void stage_record(struct rlog_log *l, struct rlog_record_header *r, const
 
 static void stage_entry(struct rlog_log *l, uint64_t index, bool last)
 {
-	struct rlog_buf *buf = *rlog_cache_at(l, index);
+	struct rlog_buf *buf = *cache_at(l, index);
 	struct rlog_index_entry e;
 	struct rlog_record_header r;
 
@@ -177,13 +764,12 @@ static int store_owed_meta(struct rlog_log *l)
 		err = rlog_meta_store(l->d, l->meta_handle, &l->meta);
 		l->meta_owed -= err == 0;
 	}
-	if (rlog_log_is_no_space(err))
+	if (is_no_space(err))
 		return -ENOSPC;
 	if (err < 0 && err != -ENOMEM) {
 		/* Which of the two is on disk is unknown; only opening again can tell. */
-		rlog_log_line(l, 'E',
-			      "cannot write the raft term file=" RLOG_META_NAME " error=\"%s\"",
-			      strerror(-err));
+		log_line(l, 'E', "cannot write the raft term file=" RLOG_META_NAME " error=\"%s\"",
+			 strerror(-err));
 		l->failed = true;
 	}
 	return err;
@@ -218,7 +804,7 @@ int rlog_log_write_begin(struct rlog_log *l, struct rlog_log_write *w)
 		return 0;
 	bytes = l->truncate_from ? RLOG_RECORD_HEADER : staged_bytes(l, l->placed + 1);
 	if (bytes > l->tail.bytes - l->tail.offset) {
-		err = rlog_log_next_segment(l, bytes);
+		err = next_segment(l, bytes);
 		if (err < 0)
 			return err;
 	}
@@ -226,7 +812,7 @@ int rlog_log_write_begin(struct rlog_log *l, struct rlog_log_write *w)
 	l->write_base = l->tail.offset / RLOG_BLOCK * RLOG_BLOCK;
 	total = (size_t)(l->tail.offset - l->write_base) + bytes;
 	total = (total + RLOG_BLOCK - 1) / RLOG_BLOCK * RLOG_BLOCK;
-	if (rlog_log_stage_reserve(l, total) < 0 || rlog_index_reserve(&l->index, 0) < 0)
+	if (stage_reserve(l, total) < 0 || rlog_index_reserve(&l->index, 0) < 0)
 		return -ENOMEM;
 
 	/* From here on nothing fails. */
@@ -261,16 +847,15 @@ void rlog_log_write_end(struct rlog_log *l, int64_t result)
 
 	assert(l->write_bytes > 0);
 	/* Any part of it may be on the disk, as of a write that a crash has torn (scan.c). */
-	l->write_again = result < 0 && rlog_log_is_no_space((int)result);
+	l->write_again = result < 0 && is_no_space((int)result);
 	if (l->write_again)
 		return;
 	if (result != (int64_t)l->write_bytes) {
 		rlog_segment_name(name, l->tail.seq);
-		rlog_log_line(l, 'E',
-			      "raft log write failed file=%s offset=%" PRIu64
-			      " bytes=%zu error=\"%s\"",
-			      name, l->write_base, l->write_bytes,
-			      result < 0 ? strerror((int)-result) : "short write");
+		log_line(l, 'E',
+			 "raft log write failed file=%s offset=%" PRIu64 " bytes=%zu error=\"%s\"",
+			 name, l->write_base, l->write_bytes,
+			 result < 0 ? strerror((int)-result) : "short write");
 		l->failed = true;
 		l->write_bytes = 0;
 		return;
@@ -290,7 +875,7 @@ void rlog_log_write_end(struct rlog_log *l, int64_t result)
 			l->stage_room = RLOG_BLOCK;
 		}
 	}
-	rlog_cache_trim(l);
+	cache_trim(l);
 }
 
 bool rlog_log_is_stalled(const struct rlog_log *l)
@@ -317,13 +902,13 @@ void rlog_log_delivered(struct rlog_log *l, uint64_t index)
 {
 	if (index > l->delivered)
 		l->delivered = index;
-	rlog_cache_trim(l);
+	cache_trim(l);
 }
 
 void rlog_log_spread(struct rlog_log *l, uint64_t index)
 {
 	l->spread = index;
-	rlog_cache_trim(l);
+	cache_trim(l);
 }
 
 uint64_t rlog_log_first(const struct rlog_log *l)
@@ -388,4 +973,835 @@ int rlog_log_raise_format(struct rlog_log *l, unsigned level)
 	next.format = level;
 	/* Both slots: if the medium damages one, the other must not say less. */
 	return store_meta(l, &next, 2);
+}
+
+/* ---- read ---- */
+
+/* Reading entries back, from memory or through a window of a segment. */
+
+#define READ_BYTES (256u << 10) /* read ahead from a segment */
+#define READ_KEEP (1u << 20)
+
+/* Make the window hold [offset, offset + bytes) of segment `seq`. */
+static int window_load(struct rlog_log *l, uint64_t seq, uint64_t offset, size_t bytes)
+{
+	uint64_t base = offset / RLOG_BLOCK * RLOG_BLOCK;
+	size_t need = (size_t)(offset - base) + bytes;
+	char name[RLOG_SEGMENT_NAME_SIZE];
+	int handle = l->tail.handle;
+	int64_t got;
+
+	need = (need + RLOG_BLOCK - 1) / RLOG_BLOCK * RLOG_BLOCK;
+	if (need < READ_BYTES)
+		need = READ_BYTES;
+	if (need > l->window.room || l->window.room > READ_KEEP) {
+		free(l->window.bytes);
+		l->window.room = 0;
+		l->window.bytes = aligned_alloc(RLOG_BLOCK, need);
+		if (!l->window.bytes) {
+			l->window.len = 0;
+			return -ENOMEM;
+		}
+		l->window.room = need;
+	}
+	l->window.len = 0;
+	if (l->window.handle >= 0 && (seq == l->tail.seq || seq != l->window.seq)) {
+		l->d->close(l->d, l->window.handle);
+		l->window.handle = -1;
+	}
+	l->window.seq = seq;
+	if (seq != l->tail.seq && l->window.handle < 0) {
+		rlog_segment_name(name, seq);
+		l->window.handle = l->d->open(l->d, name, false);
+		if (l->window.handle < 0)
+			return l->window.handle;
+	}
+	if (seq != l->tail.seq)
+		handle = l->window.handle;
+	got = l->d->pread(l->d, handle, l->window.bytes, need, base);
+	if (got < 0)
+		return (int)got;
+	/* Behind the end of what is durable, bytes still change: they are not to be kept. */
+	if (seq == l->tail.seq && base + (uint64_t)got > l->tail.durable_offset)
+		got = (int64_t)(l->tail.durable_offset - base);
+	l->window.offset = base;
+	l->window.len = (size_t)got;
+	return 0;
+}
+
+static bool window_has(const struct rlog_log *l, uint64_t seq, uint64_t offset, size_t bytes)
+{
+	return l->window.seq == seq && offset >= l->window.offset &&
+	       offset + bytes <= l->window.offset + l->window.len;
+}
+
+static int read_record(struct rlog_log *l, uint64_t index, const struct rlog_index_entry *e,
+		       struct rlog_buf **buf)
+{
+	size_t bytes = rlog_record_bytes(e->len);
+	char name[RLOG_SEGMENT_NAME_SIZE];
+	struct rlog_record_header r;
+	const uint8_t *at;
+	int err = 0;
+
+	rlog_segment_name(name, e->seq);
+	if (!window_has(l, e->seq, e->offset, bytes))
+		err = window_load(l, e->seq, e->offset, bytes);
+	if (err < 0) {
+		log_line(l, 'E', "cannot read the raft log file=%s offset=%" PRIu64 " error=\"%s\"",
+			 name, e->offset, strerror(-err));
+		return err;
+	}
+	at = l->window.bytes + (e->offset - l->window.offset);
+	if (!window_has(l, e->seq, e->offset, bytes) ||
+	    !rlog_record_decode(at, bytes, l->meta.epoch, &r) || r.index != index ||
+	    r.term != e->term || r.type != e->type || r.len != e->len) {
+		l->window.len = 0;
+		log_line(l, 'E',
+			 "raft log damaged file=%s offset=%" PRIu64 " index=%" PRIu64
+			 " (the record is not valid): " RLOG_RESTORE_HINT,
+			 name, e->offset, index);
+		return -EBADMSG;
+	}
+	*buf = rlog_buf_new(r.len);
+	if (!*buf)
+		return -ENOMEM;
+	memcpy((*buf)->data, at + RLOG_RECORD_HEADER, r.len);
+	return 0;
+}
+
+int rlog_log_read(struct rlog_log *l, uint64_t index, struct rlog_record *out)
+{
+	struct rlog_index_entry e;
+	int err;
+
+	if (!rlog_index_get(&l->index, index, &e))
+		return -ENOENT;
+	*out = (struct rlog_record){.index = index, .term = e.term, .type = e.type};
+	if (index >= l->cache_first) {
+		out->buf = rlog_buf_ref(*cache_at(l, index));
+		return 0;
+	}
+	assert(index <= l->durable);
+	err = read_record(l, index, &e, &out->buf);
+	return err;
+}
+
+int rlog_log_members_at(struct rlog_log *l, uint64_t index, uint64_t *conf_index,
+			struct rlog_buf **out)
+{
+	const struct rlog_snapshot *old = &l->snapshot;
+	const uint64_t first = rlog_log_first(l);
+	struct rlog_record rec;
+
+	for (uint64_t i = index; i >= first && i > old->index; i--) {
+		uint64_t term;
+		uint8_t type;
+		size_t len;
+		int rv = rlog_log_describe(l, i, &term, &type, &len);
+
+		if (rv != 0)
+			return rv;
+		if (type != RAFT_CHANGE)
+			continue;
+		rv = rlog_log_read(l, i, &rec);
+		*conf_index = i;
+		*out = rec.buf;
+		return rv;
+	}
+	if (old->image == NULL)
+		return -ENOENT;
+	*conf_index = old->conf_index;
+	*out = rlog_buf_new(old->conf_len);
+	if (*out == NULL)
+		return -ENOMEM;
+	memcpy((*out)->data, old->conf, old->conf_len);
+	return 0;
+}
+
+/* ---- places ---- */
+
+#define PLACES_READ_BYTES (1u << 20) /* at once, or one entry */
+
+static uint64_t end_of(const struct rlog_place *place)
+{
+	return place->offset + rlog_record_bytes(place->len);
+}
+
+int rlog_places_find(const struct rlog_log *l, uint64_t first, uint64_t last,
+		     struct rlog_places *out)
+{
+	struct rlog_index_entry e;
+
+	*out = (struct rlog_places){.epoch = l->meta.epoch};
+	for (uint64_t i = first; i <= last && out->count < RLOG_PLACES_MAX; i++) {
+		struct rlog_place *place = &out->at[out->count];
+
+		if (!rlog_index_get(&l->index, i, &e) || !e.seq)
+			break;
+		*place = (struct rlog_place){i, e.term, e.offset, e.len, e.type};
+		if (!out->count)
+			out->seq = e.seq;
+		else if (e.seq != out->seq || end_of(place) - out->at[0].offset > PLACES_READ_BYTES)
+			break;
+		out->count++;
+	}
+	return out->count ? 0 : -ENOENT;
+}
+
+static int read_records(const uint8_t *bytes, uint64_t base, const struct rlog_places *places,
+			rlog_place_fn *each, void *arg)
+{
+	int rv = 0;
+
+	for (unsigned i = 0; i < places->count && !rv; i++) {
+		const struct rlog_place *place = &places->at[i];
+		const uint8_t *at = bytes + (place->offset - base);
+		struct rlog_record_header r;
+
+		if (!rlog_record_decode(at, rlog_record_bytes(place->len), places->epoch, &r) ||
+		    r.index != place->index || r.term != place->term || r.len != place->len)
+			return -EBADMSG;
+		rv = each(arg, place, at + RLOG_RECORD_HEADER);
+	}
+	return rv;
+}
+
+int rlog_places_read(struct rlog_disk *d, const struct rlog_places *places, rlog_place_fn *each,
+		     void *arg)
+{
+	const uint64_t base = places->at[0].offset / RLOG_BLOCK * RLOG_BLOCK;
+	const uint64_t end = end_of(&places->at[places->count - 1]);
+	const size_t len = (size_t)(end - base + RLOG_BLOCK - 1) / RLOG_BLOCK * RLOG_BLOCK;
+	uint8_t *bytes = aligned_alloc(RLOG_BLOCK, len);
+	char name[RLOG_SEGMENT_NAME_SIZE];
+	int64_t got;
+	int handle;
+
+	if (!bytes)
+		return -ENOMEM;
+	rlog_segment_name(name, places->seq);
+	handle = d->open(d, name, false);
+	got = handle < 0 ? handle : d->pread(d, handle, bytes, len, base);
+	if (handle >= 0)
+		d->close(d, handle);
+	if (got >= 0)
+		got = (uint64_t)got < end - base ? -EBADMSG
+						 : read_records(bytes, base, places, each, arg);
+	/* The file may have become another segment meanwhile: it has lost its name before. */
+	if (got == -EBADMSG) {
+		handle = d->open(d, name, false);
+		if (handle >= 0)
+			d->close(d, handle);
+		else
+			got = handle;
+	}
+	free(bytes);
+	return (int)got;
+}
+
+/* ---- compact ---- */
+
+/* Letting go of the front of the log, and beginning it anew: what a snapshot is for.
+ *
+ * Segments go whole, oldest first, so that what is left is always a run of files without a gap. (Their files are used
+ * again: log.c.) One may go when no entry of it that counts is behind the snapshot. Which those are the index
+ * knows: entries lie in the segments in the order of their indexes. (What a truncation in a later segment replaced does
+ * not count. That the later segment's header may then name a first index that is higher than the
+ * truncation's is why recovery lets a log begin at a truncation. As long as it is not durable, nothing
+ * goes: the next snapshot does it.)
+ *
+ * Beginning anew is a segment whose header says so. Until it has its name the old log counts; from then
+ * on nothing of it does, whatever is left of its files.
+ */
+
+const struct rlog_snapshot *rlog_log_snapshot(const struct rlog_log *l)
+{
+	return l->snapshot.image ? &l->snapshot : NULL;
+}
+
+int rlog_log_set_snapshot(struct rlog_log *l, struct rlog_buf *image)
+{
+	struct rlog_snapshot next;
+	struct rlog_index_entry e;
+	int rv = rlog_snapshot_decode(image, l->opt.cluster_id, &next);
+
+	if (rv < 0)
+		return rv;
+	rlog_snapshot_clear(&l->snapshot);
+	l->snapshot = next;
+	l->bytes_since = 0;
+	for (uint64_t i = next.index + 1; rlog_index_get(&l->index, i, &e); i++)
+		l->bytes_since += rlog_record_bytes(e.len);
+	return 0;
+}
+
+static int remove_first(struct rlog_log *l)
+{
+	const uint64_t seq = l->segments[0].seq;
+	char name[RLOG_SEGMENT_NAME_SIZE];
+	int err;
+
+	rlog_segment_name(name, seq);
+	if (l->window.handle >= 0 && l->window.seq == seq) {
+		l->d->close(l->d, l->window.handle);
+		l->window.handle = -1;
+		l->window.len = 0;
+	}
+	err = segment_keep(l) ? 0 : l->d->unlink(l->d, name);
+	if (err < 0 && err != -ENOENT) {
+		log_line(l, 'W',
+			 "cannot remove a raft log segment, trying again later file=%s "
+			 "error=\"%s\"",
+			 name, strerror(-err));
+		return err;
+	}
+	l->segment_count--;
+	memmove(l->segments, l->segments + 1, l->segment_count * sizeof(*l->segments));
+	return 0;
+}
+
+/* For the files of the log: the files in front of `seq` go, oldest first, up to one that cannot be removed. */
+static void remove_before(struct rlog_log *l, uint64_t seq)
+{
+	while (l->segment_count > 1 && l->segments[0].seq < seq)
+		if (remove_first(l) < 0)
+			return; /* a gap would be damage */
+}
+
+uint64_t rlog_log_cluster(const struct rlog_log *l)
+{
+	return l->opt.cluster_id;
+}
+
+uint64_t rlog_log_bytes(const struct rlog_log *l)
+{
+	uint64_t bytes = 0;
+
+	for (size_t i = 0; i < l->segment_count; i++)
+		bytes += l->segments[i].bytes;
+	return bytes;
+}
+
+uint64_t rlog_log_bytes_since(const struct rlog_log *l)
+{
+	return l->bytes_since;
+}
+
+/* The segment of the first entry that must stay; the tail when there is none on disk. */
+static uint64_t first_needed(const struct rlog_log *l)
+{
+	struct rlog_index_entry e;
+
+	if (rlog_index_get(&l->index, l->snapshot.index + 1, &e) && e.seq)
+		return e.seq;
+	return l->tail.seq;
+}
+
+/* The first entry that lies in `seq` or later. */
+static uint64_t first_in(const struct rlog_log *l, uint64_t seq)
+{
+	uint64_t low = l->index.first, high = l->index.last + 1;
+
+	while (low < high) {
+		uint64_t mid = low + (high - low) / 2;
+		struct rlog_index_entry e;
+
+		rlog_index_get(&l->index, mid, &e);
+		if (e.seq && e.seq < seq)
+			low = mid + 1;
+		else
+			high = mid;
+	}
+	return low;
+}
+
+void rlog_log_compact(struct rlog_log *l, uint64_t keep_bytes)
+{
+	uint64_t needed = first_needed(l), bytes = rlog_log_bytes(l), first, seq;
+	size_t gone = 0;
+
+	if (!l->snapshot.image || l->failed)
+		return;
+	/* What a truncation replaces still counts on disk, and what it leaves may be behind the first
+	 * entry of the segments that would stay. */
+	if (l->truncate_from || (l->write_bytes > 0 && l->write_truncates))
+		return;
+	while (gone + 1 < l->segment_count && l->segments[gone].seq < needed &&
+	       bytes - l->segments[gone].bytes >= keep_bytes)
+		bytes -= l->segments[gone++].bytes;
+	if (gone == 0)
+		return;
+	seq = l->segments[gone].seq;
+	first = first_in(l, seq);
+	assert(first <= l->snapshot.index + 1);
+	/* Payloads in memory are of entries not delivered yet, or recent: they may be in front. */
+	for (; l->cache_first < first && l->cache_first <= l->index.last; l->cache_first++)
+		cache_drop(l, l->cache_first);
+	if (l->cache_first < first)
+		l->cache_first = first;
+	rlog_index_drop(&l->index, first);
+	remove_before(l, seq);
+	rlog_log_spare_again(l); /* there may be room for one now */
+}
+
+int rlog_log_replace(struct rlog_log *l)
+{
+	const uint64_t first = l->snapshot.index + 1, next_index = l->next_index;
+	int err;
+
+	assert(l->snapshot.image && l->write_bytes == 0);
+	if (l->failed)
+		return -EIO;
+	l->replacing = true;
+	l->next_index = first;
+	err = next_segment(l, 0);
+	l->replacing = false;
+	if (err < 0) {
+		l->next_index = next_index;
+		return err;
+	}
+	for (; l->cache && l->cache_first <= l->index.last; l->cache_first++)
+		cache_drop(l, l->cache_first);
+	rlog_index_free(&l->index);
+	rlog_index_init(&l->index, first);
+	l->truncate_from = 0;
+	l->durable = l->placed = l->delivered = l->write_last = first - 1;
+	l->cache_first = first;
+	l->bytes_since = 0;
+	remove_before(l, l->tail.seq);
+	log_line(l, 'I', "the Raft log restarts after a snapshot index=%" PRIu64, first);
+	return 0;
+}
+
+/* ---- open ---- */
+
+/* Making, opening and closing a log. Opening reads all of it (scan.c), builds the index in
+ * memory, drops what a crash tore, and leaves the log where the next write goes on. */
+
+#define SEGMENT_BYTES (8u << 20)
+#define CACHE_BYTES (32u << 20)
+
+static void options_default(struct rlog_log_options *opt)
+{
+	if (opt->segment_bytes == 0)
+		opt->segment_bytes = SEGMENT_BYTES;
+	if (opt->segment_bytes < 2 * RLOG_BLOCK)
+		opt->segment_bytes = 2 * RLOG_BLOCK;
+	opt->segment_bytes = (opt->segment_bytes + RLOG_BLOCK - 1) / RLOG_BLOCK * RLOG_BLOCK;
+	if (opt->format_reads == 0)
+		opt->format_reads = RLOG_FORMAT_LEVEL;
+	if (opt->cache_bytes == 0)
+		opt->cache_bytes = CACHE_BYTES;
+}
+
+static int make_files(struct rlog_disk *d, const struct rlog_log_options *o, struct rlog_meta *m,
+		      uint64_t first_index, char errmsg[RLOG_ERRMSG_SIZE])
+{
+	struct rlog_log_spare spare = {.name = "spare-00000000.tmp", .bytes = o->segment_bytes};
+	struct rlog_segment_header h;
+	bool renamed;
+	int rv;
+
+	m->cluster_id = o->cluster_id;
+	m->node_id = o->node_id;
+	m->format = o->format_needed;
+	if (getrandom(&m->epoch, sizeof(m->epoch), 0) != sizeof(m->epoch)) {
+		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot make the raft log: no random numbers");
+		return -EIO;
+	}
+	h = (struct rlog_segment_header){
+		.cluster_id = o->cluster_id,
+		.node_id = o->node_id,
+		.epoch = m->epoch,
+		.seq = 1,
+		.bytes = o->segment_bytes,
+		.first_index = first_index,
+		.chain = m->epoch,
+	};
+	rv = rlog_meta_create(d, m);
+	if (rv >= 0)
+		rv = rlog_log_spare_make(d, &spare);
+	if (rv >= 0)
+		rv = segment_install(d, spare.name, &h, &renamed);
+	if (rv >= 0)
+		rv = d->close(d, rv);
+	if (rv < 0)
+		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot make the raft log: %s", strerror(-rv));
+	return rv;
+}
+
+int rlog_log_flush(struct rlog_log *l)
+{
+	struct rlog_log_write w;
+	int64_t rv;
+	int err;
+
+	while ((err = rlog_log_write_begin(l, &w)) == 1) {
+		rv = l->d->pwritev(l->d, w.handle, w.iov, w.iov_count, w.offset);
+		rlog_log_write_end(l, rv);
+		if (rv < 0)
+			return (int)rv;
+	}
+	return err;
+}
+
+static int write_first(struct rlog_disk *d, const struct rlog_log_options *opt,
+		       const struct rlog_record *first, char errmsg[RLOG_ERRMSG_SIZE])
+{
+	struct rlog_log *l;
+	int err = rlog_log_open(&l, d, opt, errmsg);
+
+	if (err < 0)
+		return err;
+	err = rlog_log_append(l, first, 1);
+	if (err == 0)
+		err = rlog_log_flush(l);
+	rlog_log_close(l);
+	if (err < 0)
+		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot write the first raft log entry: %s",
+			 strerror(-err));
+	return err;
+}
+
+int rlog_log_create(struct rlog_disk *d, const struct rlog_log_options *opt,
+		    const struct rlog_record *first, char errmsg[RLOG_ERRMSG_SIZE])
+{
+	struct rlog_log_options o = *opt;
+	struct rlog_meta m = {.term = first ? first->term : 0};
+	int rv;
+
+	assert(!first || first->index == 1);
+	options_default(&o);
+	rv = make_files(d, &o, &m, 1, errmsg);
+	return rv == 0 && first ? write_first(d, &o, first, errmsg) : rv;
+}
+
+int rlog_log_create_at(struct rlog_disk *d, const struct rlog_log_options *opt,
+		       const struct rlog_log_begin *begin, char errmsg[RLOG_ERRMSG_SIZE])
+{
+	struct rlog_log_options o = *opt;
+	struct rlog_meta m = {.term = begin->term, .voted_for = begin->voted_for};
+
+	options_default(&o);
+	return make_files(d, &o, &m, begin->first_index, errmsg);
+}
+
+struct opening {
+	struct rlog_log *l;
+	uint64_t term; /* the latest of any record */
+};
+
+static void begin_at(struct rlog_log *l, uint64_t index)
+{
+	rlog_index_free(&l->index);
+	rlog_index_init(&l->index, index);
+	l->bytes_since = 0;
+}
+
+static int open_segment(void *arg, const struct rlog_segment_header *h, bool void_before)
+{
+	struct opening *o = arg;
+
+	if (void_before)
+		begin_at(o->l, h->first_index);
+	return note_segment(o->l, h->seq, h->bytes);
+}
+
+static int open_record(void *arg, const struct rlog_record_header *r, const uint8_t *payload,
+		       uint64_t seq, uint64_t offset)
+{
+	struct opening *o = arg;
+	struct rlog_index *x = &o->l->index;
+
+	(void)payload;
+	if (r->type == RLOG_RECORD_TRUNCATE) {
+		if (r->index < x->first)
+			begin_at(o->l, r->index);
+		else
+			rlog_index_truncate(x, r->index);
+		return 0;
+	}
+	if (r->index > o->l->snapshot.index)
+		o->l->bytes_since += rlog_record_bytes(r->len);
+	if (rlog_index_reserve(x, 1) < 0)
+		return -ENOMEM;
+	rlog_index_add(x, r->term, r->type, r->len);
+	rlog_index_place(x, r->index, seq, offset);
+	if (r->term > o->term)
+		o->term = r->term;
+	return 0;
+}
+
+/* Read the block in which the log ends, and make what is left behind it zeros. */
+static int open_tail(struct rlog_log *l, const struct rlog_scan_end *end)
+{
+	uint64_t base = end->offset / RLOG_BLOCK * RLOG_BLOCK, at, to;
+	size_t used = (size_t)(end->offset - base);
+	char name[RLOG_SEGMENT_NAME_SIZE];
+	int64_t rv;
+
+	rlog_segment_name(name, end->segment.seq);
+	rv = l->d->open(l->d, name, false);
+	if (rv < 0)
+		return (int)rv;
+	l->tail.handle = (int)rv;
+	l->tail.seq = end->segment.seq;
+	l->tail.bytes = end->segment.bytes;
+	l->tail.offset = l->tail.durable_offset = end->offset;
+	l->chain = end->chain;
+	l->batch = end->batch;
+	l->next_index = end->next_index;
+	if (stage_reserve(l, RLOG_BLOCK) < 0)
+		return -ENOMEM;
+	memset(l->stage, 0, RLOG_BLOCK);
+	if (used > 0) {
+		rv = l->d->pread(l->d, l->tail.handle, l->stage, RLOG_BLOCK, base);
+		if (rv < 0)
+			return (int)rv;
+		if (rv != RLOG_BLOCK)
+			return -EIO;
+		memset(l->stage + used, 0, RLOG_BLOCK - used);
+	}
+	if (end->left_to == 0)
+		return 0;
+	if (end->torn_bytes > 0)
+		log_line(l, 'W',
+			 "dropped a torn write at the raft log's end file=%s offset=%" PRIu64
+			 " bytes=%" PRIu64,
+			 name, end->offset, end->torn_bytes);
+	at = end->left_from / RLOG_BLOCK * RLOG_BLOCK;
+	to = (end->left_to + RLOG_BLOCK - 1) / RLOG_BLOCK * RLOG_BLOCK;
+	if (at == base && used > 0) {
+		struct iovec iov = {l->stage, RLOG_BLOCK};
+
+		rv = l->d->pwritev(l->d, l->tail.handle, &iov, 1, base);
+		if (rv < 0)
+			return (int)rv;
+		at += RLOG_BLOCK;
+	}
+	return write_zeros(l->d, l->tail.handle, at, to);
+}
+
+struct spares {
+	char names[64][32];
+	size_t count;
+};
+
+static void note_spare(void *arg, const char *name)
+{
+	struct spares *s = arg;
+
+	if (rlog_segment_name_is_spare(name) && strlen(name) < sizeof(s->names[0]) &&
+	    s->count < sizeof(s->names) / sizeof(s->names[0]))
+		strcpy(s->names[s->count++], name);
+}
+
+/* Segments made ahead by an earlier process. How far they got is not known, so they go. */
+static void remove_spares(struct rlog_log *l)
+{
+	struct spares s = {.count = 0};
+
+	if (l->d->list(l->d, note_spare, &s) < 0)
+		return;
+	for (size_t i = 0; i < s.count; i++)
+		l->d->unlink(l->d, s.names[i]);
+}
+
+/* The snapshot and the log must belong together:
+ *
+ *   the log                              | what that is
+ *   -------------------------------------+----------------------------------------------------------
+ *   has the snapshot's entry, of its     | the good case
+ *   term, or begins right behind it      |
+ *   ends before that entry, or has one   | rlog_install() was cut short between storing the snapshot
+ *   of another term there                | and replacing the log: that is done now, as is taking over
+ *                                        | the term in which the snapshot was taken
+ *   begins later                         | damage: entries between the two are missing
+ *
+ * Files in front of where the log begins are what was not removed in time. */
+static int match_snapshot(struct rlog_log *l, const struct rlog_scan_end *end,
+			  char errmsg[RLOG_ERRMSG_SIZE])
+{
+	const uint64_t index = l->snapshot.index;
+	struct rlog_index_entry e;
+	int err;
+
+	if (!l->snapshot.image)
+		return 0;
+	if (l->index.first > index + 1) {
+		snprintf(errmsg, RLOG_ERRMSG_SIZE,
+			 "raft log damaged file=" RLOG_SNAPSHOT_NAME
+			 " offset=0 (the log begins at %" PRIu64 ", the snapshot ends at %" PRIu64
+			 "): " RLOG_RESTORE_HINT,
+			 l->index.first, index);
+		return -EBADMSG;
+	}
+	remove_before(l, end->first_seq);
+	if (l->index.first == index + 1 ||
+	    (rlog_index_get(&l->index, index, &e) && e.term == l->snapshot.term))
+		return 0;
+	err = rlog_log_replace(l);
+	if (err < 0)
+		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot replace the raft log: %s",
+			 strerror(-err));
+	return err;
+}
+
+static void note_last(void *arg, const char *name)
+{
+	uint64_t *last = arg, seq;
+
+	if (rlog_segment_name_parse(name, &seq) && seq > *last)
+		*last = seq;
+}
+
+/* A process that was killed left names that are seen and not durable, perhaps; and a write on its way to the last segment,
+ * which would else land on top of what this process writes there, and acknowledges. */
+static int settle_former(struct rlog_log *l)
+{
+	char name[RLOG_SEGMENT_NAME_SIZE];
+	uint64_t last = 0;
+	int handle, err = l->d->sync_dir(l->d);
+
+	if (err == 0)
+		err = l->d->list(l->d, note_last, &last);
+	if (err < 0 || last == 0) /* the scan tells that there is none */
+		return err;
+	rlog_segment_name(name, last);
+	handle = l->d->open(l->d, name, false);
+	if (handle < 0)
+		return handle;
+	err = l->d->settle(l->d, handle);
+	l->d->close(l->d, handle);
+	return err;
+}
+
+static int open_all(struct rlog_log *l, char errmsg[RLOG_ERRMSG_SIZE])
+{
+	static const struct rlog_scan_ops ops = {.segment = open_segment, .record = open_record};
+	struct opening o = {.l = l};
+	struct rlog_scan_of of;
+	struct rlog_scan_end end;
+	int bad_slots, err = settle_former(l);
+
+	if (err < 0) {
+		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot sync the existing Raft log: %s",
+			 strerror(-err));
+		return err;
+	}
+	l->meta_handle = rlog_meta_open(l->d, &l->meta, &bad_slots, errmsg);
+	if (l->meta_handle < 0)
+		return l->meta_handle;
+	err = rlog_meta_readable(&l->meta, l->opt.format_reads, errmsg);
+	if (err < 0)
+		return err;
+	if (l->meta.cluster_id != l->opt.cluster_id || l->meta.node_id != l->opt.node_id) {
+		bool cluster = l->meta.cluster_id != l->opt.cluster_id;
+
+		snprintf(errmsg, RLOG_ERRMSG_SIZE,
+			 "raft log of another %s file=%s node=%08" PRIx64
+			 ": give the data directory of this node",
+			 cluster ? "cluster" : "node", RLOG_META_NAME, l->meta.node_id);
+		return -EXDEV;
+	}
+	if (bad_slots)
+		log_line(l, 'W',
+			 "dropped a torn update of the raft term file=%s term=%" PRIu64
+			 " voted_for=%08" PRIx64,
+			 RLOG_META_NAME, l->meta.term, l->meta.voted_for);
+	err = rlog_snapshot_load(l->d, l->opt.cluster_id, &l->snapshot, errmsg);
+	if (err < 0)
+		return err;
+	of = (struct rlog_scan_of){l->d, &l->meta, l->snapshot.index};
+	err = rlog_scan(&of, &ops, &o, &end, errmsg);
+	if (err == -ENOMEM)
+		snprintf(errmsg, RLOG_ERRMSG_SIZE, "out of memory reading the raft log");
+	if (err < 0)
+		return err;
+	/* A term is durable before an entry of it is written. */
+	if (o.term > l->meta.term) {
+		snprintf(errmsg, RLOG_ERRMSG_SIZE,
+			 "raft log damaged file=%s offset=0 (term %" PRIu64
+			 " but the log has entries of term %" PRIu64 "): " RLOG_RESTORE_HINT,
+			 RLOG_META_NAME, l->meta.term, o.term);
+		return -EBADMSG;
+	}
+	err = open_tail(l, &end);
+	if (err < 0) {
+		snprintf(errmsg, RLOG_ERRMSG_SIZE,
+			 "cannot open the end of the raft log segment=%" PRIu64 ": %s",
+			 end.segment.seq, strerror(-err));
+		return err;
+	}
+	l->durable = l->placed = l->index.last;
+	l->cache_first = l->index.last + 1;
+	remove_spares(l);
+	if (l->snapshot.image && l->snapshot.taken_term > l->meta.term) {
+		err = rlog_log_set_meta(l, l->snapshot.taken_term, 0);
+		if (err < 0) {
+			snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot store the snapshot's term: %s",
+				 strerror(-err));
+			return err;
+		}
+	}
+	return match_snapshot(l, &end, errmsg);
+}
+
+static void log_free(struct rlog_log *l)
+{
+	if (l->meta_handle >= 0)
+		l->d->close(l->d, l->meta_handle);
+	if (l->tail.handle >= 0)
+		l->d->close(l->d, l->tail.handle);
+	if (l->window.handle >= 0)
+		l->d->close(l->d, l->window.handle);
+	for (; l->cache_first <= l->index.last && l->cache; l->cache_first++)
+		cache_drop(l, l->cache_first);
+	rlog_index_free(&l->index);
+	rlog_snapshot_clear(&l->snapshot);
+	free(l->segments);
+	free(l->cache);
+	free(l->stage);
+	free(l->window.bytes);
+	free(l);
+}
+
+int rlog_log_open(struct rlog_log **out, struct rlog_disk *d, const struct rlog_log_options *opt,
+		  char errmsg[RLOG_ERRMSG_SIZE])
+{
+	struct rlog_log *l = calloc(1, sizeof(*l));
+	int err;
+
+	if (!l) {
+		snprintf(errmsg, RLOG_ERRMSG_SIZE, "out of memory opening the raft log");
+		return -ENOMEM;
+	}
+	l->d = d;
+	l->opt = *opt;
+	options_default(&l->opt);
+	l->meta_handle = l->tail.handle = l->window.handle = -1;
+	err = open_all(l, errmsg);
+	if (err < 0) {
+		log_free(l);
+		return err;
+	}
+	*out = l;
+	return 0;
+}
+
+void rlog_log_close(struct rlog_log *l)
+{
+	struct rlog_meta last;
+
+	if (!l)
+		return;
+	/* Note how far the log is durable: damage of its last write can then be told from a torn
+	 * one. A failure costs only that. */
+	last = l->meta;
+	last.durable_batch = l->batch;
+	if (!l->failed && l->write_bytes == 0 && last.durable_batch > l->meta.durable_batch)
+		rlog_meta_store(l->d, l->meta_handle, &last);
+	surplus_remove(l);
+	log_free(l);
 }

@@ -6,13 +6,53 @@
  * the result. Everything else (open, segment creation, term and vote) is synchronous through the
  * same `struct rlog_disk`, so that tests can make every call fail or lose what was not synced.
  */
-#ifndef RAFTLOG_LOG_H
-#define RAFTLOG_LOG_H
+#ifndef RAFTLOG_LOG_LOG_H
+#define RAFTLOG_LOG_LOG_H
 
 #include <sys/uio.h>
 #include "base/record.h"
+#include "log/disk.h"
+#include "log/segment.h"
+#include "log/snapshot.h"
 
 struct rlog_log;
+
+/* ---- creating, opening and closing ---- */
+
+struct rlog_log_options {
+	uint64_t cluster_id, node_id; /* stand in every segment's header and must match on open */
+	size_t segment_bytes;	      /* 0: the default, 8 MiB */
+	size_t cache_bytes;	      /* payloads kept in memory, 0: the default, 32 MiB */
+	unsigned format_reads;	      /* the level that this node reads; 0: RLOG_FORMAT_LEVEL */
+	unsigned format_needed;	      /* that a log which is made needs; 0: 1 */
+	void (*log)(void *ctx, char level, const char *line);
+	void *ctx;
+};
+
+/* Make the files of an empty log (term 0, or `first` as durable entry 1 with its term) in an empty directory. */
+int rlog_log_create(struct rlog_disk *d, const struct rlog_log_options *opt,
+		    const struct rlog_record *first, char errmsg[RLOG_ERRMSG_SIZE]);
+
+struct rlog_log_begin {
+	uint64_t first_index, term, voted_for;
+};
+
+/* Make the files of an empty log that begins somewhere else. Where first_index is not 1, it wants a snapshot
+ * that ends in front of it, or right there, before it is opened. */
+int rlog_log_create_at(struct rlog_disk *d, const struct rlog_log_options *opt,
+		       const struct rlog_log_begin *begin, char errmsg[RLOG_ERRMSG_SIZE]);
+
+/* Open and check everything. A torn tail is dropped (and made durable as dropped) only when it
+ * belongs to the last write batch; damage anywhere else is -EBADMSG with the file and the offset in
+ * `errmsg`. */
+int rlog_log_open(struct rlog_log **out, struct rlog_disk *d, const struct rlog_log_options *opt,
+		  char errmsg[RLOG_ERRMSG_SIZE]);
+void rlog_log_close(struct rlog_log *l);
+
+/* All writes that are due, one after the other: for whoever has nothing else to do. 0 or -errno. */
+int rlog_log_flush(struct rlog_log *l);
+
+/* ---- the term, the vote and the entries ---- */
 
 /* Term and vote: one block write, two checksummed slots used in turn, durable on return.
  *
@@ -67,7 +107,94 @@ void rlog_log_delivered(struct rlog_log *l, uint64_t index);
 /* No member that answers lacks entries up to `index`: hardly anybody will read them again. */
 void rlog_log_spread(struct rlog_log *l, uint64_t index);
 
-/* For the files of the log: memory to stage `need` bytes. 0 or -ENOMEM. */
-int rlog_log_stage_reserve(struct rlog_log *l, size_t need);
+/* ---- spare segments, and room ---- */
+
+/* Optional: make the next segment ahead, so that no write has to wait for one. spare_begin() returns
+ * true and fills `s` when one is wanted; whoever has time calls spare_make() (any thread, if the
+ * disk allows it: it only makes a file) and the owner of the log then reports its result. Without
+ * this, and when it comes too late, rlog_log_write_begin() makes the segment itself. */
+struct rlog_log_spare {
+	char name[32];
+	uint64_t bytes;
+	bool ahead;	 /* nobody waits for it, and the log is written meanwhile */
+	bool used;	 /* the file is there, and was a segment before */
+	bool is_bulk;	 /* for large records: its blocks are allocated, not written */
+	bool is_surplus; /* no spare is wanted, but this old segment is to be removed */
+};
+bool rlog_log_spare_begin(struct rlog_log *l, struct rlog_log_spare *s);
+int rlog_log_spare_make(struct rlog_disk *d, const struct rlog_log_spare *s);
+void rlog_log_spare_end(struct rlog_log *l, int result);
+/* Have one now, so that a next segment cannot fail for lack of space. Not between the two. 0 or -errno. */
+int rlog_log_spare_now(struct rlog_log *l);
+
+/* After one could not be made: let spare_begin() try again. */
+void rlog_log_spare_again(struct rlog_log *l);
+
+/* What may still be staged so that rlog_log_write_begin() will not fail for lack of space. */
+struct rlog_log_room {
+	uint64_t bytes; /* of records, a reserve for what raft appends by itself left out */
+	/* More than that: 0 (nothing is known against it), -EAGAIN (when what is staged is written, or the
+	 * next attempt at a spare has ended), -ENOSPC (no spare could be made). */
+	int beyond;
+	bool idle;  /* nothing is staged */
+	bool spare; /* one is there */
+};
+void rlog_log_room(struct rlog_log *l, struct rlog_log_room *room);
+size_t rlog_log_record_bytes(size_t payload_bytes);
+
+/* ---- reading ---- */
+
+/* The entry at `index`, from memory or from the disk (checked); a reference the caller drops. */
+int rlog_log_read(struct rlog_log *l, uint64_t index, struct rlog_record *out);
+/* The membership in force at `index`: the newest at or in front of it, as its bytes, a reference the caller drops. 0,
+ * -ENOENT (there is none) or -errno. */
+int rlog_log_members_at(struct rlog_log *l, uint64_t index, uint64_t *conf_index,
+			struct rlog_buf **out);
+
+/* ---- reading on another thread ---- */
+
+/* Where delivered entries stand on the disk, so that another thread can read them while the loop goes on. */
+
+#define RLOG_PLACES_MAX 512
+
+struct rlog_places {
+	uint64_t seq, epoch; /* all are in this segment */
+	unsigned count;
+	struct rlog_place {
+		uint64_t index, term, offset;
+		uint32_t len;
+		uint8_t type;
+	} at[RLOG_PLACES_MAX];
+};
+
+/* Those of the entries [first, last], which are durable, or of as many as are read at once; at least one.
+ * -ENOENT: the log does not hold `first` (any more). [the log's thread] */
+int rlog_places_find(const struct rlog_log *l, uint64_t first, uint64_t last,
+		     struct rlog_places *out);
+
+typedef int rlog_place_fn(void *arg, const struct rlog_place *place, const uint8_t *payload);
+
+/* Read and check them: calls `each` for every one, in order. 0; -ENOENT: the log has let go of the segment since; what
+ * `each` returned; -EBADMSG, -errno. [any thread] */
+int rlog_places_read(struct rlog_disk *d, const struct rlog_places *places, rlog_place_fn *each,
+		     void *arg);
+
+/* ---- the snapshot, and compaction ---- */
+
+/* NULL when there is none. */
+const struct rlog_snapshot *rlog_log_snapshot(const struct rlog_log *l);
+/* `image` has been stored (rlog_snapshot_store()) and is the snapshot from now on; a reference is taken.
+ * 0, or -errno when it is not one of this cluster. */
+int rlog_log_set_snapshot(struct rlog_log *l, struct rlog_buf *image);
+/* Let go of segments from the front, of which the snapshot has all entries, as long as more than
+ * `keep_bytes` of segments stay. A file that cannot be removed stays, with those behind it, until this is
+ * called again. */
+void rlog_log_compact(struct rlog_log *l, uint64_t keep_bytes);
+/* Begin anew behind the snapshot: all entries, staged or durable, are gone. No write is in flight. 0, or
+ * as rlog_log_write_begin(): then nothing has changed here, and opening does it. */
+int rlog_log_replace(struct rlog_log *l);
+uint64_t rlog_log_cluster(const struct rlog_log *l);	 /* its id */
+uint64_t rlog_log_bytes(const struct rlog_log *l);	 /* of all segments */
+uint64_t rlog_log_bytes_since(const struct rlog_log *l); /* of records behind the snapshot, about */
 
 #endif

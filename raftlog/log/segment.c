@@ -11,7 +11,7 @@
  *    8 magic        "dqfs-seg"
  *   16 version      1
  *   20 flags        1: the log was replaced by the snapshot, older segments do not count
- *                   2: the file was a segment before (log/segments.c)
+ *                   2: the file was a segment before (log/log.c)
  *   24 cluster id
  *   32 node id
  *   40 epoch        random, drawn when the log was made; a record of another epoch is no record

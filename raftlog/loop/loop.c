@@ -21,8 +21,8 @@
 #include <sys/resource.h>
 #include <unistd.h>
 #include "base/address.h"
+#include "log/log.h"
 #include "log/meta.h"
-#include "log/segments.h"
 
 #define LOOP_NICE (-10)
 #define STATUS_MS 10 /* between two whole statuses, while only indexes move */

@@ -11,7 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "base/configuration.h"
-#include "log/open.h"
+#include "log/log.h"
 #include "log/snapshot.h"
 
 #define FLUSH_BYTES (4u << 20)

@@ -14,7 +14,7 @@
 #include "base/address.h"
 #include "base/configuration.h"
 #include "durable.h"
-#include "log/open.h"
+#include "log/log.h"
 
 static int fail(char errmsg[RLOG_ERRMSG_SIZE], int error, const char *what, const char *path)
 {

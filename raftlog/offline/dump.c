@@ -5,7 +5,7 @@
  * together with its end: an entry is dropped when a truncation behind it names its index or a lower
  * one. The second time everything is handed over. Damage stops both at the same place.
  *
- * What opening would do about a snapshot that the log does not belong to (match_snapshot() in log/open.c)
+ * What opening would do about a snapshot that the log does not belong to (match_snapshot() in log/log.c)
  * is told, too: all entries are dropped, or it is damage.
  */
 #include "offline/dump.h"

@@ -5,7 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include "log/compact.h"
+#include "log/log.h"
 #include "log/snapshot.h"
 
 void rlog_server_log(struct rlog_server *s, char level, const char *fmt, ...)

@@ -9,7 +9,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <string.h>
-#include "log/read.h"
+#include "log/log.h"
 
 #define DELIVER_MAX 1024 /* entries of one turn: heartbeats go on during a long catch-up */
 

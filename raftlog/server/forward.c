@@ -17,8 +17,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include "base/configuration.h"
-#include "log/read.h"
-#include "log/segments.h"
+#include "log/log.h"
 
 /* ---- the origin ---- */
 

@@ -4,7 +4,7 @@
 #include <assert.h>
 #include <string.h>
 #include "base/configuration.h"
-#include "log/read.h"
+#include "log/log.h"
 
 /* ---- peers ---- */
 

@@ -4,7 +4,7 @@
 #include <assert.h>
 #include <errno.h>
 #include "base/configuration.h"
-#include "log/compact.h"
+#include "log/log.h"
 #include "log/snapshot.h"
 
 /* ---- notes ---- */

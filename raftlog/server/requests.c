@@ -22,7 +22,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <string.h>
-#include "log/segments.h"
+#include "log/log.h"
 
 #define SUBMIT_MAX 1024 /* entries of one step */
 

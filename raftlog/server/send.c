@@ -13,7 +13,6 @@
 #include <string.h>
 #include "base/configuration.h"
 #include "log/log.h"
-#include "log/read.h"
 
 /* ---- from libraft to the wire ---- */
 

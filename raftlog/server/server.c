@@ -14,8 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <xxhash.h>
-#include "log/compact.h"
-#include "log/segments.h"
+#include "log/log.h"
 #include "log/snapshot.h"
 #include "server/inside.h"
 

@@ -30,9 +30,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <string.h>
-#include "log/compact.h"
-#include "log/read.h"
-#include "log/segments.h"
+#include "log/log.h"
 #include "log/snapshot.h"
 
 void rlog_server_needs_state(struct rlog_server *s, uint64_t from, const char *address,

@@ -12,8 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "base/configuration.h"
-#include "log/compact.h"
-#include "log/read.h"
+#include "log/log.h"
 #include "log/snapshot.h"
 
 #define INFLIGHT_ENTRIES 4096

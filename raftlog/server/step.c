@@ -39,7 +39,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <string.h>
-#include "log/read.h"
+#include "log/log.h"
 
 /* Makes libraft's term and vote durable. */
 static void save_meta(struct rlog_server *s)

@@ -6,10 +6,8 @@
 #include <string.h>
 #include "../sim/memdisk.h"
 #include "base/configuration.h"
-#include "log/compact.h"
+#include "log/log.h"
 #include "log/meta.h"
-#include "log/open.h"
-#include "log/read.h"
 #include "log/segment.h"
 #include "offline/dump.h"
 #include "samples.h"

@@ -5,7 +5,7 @@
 
 #include <raft.h>
 
-#include "log/compact.h"
+#include "log/log.h"
 
 char last_line[512], last_warning[512];
 

@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "../sim/memdisk.h"
-#include "log/open.h"
+#include "log/log.h"
 #include "log/snapshot.h"
 
 #define SEGMENT_1 "segment-0000000000000001.log"

@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #include "../sim/memdisk.h"
-#include "log/open.h"
+#include "log/log.h"
 #include "server/inside.h"
 
 enum { CLUSTER = 77, SELF = 1, OTHER = 2, THIRD = 3, SENT_MAX = 1024 };

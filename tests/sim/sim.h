@@ -4,9 +4,7 @@
 
 #include "../rig/state_entries.h"
 #include "base/configuration.h"
-#include "log/compact.h"
-#include "log/open.h"
-#include "log/segments.h"
+#include "log/log.h"
 #include "log/snapshot.h"
 #include "memdisk.h"
 #include "server/inside.h"

@@ -11,10 +11,8 @@
 #include <raft.h>
 
 #include "../rig/log_rig.h"
-#include "log/compact.h"
-#include "log/read.h"
+#include "log/log.h"
 #include "log/segment.h"
-#include "log/segments.h"
 
 enum { LEN = 700, SEEDS = 40 };
 

@@ -11,7 +11,7 @@
 #include <raft.h>
 
 #include "../rig/log_rig.h"
-#include "log/compact.h"
+#include "log/log.h"
 #include "log/meta.h"
 #include "log/segment.h"
 #include "offline/dump.h"

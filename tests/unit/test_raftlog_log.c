@@ -12,10 +12,9 @@
 #include <cmocka.h>
 
 #include "../rig/log_rig.h"
+#include "log/log.h"
 #include "log/meta.h"
-#include "log/read.h"
 #include "log/segment.h"
-#include "log/segments.h"
 
 /* ---- helpers ------------------------------------------------------------------------------ */
 

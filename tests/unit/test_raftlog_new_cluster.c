@@ -16,9 +16,8 @@
 
 #include "../rig/log_rig.h"
 #include "base/configuration.h"
-#include "log/compact.h"
+#include "log/log.h"
 #include "log/meta.h"
-#include "log/read.h"
 #include "offline/create.h"
 #include "offline/dump.h"
 #include "offline/new_cluster.h"

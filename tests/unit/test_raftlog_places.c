@@ -10,8 +10,7 @@
 #include <raft.h>
 
 #include "../rig/log_rig.h"
-#include "log/compact.h"
-#include "log/places.h"
+#include "log/log.h"
 
 static size_t len_of(uint64_t index)
 {

@@ -13,7 +13,7 @@
 #include <xxhash.h>
 #include "db/db.h"
 #include "inspect.h"
-#include "log/open.h"
+#include "log/log.h"
 #include "repair/fetch.h"
 #include "world/nemesis.h"
 #include "world/node.h"
