@@ -5,25 +5,162 @@
  * connections open.
  *
  * A member proves what it is by TLS, with a secret or a certificate. Without TLS the cluster's id is what only members
- * know: it is told to nobody who does not name it, but to a node that has been let in (join.c). Within one machine a
+ * know: it is told to nobody who does not name it, but to a node that has been let in (accept.c). Within one machine a
  * connection must come from a process of root, as all nodes are.
  *
  * Even so a node says itself who it is, and one that is damaged, or copied, may say another's number. Therefore a member
  * that is connected keeps its connection, and the address at which it answers; and an answer counts only from whom this
  * node can ask: it has a connection of its own to where that member listens.
  */
-#include "net/accept.h"
+#include "net/inside.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
-#include "net/inside.h"
-#include "net/join.h"
-#include "net/levels.h"
-#include "net/line.h"
-#include "net/links.h"
-#include "net/origin.h"
-#include "net/profiles.h"
+
+/* ---- admission ---- */
+
+/* Whom a leader lets join.
+ *
+ * With TLS the cluster's secret or a certificate is the permission, and within one machine it is to be root. For
+ * other machines there are tokens (token.h). None is needed by a node of which this one knows otherwise: one that
+ * knows the cluster's id was a member before, and whoever starts this node may have named the other's host to it. And a
+ * cluster is set up at once, mostly: for a while after a node was, it lets in whoever asks.
+ */
+
+/* JOIN has come on `c`. Returns the address of the other node that has already used its token, or NULL. */
+static const char *admission_token_user(const struct rlog_conn *c, const struct rlog_message *m)
+{
+	const struct rlog_self *self = &c->net->config.self;
+	const char *address;
+
+	/* A token stays used after it has expired, so the time does not count here. */
+	if (m->join.cluster_id == self->cluster_id || !rlog_net_is_member(c->net, m->join.id) ||
+	    !rlog_token_is_good(&m->join.token, self->cluster_id, m->join.id, 0))
+		return NULL;
+	address = m->join.id == self->id ? self->address : rlog_links_address(c->net, m->join.id);
+	/* The same node may ask again, if the first answer was lost. */
+	return strcmp(address, m->join.address) == 0 ? NULL : address;
+}
+
+/* NULL, or any other reason why the node that asks may not become a member. */
+static const char *admission_refusal(const struct rlog_conn *c, const struct rlog_message *m)
+{
+	const struct rlog_self *self = &c->net->config.self;
+	const uint64_t now = (uint64_t)time(NULL);
+
+	if (c->cipher != NULL || c->here || m->join.cluster_id == self->cluster_id)
+		return NULL;
+	if (m->join.token.expires != 0)
+		return rlog_token_is_good(&m->join.token, self->cluster_id, m->join.id, now)
+			       ? NULL
+			       : "its token belongs to another cluster, or has expired";
+	return now < rlog_profiles_open_until(c->net) || rlog_links_names(c->net, &c->peer)
+		       ? NULL
+		       : "it wants to join, and has no token";
+}
+
+/* ---- join ---- */
+
+/* Becoming a member: the member that is asked.
+ *
+ * A node without a log asks any member with one message, JOIN (its id and address). The leader adds
+ * it as a standby and answers JOINED when that has committed; another member answers with the
+ * leader's address, or to try again when there is none. Then the node makes its empty log, listens,
+ * and the leader, which dials it already, sends it everything; later the leader makes it a voter.
+ * Asking twice is harmless: an answer that was lost is given again. The node that asks: dial.c.
+ */
+
+static void answer(struct rlog_conn *c, enum rlog_answer what, const char *address)
+{
+	struct rlog_message m = {.type = RLOG_MSG_JOINED};
+
+	c->join.waiting = false;
+	/* Whoever knows it is one of the cluster (accept.c). */
+	m.joined.cluster_id =
+		what == RLOG_ANSWER_OK ? c->net->config.self.cluster_id : SOME_CLUSTER;
+	m.joined.answer = what;
+	snprintf(m.joined.address, sizeof m.joined.address, "%s", address);
+	rlog_net_stamp(c->net, &m);
+	rlog_conn_send(c, &m);
+	c->last = true;
+}
+
+/* JOIN has come. */
+static void join_request(struct rlog_conn *c, const struct rlog_message *m)
+{
+	const struct rlog_net_owner *owner = &c->net->config.owner;
+	const struct rlog_self *self = &c->net->config.self;
+	const char *leader_address, *refusal, *token_user;
+	uint64_t leader;
+
+	if (m->join.cluster_id != 0 && m->join.cluster_id != self->cluster_id) {
+		answer(c, RLOG_ANSWER_OTHER_CLUSTER, "");
+		return;
+	}
+	if (!rlog_net_reads_enough(c->net, m)) {
+		rlog_net_line_older(c->net, m->join.id, m->join.address, m);
+		answer(c, RLOG_ANSWER_TOO_OLD, "");
+		return;
+	}
+	token_user = admission_token_user(c, m);
+	if (token_user != NULL && owner->leader(owner->ctx, &leader_address) == self->id) {
+		rlog_net_refuse(c->net, c->fd, m->join.id, "its token has been used");
+		answer(c, RLOG_ANSWER_NO_TOKEN, token_user);
+		return;
+	}
+	refusal = admission_refusal(c, m);
+	if (refusal != NULL && owner->leader(owner->ctx, &leader_address) == self->id) {
+		rlog_net_refuse(c->net, c->fd, m->join.id, refusal);
+		answer(c, RLOG_ANSWER_NO_TOKEN, "");
+		return;
+	}
+	/* A member that answers where it listens is not the one that asks. */
+	if (m->join.cluster_id == 0 && token_user == NULL &&
+	    rlog_net_connected(c->net, m->join.id)) {
+		rlog_net_refuse(c->net, c->fd, m->join.id, "the member that it names is connected");
+		answer(c, RLOG_ANSWER_ADDRESS_USED, m->join.address);
+		return;
+	}
+	switch (owner->add(owner->ctx, m->join.id, m->join.address, &c->join.index,
+			   &c->join.term)) {
+	case 0:
+		c->join.waiting = true;
+		return;
+	case -EALREADY:
+		answer(c, RLOG_ANSWER_OK, "");
+		return;
+	case -EADDRINUSE:
+		answer(c, RLOG_ANSWER_ADDRESS_USED, m->join.address);
+		return;
+	case -ENFILE:
+		answer(c, RLOG_ANSWER_FULL, "");
+		return;
+	default:
+		leader = owner->leader(owner->ctx, &leader_address);
+		if (leader != 0 && leader != self->id && leader_address[0] != 0)
+			answer(c, RLOG_ANSWER_LEADER, leader_address);
+		else
+			answer(c, RLOG_ANSWER_RETRY, "");
+	}
+}
+
+void rlog_join_look(struct rlog_conn *c)
+{
+	const struct rlog_net_owner *owner = &c->net->config.owner;
+	const char *address;
+	int outcome;
+
+	if (c->state != CONN_JOINER || !c->join.waiting || c->closing)
+		return;
+	outcome = owner->outcome_of(owner->ctx, c->join.index, c->join.term);
+	if (outcome > 0)
+		answer(c, RLOG_ANSWER_OK, "");
+	else if (outcome < 0 || owner->leader(owner->ctx, &address) != c->net->config.self.id)
+		answer(c, RLOG_ANSWER_RETRY, "");
+}
 
 #define JOIN_MS 10000	 /* for the change that lets a node join */
 #define ACCEPTED_MAX 256 /* incoming connections */
@@ -221,7 +358,7 @@ static bool first_message(struct rlog_conn *c, struct rlog_message *m)
 	if (m->type == RLOG_MSG_JOIN) {
 		c->state = CONN_JOINER;
 		c->greet_until_ms = net->now + JOIN_MS;
-		rlog_join_request(c, m);
+		join_request(c, m);
 		return true;
 	}
 	return false;
@@ -338,8 +475,9 @@ static void make_place(struct rlog_net *net)
 	}
 	if (count < UNPROVED_MAX)
 		return;
-	rlog_net_refuse(net, oldest->fd, 0, "it has sent no greeting, and other connections are "
-					    "waiting");
+	rlog_net_refuse(net, oldest->fd, 0,
+			"it has sent no greeting, and other connections are "
+			"waiting");
 	rlog_conn_close(oldest);
 }
 

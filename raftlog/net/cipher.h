@@ -14,8 +14,6 @@
 
 struct rlog_cipher;
 
-/* Takes over an encrypted session without a socket, also on failure. Returns NULL when out of memory. */
-struct rlog_cipher *rlog_cipher_new(struct rlog_session *session);
 /* NULL is allowed. */
 void rlog_cipher_free(struct rlog_cipher *c);
 
@@ -45,5 +43,24 @@ bool rlog_cipher_is_revoked(struct rlog_cipher *c);
 /* Frees the cipher and continues its session in a relay (relay.h), which takes over the TCP socket `fd`. All output
  * must have been sent. Returns the plain end of the relay, or -errno. */
 int rlog_cipher_to_relay(struct rlog_cipher *c, int fd);
+
+/* ---- handshake ---- */
+
+/* A TLS handshake that the loop waits for. It runs on a thread of its own, so no peer and no file can stall the loop.
+ * All functions belong to the loop thread. */
+
+struct rlog_handshake;
+
+/* Takes over the connected socket `fd`, also on failure. `accepted`: the other side dialled. Returns -errno, or the
+ * signal: a socket of the caller's that reports end of file when the handshake has ended. A shutdown of the signal
+ * aborts the handshake. */
+int rlog_handshake_begin(struct rlog_handshake **out, struct rlog_tls *tls, int fd, bool accepted);
+
+/* Call it once, after the signal. Returns the blocking TCP socket and its cipher, which are the caller's, or -errno.
+ * `*cipher` is NULL if the peer uses plain TCP and this node allows that. */
+int rlog_handshake_result(struct rlog_handshake *h, struct rlog_cipher **cipher);
+
+/* Does not wait for the thread. NULL is allowed. */
+void rlog_handshake_free(struct rlog_handshake *h);
 
 #endif

@@ -18,7 +18,6 @@
 #include "base/address.h"
 #include "net/bulk.h"
 #include "net/cipher.h"
-#include "net/handshake.h"
 #include "ring/ring.h"
 #include "tls.h"
 #include "wire/message.h"

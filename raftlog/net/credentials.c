@@ -9,6 +9,7 @@
 #include <limits.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
+#include <openssl/x509v3.h>
 #include <pthread.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -18,7 +19,109 @@
 #include <time.h>
 #include <unistd.h>
 #include "guarded.h"
-#include "net/chain.h"
+
+/* ---- the certificate chain ---- */
+
+/* Times are in seconds since 1970. */
+struct chain_life {
+	int64_t begins, expires; /* every certificate of the chain is valid in between */
+	bool authority_expires_first;
+	/* The certificate that is due for renewal first. */
+	struct {
+		int64_t from, expires;
+		bool is_authority;
+	} due;
+};
+
+/* Verifies this node's certificate chain, and works out when it needs renewal. */
+
+/* A certificate is due in the last quarter of its life, but for at most 30 days. Tools such as cert-manager renew when a
+ * third is left, so a renewal that works comes before any warning. */
+#define DUE_FRACTION 4
+#define DUE_MAX_SECONDS (30 * 24 * 3600)
+#define AT_ANY_TIME 0
+
+static int64_t seconds_of(const ASN1_TIME *time)
+{
+	struct tm tm = {0};
+
+	return ASN1_TIME_to_tm(time, &tm) == 1 ? timegm(&tm) : 0;
+}
+
+static void measure(STACK_OF(X509) * chain, struct chain_life *life)
+{
+	*life = (struct chain_life){.expires = INT64_MAX, .due.from = INT64_MAX};
+	for (int i = 0; i < sk_X509_num(chain); i++) {
+		const X509 *cert = sk_X509_value(chain, i);
+		const int64_t begins = seconds_of(X509_get0_notBefore(cert));
+		const int64_t expires = seconds_of(X509_get0_notAfter(cert));
+		const int64_t part = expires > begins ? (expires - begins) / DUE_FRACTION : 0;
+		const int64_t due_from =
+			expires - (part < DUE_MAX_SECONDS ? part : DUE_MAX_SECONDS);
+
+		if (begins > life->begins)
+			life->begins = begins;
+		if (expires < life->expires) {
+			life->expires = expires;
+			life->authority_expires_first = i > 0;
+		}
+		if (due_from < life->due.from) {
+			life->due.from = due_from;
+			life->due.expires = expires;
+			life->due.is_authority = i > 0;
+		}
+	}
+}
+
+/* `life` changes only on success. */
+static int verify(SSL_CTX *ctx, int purpose, int64_t at, struct chain_life *life)
+{
+	X509_STORE_CTX *check = X509_STORE_CTX_new();
+	STACK_OF(X509) *intermediates = NULL;
+	int error = X509_V_ERR_OUT_OF_MEM;
+
+	SSL_CTX_get0_chain_certs(ctx, &intermediates);
+	if (check != NULL &&
+	    X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(ctx), SSL_CTX_get0_certificate(ctx),
+				intermediates) == 1 &&
+	    X509_STORE_CTX_set_purpose(check, purpose) == 1) {
+		X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(check),
+						 SSL_CTX_get_security_level(ctx));
+		if (at == AT_ANY_TIME)
+			X509_STORE_CTX_set_flags(check, X509_V_FLAG_NO_CHECK_TIME);
+		else
+			X509_STORE_CTX_set_time(check, 0, (time_t)at);
+		if (X509_verify_cert(check) == 1) {
+			measure(X509_STORE_CTX_get0_chain(check), life);
+			error = X509_V_OK;
+		} else {
+			error = X509_STORE_CTX_get_error(check);
+			error = error != X509_V_OK ? error : X509_V_ERR_UNSPECIFIED;
+		}
+	}
+	X509_STORE_CTX_free(check);
+	return error;
+}
+
+/* Verifies the certificate of `ctx` against the authorities of `ctx`, for a TLS server and for a TLS client. A chain
+ * that is expired or not yet valid at `now` passes, and `life` shows it. Returns X509_V_OK or an X509_V_ERR_ code. */
+static int chain_verify(SSL_CTX *ctx, int64_t now, struct chain_life *life)
+{
+	int error = verify(ctx, X509_PURPOSE_SSL_CLIENT, AT_ANY_TIME, life);
+	struct chain_life later;
+
+	if (error == X509_V_OK)
+		error = verify(ctx, X509_PURPOSE_SSL_SERVER, AT_ANY_TIME, life);
+	if (error != X509_V_OK || verify(ctx, X509_PURPOSE_SSL_SERVER, now, life) != X509_V_OK)
+		return error;
+	/* ca.crt may hold an authority's renewed certificate next to its old one. Peers then switch to that by themselves. */
+	while (verify(ctx, X509_PURPOSE_SSL_SERVER, life->expires + 1, &later) == X509_V_OK &&
+	       later.expires > life->expires) {
+		later.begins = life->begins;
+		*life = later;
+	}
+	return X509_V_OK;
+}
 
 #define RETRY_MS 1000
 #define NAME_BYTES 16 /* for a slash and the name of a file */
@@ -44,7 +147,7 @@ struct rlog_credentials {
 
 	pthread_mutex_t lock;
 	SSL_CTX *current GUARDED_BY(lock);
-	struct rlog_chain_life life GUARDED_BY(lock);
+	struct chain_life life GUARDED_BY(lock);
 	struct stamp seen[FILE_COUNT] GUARDED_BY(lock);
 	uint64_t retry_ms GUARDED_BY(lock); /* 0: the files that were seen are in use */
 	char refusal[RLOG_ERRMSG_SIZE] GUARDED_BY(lock); /* the last one logged of these files */
@@ -168,10 +271,10 @@ static bool load_certificates(SSL_CTX *ctx, const struct files *f, char errmsg[R
 		      reason != NULL ? reason : "no reason is given");
 }
 
-static bool check_chain(SSL_CTX *ctx, const struct files *f, struct rlog_chain_life *life,
+static bool check_chain(SSL_CTX *ctx, const struct files *f, struct chain_life *life,
 			char errmsg[RLOG_ERRMSG_SIZE])
 {
-	const int error = rlog_chain_verify(ctx, time(NULL), life);
+	const int error = chain_verify(ctx, time(NULL), life);
 
 	switch (error) {
 	case X509_V_OK:
@@ -194,8 +297,7 @@ static bool check_chain(SSL_CTX *ctx, const struct files *f, struct rlog_chain_l
 }
 
 /* Returns NULL with a line in `errmsg` if peers would reject the files at any time. */
-static SSL_CTX *load(const struct files *f, struct rlog_chain_life *life,
-		     char errmsg[RLOG_ERRMSG_SIZE])
+static SSL_CTX *load(const struct files *f, struct chain_life *life, char errmsg[RLOG_ERRMSG_SIZE])
 {
 	SSL_CTX *ctx = SSL_CTX_new(TLS_method());
 
@@ -232,7 +334,7 @@ static const char *subject(bool is_authority)
 	return is_authority ? "the authority's certificate" : "this node's certificate";
 }
 
-static void describe(const struct rlog_chain_life *life, int64_t now, struct rlog_tls_expiry *out)
+static void describe(const struct chain_life *life, int64_t now, struct rlog_tls_expiry *out)
 {
 	char date[32];
 
@@ -250,7 +352,7 @@ static void describe(const struct rlog_chain_life *life, int64_t now, struct rlo
 
 /* ---- renewal ------------------------------------------------------------------------------- */
 
-static void take(struct rlog_credentials *c, SSL_CTX *ctx, const struct rlog_chain_life *life)
+static void take(struct rlog_credentials *c, SSL_CTX *ctx, const struct chain_life *life)
 	REQUIRES(c->lock)
 {
 	struct rlog_tls_expiry expiry;
@@ -269,7 +371,7 @@ static void take(struct rlog_credentials *c, SSL_CTX *ctx, const struct rlog_cha
 	c->retry_ms = 0;
 }
 
-static bool is_valid(const struct rlog_chain_life *life, int64_t now)
+static bool is_valid(const struct chain_life *life, int64_t now)
 {
 	return life->begins <= now && now < life->expires;
 }
@@ -278,7 +380,7 @@ static bool is_valid(const struct rlog_chain_life *life, int64_t now)
 static bool renew(struct rlog_credentials *c, const struct files *f, char errmsg[RLOG_ERRMSG_SIZE])
 	REQUIRES(c->lock)
 {
-	struct rlog_chain_life life;
+	struct chain_life life;
 	struct rlog_tls_expiry expiry;
 	SSL_CTX *ctx = load(f, &life, errmsg);
 	const int64_t now = time(NULL);

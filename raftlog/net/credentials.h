@@ -1,9 +1,11 @@
 /* This node's certificate, its key and the trusted authorities, as an OpenSSL context that follows their files.
  * tls.h describes the files. All functions may be called from any thread. */
-#ifndef RAFTLOG_CREDENTIALS_H
-#define RAFTLOG_CREDENTIALS_H
+#ifndef RAFTLOG_NET_CREDENTIALS_H
+#define RAFTLOG_NET_CREDENTIALS_H
 
 #include <openssl/types.h>
+#include <stdbool.h>
+#include <stdint.h>
 #include "tls.h"
 
 struct rlog_credentials;

@@ -2,6 +2,9 @@
 #ifndef RAFTLOG_NET_INSIDE_H
 #define RAFTLOG_NET_INSIDE_H
 
+#include <stdbool.h>
+#include <sys/socket.h>
+#include <sys/types.h>
 #include "net/compressor.h"
 #include "net/conn.h"
 #include "net/net.h"
@@ -30,8 +33,8 @@ struct rlog_link {
 	uint64_t dial_ms;
 	uint64_t at_once_ms; /* when it was last dialled as soon as it broke */
 	unsigned backoff_ms;
-	unsigned hang_ups;	   /* greetings in a row that it closed without an answer */
-	struct rlog_allowance lines;	    /* that it cannot be reached */
+	unsigned hang_ups;	     /* greetings in a row that it closed without an answer */
+	struct rlog_allowance lines; /* that it cannot be reached */
 	struct rlog_allowance answer_lines; /* that it answers, and is not the member that it was */
 };
 
@@ -89,5 +92,91 @@ static inline bool rlog_net_is_member(const struct rlog_net *net, uint64_t id)
 			return true;
 	return false;
 }
+
+/* ---- base.c ---- */
+
+/* Log lines of the connections. */
+
+void rlog_net_line(const struct rlog_net *net, char level, const char *format, ...)
+	__attribute__((format(printf, 3, 4)));
+/* Allows one line a minute. */
+bool rlog_net_may_log(const struct rlog_net *net, struct rlog_allowance *lines);
+/* The connection `fd`, of node `id` by its own word (0: it said none), is closed for what it did. That is counted;
+ * one line a minute says how often, and tells of the last. */
+void rlog_net_refuse(struct rlog_net *net, int fd, uint64_t id, const char *why);
+/* The same for what conn.h's `closed` says. 0: nothing is refused. */
+void rlog_net_refuse_content(struct rlog_net *net, int fd, uint64_t id, int error);
+
+/* Put this node's levels into a message of its own. */
+void rlog_net_stamp(const struct rlog_net *net, struct rlog_message *m);
+/* Does the sender of a greeting read what this node's log needs? */
+bool rlog_net_reads_enough(const struct rlog_net *net, const struct rlog_message *m);
+/* The line about a node at `address` that does not, and about one that says so of this node. */
+void rlog_net_line_older(struct rlog_net *net, uint64_t id, const char *address,
+			 const struct rlog_message *m);
+void rlog_net_line_too_old(struct rlog_net *net, uint64_t id, const char *address,
+			   const struct rlog_message *m);
+
+/* ---- origin.c ---- */
+
+/* Does the connected TCP socket `fd` lead to this very machine? */
+bool rlog_origin_is_here(int fd);
+/* Whose process has the other end, on this machine. 0 with `*uid`; -errno: the kernel does not tell. [any thread] */
+int rlog_origin_user(int fd, uid_t *uid);
+
+/* ---- links.c ---- */
+
+/* Dial what is due, free what is dropped and used no more. */
+void rlog_links_tick(struct rlog_net *net);
+uint64_t rlog_links_deadline(const struct rlog_net *net);
+/* As rlog_net_set_members(), as far as this node's own connections go. */
+void rlog_links_set_members(struct rlog_net *net, const struct rlog_member *members, unsigned count,
+			    uint64_t leader);
+/* Find out who listens there; NULL-terminated, or NULL. */
+void rlog_links_ask_at(struct rlog_net *net, const char *const *addresses);
+/* Is it the host of one of these? (As far as they were dialled.) */
+bool rlog_links_names(const struct rlog_net *net, const struct sockaddr_storage *address);
+/* Node `id` listens there, whatever the members' list says. */
+void rlog_links_listens(struct rlog_net *net, uint64_t id, const char *address);
+/* The address of the other member `id` in the members' list; empty if it is not known. */
+const char *rlog_links_address(const struct rlog_net *net, uint64_t id);
+/* What connections tell of node `id`: it has greeted this node; or all that it made are closed. */
+void rlog_links_lives(struct rlog_net *net, uint64_t id);
+void rlog_links_silent(struct rlog_net *net, uint64_t id);
+void rlog_links_drop_all(struct rlog_net *net);
+void rlog_links_free(struct rlog_net *net);
+
+/* ---- profiles.c ---- */
+
+/* Sends this node's profile on a connection that it made, if the other side takes notes. Call it before anything
+ * else is sent after the greeting. Closes the connection when out of memory. */
+void rlog_profiles_send(struct rlog_conn *c);
+/* A member has greeted on a connection that it made. */
+void rlog_profiles_greeted(struct rlog_conn *c);
+/* A message has come on such a connection. Returns true if it was a profile, which nobody else needs. */
+bool rlog_profiles_receive(struct rlog_conn *c, const struct rlog_message *m);
+void rlog_profiles_members_changed(struct rlog_net *net);
+
+uint64_t rlog_profiles_deadline(const struct rlog_net *net);
+void rlog_profiles_tick(struct rlog_net *net);
+
+/* Until when nodes of other machines join without a token, in seconds since 1970. */
+uint64_t rlog_profiles_open_until(const struct rlog_net *net);
+
+/* ---- accept.c ---- */
+
+/* Whom this node lets join its cluster, when it leads. */
+
+/* Becoming a member: the side of the one that is asked. */
+
+/* Answer it, if it is known by now what became of the change. */
+void rlog_join_look(struct rlog_conn *c);
+
+void rlog_accept_start(struct rlog_net *net);
+void rlog_accept_stop(struct rlog_net *net);
+/* Accept again, after there were no descriptors. */
+void rlog_accept_tick(struct rlog_net *net);
+/* Who is no member any more is disconnected: it hears why when it greets again. */
+void rlog_accept_members_changed(struct rlog_net *net);
 
 #endif

@@ -12,17 +12,12 @@
  * When a process ends, the kernel closes its connections and its port. So a node is known to be gone when the
  * link to it broke, a new one is refused, and no connection of its own is left.
  */
-#include "net/links.h"
+#include "net/inside.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "net/inside.h"
-#include "net/levels.h"
-#include "net/line.h"
-#include "net/origin.h"
-#include "net/profiles.h"
 
 #define QUEUE_BYTES (8u << 20)
 /* With this much queued also what is small, and goes out whatever the room, is dropped: an answer to who asks and

@@ -3,11 +3,7 @@
 #include "net/net.h"
 
 #include <stdlib.h>
-#include "net/accept.h"
 #include "net/inside.h"
-#include "net/join.h"
-#include "net/links.h"
-#include "net/profiles.h"
 
 struct rlog_net *rlog_net_new(const struct rlog_net_config *config)
 {

@@ -3,7 +3,7 @@
  * Every node dials every other member, and sends on the connection it made; what others send
  * arrives on connections that they made. So between two nodes there are two, one per direction, and
  * no tie to break when both dial at once. A connection begins with HELLO (cluster, who, whom, where
- * the dialler listens) and WELCOME; then messages flow one way. It can also begin with JOIN (join.c),
+ * the dialler listens) and WELCOME; then messages flow one way. It can also begin with JOIN (accept.c),
  * or with STREAM, which is answered like HELLO: the dialler says nothing before it has the answer, and
  * with that sent the socket is taken out of the ring and becomes the owner's.
  *

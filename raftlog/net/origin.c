@@ -4,7 +4,7 @@
  * socket is, and tells by its addresses (sock_diag(7), NETLINK_SOCK_DIAG): so the other end of an accepted connection
  * is looked up by the same two addresses, the other way round. One question takes some microseconds.
  */
-#include "net/origin.h"
+#include "net/inside.h"
 
 #include <errno.h>
 #include <linux/inet_diag.h>

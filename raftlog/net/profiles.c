@@ -7,13 +7,10 @@
  * message. A follower of that release may send nothing to another follower, so the status calls a silent member 0.1.0
  * after a second. That guess never lifts the limit on the format level.
  */
-#include "net/profiles.h"
+#include "net/inside.h"
 
 #include <errno.h>
 #include <string.h>
-#include "net/inside.h"
-#include "net/levels.h"
-#include "net/line.h"
 
 #define VERSION_WITHOUT_PROFILE "0.1.0"
 #define GUESS_AFTER_MS 1000

@@ -1,7 +1,7 @@
 /* One TLS connection between two nodes: its handshake, and the state that the handshake leaves.
  *
  * A handshake reads files, does public-key arithmetic and may dial again, so it runs on a thread of its own. Afterwards
- * either that thread carries the bytes (relay.h), or the loop does (handshake.h, cipher.h). One thread uses a session
+ * either that thread carries the bytes (relay.h), or the loop does (cipher.h, cipher.h). One thread uses a session
  * at a time.
  */
 #ifndef RAFTLOG_NET_SESSION_H
