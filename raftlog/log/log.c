@@ -1,9 +1,8 @@
-/* The log: what is staged, what is being written, what is on disk, and how to read it back.
+/* The Raft log: its entries in memory and in segment files.
  *
- * In the good case rlog_log_append() only takes references. rlog_log_write_begin() lays the staged
- * entries out as records in one aligned buffer, behind the bytes of the block in which the log ends
- * (kept in memory for this), and hands that out as one write; rlog_log_write_end() makes them
- * durable entries. Entries are read from memory while they are there, and else from their segment.
+ * rlog_log_append() only takes references. rlog_log_write_begin() lays the staged entries out as records in one aligned
+ * buffer, after the bytes of the block in which the log ends, and hands that out as one write. rlog_log_write_end()
+ * makes them durable entries. Entries are read from memory while they are there, and else from their segment.
  *
  * Nothing on disk is ever changed: dropping entries is a record too, written in front of the
  * entries that replace them. Only the last one that is pending counts, since dropping from a lower
@@ -14,10 +13,10 @@
  *     +------------------------+--------------+------------------------+
  *     | on disk                | in flight    | staged                 |
  *     +------------------------+--------------+------------------------+
- *                    | cache_first: payloads in memory from here on
+ *                    | cache.first: payloads in memory from here on
  *
- * New segments: log.c. Opening and closing: log.c. Reading back: log.c, and log.c for what is in
- * memory. Formats: segment.c and meta.c. What a crash leaves: scan.c. */
+ * The formats are in segment.c and meta.c. scan.c decides what a crash has left.
+ */
 #include "log/log.h"
 
 #include <assert.h>
@@ -34,12 +33,7 @@
 #include "log/scan.h"
 #include "log/snapshot.h"
 
-/* ---- inside ---- */
-
-/* A log, as the files of this folder see it; nobody else includes this. The thread that owns the log owns it
- * all. */
-
-/* A durable point lets go of two segments, as a rule, and the next one comes when as many are full. */
+/* A snapshot usually frees two segments, and the next snapshot comes when as many are full. */
 #define RLOG_USED_MAX 4
 
 /* A record of this size takes far longer to write than the file system's note that its extent is no longer empty. */
@@ -55,7 +49,7 @@ struct rlog_log {
 	unsigned meta_owed; /* slots that still lack `meta`, because the disk was full */
 
 	struct rlog_snapshot snapshot;
-	uint64_t bytes_since; /* of records behind it */
+	uint64_t bytes_since; /* of the records after it */
 	/* The files, in order; the last one is the tail. */
 	struct rlog_log_segment {
 		uint64_t seq, bytes;
@@ -67,10 +61,12 @@ struct rlog_log {
 	uint64_t spread;	/* no member is known to lack those up to here */
 	uint64_t truncate_from; /* of the truncation that is staged; 0: none */
 
-	/* Payloads of [cache_first, last], at their index modulo the room. */
-	struct rlog_buf **cache;
-	size_t cache_room, cache_bytes;
-	uint64_t cache_first;
+	/* Payloads of [first, index.last], at their index modulo the room. */
+	struct {
+		struct rlog_buf **bufs;
+		size_t room, bytes;
+		uint64_t first;
+	} cache;
 
 	/* The end of the log, including the write in flight. */
 	struct {
@@ -79,16 +75,18 @@ struct rlog_log {
 		uint64_t durable_offset;
 	} tail;
 	uint64_t chain, batch;
-	bool replacing;	     /* the next segment begins the log anew */
+	bool replacing;	     /* the next segment restarts the log */
 	uint64_t next_index; /* that the next entry has as long as no truncation is written */
 
-	/* The block in which the log ends (from offset & ~4095 on), then the write in flight. */
-	uint8_t *stage;
-	size_t stage_room;
-	size_t write_bytes;   /* 0: none in flight */
-	bool write_truncates; /* a truncation is part of it */
-	bool write_again;     /* it found the disk full, and is not out or is out once more */
-	uint64_t write_base, write_last;
+	struct {
+		/* The block in which the log ends (from offset & ~4095 on), then the write in flight. */
+		uint8_t *stage;
+		size_t stage_room;
+		size_t bytes;	/* 0: none is in flight */
+		bool truncates; /* a truncation is part of it */
+		bool again;	/* it found the disk full, and has to be repeated */
+		uint64_t base, last;
+	} write;
 
 	/* A window of a segment, for reading. */
 	struct {
@@ -98,20 +96,23 @@ struct rlog_log {
 		size_t len, room;
 	} window;
 
-	enum { SPARE_NONE, SPARE_MAKING, SPARE_READY, SPARE_FAILED } spare_state;
-	struct rlog_log_spare spare;
-	int spare_error;  /* of the last one, or 0 */
-	bool spare_again; /* FAILED: another attempt may be made */
-	bool spare_short; /* FAILED: there was no space, to be seen before anything was tried */
-	uint64_t spare_count;
 	uint64_t bulk_bytes; /* of the large records in the tail */
 	bool is_bulk;	     /* they filled half of the segment before, or one began the tail */
-	/* Files that were segments, to be used again. */
-	struct rlog_log_spare used[RLOG_USED_MAX];
-	unsigned used_count;
-	/* The numbers of old segments that whoever makes the spares is to remove. */
-	uint64_t surplus_first, surplus_end;
-	bool has_spare_maker, removes_surplus; /* there is one; it is removing one now */
+
+	struct {
+		enum { SPARE_NONE, SPARE_MAKING, SPARE_READY, SPARE_FAILED } state;
+		struct rlog_log_spare next;
+		int error;	/* of the last attempt, or 0 */
+		bool again;	/* FAILED: another attempt may be made */
+		bool is_short;	/* FAILED: the disk reported too little space */
+		uint64_t count; /* numbers their files */
+		/* Files that were segments, to be used again. */
+		struct rlog_log_spare used[RLOG_USED_MAX];
+		unsigned used_count;
+		/* The numbers of the old segments that the maker of spares is to remove. */
+		uint64_t surplus_first, surplus_end;
+		bool has_maker, removes_surplus; /* there is one; it is removing one now */
+	} spares;
 };
 
 /* A full disk is the one failure that may pass by itself. */
@@ -120,9 +121,14 @@ static bool is_no_space(int err)
 	return err == -ENOSPC || err == -EDQUOT;
 }
 
-/* ---- line ---- */
-
-/* Log lines of the log. */
+/* See the diagram at the top. */
+static void assert_order(const struct rlog_log *l)
+{
+	assert(l->index.first - 1 <= l->durable && l->durable <= l->placed);
+	assert(l->placed <= l->index.last);
+	assert(l->index.first <= l->cache.first && l->cache.first <= l->durable + 1);
+	assert(l->truncate_from == 0 || l->truncate_from == l->placed + 1);
+}
 
 __attribute__((format(printf, 3, 4))) static void log_line(const struct rlog_log *l, char level,
 							   const char *format, ...)
@@ -138,9 +144,7 @@ __attribute__((format(printf, 3, 4))) static void log_line(const struct rlog_log
 	l->opt.log(l->opt.ctx, level, line);
 }
 
-/* ---- cache ---- */
-
-/* Payloads in memory. */
+/* ---- payloads in memory ---- */
 
 /* the memory that it takes */
 static size_t cache_cost(const struct rlog_buf *buf)
@@ -151,7 +155,7 @@ static size_t cache_cost(const struct rlog_buf *buf)
 /* Room for `count` more. 0 or -ENOMEM. */
 static int cache_reserve(struct rlog_log *l, size_t count)
 {
-	size_t need = (size_t)(l->index.last + 1 - l->cache_first) + count, room = l->cache_room;
+	size_t need = (size_t)(l->index.last + 1 - l->cache.first) + count, room = l->cache.room;
 	struct rlog_buf **bigger;
 
 	if (need <= room)
@@ -161,36 +165,37 @@ static int cache_reserve(struct rlog_log *l, size_t count)
 	bigger = malloc(room * sizeof(struct rlog_buf *));
 	if (!bigger)
 		return -ENOMEM;
-	for (uint64_t i = l->cache_first; i <= l->index.last; i++)
-		bigger[i % room] = l->cache[i % l->cache_room];
-	free(l->cache);
-	l->cache = bigger;
-	l->cache_room = room;
+	for (uint64_t i = l->cache.first; i <= l->index.last; i++)
+		bigger[i % room] = l->cache.bufs[i % l->cache.room];
+	free(l->cache.bufs);
+	l->cache.bufs = bigger;
+	l->cache.room = room;
 	return 0;
 }
 
 /* Where the payload of `index`, which is in memory, is held. */
 static struct rlog_buf **cache_at(struct rlog_log *l, uint64_t index)
 {
-	assert(index >= l->cache_first && index <= l->index.last);
-	return &l->cache[index % l->cache_room];
+	assert(index >= l->cache.first && index <= l->index.last);
+	return &l->cache.bufs[index % l->cache.room];
 }
 
 static void cache_drop(struct rlog_log *l, uint64_t index)
 {
 	struct rlog_buf **at = cache_at(l, index);
 
-	l->cache_bytes -= cache_cost(*at);
+	assert(l->cache.bytes >= cache_cost(*at));
+	l->cache.bytes -= cache_cost(*at);
 	rlog_buf_unref(*at);
 	*at = NULL;
 }
 
-/* Of those that nobody is known to lack. */
+/* of the entries that every answering member has */
 #define SPREAD_BYTES (64u << 10)
 
-/* How much may stay in memory from `index` on, which may leave it. What nobody will ask for goes soon, and its
- * memory serves the next entries. To keep it as long as there is room would cost every commit some memory that was
- * never touched before, until the room is filled: page faults, in a virtual machine some 10 us each. */
+/* How many bytes may stay in memory when `index` is the next to leave. Entries that no member lacks leave soon, and
+ * their memory serves the next ones. Keeping them would cost every commit page faults until the cache is full, some 10
+ * us each in a virtual machine. */
 static size_t kept_from(const struct rlog_log *l, uint64_t index)
 {
 	const size_t most = l->opt.cache_bytes;
@@ -204,9 +209,9 @@ static void cache_trim(struct rlog_log *l)
 {
 	uint64_t limit = l->delivered < l->durable ? l->delivered : l->durable;
 
-	for (; l->cache_first <= limit && l->cache_bytes > kept_from(l, l->cache_first);
-	     l->cache_first++)
-		cache_drop(l, l->cache_first);
+	for (; l->cache.first <= limit && l->cache.bytes > kept_from(l, l->cache.first);
+	     l->cache.first++)
+		cache_drop(l, l->cache.first);
 }
 
 /* ---- segments ---- */
@@ -215,22 +220,22 @@ static void cache_trim(struct rlog_log *l)
  * it, given a header when they are taken into use, and only then their name. A crash on the way
  * leaves a file that the next opening removes.
  *
- * Better than a new file is one that was a segment and is not needed any more. It gets a temporary name, too, and keeps
- * its content: scan.c says why none of that can be taken for the log. So a log in use writes each byte once, and neither
- * takes blocks nor gives them back, for which commits would wait (of a file system that tells the disk, `discard`,
- * several ms). The former name has to be gone for good before the file gets its new header: else a crash could bring
- * back a segment with another one's number.
+ * A segment that is no longer needed is better than a new file. It gets a temporary name too, and keeps its content:
+ * scan.c explains why none of that can be taken for the log. So a busy log writes each byte once, and neither allocates
+ * nor frees blocks, which can take several ms with `discard`. The old name must be gone for good before the file gets
+ * its new header. Otherwise a crash could bring back a segment with another one's number.
  *
- * A large transaction leaves more old segments than can be used again. They get temporary names as well, and whoever makes
- * the spares removes them one by one: freeing their blocks takes milliseconds each, which commits must not wait for. */
+ * A large transaction leaves more old segments than can be used again. They get temporary names as well, and the maker
+ * of spares removes them one by one: freeing their blocks takes milliseconds each, which commits must not wait for.
+ */
 
 /* Left for barriers and membership changes: a node with a full disk can be started, and lead, often. */
 #define ROOM_RESERVE (64u << 10)
 
-/* One takes any record that walrepl submits. */
+/* Large enough for any record that walrepl submits. */
 #define SHORT_SEGMENT (2u << 20)
 
-/* Left to the databases, and to what makes them durable: the log is cut behind that, and gives space back. */
+/* Left for the databases and their snapshot, after which compaction frees space. */
 #define LEFT_BYTES (4u << 20)
 
 static bool has_space(struct rlog_disk *d, uint64_t bytes)
@@ -288,7 +293,7 @@ int rlog_log_spare_make(struct rlog_disk *d, const struct rlog_log_spare *s)
 			d->unlink(d, s->name);
 		return err;
 	}
-	/* What is too little is left to others, to whom it may be enough. */
+	/* Too little for a segment may be enough for other files. */
 	if (!has_space(d, s->bytes))
 		return -ENOSPC;
 	handle = d->open(d, s->name, true);
@@ -311,7 +316,7 @@ int rlog_log_spare_make(struct rlog_disk *d, const struct rlog_log_spare *s)
 
 static void spare_name(struct rlog_log *l, char name[32])
 {
-	snprintf(name, 32, "spare-%08" PRIu64 ".tmp", l->spare_count++ % 100000000);
+	snprintf(name, 32, "spare-%08" PRIu64 ".tmp", l->spares.count++ % 100000000);
 }
 
 static void surplus_name(char name[32], uint64_t number)
@@ -319,22 +324,23 @@ static void surplus_name(char name[32], uint64_t number)
 	snprintf(name, 32, "spare-old-%08" PRIu64 ".tmp", number % 100000000);
 }
 
-/* How long the next segment is to be. Less than usual where that finds no room: the ones before it can go once there is one
- * behind them. */
+/* Returns the size of the next segment. It is smaller than usual on a full disk, because earlier segments can be
+ * compacted only once a later one exists. */
 static uint64_t next_bytes(const struct rlog_log *l)
 {
 	uint64_t bytes = l->opt.segment_bytes;
 
-	while (l->used_count == 0 && bytes / 2 >= SHORT_SEGMENT && !has_space(l->d, bytes))
+	while (l->spares.used_count == 0 && bytes / 2 >= SHORT_SEGMENT && !has_space(l->d, bytes))
 		bytes = bytes / 2 / RLOG_BLOCK * RLOG_BLOCK;
 	return bytes;
 }
 
-/* What to make the next segment of. */
+/* Chooses the file for the next segment. */
 static void spare_fill(struct rlog_log *l, struct rlog_log_spare *s, uint64_t bytes)
 {
-	if (l->used_count > 0 && l->used[l->used_count - 1].bytes == bytes) {
-		*s = l->used[--l->used_count];
+	assert(bytes % RLOG_BLOCK == 0);
+	if (l->spares.used_count > 0 && l->spares.used[l->spares.used_count - 1].bytes == bytes) {
+		*s = l->spares.used[--l->spares.used_count];
 		return;
 	}
 	*s = (struct rlog_log_spare){.bytes = bytes, .is_bulk = l->is_bulk};
@@ -346,17 +352,17 @@ static void surplus_remove(struct rlog_log *l)
 {
 	char name[32];
 
-	while (l->surplus_first < l->surplus_end) {
-		surplus_name(name, l->surplus_first++);
+	while (l->spares.surplus_first < l->spares.surplus_end) {
+		surplus_name(name, l->spares.surplus_first++);
 		l->d->unlink(l->d, name);
 	}
 }
 
-/* Others need the space more. */
+/* Frees the old segments, because other files need the space more. */
 static void give_used_back(struct rlog_log *l)
 {
-	while (l->used_count > 0)
-		l->d->unlink(l->d, l->used[--l->used_count].name);
+	while (l->spares.used_count > 0)
+		l->d->unlink(l->d, l->spares.used[--l->spares.used_count].name);
 	surplus_remove(l);
 }
 
@@ -364,10 +370,10 @@ static bool set_aside(struct rlog_log *l, const char *segment)
 {
 	char name[32];
 
-	surplus_name(name, l->surplus_end);
-	if (!l->has_spare_maker || l->d->rename(l->d, segment, name) < 0)
+	surplus_name(name, l->spares.surplus_end);
+	if (!l->spares.has_maker || l->d->rename(l->d, segment, name) < 0)
 		return false;
-	l->surplus_end++;
+	l->spares.surplus_end++;
 	return true;
 }
 
@@ -376,74 +382,75 @@ static bool set_aside(struct rlog_log *l, const char *segment)
 static bool segment_keep(struct rlog_log *l)
 {
 	const struct rlog_log_segment *first = &l->segments[0];
-	struct rlog_log_spare *s = &l->used[l->used_count];
+	struct rlog_log_spare *s = &l->spares.used[l->spares.used_count];
 	char name[RLOG_SEGMENT_NAME_SIZE];
 
+	assert(l->segment_count > 1 && l->spares.used_count <= RLOG_USED_MAX);
 	if (!has_space(l->d, RLOG_USED_MAX * first->bytes)) {
 		give_used_back(l);
 		return false;
 	}
 	rlog_segment_name(name, first->seq);
-	if (l->used_count == RLOG_USED_MAX || first->bytes != l->opt.segment_bytes)
+	if (l->spares.used_count == RLOG_USED_MAX || first->bytes != l->opt.segment_bytes)
 		return set_aside(l, name);
 	*s = (struct rlog_log_spare){.bytes = first->bytes, .used = true};
 	spare_name(l, s->name);
 	if (l->d->rename(l->d, name, s->name) < 0)
 		return false;
-	l->used_count++;
+	l->spares.used_count++;
 	return true;
 }
 
-/* Has somebody made room since the last attempt? Who asks for space then is not to hear that there is none. (What failed though
- * there was space, by a quota, is tried again after a while: see rlog_log_spare_again().) */
+/* Has space been freed since the last attempt? Then a submission must not be refused. An attempt that failed despite
+ * free space, as with a quota, is repeated later: see rlog_log_spare_again(). */
 static bool has_space_again(const struct rlog_log *l)
 {
-	return l->spare_state == SPARE_FAILED && l->spare_short && has_space(l->d, next_bytes(l));
+	return l->spares.state == SPARE_FAILED && l->spares.is_short &&
+	       has_space(l->d, next_bytes(l));
 }
 
 static bool surplus_begin(struct rlog_log *l, struct rlog_log_spare *s)
 {
-	if (l->surplus_first == l->surplus_end || l->spare_state == SPARE_MAKING)
+	if (l->spares.surplus_first == l->spares.surplus_end || l->spares.state == SPARE_MAKING)
 		return false;
 	*s = (struct rlog_log_spare){.is_surplus = true};
-	surplus_name(s->name, l->surplus_first++);
-	l->removes_surplus = true;
+	surplus_name(s->name, l->spares.surplus_first++);
+	l->spares.removes_surplus = true;
 	return true;
 }
 
 bool rlog_log_spare_begin(struct rlog_log *l, struct rlog_log_spare *s)
 {
-	l->has_spare_maker = true;
-	if (l->failed || l->removes_surplus)
+	l->spares.has_maker = true;
+	if (l->failed || l->spares.removes_surplus)
 		return false;
-	if (l->spare_state != SPARE_NONE && !(l->spare_state == SPARE_FAILED && l->spare_again) &&
-	    !has_space_again(l))
+	if (l->spares.state != SPARE_NONE &&
+	    !(l->spares.state == SPARE_FAILED && l->spares.again) && !has_space_again(l))
 		return surplus_begin(l, s);
-	spare_fill(l, &l->spare, next_bytes(l));
-	l->spare.ahead = true;
-	l->spare_state = SPARE_MAKING;
-	*s = l->spare;
+	spare_fill(l, &l->spares.next, next_bytes(l));
+	l->spares.next.ahead = true;
+	l->spares.state = SPARE_MAKING;
+	*s = l->spares.next;
 	return true;
 }
 
 void rlog_log_spare_end(struct rlog_log *l, int result)
 {
-	if (l->removes_surplus) {
-		l->removes_surplus = false;
+	if (l->spares.removes_surplus) {
+		l->spares.removes_surplus = false;
 		return;
 	}
-	assert(l->spare_state == SPARE_MAKING);
-	/* A failure is not told again until the segment is needed: then it either works or
-	 * counts. */
-	l->spare_state = result < 0 ? SPARE_FAILED : SPARE_READY;
-	l->spare_error = result;
-	l->spare_short = is_no_space(result) && !has_space(l->d, next_bytes(l));
-	l->spare_again = false;
+	assert(l->spares.state == SPARE_MAKING);
+	/* A failure is not reported until the segment is needed and fails again. */
+	l->spares.state = result < 0 ? SPARE_FAILED : SPARE_READY;
+	l->spares.error = result;
+	l->spares.is_short = is_no_space(result) && !has_space(l->d, next_bytes(l));
+	l->spares.again = false;
 }
 
 void rlog_log_spare_again(struct rlog_log *l)
 {
-	l->spare_again = true;
+	l->spares.again = true;
 }
 
 size_t rlog_log_record_bytes(size_t payload_bytes)
@@ -468,18 +475,18 @@ void rlog_log_room(struct rlog_log *l, struct rlog_log_room *room)
 	uint64_t bytes = l->tail.bytes - l->tail.offset;
 
 	*room = (struct rlog_log_room){.idle = l->placed == l->index.last,
-				       .spare = l->spare_state == SPARE_READY};
+				       .spare = l->spares.state == SPARE_READY};
 	/* The end of the tail may be too short for a record. */
-	if (l->spare_state == SPARE_READY && l->spare.bytes - RLOG_BLOCK > bytes)
-		bytes = l->spare.bytes - RLOG_BLOCK;
+	if (l->spares.state == SPARE_READY && l->spares.next.bytes - RLOG_BLOCK > bytes)
+		bytes = l->spares.next.bytes - RLOG_BLOCK;
 	room->bytes = bytes > staged ? bytes - staged : 0;
 	/* As long as nothing failed, what finds no spare has its segment made (next_segment()). */
-	if (l->spare_state == SPARE_READY)
+	if (l->spares.state == SPARE_READY)
 		room->beyond = -EAGAIN;
-	else if (l->spare_state == SPARE_MAKING &&
-		 (is_no_space(l->spare_error) || l->spare.bytes < l->opt.segment_bytes))
+	else if (l->spares.state == SPARE_MAKING &&
+		 (is_no_space(l->spares.error) || l->spares.next.bytes < l->opt.segment_bytes))
 		room->beyond = -EAGAIN;
-	else if (l->spare_state == SPARE_FAILED && is_no_space(l->spare_error))
+	else if (l->spares.state == SPARE_FAILED && is_no_space(l->spares.error))
 		room->beyond = has_space_again(l) ? -EAGAIN : -ENOSPC;
 }
 
@@ -490,15 +497,15 @@ int rlog_log_spare_now(struct rlog_log *l)
 
 	if (l->failed)
 		return -EIO;
-	if (l->spare_state == SPARE_READY)
+	if (l->spares.state == SPARE_READY)
 		return 0;
-	assert(l->spare_state != SPARE_MAKING);
+	assert(l->spares.state != SPARE_MAKING);
 	spare_fill(l, &spare, next_bytes(l));
 	err = rlog_log_spare_make(l->d, &spare);
 	if (err < 0)
 		return err;
-	l->spare = spare;
-	l->spare_state = SPARE_READY;
+	l->spares.next = spare;
+	l->spares.state = SPARE_READY;
 	return 0;
 }
 
@@ -555,7 +562,7 @@ static int note_segment(struct rlog_log *l, uint64_t seq, uint64_t bytes)
 	return 0;
 }
 
-/* Go on in a new segment with room for a record of `record_bytes`. All before is durable. 0,
+/* Continues in a new segment with room for a record of `record_bytes`. All earlier records must be durable. Returns 0,
  * -ENOSPC or -ENOMEM (nothing has changed), or -EIO (the log accepts no more writes). */
 static int next_segment(struct rlog_log *l, size_t record_bytes)
 {
@@ -574,21 +581,22 @@ static int next_segment(struct rlog_log *l, size_t record_bytes)
 	bool renamed = false;
 	int handle, err = 0;
 
+	assert(l->write.bytes == 0 && l->tail.durable_offset == l->tail.offset);
 	l->is_bulk = record_bytes >= RLOG_BULK_BYTES || 2 * l->bulk_bytes > l->tail.bytes;
-	usual = l->spare_state == SPARE_READY ? l->spare.bytes : next_bytes(l);
+	usual = l->spares.state == SPARE_READY ? l->spares.next.bytes : next_bytes(l);
 	if (bytes < usual)
 		bytes = usual;
 	if (note_segment(l, h.seq, bytes) < 0)
 		return -ENOMEM;
-	if (l->spare_state == SPARE_READY && l->spare.bytes == bytes) {
-		spare = l->spare;
-		l->spare_state = SPARE_NONE;
+	if (l->spares.state == SPARE_READY && l->spares.next.bytes == bytes) {
+		spare = l->spares.next;
+		l->spares.state = SPARE_NONE;
 	} else {
 		spare_fill(l, &spare, bytes);
 		err = rlog_log_spare_make(l->d, &spare);
 	}
-	if (l->spare_state == SPARE_FAILED)
-		l->spare_state = SPARE_NONE;
+	if (l->spares.state == SPARE_FAILED)
+		l->spares.state = SPARE_NONE;
 	h.bytes = bytes;
 	h.reused = spare.used;
 	handle = err < 0 ? err : segment_install(l->d, spare.name, &h, &renamed);
@@ -613,8 +621,6 @@ static int next_segment(struct rlog_log *l, size_t record_bytes)
 	l->tail.handle = handle;
 	return 0;
 }
-
-/* ---- log ---- */
 
 #define WRITE_BYTES (4u << 20) /* records in one write, unless one alone is larger */
 #define STAGE_KEEP (WRITE_BYTES + 2 * RLOG_BLOCK)
@@ -648,10 +654,11 @@ int rlog_log_append(struct rlog_log *l, const struct rlog_record *records, size_
 
 		rlog_index_add(&l->index, r->term, r->type, (uint32_t)r->buf->len);
 		*cache_at(l, r->index) = rlog_buf_ref(r->buf);
-		l->cache_bytes += cache_cost(r->buf);
+		l->cache.bytes += cache_cost(r->buf);
 		l->bytes_since += rlog_record_bytes(r->buf->len);
 	}
 	cache_trim(l);
+	assert_order(l);
 	return 0;
 }
 
@@ -663,10 +670,10 @@ int rlog_log_truncate(struct rlog_log *l, uint64_t index)
 		return -EINVAL;
 	if (index > l->index.last)
 		return 0;
-	for (uint64_t i = l->index.last; i >= index && i >= l->cache_first; i--)
+	for (uint64_t i = l->index.last; i >= index && i >= l->cache.first; i--)
 		cache_drop(l, i);
-	if (l->cache_first > index)
-		l->cache_first = index;
+	if (l->cache.first > index)
+		l->cache.first = index;
 	rlog_index_truncate(&l->index, index);
 	if (index <= l->placed) {
 		assert(l->truncate_from == 0 || index <= l->truncate_from);
@@ -675,8 +682,9 @@ int rlog_log_truncate(struct rlog_log *l, uint64_t index)
 	}
 	if (l->durable >= index)
 		l->durable = index - 1;
-	if (l->write_last >= index)
-		l->write_last = index - 1;
+	if (l->write.last >= index)
+		l->write.last = index - 1;
+	assert_order(l);
 	return 0;
 }
 
@@ -697,10 +705,10 @@ static uint64_t choose_batch(struct rlog_log *l, size_t *bytes)
 	return last;
 }
 
-/* For the files of the log: memory to stage `need` bytes. 0 or -ENOMEM. */
+/* Reserves memory to stage `need` bytes. Returns 0 or -ENOMEM. */
 static int stage_reserve(struct rlog_log *l, size_t need)
 {
-	size_t room = l->stage_room;
+	size_t room = l->write.stage_room;
 	uint8_t *bigger;
 
 	if (need <= room)
@@ -715,20 +723,21 @@ static int stage_reserve(struct rlog_log *l, size_t need)
 	bigger = aligned_alloc(RLOG_BLOCK, room);
 	if (!bigger)
 		return -ENOMEM;
-	if (l->stage)
-		memcpy(bigger, l->stage, RLOG_BLOCK);
-	free(l->stage);
-	l->stage = bigger;
-	l->stage_room = room;
+	if (l->write.stage)
+		memcpy(bigger, l->write.stage, RLOG_BLOCK);
+	free(l->write.stage);
+	l->write.stage = bigger;
+	l->write.stage_room = room;
 	return 0;
 }
 
 static void stage_record(struct rlog_log *l, struct rlog_record_header *r, const void *payload)
 {
+	assert(l->tail.offset - l->write.base + rlog_record_bytes(r->len) <= l->write.stage_room);
 	r->epoch = l->meta.epoch;
 	r->batch = l->batch;
 	r->chain = l->chain;
-	rlog_record_encode(l->stage + (l->tail.offset - l->write_base), r, payload);
+	rlog_record_encode(l->write.stage + (l->tail.offset - l->write.base), r, payload);
 	l->chain = r->checksum;
 	l->tail.offset += rlog_record_bytes(r->len);
 }
@@ -740,6 +749,7 @@ static void stage_entry(struct rlog_log *l, uint64_t index, bool last)
 	struct rlog_record_header r;
 
 	rlog_index_get(&l->index, index, &e);
+	assert(e.seq == 0 && e.len == buf->len);
 	r = (struct rlog_record_header){
 		.type = e.type,
 		.last = last,
@@ -760,7 +770,7 @@ static int store_owed_meta(struct rlog_log *l)
 	int err = 0;
 
 	while (l->meta_owed > 0 && err == 0) {
-		l->meta.durable_batch = l->batch - (l->write_bytes > 0);
+		l->meta.durable_batch = l->batch - (l->write.bytes > 0);
 		err = rlog_meta_store(l->d, l->meta_handle, &l->meta);
 		l->meta_owed -= err == 0;
 	}
@@ -777,12 +787,14 @@ static int store_owed_meta(struct rlog_log *l)
 
 static int hand_out(const struct rlog_log *l, struct rlog_log_write *w)
 {
+	assert(l->write.base % RLOG_BLOCK == 0 && l->write.bytes % RLOG_BLOCK == 0);
+	assert(l->meta_owed == 0);
 	*w = (struct rlog_log_write){
 		.handle = l->tail.handle,
-		.offset = l->write_base,
+		.offset = l->write.base,
 		.iov_count = 1,
-		.iov = {{l->stage, l->write_bytes}},
-		.bytes = l->write_bytes,
+		.iov = {{l->write.stage, l->write.bytes}},
+		.bytes = l->write.bytes,
 	};
 	return 1;
 }
@@ -793,12 +805,12 @@ int rlog_log_write_begin(struct rlog_log *l, struct rlog_log_write *w)
 	uint64_t last;
 	int err;
 
-	assert(l->write_bytes == 0 || l->write_again);
+	assert(l->write.bytes == 0 || l->write.again);
 	/* No entry may reach the disk before its term and its format level. */
 	err = l->failed ? -EIO : store_owed_meta(l);
 	if (err < 0)
 		return err;
-	if (l->write_again)
+	if (l->write.again)
 		return hand_out(l, w);
 	if (nothing_staged(l))
 		return 0;
@@ -809,15 +821,16 @@ int rlog_log_write_begin(struct rlog_log *l, struct rlog_log_write *w)
 			return err;
 	}
 	last = choose_batch(l, &bytes);
-	l->write_base = l->tail.offset / RLOG_BLOCK * RLOG_BLOCK;
-	total = (size_t)(l->tail.offset - l->write_base) + bytes;
+	l->write.base = l->tail.offset / RLOG_BLOCK * RLOG_BLOCK;
+	total = (size_t)(l->tail.offset - l->write.base) + bytes;
 	total = (total + RLOG_BLOCK - 1) / RLOG_BLOCK * RLOG_BLOCK;
 	if (stage_reserve(l, total) < 0 || rlog_index_reserve(&l->index, 0) < 0)
 		return -ENOMEM;
 
 	/* From here on nothing fails. */
+	assert(last > l->placed || l->truncate_from != 0);
 	l->batch++;
-	l->write_truncates = l->truncate_from != 0;
+	l->write.truncates = l->truncate_from != 0;
 	if (l->truncate_from) {
 		struct rlog_record_header r = {
 			.type = RLOG_RECORD_TRUNCATE,
@@ -833,10 +846,10 @@ int rlog_log_write_begin(struct rlog_log *l, struct rlog_log_write *w)
 		l->placed++;
 		stage_entry(l, l->placed, l->placed == last);
 	}
-	bytes = (size_t)(l->tail.offset - l->write_base);
-	memset(l->stage + bytes, 0, total - bytes);
-	l->write_last = last;
-	l->write_bytes = total;
+	bytes = (size_t)(l->tail.offset - l->write.base);
+	memset(l->write.stage + bytes, 0, total - bytes);
+	l->write.last = last;
+	l->write.bytes = total;
 	return hand_out(l, w);
 }
 
@@ -845,42 +858,44 @@ void rlog_log_write_end(struct rlog_log *l, int64_t result)
 	uint64_t base = l->tail.offset / RLOG_BLOCK * RLOG_BLOCK;
 	char name[RLOG_SEGMENT_NAME_SIZE];
 
-	assert(l->write_bytes > 0);
+	assert(l->write.bytes > 0);
 	/* Any part of it may be on the disk, as of a write that a crash has torn (scan.c). */
-	l->write_again = result < 0 && is_no_space((int)result);
-	if (l->write_again)
+	l->write.again = result < 0 && is_no_space((int)result);
+	if (l->write.again)
 		return;
-	if (result != (int64_t)l->write_bytes) {
+	if (result != (int64_t)l->write.bytes) {
 		rlog_segment_name(name, l->tail.seq);
 		log_line(l, 'E',
 			 "raft log write failed file=%s offset=%" PRIu64 " bytes=%zu error=\"%s\"",
-			 name, l->write_base, l->write_bytes,
+			 name, l->write.base, l->write.bytes,
 			 result < 0 ? strerror((int)-result) : "short write");
 		l->failed = true;
-		l->write_bytes = 0;
+		l->write.bytes = 0;
 		return;
 	}
-	memmove(l->stage, l->stage + (base - l->write_base), (size_t)(l->tail.offset - base));
-	l->write_bytes = 0;
-	l->durable = l->write_last;
+	memmove(l->write.stage, l->write.stage + (base - l->write.base),
+		(size_t)(l->tail.offset - base));
+	l->write.bytes = 0;
+	l->durable = l->write.last;
 	l->tail.durable_offset = l->tail.offset;
-	if (l->stage_room > STAGE_KEEP) {
+	if (l->write.stage_room > STAGE_KEEP) {
 		/* One large entry does not keep its size in memory for ever. */
 		uint8_t *small = aligned_alloc(RLOG_BLOCK, RLOG_BLOCK);
 
 		if (small) {
-			memcpy(small, l->stage, RLOG_BLOCK);
-			free(l->stage);
-			l->stage = small;
-			l->stage_room = RLOG_BLOCK;
+			memcpy(small, l->write.stage, RLOG_BLOCK);
+			free(l->write.stage);
+			l->write.stage = small;
+			l->write.stage_room = RLOG_BLOCK;
 		}
 	}
 	cache_trim(l);
+	assert_order(l);
 }
 
 bool rlog_log_is_stalled(const struct rlog_log *l)
 {
-	return l->write_again || l->meta_owed > 0;
+	return l->write.again || l->meta_owed > 0;
 }
 
 /* ---- what there is ------------------------------------------------------------------------- */
@@ -975,7 +990,7 @@ int rlog_log_raise_format(struct rlog_log *l, unsigned level)
 	return store_meta(l, &next, 2);
 }
 
-/* ---- read ---- */
+/* ---- reading ---- */
 
 /* Reading entries back, from memory or through a window of a segment. */
 
@@ -1044,6 +1059,7 @@ static int read_record(struct rlog_log *l, uint64_t index, const struct rlog_ind
 	const uint8_t *at;
 	int err = 0;
 
+	assert(e->seq != 0 && e->seq <= l->tail.seq);
 	rlog_segment_name(name, e->seq);
 	if (!window_has(l, e->seq, e->offset, bytes))
 		err = window_load(l, e->seq, e->offset, bytes);
@@ -1078,7 +1094,7 @@ int rlog_log_read(struct rlog_log *l, uint64_t index, struct rlog_record *out)
 	if (!rlog_index_get(&l->index, index, &e))
 		return -ENOENT;
 	*out = (struct rlog_record){.index = index, .term = e.term, .type = e.type};
-	if (index >= l->cache_first) {
+	if (index >= l->cache.first) {
 		out->buf = rlog_buf_ref(*cache_at(l, index));
 		return 0;
 	}
@@ -1119,7 +1135,7 @@ int rlog_log_members_at(struct rlog_log *l, uint64_t index, uint64_t *conf_index
 	return 0;
 }
 
-/* ---- places ---- */
+/* ---- reading on another thread ---- */
 
 #define PLACES_READ_BYTES (1u << 20) /* at once, or one entry */
 
@@ -1178,6 +1194,7 @@ int rlog_places_read(struct rlog_disk *d, const struct rlog_places *places, rlog
 	int64_t got;
 	int handle;
 
+	assert(places->count <= RLOG_PLACES_MAX);
 	if (!bytes)
 		return -ENOMEM;
 	rlog_segment_name(name, places->seq);
@@ -1200,19 +1217,17 @@ int rlog_places_read(struct rlog_disk *d, const struct rlog_places *places, rlog
 	return (int)got;
 }
 
-/* ---- compact ---- */
+/* ---- compaction ---- */
 
-/* Letting go of the front of the log, and beginning it anew: what a snapshot is for.
+/* A snapshot allows removing the front of the log, or restarting the log after it.
  *
- * Segments go whole, oldest first, so that what is left is always a run of files without a gap. (Their files are used
- * again: log.c.) One may go when no entry of it that counts is behind the snapshot. Which those are the index
- * knows: entries lie in the segments in the order of their indexes. (What a truncation in a later segment replaced does
- * not count. That the later segment's header may then name a first index that is higher than the
- * truncation's is why recovery lets a log begin at a truncation. As long as it is not durable, nothing
- * goes: the next snapshot does it.)
+ * Segments go whole, oldest first, so that the rest never has a gap. A segment may go when the snapshot covers all its
+ * valid entries, which the index knows. Entries that a later truncation has replaced are not valid. The header of a
+ * later segment may then name a higher first index than the truncation, which is why recovery lets a log begin at a
+ * truncation. While a truncation is not durable nothing goes; the next snapshot catches up.
  *
- * Beginning anew is a segment whose header says so. Until it has its name the old log counts; from then
- * on nothing of it does, whatever is left of its files.
+ * A restart is a segment whose header says so. Until that segment has its name the old log counts. From then on nothing
+ * of it does, whatever is left of its files.
  */
 
 const struct rlog_snapshot *rlog_log_snapshot(const struct rlog_log *l)
@@ -1261,7 +1276,7 @@ static int remove_first(struct rlog_log *l)
 	return 0;
 }
 
-/* For the files of the log: the files in front of `seq` go, oldest first, up to one that cannot be removed. */
+/* Removes the segments before `seq`, oldest first, and stops at one that cannot be removed. */
 static void remove_before(struct rlog_log *l, uint64_t seq)
 {
 	while (l->segment_count > 1 && l->segments[0].seq < seq)
@@ -1325,7 +1340,7 @@ void rlog_log_compact(struct rlog_log *l, uint64_t keep_bytes)
 		return;
 	/* What a truncation replaces still counts on disk, and what it leaves may be behind the first
 	 * entry of the segments that would stay. */
-	if (l->truncate_from || (l->write_bytes > 0 && l->write_truncates))
+	if (l->truncate_from || (l->write.bytes > 0 && l->write.truncates))
 		return;
 	while (gone + 1 < l->segment_count && l->segments[gone].seq < needed &&
 	       bytes - l->segments[gone].bytes >= keep_bytes)
@@ -1336,11 +1351,12 @@ void rlog_log_compact(struct rlog_log *l, uint64_t keep_bytes)
 	first = first_in(l, seq);
 	assert(first <= l->snapshot.index + 1);
 	/* Payloads in memory are of entries not delivered yet, or recent: they may be in front. */
-	for (; l->cache_first < first && l->cache_first <= l->index.last; l->cache_first++)
-		cache_drop(l, l->cache_first);
-	if (l->cache_first < first)
-		l->cache_first = first;
+	for (; l->cache.first < first && l->cache.first <= l->index.last; l->cache.first++)
+		cache_drop(l, l->cache.first);
+	if (l->cache.first < first)
+		l->cache.first = first;
 	rlog_index_drop(&l->index, first);
+	assert_order(l);
 	remove_before(l, seq);
 	rlog_log_spare_again(l); /* there may be room for one now */
 }
@@ -1350,7 +1366,7 @@ int rlog_log_replace(struct rlog_log *l)
 	const uint64_t first = l->snapshot.index + 1, next_index = l->next_index;
 	int err;
 
-	assert(l->snapshot.image && l->write_bytes == 0);
+	assert(l->snapshot.image && l->write.bytes == 0);
 	if (l->failed)
 		return -EIO;
 	l->replacing = true;
@@ -1361,23 +1377,24 @@ int rlog_log_replace(struct rlog_log *l)
 		l->next_index = next_index;
 		return err;
 	}
-	for (; l->cache && l->cache_first <= l->index.last; l->cache_first++)
-		cache_drop(l, l->cache_first);
+	for (; l->cache.bufs && l->cache.first <= l->index.last; l->cache.first++)
+		cache_drop(l, l->cache.first);
+	assert(l->cache.bytes == 0);
 	rlog_index_free(&l->index);
 	rlog_index_init(&l->index, first);
 	l->truncate_from = 0;
-	l->durable = l->placed = l->delivered = l->write_last = first - 1;
-	l->cache_first = first;
+	l->durable = l->placed = l->delivered = l->write.last = first - 1;
+	l->cache.first = first;
 	l->bytes_since = 0;
 	remove_before(l, l->tail.seq);
 	log_line(l, 'I', "the Raft log restarts after a snapshot index=%" PRIu64, first);
 	return 0;
 }
 
-/* ---- open ---- */
+/* ---- creating, opening and closing ---- */
 
-/* Making, opening and closing a log. Opening reads all of it (scan.c), builds the index in
- * memory, drops what a crash tore, and leaves the log where the next write goes on. */
+/* Opening reads the whole log (scan.c), builds the index in memory, drops what a crash tore, and prepares the next
+ * write. */
 
 #define SEGMENT_BYTES (8u << 20)
 #define CACHE_BYTES (32u << 20)
@@ -1554,14 +1571,14 @@ static int open_tail(struct rlog_log *l, const struct rlog_scan_end *end)
 	l->next_index = end->next_index;
 	if (stage_reserve(l, RLOG_BLOCK) < 0)
 		return -ENOMEM;
-	memset(l->stage, 0, RLOG_BLOCK);
+	memset(l->write.stage, 0, RLOG_BLOCK);
 	if (used > 0) {
-		rv = l->d->pread(l->d, l->tail.handle, l->stage, RLOG_BLOCK, base);
+		rv = l->d->pread(l->d, l->tail.handle, l->write.stage, RLOG_BLOCK, base);
 		if (rv < 0)
 			return (int)rv;
 		if (rv != RLOG_BLOCK)
 			return -EIO;
-		memset(l->stage + used, 0, RLOG_BLOCK - used);
+		memset(l->write.stage + used, 0, RLOG_BLOCK - used);
 	}
 	if (end->left_to == 0)
 		return 0;
@@ -1573,7 +1590,7 @@ static int open_tail(struct rlog_log *l, const struct rlog_scan_end *end)
 	at = end->left_from / RLOG_BLOCK * RLOG_BLOCK;
 	to = (end->left_to + RLOG_BLOCK - 1) / RLOG_BLOCK * RLOG_BLOCK;
 	if (at == base && used > 0) {
-		struct iovec iov = {l->stage, RLOG_BLOCK};
+		struct iovec iov = {l->write.stage, RLOG_BLOCK};
 
 		rv = l->d->pwritev(l->d, l->tail.handle, &iov, 1, base);
 		if (rv < 0)
@@ -1597,7 +1614,7 @@ static void note_spare(void *arg, const char *name)
 		strcpy(s->names[s->count++], name);
 }
 
-/* Segments made ahead by an earlier process. How far they got is not known, so they go. */
+/* Removes the spares of an earlier process, which may be incomplete. */
 static void remove_spares(struct rlog_log *l)
 {
 	struct spares s = {.count = 0};
@@ -1656,9 +1673,9 @@ static void note_last(void *arg, const char *name)
 		*last = seq;
 }
 
-/* A process that was killed left names that are seen and not durable, perhaps; and a write on its way to the last segment,
- * which would else land on top of what this process writes there, and acknowledges. */
-static int settle_former(struct rlog_log *l)
+/* A killed process may have left names that are visible but not durable. It may also have left a write on its way to
+ * the last segment, which could overwrite what this process writes there and acknowledges. */
+static int settle_previous(struct rlog_log *l)
 {
 	char name[RLOG_SEGMENT_NAME_SIZE];
 	uint64_t last = 0;
@@ -1683,7 +1700,7 @@ static int open_all(struct rlog_log *l, char errmsg[RLOG_ERRMSG_SIZE])
 	struct opening o = {.l = l};
 	struct rlog_scan_of of;
 	struct rlog_scan_end end;
-	int bad_slots, err = settle_former(l);
+	int bad_slots, err = settle_previous(l);
 
 	if (err < 0) {
 		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot sync the existing Raft log: %s",
@@ -1735,7 +1752,7 @@ static int open_all(struct rlog_log *l, char errmsg[RLOG_ERRMSG_SIZE])
 		return err;
 	}
 	l->durable = l->placed = l->index.last;
-	l->cache_first = l->index.last + 1;
+	l->cache.first = l->index.last + 1;
 	remove_spares(l);
 	if (l->snapshot.image && l->snapshot.taken_term > l->meta.term) {
 		err = rlog_log_set_meta(l, l->snapshot.taken_term, 0);
@@ -1756,13 +1773,13 @@ static void log_free(struct rlog_log *l)
 		l->d->close(l->d, l->tail.handle);
 	if (l->window.handle >= 0)
 		l->d->close(l->d, l->window.handle);
-	for (; l->cache_first <= l->index.last && l->cache; l->cache_first++)
-		cache_drop(l, l->cache_first);
+	for (; l->cache.first <= l->index.last && l->cache.bufs; l->cache.first++)
+		cache_drop(l, l->cache.first);
 	rlog_index_free(&l->index);
 	rlog_snapshot_clear(&l->snapshot);
 	free(l->segments);
-	free(l->cache);
-	free(l->stage);
+	free(l->cache.bufs);
+	free(l->write.stage);
 	free(l->window.bytes);
 	free(l);
 }
@@ -1800,7 +1817,7 @@ void rlog_log_close(struct rlog_log *l)
 	 * one. A failure costs only that. */
 	last = l->meta;
 	last.durable_batch = l->batch;
-	if (!l->failed && l->write_bytes == 0 && last.durable_batch > l->meta.durable_batch)
+	if (!l->failed && l->write.bytes == 0 && last.durable_batch > l->meta.durable_batch)
 		rlog_meta_store(l->d, l->meta_handle, &last);
 	surplus_remove(l);
 	log_free(l);

@@ -1,10 +1,9 @@
 /* The log on disk: segments of chained records, and the term and vote.
  *
- * Private to raftlog. One thread (the loop, or the simulator) owns a `struct rlog_log`; nothing here
- * locks. Nothing here waits for a write either: the owner takes a prepared write with
- * rlog_log_write_begin(), performs it as it likes (io_uring, the simulator's virtual disk) and tells
- * the result. Everything else (open, segment creation, term and vote) is synchronous through the
- * same `struct rlog_disk`, so that tests can make every call fail or lose what was not synced.
+ * Private to raftlog. One thread (the loop, or the simulator) owns a `struct rlog_log`, and nothing here locks. Nothing
+ * waits for a write of entries either: the owner takes a prepared write with rlog_log_write_begin(), performs it, and
+ * reports the result. Opening, creating segments, and storing the term and vote are synchronous. They go through a
+ * `struct rlog_disk`, so that tests can make every call fail or lose what was not synced.
  */
 #ifndef RAFTLOG_LOG_LOG_H
 #define RAFTLOG_LOG_LOG_H
@@ -24,12 +23,13 @@ struct rlog_log_options {
 	size_t segment_bytes;	      /* 0: the default, 8 MiB */
 	size_t cache_bytes;	      /* payloads kept in memory, 0: the default, 32 MiB */
 	unsigned format_reads;	      /* the level that this node reads; 0: RLOG_FORMAT_LEVEL */
-	unsigned format_needed;	      /* that a log which is made needs; 0: 1 */
+	unsigned format_needed;	      /* the level that a new log needs; 0: 1 */
 	void (*log)(void *ctx, char level, const char *line);
 	void *ctx;
 };
 
-/* Make the files of an empty log (term 0, or `first` as durable entry 1 with its term) in an empty directory. */
+/* Creates the files of a log in an empty directory. With `first`, the log has that durable entry 1 and its term; else
+ * it is empty, in term 0. */
 int rlog_log_create(struct rlog_disk *d, const struct rlog_log_options *opt,
 		    const struct rlog_record *first, char errmsg[RLOG_ERRMSG_SIZE]);
 
@@ -37,8 +37,8 @@ struct rlog_log_begin {
 	uint64_t first_index, term, voted_for;
 };
 
-/* Make the files of an empty log that begins somewhere else. Where first_index is not 1, it wants a snapshot
- * that ends in front of it, or right there, before it is opened. */
+/* Creates the files of an empty log that begins at another index. Unless that is 1, store a snapshot that ends right
+ * before it, or at it, before opening the log. */
 int rlog_log_create_at(struct rlog_disk *d, const struct rlog_log_options *opt,
 		       const struct rlog_log_begin *begin, char errmsg[RLOG_ERRMSG_SIZE]);
 
@@ -49,7 +49,7 @@ int rlog_log_open(struct rlog_log **out, struct rlog_disk *d, const struct rlog_
 		  char errmsg[RLOG_ERRMSG_SIZE]);
 void rlog_log_close(struct rlog_log *l);
 
-/* All writes that are due, one after the other: for whoever has nothing else to do. 0 or -errno. */
+/* Performs all due writes, for a caller without a loop. Returns 0 or -errno. */
 int rlog_log_flush(struct rlog_log *l);
 
 /* ---- the term, the vote and the entries ---- */
@@ -63,13 +63,13 @@ bool rlog_log_owes_meta(const struct rlog_log *l);
 void rlog_log_meta(const struct rlog_log *l, uint64_t *term, uint64_t *voted_for);
 int rlog_log_set_meta(struct rlog_log *l, uint64_t term, uint64_t voted_for);
 
-/* The format level that whoever reads this log has to know (format.h); 1 or more. */
+/* The format level that a reader of this log has to know (format.h); 1 or more. */
 unsigned rlog_log_format(const struct rlog_log *l);
-/* Raise it, ahead of the first entry of that level; a lower one changes nothing. Durable on return, in both
- * slots. 0, -ENOSPC (as above) or -errno. */
+/* Raises that level before the first entry of it; a lower level changes nothing. Durable on return, in both slots.
+ * Returns 0, -ENOSPC (as above) or -errno. */
 int rlog_log_raise_format(struct rlog_log *l, unsigned level);
 
-uint64_t rlog_log_first(const struct rlog_log *l);   /* 1 until segments were let go */
+uint64_t rlog_log_first(const struct rlog_log *l);   /* 1 until the first compaction */
 uint64_t rlog_log_last(const struct rlog_log *l);    /* staged or durable; first - 1 when empty */
 uint64_t rlog_log_durable(const struct rlog_log *l); /* highest index on disk */
 int rlog_log_describe(const struct rlog_log *l, uint64_t index, uint64_t *term, uint8_t *type,
@@ -104,15 +104,14 @@ bool rlog_log_is_stalled(const struct rlog_log *l);
 /* Entries up to `index` are delivered: their payloads may leave memory, oldest first, when the cache
  * is over its bound. Others are always kept. */
 void rlog_log_delivered(struct rlog_log *l, uint64_t index);
-/* No member that answers lacks entries up to `index`: hardly anybody will read them again. */
+/* Every answering member has the entries up to `index`, so they will rarely be read again. */
 void rlog_log_spread(struct rlog_log *l, uint64_t index);
 
 /* ---- spare segments, and room ---- */
 
-/* Optional: make the next segment ahead, so that no write has to wait for one. spare_begin() returns
- * true and fills `s` when one is wanted; whoever has time calls spare_make() (any thread, if the
- * disk allows it: it only makes a file) and the owner of the log then reports its result. Without
- * this, and when it comes too late, rlog_log_write_begin() makes the segment itself. */
+/* Optional: prepares the next segment, so that no write has to wait for one. spare_begin() returns true and fills `s`
+ * when one is wanted. Any thread may then call spare_make(), which only makes a file, and the log's owner reports its
+ * result with spare_end(). If no spare is ready in time, rlog_log_write_begin() makes the segment itself. */
 struct rlog_log_spare {
 	char name[32];
 	uint64_t bytes;
@@ -124,10 +123,11 @@ struct rlog_log_spare {
 bool rlog_log_spare_begin(struct rlog_log *l, struct rlog_log_spare *s);
 int rlog_log_spare_make(struct rlog_disk *d, const struct rlog_log_spare *s);
 void rlog_log_spare_end(struct rlog_log *l, int result);
-/* Have one now, so that a next segment cannot fail for lack of space. Not between the two. 0 or -errno. */
+/* Makes a spare now, so that the next segment cannot fail for lack of space. Not between spare_begin() and spare_end().
+ * Returns 0 or -errno. */
 int rlog_log_spare_now(struct rlog_log *l);
 
-/* After one could not be made: let spare_begin() try again. */
+/* Lets spare_begin() try again after a failure. */
 void rlog_log_spare_again(struct rlog_log *l);
 
 /* What may still be staged so that rlog_log_write_begin() will not fail for lack of space. */
@@ -167,15 +167,15 @@ struct rlog_places {
 	} at[RLOG_PLACES_MAX];
 };
 
-/* Those of the entries [first, last], which are durable, or of as many as are read at once; at least one.
- * -ENOENT: the log does not hold `first` (any more). [the log's thread] */
+/* Finds the places of the durable entries [first, last], or of as many as one read covers; at least one. Returns 0, or
+ * -ENOENT if the log does not hold `first`. [the log's thread] */
 int rlog_places_find(const struct rlog_log *l, uint64_t first, uint64_t last,
 		     struct rlog_places *out);
 
 typedef int rlog_place_fn(void *arg, const struct rlog_place *place, const uint8_t *payload);
 
-/* Read and check them: calls `each` for every one, in order. 0; -ENOENT: the log has let go of the segment since; what
- * `each` returned; -EBADMSG, -errno. [any thread] */
+/* Reads and checks the entries, and calls `each` for every one in order. Returns 0, -ENOENT if the segment has been
+ * compacted since, the error of `each`, -EBADMSG or -errno. [any thread] */
 int rlog_places_read(struct rlog_disk *d, const struct rlog_places *places, rlog_place_fn *each,
 		     void *arg);
 
@@ -186,15 +186,15 @@ const struct rlog_snapshot *rlog_log_snapshot(const struct rlog_log *l);
 /* `image` has been stored (rlog_snapshot_store()) and is the snapshot from now on; a reference is taken.
  * 0, or -errno when it is not one of this cluster. */
 int rlog_log_set_snapshot(struct rlog_log *l, struct rlog_buf *image);
-/* Let go of segments from the front, of which the snapshot has all entries, as long as more than
- * `keep_bytes` of segments stay. A file that cannot be removed stays, with those behind it, until this is
- * called again. */
+/* Removes segments from the front whose entries the snapshot covers, as long as `keep_bytes` of segments remain. A file
+ * that cannot be removed stays, with the later ones, until the next call. */
 void rlog_log_compact(struct rlog_log *l, uint64_t keep_bytes);
-/* Begin anew behind the snapshot: all entries, staged or durable, are gone. No write is in flight. 0, or
- * as rlog_log_write_begin(): then nothing has changed here, and opening does it. */
+/* Restarts the log after the snapshot: all entries, staged or durable, are gone. No write may be in flight. Returns 0,
+ * or an error of rlog_log_write_begin(); nothing has changed then, and the next opening restarts the log. */
 int rlog_log_replace(struct rlog_log *l);
-uint64_t rlog_log_cluster(const struct rlog_log *l);	 /* its id */
-uint64_t rlog_log_bytes(const struct rlog_log *l);	 /* of all segments */
-uint64_t rlog_log_bytes_since(const struct rlog_log *l); /* of records behind the snapshot, about */
+uint64_t rlog_log_cluster(const struct rlog_log *l); /* its id */
+uint64_t rlog_log_bytes(const struct rlog_log *l);   /* of all segments */
+uint64_t rlog_log_bytes_since(
+	const struct rlog_log *l); /* of records after the snapshot, roughly */
 
 #endif

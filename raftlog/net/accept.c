@@ -1,34 +1,32 @@
-/* Connections that others make: accepted, greeted, and then what comes on them goes to the owner.
+/* Connections that other nodes make: accepting them, the greeting, and requests to join. Later messages go to the
+ * owner.
  *
- * Until it has greeted, whoever connects is nobody: he gets a small buffer and three seconds, there are UNPROVED_MAX of
- * them at a time, and the oldest makes place for the next. So a member comes through, however many others hold
- * connections open.
+ * A connection that has not greeted gets a small buffer and three seconds. There are at most UNPROVED_MAX of them, and
+ * the oldest makes place for the next. So a member gets through, however many connections others hold open.
  *
- * A member proves what it is by TLS, with a secret or a certificate. Without TLS the cluster's id is what only members
- * know: it is told to nobody who does not name it, but to a node that has been let in (accept.c). Within one machine a
- * connection must come from a process of root, as all nodes are.
+ * A member proves itself by TLS, with a secret or a certificate. Without TLS, the proof is the cluster ID: a node
+ * reveals it only to a peer that has named it, or that has been allowed to join. Within one machine a connection must
+ * come from a process of root, as all nodes are.
  *
- * Even so a node says itself who it is, and one that is damaged, or copied, may say another's number. Therefore a member
- * that is connected keeps its connection, and the address at which it answers; and an answer counts only from whom this
- * node can ask: it has a connection of its own to where that member listens.
+ * A node still states its own ID, and a damaged or copied one may state another's. So a connected member keeps its
+ * connection and its address. And an answer counts only from a member to whose address this node has a connection of
+ * its own.
  */
 #include "net/inside.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
 
-/* ---- admission ---- */
+/* ---- permission to join ---- */
 
-/* Whom a leader lets join.
- *
- * With TLS the cluster's secret or a certificate is the permission, and within one machine it is to be root. For
- * other machines there are tokens (token.h). None is needed by a node of which this one knows otherwise: one that
- * knows the cluster's id was a member before, and whoever starts this node may have named the other's host to it. And a
- * cluster is set up at once, mostly: for a while after a node was, it lets in whoever asks.
- */
+/* With TLS, the cluster's secret or a certificate is the permission to join, and within one machine it is to be root.
+ * Other nodes need a token (token.h), with three exceptions. A node that knows the cluster ID was a member before. The
+ * operator may have named the node's host to this one. And for a while after its setup, a node lets in any node that
+ * asks. */
 
 /* JOIN has come on `c`. Returns the address of the other node that has already used its token, or NULL. */
 static const char *admission_token_user(const struct rlog_conn *c, const struct rlog_message *m)
@@ -62,23 +60,21 @@ static const char *admission_refusal(const struct rlog_conn *c, const struct rlo
 		       : "it wants to join, and has no token";
 }
 
-/* ---- join ---- */
+/* ---- joining ---- */
 
-/* Becoming a member: the member that is asked.
- *
- * A node without a log asks any member with one message, JOIN (its id and address). The leader adds
+/*  * A node without a log asks any member with one message, JOIN (its id and address). The leader adds
  * it as a standby and answers JOINED when that has committed; another member answers with the
  * leader's address, or to try again when there is none. Then the node makes its empty log, listens,
  * and the leader, which dials it already, sends it everything; later the leader makes it a voter.
- * Asking twice is harmless: an answer that was lost is given again. The node that asks: dial.c.
- */
+ * Asking twice is harmless: an answer that was lost is given again. The node that asks: dial.c. */
 
 static void answer(struct rlog_conn *c, enum rlog_answer what, const char *address)
 {
 	struct rlog_message m = {.type = RLOG_MSG_JOINED};
 
+	assert(c->state == CONN_JOINER);
 	c->join.waiting = false;
-	/* Whoever knows it is one of the cluster (accept.c). */
+	/* The cluster ID is the proof of membership. */
 	m.joined.cluster_id =
 		what == RLOG_ANSWER_OK ? c->net->config.self.cluster_id : SOME_CLUSTER;
 	m.joined.answer = what;
@@ -229,8 +225,8 @@ static void log_refusal(struct rlog_net *net, const struct rlog_message *m, enum
 		      (unsigned long long)m->hello.from, m->hello.address);
 }
 
-/* A member says where it listens: also who had to ask who is here. As long as it answers where it was, that counts:
- * see follow() in links.c for when it does so no more. */
+/* Notes the address in a member's greeting, unless the member still answers at its old one. See also follow() in
+ * links.c. */
 static void take_address(struct rlog_net *net, const struct rlog_message *m)
 {
 	const struct rlog_net_owner *owner = &net->config.owner;
@@ -254,10 +250,10 @@ static struct rlog_conn *older_of(const struct rlog_conn *c, const struct rlog_m
 	return NULL;
 }
 
-/* A node dials again when its connection has broken, which this one may not have heard of: nobody tells a host that was
- * cut off. So its kernel asks. When the older connection is no more, its end lets the new one in, a moment later; else
- * somebody speaks in the name of a member that is connected. TLS proves enough, and the new one replaces it.
- * True: the greeting waits. */
+/* A node dials again when its connection has broken, which this one may not know if it was cut off. So the kernel
+ * probes the older connection. If that is dead, its end lets the new one in a moment later. Otherwise another program
+ * uses the name of a connected member. With TLS the new connection replaces the old one at once. Returns true if the
+ * greeting has to wait. */
 static bool has_doubts(struct rlog_conn *c, const struct rlog_message *m)
 {
 	struct rlog_conn *older = NULL;
@@ -295,6 +291,7 @@ static void greet(struct rlog_conn *c, const struct rlog_message *m)
 	struct rlog_message answer = {.type = RLOG_MSG_WELCOME};
 	struct rlog_net *net = c->net;
 
+	assert(c->state == CONN_ACCEPTED && !c->trusted);
 	if (has_doubts(c, m))
 		return;
 	if (are_too_many(net, m->hello.from)) {
@@ -403,7 +400,7 @@ static void hand_over(struct rlog_conn *c)
 
 static void accepted_sent(struct rlog_conn *c)
 {
-	if (c->out != NULL)
+	if (c->out.first != NULL)
 		return;
 	if (c->state == CONN_STREAM) {
 		hand_over(c);
@@ -440,6 +437,7 @@ static void accepted_closed(struct rlog_conn *c, int error)
 
 static void accept_next(struct rlog_net *net)
 {
+	assert(!net->accepting);
 	net->accepting = true;
 	rlog_ring_queue(net->config.ring, &net->accept_op,
 			&(struct rlog_io){.kind = RLOG_IO_ACCEPT, .fd = net->config.listen_fd});
@@ -461,7 +459,7 @@ static bool is_unproved(const struct rlog_conn *c)
 	       (c->state == CONN_ACCEPTED || c->state == CONN_DOUBTED || c->state == CONN_JOINER);
 }
 
-/* One more that has not greeted may come. The oldest connections are the last of the list. */
+/* Makes room for one more connection that has not greeted. The oldest ones are the last of the list. */
 static void make_place(struct rlog_net *net)
 {
 	struct rlog_conn *c, *oldest = NULL;
@@ -544,7 +542,7 @@ static void accept_done(struct rlog_op *op, int result)
 		return;
 	}
 	if (result < 0 && result != -ECONNABORTED && result != -EINTR && result != -EAGAIN) {
-		/* The kernel keeps who waits, and would say the same again at once. */
+		/* The connection stays in the kernel's queue, so accept() would fail again at once. */
 		net->accept_ms = net->now + SHORTAGE_MS;
 		if (rlog_net_may_log(net, &net->shortage_lines))
 			rlog_net_line(

@@ -1,4 +1,5 @@
-/* Levels of formats in greetings: a node that reads less than what the log needs is not talked to. */
+/* What outgoing and incoming connections share: log lines, and the format levels in greetings. A node that reads less
+ * than the log needs is refused. */
 #include "net/inside.h"
 
 #include <arpa/inet.h>
@@ -7,8 +8,6 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <sys/socket.h>
-
-/* Log lines of the connections. */
 
 void rlog_net_line(const struct rlog_net *net, char level, const char *format, ...)
 {
@@ -47,13 +46,10 @@ void rlog_net_refuse(struct rlog_net *net, int fd, uint64_t id, const char *why)
 	char host[INET6_ADDRSTRLEN];
 
 	net->refusals.count++;
-	net->refusals.untold++;
-	if (!rlog_net_may_log(net, &net->refusals.lines))
-		return;
-	rlog_net_line(net, 'W', "closed a connection: %s host=%s node=%08llx times=%llu", why,
-		      host_of(fd, host), (unsigned long long)id,
-		      (unsigned long long)net->refusals.untold);
-	net->refusals.untold = 0;
+	if (rlog_net_may_log(net, &net->refusals.lines))
+		rlog_net_line(net, 'W', "closed a connection: %s host=%s node=%08llx times=%u", why,
+			      host_of(fd, host), (unsigned long long)id,
+			      rlog_allowance_held_back(&net->refusals.lines) + 1);
 }
 
 void rlog_net_refuse_content(struct rlog_net *net, int fd, uint64_t id, int error)
@@ -65,7 +61,7 @@ void rlog_net_refuse_content(struct rlog_net *net, int fd, uint64_t id, int erro
 						   : "damaged message");
 }
 
-/* ---- levels ---- */
+/* ---- format levels ---- */
 
 static unsigned needs(const struct rlog_net *net)
 {

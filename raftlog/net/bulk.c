@@ -1,6 +1,7 @@
 /* See bulk.h. */
 #include "net/bulk.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -57,6 +58,7 @@ static unsigned cut(const struct rlog_frame *f, size_t skip, size_t len, struct 
 	for (const struct iovec *v = f->iov; len > 0; v++) {
 		const size_t part = skip < v->iov_len ? smaller(v->iov_len - skip, len) : 0;
 
+		assert(v < f->iov + f->iov_count);
 		if (part > 0 && out != NULL)
 			out[count] = (struct iovec){(uint8_t *)v->iov_base + skip, part};
 		count += part > 0;
@@ -108,6 +110,7 @@ struct rlog_frame *rlog_bulk_take(struct rlog_bulk *b, size_t unsent, ssize_t *g
 		return NULL;
 	if (len >= room + SLICE_MIN)
 		len = room;
+	assert(len > 0 && b->sliced + len <= f->bytes);
 	b->taken += len;
 	if (len == f->bytes)
 		return pop(b);
@@ -159,6 +162,7 @@ int rlog_slices_add(struct rlog_slices *s, const uint8_t *at, size_t have, size_
 		s->bytes = bytes;
 		s->room = room;
 	}
+	assert(before + len <= s->room);
 	memcpy(s->bytes + before, at + RLOG_SLICE_HEADER, len);
 	s->len = before + len;
 	s->missing = missing;

@@ -1,4 +1,4 @@
-/* A socket's frames. */
+/* See conn.h. */
 #include "net/conn.h"
 
 #include <assert.h>
@@ -11,8 +11,8 @@
 #include "net/envelope.h"
 
 #define BUFFER_BYTES (64u << 10)
-#define SHRINK_AFTER 32u /* small messages: the parts of a large transaction reuse the buffer */
-#define GREETING_BYTES 1024u /* all that who has not greeted yet may send, and all that it costs */
+#define SHRINK_AFTER 32u     /* small messages: the parts of a large transaction reuse the buffer */
+#define GREETING_BYTES 1024u /* the limit for a peer that has not greeted yet */
 
 static struct rlog_conn *conn_of(struct rlog_op *op, size_t offset)
 {
@@ -23,32 +23,34 @@ static struct rlog_conn *conn_of(struct rlog_op *op, size_t offset)
 
 static void queue(struct rlog_conn *c, struct rlog_op *op, struct rlog_io io)
 {
-	c->ops_count++;
+	c->pending.count++;
 	io.fd = c->fd;
 	rlog_ring_queue(c->ring, op, &io);
 }
 
-/* Count an operation down; true: the connection is on its way out, stop. */
+/* Counts an operation down. Returns true if the connection is closing, and perhaps freed. */
 static bool conn_done(struct rlog_conn *c)
 {
-	c->ops_count--;
+	assert(c->pending.count > 0);
+	c->pending.count--;
 	if (!c->closing)
 		return false;
-	if (c->ops_count > 0)
+	if (c->pending.count > 0)
 		return true;
+	assert(!c->sending && !c->dialing);
 	LIST_REMOVE(c, entry);
-	while (c->out != NULL) {
-		struct rlog_frame *next = c->out->next;
+	while (c->out.first != NULL) {
+		struct rlog_frame *next = c->out.first->next;
 
-		rlog_frame_free(c->out);
-		c->out = next;
+		rlog_frame_free(c->out.first);
+		c->out.first = next;
 	}
-	rlog_bulk_clear(&c->bulk);
-	free(c->slices.bytes);
+	rlog_bulk_clear(&c->out.bulk);
+	free(c->in.slices.bytes);
 	close(c->fd);
 	rlog_handshake_free(c->handshake);
 	rlog_cipher_free(c->cipher);
-	free(c->in);
+	free(c->in.bytes);
 	free(c);
 	return true;
 }
@@ -56,7 +58,7 @@ static bool conn_done(struct rlog_conn *c)
 static void cancel_done(struct rlog_op *op, int result)
 {
 	(void)result;
-	conn_done(CONN_OF(op, cancel_op));
+	conn_done(CONN_OF(op, pending.cancel));
 }
 
 static void close_with(struct rlog_conn *c, int error)
@@ -71,12 +73,14 @@ static void close_with(struct rlog_conn *c, int error)
 	if (!c->detached)
 		shutdown(c->fd, SHUT_RDWR);
 	/* A connect() in flight does not mind the shutdown everywhere. */
-	c->cancel_op.done = cancel_done;
-	queue(c, &c->cancel_op, (struct rlog_io){.kind = RLOG_IO_CANCEL, .target = &c->connect_op});
+	c->pending.cancel.done = cancel_done;
+	queue(c, &c->pending.cancel,
+	      (struct rlog_io){.kind = RLOG_IO_CANCEL, .target = &c->pending.connect});
 }
 
 void rlog_conn_end_output(struct rlog_conn *c)
 {
+	assert(!c->sending && c->out.first == NULL);
 	if (c->cipher != NULL)
 		rlog_cipher_end_output(c->cipher, c->fd);
 	shutdown(c->fd, SHUT_WR);
@@ -91,6 +95,7 @@ int rlog_conn_detach(struct rlog_conn *c)
 {
 	int fd = fcntl(c->fd, F_DUPFD_CLOEXEC, 0);
 
+	assert(!c->sending && c->out.first == NULL);
 	if (fd >= 0 && c->cipher != NULL) {
 		fd = rlog_cipher_to_relay(c->cipher, fd);
 		c->cipher = NULL;
@@ -104,9 +109,10 @@ int rlog_conn_detach(struct rlog_conn *c)
 
 static void append(struct rlog_conn *c, struct rlog_frame *f)
 {
-	for (*c->out_tail = f; f != NULL; f = f->next) {
-		c->out_tail = &f->next;
-		c->wire_bytes += f->bytes;
+	assert(*c->out.tail == NULL);
+	for (*c->out.tail = f; f != NULL; f = f->next) {
+		c->out.tail = &f->next;
+		c->out.wire_bytes += f->bytes;
 	}
 }
 
@@ -115,11 +121,11 @@ static void feed(struct rlog_conn *c)
 	struct rlog_frame *f;
 	ssize_t growth;
 
-	if (c->bulk.first == NULL)
+	if (c->out.bulk.first == NULL)
 		return;
-	rlog_bulk_measure(&c->bulk, c->fd);
-	while ((f = rlog_bulk_take(&c->bulk, c->wire_bytes, &growth)) != NULL) {
-		c->out_bytes += (size_t)growth;
+	rlog_bulk_measure(&c->out.bulk, c->fd);
+	while ((f = rlog_bulk_take(&c->out.bulk, c->out.wire_bytes, &growth)) != NULL) {
+		c->out.bytes += (size_t)growth;
 		append(c, f);
 	}
 }
@@ -128,9 +134,10 @@ static void feed(struct rlog_conn *c)
 static unsigned gather(struct rlog_conn *c)
 {
 	unsigned count = 0;
-	size_t skip = c->out_skip;
+	size_t skip = c->out.skip;
 
-	for (struct rlog_frame *f = c->out; f != NULL && count < RLOG_CONN_IOV_MAX; f = f->next) {
+	for (struct rlog_frame *f = c->out.first; f != NULL && count < RLOG_CONN_IOV_MAX;
+	     f = f->next) {
 		for (unsigned i = 0; i < f->iov_count && count < RLOG_CONN_IOV_MAX; i++) {
 			size_t len = f->iov[i].iov_len;
 
@@ -138,8 +145,8 @@ static unsigned gather(struct rlog_conn *c)
 				skip -= len;
 				continue;
 			}
-			c->iov[count].iov_base = (uint8_t *)f->iov[i].iov_base + skip;
-			c->iov[count++].iov_len = len - skip;
+			c->out.iov[count].iov_base = (uint8_t *)f->iov[i].iov_base + skip;
+			c->out.iov[count++].iov_len = len - skip;
 			skip = 0;
 		}
 	}
@@ -148,31 +155,33 @@ static unsigned gather(struct rlog_conn *c)
 
 static void send_queued(struct rlog_conn *c)
 {
-	unsigned count = c->out_sealed == 0 ? gather(c) : 0;
+	unsigned count = c->out.sealed == 0 ? gather(c) : 0;
 
+	assert(!c->sending && !c->closing);
 	if (c->cipher != NULL) {
-		if (c->out_sealed == 0)
-			c->out_sealed = rlog_cipher_seal(c->cipher, c->iov, count);
-		if (c->out_sealed == 0) {
+		if (c->out.sealed == 0)
+			c->out.sealed = rlog_cipher_seal(c->cipher, c->out.iov, count);
+		if (c->out.sealed == 0) {
 			rlog_conn_close(c);
 			return;
 		}
-		c->iov[0] = rlog_cipher_output(c->cipher);
+		c->out.iov[0] = rlog_cipher_output(c->cipher);
 		count = 1;
 	}
 	/* Linux adds to its last buffer whatever TCP_NOTSENT_LOWAT says, unless that ends a record. */
-	c->msg = (struct msghdr){.msg_iov = c->iov,
-				 .msg_iovlen = count,
-				 .msg_flags = c->bulk.first != NULL ? MSG_EOR : 0};
+	c->out.msg = (struct msghdr){.msg_iov = c->out.iov,
+				     .msg_iovlen = count,
+				     .msg_flags = c->out.bulk.first != NULL ? MSG_EOR : 0};
 	c->sending = true;
-	queue(c, &c->send_op, (struct rlog_io){.kind = RLOG_IO_SENDMSG, .msg = &c->msg});
+	queue(c, &c->pending.send, (struct rlog_io){.kind = RLOG_IO_SENDMSG, .msg = &c->out.msg});
 }
 
 static void send_done(struct rlog_op *op, int result)
 {
-	struct rlog_conn *c = CONN_OF(op, send_op);
+	struct rlog_conn *c = CONN_OF(op, pending.send);
 	size_t sent;
 
+	assert(c->sending);
 	c->sending = false;
 	if (conn_done(c))
 		return;
@@ -186,22 +195,24 @@ static void send_done(struct rlog_op *op, int result)
 	if (c->cipher != NULL) {
 		if (!rlog_cipher_sent(c->cipher, sent))
 			return;
-		sent = c->out_sealed;
-		c->out_sealed = 0;
+		sent = c->out.sealed;
+		c->out.sealed = 0;
 	}
-	c->out_bytes -= sent;
-	c->wire_bytes -= sent;
-	for (sent += c->out_skip; c->out != NULL && sent >= c->out->bytes;) {
-		struct rlog_frame *f = c->out;
+	c->out.bytes -= sent;
+	c->out.wire_bytes -= sent;
+	for (sent += c->out.skip; c->out.first != NULL && sent >= c->out.first->bytes;) {
+		struct rlog_frame *f = c->out.first;
 
 		sent -= f->bytes;
-		c->out_bytes -= rlog_envelope_saved(f);
-		c->out = f->next;
-		if (c->out == NULL)
-			c->out_tail = &c->out;
+		c->out.bytes -= rlog_envelope_saved(f);
+		c->out.first = f->next;
+		if (c->out.first == NULL)
+			c->out.tail = &c->out.first;
 		rlog_frame_free(f);
 	}
-	c->out_skip = sent;
+	c->out.skip = sent;
+	assert(c->out.first != NULL || (c->out.wire_bytes == 0 && c->out.skip == 0));
+	assert(c->out.first != NULL || c->out.bulk.first != NULL || c->out.bytes == 0);
 	c->ops->sent(c);
 }
 
@@ -218,7 +229,7 @@ bool rlog_conn_send_frame(struct rlog_conn *c, struct rlog_frame *f)
 	}
 	f->next = NULL;
 	append(c, f);
-	c->out_bytes += f->bytes + rlog_envelope_saved(f);
+	c->out.bytes += f->bytes + rlog_envelope_saved(f);
 	return true;
 }
 
@@ -228,8 +239,8 @@ void rlog_conn_send_bulk(struct rlog_conn *c, struct rlog_frame *f)
 		rlog_conn_send_frame(c, f);
 		return;
 	}
-	c->out_bytes += f->bytes + rlog_envelope_saved(f);
-	rlog_bulk_push(&c->bulk, f);
+	c->out.bytes += f->bytes + rlog_envelope_saved(f);
+	rlog_bulk_push(&c->out.bulk, f);
 	feed(c);
 }
 
@@ -238,21 +249,23 @@ void rlog_conn_flush(struct rlog_conn *c)
 	if (c->sending || c->closing || c->dialing || c->handshake != NULL)
 		return;
 	feed(c);
-	if (c->out != NULL)
+	if (c->out.first != NULL)
 		send_queued(c);
 }
 
 /* ---- receiving ---------------------------------------------------------------------------- */
 
-/* Make the buffer, or another of another size. What is in it stays. */
+/* Creates or resizes the input buffer, and keeps its content. */
 static int resize(struct rlog_conn *c, size_t size)
 {
-	uint8_t *in = realloc(c->in, size);
+	uint8_t *in;
 
+	assert(size >= c->in.end);
+	in = realloc(c->in.bytes, size);
 	if (in == NULL)
 		return -ENOMEM;
-	c->in = in;
-	c->in_size = size;
+	c->in.bytes = in;
+	c->in.size = size;
 	return 0;
 }
 
@@ -296,14 +309,14 @@ static int read_slice(struct rlog_conn *c, const uint8_t *at, size_t have, size_
 		      struct rlog_message *m)
 {
 	size_t size = 0;
-	int rv = rlog_slices_add(&c->slices, at, have, need);
+	int rv = rlog_slices_add(&c->in.slices, at, have, need);
 
-	if (rv != 0 || c->slices.missing > 0)
+	if (rv != 0 || c->in.slices.missing > 0)
 		return rv != 0 ? rv : -EINPROGRESS;
-	rv = read_whole(c, c->slices.bytes, c->slices.len, &size, m);
-	if (rv == 0 && size != c->slices.len)
+	rv = read_whole(c, c->in.slices.bytes, c->in.slices.len, &size, m);
+	if (rv == 0 && size != c->in.slices.len)
 		rlog_message_clear(m);
-	return rv == -EAGAIN || (rv == 0 && size != c->slices.len) ? -EPROTO : rv;
+	return rv == -EAGAIN || (rv == 0 && size != c->in.slices.len) ? -EPROTO : rv;
 }
 
 /* Handle all whole messages in the buffer. 0, or -errno: the connection is of no use. */
@@ -311,9 +324,10 @@ static int parse(struct rlog_conn *c)
 {
 	size_t need = BUFFER_BYTES;
 
-	while (!c->closing && c->in_end - c->in_begin >= RLOG_FRAME_HEADER) {
-		const uint8_t *at = c->in + c->in_begin;
-		const size_t have = c->in_end - c->in_begin;
+	assert(c->in.begin <= c->in.end && c->in.end <= c->in.size);
+	while (!c->closing && c->in.end - c->in.begin >= RLOG_FRAME_HEADER) {
+		const uint8_t *at = c->in.bytes + c->in.begin;
+		const size_t have = c->in.end - c->in.begin;
 		struct rlog_message m;
 		const bool is_slice = c->trusted && rlog_slice_begins(at);
 		const int rv = is_slice ? read_slice(c, at, have, &need, &m)
@@ -323,35 +337,36 @@ static int parse(struct rlog_conn *c)
 			break;
 		if (rv != 0 && rv != -EINPROGRESS)
 			return rv;
-		c->in_begin += need;
-		c->small_count = is_slice || need > BUFFER_BYTES ? 0 : c->small_count + 1;
+		assert(need <= have);
+		c->in.begin += need;
+		c->in.small_count = is_slice || need > BUFFER_BYTES ? 0 : c->in.small_count + 1;
 		need = BUFFER_BYTES;
 		if (rv == 0 && !c->ops->message(c, &m)) {
 			rlog_message_clear(&m);
 			return -EPROTO;
 		}
 	}
-	if (c->in_begin == c->in_end)
-		c->in_begin = c->in_end = 0;
-	if (c->in_begin > 0 &&
-	    (c->in_size - c->in_end < BUFFER_BYTES / 4 || c->in_begin + need > c->in_size)) {
-		memmove(c->in, c->in + c->in_begin, c->in_end - c->in_begin);
-		c->in_end -= c->in_begin;
-		c->in_begin = 0;
+	if (c->in.begin == c->in.end)
+		c->in.begin = c->in.end = 0;
+	if (c->in.begin > 0 &&
+	    (c->in.size - c->in.end < BUFFER_BYTES / 4 || c->in.begin + need > c->in.size)) {
+		memmove(c->in.bytes, c->in.bytes + c->in.begin, c->in.end - c->in.begin);
+		c->in.end -= c->in.begin;
+		c->in.begin = 0;
 	}
 	if (!c->trusted)
-		return c->in_size == 0 ? resize(c, GREETING_BYTES) : 0;
-	if (c->slices.room > BUFFER_BYTES && c->slices.missing == 0 &&
-	    c->small_count >= SHRINK_AFTER) {
-		free(c->slices.bytes);
-		c->slices = (struct rlog_slices){0};
+		return c->in.size == 0 ? resize(c, GREETING_BYTES) : 0;
+	if (c->in.slices.room > BUFFER_BYTES && c->in.slices.missing == 0 &&
+	    c->in.small_count >= SHRINK_AFTER) {
+		free(c->in.slices.bytes);
+		c->in.slices = (struct rlog_slices){0};
 	}
-	if (c->in_size < BUFFER_BYTES)
+	if (c->in.size < BUFFER_BYTES)
 		return resize(c, BUFFER_BYTES);
 	/* A large message: grow as its bytes come, so that a length alone costs nothing. */
-	if (c->in_end == c->in_size)
-		return resize(c, c->in_size * 2);
-	if (c->in_end == 0 && c->in_size > 16 * BUFFER_BYTES && c->small_count >= SHRINK_AFTER)
+	if (c->in.end == c->in.size)
+		return resize(c, c->in.size * 2);
+	if (c->in.end == 0 && c->in.size > 16 * BUFFER_BYTES && c->in.small_count >= SHRINK_AFTER)
 		resize(c, BUFFER_BYTES); /* or it stays large */
 	return 0;
 }
@@ -360,9 +375,9 @@ static void receive(struct rlog_conn *c)
 {
 	const struct iovec room =
 		c->cipher != NULL ? rlog_cipher_input(c->cipher)
-				  : (struct iovec){c->in + c->in_end, c->in_size - c->in_end};
+				  : (struct iovec){c->in.bytes + c->in.end, c->in.size - c->in.end};
 
-	queue(c, &c->recv_op,
+	queue(c, &c->pending.recv,
 	      (struct rlog_io){.kind = RLOG_IO_RECV, .buf = room.iov_base, .len = room.iov_len});
 }
 
@@ -372,19 +387,19 @@ static int take_input(struct rlog_conn *c, size_t bytes)
 	int rv = 0;
 
 	if (c->cipher == NULL) {
-		c->in_end += bytes;
+		c->in.end += bytes;
 		return parse(c);
 	}
 	rlog_cipher_received(c->cipher, bytes);
 	while (rv == 0 && !c->closing && !c->silent) {
-		const int got =
-			rlog_cipher_read(c->cipher, c->in + c->in_end, c->in_size - c->in_end);
+		const int got = rlog_cipher_read(c->cipher, c->in.bytes + c->in.end,
+						 c->in.size - c->in.end);
 
 		if (got < 0)
 			rlog_conn_close(c);
 		if (got <= 0)
 			break;
-		c->in_end += (size_t)got;
+		c->in.end += (size_t)got;
 		rv = parse(c);
 	}
 	return rv;
@@ -395,6 +410,7 @@ static void end_handshake(struct rlog_conn *c)
 {
 	const int fd = rlog_handshake_result(c->handshake, &c->cipher);
 
+	assert(c->in.end == 0 && !c->sending);
 	if (fd < 0) {
 		rlog_conn_close(c);
 		return;
@@ -408,7 +424,7 @@ static void end_handshake(struct rlog_conn *c)
 
 static void recv_done(struct rlog_op *op, int result)
 {
-	struct rlog_conn *c = CONN_OF(op, recv_op);
+	struct rlog_conn *c = CONN_OF(op, pending.recv);
 	int rv;
 
 	if (conn_done(c))
@@ -430,7 +446,7 @@ static void recv_done(struct rlog_op *op, int result)
 		close_with(c, rv);
 		return;
 	}
-	if (!c->closing && (c->in_end > c->in_begin || c->slices.missing > 0 ||
+	if (!c->closing && (c->in.end > c->in.begin || c->in.slices.missing > 0 ||
 			    rlog_cipher_is_within_record(c->cipher)))
 		c->ops->partial(c);
 	if (!c->closing && !c->silent)
@@ -439,7 +455,7 @@ static void recv_done(struct rlog_op *op, int result)
 
 bool rlog_conn_receive(struct rlog_conn *c)
 {
-	c->recv_op.done = recv_done;
+	c->pending.recv.done = recv_done;
 	if (parse(c) != 0) { /* makes the buffer */
 		rlog_conn_close(c);
 		return false;
@@ -461,8 +477,8 @@ struct rlog_conn *rlog_conn_new(struct rlog_conns *conns, struct rlog_ring *ring
 	c->ring = ring;
 	c->fd = fd;
 	c->ops = ops;
-	c->out_tail = &c->out;
-	c->send_op.done = send_done;
+	c->out.tail = &c->out.first;
+	c->pending.send.done = send_done;
 	LIST_INSERT_HEAD(conns, c, entry);
 	setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
 	return c;
@@ -498,7 +514,7 @@ bool rlog_conn_encrypt(struct rlog_conn *c, struct rlog_tls *tls, bool accepted)
 
 static void connect_done(struct rlog_op *op, int result)
 {
-	struct rlog_conn *c = CONN_OF(op, connect_op);
+	struct rlog_conn *c = CONN_OF(op, pending.connect);
 
 	c->dialing = false;
 	if (conn_done(c))
@@ -510,10 +526,11 @@ static void connect_done(struct rlog_op *op, int result)
 
 void rlog_conn_dial(struct rlog_conn *c, const struct sockaddr_storage *to, socklen_t len)
 {
+	assert(c->pending.count == 0);
 	c->dialing = true;
 	c->peer = *to;
-	c->connect_op.done = connect_done;
-	queue(c, &c->connect_op,
+	c->pending.connect.done = connect_done;
+	queue(c, &c->pending.connect,
 	      (struct rlog_io){.kind = RLOG_IO_CONNECT,
 			       .address = (struct sockaddr *)&c->peer,
 			       .len = len});

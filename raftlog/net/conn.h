@@ -1,7 +1,7 @@
 /* A connection: a socket in the ring, from which whole messages come and into which frames go.
  *
- * It knows what a frame is, and nothing of who speaks: that is its owner's, links.c for one that this node
- * dialled, accept.c for one that another did. One thread.
+ * It knows frames, but not who sends them. That is known to its owner: links.c for a connection that this node dialled,
+ * and accept.c for the others. One thread.
  *
  * An object that the kernel may still write to is not freed: a connection counts its operations in
  * the ring, and goes when it is closing and none is left.
@@ -65,9 +65,9 @@ struct rlog_conn {
 	uint64_t from;			/* theirs: who sends */
 	char address[RLOG_ADDRESS_MAX]; /* and where that one listens */
 	uint64_t greet_until_ms;
-	bool last; /* close once everything is sent */
-	bool here; /* the other side is on this machine */
-	bool strange_user;	      /* theirs: of another user of this machine */
+	bool last;	   /* close once everything is sent */
+	bool here;	   /* the other side is on this machine */
+	bool strange_user; /* theirs: of another user of this machine */
 	/* see profiles.c */
 	unsigned reads; /* the level of the other side, by its greeting; 0: none has come */
 	bool has_profile;
@@ -80,29 +80,37 @@ struct rlog_conn {
 	bool trusted; /* it has greeted, and may send large messages; before that it has a small buffer */
 	bool silent; /* nothing is received any more */
 
-	/* conn.c's; others may look */
+	/* conn.c changes these; others may read them */
 	struct rlog_ring *ring;
-	struct rlog_op connect_op, recv_op, send_op, cancel_op;
+	struct {
+		struct rlog_op connect, recv, send, cancel;
+		unsigned count; /* of them in the ring */
+	} pending;
 	int fd;
 	bool closing;
 	bool detached; /* the socket lives on elsewhere */
 	bool dialing, sending;
-	unsigned ops_count; /* in the ring */
 	struct sockaddr_storage peer;
 	struct rlog_handshake *handshake; /* while it runs; `fd` is its signal then */
 	struct rlog_cipher *cipher;	  /* not NULL: TLS has authenticated the other side */
-	size_t out_sealed;		  /* the bytes of `out` that the cipher's output holds */
-	uint8_t *in; /* [in_begin, in_end) is not parsed yet */
-	size_t in_begin, in_end, in_size;
-	unsigned small_count; /* messages since the last large one */
-	struct rlog_slices slices;
-	struct rlog_frame *out, **out_tail; /* in the order of the wire */
-	struct rlog_bulk bulk;
-	size_t wire_bytes; /* of `out`, not sent yet */
-	size_t out_bytes; /* of both, not sent yet; an envelope counts as the frame in it */
-	size_t out_skip;  /* of the first frame, already sent */
-	struct msghdr msg;
-	struct iovec iov[RLOG_CONN_IOV_MAX];
+
+	struct {
+		uint8_t *bytes; /* [begin, end) is not parsed yet */
+		size_t begin, end, size;
+		unsigned small_count; /* messages since the last large one */
+		struct rlog_slices slices;
+	} in;
+
+	struct {
+		struct rlog_frame *first, **tail; /* in the order of the wire */
+		struct rlog_bulk bulk;		  /* frames that are not in that order yet */
+		size_t wire_bytes;		  /* of the first list, not sent yet */
+		size_t bytes;  /* of both, not sent yet; an envelope counts as the frame in it */
+		size_t skip;   /* of the first frame, already sent */
+		size_t sealed; /* the bytes of the first list that the cipher's output holds */
+		struct msghdr msg;
+		struct iovec iov[RLOG_CONN_IOV_MAX];
+	} out;
 };
 
 /* A connection of the socket `fd`, at the front of `conns`; NULL: out of memory, and `fd` stays the caller's. */

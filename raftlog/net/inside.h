@@ -1,4 +1,7 @@
-/* The connections between nodes, as the files of this folder see them; nobody else includes this. */
+/* The inside of the connections between nodes, for the files of this folder. Other code uses net.h.
+ *
+ * The functions follow in the order of their files: a file calls only those above it, and net.c comes last.
+ */
 #ifndef RAFTLOG_NET_INSIDE_H
 #define RAFTLOG_NET_INSIDE_H
 
@@ -12,20 +15,20 @@
 
 #define GREETING_MS 3000 /* from connect or accept to the end of the greeting */
 #define SILENCE_ELECTIONS \
-	4	       /* timeouts without an acknowledgement, after which the other side is gone */
-#define SOME_CLUSTER 1 /* the id of this node's cluster, to who does not know it */
+	4 /* election timeouts without an acknowledgement, after which the other side is gone */
+#define SOME_CLUSTER 1 /* stands for this node's cluster ID in an answer to a stranger */
 
 /* The outgoing side to one other node. */
 struct rlog_link {
 	SLIST_ENTRY(rlog_link) entry;
 	struct rlog_net *net;
-	uint64_t id;			/* 0: of whoever listens there; see links.c */
+	uint64_t id;			/* 0: whichever node listens there; see links.c */
 	char address[RLOG_ADDRESS_MAX]; /* as the members are listed */
-	char listens[RLOG_ADDRESS_MAX]; /* where it says itself that it does; empty: not known */
+	char listens[RLOG_ADDRESS_MAX]; /* the address that it reports; empty: unknown */
 	struct rlog_conn *conn;		/* NULL: none now */
 	bool up;			/* greeted: messages flow */
 	bool lost;			/* it was up, and is not again */
-	bool refused;			/* and its port took no connection since */
+	bool refused;			/* and its port has refused connections since */
 	bool unknown_there;		/* it said that this node is no member */
 	bool starved;			/* the owner was told that there is no room */
 	bool resolving;
@@ -34,8 +37,8 @@ struct rlog_link {
 	uint64_t at_once_ms; /* when it was last dialled as soon as it broke */
 	unsigned backoff_ms;
 	unsigned hang_ups;	     /* greetings in a row that it closed without an answer */
-	struct rlog_allowance lines; /* that it cannot be reached */
-	struct rlog_allowance answer_lines; /* that it answers, and is not the member that it was */
+	struct rlog_allowance lines; /* about failures to reach it */
+	struct rlog_allowance answer_lines; /* about wrong answers */
 };
 
 #define PROFILES_MAX (RLOG_MEMBERS_MAX + 8)
@@ -65,7 +68,7 @@ struct rlog_net {
 	struct rlog_allowance shortage_lines;
 	struct rlog_allowance lines; /* refusals of strangers */
 	struct {
-		uint64_t count, untold; /* connections; of them those that no line tells of yet */
+		uint64_t count; /* of connections */
 		struct rlog_allowance lines;
 	} refusals;
 	struct rlog_allowance older_lines; /* refusals of nodes of older versions, or of this one */
@@ -111,7 +114,7 @@ void rlog_net_refuse_content(struct rlog_net *net, int fd, uint64_t id, int erro
 void rlog_net_stamp(const struct rlog_net *net, struct rlog_message *m);
 /* Does the sender of a greeting read what this node's log needs? */
 bool rlog_net_reads_enough(const struct rlog_net *net, const struct rlog_message *m);
-/* The line about a node at `address` that does not, and about one that says so of this node. */
+/* Log that the node at `address` reads too little, and that it has refused this node for that reason. */
 void rlog_net_line_older(struct rlog_net *net, uint64_t id, const char *address,
 			 const struct rlog_message *m);
 void rlog_net_line_too_old(struct rlog_net *net, uint64_t id, const char *address,
@@ -121,7 +124,7 @@ void rlog_net_line_too_old(struct rlog_net *net, uint64_t id, const char *addres
 
 /* Does the connected TCP socket `fd` lead to this very machine? */
 bool rlog_origin_is_here(int fd);
-/* Whose process has the other end, on this machine. 0 with `*uid`; -errno: the kernel does not tell. [any thread] */
+/* Finds the user whose process has the other end on this machine. Returns 0 or -errno. [any thread] */
 int rlog_origin_user(int fd, uid_t *uid);
 
 /* ---- links.c ---- */
@@ -132,15 +135,15 @@ uint64_t rlog_links_deadline(const struct rlog_net *net);
 /* As rlog_net_set_members(), as far as this node's own connections go. */
 void rlog_links_set_members(struct rlog_net *net, const struct rlog_member *members, unsigned count,
 			    uint64_t leader);
-/* Find out who listens there; NULL-terminated, or NULL. */
+/* Asks which nodes listen at the addresses, a list that ends with NULL. The list may be NULL. */
 void rlog_links_ask_at(struct rlog_net *net, const char *const *addresses);
-/* Is it the host of one of these? (As far as they were dialled.) */
+/* Is it the host of one of those addresses, as far as they were dialled? */
 bool rlog_links_names(const struct rlog_net *net, const struct sockaddr_storage *address);
 /* Node `id` listens there, whatever the members' list says. */
 void rlog_links_listens(struct rlog_net *net, uint64_t id, const char *address);
 /* The address of the other member `id` in the members' list; empty if it is not known. */
 const char *rlog_links_address(const struct rlog_net *net, uint64_t id);
-/* What connections tell of node `id`: it has greeted this node; or all that it made are closed. */
+/* Node `id` has greeted this node; all connections that it made are closed. */
 void rlog_links_lives(struct rlog_net *net, uint64_t id);
 void rlog_links_silent(struct rlog_net *net, uint64_t id);
 void rlog_links_drop_all(struct rlog_net *net);
@@ -169,14 +172,14 @@ uint64_t rlog_profiles_open_until(const struct rlog_net *net);
 
 /* Becoming a member: the side of the one that is asked. */
 
-/* Answer it, if it is known by now what became of the change. */
+/* Answers a JOIN, if the outcome of its change is known. */
 void rlog_join_look(struct rlog_conn *c);
 
 void rlog_accept_start(struct rlog_net *net);
 void rlog_accept_stop(struct rlog_net *net);
 /* Accept again, after there were no descriptors. */
 void rlog_accept_tick(struct rlog_net *net);
-/* Who is no member any more is disconnected: it hears why when it greets again. */
+/* Disconnects nodes that are no longer members. They learn why when they greet again. */
 void rlog_accept_members_changed(struct rlog_net *net);
 
 #endif

@@ -4,27 +4,27 @@
  * twice as long, up to a second. What was queued is dropped: Raft notices and sends again. What is queued is
  * bounded: above QUEUE_BYTES rlog_net_room() says 0, and the owner keeps the rest as an index range.
  *
- * Where a node listens it says in its greeting. If that is not what the members' list says, it has another address by
- * now, and the list follows (server/members.c); meanwhile it is dialled where it says. When all nodes have others, no
- * greeting would ever come: so each asks at the addresses that it was given at its start who is there. One such
- * greeting is enough for both of them.
+ * A node names its address in its greeting. If the membership lists another, the node has moved, and the membership
+ * follows (server/members.c). Meanwhile the node is dialled at its new address. If all nodes have moved, no greeting
+ * would ever come. So each node also dials the addresses that it was given at its start. One such greeting is enough
+ * for both sides.
  *
  * When a process ends, the kernel closes its connections and its port. So a node is known to be gone when the
  * link to it broke, a new one is refused, and no connection of its own is left.
  */
 #include "net/inside.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #define QUEUE_BYTES (8u << 20)
-/* With this much queued also what is small, and goes out whatever the room, is dropped: an answer to who asks and
- * does not read. */
+/* With this much queued, even small messages are dropped: the peer asks and does not read. */
 #define QUEUE_BYTES_MAX (3 * QUEUE_BYTES)
-#define LINKS_TO_OTHERS 4 /* to nodes that are no members, as far as this one knows */
-#define HANG_UPS_TO_LOG 6 /* in a row; a node that restarts causes fewer */
+#define LINKS_TO_OTHERS 4  /* to nodes that are no members, as far as this one knows */
+#define HANG_UPS_TO_LOG 6  /* in a row; a node that restarts causes fewer */
 #define HANG_UPS_TO_SHOW 3 /* in the status, which corrects itself */
 #define BACKOFF_MIN_MS 50
 #define BACKOFF_MAX_MS 1000
@@ -57,7 +57,7 @@ static void link_down(struct rlog_link *link)
 	net->config.owner.changed(net->config.owner.ctx);
 }
 
-/* Is there a connection that this node made? */
+/* Is there an open connection that the link's node made? */
 static bool is_heard(const struct rlog_link *link)
 {
 	const struct rlog_conn *c;
@@ -146,7 +146,7 @@ static bool is_removed(struct rlog_conn *c, const struct rlog_message *m)
 	return true;
 }
 
-/* This is who listens at an address that this node was given. */
+/* A node has answered at an address that this node was given. */
 static void found(struct rlog_conn *c, const struct rlog_message *m)
 {
 	struct rlog_link *link = c->link;
@@ -164,6 +164,7 @@ static void welcomed(struct rlog_conn *c, const struct rlog_message *m)
 	struct rlog_net *net = c->net;
 	struct rlog_link *link = c->link;
 
+	assert(link->conn == c && !link->up);
 	c->reads = m->reads;
 	link->hang_ups = 0;
 	if (link->id == 0) {
@@ -221,7 +222,7 @@ static void link_sent(struct rlog_conn *c)
 {
 	const struct rlog_net_owner *owner = &c->net->config.owner;
 
-	if (c->link->starved && c->out_bytes < QUEUE_BYTES / 2) {
+	if (c->link->starved && c->out.bytes < QUEUE_BYTES / 2) {
 		c->link->starved = false;
 		owner->room(owner->ctx, c->link->id);
 	}
@@ -298,6 +299,7 @@ static void dial_address(struct rlog_link *link, const struct sockaddr_storage *
 	struct rlog_conn *c;
 	int fd = socket(address->ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
 
+	assert(link->conn == NULL && !link->dropped);
 	c = fd < 0 ? NULL : rlog_conn_new(&net->conns, net->config.ring, fd, &ops);
 	if (c == NULL) {
 		if (fd >= 0)
@@ -337,6 +339,7 @@ static void resolve_done(struct rlog_job *job)
 	struct resolve_job *j = (struct resolve_job *)job;
 	struct rlog_link *link = j->link;
 
+	assert(link->resolving && link->conn == NULL);
 	link->resolving = false;
 	if (!link->dropped) {
 		if (j->result == 0 && strcmp(place_of(link), j->address) == 0) {
@@ -428,7 +431,7 @@ static struct rlog_link *link_get(struct rlog_net *net, uint64_t id, const char 
 	return may_link(net, id) ? link_new(net, id, address) : NULL;
 }
 
-/* It does not answer where it was. If it has a connection to this node, it has said there where it listens. */
+/* The node does not answer at its old address. If it has a connection to this node, that names the new one. */
 static void follow(struct rlog_link *link)
 {
 	const struct rlog_net_owner *owner = &link->net->config.owner;
@@ -444,8 +447,8 @@ static void follow(struct rlog_link *link)
 	}
 }
 
-/* It is to be found somewhere else now. */
-static void dial_anew(struct rlog_link *link)
+/* The node has another address now. */
+static void dial_again(struct rlog_link *link)
 {
 	if (link->conn != NULL)
 		rlog_conn_close(link->conn);
@@ -460,10 +463,10 @@ void rlog_links_listens(struct rlog_net *net, uint64_t id, const char *address)
 	if (link == NULL || strcmp(place_of(link), address) == 0)
 		return;
 	strcpy(link->listens, address);
-	dial_anew(link);
+	dial_again(link);
 }
 
-/* So the members' list says now, which is newer than what it said itself if it has changed. */
+/* Follows the member's listed address. A changed one is newer than the address that the node reported. */
 static void lead_to(struct rlog_net *net, const struct rlog_member *member)
 {
 	struct rlog_link *link = link_get(net, member->id, member->address);
@@ -475,7 +478,7 @@ static void lead_to(struct rlog_net *net, const struct rlog_member *member)
 	strcpy(link->address, member->address);
 	link->listens[0] = 0;
 	if (moves)
-		dial_anew(link);
+		dial_again(link);
 }
 
 const char *rlog_links_address(const struct rlog_net *net, uint64_t id)
@@ -497,11 +500,11 @@ int64_t rlog_net_room(struct rlog_net *net, uint64_t id, const char *address)
 
 	if (link == NULL || !link->up)
 		return -1;
-	if (link->conn->out_bytes >= QUEUE_BYTES) {
+	if (link->conn->out.bytes >= QUEUE_BYTES) {
 		link->starved = true;
 		return 0;
 	}
-	return QUEUE_BYTES - (int64_t)link->conn->out_bytes;
+	return QUEUE_BYTES - (int64_t)link->conn->out.bytes;
 }
 
 /* Entries, and what would be wrong or useless before the entries that were sent earlier. A heartbeat is among these,
@@ -518,11 +521,11 @@ void rlog_net_send(struct rlog_net *net, uint64_t id, const char *address,
 	struct rlog_link *link = link_get(net, id, address);
 	struct rlog_frame *f;
 
-	if (link == NULL || !link->up || link->conn->out_bytes >= QUEUE_BYTES_MAX)
+	if (link == NULL || !link->up || link->conn->out.bytes >= QUEUE_BYTES_MAX)
 		return;
 	/* A node that has the entries already needs a read index at once. The repetition commits those that are on their way. */
 	if (m->type == RLOG_MSG_COMMITTED && m->committed.serial != 0 &&
-	    link->conn->bulk.first != NULL)
+	    link->conn->out.bulk.first != NULL)
 		rlog_conn_send(link->conn, m);
 	f = rlog_frame_new(m);
 	if (f != NULL)
@@ -595,6 +598,7 @@ void rlog_links_set_members(struct rlog_net *net, const struct rlog_member *memb
 {
 	struct rlog_link *link;
 
+	assert(count <= RLOG_MEMBERS_MAX);
 	net->member_count = count;
 	for (unsigned i = 0; i < count; i++) {
 		net->members[i] = members[i].id;
@@ -632,7 +636,7 @@ static bool is_used(const struct rlog_link *link)
 	if (link->resolving)
 		return true;
 	LIST_FOREACH(c, &link->net->conns, entry)
-		if (c->link == link && c->ops_count > 0)
+		if (c->link == link && c->pending.count > 0)
 			return true;
 	return false;
 }
@@ -646,6 +650,7 @@ void rlog_links_tick(struct rlog_net *net)
 	for (link = SLIST_FIRST(&net->links); link != NULL; link = next) {
 		next = SLIST_NEXT(link, entry);
 		if (link->dropped && !is_used(link)) {
+			assert(link->conn == NULL);
 			SLIST_REMOVE(&net->links, link, rlog_link, entry);
 			free(link);
 		} else if (link->dropped && !link->resolving) {

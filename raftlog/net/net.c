@@ -2,6 +2,7 @@
  * others make, conn.c for what both are. */
 #include "net/net.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include "net/inside.h"
 
@@ -65,6 +66,7 @@ uint64_t rlog_net_refused(const struct rlog_net *net)
 
 void rlog_net_now(struct rlog_net *net, uint64_t now_ms)
 {
+	assert(now_ms >= net->now);
 	net->now = now_ms;
 }
 

@@ -27,10 +27,10 @@
 struct rlog_self {
 	uint64_t cluster_id, id;
 	char address[RLOG_ADDRESS_MAX];
-	unsigned format_reads; /* a level (format.h) */
-	struct rlog_tls *tls;  /* NULL: its connections are plain */
+	unsigned format_reads;		   /* a level (format.h) */
+	struct rlog_tls *tls;		   /* NULL: its connections are plain */
 	enum rlog_compression compression; /* of what it sends */
-	char version[RLOG_VERSION_SIZE]; /* empty: it exchanges no profiles */
+	char version[RLOG_VERSION_SIZE];   /* empty: it exchanges no profiles */
 };
 
 /* The owner of the connections; all are called on the loop thread, from within the functions below and
@@ -72,9 +72,9 @@ struct rlog_net_config {
 	struct rlog_self self;
 	int listen_fd; /* bound and listening; stays the caller's */
 	unsigned election_timeout_ms;
-	const char *const *peers; /* as of struct rlog_config; read by rlog_net_start() */
-	uint64_t open_until;	  /* the same */
-	const char *policy_file;  /* the same; must outlive the net */
+	const char *const *peers;  /* as of struct rlog_config; read by rlog_net_start() */
+	uint64_t open_until;	   /* the same */
+	const char *policy_file;   /* the same; must outlive the net */
 	struct rlog_policy policy; /* what that file holds */
 	struct rlog_net_owner owner;
 	struct rlog_ring *ring;

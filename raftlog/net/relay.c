@@ -1,4 +1,4 @@
-/* See relay.h, and rlog_tls_wrap() in session.h. */
+/* See relay.h, and rlog_tls_wrap() in tls.h. */
 #include "net/relay.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
-/* See session.h. The handshake waits in poll(), for the peer and for the owner to give up. */
+/* Implements tls.h, the certificates and secrets of a node, and session.h, which authenticates a connection with them.
+ * The handshake waits in poll(), for the peer and for the owner to give up. */
 #include "net/session.h"
 
 #include <arpa/inet.h>
@@ -20,8 +21,6 @@
 #include "net/secrets.h"
 #include "tls.h"
 
-/* The inside of struct rlog_tls (session.h), for the files of this folder that encrypt. */
-
 struct rlog_tls {
 	_Atomic unsigned refs; /* the owner's, and each session's */
 	/* const; one of the first two may be NULL */
@@ -34,8 +33,6 @@ struct rlog_tls {
 	struct rlog_allowance lines;
 	_Atomic uint64_t refused;
 };
-
-/* See session.h: the certificates and secrets of a node. session.c authenticates a connection with them. */
 
 int rlog_tls_open(struct rlog_tls **out, const struct rlog_tls_config *config,
 		  char errmsg[RLOG_ERRMSG_SIZE])
