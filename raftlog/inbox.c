@@ -8,18 +8,18 @@
 
 void rlog_submit(struct rlog *l, struct rlog_request *req)
 {
-	struct rlog_request *head = atomic_load_explicit(&l->submitted, memory_order_relaxed);
+	struct rlog_request *head = atomic_load_explicit(&l->inbox.submitted, memory_order_relaxed);
 
 	req->submitted_ns = rlog_clock_ns();
 	do
 		req->next = head;
-	while (!atomic_compare_exchange_weak(&l->submitted, &head, req));
-	if (!atomic_load(&l->dead)) {
+	while (!atomic_compare_exchange_weak(&l->inbox.submitted, &head, req));
+	if (!atomic_load(&l->inbox.dead)) {
 		rlog_loop_wake(l);
 		return;
 	}
 	/* The loop has stopped. The thread that takes a request off the stack ends it. */
-	for (req = atomic_exchange(&l->submitted, NULL); req != NULL; req = head) {
+	for (req = atomic_exchange(&l->inbox.submitted, NULL); req != NULL; req = head) {
 		head = req->next;
 		rlog_buf_unref(req->buf);
 		req->buf = NULL;
@@ -29,7 +29,7 @@ void rlog_submit(struct rlog *l, struct rlog_request *req)
 
 void rlog_resume(struct rlog *l)
 {
-	atomic_store(&l->resume, true);
+	atomic_store(&l->inbox.resume, true);
 	rlog_loop_wake(l);
 }
 
@@ -38,50 +38,50 @@ void rlog_post(struct rlog *l, uint64_t id, const struct rlog_note *note)
 	struct rlog_posted *p;
 
 	assert(note->len <= RLOG_NOTE_MAX);
-	if (atomic_load(&l->dead))
+	if (atomic_load(&l->inbox.dead))
 		return;
 	p = malloc(sizeof *p);
 	if (p != NULL) {
 		p->id = id;
 		p->note.len = note->len;
 		memcpy(p->note.bytes, note->bytes, note->len);
-		p->next = atomic_load_explicit(&l->posted, memory_order_relaxed);
-		while (!atomic_compare_exchange_weak(&l->posted, &p->next, p))
+		p->next = atomic_load_explicit(&l->inbox.posted, memory_order_relaxed);
+		while (!atomic_compare_exchange_weak(&l->inbox.posted, &p->next, p))
 			;
 	} else if (id == l->self.id) {
-		atomic_store(&l->post_failed, true);
+		atomic_store(&l->inbox.post_failed, true);
 	}
 	rlog_loop_wake(l);
 }
 
 void rlog_forward(struct rlog *l, bool on)
 {
-	atomic_store(&l->forwards, on);
-	atomic_store(&l->switched, true);
+	atomic_store(&l->inbox.forwards, on);
+	atomic_store(&l->inbox.switched, true);
 	rlog_loop_wake(l);
 }
 
 bool rlog_may_have_successor(struct rlog *l)
 {
-	return atomic_load(&l->may_have_successor);
+	return atomic_load(&l->sync.may_have_successor);
 }
 
 bool rlog_sync(struct rlog *l, struct rlog_sync *sync)
 {
-	const uint64_t until_ms = atomic_load(&l->synced_until_ms);
+	const uint64_t until_ms = atomic_load(&l->sync.until_ms);
 	struct rlog_sync *next;
 
 	if (until_ms == UINT64_MAX || (until_ms != 0 && rlog_clock_ms() < until_ms))
 		return true;
-	next = atomic_load_explicit(&l->syncs, memory_order_relaxed);
+	next = atomic_load_explicit(&l->inbox.syncs, memory_order_relaxed);
 	do
 		sync->next = next;
-	while (!atomic_compare_exchange_weak(&l->syncs, &next, sync));
-	if (!atomic_load(&l->dead)) {
+	while (!atomic_compare_exchange_weak(&l->inbox.syncs, &next, sync));
+	if (!atomic_load(&l->inbox.dead)) {
 		rlog_loop_wake(l);
 		return false;
 	}
-	for (sync = atomic_exchange(&l->syncs, NULL); sync != NULL; sync = next) {
+	for (sync = atomic_exchange(&l->inbox.syncs, NULL); sync != NULL; sync = next) {
 		next = sync->next;
 		sync->done(sync, -EIO);
 	}

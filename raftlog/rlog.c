@@ -30,9 +30,9 @@ static void log_line(void *ctx, char level, const char *line)
 static void release(struct rlog *l)
 {
 	/* The disk has not answered, for seconds: whoever writes still has all this, and the process is about to end. */
-	if (l->server != NULL && (rlog_server_writing(l->server) || l->probe_job_out))
+	if (l->server != NULL && (rlog_server_writing(l->server) || l->probe.job_out))
 		return;
-	for (struct rlog_posted *p = atomic_load(&l->posted), *next; p != NULL; p = next) {
+	for (struct rlog_posted *p = atomic_load(&l->inbox.posted), *next; p != NULL; p = next) {
 		next = p->next;
 		free(p);
 	}
@@ -46,8 +46,8 @@ static void release(struct rlog *l)
 	rlog_loop_close_probe(l);
 	if (l->disk != NULL)
 		rlog_disk_close(l->disk);
-	if (l->event_fd >= 0)
-		close(l->event_fd);
+	if (l->event.fd >= 0)
+		close(l->event.fd);
 	pthread_cond_destroy(&l->has_started);
 	pthread_mutex_destroy(&l->lock);
 	free(l->policy_file);
@@ -101,7 +101,7 @@ static int wait_for_start(struct rlog *l, char errmsg[RLOG_ERRMSG_SIZE])
 	rv = l->start_result;
 	pthread_mutex_unlock(&l->lock);
 	if (rv != 0) {
-		snprintf(errmsg, RLOG_ERRMSG_SIZE, "%s", l->start_errmsg);
+		snprintf(errmsg, RLOG_ERRMSG_SIZE, "%s", l->start.errmsg);
 		pthread_join(l->thread, NULL);
 	}
 	return rv;
@@ -158,7 +158,7 @@ static int read_profile(struct rlog *l, const struct rlog_config *config,
 	if (config->policy_file == NULL)
 		return 0;
 	l->policy_file = strdup(config->policy_file);
-	rv = l->policy_file != NULL ? rlog_policy_read(l->policy_file, &l->policy) : -ENOMEM;
+	rv = l->policy_file != NULL ? rlog_policy_read(l->policy_file, &l->start.policy) : -ENOMEM;
 	if (rv != -EBADMSG)
 		return rv != 0 ? fail(errmsg, rv, "cannot read", config->policy_file) : 0;
 	snprintf(errmsg, RLOG_ERRMSG_SIZE,
@@ -194,14 +194,14 @@ int rlog_open(struct rlog **out, const struct rlog_config *config, char errmsg[R
 	l->cb = config->cb;
 	l->ctx = config->ctx;
 	l->listen_fd = config->listen_fd;
-	l->peers = config->peers;
-	l->open_until = config->open_until;
-	l->wanted_backend = config->backend;
+	l->start.peers = config->peers;
+	l->start.open_until = config->open_until;
+	l->start.backend = config->backend;
 	pthread_mutex_init(&l->lock, NULL);
 	pthread_cond_init(&l->has_started, NULL);
 	options.ctx = l;
-	l->event_fd = eventfd(0, EFD_CLOEXEC);
-	rv = l->event_fd < 0 ? -errno : 0;
+	l->event.fd = eventfd(0, EFD_CLOEXEC);
+	rv = l->event.fd < 0 ? -errno : 0;
 	if (rv == 0 && getrandom(&seed, sizeof seed, 0) != sizeof seed)
 		rv = -EIO;
 	if (rv == 0)
@@ -238,7 +238,7 @@ int rlog_open(struct rlog **out, const struct rlog_config *config, char errmsg[R
 void rlog_stop(struct rlog *l)
 {
 	assert(!pthread_equal(pthread_self(), l->thread));
-	atomic_store(&l->stop, true);
+	atomic_store(&l->inbox.stop, true);
 	rlog_loop_wake(l);
 	pthread_join(l->thread, NULL);
 	rlog_helper_close(l->helper);
@@ -257,7 +257,7 @@ void rlog_free(struct rlog *l)
 /* Have the loop do it, and wait for the result. Once the loop has ended, another thread may have its number. */
 static int call(struct rlog *l, struct rlog_call *call)
 {
-	assert(atomic_load(&l->dead) || !pthread_equal(pthread_self(), l->thread));
+	assert(atomic_load(&l->inbox.dead) || !pthread_equal(pthread_self(), l->thread));
 	return rlog_calls_wait(l->calls, call);
 }
 
@@ -453,7 +453,7 @@ static int end_snapshot(struct rlog *l, struct rlog_call *call)
 	struct snapshot_call *c = (struct snapshot_call *)call;
 
 	l->storing = false;
-	l->status_due = true;
+	l->published.status_due = true;
 	return c->stored ? rlog_server_snapshot(l->server, c->image, c->keep_bytes) : 0;
 }
 
@@ -521,9 +521,9 @@ static int install(struct rlog *l, struct rlog_call *call)
 {
 	struct image_call *c = (struct image_call *)call;
 
-	if (l->storing || l->spare_out || rlog_server_writing(l->server))
+	if (l->storing || l->spare.is_out || rlog_server_writing(l->server))
 		return RLOG_CALL_AGAIN;
-	l->status_due = true;
+	l->published.status_due = true;
 	return rlog_server_install(l->server, l->disk, c->image, c->payload);
 }
 

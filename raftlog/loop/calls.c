@@ -1,11 +1,12 @@
 /* Threads that wait for something that only the loop can do. */
 #include "loop/calls.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
-#include "guarded.h"
+#include "scope.h"
 
 TAILQ_HEAD(call_list, rlog_call);
 
@@ -51,6 +52,7 @@ void rlog_calls_free(struct rlog_calls *calls)
 {
 	if (calls == NULL)
 		return;
+	assert(TAILQ_EMPTY(&calls->taken));
 	pthread_cond_destroy(&calls->some_ended);
 	pthread_mutex_destroy(&calls->lock);
 	free(calls);
@@ -58,17 +60,14 @@ void rlog_calls_free(struct rlog_calls *calls)
 
 static bool begin(struct rlog_calls *calls, struct rlog_call *call)
 {
-	bool begun;
+	LOCK_SCOPE(calls->lock);
 
+	if (calls->closed)
+		return false;
 	call->ended = false;
-	pthread_mutex_lock(&calls->lock);
-	begun = !calls->closed;
-	if (begun) {
-		TAILQ_INSERT_TAIL(&calls->come, call, entry);
-		atomic_store(&calls->has_come, true);
-	}
-	pthread_mutex_unlock(&calls->lock);
-	return begun;
+	TAILQ_INSERT_TAIL(&calls->come, call, entry);
+	atomic_store(&calls->has_come, true);
+	return true;
 }
 
 int rlog_calls_wait(struct rlog_calls *calls, struct rlog_call *call)
@@ -87,6 +86,7 @@ int rlog_calls_wait(struct rlog_calls *calls, struct rlog_call *call)
 
 static void end(struct rlog_calls *calls, struct rlog_call *call, int result)
 {
+	assert(result != RLOG_CALL_AGAIN);
 	TAILQ_REMOVE(&calls->taken, call, entry);
 	pthread_mutex_lock(&calls->lock);
 	call->result = result;

@@ -11,6 +11,7 @@
  */
 #include "loop/loop.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -45,8 +46,8 @@ void rlog_loop_wake(void *arg)
 	struct rlog *l = arg;
 	uint64_t one = 1;
 
-	if (atomic_exchange(&l->sleeping, false)) {
-		while (write(l->event_fd, &one, sizeof one) < 0 && errno == EINTR)
+	if (atomic_exchange(&l->inbox.sleeping, false)) {
+		while (write(l->event.fd, &one, sizeof one) < 0 && errno == EINTR)
 			;
 	}
 }
@@ -67,7 +68,7 @@ void rlog_loop_written(void *ctx, int64_t result)
 
 static void probe_done(struct rlog_op *op, int result)
 {
-	struct rlog *l = (struct rlog *)((char *)op - offsetof(struct rlog, probe_op));
+	struct rlog *l = (struct rlog *)((char *)op - offsetof(struct rlog, probe.op));
 
 	(void)result; /* an error is an answer, too */
 	rlog_server_probed(l->server);
@@ -75,36 +76,39 @@ static void probe_done(struct rlog_op *op, int result)
 
 static struct rlog *of_probe_job(struct rlog_job *job)
 {
-	return (struct rlog *)((char *)job - offsetof(struct rlog, probe_job));
+	return (struct rlog *)((char *)job - offsetof(struct rlog, probe.job));
 }
 
 static void probe_job_run(struct rlog_job *job)
 {
 	struct rlog *l = of_probe_job(job);
 
-	l->disk->pread(l->disk, l->probe_handle, l->probe_page, RLOG_BLOCK, 0);
+	l->disk->pread(l->disk, l->probe.handle, l->probe.page, RLOG_BLOCK, 0);
 }
 
 static void probe_job_done(struct rlog_job *job)
 {
 	struct rlog *l = of_probe_job(job);
 
-	l->probe_job_out = false;
+	l->probe.job_out = false;
 	rlog_server_probed(l->server);
 }
 
 static void start_probe(void *ctx)
 {
 	struct rlog *l = ctx;
-	const struct rlog_io io = {
-		.kind = RLOG_IO_PREAD, .fd = l->probe_handle, .buf = l->probe_page, .len = RLOG_BLOCK};
+	const struct rlog_io io = {.kind = RLOG_IO_PREAD,
+				   .fd = l->probe.handle,
+				   .buf = l->probe.page,
+				   .len = RLOG_BLOCK};
 
+	assert(!l->probe.job_out);
 	if (rlog_ring_backend(l->ring) == RLOG_BACKEND_IO_URING) {
-		rlog_ring_queue(l->ring, &l->probe_op, &io);
+		rlog_ring_queue(l->ring, &l->probe.op, &io);
 		return;
 	}
-	l->probe_job_out = true;
-	rlog_writer_ask(l->writer, &l->probe_job);
+	l->probe.job_out = true;
+	rlog_writer_ask(l->writer, &l->probe.job);
 }
 
 /* Without it a leader notices later that its disk hangs. */
@@ -113,19 +117,19 @@ static void open_probe(struct rlog *l)
 	void *page =
 		mmap(NULL, RLOG_BLOCK, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 
-	l->probe_page = page == MAP_FAILED ? NULL : page;
-	l->probe_handle = page == MAP_FAILED ? -1 : l->disk->open(l->disk, RLOG_META_NAME, false);
-	l->probe_op.done = probe_done;
-	l->probe_job.run = probe_job_run;
-	l->probe_job.done = probe_job_done;
+	l->probe.page = page == MAP_FAILED ? NULL : page;
+	l->probe.handle = page == MAP_FAILED ? -1 : l->disk->open(l->disk, RLOG_META_NAME, false);
+	l->probe.op.done = probe_done;
+	l->probe.job.run = probe_job_run;
+	l->probe.job.done = probe_job_done;
 }
 
 void rlog_loop_close_probe(struct rlog *l)
 {
-	if (l->probe_page != NULL)
-		munmap(l->probe_page, RLOG_BLOCK);
-	if (l->probe_page != NULL && l->probe_handle >= 0)
-		l->disk->close(l->disk, l->probe_handle);
+	if (l->probe.page != NULL)
+		munmap(l->probe.page, RLOG_BLOCK);
+	if (l->probe.page != NULL && l->probe.handle >= 0)
+		l->disk->close(l->disk, l->probe.handle);
 }
 
 /* ---- the next segment ---------------------------------------------------------------------- */
@@ -152,11 +156,12 @@ static void spare_done(struct rlog_job *job)
 	struct spare_job *j = (struct spare_job *)job;
 	struct rlog *l = j->l;
 
+	assert(l->spare.is_out);
 	rlog_log_spare_end(l->log, j->result);
-	l->spare_out = false;
-	l->status_due = true;
+	l->spare.is_out = false;
+	l->published.status_due = true;
 	if (j->result < 0)
-		l->spare_retry_ms = l->now + SPARE_RETRY_MS;
+		l->spare.retry_ms = l->now + SPARE_RETRY_MS;
 	free(j);
 }
 
@@ -164,10 +169,10 @@ static void want_spare(struct rlog *l)
 {
 	struct spare_job *j;
 
-	if (l->spare_out)
+	if (l->spare.is_out)
 		return;
 	/* Heartbeats see to it that somebody looks. */
-	if (l->now >= l->spare_retry_ms)
+	if (l->now >= l->spare.retry_ms)
 		rlog_log_spare_again(l->log);
 	j = calloc(1, sizeof *j);
 	if (j == NULL)
@@ -176,7 +181,7 @@ static void want_spare(struct rlog *l)
 		free(j);
 		return;
 	}
-	l->spare_out = true;
+	l->spare.is_out = true;
 	j->job.run = spare_run;
 	j->job.done = spare_done;
 	j->l = l;
@@ -190,9 +195,9 @@ static void take_submissions(struct rlog *l)
 {
 	struct rlog_request *req, *next, *in_order = NULL;
 
-	if (atomic_load_explicit(&l->submitted, memory_order_relaxed) == NULL)
+	if (atomic_load_explicit(&l->inbox.submitted, memory_order_relaxed) == NULL)
 		return;
-	for (req = atomic_exchange(&l->submitted, NULL); req != NULL; req = next) {
+	for (req = atomic_exchange(&l->inbox.submitted, NULL); req != NULL; req = next) {
 		next = req->next;
 		req->next = in_order;
 		in_order = req;
@@ -207,9 +212,9 @@ static void take_syncs(struct rlog *l)
 {
 	struct rlog_sync *sync, *next;
 
-	if (atomic_load(&l->syncs) == NULL)
+	if (atomic_load(&l->inbox.syncs) == NULL)
 		return;
-	for (sync = atomic_exchange(&l->syncs, NULL); sync != NULL; sync = next) {
+	for (sync = atomic_exchange(&l->inbox.syncs, NULL); sync != NULL; sync = next) {
 		next = sync->next;
 		rlog_server_sync(l->server, sync);
 	}
@@ -219,11 +224,11 @@ static void take_notes(struct rlog *l)
 {
 	struct rlog_posted *p, *next, *in_order = NULL;
 
-	if (atomic_load_explicit(&l->post_failed, memory_order_relaxed))
+	if (atomic_load_explicit(&l->inbox.post_failed, memory_order_relaxed))
 		rlog_server_fail(l->server, "out of memory");
-	if (atomic_load(&l->posted) == NULL)
+	if (atomic_load(&l->inbox.posted) == NULL)
 		return;
-	for (p = atomic_exchange(&l->posted, NULL); p != NULL; p = next) {
+	for (p = atomic_exchange(&l->inbox.posted, NULL); p != NULL; p = next) {
 		next = p->next;
 		p->next = in_order;
 		in_order = p;
@@ -240,9 +245,10 @@ static void take_notes(struct rlog *l)
 
 static void event_done(struct rlog_op *op, int result)
 {
-	struct rlog *l = (struct rlog *)((char *)op - offsetof(struct rlog, event_op));
-	const struct rlog_io io = {
-		.kind = RLOG_IO_READ_EVENT, .fd = l->event_fd, .buf = &l->event_value};
+	struct rlog *l = (struct rlog *)((char *)op - offsetof(struct rlog, event.op));
+	const struct rlog_io io = {.kind = RLOG_IO_READ_EVENT,
+				   .fd = l->event.fd,
+				   .buf = &l->event.value};
 
 	(void)result;
 	rlog_ring_queue(l->ring, op, &io);
@@ -260,9 +266,9 @@ static void publish_status(struct rlog *l)
 	rlog_net_describe(l->net, &status);
 	rlog_net_describe_refusals(l->net, &status);
 	status.backend = rlog_ring_backend(l->ring);
-	l->status_needs = status.format_needed;
+	l->published.status_needs = status.format_needed;
 	/* The room of a log that cannot grow falls with every entry. */
-	l->status_ms = status.log_room == UINT64_MAX ? l->now + STATUS_MS : 0;
+	l->published.status_ms = status.log_room == UINT64_MAX ? l->now + STATUS_MS : 0;
 	pthread_mutex_lock(&l->lock);
 	l->status = status;
 	pthread_mutex_unlock(&l->lock);
@@ -273,18 +279,19 @@ static void publish_changes(struct rlog *l)
 {
 	const uint64_t key = rlog_server_moved(l->server);
 	const uint64_t progress = rlog_server_advanced(l->server);
-	const bool advanced = progress != l->progress_key;
+	const bool advanced = progress != l->published.progress_key;
 
-	if (key != l->status_key || l->status_due || (advanced && l->now >= l->status_ms)) {
+	if (key != l->published.status_key || l->published.status_due ||
+	    (advanced && l->now >= l->published.status_ms)) {
 		publish_status(l);
 	} else if (advanced) {
 		pthread_mutex_lock(&l->lock);
 		rlog_server_progress(l->server, &l->status);
 		pthread_mutex_unlock(&l->lock);
 	}
-	l->status_key = key;
-	l->progress_key = progress;
-	l->status_due = false;
+	l->published.status_key = key;
+	l->published.progress_key = progress;
+	l->published.status_due = false;
 }
 
 /* ---- the loop ----------------------------------------------------------------------------- */
@@ -312,13 +319,14 @@ static void take_events(struct rlog *l)
 	rlog_server_now(l->server, l->now);
 	rlog_ring_complete(l->ring);
 	take_submissions(l);
-	if (atomic_exchange(&l->resume, false))
+	if (atomic_exchange(&l->inbox.resume, false))
 		rlog_server_resume(l->server);
 	rlog_writer_finish(l->writer);
 	rlog_helper_finish(l->helper);
 	if (rlog_server_deadline(l->server) <= l->now) {
 		rlog_server_tick(l->server);
-		l->status_due = l->status_due || !rlog_server_has_deliveries(l->server);
+		l->published.status_due =
+			l->published.status_due || !rlog_server_has_deliveries(l->server);
 	}
 	if (rlog_net_deadline(l->net) <= l->now)
 		rlog_net_tick(l->net);
@@ -330,8 +338,8 @@ static void take_events(struct rlog *l)
 	take_notes(l);
 	take_syncs(l);
 	/* After the submissions, so that the switch applies to all that followed it. */
-	if (atomic_exchange(&l->switched, false))
-		rlog_server_forward(l->server, atomic_load(&l->forwards));
+	if (atomic_exchange(&l->inbox.switched, false))
+		rlog_server_forward(l->server, atomic_load(&l->inbox.forwards));
 	rlog_calls_turn(l->calls);
 }
 
@@ -348,24 +356,25 @@ static void sleep_until_event(struct rlog *l)
 
 	if (l->cb.tick != NULL)
 		until = earlier(until, l->tick_ms);
-	atomic_store(&l->sleeping, true);
-	if (atomic_load(&l->posted) != NULL || atomic_load(&l->syncs) != NULL ||
-	    atomic_load(&l->switched))
+	atomic_store(&l->inbox.sleeping, true);
+	if (atomic_load(&l->inbox.posted) != NULL || atomic_load(&l->inbox.syncs) != NULL ||
+	    atomic_load(&l->inbox.switched))
 		until = 0;
 	if (rlog_calls_have_come(l->calls) || rlog_helper_has_done(l->helper) ||
 	    rlog_writer_has_done(l->writer))
 		until = 0;
-	if (atomic_load(&l->submitted) != NULL || atomic_load(&l->stop) || atomic_load(&l->resume))
+	if (atomic_load(&l->inbox.submitted) != NULL || atomic_load(&l->inbox.stop) ||
+	    atomic_load(&l->inbox.resume))
 		until = 0;
 	enter(l, until);
-	atomic_store(&l->sleeping, false);
+	atomic_store(&l->inbox.sleeping, false);
 }
 
 /* This must precede every message that lets another member deliver an entry. */
 static void publish_synced(struct rlog *l)
 {
-	atomic_store(&l->synced_until_ms, rlog_server_synced_until(l->server));
-	atomic_store(&l->may_have_successor, rlog_server_may_have_successor(l->server));
+	atomic_store(&l->sync.until_ms, rlog_server_synced_until(l->server));
+	atomic_store(&l->sync.may_have_successor, rlog_server_may_have_successor(l->server));
 }
 
 static void turn(struct rlog *l)
@@ -376,10 +385,10 @@ static void turn(struct rlog *l)
 	rlog_net_flush(l->net);
 	if (rlog_server_has_deliveries(l->server)) {
 		rlog_ring_submit(l->ring);
-		/* Whoever hears now that his entry is committed finds it in the status. */
+		/* A submitter that learns of its commit now finds it in the status. */
 		publish_changes(l);
 	}
-	if (rlog_server_needs(l->server) != l->status_needs)
+	if (rlog_server_needs(l->server) != l->published.status_needs)
 		publish_status(l); /* for `view` */
 	rlog_server_deliver(l->server);
 	publish_synced(l);
@@ -471,7 +480,7 @@ static void net_stream(void *ctx, int fd, uint64_t from)
 
 static void net_changed(void *ctx)
 {
-	((struct rlog *)ctx)->status_due = true;
+	((struct rlog *)ctx)->published.status_due = true;
 }
 
 static void net_log(void *ctx, char level, const char *line)
@@ -499,10 +508,10 @@ static int make_net(struct rlog *l)
 	struct rlog_net_config config = {
 		.self = l->self,
 		.listen_fd = l->listen_fd,
-		.peers = l->peers,
-		.open_until = l->open_until,
+		.peers = l->start.peers,
+		.open_until = l->start.open_until,
 		.policy_file = l->policy_file,
-		.policy = l->policy,
+		.policy = l->start.policy,
 		.election_timeout_ms = l->server_config.election_timeout_ms != 0
 					       ? l->server_config.election_timeout_ms
 					       : RLOG_ELECTION_TIMEOUT_MS,
@@ -552,27 +561,27 @@ static int make_server(struct rlog *l)
 		.write = start_write,
 		.members = server_members,
 		.connected = server_connected,
-		.probe = l->probe_handle >= 0 ? start_probe : NULL,
+		.probe = l->probe.handle >= 0 ? start_probe : NULL,
 	};
-	return rlog_server_new(&l->server, &l->server_config, l->log, l->now, l->start_errmsg);
+	return rlog_server_new(&l->server, &l->server_config, l->log, l->now, l->start.errmsg);
 }
 
 static int loop_start(struct rlog *l)
 {
 	char why[RLOG_ERRMSG_SIZE];
-	int rv = rlog_ring_open(&l->ring, l->wanted_backend, why);
+	int rv = rlog_ring_open(&l->ring, l->start.backend, why);
 
 	if (rv != 0) {
-		snprintf(l->start_errmsg, sizeof l->start_errmsg, "%s", why);
+		snprintf(l->start.errmsg, sizeof l->start.errmsg, "%s", why);
 		return rv;
 	}
 	if (why[0] != 0)
 		rlog_loop_log(l, 'I', "the Raft log and the network use epoll, because %s", why);
-	l->event_op.done = event_done;
+	l->event.op.done = event_done;
 	rlog_writer_use(l->writer, l->ring);
 	rv = make_net(l);
 	if (rv != 0) {
-		snprintf(l->start_errmsg, sizeof l->start_errmsg, "out of memory");
+		snprintf(l->start.errmsg, sizeof l->start.errmsg, "out of memory");
 	} else {
 		set_now(l);
 		open_probe(l);
@@ -582,7 +591,7 @@ static int loop_start(struct rlog *l)
 		rlog_ring_close(l->ring);
 		return rv;
 	}
-	event_done(&l->event_op, 0);
+	event_done(&l->event.op, 0);
 	rlog_net_start(l->net, l->now);
 	server_members(l);
 	publish_status(l);
@@ -598,10 +607,10 @@ static void loop_stop(struct rlog *l)
 
 	shutdown(l->listen_fd, SHUT_RDWR);
 	rlog_net_stop(l->net);
-	while ((!rlog_net_idle(l->net) || rlog_server_writing(l->server) || l->probe_job_out) &&
+	while ((!rlog_net_idle(l->net) || rlog_server_writing(l->server) || l->probe.job_out) &&
 	       rlog_clock_ms() < until) {
 		set_now(l);
-		atomic_store(&l->sleeping, true); /* the writer's thread wakes the loop */
+		atomic_store(&l->inbox.sleeping, true); /* the writer's thread wakes the loop */
 		enter(l, rlog_writer_has_done(l->writer) ? 0 : l->now + 100);
 		rlog_ring_complete(l->ring);
 		rlog_writer_finish(l->writer);
@@ -623,7 +632,7 @@ void *rlog_loop_main(void *arg)
 	report_start(l, rv);
 	if (rv != 0)
 		return NULL;
-	while (!atomic_load(&l->stop) && failure == NULL) {
+	while (!atomic_load(&l->inbox.stop) && failure == NULL) {
 		turn(l);
 		failure = rlog_server_failure(l->server);
 	}
@@ -635,7 +644,7 @@ void *rlog_loop_main(void *arg)
 	}
 	rlog_server_end(l->server);
 	publish_synced(l);
-	atomic_store(&l->dead, true);
+	atomic_store(&l->inbox.dead, true);
 	/* Whoever came too late to be seen by the loop; rlog_submit() does the same for those who
 	 * come after. */
 	take_submissions(l);

@@ -28,11 +28,7 @@ struct rlog {
 	/* const after rlog_open() */
 	struct rlog_self self;
 	int listen_fd;
-	const char *const *peers; /* while it starts */
-	uint64_t open_until;
-	char *policy_file;	   /* or NULL */
-	struct rlog_policy policy; /* as it was at the start */
-	enum rlog_backend wanted_backend;
+	char *policy_file; /* or NULL */
 	struct rlog_callbacks cb;
 	void *ctx;
 	struct rlog_server_config server_config;
@@ -40,7 +36,13 @@ struct rlog {
 	struct rlog_helper *helper;
 	struct rlog_writer *writer;
 	struct rlog_calls *calls;
-	int event_fd;
+	struct {
+		const char *const *peers; /* valid only during the start */
+		uint64_t open_until;
+		struct rlog_policy policy;
+		enum rlog_backend backend;
+		char errmsg[RLOG_ERRMSG_SIZE]; /* the loop writes it before `started` */
+	} start;
 
 	/* the loop thread's */
 	struct rlog_server *server;
@@ -49,41 +51,54 @@ struct rlog {
 	struct rlog_ring *ring;
 	struct rlog_net *net;
 	uint64_t now;
-	struct rlog_op event_op, probe_op;
-	struct rlog_job probe_job; /* replaces probe_op without io_uring */
-	bool probe_job_out;
-	int probe_handle; /* of a file that is never written through it; negative: none */
-	void *probe_page; /* mapped, so that a read that comes too late finds nobody's memory */
-	uint64_t event_value;
-	bool storing; /* a thread is storing a snapshot */
-	uint64_t status_key, progress_key; /* rlog_server_moved() and rlog_server_advanced(), as published */
-	uint64_t status_ms;		   /* until then, new indexes alone cause no whole status */
-	bool status_due;
-	unsigned status_needs; /* `format_needed`, as last published */
-	uint64_t tick_ms;      /* when `tick` is called next */
-	bool spare_out;
-	uint64_t spare_retry_ms;
+	uint64_t tick_ms; /* when `tick` is called next */
+	bool storing;	  /* a thread is storing a snapshot */
+	struct {
+		int fd; /* const; any thread writes to it to wake the loop */
+		struct rlog_op op;
+		uint64_t value;
+	} event;
+	struct {
+		struct rlog_op op;
+		struct rlog_job job; /* replaces `op` without io_uring */
+		bool job_out;
+		int handle; /* of a file that is never written through it; negative: none */
+		void *page; /* mapped, so that a late read overwrites no other memory */
+	} probe;
+	struct {
+		uint64_t status_key,
+			progress_key; /* rlog_server_moved() and rlog_server_advanced() */
+		uint64_t status_ms;   /* until then, new indexes alone cause no whole status */
+		bool status_due;
+		unsigned status_needs; /* `format_needed` */
+	} published;
+	struct {
+		bool is_out; /* the helper is making one */
+		uint64_t retry_ms;
+	} spare;
 
-	/* the inbox */
-	_Atomic(struct rlog_request *) submitted; /* newest first */
-	_Atomic(struct rlog_posted *) posted;	  /* newest first */
-	_Atomic bool post_failed;		  /* a note to this node found no memory */
-	_Atomic(struct rlog_sync *) syncs;	  /* newest first */
-	_Atomic bool forwards, switched;	  /* rlog_forward(); it has changed that */
-	_Atomic bool sleeping;
-	_Atomic bool stop;
-	_Atomic bool resume;
-	_Atomic bool dead; /* the loop has ended */
-
-	_Atomic uint64_t synced_until_ms; /* rlog_server_synced_until(), as last published */
-	_Atomic bool may_have_successor;
+	/* any thread's */
+	struct {
+		_Atomic(struct rlog_request *) submitted; /* newest first */
+		_Atomic(struct rlog_posted *) posted;	  /* newest first */
+		_Atomic bool post_failed;		  /* a note to this node found no memory */
+		_Atomic(struct rlog_sync *) syncs;	  /* newest first */
+		_Atomic bool forwards, switched;	  /* rlog_forward(); it has changed that */
+		_Atomic bool sleeping;
+		_Atomic bool stop;
+		_Atomic bool resume;
+		_Atomic bool dead; /* the loop has ended */
+	} inbox;
+	struct {
+		_Atomic uint64_t until_ms; /* rlog_server_synced_until(), as last published */
+		_Atomic bool may_have_successor;
+	} sync;
 
 	pthread_mutex_t lock;
 	pthread_cond_t has_started;
 	bool started GUARDED_BY(lock);
 	int start_result GUARDED_BY(lock);
 	struct rlog_status status GUARDED_BY(lock);
-	char start_errmsg[RLOG_ERRMSG_SIZE]; /* written before `started` */
 };
 
 void rlog_loop_log(struct rlog *l, char level, const char *fmt, ...)

@@ -1,6 +1,6 @@
 /* Making a log's directory: aside, durable, then renamed, so that a crash leaves either nothing or a
  * whole log, and what it leaves of an attempt is removed by the next. */
-#include "offline/create.h"
+#include "offline/offline.h"
 
 #include <dirent.h>
 #include <errno.h>

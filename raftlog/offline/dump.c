@@ -8,7 +8,7 @@
  * What opening would do about a snapshot that the log does not belong to (match_snapshot() in log/log.c)
  * is told, too: all entries are dropped, or it is damage.
  */
-#include "offline/dump.h"
+#include "offline/offline.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -32,7 +32,7 @@
  *
  * The new id is drawn at random, so that a DIR.refound of an attempt that was given up never passes for
  * that of this one. */
-#include "offline/new_cluster.h"
+#include "offline/offline.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -49,7 +49,6 @@
 #include "log/meta.h"
 #include "log/scan.h"
 #include "log/snapshot.h"
-#include "offline/create.h"
 
 #define ASIDE ".refound"
 #define OLD ".old"

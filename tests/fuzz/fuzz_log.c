@@ -9,7 +9,7 @@
 #include "log/log.h"
 #include "log/meta.h"
 #include "log/segment.h"
-#include "offline/dump.h"
+#include "offline/offline.h"
 #include "samples.h"
 
 #define SEGMENT_BLOCKS 4

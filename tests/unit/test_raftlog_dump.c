@@ -14,7 +14,7 @@
 #include "log/log.h"
 #include "log/meta.h"
 #include "log/segment.h"
-#include "offline/dump.h"
+#include "offline/offline.h"
 
 /* ---- helpers ------------------------------------------------------------------------------ */
 

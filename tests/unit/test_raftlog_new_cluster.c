@@ -18,9 +18,7 @@
 #include "base/configuration.h"
 #include "log/log.h"
 #include "log/meta.h"
-#include "offline/create.h"
-#include "offline/dump.h"
-#include "offline/new_cluster.h"
+#include "offline/offline.h"
 #include "raftlog.h"
 
 enum { OLD_CLUSTER = CLUSTER, NEW_CLUSTER = 78, TERM = 5 };
