@@ -100,6 +100,12 @@ void __wrap_wrep_file_release(struct wrep_file *f, struct wrep_handle *handle, b
 	released = true;
 }
 
+/* No attempt waits here. */
+void __wrap_wrep_request_begin(struct wrep *w, struct wrep_request *request, struct wrep_op *op);
+void __wrap_wrep_request_begin(struct wrep *w, struct wrep_request *request, struct wrep_op *op)
+{
+}
+
 static void request_is_not_used_behind_its_answer(void **state)
 {
 	struct fuse_file_info fi = {0};

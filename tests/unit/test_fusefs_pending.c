@@ -51,6 +51,12 @@ long __wrap_sysconf(int name)
 	return name == _SC_PAGESIZE ? PAGE : 4 * MOST * (long)(FSD_MAX_WRITE / PAGE);
 }
 
+/* No attempt waits here. */
+void __wrap_wrep_request_begin(struct wrep *w, struct wrep_request *request, struct wrep_op *op);
+void __wrap_wrep_request_begin(struct wrep *w, struct wrep_request *request, struct wrep_op *op)
+{
+}
+
 static struct fsd_pend *started;
 
 static int start(struct fsd_pend *pend)
