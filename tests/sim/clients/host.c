@@ -268,6 +268,12 @@ static void wait_lock_calls(void *ctx, int timeout_ms)
 	read_lock_calls(m);
 }
 
+/* Leadership does not follow the writers here. A node that delegates may write again as soon as it has a leader. */
+static bool ask_for_leadership(void *mount)
+{
+	return wrep_delegating(((struct mount *)mount)->wrep);
+}
+
 const struct wrep_host mount_host = {
 	.mounted_open = mounted_open,
 	.invalidate = invalidate,
@@ -287,4 +293,5 @@ const struct wrep_host mount_host = {
 	.wait_lock_calls = wait_lock_calls,
 	.is_killed = is_killed,
 	.has_ended = has_ended,
+	.ask_for_leadership = ask_for_leadership,
 };
