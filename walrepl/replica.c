@@ -28,7 +28,6 @@
 #include "db/local.h"
 #include "db/long_wal.h"
 #include "db/pin.h"
-#include "db/stray.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
 #include "deliver.h"
@@ -50,7 +49,6 @@
 #include "txn/exclusive.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
-#include "txn/super_journal.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
 #include "txn/waits.h"
@@ -247,7 +245,6 @@ static void release(struct wrep *w)
 	wrep_snapshotter_free(w);
 	wrep_state_free(w->state);
 	pthread_mutex_destroy(&w->delivery.lock);
-	pthread_mutex_destroy(&w->stray_lock);
 	wrep_phase_destroy(&w->phase);
 	wrep_queue_free(w->queue);
 	wrep_flocks_free(w);
@@ -296,8 +293,6 @@ static void end(struct wrep *w)
 		wrep_db_hide(db, 0);
 		wrep_db_remove(db);
 	}
-	wrep_super_forget_all(w);
-	wrep_strays_forget_all(w);
 	wrep_locals_close(w);
 	wrep_dirs_retire(w);
 	wrep_dirs_release(w);
@@ -347,7 +342,6 @@ static struct wrep *make(const struct wrep_config *config)
 	pthread_mutex_init(&w->lock, NULL);
 	wrep_phase_init(&w->phase);
 	pthread_mutex_init(&w->delivery.lock, NULL);
-	pthread_mutex_init(&w->stray_lock, NULL);
 	w->state = wrep_state_new();
 	w->queue = wrep_queue_new(on_room, w);
 	return w;
@@ -397,9 +391,7 @@ static int start(struct wrep *w, bool marked)
 	if (!marked && !w->restart.restored)
 		rc = wrep_restore_nothing(w);
 	if (!rc)
-		rc = wrep_strays_load(w);
-	if (!rc)
-		rc = wrep_dir_move_finish(w, !marked && w->restart.restored);
+		rc = wrep_dir_move_finish(w);
 	if (!rc)
 		rc = wrep_snapshotter_start(w);
 	if (!rc)

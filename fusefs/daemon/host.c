@@ -16,6 +16,7 @@
 #include "daemon/watch.h"
 #include "daemon/wish.h"
 #include "flocks.h"
+#include "locals.h"
 #include "mount/clone.h"
 #include "mount/forget.h"
 #include "mount/locks.h"
@@ -91,7 +92,7 @@ static int mounted_open(void *ctx, const char *name, int flags)
 	if (rv)
 		return rv;
 	rv = wrep_lookup(fs->wrep, name, &file);
-	if (!rv && wrep_file_kind(file) == WREP_STRAY) { /* no database's */
+	if (!rv && wrep_file_is_orphan(file)) {
 		wrep_file_unref(file);
 		rv = -ENOENT;
 	}

@@ -68,8 +68,7 @@ void fsd_op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file
 	(void)ino;
 	(void)datasync;
 	fsd_settle_heard(fsd_of(req), handle->inode);
-	if (wrep_file_kind(file) != WREP_DB && wrep_file_kind(file) != WREP_STRAY &&
-	    wrep_file_kind(file) != WREP_LOCAL)
+	if (wrep_file_kind(file) != WREP_DB && wrep_file_kind(file) != WREP_LOCAL)
 		fuse_reply_err(req, 0); /* what counts of it is in the Raft log */
 	else
 		fsd_request_begin(req, &kind, &(struct fsd_pend){.handle = handle});

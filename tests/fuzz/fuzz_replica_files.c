@@ -8,7 +8,7 @@
 #include <unistd.h>
 #include "../rig/replica_rig.h"
 #include "db/dir_move.h"
-#include "db/stray.h"
+#include "db/local_table.h"
 #include "fuzz.h"
 #include "scratch.h"
 #include "snapshot/rename_notes.h"
@@ -54,14 +54,19 @@ static bool load_stray(const uint8_t *content, size_t len)
 {
 	char *text = fuzz_text(content, len);
 	const char *index = strpbrk(text, "0123456789"), *name = index ? strchr(index, ' ') : NULL;
+	struct wrep restarted = {.config = w->config};
+	const struct wrep_local *loaded;
 	bool is_loaded;
 
 	put(state_fd, "stray-1", "", 0);
-	MUST(wrep_strays_load(w) == 0);
-	is_loaded = w->strays;
+	MUST(wrep_locals_open(&restarted) == 0);
+	pthread_mutex_lock(&restarted.locals->lock);
+	loaded = LIST_FIRST(&restarted.locals->held);
+	is_loaded = loaded;
 	MUST(is_loaded == exists(state_fd, "stray-1"));
-	MUST(!is_loaded || (name && !strcmp(w->strays->name, name + 1)));
-	wrep_strays_forget_all(w);
+	MUST(!is_loaded || (name && !strcmp(loaded->path, name + 1)));
+	pthread_mutex_unlock(&restarted.locals->lock);
+	wrep_locals_close(&restarted);
 	free(text);
 	return is_loaded;
 }
@@ -82,7 +87,7 @@ bool fuzz_one(const uint8_t *input, size_t len)
 	else if (kind == RETIRED)
 		rc = wrep_retired_tidy(w);
 	else if ((rc = wrep_dir_move_resume(w, NAMES_INDEX)) == 0)
-		rc = wrep_dir_move_finish(w, true);
+		rc = wrep_dir_move_finish(w);
 	MUST(rc || !exists(state_fd, names[kind]));
 	return !rc && !exists(dir_fd, "d/notes");
 }
@@ -102,7 +107,7 @@ void fuzz_seeds(void)
 {
 	static const char *const files[] = {"d/notes", "d/notes/x", WREP_STATE_DIR "/node",
 					    "../outside"};
-	struct wrep_stray stray = {.number = 1, .index = 3, .name = (char[]){" a.db-wal"}};
+	static const char *const orphans[] = {"copied 3  a.db-wal", "left 3 d/a.db-journal"};
 	struct wrep_rename_notes notes = {0};
 
 	prepare();
@@ -117,10 +122,8 @@ void fuzz_seeds(void)
 	for (size_t i = 0; i < FUZZ_COUNT(files); i++)
 		wrep_retired_note(w, files[i]);
 	seed(RETIRED);
-	stray.w = w;
-	for (int left = 0; left < 2; left++) {
-		stray.left = left;
-		MUST(wrep_stray_describe(&stray) == 0);
+	for (size_t i = 0; i < FUZZ_COUNT(orphans); i++) {
+		put(state_fd, names[STRAY], orphans[i], strlen(orphans[i]));
 		seed(STRAY);
 	}
 }

@@ -30,10 +30,10 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/orphan.h"
 #include "db/permission.h"
 #include "db/pin.h"
 #include "db/shm.h"
-#include "db/side_stray.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "pages/capture.h"
@@ -178,7 +178,7 @@ static int close_fence(struct wrep_db *db)
 		wrep_conn_fence_open(db->conn);
 		return rc;
 	}
-	wrep_strays_displaced(db);
+	wrep_orphans_make_way(db);
 	discard_overlay(db);
 	if (alone)
 		wrep_conn_let_in(db->conn);

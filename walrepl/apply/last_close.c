@@ -25,8 +25,8 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/orphan.h"
 #include "db/permission.h"
-#include "db/side_stray.h"
 #include "db/table.h"
 #include "record/entry.h"
 #include "sqlite/journal_format.h"
@@ -91,7 +91,7 @@ static void remove_empty(struct wrep_db *db, const struct stat before[3])
 				wrep_db_forget_file(db, kinds[i]);
 		}
 		if (before[i].st_nlink && !look(db, kinds[i]).st_nlink)
-			wrep_stray_trace(db, kinds[i], &before[i]);
+			wrep_orphan_trace(db, kinds[i], &before[i]);
 	}
 	wrep_txn_unlock(db);
 }

@@ -21,9 +21,9 @@
 #include "db/copiers.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/orphan.h"
 #include "db/permission.h"
 #include "db/pin.h"
-#include "db/side_stray.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
@@ -48,7 +48,7 @@ static int admit(struct wrep_file *f, int flags, struct wrep_op *op)
 	if (wrep_plain_takes_open(f->db, flags))
 		return wrep_plain_admit_open(f->db, flags, op);
 	rc = wrep_writer_admit_open(f->db, flags, op);
-	return rc ? rc : wrep_strays_admit(f->db, flags);
+	return rc ? rc : wrep_orphans_admit(f->db, flags);
 }
 
 int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)

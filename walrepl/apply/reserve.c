@@ -22,6 +22,7 @@
 #include "base/work.h"
 #include "base/wrep.h"
 #include "db/files.h"
+#include "db/local.h"
 #include "db/pin.h"
 #include "db/undecided.h"
 #include "sqlite/file_format.h"
@@ -89,11 +90,9 @@ bool wrep_reserved_settle(struct wrep *w)
 	struct wrep_file **all = wrep_locals_by_sqlite(w);
 	bool again = !all;
 
-	for (size_t i = 0; all && all[i]; i++) {
+	for (size_t i = 0; all && all[i]; i++)
 		again |= settle(all[i]) != 0;
-		wrep_file_unref(all[i]);
-	}
-	free(all);
+	wrep_locals_unref(all);
 	return again;
 }
 
@@ -101,11 +100,9 @@ void wrep_reserved_end(struct wrep *w)
 {
 	struct wrep_file **all = w->locals ? wrep_locals_by_sqlite(w) : NULL;
 
-	for (size_t i = 0; all && all[i]; i++) {
+	for (size_t i = 0; all && all[i]; i++)
 		let_go(all[i]);
-		wrep_file_unref(all[i]);
-	}
-	free(all);
+	wrep_locals_unref(all);
 }
 
 /* ---- the applier's work ---------------------------------------------------------------------------- */

@@ -19,6 +19,15 @@ static inline bool wrep_path_is_below(const char *path, const char *dir)
 	return strncmp(path, dir, len) == 0 && path[len] == '/';
 }
 
+/* The last component of `path` if that is directly in the directory `dir` ("": the top); else NULL. */
+static inline const char *wrep_dir_name_in(const char *path, const char *dir)
+{
+	if (*dir && !wrep_path_is_below(path, dir))
+		return NULL;
+	path += *dir ? strlen(dir) + 1 : 0;
+	return strchr(path, '/') ? NULL : path;
+}
+
 /* Does the move change that path? */
 static inline bool wrep_path_moves(const char *path, const struct wrep_move *m)
 {

@@ -126,10 +126,6 @@ struct wrep {
 	struct wrep_flocks *flocks;			    /* file/ */
 	struct wrep_promotion *promotions GUARDED_BY(lock); /* file/ */
 
-	pthread_mutex_t stray_lock; /* a leaf; the next two */
-	struct wrep_stray *strays;  /* db/stray.c */
-	uint64_t stray_next;
-	struct wrep_file *supers; /* `lock`; txn/super_journal.c: references */
 	struct wrep_exclusive *exclusive;
 	_Atomic bool begins_to_serve; /* the delegations may not know yet, so opens still wait */
 };

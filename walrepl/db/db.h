@@ -53,23 +53,10 @@ struct wrep_file {
 	bool is_new; /* the same lock: an application here has made it, so its time is this node's alone */
 	bool passing; /* it stands in for a database's: db/seen.h */
 	void (*freed)(struct wrep_file *f); /* NULL: nobody is to be told */
-	/* SUPER, STRAY and LOCAL, which have no db */
+	/* WREP_LOCAL, which has no db: db/local.h */
 	struct wrep *w;
-	union {					  /* by `kind` */
-		struct wrep_stray *stray;	  /* STRAY; owned */
-		struct {			  /* LOCAL */
-			struct wrep_local *local; /* owned by `freed` */
-			/* That of the database that it is now; a reference. */
-			_Atomic(struct wrep_file *) became;
-		};
-		struct { /* SUPER; guarded by w->lock */
-			struct wrep_file *next_super;
-			uint64_t super_closed_ms; /* when its last open was closed */
-			unsigned super_opens;
-			bool super_gone;     /* its name is */
-			bool super_deciding; /* the commit that its removal is waits for Raft */
-		};
-	};
+	struct wrep_local *local;	    /* owned by `freed` */
+	_Atomic(struct wrep_file *) became; /* the replicated file that it is now; a reference */
 	char own_name[];
 };
 

@@ -13,10 +13,8 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/directory.h"
-#include "db/local_move.h"
-#include "db/local_table.h"
+#include "db/local.h"
 #include "db/state_files.h"
-#include "db/stray.h"
 #include "durable.h"
 #include "sqlite/names.h"
 
@@ -131,7 +129,7 @@ static int sync_way(int at_fd, const char *path)
 
 static int sync_both(struct wrep *w, const struct wrep_move *m)
 {
-	const int fds[] = {w->config.data_fd, w->locals->fd};
+	const int fds[] = {w->config.data_fd, wrep_locals_fd(w)};
 	int rc = 0;
 
 	for (int i = 0; i < 2 && !rc; i++) {
@@ -164,14 +162,9 @@ int wrep_dir_move_resume(struct wrep *w, uint64_t names_index)
 	return rc ? rc : sync_both(w, &n.move);
 }
 
-int wrep_dir_move_finish(struct wrep *w, bool valid)
+int wrep_dir_move_finish(struct wrep *w)
 {
 	struct note n;
-	int rc = read_note(w, &n);
 
-	if (rc == -ENOENT)
-		return 0;
-	if (!rc && valid)
-		wrep_strays_move_in(w, &n.move);
-	return forget(w);
+	return read_note(w, &n) == -ENOENT ? 0 : forget(w);
 }

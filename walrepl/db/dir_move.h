@@ -20,7 +20,7 @@ int wrep_dir_move_end(struct wrep *w, const struct wrep_move *m);
 /* After a restart, before anything is taken up: names are as of entry `names_index`. Do what is noted, if they are as that
  * entry left them; else it comes again, and the note goes. 0 or -errno. */
 int wrep_dir_move_resume(struct wrep *w, uint64_t names_index);
-/* And when copied side files are known. `valid`: the former was called. 0 or -errno. */
-int wrep_dir_move_finish(struct wrep *w, bool valid);
+/* A restart is complete, or a snapshot transfer replaces all names: the note goes. 0 or -errno. */
+int wrep_dir_move_finish(struct wrep *w);
 
 #endif

@@ -20,7 +20,7 @@
 #include "base/attr.h"
 #include "base/wrep.h"
 #include "db/inside.h"
-#include "db/local_move.h"
+#include "db/local.h"
 #include "guarded.h"
 #include "record/entry.h"
 #include "record/manifest.h"
@@ -108,17 +108,6 @@ int wrep_dir_check(struct wrep_dir *d)
 	rc = d->shown ? 0 : d->last.st_mode ? -ENOENT : -ESTALE;
 	pthread_mutex_unlock(&d->w->lock);
 	return rc;
-}
-
-/* Is `path` in the directory `dir` itself? What is behind the directory's name, or NULL. */
-const char *wrep_dir_name_in(const char *path, const char *dir)
-{
-	size_t len = strlen(dir);
-
-	if (len && (strncmp(path, dir, len) != 0 || path[len] != '/'))
-		return NULL;
-	path += len ? len + 1 : 0;
-	return strchr(path, '/') ? NULL : path;
 }
 
 /* Lets it be found under its path. w->lock held. */

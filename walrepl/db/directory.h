@@ -29,8 +29,6 @@ struct wrep_dir {
 	const char *_Atomic path; /* changed by the applier, w->lock held */
 	struct wrep_name *names;  /* w->lock; this and former ones */
 };
-/* Is `path` in the directory `dir` itself? What is behind the directory's name, or NULL. */
-const char *wrep_dir_name_in(const char *path, const char *dir);
 /* The directories in `path`: references in a malloc'd array that ends with NULL; NULL: out of memory. */
 struct wrep_dir **wrep_dirs_in(struct wrep *w, const char *path);
 struct wrep_dir *wrep_dir_new(struct wrep *w, const char *path, uint64_t id); /* NULL: no memory */

@@ -11,7 +11,7 @@
 #include <xxhash.h>
 #include "base/wrep.h"
 #include "db/db.h"
-#include "db/stray.h"
+#include "db/local.h"
 #include "db/table.h"
 #include "pages/capture.h"
 #include "record/entry.h"
@@ -56,10 +56,6 @@ void wrep_file_unref(struct wrep_file *f)
 	if (f->fd >= 0)
 		close(f->fd);
 	wrep_db_unref(f->db);
-	if (f->kind == WREP_LOCAL)
-		wrep_file_unref(atomic_load(&f->became));
-	if (f->kind == WREP_STRAY)
-		wrep_stray_free(f->stray);
 	if (f->freed)
 		f->freed(f);
 	free(f);
@@ -202,11 +198,4 @@ struct wrep_capture *wrep_db_take_capture(struct wrep_db *db)
 	if (c && wrep_db_is_fenced(db)) /* the daemon's SQLite wrote behind its back */
 		wrep_capture_forget(c);
 	return c;
-}
-
-void wrep_stray_free(struct wrep_stray *s)
-{
-	if (s)
-		free(s->name);
-	free(s);
 }

@@ -29,6 +29,5 @@ void wrep_db_backing_name(const struct wrep_db *db, enum wrep_kind kind,
  * take it for that of the next database of this name. */
 int wrep_side_files_remove(struct wrep *w, const char *db);
 int wrep_dir_fd(const struct wrep *w, enum wrep_kind kind);
-void wrep_stray_free(struct wrep_stray *s); /* with its file */
 
 #endif

@@ -1,50 +1,122 @@
-/* Local files: ordinary files of this node, which no other node sees. Programs keep lock files, sockets and what they
- * note of a running process beside their databases; that says something of one machine, and would be wrong on another.
+/* Local files: the files of the mount that are not in the Raft log, and that no other node sees.
  *
- * Which names they have is the mount's to say (wrep_config.local_names, all_local); those of databases and their side
- * files never are. A new file whose name says nothing is one as well, as long as it is empty (undecided.h). They lie in
- * DATA/.dqlitefs/local, under the same paths, so that a database that gets the name hides one, and loses nothing. They
- * survive a restart, and go with their directory.
+ * All of them are WREP_LOCAL files in one table. They are found, opened, written, listed, moved and removed in the same
+ * way. A tag says why the file is local, and where its backing file is:
  *
- * Any thread; the table's lock is a leaf.
+ *   tag            what it is                                       backing file           after a restart
+ *   ORDINARY       a lock file, a socket, a name of --local-names,  .dqlitefs/local/PATH   is there
+ *                  or an empty new file (undecided.h)
+ *   PLACEHOLDER    a database that this node may not create         has no name            is gone
+ *   ORPHAN         a side file without its database (orphan.h)      .dqlitefs/stray-N      is there, unless it is played
+ *   SUPER_JOURNAL  SQLite's (txn/super_journal.h)                   PATH                   is gone
+ *
+ * A database that gets the name of an ordinary local file hides that file, and nothing is lost.
+ *
+ * Any thread may call these functions. The table's lock is a leaf, so any other lock may be held.
  */
 #ifndef WALREPL_DB_LOCAL_H
 #define WALREPL_DB_LOCAL_H
 
+#include "base/path.h"
 #include "db/db.h"
 
-int wrep_locals_open(struct wrep *w); /* 0 or -errno */
+enum wrep_local_tag {
+	WREP_LOCAL_ORDINARY,
+	WREP_LOCAL_PLACEHOLDER,
+	WREP_LOCAL_ORPHAN,
+	WREP_LOCAL_SUPER_JOURNAL,
+};
+
+/* Makes the table, with the orphaned side files that are on disk. 0 or -errno. */
+int wrep_locals_open(struct wrep *w);
 void wrep_locals_close(struct wrep *w);
 
-/* The file now called so, with a reference; -ENOENT. */
+/* Is `f` a local file with this tag? A file keeps its tag. */
+bool wrep_local_is(const struct wrep_file *f, enum wrep_local_tag tag);
+
+/* Does a program that opens a file with these flags copy it? SQLite opens for reading and writing, and truncates nothing. */
+bool wrep_opens_as_copier(int flags);
+
+/* ---- names ---------------------------------------------------------------------------------------- */
+
+/* The local file `name`, with a reference. 0, -ENOENT or -errno; `*out` is NULL after an error. */
 int wrep_local_find(struct wrep *w, const char *name, struct wrep_file **out);
-/* As wrep_create(): made if need be, and opened. */
-int wrep_local_create(struct wrep *w, const char *name, const struct wrep_new_file *as,
-		      struct wrep_op *op);
-/* The same for a placeholder (undecided.h). */
-int wrep_local_create_placeholder(struct wrep *w, const char *name, const struct wrep_new_file *as,
-				  struct wrep_op *op);
-bool wrep_local_is_placeholder(const struct wrep_file *f);
-/* A socket or a named pipe, which the kernel serves. */
+/* The same for a name that wrep_name_resolve() has found to be a `kind`. Ordinary files are hidden unless that is WREP_LOCAL. */
+int wrep_local_lookup(struct wrep *w, const char *name, enum wrep_kind kind,
+		      struct wrep_file **out);
+/* Copies the current name of `f`. False: it has none. */
+bool wrep_local_name(struct wrep_file *f, char name[WREP_PATH_MAX + 1]);
+
+/* As wrep_create(), but never WREP_PENDING. A file that exists keeps its tag. -EROFS: an orphaned side file is new, and this
+ * node may not write. */
+int wrep_local_create(struct wrep *w, const char *name, enum wrep_local_tag tag,
+		      const struct wrep_new_file *as, struct wrep_op *op);
+/* These make ordinary local files: a socket or a named pipe, which the kernel serves, and a symbolic link. 0 or -errno. */
 int wrep_local_mknod(struct wrep *w, const char *name, mode_t type, const struct wrep_new_file *as);
 int wrep_local_symlink(struct wrep *w, const char *name, const char *target,
 		       const struct wrep_new_file *as);
-int wrep_local_readlink(struct wrep_file *f,
-			char target[WREP_LINK_MAX + 1]); /* -EINVAL: it is none */
-int wrep_local_open(struct wrep_file *f, int flags,
-		    bool internal); /* -ESTALE: it is no longer called so */
-bool wrep_local_release(struct wrep_file *f, bool internal); /* false: it has become a database's */
+/* Open handles continue with the file. 0 or -errno; -ENOENT: it has no name. */
+int wrep_local_unlink(struct wrep_file *f);
+/* The same, for an ordinary local file or an orphaned side file. `flags` is 0 or RENAME_NOREPLACE. */
+int wrep_local_rename(struct wrep_file *f, const char *to, unsigned flags);
+
+/* ---- one file ------------------------------------------------------------------------------------- */
+
+/* `f->fd` is valid until the release. `internal`: the daemon opens it. 0 or -errno; -ESTALE: it has lost its name. */
+int wrep_local_open(struct wrep_file *f, int flags, bool internal);
+/* False: it has become a replicated file, and the caller has to release that. */
+bool wrep_local_release(struct wrep_file *f, bool internal);
 int wrep_local_stat(struct wrep_file *f, struct stat *st);
-/* These four: -EAGAIN: it has become a database's, and that is to be asked. */
+/* -EINVAL: it is no symbolic link. */
+int wrep_local_readlink(struct wrep_file *f, char target[WREP_LINK_MAX + 1]);
+
+/* These four return 0 or -errno; -EAGAIN: it has become a replicated file, and the caller has to ask that. The last two need
+ * the file open. */
 int wrep_local_setattr(struct wrep_file *f, const struct wrep_attr *attr);
 int wrep_local_truncate(struct wrep_file *f, uint64_t size);
-int wrep_local_allocate(struct wrep_file *f, uint64_t end, bool keeps_size); /* it is open */
+int wrep_local_allocate(struct wrep_file *f, uint64_t end, bool keeps_size);
 int wrep_local_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off);
-int wrep_local_unlink(struct wrep *w, const char *name);
-int wrep_local_rename(struct wrep *w, const char *from, const char *to, unsigned flags);
-/* Calls `each` for those in the directory `path`, without what is in front of it. */
+/* A write has failed before it reached wrep_local_write(). */
+void wrep_local_write_failed(struct wrep_file *f);
+
+/* An entry that depends on the content is about to be submitted, so the content must not change until wrep_local_thaw(). The
+ * kernel holds back write(2) and truncation during a rename or removal. What it lets through is refused: the writeback of a
+ * mapping with -EBUSY, an open with O_TRUNC with -ESTALE. 0; -EBUSY: a write is under way, or the file is frozen already. */
+int wrep_local_freeze(struct wrep_file *f);
+void wrep_local_thaw(struct wrep_file *f);
+/* Has no application had the file open for `ms` milliseconds, and is it not frozen? */
+bool wrep_local_is_idle(struct wrep_file *f, uint64_t ms);
+
+/* ---- super-journals ------------------------------------------------------------------------------- */
+
+/* All of them, for wrep_locals_unref(). NULL: out of memory. */
+struct wrep_file **wrep_locals_super_journals(struct wrep *w);
+/* Drops the references in a NULL-terminated array, and frees it. NULL is allowed. */
+void wrep_locals_unref(struct wrep_file **all);
+void wrep_locals_remove_super_journals(struct wrep *w);
+
+/* ---- directories ---------------------------------------------------------------------------------- */
+
+/* Calls `each` with the last component of each name in the directory `path`, until that returns non-zero, and returns that.
+ * Placeholders are left out. `each` must not call walrepl. */
 int wrep_locals_list(struct wrep *w, const char *path, int (*each)(void *arg, const char *name),
 		     void *arg);
+/* Does the directory contain a local file that prevents its removal? */
 bool wrep_locals_are_in(struct wrep *w, const char *path);
-void wrep_locals_end_in(struct wrep *w, const char *path); /* the directory is gone */
+/* The directory is gone, and its local files go with it. [applier] */
+void wrep_locals_end_in(struct wrep *w, const char *path);
+/* The directory has another path, and replaces what was there. Open handles continue. Repeating the call changes nothing.
+ * 0 or -errno. [applier, and before it begins] */
+int wrep_locals_move(struct wrep *w, const struct wrep_move *m);
+/* A descriptor of the tree of ordinary local files, which stays the table's. */
+int wrep_locals_fd(const struct wrep *w);
+
+/* A snapshot transfer is about to replace all names. The directory may come back under another path, or not at all, so its
+ * ordinary local files are kept under its ID meanwhile. Call this for a directory before its parent. [applier] */
+void wrep_locals_keep(struct wrep *w, uint64_t id, const char *path);
+/* The directory exists again, or for the first time: what was kept returns. 0 or -errno. [applier, and before it begins] */
+int wrep_locals_return(struct wrep *w, uint64_t id, const char *path);
+/* The names are as of entry `names_index`, so what is still kept for older directories is removed. */
+void wrep_locals_drop_kept(struct wrep *w, uint64_t names_index);
+
 #endif

@@ -1,55 +1,109 @@
-/* The table of local files, as local.c, local_move.c and undecided.c share it. */
+/* The table of local files. Private to local.c, which keeps it, and to undecided.c and orphan.c, which have the rules by
+ * which local files meet databases. */
 #ifndef WALREPL_DB_LOCAL_TABLE_H
 #define WALREPL_DB_LOCAL_TABLE_H
 
 #include <pthread.h>
 #include <stdbool.h>
 #include <sys/queue.h>
+#include "allowance.h"
+#include "db/local.h"
 #include "guarded.h"
 #include "hash.h"
-#include "walrepl.h"
 
-struct wrep_local {
-	struct wrep_file *file;
-	char *path;
-	bool gone;	   /* its name is, or another file has it */
-	bool displaced;	   /* by a database: nobody is to go on with it */
-	bool is_placeholder; /* it has a database's name, and no name on disk */
-	bool told;	   /* a line says that a write to it was refused */
-	bool refused;	   /* it was to be on all nodes, and is not: see wrep_local_refused() */
-	bool frozen;	   /* its content is being copied: see wrep_local_freeze() */
-	bool by_sqlite;	   /* one has it open */
-	int reserved;	   /* a mounted descriptor by which RESERVED is held, or -1 */
-	unsigned opens;	   /* of applications */
-	unsigned pins;	   /* of the daemon's own */
-	unsigned writes;   /* that are under way: it is not empty */
-	UT_hash_handle hh; /* by path, unless it is gone */
-	LIST_ENTRY(wrep_local) link;
+/* local.c has the table of allowed changes. */
+enum wrep_orphan_state {
+	WREP_ORPHAN_LEFT,    /* by a database that was removed */
+	WREP_ORPHAN_WRITING, /* a program copies it, and has not closed it */
+	WREP_ORPHAN_BROKEN,  /* a write has failed since it was last empty: every close fails */
+	WREP_ORPHAN_COPIED,  /* it is whole, and waits for the copy of its database */
+	WREP_ORPHAN_PLAYED,  /* its database contains it; it goes soon, or with a restart */
 };
 
+struct wrep_orphan {
+	enum wrep_orphan_state state;
+	char backing[32]; /* its name in the state directory */
+	/* The last entry that was delivered when it came. Only a later entry can end it, so a replay of the Raft log does not. */
+	uint64_t index;
+	/* The COMMIT that contains its first `played_bytes`; 0: there is none, or those bytes have changed since. */
+	uint64_t played_index, played_bytes;
+	uint64_t played_ms;
+};
+
+/* `file` and `tag` are constant. The table's lock guards the other fields, and `file->fd`. */
+struct wrep_local {
+	struct wrep_file *file;
+	enum wrep_local_tag tag;
+	char *path;
+	bool is_gone;	    /* it has lost its name, and is not in `by_path` */
+	bool is_revoked;    /* its handles get ESTALE; then it is gone, too */
+	bool is_frozen;	    /* see wrep_local_freeze() */
+	unsigned opens;	    /* by applications */
+	unsigned pins;	    /* opens by the daemon */
+	unsigned writes;    /* that are under way */
+	uint64_t closed_ms; /* when `opens` last became 0 */
+	/* While it is undecided. */
+	bool is_logged;	 /* see wrep_local_tell_once() */
+	bool is_refused; /* see wrep_local_refused() */
+	bool by_sqlite;	 /* an SQLite has it open */
+	int reserved_fd; /* through the mount, with SQLite's RESERVED lock; or -1 */
+	struct wrep_orphan orphan;
+	UT_hash_handle hh;
+	LIST_ENTRY(wrep_local) link; /* in `held` or `others` */
+};
+
+LIST_HEAD(wrep_local_list, wrep_local);
+
 struct wrep_locals {
-	int fd; /* the directory */
-	struct wrep_lock_files *lock_files; /* local_lock.c */
+	struct wrep *w;
+	int fd;				    /* .dqlitefs/local */
+	struct wrep_lock_files *lock_files; /* has its own lock */
+	struct rlog_allowance lines;	    /* about what applications cause at will */
 	pthread_mutex_t lock;
-	struct wrep_local *all GUARDED_BY(lock);
-	LIST_HEAD(, wrep_local) living GUARDED_BY(lock); /* also those that are gone */
+	struct wrep_local *by_path GUARDED_BY(lock);
+	/* Orphaned side files and super-journals, until they are gone. The table has a reference to each. */
+	struct wrep_local_list held GUARDED_BY(lock);
+	_Atomic unsigned held_count; /* may be read without the lock */
+	/* The other files, for as long as somebody refers to them. */
+	struct wrep_local_list others GUARDED_BY(lock);
+	uint64_t next_orphan GUARDED_BY(lock); /* the N of stray-N */
 	/* Directories that were synced and have not changed since, by inode number modulo the size. */
 	struct wrep_synced_dir {
 		ino_t ino;
 		struct timespec ctime;
 	} synced[16] GUARDED_BY(lock);
-	uint64_t told_second GUARDED_BY(lock); /* when lines were last written about them ... */
-	unsigned told GUARDED_BY(lock);	       /* ... and how many in that second */
 };
 
-/* The one that is known by that path; NULL: none is. */
-struct wrep_local *wrep_local_known(struct wrep_locals *l, const char *path) REQUIRES(l->lock);
-/* It has lost its name. */
+/* The entry of that path, or NULL. An ordinary file has one only while somebody refers to it. */
+struct wrep_local *wrep_local_entry(struct wrep_locals *l, const char *path) REQUIRES(l->lock);
+/* Takes a reference to its file. NULL: the last reference is gone, and the entry is about to be. */
+struct wrep_file *wrep_local_ref(struct wrep_local *one);
+/* The files of a list that `wants` chooses, as wrep_locals_super_journals(). */
+struct wrep_file **wrep_local_collect(struct wrep_local_list *list,
+				      bool (*wants)(const struct wrep_local *one));
+/* The file loses its name. An ordinary file's backing file is left to the caller. Any other is removed, and `one` is then
+ * valid only if the caller has a reference. */
 void wrep_local_take_out(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
-/* Make the directories that `path` is in, where they are missing here. 0 or -errno. */
-int wrep_local_make_parents(struct wrep *w, struct wrep_locals *l, const char *path)
+/* The same with any backing file. 0 or -errno. */
+int wrep_local_remove(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
+/* As wrep_local_rename(), but an orphaned side file keeps its state. */
+int wrep_local_move(struct wrep_locals *l, struct wrep_local *one, const char *to, unsigned flags)
 	REQUIRES(l->lock);
-/* One reference more. False: the last is gone, and it is about to be. */
-bool wrep_local_ref(struct wrep_file *f);
+/* As wrep_local_open() and wrep_local_release() by the daemon. */
+int wrep_local_pin(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
+void wrep_local_unpin(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
+
+/* A new orphaned side file, which takes the name from any other file. The caller makes its backing file and its note, or takes
+ * it out again. NULL: out of memory. */
+struct wrep_local *wrep_local_add_orphan(struct wrep_locals *l, const char *path,
+					 enum wrep_orphan_state state) REQUIRES(l->lock);
+/* Makes an empty backing file for it. 0 or -errno. */
+int wrep_local_make_backing(struct wrep_locals *l, struct wrep_local *one,
+			    const struct wrep_new_file *as) REQUIRES(l->lock);
+/* Stores durably what a restart has to know of it. 0 or -errno. */
+int wrep_local_save_note(struct wrep_locals *l, const struct wrep_local *one) REQUIRES(l->lock);
+/* Changes its state, and its note if that differs. 0, or -errno from the note; the state changes in both cases. */
+int wrep_local_set_state(struct wrep_locals *l, struct wrep_local *one,
+			 enum wrep_orphan_state state) REQUIRES(l->lock);
 
 #endif

@@ -1,73 +1,63 @@
-/* Local files without content: any of them may become a database, by what is done to it first (file/undecided.h says
- * by what).
+/* Undecided files: ordinary local files (local.h) without content, and placeholders. The first operation on such a file may make
+ * a database of it; file/undecided.h says which operations do.
  *
- * It becomes one when the log says that there is a database of its name, whoever asked for that. The applier then
- * turns the file into that of the database (wrep_local_becomes()): who has the one open has the other open, through the
- * same inode, with the same locks. It is empty on both sides, so nothing is carried over, and to SQLite, which
- * reads size and header anew in every transaction, another process has made the database.
+ * The file becomes a database when the Raft log says that one has its name, whichever node asked for that. The applier then
+ * turns it into the database's file (wrep_local_becomes()). A program that has the one open has the other open, through the same
+ * inode and with the same locks. Both are empty, so nothing is carried over. SQLite reads size and header again in every
+ * transaction, so to SQLite another process has made the database.
  *
- * The first write decides under the table's lock, as the applier does. So either the file has content first: then it
- * is an ordinary one, which the database hides. Or it has become the database's: then the write is asked for again, of
- * that. Nobody ever writes to what is hidden and believes that it is the database.
+ * The first write decides under the table's lock, as the applier does. Either the file has content first: then it stays local,
+ * and the database hides it. Or it has become the database first: then the write is repeated there. No program ever writes to a
+ * hidden file in the belief that it is the database.
  *
- * A *placeholder* is such a file with the name of a database, on a node that may not create that (walrepl.h). It never
- * gets content, no listing shows it, and it loses its name with its last close. It has no name on disk.
+ * A placeholder has the name of a database, on a node that may not create that (walrepl.h). It never gets content, and it loses
+ * its name with its last close.
  *
- * Any thread; the table's lock is a leaf, but for what the host is asked under a database's lock.
+ * Any thread may call these functions, unless they name one.
  */
 #ifndef WALREPL_DB_UNDECIDED_H
 #define WALREPL_DB_UNDECIDED_H
 
 #include "db/db.h"
 
-bool wrep_local_is_empty(struct wrep_file *f); /* a regular file, which has not become another */
-/* What it is called now. False: it has no name any more. */
-bool wrep_local_name(struct wrep_file *f, char name[WREP_PATH_MAX + 1]);
-/* The empty file of that name, if an application has it open, with a reference; or NULL. */
+/* `f` may be any file. */
+bool wrep_local_is_undecided(struct wrep_file *f);
+/* The undecided file of that name, with a reference, if an application has it open; or NULL. */
 struct wrep_file *wrep_local_open_and_empty(struct wrep *w, const char *name);
-/* Make it an ordinary one. -EAGAIN: it has become a database's; -ESTALE: another one's has its name; -errno. */
+/* The write that keeps the file local. 0 or -errno; -EAGAIN: it has become a database; -ESTALE: another file has its name. */
 int wrep_local_write_first(struct wrep_file *f, const void *buf, size_t len, uint64_t off);
-/* Is a line about it due? Once for each file, and not too often for all of them. */
+/* Is a log line about the file due? Once for each file, and not too often for all of them. */
 bool wrep_local_tell_once(struct wrep_file *f);
+/* The file was to be replicated, but its creation was refused or has an unknown outcome. If it is still empty when the last
+ * application closes it, it is removed. */
+void wrep_local_refused(struct wrep_file *f);
 
-/* Count an open of an application, or of the daemon, as one of the database's file `db`. It cannot fail: that is open,
- * and empty. db->lock held. */
+/* Counts an open by an application, or by the daemon, as one of the replicated file `db`. It cannot fail. db->lock held. */
 typedef void wrep_local_adopt_fn(struct wrep_file *db, bool internal);
-/* `db` is the file of a database that was just made, and that nobody can find yet. What is empty and has its name
- * turns into it. Returns whether applications have it open. `*reserved`: a descriptor that is the caller's now, or -1;
- * see below. db->lock held. [applier] */
-bool wrep_local_becomes(struct wrep_file *db, wrep_local_adopt_fn *adopt, int *reserved)
+/* `db` is the file of a database that was just made, and that no lookup finds yet. The undecided file of its name turns into it.
+ * Returns whether applications have it open. `*reserved_fd` gets the file's write fence, which the caller then owns, or -1.
+ * [applier] */
+bool wrep_local_becomes(struct wrep_file *db, wrep_local_adopt_fn *adopt, int *reserved_fd)
 	REQUIRES(db->db->lock);
-/* A database that there was before gets the name: nobody goes on with what is empty. What is not is hidden, or with
- * `replaced` gone, and with it the side files that SQLite has made for it. [applier] */
-void wrep_local_yield(struct wrep *w, const char *name, bool replaced);
-
-/* The content of `f` is about to be copied to a replicated file (file/promotion.c), and must not change until
- * wrep_local_thaw(). The kernel holds back write(2) and truncation during a rename. What it lets through is refused:
- * the writeback of a mapping with -EBUSY, an open with O_TRUNC with -ESTALE. 0; -EBUSY: a write is under way. */
-int wrep_local_freeze(struct wrep_file *f);
-void wrep_local_thaw(struct wrep_file *f);
-/* The copy is committed under its final name: `f` loses its own. Its open handles continue with `successor`, whose
- * database is locked and pinned; with NULL they are revoked. 0, or -errno and nothing has changed. */
+/* An existing database gets the name. An undecided file of that name goes. A file with content is hidden; with `is_replaced` it
+ * goes too, and so do the side files that SQLite has made for it. */
+void wrep_local_yield(struct wrep *w, const char *name, bool is_replaced);
+/* A copy of the frozen file `f` is committed under its final name (file/promotion.c), and `f` loses its own. Its open handles
+ * continue with `successor`, whose database is locked and pinned; with NULL they are revoked. 0, or -errno and nothing has
+ * changed. */
 int wrep_local_hand_over(struct wrep_file *f, struct wrep_file *successor,
 			 wrep_local_adopt_fn *adopt) REQUIRES(successor->db->lock);
 
-/* It was to be on all nodes, which was refused, or nobody knows of: if it is still without content when the last application
- * closes it, its name goes. */
-void wrep_local_refused(struct wrep_file *f);
+/* The rest is for the write fence (apply/reserve.c). */
 
-/* Is there an ordinary file of that name, which no application has open? */
-bool wrep_local_has_content(struct wrep *w, const char *name);
-/* Move it to `path` in the state directory. 0 or -errno. */
-int wrep_local_give(struct wrep *w, const char *name, const char *path);
-
-/* For apply/reserve.c. An SQLite has it open, and will look for RESERVED. Returns whether that is held. */
-bool wrep_local_is_by_sqlite(struct wrep_file *f);
-bool wrep_local_wants_fence(struct wrep_file *f); /* one has, and it is empty */
-/* The descriptor by which it is held, or -1. Returns the former. [applier] */
+/* An SQLite has the file open, and will ask for RESERVED. Returns whether the daemon holds that. */
+bool wrep_local_note_sqlite(struct wrep_file *f);
+/* Is it undecided, and does an SQLite have it open? */
+bool wrep_local_wants_fence(struct wrep_file *f);
+/* Sets the descriptor that holds RESERVED, or -1, and returns the previous one. [applier] */
 int wrep_local_set_reserved(struct wrep_file *f, int fd);
 bool wrep_local_is_reserved(struct wrep_file *f);
-/* All that an SQLite has had open, with references, and NULL behind the last. To be freed; NULL: no memory. */
+/* The files that an SQLite has open or that are reserved, for wrep_locals_unref(). NULL: out of memory. */
 struct wrep_file **wrep_locals_by_sqlite(struct wrep *w);
 
 #endif

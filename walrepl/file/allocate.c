@@ -53,7 +53,7 @@ int wrep_file_allocate(struct wrep_file *f, uint64_t end, bool keeps_size, struc
 	struct wrep_db *db = now->db;
 	int rc;
 
-	if (now->kind == WREP_LOCAL)
+	if (now->kind == WREP_LOCAL && wrep_file_is_ordinary(now))
 		return allocate_local(now, end, keeps_size, op);
 	if (now->kind != WREP_DB)
 		return -EOPNOTSUPP;

@@ -10,7 +10,6 @@
 #include "db/local.h"
 #include "db/pin.h"
 #include "db/seen.h"
-#include "db/stray.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
@@ -41,10 +40,6 @@ int wrep_file_stat(struct wrep_file *f, struct stat *st)
 
 	f = wrep_file_now(f);
 	db = f->db;
-	if (f->kind == WREP_SUPER)
-		return fstat(f->fd, st) < 0 ? -errno : 0;
-	if (f->kind == WREP_STRAY)
-		return wrep_stray_stat(f, st);
 	if (f->kind == WREP_LOCAL)
 		return wrep_local_stat(f, st);
 	pthread_mutex_lock(&db->lock);
@@ -152,7 +147,7 @@ bool wrep_file_is_ordinary(struct wrep_file *f)
 
 	f = wrep_file_now(f);
 	if (f->kind != WREP_DB)
-		return f->kind == WREP_LOCAL;
+		return wrep_local_is(f, WREP_LOCAL_ORDINARY) || wrep_local_is(f, WREP_LOCAL_PLACEHOLDER);
 	pthread_mutex_lock(&f->db->lock);
 	is = wrep_db_is_plain(f->db) ||
 	     (f->db->w->config.replicates_files && !f->db->state.sum.page_count);
@@ -225,8 +220,6 @@ int wrep_file_setattr(struct wrep_file *f, const struct wrep_attr *attr, struct 
 
 	f = wrep_file_now(f);
 	db = f->db;
-	if (f->kind == WREP_STRAY)
-		return wrep_stray_setattr(f, attr);
 	if (f->kind == WREP_LOCAL) {
 		rc = wrep_local_setattr(f, attr);
 		return rc == -EAGAIN ? wrep_file_setattr(f, attr, op) : rc;
@@ -254,18 +247,12 @@ int wrep_file_setattr(struct wrep_file *f, const struct wrep_attr *attr, struct 
 		wrep_kept_attr_end(db);
 		return wrep_propose_attr(db, &rest, op);
 	}
-	if (db) { /* else it is a super-journal, open as long as it is there */
-		pthread_mutex_lock(&db->lock);
-		rc = wrep_db_pin(db, false);
-		pthread_mutex_unlock(&db->lock);
-		if (rc)
-			return wrep_file_cannot_open(db, rc);
-	}
-	if (f->fd < 0)
-		rc = -ESTALE;
-	if (!rc)
-		rc = wrep_attr_set(f->fd, attr);
-	if (db)
-		wrep_file_unpin_db(db);
+	pthread_mutex_lock(&db->lock);
+	rc = wrep_db_pin(db, false);
+	pthread_mutex_unlock(&db->lock);
+	if (rc)
+		return wrep_file_cannot_open(db, rc);
+	rc = f->fd < 0 ? -ESTALE : wrep_attr_set(f->fd, attr);
+	wrep_file_unpin_db(db);
 	return rc;
 }

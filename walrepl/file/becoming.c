@@ -19,13 +19,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include "apply/opening.h"
 #include "advice.h"
+#include "apply/opening.h"
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/directory.h"
 #include "db/local.h"
-#include "db/stray.h"
 #include "db/undecided.h"
 #include "file/open.h"
 #include "record/entry.h"
@@ -125,7 +124,7 @@ static int refuse_copy(struct wrep_file *f, const char *name, int rc)
 int wrep_become(struct wrep_file *f, int flags, struct wrep_op *op)
 {
 	struct becoming *b = malloc(sizeof *b);
-	const bool copies = wrep_stray_copies(flags);
+	const bool copies = wrep_opens_as_copier(flags);
 	char name[WREP_PATH_MAX + 1];
 	struct wrep_new_file as;
 	struct stat st;

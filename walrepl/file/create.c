@@ -14,14 +14,12 @@
 #include "db/local.h"
 #include "db/naming.h"
 #include "db/pin.h"
-#include "db/stray.h"
 #include "db/table.h"
 #include "db/undecided.h"
 #include "db/users.h"
 #include "file/becoming.h"
 #include "file/file.h"
 #include "file/open.h"
-#include "file/stray.h"
 #include "file/undecided.h"
 #include "record/entry.h"
 #include "sqlite/names.h"
@@ -67,7 +65,7 @@ static int is_copied(struct wrep_db *db, const char *name, int flags, struct wre
 {
 	struct wrep *w = db->w;
 
-	if (!wrep_stray_copies(flags))
+	if (!wrep_opens_as_copier(flags))
 		return 0;
 	if (!db->opens || !db->files[WREP_DB] || db->txn.kind == WREP_TXN_COPY)
 		return 1;
@@ -116,7 +114,7 @@ static int create_in(struct wrep_db *db, const struct creation *c, struct wrep_o
 			     : -EPERM;
 	pthread_mutex_unlock(&db->lock);
 	if (copied > 0) {
-		rc = wrep_stray_create(db->w, c->name, c->as, op);
+		rc = wrep_local_create(db->w, c->name, WREP_LOCAL_ORPHAN, c->as, op);
 	} else if (rc) {
 		wrep_file_unref(f);
 		rc = wrep_file_cannot_open(db, rc);
@@ -155,7 +153,7 @@ static bool is_local(struct wrep *w, const char *name)
  * local file (db/undecided.h), on which its busy timeout works. */
 static bool is_created_by_log(struct wrep *w, int flags)
 {
-	return wrep_stray_copies(flags) || (wrep_has_preconditions(w) && wrep_writers_may_begin(w));
+	return wrep_opens_as_copier(flags) || (wrep_has_preconditions(w) && wrep_writers_may_begin(w));
 }
 
 /* A file of no database. */
@@ -166,7 +164,7 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 	bool arrives;
 	int rc;
 
-	if (!wrep_stray_copies(as->flags) && wrep_undecided_refuse_side_file(w, name, op->tid))
+	if (!wrep_opens_as_copier(as->flags) && wrep_undecided_refuse_side_file(w, name, op->tid))
 		return -EIO;
 	rc = wrep_undecided_admit_wal(w, name, as->flags);
 	if (rc)
@@ -175,7 +173,7 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 		return -EROFS;
 	if (is_shared && is_created_by_log(w, as->flags) && !is_local(w, name))
 		return wrep_database_create(w, name, as, false, op);
-	rc = wrep_local_create(w, name, as, op);
+	rc = wrep_local_create(w, name, WREP_LOCAL_ORDINARY, as, op);
 	if (rc)
 		return rc;
 	arrives = is_shared && is_arriving(w, name);
@@ -203,7 +201,7 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 	if (!internal && wrep_lost_bars_open(w, name, op->tid))
 		return -EIO;
 	kind = wrep_name_resolve(w, name, &db);
-	if (!db && !wrep_stray_copies(as->flags))
+	if (!db && !wrep_opens_as_copier(as->flags))
 		undecided = wrep_undecided_beside(w, name, op->tid);
 	if (undecided) /* SQLite makes its side file, so it becomes a database first */
 		rc = wrep_become(undecided, O_RDWR, op);
@@ -215,8 +213,8 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 		rc = create_of_none(w, name, as, op);
 	else if (kind == WREP_DB)
 		rc = wrep_database_create(w, name, as, false, op);
-	else if (kind == WREP_STRAY || wrep_stray_copies(as->flags))
-		rc = wrep_stray_create(w, name, as, op);
+	else if (kind == WREP_STRAY || wrep_opens_as_copier(as->flags))
+		rc = wrep_local_create(w, name, WREP_LOCAL_ORPHAN, as, op);
 	else /* SQLite makes no side file without its database */
 		rc = -EPERM;
 	wrep_file_unref(undecided);
@@ -228,14 +226,14 @@ bool wrep_placeholder_suits(struct wrep *w, const char *name, int flags)
 {
 	enum wrep_kind kind;
 
-	return (flags & O_ACCMODE) == O_RDWR && !wrep_stray_copies(flags) &&
+	return (flags & O_ACCMODE) == O_RDWR && !wrep_opens_as_copier(flags) &&
 	       wrep_names_kind(w->config.match, name, &kind, NULL) && kind == WREP_DB;
 }
 
 int wrep_placeholder_create(struct wrep *w, const char *name, const struct wrep_new_file *as,
 			    struct wrep_op *op)
 {
-	const int rc = wrep_local_create_placeholder(w, name, as, op);
+	const int rc = wrep_local_create(w, name, WREP_LOCAL_PLACEHOLDER, as, op);
 
 	if (rc)
 		return rc;

@@ -13,12 +13,11 @@
 #include "db/naming.h"
 #include "db/pin.h"
 #include "db/seen.h"
-#include "db/stray.h"
 #include "db/table.h"
 #include "db/undecided.h"
 #include "record/entry.h"
+#include "scope.h"
 #include "sqlite/names.h"
-#include "txn/super_journal.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
 #include "txn/waits.h"
@@ -33,48 +32,34 @@ static bool is_replaced(struct wrep_db *db, const char *name)
 	return replaced;
 }
 
+/* The file `kind` of the database as applications see it, with a reference; or NULL. */
+static struct wrep_file *seen(struct wrep_db *db, enum wrep_kind kind)
+{
+	LOCK_SCOPE(db->lock);
+
+	return wrep_db_seen(db, kind);
+}
+
 int wrep_lookup(struct wrep *w, const char *name, struct wrep_file **out)
 {
 	struct wrep_db *db;
 	const enum wrep_kind kind = wrep_name_resolve(w, name, &db);
+	const bool may_come = !db && kind != WREP_SUPER; /* with an entry that is not applied yet */
+	int rc;
 
-	if (kind == WREP_LOCAL && wrep_names_path_valid(name, strlen(name))) {
-		int rc;
-
-		*out = wrep_stray_find(w, name); /* of a database that was here */
-		rc = *out ? 0 : wrep_local_find(w, name, out);
-		if (!rc && !wrep_is_ready(w) && wrep_file_kind(*out) == WREP_LOCAL &&
-		    wrep_local_is_empty(*out)) {
-			wrep_file_unref(*out); /* there may be a database of that name */
-			*out = NULL;
-			return -EAGAIN;
-		}
-		/* It may be a directory's, of which this node has yet to hear. */
-		return rc == -ENOENT && !wrep_is_ready(w) ? -EAGAIN : rc;
-	}
-	if (kind == WREP_SUPER) {
-		wrep_db_unref(db);
-		*out = wrep_super_find(w, name);
-		return *out ? 0 : -ENOENT;
-	}
-	*out = NULL;
-	if (db) {
-		pthread_mutex_lock(&db->lock);
-		*out = wrep_db_seen(db, kind);
-		pthread_mutex_unlock(&db->lock);
-	}
-	if (db && !*out && kind == WREP_DB && is_replaced(db, name)) {
-		wrep_db_unref(db);
-		return wrep_lookup(w, name, out);
-	}
-	if (!*out && kind != WREP_DB)
-		*out = wrep_stray_find(w, name);
-	else if (!db && wrep_is_ready(w))
-		*out = wrep_local_open_and_empty(w, name); /* a placeholder */
-	if (!db && !*out)
-		return wrep_is_ready(w) ? -ENOENT : -EAGAIN;
+	*out = db && kind != WREP_SUPER ? seen(db, kind) : NULL;
+	if (*out)
+		rc = 0;
+	else if (db && kind == WREP_DB)
+		rc = is_replaced(db, name) ? wrep_lookup(w, name, out) : -ENOENT;
+	else
+		rc = wrep_local_lookup(w, name, kind, out);
 	wrep_db_unref(db);
-	return *out ? 0 : -ENOENT;
+	if (!may_come || wrep_is_ready(w) || (rc ? rc != -ENOENT : !wrep_local_is_undecided(*out)))
+		return rc;
+	wrep_file_unref(*out);
+	*out = NULL;
+	return -EAGAIN;
 }
 
 int wrep_file_cannot_open(struct wrep_db *db, int rc)

@@ -8,10 +8,9 @@
  *             through; in rollback mode, under a hot journal, pages gather in the overlay. What comes
  *             without a journal does, too: see txn/unjournaled.c.
  *   -journal  local; removing, truncating or zeroing it is the commit.
- *   -mj...    local: txn/super_journal.c; removing it is the commit of several databases.
  *   -shm      never comes here: the kernel passes it through to the backing file.
- *   strays    side files of no database are ordinary files of this node: stray.c.
- *   local     so are lock files, sockets and the like: db/local.c.
+ *   local     goes to the backing file (db/local.h), unless it decides an undecided file. Removing a
+ *             super-journal is the commit of several databases.
  */
 #ifndef WALREPL_FILE_FILE_H
 #define WALREPL_FILE_FILE_H

@@ -6,11 +6,10 @@
 #include "db/db.h"
 #include "db/local.h"
 #include "db/shm.h"
-#include "db/stray.h"
 #include "db/undecided.h"
 #include "delegation/delegation.h"
 #include "file/becoming.h"
-#include "file/stray.h"
+#include "file/orphan.h"
 #include "file/undecided.h"
 #include "pages/wal_content.h"
 #include "txn/abort.h"
@@ -83,9 +82,9 @@ static bool close_replicates(struct wrep_file *f, const struct wrep_handle *hand
 {
 	if (!wrep_handle_may_write(handle))
 		return false;
-	if (!wrep_local_is_placeholder(f))
+	if (!wrep_local_is(f, WREP_LOCAL_PLACEHOLDER))
 		return wrep_undecided_is_replicated(f);
-	return wrep_stray_copies(handle->flags) || wrep_writers_may_begin(f->w);
+	return wrep_opens_as_copier(handle->flags) || wrep_writers_may_begin(f->w);
 }
 
 /* The same for one whose name said that it is a database, or that has become one without being written. Its time is this
@@ -118,8 +117,8 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op)
 
 	f = wrep_file_now(f);
 	db = f->db;
-	if (f->kind == WREP_STRAY)
-		return wrep_stray_flush(f, op);
+	if (wrep_local_is(f, WREP_LOCAL_ORPHAN))
+		return wrep_orphan_flush(f, op);
 	if (f->kind == WREP_LOCAL && close_replicates(f, op->handle))
 		return replicate_empty(f, op);
 	if (f->kind != WREP_SHM && f->kind != WREP_DB && f->kind != WREP_JOURNAL)
@@ -168,9 +167,9 @@ int wrep_file_sync(struct wrep_file *f, struct wrep_op *op)
 	f = wrep_file_now(f);
 	if (f->kind == WREP_LOCAL && wrep_undecided_is_replicated(f))
 		return replicate_empty(f, op);
-	if (f->kind == WREP_STRAY || f->kind == WREP_LOCAL)
+	if (f->kind == WREP_LOCAL && !wrep_local_is(f, WREP_LOCAL_SUPER_JOURNAL))
 		return fsync(f->fd) < 0 ? -errno : 0;
-	/* What counts of a side file is in the Raft log. */
+	/* What counts of a side file or a super-journal is in the Raft log. */
 	return f->kind == WREP_DB ? sync_database(f, op) : 0;
 }
 

@@ -7,24 +7,8 @@
 #include "db/files.h"
 #include "db/local.h"
 #include "db/seen.h"
-#include "db/stray.h"
 #include "db/table.h"
 #include "file/promotion.h"
-#include "txn/super_journal.h"
-
-struct each_in {
-	const char *path;
-	int (*each)(void *arg, const char *name);
-	void *arg;
-};
-
-static int one_elsewhere(void *arg, const char *name)
-{
-	struct each_in *in = arg;
-	const char *last = wrep_dir_name_in(name, in->path);
-
-	return last ? in->each(in->arg, last) : 0;
-}
 
 int wrep_list(struct wrep *w, const char *path, int (*each)(void *arg, const char *name), void *arg)
 {
@@ -57,9 +41,5 @@ int wrep_list(struct wrep *w, const char *path, int (*each)(void *arg, const cha
 		wrep_db_unref(all[i]);
 	}
 	free(all);
-	if (!stop)
-		stop = wrep_super_list(w, one_elsewhere, &(struct each_in){path, each, arg});
-	if (!stop)
-		stop = wrep_strays_list(w, one_elsewhere, &(struct each_in){path, each, arg});
 	return stop ? stop : wrep_locals_list(w, path, each, arg);
 }

@@ -17,13 +17,12 @@
 #include "db/permission.h"
 #include "db/pin.h"
 #include "db/seen.h"
-#include "db/stray.h"
 #include "db/table.h"
 #include "db/undecided.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
 #include "file/file.h"
-#include "file/stray.h"
+#include "file/orphan.h"
 #include "file/undecided.h"
 #include "fresh/reader.h"
 #include "pages/capture.h"
@@ -33,7 +32,6 @@
 #include "txn/sender.h"
 #include "txn/side_files.h"
 #include "txn/streaming.h"
-#include "txn/super_journal.h"
 #include "txn/txn.h"
 #include "txn/waits.h"
 
@@ -80,7 +78,7 @@ static int admit_to_side_file(struct wrep_db *db, struct wrep_file *f, int flags
 static int admit_to_side_file(struct wrep_db *db, struct wrep_file *f, int flags,
 			      struct wrep_op *op)
 {
-	bool copies = wrep_stray_copies(flags);
+	bool copies = wrep_opens_as_copier(flags);
 
 	/* SQLite retries a refused -shm for reading, and would follow another database's wal-index. */
 	if ((flags & O_ACCMODE) == O_RDONLY && !copies)
@@ -189,22 +187,22 @@ int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool
 	return wrep_file_cannot_open(db, rc);
 }
 
-static int open_local(struct wrep_file *f, int flags, bool internal)
+static int open_local(struct wrep_file *f, int flags, bool internal, const struct wrep_op *op)
 {
-	int rc = internal ? 0 : wrep_undecided_admit_open(f, flags);
+	int rc = 0;
 
+	if (wrep_local_is(f, WREP_LOCAL_ORPHAN))
+		rc = wrep_orphan_admit_open(f, op);
+	else if (wrep_local_is(f, WREP_LOCAL_ORDINARY) && !internal)
+		rc = wrep_undecided_admit_open(f, flags);
 	return rc ? rc : wrep_local_open(f, flags, internal);
 }
 
 int wrep_file_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
 {
 	f = wrep_file_now(f);
-	if (f->kind == WREP_SUPER)
-		return wrep_super_open(f);
-	if (f->kind == WREP_STRAY)
-		return wrep_stray_open(f, flags, op);
 	if (f->kind == WREP_LOCAL)
-		return open_local(f, flags, internal);
+		return open_local(f, flags, internal, op);
 	op->state = WREP_OP_OPEN;
 	return wrep_file_open_with(f->db, f, flags, internal, op);
 }
@@ -228,14 +226,6 @@ void wrep_file_release(struct wrep_file *f, struct wrep_handle *handle, bool int
 		return;
 	f = wrep_file_now(f);
 	db = f->db;
-	if (f->kind == WREP_SUPER) {
-		wrep_super_release(f);
-		return;
-	}
-	if (f->kind == WREP_STRAY) {
-		wrep_stray_release(f);
-		return;
-	}
 	pthread_mutex_lock(&db->lock);
 	if (!internal && !handle) /* no flush has come before */
 		wrep_txn_note_journal_closed(f, NULL);

@@ -334,10 +334,11 @@ static int read_content(struct wrep_promotion *p)
 	return rc;
 }
 
-int wrep_promote(struct wrep *w, const char *from, const char *to, unsigned flags,
+int wrep_promote(struct wrep_file *f, const char *from, const char *to, unsigned flags,
 		 struct wrep_op *op)
 {
 	struct wrep_rename_condition unused;
+	struct wrep *w = f->w;
 	struct wrep_promotion *p;
 	int rc;
 
@@ -346,20 +347,16 @@ int wrep_promote(struct wrep *w, const char *from, const char *to, unsigned flag
 	if (wrep_lock_file_admit(w, from, to, &unused)) /* saves the staging file */
 		return -ESTALE;
 	p = calloc(1, sizeof *p);
-	if (!p)
-		return -ENOMEM;
+	rc = p ? wrep_local_freeze(f) : -ENOMEM;
+	if (rc) {
+		free(p);
+		return rc;
+	}
 	p->asked = op;
 	p->w = w;
 	p->handle.flags = O_WRONLY;
 	snprintf(p->from, sizeof p->from, "%s", from);
-	rc = wrep_local_find(w, from, &p->local);
-	if (!rc)
-		rc = wrep_local_freeze(p->local);
-	if (rc) {
-		wrep_file_unref(p->local);
-		free(p);
-		return rc;
-	}
+	p->local = wrep_file_ref(f);
 	take_slot(p);
 	rc = wrep_rename_entry(w, p->staging, to, flags, &p->rename);
 	if (!rc)

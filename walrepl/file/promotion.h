@@ -7,9 +7,9 @@
 /* Is `path` that of a staging file, which listings leave out? */
 bool wrep_promotion_is_staging(const char *path);
 
-/* Renames the local regular file or symbolic link `from` to `to`. As wrep_rename(); -EXDEV: it is too large, and the
- * application has to copy it. After any error `from` is unchanged. */
-int wrep_promote(struct wrep *w, const char *from, const char *to, unsigned flags,
+/* Renames the ordinary local file or symbolic link `f` from `from` to `to`. As wrep_rename(); -EXDEV: it is too large, and the
+ * application has to copy it. After any error `f` is unchanged. */
+int wrep_promote(struct wrep_file *f, const char *from, const char *to, unsigned flags,
 		 struct wrep_op *op);
 
 #endif

@@ -1,4 +1,5 @@
 /* An application truncates a file. */
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -12,7 +13,6 @@
 #include "file/becoming.h"
 #include "file/file.h"
 #include "file/journal.h"
-#include "file/stray.h"
 #include "file/undecided.h"
 #include "file/wal.h"
 #include "pages/capture.h"
@@ -180,19 +180,13 @@ static int truncate_journal(struct wrep_file *f, uint64_t size, struct wrep_op *
 /* The database is held. */
 static int truncate_file(struct wrep_file *f, uint64_t size, struct wrep_op *op)
 {
-	switch (f->kind) {
-	case WREP_DB:
+	if (f->kind == WREP_DB)
 		return truncate_database(f, size, op);
-	case WREP_WAL:
+	if (f->kind == WREP_WAL)
 		return truncate_wal(f, size, op);
-	case WREP_JOURNAL:
+	if (f->kind == WREP_JOURNAL)
 		return truncate_journal(f, size, op);
-	case WREP_SHM:
-	case WREP_SUPER:
-	case WREP_STRAY:
-	case WREP_LOCAL:
-		break;
-	}
+	assert(f->kind == WREP_SHM);
 	return ftruncate(f->fd, (off_t)size) < 0 ? -errno : 0;
 }
 
@@ -216,12 +210,8 @@ int wrep_file_truncate(struct wrep_file *f, uint64_t size, struct wrep_op *op)
 
 	f = wrep_file_now(f);
 	db = f->db;
-	if (f->kind == WREP_STRAY)
-		return wrep_stray_truncate(f, size);
 	if (f->kind == WREP_LOCAL)
 		return truncate_local(f, size, op);
-	if (f->kind == WREP_SUPER)
-		return truncate_file(f, size, op);
 	pthread_mutex_lock(&db->lock);
 	rc = wrep_db_pin(db, false);
 	if (!rc)

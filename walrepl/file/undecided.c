@@ -27,7 +27,6 @@
 #include "db/local.h"
 #include "db/naming.h"
 #include "db/permission.h"
-#include "db/stray.h"
 #include "db/table.h"
 #include "db/undecided.h"
 #include "db/users.h"
@@ -80,7 +79,7 @@ enum wrep_decision wrep_undecided_judge(struct wrep_file *f, const void *buf, si
 	char name[WREP_PATH_MAX + 1];
 	enum wrep_content content;
 
-	if (!wrep_local_is_empty(f))
+	if (!wrep_local_is_undecided(f))
 		return WREP_DECIDED;
 	if (!wrep_local_name(f, name)) /* nobody else will ever see it */
 		return WREP_IS_ORDINARY;
@@ -108,13 +107,13 @@ bool wrep_undecided_is_replicated(struct wrep_file *f)
 {
 	char name[WREP_PATH_MAX + 1];
 
-	return wrep_local_is_empty(f) && wrep_local_name(f, name) &&
+	return wrep_local_is_undecided(f) && wrep_local_name(f, name) &&
 	       wrep_undecided_name_is_replicated(f->w, name);
 }
 
 bool wrep_undecided_may_make(struct wrep *w, const char *name, int flags)
 {
-	return !wrep_stray_copies(flags) || wrep_writers_may_go_on(w) ||
+	return !wrep_opens_as_copier(flags) || wrep_writers_may_go_on(w) ||
 	       !wrep_undecided_name_is_replicated(w, name);
 }
 
@@ -168,12 +167,12 @@ int wrep_undecided_admit_wal(struct wrep *w, const char *name, int flags)
 	enum wrep_kind kind;
 	bool is_orphan;
 
-	if ((flags & O_ACCMODE) != O_RDWR || wrep_stray_copies(flags) ||
+	if ((flags & O_ACCMODE) != O_RDWR || wrep_opens_as_copier(flags) ||
 	    !wrep_names_split(name, &kind, base) || kind != WREP_WAL ||
 	    wrep_name_is_for_local(w, name) || !may_be_database(w, base))
 		return 0;
 	/* With --files=local, other programs may use such a name for a file of their own. */
-	is_orphan = wrep_local_find(w, base, &f) ? !w->config.all_local : wrep_local_is_empty(f);
+	is_orphan = wrep_local_find(w, base, &f) ? !w->config.all_local : wrep_local_is_undecided(f);
 	wrep_file_unref(f);
 	if (!is_orphan)
 		return 0;
@@ -237,7 +236,7 @@ static bool lacks_fence(const struct wrep_db *db) REQUIRES(db->lock)
 /* Would it change anything if an SQLite had the empty file open? Finding that out costs a look at all its descriptors. */
 static bool awaits_sqlite(struct wrep_file *f)
 {
-	const bool is_unreserved = f->kind == WREP_LOCAL && !wrep_local_is_by_sqlite(f);
+	const bool is_unreserved = f->kind == WREP_LOCAL && !wrep_local_note_sqlite(f);
 	struct wrep_db *db = wrep_file_now(f)->db;
 	bool awaits;
 
@@ -252,7 +251,7 @@ static bool awaits_sqlite(struct wrep_file *f)
 /* An SQLite has the empty file open. `op` waits until the daemon's lock keeps it from writing, if it may not. */
 static int fence_sqlite(struct wrep_file *f, struct wrep_op *op)
 {
-	const bool is_unreserved = f->kind == WREP_LOCAL && !wrep_local_is_by_sqlite(f);
+	const bool is_unreserved = f->kind == WREP_LOCAL && !wrep_local_note_sqlite(f);
 	struct wrep_db *db = wrep_file_now(f)->db;
 	bool lacks;
 
@@ -286,7 +285,7 @@ int wrep_undecided_admit_open(struct wrep_file *f, int flags)
 	char name[WREP_PATH_MAX + 1];
 	bool is_database;
 
-	if ((flags & O_ACCMODE) != O_RDWR || wrep_stray_copies(flags) || !wrep_local_name(f, name))
+	if ((flags & O_ACCMODE) != O_RDWR || wrep_opens_as_copier(flags) || !wrep_local_name(f, name))
 		return 0;
 	if (!may_be_database(f->w, name))
 		return wrep_undecided_admit_wal(f->w, name, flags);

@@ -10,7 +10,6 @@
 #include "db/local_lock.h"
 #include "db/naming.h"
 #include "db/pin.h"
-#include "db/stray.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
@@ -27,6 +26,18 @@
 #include "txn/sender.h"
 #include "txn/super_journal.h"
 #include "txn/unjournaled.h"
+
+static int unlink_local(struct wrep *w, const char *name, enum wrep_kind kind, struct wrep_op *op)
+{
+	struct wrep_file *f;
+	int rc = wrep_local_lookup(w, name, kind, &f);
+
+	if (!rc)
+		rc = wrep_local_is(f, WREP_LOCAL_SUPER_JOURNAL) ? wrep_super_unlink(f, op)
+								: wrep_local_unlink(f);
+	wrep_file_unref(f);
+	return rc;
+}
 
 /* May this side file go now? 0, WREP_PENDING, -errno; `*put_off`: when the manifest needs the -wal no more.
  * db->lock held; wrep_txn_unlock() is to follow. */
@@ -67,7 +78,7 @@ static int unlink_side_file(struct wrep_db *db, enum wrep_kind kind, const char 
 		return wrep_file_cannot_open(db, rc);
 	}
 	f = wrep_db_file(db, kind);
-	rc = f ? admit_removal(db, kind, op, &put_off) : wrep_stray_unlink(w, name);
+	rc = f ? admit_removal(db, kind, op, &put_off) : unlink_local(w, name, kind, op);
 	if (f && !rc && !put_off) {
 		rc = unlinkat(wrep_dir_fd(w, kind), name, 0) < 0 ? -errno : 0;
 		if (!rc)
@@ -120,14 +131,6 @@ static int unlink_database(struct wrep_db *db, const char *name, struct wrep_op 
 	return rc ? rc : propose_removal(db, name, &e, op);
 }
 
-/* No database's: a side file that one has left, or an ordinary one. */
-static int unlink_of_none(struct wrep *w, const char *name)
-{
-	int rc = wrep_stray_unlink(w, name);
-
-	return rc == -ENOENT ? wrep_local_unlink(w, name) : rc;
-}
-
 int wrep_unlink(struct wrep *w, const char *name, struct wrep_op *op)
 {
 	struct wrep_db *db;
@@ -136,12 +139,8 @@ int wrep_unlink(struct wrep *w, const char *name, struct wrep_op *op)
 
 	if (wrep_lost_bars_removal(w, name, op->tid))
 		rc = -EIO;
-	else if (kind == WREP_LOCAL && wrep_names_path_valid(name, strlen(name)))
-		rc = unlink_of_none(w, name);
-	else if (kind == WREP_SUPER)
-		rc = wrep_super_unlink(w, name, op);
-	else if (!db)
-		rc = wrep_stray_unlink(w, name);
+	else if (!db || kind == WREP_SUPER)
+		rc = unlink_local(w, name, kind, op);
 	else if (kind == WREP_DB)
 		rc = unlink_database(db, name, op);
 	else

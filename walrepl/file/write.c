@@ -1,4 +1,5 @@
 /* An application writes a file. */
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -14,7 +15,6 @@
 #include "file/becoming.h"
 #include "file/file.h"
 #include "file/journal.h"
-#include "file/stray.h"
 #include "file/undecided.h"
 #include "file/wal.h"
 #include "pages/capture.h"
@@ -332,23 +332,14 @@ int wrep_file_write(struct wrep_file *f, const void *buf, size_t len, uint64_t o
 		return -EIO;
 	if (!len)
 		return 0;
-	switch (f->kind) {
-	case WREP_DB:
+	if (f->kind == WREP_DB)
 		return write_database(&w);
-	case WREP_WAL:
+	if (f->kind == WREP_WAL)
 		return write_wal(&w);
-	case WREP_JOURNAL:
+	if (f->kind == WREP_JOURNAL)
 		return write_journal(&w);
-	case WREP_SUPER:
-		return wrep_space_asked(f->w, rlog_write_all(f->fd, buf, len, off));
-	case WREP_LOCAL:
-		return write_local(&w);
-	case WREP_STRAY:
-		return wrep_stray_write(f, buf, len, off);
-	case WREP_SHM:
-		break;
-	}
-	return -EIO;
+	assert(f->kind == WREP_LOCAL);
+	return write_local(&w);
 }
 
 int wrep_file_refuse_bytes(struct wrep_file *f, size_t len, int error, struct wrep_op *op)
@@ -356,8 +347,8 @@ int wrep_file_refuse_bytes(struct wrep_file *f, size_t len, int error, struct wr
 	struct wrep_db *db;
 
 	f = wrep_file_now(f);
-	if (f->kind == WREP_STRAY)
-		return wrep_stray_write_failed(f, error);
+	if (f->kind == WREP_LOCAL)
+		wrep_local_write_failed(f);
 	if (f->kind != WREP_DB)
 		return error;
 	db = f->db;

@@ -1,4 +1,4 @@
-/* The names of local files, which are not in the Raft log. */
+/* Local files, which are not in the Raft log. */
 #ifndef WALREPL_LOCALS_H
 #define WALREPL_LOCALS_H
 
@@ -8,5 +8,8 @@
  * have changed. 0 or -errno; -ENOSYS: the only local files of this mount are those of running programs, such as locks, so
  * it never has anything to do. [any thread, no lock held] */
 int wrep_locals_sync(struct wrep *w, const char *path);
+
+/* Is it named like a side file, although it belongs to no database? [any thread] */
+bool wrep_file_is_orphan(const struct wrep_file *f);
 
 #endif

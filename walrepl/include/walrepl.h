@@ -40,9 +40,8 @@ struct wrep_request;
 #define WREP_PATH_MAX 1000
 #define WREP_STATE_DIR ".dqlitefs" /* nothing at the top is called so, or begins like it */
 
-/* The four files of a database; the super-journals of transactions over several (txn/super_journal.c), any
- * number, each called after one of them; and what is called like a side file, or is rsync's copy of one, and is
- * no database's (db/stray.h); and ordinary files of this node (db/local.h). */
+/* A file is one of the four of a database, or a local file of this node (db/local.h). SUPER and STRAY are kinds of names only:
+ * that of a super-journal, and that of rsync's copy of a side file. The files of those names are LOCAL. */
 enum wrep_kind { WREP_DB, WREP_WAL, WREP_SHM, WREP_JOURNAL, WREP_SUPER, WREP_STRAY, WREP_LOCAL };
 
 /* SQLite locks one of these bytes before it writes: of a database with a rollback journal, and of a -shm. */
@@ -283,7 +282,7 @@ struct wrep_new_file {
 
 /* Make `name` and open it. A database is created on every node (EROFS where this node may not
  * write); side files are local. -EEXIST with O_EXCL, else an existing file is opened. A side file that is copied
- * here is no database's until that is copied, too (db/stray.h): EROFS where this node may not write, -EBUSY while an
+ * here is no database's until that is copied, too (db/orphan.h): EROFS where this node may not write, -EBUSY while an
  * application has the database open.
  * `internal`: the caller is the applier itself (its thread id: wrep_applier_tid()). 0, WREP_PENDING, -errno; the file
  * comes in op->file. */

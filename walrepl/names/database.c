@@ -24,12 +24,12 @@
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/local.h"
+#include "db/orphan.h"
 #include "db/permission.h"
 #include "db/pin.h"
-#include "db/side_stray.h"
 #include "db/spool.h"
 #include "db/state_files.h"
-#include "db/stray.h"
 #include "db/table.h"
 #include "db/undecided.h"
 #include "pages/sumfile.h"
@@ -179,7 +179,7 @@ static void run_create(struct wrep *w, struct wrep_work *work)
 	struct wrep_entry e;
 	struct wrep_file *f = NULL;
 	int fd = -1, open_rc = 0, rc = wrep_entry_decode(c->buf, &e);
-	bool copies = c->op && !db->link && wrep_stray_copies(c->open_flags);
+	bool copies = c->op && !db->link && wrep_opens_as_copier(c->open_flags);
 	bool adopted = false;
 
 	/* A database that a later entry removes is created all the same. A manifest that is written in between must have its
@@ -198,9 +198,7 @@ static void run_create(struct wrep *w, struct wrep_work *work)
 		rc = wrep_attr_own(fd, e.mode, e.uid, e.gid);
 	if (rc == 0 && db->link)
 		rc = wrep_attr_set_mtime(fd, e.mtime_ns);
-	if (copies)
-		wrep_strays_take_local(w, db->name);
-	wrep_strays_begin(w, db->name, c->index, copies);
+	wrep_orphans_meet(w, db->name, c->index, copies);
 	pthread_mutex_lock(&db->lock);
 	if (rc == 0)
 		rc = wrep_db_place_file(db, WREP_DB, fd, 0);
@@ -266,7 +264,7 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 		/* As on a local disk; on other nodes they are the daemon's own. A -journal whose removal would
 		 * commit what is lost with the database goes with that. */
 		if (c->op && k != WREP_DB && !(k == WREP_JOURNAL && db->overlay))
-			wrep_stray_leave(db, k, c->index);
+			wrep_orphan_leave(db, k, c->index);
 		if (unlinkat(wrep_dir_fd(w, k), name, 0) < 0 && errno != ENOENT)
 			rc = -errno;
 		if (k == WREP_JOURNAL && !db->pending)

@@ -41,7 +41,6 @@
 #include "db/naming.h"
 #include "db/pin.h"
 #include "db/seen.h"
-#include "db/stray.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "names/data_first.h"
@@ -88,7 +87,7 @@ static int check_place(struct wrep *w, struct wrep_entry *e)
 	wrep_dir_unref(there);
 	if (e->keep)
 		return -EEXIST;
-	return wrep_strays_are_in(w, e->name) || wrep_locals_are_in(w, e->name) ? -ENOTEMPTY : 0;
+	return wrep_locals_are_in(w, e->name) ? -ENOTEMPTY : 0;
 }
 
 static int submit(struct wrep_dir *dir, const struct wrep_entry *asked, struct wrep_op *op)
@@ -322,7 +321,6 @@ static int move(struct dir_rename *r, const struct wrep_move *m)
 	rc = wrep_dir_move_files(w, m, r->index);
 	if (r->replaced)
 		wrep_dir_hide(r->replaced, r->index);
-	wrep_strays_move_in(w, m);
 	pthread_mutex_lock(&w->lock);
 	wrep_dirs_move_locked(w, m);
 	for (size_t i = 0; i < r->count && !rc; i++)
@@ -351,7 +349,6 @@ static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 
 	if (r->replaced) { /* as when it is removed */
 		wrep_dir_leaves(r->replaced);
-		wrep_strays_end_in(w, m->to);
 		wrep_locals_end_in(w, m->to);
 	}
 	rc = wrep_dirs_sync(w);

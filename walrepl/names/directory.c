@@ -16,9 +16,7 @@
 #include "db/announce.h"
 #include "db/directory.h"
 #include "db/local.h"
-#include "db/local_move.h"
 #include "db/naming.h"
-#include "db/stray.h"
 #include "names/database.h"
 #include "record/entry.h"
 #include "state/state.h"
@@ -55,7 +53,7 @@ int wrep_rmdir(struct wrep *w, const char *path, struct wrep_op *op)
 		return -ENOENT;
 	e.db_id = d->id;
 	wrep_dir_unref(d);
-	if (wrep_strays_are_in(w, path) || wrep_locals_are_in(w, path))
+	if (wrep_locals_are_in(w, path))
 		return -ENOTEMPTY;
 	if (!wrep_writers_may_go_on(w))
 		return -EROFS;
@@ -157,7 +155,6 @@ static void run_rmdir(struct wrep *w, struct wrep_work *work)
 	}
 	wrep_dir_leaves(d);
 	wrep_dir_hide(d, change->index);
-	wrep_strays_end_in(w, d->path);
 	wrep_locals_end_in(w, d->path);
 	unlinkat(w->config.shm_fd, d->path, AT_REMOVEDIR);
 	if (unlinkat(w->config.data_fd, d->path, AT_REMOVEDIR) < 0 && errno != ENOENT)

@@ -66,9 +66,9 @@
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/local_lock.h"
+#include "db/orphan.h"
 #include "db/pin.h"
 #include "db/seen.h"
-#include "db/side_stray.h"
 #include "db/state_files.h"
 #include "db/table.h"
 #include "db/undecided.h"
@@ -164,7 +164,7 @@ static int submit(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op
 	bool is_copy;
 	int rc;
 
-	if (!wrep_strays_wait(w, to))
+	if (!wrep_orphans_wait(w, to))
 		return submit_alone(db, e, op);
 	pthread_mutex_lock(&db->lock);
 	is_copy = is_unused_copy(db);
@@ -183,7 +183,7 @@ static int submit(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op
 	p->db = wrep_db_ref(db);
 	p->entry = *e;
 	p->asked = op;
-	rc = wrep_strays_move(w, to, db->name);
+	rc = wrep_orphans_move(w, to, db->name);
 	if (!rc) {
 		pthread_mutex_lock(&db->lock);
 		rc = is_unused_copy(db) ? wrep_copy_take_strays(db, &p->op) : -EBUSY;
@@ -371,7 +371,7 @@ static int move(struct wrep *w, struct rename_work *r, const char *to)
 		rc = wrep_side_files_remove(w, to);
 	if (!rc) {
 		wrep_side_files_remove(w, db->name); /* or whatever gets that name does */
-		wrep_strays_begin(w, to, r->index, false);
+		wrep_orphans_meet(w, to, r->index, false);
 		rc = wrep_moved_place(w, db->id, to, r->index);
 		wrep_dir_touch(w, to);
 	}

@@ -71,7 +71,7 @@
 #include "txn/abort.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
-#include "txn/super_journal.h"
+#include "db/local.h"
 
 #define MARK "unfit"
 #define DIAL_MS 5000
@@ -244,7 +244,7 @@ static int fetch_all(struct wrep_fetch *f)
 	if (!rc)
 		rc = set_mark(w);
 	if (!rc)
-		rc = wrep_dir_move_finish(w, false); /* it was given up */
+		rc = wrep_dir_move_finish(w); /* it was given up */
 	if (!rc)
 		rc = wrep_rename_notes_discard(w->config.state_fd);
 	if (!rc) {
@@ -400,7 +400,7 @@ static void retire_all(struct wrep *w)
 		wrep_db_unref(all[i]);
 	}
 	free(all);
-	wrep_super_forget_all(w);
+	wrep_locals_remove_super_journals(w);
 	wrep_queue_retire(w->queue); /* what is queued for names comes again, too */
 	wrep_announce_all_dirs(w); /* lookups wait until the fetch has ended */
 	wrep_dirs_retire(w);

@@ -53,8 +53,8 @@
 #include "base/wrep.h"
 #include "db/attach.h"
 #include "db/db.h"
+#include "db/orphan.h"
 #include "db/pin.h"
-#include "db/side_stray.h"
 #include "db/spool.h"
 #include "db/sync.h"
 #include "db/table.h"
@@ -398,7 +398,7 @@ static void keep_house(struct wrep *w)
 	wrep_discards_again(w);
 	wrep_plain_tick(w);
 	wrep_txns_abort_unmounted(w);
-	wrep_strays_tidy(w);
+	wrep_orphans_tidy(w);
 }
 
 static void *snapshotter_main(void *arg)

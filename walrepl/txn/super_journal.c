@@ -40,16 +40,17 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "base/attr.h"
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/local.h"
 #include "db/pin.h"
 #include "db/table.h"
 #include "pages/overlay.h"
 #include "record/entry.h"
+#include "scope.h"
 #include "sqlite/journal_format.h"
 #include "sqlite/names.h"
 #include "txn/commit.h"
@@ -57,216 +58,24 @@
 #include "txn/multi_commit.h"
 
 #define CONTENT_BYTES_MAX (1u << 20)
-#define ORPHAN_MS 60000 /* closed that long ago, and named by no -journal */
-
-/* ---- the table -------------------------------------------------------------------------------- */
-
-struct wrep_file *wrep_super_find(struct wrep *w, const char *name)
-{
-	struct wrep_file *f;
-
-	pthread_mutex_lock(&w->lock);
-	for (f = w->supers; f && strcmp(f->name, name) != 0; f = f->next_super)
-		;
-	if (f)
-		wrep_file_ref(f);
-	pthread_mutex_unlock(&w->lock);
-	return f;
-}
-
-/* All of them: references in a malloc'd array. */
-static int find_all(struct wrep *w, struct wrep_file ***out, size_t *count)
-{
-	struct wrep_file **all, *f;
-	size_t n = 0;
-
-	pthread_mutex_lock(&w->lock);
-	for (f = w->supers; f; f = f->next_super)
-		n++;
-	all = malloc((n + 1) * sizeof *all);
-	n = 0;
-	for (f = w->supers; f && all; f = f->next_super)
-		all[n++] = wrep_file_ref(f);
-	pthread_mutex_unlock(&w->lock);
-	*out = all;
-	*count = n;
-	return all ? 0 : -ENOMEM;
-}
-
-int wrep_super_list(struct wrep *w, int (*each)(void *arg, const char *name), void *arg)
-{
-	struct wrep_file **all;
-	size_t count;
-	int rc = find_all(w, &all, &count);
-
-	for (size_t i = 0; i < count; i++) {
-		if (!rc)
-			rc = each(arg, all[i]->name);
-		wrep_file_unref(all[i]);
-	}
-	free(all);
-	return rc;
-}
-
-/* An application that dies before the first -journal names its super-journal leaves it to nobody. One that
- * lives, and had nothing to write in the end, removes it at once when it has closed it. */
-static void remove_orphans(struct wrep *w)
-{
-	struct wrep_file **all;
-	size_t count;
-
-	if (find_all(w, &all, &count) < 0)
-		return;
-	for (size_t i = 0; i < count; i++) {
-		struct wrep_file *f = all[i];
-		bool old;
-
-		pthread_mutex_lock(&w->lock);
-		old = !f->super_opens && wrep_now_ms() - f->super_closed_ms > ORPHAN_MS;
-		pthread_mutex_unlock(&w->lock);
-		if (old)
-			wrep_super_orphaned(w, f->name);
-		wrep_file_unref(f);
-	}
-	free(all);
-}
-
-static bool is_there(struct wrep_db *db)
-{
-	bool there;
-
-	pthread_mutex_lock(&db->lock);
-	there = db->files[WREP_DB] && db->life == WREP_LIVE;
-	pthread_mutex_unlock(&db->lock);
-	return there;
-}
-
-/* w->lock held. */
-static int create_file(struct wrep *w, const char *name, const struct wrep_new_file *as,
-		       struct wrep_file **out)
-{
-	struct wrep_file *f = calloc(1, sizeof *f + strlen(name) + 1);
-	int rc = 0;
-
-	if (!f)
-		return -ENOMEM;
-	f->fd = openat(w->config.data_fd, name, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW,
-		       as->mode & 07777);
-	rc = f->fd < 0 ? -errno : wrep_attr_own(f->fd, as->mode, as->uid, as->gid);
-	if (rc) {
-		if (f->fd >= 0)
-			close(f->fd);
-		free(f);
-		return rc;
-	}
-	atomic_init(&f->refs, 1);
-	f->kind = WREP_SUPER;
-	f->w = w;
-	f->name = strcpy(f->own_name, name);
-	f->next_super = w->supers;
-	w->supers = f;
-	*out = f;
-	return 0;
-}
-
-int wrep_super_create(struct wrep *w, struct wrep_db *db, const char *name,
-		      const struct wrep_new_file *as, struct wrep_op *op)
-{
-	struct wrep_file *f;
-	int rc = 0;
-
-	if (!db || !is_there(db))
-		return -EPERM;
-	remove_orphans(w);
-	pthread_mutex_lock(&w->lock);
-	for (f = w->supers; f && strcmp(f->name, name) != 0; f = f->next_super)
-		;
-	if (f && (as->flags & O_EXCL))
-		rc = -EEXIST;
-	else if (!f)
-		rc = create_file(w, name, as, &f);
-	if (!rc) {
-		f->super_opens++;
-		op->file = wrep_file_ref(f);
-	}
-	pthread_mutex_unlock(&w->lock);
-	return rc;
-}
-
-int wrep_super_open(struct wrep_file *f)
-{
-	int rc;
-
-	pthread_mutex_lock(&f->w->lock);
-	rc = f->super_gone ? -ESTALE : 0;
-	if (!rc)
-		f->super_opens++;
-	pthread_mutex_unlock(&f->w->lock);
-	return rc;
-}
-
-void wrep_super_release(struct wrep_file *f)
-{
-	pthread_mutex_lock(&f->w->lock);
-	assert(f->super_opens > 0);
-	if (--f->super_opens == 0)
-		f->super_closed_ms = wrep_now_ms();
-	pthread_mutex_unlock(&f->w->lock);
-}
-
-/* Out of the table, of which `*from` is a link, and out of the directory. w->lock held; the reference of
- * the table is the caller's then. */
-static struct wrep_file *take_out(struct wrep_file **from)
-{
-	struct wrep_file *f = *from;
-
-	*from = f->next_super;
-	f->super_gone = true;
-	/* Should it stay there, the next start removes it. */
-	unlinkat(f->w->config.data_fd, f->name, 0);
-	return f;
-}
-
-static void remove_file(struct wrep_file *f)
-{
-	struct wrep_file **p, *taken = NULL;
-	struct wrep *w = f->w;
-
-	pthread_mutex_lock(&w->lock);
-	for (p = &w->supers; *p && *p != f; p = &(*p)->next_super)
-		;
-	if (*p)
-		taken = take_out(p);
-	pthread_mutex_unlock(&w->lock);
-	wrep_file_unref(taken);
-}
-
-void wrep_super_forget_all(struct wrep *w)
-{
-	struct wrep_file *f;
-
-	do {
-		pthread_mutex_lock(&w->lock);
-		f = w->supers ? take_out(&w->supers) : NULL;
-		pthread_mutex_unlock(&w->lock);
-		wrep_file_unref(f);
-	} while (f);
-}
+#define ABANDONED_MS 60000 /* closed that long ago, and named by no -journal */
 
 /* ---- names in journals -------------------------------------------------------------------------- */
 
-/* The super-journal of this mount that `path` means, with a reference, or NULL. */
-static struct wrep_file *find_path(struct wrep *w, const char *path)
+/* The super-journal of this mount that `path` means, with a reference, or NULL. A -journal names it as it was called when it
+ * was made. 0 or -ENOMEM. */
+static int find_path(struct wrep *w, const char *path, struct wrep_file **out)
 {
-	struct wrep_file *f;
+	struct wrep_file **all = wrep_locals_super_journals(w);
 
-	pthread_mutex_lock(&w->lock);
-	for (f = w->supers; f && !wrep_names_path_means(path, f->name); f = f->next_super)
-		;
-	if (f)
-		wrep_file_ref(f);
-	pthread_mutex_unlock(&w->lock);
-	return f;
+	*out = NULL;
+	if (!all)
+		return -ENOMEM;
+	for (size_t i = 0; all[i] && !*out; i++)
+		if (wrep_names_path_means(path, all[i]->name))
+			*out = wrep_file_ref(all[i]);
+	wrep_locals_unref(all);
+	return 0;
 }
 
 /* Does the -journal of the database name a super-journal, and `super`, if that is not NULL? Fills `path`.
@@ -288,31 +97,63 @@ static bool names_super(struct wrep_db *db, const struct wrep_file *super,
 	return named;
 }
 
-void wrep_super_orphaned(struct wrep *w, const char *path)
+/* ---- those that nobody removes ------------------------------------------------------------------- */
+
+static void remove_unless_needed(struct wrep_file *super)
 {
-	struct wrep_file *f = find_path(w, path);
-	char other[WREP_SUPER_PATH_MAX];
+	char path[WREP_SUPER_PATH_MAX];
 	struct wrep_db **all;
-	bool needed = false;
+	bool is_needed = false;
 	size_t count;
 
-	if (!f || wrep_db_all(w, &all, &count) < 0) {
-		wrep_file_unref(f);
+	if (wrep_db_all(super->w, &all, &count) < 0)
 		return;
-	}
 	for (size_t i = 0; i < count; i++) {
 		pthread_mutex_lock(&all[i]->lock);
-		needed = needed || names_super(all[i], f, other);
+		is_needed = is_needed || names_super(all[i], super, path);
 		pthread_mutex_unlock(&all[i]->lock);
 		wrep_db_unref(all[i]);
 	}
 	free(all);
-	pthread_mutex_lock(&w->lock);
-	needed = needed || f->super_opens || f->super_deciding;
-	pthread_mutex_unlock(&w->lock);
-	if (!needed)
-		remove_file(f);
-	wrep_file_unref(f);
+	if (!is_needed && wrep_local_is_idle(super, 0))
+		wrep_local_unlink(super);
+}
+
+void wrep_super_orphaned(struct wrep *w, const char *path)
+{
+	struct wrep_file *super;
+
+	if (!find_path(w, path, &super) && super)
+		remove_unless_needed(super);
+	wrep_file_unref(super);
+}
+
+/* An application that dies before the first -journal names its super-journal leaves that to nobody. An application that lives,
+ * and had nothing to write in the end, removes it as soon as it has closed it. */
+static void remove_abandoned(struct wrep *w)
+{
+	struct wrep_file **all = wrep_locals_super_journals(w);
+
+	for (size_t i = 0; all && all[i]; i++)
+		if (wrep_local_is_idle(all[i], ABANDONED_MS))
+			remove_unless_needed(all[i]);
+	wrep_locals_unref(all);
+}
+
+static bool is_there(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return db->files[WREP_DB] && db->life == WREP_LIVE;
+}
+
+int wrep_super_create(struct wrep *w, struct wrep_db *db, const char *name,
+		      const struct wrep_new_file *as, struct wrep_op *op)
+{
+	if (!db || !is_there(db))
+		return -EPERM;
+	remove_abandoned(w);
+	return wrep_local_create(w, name, WREP_LOCAL_SUPER_JOURNAL, as, op);
 }
 
 /* ---- its removal ---------------------------------------------------------------------------------- */
@@ -352,15 +193,13 @@ static int by_id(const void *a, const void *b)
 	return x < y ? -1 : x > y;
 }
 
-/* A fetch takes the databases out of the table, where they are not found any more, and then the super-journals. */
-static bool is_retired(const struct wrep_file *super)
+/* A snapshot transfer takes the databases out of their table, and then removes the super-journals. So the phase is read first:
+ * if a transfer has ended by then, the file has lost its name. */
+static bool is_retired(struct wrep_file *super)
 {
-	bool is;
+	char name[WREP_PATH_MAX + 1];
 
-	pthread_mutex_lock(&super->w->lock);
-	is = super->super_gone || wrep_fetching(super->w);
-	pthread_mutex_unlock(&super->w->lock);
-	return is;
+	return wrep_fetching(super->w) || !wrep_local_name(super, name);
 }
 
 /* Does the -journal of a database with uncommitted pages name `super`? 1, 0, or -EIO: a journal that cannot be read must not leave
@@ -385,7 +224,7 @@ static int is_member(struct wrep_db *db, const struct wrep_file *super) REQUIRES
 
 /* The databases of this mount that the removal of `super` commits: references, in order of their ids. `*whole`: none is
  * missing because its pages were lost, or its journal cannot be read. */
-static int find_members(const struct wrep_file *super, struct wrep_db ***out, size_t *count,
+static int find_members(struct wrep_file *super, struct wrep_db ***out, size_t *count,
 			bool *whole)
 {
 	char name[WREP_NAME_MAX + 16];
@@ -393,8 +232,12 @@ static int find_members(const struct wrep_file *super, struct wrep_db ***out, si
 	struct wrep_db **all;
 	size_t all_count, len = 0, n = 0;
 	char *content = NULL;
-	int rc = read_content(super, &content, &len);
+	int rc = wrep_local_open(super, 0, true);
 
+	if (rc)
+		return -EIO;
+	rc = read_content(super, &content, &len);
+	wrep_local_release(super, true);
 	if (rc)
 		return rc;
 	rc = wrep_db_all_used(super->w, &all, &all_count);
@@ -426,14 +269,13 @@ static int find_members(const struct wrep_file *super, struct wrep_db ***out, si
 	return 0;
 }
 
-/* The removal of `f` is decided: 0: it takes place. */
+/* The removal of the frozen file `f` is decided. With `result` 0 it takes place. */
 static void decided(struct wrep_file *f, int result)
 {
-	pthread_mutex_lock(&f->w->lock);
-	f->super_deciding = false;
-	pthread_mutex_unlock(&f->w->lock);
+	assert(result != WREP_PENDING);
 	if (!result)
-		remove_file(f);
+		wrep_local_unlink(f);
+	wrep_local_thaw(f);
 }
 
 /* A removal that waits for Raft. */
@@ -480,26 +322,16 @@ static int commit_members(struct wrep_file *f, struct wrep_op *op)
 	return rc;
 }
 
-int wrep_super_unlink(struct wrep *w, const char *name, struct wrep_op *op)
+int wrep_super_unlink(struct wrep_file *f, struct wrep_op *op)
 {
-	struct wrep_file *f = wrep_super_find(w, name);
-	bool mine = false;
-	int rc;
+	int rc = wrep_local_freeze(f);
 
-	if (!f)
-		return -ENOENT;
-	pthread_mutex_lock(&w->lock);
-	if (!f->super_gone && !f->super_deciding)
-		mine = f->super_deciding = true;
-	pthread_mutex_unlock(&w->lock);
-	if (!mine) {
-		wrep_file_unref(f);
-		return -EBUSY;
-	}
+	assert(wrep_local_is(f, WREP_LOCAL_SUPER_JOURNAL));
+	if (rc)
+		return rc;
 	rc = commit_members(f, op);
 	if (rc != WREP_PENDING)
 		decided(f, rc);
-	wrep_file_unref(f);
 	return rc;
 }
 
@@ -513,14 +345,10 @@ int wrep_super_sync(struct wrep_db *db, struct wrep_op *op)
 	if (!db->overlay || !wrep_overlay_dirty(db->overlay) || db->pending ||
 	    !names_super(db, NULL, path))
 		return 0;
-	/* The table's lock comes before the database's; meanwhile the writer waits for its sync. */
-	pthread_mutex_unlock(&db->lock);
-	inside = find_path(db->w, path);
+	if (find_path(db->w, path, &inside))
+		return -ENOMEM;
 	wrep_file_unref(inside);
-	pthread_mutex_lock(&db->lock);
-	if (!db->overlay) /* lost meanwhile */
-		return -EIO;
-	if (inside || db->pending)
+	if (inside)
 		return 0;
 	return wrep_commit_journaled(db, &(struct wrep_commit){.may_be_undone = true}, op);
 }

@@ -30,6 +30,7 @@
 #include "base/io.h"
 #include "base/report.h"
 #include "db/attach.h"
+#include "db/orphan.h"
 #include "db/pin.h"
 #include "db/users.h"
 #include "pages/overlay.h"
@@ -41,7 +42,6 @@
 #include "txn/sender.h"
 #include "txn/shape.h"
 #include "txn/side_files.h"
-#include "txn/stray_copy.h"
 #include "txn/txn.h"
 #include "txn/waits.h"
 
@@ -192,7 +192,7 @@ int wrep_unjournaled_commit(struct wrep_db *db, enum wrep_trigger trigger, struc
 	if (t->kind == WREP_TXN_COPY && !t->failed) {
 		bool strays = t->strays;
 
-		t->failed |= wrep_strays_play(db, &strays) != 0;
+		t->failed |= wrep_orphans_play(db, &strays) != 0;
 		t->strays = strays;
 	}
 	if (t->kind != WREP_TXN_COPY || wrep_unjournaled_is_whole(db))
@@ -399,7 +399,7 @@ void wrep_copy_committed(struct wrep_db *db, uint64_t index, bool strays)
 	wrep_db_extra(db)->copied.index = index;
 	wrep_db_extra(db)->copied.strays = strays;
 	wrep_db_extra(db)->copied.at_ms = wrep_now_ms();
-	wrep_strays_played(db, index);
+	wrep_orphans_played(db, index);
 }
 
 bool wrep_copy_is_recent(const struct wrep_db *db, uint64_t played_index)

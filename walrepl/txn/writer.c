@@ -26,8 +26,8 @@
 #include <sys/stat.h>
 #include "base/io.h"
 #include "db/attach.h"
+#include "db/local.h"
 #include "db/permission.h"
-#include "db/stray.h"
 #include "db/users.h"
 #include "pages/overlay.h"
 #include "sqlite/file_format.h"
@@ -89,7 +89,7 @@ static bool looks_like_sqlite(struct wrep_db *db, const struct wrep_write *w, en
 {
 	if (wrep_hold_is_exclusive(lock))
 		return true;
-	if (wrep_stray_copies(w->op->handle->flags) || (w->off | w->len) % MIN_PAGE_BYTES)
+	if (wrep_opens_as_copier(w->op->handle->flags) || (w->off | w->len) % MIN_PAGE_BYTES)
 		return false;
 	return lock == WREP_HOLD_UNKNOWN || lock == WREP_HOLD_MUTEX || has_dot_lock(db) ||
 	       begins_commit(db, w);

@@ -8,6 +8,7 @@
 #include "clients/databases.h"
 #include "clients/kernel.h"
 #include "flocks.h"
+#include "locals.h"
 #include "reads.h"
 #include "requests.h"
 
@@ -353,7 +354,7 @@ int request_open_own(struct mount *m, const char *name, int flags, struct open_f
 	struct request r = {0};
 	int rv = wrep_lookup(m->wrep, name, &file);
 
-	if (!rv && wrep_file_kind(file) == WREP_STRAY) {
+	if (!rv && wrep_file_is_orphan(file)) {
 		wrep_file_unref(file);
 		rv = -ENOENT;
 	}
@@ -405,7 +406,7 @@ int request_sync(struct open_file *f)
 
 	if (wrep_flock_is_lost(f->inode->mount->wrep, &f->handle))
 		return -EIO;
-	if (kind != WREP_DB && kind != WREP_STRAY && kind != WREP_LOCAL)
+	if (kind != WREP_DB && kind != WREP_LOCAL)
 		return 0;
 	do {
 		rv = begin(&r, f->inode->mount, true);

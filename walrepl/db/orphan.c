@@ -1,0 +1,383 @@
+/* The rules by which orphaned side files meet their databases. See orphan.h. */
+#include "db/orphan.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/sendfile.h>
+#include <unistd.h>
+#include "base/io.h"
+#include "base/report.h"
+#include "base/wrep.h"
+#include "db/files.h"
+#include "db/local_table.h"
+#include "pages/playback.h"
+#include "scope.h"
+#include "sqlite/names.h"
+
+#define PLAYED_MS 2000 /* a played file stays so long, for a copier that sets mode and times last */
+
+static const enum wrep_kind sides[] = {WREP_JOURNAL, WREP_WAL, WREP_SHM}; /* in SQLite's order */
+#define SIDES (sizeof sides / sizeof sides[0])
+
+/* The orphaned side file `kind` of the database name `db`, or NULL. */
+static struct wrep_local *beside(struct wrep_locals *l, const char *db, enum wrep_kind kind)
+	REQUIRES(l->lock)
+{
+	char name[WREP_FILE_NAME_SIZE];
+	struct wrep_local *one;
+
+	assert(kind == WREP_JOURNAL || kind == WREP_WAL || kind == WREP_SHM);
+	wrep_names_file(db, kind, name);
+	one = wrep_local_entry(l, name);
+	return one && one->tag == WREP_LOCAL_ORPHAN ? one : NULL;
+}
+
+static bool is_in(const struct wrep_local *one, enum wrep_orphan_state state)
+{
+	assert(!one || one->tag == WREP_LOCAL_ORPHAN);
+	return one && one->orphan.state == state;
+}
+
+/* Is it a copy that has not been played? */
+static bool is_pending(const struct wrep_local *one)
+{
+	return one && !is_in(one, WREP_ORPHAN_LEFT) && !is_in(one, WREP_ORPHAN_PLAYED);
+}
+
+/* Does it hold a transaction? A file that cannot be read may. */
+static bool has_transaction(struct wrep_locals *l, struct wrep_local *one, enum wrep_kind kind)
+	REQUIRES(l->lock)
+{
+	int rc;
+
+	if (kind == WREP_SHM)
+		return false;
+	if (wrep_local_pin(l, one))
+		return true;
+	rc = kind == WREP_WAL ? wrep_playback_wal_holds(one->file->fd)
+			      : wrep_playback_journal_holds(one->file->fd);
+	wrep_local_unpin(l, one);
+	return rc != 0;
+}
+
+static bool waits(struct wrep_locals *l, const char *db, enum wrep_kind kind) REQUIRES(l->lock)
+{
+	struct wrep_local *one = beside(l, db, kind);
+
+	return is_pending(one) && has_transaction(l, one, kind);
+}
+
+/* ---- how they come -------------------------------------------------------------------------------- */
+
+/* A -shm is on a tmpfs, where applications have it mapped, so it is copied. 0 or -errno. */
+static int copy_shm(struct wrep_locals *l, struct wrep_local *one, const struct stat *st)
+	REQUIRES(l->lock)
+{
+	const struct wrep_new_file as = {.mode = st->st_mode, .uid = st->st_uid, .gid = st->st_gid};
+	AUTO_CLOSE const int from =
+		openat(l->w->config.shm_fd, one->path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	int rc = from < 0 ? -errno : wrep_local_make_backing(l, one, &as);
+	ssize_t len;
+
+	if (!rc)
+		rc = wrep_local_pin(l, one);
+	if (rc)
+		return rc;
+	do
+		len = sendfile(one->file->fd, from, NULL, 1 << 20);
+	while (len > 0);
+	rc = len < 0 ? -errno : 0;
+	wrep_local_unpin(l, one);
+	return rc;
+}
+
+/* The file of its name below `dir_fd` becomes its backing file. 0 or -errno. */
+static int take_from(struct wrep_locals *l, const struct wrep_local *one, int dir_fd)
+	REQUIRES(l->lock)
+{
+	return renameat(dir_fd, one->path, l->w->config.state_fd, one->orphan.backing) < 0 ? -errno
+											   : 0;
+}
+
+/* What was committed to the database was durable, and so is the file that is left. 0 or -errno. */
+static int keep(struct wrep_locals *l, struct wrep_local *one, enum wrep_kind kind,
+		const struct stat *st) REQUIRES(l->lock)
+{
+	int rc = kind == WREP_SHM ? copy_shm(l, one, st) : take_from(l, one, l->w->config.data_fd);
+
+	if (!rc)
+		rc = wrep_local_pin(l, one);
+	if (rc)
+		return rc;
+	rc = fsync(one->file->fd) < 0 ? -errno : 0;
+	wrep_local_unpin(l, one);
+	return rc ? rc : wrep_local_save_note(l, one);
+}
+
+void wrep_orphan_leave(struct wrep_db *db, enum wrep_kind kind, uint64_t index)
+{
+	struct wrep_locals *l = db->w->locals;
+	char name[WREP_FILE_NAME_SIZE];
+	struct wrep_local *one;
+	struct stat st;
+	int rc = -ENOMEM;
+	LOCK_SCOPE(l->lock);
+
+	wrep_names_file(db->name, kind, name);
+	if (fstatat(wrep_dir_fd(db->w, kind), name, &st, AT_SYMLINK_NOFOLLOW) < 0 || !st.st_size ||
+	    beside(l, db->name, kind))
+		return;
+	one = wrep_local_add_orphan(l, name, WREP_ORPHAN_LEFT);
+	if (one) {
+		one->orphan.index = index;
+		rc = keep(l, one, kind, &st);
+	}
+	if (!rc)
+		return;
+	if (one)
+		wrep_local_take_out(l, one);
+	wrep_logf(db->w, 'W',
+		  "a side file is removed with its database, because it cannot be kept name=%s "
+		  "error=\"%s\"",
+		  name, strerror(-rc));
+}
+
+void wrep_orphan_trace(struct wrep_db *db, enum wrep_kind kind, const struct stat *st)
+{
+	const struct wrep_new_file as = {.mode = st->st_mode, .uid = st->st_uid, .gid = st->st_gid};
+	struct wrep_locals *l = db->w->locals;
+	char name[WREP_FILE_NAME_SIZE];
+	struct wrep_local *one;
+	LOCK_SCOPE(l->lock);
+
+	wrep_names_file(db->name, kind, name);
+	one = beside(l, db->name, kind) ? NULL : wrep_local_add_orphan(l, name, WREP_ORPHAN_PLAYED);
+	if (!one)
+		return;
+	one->orphan.played_ms = wrep_now_ms();
+	if (wrep_local_make_backing(l, one, &as))
+		wrep_local_take_out(l, one);
+}
+
+/* A side file that was copied before its database had the name is an ordinary local file. It becomes an orphaned side file
+ * if it has content, and no application has it open. */
+static void take_ordinary(struct wrep_locals *l, const char *db, enum wrep_kind kind)
+	REQUIRES(l->lock)
+{
+	char name[WREP_FILE_NAME_SIZE];
+	struct wrep_local *one;
+	struct stat st;
+
+	wrep_names_file(db, kind, name);
+	one = wrep_local_entry(l, name);
+	if ((one && (one->tag != WREP_LOCAL_ORDINARY || one->opens)) ||
+	    fstatat(l->fd, name, &st, AT_SYMLINK_NOFOLLOW) < 0 || !S_ISREG(st.st_mode) ||
+	    !st.st_size)
+		return;
+	one = wrep_local_add_orphan(l, name, WREP_ORPHAN_COPIED);
+	if (one && (take_from(l, one, l->fd) || wrep_local_save_note(l, one)))
+		wrep_local_take_out(l, one);
+}
+
+void wrep_orphans_meet(struct wrep *w, const char *db, uint64_t index, bool is_copy)
+{
+	struct wrep_locals *l = w->locals;
+	LOCK_SCOPE(l->lock);
+
+	for (size_t i = 0; i < SIDES; i++) {
+		struct wrep_local *one = beside(l, db, sides[i]);
+
+		if (!one && is_copy)
+			take_ordinary(l, db, sides[i]);
+		else if (one && index > one->orphan.index && !(is_copy && is_pending(one)))
+			wrep_local_take_out(l, one);
+	}
+}
+
+/* ---- while they wait ------------------------------------------------------------------------------ */
+
+int wrep_orphan_close(struct wrep_file *f, bool is_repeated)
+{
+	struct wrep_locals *l = f->w->locals;
+	struct wrep_local *one = f->local;
+	LOCK_SCOPE(l->lock);
+
+	if (is_in(one, WREP_ORPHAN_BROKEN))
+		return -EIO;
+	if (one->is_gone || is_in(one, WREP_ORPHAN_LEFT))
+		return 0;
+	if (!is_in(one, WREP_ORPHAN_WRITING))
+		return is_repeated;
+	wrep_local_set_state(l, one, WREP_ORPHAN_COPIED); /* the note stays the same */
+	return 1;
+}
+
+int wrep_orphans_admit(struct wrep_db *db, int flags)
+{
+	struct wrep_locals *l = db->w->locals;
+
+	if (!l->held_count || wrep_opens_as_copier(flags))
+		return 0;
+	LOCK_SCOPE(l->lock);
+
+	for (size_t i = 0; i < SIDES; i++) {
+		struct wrep_local *one = beside(l, db->name, sides[i]);
+
+		/* A program that copies the database takes a played file along. An SQLite is kept from it when it opens that. */
+		if (!one || (is_in(one, WREP_ORPHAN_PLAYED) && (flags & O_ACCMODE) == O_RDONLY))
+			continue;
+		/* SQLite itself removes the side files of an empty database. */
+		if (is_pending(one) && db->state.sum.page_count &&
+		    (!is_in(one, WREP_ORPHAN_COPIED) || has_transaction(l, one, sides[i]))) {
+			wrep_logf(db->w, 'W',
+				  "refused to open a database: an orphaned side file beside it may "
+				  "hold transactions: copy the database again, or move that file "
+				  "aside database=%s file=%s",
+				  db->name, one->path);
+			return -EBUSY;
+		}
+		wrep_local_take_out(l, one);
+	}
+	return 0;
+}
+
+static bool any_waits(struct wrep_locals *l, const char *db) REQUIRES(l->lock)
+{
+	return waits(l, db, WREP_JOURNAL) || waits(l, db, WREP_WAL);
+}
+
+bool wrep_orphans_wait(struct wrep *w, const char *db)
+{
+	LOCK_SCOPE(w->locals->lock);
+
+	return any_waits(w->locals, db);
+}
+
+int wrep_orphans_move(struct wrep *w, const char *from, const char *to)
+{
+	struct wrep_locals *l = w->locals;
+	char name[WREP_FILE_NAME_SIZE];
+	LOCK_SCOPE(l->lock);
+	int rc = strcmp(from, to) != 0 && any_waits(l, to) ? -EBUSY : 0;
+
+	for (size_t i = 0; i < SIDES && !rc; i++) {
+		struct wrep_local *one = beside(l, from, sides[i]);
+
+		wrep_names_file(to, sides[i], name);
+		if (one && !is_in(one, WREP_ORPHAN_LEFT))
+			rc = wrep_local_move(l, one, name, 0);
+	}
+	return rc;
+}
+
+/* ---- played --------------------------------------------------------------------------------------- */
+
+static int play(struct wrep_locals *l, struct wrep_local *one, struct wrep_db *db,
+		enum wrep_kind kind) REQUIRES(l->lock) REQUIRES(db->lock)
+{
+	const int db_fd = db->files[WREP_DB]->fd;
+	int rc = wrep_local_pin(l, one);
+	struct stat st;
+
+	assert(kind == WREP_WAL || kind == WREP_JOURNAL);
+	if (rc)
+		return rc;
+	one->orphan.played_bytes = fstat(one->file->fd, &st) < 0 ? 0 : (uint64_t)st.st_size;
+	one->orphan.played_index = 0;
+	rc = kind == WREP_WAL ? wrep_playback_wal(one->file->fd, db->overlay, db_fd)
+			      : wrep_playback_journal(one->file->fd, db->overlay, db_fd);
+	wrep_local_unpin(l, one);
+	if (rc)
+		wrep_logf(
+			db->w, 'W',
+			"not committed: a copied file does not belong to the database, %s name=%s "
+			"error=\"%s\"; open both with SQLite where they come from, close them, and "
+			"copy the database again",
+			rc == -EXDEV ? "or not to it alone" : "or cannot be read", one->path,
+			strerror(-rc));
+	return rc;
+}
+
+int wrep_orphans_play(struct wrep_db *db, bool *has_content)
+{
+	struct wrep_locals *l = db->w->locals;
+	int rc = 0;
+	LOCK_SCOPE(l->lock);
+
+	*has_content = false;
+	for (size_t i = 0; i < SIDES && !rc; i++) {
+		struct wrep_local *one = beside(l, db->name, sides[i]);
+
+		if (sides[i] == WREP_SHM || !is_in(one, WREP_ORPHAN_COPIED))
+			continue;
+		rc = play(l, one, db, sides[i]);
+		*has_content |= one->orphan.played_bytes > 0;
+	}
+	return rc;
+}
+
+void wrep_orphans_played(struct wrep_db *db, uint64_t index)
+{
+	struct wrep_locals *l = db->w->locals;
+	LOCK_SCOPE(l->lock);
+
+	for (size_t i = 0; i < SIDES; i++) {
+		struct wrep_local *one = beside(l, db->name, sides[i]);
+		int rc;
+
+		if (!is_in(one, WREP_ORPHAN_COPIED))
+			continue;
+		one->orphan.played_index = index;
+		one->orphan.played_ms = wrep_now_ms();
+		/* Its note goes durably. Otherwise it would wait again after a power cut, for a database that contains it. */
+		rc = wrep_local_set_state(l, one, WREP_ORPHAN_PLAYED);
+		if (rc)
+			wrep_logf(db->w, 'W', "cannot sync the state directory error=\"%s\"",
+				  strerror(-rc));
+	}
+}
+
+bool wrep_orphan_is_played(struct wrep_file *f)
+{
+	LOCK_SCOPE(f->w->locals->lock);
+
+	return is_in(f->local, WREP_ORPHAN_PLAYED) && !f->local->is_gone;
+}
+
+uint64_t wrep_orphan_played_index(struct wrep_file *f)
+{
+	LOCK_SCOPE(f->w->locals->lock);
+
+	assert(f->local->tag == WREP_LOCAL_ORPHAN);
+	return f->local->orphan.played_index;
+}
+
+void wrep_orphans_make_way(struct wrep_db *db)
+{
+	struct wrep_locals *l = db->w->locals;
+	LOCK_SCOPE(l->lock);
+
+	for (size_t i = 0; i < SIDES; i++) {
+		struct wrep_local *one = beside(l, db->name, sides[i]);
+
+		if (is_in(one, WREP_ORPHAN_PLAYED))
+			wrep_local_take_out(l, one);
+	}
+}
+
+void wrep_orphans_tidy(struct wrep *w)
+{
+	struct wrep_locals *l = w->locals;
+	struct wrep_local *next;
+	LOCK_SCOPE(l->lock);
+
+	for (struct wrep_local *one = LIST_FIRST(&l->held); one; one = next) {
+		next = LIST_NEXT(one, link);
+		if (one->tag == WREP_LOCAL_ORPHAN && is_in(one, WREP_ORPHAN_PLAYED) &&
+		    !one->opens && wrep_now_ms() - one->orphan.played_ms > PLAYED_MS)
+			wrep_local_take_out(l, one);
+	}
+}

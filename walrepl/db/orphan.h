@@ -1,0 +1,69 @@
+/* Orphaned side files: local files (local.h) that are named like side files of a database, and belong to none.
+ *
+ * There are two sources. A removed database *leaves* its side files, as on a local disk. They stay until somebody removes or
+ * renames them, or a database of that name begins. And programs *copy* side files. A copier does not have the database open,
+ * as SQLite has when it makes a side file.
+ *
+ * A copied directory becomes what it would be on a local disk, in whatever order its files come. The content of a copied -wal
+ * or -journal counts when its database is a copy too:
+ *
+ *  - When the copy of a database is closed, the whole side files beside it are *played* into it (pages/playback.h). Both are
+ *    one transaction, and the close waits for it.
+ *  - When a side file is closed after its database, it is played then, and its own close waits. That requires that nothing
+ *    else has been committed to the database since, and that nobody has the database open.
+ *
+ * So at each of these closes, the replicated database becomes what SQLite would read from the files as they are, or the close
+ * fails. A side file is played once and then goes, and no commit lies between the copy of the database and its own. A side
+ * file that is played into nothing waits, and meanwhile nobody can open the database. It is therefore neither skipped nor
+ * mixed with a database to which it does not belong. The daemon log names the remedy.
+ *
+ * A tool that copies the same files again skips those whose size and time are unchanged, and must take both or neither. So a
+ * database that something was played into has the time of that commit, and the played file has none (1970).
+ *
+ * Any thread may call these functions, with any lock but that of the table of local files.
+ */
+#ifndef WALREPL_DB_ORPHAN_H
+#define WALREPL_DB_ORPHAN_H
+
+#include "db/db.h"
+
+/* ---- how they come -------------------------------------------------------------------------------- */
+
+/* Entry `index` has removed the database. Its side file `kind` is left, unless that is empty. [applier] */
+void wrep_orphan_leave(struct wrep_db *db, enum wrep_kind kind, uint64_t index);
+/* The daemon has removed a side file of the database, whose attributes were `st`. An empty file has its name for a while, so
+ * that a program which listed the directory before still finds it. [applier] */
+void wrep_orphan_trace(struct wrep_db *db, enum wrep_kind kind, const struct stat *st);
+/* Entry `index` gives a database the name `db`, which ends the orphaned side files of that name. If `is_copy`, a program on
+ * this node copies the database. Then the copied ones stay, and ordinary local files with their names join them. [applier] */
+void wrep_orphans_meet(struct wrep *w, const char *db, uint64_t index, bool is_copy);
+
+/* ---- while they wait ------------------------------------------------------------------------------ */
+
+/* An application closes `f`. 1: it is whole now, and may be played; 0: nothing has changed; -EIO: a write to it has failed.
+ * `is_repeated`: this close has returned 1 before. */
+int wrep_orphan_close(struct wrep_file *f, bool is_repeated);
+/* An application opens the database with `flags`. 0; -EBUSY, with a log line: a side file waits. */
+int wrep_orphans_admit(struct wrep_db *db, int flags) REQUIRES(db->lock);
+/* Would a database that gets the name `db` meet a side file that waits? */
+bool wrep_orphans_wait(struct wrep *w, const char *db);
+/* The copied side files of the name `from` belong to the database `to`, which is about to get that name. 0 or -errno;
+ * -EBUSY: a side file of `to` waits already. */
+int wrep_orphans_move(struct wrep *w, const char *from, const char *to);
+
+/* ---- played --------------------------------------------------------------------------------------- */
+
+/* Plays the database's whole side files into its overlay. `*has_content`: one of them is not empty. 0, or -errno with a log
+ * line. */
+int wrep_orphans_play(struct wrep_db *db, bool *has_content) REQUIRES(db->lock);
+/* Entry `index` has committed that. */
+void wrep_orphans_played(struct wrep_db *db, uint64_t index);
+bool wrep_orphan_is_played(struct wrep_file *f);
+/* The COMMIT that `f` was played with, if it has at most been appended to since; else 0. */
+uint64_t wrep_orphan_played_index(struct wrep_file *f);
+/* The daemon makes the database's own side files, so the played ones go at once. [applier] */
+void wrep_orphans_make_way(struct wrep_db *db);
+/* Those that were played some time ago go. [snapshotter] */
+void wrep_orphans_tidy(struct wrep *w);
+
+#endif

@@ -1,0 +1,153 @@
+/* Applications open, close and rename orphaned side files (db/orphan.h). These operations also concern the file's database. */
+#include "file/orphan.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include "base/report.h"
+#include "base/wrep.h"
+#include "db/attach.h"
+#include "db/db.h"
+#include "db/files.h"
+#include "db/local.h"
+#include "db/naming.h"
+#include "db/orphan.h"
+#include "db/permission.h"
+#include "db/table.h"
+#include "db/users.h"
+#include "locals.h"
+#include "sqlite/names.h"
+#include "txn/sender.h"
+#include "txn/unjournaled.h"
+#include "txn/waits.h"
+
+/* May the thread have the database of that side file open? Then it is taken for SQLite. */
+static bool is_user(struct wrep *w, const char *name, pid_t tid)
+{
+	struct wrep_db *db;
+	bool is;
+
+	wrep_name_resolve(w, name, &db);
+	if (!db)
+		return false;
+	pthread_mutex_lock(&db->lock);
+	is = db->opens && db->files[WREP_DB] &&
+	     wrep_hold_of(w, tid, db->files[WREP_DB]) != WREP_HOLD_NONE;
+	pthread_mutex_unlock(&db->lock);
+	wrep_db_unref(db);
+	return is;
+}
+
+int wrep_orphan_admit_open(struct wrep_file *f, const struct wrep_op *op)
+{
+	char name[WREP_PATH_MAX + 1];
+
+	if (!wrep_orphan_is_played(f) || !wrep_local_name(f, name) || !is_user(f->w, name, op->tid))
+		return 0;
+	wrep_local_unlink(f);
+	return -ESTALE; /* SQLite then finds no such file */
+}
+
+/* `f`, which is called `name`, is whole. If its database is a closed and complete copy too, `f` is played into it. As
+ * wrep_file_flush(). */
+static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wrep_op *op)
+{
+	struct wrep_db *db;
+	const enum wrep_kind kind = wrep_name_resolve(w, name, &db);
+	const uint64_t played_index = wrep_orphan_played_index(f);
+	bool busy, belongs;
+	int rc = 0;
+
+	if (!db || (kind != WREP_WAL && kind != WREP_JOURNAL)) { /* the database may come later */
+		wrep_db_unref(db);
+		return 0;
+	}
+	pthread_mutex_lock(&db->lock);
+	busy = db->opens;
+	belongs = wrep_copy_is_recent(db, played_index);
+	if (belongs && !busy) /* the copier must learn that this file stays uncommitted */
+		rc = wrep_db_may_write(db) ? wrep_copy_take_strays(db, op)
+					   : wrep_delegation_ask(db);
+	wrep_txn_unlock(db);
+	if (!belongs || (busy && wrep_wait_is_late(op)))
+		wrep_logf(
+			w, 'I',
+			"an orphaned side file waits for its database to be copied: until then the "
+			"database cannot be opened name=%s",
+			name);
+	else if (busy)
+		rc = wrep_wait_closed(op, db, 0);
+	wrep_db_unref(db);
+	return rc;
+}
+
+int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op)
+{
+	struct wrep *w = f->w;
+	char name[WREP_PATH_MAX + 1];
+	int rc;
+
+	if (w->config.host.is_killed(w->config.host_ctx, op->tid))
+		return 0; /* its copy is not whole */
+	rc = wrep_orphan_close(
+		f, op->notes.late_ms); /* it may have waited for the database's last close */
+	if (rc < 0)
+		return wrep_handle_may_write(op->handle) ? rc : 0;
+	return rc && wrep_local_name(f, name) ? pair(w, f, name, op) : 0;
+}
+
+/* Does a database have a side file of that name, or may it make one? -EBUSY, with a line. */
+static int check_free(struct wrep *w, const char *name)
+{
+	struct wrep_db *db;
+	const enum wrep_kind kind = wrep_name_resolve(w, name, &db);
+	struct wrep_file *f = NULL;
+	bool open = false;
+
+	if (db) {
+		pthread_mutex_lock(&db->lock);
+		f = wrep_db_file(db, kind);
+		open = db->opens;
+		pthread_mutex_unlock(&db->lock);
+	}
+	wrep_file_unref(f);
+	wrep_db_unref(db);
+	if (!f && !open)
+		return 0;
+	wrep_logf(
+		w, 'W',
+		"refused rename to=%s: the database has one, or an application has it open; close "
+		"it first",
+		name);
+	return -EBUSY;
+}
+
+int wrep_orphan_rename(struct wrep *w, struct wrep_file *f, const char *to, unsigned flags,
+		       struct wrep_op *op)
+{
+	char base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind;
+	int rc;
+
+	if (wrep_name_is_local(w, to) && !wrep_names_is_side(to))
+		return -EXDEV;
+	if (!wrep_names_kind(w->config.match, to, &kind, NULL) &&
+	    !wrep_names_split(to, &kind, base))
+		return wrep_name_refusal(to);
+	if (kind == WREP_DB || kind == WREP_SUPER)
+		return -EPERM;
+	rc = check_free(w, to);
+	if (!rc)
+		rc = wrep_local_is(f, WREP_LOCAL_ORPHAN) ? wrep_local_rename(f, to, flags) : -EPERM;
+	op->notes.has_renamed = !rc;
+	return rc ? rc : pair(w, f, to, op);
+}
+
+int wrep_orphan_renamed(struct wrep *w, const char *name, struct wrep_op *op)
+{
+	struct wrep_file *f;
+	const int rc =
+		!wrep_local_find(w, name, &f) && wrep_file_is_orphan(f) ? pair(w, f, name, op) : 0;
+
+	wrep_file_unref(f);
+	return rc;
+}
