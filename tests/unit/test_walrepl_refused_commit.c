@@ -125,12 +125,62 @@ static void commit_refused_by_a_removal_can_be_rolled_back(void **state)
 	assert_int_equal(rc, 0);
 }
 
+/* ---- leaving WAL mode ---- */
+
+static struct wrep_file *create_side_file(const char *name)
+{
+	const struct wrep_new_file new = {.mode = 0644, .flags = O_RDWR | O_CREAT};
+	struct op o = {.op = {.done = op_done}, .result = 1};
+
+	assert_int_equal(wrep_create(w, name, &new, false, &o.op), 0);
+	return o.op.file;
+}
+
+static void close_side_file(struct wrep_file *f)
+{
+	wrep_file_release(f, NULL, false);
+	wrep_file_unref(f);
+}
+
+/* SQLite has read page 1, and journals it after another connection has used a new -wal. */
+static void leaving_wal_mode_after_a_foreign_commit_is_refused(void **state)
+{
+	struct wrep_file *file, *journal, *wal;
+	uint8_t page[PAGE], older[PAGE];
+	struct op o = {.op = {.done = op_done}, .result = 1};
+
+	lead();
+	file = make_database("a.db");
+	assert_int_equal(write_uncommitted(file, 2, 2), 0);
+	fill_page(page, 1, 2);
+	page[18] = page[19] = 2;
+	assert_int_equal(write_file(file, page, PAGE, 0, &o.op), 0);
+	assert_int_equal(wrep_unlink(w, "a.db-journal", &o.op), WREP_PENDING);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	assert_int_equal(wait_op(&o), 0);
+	memcpy(older, page, PAGE);
+	older[27] = 1;
+	journal = create_side_file("a.db-journal");
+	wal = create_side_file("a.db-wal");
+
+	assert_int_equal(write_file(journal, page, PAGE, 516, &o.op), 0);
+	assert_int_equal(write_file(journal, older, PAGE, 516, &o.op), -EPERM);
+	lay_out();
+	assert_int_equal(write_piece(wal, 0, 32 + FRAME, &o), 0);
+	assert_int_equal(write_file(journal, page, PAGE, 516, &o.op), -EPERM);
+	close_side_file(wal);
+	close_side_file(journal);
+	close_database(file);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(zeros_ahead_complete_no_refused_transaction, setup,
 						teardown),
 		cmocka_unit_test_setup_teardown(commit_refused_by_a_removal_can_be_rolled_back,
+						setup, teardown),
+		cmocka_unit_test_setup_teardown(leaving_wal_mode_after_a_foreign_commit_is_refused,
 						setup, teardown),
 	};
 

@@ -7,6 +7,8 @@
 #include "db/db.h"
 #include "db/users.h"
 #include "file/file.h"
+#include "sqlite/file_format.h"
+#include "sqlite/first_bytes.h"
 #include "sqlite/journal_format.h"
 #include "txn/commit.h"
 #include "txn/sender.h"
@@ -28,6 +30,22 @@ int wrep_journal_end(struct wrep_db *db, const struct wrep_commit *how, struct w
 	return wrep_commit_journaled(db, how, op);
 }
 
+/* SQLite journals a database in WAL mode only to leave that mode, and only its page 1. It lets other connections in between
+ * removing the -wal and taking the EXCLUSIVE lock, and does not notice if one of them commits through a new -wal. Both its
+ * commit and its rollback would then write an outdated page 1. The kernel may split the page; its first piece has the header. */
+static bool records_outdated_header(struct wrep_db *db, const uint8_t *buf, size_t len)
+	REQUIRES(db->lock)
+{
+	uint8_t header[WREP_DB_HEADER_BYTES];
+
+	if (!db->local_wal_mode || db->txn.kind || len < sizeof header || !db->files[WREP_DB] ||
+	    wrep_first_bytes(buf, len, 0) != WREP_CONTENT_DATABASE)
+		return false;
+	return wrep_wal_has_frames(db) ||
+	       wrep_read_exact(db->files[WREP_DB]->fd, header, sizeof header, 0) ||
+	       memcmp(header, buf, sizeof header) != 0;
+}
+
 /* As wrep_journal_end(), of any write. */
 static int admit(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off,
 		 struct wrep_op *op) REQUIRES(db->lock)
@@ -45,6 +63,9 @@ static int admit(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t of
 		}
 		wrep_txn_note_journal(db, op->tid, true);
 	}
+	if (records_outdated_header(db, buf, len))
+		return wrep_file_refuse_write(
+			db, "another connection has committed while this one was leaving WAL mode");
 	if (!db->overlay || off != 0 || len < sizeof zero || memcmp(buf, zero, sizeof zero) ||
 	    !wrep_journal_is_hot(db))
 		return 0;
