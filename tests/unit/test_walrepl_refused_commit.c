@@ -173,6 +173,32 @@ static void leaving_wal_mode_after_a_foreign_commit_is_refused(void **state)
 	close_database(file);
 }
 
+/* ---- removal ---- */
+
+static void writer_of_a_removed_database_does_not_read_back_previous_pages(void **state)
+{
+	struct wrep_entry removal = {.type = WREP_ENTRY_UNLINK, .name = "a.db"};
+	struct wrep_file *file, *found;
+	struct rlog_buf *buf;
+	uint8_t page[PAGE];
+	struct op o;
+
+	lead();
+	file = make_database("a.db");
+	assert_int_equal(write_transaction(file, 2, 1, &o), WREP_PENDING);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	assert_int_equal(wait_op(&o), 0);
+	assert_int_equal(write_uncommitted(file, 2, 2), 0);
+	removal.db_id = file->db->id;
+	buf = wrep_entry_encode(&removal);
+	deliver_buf(buf, NULL);
+	rlog_buf_unref(buf);
+	for (; !wrep_lookup(w, "a.db", &found); usleep(500))
+		wrep_file_unref(found);
+	assert_int_equal(wrep_file_read(file, page, PAGE, PAGE), -ESTALE);
+	close_database(file);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -182,6 +208,9 @@ int main(void)
 						setup, teardown),
 		cmocka_unit_test_setup_teardown(leaving_wal_mode_after_a_foreign_commit_is_refused,
 						setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			writer_of_a_removed_database_does_not_read_back_previous_pages, setup,
+			teardown),
 	};
 
 	return replica_run("walrepl_refused_commit", tests, sizeof(tests) / sizeof(tests[0]));

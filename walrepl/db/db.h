@@ -42,7 +42,7 @@ struct wrep_file {
 	/* db->lock: the backing file, open while the database is held (db/pin.c), else perhaps -1 */
 	int fd;
 	/* Guarded by the database's lock: another incarnation has taken its place, maybe under another name, and
-	 * who has this one open gets ESTALE. `lost`: a -journal whose pages were thrown away. */
+	 * who has this one open gets ESTALE. `lost`: a -journal, or a removed database, whose pages were thrown away. */
 	bool revoked, lost;
 	bool is_new; /* the same lock: an application here has made it, so its time is this node's alone */
 	bool passing; /* it stands in for a database's: db/seen.h */

@@ -265,6 +265,7 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 		wrep_db_backing_name(db, k, name);
 		pthread_mutex_lock(&db->lock);
 		wrep_plain_let_go(db); /* what was written or refused while the lock was free */
+		wrep_txn_removed(db);
 		/* As on a local disk; on other nodes they are the daemon's own. A -journal whose removal would
 		 * commit what is lost with the database goes with that. */
 		if (c->op && k != WREP_DB && !(k == WREP_JOURNAL && db->overlay))

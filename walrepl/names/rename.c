@@ -313,6 +313,7 @@ static void let_go(struct wrep_db *db)
 	db->removal_applied = true;
 	f = wrep_db_file(db, WREP_DB);
 	wrep_plain_let_go(db);
+	wrep_txn_removed(db);
 	if (!db->pending) {
 		wrep_txn_drop(db, WREP_TXN_IDLE);
 		wrep_db_forget_files(db);

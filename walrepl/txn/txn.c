@@ -140,6 +140,13 @@ void wrep_plain_let_go(struct wrep_db *db)
 			  db->name, strerror(-rc));
 }
 
+void wrep_txn_removed(struct wrep_db *db)
+{
+	if (db->overlay && !db->pending && !wrep_db_is_plain(db) && wrep_txn_owner(db) &&
+	    db->files[WREP_DB])
+		db->files[WREP_DB]->lost = true;
+}
+
 void wrep_txn_check(const struct wrep_db *db)
 {
 	const struct wrep_txn *t = &db->txn;

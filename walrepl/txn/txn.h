@@ -50,5 +50,8 @@ static inline bool wrep_txn_lacks_journal(const struct wrep_db *db)
 }
 /* A regular file is removed: who has it open goes on with what is written. db->lock held. */
 void wrep_plain_let_go(struct wrep_db *db);
+/* A database is removed, and its overlay is about to be dropped. If the writer is alive, reads of the file fail from now on:
+ * SQLite would take the previous content of a page that it has spilled for damage. db->lock held. */
+void wrep_txn_removed(struct wrep_db *db);
 
 #endif
