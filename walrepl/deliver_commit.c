@@ -299,8 +299,8 @@ int wrep_deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 	wrep_apply_queue_drop(d->w, dead);
 	if (!own)
 		wrep_apply_queue(db, d->at.index, d->buf, spool, c.nothing);
-	if (retired)
-		wrep_deliver_end_own(asked, 0);
+	if (retired) /* the side files of a copy stay orphaned */
+		wrep_deliver_end_own(asked, asked->strays ? -EIO : 0);
 	return 0;
 }
 

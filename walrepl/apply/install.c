@@ -66,6 +66,13 @@ static void install_end(struct wrep_db *db, const struct wrep_commit *c, int rc)
 	wrep_commit_detach(db);
 }
 
+/* The Raft log has what the side files of a copy said, even if the database file has not. db->lock held. */
+static void end_copy(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
+{
+	if (c->mode == WREP_COMMIT_REPLACE)
+		c->strays_stay = wrep_copy_committed(db, c->index, c->strays) < 0;
+}
+
 /* The times of a copy are set again. */
 struct times {
 	struct wrep_op op;	     /* first */
@@ -118,6 +125,7 @@ static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct 
 		/* It is committed, and its file is being fetched from a peer. */
 		assert(db->pending == c);
 		install_end(db, c, -ENOSPC);
+		end_copy(db, c);
 		wrep_db_settled(db);
 		pthread_mutex_unlock(&db->lock);
 		return RETIRED;
@@ -142,8 +150,7 @@ static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct 
 	}
 	wrep_reader_review(db);
 	db->touched = db->unsynced = true;
-	if (!rc && c->mode == WREP_COMMIT_REPLACE)
-		wrep_copy_committed(db, c->index, c->strays);
+	end_copy(db, c);
 	wrep_db_settled(db);
 	pthread_mutex_unlock(&db->lock);
 	if (rc < 0 && rc != -ENOSPC) /* the next start does it again, from the log */
@@ -185,7 +192,9 @@ static void run_install(struct wrep *w, struct wrep_work *work)
 		wrep_db_invalidate(i->commit->db, WREP_DB, 0, 0);
 
 	/* It is committed, whatever became of this copy. */
-	if (!there || !again_times(i->commit))
+	if (i->commit->strays_stay)
+		wrep_commit_tell(i->commit, -EIO);
+	else if (!there || !again_times(i->commit))
 		wrep_commit_tell(i->commit, 0);
 }
 

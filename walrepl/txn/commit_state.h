@@ -37,6 +37,7 @@ struct wrep_commit {
 	size_t journal_len;
 	uint64_t journal_off;	 /* ... and where */
 	bool strays;		 /* a copy that has what lay beside it */
+	bool strays_stay;	 /* and that may still bar its opens, so the copy fails */
 	struct wrep_attr times;	 /* to be set behind it; valid 0: none */
 	struct wrep_op *sharers; /* more ops, linked by `next`, that end as `op` does */
 	struct wrep_op *writers; /* and of processes that write: they shall try again */

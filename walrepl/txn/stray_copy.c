@@ -61,11 +61,12 @@ int wrep_strays_play(struct wrep_db *db, bool *some)
 	return rc;
 }
 
-void wrep_strays_played(struct wrep_db *db, uint64_t index)
+int wrep_strays_played(struct wrep_db *db, uint64_t index)
 {
 	char name[WREP_NAME_MAX + 16], about[WREP_STRAY_FILE_NAME_SIZE];
 	struct wrep *w = db->w;
 	bool any = false;
+	int rc = 0;
 
 	pthread_mutex_lock(&w->stray_lock);
 	for (int i = 0; i < 3; i++) {
@@ -79,10 +80,19 @@ void wrep_strays_played(struct wrep_db *db, uint64_t index)
 		s->played_index = index;
 		s->played_ms = wrep_now_ms();
 		wrep_stray_file_name(about, s->number, WREP_STRAY_ABOUT);
-		any |= unlinkat(w->config.state_fd, about, 0) == 0;
+		if (unlinkat(w->config.state_fd, about, 0) == 0)
+			any = true;
+		else if (errno != ENOENT)
+			rc = -errno;
 	}
 	/* Else it would wait there again after a power cut, for a database that has it. */
 	if (any && fsync(w->config.state_fd) < 0)
-		wrep_logf(w, 'W', "cannot sync the state directory error=\"%s\"", strerror(errno));
+		rc = -errno;
 	pthread_mutex_unlock(&w->stray_lock);
+	if (rc)
+		wrep_logf(w, 'W',
+			  "cannot remove a copied side file: repair the disk, and copy the database "
+			  "again database=%s error=\"%s\"",
+			  db->name, strerror(-rc));
+	return rc ? -EIO : 0;
 }

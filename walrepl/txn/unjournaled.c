@@ -115,7 +115,7 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 	t->revokes = copies || trigger != WREP_TRIGGER_SYNC;
 	rc = wrep_commit_overlay(db, c);
 	if (rc == 0 && copies) /* the same as before */
-		wrep_copy_committed(db, db->local_index, strays);
+		return wrep_copy_committed(db, db->local_index, strays);
 	return rc < 0 ? wrep_txn_abort(db, WREP_ABORT_QUIETLY, op, rc) : rc;
 }
 
@@ -396,12 +396,12 @@ int wrep_copy_begin(struct wrep_db *db)
 	return reason ? wrep_copy_refuse(db, reason) : wrep_txn_begin(db, WREP_TXN_COPY);
 }
 
-void wrep_copy_committed(struct wrep_db *db, uint64_t index, bool strays)
+int wrep_copy_committed(struct wrep_db *db, uint64_t index, bool strays)
 {
 	wrep_db_extra(db)->copied.index = index;
 	wrep_db_extra(db)->copied.strays = strays;
 	wrep_db_extra(db)->copied.at_ms = wrep_now_ms();
-	wrep_strays_played(db, index);
+	return wrep_strays_played(db, index);
 }
 
 bool wrep_copy_is_recent(const struct wrep_db *db, uint64_t played_index)

@@ -35,8 +35,8 @@ int wrep_copy_take_strays(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->l
 /* Is the database a recent copy, with no commit since? It includes no side file, or the one played at `played_index`.
  * db->lock held. */
 bool wrep_copy_is_recent(const struct wrep_db *db, uint64_t played_index);
-/* A copy is committed at `index`; `strays`: with its side files. db->lock held. */
-void wrep_copy_committed(struct wrep_db *db, uint64_t index, bool strays);
+/* A copy is committed at `index`; `strays`: with its side files. As wrep_strays_played(). db->lock held. */
+int wrep_copy_committed(struct wrep_db *db, uint64_t index, bool strays);
 /* Is a database being copied, of which more must follow a write that ended at byte `end`? */
 bool wrep_copy_is_unfinished(struct wrep_db *db, uint64_t end) REQUIRES(db->lock);
 

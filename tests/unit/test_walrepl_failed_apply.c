@@ -1,0 +1,83 @@
+/* The disk fails while the applier writes a committed transaction. */
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <unistd.h>
+#include "../rig/foreign.h"
+#include "db/db.h"
+#include "db/side_stray.h"
+#include "db/stray.h"
+#include "file/stray.h"
+
+#define POLL_US 500
+#define POLLS 20000
+
+static void break_file(struct wrep_file *f)
+{
+	const int read_only = openat(dir_fd, f->name, O_RDONLY | O_CLOEXEC);
+
+	assert_int_equal(dup2(read_only, f->fd), f->fd);
+	close(read_only);
+}
+
+static void expect_failure(const char *words)
+{
+	for (unsigned i = 0; i < POLLS && !strstr(failure, words); i++)
+		usleep(POLL_US);
+	assert_non_null(strstr(failure, words));
+	failure[0] = 0;
+}
+
+/* A hot journal without records. */
+static void copy_journal(const char *name)
+{
+	static const uint8_t header[512] = {0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1, 0x63, 0xd7,
+					    [19] = 2, [22] = 2, [26] = PAGE >> 8};
+	const struct wrep_new_file as = {.mode = 0644, .flags = O_WRONLY | O_CREAT};
+	struct op o = {.op = {.done = op_done}, .result = 1};
+
+	assert_int_equal(wrep_stray_create(w, name, &as, &o.op), 0);
+	assert_int_equal(write_file(o.op.file, header, sizeof header, 0, &o.op), 0);
+	assert_int_equal(flush_file(o.op.file, &o.op), 0);
+	wrep_file_release(o.op.file, NULL, false);
+	wrep_file_unref(o.op.file);
+}
+
+static void acknowledged_copy_leaves_no_orphaned_journal(void **state)
+{
+	const struct wrep_new_file as = {.mode = 0644, .flags = O_WRONLY | O_CREAT | O_TRUNC};
+	struct op o = {.op = {.done = op_done}, .result = 1};
+	struct wrep_file *file;
+	uint8_t page[PAGE];
+
+	lead();
+	copy_journal("a.db-journal");
+	assert_int_equal(wrep_create(w, "a.db", &as, false, &o.op), WREP_PENDING);
+	assert_int_equal(deliver(true), WREP_ENTRY_CREATE);
+	assert_int_equal(wait_op(&o), 0);
+	file = o.op.file;
+	handle_of(file)->flags = O_WRONLY;
+	o.result = 1;
+	for (uint32_t pgno = 1; pgno <= 2; pgno++) {
+		fill_page(page, pgno, 1);
+		assert_int_equal(write_file(file, page, PAGE, (pgno - 1ull) * PAGE, &o.op), 0);
+	}
+	assert_int_equal(flush_file(file, &o.op), WREP_PENDING);
+	assert_true(wrep_strays_wait(w, "a.db"));
+	break_file(file);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	assert_int_equal(wait_op(&o), 0);
+	expect_failure("cannot write a committed transaction");
+	assert_false(wrep_strays_wait(w, "a.db"));
+	close_database(file);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(acknowledged_copy_leaves_no_orphaned_journal, setup,
+						teardown),
+	};
+
+	return replica_run("walrepl_failed_apply", tests, sizeof tests / sizeof *tests);
+}
