@@ -72,11 +72,68 @@ static void acknowledged_copy_leaves_no_orphaned_journal(void **state)
 	close_database(file);
 }
 
+static _Atomic bool goes_on;
+
+static void stand_still(struct wrep *replica, struct wrep_work *work)
+{
+	while (!goes_on)
+		usleep(POLL_US);
+}
+
+/* The application's text is committed after its outcome was unknown, so the applier has to write it. */
+static struct rlog_buf *late_commit(struct wrep_file *f)
+{
+	static const char text[] = "no database, but a regular file";
+	struct op o = {.op = {.done = op_done}, .result = 1};
+	struct rlog_request *req;
+	struct rlog_buf *commit;
+
+	assert_int_equal(write_file(f, text, sizeof text, 0, &o.op), 0);
+	assert_int_equal(sync_file(f, &o.op), WREP_PENDING);
+	req = take();
+	commit = rlog_buf_ref(req->buf);
+	end(req, RLOG_UNKNOWN);
+	assert_int_equal(wait_op(&o), -EIO);
+	return commit;
+}
+
+/* Such a file has its name, and gets its transactions, until the applier comes to the rename. */
+static void failed_write_to_a_file_that_is_being_replaced_stops_the_node(void **state)
+{
+	static const struct wrep_work_ops ops = {.name = "stand still",
+						 .run = stand_still,
+						 .release = wrep_work_free};
+	struct wrep_entry rename = {.type = WREP_ENTRY_RENAME, .name = "old.db"};
+	struct wrep_work *work = wrep_work_make(sizeof *work, &ops);
+	struct rlog_buf *entries[2];
+	struct wrep_file *file;
+
+	w->config.replicates_files = true;
+	lead();
+	rename.db_id = foreign_database("new.db");
+	file = make_database("old.db");
+	entries[0] = late_commit(file);
+	entries[1] = wrep_entry_encode(&rename);
+	wrep_work_is_about(work, file->db->id);
+	wrep_queue_push(w->queue, work);
+	for (unsigned i = 0; i < 2; i++) {
+		deliver_buf(entries[i], NULL);
+		rlog_buf_unref(entries[i]);
+	}
+	break_file(file);
+	goes_on = true;
+	expect_failure("cannot apply a committed transaction");
+	close_database(file);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(acknowledged_copy_leaves_no_orphaned_journal, setup,
 						teardown),
+		cmocka_unit_test_setup_teardown(
+			failed_write_to_a_file_that_is_being_replaced_stops_the_node, setup,
+			teardown),
 	};
 
 	return replica_run("walrepl_failed_apply", tests, sizeof tests / sizeof *tests);

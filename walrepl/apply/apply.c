@@ -470,10 +470,11 @@ void wrep_cannot_apply(struct wrep_db *db, int rc)
 	char failure[WREP_CONN_FAILURE_MAX] = "";
 
 	wrep_reader_unbar(db, true);
-	if (wrep_db_is_removed(db))
+	if (wrep_db_passes_over(db))
 		return; /* its end is queued, or everybody's has come */
 	if (rc == -ENOENT) {
-		wrep_db_missing(db);
+		if (!wrep_db_is_removed(db))
+			wrep_db_missing(db);
 		pthread_mutex_lock(&db->lock);
 		db->left_behind = true;
 		pthread_mutex_unlock(&db->lock);
