@@ -246,7 +246,7 @@ static int deliver_discard(struct wrep_delivery *d, struct wrep_db *db)
 	wrep_version_discard(&db->state, &d->e, d->at.index, &given_up);
 	pthread_mutex_unlock(&db->lock);
 	wrep_apply_queue_drop(d->w, wrep_spool_take(given_up));
-	free(d->req);
+	wrep_discard_delivered(d->req);
 	return 0;
 }
 
@@ -269,7 +269,7 @@ static void pass_over(struct wrep_delivery *d)
 	else if (d->e.type == WREP_ENTRY_PAGES)
 		wrep_part_delivered(d->req, d->at.term, false);
 	else
-		free(d->req);
+		wrep_discard_delivered(d->req);
 }
 
 struct handler {

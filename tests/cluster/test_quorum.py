@@ -26,6 +26,35 @@ def insert_until_accepted(connection, statement, timeout=30):
 # --- no quorum -----------------------------------------------------------------------------------
 
 
+def test_writer_waits_until_an_unknown_commit_is_decided(workspace, db):
+    """The leader outlasts the pause of its followers, so the commit that has timed out takes effect."""
+    cluster = Cluster(workspace, options=["--commit-timeout", "1", "--election-timeout", "10000"]).start()
+    leader = cluster.leader()
+    sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a);", busy_ms=20000)
+    with Connection(leader, db) as first, Connection(leader, db, busy_ms=20000) as second:
+
+        def is_locked():
+            try:
+                first.execute("BEGIN IMMEDIATE")
+            except SqlError as error:
+                return BUSY in str(error)
+            first.execute("ROLLBACK")
+            return False
+
+        second.execute("INSERT INTO t VALUES(1)")
+        followers = cluster.followers()
+        for node in followers:
+            node.pause()
+        with pytest.raises(SqlError, match="SQLITE_IOERR"):
+            first.execute("INSERT INTO t VALUES(2)")
+        until("the write fence is closed", is_locked, timeout=8)
+        second.send("INSERT INTO t SELECT max(a) + 1 FROM t")
+        for node in followers:
+            node.resume()
+        second.receive()
+    assert cluster.wait_same(db, "SELECT group_concat(a) FROM t") == "1,2,3"
+
+
 def test_commit_without_quorum_fails_after_its_timeout_and_goes_on_later(workspace, db):
     """Two of three are dead. One connection stays open through all of it. The first commit is on its way
     before that is known."""

@@ -30,6 +30,7 @@ struct wrep_claim {
 	unsigned use;	  /* WREP_USE_* of all opens since the file was last unused */
 	uint64_t unused_ms, granted_ms;
 	uint64_t closing_until_ms;
+	unsigned doubts; /* commits of this node that have timed out, and may still take effect */
 	/* An open waits until then; 0: none does. It needs an answer to report `open_seq`, and then `index`. */
 	uint64_t open_until_ms, open_seq;
 	bool is_answered;
@@ -185,7 +186,7 @@ static void settle(struct wrep_claims *c, struct wrep_claim *claim)
 	note_due(c, claim->renew_ms);
 	if (is_unneeded(claim))
 		note_due(c, claim->unused_ms + UNUSED_MS);
-	if (claim->state != WREP_CLAIM_NONE || is_used(claim) || wish_ms)
+	if (claim->state != WREP_CLAIM_NONE || is_used(claim) || wish_ms || claim->doubts)
 		return;
 	/* Until the leader has seen a release, an older verdict may still repeat the grant. */
 	if (claim->holds_seq > c->session->acked)
@@ -316,6 +317,17 @@ bool wrep_claims_committed(struct wrep_claims *c, uint64_t id)
 	wrep_turn_committed(&claim->turn, c->now_ms);
 	claim->unused_ms = c->now_ms;
 	return claim->is_recalled;
+}
+
+void wrep_claims_doubt(struct wrep_claims *c, uint64_t id, bool begins)
+{
+	struct wrep_claim *claim = find_or_add(c, id);
+
+	claim->doubts += begins ? 1 : -1u;
+	if (begins && claim->state == WREP_CLAIM_HELD)
+		enter(c, claim, WREP_CLAIM_GRANTED);
+	note_change(c, claim);
+	settle(c, claim);
 }
 
 enum wrep_claim_state wrep_claims_state(const struct wrep_claims *c, uint64_t id)
@@ -536,7 +548,7 @@ struct wrep_claim_step wrep_claims_step(struct wrep_claims *c, uint64_t id, bool
 		claim->renew_ms = 0;
 		report(c, claim, WREP_REPORT_KEEPS);
 	}
-	if (claim->state == WREP_CLAIM_GRANTED && claim->index <= c->delivered)
+	if (claim->state == WREP_CLAIM_GRANTED && claim->index <= c->delivered && !claim->doubts)
 		enter(c, claim, WREP_CLAIM_HELD);
 	if (claim->state == WREP_CLAIM_GRANTED) {
 		/* A node that lags keeps no other node from writing. */

@@ -7,6 +7,7 @@
  *	       the fence is closed, and nothing is on its way
  *
  * The creator of a file begins at HELD. A verdict that the node does not hold the file leads to NONE from every state.
+ * A commit of unknown outcome leads from HELD back to GRANTED, until the Raft log has decided it.
  * A node that has lost a delegation for lack of an answer (table.h) asks for it again only after it has caught up.
  *
  * Pure: verdicts and the applications' doings go in, reports go out. No thread, no lock, no clock.
@@ -83,6 +84,8 @@ void wrep_claims_created(struct wrep_claims *c, uint64_t id); /* by this node */
 void wrep_claims_wish(struct wrep_claims *c, uint64_t id, enum wrep_wish wish);
 /* A transaction of this node was delivered. True: the delegation is recalled. */
 bool wrep_claims_committed(struct wrep_claims *c, uint64_t id);
+/* `begins`: a transaction of this node has ended with an unknown outcome. Otherwise the log has decided such a one. */
+void wrep_claims_doubt(struct wrep_claims *c, uint64_t id, bool begins);
 
 enum wrep_claim_state wrep_claims_state(const struct wrep_claims *c, uint64_t id);
 /* Stores the nodes that this node's commits wait for, and returns their number; -1: it does not know them. */

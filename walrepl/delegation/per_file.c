@@ -98,6 +98,15 @@ bool wrep_delegation_committed(struct wrep *w, uint64_t id)
 	return is_recalled;
 }
 
+void wrep_delegation_doubt(struct wrep *w, uint64_t id, bool begins)
+{
+	struct wrep_delegations *d = w->delegations;
+
+	enter(w, d);
+	wrep_claims_doubt(&d->claims, id, begins);
+	leave(w, d);
+}
+
 enum wrep_claim_state wrep_delegation_state(const struct wrep *w, uint64_t id)
 {
 	struct wrep_delegations *d = w->delegations;

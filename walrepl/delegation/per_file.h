@@ -16,6 +16,7 @@ void wrep_delegation_closed(struct wrep *w, uint64_t id);
 void wrep_delegation_created(struct wrep *w, uint64_t id, bool is_own);
 void wrep_delegation_wish(struct wrep *w, uint64_t id, enum wrep_wish wish);
 bool wrep_delegation_committed(struct wrep *w, uint64_t id);
+void wrep_delegation_doubt(struct wrep *w, uint64_t id, bool begins);
 enum wrep_claim_state wrep_delegation_state(const struct wrep *w, uint64_t id);
 /* Where this node does not know them: all members that it is connected to. */
 unsigned wrep_delegation_readers_of(const struct wrep *w, uint64_t id,

@@ -400,6 +400,8 @@ static void commit_done(struct rlog_request *req, enum rlog_outcome outcome)
 		wrep_outgoing_forget(db, c->out);
 	end_refused(db, c, wrep_space_asked(db->w, wrep_commit_error(req, outcome)));
 	pthread_mutex_unlock(&db->lock);
+	if (outcome == RLOG_UNKNOWN && c->mode != WREP_COMMIT_PLAIN)
+		wrep_commit_doubt(db);
 	tell_refused(c, wrep_commit_error(req, outcome));
 }
 

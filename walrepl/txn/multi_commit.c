@@ -68,6 +68,8 @@ static void group_refused(struct rlog_request *req, enum rlog_outcome outcome)
 			  g->count, g->members[0]->db->name);
 	else if (wrep_commit_error(req, outcome) == -EIO)
 		wrep_commit_log_refused(g->members[0]->db, WREP_REFUSED_NO_LEADER);
+	for (uint32_t i = 0; i < g->count && outcome == RLOG_UNKNOWN; i++)
+		wrep_commit_doubt(g->members[i]->db);
 	dismiss(g, outcome == RLOG_REFUSED, wrep_commit_error(req, outcome));
 }
 

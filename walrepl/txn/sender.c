@@ -12,6 +12,7 @@
 #include "db/db.h"
 #include "db/spool.h"
 #include "db/table.h"
+#include "delegation/delegation.h"
 #include "record/entry.h"
 
 static void part_done(struct rlog_request *req, enum rlog_outcome outcome);
@@ -21,21 +22,41 @@ struct wrep_discard {
 	struct wrep *w;
 	/* To submit it again: raftlog does not give the entry back. */
 	uint64_t db_id, origin, sequence;
+	bool ends_doubt; /* see wrep_commit_doubt() */
 	struct wrep_discard *next;
 };
+
+static void submit_later(struct wrep_discard *d)
+{
+	d->next = atomic_load(&d->w->refused_discards);
+	while (!atomic_compare_exchange_weak(&d->w->refused_discards, &d->next, d))
+		;
+}
 
 static void discard_done(struct rlog_request *req, enum rlog_outcome outcome)
 {
 	struct wrep_discard *d = (struct wrep_discard *)req;
 
-	if (outcome != RLOG_REFUSED || req->error != -ENOSPC) {
-		/* It is in the log, or the next leader submits another. */
+	if (d->ends_doubt || (outcome == RLOG_REFUSED && req->error == -ENOSPC))
+		submit_later(d);
+	else /* it is in the log, or the next leader submits another */
 		free(d);
-		return;
-	}
-	d->next = atomic_load(&d->w->refused_discards);
-	while (!atomic_compare_exchange_weak(&d->w->refused_discards, &d->next, d))
-		;
+}
+
+static void submit(struct wrep_discard *d)
+{
+	const struct wrep_entry e = {
+		.type = WREP_ENTRY_DISCARD,
+		.db_id = d->db_id,
+		.origin = d->origin,
+		.sequence = d->sequence,
+	};
+
+	d->request = (struct rlog_request){.buf = wrep_entry_encode(&e), .done = discard_done};
+	if (d->request.buf)
+		rlog_submit(d->w->log, &d->request);
+	else
+		submit_later(d);
 }
 
 void wrep_discards_again(struct wrep *w)
@@ -44,8 +65,7 @@ void wrep_discards_again(struct wrep *w)
 
 	for (; d; d = next) {
 		next = d->next;
-		wrep_submit_discard(w, d->db_id, d->origin, d->sequence);
-		free(d);
+		submit(d);
 	}
 }
 
@@ -61,23 +81,38 @@ void wrep_discards_free(struct wrep *w)
 
 void wrep_submit_discard(struct wrep *w, uint64_t db_id, uint64_t origin, uint64_t sequence)
 {
-	struct wrep_entry e = {
-		.type = WREP_ENTRY_DISCARD,
-		.db_id = db_id,
-		.origin = origin,
-		.sequence = sequence,
-	};
 	struct wrep_discard *d = malloc(sizeof *d);
 
 	if (!d)
 		return;
 	*d = (struct wrep_discard){.w = w, .db_id = db_id, .origin = origin, .sequence = sequence};
-	d->request.buf = wrep_entry_encode(&e);
-	d->request.done = discard_done;
-	if (d->request.buf)
-		rlog_submit(w->log, &d->request);
-	else
-		free(d);
+	submit(d);
+}
+
+void wrep_commit_doubt(struct wrep_db *db)
+{
+	struct wrep *w = db->w;
+	struct wrep_discard *d = wrep_delegating(w) ? malloc(sizeof *d) : NULL;
+
+	if (!d)
+		return;
+	*d = (struct wrep_discard){.w = w,
+				   .db_id = db->id,
+				   .origin = w->origin,
+				   .sequence = atomic_fetch_add(&w->sequence, 1),
+				   .ends_doubt = true};
+	wrep_delegation_doubt(w, db->id, true);
+	w->up->delegation_changed(w, db->id);
+	submit(d);
+}
+
+void wrep_discard_delivered(struct rlog_request *req)
+{
+	struct wrep_discard *d = (struct wrep_discard *)req;
+
+	if (d && d->ends_doubt)
+		wrep_delegation_doubt(d->w, d->db_id, false);
+	free(d);
 }
 
 /* Their COMMIT will never commit: the images of the parts need not be kept here. The replicated state

@@ -90,7 +90,12 @@ unsigned wrep_commit_timeout_ms(const struct wrep *w);
 /* Tell all nodes that these parts wait for nothing. Behind a COMMIT whose outcome is unknown it does no
  * harm: the log keeps the order in which the two were submitted. No lock held. */
 void wrep_submit_discard(struct wrep *w, uint64_t db_id, uint64_t origin, uint64_t sequence);
-/* For those the log had no room, and this node still leads. It cannot be cut in front of their parts. No lock held. */
+/* A commit of the database has ended with an unknown outcome. The next one would be refused if that takes effect after all.
+ * So the write fence closes until a later entry of this node is delivered, which is a DISCARD of nothing. No lock held. */
+void wrep_commit_doubt(struct wrep_db *db);
+/* Takes the request of a DISCARD, or NULL. */
+void wrep_discard_delivered(struct rlog_request *req);
+/* For those that end a doubt, or the log had no room, and this node still leads. It cannot be cut in front of their parts. No lock held. */
 void wrep_discards_again(struct wrep *w);
 void wrep_discards_free(struct wrep *w); /* raftlog has stopped */
 /* Nothing is submitted any more: free what a DISCARD would have been submitted for. [the last reference] */
