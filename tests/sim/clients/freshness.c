@@ -64,7 +64,8 @@ bool change_is_due(const struct change *c, uint64_t read_at)
 
 	return c->acknowledged_at && c->acknowledged_at < read_at && n->excused_at < read_at &&
 	       n->life == sim_nodes[here()].life && n->fresh_since_at &&
-	       n->fresh_since_at < read_at && !is_excused_by_writer(c);
+	       n->fresh_since_at < read_at && !is_excused_by_writer(c) &&
+	       !sim_nodes[here()].is_dismissed;
 }
 
 void change_missed(const char *format, ...)
