@@ -364,7 +364,7 @@ static void databases_begin(void)
 	static const char *const paths[][2] = {{"a.db", "store"},
 					       {"app/b.sqlite", "b.db"},
 					       {"app/c", "app/c.db"}};
-	/* With journal_mode=OFF, SQLite ignores the hot journal of another connection. So it never meets one here. */
+	/* With journal_mode=OFF, SQLite ignores the hot journal of another connection (docs/limits.md). So it never meets one here. */
 	static const unsigned modes[] = {
 		MODE(JOURNAL_WAL),
 		MODE(JOURNAL_WAL),

@@ -213,7 +213,7 @@ static bool may_be_replaced(const struct generation *g)
 }
 
 /* A node that lags skips the transactions of a database that the log has replaced since. Until the replacement is applied, it
- * shows the other half of such a transaction alone. */
+ * shows the other half of such a transaction alone (docs/limits.md). */
 static void version_show(struct version *v, unsigned node)
 {
 	for (; v && !v->seen_at[node]; v = v->parent) {
@@ -251,7 +251,7 @@ void version_end(struct version *v, enum outcome outcome)
 			    path_of(v), v->id);
 	version_confirm(v);
 	change_acknowledge(&v->change);
-	/* A database that was removed during the commit keeps its previous content for old connections. */
+	/* A database that was removed during the commit keeps its previous content for old connections (docs/files.md). */
 	if (!v->generation->replaced_at)
 		version_show(v, v->node);
 }

@@ -24,6 +24,7 @@ static int judge(struct connection *c, const char *sql, int rc)
 	if (rc == SQLITE_OK || rc == SQLITE_ROW || rc == SQLITE_DONE)
 		return rc;
 	sim_trace("%.60s: %s (%d)", sql, sqlite3_errmsg(c->db), sqlite3_extended_errcode(c->db));
+	/* docs/guarantees.md lists these. */
 	if (rc != SQLITE_BUSY && rc != SQLITE_FULL && rc != SQLITE_IOERR && rc != SQLITE_CANTOPEN &&
 	    rc != SQLITE_READONLY && rc != SQLITE_PROTOCOL)
 		sim_finding("%s on node %u: \"%s\" fails with: %s", c->databases[0]->timeline.path,
@@ -133,7 +134,8 @@ static int configure(struct connection *c, unsigned i)
 }
 
 /* A writer with synchronous=OFF makes its journal hot before it locks the readers out. If it dies then, one of those readers
- * may commit without a journal, and the next one rolls the old journal back over that. SQLite does so on any disk. */
+ * may commit without a journal, and the next one rolls the old journal back over that. SQLite does so on any disk
+ * (docs/limits.md). */
 static bool may_skip_syncs(const struct connection *c)
 {
 	for (unsigned i = 0; i < count_of(c); i++)
@@ -287,7 +289,7 @@ static int read_version(struct connection *c, unsigned i, uint64_t began_at, str
 	return SQLITE_OK;
 }
 
-/* The check reports a page that it cannot read as a defect. */
+/* The check reports a page that it cannot read as a defect (docs/limits.md). */
 static int check_integrity(struct connection *c, unsigned i)
 {
 	struct value report;
