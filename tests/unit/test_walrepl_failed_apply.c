@@ -31,8 +31,17 @@ static void expect_failure(const char *words)
 /* A hot journal without records. */
 static void copy_journal(const char *name)
 {
-	static const uint8_t header[512] = {0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1, 0x63, 0xd7,
-					    [19] = 2, [22] = 2, [26] = PAGE >> 8};
+	static const uint8_t header[512] = {0xd9,
+					    0xd5,
+					    0x05,
+					    0xf9,
+					    0x20,
+					    0xa1,
+					    0x63,
+					    0xd7,
+					    [19] = 2,
+					    [22] = 2,
+					    [26] = PAGE >> 8};
 	const struct wrep_new_file as = {.mode = 0644, .flags = O_WRONLY | O_CREAT};
 	struct op o = {.op = {.done = op_done}, .result = 1};
 
