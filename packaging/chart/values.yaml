@@ -1,0 +1,102 @@
+# docs/kubernetes.md has examples.
+
+# single: the application runs on the leader's pod only, and no other pod can write.
+# all: the application runs on every pod, and every pod can write.
+# To change the mode of a release, set app.enabled to false first, and delete the application's Service.
+mode: single
+
+# The number of pods. Three tolerate the loss of one, and five the loss of two.
+replicas: 3
+
+app:
+  # false runs the nodes without the application and the archiver, for a restore or an import.
+  enabled: true
+  # Required: the application's image.
+  image: ""
+  imagePullPolicy: IfNotPresent
+  # Required: the directory in which the application keeps its databases and files.
+  path: ""
+  # Required: the numeric user that runs the application. On a new volume, this user owns app.path.
+  user: null
+  # By default the same number as the user.
+  group: null
+  # Required with mode single: the image's ENTRYPOINT and CMD. Kubernetes does not reveal them to a supervisor.
+  command: []
+  args: []
+  # The TCP port on which the application listens. Without it, the chart makes no Service.
+  port: null
+  # The time between SIGTERM and SIGKILL.
+  graceSeconds: 30
+  # These have the same form as in a container.
+  env: []
+  envFrom: []
+  resources: {}
+  volumeMounts: []
+  securityContext:
+    allowPrivilegeEscalation: false
+    capabilities:
+      drop: [ALL]
+  # For mode all only. With mode single, they would fail on every pod but one.
+  startupProbe: {}
+  readinessProbe: {}
+  livenessProbe: {}
+
+service:
+  type: ClusterIP
+  # By default app.port.
+  port: null
+  annotations: {}
+
+dqlitefs:
+  # scripts/image builds it. The default tag is the chart's appVersion.
+  image:
+    repository: localhost/dqlitefs
+    tag: ""
+    pullPolicy: IfNotPresent
+  # More options of `dqlitefs mount`, such as --local=*.log
+  options: []
+  # A Secret with the key `secret`, from `dqlitefs secret`. Without it, the chart generates one, and keeps it in upgrades.
+  # Set this if you deploy with `helm template` or Argo CD, which would generate another secret each time.
+  existingSecret: ""
+  resources:
+    requests:
+      cpu: 100m
+      memory: 192Mi
+
+# The volume of each pod. Kubernetes refuses a change after the installation.
+storage:
+  size: 10Gi
+  # By default the cluster's default class.
+  className: ""
+
+# The first pod uploads a daily backup and all commits to object storage.
+archive:
+  enabled: false
+  # An image with rclone and sh.
+  image: ""
+  # A destination of rclone, such as store:bucket/app
+  destination: ""
+  # A Secret with rclone's environment variables, such as RCLONE_CONFIG_STORE_TYPE.
+  existingSecret: ""
+  # More options of `dqlitefs archive`, such as --base-every=6h
+  options: []
+  resources: {}
+
+# Needs the Prometheus operator.
+podMonitor:
+  enabled: false
+  interval: 30s
+  labels: {}
+
+# required: each pod needs a machine of its own. preferred: pods may share a machine, and then fail together.
+antiAffinity: preferred
+
+# These have the same form as in a pod.
+imagePullSecrets: []
+nodeSelector: {}
+tolerations: []
+topologySpreadConstraints: []
+priorityClassName: ""
+volumes: []
+podAnnotations: {}
+podLabels: {}
