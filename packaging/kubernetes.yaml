@@ -1,10 +1,11 @@
-# Three pods, each with an application and a dqlitefs node as its sidecar. docs/containers.md explains the settings.
+# Three pods, each with an application and a dqlitefs node as its sidecar. The Helm chart in chart/ does more.
 #
 #   dqlitefs secret ./secret
 #   kubectl create secret generic app-dqlitefs --from-file=secret=./secret
 #   kubectl apply -f kubernetes.yaml
 #
-# Replace the two images first, and the user 1000 with your application's.
+# Replace the two images first, and the user 1000 with your application's. Add your own Service in front of it.
+# Do not set fsGroup: it would change the group and mode of the files in the data directory.
 
 # Gives each pod the stable name app-N.app-nodes, whatever its IP address is.
 apiVersion: v1
@@ -51,7 +52,7 @@ spec:
       shareProcessNamespace: true # the daemon identifies the application's processes
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 90
-      affinity:
+      affinity: # make it required in production
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
