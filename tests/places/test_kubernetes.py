@@ -7,8 +7,8 @@ import shutil
 import sys
 from pathlib import Path
 
-import debian
 import image
+import kube
 import pytest
 from debian import TOP, output
 from harness import PROGRAM
@@ -45,14 +45,7 @@ def documents():
 @pytest.fixture(scope="module")
 def tools():
     """A PATH with Kubernetes' servers and Compose, which Debian lacks."""
-    names = ["kubernetes-server", "kubernetes-client", "etcd", "docker-compose"]
-    prefix = debian.CACHE / "kubernetes"
-    with debian.locked("kubernetes"):
-        if not (prefix / "bin/kube-apiserver").exists():
-            if not shutil.which("micromamba"):
-                pytest.skip(f"needs micromamba, to install conda-forge's {', '.join(names)}")
-            output("micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", *names)
-    return f"{prefix}/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+    return f"{kube.servers()}:{kube.conda('compose', 'docker-compose')}:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 @pytest.mark.parametrize("file", [MANIFEST, COMPOSE], ids=lambda file: file.name)
