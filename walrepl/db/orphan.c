@@ -319,9 +319,10 @@ int wrep_orphans_play(struct wrep_db *db, bool *has_content)
 	return rc;
 }
 
-void wrep_orphans_played(struct wrep_db *db, uint64_t index)
+int wrep_orphans_played(struct wrep_db *db, uint64_t index)
 {
 	struct wrep_locals *l = db->w->locals;
+	int result = 0;
 	LOCK_SCOPE(l->lock);
 
 	for (size_t i = 0; i < SIDES; i++) {
@@ -334,10 +335,16 @@ void wrep_orphans_played(struct wrep_db *db, uint64_t index)
 		one->orphan.played_ms = wrep_now_ms();
 		/* Its note goes durably. Otherwise it would wait again after a power cut, for a database that contains it. */
 		rc = wrep_local_set_state(l, one, WREP_ORPHAN_PLAYED);
-		if (rc)
-			wrep_logf(db->w, 'W', "cannot sync the state directory error=\"%s\"",
-				  strerror(-rc));
+		if (!rc)
+			continue;
+		wrep_logf(
+			db->w, 'W',
+			"cannot remove a copied side file: repair the disk, and copy the database "
+			"again database=%s error=\"%s\"",
+			db->name, strerror(-rc));
+		result = -EIO;
 	}
+	return result;
 }
 
 bool wrep_orphan_is_played(struct wrep_file *f)

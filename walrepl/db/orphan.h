@@ -56,8 +56,8 @@ int wrep_orphans_move(struct wrep *w, const char *from, const char *to);
 /* Plays the database's whole side files into its overlay. `*has_content`: one of them is not empty. 0, or -errno with a log
  * line. */
 int wrep_orphans_play(struct wrep_db *db, bool *has_content) REQUIRES(db->lock);
-/* Entry `index` has committed that. */
-void wrep_orphans_played(struct wrep_db *db, uint64_t index);
+/* Entry `index` has committed that. Returns 0, or -EIO if a restart may find them orphaned again. */
+int wrep_orphans_played(struct wrep_db *db, uint64_t index);
 bool wrep_orphan_is_played(struct wrep_file *f);
 /* The COMMIT that `f` was played with, if it has at most been appended to since; else 0. */
 uint64_t wrep_orphan_played_index(struct wrep_file *f);
