@@ -162,7 +162,8 @@ static void run(struct wrep *w, struct wrep_work *work)
 static void cancel(struct wrep *w, struct wrep_work *work)
 {
 	pthread_mutex_lock(&w->applier->quiesce->lock);
-	if (w->applier->quiesce->ticket == ((struct quiesce_work *)work)->ticket)
+	if (w->applier->quiesce->state == QUIESCE_COMES &&
+	    w->applier->quiesce->ticket == ((struct quiesce_work *)work)->ticket)
 		tell(w->applier->quiesce, -EIO);
 	pthread_mutex_unlock(&w->applier->quiesce->lock);
 }
