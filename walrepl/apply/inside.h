@@ -13,7 +13,8 @@ struct wrep_applier {
 	_Atomic pid_t tid;
 	struct wrep_witness *witness;
 	struct wrep_quiesce *quiesce;
-	TAILQ_HEAD(, wrep_waiter) opens; /* w->lock; those that wait for the leader or the applier */
+	TAILQ_HEAD(, wrep_waiter)
+	opens;			   /* w->lock; those that wait for the leader or the applier */
 	_Atomic bool verify_waits; /* this node has caught up, except for w->restart.verify_from */
 
 	/* Only the applier's thread uses the rest. */

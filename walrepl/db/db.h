@@ -4,7 +4,7 @@
  * log: raftlog's thread moves it, entry by entry, in the same way on every node. The *local* state is
  * what the backing files show: on the node whose application wrote a transaction the two move at
  * once; elsewhere the applier brings the files up to date a little later. An application's next
- * transaction is built on what the files show, so it names `local_version` as its base.
+ * transaction is built on what the files show, so it names `local.version` as its base.
  */
 #ifndef WALREPL_DB_DB_H
 #define WALREPL_DB_DB_H
