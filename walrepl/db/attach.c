@@ -96,6 +96,14 @@ void wrep_db_reserved(struct wrep_db *db, int fd)
 		wrep_db_extra(db)->reserved = fd;
 }
 
+void wrep_db_unreserve(struct wrep_db *db)
+{
+	const int fd = take_reserved(db);
+
+	if (fd >= 0)
+		close(fd);
+}
+
 int wrep_db_attach(struct wrep_db *db)
 {
 	struct wrep_conn_host host = {

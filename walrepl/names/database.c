@@ -224,9 +224,7 @@ static void run_create(struct wrep *w, struct wrep_work *work)
 	/* Who asked for it may write as soon as he is answered, unless writers pause, or another node leads by now. */
 	if (adopted || (c->op && !copies && !wrep_db_may_begin(db)))
 		hand_to_fence(w, db);
-	pthread_mutex_lock(&db->lock);
-	wrep_db_reserved(db, -1); /* the fence has it, or nobody */
-	pthread_mutex_unlock(&db->lock);
+	wrep_db_unreserve(db); /* the fence has it, or nobody */
 	wrep_out_of_descriptors(w, open_rc, db->name);
 	end(c, rc ? rc : open_rc);
 	if (rc < 0) {
