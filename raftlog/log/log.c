@@ -162,6 +162,7 @@ static int cache_reserve(struct rlog_log *l, size_t count)
 		return 0;
 	for (room = room ? room : 64; room < need;)
 		room *= 2;
+	assert(l->cache.room > 0 || l->cache.first > l->index.last);
 	bigger = malloc(room * sizeof(struct rlog_buf *));
 	if (!bigger)
 		return -ENOMEM;
@@ -1108,7 +1109,7 @@ int rlog_log_members_at(struct rlog_log *l, uint64_t index, uint64_t *conf_index
 {
 	const struct rlog_snapshot *old = &l->snapshot;
 	const uint64_t first = rlog_log_first(l);
-	struct rlog_record rec;
+	struct rlog_record rec = {0};
 
 	for (uint64_t i = index; i >= first && i > old->index; i--) {
 		uint64_t term;

@@ -29,7 +29,7 @@ bool rlog_net_may_log(const struct rlog_net *net, struct rlog_allowance *lines)
 /* Where the other end of `fd` is; it may be the signal of a handshake, which knows no host. */
 static const char *host_of(int fd, char host[INET6_ADDRSTRLEN])
 {
-	struct sockaddr_storage peer;
+	struct sockaddr_storage peer = {0};
 	socklen_t len = sizeof peer;
 	const void *ip = &((struct sockaddr_in *)&peer)->sin_addr;
 

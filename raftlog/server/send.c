@@ -246,7 +246,7 @@ static void send_some(struct rlog_server *s, struct peer *p)
 	} else {
 		p->pending = false;
 		rlog_server_fail(s, "cannot read the log: %s index=%llu", strerror(-rv),
-				 (unsigned long long)(p->prev + 1 + done));
+				 (unsigned long long)p->prev + 1 + done);
 	}
 	for (unsigned i = 0; i < done; i++)
 		rlog_buf_unref(m.append.records[i].buf);
