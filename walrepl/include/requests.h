@@ -34,7 +34,8 @@
  * The thread clears the demand for a round before it evaluates anything, so a change during a round causes another. A
  * condition that is false again by then comes true again in the same way. A needless repetition only parks the request again.
  *
- * When the replica stops, each parked request gets a last attempt. The host refuses those that would change something.
+ * When the replica stops, each parked request gets a last attempt. From before wrep_stop() on, the host must refuse every
+ * attempt of an application that would change something: an entry or a sync that it started could no longer wake it.
  */
 #ifndef WALREPL_REQUESTS_H
 #define WALREPL_REQUESTS_H
