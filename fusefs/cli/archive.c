@@ -171,23 +171,43 @@ int fsd_archive_list(int dir_fd, struct fsd_archived **out, size_t *count)
 	return 0;
 }
 
+static int bases_first(const void *left, const void *right)
+{
+	const struct fsd_archived *a = left, *b = right;
+
+	return a->is_base != b->is_base ? b->is_base - a->is_base : by_last(a, b);
+}
+
 /* Nothing before the newest base that is old enough is needed. */
+size_t fsd_archive_expired(struct fsd_archived *all, size_t count, uint32_t cluster,
+			   int64_t since_ms)
+{
+	struct fsd_archived oldest = {0};
+	size_t expired = 0;
+
+	for (size_t i = 0; i < count; i++)
+		if (all[i].is_base && all[i].cluster == cluster && all[i].at_ms <= since_ms)
+			oldest = all[i];
+	for (size_t i = 0; i < count && oldest.is_base; i++)
+		if (all[i].cluster == cluster &&
+		    all[i].last < (all[i].is_base ? oldest.last : oldest.first + 1))
+			all[expired++] = all[i];
+	if (expired)
+		qsort(all, expired, sizeof(*all), bases_first);
+	return expired;
+}
+
 void fsd_archive_remove_old(int dir_fd, uint32_t cluster, int64_t since_ms)
 {
-	const struct fsd_archived *oldest = NULL;
-	char name[FSD_ARCHIVED_NAME_SIZE];
 	AUTO_FREE struct fsd_archived *all = NULL;
+	char name[FSD_ARCHIVED_NAME_SIZE];
 	size_t count;
 
 	if (fsd_archive_list(dir_fd, &all, &count))
 		return;
+	count = fsd_archive_expired(all, count, cluster, since_ms);
 	for (size_t i = 0; i < count; i++)
-		if (all[i].is_base && all[i].cluster == cluster && all[i].at_ms <= since_ms)
-			oldest = &all[i];
-	for (size_t i = 0; i < count && oldest; i++)
-		if (all[i].cluster == cluster &&
-		    all[i].last < (all[i].is_base ? oldest->last : oldest->first + 1))
-			unlinkat(dir_fd, fsd_archived_name(&all[i], name), 0);
+		unlinkat(dir_fd, fsd_archived_name(&all[i], name), 0);
 }
 
 int fsd_archive_set_gap(int dir_fd, uint32_t cluster, bool has_gap)

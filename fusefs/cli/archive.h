@@ -52,7 +52,11 @@ int fsd_archive_list(int dir_fd, struct fsd_archived **out, size_t *count);
 int fsd_archive_append(struct fsd_archived **all, size_t *count, const struct fsd_archived *file);
 /* Puts files into that order. */
 void fsd_archive_sort(struct fsd_archived *files, size_t count);
-/* Removes the cluster's files that no moment from `since_ms` on needs. Errors are ignored. */
+/* Reduces a sorted array to the cluster's files that no moment from `since_ms` on needs, and returns their number. The bases
+ * come first, so that an interrupted removal leaves no base without its log. */
+size_t fsd_archive_expired(struct fsd_archived *all, size_t count, uint32_t cluster,
+			   int64_t since_ms);
+/* Removes those files from a directory. Errors are ignored. */
 void fsd_archive_remove_old(int dir_fd, uint32_t cluster, int64_t since_ms);
 
 /* Creates or removes the cluster's gap mark. It is durable with the next file of the archive. 0 or -errno. */

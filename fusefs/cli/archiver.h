@@ -6,10 +6,11 @@
 #include <stdint.h>
 
 struct fsd_archiver_options {
-	const char *data;    /* the node's data directory */
-	const char *dir;     /* the archive; absolute */
-	int dir_fd;	     /* of `dir`, locked by the caller */
-	const char *command; /* uploads a file (remote.h), or NULL */
+	const char *data;	   /* the node's data directory */
+	const char *dir;	   /* the archive; absolute */
+	int dir_fd;		   /* of `dir`, locked by the caller */
+	const char *command;	   /* uploads a file (remote.h), or NULL */
+	const char *list, *delete; /* expire the uploaded files; both or neither NULL */
 	uint64_t interval_ms, base_every_ms;
 	uint64_t keep_ms; /* 0: forever */
 };

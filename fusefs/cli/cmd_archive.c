@@ -50,6 +50,10 @@ static bool take(struct given *g, int option, const char *value)
 		return take_duration("keep", value, FSD_DAY_MS, &g->options.keep_ms);
 	case FSD_OPT_COMMAND: /* an empty command would succeed, and the file be discarded */
 		return take_text("command", value, &g->options.command);
+	case FSD_OPT_LIST:
+		return take_text("list", value, &g->options.list);
+	case FSD_OPT_DELETE:
+		return take_text("delete", value, &g->options.delete);
 	case FSD_OPT_DIRECTORY:
 		return take_text("directory", value, &g->options.dir);
 	case FSD_OPT_CONFIG:
@@ -119,7 +123,12 @@ static bool parse(int argc, char **argv, struct given *g, const char **mountpoin
 	o->interval_ms = first_of(o->interval_ms, file.options.interval_ms, 10 * FSD_SECOND_MS);
 	o->base_every_ms = first_of(o->base_every_ms, file.options.base_every_ms, FSD_DAY_MS);
 	o->keep_ms = first_of(o->keep_ms, file.options.keep_ms, 0);
-	return true;
+	o->list = o->list ? o->list : file.options.list;
+	o->delete = o->delete ? o->delete : file.options.delete;
+	if ((!o->list && !o->delete) || (o->list && o->delete && o->command && o->keep_ms))
+		return true;
+	fsd_complain("to expire uploaded files, give all of --command, --keep, --list and --delete");
+	return false;
 }
 
 /* Returns the locked directory, or -errno after a line. */
@@ -176,8 +185,9 @@ int fsd_cmd_archive(int argc, char **argv)
 	g.options.dir_fd = open_archive(g.options.dir, &mount);
 	if (g.options.dir_fd < 0)
 		return FSD_EXIT_FAILED;
-	if (g.options.command && g.options.keep_ms)
-		fsd_log('W', "--keep has no effect with --command: uploaded files are never removed");
+	if (g.options.command && g.options.keep_ms && !g.options.delete)
+		fsd_log('W', "--keep has no effect with --command: uploaded files are never removed "
+			     "without --list and --delete");
 	g.options.data = mount.source;
 	g.options.dir = dir;
 	code = fsd_archiver_run(&g.options);

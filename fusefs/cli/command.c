@@ -172,7 +172,8 @@ char *fsd_command_value(int option, char *text)
 	char copy[PATH_MAX];
 	const char *visible;
 
-	if (option == FSD_OPT_COMMAND || option == FSD_OPT_LIST || option == FSD_OPT_FETCH)
+	if (option == FSD_OPT_COMMAND || option == FSD_OPT_LIST || option == FSD_OPT_FETCH ||
+	    option == FSD_OPT_DELETE)
 		return text; /* for a shell */
 	if ((option != FSD_OPT_DATA && !strchr(text, '/')) || strlen(text) >= sizeof(copy))
 		return text;

@@ -20,9 +20,8 @@
 
 /* ---- commands ----------------------------------------------------------------------------------- */
 
-/* Starts `sh -c command` with the parameters $1 and $2; a NULL ends them. They are never parsed as shell code. The standard
- * output goes to `output_fd`. The shell gets SIGTERM if the calling thread ends. Returns the pid, or -errno. */
-static pid_t shell_start(const char *command, const char *first, const char *second, int output_fd)
+/* Like fork(), but returns -errno. The child blocks no signal, and gets SIGTERM if the calling thread ends. */
+static pid_t fork_child(void)
 {
 	const pid_t parent = getpid(), child = fork();
 	sigset_t none;
@@ -32,8 +31,20 @@ static pid_t shell_start(const char *command, const char *first, const char *sec
 	sigemptyset(&none);
 	sigprocmask(SIG_SETMASK, &none, NULL);
 	prctl(PR_SET_PDEATHSIG, SIGTERM);
-	if (getppid() == parent &&
-	    (output_fd == STDOUT_FILENO || dup2(output_fd, STDOUT_FILENO) >= 0))
+	if (getppid() != parent)
+		_exit(127);
+	return 0;
+}
+
+/* Starts `sh -c command` with the parameters $1 and $2; a NULL ends them. They are never parsed as shell code. The standard
+ * output goes to `output_fd`. Returns the pid, or -errno. */
+static pid_t shell_start(const char *command, const char *first, const char *second, int output_fd)
+{
+	const pid_t child = fork_child();
+
+	if (child)
+		return child;
+	if (output_fd == STDOUT_FILENO || dup2(output_fd, STDOUT_FILENO) >= 0)
 		execl("/bin/sh", "sh", "-c", command, "sh", first, second, (char *)NULL);
 	_exit(127);
 }
@@ -46,6 +57,69 @@ static bool shell_has_failed(int status, char why[FAILURE_SIZE])
 	else
 		snprintf(why, FAILURE_SIZE, "signal %d", WTERMSIG(status));
 	return !WIFEXITED(status) || WEXITSTATUS(status);
+}
+
+/* ---- expiry ------------------------------------------------------------------------------------- */
+
+/* Only the listing decides, so the base that stays is really there. Returns NULL, or why it has stopped. */
+static const char *delete_expired(const struct fsd_courier *c, char why[FAILURE_SIZE])
+{
+	struct fsd_remote remote = {.list = c->list};
+	AUTO_FREE struct fsd_archived *all = NULL;
+	char name[FSD_ARCHIVED_NAME_SIZE], previous[FSD_ARCHIVED_NAME_SIZE] = "";
+	size_t count = 0;
+	const int rv = fsd_remote_list(&remote, &all, &count);
+
+	free(remote.listing);
+	if (rv)
+		return "the --list command failed";
+	fsd_archive_sort(all, count);
+	count = fsd_archive_expired(all, count, c->new_base.cluster,
+				    fsd_time_now_ms() - (int64_t)c->keep_ms);
+	for (size_t i = 0; i < count; i++) {
+		int status;
+		pid_t child;
+
+		if (!strcmp(fsd_archived_name(&all[i], name), previous)) /* it was listed twice */
+			continue;
+		memcpy(previous, name, sizeof(name));
+		child = shell_start(c->delete, name, NULL, STDOUT_FILENO);
+		if (child < 0 || waitpid(child, &status, 0) != child)
+			return strerror(child < 0 ? -child : errno);
+		if (shell_has_failed(status, why))
+			return why;
+	}
+	return NULL;
+}
+
+/* Runs when no file waits, so every uploaded base has the entries that complete it. Thousands of files may expire at once, and
+ * the uploads must not wait for that. */
+static void expire(struct fsd_courier *c)
+{
+	char why[FAILURE_SIZE];
+	const char *failure;
+	pid_t child;
+
+	if (c->expirer && waitpid(c->expirer, NULL, WNOHANG))
+		c->expirer = 0;
+	if (c->expirer || !c->delete || !c->new_base.is_base)
+		return;
+	assert(c->list && c->keep_ms);
+	child = fork_child();
+	if (child > 0) {
+		c->expirer = child;
+		c->new_base = (struct fsd_archived){0};
+	}
+	if (child)
+		return;
+	closefrom(STDERR_FILENO + 1); /* the archive's lock, and the feed that holds the Raft log */
+	failure = delete_expired(c, why);
+	if (failure)
+		fsd_log('W',
+			"cannot delete the expired uploads; trying again after the next base "
+			"backup error=\"%s\"",
+			failure);
+	_exit(0);
 }
 
 /* ---- uploads ------------------------------------------------------------------------------------ */
@@ -130,9 +204,11 @@ static void end_upload(struct fsd_courier *c)
 	}
 	if (c->failures)
 		fsd_log('I', "the upload command works again");
-	if (c->carries.is_base)
+	if (c->carries.is_base) {
+		c->new_base = c->carries;
 		fsd_log('I', "the upload command accepted a base backup file=%s",
 			fsd_archived_name(&c->carries, name));
+	}
 	c->failures = 0;
 	c->not_before_ms = 0;
 }
@@ -177,7 +253,10 @@ void fsd_courier_turn(struct fsd_courier *c)
 		return;
 	if (find_unsent(c)) {
 		start_upload(c, fsd_archived_name(&c->carries, name), false);
-	} else if (c->has_idle_mark && rlog_clock_ms() >= c->idle_not_before_ms) {
+		return;
+	}
+	expire(c);
+	if (c->has_idle_mark && rlog_clock_ms() >= c->idle_not_before_ms) {
 		c->has_idle_mark = false;
 		c->idle_not_before_ms = rlog_clock_ms() + c->idle_every_ms;
 		start_upload(c, fsd_idle_mark_name(c->idle_cluster, name), true);

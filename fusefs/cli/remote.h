@@ -12,14 +12,19 @@
 
 /* The courier uploads the finished files of an archive one at a time, and repeats the command until it succeeds. An uploaded
  * file becomes empty, and its name tells a later start where the archive ends. When no file waits, the courier uploads the idle
- * mark now and then. That stays in the directory, and its failure delays nothing. */
+ * mark now and then. That stays in the directory, and its failure delays nothing. After a base, a
+ * second process deletes the uploaded files that have expired. */
 struct fsd_courier {
 	const char *command; /* for sh, with the file as $1; NULL: nothing is uploaded */
 	const char *dir;     /* absolute */
 	int dir_fd;
 	uint64_t idle_every_ms;
+	const char *list,
+		*delete; /* the commands that expire uploaded files; both or neither NULL */
+	uint64_t keep_ms;
 	/* private; zeros at first */
-	pid_t child;
+	pid_t child, expirer;
+	struct fsd_archived new_base; /* uploaded since the last expiry; or zeros */
 	struct fsd_archived carries;
 	unsigned failures;
 	uint64_t not_before_ms;

@@ -290,3 +290,29 @@ def test_killed_restore_leaves_no_download(workspace):
     until("the download has begun", lambda: any(temp.rglob(name)), 60)
     process.send_signal(signal.SIGKILL)
     until("nothing is left", lambda: not list_of(temp), 60)
+
+
+def test_keep_expires_the_uploaded_files_that_no_moment_needs(workspace, node):
+    remote, out, refuse = Directory(workspace), workspace.base / "out", workspace.base / "refuse"
+    delete = f'test ! -e {refuse} && rm {shlex.quote(str(remote.path))}/"$1"'
+    expiry = ["--keep", "1ms", "--list", f"{remote.list}; {remote.list}", "--delete", delete]
+    assert run([PROGRAM, "archive", node.mnt, out, *expiry]).code == 2, "nothing is uploaded"
+    refuse.touch()
+    (remote.path / "notes").write_text("of somebody else")
+    archiver = start(workspace, node, remote, "--base-every", "200ms", *expiry)
+    first = files(remote.path, "base")[0][2]
+    other_cluster = Path(shutil.copy(first, remote.path / f"00000000{first.name[8:]}"))
+    rows_written = []
+
+    def after_more_commits(check):
+        rows_written.append(str(len(rows_written)))
+        commit(node, rows_written[-1])
+        return check()
+
+    until("the failure is logged", lambda: after_more_commits(lambda: "cannot delete" in archiver.log.read_text()), 60)
+    first_log = files(remote.path, "log")[0][2]
+    assert first.exists()
+    refuse.unlink()
+    until("they have expired", lambda: after_more_commits(lambda: not first.exists() and not first_log.exists()), 60)
+    assert archiver.end() == 0 and (remote.path / "notes").exists() and other_cluster.exists()
+    assert remote.restore(out).code == 0 and rows(out) == ",".join(rows_written)
