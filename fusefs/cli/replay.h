@@ -7,12 +7,12 @@
 #include "cli/progress.h"
 
 struct fsd_replay {
-	const char *dir;	 /* the data directory */
-	const char *log;	 /* its log, by rlog_compose() */
-	uint64_t cluster_id;	 /* as there */
-	uint64_t first, last;	 /* the log has the entries after `first`, up to `last` */
+	const char *dir;	       /* the data directory */
+	const char *log;	       /* its log, by rlog_compose() */
+	uint64_t cluster_id;	       /* as there */
+	uint64_t first, last;	       /* the log has the entries after `first`, up to `last` */
 	struct fsd_progress *progress; /* or NULL */
-	size_t databases, files; /* out */
+	size_t databases, files;       /* out */
 };
 
 #define FSD_REPLAY_NODE 1u

@@ -406,6 +406,8 @@ static bool note_true_name(struct fsd_tar *t, char *read, char *listed)
 	}
 }
 
+// NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
+
 /* Release 0.1.0 did not mark the members whose names a conversion changes. Its list has their true names, in the order
  * of the members. */
 static bool is_as_listed(struct fsd_tar *t, json_t *listed)
@@ -528,6 +530,8 @@ static int visit_member(struct fsd_tar *t, struct fsd_entry *e, fsd_visit_fn *vi
 	e->path = NULL;
 	return len < 0 ? (int)len : rv;
 }
+
+// NOLINTEND(clang-analyzer-unix.Malloc)
 
 int fsd_tar_walk(struct fsd_tar *t, const char *doing, fsd_visit_fn *visit, void *ctx)
 {
