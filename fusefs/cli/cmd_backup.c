@@ -381,10 +381,9 @@ static int begin_reading(struct backup *b, const json_t *listed)
 /* Is a database that was asked for in the directory `path`? */
 static bool leads_to_wanted(const struct backup *b, const char *path)
 {
-	const size_t len = strlen(path);
 	char **wanted = b->wanted;
 
-	while (*wanted && (strncmp(*wanted, path, len) || (*wanted)[len] != '/'))
+	while (*wanted && !fsd_leads_to(path, *wanted))
 		wanted++;
 	return *wanted || !*b->wanted;
 }

@@ -9,6 +9,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/statvfs.h>
 #include "cli/archive.h"
 #include "cli/cli.h"
@@ -19,12 +20,18 @@
 #include "cli/sink.h"
 #include "cli/staging.h"
 #include "cli/tar.h"
+#include "copies.h"
+#include "durable.h"
+#include "node/identity.h"
 #include "node/paths.h"
 #include "scope.h"
+#include "whole.h"
 
 #define SHOWN 10      /* lines of each kind */
 #define BUSY_LOOKS 20 /* the daemon learns of a close(2) a moment after it has returned */
 #define BUSY_US 50000
+#define MARKER "dqlitefs-restore.unfinished" /* of --if-empty; its drafts have this prefix */
+#define MARKER_US 200000
 
 /* What the first pass keeps of an entry. */
 struct member {
@@ -32,12 +39,16 @@ struct member {
 	mode_t type;
 	uint64_t bytes;
 	bool is_database, lacks_target;
+	bool is_done; /* by the interrupted restore */
 };
 
 struct restore {
-	const char *data; /* the mount's data directory, through which the daemon is asked */
+	struct fsd_mountinfo mount;
 	int mount_fd;
 	bool force;
+	const char *only; /* or NULL */
+	int marker_fd;	  /* with --if-empty; else -1 */
+	bool resumes;	  /* an interrupted restore with that option */
 	struct fsd_progress *progress;
 
 	const char *source;  /* in messages */
@@ -193,10 +204,10 @@ static const char *contradiction(const struct restore *r, const struct member *m
 static int ask_daemon(const struct restore *r, const struct member *m)
 {
 	json_auto_t *answer =
-		fsd_client_ask(r->data, json_pack("{s:s, s:o, s:o, s:b}", "command", "admits", "to",
-						  fsd_bytes_json(m->path), "bytes",
-						  fsd_number_json(m->bytes), "database",
-						  (int)m->is_database));
+		fsd_client_ask(r->mount.source, json_pack("{s:s, s:o, s:o, s:b}", "command",
+							  "admits", "to", fsd_bytes_json(m->path),
+							  "bytes", fsd_number_json(m->bytes),
+							  "database", (int)m->is_database));
 
 	return answer ? -(int)json_integer_value(json_object_get(answer, "refusal")) : -ENOTCONN;
 }
@@ -222,7 +233,7 @@ static int look_up(const struct restore *r, const struct member *m, struct stat 
 }
 
 /* What keeps the member from its place, with or without --force; NULL: nothing. */
-static const char *obstacle(struct restore *r, const struct member *m)
+static const char *obstacle(struct restore *r, struct member *m)
 {
 	struct stat st = {0}, source;
 	const int rv = look_up(r, m, &st);
@@ -240,6 +251,12 @@ static const char *obstacle(struct restore *r, const struct member *m)
 	    source.st_ino == st.st_ino)
 		return "that file is the backup itself: copy it out of the mount first";
 	r->replaced_bytes += (uint64_t)st.st_size;
+	m->is_done = r->resumes;
+	if (r->resumes && ((st.st_mode & S_IFMT) != m->type ||
+			   (S_ISREG(m->type) && (uint64_t)st.st_size != m->bytes)))
+		return "a program has written it since the restore was interrupted: move it aside";
+	if (r->resumes)
+		return NULL;
 	if (r->force)
 		return refusal(r, m);
 	if (r->present++ < SHOWN)
@@ -261,13 +278,33 @@ static void check_room(struct restore *r)
 	r->obstacles++;
 	fsd_complain("the files need %" PRIu64 " MiB more, and the mount has %" PRIu64
 		     " MiB free: make room on the disk of %s",
-		     ((r->new_bytes - r->replaced_bytes) >> 20) + 1, free_bytes >> 20, r->data);
+		     ((r->new_bytes - r->replaced_bytes) >> 20) + 1, free_bytes >> 20,
+		     r->mount.source);
+}
+
+/* Sorts the members, and drops those that --only excludes. 0, or -ENOENT after a line. */
+static int select_members(struct restore *r)
+{
+	const struct member *wanted;
+	size_t kept = 0;
+
+	for (size_t i = 0; i < r->count; i++)
+		if (!r->only || fsd_leads_to(r->members[i].path, r->only))
+			r->members[kept++] = r->members[i];
+		else
+			free(r->members[i].path);
+	r->count = kept;
+	if (r->count)
+		qsort(r->members, r->count, sizeof(*r->members), by_path);
+	if (!r->only || ((wanted = find_member(r, r->only)) && S_ISREG(wanted->type)))
+		return 0;
+	fsd_complain("%s has no database or file %s: 'tar -tf' lists its names", r->source,
+		     r->only);
+	return -ENOENT;
 }
 
 static int judge(struct restore *r)
 {
-	if (r->count)
-		qsort(r->members, r->count, sizeof(*r->members), by_path);
 	for (size_t i = 0; i < r->count; i++) {
 		const char *why = contradiction(r, &r->members[i]);
 
@@ -286,6 +323,151 @@ static int judge(struct restore *r)
 	return r->present || r->obstacles ? -ECANCELED : 0;
 }
 
+static int first_pass(struct restore *r)
+{
+	return read_source(r, "checking", note_member) ||
+	       (r->tar && use_list(r, fsd_tar_list(r->tar))) || select_members(r);
+}
+
+/* ---- --if-empty ---------------------------------------------------------------------------------- */
+
+/* Every node may run this command at its start. MARKER, a replicated file, orders them and outlives a crash:
+ *
+ * - Only the process that has locked it restores. The others wait until it is gone, and then find data.
+ * - It is empty until its holder has seen an empty cluster and checked the source. Then it names the source's moment.
+ * - A process that finds it so continues that restore. It is removed after the last entry.
+ * - Each entry is written under a draft name, and renamed without replacing anything. So an entry that exists is complete, and
+ *   nothing is ever overwritten.
+ */
+
+/* Asks the daemon, whose counts leave out directories and local files. `is_locked`: this process has locked the marker, which
+ * is not counted. Returns 1 if the cluster has data, 0, or -errno after a line. */
+static int has_data(const struct restore *r, bool is_locked)
+{
+	json_auto_t *status =
+		fsd_client_call(r->mount.source, json_pack("{s:s}", "command", "status"));
+	const json_t *locks = json_object_get(status, "flocks");
+	bool is_shared = false;
+
+	if (!status)
+		return -EIO;
+	for (size_t i = 0; i < json_array_size(locks); i++)
+		is_shared |= fsd_client_says(json_array_get(locks, i), "name", MARKER) &&
+			     fsd_client_says(json_array_get(locks, i), "scope", "cluster");
+	if (is_locked && !is_shared) {
+		fsd_complain(
+			"--if-empty needs flock across the cluster: use --files=replicate, and "
+			"format level 6 or later");
+		return -ENOLCK;
+	}
+	return json_array_size(json_object_get(status, "databases")) ||
+	       fsd_client_number(json_object_get(status, "files"), "count") > is_locked;
+}
+
+/* Sets r->marker_fd. Returns 0, -EAGAIN if another process has or had the marker, or -errno after a line. */
+static int lock_marker(struct restore *r)
+{
+	const int flags = O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC;
+	AUTO_CLOSE int fd = openat(r->mount_fd, MARKER, flags, 0600);
+	struct stat st;
+	const bool is_open = fd >= 0 && !fstat(fd, &st);
+	const int error = !is_open || flock(fd, LOCK_EX | LOCK_NB) ? errno : 0;
+
+	if (error == EWOULDBLOCK || error == ESTALE ||
+	    (is_open && !fsd_name_leads_to(r->mount_fd, MARKER, &st)))
+		return -EAGAIN;
+	if (!is_open || error || fstat(fd, &st)) {
+		fsd_complain("cannot lock " MARKER " in the mount: %s",
+			     fsd_sink_why_not(error ? -error : -errno, false));
+		return -EIO;
+	}
+	r->resumes = st.st_size > 0;
+	r->marker_fd = TAKE_FD(fd);
+	return 0;
+}
+
+/* Returns 0 if this process is to restore, 1 if the cluster has data, or -errno after a line. */
+static int claim(struct restore *r)
+{
+	int rv = fsd_client_wants_databases(&r->mount);
+
+	for (bool is_told = false; !rv; is_told = true) {
+		/* In this order: the data of an unfinished restore appears after the marker. */
+		rv = has_data(r, false);
+		if (rv < 0 || (rv && faccessat(r->mount_fd, MARKER, F_OK, AT_SYMLINK_NOFOLLOW) &&
+			       errno == ENOENT))
+			return rv;
+		rv = fsd_client_wants_lead(&r->mount, "restore") ? -EIO : lock_marker(r);
+		if (rv != -EAGAIN)
+			return rv || r->resumes ? rv : has_data(r, true);
+		if (!is_told)
+			fsd_complain("waiting for another restore into this cluster");
+		usleep(MARKER_US);
+		rv = 0;
+	}
+	return rv;
+}
+
+static int remove_draft(void *restore, const char *name)
+{
+	if (!strncmp(name, MARKER ".", sizeof(MARKER)))
+		unlinkat(((const struct restore *)restore)->mount_fd, name, 0);
+	return 0;
+}
+
+/* Before the first entry is stored. 0, or -errno after a line. */
+static int begin_marked(struct restore *r)
+{
+	char line[FSD_SHOWN_SIZE + 1], begun[sizeof(line)] = "";
+	const int len = snprintf(line, sizeof(line), "%s\n", r->taken);
+	int rv = (int)rlog_read_some(r->marker_fd, begun, sizeof(begun) - 1, 0);
+
+	if (rv > 0 && strcmp(begun, line) != 0) {
+		fsd_complain(
+			"an interrupted restore has left files as of %.*s: give that source and "
+			"moment again, or empty the mount",
+			(int)strcspn(begun, "\n"), begun);
+		return -EEXIST;
+	}
+	if (!rv)
+		rv = rlog_write_all(r->marker_fd, line, (size_t)len, 0);
+	if (rv >= 0)
+		rv = fsync(r->marker_fd) ? -errno : fsd_each_name(r->mount_fd, remove_draft, r);
+	if (rv)
+		fsd_complain("cannot write " MARKER " in the mount: %s", strerror(-rv));
+	r->resumes |= !rv; /* the marker now stays until the restore is complete */
+	return rv;
+}
+
+static int store_via_draft(const struct restore *r, const struct fsd_sink *to, struct fsd_entry *e)
+{
+	struct fsd_sink draft = {.dir_fd = r->mount_fd, .progress = to->progress};
+	int rv;
+
+	snprintf(draft.name, sizeof(draft.name), MARKER ".%016" PRIx64, fsd_identity_random64());
+	rv = fsd_sink_store(&draft, e);
+	if (rv)
+		return rv;
+	fsd_sink_xattrs(&draft, e);
+	return renameat2(draft.dir_fd, draft.name, to->dir_fd, to->name, RENAME_NOREPLACE) ? -errno
+											   : 0;
+}
+
+/* Returns the command's exit code. */
+static int release(struct restore *r, int code)
+{
+	AUTO_CLOSE const int fd = TAKE_FD(r->marker_fd);
+
+	if (fd < 0 || r->resumes)
+		return code;
+	/* The sync fails if the lock was lost; the marker may then be another process's. */
+	if (!fsync(fd) && !unlinkat(r->mount_fd, MARKER, 0))
+		return code;
+	fsd_complain("cannot remove " MARKER " from the mount: %s: repeat the command",
+		     strerror(errno));
+	return FSD_EXIT_FAILED;
+}
+
 /* ---- the second pass ----------------------------------------------------------------------------- */
 
 /* Missing directories are made: a backup lacks the member of one that appeared while it was taken. */
@@ -294,13 +476,17 @@ static int store_member(void *restore, struct fsd_entry *e)
 	struct restore *r = restore;
 	const struct member *m = find_member(r, e->path);
 	const bool is_database = m && m->is_database;
+	const bool uses_draft = r->marker_fd >= 0 && !S_ISDIR(e->st.st_mode);
 	struct fsd_sink to = {.overwrites = r->force, .progress = r->tar ? NULL : r->progress};
-	AUTO_CLOSE const int dir_fd = fsd_sink_find(&to, r->mount_fd, e->path, true);
-	int rv = dir_fd < 0 ? dir_fd : fsd_entry_open(e);
+	AUTO_CLOSE const int dir_fd = m ? fsd_sink_find(&to, r->mount_fd, e->path, true) : -1;
+	int rv;
 
-	assert(!r->present && !r->obstacles);
-	if (!rv)
-		rv = fsd_sink_store(&to, e);
+	assert(!r->present && !r->obstacles && !(r->force && uses_draft));
+	if (!m)
+		return 0;
+	rv = dir_fd < 0 ? dir_fd : fsd_entry_open(e);
+	if (!rv && !m->is_done)
+		rv = uses_draft ? store_via_draft(r, &to, e) : fsd_sink_store(&to, e);
 	if (rv) {
 		fsd_complain("cannot restore %s: %s", e->path, fsd_sink_why_not(rv, is_database));
 		return FSD_WALK_STOP;
@@ -309,46 +495,109 @@ static int store_member(void *restore, struct fsd_entry *e)
 		r->unsound += !fsd_sink_check_database(&to, e->path, "restored");
 	r->databases += is_database;
 	r->files += !is_database && !S_ISDIR(e->st.st_mode);
-	fsd_sink_xattrs(&to, e);
-	if (to.progress && m)
+	if (!uses_draft)
+		fsd_sink_xattrs(&to, e);
+	if (to.progress)
 		to.progress->passed += m->bytes;
+	return 0;
+}
+
+/* ---- --check ------------------------------------------------------------------------------------- */
+
+/* SQLite checks a database of a tree in place, and one of a tar file in the temporary directory r->mount_fd. */
+static int check_member(void *restore, struct fsd_entry *e)
+{
+	struct restore *r = restore;
+	const struct member *m = find_member(r, e->path);
+	char path[FSD_NAME_PATH_SIZE], problem[WREP_PROBLEM_SIZE] = "";
+
+	if (!m || S_ISDIR(m->type))
+		return 0;
+	*(m->is_database ? &r->databases : &r->files) += 1;
+	if (!m->is_database)
+		return 0;
+	if (r->tar) {
+		const int fd = rlog_draft_open(r->mount_fd, "copy");
+		const int rv = fd < 0 ? fd : rlog_sync_and_close(fd, fsd_sink_content(fd, e, NULL));
+
+		if (rv) {
+			fsd_complain("cannot copy %s to %s: %s", e->path, fsd_temporary_directory(),
+				     strerror(-rv));
+			return FSD_WALK_STOP;
+		}
+	}
+	fsd_name_path(r->tar ? r->mount_fd : e->dir_fd, r->tar ? "copy" : e->name, path);
+	if (wrep_check_database(path, problem)) {
+		fsd_complain("SQLite reports a problem in %s: %s", e->path, problem);
+		r->unsound++;
+	}
+	if (!r->tar)
+		r->progress->passed += m->bytes;
 	return 0;
 }
 
 /* ---- the command --------------------------------------------------------------------------------- */
 
-static int print_summary(size_t databases, size_t files, const char *taken)
+static int print_summary(const char *done, size_t databases, size_t files, const char *taken)
 {
-	printf("restored %zu database%s and %zu other file%s, as of %s\n", databases,
+	printf("%s %zu database%s and %zu other file%s, as of %s\n", done, databases,
 	       databases == 1 ? "" : "s", files, files == 1 ? "" : "s", taken);
 	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
 }
 
-/* Both passes. Returns the exit code. */
-static int restore_source(struct restore *r)
+/* These functions return the exit code. */
+static int check_source(struct restore *r)
 {
-	int rv = read_source(r, "checking", note_member);
-
-	if (rv || (r->tar && use_list(r, fsd_tar_list(r->tar))) || judge(r))
+	if (first_pass(r))
 		return FSD_EXIT_FAILED;
-	rv = read_source(r, "restoring", store_member);
+	for (size_t i = 0; i < r->count; i++) {
+		const char *why = contradiction(r, &r->members[i]);
+
+		r->new_bytes += r->members[i].bytes;
+		if (why && r->obstacles++ < SHOWN)
+			fsd_complain("cannot restore %s: %s", r->members[i].path, why);
+	}
+	if (r->obstacles || read_source(r, "checking databases", check_member) || r->unsound)
+		return FSD_EXIT_FAILED;
 	fsd_progress_clear(r->progress);
-	if (!rv)
-		return print_summary(r->databases, r->files, r->taken) || r->unsound;
-	fsd_complain("the files restored so far stay: remove the cause, and repeat the command "
-		     "with --force");
-	return FSD_EXIT_FAILED;
+	return print_summary("checked", r->databases, r->files, r->taken);
 }
 
-static int restore_backup(struct restore *r, const char *file)
+static int restore_source(struct restore *r)
+{
+	const bool is_marked = r->marker_fd >= 0;
+
+	if (first_pass(r) || judge(r) || (is_marked && begin_marked(r)))
+		return FSD_EXIT_FAILED;
+	if (read_source(r, "restoring", store_member)) {
+		fsd_complain(
+			"the files restored so far stay: remove the cause, and repeat the command%s",
+			is_marked ? "" : " with --force");
+		return FSD_EXIT_FAILED;
+	}
+	fsd_progress_clear(r->progress);
+	r->resumes = false;
+	return release(r, 0) || print_summary("restored", r->databases, r->files, r->taken) ||
+	       r->unsound;
+}
+
+static void forget_members(struct restore *r)
+{
+	for (size_t i = 0; i < r->count; i++)
+		free(r->members[i].path);
+	free(r->members);
+}
+
+static int use_backup(struct restore *r, const char *file, int (*use)(struct restore *r))
 {
 	AUTO_CLOSE const int fd = open_backup(file, r->source);
 	int code;
 
 	r->source_fd = fd;
 	r->tar = fd < 0 ? NULL : fsd_tar_read(fd, r->progress);
-	code = r->tar ? restore_source(r) : FSD_EXIT_FAILED;
+	code = r->tar ? use(r) : FSD_EXIT_FAILED;
 	fsd_tar_free(r->tar);
+	forget_members(r);
 	return code;
 }
 
@@ -361,19 +610,57 @@ static const char *moment_text(const struct fsd_restored *restored, char out[FSD
 	return out;
 }
 
+static int use_tree(struct restore *r, int root_fd, const struct fsd_restored *restored,
+		    int (*use)(struct restore *r))
+{
+	int code;
+
+	r->source_fd = root_fd;
+	moment_text(restored, r->taken);
+	code = use(r);
+	forget_members(r);
+	return code;
+}
+
+static int check_tree(void *restore, int root_fd, const struct fsd_restored *restored)
+{
+	struct restore r = *(const struct restore *)restore;
+
+	return use_tree(&r, root_fd, restored, check_source);
+}
+
+static int check_backup(struct restore *r, const char *file)
+{
+	struct fsd_staging staging;
+	int code;
+
+	if (fsd_staging_begin_temporary(&staging))
+		return FSD_EXIT_FAILED;
+	r->mount_fd = staging.fd;
+	code = use_backup(r, file, check_source);
+	fsd_staging_end(&staging, false);
+	return code;
+}
+
+static int print_skipped(const char *why)
+{
+	printf("restored nothing: %s\n", why);
+	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
+}
+
 static int restore_archive(struct restore *r, const struct fsd_restore_request *request)
 {
 	struct fsd_restored restored;
 	struct fsd_staging staging;
-	int code = FSD_EXIT_FAILED;
+	int rv, code;
 
 	if (fsd_staging_begin_temporary(&staging))
-		return code;
-	if (!fsd_restore_moment_in(request, &staging, &restored)) {
-		r->source_fd = staging.fd;
-		moment_text(&restored, r->taken);
-		code = restore_source(r);
-	}
+		return FSD_EXIT_FAILED;
+	rv = fsd_restore_moment_in(request, &staging, &restored);
+	if (rv == -ENODATA && request->may_be_empty)
+		code = print_skipped("the archive is empty");
+	else
+		code = rv ? FSD_EXIT_FAILED : use_tree(r, staging.fd, &restored, restore_source);
 	fsd_staging_end(&staging, false);
 	return code;
 }
@@ -386,7 +673,8 @@ static int restore_into_directory(const struct fsd_restore_request *request, con
 	if (fsd_restore_moment(request, dir, &restored))
 		return FSD_EXIT_FAILED;
 	fsd_progress_clear(request->progress);
-	return print_summary(restored.databases, restored.files, moment_text(&restored, taken));
+	return print_summary("restored", restored.databases, restored.files,
+			     moment_text(&restored, taken));
 }
 
 static bool is_directory(const char *path)
@@ -408,32 +696,75 @@ static bool is_mount(const char *dir)
 struct arguments {
 	struct fsd_restore_request request; /* `from.dir` is also the FILE of a backup */
 	const char *target;
-	bool force, wants_progress;
+	int mode; /* FSD_OPT_FORCE, FSD_OPT_IF_EMPTY, FSD_OPT_CHECK, FSD_OPT_SPANS or 0 */
+	bool if_exists, wants_progress;
 };
+
+/* Sources have no paths with "..", so such a value finds nothing; but a tree must not be asked for it. */
+static bool parse_only(struct arguments *a, const char *path)
+{
+	char framed[PATH_MAX];
+
+	path += strncmp(path, "./", 2) ? 0 : 2;
+	snprintf(framed, sizeof(framed), "/%s/", path);
+	if (a->request.only || strstr(framed, "//") || strstr(framed, "/./") ||
+	    strstr(framed, "/../")) {
+		fsd_complain("--only %s: give one path, relative to the mount point", path);
+		return false;
+	}
+	a->request.only = path;
+	return true;
+}
+
+static bool parse_options(int argc, char **argv, struct arguments *a)
+{
+	struct fsd_source_place *from = &a->request.from;
+	int c;
+
+	while ((c = fsd_next_option(argc, argv)) != -1) {
+		const bool is_mode = c == FSD_OPT_FORCE || c == FSD_OPT_IF_EMPTY ||
+				     c == FSD_OPT_CHECK || c == FSD_OPT_SPANS;
+
+		if (c == '?' ||
+		    (c == FSD_OPT_TO && !fsd_moment_parse(optarg, &a->request.moment)) ||
+		    (c == FSD_OPT_ONLY && !parse_only(a, optarg)))
+			return false;
+		if (is_mode && a->mode && a->mode != c) {
+			fsd_complain("give only one of --force, --if-empty, --check and --spans");
+			return false;
+		}
+		a->mode = is_mode ? c : a->mode;
+		a->if_exists |= c == FSD_OPT_IF_EXISTS;
+		a->wants_progress |= c == FSD_OPT_PROGRESS;
+		from->list = c == FSD_OPT_LIST ? optarg : from->list;
+		from->fetch = c == FSD_OPT_FETCH ? optarg : from->fetch;
+	}
+	if ((from->list || from->fetch) &&
+	    (!from->list || !from->fetch || !from->list[0] || !from->fetch[0]))
+		fsd_complain(
+			"give both --list, a command that prints the archive's file names, and "
+			"--fetch, a command that copies the file named $1 to the path $2");
+	else if (a->if_exists && a->mode != FSD_OPT_IF_EMPTY)
+		fsd_complain("--if-exists needs --if-empty");
+	else if (a->request.only && a->mode && a->mode != FSD_OPT_FORCE)
+		fsd_complain("--only cannot be combined with --if-empty, --check or --spans");
+	else if (a->mode == FSD_OPT_SPANS && a->request.moment.kind != FSD_MOMENT_LAST)
+		fsd_complain("--spans lists the whole archive: leave out --to");
+	else
+		return true;
+	return false;
+}
 
 static bool parse(int argc, char **argv, struct arguments *a)
 {
 	struct fsd_source_place *from = &a->request.from;
 	const char *two[2];
-	int c;
 
-	while ((c = fsd_next_option(argc, argv)) != -1) {
-		if (c == '?' || (c == FSD_OPT_TO && !fsd_moment_parse(optarg, &a->request.moment)))
-			return false;
-		a->force |= c == FSD_OPT_FORCE;
-		a->wants_progress |= c == FSD_OPT_PROGRESS;
-		if (c == FSD_OPT_LIST)
-			from->list = optarg;
-		if (c == FSD_OPT_FETCH)
-			from->fetch = optarg;
-	}
-	if ((from->list || from->fetch) &&
-	    (!from->list || !from->fetch || !from->list[0] || !from->fetch[0])) {
-		fsd_complain(
-			"give both --list, a command that prints the archive's file names, and "
-			"--fetch, a command that copies the file named $1 to the path $2");
+	if (!parse_options(argc, argv, a))
 		return false;
-	}
+	if (a->mode == FSD_OPT_CHECK || a->mode == FSD_OPT_SPANS)
+		return (from->fetch && optind == argc) ||
+		       (from->dir = fsd_only_argument(argc, argv, "FILE or ARCHIVE"));
 	if (from->fetch && optind + 1 == argc) {
 		a->target = fsd_only_argument(argc, argv, "DIR or MOUNTPOINT");
 		return a->target;
@@ -445,50 +776,98 @@ static bool parse(int argc, char **argv, struct arguments *a)
 	return true;
 }
 
+/* Returns 0 if the source exists and suits the options, or else the exit code after a line. */
+static int refuse_source(const struct arguments *a)
+{
+	const char *file = a->request.from.dir;
+	const char *option = a->request.from.fetch			 ? "--fetch"
+			     : a->mode == FSD_OPT_SPANS			 ? "--spans"
+			     : a->request.moment.kind != FSD_MOMENT_LAST ? "--to"
+									 : NULL;
+
+	if (file && strcmp(file, "-") != 0 && access(file, F_OK)) {
+		fsd_complain("cannot read %s: %s", file, strerror(errno));
+		return FSD_EXIT_FAILED;
+	}
+	if (!file || !option || is_directory(file))
+		return 0;
+	fsd_complain("%s is for a directory that 'dqlitefs archive' wrote, and %s is not one",
+		     option, file);
+	return FSD_EXIT_USAGE;
+}
+
+/* A cluster with data needs no source, so this looks at the source only after the claim. */
+static int restore_if_empty(struct restore *r, struct arguments *a)
+{
+	const char *file = a->request.from.dir;
+	const int rv = claim(r);
+	int code;
+
+	if (rv)
+		return rv < 0 ? FSD_EXIT_FAILED : print_skipped("the cluster is not empty");
+	a->request.may_be_empty = a->if_exists && !r->resumes;
+	if (a->request.may_be_empty && !a->request.from.fetch && strcmp(file, "-") != 0 &&
+	    access(file, F_OK) && errno == ENOENT)
+		return print_skipped("the source does not exist");
+	code = refuse_source(a);
+	if (code)
+		return code;
+	return !file || is_directory(file) ? restore_archive(r, &a->request)
+					   : use_backup(r, file, restore_source);
+}
+
+static int restore_into_mount(struct restore *r, struct arguments *a, bool is_archive)
+{
+	const bool if_empty = a->mode == FSD_OPT_IF_EMPTY;
+	AUTO_CLOSE int mount_fd = -1;
+	char path[PATH_MAX];
+
+	if (fsd_client_find_or(
+		    a->target,
+		    if_empty
+			    ? NULL
+			    : "a backup goes into a mount; elsewhere 'tar -xf FILE -C DIR' unpacks it",
+		    path, &r->mount) ||
+	    (!if_empty && fsd_client_wants_lead(&r->mount, "restore")))
+		return FSD_EXIT_FAILED;
+	r->mount_fd = mount_fd = fsd_mount_root_open(&r->mount);
+	if (mount_fd < 0)
+		return FSD_EXIT_FAILED;
+	if (if_empty)
+		return release(r, restore_if_empty(r, a));
+	return is_archive ? restore_archive(r, &a->request)
+			  : use_backup(r, a->request.from.dir, restore_source);
+}
+
 int fsd_cmd_restore(int argc, char **argv)
 {
 	struct fsd_progress progress;
 	struct arguments a = {.request = {.moment.kind = FSD_MOMENT_LAST, .progress = &progress}};
-	struct restore r = {.progress = &progress};
-	struct fsd_mountinfo mount;
-	char path[PATH_MAX];
+	struct restore r = {.marker_fd = -1, .progress = &progress};
 	const char *file;
-	bool archived;
+	bool is_archive;
 	int code;
 
 	if (!parse(argc, argv, &a))
 		return FSD_EXIT_USAGE;
 	fsd_progress_init(&progress, a.wants_progress);
 	file = a.request.from.dir;
-	if (file && strcmp(file, "-") != 0 && access(file, F_OK)) {
-		fsd_complain("cannot read %s: %s", file, strerror(errno));
-		return FSD_EXIT_FAILED;
-	}
-	archived = !file || is_directory(file);
-	if (archived && !is_mount(a.target))
-		return restore_into_directory(&a.request, a.target);
-	if (!archived && (a.request.moment.kind != FSD_MOMENT_LAST || a.request.from.fetch)) {
-		fsd_complain("%s is for a directory that 'dqlitefs archive' wrote, and %s is not "
-			     "one",
-			     a.request.from.fetch ? "--fetch" : "--to", file);
-		return FSD_EXIT_USAGE;
-	}
-	if (fsd_client_find_or(
-		    a.target,
-		    "a backup goes into a mount; elsewhere 'tar -xf FILE -C DIR' unpacks it", path,
-		    &mount) ||
-	    fsd_client_wants_lead(&mount, "restore"))
-		return FSD_EXIT_FAILED;
-	r.data = mount.source;
-	r.force = a.force;
+	is_archive = !file || is_directory(file);
+	r.force = a.mode == FSD_OPT_FORCE;
+	r.only = a.request.only;
 	r.source = !file ? "the archive" : strcmp(file, "-") ? file : "standard input";
-	r.mount_fd = fsd_mount_root_open(&mount);
-	if (r.mount_fd < 0)
-		return FSD_EXIT_FAILED;
-	code = archived ? restore_archive(&r, &a.request) : restore_backup(&r, file);
-	for (size_t i = 0; i < r.count; i++)
-		free(r.members[i].path);
-	free(r.members);
-	close(r.mount_fd);
-	return code;
+	if (a.mode == FSD_OPT_IF_EMPTY)
+		return restore_into_mount(&r, &a, is_archive);
+	code = refuse_source(&a);
+	if (code)
+		return code;
+	if (a.mode == FSD_OPT_SPANS)
+		return fsd_archive_print_spans(&a.request) || fflush(stdout) ? FSD_EXIT_FAILED : 0;
+	if (a.mode == FSD_OPT_CHECK && is_archive)
+		return fsd_archive_check(&a.request, check_tree, &r) ? FSD_EXIT_FAILED : 0;
+	if (a.mode == FSD_OPT_CHECK)
+		return check_backup(&r, file);
+	if (is_archive && !is_mount(a.target))
+		return restore_into_directory(&a.request, a.target);
+	return restore_into_mount(&r, &a, is_archive);
 }

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include "cli/archive.h"
 #include "cli/cli.h"
@@ -170,6 +171,7 @@ struct plan {
 	struct source source;
 	const struct fsd_moment *moment;
 	struct fsd_progress *progress;
+	const char *only;
 	const struct fsd_archived *all; /* the source's */
 	size_t count, at;		/* the files before `at` have been used */
 	size_t parts;			/* of the log that are expected to be read */
@@ -489,7 +491,7 @@ static bool is_reached(const struct plan *p, int64_t to_ms)
 /* Downloads the base, and the parts that look_at_log() will read as far as their names tell. */
 static int prefetch(struct plan *p)
 {
-	AUTO_FREE struct fsd_archived *needed = calloc(p->count, sizeof(*needed));
+	AUTO_FREE struct fsd_archived *needed = calloc(p->count + 1, sizeof(*needed));
 	const struct fsd_archived *a = p->base;
 	size_t count = 0;
 
@@ -507,6 +509,7 @@ static int prefetch(struct plan *p)
 	}
 	p->at = 0;
 	p->parts = count - 1;
+	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 	return source_prefetch(&p->source, needed, count, p->progress);
 }
 
@@ -696,6 +699,39 @@ static int write_log(struct plan *p, const struct target *t)
 
 /* ---- the directory ------------------------------------------------------------------------------- */
 
+bool fsd_leads_to(const char *path, const char *only)
+{
+	const size_t len = strlen(path);
+
+	return !strncmp(path, only, len) && (!only[len] || only[len] == '/');
+}
+
+static int remove_unwanted(void *plan, struct fsd_entry *e)
+{
+	const struct plan *p = plan;
+	const int rv = fsd_leads_to(e->path, p->only) ? 1 : fsd_tree_remove(e->dir_fd, e->name);
+
+	return rv > 0 ? 0 : rv ? rv : FSD_WALK_SKIP;
+}
+
+/* Leaves only p->only in the tree. A link on the way to it would lead out of the tree. */
+static int keep_only(struct plan *p, int root_fd, struct fsd_replay *counts)
+{
+	struct fsd_sink place;
+	struct stat st;
+	AUTO_CLOSE const int dir_fd = fsd_sink_find(&place, root_fd, p->only, false);
+	AUTO_CLOSE const int fd = dir_fd < 0 ? -1 : fsd_name_open_file(dir_fd, place.name, &st);
+
+	if (fd < 0) {
+		fsd_complain("the archive has no database or file %s at that moment", p->only);
+		return -ENOENT;
+	}
+	counts->databases = fsd_file_is_database(fd);
+	counts->files = !counts->databases;
+	return fsd_walk(&(struct fsd_walk){remove_unwanted, .ctx = p, .root = "the archive"},
+			root_fd);
+}
+
 static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_restored *out)
 {
 	struct target t = {.fd = staging->fd};
@@ -716,22 +752,33 @@ static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_re
 		rv = fsd_replay(&replay);
 	if (!rv)
 		rv = fsd_tree_remove(t.fd, FSD_STATE_DIR);
+	if (!rv && p->only)
+		rv = keep_only(p, t.fd, &replay);
 	if (rv)
 		fsd_complain("nothing was restored");
 	*out = (struct fsd_restored){p->index, p->from_ms, replay.databases, replay.files};
 	return rv;
 }
 
-static int make_plan(struct plan *p, const struct fsd_restore_request *request)
+static int choose(struct plan *p, const struct fsd_restore_request *request)
 {
 	int rv;
 
-	*p = (struct plan){.moment = &request->moment, .progress = request->progress};
+	*p = (struct plan){.moment = &request->moment,
+			   .progress = request->progress,
+			   .only = request->only};
 	rv = source_open(&p->source, &request->from);
 	if (!rv)
 		rv = list_up_to_moment(p);
-	if (!rv)
-		rv = choose_base(p);
+	if (!rv && request->may_be_empty && !p->count && !p->source.last_sent.at_ms)
+		return -ENODATA;
+	return rv ? rv : choose_base(p);
+}
+
+static int make_plan(struct plan *p, const struct fsd_restore_request *request)
+{
+	int rv = choose(p, request);
+
 	if (!rv)
 		rv = prefetch(p);
 	return rv ? rv : look_at_log(p);
@@ -783,6 +830,153 @@ int fsd_restore_moment(const struct fsd_restore_request *request, const char *di
 		rv = fill(&p, &staging, out);
 		end = fsd_staging_end(&staging, !rv);
 		rv = rv ? rv : end;
+	}
+	clear_plan(&p);
+	return rv;
+}
+
+/* ---- the whole archive --------------------------------------------------------------------------- */
+
+/* The base after `base` in the order of the listing, or the first one after NULL. Returns NULL at the end. */
+static const struct fsd_archived *next_base(const struct plan *p, const struct fsd_archived *base)
+{
+	for (const struct fsd_archived *a = base ? base + 1 : p->all; a < p->all + p->count; a++)
+		if (a->is_base)
+			return a;
+	return NULL;
+}
+
+static const struct fsd_archived *next_of_cluster(const struct plan *p,
+						  const struct fsd_archived *base)
+{
+	const struct fsd_archived *next = next_base(p, base);
+
+	while (next && next->cluster != base->cluster)
+		next = next_base(p, next);
+	return next;
+}
+
+static int remove_download(void *remote, const char *name)
+{
+	return fsd_tree_remove(((const struct fsd_remote *)remote)->downloads.fd, name);
+}
+
+/* Restores p->moment from p->base. */
+static int check_moment(struct plan *p, fsd_inspect_fn *inspect, void *ctx)
+{
+	struct fsd_restored restored;
+	struct fsd_staging staging;
+	int rv;
+
+	p->at = 0;
+	p->is_found = false;
+	rv = prefetch(p);
+	if (!rv)
+		rv = look_at_log(p);
+	if (!rv)
+		rv = fsd_staging_begin_temporary(&staging);
+	if (rv)
+		return rv;
+	rv = fill(p, &staging, &restored);
+	if (!rv && inspect(ctx, staging.fd, &restored))
+		rv = -EUCLEAN;
+	fsd_staging_end(&staging, false);
+	return rv;
+}
+
+/* Continues after a failure, to show which moments remain. */
+static int check_bases(struct plan *p, fsd_inspect_fn *inspect, void *ctx)
+{
+	const struct fsd_moment *last = p->moment;
+	char name[FSD_ARCHIVED_NAME_SIZE];
+	int rv = 0;
+
+	for (p->base = next_base(p, NULL); p->base; p->base = next_base(p, p->base)) {
+		const struct fsd_archived *next = next_of_cluster(p, p->base);
+		const struct fsd_moment until = {FSD_MOMENT_INDEX, .index = next ? next->last : 0};
+
+		p->moment = next ? &until : last;
+		if (check_moment(p, inspect, ctx)) {
+			fsd_complain("%s, or the log after it, has failed the check",
+				     fsd_archived_name(p->base, name));
+			rv = -EBADMSG;
+		}
+		p->moment = last;
+		if (p->source.has_remote) /* the whole archive may not fit */
+			fsd_each_name(p->source.remote.downloads.fd, remove_download,
+				      &p->source.remote);
+	}
+	return rv;
+}
+
+int fsd_archive_check(const struct fsd_restore_request *request, fsd_inspect_fn *inspect, void *ctx)
+{
+	struct plan p;
+	int rv = choose(&p, request);
+
+	if (!rv)
+		rv = request->moment.kind == FSD_MOMENT_LAST ? check_bases(&p, inspect, ctx)
+							     : check_moment(&p, inspect, ctx);
+	clear_plan(&p);
+	return rv;
+}
+
+/* Prints the span from `first` to the entry `reach`. Its end is the latest time that a base, the last part or the idle mark knows. */
+static int print_span(struct plan *p, const struct fsd_archived *first, uint64_t reach)
+{
+	char from[FSD_TIME_SIZE], to[FSD_TIME_SIZE];
+	int64_t to_ms = first->at_ms;
+	struct fsd_mark idle;
+	int rv = source_idle_mark(&p->source, first->cluster, &idle);
+
+	if (idle.index == reach && idle.to_ms > to_ms)
+		to_ms = idle.to_ms;
+	for (const struct fsd_archived *a = p->all; rv >= 0 && a < p->all + p->count; a++) {
+		if (a->cluster != first->cluster || a->last != reach)
+			continue;
+		if (a->is_base) {
+			to_ms = a->at_ms > to_ms ? a->at_ms : to_ms;
+			continue;
+		}
+		rv = read_part(p, a);
+		for (size_t i = 0; !rv && i < p->part.mark_count; i++)
+			to_ms = p->part.marks[i].to_ms > to_ms ? p->part.marks[i].to_ms : to_ms;
+	}
+	if (rv >= 0)
+		printf("%08" PRIx32 "  %s  %s %12" PRIu64 " %12" PRIu64 "\n", first->cluster,
+		       fsd_time_text(first->at_ms, from), fsd_time_text(to_ms, to), first->last,
+		       reach);
+	return rv < 0 ? rv : 0;
+}
+
+/* A base begins a span unless an earlier base reaches the same entry. */
+static bool begins_span(const struct plan *p, const struct fsd_archived *base, uint64_t reach)
+{
+	for (const struct fsd_archived *a = base; a-- > p->all;)
+		if (a->is_base && a->cluster == base->cluster && reach_of(p, a) == reach)
+			return false;
+	return true;
+}
+
+int fsd_archive_print_spans(const struct fsd_restore_request *request)
+{
+	struct plan p;
+	int rv = choose(&p, request);
+	unsigned spans = 0;
+
+	for (const struct fsd_archived *base = NULL; !rv && (base = next_base(&p, base));) {
+		const uint64_t reach = reach_of(&p, base);
+
+		if (!reach || !begins_span(&p, base, reach))
+			continue;
+		if (!spans++)
+			printf("%-8s  %-24s  %-24s %12s %12s\n", "CLUSTER", "FROM", "TO",
+			       "FIRST INDEX", "LAST INDEX");
+		rv = print_span(&p, base, reach);
+	}
+	if (!rv && !spans) {
+		fsd_complain("the archive lacks the log files that complete its base backups");
+		rv = -ENOENT;
 	}
 	clear_plan(&p);
 	return rv;

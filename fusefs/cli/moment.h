@@ -28,6 +28,8 @@ struct fsd_restore_request {
 	struct fsd_source_place from;
 	struct fsd_moment moment;
 	struct fsd_progress *progress; /* or NULL */
+	const char *only;	       /* the one path to restore, or NULL */
+	bool may_be_empty;	       /* an archive without any file gives -ENODATA, and no line */
 };
 
 struct fsd_restored {
@@ -43,5 +45,20 @@ int fsd_restore_moment(const struct fsd_restore_request *request, const char *di
 /* The same into a staging directory, which the caller begins and ends. */
 int fsd_restore_moment_in(const struct fsd_restore_request *request,
 			  const struct fsd_staging *staging, struct fsd_restored *out);
+
+/* Is `path` the path `only`, or a directory above it? */
+bool fsd_leads_to(const char *path, const char *only);
+
+/* Gets the root of a restored tree. Returns 0, or something else after a line. */
+typedef int fsd_inspect_fn(void *ctx, int root_fd, const struct fsd_restored *restored);
+
+/* Restores the request's moment into a temporary tree, and inspects that. FSD_MOMENT_LAST stands for the whole archive here:
+ * each base is restored with the entries up to the next base, and the last one with all others. Returns 0, or -errno after a
+ * line. */
+int fsd_archive_check(const struct fsd_restore_request *request, fsd_inspect_fn *inspect,
+		      void *ctx);
+
+/* Prints a table of the spans of time that the archive can restore. Returns 0, or -errno after a line. */
+int fsd_archive_print_spans(const struct fsd_restore_request *request);
 
 #endif

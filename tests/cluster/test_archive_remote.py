@@ -302,6 +302,8 @@ def test_keep_expires_the_uploaded_files_that_no_moment_needs(workspace, node):
     archiver = start(workspace, node, remote, "--base-every", "200ms", *expiry)
     first = files(remote.path, "base")[0][2]
     other_cluster = Path(shutil.copy(first, remote.path / f"00000000{first.name[8:]}"))
+    old_log = remote.path / f"{first.name[:8]}-log-{1:012}-{2:012}-00000000-20200101T000000.000Z.tar.zst"
+    old_log.touch()
     rows_written = []
 
     def after_more_commits(check):
@@ -310,9 +312,8 @@ def test_keep_expires_the_uploaded_files_that_no_moment_needs(workspace, node):
         return check()
 
     until("the failure is logged", lambda: after_more_commits(lambda: "cannot delete" in archiver.log.read_text()), 60)
-    first_log = files(remote.path, "log")[0][2]
-    assert first.exists()
+    assert first.exists() and old_log.exists()
     refuse.unlink()
-    until("they have expired", lambda: after_more_commits(lambda: not first.exists() and not first_log.exists()), 60)
+    until("they have expired", lambda: after_more_commits(lambda: not first.exists() and not old_log.exists()), 60)
     assert archiver.end() == 0 and (remote.path / "notes").exists() and other_cluster.exists()
     assert remote.restore(out).code == 0 and rows(out) == ",".join(rows_written)
