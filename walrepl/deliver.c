@@ -132,6 +132,8 @@ static int deliver_create(struct wrep_delivery *d, struct wrep_db *none)
 	}
 	if (effect.id && !effect.is_dir)
 		db = wrep_db_by_id(d->w, effect.id);
+	if (db && db->id == d->at.index)
+		wrep_create_redo(db, d->buf);
 	if (db)
 		open_existing(d, db);
 	else if (effect.error == -EISDIR && is_exclusive(d))

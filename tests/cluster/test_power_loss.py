@@ -326,3 +326,25 @@ def test_power_cuts_of_one_node_again_and_again_lose_nothing(
     if away != "a moment":
         assert "getting the databases from the leader" in told
     assert cluster.check_rows(db, [writer]) > 0
+
+
+def test_new_files_keep_owner_mode_and_size_after_a_rename_has_written_the_manifest(workspace):
+    """That manifest names files which no snapshot has synced, so the replay does not create them again."""
+    node = start(Node(workspace, "n1", options=OPTIONS, disk=LossyDisk(workspace, "disk")))
+
+    def shell(script):
+        result = run(["sh", "-ec", script], cwd=node.mnt)
+        assert result.code == 0, result
+        return result.out
+
+    shell("chmod 777 .; setpriv --reuid=60001 --regid=60002 --clear-groups sh -c 'umask 77; : > a'")
+    shell("mv a b; umask 22; echo later > a")
+    assert run(["sync", node.data / "a"]).code == 0
+    node.kill9()
+    start(node)  # creates the first `a` where the second one lies
+    shell("mkdir d; mv d e")
+    for seed in range(3):
+        lose_power(node)
+        node.disk.restore(seed)
+        start(node)
+        assert shell("stat -c '%n %u:%g %a %s' a b") == "a 0:0 644 6\nb 60001:60002 600 0\n"

@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 #include "apply/applier.h"
@@ -139,9 +140,22 @@ static bool take_over(struct wrep_file *f, bool copies) REQUIRES(f->db->lock)
 static int open_new(struct wrep *w, const char *name, mode_t mode)
 {
 	int fd = openat(w->config.data_fd, name,
-			O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, mode);
+			O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, mode);
 
 	return fd < 0 ? -errno : fd;
+}
+
+/* A regular file is left from before a restart. It is not reused: a rename's manifest names the new file without syncing it,
+ * so a power cut would bring the previous content back. 0 or -errno. */
+static int free_name(struct wrep *w, const char *name, uint64_t index)
+{
+	struct stat st;
+
+	if (fstatat(w->config.data_fd, name, &st, AT_SYMLINK_NOFOLLOW) < 0)
+		return -errno;
+	if (!S_ISREG(st.st_mode))
+		return wrep_make_way(w, name, index);
+	return unlinkat(w->config.data_fd, name, 0) < 0 ? -errno : 0;
 }
 
 /* Make its file. 0 or -errno. */
@@ -154,12 +168,20 @@ static int make_file(struct change_work *c, mode_t mode, int *fd)
 	if (rc)
 		return rc;
 	*fd = open_new(w, name, mode);
-	if (*fd == -EISDIR || *fd == -ELOOP) {
-		rc = wrep_make_way(w, name, c->index);
+	if (*fd == -EEXIST) {
+		rc = free_name(w, name, c->index);
 		if (!rc)
 			*fd = open_new(w, name, mode);
 	}
 	return rc ? rc : *fd < 0 ? *fd : 0;
+}
+
+/* What the CREATE entry `e` says. 0 or -errno. */
+static int set_first_attributes(const struct wrep_db *db, int fd, const struct wrep_entry *e)
+{
+	const int rc = wrep_attr_own(fd, e->mode, e->uid, e->gid);
+
+	return rc || !db->link ? rc : wrep_attr_set_mtime(fd, e->mtime_ns);
 }
 
 static bool is_retired(struct wrep_db *db)
@@ -195,9 +217,7 @@ static void run_create(struct wrep *w, struct wrep_work *work)
 		return;
 	}
 	if (rc == 0)
-		rc = wrep_attr_own(fd, e.mode, e.uid, e.gid);
-	if (rc == 0 && db->link)
-		rc = wrep_attr_set_mtime(fd, e.mtime_ns);
+		rc = set_first_attributes(db, fd, &e);
 	wrep_orphans_meet(w, db->name, c->index, copies);
 	pthread_mutex_lock(&db->lock);
 	if (rc == 0)
@@ -324,7 +344,10 @@ static void run_setattr(struct wrep *w, struct wrep_work *work)
 	if (!rc) {
 		struct wrep_attr attr = wrep_entry_attr(&e);
 
-		rc = wrep_attr_set(f->fd, &attr);
+		if (e.type == WREP_ENTRY_CREATE)
+			rc = set_first_attributes(db, f->fd, &e);
+		else
+			rc = wrep_attr_set(f->fd, &attr);
 	}
 	pthread_mutex_lock(&db->lock);
 	wrep_db_touch(db);
@@ -394,6 +417,17 @@ void wrep_setattr_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf
 			struct rlog_request *req)
 {
 	push(wrep_work_make(sizeof(struct change_work), &setattr_ops), db, index, buf, req);
+}
+
+void wrep_create_redo(struct wrep_db *db, struct rlog_buf *buf)
+{
+	bool is_unsynced;
+
+	pthread_mutex_lock(&db->lock);
+	is_unsynced = db->state.index == db->id;
+	pthread_mutex_unlock(&db->lock);
+	if (is_unsynced)
+		wrep_setattr_queue(db, db->id, buf, NULL);
 }
 
 void wrep_db_unlinked(struct wrep_db *db)
