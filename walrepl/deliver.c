@@ -96,6 +96,8 @@ static void open_existing(struct wrep_delivery *d, struct wrep_db *db)
 	const bool opens = !(flags & O_EXCL) && (!db->link || (flags & O_PATH));
 
 	if (m && (db->id == d->at.index || opens)) {
+		if (db->id != d->at.index && m->op->handle && !(flags & O_PATH))
+			wrep_op_meets_file(m->op, d->e.uid);
 		wrep_open_push(wrep_open_new(db, NULL, m->open_flags, m->op));
 		free(m);
 	} else if (m) { /* on ESTALE the kernel looks again, and follows the link */

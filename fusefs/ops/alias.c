@@ -14,29 +14,45 @@ struct last_lookup {
 	_Atomic pid_t tid;
 	_Atomic unsigned aliases;
 	_Atomic uint64_t name_hash, found;
-	_Atomic uint64_t found_before; /* under the previous name */
+	_Atomic uint64_t name_hash_before, found_before; /* of the previous name */
 };
 
-static struct last_lookup slots[SLOTS];
+static struct last_lookup slots[SLOTS], unseen_threads;
+
+static struct last_lookup *slot_of(pid_t tid)
+{
+	return tid ? &slots[tid % SLOTS] : &unseen_threads;
+}
 
 bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t found)
 {
-	struct last_lookup *last = &slots[tid % SLOTS];
+	struct last_lookup *last = slot_of(tid);
 	const uint64_t name_hash = XXH3_64bits_withSeed(name, strlen(name), parent);
 
-	if (!tid)
-		return false;
 	if (last->tid != tid || last->name_hash != name_hash) {
 		last->found_before = last->tid == tid ? last->found : 0;
+		last->name_hash_before = last->name_hash;
 		last->tid = tid;
 		last->name_hash = name_hash;
 		last->aliases = 0;
 	}
 	last->found = found;
-	if (!found || found != last->found_before || last->aliases == ALIASES_MAX)
+	if (!tid || !found || found != last->found_before || last->aliases == ALIASES_MAX)
 		return false;
 	last->aliases++;
 	return true;
+}
+
+uint64_t fsd_alias_found(pid_t tid, uint64_t parent, const char *name)
+{
+	const struct last_lookup *last = slot_of(tid);
+	const uint64_t name_hash = XXH3_64bits_withSeed(name, strlen(name), parent);
+
+	if (last->tid != tid)
+		return 0;
+	if (last->name_hash == name_hash)
+		return last->found;
+	return last->name_hash_before == name_hash ? last->found_before : 0;
 }
 
 static void forget(_Atomic uint64_t *found, uint64_t id)

@@ -27,6 +27,7 @@ struct fsd_inode {
 	/* moved.c's alone: the number of its last rename by another node; 0: there was none */
 	_Atomic uint32_t move;
 	_Atomic bool is_known; /* the kernel has asked for its attributes, so it knows the inode */
+	_Atomic uid_t owner;   /* in the answer to its last lookup */
 	struct fsd_cache cache;
 	/* shm.c's alone; -shm only */
 	int backing_id; /* the kernel's for passthrough, else a descriptor of the backing file */

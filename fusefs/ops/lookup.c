@@ -105,6 +105,7 @@ int fsd_entry_reply(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 	}
 	if (inode->dir && atomic_load(&inode->is_known))
 		entry.attr_timeout = DIRECTORY_ATTR_TIMEOUT_S;
+	inode->owner = entry.attr.st_uid;
 	fsd_inode_looked_up(fs, inode);
 	rv = fi ? fuse_reply_create(req, &entry, fi) : fuse_reply_entry(req, &entry);
 	if (rv)

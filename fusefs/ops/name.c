@@ -5,9 +5,11 @@
 #include "ops/name.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <sys/stat.h>
 #include "mount/status_socket.h"
 #include "ops/admission.h"
+#include "ops/alias.h"
 #include "ops/lookup.h"
 #include "ops/path.h"
 #include "ops/reply.h"
@@ -21,6 +23,61 @@ static void reply_entry(struct fsd_pend *pend, int result)
 		fuse_reply_err(pend->req, -result);
 	else
 		fsd_lookup_reply(pend->fs, pend->req, pend->parent, pend->name);
+}
+
+/* ---- sticky directories --------------------------------------------------------------------------
+ *
+ * The kernel allows a removal or a rename there by the owner of the file that it has looked up. The request carries only the
+ * name, which another node may have given to another user's file since. Nor does it tell the caller's capabilities. So a
+ * request goes on only for the owner that the kernel has seen, and pins the file. Otherwise it ends with ESTALE, on which the
+ * kernel looks again. A name that the kernel has kept always takes that second look.
+ */
+
+static bool is_sticky(struct fsd *fs, fuse_ino_t directory)
+{
+	return fsd_directory_mode(fs, directory, NULL) & S_ISVTX;
+}
+
+static bool kernel_saw_owner(struct fsd_pend *pend, fuse_ino_t parent, const char *name, uid_t owner)
+{
+	const uint64_t found = fsd_alias_found(pend->tid, parent, name);
+	struct fsd_inode *inode = found ? fsd_inode_find(pend->fs, found) : NULL;
+	const bool saw = inode && inode->owner == owner;
+
+	if (inode)
+		fsd_inode_unref(pend->fs, inode);
+	return saw;
+}
+
+/* 0, WREP_OUTDATED or -errno. */
+static int pin_source(struct fsd_pend *pend, const char *path)
+{
+	uid_t owner;
+	int rv;
+
+	if (!is_sticky(pend->fs, pend->parent))
+		return 0;
+	rv = wrep_name_pin(pend->fs->wrep, path, &pend->op.source, &owner);
+	if (rv || !pend->op.source.id)
+		return rv;
+	return kernel_saw_owner(pend, pend->parent, pend->name, owner) ? 0 : -ESTALE;
+}
+
+/* The same for what a rename replaces. Within one directory, the check of the source holds for all files of its owner. */
+static int pin_target(struct fsd_pend *pend, const char *path)
+{
+	uid_t owner;
+	int rv;
+
+	if ((pend->flags & RENAME_NOREPLACE) || !is_sticky(pend->fs, pend->new_parent))
+		return 0;
+	rv = wrep_name_pin(pend->fs->wrep, path, &pend->op.target, &owner);
+	if (rv || !pend->op.target.id)
+		return rv;
+	if (pend->parent == pend->new_parent &&
+	    kernel_saw_owner(pend, pend->parent, pend->name, owner))
+		return 0;
+	return kernel_saw_owner(pend, pend->new_parent, pend->new_name, owner) ? 0 : -ESTALE;
 }
 
 /* ---- directories --------------------------------------------------------------------------------- */
@@ -47,7 +104,9 @@ void fsd_op_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mo
 
 static int start_rmdir(struct fsd_pend *pend, const char *path)
 {
-	return wrep_rmdir(pend->fs->wrep, path, &pend->op);
+	const int rv = pin_source(pend, path);
+
+	return rv ? rv : wrep_rmdir(pend->fs->wrep, path, &pend->op);
 }
 
 void fsd_op_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
@@ -141,8 +200,11 @@ void fsd_op_readlink(fuse_req_t req, fuse_ino_t ino)
 
 static int start_unlink(struct fsd_pend *pend, const char *path)
 {
+	int rv;
+
 	fsd_settle_heard_path(pend->fs, path);
-	return wrep_unlink(pend->fs->wrep, path, &pend->op);
+	rv = pin_source(pend, path);
+	return rv ? rv : wrep_unlink(pend->fs->wrep, path, &pend->op);
 }
 
 void fsd_op_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
@@ -166,7 +228,11 @@ static int start_rename(struct fsd_pend *pend, const char *from)
 		return -ENOENT;
 	fsd_settle_heard_path(fs, from);
 	fsd_settle_heard_path(fs, to);
-	rv = wrep_rename(fs->wrep, from, to, (unsigned)pend->flags, &pend->op);
+	rv = pin_source(pend, from);
+	if (!rv)
+		rv = pin_target(pend, to);
+	if (!rv)
+		rv = wrep_rename(fs->wrep, from, to, (unsigned)pend->flags, &pend->op);
 	if (rv == -EPERM)
 		fsd_log_refusal("to rename to or from a file that is not a database", pend->new_name);
 	return rv;

@@ -39,24 +39,33 @@ int fsd_path(struct fsd *fs, fuse_ino_t parent, const char *name, char path[FSD_
 	return rv;
 }
 
-struct wrep_new_file fsd_new_file(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, mode_t mode)
+mode_t fsd_directory_mode(struct fsd *fs, fuse_ino_t directory, gid_t *group)
 {
-	const struct fuse_ctx *ctx = fuse_req_ctx(req);
-	struct wrep_new_file as = {.mode = mode & 07777, .uid = ctx->uid, .gid = ctx->gid};
 	struct fsd_inode *inode;
 	struct stat st;
 	int rv;
 
-	if (parent == FUSE_ROOT_ID) {
+	if (directory == FUSE_ROOT_ID) {
 		rv = fstat(fs->top_fd, &st);
 	} else {
-		inode = fsd_inode_find(fs, parent);
+		inode = fsd_inode_find(fs, directory);
 		rv = inode && inode->dir ? wrep_dir_stat(inode->dir, &st) : -ESTALE;
 		if (inode)
 			fsd_inode_unref(fs, inode);
 	}
-	if (!rv && (st.st_mode & S_ISGID)) {
-		as.gid = st.st_gid;
+	if (!rv && group)
+		*group = st.st_gid;
+	return rv ? 0 : st.st_mode;
+}
+
+struct wrep_new_file fsd_new_file(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, mode_t mode)
+{
+	const struct fuse_ctx *ctx = fuse_req_ctx(req);
+	struct wrep_new_file as = {.mode = mode & 07777, .uid = ctx->uid, .gid = ctx->gid};
+	gid_t group = 0;
+
+	if (fsd_directory_mode(fs, parent, &group) & S_ISGID) {
+		as.gid = group;
 		as.mode |= S_ISDIR(mode) ? S_ISGID : 0;
 	}
 	return as;

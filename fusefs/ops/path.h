@@ -14,6 +14,9 @@ bool fsd_is_hidden(fuse_ino_t parent, const char *name);
 #define FSD_PATH_SIZE (WREP_PATH_MAX + 16)
 int fsd_path(struct fsd *fs, fuse_ino_t parent, const char *name, char path[FSD_PATH_SIZE]);
 
+/* The mode of a directory, or 0 if it is gone. `*group`, unless NULL, gets its group. Only once inside. */
+mode_t fsd_directory_mode(struct fsd *fs, fuse_ino_t directory, gid_t *group);
+
 /* Mode and owner of what the request makes in `parent`. In a directory with the set-group-ID bit it gets that directory's
  * group; a directory (S_IFDIR in `mode`) gets the bit, too. Only once inside. */
 struct wrep_new_file fsd_new_file(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, mode_t mode);

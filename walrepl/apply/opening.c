@@ -7,8 +7,10 @@
 #include "apply/opening.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include "apply/fence.h"
 #include "apply/handover.h"
 #include "apply/inside.h"
@@ -35,14 +37,32 @@
 #include "txn/waits.h"
 #include "txn/writer.h"
 
+void wrep_op_meets_file(struct wrep_op *op, uid_t uid)
+{
+	op->meets_file = true;
+	op->creator = uid;
+}
+
+static bool owner_may_open(const struct wrep_file *f, uid_t uid, int flags)
+{
+	const mode_t needed = ((flags & O_ACCMODE) != O_WRONLY ? S_IRUSR : 0) |
+			      (flags & (O_ACCMODE | O_TRUNC) ? S_IWUSR : 0);
+	struct stat st;
+
+	return fstat(f->fd, &st) == 0 && st.st_uid == uid && (st.st_mode & needed) == needed;
+}
+
 /* An application opens the database, or the ordinary file. db->lock held. */
 static int admit(struct wrep_file *f, int flags, struct wrep_op *op) UNCHECKED;
 
 static int admit(struct wrep_file *f, int flags, struct wrep_op *op)
 {
 	bool may_lag = !wrep_db_may_write(f->db) || wrep_db_lags(f->db);
-	int rc = wrep_copiers_open(f->db, op->tid, flags, may_lag);
+	int rc;
 
+	if (op->meets_file && !owner_may_open(f, op->creator, flags))
+		return -ESTALE;
+	rc = wrep_copiers_open(f->db, op->tid, flags, may_lag);
 	if (rc)
 		return rc;
 	if (wrep_plain_takes_open(f->db, flags))

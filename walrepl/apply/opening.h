@@ -7,6 +7,11 @@
 
 enum { WREP_OP_OPEN, WREP_OP_CREATE }; /* wrep_op.state: does a failure own op->file? */
 
+/* The creation `op` by the user `uid` has found a file, and goes on to open it. The kernel checks no permission after a
+ * creation. So the open fails with -ESTALE, on which the kernel looks the name up and checks, unless that user owns the
+ * file and its mode allows the open. */
+void wrep_op_meets_file(struct wrep_op *op, uid_t uid);
+
 /* The last steps of an open, on whatever thread: holds the database, and counts an application's, unless
  * it is refused. `op` tells who asks; NULL: `internal`. 0, as wrep_db_pin(), WREP_AGAIN or
  * -errno. db->lock held. */

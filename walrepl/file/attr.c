@@ -5,6 +5,7 @@
 #include <unistd.h>
 #include "base/attr.h"
 #include "db/db.h"
+#include "db/directory.h"
 #include "db/files.h"
 #include "db/growth.h"
 #include "db/local.h"
@@ -82,6 +83,28 @@ int wrep_file_stat(struct wrep_file *f, struct stat *st)
 		rc = -ESTALE;
 	}
 	return stale ? -ESTALE : rc;
+}
+
+int wrep_name_pin(struct wrep *w, const char *name, struct wrep_pinned_name *pin, uid_t *owner)
+{
+	struct wrep_dir *dir = NULL;
+	struct wrep_file *f = NULL;
+	struct stat st = {0};
+	uint64_t id = 0;
+	int rc = 0;
+
+	if (wrep_dir_lookup(w, name, &dir) == 0) {
+		id = dir->id;
+		rc = wrep_dir_stat(dir, &st);
+		wrep_dir_unref(dir);
+	} else if (wrep_lookup(w, name, &f) == 0) {
+		id = f->kind == WREP_DB ? f->db->id : 0;
+		rc = id ? wrep_file_stat(f, &st) : 0;
+		wrep_file_unref(f);
+	}
+	*pin = (struct wrep_pinned_name){.is_set = true, .id = id};
+	*owner = st.st_uid;
+	return rc == -ESTALE ? WREP_OUTDATED : rc;
 }
 
 static bool is_database(struct wrep_db *db) REQUIRES(db->lock);

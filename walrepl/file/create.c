@@ -121,6 +121,8 @@ static int create_in(struct wrep_db *db, const struct creation *c, struct wrep_o
 	} else {
 		op->file = f;
 		op->state = WREP_OP_CREATE;
+		if (c->kind == WREP_DB)
+			wrep_op_meets_file(op, c->as->uid);
 		rc = wrep_file_open_with(db, f, c->as->flags, c->internal, op);
 		if (rc < 0)
 			wrep_op_drop_file(op);

@@ -246,6 +246,7 @@ static void committed(struct wrep_op *op, int result)
 	}
 	op = then(p, renamed);
 	op->tid = p->asked->tid;
+	op->target = p->asked->target;
 	op->lock_file = wrep_is_lock_file(p->from) ? p->from : NULL;
 	proceed(p, wrep_db_rename(p->staged->db, &p->rename, op));
 }

@@ -165,6 +165,12 @@ struct wrep_precondition {
  * call that is given bytes to write. */
 #define WREP_AGAIN (-EINPROGRESS)
 
+/* A name that has to keep its meaning until the request takes effect. */
+struct wrep_pinned_name {
+	bool is_set;
+	uint64_t id; /* of the replicated file or directory; 0: there is none */
+};
+
 /* One open of a file by an application. The host provides the memory, zeroed but for `flags`, from the open until
  * wrep_file_release(). A write transaction belongs to the handle that writes. */
 struct wrep_handle {
@@ -213,6 +219,10 @@ struct wrep_op {
 	/* out, of a write or cut that failed: the transaction to which it belongs is taken back, and whatever the kernel
 	 * keeps of the file may be of it. It is to forget that before the answer. */
 	bool forget_file;
+	/* in, of a removal or a rename: the request ends with WREP_OUTDATED rather than affect another replicated file */
+	struct wrep_pinned_name source, target;
+	bool meets_file; /* private, like the next: a creation opens a file that exists */
+	uid_t creator;
 	const char *lock_file; /* private: the rename is that of this lock file */
 	struct wrep_op *next; /* private */
 	int state;	      /* private */
@@ -251,6 +261,8 @@ uint64_t wrep_progress(struct wrep *w);
 /* The file now called `name`, with a reference; -ENOENT; -EAGAIN: this node has not caught up, and knows of no
  * database to which it would belong. */
 int wrep_lookup(struct wrep *w, const char *name, struct wrep_file **out);
+/* Sets `*pin` to what `name` means now. If that is a replicated file or directory, `*owner` gets its owner. 0 or -errno. */
+int wrep_name_pin(struct wrep *w, const char *name, struct wrep_pinned_name *pin, uid_t *owner);
 
 /* Somebody is about to look for `name`. Is that the -journal or the -wal of an empty file that is open? Then he may
  * be an SQLite, which is to write to it: tell, and go on when `done` is called, or with 0. On a node that may not write

@@ -80,11 +80,26 @@ static int admit_name(struct wrep *w, const char *name)
 	return -ENOSPC;
 }
 
-int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *e, int open_flags,
+/* Makes the Raft log check the target that the caller has pinned. False: the entry needs no condition for that. */
+static bool pin_target(struct wrep_entry *e, const struct wrep_pinned_name *target)
+{
+	if (!target->is_set || !e->precondition.is_set || e->condition.is_set)
+		return false;
+	e->condition = (struct wrep_rename_condition){true, target->id, target->id ? INT64_MAX : 0};
+	return true;
+}
+
+int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *asked, int open_flags,
 		 struct wrep_op *op)
 {
+	struct wrep_entry entry = *asked, *e = &entry;
+	const bool pins_target = e->type == WREP_ENTRY_RENAME && pin_target(e, &op->target);
 	struct wrep_proposal *m;
 
+	if (op->source.is_set && op->source.id != e->db_id)
+		return WREP_OUTDATED;
+	if (op->target.is_set && e->condition.is_set && op->target.id != e->condition.id)
+		return -ESTALE; /* a lock file's condition names another file */
 	if (op->in_vain && !knows_leader(w))
 		return -EROFS;
 	if ((e->type == WREP_ENTRY_CREATE || e->type == WREP_ENTRY_MKDIR) && admit_name(w, e->name))
@@ -103,6 +118,7 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *e,
 	m->request.done = meta_done;
 	m->w = w;
 	m->renamed = e->type == WREP_ENTRY_RENAME && db ? wrep_db_ref(db) : NULL;
+	m->pins_target = pins_target && db; /* a directory's -ESTALE is for the kernel */
 	m->open_flags = open_flags;
 	m->op = op;
 	atomic_store(&w->txns->wrote_ms, wrep_now_ms());
@@ -159,6 +175,8 @@ void wrep_proposal_finish(struct rlog_request *req, int result)
 
 	if (!m)
 		return;
+	if (m->pins_target && result == -ESTALE)
+		result = WREP_OUTDATED;
 	if (m->op && result && result != -EIO && result != -ENOMEM)
 		finish_refused(m->w, m->op, result);
 	else if (m->op)

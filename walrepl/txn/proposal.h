@@ -20,6 +20,7 @@ struct wrep_proposal {
 	struct rlog_request request; /* first */
 	struct wrep *w;
 	struct wrep_db *renamed; /* by a RENAME of a file: a reference; else NULL */
+	bool pins_target;	 /* the condition of that RENAME stands for `op->target` */
 	int open_flags;
 	struct wrep_op *op;
 };

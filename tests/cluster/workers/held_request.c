@@ -1,0 +1,48 @@
+/* A preloaded library that holds back a request that the daemon has read from /dev/fuse, or its applier.
+ *
+ * HOLD names a directory. While a file in it is called after a FUSE opcode, such requests wait. While it has a file "applier",
+ * the daemon waits before it sets the owner of a new file. A thread that waits first writes to that file.
+ */
+#define _GNU_SOURCE
+#include <fcntl.h>
+#include <limits.h>
+#include <linux/fuse.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+static void hold(const char *name)
+{
+	char path[PATH_MAX];
+	int note;
+
+	snprintf(path, sizeof(path), "%s/%s", getenv("HOLD"), name);
+	note = open(path, O_WRONLY);
+	if (note < 0)
+		return;
+	if (write(note, "held", 4) != 4)
+		abort();
+	close(note);
+	while (access(path, F_OK) == 0)
+		usleep(1000);
+}
+
+ssize_t read(int fd, void *buf, size_t nbytes)
+{
+	const ssize_t got = syscall(SYS_read, fd, buf, nbytes);
+	const struct fuse_in_header *request = buf;
+	char opcode[16];
+
+	if (got >= (ssize_t)sizeof(*request) && request->len == got) {
+		snprintf(opcode, sizeof(opcode), "%u", request->opcode);
+		hold(opcode);
+	}
+	return got;
+}
+
+int fchown(int fd, uid_t owner, gid_t group)
+{
+	hold("applier");
+	return (int)syscall(SYS_fchown, fd, owner, group);
+}
