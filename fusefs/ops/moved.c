@@ -35,9 +35,13 @@
 
 /* ---- names --------------------------------------------------------------------------------------- */
 
+#define RETRY_US 5000
+#define RETRIES_MAX 12000 /* a minute */
+
 struct change {
 	STAILQ_ENTRY(change) link;
 	bool is_new_dir;  /* `path` is to be looked up, too */
+	unsigned retries; /* of that lookup */
 	const char *name; /* the end of `path` */
 	char path[];
 };
@@ -108,18 +112,36 @@ static struct change *lane_pop(struct lane *lane)
 	return c;
 }
 
+/* Makes the kernel move a directory. It refuses with ESTALE while a program here renames between two directories, or changes
+ * a name in the previous parent (d_splice_alias()). Returns false if `c` is queued again for that reason. The lookup also fails
+ * if the directory has been renamed again, which is announced too. */
+static bool look_up_new_name(struct lane *lane, struct change *c)
+{
+	struct stat st;
+
+	if (fstatat(lane->top_fd, c->path, &st, AT_SYMLINK_NOFOLLOW) == 0 || errno != ESTALE)
+		return true;
+	if (++c->retries == RETRIES_MAX) {
+		complain(c->path, ESTALE);
+		return true;
+	}
+	usleep(RETRY_US);
+	pthread_mutex_lock(&lock);
+	STAILQ_INSERT_TAIL(&lane->changes, c, link);
+	pthread_mutex_unlock(&lock);
+	return false;
+}
+
 static void *lane_main(void *arg)
 {
 	struct lane *lane = arg;
 	struct change *c;
-	struct stat st;
 
 	prctl(PR_SET_NAME, "fsd-moved");
 	while ((c = lane_pop(lane))) {
 		expire(lane, c);
-		if (c->is_new_dir) /* fails if it has been renamed again, which is announced too */
-			fstatat(lane->top_fd, c->path, &st, AT_SYMLINK_NOFOLLOW);
-		free(c);
+		if (!c->is_new_dir || look_up_new_name(lane, c))
+			free(c);
 	}
 	lane_free(lane);
 	return NULL;
@@ -185,6 +207,7 @@ static void queue(struct fsd *fs, struct wrep_dir *parent, const char *name, boo
 		snprintf(c->path, size, "%s/%s", above, name);
 		c->name = c->path + strlen(above) + 1;
 		c->is_new_dir = is_new_dir;
+		c->retries = 0;
 		rv = push(fs, parent ? fsd_inode_number_of_dir(fs, parent) : FUSE_ROOT_ID, c);
 	}
 	if (!rv)

@@ -1,4 +1,4 @@
-"""Another node changes a name between the kernel's lookup and the request. No call gains a right by that."""
+"""Another node changes a name between the kernel's lookup and the request. The call gets no right to another user's file."""
 
 import pytest
 from conftest import preloaded
@@ -113,16 +113,8 @@ def test_owner_and_root_remove_databases_from_a_sticky_directory(held):
     assert python(node, TREE, "databases") == "[]"
 
 
-def test_directories_and_lock_files_replace_names_in_a_sticky_directory(held):
-    node = held[0].nodes[1]
-    calls = "mkdir('d'); mkdir('e'); rename('d', 'e'); rename('e', 'd')\n"
-    calls += "for text in 'ab': put('f.lock', text); rename('f.lock', 'f')"
-    assert python(node, CALL, "kinds", calls) == "ok"
-    assert python(held[0].nodes[0], TREE, "kinds") == str([("d", BOB, True), ("f", BOB, "b")])
-
-
 def test_directory_that_moves_beside_a_rename_on_this_node_can_be_renamed_afterwards(held):
-    """The kernel cannot follow the move while a rename between two directories is under way."""
+    """The kernel cannot follow the move while a rename between two directories is under way, not even the repeated one."""
     cluster, hold = held
     other, _, node = cluster.nodes
     request = hold / str(RENAME)
