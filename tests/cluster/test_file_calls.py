@@ -232,6 +232,12 @@ def test_later_chmod_of_another_process_wins_over_that_of_the_writer(three, agen
     assert writer("os.fsync(fd), oct(os.fstat(fd).st_mode)") == "(None, '0o100600')"
 
 
+def test_chmod_by_the_writer_of_a_file_with_content_shows_on_all_nodes(three, agents):
+    (writer,) = agents("logged", three.nodes[0])
+    assert writer("os.write(fd, b'x'), os.fsync(fd), os.write(fd, b'y'), os.fchmod(fd, 0o604)") == "(1, None, 1, None)"
+    assert python(three.nodes[1], "import os; print(oct(os.stat('logged').st_mode))") == "0o100604"
+
+
 # ---- fallocate ----
 
 

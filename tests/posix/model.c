@@ -233,9 +233,22 @@ static unsigned create(struct step *s, uint8_t type, unsigned mode)
 
 /* ---- contents ---- */
 
+static void publish_mode(struct posix_inode *n)
+{
+	n->mode = n->kept_mode;
+	n->kept_mode = n->kept_by = n->kept_on = 0;
+}
+
+static void commit_up_to(struct posix_inode *n, unsigned version)
+{
+	n->committed = version;
+	if (n->kept_on)
+		publish_mode(n);
+}
+
 static void commit(struct step *s, unsigned inode)
 {
-	inode_at(s, inode)->committed = inode_at(s, inode)->newest;
+	commit_up_to(inode_at(s, inode), inode_at(s, inode)->newest);
 }
 
 static unsigned committed_age(const struct step *s, unsigned inode)
@@ -494,7 +507,7 @@ static void sync_file(struct step *s, struct posix_file *f)
 	bool has_dirty_page = false;
 
 	if (version_at(s, f->written)->age > committed_age(s, f->inode))
-		n->committed = f->written;
+		commit_up_to(n, f->written);
 	if (n->is_overwritten && f->has_dirty_page)
 		commit(s, f->inode);
 	f->has_dirty_page = false;
@@ -693,6 +706,7 @@ static bool lose_write(struct step *s, unsigned inode)
 	if (!(inode_at(s, inode)->has_held_database && excuse(s, DIFFERENCE(WHOLE_DATABASES))) &&
 	    !excuse(s, DIFFERENCE(LOST_WRITES)))
 		return false;
+	inode_at(s, inode)->kept_on = 0;
 	v = change(s, inode, s->role->undo);
 	v->content = kept->content;
 	v->is_unspecified = kept->is_unspecified;
@@ -727,6 +741,11 @@ static bool linger(struct step *s)
 		return publish(s, inode);
 	}
 	*s->progress = (struct posix_progress){.phase = PHASE_DONE};
+	if (s->call->verb == CALL_CHMOD) {
+		if (inode_at(s, inode)->kept_by == 1 + s->call - s->history->calls)
+			publish_mode(inode_at(s, inode));
+		return true;
+	}
 	if (s->call->verb != CALL_FLOCK)
 		return version_at(s, s->role->undo)->age ? regain_write(s, inode)
 							 : lose_write(s, inode);
@@ -790,7 +809,7 @@ static bool stat_found(struct step *s, unsigned inode)
 
 	if (s->call->error || IFTODT(s->call->mode) != n->type)
 		return false;
-	if (mode != n->mode &&
+	if (mode != (n->kept_on == s->call->node + 1 ? n->kept_mode : n->mode) &&
 	    !(mode && mode == n->former_mode && is_under_way(s, inode, n->chmod_by) &&
 	      excuse(s, DIFFERENCE(CHANGE_UNDER_WAY))))
 		return false;
@@ -814,6 +833,31 @@ static bool truncate_found(struct step *s, unsigned inode)
 	resize(s, inode, s->call->number);
 	commit(s, inode);
 	return returns(s, 0);
+}
+
+static bool chmod_found(struct step *s, unsigned inode)
+{
+	const struct posix_call *c = s->call;
+	struct posix_inode *n = inode_at(s, inode);
+	const bool writes_first_content =
+		n->newest != n->committed && !version_at(s, n->committed)->content.size &&
+		s->history->calls[version_at(s, n->newest)->call].actor == c->actor;
+
+	if (!returns(s, 0))
+		return false;
+	if (writes_first_content && may(s, DIFFERENCE(KEPT_MODE))) {
+		n->kept_mode = c->mode;
+		n->kept_by = 1 + c - s->history->calls;
+		n->kept_on = 1 + c->node;
+		*s->progress = (struct posix_progress){.phase = PHASE_LINGERING, .at[0] = inode};
+		return true;
+	}
+	if (n->kept_on == c->node + 1)
+		publish_mode(n);
+	n->former_mode = n->mode;
+	n->chmod_by = c - s->history->calls;
+	n->mode = c->mode;
+	return true;
 }
 
 static bool is_beside_change(const struct step *s)
@@ -862,10 +906,7 @@ static bool act_on_found(struct step *s)
 		return returns(s, ENOENT);
 	if (c->verb == CALL_TRUNCATE)
 		return truncate_found(s, inode);
-	n->former_mode = n->mode;
-	n->chmod_by = c - s->history->calls;
-	n->mode = c->mode;
-	return returns(s, 0);
+	return chmod_found(s, inode);
 }
 
 static bool leads_through(const char *path, const char *part)

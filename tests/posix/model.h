@@ -38,6 +38,9 @@ struct posix_inode {
 	uint8_t former_parent, moved_by, chmod_by;
 	char former_name;
 	uint16_t former_mode;
+	/* A mode that goes with the content; 1 + its call; 1 + the node that shows it, or 0 after the content's loss. */
+	uint16_t kept_mode;
+	uint8_t kept_by, kept_on;
 	char link;
 	uint8_t newest, committed; /* versions */
 	bool may_be_database;	   /* by its first name, or by its content */

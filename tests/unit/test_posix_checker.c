@@ -220,6 +220,25 @@ static void read_may_end_early_beside_a_write_of_its_node(void **state)
 	assert_needs(PREVIOUS_SIZE);
 }
 
+static void mode_may_wait_for_the_first_content_but_not_for_later_writes(void **state)
+{
+	const unsigned file = opened(0, "a", O_WRONLY | O_CREAT | O_EXCL);
+
+	ON(0, CALL_WRITE, .file = file, .tag = 'x');
+	ON(0, CALL_CHMOD, .path = "a", .mode = 0640);
+	ON(1, CALL_STAT, .path = "a", .mode = S_IFREG | 0600);
+	assert_needs(KEPT_MODE);
+	ON(0, CALL_STAT, .path = "a", .mode = S_IFREG | 0600, TEXT("x"));
+	assert_last_is_wrong();
+	ON(0, CALL_FSYNC, .file = file);
+	ON(1, CALL_STAT, .path = "a", .mode = S_IFREG | 0600, TEXT("x"));
+	assert_last_is_wrong();
+	ON(0, CALL_WRITE, .file = file, .tag = 'y');
+	ON(0, CALL_CHMOD, .path = "a", .mode = 0644);
+	ON(1, CALL_STAT, .path = "a", .mode = S_IFREG | 0640, TEXT("x"));
+	assert_last_is_wrong();
+}
+
 static void appends_do_not_overwrite_each_other(void **state)
 {
 	const unsigned one = opened(0, "a", O_WRONLY | O_CREAT | O_APPEND | O_DSYNC);
@@ -418,6 +437,7 @@ int main(void)
 		TEST(replaced_name_is_never_missing),
 		TEST(other_node_may_lag_until_the_close_and_its_next_open),
 		TEST(read_may_end_early_beside_a_write_of_its_node),
+		TEST(mode_may_wait_for_the_first_content_but_not_for_later_writes),
 		TEST(appends_do_not_overwrite_each_other),
 		TEST(new_file_may_be_missing_until_its_first_write),
 		TEST(lock_excludes_and_hands_over_what_was_mapped),

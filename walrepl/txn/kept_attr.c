@@ -24,7 +24,7 @@ static void merge(struct wrep_attr *into, const struct wrep_attr *attr)
 bool wrep_kept_attr_add(struct wrep_db *db, const struct wrep_attr *attr, pid_t tid)
 {
 	if (db->txn.kind != WREP_TXN_PLAIN || db->pending || !db->overlay || db->txn.several ||
-	    !tid || db->txn.tid != tid)
+	    !tid || db->txn.tid != tid || db->state.version)
 		return false;
 	merge(&db->writing->kept.attr, attr);
 	db->writing->kept.is_due = true;

@@ -4,6 +4,8 @@
  * that somebody waits for these would cost more than the content. So what the thread that writes the file sets before that is
  * committed is kept here, and seen at once. It becomes one entry, which is submitted just ahead of the content: whoever
  * waits for the one waits for both.
+ *
+ * Only a file without a commit gets that. Content that other nodes can read never stays under an outdated mode or owner.
  */
 #ifndef WALREPL_TXN_KEPT_ATTR_H
 #define WALREPL_TXN_KEPT_ATTR_H
