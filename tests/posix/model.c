@@ -11,6 +11,7 @@
 #include "posix/differences.h"
 
 #define TOP 1 /* the inode of the round's directory */
+#define ACTOR_BIT(call) (1U << (call)->actor % 16)
 
 struct step {
 	const struct posix_script *script;
@@ -288,6 +289,7 @@ static struct posix_version *change(struct step *s, unsigned inode, unsigned slo
 				    .is_unspecified = before->is_unspecified};
 	n->newest = slot;
 	n->changed_on |= 1U << s->call->node;
+	n->missed_by |= n->read_by & ~s->script->actors_on[s->call->node];
 	EACH_FILE(f, s)
 		if (f->inode == inode && f->has_dirty_page && f->node != s->call->node)
 			n->is_overwritten |= excuse(s, DIFFERENCE(WHOLE_PAGES));
@@ -414,14 +416,9 @@ static bool is_beside_emptying(const struct step *s)
 }
 
 /* The kernel reports the refusal of a mapped page through every descriptor that the node has of the file. */
-static bool follows_store(const struct step *s)
+static bool follows_store(const struct step *s, unsigned inode)
 {
-	const struct posix_history *h = s->history;
-
-	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
-		if (c->verb == CALL_STORE && c->node == s->call->node && c->began <= s->call->ended)
-			return got(s, EIO);
-	return false;
+	return got(s, EIO) && (inode_at(s, inode)->stored_on >> s->call->node & 1);
 }
 
 static bool end_reading(struct step *s)
@@ -560,6 +557,7 @@ static bool store(struct step *s, struct posix_file *f)
 	put_byte(change(s, f->inode, s->role->version), 0, s->call->tag);
 	f->written = n->newest;
 	f->has_dirty_page = true;
+	n->stored_on |= 1U << s->call->node;
 	return succeeds(s, f->inode);
 }
 
@@ -613,7 +611,7 @@ static bool close_file(struct step *s, struct posix_file *f)
 	}
 	if (!got(s, 0)) {
 		error = s->call->error;
-		if (!((f->written || f->was_refused || follows_store(s)) &&
+		if (!((f->written || f->was_refused || follows_store(s, f->inode)) &&
 		      is_refused_change(s, f->inode)) &&
 		    !is_revoked(s, f->may_be_revoked))
 			return false;
@@ -663,7 +661,8 @@ static bool use_file(struct step *s)
 		return store(s, f);
 	if (c->verb != CALL_FSYNC)
 		return write_file(s, f, s->history->calls[c->file].flags);
-	if ((f->written || f->was_refused || follows_store(s)) && is_refused_change(s, f->inode))
+	if ((f->written || f->was_refused || follows_store(s, f->inode)) &&
+	    is_refused_change(s, f->inode))
 		return returns(s, c->error);
 	sync_file(s, f);
 	return returns(s, 0);
@@ -757,7 +756,14 @@ static bool linger(struct step *s)
 
 static void note_reader(struct step *s, unsigned inode)
 {
-	inode_at(s, inode)->read_by |= 1U << s->call->actor % 16;
+	struct posix_inode *n = inode_at(s, inode);
+	const unsigned due = due_age(s, inode);
+
+	n->read_by |= ACTOR_BIT(s->call);
+	for (const struct posix_version *v = version_at(s, n->newest); v->age > due;
+	     v = version_at(s, v->previous))
+		if (v->node != s->call->node)
+			n->missed_by |= ACTOR_BIT(s->call);
 }
 
 static void add_file(struct step *s, unsigned inode)
@@ -802,6 +808,15 @@ static bool open_found(struct step *s, unsigned inode)
 	return succeeds(s, inode);
 }
 
+/* Has a program on the caller's node a descriptor of the file that is certainly not revoked? */
+static bool is_open_here(const struct step *s, unsigned inode)
+{
+	EACH_FILE(f, s)
+		if (f->inode == inode && f->node == s->call->node && !f->may_be_revoked)
+			return true;
+	return false;
+}
+
 static bool stat_found(struct step *s, unsigned inode)
 {
 	const struct posix_inode *n = inode_at(s, inode);
@@ -815,7 +830,7 @@ static bool stat_found(struct step *s, unsigned inode)
 		return false;
 	if (n->type == DT_REG && !is_readable(s, true)) {
 		s->progress->oldest_age = 0;
-		if (!n->may_be_database || !is_readable(s, true) ||
+		if (!n->may_be_database || is_open_here(s, inode) || !is_readable(s, true) ||
 		    !excuse(s, DIFFERENCE(DATABASE_SIZE)))
 			return false;
 	}
@@ -860,13 +875,36 @@ static bool chmod_found(struct step *s, unsigned inode)
 	return true;
 }
 
-static bool is_beside_change(const struct step *s)
+/* Does the path end with one of `names`? */
+static bool ends_with_one_of(const char *path, uint32_t names)
+{
+	return path[0] && (names & POSIX_NAME_BIT(last_name(path)[0]));
+}
+
+/* Is a program on any node renaming, removing or overwriting the file, or renaming a directory? */
+static bool is_beside_change(const struct step *s, unsigned inode)
 {
 	const struct posix_history *h = s->history;
+	const uint32_t names = inode_at(s, inode)->names;
+	uint32_t directories = 0;
 
-	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
-		if (!posix_call_only_looks(c) && overlaps(s, c))
-			return !s->call->is_quiet;
+	for (unsigned i = TOP + 1; i < MODEL_INODES; i++)
+		directories |= is_directory(s, i) ? inode_at(s, i)->names : 0;
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++) {
+		const struct posix_call *by = posix_call_has_file(c) ? &h->calls[c->file] : c;
+		const bool writes = by->verb == CALL_OPEN && (by->flags & O_ACCMODE) != O_RDONLY &&
+				    !posix_call_only_looks(c);
+
+		if (!overlaps(s, c) || s->call->is_quiet ||
+		    (c->error && !writes && !posix_call_met_fault(c)))
+			continue;
+		if (c->verb == CALL_RENAME && (ends_with_one_of(c->path, names | directories) ||
+					       ends_with_one_of(c->target, names)))
+			return true;
+		if ((writes || c->verb == CALL_UNLINK || c->verb == CALL_TRUNCATE) &&
+		    ends_with_one_of(by->path, names))
+			return true;
+	}
 	return false;
 }
 
@@ -889,9 +927,8 @@ static bool act_on_found(struct step *s)
 		if (n->type != DT_REG)
 			return returns(s, n->type == DT_LNK ? ELOOP : EISDIR);
 		if (is_being_copied(s, inode) ||
-		    is_revoked(s, n->may_be_database && is_beside_change(s)))
+		    is_revoked(s, n->may_be_database && is_beside_change(s, inode)))
 			return returns(s, c->error);
-		note_reader(s, inode);
 		return end_reading(s);
 	case CALL_LIST:
 		if (!is_directory(s, inode))
@@ -916,27 +953,54 @@ static bool leads_through(const char *path, const char *part)
 	return len && !strncmp(path, part, len) && (!path[len] || path[len] == '/');
 }
 
-/* The kernel cannot move its entry of a directory that another node has renamed while it holds the lock of a rename between
- * two directories (d_splice_alias()). */
+static bool crosses_directories(const struct posix_call *c)
+{
+	const size_t above = (size_t)(last_name(c->path) - c->path);
+
+	return c->verb == CALL_RENAME && (above != (size_t)(last_name(c->target) - c->target) ||
+					  strncmp(c->path, c->target, above) != 0);
+}
+
+/* Has another node brought a directory from another parent by `move`, or before it, which the caller's node has yet to find? */
+static bool is_unseen_move(const struct step *s, const struct posix_call *move)
+{
+	const struct posix_history *h = s->history;
+	bool has_crossed = false;
+
+	if (move->verb != CALL_RENAME || move->node == s->call->node)
+		return false;
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++) {
+		has_crossed |= crosses_directories(c) && !c->error && c->node != s->call->node &&
+			       c->began <= s->call->ended;
+		if (c->node == s->call->node && !c->error && !c->is_stale && c->ended &&
+		    move->ended && c->began > move->ended && c->ended < s->call->began &&
+		    leads_through(c->path, move->target))
+			return false;
+	}
+	return has_crossed;
+}
+
+/* The kernel moves its entry of a directory to another parent only if it gets two locks at once: that of renames between
+ * directories, and that of the previous parent (__d_unalias() in fs/dcache.c). */
 static bool meets_moved_directory(struct step *s)
 {
 	const struct posix_history *h = s->history;
-	const char *from = s->call->path, *to = s->call->target;
-	const size_t above = (size_t)(last_name(from) - from);
-	bool has_directory = false;
+	bool is_locked = crosses_directories(s->call);
 
-	if (!got(s, ESTALE) || s->call->verb != CALL_RENAME ||
-	    (above == (size_t)(last_name(to) - to) && !strncmp(from, to, above)))
+	if (!got(s, ESTALE))
 		return false;
-	for (unsigned i = TOP + 1; i < MODEL_INODES; i++)
-		has_directory |=
-			is_directory(s, i) && (inode_at(s, i)->name == last_name(from)[0] ||
-					       inode_at(s, i)->name == last_name(to)[0]);
-	for (const struct posix_call *c = h->calls; c < h->calls + h->count && has_directory; c++)
-		if (c->verb == CALL_RENAME && !c->error && c->node != s->call->node &&
-		    c->began <= s->call->ended &&
-		    (!strcmp(c->target, from) || !strcmp(c->target, to)))
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
+		is_locked |=
+			c != s->call && c->node == s->call->node && overlaps(s, c) &&
+			(c->verb >= CALL_MKDIR || (c->verb == CALL_OPEN && (c->flags & O_CREAT)));
+	for (unsigned i = TOP + 1; i < MODEL_INODES && is_locked; i++) {
+		const struct posix_call *move = &h->calls[inode_at(s, i)->moved_by];
+
+		if (is_directory(s, i) && is_unseen_move(s, move) &&
+		    (leads_through(s->call->path, move->target) ||
+		     leads_through(s->call->target, move->target)))
 			return excuse(s, DIFFERENCE(OVERTAKEN_OPEN));
+	}
 	return false;
 }
 
@@ -968,7 +1032,8 @@ static bool is_overtaken(struct step *s)
 	    (verb != CALL_OPEN && verb != CALL_CAT && verb != CALL_TRUNCATE && verb != CALL_CHMOD))
 		return false;
 	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++) {
-		if (c->error || c->node == s->call->node || !overlaps(s, c))
+		if (c->error || c->node == s->call->node || !overlaps(s, c) ||
+		    (c->verb == CALL_RENAME && !strcmp(c->path, c->target)))
 			continue;
 		if (c->verb >= CALL_UNLINK)
 			changes += leads_through(s->call->path, c->path) +
@@ -997,6 +1062,8 @@ static bool find_file(struct step *s)
 							    : returns(s, ENOENT);
 	if (creates && (c->flags & O_EXCL))
 		return returns(s, EEXIST);
+	if (c->verb == CALL_CAT)
+		note_reader(s, inode);
 	if (c->verb == CALL_CAT || c->verb == CALL_STAT)
 		begin_reading(s, inode, committed_age(s, inode));
 	s->progress->phase = PHASE_ACTING;
@@ -1019,10 +1086,21 @@ static bool make_name(struct step *s)
 	return returns(s, 0);
 }
 
+/* Has the caller read the file without a change by another node? The search leaves out a read on a stale node and one that met a
+ * fault, so these may have found any version of any file of that name. */
+static bool has_missed_change(const struct step *s, const struct posix_inode *n)
+{
+	for (const struct posix_call *c = s->history->calls; c < s->call; c++)
+		if (c->verb == CALL_CAT && c->actor == s->call->actor &&
+		    (c->is_stale || posix_call_met_fault(c)) &&
+		    ends_with_one_of(c->path, n->names) && (n->changed_on & ~(1U << s->call->node)))
+			return true;
+	return n->missed_by & ACTOR_BIT(s->call);
+}
+
 static bool remove_name(struct step *s)
 {
 	const unsigned inode = find(s, s->progress->at[0], last_name(s->call->path)[0]);
-	const struct posix_inode *n = inode_at(s, inode);
 
 	if (!inode)
 		return returns(s, ENOENT);
@@ -1030,8 +1108,8 @@ static bool remove_name(struct step *s)
 		return returns(s, is_directory(s, inode) ? EISDIR : ENOTDIR);
 	if (names_in(s, inode))
 		return returns(s, ENOTEMPTY);
-	if (got(s, EBUSY) && (n->read_by >> s->call->actor % 16 & 1) &&
-	    (n->changed_on & ~(1U << s->call->node)) && excuse(s, DIFFERENCE(CHANGED_SINCE_READ)))
+	if (got(s, EBUSY) && has_missed_change(s, inode_at(s, inode)) &&
+	    excuse(s, DIFFERENCE(CHANGED_SINCE_READ)))
 		return returns(s, EBUSY);
 	place(s, inode, 0, 0);
 	return returns(s, 0);
@@ -1207,6 +1285,7 @@ bool posix_script_make(struct posix_script *script, const struct posix_history *
 		const struct posix_call *c = &h->calls[i];
 		struct posix_role *r = &script->roles[i];
 
+		script->actors_on[c->node] |= ACTOR_BIT(c);
 		r->is_unknown =
 			(h->differences & DIFFERENCE(UNKNOWN_OUTCOME)) && posix_call_met_fault(c);
 		r->is_left_out = is_left_out(h, c, r->is_unknown);

@@ -26,6 +26,7 @@ struct posix_role {
 struct posix_script {
 	const struct posix_history *history;
 	struct posix_role roles[POSIX_CALLS_MAX];
+	uint16_t actors_on[POSIX_NODES_MAX]; /* a bit for each */
 };
 
 struct posix_inode {
@@ -47,7 +48,9 @@ struct posix_inode {
 	bool has_held_database;
 	bool is_overwritten; /* a mapping may still write an old page over it */
 	uint8_t changed_on;  /* a bit for each node that has written it */
+	uint8_t stored_on;   /* the same for stores into a mapping */
 	uint16_t read_by;    /* a bit for each actor that has opened it read-only */
+	uint16_t missed_by;  /* for each of these that may lack a change by another node */
 	uint16_t names;	     /* every name that it has had */
 };
 

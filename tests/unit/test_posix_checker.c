@@ -89,6 +89,18 @@ static bool is_explained(unsigned differences)
 		assert_false(is_explained(DIFFERENCES_ALL & ~DIFFERENCE(name))); \
 		shown_differences |= DIFFERENCE(name);                           \
 	} while (0)
+/* The same two without faults, for errors that a fault would explain. */
+#define assert_calmly_wrong()                                           \
+	do {                                                            \
+		assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS)); \
+		forget_last();                                          \
+		assert_true(is_explained(DIFFERENCES_WITHOUT_FAULTS));  \
+	} while (0)
+#define assert_calmly_needs(name)                                                           \
+	do {                                                                                \
+		assert_true(is_explained(DIFFERENCES_WITHOUT_FAULTS));                      \
+		assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS & ~DIFFERENCE(name))); \
+	} while (0)
 
 static void racing_changes_of_one_name_have_one_winner(void **state)
 {
@@ -229,7 +241,7 @@ static void mode_may_wait_for_the_first_content_but_not_for_later_writes(void **
 	ON(1, CALL_STAT, .path = "a", .mode = S_IFREG | 0600);
 	assert_needs(KEPT_MODE);
 	ON(0, CALL_STAT, .path = "a", .mode = S_IFREG | 0600, TEXT("x"));
-	assert_last_is_wrong();
+	assert_calmly_wrong();
 	ON(0, CALL_FSYNC, .file = file);
 	ON(1, CALL_STAT, .path = "a", .mode = S_IFREG | 0600, TEXT("x"));
 	assert_last_is_wrong();
@@ -315,6 +327,8 @@ static void database_has_its_own_refusals(void **state)
 	ON(1, CALL_FLOCK, .file = file, .flags = LOCK_UN);
 	assert_needs(DATABASE_FLOCK);
 	ON(2, CALL_STAT, .path = "a", .mode = S_IFREG | 0600);
+	assert_last_is_wrong();
+	ON(0, CALL_STAT, .path = "a", .mode = S_IFREG | 0600);
 	assert_needs(DATABASE_SIZE);
 	ON(2, CALL_CAT, .path = "a", DATABASE('y'));
 	assert_last_is_wrong();
@@ -392,6 +406,222 @@ static void crash_loses_only_what_was_not_synced(void **state)
 	assert_last_is_wrong();
 }
 
+static void open_of_a_renamed_database_may_fail_beside_one_removal(void **state)
+{
+	make("c.db", CALL_COPY, 'x');
+	ON(0, CALL_UNLINK, .path = "c.db");
+	beside(ON(1, CALL_CHMOD, .path = "c.db", .error = ESTALE));
+	assert_calmly_wrong();
+	make("a", CALL_COPY, 'y');
+	ON(0, CALL_RENAME, .path = "a", .target = "c.db");
+	ON(0, CALL_UNLINK, .path = "c.db");
+	beside(ON(1, CALL_CHMOD, .path = "c.db", .error = ESTALE));
+	assert_calmly_needs(OVERTAKEN_OPEN);
+}
+
+static void open_may_fail_beside_a_rename_onto_its_name(void **state)
+{
+	make("a", CALL_WRITE, 'x');
+	make("b", CALL_WRITE, 'y');
+	ON(0, CALL_RENAME, .path = "b", .target = "b");
+	beside(ON(1, CALL_CAT, .path = "b", .error = ESTALE));
+	assert_calmly_wrong();
+	ON(0, CALL_RENAME, .path = "a", .target = "b");
+	beside(ON(1, CALL_STAT, .path = "b", .error = ESTALE));
+	assert_calmly_wrong();
+	beside(ON(1, CALL_CAT, .path = "b", .error = ESTALE));
+	assert_calmly_needs(OVERTAKEN_OPEN);
+}
+
+static void moved_directory_may_fail_calls_until_the_node_has_found_it(void **state)
+{
+	ON(0, CALL_MKDIR, .path = "a");
+	ON(0, CALL_MKDIR, .path = "d");
+	ON(0, CALL_RENAME, .path = "d", .target = "b");
+	ON(1, CALL_RENAME, .path = "b", .target = "a/d", .error = ESTALE);
+	assert_calmly_wrong(); /* its parent is the same */
+	ON(0, CALL_RENAME, .path = "b", .target = "a/b");
+	ON(1, CALL_RENAME, .path = "a/b", .target = "a/d", .error = ESTALE);
+	assert_calmly_wrong();
+	ON(1, CALL_RENAME, .path = "a/b", .target = "d", .error = ESTALE);
+	assert_calmly_needs(OVERTAKEN_OPEN);
+	ON(1, CALL_SYMLINK, .path = "d");
+	ON(1, CALL_LIST, .path = "a/b", .error = ESTALE);
+	assert_calmly_wrong();
+	beside(ON(1, CALL_LIST, .path = "a/b", .error = ESTALE));
+	assert_calmly_needs(OVERTAKEN_OPEN);
+	ON(1, CALL_LIST, .path = "a/b");
+	ON(1, CALL_RENAME, .path = "a/b", .target = "b", .error = ESTALE);
+	assert_calmly_wrong();
+}
+
+static void other_node_may_keep_the_mode_of_a_directory_but_not_of_a_file(void **state)
+{
+	unsigned slow;
+
+	ON(0, CALL_MKDIR, .path = "a", .mode = 0700);
+	slow = ON(0, CALL_CHMOD, .path = "a", .mode = 0750);
+	history.calls[slow].ended = 1000;
+	ON(1, CALL_STAT, .path = "a", .mode = S_IFDIR | 0750);
+	ON(2, CALL_STAT, .path = "a", .mode = S_IFDIR | 0700);
+	assert_needs(CHANGE_UNDER_WAY);
+	make("b", CALL_WRITE, 'x');
+	slow = ON(0, CALL_CHMOD, .path = "b", .mode = 0640);
+	history.calls[slow].ended = 1000;
+	ON(1, CALL_STAT, .path = "b", .mode = S_IFREG | 0640, TEXT("x"));
+	ON(2, CALL_STAT, .path = "b", .mode = S_IFREG | 0600, TEXT("x"));
+	assert_last_is_wrong();
+}
+
+static void read_may_be_empty_beside_a_truncating_open_of_its_node(void **state)
+{
+	unsigned slow, writer;
+
+	make("a", CALL_WRITE, 'x');
+	writer = opened(0, "a", O_WRONLY | O_DSYNC);
+	slow = opened(1, "a", O_WRONLY | O_TRUNC);
+	history.calls[slow].ended = 1000;
+	ON(0, CALL_CAT, .path = "a", TEXT(""));
+	ON(0, CALL_WRITE, .file = writer, .tag = 'y');
+	ON(2, CALL_CAT, .path = "a", TEXT(""));
+	assert_calmly_wrong();
+	ON(1, CALL_CAT, .path = "a", TEXT(""));
+	assert_calmly_needs(PREVIOUS_SIZE);
+}
+
+static void read_of_a_database_may_fail_only_beside_a_change_of_it(void **state)
+{
+	make("a", CALL_COPY, 'x');
+	make("b", CALL_COPY, 'y');
+	ON(0, CALL_UNLINK, .path = "b");
+	beside(ON(1, CALL_CAT, .path = "a", .error = EIO));
+	assert_calmly_wrong();
+	ON(0, CALL_CHMOD, .path = "a", .mode = 0640);
+	beside(ON(1, CALL_CAT, .path = "a", .error = EIO));
+	assert_calmly_wrong();
+	ON(1, CALL_UNLINK, .path = "a");
+	beside(ON(1, CALL_CAT, .path = "a", .error = EIO));
+	assert_calmly_needs(REVOKED_DATABASE);
+}
+
+static void lock_ends_with_a_revoked_database_but_not_with_a_renamed_file(void **state)
+{
+	for (int is_database = 0; is_database < 2; is_database++) {
+		unsigned old;
+
+		reset(NULL);
+		make("a", is_database ? CALL_COPY : CALL_WRITE, 'x');
+		old = opened(1, "a", O_RDONLY);
+		ON(1, CALL_FLOCK, .file = old, .flags = LOCK_EX);
+		ON(0, CALL_RENAME, .path = "a", .target = "b");
+		ON(1, CALL_FLOCK, .file = opened(1, "b", O_RDONLY), .flags = LOCK_EX);
+		ON(1, CALL_CLOSE, .file = old);
+		assert_int_equal(is_explained(DIFFERENCES_ALL), is_database);
+	}
+	assert_needs(REVOKED_DATABASE);
+}
+
+static void regular_file_has_none_of_the_refusals_of_a_database(void **state)
+{
+	unsigned file;
+
+	make("a", CALL_WRITE, 'x');
+	make("b", CALL_WRITE, 'y');
+	file = opened(1, "a", O_RDWR);
+	ON(1, CALL_RENAME, .path = "b", .target = "a", .error = EBUSY);
+	assert_last_is_wrong();
+	ON(1, CALL_WRITE, .file = file, .tag = 'z', .error = EBUSY);
+	assert_last_is_wrong();
+	ON(1, CALL_FALLOCATE, .file = file, .number = 2, .error = EOPNOTSUPP);
+	assert_last_is_wrong();
+	ON(1, CALL_STAT, .path = "a", .mode = S_IFREG | 0600);
+	assert_last_is_wrong();
+	ON(1, CALL_RENAME, .path = "b", .target = "a", .error = EINVAL);
+	assert_last_is_wrong();
+
+	make("d", CALL_COPY, 'z');
+	ON(1, CALL_FALLOCATE, .file = opened(1, "d", O_RDWR), .number = 2, .error = EOPNOTSUPP);
+	assert_needs(WHOLE_DATABASES);
+	ON(1, CALL_RENAME, .path = "b", .target = "d", .error = EBUSY);
+	assert_needs(BUSY_DATABASE);
+}
+
+static void open_may_be_refused_only_while_its_node_overwrites_the_database(void **state)
+{
+	make("a", CALL_COPY, 'x');
+	opened(1, "a", O_RDWR);
+	ON(1, CALL_CAT, .path = "a", .error = EBUSY);
+	assert_last_is_wrong();
+	opened(0, "a", O_WRONLY | O_TRUNC);
+	ON(2, CALL_CAT, .path = "a", .error = EBUSY);
+	assert_last_is_wrong();
+	ON(0, CALL_CAT, .path = "a", .error = EBUSY);
+	assert_needs(BUSY_DATABASE);
+}
+
+static void refused_write_shows_only_on_its_node_and_until_its_refusal(void **state)
+{
+	make("a", CALL_COPY, 'x');
+	ON(1, CALL_WRITE, .file = opened(1, "a", O_RDWR), .tag = 'y', .error = EROFS);
+	ON(1, CALL_CAT, .path = "a", DATABASE('y'));
+	assert_calmly_wrong();
+	beside(ON(2, CALL_CAT, .path = "a", DATABASE('y')));
+	assert_calmly_wrong();
+	beside(ON(1, CALL_CAT, .path = "a", DATABASE('y')));
+	assert_calmly_needs(WHOLE_DATABASES);
+}
+
+static void refused_store_fails_other_descriptors_of_that_database_only(void **state)
+{
+	unsigned same, other;
+
+	make("a", CALL_COPY, 'x');
+	make("b", CALL_COPY, 'y');
+	same = opened(1, "a", O_RDONLY);
+	other = opened(1, "b", O_RDONLY);
+	ON(1, CALL_STORE, .file = opened(1, "a", O_RDWR), .tag = 'z');
+	ON(1, CALL_FSYNC, .file = other, .error = EIO);
+	assert_calmly_wrong();
+	ON(1, CALL_FSYNC, .file = same, .error = EIO);
+	assert_calmly_needs(WHOLE_DATABASES);
+}
+
+static void removal_may_be_refused_only_for_a_change_after_the_read(void **state)
+{
+	make("a", CALL_WRITE, 'x');
+	ON(1, CALL_CAT, .path = "a", TEXT("x"));
+	ON(1, CALL_TRUNCATE, .path = "a");
+	ON(1, CALL_UNLINK, .path = "a", .error = EBUSY);
+	assert_last_is_wrong();
+	ON(2, CALL_CAT, .path = "a", TEXT(""), .is_stale = true);
+	ON(2, CALL_UNLINK, .path = "a", .error = EBUSY);
+	assert_needs(CHANGED_SINCE_READ);
+}
+
+static void new_file_may_lose_its_name_only_to_a_directory(void **state)
+{
+	const unsigned file = opened(0, "a", O_WRONLY | O_CREAT);
+
+	ON(0, CALL_WRITE, .file = file, .tag = 'x', .error = EISDIR);
+	assert_last_is_wrong();
+	ON(1, CALL_MKDIR, .path = "a");
+	ON(0, CALL_WRITE, .file = file, .tag = 'x', .error = EISDIR);
+	assert_needs(LATE_CREATION);
+	opened(0, "b", O_WRONLY | O_CREAT | O_EXCL);
+	ON(1, CALL_STAT, .path = "b", .error = ENOENT);
+	assert_last_is_wrong();
+}
+
+static void lost_write_may_arrive_after_all_but_once(void **state)
+{
+	write_and_die(0, (struct posix_call){.verb = CALL_CAT, .path = "a", TEXT("x")});
+	ON(0, CALL_CAT, .path = "a", TEXT(""));
+	ON(1, CALL_CAT, .path = "a", TEXT("x"));
+	assert_needs(UNKNOWN_OUTCOME);
+	ON(1, CALL_CAT, .path = "a", TEXT(""));
+	assert_last_is_wrong();
+}
+
 static void search_beyond_its_budget_is_no_pass(void **state)
 {
 	make("a", CALL_WRITE, 'x');
@@ -447,6 +677,20 @@ int main(void)
 		TEST(stale_node_may_read_old_names_but_not_change_them),
 		TEST(unknown_call_takes_effect_later_or_never_but_once),
 		TEST(crash_loses_only_what_was_not_synced),
+		TEST(open_of_a_renamed_database_may_fail_beside_one_removal),
+		TEST(open_may_fail_beside_a_rename_onto_its_name),
+		TEST(moved_directory_may_fail_calls_until_the_node_has_found_it),
+		TEST(other_node_may_keep_the_mode_of_a_directory_but_not_of_a_file),
+		TEST(read_may_be_empty_beside_a_truncating_open_of_its_node),
+		TEST(read_of_a_database_may_fail_only_beside_a_change_of_it),
+		TEST(lock_ends_with_a_revoked_database_but_not_with_a_renamed_file),
+		TEST(regular_file_has_none_of_the_refusals_of_a_database),
+		TEST(open_may_be_refused_only_while_its_node_overwrites_the_database),
+		TEST(refused_write_shows_only_on_its_node_and_until_its_refusal),
+		TEST(refused_store_fails_other_descriptors_of_that_database_only),
+		TEST(removal_may_be_refused_only_for_a_change_after_the_read),
+		TEST(new_file_may_lose_its_name_only_to_a_directory),
+		TEST(lost_write_may_arrive_after_all_but_once),
 		TEST(search_beyond_its_budget_is_no_pass),
 		TEST(report_keeps_the_contradiction_and_drops_other_reads),
 		TEST(each_difference_has_a_history_that_needs_it), /* last */
