@@ -1,4 +1,4 @@
-"""Another node changes a name between the kernel's lookup and the request. The call gets no right to another user's file."""
+"""Another node changes a name between the kernel's lookup and the request. No call gains a right by that."""
 
 import pytest
 from conftest import preloaded
@@ -17,6 +17,7 @@ alice, bob = {ALICE}, {BOB}
 
 def be(uid):
     os.seteuid(0)
+    os.setegid(uid)
     os.seteuid(uid)
 
 def put(name, text, mode=0o600):
@@ -102,6 +103,21 @@ def test_overtaken_call_is_judged_by_the_file_that_it_meets(held, name, shown):
     assert python(other, TREE, place) == python(other, TREE, in_order)
 
 
+@pytest.mark.leader_only
+def test_file_that_a_follower_cannot_create_does_not_become_the_private_file_of_another_user(cluster):
+    leader, follower = cluster.leader(), cluster.followers()[0]
+    wait = "fd = os.open('{}', os.O_RDWR | os.O_CREAT, 0o600); print('open'); input(); assert os.pread(fd, 9, 0)"
+    assert python(leader, CALL, "d", "pass") == "ok"
+    for name, mode in ("a", 0o600), ("a.db", 0o600), ("b", 0o666), ("b.db", 0o666):
+        early = start(follower, CALL, "d", wait.format(name))
+        assert early.stdout.readline() == "open\n"
+        if name == "a.db":
+            assert python(follower, CALL, "d", "be(alice); os.open('a.db', os.O_RDWR | os.O_CREAT)") == "EACCES"
+        assert python(leader, CALL, "d", f"be(alice); put('{name}', 'secret', {mode})") == "ok"
+        assert python(follower, f"print(open('d/{name}').read())") == "secret"
+        assert finish(early) == ("ok" if mode == 0o666 else "ESTALE"), name
+
+
 def test_owner_and_root_remove_databases_from_a_sticky_directory(held):
     """The kernel keeps the name of a database, and checks it without a lookup."""
     node = held[0].nodes[1]
@@ -113,8 +129,16 @@ def test_owner_and_root_remove_databases_from_a_sticky_directory(held):
     assert python(node, TREE, "databases") == "[]"
 
 
+def test_directories_and_lock_files_replace_names_in_a_sticky_directory(held):
+    node = held[0].nodes[1]
+    calls = "mkdir('d'); mkdir('e'); rename('d', 'e'); rename('e', 'd')\n"
+    calls += "for text in 'ab': put('f.lock', text); rename('f.lock', 'f')"
+    assert python(node, CALL, "kinds", calls) == "ok"
+    assert python(held[0].nodes[0], TREE, "kinds") == str([("d", BOB, True), ("f", BOB, "b")])
+
+
 def test_directory_that_moves_beside_a_rename_on_this_node_can_be_renamed_afterwards(held):
-    """The kernel cannot follow the move while a rename between two directories is under way, not even the repeated one."""
+    """The kernel cannot follow the move while a rename between two directories is under way."""
     cluster, hold = held
     other, _, node = cluster.nodes
     request = hold / str(RENAME)

@@ -13,6 +13,7 @@
 #include "db/local_table.h"
 #include "db/users.h"
 #include "scope.h"
+#include "sharing.h"
 #include "sqlite/first_bytes.h"
 #include "sqlite/names.h"
 #include "whole.h"
@@ -156,16 +157,20 @@ static void log_hidden(struct wrep *w, const char *name)
 		  name);
 }
 
-/* Times that were set on the local file go along. Its backing file does not: a power cut could bring that back under its
- * previous name, with what was written since. */
-static void keep_times(struct wrep_locals *l, const struct wrep_file *db) REQUIRES(l->lock)
+/* May the owner of the local file continue with the new file `db`? Then the times that were set on the local file go along. Its
+ * backing file does not: a power cut could bring that back under its previous name, with what was written since. */
+static bool carry_over(struct wrep_locals *l, const struct wrep_file *db) REQUIRES(l->lock)
 {
 	const struct wrep_local *one = wrep_local_entry(l, db->name);
-	struct stat st;
+	struct stat local, st;
 
-	if (one && one->file->fd >= 0 ? fstat(one->file->fd, &st) == 0
-				      : fstatat(l->fd, db->name, &st, AT_SYMLINK_NOFOLLOW) == 0)
-		futimens(db->fd, (struct timespec[]){st.st_atim, st.st_mtim});
+	if (one && one->file->fd >= 0 ? fstat(one->file->fd, &local) < 0
+				      : fstatat(l->fd, db->name, &local, AT_SYMLINK_NOFOLLOW) < 0)
+		return false;
+	if (fstat(db->fd, &st) < 0 || !wrep_is_shared_with(&st, local.st_uid, local.st_gid))
+		return false;
+	futimens(db->fd, (struct timespec[]){local.st_atim, local.st_mtim});
+	return true;
 }
 
 bool wrep_local_becomes(struct wrep_file *db, wrep_local_adopt_fn *adopt, int *reserved_fd)
@@ -173,16 +178,19 @@ bool wrep_local_becomes(struct wrep_file *db, wrep_local_adopt_fn *adopt, int *r
 	struct wrep_locals *l = db->db->w->locals;
 	struct wrep_file *f = NULL;
 	struct users users = {0};
+	bool continues = false;
 	enum content content;
 
 	*reserved_fd = -1;
 	pthread_mutex_lock(&l->lock);
 	content = look(l, db->name);
 	if (content == EMPTY) {
-		keep_times(l, db);
+		continues = carry_over(l, db);
 		f = take(l, db->name);
 	}
-	if (f) {
+	if (f && !continues) {
+		f->local->is_revoked = true;
+	} else if (f) {
 		users = turn_into(l, f->local, db);
 		*reserved_fd = TAKE_FD(f->local->reserved_fd);
 	}

@@ -34,7 +34,8 @@ void wrep_local_refused(struct wrep_file *f);
 
 /* Counts an open by an application, or by the daemon, as one of the replicated file `db`. It cannot fail. db->lock held. */
 typedef void wrep_local_adopt_fn(struct wrep_file *db, bool internal);
-/* `db` is the file of a database that was just made, and that no lookup finds yet. The undecided file of its name turns into it.
+/* `db` is the file of a database that was just made, and that no lookup finds yet. The undecided file of its name turns into it,
+ * or is revoked if its owner has no access to `db` (sharing.h).
  * Returns whether applications have it open. `*reserved_fd` gets the file's write fence, which the caller then owns, or -1.
  * [applier] */
 bool wrep_local_becomes(struct wrep_file *db, wrep_local_adopt_fn *adopt, int *reserved_fd)

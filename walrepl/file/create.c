@@ -22,6 +22,7 @@
 #include "file/open.h"
 #include "file/undecided.h"
 #include "record/entry.h"
+#include "sharing.h"
 #include "sqlite/names.h"
 #include "txn/lost.h"
 #include "txn/precondition.h"
@@ -235,14 +236,21 @@ bool wrep_placeholder_suits(struct wrep *w, const char *name, int flags)
 int wrep_placeholder_create(struct wrep *w, const char *name, const struct wrep_new_file *as,
 			    struct wrep_op *op)
 {
-	const int rc = wrep_local_create(w, name, WREP_LOCAL_PLACEHOLDER, as, op);
+	int rc = wrep_local_create(w, name, WREP_LOCAL_PLACEHOLDER, as, op);
+	struct stat st;
 
 	if (rc)
 		return rc;
-	if (is_arriving(w, name) && wrep_file_now(op->file) == op->file) {
+	if (is_arriving(w, name) && wrep_file_now(op->file) == op->file)
+		rc = -ESTALE; /* the kernel looks the name up again */
+	else
+		rc = wrep_file_stat(op->file, &st);
+	if (!rc && !wrep_is_shared_with(&st, as->uid, as->gid))
+		rc = -EACCES; /* it is another user's placeholder */
+	if (rc) {
 		wrep_file_release(op->file, NULL, false);
 		wrep_op_drop_file(op);
-		return -ESTALE; /* the kernel looks the name up again */
+		return rc;
 	}
 	if (wrep_local_tell_once(op->file))
 		wrep_logf(
