@@ -1051,11 +1051,23 @@ int wrep_local_allocate(struct wrep_file *f, uint64_t end, bool keeps_size)
 
 /* ---- removal and renaming ------------------------------------------------------------------------- */
 
-int wrep_local_unlink(struct wrep_file *f)
+/* A CREATE entry that is under way would bring the name back. True if `op` now waits for one. */
+static bool awaits_creation(struct wrep_locals *l, struct wrep_local *one, struct wrep_op *op)
+	REQUIRES(l->lock)
+{
+	if (!one->creations || !op)
+		return false;
+	op->next = one->waiting;
+	one->waiting = op;
+	return true;
+}
+
+int wrep_local_unlink(struct wrep_file *f, struct wrep_op *op)
 {
 	struct wrep_locals *l = f->w->locals;
 	LOCK_SCOPE(l->lock);
-	const int rc = wrep_local_remove(l, f->local);
+	const int rc =
+		awaits_creation(l, f->local, op) ? WREP_PENDING : wrep_local_remove(l, f->local);
 
 	if (!rc)
 		wrep_lock_file_gone(f->w, f->local->path);
@@ -1101,7 +1113,7 @@ int wrep_local_move(struct wrep_locals *l, struct wrep_local *one, const char *t
 	return 0;
 }
 
-int wrep_local_rename(struct wrep_file *f, const char *to, unsigned flags)
+int wrep_local_rename(struct wrep_file *f, const char *to, unsigned flags, struct wrep_op *op)
 {
 	struct wrep_locals *l = f->w->locals;
 	struct wrep_local *one = f->local;
@@ -1116,7 +1128,7 @@ int wrep_local_rename(struct wrep_file *f, const char *to, unsigned flags)
 	if (one->tag == WREP_LOCAL_ORPHAN && !is_same &&
 	    (was == WREP_ORPHAN_LEFT || was == WREP_ORPHAN_PLAYED))
 		one->orphan.state = WREP_ORPHAN_COPIED;
-	rc = wrep_local_move(l, one, to, flags);
+	rc = awaits_creation(l, one, op) ? WREP_PENDING : wrep_local_move(l, one, to, flags);
 	if (rc)
 		one->orphan.state = was;
 	pthread_mutex_unlock(&l->lock);

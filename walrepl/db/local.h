@@ -55,10 +55,11 @@ int wrep_local_create(struct wrep *w, const char *name, enum wrep_local_tag tag,
 int wrep_local_mknod(struct wrep *w, const char *name, mode_t type, const struct wrep_new_file *as);
 int wrep_local_symlink(struct wrep *w, const char *name, const char *target,
 		       const struct wrep_new_file *as);
-/* Open handles continue with the file. 0 or -errno; -ENOENT: it has no name. */
-int wrep_local_unlink(struct wrep_file *f);
+/* Open handles continue with the file. 0 or -errno; -ENOENT: it has no name. WREP_PENDING: the file is being created on all
+ * nodes, and `op` ends with WREP_OUTDATED after that. `op` may be NULL unless the file may be undecided. */
+int wrep_local_unlink(struct wrep_file *f, struct wrep_op *op);
 /* The same, for an ordinary local file or an orphaned side file. `flags` is 0 or RENAME_NOREPLACE. */
-int wrep_local_rename(struct wrep_file *f, const char *to, unsigned flags);
+int wrep_local_rename(struct wrep_file *f, const char *to, unsigned flags, struct wrep_op *op);
 
 /* ---- one file ------------------------------------------------------------------------------------- */
 

@@ -47,6 +47,8 @@ struct wrep_local {
 	bool is_refused; /* see wrep_local_refused() */
 	bool by_sqlite;	 /* an SQLite has it open */
 	int reserved_fd; /* through the mount, with SQLite's RESERVED lock; or -1 */
+	unsigned creations;	 /* CREATE entries for it that are under way */
+	struct wrep_op *waiting; /* removals and renames that wait for those, linked by `next` */
 	struct wrep_orphan orphan;
 	UT_hash_handle hh;
 	LIST_ENTRY(wrep_local) link; /* in `held` or `others` */

@@ -85,6 +85,32 @@ void wrep_local_refused(struct wrep_file *f)
 	f->local->is_refused = f->w->config.replicates_files;
 }
 
+void wrep_local_begin_creation(struct wrep_file *f)
+{
+	LOCK_SCOPE(f->w->locals->lock);
+
+	f->local->creations++;
+}
+
+void wrep_local_end_creation(struct wrep_file *f)
+{
+	struct wrep_locals *l = f->w->locals;
+	struct wrep_op *op = NULL;
+
+	pthread_mutex_lock(&l->lock);
+	if (!--f->local->creations) {
+		op = f->local->waiting;
+		f->local->waiting = NULL;
+	}
+	pthread_mutex_unlock(&l->lock);
+	while (op) {
+		struct wrep_op *next = op->next;
+
+		op->done(op, WREP_OUTDATED);
+		op = next;
+	}
+}
+
 /* ---- a replicated file takes the name ------------------------------------------------------------- */
 
 enum content { NO_FILE, EMPTY, NOT_EMPTY };

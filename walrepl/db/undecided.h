@@ -22,6 +22,9 @@
 
 /* `f` may be any file. */
 bool wrep_local_is_undecided(struct wrep_file *f);
+/* A CREATE entry for the file is under way between these two calls, and it is neither removed nor renamed. No lock held. */
+void wrep_local_begin_creation(struct wrep_file *f);
+void wrep_local_end_creation(struct wrep_file *f);
 /* The undecided file of that name, with a reference, if an application has it open; or NULL. */
 struct wrep_file *wrep_local_open_and_empty(struct wrep *w, const char *name);
 /* The write that keeps the file local. 0 or -errno; -EAGAIN: it has become a database; -ESTALE: another file has its name. */

@@ -89,6 +89,7 @@ struct becoming {
 
 static void finish(struct becoming *b, int result)
 {
+	wrep_local_end_creation(b->file);
 	wrep_wait_wake(b->file->w, b->request, result);
 	wrep_file_unref(b->file);
 	free(b);
@@ -135,6 +136,7 @@ int wrep_become(struct wrep_file *f, int flags, struct wrep_op *op)
 	*b = (struct becoming){{.done = became, .tid = op->tid, .in_vain = op->in_vain},
 			       wrep_file_ref(f),
 			       wrep_wait_for_step(op)};
+	wrep_local_begin_creation(f);
 	rc = wrep_local_name(f, name) ? wrep_local_stat(f, &st) : -ESTALE;
 	if (!rc) {
 		as = (struct wrep_new_file){st.st_mode & 07777, st.st_uid, st.st_gid, flags};
@@ -148,6 +150,7 @@ int wrep_become(struct wrep_file *f, int flags, struct wrep_op *op)
 		finish(b, 0);
 		return WREP_AGAIN;
 	}
+	wrep_local_end_creation(f);
 	wrep_file_unref(f);
 	free(b);
 	return rc;

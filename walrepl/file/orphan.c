@@ -43,7 +43,7 @@ int wrep_orphan_admit_open(struct wrep_file *f, const struct wrep_op *op)
 
 	if (!wrep_orphan_is_played(f) || !wrep_local_name(f, name) || !is_user(f->w, name, op->tid))
 		return 0;
-	wrep_local_unlink(f);
+	wrep_local_unlink(f, NULL);
 	return -ESTALE; /* SQLite then finds no such file */
 }
 
@@ -137,7 +137,8 @@ int wrep_orphan_rename(struct wrep *w, struct wrep_file *f, const char *to, unsi
 		return -EPERM;
 	rc = check_free(w, to);
 	if (!rc)
-		rc = wrep_local_is(f, WREP_LOCAL_ORPHAN) ? wrep_local_rename(f, to, flags) : -EPERM;
+		rc = wrep_local_is(f, WREP_LOCAL_ORPHAN) ? wrep_local_rename(f, to, flags, NULL)
+							 : -EPERM;
 	op->notes.has_renamed = !rc;
 	return rc ? rc : pair(w, f, to, op);
 }

@@ -90,7 +90,7 @@ static int rename_ordinary(struct wrep_file *f, const char *from, const char *to
 	}
 	if (!wrep_name_may_be_local(f->w, to))
 		return -EXDEV; /* the program then copies it */
-	return may_be_called(f, to) ? wrep_local_rename(f, to, flags) : -EPERM;
+	return may_be_called(f, to) ? wrep_local_rename(f, to, flags, op) : -EPERM;
 }
 
 /* `from` is not the name of a database. */

@@ -34,7 +34,7 @@ static int unlink_local(struct wrep *w, const char *name, enum wrep_kind kind, s
 
 	if (!rc)
 		rc = wrep_local_is(f, WREP_LOCAL_SUPER_JOURNAL) ? wrep_super_unlink(f, op)
-								: wrep_local_unlink(f);
+								: wrep_local_unlink(f, op);
 	wrep_file_unref(f);
 	return rc;
 }

@@ -116,7 +116,7 @@ static void remove_unless_needed(struct wrep_file *super)
 	}
 	free(all);
 	if (!is_needed && wrep_local_is_idle(super, 0))
-		wrep_local_unlink(super);
+		wrep_local_unlink(super, NULL);
 }
 
 void wrep_super_orphaned(struct wrep *w, const char *path)
@@ -274,7 +274,7 @@ static void decided(struct wrep_file *f, int result)
 {
 	assert(result != WREP_PENDING);
 	if (!result)
-		wrep_local_unlink(f);
+		wrep_local_unlink(f, NULL);
 	wrep_local_thaw(f);
 }
 
