@@ -42,7 +42,8 @@ uint64_t fsd_inode_number(struct fsd *fs, struct wrep_file *file)
 	enum wrep_kind kind = wrep_file_kind(file);
 
 	/* An empty local file may become a database, and keeps its number. */
-	return number_in(fs, wrep_file_host_data(file), kind == WREP_DB || kind == WREP_LOCAL);
+	return number_in(fs, wrep_file_host_data(file),
+			 kind == WREP_DB || (kind == WREP_LOCAL && wrep_file_is_ordinary(file)));
 }
 
 uint64_t fsd_inode_number_of_dir(struct fsd *fs, struct wrep_dir *dir)

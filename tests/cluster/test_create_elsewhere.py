@@ -46,6 +46,8 @@ def test_create_on_a_follower_finds_it_locked_and_leaves_nothing(shared_cluster,
             for connection in (first, second):
                 with pytest.raises(SqlError, match="SQLITE_BUSY"):
                     connection.execute(statement)
+        emptied = run(["sh", "-c", f": > '{follower.path(db)}'"])
+        assert emptied.code != 0 and "Read-only file system" in emptied.err, emptied
         check_nowhere(shared_cluster, db)
     check_nowhere(shared_cluster, db)
     with pytest.raises(SqlError, match="locked"):

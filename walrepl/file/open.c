@@ -195,6 +195,9 @@ static int open_local(struct wrep_file *f, int flags, bool internal, const struc
 		rc = wrep_orphan_admit_open(f, op);
 	else if (wrep_local_is(f, WREP_LOCAL_ORDINARY) && !internal)
 		rc = wrep_undecided_admit_open(f, flags);
+	else if (wrep_local_is(f, WREP_LOCAL_PLACEHOLDER) && wrep_opens_as_copier(flags) &&
+		 !wrep_writers_may_begin(f->w))
+		rc = -EROFS; /* as without the placeholder; a shell would miss the error of close */
 	return rc ? rc : wrep_local_open(f, flags, internal);
 }
 
