@@ -80,8 +80,7 @@ static int spool(int from_fd, const char *shown)
 	rv = fsd_sink_content(fd, &(struct fsd_entry){.read = fsd_entry_read_fd, .fd = from_fd},
 			      NULL);
 	if (rv)
-		fsd_complain("cannot store the input from %s in %s: %s", shown, temp,
-			     strerror(-rv));
+		fsd_complain("cannot read %s, or store it in %s: %s", shown, temp, strerror(-rv));
 	return rv ? -1 : TAKE_FD(fd);
 }
 
