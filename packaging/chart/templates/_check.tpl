@@ -17,6 +17,11 @@
 {{- else if regexMatch `\.(db3?|sqlite3?)$` $path }}
   {{- $errors = append $errors (printf "app.path names a database: set it to the directory, %s." (dir $path)) }}
 {{- end }}
+{{- range $app.volumeMounts }}
+  {{- if eq (.mountPath | default "" | clean) $path }}
+    {{- $errors = append $errors (printf "app.volumeMounts has %s, which would hide the replicated files: remove it." .mountPath) }}
+  {{- end }}
+{{- end }}
 {{- if kindIs "invalid" $app.user }}
   {{- $errors = append $errors "app.user is missing: set it to the numeric user ID that runs the application." }}
 {{- else if and (eq .Values.mode "all") (eq (int $app.user) 0) }}
@@ -40,8 +45,9 @@
   {{- end }}
 {{- end }}
 
+{{- /* `dqlitefs mount` accepts abbreviations. */}}
 {{- range .Values.dqlitefs.options }}
-  {{- if regexMatch "^--(data|listen|advertise|join|http|secret|tls|follow-writer|protect)(=|$)" . }}
+  {{- if contains (regexFind "^[^=]*" . | print " ") " --data --listen --advertise --join --http --secret --tls --follow-writer --protect" }}
     {{- $errors = append $errors (printf "dqlitefs.options has %s, which the chart decides: remove it." .) }}
   {{- end }}
 {{- end }}
