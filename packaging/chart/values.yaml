@@ -57,6 +57,7 @@ dqlitefs:
   options: []
   # A Secret with the key `secret`, from `dqlitefs secret`. Without it, the chart generates one, and keeps it in upgrades.
   # Set this if you deploy with `helm template` or Argo CD, which would generate another secret each time.
+  # In a running release, the new Secret must hold the same secret, or a replaced pod cannot reach the others.
   existingSecret: ""
   resources:
     requests:

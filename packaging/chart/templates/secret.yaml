@@ -4,6 +4,8 @@ apiVersion: v1
 kind: Secret
 metadata:
   {{- include "dqlitefs.metadata" (list . "-dqlitefs") | nindent 2 }}
+  annotations:
+    helm.sh/resource-policy: keep # like the volumes; also when dqlitefs.existingSecret comes to name this Secret
 data:
   secret: {{ dig "data" "secret" (randAlphaNum 48 | b64enc) $previous | quote }}
 {{- end }}
