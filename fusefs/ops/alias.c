@@ -17,17 +17,19 @@ struct last_lookup {
 	_Atomic uint64_t name_hash_before, found_before; /* of the previous name */
 };
 
-static struct last_lookup slots[SLOTS], unseen_threads;
+static struct last_lookup slots[SLOTS];
+/* The threads of an unseen PID namespace cannot be told apart, so their lookups are kept by name. */
+static struct last_lookup unseen[SLOTS];
 
-static struct last_lookup *slot_of(pid_t tid)
+static struct last_lookup *slot_of(pid_t tid, uint64_t name_hash)
 {
-	return tid ? &slots[tid % SLOTS] : &unseen_threads;
+	return tid ? &slots[tid % SLOTS] : &unseen[name_hash % SLOTS];
 }
 
 bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t found)
 {
-	struct last_lookup *last = slot_of(tid);
 	const uint64_t name_hash = XXH3_64bits_withSeed(name, strlen(name), parent);
+	struct last_lookup *last = slot_of(tid, name_hash);
 
 	if (last->tid != tid || last->name_hash != name_hash) {
 		last->found_before = last->tid == tid ? last->found : 0;
@@ -45,8 +47,8 @@ bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t fou
 
 uint64_t fsd_alias_found(pid_t tid, uint64_t parent, const char *name)
 {
-	const struct last_lookup *last = slot_of(tid);
 	const uint64_t name_hash = XXH3_64bits_withSeed(name, strlen(name), parent);
+	const struct last_lookup *last = slot_of(tid, name_hash);
 
 	if (last->tid != tid)
 		return 0;

@@ -22,7 +22,8 @@
  * alias. Always false for the threads of an unseen PID namespace (`tid` 0). [any thread] */
 bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t found);
 
-/* The inode that thread `tid` has found, if the name is one of the last two that it has looked up; else 0. [any thread] */
+/* The inode that thread `tid` has found, if the name is one of the last two that it has looked up; else 0. For `tid` 0, what
+ * any unseen thread has last found under that name. [any thread] */
 uint64_t fsd_alias_found(pid_t tid, uint64_t parent, const char *name);
 
 /* A program on this node has renamed the inode `id`, so all threads may find it under its new name. [any thread] */

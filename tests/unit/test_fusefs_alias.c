@@ -38,12 +38,23 @@ static void name_in_between_ends_the_pair(void **state)
 	assert_false(fsd_alias_is_due(300, DIRECTORY, "target", FILE_ID));
 }
 
+static void unseen_threads_keep_what_they_found_beside_other_lookups(void **state)
+{
+	assert_false(fsd_alias_is_due(0, DIRECTORY, "source", FILE_ID));
+	assert_false(fsd_alias_is_due(0, DIRECTORY, "target", FILE_ID));
+	assert_false(fsd_alias_is_due(0, DIRECTORY, "other", FILE_ID + 1));
+	assert_int_equal(fsd_alias_found(0, DIRECTORY, "source"), FILE_ID);
+	assert_int_equal(fsd_alias_found(0, DIRECTORY, "missing"), 0);
+	assert_int_equal(fsd_alias_found(400, DIRECTORY, "source"), 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(second_name_of_a_file_gets_an_alias_twice),
 		cmocka_unit_test(target_that_changes_between_two_lookups_gets_an_alias),
 		cmocka_unit_test(name_in_between_ends_the_pair),
+		cmocka_unit_test(unseen_threads_keep_what_they_found_beside_other_lookups),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -43,10 +43,10 @@ struct wrep_local {
 	unsigned writes;    /* that are under way */
 	uint64_t closed_ms; /* when `opens` last became 0 */
 	/* While it is undecided. */
-	bool is_logged;	 /* see wrep_local_tell_once() */
-	bool is_refused; /* see wrep_local_refused() */
-	bool by_sqlite;	 /* an SQLite has it open */
-	int reserved_fd; /* through the mount, with SQLite's RESERVED lock; or -1 */
+	bool is_logged;		 /* see wrep_local_tell_once() */
+	bool is_refused;	 /* see wrep_local_refused() */
+	bool by_sqlite;		 /* an SQLite has it open */
+	int reserved_fd;	 /* through the mount, with SQLite's RESERVED lock; or -1 */
 	unsigned creations;	 /* CREATE entries for it that are under way */
 	struct wrep_op *waiting; /* removals and renames that wait for those, linked by `next` */
 	struct wrep_orphan orphan;
