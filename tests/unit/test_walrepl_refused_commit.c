@@ -8,6 +8,7 @@
 #include "pages/capture.h"
 #include "pages/wal_content.h"
 #include "sqlite/wal_format.h"
+#include "sqlite/wal_index.h"
 
 #define FRAMES 17u /* so many make the -wal long enough to be lengthened (file/wal.c) */
 #define FRAME (24u + PAGE)
@@ -199,6 +200,53 @@ static void writer_of_a_removed_database_does_not_read_back_previous_pages(void 
 	close_database(file);
 }
 
+/* ---- split writes ---- */
+
+/* A valid wal-index that knows no frame. */
+static void write_empty_index(int fd)
+{
+	uint32_t header[12] = {[0] = 3007000, [3] = 0x01010101};
+
+	for (unsigned i = 0; i < 10; i += 2) {
+		header[10] += header[i] + header[11];
+		header[11] += header[i + 1] + header[10];
+	}
+	for (unsigned i = 0; i < 2; i++)
+		assert_int_equal(pwrite(fd, header, sizeof header, i * sizeof header), sizeof header);
+	assert_int_equal(ftruncate(fd, 32768), 0);
+}
+
+static bool has_valid_index(int fd)
+{
+	struct wrep_wal_index_head head;
+
+	assert_int_equal(wrep_wal_index_read(fd, &head), 0);
+	return wrep_wal_index_is_valid(&head);
+}
+
+/* SQLite publishes nothing after the error, and the next writer would overwrite the committed frames. */
+static void failed_rest_of_a_committed_write_invalidates_the_wal_index(void **state)
+{
+	struct wrep_file *file, *wal, *shm;
+	struct op o;
+
+	lead();
+	file = make_database("a.db");
+	wal = create_side_file("a.db-wal");
+	shm = create_side_file("a.db-shm");
+	write_empty_index(shm->fd);
+	lay_out();
+	assert_int_equal(write_piece(wal, 0, sizeof bytes, &o), WREP_PENDING);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	assert_int_equal(wait_op(&o), 0);
+	assert_true(has_valid_index(shm->fd));
+	assert_int_equal(wrep_file_refuse_bytes(wal, CONTENT, -ENOMEM, &o.op), -ENOMEM);
+	assert_false(has_valid_index(shm->fd));
+	close_side_file(shm);
+	close_side_file(wal);
+	close_database(file);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -211,6 +259,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(
 			writer_of_a_removed_database_does_not_read_back_previous_pages, setup,
 			teardown),
+		cmocka_unit_test_setup_teardown(failed_rest_of_a_committed_write_invalidates_the_wal_index, setup, teardown),
 	};
 
 	return replica_run("walrepl_refused_commit", tests, sizeof(tests) / sizeof(tests[0]));

@@ -218,6 +218,15 @@ static bool is_unpublished(struct wrep_db *db) REQUIRES(db->lock)
 	return is;
 }
 
+/* A write to the -wal has failed. It may be the rest of a split write whose first piece was committed. SQLite then never
+ * publishes that transaction, and the next writer would overwrite it, so the next reader has to recover the wal-index. */
+static void recover_after_failure(struct wrep_db *db, struct wrep_file *wal) REQUIRES(db->lock)
+{
+	if (!wrep_file_is_unlinked(wal) && db->capture && !wrep_db_is_fenced(db) && !db->pending &&
+	    is_unpublished(db))
+		wrep_shm_spoil(db->files[WREP_SHM]);
+}
+
 /* A write that was admitted. 0, WREP_PENDING, -errno; `*unfit`: it failed, and cannot be taken back. db->lock held;
  * wrep_txn_unlock() is to follow. */
 static int capture_wal(struct wrep_db *db, const struct wrep_write *w, bool *unfit)
@@ -267,6 +276,8 @@ static int write_wal(const struct wrep_write *w)
 		put_off = rc == WREP_PENDING;
 		if (!rc)
 			rc = capture_wal(db, w, &unfit);
+		if (rc < 0)
+			recover_after_failure(db, f);
 	}
 	wrep_txn_unlock(db);
 	if (put_off)
@@ -349,12 +360,15 @@ int wrep_file_refuse_bytes(struct wrep_file *f, size_t len, int error, struct wr
 	f = wrep_file_now(f);
 	if (f->kind == WREP_LOCAL)
 		wrep_local_write_failed(f);
-	if (f->kind != WREP_DB)
+	if (f->kind != WREP_DB && f->kind != WREP_WAL)
 		return error;
 	db = f->db;
 	pthread_mutex_lock(&db->lock);
-	error = wrep_writer_failed(db, &(struct wrep_write){.file = f, .len = len, .op = op},
-				   error);
+	if (f->kind == WREP_WAL)
+		recover_after_failure(db, f);
+	else
+		error = wrep_writer_failed(
+			db, &(struct wrep_write){.file = f, .len = len, .op = op}, error);
 	wrep_txn_unlock(db);
 	return error;
 }
