@@ -11,6 +11,7 @@
 #include "apply/fence.h"
 #include "apply/inside.h"
 #include "base/io.h"
+#include "base/phase.h"
 #include "base/work.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
@@ -101,7 +102,10 @@ static void run(struct wrep *w, struct wrep_work *work)
 
 	set_queued(db, false);
 	again_ms = step(w, db, h->id, h->attempts++);
-	if (again_ms && !set_queued(db, true))
+	/* A snapshot transfer waits for all earlier work, and must not wait for the writer that it is going to revoke. */
+	if (again_ms && wrep_fetching(w))
+		wrep_handover_look(w, h->id);
+	else if (again_ms && !set_queued(db, true))
 		wrep_work_put_off(work, again_ms);
 	wrep_db_unref(db);
 }
