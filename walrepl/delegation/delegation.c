@@ -194,7 +194,8 @@ void wrep_delegations_review(struct wrep *w)
 	enter(w, d);
 	leads = d->sessions.term;
 	delegates = w->config.follow_writer && d->is_invited;
-	d->claims.is_sole_writer = leads && !delegates;
+	/* Before its barrier, a leader may lack commits that the previous one has acknowledged. */
+	d->claims.is_sole_writer = leads && !delegates && d->view.ready;
 	set_claims(&d->claims, is_fit && (leads || (delegates && is_eligible)),
 		   leads && (d->is_blind || !delegates));
 	if (delegates && !d->delegates && wrep_writers_may_go_on(w))
