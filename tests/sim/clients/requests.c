@@ -246,20 +246,22 @@ static void catch_up_name(const struct place *at)
 int request_directory(struct mount *m, const char *path, struct inode **out)
 {
 	struct wrep_dir *dir;
-	int rv;
+	int rv, found;
 
 	if (!*path) {
 		*out = inode_get(&m->top);
 		return 0;
 	}
+	/* As fusefs/ops/catch_up.c: a name that the node knows is served after the wait. */
 	rv = await_ready(m);
-	if (rv)
+	if (rv && rv != -ETIMEDOUT)
 		return rv;
 	catch_up(m, path);
-	rv = wrep_dir_lookup(m->wrep, path, &dir);
-	if (!rv)
-		*out = inode_of(m, NULL, dir);
-	return rv;
+	found = wrep_dir_lookup(m->wrep, path, &dir);
+	if (found)
+		return rv ? rv : found;
+	*out = inode_of(m, NULL, dir);
+	return 0;
 }
 
 /* Looking for a -journal or a -wal can make a database of an empty file. */
