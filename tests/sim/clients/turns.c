@@ -11,6 +11,7 @@
 #include "clients/sqlite_os.h"
 #include "clients/workloads.h"
 #include "world/nemesis.h"
+#include "world/net.h"
 #include "world/node.h"
 
 #define DATABASE "turns.db"
@@ -52,6 +53,9 @@ static void check_wait(const char *what, uint64_t began_at, uint64_t extra_ns,
 	uint64_t since = began_at > s->since ? began_at : s->since;
 
 	if (!s->node || s->node == process_node() || began_at > s->until)
+		return;
+	/* The parts of a huge transaction then fill the links between the healthy nodes. */
+	if (sim_net_is_slow() && workloads_include(&huge_workload))
 		return;
 	if (s->is_slow && (use->goes_on || use->ended_at > since))
 		since = use->goes_on ? sim_now() : use->ended_at;

@@ -78,6 +78,11 @@ void sim_net_begin(void)
 	congestion_segments = 10u << sim_below(7);
 }
 
+bool sim_net_is_slow(void)
+{
+	return window_bytes * SIM_S / latency_ns < 4000000;
+}
+
 /* ---- packets ---- */
 
 static struct sim_route *route_of(const struct sim_socket *s)

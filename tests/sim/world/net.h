@@ -26,6 +26,9 @@ void sim_net_reset_one(const struct sim_machine *m);
 /* The machine forgets its connections without a word. Call it before its descriptors are closed. */
 void sim_net_power_cut(const struct sim_machine *m);
 
+/* Does this seed's network carry less than 4 MB/s on a connection, even without a fault? */
+bool sim_net_is_slow(void);
+
 unsigned sim_socket_readiness(const struct sim_socket *s); /* as poll(2) reports it */
 void sim_socket_close(struct sim_socket *s);
 
