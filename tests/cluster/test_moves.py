@@ -331,6 +331,20 @@ def test_copied_side_file_without_its_database_is_never_passed_over(node, worksp
     assert sql(node, "x.db", "SELECT group_concat(x) FROM t") == "1,2"
 
 
+def test_orphaned_wal_can_be_removed_after_a_refused_open_beside_another_writer(shared_cluster, workspace, db):
+    source = source_of(workspace.base / "source", "wal")
+    holder, other = shared_cluster.leader(), shared_cluster.followers()[0]
+    with Connection(holder, db, busy_ms=20000) as writer:
+        writer.execute("PRAGMA journal_mode=WAL")
+        writer.execute("CREATE TABLE t(x)")
+        writer.execute("BEGIN IMMEDIATE")
+        shared_cluster.wait_shown(db)
+        ok("cp", source / "x.db-wal", other.path(db + "-wal"))
+        assert run(["sqlite3", str(other.path(db)), "SELECT count(*) FROM t"]).code != 0
+        ok("rm", other.path(db + "-wal"))
+        assert sql(other, db, "SELECT count(*) FROM t") == "0"
+
+
 def test_side_file_is_not_copied_beside_an_open_database(node, workspace):
     source = source_of(workspace.base / "source", "wal")
     sql(node, "x.db", "CREATE TABLE t(x, y); INSERT INTO t VALUES(7, 7);")

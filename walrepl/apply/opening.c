@@ -261,6 +261,9 @@ static int open_database(struct wrep *w, struct wrep_waiter *o, struct wrep_op *
 	pthread_mutex_lock(&db->lock);
 	f = db->life != WREP_LIVE ? NULL : wrep_db_file(db, WREP_DB);
 	damaged = db->local.damaged;
+	/* Before the fence is closed: its connection would make a -wal that hides the orphaned one from `rm` and `mv`. */
+	if (f && !wrep_db_is_plain(db) && wrep_orphans_wait(w, db->name))
+		rc = wrep_orphans_admit(db, o->flags);
 	pthread_mutex_unlock(&db->lock);
 	if (!f)
 		rc = -ESTALE; /* the kernel looks the name up again */
