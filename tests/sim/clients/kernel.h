@@ -98,6 +98,7 @@ enum mount_state { MOUNT_STARTING, MOUNT_SERVING, MOUNT_STOPPING, MOUNT_GONE };
 
 /* One life of a node's daemon. It stays valid afterwards. */
 struct mount {
+	bool moves_a_name; /* s_vfs_rename_mutex */
 	struct sim_node *node;
 	struct wrep *wrep;
 	enum mount_state state;

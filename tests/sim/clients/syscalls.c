@@ -712,7 +712,7 @@ int sys_symlink(const char *target, const char *path)
 	return change_name(&(struct name_call){.change = SYMLINK, .path = path, .target = target});
 }
 
-/* Locks two inodes in the order of their numbers; the top directory has the lowest. `b` may be NULL, or `a`. */
+/* Locks two inodes in the order of their numbers. `b` may be NULL, or `a`. */
 static void lock_two(struct inode *a, struct inode *b)
 {
 	if (b && b->number < a->number)
@@ -773,6 +773,39 @@ static int rename_locked(const struct place *from, const struct place *to, unsig
 	return put(moved, rv);
 }
 
+/* Does the directory of the name `upper` contain that of `lower`, at any depth? */
+static bool is_above(const char *upper, const char *lower)
+{
+	const char *slash = strrchr(upper, '/');
+
+	return !slash || !strncmp(upper, lower, (size_t)(slash - upper) + 1);
+}
+
+/* As lock_rename(): one rename between directories at a time, and the ancestor first. */
+static void lock_parents(struct inode *from, struct inode *to, bool to_is_above)
+{
+	struct mount *m = from->mount;
+
+	if (from == to) {
+		inode_lock(from);
+		return;
+	}
+	while (m->moves_a_name)
+		sim_wait(&m->moves_a_name, SIM_NEVER);
+	m->moves_a_name = true;
+	inode_lock(to_is_above ? to : from);
+	inode_lock(to_is_above ? from : to);
+}
+
+static void unlock_parents(struct inode *from, struct inode *to)
+{
+	unlock_two(from, to);
+	if (from == to)
+		return;
+	from->mount->moves_a_name = false;
+	sim_wake(&from->mount->moves_a_name);
+}
+
 static int rename_once(const char *from_path, const char *to_path, unsigned flags)
 {
 	struct place from, to;
@@ -782,9 +815,9 @@ static int rename_once(const char *from_path, const char *to_path, unsigned flag
 		return rv;
 	rv = place_of(to_path, &to);
 	if (!rv) {
-		lock_two(from.parent, to.parent);
+		lock_parents(from.parent, to.parent, is_above(to_path, from_path));
 		rv = rename_locked(&from, &to, flags);
-		unlock_two(from.parent, to.parent);
+		unlock_parents(from.parent, to.parent);
 		inode_put(to.parent);
 	}
 	sim_trace("rename %s to %s: %d", from_path, to_path, rv);
