@@ -268,10 +268,13 @@ static void wait_lock_calls(void *ctx, int timeout_ms)
 	read_lock_calls(m);
 }
 
-/* Leadership does not follow the writers here. A node that delegates may write again as soon as it has a leader. */
+/* Leadership does not follow the writers here. With delegations a node comes to write without it: when it has a leader
+ * again, or when the leader has invited it after its start. */
 static bool ask_for_leadership(void *mount)
 {
-	return wrep_delegating(((struct mount *)mount)->wrep);
+	struct wrep *w = ((struct mount *)mount)->wrep;
+
+	return wrep_delegating(w) || rlog_format_needed(wrep_log(w)) >= RLOG_FORMAT_DELEGATIONS;
 }
 
 const struct wrep_host mount_host = {
