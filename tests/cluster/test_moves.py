@@ -345,6 +345,21 @@ def test_orphaned_wal_can_be_removed_after_a_refused_open_beside_another_writer(
         assert sql(other, db, "SELECT count(*) FROM t") == "0"
 
 
+def test_reader_of_a_side_file_does_not_end_its_copy(node, workspace):
+    source = source_of(workspace.base / "source", "wal")
+    ok("cp", source / "x.db", node.mnt)
+    steps = (
+        "import contextlib, sys\n"
+        "with open(sys.argv[1] + '-wal', 'wb') as copy:\n"
+        "    for name, mode in ((copy.name, 'rb'), (sys.argv[1], 'r+b')):\n"
+        "        with contextlib.suppress(OSError):\n"
+        "            open(name, mode).close()\n"
+        "    copy.write(open(sys.argv[2], 'rb').read())\n"
+    )
+    ok(PYTHON, "-c", steps, node.path("x.db"), source / "x.db-wal")
+    assert sql(node, "x.db", "SELECT group_concat(x) FROM t") == "1,2"
+
+
 def test_side_file_is_not_copied_beside_an_open_database(node, workspace):
     source = source_of(workspace.base / "source", "wal")
     sql(node, "x.db", "CREATE TABLE t(x, y); INSERT INTO t VALUES(7, 7);")

@@ -86,12 +86,14 @@ int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op)
 	char name[WREP_PATH_MAX + 1];
 	int rc;
 
-	if (w->config.host.is_killed(w->config.host_ctx, op->tid))
-		return 0; /* its copy is not whole */
+	/* Neither a reader's close nor that of a killed copier makes the copy whole. */
+	if (!wrep_handle_may_write(op->handle) ||
+	    w->config.host.is_killed(w->config.host_ctx, op->tid))
+		return 0;
 	rc = wrep_orphan_close(
 		f, op->notes.late_ms); /* it may have waited for the database's last close */
 	if (rc < 0)
-		return wrep_handle_may_write(op->handle) ? rc : 0;
+		return rc;
 	return rc && wrep_local_name(f, name) ? pair(w, f, name, op) : 0;
 }
 
