@@ -376,11 +376,12 @@ def test_failing_commit_waits_for_its_outcome_once(patient, db, journal):
         node.pause()
     with Connection(leader, db, timeout=30) as c:  # nothing of a -wal is in the kernel's cache
         c.execute(f"PRAGMA journal_mode={journal}")
-        for turn in range(1, 4):
-            with pytest.raises(SqlError, match="IOERR"):
+        # While the first outcome is unknown, the write fence keeps the next attempts from beginning.
+        for error in ("IOERR", "BUSY", "BUSY"):
+            with pytest.raises(SqlError, match=error):
                 c.execute("UPDATE t SET b = b || zeroblob(20000)")
             assert leader.status()["role"] == "leader"
-            assert leader.log_text().count("commit outcome unknown") == before + turn
+            assert leader.log_text().count("commit outcome unknown") == before + 1
             if journal != "OFF":  # which cannot roll back
                 assert c.execute("SELECT a, b FROM t") == [(1, "before")]
         for node in others:
@@ -395,7 +396,7 @@ def test_failing_commit_waits_for_its_outcome_once(patient, db, journal):
 
         until("the next transaction commits", goes_on, 30)
     cluster.check_sound(db)
-    # The outcome of the others was unknown: at most one of them has become a part of it.
+    # The outcome of the update was unknown, so it may have taken effect.
     assert cluster.wait_same(db, "SELECT count(*), length(b) FROM t WHERE a = 1") in (
         "1|6",
         "1|20006",
