@@ -5,9 +5,8 @@
 #include <unistd.h>
 #include "../rig/foreign.h"
 #include "db/db.h"
-#include "db/side_stray.h"
-#include "db/stray.h"
-#include "file/stray.h"
+#include "db/local.h"
+#include "db/orphan.h"
 
 #define POLL_US 500
 #define POLLS 20000
@@ -45,7 +44,7 @@ static void copy_journal(const char *name)
 	const struct wrep_new_file as = {.mode = 0644, .flags = O_WRONLY | O_CREAT};
 	struct op o = {.op = {.done = op_done}, .result = 1};
 
-	assert_int_equal(wrep_stray_create(w, name, &as, &o.op), 0);
+	assert_int_equal(wrep_local_create(w, name, WREP_LOCAL_ORPHAN, &as, &o.op), 0);
 	assert_int_equal(write_file(o.op.file, header, sizeof header, 0, &o.op), 0);
 	assert_int_equal(flush_file(o.op.file, &o.op), 0);
 	wrep_file_release(o.op.file, NULL, false);
@@ -72,12 +71,12 @@ static void acknowledged_copy_leaves_no_orphaned_journal(void **state)
 		assert_int_equal(write_file(file, page, PAGE, (pgno - 1ull) * PAGE, &o.op), 0);
 	}
 	assert_int_equal(flush_file(file, &o.op), WREP_PENDING);
-	assert_true(wrep_strays_wait(w, "a.db"));
+	assert_true(wrep_orphans_wait(w, "a.db"));
 	break_file(file);
 	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
 	assert_int_equal(wait_op(&o), 0);
 	expect_failure("cannot write a committed transaction");
-	assert_false(wrep_strays_wait(w, "a.db"));
+	assert_false(wrep_orphans_wait(w, "a.db"));
 	close_database(file);
 }
 
