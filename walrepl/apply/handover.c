@@ -29,6 +29,7 @@ struct handover {
 struct activity {
 	bool is_writing; /* a transaction is under way that has reached the daemon */
 	bool commits;
+	bool aborts;
 	bool is_plain;
 	bool lags;
 };
@@ -40,6 +41,7 @@ static struct activity activity_of(struct wrep_db *db)
 
 	pthread_mutex_lock(&db->lock);
 	a.commits = db->pending;
+	a.aborts = db->txn.state == WREP_TXN_ABORTING;
 	a.is_writing =
 		db->pending || (db->txn.kind && (db->opens || db->txn.kind != WREP_TXN_JOURNALED));
 	a.is_plain = wrep_db_is_plain(db);
@@ -66,6 +68,9 @@ static unsigned step(struct wrep *w, struct wrep_db *db, uint64_t id, unsigned a
 			is_busy = false;
 		}
 		is_busy = is_busy || activity_of(db).is_writing;
+	} else if (db && s.state == WREP_CLAIM_GRANTED && activity_of(db).aborts) {
+		/* A commit has timed out. Its abort decides whether the handles are revoked, and logs a loss. */
+		is_busy = true;
 	} else if (db && wrep_delegating(w)) {
 		is_busy = wrep_fence_settle(db);
 	}
