@@ -12,7 +12,8 @@
 #include "node/values.h"
 #include "scope.h"
 
-#define FORMAT 1 /* of the list */
+#define FORMAT 1	      /* of the list */
+#define OWN_SUM "list_sha256" /* a key of the list; release 0.1.0 neither writes nor reads it */
 #define BLOCK (64u << 10)
 #define LIST_MAX (1u << 30)
 #define DIGEST_SIZE (2 * EVP_MAX_MD_SIZE + 1)
@@ -159,20 +160,43 @@ static int begin_sum(struct fsd_tar *t, const char *path)
 	return t->key && EVP_DigestInit_ex(t->digest, EVP_sha256(), NULL) ? 0 : out_of_memory();
 }
 
+static json_t *hex_json(const unsigned char *digest, unsigned len)
+{
+	char text[DIGEST_SIZE] = "";
+
+	for (unsigned i = 0; i < len; i++)
+		snprintf(text + 2 * i, 3, "%02x", digest[i]);
+	return json_string(text);
+}
+
 static void end_sum(struct fsd_tar *t)
 {
 	unsigned char digest[EVP_MAX_MD_SIZE];
-	char text[DIGEST_SIZE] = "";
 	unsigned len = 0;
 
 	if (!t->key)
 		return;
 	EVP_DigestFinal_ex(t->digest, digest, &len);
-	for (unsigned i = 0; i < len; i++)
-		snprintf(text + 2 * i, 3, "%02x", digest[i]);
-	json_object_set_new(t->sums, t->key, json_string(text));
+	json_object_set_new(t->sums, t->key, hex_json(digest, len));
 	free(t->key);
 	t->key = NULL;
+}
+
+/* Covers the keys of the list that no member confirms, such as the times of an archive. NULL without memory. */
+static json_t *own_sum(json_t *list)
+{
+	json_auto_t *rest = json_copy(list);
+	unsigned char digest[EVP_MAX_MD_SIZE];
+	unsigned len = 0;
+	char *text;
+
+	json_object_del(rest, "sha256");
+	json_object_del(rest, OWN_SUM);
+	text = json_dumps(rest, JSON_COMPACT | JSON_SORT_KEYS);
+	if (text)
+		EVP_Digest(text, strlen(text), digest, &len, EVP_sha256(), NULL);
+	free(text);
+	return len ? hex_json(digest, len) : NULL;
 }
 
 /* ---- writing ------------------------------------------------------------------------------------ */
@@ -285,6 +309,7 @@ int fsd_tar_finish(struct fsd_tar *t, json_t *about)
 	int rv = t->entry ? end_member(t) : 0;
 
 	json_object_set_new(about, "format", json_integer(FORMAT));
+	json_object_set_new(about, OWN_SUM, own_sum(about));
 	json_object_set(about, "sha256", t->sums);
 	if (!rv) {
 		text = json_dumps(about, JSON_INDENT(1));
@@ -452,6 +477,7 @@ int fsd_tar_correct_name(const struct fsd_tar *t, char **path)
 static int check_list(struct fsd_tar *t, struct fsd_entry *e)
 {
 	json_auto_t *list = NULL;
+	json_auto_t *sum = NULL;
 	AUTO_FREE char *text = NULL;
 	const void *bytes;
 	size_t size = 0;
@@ -474,6 +500,12 @@ static int check_list(struct fsd_tar *t, struct fsd_entry *e)
 	if (json_integer_value(json_object_get(list, "format")) != FORMAT)
 		return refuse(
 			"the backup was made by a newer version: restore it with that version");
+	sum = own_sum(list);
+	if (!sum)
+		return out_of_memory();
+	if (json_object_get(list, OWN_SUM) && !json_equal(json_object_get(list, OWN_SUM), sum))
+		return refuse(
+			"the backup's list of its files does not match its checksum: it is damaged");
 	if (!is_as_listed(t, json_object_get(list, "sha256")))
 		return refuse(
 			"the backup is damaged: its content does not match its list of files; "

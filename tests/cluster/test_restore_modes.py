@@ -19,7 +19,8 @@ def test_check_of_a_backup_finds_changed_bytes_and_a_corrupt_database(workspace,
     succeeds("backup", node.mnt, file)
     assert succeeds("restore", file, "--check").out.startswith("checked 1 database and 1 other file, as of 2")
     content = file.read_bytes()
-    for damaged in (content.replace(b"precious", b"previous"), content[: len(content) // 2]):
+    other_time = content.replace(b'"taken": "2', b'"taken": "1')
+    for damaged in (content.replace(b"precious", b"previous"), other_time, content[: len(content) // 2]):
         file.write_bytes(damaged)
         fails("backup", "restore", file, "--check")
 
@@ -59,7 +60,8 @@ def test_check_and_spans_notice_each_file_of_an_archive(workspace, node):
 
     for path in (bases[0][2], logs[0][2], logs[-1][2]):
         shutil.copy(path, aside)
-        flip(path, path.stat().st_size // 2)
+        for at in range(8):  # a single compressed byte may not matter
+            flip(path, path.stat().st_size // 2 + at)
         fails(path.name, "restore", archive, "--check")
         if path != bases[0][2]:
             path.unlink()
@@ -92,7 +94,7 @@ def test_only_restores_one_database(workspace, node):
 def test_if_empty_restores_once_although_three_nodes_start_and_one_restore_is_killed(workspace, cluster):
     node = Node(workspace, "lost").start()
     until("it leads", lambda: node.status()["leads"])
-    file, other, none = (workspace.base / name for name in ("backup.tar", "other.tar", "none"))
+    file, none = workspace.base / "backup.tar", workspace.base / "none"
     node.path("sub").mkdir()
     node.path("link").symlink_to("a.db")
     for name, mode in (("a.db", "wal"), ("sub/plain", "delete"), ("z.db", "wal")):
@@ -124,8 +126,7 @@ def test_if_empty_restores_once_although_three_nodes_start_and_one_restore_is_ki
     assert second.path("sub/0").exists() and not second.path("sub/9").exists()
     assert len(list(second.mnt.glob(f"{MARKER}*"))) == 2, "the marker and a draft"
     assert dqlitefs("restore", none, second.mnt, "--if-empty", "--if-exists").code == 1
-    other.write_bytes(file.read_bytes().replace(b'"taken": "2', b'"taken": "1'))
-    fails("an interrupted restore has left", "restore", other, second.mnt, "--if-empty")
+    fails("an interrupted restore has left", "restore", archive, second.mnt, "--if-empty")
     second.path("sub/9").write_text("of an application")
     fails("sub/9: a program has written it", "restore", file, second.mnt, "--if-empty")
     second.path("sub/9").unlink()
