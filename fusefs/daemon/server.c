@@ -257,7 +257,8 @@ static void receive(struct connection *c)
 	end = memchr(c->text, '\n', c->length);
 	if (!end && c->length < REQUEST_MAX)
 		return;
-	if (end != c->text + c->length - 1) { /* too long, or a second request before the answer */
+	/* It is too long, or a second request has come before the answer. */
+	if (!end || (service->keeps_connections && end != c->text + c->length - 1)) {
 		hang_up(c);
 		return;
 	}
