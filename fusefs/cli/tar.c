@@ -13,7 +13,7 @@
 #include "scope.h"
 
 #define FORMAT 1	      /* of the list */
-#define OWN_SUM "list_sha256" /* a key of the list; release 0.1.0 neither writes nor reads it */
+#define OWN_SUM "list_sha256" /* a key of the list; releases before 0.3.0 do not know it */
 #define BLOCK (64u << 10)
 #define LIST_MAX (1u << 30)
 #define DIGEST_SIZE (2 * EVP_MAX_MD_SIZE + 1)
