@@ -226,7 +226,9 @@ def test_paused_reader_delays_once_and_a_dead_one_never(cluster, connect):
     try:
         for i in range(1, 6):
             commit(i)
-        assert (reads(leader)["timeouts"], reads(leader)["late_nodes"]) == (1, [follower_id])
+        # The reader's lease runs from before the pause, so its end may release the writer before the reader is late.
+        until("the reader is late", lambda: reads(leader)["late_nodes"] == [follower_id])
+        assert reads(leader)["timeouts"] == 1
         assert f"reads    may be stale on {follower_id}" in leader.text_status()
     finally:
         follower.resume()
