@@ -95,6 +95,21 @@ def normal(stage):
     against_disk(stage, "synchronous=NORMAL, median", options, {})
 
 
+def journal(stage):
+    """SQLite's default mode, in which every transaction also looks up its -journal, even a read."""
+    _, places = disk_one_three(stage)
+    works = {
+        "one-row commit": ["commit", "--journal", "delete", "--count", stage.scaled(20, 300), "--turn", 50],
+        "point select": ["select", "--count", stage.scaled(500, 5000), "--turn", 500],
+    }
+    for _ in stage.runs:
+        for words, options in works.items():
+            run = stage.measure(options, places)
+            for place in (ONE, THREE):
+                figures = run.get(place, "median"), run.get(DISK, "median")
+                stage.sheet.compare(f"journal_mode=DELETE, {words}, median: {place} against {DISK}", *figures, "us")
+
+
 def bulk(stage):
     rows = stage.scaled(2000, 200000)
     options = ["--rows", rows, "--turn", 1, "--count", 1, "--pause", stage.scaled(0, 200)]
@@ -253,4 +268,5 @@ def django(stage):
             stage.sheet.compare(f"requests to a Django site: {place} against the disk", *figures, "/s")
 
 
-COSTS = {part.__name__: part for part in (commit, normal, writers, bulk, links, small_files, large_file, django)}
+PARTS = (commit, normal, journal, writers, bulk, links, small_files, large_file, django)
+COSTS = {part.__name__: part for part in PARTS}
