@@ -3,7 +3,7 @@
 #   rule_files: [/usr/share/dqlitefs/prometheus-alerts.yml]
 #   scrape_configs:
 #     - job_name: dqlitefs
-#       static_configs: [{targets: ["10.0.0.1:7070", "10.0.0.2:7070", "10.0.0.3:7070"]}]
+#       static_configs: [{targets: ["10.0.0.1:7080", "10.0.0.2:7080", "10.0.0.3:7080"]}]
 #
 # "critical": applications cannot write, or data is lost. "warning": the next failure could cause that, or you must act
 # within days. docs/troubleshooting.md has more on each.

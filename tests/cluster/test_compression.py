@@ -1,4 +1,4 @@
-"""Nodes compress what they send to each other (docs/cluster.md)."""
+"""Nodes compress what they send to each other (docs/reference/network.md)."""
 
 import struct
 from pathlib import Path

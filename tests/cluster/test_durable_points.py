@@ -299,7 +299,7 @@ def test_transaction_in_parts_across_durable_points_commits_everywhere(workspace
 
 @pytest.mark.limit(300)
 def test_memory_stays_within_its_bound(workspace, db, soak):
-    """Figures of docs/cluster.md: page hashes, a window of the log, what one transaction has in the -wal."""
+    """Figures of docs/reference/resources.md: page hashes, a window of the log, one transaction in the -wal."""
     mib = 2048 if soak else 96
     node = Node(workspace, "n1").start()
     make(node, db, mib)

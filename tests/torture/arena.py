@@ -251,7 +251,7 @@ class Arena:
         for client in [client for client in self.clients if client.process.poll() is not None]:
             self.clients.remove(client)
             code = client.process.returncode
-            # SQLite maps the -shm file, and a revoked mapping raises SIGBUS (docs/limits.md).
+            # SQLite maps the -shm file, and a revoked mapping raises SIGBUS (docs/reference/sqlite.md).
             wanted = (0, -signal.SIGTERM, -signal.SIGKILL) if client.is_ending else ()
             assert code in (*wanted, -signal.SIGBUS), f"a client ended with {code}: {client.errors.read_text()}"
             if not client.is_ending:

@@ -16,7 +16,7 @@ import harness
 from arena import DISK, ELECTION_TIMEOUT_SECONDS, PATIENCE_SECONDS, STUTTERS, run, wait
 
 BALLAST_BYTES = 16 << 20  # of Raft log, far above --log-size
-# docs/guarantees.md bounds the wait beside a sick node. A loaded machine gets five times as long.
+# docs/reference/consistency.md bounds the wait beside a sick node. A loaded machine gets five times as long.
 WRITE_SECONDS = 5 * 3 * ELECTION_TIMEOUT_SECONDS
 LOCK_SECONDS = 5 + WRITE_SECONDS
 TURN = "CREATE TABLE IF NOT EXISTS t(x); REPLACE INTO t(rowid, x) VALUES(1, randomblob(8))"

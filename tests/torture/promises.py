@@ -51,7 +51,8 @@ def stale_reads(history, workload, tree, was_fresh):
         ids = tree.get(f"{workload}/{target}", {}).get("ids", [])
         positions = {id: position for position, id in enumerate(ids, 1)}
         done = [each for each in operations if each.outcome == ACKNOWLEDGED and each.id in positions]
-        # The writer's node may have lost the leader while it waited for a reader: docs/guarantees.md, "Read leases".
+        # The writer's node may have lost the leader while it waited for a reader:
+        # docs/reference/consistency.md, "Read leases".
         done = [each for each in done if not has_timed_out(each, was_fresh)]
         done.sort(key=lambda each: each.ended)
         ends = [each.ended for each in done]

@@ -1,4 +1,4 @@
-/* What stays in memory for a regular file that nobody uses. docs/performance.md has the measured total. */
+/* What stays in memory for a regular file that nobody uses. docs/reference/resources.md has the total. */
 #include <string.h>
 #include "../rig/foreign.h"
 #include "../rig/replica_rig.h"

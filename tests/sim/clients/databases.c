@@ -65,7 +65,7 @@ static bool uses_replaced(const struct connection *c)
 	return c->databases[0]->is_replaced || (c->databases[1] && c->databases[1]->is_replaced);
 }
 
-/* A process must not write to a database and to its replacement at once (docs/files.md). */
+/* A process must not write to a database and to its replacement at once (docs/reference/sqlite.md). */
 static int write_something(struct connection *c)
 {
 	const bool is_replaced = uses_replaced(c);
@@ -86,8 +86,8 @@ static void work(struct database *d, bool only_reads)
 	const uint64_t pace_ns = paces_ns[sim_below(is_brisk ? 3 : 4)];
 	int rc;
 
-	/* Two guards need a process that the daemon can see: against a writer that dies without a journal (docs/limits.md), and
-	 * against the journal of a replaced database (docs/files.md). */
+	/* Two guards need a process that the daemon can see: against a writer that dies without a journal (docs/reference/sqlite.md), and
+	 * against the journal of a replaced database (docs/reference/sqlite.md). */
 	if (process_locks() == LOCKS_HIDDEN && (c.mode >= JOURNAL_MEMORY || uses_replaced(&c)))
 		c.only_reads = only_reads = true;
 	rc = connection_open(&c);
@@ -364,7 +364,7 @@ static void databases_begin(void)
 	static const char *const paths[][2] = {{"a.db", "store"},
 					       {"app/b.sqlite", "b.db"},
 					       {"app/c", "app/c.db"}};
-	/* With journal_mode=OFF, SQLite ignores the hot journal of another connection (docs/limits.md). So it never meets one here. */
+	/* With journal_mode=OFF, SQLite ignores the hot journal of another connection (docs/reference/sqlite.md). So it never meets one here. */
 	static const unsigned modes[] = {
 		MODE(JOURNAL_WAL),
 		MODE(JOURNAL_WAL),
@@ -378,7 +378,7 @@ static void databases_begin(void)
 
 	database_count = (unsigned)sim_setting("database-count", sim_between(1, DATABASES_MAX));
 	attach_odds = (unsigned)sim_setting("attach-odds", sim_below(4));
-	/* An exclusive writer with a rollback journal revokes the handles on other nodes (docs/limits.md). */
+	/* An exclusive writer with a rollback journal revokes the handles on other nodes (docs/reference/sqlite.md). */
 	exclusive_odds =
 		(unsigned)sim_setting("exclusive-odds", sim_one_in(3) && !sim_is_gentle() ? 4 : 0);
 	is_brisk = sim_one_in(2) || sim_is_gentle();

@@ -213,7 +213,7 @@ static bool may_be_replaced(const struct generation *g)
 }
 
 /* A node that lags skips the transactions of a database that the log has replaced since. Until the replacement is applied, it
- * shows the other half of such a transaction alone (docs/limits.md). */
+ * shows the other half of such a transaction alone (docs/reference/sqlite.md). */
 static void version_show(struct version *v, unsigned node)
 {
 	for (; v && !v->seen_at[node]; v = v->parent) {
@@ -251,7 +251,7 @@ void version_end(struct version *v, enum outcome outcome)
 			    path_of(v), v->id);
 	version_confirm(v);
 	change_acknowledge(&v->change);
-	/* A database that was removed during the commit keeps its previous content for old connections (docs/files.md). */
+	/* A database that was removed during the commit keeps its previous content for old connections (docs/reference/sqlite.md). */
 	if (!v->generation->replaced_at)
 		version_show(v, v->node);
 }
@@ -288,7 +288,7 @@ void version_seen(struct version *v, uint64_t began_at)
 		sim_finding("%s: node %u shows version %u, but had shown the later version %u",
 			    path_of(v), node->index, seen->id, v->next->id);
 	check_version_is_fresh(v, began_at);
-	/* If the outcome stays unknown, its node shows the previous state again until it learns more (docs/limits.md). */
+	/* If the outcome stays unknown, its node shows the previous state again until it learns more (docs/reference/sqlite.md). */
 	while (v && is_early_on(v, node) && !sim_is_gentle())
 		v = v->parent;
 	version_show(v, node->index);

@@ -90,7 +90,7 @@ struct version {
 	bool is_confirmed;
 	/* Written without a journal and without fsync: its node shows and acknowledges it before it is replicated. */
 	bool is_early;
-	/* Part of a transaction over two databases without journals: SQLite undoes it if the other part fails (docs/limits.md). */
+	/* Part of a transaction over two databases without journals: SQLite undoes it if the other part fails (docs/reference/sqlite.md). */
 	bool is_revocable;
 	unsigned node, life;
 	uint64_t seen_at[SIM_NODES_MAX]; /* when each node first showed it, or a descendant */

@@ -147,7 +147,7 @@ static void importer_main(void *arg)
 	database_is_current(&imports[i]);
 }
 
-/* An import that failed may have left an orphaned side file, beside which the database cannot be opened (docs/files.md). */
+/* An import that failed may have left an orphaned side file, beside which the database cannot be opened (docs/reference/sqlite.md). */
 static const char *has_no_orphans(void *database)
 {
 	static const char *const suffixes[] = {"-wal", "-journal"};

@@ -6,7 +6,7 @@
 #include "clients/kernel.h"
 #include "clients/workloads.h"
 
-/* A limit of the product (docs/files.md): a new file is local until its first write or close. If the daemon ends before, the empty file
+/* A limit of the product (docs/reference/differences.md): a new file is local until its first write or close. If the daemon ends before, the empty file
  * stays on that node for good. This removes and counts such files before each start. `--set leftovers=1` keeps them, which
  * leads to findings. Returns false if a call failed. */
 static bool remove_leftovers(int parent_fd, const char *name)

@@ -135,7 +135,7 @@ static int configure(struct connection *c, unsigned i)
 
 /* A writer with synchronous=OFF makes its journal hot before it locks the readers out. If it dies then, one of those readers
  * may commit without a journal, and the next one rolls the old journal back over that. SQLite does so on any disk
- * (docs/limits.md). */
+ * (docs/reference/sqlite.md). */
 static bool may_skip_syncs(const struct connection *c)
 {
 	for (unsigned i = 0; i < count_of(c); i++)
@@ -270,7 +270,7 @@ static int read_version(struct connection *c, unsigned i, uint64_t began_at, str
 		return rc;
 	first = version_find(first_id.number);
 	v = version_find(id.number);
-	/* From another pid namespace it may have opened the new database's -wal (docs/install.md). */
+	/* From another pid namespace it may have opened the new database's -wal (docs/reference/mounting.md). */
 	if (first && process_locks() == LOCKS_HIDDEN &&
 	    c->opened_at < first->generation->replaced_at)
 		return SQLITE_IOERR;
@@ -289,7 +289,7 @@ static int read_version(struct connection *c, unsigned i, uint64_t began_at, str
 	return SQLITE_OK;
 }
 
-/* The check reports a page that it cannot read as a defect (docs/limits.md). */
+/* The check reports a page that it cannot read as a defect (docs/reference/sqlite.md). */
 static int check_integrity(struct connection *c, unsigned i)
 {
 	struct value report;
@@ -409,7 +409,7 @@ static enum outcome outcome_of_commit(int rc, bool is_atomic)
 }
 
 /* A revocation invalidates the wal-index. If it comes between a commit frame and SQLite's update of the wal-index, that update
- * makes the index valid again. The revoked connections then read their caches until they miss a page (docs/limits.md). */
+ * makes the index valid again. The revoked connections then read their caches until they miss a page (docs/reference/sqlite.md). */
 static void note_revocation(struct connection *c, unsigned i)
 {
 	int has_moved = 0;
@@ -437,7 +437,7 @@ static int commit(struct connection *c, struct version *v[2], const enum journal
 	}
 	rc = run(c, "COMMIT");
 	outcome = outcome_of_commit(rc, is_pair || !v[1]);
-	/* A daemon that stops may leave the pages in the kernel's cache, with no journal to undo them (docs/limits.md). */
+	/* A daemon that stops may leave the pages in the kernel's cache, with no journal to undo them (docs/reference/sqlite.md). */
 	for (unsigned i = 0; i < 2 && v[i] && rc; i++)
 		v[i]->is_early |= modes[i] >= JOURNAL_MEMORY &&
 				  sim_daemons[process_node()->index].state == SIM_STOPPING;

@@ -98,7 +98,7 @@ static int os_fcntl(int fd, int command, ...)
 	return (int)as_libc(sys_lock(fd, command, lock));
 }
 
-/* During truncate(2) the kernel keeps an outdated size, and SQLite may report damage (docs/limits.md). Here it gets a plain
+/* During truncate(2) the kernel keeps an outdated size, and SQLite may report damage (docs/reference/sqlite.md). Here it gets a plain
  * error instead. */
 static ssize_t os_pread(int fd, void *buf, size_t len, off_t off)
 {

@@ -220,7 +220,7 @@ int sys_close(int fd)
 	return rv;
 }
 
-/* As docs/limits.md asks, no thread takes a POSIX lock while another one closes the same file. */
+/* As docs/reference/sqlite.md asks, no thread takes a POSIX lock while another one closes the same file. */
 static void await_closings(const struct inode *inode)
 {
 	struct process *p = process_self();

@@ -1,7 +1,7 @@
 /* Programs on all nodes take turns with one database and one flock, while one node is sick (sim_sickness()).
  *
  * On a healthy node, a writer waits for a few election timeouts, and a locker for a lease more. No acknowledged
- * row is lost. docs/guarantees.md states the bound and its exceptions.
+ * row is lost. docs/reference/consistency.md states the bound and its exceptions.
  */
 #include <inttypes.h>
 #include <sqlite3.h>

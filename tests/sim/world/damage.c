@@ -105,7 +105,7 @@ bool sim_damage_log(struct sim_node *node)
 /* ---- reads that the daemon cannot check ----
  *
  * The daemon knows only the hash of a page's newest version. It cannot check a file that lags behind the log or has a
- * commit under way, nor a page whose newest version is in the -wal. docs/guarantees.md states that limit. Such a read does
+ * commit under way, nor a page whose newest version is in the -wal. docs/reference/consistency.md states that limit. Such a read does
  * not show a flip here, and is counted. Every other read does. */
 
 static bool cannot_be_checked(const struct wrep_db *db)

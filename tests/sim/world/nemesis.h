@@ -19,7 +19,7 @@ bool sim_nemesis_chooses(const char *name, unsigned percent);
 struct sim_sickness {
 	const struct sim_node *node; /* NULL: none has fallen sick yet */
 	uint64_t since, until;
-	unsigned timeouts; /* the bound of docs/guarantees.md, in election timeouts */
+	unsigned timeouts; /* the bound of docs/reference/consistency.md, in election timeouts */
 	bool is_slow;	   /* its own applications make progress, but slowly */
 };
 const struct sim_sickness *sim_sickness(void);
