@@ -195,6 +195,16 @@ void rlog_server_sync_arriving(struct rlog_server *s)
 		prolong(s);
 }
 
+/* No leader answers, or the call needs an entry that the disk cannot store. The leader repeats such an entry, which only
+ * looks like progress. */
+static bool is_hopeless(const struct rlog_server *s, const struct rlog_sync *sync)
+{
+	if (sync->index == UNPLACED)
+		return s->sync.is_unanswered;
+	return sync->index > rlog_log_durable(s->log) &&
+	       (s->disk.is_full || rlog_server_disk_hangs(s));
+}
+
 void rlog_server_sync_settle(struct rlog_server *s)
 {
 	struct rlog_sync *sync, *next;
@@ -211,8 +221,7 @@ void rlog_server_sync_settle(struct rlog_server *s)
 			s->sync.is_unanswered = true;
 		if (sync->index <= s->delivery.index)
 			end(s, sync, 0);
-		else if (s->now >= sync->deadline_ms ||
-			 (sync->index == UNPLACED && s->sync.is_unanswered))
+		else if (s->now >= sync->deadline_ms || is_hopeless(s, sync))
 			end(s, sync, -ETIMEDOUT);
 	}
 }

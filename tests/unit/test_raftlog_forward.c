@@ -356,6 +356,46 @@ static void silent_leader_delays_one_sync_only(void **state)
 	assert_int_equal(sync_result, -EIO);
 }
 
+/* The leader keeps sending the entry, in pieces. The first sync may wait until the disk counts as hung. */
+static void assert_syncs_give_up(struct rig *r, unsigned first_ms)
+{
+	struct rlog_sync sync;
+
+	answer_sync(r, begin_sync(r, &sync), LAST + 1);
+	for (unsigned ms = 0; ms < first_ms; ms += HEARTBEAT_MS) {
+		rlog_server_hears(r->server, OTHER, "node2:1");
+		pass(r, HEARTBEAT_MS);
+	}
+	assert_int_equal(sync_result, -ETIMEDOUT);
+	answer_sync(r, begin_sync(r, &sync), LAST + 1);
+	assert_int_equal(sync_result, -ETIMEDOUT);
+	answer_sync(r, begin_sync(r, &sync), LAST);
+	assert_int_equal(sync_result, 0);
+}
+
+static void full_disk_delays_no_sync(void **state)
+{
+	struct rig *r = *state;
+
+	r->hangs = true;
+	send_entries(r, TERM, LAST, TERM, TERM, 1, LAST + 1);
+	r->writing = false;
+	memdisk_write_finish(r->disk);
+	rlog_server_written(r->server, -ENOSPC);
+	assert_syncs_give_up(r, 0);
+}
+
+static void hung_disk_delays_one_sync_only(void **state)
+{
+	struct rig *r = *state;
+
+	r->hangs = true;
+	send_entries(r, TERM, LAST, TERM, TERM, 1, LAST + 1);
+	assert_syncs_give_up(r, 6 * ELECTION_MS);
+	r->hangs = false;
+	turns(r);
+}
+
 #define AS_LEADER(test) cmocka_unit_test_setup_teardown(test, set_up_leader, tear_down)
 #define AS_FOLLOWER(test) cmocka_unit_test_setup_teardown(test, set_up_follower, tear_down)
 
@@ -374,6 +414,8 @@ int main(void)
 		AS_FOLLOWER(sync_needs_a_newer_answer_and_its_index),
 		AS_FOLLOWER(sync_waits_while_entries_arrive),
 		AS_FOLLOWER(silent_leader_delays_one_sync_only),
+		AS_FOLLOWER(full_disk_delays_no_sync),
+		AS_FOLLOWER(hung_disk_delays_one_sync_only),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
