@@ -9,8 +9,10 @@ everything that does runs in a child with a time limit. A child that waits for a
 cannot even be killed, so a limit that passes aborts the FUSE connections.
 """
 
+import collections
 import hashlib
 import json
+import marshal
 import os
 import random
 import re
@@ -67,8 +69,10 @@ class Result:
 
 def until(what, check, timeout=20, pause=0.03):
     """The first true result of check(). Its AssertionErrors count as false, and are told. The last look
-    begins when the time is over: it may be this process that got none."""
-    end = time.monotonic() + timeout
+    begins when the time is over: it may be this process that got none. `pause` is the rest between two looks
+    at first. It triples in a long wait."""
+    start = time.monotonic()
+    end = start + timeout
     reason = None
     while True:
         begun = time.monotonic()
@@ -86,7 +90,8 @@ def until(what, check, timeout=20, pause=0.03):
                 f"not within {timeout} s: {what}" + (f": {reason}" if reason else "")
             )
         # A check that starts processes gets at most half of the time.
-        time.sleep(max(pause, min(time.monotonic() - begun, 10 * pause)))
+        now = time.monotonic()
+        time.sleep(max(pause, min((now - start) / 10, 3 * pause), min(now - begun, 10 * pause)))
 
 
 def end_process(process, timeout=15):
@@ -145,13 +150,21 @@ def transport():
     return [f"--fuse-uring={wish}"] if wish else over_io_uring() or ["--fuse-uring=off"]
 
 
+def mount_table():
+    """The lines of /proc/self/mountinfo."""
+    with open("/proc/self/mountinfo") as table:
+        return table.read().splitlines()
+
+
 def mounts_under(base):
     """[(mount point, device)], in the order they were mounted."""
-    found = []
-    for line in Path("/proc/self/mountinfo").read_text().splitlines():
+    found, base = [], str(base)
+    for line in mount_table():
+        if base not in line and "\\" not in line and line.isascii():
+            continue
         fields = line.split()
         point = fields[4].encode().decode("unicode_escape")
-        if point == str(base) or point.startswith(f"{base}/"):
+        if point == base or point.startswith(f"{base}/"):
             found.append((point, fields[2]))
     return found
 
@@ -159,7 +172,7 @@ def mounts_under(base):
 def mounts_from(base):
     """Mount points, wherever, of daemons whose data directory is below."""
     found = []
-    for line in Path("/proc/self/mountinfo").read_text().splitlines():
+    for line in mount_table():
         before, after = line.split(" - ", 1)
         if after.split()[1].startswith(f"{base}/"):
             found.append(before.split()[4])
@@ -293,7 +306,7 @@ class Connection:
     def __init__(self, node, db, busy_ms=0, timeout=20, env=None):
         self.timeout = timeout
         self.process = subprocess.Popen(
-            [PYTHON, "-B", str(WORKERS / "connection.py"), str(node.path(db)), str(busy_ms)],
+            [PYTHON, "-BS", str(WORKERS / "connection.py"), str(node.path(db)), str(busy_ms)],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             env=dict(os.environ, **env) if env else None,
@@ -302,8 +315,7 @@ class Connection:
         node.workspace.children.append(self.process)
 
     def send(self, statement, *parameters):
-        line = json.dumps({"sql": statement, "parameters": parameters}) + "\n"
-        self.process.stdin.write(line.encode())
+        self.process.stdin.write(marshal.dumps((statement, parameters)).hex().encode() + b"\n")
         self.process.stdin.flush()
 
     def receive(self, timeout=None):
@@ -317,10 +329,10 @@ class Connection:
                 raise EOFError("the process of a connection died")
             self.buffer += piece
         line, self.buffer = self.buffer.split(b"\n", 1)
-        reply = json.loads(line)
+        reply = marshal.loads(bytes.fromhex(line.decode()))
         if "error" in reply:
             raise SqlError(reply["error"], reply["code"])
-        return [tuple(row) for row in reply["rows"]]
+        return [tuple(value.hex() if isinstance(value, bytes) else value for value in row) for row in reply["rows"]]
 
     def execute(self, statement, *parameters, timeout=None):
         self.send(statement, *parameters)
@@ -364,7 +376,7 @@ class Writer:
         paths = [str(node.path(db)) for node in nodes]
         with open(self.output, "ab") as out:
             self.process = subprocess.Popen(
-                [PYTHON, "-B", str(WORKERS / "writer.py"), "--name", self.name, *map(str, options)]
+                [PYTHON, "-BS", str(WORKERS / "writer.py"), "--name", self.name, *map(str, options)]
                 + paths,
                 stdin=subprocess.DEVNULL,
                 stdout=out,
@@ -1010,34 +1022,49 @@ class Network:
             run(["ip", "netns", "del", name])
 
 
-def started_at(pid):
-    """In seconds since boot; -1: the process is gone."""
+def read_proc(pid, name):
+    """Empty if the process is gone."""
     try:
-        ticks = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[19]
-    except (OSError, IndexError):
-        return -1
-    return int(ticks) / os.sysconf("SC_CLK_TCK")
+        with open(f"/proc/{pid}/{name}", "rb", buffering=0) as file:
+            return file.readall()
+    except OSError:
+        return b""
 
 
-def command_line(pid, timeout=3):
-    """Empty if the process is gone, or hangs on some mount with its memory locked, which blocks who reads this."""
-    lines = [b""]
+def processes_since(moment):
+    """The other processes that began then or later, in seconds since boot."""
+    ticks = moment * os.sysconf("SC_CLK_TCK")
+    for pid in filter(str.isdigit, os.listdir("/proc")):
+        fields = read_proc(pid, "stat").rpartition(b")")[2].split(None, 20)
+        if fields and int(fields[19]) >= ticks and int(pid) != os.getpid():
+            yield int(pid)
+
+
+def command_lines(pids, timeout=3):
+    """{pid: its command line}. Leaves out a process that hangs on some mount with its memory locked, which blocks
+    who reads this."""
+    lines, waiting = {}, collections.deque(pids)
 
     def read():
-        with suppress(OSError):
-            lines.append(Path(f"/proc/{pid}/cmdline").read_bytes())
+        with suppress(IndexError):
+            while pid := waiting.popleft():
+                lines[pid] = read_proc(pid, "cmdline")
 
-    reader = threading.Thread(target=read, daemon=True)
-    reader.start()
-    reader.join(timeout)
-    return lines[-1]
+    while waiting:
+        reader = threading.Thread(target=read, daemon=True)
+        reader.start()
+        count = None
+        while reader.is_alive() and count != len(lines):
+            count = len(lines)
+            reader.join(timeout)
+    return dict(lines)
 
 
 class Workspace:
-    def __init__(self):
+    def __init__(self, parent=None):
         self.made_at = int(time.clock_gettime(time.CLOCK_BOOTTIME)) - 1
         self.base = Path(
-            tempfile.mkdtemp(prefix="dqlitefs-", dir=os.environ.get("DQLITEFS_TMP", "/var/tmp"))
+            tempfile.mkdtemp(prefix="dqlitefs-", dir=parent or os.environ.get("DQLITEFS_TMP", "/var/tmp"))
         )
         self.nodes = []
         self.children = []
@@ -1075,9 +1102,8 @@ class Workspace:
 
     def strays(self):
         """Processes that have our directory in their command line and are not known."""
-        pids = [int(name) for name in os.listdir("/proc") if name.isdigit()]
-        young = [pid for pid in pids if pid != os.getpid() and started_at(pid) >= self.made_at]
-        return [pid for pid in young if str(self.base).encode() in command_line(pid)]
+        mark = os.fsencode(self.base)
+        return [pid for pid, line in command_lines(processes_since(self.made_at)).items() if mark in line]
 
     def close(self):
         """Ends all processes, then takes away all mounts, then the directory. Fails if a daemon has crashed."""

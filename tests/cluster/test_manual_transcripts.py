@@ -3,8 +3,18 @@
 import re
 
 import pytest
-from harness import TOP
+from harness import TOP, Workspace, run
 from transcript import Step, play, steps_of
+
+
+@pytest.fixture
+def workspace(workspace):
+    """On a disk, as a reader's is: a node warns of a data directory in memory."""
+    if run(["stat", "-f", "-c", "%T", workspace.base]).out.strip() not in ("tmpfs", "ramfs"):
+        yield workspace
+        return
+    with Workspace("/var/tmp") as on_disk:
+        yield on_disk
 
 
 def comparable(step):

@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from harness import PROGRAM, Cluster, LossyDisk, Node, SqlError, drop_cache, free_port, run, sql, until
+from harness import PROGRAM, PYTHON, Cluster, LossyDisk, Node, SqlError, drop_cache, free_port, run, sql, until
 from test_health import check, wait
 from test_http import get
 
@@ -104,7 +104,7 @@ def test_node_that_cannot_open_databases_is_not_ready_until_it_can(workspace, db
     sql(node, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
     script = "import os, sys\ntry:\n  for i in range(400): os.open(f'{sys.argv[1]}/{i}.lock', os.O_CREAT)\n"
     script += "except OSError: print('full', flush=True); sys.stdin.read()"
-    holder = subprocess.Popen(["python3", "-c", script, node.mnt], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    holder = subprocess.Popen([PYTHON, "-c", script, node.mnt], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     workspace.children.append(holder)
     assert holder.stdout.readline() == b"full\n"
     with pytest.raises(SqlError, match="unable to open"):

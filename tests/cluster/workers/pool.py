@@ -4,9 +4,11 @@
     pool.py URI
 
 Instead of SQL, "peek" opens and closes the file without SQLite, and "fork" runs a child that inherits the descriptors.
+The replies are those of connection.py.
 """
 
 import json
+import marshal
 import os
 import sqlite3
 import sys
@@ -26,6 +28,6 @@ for line in sys.stdin:
             reply["rows"] = pool[number].execute(statement).fetchall()
     except sqlite3.Error as error:
         reply = {"error": str(error), "code": error.sqlite_errorname}
-    print(json.dumps(reply), flush=True)
+    print(marshal.dumps(reply).hex(), flush=True)
 for connection in pool:
     connection.close()
