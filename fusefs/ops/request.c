@@ -7,10 +7,19 @@
 #include "ops/handle.h"
 #include "ops/inode.h"
 #include "ops/path.h"
+#include "ops/refusals.h"
 
+/* The request has entered. */
 static void refuse(struct fsd_pend *pend, int error)
 {
-	fuse_reply_err(pend->req, error);
+	const struct fsd_inode *inode = pend->handle ? pend->handle->inode : NULL;
+
+	if (inode && inode->file && wrep_file_refuse_request(inode->file, &pend->handle->wrep)) {
+		pend->ino = inode->id;
+		fsd_refusals_push(pend, error);
+	} else {
+		fuse_reply_err(pend->req, error);
+	}
 	fsd_pend_unref(pend);
 }
 
@@ -112,17 +121,21 @@ static void start(struct fsd_pend *pend)
 void fsd_request_run(struct fsd_pend *pend, const struct fsd_request_kind *kind)
 {
 	struct fsd *fs = pend->fs;
+	bool may_write;
 
 	pend->kind = kind;
 	if (kind->enters == FSD_ENTERS_ITSELF) {
 		start(pend);
 		return;
 	}
-	if (!(kind->enters == FSD_ENTERS_TO_READ ? fsd_enter : fsd_enter_to_write)(fs, pend->req)) {
+	may_write = kind->enters == FSD_ENTERS_TO_WRITE && fsd_enter_to_write_as(fs, pend->req, false);
+	if (!may_write && !fsd_enter_as(fs, pend->req, false)) {
+		fuse_reply_err(pend->req, kind->enters == FSD_ENTERS_TO_READ ? ENOTCONN : EIO);
 		fsd_pend_unref(pend);
 		return;
 	}
-	if (fs->removed && !fsd_is_internal(fs, pend->req))
+	if ((kind->enters == FSD_ENTERS_TO_WRITE && !may_write) ||
+	    (fs->removed && !fsd_is_internal(fs, pend->req)))
 		refuse(pend, EIO);
 	else if (fsd_pend_is_too_many(pend))
 		refuse(pend, ENOMEM);

@@ -223,20 +223,52 @@ static void stand_still(struct wrep *replica, struct wrep_work *work)
 		usleep(500);
 }
 
-/* The daemon stops in the middle of a commit, and the applier is busy. */
-static void page_refused_during_an_abort_takes_the_others_along(void **state)
+static void hold_applier(void)
 {
 	static const struct wrep_work_ops ops = {.name = "stand still",
 						 .run = stand_still,
 						 .release = wrep_work_free};
+
+	wrep_queue_push(w->queue, wrep_work_make(sizeof(struct wrep_work), &ops));
+	while (!applier_is_held)
+		usleep(500);
+}
+
+/* SQLite's rollback begins with a truncation. If the mount refuses that, SQLite releases its lock and restores no page. */
+static void refused_truncation_takes_the_spilled_pages_along(void **state)
+{
+	uint8_t page[PAGE];
+	bool forgets;
+	struct op o;
+
+	begin(2);
+	assert_false(wrep_file_refuse_request(file, &(struct wrep_handle){.flags = O_RDWR}));
+	hold_applier();
+	forgets = wrep_file_refuse_request(file, handle_of(file));
+	wrep_file_read(file, page, PAGE, PAGE);
+	applier_is_held = false;
+	assert_true(forgets);
+	assert_int_equal(page[0], 1);
+	while (wrep_file_read(file, page, PAGE, 0) >= 0)
+		usleep(500);
+	/* The kernel may still have the pages when a revoked writer gets its first error. */
+	assert_int_equal(write_page(6, 2, &o), -EIO);
+	assert_true(o.op.forget_file);
+	locker = 0;
+	close_database(file);
+	assert_int_equal(waiting(), 0);
+	expect_content("a.db", PAGES, 1);
+}
+
+/* The daemon stops in the middle of a commit, and the applier is busy. */
+static void page_refused_during_an_abort_takes_the_others_along(void **state)
+{
 	uint8_t page[PAGE];
 	struct op o;
 	int rc;
 
 	begin(1);
-	wrep_queue_push(w->queue, wrep_work_make(sizeof(struct wrep_work), &ops));
-	while (!applier_is_held)
-		usleep(500);
+	hold_applier();
 	wrep_txns_abort_unjournaled(w);
 	rc = write_page(6, 2, &o);
 	wrep_file_read(file, page, PAGE, PAGE);
@@ -264,6 +296,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(
 			refused_write_of_another_process_takes_nothing_along, setup, teardown),
 		cmocka_unit_test_setup_teardown(page_refused_during_an_abort_takes_the_others_along,
+						setup, teardown),
+		cmocka_unit_test_setup_teardown(refused_truncation_takes_the_spilled_pages_along,
 						setup, teardown),
 		cmocka_unit_test_setup_teardown(refused_page_leaves_alone_what_waits_for_raft,
 						setup, teardown),

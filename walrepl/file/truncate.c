@@ -96,7 +96,7 @@ static int truncate_locked(struct wrep_db *db, const struct wrep_write *w) REQUI
 	if (wrep_file_rollback_pending(db))
 		return wrep_file_write_later(db, w->op);
 	if (fstat(f->fd, &st) < 0)
-		return -errno;
+		return opened ? wrep_writer_failed(db, w, -errno) : -errno;
 	if (!written && (uint64_t)st.st_size == size)
 		return keep_size(db, w);
 	if (!written &&

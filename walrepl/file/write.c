@@ -135,8 +135,10 @@ static int write_locked(struct wrep_db *db, const struct wrep_write *w)
 	struct wrep_file *f = w->file;
 	bool outside, wal;
 
-	if (wrep_file_is_unlinked(f))
+	if (wrep_file_is_unlinked(f)) {
+		w->op->forget_file = true; /* the applier may not have dropped the writer's pages yet */
 		return -EIO;
+	}
 	if (wrep_file_rollback_pending(db))
 		return wrep_file_write_later(db, w->op);
 	if (db->txn.state == WREP_TXN_UNDONE && restores(f, w->bytes, w->len, w->off)) {
@@ -366,9 +368,25 @@ int wrep_file_refuse_bytes(struct wrep_file *f, size_t len, int error, struct wr
 	pthread_mutex_lock(&db->lock);
 	if (f->kind == WREP_WAL)
 		recover_after_failure(db, f);
+	else if (db->files[WREP_DB] != f && !wrep_db_is_plain(db))
+		op->forget_file = true;
 	else
 		error = wrep_writer_failed(
 			db, &(struct wrep_write){.file = f, .len = len, .op = op}, error);
 	wrep_txn_unlock(db);
 	return error;
+}
+
+bool wrep_file_refuse_request(struct wrep_file *f, struct wrep_handle *handle)
+{
+	bool forgets;
+
+	f = wrep_file_now(f);
+	if (f->kind != WREP_DB)
+		return false;
+	pthread_mutex_lock(&f->db->lock);
+	forgets = wrep_file_is_unlinked(f) ? handle->is_sqlite
+					   : wrep_writer_request_failed(f->db, handle);
+	wrep_txn_unlock(f->db);
+	return forgets;
 }

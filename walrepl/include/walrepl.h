@@ -389,6 +389,9 @@ int wrep_file_write(struct wrep_file *f, const void *buf, size_t len, uint64_t o
 /* The mount refuses a write of `len` bytes itself: the transaction to which it belongs is not to be committed
  * either. Returns `error`, or WREP_AGAIN. */
 int wrep_file_refuse_bytes(struct wrep_file *f, size_t len, int error, struct wrep_op *op);
+/* The mount refuses any other request of the handle itself. True: a transaction without a journal is aborted with it, because
+ * its writer may release its lock next. The kernel must then forget the file before the answer. */
+bool wrep_file_refuse_request(struct wrep_file *f, struct wrep_handle *handle);
 /* Without op->handle it is truncate(2), by a name: of a database then a transaction of its own. */
 int wrep_file_truncate(struct wrep_file *f, uint64_t size, struct wrep_op *op);
 

@@ -231,6 +231,23 @@ int wrep_writer_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 
 /* ---- a write fails ------------------------------------------------------------------------------- */
 
+/* The writer releases its lock before the applier gets to the abort. */
+static void abort_at_once(struct wrep_db *db) REQUIRES(db->lock)
+{
+	wrep_txn_abort(db, WREP_ABORT_REVOKING, NULL, 0);
+	wrep_txn_drop(db, WREP_TXN_ABORTING);
+}
+
+bool wrep_writer_request_failed(struct wrep_db *db, const struct wrep_handle *handle)
+{
+	if (db->txn.kind != WREP_TXN_UNJOURNALED || !handle->writes ||
+	    db->txn.state == WREP_TXN_COMMITTING)
+		return false;
+	if (db->overlay)
+		abort_at_once(db);
+	return true;
+}
+
 int wrep_writer_failed(struct wrep_db *db, const struct wrep_write *w, int error)
 {
 	struct wrep_txn *t = &db->txn;
@@ -245,9 +262,7 @@ int wrep_writer_failed(struct wrep_db *db, const struct wrep_write *w, int error
 		return error;
 	}
 	if (t->state != WREP_TXN_WRITING) {
-		/* The writer releases its lock before the applier gets to the abort. */
-		wrep_txn_abort(db, WREP_ABORT_REVOKING, NULL, 0);
-		wrep_txn_drop(db, WREP_TXN_ABORTING);
+		abort_at_once(db);
 	} else {
 		if (wrep_exclusive_is_blind(db))
 			return wrep_exclusive_wait(db, w->op);

@@ -25,6 +25,9 @@ int wrep_writer_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) RE
 /* The write has failed with `error`, which is returned; or WREP_AGAIN. May set `forget_file` of its op. */
 int wrep_writer_failed(struct wrep_db *db, const struct wrep_write *w, int error)
 	REQUIRES(db->lock);
+/* Another request of the handle has failed. Returns as wrep_file_refuse_request(). */
+bool wrep_writer_request_failed(struct wrep_db *db, const struct wrep_handle *handle)
+	REQUIRES(db->lock);
 /* The transaction is UNDONE, and the write brings back what the database file holds. */
 void wrep_writer_restored(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 

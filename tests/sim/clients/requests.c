@@ -383,6 +383,14 @@ int request_open_own(struct mount *m, const char *name, int flags, struct open_f
 	return file_opened(f, inode, rv, out);
 }
 
+/* As refuse() in fusefs/ops/request.c, for a request that begin() has not admitted. `f` may be NULL. */
+static int refuse(struct open_file *f, int error)
+{
+	if (f && wrep_file_refuse_request(f->inode->file, &f->handle))
+		inode_invalidate(f->inode, 0, 0);
+	return error;
+}
+
 int request_flush(struct open_file *f)
 {
 	struct wrep_file *file = f->inode->file;
@@ -395,7 +403,7 @@ int request_flush(struct open_file *f)
 		r.op.handle = &f->handle;
 		wait_for_right_if(&r,
 				  wrep_handle_may_write(&f->handle) && wrep_file_is_ordinary(file));
-		rv = end(&r, rv ? rv : wrep_file_flush(file, &r.op));
+		rv = end(&r, rv ? refuse(f, rv) : wrep_file_flush(file, &r.op));
 	} while (rv == WREP_AGAIN);
 	return rv;
 }
@@ -414,7 +422,7 @@ int request_sync(struct open_file *f)
 		rv = begin(&r, f->inode->mount, true);
 		r.op.handle = &f->handle;
 		wait_for_right_if(&r, kind == WREP_LOCAL);
-		rv = end(&r, rv ? rv : wrep_file_sync(f->inode->file, &r.op));
+		rv = end(&r, rv ? refuse(f, rv) : wrep_file_sync(f->inode->file, &r.op));
 	} while (rv == WREP_AGAIN);
 	return rv;
 }
@@ -495,7 +503,7 @@ int request_truncate(struct inode *inode, struct open_file *f, uint64_t size)
 	do {
 		rv = begin(&r, inode->mount, !f || !f->is_own);
 		r.op.handle = f ? &f->handle : NULL;
-		rv = end(&r, rv ? rv : wrep_file_truncate(inode->file, size, &r.op));
+		rv = end(&r, rv ? refuse(f, rv) : wrep_file_truncate(inode->file, size, &r.op));
 	} while (rv == WREP_AGAIN);
 	return rv;
 }
