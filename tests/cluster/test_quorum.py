@@ -55,6 +55,27 @@ def test_writer_waits_until_an_unknown_commit_is_decided(workspace, db):
     assert cluster.wait_same(db, "SELECT group_concat(a) FROM t") == "1,2,3"
 
 
+def test_first_commit_that_takes_effect_late_never_looks_like_damage(workspace, db):
+    """SQLite would find the change counter that it wrote, and keep its cache of the empty file."""
+    cluster = Cluster(workspace, options=["--commit-timeout", "1", "--election-timeout", "10000"]).start()
+    leader = cluster.leader()
+    with Connection(leader, db, busy_ms=20000) as connection:
+        connection.execute("BEGIN IMMEDIATE")
+        connection.execute("CREATE TABLE t(a)")
+        followers = cluster.followers()
+        for node in followers:
+            node.pause()
+        with pytest.raises(SqlError, match="SQLITE_IOERR"):
+            connection.execute("COMMIT")
+        connection.execute("SELECT count(*) FROM sqlite_schema")
+        for node in followers:
+            node.resume()
+        until("the commit takes effect", lambda: (leader.mnt / db).stat().st_size > 0)
+        with pytest.raises(SqlError, match="SQLITE_IOERR"):
+            connection.execute("SELECT count(*) FROM sqlite_schema")
+    assert cluster.wait_same(db, "SELECT name FROM sqlite_schema") == "t"
+
+
 def test_commit_without_quorum_fails_after_its_timeout_and_goes_on_later(workspace, db):
     """Two of three are dead. One connection stays open through all of it. The first commit is on its way
     before that is known."""

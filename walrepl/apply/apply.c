@@ -355,7 +355,8 @@ static int make_plain_ready(struct wrep_db *db)
 /* Will an SQLite that has the database open notice the transaction? Under a rollback journal its cache goes by the
  * counter in page 1. A writer with locking_mode=EXCLUSIVE leaves that as it is, since nobody reads where he is; and
  * SQLite brings an older one back where it undoes what was committed here already (ATTACH without journals), which
- * the next transaction may have again. db->lock held. */
+ * the next transaction may have again. After a failed first commit, SQLite keeps that commit's counter beside its cache of the
+ * empty file, and every first commit has the same counter. db->lock held. */
 static bool is_noticed(struct wrep_db *db, const struct wrep_gathered *g) REQUIRES(db->lock)
 {
 	uint8_t head[WREP_DB_HEADER_BYTES];
@@ -363,8 +364,10 @@ static bool is_noticed(struct wrep_db *db, const struct wrep_gathered *g) REQUIR
 	uint32_t pgno;
 
 	if (g->mode != WREP_COMMIT_ROLLBACK || db->local.wal_mode || !g->txn.image_count ||
-	    !db->files[WREP_DB] || rlog_read_exact(db->files[WREP_DB]->fd, head, sizeof head, 0))
+	    !db->files[WREP_DB])
 		return true;
+	if (rlog_read_exact(db->files[WREP_DB]->fd, head, sizeof head, 0))
+		return !db->users.wrote_header;
 	return wrep_conn_txn_fetch(&g->txn, 0, 1, &pgno, &image) == 0 && pgno == 1 &&
 	       (int32_t)(wrep_db_counter(image) - wrep_db_counter(head)) > 0;
 }

@@ -156,6 +156,7 @@ struct wrep_db_users {
 	uint64_t shown_bytes;	     /* its size while growth is hidden */
 	pid_t tid;		     /* a thread of a process that has it open, or 0 */
 	bool by_sqlite;		     /* it is empty, and an SQLite has it open */
+	bool wrote_header;	     /* one of them has tried to write page 1 */
 };
 
 /* What txn/ still has to do, or to report, for the transactions of applications here. */

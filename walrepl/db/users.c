@@ -33,7 +33,7 @@ bool wrep_users_remove(struct wrep_db *db)
 	db->users.tid = 0; /* it may have been the one */
 	if (db->opens == 1) {
 		wrep_delegation_closed(db->w, db->id);
-		db->users.by_sqlite = false;
+		db->users.by_sqlite = db->users.wrote_header = false;
 	}
 	return --db->opens == 0;
 }
@@ -44,7 +44,12 @@ void wrep_users_lose(struct wrep_db *db)
 		wrep_delegation_closed(db->w, db->id);
 	db->opens = 0;
 	db->users.tid = 0;
-	db->users.by_sqlite = false;
+	db->users.by_sqlite = db->users.wrote_header = false;
+}
+
+void wrep_users_note_header(struct wrep_db *db)
+{
+	db->users.wrote_header = db->opens > 0;
 }
 
 void wrep_users_note_sqlite(struct wrep_db *db)

@@ -12,6 +12,8 @@ void wrep_users_add(struct wrep_db *db, int flags) REQUIRES(db->lock);
 bool wrep_users_remove(struct wrep_db *db) REQUIRES(db->lock);
 /* All lose it: their descriptors are of a former incarnation. */
 void wrep_users_lose(struct wrep_db *db) REQUIRES(db->lock);
+/* One of them writes page 1. SQLite remembers that page's change counter even if the write or its commit fails. */
+void wrep_users_note_header(struct wrep_db *db) REQUIRES(db->lock);
 /* One of them has looked for the -journal or the -wal of the empty file, as SQLite does before it takes a writer's lock. */
 void wrep_users_note_sqlite(struct wrep_db *db) REQUIRES(db->lock);
 /* Is it a regular file, or an empty one of which that is not known? Then it gets no write fence, which would block their

@@ -12,6 +12,7 @@
 #include "db/local.h"
 #include "db/shm.h"
 #include "db/undecided.h"
+#include "db/users.h"
 #include "file/becoming.h"
 #include "file/file.h"
 #include "file/journal.h"
@@ -139,6 +140,8 @@ static int write_locked(struct wrep_db *db, const struct wrep_write *w)
 		w->op->forget_file = true; /* the applier may not have dropped the writer's pages yet */
 		return -EIO;
 	}
+	if (!w->off)
+		wrep_users_note_header(db);
 	if (wrep_file_rollback_pending(db))
 		return wrep_file_write_later(db, w->op);
 	if (db->txn.state == WREP_TXN_UNDONE && restores(f, w->bytes, w->len, w->off)) {
