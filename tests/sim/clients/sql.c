@@ -19,11 +19,33 @@ static unsigned count_of(const struct connection *c)
 
 /* ---- statements ---- */
 
+static bool has_moved(struct connection *c, unsigned i)
+{
+	int has = 0;
+
+	sqlite3_file_control(c->db, schemas[i], SQLITE_FCNTL_HAS_MOVED, &has);
+	return has;
+}
+
+/* From another pid namespace, a connection to a replaced database can open the new database's -wal
+ * (docs/reference/mounting.md). */
+static bool may_mix_databases(struct connection *c)
+{
+	for (unsigned i = 0; i < count_of(c) && process_locks() == LOCKS_HIDDEN; i++)
+		if (c->databases[i]->is_replaced && c->databases[i]->modes & 1u << JOURNAL_WAL &&
+		    has_moved(c, i))
+			return true;
+	return false;
+}
+
 static int judge(struct connection *c, const char *sql, int rc)
 {
 	if (rc == SQLITE_OK || rc == SQLITE_ROW || rc == SQLITE_DONE)
 		return rc;
 	sim_trace("%.60s: %s (%d)", sql, sqlite3_errmsg(c->db), sqlite3_extended_errcode(c->db));
+	if ((rc == SQLITE_CORRUPT || rc == SQLITE_NOTADB || rc == SQLITE_ERROR) &&
+	    may_mix_databases(c))
+		return SQLITE_IOERR;
 	/* docs/guarantees.md lists these. */
 	if (rc != SQLITE_BUSY && rc != SQLITE_FULL && rc != SQLITE_IOERR && rc != SQLITE_CANTOPEN &&
 	    rc != SQLITE_READONLY && rc != SQLITE_PROTOCOL)
@@ -270,9 +292,7 @@ static int read_version(struct connection *c, unsigned i, uint64_t began_at, str
 		return rc;
 	first = version_find(first_id.number);
 	v = version_find(id.number);
-	/* From another pid namespace it may have opened the new database's -wal (docs/reference/mounting.md). */
-	if (first && process_locks() == LOCKS_HIDDEN &&
-	    c->opened_at < first->generation->replaced_at)
+	if (may_mix_databases(c))
 		return SQLITE_IOERR;
 	if (!first || !v || v->generation != first->generation || v->generation->timeline != t)
 		sim_finding("%s on node %u mixes databases: it has version %s, which began as %s",
@@ -412,10 +432,7 @@ static enum outcome outcome_of_commit(int rc, bool is_atomic)
  * makes the index valid again. The revoked connections then read their caches until they miss a page (docs/reference/sqlite.md). */
 static void note_revocation(struct connection *c, unsigned i)
 {
-	int has_moved = 0;
-
-	sqlite3_file_control(c->db, schemas[i], SQLITE_FCNTL_HAS_MOVED, &has_moved);
-	if (has_moved)
+	if (has_moved(c, i))
 		c->databases[i]->unspoiled_at[process_node()->index] = history_now();
 }
 
