@@ -27,7 +27,7 @@ unsigned sim_node_count;
 
 static struct {
 	uint64_t id;
-	bool is_founded, has_joiner, gathers, has_names;
+	bool is_founded, gathers, has_names;
 	unsigned voters, election_timeout_ms, commit_timeout_ms, replace_after_ms;
 	uint64_t log_bytes, scrub_rate;
 	size_t segment_bytes;
@@ -60,7 +60,6 @@ static void on_view(void *ctx, const struct rlog_view *view)
 	struct sim_node *node = sim_machine()->node;
 
 	daemon_of(node)->view = *view;
-	cluster.has_joiner |= view->leader_id && view->leader_id != node->id;
 	sim_witness_view(node, view);
 }
 
@@ -467,11 +466,6 @@ struct sim_node *sim_leader(void)
 }
 
 /* ---- the cluster ---- */
-
-bool sim_cluster_has_joiner(void)
-{
-	return cluster.has_joiner;
-}
 
 size_t sim_segment_bytes(void)
 {

@@ -28,8 +28,6 @@ extern struct sim_daemon sim_daemons[SIM_NODES_MAX];
 /* Chooses the cluster's settings, and starts all nodes. */
 void sim_nodes_begin(void);
 uint64_t sim_election_ns(void); /* the election timeout of all nodes */
-/* Has any node followed another one? */
-bool sim_cluster_has_joiner(void);
 /* The size of the log's segments in this run. */
 size_t sim_segment_bytes(void);
 

@@ -109,8 +109,7 @@ int sim_volume_enter(struct sim_volume *v, enum sim_call call)
 		sim_trace("world: the crash comes before %s", calls[call]);
 		sim_node_crash(m->node, m->crash_how);
 	}
-	/* A failed read counts as damage, which a cluster of one cannot repair (docs/guarantees.md). */
-	if (!springs(&m->error_trap, call) || (call == SIM_CALL_READ && !sim_cluster_has_joiner()))
+	if (!springs(&m->error_trap, call))
 		return 0;
 	error = call == SIM_CALL_OPEN && sim_one_in(2) ? EMFILE : EIO;
 	m->errors++;
