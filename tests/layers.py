@@ -41,7 +41,7 @@ FLOORS = {
         "file",
         ".",
     ],
-    "fusefs": ["node", "mount", "ops", "daemon", "cli", "."],
+    "fusefs": ["node", "mount", "core", "ops", "daemon", "cli", "."],
 }
 
 # What is visible outside its file begins with one of these.

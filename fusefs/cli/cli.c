@@ -8,7 +8,7 @@
 #include <string.h>
 #include "node/addr.h"
 #include "node/escape.h"
-#include "node/quantity.h"
+#include "node/parse.h"
 
 static const char *place; /* NULL: the command line */
 

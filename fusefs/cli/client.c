@@ -15,11 +15,11 @@
 #include <sys/wait.h>
 #include "cli/cli.h"
 #include "cli/programs.h"
+#include "mount/status_socket.h"
 #include "node/identity.h"
 #include "node/paths.h"
 #include "node/process.h"
 #include "node/secret.h"
-#include "node/status_name.h"
 #include "raftlog.h"
 #include "scope.h"
 

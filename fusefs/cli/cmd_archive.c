@@ -11,8 +11,8 @@
 #include "cli/config.h"
 #include "cli/destination.h"
 #include "node/log.h"
+#include "node/parse.h"
 #include "node/paths.h"
-#include "node/quantity.h"
 
 #define LOCK_LOOKS 20 /* `restore` takes the lock for a moment, to see whether it is held */
 

@@ -22,8 +22,8 @@
 #include "copies.h"
 #include "durable.h"
 #include "mount/beneath.h"
-#include "node/errmsg.h"
 #include "node/identity.h"
+#include "node/log.h"
 #include "node/paths.h"
 #include "scope.h"
 

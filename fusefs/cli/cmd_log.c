@@ -47,7 +47,6 @@
 #include "inspect.h"
 #include "node/identity.h"
 #include "node/values.h"
-#include "node/words.h"
 #include "walrepl.h"
 
 /* Counted on the way. */

@@ -21,7 +21,7 @@
 #include "cli/stopped.h"
 #include "inspect.h"
 #include "node/identity.h"
-#include "node/words.h"
+#include "node/values.h"
 #include "walrepl.h"
 
 struct recovery {

@@ -11,7 +11,7 @@
 #include <getopt.h>
 #include <stdbool.h>
 #include <stdint.h>
-#include "node/quantity.h"
+#include "node/parse.h"
 
 struct fsd_command {
 	const char *name;
@@ -64,7 +64,7 @@ void fsd_about_print(const char *commit);
  *
  * `option` is the option's name without dashes. Each function returns false after one line on stderr
  * that names the option, the value, the accepted forms and the cause. The forms are described in
- * node/quantity.h.
+ * node/parse.h.
  */
 
 struct fsd_size_range {

@@ -23,7 +23,7 @@
 #include "cli/tar.h"
 #include "feed.h"
 #include "node/identity.h"
-#include "node/timestamp.h"
+#include "node/parse.h"
 #include "scope.h"
 #include "whole.h"
 

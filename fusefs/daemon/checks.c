@@ -519,7 +519,7 @@ static int check_network(struct fsd_start *st)
 	return st->has_raft ? ask_again(st) : check_peer(st);
 }
 
-/* A cached -shm needs the thread pool of /dev/fuse (ops/shm.h). */
+/* A cached -shm needs the thread pool of /dev/fuse (core/shm.h). */
 static int choose_paths(struct fsd_start *st, const char *no_passthrough)
 {
 	const struct fsd_options *o = st->options;

@@ -52,7 +52,6 @@
 #include "node/secret.h"
 #include "node/stop.h"
 #include "node/values.h"
-#include "node/words.h"
 #include "tls.h"
 #include "token.h"
 

@@ -1,6 +1,13 @@
 #include "daemon/daemon.h"
 
 #include <stdlib.h>
+#include "core/admission.h"
+#include "core/after_write.h"
+#include "core/catch_up.h"
+#include "core/handle.h"
+#include "core/inode.h"
+#include "core/request.h"
+#include "core/settle.h"
 #include "daemon/events.h"
 #include "daemon/follow.h"
 #include "daemon/hasty.h"
@@ -18,16 +25,7 @@
 #include "mount/session.h"
 #include "mount/status_socket.h"
 #include "node/stop.h"
-#include "ops/admission.h"
-#include "ops/ahead.h"
-#include "ops/catch_up.h"
-#include "ops/errands.h"
-#include "ops/fresh.h"
-#include "ops/handle.h"
-#include "ops/inode.h"
-#include "ops/mapped.h"
-#include "ops/refusals.h"
-#include "ops/settle.h"
+#include "ops/ops.h"
 
 struct fsd *fsd_new(void)
 {

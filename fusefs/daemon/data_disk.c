@@ -15,7 +15,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 #include "mount/beneath.h"
-#include "node/errmsg.h"
+#include "node/log.h"
 
 #define ID_SIZE 24
 #define NOTE_SIZE (2 * PATH_MAX + ID_SIZE)

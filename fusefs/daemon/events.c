@@ -7,7 +7,7 @@
 #include <string.h>
 #include <time.h>
 #include "guarded.h"
-#include "node/errmsg.h"
+#include "node/log.h"
 #include "node/values.h"
 
 struct told {

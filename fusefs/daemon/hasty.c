@@ -14,13 +14,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "core/handle.h"
 #include "guarded.h"
 #include "mount/locktrace.h"
 #include "mount/place.h"
 #include "node/log.h"
 #include "node/process.h"
 #include "node/task.h"
-#include "ops/handle.h"
 
 #define PAUSE_MS 10000
 #define LISTEN_MS 200

@@ -10,6 +10,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include "core/cache.h"
+#include "core/inode.h"
+#include "core/moved.h"
+#include "core/settle.h"
+#include "core/shm.h"
 #include "daemon/daemon.h"
 #include "daemon/follow.h"
 #include "daemon/questions.h"
@@ -18,20 +23,15 @@
 #include "flocks.h"
 #include "locals.h"
 #include "mount/clone.h"
-#include "mount/forget.h"
 #include "mount/locks.h"
 #include "mount/locktrace.h"
+#include "mount/numbers.h"
 #include "mount/place.h"
 #include "mount/session.h"
 #include "node/log.h"
 #include "node/process.h"
 #include "node/stop.h"
-#include "node/words.h"
-#include "ops/cache.h"
-#include "ops/inode.h"
-#include "ops/moved.h"
-#include "ops/settle.h"
-#include "ops/shm.h"
+#include "node/values.h"
 
 struct fsd_host {
 	struct fsd_locktrace *locktrace;

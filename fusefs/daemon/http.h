@@ -4,7 +4,7 @@
 
 #include "daemon/daemon.h"
 #include "mount/mount.h"
-#include "node/errmsg.h"
+#include "node/log.h"
 
 struct fsd_http;
 

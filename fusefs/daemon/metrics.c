@@ -17,7 +17,6 @@
 #include "node/escape.h"
 #include "node/values.h"
 #include "node/version.h"
-#include "node/words.h"
 #include "reads.h"
 #include "tls.h"
 

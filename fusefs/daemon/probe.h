@@ -8,7 +8,7 @@
 #include <jansson.h>
 #include <stdbool.h>
 #include "mount/mount.h"
-#include "node/errmsg.h"
+#include "node/log.h"
 
 /* ---- findings ----------------------------------------------------------------------------------- */
 

@@ -28,6 +28,8 @@
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
+#include "core/admission.h"
+#include "core/handle.h"
 #include "daemon/control.h"
 #include "daemon/daemon.h"
 #include "daemon/follow.h"
@@ -44,8 +46,6 @@
 #include "node/log.h"
 #include "node/stop.h"
 #include "node/task.h"
-#include "ops/admission.h"
-#include "ops/handle.h"
 #include "requests.h"
 
 /* Tells systemd a state such as "READY=1", by the protocol of sd_notify(3). Does nothing without Type=notify. */

@@ -33,7 +33,6 @@
 #include "mount/former.h"
 #include "mount/numbers.h"
 #include "mount/place.h"
-#include "node/errmsg.h"
 #include "node/log.h"
 #include "node/paths.h"
 #include "node/process.h"

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+#include "core/catch_up.h"
 #include "daemon/archives.h"
 #include "daemon/daemon.h"
 #include "daemon/follow.h"
@@ -20,8 +21,6 @@
 #include "node/process.h"
 #include "node/values.h"
 #include "node/version.h"
-#include "node/words.h"
-#include "ops/catch_up.h"
 #include "tls.h"
 
 /* The value of "delegations". */

@@ -1,4 +1,4 @@
-/* Stuck requests: a watchdog task ages the requests in flight (ops/inflight.h) once a second, and vitals.c judges.
+/* Stuck requests: a watchdog task ages the requests in flight (core/admission.h) once a second, and vitals.c judges.
  * The task takes no lock of walrepl, so it survives a deadlock there. It counts its own ticks rather than the
  * clock's: time in which the whole process was stopped, or got no CPU, does not make a request older.
  *
@@ -15,6 +15,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "core/admission.h"
+#include "core/catch_up.h"
 #include "daemon/daemon.h"
 #include "daemon/events.h"
 #include "guarded.h"
@@ -22,8 +24,6 @@
 #include "node/log.h"
 #include "node/task.h"
 #include "node/values.h"
-#include "ops/catch_up.h"
-#include "ops/inflight.h"
 
 /* ---- stuck requests ----------------------------------------------------------------------------- */
 

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include "core/handle.h"
 #include "daemon/daemon.h"
 #include "daemon/events.h"
 #include "daemon/freshness.h"
@@ -14,8 +15,7 @@
 #include "guarded.h"
 #include "node/log.h"
 #include "node/task.h"
-#include "node/words.h"
-#include "ops/handle.h"
+#include "node/values.h"
 #include "tls.h"
 
 /* ---- databases that were created, removed or given up as damaged -------------------------------- */

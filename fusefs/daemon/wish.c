@@ -12,15 +12,14 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+#include "core/handle.h"
+#include "core/inode.h"
 #include "daemon/daemon.h"
 #include "guarded.h"
-#include "mount/attempts.h"
 #include "mount/locktrace.h"
 #include "mount/place.h"
 #include "node/log.h"
 #include "node/task.h"
-#include "ops/handle.h"
-#include "ops/inode.h"
 
 #define LINGER_MS 10000
 #define DEAF_MS 60000	  /* until it is tried again whether the kernel tells */
@@ -30,7 +29,7 @@
 #define LATE_MS 50u
 #define RESEND_MS 10u
 #define FLOOD_ATTEMPTS 8u
-/* Until it is known whether it was a reader (mount/attempts.h); and where somebody tries without a pause */
+/* Until it is known whether it was a reader (mount/locktrace.h); and where somebody tries without a pause */
 #define SETTLE_NS 200000
 #define SETTLE_LONG_NS 2000000
 

@@ -1,6 +1,6 @@
 /* Programs that still have files open, or are in a directory, of a mount of this data directory that has ended.
  *
- * What can be made to fail there fails (forget.h), but the next mount has other files, whatever their names: such a
+ * What can be made to fail there fails (numbers.h), but the next mount has other files, whatever their names: such a
  * program has to be restarted, or to open its files again. So it is named when the next mount is made, and as long as
  * that goes on.
  */

@@ -45,9 +45,9 @@
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
-#include "mount/forget.h"
 #include "mount/kernel.h"
 #include "mount/mountinfo.h"
+#include "mount/numbers.h"
 #include "node/identity.h"
 #include "node/log.h"
 #include "node/process.h"

@@ -10,13 +10,13 @@
  * connection, never to a later one under the same number, and has no effect once the connection is
  * gone. The mount it keeps until the daemon is gone (guard.c says why).
  *
- * Then it makes the kernel forget the databases (forget.h), however the daemon ended.
+ * Then it makes the kernel forget the databases (numbers.h), however the daemon ended.
  */
 #ifndef FUSEFS_GUARD_H
 #define FUSEFS_GUARD_H
 
 #include <stdint.h>
-#include "node/errmsg.h"
+#include "node/log.h"
 
 struct fsd_guard;
 struct fsd_numbers;

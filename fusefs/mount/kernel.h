@@ -3,7 +3,7 @@
 #define FUSEFS_KERNEL_H
 
 #include <stdbool.h>
-#include "node/errmsg.h"
+#include "node/log.h"
 #include "raftlog.h"
 
 /* Whether to use a kernel feature that has a fallback: where it exists, always (or fail), or never. */

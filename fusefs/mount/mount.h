@@ -31,7 +31,7 @@ struct fsd {
 	int data_fd, shm_fd;
 	int top_fd; /* has the attributes of the mounted directory: daemon/start.h */
 	bool uring;
-	bool cached_shm; /* there is no passthrough: ops/shm.h */
+	bool cached_shm; /* there is no passthrough: core/shm.h */
 	bool read_only;	 /* -o ro: for applications, not for the daemon */
 	bool xattrs;	 /* it has extended attributes, which the kernel asks for */
 	unsigned commit_timeout_ms;
@@ -50,7 +50,7 @@ struct fsd {
 	struct fsd_place *place;
 	struct fsd_clone *clone;
 
-	struct fsd_admission *admission; /* ops/ */
+	struct fsd_admission *admission; /* core/ */
 	struct fsd_inodes *inodes;
 	struct fsd_handles *handles;
 	struct fsd_catch_up *catch_up;

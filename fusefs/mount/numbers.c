@@ -4,9 +4,18 @@
  */
 #include "mount/numbers.h"
 
+#include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
+#include <linux/fuse.h>
 #include <stdatomic.h>
+#include <stdint.h>
+#include <string.h>
 #include <sys/mman.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+#include "node/process.h"
 #include "walrepl.h"
 
 #define TICK_NS 100
@@ -58,10 +67,141 @@ int fsd_numbers_set_shm(struct fsd_numbers *n, int slot, uint64_t number)
 	return 0;
 }
 
-bool fsd_numbers_get_shm(const struct fsd_numbers *n, uint64_t slot, uint64_t *number)
+/* What is in a slot. False: neither this one nor any later one was used. */
+static bool numbers_get_shm(const struct fsd_numbers *n, uint64_t slot, uint64_t *number)
 {
 	if (slot >= (uint64_t)atomic_load(&n->shm_slots_used))
 		return false;
 	*number = atomic_load(&n->shms[slot]);
 	return true;
+}
+
+/* ---- emptying the kernel's cache of a mount that has ended -------------------------------------- */
+
+#define LOOK_NS 200000
+#define LOOKS_MAX 2500 /* without progress, where /proc does not tell what a helper does */
+
+int fsd_forget_inode(int device, uint64_t number)
+{
+	const struct {
+		struct fuse_out_header header;
+		struct fuse_notify_inval_inode_out inode;
+	} message = {.header = {.len = sizeof(message), .error = FUSE_NOTIFY_INVAL_INODE},
+		     .inode = {.ino = number}};
+
+	return write(device, &message, sizeof(message)) < 0 ? -errno : 0;
+}
+
+/* Its pages are changed, not dropped: a process that has them mapped would get SIGBUS. */
+int fsd_forget_cached_wal_index(int device, uint64_t number)
+{
+	struct __attribute__((packed)) {
+		struct fuse_out_header header;
+		struct fuse_notify_store_out store;
+		uint8_t is_init;
+	} message = {.header = {.len = sizeof(message), .error = FUSE_NOTIFY_STORE},
+		     .store = {.nodeid = number, .size = 1}};
+
+	for (unsigned copy = 0; copy < 2; copy++) {
+		message.store.offset = WREP_WAL_INDEX_INIT_BYTE(copy);
+		if (write(device, &message, sizeof(message)) < 0)
+			return -errno;
+	}
+	return 0;
+}
+
+/* The databases, then the cached -shm files, that nobody has begun with: `*begun` of them somebody has. */
+static void forget_rest(const struct fsd_numbers *numbers, int device, _Atomic uint64_t *begun)
+{
+	uint64_t first, shm;
+	const uint64_t end = fsd_numbers_of_databases(numbers, &first), databases = end - first;
+	int rv = 0;
+
+	while (!rv || rv == -ENOENT) { /* the kernel knows it no more, or never has */
+		const uint64_t next = atomic_fetch_add(begun, 1);
+
+		if (next < databases)
+			rv = fsd_forget_inode(device, first + next);
+		else if (numbers_get_shm(numbers, next - databases, &shm))
+			rv = shm ? fsd_forget_cached_wal_index(device, shm) : 0;
+		else
+			return;
+	}
+}
+
+/* The helper waits in the kernel, and would until the connection's end. False: it has ended. */
+static bool gets_stuck(pid_t helper, _Atomic uint64_t *begun)
+{
+	const struct timespec pause = {.tv_nsec = LOOK_NS};
+	uint64_t before = UINT64_MAX;
+
+	for (unsigned looks = 0; waitpid(helper, NULL, WNOHANG) == 0; looks++) {
+		const uint64_t now = atomic_load(begun);
+
+		if (now != before)
+			looks = 0;
+		else if (fsd_process_state(helper) == 'D' || looks > LOOKS_MAX)
+			return true;
+		before = now;
+		nanosleep(&pause, NULL);
+	}
+	return false;
+}
+
+void fsd_forget_databases(const struct fsd_numbers *numbers, int device)
+{
+	_Atomic uint64_t *begun = mmap(NULL, sizeof(*begun), PROT_READ | PROT_WRITE,
+				       MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	pid_t helper;
+
+	if (begun == MAP_FAILED)
+		return;
+	do {
+		helper = _Fork();
+		if (!helper) {
+			forget_rest(numbers, device, begun);
+			_exit(0);
+		}
+	} while (helper > 0 && gets_stuck(helper, begun));
+}
+
+void fsd_forget_databases_end(const struct fsd_numbers *numbers, int device)
+{
+	_Atomic uint64_t begun = 0;
+
+	while (waitpid(-1, NULL, 0) > 0 || errno == EINTR)
+		;
+	forget_rest(numbers, device, &begun);
+}
+
+/* `name` in `dir` is a -shm, or a directory of such. */
+static void forget_in(int dir, const char *name, bool is_dir)
+{
+	int fd = openat(dir, name, (is_dir ? O_RDONLY : O_RDWR) | O_CLOEXEC | O_NOFOLLOW);
+
+	if (fd < 0)
+		return;
+	if (is_dir)
+		fsd_forget_wal_indexes(fd);
+	else
+		wrep_wal_index_spoil(fd);
+	close(fd);
+}
+
+void fsd_forget_wal_indexes(int dir)
+{
+	_Alignas(struct dirent64) char entries[2048];
+	const struct dirent64 *entry;
+	/* `dir` may only stand for the directory (O_PATH), as the descriptor of a new mount does. */
+	int names = openat(dir, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	ssize_t len;
+
+	while ((len = getdents64(names, entries, sizeof(entries))) > 0) {
+		for (ssize_t at = 0; at < len; at += entry->d_reclen) {
+			entry = (const void *)(entries + at);
+			if (strcmp(entry->d_name, ".") && strcmp(entry->d_name, ".."))
+				forget_in(dir, entry->d_name, entry->d_type == DT_DIR);
+		}
+	}
+	close(names);
 }

@@ -8,8 +8,8 @@
  * Databases have numbers in a row of their own, in memory that the guard shares: it can name them when the daemon is
  * dead.
  */
-#ifndef FUSEFS_NUMBERS_H
-#define FUSEFS_NUMBERS_H
+#ifndef FUSEFS_MOUNT_NUMBERS_H
+#define FUSEFS_MOUNT_NUMBERS_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -32,7 +32,39 @@ uint64_t fsd_numbers_place(uint64_t number);
 /* The guard also has to name each -shm that is open without passthrough. Put its number into a slot, which is the
  * descriptor of its backing file, or 0 when it is closed. 0, or -EMFILE beyond a million. [one thread at a time] */
 int fsd_numbers_set_shm(struct fsd_numbers *n, int slot, uint64_t number);
-/* What is in a slot. False: neither this one nor any later one was used. */
-bool fsd_numbers_get_shm(const struct fsd_numbers *n, uint64_t slot, uint64_t *number);
+
+/* ---- emptying the kernel's cache of a mount that has ended -------------------------------------- */
+
+/* What applications keep of a mount that has ended: nothing.
+ *
+ * Somebody may have files of it open, however it ended, and the kernel would go on to serve what it has cached of
+ * them, for good. The next mount is another one. An SQLite that still reads the former database finds the -journal
+ * and the -wal of the new one, by their names, and would take the two for one. So who has a database open gets an
+ * error at its next read, or question for the size, which come before SQLite does anything else.
+ *
+ * All functions are safe to call in the fork of a process with threads.
+ */
+
+/* Make the kernel drop content and attributes of all databases, mapped pages included. `device` is the mount's
+ * /dev/fuse; nobody answers there any more, and the connection is about to be aborted: after that some kernels take no such
+ * message (7.3 says EINVAL).
+ *
+ * Before it they wait for each page that an application is just reading. So helpers do this, and where one is stuck the next
+ * one goes on behind that database. When this returns nobody is missing, and those that are stuck go on with the abort.
+ * fsd_forget_databases_end() waits for them then. Where the kernel lets it (6.18), it also drops what a thread of the daemon
+ * has still answered meanwhile. */
+void fsd_forget_databases(const struct fsd_numbers *numbers, int device);
+void fsd_forget_databases_end(const struct fsd_numbers *numbers, int device);
+
+/* Make the kernel drop content and attributes of one inode. It needs no session. 0 or -errno. */
+int fsd_forget_inode(int device, uint64_t number);
+
+/* What SQLite has read itself it goes on to use, in WAL mode, as long as the wal-index says so: make that of each
+ * -shm invalid. `dir` is the directory of their backing files. */
+void fsd_forget_wal_indexes(int dir);
+
+/* Without passthrough the wal-index is in the kernel's cache: make that of inode `number` invalid there.
+ * fsd_forget_databases() does so for all that are open. 0 or -errno; -ENOENT: the kernel does not know the inode. */
+int fsd_forget_cached_wal_index(int device, uint64_t number);
 
 #endif

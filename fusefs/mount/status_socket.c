@@ -15,7 +15,6 @@
 #include <unistd.h>
 #include "mount/clone.h"
 #include "node/log.h"
-#include "node/status_name.h"
 
 #ifndef SO_PASSRIGHTS
 #define SO_PASSRIGHTS 83 /* Linux 6.16 */

@@ -3,7 +3,7 @@
 #define FUSEFS_ADDR_H
 
 #include <stdbool.h>
-#include "node/errmsg.h"
+#include "node/log.h"
 #include "walrepl.h"
 
 #define FSD_ADDRESS_SIZE RLOG_ADDRESS_MAX

@@ -135,3 +135,15 @@ void fsd_log_limited(struct fsd_log_limit *limit, char level, const char *format
 	log_va(level, atomic_exchange(&limit->held_back, 0), format, args);
 	va_end(args);
 }
+
+/* ---- error messages ----------------------------------------------------------------------------- */
+
+int fsd_fail(char errmsg[FSD_ERRMSG_SIZE], int rv, const char *format, ...)
+{
+	va_list args;
+
+	va_start(args, format);
+	vsnprintf(errmsg, FSD_ERRMSG_SIZE, format, args);
+	va_end(args);
+	return rv;
+}

@@ -3,9 +3,10 @@
  * All functions may be called from any thread. The data path is silent: what a caller could repeat
  * at will goes through fsd_log_limited().
  */
-#ifndef FUSEFS_LOG_H
-#define FUSEFS_LOG_H
+#ifndef FUSEFS_NODE_LOG_H
+#define FUSEFS_NODE_LOG_H
 
+#include <limits.h>
 #include <stdatomic.h>
 #include <stdint.h>
 
@@ -33,6 +34,16 @@ struct fsd_log_limit {
 	_Atomic unsigned lines, held_back;
 };
 void fsd_log_limited(struct fsd_log_limit *limit, char level, const char *format, ...)
+	__attribute__((format(printf, 3, 4)));
+
+/* ---- error messages ----------------------------------------------------------------------------- */
+
+/* The one line that says why something failed, and what to do. */
+
+#define FSD_ERRMSG_SIZE (2 * PATH_MAX + 512) /* two paths, and the remedy behind them */
+
+/* Write the line, and return `rv`. */
+int fsd_fail(char errmsg[FSD_ERRMSG_SIZE], int rv, const char *format, ...)
 	__attribute__((format(printf, 3, 4)));
 
 #endif

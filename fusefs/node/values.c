@@ -1,8 +1,11 @@
+/* See values.h. */
 #include "node/values.h"
 
 #include <stdlib.h>
 #include <string.h>
 #include "node/escape.h"
+
+/* ---- JSON --------------------------------------------------------------------------------------- */
 
 json_t *fsd_bytes_json(const char *bytes)
 {
@@ -41,4 +44,20 @@ uint64_t fsd_number_of(const json_t *number)
 	if (json_is_string(number))
 		return strtoull(json_string_value(number), NULL, 10);
 	return (uint64_t)json_integer_value(number);
+}
+
+/* ---- roles -------------------------------------------------------------------------------------- */
+
+const char *fsd_role_word(enum rlog_role role)
+{
+	static const char *const words[] = {"follower", "candidate", "leader"};
+
+	return words[role];
+}
+
+const char *fsd_member_role_word(enum rlog_member_role role)
+{
+	static const char *const words[] = {"voter", "standby", "spare"};
+
+	return words[role];
 }

@@ -7,24 +7,24 @@
  *
  * The directory at the top has its owner and mode from daemon/start.h, the rest from this node's data directory.
  */
-#include "ops/attr.h"
+#include "ops/ops.h"
 
 #include <errno.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
+#include "core/admission.h"
+#include "core/after_write.h"
+#include "core/handle.h"
+#include "core/inode.h"
+#include "core/killpriv.h"
+#include "core/moved.h"
+#include "core/request.h"
+#include "core/settle.h"
 #include "mount/clone.h"
 #include "mount/session.h"
 #include "mount/status_socket.h"
-#include "ops/admission.h"
-#include "ops/handle.h"
-#include "ops/killpriv.h"
-#include "ops/moved.h"
-#include "ops/refusals.h"
-#include "ops/reply.h"
-#include "ops/request.h"
-#include "ops/settle.h"
 
 /* The kernel asks for them whenever a path leads through there: five times for a commit with journal_mode=DELETE. Names
  * that come from other nodes change them without its knowledge. */
@@ -52,28 +52,6 @@ static double attr_timeout(const struct fsd_inode *inode, const struct stat *st)
 	struct wrep_file *file = inode->file;
 
 	return file && st->st_nlink && wrep_file_is_database(file) ? 3600 : 0;
-}
-
-/* The number of a database whose name has gone, or is another one's, while somebody has it open. The kernel goes on to ask
- * for its attributes when it is asked for those of the name (lookup.c). SQLite does that before it makes a journal, and
- * makes none unless it hears the number that the file had when it was opened: it would be the other one's journal, which the
- * next to open that would play back. */
-#define LOST_ITS_NAME (UINT64_C(1) << 62)
-
-int fsd_inode_attr(struct fsd_inode *inode, struct stat *st)
-{
-	struct wrep_file *file = inode->file;
-	int rv;
-
-	memset(st, 0, sizeof(*st));
-	if (inode->dir)
-		rv = wrep_dir_stat(inode->dir, st);
-	else
-		rv = wrep_file_stat(file, st);
-	st->st_ino = inode->id;
-	if (!rv && file && !st->st_nlink && wrep_file_is_database(file))
-		st->st_ino |= LOST_ITS_NAME;
-	return rv;
 }
 
 void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
@@ -114,7 +92,7 @@ void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	    wrep_file_is_superseded(inode->file, fuse_req_ctx(req)->pid))
 		rv = -ESTALE;
 	/* To take in another size the kernel locks the last page, which a write may hold until the cleaner has opened the
-	 * file (refusals.c). After an invalidation it ignores the answer. */
+	 * file (after_write.c). After an invalidation it ignores the answer. */
 	if (!rv && fsd_is_internal(fs, req) && fuse_req_ctx(req)->pid != wrep_applier_tid(fs->wrep))
 		fsd_session_invalidate(fs->session, ino, FSD_ATTRIBUTES_ONLY, 0);
 	if (rv)

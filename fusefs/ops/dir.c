@@ -1,5 +1,5 @@
 /* Directories read. A reader sees the names as of its first read, or of its last rewind. */
-#include "ops/dir.h"
+#include "ops/ops.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -7,14 +7,12 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "core/admission.h"
+#include "core/catch_up.h"
+#include "core/handle.h"
+#include "core/inode.h"
+#include "core/request.h"
 #include "locals.h"
-#include "ops/admission.h"
-#include "ops/catch_up.h"
-#include "ops/fresh.h"
-#include "ops/handle.h"
-#include "ops/inode.h"
-#include "ops/path.h"
-#include "ops/request.h"
 
 /* The names that one reader of the directory sees, as of its first read. */
 struct fsd_listing {

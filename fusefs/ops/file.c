@@ -1,30 +1,28 @@
 /* Open files: reading, writing, flushing, closing.
  *
- * A write goes to walrepl, which answers it at once or later. A refused one goes to refusals.c when the
+ * A write goes to walrepl, which answers it at once or later. A refused one goes to after_write.c when the
  * kernel has put its bytes into the cache already. So does a successful one that leaves the cache outdated.
  *
  * Two kinds of write are committed before they are answered, because no FSYNC or FLUSH follows them. One is a write with
  * O_SYNC or O_DSYNC that bypasses the cache. The other is the last of a burst that the kernel writes back from a mapping:
  * munmap(2) waits for it, and the descriptor may have been closed long before.
  */
-#include "ops/file.h"
+#include "ops/ops.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <unistd.h>
+#include "core/admission.h"
+#include "core/after_write.h"
+#include "core/cache.h"
+#include "core/handle.h"
+#include "core/inode.h"
+#include "core/killpriv.h"
+#include "core/request.h"
+#include "core/settle.h"
+#include "core/shm.h"
 #include "node/log.h"
-#include "ops/admission.h"
-#include "ops/cache.h"
-#include "ops/errands.h"
-#include "ops/handle.h"
-#include "ops/inode.h"
-#include "ops/killpriv.h"
-#include "ops/refusals.h"
-#include "ops/reply.h"
-#include "ops/request.h"
-#include "ops/settle.h"
-#include "ops/shm.h"
 
 /* Closing a descriptor, and fsync: both may be a commit (walrepl's txn/unjournaled.c). A file that was made here may have
  * to be told to the other nodes then, whoever has got the lead since. */

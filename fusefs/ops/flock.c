@@ -1,20 +1,170 @@
-/* See flock.h. walrepl decides every lock (flocks.h). A signal to the caller ends a request that waits. */
-#include "ops/flock.h"
+/* flock(2), and the requests that a lock affects. walrepl decides every lock (flocks.h); the kernel keeps only those on
+ * directories. A signal to the caller ends a request that waits. What a program has stored into shared mappings is
+ * committed before its lock ends.
+ */
+#include "ops/ops.h"
 
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/file.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+#include "core/admission.h"
+#include "core/handle.h"
+#include "core/inode.h"
+#include "core/request.h"
 #include "flocks.h"
 #include "guarded.h"
+#include "mount/place.h"
 #include "node/log.h"
 #include "node/process.h"
-#include "ops/admission.h"
-#include "ops/file.h"
-#include "ops/handle.h"
-#include "ops/inode.h"
-#include "ops/mapped.h"
-#include "ops/request.h"
+
+/* ---- shared mappings ---------------------------------------------------------------------------- */
+
+/* The kernel tells the daemon neither of a mapping nor of a dirty page, and writes nothing back at an unlock. So the daemon
+ * finds the mappings in /proc, opens each file through the mount and calls fsync. The pages stay in the cache.
+ *
+ * Each step may wait for a request, and fsync waits for the delegation. So each call has a thread of its own.
+ */
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* a leaf */
+static pthread_cond_t ended = PTHREAD_COND_INITIALIZER;
+static unsigned running GUARDED_BY(lock);
+static bool is_stopped GUARDED_BY(lock);
+
+struct job {
+	struct fsd_pend *pend;
+	pid_t process;
+	void (*next)(struct fsd_pend *pend, int result);
+};
+
+static bool is_regular(const struct fsd_pend *pend, uint64_t number)
+{
+	struct fsd_inode *inode;
+	bool is = false;
+
+	if (!fsd_enter_as(pend->fs, pend->req, false))
+		return true; /* the open will fail */
+	inode = fsd_inode_find(pend->fs, number);
+	if (inode) {
+		is = inode->file && wrep_file_is_regular(inode->file);
+		fsd_inode_unref(pend->fs, inode);
+	}
+	fsd_leave(pend->fs);
+	return is;
+}
+
+/* 0 or -errno. */
+static int commit_file(const struct fsd_pend *pend, uint64_t number)
+{
+	int fd, rv;
+
+	if (!is_regular(pend, number))
+		return 0;
+	fd = fsd_open_internal(pend->fs, number);
+	if (fd < 0)
+		return fd == -ESTALE ? 0 : fd; /* nobody can read a file that is gone */
+	rv = fsync(fd) ? -errno : 0;
+	close(fd);
+	return rv;
+}
+
+/* The number of the file of this mount that a line of /proc/PID/maps shows as mapped shared; else 0. The line begins:
+ * addresses, "rw-s", offset, major:minor in hexadecimal, inode number. */
+static uint64_t mapped_file(const struct fsd *fs, const char *line)
+{
+	const char *rights = strchr(line, ' ');
+	const char *device = rights && strlen(rights) > 6 ? strchr(rights + 6, ' ') : NULL;
+	char *end;
+
+	if (!device || rights[4] != 's' || strtoul(device, &end, 16) || *end != ':' ||
+	    strtoul(end + 1, &end, 16) != fsd_place_device(fs->place))
+		return 0;
+	return strtoull(end, NULL, 10);
+}
+
+/* 0, or the first error. */
+static int commit_all(const struct job *job)
+{
+	const uint64_t locked = job->pend->handle->inode->id;
+	int rv = commit_file(job->pend, locked);
+	char path[64], *line = NULL;
+	uint64_t previous = 0;
+	size_t room = 0;
+	FILE *maps;
+
+	snprintf(path, sizeof(path), "/proc/%d/maps", job->process);
+	maps = fopen(path, "re");
+	if (!maps) /* the process has ended, or is hidden from the daemon */
+		return rv || (errno != EMFILE && errno != ENFILE && errno != ENOMEM) ? rv : -errno;
+	while (getline(&line, &room, maps) > 0) {
+		const uint64_t number = mapped_file(job->pend->fs, line);
+
+		if (number && number != locked && number != previous) {
+			const int result = commit_file(job->pend, number);
+
+			rv = rv ? rv : result;
+			previous = number;
+		}
+	}
+	free(line);
+	fclose(maps);
+	return rv;
+}
+
+static void *job_main(void *arg)
+{
+	struct job *job = arg;
+
+	prctl(PR_SET_NAME, "fsd-mapped");
+	job->next(job->pend, commit_all(job));
+	free(job);
+	pthread_mutex_lock(&lock);
+	running--;
+	pthread_cond_signal(&ended);
+	pthread_mutex_unlock(&lock);
+	return NULL;
+}
+
+/* Commits the dirty pages of the regular file of pend->handle, and of every regular file that `process` has mapped shared
+ * (0: the process is not known). Then calls `next`, with 0 or -errno, on any thread. `pend` must stay alive until then.
+ * [request threads; waits for nothing] */
+static void mapped_commit(struct fsd_pend *pend, pid_t process,
+			  void (*next)(struct fsd_pend *pend, int result))
+{
+	struct job *job = malloc(sizeof(*job));
+	pthread_t thread;
+	int rv = -ENOMEM;
+
+	if (job) {
+		*job = (struct job){pend, process, next};
+		pthread_mutex_lock(&lock);
+		rv = is_stopped ? -ENOTCONN : -pthread_create(&thread, NULL, job_main, job);
+		running += !rv;
+		pthread_mutex_unlock(&lock);
+	}
+	if (!rv) {
+		pthread_detach(thread);
+		return;
+	}
+	free(job);
+	next(pend, rv);
+}
+
+void fsd_mapped_stop(void)
+{
+	pthread_mutex_lock(&lock);
+	is_stopped = true;
+	while (running)
+		pthread_cond_wait(&ended, &lock);
+	pthread_mutex_unlock(&lock);
+}
+
+/* ---- locking and unlocking ---------------------------------------------------------------------- */
 
 #define SIGNAL_STAYS_MS 60
 #define EARLY_INTERRUPTS 256
@@ -186,7 +336,7 @@ void fsd_op_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int
 	if (!pend)
 		fuse_reply_err(req, ENOMEM);
 	else if (guards_mappings(req, handle))
-		fsd_mapped_commit(pend, pend->tid, resume_flock);
+		mapped_commit(pend, pend->tid, resume_flock);
 	else
 		fsd_request_run(pend, &flocks);
 }
@@ -261,7 +411,7 @@ void fsd_op_locked_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info
 	if (guards_mappings(req, handle))
 		pend = fsd_pend_new(req, &(struct fsd_pend){.ino = ino, .handle = handle});
 	if (pend)
-		fsd_mapped_commit(pend, handle->flock_process, resume_release);
+		mapped_commit(pend, handle->flock_process, resume_release);
 	else
 		release(req, ino, fi);
 }

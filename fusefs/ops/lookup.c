@@ -25,23 +25,95 @@
 #include "ops/lookup.h"
 
 #include <errno.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <xxhash.h>
+#include "core/admission.h"
+#include "core/catch_up.h"
+#include "core/inode.h"
+#include "core/moved.h"
+#include "core/request.h"
 #include "mount/clone.h"
 #include "mount/numbers.h"
 #include "mount/status_socket.h"
 #include "node/process.h"
-#include "ops/admission.h"
-#include "ops/alias.h"
-#include "ops/attr.h"
-#include "ops/catch_up.h"
-#include "ops/fresh.h"
-#include "ops/inode.h"
-#include "ops/moved.h"
-#include "ops/path.h"
-#include "ops/request.h"
+#include "ops/ops.h"
 #include "reads.h"
+
+/* ---- aliases ------------------------------------------------------------------------------------ */
+
+/* A table holds what each thread has found under the last two names that it looked up. */
+
+#define SLOTS 4096
+/* The kernel may ask twice for one name: to check the entry that it has, and to replace it. */
+#define ALIASES_MAX 2
+
+/* Only threads whose IDs share a slot write it at the same time. One of them then finds no earlier lookup. */
+struct last_lookup {
+	_Atomic pid_t tid;
+	_Atomic unsigned aliases;
+	_Atomic uint64_t name_hash, found;
+	_Atomic uint64_t name_hash_before, found_before; /* of the previous name */
+};
+
+static struct last_lookup slots[SLOTS];
+/* The threads of an unseen PID namespace cannot be told apart, so their lookups are kept by name. */
+static struct last_lookup unseen[SLOTS];
+
+static struct last_lookup *slot_of(pid_t tid, uint64_t name_hash)
+{
+	return tid ? &slots[tid % SLOTS] : &unseen[name_hash % SLOTS];
+}
+
+bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t found)
+{
+	const uint64_t name_hash = XXH3_64bits_withSeed(name, strlen(name), parent);
+	struct last_lookup *last = slot_of(tid, name_hash);
+
+	if (last->tid != tid || last->name_hash != name_hash) {
+		last->found_before = last->tid == tid ? last->found : 0;
+		last->name_hash_before = last->name_hash;
+		last->tid = tid;
+		last->name_hash = name_hash;
+		last->aliases = 0;
+	}
+	last->found = found;
+	if (!tid || !found || found != last->found_before || last->aliases == ALIASES_MAX)
+		return false;
+	last->aliases++;
+	return true;
+}
+
+uint64_t fsd_alias_found(pid_t tid, uint64_t parent, const char *name)
+{
+	const uint64_t name_hash = XXH3_64bits_withSeed(name, strlen(name), parent);
+	const struct last_lookup *last = slot_of(tid, name_hash);
+
+	if (last->tid != tid)
+		return 0;
+	if (last->name_hash == name_hash)
+		return last->found;
+	return last->name_hash_before == name_hash ? last->found_before : 0;
+}
+
+static void forget(_Atomic uint64_t *found, uint64_t id)
+{
+	if (*found == id)
+		atomic_compare_exchange_strong(found, &id, 0);
+}
+
+/* A program on this node has renamed the inode `id`, so all threads may find it under its new name. [any thread] */
+static void alias_forget(uint64_t id)
+{
+	for (struct last_lookup *last = slots; last < slots + SLOTS; last++) {
+		forget(&last->found, id);
+		forget(&last->found_before, id);
+	}
+}
+
+/* ---- lookups ------------------------------------------------------------------------------------ */
 
 /* The kernel checks a directory's mode right after it has looked it up. This saves that request: it is rounded up to one
  * jiffy. Another node's change of the mode ends it sooner (moved.c). */
@@ -165,7 +237,7 @@ void fsd_lookup_renamed(struct fsd *fs, fuse_ino_t parent, const char *name)
 
 	if (look_up(fs, parent, name, &inode))
 		return;
-	fsd_alias_forget(inode->id);
+	alias_forget(inode->id);
 	fsd_inode_unref(fs, inode);
 }
 

@@ -1,9 +1,38 @@
-/* Names looked up, and forgotten by the kernel. */
-#ifndef FUSEFS_LOOKUP_H
-#define FUSEFS_LOOKUP_H
+/* What other handlers need of lookups. */
+#ifndef FUSEFS_OPS_LOOKUP_H
+#define FUSEFS_OPS_LOOKUP_H
 
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/types.h>
+#include "core/inode.h"
 #include "mount/fuse.h"
-#include "ops/inode.h"
+
+/* ---- aliases ------------------------------------------------------------------------------------ */
+
+/* One thread must not find one file under two names in a row.
+ *
+ * rename(2) looks up its source and then its target. If both lead to the same inode, the kernel takes them for hard links and
+ * returns success without a request. That happens when another node makes the same rename between the two lookups, and then
+ * both callers would have won.
+ *
+ * The second lookup is therefore answered with an alias: a node ID that stands for nothing. A rename goes on to the daemon,
+ * which finds its source gone. Any other call gets ESTALE when it uses the alias, and the kernel resolves its path again.
+ *
+ * An alias has a price. The kernel drops its entry for the name, with all mounts beneath it, and neither connect(2) nor the
+ * holder of an O_PATH descriptor tries again. So a rename on this node causes none: it cannot fall between the two lookups,
+ * during which the kernel has both directories locked. And lookup.c gives none to a thread that /proc shows in another call.
+ */
+
+/* Notes that thread `tid` has looked up `name` in `parent` and found the inode `found`, or nothing (0). True: answer with an
+ * alias. Always false for the threads of an unseen PID namespace (`tid` 0). [any thread] */
+bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t found);
+
+/* The inode that thread `tid` has found, if the name is one of the last two that it has looked up; else 0. For `tid` 0, what
+ * any unseen thread has last found under that name. [any thread] */
+uint64_t fsd_alias_found(pid_t tid, uint64_t parent, const char *name);
+
+/* ---- lookups ------------------------------------------------------------------------------------ */
 
 /* Answer with the inode: a CREATE, whose handle `fi` describes, or without `fi` a request that finds or makes a name. 0,
  * or -errno: the kernel got an error, or did not take the answer. */
@@ -11,11 +40,7 @@ int fsd_entry_reply(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 		    const struct fuse_file_info *fi);
 /* The same with whatever the name means now. */
 void fsd_lookup_reply(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name);
-/* A program on this node has renamed something to `name`. Call it before the answer: see alias.h. */
+/* A program on this node has renamed something to `name`. Call it before the answer: see above. */
 void fsd_lookup_renamed(struct fsd *fs, fuse_ino_t parent, const char *name);
-
-void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name);
-void fsd_op_forget(fuse_req_t req, fuse_ino_t ino, uint64_t lookups);
-void fsd_op_forget_multi(fuse_req_t req, size_t count, struct fuse_forget_data *forgets);
 
 #endif

@@ -1,20 +1,18 @@
 /* Directories made and removed, files removed, both renamed.
  *
- * walrepl knows a thing by its path (path.c), and answers once the entry is committed.
+ * walrepl knows a thing by its path (inode.c), and answers once the entry is committed.
  */
-#include "ops/name.h"
+#include "ops/ops.h"
 
 #include <errno.h>
 #include <stdio.h>
 #include <sys/stat.h>
+#include "core/admission.h"
+#include "core/inode.h"
+#include "core/request.h"
+#include "core/settle.h"
 #include "mount/status_socket.h"
-#include "ops/admission.h"
-#include "ops/alias.h"
 #include "ops/lookup.h"
-#include "ops/path.h"
-#include "ops/reply.h"
-#include "ops/request.h"
-#include "ops/settle.h"
 
 /* Answer a request that has made a name. */
 static void reply_entry(struct fsd_pend *pend, int result)

@@ -3,7 +3,7 @@
  * An application's open counts among the files that applications have open from its beginning on. The applier's own
  * opens, through the clone, do not. A database that this node may not create gets a placeholder.
  */
-#include "ops/open.h"
+#include "ops/ops.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -11,22 +11,19 @@
 #include <stdlib.h>
 #include <string.h>
 #include "advice.h"
+#include "core/admission.h"
+#include "core/cache.h"
+#include "core/catch_up.h"
+#include "core/handle.h"
+#include "core/inode.h"
+#include "core/moved.h"
+#include "core/request.h"
+#include "core/shm.h"
 #include "node/log.h"
-#include "ops/admission.h"
-#include "ops/cache.h"
-#include "ops/catch_up.h"
-#include "ops/fresh.h"
-#include "ops/handle.h"
-#include "ops/inode.h"
 #include "ops/lookup.h"
-#include "ops/moved.h"
-#include "ops/path.h"
-#include "ops/reply.h"
-#include "ops/request.h"
-#include "ops/shm.h"
 
 /* SQLite reads what it writes. A program that only writes needs no cache, and without one nobody sees what is refused
- * (refusals.c). A program that appends should have none either: the kernel would put the bytes at an outdated offset.
+ * (after_write.c). A program that appends should have none either: the kernel would put the bytes at an outdated offset.
  * With O_DIRECT on a cached handle, the kernel would truncate the file to an outdated size after a failed write. */
 static bool bypasses_cache(struct fsd *fs, const struct fsd_handle *handle)
 {

@@ -5,8 +5,8 @@
  * caught up), the request stays with a `struct fsd_pend` (request.h), and the thread that learns the outcome sends
  * the reply. No handler waits.
  *
- * To add an operation: its handler goes to the file of its kind (file.c, open.c, attr.c, lookup.c, name.c, dir.c),
- * its prototype to that file's header, and a line to the table below.
+ * To add an operation, put its handler into the file of its kind in this folder, its prototype into ops.h, and a line
+ * into the table below. core/ has what handlers work with: requests, inodes, handles and the kernel's caches.
  *
  * The kernel does by itself, since nothing here asks for it: POSIX locks; the page
  * cache of databases and -wal, kept across opens and dropped only by name (EXPLICIT_INVAL_DATA);
@@ -28,20 +28,13 @@
 #include <stdatomic.h>
 #include <string.h>
 #include <sys/statvfs.h>
+#include "core/admission.h"
+#include "core/cache.h"
+#include "core/killpriv.h"
+#include "core/shm.h"
 #include "mount/session.h"
 #include "node/log.h"
-#include "ops/admission.h"
-#include "ops/attr.h"
-#include "ops/cache.h"
-#include "ops/dir.h"
-#include "ops/file.h"
-#include "ops/flock.h"
-#include "ops/killpriv.h"
 #include "ops/lookup.h"
-#include "ops/name.h"
-#include "ops/open.h"
-#include "ops/shm.h"
-#include "ops/xattr.h"
 
 /* ---- the connection ----------------------------------------------------------------------------- */
 

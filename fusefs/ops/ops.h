@@ -1,9 +1,75 @@
-/* The file system's operations. */
+/* The FUSE operations: their table, and the handler of each. ops.c says how to add one. [request threads] */
 #ifndef FUSEFS_OPS_H
 #define FUSEFS_OPS_H
 
 #include "mount/fuse.h"
 
 extern const struct fuse_lowlevel_ops fsd_ops;
+
+/* lookup.c: names looked up and forgotten */
+void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name);
+void fsd_op_forget(fuse_req_t req, fuse_ino_t ino, uint64_t lookups);
+void fsd_op_forget_multi(fuse_req_t req, size_t count, struct fuse_forget_data *forgets);
+
+/* name.c: names made, removed and changed */
+void fsd_op_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode);
+void fsd_op_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name);
+void fsd_op_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t newparent,
+		   const char *newname, unsigned int flags);
+void fsd_op_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode, dev_t device);
+void fsd_op_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, const char *name);
+void fsd_op_readlink(fuse_req_t req, fuse_ino_t ino);
+void fsd_op_unlink(fuse_req_t req, fuse_ino_t parent, const char *name);
+
+/* dir.c: directories read */
+void fsd_op_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
+void fsd_op_fsyncdir(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi);
+void fsd_op_releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
+void fsd_op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
+		    struct fuse_file_info *fi);
+
+/* attr.c: attributes */
+void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
+void fsd_op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int valid,
+		    struct fuse_file_info *fi);
+
+/* xattr.c: extended attributes */
+void fsd_op_getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t size);
+void fsd_op_listxattr(fuse_req_t req, fuse_ino_t ino, size_t size);
+void fsd_op_setxattr(fuse_req_t req, fuse_ino_t ino, const char *name, const char *value,
+		     size_t size, int flags);
+void fsd_op_removexattr(fuse_req_t req, fuse_ino_t ino, const char *name);
+
+/* open.c: files opened and created */
+void fsd_op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
+void fsd_op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
+		   struct fuse_file_info *fi);
+
+/* file.c: open files */
+void fsd_op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
+void fsd_op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi);
+void fsd_op_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
+void fsd_op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse_file_info *fi);
+void fsd_op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t size, off_t off,
+		  struct fuse_file_info *fi);
+void fsd_op_fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t off, off_t len,
+		      struct fuse_file_info *fi);
+
+/* flock.c */
+void fsd_op_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int operation);
+
+/* These attend to the handle's lock, and then do what the handlers of file.c do. */
+void fsd_op_locked_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
+			struct fuse_file_info *fi);
+void fsd_op_locked_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi);
+void fsd_op_locked_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
+void fsd_op_locked_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
+
+/* The kernel has interrupted the request with this number. [any thread] */
+void fsd_op_interrupt(void *fs, uint64_t unique);
+
+/* Waits for the commits of shared mappings that unlocks have begun; later ones fail. The session must still answer
+ * requests. [main thread] */
+void fsd_mapped_stop(void);
 
 #endif

@@ -12,17 +12,16 @@
  *
  * and of a file for its version, checksum and lag, as `status` has them. No list has these, so no copy takes them along.
  */
-#include "ops/xattr.h"
+#include "ops/ops.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include "ops/admission.h"
-#include "ops/inode.h"
-#include "ops/reply.h"
-#include "ops/request.h"
-#include "ops/settle.h"
+#include "core/admission.h"
+#include "core/inode.h"
+#include "core/request.h"
+#include "core/settle.h"
 
 #define OWN "user.dqlitefs."
 

@@ -1,4 +1,4 @@
-"""A -wal that grows is made longer than what is written, and the kernel has its pages beforehand (fusefs/ops/ahead.c).
+"""A -wal that grows is made longer than what is written, and the kernel has its pages beforehand (fusefs/core/after_write.c).
 Nothing that is written there gets lost, whoever looks at the file, cuts it, or ends the daemon meanwhile."""
 
 import subprocess

@@ -5,7 +5,7 @@
 #include "mount/mountinfo.h"
 #include "node/addr.h"
 #include "node/escape.h"
-#include "node/list.h"
+#include "node/parse.h"
 #include "node/values.h"
 #include "token.h"
 

@@ -5,8 +5,7 @@
 #include "cli/archive.h"
 #include "cli/moment.h"
 #include "fuzz.h"
-#include "node/quantity.h"
-#include "node/timestamp.h"
+#include "node/parse.h"
 
 #define YEAR_10000_MS 253402300800000
 

@@ -1021,7 +1021,7 @@ static bool is_renamed_database(struct step *s)
 	return false;
 }
 
-/* The kernel repeats a call once after ESTALE. A rename onto the name can cause two: see fusefs/ops/alias.h. */
+/* The kernel repeats a call once after ESTALE. A rename onto the name can cause two: see fusefs/ops/lookup.h. */
 static bool is_overtaken(struct step *s)
 {
 	const struct posix_history *h = s->history;

@@ -13,8 +13,8 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <unistd.h>
+#include "core/admission.h"
 #include "mount/clone.h"
-#include "ops/admission.h"
 
 #define APPLIER 4711
 #define SOMEBODY 4712

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "ops/alias.h"
+#include "ops/lookup.h"
 
 #define DIRECTORY 1
 #define FILE_ID 7

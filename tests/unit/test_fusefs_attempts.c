@@ -8,7 +8,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include "mount/attempts.h"
+#include "mount/locktrace.h"
 
 enum { OWN = 1, WRITER = 100, READER = 200, CHECKPOINTER = 300, WAITS = 1 };
 

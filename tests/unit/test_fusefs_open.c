@@ -7,12 +7,12 @@
 #include <cmocka.h>
 
 #include <errno.h>
+#include "core/admission.h"
+#include "core/handle.h"
+#include "core/inode.h"
+#include "core/moved.h"
 #include "mount/mount.h"
-#include "ops/admission.h"
-#include "ops/handle.h"
-#include "ops/inode.h"
-#include "ops/moved.h"
-#include "ops/open.h"
+#include "ops/ops.h"
 
 #define APPLIER 7
 

@@ -8,8 +8,8 @@
 
 #include <errno.h>
 #include <unistd.h>
-#include "ops/admission.h"
-#include "ops/request.h"
+#include "core/admission.h"
+#include "core/request.h"
 
 #define APPLIER 4711
 #define PAGE 4096

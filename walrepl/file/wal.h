@@ -23,7 +23,7 @@ bool wrep_wal_may_go(struct wrep_db *db) REQUIRES(db->lock);
  * PRAGMA journal_size_limit, does not.) db->lock held. */
 bool wrep_wal_is_cut(struct wrep_db *db, uint64_t size) REQUIRES(db->lock);
 /* The -wal was written as far as `end`. If that is where it ends, make it longer by zeros, which are nobody's frames:
- * the kernel can then have pages of it before they are written (fusefs/ops/ahead.c). Its new size, a multiple of 64 KiB,
+ * the kernel can then have pages of it before they are written (fusefs/core/after_write.c). Its new size, a multiple of 64 KiB,
  * or 0. db->lock held. */
 uint64_t wrep_wal_lengthen(const struct wrep_file *f, uint64_t end) REQUIRES(f->db->lock);
 /* Judges an application's write to the -wal as wrep_capture_write() does, and also refuses what could not be

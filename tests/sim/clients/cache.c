@@ -304,7 +304,7 @@ static bool fill_request(struct inode *inode, struct write_request *w)
 	return false;
 }
 
-/* As fusefs/ops/ahead.c. */
+/* As fusefs/core/after_write.c. */
 static void store_zeros(struct inode *inode, uint64_t off, uint64_t end)
 {
 	for (size_t i = (off + PAGE_BYTES - 1) / PAGE_BYTES; (i + 1) * PAGE_BYTES <= end; i++) {
@@ -318,7 +318,7 @@ static void store_zeros(struct inode *inode, uint64_t off, uint64_t end)
 	inode->st.st_size = (off_t)MAX(size_of(inode), end);
 }
 
-/* A refused write leaves the cache before it is answered, as in fusefs/ops/refusals.c. */
+/* A refused write leaves the cache before it is answered, as in fusefs/core/after_write.c. */
 static int write_one(struct open_file *f, struct write_request *w)
 {
 	struct inode *inode = f->inode;

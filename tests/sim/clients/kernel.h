@@ -170,7 +170,7 @@ void inode_forget_stat(struct inode *inode);
 void inode_set_size(struct inode *inode, uint64_t size);
 /* As wrep_host's invalidate. */
 void inode_invalidate(struct inode *inode, uint64_t off, uint64_t len);
-/* The same for all pages, without waiting for those that are locked: see fusefs/ops/cache.c. */
+/* The same for all pages, without waiting for those that are locked: see fusefs/core/cache.c. */
 void inode_drop(struct inode *inode);
 
 ssize_t cache_read(struct open_file *f, void *buf, size_t len, uint64_t off);

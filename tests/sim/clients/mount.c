@@ -71,7 +71,7 @@ void clients_node_up(struct sim_node *node)
 	sim_wake(&m->state);
 }
 
-/* As fusefs/ops/admission.c: no change begins any more, and those that have begun leave their handlers. */
+/* As fusefs/core/admission.c: no change begins any more, and those that have begun leave their handlers. */
 void clients_node_stopping(struct sim_node *node)
 {
 	struct mount *m = node->clients;

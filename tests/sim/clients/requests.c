@@ -121,7 +121,7 @@ static int end(struct request *r, int rv)
 	return r->result;
 }
 
-/* SQLite takes these errors for a damaged database; see fusefs/ops/reply.c. */
+/* SQLite takes these errors for a damaged database; see fusefs/core/request.c. */
 static int read_error(int rv)
 {
 	return rv == -EIO || rv == -ENXIO || rv == -ERANGE ? -EBADMSG : rv;
@@ -252,7 +252,7 @@ int request_directory(struct mount *m, const char *path, struct inode **out)
 		*out = inode_get(&m->top);
 		return 0;
 	}
-	/* As fusefs/ops/catch_up.c: a name that the node knows is served after the wait. */
+	/* As fusefs/core/catch_up.c: a name that the node knows is served after the wait. */
 	rv = await_ready(m);
 	if (rv && rv != -ETIMEDOUT)
 		return rv;

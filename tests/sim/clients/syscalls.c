@@ -759,7 +759,7 @@ static int rename_locked(const struct place *from, const struct place *to, unsig
 		rv = -EINVAL;
 	if (!rv && victim == from->parent)
 		rv = flags & RENAME_EXCHANGE ? -EINVAL : -ENOTEMPTY;
-	/* One inode under two names reaches the daemon too: see fusefs/ops/alias.h. */
+	/* One inode under two names reaches the daemon too: see fusefs/ops/lookup.h. */
 	if (!rv &&
 	    (moved != victim || from->parent != to->parent || strcmp(from->name, to->name) != 0)) {
 		lock_two(moved, victim);

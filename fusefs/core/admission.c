@@ -1,0 +1,219 @@
+#include "core/admission.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <sys/queue.h>
+#include <unistd.h>
+#include "guarded.h"
+#include "mount/clone.h"
+
+/* ---- requests in flight ------------------------------------------------------------------------- */
+
+/* Each stage has two counters, as in sleepable RCU. New requests count in the current one. A tick switches to the
+ * other counter once that is empty, so whatever remains in the previous counter began before the last switch.
+ */
+
+static struct stage {
+	_Atomic unsigned current;
+	_Atomic unsigned counts[2];
+	unsigned ticks; /* since the last switch; belongs to the thread that ticks */
+} stages[FSD_STAGES];
+
+unsigned fsd_inflight_begin(enum fsd_stage stage)
+{
+	struct stage *s = &stages[stage];
+	const unsigned ticket = atomic_load_explicit(&s->current, memory_order_relaxed);
+
+	atomic_fetch_add_explicit(&s->counts[ticket], 1, memory_order_relaxed);
+	return ticket;
+}
+
+void fsd_inflight_end(enum fsd_stage stage, unsigned ticket)
+{
+	atomic_fetch_sub_explicit(&stages[stage].counts[ticket], 1, memory_order_relaxed);
+}
+
+unsigned fsd_inflight_tick(enum fsd_stage stage)
+{
+	struct stage *s = &stages[stage];
+	const unsigned previous = !atomic_load(&s->current);
+
+	if (atomic_load(&s->counts[previous]))
+		return ++s->ticks;
+	atomic_store(&s->current, previous);
+	s->ticks = 0;
+	return 0;
+}
+
+/* ---- entering and leaving ----------------------------------------------------------------------- */
+
+/* A thread in fsd_open_internal(). */
+struct opener {
+	pid_t tid;
+	LIST_ENTRY(opener) entry;
+};
+
+struct fsd_admission {
+	_Atomic enum fsd_admits admits;
+	_Atomic unsigned inside;	  /* requests that have entered */
+	_Atomic unsigned inside_to_write; /* those of them that may change something */
+	_Atomic pid_t applier; /* FSD_ADMITS_READING: the thread that may; walrepl may be gone */
+	_Atomic unsigned opener_count;
+	pthread_mutex_t lock; /* a leaf; of `openers` and `left` alone */
+	LIST_HEAD(, opener) openers GUARDED_BY(lock);
+	pthread_cond_t left; /* once not all are admitted: the last one inside has left */
+};
+
+struct fsd_admission *fsd_admission_new(void)
+{
+	struct fsd_admission *a = calloc(1, sizeof(*a));
+
+	if (!a)
+		return NULL;
+	pthread_mutex_init(&a->lock, NULL);
+	pthread_cond_init(&a->left, NULL);
+	return a;
+}
+
+struct fsd *fsd_of(fuse_req_t req)
+{
+	return fuse_req_userdata(req);
+}
+
+static bool is_opener(struct fsd_admission *a, pid_t tid)
+{
+	const struct opener *opener;
+	bool is = false;
+
+	if (!atomic_load(&a->opener_count))
+		return false;
+	pthread_mutex_lock(&a->lock);
+	LIST_FOREACH(opener, &a->openers, entry)
+		is |= opener->tid == tid;
+	pthread_mutex_unlock(&a->lock);
+	return is;
+}
+
+/* The daemon's own threads reach their files through the mount, too. */
+bool fsd_is_internal(struct fsd *fs, fuse_req_t req)
+{
+	pid_t tid = fuse_req_ctx(req)->pid;
+
+	/* 0 is a thread of a pid namespace that the daemon does not see. */
+	return tid && (tid == wrep_applier_tid(fs->wrep) || is_opener(fs->admission, tid));
+}
+
+int fsd_open_internal(struct fsd *fs, uint64_t number)
+{
+	struct fsd_admission *a = fs->admission;
+	struct opener self = {.tid = gettid()};
+	int fd;
+
+	pthread_mutex_lock(&a->lock);
+	LIST_INSERT_HEAD(&a->openers, &self, entry);
+	a->opener_count++;
+	pthread_mutex_unlock(&a->lock);
+	fd = fsd_clone_open_file(fs->clone, number, O_RDONLY | O_CLOEXEC);
+	pthread_mutex_lock(&a->lock);
+	LIST_REMOVE(&self, entry);
+	a->opener_count--;
+	pthread_mutex_unlock(&a->lock);
+	return fd;
+}
+
+static _Thread_local bool is_writing;	     /* this thread is inside, and entered to write */
+static _Thread_local unsigned depth, ticket; /* how often it is inside; its FSD_STAGE_HANDLER */
+
+/* A handle knows who opened it; otherwise the caller is asked, which needs walrepl, so only once inside. */
+static bool enter(struct fsd *fs, fuse_req_t req, bool internal, bool to_write)
+{
+	static _Thread_local bool prepared;
+	struct fsd_admission *a = fs->admission;
+	enum fsd_admits admits;
+
+	if (!prepared) {
+		/* libfuse ends its ring threads with pthread_cancel(): not inside a handler. */
+		pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, NULL);
+		prepared = true;
+	}
+	is_writing = to_write;
+	if (depth++ == 0)
+		ticket = fsd_inflight_begin(FSD_STAGE_HANDLER);
+	atomic_fetch_add(&a->inside, 1);
+	if (to_write)
+		atomic_fetch_add(&a->inside_to_write, 1);
+	admits = atomic_load(&a->admits);
+	if (admits == FSD_ADMITS_ALL ||
+	    (admits == FSD_ADMITS_READING &&
+	     (!to_write || internal || fuse_req_ctx(req)->pid == atomic_load(&a->applier))))
+		return true;
+	fsd_leave(fs);
+	return false;
+}
+
+bool fsd_enter_as(struct fsd *fs, fuse_req_t req, bool internal)
+{
+	return enter(fs, req, internal, false);
+}
+
+bool fsd_enter_to_write_as(struct fsd *fs, fuse_req_t req, bool internal)
+{
+	return enter(fs, req, internal, true);
+}
+
+void fsd_leave(struct fsd *fs)
+{
+	struct fsd_admission *a = fs->admission;
+	bool last = is_writing && atomic_fetch_sub(&a->inside_to_write, 1) == 1;
+
+	is_writing = false;
+	if (--depth == 0)
+		fsd_inflight_end(FSD_STAGE_HANDLER, ticket);
+	last = atomic_fetch_sub(&a->inside, 1) == 1 || last;
+	if (!last || atomic_load(&a->admits) == FSD_ADMITS_ALL)
+		return;
+	pthread_mutex_lock(&a->lock);
+	pthread_cond_signal(&a->left);
+	pthread_mutex_unlock(&a->lock);
+}
+
+bool fsd_enter(struct fsd *fs, fuse_req_t req)
+{
+	if (fsd_enter_as(fs, req, false))
+		return true;
+	fuse_reply_err(req, ENOTCONN);
+	return false;
+}
+
+bool fsd_enter_to_write(struct fsd *fs, fuse_req_t req)
+{
+	if (fsd_enter_to_write_as(fs, req, false))
+		return true;
+	fuse_reply_err(req, EIO);
+	return false;
+}
+
+void fsd_admission_restrict(struct fsd *fs, enum fsd_admits admits)
+{
+	struct fsd_admission *a = fs->admission;
+	_Atomic unsigned *count = admits == FSD_ADMITS_NONE ? &a->inside : &a->inside_to_write;
+
+	assert(admits > atomic_load(&a->admits));
+	if (admits == FSD_ADMITS_READING)
+		atomic_store(&a->applier, wrep_applier_tid(fs->wrep));
+	atomic_store(&a->admits, admits);
+	/* A request that leaves counts down first and then looks at `admits`. So either the count is 0 here, or
+	 * it sees that somebody waits. */
+	pthread_mutex_lock(&a->lock);
+	while (atomic_load(count))
+		pthread_cond_wait(&a->left, &a->lock);
+	pthread_mutex_unlock(&a->lock);
+}
+
+bool fsd_admission_is_shut(struct fsd *fs)
+{
+	return atomic_load(&fs->admission->admits) == FSD_ADMITS_NONE;
+}

@@ -1,0 +1,224 @@
+/* See after_write.h. */
+#include "core/after_write.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdatomic.h>
+#include <string.h>
+#include <unistd.h>
+#include "core/admission.h"
+#include "core/handle.h"
+#include "core/inode.h"
+#include "core/request.h"
+#include "mount/guard.h"
+#include "mount/session.h"
+#include "node/log.h"
+#include "node/task.h"
+
+/* ---- dropping pages ----------------------------------------------------------------------------- */
+
+/* Write requests that are refused.
+ *
+ * The kernel copies a write(2) into its page cache before it asks the daemon (fs/fuse/file.c,
+ * fuse_fill_write_pages()), and other processes read it there from that moment on. When the answer is an error, the
+ * kernel only marks these pages as not up to date. A process that has one of them mapped goes on reading
+ * it, and SQLite would commit what it reads there with its own next change of that page. So a refusal
+ * takes the bytes out of the cache, mappings included, before it is answered: who wrote never sees the error
+ * while others can still read the bytes.
+ *
+ *      page   |      |      |      |   |
+ *      write      [  whole, whole, part]     the kernel ends a request behind a page that is not up to date
+ *             `------- open -------'`--- locked until the answer, unless it was up to date before
+ *
+ * The last page, if the write does not cover all of it, is locked until the answer when it was not up to date.
+ * Then nobody reads it, and dropping it would wait for the answer. mincore(2) tells the two cases apart.
+ *
+ * Before the answer also because a page must not be dropped while another write to it is on its way to the daemon:
+ * a read in between would bring the former content back into the cache, where it stayed. Until the answer
+ * the writer has the kernel's lock of the file, and there is no other write. (Of a page that is written back from a
+ * mapping the answer comes first: dropping it waits for that.)
+ *
+ * Where a whole transaction is taken back with the write (wrep_op.forget_file), the cache loses all of the file in the
+ * same way, but for that last page.
+ *
+ * A write that succeeds comes here too if it leaves the cache outdated. A cached one then drops its pages in that way, or
+ * all of the file (cache.c). A direct one drops the pages that it wrote: the kernel does not (before Linux 6.6), or does so too early, or at
+ * the offset that it expected for an append.
+ *
+ * Dropping waits for a READ of the page that is on its way. That may wait for a place in a ring that refused
+ * writes occupy. So no thread that serves requests, nor any that ends them, does it. One task, the cleaner, drops and
+ * answers, one request after the other. A request that it has not come to in LATE_MS the timer answers,
+ * and the cleaner drops its pages when it comes to it.
+ */
+
+#define LATE_MS 1000
+#define PAGE_BYTES ((uint64_t)getpagesize())
+
+static void drop(struct fsd *fs, uint64_t ino, uint64_t off, uint64_t len)
+{
+	static struct fsd_log_limit limit;
+	int rv = fsd_session_invalidate(fs->session, ino, off, len);
+
+	/* ENOENT: the kernel has nothing of it. The others: it has lost all of it. */
+	if (rv && rv != -ENOENT && rv != -ENOTCONN && rv != -ENODEV)
+		fsd_log_limited(&limit, 'E',
+				"cannot remove a refused write from the kernel's cache inode=%llu "
+				"error=%s",
+				(unsigned long long)ino, strerror(-rv));
+}
+
+/* How many bytes of it, from its beginning on, lie in pages that cannot be locked until the answer. */
+static uint64_t open_bytes(const struct fsd_pend *pend)
+{
+	uint64_t end = pend->off + pend->size;
+	uint64_t last;
+
+	if (!pend->size)
+		return 0;
+	last = (end - 1) / PAGE_BYTES * PAGE_BYTES;
+	if (end % PAGE_BYTES == 0 && pend->off <= last)
+		return pend->size;
+	return pend->off < last ? last - pend->off : 0;
+}
+
+/* Where the page ends in which it ends. */
+static uint64_t behind(const struct fsd_pend *pend)
+{
+	return (pend->off + pend->size + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES;
+}
+
+/* Is the page at `off` in the cache, for everybody to read? -errno: not known. */
+static int is_readable(struct fsd *fs, uint64_t ino, uint64_t off)
+{
+	const int fd = fsd_open_internal(fs, ino);
+	int rv;
+
+	if (fd < 0)
+		return fd;
+	rv = fsd_guard_has_page(fs->guard, fd, off);
+	close(fd);
+	return rv;
+}
+
+/* Answer it, unless that is done. */
+static int answer(void *arg)
+{
+	struct fsd_pend *pend = arg;
+
+	if (atomic_exchange(&pend->answered, true))
+		return FSD_TASK_IDLE;
+	if (pend->op.hides_growth)
+		wrep_file_show_growth(pend->handle->inode->file);
+	if (pend->error || !pend->bytes) /* a fallocate has none */
+		fuse_reply_err(pend->req, pend->error);
+	else
+		fuse_reply_write(pend->req, pend->size);
+	return FSD_TASK_IDLE;
+}
+
+/* A direct write has succeeded. Its growth shows between two drops, as walrepl/db/growth.h explains. */
+static void clean_direct(struct fsd_pend *pend)
+{
+	const uint64_t len = pend->op.offset + pend->size - pend->stale_from;
+
+	drop(pend->fs, pend->ino, pend->stale_from, len);
+	fsd_task_stop(&pend->late);
+	if (atomic_load(&pend->answered) || !pend->op.hides_growth)
+		return;
+	pend->op.hides_growth = false;
+	wrep_file_show_growth(pend->handle->inode->file);
+	fsd_task_start(&pend->late, FSD_ON_TIMER, answer, pend, LATE_MS);
+	drop(pend->fs, pend->ino, pend->stale_from, len);
+}
+
+static void clean(struct fsd_pend *pend)
+{
+	struct fsd *fs = pend->fs;
+	const uint64_t open = open_bytes(pend);
+	const uint64_t last = (pend->off + open) / PAGE_BYTES * PAGE_BYTES;
+	const uint64_t first = pend->op.forget_file ? 0
+			       : pend->error	    ? pend->off
+						    : pend->stale_from;
+	int readable = 0;
+
+	if (!pend->size || pend->written_back) {
+		drop(fs, pend->ino, pend->off, pend->size);
+		return;
+	}
+	if (!pend->error && !pend->cached) {
+		clean_direct(pend);
+		return;
+	}
+	if (first < last)
+		drop(fs, pend->ino, first, last - first);
+	if (open < pend->size)
+		readable = is_readable(fs, pend->ino, last);
+	if (pend->op.forget_file)
+		drop(fs, pend->ino, behind(pend), 0);
+	if (readable > 0)
+		drop(fs, pend->ino, last, pend->size - open);
+	answer(pend);
+	/* It cannot be opened: its name means another file by now, or everything ends. No write to it is
+	 * taken any more. */
+	if (readable < 0)
+		drop(fs, pend->ino, last, pend->size - open);
+}
+
+static void finish(struct fsd_pend *pend)
+{
+	answer(pend);
+	fsd_task_stop(&pend->late);
+}
+
+void fsd_refusals_clean(struct fsd_pend *pend)
+{
+	clean(pend);
+	finish(pend);
+}
+
+void fsd_refusals_push(struct fsd_pend *pend, int error)
+{
+	pend->error = error;
+	if (pend->written_back)
+		answer(pend);
+	else
+		fsd_task_start(&pend->late, FSD_ON_TIMER, answer, pend, LATE_MS);
+	if (!fsd_errands_push(pend->fs->refusals, pend))
+		finish(pend);
+}
+
+/* ---- storing pages ahead ------------------------------------------------------------------------ */
+
+/* Pages of a -wal that the kernel has before they are written.
+ *
+ * SQLite writes a frame with two calls: 24 bytes, and a page, which thus never begins where a page of the kernel's cache
+ * does. When the kernel has not yet got all of such a page, it ends the request there and sends the rest in another one
+ * (fs/fuse/file.c, fuse_fill_write_pages()); and what it has got in pieces it reads from the daemon when a
+ * checkpoint wants it. So at the end of a -wal that grows a frame costs four requests:
+ *
+ *	cache     |        page        |        page        |
+ *	requests  [header][   page     ][rest]               and a READ of each page of the cache
+ *
+ * Of pages that it has, it needs two, and no READ. So when a write comes to the end of the file, the file is made longer
+ * by zeros, and the kernel gets these pages, too, before the write is answered. A large transaction takes 40 % fewer
+ * requests then.
+ *
+ * Nobody's bytes are lost by it: until the answer the kernel has its lock of the file (i_rwsem) for the one who writes, and
+ * he has SQLite's. So nobody else writes there, or cuts the file, and what lies behind his write is nobody's. To
+ * SQLite zeros are no frame. The file itself is longer first, so that no answer to another request says that it is
+ * shorter: the kernel would cut its pages off, perhaps while one of them is on its way to here with what was written.
+ *
+ * To store a page waits for a READ of it that is on its way. So no thread that serves requests does it.
+ */
+
+void fsd_ahead_store(struct fsd_pend *pend)
+{
+	const uint64_t page_bytes = (uint64_t)getpagesize();
+	uint64_t end = pend->off + pend->size;
+
+	/* Not the page in which the write ends: that is locked until the answer. Should the rest fail, the kernel asks as
+	 * it does without. */
+	end += (page_bytes - end % page_bytes) % page_bytes;
+	fsd_session_store_zeros(pend->fs->session, pend->ino, end, pend->op.longer);
+	fuse_reply_write(pend->req, pend->size);
+}

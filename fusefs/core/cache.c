@@ -1,0 +1,252 @@
+/* A write to a regular file waits for the file's delegation, and for the applier to bring in what the previous holder
+ * committed. The applier then has to drop the kernel's pages. But a write through the cache keeps its last page locked until
+ * the answer, and a dirty page of a mapping is written back before it can be dropped. So each would wait for the other.
+ * A truncation counts as such a write, because it holds back the writeback.
+ *
+ * Therefore another thread drops the pages of such a file. The applier waits for that thread only while no such write is
+ * in the daemon. If it goes ahead, nobody is handed the outdated pages:
+ *
+ *  - An open makes the kernel drop them, until the thread has finished.
+ *  - The write drops them before it is answered (after_write.c). So does the first write after any drop: the kernel may have
+ *    lost the written page on the request's way here, and read the previous content again.
+ *
+ * A drop does not tell the kernel the new size. If a write then begins behind the size that it knows, a recent kernel zeroes
+ * the cached bytes in between, although another node has written them. So such a write drops those pages as well.
+ *
+ * Only descriptors that were open before can see them for a moment longer, as they can while a commit is on its way.
+ */
+#include "core/cache.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <time.h>
+#include <unistd.h>
+#include "core/inode.h"
+#include "guarded.h"
+#include "mount/numbers.h"
+#include "mount/session.h"
+#include "node/log.h"
+
+/* The kernel may hold back a drop for a request that has yet to reach the daemon. */
+#define PATIENCE_S 1
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;  /* a leaf; every struct fsd_cache */
+static pthread_cond_t changed = PTHREAD_COND_INITIALIZER; /* `dropped` or `writes` */
+static atomic_bool maps_direct;
+
+void fsd_cache_init(struct fuse_conn_info *conn)
+{
+#ifdef FUSE_CAP_DIRECT_IO_ALLOW_MMAP
+	atomic_store(&maps_direct, fuse_set_feature_flag(conn, FUSE_CAP_DIRECT_IO_ALLOW_MMAP));
+#endif
+}
+
+bool fsd_cache_maps_direct(void)
+{
+	return atomic_load(&maps_direct);
+}
+
+bool fsd_cache_open(struct fsd_inode *inode)
+{
+	struct fsd_cache *c = &inode->cache;
+	bool is_current;
+
+	pthread_mutex_lock(&lock);
+	c->has_pages = true;
+	is_current = c->dropped == c->outdated;
+	pthread_mutex_unlock(&lock);
+	return is_current;
+}
+
+bool fsd_cache_has_pages(struct fsd_inode *inode)
+{
+	bool has;
+
+	pthread_mutex_lock(&lock);
+	has = inode->cache.has_pages;
+	pthread_mutex_unlock(&lock);
+	return has;
+}
+
+void fsd_cache_write_begin(struct fsd_inode *inode)
+{
+	struct fsd_cache *c = &inode->cache;
+
+	pthread_mutex_lock(&lock);
+	c->writes++;
+	if (c->is_dropping)
+		pthread_cond_broadcast(&changed);
+	pthread_mutex_unlock(&lock);
+}
+
+bool fsd_cache_write_end(struct fsd_inode *inode, bool from_mapping)
+{
+	struct fsd_cache *c = &inode->cache;
+	bool is_outdated;
+
+	pthread_mutex_lock(&lock);
+	c->writes--;
+	is_outdated = !from_mapping && c->cleaned != c->outdated;
+	if (is_outdated)
+		c->cleaned = c->dropped;
+	pthread_mutex_unlock(&lock);
+	return is_outdated;
+}
+
+void fsd_cache_write_back_begin(struct fsd_inode *inode)
+{
+	atomic_fetch_add(&inode->cache.write_backs, 1);
+}
+
+bool fsd_cache_write_back_end(struct fsd_inode *inode)
+{
+	return atomic_fetch_sub(&inode->cache.write_backs, 1) == 1;
+}
+
+uint64_t fsd_cache_written(struct fsd_inode *inode, uint64_t off, uint64_t end)
+{
+	struct fsd_cache *c = &inode->cache;
+	uint64_t from;
+
+	pthread_mutex_lock(&lock);
+	from = c->known_end < off ? c->known_end : off;
+	if (end > c->known_end)
+		c->known_end = end;
+	pthread_mutex_unlock(&lock);
+	return from;
+}
+
+/* ---- the thread that drops ------------------------------------------------------------------------- */
+
+/* It may outlive the session, so it has its own descriptor. */
+struct dropper {
+	struct fsd *fs;
+	struct fsd_inode *inode; /* a reference */
+	int device_fd;
+};
+
+static void report(const struct fsd_inode *inode, int rv)
+{
+	static struct fsd_log_limit limit;
+
+	/* ENOENT: the kernel has nothing of it. The others: the mount has gone. */
+	if (rv && rv != -ENOENT && rv != -ENOTCONN && rv != -ENODEV)
+		fsd_log_limited(&limit, 'E', "invalidation failed inode=%llu error=%s",
+				(unsigned long long)inode->id, strerror(-rv));
+}
+
+static void *dropper_main(void *arg)
+{
+	struct dropper *d = arg;
+	struct fsd_cache *c = &d->inode->cache;
+
+	prctl(PR_SET_NAME, "fsd-drop");
+	pthread_mutex_lock(&lock);
+	while (c->dropped != c->outdated) {
+		const unsigned outdated = c->outdated;
+
+		pthread_mutex_unlock(&lock);
+		report(d->inode, fsd_forget_inode(d->device_fd, d->inode->id));
+		pthread_mutex_lock(&lock);
+		c->dropped = outdated;
+		pthread_cond_broadcast(&changed);
+	}
+	c->is_dropping = false;
+	pthread_mutex_unlock(&lock);
+	close(d->device_fd);
+	fsd_inode_unref(d->fs, d->inode);
+	free(d);
+	return NULL;
+}
+
+/* False: there is no memory, descriptor or thread for it. */
+static bool dropper_start(struct fsd *fs, const struct fsd_inode *inode)
+{
+	struct dropper *d = malloc(sizeof(*d));
+	pthread_t thread;
+
+	if (!d)
+		return false;
+	*d = (struct dropper){fs, fsd_inode_find(fs, inode->id),
+			      fcntl(fsd_session_device(fs->session), F_DUPFD_CLOEXEC, 0)};
+	if (d->device_fd >= 0 && !pthread_create(&thread, NULL, dropper_main, d)) {
+		pthread_detach(thread);
+		return true;
+	}
+	if (d->device_fd >= 0)
+		close(d->device_fd);
+	fsd_inode_unref(fs, d->inode);
+	free(d);
+	return false;
+}
+
+/* Without a thread the applier drops the pages itself. A write that it then waits for ends at --commit-timeout. */
+static void drop_here(struct fsd *fs, struct fsd_inode *inode)
+{
+	report(inode, fsd_session_invalidate(fs->session, inode->id, 0, 0));
+	pthread_mutex_lock(&lock);
+	inode->cache.dropped = inode->cache.outdated;
+	inode->cache.is_dropping = false;
+	pthread_mutex_unlock(&lock);
+}
+
+/* `may_give_up`: no SQLite relies on the drop. */
+static void await_drop(const struct fsd_cache *c, bool may_give_up)
+{
+	struct timespec deadline;
+	int rv = 0;
+
+	clock_gettime(CLOCK_MONOTONIC, &deadline);
+	deadline.tv_sec += PATIENCE_S;
+	pthread_mutex_lock(&lock);
+	while (!rv && c->dropped != c->outdated && !c->writes)
+		rv = may_give_up
+			     ? pthread_cond_clockwait(&changed, &lock, CLOCK_MONOTONIC, &deadline)
+			     : pthread_cond_wait(&changed, &lock);
+	pthread_mutex_unlock(&lock);
+}
+
+static bool drop(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file)
+{
+	const bool may_wait = wrep_delegating(fs->wrep) && wrep_file_is_ordinary(file);
+	struct fsd_cache *c = &inode->cache;
+	bool takes, has_pages, starts = false;
+
+	pthread_mutex_lock(&lock);
+	takes = may_wait || c->writes;
+	has_pages = c->has_pages;
+	c->known_end = 0;
+	if (takes && has_pages) {
+		c->outdated++;
+		starts = !c->is_dropping;
+		c->is_dropping = true;
+	}
+	pthread_mutex_unlock(&lock);
+	if (!takes)
+		return false;
+	if (!has_pages)
+		report(inode,
+		       fsd_session_invalidate(fs->session, inode->id, FSD_ATTRIBUTES_ONLY, 0));
+	else if (starts && !dropper_start(fs, inode))
+		drop_here(fs, inode);
+	else
+		await_drop(c, wrep_file_is_regular(file));
+	return true;
+}
+
+bool fsd_cache_drop(struct fsd *fs, struct wrep_file *file)
+{
+	struct fsd_inode *inode = fsd_inode_find(fs, fsd_inode_number(fs, file));
+	bool is_dropped;
+
+	if (!inode) /* the kernel does not know the file */
+		return true;
+	is_dropped = drop(fs, inode, file);
+	fsd_inode_unref(fs, inode);
+	return is_dropped;
+}

@@ -1,0 +1,123 @@
+/* The table of handles grows in blocks that never move, so a lookup is two array accesses. */
+#include "core/handle.h"
+
+#include <assert.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include "core/inode.h"
+#include "core/shm.h"
+#include "guarded.h"
+#include "node/stop.h"
+
+#define BLOCK_HANDLES 1024
+#define MAX_BLOCKS 65536 /* only the used part of the array occupies memory */
+
+struct fsd_handles {
+	pthread_mutex_t lock; /* a leaf */
+	LIST_HEAD(, fsd_handle) unused GUARDED_BY(lock);
+	uint64_t last_number GUARDED_BY(lock);
+	_Atomic long of_apps;
+	_Atomic(struct fsd_handle *) blocks[MAX_BLOCKS];
+};
+
+struct fsd_handles *fsd_handles_new(void)
+{
+	struct fsd_handles *all = calloc(1, sizeof(*all));
+
+	if (all)
+		pthread_mutex_init(&all->lock, NULL);
+	return all;
+}
+
+/* A record that has its number; NULL: out of memory. */
+static struct fsd_handle *take_unused(struct fsd_handles *all) REQUIRES(all->lock)
+{
+	const uint64_t number = all->last_number + 1, block = number / BLOCK_HANDLES;
+	struct fsd_handle *handle = LIST_FIRST(&all->unused);
+
+	if (handle) {
+		LIST_REMOVE(handle, entry);
+		return handle;
+	}
+	if (block == MAX_BLOCKS)
+		return NULL;
+	if (!all->blocks[block])
+		all->blocks[block] = calloc(BLOCK_HANDLES, sizeof(*handle));
+	if (!all->blocks[block])
+		return NULL;
+	handle = &all->blocks[block][number % BLOCK_HANDLES];
+	handle->number = all->last_number = number;
+	return handle;
+}
+
+struct fsd_handle *fsd_handle_new(struct fsd *fs, enum fsd_opener opener, int flags)
+{
+	struct fsd_handles *all = fs->handles;
+	struct fsd_handle *handle;
+
+	pthread_mutex_lock(&all->lock);
+	handle = take_unused(all);
+	pthread_mutex_unlock(&all->lock);
+	if (!handle)
+		return NULL;
+	*handle = (struct fsd_handle){.number = handle->number,
+				      .opener = opener,
+				      .wrep.flags = flags};
+	if (opener == FSD_BY_APPLICATION && atomic_fetch_add(&all->of_apps, 1) == 0)
+		fsd_stop_wake(fs->stop); /* daemon/wish.c listens from now on */
+	return handle;
+}
+
+struct fsd_handle *fsd_handle_of(struct fsd *fs, const struct fuse_file_info *fi)
+{
+	struct fsd_handle *handle;
+	uint64_t number;
+
+	assert(fi->fh / BLOCK_HANDLES < MAX_BLOCKS);
+	handle = &fs->handles->blocks[fi->fh / BLOCK_HANDLES][fi->fh % BLOCK_HANDLES];
+	number = atomic_load_explicit(&handle->number, memory_order_acquire);
+	assert(number && number == fi->fh);
+	return handle;
+}
+
+void fsd_handle_describe(struct fsd_handle *handle, struct fuse_file_info *fi)
+{
+	fi->fh = handle->number;
+	/* This publishes the record to fsd_handle_of(): C knows nothing of the order that the kernel keeps. */
+	atomic_store_explicit(&handle->number, fi->fh, memory_order_release);
+	if (handle->opener == FSD_BY_READER)
+		return;
+	/* A killed daemon closes its own files while it no longer answers: no FLUSH for those. */
+	fsd_fi_set_noflush(fi, handle->opener != FSD_BY_APPLICATION);
+	/* What changes is dropped by name (host.c). The backing file of a cached -shm never has anything newer. */
+	fi->keep_cache = handle->io != FSD_IO_PASSTHROUGH && !handle->drops_cache;
+	fi->direct_io = handle->io == FSD_IO_UNCACHED;
+}
+
+void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
+{
+	struct fsd_handles *all = fs->handles;
+	bool of_app;
+
+	if (!handle)
+		return;
+	of_app = handle->opener == FSD_BY_APPLICATION;
+	if (handle->io == FSD_IO_CACHED_SHM || handle->io == FSD_IO_PASSTHROUGH)
+		fsd_shm_release(fs, req, handle->inode);
+	if (handle->is_open)
+		wrep_file_release(handle->inode->file, &handle->wrep, !of_app);
+	if (handle->inode)
+		fsd_inode_unref(fs, handle->inode);
+	pthread_mutex_lock(&all->lock);
+	LIST_INSERT_HEAD(&all->unused, handle, entry);
+	pthread_mutex_unlock(&all->lock);
+	/* The last one to go may be what an unmounted directory was waiting for. */
+	if (of_app && atomic_fetch_sub(&all->of_apps, 1) == 1)
+		fsd_stop_wake(fs->stop);
+}
+
+long fsd_app_opens(struct fsd *fs)
+{
+	return atomic_load(&fs->handles->of_apps);
+}

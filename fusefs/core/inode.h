@@ -1,0 +1,84 @@
+/* Inodes: the kernel knows files and directories by a node id.
+ *
+ * Every incarnation of a file or directory has a number of its own (mount/numbers.h), kept in the wrep_file or
+ * wrep_dir itself: it is also the inode number that applications see, so it must survive the kernel forgetting
+ * the file. The inode exists while the kernel knows the number or a descriptor is open, and keeps a reference
+ * of the wrep_file.
+ */
+#ifndef FUSEFS_CORE_INODE_H
+#define FUSEFS_CORE_INODE_H
+
+#include <stdatomic.h>
+#include <stdint.h>
+#include "core/cache.h"
+#include "mount/fuse.h"
+#include "mount/mount.h"
+#include "walrepl.h"
+
+/* ---- the table ---------------------------------------------------------------------------------- */
+
+struct fsd_inodes;
+
+struct fsd_inode {
+	uint64_t id;
+	/* One of the two, a reference. The directory at the top has no inode. */
+	struct wrep_file *file;
+	struct wrep_dir *dir;
+	uint64_t lookups; /* inode.c's alone, like the next: the kernel's references */
+	unsigned refs;	  /* ours (open files, requests) */
+	/* settle.c's alone: sizes that the kernel was told in answers to SETATTR, and those that it has taken in */
+	_Atomic unsigned told, settled;
+	/* moved.c's alone: the number of its last rename by another node; 0: there was none */
+	_Atomic uint32_t move;
+	_Atomic bool is_known; /* the kernel has asked for its attributes, so it knows the inode */
+	_Atomic uid_t owner;   /* in the answer to its last lookup */
+	struct fsd_cache cache;
+	/* shm.c's alone; -shm only */
+	int backing_id; /* the kernel's for passthrough, else a descriptor of the backing file */
+	unsigned backing_opens;
+};
+
+/* NULL: out of memory. */
+struct fsd_inodes *fsd_inodes_new(void);
+
+/* The number of a file, made at its first use. [any thread] */
+uint64_t fsd_inode_number(struct fsd *fs, struct wrep_file *file);
+uint64_t fsd_inode_number_of_dir(struct fsd *fs, struct wrep_dir *dir);
+
+/* The inode of `file`, with a reference; the caller's reference of the file passes to it. NULL when
+ * out of memory. */
+struct fsd_inode *fsd_inode_of(struct fsd *fs, struct wrep_file *file);
+struct fsd_inode *fsd_inode_of_dir(struct fsd *fs, struct wrep_dir *dir);
+
+/* The inode that the kernel calls `id`, with a reference; NULL when there is none. */
+struct fsd_inode *fsd_inode_find(struct fsd *fs, uint64_t id);
+
+void fsd_inode_unref(struct fsd *fs, struct fsd_inode *inode);
+
+/* The kernel got, or gave back, references to the number. */
+void fsd_inode_looked_up(struct fsd *fs, struct fsd_inode *inode);
+void fsd_inode_forget(struct fsd *fs, uint64_t id, uint64_t lookups);
+
+/* The attributes that applications see. 0 or -errno. */
+int fsd_inode_attr(struct fsd_inode *inode, struct stat *st);
+
+/* ---- names in a directory ----------------------------------------------------------------------- */
+
+/* The path that a name in a directory means. */
+
+/* Our own files in the data directory are not there for anybody. */
+bool fsd_is_hidden(fuse_ino_t parent, const char *name);
+
+/* The path that `name` in a directory means, room for it and a side file's suffix. 0; -ENOENT, -ESTALE: the
+ * directory is gone; -ENOTDIR, -ENAMETOOLONG. Only once inside, and for as long as the caller has wrep_paths_hold(). */
+#define FSD_PATH_SIZE (WREP_PATH_MAX + 16)
+int fsd_path(struct fsd *fs, fuse_ino_t parent, const char *name, char path[FSD_PATH_SIZE]);
+
+/* The mode of a directory, or 0 if it is gone. `*group`, unless NULL, gets its group. Only once inside. */
+mode_t fsd_directory_mode(struct fsd *fs, fuse_ino_t directory, gid_t *group);
+
+/* Mode and owner of what the request makes in `parent`. In a directory with the set-group-ID bit it gets that directory's
+ * group; a directory (S_IFDIR in `mode`) gets the bit, too. Only once inside. */
+struct wrep_new_file fsd_new_file(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, mode_t mode);
+
+#endif

@@ -1,0 +1,296 @@
+/* The kernel keeps the names of databases for long (lookup.c). Each name that another node changes is
+ * expired, so that the kernel looks it up at its next use. The new name of a directory is also looked up here: that makes
+ * the kernel move what it knows of the directory, for programs that are in it.
+ *
+ * Both take the lock of the directory that the name is in. An application holds that lock while its own request waits for
+ * the applier, so the applier only queues the names. Each directory with queued names has a thread, for which nobody waits.
+ *
+ * A regular file keeps its inode when it is renamed. An open may therefore arrive by the previous name: before the name has
+ * expired, or after it has waited for leadership. If it would write, it is answered with ESTALE, and the kernel resolves the
+ * path again. That happens once for each thread that has not looked the file up since the rename. With fresh reads the
+ * rename can only have come after the call began, and the open goes on with the file that it found, as on a local disk.
+ */
+#include "core/moved.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/fuse.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/queue.h>
+#include <sys/stat.h>
+#include <sys/uio.h>
+#include <unistd.h>
+#include "core/inode.h"
+#include "guarded.h"
+#include "mount/clone.h"
+#include "mount/numbers.h"
+#include "mount/session.h"
+#include "node/log.h"
+#include "reads.h"
+
+/* ---- names --------------------------------------------------------------------------------------- */
+
+#define RETRY_US 5000
+#define RETRIES_MAX 12000 /* a minute */
+
+struct change {
+	STAILQ_ENTRY(change) link;
+	bool is_new_dir;  /* `path` is to be looked up, too */
+	unsigned retries; /* of that lookup */
+	const char *name; /* the end of `path` */
+	char path[];
+};
+
+/* The queued names of one directory, and their thread. It may outlive the session, so it has its own descriptors. */
+struct lane {
+	LIST_ENTRY(lane) link;
+	uint64_t parent;
+	int device_fd, top_fd;
+	STAILQ_HEAD(, change) changes;
+};
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* a leaf; the lanes and their changes */
+static LIST_HEAD(, lane) lanes GUARDED_BY(lock);
+
+static void complain(const char *path, int error)
+{
+	static struct fsd_log_limit limit;
+
+	fsd_log_limited(&limit, 'E',
+			"cannot expire a name that another node changed; the kernel may keep it "
+			"for an hour name=%s error=\"%s\"",
+			path, strerror(error));
+}
+
+/* As fuse_lowlevel_notify_expire_entry(), which needs the session. An expired name that is still right stays as it is,
+ * with what is cached and mounted below it. */
+static void expire(const struct lane *lane, const struct change *c)
+{
+	const size_t len = strlen(c->name);
+	struct fuse_notify_inval_entry_out entry = {lane->parent, (uint32_t)len, FUSE_EXPIRE_ONLY};
+	struct fuse_out_header header = {.len = (uint32_t)(sizeof(header) + sizeof(entry) + len +
+							   1),
+					 .error = FUSE_NOTIFY_INVAL_ENTRY};
+	const struct iovec parts[] = {
+		{&header, sizeof(header)},
+		{&entry, sizeof(entry)},
+		{(char *)c->name, len + 1},
+	};
+
+	/* ENOENT: the kernel does not know the name. The others: the mount has gone. */
+	if (writev(lane->device_fd, parts, 3) < 0 && errno != ENOENT && errno != ENODEV &&
+	    errno != ENOTCONN)
+		complain(c->path, errno);
+}
+
+static void lane_free(struct lane *lane)
+{
+	if (lane->device_fd >= 0)
+		close(lane->device_fd);
+	if (lane->top_fd >= 0)
+		close(lane->top_fd);
+	free(lane);
+}
+
+/* NULL: there is none, and the lane is no longer listed. */
+static struct change *lane_pop(struct lane *lane)
+{
+	struct change *c;
+
+	pthread_mutex_lock(&lock);
+	c = STAILQ_FIRST(&lane->changes);
+	if (c)
+		STAILQ_REMOVE_HEAD(&lane->changes, link);
+	else
+		LIST_REMOVE(lane, link);
+	pthread_mutex_unlock(&lock);
+	return c;
+}
+
+/* Makes the kernel move a directory. It refuses with ESTALE while a program here renames between two directories, or changes
+ * a name in the previous parent (d_splice_alias()). Returns false if `c` is queued again for that reason. The lookup also fails
+ * if the directory has been renamed again, which is announced too. */
+static bool look_up_new_name(struct lane *lane, struct change *c)
+{
+	struct stat st;
+
+	if (fstatat(lane->top_fd, c->path, &st, AT_SYMLINK_NOFOLLOW) == 0 || errno != ESTALE)
+		return true;
+	if (++c->retries == RETRIES_MAX) {
+		complain(c->path, ESTALE);
+		return true;
+	}
+	usleep(RETRY_US);
+	pthread_mutex_lock(&lock);
+	STAILQ_INSERT_TAIL(&lane->changes, c, link);
+	pthread_mutex_unlock(&lock);
+	return false;
+}
+
+static void *lane_main(void *arg)
+{
+	struct lane *lane = arg;
+	struct change *c;
+
+	prctl(PR_SET_NAME, "fsd-moved");
+	while ((c = lane_pop(lane))) {
+		expire(lane, c);
+		if (!c->is_new_dir || look_up_new_name(lane, c))
+			free(c);
+	}
+	lane_free(lane);
+	return NULL;
+}
+
+/* 0, and `*out` is listed; -errno. */
+static int lane_start(struct fsd *fs, uint64_t parent, struct lane **out) REQUIRES(lock)
+{
+	struct lane *lane = calloc(1, sizeof(*lane));
+	pthread_t thread;
+	int rv;
+
+	if (!lane)
+		return -ENOMEM;
+	lane->parent = parent;
+	STAILQ_INIT(&lane->changes);
+	lane->top_fd = fsd_clone_dir(fs->clone);
+	lane->device_fd = fcntl(fsd_session_device(fs->session), F_DUPFD_CLOEXEC, 0);
+	if (lane->device_fd < 0)
+		rv = -errno;
+	else
+		rv = lane->top_fd < 0 ? lane->top_fd
+				      : -pthread_create(&thread, NULL, lane_main, lane);
+	if (rv) {
+		lane_free(lane);
+		return rv;
+	}
+	pthread_detach(thread);
+	LIST_INSERT_HEAD(&lanes, lane, link);
+	*out = lane;
+	return 0;
+}
+
+/* Takes `c` if it returns 0; -errno. */
+static int push(struct fsd *fs, uint64_t parent, struct change *c)
+{
+	struct lane *lane;
+	int rv;
+
+	pthread_mutex_lock(&lock);
+	for (lane = LIST_FIRST(&lanes); lane && lane->parent != parent;)
+		lane = LIST_NEXT(lane, link);
+	rv = lane ? 0 : lane_start(fs, parent, &lane);
+	if (!rv)
+		STAILQ_INSERT_TAIL(&lane->changes, c, link);
+	pthread_mutex_unlock(&lock);
+	return rv;
+}
+
+static void queue(struct fsd *fs, struct wrep_dir *parent, const char *name, bool is_new_dir)
+{
+	const char *above = parent ? wrep_dir_path(parent) : ".";
+	const size_t size = strlen(above) + strlen(name) + 2;
+	struct change *c;
+	int rv = -ENOMEM;
+
+	/* The kernel has no names before the clone is there, nor in a directory that never got a number. */
+	if (!fsd_clone_is_there(fs->clone) ||
+	    (parent && !is_new_dir && !atomic_load(wrep_dir_host_data(parent))))
+		return;
+	c = malloc(sizeof(*c) + size);
+	if (c) {
+		snprintf(c->path, size, "%s/%s", above, name);
+		c->name = c->path + strlen(above) + 1;
+		c->is_new_dir = is_new_dir;
+		c->retries = 0;
+		rv = push(fs, parent ? fsd_inode_number_of_dir(fs, parent) : FUSE_ROOT_ID, c);
+	}
+	if (!rv)
+		return;
+	free(c);
+	if (rv != -ENOTCONN)
+		complain(name, -rv);
+}
+
+/* If the name is a directory's, its attributes may have changed. Dropping those needs no lock of a directory. */
+static void drop_attributes(struct fsd *fs, struct wrep_dir *parent, const char *name)
+{
+	char path[FSD_PATH_SIZE];
+	struct wrep_dir *dir;
+
+	snprintf(path, sizeof(path), "%s%s%s", parent ? wrep_dir_path(parent) : "",
+		 parent ? "/" : "", name);
+	if (!fsd_clone_is_there(fs->clone) || wrep_dir_lookup(fs->wrep, path, &dir))
+		return;
+	if (atomic_load(wrep_dir_host_data(dir)))
+		fsd_forget_inode(fsd_session_device(fs->session), fsd_inode_number_of_dir(fs, dir));
+	wrep_dir_unref(dir);
+}
+
+void fsd_moved_name(struct fsd *fs, struct wrep_dir *parent, const char *name)
+{
+	drop_attributes(fs, parent, name);
+	queue(fs, parent, name, false);
+}
+
+void fsd_moved_dir(struct fsd *fs, struct wrep_dir *parent, const char *name)
+{
+	queue(fs, parent, name, true);
+}
+
+bool fsd_moved_is_busy(void)
+{
+	bool is_busy;
+
+	pthread_mutex_lock(&lock);
+	is_busy = !LIST_EMPTY(&lanes);
+	pthread_mutex_unlock(&lock);
+	return is_busy;
+}
+
+/* ---- files that keep their inode ----------------------------------------------------------------- */
+
+#define MAX_THREADS (4 << 20) /* the kernel's PID_MAX_LIMIT */
+
+/* Renames are numbered. Each thread has the count as of its last lookup of a renamed file. Only the pages of the
+ * table that such threads have touched occupy memory. */
+static _Atomic uint32_t move_count, moves_known[MAX_THREADS];
+
+uint32_t fsd_moved_count(void)
+{
+	return atomic_load(&move_count);
+}
+
+void fsd_moved_file(struct fsd *fs, struct wrep_file *file)
+{
+	struct fsd_inode *inode = atomic_load(wrep_file_host_data(file))
+					  ? fsd_inode_find(fs, fsd_inode_number(fs, file))
+					  : NULL;
+
+	if (!inode)
+		return;
+	atomic_store(&inode->move, atomic_fetch_add(&move_count, 1) + 1);
+	fsd_inode_unref(fs, inode);
+}
+
+void fsd_moved_looked_up(const struct fsd_inode *inode, pid_t tid, uint32_t moves)
+{
+	if (atomic_load(&inode->move))
+		atomic_store(&moves_known[tid % MAX_THREADS], moves);
+}
+
+int fsd_moved_admit(struct fsd *fs, struct fsd_inode *inode, pid_t tid)
+{
+	const uint32_t move = atomic_load(&inode->move);
+
+	if (!move || wrep_catches_up(fs->wrep) || atomic_load(&moves_known[tid % MAX_THREADS]) >= move)
+		return 0;
+	/* The second attempt may come without a lookup, by /proc/PID/fd. */
+	fsd_moved_looked_up(inode, tid, move);
+	/* The daemon's own threads open databases by number, and would not try again. */
+	return wrep_file_is_ordinary(inode->file) ? -ESTALE : 0;
+}

@@ -1,0 +1,175 @@
+/* The way of a request that walrepl may answer later.
+ *
+ * The handler puts its arguments into a record (struct fsd_pend) and names the request's kind. An attempt enters
+ * (admission.h), hands the request to walrepl, and leaves. The thread that learns the outcome replies.
+ *
+ * An attempt that walrepl cannot complete now waits in walrepl's queue, which says when to make the next one (requests.h).
+ * What the attempt has acquired stays until then, so that `reply` can use it after a wait that fails.
+ *
+ * The kernel holds the directory's lock meanwhile, and in a removal or rename the file's lock too. Nothing that the node
+ * does to become the leader needs these locks: a leader whose own request is on its way through Raft is in the same
+ * position, and its applier must apply all earlier entries. So the daemon opens files by number (daemon/host.c), and a
+ * thread that waits for a file's lock only needs to know that the owner's request has arrived (settle.h). Other lookups
+ * in that directory wait, as they do during a commit. A cached write keeps a page locked that the applier may have to
+ * drop, so it is parked only under the rules of cache.c.
+ */
+#ifndef FUSEFS_CORE_REQUEST_H
+#define FUSEFS_CORE_REQUEST_H
+
+#include <stdbool.h>
+#include <sys/queue.h>
+#include "core/killpriv.h"
+#include "mount/fuse.h"
+#include "mount/mount.h"
+#include "node/task.h"
+#include "requests.h"
+
+/* ---- common replies ----------------------------------------------------------------------------- */
+
+/* Answers that several operations give. */
+
+/* Answers READ and GETATTR (of which the kernel makes one within a read behind the end that it knows).
+ * SQLite takes EIO, ENXIO and ERANGE of a read for a damaged file system and reports SQLITE_CORRUPT (unixRead()
+ * in its os_unix.c), and there are applications that remove the database then, on all nodes. Nothing that
+ * ends a read here is cured by that, a bad sector of this node's disk included: they get EBADMSG instead,
+ * a plain I/O error. */
+void fsd_reply_read_err(fuse_req_t req, int rv);
+
+/* The log line for a request that gets EPERM. It names the rule. */
+void fsd_log_refusal(const char *what, const char *name);
+
+/* ---- the record --------------------------------------------------------------------------------- */
+
+/* The record of a request that outlives its handler. */
+
+struct fsd_handle;
+struct fsd_inode;
+struct fsd_request_kind;
+
+struct fsd_pend {
+	struct wrep_op op; /* first: walrepl hands this back */
+
+	/* The arguments of the request. Each kind uses some of them. */
+	uint64_t ino, parent, new_parent;
+	const char *name;     /* in `parent`, or of an extended attribute */
+	const char *new_name; /* in `new_parent`, or the target of a link */
+	const char *bytes;  /* of a write, or of an attribute's value: see fsd_pend_keep_bytes() */
+	uint64_t off, size; /* of `bytes` */
+	uint64_t cut_to;    /* setattr: the new size; fallocate: the end of the range */
+	int flags;	    /* of the system call; setattr: FUSE_SET_ATTR_* */
+	struct wrep_attr asked;	   /* setattr; or the mode of a new file */
+	struct fsd_handle *handle; /* through which it came, or which it opens; or NULL */
+	bool cached;		   /* write: the kernel has put the bytes into its cache */
+	bool from_mapping;	   /* write: they are of a dirty page of a mapping */
+	enum fsd_killpriv killpriv;
+	struct wrep_request request; /* how it waits; a handler may set `waits_ms` */
+
+	struct fsd *fs;
+	fuse_req_t req;
+	const struct fsd_request_kind *kind;
+	pid_t tid; /* the thread that asks */
+	_Atomic unsigned refs;
+	unsigned ticket;     /* admission.h */
+	bool is_counted;     /* there */
+	bool has_lost_bytes; /* there was no memory to keep them */
+	char *kept;	     /* owned: the copy of `bytes`, or the path of a file that is created */
+
+	struct fsd_inode *
+		cut_inode; /* setattr: cache.h counts the truncation as a write; a reference, or NULL */
+
+	/* of the current attempt */
+	struct fsd_inode *inode; /* that of `ino`: a reference, or NULL */
+	bool owns_handle;	 /* an open whose handle the kernel does not have yet */
+	struct wrep_attr attr;	 /* setattr: what is still to do once the size is changed */
+	bool cuts;		 /* setattr: the size, too */
+
+	/* write */
+	bool written_back;   /* it is refused because it comes from a mapping */
+	bool is_write_back;  /* cache.h counts it among those from a mapping */
+	bool holds_pages;    /* cache.h counts it */
+	uint64_t stale_from; /* it has succeeded, and the cache is outdated from here to its end */
+	STAILQ_ENTRY(fsd_pend) queued; /* request.c's alone */
+	/* after_write.c's alone */
+	int error;
+	_Atomic bool answered;
+	struct fsd_task late;
+
+	/* flock.c's alone */
+	uint64_t unique;	     /* the kernel's number, if its interrupt matters; else 0 */
+	_Atomic bool is_interrupted; /* that has come */
+	LIST_ENTRY(fsd_pend) unseen;
+	uint64_t signal_ms; /* when a signal was first found pending, or 0 */
+};
+
+static inline struct fsd_pend *fsd_pend_of(struct wrep_op *op)
+{
+	return (struct fsd_pend *)op;
+}
+
+/* A record with one reference, with the arguments of `args` and with copies of its names. NULL: out of memory. */
+struct fsd_pend *fsd_pend_new(fuse_req_t req, const struct fsd_pend *args);
+/* The same without memory, for a write that has to be refused. NULL: another write uses this one record. */
+struct fsd_pend *fsd_pend_spare(fuse_req_t req, const struct fsd_pend *args);
+
+struct fsd_pend *fsd_pend_ref(struct fsd_pend *pend);
+void fsd_pend_unref(struct fsd_pend *pend);
+
+/* Does the watchdog count the request? A wait for leadership, a delegation or a lock is not a stuck request
+ * (daemon/stall.h). */
+void fsd_pend_count(struct fsd_pend *pend, bool counts);
+
+/* `bytes` lies in libfuse's buffer, which lasts only while the handler runs. Make it a copy, unless it is one. False: out
+ * of memory. */
+bool fsd_pend_keep_bytes(struct fsd_pend *pend);
+
+/* Does the request have to be refused with ENOMEM? Each record may keep a buffer for the largest request, and all
+ * together may keep a quarter of the memory. The daemon's own requests are never too many. Only once inside. */
+bool fsd_pend_is_too_many(const struct fsd_pend *pend);
+
+/* ---- errands ------------------------------------------------------------------------------------ */
+
+/* Requests that need a blocking call into the kernel before their answer. No thread that serves or ends requests may make
+ * such a call, so a task makes them, one request after the other.
+ */
+
+struct fsd_errands;
+struct fsd_pend;
+
+/* A queue whose requests go through `serve`, which answers them. NULL: out of memory. It is never freed. */
+struct fsd_errands *fsd_errands_new(void (*serve)(struct fsd_pend *pend));
+
+/* Queue the request, with a reference of its own. False: the queue has stopped. [any thread; waits for nothing] */
+bool fsd_errands_push(struct fsd_errands *e, struct fsd_pend *pend);
+
+/* Serve what is queued, and accept no more. The session must still answer requests. [main thread] */
+void fsd_errands_stop(struct fsd_errands *e);
+
+/* ---- attempts ----------------------------------------------------------------------------------- */
+
+struct fsd_request_kind {
+	/* How an attempt enters. One that does so by itself then calls wrep_request_begin(), if it uses `op`. Any other
+	 * one is answered with an error while the daemon ends, on a node
+	 * that was removed from the cluster, and when requests are too many. */
+	enum { FSD_ENTERS_TO_WRITE, FSD_ENTERS_TO_READ, FSD_ENTERS_ITSELF } enters;
+	bool needs_inode; /* each attempt finds `inode`, or is answered with ESTALE */
+	/* Hand `op` to walrepl: 0, -errno, WREP_AGAIN or WREP_PENDING. A kind has one of the two. `path` is that of `name` in `parent`,
+	 * and wrep_paths_hold() is in force. With `start_at`, `waits_ms` begins as WREP_WAITS_LONG. */
+	int (*start)(struct fsd_pend *pend);
+	int (*start_at)(struct fsd_pend *pend, const char *path);
+	/* Answer with the final result, on any thread. NULL: the answer is nothing but an error, or none. Afterwards
+	 * `inode` is released, and so is `handle` if the record still owns it. */
+	void (*reply)(struct fsd_pend *pend, int result);
+	/* Does a signal end its wait? NULL: any that its thread has to handle. */
+	bool (*has_signal)(struct fsd_pend *pend);
+};
+
+/* Serve a request. `args` has the arguments and nothing else. [request threads] */
+void fsd_request_begin(fuse_req_t req, const struct fsd_request_kind *kind,
+		       const struct fsd_pend *args);
+/* The same with a record that the caller has made, whose reference it takes. */
+void fsd_request_run(struct fsd_pend *pend, const struct fsd_request_kind *kind);
+
+/* The `done` of every attempt: the request waits, or is answered. */
+void fsd_request_done(struct wrep_op *op, int result);
+
+#endif

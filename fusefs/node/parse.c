@@ -1,0 +1,588 @@
+/* See parse.h. */
+#include "node/parse.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <time.h>
+#include "node/text.h"
+
+static int refuse(const char **why, const char *cause)
+{
+	*why = cause;
+	return -EINVAL;
+}
+
+/* ---- lists -------------------------------------------------------------------------------------- */
+
+/* The length of the pattern element at `at`: an escaped character, a bracket expression, or 1. */
+static size_t element_len(const char *at)
+{
+	const char *first, *end;
+
+	if (at[0] == '\\' && at[1])
+		return 2;
+	if (at[0] != '[')
+		return 1;
+	first = at + 1 + (at[1] == '!' || at[1] == '^');
+	for (end = first; *end && (*end != ']' || end == first); end++)
+		if (end[0] == '[' && end[1] == ':' && strstr(end, ":]"))
+			end = strstr(end, ":]") + 1;
+	return *end ? (size_t)(end + 1 - at) : 1;
+}
+
+/* The length of the group "{a,b}" at `at`, which may hold others. 0: there is none, or it has no comma of its own. */
+static size_t group_len(const char *at)
+{
+	bool has_comma = false;
+	size_t depth = 0;
+
+	if (*at != '{')
+		return 0;
+	for (const char *end = at; *end; end += element_len(end)) {
+		has_comma |= *end == ',' && depth == 1;
+		depth += *end == '{';
+		if (*end == '}' && !--depth)
+			return has_comma ? (size_t)(end + 1 - at) : 0;
+	}
+	return 0;
+}
+
+/* An element, or a group. */
+static size_t part_len(const char *at)
+{
+	const size_t len = group_len(at);
+
+	return len ? len : element_len(at);
+}
+
+static size_t item_len(const char *text, enum fsd_list_kind kind)
+{
+	const char *at = text;
+
+	while (*at && *at != ',' && (kind == FSD_LIST_PATTERNS || fsd_text_skip_blanks(at) == at))
+		at += kind == FSD_LIST_PATTERNS ? part_len(at) : 1;
+	return (size_t)(at - text);
+}
+
+/* Skips the commas and blanks before an item. Returns their length. */
+static size_t separator_len(const char *text)
+{
+	const char *at = fsd_text_skip_blanks(text);
+
+	while (*at == ',')
+		at = fsd_text_skip_blanks(at + 1);
+	return (size_t)(at - text);
+}
+
+static bool is_one_pattern(const char *text)
+{
+	if (!text[item_len(text, FSD_LIST_PATTERNS)])
+		return true;
+	for (size_t len; *(text += separator_len(text)); text += len) {
+		len = item_len(text, FSD_LIST_PATTERNS);
+		if (*text == '*' && fsd_text_skip_blanks(text + 1) == text + len)
+			return true;
+	}
+	return false;
+}
+
+/* Rewrites the list syntax of other programs, which fnmatch() would accept and never match, with commas. */
+static void translate(char *text)
+{
+	const size_t text_len = strlen(text);
+
+	if (text[0] == '[' && (text[1] == '"' || text[1] == '\'') && text_len > 4 &&
+	    text[text_len - 2] == text[1] && text[text_len - 1] == ']') {
+		const char quote = text[1];
+
+		text[0] = text[text_len - 1] = ',';
+		for (char *at = text; (at = strchr(at, quote));)
+			*at = ',';
+	}
+	while (*(text += separator_len(text))) {
+		const bool is_suffix = !strncmp(text, "*.", 2);
+
+		for (; *text && *text != ','; text += part_len(text)) {
+			const size_t len = is_suffix ? strspn(text, " \t;|") : 0;
+
+			if (len && !strncmp(text + len, "*.", 2)) {
+				memset(text, ',', len);
+				break;
+			}
+		}
+	}
+}
+
+int fsd_list_parse(char *text, enum fsd_list_kind kind, const char **items, size_t max,
+		   const char **why)
+{
+	size_t count = 0;
+	bool is_single;
+
+	if (kind == FSD_LIST_PATTERNS)
+		translate(text);
+	is_single = kind == FSD_LIST_PATTERNS && is_one_pattern(text);
+	*why = NULL;
+	if (!text[is_single ? 0 : separator_len(text)])
+		*why = "it is empty";
+	if (*why)
+		return -EINVAL;
+	while (items[count])
+		count++;
+	text += is_single ? 0 : separator_len(text);
+	while (*text) {
+		char *end = text + (is_single ? strlen(text) : item_len(text, kind));
+		char *next = end + separator_len(end);
+
+		if (count == max) {
+			*why = "it has too many items";
+			return -E2BIG;
+		}
+		*end = '\0';
+		items[count++] = is_single ? text : fsd_text_trim(text);
+		items[count] = NULL;
+		text = next;
+	}
+	return 0;
+}
+
+/* Appends what `pattern` stands for. 0, -E2BIG or -ENOMEM. */
+static int expand(const char *pattern, const char **items, size_t max, size_t *count)
+{
+	const char *group = pattern, *end, *from;
+	int rv = 0;
+
+	while (*group && !group_len(group))
+		group += element_len(group);
+	if (!*group) {
+		if (*count == max)
+			return -E2BIG;
+		items[*count] = strdup(pattern);
+		return items[(*count)++] ? 0 : -ENOMEM;
+	}
+	end = group + group_len(group) - 1;
+	for (const char *at = from = group + 1; at <= end && !rv;) {
+		char *one;
+
+		if (at < end && *at != ',') {
+			at += part_len(at);
+			at = at < end ? at : end;
+			continue;
+		}
+		from = fsd_text_skip_blanks(from);
+		if (asprintf(&one, "%.*s%.*s%s", (int)(group - pattern), pattern, (int)(at - from),
+			     from, end + 1) < 0)
+			return -ENOMEM;
+		rv = expand(one, items, max, count);
+		free(one);
+		from = ++at;
+	}
+	return rv;
+}
+
+int fsd_list_expand_braces(const char **items, size_t max, const char **why)
+{
+	size_t count = 0;
+	int rv = 0;
+
+	while (items[count])
+		count++;
+	for (size_t i = count; !rv && i--;) {
+		const char *pattern = items[i], *at = pattern;
+
+		while (*at && !group_len(at))
+			at += element_len(at);
+		if (!*at)
+			continue;
+		items[i] = items[--count];
+		rv = expand(pattern, items, max, &count);
+		items[count] = NULL;
+	}
+	*why = rv ? strerror(-rv) : NULL;
+	return rv;
+}
+
+/* ---- sizes and durations ------------------------------------------------------------------------ */
+
+#define DURATION_MAX_MS 9e15 /* a double holds every integer up to here */
+
+struct unit {
+	uint64_t factor;
+	const char *names[6]; /* the first is printed */
+};
+
+/* Both tables descend, and end with a factor of 0. */
+static const struct unit size_units[] = {
+	{UINT64_C(1) << 40, {"T", "TB", "Ti", "TiB"}},
+	{UINT64_C(1) << 30, {"G", "GB", "Gi", "GiB"}},
+	{UINT64_C(1) << 20, {"M", "MB", "Mi", "MiB"}},
+	{UINT64_C(1) << 10, {"K", "KB", "Ki", "KiB"}},
+	{1, {"", "B", "byte", "bytes"}},
+	{0},
+};
+
+static const struct unit duration_units[] = {
+	{7 * FSD_DAY_MS, {"w", "week", "weeks"}},
+	{FSD_DAY_MS, {"d", "day", "days"}},
+	{FSD_HOUR_MS, {"h", "hr", "hrs", "hour", "hours"}},
+	{FSD_MINUTE_MS, {"min", "m", "mins", "minute", "minutes"}},
+	{FSD_SECOND_MS, {"s", "sec", "secs", "second", "seconds"}},
+	{1, {"ms", "msec", "millisecond", "milliseconds"}},
+	{0},
+};
+
+/* A decimal number and the letters after it. */
+struct term {
+	uint64_t whole;
+	double fraction;
+	bool has_point;
+	const char *unit;
+	size_t unit_len;
+};
+
+static bool is_end(const char *text)
+{
+	return !*fsd_text_skip_blanks(text);
+}
+
+/* Reads one term and advances `*text` past it. */
+static int read_term(const char **text, struct term *t, const char **why)
+{
+	const char *at = fsd_text_skip_blanks(*text);
+	double weight = 0.1;
+
+	*t = (struct term){0};
+	if (*at == '-')
+		return refuse(why, "it is negative");
+	if (!isdigit((unsigned char)at[*at == '.']))
+		return refuse(why, *at ? "a number is missing" : "it is empty");
+	for (; isdigit((unsigned char)*at); at++)
+		if (__builtin_mul_overflow(t->whole, 10, &t->whole) ||
+		    __builtin_add_overflow(t->whole, *at - '0', &t->whole))
+			return refuse(why, "it is too large");
+	t->has_point = *at == '.';
+	for (at += t->has_point; isdigit((unsigned char)*at); at++) {
+		t->fraction += weight * (*at - '0');
+		weight /= 10;
+	}
+	if (*at == ',')
+		return refuse(why, "a comma is ambiguous: write 1.5 or 1500");
+	if (*at == ':')
+		return refuse(why, "a colon is ambiguous: write units");
+	t->unit = at = fsd_text_skip_blanks(at);
+	while (isalpha((unsigned char)*at))
+		at++;
+	t->unit_len = (size_t)(at - t->unit);
+	*text = at;
+	return 0;
+}
+
+/* 0: the unit is unknown. */
+static uint64_t factor_of(const struct unit *units, const struct term *t)
+{
+	for (; units->factor; units++)
+		for (const char *const *name = units->names; *name; name++)
+			if (strlen(*name) == t->unit_len &&
+			    !strncasecmp(*name, t->unit, t->unit_len))
+				return units->factor;
+	return 0;
+}
+
+static const char *print(const struct unit *units, uint64_t value, char out[FSD_QUANTITY_SIZE])
+{
+	while (units->factor > 1 && value % units->factor)
+		units++;
+	snprintf(out, FSD_QUANTITY_SIZE, "%" PRIu64 "%s", value / units->factor,
+		 value ? units->names[0] : "");
+	return out;
+}
+
+/* `suffix` may follow the unit. */
+static int parse_size(const char *text, const char *suffix, uint64_t *bytes, const char **why)
+{
+	uint64_t factor, value;
+	struct term t;
+
+	if (read_term(&text, &t, why))
+		return -EINVAL;
+	if (!strncmp(text, suffix, strlen(suffix)))
+		text += strlen(suffix);
+	factor = factor_of(size_units, &t);
+	if (!factor)
+		return refuse(why, "the unit is not one of K, M, G, T");
+	if (!is_end(text))
+		return refuse(why, "other text follows the size");
+	if (factor == 1 && t.has_point)
+		return refuse(why, "a number with a point needs a unit: K, M, G or T");
+	if (__builtin_mul_overflow(t.whole, factor, &value) ||
+	    __builtin_add_overflow(value, (uint64_t)(t.fraction * (double)factor), &value))
+		return refuse(why, "it is too large");
+	*bytes = value;
+	return 0;
+}
+
+int fsd_size_parse(const char *text, uint64_t *bytes, const char **why)
+{
+	return parse_size(text, "", bytes, why);
+}
+
+int fsd_rate_parse(const char *text, uint64_t *bytes_per_s, const char **why)
+{
+	return parse_size(text, "/s", bytes_per_s, why);
+}
+
+const char *fsd_size_text(uint64_t bytes, char out[FSD_QUANTITY_SIZE])
+{
+	return print(size_units, bytes, out);
+}
+
+/* Adds up terms with units, such as "1h 30m". */
+static int sum_terms(const char *text, uint64_t bare_unit_ms, double *ms, const char **why)
+{
+	uint64_t factor;
+	struct term t;
+
+	*ms = 0;
+	do {
+		if (read_term(&text, &t, why))
+			return -EINVAL;
+		if (!t.unit_len)
+			return refuse(why, "a number lacks its unit");
+		if (t.unit_len == 1 && tolower((unsigned char)*t.unit) == 'm' &&
+		    bare_unit_ms >= FSD_DAY_MS)
+			return refuse(why,
+				      "the unit can mean minutes or months: write min, or days");
+		if (t.unit_len == 1 && *t.unit == 'M')
+			return refuse(why, "M can mean months: write min for minutes");
+		factor = factor_of(duration_units, &t);
+		if (!factor)
+			return refuse(why, "the unit is not one of ms, s, min, h, d, w");
+		*ms += ((double)t.whole + t.fraction) * (double)factor;
+	} while (!is_end(text));
+	return 0;
+}
+
+int fsd_duration_parse(const char *text, uint64_t bare_unit_ms, uint64_t *ms, const char **why)
+{
+	char *end;
+	/* A bare number has every form of strtod(): scripts pass computed values such as 1e-3. */
+	double value = strtod(text, &end) * (double)bare_unit_ms;
+
+	if ((end == text || !is_end(end)) && sum_terms(text, bare_unit_ms, &value, why))
+		return -EINVAL;
+	if (value < 0)
+		return refuse(why, "it is negative");
+	if (!(value <= DURATION_MAX_MS))
+		return refuse(why, value > 0 ? "it is too large" : "a number is missing");
+	*ms = value > 0 && value < 1 ? 1 : (uint64_t)(2 * value + 1) / 2;
+	return 0;
+}
+
+const char *fsd_duration_text(uint64_t ms, char out[FSD_QUANTITY_SIZE])
+{
+	return print(duration_units, ms, out);
+}
+
+/* ---- points in time ----------------------------------------------------------------------------- */
+
+#define DIGITS "0123456789"
+#define TEXT_SIZE 128
+#define ZONE_NAME_SIZE 8
+#define DAY_S 86400
+#define EPOCH_DIGITS_MAX 11 /* reaches the year 5138; milliseconds have 13 digits */
+
+/* A time as it was written. */
+struct written {
+	struct tm tm;
+	int64_t fraction_ms;
+	bool has_offset;
+	long offset_s;			/* east of UTC */
+	char zone_name[ZONE_NAME_SIZE]; /* empty: none */
+};
+
+/* ".678" or ",678", if it is there. Returns the rest. */
+static const char *read_fraction(const char *text, int64_t *ms)
+{
+	int64_t tenths_ms = 0;
+
+	if (*text == '.' || (*text == ',' && isdigit((unsigned char)text[1]))) {
+		text++;
+		for (int64_t weight = 1000; isdigit((unsigned char)*text); weight /= 10)
+			tenths_ms += weight * (*text++ - '0');
+	}
+	*ms = (tenths_ms + 5) / 10;
+	return text;
+}
+
+static int parse_epoch(const char *text, int64_t *ms, const char **why)
+{
+	const size_t digits = strspn(text, DIGITS);
+	int64_t fraction_ms;
+
+	if (!digits || *read_fraction(text + digits, &fraction_ms))
+		return refuse(why, "a number of seconds must follow the @");
+	if (digits > EPOCH_DIGITS_MAX)
+		return refuse(why, "the number after the @ counts seconds, not milliseconds");
+	*ms = strtoll(text, NULL, 10) * 1000 + fraction_ms;
+	return 0;
+}
+
+/* The date and the time of day. Returns the rest, or NULL. */
+static const char *read_calendar(const char *text, struct written *w)
+{
+	static const char *const formats[] =
+		{"%Y-%m-%dT%H:%M:%S",	  "%Y-%m-%d %H:%M:%S", "%Y-%m-%dT%H:%M",
+		 "%Y-%m-%d %H:%M",	  "%Y-%m-%d",	       "%Y/%m/%d %H:%M:%S",
+		 "%Y/%m/%d %H:%M",	  "%Y/%m/%d",	       "%a %Y-%m-%d %H:%M:%S",
+		 "%a, %d %b %Y %H:%M:%S", "%a %b %d %H:%M:%S"};
+	const char *rest;
+
+	/* strptime() accepts short fields, which only separators make unambiguous. */
+	if (strspn(text, DIGITS) == 8 && text[8] == 'T' && strspn(text + 9, DIGITS) == 6) {
+		rest = strptime(text, "%Y%m%dT%H%M%S", &w->tm);
+		return rest ? read_fraction(rest, &w->fraction_ms) : NULL;
+	}
+	for (size_t i = 0; i < sizeof(formats) / sizeof(formats[0]); i++) {
+		w->tm = (struct tm){.tm_year = -1900};
+		rest = strptime(text, formats[i], &w->tm);
+		if (rest)
+			return strchr(formats[i], 'S') ? read_fraction(rest, &w->fraction_ms)
+						       : rest;
+	}
+	return NULL;
+}
+
+/* +02, +0200, +2:00 or +02:00. Returns the rest, or NULL. */
+static const char *read_offset(const char *text, struct written *w)
+{
+	const size_t digits = strspn(text + 1, DIGITS);
+	char *rest;
+	long hours = strtol(text + 1, &rest, 10), minutes = 0;
+
+	if (digits == 4) {
+		minutes = hours % 100;
+		hours /= 100;
+	} else if ((digits == 1 || digits == 2) && *rest == ':' && strspn(rest + 1, DIGITS) == 2) {
+		minutes = strtol(rest + 1, &rest, 10);
+	} else if (digits != 2) {
+		return NULL;
+	}
+	if (hours > 23 || minutes > 59)
+		return NULL;
+	w->has_offset = true;
+	w->offset_s = (*text == '-' ? -60 : 60) * (hours * 60 + minutes);
+	return rest;
+}
+
+/* An offset, a name, or an offset and its name as Go prints them. Returns the rest, or NULL. */
+static const char *read_zone(const char *text, struct written *w)
+{
+	size_t len = 0;
+
+	text = fsd_text_skip_blanks(text);
+	if (*text == '+' || *text == '-')
+		text = read_offset(text, w);
+	if (!text)
+		return NULL;
+	text = fsd_text_skip_blanks(text);
+	while (isalpha((unsigned char)*text) && len < ZONE_NAME_SIZE - 1)
+		w->zone_name[len++] = *text++;
+	if (!strcasecmp(w->zone_name, "AM") || !strcasecmp(w->zone_name, "PM"))
+		return NULL;
+	if (!strcasecmp(w->zone_name, "Z") || !strcasecmp(w->zone_name, "UTC") ||
+	    !strcasecmp(w->zone_name, "GMT")) {
+		if (w->offset_s)
+			return NULL;
+		w->has_offset = true;
+	}
+	return text;
+}
+
+/* Finds the one instant at which local clocks show `wall`, a calendar time counted as UTC. A clock
+ * change nearby makes two offsets possible: the one of the day before and the one of the day after.
+ */
+static int resolve_local(time_t wall, const char *zone_name, time_t *out, const char **why)
+{
+	unsigned found = 0;
+
+	tzset();
+	for (int side = -1; side <= 1; side += 2) {
+		const time_t nearby = wall + (time_t)side * DAY_S;
+		struct tm around, local;
+		time_t instant;
+
+		localtime_r(&nearby, &around);
+		instant = wall - around.tm_gmtoff;
+		localtime_r(&instant, &local);
+		if (local.tm_gmtoff != around.tm_gmtoff || (found && instant == *out) ||
+		    (zone_name[0] && strcasecmp(zone_name, local.tm_zone) != 0))
+			continue;
+		*out = instant;
+		found++;
+	}
+	if (found == 1)
+		return 0;
+	if (found)
+		return refuse(why, "a clock change repeats this local time: add an offset such as "
+				   "+02:00");
+	return refuse(why, zone_name[0]
+				   ? "the zone name is neither UTC nor the local one: write an "
+				     "offset such as +02:00"
+				   : "a clock change skips this local time: add an offset such "
+				     "as +02:00");
+}
+
+static int read_written(const char *text, struct written *w, const char **why)
+{
+	const size_t digits = strspn(text, DIGITS);
+	const char *rest;
+
+	if (digits && digits < 4 && text[digits] && strchr("-/.", text[digits]))
+		return refuse(why,
+			      "the order of day, month and year is ambiguous: write YYYY-MM-DD");
+	rest = read_calendar(text, w);
+	if (!rest)
+		return refuse(why, "it does not start with a valid date, YYYY-MM-DD");
+	rest = read_zone(rest, w);
+	if (rest && w->tm.tm_year == -1900) /* date(1) prints the year last */
+		rest = strptime(rest, " %Y", &w->tm);
+	if (!rest || *rest)
+		return refuse(why,
+			      "the date is not followed by HH:MM:SS, of 24 hours, and a zone such "
+			      "as UTC or +02:00");
+	if (w->tm.tm_year < 1000 - 1900)
+		return refuse(why, "the year needs four digits");
+	return 0;
+}
+
+int fsd_timestamp_parse(const char *text, int64_t *ms, const char **why)
+{
+	struct written w = {0};
+	char copy[TEXT_SIZE];
+	struct tm date;
+	time_t seconds = 0;
+
+	if (snprintf(copy, sizeof(copy), "%s", text) >= (int)sizeof(copy))
+		return refuse(why, "it is too long");
+	text = fsd_text_trim(copy);
+	if (*text == '@')
+		return parse_epoch(text + 1, ms, why);
+	if (read_written(text, &w, why))
+		return -EINVAL;
+	date = (struct tm){.tm_year = w.tm.tm_year, .tm_mon = w.tm.tm_mon, .tm_mday = w.tm.tm_mday};
+	timegm(&date);
+	if (date.tm_mday != w.tm.tm_mday)
+		return refuse(why, "that month has no such day");
+	if (w.has_offset)
+		seconds = timegm(&w.tm) - w.offset_s;
+	else if (resolve_local(timegm(&w.tm), w.zone_name, &seconds, why))
+		return -EINVAL;
+	*ms = (int64_t)seconds * 1000 + w.fraction_ms;
+	return 0;
+}
