@@ -149,7 +149,7 @@ static bool parse_address(const char *option, const char *text, const char **out
 
 static bool parse_advertised(const char *text, struct fsd_options *o)
 {
-	if (!parse_address("advertise", text, &o->advertise))
+	if (!parse_address("advertise", text, &o->member.advertise))
 		return false;
 	if (!fsd_addr_is_dialable(text))
 		fsd_complain("--advertise %s is not an address that other nodes can dial: give the "
@@ -276,21 +276,21 @@ static bool parse_token(char *text, struct rlog_token *out)
 /* What one option says of another. */
 static bool fit_together(const struct fsd_options *o)
 {
-	if (o->tls_also_plain && !o->tls && !o->secret) {
+	if (o->encryption.tls_also_plain && !o->encryption.tls && !o->encryption.secret) {
 		fsd_complain("--tls-also-plain needs --secret FILE or --tls DIR: give one of them");
 		return false;
 	}
-	if (o->insecure && (o->tls || o->secret)) {
+	if (o->encryption.insecure && (o->encryption.tls || o->encryption.secret)) {
 		fsd_complain("--insecure and %s are opposites: give one of them",
-			     o->tls ? "--tls" : "--secret");
+			     o->encryption.tls ? "--tls" : "--secret");
 		return false;
 	}
-	if (o->advertise && !o->listen) {
+	if (o->member.advertise && !o->member.listen) {
 		fsd_complain("--advertise needs --listen HOST:PORT, the local address to which it "
 			     "leads");
 		return false;
 	}
-	if (o->token.expires && !o->join[0]) {
+	if (o->member.token.expires && !o->member.join[0]) {
 		fsd_complain("--token needs --join HOST:PORT, the cluster to join");
 		return false;
 	}
@@ -313,16 +313,16 @@ static bool take_as_given(int option, const char *text, struct fsd_options *o)
 		o->log = text;
 		return true;
 	case FSD_OPT_TLS:
-		o->tls = text;
+		o->encryption.tls = text;
 		return true;
 	case FSD_OPT_SECRET:
-		o->secret = text;
+		o->encryption.secret = text;
 		return true;
 	case FSD_OPT_TLS_ALSO_PLAIN:
-		o->tls_also_plain = true;
+		o->encryption.tls_also_plain = true;
 		return true;
 	case FSD_OPT_INSECURE:
-		o->insecure = true;
+		o->encryption.insecure = true;
 		return true;
 	case FSD_OPT_FOREGROUND:
 		o->foreground = true;
@@ -355,55 +355,55 @@ static bool take(int option, char *text, struct fsd_options *o)
 	case FSD_OPT_DATA:
 		return parse_data(text, o);
 	case FSD_OPT_LISTEN:
-		return parse_address(name, text, &o->listen);
+		return parse_address(name, text, &o->member.listen);
 	case FSD_OPT_HTTP:
 		return parse_address(name, text, &o->http);
 	case FSD_OPT_ADVERTISE:
 		return parse_advertised(text, o);
 	case FSD_OPT_JOIN:
-		return parse_peers(text, o->join);
+		return parse_peers(text, o->member.join);
 	case FSD_OPT_TOKEN:
-		return parse_token(text, &o->token);
+		return parse_token(text, &o->member.token);
 	case FSD_OPT_ROLE:
-		return parse_role(text, &o->stands_by);
+		return parse_role(text, &o->member.stands_by);
 	case FSD_OPT_VOTERS:
-		return parse_voters(text, &o->voters);
+		return parse_voters(text, &o->member.voters);
 	case FSD_OPT_ZONE:
-		return parse_zone(text, &o->zone);
+		return parse_zone(text, &o->member.zone);
 	case FSD_OPT_FOLLOW_WRITER:
 		return parse_follow(text, &o->lead);
 	case FSD_OPT_READS:
-		return parse_reads(text, &o->eventual_reads);
+		return parse_reads(text, &o->replica.eventual_reads);
 	case FSD_OPT_MATCH:
-		return parse_globs(name, text, o->match);
+		return parse_globs(name, text, o->replica.match);
 	case FSD_OPT_LOCAL:
-		return parse_globs(name, text, o->local);
+		return parse_globs(name, text, o->replica.local);
 	case FSD_OPT_FILES:
-		return parse_files(text, &o->files);
+		return parse_files(text, &o->replica.files);
 	case FSD_OPT_FUSE_URING:
 		return parse_use(name, text, &o->uring);
 	case FSD_OPT_PASSTHROUGH:
 		return parse_use(name, text, &o->passthrough);
 	case FSD_OPT_IO_URING:
-		return parse_use(name, text, &o->io_uring);
+		return parse_use(name, text, &o->raft.io_uring);
 	case FSD_OPT_COMPRESS:
-		return parse_use(name, text, &o->compress);
+		return parse_use(name, text, &o->raft.compress);
 	case FSD_OPT_COMMIT_TIMEOUT:
-		return parse_timeout(name, text, FSD_SECOND_MS, &o->commit_timeout_ms);
+		return parse_timeout(name, text, FSD_SECOND_MS, &o->raft.commit_timeout_ms);
 	case FSD_OPT_ELECTION_TIMEOUT:
-		return parse_timeout(name, text, 1, &o->election_timeout_ms);
+		return parse_timeout(name, text, 1, &o->raft.election_timeout_ms);
 	case FSD_OPT_READER_LIMIT:
-		return parse_limit(name, text, &o->reader_limit_ms);
+		return parse_limit(name, text, &o->replica.reader_limit_ms);
 	case FSD_OPT_REPLACE_AFTER:
-		return parse_limit(name, text, &o->replace_after_ms);
+		return parse_limit(name, text, &o->member.replace_after_ms);
 	case FSD_OPT_MAX_TRANSACTION:
-		return parse_size(name, text, 1, &o->max_transaction_bytes);
+		return parse_size(name, text, 1, &o->replica.max_transaction_bytes);
 	case FSD_OPT_MAX_FILE:
-		return parse_size(name, text, 1, &o->max_file_bytes);
+		return parse_size(name, text, 1, &o->replica.max_file_bytes);
 	case FSD_OPT_LOG_SIZE:
-		return parse_size(name, text, 4, &o->log_bytes);
+		return parse_size(name, text, 4, &o->replica.log_bytes);
 	case FSD_OPT_SCRUB_RATE:
-		return parse_rate(name, text, &o->scrub_rate);
+		return parse_rate(name, text, &o->replica.scrub_rate);
 	case 'o':
 		return add_mount_options(text, &o->mount_options);
 	default:
@@ -471,8 +471,8 @@ static bool parse_options(int argc, char **argv, struct fsd_options *o, bool *on
 		return false;
 	if (p.config && !o->config)
 		o->missing_config = p.config + 1;
-	if (!o->secret)
-		o->secret = fsd_secret_credential();
+	if (!o->encryption.secret)
+		o->encryption.secret = fsd_secret_credential();
 	return fit_together(o);
 }
 

@@ -76,7 +76,7 @@ void fsd_bare_settle(const struct fsd *fs, const struct fsd_options *options, in
 	bool wanted = options->protect == FSD_PROTECT_YES ||
 		      (options->protect == FSD_PROTECT_LASTING &&
 		       !fsd_is_trial(fs->mountpoint,
-				     options->advertise ? options->advertise : options->listen));
+				     options->member.advertise ? options->member.advertise : options->member.listen));
 
 	tell_of_files(fs, options, fd);
 	if (wanted)

@@ -264,11 +264,11 @@ static int check_identity(struct fsd_start *st)
 			"a new one; if there is no other node, mount a new one and 'dqlitefs "
 			"import' this directory",
 			st->raft);
-	if (identity->state == FSD_JOINING && !options->join[0])
+	if (identity->state == FSD_JOINING && !options->member.join[0])
 		return fsd_fail(st->errmsg, -EINVAL,
 				"this node had not finished joining its cluster: mount it with "
 				"--join HOST:PORT again");
-	if (identity->state == FSD_STARTING && options->join[0]) {
+	if (identity->state == FSD_STARTING && options->member.join[0]) {
 		/* Its own cluster was never made: it may as well join one. */
 		identity->state = FSD_JOINING;
 		identity->cluster = 0;
@@ -281,8 +281,8 @@ static int check_secret_kept(const struct fsd_start *st)
 {
 	const struct fsd_options *options = st->options;
 
-	if (!st->fs->daemon->identity.had_secret || options->secret || options->tls ||
-	    options->insecure)
+	if (!st->fs->daemon->identity.had_secret || options->encryption.secret || options->encryption.tls ||
+	    options->encryption.insecure)
 		return 0;
 	return fsd_fail(st->errmsg, -EINVAL,
 			"the node in %s has run with --secret: mount it with --secret FILE again, "
@@ -313,10 +313,10 @@ static int check_moved(struct fsd_start *st)
 					 .cluster_id = identity->cluster,
 					 .tls = st->fs->daemon->tls};
 	const struct fsd_options *options = st->options;
-	const bool moves = options->listen && strcmp(options->listen, identity->address) != 0;
+	const bool moves = options->member.listen && strcmp(options->member.listen, identity->address) != 0;
 
 	/* Two cannot listen at one address of a machine. What is advertised says nothing of that. */
-	if (!st->has_identity || (!moves && (options->listen || !identity->listen[0])) ||
+	if (!st->has_identity || (!moves && (options->member.listen || !identity->listen[0])) ||
 	    rlog_who_listens(identity->address, &asks, PROBE_TIMEOUT_MS) != identity->node)
 		return 0;
 	return fsd_fail(
@@ -330,9 +330,9 @@ static int listen_at(struct fsd_start *st)
 {
 	const struct fsd_options *options = st->options;
 	struct fsd_identity *identity = &st->fs->daemon->identity;
-	const bool apart = options->advertise || (!options->listen && identity->listen[0]);
+	const bool apart = options->member.advertise || (!options->member.listen && identity->listen[0]);
 	char actual[FSD_ADDRESS_SIZE];
-	const char *address = options->listen	 ? options->listen
+	const char *address = options->member.listen	 ? options->member.listen
 			      : apart		 ? identity->listen
 			      : st->has_identity ? identity->address
 						 : "127.0.0.1:0";
@@ -357,8 +357,8 @@ static int listen_at(struct fsd_start *st)
 	strcpy(identity->listen, apart ? actual : "");
 	if (!apart)
 		strcpy(identity->address, actual);
-	else if (options->advertise)
-		strcpy(identity->address, options->advertise);
+	else if (options->member.advertise)
+		strcpy(identity->address, options->member.advertise);
 	return 0;
 }
 
@@ -453,7 +453,7 @@ static int find_cluster(struct fsd_start *st)
 	struct rlog_gathering gathering = {
 		.id = st->has_identity ? st->fs->daemon->identity.node : fsd_identity_random32(),
 		.listen_fd = st->listen_fd,
-		.all = st->options->join,
+		.all = st->options->member.join,
 		.tls = st->fs->daemon->tls,
 		.stop = is_stopped,
 		.timeout_ms = GATHER_TIMEOUT_MS,

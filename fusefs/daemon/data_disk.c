@@ -73,7 +73,7 @@ int fsd_data_disk_check(const struct fsd_options *options, const char *place, co
 			"it last time is not mounted at %s: mount it, or give --start-empty "
 			"to start a new, empty node",
 			data, mountpoint);
-	if (options->join[0] || (!strcmp(now.mountpoint, mountpoint) && !strcmp(now.id, id)))
+	if (options->member.join[0] || (!strcmp(now.mountpoint, mountpoint) && !strcmp(now.id, id)))
 		return 0;
 	return fsd_fail(errmsg, -ENODEV,
 			"the data directory %s holds no node, and was on another file system last "

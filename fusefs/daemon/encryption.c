@@ -91,26 +91,27 @@ int fsd_encryption_open(struct fsd *fs, const struct fsd_options *options,
 			char errmsg[FSD_ERRMSG_SIZE])
 {
 	const struct rlog_tls_config config = {
-		.dir = options->tls,
-		.read_secrets = options->secret ? read_secrets : NULL,
-		.also_plain = options->tls_also_plain,
+		.dir = options->encryption.tls,
+		.read_secrets = options->encryption.secret ? read_secrets : NULL,
+		.also_plain = options->encryption.tls_also_plain,
 		.log = log_line,
 		.ctx = &source,
 	};
 	char reason[RLOG_ERRMSG_SIZE];
 	int rv;
 
-	if (!options->tls && !options->secret)
+	if (!options->encryption.tls && !options->encryption.secret)
 		return 0;
-	if (options->tls && access(options->tls, F_OK))
-		return fsd_fail(errmsg, -errno, "--tls %s: %s", options->tls, strerror(errno));
-	rv = options->secret ? open_source(fs, options->secret, errmsg) : 0;
+	if (options->encryption.tls && access(options->encryption.tls, F_OK))
+		return fsd_fail(errmsg, -errno, "--tls %s: %s", options->encryption.tls,
+				strerror(errno));
+	rv = options->encryption.secret ? open_source(fs, options->encryption.secret, errmsg) : 0;
 	if (rv)
 		return rv;
 	rv = rlog_tls_open(&fs->daemon->tls, &config, reason);
 	if (!rv)
 		return 0;
-	if (!options->tls)
+	if (!options->encryption.tls)
 		return fsd_fail(errmsg, rv, "--secret: %s", reason);
 	return fsd_fail(errmsg, rv,
 			"--tls: %s; it needs ca.crt, node.crt and node.key (or tls.crt and "

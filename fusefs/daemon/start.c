@@ -196,8 +196,9 @@ static int join(struct fsd_start *st)
 				   .address = identity->address,
 				   .cluster_id = identity->cluster,
 				   .tls = st->fs->daemon->tls,
-				   .token =
-					   st->options->token.expires ? &st->options->token : NULL};
+				   .token = st->options->member.token.expires
+						    ? &st->options->member.token
+						    : NULL};
 	int rv = rlog_join(st->peer, &self, FSD_JOIN_TIMEOUT_MS, st->errmsg);
 
 	identity->cluster = self.cluster_id;
@@ -220,7 +221,7 @@ static int begin_cluster(struct fsd_start *st)
 	const struct rlog_founder self = {.id = identity->node,
 					  .cluster_id = identity->cluster,
 					  .address = identity->address,
-					  .voters = st->options->voters};
+					  .voters = st->options->member.voters};
 	const int rv = rlog_bootstrap(st->raft, &self, st->errmsg);
 
 	if (!rv)
@@ -231,11 +232,12 @@ static int begin_cluster(struct fsd_start *st)
 /* Sets what checks.c demands of the next start. */
 static void note_secret(const struct fsd_options *options, struct fsd_identity *identity)
 {
-	if (identity->had_secret && options->insecure)
+	if (identity->had_secret && options->encryption.insecure)
 		fsd_notice(options, 'W',
 			   "--insecure: this node no longer requires a secret, and any host that "
 			   "reaches its port can join until you mount it without --insecure");
-	identity->had_secret = options->secret || (identity->had_secret && !options->insecure);
+	identity->had_secret = options->encryption.secret ||
+			       (identity->had_secret && !options->encryption.insecure);
 }
 
 static int make_node(struct fsd_start *st)
@@ -246,9 +248,9 @@ static int make_node(struct fsd_start *st)
 
 	/* A cluster that takes tokens is one that has been set up. */
 	if (!st->has_raft)
-		identity->made = st->options->token.expires ? 0 : (uint64_t)time(NULL);
-	if (!st->has_raft && st->peer && st->options->token.expires)
-		identity->node = st->options->token.node;
+		identity->made = st->options->member.token.expires ? 0 : (uint64_t)time(NULL);
+	if (!st->has_raft && st->peer && st->options->member.token.expires)
+		identity->node = st->options->member.token.node;
 	else if (!st->has_identity)
 		identity->node = fsd_identity_random32();
 	identity->lead_follows |= !st->has_identity || st->options->lead == FSD_LEAD_FOLLOWS;
@@ -307,7 +309,7 @@ static uint64_t open_until(const struct fsd_start *st)
 {
 	const uint64_t made = st->fs->daemon->identity.made;
 
-	return st->options->insecure ? UINT64_MAX : made ? made + OPEN_SECONDS : 0;
+	return st->options->encryption.insecure ? UINT64_MAX : made ? made + OPEN_SECONDS : 0;
 }
 
 static void warn_of_plain_tcp(const struct fsd_start *st)
@@ -315,7 +317,7 @@ static void warn_of_plain_tcp(const struct fsd_start *st)
 	const struct fsd *fs = st->fs;
 	struct rlog_status status;
 
-	if (!rlog_tls_admits_plain(fs->daemon->tls) || st->options->insecure ||
+	if (!rlog_tls_admits_plain(fs->daemon->tls) || st->options->encryption.insecure ||
 	    fsd_identity_is_local(&fs->daemon->identity))
 		return;
 	if (fs->daemon->tls) {
@@ -338,9 +340,10 @@ static void warn_of_plain_tcp(const struct fsd_start *st)
 /* As raftlog has it: 0 is never. */
 static unsigned replace_after(const struct fsd_options *options)
 {
-	if (options->replace_after_ms == WREP_NEVER)
+	if (options->member.replace_after_ms == WREP_NEVER)
 		return 0;
-	return options->replace_after_ms ? (unsigned)options->replace_after_ms : REPLACE_AFTER_MS;
+	return options->member.replace_after_ms ? (unsigned)options->member.replace_after_ms
+						: REPLACE_AFTER_MS;
 }
 
 /* Raftlog speaks of a node with peers. To the only one its advice would cost the only copy. */
@@ -356,16 +359,16 @@ static void spare_only_copy(const struct fsd_start *st)
 
 static enum rlog_backend log_backend(const struct fsd_options *options)
 {
-	if (options->io_uring == FSD_USE_AUTO)
+	if (options->raft.io_uring == FSD_USE_AUTO)
 		return RLOG_BACKEND_AUTO;
-	return options->io_uring == FSD_USE_ON ? RLOG_BACKEND_IO_URING : RLOG_BACKEND_EPOLL;
+	return options->raft.io_uring == FSD_USE_ON ? RLOG_BACKEND_IO_URING : RLOG_BACKEND_EPOLL;
 }
 
 static enum rlog_compression compression(const struct fsd_options *options)
 {
-	if (options->compress == FSD_USE_AUTO)
+	if (options->raft.compress == FSD_USE_AUTO)
 		return RLOG_COMPRESS_AUTO;
-	return options->compress == FSD_USE_ON ? RLOG_COMPRESS_ON : RLOG_COMPRESS_OFF;
+	return options->raft.compress == FSD_USE_ON ? RLOG_COMPRESS_ON : RLOG_COMPRESS_OFF;
 }
 
 /* A node that cannot open its log must not join first. */
@@ -373,7 +376,7 @@ static int check_log_backend(const struct fsd_start *st)
 {
 	char why[RLOG_ERRMSG_SIZE];
 
-	if (st->options->io_uring != FSD_USE_ON || rlog_io_uring_check(why) == 0)
+	if (st->options->raft.io_uring != FSD_USE_ON || rlog_io_uring_check(why) == 0)
 		return 0;
 	return fsd_fail(st->errmsg, -EOPNOTSUPP, "%s, or leave --io-uring=on out", why);
 }
@@ -390,18 +393,18 @@ static int open_replica(struct fsd_start *st)
 	const struct wrep_config config = {
 		.data_fd = fs->data_fd,
 		.state_fd = fs->daemon->state_fd,
-		.log_bytes = st->options->log_bytes,
-		.scrub_rate = st->options->scrub_rate,
-		.reader_limit_ms = st->options->reader_limit_ms,
-		.eventual_reads = st->options->eventual_reads,
+		.log_bytes = st->options->replica.log_bytes,
+		.scrub_rate = st->options->replica.scrub_rate,
+		.reader_limit_ms = st->options->replica.reader_limit_ms,
+		.eventual_reads = st->options->replica.eventual_reads,
 		.shm_fd = fs->shm_fd,
 		.cached_shm = fs->cached_shm,
-		.max_transaction_bytes = st->options->max_transaction_bytes,
-		.match = st->options->match,
-		.local_names = st->options->local,
-		.all_local = st->options->files == FSD_FILES_LOCAL,
-		.replicates_files = st->options->files == FSD_FILES_REPLICATE,
-		.max_file_bytes = st->options->max_file_bytes,
+		.max_transaction_bytes = st->options->replica.max_transaction_bytes,
+		.match = st->options->replica.match,
+		.local_names = st->options->replica.local,
+		.all_local = st->options->replica.files == FSD_FILES_LOCAL,
+		.replicates_files = st->options->replica.files == FSD_FILES_REPLICATE,
+		.max_file_bytes = st->options->replica.max_file_bytes,
 		.follow_writer = follows_writer(st),
 		.log = {.dir = st->raft,
 			.id = fs->daemon->identity.node,
@@ -413,13 +416,13 @@ static int open_replica(struct fsd_start *st)
 			.open_until = open_until(st),
 			.version = FSD_VERSION,
 			.policy_file = policy_file,
-			.election_timeout_ms = st->options->election_timeout_ms,
-			.commit_timeout_ms = st->options->commit_timeout_ms,
-			.stands_by = st->options->stands_by,
+			.election_timeout_ms = st->options->raft.election_timeout_ms,
+			.commit_timeout_ms = st->options->raft.commit_timeout_ms,
+			.stands_by = st->options->member.stands_by,
 			.replace_after_ms = replace_after(st->options),
 			.backend = log_backend(st->options),
 			.compression = compression(st->options),
-			.zone = st->options->zone},
+			.zone = st->options->member.zone},
 		.host = fsd_host_calls,
 		.host_ctx = fs,
 	};
@@ -434,17 +437,18 @@ static int start_replication(struct fsd_start *st)
 	struct fsd *fs = st->fs;
 	int rv;
 
-	fs->daemon->stands_by = st->options->stands_by;
+	fs->daemon->stands_by = st->options->member.stands_by;
 	snprintf(fs->daemon->zone, sizeof(fs->daemon->zone), "%s",
-		 st->options->zone ? st->options->zone : "");
+		 st->options->member.zone ? st->options->member.zone : "");
 	fs->xattrs = st->options->xattrs;
 	fs->daemon->config = st->options->config;
 	fs->daemon->missing_config = st->options->missing_config;
 	fs->follow_writer = follows_writer(st);
-	fs->commit_timeout_ms = st->options->commit_timeout_ms ? st->options->commit_timeout_ms
-							       : RLOG_COMMIT_TIMEOUT_MS;
-	fs->names_timeout_ms = NAMES_ELECTIONS * (st->options->election_timeout_ms
-							  ? st->options->election_timeout_ms
+	fs->commit_timeout_ms = st->options->raft.commit_timeout_ms
+					? st->options->raft.commit_timeout_ms
+					: RLOG_COMMIT_TIMEOUT_MS;
+	fs->names_timeout_ms = NAMES_ELECTIONS * (st->options->raft.election_timeout_ms
+							  ? st->options->raft.election_timeout_ms
 							  : RLOG_ELECTION_TIMEOUT_MS);
 	if (fs->names_timeout_ms > fs->commit_timeout_ms)
 		fs->names_timeout_ms = fs->commit_timeout_ms;
@@ -485,7 +489,7 @@ static void tell_of_voters(const struct fsd *fs, const struct fsd_options *optio
 	struct rlog_status status;
 	char number[16] = "all nodes";
 
-	if (!options->voters)
+	if (!options->member.voters)
 		return;
 	rlog_status(wrep_log(fs->wrep), &status);
 	for (int waited_ms = 0; !knows_itself(fs, &status) && waited_ms < MEMBERS_PATIENCE_MS;
@@ -493,14 +497,14 @@ static void tell_of_voters(const struct fsd *fs, const struct fsd_options *optio
 		usleep(20000);
 		rlog_status(wrep_log(fs->wrep), &status);
 	}
-	if (!knows_itself(fs, &status) || status.voters_wanted == options->voters)
+	if (!knows_itself(fs, &status) || status.voters_wanted == options->member.voters)
 		return;
 	if (status.voters_wanted)
 		snprintf(number, sizeof(number), "%u", status.voters_wanted);
 	fsd_notice(options, 'W',
 		   "--voters=%u changes nothing: in this cluster %s vote; 'dqlitefs member voters "
 		   "%s %u' changes that for all nodes",
-		   options->voters, number, fs->mountpoint, options->voters);
+		   options->member.voters, number, fs->mountpoint, options->member.voters);
 }
 
 static int start_serving(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
@@ -592,6 +596,7 @@ int fsd_start_preview(const struct fsd_options *options, char line[FSD_ERRMSG_SI
 			 fs.daemon->identity.node, st.data);
 	else
 		snprintf(line, FSD_ERRMSG_SIZE, "a new, empty node in %s would %s", st.data,
-			 options->join[0] ? "join the nodes of --join" : "start a new cluster");
+			 options->member.join[0] ? "join the nodes of --join"
+						 : "start a new cluster");
 	return 0;
 }

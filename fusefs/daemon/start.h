@@ -18,41 +18,67 @@ enum fsd_files { FSD_FILES_REPLICATE, FSD_FILES_LOCAL, FSD_FILES_REFUSE };
 /* --follow-writer. Not given: as when the data directory was made, or since somebody gave `on`. */
 enum fsd_lead { FSD_LEAD_AS_BEFORE, FSD_LEAD_FOLLOWS, FSD_LEAD_STAYS };
 
-struct fsd_options {
-	const char *mountpoint;
-	const char *data, *listen, *log, *mount_options; /* NULL: not given */
+/* How the node takes part in its cluster. */
+struct fsd_member_options {
+	const char *listen;    /* NULL: not given */
 	const char *advertise; /* where others dial what listens at `listen`; NULL: there */
-	const char *join[FSD_PEERS_MAX + 1];  /* NULL-terminated */
-	const char *match[FSD_MATCH_MAX + 1]; /* the same */
-	const char *local[FSD_MATCH_MAX + 1]; /* the same */
-	enum fsd_files files;
-	bool xattrs;
-	const char *http;   /* HOST:PORT, or NULL */
+	const char *join[FSD_PEERS_MAX + 1]; /* NULL-terminated */
+	struct rlog_token token;	     /* `expires` 0: none */
+	bool stands_by;			     /* --role=standby */
+	uint64_t replace_after_ms;	     /* 0: the default; WREP_NEVER */
+	const char *zone;		     /* NULL: it is not known */
+	unsigned voters; /* how many a cluster that this node begins is to have; 0: all */
+};
+
+/* How its connections to other nodes are protected (encryption.h). */
+struct fsd_encryption_options {
 	const char *tls;    /* the directory of the certificates, or NULL */
 	const char *secret; /* the file with the cluster's secret, or NULL */
 	bool tls_also_plain;
-	bool insecure;		   /* plain TCP between machines is what is wanted */
-	struct rlog_token token;   /* `expires` 0: none */
-	bool stands_by;		   /* --role=standby */
-	uint64_t replace_after_ms; /* 0: the default; WREP_NEVER */
-	const char *zone;	   /* NULL: it is not known */
-	unsigned voters;	   /* how many a cluster that this node begins is to have; 0: all */
-	bool foreground;
-	bool starts_empty; /* also where the data directory's disk seems to be missing */
-	/* The configuration file that was read, and an optional one that is missing; NULL: none. */
-	const char *config, *missing_config;
-	enum fsd_lead lead;
+	bool insecure; /* plain TCP between machines is what is wanted */
+};
+
+/* What is passed on to walrepl. */
+struct fsd_replica_options {
+	const char *match[FSD_MATCH_MAX + 1]; /* NULL-terminated */
+	const char *local[FSD_MATCH_MAX + 1]; /* the same */
+	enum fsd_files files;
 	bool eventual_reads;
+	uint64_t log_bytes, scrub_rate, reader_limit_ms; /* 0: walrepl's default */
+	uint64_t max_transaction_bytes, max_file_bytes;	 /* 0: walrepl's default */
+};
+
+/* What is passed on to raftlog. */
+struct fsd_raft_options {
+	enum fsd_use io_uring;				 /* for the Raft log and the network */
+	enum fsd_use compress;				 /* messages to other nodes */
+	unsigned commit_timeout_ms, election_timeout_ms; /* 0: raftlog's default */
+};
+
+struct fsd_options {
+	/* the mount */
+	const char *mountpoint;
+	const char *mount_options; /* NULL: not given */
+	bool xattrs;
 	enum fsd_protect protect;
-	void (*tell)(const char *format,
-		     ...);	  /* to who has typed the command; NULL: the log does */
 	enum fsd_use uring;	  /* FUSE requests over io_uring */
 	enum fsd_use passthrough; /* for -shm files */
-	enum fsd_use io_uring;	  /* for the Raft log and the network */
-	enum fsd_use compress;	  /* messages to other nodes */
-	uint64_t log_bytes, scrub_rate, reader_limit_ms; /* 0: walrepl's default */
-	unsigned commit_timeout_ms, election_timeout_ms; /* 0: raftlog's default */
-	uint64_t max_transaction_bytes, max_file_bytes;	 /* 0: walrepl's default */
+
+	/* the daemon */
+	const char *data, *log; /* NULL: not given */
+	const char *http;	/* HOST:PORT, or NULL */
+	bool foreground;
+	bool starts_empty; /* also where the data directory's disk seems to be missing */
+	enum fsd_lead lead;
+	/* The configuration file that was read, and an optional one that is missing; NULL: none. */
+	const char *config, *missing_config;
+	/* Tells the user who typed the command; NULL: the daemon log does. */
+	void (*tell)(const char *format, ...);
+
+	struct fsd_member_options member;
+	struct fsd_encryption_options encryption;
+	struct fsd_replica_options replica;
+	struct fsd_raft_options raft;
 };
 
 /* Check everything, then make what is missing, then mount. 0: serve.c may run, with `*control_fd`.
