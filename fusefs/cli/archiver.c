@@ -113,6 +113,16 @@ static void archive_report_send(struct fsd_archive_report *r, const struct fsd_c
 
 enum trouble { TROUBLE_DAEMON, TROUBLE_DISK, TROUBLE_BASE, TROUBLE_MEMBER, TROUBLES };
 
+/* Where the archive and the node's log meet. After each new connection that entry is compared again before others are
+ * taken, because the log may be a different one by then. */
+struct seam {
+	uint64_t last; /* the last entry that was taken, or 0 */
+	uint32_t last_hash;
+	bool is_sure;	    /* the node has the same entry */
+	uint64_t unsure_ms; /* since when that is not known */
+	bool is_parted;	    /* the log is a different one */
+};
+
 struct archive {
 	const char *data; /* of the node */
 	int dir_fd;
@@ -135,13 +145,7 @@ struct archive {
 	uint64_t first, next; /* 0: a base says where it begins */
 	uint64_t begun_ms;
 	int64_t at_ms;
-	/* The last entry that was taken, or 0. After each new connection it is compared again before others are taken,
-	 * because the log may be a different one by then. */
-	uint64_t last;
-	uint32_t last_hash;
-	bool is_sure;
-	uint64_t unsure_ms;  /* since when */
-	bool is_parted;	     /* the log is a different one */
+	struct seam seam;
 	uint64_t trusted_ms; /* from then on the node's silence means that nothing is committed */
 	uint64_t idle_ms;    /* when the next idle mark is due */
 
@@ -209,7 +213,7 @@ static void report(struct archive *a, bool is_last)
 	for (int trouble = 0; trouble < TROUBLES; trouble++)
 		if (a->told[trouble])
 			a->report.problem = a->problems[trouble];
-	if (a->is_parted)
+	if (a->seam.is_parted)
 		a->report.problem =
 			"the cluster is in an earlier state than the archive: archive to "
 			"another directory";
@@ -234,11 +238,11 @@ static void write_idle_mark(struct archive *a)
 	struct fsd_mark mark;
 
 	if (fsd_courier_carries_idle_mark(&a->courier) || a->part.bytes || !a->part.mark_count ||
-	    !a->base.at_ms || !a->is_sure || a->is_behind ||
+	    !a->base.at_ms || !a->seam.is_sure || a->is_behind ||
 	    (rlog_clock_ms() < a->idle_ms && !a->is_to_end))
 		return;
 	mark = a->part.marks[a->part.mark_count - 1];
-	mark.index = a->last > a->base.last ? a->last : a->base.last;
+	mark.index = a->seam.last > a->base.last ? a->seam.last : a->base.last;
 	if (!fsd_idle_mark_write(a->dir_fd, a->cluster, &mark))
 		fsd_courier_offer_idle_mark(&a->courier, a->cluster);
 	a->idle_ms = rlog_clock_ms() + (a->interval_ms < IDLE_MS ? a->interval_ms : IDLE_MS);
@@ -249,8 +253,8 @@ static int finish_part(struct archive *a)
 {
 	const struct fsd_archived file = {.cluster = a->cluster,
 					  .first = a->first,
-					  .last = a->last,
-					  .last_hash = a->last_hash,
+					  .last = a->seam.last,
+					  .last_hash = a->seam.last_hash,
 					  .at_ms = a->at_ms};
 	struct fsd_log_part part = a->part;
 	size_t keep;
@@ -267,7 +271,7 @@ static int finish_part(struct archive *a)
 	a->part.mark_count -= keep;
 	memmove(a->part.marks, a->part.marks + keep, a->part.mark_count * sizeof(*a->part.marks));
 	a->part.bytes = 0;
-	a->first = a->last + 1;
+	a->first = a->seam.last + 1;
 	return 0;
 }
 
@@ -293,7 +297,7 @@ static int miss(struct archive *a)
 		a->next);
 	assert(!a->part.bytes); /* no file spans the gap */
 	a->part.mark_count = 0;
-	a->first = a->next = a->last = 0;
+	a->first = a->next = a->seam.last = 0;
 	a->base = (struct fsd_archived){0};
 	a->base_not_before_ms = 0;
 	return 0;
@@ -316,25 +320,26 @@ static int compare_last(struct archive *a, struct wrep_feed_log *log)
 
 	if (rv < 0)
 		return rv;
-	if (!rv && a->unsure_ms && rlog_clock_ms() - a->unsure_ms > UNSURE_MS) {
-		a->unsure_ms = 0;
+	if (!rv && a->seam.unsure_ms && rlog_clock_ms() - a->seam.unsure_ms > UNSURE_MS) {
+		a->seam.unsure_ms = 0;
 		fsd_log('W',
 			"the node is behind the archive, so archiving waits: if the cluster was "
 			"restored to an earlier state, archive to another directory entry=%" PRIu64,
-			a->last);
+			a->seam.last);
 	}
 	if (!rv)
 		return 0;
-	a->is_sure = entry.index == a->last && fsd_archive_hash(&entry) == a->last_hash;
+	a->seam.is_sure =
+		entry.index == a->seam.last && fsd_archive_hash(&entry) == a->seam.last_hash;
 	log->entries += at;
 	log->bytes -= at;
-	if (a->is_sure)
+	if (a->seam.is_sure)
 		return 1;
 	fsd_log('E',
 		"the cluster was restored to an earlier state than the archive holds: archive to "
 		"another directory entry=%" PRIu64,
-		a->last);
-	a->is_parted = a->is_to_end = true;
+		a->seam.last);
+	a->seam.is_parted = a->is_to_end = true;
 	return 0;
 }
 
@@ -345,7 +350,7 @@ static int take(struct archive *a, const struct wrep_feed_log *log)
 	size_t at = 0;
 	int rv;
 
-	assert(a->is_sure); /* no entry of a different log is taken */
+	assert(a->seam.is_sure); /* no entry of a different log is taken */
 	if (!a->part.bytes)
 		a->begun_ms = rlog_clock_ms();
 	rv = fsd_log_part_add_entries(&a->part, log->entries, log->bytes);
@@ -355,8 +360,8 @@ static int take(struct archive *a, const struct wrep_feed_log *log)
 		return rv;
 	while ((rv = wrep_feed_entry(log->entries, log->bytes, &at, &entry)) > 0)
 		if (at == log->bytes) {
-			a->last = entry.index;
-			a->last_hash = fsd_archive_hash(&entry);
+			a->seam.last = entry.index;
+			a->seam.last_hash = fsd_archive_hash(&entry);
 		}
 	a->next = log->next;
 	a->at_ms = log->after_ms;
@@ -375,12 +380,12 @@ static int look(struct archive *a, unsigned wait_ms)
 		if (rv)
 			return rv;
 	}
-	a->is_sure |= !a->last;
-	rv = wrep_feed_log(a->feed, a->is_sure ? a->next : a->last, wait_ms, &log);
+	a->seam.is_sure |= !a->seam.last;
+	rv = wrep_feed_log(a->feed, a->seam.is_sure ? a->next : a->seam.last, wait_ms, &log);
 	if (rv == -ENOENT)
 		return miss(a);
 	if (!rv)
-		rv = a->is_sure ? 1 : compare_last(a, &log);
+		rv = a->seam.is_sure ? 1 : compare_last(a, &log);
 	if (rv > 0)
 		rv = take(a, &log);
 	if (rv) {
@@ -536,23 +541,24 @@ static int find_position(struct archive *a)
 	if (rv)
 		return rv;
 	a->base = (struct fsd_archived){0};
-	a->last = 0;
+	a->seam.last = 0;
 	for (size_t i = 0; i < count; i++) {
 		if (all[i].cluster != a->cluster)
 			continue;
 		if (all[i].is_base)
 			a->base = all[i];
 		else
-			a->last = all[i].last;
+			a->seam.last = all[i].last;
 		if (!all[i].is_base)
-			a->last_hash = all[i].last_hash;
+			a->seam.last_hash = all[i].last_hash;
 	}
 	/* Without a last entry, nothing tells whether the log is that of the base. */
-	if (!a->last || fsd_archive_has_gap(a->dir_fd, a->cluster))
+	if (!a->seam.last || fsd_archive_has_gap(a->dir_fd, a->cluster))
 		a->base = (struct fsd_archived){0};
-	a->first = a->next = a->last ? a->last + 1 : 0;
+	a->first = a->next = a->seam.last ? a->seam.last + 1 : 0;
 	/* The next file keeps what was known of the time after the last one. */
-	if (a->last && fsd_idle_mark_read(a->dir_fd, a->cluster, &idle) && idle.index == a->last)
+	if (a->seam.last && fsd_idle_mark_read(a->dir_fd, a->cluster, &idle) &&
+	    idle.index == a->seam.last)
 		return fsd_log_part_add_mark(&a->part, &idle);
 	return 0;
 }
@@ -588,8 +594,8 @@ static int connect_feed(struct archive *a)
 	if (!rv) {
 		a->feed = wrep_feed_new(TAKE_FD(fd));
 		rv = a->feed ? 0 : -ENOMEM;
-		a->is_sure = false;
-		a->unsure_ms = rlog_clock_ms();
+		a->seam.is_sure = false;
+		a->seam.unsure_ms = rlog_clock_ms();
 	}
 	return rv;
 }
@@ -625,7 +631,7 @@ static void follow(struct archive *a)
 			rv = look_for_membership(a);
 		if (!a->feed && part_is_due(a))
 			finish_part(a);
-		if (!rv && (a->is_sure || !a->next) && base_is_due(a)) {
+		if (!rv && (a->seam.is_sure || !a->next) && base_is_due(a)) {
 			if (!is_empty(a))
 				rv = take_base(a);
 			else if (fsd_is_in_touch(a->data))
@@ -660,7 +666,7 @@ static int end(struct archive *a)
 	size_t unsent;
 	int rv = 0;
 
-	while (!rv && a->feed && a->next && a->is_sure) { /* one look takes only so much */
+	while (!rv && a->feed && a->next && a->seam.is_sure) { /* one look takes only so much */
 		rv = look(a, 0);
 		if (!a->is_behind || rlog_clock_ms() >= until_ms)
 			break;
@@ -699,7 +705,7 @@ static int run(struct archive *a)
 	sigprocmask(SIG_BLOCK, &a->signals, NULL);
 	report(a, false);
 	follow(a);
-	return end(a) || a->is_parted ? FSD_EXIT_FAILED : 0;
+	return end(a) || a->seam.is_parted ? FSD_EXIT_FAILED : 0;
 }
 
 int fsd_archiver_run(const struct fsd_archiver_options *o)

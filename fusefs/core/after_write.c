@@ -105,12 +105,12 @@ static int answer(void *arg)
 {
 	struct fsd_pend *pend = arg;
 
-	if (atomic_exchange(&pend->answered, true))
+	if (atomic_exchange(&pend->held.answered, true))
 		return FSD_TASK_IDLE;
 	if (pend->op.hides_growth)
 		wrep_file_show_growth(pend->handle->inode->file);
-	if (pend->error || !pend->bytes) /* a fallocate has none */
-		fuse_reply_err(pend->req, pend->error);
+	if (pend->held.error || !pend->bytes) /* a fallocate has none */
+		fuse_reply_err(pend->req, pend->held.error);
 	else
 		fuse_reply_write(pend->req, pend->size);
 	return FSD_TASK_IDLE;
@@ -119,16 +119,16 @@ static int answer(void *arg)
 /* A direct write has succeeded. Its growth shows between two drops, as walrepl/db/growth.h explains. */
 static void clean_direct(struct fsd_pend *pend)
 {
-	const uint64_t len = pend->op.offset + pend->size - pend->stale_from;
+	const uint64_t len = pend->op.offset + pend->size - pend->write.stale_from;
 
-	drop(pend->fs, pend->ino, pend->stale_from, len);
-	fsd_task_stop(&pend->late);
-	if (atomic_load(&pend->answered) || !pend->op.hides_growth)
+	drop(pend->fs, pend->ino, pend->write.stale_from, len);
+	fsd_task_stop(&pend->held.late);
+	if (atomic_load(&pend->held.answered) || !pend->op.hides_growth)
 		return;
 	pend->op.hides_growth = false;
 	wrep_file_show_growth(pend->handle->inode->file);
-	fsd_task_start(&pend->late, FSD_ON_TIMER, answer, pend, LATE_MS);
-	drop(pend->fs, pend->ino, pend->stale_from, len);
+	fsd_task_start(&pend->held.late, FSD_ON_TIMER, answer, pend, LATE_MS);
+	drop(pend->fs, pend->ino, pend->write.stale_from, len);
 }
 
 static void clean(struct fsd_pend *pend)
@@ -137,15 +137,15 @@ static void clean(struct fsd_pend *pend)
 	const uint64_t open = open_bytes(pend);
 	const uint64_t last = (pend->off + open) / PAGE_BYTES * PAGE_BYTES;
 	const uint64_t first = pend->op.forget_file ? 0
-			       : pend->error	    ? pend->off
-						    : pend->stale_from;
+			       : pend->held.error   ? pend->off
+						    : pend->write.stale_from;
 	int readable = 0;
 
-	if (!pend->size || pend->written_back) {
+	if (!pend->size || pend->write.written_back) {
 		drop(fs, pend->ino, pend->off, pend->size);
 		return;
 	}
-	if (!pend->error && !pend->cached) {
+	if (!pend->held.error && !pend->write.cached) {
 		clean_direct(pend);
 		return;
 	}
@@ -167,7 +167,7 @@ static void clean(struct fsd_pend *pend)
 static void finish(struct fsd_pend *pend)
 {
 	answer(pend);
-	fsd_task_stop(&pend->late);
+	fsd_task_stop(&pend->held.late);
 }
 
 void fsd_refusals_clean(struct fsd_pend *pend)
@@ -178,11 +178,11 @@ void fsd_refusals_clean(struct fsd_pend *pend)
 
 void fsd_refusals_push(struct fsd_pend *pend, int error)
 {
-	pend->error = error;
-	if (pend->written_back)
+	pend->held.error = error;
+	if (pend->write.written_back)
 		answer(pend);
 	else
-		fsd_task_start(&pend->late, FSD_ON_TIMER, answer, pend, LATE_MS);
+		fsd_task_start(&pend->held.late, FSD_ON_TIMER, answer, pend, LATE_MS);
 	if (!fsd_errands_push(pend->fs->refusals, pend))
 		finish(pend);
 }

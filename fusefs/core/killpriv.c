@@ -100,7 +100,7 @@ int fsd_killpriv_then(struct fsd_pend *pend, struct fsd_inode *inode,
 {
 	const struct wrep_attr attr = change_for(pend, inode->file);
 	/* The applier may need the locked page of a cached write (cache.h). Its entry still precedes the content. */
-	const bool waits = !pend->cached || pend->holds_pages;
+	const bool waits = !pend->write.cached || pend->write.holds_pages;
 	struct change *c;
 	int rv;
 

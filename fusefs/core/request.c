@@ -42,11 +42,11 @@ static _Atomic bool spare_is_used;
 
 void fsd_pend_count(struct fsd_pend *pend, bool counts)
 {
-	if (counts && !pend->is_counted)
-		pend->ticket = fsd_inflight_begin(FSD_STAGE_PENDING);
-	else if (!counts && pend->is_counted)
-		fsd_inflight_end(FSD_STAGE_PENDING, pend->ticket);
-	pend->is_counted = counts;
+	if (counts && !pend->watched.is_counted)
+		pend->watched.ticket = fsd_inflight_begin(FSD_STAGE_PENDING);
+	else if (!counts && pend->watched.is_counted)
+		fsd_inflight_end(FSD_STAGE_PENDING, pend->watched.ticket);
+	pend->watched.is_counted = counts;
 }
 
 static struct fsd_pend *init(struct fsd_pend *pend, fuse_req_t req, const struct fsd_pend *args)
@@ -96,9 +96,9 @@ void fsd_pend_unref(struct fsd_pend *pend)
 		return;
 	atomic_fetch_sub(&count, 1);
 	fsd_pend_count(pend, false);
-	if (pend->cut_inode) {
-		fsd_cache_write_end(pend->cut_inode, true);
-		fsd_inode_unref(pend->fs, pend->cut_inode);
+	if (pend->setattr.cut_inode) {
+		fsd_cache_write_end(pend->setattr.cut_inode, true);
+		fsd_inode_unref(pend->fs, pend->setattr.cut_inode);
 	}
 	free(pend->kept);
 	if (pend == &spare)

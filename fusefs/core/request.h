@@ -46,6 +46,45 @@ struct fsd_handle;
 struct fsd_inode;
 struct fsd_request_kind;
 
+/* A write, from its arrival to its reply. ops/file.c changes it. */
+struct fsd_write {
+	bool cached;	     /* the kernel has put the bytes into its cache */
+	bool from_mapping;   /* they are of a dirty page of a mapping */
+	bool written_back;   /* it is refused, and comes from a mapping */
+	bool is_write_back;  /* cache.h counts it among those from a mapping */
+	bool holds_pages;    /* cache.h counts it */
+	uint64_t stale_from; /* it has succeeded, and the cache is outdated from here to its end */
+};
+
+/* A change of attributes. ops/attr.c changes it. */
+struct fsd_setattr {
+	bool cuts;	       /* the current attempt changes the size */
+	struct wrep_attr rest; /* what it still has to do after that */
+	/* A reference while cache.h counts the truncation as a write, until the record is freed; else NULL. */
+	struct fsd_inode *cut_inode;
+};
+
+/* A reply that waits until pages are dropped. Only after_write.c uses it. */
+struct fsd_held_reply {
+	int error;
+	_Atomic bool answered;
+	struct fsd_task late;
+};
+
+/* The signals of a flock that waits. Only ops/flock.c uses it, and its lock guards `unseen`. */
+struct fsd_flock_wait {
+	uint64_t unique;	     /* the kernel's number, if its interrupt matters; else 0 */
+	_Atomic bool is_interrupted; /* that has come */
+	LIST_ENTRY(fsd_pend) unseen;
+	uint64_t signal_ms; /* when a signal was first found pending, or 0 */
+};
+
+/* A request's place in FSD_STAGE_PENDING (admission.h). Only fsd_pend_count() uses it. */
+struct fsd_watched {
+	bool is_counted;
+	unsigned ticket;
+};
+
 struct fsd_pend {
 	struct wrep_op op; /* first: walrepl hands this back */
 
@@ -57,48 +96,31 @@ struct fsd_pend {
 	uint64_t off, size; /* of `bytes` */
 	uint64_t cut_to;    /* setattr: the new size; fallocate: the end of the range */
 	int flags;	    /* of the system call; setattr: FUSE_SET_ATTR_* */
-	struct wrep_attr asked;	   /* setattr; or the mode of a new file */
+	struct wrep_attr asked;	   /* setattr; or the mode and owner of a new file */
 	struct fsd_handle *handle; /* through which it came, or which it opens; or NULL */
-	bool cached;		   /* write: the kernel has put the bytes into its cache */
-	bool from_mapping;	   /* write: they are of a dirty page of a mapping */
 	enum fsd_killpriv killpriv;
 	struct wrep_request request; /* how it waits; a handler may set `waits_ms` */
 
+	/* For the life of the record. */
 	struct fsd *fs;
 	fuse_req_t req;
 	const struct fsd_request_kind *kind;
 	pid_t tid; /* the thread that asks */
 	_Atomic unsigned refs;
-	unsigned ticket;     /* admission.h */
-	bool is_counted;     /* there */
+	struct fsd_watched watched;
 	bool has_lost_bytes; /* there was no memory to keep them */
 	char *kept;	     /* owned: the copy of `bytes`, or the path of a file that is created */
+	STAILQ_ENTRY(fsd_pend) queued; /* among errands, whose lock guards it */
 
-	struct fsd_inode *
-		cut_inode; /* setattr: cache.h counts the truncation as a write; a reference, or NULL */
-
-	/* of the current attempt */
+	/* For the current attempt. */
 	struct fsd_inode *inode; /* that of `ino`: a reference, or NULL */
 	bool owns_handle;	 /* an open whose handle the kernel does not have yet */
-	struct wrep_attr attr;	 /* setattr: what is still to do once the size is changed */
-	bool cuts;		 /* setattr: the size, too */
 
-	/* write */
-	bool written_back;   /* it is refused because it comes from a mapping */
-	bool is_write_back;  /* cache.h counts it among those from a mapping */
-	bool holds_pages;    /* cache.h counts it */
-	uint64_t stale_from; /* it has succeeded, and the cache is outdated from here to its end */
-	STAILQ_ENTRY(fsd_pend) queued; /* request.c's alone */
-	/* after_write.c's alone */
-	int error;
-	_Atomic bool answered;
-	struct fsd_task late;
-
-	/* flock.c's alone */
-	uint64_t unique;	     /* the kernel's number, if its interrupt matters; else 0 */
-	_Atomic bool is_interrupted; /* that has come */
-	LIST_ENTRY(fsd_pend) unseen;
-	uint64_t signal_ms; /* when a signal was first found pending, or 0 */
+	/* The state of some kinds. It stays zero in the others. */
+	struct fsd_write write;
+	struct fsd_setattr setattr;
+	struct fsd_held_reply held;
+	struct fsd_flock_wait flock;
 };
 
 static inline struct fsd_pend *fsd_pend_of(struct wrep_op *op)

@@ -114,7 +114,7 @@ static void reply_setattr(struct fsd_pend *pend, int result)
 	if (!result)
 		fuse_reply_attr(pend->req, &st, 0); /* not to be kept: see settle.c */
 	else if (
-		pend->cuts) /* the file may have been cut all the same: the kernel forgets what it knows */
+		pend->setattr.cuts) /* the file may have been cut all the same: the kernel forgets what it knows */
 		fsd_refusals_push(pend, -result);
 	else
 		fuse_reply_err(pend->req, -result);
@@ -123,13 +123,13 @@ static void reply_setattr(struct fsd_pend *pend, int result)
 /* The size is changed, or is to stay: change the rest. Returns as walrepl does. */
 static int setattr_rest(struct fsd_pend *pend, int result)
 {
-	if (!result && pend->attr.valid) {
+	if (!result && pend->setattr.rest.valid) {
 		pend->op = (struct wrep_op){.done = fsd_request_done,
 					    .tid = pend->tid,
 					    .in_vain = pend->op.in_vain};
 		result = pend->inode->dir
-				 ? wrep_dir_setattr(pend->inode->dir, &pend->attr, &pend->op)
-				 : wrep_file_setattr(pend->inode->file, &pend->attr, &pend->op);
+				 ? wrep_dir_setattr(pend->inode->dir, &pend->setattr.rest, &pend->op)
+				 : wrep_file_setattr(pend->inode->file, &pend->setattr.rest, &pend->op);
 	}
 	return result;
 }
@@ -145,7 +145,7 @@ static int change_attributes(struct fsd_pend *pend)
 {
 	int rv = 0;
 
-	if (pend->cuts) {
+	if (pend->setattr.cuts) {
 		pend->op.done = truncate_done;
 		rv = wrep_file_truncate(pend->inode->file, pend->cut_to, &pend->op);
 	}
@@ -159,13 +159,13 @@ static int start_setattr(struct fsd_pend *pend)
 	int rv = 0;
 
 	fsd_settle_heard(pend->fs, inode);
-	pend->attr = pend->asked;
+	pend->setattr.rest = pend->asked;
 	if (sizes && !pend->handle) /* truncate(2), by a path */
 		rv = fsd_moved_admit(pend->fs, inode, pend->tid);
-	pend->cuts = !rv && sizes && inode->file;
+	pend->setattr.cuts = !rv && sizes && inode->file;
 	/* Until the answer the kernel writes back no mapped page, so the applier must not wait for a drop (cache.c). */
-	if (pend->cuts && !pend->cut_inode && wrep_file_is_regular(inode->file)) {
-		pend->cut_inode = fsd_inode_find(pend->fs, inode->id);
+	if (pend->setattr.cuts && !pend->setattr.cut_inode && wrep_file_is_regular(inode->file)) {
+		pend->setattr.cut_inode = fsd_inode_find(pend->fs, inode->id);
 		fsd_cache_write_begin(inode);
 	}
 	return rv ? rv : fsd_killpriv_then(pend, inode, change_attributes);

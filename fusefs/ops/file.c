@@ -124,19 +124,19 @@ static bool leaves_stale_pages(struct fsd_pend *pend, struct fsd_inode *inode)
 {
 	uint64_t from;
 
-	if (pend->cached ? !pend->holds_pages || pend->from_mapping : !fsd_cache_has_pages(inode))
+	if (pend->write.cached ? !pend->write.holds_pages || pend->write.from_mapping : !fsd_cache_has_pages(inode))
 		return false;
 	from = fsd_cache_written(inode, pend->off, pend->off + pend->size);
-	pend->stale_from = from < pend->op.offset ? from : pend->op.offset;
-	return !pend->cached || (from < pend->off && wrep_file_is_regular(inode->file));
+	pend->write.stale_from = from < pend->op.offset ? from : pend->op.offset;
+	return !pend->write.cached || (from < pend->off && wrep_file_is_regular(inode->file));
 }
 
 /* True: it was the last write from a mapping that this file had in the daemon. */
 static bool end_write_back(struct fsd_pend *pend)
 {
-	const bool was_counted = pend->is_write_back;
+	const bool was_counted = pend->write.is_write_back;
 
-	pend->is_write_back = false;
+	pend->write.is_write_back = false;
 	return was_counted && fsd_cache_write_back_end(pend->handle->inode);
 }
 
@@ -144,22 +144,22 @@ static void reply_write(struct fsd_pend *pend, int result)
 {
 	struct fsd_inode *inode = pend->handle->inode;
 	struct wrep_op *op = &pend->op;
-	const bool is_stale = result ? pend->cached : leaves_stale_pages(pend, inode);
+	const bool is_stale = result ? pend->write.cached : leaves_stale_pages(pend, inode);
 
 	end_write_back(pend);
 	if (result && op->hides_growth) /* its commit has failed */
 		wrep_file_show_growth(inode->file);
 	op->hides_growth &= !result;
-	if (pend->holds_pages && fsd_cache_write_end(inode, pend->from_mapping))
+	if (pend->write.holds_pages && fsd_cache_write_end(inode, pend->write.from_mapping))
 		op->forget_file = true;
-	op->forget_file |= pend->cached && op->offset != pend->off;
-	if (result && pend->from_mapping)
-		pend->written_back = true;
+	op->forget_file |= pend->write.cached && op->offset != pend->off;
+	if (result && pend->write.from_mapping)
+		pend->write.written_back = true;
 	if (is_stale || op->forget_file)
 		fsd_refusals_push(pend, -result);
 	else if (result)
 		fuse_reply_err(pend->req, -result);
-	else if (!pend->op.longer || !pend->cached || !fsd_errands_push(pend->fs->ahead, pend))
+	else if (!pend->op.longer || !pend->write.cached || !fsd_errands_push(pend->fs->ahead, pend))
 		fuse_reply_write(pend->req, pend->size);
 }
 
@@ -183,7 +183,7 @@ static bool may_be_piece(const struct fsd_pend *pend)
 	const uint64_t page_bytes = (uint64_t)getpagesize();
 
 	return pend->size > FSD_MAX_WRITE - page_bytes ||
-	       (pend->cached && (pend->off + pend->size) % page_bytes == 0);
+	       (pend->write.cached && (pend->off + pend->size) % page_bytes == 0);
 }
 
 /* A write that this node may not make now is repeated when it may. A cached write waits only for the delegation of a regular
@@ -195,30 +195,30 @@ static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
 	bool is_ordinary, waits;
 
 	pend->request.waits_ms = 0;
-	if (pend->cached && (!delegates || wrep_file_kind(inode->file) == WREP_WAL))
+	if (pend->write.cached && (!delegates || wrep_file_kind(inode->file) == WREP_WAL))
 		return;
 	is_ordinary = wrep_file_is_ordinary(inode->file);
-	if (pend->cached && is_ordinary && !pend->holds_pages) {
+	if (pend->write.cached && is_ordinary && !pend->write.holds_pages) {
 		fsd_cache_write_begin(inode);
-		pend->holds_pages = true;
-		pend->is_write_back = pend->from_mapping;
-		if (pend->is_write_back)
+		pend->write.holds_pages = true;
+		pend->write.is_write_back = pend->write.from_mapping;
+		if (pend->write.is_write_back)
 			fsd_cache_write_back_begin(inode);
 		is_ordinary = wrep_file_is_ordinary(inode->file); /* the applier did not know yet */
 	}
-	waits = is_ordinary || (delegates && !pend->cached);
+	waits = is_ordinary || (delegates && !pend->write.cached);
 	if (waits && fsd_pend_keep_bytes(pend))
 		pend->request.waits_ms = WREP_WAITS_LONG;
-	op->appends = (delegates || !pend->cached) && !pend->from_mapping && (pend->flags & O_APPEND);
+	op->appends = (delegates || !pend->write.cached) && !pend->write.from_mapping && (pend->flags & O_APPEND);
 	op->is_piece = op->appends && may_be_piece(pend);
-	op->bypasses_cache = is_ordinary && !pend->cached && fsd_cache_has_pages(inode);
+	op->bypasses_cache = is_ordinary && !pend->write.cached && fsd_cache_has_pages(inode);
 }
 
 /* The write has ended with `result`. Commits it if that is due. Returns as walrepl does. */
 static int commit_write(struct fsd_pend *pend, int result)
 {
 	struct wrep_file *file = pend->handle->inode->file;
-	const bool is_due = pend->cached ? !result && end_write_back(pend) && wrep_file_is_regular(file)
+	const bool is_due = pend->write.cached ? !result && end_write_back(pend) && wrep_file_is_regular(file)
 					 : !result && (pend->flags & O_DSYNC);
 
 	pend->op.done = fsd_request_done;
@@ -251,7 +251,7 @@ static int write_file(struct fsd_pend *pend)
 	struct fsd_inode *inode = pend->handle->inode;
 	struct wrep_file *file = inode->file;
 
-	if (pend->from_mapping && !wrep_file_is_ordinary(file))
+	if (pend->write.from_mapping && !wrep_file_is_ordinary(file))
 		return refuse_mapped(pend, file);
 	/* Writes to a -shm go to its backing file; one that comes here is a mistake. */
 	if (wrep_file_kind(file) == WREP_SHM)
@@ -271,7 +271,7 @@ static int start_write(struct fsd_pend *pend)
 	int rv;
 
 	pend->op.offset = pend->off;
-	pend->op.hasty = pend->cached; /* while it waits, everybody reads it */
+	pend->op.hasty = pend->write.cached; /* while it waits, everybody reads it */
 	is_admitted = fsd_enter_to_write_as(fs, pend->req, false);
 	if (!is_admitted && !(file && fsd_enter_as(fs, pend->req, false))) /* others go on reading */
 		return -EIO;
@@ -297,8 +297,8 @@ void fsd_op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t size, 
 				      .off = (uint64_t)off,
 				      .size = size,
 				      .flags = fi->flags,
-				      .cached = handle->io != FSD_IO_UNCACHED || fi->writepage,
-				      .from_mapping = fi->writepage,
+				      .write.cached = handle->io != FSD_IO_UNCACHED || fi->writepage,
+				      .write.from_mapping = fi->writepage,
 				      .killpriv = fsd_killpriv_of_file(fi)};
 	struct fsd_pend *pend;
 

@@ -184,11 +184,11 @@ void fsd_op_interrupt(void *fs, uint64_t unique)
 	struct fsd_pend *pend;
 
 	pthread_mutex_lock(&unseen.lock);
-	LIST_FOREACH(pend, &unseen.list, unseen)
-		if (pend->unique == unique)
+	LIST_FOREACH(pend, &unseen.list, flock.unseen)
+		if (pend->flock.unique == unique)
 			break;
 	if (pend)
-		pend->is_interrupted = true;
+		pend->flock.is_interrupted = true;
 	else
 		unseen.early[unseen.early_count++ % EARLY_INTERRUPTS] = unique;
 	pthread_mutex_unlock(&unseen.lock);
@@ -198,10 +198,10 @@ void fsd_op_interrupt(void *fs, uint64_t unique)
 static void listen_for_interrupts(struct fsd_pend *pend)
 {
 	pthread_mutex_lock(&unseen.lock);
-	LIST_INSERT_HEAD(&unseen.list, pend, unseen);
+	LIST_INSERT_HEAD(&unseen.list, pend, flock.unseen);
 	for (unsigned i = 0; i < EARLY_INTERRUPTS; i++)
-		if (unseen.early[i] == pend->unique)
-			pend->is_interrupted = true;
+		if (unseen.early[i] == pend->flock.unique)
+			pend->flock.is_interrupted = true;
 	pthread_mutex_unlock(&unseen.lock);
 }
 
@@ -212,25 +212,25 @@ static bool flock_has_signal(struct fsd_pend *pend)
 {
 	const uint64_t now_ms = rlog_clock_ms();
 
-	if (pend->is_interrupted)
+	if (pend->flock.is_interrupted)
 		return true;
 	if (!fsd_process_has_signal(pend->tid)) {
-		pend->signal_ms = 0;
+		pend->flock.signal_ms = 0;
 		return false;
 	}
-	if (!pend->signal_ms)
-		pend->signal_ms = now_ms;
+	if (!pend->flock.signal_ms)
+		pend->flock.signal_ms = now_ms;
 	return fsd_process_of(pend->tid) == pend->tid ||
-	       now_ms >= pend->signal_ms + SIGNAL_STAYS_MS;
+	       now_ms >= pend->flock.signal_ms + SIGNAL_STAYS_MS;
 }
 
 static void attempt_done(struct wrep_op *op, int result)
 {
 	struct fsd_pend *pend = fsd_pend_of(op);
 
-	if (pend->unique) {
+	if (pend->flock.unique) {
 		pthread_mutex_lock(&unseen.lock);
-		LIST_REMOVE(pend, unseen);
+		LIST_REMOVE(pend, flock.unseen);
 		pthread_mutex_unlock(&unseen.lock);
 	}
 	fsd_request_done(op, result);
@@ -242,7 +242,7 @@ static int start_flock(struct fsd_pend *pend)
 	int rv;
 
 	pend->request.waits_ms = WREP_WAITS_LONG; /* for the creation of a new file */
-	if (pend->unique)
+	if (pend->flock.unique)
 		listen_for_interrupts(pend);
 	fsd_pend_count(pend, false);
 	pend->op.done = attempt_done;
@@ -330,7 +330,7 @@ void fsd_op_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int
 	/* /proc does not show the signals of a thread in another pid namespace. */
 	const uint64_t unique = fuse_req_ctx(req)->pid ? 0 : fuse_req_unique(req);
 	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
-	const struct fsd_pend args = {.handle = handle, .flags = operation, .unique = unique};
+	const struct fsd_pend args = {.handle = handle, .flags = operation, .flock.unique = unique};
 	struct fsd_pend *pend = fsd_pend_new(req, &args);
 
 	if (!pend)

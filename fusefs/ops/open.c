@@ -164,7 +164,7 @@ static int start_create(struct fsd_pend *pend, const char *path)
 		return -ENOMEM;
 	as = fsd_new_file(fs, pend->req, pend->parent, pend->asked.mode);
 	as.flags = pend->flags;
-	pend->attr = (struct wrep_attr){.mode = as.mode, .uid = as.uid, .gid = as.gid};
+	pend->asked = (struct wrep_attr){.mode = as.mode, .uid = as.uid, .gid = as.gid};
 	if (wrep_placeholder_suits(fs->wrep, path, pend->flags))
 		pend->request.waits_ms = CREATE_WAITS_MS;
 	internal = pend->handle->opener != FSD_BY_APPLICATION;
@@ -175,8 +175,7 @@ static int start_create(struct fsd_pend *pend, const char *path)
 static int create_without_writing(struct fsd_pend *pend)
 {
 	static struct fsd_log_limit limit;
-	const struct wrep_new_file as = {pend->attr.mode, pend->attr.uid, pend->attr.gid,
-					 pend->flags};
+	const struct wrep_new_file as = {pend->asked.mode, pend->asked.uid, pend->asked.gid, pend->flags};
 	struct wrep *w = pend->fs->wrep;
 	enum wrep_kind kind = WREP_LOCAL;
 
