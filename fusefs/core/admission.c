@@ -33,7 +33,10 @@ unsigned fsd_inflight_begin(enum fsd_stage stage)
 
 void fsd_inflight_end(enum fsd_stage stage, unsigned ticket)
 {
-	atomic_fetch_sub_explicit(&stages[stage].counts[ticket], 1, memory_order_relaxed);
+	const unsigned count =
+		atomic_fetch_sub_explicit(&stages[stage].counts[ticket], 1, memory_order_relaxed);
+
+	assert(count > 0);
 }
 
 unsigned fsd_inflight_tick(enum fsd_stage stage)
@@ -169,6 +172,7 @@ void fsd_leave(struct fsd *fs)
 	struct fsd_admission *a = fs->admission;
 	bool last = is_writing && atomic_fetch_sub(&a->inside_to_write, 1) == 1;
 
+	assert(depth > 0); /* this thread has entered */
 	is_writing = false;
 	if (--depth == 0)
 		fsd_inflight_end(FSD_STAGE_HANDLER, ticket);

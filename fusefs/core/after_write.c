@@ -1,6 +1,7 @@
 /* See after_write.h. */
 #include "core/after_write.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdatomic.h>
@@ -178,6 +179,8 @@ void fsd_refusals_clean(struct fsd_pend *pend)
 
 void fsd_refusals_push(struct fsd_pend *pend, int error)
 {
+	assert(error >= 0);
+	assert(!atomic_load(&pend->held.answered)); /* a request gets one reply */
 	pend->held.error = error;
 	if (pend->write.written_back)
 		answer(pend);
@@ -216,6 +219,7 @@ void fsd_ahead_store(struct fsd_pend *pend)
 	const uint64_t page_bytes = (uint64_t)getpagesize();
 	uint64_t end = pend->off + pend->size;
 
+	assert(pend->write.cached && pend->op.longer);
 	/* Not the page in which the write ends: that is locked until the answer. Should the rest fail, the kernel asks as
 	 * it does without. */
 	end += (page_bytes - end % page_bytes) % page_bytes;

@@ -17,6 +17,7 @@
  */
 #include "core/cache.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -90,6 +91,7 @@ bool fsd_cache_write_end(struct fsd_inode *inode, bool from_mapping)
 	bool is_outdated;
 
 	pthread_mutex_lock(&lock);
+	assert(c->writes > 0);
 	c->writes--;
 	is_outdated = !from_mapping && c->cleaned != c->outdated;
 	if (is_outdated)
@@ -105,7 +107,10 @@ void fsd_cache_write_back_begin(struct fsd_inode *inode)
 
 bool fsd_cache_write_back_end(struct fsd_inode *inode)
 {
-	return atomic_fetch_sub(&inode->cache.write_backs, 1) == 1;
+	const unsigned count = atomic_fetch_sub(&inode->cache.write_backs, 1);
+
+	assert(count > 0);
+	return count == 1;
 }
 
 uint64_t fsd_cache_written(struct fsd_inode *inode, uint64_t off, uint64_t end)
@@ -156,6 +161,7 @@ static void *dropper_main(void *arg)
 		c->dropped = outdated;
 		pthread_cond_broadcast(&changed);
 	}
+	assert(c->is_dropping); /* a file has one such thread at a time */
 	c->is_dropping = false;
 	pthread_mutex_unlock(&lock);
 	close(d->device_fd);

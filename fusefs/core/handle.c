@@ -103,6 +103,7 @@ void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
 	if (!handle)
 		return;
 	of_app = handle->opener == FSD_BY_APPLICATION;
+	assert(!of_app || atomic_load(&all->of_apps) > 0);
 	if (handle->io == FSD_IO_CACHED_SHM || handle->io == FSD_IO_PASSTHROUGH)
 		fsd_shm_release(fs, req, handle->inode);
 	if (handle->is_open)

@@ -90,6 +90,7 @@ static struct fsd_inode *inode_of(struct fsd *fs, uint64_t id, struct wrep_file 
 {
 	struct fsd_inode *inode = fsd_inode_find(fs, id), *fresh;
 
+	assert(!file != !dir);
 	if (inode) {
 		unref(file, dir);
 		return inode;
@@ -144,6 +145,7 @@ static void destroy(struct fsd *fs, struct fsd_inode *inode)
 	if (!inode)
 		return;
 	assert(!inode->backing_opens);
+	assert(!inode->cache.writes && !inode->cache.is_dropping); /* each has a reference */
 	/* After walrepl has closed, its files are gone, and this process soon is. */
 	if (!fsd_admission_is_shut(fs))
 		unref(inode->file, inode->dir);
@@ -165,6 +167,7 @@ void fsd_inode_unref(struct fsd *fs, struct fsd_inode *inode)
 void fsd_inode_looked_up(struct fsd *fs, struct fsd_inode *inode)
 {
 	pthread_mutex_lock(&fs->inodes->lock);
+	assert(inode->refs > 0);
 	inode->lookups++;
 	pthread_mutex_unlock(&fs->inodes->lock);
 }

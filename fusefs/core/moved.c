@@ -12,6 +12,7 @@
  */
 #include "core/moved.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/fuse.h>
@@ -89,6 +90,7 @@ static void expire(const struct lane *lane, const struct change *c)
 
 static void lane_free(struct lane *lane)
 {
+	assert(STAILQ_EMPTY(&lane->changes)); /* no name is left unexpired */
 	if (lane->device_fd >= 0)
 		close(lane->device_fd);
 	if (lane->top_fd >= 0)

@@ -1,6 +1,7 @@
 /* See request.h. */
 #include "core/request.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -81,19 +82,28 @@ struct fsd_pend *fsd_pend_new(fuse_req_t req, const struct fsd_pend *args)
 
 struct fsd_pend *fsd_pend_spare(fuse_req_t req, const struct fsd_pend *args)
 {
+	assert(!args->name && !args->new_name); /* it has no room for copies */
 	return atomic_exchange(&spare_is_used, true) ? NULL : init(&spare, req, args);
 }
 
 struct fsd_pend *fsd_pend_ref(struct fsd_pend *pend)
 {
-	atomic_fetch_add(&pend->refs, 1);
+	const unsigned refs = atomic_fetch_add(&pend->refs, 1);
+
+	assert(refs > 0);
 	return pend;
 }
 
 void fsd_pend_unref(struct fsd_pend *pend)
 {
-	if (atomic_fetch_sub(&pend->refs, 1) != 1)
+	const unsigned refs = atomic_fetch_sub(&pend->refs, 1);
+
+	assert(refs > 0);
+	if (refs > 1)
 		return;
+	assert(!pend->inode && !pend->owns_handle);    /* its last attempt has ended */
+	assert(!pend->write.is_write_back);	       /* else no later write-back would commit */
+	assert(pend->held.late.state == FSD_TASK_OFF); /* the timer has let go of it */
 	atomic_fetch_sub(&count, 1);
 	fsd_pend_count(pend, false);
 	if (pend->setattr.cut_inode) {
@@ -311,6 +321,9 @@ void fsd_request_run(struct fsd_pend *pend, const struct fsd_request_kind *kind)
 	struct fsd *fs = pend->fs;
 	bool may_write;
 
+	assert(!kind->start != !kind->start_at);
+	assert(!kind->needs_inode || kind->enters != FSD_ENTERS_ITSELF);
+	assert(!pend->inode && !pend->owns_handle); /* of an earlier attempt */
 	pend->kind = kind;
 	if (kind->enters == FSD_ENTERS_ITSELF) {
 		start(pend);

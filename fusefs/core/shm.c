@@ -67,6 +67,7 @@ int fsd_shm_open(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode, struct
 void fsd_shm_release(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode)
 {
 	pthread_mutex_lock(&lock);
+	assert(inode->backing_opens > 0);
 	if (!--inode->backing_opens && (fs->cached_shm || req)) {
 		if (fs->cached_shm) {
 			fsd_numbers_set_shm(fs->numbers, inode->backing_id, 0);

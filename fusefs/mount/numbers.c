@@ -4,6 +4,7 @@
  */
 #include "mount/numbers.h"
 
+#include <assert.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -59,6 +60,7 @@ uint64_t fsd_numbers_place(uint64_t number)
 
 int fsd_numbers_set_shm(struct fsd_numbers *n, int slot, uint64_t number)
 {
+	assert(slot >= 0);
 	if (slot >= SHM_SLOTS)
 		return -EMFILE;
 	atomic_store(&n->shms[slot], number);

@@ -75,6 +75,7 @@ static void run_task(struct fsd_task *task) REQUIRES(lock)
 	const int workers = task->place == FSD_ON_WORKER;
 	uint64_t next_ns;
 
+	assert(task->state == (workers ? FSD_TASK_READY : FSD_TASK_WAITS));
 	unlist(task);
 	spare_workers -= workers;
 	task->state = FSD_TASK_RUNS;
@@ -88,6 +89,7 @@ static void run_task(struct fsd_task *task) REQUIRES(lock)
 		pthread_cond_broadcast(&stopped);
 		return;
 	}
+	assert(task->state == FSD_TASK_RUNS); /* nobody has listed it meanwhile */
 	if (next_ns < task->due_ns)
 		task->due_ns = next_ns;
 	enlist(task);

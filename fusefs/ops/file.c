@@ -9,6 +9,7 @@
  */
 #include "ops/ops.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -146,6 +147,7 @@ static void reply_write(struct fsd_pend *pend, int result)
 	struct wrep_op *op = &pend->op;
 	const bool is_stale = result ? pend->write.cached : leaves_stale_pages(pend, inode);
 
+	assert(pend->write.cached || !pend->write.holds_pages);
 	end_write_back(pend);
 	if (result && op->hides_growth) /* its commit has failed */
 		wrep_file_show_growth(inode->file);

@@ -4,6 +4,7 @@
  */
 #include "ops/ops.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -124,6 +125,7 @@ static void *job_main(void *arg)
 	job->next(job->pend, commit_all(job));
 	free(job);
 	pthread_mutex_lock(&lock);
+	assert(running > 0);
 	running--;
 	pthread_cond_signal(&ended);
 	pthread_mutex_unlock(&lock);

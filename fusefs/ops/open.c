@@ -5,6 +5,7 @@
  */
 #include "ops/ops.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdatomic.h>
@@ -43,6 +44,7 @@ static int choose_io(struct fsd_pend *pend, struct fuse_file_info *fi)
 	struct fsd_inode *inode = handle->inode;
 	int rv;
 
+	assert(pend->owns_handle && !handle->is_open); /* the kernel does not have it yet */
 	handle->is_open = true;
 	if (wrep_file_kind(inode->file) != WREP_SHM) {
 		if (bypasses_cache(pend->fs, handle))
@@ -85,6 +87,7 @@ static int make_handle(struct fsd_pend *pend)
 	static atomic_flag warned = ATOMIC_FLAG_INIT;
 	enum fsd_opener opener = FSD_BY_APPLICATION;
 
+	assert(!pend->handle); /* that of an earlier attempt is closed */
 	if (!pend->tid && !atomic_flag_test_and_set(&warned))
 		fsd_log('W',
 			"a program outside the daemon's pid namespace uses the mount, and cannot "
