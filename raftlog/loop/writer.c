@@ -12,6 +12,7 @@
  */
 #include "loop/writer.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stddef.h>
 #include <stdlib.h>
@@ -29,7 +30,7 @@ struct rlog_writer {
 	struct rlog_helper *thread;
 
 	struct rlog_log_write write;
-	uint64_t begun_ns;
+	uint64_t begun_ns; /* 0: no write is under way */
 	/* by the ring */
 	struct rlog_op op;
 	size_t done;
@@ -45,8 +46,10 @@ struct rlog_writer {
 
 static void end(struct rlog_writer *w, int64_t result)
 {
+	assert(w->begun_ns != 0);
 	if (result >= 0)
 		rlog_delays_add(&w->delays, rlog_clock_ns() - w->begun_ns);
+	w->begun_ns = 0;
 	w->owner.written(w->owner.ctx, result);
 }
 
@@ -62,6 +65,7 @@ static void issue(struct rlog_writer *w)
 		.offset = w->write.offset + w->done,
 	};
 
+	assert(w->done < w->write.bytes && w->first < w->write.iov_count);
 	rlog_ring_queue(w->ring, &w->op, &io);
 }
 
@@ -172,6 +176,7 @@ void rlog_writer_close(struct rlog_writer *w)
 
 void rlog_writer_begin(struct rlog_writer *w, const struct rlog_log_write *write)
 {
+	assert(w->begun_ns == 0); /* the log is written in order, one write at a time */
 	w->write = *write;
 	w->begun_ns = rlog_clock_ns();
 	if (rlog_ring_backend(w->ring) != RLOG_BACKEND_IO_URING || w->begun_ns < w->rests_until_ns) {

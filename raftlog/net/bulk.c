@@ -26,6 +26,7 @@ static size_t smaller(size_t a, size_t b)
 
 void rlog_bulk_push(struct rlog_bulk *b, struct rlog_frame *f)
 {
+	assert(b->first != NULL ? b->last->next == NULL : b->sliced == 0);
 	f->next = NULL;
 	*(b->first != NULL ? &b->last->next : &b->first) = f;
 	b->last = f;

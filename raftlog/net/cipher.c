@@ -4,6 +4,7 @@
  */
 #include "net/cipher.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -42,6 +43,7 @@ static int bio_read(BIO *bio, char *bytes, size_t len, size_t *done)
 	struct rlog_cipher *c = BIO_get_data(bio);
 
 	BIO_clear_retry_flags(bio);
+	assert(c->in_at <= c->in_end);
 	*done = smaller(len, c->in_end - c->in_at);
 	if (*done == 0) {
 		BIO_set_retry_read(bio);
@@ -58,6 +60,7 @@ static int bio_write(BIO *bio, const char *bytes, size_t len, size_t *done)
 	struct rlog_cipher *c = BIO_get_data(bio);
 
 	BIO_clear_retry_flags(bio);
+	assert(c->out_at <= c->out_end && c->out_end <= sizeof c->out);
 	if (len > sizeof c->out - c->out_end)
 		return 0;
 	memcpy(c->out + c->out_end, bytes, len);

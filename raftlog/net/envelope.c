@@ -1,6 +1,7 @@
 /* See envelope.h for the format. */
 #include "net/envelope.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <lz4.h>
 #include <stdlib.h>
@@ -50,6 +51,7 @@ static void copy_range(const struct rlog_frame *f, size_t offset, size_t len, ch
 	for (const struct iovec *iov = f->iov; len > 0; iov++) {
 		size_t part;
 
+		assert(iov < f->iov + f->iov_count);
 		if (offset >= iov->iov_len) {
 			offset -= iov->iov_len;
 			continue;
@@ -85,6 +87,7 @@ static void complete(struct rlog_buf *envelope, size_t block_bytes, size_t frame
 {
 	struct writer w = {envelope->data + sizeof magic};
 
+	assert(envelope_bytes(block_bytes, frame_bytes) <= envelope->len); /* also its zeros fit */
 	envelope->len = envelope_bytes(block_bytes, frame_bytes);
 	memcpy(envelope->data, magic, sizeof magic);
 	put32(&w, (uint32_t)block_bytes);
@@ -116,6 +119,8 @@ struct rlog_buf *rlog_envelope_pack(const struct rlog_frame *f)
 		return NULL;
 	}
 	complete(envelope, (size_t)block_bytes, f->bytes);
+	assert(envelope->len < f->bytes); /* rlog_envelope_saved() subtracts them */
+	assert(rlog_envelope_size(envelope->data) == (int)envelope->len); /* a peer accepts it */
 	return envelope;
 }
 

@@ -1,6 +1,7 @@
 /* See relay.h, and rlog_tls_wrap() in tls.h. */
 #include "net/relay.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
@@ -153,6 +154,9 @@ static void carry(struct relay *r)
 		r->net_events = r->plain_events = 0;
 		out = carry_out(r);
 		in = carry_in(r);
+		assert(!r->out.shut ||
+		       r->out.at == r->out.end); /* no byte is left behind the end */
+		assert(!r->in.shut || r->in.at == r->in.end);
 		if (out < 0 || in < 0)
 			return;
 		if (out > 0 || in > 0)

@@ -1,6 +1,7 @@
 /* Selects the backend of a ring, and passes each call on to it. */
 #include "ring/ring.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -54,6 +55,7 @@ int rlog_ring_open(struct rlog_ring **out, enum rlog_backend wanted, char why[RL
 		free(ring);
 		return rv;
 	}
+	assert((ring->uring == NULL) != (ring->poller == NULL));
 	*out = ring;
 	return 0;
 }
