@@ -1,6 +1,7 @@
 /* See catch_up.h. */
 #include "core/catch_up.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -202,6 +203,7 @@ static void begin(fuse_req_t req, const struct fsd_request_kind *kind, const str
 		fuse_reply_err(req, ENOMEM);
 		return;
 	}
+	assert(!pend->bytes); /* they would not outlast the handler */
 	pend->kind = kind;
 	pend->op.done = caught_up;
 	if (fsd_enter_as(fs, req, false)) {

@@ -6,6 +6,7 @@
  */
 #include "core/killpriv.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -82,6 +83,7 @@ static void changed(struct wrep_op *op, int result)
 {
 	struct change *c = (struct change *)op;
 
+	assert(result != WREP_PENDING);
 	if (!result) /* the kernel keeps the mode of a database */
 		fsd_session_invalidate(c->fs->session, c->inode->id, FSD_ATTRIBUTES_ONLY, 0);
 	if (c->pend) {

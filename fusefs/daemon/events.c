@@ -1,5 +1,6 @@
 #include "daemon/events.h"
 
+#include <assert.h>
 #include <pthread.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -57,6 +58,7 @@ void fsd_events_add(struct fsd_events *e, const struct fsd_event *event, const c
 	told.database = event->database ? strdup(event->database) : NULL;
 	clock_gettime(CLOCK_REALTIME, &told.at);
 	pthread_mutex_lock(&e->lock);
+	assert(e->begin <= e->first && e->next - e->first <= FSD_EVENTS_MAX);
 	place = &e->all[e->next % FSD_EVENTS_MAX];
 	if (e->next - e->first == FSD_EVENTS_MAX)
 		e->first++;

@@ -86,6 +86,7 @@ void fsd_clone_drop(struct fsd_clone *c)
 	int fds[3];
 
 	pthread_mutex_lock(&c->lock);
+	assert((c->state == CLONE_THERE) == (c->fd >= 0));
 	fds[0] = c->by_number_fd;
 	fds[1] = c->dir_fd;
 	fds[2] = c->fd;
