@@ -24,7 +24,7 @@
  * fuse_fill_write_pages()), and other processes read it there from that moment on. When the answer is an error, the
  * kernel only marks these pages as not up to date. A process that has one of them mapped goes on reading
  * it, and SQLite would commit what it reads there with its own next change of that page. So a refusal
- * takes the bytes out of the cache, mappings included, before it is answered: who wrote never sees the error
+ * takes the bytes out of the cache, mappings included, before it is answered: the writer never sees the error
  * while others can still read the bytes.
  *
  *      page   |      |      |      |   |
@@ -68,7 +68,7 @@ static void drop(struct fsd *fs, uint64_t ino, uint64_t off, uint64_t len)
 				(unsigned long long)ino, strerror(-rv));
 }
 
-/* How many bytes of it, from its beginning on, lie in pages that cannot be locked until the answer. */
+/* How many leading bytes of the write lie in pages that the kernel does not keep locked until the reply. */
 static uint64_t open_bytes(const struct fsd_pend *pend)
 {
 	uint64_t end = pend->off + pend->size;
@@ -82,7 +82,7 @@ static uint64_t open_bytes(const struct fsd_pend *pend)
 	return pend->off < last ? last - pend->off : 0;
 }
 
-/* Where the page ends in which it ends. */
+/* The end of the last page of the write. */
 static uint64_t behind(const struct fsd_pend *pend)
 {
 	return (pend->off + pend->size + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES;
@@ -101,7 +101,7 @@ static int is_readable(struct fsd *fs, uint64_t ino, uint64_t off)
 	return rv;
 }
 
-/* Answer it, unless that is done. */
+/* Replies, unless another thread has. */
 static int answer(void *arg)
 {
 	struct fsd_pend *pend = arg;
@@ -206,10 +206,9 @@ void fsd_refusals_push(struct fsd_pend *pend, int error)
  * by zeros, and the kernel gets these pages, too, before the write is answered. A large transaction takes 40 % fewer
  * requests then.
  *
- * Nobody's bytes are lost by it: until the answer the kernel has its lock of the file (i_rwsem) for the one who writes, and
- * he has SQLite's. So nobody else writes there, or cuts the file, and what lies behind his write is nobody's. To
- * SQLite zeros are no frame. The file itself is longer first, so that no answer to another request says that it is
- * shorter: the kernel would cut its pages off, perhaps while one of them is on its way to here with what was written.
+ * No bytes are lost. Until the reply the writer holds the kernel's lock of the file (i_rwsem) and SQLite's write lock, so
+ * nobody else writes there or truncates the file. SQLite takes zeros for no frame. The file itself grows first, so that no
+ * other reply reports a smaller size: the kernel would drop the new pages, perhaps while one of them is being written.
  *
  * To store a page waits for a READ of it that is on its way. So no thread that serves requests does it.
  */

@@ -547,7 +547,7 @@ void fsd_locktrace_wait(struct fsd_locktrace *t, int timeout_ms)
 
 #define DEFERRED 1 /* the kernel's FILE_LOCK_DEFERRED, of F_SETLKW */
 
-/* What is known of the thread's checkpoints; the oldest goes for it. */
+/* The record of the thread's checkpoints. A new thread replaces the oldest record. */
 static struct fsd_checkpoint *checkpoint_of(struct fsd_attempts *a, pid_t tid)
 {
 	struct fsd_checkpoint *c;
@@ -574,7 +574,7 @@ static bool is_checkpointing(const struct fsd_attempts *a, pid_t tid)
 	return false;
 }
 
-/* It was a reader's last one. */
+/* The thread has turned out to be a reader, so its last refusal does not count. */
 static void take_back(struct fsd_attempts *a, pid_t tid)
 {
 	for (unsigned i = a->refused_count; i-- > 0;) {

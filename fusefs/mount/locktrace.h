@@ -63,7 +63,7 @@ void fsd_locktrace_wake(struct fsd_locktrace *t);
 #define FSD_ATTEMPTS_MAX 64 /* of others nothing is known: they try again */
 
 /* The last one of a thread. Calls of different CPUs are told in any order, so only their times say whether it has ended: one
- * that seemed to go on for ever would keep the lead from that program. */
+ * that seemed to go on for ever would keep leadership from that program. */
 struct fsd_checkpoint {
 	pid_t tid;
 	uint64_t begun_ns, ended_ns;
@@ -74,7 +74,7 @@ struct fsd_attempts {
 	pid_t refused[FSD_ATTEMPTS_MAX];  /* threads, since the last time */
 	uint64_t files[FSD_ATTEMPTS_MAX]; /* the numbers of the files that these wanted to lock */
 	unsigned refused_count;
-	bool waits; /* one of them does not try again, but has the kernel wake him when he gets the lock */
+	bool waits; /* one of them does not try again, but waits in the kernel for the lock */
 	struct fsd_checkpoint checkpoints[FSD_ATTEMPTS_MAX];
 	unsigned checkpoints_next;
 };
@@ -82,7 +82,7 @@ struct fsd_attempts {
 /* A call was told; NULL: some were lost. */
 void fsd_attempts_call(struct fsd_attempts *a, const struct wrep_lock_call *call);
 /* How often somebody would have written since the last time; so many of `files` stay valid until the next call is
- * told. `*waits`: one is at it until he gets the lock, or gives up. */
+ * told. `*waits`: one of them waits in the kernel for the lock. */
 unsigned fsd_attempts_take(struct fsd_attempts *a, bool *waits);
 
 #endif

@@ -112,7 +112,7 @@ int fsd_forget_cached_wal_index(int device, uint64_t number)
 	return 0;
 }
 
-/* The databases, then the cached -shm files, that nobody has begun with: `*begun` of them somebody has. */
+/* Drops the databases and then the cached -shm files. `*begun` counts those that any process has begun to drop. */
 static void forget_rest(const struct fsd_numbers *numbers, int device, _Atomic uint64_t *begun)
 {
 	uint64_t first, shm;

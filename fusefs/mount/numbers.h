@@ -22,11 +22,10 @@ struct fsd_numbers *fsd_numbers_new(void);
 /* [any thread] */
 uint64_t fsd_numbers_next(struct fsd_numbers *n, bool database);
 
-/* Those of databases are `*first` and up, below what is returned. */
+/* The databases' numbers run from `*first` to below the result. */
 uint64_t fsd_numbers_of_databases(const struct fsd_numbers *n, uint64_t *first);
 
-/* Of whichever sort: what this gives for a number of a mount is at least the first one of that, and less than the first
- * one of the next mount. */
+/* Maps a number of either sort into its mount's range: from that mount's first number to below the next mount's. */
 uint64_t fsd_numbers_place(uint64_t number);
 
 /* The guard also has to name each -shm that is open without passthrough. Put its number into a slot, which is the
@@ -35,12 +34,9 @@ int fsd_numbers_set_shm(struct fsd_numbers *n, int slot, uint64_t number);
 
 /* ---- emptying the kernel's cache of a mount that has ended -------------------------------------- */
 
-/* What applications keep of a mount that has ended: nothing.
- *
- * Somebody may have files of it open, however it ended, and the kernel would go on to serve what it has cached of
- * them, for good. The next mount is another one. An SQLite that still reads the former database finds the -journal
- * and the -wal of the new one, by their names, and would take the two for one. So who has a database open gets an
- * error at its next read, or question for the size, which come before SQLite does anything else.
+/* Applications may still have files open when a mount ends, and the kernel would serve their cached content forever. An
+ * SQLite that reads such a database would find the next mount's -journal and -wal by name, and take them for its own. So
+ * the cache is emptied. The application's next read or fstat then fails, and SQLite begins every transaction with one.
  *
  * All functions are safe to call in the fork of a process with threads.
  */
@@ -49,10 +45,10 @@ int fsd_numbers_set_shm(struct fsd_numbers *n, int slot, uint64_t number);
  * /dev/fuse; nobody answers there any more, and the connection is about to be aborted: after that some kernels take no such
  * message (7.3 says EINVAL).
  *
- * Before it they wait for each page that an application is just reading. So helpers do this, and where one is stuck the next
- * one goes on behind that database. When this returns nobody is missing, and those that are stuck go on with the abort.
- * fsd_forget_databases_end() waits for them then. Where the kernel lets it (6.18), it also drops what a thread of the daemon
- * has still answered meanwhile. */
+ * A drop waits for each page that an application is reading. So child processes make the drops, and when one is stuck the
+ * next continues behind that database. On return every drop has begun, and the abort frees the stuck ones.
+ * fsd_forget_databases_end() waits for them. Where the kernel allows it (6.18), it also drops what a thread of the daemon
+ * has answered meanwhile. */
 void fsd_forget_databases(const struct fsd_numbers *numbers, int device);
 void fsd_forget_databases_end(const struct fsd_numbers *numbers, int device);
 
