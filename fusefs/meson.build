@@ -50,6 +50,7 @@ fusefs_sources = files(
   'core/inode.c',
   'core/killpriv.c',
   'core/moved.c',
+  'core/pending.c',
   'core/request.c',
   'core/settle.c',
   'core/shm.c',

@@ -10,7 +10,7 @@
 #include "core/admission.h"
 #include "core/handle.h"
 #include "core/inode.h"
-#include "core/request.h"
+#include "core/pending.h"
 #include "mount/guard.h"
 #include "mount/session.h"
 #include "node/log.h"

@@ -1,5 +1,5 @@
 /* What the kernel's page cache needs between the outcome of a write and its reply: refused or outdated bytes are dropped,
- * and the next pages of a growing -wal are stored. Both may block, so they run as errands (request.h).
+ * and the next pages of a growing -wal are stored. Both may block, so they run as errands (pending.h).
  */
 #ifndef FUSEFS_CORE_AFTER_WRITE_H
 #define FUSEFS_CORE_AFTER_WRITE_H
@@ -13,13 +13,13 @@ struct fsd_pend;
  * at once: the kernel's cache ends with the session. [any thread; waits for nothing] */
 void fsd_refusals_push(struct fsd_pend *pend, int error);
 
-/* The cleaner. [the task of fs->refusals, see request.h] */
+/* The cleaner. [the task of fs->refusals, see pending.h] */
 void fsd_refusals_clean(struct fsd_pend *pend);
 
 /* ---- storing pages ahead ------------------------------------------------------------------------ */
 
 /* A write to a -wal has succeeded, behind which the file was made longer (op.longer). Give the kernel these pages, and
- * answer the write. [the task of fs->ahead, see request.h] */
+ * answer the write. [the task of fs->ahead, see pending.h] */
 void fsd_ahead_store(struct fsd_pend *pend);
 
 #endif

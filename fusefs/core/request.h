@@ -1,6 +1,6 @@
 /* The way of a request that walrepl may answer later.
  *
- * The handler puts its arguments into a record (struct fsd_pend) and names the request's kind. An attempt enters
+ * The handler puts its arguments into a record (pending.h) and names the request's kind. An attempt enters
  * (admission.h), hands the request to walrepl, and leaves. The thread that learns the outcome replies.
  *
  * An attempt that walrepl cannot complete now waits in walrepl's queue, which says when to make the next one (requests.h).
@@ -16,13 +16,7 @@
 #ifndef FUSEFS_CORE_REQUEST_H
 #define FUSEFS_CORE_REQUEST_H
 
-#include <stdbool.h>
-#include <sys/queue.h>
-#include "core/killpriv.h"
-#include "mount/fuse.h"
-#include "mount/mount.h"
-#include "node/task.h"
-#include "requests.h"
+#include "core/pending.h"
 
 /* ---- common replies ----------------------------------------------------------------------------- */
 
@@ -37,134 +31,6 @@ void fsd_reply_read_err(fuse_req_t req, int rv);
 
 /* The log line for a request that gets EPERM. It names the rule. */
 void fsd_log_refusal(const char *what, const char *name);
-
-/* ---- the record --------------------------------------------------------------------------------- */
-
-/* The record of a request that outlives its handler. */
-
-struct fsd_handle;
-struct fsd_inode;
-struct fsd_request_kind;
-
-/* A write, from its arrival to its reply. ops/file.c changes it. */
-struct fsd_write {
-	bool cached;	     /* the kernel has put the bytes into its cache */
-	bool from_mapping;   /* they are of a dirty page of a mapping */
-	bool written_back;   /* it is refused, and comes from a mapping */
-	bool is_write_back;  /* cache.h counts it among those from a mapping */
-	bool holds_pages;    /* cache.h counts it */
-	uint64_t stale_from; /* it has succeeded, and the cache is outdated from here to its end */
-};
-
-/* A change of attributes. ops/attr.c changes it. */
-struct fsd_setattr {
-	bool cuts;	       /* the current attempt changes the size */
-	struct wrep_attr rest; /* what it still has to do after that */
-	/* A reference while cache.h counts the truncation as a write, until the record is freed; else NULL. */
-	struct fsd_inode *cut_inode;
-};
-
-/* A reply that waits until pages are dropped. Only after_write.c uses it. */
-struct fsd_held_reply {
-	int error;
-	_Atomic bool answered;
-	struct fsd_task late;
-};
-
-/* The signals of a flock that waits. Only ops/flock.c uses it, and its lock guards `unseen`. */
-struct fsd_flock_wait {
-	uint64_t unique;	     /* the kernel's number, if its interrupt matters; else 0 */
-	_Atomic bool is_interrupted; /* that has come */
-	LIST_ENTRY(fsd_pend) unseen;
-	uint64_t signal_ms; /* when a signal was first found pending, or 0 */
-};
-
-/* A request's place in FSD_STAGE_PENDING (admission.h). Only fsd_pend_count() uses it. */
-struct fsd_watched {
-	bool is_counted;
-	unsigned ticket;
-};
-
-struct fsd_pend {
-	struct wrep_op op; /* first: walrepl hands this back */
-
-	/* The arguments of the request. Each kind uses some of them. */
-	uint64_t ino, parent, new_parent;
-	const char *name;     /* in `parent`, or of an extended attribute */
-	const char *new_name; /* in `new_parent`, or the target of a link */
-	const char *bytes;  /* of a write, or of an attribute's value: see fsd_pend_keep_bytes() */
-	uint64_t off, size; /* of `bytes` */
-	uint64_t cut_to;    /* setattr: the new size; fallocate: the end of the range */
-	int flags;	    /* of the system call; setattr: FUSE_SET_ATTR_* */
-	struct wrep_attr asked;	   /* setattr; or the mode and owner of a new file */
-	struct fsd_handle *handle; /* through which it came, or which it opens; or NULL */
-	enum fsd_killpriv killpriv;
-	struct wrep_request request; /* how it waits; a handler may set `waits_ms` */
-
-	/* For the life of the record. */
-	struct fsd *fs;
-	fuse_req_t req;
-	const struct fsd_request_kind *kind;
-	pid_t tid; /* the thread that asks */
-	_Atomic unsigned refs;
-	struct fsd_watched watched;
-	bool has_lost_bytes; /* there was no memory to keep them */
-	char *kept;	     /* owned: the copy of `bytes`, or the path of a file that is created */
-	STAILQ_ENTRY(fsd_pend) queued; /* among errands, whose lock guards it */
-
-	/* For the current attempt. */
-	struct fsd_inode *inode; /* that of `ino`: a reference, or NULL */
-	bool owns_handle;	 /* an open whose handle the kernel does not have yet */
-
-	/* The state of some kinds. It stays zero in the others. */
-	struct fsd_write write;
-	struct fsd_setattr setattr;
-	struct fsd_held_reply held;
-	struct fsd_flock_wait flock;
-};
-
-static inline struct fsd_pend *fsd_pend_of(struct wrep_op *op)
-{
-	return (struct fsd_pend *)op;
-}
-
-/* A record with one reference, with the arguments of `args` and with copies of its names. NULL: out of memory. */
-struct fsd_pend *fsd_pend_new(fuse_req_t req, const struct fsd_pend *args);
-/* The same without memory, for a write that has to be refused. NULL: another write uses this one record. */
-struct fsd_pend *fsd_pend_spare(fuse_req_t req, const struct fsd_pend *args);
-
-struct fsd_pend *fsd_pend_ref(struct fsd_pend *pend);
-void fsd_pend_unref(struct fsd_pend *pend);
-
-/* Does the watchdog count the request? A wait for leadership, a delegation or a lock is not a stuck request
- * (daemon/stall.h). */
-void fsd_pend_count(struct fsd_pend *pend, bool counts);
-
-/* `bytes` lies in libfuse's buffer, which lasts only while the handler runs. Make it a copy, unless it is one. False: out
- * of memory. */
-bool fsd_pend_keep_bytes(struct fsd_pend *pend);
-
-/* Does the request have to be refused with ENOMEM? Each record may keep a buffer for the largest request, and all
- * together may keep a quarter of the memory. The daemon's own requests are never too many. Only once inside. */
-bool fsd_pend_is_too_many(const struct fsd_pend *pend);
-
-/* ---- errands ------------------------------------------------------------------------------------ */
-
-/* Requests that need a blocking call into the kernel before their answer. No thread that serves or ends requests may make
- * such a call, so a task makes them, one request after the other.
- */
-
-struct fsd_errands;
-struct fsd_pend;
-
-/* A queue whose requests go through `serve`, which answers them. NULL: out of memory. It is never freed. */
-struct fsd_errands *fsd_errands_new(void (*serve)(struct fsd_pend *pend));
-
-/* Queue the request, with a reference of its own. False: the queue has stopped. [any thread; waits for nothing] */
-bool fsd_errands_push(struct fsd_errands *e, struct fsd_pend *pend);
-
-/* Serve what is queued, and accept no more. The session must still answer requests. [main thread] */
-void fsd_errands_stop(struct fsd_errands *e);
 
 /* ---- attempts ----------------------------------------------------------------------------------- */
 

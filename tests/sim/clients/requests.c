@@ -383,7 +383,7 @@ int request_open_own(struct mount *m, const char *name, int flags, struct open_f
 	return file_opened(f, inode, rv, out);
 }
 
-/* As refuse() in fusefs/ops/request.c, for a request that begin() has not admitted. `f` may be NULL. */
+/* As refuse() in fusefs/core/request.c, for a request that begin() has not admitted. `f` may be NULL. */
 static int refuse(struct open_file *f, int error)
 {
 	if (f && wrep_file_refuse_request(f->inode->file, &f->handle))
