@@ -195,12 +195,12 @@ void rlog_server_sync_arriving(struct rlog_server *s)
 		prolong(s);
 }
 
-/* No leader answers, or the call needs an entry that the disk cannot store. The leader repeats such an entry, which only
- * looks like progress. */
+/* No leader answers, this node may not ask, or the call needs an entry that the disk cannot store. The leader repeats such
+ * an entry, which only looks like progress. */
 static bool is_hopeless(const struct rlog_server *s, const struct rlog_sync *sync)
 {
 	if (sync->index == UNPLACED)
-		return s->sync.is_unanswered;
+		return s->sync.is_unanswered || rlog_log_owes_meta(s->log);
 	return sync->index > rlog_log_durable(s->log) &&
 	       (s->disk.is_full || rlog_server_disk_hangs(s));
 }

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "../rig/server_rig.h"
+#include "log/disk.h"
 #include "server/inside.h"
 
 enum { TERM = 2, LAST = 4, STREAM = 77, ELECTION_MS = 500, HEARTBEAT_MS = 50, WAITS = 1 };
@@ -396,6 +397,27 @@ static void hung_disk_delays_one_sync_only(void **state)
 	turns(r);
 }
 
+static int64_t write_without_space(struct rlog_disk *d, int handle, const struct iovec *iov,
+				   int iov_count, uint64_t off)
+{
+	return -ENOSPC;
+}
+
+/* A node that cannot store a new term sends nothing, so it cannot ask. */
+static void unstored_term_delays_no_sync(void **state)
+{
+	struct rig *r = *state;
+	struct rlog_sync sync = {.done = on_synced};
+
+	memdisk_disk(r->disk)->pwritev = write_without_space;
+	send_entries(r, TERM + 1, LAST, TERM, TERM + 1, 0, LAST);
+	assert_true(rlog_log_owes_meta(r->log));
+	sync_result = WAITS;
+	rlog_server_sync(r->server, &sync);
+	turns(r);
+	assert_int_equal(sync_result, -ETIMEDOUT);
+}
+
 #define AS_LEADER(test) cmocka_unit_test_setup_teardown(test, set_up_leader, tear_down)
 #define AS_FOLLOWER(test) cmocka_unit_test_setup_teardown(test, set_up_follower, tear_down)
 
@@ -416,6 +438,7 @@ int main(void)
 		AS_FOLLOWER(silent_leader_delays_one_sync_only),
 		AS_FOLLOWER(full_disk_delays_no_sync),
 		AS_FOLLOWER(hung_disk_delays_one_sync_only),
+		AS_FOLLOWER(unstored_term_delays_no_sync),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
