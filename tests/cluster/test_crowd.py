@@ -11,33 +11,39 @@ from harness import PYTHON, WORKERS, Cluster, over_io_uring, run, sql, until
 # The largest bound on what is on its way at once is 1,024 (raftlog/server/requests.c); a ring of FUSE requests begins
 # with 32 places.
 COUNT = 1100
+THREADS = 50  # of one process: the daemon looks through all descriptors of a process that writes
 
 
 class Crowd:
     def __init__(self, node, count):
         self.count = count
-        self.process = subprocess.Popen(
-            [PYTHON, "-B", str(WORKERS / "crowd.py"), str(node.mnt), str(count)],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            text=True,
-        )
-        node.workspace.children.append(self.process)
-        assert self.process.stdout.readline() == "ready\n"
+        self.processes = []
+        for first in range(0, count, THREADS):
+            process = subprocess.Popen(
+                [PYTHON, "-BS", str(WORKERS / "crowd.py"), str(node.mnt), str(first), str(THREADS)],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                text=True,
+            )
+            node.workspace.children.append(process)
+            self.processes.append(process)
+            assert process.stdout.readline() == "ready\n"
 
     def begin(self):
-        self.process.stdin.write("\n")
-        self.process.stdin.flush()
+        for process in self.processes:
+            process.stdin.write("\n")
+            process.stdin.flush()
 
     def committed(self):
         """When all have an answer: in which databases."""
-        return json.loads(self.process.stdout.readline())
+        return [number for process in self.processes for number in json.loads(process.stdout.readline())]
 
     def waits(self):
         """Is each of them waiting for the daemon?"""
         waiting = 0
-        for task in Path(f"/proc/{self.process.pid}/task").iterdir():
-            waiting += (task / "wchan").read_text() == "request_wait_answer"
+        for process in self.processes:
+            for task in Path(f"/proc/{process.pid}/task").iterdir():
+                waiting += (task / "wchan").read_text() == "request_wait_answer"
         assert waiting == self.count, f"{waiting} of {self.count} wait"
         return True
 
@@ -60,7 +66,7 @@ def test_commits_that_wait_stop_nothing_else(workspace, transport):
         for node in others:
             node.pause()
         crowd.begin()
-        until("all wait", crowd.waits, 60)
+        until("all wait", crowd.waits, 60, 0.2)
         assert sql(leader, "other.db", "SELECT a FROM t") == "1"
         assert run(["ls", leader.mnt]).out.count("crowd") >= COUNT
         assert leader.database("other.db")

@@ -101,25 +101,26 @@ def test_reader_does_not_make_the_log_grow(workspace, mode, size):
         sql(leader, db, MAKE)
         wait_count(follower, db, 1)
     busy = "b.db" if mode == "of_another" else "a.db"
+    count = 24_000_000 // size  # twice what the log may hold below
     with Connection(follower, "a.db") as reader:
         reader.execute("BEGIN")
         assert reader.value("SELECT count(*) FROM t") == 1
         sql(leader, "a.db", "INSERT INTO t VALUES(1)", busy_ms=5000)
-        for i in range(24):
+        for i in range(count):
             sql(leader, busy, f"INSERT INTO t VALUES(randomblob({size}))", busy_ms=5000, timeout=60)
             if i % (4_000_000 // size) == 0:  # or it may have to fetch
                 goal = leader.status()["commit_index"]
                 until("it came", lambda: follower.status()["applied_index"] >= goal, 60)
         until("the log is let go of", lambda: follower.status()["log"]["bytes"] <= 12 << 20, 30)
         assert reader.value("SELECT count(*) FROM t") == 1
-        missing = 1 if mode == "of_another" else 25
+        missing = 1 if mode == "of_another" else count + 1
         until("all of it came", lambda: follower.database("a.db")["behind"] == missing)
         assert follower.database("a.db")["backlog_bytes"] > 0
         assert "BEHIND by" in follower.text_status()
         follower.kill9()
         reader.kill9()
     follower.start()
-    wait_count(follower, "a.db", 2 if mode == "of_another" else 26, 60)
+    wait_count(follower, "a.db", 2 if mode == "of_another" else count + 2, 60)
     cluster.check_sound("a.db")
     cluster.check_sound("b.db")
     until("status says so", lambda: follower.database("a.db")["behind"] == 0)

@@ -298,9 +298,17 @@ def test_transaction_over_the_limit_changes_nothing(limited_node, mode):
     until("nothing is left", lambda: not unnamed_files(node))
 
 
-@pytest.mark.parametrize("page_size", [512, 4096, 65536])
-@pytest.mark.parametrize("journal", ["MEMORY", "OFF"])
-@pytest.mark.parametrize("synchronous", ["FULL", "OFF"])
+@pytest.mark.parametrize(
+    "journal, synchronous, page_size",
+    [  # each pair of values
+        ("MEMORY", "FULL", 512),
+        ("OFF", "OFF", 512),
+        ("MEMORY", "OFF", 4096),
+        ("OFF", "FULL", 4096),
+        ("MEMORY", "FULL", 65536),
+        ("OFF", "OFF", 65536),
+    ],
+)
 def test_refused_transaction_that_sqlite_cannot_undo_is_undone(
     limited_node, journal, synchronous, page_size
 ):

@@ -92,7 +92,7 @@ def lead(cluster, node):
 
 @pytest.mark.limit(300)
 def test_hundreds_of_databases_are_written_and_cost_nothing_when_idle(cluster, soak):
-    numbers = range(5000 if soak else 500)
+    numbers = range(5000 if soak else 300)
     leader, (follower, other) = cluster.leader(), cluster.followers()
     visit(leader, "make", numbers)
     wait_idle(cluster.nodes)

@@ -33,7 +33,7 @@ def test_encrypted_cluster_does_all_that_a_plain_one_does(encrypted):
     sql(leader, "a.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
     away = cluster.followers()[0]
     away.stop()
-    for _ in range(30):  # more than a buffer holds
+    for _ in range(6):  # twice what the queue of a link holds
         sql(leader, "a.db", "INSERT INTO t VALUES(randomblob(3000000))", timeout=60)
     away.start()
     cluster.wait_equal(60)

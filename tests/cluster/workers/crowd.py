@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """An application with many threads, each with a database of its own, which all commit at once.
 
-    crowd.py DIRECTORY THREADS
+    crowd.py DIRECTORY FIRST THREADS
 
 Says "ready" when all databases are made. Then, for each line that it reads, every thread inserts a row, and it
 prints the numbers of the databases in which that was committed.
@@ -12,7 +12,7 @@ import sqlite3
 import sys
 import threading
 
-directory, count = sys.argv[1], int(sys.argv[2])
+directory, first, count = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
 begin, end = threading.Barrier(count + 1), threading.Barrier(count + 1)
 committed = set()
 
@@ -35,7 +35,7 @@ def commit(number):
 
 
 threading.stack_size(256 << 10)
-for number in range(count):
+for number in range(first, first + count):
     threading.Thread(target=commit, args=(number,), daemon=True).start()
 end.wait()
 print("ready", flush=True)
