@@ -336,11 +336,9 @@ static struct wrep_multi *new_work(struct wrep_delivery *d, const struct members
 		multi->count++;
 	}
 	multi->group = own;
-	multi->index = d->at.index;
-	if (!own) {
-		multi->buf = rlog_buf_ref(d->buf);
-		multi->work.bytes = d->buf->len;
-	}
+	multi->work.index = d->at.index;
+	if (!own)
+		multi->work.buf = rlog_buf_ref(d->buf);
 	return multi;
 }
 

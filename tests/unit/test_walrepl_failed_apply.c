@@ -108,9 +108,7 @@ static struct rlog_buf *late_commit(struct wrep_file *f)
 /* Such a file has its name, and gets its transactions, until the applier comes to the rename. */
 static void failed_write_to_a_file_that_is_being_replaced_stops_the_node(void **state)
 {
-	static const struct wrep_work_ops ops = {.name = "stand still",
-						 .run = stand_still,
-						 .release = wrep_work_free};
+	static const struct wrep_work_ops ops = {.name = "stand still", .run = stand_still};
 	struct wrep_entry rename = {.type = WREP_ENTRY_RENAME, .name = "old.db"};
 	struct wrep_work *work = wrep_work_make(sizeof *work, &ops);
 	struct rlog_buf *entries[2];

@@ -558,9 +558,7 @@ static void unlock(struct wrep *replica, struct wrep_work *work)
 	close(((struct unlocking *)work)->fd);
 }
 
-static const struct wrep_work_ops unlock_ops = {.name = "unlock",
-						.run = unlock,
-						.release = wrep_work_free};
+static const struct wrep_work_ops unlock_ops = {.name = "unlock", .run = unlock};
 
 static void queue_unlock(const struct wrep_work_ops *ops, int fd)
 {
@@ -713,9 +711,7 @@ static void stand_still(struct wrep *replica, struct wrep_work *work)
 		usleep(500);
 }
 
-static const struct wrep_work_ops stand_still_ops = {.name = "stand still",
-						     .run = stand_still,
-						     .release = wrep_work_free};
+static const struct wrep_work_ops stand_still_ops = {.name = "stand still", .run = stand_still};
 
 static pthread_t begin_point(void)
 {

@@ -76,12 +76,8 @@ static void look(struct wrep *replica, struct wrep_work *work)
 	works_done++;
 }
 
-static const struct wrep_work_ops hold_ops = {.name = "hold",
-					      .run = hold,
-					      .release = wrep_work_free};
-static const struct wrep_work_ops look_ops = {.name = "look",
-					      .run = look,
-					      .release = wrep_work_free};
+static const struct wrep_work_ops hold_ops = {.name = "hold", .run = hold};
+static const struct wrep_work_ops look_ops = {.name = "look", .run = look};
 
 static void push(const struct wrep_work_ops *ops)
 {

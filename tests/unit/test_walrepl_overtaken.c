@@ -121,9 +121,7 @@ static void stand_still(struct wrep *replica, struct wrep_work *work)
 
 static void refused_session_is_not_committed_before_it_is_taken_back(void **state)
 {
-	static const struct wrep_work_ops ops = {.name = "still",
-						 .run = stand_still,
-						 .release = wrep_work_free};
+	static const struct wrep_work_ops ops = {.name = "still", .run = stand_still};
 	struct op first = {.op.done = op_done, .result = 1},
 		  second = {.op.done = op_done, .result = 1};
 	struct wrep_file *file;

@@ -92,9 +92,7 @@ static void stand_still(struct wrep *replica, struct wrep_work *work)
 /* Otherwise readers would find the refused pages in the kernel's cache. */
 static void commit_refused_by_a_removal_can_be_rolled_back(void **state)
 {
-	static const struct wrep_work_ops ops = {.name = "stand still",
-						 .run = stand_still,
-						 .release = wrep_work_free};
+	static const struct wrep_work_ops ops = {.name = "stand still", .run = stand_still};
 	struct wrep_entry removal = {.type = WREP_ENTRY_UNLINK};
 	struct wrep_work *work = wrep_work_make(sizeof *work, &ops);
 	struct wrep_file *file;

@@ -225,9 +225,7 @@ static void stand_still(struct wrep *replica, struct wrep_work *work)
 
 static void hold_applier(void)
 {
-	static const struct wrep_work_ops ops = {.name = "stand still",
-						 .run = stand_still,
-						 .release = wrep_work_free};
+	static const struct wrep_work_ops ops = {.name = "stand still", .run = stand_still};
 
 	wrep_queue_push(w->queue, wrep_work_make(sizeof(struct wrep_work), &ops));
 	while (!applier_is_held)

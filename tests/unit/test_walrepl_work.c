@@ -12,6 +12,7 @@
 #include <string.h>
 #include <time.h>
 #include "base/work.h"
+#include "raftlog.h"
 
 #define ALL UINT64_MAX
 #define SWEEP (UINT64_MAX - 1)
@@ -28,7 +29,6 @@ static unsigned released, rooms;
 static void release(struct wrep_work *work)
 {
 	released++;
-	wrep_work_free(work);
 }
 
 static bool overtakes(const struct wrep_work *work)
@@ -352,7 +352,7 @@ static void oldest_entry_is_the_first_not_carried_out(void **state)
 	for (unsigned i = 1; i <= 4; i++) {
 		struct toy *t = new_toy(i, &plain);
 
-		t->work.entry = i == 1 ? 0 : 10 * i;
+		t->work.index = i == 1 ? 0 : 10 * i;
 		wrep_work_is_about(&t->work, i == 4 ? 7 : i);
 		wrep_queue_push(q, &t->work);
 	}
@@ -377,7 +377,7 @@ static void undone_entry_is_one_that_is_recorded_too(void **state)
 	for (unsigned i = 1; i <= 2; i++) {
 		struct toy *t = new_toy(i, &plain);
 
-		t->work.entry = 10 * i;
+		t->work.index = 10 * i;
 		wrep_work_is_about(&t->work, i);
 		wrep_queue_push(q, &t->work);
 	}
@@ -484,7 +484,7 @@ static void push_large(struct wrep_queue *q, size_t bytes)
 {
 	struct toy *t = new_toy(0, &plain);
 
-	t->work.bytes = bytes;
+	t->work.buf = rlog_buf_new(bytes);
 	wrep_work_is_about(&t->work, 7);
 	wrep_queue_push(q, &t->work);
 }

@@ -81,7 +81,6 @@ static const struct wrep_work_ops record_ops = {
 	.name = "record",
 	.run = run_record,
 	.cancel = recorded,
-	.release = wrep_work_free,
 	.follows_log = true,
 	.is_no_progress = true,
 };
@@ -112,16 +111,10 @@ static bool is_passed_over(struct wrep *w, const struct wrep_work_ops *ops)
 
 static void deal_with(struct wrep *w, struct wrep_work *work)
 {
-	const struct wrep_work_ops *ops = work->ops;
-
-	if (is_passed_over(w, ops)) {
-		if (ops->cancel)
-			ops->cancel(w, work);
-	} else if (work->amid && ops->run_amid) {
-		ops->run_amid(w, work);
-	} else {
-		ops->run(w, work);
-	}
+	if (is_passed_over(w, work->ops))
+		wrep_work_cancel(w, work);
+	else
+		work->ops->run(w, work);
 	wrep_queue_done(w->queue, work);
 }
 

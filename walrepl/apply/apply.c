@@ -517,9 +517,7 @@ void wrep_cannot_apply(struct wrep_db *db, int rc)
 /* A part of a transaction: keep its images. */
 struct part_work {
 	struct wrep_work work; /* first */
-	struct wrep_db *db;
 	struct wrep_spool *spool;
-	struct rlog_buf *buf;
 	struct wrep_retrying waiting;
 };
 
@@ -527,47 +525,34 @@ static void run_part(struct wrep *w, struct wrep_work *work)
 {
 	struct part_work *p = (struct part_work *)work;
 	struct wrep_entry e;
-	int rc = wrep_entry_decode(p->buf, &e);
+	int rc = wrep_entry_decode(p->work.buf, &e);
 
 	assert(!rc);
-	rc = store_part(w, p->db, p->spool, &e);
+	rc = store_part(w, p->work.db, p->spool, &e);
 	if (!rc)
-		wrep_reader_progress(p->db);
+		wrep_reader_progress(p->work.db);
 	else if (wrep_apply_waits(rc))
-		wrep_apply_put_off(work, p->db, rc, &p->waiting);
-}
-
-static void retire_part(struct wrep_work *work)
-{
-	wrep_db_retire(((struct part_work *)work)->db);
+		wrep_apply_put_off(work, p->work.db, rc, &p->waiting);
 }
 
 static void release_part(struct wrep_work *work)
 {
-	struct part_work *p = (struct part_work *)work;
-
-	wrep_db_unref(p->db);
-	wrep_spool_unref(p->spool);
-	rlog_buf_unref(p->buf);
-	free(p);
+	wrep_spool_unref(((struct part_work *)work)->spool);
 }
 
 static const struct wrep_work_ops part_ops = {
 	.name = "part",
 	.run = run_part,
-	.retire = retire_part,
 	.release = release_part,
 	.follows_log = true,
 };
 
 void wrep_apply_queue_part(struct wrep_db *db, struct wrep_spool *spool, struct rlog_buf *buf)
 {
-	struct part_work *p = wrep_work_make(sizeof *p, &part_ops);
+	struct part_work *p = wrep_db_work_make(sizeof *p, &part_ops, db);
 
-	p->db = wrep_db_ref(db);
 	p->spool = wrep_spool_ref(spool);
-	p->buf = rlog_buf_ref(buf);
-	p->work.bytes = buf->len;
+	p->work.buf = rlog_buf_ref(buf);
 	/* Not about the database: who keeps that busy does not keep the parts in memory. */
 	wrep_work_is_about(&p->work, spool->first_index);
 	wrep_queue_push(db->w->queue, &p->work);
@@ -587,10 +572,7 @@ static void run_drop(struct wrep *w, struct wrep_work *work)
 
 static void release_drop(struct wrep_work *work)
 {
-	struct drop_work *d = (struct drop_work *)work;
-
-	wrep_spool_unref(d->spool);
-	free(d);
+	wrep_spool_unref(((struct drop_work *)work)->spool);
 }
 
 static const struct wrep_work_ops drop_ops = {.name = "drop",

@@ -250,7 +250,8 @@ static void run(struct wrep *w, struct wrep_work *work)
 	for (uint32_t i = 0; i < multi->count; i++)
 		if (a->of[i].way != PASSED_OVER)
 			wrep_applied(multi->members[i].db, multi->members[i].entry.base_version,
-				     &a->of[i].gathered, multi->members[i].spool, multi->index);
+				     &a->of[i].gathered, multi->members[i].spool,
+				     multi->work.index);
 }
 
 /* Is the part of this database in its backlog, or in no need of it? It is recorded if it can be. */
@@ -261,7 +262,7 @@ static bool record_part(struct wrep *w, struct wrep_multi *multi, uint32_t i)
 
 	if (g->record.backlog || wrep_db_is_removed(m->db))
 		return true;
-	return !wrep_gathered_record(m->db, m->entry.base_version, multi->index, g, &m->spool);
+	return !wrep_gathered_record(m->db, m->entry.base_version, multi->work.index, g, &m->spool);
 }
 
 /* Have all parts that came before it been kept? */
@@ -281,14 +282,12 @@ static void record(struct wrep *w, struct wrep_work *work)
 {
 	struct wrep_multi *multi = (struct wrep_multi *)work;
 	struct wrep_multi_attempt *a = attempt_of(multi);
-	bool all = multi->buf && parts_are_there(w, multi) && !gather_all(w, multi, a);
+	bool all = multi->work.buf && parts_are_there(w, multi) && !gather_all(w, multi, a);
 
 	for (uint32_t i = 0; i < multi->count && all; i++)
 		all = record_part(w, multi, i);
 	if (!all)
 		return;
-	rlog_buf_unref(multi->buf);
-	multi->buf = NULL;
 	wrep_queue_lighten(w->queue, work);
 }
 
@@ -312,13 +311,10 @@ void wrep_multi_release(struct wrep_work *work)
 		wrep_db_unref(m->members[i].db);
 		wrep_spool_unref(m->members[i].spool);
 	}
-	rlog_buf_unref(m->buf);
-	free(m);
 }
 
 void wrep_multi_push(struct wrep *w, struct wrep_multi *m)
 {
-	m->work.entry = m->index;
 	for (uint32_t i = 0; i < m->count; i++)
 		wrep_work_is_about(&m->work, m->members[i].db->id);
 	for (uint32_t i = 0; i < m->count; i++)

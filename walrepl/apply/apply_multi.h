@@ -22,10 +22,8 @@ struct wrep_part {
 struct wrep_multi_attempt;
 
 struct wrep_multi {
-	struct wrep_work work; /* first */
-	uint64_t index;
-	struct rlog_buf
-		*buf; /* another node's: the entry, a reference; NULL: it is in the backlogs */
+	struct wrep_work
+		work; /* first; has the entry if it is another node's, and not in the backlogs */
 	struct wrep_multi_commit *group;    /* an application's own */
 	uint32_t installed;		    /* an own one: so many members are in their files */
 	uint64_t logged;		    /* an own one: that the disk is full */

@@ -24,11 +24,9 @@ struct batch;
 
 /* A transaction of another node. */
 struct transaction_work {
-	struct wrep_work work; /* first */
-	struct wrep_db *db;
+	struct wrep_work work;	  /* first; without `buf` once the entry is in the backlog */
 	struct wrep_spool *spool; /* or NULL */
-	struct rlog_buf *buf;	  /* NULL: it is in the backlog */
-	uint64_t index, base_version;
+	uint64_t base_version;
 	bool changes_nothing; /* but the version */
 	/* From the first attempt on: */
 	bool is_gathered;
@@ -54,9 +52,9 @@ static int gather_once(struct wrep *w, struct transaction_work *t)
 
 	if (t->is_gathered)
 		return 0;
-	rc = wrep_entry_decode(t->buf, &e);
+	rc = wrep_entry_decode(t->work.buf, &e);
 	assert(!rc); /* as when it was delivered */
-	rc = wrep_apply_keep(w, t->db, t->spool, &e);
+	rc = wrep_apply_keep(w, t->work.db, t->spool, &e);
 	if (!rc)
 		rc = wrep_gather(&e, t->spool, &t->gathered);
 	t->gathered.changes_nothing = t->changes_nothing;
@@ -75,7 +73,7 @@ static void batch_free(struct batch *b)
 
 static bool is_small(const struct transaction_work *t)
 {
-	return t->buf && !t->spool && !t->changes_nothing;
+	return t->work.buf && !t->spool && !t->changes_nothing;
 }
 
 /* NULL: nothing can be written together with `first`, or memory is short. */
@@ -90,7 +88,7 @@ static struct batch *batch_new(struct wrep *w, struct transaction_work *first)
 	       (work = wrep_queue_successor(w->queue, work))) {
 		struct transaction_work *t = (struct transaction_work *)work;
 
-		if (work->ops != first->work.ops || t->db != first->db || !is_small(t) ||
+		if (work->ops != first->work.ops || t->work.db != first->work.db || !is_small(t) ||
 		    gather_once(w, t) || !wrep_merge_allows(parts[found.count - 1], &t->gathered))
 			break;
 		bytes += work->bytes;
@@ -112,7 +110,7 @@ static void begin_batch(struct wrep *w, struct transaction_work *t)
 {
 	struct batch *b = batch_new(w, t);
 
-	if (!b || wrep_apply_take_room(t->db, &b->merged, WREP_APPLY_TO_FILE)) {
+	if (!b || wrep_apply_take_room(t->work.db, &b->merged, WREP_APPLY_TO_FILE)) {
 		batch_free(b);
 		return;
 	}
@@ -125,7 +123,7 @@ static void begin_batch(struct wrep *w, struct transaction_work *t)
 
 static int apply_once(struct wrep *w, struct transaction_work *t)
 {
-	const int way = wrep_apply_make_ready(t->db, &t->gathered);
+	const int way = wrep_apply_make_ready(t->work.db, &t->gathered);
 	const struct wrep_gathered *g;
 	int rc;
 
@@ -134,11 +132,11 @@ static int apply_once(struct wrep *w, struct transaction_work *t)
 	if (way == WREP_APPLY_TO_FILE && !t->batch)
 		begin_batch(w, t);
 	g = t->batch ? &t->batch->merged : &t->gathered;
-	rc = t->batch ? 0 : wrep_apply_take_room(t->db, g, way);
+	rc = t->batch ? 0 : wrep_apply_take_room(t->work.db, g, way);
 	if (rc)
 		return rc;
-	return way == WREP_APPLY_TO_FILE ? wrep_apply_to_file(t->db, g)
-					 : wrep_apply_through_sqlite(t->db, g);
+	return way == WREP_APPLY_TO_FILE ? wrep_apply_to_file(t->work.db, g)
+					 : wrep_apply_through_sqlite(t->work.db, g);
 }
 
 static void applied(struct transaction_work *first)
@@ -146,7 +144,7 @@ static void applied(struct transaction_work *first)
 	for (unsigned i = 0; i < (first->batch ? first->batch->count : 1); i++) {
 		struct transaction_work *t = first->batch ? first->batch->members[i] : first;
 
-		wrep_applied(t->db, t->base_version, &t->gathered, t->spool, t->index);
+		wrep_applied(t->work.db, t->base_version, &t->gathered, t->spool, t->work.index);
 		t->is_applied = true;
 	}
 }
@@ -156,45 +154,39 @@ static void run_transaction(struct wrep *w, struct wrep_work *work)
 	struct transaction_work *t = (struct transaction_work *)work;
 	int rc;
 
-	if (t->is_applied || !wrep_apply_takes(t->db, t->base_version))
+	if (t->is_applied || !wrep_apply_takes(t->work.db, t->base_version))
 		return;
 	rc = gather_once(w, t);
 	if (!rc && !t->changes_nothing)
 		rc = apply_once(w, t);
 	if (rc == -EINPROGRESS) {
-		wrep_reader_progress(t->db);
+		wrep_reader_progress(t->work.db);
 		wrep_work_yield(work);
 		return;
 	}
 	if (!rc)
 		applied(t);
 	else if (wrep_apply_waits(rc))
-		wrep_apply_put_off(work, t->db, rc, &t->waiting);
+		wrep_apply_put_off(work, t->work.db, rc, &t->waiting);
 	else if (rc != -ECANCELED)
-		wrep_cannot_apply(t->db, rc);
+		wrep_cannot_apply(t->work.db, rc);
 	if (rc == -EBUSY || wrep_is_shortage(rc))
-		wrep_let_readers_in(t->db, rc, &t->waiting);
+		wrep_let_readers_in(t->work.db, rc, &t->waiting);
 }
 
 static void record_transaction(struct wrep *w, struct wrep_work *work)
 {
 	struct transaction_work *t = (struct transaction_work *)work;
 
-	if (!t->buf || t->is_batched || wrep_db_is_removed(t->db) ||
+	if (!t->work.buf || t->is_batched || wrep_db_is_removed(t->work.db) ||
 	    (t->spool && !wrep_queue_is_first_in(w->queue, work, t->spool->first_index)))
 		return;
 	if (gather_once(w, t) ||
 	    t->gathered.mode == WREP_COMMIT_PLAIN || /* it never waits for long */
-	    wrep_gathered_record(t->db, t->base_version, t->index, &t->gathered, &t->spool))
+	    wrep_gathered_record(t->work.db, t->base_version, t->work.index, &t->gathered,
+				 &t->spool))
 		return;
-	rlog_buf_unref(t->buf);
-	t->buf = NULL;
 	wrep_queue_lighten(w->queue, work);
-}
-
-static void retire_transaction(struct wrep_work *work)
-{
-	wrep_db_retire(((struct transaction_work *)work)->db);
 }
 
 static void release_transaction(struct wrep_work *work)
@@ -203,17 +195,13 @@ static void release_transaction(struct wrep_work *work)
 
 	batch_free(t->batch);
 	wrep_gathered_free(&t->gathered);
-	wrep_db_unref(t->db);
 	wrep_spool_unref(t->spool);
-	rlog_buf_unref(t->buf);
-	free(t);
 }
 
 static const struct wrep_work_ops transaction_ops = {
 	.name = "transaction",
 	.run = run_transaction,
 	.record = record_transaction,
-	.retire = retire_transaction,
 	.release = release_transaction,
 	.follows_log = true,
 };
@@ -221,19 +209,15 @@ static const struct wrep_work_ops transaction_ops = {
 void wrep_apply_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf,
 		      struct wrep_spool *spool, bool changes_nothing)
 {
-	struct transaction_work *t = wrep_work_make(sizeof *t, &transaction_ops);
+	struct transaction_work *t = wrep_db_work_make(sizeof *t, &transaction_ops, db);
 	struct wrep_entry e;
 	int rc = wrep_entry_decode(buf, &e);
 
 	assert(!rc); /* as when it was delivered */
-	t->db = wrep_db_ref(db);
-	t->index = index;
+	wrep_work_carries_out(&t->work, index, buf);
 	t->base_version = e.base_version;
-	t->buf = rlog_buf_ref(buf);
 	t->spool = spool;
 	t->changes_nothing = changes_nothing;
-	t->work.entry = index;
-	t->work.bytes = buf->len;
 	pthread_mutex_lock(&db->lock);
 	t->work.can_wait = !spool && !e.plain && !db->opens && !db->extra->question.node;
 	pthread_mutex_unlock(&db->lock);

@@ -83,7 +83,6 @@ static void run_view(struct wrep *w, struct wrep_work *work)
 static const struct wrep_work_ops view_ops = {
 	.name = "view",
 	.run = run_view,
-	.release = wrep_work_free,
 	.is_no_progress = true,
 };
 
@@ -175,9 +174,7 @@ static void run_caught_up(struct wrep *w, struct wrep_work *work)
 		wrep_waits_look(w);
 }
 
-static const struct wrep_work_ops caught_up_ops = {.name = "caught up",
-						   .run = run_caught_up,
-						   .release = wrep_work_free};
+static const struct wrep_work_ops caught_up_ops = {.name = "caught up", .run = run_caught_up};
 
 void wrep_caught_up_queue(struct wrep *w)
 {

@@ -32,7 +32,6 @@ static void run_evict(struct wrep *w, struct wrep_work *work)
 static const struct wrep_work_ops evict_ops = {
 	.name = "evict",
 	.run = run_evict,
-	.release = wrep_work_free,
 	.is_no_progress = true,
 };
 

@@ -220,26 +220,21 @@ unsigned wrep_fences_trim(struct wrep *w, unsigned max)
 
 /* The last application closed a database that has a fence: its connection may go. */
 struct idle_work {
-	struct wrep_work work; /* first */
-	struct wrep_db *db;
+	struct wrep_work work;	     /* first */
 	struct wrep_idle_conn *idle; /* for the list */
 };
 
-static void run_idle_amid(struct wrep *w, struct wrep_work *work)
+static void run_idle(struct wrep *w, struct wrep_work *work)
 {
 	struct idle_work *i = (struct idle_work *)work;
 
-	i->idle->db = i->db;
+	i->idle->db = i->work.db;
 	STAILQ_INSERT_TAIL(&w->applier->idle_conns, i->idle, link);
 	w->applier->idle_conn_count++;
-	i->db = NULL;
+	i->work.db = NULL;
 	i->idle = NULL;
-}
-
-static void run_idle(struct wrep *w, struct wrep_work *work)
-{
-	run_idle_amid(w, work);
-	wrep_fences_trim(w, IDLE_CONNS);
+	if (!work->amid)
+		wrep_fences_trim(w, IDLE_CONNS);
 }
 
 /* Descriptors may be what is waited for. */
@@ -249,26 +244,15 @@ static bool idle_overtakes(const struct wrep_work *work)
 	return true;
 }
 
-static void retire_idle(struct wrep_work *work)
-{
-	wrep_db_retire(((struct idle_work *)work)->db);
-}
-
 static void release_idle(struct wrep_work *work)
 {
-	struct idle_work *i = (struct idle_work *)work;
-
-	wrep_db_unref(i->db);
-	free(i->idle);
-	free(i);
+	free(((struct idle_work *)work)->idle);
 }
 
 static const struct wrep_work_ops idle_ops = {
 	.name = "idle",
 	.run = run_idle,
-	.run_amid = run_idle_amid,
 	.overtakes = idle_overtakes,
-	.retire = retire_idle,
 	.release = release_idle,
 };
 
@@ -279,11 +263,10 @@ void wrep_fence_idle(struct wrep_db *db)
 	if (db->apply.conn_idle)
 		return;
 	db->apply.conn_idle = true;
-	i = wrep_work_make(sizeof *i, &idle_ops);
+	i = wrep_db_work_make(sizeof *i, &idle_ops, db);
 	i->idle = calloc(1, sizeof *i->idle);
 	if (!i->idle)
 		abort(); /* as wrep_work_make() */
-	i->db = wrep_db_ref(db);
 	wrep_work_is_about(&i->work, db->id);
 	wrep_txn_push_later(db, &i->work);
 }
@@ -326,22 +309,14 @@ int wrep_fence_prepare(struct wrep_db *db)
 	return wrep_fence_close(db);
 }
 
-struct prepare_work {
-	struct wrep_work work; /* first */
-	struct wrep_db *db;    /* a reference */
-	struct wrep_op *op;
-};
-
 static void end_prepare(struct wrep *w, struct wrep_work *work)
 {
-	struct wrep_op *op = ((struct prepare_work *)work)->op;
-
-	op->done(op, 0);
+	wrep_work_end(work, 0);
 }
 
 static void run_prepare(struct wrep *w, struct wrep_work *work)
 {
-	struct wrep_db *db = ((struct prepare_work *)work)->db;
+	struct wrep_db *db = work->db;
 	bool is_open;
 
 	pthread_mutex_lock(&db->lock);
@@ -352,24 +327,16 @@ static void run_prepare(struct wrep *w, struct wrep_work *work)
 	end_prepare(w, work);
 }
 
-static void release_prepare(struct wrep_work *work)
-{
-	wrep_db_unref(((struct prepare_work *)work)->db);
-	free(work);
-}
-
 /* It is in no lane: a transaction that it stood behind might wait for the lock of the SQLite that asks. */
 int wrep_fence_prepare_later(struct wrep_db *db, struct wrep_op *op)
 {
 	static const struct wrep_work_ops ops = {.name = "fence",
 						 .run = run_prepare,
-						 .cancel = end_prepare,
-						 .release = release_prepare};
-	struct prepare_work *p = wrep_work_make(sizeof *p, &ops);
+						 .cancel = end_prepare};
+	struct wrep_work *work = wrep_db_work_make(sizeof *work, &ops, db);
 
-	p->db = wrep_db_ref(db);
-	p->op = op;
-	wrep_queue_push(db->w->queue, &p->work);
+	work->op = op;
+	wrep_queue_push(db->w->queue, work);
 	return WREP_PENDING;
 }
 
@@ -613,7 +580,6 @@ static void run_settle(struct wrep *w, struct wrep_work *work)
 static const struct wrep_work_ops settle_ops = {
 	.name = "fences",
 	.run = run_settle,
-	.release = wrep_work_free,
 	.is_no_progress = true,
 };
 

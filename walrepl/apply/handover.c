@@ -118,7 +118,6 @@ static void run(struct wrep *w, struct wrep_work *work)
 static const struct wrep_work_ops ops = {
 	.name = "handover",
 	.run = run,
-	.release = wrep_work_free,
 	.is_no_progress = true,
 };
 
@@ -156,7 +155,6 @@ static void run_behind_commit(struct wrep *w, struct wrep_work *work)
 static const struct wrep_work_ops behind_commit_ops = {
 	.name = "handover",
 	.run = run_behind_commit,
-	.release = wrep_work_free,
 	.is_no_progress = true,
 };
 

@@ -204,7 +204,6 @@ static void release_install(struct wrep_work *work)
 
 	wrep_commit_free(i->commit);
 	wrep_spool_unref(i->spool);
-	free(i);
 }
 
 /* An application waits, and the undecided transaction lets nothing pass: it is done even when the node stops. */
@@ -221,7 +220,7 @@ void wrep_install_queue(struct wrep_commit *c, struct wrep_spool *spool)
 
 	i->commit = c;
 	i->spool = spool;
-	i->work.entry = c->index;
+	i->work.index = c->index;
 	wrep_work_is_about(&i->work, c->db->id);
 	wrep_queue_push(c->db->w->queue, &i->work);
 }

@@ -120,44 +120,22 @@ void wrep_last_close(struct wrep_db *db)
 	pthread_mutex_unlock(&db->lock);
 }
 
-struct last_close_work {
-	struct wrep_work work; /* first */
-	struct wrep_db *db;
-};
-
 static void run(struct wrep *w, struct wrep_work *work)
 {
 	(void)w;
-	wrep_last_close(((struct last_close_work *)work)->db);
+	wrep_last_close(work->db);
 }
 
-static void retire(struct wrep_work *work)
-{
-	wrep_db_retire(((struct last_close_work *)work)->db);
-}
-
-static void release(struct wrep_work *work)
-{
-	struct last_close_work *f = (struct last_close_work *)work;
-
-	wrep_db_unref(f->db);
-	free(f);
-}
-
-static const struct wrep_work_ops last_close_ops = {.name = "last close",
-						    .run = run,
-						    .retire = retire,
-						    .release = release};
+static const struct wrep_work_ops last_close_ops = {.name = "last close", .run = run};
 
 void wrep_last_close_later(struct wrep_db *db)
 {
-	struct last_close_work *f;
+	struct wrep_work *work;
 
 	if (db->apply.last_closing)
 		return;
 	db->apply.last_closing = true;
-	f = wrep_work_make(sizeof *f, &last_close_ops);
-	f->db = wrep_db_ref(db);
-	wrep_work_is_about(&f->work, db->id);
-	wrep_txn_push_later(db, &f->work);
+	work = wrep_db_work_make(sizeof *work, &last_close_ops, db);
+	wrep_work_is_about(work, db->id);
+	wrep_txn_push_later(db, work);
 }

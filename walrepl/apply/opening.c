@@ -115,12 +115,11 @@ void wrep_op_finish_open(struct wrep_op *op, int result)
 struct wrep_waiter {
 	struct wrep_work work;	       /* first */
 	TAILQ_ENTRY(wrep_waiter) link; /* w->lock */
-	struct wrep_op *op;	       /* w->lock; NULL: it has been ended */
+	struct wrep_op *op;	       /* w->lock, so not in `work`; NULL: it has been ended */
 	bool listed;		       /* w->lock */
 	bool awaits_leader;	       /* w->lock: in no queue, until the leader has answered */
 	bool is_announced;	       /* to the delegations */
 	struct wrep *w;
-	struct wrep_db *db;	/* a reference */
 	struct wrep_file *file; /* the one meant, a reference; NULL: whatever has the name */
 	int flags;
 };
@@ -134,10 +133,8 @@ static void release(struct wrep_work *work)
 		TAILQ_REMOVE(&waiter->w->applier->opens, waiter, link);
 	pthread_mutex_unlock(&waiter->w->lock);
 	if (waiter->is_announced)
-		wrep_delegation_unuse(waiter->w, waiter->db->id);
-	wrep_db_unref(waiter->db);
+		wrep_delegation_unuse(waiter->w, waiter->work.db->id);
 	wrep_file_unref(waiter->file);
-	free(waiter);
 }
 
 /* NULL: it was interrupted meanwhile. */
@@ -180,7 +177,7 @@ static void withdraw(struct wrep *w, struct wrep_op *op)
 void wrep_open_announce(struct wrep_work *work)
 {
 	struct wrep_waiter *waiter = (struct wrep_waiter *)work;
-	struct wrep_db *db = waiter->db;
+	struct wrep_db *db = waiter->work.db;
 
 	if (waiter->is_announced)
 		return;
@@ -193,7 +190,8 @@ void wrep_open_announce(struct wrep_work *work)
 /* w->lock held. */
 static bool awaits_leader(const struct wrep_waiter *waiter)
 {
-	return !wrep_closing(waiter->w) && wrep_delegation_open_waits(waiter->w, waiter->db->id);
+	return !wrep_closing(waiter->w) &&
+	       wrep_delegation_open_waits(waiter->w, waiter->work.db->id);
 }
 
 void wrep_open_push(struct wrep_work *work)
@@ -220,7 +218,7 @@ static struct wrep_waiter *take_answered(struct wrep *w, uint64_t id)
 
 	pthread_mutex_lock(&w->lock);
 	TAILQ_FOREACH(waiter, &w->applier->opens, link) {
-		if (waiter->awaits_leader && (!id || waiter->db->id == id) &&
+		if (waiter->awaits_leader && (!id || waiter->work.db->id == id) &&
 		    !awaits_leader(waiter))
 			break;
 	}
@@ -253,7 +251,7 @@ void wrep_opens_end(struct wrep *w)
 static int open_database(struct wrep *w, struct wrep_waiter *o, struct wrep_op *op)
 {
 	const bool may_checkpoint = !o->work.amid;
-	struct wrep_db *db = o->db;
+	struct wrep_db *db = o->work.db;
 	struct wrep_file *f;
 	bool damaged;
 	int rc = 0;
@@ -325,7 +323,7 @@ static void run_open(struct wrep *w, struct wrep_work *work)
 /* What it finds is as old as what those see who are in already. */
 static bool open_overtakes(const struct wrep_work *work)
 {
-	struct wrep_db *db = ((const struct wrep_waiter *)work)->db;
+	struct wrep_db *db = work->db;
 	bool can;
 
 	pthread_mutex_lock(&db->lock);
@@ -335,28 +333,21 @@ static bool open_overtakes(const struct wrep_work *work)
 	return can;
 }
 
-static void retire_open(struct wrep_work *work)
-{
-	wrep_db_retire(((struct wrep_waiter *)work)->db);
-}
-
 static const struct wrep_work_ops open_ops = {
 	.name = "open",
 	.run = run_open,
 	.cancel = cancel,
 	.overtakes = open_overtakes,
-	.retire = retire_open,
 	.release = release,
 };
 
 struct wrep_work *wrep_open_new(struct wrep_db *db, struct wrep_file *f, int flags,
 				struct wrep_op *op)
 {
-	struct wrep_waiter *o = wrep_work_make(sizeof *o, &open_ops);
+	struct wrep_waiter *o = wrep_db_work_make(sizeof *o, &open_ops, db);
 
 	o->w = db->w;
 	o->op = op;
-	o->db = wrep_db_ref(db);
 	o->file = f ? wrep_file_ref(f) : NULL;
 	o->flags = flags;
 	wrep_work_is_about(&o->work, db->id);

@@ -159,7 +159,6 @@ static void cancel(struct wrep *w, struct wrep_work *work)
 static void release(struct wrep_work *work)
 {
 	unref(((struct pause_work *)work)->pause);
-	free(work);
 }
 
 static const struct wrep_work_ops ops = {

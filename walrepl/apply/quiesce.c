@@ -172,7 +172,6 @@ static const struct wrep_work_ops ops = {
 	.name = "quiesce",
 	.run = run,
 	.cancel = cancel,
-	.release = wrep_work_free,
 	.follows_log = true,
 	.is_no_progress = true,
 };

@@ -110,7 +110,6 @@ void wrep_reserved_end(struct wrep *w)
 struct reserve_work {
 	struct wrep_work work;	/* first */
 	struct wrep_file *file; /* a reference; NULL: all */
-	struct wrep_op *op;
 };
 
 static void run(struct wrep *w, struct wrep_work *work)
@@ -119,23 +118,17 @@ static void run(struct wrep *w, struct wrep_work *work)
 
 	if (r->file ? settle(r->file) != 0 : wrep_reserved_settle(w))
 		w->applier->fences_unsettled = true; /* as soon as the other one has let go of it */
-	if (r->op)
-		r->op->done(r->op, 0);
+	wrep_work_end(work, 0);
 }
 
 static void cancel(struct wrep *w, struct wrep_work *work)
 {
-	struct reserve_work *r = (struct reserve_work *)work;
-
-	(void)w;
-	if (r->op)
-		r->op->done(r->op, 0);
+	wrep_work_end(work, 0);
 }
 
 static void release(struct wrep_work *work)
 {
 	wrep_file_unref(((struct reserve_work *)work)->file);
-	free(work);
 }
 
 static const struct wrep_work_ops ops = {
@@ -150,7 +143,7 @@ int wrep_reserve(struct wrep_file *f, struct wrep_op *op)
 	struct reserve_work *r = wrep_work_make(sizeof *r, &ops);
 
 	r->file = wrep_file_ref(f);
-	r->op = op;
+	r->work.op = op;
 	wrep_queue_push(f->w->queue, &r->work);
 	return WREP_PENDING;
 }

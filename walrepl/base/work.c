@@ -20,12 +20,14 @@
 #include "base/work.h"
 
 #include <assert.h>
+#include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include "clock.h"
 #include "guarded.h"
 #include "hash.h"
+#include "walrepl.h"
 
 struct wrep_lane {
 	uint64_t id;
@@ -77,9 +79,28 @@ void *wrep_work_make(size_t size, const struct wrep_work_ops *ops)
 	return work;
 }
 
-void wrep_work_free(struct wrep_work *work)
+void wrep_work_carries_out(struct wrep_work *work, uint64_t index, struct rlog_buf *buf)
 {
-	free(work);
+	assert(!work->sequence && !work->buf);
+	work->index = index;
+	work->buf = buf ? rlog_buf_ref(buf) : NULL;
+}
+
+void wrep_work_end(struct wrep_work *work, int result)
+{
+	struct wrep_op *op = work->op;
+
+	assert(result <= 0);
+	work->op = NULL;
+	if (op)
+		op->done(op, result);
+}
+
+void wrep_work_cancel(struct wrep *w, struct wrep_work *work)
+{
+	if (work->ops->cancel)
+		work->ops->cancel(w, work);
+	wrep_work_end(work, -EIO);
 }
 
 void wrep_work_is_about(struct wrep_work *work, uint64_t id)
@@ -110,9 +131,13 @@ void wrep_work_drop(struct wrep_work *work)
 	if (!work)
 		return;
 	assert(!work->sequence);
+	if (work->ops->release)
+		work->ops->release(work);
+	if (work->db)
+		work->db_ops->unref(work->db);
+	rlog_buf_unref(work->buf);
 	free(work->places);
-	work->places = NULL;
-	work->ops->release(work);
+	free(work);
 }
 
 void wrep_work_put_off(struct wrep_work *work, unsigned ms)
@@ -319,9 +344,11 @@ void wrep_queue_push(struct wrep_queue *q, struct wrep_work *work)
 	bool wakes;
 
 	pthread_mutex_lock(&q->lock);
-	assert(!work->sequence);
+	assert(!work->sequence && (!work->db || work->db_ops));
+	assert(work->scope == WREP_WORK_LANES || !work->place_count);
 	work->sequence = ++q->last_sequence;
-	work->carries_out = work->entry;
+	work->needs_log = work->index;
+	work->bytes = work->buf ? work->buf->len : 0;
 	work->state = WREP_WORK_HELD;
 	TAILQ_INSERT_TAIL(&q->works, work, link);
 	if (work->scope == WREP_WORK_ALL)
@@ -351,6 +378,8 @@ static void begin(struct wrep_queue *q, struct wrep_work *work) REQUIRES(q->lock
 {
 	bool is_first_time = work->state == WREP_WORK_HELD || work->state == WREP_WORK_READY;
 
+	assert(work->state != WREP_WORK_RUNNING);
+	assert(work->state != WREP_WORK_READY || !work->places_behind);
 	if (work->state == WREP_WORK_READY)
 		TAILQ_REMOVE(&q->ready, work, state_link);
 	else if (work->state == WREP_WORK_PUT_OFF)
@@ -426,6 +455,7 @@ static void leave(struct wrep_queue *q, struct wrep_work *work) REQUIRES(q->lock
 		struct wrep_work *first = leave_lane(q, &work->places[i]);
 
 		if (first) {
+			assert(first->places_behind > 0);
 			first->places_behind--;
 			look_at(q, first);
 		}
@@ -437,6 +467,7 @@ static void leave(struct wrep_queue *q, struct wrep_work *work) REQUIRES(q->lock
 	}
 	if (!TAILQ_EMPTY(&q->works))
 		look_at(q, TAILQ_FIRST(&q->works)); /* perhaps about everything */
+	assert(q->bytes >= work->bytes && q->awaited_count >= work->is_awaited);
 	q->bytes -= work->bytes;
 	q->awaited_count -= work->is_awaited;
 	if (!work->ops->is_no_progress)
@@ -476,9 +507,14 @@ void wrep_queue_retire(struct wrep_queue *q)
 	struct wrep_work *work;
 
 	pthread_mutex_lock(&q->lock);
-	TAILQ_FOREACH(work, &q->works, link)
-		if (work->state != WREP_WORK_RUNNING && work->ops->retire)
+	TAILQ_FOREACH(work, &q->works, link) {
+		if (work->state == WREP_WORK_RUNNING)
+			continue;
+		if (work->db)
+			work->db_ops->retire(work->db);
+		if (work->ops->retire)
 			work->ops->retire(work);
+	}
 	pthread_mutex_unlock(&q->lock);
 }
 
@@ -563,9 +599,9 @@ uint64_t wrep_queue_undone_entry(struct wrep_queue *q)
 
 	pthread_mutex_lock(&q->lock);
 	TAILQ_FOREACH(work, &q->works, link)
-		if (work->carries_out)
+		if (work->index)
 			break;
-	entry = work ? work->carries_out : 0;
+	entry = work ? work->index : 0;
 	pthread_mutex_unlock(&q->lock);
 	return entry;
 }
@@ -577,9 +613,9 @@ uint64_t wrep_queue_oldest_entry(struct wrep_queue *q)
 
 	pthread_mutex_lock(&q->lock);
 	TAILQ_FOREACH(work, &q->works, link)
-		if (work->entry)
+		if (work->needs_log)
 			break;
-	entry = work ? work->entry : 0;
+	entry = work ? work->index : 0;
 	pthread_mutex_unlock(&q->lock);
 	return entry;
 }
@@ -684,10 +720,13 @@ void wrep_queue_lighten(struct wrep_queue *q, struct wrep_work *work)
 {
 	bool room;
 
+	rlog_buf_unref(work->buf);
+	work->buf = NULL;
 	pthread_mutex_lock(&q->lock);
+	assert(q->bytes >= work->bytes);
 	q->bytes -= work->bytes;
 	work->bytes = 0;
-	work->entry = 0;
+	work->needs_log = false;
 	room = q->was_full;
 	q->was_full = false;
 	pthread_mutex_unlock(&q->lock);

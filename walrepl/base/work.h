@@ -1,7 +1,8 @@
 /* The work queue: what the applier has to do.
  *
  * Whoever has work embeds `struct wrep_work` in a struct of its own, beside what it needs to do it, and pushes
- * that. The queue knows no kind of work.
+ * that. The queue knows no kind of work. A work may hold a database, an entry and the op of a request. The queue releases the
+ * first two, and fails the op if the work is cancelled.
  *
  * Each work names what it is about: *lanes*. A lane is a database, known by its id, which is the index of the
  * entry that made it; all names together are one lane, 0. Within a lane one work is done after the other, as they
@@ -34,7 +35,10 @@
 #include <stdint.h>
 #include <sys/queue.h>
 
+struct rlog_buf;
 struct wrep;
+struct wrep_db;
+struct wrep_op;
 struct wrep_work;
 struct wrep_queue;
 
@@ -48,18 +52,16 @@ struct wrep_work_ops {
 	 * nor take anything else from the queue, under a lock that a callback takes. */
 	void (*run)(struct wrep *w, struct wrep_work *work);
 	/* It is not going to be done, or not to its end, since the node stops, or is about to fetch: end whoever waits
-	 * for it. The log has it. NULL: nobody waits. */
+	 * for it. The log has it. An `op` that is left gets -EIO. May be NULL. */
 	void (*cancel)(struct wrep *w, struct wrep_work *work);
-	/* After one of these, or instead: free it with all that it references. */
+	/* After one of these, or instead: release what the kind has added to the struct. May be NULL. */
 	void (*release)(struct wrep_work *work);
 	/* May it be done now, while it waits for one that is put off? NULL: never. The queue's lock held. */
 	bool (*overtakes)(const struct wrep_work *work);
-	void (*run_amid)(struct wrep *w, struct wrep_work *work); /* do it then; NULL: as `run` */
 	/* It has waited for long: put what it needs of its entry where it outlives the process, and call
 	 * wrep_queue_lighten(); or leave it as it is. NULL: it needs little. */
 	void (*record)(struct wrep *w, struct wrep_work *work);
-	/* A fetch replaces everything: what this is about will come again. NULL: nothing to be done. The queue's lock
-	 * held. */
+	/* A fetch replaces everything: retire what this is about, beside `db`. May be NULL. The queue's lock held. */
 	void (*retire)(struct wrep_work *work);
 	/* It does what the log says, or counts on all of that being done: not while a fetch is due. */
 	bool follows_log;
@@ -75,16 +77,26 @@ struct wrep_place {
 	TAILQ_ENTRY(wrep_place) link;
 };
 
-/* Its owner makes it by wrep_work_make(), says what it is about, and fills in `entry`, `bytes`, `is_awaited` and
- * `can_wait`; all other fields are the queue's. */
+/* What the queue does with the database of a work. db/ is a floor above it. */
+struct wrep_work_db_ops {
+	void (*retire)(struct wrep_db *db);
+	void (*unref)(struct wrep_db *db);
+};
+
+/* Its owner makes it by wrep_work_make() or wrep_db_work_make(), says what it is about, and sets the fields up to
+ * `can_wait`. The others are the queue's. */
 struct wrep_work {
 	const struct wrep_work_ops *ops;
-	uint64_t
-		entry; /* that it carries out, by its index in the log; 0: none, or it needs the log no more */
-	size_t bytes;	 /* of the entry that it keeps in memory */
+	struct wrep_db *db; /* a reference, or NULL */
+	const struct wrep_work_db_ops *db_ops;
+	struct wrep_op *op; /* until wrep_work_end(); or NULL */
+	struct rlog_buf
+		*buf;	 /* the entry, a reference; NULL: there is none, or it is not in memory */
+	uint64_t index;	 /* of the entry that it carries out; 0: none */
 	bool is_awaited; /* by a request for which the kernel keeps a directory or a file locked */
 	bool can_wait;	 /* nobody waits for it */
-	uint64_t carries_out; /* `entry`, as it was pushed */
+	bool needs_log;	 /* it has an `index`, and is not recorded */
+	size_t bytes;	 /* of `buf` */
 	uint64_t sequence;
 	enum { WREP_WORK_LANES, WREP_WORK_ALL, WREP_WORK_SWEEP } scope;
 	enum {
@@ -107,12 +119,17 @@ TAILQ_HEAD(wrep_works, wrep_work);
 
 /* A zeroed struct of `size` bytes, of which a struct wrep_work is the first field. Never fails. */
 void *wrep_work_make(size_t size, const struct wrep_work_ops *ops);
-void wrep_work_free(struct wrep_work *work); /* a `release` for one that references nothing */
+/* It carries out the entry at `index`. It takes a reference to `buf`, which may be NULL. */
+void wrep_work_carries_out(struct wrep_work *work, uint64_t index, struct rlog_buf *buf);
+/* Ends its op with `result`, if it has one. */
+void wrep_work_end(struct wrep_work *work, int result);
+/* Instead of `run`. */
+void wrep_work_cancel(struct wrep *w, struct wrep_work *work);
 /* It is about the database `id`, or WREP_LANE_NAMES, too; twice is once. Never fails. */
 void wrep_work_is_about(struct wrep_work *work, uint64_t id);
 void wrep_work_is_about_all(struct wrep_work *work);
 void wrep_work_is_sweep(struct wrep_work *work);
-/* One that is in no queue: `release`. NULL: nothing. */
+/* Frees one that is in no queue, and has no op to end. NULL: nothing. */
 void wrep_work_drop(struct wrep_work *work);
 /* From its `run`: it could not be finished, and is to be run again in `ms` (not 0). */
 void wrep_work_put_off(struct wrep_work *work, unsigned ms);
@@ -166,7 +183,7 @@ struct wrep_work *wrep_queue_successor(struct wrep_queue *q, const struct wrep_w
 bool wrep_queue_is_first_in(struct wrep_queue *q, const struct wrep_work *work, uint64_t lane);
 /* Does one that `is_awaited` stand behind this work, in its lanes or in those of others that it holds back? */
 bool wrep_queue_holds_up_request(struct wrep_queue *q, const struct wrep_work *work);
-/* It keeps nothing of its entry in memory any more, and does not need the log. */
+/* It needs neither its entry in memory, which this releases, nor the log. */
 void wrep_queue_lighten(struct wrep_queue *q, struct wrep_work *work);
 
 #endif

@@ -364,3 +364,13 @@ void wrep_db_retire(struct wrep_db *db)
 	wrep_db_end(db, WREP_RETIRED);
 	pthread_mutex_unlock(&db->lock);
 }
+
+void *wrep_db_work_make(size_t size, const struct wrep_work_ops *ops, struct wrep_db *db)
+{
+	static const struct wrep_work_db_ops db_ops = {wrep_db_retire, wrep_db_unref};
+	struct wrep_work *work = wrep_work_make(size, ops);
+
+	work->db = wrep_db_ref(db);
+	work->db_ops = &db_ops;
+	return work;
+}

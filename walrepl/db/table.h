@@ -2,6 +2,7 @@
 #ifndef WALREPL_DB_TABLE_H
 #define WALREPL_DB_TABLE_H
 
+#include "base/work.h"
 #include "db/db.h"
 
 int wrep_tables_new(struct wrep *w); /* 0 or -ENOMEM */
@@ -65,5 +66,8 @@ bool wrep_db_lags(const struct wrep_db *db) REQUIRES(db->lock);
 uint64_t wrep_db_lag(const struct wrep_db *db) REQUIRES(db->lock); /* how many */
 /* What the log says of it comes again. Takes the lock. */
 void wrep_db_retire(struct wrep_db *db);
+
+/* As wrep_work_make(), with a reference to `db`. The work is in no lane yet. */
+void *wrep_db_work_make(size_t size, const struct wrep_work_ops *ops, struct wrep_db *db);
 
 #endif

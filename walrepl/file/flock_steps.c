@@ -433,7 +433,6 @@ static void push_barrier(struct wrep_flock *l, bool is_sweep)
 	static const struct wrep_work_ops ops = {.name = "flock",
 						 .run = pass_barrier,
 						 .cancel = cancel_barrier,
-						 .release = wrep_work_free,
 						 .follows_log = true,
 						 .is_no_progress = true};
 	struct barrier *b = wrep_work_make(sizeof *b, &ops);
@@ -477,8 +476,7 @@ static void discard(struct wrep_flock *l)
 {
 	static const struct wrep_work_ops ops = {.name = "lost flock",
 						 .run = forget_pages,
-						 .cancel = cancel_barrier,
-						 .release = wrep_work_free};
+						 .cancel = cancel_barrier};
 	struct barrier *b = wrep_work_make(sizeof *b, &ops);
 	struct wrep_db *db = db_of(l);
 

@@ -93,7 +93,6 @@ static const struct wrep_work_ops turn_ops = {
 	.name = "catch up",
 	.run = run_turn,
 	.cancel = cancel_turn,
-	.release = wrep_work_free,
 	.is_no_progress = true,
 };
 

@@ -145,26 +145,14 @@ void wrep_readers_unbar_all(struct wrep *w)
 }
 
 /* A transaction over several databases may wait for a reader of another one, and has not come to this one. */
-struct bar_work {
-	struct wrep_work work; /* first */
-	struct wrep_db *db;
-};
-
 static void run_bar(struct wrep *w, struct wrep_work *work)
 {
-	wrep_reader_bar(((struct bar_work *)work)->db, WREP_CONFIRM_AGAIN_MS);
-}
-
-static void release_bar(struct wrep_work *work)
-{
-	wrep_db_unref(((struct bar_work *)work)->db);
-	free(work);
+	wrep_reader_bar(work->db, WREP_CONFIRM_AGAIN_MS);
 }
 
 static const struct wrep_work_ops bar_ops = {
 	.name = "bar",
 	.run = run_bar,
-	.release = release_bar,
 	.follows_log = true,
 	.is_no_progress = true,
 };
@@ -172,10 +160,7 @@ static const struct wrep_work_ops bar_ops = {
 /* In no lane: it is needed because the database's lane is held up. */
 static void bar_soon(struct wrep_db *db)
 {
-	struct bar_work *b = wrep_work_make(sizeof *b, &bar_ops);
-
-	b->db = wrep_db_ref(db);
-	wrep_queue_push(db->w->queue, &b->work);
+	wrep_queue_push(db->w->queue, wrep_db_work_make(sizeof(struct wrep_work), &bar_ops, db));
 }
 
 /* ---- questions ------------------------------------------------------------------------------------- */
@@ -261,7 +246,6 @@ static void release(struct wrep_work *work)
 	struct question *q = (struct question *)work;
 
 	atomic_fetch_sub(&q->w->fresh->name_questions, 1);
-	free(q);
 }
 
 static bool needs_expiry(const struct question *q)

@@ -61,53 +61,9 @@ static void hand_to_fence(struct wrep *w, struct wrep_db *db)
 
 struct change_work {
 	struct wrep_work work; /* first */
-	struct wrep_db *db;    /* a reference */
-	struct rlog_buf *buf;  /* the entry, a reference */
-	uint64_t index;
-	struct wrep_op *op; /* of the application that asked for it, or NULL */
 	int open_flags;	    /* a CREATE with `op` */
 	uint64_t logged;    /* that the disk is full */
 };
-
-static void end(struct change_work *c, int rc)
-{
-	if (c->op)
-		c->op->done(c->op, rc);
-}
-
-static void cancel(struct wrep *w, struct wrep_work *work)
-{
-	(void)w;
-	end((struct change_work *)work, -EIO);
-}
-
-static void retire(struct wrep_work *work)
-{
-	wrep_db_retire(((struct change_work *)work)->db);
-}
-
-static void release(struct wrep_work *work)
-{
-	struct change_work *c = (struct change_work *)work;
-
-	wrep_db_unref(c->db);
-	rlog_buf_unref(c->buf);
-	free(c);
-}
-
-/* Takes `req`. */
-static void push(struct change_work *c, struct wrep_db *db, uint64_t index, struct rlog_buf *buf,
-		 struct rlog_request *req)
-{
-	c->db = wrep_db_ref(db);
-	c->index = index;
-	c->buf = rlog_buf_ref(buf);
-	c->op = wrep_proposal_take_op(req, &c->work, &c->open_flags);
-	c->work.entry = index;
-	c->work.bytes = buf->len;
-	wrep_work_is_about(&c->work, db->id);
-	wrep_queue_push(db->w->queue, &c->work);
-}
 
 static void adopt_reader(struct wrep_file *f, bool internal) REQUIRES(f->db->lock)
 {
@@ -161,15 +117,15 @@ static int free_name(struct wrep *w, const char *name, uint64_t index)
 /* Make its file. 0 or -errno. */
 static int make_file(struct change_work *c, mode_t mode, int *fd)
 {
-	const char *name = c->db->name;
-	struct wrep *w = c->db->w;
+	const char *name = c->work.db->name;
+	struct wrep *w = c->work.db->w;
 	int rc = wrep_side_files_remove(w, name); /* of one that a restart does not know */
 
 	if (rc)
 		return rc;
 	*fd = open_new(w, name, mode);
 	if (*fd == -EEXIST) {
-		rc = free_name(w, name, c->index);
+		rc = free_name(w, name, c->work.index);
 		if (!rc)
 			*fd = open_new(w, name, mode);
 	}
@@ -197,17 +153,17 @@ static bool is_retired(struct wrep_db *db)
 static void run_create(struct wrep *w, struct wrep_work *work)
 {
 	struct change_work *c = (struct change_work *)work;
-	struct wrep_db *db = c->db;
+	struct wrep_db *db = c->work.db;
 	struct wrep_entry e;
 	struct wrep_file *f = NULL;
-	int fd = -1, open_rc = 0, rc = wrep_entry_decode(c->buf, &e);
-	bool copies = c->op && !db->link && wrep_opens_as_copier(c->open_flags);
+	int fd = -1, open_rc = 0, rc = wrep_entry_decode(c->work.buf, &e);
+	bool copies = c->work.op && !db->link && wrep_opens_as_copier(c->open_flags);
 	bool adopted = false;
 
 	/* A database that a later entry removes is created all the same. A manifest that is written in between must have its
 	 * name, or the entries after that manifest would decide otherwise when they are replayed. */
 	if (is_retired(db)) { /* what has the name now is another's */
-		end(c, -EIO);
+		wrep_work_end(&c->work, -EIO);
 		return;
 	}
 	if (rc == 0)
@@ -218,7 +174,7 @@ static void run_create(struct wrep *w, struct wrep_work *work)
 	}
 	if (rc == 0)
 		rc = set_first_attributes(db, fd, &e);
-	wrep_orphans_meet(w, db->name, c->index, copies);
+	wrep_orphans_meet(w, db->name, c->work.index, copies);
 	pthread_mutex_lock(&db->lock);
 	if (rc == 0)
 		rc = wrep_db_place_file(db, WREP_DB, fd, 0);
@@ -226,27 +182,27 @@ static void run_create(struct wrep *w, struct wrep_work *work)
 		f = db->files[WREP_DB];
 		adopted = take_over(f, copies);
 		/* (An application that only makes it begins nothing.) */
-		if (c->op)
-			open_rc =
-				wrep_descriptor_is_spare(w, f->fd)
-					? -EMFILE
-					: wrep_file_opened(f, copies ? O_WRONLY : 0, false, c->op);
-		if (c->op && !open_rc)
-			c->op->file = wrep_file_ref(f);
-		f->is_new = c->op;
+		if (c->work.op)
+			open_rc = wrep_descriptor_is_spare(w, f->fd)
+					  ? -EMFILE
+					  : wrep_file_opened(f, copies ? O_WRONLY : 0, false,
+							     c->work.op);
+		if (c->work.op && !open_rc)
+			c->work.op->file = wrep_file_ref(f);
+		f->is_new = c->work.op;
 		wrep_db_close_unpinned(db);
 	}
 	pthread_mutex_unlock(&db->lock);
 	if (rc == 0) {
-		wrep_db_show(db, c->index);
+		wrep_db_show(db, c->work.index);
 		wrep_dir_touch(w, db->name);
 	}
 	/* Who asked for it may write as soon as he is answered, unless writers pause, or another node leads by now. */
-	if (adopted || (c->op && !copies && !wrep_db_may_begin(db)))
+	if (adopted || (c->work.op && !copies && !wrep_db_may_begin(db)))
 		hand_to_fence(w, db);
 	wrep_db_unreserve(db); /* the fence has it, or nobody */
 	wrep_out_of_descriptors(w, open_rc, db->name);
-	end(c, rc ? rc : open_rc);
+	wrep_work_end(&c->work, rc ? rc : open_rc);
 	if (rc < 0) {
 		if (fd >= 0)
 			close(fd);
@@ -260,7 +216,7 @@ static void run_create(struct wrep *w, struct wrep_work *work)
 static void run_unlink(struct wrep *w, struct wrep_work *work)
 {
 	struct change_work *c = (struct change_work *)work;
-	struct wrep_db *db = c->db;
+	struct wrep_db *db = c->work.db;
 	char name[WREP_NAME_MAX + 16];
 	struct wrep_file *f;
 	bool retired; /* what has its names now is another's */
@@ -282,8 +238,8 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 		wrep_txn_removed(db);
 		/* As on a local disk; on other nodes they are the daemon's own. A -journal whose removal would
 		 * commit what is lost with the database goes with that. */
-		if (c->op && k != WREP_DB && !(k == WREP_JOURNAL && db->overlay))
-			wrep_orphan_leave(db, k, c->index);
+		if (c->work.op && k != WREP_DB && !(k == WREP_JOURNAL && db->overlay))
+			wrep_orphan_leave(db, k, c->work.index);
 		if (unlinkat(wrep_dir_fd(w, k), name, 0) < 0 && errno != ENOENT)
 			rc = -errno;
 		if (k == WREP_JOURNAL && !db->pending)
@@ -295,19 +251,19 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 	}
 	wrep_dir_touch(w, db->name);
 	if (!retired) {
-		wrep_db_hide(db, c->index);
+		wrep_db_hide(db, c->work.index);
 		wrep_sumfile_remove(w->config.state_fd, db->id);
 		wrep_wal_aside_remove(w, db->id);
 		wrep_backlog_remove(db);
 	}
 	/* A stat of the name would go on to find what the kernel kept. Open connections would read the pages of a transaction
 	 * that has just been dropped. */
-	if (f && (!c->op || is_written))
+	if (f && (!c->work.op || is_written))
 		w->config.host.invalidate(w->config.host_ctx, f, 0, 0);
-	if (!retired && !c->op)
+	if (!retired && !c->work.op)
 		wrep_announce_name(w, db->name);
 	wrep_file_unref(f);
-	end(c, rc);
+	wrep_work_end(&c->work, rc);
 	if (rc < 0)
 		wrep_logf(w, 'E', "cannot remove a database file name=%s error=%s", db->name,
 			  strerror(-rc));
@@ -330,10 +286,10 @@ void wrep_attr_report(struct wrep *w, const char *name, int rc)
 static void run_setattr(struct wrep *w, struct wrep_work *work)
 {
 	struct change_work *c = (struct change_work *)work;
-	struct wrep_db *db = c->db;
+	struct wrep_db *db = c->work.db;
 	struct wrep_file *f;
 	struct wrep_entry e;
-	int rc = wrep_entry_decode(c->buf, &e);
+	int rc = wrep_entry_decode(c->work.buf, &e);
 
 	pthread_mutex_lock(&db->lock);
 	if (!rc)
@@ -362,9 +318,9 @@ static void run_setattr(struct wrep *w, struct wrep_work *work)
 		return;
 	}
 	wrep_attr_report(w, db->name, rc);
-	if (!c->op) /* an application's own change the kernel knows by the reply */
+	if (!c->work.op) /* an application's own change the kernel knows by the reply */
 		wrep_db_invalidate(db, WREP_DB, 0, 0);
-	end(c, rc);
+	wrep_work_end(&c->work, rc);
 }
 
 /* ---- committed entries -------------------------------------------------------------------------------- */
@@ -372,51 +328,50 @@ static void run_setattr(struct wrep *w, struct wrep_work *work)
 static const struct wrep_work_ops create_ops = {
 	.name = "create",
 	.run = run_create,
-	.cancel = cancel,
-	.retire = retire,
-	.release = release,
 	.follows_log = true,
 };
 
 static const struct wrep_work_ops unlink_ops = {
 	.name = "unlink",
 	.run = run_unlink,
-	.cancel = cancel,
-	.retire = retire,
-	.release = release,
 	.follows_log = true,
 };
 
 static const struct wrep_work_ops setattr_ops = {
 	.name = "setattr",
 	.run = run_setattr,
-	.cancel = cancel,
-	.retire = retire,
-	.release = release,
 	.follows_log = true,
 };
 
+/* Takes `req`. */
+static void push(const struct wrep_work_ops *ops, struct wrep_db *db, uint64_t index,
+		 struct rlog_buf *buf, struct rlog_request *req)
+{
+	struct change_work *c = wrep_db_work_make(sizeof *c, ops, db);
+
+	wrep_work_carries_out(&c->work, index, buf);
+	wrep_proposal_take_op(req, &c->work, &c->open_flags);
+	if (ops != &setattr_ops)
+		wrep_work_is_about(&c->work, WREP_LANE_NAMES);
+	wrep_work_is_about(&c->work, db->id);
+	wrep_queue_push(db->w->queue, &c->work);
+}
+
 void wrep_create_queue(struct wrep_db *db, struct rlog_buf *buf, struct rlog_request *req)
 {
-	struct change_work *c = wrep_work_make(sizeof *c, &create_ops);
-
-	wrep_work_is_about(&c->work, WREP_LANE_NAMES);
-	push(c, db, db->id, buf, req);
+	push(&create_ops, db, db->id, buf, req);
 }
 
 void wrep_unlink_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf,
 		       struct rlog_request *req)
 {
-	struct change_work *c = wrep_work_make(sizeof *c, &unlink_ops);
-
-	wrep_work_is_about(&c->work, WREP_LANE_NAMES);
-	push(c, db, index, buf, req);
+	push(&unlink_ops, db, index, buf, req);
 }
 
 void wrep_setattr_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf,
 			struct rlog_request *req)
 {
-	push(wrep_work_make(sizeof(struct change_work), &setattr_ops), db, index, buf, req);
+	push(&setattr_ops, db, index, buf, req);
 }
 
 void wrep_create_redo(struct wrep_db *db, struct rlog_buf *buf)

@@ -168,9 +168,6 @@ struct dir_rename {
 	size_t count, ready; /* step 1 is done for so many */
 	bool given_up;	     /* and for the next as far as that nobody has it open: */
 	struct wrep_former former;
-	struct rlog_buf *buf; /* the entry, a reference */
-	uint64_t index;
-	struct wrep_op *op; /* of the application that asked for it, or NULL */
 	uint64_t logged;    /* that the disk is full */
 };
 
@@ -318,14 +315,14 @@ static int move(struct dir_rename *r, const struct wrep_move *m)
 	for (size_t i = 0; i < r->count; i++)
 		if (r->dbs[i].goes_on)
 			hold_file(&r->dbs[i]);
-	rc = wrep_dir_move_files(w, m, r->index);
+	rc = wrep_dir_move_files(w, m, r->work.index);
 	if (r->replaced)
-		wrep_dir_hide(r->replaced, r->index);
+		wrep_dir_hide(r->replaced, r->work.index);
 	pthread_mutex_lock(&w->lock);
 	wrep_dirs_move_locked(w, m);
 	for (size_t i = 0; i < r->count && !rc; i++)
 		rc = give_name(&r->dbs[i], m);
-	wrep_names_as_of(w, r->index);
+	wrep_names_as_of(w, r->work.index);
 	pthread_mutex_unlock(&w->lock);
 	pthread_rwlock_unlock(&w->paths);
 	return rc;
@@ -355,17 +352,17 @@ static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 	for (size_t i = 0; i < r->count && !rc; i++)
 		rc = r->dbs[i].goes_on ? wrep_former_sync_kept(r->dbs[i].db) : 0;
 	if (!rc)
-		rc = wrep_dir_move_note(w, m, r->index);
+		rc = wrep_dir_move_note(w, m, r->work.index);
 	if (!rc)
 		rc = wrep_current_manifest_rename(w, m, r->replaced ? r->replaced->id : 0,
-						  r->index);
+						  r->work.index);
 	if (rc)
 		return rc == -EBUSY ? -ECANCELED /* the end has come */ : rc;
 	for (size_t i = 0; i < r->count && !rc; i++)
 		rc = wrep_side_files_remove(w, r->dbs[i].db->name);
 	if (!rc)
 		rc = move(r, m);
-	if (!rc && !r->op)
+	if (!rc && !r->work.op)
 		announce(r, m);
 	if (!rc)
 		rc = wrep_dir_move_end(w, m);
@@ -407,7 +404,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 {
 	struct dir_rename *r = (struct dir_rename *)work;
 	struct wrep_entry e;
-	int rc = wrep_entry_decode(r->buf, &e);
+	int rc = wrep_entry_decode(r->work.buf, &e);
 
 	if (!rc)
 		rc = wrep_dir_is_retired(r->dir) ? -ECANCELED : attempt(r, e.name);
@@ -419,22 +416,12 @@ static void run(struct wrep *w, struct wrep_work *work)
 		wrep_put_off_for_space(w, work, wrep_dir_path(r->dir), rc, &r->logged);
 		return;
 	}
-	if (r->op)
-		r->op->done(r->op, rc ? -EIO : 0);
+	wrep_work_end(&r->work, rc ? -EIO : 0);
 	if (rc && rc != -ECANCELED)
 		wrep_fatalf(w,
 			    "cannot rename a directory name=%s to=%s error=%s; repair the disk and "
 			    "mount again",
 			    wrep_dir_path(r->dir), e.name, strerror(-rc));
-}
-
-static void cancel(struct wrep *w, struct wrep_work *work)
-{
-	struct wrep_op *op = ((struct dir_rename *)work)->op;
-
-	(void)w;
-	if (op)
-		op->done(op, -EIO);
 }
 
 static void retire_dir(struct wrep_dir *d)
@@ -475,14 +462,11 @@ static void release(struct wrep_work *work)
 	free(r->dbs);
 	wrep_dir_unref(r->dir);
 	wrep_dir_unref(r->replaced);
-	rlog_buf_unref(r->buf);
-	free(r);
 }
 
 static const struct wrep_work_ops ops = {
 	.name = "rename directory",
 	.run = run,
-	.cancel = cancel,
 	.retire = retire,
 	.release = release,
 	.follows_log = true,
@@ -536,11 +520,8 @@ void wrep_dir_rename_delivered(struct wrep *w, uint64_t index, const struct wrep
 	r = wrep_work_make(sizeof *r, &ops);
 	r->dir = wrep_dir_ref(effect.data);
 	r->replaced = effect.replaced_data; /* with the reference of the state */
-	r->index = index;
-	r->buf = rlog_buf_ref(buf);
-	r->op = wrep_proposal_take_op(req, &r->work, NULL);
-	r->work.entry = index;
-	r->work.bytes = buf->len;
+	wrep_work_carries_out(&r->work, index, buf);
+	wrep_proposal_take_op(req, &r->work, NULL);
 	wrep_work_is_about(&r->work, WREP_LANE_NAMES);
 	wrep_tree_each(w->state->names, gather, &(struct gathering){r, e->name, 0});
 	wrep_queue_push(w->queue, &r->work);

@@ -78,23 +78,8 @@ int wrep_dir_setattr(struct wrep_dir *d, const struct wrep_attr *attr, struct wr
 struct dir_work {
 	struct wrep_work work; /* first */
 	struct wrep_dir *dir;  /* a reference */
-	struct rlog_buf *buf;  /* the entry, a reference */
-	uint64_t index;
-	struct wrep_op *op; /* of the application that asked for it, or NULL */
 	uint64_t logged;    /* that the disk is full */
 };
-
-static void finish(struct dir_work *work, int rc)
-{
-	if (work->op)
-		work->op->done(work->op, rc);
-}
-
-static void cancel(struct wrep *w, struct wrep_work *work)
-{
-	(void)w;
-	finish((struct dir_work *)work, -EIO);
-}
 
 static void retire(struct wrep_work *work)
 {
@@ -107,11 +92,7 @@ static void retire(struct wrep_work *work)
 
 static void release(struct wrep_work *work)
 {
-	struct dir_work *d = (struct dir_work *)work;
-
-	wrep_dir_unref(d->dir);
-	rlog_buf_unref(d->buf);
-	free(d);
+	wrep_dir_unref(((struct dir_work *)work)->dir);
 }
 
 static void run_mkdir(struct wrep *w, struct wrep_work *work)
@@ -119,11 +100,11 @@ static void run_mkdir(struct wrep *w, struct wrep_work *work)
 	struct dir_work *change = (struct dir_work *)work;
 	struct wrep_dir *d = change->dir;
 	struct wrep_entry e;
-	int rc = wrep_entry_decode(change->buf, &e);
+	int rc = wrep_entry_decode(change->work.buf, &e);
 
 	e.attr_valid = WREP_ATTR_MODE | WREP_ATTR_UID | WREP_ATTR_GID;
 	if (wrep_dir_is_retired(d)) {
-		finish(change, -EIO);
+		wrep_work_end(&change->work, -EIO);
 		return;
 	}
 	if (!rc)
@@ -135,8 +116,8 @@ static void run_mkdir(struct wrep *w, struct wrep_work *work)
 		return;
 	}
 	if (!rc)
-		wrep_dir_show(d, change->index);
-	finish(change, rc);
+		wrep_dir_show(d, change->work.index);
+	wrep_work_end(&change->work, rc);
 	if (rc)
 		wrep_fatalf(w,
 			    "cannot make a directory name=%s error=%s; repair the disk and mount "
@@ -150,11 +131,11 @@ static void run_rmdir(struct wrep *w, struct wrep_work *work)
 	struct wrep_dir *d = change->dir;
 
 	if (wrep_dir_is_retired(d)) {
-		finish(change, -EIO);
+		wrep_work_end(&change->work, -EIO);
 		return;
 	}
 	wrep_dir_leaves(d);
-	wrep_dir_hide(d, change->index);
+	wrep_dir_hide(d, change->work.index);
 	wrep_locals_end_in(w, d->path);
 	unlinkat(w->config.shm_fd, d->path, AT_REMOVEDIR);
 	if (unlinkat(w->config.data_fd, d->path, AT_REMOVEDIR) < 0 && errno != ENOENT)
@@ -162,9 +143,9 @@ static void run_rmdir(struct wrep *w, struct wrep_work *work)
 			  "a directory stays in the data directory: it contains foreign files "
 			  "name=%s error=\"%s\"",
 			  d->path, strerror(errno));
-	if (!change->op)
+	if (!change->work.op)
 		wrep_announce_name(w, d->path);
-	finish(change, 0);
+	wrep_work_end(&change->work, 0);
 }
 
 static void run_dirattr(struct wrep *w, struct wrep_work *work)
@@ -172,7 +153,7 @@ static void run_dirattr(struct wrep *w, struct wrep_work *work)
 	struct dir_work *change = (struct dir_work *)work;
 	struct wrep_dir *d = change->dir;
 	struct wrep_entry e;
-	int fd = -1, rc = wrep_entry_decode(change->buf, &e);
+	int fd = -1, rc = wrep_entry_decode(change->work.buf, &e);
 
 	if (!rc && wrep_dir_is_gone(d))
 		rc = -ENOENT;
@@ -190,15 +171,14 @@ static void run_dirattr(struct wrep *w, struct wrep_work *work)
 	pthread_mutex_lock(&w->lock);
 	d->changed = true;
 	pthread_mutex_unlock(&w->lock);
-	if (!change->op && !rc)
+	if (!change->work.op && !rc)
 		wrep_announce_name(w, d->path);
-	finish(change, rc);
+	wrep_work_end(&change->work, rc);
 }
 
 static const struct wrep_work_ops mkdir_ops = {
 	.name = "mkdir",
 	.run = run_mkdir,
-	.cancel = cancel,
 	.retire = retire,
 	.release = release,
 	.follows_log = true,
@@ -207,7 +187,6 @@ static const struct wrep_work_ops mkdir_ops = {
 static const struct wrep_work_ops rmdir_ops = {
 	.name = "rmdir",
 	.run = run_rmdir,
-	.cancel = cancel,
 	.retire = retire,
 	.release = release,
 	.follows_log = true,
@@ -216,7 +195,6 @@ static const struct wrep_work_ops rmdir_ops = {
 static const struct wrep_work_ops dirattr_ops = {
 	.name = "dirattr",
 	.run = run_dirattr,
-	.cancel = cancel,
 	.retire = retire,
 	.release = release,
 	.follows_log = true,
@@ -228,7 +206,7 @@ static struct dir_work *new_work(const struct wrep_work_ops *ops, struct wrep_di
 	struct dir_work *work = wrep_work_make(sizeof *work, ops);
 
 	work->dir = wrep_dir_ref(d);
-	work->index = work->work.entry = index;
+	work->work.index = index;
 	wrep_work_is_about(&work->work, WREP_LANE_NAMES);
 	return work;
 }
@@ -237,9 +215,8 @@ static struct dir_work *new_work(const struct wrep_work_ops *ops, struct wrep_di
 static void push(struct wrep *w, struct dir_work *work, struct rlog_buf *buf,
 		 struct rlog_request *req)
 {
-	work->buf = rlog_buf_ref(buf);
-	work->op = wrep_proposal_take_op(req, &work->work, NULL);
-	work->work.bytes = buf->len;
+	work->work.buf = rlog_buf_ref(buf);
+	wrep_proposal_take_op(req, &work->work, NULL);
 	wrep_queue_push(w->queue, &work->work);
 }
 

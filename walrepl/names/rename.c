@@ -243,11 +243,7 @@ static int move_aside(struct wrep_db *db, struct wrep_former *old, const char *t
 
 struct rename_work {
 	struct wrep_work work;	  /* first */
-	struct wrep_db *db;	  /* a reference */
 	struct wrep_db *replaced; /* what has the name; a reference, or NULL */
-	struct rlog_buf *buf;	  /* the entry, a reference */
-	uint64_t index;
-	struct wrep_op *op; /* of the application that asked for it, or NULL */
 	bool given_up;	    /* nobody sees its former files any more: */
 	struct wrep_former former;
 	uint64_t logged; /* that the disk is full */
@@ -260,7 +256,7 @@ struct rename_work {
  * `fd` is another descriptor (-1: it is gone); NULL: there is none. */
 static int swap(struct rename_work *r, const char *to, const struct wrep_file *former, int fd)
 {
-	struct wrep_db *db = r->db;
+	struct wrep_db *db = r->work.db;
 	struct wrep *w = db->w;
 	int rc;
 
@@ -281,7 +277,7 @@ static int swap(struct rename_work *r, const char *to, const struct wrep_file *f
 		wrep_wal_unhold(db);
 		db->sync.unsynced = db->sync.unsynced && r->former.goes_on;
 		db->names.renames_pending--;
-		wrep_names_as_of(w, r->index);
+		wrep_names_as_of(w, r->work.index);
 	}
 	pthread_mutex_unlock(&db->lock);
 	pthread_mutex_unlock(&w->lock);
@@ -327,7 +323,7 @@ static struct wrep_file *keep_file(struct wrep_db *db)
 /* What comes before step 1's copying: nobody has the database any more. As wrep_former_give_up(). */
 static int begin(struct rename_work *r)
 {
-	int rc = wrep_former_give_up(r->db, &r->former);
+	int rc = wrep_former_give_up(r->work.db, &r->former);
 
 	if (rc)
 		return rc;
@@ -342,7 +338,7 @@ static int begin(struct rename_work *r)
 /* Another node has renamed it. */
 static void announce(struct rename_work *r, const char *from)
 {
-	struct wrep_db *db = r->db;
+	struct wrep_db *db = r->work.db;
 
 	if (r->former.goes_on)
 		wrep_announce_file(db);
@@ -355,7 +351,7 @@ static void announce(struct rename_work *r, const char *from)
 static int move(struct wrep *w, struct rename_work *r, const char *to)
 {
 	struct wrep_former *old = &r->former;
-	struct wrep_db *db = r->db;
+	struct wrep_db *db = r->work.db;
 	const char *from = db->name; /* lasts as long as the database */
 	int fd = -1, rc = 0;
 
@@ -365,20 +361,20 @@ static int move(struct wrep *w, struct rename_work *r, const char *to)
 		rc = fd < 0 ? -errno : 0;
 	}
 	if (!rc)
-		rc = move_aside(db, old, to, r->replaced, r->index);
+		rc = move_aside(db, old, to, r->replaced, r->work.index);
 	if (rc == -EBUSY) /* the end has come */
 		rc = -ECANCELED;
 	if (!rc)
 		rc = wrep_side_files_remove(w, to);
 	if (!rc) {
 		wrep_side_files_remove(w, db->name); /* or whatever gets that name does */
-		wrep_orphans_meet(w, to, r->index, false);
-		rc = wrep_moved_place(w, db->id, to, r->index);
+		wrep_orphans_meet(w, to, r->work.index, false);
+		rc = wrep_moved_place(w, db->id, to, r->work.index);
 		wrep_dir_touch(w, to);
 	}
 	if (!rc)
 		rc = swap(r, to, old->files[WREP_DB], fd);
-	if (!rc && !r->op)
+	if (!rc && !r->work.op)
 		announce(r, from);
 	if (rc && fd >= 0)
 		close(fd);
@@ -400,8 +396,8 @@ static int attempt(struct wrep *w, struct rename_work *r, const char *to)
 		return rc;
 	if (r->replaced)
 		let_go(r->replaced);
-	wrep_wal_aside_remove(w, r->db->id);
-	wrep_backlog_remove(r->db); /* all of it is in the file, and the manifest says so */
+	wrep_wal_aside_remove(w, r->work.db->id);
+	wrep_backlog_remove(r->work.db); /* all of it is in the file, and the manifest says so */
 	if (r->former.super[0])
 		wrep_super_orphaned(w, r->former.super);
 	return 0;
@@ -410,9 +406,9 @@ static int attempt(struct wrep *w, struct rename_work *r, const char *to)
 static void run(struct wrep *w, struct wrep_work *work)
 {
 	struct rename_work *r = (struct rename_work *)work;
-	struct wrep_db *db = r->db;
+	struct wrep_db *db = r->work.db;
 	struct wrep_entry e;
-	int rc = wrep_entry_decode(r->buf, &e);
+	int rc = wrep_entry_decode(r->work.buf, &e);
 
 	if (!rc)
 		rc = attempt(w, r, e.name);
@@ -425,9 +421,8 @@ static void run(struct wrep *w, struct wrep_work *work)
 		return;
 	}
 	if (!rc)
-		wrep_local_yield(w, e.name, r->op);
-	if (r->op)
-		r->op->done(r->op, rc ? -EIO : 0);
+		wrep_local_yield(w, e.name, r->work.op);
+	wrep_work_end(&r->work, rc ? -EIO : 0);
 	if (rc && rc != -ECANCELED)
 		wrep_fatalf(w,
 			    "cannot rename a database file name=%s to=%s error=%s; repair the disk "
@@ -435,20 +430,10 @@ static void run(struct wrep *w, struct wrep_work *work)
 			    db->name, e.name, strerror(-rc));
 }
 
-static void cancel(struct wrep *w, struct wrep_work *work)
-{
-	struct wrep_op *op = ((struct rename_work *)work)->op;
-
-	(void)w;
-	if (op)
-		op->done(op, -EIO);
-}
-
 static void retire(struct wrep_work *work)
 {
 	struct rename_work *r = (struct rename_work *)work;
 
-	wrep_db_retire(r->db);
 	if (r->replaced)
 		wrep_db_retire(r->replaced);
 }
@@ -465,19 +450,15 @@ static void release(struct wrep_work *work)
 		pthread_mutex_unlock(&r->replaced->lock);
 		wrep_file_unref(r->kept);
 	}
-	pthread_mutex_lock(&r->db->lock);
-	wrep_seen_end(r->db);
-	pthread_mutex_unlock(&r->db->lock);
-	wrep_db_unref(r->db);
+	pthread_mutex_lock(&r->work.db->lock);
+	wrep_seen_end(r->work.db);
+	pthread_mutex_unlock(&r->work.db->lock);
 	wrep_db_unref(r->replaced);
-	rlog_buf_unref(r->buf);
-	free(r);
 }
 
 static const struct wrep_work_ops rename_ops = {
 	.name = "rename",
 	.run = run,
-	.cancel = cancel,
 	.retire = retire,
 	.release = release,
 	.follows_log = true,
@@ -511,14 +492,10 @@ void wrep_rename_delivered(struct wrep_db *db, uint64_t index, const struct wrep
 	pthread_mutex_lock(&db->lock);
 	db->names.renames_pending++;
 	pthread_mutex_unlock(&db->lock);
-	r = wrep_work_make(sizeof *r, &rename_ops);
-	r->db = wrep_db_ref(db);
+	r = wrep_db_work_make(sizeof *r, &rename_ops, db);
 	r->replaced = replaced;
-	r->index = index;
-	r->buf = rlog_buf_ref(buf);
-	r->op = wrep_proposal_take_op(req, &r->work, NULL);
-	r->work.entry = index;
-	r->work.bytes = buf->len;
+	wrep_work_carries_out(&r->work, index, buf);
+	wrep_proposal_take_op(req, &r->work, NULL);
 	wrep_work_is_about(&r->work, db->id);
 	if (replaced)
 		wrep_work_is_about(&r->work, replaced->id);

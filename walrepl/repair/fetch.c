@@ -471,7 +471,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 		rlog_resume(w->log);
 }
 
-static const struct wrep_work_ops ops = {.name = "fetch", .run = run, .release = wrep_work_free};
+static const struct wrep_work_ops ops = {.name = "fetch", .run = run};
 
 static void queue(struct wrep *w)
 {
@@ -576,9 +576,7 @@ static void run_look(struct wrep *w, struct wrep_work *work)
 
 void wrep_fetch_offered(struct wrep *w, uint64_t leader)
 {
-	static const struct wrep_work_ops look_ops = {.name = "look",
-						      .run = run_look,
-						      .release = wrep_work_free};
+	static const struct wrep_work_ops look_ops = {.name = "look", .run = run_look};
 	struct look *look;
 
 	if (!wrep_phase_can_be_unfit(w) || atomic_exchange(&w->repair->looks, true))

@@ -312,7 +312,6 @@ static const struct wrep_work_ops barrier_ops = {
 	.name = "point",
 	.run = run_barrier,
 	.cancel = cancel_barrier,
-	.release = wrep_work_free,
 	.follows_log = true,
 };
 

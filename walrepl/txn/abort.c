@@ -171,15 +171,13 @@ bool wrep_db_revoke_writer(struct wrep_db *db)
 /* Who waits for an abort: the requests of a refused commit, or one request, or nobody. */
 struct abort_work {
 	struct wrep_work work;	    /* first */
-	struct wrep_db *db;	    /* a reference */
 	struct wrep_commit *commit; /* owned */
-	struct wrep_op *op;
 	int result;
 };
 
 static void lose_plain(struct wrep_db *db, const struct abort_work *a) REQUIRES(db->lock)
 {
-	const struct wrep_op *op = a->commit ? a->commit->op : a->op;
+	const struct wrep_op *op = a->commit ? a->commit->op : a->work.op;
 
 	wrep_logf(db->w, 'W', "the last writes were not committed, and are rolled back name=%s",
 		  db->name);
@@ -197,22 +195,22 @@ static void log_abort(const struct abort_work *a, enum wrep_txn_kind kind, bool 
 {
 	if (kind == WREP_TXN_UNJOURNALED && revoked)
 		wrep_logf(
-			a->db->w, 'W',
+			a->work.db->w, 'W',
 			"lost: writes without a journal and without fsync are not committed; "
 			"applications that have the database open get I/O errors, and must reopen "
 			"it database=%s",
-			a->db->name);
-	if (kind == WREP_TXN_COPY && !a->commit && !a->op)
-		wrep_logf(a->db->w, 'W',
+			a->work.db->name);
+	if (kind == WREP_TXN_COPY && !a->commit && !a->work.op)
+		wrep_logf(a->work.db->w, 'W',
 			  "a copy is discarded, because it was not a complete database when it was "
 			  "closed database=%s",
-			  a->db->name);
+			  a->work.db->name);
 }
 
 /* The transaction may have ended otherwise since the work was queued. No lock held. [applier] */
 static void discard(const struct abort_work *a)
 {
-	struct wrep_db *db = a->db;
+	struct wrep_db *db = a->work.db;
 	struct wrep_file *f = NULL;
 	enum wrep_txn_kind kind;
 	bool revokes;
@@ -244,19 +242,18 @@ static void discard(const struct abort_work *a)
 
 static void tell(struct abort_work *a, int result)
 {
-	pthread_mutex_lock(&a->db->lock);
-	a->db->sender.aborts--;
-	pthread_mutex_unlock(&a->db->lock);
+	pthread_mutex_lock(&a->work.db->lock);
+	a->work.db->sender.aborts--;
+	pthread_mutex_unlock(&a->work.db->lock);
 	if (a->commit)
 		wrep_commit_tell(a->commit, result);
-	else if (a->op)
-		a->op->done(a->op, result);
+	wrep_work_end(&a->work, result);
 }
 
 /* Has a removal overtaken the commit of a regular file? Then its holders keep what they wrote, and nothing has failed. */
 static bool keep_for_holders(const struct abort_work *a)
 {
-	struct wrep_db *db = a->db;
+	struct wrep_db *db = a->work.db;
 	bool is_removed;
 
 	pthread_mutex_lock(&db->lock);
@@ -287,7 +284,7 @@ static void cancel(struct wrep *w, struct wrep_work *work)
 {
 	struct abort_work *a = (struct abort_work *)work;
 
-	wrep_db_revoke_writer(a->db);
+	wrep_db_revoke_writer(a->work.db);
 	tell(a, -EIO);
 }
 
@@ -297,18 +294,9 @@ static bool overtakes(const struct wrep_work *work)
 	return true;
 }
 
-static void retire(struct wrep_work *work)
-{
-	wrep_db_retire(((struct abort_work *)work)->db);
-}
-
 static void release(struct wrep_work *work)
 {
-	struct abort_work *a = (struct abort_work *)work;
-
-	wrep_db_unref(a->db);
-	wrep_commit_free(a->commit);
-	free(a);
+	wrep_commit_free(((struct abort_work *)work)->commit);
 }
 
 static const struct wrep_work_ops abort_ops = {
@@ -316,15 +304,13 @@ static const struct wrep_work_ops abort_ops = {
 	.run = run,
 	.cancel = cancel,
 	.overtakes = overtakes,
-	.retire = retire,
 	.release = release,
 };
 
 static struct abort_work *queue(struct wrep_db *db, int result) REQUIRES(db->lock)
 {
-	struct abort_work *a = wrep_work_make(sizeof *a, &abort_ops);
+	struct abort_work *a = wrep_db_work_make(sizeof *a, &abort_ops, db);
 
-	a->db = wrep_db_ref(db);
 	a->result = result;
 	db->sender.aborts++;
 	wrep_work_is_about(&a->work, db->id);
@@ -339,7 +325,7 @@ int wrep_txn_abort(struct wrep_db *db, enum wrep_abort how, struct wrep_op *op, 
 	wrep_txn_enter(db, WREP_TXN_ABORTING);
 	db->txn.revokes |= how == WREP_ABORT_REVOKING;
 	if (op || !is_queued)
-		queue(db, result)->op = op;
+		queue(db, result)->work.op = op;
 	return op ? WREP_PENDING : result;
 }
 
@@ -362,7 +348,7 @@ void wrep_txn_abort_plain(struct wrep_db *db)
 		wrep_txn_enter(db, WREP_TXN_ABORTING);
 	pthread_mutex_unlock(&db->lock);
 	if (is_plain)
-		discard(&(struct abort_work){.db = db});
+		discard(&(struct abort_work){.work.db = db});
 }
 
 void wrep_txn_release(struct wrep_db *db, struct wrep_handle *handle)
@@ -422,7 +408,6 @@ static void run_unmounted(struct wrep *w, struct wrep_work *work)
 static const struct wrep_work_ops unmounted_ops = {
 	.name = "unmounted",
 	.run = run_unmounted,
-	.release = wrep_work_free,
 };
 
 /* It is called again and again, because a commit that is undecided when the mount goes may be refused later. */

@@ -138,22 +138,18 @@ int wrep_propose_attr(struct wrep_db *db, const struct wrep_attr *attr, struct w
 
 struct refusal {
 	struct wrep_work work; /* first */
-	struct wrep_op *op;
 	int error;
 };
 
 static void tell_refusal(struct wrep *w, struct wrep_work *work)
 {
-	const struct refusal *r = (struct refusal *)work;
-
-	r->op->done(r->op, r->error);
+	wrep_work_end(work, ((struct refusal *)work)->error);
 }
 
 static const struct wrep_work_ops refusal_ops = {
 	.name = "refusal",
 	.run = tell_refusal,
 	.cancel = tell_refusal,
-	.release = wrep_work_free,
 };
 
 /* The caller acts on the error: it repeats the request, or opens the name that was taken. So it is told when this node shows
@@ -162,7 +158,7 @@ static void finish_refused(struct wrep *w, struct wrep_op *op, int error)
 {
 	struct refusal *r = wrep_work_make(sizeof *r, &refusal_ops);
 
-	r->op = op;
+	r->work.op = op;
 	r->error = error;
 	r->work.is_awaited = true;
 	wrep_work_is_about(&r->work, WREP_LANE_NAMES);
@@ -184,17 +180,15 @@ void wrep_proposal_finish(struct rlog_request *req, int result)
 	proposal_free(m);
 }
 
-struct wrep_op *wrep_proposal_take_op(struct rlog_request *req, struct wrep_work *work,
-				      int *open_flags)
+void wrep_proposal_take_op(struct rlog_request *req, struct wrep_work *work, int *open_flags)
 {
 	struct wrep_proposal *m = (struct wrep_proposal *)req;
-	struct wrep_op *op = m ? m->op : NULL;
 
-	work->is_awaited = op != NULL;
+	work->op = m ? m->op : NULL;
+	work->is_awaited = work->op;
 	if (m && open_flags)
 		*open_flags = m->open_flags;
 	proposal_free(m);
-	return op;
 }
 
 void wrep_setattr_entry(uint64_t id, const struct wrep_attr *attr, struct wrep_entry *e)

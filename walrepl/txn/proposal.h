@@ -27,9 +27,7 @@ struct wrep_proposal {
 /* End the request of a CREATE, UNLINK, SETATTR, MKDIR, RMDIR or RENAME; NULL: it was another node's. A refused one ends when
  * what the log had done to names before is done here. */
 void wrep_proposal_finish(struct rlog_request *req, int result);
-/* What the applier has to end when it has done `work`, which is awaited from now on; takes `req`. NULL: the entry was
- * another node's. */
-struct wrep_op *wrep_proposal_take_op(struct rlog_request *req, struct wrep_work *work,
-				      int *open_flags);
+/* `work` gets the op of `req`, and is awaited from now on. Takes `req`; NULL: the entry was another node's. */
+void wrep_proposal_take_op(struct rlog_request *req, struct wrep_work *work, int *open_flags);
 
 #endif
