@@ -6,6 +6,7 @@
  */
 #include "deliver.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -217,6 +218,7 @@ static int deliver_pages(struct wrep_delivery *d, struct wrep_db *db)
 	struct wrep_spool *added = NULL;
 	int rc;
 
+	assert(!d->req || d->e.sequence == ((struct wrep_part_request *)d->req)->out->sequence);
 	pthread_mutex_lock(&db->lock);
 	rc = wrep_version_pages(&db->state, &d->e, d->at.index, d->at.term, &given_up);
 	if (rc == WREP_TAKES_EFFECT) {

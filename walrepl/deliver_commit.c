@@ -204,6 +204,7 @@ static int let_through(struct wrep_db *db, struct wrep_commit *c, struct wrep_sp
 {
 	int rc = 0;
 
+	assert(db->state.version == c->base_version + 1);
 	assert(db->pending == c);
 	c->index = db->state.index;
 	if (c->mode == WREP_COMMIT_WAL)
@@ -217,8 +218,7 @@ static int let_through(struct wrep_db *db, struct wrep_commit *c, struct wrep_sp
 	}
 	wrep_commit_detach(db);
 	if (!rc) { /* else a durable point would count on what is not there */
-		assert(db->local.version == c->base_version &&
-		       db->state.version == c->base_version + 1);
+		assert(db->local.version == c->base_version);
 		wrep_db_shows(db, db->state.version, db->state.index, db->state.wal_mode);
 	}
 	return rc;
@@ -269,6 +269,7 @@ int wrep_deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 	const struct wrep_change *bad;
 	int rc, let = 0;
 
+	assert(!asked || (d->e.origin == d->w->origin && d->e.sequence == asked->out->sequence));
 	pthread_mutex_lock(&db->lock);
 	rc = change_all(&m, d->at, &bad);
 	if (rc == WREP_TAKES_EFFECT) {

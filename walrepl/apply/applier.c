@@ -48,6 +48,8 @@
 void wrep_put_off_for_space(struct wrep *w, struct wrep_work *work, const char *name, int rc,
 			    uint64_t *logged)
 {
+	assert(wrep_is_shortage(rc));
+	assert(wrep_is_applier(w));
 	if (wrep_out_of_descriptors(w, rc, name)) {
 		wrep_fences_trim(w, 0);
 	} else {
@@ -179,6 +181,7 @@ int wrep_applier_start(struct wrep *w)
 {
 	int rc;
 
+	assert(!w->applier->is_running);
 	TAILQ_INIT(&w->applier->opens);
 	rc = pthread_create(&w->applier->thread, NULL, applier_main, w);
 	if (rc)
@@ -191,6 +194,7 @@ void wrep_applier_end_rest(struct wrep *w)
 {
 	struct wrep_work *work;
 
+	assert(!w->applier->is_running);
 	while ((work = wrep_queue_next(w->queue, 0)))
 		deal_with(w, work);
 }

@@ -21,6 +21,7 @@
 #include <unistd.h>
 #include "apply/applier.h"
 #include "apply/fence.h"
+#include "apply/inside.h"
 #include "apply/room.h"
 #include "apply/witness.h"
 #include "base/attr.h"
@@ -195,6 +196,7 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 	struct wrep_file *f;
 	int rc = 0;
 
+	assert(wrep_is_applier(db->w));
 	pthread_mutex_lock(&db->lock);
 	rc = wrep_db_pin(db, true);
 	f = rc ? NULL : wrep_db_file(db, WREP_DB);
@@ -316,6 +318,8 @@ int wrep_apply_through_sqlite(struct wrep_db *db, const struct wrep_gathered *g)
 	struct wrep_gathered large;
 	int rc;
 
+	assert(g->mode != WREP_COMMIT_PLAIN);
+	assert(wrep_is_applier(db->w));
 	if (!g->txn.fetch)
 		return write_through_sqlite(db, g);
 	/* It may take longer than its writer waits for a silent node. */
@@ -464,6 +468,7 @@ void wrep_applied(struct wrep_db *db, uint64_t base_version, const struct wrep_g
 {
 	bool lags;
 
+	assert(wrep_is_applier(db->w));
 	pthread_mutex_lock(&db->lock);
 	assert(db->local.version == base_version);
 	wrep_db_shows(db, base_version + 1, index,
@@ -488,6 +493,7 @@ void wrep_cannot_apply(struct wrep_db *db, int rc)
 {
 	char failure[WREP_CONN_FAILURE_MAX] = "";
 
+	assert(rc < 0 && !wrep_apply_waits(rc));
 	wrep_reader_unbar(db, true);
 	if (wrep_db_passes_over(db))
 		return; /* its end is queued, or everybody's has come */

@@ -1,5 +1,6 @@
 #include "apply/apply_merge.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 
@@ -33,8 +34,11 @@ int wrep_merge(const struct wrep_gathered *const *parts, unsigned count, struct 
 	struct image *all;
 	uint32_t kept = 0;
 
-	for (unsigned p = 0; p < count; p++)
+	for (unsigned p = 0; p < count; p++) {
+		assert(!parts[p]->txn.fetch); /* its images are in memory */
+		assert(!p || wrep_merge_allows(parts[p - 1], parts[p]));
 		room += parts[p]->txn.image_count;
+	}
 	all = malloc(room * sizeof *all);
 	*out = *parts[count - 1];
 	out->pgnos = malloc(room * sizeof *out->pgnos);

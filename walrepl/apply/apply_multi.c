@@ -1,6 +1,7 @@
 /* A transaction of another node over several databases goes into the files. */
 #include "apply/apply_multi.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -126,6 +127,7 @@ static int apply_all(struct wrep_multi *multi, struct wrep_multi_attempt *a)
 {
 	int rc = 0;
 
+	assert(a->kept == multi->count);
 	for (uint32_t i = 0; i < multi->count && !rc; i++) {
 		struct wrep_db *db = multi->members[i].db;
 

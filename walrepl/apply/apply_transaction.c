@@ -91,6 +91,7 @@ static struct batch *batch_new(struct wrep *w, struct transaction_work *first)
 		if (work->ops != first->work.ops || t->work.db != first->work.db || !is_small(t) ||
 		    gather_once(w, t) || !wrep_merge_allows(parts[found.count - 1], &t->gathered))
 			break;
+		assert(t->base_version == first->base_version + found.count);
 		bytes += work->bytes;
 		parts[found.count] = &t->gathered;
 		found.members[found.count++] = t;
@@ -144,6 +145,7 @@ static void applied(struct transaction_work *first)
 	for (unsigned i = 0; i < (first->batch ? first->batch->count : 1); i++) {
 		struct transaction_work *t = first->batch ? first->batch->members[i] : first;
 
+		assert(t->is_gathered && !t->is_applied);
 		wrep_applied(t->work.db, t->base_version, &t->gathered, t->spool, t->work.index);
 		t->is_applied = true;
 	}

@@ -5,6 +5,7 @@
  */
 #include "apply/catch_up.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -66,6 +67,7 @@ static void run_view(struct wrep *w, struct wrep_work *work)
 	bool latest;
 
 	pthread_mutex_lock(&w->lock);
+	assert(v->sequence <= w->leadership.sequence);
 	latest = v->sequence == w->leadership.sequence;
 	/* Only the latest view opens the fence: a later one may lie behind entries yet to come. */
 	if (latest && admits_writers(w) && !w->leadership.writers_paused && !wrep_fetching(w))

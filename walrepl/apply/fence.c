@@ -11,6 +11,7 @@
  */
 #include "apply/fence.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <malloc.h>
@@ -132,6 +133,7 @@ static int close_fence(struct wrep_db *db)
 	bool wal_mode, alone = false, direct, waits;
 	int rc = 0;
 
+	assert(wrep_is_applier(db->w));
 	pthread_mutex_lock(&db->lock);
 	wal_mode = db->local.wal_mode;
 	/* The fence would stop neither a copier, nor a writer that is leaving WAL mode. */
@@ -192,6 +194,7 @@ static void drop_idle_conn(struct wrep_db *db)
 	bool idle;
 
 	pthread_mutex_lock(&db->lock);
+	assert(db->apply.conn_idle);
 	db->apply.conn_idle = false;
 	idle = !db->opens && !db->pending;
 	if (idle)
@@ -205,6 +208,7 @@ unsigned wrep_fences_trim(struct wrep *w, unsigned max)
 {
 	unsigned dropped = 0;
 
+	assert(wrep_is_applier(w));
 	while (w->applier->idle_conn_count > max) {
 		struct wrep_idle_conn *idle = STAILQ_FIRST(&w->applier->idle_conns);
 
@@ -215,6 +219,7 @@ unsigned wrep_fences_trim(struct wrep *w, unsigned max)
 		wrep_db_unref(idle->db);
 		free(idle);
 	}
+	assert(!w->applier->idle_conn_count == STAILQ_EMPTY(&w->applier->idle_conns));
 	return dropped;
 }
 
@@ -295,6 +300,7 @@ int wrep_fence_prepare(struct wrep_db *db)
 {
 	bool lacks_sqlite, lags, is_leftover;
 
+	assert(wrep_is_applier(db->w));
 	pthread_mutex_lock(&db->lock);
 	lacks_sqlite = wrep_users_lack_sqlite(db);
 	lags = wrep_db_lags(db);
@@ -406,6 +412,7 @@ int wrep_fence_last_checkpoint(struct wrep_db *db)
 	bool has_frames;
 	int rc;
 
+	assert(wrep_is_applier(db->w));
 	pthread_mutex_lock(&db->lock);
 	wal = wrep_db_file(db, WREP_WAL);
 	has_frames = wal && has_content(wal);
@@ -497,6 +504,7 @@ bool wrep_fence_settle(struct wrep_db *db)
 	const bool may_write = wrep_db_needs_no_fence(db);
 	bool is_missing, lags, plain;
 
+	assert(wrep_is_applier(db->w));
 	pthread_mutex_lock(&db->lock);
 	plain = wrep_db_is_plain(db);
 	is_missing = !may_write && db->opens > 0 && db->life == WREP_LIVE &&
@@ -517,6 +525,7 @@ bool wrep_fence_settle_promptly(struct wrep_db *db, uint64_t await_ns)
 	const struct wrep_priority priority = wrep_priority_raise();
 	bool again;
 
+	assert(!db->w->applier->fences_await_until_ns);
 	db->w->applier->fences_await_until_ns = rlog_clock_ns() + await_ns;
 	again = wrep_fence_settle(db);
 	db->w->applier->fences_await_until_ns = 0;
@@ -568,6 +577,7 @@ void wrep_fences_settle(struct wrep *w)
 
 void wrep_fences_settle_later(struct wrep *w)
 {
+	assert(wrep_is_applier(w));
 	w->applier->fences_unsettled = true;
 }
 

@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <sys/queue.h>
+#include <unistd.h>
 #include "base/wrep.h"
 
 struct wrep_applier {
@@ -29,5 +30,11 @@ struct wrep_applier {
 	bool records;	      /* a job is queued that moves deferred entries into backlogs */
 	uint64_t recorded_ms; /* when the last one did */
 };
+
+/* Is this the applier's thread, or the one that cleans up after it? */
+static inline bool wrep_is_applier(const struct wrep *w)
+{
+	return gettid() == w->applier->tid || !w->applier->is_running;
+}
 
 #endif

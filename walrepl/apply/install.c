@@ -9,6 +9,7 @@
 #include <unistd.h>
 #include "apply/applier.h"
 #include "apply/apply_multi.h"
+#include "apply/inside.h"
 #include "base/attr.h"
 #include "base/phase.h"
 #include "base/report.h"
@@ -120,6 +121,7 @@ static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct 
 	bool last = wrep_closing(w);
 	int rc;
 
+	assert(wrep_is_applier(w));
 	pthread_mutex_lock(&db->lock);
 	if (db->life == WREP_RETIRED) {
 		/* It is committed, and its file is being fetched from a peer. */
@@ -132,6 +134,7 @@ static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct 
 	}
 	/* Nothing else is applied while it is undecided. */
 	assert(db->pending == c && db->local.version == c->base_version);
+	assert(c->index > db->local.index);
 	rc = install_once(db, c);
 	if (rc == -EINPROGRESS || (rc == -ENOSPC && !last)) {
 		pthread_mutex_unlock(&db->lock);
@@ -218,6 +221,7 @@ void wrep_install_queue(struct wrep_commit *c, struct wrep_spool *spool)
 {
 	struct install_work *i = wrep_work_make(sizeof *i, &install_ops);
 
+	assert(c->index);
 	i->commit = c;
 	i->spool = spool;
 	i->work.index = c->index;

@@ -13,12 +13,14 @@
  */
 #include "apply/last_close.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include "apply/fence.h"
+#include "apply/inside.h"
 #include "base/phase.h"
 #include "base/work.h"
 #include "base/wrep.h"
@@ -84,6 +86,7 @@ static void remove_empty(struct wrep_db *db, const struct stat before[3])
 	char name[WREP_NAME_MAX + 16];
 
 	pthread_mutex_lock(&db->lock);
+	assert(db->apply.last_closing);
 	for (int i = 0; i < 3 && is_idle(db) && !wrep_db_is_fenced(db); i++) {
 		if (kinds[i] != WREP_JOURNAL && !look(db, WREP_WAL).st_size) {
 			wrep_db_backing_name(db, kinds[i], name);
@@ -102,6 +105,7 @@ void wrep_last_close(struct wrep_db *db)
 	bool due, fetching = wrep_fetching(db->w);
 	int rc;
 
+	assert(wrep_is_applier(db->w));
 	pthread_mutex_lock(&db->lock);
 	due = !fetching && wrep_last_close_is_due(db);
 	db->apply.last_closing = due; /* until it is over nobody gets in */

@@ -10,6 +10,7 @@
  */
 #include "apply/quiesce.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -30,16 +31,32 @@
 #define LOOK_MS 50	/* whether the node stops */
 #define APPLIER_MS 1000 /* for the applier to come to it at all: it may be kept from that */
 
+/* It ENDS until the writers go on too, because the next one must find them so. */
+enum quiesce_state { QUIESCE_NONE, QUIESCE_COMES, QUIESCE_LASTS, QUIESCE_ENDS };
+
 struct wrep_quiesce {
 	pthread_mutex_t lock; /* a leaf */
 	pthread_cond_t changed;
-	/* ENDS until the writers are let go, too: the next one has to find them so. */
-	enum { QUIESCE_NONE, QUIESCE_COMES, QUIESCE_LASTS, QUIESCE_ENDS } state GUARDED_BY(lock);
+	enum quiesce_state state GUARDED_BY(lock);
 	uint64_t latest_ns GUARDED_BY(lock), lasts_ns GUARDED_BY(lock);
 	uint64_t ticket GUARDED_BY(lock), index GUARDED_BY(lock);
 	int result GUARDED_BY(lock);
 	bool paused GUARDED_BY(lock); /* the writers, by this */
 };
+
+static void become(struct wrep_quiesce *q, enum quiesce_state state) REQUIRES(q->lock)
+{
+	static const bool may_become[][QUIESCE_ENDS + 1] = {
+		[QUIESCE_NONE] = {[QUIESCE_COMES] = true},
+		[QUIESCE_COMES] =
+			{[QUIESCE_NONE] = true, [QUIESCE_LASTS] = true, [QUIESCE_ENDS] = true},
+		[QUIESCE_LASTS] = {[QUIESCE_ENDS] = true},
+		[QUIESCE_ENDS] = {[QUIESCE_NONE] = true, [QUIESCE_ENDS] = true},
+	};
+
+	assert(may_become[q->state][state]);
+	q->state = state;
+}
 
 int wrep_quiesce_new(struct wrep *w)
 {
@@ -91,7 +108,7 @@ static bool some_lag(struct wrep *w)
 static void tell(struct wrep_quiesce *q, int result) REQUIRES(q->lock)
 {
 	q->result = result;
-	q->state = result ? QUIESCE_ENDS : QUIESCE_LASTS;
+	become(q, result ? QUIESCE_ENDS : QUIESCE_LASTS);
 	pthread_cond_broadcast(&q->changed);
 }
 
@@ -103,7 +120,7 @@ static void end(struct wrep *w, bool paused)
 	if (paused)
 		wrep_resume_writers(w);
 	pthread_mutex_lock(&q->lock);
-	q->state = QUIESCE_NONE;
+	become(q, QUIESCE_NONE);
 	pthread_cond_broadcast(&q->changed);
 	pthread_mutex_unlock(&q->lock);
 }
@@ -114,7 +131,7 @@ static void rest(struct wrep *w, struct wrep_quiesce *q) REQUIRES(q->lock)
 
 	while (q->state == QUIESCE_LASTS && rlog_clock_ns() < until && !wrep_closing(w))
 		rlog_cond_wait(&q->changed, &q->lock, rlog_clock_ns() + LOOK_MS * RLOG_NS_PER_MS);
-	q->state = QUIESCE_ENDS;
+	become(q, QUIESCE_ENDS);
 }
 
 /* A node that lets nobody begin to write may still have a writer. Without a majority its transaction goes on. Under another
@@ -188,7 +205,7 @@ static int begin(struct wrep *w, uint64_t latest_ns, unsigned lasts_ms)
 	while (q->state != QUIESCE_NONE && rlog_clock_ns() < latest_ns && !wrep_closing(w))
 		rlog_cond_wait(&q->changed, &q->lock, rlog_clock_ns() + LOOK_MS * RLOG_NS_PER_MS);
 	if (q->state == QUIESCE_NONE) {
-		q->state = QUIESCE_COMES;
+		become(q, QUIESCE_COMES);
 		q->latest_ns = latest_ns;
 		q->lasts_ns = lasts_ms * RLOG_NS_PER_MS;
 		q->ticket++;
@@ -270,7 +287,7 @@ int wrep_quiesce_end(struct wrep *w, uint64_t ticket)
 	pthread_mutex_lock(&q->lock);
 	lasted = q->state == QUIESCE_LASTS && q->ticket == ticket;
 	if (lasted)
-		q->state = QUIESCE_ENDS;
+		become(q, QUIESCE_ENDS);
 	pthread_cond_broadcast(&q->changed);
 	pthread_mutex_unlock(&q->lock);
 	return lasted ? 0 : -ETIMEDOUT;

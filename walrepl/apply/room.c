@@ -1,5 +1,6 @@
 #include "apply/room.h"
 
+#include <assert.h>
 #include <linux/fiemap.h>
 #include <linux/fs.h>
 #include <linux/magic.h>
@@ -99,6 +100,7 @@ int wrep_apply_take_room(struct wrep_db *db, const struct wrep_gathered *g, int 
 	const uint64_t bytes = (uint64_t)g->txn.image_count * g->txn.page_size;
 	int rc;
 
+	assert(way == WREP_APPLY_THROUGH_SQLITE || way == WREP_APPLY_TO_FILE);
 	if (!wrep_ask_room(db->w->config.data_fd, bytes + PLENTY))
 		return 0;
 	/* It may be all holes. And who reads one while it is written sees a part of it anyway. */

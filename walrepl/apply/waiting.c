@@ -11,6 +11,7 @@
  */
 #include "apply/waiting.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <pthread.h>
 #include "apply/applier.h"
@@ -162,6 +163,7 @@ void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc, stru
 	char process[WREP_PROCESS_SIZE];
 	uint64_t waited, pause;
 
+	assert(wrep_apply_waits(rc));
 	if (rc == -EAGAIN) {
 		wrep_work_put_off(work, RETRY_MS);
 		return;

@@ -1,6 +1,7 @@
 /* See witness.h. */
 #include "apply/witness.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
@@ -207,6 +208,7 @@ void wrep_witness_free(struct wrep *w)
 {
 	if (!w->applier->witness)
 		return;
+	assert(!w->applier->witness->is_running);
 	pthread_cond_destroy(&w->applier->witness->wake);
 	pthread_mutex_destroy(&w->applier->witness->lock);
 	free(w->applier->witness);

@@ -2,6 +2,7 @@
 #ifndef WALREPL_BASE_PATH_H
 #define WALREPL_BASE_PATH_H
 
+#include <assert.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <string.h>
@@ -45,6 +46,7 @@ static inline void wrep_path_moved(char *out, const char *path, const struct wre
 {
 	size_t len = strlen(m->to);
 
+	assert(wrep_path_moves(path, m));
 	memcpy(out, m->to, len);
 	strcpy(out + len, path + strlen(m->from));
 }

@@ -125,6 +125,7 @@ int wrep_db_attach(struct wrep_db *db)
 	if (rc)
 		return rc;
 	pthread_mutex_lock(&db->lock);
+	assert(!wrep_db_is_fenced(db));
 	db->conn = conn;
 	pthread_mutex_unlock(&db->lock);
 	return 0;
@@ -176,6 +177,7 @@ void wrep_db_detach(struct wrep_db *db)
 	pthread_mutex_unlock(&db->lock);
 	wrep_conn_close(db->conn);
 	pthread_mutex_lock(&db->lock);
+	assert(!wrep_db_is_fenced(db));
 	db->conn = NULL;
 	pthread_mutex_unlock(&db->lock);
 	if (++closed_conns % TRIM_CONNS == 0)

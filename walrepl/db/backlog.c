@@ -201,6 +201,7 @@ int wrep_backlog_add(struct wrep_db *db, const struct wrep_backlog_entry *e,
 			.count = e->txn ? e->txn->image_count : 0,
 		};
 	pthread_mutex_lock(&db->lock);
+	assert(b->is_filled && e->version == b->version + 1);
 	b->is_filled = false;
 	if (size >= 0) {
 		b->version = e->version;
@@ -261,6 +262,7 @@ uint32_t wrep_backlog_needed(const struct wrep_db *db)
 {
 	const struct wrep_backlog *b = db->extra->backlog;
 
+	assert(!b || b->version <= db->local.version || b->version >= b->first);
 	return b && b->version > db->local.version ? (uint32_t)(b->version - b->first + 1) : 0;
 }
 

@@ -66,6 +66,8 @@ void wrep_children_remove(struct wrep_children **table, const char *path, struct
 	struct directory *dir = find(*table, path, directory_length(path));
 
 	assert(dir);
+	assert(child == (child->previous ? child->previous->next : dir->first));
+	assert(child == (child->next ? child->next->previous : dir->last));
 	*(child->previous ? &child->previous->next : &dir->first) = child->next;
 	*(child->next ? &child->next->previous : &dir->last) = child->previous;
 	if (!--dir->count) {
@@ -74,6 +76,7 @@ void wrep_children_remove(struct wrep_children **table, const char *path, struct
 	}
 	(*table)->path_bytes -= strlen(path);
 	if (!--(*table)->count) {
+		assert(!(*table)->directories && !(*table)->path_bytes);
 		free(*table);
 		*table = NULL;
 	}

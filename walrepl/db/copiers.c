@@ -1,6 +1,7 @@
 /* Processes that may have copied a file while other nodes wrote it. */
 #include "db/copiers.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -50,6 +51,7 @@ int wrep_copiers_open(struct wrep_db *db, pid_t tid, int flags, bool may_lag)
 
 void wrep_copiers_outdate(struct wrep_db *db)
 {
+	assert(db->local.foreign_version <= db->state.version);
 	db->local.foreign_version = db->state.version;
 }
 

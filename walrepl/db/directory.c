@@ -12,6 +12,7 @@
  */
 #include "db/directory.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -31,7 +32,9 @@
 
 struct wrep_dir *wrep_dir_ref(struct wrep_dir *d)
 {
-	atomic_fetch_add_explicit(&d->refs, 1, memory_order_relaxed);
+	const unsigned before = atomic_fetch_add_explicit(&d->refs, 1, memory_order_relaxed);
+
+	assert(before);
 	return d;
 }
 
@@ -124,6 +127,7 @@ static void enter(struct wrep *w, struct wrep_dir *d) REQUIRES(w->lock)
 /* w->lock held. */
 static void leave(struct wrep *w, struct wrep_dir *d) REQUIRES(w->lock)
 {
+	assert(find_shown(w, d->path, strlen(d->path)));
 	HASH_DELETE(hh, w->tables->dirs, d);
 	wrep_children_remove(&w->tables->dirs_by_dir, d->path, &d->in_dir);
 }
@@ -229,6 +233,7 @@ void wrep_dirs_move_locked(struct wrep *w, const struct wrep_move *m)
 	for (d = moved; d; d = next) {
 		next = d->next;
 		d->next = NULL;
+		assert(wrep_path_moved_size(d->path, m) <= sizeof path);
 		wrep_path_moved(path, d->path, m); /* the log has judged how long it is */
 		set_path(d, path);
 		enter(w, d);

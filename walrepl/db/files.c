@@ -86,6 +86,8 @@ int wrep_db_place_file(struct wrep_db *db, enum wrep_kind kind, int fd, ino_t in
 	char name[WREP_NAME_MAX + 16];
 	struct wrep_file *f;
 
+	assert(kind < sizeof db->files / sizeof *db->files);
+	assert(!db->files[kind]);
 	wrep_db_backing_name(db, kind, name);
 	f = calloc(1, sizeof *f + (kind == WREP_DB ? 0 : strlen(name) + 1));
 	if (!f)
@@ -152,6 +154,7 @@ void wrep_db_forget_file(struct wrep_db *db, enum wrep_kind kind)
 {
 	struct wrep_file *f = db->files[kind];
 
+	assert(!f || (f->db == db && f->kind == kind));
 	db->files[kind] = NULL;
 	if (kind == WREP_WAL && db->capture) {
 		db->up->db_closing(db);
@@ -181,6 +184,7 @@ struct wrep_file *wrep_db_take_file(struct wrep_db *db, enum wrep_kind kind)
 
 int wrep_db_return_file(struct wrep_db *db, struct wrep_file *f)
 {
+	assert(f->db == db);
 	assert(!db->files[f->kind]);
 	db->files[f->kind] = f;
 	wrep_db_file_renamed(db);

@@ -213,10 +213,12 @@ struct wrep_db *wrep_unsynced_pop(struct wrep *w, unsigned max)
 	pthread_mutex_lock(&w->pins->lock);
 	if (w->pins->idle_count > max) {
 		db = w->pins->idle;
+		assert(db && db->listing.is_idle);
 		w->pins->idle = db->listing.next_idle;
 		if (!w->pins->idle)
 			w->pins->idle_tail = &w->pins->idle;
 		w->pins->idle_count--;
+		assert(!w->pins->idle == !w->pins->idle_count);
 		db->listing.is_idle = false;
 	}
 	pthread_mutex_unlock(&w->pins->lock);
@@ -285,8 +287,9 @@ int wrep_db_all_used(struct wrep *w, struct wrep_db ***out, size_t *count)
 }
 
 /* db->lock held, and a reference besides that of the list. */
-static void end_use(struct wrep_db *db)
+static void end_use(struct wrep_db *db) REQUIRES(db->lock)
 {
+	assert(db->listing.is_used && !db->pins);
 	db->listing.is_used = false;
 	pthread_mutex_lock(&db->w->pins->lock);
 	wrep_map_remove(&db->w->pins->used, &db->id, sizeof db->id, db);
@@ -341,6 +344,7 @@ int wrep_db_pin(struct wrep_db *db, bool internal)
 
 void wrep_db_unpin(struct wrep_db *db)
 {
+	assert(db->listing.is_used);
 	assert(db->pins > 0);
 	if (!--db->pins)
 		wrep_db_close_unpinned(db);

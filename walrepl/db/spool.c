@@ -26,6 +26,7 @@ struct wrep_spool *wrep_spool_new(struct wrep_parts *parts)
 {
 	struct wrep_spool *s = calloc(1, sizeof *s);
 
+	assert(!parts->data);
 	if (!s)
 		return NULL;
 	atomic_init(&s->refs, 1);
@@ -39,6 +40,7 @@ struct wrep_spool *wrep_spool_new(struct wrep_parts *parts)
 
 void wrep_spool_borrow(struct wrep_spool *s, int fd)
 {
+	assert(s->fd < 0 && !s->stored);
 	s->is_lent = fd >= 0;
 	s->fd = s->is_lent ? fd : -1;
 }
@@ -52,6 +54,7 @@ struct wrep_spool *wrep_spool_take(struct wrep_parts *parts)
 {
 	struct wrep_spool *s = wrep_spool_of(parts);
 
+	assert(!s || !s->parts);
 	if (s)
 		s->parts = parts;
 	else
@@ -61,7 +64,9 @@ struct wrep_spool *wrep_spool_take(struct wrep_parts *parts)
 
 struct wrep_spool *wrep_spool_ref(struct wrep_spool *s)
 {
-	atomic_fetch_add_explicit(&s->refs, 1, memory_order_relaxed);
+	const unsigned before = atomic_fetch_add_explicit(&s->refs, 1, memory_order_relaxed);
+
+	assert(before);
 	return s;
 }
 
@@ -95,8 +100,9 @@ void wrep_spool_queued(struct wrep_db *db, struct wrep_spool *s)
 
 	if (!s)
 		return;
-	while (*last)
-		last = &(*last)->next;
+	assert(s->parts && !s->next); /* it is decided, and in no list */
+	for (; *last; last = &(*last)->next)
+		assert((*last)->first_index < s->first_index);
 	*last = wrep_spool_ref(s);
 }
 

@@ -1,6 +1,7 @@
 /* Files of databases made durable; and the idle ones that are not, trimmed. */
 #include "db/sync.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -65,6 +66,7 @@ int wrep_db_sync(struct wrep_db *db, const struct wrep_synced *s)
 
 void wrep_synced_take(struct wrep_db *db, struct wrep_synced *s, bool wal)
 {
+	assert(db->pins);
 	s->files[0] = wrep_db_file(db, WREP_DB);
 	if (wal)
 		s->files[1] = wrep_db_file(db, WREP_WAL);

@@ -37,7 +37,9 @@ void wrep_tables_free(struct wrep *w)
 
 struct wrep_db *wrep_db_ref(struct wrep_db *db)
 {
-	atomic_fetch_add_explicit(&db->refs, 1, memory_order_relaxed);
+	const unsigned before = atomic_fetch_add_explicit(&db->refs, 1, memory_order_relaxed);
+
+	assert(before);
 	return db;
 }
 
@@ -52,6 +54,11 @@ void wrep_db_unref(struct wrep_db *db) UNCHECKED /* the last reference needs no 
 	if (!db || atomic_fetch_sub(&db->refs, 1) != 1)
 		return;
 	assert(!db->conn && !db->pending);
+	/* Whatever holds one of these holds a reference. */
+	assert(!db->listing.shown && !db->listing.known);
+	assert(!db->listing.is_idle && !db->listing.is_used);
+	assert(!db->files[WREP_DB] && !db->files[WREP_WAL]);
+	assert(!db->sender.sending && !db->sender.due);
 	wrep_overlay_close(db->overlay);
 	if (db->capture)
 		wrep_capture_close(db->capture);
@@ -343,6 +350,8 @@ bool wrep_db_is_removed(struct wrep_db *db)
 
 void wrep_db_shows(struct wrep_db *db, uint64_t version, uint64_t index, bool wal_mode)
 {
+	assert(version >= db->local.version);
+	assert(version <= db->state.version);
 	db->local.version = version;
 	db->local.index = index;
 	db->local.wal_mode = wal_mode;
@@ -355,6 +364,7 @@ bool wrep_db_lags(const struct wrep_db *db)
 
 uint64_t wrep_db_lag(const struct wrep_db *db)
 {
+	assert(db->local.version <= db->state.version);
 	return wrep_db_lags(db) ? db->state.version - db->local.version : 0;
 }
 

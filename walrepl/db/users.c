@@ -23,6 +23,7 @@ bool wrep_users_keep(struct wrep_db *db)
 
 void wrep_users_add(struct wrep_db *db, int flags)
 {
+	assert(db->pins);
 	wrep_delegation_opened(db->w, db->id, wrep_db_use(db, flags), !db->opens);
 	db->opens++;
 }

@@ -64,6 +64,7 @@ int wrep_parts_add(struct wrep_parts *p, const struct wrep_entry *e)
 	uint32_t last = p->image_count ? p->changes[p->image_count - 1].pgno : 0;
 	int rc;
 
+	assert(wrep_parts_same(p, e->origin, e->sequence));
 	assert(e->part == p->count);
 	if (e->page_size != p->page_size)
 		p->malformed = true;
@@ -162,6 +163,7 @@ static int sort_out(struct wrep_parts *p, const struct wrep_entry *e)
 		return -ENOMEM;
 	}
 	for (uint32_t i = 0; i < kept; i++) {
+		assert(!i || places[i - 1].pgno < places[i].pgno);
 		changes[i] = p->changes[places[i].slot];
 		slots[i] = places[i].slot;
 	}

@@ -7,6 +7,7 @@
  */
 #include "state/version.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -194,6 +195,8 @@ int wrep_version_take_effect(struct wrep_change *c, uint64_t index)
 	const struct wrep_entry *e = &c->e;
 	int rc = 0;
 
+	assert(wrep_change_concerns(c));
+	assert(index > v->index);
 	/* (An ordinary file has at least another time.) */
 	c->nothing = !c->pages.count && e->page_size == v->sum.page_size &&
 		     e->page_count == v->sum.page_count && !e->plain;

@@ -6,6 +6,7 @@
  */
 #include "txn/abort.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -243,6 +244,7 @@ static void discard(const struct abort_work *a)
 static void tell(struct abort_work *a, int result)
 {
 	pthread_mutex_lock(&a->work.db->lock);
+	assert(a->work.db->sender.aborts);
 	a->work.db->sender.aborts--;
 	pthread_mutex_unlock(&a->work.db->lock);
 	if (a->commit)

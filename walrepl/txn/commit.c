@@ -154,6 +154,7 @@ static void commit_done(struct rlog_request *req, enum rlog_outcome outcome);
 
 void wrep_commit_detach(struct wrep_db *db)
 {
+	assert(db->pending);
 	/* SQLite rolls back by its journal. Without one, wrep_commit_end() has the applier discard the pages. */
 	if (db->txn.state == WREP_TXN_COMMITTING)
 		wrep_txn_enter(db,
@@ -226,6 +227,7 @@ bool wrep_commit_rewind(struct wrep_db *db, struct wrep_commit *c)
 
 	if (!out)
 		return false;
+	assert(db->pending == c);
 	if (c->out->next_part > 0)
 		wrep_logf(db->w, 'I',
 			  "sending a large transaction again: its parts did not reach the log "
@@ -282,6 +284,8 @@ static struct rlog_request *next(struct wrep_db *db)
 		c->out->is_lost = false;
 	if (c->sent || c->out->failed)
 		return NULL;
+	assert(c->out->next_part <= c->parts);
+	assert(c->out->in_flight <= c->out->next_part);
 	part = c->out->next_part < c->parts;
 	if (c->member_count && (!part || !c->started))
 		return NULL; /* its turn comes; its COMMIT goes into the entry of all members */
@@ -449,6 +453,7 @@ static bool others_are_busy(const struct wrep_db *db) REQUIRES(db->lock)
  * wrep_txn_unlock() is to follow, after which `c` belongs to its requests. */
 static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 {
+	assert(c->db == db && !c->out);
 	/* (Who has an ordinary file open keeps it when it is renamed.) */
 	if (db->life != WREP_LIVE || (db->names.renames_pending && !wrep_db_keeps_users(db)) ||
 	    db->local.version != db->state.version) {
@@ -467,6 +472,8 @@ static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 	c->checksum = wrep_pagesum_preview(&db->state.sum, c->page_size, c->page_count, c->changes,
 					   c->change_count);
 	wrep_commit_count_parts(c);
+	assert(c->send_count <= c->change_count);
+	assert(c->guessed == c->out->next_part);
 	if (c->parts && others_are_busy(db))
 		c->out->shared_until_part = c->out->next_part + WINDOW_PARTS;
 	if (c->mode != WREP_COMMIT_WAL)
@@ -571,6 +578,7 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 	c->db = wrep_db_ref(db);
 	if (!c->mode)
 		c->mode = WREP_COMMIT_ROLLBACK;
+	assert(c->mode != WREP_COMMIT_WAL);
 	if (db->pending || db->txn.state != WREP_TXN_WRITING || !db->files[WREP_DB]) {
 		rc = -EIO;
 		goto fail;

@@ -2,6 +2,7 @@
  * into that entry. commit.c decides when that is. */
 #include "txn/commit_entries.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <string.h>
 #include "base/wrep.h"
@@ -13,6 +14,7 @@
 /* Where the `i`-th of the pages that are to be sent is among those of the transaction. */
 static uint32_t position(const struct wrep_commit *c, uint32_t i)
 {
+	assert(i < c->send_count);
 	return c->unsent ? c->unsent[i] : i;
 }
 
@@ -107,6 +109,7 @@ static uint32_t images_before(const struct wrep_commit *c, uint32_t part)
 {
 	uint64_t count = (uint64_t)(part - c->guessed) * images_per_entry(c);
 
+	assert(part >= c->guessed);
 	return count < c->send_count ? (uint32_t)count : c->send_count;
 }
 
@@ -127,6 +130,7 @@ int wrep_commit_encode_part(struct wrep_commit *c, struct rlog_request **out)
 	struct rlog_buf *buf;
 	int rc = encode_piece(c, &e, from, &buf);
 
+	assert(count > 0);
 	if (rc < 0)
 		return rc;
 	*out = wrep_outgoing_part(c->db, c->out, buf);
@@ -162,6 +166,8 @@ int wrep_commit_fill(struct wrep_commit *c, struct wrep_entry *e)
 {
 	int rc = c->out->failed ? c->out->failed : fill_piece(c, e, images_before(c, c->parts));
 
+	assert(c->member_count && !c->sent);
+	assert(c->db->pending == c);
 	for (uint32_t i = 0; i < c->dropped_count && !rc; i++)
 		wrep_entry_set_dropped(e, i, c->dropped[i]);
 	c->sent = !rc;
@@ -173,6 +179,8 @@ int wrep_commit_encode(struct wrep_commit *c, struct rlog_request **out)
 	struct wrep_entry e;
 	int rc;
 
+	assert(c->out->next_part == c->parts && !c->out->in_flight);
+	assert(!c->member_count);
 	wrep_commit_describe(c, &e);
 	rc = encode_piece(c, &e, images_before(c, c->parts), &c->request.buf);
 	if (rc < 0)

@@ -1,6 +1,7 @@
 /* See lost.h. */
 #include "txn/lost.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -29,6 +30,7 @@ void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal)
 	struct wrep_lost *lost = calloc(1, sizeof *lost);
 	struct wrep *w = db->w;
 
+	assert(journal == db->files[WREP_JOURNAL] && journal->lost);
 	if (!lost)
 		abort(); /* as wrep_work_make() */
 	lost->handle = LIST_FIRST(&db->txn.writers);

@@ -10,6 +10,7 @@
  */
 #include "txn/multi_commit.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -145,6 +146,7 @@ static void go_on(struct wrep_multi_commit *g)
 {
 	int rc = g->current ? failure(g->members[g->current - 1]) : 0;
 
+	assert(g->count > 1);
 	if (has_lost_parts(g))
 		rc = rewind_all(g) ? 0 : -EIO;
 	while (!rc && g->current < g->count) {
@@ -171,6 +173,7 @@ static void go_on(struct wrep_multi_commit *g)
 
 static void parts_done(struct wrep_commit *c)
 {
+	assert(c->group->members[c->group->current - 1] == c);
 	go_on(c->group);
 }
 
@@ -225,6 +228,7 @@ int wrep_multi_commit_start(struct wrep *w, struct wrep_db **dbs, size_t count, 
 		g->count = (uint32_t)count; /* at most; what fits is reckoned by it */
 	}
 	for (size_t i = 0; i < count && rc >= 0; i++) {
+		assert(!i || dbs[i - 1]->id <= dbs[i]->id);
 		rc = add_member(g, dbs[i], members);
 		members += rc == WREP_PENDING;
 	}

@@ -1,6 +1,7 @@
 /* See plain.h. The commit itself is that of a session without a journal (unjournaled.c). */
 #include "txn/plain.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -187,6 +188,7 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 	rc = admit(db, w);
 	if (rc)
 		return rc;
+	assert(db->txn.kind == WREP_TXN_PLAIN && db->overlay && !db->pending);
 	if (w->bytes)
 		rc = write_overlay(db, w);
 	else

@@ -2,6 +2,7 @@
  * entry is submitted, and the applier ends the request when it has done what the entry says. */
 #include "txn/proposal.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -96,6 +97,7 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *as
 	const bool pins_target = e->type == WREP_ENTRY_RENAME && pin_target(e, &op->target);
 	struct wrep_proposal *m;
 
+	assert(e->type != WREP_ENTRY_PAGES && e->type != WREP_ENTRY_COMMIT);
 	if (op->source.is_set && op->source.id != e->db_id)
 		return WREP_OUTDATED;
 	if (op->target.is_set && e->condition.is_set && op->target.id != e->condition.id)

@@ -5,6 +5,7 @@
  */
 #include "txn/sender.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include "base/work.h"
@@ -143,6 +144,7 @@ struct rlog_request *wrep_outgoing_part(struct wrep_db *db, struct wrep_outgoing
 {
 	struct wrep_part_request *r = calloc(1, sizeof *r);
 
+	assert(!out->failed && !out->given_up);
 	if (!r) {
 		rlog_buf_unref(buf);
 		return NULL;
@@ -160,6 +162,7 @@ struct rlog_request *wrep_outgoing_part(struct wrep_db *db, struct wrep_outgoing
 /* Nobody owns them any more, and none is in flight. */
 static void retire(struct wrep_db *db, struct wrep_outgoing *out) REQUIRES(db->lock)
 {
+	assert(out->given_up && !out->in_flight);
 	out->next = db->extra->to_discard;
 	wrep_db_extra(db)->to_discard = out;
 }
@@ -167,6 +170,7 @@ static void retire(struct wrep_db *db, struct wrep_outgoing *out) REQUIRES(db->l
 /* Give them up before their COMMIT is submitted. db->lock held. */
 void wrep_outgoing_fail(struct wrep_db *db, struct wrep_outgoing *out, int error)
 {
+	assert(error < 0);
 	if (!out->failed)
 		out->failed = error;
 	wrep_outgoing_forget(db, out);
@@ -174,6 +178,7 @@ void wrep_outgoing_fail(struct wrep_db *db, struct wrep_outgoing *out, int error
 
 void wrep_outgoing_give_up(struct wrep_db *db, struct wrep_outgoing *out, int error)
 {
+	assert(!out->given_up);
 	wrep_outgoing_fail(db, out, error);
 	out->given_up = true;
 	if (!out->in_flight)
@@ -217,8 +222,8 @@ void wrep_txn_later(struct wrep_db *db, struct wrep_due *due)
 {
 	struct wrep_due **last = &db->sender.due;
 
-	while (*last)
-		last = &(*last)->next;
+	for (; *last; last = &(*last)->next)
+		assert(*last != due);
 	due->next = NULL;
 	*last = due;
 }
@@ -265,6 +270,7 @@ static void submit_all(struct wrep_db *db) REQUIRES(db->lock);
 
 static void submit_all(struct wrep_db *db)
 {
+	assert(!db->sender.sending);
 	db->sender.sending = true;
 	for (unsigned turn = 0; turn < TURN_ENTRIES || !has_parts_in_flight(db); turn++) {
 		struct wrep_outgoing *discarded = take_discarded(db);
@@ -336,6 +342,7 @@ static void part_ended(struct rlog_request *req, uint64_t term, int error, bool 
 
 	free(r);
 	pthread_mutex_lock(&db->lock);
+	assert(out->in_flight);
 	out->in_flight--;
 	if (!out->term)
 		out->term = term;

@@ -1,6 +1,7 @@
 /* What the overlay of a transaction leaves behind: how large the database is, and which pages differ. */
 #include "txn/shape.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -123,6 +124,7 @@ int wrep_overlay_changes(struct wrep_db *db, uint32_t page_size, uint32_t page_c
 	uint32_t lock_page = writes_plain(db) ? 0 : wrep_lock_page(page_size);
 	int rc = page ? 0 : -ENOMEM;
 
+	assert(page_size && page_count);
 	while (!rc && (pgno = next_page(db, page_size, page_count, pgno)) != 0 &&
 	       pgno <= page_count) {
 		uint64_t hash;
@@ -137,6 +139,7 @@ int wrep_overlay_changes(struct wrep_db *db, uint32_t page_size, uint32_t page_c
 						sizeof *changes);
 			if (rc)
 				break;
+			assert(!n || changes[n - 1].pgno < pgno);
 			changes[n++] = (struct wrep_page_change){pgno, hash};
 		}
 		if (pgno == UINT32_MAX)

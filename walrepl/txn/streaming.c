@@ -28,6 +28,7 @@
  */
 #include "txn/streaming.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -96,6 +97,7 @@ static void stop(struct wrep_db *db, struct wrep_streaming *a) REQUIRES(db->lock
 	uint64_t count = written(db, a), sent = a->next - a->first;
 
 	if (a->out) {
+		assert(db->w->txns->streaming_count);
 		atomic_fetch_sub(&db->w->txns->streaming_count, 1);
 		wrep_outgoing_give_up(db, a->out, -ECANCELED);
 	}
@@ -132,6 +134,7 @@ static struct wrep_streaming *begin(struct wrep_db *db, enum wrep_commit_mode mo
 {
 	struct wrep_streaming *a = calloc(1, sizeof *a);
 
+	assert(!db->extra->streaming);
 	if (a) {
 		a->mode = mode;
 		wrep_db_extra(db)->streaming = a;
@@ -222,6 +225,7 @@ static uint32_t pick_pages(struct wrep_db *db, const struct wrep_streaming *a,
 {
 	uint32_t found = 0, kept = 0;
 
+	assert(frames || a->next + count <= a->written_count);
 	for (uint32_t i = 0; i < count; i++) {
 		uint32_t pgno;
 
@@ -368,6 +372,7 @@ static struct wrep_outgoing *outgoing(struct wrep_db *db) REQUIRES(db->lock)
 
 static void part_failed(struct wrep_db *db, struct wrep_outgoing *out, int error) REQUIRES(db->lock)
 {
+	assert(out == db->extra->streaming->out);
 	wrep_outgoing_fail(db, out, error);
 	stop(db, db->extra->streaming);
 }
@@ -417,6 +422,7 @@ static bool compare(struct wrep_streaming *a, const struct wrep_complete *c,
 	}
 	while (i < c->change_count)
 		unsent[unsent_count++] = i++;
+	assert(unsent_count <= c->change_count && dropped_count <= a->sent_count);
 	if (dropped_count > WREP_ENTRY_DROPPED_MAX)
 		goto no;
 	*s = (struct wrep_streamed){

@@ -29,6 +29,9 @@ static const unsigned allowed[] = {
 
 void wrep_txn_enter(struct wrep_db *db, enum wrep_txn_state state)
 {
+	assert(state != WREP_TXN_COMMITTING || db->overlay);
+	assert(state != WREP_TXN_UNDONE || db->txn.kind == WREP_TXN_UNJOURNALED);
+	assert(state != WREP_TXN_ABORTING || wrep_txn_lacks_journal(db));
 	assert(allowed[db->txn.state] & 1u << state);
 	db->txn.state = state;
 }
@@ -38,6 +41,8 @@ int wrep_txn_begin(struct wrep_db *db, enum wrep_txn_kind kind)
 	struct stat st;
 	int rc;
 
+	assert(kind != WREP_TXN_NONE);
+	assert(!db->overlay);
 	assert(db->txn.state == WREP_TXN_IDLE);
 	wrep_streaming_forget(db);
 	if (fstat(db->files[WREP_DB]->fd, &st) < 0)
@@ -52,6 +57,7 @@ int wrep_txn_begin(struct wrep_db *db, enum wrep_txn_kind kind)
 	wrep_overlay_check_base(db->overlay, db->w->up->base_is_sound, db);
 	db->txn = (struct wrep_txn){.kind = kind, .since_ms = wrep_now_ms()};
 	wrep_txn_enter(db, WREP_TXN_WRITING);
+	wrep_txn_check(db);
 	return 0;
 }
 
@@ -68,6 +74,8 @@ void wrep_txn_join(struct wrep_db *db, const struct wrep_op *op)
 	struct wrep_txn *t = &db->txn;
 	struct wrep_handle *handle = op->handle;
 
+	assert(t->state != WREP_TXN_IDLE);
+	wrep_txn_check(db);
 	t->write_count++;
 	if (t->tid != op->tid) {
 		t->several |= t->tid != 0;
@@ -107,6 +115,7 @@ void wrep_txn_differs(struct wrep_db *db)
 
 void wrep_txn_drop(struct wrep_db *db, enum wrep_txn_state state)
 {
+	assert(state == WREP_TXN_IDLE || state == WREP_TXN_UNDONE || state == WREP_TXN_ABORTING);
 	wrep_streaming_forget(db);
 	wrep_overlay_close(db->overlay);
 	db->overlay = NULL;
@@ -123,6 +132,7 @@ void wrep_txn_drop(struct wrep_db *db, enum wrep_txn_state state)
 		free(db->writing);
 		db->writing = NULL;
 	}
+	wrep_txn_check(db);
 	wrep_db_close_unpinned(db);
 }
 

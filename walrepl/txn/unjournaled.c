@@ -23,6 +23,7 @@
  */
 #include "txn/unjournaled.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -96,6 +97,7 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 	struct wrep_commit *c = calloc(1, sizeof *c);
 	int rc;
 
+	assert(wrep_txn_lacks_journal(db));
 	if (!c)
 		return -ENOMEM;
 	c->mode = modes[t->kind];
