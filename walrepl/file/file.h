@@ -1,22 +1,26 @@
-/* The files of a database as request threads use them: what the files of this folder share, one for each
- * request. Where a request needs the cluster's agreement, txn/ takes it (commit.c, proposal.c for names and
- * attributes); where it needs SQLite's locks, the applier.
+/* The operations that fusefs calls, one file for each. This header has what those files share. Where a request needs the
+ * cluster's agreement, txn/ takes it over; where it needs SQLite's locks, the applier does.
  *
- * What a write to each file means:
- *   -wal      judged by capture.c; all but the last write of a transaction go straight through.
- *   database  in WAL mode a checkpoint writes here, and content that is committed already is let
- *             through; in rollback mode, under a hot journal, pages gather in the overlay. What comes
- *             without a journal does, too: see txn/unjournaled.c.
- *   -journal  local; removing, truncating or zeroing it is the commit.
- *   -shm      never comes here: the kernel passes it through to the backing file.
- *   local     goes to the backing file (db/local.h), unless it decides an undecided file. Removing a
- *             super-journal is the commit of several databases.
+ * What a write means for each kind of file:
+ *   -wal      pages/capture.c judges it. All but the last write of a transaction go straight to the backing file.
+ *   database  In WAL mode a checkpoint writes here, and only content that is committed already passes. In rollback mode, under a
+ *             hot journal, the pages gather in the overlay. So do those that come without a journal (txn/unjournaled.c).
+ *   -journal  It goes to the backing file. Removing, truncating or zeroing the journal is the commit.
+ *   -shm      It never comes here: the kernel passes it through to the backing file.
+ *   local     It goes to the backing file (db/local.h), unless it decides an undecided file. Removing a super-journal is the
+ *             commit of several databases.
  */
 #ifndef WALREPL_FILE_FILE_H
 #define WALREPL_FILE_FILE_H
 
+#include <time.h>
 #include "db/db.h"
 #include "guarded.h"
+#include "pages/capture.h"
+#include "txn/commit.h"
+#include "walrepl.h"
+
+/* ---- file.c ------------------------------------------------------------------------------------ */
 
 /* What an application is told. No lock held. */
 int wrep_file_cannot_open(struct wrep_db *db, int rc);
@@ -37,5 +41,138 @@ bool wrep_file_rollback_pending(const struct wrep_db *db) REQUIRES(db->lock);
  * be shown anything else by it. A journal that is older than the file is refused: its pages
  * differ. (What was written without a journal the applier takes back.) db->lock held. */
 bool wrep_file_is_rollback(const struct wrep_db *db) REQUIRES(db->lock);
+
+/* ---- open.c ------------------------------------------------------------------------------------ */
+
+/* `f` may be NULL: a database whose CREATE is still on its way through the applier. */
+int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool internal,
+			struct wrep_op *op);
+
+/* ---- create.c ---------------------------------------------------------------------------------- */
+
+/* Ask the log for a database; the application has it open then. `begun`: it has begun to write, and goes on as far as
+ * it may. WREP_PENDING, -errno. */
+int wrep_database_create(struct wrep *w, const char *name, const struct wrep_new_file *as,
+			 bool begun, struct wrep_op *op);
+
+/* The empty local file `f` becomes a database, because of the request `op`. `flags` are those by which such a request would
+ * have opened it. WREP_AGAIN or -errno. */
+int wrep_become(struct wrep_file *f, int flags, struct wrep_op *op);
+
+/* ---- link.c: symbolic links -------------------------------------------------------------------- */
+
+struct wrep_link {
+	const char *name;   /* a valid path */
+	const char *target; /* at most WREP_LINK_MAX bytes */
+	struct timespec mtime;
+};
+
+/* Submits the CREATE entry of a link that `as` owns. Returns WREP_PENDING, -EROFS or -errno. `op` ends with -EEXIST if
+ * the name is taken; after success op->file is open, as after wrep_create(). */
+int wrep_link_create(struct wrep *w, const struct wrep_link *link, const struct wrep_new_file *as,
+		     struct wrep_op *op);
+
+/* ---- undecided.c: which operation makes a database of an empty local file ---------------------- */
+
+/* What a first change makes of a local file. */
+enum wrep_decision {
+	WREP_DECIDED,	  /* it is not the first */
+	WREP_IS_ORDINARY, /* a file of this node, as before */
+	WREP_IS_REFUSED,  /* the same, where there are to be none; a line says so */
+	WREP_IS_PLAIN,	  /* an ordinary file on all nodes */
+	WREP_IS_COPY,	  /* a database, by its header */
+	WREP_IS_DATABASE, /* a database, which SQLite begins under its lock */
+};
+
+/* What will `len` bytes at `off` make of it? `buf` NULL: it is made that long. */
+enum wrep_decision wrep_undecided_judge(struct wrep_file *f, const void *buf, size_t len,
+					uint64_t off, const struct wrep_op *op);
+
+/* Does a new file of that name reach all nodes, whatever is written to it? */
+bool wrep_undecided_name_is_replicated(struct wrep *w, const char *name);
+/* Is it to be on all nodes, though nothing was ever written to it? */
+bool wrep_undecided_is_replicated(struct wrep_file *f);
+/* May a program that is no SQLite make a file called so here? Not where another node leads, if it is to be on all. */
+bool wrep_undecided_may_make(struct wrep *w, const char *name, int flags);
+
+/* `name` is to be made, or looked for: as the -journal or the -wal of an empty file that the one who asks has open? That
+ * file, with a reference, or NULL. */
+struct wrep_file *wrep_undecided_beside(struct wrep *w, const char *name, pid_t tid);
+
+/* Is `name` to be made as a side file of an ordinary file that the one who asks has open? He is an SQLite, and takes that
+ * for his database: a line says that it cannot be one. */
+bool wrep_undecided_refuse_side_file(struct wrep *w, const char *name, pid_t tid);
+
+/* May the local file `name` be opened or created with `flags`? Not if SQLite wants it as the -wal of a database that is gone:
+ * the commits would succeed and reach no other node. 0; -EISDIR, with a log line. */
+int wrep_undecided_admit_wal(struct wrep *w, const char *name, int flags);
+
+/* May it be opened so? -EPERM, with a line: it is a database that no other node has, and SQLite is to write to it. Else as
+ * wrep_undecided_admit_wal(). */
+int wrep_undecided_admit_open(struct wrep_file *f, int flags);
+
+/* ---- orphan.c: orphaned side files ------------------------------------------------------------- */
+
+/* 0; -ESTALE: the file is played, and a program that has its database open must not see it. */
+int wrep_orphan_admit_open(struct wrep_file *f, const struct wrep_op *op);
+/* As wrep_file_flush(). */
+int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op);
+/* As wrep_rename(), for any side file `f`. Only an orphaned one can be renamed. */
+int wrep_orphan_rename(struct wrep *w, struct wrep_file *f, const char *to, unsigned flags,
+		       struct wrep_op *op);
+/* The rest of that rename, if it has returned WREP_AGAIN after the file got its new `name`. */
+int wrep_orphan_renamed(struct wrep *w, const char *name, struct wrep_op *op);
+
+/* ---- promotion.c: a local file is renamed to a replicated name --------------------------------- */
+
+/* Is `path` that of a staging file, which listings leave out? */
+bool wrep_promotion_is_staging(const char *path);
+
+/* Renames the ordinary local file or symbolic link `f` from `from` to `to`. As wrep_rename(); -EXDEV: it is too large, and the
+ * application has to copy it. After any error `f` is unchanged. */
+int wrep_promote(struct wrep_file *f, const char *from, const char *to, unsigned flags,
+		 struct wrep_op *op);
+
+/* ---- wal.c: what may be done to a -wal, and by a checkpoint ------------------------------------ */
+
+/* The capture of the -wal, should there be one. db->lock held. */
+struct wrep_capture *wrep_wal_capture(struct wrep_db *db) REQUIRES(db->lock);
+/* The capture looks at the -wal again, if that may hold more by now: behind a closed fence the daemon
+ * writes it, and tells the capture when it is done. An application's checkpoint may be quicker.
+ * db->lock held. */
+bool wrep_wal_look_again(struct wrep_db *db) REQUIRES(db->lock);
+/* A checkpoint copies committed pages into the database file; so nothing else is let through, and
+ * nothing that the log does not hold can get there. db->lock held. */
+int wrep_wal_check_checkpoint(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off)
+	REQUIRES(db->lock);
+/* May the -wal be removed, cut to nothing or started over? SQLite does that only after a checkpoint of
+ * all of it. Anything else (somebody's `rm`) would let this node's files fall back to former pages,
+ * on which the next transactions are then built. db->lock held. */
+bool wrep_wal_may_go(struct wrep_db *db) REQUIRES(db->lock);
+/* Does a -wal of `size` bytes lack committed frames? (One that is only cut behind them,
+ * PRAGMA journal_size_limit, does not.) db->lock held. */
+bool wrep_wal_is_cut(struct wrep_db *db, uint64_t size) REQUIRES(db->lock);
+/* The -wal was written as far as `end`. If that is where it ends, make it longer by zeros, which are nobody's frames:
+ * the kernel can then have pages of it before they are written (fusefs/core/after_write.c). Its new size, a multiple of 64 KiB,
+ * or 0. db->lock held. */
+uint64_t wrep_wal_lengthen(const struct wrep_file *f, uint64_t end) REQUIRES(f->db->lock);
+/* Judges an application's write to the -wal as wrep_capture_write() does, and also refuses what could not be
+ * replicated although the capture accepts it. Logs the cause of a refusal. Returns 0, 1, -EPERM, -EBUSY, -EFBIG,
+ * -EIO or -ENOMEM. db->lock held. */
+int wrep_wal_judge(struct wrep_db *db, const void *buf, size_t len, uint64_t off,
+		   const struct wrep_wal_txn **txn) REQUIRES(db->lock);
+/* Does the write replace the header of a -wal by another, so that its frames count no more? */
+bool wrep_wal_starts_over(struct wrep_file *f, const uint8_t *buf, size_t len, uint64_t off);
+
+/* ---- journal.c: the end of a -journal commits -------------------------------------------------- */
+
+/* The -journal is being removed, truncated or zeroed, as `how` says, which commits the overlay. 0: there is nothing to
+ * commit, and the caller does what was asked; WREP_PENDING; -errno. wrep_txn_unlock() is to follow. */
+int wrep_journal_end(struct wrep_db *db, const struct wrep_commit *how, struct wrep_op *op)
+	REQUIRES(db->lock);
+/* A journal that is zeroed at its start while the overlay holds pages: journal_mode=PERSIST
+ * commits. 0, WREP_PENDING, -errno. No lock held. */
+int wrep_journal_write(struct wrep_file *f, const uint8_t *buf, size_t len, uint64_t off,
+		       struct wrep_op *op);
 
 #endif

@@ -1,6 +1,4 @@
 /* An application writes its -journal, which may be its commit. */
-#include "file/journal.h"
-
 #include <errno.h>
 #include <string.h>
 #include "db/db.h"

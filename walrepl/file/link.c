@@ -3,8 +3,6 @@
  * In the state it is a file without content. Of its backing file nothing counts but owner and times, so a restart, and a
  * node that fetches, have the rest from the manifest.
  */
-#include "file/link.h"
-
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -17,6 +15,7 @@
 #include "db/directory.h"
 #include "db/local.h"
 #include "db/naming.h"
+#include "file/file.h"
 #include "record/entry.h"
 #include "sqlite/names.h"
 #include "txn/precondition.h"

@@ -1,6 +1,4 @@
 /* An application opens a file and closes it. */
-#include "file/open.h"
-
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -22,8 +20,6 @@
 #include "db/users.h"
 #include "delegation/delegation.h"
 #include "file/file.h"
-#include "file/orphan.h"
-#include "file/undecided.h"
 #include "fresh/reader.h"
 #include "pages/capture.h"
 #include "pages/wal_content.h"

@@ -1,6 +1,4 @@
 /* Applications open, close and rename orphaned side files (db/orphan.h). These operations also concern the file's database. */
-#include "file/orphan.h"
-
 #include <errno.h>
 #include <fcntl.h>
 #include "base/report.h"
@@ -14,6 +12,7 @@
 #include "db/permission.h"
 #include "db/table.h"
 #include "db/users.h"
+#include "file/file.h"
 #include "locals.h"
 #include "sqlite/names.h"
 #include "txn/sender.h"

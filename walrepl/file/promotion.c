@@ -13,8 +13,6 @@
  * that could not be removed (leadership moved, the daemon died) is therefore met again, and removed, by the next
  * promotion in that slot.
  */
-#include "file/promotion.h"
-
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -34,9 +32,8 @@
 #include "db/table.h"
 #include "db/undecided.h"
 #include "db/users.h"
-#include "file/becoming.h"
-#include "file/link.h"
-#include "names/rename.h"
+#include "file/file.h"
+#include "names/names.h"
 #include "record/entry.h"
 #include "txn/proposal.h"
 #include "txn/unjournaled.h"

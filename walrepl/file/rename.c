@@ -9,12 +9,8 @@
 #include "db/naming.h"
 #include "db/table.h"
 #include "db/undecided.h"
-#include "file/orphan.h"
-#include "file/promotion.h"
-#include "file/undecided.h"
-#include "names/dir_rename.h"
-#include "names/doubt.h"
-#include "names/rename.h"
+#include "file/file.h"
+#include "names/names.h"
 #include "sqlite/names.h"
 
 /* May the ordinary local file have that name? An empty file, a socket and a named pipe may have any. */

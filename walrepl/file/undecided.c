@@ -13,8 +13,6 @@
  * A file lock over everything, which programs use as a mutex, covers SQLite's bytes as well: only who holds those and
  * not the first byte is an SQLite.
  */
-#include "file/undecided.h"
-
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>

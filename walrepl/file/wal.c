@@ -1,6 +1,4 @@
 /* What an application may do to a -wal, and to the database by a checkpoint. */
-#include "file/wal.h"
-
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -8,6 +6,7 @@
 #include "base/report.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "file/file.h"
 #include "pages/capture.h"
 #include "pages/capture_state.h"
 #include "pages/pagesum.h"

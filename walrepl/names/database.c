@@ -1,6 +1,4 @@
 /* A database is created, removed, or gets other attributes: what the applier does to its files then. */
-#include "names/database.h"
-
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -33,6 +31,7 @@
 #include "db/state_files.h"
 #include "db/table.h"
 #include "db/undecided.h"
+#include "names/names.h"
 #include "pages/sumfile.h"
 #include "record/entry.h"
 #include "snapshot/restore.h"

@@ -19,8 +19,6 @@
  * moved before anything is taken up. It is this directory's, and not another's that has the name since: the applier does
  * nothing else to names before step 5 is over. The content is untouched, as with one database.
  */
-#include "names/dir_rename.h"
-
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -43,9 +41,8 @@
 #include "db/seen.h"
 #include "db/table.h"
 #include "db/users.h"
-#include "names/data_first.h"
 #include "names/former.h"
-#include "names/rename.h"
+#include "names/names.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/restore.h"
 #include "snapshot/wal_hold.h"

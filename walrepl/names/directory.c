@@ -1,7 +1,5 @@
 /* Directories are made, removed, and get other attributes: what an application asks for, the committed entry, and what
  * the applier does then. */
-#include "names/directory.h"
-
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -17,7 +15,7 @@
 #include "db/directory.h"
 #include "db/local.h"
 #include "db/naming.h"
-#include "names/database.h"
+#include "names/names.h"
 #include "record/entry.h"
 #include "state/state.h"
 #include "state/version.h"

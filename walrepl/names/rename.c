@@ -45,20 +45,21 @@
  * For most other files step 3 only notes the new name (snapshot/rename_notes.h). A restart first makes these files moved-ID
  * again, and is then where a crash before step 3 leaves it.
  */
-#include "names/rename.h"
-
 #include <errno.h>
 #include <fcntl.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 #include "apply/applier.h"
 #include "base/io.h"
+#include "base/path.h"
 #include "base/phase.h"
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
+#include "base/writers.h"
 #include "db/announce.h"
 #include "db/attach.h"
 #include "db/backlog.h"
@@ -73,9 +74,8 @@
 #include "db/table.h"
 #include "db/undecided.h"
 #include "db/users.h"
-#include "names/data_first.h"
-#include "names/database.h"
 #include "names/former.h"
+#include "names/names.h"
 #include "pages/sumfile.h"
 #include "record/entry.h"
 #include "snapshot/current_manifest.h"
@@ -85,6 +85,8 @@
 #include "state/name_tree.h"
 #include "state/state.h"
 #include "state/version.h"
+#include "txn/abort.h"
+#include "txn/kept_attr.h"
 #include "txn/plain.h"
 #include "txn/precondition.h"
 #include "txn/proposal.h"
@@ -93,6 +95,166 @@
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
 #include "txn/waits.h"
+
+/* ---- names in doubt ---------------------------------------------------------------------------- */
+
+struct probe {
+	struct wrep_op op;  /* first */
+	struct wrep_db *db; /* a reference */
+	struct wrep_request *request;
+};
+
+static void decided(struct wrep_op *op, int result)
+{
+	struct probe *p = (struct probe *)op;
+
+	/* WREP_OUTDATED: the entry was committed, and found no file. */
+	if (!result || result == WREP_OUTDATED)
+		wrep_proposal_renames_decided(p->db);
+	wrep_wait_wake(p->db->w, p->request, result);
+	wrep_db_unref(p->db);
+	free(p);
+}
+
+int wrep_name_confirm(struct wrep_db *db, const char *name, struct wrep_op *op)
+{
+	struct probe *p;
+	bool is_renamed, is_in_doubt;
+	int rc;
+
+	if (wrep_has_preconditions(db->w))
+		return 0;
+	pthread_mutex_lock(&db->lock);
+	is_renamed = strcmp(db->name, name) != 0;
+	is_in_doubt = db->names.rename_is_unknown || db->names.renames_pending;
+	pthread_mutex_unlock(&db->lock);
+	if (is_renamed || !is_in_doubt)
+		return is_renamed ? -ENOENT : 0;
+	if (!wrep_writers_may_go_on(db->w))
+		return -EROFS;
+	p = malloc(sizeof *p);
+	if (!p)
+		return -ENOMEM;
+	*p = (struct probe){{.done = decided, .in_vain = op->in_vain},
+			    wrep_db_ref(db),
+			    wrep_wait_for_step(op)};
+	rc = wrep_propose_attr(db, &(struct wrep_attr){0}, &p->op);
+	if (rc == WREP_PENDING)
+		return WREP_AGAIN; // NOLINT(clang-analyzer-unix.Malloc): decided() frees it
+	wrep_db_unref(db);
+	free(p);
+	return rc;
+}
+
+/* ---- the data before the name ------------------------------------------------------------------ */
+
+/* The commits of a directory's files run side by side. */
+
+struct batch {
+	struct wrep *w;
+	struct wrep_request *request;
+	bool has_commits;
+	_Atomic unsigned awaited; /* the commits, and the caller while it starts them */
+	_Atomic int error;
+};
+
+struct commit {
+	struct wrep_op op; /* first */
+	struct batch *batch;
+};
+
+static void leave(struct batch *b)
+{
+	if (atomic_fetch_sub(&b->awaited, 1) != 1)
+		return;
+	wrep_wait_wake(b->w, b->request, b->error);
+	free(b);
+}
+
+static void committed(struct wrep_op *op, int result)
+{
+	struct batch *b = ((struct commit *)op)->batch;
+
+	free(op);
+	if (result)
+		b->error = result;
+	leave(b);
+}
+
+static int check_loss(struct wrep_db *db) REQUIRES(db->lock)
+{
+	if (!wrep_txn_bars_rename(db))
+		return 0;
+	wrep_logf(
+		db->w, 'W',
+		"refused a rename: the last writes to the file were rolled back; write it again name=%s",
+		db->name);
+	return -EIO;
+}
+
+static void start_commit(struct batch *b, struct wrep_db *db)
+{
+	struct commit *c = malloc(sizeof *c);
+	int rc;
+
+	if (!c) {
+		b->error = -ENOMEM;
+		return;
+	}
+	*c = (struct commit){{.done = committed}, b};
+	b->awaited++;
+	wrep_kept_attr_submit(db);
+	pthread_mutex_lock(&db->lock);
+	rc = check_loss(db);
+	if (!rc && db->txn.kind == WREP_TXN_PLAIN)
+		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, &c->op);
+	wrep_txn_unlock(db);
+	b->has_commits |= rc == WREP_PENDING;
+	if (rc == WREP_PENDING)
+		return; // NOLINT(clang-analyzer-unix.Malloc): committed() frees it
+	free(c);
+	b->awaited--;
+	if (rc)
+		b->error = rc;
+}
+
+static void start_commits_below(struct batch *b, struct wrep_dir *dir)
+{
+	const char *path = wrep_dir_path(dir);
+	struct wrep_db *db;
+
+	WREP_EACH_USED_DB(db, dir->w)
+		if (wrep_path_is_below(db->name, path))
+			start_commit(b, db);
+}
+
+int wrep_commit_data_first(struct wrep_db *db, struct wrep_dir *dir, struct wrep_op *op)
+{
+	const uint64_t id = dir ? dir->id : db->id;
+	struct batch *b;
+	int rc;
+
+	if (op->notes.committed_id == id)
+		return 0;
+	b = calloc(1, sizeof *b);
+	if (!b)
+		return -ENOMEM;
+	b->w = dir ? dir->w : db->w;
+	b->awaited = 1;
+	if (dir)
+		start_commits_below(b, dir);
+	else
+		start_commit(b, db);
+	if (b->has_commits) {
+		op->notes.committed_id = id; /* a failure ends the request */
+		b->request = wrep_wait_for_step(op);
+		leave(b);
+		return WREP_AGAIN; // NOLINT(clang-analyzer-unix.Malloc): leave() frees it
+	}
+	rc = b->error;
+	free(b);
+	return rc;
+}
 
 #ifndef RENAME_NOREPLACE
 #define RENAME_NOREPLACE 1
@@ -196,7 +358,8 @@ static int submit(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op
 
 int wrep_db_rename(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op *op)
 {
-	const int rc = wrep_writers_may_go_on(db->w) ? wrep_commit_data_first(db, NULL, op) : -EROFS;
+	const int rc =
+		wrep_writers_may_go_on(db->w) ? wrep_commit_data_first(db, NULL, op) : -EROFS;
 
 	if (rc)
 		return rc;
@@ -412,7 +575,8 @@ static void run(struct wrep *w, struct wrep_work *work)
 
 	if (!rc)
 		rc = attempt(w, r, e.name);
-	if (rc == -EBUSY) { /* an application's transaction, or a snapshot: both end by themselves */
+	if (rc ==
+	    -EBUSY) { /* an application's transaction, or a snapshot: both end by themselves */
 		wrep_work_put_off(work, SETTLE_MS);
 		return;
 	}
