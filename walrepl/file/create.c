@@ -1,4 +1,5 @@
 /* An application makes a file: a database on every node, a side file here. */
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -116,7 +117,7 @@ static void became(struct wrep_op *op, int result)
 	/* Its directory was renamed or removed, or the open has met others. The next attempt sees what is left to do. */
 	if (result == WREP_OUTDATED || result == WREP_AGAIN) {
 		result = 0;
-	} else if (!result) { /* an open, which nobody asked for */
+	} else if (!result) { /* the entry comes with an open, which is not needed */
 		wrep_file_release(op->file, NULL, false);
 		wrep_file_unref(op->file);
 		result = is_local ? -ESTALE : 0;
@@ -178,6 +179,7 @@ static int create_side_file(struct wrep_db *db, enum wrep_kind kind, const struc
 	char name[WREP_NAME_MAX + 16];
 	int fd, rc = 0;
 
+	assert(kind != WREP_DB && !db->files[kind]);
 	wrep_db_backing_name(db, kind, name);
 	fd = openat(wrep_dir_fd(db->w, kind), name, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW,
 		    as->mode & 07777);
@@ -199,9 +201,8 @@ static int create_side_file(struct wrep_db *db, enum wrep_kind kind, const struc
 	return 0;
 }
 
-/* Who makes a side file that is not there, and has not the database open as SQLite has, copies it: 1. 0: it is the
- * database's. WREP_AGAIN: an application has that open, perhaps not for long; -EBUSY, with a line: it stays so.
- * db->lock held. */
+/* A program that makes a side file without having the database open copies that file: 1. 0: the file is the database's own.
+ * WREP_AGAIN: an application has the database open, perhaps not for long; -EBUSY, with a log line: it keeps it open. */
 static int is_copied(struct wrep_db *db, const char *name, int flags, struct wrep_op *op)
 	REQUIRES(db->lock)
 {
@@ -252,7 +253,7 @@ static int create_in(struct wrep_db *db, const struct creation *c, struct wrep_o
 	if (copied < 0)
 		rc = copied;
 	else if (!rc && !copied && !f && c->kind != WREP_DB)
-		/* Without the database its name may be that of a former one's file. */
+		/* Without the database its name may be that of a previous database's file. */
 		rc = db->files[WREP_DB] && db->life == WREP_LIVE
 			     ? create_side_file(db, c->kind, c->as, c->internal, &f)
 			     : -EPERM;
@@ -295,7 +296,7 @@ static bool is_local(struct wrep *w, const char *name)
 	return is;
 }
 
-/* The Raft log decides who has a new name. But while this node cannot write, a program that may be SQLite gets an undecided
+/* The Raft log decides which file gets a new name. But while this node cannot write, a program that may be SQLite gets an undecided
  * local file (db/undecided.h), on which its busy timeout works. */
 static bool is_created_by_log(struct wrep *w, int flags)
 {

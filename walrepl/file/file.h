@@ -22,24 +22,23 @@
 
 /* ---- file.c ------------------------------------------------------------------------------------ */
 
-/* What an application is told. No lock held. */
+/* Logs why an open has failed with `rc`, and returns the error for the application. No lock held. */
 int wrep_file_cannot_open(struct wrep_db *db, int rc);
+/* wrep_db_unpin(), with no lock held. */
 void wrep_file_unpin_db(struct wrep_db *db);
+/* Logs the refusal, and returns -EPERM. */
 int wrep_file_refuse_write(struct wrep_db *db, const char *what);
-/* Somebody writes while what the overlay holds waits for Raft. Under a journal, and in fsync, SQLite
- * waits itself, and this is no SQLite. What was committed by closing the file may find the next writer
- * at work already: that one waits. WREP_AGAIN or -EIO. db->lock held. */
+/* A program writes while the overlay waits for Raft. After a commit by close, the next writer may be at work already, and has
+ * to wait: WREP_AGAIN. Under a journal and in fsync SQLite itself waits, so the writer is another program: -EIO. */
 int wrep_file_write_later(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
-/* Unlinked, by others (SQLite does not write to what it removed): a transaction that ends there would count as
- * committed, and nobody else would ever see it. db->lock held. */
+/* Has another program removed the file? A transaction that ended there would count as committed, and no other connection
+ * would ever see it. */
 bool wrep_file_is_unlinked(const struct wrep_file *f) REQUIRES(f->db->lock);
-/* The overlay belongs to a transaction that waits for Raft. (In WAL mode a checkpoint goes on
- * beside a commit of another process.) db->lock held. */
+/* Does the overlay belong to a transaction that waits for Raft? In WAL mode, a checkpoint continues beside another process's
+ * commit. */
 bool wrep_file_rollback_pending(const struct wrep_db *db) REQUIRES(db->lock);
-/* What a node that may not write takes nevertheless: a rollback by a journal, of a transaction whose writes it has
- * refused, or that began while it led. It brings back what is in the database file already, so nobody can
- * be shown anything else by it. A journal that is older than the file is refused: its pages
- * differ. (What was written without a journal the applier takes back.) db->lock held. */
+/* May a write be a rollback by a journal, on a node that may not write? Such a node accepts a rollback, because that restores
+ * what the database file holds already. A journal that is older than the file is refused, because its pages differ. */
 bool wrep_file_is_rollback(const struct wrep_db *db) REQUIRES(db->lock);
 
 /* ---- open.c ------------------------------------------------------------------------------------ */
@@ -50,8 +49,8 @@ int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool
 
 /* ---- create.c ---------------------------------------------------------------------------------- */
 
-/* Ask the log for a database; the application has it open then. `begun`: it has begun to write, and goes on as far as
- * it may. WREP_PENDING, -errno. */
+/* Submits the CREATE entry of a replicated file. After success the application has op->file open. `begun`: the application has
+ * begun to write, so a pause of the writers does not stop it. WREP_PENDING or -errno. */
 int wrep_database_create(struct wrep *w, const char *name, const struct wrep_new_file *as,
 			 bool begun, struct wrep_op *op);
 
@@ -77,9 +76,9 @@ int wrep_link_create(struct wrep *w, const struct wrep_link *link, const struct 
 /* What a first change makes of a local file. */
 enum wrep_decision {
 	WREP_DECIDED,	  /* it is not the first */
-	WREP_IS_ORDINARY, /* a file of this node, as before */
-	WREP_IS_REFUSED,  /* the same, where there are to be none; a line says so */
-	WREP_IS_PLAIN,	  /* an ordinary file on all nodes */
+	WREP_IS_ORDINARY, /* it stays a local file */
+	WREP_IS_REFUSED,  /* the mount allows no such file; that is logged */
+	WREP_IS_PLAIN,	  /* a replicated regular file */
 	WREP_IS_COPY,	  /* a database, by its header */
 	WREP_IS_DATABASE, /* a database, which SQLite begins under its lock */
 };
@@ -92,23 +91,23 @@ enum wrep_decision wrep_undecided_judge(struct wrep_file *f, const void *buf, si
 bool wrep_undecided_name_is_replicated(struct wrep *w, const char *name);
 /* Is it to be on all nodes, though nothing was ever written to it? */
 bool wrep_undecided_is_replicated(struct wrep_file *f);
-/* May a program that is no SQLite make a file called so here? Not where another node leads, if it is to be on all. */
+/* May a program create a file of that name with `flags`? A copier may not if the file would be replicated, and this node may not
+ * write. */
 bool wrep_undecided_may_make(struct wrep *w, const char *name, int flags);
 
-/* `name` is to be made, or looked for: as the -journal or the -wal of an empty file that the one who asks has open? That
- * file, with a reference, or NULL. */
+/* The undecided file whose -journal or -wal is `name`, with a reference, if the thread may have that file open; or NULL. */
 struct wrep_file *wrep_undecided_beside(struct wrep *w, const char *name, pid_t tid);
 
-/* Is `name` to be made as a side file of an ordinary file that the one who asks has open? He is an SQLite, and takes that
- * for his database: a line says that it cannot be one. */
+/* Is `name` a side file of a regular file that the thread has open? Then an SQLite takes that file for its database, and the
+ * refusal is logged. */
 bool wrep_undecided_refuse_side_file(struct wrep *w, const char *name, pid_t tid);
 
 /* May the local file `name` be opened or created with `flags`? Not if SQLite wants it as the -wal of a database that is gone:
  * the commits would succeed and reach no other node. 0; -EISDIR, with a log line. */
 int wrep_undecided_admit_wal(struct wrep *w, const char *name, int flags);
 
-/* May it be opened so? -EPERM, with a line: it is a database that no other node has, and SQLite is to write to it. Else as
- * wrep_undecided_admit_wal(). */
+/* May the ordinary local file be opened with `flags`? -EPERM, with a log line: SQLite is about to write to a database that no
+ * other node has. Otherwise as wrep_undecided_admit_wal(). */
 int wrep_undecided_admit_open(struct wrep_file *f, int flags);
 
 /* ---- orphan.c: orphaned side files ------------------------------------------------------------- */
@@ -135,30 +134,25 @@ int wrep_promote(struct wrep_file *f, const char *from, const char *to, unsigned
 
 /* ---- wal.c: what may be done to a -wal, and by a checkpoint ------------------------------------ */
 
-/* The capture of the -wal, should there be one. db->lock held. */
+/* The capture of the -wal, should there be one. */
 struct wrep_capture *wrep_wal_capture(struct wrep_db *db) REQUIRES(db->lock);
-/* The capture looks at the -wal again, if that may hold more by now: behind a closed fence the daemon
- * writes it, and tells the capture when it is done. An application's checkpoint may be quicker.
- * db->lock held. */
+/* Makes the capture read the -wal again, if that may hold more by now, and returns whether it may. Under a closed fence the
+ * daemon writes the -wal, and tells the capture afterwards. An application's checkpoint may be quicker. */
 bool wrep_wal_look_again(struct wrep_db *db) REQUIRES(db->lock);
-/* A checkpoint copies committed pages into the database file; so nothing else is let through, and
- * nothing that the log does not hold can get there. db->lock held. */
+/* A checkpoint copies committed pages into the database file. 0 if the write holds only such pages, else -EPERM. */
 int wrep_wal_check_checkpoint(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off)
 	REQUIRES(db->lock);
-/* May the -wal be removed, cut to nothing or started over? SQLite does that only after a checkpoint of
- * all of it. Anything else (somebody's `rm`) would let this node's files fall back to former pages,
- * on which the next transactions are then built. db->lock held. */
+/* May the -wal be removed, emptied or restarted? SQLite does that only after a complete checkpoint. Anything else, such as `rm`,
+ * would take this node's files back to older pages, on which the next transactions would be built. */
 bool wrep_wal_may_go(struct wrep_db *db) REQUIRES(db->lock);
-/* Does a -wal of `size` bytes lack committed frames? (One that is only cut behind them,
- * PRAGMA journal_size_limit, does not.) db->lock held. */
+/* Would a -wal of `size` bytes lack committed frames? PRAGMA journal_size_limit cuts only after them. */
 bool wrep_wal_is_cut(struct wrep_db *db, uint64_t size) REQUIRES(db->lock);
-/* The -wal was written as far as `end`. If that is where it ends, make it longer by zeros, which are nobody's frames:
- * the kernel can then have pages of it before they are written (fusefs/core/after_write.c). Its new size, a multiple of 64 KiB,
- * or 0. db->lock held. */
+/* The -wal was written up to `end`. If it ends there, extends it with zeros, so that the kernel can cache pages before they are
+ * written (fusefs/core/after_write.c). Returns the new size, a multiple of 64 KiB, or 0. */
 uint64_t wrep_wal_lengthen(const struct wrep_file *f, uint64_t end) REQUIRES(f->db->lock);
 /* Judges an application's write to the -wal as wrep_capture_write() does, and also refuses what could not be
  * replicated although the capture accepts it. Logs the cause of a refusal. Returns 0, 1, -EPERM, -EBUSY, -EFBIG,
- * -EIO or -ENOMEM. db->lock held. */
+ * -EIO or -ENOMEM. */
 int wrep_wal_judge(struct wrep_db *db, const void *buf, size_t len, uint64_t off,
 		   const struct wrep_wal_txn **txn) REQUIRES(db->lock);
 /* Does the write replace the header of a -wal by another, so that its frames count no more? */

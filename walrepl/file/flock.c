@@ -17,6 +17,7 @@
  */
 #include "file/flock.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stddef.h>
 #include <stdlib.h>
@@ -69,7 +70,7 @@ struct wrep_flock {
 	struct wrep *w;
 	const struct wrep_handle *handle; /* NULL: it is gone */
 	uint64_t number;
-	struct wrep_file *file; /* a reference, or NULL */
+	struct wrep_file *file; /* a reference */
 	uint64_t id;		/* of the file, if that is a replicated regular one; else 0 */
 	TAILQ_HEAD(, wrep_flock_call) calls;
 	enum wrep_flock_step step;
@@ -187,6 +188,7 @@ static void let_go(struct wrep_flock_claims *claims, struct wrep_flock *l)
 static void ask(struct wrep_flock_claims *claims, struct wrep_flock *l,
 		const struct wrep_flock_call *call)
 {
+	assert(call == TAILQ_FIRST(&l->calls) && call->operation != LOCK_UN);
 	choose_scope(claims, l);
 	l->is_reported = l->is_behind = false;
 	l->step = WREP_STEP_ASKING;
@@ -239,6 +241,7 @@ static void begin_fence(struct wrep_flock *l, struct action *a)
 	struct wrep_flocks *all = l->w->flocks;
 	const uint64_t delivered = l->w->delivery.last, delivering = l->w->delivery.current;
 
+	assert(l->claim.state == WREP_FLOCK_HELD && l->claim.is_exclusive && !l->awaited);
 	if (all->doubt != l->claim.doubt)
 		all->doubt_index = delivering > delivered ? delivering : delivered;
 	all->doubt = l->claim.doubt;
@@ -300,7 +303,10 @@ static bool answer_while_behind(struct wrep_flock *l, struct action *a)
 
 	if (!l->awaited && l->step == WREP_STEP_IDLE)
 		l->is_behind = false;
-	if (!l->is_behind || !call || (!call->is_try && call->operation != LOCK_UN))
+	if (!l->is_behind || !call ||
+	    (!call->is_try &&
+	     call->operation !=
+		     LOCK_UN)) // NOLINT(clang-analyzer-unix.Malloc): a due lock is not freed
 		return false;
 	answer(l, call->operation == LOCK_UN ? 0 : -ENOLCK, a);
 	return true;
@@ -323,6 +329,7 @@ static void decide(struct wrep_flock_claims *claims, struct wrep_flock *l, struc
 		if (l->handle)
 			HASH_DELETE(hh, all->by_handle, l); // NOLINT(clang-analyzer-*): it is there
 		TAILQ_REMOVE(&all->all, l, link);
+		assert(all->count > 0 && l->step == WREP_STEP_IDLE);
 		all->count--;
 		a->kind = FREE;
 	} else if (l->step == WREP_STEP_IDLE) {
@@ -343,6 +350,7 @@ static void note_end(struct wrep_flock *l, int result)
 	struct wrep *w = l->w;
 
 	wrep_delegations_enter_flock(w);
+	assert(l->awaited > 0);
 	l->awaited--;
 	if (result || l->step == WREP_STEP_CATCHING_UP)
 		l->result = result;
@@ -400,7 +408,7 @@ static void commit(struct wrep_flock *l, struct wrep_db *db, pid_t process)
 /* NULL: the file is not replicated. */
 static struct wrep_db *db_of(const struct wrep_flock *l)
 {
-	return l->file ? wrep_file_now(l->file)->db : NULL;
+	return wrep_file_now(l->file)->db;
 }
 
 static void commit_all(struct wrep_flock *l, const struct action *a)
@@ -600,6 +608,7 @@ static void flock_advance(struct wrep *w)
 
 		if (l) {
 			TAILQ_REMOVE(&all->due, l, due);
+			assert(l->is_due);
 			l->is_due = false;
 			decide(claims, l, &a);
 		} else {
@@ -713,7 +722,7 @@ static uint64_t shared_id(struct wrep_file *file)
 	struct wrep_file *f = wrep_file_now(file);
 	bool is_shared;
 
-	if (!f || f->kind != WREP_DB)
+	if (f->kind != WREP_DB)
 		return 0;
 	pthread_mutex_lock(&f->db->lock);
 	is_shared = wrep_db_keeps_users(f->db);
@@ -910,7 +919,7 @@ static void review(struct wrep_flock_claims *claims, struct wrep_flock *l)
 	}
 	if (!l->claim.is_local || l->claim.state == WREP_FLOCK_NONE)
 		return;
-	if (!l->id && l->file && l->file->kind == WREP_LOCAL && wrep_file_now(l->file)->db)
+	if (!l->id && l->file->kind == WREP_LOCAL && wrep_file_now(l->file)->db)
 		l->id = wrep_file_now(l->file)->db->id;
 	flock_widen(claims, l);
 }
@@ -1059,7 +1068,7 @@ static void list_own(struct listing *list, const struct wrep_flock *l, bool lost
 				       .state = lost ? "lost" : state,
 				       .is_exclusive = l->claim.is_exclusive,
 				       .is_local = l->claim.is_local},
-				      .file = l->file ? wrep_file_ref(l->file) : NULL};
+				      .file = wrep_file_ref(l->file)};
 }
 
 int wrep_flocks_list(struct wrep *w, void (*each)(void *arg, const struct wrep_flock_status *lock),

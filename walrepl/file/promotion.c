@@ -114,6 +114,7 @@ static void finish(struct wrep_promotion *p, int result)
 {
 	struct wrep_op *asked = p->asked;
 
+	assert(result != WREP_PENDING);
 	free_slot(p);
 	wrep_local_thaw(p->local);
 	wrep_file_unref(p->local);

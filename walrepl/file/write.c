@@ -109,10 +109,10 @@ static int write_overlay(struct wrep_db *db, struct wrep_file *f, const void *bu
 	return rc;
 }
 
-/* Are these zeros behind the end of the file? SQLite makes a file longer by them before it copies pages to there
- * (SQLITE_FCNTL_SIZE_HINT), and to a multiple of SQLITE_FCNTL_CHUNK_SIZE. Outside of a transaction that changes
- * nothing but the size: what is of the database behind the end of the file is in the -wal, and what is not is
- * nobody's. No other node hears of it, and the next one to cut the file may cut it off. db->lock held. */
+/* Are these zeros beyond the end of the file? SQLite extends a file with them before it copies pages there
+ * (SQLITE_FCNTL_SIZE_HINT), and to a multiple of SQLITE_FCNTL_CHUNK_SIZE. Outside a transaction that changes only the size: any
+ * page of the database beyond the end of the file is in the -wal. No other node learns of it, and the next truncation may
+ * remove the zeros. */
 static bool only_grows(struct wrep_file *f, const uint8_t *buf, size_t len, uint64_t off)
 	REQUIRES(f->db->lock)
 {
@@ -210,10 +210,10 @@ static int admit_to_wal(struct wrep_file *f, const uint8_t *buf, size_t len, uin
 	return rc;
 }
 
-/* Has the writer of the last committed transaction of the -wal yet to publish it? He holds the WAL write lock until
- * he has: what is written to the -wal meanwhile is his, and of that transaction. (Without a wal-index,
- * locking_mode=EXCLUSIVE, nobody can tell. Nor by an old one: a new transaction would pass for the last one, and be
- * acknowledged without a majority.) db->lock held. */
+/* Has the writer of the -wal's last committed transaction yet to publish it? The writer holds the WAL write lock until then, so
+ * what is written to the -wal meanwhile belongs to that transaction. Without a wal-index (locking_mode=EXCLUSIVE) the answer is
+ * no. The same goes for an old wal-index: a new transaction would pass for the last one, and be acknowledged without a
+ * majority. */
 static bool is_unpublished(struct wrep_db *db) REQUIRES(db->lock)
 {
 	struct wrep_file *shm = wrep_db_file(db, WREP_SHM);
@@ -402,7 +402,7 @@ bool wrep_file_refuse_request(struct wrep_file *f, struct wrep_handle *handle)
 
 /* Does the database fit into a file that is cut to `size`? A checkpoint gives the file the size that the database
  * had at its last frame, or more: SQLite rounds it up with SQLITE_FCNTL_CHUNK_SIZE. Another transaction may have
- * come since, and elsewhere the files lag what the log says; but what lies behind the end of any transaction in
+ * come since, and elsewhere the files lag what the log says; but what lies beyond the end of any transaction in
  * this generation of the -wal, and is of the database now, came with a later one, so it is in there, too.
  * db->lock held. */
 static bool is_checkpoint_size(struct wrep_db *db, uint64_t size) REQUIRES(db->lock)

@@ -19,6 +19,7 @@
  * moved before anything is taken up. It is this directory's, and not another's that has the name since: the applier does
  * nothing else to names before step 5 is over. The content is untouched, as with one database.
  */
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -247,6 +248,7 @@ static int let_go_of_file(struct moved *one) REQUIRES(one->db->lock)
 	struct wrep_db *db = one->db;
 	int rc = 0;
 
+	assert(one->goes_on && !(one->kept && one->held));
 	if (one->kept)
 		rc = wrep_db_return_file(db, one->kept);
 	else if (db->files[WREP_DB])
@@ -296,6 +298,7 @@ static int give_name(struct moved *one, const struct wrep_move *m) REQUIRES(one-
 	if (!rc) {
 		wrep_db_touch(db);
 		wrep_wal_unhold(db);
+		assert(db->names.renames_pending > 0);
 		db->names.renames_pending--;
 	}
 	pthread_mutex_unlock(&db->lock);
@@ -341,6 +344,7 @@ static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 	struct wrep *w = r->dir->w;
 	int rc;
 
+	assert(r->ready == r->count && !r->given_up);
 	if (r->replaced) { /* as when it is removed */
 		wrep_dir_leaves(r->replaced);
 		wrep_locals_end_in(w, m->to);

@@ -12,8 +12,8 @@
  * its name changes. What an application here has undecided at that time is decided by Raft as ever, and
  * applied like another node's.
  *
- * An ordinary file keeps its incarnation, and who has it open keeps the file, on all nodes: it has no side files, and
- * nobody finds anything by its name. What is written to it, or on its way, goes on.
+ * A regular file keeps its incarnation and its open handles on all nodes, because it has no side files that are found by
+ * its name. Its uncommitted and undecided writes continue.
  *
  * On the disk a rename must be found by a restart, whatever it was interrupted in. The names in the manifest
  * are as of one entry, `names_index`, and entries up to it change no names again. The applier, in this
@@ -26,15 +26,15 @@
  *   4. removes the side files of both, moves the file to its new name, and lets it be found there.
  *
  * Why a restart finds the right file. Of every database in the last manifest this holds at any time: its
- * file is moved-ID if there is one, else it has the name that the manifest says, unless an entry behind
+ * file is moved-ID if there is one, else it has the name that the manifest says, unless an entry after
  * names_index removes the database. Step 2 keeps it, the name free for others afterwards; and nobody takes
  * it before step 3, since the applier does one thing after the other. Step 3 keeps it, moved-ID being
  * there, and is the only one by which the manifest's name changes. Step 4 ends with a move to that name:
  * it is the file's, or moved-ID is still there. What lies under the new name before belongs to the database
  * that is replaced, which the manifest of step 3 does not have any more. Before step 3 the restart puts
- * the file back under its old name and finds the entry behind names_index: it is done again. After it, it
+ * the file back under its old name and finds the entry after names_index: it is done again. After it, it
  * puts the file under its new name, and the entry is passed over. So in a chain a to b, a new a, b to c, each
- * rename begins from what the one before has left for good: the new a, made behind the first manifest, is
+ * rename begins from what the one before has left for good: the new a, made after the first manifest, is
  * not in it, so it is removed, and made again by its entry; and step 2 of the second is durable before
  * its manifest, and so is all that came before it. The content is not touched by any of this: it is as of
  * the version that the manifest says or newer, and applying the log again makes it right (restore.c).
@@ -45,6 +45,7 @@
  * For most other files step 3 only notes the new name (snapshot/rename_notes.h). A restart first makes these files moved-ID
  * again, and is then where a crash before step 3 leaves it.
  */
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdatomic.h>
@@ -165,7 +166,10 @@ struct commit {
 
 static void leave(struct batch *b)
 {
-	if (atomic_fetch_sub(&b->awaited, 1) != 1)
+	const unsigned awaited = atomic_fetch_sub(&b->awaited, 1);
+
+	assert(awaited > 0);
+	if (awaited != 1)
 		return;
 	wrep_wait_wake(b->w, b->request, b->error);
 	free(b);
@@ -234,6 +238,7 @@ int wrep_commit_data_first(struct wrep_db *db, struct wrep_dir *dir, struct wrep
 	struct batch *b;
 	int rc;
 
+	assert(!db != !dir);
 	if (op->notes.committed_id == id)
 		return 0;
 	b = calloc(1, sizeof *b);
@@ -353,7 +358,7 @@ static int submit(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op
 	}
 	if (rc != WREP_PENDING)
 		paired_done(&p->op, rc);
-	return WREP_PENDING;
+	return WREP_PENDING; // NOLINT(clang-analyzer-unix.Malloc): paired_done() frees it
 }
 
 int wrep_db_rename(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op *op)
@@ -389,7 +394,7 @@ static int move_aside(struct wrep_db *db, struct wrep_former *old, const char *t
 	if (rc)
 		return rc;
 	wrep_moved_name(moved, db->id);
-	/* Not there: a former attempt, or the database lost its file, which is fetched later. */
+	/* Not there: an earlier attempt has moved it, or it is lost and a snapshot transfer brings it. */
 	if (renameat(w->config.data_fd, db->name, w->config.state_fd, moved) < 0 && errno != ENOENT)
 		return -errno;
 	wrep_dir_touch(w, db->name);
@@ -410,8 +415,8 @@ struct rename_work {
 	bool given_up;	    /* nobody sees its former files any more: */
 	struct wrep_former former;
 	uint64_t logged; /* that the disk is full */
-	/* The file of `replaced`, a reference and a pin: who opens it while its name leads to the other one on the disk,
-	 * and not yet in the table, must not find that. NULL: nobody does. */
+	/* The file of `replaced`, with a reference and a pin, or NULL. It stays open while its name leads to the other file on disk
+	 * but not yet in the table, so that an open gets the right one. */
 	struct wrep_file *kept;
 };
 
@@ -439,6 +444,7 @@ static int swap(struct rename_work *r, const char *to, const struct wrep_file *f
 		wrep_db_touch(db);
 		wrep_wal_unhold(db);
 		db->sync.unsynced = db->sync.unsynced && r->former.goes_on;
+		assert(db->names.renames_pending > 0);
 		db->names.renames_pending--;
 		wrep_names_as_of(w, r->work.index);
 	}
@@ -471,7 +477,7 @@ static void let_go(struct wrep_db *db)
 	wrep_backlog_remove(db);
 }
 
-/* NULL: it has none, or is no ordinary file, whose opens wait for the applier. */
+/* NULL: it has none, or is a database, whose opens wait for the applier. */
 static struct wrep_file *keep_file(struct wrep_db *db)
 {
 	struct wrep_file *f = NULL;
@@ -518,6 +524,7 @@ static int move(struct wrep *w, struct rename_work *r, const char *to)
 	const char *from = db->name; /* lasts as long as the database */
 	int fd = -1, rc = 0;
 
+	assert(r->given_up && old->db == db);
 	/* One that an entry yet to come removes was perhaps not even made (names/database.c). */
 	if (old->held && old->files[WREP_DB]) {
 		fd = fcntl(old->files[WREP_DB]->fd, F_DUPFD_CLOEXEC, 0);

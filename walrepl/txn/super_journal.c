@@ -224,8 +224,7 @@ static int is_member(struct wrep_db *db, const struct wrep_file *super) REQUIRES
 
 /* The databases of this mount that the removal of `super` commits: references, in order of their ids. `*whole`: none is
  * missing because its pages were lost, or its journal cannot be read. */
-static int find_members(struct wrep_file *super, struct wrep_db ***out, size_t *count,
-			bool *whole)
+static int find_members(struct wrep_file *super, struct wrep_db ***out, size_t *count, bool *whole)
 {
 	char name[WREP_NAME_MAX + 16];
 	bool is_unreadable = false;
