@@ -7,7 +7,7 @@
 #include "bytes.h"
 #include "db/db.h"
 #include "repair/page_server.h"
-#include "repair/verify.h"
+#include "repair/scrubber.h"
 #include "repair/wire.h"
 #include "sqlite/file_format.h"
 

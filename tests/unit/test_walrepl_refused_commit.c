@@ -6,7 +6,6 @@
 #include "../rig/replica_rig.h"
 #include "db/db.h"
 #include "pages/capture.h"
-#include "pages/wal_content.h"
 #include "sqlite/wal_format.h"
 #include "sqlite/wal_index.h"
 

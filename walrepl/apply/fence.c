@@ -38,7 +38,6 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "pages/capture.h"
-#include "pages/wal_content.h"
 #include "record/entry.h"
 #include "snapshot/wal_hold.h"
 #include "sqlite/conn.h"

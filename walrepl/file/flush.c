@@ -9,7 +9,7 @@
 #include "db/undecided.h"
 #include "delegation/delegation.h"
 #include "file/file.h"
-#include "pages/wal_content.h"
+#include "pages/capture.h"
 #include "txn/abort.h"
 #include "txn/kept_attr.h"
 #include "txn/proposal.h"

@@ -22,7 +22,6 @@
 #include "file/file.h"
 #include "fresh/reader.h"
 #include "pages/capture.h"
-#include "pages/wal_content.h"
 #include "reads.h"
 #include "txn/abort.h"
 #include "txn/sender.h"

@@ -8,12 +8,8 @@
 #include "db/files.h"
 #include "file/file.h"
 #include "pages/capture.h"
-#include "pages/capture_state.h"
 #include "pages/pagesum.h"
-#include "pages/wal_append.h"
-#include "pages/wal_chain.h"
-#include "pages/wal_content.h"
-#include "pages/wal_stamps.h"
+#include "sqlite/wal_format.h"
 
 struct wrep_capture *wrep_wal_capture(struct wrep_db *db)
 {
@@ -108,21 +104,6 @@ static int refuse_commit(struct wrep_db *db, const char *why)
 	return -EIO;
 }
 
-/* SQLite writes the header before the first frame. It appends to a -wal without one only after another
- * program has emptied the file, and would publish frames that no capture can find. */
-static bool lacks_header(struct wrep_capture *c, uint64_t off)
-{
-	return off >= WREP_WAL_HEADER_BYTES && wrep_wal_chain_load(&c->chain) == 0 &&
-	       !c->chain.header_valid;
-}
-
-/* The capture has just accepted `w` as an ordinary write. Would SQLite publish a transaction after it? */
-static bool misses_commit(struct wrep_capture *c, const struct wrep_wal_write *w)
-{
-	return c->chain.header_valid &&
-	       wrep_wal_append_follow(&c->append, &c->chain, w) > c->chain.committed;
-}
-
 /* The capture holds `txn` back. 1, or -errno when it has been dropped. */
 static int check_stamps(struct wrep_db *db, const struct wrep_wal_txn *txn) REQUIRES(db->lock)
 {
@@ -142,10 +123,9 @@ static int check_stamps(struct wrep_db *db, const struct wrep_wal_txn *txn) REQU
 int wrep_wal_judge(struct wrep_db *db, const void *buf, size_t len, uint64_t off,
 		   const struct wrep_wal_txn **txn)
 {
-	const struct wrep_wal_write w = {.data = buf, .len = len, .off = off};
 	int rc;
 
-	if (lacks_header(db->capture, off))
+	if (wrep_capture_lacks_header(db->capture, off))
 		return refuse_commit(db, "another program has emptied the -wal; close all "
 					 "connections and open them again");
 	rc = wrep_capture_write(db->capture, buf, len, off, txn);
@@ -154,7 +134,7 @@ int wrep_wal_judge(struct wrep_db *db, const void *buf, size_t len, uint64_t off
 	if (rc == -EBADMSG) /* SQLite before 3.53 after a spill and a ROLLBACK TO: see capture.c */
 		return refuse_commit(db, "this SQLite wrote a transaction that no recovery would "
 					 "find; use a newer SQLite, or a larger PRAGMA cache_size");
-	if (rc == 0 && misses_commit(db->capture, &w)) {
+	if (rc == 0 && wrep_capture_misses_commit(db->capture, buf, len, off)) {
 		wrep_capture_forget(db->capture);
 		return refuse_commit(db, "its WAL frames have wrong checksums; a VFS that changes "
 					 "pages, such as cksumvfs, is not supported in WAL mode; use "

@@ -21,7 +21,6 @@
 #include "file/file.h"
 #include "pages/capture.h"
 #include "pages/overlay.h"
-#include "pages/wal_content.h"
 #include "snapshot/snapshotter.h"
 #include "sqlite/journal_format.h"
 #include "txn/commit.h"

@@ -59,6 +59,14 @@ void wrep_capture_forget(struct wrep_capture *c);
 int wrep_capture_write(struct wrep_capture *c, const void *buf, size_t len, uint64_t off,
 		       const struct wrep_wal_txn **txn);
 
+/* Would a write at `off` append to a -wal without a header? SQLite does that only after another program has emptied the
+ * file, and would publish frames that no capture can find. */
+bool wrep_capture_lacks_header(struct wrep_capture *c, uint64_t off);
+
+/* Call it for each write that wrep_capture_write() has accepted as an ordinary one. Returns true if SQLite would
+ * nevertheless publish a transaction after it. */
+bool wrep_capture_misses_commit(struct wrep_capture *c, const void *buf, size_t len, uint64_t off);
+
 /* The caller failed to put an ordinary write at `off` into the backing file, or put only a part of it there: what
  * that part might complete is made invalid. 0; -errno: it could not be (the caller stops the node). */
 int wrep_capture_write_failed(struct wrep_capture *c, uint64_t off);
@@ -98,5 +106,51 @@ void wrep_capture_refused(struct wrep_capture *c);
  * remove all of it (size 0), or when the zeros of a longer file would complete a transaction; -EBUSY.
  * The caller then truncates the backing file; should it fail to, it calls wrep_capture_forget(). */
 int wrep_capture_truncate(struct wrep_capture *c, uint64_t size);
+
+/* ---- the committed content ---- */
+
+/* The content that is committed in a -wal, as a capture follows it. Private to walrepl. As with the capture,
+ * the caller serialises all calls (the database's lock).
+ */
+
+/* Frames committed in this generation of the -wal, and the salts of its header (0 frames: no valid
+ * header, or none yet). */
+struct wrep_wal_position {
+	uint32_t frame_count;
+	uint32_t page_size;
+	uint32_t salt[2]; /* as in the wal-index header: the 8 bytes copied from the WAL header */
+};
+int wrep_wal_content_position(struct wrep_capture *c, struct wrep_wal_position *out);
+
+/* Is the newest committed image of every page in this generation of the -wal also in the database
+ * file `db_fd`, so that the -wal may go? (Reads each of those pages.) */
+bool wrep_wal_content_copied(struct wrep_capture *c, int db_fd, const struct wrep_pagesum *sum);
+
+/* Is `hash` the content of page `pgno` in some committed frame of this generation? (A checkpoint may
+ * copy an older one than the newest.) */
+bool wrep_wal_content_holds(struct wrep_capture *c, uint32_t pgno, uint64_t hash);
+
+/* Where the newest committed images of some pages are: offset[i] of that of pgno[i], behind its frame
+ * header, or 0 when this generation has none of this page size. 0 or -errno. */
+int wrep_wal_content_find(struct wrep_capture *c, uint32_t page_size, const uint32_t *pgno,
+			  uint32_t count, uint64_t *offset);
+
+/* Does a committed transaction of this generation leave the database at most `page_count` pages long? */
+bool wrep_wal_content_fits(struct wrep_capture *c, uint32_t page_count);
+
+/* ---- the checksum VFS ---- */
+
+/* Recognizes a WAL transaction that would break the page checksums of SQLite's checksum VFS.
+ *
+ * That VFS (ext/misc/cksumvfs.c) keeps a checksum, here called a stamp, in the 8 reserved bytes of each
+ * page. In SQLite 3.53 it leaves the -wal alone and stamps a page when a checkpoint copies it. The
+ * replicated page is the one in the -wal: the daemon refuses such a checkpoint, and its own checkpoint
+ * writes pages that the VFS then rejects. The transaction must therefore not commit.
+ */
+
+/* `txn` is the undecided transaction of `c`, and `db_fd` its database file. Returns -ENOTSUP if a page of
+ * `txn` lacks a valid stamp, and either page 1 of the file has one or `txn` reserves the 8 bytes.
+ * Otherwise 0, -ENOMEM, or the -errno of a read. */
+int wrep_wal_stamps_check(struct wrep_capture *c, const struct wrep_wal_txn *txn, int db_fd);
 
 #endif

@@ -1,4 +1,4 @@
-/* This node's files are replaced by what a peer has. */
+/* The receiving side of a snapshot transfer: this node's files are replaced by the leader's. */
 #ifndef WALREPL_REPAIR_FETCH_H
 #define WALREPL_REPAIR_FETCH_H
 
@@ -11,7 +11,8 @@ struct wrep_db;
  * database alone is taken out of service. `reason` NULL: wrep_damagef() has told of the damage to `db`. No
  * lock held. [any thread] */
 void wrep_fetch_wanted(struct wrep *w, const char *reason, struct wrep_db *db);
-/* Node `leader` says that it leads, and that its log no longer holds what this node lacks; it says so again. Does not wait. [any thread] */
+/* Node `leader` reports, perhaps repeatedly, that it leads and that its Raft log no longer holds the entries that this
+ * node lacks. Does not wait. [any thread] */
 void wrep_fetch_offered(struct wrep *w, uint64_t leader);
 void wrep_fetch_stop(struct wrep *w); /* the node is closing: ends it, and waits */
 bool wrep_fetch_marked(struct wrep *w);

@@ -26,7 +26,6 @@
 #include "db/table.h"
 #include "pages/capture.h"
 #include "pages/pagesum.h"
-#include "pages/wal_content.h"
 #include "repair/inside.h"
 
 #define READS 3 /* of a page, before it counts as damaged */

@@ -1,6 +1,6 @@
 /* The snapshotter: a thread that makes the files durable from time to time, so that the log can be short.
  *
- * A *durable point* is a manifest (manifest.h) in raftlog's snapshot: "everything up to entry S is in
+ * A snapshot holds a manifest (manifest.h): "everything up to entry S is in
  * this node's files, on disk". After it raftlog lets go of the log in front of S, and a restart applies only
  * what came behind it (restore.c). In the good case, for every database that has changed since the last:
  *
@@ -20,19 +20,19 @@
  * a restart does, copying the n frames into the database file and applying the log behind S again, whole
  * pages each, ends in what the last entry left. The same goes for the hashes.
  *
- * So no reader can hold a durable point up: what a checkpoint cannot copy yet, the manifest leaves in
+ * So no reader can hold a snapshot up: what a checkpoint cannot copy yet, the manifest leaves in
  * the -wal. The price: as long as it does (wal_hold.c), SQLite may not start that -wal over, cut it or
  * remove it. It does none of these before all of it is copied; then the request waits here until the
  * database file is synced and a manifest is written that needs no -wal (wal_hold.c). That is
- * once for each durable point at most, and costs what SQLite's own sync of a checkpoint would.
+ * once for each snapshot at most, and costs what SQLite's own sync of a checkpoint would.
  *
- * When one is due. The log behind the last point is a quarter of --log-size: delivery wakes the snapshotter as
- * the log grows (wrep_snapshotter_delivered()), and what has come while one point was taken makes the next due at
- * once. An open transaction puts a point off, since S may not pass its parts, and so does what keeps the log out of a
- * database: as long as what the last point stopped at is there, the next would come to the same.
+ * When one is due. The log behind the last snapshot is a quarter of --log-size: delivery wakes the snapshotter as
+ * the log grows (wrep_snapshotter_delivered()), and what has come while one snapshot was taken makes the next due at
+ * once. An open transaction puts a snapshot off, since S may not pass its parts, and so does what keeps the log out of a
+ * database: as long as what the last snapshot stopped at is there, the next would come to the same.
  *
- * No commit waits for the syncs of step 3 (point.c). They happen without the lock of the manifest, and requests that wait
- * for a -wal have a thread of their own, the releaser. A point is not due before the log has grown by the size of the
+ * No commit waits for the syncs of step 3. They happen without the lock of the manifest, and requests that wait
+ * for a -wal have a thread of their own, the releaser. A snapshot is not due before the log has grown by the size of the
  * manifest, so that writing all names costs no more than writing the log did.
  *
  * Locks: that of the manifest (current_manifest.h) is taken before any other of walrepl's, by whoever writes one. `lock`
@@ -46,30 +46,351 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <unistd.h>
+#include "base/array.h"
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
 #include "db/attach.h"
+#include "db/backlog.h"
 #include "db/db.h"
+#include "db/directory.h"
+#include "db/files.h"
+#include "db/long_wal.h"
 #include "db/orphan.h"
 #include "db/pin.h"
+#include "db/shm.h"
 #include "db/spool.h"
 #include "db/sync.h"
 #include "db/table.h"
+#include "pages/capture.h"
+#include "pages/sumfile.h"
+#include "record/manifest.h"
 #include "snapshot/current_manifest.h"
-#include "snapshot/point.h"
 #include "snapshot/wal_hold.h"
 #include "sqlite/conn.h"
 #include "txn/abort.h"
+#include "txn/multi_commit.h"
 #include "txn/plain.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
 #include "txn/waits.h"
 
+/* ---- one snapshot ---- */
+
+/* Steps 2 to 4 of a snapshot; the top of this file explains them.
+ *
+ * A database that has not changed keeps its record from the last manifest, and costs no system call. The others are synced
+ * in batches: all files of a batch are written before the first is synced. syncfs() would be one call, but it also writes
+ * what other programs have left in the cache, all at once, and the Raft log would wait behind that.
+ *
+ * The lock of the manifest is free during the syncs, so a -wal can be released meanwhile (wal_hold.c). The database file
+ * then durably holds all frames that were noted, and the new manifest is written without them.
+ */
+
+#define BATCH 32 /* databases */
+
+/* The open transaction that kept a snapshot from reaching its index. */
+struct wrep_point_limit {
+	uint64_t db_id; /* 0: none did */
+	uint64_t first_index;
+};
+
+/* A database whose files are written, and not yet synced. */
+struct written {
+	struct wrep_db *db;
+	struct wrep_synced synced;
+	int sums_fd; /* or -1 */
+};
+
+struct point {
+	struct wrep *w;
+	uint64_t index;
+	struct wrep_point_limit *limit;
+	bool may_omit_sumfiles;
+	struct wrep_manifest m;
+	struct wrep_db **all; /* those of m.dbs, in the same order; references */
+	size_t count;
+	size_t *changed; /* positions in `all` of those with a new record */
+	size_t changed_count, changed_capacity;
+	struct written batch[BATCH];
+	size_t batch_count;
+};
+
+/* ---- one database ------------------------------------------------------------------------------ */
+
+static void note_versions(const struct point *p, struct wrep_db *db, struct wrep_manifest_db *d)
+	REQUIRES(db->lock)
+{
+	d->version = db->local.version;
+	d->index = db->local.index;
+	d->wal_mode = db->local.wal_mode;
+	d->backlog = wrep_backlog_needed(db);
+	if (d->backlog) {
+		d->version = db->extra->backlog->version;
+		d->index = db->extra->backlog->index;
+		d->wal_mode = db->extra->backlog->wal_mode;
+	}
+	d->checksum = db->state.sum.sum;
+	d->page_size = db->state.sum.page_size;
+	d->page_count = db->state.sum.page_count;
+	d->plain = db->state.plain;
+	d->tail = db->state.tail;
+	d->without_sumfile = p->may_omit_sumfiles && d->page_count == 1;
+	db->sync.noted = WREP_NOTED_CURRENT;
+}
+
+/* Holds the -wal if the database file lacks some of its frames; otherwise the -wal needs no sync. */
+static void note_wal(struct wrep_db *db, struct wrep_manifest_db *d, struct wrep_synced *s)
+	REQUIRES(db->lock)
+{
+	struct wrep_wal_position at = {0};
+	struct wrep_file *shm;
+
+	if (s->files[1]) {
+		/* Behind the fence the daemon's SQLite writes it. */
+		if (wrep_db_is_fenced(db) && !db->pending)
+			wrep_capture_forget(db->capture);
+		if (wrep_wal_content_position(db->capture, &at) < 0)
+			at.frame_count = 0;
+	}
+	shm = at.frame_count ? wrep_db_file(db, WREP_SHM) : NULL;
+	if (at.frame_count && !wrep_shm_copied(shm, at.frame_count, at.salt)) {
+		d->wal_frames = at.frame_count;
+		memcpy(d->wal_salt, at.salt, sizeof d->wal_salt);
+		wrep_wal_hold(db);
+	} else {
+		wrep_file_unref(s->files[1]);
+		s->files[1] = NULL;
+	}
+	wrep_file_unref(shm);
+}
+
+/* Fills in the record of a database that has changed, and `s` with the files to sync, for which the database is pinned.
+ * 0; -ENOENT: its file is gone; -EAGAIN: it is being renamed; -errno. */
+static int note(const struct point *p, struct wrep_db *db, struct wrep_manifest_db *d,
+		struct wrep_synced *s) REQUIRES(db->lock)
+{
+	int rc;
+
+	if (db->life != WREP_LIVE) { /* it keeps its name until the entry that removes it */
+		d->gone = true;
+		d->version = db->state.version;
+		d->index = db->state.index;
+		return 0;
+	}
+	if (!db->files[WREP_DB])
+		return -EAGAIN;
+	if (db->sync.noted == WREP_NOTED_SYNCED) {
+		note_versions(p, db, d);
+		return 0;
+	}
+	rc = wrep_db_pin(db, true);
+	if (rc && !(rc == -ENOENT && db->local.damaged))
+		return rc;
+	note_versions(p, db, d);
+	if (d->backlog)
+		s->backlog = wrep_backlog_ref(db->extra->backlog);
+	if (rc)
+		return 0; /* its file is gone, and no other node has a copy */
+	wrep_synced_take(db, s, true);
+	note_wal(db, d, s);
+	db->sync.unsynced = false;
+	return 0;
+}
+
+/* The snapshot may not pass the first part of a transaction that is not applied. */
+static void stop_before_parts(struct point *p, struct wrep_db *db) REQUIRES(db->lock)
+{
+	const uint64_t first = db->life == WREP_LIVE ? wrep_parts_first_index(db) : 0;
+
+	if (!first || first > p->index)
+		return;
+	p->index = first - 1;
+	p->limit->db_id = db->local.unapplied ? 0 : db->id;
+	p->limit->first_index = first;
+}
+
+/* Fills in the record at position `i`, which has its name. 1: the database has changed; 0: it has not; -errno. */
+static int fill_in(struct point *p, size_t i, struct wrep_synced *s)
+{
+	struct wrep_manifest_db *d = &p->m.dbs[i];
+	const struct wrep_manifest_db *old = wrep_current_manifest_find(p->w, d->id);
+	const char *name = d->name;
+	struct wrep_db *db = p->all[i];
+	bool with_manifest;
+	int rc = 0;
+
+	wrep_long_wal_watch(db);
+	with_manifest = wrep_wal_lock(db);
+	stop_before_parts(p, db);
+	if (old && db->sync.noted == WREP_NOTED_CURRENT) {
+		*d = *old;
+		d->name = name;
+	} else if (wrep_array_reserve(&p->changed, &p->changed_capacity, p->changed_count + 1,
+				      sizeof *p->changed)) {
+		rc = -ENOMEM;
+	} else {
+		p->changed[p->changed_count++] = i;
+		rc = note(p, db, d, s);
+		rc = rc ? rc : 1;
+	}
+	wrep_wal_unlock(db, with_manifest);
+	if (rc != -ENOENT)
+		return rc;
+	wrep_db_missing(db);
+	return -EAGAIN;
+}
+
+/* ---- syncs ------------------------------------------------------------------------------------- */
+
+/* Every file is synced even after a failure: its marks are gone, and only its descriptor can report an error. */
+static int sync_batch(struct point *p)
+{
+	int rc = 0;
+
+	for (size_t i = 0; i < p->batch_count; i++) {
+		struct written *one = &p->batch[i];
+		struct wrep_db *db = one->db;
+		int file_rc = one->synced.files[0] ? wrep_db_sync(db, &one->synced) : 0;
+		int sums_rc = 0;
+
+		if (one->sums_fd >= 0)
+			sums_rc = wrep_sumfile_sync(one->sums_fd, &db->state.sum, &db->lock);
+		wrep_synced_drop(db, &one->synced);
+		if (!rc)
+			rc = file_rc ? file_rc : sums_rc;
+	}
+	p->batch_count = 0;
+	return rc;
+}
+
+static bool uses_spare_descriptors(const struct point *p, const struct written *one)
+{
+	const struct wrep_file *f = one->synced.files[0];
+
+	return wrep_descriptor_is_spare(p->w, one->sums_fd) ||
+	       (f && wrep_descriptor_is_spare(p->w, f->fd));
+}
+
+static int add_database(struct point *p, size_t i)
+{
+	const struct wrep_manifest_db *d = &p->m.dbs[i];
+	struct wrep_db *db = p->all[i];
+	struct written one = {.db = db, .sums_fd = -1};
+	int rc = fill_in(p, i, &one.synced);
+
+	if (rc <= 0 || d->gone)
+		return rc < 0 ? rc : 0;
+	wrep_dir_touch(p->w, d->name); /* its name, and that of its -wal, must last */
+	rc = 0;
+	if (d->page_count && !d->without_sumfile)
+		rc = one.sums_fd = wrep_sumfile_write(p->w->config.state_fd, db->id, &db->state.sum,
+						      &db->lock);
+	if (one.sums_fd >= 0)
+		wrep_sync_start(one.sums_fd);
+	if (one.synced.files[0])
+		wrep_sync_start(one.synced.files[0]->fd);
+	p->batch[p->batch_count++] = one;
+	if (rc < 0)
+		return rc;
+	return p->batch_count == BATCH || uses_spare_descriptors(p, &one) ? sync_batch(p) : 0;
+}
+
+static int sync_all(struct point *p)
+{
+	int rc = 0, last_rc;
+
+	for (size_t i = 0; i < p->count && !rc; i++)
+		rc = add_database(p, i);
+	last_rc = sync_batch(p);
+	if (!rc)
+		rc = last_rc;
+	/* The names of files that are new. */
+	if (!rc)
+		rc = wrep_dirs_sync(p->w);
+	if (!rc && fsync(p->w->config.state_fd) < 0)
+		rc = -errno;
+	return rc;
+}
+
+/* ---- the manifest ------------------------------------------------------------------------------ */
+
+/* The lock of the manifest held. */
+static void drop_released_frames(struct point *p)
+{
+	for (size_t i = 0; i < p->count; i++) {
+		struct wrep_db *db = p->all[i];
+
+		if (!p->m.dbs[i].wal_frames)
+			continue;
+		pthread_mutex_lock(&db->lock);
+		if (db->sync.wal_hold != WREP_WAL_HELD)
+			p->m.dbs[i].wal_frames = 0;
+		pthread_mutex_unlock(&db->lock);
+	}
+}
+
+static int publish(struct point *p)
+{
+	struct wrep *w = p->w;
+	/* After all databases were noted: see state/multi_list.c. */
+	int rc = wrep_multi_commits_note(w, &p->m);
+
+	if (rc)
+		return rc;
+	wrep_current_manifest_lock(w);
+	if (p->index < wrep_current_manifest_index(w))
+		p->index = wrep_current_manifest_index(w);
+	drop_released_frames(p);
+	rc = wrep_current_manifest_publish(w, &p->m, p->index);
+	wrep_current_manifest_unlock(w);
+	if (!rc)
+		wrep_multi_commits_forget(w, p->index);
+	return rc;
+}
+
+static void touch(struct wrep_db *db)
+{
+	pthread_mutex_lock(&db->lock);
+	wrep_db_touch(db);
+	pthread_mutex_unlock(&db->lock);
+}
+
+/* All entries up to `index` have been applied. Returns 0, -EAGAIN (a database is being renamed or repaired), or -errno.
+ * Blocks on the disk. No lock held. [snapshotter, inside wrep_current_manifest_begin_draft()] */
+static int point_take(struct wrep *w, uint64_t index, struct wrep_point_limit *limit)
+{
+	struct point p = {.w = w, .index = index, .limit = limit};
+	struct rlog_status status;
+	int rc = wrep_current_manifest_names(w, index, &p.m, &p.all);
+
+	rlog_status(w->log, &status);
+	p.may_omit_sumfiles = status.format_needed >= WREP_WITHOUT_SUMFILE_LEVEL;
+	p.count = p.m.count;
+	if (!rc)
+		rc = sync_all(&p);
+	if (!rc)
+		rc = publish(&p);
+	for (size_t i = 0; i < p.changed_count; i++) {
+		if (rc)
+			touch(p.all[p.changed[i]]);
+		else
+			wrep_wal_hold_end(p.all[p.changed[i]]);
+	}
+	for (size_t i = 0; i < p.count; i++)
+		wrep_db_unref(p.all[i]);
+	free(p.all);
+	free(p.changed);
+	wrep_manifest_clear(&p.m);
+	return rc;
+}
+
+/* ---- the snapshotter ---- */
+
 #define LOOK_MS 200   /* between looks at the size of the log */
-#define RETRY_MS 2000 /* after a point that failed */
+#define RETRY_MS 2000 /* after a snapshot that failed */
 #define LOG_LOOKS 16u /* looks, at least, while log_bytes are delivered */
 #define HOLD_MS 10000 /* after a peer has fetched: until its log follows that of the leader */
 
@@ -86,29 +407,31 @@ struct wrep_snapshotter {
 	bool running, releaser_running;
 
 	/* the thread's own */
-	uint64_t point_index; /* of the point that the barrier is out for */
+	uint64_t point_index; /* of the snapshot that the barrier is out for */
 	unsigned point_generation;
-	unsigned serving; /* requests for a point that it serves */
+	unsigned serving; /* requests for a snapshot that it serves */
 	uint64_t not_before_ms;
-	/* The open transaction that the last point stopped at: its database and its first entry; 0: none. */
+	/* The open transaction that the last snapshot stopped at: its database and its first entry; 0: none. */
 	uint64_t held_by, held_from;
-	/* The entry that it stopped at, since that was not carried out yet; 0: none. And so did the point before, though what
+	/* The entry that it stopped at, since that was not carried out yet; 0: none. And so did the snapshot before, though what
 	 * waits was recorded since (db/backlog.h)? */
 	uint64_t waits_from;
 	bool waits_again;
-	bool failing; /* the last point failed, and a line says so */
+	bool failing; /* the last snapshot failed, and a line says so */
 
-	pthread_mutex_t lock; /* guards all below */
+	pthread_mutex_t lock;
 	pthread_cond_t wake, told, wake_releaser;
-	STAILQ_HEAD(, wal_wish) wal_wishes;
-	bool stop;
-	unsigned wanted, done; /* points asked for, and how many of these requests were served */
-	int done_rc;
-	enum { BARRIER_NONE, BARRIER_OUT, BARRIER_PASSED } barrier;
-	int barrier_rc;
-	uint64_t barrier_waits_from; /* the first entry that was not carried out then, or 0 */
-	unsigned holds;
-	uint64_t hold_until_ms;
+	STAILQ_HEAD(, wal_wish) wal_wishes; /* guarded by `lock` */
+	bool stop GUARDED_BY(lock);
+	/* Snapshots asked for, and how many of these requests were served. */
+	unsigned wanted GUARDED_BY(lock), done GUARDED_BY(lock);
+	int done_rc GUARDED_BY(lock);
+	enum { BARRIER_NONE, BARRIER_OUT, BARRIER_PASSED } barrier GUARDED_BY(lock);
+	int barrier_rc GUARDED_BY(lock);
+	/* The first entry that was not carried out when the barrier passed, or 0. */
+	uint64_t barrier_waits_from GUARDED_BY(lock);
+	unsigned holds GUARDED_BY(lock);
+	uint64_t hold_until_ms GUARDED_BY(lock);
 };
 
 static uint64_t in_ms(unsigned ms)
@@ -118,8 +441,8 @@ static uint64_t in_ms(unsigned ms)
 
 /* ---- requests ------------------------------------------------------------------------------------ */
 
-/* Tell those who asked for a point, up to the `until`-th, what became of it. k->lock held. */
-static void serve(struct wrep_snapshotter *k, unsigned until, int rc)
+/* Tell those who asked for a snapshot, up to the `until`-th, what became of it. k->lock held. */
+static void serve(struct wrep_snapshotter *k, unsigned until, int rc) REQUIRES(k->lock)
 {
 	if ((int)(until - k->done) <= 0)
 		return;
@@ -128,8 +451,9 @@ static void serve(struct wrep_snapshotter *k, unsigned until, int rc)
 	pthread_cond_broadcast(&k->told);
 }
 
-/* Wait until the `ticket`-th request for a point is served. k->lock held. */
+/* Wait until the `ticket`-th request for a snapshot is served. k->lock held. */
 static int wait_served(struct wrep_snapshotter *k, unsigned ticket, unsigned timeout_ms)
+	REQUIRES(k->lock)
 {
 	const uint64_t until = in_ms(timeout_ms);
 	int rc = 0;
@@ -205,8 +529,8 @@ static void barrier_passed(struct wrep_snapshotter *k, int result, uint64_t olde
 	pthread_mutex_unlock(&k->lock);
 }
 
-/* Is the log behind the last point long enough for the next? Where space is short it takes no more than it must; if it has had
- * more until now, the next point gives that back. */
+/* Is the log behind the last snapshot long enough for the next? Where space is short it takes no more than it must; if it has had
+ * more until now, the next snapshot gives that back. */
 static bool point_due(struct wrep *w)
 {
 	const uint64_t log_bytes = wrep_log_bytes(w);
@@ -222,7 +546,7 @@ static bool point_due(struct wrep *w)
 		status.log_bytes > log_bytes / 4 + status.log_bytes_since);
 }
 
-/* Raft's own entries count, too: where the log is full there may be no other since the last point. 0: nothing yet. */
+/* Raft's own entries count, too: where the log is full there may be no other since the last snapshot. 0: nothing yet. */
 static uint64_t last_delivered(struct wrep *w)
 {
 	const uint64_t own = atomic_load(&w->delivery.last);
@@ -232,7 +556,7 @@ static uint64_t last_delivered(struct wrep *w)
 	return own && status.delivered_index > own ? status.delivered_index : own;
 }
 
-/* Would a point come to the same entry as the last one? */
+/* Would a snapshot come to the same entry as the last one? */
 static bool still_held(struct wrep_snapshotter *k)
 {
 	struct wrep_db *db = k->held_by ? wrep_db_by_id(k->w, k->held_by) : NULL;
@@ -243,7 +567,7 @@ static bool still_held(struct wrep_snapshotter *k)
 	if (!db)
 		return false;
 	pthread_mutex_lock(&db->lock);
-	/* (One that is complete by now may wait for a reader for long: the next points see to it that it is recorded.) */
+	/* (One that is complete by now may wait for a reader for long: the next snapshots see to it that it is recorded.) */
 	held = db->life == WREP_LIVE && !db->local.unapplied &&
 	       wrep_parts_first_index(db) == k->held_from;
 	pthread_mutex_unlock(&db->lock);
@@ -273,7 +597,7 @@ struct barrier_work {
 	struct wrep_work work; /* first */
 	struct wrep_snapshotter *snapshotter;
 	uint64_t
-		waits_from; /* the entry that the last point stopped at, since it was not carried out */
+		waits_from; /* the entry that the last snapshot stopped at, since it was not carried out */
 };
 
 /* The snapshotter's barrier. What the daemon's SQLite can still copy out of a -wal need not be held there. */
@@ -360,7 +684,7 @@ static int take_point(struct wrep_snapshotter *k, uint64_t waits_from)
 		return -EAGAIN;
 	k->waits_again = waits_from && waits_from == k->waits_from;
 	k->waits_from = waits_from;
-	rc = wrep_point_take(k->w, waits_from ? waits_from - 1 : k->point_index, &limit);
+	rc = point_take(k->w, waits_from ? waits_from - 1 : k->point_index, &limit);
 	wrep_current_manifest_end_draft(k->w);
 	k->held_by = limit.db_id;
 	k->held_from = limit.first_index;

@@ -14,7 +14,6 @@
 #include "db/sync.h"
 #include "guarded.h"
 #include "pages/capture.h"
-#include "pages/wal_content.h"
 #include "record/manifest.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/restore.h"

@@ -39,8 +39,6 @@
 #include "sqlite/conn.h"
 #include "sqlite/file_format.h"
 #include "sqlite/vfs.h"
-#include "sqlite/vfs_io.h"
-#include "sqlite/vfs_lock.h"
 #include "whole.h"
 
 struct wrep_conn {

@@ -16,23 +16,732 @@
  */
 #include "sqlite/vfs.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <sqlite3.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/random.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
-
-#include <sqlite3.h>
-
+#include "base/alarm.h"
+#include "base/io.h"
+#include "sqlite/conn_host.h"
 #include "sqlite/file_format.h"
-#include "sqlite/vfs_file.h"
-#include "sqlite/vfs_io.h"
-#include "sqlite/vfs_lock.h"
+#include "sqlite/shm_mirror.h"
+#include "sqlite/wal_format.h"
+#include "sqlite/wal_index.h"
+#include "whole.h"
+
+/* One database and its open files. The connection's thread owns all of it. */
+
+struct wrep_vfs {
+	sqlite3_vfs base; /* registered under vfs_name; base.pAppData is this struct */
+	char vfs_name[32];
+	char *filename; /* "/" and the name: never a URI, never ":memory:" */
+	const char *name;
+	char *wal_name, *shm_name;
+	struct wrep_conn_host host;
+
+	int db_fd;	/* backing */
+	int db_lock_fd; /* mounted */
+	bool shared;	/* SQLite holds SHARED */
+	unsigned held;	/* WREP_HOLD_*, conn.c's */
+
+	int shm_fd; /* backing, or with a mirror mounted; -1 while SQLite is not attached to the wal-index */
+	int shm_lock_fd;		    /* mounted */
+	unsigned shm_shared, shm_exclusive; /* SQLite's locks, a bit each */
+	bool keep_wal;
+	int transient_error; /* the last open failed for it: wrep_is_shortage(), -EBUSY, or 0 */
+	struct wrep_vfs_failure failure; /* the last one that nobody took */
+	struct wrep_shm_mirror *mirror;	 /* with host.cached_shm; it owns the regions then */
+	void **regions;
+	int region_count, region_size;
+};
+
+/* One open file of SQLite's. Its size is what szOsFile tells SQLite to allocate. */
+struct wrep_vfs_file {
+	sqlite3_file base;
+	struct wrep_vfs *v;
+	int fd;
+	int mounted_fd;	     /* the same file through the mount; owned only for the -wal */
+	sqlite3_int64 known; /* the kernel knows the mounted file to be at least this long */
+	enum wrep_kind kind; /* WREP_DB or WREP_WAL */
+};
+
+/* Keep which call failed, and with which error (an errno, or 0: it did too little); SQLite is told `code` alone,
+ * which returns. */
+static inline int wrep_vfs_fails(struct wrep_vfs *v, const char *call, int error, int code)
+{
+	v->failure = (struct wrep_vfs_failure){.call = call, .error = error, .code = code};
+	return code;
+}
+
+/* Keep why an open failed (0: it did not); all that SQLite is told is SQLITE_CANTOPEN. */
+static inline void wrep_vfs_opened(struct wrep_vfs *v, const char *call, int error)
+{
+	if (error == -ENOENT || error == -ESTALE)
+		v->transient_error = -EBUSY; /* an application has just removed the file */
+	else
+		v->transient_error = wrep_is_shortage(error) ? error : 0;
+	if (error < 0)
+		wrep_vfs_fails(v, call, -error, SQLITE_CANTOPEN);
+}
+
+/* ---- reading and writing ---- */
+
+/* Reads and writes of the daemon's own SQLite connections: of the backing files, each of them invalidated. */
+
+static int vfs_read(sqlite3_file *file, void *buf, int len, sqlite3_int64 off)
+{
+	struct wrep_vfs_file *f = (struct wrep_vfs_file *)file;
+	const ssize_t got = rlog_read_some(f->fd, buf, (size_t)len, (uint64_t)off);
+
+	if (got < 0)
+		return wrep_vfs_fails(f->v, "pread", (int)-got, SQLITE_IOERR_READ);
+	if (got == len)
+		return SQLITE_OK;
+	memset((char *)buf + got, 0, (size_t)(len - got));
+	return wrep_vfs_fails(f->v, "pread", 0, SQLITE_IOERR_SHORT_READ);
+}
+
+#define WAL_GROWTH (1 << 20)
+#define LEARN_TRIES 1000
+
+/* A call that needs room on the disk has failed. `code`: what SQLite is told, unless the disk is full. */
+static int fails_to_write(struct wrep_vfs_file *f, const char *call, int error, int code)
+{
+	return wrep_vfs_fails(f->v, call, error,
+			      error == ENOSPC || error == EDQUOT ? SQLITE_FULL : code);
+}
+
+/* The -wal of `size` bytes is about to become longer, for a write at `off`.
+ *
+ * It may end within the commit frame of an application that was refused, or died. If that page ends in zeros, a longer file
+ * makes the transaction whole, and a recovery takes it for committed. Our frames would overwrite it, but they may be put off
+ * (grow()). So the cut frame loses its page number first: no frame of page 0 is valid. It is not committed, since it is not
+ * whole; and it is not ours unless it begins in front of `off`, since we hold the write lock and only append. */
+static int spoil_cut_frame(struct wrep_vfs_file *f, uint64_t size, uint64_t off)
+{
+	static const uint8_t no_page[4];
+	uint8_t bytes[WREP_WAL_HEADER_BYTES];
+	struct wrep_wal_header header;
+	uint64_t start;
+	int rc;
+
+	if (size <= sizeof bytes)
+		return SQLITE_OK;
+	rc = vfs_read(&f->base, bytes, sizeof bytes, 0);
+	if (rc || !wrep_wal_header_parse(bytes, &header))
+		return rc;
+	start = size - (size - sizeof bytes) % wrep_wal_frame_bytes(header.page_size);
+	if (start < off || size - start < sizeof no_page)
+		return SQLITE_OK;
+	rc = rlog_write_all(f->fd, no_page, sizeof no_page, start);
+	if (rc)
+		return fails_to_write(f, "pwrite", -rc, SQLITE_IOERR_WRITE);
+	f->v->host.invalidate(f->v->host.ctx, WREP_WAL, start, sizeof no_page);
+	return SQLITE_OK;
+}
+
+/* For a write at `off`, make the file at least `end` long, and let the kernel know before anybody may need to.
+ *
+ * A reader that reads behind the size that the kernel knows makes it ask for the size; but the answer
+ * is dropped when an invalidation came in between, and then the read ends short: of the -wal an I/O
+ * error, of the database a page of zeros. In a storm of applies that happens. So the size grows
+ * first, in large steps for the -wal (SQLite does not mind what lies behind the last frame), and is
+ * proven known, before the page and the wal-index that leads to it are written. (By statx(), which
+ * takes no lock: lseek(SEEK_END) would wait for an application's change of the attributes, and that
+ * may wait for us.) Only then it stays known: what the kernel is told in an answer to such a change it
+ * takes in at any time, however old. These are waited for in between.
+ *
+ * The kernel drops every answer while an application's write or truncation of that file is on its way. It is asked
+ * a number of times, then the applier does something else and comes back: SQLITE_BUSY, and nothing is written. */
+static int grow(struct wrep_vfs_file *f, sqlite3_int64 off, sqlite3_int64 end)
+{
+	sqlite3_int64 want = end;
+	struct statx known = {0};
+	struct stat st;
+
+	if (end <= f->known)
+		return SQLITE_OK;
+	if (f->kind == WREP_WAL)
+		want = (end + WAL_GROWTH - 1) / WAL_GROWTH * WAL_GROWTH;
+	if (fstat(f->fd, &st))
+		return wrep_vfs_fails(f->v, "fstat", errno, SQLITE_IOERR_FSTAT);
+	if (st.st_size < want) {
+		int rc = SQLITE_OK;
+
+		if (f->kind == WREP_WAL)
+			rc = spoil_cut_frame(f, (uint64_t)st.st_size, (uint64_t)off);
+		if (rc)
+			return rc;
+		if (ftruncate(f->fd, want))
+			return fails_to_write(f, "ftruncate", errno, SQLITE_IOERR_TRUNCATE);
+	} else {
+		want = st.st_size;
+	}
+	f->v->host.invalidate(f->v->host.ctx, f->kind, (uint64_t)end, (uint64_t)(want - end + 1));
+	if (f->v->host.settle(f->v->host.ctx, f->kind, f->mounted_fd))
+		/* for want of memory or descriptors: later */
+		return wrep_vfs_fails(f->v, "settle", 0, SQLITE_BUSY);
+	for (int i = 0; i < LEARN_TRIES && known.stx_size < (uint64_t)want; i++)
+		/* ask; then see what the kernel kept of the answer */
+		if (statx(f->mounted_fd, "", AT_EMPTY_PATH | AT_STATX_FORCE_SYNC, STATX_SIZE,
+			  &known) ||
+		    statx(f->mounted_fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE,
+			  &known))
+			return wrep_vfs_fails(f->v, "statx of the mounted file", errno,
+					      errno == EINTR || errno == ENOMEM
+						      ? SQLITE_BUSY
+						      : SQLITE_IOERR_FSTAT);
+	if (known.stx_size < (uint64_t)want)
+		return wrep_vfs_fails(f->v, "statx of the mounted file", 0, SQLITE_BUSY);
+	f->known = want;
+	return SQLITE_OK;
+}
+
+int wrep_vfs_grow_database(struct wrep_vfs *v, uint64_t size)
+{
+	struct wrep_vfs_file f = {.v = v,
+				  .fd = v->db_fd,
+				  .mounted_fd = v->db_lock_fd,
+				  .kind = WREP_DB};
+	struct statx known;
+
+	/* This causes no request. */
+	if (!statx(f.mounted_fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE, &known) &&
+	    known.stx_size >= size)
+		return SQLITE_OK;
+	return grow(&f, 0, (sqlite3_int64)size);
+}
+
+static int vfs_write(sqlite3_file *file, const void *buf, int len, sqlite3_int64 off)
+{
+	struct wrep_vfs_file *f = (struct wrep_vfs_file *)file;
+	const char *p = buf;
+	sqlite3_int64 at = off;
+	int left = len, rc = grow(f, off, off + len);
+
+	if (rc)
+		return rc;
+	while (left > 0) {
+		ssize_t n = pwrite(f->fd, p, (size_t)left, at);
+
+		if (n < 0 && errno == EINTR)
+			continue;
+		if (n < 0) {
+			rc = fails_to_write(f, "pwrite", errno, SQLITE_IOERR_WRITE);
+			break;
+		}
+		p += n;
+		left -= (int)n;
+		at += n;
+	}
+	/* also what was written of a write that failed */
+	if (at > off)
+		f->v->host.invalidate(f->v->host.ctx, f->kind, (uint64_t)off, (uint64_t)(at - off));
+	return rc;
+}
+
+static int vfs_truncate(sqlite3_file *file, sqlite3_int64 size)
+{
+	struct wrep_vfs_file *f = (struct wrep_vfs_file *)file;
+	struct stat st;
+	uint64_t lo, hi;
+
+	if (fstat(f->fd, &st) || ftruncate(f->fd, size))
+		return wrep_vfs_fails(f->v, "ftruncate", errno, SQLITE_IOERR_TRUNCATE);
+	if (f->known > size)
+		f->known = size;
+	lo = (uint64_t)(size < st.st_size ? size : st.st_size);
+	hi = (uint64_t)(size < st.st_size ? st.st_size : size);
+	if (lo < hi)
+		f->v->host.invalidate(f->v->host.ctx, f->kind, lo, hi - lo);
+	return SQLITE_OK;
+}
+
+static int vfs_sync(sqlite3_file *file, int flags)
+{
+	(void)file;
+	(void)flags;
+	return SQLITE_OK;
+}
+
+static int vfs_size(sqlite3_file *file, sqlite3_int64 *size)
+{
+	struct wrep_vfs_file *f = (struct wrep_vfs_file *)file;
+	struct stat st;
+
+	if (fstat(f->fd, &st))
+		return wrep_vfs_fails(f->v, "fstat", errno, SQLITE_IOERR_FSTAT);
+	*size = st.st_size;
+	return SQLITE_OK;
+}
+
+/* ---- locks and the wal-index ---- */
+
+/* The byte locks of a database, and its wal-index.
+ *
+ * The -shm is one file seen on two ways: its backing file is what we map and size, and its name in
+ * the mount, which the kernel passes through to the same backing file, is what we lock. Without
+ * passthrough everything goes through the mount, and nothing is mapped (shm_mirror.h).
+ *
+ *	byte of the -shm    120      121    122      123..127    128
+ *	lock                WRITE    CKPT   RECOVER  READ(0..4)  dead-man switch
+ *
+ * Whoever attaches while nobody holds the dead-man switch truncates the -shm: what the dead left is
+ * not trusted. All who are attached hold it shared. So does the daemon, through the mount, or an
+ * application would believe itself alone and empty the wal-index under it.
+ *
+ * SQLite's own unix VFS could not do this: it locks the descriptor it writes to, and with locks of
+ * the process, which any close() of the same file in this process would drop.
+ */
+
+#define SHM_LOCK_BASE WREP_SHM_WRITE /* the byte of SQLite's lock 0 */
+#define SHM_WRITE 0
+#define SHM_CKPT 1
+#define SHM_DMS (SHM_LOCK_BASE + SQLITE_SHM_NLOCK)
+
+#define SHM_TRUNCATED 3 /* what SQLite leaves of a -shm that nobody uses: shorter than a header */
+
+/* ---- byte locks ---- */
+
+static struct flock bytes(short type, off_t start, off_t len)
+{
+	return (struct flock){.l_type = type, .l_whence = SEEK_SET, .l_start = start, .l_len = len};
+}
+
+/* type: F_RDLCK, F_WRLCK, F_UNLCK. 0, -EBUSY, -errno; never waits. */
+static int byte_lock(int fd, short type, off_t start, off_t len)
+{
+	struct flock l = bytes(type, start, len);
+
+	while (fcntl(fd, F_OFD_SETLK, &l)) {
+		if (errno == EINTR)
+			continue;
+		return errno == EAGAIN || errno == EACCES ? -EBUSY : -errno;
+	}
+	return 0;
+}
+
+static int lock_rc(struct wrep_vfs *v, int r, int ioerr)
+{
+	if (r == 0 || r == -EBUSY)
+		return r ? SQLITE_BUSY : SQLITE_OK;
+	return wrep_vfs_fails(v, "lock", -r, ioerr);
+}
+
+static void took_wal_write_lock(struct wrep_vfs *v)
+{
+	if (v->mirror)
+		wrep_shm_mirror_reload_tables(v->mirror);
+}
+
+static void now_holds(struct wrep_vfs *v, unsigned lock)
+{
+	v->held |= lock;
+	if (lock == WREP_HOLD_WAL_WRITE)
+		took_wal_write_lock(v);
+}
+
+int wrep_vfs_hold(struct wrep_vfs *v, unsigned lock)
+{
+	int r;
+
+	if (v->held & lock)
+		return 0;
+	switch (lock) {
+	case WREP_HOLD_RESERVED:
+		r = byte_lock(v->db_lock_fd, F_WRLCK, WREP_RESERVED_BYTE, 1);
+		break;
+	case WREP_HOLD_PENDING:
+		r = byte_lock(v->db_lock_fd, F_WRLCK, WREP_PENDING_BYTE, 1);
+		break;
+	case WREP_HOLD_EXCLUSIVE:
+		assert(v->held & WREP_HOLD_PENDING);
+		r = byte_lock(v->db_lock_fd, F_WRLCK, WREP_SHARED_FIRST, WREP_SHARED_BYTES);
+		break;
+	case WREP_HOLD_WAL_WRITE:
+		assert(v->shm_lock_fd >= 0);
+		/* SQLite never holds it between its transactions */
+		assert(!(v->shm_exclusive & 1u << SHM_WRITE));
+		r = byte_lock(v->shm_lock_fd, F_WRLCK, SHM_LOCK_BASE + SHM_WRITE, 1);
+		break;
+	default:
+		assert(!"one lock at a time");
+		return -EINVAL;
+	}
+	if (r == 0)
+		now_holds(v, lock);
+	return r;
+}
+
+int wrep_vfs_await(struct wrep_vfs *v, unsigned lock, uint64_t ns)
+{
+	const bool wal = lock == WREP_HOLD_WAL_WRITE;
+	const int fd = wal ? v->shm_lock_fd : v->db_lock_fd;
+	struct flock l = bytes(F_WRLCK, wal ? SHM_LOCK_BASE + SHM_WRITE : WREP_RESERVED_BYTE, 1);
+	struct wrep_alarm alarm;
+	int r;
+
+	assert(wal || lock == WREP_HOLD_RESERVED);
+	if (v->held & lock)
+		return 0;
+	if (fd < 0)
+		return -EBUSY; /* not attached */
+	r = wrep_alarm_set(&alarm, ns);
+	if (r)
+		return r;
+	r = fcntl(fd, F_OFD_SETLKW, &l) ? -errno : 0;
+	wrep_alarm_end(&alarm);
+	if (r == 0)
+		now_holds(v, lock);
+	return r == -EINTR ? -EBUSY : r;
+}
+
+void wrep_vfs_drop(struct wrep_vfs *v, unsigned locks)
+{
+	locks &= v->held;
+	v->held &= ~locks;
+	/* Dropping a lock cannot fail for a reason that leaves it held. */
+	if (locks & WREP_HOLD_EXCLUSIVE)
+		byte_lock(v->db_lock_fd, v->shared ? F_RDLCK : F_UNLCK, WREP_SHARED_FIRST,
+			  WREP_SHARED_BYTES);
+	if (locks & WREP_HOLD_PENDING)
+		byte_lock(v->db_lock_fd, F_UNLCK, WREP_PENDING_BYTE, 1);
+	if (locks & WREP_HOLD_RESERVED)
+		byte_lock(v->db_lock_fd, F_UNLCK, WREP_RESERVED_BYTE, 1);
+	if (locks & WREP_HOLD_WAL_WRITE && !(v->shm_exclusive & 1u << SHM_WRITE))
+		byte_lock(v->shm_lock_fd, F_UNLCK, SHM_LOCK_BASE + SHM_WRITE, 1);
+}
+
+unsigned wrep_vfs_held(const struct wrep_vfs *v)
+{
+	return v->held;
+}
+
+/* ---- SQLite's locks on the database ---- */
+
+/* SHARED is all that this connection ever needs, since it writes through the -wal only. SQLite asks for
+ * more to roll back a journal, to leave WAL mode, to delete the -wal with the last close. None of
+ * that is this connection's business: busy. */
+static int vfs_lock(sqlite3_file *file, int level)
+{
+	struct wrep_vfs *v = ((struct wrep_vfs_file *)file)->v;
+	int r;
+
+	if (level > SQLITE_LOCK_SHARED)
+		return SQLITE_BUSY;
+	if (v->shared || level == SQLITE_LOCK_NONE)
+		return SQLITE_OK;
+	/* Readers pass through PENDING, so that they queue behind a writer who waits for the old
+	 * ones to leave. When that is us, it is held, and taking it shared would open it to all. */
+	if (!(v->held & WREP_HOLD_PENDING)) {
+		r = byte_lock(v->db_lock_fd, F_RDLCK, WREP_PENDING_BYTE, 1);
+		if (r)
+			return lock_rc(v, r, SQLITE_IOERR_LOCK);
+	}
+	r = 0;
+	if (!(v->held & WREP_HOLD_EXCLUSIVE))
+		r = byte_lock(v->db_lock_fd, F_RDLCK, WREP_SHARED_FIRST, WREP_SHARED_BYTES);
+	if (!(v->held & WREP_HOLD_PENDING))
+		byte_lock(v->db_lock_fd, F_UNLCK, WREP_PENDING_BYTE, 1);
+	v->shared = r == 0;
+	return lock_rc(v, r, SQLITE_IOERR_LOCK);
+}
+
+static int vfs_unlock(sqlite3_file *file, int level)
+{
+	struct wrep_vfs *v = ((struct wrep_vfs_file *)file)->v;
+	int r = 0;
+
+	if (level >= SQLITE_LOCK_SHARED || !v->shared)
+		return SQLITE_OK;
+	if (!(v->held & WREP_HOLD_EXCLUSIVE))
+		r = byte_lock(v->db_lock_fd, F_UNLCK, WREP_SHARED_FIRST, WREP_SHARED_BYTES);
+	v->shared = false;
+	return r ? wrep_vfs_fails(v, "unlock", -r, SQLITE_IOERR_UNLOCK) : SQLITE_OK;
+}
+
+static int vfs_check_reserved(sqlite3_file *file, int *out)
+{
+	struct wrep_vfs *v = ((struct wrep_vfs_file *)file)->v;
+	struct flock l = {.l_type = F_WRLCK,
+			  .l_whence = SEEK_SET,
+			  .l_start = WREP_RESERVED_BYTE,
+			  .l_len = 1};
+
+	*out = 1;
+	if (v->held & WREP_HOLD_RESERVED)
+		return SQLITE_OK;
+	if (fcntl(v->db_lock_fd, F_OFD_GETLK, &l))
+		return wrep_vfs_fails(v, "look at a lock", errno, SQLITE_IOERR_CHECKRESERVEDLOCK);
+	*out = l.l_type != F_UNLCK;
+	return SQLITE_OK;
+}
+
+/* ---- the wal-index ---- */
+
+/* os_unix.c's unixLockSharedMemory(). Somebody who has the switch exclusively is about to truncate;
+ * he is not overtaken, since he may die just before he does. */
+static int shm_dead_man_switch(struct wrep_vfs *v)
+{
+	struct flock l = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = SHM_DMS, .l_len = 1};
+	int r;
+
+	if (fcntl(v->shm_lock_fd, F_OFD_GETLK, &l))
+		return wrep_vfs_fails(v, "look at a lock", errno, SQLITE_IOERR_LOCK);
+	if (l.l_type == F_WRLCK)
+		return SQLITE_BUSY;
+	if (l.l_type == F_UNLCK) {
+		r = byte_lock(v->shm_lock_fd, F_WRLCK, SHM_DMS, 1);
+		if (r)
+			return lock_rc(v, r, SQLITE_IOERR_LOCK);
+		if (ftruncate(v->shm_fd, SHM_TRUNCATED))
+			return wrep_vfs_fails(v, "truncate of the -shm", errno,
+					      SQLITE_IOERR_SHMOPEN);
+	}
+	return lock_rc(v, byte_lock(v->shm_lock_fd, F_RDLCK, SHM_DMS, 1), SQLITE_IOERR_LOCK);
+}
+
+/* A mapping is made of whole pages, which may be larger than a region (os_unix.c, unixShmRegionPerMap()). */
+static int regions_per_map(int region_size)
+{
+	const long page_size = sysconf(_SC_PAGESIZE);
+
+	return page_size > region_size ? (int)(page_size / region_size) : 1;
+}
+
+/* Close the -shm, with every lock in it. */
+static void vfs_detach(struct wrep_vfs *v)
+{
+	for (int i = 0; !v->mirror && i < v->region_count; i += regions_per_map(v->region_size))
+		munmap(v->regions[i], (size_t)v->region_size * regions_per_map(v->region_size));
+	wrep_shm_mirror_free(v->mirror);
+	v->mirror = NULL;
+	free(v->regions);
+	v->regions = NULL;
+	v->region_count = 0;
+	if (v->shm_fd >= 0)
+		close(v->shm_fd);
+	if (v->shm_lock_fd >= 0)
+		close(v->shm_lock_fd); /* the locks go with it */
+	v->shm_fd = v->shm_lock_fd = -1;
+	v->shm_shared = v->shm_exclusive = 0;
+	v->held &= ~WREP_HOLD_WAL_WRITE;
+}
+
+static int shm_open_locked(struct wrep_vfs *v)
+{
+	int rc;
+
+	/* First through the mount, which makes the file when there is none. */
+	v->shm_lock_fd =
+		v->host.mounted_open(v->host.ctx, v->shm_name, O_RDWR | O_CREAT | O_CLOEXEC);
+	wrep_vfs_opened(v, "open of the mounted -shm", v->shm_lock_fd);
+	if (v->shm_lock_fd < 0) {
+		v->shm_lock_fd = -1;
+		return SQLITE_CANTOPEN;
+	}
+	v->shm_fd = v->host.cached_shm
+			    ? fcntl(v->shm_lock_fd, F_DUPFD_CLOEXEC, 0)
+			    : openat(v->host.shm_fd, v->shm_name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
+	wrep_vfs_opened(v, "open of the -shm", v->shm_fd < 0 ? -errno : 0);
+	rc = v->shm_fd < 0 ? SQLITE_CANTOPEN : shm_dead_man_switch(v);
+	if (!rc && v->host.cached_shm && !(v->mirror = wrep_shm_mirror_new(v->shm_fd)))
+		rc = SQLITE_IOERR_NOMEM;
+	if (rc)
+		vfs_detach(v);
+	return rc;
+}
+
+/* Make the -shm, which has `was` bytes, `size` long. Allocating now is what keeps a full tmpfs from becoming a
+ * SIGBUS at some later store. The bytes that are there already stay as they are. */
+static int shm_extend(struct wrep_vfs *v, off_t was, off_t size)
+{
+	int r;
+
+	if (v->mirror) { /* the mount refuses fallocate(2) for a -shm */
+		void *zeros = calloc(1, (size_t)(size - was));
+
+		r = zeros ? -rlog_write_all(v->shm_fd, zeros, (size_t)(size - was), (uint64_t)was)
+			  : ENOMEM;
+		free(zeros);
+	} else {
+		do
+			r = posix_fallocate(v->shm_fd, 0, size);
+		while (r == EINTR);
+	}
+	return r ? wrep_vfs_fails(v, "allocate the -shm", r, SQLITE_IOERR_SHMSIZE) : SQLITE_OK;
+}
+
+/* The next region, or all those of the next page. */
+static int add_regions(struct wrep_vfs *v)
+{
+	const size_t size = (size_t)v->region_size;
+	const int count = regions_per_map(v->region_size);
+	char *map;
+
+	if (v->mirror) {
+		int r = wrep_shm_mirror_add(v->mirror, size, &v->regions[v->region_count]);
+
+		if (r)
+			return wrep_vfs_fails(v, "read the -shm", -r, SQLITE_IOERR_SHMMAP);
+		v->region_count++;
+		return SQLITE_OK;
+	}
+	map = mmap(NULL, size * count, PROT_READ | PROT_WRITE, MAP_SHARED, v->shm_fd,
+		   (off_t)(v->region_count * size));
+	if (map == MAP_FAILED)
+		return wrep_vfs_fails(v, "map the -shm", errno, SQLITE_IOERR_SHMMAP);
+	for (int i = 0; i < count; i++)
+		v->regions[v->region_count++] = map + i * size;
+	return SQLITE_OK;
+}
+
+static int vfs_shm_map(sqlite3_file *file, int region, int size, int extend, void volatile **out)
+{
+	struct wrep_vfs *v = ((struct wrep_vfs_file *)file)->v;
+	struct stat st;
+	void **grown;
+	int rc;
+
+	*out = NULL;
+	if (v->shm_fd < 0) {
+		rc = shm_open_locked(v);
+		if (rc)
+			return rc;
+	}
+	if (region >= v->region_count) {
+		const int per_map = regions_per_map(size), count = (region / per_map + 1) * per_map;
+		const off_t want = (off_t)count * size;
+
+		assert(v->region_count == 0 || v->region_size == size);
+		v->region_size = size;
+		if (fstat(v->shm_fd, &st))
+			return wrep_vfs_fails(v, "fstat of the -shm", errno, SQLITE_IOERR_SHMSIZE);
+		if (st.st_size < want) {
+			if (!extend)
+				return SQLITE_OK;
+			rc = shm_extend(v, st.st_size, want);
+			if (rc)
+				return rc;
+		}
+		grown = realloc(v->regions, (size_t)count * sizeof(*grown));
+		if (!grown)
+			return SQLITE_IOERR_NOMEM;
+		v->regions = grown;
+		while (v->region_count < count) {
+			rc = add_regions(v);
+			if (rc)
+				return rc;
+		}
+	}
+	*out = v->regions[region];
+	return SQLITE_OK;
+}
+
+static int shm_lock(struct wrep_vfs *v, int first, int n, int flags)
+{
+	unsigned mask = (1u << (first + n)) - (1u << first);
+	off_t start = SHM_LOCK_BASE + first;
+	short type = flags & SQLITE_SHM_EXCLUSIVE ? F_WRLCK : F_RDLCK;
+	bool write_held = v->held & WREP_HOLD_WAL_WRITE && mask & 1u << SHM_WRITE;
+	off_t len = n;
+	int r = 0;
+
+	if (flags & SQLITE_SHM_UNLOCK)
+		type = F_UNLCK;
+	else if ((type == F_RDLCK ? v->shm_exclusive : v->shm_shared) & mask)
+		return SQLITE_BUSY; /* the kernel would convert our own lock */
+	else if (v->keep_wal && first == SHM_CKPT)
+		return SQLITE_BUSY;
+
+	/* The fence has the write lock: in the kernel it is and stays locked for writing. */
+	if (write_held) {
+		start++;
+		len--;
+	}
+	if (len > 0)
+		r = byte_lock(v->shm_lock_fd, type, start, len);
+	if (r)
+		return lock_rc(v, r, SQLITE_IOERR_SHMLOCK);
+	if (first == SHM_WRITE && type == F_WRLCK && !write_held)
+		took_wal_write_lock(v);
+
+	v->shm_shared &= ~mask;
+	v->shm_exclusive &= ~mask;
+	if (type == F_RDLCK)
+		v->shm_shared |= mask;
+	else if (type == F_WRLCK)
+		v->shm_exclusive |= mask;
+	return SQLITE_OK;
+}
+
+/* A failure is kept for wrep_vfs_shm_result(), and fails every lock until then. */
+static void store_mirror(struct wrep_vfs *v)
+{
+	if (v->mirror)
+		wrep_shm_mirror_store(v->mirror, v->shm_exclusive & 1u << SHM_WRITE);
+}
+
+static int vfs_shm_lock(sqlite3_file *file, int first, int n, int flags)
+{
+	struct wrep_vfs *v = ((struct wrep_vfs_file *)file)->v;
+	int rc, r;
+
+	store_mirror(v);
+	rc = shm_lock(v, first, n, flags);
+	if (rc || !v->mirror || flags & SQLITE_SHM_UNLOCK)
+		return rc;
+	r = wrep_shm_mirror_load(v->mirror);
+	if (!r)
+		return SQLITE_OK;
+	shm_lock(v, first, n, SQLITE_SHM_UNLOCK);
+	return wrep_vfs_fails(v, "read the -shm", -r, SQLITE_IOERR_SHMLOCK);
+}
+
+static void vfs_shm_barrier(sqlite3_file *file)
+{
+	struct wrep_vfs *v = ((struct wrep_vfs_file *)file)->v;
+
+	__sync_synchronize();
+	store_mirror(v);
+	if (v->mirror)
+		wrep_shm_mirror_load(v->mirror);
+}
+
+int wrep_vfs_shm_result(struct wrep_vfs *v)
+{
+	const int r = v->mirror ? wrep_shm_mirror_take_error(v->mirror) : 0;
+
+	return r ? wrep_vfs_fails(v, "use the -shm", -r, SQLITE_IOERR_SHMLOCK) : SQLITE_OK;
+}
+
+/* Never deletes: the last one out is not us, see above. */
+static int vfs_shm_unmap(sqlite3_file *file, int delete_it)
+{
+	(void)delete_it;
+	vfs_detach(((struct wrep_vfs_file *)file)->v);
+	return SQLITE_OK;
+}
+
+void wrep_vfs_keep_wal(struct wrep_vfs *v, bool keep)
+{
+	v->keep_wal = keep;
+}
+
+bool wrep_vfs_in_wal(const struct wrep_vfs *v)
+{
+	return v->shm_fd >= 0;
+}
 
 /* ---- files ---- */
 
@@ -58,9 +767,9 @@ static int vfs_characteristics(sqlite3_file *file)
 
 static int main_close(sqlite3_file *file)
 {
-	wrep_vfs_unlock(file,
-			SQLITE_LOCK_NONE); /* SQLite leaves SHARED to us, and the file stays open */
-	wrep_vfs_detach(((struct wrep_vfs_file *)file)->v);
+	vfs_unlock(file,
+		   SQLITE_LOCK_NONE); /* SQLite leaves SHARED to us, and the file stays open */
+	vfs_detach(((struct wrep_vfs_file *)file)->v);
 	return SQLITE_OK;
 }
 
@@ -76,34 +785,34 @@ static int wal_close(sqlite3_file *file)
 static const sqlite3_io_methods main_methods = {
 	.iVersion = 2,
 	.xClose = main_close,
-	.xRead = wrep_vfs_read,
-	.xWrite = wrep_vfs_write,
-	.xTruncate = wrep_vfs_truncate,
-	.xSync = wrep_vfs_sync,
-	.xFileSize = wrep_vfs_size,
-	.xLock = wrep_vfs_lock,
-	.xUnlock = wrep_vfs_unlock,
-	.xCheckReservedLock = wrep_vfs_check_reserved,
+	.xRead = vfs_read,
+	.xWrite = vfs_write,
+	.xTruncate = vfs_truncate,
+	.xSync = vfs_sync,
+	.xFileSize = vfs_size,
+	.xLock = vfs_lock,
+	.xUnlock = vfs_unlock,
+	.xCheckReservedLock = vfs_check_reserved,
 	.xFileControl = vfs_control,
 	.xSectorSize = vfs_sector,
 	.xDeviceCharacteristics = vfs_characteristics,
-	.xShmMap = wrep_vfs_shm_map,
-	.xShmLock = wrep_vfs_shm_lock,
-	.xShmBarrier = wrep_vfs_shm_barrier,
-	.xShmUnmap = wrep_vfs_shm_unmap,
+	.xShmMap = vfs_shm_map,
+	.xShmLock = vfs_shm_lock,
+	.xShmBarrier = vfs_shm_barrier,
+	.xShmUnmap = vfs_shm_unmap,
 };
 
 static const sqlite3_io_methods wal_methods = {
 	.iVersion = 1,
 	.xClose = wal_close,
-	.xRead = wrep_vfs_read,
-	.xWrite = wrep_vfs_write,
-	.xTruncate = wrep_vfs_truncate,
-	.xSync = wrep_vfs_sync,
-	.xFileSize = wrep_vfs_size,
-	.xLock = wrep_vfs_lock, /* SQLite locks no -wal */
-	.xUnlock = wrep_vfs_unlock,
-	.xCheckReservedLock = wrep_vfs_check_reserved,
+	.xRead = vfs_read,
+	.xWrite = vfs_write,
+	.xTruncate = vfs_truncate,
+	.xSync = vfs_sync,
+	.xFileSize = vfs_size,
+	.xLock = vfs_lock, /* SQLite locks no -wal */
+	.xUnlock = vfs_unlock,
+	.xCheckReservedLock = vfs_check_reserved,
 	.xFileControl = vfs_control,
 	.xSectorSize = vfs_sector,
 	.xDeviceCharacteristics = vfs_characteristics,
@@ -310,7 +1019,7 @@ void wrep_vfs_close(struct wrep_vfs *v)
 		return;
 	if (v->base.zName)
 		sqlite3_vfs_unregister(&v->base);
-	wrep_vfs_detach(v);
+	vfs_detach(v);
 	if (v->db_lock_fd >= 0)
 		close(v->db_lock_fd);
 	if (v->db_fd >= 0)

@@ -14,6 +14,8 @@
 #ifndef WALREPL_SQLITE_VFS_H
 #define WALREPL_SQLITE_VFS_H
 
+#include <stdbool.h>
+#include <stdint.h>
 #include "sqlite/conn_host.h"
 
 struct wrep_vfs;
@@ -43,5 +45,38 @@ struct wrep_vfs_failure wrep_vfs_take_failure(struct wrep_vfs *v);
 
 /* The backing database; owned by the VFS. */
 int wrep_vfs_database_fd(const struct wrep_vfs *v);
+
+/* For writes that bypass SQLite: makes the database file at least `size` bytes long, and makes sure that the kernel knows.
+ * Returns an SQLite result code. SQLITE_BUSY: the kernel accepts no size while an application's truncation is waiting. */
+int wrep_vfs_grow_database(struct wrep_vfs *v, uint64_t size);
+
+/* ---- conn.c's own locks ---- */
+
+/* The locks that conn.c may hold. The first three are bytes of the database file (file_format.h), the last is
+ * byte 120 of the -shm (section 2.3 of the WAL-index format). */
+#define WREP_HOLD_RESERVED 1u  /* the intention to write: keeps writers out */
+#define WREP_HOLD_PENDING 2u   /* keeps new readers out */
+#define WREP_HOLD_EXCLUSIVE 4u /* there are no readers */
+#define WREP_HOLD_WAL_WRITE 8u /* keeps writers of a database in WAL mode out */
+#define WREP_HOLD_DATABASE (WREP_HOLD_RESERVED | WREP_HOLD_PENDING | WREP_HOLD_EXCLUSIVE)
+
+/* Take one lock, without waiting. 0 (also when held already), -EBUSY, -errno. WREP_HOLD_WAL_WRITE
+ * needs the -shm, see wrep_vfs_in_wal(). */
+int wrep_vfs_hold(struct wrep_vfs *v, unsigned lock);
+/* The same of WREP_HOLD_RESERVED and WREP_HOLD_WAL_WRITE, after waiting for who has it, for so long at most. */
+int wrep_vfs_await(struct wrep_vfs *v, unsigned lock, uint64_t ns);
+void wrep_vfs_drop(struct wrep_vfs *v, unsigned locks);
+unsigned wrep_vfs_held(const struct wrep_vfs *v);
+
+/* Has SQLite attached to the wal-index? */
+bool wrep_vfs_in_wal(const struct wrep_vfs *v);
+
+/* SQLite ignores the result of an unlock, so it does not know when its changes did not reach a cached -shm. Ask after
+ * each call of SQLite's: SQLITE_OK, or the error, once. */
+int wrep_vfs_shm_result(struct wrep_vfs *v);
+
+/* From now on SQLite finds the checkpoint lock taken, and so starts no -wal over
+ * (sqlite/0002-*.patch). */
+void wrep_vfs_keep_wal(struct wrep_vfs *v, bool keep);
 
 #endif

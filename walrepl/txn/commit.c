@@ -55,7 +55,6 @@
 #include "pages/overlay.h"
 #include "pages/pagesum.h"
 #include "pages/wal_chain.h"
-#include "pages/wal_content.h"
 #include "record/entry.h"
 #include "sqlite/file_format.h"
 #include "txn/commit_entries.h"
