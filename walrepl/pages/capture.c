@@ -215,6 +215,7 @@ static int build_txn(struct wrep_capture *c, uint32_t commits)
 	int rc = wrep_array_reserve(&txn->images, &c->image_capacity, commits - c->chain.committed,
 				    sizeof(*txn->images));
 
+	assert(c->chain.committed < commits && commits <= c->chain.scanned);
 	if (rc != 0)
 		return rc;
 	txn->page_size = c->chain.header.page_size;
@@ -251,6 +252,7 @@ static int hold_back(struct wrep_capture *c, const struct wrep_wal_write *w, uin
 {
 	int rc = wrep_array_reserve(&c->held, &c->held_capacity, w->len, 1);
 
+	assert(!c->undecided);
 	if (rc != 0)
 		return rc;
 	memcpy(c->held, w->data, w->len);
@@ -625,6 +627,7 @@ int wrep_capture_committed(struct wrep_capture *c)
 		wrep_wal_chain_reset(&c->chain);
 		return rc;
 	}
+	assert(c->chain.committed < c->held_committed && c->held_committed <= c->chain.scanned);
 	c->chain.committed = c->held_committed;
 	begin_appends(c);
 	return 0;
@@ -766,6 +769,8 @@ static int index_frames(struct wrep_capture *c)
 		c->content.slot_count = count;
 		c->content.indexed = 0;
 	}
+	assert(c->content.indexed <= c->chain.committed &&
+	       c->chain.committed < c->content.slot_count);
 	for (; c->content.indexed < c->chain.committed; c->content.indexed++)
 		index_frame(c, c->content.indexed);
 	return 0;

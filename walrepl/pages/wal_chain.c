@@ -16,6 +16,7 @@
  */
 #include "pages/wal_chain.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -49,6 +50,7 @@ void wrep_wal_chain_close(struct wrep_wal_chain *c)
 
 void wrep_wal_chain_set_scan(struct wrep_wal_chain *c, uint32_t frame)
 {
+	assert(frame >= c->committed);
 	if (c->scanned != frame)
 		c->cached = 0;
 	c->scanned = frame;
@@ -83,6 +85,7 @@ static int view_frame(struct wrep_wal_chain *c, const struct wrep_wal_write *w,
 	bool page_in_write = w->off <= page_start && wrep_wal_write_end(w) >= start + bytes;
 	int rc;
 
+	assert(c->cached <= bytes);
 	if (page_in_write && w->off <= start) {
 		*header = w->data + (start - w->off);
 		*page = w->data + (page_start - w->off);
@@ -117,6 +120,7 @@ static int view_frame(struct wrep_wal_chain *c, const struct wrep_wal_write *w,
 int wrep_wal_chain_advance(struct wrep_wal_chain *c, const struct wrep_wal_write *w,
 			   uint32_t *commits)
 {
+	assert(c->header_valid && c->committed <= c->scanned);
 	c->recheck = false;
 	while (c->scanned < UINT32_MAX &&
 	       wrep_wal_chain_offset(c, (uint64_t)c->scanned + 1) <= c->size) {

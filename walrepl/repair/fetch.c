@@ -174,6 +174,7 @@ static int fetch_sync_add(struct wrep_fetch_sync *s, int fd)
 {
 	if (s->file_system_fd >= 0)
 		return close(fd) < 0 ? -errno : 0;
+	assert(s->count < WREP_FETCH_SYNC_BATCH);
 	wrep_sync_start(fd);
 	s->fds[s->count++] = fd;
 	return s->count == WREP_FETCH_SYNC_BATCH ? sync_batch(s) : 0;
@@ -626,6 +627,7 @@ static int compare_member(struct wrep_fetch *f, struct member *m)
 		rc = compare_pages(f, file, &theirs);
 	if (rc || !file->wanted)
 		return rc;
+	assert(file->wanted <= SMALL_PAGES);
 	memcpy(m->pgnos, f->question + WREP_STREAM_PAGES_HEAD, (size_t)file->wanted * 4);
 	return ask_pages(f, file);
 }
@@ -643,6 +645,7 @@ static int fetch_group(struct wrep_fetch *f, struct wrep_manifest_db *dbs, size_
 	struct member group[GROUP_FILES];
 	int rc = 0;
 
+	assert(count <= GROUP_FILES);
 	for (size_t i = 0; i < count; i++)
 		group[i] = (struct member){.file = {.d = &dbs[i], .fd = -1}};
 	for (size_t i = 0; i < count && !rc; i++)
@@ -909,6 +912,7 @@ static int call(struct wrep_fetch *f, const struct rlog_status *status, int time
 	if (fd < 0)
 		return fd;
 	pthread_mutex_lock(&w->repair->lock);
+	assert(w->repair->fetch_fd < 0);
 	stop = wrep_closing(w);
 	if (!stop)
 		w->repair->fetch_fd = fd;
@@ -923,6 +927,7 @@ static int call(struct wrep_fetch *f, const struct rlog_status *status, int time
 static void hang_up(struct wrep_fetch *f)
 {
 	pthread_mutex_lock(&f->w->repair->lock);
+	assert(f->w->repair->fetch_fd == f->stream.fd);
 	f->w->repair->fetch_fd = -1;
 	pthread_mutex_unlock(&f->w->repair->lock);
 	close(f->stream.fd);

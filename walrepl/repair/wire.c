@@ -1,6 +1,7 @@
 /* Frames over a blocking socket, with an eye on the time. */
 #include "repair/wire.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -85,6 +86,7 @@ static int put(struct wrep_wire *s, const void *bytes, size_t len)
 		return rc;
 	if (len > BUFFER_BYTES)
 		return rlog_send_whole(s->fd, bytes, len, &waiter);
+	assert(b->queued + len <= BUFFER_BYTES);
 	memcpy(b->out + b->queued, bytes, len);
 	b->queued += len;
 	return 0;
@@ -116,6 +118,7 @@ static int read_ahead(struct wrep_wire *s)
 	struct wrep_wire_buffers *b = s->buffers;
 	int rc = 0;
 
+	assert(b->taken == b->read);
 	while (!rc) {
 		const ssize_t n = recv(s->fd, b->in, BUFFER_BYTES, MSG_DONTWAIT);
 

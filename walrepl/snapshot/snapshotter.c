@@ -292,6 +292,7 @@ static int add_database(struct point *p, size_t i)
 		wrep_sync_start(one.sums_fd);
 	if (one.synced.files[0])
 		wrep_sync_start(one.synced.files[0]->fd);
+	assert(p->batch_count < BATCH);
 	p->batch[p->batch_count++] = one;
 	if (rc < 0)
 		return rc;
@@ -498,6 +499,7 @@ void wrep_snapshotter_unhold(struct wrep *w)
 	struct wrep_snapshotter *k = w->snapshotter;
 
 	pthread_mutex_lock(&k->lock);
+	assert(k->holds > 0);
 	k->holds--;
 	k->hold_until_ms = wrep_now_ms() + HOLD_MS;
 	pthread_mutex_unlock(&k->lock);
@@ -680,6 +682,7 @@ static int take_point(struct wrep_snapshotter *k, uint64_t waits_from)
 	struct wrep_point_limit limit = {0};
 	int rc;
 
+	assert(waits_from <= k->point_index);
 	if (!wrep_current_manifest_begin_draft(k->w, k->point_generation))
 		return -EAGAIN;
 	k->waits_again = waits_from && waits_from == k->waits_from;

@@ -676,6 +676,7 @@ static int shm_lock(struct wrep_vfs *v, int first, int n, int flags)
 	if (first == SHM_WRITE && type == F_WRLCK && !write_held)
 		took_wal_write_lock(v);
 
+	assert((v->shm_shared & v->shm_exclusive) == 0);
 	v->shm_shared &= ~mask;
 	v->shm_exclusive &= ~mask;
 	if (type == F_RDLCK)
