@@ -10,10 +10,10 @@
 #include <string.h>
 #include <sys/random.h>
 #include "apply/applier.h"
+#include "apply/apply.h"
 #include "apply/catch_up.h"
 #include "apply/handover.h"
 #include "apply/opening.h"
-#include "apply/waiting.h"
 #include "apply/witness.h"
 #include "base/array.h"
 #include "base/phase.h"
@@ -22,12 +22,10 @@
 #include "base/wrep.h"
 #include "db/backlog.h"
 #include "db/db.h"
-#include "db/dir_move.h"
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/local.h"
 #include "db/long_wal.h"
-#include "db/pin.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
 #include "deliver.h"
@@ -408,8 +406,7 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 	static int (*const parts[])(struct wrep *) = {
 		wrep_report_new,      wrep_tables_new,	    wrep_pins_new,   wrep_txns_new,
 		wrep_repair_new,      wrep_delegations_new, wrep_flocks_new, wrep_applier_new,
-		wrep_snapshotter_new, wrep_fresh_new,
-		wrep_waits_new,
+		wrep_snapshotter_new, wrep_fresh_new,	    wrep_waits_new,
 	};
 	struct wrep *w = make(config);
 	bool marked = false;
@@ -454,8 +451,7 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 		return rc;
 	}
 	if (marked)
-		wrep_fetch_wanted(w, "a snapshot transfer was interrupted",
-				  NULL);
+		wrep_fetch_wanted(w, "a snapshot transfer was interrupted", NULL);
 	wrep_phase_opened(w);
 	wrep_fresh_opened(w);
 	rlog_resume(w->log); /* until now nothing was taken */

@@ -117,7 +117,7 @@ static int answer(void *arg)
 	return FSD_TASK_IDLE;
 }
 
-/* A direct write has succeeded. Its growth shows between two drops, as walrepl/db/growth.h explains. */
+/* A direct write has succeeded. Its growth shows between two drops, as walrepl/db/files.h explains. */
 static void clean_direct(struct fsd_pend *pend)
 {
 	const uint64_t len = pend->op.offset + pend->size - pend->write.stale_from;

@@ -6,8 +6,7 @@
 #include <unistd.h>
 #include "fuzz.h"
 #include "pages/playback.h"
-#include "sqlite/journal_format.h"
-#include "sqlite/wal_format.h"
+#include "sqlite/formats.h"
 
 #define PAGE 512u
 

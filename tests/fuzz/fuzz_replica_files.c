@@ -7,12 +7,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "../rig/replica_rig.h"
-#include "db/dir_move.h"
+#include "db/directory.h"
 #include "db/local_table.h"
 #include "fuzz.h"
 #include "scratch.h"
-#include "snapshot/rename_notes.h"
-#include "snapshot/retired.h"
+#include "snapshot/current_manifest.h"
+#include "snapshot/restore.h"
 
 #define NAMES_INDEX 9
 

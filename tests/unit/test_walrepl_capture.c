@@ -25,8 +25,7 @@
 #include <unistd.h>
 #include "../rig/random.h"
 #include "pages/capture.h"
-#include "sqlite/file_format.h"
-#include "sqlite/wal_format.h"
+#include "sqlite/formats.h"
 
 /* ---- the harness ------------------------------------------------------------------------------- */
 

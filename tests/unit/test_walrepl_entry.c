@@ -13,7 +13,7 @@
 #include <unistd.h>
 #include "../rig/random.h"
 #include "record/entry.h"
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "walrepl.h"
 

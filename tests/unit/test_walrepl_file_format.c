@@ -10,7 +10,7 @@
 
 #include <sqlite3.h>
 
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 
 /* The bytes of a database of SQLite's own. */
 static unsigned char *make_database(int page_size, sqlite3_int64 *len)

@@ -13,7 +13,7 @@
 
 #include <sqlite3.h>
 
-#include "sqlite/first_bytes.h"
+#include "sqlite/formats.h"
 
 #define PATH_SIZE 64
 

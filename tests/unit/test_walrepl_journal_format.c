@@ -10,7 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "sqlite/journal_format.h"
+#include "sqlite/formats.h"
 
 static const uint8_t magic[8] = {0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1, 0x63, 0xd7};
 

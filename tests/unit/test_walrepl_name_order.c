@@ -6,10 +6,10 @@
 #include <string.h>
 #include <unistd.h>
 #include "../rig/foreign.h"
-#include "db/children.h"
 #include "db/db.h"
 #include "db/inside.h"
 #include "db/naming.h"
+#include "db/table.h"
 #include "txn/abort.h"
 
 #define NEW_OP ((struct op){.op.done = op_done, .result = 1})

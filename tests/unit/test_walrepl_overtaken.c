@@ -4,7 +4,7 @@
 #include <unistd.h>
 #include "../rig/foreign.h"
 #include "db/db.h"
-#include "sqlite/wal_format.h"
+#include "sqlite/formats.h"
 
 #define PAGES 4u
 #define SQLITE 7

@@ -11,7 +11,7 @@
 #include <unistd.h>
 #include "../rig/random.h"
 #include "pages/pagesum.h"
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 
 #define PAGES_MAX 600
 

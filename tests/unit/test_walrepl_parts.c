@@ -24,7 +24,7 @@
 #include "../rig/replica_rig.h"
 #include "base/report.h"
 #include "db/db.h"
-#include "db/pin.h"
+#include "db/files.h"
 #include "db/spool.h"
 #include "db/table.h"
 #include "deliver.h"

@@ -21,7 +21,6 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/files.h"
-#include "db/pin.h"
 #include "db/sync.h"
 #include "db/table.h"
 #include "file/file.h"

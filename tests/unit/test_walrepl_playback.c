@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "pages/playback.h"
-#include "sqlite/wal_format.h"
+#include "sqlite/formats.h"
 
 #define PAGE 512u
 

@@ -9,7 +9,7 @@
 #include "repair/page_server.h"
 #include "repair/scrubber.h"
 #include "repair/wire.h"
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 
 #define PAGES 4u
 #define SQLITE 7

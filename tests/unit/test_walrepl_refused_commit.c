@@ -6,7 +6,7 @@
 #include "../rig/replica_rig.h"
 #include "db/db.h"
 #include "pages/capture.h"
-#include "sqlite/wal_format.h"
+#include "sqlite/formats.h"
 #include "sqlite/wal_index.h"
 
 #define FRAMES 17u /* so many make the -wal long enough to be lengthened (file/wal.c) */

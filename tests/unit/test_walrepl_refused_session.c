@@ -7,7 +7,7 @@
 #include "../rig/foreign.h"
 #include "base/work.h"
 #include "db/db.h"
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 #include "txn/abort.h"
 
 #define PAGES 8u

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "apply/waiting.h"
+#include "apply/apply.h"
 
 #define START_MS 1000000u
 

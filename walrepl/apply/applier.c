@@ -25,7 +25,6 @@
 #include "apply/inside.h"
 #include "apply/opening.h"
 #include "apply/quiesce.h"
-#include "apply/reserve.h"
 #include "apply/witness.h"
 #include "base/io.h"
 #include "base/phase.h"
@@ -34,7 +33,7 @@
 #include "base/wrep.h"
 #include "db/attach.h"
 #include "db/db.h"
-#include "db/pin.h"
+#include "db/files.h"
 #include "db/table.h"
 #include "txn/abort.h"
 

@@ -16,13 +16,18 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <linux/fiemap.h>
+#include <linux/fs.h>
+#include <linux/magic.h>
+#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 #include "apply/applier.h"
 #include "apply/fence.h"
 #include "apply/inside.h"
-#include "apply/room.h"
 #include "apply/witness.h"
 #include "base/attr.h"
 #include "base/io.h"
@@ -33,9 +38,7 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
-#include "db/growth.h"
 #include "db/permission.h"
-#include "db/pin.h"
 #include "db/spool.h"
 #include "db/table.h"
 #include "fresh/reader.h"
@@ -43,11 +46,221 @@
 #include "record/entry.h"
 #include "snapshot/wal_hold.h"
 #include "sqlite/conn.h"
-#include "sqlite/file_format.h"
-#include "sqlite/first_bytes.h"
+#include "sqlite/formats.h"
+#include "sqlite/wal_index.h"
 #include "txn/abort.h"
 #include "txn/plain.h"
 #include "txn/sender.h"
+
+/* ---- deferring a job ---------------------------------------------------------------------------- */
+
+/* A work that could not be done now, and who is to blame.
+ *
+ * Want of space, or of descriptors, lasts until somebody makes room. A database that is *busy* has a reader in rollback
+ * mode, or a writer that has not noticed that it lost: that ends as soon as they do, so it is tried often, and what waits is
+ * this database alone. Who keeps it busy for longer than --reader-limit loses it: its files are revoked, reads and writes
+ * through them fail, and the database goes on in another incarnation, as after a rename. A leader that does not delegate
+ * waits a moment only, since nobody can write the database anywhere meanwhile. So does one whose applications merely have a database open
+ * that is to leave WAL mode: they may keep it open for ever. And so does one that has led a moment ago, and still owes
+ * the answer to an `rm` or the like: the kernel keeps the directory locked until then, and the reader may need just that
+ * directory before it can end.
+ */
+
+#define RETRY_MS 2	     /* between attempts at a busy lock, at first */
+#define RETRY_MAX_MS 50	     /* and later */
+#define LATE_MS 250	     /* see wrep_busy_for_ms() */
+#define LOOK_MS 20	     /* before it is asked who holds the lock */
+#define BUSY_LOG_MS 5000     /* an attempt that lasts this long is worth a log line */
+#define SHORT_LIMIT_MS 2000  /* see is_overdue() */
+#define LET_IN_AFTER_MS 1000 /* new readers are kept out for so long, then for */
+#define KEEP_OUT_MS 200	     /* so much of each such time */
+
+/* Does the database leave WAL mode, and nobody reads it? SQLite needs all who have it open to close it first, and refuses the
+ * PRAGMA otherwise; on the writer's node, that is. */
+static bool is_only_open(struct wrep_db *db)
+{
+	static const struct wrep_bytes readers = {WREP_SHM_READERS,
+						  WREP_SHM_READERS + WREP_SHM_READERS_COUNT - 1};
+	const struct wrep_host *host = &db->w->config.host;
+	char process[WREP_PROCESS_SIZE];
+	struct wrep_file *shm;
+	bool reads;
+
+	if (!db->conn || !wrep_conn_leaves_wal(db->conn))
+		return false;
+	pthread_mutex_lock(&db->lock);
+	shm = db->files[WREP_SHM] ? wrep_file_ref(db->files[WREP_SHM]) : NULL;
+	pthread_mutex_unlock(&db->lock);
+	reads = shm && host->blocker(db->w->config.host_ctx, shm, &readers, 0, process);
+	wrep_file_unref(shm);
+	return !reads;
+}
+
+/* Have applications kept the database busy for long enough? That is a moment where nobody could write it anywhere
+ * meanwhile, where they do not read, or where a request waits behind `work`. */
+static bool is_overdue(const struct wrep_work *work, struct wrep_db *db, uint64_t waited_ms)
+{
+	struct wrep *w = db->w;
+	bool blocks_writers, moving;
+
+	pthread_mutex_lock(&w->lock);
+	blocks_writers = w->leadership.view.role == RLOG_LEADER;
+	pthread_mutex_unlock(&w->lock);
+	/* With delegations, other nodes write on, and this node's writers wait for its readers as on a local disk. */
+	blocks_writers &= !wrep_delegating(w);
+	pthread_mutex_lock(&db->lock);
+	moving = db->names.renames_pending >
+		 0; /* who has it open loses it anyway, and all names wait for that */
+	pthread_mutex_unlock(&db->lock);
+	if (moving || waited_ms >= w->config.reader_limit_ms)
+		return true;
+	return waited_ms >= SHORT_LIMIT_MS &&
+	       (blocks_writers || is_only_open(db) || wrep_queue_holds_up_request(w->queue, work));
+}
+
+/* Others may read it for a moment just then, and be found first. So it is asked again and again, and who was found keeps the
+ * blame for as long as it has a lock: that is soon the one that stays, since new readers are kept out at first. In WAL mode
+ * whoever has the database open has a lock on the -shm, and is to blame only if nobody writes. */
+void wrep_find_holder(struct wrep_db *db, char process[WREP_PROCESS_SIZE])
+{
+	static const struct wrep_bytes writers = {WREP_SHM_WRITE, WREP_SHM_READERS - 1},
+				       all = {0, UINT64_MAX};
+	const struct wrep_host *host = &db->w->config.host;
+	void *ctx = db->w->config.host_ctx;
+	pid_t holder = 0, known;
+	struct wrep_file *f;
+
+	process[0] = '\0';
+	pthread_mutex_lock(&db->lock);
+	f = db->files[db->local.wal_mode ? WREP_SHM : WREP_DB];
+	if (f)
+		wrep_file_ref(f);
+	known = db->extra->holder;
+	pthread_mutex_unlock(&db->lock);
+	if (f && f->kind == WREP_SHM)
+		holder = host->blocker(ctx, f, &writers, known, process);
+	if (f && !holder)
+		holder = host->blocker(ctx, f, &all, known, process);
+	wrep_file_unref(f);
+	pthread_mutex_lock(&db->lock);
+	wrep_db_extra(db)->holder = holder;
+	pthread_mutex_unlock(&db->lock);
+}
+
+static void log_busy(struct wrep_db *db)
+{
+	char process[WREP_PROCESS_SIZE];
+
+	wrep_find_holder(db, process);
+	if (db->conn && wrep_conn_waits_for_size(db->conn))
+		wrep_logf(db->w, 'W',
+			  "replication waits for the kernel, which has not accepted a file's new "
+			  "size database=%s; mount again if that lasts",
+			  db->name);
+	else
+		wrep_logf(db->w, 'W',
+			  "replication waits for an application that holds a lock "
+			  "database=%s process=\"%s\"; end its open transaction",
+			  db->name, process);
+}
+
+/* Who keeps it busy loses it. (Not one whose transaction waits for Raft, which ends that.) */
+static void take_away(struct wrep_db *db, uint64_t waited_ms)
+{
+	char process[WREP_PROCESS_SIZE];
+	struct wrep *w = db->w;
+	bool undecided;
+
+	pthread_mutex_lock(&db->lock);
+	undecided = db->pending;
+	pthread_mutex_unlock(&db->lock);
+	if (undecided)
+		return;
+	wrep_find_holder(db, process);
+	if (wrep_db_revoke(db))
+		wrep_logf(
+			w, 'W',
+			"an application kept replication waiting, so its file handles are revoked: "
+			"it gets I/O errors, and must reopen the database database=%s "
+			"process=\"%s\" seconds=%.1f",
+			db->name, process, (double)waited_ms / 1000);
+}
+
+/* Where the next attempt came late, the machine or its disk stood still, and the applications with it; or they used the
+ * database in between, and happen to do so again. So of that time only a part counts. */
+uint64_t wrep_busy_for_ms(struct wrep_retrying *t, uint64_t now_ms)
+{
+	if (!t->since)
+		t->since = now_ms;
+	else if (now_ms - t->tried_ms > LATE_MS)
+		t->since += now_ms - t->tried_ms - LATE_MS;
+	t->tried_ms = now_ms;
+	return now_ms - t->since;
+}
+
+void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc, struct wrep_retrying *t)
+{
+	char process[WREP_PROCESS_SIZE];
+	uint64_t waited, pause;
+
+	assert(wrep_apply_waits(rc));
+	if (rc == -EAGAIN) {
+		wrep_work_put_off(work, RETRY_MS);
+		return;
+	}
+	if (rc != -EBUSY) {
+		wrep_put_off_for_space(db->w, work, db->name, rc, &t->logged_full);
+		if (wrep_has_no_space(db->w))
+			wrep_readers_unbar_all(db->w);
+		return;
+	}
+	wrep_reader_note_lock(db);
+	waited = wrep_busy_for_ms(t, wrep_now_ms());
+	if (waited >= 2 * t->looked_ms + LOOK_MS) {
+		wrep_find_holder(db, process);
+		t->looked_ms = waited;
+	}
+	if (!t->logged && waited > BUSY_LOG_MS) {
+		t->logged = true;
+		log_busy(db);
+	}
+	if (is_overdue(work, db, waited) && !(db->conn && wrep_conn_waits_for_size(db->conn))) {
+		take_away(db, waited);
+		t->since = t->looked_ms = 0;
+	}
+	pause = waited / 16;
+	wrep_work_put_off(work, pause < RETRY_MS       ? RETRY_MS
+				: pause > RETRY_MAX_MS ? RETRY_MAX_MS
+						       : (unsigned)pause);
+}
+
+bool wrep_apply_waits(int rc)
+{
+	return rc == -EBUSY || rc == -EAGAIN || wrep_is_shortage(rc);
+}
+
+/* While old readers are waited for SQLite lets no new ones in, so that they come to an end. Where one stays for long the
+ * others are not to suffer for it: they are kept out for a part of the time only. For want of space they are not. Nothing is
+ * written yet. A node with fresh reads bars the database instead (fresh/reader.h), except for want of space. */
+/* After that `rc`, where nothing has been written yet: others may read it until the next attempt. */
+static void let_readers_in(struct wrep_db *db, int rc, const struct wrep_retrying *t)
+{
+	uint64_t waited = t->since ? wrep_now_ms() - t->since : 0;
+	bool half_applied;
+
+	if (rc == -EBUSY)
+		wrep_reader_bar(db, waited);
+	else
+		wrep_reader_unbar(db, true);
+	if (!db->conn ||
+	    (rc == -EBUSY && (waited < LET_IN_AFTER_MS || waited % LET_IN_AFTER_MS < KEEP_OUT_MS)))
+		return;
+	pthread_mutex_lock(&db->lock);
+	half_applied = db->local.half_applied;
+	pthread_mutex_unlock(&db->lock);
+	if (!half_applied)
+		wrep_conn_let_in(db->conn);
+}
 
 #define CHECKPOINT_FRAMES 1000 /* of a -wal that only the daemon writes; SQLite's own default */
 #define UNNOTICED_LOG_MS 60000 /* between two lines about a database */
@@ -518,7 +731,7 @@ void wrep_cannot_apply(struct wrep_db *db, int rc)
 	}
 }
 
-/* ---- the work ---------------------------------------------------------------------------------------- */
+/* ---- jobs for parts ------------------------------------------------------------------------------------ */
 
 /* A part of a transaction: keep its images. */
 struct part_work {
@@ -596,4 +809,399 @@ void wrep_apply_queue_drop(struct wrep *w, struct wrep_spool *spool)
 	d->spool = spool;
 	wrep_queue_push(w->queue,
 			&d->work); /* whoever is at these parts holds them, too: no lane */
+}
+
+/* ---- disk space --------------------------------------------------------------------------------- */
+
+#define PLENTY (256u << 20) /* free bytes, behind the transaction: then nobody looks any closer */
+
+#define ZFS_MAGIC 0x2fc12fc1
+#define BCACHEFS_MAGIC 0xca451a4e
+#define EXTENTS 64 /* of one question */
+
+/* Does the file share blocks with a copy (`cp --reflink`)? */
+static bool shares_blocks(int fd)
+{
+	union {
+		struct fiemap map;
+		uint8_t room[sizeof(struct fiemap) + EXTENTS * sizeof(struct fiemap_extent)];
+	} u;
+
+	for (uint64_t from = 0;;) {
+		u.map = (struct fiemap){.fm_start = from,
+					.fm_length = FIEMAP_MAX_OFFSET,
+					.fm_extent_count = EXTENTS};
+		if (ioctl(fd, FS_IOC_FIEMAP, &u.map) < 0 || !u.map.fm_mapped_extents)
+			return false;
+		for (uint32_t i = 0; i < u.map.fm_mapped_extents; i++) {
+			const struct fiemap_extent *extent = &u.map.fm_extents[i];
+
+			if (extent->fe_flags & FIEMAP_EXTENT_SHARED)
+				return true;
+			from = extent->fe_logical + extent->fe_length;
+		}
+	}
+}
+
+/* Does an overwrite of the file need new blocks? */
+static bool is_copy_on_write(int fd)
+{
+	struct statfs about;
+
+	if (fstatfs(fd, &about) < 0)
+		return false;
+	switch ((uint32_t)about.f_type) {
+	case BTRFS_SUPER_MAGIC:
+	case ZFS_MAGIC:
+	case BCACHEFS_MAGIC:
+		return true;
+	default:
+		return shares_blocks(fd);
+	}
+}
+
+/* For the pages that replace others. No call reserves that space, so another program can still take it first. */
+static int ask_to_overwrite(int fd, const struct wrep_conn_txn *txn)
+{
+	const int rc = wrep_ask_room(fd, (uint64_t)txn->image_count * txn->page_size);
+
+	return rc && is_copy_on_write(fd) ? rc : 0;
+}
+
+/* SQLite writes over the frames that have been copied. Those that it writes in vain harm nobody, so nothing is taken. */
+static int ask_in_wal(struct wrep_db *db, const struct wrep_file *wal,
+		      const struct wrep_conn_txn *txn)
+{
+	const uint32_t frames = wrep_fence_wal_frames(db) + txn->image_count;
+
+	return wrep_ask_to_grow(wal->fd, wrep_wal_frame_offset(txn->page_size, frames), 0);
+}
+
+static int take(struct wrep_db *db, const struct wrep_gathered *g, int way)
+{
+	const bool in_wal = way == WREP_APPLY_THROUGH_SQLITE && g->mode == WREP_COMMIT_WAL;
+	struct wrep_file *f;
+	int rc = 0;
+
+	pthread_mutex_lock(&db->lock);
+	f = wrep_db_file(db, in_wal ? WREP_WAL : WREP_DB);
+	pthread_mutex_unlock(&db->lock);
+	if (f)
+		rc = ask_to_overwrite(f->fd, &g->txn);
+	if (f && !rc)
+		rc = in_wal ? ask_in_wal(db, f, &g->txn) : wrep_make_room(f->fd, g->file_bytes);
+	wrep_file_unref(f);
+	return rc;
+}
+
+int wrep_apply_take_room(struct wrep_db *db, const struct wrep_gathered *g, int way)
+{
+	const uint64_t bytes = (uint64_t)g->txn.image_count * g->txn.page_size;
+	int rc;
+
+	assert(way == WREP_APPLY_THROUGH_SQLITE || way == WREP_APPLY_TO_FILE);
+	if (!wrep_ask_room(db->w->config.data_fd, bytes + PLENTY))
+		return 0;
+	/* It may be all holes. And who reads one while it is written sees a part of it anyway. */
+	if (g->mode == WREP_COMMIT_PLAIN)
+		return wrep_ask_room(db->w->config.data_fd, bytes);
+	pthread_mutex_lock(&db->lock);
+	rc = wrep_db_pin(db, true);
+	pthread_mutex_unlock(&db->lock);
+	if (rc)
+		return rc;
+	rc = take(db, g, way);
+	pthread_mutex_lock(&db->lock);
+	wrep_db_unpin(db);
+	pthread_mutex_unlock(&db->lock);
+	return rc;
+}
+
+/* ---- merging transactions ----------------------------------------------------------------------- */
+
+/* Consecutive transactions of one database become one, which has the last image of each page. */
+
+struct image {
+	uint32_t pgno;
+	unsigned part;
+	const void *bytes;
+};
+
+/* A transaction that shrinks the file is left alone: a page that it cuts off must read as zeros if the file grows again. */
+/* Can `next` be merged with the transaction before it? Both have their images in memory. */
+static bool merge_allows(const struct wrep_gathered *before, const struct wrep_gathered *next)
+{
+	return (next->mode == WREP_COMMIT_WAL || next->mode == WREP_COMMIT_ROLLBACK) &&
+	       next->mode == before->mode && next->txn.page_size == before->txn.page_size &&
+	       next->txn.page_count >= before->txn.page_count;
+}
+
+/* By page number, and the newest image of a page first. */
+static int compare(const void *one, const void *other)
+{
+	const struct image *a = one, *b = other;
+
+	if (a->pgno != b->pgno)
+		return a->pgno < b->pgno ? -1 : 1;
+	return (a->part < b->part) - (a->part > b->part);
+}
+
+/* Merges `count` transactions, oldest first. `out` points to their images, and is freed by wrep_gathered_free().
+ * 0 or -ENOMEM. */
+static int merge(const struct wrep_gathered *const *parts, unsigned count,
+		 struct wrep_gathered *out)
+{
+	size_t total = 0, room = 1;
+	struct image *all;
+	uint32_t kept = 0;
+
+	for (unsigned p = 0; p < count; p++) {
+		assert(!parts[p]->txn.fetch); /* its images are in memory */
+		assert(!p || merge_allows(parts[p - 1], parts[p]));
+		room += parts[p]->txn.image_count;
+	}
+	all = malloc(room * sizeof *all);
+	*out = *parts[count - 1];
+	out->pgnos = malloc(room * sizeof *out->pgnos);
+	out->images = malloc(room * sizeof *out->images);
+	if (!all || !out->pgnos || !out->images) {
+		free(all);
+		free(out->pgnos);
+		free(out->images);
+		return -ENOMEM;
+	}
+	for (unsigned p = 0; p < count; p++)
+		for (uint32_t i = 0; i < parts[p]->txn.image_count; i++)
+			all[total++] = (struct image){parts[p]->pgnos[i], p, parts[p]->images[i]};
+	qsort(all, total, sizeof *all, compare);
+	for (size_t i = 0; i < total; i++) {
+		if (i && all[i].pgno == all[i - 1].pgno)
+			continue;
+		out->pgnos[kept] = all[i].pgno;
+		out->images[kept++] = all[i].bytes;
+	}
+	free(all);
+	out->txn.image_count = kept;
+	out->txn.pgnos = out->pgnos;
+	out->txn.images = out->images;
+	return 0;
+}
+
+/* ---- the job for one database ------------------------------------------------------------------- */
+
+/* While no application has the database open, its transactions are in no hurry: a burst of them collects in the queue
+ * (base/work.h). The first of them then writes a *batch*: itself and the small transactions right behind it, with each
+ * page once. The others find their work done. A crash in between is harmless, because the Raft log has them all.
+ */
+
+#define BATCH_MAX 128U	       /* transactions */
+#define BATCH_BYTES (4U << 20) /* of their entries */
+
+struct batch;
+
+/* A transaction of another node. */
+struct transaction_work {
+	struct wrep_work work;	  /* first; without `buf` once the entry is in the backlog */
+	struct wrep_spool *spool; /* or NULL */
+	uint64_t base_version;
+	bool changes_nothing; /* but the version */
+	/* From the first attempt on: */
+	bool is_gathered;
+	struct wrep_gathered gathered;
+	struct wrep_retrying waiting;
+	struct batch *batch; /* that it is the first of; owned, or NULL */
+	bool is_batched;     /* a batch points into `buf` */
+	bool is_applied;     /* by a batch */
+};
+
+/* Once a part of it is in the file, it is kept until all is: no single transaction would leave a consistent file. */
+struct batch {
+	struct wrep_gathered merged;
+	unsigned count;
+	struct transaction_work *members[BATCH_MAX];
+};
+
+/* 0, or as wrep_apply_keep(). */
+static int gather_once(struct wrep *w, struct transaction_work *t)
+{
+	struct wrep_entry e;
+	int rc;
+
+	if (t->is_gathered)
+		return 0;
+	rc = wrep_entry_decode(t->work.buf, &e);
+	assert(!rc); /* as when it was delivered */
+	rc = wrep_apply_keep(w, t->work.db, t->spool, &e);
+	if (!rc)
+		rc = wrep_gather(&e, t->spool, &t->gathered);
+	t->gathered.changes_nothing = t->changes_nothing;
+	t->is_gathered = !rc;
+	return rc;
+}
+
+/* ---- batches --------------------------------------------------------------------------------------- */
+
+static void batch_free(struct batch *b)
+{
+	if (b)
+		wrep_gathered_free(&b->merged);
+	free(b);
+}
+
+static bool is_small(const struct transaction_work *t)
+{
+	return t->work.buf && !t->spool && !t->changes_nothing;
+}
+
+/* NULL: nothing can be written together with `first`, or memory is short. */
+static struct batch *batch_new(struct wrep *w, struct transaction_work *first)
+{
+	const struct wrep_gathered *parts[BATCH_MAX] = {&first->gathered};
+	struct batch found = {.count = 1, .members = {first}}, *b;
+	struct wrep_work *work = &first->work;
+	size_t bytes = work->bytes;
+
+	while (is_small(first) && found.count < BATCH_MAX && bytes < BATCH_BYTES &&
+	       (work = wrep_queue_successor(w->queue, work))) {
+		struct transaction_work *t = (struct transaction_work *)work;
+
+		if (work->ops != first->work.ops || t->work.db != first->work.db || !is_small(t) ||
+		    gather_once(w, t) || !merge_allows(parts[found.count - 1], &t->gathered))
+			break;
+		assert(t->base_version == first->base_version + found.count);
+		bytes += work->bytes;
+		parts[found.count] = &t->gathered;
+		found.members[found.count++] = t;
+	}
+	b = found.count > 1 ? malloc(sizeof *b) : NULL;
+	if (!b)
+		return NULL;
+	*b = found;
+	if (!merge(parts, b->count, &b->merged))
+		return b;
+	free(b);
+	return NULL;
+}
+
+/* Gives `t` a batch, if there is one and the disk has room for it. */
+static void begin_batch(struct wrep *w, struct transaction_work *t)
+{
+	struct batch *b = batch_new(w, t);
+
+	if (!b || wrep_apply_take_room(t->work.db, &b->merged, WREP_APPLY_TO_FILE)) {
+		batch_free(b);
+		return;
+	}
+	t->batch = b;
+	for (unsigned i = 0; i < b->count; i++)
+		b->members[i]->is_batched = true;
+}
+
+/* ---- running it ------------------------------------------------------------------------------------ */
+
+static int apply_once(struct wrep *w, struct transaction_work *t)
+{
+	const int way = wrep_apply_make_ready(t->work.db, &t->gathered);
+	const struct wrep_gathered *g;
+	int rc;
+
+	if (way < 0)
+		return way;
+	if (way == WREP_APPLY_TO_FILE && !t->batch)
+		begin_batch(w, t);
+	g = t->batch ? &t->batch->merged : &t->gathered;
+	rc = t->batch ? 0 : wrep_apply_take_room(t->work.db, g, way);
+	if (rc)
+		return rc;
+	return way == WREP_APPLY_TO_FILE ? wrep_apply_to_file(t->work.db, g)
+					 : wrep_apply_through_sqlite(t->work.db, g);
+}
+
+static void applied(struct transaction_work *first)
+{
+	for (unsigned i = 0; i < (first->batch ? first->batch->count : 1); i++) {
+		struct transaction_work *t = first->batch ? first->batch->members[i] : first;
+
+		assert(t->is_gathered && !t->is_applied);
+		wrep_applied(t->work.db, t->base_version, &t->gathered, t->spool, t->work.index);
+		t->is_applied = true;
+	}
+}
+
+static void run_transaction(struct wrep *w, struct wrep_work *work)
+{
+	struct transaction_work *t = (struct transaction_work *)work;
+	int rc;
+
+	if (t->is_applied || !wrep_apply_takes(t->work.db, t->base_version))
+		return;
+	rc = gather_once(w, t);
+	if (!rc && !t->changes_nothing)
+		rc = apply_once(w, t);
+	if (rc == -EINPROGRESS) {
+		wrep_reader_progress(t->work.db);
+		wrep_work_yield(work);
+		return;
+	}
+	if (!rc)
+		applied(t);
+	else if (wrep_apply_waits(rc))
+		wrep_apply_put_off(work, t->work.db, rc, &t->waiting);
+	else if (rc != -ECANCELED)
+		wrep_cannot_apply(t->work.db, rc);
+	if (rc == -EBUSY || wrep_is_shortage(rc))
+		let_readers_in(t->work.db, rc, &t->waiting);
+}
+
+static void record_transaction(struct wrep *w, struct wrep_work *work)
+{
+	struct transaction_work *t = (struct transaction_work *)work;
+
+	if (!t->work.buf || t->is_batched || wrep_db_is_removed(t->work.db) ||
+	    (t->spool && !wrep_queue_is_first_in(w->queue, work, t->spool->first_index)))
+		return;
+	if (gather_once(w, t) ||
+	    t->gathered.mode == WREP_COMMIT_PLAIN || /* it never waits for long */
+	    wrep_gathered_record(t->work.db, t->base_version, t->work.index, &t->gathered,
+				 &t->spool))
+		return;
+	wrep_queue_lighten(w->queue, work);
+}
+
+static void release_transaction(struct wrep_work *work)
+{
+	struct transaction_work *t = (struct transaction_work *)work;
+
+	batch_free(t->batch);
+	wrep_gathered_free(&t->gathered);
+	wrep_spool_unref(t->spool);
+}
+
+static const struct wrep_work_ops transaction_ops = {
+	.name = "transaction",
+	.run = run_transaction,
+	.record = record_transaction,
+	.release = release_transaction,
+	.follows_log = true,
+};
+
+void wrep_apply_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf,
+		      struct wrep_spool *spool, bool changes_nothing)
+{
+	struct transaction_work *t = wrep_db_work_make(sizeof *t, &transaction_ops, db);
+	struct wrep_entry e;
+	int rc = wrep_entry_decode(buf, &e);
+
+	assert(!rc); /* as when it was delivered */
+	wrep_work_carries_out(&t->work, index, buf);
+	t->base_version = e.base_version;
+	t->spool = spool;
+	t->changes_nothing = changes_nothing;
+	pthread_mutex_lock(&db->lock);
+	t->work.can_wait = !spool && !e.plain && !db->opens && !db->extra->question.node;
+	pthread_mutex_unlock(&db->lock);
+	wrep_work_is_about(&t->work, db->id);
+	if (spool)
+		wrep_work_is_about(&t->work, spool->first_index);
+	wrep_queue_push(db->w->queue, &t->work);
 }

@@ -3,7 +3,6 @@
 #ifndef WALREPL_APPLY_APPLY_H
 #define WALREPL_APPLY_APPLY_H
 
-#include "apply/waiting.h"
 #include "base/work.h"
 #include "db/backlog.h"
 #include "db/db.h"
@@ -11,13 +10,39 @@
 #include "record/entry.h"
 #include "sqlite/conn.h"
 
-/* What raftlog's thread queues for the applier. [raftlog's thread] */
+/* ---- deferring a job ---------------------------------------------------------------------------- */
+
+/* What one attempt leaves to the next. Zeroed at first. */
+struct wrep_retrying {
+	uint64_t since;	    /* somebody keeps the database busy; 0: nobody has */
+	uint64_t tried_ms;  /* the last attempt */
+	uint64_t looked_ms; /* after so long it was asked last who that is */
+	bool logged;
+	uint64_t logged_full;
+};
+
+/* Another attempt ends at `now_ms`, since somebody is busy: for how long has that been so? [any] */
+uint64_t wrep_busy_for_ms(struct wrep_retrying *t, uint64_t now_ms);
+/* Who keeps it busy, for people; "": not to be found out. Slow: no lock held. [any] */
+void wrep_find_holder(struct wrep_db *db, char process[WREP_PROCESS_SIZE]);
+
+/* Is it worth another attempt: did this one end because somebody is busy, or for want of space or descriptors? */
+bool wrep_apply_waits(int rc);
+/* Then `work`, which runs, is put off; who has kept `db` busy for too long loses it. */
+void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc,
+			struct wrep_retrying *t);
+
+/* ---- queueing [raftlog's thread] ---------------------------------------------------------------- */
+
+/* The transaction of entry `index` took effect. Takes `spool`, which may be NULL. No lock held. [raftlog's thread] */
+void wrep_apply_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf,
+		      struct wrep_spool *spool, bool changes_nothing);
 /* A part of a transaction came in the entry `buf`. */
 void wrep_apply_queue_part(struct wrep_db *db, struct wrep_spool *spool, struct rlog_buf *buf);
 /* Parts that will not be committed, or are no longer needed; takes them. NULL: nothing. No lock held. */
 void wrep_apply_queue_drop(struct wrep *w, struct wrep_spool *spool);
 
-/* ---- for apply_transaction.c and apply_multi.c ---- */
+/* ---- the steps, which apply_multi.c takes too --------------------------------------------------- */
 
 /* A transaction, ready to be applied. */
 struct wrep_gathered {
@@ -63,5 +88,13 @@ void wrep_applied(struct wrep_db *db, uint64_t base_version, const struct wrep_g
 		  struct wrep_spool *spool, uint64_t index);
 /* or will not. */
 void wrep_cannot_apply(struct wrep_db *db, int rc);
+
+/* ---- disk space --------------------------------------------------------------------------------- */
+
+/* A full disk is met before anything of a transaction is written: so the files stay as they were, and applications read
+ * those until somebody makes room. */
+
+/* `way`: what wrep_apply_make_ready() said. 0, or as wrep_is_shortage(). [applier] */
+int wrep_apply_take_room(struct wrep_db *db, const struct wrep_gathered *g, int way);
 
 #endif

@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <unistd.h>
 #include "apply/apply.h"
-#include "apply/room.h"
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/work.h"
@@ -49,9 +48,9 @@ struct wrep_multi_attempt {
 	uint64_t held_since_ms; /* readers are kept out of what is ready */
 	uint32_t
 		kept; /* so many members have the images that came with the COMMIT, and are gathered */
-	bool has_begun; /* half of it may be in the files: nobody is let in any more */
+	bool has_begun;	   /* half of it may be in the files: nobody is let in any more */
 	bool has_unbarred; /* for a reader that may be in a deadlock */
-	uint32_t at;	/* the member that ended it */
+	uint32_t at;	   /* the member that ended it */
 	struct {
 		struct wrep_gathered gathered;
 		enum way way;

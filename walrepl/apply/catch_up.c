@@ -15,7 +15,7 @@
 #include "base/work.h"
 #include "base/wrep.h"
 #include "db/db.h"
-#include "db/pin.h"
+#include "db/files.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
 #include "snapshot/restore.h"

@@ -22,7 +22,6 @@
 #include <unistd.h>
 #include "apply/applier.h"
 #include "apply/inside.h"
-#include "apply/reserve.h"
 #include "base/io.h"
 #include "base/priority.h"
 #include "base/report.h"
@@ -31,22 +30,168 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/local.h"
 #include "db/orphan.h"
 #include "db/permission.h"
-#include "db/pin.h"
 #include "db/shm.h"
 #include "db/table.h"
+#include "db/undecided.h"
 #include "db/users.h"
 #include "pages/capture.h"
 #include "record/entry.h"
 #include "snapshot/wal_hold.h"
 #include "sqlite/conn.h"
-#include "sqlite/journal_format.h"
+#include "sqlite/formats.h"
 #include "txn/abort.h"
 #include "txn/plain.h"
 #include "txn/sender.h"
 #include "txn/super_journal.h"
 #include "txn/txn.h"
+
+/* ---- a file that is to become a database -------------------------------------------------------- */
+
+/* An SQLite that has an empty local file open is about to make a database. Where this node may not write it has to find
+ * that locked, as any database here: SQLITE_BUSY, which its busy timeout bridges until this node leads, or until
+ * another one has made the database.
+ *
+ * So the daemon holds RESERVED on such a file, through the mount, where its lock meets those of applications. It does so
+ * from the moment at which the SQLite looks for the -journal, which it does in each transaction before it takes RESERVED
+ * (file/undecided.c). Other programs, which may lock all of an empty file, never meet this lock.
+ *
+ * When the database comes, the descriptor that holds the lock becomes that of the database's fence, so that no writer
+ * gets in between (names/database.c). When this node may write the lock goes, as a fence does.
+ */
+
+static int lock(int fd)
+{
+	struct flock lock = {
+		.l_type = F_WRLCK,
+		.l_whence = SEEK_SET,
+		.l_start = WREP_RESERVED_BYTE,
+		.l_len = 1,
+	};
+
+	return fcntl(fd, F_OFD_SETLK, &lock) < 0 ? -errno : 0;
+}
+
+/* Hold RESERVED on it. 0; -errno: an application has it, for example. */
+static int take(struct wrep_file *f)
+{
+	struct wrep_host *host = &f->w->config.host;
+	void *ctx = f->w->config.host_ctx;
+	char name[WREP_PATH_MAX + 1];
+	struct stat st;
+	int fd, rc;
+
+	if (!wrep_local_name(f, name))
+		return 0;
+	fd = host->mounted_open(ctx, name, O_RDWR | O_CLOEXEC);
+	if (fd < 0)
+		return fd;
+	if (wrep_descriptor_is_spare(f->w, fd))
+		rc = -EMFILE;
+	else if (fstat(fd, &st) < 0)
+		rc = -errno;
+	else
+		rc = st.st_ino == host->number_of(ctx, f) ? lock(fd) : -EAGAIN; /* renamed */
+	if (rc)
+		close(fd);
+	else
+		wrep_local_set_reserved(f, fd);
+	return rc;
+}
+
+static void let_go(struct wrep_file *f)
+{
+	int fd = wrep_local_set_reserved(f, -1);
+
+	if (fd >= 0)
+		close(fd);
+}
+
+/* 0, or as take(). */
+static int settle_reserved(struct wrep_file *f)
+{
+	bool wants = !wrep_writers_may_begin(f->w) && wrep_local_wants_fence(f);
+	bool has = wrep_local_is_reserved(f);
+
+	if (has && !wants)
+		let_go(f);
+	return wants && !has ? take(f) : 0;
+}
+
+/* Brings all locks to where they belong. True: one could not be taken yet. */
+static bool settle_all_reserved(struct wrep *w)
+{
+	struct wrep_file **all = wrep_locals_by_sqlite(w);
+	bool again = !all;
+
+	for (size_t i = 0; all && all[i]; i++)
+		again |= settle_reserved(all[i]) != 0;
+	wrep_locals_unref(all);
+	return again;
+}
+
+void wrep_reserved_end(struct wrep *w)
+{
+	struct wrep_file **all = w->locals ? wrep_locals_by_sqlite(w) : NULL;
+
+	for (size_t i = 0; all && all[i]; i++)
+		let_go(all[i]);
+	wrep_locals_unref(all);
+}
+
+/* ---- the applier's work ---------------------------------------------------------------------------- */
+
+struct reserve_work {
+	struct wrep_work work;	/* first */
+	struct wrep_file *file; /* a reference; NULL: all */
+};
+
+static void run(struct wrep *w, struct wrep_work *work)
+{
+	struct reserve_work *r = (struct reserve_work *)work;
+
+	if (r->file ? settle_reserved(r->file) != 0 : settle_all_reserved(w))
+		w->applier->fences_unsettled = true; /* as soon as the other one has let go of it */
+	wrep_work_end(work, 0);
+}
+
+static void cancel(struct wrep *w, struct wrep_work *work)
+{
+	wrep_work_end(work, 0);
+}
+
+static void release(struct wrep_work *work)
+{
+	wrep_file_unref(((struct reserve_work *)work)->file);
+}
+
+static const struct wrep_work_ops reserve_ops = {
+	.name = "reserve",
+	.run = run,
+	.cancel = cancel,
+	.release = release,
+};
+
+int wrep_reserve(struct wrep_file *f, struct wrep_op *op)
+{
+	struct reserve_work *r = wrep_work_make(sizeof *r, &reserve_ops);
+
+	r->file = wrep_file_ref(f);
+	r->work.op = op;
+	wrep_queue_push(f->w->queue, &r->work);
+	return WREP_PENDING;
+}
+
+void wrep_reserved_settle_later(struct wrep *w)
+{
+	struct reserve_work *r = wrep_work_make(sizeof *r, &reserve_ops);
+
+	wrep_queue_push(w->queue, &r->work);
+}
+
+/* ---- databases ---------------------------------------------------------------------------------- */
 
 /* The applier keeps the connection to a database that nobody has open, in case somebody opens it again. */
 struct wrep_idle_conn {
@@ -295,6 +440,18 @@ int wrep_fence_close(struct wrep_db *db)
 	return is_needless ? 0 : close_with_descriptors(db);
 }
 
+/* Does somebody write there who may go on, although this node does not lead just now? Then the fence is not to be
+ * closed: he waits for Raft, with his locks. */
+static bool fence_waits(struct wrep_db *db)
+{
+	bool writes;
+
+	pthread_mutex_lock(&db->lock);
+	writes = db->pending || db->txn.kind;
+	pthread_mutex_unlock(&db->lock);
+	return writes && wrep_db_may_go_on(db) && !wrep_db_may_begin(db);
+}
+
 int wrep_fence_prepare(struct wrep_db *db)
 {
 	bool lacks_sqlite, lags, is_leftover;
@@ -309,7 +466,7 @@ int wrep_fence_prepare(struct wrep_db *db)
 	pthread_mutex_unlock(&db->lock);
 	if (is_leftover)
 		wrep_db_detach(db);
-	if (lacks_sqlite || (!lags && wrep_db_needs_no_fence(db)) || wrep_fence_waits(db))
+	if (lacks_sqlite || (!lags && wrep_db_needs_no_fence(db)) || fence_waits(db))
 		return 0;
 	return wrep_fence_close(db);
 }
@@ -435,16 +592,6 @@ int wrep_fence_last_checkpoint(struct wrep_db *db)
 	return 0;
 }
 
-bool wrep_fence_waits(struct wrep_db *db)
-{
-	bool writes;
-
-	pthread_mutex_lock(&db->lock);
-	writes = db->pending || db->txn.kind;
-	pthread_mutex_unlock(&db->lock);
-	return writes && wrep_db_may_go_on(db) && !wrep_db_may_begin(db);
-}
-
 /* Writers pause, and one commits in WAL mode: his lock is free as soon as he has his answer, which needs no applier. */
 static bool is_awaited(struct wrep_db *db)
 {
@@ -483,7 +630,7 @@ static bool try_to_close(struct wrep_db *db)
 {
 	struct wrep *w = db->w;
 	const bool waits = wrep_now_ms() < w->applier->fences_not_before_ms ||
-			   (wrep_fence_waits(db) && !is_awaited(db) && !may_be_abandoned(db));
+			   (fence_waits(db) && !is_awaited(db) && !may_be_abandoned(db));
 	const int rc = waits ? -EBUSY : wrep_fence_close(db);
 
 	note_outlasting(db, rc == -EBUSY);
@@ -545,7 +692,7 @@ static void settle(struct wrep *w, int (*list)(struct wrep *, struct wrep_db ***
 		wrep_db_unref(all[i]);
 	}
 	free(all);
-	w->applier->fences_unsettled = wrep_reserved_settle(w) || again;
+	w->applier->fences_unsettled = settle_all_reserved(w) || again;
 }
 
 static uint64_t view_sequence(struct wrep *w)

@@ -6,6 +6,17 @@
 #include "db/db.h"
 #include "guarded.h"
 
+/* ---- a file that is to become a database -------------------------------------------------------- */
+
+/* An SQLite has the empty local file `f` open on a node that may not write: it finds RESERVED taken when `op` is done.
+ * WREP_PENDING. [any thread] */
+int wrep_reserve(struct wrep_file *f, struct wrep_op *op);
+/* Bring the locks to where they belong, soon. [any thread] */
+void wrep_reserved_settle_later(struct wrep *w);
+void wrep_reserved_end(struct wrep *w); /* the applier is gone, and with it all locks */
+
+/* ---- databases ---------------------------------------------------------------------------------- */
+
 /* Close the fence of a database, making its connection if there is none. An empty file that no SQLite uses gets none,
  * unless a transaction is to be applied to it. 0, -EBUSY, -errno. */
 int wrep_fence_close(struct wrep_db *db);
@@ -14,9 +25,6 @@ int wrep_fence_close(struct wrep_db *db);
 int wrep_fence_prepare(struct wrep_db *db);
 /* Has the applier do that for a file that is open, and end `op` with 0. WREP_PENDING. [any thread] */
 int wrep_fence_prepare_later(struct wrep_db *db, struct wrep_op *op);
-/* Does somebody write there who may go on, although this node does not lead just now? Then the fence is not to be
- * closed: he waits for Raft, with his locks. */
-bool wrep_fence_waits(struct wrep_db *db);
 /* Opens or closes the fence, as the node's permission to write the file requires, and commits or discards what a regular
  * file has gathered without it. True: try again later. */
 bool wrep_fence_settle(struct wrep_db *db);

@@ -17,7 +17,7 @@
 #include "base/wrep.h"
 #include "db/attach.h"
 #include "db/db.h"
-#include "db/pin.h"
+#include "db/files.h"
 #include "db/spool.h"
 #include "db/table.h"
 #include "fresh/gate.h"
@@ -26,7 +26,6 @@
 #include "pages/overlay.h"
 #include "record/entry.h"
 #include "txn/commit.h"
-#include "txn/multi_commit.h"
 #include "txn/proposal.h"
 #include "txn/side_files.h"
 #include "txn/txn.h"
@@ -144,7 +143,8 @@ static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct 
 	for (struct wrep_op **sharer = &c->sharers; *sharer; sharer = &(*sharer)->next)
 		*sharer = wrep_gate_commit(db, *sharer);
 	install_end(db, c, rc);
-	if (rc && c->mode != WREP_COMMIT_WAL) /* the node stops, and its overlay may go before that */
+	if (rc &&
+	    c->mode != WREP_COMMIT_WAL) /* the node stops, and its overlay may go before that */
 		db->local.half_applied = true;
 	if (!rc) {
 		wrep_spool_applied(db, spool);

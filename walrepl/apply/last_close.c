@@ -31,7 +31,7 @@
 #include "db/permission.h"
 #include "db/table.h"
 #include "record/entry.h"
-#include "sqlite/journal_format.h"
+#include "sqlite/formats.h"
 #include "txn/sender.h"
 
 static bool is_idle(const struct wrep_db *db) REQUIRES(db->lock)

@@ -20,12 +20,10 @@
 #include "base/work.h"
 #include "base/wrep.h"
 #include "db/attach.h"
-#include "db/copiers.h"
 #include "db/db.h"
 #include "db/files.h"
 #include "db/orphan.h"
 #include "db/permission.h"
-#include "db/pin.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
@@ -298,7 +296,8 @@ static int open_database(struct wrep *w, struct wrep_waiter *o, struct wrep_op *
 	} else if (rc == -EUCLEAN && w->up->suspected(db)) {
 		rc = -EIO; /* until it is repaired */
 	} else if (!wrep_out_of_descriptors(w, rc, db->name) && rc != -ESTALE && !damaged &&
-		   rc != WREP_AGAIN && rc != -EROFS && rc != -EBUSY) { /* (reported where they arise) */
+		   rc != WREP_AGAIN && rc != -EROFS &&
+		   rc != -EBUSY) { /* (reported where they arise) */
 		wrep_logf(w, 'E', "cannot attach to a database name=%s error=%s", db->name,
 			  strerror(-rc));
 	}

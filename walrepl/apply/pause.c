@@ -18,11 +18,12 @@
 #include "apply/catch_up.h"
 #include "apply/fence.h"
 #include "apply/inside.h"
+#include "base/phase.h"
 #include "base/priority.h"
 #include "base/work.h"
 #include "base/wrep.h"
 #include "db/db.h"
-#include "db/pin.h"
+#include "db/files.h"
 #include "guarded.h"
 
 #define TRY_NS (3 * RLOG_NS_PER_MS)

@@ -23,7 +23,7 @@
 #include "base/wrep.h"
 #include "db/backlog.h"
 #include "db/db.h"
-#include "db/pin.h"
+#include "db/files.h"
 #include "db/table.h"
 #include "guarded.h"
 

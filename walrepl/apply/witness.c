@@ -13,7 +13,7 @@
 #include "db/table.h"
 #include "delegation/delegation.h"
 #include "fresh/arrival.h"
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 #include "sqlite/wal_index.h"
 #include "txn/commit.h"
 #include "txn/sender.h"

@@ -2,6 +2,7 @@
 #include "base/phase.h"
 
 #include <assert.h>
+#include <stdatomic.h>
 #include "base/wrep.h"
 
 static const bool may_become[][WREP_PHASE_FETCHING + 1] = {
@@ -244,4 +245,33 @@ bool wrep_delivers(struct wrep *w)
 	is = p->state != WREP_PHASE_OPENING && !is_unfit(p) && !has_failed(p);
 	pthread_mutex_unlock(&p->lock);
 	return is;
+}
+
+/* ---- writers ------------------------------------------------------------------------------------ */
+
+void wrep_writers_keep_out(struct wrep *w)
+{
+	atomic_store(&w->standing.writers, WREP_WRITERS_KEPT_OUT);
+}
+
+void wrep_writers_suspend(struct wrep *w)
+{
+	int welcome = WREP_WRITERS_WELCOME;
+
+	atomic_compare_exchange_strong(&w->standing.writers, &welcome, WREP_WRITERS_GO_ON);
+}
+
+void wrep_writers_welcome(struct wrep *w)
+{
+	atomic_store(&w->standing.writers, WREP_WRITERS_WELCOME);
+}
+
+bool wrep_writers_may_begin(const struct wrep *w)
+{
+	return atomic_load(&w->standing.writers) == WREP_WRITERS_WELCOME;
+}
+
+bool wrep_writers_may_go_on(const struct wrep *w)
+{
+	return atomic_load(&w->standing.writers) != WREP_WRITERS_KEPT_OUT;
 }

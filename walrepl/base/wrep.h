@@ -6,7 +6,6 @@
 #include <stdatomic.h>
 #include <sys/queue.h>
 #include "base/phase.h"
-#include "base/writers.h"
 #include "delays.h"
 #include "guarded.h"
 #include "map.h"
@@ -65,7 +64,7 @@ struct wrep_leadership {
 
 /* What this node may do. Any thread reads it, under any lock. */
 struct wrep_standing {
-	_Atomic int writers;	 /* enum wrep_writers; use the functions of writers.h */
+	_Atomic int writers;	 /* enum wrep_writers; use the functions of phase.h */
 	_Atomic bool leads_last; /* see wrep_leads_last() */
 	_Atomic bool unmounted;	 /* see wrep_unmounted() */
 	_Atomic bool read_only;	 /* see wrep_read_only() */

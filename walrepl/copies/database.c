@@ -13,7 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 
 #include <sqlite3.h>
 

@@ -14,7 +14,7 @@
 #include <unistd.h>
 #include "pages/overlay.h"
 #include "pages/playback.h"
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "whole.h"
 

@@ -6,12 +6,11 @@
 #include <malloc.h>
 #include <string.h>
 #include <unistd.h>
+#include "base/phase.h"
 #include "base/wrep.h"
-#include "base/writers.h"
 #include "db/db.h"
 #include "db/files.h"
 #include "db/permission.h"
-#include "db/pin.h"
 #include "pages/capture.h"
 #include "scope.h"
 #include "sqlite/conn.h"

@@ -23,7 +23,7 @@
 #include "base/io.h"
 #include "base/wrep.h"
 #include "bytes.h"
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 
 #define PREFIX "backlog-"
 #define NAME_SIZE 64
@@ -361,7 +361,8 @@ static int copy_images(int fd, uint64_t at, const struct head *h, int db_fd)
 		if (!pgno || pgno > h->page_count)
 			rc = -EBADMSG;
 		else
-			rc = rlog_read_stored(fd, page, h->page_size, at + (uint64_t)i * h->page_size);
+			rc = rlog_read_stored(fd, page, h->page_size,
+					      at + (uint64_t)i * h->page_size);
 		if (!rc)
 			rc = rlog_write_all(db_fd, page, h->page_size,
 					    (uint64_t)(pgno - 1) * h->page_size);

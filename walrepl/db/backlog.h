@@ -1,6 +1,6 @@
 /* Transactions that a database's files lag behind, kept out of the Raft log and of memory.
  *
- * An application that keeps the log out of a database (apply/waiting.c) holds up that one alone. What comes for it
+ * An application that keeps the log out of a database (apply/apply.c) holds up that one alone. What comes for it
  * meanwhile is appended here by the applier, transaction by transaction, and applied from here when the application has
  * gone. So neither the applier's queue nor the Raft log has to keep it: a durable point (snapshot/snapshotter.c) syncs this
  * file, and its manifest says "the database file and these records together are version u".

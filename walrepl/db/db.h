@@ -13,9 +13,7 @@
 #include <stdatomic.h>
 #include "base/wrep.h"
 #include "base/xattr.h"
-#include "db/children.h"
 #include "db/extra.h"
-#include "db/name.h"
 #include "hash.h"
 #include "pages/capture.h"
 #include "pages/overlay.h"
@@ -37,6 +35,11 @@ struct wrep_spool;
 struct wrep_local;
 struct wrep_copier;
 
+/* Links a database or a directory into the directory that holds it (db/table.h). */
+struct wrep_child {
+	struct wrep_child *next, *previous;
+};
+
 struct wrep_file {
 	_Atomic unsigned refs;
 	enum wrep_kind kind;
@@ -45,13 +48,13 @@ struct wrep_file {
 	const char *_Atomic name;
 	_Atomic(void *) host_data;
 	ino_t ino; /* of the backing file, known while it is closed */
-	/* db->lock: the backing file, open while the database is held (db/pin.c), else perhaps -1 */
+	/* db->lock: the backing file, open while the database is held (db/files.c), else perhaps -1 */
 	int fd;
 	/* Guarded by the database's lock: another incarnation has taken its place, maybe under another name, and
 	 * who has this one open gets ESTALE. `lost`: a -journal, or a removed database, whose pages were thrown away. */
 	bool revoked, lost;
 	bool is_new; /* the same lock: an application here has made it, so its time is this node's alone */
-	bool passing; /* it stands in for a database's: db/seen.h */
+	bool passing;			    /* it stands in for a database's: db/files.h */
 	void (*freed)(struct wrep_file *f); /* NULL: nobody is to be told */
 	/* WREP_LOCAL, which has no db: db/local.h */
 	struct wrep *w;
@@ -97,15 +100,15 @@ struct wrep_txn {
 	bool written : 1; /* COPY: it has done more than open the file with O_TRUNC */
 	bool strays : 1;  /* COPY: its copied side files are in it */
 	enum wrep_hold lock : 8; /* UNJOURNALED: what `process` held at the first write */
-	pid_t tid;	  /* of the last write; 0: of another pid namespace */
-	pid_t process;	  /* of that thread, unless it is JOURNALED */
-	uint32_t write_count; /* may wrap */
+	pid_t tid;		 /* of the last write; 0: of another pid namespace */
+	pid_t process;		 /* of that thread, unless it is JOURNALED */
+	uint32_t write_count;	 /* may wrap */
 	/* The first is the owner. Only a PLAIN transaction has others. */
 	LIST_HEAD(, wrep_handle) writers;
 	uint64_t since_ms; /* when it began; UNDONE: when its owner last made progress */
 };
 
-/* Attributes that go with the content of an ordinary file: txn/kept_attr.h. */
+/* Attributes that go with the content of an ordinary file: txn/plain.h. */
 struct wrep_kept_attr {
 	struct wrep_attr attr;
 	bool is_due; /* their entry has not been submitted yet */
@@ -228,7 +231,7 @@ struct wrep_db {
 	/* ---- changed by db/ ---- */
 	/* The inode. */
 	_Atomic unsigned refs;
-	_Atomic unsigned growth_hiders; /* see db/growth.h */
+	_Atomic unsigned growth_hiders; /* see db/files.h */
 	struct wrep *w;			/* may be gone before the last reference */
 	const struct wrep_up *up;
 	uint64_t id; /* index of the entry that created it */

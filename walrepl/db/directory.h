@@ -2,12 +2,12 @@
 #ifndef WALREPL_DB_DIRECTORY_H
 #define WALREPL_DB_DIRECTORY_H
 
+#include <stdint.h>
 #include <sys/stat.h>
 #include "base/path.h"
 #include "base/wrep.h"
 #include "base/xattr.h"
-#include "db/children.h"
-#include "db/name.h"
+#include "db/table.h"
 #include "hash.h"
 #include "record/entry.h"
 
@@ -63,5 +63,23 @@ int wrep_dirs_restore(struct wrep *w, const struct wrep_manifest *m,
 void wrep_dirs_retire(struct wrep *w);
 void wrep_dirs_release(
 	struct wrep *w); /* at the end, or after a restore those that did not return */
+
+/* ---- moving a directory ------------------------------------------------------------------------- */
+
+/* In the order in which the applier calls them; names/dir_rename.c says why a crash does no harm. */
+
+/* Write down, durably, that entry `index` does that. 0 or -errno. */
+int wrep_dir_move_note(struct wrep *w, const struct wrep_move *m, uint64_t index);
+/* Do it on the disk: the databases' directory, that of their -shm, and that of this node's own files. What is empty at the
+ * new path goes. Where it was done before nothing happens. 0 or -errno. */
+int wrep_dir_move_files(struct wrep *w, const struct wrep_move *m, uint64_t index);
+/* Make that durable, and forget the note. 0 or -errno. */
+int wrep_dir_move_end(struct wrep *w, const struct wrep_move *m);
+
+/* After a restart, before anything is taken up: names are as of entry `names_index`. Do what is noted, if they are as that
+ * entry left them; else it comes again, and the note goes. 0 or -errno. */
+int wrep_dir_move_resume(struct wrep *w, uint64_t names_index);
+/* A restart is complete, or a snapshot transfer replaces all names: the note goes. 0 or -errno. */
+int wrep_dir_move_finish(struct wrep *w);
 
 #endif

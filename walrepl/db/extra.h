@@ -38,7 +38,7 @@ struct wrep_question {
 struct wrep_extra {
 	/* ---- changed by db/ ---- */
 	struct wrep_backlog *backlog; /* what the files lag behind, on disk; or NULL */
-	struct wrep_seen *seen;	      /* by its name, while that changes: seen.c */
+	struct wrep_seen *seen;	      /* by its name, while that changes: files.c */
 	/* A program whose database was replaced: users.c. */
 	uint64_t stranger_logged_ms; /* when a line last told of one */
 	pid_t refused_tid;	     /* was refused the -shm, and has not tried again; or 0 */
@@ -69,7 +69,7 @@ struct wrep_extra {
 	/* When a line told that applications lost it, as they would not notice a change. */
 	uint64_t unnoticed_logged_ms;
 	uint32_t frames_to_copy; /* in the -wal that the daemon wrote, not checkpointed yet */
-	pid_t holder; /* who kept it busy when that was asked last, or 0 (apply/waiting.c) */
+	pid_t holder; /* who kept it busy when that was asked last, or 0 (apply/apply.c) */
 
 	/* ---- changed by fresh/ ---- */
 	struct wrep_question question;

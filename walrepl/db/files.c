@@ -1,4 +1,4 @@
-/* The files of databases: incarnations of the four that each has. */
+/* The four files of each database: their incarnations, when they are open, and what applications see of them. */
 #include "db/files.h"
 
 #include <assert.h>
@@ -7,13 +7,18 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include <xxhash.h>
+#include "base/io.h"
+#include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/local.h"
 #include "db/table.h"
 #include "pages/capture.h"
+#include "pages/overlay.h"
 #include "record/entry.h"
 #include "sqlite/names.h"
 
@@ -202,4 +207,458 @@ struct wrep_capture *wrep_db_take_capture(struct wrep_db *db)
 	if (c && wrep_db_is_fenced(db)) /* the daemon's SQLite wrote behind its back */
 		wrep_capture_forget(c);
 	return c;
+}
+
+/* ---- pins --------------------------------------------------------------------------------------- */
+
+/* Databases that nobody uses cost no file descriptor.
+ *
+ * The files of a database are open while somebody *holds* it: every open of one of its files does, by
+ * an application or by the daemon itself, until its release, and so does whoever uses a descriptor
+ * without having the file open, for as long as that takes. When the last hold ends the files are
+ * closed; the incarnations stay (the kernel may know their numbers), and the next hold opens the same
+ * files again, which takes some microseconds. That they are the same is checked by their inode: the
+ * names in the data directory are the daemon's own, but somebody's hand may have been there.
+ *
+ * Three things keep the files open beyond that. An undecided transaction and an overlay: what becomes
+ * of them needs the files. And what was written and is not on the disk yet: should the kernel fail to
+ * write it, only who has the file open then is sure to be told by the next sync. So a database that is
+ * idle and *unsynced* stays open until the next durable point; of more than WREP_UNSYNCED_MAX the snapshotter syncs the
+ * longest idle ones before that.
+ *
+ * Descriptors may run out all the same. Applications are refused (EMFILE) while there are still some left
+ * for the daemon, whose log and applier must go on: the kernel hands out the lowest number that is free,
+ * so a high one tells that few are.
+ */
+
+#define RESERVE 128  /* descriptors that applications cannot use up, or half of what there is */
+#define LOG_MS 60000 /* between two lines that say that there are none left */
+
+struct wrep_pins {
+	pthread_mutex_t lock;		       /* a leaf */
+	struct wrep_map used GUARDED_BY(lock); /* by id; see WREP_EACH_USED_DB() */
+	/* The databases that are idle and unsynced, oldest first; references. */
+	struct wrep_db *idle GUARDED_BY(lock), **idle_tail GUARDED_BY(lock);
+	unsigned idle_count GUARDED_BY(lock);
+	/* Descriptors of the process. Those from `fd_spare` on are for the daemon alone. */
+	int fd_limit, fd_spare;
+	_Atomic uint64_t short_logged_ms;
+	_Atomic unsigned shortages; /* how often none was left */
+};
+
+int wrep_pins_new(struct wrep *w) UNCHECKED /* nobody else knows it yet */
+{
+	struct rlimit files;
+
+	w->pins = calloc(1, sizeof *w->pins);
+	if (!w->pins)
+		return -ENOMEM;
+	pthread_mutex_init(&w->pins->lock, NULL);
+	w->pins->idle_tail = &w->pins->idle;
+	w->pins->fd_limit = w->pins->fd_spare = INT32_MAX;
+	if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_cur < INT32_MAX) {
+		w->pins->fd_limit = (int)files.rlim_cur;
+		w->pins->fd_spare = w->pins->fd_limit > 2 * RESERVE ? w->pins->fd_limit - RESERVE
+								    : w->pins->fd_limit / 2;
+	}
+	return 0;
+}
+
+static void forget_all(struct wrep *w) UNCHECKED /* no other thread is left */
+{
+	struct wrep_db *db;
+
+	while ((db = wrep_unsynced_pop(w, 0)))
+		wrep_db_unref(db);
+	for (uint32_t at = 0; (db = wrep_map_next(&w->pins->used, &at));) {
+		db->listing.is_used = false;
+		wrep_db_unref(db);
+	}
+	wrep_map_clear(&w->pins->used);
+}
+
+void wrep_pins_free(struct wrep *w) UNCHECKED /* no other thread is left */
+{
+	if (!w->pins)
+		return;
+	forget_all(w);
+	assert(!w->pins->idle && !w->pins->used.count);
+	pthread_mutex_destroy(&w->pins->lock);
+	free(w->pins);
+}
+
+int wrep_descriptor_limit(const struct wrep *w)
+{
+	return w->pins->fd_limit;
+}
+
+unsigned wrep_descriptor_shortages(const struct wrep *w)
+{
+	return w->pins->shortages;
+}
+
+bool wrep_out_of_descriptors(struct wrep *w, int error, const char *name)
+{
+	uint64_t now = wrep_now_ms(), last = atomic_load(&w->pins->short_logged_ms);
+
+	if (error != -EMFILE && error != -ENFILE)
+		return false;
+	atomic_fetch_add(&w->pins->shortages, 1);
+	if ((!last || now - last > LOG_MS) &&
+	    atomic_compare_exchange_strong(&w->pins->short_logged_ms, &last, now))
+		wrep_logf(
+			w, 'E',
+			"out of file descriptors, opens fail or wait: close databases, or mount again "
+			"with a higher limit (ulimit -Hn, LimitNOFILE= of a service%s) limit=%d "
+			"database=%s",
+			error == -ENFILE ? ", /proc/sys/fs/file-max" : "", w->pins->fd_limit, name);
+	return true;
+}
+
+bool wrep_descriptor_is_spare(const struct wrep *w, int fd)
+{
+	return fd >= w->pins->fd_spare;
+}
+
+/* ---- opening and closing ----------------------------------------------------------------------- */
+
+static int reopen(struct wrep_file *f, bool may_use_spare) REQUIRES(f->db->lock)
+{
+	struct wrep *w = f->db->w;
+	struct stat st;
+	int rc = 0, fd = openat(wrep_dir_fd(w, f->kind), f->name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
+
+	if (fd < 0)
+		return errno == ELOOP || errno == ENOTDIR ? -ENOENT : -errno;
+	if (!may_use_spare && wrep_descriptor_is_spare(w, fd))
+		rc = -EMFILE;
+	else if (fstat(fd, &st) < 0)
+		rc = -errno;
+	else if (st.st_ino != f->ino)
+		rc = -ENOENT;
+	if (!rc && f->kind == WREP_WAL) {
+		assert(!f->db->capture);
+		rc = wrep_capture_open(&f->db->capture, fd);
+	}
+	if (rc) {
+		close(fd);
+		return rc;
+	}
+	f->fd = fd;
+	return 0;
+}
+
+static void close_file(struct wrep_file *f) REQUIRES(f->db->lock)
+{
+	struct wrep_db *db = f->db;
+	struct stat st;
+
+	if (f->fd < 0)
+		return;
+	if (fstat(f->fd, &st) == 0)
+		f->ino = st.st_ino;
+	if (f->kind == WREP_WAL && db->files[WREP_WAL] == f && db->capture) {
+		db->up->db_closing(db);
+		wrep_capture_close(db->capture);
+		db->capture = NULL;
+	}
+	close(f->fd);
+	f->fd = -1;
+}
+
+static int open_all(struct wrep_db *db, bool may_use_spare) REQUIRES(db->lock)
+{
+	int rc = 0;
+
+	for (int k = 0; k < 4 && !rc; k++) {
+		if (!db->files[k] || db->files[k]->fd >= 0)
+			continue;
+		rc = reopen(db->files[k], may_use_spare);
+		if (rc == -ENOENT && k != WREP_DB) { /* it is gone, as if by an unlink */
+			wrep_db_forget_file(db, k);
+			rc = 0;
+		}
+	}
+	return rc;
+}
+
+/* To the end of the queue of those that are idle and unsynced. */
+static void enlist(struct wrep_db *db)
+{
+	struct wrep *w = db->w;
+	bool many;
+
+	pthread_mutex_lock(&w->pins->lock);
+	if (!db->listing.is_idle) {
+		db->listing.is_idle = true;
+		db->listing.next_idle = NULL;
+		*w->pins->idle_tail = wrep_db_ref(db);
+		w->pins->idle_tail = &db->listing.next_idle;
+		w->pins->idle_count++;
+	}
+	many = w->pins->idle_count > WREP_UNSYNCED_MAX;
+	pthread_mutex_unlock(&w->pins->lock);
+	if (many)
+		w->up->housekeeping_due(w);
+}
+
+/* The first of the queue if it is longer than `max`, else NULL; a reference. */
+struct wrep_db *wrep_unsynced_pop(struct wrep *w, unsigned max)
+{
+	struct wrep_db *db = NULL;
+
+	pthread_mutex_lock(&w->pins->lock);
+	if (w->pins->idle_count > max) {
+		db = w->pins->idle;
+		assert(db && db->listing.is_idle);
+		w->pins->idle = db->listing.next_idle;
+		if (!w->pins->idle)
+			w->pins->idle_tail = &w->pins->idle;
+		w->pins->idle_count--;
+		assert(!w->pins->idle == !w->pins->idle_count);
+		db->listing.is_idle = false;
+	}
+	pthread_mutex_unlock(&w->pins->lock);
+	return db;
+}
+
+void wrep_db_close_unpinned(struct wrep_db *db)
+{
+	/* What stands in for a lost file has no name by which it could be opened again. */
+	if (db->pins || db->pending || db->overlay || db->local.lost || !db->files[WREP_DB] ||
+	    db->files[WREP_DB]->fd < 0)
+		return;
+	if (db->sync.unsynced) {
+		enlist(db);
+		return;
+	}
+	for (int k = 0; k < 4; k++)
+		if (db->files[k])
+			close_file(db->files[k]);
+}
+
+/* ---- the databases that are in use ------------------------------------------------------------- */
+
+/* Every use begins with a hold. 0 or -ENOMEM. db->lock held. */
+static int note_use(struct wrep_db *db)
+{
+	int rc;
+
+	if (db->listing.is_used)
+		return 0;
+	pthread_mutex_lock(&db->w->pins->lock);
+	rc = wrep_map_add(&db->w->pins->used, &db->id, sizeof db->id, db);
+	if (!rc) {
+		db->listing.is_used = true;
+		wrep_db_ref(db);
+	}
+	pthread_mutex_unlock(&db->w->pins->lock);
+	return rc;
+}
+
+/* `in_tables`: only those that wrep_db_all() has too; then w->lock is held. */
+static int list_used(struct wrep *w, bool in_tables, struct wrep_db ***out, size_t *count)
+{
+	struct wrep_db *db;
+	int rc;
+
+	*count = 0;
+	pthread_mutex_lock(&w->pins->lock);
+	*out = malloc((w->pins->used.count + 1) * sizeof **out);
+	rc = *out ? 0 : -ENOMEM;
+	for (uint32_t at = 0; !rc && (db = wrep_map_next(&w->pins->used, &at));)
+		if (!in_tables || db->listing.known || db->listing.shown)
+			(*out)[(*count)++] = wrep_db_ref(db);
+	pthread_mutex_unlock(&w->pins->lock);
+	return rc;
+}
+
+int wrep_db_all_used(struct wrep *w, struct wrep_db ***out, size_t *count)
+{
+	int rc;
+
+	pthread_mutex_lock(&w->lock);
+	rc = list_used(w, true, out, count);
+	pthread_mutex_unlock(&w->lock);
+	return rc;
+}
+
+/* db->lock held, and a reference besides that of the list. */
+static void end_use(struct wrep_db *db) REQUIRES(db->lock)
+{
+	assert(db->listing.is_used && !db->pins);
+	db->listing.is_used = false;
+	pthread_mutex_lock(&db->w->pins->lock);
+	wrep_map_remove(&db->w->pins->used, &db->id, sizeof db->id, db);
+	pthread_mutex_unlock(&db->w->pins->lock);
+	wrep_db_unref(db);
+}
+
+/* db->lock held. */
+static bool is_in_use(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	if (db->pins || db->pending)
+		return true;
+	/* What is left of a removed database goes with its last reference. */
+	return db->life == WREP_LIVE &&
+	       (db->overlay || db->txn.kind || db->extra->streaming || wrep_db_is_fenced(db));
+}
+
+void wrep_used_prune(struct wrep *w)
+{
+	struct wrep_db **all;
+	size_t count;
+
+	list_used(w, false, &all, &count); /* without memory the next call does it */
+	for (size_t i = 0; i < count; i++) {
+		struct wrep_db *db = all[i];
+
+		pthread_mutex_lock(&db->lock);
+		if (!is_in_use(db))
+			end_use(db);
+		pthread_mutex_unlock(&db->lock);
+		wrep_db_unref(db);
+	}
+	free(all);
+}
+
+/* ---- holds ------------------------------------------------------------------------------------- */
+
+int wrep_db_pin(struct wrep_db *db, bool internal)
+{
+	int rc = note_use(db);
+
+	if (rc)
+		return rc;
+	if (!db->pins)
+		rc = open_all(db, internal);
+	if (!rc)
+		db->pins++;
+	else
+		wrep_db_close_unpinned(db);
+	return rc;
+}
+
+void wrep_db_unpin(struct wrep_db *db)
+{
+	assert(db->listing.is_used);
+	assert(db->pins > 0);
+	if (!--db->pins)
+		wrep_db_close_unpinned(db);
+}
+
+void wrep_file_unpin(struct wrep_file *f)
+{
+	struct wrep_db *db = f->db;
+
+	wrep_db_unpin(db);
+	/* Removed while it was open: nobody can open it again. */
+	if (!db->pins && db->files[f->kind] != f)
+		close_file(f);
+}
+
+void wrep_db_missing(struct wrep_db *db)
+{
+	db->w->up->damaged(db->w, "the database file is gone from the data directory", db);
+}
+
+/* ---- the snapshotter's part --------------------------------------------------------------------------- */
+
+bool wrep_unsynced_many(struct wrep *w)
+{
+	bool many;
+
+	pthread_mutex_lock(&w->pins->lock);
+	many = w->pins->idle_count > WREP_UNSYNCED_MAX;
+	pthread_mutex_unlock(&w->pins->lock);
+	return many;
+}
+
+void wrep_db_settled(struct wrep_db *db)
+{
+	/* Until the applier removes it, SQLite must be able to roll back, and the applier to find the file: the kernel has
+	 * the pages of a refused transaction in its cache. A regular file first gets its last writes (txn/abort.c). */
+	if (db->life == WREP_LIVE ||
+	    (db->life == WREP_REMOVED &&
+	     (!db->names.removal_applied || db->txn.kind == WREP_TXN_PLAIN))) {
+		wrep_db_close_unpinned(db);
+		return;
+	}
+	wrep_db_forget_files(db);
+}
+
+/* ---- growth ------------------------------------------------------------------------------------- */
+
+uint64_t wrep_growth_size(const struct wrep_db *db)
+{
+	struct stat st;
+
+	if (db->overlay)
+		return wrep_overlay_size(db->overlay);
+	return fstat(db->files[WREP_DB]->fd, &st) ? 0 : (uint64_t)st.st_size;
+}
+
+void wrep_growth_hide(struct wrep_db *db, uint64_t size_bytes)
+{
+	if (!atomic_fetch_add(&db->growth_hiders, 1))
+		db->users.shown_bytes = size_bytes;
+}
+
+void wrep_growth_show(struct wrep_db *db)
+{
+	const unsigned hiders = atomic_fetch_sub(&db->growth_hiders, 1);
+
+	assert(hiders);
+}
+
+void wrep_growth_limit(const struct wrep_db *db, struct stat *st)
+{
+	if (atomic_load(&db->growth_hiders) && (uint64_t)st->st_size > db->users.shown_bytes)
+		st->st_size = (off_t)db->users.shown_bytes;
+}
+
+void wrep_file_show_growth(struct wrep_file *f)
+{
+	wrep_growth_show(wrep_file_now(f)->db);
+}
+
+/* ---- during a rename ---------------------------------------------------------------------------- */
+
+void wrep_seen_begin(struct wrep_db *db, const struct wrep_file *former)
+{
+	struct wrep_seen *seen = calloc(1, sizeof *seen);
+	struct wrep_file *f = calloc(1, sizeof *f + strlen(former->name) + 1);
+
+	if (!seen || !f || fstat(former->fd, &seen->st) < 0) {
+		free(seen);
+		free(f);
+		return;
+	}
+	atomic_init(&f->refs, 1);
+	f->name = strcpy(f->own_name, former->name);
+	f->kind = WREP_DB;
+	f->passing = true;
+	f->fd = -1;
+	f->db = wrep_db_ref(db);
+	seen->file = f;
+	wrep_db_extra(db)->seen = seen;
+}
+
+void wrep_seen_end(struct wrep_db *db)
+{
+	struct wrep_seen *seen = db->extra->seen;
+
+	if (!seen)
+		return;
+	wrep_db_extra(db)->seen = NULL;
+	seen->file->revoked = true;
+	wrep_file_unref(seen->file);
+	free(seen);
+}
+
+struct wrep_file *wrep_db_seen(struct wrep_db *db, enum wrep_kind kind)
+{
+	struct wrep_file *f = wrep_db_file(db, kind);
+
+	return !f && kind == WREP_DB && db->extra->seen ? wrep_file_ref(db->extra->seen->file) : f;
 }

@@ -34,7 +34,6 @@
 #include "db/local_lock.h"
 #include "db/local_table.h"
 #include "db/naming.h"
-#include "db/pin.h"
 #include "durable.h"
 #include "guarded.h"
 #include "locals.h"

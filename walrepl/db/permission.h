@@ -1,4 +1,4 @@
-/* May applications of this node write a file's content? The node must be allowed to write (base/writers.h). Where it
+/* May applications of this node write a file's content? The node must be allowed to write (base/phase.h). Where it
  * delegates, it must also hold the file's delegation. Any thread, under any lock of walrepl. */
 #ifndef WALREPL_DB_PERMISSION_H
 #define WALREPL_DB_PERMISSION_H

@@ -9,7 +9,7 @@
 #include "base/io.h"
 #include "base/report.h"
 #include "base/wrep.h"
-#include "pages/sumfile.h"
+#include "pages/pagesum.h"
 #include "sqlite/names.h"
 
 #ifndef RENAME_NOREPLACE

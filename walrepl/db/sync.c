@@ -11,7 +11,6 @@
 #include "db/backlog.h"
 #include "db/db.h"
 #include "db/files.h"
-#include "db/pin.h"
 #include "db/table.h"
 
 #define PIECE_BYTES (128 << 10)

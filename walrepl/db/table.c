@@ -10,17 +10,144 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 #include "base/wrep.h"
 #include "db/backlog.h"
-#include "db/copiers.h"
 #include "db/db.h"
 #include "db/inside.h"
 #include "db/spool.h"
+#include "db/users.h"
+#include "hash.h"
 #include "pages/capture.h"
 #include "pages/overlay.h"
 #include "state/version.h"
+
+/* ---- names that change -------------------------------------------------------------------------- */
+
+const char *wrep_name_add(struct wrep_name **names, const char *text)
+{
+	struct wrep_name *n = malloc(sizeof *n + strlen(text) + 1);
+
+	if (!n)
+		return NULL;
+	strcpy(n->text, text);
+	n->former = *names;
+	*names = n;
+	return n->text;
+}
+
+/* The name whose text wrep_name_add() has returned. */
+static struct wrep_name *name_of(const char *text)
+{
+	return (struct wrep_name *)(text - offsetof(struct wrep_name, text));
+}
+
+void wrep_names_free(struct wrep_name *names)
+{
+	while (names) {
+		struct wrep_name *former = names->former;
+
+		free(names);
+		names = former;
+	}
+}
+
+/* ---- the children of a directory ---------------------------------------------------------------- */
+
+/* A hash table of directories, each with a doubly linked list. */
+
+struct directory {
+	UT_hash_handle hh;
+	struct wrep_child *first, *last;
+	size_t count;
+	char path[]; /* of the directory, without a NUL */
+};
+
+/* It exists while it has a child. */
+struct wrep_children {
+	struct directory *directories;
+	size_t count, path_bytes;
+};
+
+static size_t directory_length(const char *path)
+{
+	const char *slash = strrchr(path, '/');
+
+	return slash ? (size_t)(slash - path) : 0;
+}
+
+static struct directory *find(const struct wrep_children *table, const char *path, size_t len)
+{
+	struct directory *dir = NULL;
+
+	if (table)
+		HASH_FIND(hh, table->directories, path, len, dir);
+	return dir;
+}
+
+void wrep_children_add(struct wrep_children **table, const char *path, struct wrep_child *child)
+{
+	const size_t len = directory_length(path);
+	struct directory *dir = find(*table, path, len);
+
+	if (!*table)
+		*table = calloc(1, sizeof **table);
+	if (!*table)
+		abort();
+	if (!dir) {
+		dir = calloc(1, sizeof *dir + len);
+		if (!dir)
+			abort();
+		memcpy(dir->path, path, len);
+		HASH_ADD_KEYPTR(hh, (*table)->directories, dir->path, len, dir);
+		if (!dir->hh.tbl)
+			abort();
+	}
+	(*table)->count++;
+	(*table)->path_bytes += strlen(path);
+	*child = (struct wrep_child){.previous = dir->last};
+	*(dir->last ? &dir->last->next : &dir->first) = child;
+	dir->last = child;
+	dir->count++;
+}
+
+void wrep_children_remove(struct wrep_children **table, const char *path, struct wrep_child *child)
+{
+	struct directory *dir = find(*table, path, directory_length(path));
+
+	assert(dir);
+	assert(child == (child->previous ? child->previous->next : dir->first));
+	assert(child == (child->next ? child->next->previous : dir->last));
+	*(child->previous ? &child->previous->next : &dir->first) = child->next;
+	*(child->next ? &child->next->previous : &dir->last) = child->previous;
+	if (!--dir->count) {
+		HASH_DELETE(hh, (*table)->directories, dir);
+		free(dir);
+	}
+	(*table)->path_bytes -= strlen(path);
+	if (!--(*table)->count) {
+		assert(!(*table)->directories && !(*table)->path_bytes);
+		free(*table);
+		*table = NULL;
+	}
+}
+
+/* The children of all directories; `*path_bytes`: the lengths of their paths, added up. */
+static size_t children_total(const struct wrep_children *table, size_t *path_bytes)
+{
+	*path_bytes = table ? table->path_bytes : 0;
+	return table ? table->count : 0;
+}
+
+struct wrep_child *wrep_children_of(struct wrep_children *table, const char *path, size_t *count)
+{
+	const struct directory *dir = find(table, path, strlen(path));
+
+	*count = dir ? dir->count : 0;
+	return dir ? dir->first : NULL;
+}
 
 /* ---- the table -------------------------------------------------------------------------------- */
 
@@ -46,7 +173,7 @@ struct wrep_db *wrep_db_ref(struct wrep_db *db)
 /* Those that renames gave it, newest first; or NULL. */
 static struct wrep_name *later_names(const struct wrep_db *db)
 {
-	return db->name == db->first_name ? NULL : wrep_name_of(db->name);
+	return db->name == db->first_name ? NULL : name_of(db->name);
 }
 
 void wrep_db_unref(struct wrep_db *db) UNCHECKED /* the last reference needs no lock */
@@ -274,8 +401,8 @@ size_t wrep_names_count(struct wrep *w, size_t *path_bytes)
 	size_t count, file_bytes, dir_bytes;
 
 	pthread_mutex_lock(&w->lock);
-	count = wrep_children_total(w->tables->files_by_dir, &file_bytes) +
-		wrep_children_total(w->tables->dirs_by_dir, &dir_bytes);
+	count = children_total(w->tables->files_by_dir, &file_bytes) +
+		children_total(w->tables->dirs_by_dir, &dir_bytes);
 	pthread_mutex_unlock(&w->lock);
 	*path_bytes = file_bytes + dir_bytes;
 	return count;
@@ -307,7 +434,7 @@ void wrep_db_hide(struct wrep_db *db, uint64_t index)
 	pthread_mutex_unlock(&db->w->lock);
 }
 
-/* ---- files ------------------------------------------------------------------------------------ */
+/* ---- state ------------------------------------------------------------------------------------ */
 
 void wrep_db_end(struct wrep_db *db, enum wrep_life life)
 {

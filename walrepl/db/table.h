@@ -2,8 +2,42 @@
 #ifndef WALREPL_DB_TABLE_H
 #define WALREPL_DB_TABLE_H
 
+#include <stddef.h>
 #include "base/work.h"
 #include "db/db.h"
+
+/* ---- names that change -------------------------------------------------------------------------- */
+
+/* One that something has, or had: whoever reads it needs no lock, as long as that lives. */
+struct wrep_name {
+	struct wrep_name *former;
+	char text[];
+};
+
+/* Make `text` the newest of `*names`. What it is now, or NULL: no memory, nothing has changed. */
+const char *wrep_name_add(struct wrep_name **names, const char *text);
+void wrep_names_free(struct wrep_name *names);
+
+/* ---- the children of a directory ---------------------------------------------------------------- */
+
+/* What each directory contains, so that a listing costs its own names and not those of the whole mount.
+ *
+ * A table maps the path of a directory to its children. It knows a directory exactly as long as that has some. The caller
+ * guards a table.
+ */
+
+struct wrep_children; /* a table; NULL: an empty one */
+
+/* What a child is the field `member` of. */
+#define WREP_CHILD_OWNER(child, type, member) ((type *)((char *)(child)-offsetof(type, member)))
+
+/* `path` is that of the child, and the same for both calls. Adding aborts without memory, as wrep_work_make() does. */
+void wrep_children_add(struct wrep_children **table, const char *path, struct wrep_child *child);
+void wrep_children_remove(struct wrep_children **table, const char *path, struct wrep_child *child);
+/* The oldest child of the directory `path` ("": the top), or NULL; `next` leads to the others. `*count`: all of them. */
+struct wrep_child *wrep_children_of(struct wrep_children *table, const char *path, size_t *count);
+
+/* ---- the table ---------------------------------------------------------------------------------- */
 
 int wrep_tables_new(struct wrep *w); /* 0 or -ENOMEM */
 void wrep_tables_free(struct wrep *w);
@@ -36,7 +70,7 @@ int wrep_db_all(struct wrep *w, struct wrep_db ***out, size_t *count);
 /* The same for those whose names are shown in the directory `path` ("": the top). */
 int wrep_db_all_in(struct wrep *w, const char *path, struct wrep_db ***out, size_t *count);
 /* Runs the body with `db` set to each of wrep_db_all(), or to none when memory is short. It must not leave the loop early.
- * There may be hundreds of thousands: what runs often takes WREP_EACH_USED_DB() of db/pin.h. */
+ * There may be hundreds of thousands: what runs often takes WREP_EACH_USED_DB() of db/files.h. */
 #define WREP_EACH_DB(db, w) WREP_EACH_DB_OF(db, w, wrep_db_all)
 #define WREP_EACH_DB_OF(db, w, lister) \
 	for (struct wrep_db_walk walk_ = {.list = (lister)}; ((db) = wrep_db_walk_next(&walk_, w));)
@@ -55,9 +89,9 @@ bool wrep_db_is_passed_over(const struct wrep_db *db) REQUIRES(db->lock);
 bool wrep_db_passes_over(struct wrep_db *db); /* the same; takes the lock */
 /* A rename is about to remove it. Takes the lock */
 void wrep_db_will_be_replaced(struct wrep_db *db);
-/* Its files show this version from now on, which entry `index` led to. db->lock held. */
 /* It is a symbolic link, which leads to these `len` bytes. 0 or -ENOMEM. */
 int wrep_db_make_link(struct wrep_db *db, const char *target, size_t len);
+/* Its files show this version from now on, which entry `index` led to. */
 void wrep_db_shows(struct wrep_db *db, uint64_t version, uint64_t index, bool wal_mode)
 	REQUIRES(db->lock);
 /* Are there transactions that took effect and are not in its files yet, an application's own here aside? db->lock

@@ -14,7 +14,7 @@
 #include "db/users.h"
 #include "scope.h"
 #include "sharing.h"
-#include "sqlite/first_bytes.h"
+#include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "whole.h"
 
@@ -303,7 +303,7 @@ int wrep_local_hand_over(struct wrep_file *f, struct wrep_file *successor,
 	return rc;
 }
 
-/* ---- the write fence of those that an SQLite has open (apply/reserve.c) --------------------------- */
+/* ---- the write fence of those that an SQLite has open (apply/fence.c) --------------------------- */
 
 bool wrep_local_note_sqlite(struct wrep_file *f)
 {

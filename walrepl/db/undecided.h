@@ -52,7 +52,7 @@ void wrep_local_yield(struct wrep *w, const char *name, bool is_replaced);
 int wrep_local_hand_over(struct wrep_file *f, struct wrep_file *successor,
 			 wrep_local_adopt_fn *adopt) REQUIRES(successor->db->lock);
 
-/* The rest is for the write fence (apply/reserve.c). */
+/* The rest is for the write fence (apply/fence.c). */
 
 /* An SQLite has the file open, and will ask for RESERVED. Returns whether the daemon holds that. */
 bool wrep_local_note_sqlite(struct wrep_file *f);

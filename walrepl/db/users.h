@@ -5,9 +5,9 @@
 #include "db/db.h"
 #include "guarded.h"
 
-/* An open of the database file by an application begins, and ends. True: it was the last. */
 /* Are there any who would lose it if it was renamed? Then it stays where it is. Takes the lock. */
 bool wrep_users_keep(struct wrep_db *db);
+/* An open of the database file by an application begins, and ends. True: it was the last. */
 void wrep_users_add(struct wrep_db *db, int flags) REQUIRES(db->lock);
 bool wrep_users_remove(struct wrep_db *db) REQUIRES(db->lock);
 /* All lose it: their descriptors are of a former incarnation. */
@@ -39,5 +39,30 @@ void wrep_users_refuse(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
 bool wrep_users_retries(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
 /* A line now and then: it was refused `what`. */
 void wrep_users_log_stranger(struct wrep_db *db, pid_t tid, const char *what) REQUIRES(db->lock);
+
+/* ---- copiers ------------------------------------------------------------------------------------ */
+
+/* Processes that may have copied a file while other nodes wrote it.
+ *
+ * mv(1) moves a file out of the mount by reading it and removing it. A node that does not lead shows what was committed a
+ * moment later, or much later behind a reader; the removal acts on the newest version, on all nodes. That would destroy
+ * acknowledged commits which the copy lacks. So such a node notes the version that a process finds when it opens the file for
+ * reading only. It refuses the removal if another node has committed a later version, and the Raft log does so for the commits
+ * that this node does not know yet. That is told once, and the process's next open counts anew.
+ *
+ * All functions: db->lock held, but for the last.
+ */
+
+/* The thread `tid` of an application opens the database, or the ordinary file, with these flags. `may_lag`: the files
+ * may lack a commit. 0 or -ENOMEM. */
+int wrep_copiers_open(struct wrep_db *db, pid_t tid, int flags, bool may_lag) REQUIRES(db->lock);
+/* The version that the state has come to is another node's commit. */
+void wrep_copiers_outdate(struct wrep_db *db) REQUIRES(db->lock);
+/* The thread `tid` removes it. 0; -EBUSY, with a line. If its process may have copied the file, `*version_below` gets the
+ * limit for the precondition of the UNLINK. */
+int wrep_copiers_admit_removal(struct wrep_db *db, pid_t tid, uint64_t *version_below)
+	REQUIRES(db->lock);
+/* The last reference is gone. */
+void wrep_copiers_free(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

@@ -2,7 +2,7 @@
  *
  * From format level 6 on every node reports the databases that it has open. A node *delegates* if it also follows
  * writers, and its leader does too: then it writes a file only while it holds that file's delegation. Otherwise it writes
- * only while it leads (base/writers.h), and its claims only tell it who the readers are.
+ * only while it leads (base/phase.h), and its claims only tell it who the readers are.
  *
  * The lock is a leaf. Any thread may call these functions, under any lock of walrepl, except where a comment says
  * otherwise. Files are known by their IDs.

@@ -7,15 +7,12 @@
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/files.h"
-#include "db/growth.h"
 #include "db/local.h"
-#include "db/pin.h"
-#include "db/seen.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
 #include "pages/overlay.h"
-#include "txn/kept_attr.h"
+#include "txn/plain.h"
 #include "txn/proposal.h"
 #include "txn/unjournaled.h"
 
@@ -170,7 +167,8 @@ bool wrep_file_is_ordinary(struct wrep_file *f)
 
 	f = wrep_file_now(f);
 	if (f->kind != WREP_DB)
-		return wrep_local_is(f, WREP_LOCAL_ORDINARY) || wrep_local_is(f, WREP_LOCAL_PLACEHOLDER);
+		return wrep_local_is(f, WREP_LOCAL_ORDINARY) ||
+		       wrep_local_is(f, WREP_LOCAL_PLACEHOLDER);
 	pthread_mutex_lock(&f->db->lock);
 	is = wrep_db_is_plain(f->db) ||
 	     (f->db->w->config.replicates_files && !f->db->state.sum.page_count);

@@ -13,8 +13,6 @@
 #include "db/files.h"
 #include "db/local.h"
 #include "db/naming.h"
-#include "db/pin.h"
-#include "db/seen.h"
 #include "db/table.h"
 #include "db/undecided.h"
 #include "record/entry.h"

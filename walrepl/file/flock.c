@@ -35,7 +35,6 @@
 #include "file/file.h"
 #include "flocks.h"
 #include "txn/abort.h"
-#include "txn/kept_attr.h"
 #include "txn/plain.h"
 #include "txn/sender.h"
 #include "txn/unjournaled.h"

@@ -11,7 +11,7 @@
 #include "file/file.h"
 #include "pages/capture.h"
 #include "txn/abort.h"
-#include "txn/kept_attr.h"
+#include "txn/plain.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/super_journal.h"

@@ -18,7 +18,6 @@
 #include "file/file.h"
 #include "record/entry.h"
 #include "sqlite/names.h"
-#include "txn/precondition.h"
 #include "txn/proposal.h"
 
 /* Is something called so? */

@@ -28,7 +28,6 @@
 #include "db/local.h"
 #include "db/local_lock.h"
 #include "db/permission.h"
-#include "db/pin.h"
 #include "db/table.h"
 #include "db/undecided.h"
 #include "db/users.h"
@@ -50,12 +49,12 @@ struct wrep_promotion {
 	struct wrep_promotion *next; /* w->lock; in ascending order of slots */
 	unsigned slot;
 	char staging[STAGING_SIZE];
-	struct wrep_file *local;  /* a reference; frozen */
-	struct stat st;		  /* of the local file */
-	char *content;		  /* st_size bytes and a NUL; of a symbolic link its target */
-	struct wrep_file *staged; /* a reference, from step 1 on */
+	struct wrep_file *local;   /* a reference; frozen */
+	struct stat st;		   /* of the local file */
+	char *content;		   /* st_size bytes and a NUL; of a symbolic link its target */
+	struct wrep_file *staged;  /* a reference, from step 1 on */
 	struct wrep_handle handle; /* of `staged` */
-	int error;		  /* why it failed, while the staging file is removed */
+	int error;		   /* why it failed, while the staging file is removed */
 	char from[WREP_PATH_MAX + 1];
 	struct wrep_entry rename; /* of step 3 */
 };

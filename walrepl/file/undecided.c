@@ -17,7 +17,6 @@
 #include <fcntl.h>
 #include <string.h>
 #include "apply/fence.h"
-#include "apply/reserve.h"
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
@@ -29,8 +28,7 @@
 #include "db/undecided.h"
 #include "db/users.h"
 #include "file/file.h"
-#include "sqlite/file_format.h"
-#include "sqlite/first_bytes.h"
+#include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "txn/plain.h"
 #include "whole.h"
@@ -66,7 +64,8 @@ static bool is_refused(struct wrep_file *f, const char *name, enum wrep_content 
 	if (wrep_name_is_local(w, name) || is_side_file(name, content))
 		return false;
 	if (wrep_local_tell_once(f))
-		wrep_logf(w, 'W', "refused to write a file that is not a database name=%s: " WREP_NAME_RULE,
+		wrep_logf(w, 'W',
+			  "refused to write a file that is not a database name=%s: " WREP_NAME_RULE,
 			  name);
 	return true;
 }
@@ -148,11 +147,10 @@ bool wrep_undecided_refuse_side_file(struct wrep *w, const char *name, pid_t tid
 	}
 	is = f && wrep_hold_of(w, tid, f) >= WREP_HOLD_OPEN;
 	if (is)
-		wrep_logf(
-			w, 'W',
-			"refused to create name=%s: SQLite uses a regular file as a database; an "
-			"encrypted database cannot be replicated",
-			name);
+		wrep_logf(w, 'W',
+			  "refused to create name=%s: SQLite uses a regular file as a database; an "
+			  "encrypted database cannot be replicated",
+			  name);
 	wrep_file_unref(f);
 	wrep_db_unref(db);
 	return is;
@@ -170,7 +168,8 @@ int wrep_undecided_admit_wal(struct wrep *w, const char *name, int flags)
 	    wrep_name_is_for_local(w, name) || !may_be_database(w, base))
 		return 0;
 	/* With --files=local, other programs may use such a name for a file of their own. */
-	is_orphan = wrep_local_find(w, base, &f) ? !w->config.all_local : wrep_local_is_undecided(f);
+	is_orphan =
+		wrep_local_find(w, base, &f) ? !w->config.all_local : wrep_local_is_undecided(f);
 	wrep_file_unref(f);
 	if (!is_orphan)
 		return 0;
@@ -283,7 +282,8 @@ int wrep_undecided_admit_open(struct wrep_file *f, int flags)
 	char name[WREP_PATH_MAX + 1];
 	bool is_database;
 
-	if ((flags & O_ACCMODE) != O_RDWR || wrep_opens_as_copier(flags) || !wrep_local_name(f, name))
+	if ((flags & O_ACCMODE) != O_RDWR || wrep_opens_as_copier(flags) ||
+	    !wrep_local_name(f, name))
 		return 0;
 	if (!may_be_database(f->w, name))
 		return wrep_undecided_admit_wal(f->w, name, flags);

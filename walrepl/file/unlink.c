@@ -3,13 +3,11 @@
 #include <string.h>
 #include <unistd.h>
 #include "base/wrep.h"
-#include "db/copiers.h"
 #include "db/db.h"
 #include "db/files.h"
 #include "db/local.h"
 #include "db/local_lock.h"
 #include "db/naming.h"
-#include "db/pin.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
@@ -19,7 +17,6 @@
 #include "sqlite/names.h"
 #include "txn/commit.h"
 #include "txn/lost.h"
-#include "txn/precondition.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/super_journal.h"

@@ -9,7 +9,7 @@
 #include "file/file.h"
 #include "pages/capture.h"
 #include "pages/pagesum.h"
-#include "sqlite/wal_format.h"
+#include "sqlite/formats.h"
 
 struct wrep_capture *wrep_wal_capture(struct wrep_db *db)
 {
@@ -136,9 +136,10 @@ int wrep_wal_judge(struct wrep_db *db, const void *buf, size_t len, uint64_t off
 					 "find; use a newer SQLite, or a larger PRAGMA cache_size");
 	if (rc == 0 && wrep_capture_misses_commit(db->capture, buf, len, off)) {
 		wrep_capture_forget(db->capture);
-		return refuse_commit(db, "its WAL frames have wrong checksums; a VFS that changes "
-					 "pages, such as cksumvfs, is not supported in WAL mode; use "
-					 "PRAGMA journal_mode=DELETE");
+		return refuse_commit(db,
+				     "its WAL frames have wrong checksums; a VFS that changes "
+				     "pages, such as cksumvfs, is not supported in WAL mode; use "
+				     "PRAGMA journal_mode=DELETE");
 	}
 	if (rc == -EPERM)
 		wrep_logf(db->w, 'W',

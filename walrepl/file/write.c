@@ -5,15 +5,14 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "apply/reserve.h"
+#include "apply/fence.h"
 #include "base/io.h"
+#include "base/phase.h"
 #include "base/report.h"
-#include "base/writers.h"
 #include "db/db.h"
 #include "db/files.h"
 #include "db/local.h"
 #include "db/permission.h"
-#include "db/pin.h"
 #include "db/shm.h"
 #include "db/table.h"
 #include "db/undecided.h"
@@ -22,10 +21,9 @@
 #include "pages/capture.h"
 #include "pages/overlay.h"
 #include "snapshot/snapshotter.h"
-#include "sqlite/journal_format.h"
+#include "sqlite/formats.h"
 #include "txn/commit.h"
 #include "txn/exclusive.h"
-#include "txn/kept_attr.h"
 #include "txn/plain.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
@@ -377,8 +375,9 @@ int wrep_file_refuse_bytes(struct wrep_file *f, size_t len, int error, struct wr
 	else if (db->files[WREP_DB] != f && !wrep_db_is_plain(db))
 		op->forget_file = true;
 	else
-		error = wrep_writer_failed(
-			db, &(struct wrep_write){.file = f, .len = len, .op = op}, error);
+		error = wrep_writer_failed(db,
+					   &(struct wrep_write){.file = f, .len = len, .op = op},
+					   error);
 	wrep_txn_unlock(db);
 	return error;
 }

@@ -17,7 +17,6 @@
 #include "db/xattr.h"
 #include "file/file.h"
 #include "record/entry.h"
-#include "txn/precondition.h"
 #include "txn/proposal.h"
 
 #define PREFIX "user."

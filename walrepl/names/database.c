@@ -26,13 +26,12 @@
 #include "db/local.h"
 #include "db/orphan.h"
 #include "db/permission.h"
-#include "db/pin.h"
 #include "db/spool.h"
 #include "db/state_files.h"
 #include "db/table.h"
 #include "db/undecided.h"
 #include "names/names.h"
-#include "pages/sumfile.h"
+#include "pages/pagesum.h"
 #include "record/entry.h"
 #include "snapshot/restore.h"
 #include "state/parts.h"
@@ -60,8 +59,8 @@ static void hand_to_fence(struct wrep *w, struct wrep_db *db)
 
 struct change_work {
 	struct wrep_work work; /* first */
-	int open_flags;	    /* a CREATE with `op` */
-	uint64_t logged;    /* that the disk is full */
+	int open_flags;	       /* a CREATE with `op` */
+	uint64_t logged;       /* that the disk is full */
 };
 
 static void adopt_reader(struct wrep_file *f, bool internal) REQUIRES(f->db->lock)
@@ -94,8 +93,7 @@ static bool take_over(struct wrep_file *f, bool copies) REQUIRES(f->db->lock)
 
 static int open_new(struct wrep *w, const char *name, mode_t mode)
 {
-	int fd = openat(w->config.data_fd, name,
-			O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, mode);
+	int fd = openat(w->config.data_fd, name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, mode);
 
 	return fd < 0 ? -errno : fd;
 }
@@ -276,10 +274,11 @@ void wrep_attr_report(struct wrep *w, const char *name, int rc)
 			    "mount again",
 			    name, strerror(-rc));
 	else if (rc && rc != -ENOENT) /* it is removed, or will be fetched */
-		wrep_logf(w, 'E',
-			  "cannot set mode, owner or times on this node; remove the cause and set them "
-			  "again name=%s error=\"%s\"",
-			  name, strerror(-rc));
+		wrep_logf(
+			w, 'E',
+			"cannot set mode, owner or times on this node; remove the cause and set them "
+			"again name=%s error=\"%s\"",
+			name, strerror(-rc));
 }
 
 static void run_setattr(struct wrep *w, struct wrep_work *work)

@@ -8,7 +8,7 @@
  * On the disk the applier does this, in this order, while no other manifest is written:
  *
  *   1. of each database in it: nobody has it open any more; what the -wal holds is copied into its file, and that synced;
- *   2. notes durably what is to come (db/dir_move.h);
+ *   2. notes durably what is to come (db/directory.h);
  *   3. writes a manifest that has the new names, as of this entry, and needs no -wal of these databases;
  *   4. moves the directory, by one rename(2) in each of the trees in which a part of it lies;
  *   5. syncs that, and forgets the note.
@@ -34,12 +34,10 @@
 #include "db/announce.h"
 #include "db/backlog.h"
 #include "db/db.h"
-#include "db/dir_move.h"
+#include "db/directory.h"
 #include "db/files.h"
 #include "db/local.h"
 #include "db/naming.h"
-#include "db/pin.h"
-#include "db/seen.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "names/former.h"
@@ -166,7 +164,7 @@ struct dir_rename {
 	size_t count, ready; /* step 1 is done for so many */
 	bool given_up;	     /* and for the next as far as that nobody has it open: */
 	struct wrep_former former;
-	uint64_t logged;    /* that the disk is full */
+	uint64_t logged; /* that the disk is full */
 };
 
 /* What is kept of the former file until it is the database's again. */
@@ -409,7 +407,8 @@ static void run(struct wrep *w, struct wrep_work *work)
 
 	if (!rc)
 		rc = wrep_dir_is_retired(r->dir) ? -ECANCELED : attempt(r, e.name);
-	if (rc == -EBUSY) { /* an application's transaction, or a snapshot: both end by themselves */
+	if (rc ==
+	    -EBUSY) { /* an application's transaction, or a snapshot: both end by themselves */
 		wrep_work_put_off(work, SETTLE_MS);
 		return;
 	}

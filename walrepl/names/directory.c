@@ -19,7 +19,6 @@
 #include "record/entry.h"
 #include "state/state.h"
 #include "state/version.h"
-#include "txn/precondition.h"
 #include "txn/proposal.h"
 
 /* ---- what applications ask for ------------------------------------------------------------------ */
@@ -76,7 +75,7 @@ int wrep_dir_setattr(struct wrep_dir *d, const struct wrep_attr *attr, struct wr
 struct dir_work {
 	struct wrep_work work; /* first */
 	struct wrep_dir *dir;  /* a reference */
-	uint64_t logged;    /* that the disk is full */
+	uint64_t logged;       /* that the disk is full */
 };
 
 static void retire(struct wrep_work *work)

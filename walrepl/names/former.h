@@ -3,7 +3,7 @@
 #define WALREPL_NAMES_FORMER_H
 
 #include "db/db.h"
-#include "sqlite/journal_format.h"
+#include "sqlite/formats.h"
 
 /* What is left of the incarnation that is given up. */
 struct wrep_former {
@@ -16,7 +16,7 @@ struct wrep_former {
 };
 
 /* Nobody has the database open any more, unless it keeps its users (wrep_db_keeps_users()). Who looks for it by its name
- * finds it (db/seen.h) until wrep_seen_end(). 0, and wrep_former_clear() is to follow; -EBUSY: a transaction is undecided;
+ * finds it (db/files.h) until wrep_seen_end(). 0, and wrep_former_clear() is to follow; -EBUSY: a transaction is undecided;
  * -EMFILE; -ECANCELED: it has been retired. [applier] */
 int wrep_former_give_up(struct wrep_db *db, struct wrep_former *old);
 /* All that is committed is in the database file then, on the disk. 0 or -errno: for want of space it can be done

@@ -35,7 +35,7 @@ void wrep_dir_delivered(struct wrep *w, uint64_t index, const struct wrep_entry 
 
 /* ---- rename.c: a file is renamed --------------------------------------------------------------- */
 
-/* Names that the Raft log may already have changed, in a cluster whose entries have no preconditions (txn/precondition.h).
+/* Names that the Raft log may already have changed, in a cluster whose entries have no preconditions (txn/proposal.h).
  *
  * An UNLINK or RENAME entry names its file by id. Suppose that `mv tmp target` has ended with an unknown outcome, and the
  * program removes `tmp`. If the rename commits first, that entry would remove `target`, whose previous content is gone too. The

@@ -42,7 +42,7 @@
  * A file that the last manifest does not name needs neither the syncs of step 2 nor step 3. A restart creates and renames
  * it again, and finds under its new name what it would find after a removal and a creation.
  *
- * For most other files step 3 only notes the new name (snapshot/rename_notes.h). A restart first makes these files moved-ID
+ * For most other files step 3 only notes the new name (snapshot/current_manifest.h). A restart first makes these files moved-ID
  * again, and is then where a crash before step 3 leaves it.
  */
 #include <assert.h>
@@ -60,7 +60,6 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
-#include "base/writers.h"
 #include "db/announce.h"
 #include "db/attach.h"
 #include "db/backlog.h"
@@ -69,15 +68,13 @@
 #include "db/files.h"
 #include "db/local_lock.h"
 #include "db/orphan.h"
-#include "db/pin.h"
-#include "db/seen.h"
 #include "db/state_files.h"
 #include "db/table.h"
 #include "db/undecided.h"
 #include "db/users.h"
 #include "names/former.h"
 #include "names/names.h"
-#include "pages/sumfile.h"
+#include "pages/pagesum.h"
 #include "record/entry.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/restore.h"
@@ -87,9 +84,7 @@
 #include "state/state.h"
 #include "state/version.h"
 #include "txn/abort.h"
-#include "txn/kept_attr.h"
 #include "txn/plain.h"
-#include "txn/precondition.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/super_journal.h"
@@ -412,7 +407,7 @@ static int move_aside(struct wrep_db *db, struct wrep_former *old, const char *t
 struct rename_work {
 	struct wrep_work work;	  /* first */
 	struct wrep_db *replaced; /* what has the name; a reference, or NULL */
-	bool given_up;	    /* nobody sees its former files any more: */
+	bool given_up;		  /* nobody sees its former files any more: */
 	struct wrep_former former;
 	uint64_t logged; /* that the disk is full */
 	/* The file of `replaced`, with a reference and a pin, or NULL. It stays open while its name leads to the other file on disk

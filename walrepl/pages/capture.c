@@ -37,8 +37,7 @@
 #include "bytes.h"
 #include "pages/pagesum.h"
 #include "pages/wal_chain.h"
-#include "sqlite/file_format.h"
-#include "sqlite/wal_format.h"
+#include "sqlite/formats.h"
 #include "whole.h"
 
 struct wrep_capture {

@@ -9,9 +9,7 @@
 #include <sys/stat.h>
 #include "bytes.h"
 #include "pages/overlay.h"
-#include "sqlite/file_format.h"
-#include "sqlite/journal_format.h"
-#include "sqlite/wal_format.h"
+#include "sqlite/formats.h"
 #include "whole.h"
 
 /* The page size of the database that the overlay shows; 0: an empty one, or none. */

@@ -13,7 +13,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
-#include "sqlite/wal_format.h"
+#include "sqlite/formats.h"
 
 struct wrep_wal_chain_frame {
 	uint32_t pgno;

@@ -7,7 +7,7 @@
 #include <sys/xattr.h>
 #include "base/attr.h"
 #include "bytes.h"
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "walrepl.h"
 

@@ -11,7 +11,7 @@
  * after all. The last image of a page in the log counts; a page above the COMMIT's
  * `page_count`, and one that the COMMIT names as dropped, does not count at all.
  *
- * All numbers are little-endian; a diagram stands in record/entry.h.
+ * All numbers are little-endian; a diagram stands in record/entry.c.
  */
 #ifndef WALREPL_RECORD_ENTRY_H
 #define WALREPL_RECORD_ENTRY_H

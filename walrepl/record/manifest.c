@@ -50,7 +50,7 @@
 #include <string.h>
 #include "base/array.h"
 #include "bytes.h"
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 #include "sqlite/names.h"
 
 #define MANIFEST_VERSION 3	 /* but: */

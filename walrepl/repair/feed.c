@@ -17,7 +17,7 @@
 #include "pages/pagesum.h"
 #include "record/manifest.h"
 #include "repair/wire.h"
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 
 enum stage { STAGE_DIRS, STAGE_FILES, STAGE_HASHES, STAGE_END };
 
@@ -33,8 +33,8 @@ struct wrep_feed {
 	uint64_t *theirs,
 		*hash; /* hashes that were told, of pages [first, first + count), and of what came */
 	uint32_t first, count;
-	uint32_t next; /* the page that is to come */
-	uint64_t left; /* bytes */
+	uint32_t next;	    /* the page that is to come */
+	uint64_t left;	    /* bytes */
 	bool is_superseded; /* it was removed, or got another page size, while it was read */
 	uint8_t *pages;
 	uint8_t question[WREP_STREAM_PAGES_HEAD + WREP_STREAM_PAGES_BYTES / 512 * 4];

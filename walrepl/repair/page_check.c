@@ -22,7 +22,6 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/files.h"
-#include "db/pin.h"
 #include "db/table.h"
 #include "pages/capture.h"
 #include "pages/pagesum.h"

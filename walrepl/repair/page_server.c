@@ -30,7 +30,6 @@
 #include "bytes.h"
 #include "db/db.h"
 #include "db/files.h"
-#include "db/pin.h"
 #include "db/table.h"
 #include "guarded.h"
 #include "pages/capture.h"

@@ -13,7 +13,6 @@
 #include "bytes.h"
 #include "db/db.h"
 #include "db/files.h"
-#include "db/pin.h"
 #include "db/table.h"
 #include "repair/inside.h"
 #include "repair/page_check.h"

@@ -2,9 +2,49 @@
 #ifndef WALREPL_SNAPSHOT_CURRENT_MANIFEST_H
 #define WALREPL_SNAPSHOT_CURRENT_MANIFEST_H
 
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
 #include "base/path.h"
 #include "db/db.h"
 #include "record/manifest.h"
+
+/* ---- notes of renames --------------------------------------------------------------------------- */
+
+/* Where files of the manifest have been renamed to since it was written.
+ *
+ * A note spares a rename the writing of all names. The manifest keeps the old name and the Raft log keeps the entry, so a
+ * restart takes each noted file back to its old name, and the entry renames it again. The notes are
+ * DATA/.dqlitefs/renamed, which no release below WREP_RENAME_NOTES_LEVEL reads.
+ */
+
+#define WREP_RENAME_NOTES_LEVEL 6u
+
+/* What this process has noted; all zeros at first. The lock of the manifest guards it. */
+struct wrep_rename_notes {
+	uint64_t bytes;
+	uint64_t last_index; /* the newest entry that may have a note on the disk */
+	size_t count;
+	bool has_failed; /* so the end of the file is unknown, and it takes no more notes */
+};
+
+struct wrep_rename_note {
+	uint64_t index; /* of the RENAME entry */
+	uint64_t id;
+	const char *name;
+};
+
+/* The file must durably be moved-ID before, and may get its new name after success. 0 or -errno. */
+int wrep_rename_notes_add(struct wrep_rename_notes *notes, int state_fd,
+			  const struct wrep_rename_note *note);
+
+/* After a restart: durably makes each file that was renamed behind `names_index` moved-ID, and discards the notes. It may be
+ * interrupted and repeated. 0 or -errno. */
+int wrep_rename_notes_undo(int data_fd, int state_fd, uint64_t names_index);
+/* Removes them durably, before a manifest of another node replaces this node's. 0 or -errno. */
+int wrep_rename_notes_discard(int state_fd);
+
+/* ---- the manifest ------------------------------------------------------------------------------- */
 
 int wrep_current_manifest_new(struct wrep *w); /* there is none yet. 0 or -ENOMEM */
 void wrep_current_manifest_free(struct wrep *w);
@@ -48,7 +88,7 @@ const struct wrep_manifest_db *wrep_current_manifest_find(const struct wrep *w, 
 int wrep_current_manifest_publish(struct wrep *w, struct wrep_manifest *m, uint64_t index);
 /* What is being written of the databases is void, as after wrep_current_manifest_void(). */
 void wrep_current_manifest_void_locked(struct wrep *w);
-/* Notes the new name of a file that is moved-ID (rename_notes.h). False: it takes wrep_current_manifest_rename(). [applier] */
+/* Notes the new name of a file that is moved-ID. False: it takes wrep_current_manifest_rename(). [applier] */
 bool wrep_current_manifest_note_rename(struct wrep *w, uint64_t id, const char *to, uint64_t index);
 /* The next two write one that says what the last one says, if there is one, but for this. 0, -EBUSY (none is written
  * any more), -errno. */

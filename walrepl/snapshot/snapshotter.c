@@ -36,7 +36,7 @@
  * manifest, so that writing all names costs no more than writing the log did.
  *
  * Locks: that of the manifest (current_manifest.h) is taken before any other of walrepl's, by whoever writes one. `lock`
- * guards the requests to the two threads and is a leaf (but for db/pin.c's and wal_hold.c's).
+ * guards the requests to the two threads and is a leaf (but for db/files.c's and wal_hold.c's).
  */
 #include "snapshot/snapshotter.h"
 
@@ -59,19 +59,18 @@
 #include "db/files.h"
 #include "db/long_wal.h"
 #include "db/orphan.h"
-#include "db/pin.h"
 #include "db/shm.h"
 #include "db/spool.h"
 #include "db/sync.h"
 #include "db/table.h"
 #include "pages/capture.h"
-#include "pages/sumfile.h"
+#include "pages/pagesum.h"
 #include "record/manifest.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/wal_hold.h"
 #include "sqlite/conn.h"
 #include "txn/abort.h"
-#include "txn/multi_commit.h"
+#include "txn/commit.h"
 #include "txn/plain.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"

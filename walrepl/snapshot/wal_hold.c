@@ -10,7 +10,7 @@
 #include "base/wrep.h"
 #include "db/backlog.h"
 #include "db/db.h"
-#include "db/pin.h"
+#include "db/files.h"
 #include "db/sync.h"
 #include "guarded.h"
 #include "pages/capture.h"

@@ -36,8 +36,9 @@
 
 #include <sqlite3.h>
 
+#include "engine.h"
 #include "sqlite/conn.h"
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 #include "sqlite/vfs.h"
 #include "whole.h"
 
@@ -502,4 +503,9 @@ int wrep_conn_checkpoint(struct wrep_conn *c, bool all, uint32_t *wal_frames, ui
 	if (copied)
 		*copied = done < 0 ? 0 : (uint32_t)done;
 	return r;
+}
+
+const char *wrep_sqlite_version(void)
+{
+	return sqlite3_libversion();
 }

@@ -5,7 +5,7 @@
 #include <fnmatch.h>
 #include <stdio.h>
 #include <string.h>
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 
 #define NAME_BYTES 255
 #define LONGEST_SUFFIX_BYTES strlen(wrep_kind_suffix(WREP_JOURNAL))

@@ -33,9 +33,8 @@
 #include "base/alarm.h"
 #include "base/io.h"
 #include "sqlite/conn_host.h"
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 #include "sqlite/shm_mirror.h"
-#include "sqlite/wal_format.h"
 #include "sqlite/wal_index.h"
 #include "whole.h"
 

@@ -52,7 +52,7 @@ int wrep_vfs_grow_database(struct wrep_vfs *v, uint64_t size);
 
 /* ---- conn.c's own locks ---- */
 
-/* The locks that conn.c may hold. The first three are bytes of the database file (file_format.h), the last is
+/* The locks that conn.c may hold. The first three are bytes of the database file (formats.h), the last is
  * byte 120 of the -shm (section 2.3 of the WAL-index format). */
 #define WREP_HOLD_RESERVED 1u  /* the intention to write: keeps writers out */
 #define WREP_HOLD_PENDING 2u   /* keeps new readers out */

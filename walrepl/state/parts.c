@@ -19,7 +19,7 @@
 #include "base/array.h"
 #include "pages/pagesum.h"
 #include "record/entry.h"
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 
 struct wrep_parts *wrep_parts_new(const struct wrep_entry *e, uint64_t index, uint64_t term)
 {

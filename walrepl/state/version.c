@@ -14,7 +14,7 @@
 #include "pages/pagesum.h"
 #include "record/entry.h"
 #include "record/manifest.h"
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 #include "state/parts.h"
 
 void wrep_version_init(struct wrep_version *v, uint64_t id)

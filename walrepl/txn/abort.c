@@ -20,7 +20,7 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "record/entry.h"
-#include "sqlite/journal_format.h"
+#include "sqlite/formats.h"
 #include "txn/lost.h"
 #include "txn/sender.h"
 #include "txn/txn.h"

@@ -30,7 +30,7 @@
  * second one is refused. When the outcome is refused or unknown the application gets EIO, and its
  * files show the state before: the held write never reaches the -wal, so no recovery can bring it
  * back; the overlay stays under its hot journal, which SQLite rolls back. Should an unknown one turn
- * out committed later, it arrives at deliver_commit.c without its request, like any other node's, and the
+ * out committed later, it arrives at deliver.c without its request, like any other node's, and the
  * applier brings it in; until then `local.version` lags `version`, and commits built on it are
  * refused here before they are sent.
  */
@@ -46,9 +46,10 @@
 #include "advice.h"
 #include "base/io.h"
 #include "base/report.h"
+#include "base/wrep.h"
 #include "db/db.h"
+#include "db/files.h"
 #include "db/permission.h"
-#include "db/pin.h"
 #include "db/table.h"
 #include "fresh/gate.h"
 #include "pages/capture.h"
@@ -56,14 +57,210 @@
 #include "pages/pagesum.h"
 #include "pages/wal_chain.h"
 #include "record/entry.h"
-#include "sqlite/file_format.h"
-#include "txn/commit_entries.h"
+#include "record/manifest.h"
+#include "sqlite/formats.h"
+#include "state/multi_list.h"
+#include "state/state.h"
 #include "txn/inside.h"
 #include "txn/sender.h"
 #include "txn/shape.h"
 #include "txn/streaming.h"
 #include "txn/txn.h"
 #include "txn/waits.h"
+
+/* ---- encoding ----------------------------------------------------------------------------------- */
+
+/* The entries of a transaction. Its page images are read from the -wal or the overlay when an entry is due, straight
+ * into that entry. commit.c decides when that is. */
+
+/* Where the `i`-th of the pages that are to be sent is among those of the transaction. */
+static uint32_t position(const struct wrep_commit *c, uint32_t i)
+{
+	assert(i < c->send_count);
+	return c->unsent ? c->unsent[i] : i;
+}
+
+static uint32_t page_number(const struct wrep_commit *c, uint32_t i)
+{
+	return c->txn ? c->txn->images[position(c, i)].pgno : c->changes[position(c, i)].pgno;
+}
+
+/* Reads the image of the `i`-th page, and of up to `most - 1` that follow it in the overlay. Their number, or -errno. */
+static int read_images(struct wrep_commit *c, uint32_t i, uint32_t most, uint8_t *pages)
+	REQUIRES(c->db->lock)
+{
+	const uint32_t pgno = page_number(c, i);
+	struct wrep_db *db = c->db;
+	uint32_t count = 1;
+	size_t len;
+	ssize_t n;
+
+	if (c->txn) {
+		n = wrep_capture_image(db->capture, &c->txn->images[position(c, i)], pages);
+		return n < 0 ? (int)n : 1;
+	}
+	while (count < most && page_number(c, i + count) == pgno + count)
+		count++;
+	len = (size_t)count * c->page_size;
+	n = wrep_overlay_read(db->overlay, db->files[WREP_DB]->fd, pages, len,
+			      (uint64_t)(pgno - 1) * c->page_size);
+	if (n < 0)
+		return (int)n;
+	memset(pages + n, 0, len - (size_t)n);
+	return (int)count;
+}
+
+/* Put images [from, from + e->image_count) into their places in the entry. */
+static int fill_piece(struct wrep_commit *c, struct wrep_entry *e, uint32_t from)
+	REQUIRES(c->db->lock)
+{
+	for (uint32_t i = 0, read = 0; i < e->image_count; i++) {
+		uint8_t *page = (uint8_t *)e->images + (size_t)i * c->page_size;
+		const uint32_t pgno = page_number(c, from + i);
+		const int rc = i < read ? 0 : read_images(c, from + i, e->image_count - i, page);
+
+		if (rc < 0)
+			return rc;
+		read += (uint32_t)rc;
+		wrep_entry_set_pgno(e, i, pgno);
+		if (pgno == 1 && c->mode != WREP_COMMIT_PLAIN) {
+			c->sets_wal_mode = true;
+			c->wal_mode = wrep_page1_is_wal(page);
+		}
+	}
+	return 0;
+}
+
+/* Encode them into one entry. */
+static int encode_piece(struct wrep_commit *c, struct wrep_entry *e, uint32_t from,
+			struct rlog_buf **out) REQUIRES(c->db->lock)
+{
+	struct rlog_buf *buf = wrep_entry_alloc(e);
+	int rc = buf ? fill_piece(c, e, from) : -ENOMEM;
+
+	if (rc < 0)
+		rlog_buf_unref(buf);
+	else
+		*out = buf;
+	return rc;
+}
+
+static uint32_t images_per_entry(const struct wrep_commit *c)
+{
+	return c->page_size ? wrep_entry_images_max(c->page_size) : 1;
+}
+
+/* Sets `c->parts` from what is still to be sent. */
+static void commit_count_parts(struct wrep_commit *c)
+{
+	const uint32_t per_entry = images_per_entry(c);
+	uint32_t group_max = 0;
+
+	if (c->member_count && c->page_size)
+		group_max = wrep_entry_group_images_max(c->page_size, c->member_count);
+	/* A COMMIT that drops pages has no room for images, and a group's entry little for each member: what
+	 * is too much for that goes ahead, all of it. */
+	c->parts = c->guessed;
+	if (c->dropped_count || (c->member_count && c->send_count > group_max))
+		c->parts += (c->send_count + per_entry - 1) / per_entry;
+	else if (c->send_count && !c->member_count)
+		c->parts += (c->send_count - 1) / per_entry;
+}
+
+/* Images in the parts in front of that one, but for those that left before the transaction was complete. */
+static uint32_t images_before(const struct wrep_commit *c, uint32_t part)
+{
+	uint64_t count = (uint64_t)(part - c->guessed) * images_per_entry(c);
+
+	assert(part >= c->guessed);
+	return count < c->send_count ? (uint32_t)count : c->send_count;
+}
+
+/* Encode the next part, or the COMMIT, into a request for the caller to submit. The request of a COMMIT is `c->request`,
+ * and lacks `done`. Both return 0 or -errno. */
+static int commit_encode_part(struct wrep_commit *c, struct rlog_request **out)
+	REQUIRES(c->db->lock)
+{
+	uint32_t from = images_before(c, c->out->next_part);
+	uint32_t count = images_before(c, c->out->next_part + 1) - from;
+	struct wrep_entry e = {
+		.type = WREP_ENTRY_PAGES,
+		.db_id = c->db->id,
+		.origin = c->db->w->origin,
+		.sequence = c->out->sequence,
+		.page_size = c->page_size,
+		.part = c->out->next_part,
+		.image_count = count,
+		.plain = c->mode == WREP_COMMIT_PLAIN,
+	};
+	struct rlog_buf *buf;
+	int rc = encode_piece(c, &e, from, &buf);
+
+	assert(count > 0);
+	if (rc < 0)
+		return rc;
+	*out = wrep_outgoing_part(c->db, c->out, buf);
+	if (!*out)
+		return -ENOMEM;
+	(*out)->format = wrep_entry_level(&e);
+	return 0;
+}
+
+/* The COMMIT of a member whose parts are delivered, and then its images, in the place that was made. The
+ * latter from now on cannot be given up any more; -errno when it has been. db->lock held. */
+static void commit_describe(const struct wrep_commit *c, struct wrep_entry *e)
+{
+	*e = (struct wrep_entry){
+		.type = WREP_ENTRY_COMMIT,
+		.db_id = c->db->id,
+		.origin = c->db->w->origin,
+		.sequence = c->out->sequence,
+		.page_size = c->page_size,
+		.part = c->parts,
+		.image_count = c->dropped_count ? 0 : c->send_count - images_before(c, c->parts),
+		.commit_mode = c->mode,
+		.base_version = c->base_version,
+		.checksum = c->checksum,
+		.page_count = c->page_count,
+		.total_pages = c->change_count,
+		.dropped_count = c->dropped_count,
+		.plain = c->mode == WREP_COMMIT_PLAIN,
+		.tail = c->tail,
+		.mtime_ns = c->mtime_ns,
+	};
+}
+
+static int commit_fill(struct wrep_commit *c, struct wrep_entry *e) REQUIRES(c->db->lock)
+{
+	int rc = c->out->failed ? c->out->failed : fill_piece(c, e, images_before(c, c->parts));
+
+	assert(c->member_count && !c->sent);
+	assert(c->db->pending == c);
+	for (uint32_t i = 0; i < c->dropped_count && !rc; i++)
+		wrep_entry_set_dropped(e, i, c->dropped[i]);
+	c->sent = !rc;
+	return rc;
+}
+
+static int commit_encode(struct wrep_commit *c, struct rlog_request **out) REQUIRES(c->db->lock)
+{
+	struct wrep_entry e;
+	int rc;
+
+	assert(c->out->next_part == c->parts && !c->out->in_flight);
+	assert(!c->member_count);
+	commit_describe(c, &e);
+	rc = encode_piece(c, &e, images_before(c, c->parts), &c->request.buf);
+	if (rc < 0)
+		return rc;
+	for (uint32_t i = 0; i < c->dropped_count; i++)
+		wrep_entry_set_dropped(&e, i, c->dropped[i]);
+	c->request.format = wrep_entry_level(&e);
+	*out = &c->request;
+	return 0;
+}
+
+/* ---- telling the outcome ------------------------------------------------------------------------ */
 
 void wrep_commit_free(struct wrep_commit *c)
 {
@@ -185,7 +382,9 @@ static void tell_refused(struct wrep_commit *c, int result)
 	wrep_commit_end(c, result);
 }
 
-void wrep_commit_dismiss(struct wrep_commit *c, bool refused)
+/* It is undecided no more, and took no effect on the files here; `refused`: nor will it, so its parts need
+ * not be kept. Frees it. No lock held. */
+static void commit_dismiss(struct wrep_commit *c, bool refused)
 {
 	struct wrep_db *db = c->db;
 	struct wrep_outgoing *out = c->out;
@@ -220,9 +419,13 @@ static bool may_send_again(struct wrep_db *db, struct wrep_commit *c) REQUIRES(d
 	       wrep_now_ms() - c->lost_ms < timeout_ms;
 }
 
-bool wrep_commit_rewind(struct wrep_db *db, struct wrep_commit *c)
+/* Its parts did not all reach the log in one term, so it has taken no effect and never will. Where this node delegates,
+ * and the transaction can still take effect, this prepares to send all of it again and returns true; wrep_txn_unlock()
+ * is to follow. */
+static bool commit_rewind(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 {
-	struct wrep_outgoing *out = may_send_again(db, c) ? wrep_outgoing_new(db->w, &source) : NULL;
+	struct wrep_outgoing *out =
+		may_send_again(db, c) ? wrep_outgoing_new(db->w, &source) : NULL;
 
 	if (!out)
 		return false;
@@ -241,7 +444,7 @@ bool wrep_commit_rewind(struct wrep_db *db, struct wrep_commit *c)
 	c->send_count = c->change_count;
 	c->sent = c->started = c->arrived = false;
 	c->repetitions++;
-	wrep_commit_count_parts(c);
+	commit_count_parts(c);
 	return true;
 }
 
@@ -251,7 +454,7 @@ bool wrep_commit_send_again(struct wrep_commit *c)
 	bool again;
 
 	pthread_mutex_lock(&db->lock);
-	again = c->parts && wrep_commit_rewind(db, c);
+	again = c->parts && commit_rewind(db, c);
 	wrep_txn_unlock(db);
 	return again;
 }
@@ -279,7 +482,7 @@ static struct rlog_request *next(struct wrep_db *db)
 	bool part;
 	int rc;
 
-	if (c->out->is_lost && !c->member_count && !wrep_commit_rewind(db, c))
+	if (c->out->is_lost && !c->member_count && !commit_rewind(db, c))
 		c->out->is_lost = false;
 	if (c->sent || c->out->failed)
 		return NULL;
@@ -290,7 +493,7 @@ static struct rlog_request *next(struct wrep_db *db)
 		return NULL; /* its turn comes; its COMMIT goes into the entry of all members */
 	if (c->out->in_flight >= (part ? window(db->w, c->out) : 1))
 		return NULL;
-	rc = part ? wrep_commit_encode_part(c, &req) : wrep_commit_encode(c, &req);
+	rc = part ? commit_encode_part(c, &req) : commit_encode(c, &req);
 	if (rc < 0) {
 		wrep_outgoing_fail(db, c->out, rc);
 		return NULL;
@@ -470,7 +673,7 @@ static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 	c->base_version = db->state.version;
 	c->checksum = wrep_pagesum_preview(&db->state.sum, c->page_size, c->page_count, c->changes,
 					   c->change_count);
-	wrep_commit_count_parts(c);
+	commit_count_parts(c);
 	assert(c->send_count <= c->change_count);
 	assert(c->guessed == c->out->next_part);
 	if (c->parts && others_are_busy(db))
@@ -642,4 +845,264 @@ int wrep_refuse_large(struct wrep_db *db)
 		  "with a larger --max-transaction",
 		  (unsigned long long)(db->w->config.max_transaction_bytes >> 20), db->name);
 	return -ENOSPC;
+}
+
+/* ---- several databases -------------------------------------------------------------------------- */
+
+/* A transaction over several databases on its way through Raft.
+ *
+ * In the good case its super-journal is being removed (txn/super_journal.c). Each database that has something to commit
+ * gets a struct wrep_commit, which makes its transaction the undecided one there, as for one database. What
+ * does not fit one entry together goes ahead in PAGES, one database after the other; when all are delivered
+ * a GROUP entry follows, with the COMMIT of each. It takes effect if each of these COMMITs would: decided in
+ * one go under the locks of all (deliver.c), from nothing but the log, so alike on every node. Where it
+ * does, the overlays go into the files in one work of the applier's; where it does not, all is as before.
+ * A transaction that turns out to be one over a single database commits by a plain COMMIT.
+ */
+
+static void tell_group(struct wrep_multi_commit *g, int result)
+{
+	g->op->done(g->op, result);
+	free(g);
+}
+
+static void dismiss(struct wrep_multi_commit *g, bool refused, int result)
+{
+	for (uint32_t i = 0; i < g->count; i++)
+		commit_dismiss(g->members[i], refused);
+	tell_group(g, result);
+}
+
+void wrep_multi_commit_end(struct wrep_multi_commit *g, int result)
+{
+	dismiss(g, false, result); /* what parts there were, the entry has taken */
+}
+
+void wrep_multi_commit_done(struct wrep_multi_commit *g)
+{
+	tell_group(g, 0);
+}
+
+/* Its only member has been decided. */
+static void alone_done(struct wrep_op *op, int result)
+{
+	tell_group((struct wrep_multi_commit *)((char *)op -
+						offsetof(struct wrep_multi_commit, alone)),
+		   result);
+}
+
+/* raftlog: refused or unknown. */
+static void group_refused(struct rlog_request *req, enum rlog_outcome outcome)
+{
+	struct wrep_multi_commit *g = (struct wrep_multi_commit *)req;
+
+	if (outcome == RLOG_UNKNOWN)
+		wrep_logf(g->w, 'W',
+			  "commit outcome unknown: no majority answered in time; the application "
+			  "got EIO databases=%u first=%s",
+			  g->count, g->members[0]->db->name);
+	else if (wrep_commit_error(req, outcome) == -EIO)
+		wrep_commit_report_refused(g->members[0]->db, WREP_REFUSED_NO_LEADER);
+	for (uint32_t i = 0; i < g->count && outcome == RLOG_UNKNOWN; i++)
+		wrep_commit_doubt(g->members[i]->db);
+	dismiss(g, outcome == RLOG_REFUSED, wrep_commit_error(req, outcome));
+}
+
+/* All parts are delivered. */
+static int encode(struct wrep_multi_commit *g)
+{
+	struct wrep_entry *members = calloc(g->count, sizeof *members);
+	int rc = members ? 0 : -ENOMEM;
+
+	for (uint32_t i = 0; i < g->count && !rc; i++)
+		commit_describe(g->members[i], &members[i]);
+	if (!rc) {
+		g->request.buf = wrep_entry_alloc_group(members, g->count);
+		rc = g->request.buf ? 0 : -ENOMEM;
+	}
+	for (uint32_t i = 0; i < g->count && !rc; i++) {
+		struct wrep_db *db = g->members[i]->db;
+
+		pthread_mutex_lock(&db->lock);
+		rc = commit_fill(g->members[i], &members[i]);
+		pthread_mutex_unlock(&db->lock);
+	}
+	free(members);
+	if (rc) {
+		rlog_buf_unref(g->request.buf);
+		g->request.buf = NULL;
+	}
+	return rc;
+}
+
+static int failure(struct wrep_commit *c)
+{
+	int rc;
+
+	pthread_mutex_lock(&c->db->lock);
+	rc = c->out->failed;
+	pthread_mutex_unlock(&c->db->lock);
+	return rc;
+}
+
+static bool has_lost_parts(const struct wrep_multi_commit *g)
+{
+	bool lost = false;
+
+	for (uint32_t i = 0; i < g->count && !lost; i++) {
+		pthread_mutex_lock(&g->members[i]->db->lock);
+		lost = g->members[i]->out->is_lost;
+		pthread_mutex_unlock(&g->members[i]->db->lock);
+	}
+	return lost;
+}
+
+/* The parts of all members must be of one term, so all begin again. False: one cannot, and the transaction has to end. */
+static bool rewind_all(struct wrep_multi_commit *g)
+{
+	bool again = true;
+
+	for (uint32_t i = 0; i < g->count && again; i++) {
+		struct wrep_db *db = g->members[i]->db;
+
+		pthread_mutex_lock(&db->lock);
+		again = commit_rewind(db, g->members[i]);
+		wrep_txn_unlock(db);
+	}
+	g->current = 0;
+	return again;
+}
+
+static void parts_done(struct wrep_commit *c);
+
+/* Have the parts of the next member submitted, or, when all are, the entry. */
+static void go_on(struct wrep_multi_commit *g)
+{
+	int rc = g->current ? failure(g->members[g->current - 1]) : 0;
+
+	assert(g->count > 1);
+	if (has_lost_parts(g))
+		rc = rewind_all(g) ? 0 : -EIO;
+	while (!rc && g->current < g->count) {
+		struct wrep_commit *c = g->members[g->current++];
+
+		if (c->parts) {
+			pthread_mutex_lock(&c->db->lock);
+			c->started = true;
+			wrep_txn_unlock(c->db); /* parts_done() follows */
+			return;
+		}
+	}
+	if (!rc)
+		rc = encode(g);
+	if (rc == -EIO)
+		wrep_commit_report_refused(g->members[0]->db, WREP_REFUSED_NO_LEADER);
+	if (rc) {
+		dismiss(g, true, rc);
+		return;
+	}
+	g->request.done = group_refused;
+	rlog_submit(g->w->log, &g->request);
+}
+
+static void parts_done(struct wrep_commit *c)
+{
+	assert(c->group->members[c->group->current - 1] == c);
+	go_on(c->group);
+}
+
+bool wrep_multi_commit_send_again(struct wrep_multi_commit *g)
+{
+	bool has_parts = false;
+
+	for (uint32_t i = 0; i < g->count; i++)
+		has_parts = has_parts || g->members[i]->parts;
+	if (!has_parts || !rewind_all(g))
+		return false;
+	go_on(g);
+	return true;
+}
+
+/* Make what the overlay of `db` holds the undecided transaction there. WREP_PENDING, 0 (it holds nothing), -errno. */
+static int add_member(struct wrep_multi_commit *g, struct wrep_db *db, uint32_t at)
+{
+	struct wrep_commit *c = calloc(1, sizeof *c);
+	int rc;
+
+	if (!c)
+		return -ENOMEM;
+	c->group = g;
+	c->member_count = g->count;
+	c->parts_done = parts_done;
+	c->trigger = WREP_TRIGGER_NONE;
+	pthread_mutex_lock(&db->lock);
+	if (db->overlay) {
+		rc = wrep_commit_overlay(db, c);
+	} else {
+		free(c);
+		rc = -EIO; /* it has been lost since it was found */
+	}
+	if (rc == WREP_PENDING) {
+		g->members[at] = c;
+		g->request.urgent |= c->request.urgent;
+	}
+	wrep_txn_unlock(db); /* of the member nothing is submitted yet */
+	return rc;
+}
+
+int wrep_multi_commit_start(struct wrep *w, struct wrep_db **dbs, size_t count, struct wrep_op *op)
+{
+	struct wrep_multi_commit *g = calloc(1, sizeof *g + count * sizeof g->members[0]);
+	uint32_t members = 0;
+	int rc = g ? 0 : -ENOMEM;
+
+	if (g) {
+		g->w = w;
+		g->op = op;
+		g->count = (uint32_t)count; /* at most; what fits is reckoned by it */
+	}
+	for (size_t i = 0; i < count && rc >= 0; i++) {
+		assert(!i || dbs[i - 1]->id <= dbs[i]->id);
+		rc = add_member(g, dbs[i], members);
+		members += rc == WREP_PENDING;
+	}
+	if (rc < 0 || !members) {
+		for (uint32_t i = 0; i < members; i++)
+			commit_dismiss(g->members[i], true);
+		free(g);
+		return rc < 0 ? rc : 0;
+	}
+	g->count = members;
+	if (members == 1) {
+		struct wrep_commit *c = g->members[0];
+
+		g->alone.done = alone_done;
+		pthread_mutex_lock(&c->db->lock);
+		c->group = NULL;
+		c->member_count = 0;
+		c->op = &g->alone;
+		wrep_txn_unlock(c->db);
+	} else {
+		go_on(g);
+	}
+	return WREP_PENDING;
+}
+
+/* ---- what took effect ---------------------------------------------------------------------------- */
+
+int wrep_multi_commits_note(struct wrep *w, struct wrep_manifest *m)
+{
+	int rc;
+
+	pthread_mutex_lock(&w->delivery.lock);
+	rc = wrep_multi_list_note(&w->state->multi, atomic_load(&w->delivery.last), m);
+	pthread_mutex_unlock(&w->delivery.lock);
+	return rc;
+}
+
+void wrep_multi_commits_forget(struct wrep *w, uint64_t index)
+{
+	pthread_mutex_lock(&w->delivery.lock);
+	wrep_multi_list_forget(&w->state->multi, index);
+	pthread_mutex_unlock(&w->delivery.lock);
 }

@@ -3,8 +3,75 @@
 #define WALREPL_TXN_COMMIT_H
 
 #include "db/db.h"
-#include "txn/commit_state.h"
+#include "record/entry.h"
+#include "record/manifest.h"
 #include "txn/sender.h"
+
+/* ---- one database ------------------------------------------------------------------------------- */
+
+struct wrep_multi_commit;
+
+/* What the application waits for in rollback mode. */
+enum wrep_trigger {
+	WREP_TRIGGER_NONE,
+	WREP_TRIGGER_UNLINK,
+	WREP_TRIGGER_TRUNCATE,
+	WREP_TRIGGER_WRITE,
+	/* without a journal */
+	WREP_TRIGGER_SYNC,
+	WREP_TRIGGER_CLOSE,
+};
+
+struct wrep_commit {
+	struct rlog_request request; /* first */
+	struct wrep_db *db;
+	struct wrep_op *op;
+	/* Set by who made it. A member of a multi-commit: of how many (0: it is none), whose entry its COMMIT
+	 * becomes a part of; its parts are delivered, or failed. No lock held. [any thread] */
+	uint32_t member_count;
+	struct wrep_multi_commit *group;
+	void (*parts_done)(struct wrep_commit *c);
+	/* It took no effect: tells those who wait, and takes `c`. NULL: wrep_commit_tell(). No lock held. */
+	void (*refused)(struct wrep_commit *c, int result);
+	enum wrep_commit_mode mode;
+	enum wrep_trigger trigger;
+	bool may_be_undone; /* SQLite rolls it back if another database of its transaction fails */
+	uint64_t journal_size;	      /* TRUNCATE: the journal's size to be */
+	const uint8_t *journal_bytes; /* WRITE: what is written to the journal ... */
+	size_t journal_len;
+	uint64_t journal_off;	 /* ... and where */
+	bool strays;		 /* a copy that has what lay beside it */
+	bool strays_stay;	 /* and that may still bar its opens, so the copy fails */
+	struct wrep_attr times;	 /* to be set behind it; valid 0: none */
+	struct wrep_op *sharers; /* more ops, linked by `next`, that end as `op` does */
+	uint64_t base_version;
+	uint64_t index; /* of its COMMIT, once that is committed */
+	uint64_t checksum;
+	uint32_t page_size, page_count;
+	uint16_t tail;		      /* of an ordinary file, as in struct wrep_entry; */
+	int64_t mtime_ns;	      /* and when it was written last */
+	bool sets_wal_mode, wal_mode; /* page 1 is among the pages, or there is none any more */
+	struct wrep_page_change *changes;
+	uint32_t change_count;
+	bool reserved; /* ROLLBACK: room behind the end of the database file */
+
+	/* How far it is. Guarded by db->lock. */
+	const struct wrep_wal_txn *txn; /* WAL: where its images are; the capture's */
+	struct wrep_outgoing *out;
+	uint32_t guessed;    /* parts that left before it was complete */
+	uint32_t *unsent;    /* which of the images are not in them (NULL: all) ... */
+	uint32_t send_count; /* ... and how many these are */
+	uint32_t *dropped;   /* pages that are in them and not of the transaction */
+	uint32_t dropped_count;
+	uint32_t parts; /* PAGES entries before the COMMIT */
+	bool sent;	/* so is the COMMIT: what becomes of it decides */
+	/* How often its parts were lost and sent again; when they were lost first. */
+	unsigned repetitions;
+	uint64_t lost_ms;
+	/* For a member: the submission of its parts has begun, and has ended. */
+	bool started, arrived;
+	struct wrep_due due;
+};
 
 /* How long the file is that it leaves. */
 static inline uint64_t wrep_commit_file_bytes(const struct wrep_commit *c)
@@ -38,15 +105,8 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->
 /* The same with a new commit, which `op` waits for, of a transaction under a journal. */
 int wrep_commit_journaled(struct wrep_db *db, const struct wrep_commit *like, struct wrep_op *op)
 	REQUIRES(db->lock);
-/* Its parts did not all reach the log in one term, so it has taken no effect and never will. Where this node delegates,
- * and the transaction can still take effect, this prepares to send all of it again and returns true; wrep_txn_unlock()
- * is to follow. */
-bool wrep_commit_rewind(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock);
 /* Its COMMIT was delivered and refused. True: that was for lost parts, and it is being sent again. No lock held. */
 bool wrep_commit_send_again(struct wrep_commit *c);
-/* It is undecided no more, and took no effect on the files here; `refused`: nor will it, so its parts need
- * not be kept. Frees it. No lock held. */
-void wrep_commit_dismiss(struct wrep_commit *c, bool refused);
 
 /* `db` has no undecided transaction any more. db->lock held. */
 void wrep_commit_detach(struct wrep_db *db) REQUIRES(db->lock);
@@ -63,5 +123,33 @@ void wrep_commit_report_refused(struct wrep_db *db, enum wrep_commit_refusal ref
 
 /* A transaction is larger than it may be: a line that says so. Returns -ENOSPC. */
 int wrep_refuse_large(struct wrep_db *db);
+
+/* ---- several databases -------------------------------------------------------------------------- */
+
+struct wrep_multi_commit {
+	struct rlog_request request; /* first */
+	struct wrep *w;
+	struct wrep_op *op;   /* who waits for it */
+	struct wrep_op alone; /* the op of its only member, when it has no other */
+	/* One thread at a time is at it: who started it, then who ended the last part of a member. */
+	uint32_t current; /* the member whose parts are being submitted, or the next */
+	uint32_t count;
+	struct wrep_commit *members[]; /* in ascending order of the databases' ids */
+};
+
+/* Commit what the overlays of `dbs` hold, by one entry. 0 (there is nothing to be agreed on), WREP_PENDING,
+ * -errno. No lock held. */
+int wrep_multi_commit_start(struct wrep *w, struct wrep_db **dbs, size_t count, struct wrep_op *op);
+/* It took no effect on the files here: forget it, and tell the application. No lock held. */
+void wrep_multi_commit_end(struct wrep_multi_commit *g, int result);
+/* Its entry was delivered and refused. True: that was for lost parts, and it is being sent again. No lock held. */
+bool wrep_multi_commit_send_again(struct wrep_multi_commit *g);
+/* It is in the files: tell the application. Its members were freed. No lock held. */
+void wrep_multi_commit_done(struct wrep_multi_commit *g);
+
+/* Put into the manifest what it has to say of groups: everything that is delivered. Takes the lock. */
+int wrep_multi_commits_note(struct wrep *w, struct wrep_manifest *m);
+/* The snapshot is at `index` now: those before it need not be known any more. Takes the lock. */
+void wrep_multi_commits_forget(struct wrep *w, uint64_t index);
 
 #endif

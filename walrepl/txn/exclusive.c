@@ -20,7 +20,7 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/table.h"
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 #include "txn/waits.h"
 
 #define SYNC_GRACE_MS 100 /* in which the fsync usually comes */
@@ -326,7 +326,8 @@ static void *run(void *arg)
 		if (x->list || is_wanted)
 			idle_since = now;
 		e = due(x, now);
-		if (!e && !is_wanted && !(lingers(x) && !x->list && now >= idle_since + LINGER_MS)) {
+		if (!e && !is_wanted &&
+		    !(lingers(x) && !x->list && now >= idle_since + LINGER_MS)) {
 			wait(x, now, idle_since);
 			continue;
 		}

@@ -8,7 +8,7 @@
 #include "base/io.h"
 #include "base/report.h"
 #include "db/users.h"
-#include "sqlite/journal_format.h"
+#include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "txn/inside.h"
 

@@ -11,24 +11,117 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
-#include "db/growth.h"
+#include "db/files.h"
 #include "db/permission.h"
-#include "db/pin.h"
 #include "db/spool.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "pages/overlay.h"
-#include "sqlite/file_format.h"
-#include "sqlite/first_bytes.h"
+#include "sqlite/formats.h"
 #include "txn/abort.h"
 #include "txn/commit.h"
 #include "txn/inside.h"
-#include "txn/kept_attr.h"
+#include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
 #include "txn/waits.h"
+
+/* ---- deferred attributes ------------------------------------------------------------------------ */
+
+static void merge(struct wrep_attr *into, const struct wrep_attr *attr)
+{
+	into->valid |= attr->valid;
+	if (attr->valid & WREP_ATTR_MODE)
+		into->mode = attr->mode;
+	if (attr->valid & WREP_ATTR_UID)
+		into->uid = attr->uid;
+	if (attr->valid & WREP_ATTR_GID)
+		into->gid = attr->gid;
+	if (attr->valid & WREP_ATTR_TIMES) {
+		into->atime = attr->atime;
+		into->mtime = attr->mtime;
+	}
+}
+
+bool wrep_kept_attr_add(struct wrep_db *db, const struct wrep_attr *attr, pid_t tid)
+{
+	if (db->txn.kind != WREP_TXN_PLAIN || db->pending || !db->overlay || db->txn.several ||
+	    !tid || db->txn.tid != tid || db->state.version)
+		return false;
+	merge(&db->writing->kept.attr, attr);
+	db->writing->kept.is_due = true;
+	return true;
+}
+
+void wrep_kept_attr_show(const struct wrep_db *db, struct stat *st)
+{
+	const struct wrep_attr *attr;
+
+	if (db->txn.kind != WREP_TXN_PLAIN)
+		return;
+	attr = &db->writing->kept.attr;
+	if (attr->valid & WREP_ATTR_MODE)
+		st->st_mode = (st->st_mode & S_IFMT) | attr->mode;
+	if (attr->valid & WREP_ATTR_UID)
+		st->st_uid = attr->uid;
+	if (attr->valid & WREP_ATTR_GID)
+		st->st_gid = attr->gid;
+	if ((attr->valid & WREP_ATTR_TIMES) && attr->atime.tv_nsec != UTIME_OMIT)
+		st->st_atim = attr->atime;
+}
+
+struct attr_op {
+	struct wrep_op op;  /* first */
+	struct wrep_db *db; /* a reference */
+};
+
+/* If it was refused, so is the content, unless this node has come to lead again in between. */
+static void attr_done(struct wrep_op *op, int result)
+{
+	struct wrep_db *db = ((struct attr_op *)op)->db;
+
+	if (result) {
+		pthread_mutex_lock(&db->lock);
+		db->sender.unreported_loss = true;
+		pthread_mutex_unlock(&db->lock);
+	}
+	wrep_db_unref(db);
+	free(op);
+}
+
+void wrep_kept_attr_submit(struct wrep_db *db)
+{
+	struct attr_op *a = NULL;
+	struct wrep_attr attr;
+
+	pthread_mutex_lock(&db->lock);
+	if (db->writing && db->writing->kept.is_due) {
+		attr = db->writing->kept.attr;
+		a = calloc(1, sizeof *a);
+		db->sender.unreported_loss |= !a;
+		db->writing->kept.is_due = false;
+	}
+	pthread_mutex_unlock(&db->lock);
+	if (!a)
+		return;
+	a->op.done = attr_done;
+	a->db = wrep_db_ref(db);
+	if (wrep_propose_attr(db, &attr, &a->op) != WREP_PENDING)
+		attr_done(&a->op, -ENOMEM);
+}
+
+void wrep_kept_attr_end(struct wrep_db *db)
+{
+	wrep_kept_attr_submit(db);
+	pthread_mutex_lock(&db->lock);
+	if (db->writing && !db->writing->kept.is_due)
+		db->writing->kept.attr.valid = 0;
+	pthread_mutex_unlock(&db->lock);
+}
+
+/* ---- the kind of a file ------------------------------------------------------------------------- */
 
 /* It has no content, and no SQLite is about to give it some. db->lock held. */
 static bool is_open_to_all(const struct wrep_db *db) REQUIRES(db->lock)
@@ -52,7 +145,8 @@ pid_t wrep_plain_suspect(const struct wrep_op *op)
 {
 	const int flags = op->handle ? op->handle->flags : 0;
 
-	return op->notes.is_plain || (flags & O_ACCMODE) == O_WRONLY || (flags & (O_APPEND | O_TRUNC))
+	return op->notes.is_plain || (flags & O_ACCMODE) == O_WRONLY ||
+			       (flags & (O_APPEND | O_TRUNC))
 		       ? 0
 		       : op->tid;
 }
@@ -77,11 +171,10 @@ bool wrep_plain_takes_open(const struct wrep_db *db, int flags)
  * would be known, so half of one could be committed. */
 static int refuse_sqlite(struct wrep_db *db)
 {
-	wrep_logf(
-		db->w, 'W',
-		"write refused: SQLite uses a regular file as a database; an encrypted database "
-		"cannot be replicated name=%s",
-		db->name);
+	wrep_logf(db->w, 'W',
+		  "write refused: SQLite uses a regular file as a database; an encrypted database "
+		  "cannot be replicated name=%s",
+		  db->name);
 	return -EIO;
 }
 

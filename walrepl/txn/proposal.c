@@ -5,16 +5,68 @@
 #include <assert.h>
 #include <errno.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include "base/io.h"
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
 #include "db/db.h"
+#include "db/directory.h"
 #include "db/table.h"
 #include "record/entry.h"
 #include "txn/inside.h"
 #include "txn/sender.h"
+
+/* ---- preconditions ------------------------------------------------------------------------------ */
+
+bool wrep_has_preconditions(struct wrep *w)
+{
+	return rlog_format_needed(w->log) >= RLOG_FORMAT_PRECONDITIONS;
+}
+
+/* `*id` gets the directory that `path` is in; 0 is the top. */
+static int find_parent(struct wrep *w, const char *path, uint64_t *id)
+{
+	const char *slash = strrchr(path, '/');
+	char above[WREP_PATH_MAX + 1];
+	struct wrep_dir *dir;
+
+	*id = 0;
+	if (!slash)
+		return 0;
+	snprintf(above, sizeof above, "%.*s", (int)(slash - path), path);
+	if (wrep_dir_lookup(w, above, &dir))
+		return WREP_OUTDATED;
+	*id = dir->id;
+	wrep_dir_unref(dir);
+	return 0;
+}
+
+int wrep_assume_source(struct wrep *w, const char *path, struct wrep_entry *e)
+{
+	struct wrep_precondition *p = &e->precondition;
+	const char *slash = strrchr(path, '/');
+
+	p->is_set = wrep_has_preconditions(w);
+	if (!p->is_set)
+		return 0;
+	snprintf(p->source_name, sizeof p->source_name, "%s", slash ? slash + 1 : path);
+	return find_parent(w, path, &p->source_dir);
+}
+
+int wrep_assume_target(struct wrep *w, struct wrep_entry *e)
+{
+	struct wrep_precondition *p = &e->precondition;
+
+	/* A RENAME has both halves or none, although the level may rise between them. */
+	if (e->type != WREP_ENTRY_RENAME)
+		p->is_set = wrep_has_preconditions(w);
+	return p->is_set ? find_parent(w, e->name, &p->target_dir) : 0;
+}
+
+/* ---- submitting --------------------------------------------------------------------------------- */
 
 /* A manifest takes 64 bytes and the path for each name, and a snapshot transfer carries one of at most 256 MiB. The rest
  * is left to link targets, extended attributes, and names that other nodes create at the same time. */

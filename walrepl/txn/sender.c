@@ -15,7 +15,7 @@
 #include "db/table.h"
 #include "delegation/delegation.h"
 #include "record/entry.h"
-#include "txn/commit_state.h"
+#include "txn/commit.h"
 #include "txn/inside.h"
 
 static void part_done(struct rlog_request *req, enum rlog_outcome outcome);
@@ -371,7 +371,8 @@ static void part_done(struct rlog_request *req, enum rlog_outcome outcome)
 
 	/* raftlog rounds its deadlines down to milliseconds. */
 	part_ended(req, 0, wrep_commit_error(req, outcome),
-		   outcome == RLOG_REFUSED && !req->error && age_ms + 1 < wrep_commit_timeout_ms(w));
+		   outcome == RLOG_REFUSED && !req->error &&
+			   age_ms + 1 < wrep_commit_timeout_ms(w));
 }
 
 void wrep_part_delivered(struct rlog_request *req, uint64_t term, bool counts)

@@ -11,7 +11,7 @@
 #include "pages/overlay.h"
 #include "pages/pagesum.h"
 #include "record/entry.h"
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 #include "whole.h"
 
 /* With SQLITE_FCNTL_CHUNK_SIZE there may be a piece of a page behind the last one. db->lock held. */

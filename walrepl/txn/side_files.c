@@ -7,7 +7,7 @@
 #include "db/db.h"
 #include "db/files.h"
 #include "record/entry.h"
-#include "sqlite/journal_format.h"
+#include "sqlite/formats.h"
 #include "txn/commit.h"
 
 int wrep_commit_pull_trigger(struct wrep_db *db, const struct wrep_commit *c)

@@ -36,15 +36,14 @@
 #include "base/io.h"
 #include "base/wrep.h"
 #include "db/db.h"
+#include "db/files.h"
 #include "db/permission.h"
-#include "db/pin.h"
 #include "db/table.h"
 #include "pages/capture.h"
 #include "pages/overlay.h"
 #include "pages/pagesum.h"
 #include "record/entry.h"
-#include "sqlite/file_format.h"
-#include "sqlite/wal_format.h"
+#include "sqlite/formats.h"
 #include "txn/inside.h"
 #include "txn/sender.h"
 #include "txn/shape.h"
@@ -354,8 +353,7 @@ static struct rlog_request *next(struct wrep_db *db) REQUIRES(db->lock)
 			return NULL;
 		if (!a->out && (count < a->begin_at || count * a->page_size < START_BYTES))
 			return NULL;
-		if (count < (uint64_t)(a->next - a->first) + wanted ||
-		    !wrep_db_may_go_on(db))
+		if (count < (uint64_t)(a->next - a->first) + wanted || !wrep_db_may_go_on(db))
 			return NULL;
 		if (make_part(db, a, wanted, &req) < 0)
 			stop(db, a);

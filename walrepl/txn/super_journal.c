@@ -12,7 +12,7 @@
  *                              (big-endian; SQLite's readSuperJournal())
  *
  * Here the removal is held back, as that of a -journal is for one database: the overlays of all databases
- * of this mount whose hot -journals name the file, and are named in it, become one GROUP entry (txn/multi_commit.c).
+ * of this mount whose hot -journals name the file, and are named in it, become one GROUP entry (txn/commit.c).
  * Once that has committed all overlays go into the database files, and the super-journal with them; so the
  * application finds nothing to commit when it removes its -journals, and if it dies before, these are
  * stale. Refused, the super-journal stays, and SQLite rolls back each database by its own -journal. The
@@ -46,16 +46,14 @@
 #include "db/db.h"
 #include "db/files.h"
 #include "db/local.h"
-#include "db/pin.h"
 #include "db/table.h"
 #include "pages/overlay.h"
 #include "record/entry.h"
 #include "scope.h"
-#include "sqlite/journal_format.h"
+#include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "txn/commit.h"
 #include "txn/lost.h"
-#include "txn/multi_commit.h"
 
 #define CONTENT_BYTES_MAX (1u << 20)
 #define ABANDONED_MS 60000 /* closed that long ago, and named by no -journal */

@@ -9,7 +9,7 @@
 #include "base/attr.h"
 #include "base/io.h"
 #include "base/report.h"
-#include "db/pin.h"
+#include "db/files.h"
 #include "db/users.h"
 #include "pages/overlay.h"
 #include "txn/inside.h"

@@ -30,7 +30,7 @@
 #include "db/permission.h"
 #include "db/users.h"
 #include "pages/overlay.h"
-#include "sqlite/file_format.h"
+#include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "txn/abort.h"
 #include "txn/commit.h"

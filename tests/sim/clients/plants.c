@@ -10,7 +10,6 @@
 #include "txn/commit.h"
 #include "txn/exclusive.h"
 #include "txn/lost.h"
-#include "txn/precondition.h"
 #include "txn/proposal.h"
 #include "world/world.h"
 

@@ -1,0 +1,254 @@
+/* See formats.h, which has the diagrams. */
+#include "sqlite/formats.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <string.h>
+#include <sys/stat.h>
+#include "bytes.h"
+#include "whole.h"
+
+/* ---- the database file -------------------------------------------------------------------------- */
+
+bool wrep_page_size_valid(uint32_t page_size)
+{
+	return page_size >= 512 && page_size <= 65536 && (page_size & (page_size - 1)) == 0;
+}
+
+uint32_t wrep_page1_page_size(const uint8_t *page1)
+{
+	uint16_t size = rlog_get_be16(page1 + 16);
+
+	return size == 1 ? 65536 : size;
+}
+
+bool wrep_page1_is_wal(const uint8_t *page1)
+{
+	return page1[18] == 2 && page1[19] == 2;
+}
+
+uint32_t wrep_db_counter(const uint8_t *page1)
+{
+	return rlog_get_be32(page1 + 24);
+}
+
+bool wrep_db_header_parse(const uint8_t bytes[WREP_DB_HEADER_BYTES], uint32_t *page_size,
+			  uint32_t *page_count)
+{
+	static const char magic[16] = "SQLite format 3";
+	bool counted = wrep_db_counter(bytes) == rlog_get_be32(bytes + 92);
+
+	*page_size = wrep_page1_page_size(bytes);
+	*page_count = counted ? rlog_get_be32(bytes + 28) : 0;
+	return memcmp(bytes, magic, sizeof magic) == 0 && wrep_page_size_valid(*page_size);
+}
+
+uint32_t wrep_lock_page(uint32_t page_size)
+{
+	return WREP_PENDING_BYTE / page_size + 1;
+}
+
+const char *wrep_kind_suffix(enum wrep_kind kind)
+{
+	static const char *const suffix[] = {"", "-wal", "-shm", "-journal"};
+
+	assert(kind <= WREP_JOURNAL);
+	return suffix[kind];
+}
+
+/* ---- the -wal ----------------------------------------------------------------------------------- */
+
+#define WAL_MAGIC 0x377f0682u /* the lowest bit: big-endian checksums */
+#define WAL_VERSION 3007000u
+
+void wrep_wal_checksum(bool big_endian, const void *data, size_t len, uint32_t sum[2])
+{
+	const uint8_t *p = data;
+	const uint8_t *end = p + len;
+	bool swap = big_endian != (__BYTE_ORDER__ == __ORDER_BIG_ENDIAN__);
+	uint32_t s1 = sum[0], s2 = sum[1];
+	uint32_t x[2];
+
+	assert(len % 8 == 0);
+	if (swap) {
+		for (; p < end; p += 8) {
+			memcpy(x, p, 8);
+			s1 += __builtin_bswap32(x[0]) + s2;
+			s2 += __builtin_bswap32(x[1]) + s1;
+		}
+	} else {
+		for (; p < end; p += 8) {
+			memcpy(x, p, 8);
+			s1 += x[0] + s2;
+			s2 += x[1] + s1;
+		}
+	}
+	sum[0] = s1;
+	sum[1] = s2;
+}
+
+/* Are these the first bytes of a -wal? */
+static bool wal_begins(const void *bytes, size_t len)
+{
+	return len >= 4 && (rlog_get_be32(bytes) & ~1u) == WAL_MAGIC;
+}
+
+bool wrep_wal_header_parse(const uint8_t bytes[WREP_WAL_HEADER_BYTES], struct wrep_wal_header *out)
+{
+	uint32_t magic = rlog_get_be32(bytes);
+
+	if ((magic & ~1u) != WAL_MAGIC || rlog_get_be32(bytes + 4) != WAL_VERSION)
+		return false;
+	out->big_endian = (magic & 1) != 0;
+	out->page_size = rlog_get_be32(bytes + 8);
+	if (!wrep_page_size_valid(out->page_size))
+		return false;
+	out->checkpoint_seq = rlog_get_be32(bytes + 12);
+	memcpy(out->salt, bytes + 16, sizeof(out->salt));
+	out->sum[0] = out->sum[1] = 0;
+	wrep_wal_checksum(out->big_endian, bytes, 24, out->sum);
+	return out->sum[0] == rlog_get_be32(bytes + 24) && out->sum[1] == rlog_get_be32(bytes + 28);
+}
+
+bool wrep_wal_frame_parse(const struct wrep_wal_header *h, const uint32_t before[2],
+			  const uint8_t bytes[WREP_FRAME_HEADER_BYTES], const uint8_t *page,
+			  struct wrep_wal_frame *out)
+{
+	out->pgno = rlog_get_be32(bytes);
+	out->page_count = rlog_get_be32(bytes + 4);
+	if (out->pgno == 0 || memcmp(bytes + 8, h->salt, sizeof(h->salt)) != 0)
+		return false;
+	out->sum[0] = before[0];
+	out->sum[1] = before[1];
+	wrep_wal_checksum(h->big_endian, bytes, 8, out->sum);
+	wrep_wal_checksum(h->big_endian, page, h->page_size, out->sum);
+	return out->sum[0] == rlog_get_be32(bytes + 16) && out->sum[1] == rlog_get_be32(bytes + 20);
+}
+
+void wrep_wal_header_encode(struct wrep_wal_header *h, uint8_t bytes[WREP_WAL_HEADER_BYTES])
+{
+	rlog_put_be32(bytes, WAL_MAGIC | (h->big_endian ? 1 : 0));
+	rlog_put_be32(bytes + 4, WAL_VERSION);
+	rlog_put_be32(bytes + 8, h->page_size);
+	rlog_put_be32(bytes + 12, h->checkpoint_seq);
+	memcpy(bytes + 16, h->salt, sizeof(h->salt));
+	h->sum[0] = h->sum[1] = 0;
+	wrep_wal_checksum(h->big_endian, bytes, 24, h->sum);
+	rlog_put_be32(bytes + 24, h->sum[0]);
+	rlog_put_be32(bytes + 28, h->sum[1]);
+}
+
+void wrep_wal_frame_header(const struct wrep_wal_header *h, uint32_t pgno, uint32_t page_count,
+			   const uint32_t sum[2], uint8_t bytes[WREP_FRAME_HEADER_BYTES])
+{
+	rlog_put_be32(bytes, pgno);
+	rlog_put_be32(bytes + 4, page_count);
+	memcpy(bytes + 8, h->salt, sizeof(h->salt));
+	rlog_put_be32(bytes + 16, sum[0]);
+	rlog_put_be32(bytes + 20, sum[1]);
+}
+
+void wrep_wal_frame_encode(const struct wrep_wal_header *h, const uint32_t before[2],
+			   struct wrep_wal_frame *frame, const uint8_t *page,
+			   uint8_t bytes[WREP_FRAME_HEADER_BYTES])
+{
+	rlog_put_be32(bytes, frame->pgno);
+	rlog_put_be32(bytes + 4, frame->page_count);
+	frame->sum[0] = before[0];
+	frame->sum[1] = before[1];
+	wrep_wal_checksum(h->big_endian, bytes, 8, frame->sum);
+	wrep_wal_checksum(h->big_endian, page, h->page_size, frame->sum);
+	wrep_wal_frame_header(h, frame->pgno, frame->page_count, frame->sum, bytes);
+}
+
+/* ---- the rollback journal ----------------------------------------------------------------------- */
+
+static const uint8_t journal_magic[WREP_JOURNAL_MAGIC_BYTES] = {0xd9, 0xd5, 0x05, 0xf9,
+								0x20, 0xa1, 0x63, 0xd7};
+
+bool wrep_journal_begins(const void *bytes, size_t len)
+{
+	return len >= sizeof journal_magic && !memcmp(bytes, journal_magic, sizeof journal_magic);
+}
+
+bool wrep_journal_fd_is_hot(int fd)
+{
+	uint8_t head[sizeof journal_magic];
+
+	return rlog_read_exact(fd, head, sizeof head, 0) == 0 &&
+	       wrep_journal_begins(head, sizeof head);
+}
+
+int wrep_journal_read_header(int fd, uint64_t off, struct wrep_journal_header *h)
+{
+	uint8_t bytes[28];
+	const ssize_t got = rlog_read_some(fd, bytes, sizeof bytes, off);
+
+	if (got != sizeof bytes || !wrep_journal_begins(bytes, sizeof bytes))
+		return got < 0 ? (int)got : 0;
+	*h = (struct wrep_journal_header){
+		.records = rlog_get_be32(bytes + 8),
+		.nonce = rlog_get_be32(bytes + 12),
+		.page_count = rlog_get_be32(bytes + 16),
+		.sector = rlog_get_be32(bytes + 20),
+		.page_size = rlog_get_be32(bytes + 24),
+	};
+	return h->sector >= 32 && h->sector <= 65536 && !(h->sector & (h->sector - 1)) &&
+	       wrep_page_size_valid(h->page_size);
+}
+
+uint32_t wrep_journal_checksum(const uint8_t *page, uint32_t page_size, uint32_t nonce)
+{
+	for (int64_t i = (int64_t)page_size - 200; i > 0; i -= 200)
+		nonce += page[i];
+	return nonce;
+}
+
+int wrep_journal_read_super(int fd, char path[WREP_SUPER_PATH_MAX])
+{
+	uint8_t tail[16];
+	uint32_t len, sum = 0;
+	struct stat st;
+
+	if (fstat(fd, &st) < 0)
+		return -EIO;
+	if (st.st_size < (off_t)sizeof tail)
+		return 0;
+	if (rlog_read_exact(fd, tail, sizeof tail, (uint64_t)st.st_size - sizeof tail))
+		return -EIO;
+	len = rlog_get_be32(tail);
+	if (memcmp(tail + 8, journal_magic, sizeof journal_magic) != 0 || len == 0 ||
+	    len >= WREP_SUPER_PATH_MAX || len > (uint64_t)st.st_size - sizeof tail)
+		return 0;
+	if (rlog_read_exact(fd, path, len, (uint64_t)st.st_size - sizeof tail - len))
+		return -EIO;
+	for (uint32_t i = 0; i < len; i++)
+		sum += (uint32_t)path[i]; /* signed or not, as SQLite on this machine */
+	path[len] = '\0';
+	return sum == rlog_get_be32(tail + 4) && path[0] != '\0';
+}
+
+bool wrep_journal_super(int fd, char path[WREP_SUPER_PATH_MAX])
+{
+	return wrep_journal_read_super(fd, path) > 0;
+}
+
+/* ---- telling a file by its first bytes ---------------------------------------------------------- */
+
+#define INDEX_VERSION 3007000u /* of a wal-index, in the byte order of the machine */
+
+enum wrep_content wrep_first_bytes(const void *bytes, size_t len, uint64_t off)
+{
+	static const char magic[WREP_MAGIC_BYTES] = "SQLite format 3";
+	static const char zeros[WREP_JOURNAL_MAGIC_BYTES];
+	uint32_t version;
+
+	if (off || len < sizeof zeros)
+		return WREP_CONTENT_OTHER;
+	if (len >= sizeof magic && memcmp(bytes, magic, sizeof magic) == 0)
+		return WREP_CONTENT_DATABASE;
+	memcpy(&version, bytes, sizeof version);
+	if (wal_begins(bytes, len) || wrep_journal_begins(bytes, len) || version == INDEX_VERSION)
+		return WREP_CONTENT_SIDE_FILE;
+	return memcmp(bytes, zeros, sizeof zeros) == 0 ? WREP_CONTENT_ZEROS : WREP_CONTENT_OTHER;
+}
