@@ -304,7 +304,8 @@ static int deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 	const struct wrep_change *bad;
 	int rc, let = 0;
 
-	assert(!asked || (d->e.origin == d->w->origin && d->e.sequence == asked->out->sequence));
+	assert(!asked ||
+	       (d->e.origin == d->w->origin && d->e.sequence == asked->sending.out->sequence));
 	pthread_mutex_lock(&db->lock);
 	rc = change_all(&m, d->at, &bad);
 	if (rc == WREP_TAKES_EFFECT) {
@@ -336,7 +337,7 @@ static int deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 	if (!own)
 		wrep_apply_queue(db, d->at.index, d->buf, spool, c.nothing);
 	if (retired) /* the side files of a copy stay orphaned */
-		deliver_end_own(asked, asked->strays ? -EIO : 0);
+		deliver_end_own(asked, asked->copy.has_orphans ? -EIO : 0);
 	return 0;
 }
 
@@ -533,8 +534,8 @@ static int deliver_create(struct wrep_delivery *d, struct wrep_db *none)
 	(void)none;
 	if (!rc && effect.verdict == WREP_TAKES_EFFECT) {
 		db = wrep_db_new(d->w, d->e.name, d->at.index);
-		if (db &&
-		    (!d->e.target || !wrep_db_make_link(db, d->e.target, d->e.target_bytes))) {
+		if (db && (!d->e.link.target ||
+			   !wrep_db_make_link(db, d->e.link.target, d->e.link.bytes))) {
 			wrep_state_attach(d->w->state, d->at.index, &db->state);
 			wrep_delegation_created(d->w, db->id, d->req);
 			wrep_create_queue(db, d->buf, d->req);

@@ -193,7 +193,7 @@ static void every_kind_is_described(void **state)
 {
 	struct wrep_entry e = {.type = WREP_ENTRY_SETATTR,
 			       .db_id = 4,
-			       .attr_valid = WREP_ATTR_MODE | WREP_ATTR_TIMES,
+			       .setattr.valid = WREP_ATTR_MODE | WREP_ATTR_TIMES,
 			       .mode = 0600};
 	struct wrep_description d = create("a.db");
 

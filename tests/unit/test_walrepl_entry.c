@@ -110,8 +110,8 @@ static struct rlog_buf *random_entry(struct wrep_entry *e)
 
 		memset(e->name, 'x', random_below(WREP_XATTR_NAME_MAX) + 1);
 		memset(value, (int)random_below(256), sizeof(value));
-		e->value = random_below(3) ? value : NULL; /* which may be empty */
-		e->value_bytes = e->value ? random_below(4) * 1365 : 0;
+		e->xattr.value = random_below(3) ? value : NULL; /* which may be empty */
+		e->xattr.bytes = e->xattr.value ? random_below(4) * 1365 : 0;
 	}
 	if (type == WREP_ENTRY_DISCARD) {
 		e->origin = random64();
@@ -123,11 +123,11 @@ static struct rlog_buf *random_entry(struct wrep_entry *e)
 		e->gid = (uint32_t)random64();
 	}
 	if (type == WREP_ENTRY_SETATTR) {
-		e->attr_valid = random_below(16);
-		e->atime_ns = (int64_t)random64();
+		e->setattr.valid = random_below(16);
+		e->setattr.atime_ns = (int64_t)random64();
 		e->mtime_ns = (int64_t)random64();
-		e->atime_omit = random_below(2);
-		e->mtime_omit = random_below(2);
+		e->setattr.atime_omit = random_below(2);
+		e->setattr.mtime_omit = random_below(2);
 	}
 	buf = wrep_entry_encode(e);
 	check(buf != NULL);
@@ -142,9 +142,10 @@ static void check_equal(const struct wrep_entry *a, const struct wrep_entry *b)
 	check(a->condition.is_set == b->condition.is_set && a->condition.id == b->condition.id);
 	check(a->condition.version == b->condition.version);
 	check(a->mode == b->mode && a->uid == b->uid && a->gid == b->gid);
-	check(a->attr_valid == b->attr_valid);
-	check(a->atime_ns == b->atime_ns && a->mtime_ns == b->mtime_ns);
-	check(a->atime_omit == b->atime_omit && a->mtime_omit == b->mtime_omit);
+	check(a->setattr.valid == b->setattr.valid);
+	check(a->setattr.atime_ns == b->setattr.atime_ns && a->mtime_ns == b->mtime_ns);
+	check(a->setattr.atime_omit == b->setattr.atime_omit &&
+	      a->setattr.mtime_omit == b->setattr.mtime_omit);
 	check(a->origin == b->origin && a->sequence == b->sequence && a->part == b->part);
 	check(a->commit_mode == b->commit_mode && a->base_version == b->base_version);
 	check(a->checksum == b->checksum && a->page_count == b->page_count);
@@ -152,8 +153,8 @@ static void check_equal(const struct wrep_entry *a, const struct wrep_entry *b)
 	check(a->image_count == b->image_count);
 	for (uint32_t i = 0; i < a->image_count; i++)
 		check(wrep_entry_pgno(a, i) == wrep_entry_pgno(b, i));
-	check(!a->value == !b->value && a->value_bytes == b->value_bytes);
-	check(!a->value || !memcmp(a->value, b->value, a->value_bytes));
+	check(!a->xattr.value == !b->xattr.value && a->xattr.bytes == b->xattr.bytes);
+	check(!a->xattr.value || !memcmp(a->xattr.value, b->xattr.value, a->xattr.bytes));
 	check(a->dropped_count == b->dropped_count);
 	for (uint32_t i = 0; i < a->dropped_count; i++)
 		check(wrep_entry_dropped(a, i) == wrep_entry_dropped(b, i));

@@ -163,7 +163,7 @@ static void run_caught_up(struct wrep *w, struct wrep_work *work)
 		return; /* wrep_caught_up_delivered() comes back to it */
 	if (!prove_all(w))
 		return; /* raftlog tells again after the fetch */
-	w->begins_to_serve = !wrep_is_ready(w);
+	w->standing.begins_to_serve = !wrep_is_ready(w);
 	was_welcome = wrep_delegating(w) && wrep_delegations_standing(w) == WREP_WRITERS_WELCOME;
 	serves = wrep_phase_serve(w);
 	if (serves)
@@ -171,7 +171,7 @@ static void run_caught_up(struct wrep *w, struct wrep_work *work)
 	/* A snapshot transfer keeps writers out. If it fell between two reviews, none has seen a change. */
 	if (serves && was_welcome && !wrep_writers_may_go_on(w))
 		w->up->standing_changed(w);
-	w->begins_to_serve = false;
+	w->standing.begins_to_serve = false;
 	if (serves)
 		wrep_waits_look(w);
 }

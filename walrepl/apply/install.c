@@ -70,7 +70,7 @@ static void install_end(struct wrep_db *db, const struct wrep_commit *c, int rc)
 static void end_copy(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 {
 	if (c->mode == WREP_COMMIT_REPLACE)
-		c->strays_stay = wrep_copy_committed(db, c->index, c->strays) < 0;
+		c->copy.orphans_stay = wrep_copy_committed(db, c->index, c->copy.has_orphans) < 0;
 }
 
 /* The times of a copy are set again. */
@@ -95,14 +95,14 @@ static bool again_times(struct wrep_commit *c)
 {
 	struct times *t;
 
-	if (!c->times.valid || c->sharers)
+	if (!c->copy.times.valid || c->sharers)
 		return false;
 	t = calloc(1, sizeof *t);
 	if (!t)
 		return false;
 	t->op.done = times_done;
 	t->application = c->op;
-	if (wrep_propose_attr(c->db, &c->times, &t->op) == WREP_PENDING)
+	if (wrep_propose_attr(c->db, &c->copy.times, &t->op) == WREP_PENDING)
 		return true;
 	free(t);
 	return false;
@@ -190,12 +190,12 @@ static void run_install(struct wrep *w, struct wrep_work *work)
 	}
 	/* The kernel knows what was copied, but not what lay beside it. It learns of truncate(2) only from the answer, which
 	 * may wait for other nodes while programs open the database. */
-	if (there && (i->commit->strays ||
+	if (there && (i->commit->copy.has_orphans ||
 		      (i->commit->mode == WREP_COMMIT_REPLACE && !i->commit->page_count)))
 		wrep_db_invalidate(i->commit->db, WREP_DB, 0, 0);
 
 	/* It is committed, whatever became of this copy. */
-	if (i->commit->strays_stay)
+	if (i->commit->copy.orphans_stay)
 		wrep_commit_tell(i->commit, -EIO);
 	else if (!there || !again_times(i->commit))
 		wrep_commit_tell(i->commit, 0);

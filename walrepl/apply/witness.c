@@ -38,7 +38,7 @@ struct wrep_witness {
 /* A large transaction is not in the Raft log before its last part. Any progress is therefore worth waiting for. */
 static uint8_t reason_of_commit(const struct wrep_db *db, bool has_advanced) REQUIRES(db->lock)
 {
-	const struct wrep_outgoing *out = db->pending->out;
+	const struct wrep_outgoing *out = db->pending->sending.out;
 
 	if (db->pending->index && wrep_has_no_space(db->w)) /* committed, but not in the file */
 		return 0;

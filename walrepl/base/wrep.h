@@ -64,10 +64,11 @@ struct wrep_leadership {
 
 /* What this node may do. Any thread reads it, under any lock. */
 struct wrep_standing {
-	_Atomic int writers;	 /* enum wrep_writers; use the functions of phase.h */
-	_Atomic bool leads_last; /* see wrep_leads_last() */
-	_Atomic bool unmounted;	 /* see wrep_unmounted() */
-	_Atomic bool read_only;	 /* see wrep_read_only() */
+	_Atomic int writers;	      /* enum wrep_writers; use the functions of phase.h */
+	_Atomic bool leads_last;      /* see wrep_leads_last() */
+	_Atomic bool unmounted;	      /* see wrep_unmounted() */
+	_Atomic bool read_only;	      /* see wrep_read_only() */
+	_Atomic bool begins_to_serve; /* the delegations may not know yet, so opens still wait */
 };
 
 /* The progress of the current or last snapshot transfer to this node. repair/ counts it. */
@@ -124,9 +125,6 @@ struct wrep {
 	struct wrep_repair *repair;			    /* repair/ */
 	struct wrep_flocks *flocks;			    /* file/ */
 	struct wrep_promotion *promotions GUARDED_BY(lock); /* file/ */
-
-	struct wrep_exclusive *exclusive;
-	_Atomic bool begins_to_serve; /* the delegations may not know yet, so opens still wait */
 };
 
 #define WREP_LOG_BYTES (64u << 20) /* default of wrep_config.log_bytes */

@@ -442,7 +442,7 @@ int wrep_dirs_prepare(struct wrep *w, const struct wrep_manifest *m, bool attrib
 	for (size_t i = 0; i < m->dir_count && !rc; i++) {
 		const struct wrep_manifest_dir *d = &m->dirs[i];
 		struct wrep_entry e = {
-			.attr_valid = WREP_ATTR_MODE | WREP_ATTR_UID | WREP_ATTR_GID,
+			.setattr.valid = WREP_ATTR_MODE | WREP_ATTR_UID | WREP_ATTR_GID,
 			.mode = d->mode,
 			.uid = d->uid,
 			.gid = d->gid,

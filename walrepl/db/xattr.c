@@ -29,14 +29,14 @@ static int judge(struct wrep_xattr *list, const struct wrep_entry *e)
 	const struct wrep_xattr *x = wrep_xattr_find(list, e->name);
 	const size_t room = wrep_xattr_room(list) - (x ? wrep_xattr_room_of(x->name, x->size) : 0);
 
-	if (!x && (!e->value || e->precondition.xattr_flags & XATTR_REPLACE))
+	if (!x && (!e->xattr.value || e->precondition.xattr_flags & XATTR_REPLACE))
 		return -ENODATA;
 	if (x && e->precondition.xattr_flags & XATTR_CREATE)
 		return -EEXIST;
-	if (e->value && room + wrep_xattr_room_of(e->name, e->value_bytes) > WREP_XATTR_ROOM)
+	if (e->xattr.value && room + wrep_xattr_room_of(e->name, e->xattr.bytes) > WREP_XATTR_ROOM)
 		return -ENOSPC;
-	return !x || !e->value || x->size != e->value_bytes ||
-	       memcmp(x->value, e->value, x->size) != 0;
+	return !x || !e->xattr.value || x->size != e->xattr.bytes ||
+	       memcmp(x->value, e->xattr.value, x->size) != 0;
 }
 
 int wrep_xattr_judge(struct wrep *w, struct wrep_xattr **list, const struct wrep_entry *e)
@@ -57,9 +57,9 @@ static int change(struct wrep_xattr **list, const struct wrep_entry *e, uint64_t
 	uint8_t bytes[8];
 
 	rlog_put64(bytes, index);
-	x = e->value ? wrep_xattr_new(e->name, e->value, e->value_bytes) : NULL;
+	x = e->xattr.value ? wrep_xattr_new(e->name, e->xattr.value, e->xattr.bytes) : NULL;
 	stamp = stamps ? wrep_xattr_new(WREP_XATTR_STAMP, bytes, sizeof bytes) : NULL;
-	if ((e->value && !x) || (stamps && !stamp)) {
+	if ((e->xattr.value && !x) || (stamps && !stamp)) {
 		wrep_xattr_free(&x);
 		wrep_xattr_free(&stamp);
 		return -ENOMEM;
@@ -87,7 +87,7 @@ int wrep_xattr_apply(struct wrep *w, struct wrep_xattr **list, const struct wrep
 		rc = judge(*list, e);
 	if (rc > 0)
 		rc = change(list, e, index);
-	if (!rc && e->value)
+	if (!rc && e->xattr.value)
 		wrep_report_xattrs(w);
 	pthread_mutex_unlock(&w->lock);
 	return rc;

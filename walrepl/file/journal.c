@@ -48,8 +48,8 @@ static int admit(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t of
 {
 	static const uint8_t zero[WREP_JOURNAL_MAGIC_BYTES];
 	const struct wrep_commit how = {.trigger = WREP_TRIGGER_WRITE,
-					.journal_bytes = buf,
-					.journal_len = len};
+					.journal.bytes = buf,
+					.journal.len = len};
 
 	if (wrep_journal_begins(buf, len)) {
 		/* What a stranger begins belongs to another file, and the next SQLite to open this one would play it back. */

@@ -47,8 +47,8 @@ int wrep_link_create(struct wrep *w, const struct wrep_link *link, const struct 
 	e.uid = as->uid;
 	e.gid = as->gid;
 	e.mtime_ns = (int64_t)link->mtime.tv_sec * 1000000000 + link->mtime.tv_nsec;
-	e.target = link->target;
-	e.target_bytes = (uint32_t)strlen(link->target);
+	e.link.target = link->target;
+	e.link.bytes = (uint32_t)strlen(link->target);
 	rc = wrep_assume_target(w, &e);
 	return rc ? rc : wrep_propose(w, NULL, &e, O_EXCL, op);
 }

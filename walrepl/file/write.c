@@ -537,7 +537,7 @@ static int truncate_journal(struct wrep_file *f, uint64_t size, struct wrep_op *
 	else if (size < WREP_JOURNAL_MAGIC_BYTES)
 		rc = wrep_journal_end(db,
 				      &(struct wrep_commit){.trigger = WREP_TRIGGER_TRUNCATE,
-							    .journal_size = size},
+							    .journal.size = size},
 				      op);
 	if (!rc && ftruncate(f->fd, (off_t)size) < 0)
 		rc = -errno;

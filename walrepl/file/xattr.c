@@ -66,8 +66,8 @@ int wrep_xattr_set(struct wrep_file *f, struct wrep_dir *d, const struct wrep_xa
 		   struct wrep_op *op)
 {
 	struct wrep_entry e = {.type = WREP_ENTRY_XATTR,
-			       .value = wish->value,
-			       .value_bytes = (uint32_t)wish->size};
+			       .xattr.value = wish->value,
+			       .xattr.bytes = (uint32_t)wish->size};
 	struct owner o;
 	bool is_removed;
 	int rc;

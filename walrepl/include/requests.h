@@ -28,8 +28,8 @@
  *
  *  - The request is parked. That counts it, and asks for a round. So a condition that came true between the attempt and
  *    the parking is seen.
- *  - The condition comes true. Whoever made it so then asks for a round, unless the count is 0. In that case the parking is
- *    still to come, and its round sees the change.
+ *  - The condition comes true. The code that made it true then asks for a round, unless the count is 0. In that case the
+ *    parking is still to come, and its round sees the change.
  *
  * The thread clears the demand for a round before it evaluates anything, so a change during a round causes another. A
  * condition that is false again by then comes true again in the same way. A needless repetition only parks the request again.

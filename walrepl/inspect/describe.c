@@ -26,7 +26,7 @@ static void describe(const struct wrep_entry *e, struct wrep_description *out)
 	*out = (struct wrep_description){
 		.kind = kinds[e->type],
 		.db_id = e->db_id,
-		.attr_valid = e->attr_valid,
+		.attr_valid = e->setattr.valid,
 		.mode = e->mode,
 		.uid = e->uid,
 		.gid = e->gid,
@@ -47,7 +47,7 @@ static void describe(const struct wrep_entry *e, struct wrep_description *out)
 	out->is_dir = e->type == WREP_ENTRY_MKDIR || e->type == WREP_ENTRY_RMDIR;
 	if (e->type == WREP_ENTRY_RENAME || e->type == WREP_ENTRY_XATTR)
 		strcpy(out->to, e->name);
-	out->removes = e->type == WREP_ENTRY_XATTR && !e->value;
+	out->removes = e->type == WREP_ENTRY_XATTR && !e->xattr.value;
 	out->keep = e->keep;
 	out->is_conditional = e->condition.is_set;
 	out->target_id = e->condition.id;
@@ -56,8 +56,8 @@ static void describe(const struct wrep_entry *e, struct wrep_description *out)
 		out->attr_valid = WREP_ATTR_MODE | WREP_ATTR_UID | WREP_ATTR_GID;
 		strcpy(out->name, e->name);
 	}
-	if (e->target)
-		snprintf(out->to, sizeof out->to, "%.*s", (int)e->target_bytes, e->target);
+	if (e->link.target)
+		snprintf(out->to, sizeof out->to, "%.*s", (int)e->link.bytes, e->link.target);
 }
 
 int wrep_describe(const struct rlog_buf *buf, struct wrep_description *out)

@@ -305,7 +305,7 @@ static void run_setattr(struct wrep *w, struct wrep_work *work)
 	}
 	pthread_mutex_lock(&db->lock);
 	wrep_db_touch(db);
-	if (f && !rc && (e.attr_valid & WREP_ATTR_TIMES))
+	if (f && !rc && (e.setattr.valid & WREP_ATTR_TIMES))
 		f->is_new = false;
 	if (f)
 		wrep_db_unpin(db);

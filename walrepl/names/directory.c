@@ -99,7 +99,7 @@ static void run_mkdir(struct wrep *w, struct wrep_work *work)
 	struct wrep_entry e;
 	int rc = wrep_entry_decode(change->work.buf, &e);
 
-	e.attr_valid = WREP_ATTR_MODE | WREP_ATTR_UID | WREP_ATTR_GID;
+	e.setattr.valid = WREP_ATTR_MODE | WREP_ATTR_UID | WREP_ATTR_GID;
 	if (wrep_dir_is_retired(d)) {
 		wrep_work_end(&change->work, -EIO);
 		return;

@@ -171,10 +171,10 @@ static struct rlog_buf *encode_create(const struct wrep_entry *e)
 {
 	size_t name_len = strnlen(e->name, sizeof(e->name));
 	size_t head = e->plain ? CREATE_LINK_BYTES : CREATE_BYTES;
-	struct rlog_buf *buf = new_entry(e, head + name_len + e->target_bytes, head);
+	struct rlog_buf *buf = new_entry(e, head + name_len + e->link.bytes, head);
 
 	assert(name_len > 0 && name_len <= WREP_NAME_MAX);
-	assert(e->plain == (e->target_bytes > 0));
+	assert(e->plain == (e->link.bytes > 0));
 	if (buf == NULL)
 		return NULL;
 	rlog_put16(buf->data + 2, (uint16_t)name_len);
@@ -183,7 +183,7 @@ static struct rlog_buf *encode_create(const struct wrep_entry *e)
 	rlog_put32(buf->data + 20, e->gid);
 	if (e->plain) {
 		rlog_put64(buf->data + 24, (uint64_t)e->mtime_ns);
-		memcpy(buf->data + head + name_len, e->target, e->target_bytes);
+		memcpy(buf->data + head + name_len, e->link.target, e->link.bytes);
 	}
 	memcpy(buf->data + head, e->name, name_len);
 	return buf;
@@ -218,10 +218,10 @@ static struct rlog_buf *encode_setattr(const struct wrep_entry *e)
 	rlog_put32(buf->data + 4, e->mode);
 	rlog_put32(buf->data + 16, e->uid);
 	rlog_put32(buf->data + 20, e->gid);
-	rlog_put32(buf->data + 24, e->attr_valid);
-	rlog_put32(buf->data + 28,
-		   (e->atime_omit ? OMIT_ATIME : 0) | (e->mtime_omit ? OMIT_MTIME : 0));
-	rlog_put64(buf->data + 32, (uint64_t)e->atime_ns);
+	rlog_put32(buf->data + 24, e->setattr.valid);
+	rlog_put32(buf->data + 28, (e->setattr.atime_omit ? OMIT_ATIME : 0) |
+					   (e->setattr.mtime_omit ? OMIT_MTIME : 0));
+	rlog_put64(buf->data + 32, (uint64_t)e->setattr.atime_ns);
 	rlog_put64(buf->data + 40, (uint64_t)e->mtime_ns);
 	return buf;
 }
@@ -229,17 +229,17 @@ static struct rlog_buf *encode_setattr(const struct wrep_entry *e)
 static struct rlog_buf *encode_xattr(const struct wrep_entry *e)
 {
 	size_t name_len = strnlen(e->name, sizeof(e->name));
-	struct rlog_buf *buf = new_entry(e, XATTR_BYTES + name_len + e->value_bytes, XATTR_BYTES);
+	struct rlog_buf *buf = new_entry(e, XATTR_BYTES + name_len + e->xattr.bytes, XATTR_BYTES);
 
 	assert(name_len > 0 && name_len <= WREP_XATTR_NAME_MAX);
 	if (buf == NULL)
 		return NULL;
 	rlog_put16(buf->data + 2, (uint16_t)name_len);
-	rlog_put32(buf->data + 4, e->value ? 0 : XATTR_REMOVES);
-	rlog_put32(buf->data + 16, e->value_bytes);
+	rlog_put32(buf->data + 4, e->xattr.value ? 0 : XATTR_REMOVES);
+	rlog_put32(buf->data + 16, e->xattr.bytes);
 	memcpy(buf->data + XATTR_BYTES, e->name, name_len);
-	if (e->value_bytes)
-		memcpy(buf->data + XATTR_BYTES + name_len, e->value, e->value_bytes);
+	if (e->xattr.bytes)
+		memcpy(buf->data + XATTR_BYTES + name_len, e->xattr.value, e->xattr.bytes);
 	return buf;
 }
 
@@ -431,8 +431,8 @@ static int decode_link(const uint8_t *p, size_t len, struct wrep_entry *e)
 		return -EBADMSG;
 	e->plain = true;
 	e->mtime_ns = (int64_t)rlog_get64(p + 24);
-	e->target = (const char *)p + named;
-	e->target_bytes = (uint32_t)(len - named);
+	e->link.target = (const char *)p + named;
+	e->link.bytes = (uint32_t)(len - named);
 	return decode_name(p, CREATE_LINK_BYTES, named, e);
 }
 
@@ -474,13 +474,14 @@ static int decode_setattr(const uint8_t *p, size_t len, struct wrep_entry *e)
 	e->mode = rlog_get32(p + 4);
 	e->uid = rlog_get32(p + 16);
 	e->gid = rlog_get32(p + 20);
-	e->attr_valid = rlog_get32(p + 24);
+	e->setattr.valid = rlog_get32(p + 24);
 	omit = rlog_get32(p + 28);
-	e->atime_ns = (int64_t)rlog_get64(p + 32);
+	e->setattr.atime_ns = (int64_t)rlog_get64(p + 32);
 	e->mtime_ns = (int64_t)rlog_get64(p + 40);
-	e->atime_omit = (omit & OMIT_ATIME) != 0;
-	e->mtime_omit = (omit & OMIT_MTIME) != 0;
-	if (e->mode & ~MODE_ALL || e->attr_valid & ~ATTR_ALL || omit & ~(OMIT_ATIME | OMIT_MTIME))
+	e->setattr.atime_omit = (omit & OMIT_ATIME) != 0;
+	e->setattr.mtime_omit = (omit & OMIT_MTIME) != 0;
+	if (e->mode & ~MODE_ALL || e->setattr.valid & ~ATTR_ALL ||
+	    omit & ~(OMIT_ATIME | OMIT_MTIME))
 		return -EBADMSG;
 	return 0;
 }
@@ -499,8 +500,8 @@ static int decode_xattr(const uint8_t *p, size_t len, struct wrep_entry *e)
 		return -EBADMSG;
 	memcpy(e->name, p + XATTR_BYTES, name_len);
 	e->name[name_len] = '\0';
-	e->value = flags ? NULL : p + named;
-	e->value_bytes = size;
+	e->xattr.value = flags ? NULL : p + named;
+	e->xattr.bytes = size;
 	return 0;
 }
 
@@ -735,12 +736,12 @@ int wrep_entry_decode(const struct rlog_buf *buf, struct wrep_entry *out)
 struct wrep_attr wrep_entry_attr(const struct wrep_entry *e)
 {
 	return (struct wrep_attr){
-		.valid = e->attr_valid,
+		.valid = e->setattr.valid,
 		.mode = e->mode,
 		.uid = e->uid,
 		.gid = e->gid,
-		.atime = wrep_attr_time(e->atime_ns, e->atime_omit),
-		.mtime = wrep_attr_time(e->mtime_ns, e->mtime_omit),
+		.atime = wrep_attr_time(e->setattr.atime_ns, e->setattr.atime_omit),
+		.mtime = wrep_attr_time(e->mtime_ns, e->setattr.mtime_omit),
 	};
 }
 

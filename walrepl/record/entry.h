@@ -65,6 +65,25 @@ struct wrep_rename_condition {
 	uint64_t version; /* that file has no later one */
 };
 
+/* What a SETATTR says beside `mode`, `uid`, `gid` and `mtime_ns`. */
+struct wrep_entry_setattr {
+	uint32_t valid; /* WREP_ATTR_* */
+	int64_t atime_ns;
+	uint32_t atime_omit, mtime_omit;
+};
+
+/* The value of an XATTR. */
+struct wrep_entry_xattr {
+	const uint8_t *value; /* NULL: the attribute is removed */
+	uint32_t bytes;
+};
+
+/* Where a symbolic link leads. */
+struct wrep_entry_link {
+	const char *target; /* without a NUL */
+	uint32_t bytes;
+};
+
 /* One decoded entry. Pointers point into the buffer it was decoded from. */
 struct wrep_entry {
 	enum wrep_entry_type type;
@@ -74,21 +93,18 @@ struct wrep_entry {
 	char name[WREP_NAME_MAX + 1];
 	uint64_t db_id;
 	uint32_t mode, uid, gid;
-	bool keep;		    /* RENAME: of no effect where the name is taken */
-	uint32_t attr_valid;	    /* SETATTR: WREP_ATTR_* */
-	int64_t atime_ns, mtime_ns; /* the latter also of what is `plain` */
-	uint32_t atime_omit, mtime_omit;
-	const uint8_t *value; /* XATTR: its value; NULL: it is removed */
-	uint32_t value_bytes;
+	bool keep;	  /* RENAME: of no effect where the name is taken */
+	int64_t mtime_ns; /* SETATTR, and what is `plain` */
+	struct wrep_entry_setattr setattr;
+	struct wrep_entry_xattr xattr;
+	struct wrep_entry_link link;		/* CREATE, if `plain` */
 	struct wrep_rename_condition condition; /* RENAME */
 	struct wrep_precondition precondition;
 	uint32_t member_count; /* GROUP: see wrep_entry_member() */
 	/* PAGES, COMMIT, DISCARD: which transaction; unique over all nodes and restarts. */
 	uint64_t origin, sequence;
-	uint32_t part;	    /* PAGES: 0, 1, ...; COMMIT: how many PAGES came before */
-	bool plain;	    /* PAGES, COMMIT: of an ordinary file; CREATE: of a symbolic link */
-	const char *target; /* CREATE, `plain`: where it leads, without a NUL */
-	uint32_t target_bytes;
+	uint32_t part; /* PAGES: 0, 1, ...; COMMIT: how many PAGES came before */
+	bool plain;    /* PAGES, COMMIT: of an ordinary file; CREATE: of a symbolic link */
 	/* COMMIT */
 	enum wrep_commit_mode commit_mode; /* PLAIN, if `plain` */
 	uint16_t tail;	       /* of an ordinary file: so many bytes of its last page are; 0: all */

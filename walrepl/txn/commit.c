@@ -76,8 +76,8 @@
 /* Where the `i`-th of the pages that are to be sent is among those of the transaction. */
 static uint32_t position(const struct wrep_commit *c, uint32_t i)
 {
-	assert(i < c->send_count);
-	return c->unsent ? c->unsent[i] : i;
+	assert(i < c->sending.unsent_count);
+	return c->sending.unsent ? c->sending.unsent[i] : i;
 }
 
 static uint32_t page_number(const struct wrep_commit *c, uint32_t i)
@@ -150,30 +150,30 @@ static uint32_t images_per_entry(const struct wrep_commit *c)
 	return c->page_size ? wrep_entry_images_max(c->page_size) : 1;
 }
 
-/* Sets `c->parts` from what is still to be sent. */
+/* Sets `c->sending.parts` from what is still to be sent. */
 static void commit_count_parts(struct wrep_commit *c)
 {
 	const uint32_t per_entry = images_per_entry(c);
 	uint32_t group_max = 0;
 
-	if (c->member_count && c->page_size)
-		group_max = wrep_entry_group_images_max(c->page_size, c->member_count);
+	if (c->member.count && c->page_size)
+		group_max = wrep_entry_group_images_max(c->page_size, c->member.count);
 	/* A COMMIT that drops pages has no room for images, and a group's entry little for each member: what
 	 * is too much for that goes ahead, all of it. */
-	c->parts = c->guessed;
-	if (c->dropped_count || (c->member_count && c->send_count > group_max))
-		c->parts += (c->send_count + per_entry - 1) / per_entry;
-	else if (c->send_count && !c->member_count)
-		c->parts += (c->send_count - 1) / per_entry;
+	c->sending.parts = c->sending.guessed;
+	if (c->sending.dropped_count || (c->member.count && c->sending.unsent_count > group_max))
+		c->sending.parts += (c->sending.unsent_count + per_entry - 1) / per_entry;
+	else if (c->sending.unsent_count && !c->member.count)
+		c->sending.parts += (c->sending.unsent_count - 1) / per_entry;
 }
 
 /* Images in the parts in front of that one, but for those that left before the transaction was complete. */
 static uint32_t images_before(const struct wrep_commit *c, uint32_t part)
 {
-	uint64_t count = (uint64_t)(part - c->guessed) * images_per_entry(c);
+	uint64_t count = (uint64_t)(part - c->sending.guessed) * images_per_entry(c);
 
-	assert(part >= c->guessed);
-	return count < c->send_count ? (uint32_t)count : c->send_count;
+	assert(part >= c->sending.guessed);
+	return count < c->sending.unsent_count ? (uint32_t)count : c->sending.unsent_count;
 }
 
 /* Encode the next part, or the COMMIT, into a request for the caller to submit. The request of a COMMIT is `c->request`,
@@ -181,15 +181,15 @@ static uint32_t images_before(const struct wrep_commit *c, uint32_t part)
 static int commit_encode_part(struct wrep_commit *c, struct rlog_request **out)
 	REQUIRES(c->db->lock)
 {
-	uint32_t from = images_before(c, c->out->next_part);
-	uint32_t count = images_before(c, c->out->next_part + 1) - from;
+	uint32_t from = images_before(c, c->sending.out->next_part);
+	uint32_t count = images_before(c, c->sending.out->next_part + 1) - from;
 	struct wrep_entry e = {
 		.type = WREP_ENTRY_PAGES,
 		.db_id = c->db->id,
 		.origin = c->db->w->origin,
-		.sequence = c->out->sequence,
+		.sequence = c->sending.out->sequence,
 		.page_size = c->page_size,
-		.part = c->out->next_part,
+		.part = c->sending.out->next_part,
 		.image_count = count,
 		.plain = c->mode == WREP_COMMIT_PLAIN,
 	};
@@ -199,7 +199,7 @@ static int commit_encode_part(struct wrep_commit *c, struct rlog_request **out)
 	assert(count > 0);
 	if (rc < 0)
 		return rc;
-	*out = wrep_outgoing_part(c->db, c->out, buf);
+	*out = wrep_outgoing_part(c->db, c->sending.out, buf);
 	if (!*out)
 		return -ENOMEM;
 	(*out)->format = wrep_entry_level(&e);
@@ -214,16 +214,19 @@ static void commit_describe(const struct wrep_commit *c, struct wrep_entry *e)
 		.type = WREP_ENTRY_COMMIT,
 		.db_id = c->db->id,
 		.origin = c->db->w->origin,
-		.sequence = c->out->sequence,
+		.sequence = c->sending.out->sequence,
 		.page_size = c->page_size,
-		.part = c->parts,
-		.image_count = c->dropped_count ? 0 : c->send_count - images_before(c, c->parts),
+		.part = c->sending.parts,
+		.image_count =
+			c->sending.dropped_count
+				? 0
+				: c->sending.unsent_count - images_before(c, c->sending.parts),
 		.commit_mode = c->mode,
 		.base_version = c->base_version,
 		.checksum = c->checksum,
 		.page_count = c->page_count,
 		.total_pages = c->change_count,
-		.dropped_count = c->dropped_count,
+		.dropped_count = c->sending.dropped_count,
 		.plain = c->mode == WREP_COMMIT_PLAIN,
 		.tail = c->tail,
 		.mtime_ns = c->mtime_ns,
@@ -232,13 +235,14 @@ static void commit_describe(const struct wrep_commit *c, struct wrep_entry *e)
 
 static int commit_fill(struct wrep_commit *c, struct wrep_entry *e) REQUIRES(c->db->lock)
 {
-	int rc = c->out->failed ? c->out->failed : fill_piece(c, e, images_before(c, c->parts));
+	int rc = c->sending.out->failed ? c->sending.out->failed
+					: fill_piece(c, e, images_before(c, c->sending.parts));
 
-	assert(c->member_count && !c->sent);
+	assert(c->member.count && !c->sending.sent);
 	assert(c->db->pending == c);
-	for (uint32_t i = 0; i < c->dropped_count && !rc; i++)
-		wrep_entry_set_dropped(e, i, c->dropped[i]);
-	c->sent = !rc;
+	for (uint32_t i = 0; i < c->sending.dropped_count && !rc; i++)
+		wrep_entry_set_dropped(e, i, c->sending.dropped[i]);
+	c->sending.sent = !rc;
 	return rc;
 }
 
@@ -247,14 +251,14 @@ static int commit_encode(struct wrep_commit *c, struct rlog_request **out) REQUI
 	struct wrep_entry e;
 	int rc;
 
-	assert(c->out->next_part == c->parts && !c->out->in_flight);
-	assert(!c->member_count);
+	assert(c->sending.out->next_part == c->sending.parts && !c->sending.out->in_flight);
+	assert(!c->member.count);
 	commit_describe(c, &e);
-	rc = encode_piece(c, &e, images_before(c, c->parts), &c->request.buf);
+	rc = encode_piece(c, &e, images_before(c, c->sending.parts), &c->request.buf);
 	if (rc < 0)
 		return rc;
-	for (uint32_t i = 0; i < c->dropped_count; i++)
-		wrep_entry_set_dropped(&e, i, c->dropped[i]);
+	for (uint32_t i = 0; i < c->sending.dropped_count; i++)
+		wrep_entry_set_dropped(&e, i, c->sending.dropped[i]);
 	c->request.format = wrep_entry_level(&e);
 	*out = &c->request;
 	return 0;
@@ -267,10 +271,10 @@ void wrep_commit_free(struct wrep_commit *c)
 	if (!c)
 		return;
 	wrep_db_unref(c->db);
-	assert(!c->out || !c->out->in_flight);
-	free(c->out);
-	free(c->unsent);
-	free(c->dropped);
+	assert(!c->sending.out || !c->sending.out->in_flight);
+	free(c->sending.out);
+	free(c->sending.unsent);
+	free(c->sending.dropped);
 	free(c->changes);
 	free(c);
 }
@@ -377,8 +381,8 @@ static void tell_refused(struct wrep_commit *c, int result)
 {
 	struct wrep_db *db = c->db;
 
-	if (c->out->next_part > 0)
-		wrep_submit_discard(db->w, db->id, db->w->origin, c->out->sequence);
+	if (c->sending.out->next_part > 0)
+		wrep_submit_discard(db->w, db->id, db->w->origin, c->sending.out->sequence);
 	wrep_commit_end(c, result);
 }
 
@@ -387,7 +391,7 @@ static void tell_refused(struct wrep_commit *c, int result)
 static void commit_dismiss(struct wrep_commit *c, bool refused)
 {
 	struct wrep_db *db = c->db;
-	struct wrep_outgoing *out = c->out;
+	struct wrep_outgoing *out = c->sending.out;
 
 	pthread_mutex_lock(&db->lock);
 	assert(db->pending == c);
@@ -395,7 +399,7 @@ static void commit_dismiss(struct wrep_commit *c, bool refused)
 	unreserve(c);
 	wrep_db_settled(db);
 	if (refused) { /* some may still be on their way */
-		c->out = NULL;
+		c->sending.out = NULL;
 		wrep_outgoing_give_up(db, out, -EIO);
 		wrep_txn_unlock(db);
 	} else {
@@ -412,11 +416,11 @@ static bool may_send_again(struct wrep_db *db, struct wrep_commit *c) REQUIRES(d
 {
 	const unsigned timeout_ms = wrep_commit_timeout_ms(db->w);
 
-	if (!c->repetitions)
-		c->lost_ms = wrep_now_ms();
+	if (!c->sending.repetitions)
+		c->sending.lost_ms = wrep_now_ms();
 	return wrep_delegating(db->w) && wrep_db_may_go_on(db) && db->life == WREP_LIVE &&
-	       db->state.version == c->base_version && c->repetitions < REPETITIONS_MAX &&
-	       wrep_now_ms() - c->lost_ms < timeout_ms;
+	       db->state.version == c->base_version && c->sending.repetitions < REPETITIONS_MAX &&
+	       wrep_now_ms() - c->sending.lost_ms < timeout_ms;
 }
 
 /* Its parts did not all reach the log in one term, so it has taken no effect and never will. Where this node delegates,
@@ -430,20 +434,20 @@ static bool commit_rewind(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db
 	if (!out)
 		return false;
 	assert(db->pending == c);
-	if (c->out->next_part > 0)
+	if (c->sending.out->next_part > 0)
 		wrep_logf(db->w, 'I',
 			  "sending a large transaction again: its parts did not reach the log "
 			  "under one leader database=%s",
 			  db->name);
-	wrep_outgoing_give_up(db, c->out, -EIO);
-	c->out = out;
-	free(c->unsent);
-	free(c->dropped);
-	c->unsent = c->dropped = NULL;
-	c->guessed = c->dropped_count = 0;
-	c->send_count = c->change_count;
-	c->sent = c->started = c->arrived = false;
-	c->repetitions++;
+	wrep_outgoing_give_up(db, c->sending.out, -EIO);
+	c->sending.out = out;
+	free(c->sending.unsent);
+	free(c->sending.dropped);
+	c->sending.unsent = c->sending.dropped = NULL;
+	c->sending.guessed = c->sending.dropped_count = 0;
+	c->sending.unsent_count = c->change_count;
+	c->sending.sent = c->member.started = c->member.arrived = false;
+	c->sending.repetitions++;
 	commit_count_parts(c);
 	return true;
 }
@@ -454,7 +458,7 @@ bool wrep_commit_send_again(struct wrep_commit *c)
 	bool again;
 
 	pthread_mutex_lock(&db->lock);
-	again = c->parts && commit_rewind(db, c);
+	again = c->sending.parts && commit_rewind(db, c);
 	wrep_txn_unlock(db);
 	return again;
 }
@@ -482,30 +486,30 @@ static struct rlog_request *next(struct wrep_db *db)
 	bool part;
 	int rc;
 
-	if (c->out->is_lost && !c->member_count && !commit_rewind(db, c))
-		c->out->is_lost = false;
-	if (c->sent || c->out->failed)
+	if (c->sending.out->is_lost && !c->member.count && !commit_rewind(db, c))
+		c->sending.out->is_lost = false;
+	if (c->sending.sent || c->sending.out->failed)
 		return NULL;
-	assert(c->out->next_part <= c->parts);
-	assert(c->out->in_flight <= c->out->next_part);
-	part = c->out->next_part < c->parts;
-	if (c->member_count && (!part || !c->started))
+	assert(c->sending.out->next_part <= c->sending.parts);
+	assert(c->sending.out->in_flight <= c->sending.out->next_part);
+	part = c->sending.out->next_part < c->sending.parts;
+	if (c->member.count && (!part || !c->member.started))
 		return NULL; /* its turn comes; its COMMIT goes into the entry of all members */
-	if (c->out->in_flight >= (part ? window(db->w, c->out) : 1))
+	if (c->sending.out->in_flight >= (part ? window(db->w, c->sending.out) : 1))
 		return NULL;
 	rc = part ? commit_encode_part(c, &req) : commit_encode(c, &req);
 	if (rc < 0) {
-		wrep_outgoing_fail(db, c->out, rc);
+		wrep_outgoing_fail(db, c->sending.out, rc);
 		return NULL;
 	}
-	c->sent = !part;
+	c->sending.sent = !part;
 	c->request.done = commit_done;
 	return req;
 }
 
 static struct wrep_outgoing *outgoing(struct wrep_db *db) REQUIRES(db->lock)
 {
-	return db->pending->sent ? NULL : db->pending->out;
+	return db->pending->sending.sent ? NULL : db->pending->sending.out;
 }
 
 static void run_parts_done(struct wrep_due *due)
@@ -513,7 +517,7 @@ static void run_parts_done(struct wrep_due *due)
 	struct wrep_commit *c =
 		(struct wrep_commit *)((char *)due - offsetof(struct wrep_commit, due));
 
-	c->parts_done(c);
+	c->member.parts_done(c);
 }
 
 static void run_tell_refused(struct wrep_due *due)
@@ -521,7 +525,7 @@ static void run_tell_refused(struct wrep_due *due)
 	struct wrep_commit *c =
 		(struct wrep_commit *)((char *)due - offsetof(struct wrep_commit, due));
 
-	tell_refused(c, c->out->failed);
+	tell_refused(c, c->sending.out->failed);
 }
 
 static void drained(struct wrep_db *db) REQUIRES(db->lock);
@@ -530,22 +534,23 @@ static void drained(struct wrep_db *db)
 {
 	struct wrep_commit *c = db->pending;
 
-	if (c->out->in_flight)
+	if (c->sending.out->in_flight)
 		return;
-	if (c->member_count) {
-		if (!c->started || c->arrived || (!c->out->failed && c->out->next_part < c->parts))
+	if (c->member.count) {
+		if (!c->member.started || c->member.arrived ||
+		    (!c->sending.out->failed && c->sending.out->next_part < c->sending.parts))
 			return;
-		c->arrived = true;
+		c->member.arrived = true;
 		c->due.run = run_parts_done;
 		wrep_txn_later(db, &c->due);
 		return;
 	}
-	if (c->sent || !c->out->failed)
+	if (c->sending.sent || !c->sending.out->failed)
 		return;
 	/* (No space, and the like, say so themselves.) */
-	if (c->out->failed == -EIO)
+	if (c->sending.out->failed == -EIO)
 		wrep_commit_log_refused(db, WREP_REFUSED_NO_LEADER);
-	end_refused(db, c, wrep_space_asked(db->w, c->out->failed));
+	end_refused(db, c, wrep_space_asked(db->w, c->sending.out->failed));
 	c->due.run = run_tell_refused;
 	wrep_txn_later(db, &c->due);
 }
@@ -606,7 +611,7 @@ static void commit_done(struct rlog_request *req, enum rlog_outcome outcome)
 		wrep_commit_report_refused(db, WREP_REFUSED_NO_LEADER);
 	pthread_mutex_lock(&db->lock);
 	if (outcome == RLOG_REFUSED)
-		wrep_outgoing_forget(db, c->out);
+		wrep_outgoing_forget(db, c->sending.out);
 	end_refused(db, c, wrep_space_asked(db->w, wrep_commit_error(req, outcome)));
 	pthread_mutex_unlock(&db->lock);
 	if (outcome == RLOG_UNKNOWN && c->mode != WREP_COMMIT_PLAIN)
@@ -626,22 +631,22 @@ static void take_streamed(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db
 	};
 	struct wrep_streamed s;
 
-	c->send_count = c->change_count;
+	c->sending.unsent_count = c->change_count;
 	if (!wrep_streaming_take(db, &complete, &s))
 		return;
-	if (c->member_count && s.dropped_count > wrep_entry_group_dropped_max(c->member_count)) {
+	if (c->member.count && s.dropped_count > wrep_entry_group_dropped_max(c->member.count)) {
 		wrep_outgoing_give_up(db, s.out, -EIO);
 		free(s.unsent);
 		free(s.dropped);
 		return;
 	}
-	c->out = s.out;
-	c->out->source = &source;
-	c->guessed = c->out->next_part;
-	c->unsent = s.unsent;
-	c->send_count = s.unsent_count;
-	c->dropped = s.dropped;
-	c->dropped_count = s.dropped_count;
+	c->sending.out = s.out;
+	c->sending.out->source = &source;
+	c->sending.guessed = c->sending.out->next_part;
+	c->sending.unsent = s.unsent;
+	c->sending.unsent_count = s.unsent_count;
+	c->sending.dropped = s.dropped;
+	c->sending.dropped_count = s.dropped_count;
 }
 
 /* Has this node just committed to another file? db->lock held. */
@@ -655,7 +660,7 @@ static bool others_are_busy(const struct wrep_db *db) REQUIRES(db->lock)
  * wrep_txn_unlock() is to follow, after which `c` belongs to its requests. */
 static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 {
-	assert(c->db == db && !c->out);
+	assert(c->db == db && !c->sending.out);
 	/* (Who has an ordinary file open keeps it when it is renamed.) */
 	if (db->life != WREP_LIVE || (db->names.renames_pending && !wrep_db_keeps_users(db)) ||
 	    db->local.version != db->state.version) {
@@ -666,18 +671,18 @@ static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 	if ((uint64_t)c->change_count * c->page_size > db->w->config.max_transaction_bytes)
 		return wrep_refuse_large(db);
 	take_streamed(db, c);
-	if (!c->out)
-		c->out = wrep_outgoing_new(db->w, &source);
-	if (!c->out)
+	if (!c->sending.out)
+		c->sending.out = wrep_outgoing_new(db->w, &source);
+	if (!c->sending.out)
 		return -ENOMEM;
 	c->base_version = db->state.version;
 	c->checksum = wrep_pagesum_preview(&db->state.sum, c->page_size, c->page_count, c->changes,
 					   c->change_count);
 	commit_count_parts(c);
-	assert(c->send_count <= c->change_count);
-	assert(c->guessed == c->out->next_part);
-	if (c->parts && others_are_busy(db))
-		c->out->shared_until_part = c->out->next_part + WINDOW_PARTS;
+	assert(c->sending.unsent_count <= c->change_count);
+	assert(c->sending.guessed == c->sending.out->next_part);
+	if (c->sending.parts && others_are_busy(db))
+		c->sending.out->shared_until_part = c->sending.out->next_part + WINDOW_PARTS;
 	if (c->mode != WREP_COMMIT_WAL)
 		wrep_txn_enter(db, WREP_TXN_COMMITTING);
 	db->pending = c;
@@ -767,7 +772,7 @@ static bool is_commit(struct wrep_db *db, const struct wrep_commit *c) REQUIRES(
 		wrep_db_extra(db)->journal.announces = false;
 	if (!wrep_overlay_dirty(db->overlay))
 		return false;
-	if (c->member_count || c->mode != WREP_COMMIT_ROLLBACK)
+	if (c->member.count || c->mode != WREP_COMMIT_ROLLBACK)
 		return true;
 	return db->txn.kind == WREP_TXN_UNJOURNALED ? !db->txn.differs : announced;
 }
@@ -825,14 +830,14 @@ fail:
 
 int wrep_commit_journaled(struct wrep_db *db, const struct wrep_commit *like, struct wrep_op *op)
 {
-	struct wrep_commit *c = malloc(sizeof *c + like->journal_len);
+	struct wrep_commit *c = malloc(sizeof *c + like->journal.len);
 
 	if (!c)
 		return -ENOMEM;
 	*c = *like;
 	c->op = op;
-	if (like->journal_len)
-		c->journal_bytes = memcpy(c + 1, like->journal_bytes, like->journal_len);
+	if (like->journal.len)
+		c->journal.bytes = memcpy(c + 1, like->journal.bytes, like->journal.len);
 	return wrep_commit_overlay(db, c);
 }
 
@@ -940,7 +945,7 @@ static int failure(struct wrep_commit *c)
 	int rc;
 
 	pthread_mutex_lock(&c->db->lock);
-	rc = c->out->failed;
+	rc = c->sending.out->failed;
 	pthread_mutex_unlock(&c->db->lock);
 	return rc;
 }
@@ -951,7 +956,7 @@ static bool has_lost_parts(const struct wrep_multi_commit *g)
 
 	for (uint32_t i = 0; i < g->count && !lost; i++) {
 		pthread_mutex_lock(&g->members[i]->db->lock);
-		lost = g->members[i]->out->is_lost;
+		lost = g->members[i]->sending.out->is_lost;
 		pthread_mutex_unlock(&g->members[i]->db->lock);
 	}
 	return lost;
@@ -986,9 +991,9 @@ static void go_on(struct wrep_multi_commit *g)
 	while (!rc && g->current < g->count) {
 		struct wrep_commit *c = g->members[g->current++];
 
-		if (c->parts) {
+		if (c->sending.parts) {
 			pthread_mutex_lock(&c->db->lock);
-			c->started = true;
+			c->member.started = true;
 			wrep_txn_unlock(c->db); /* parts_done() follows */
 			return;
 		}
@@ -1007,8 +1012,8 @@ static void go_on(struct wrep_multi_commit *g)
 
 static void parts_done(struct wrep_commit *c)
 {
-	assert(c->group->members[c->group->current - 1] == c);
-	go_on(c->group);
+	assert(c->member.group->members[c->member.group->current - 1] == c);
+	go_on(c->member.group);
 }
 
 bool wrep_multi_commit_send_again(struct wrep_multi_commit *g)
@@ -1016,7 +1021,7 @@ bool wrep_multi_commit_send_again(struct wrep_multi_commit *g)
 	bool has_parts = false;
 
 	for (uint32_t i = 0; i < g->count; i++)
-		has_parts = has_parts || g->members[i]->parts;
+		has_parts = has_parts || g->members[i]->sending.parts;
 	if (!has_parts || !rewind_all(g))
 		return false;
 	go_on(g);
@@ -1031,9 +1036,9 @@ static int add_member(struct wrep_multi_commit *g, struct wrep_db *db, uint32_t 
 
 	if (!c)
 		return -ENOMEM;
-	c->group = g;
-	c->member_count = g->count;
-	c->parts_done = parts_done;
+	c->member.group = g;
+	c->member.count = g->count;
+	c->member.parts_done = parts_done;
 	c->trigger = WREP_TRIGGER_NONE;
 	pthread_mutex_lock(&db->lock);
 	if (db->overlay) {
@@ -1078,8 +1083,8 @@ int wrep_multi_commit_start(struct wrep *w, struct wrep_db **dbs, size_t count, 
 
 		g->alone.done = alone_done;
 		pthread_mutex_lock(&c->db->lock);
-		c->group = NULL;
-		c->member_count = 0;
+		c->member.group = NULL;
+		c->member.count = 0;
 		c->op = &g->alone;
 		wrep_txn_unlock(c->db);
 	} else {

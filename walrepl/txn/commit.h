@@ -22,54 +22,75 @@ enum wrep_trigger {
 	WREP_TRIGGER_CLOSE,
 };
 
+/* The request for the -journal that is held back until the commit. */
+struct wrep_held_journal {
+	uint64_t size;	      /* TRUNCATE: the size that was asked for */
+	const uint8_t *bytes; /* WRITE: what is written, and where */
+	size_t len;
+	uint64_t off;
+};
+
+/* What the commit of a copy does beside writing pages. */
+struct wrep_commit_copy {
+	bool has_orphans;	/* it includes the orphaned side files that lay beside it */
+	bool orphans_stay;	/* they may still bar its opens, so the copy fails */
+	struct wrep_attr times; /* to be set afterwards; valid 0: none */
+};
+
+/* A commit's place in a transaction over several databases. Its COMMIT becomes a part of their GROUP entry. */
+struct wrep_commit_member {
+	uint32_t count; /* of all members; 0: it is none */
+	struct wrep_multi_commit *group;
+	/* Its parts are delivered, or have failed. No lock held. [any thread] */
+	void (*parts_done)(struct wrep_commit *c);
+	bool started, arrived; /* the submission of its parts has begun, and has ended. db->lock */
+};
+
+/* How far the submission of a commit's entries has come. db->lock guards it. */
+struct wrep_commit_sending {
+	struct wrep_outgoing *out;
+	uint32_t guessed;      /* parts that left before the transaction was complete */
+	uint32_t *unsent;      /* which of the images are not in them; NULL: all */
+	uint32_t unsent_count; /* how many these are */
+	uint32_t *dropped;     /* pages that are in them and not of the transaction */
+	uint32_t dropped_count;
+	uint32_t parts;	      /* PAGES entries before the COMMIT */
+	bool sent;	      /* the COMMIT is submitted, so its outcome decides */
+	unsigned repetitions; /* how often its parts were lost and sent again */
+	uint64_t lost_ms;     /* when they were first lost */
+};
+
+/* An application's transaction while it is undecided. */
 struct wrep_commit {
 	struct rlog_request request; /* first */
 	struct wrep_db *db;
 	struct wrep_op *op;
-	/* Set by who made it. A member of a multi-commit: of how many (0: it is none), whose entry its COMMIT
-	 * becomes a part of; its parts are delivered, or failed. No lock held. [any thread] */
-	uint32_t member_count;
-	struct wrep_multi_commit *group;
-	void (*parts_done)(struct wrep_commit *c);
+	struct wrep_op *sharers; /* more ops, linked by `next`, that end as `op` does */
+
+	/* Set by its maker. */
 	/* It took no effect: tells those who wait, and takes `c`. NULL: wrep_commit_tell(). No lock held. */
 	void (*refused)(struct wrep_commit *c, int result);
 	enum wrep_commit_mode mode;
 	enum wrep_trigger trigger;
 	bool may_be_undone; /* SQLite rolls it back if another database of its transaction fails */
-	uint64_t journal_size;	      /* TRUNCATE: the journal's size to be */
-	const uint8_t *journal_bytes; /* WRITE: what is written to the journal ... */
-	size_t journal_len;
-	uint64_t journal_off;	 /* ... and where */
-	bool strays;		 /* a copy that has what lay beside it */
-	bool strays_stay;	 /* and that may still bar its opens, so the copy fails */
-	struct wrep_attr times;	 /* to be set behind it; valid 0: none */
-	struct wrep_op *sharers; /* more ops, linked by `next`, that end as `op` does */
+	struct wrep_held_journal journal;
+	struct wrep_commit_copy copy;
+	struct wrep_commit_member member;
+
+	/* What it changes. */
 	uint64_t base_version;
-	uint64_t index; /* of its COMMIT, once that is committed */
 	uint64_t checksum;
 	uint32_t page_size, page_count;
-	uint16_t tail;		      /* of an ordinary file, as in struct wrep_entry; */
+	uint16_t tail;		      /* of a regular file, as in struct wrep_entry; */
 	int64_t mtime_ns;	      /* and when it was written last */
 	bool sets_wal_mode, wal_mode; /* page 1 is among the pages, or there is none any more */
 	struct wrep_page_change *changes;
 	uint32_t change_count;
-	bool reserved; /* ROLLBACK: room behind the end of the database file */
+	const struct wrep_wal_txn *txn; /* WAL: where its images are; the capture's. db->lock */
+	bool reserved;			/* ROLLBACK: room behind the end of the database file */
 
-	/* How far it is. Guarded by db->lock. */
-	const struct wrep_wal_txn *txn; /* WAL: where its images are; the capture's */
-	struct wrep_outgoing *out;
-	uint32_t guessed;    /* parts that left before it was complete */
-	uint32_t *unsent;    /* which of the images are not in them (NULL: all) ... */
-	uint32_t send_count; /* ... and how many these are */
-	uint32_t *dropped;   /* pages that are in them and not of the transaction */
-	uint32_t dropped_count;
-	uint32_t parts; /* PAGES entries before the COMMIT */
-	bool sent;	/* so is the COMMIT: what becomes of it decides */
-	/* How often its parts were lost and sent again; when they were lost first. */
-	unsigned repetitions;
-	uint64_t lost_ms;
-	/* For a member: the submission of its parts has begun, and has ended. */
-	bool started, arrived;
+	struct wrep_commit_sending sending;
+	uint64_t index; /* of its COMMIT, once that is committed */
 	struct wrep_due due;
 };
 

@@ -21,6 +21,7 @@
 #include "db/db.h"
 #include "db/table.h"
 #include "sqlite/formats.h"
+#include "txn/inside.h"
 #include "txn/waits.h"
 
 #define SYNC_GRACE_MS 100 /* in which the fsync usually comes */
@@ -64,7 +65,7 @@ struct wrep_exclusive {
 
 void wrep_lock_called(struct wrep *w, const struct wrep_lock_call *call)
 {
-	struct wrep_exclusive *x = w->exclusive;
+	struct wrep_exclusive *x = w->txns->exclusive;
 
 	if (call &&
 	    (call->result || call->first > WREP_SHARED_FIRST || call->last < WREP_SHARED_FIRST))
@@ -92,7 +93,7 @@ static void wake_before(struct wrep_exclusive *x, uint64_t at_ms)
 
 bool wrep_exclusive_is_blind(const struct wrep_db *db)
 {
-	return atomic_load(&db->w->exclusive->tracing) == TRACING_OFF;
+	return atomic_load(&db->w->txns->exclusive->tracing) == TRACING_OFF;
 }
 
 bool wrep_exclusive_must_wait(const struct wrep_db *db)
@@ -103,7 +104,7 @@ bool wrep_exclusive_must_wait(const struct wrep_db *db)
 /* Asks for it as often as it is not so, because tracing may have ended again before the request's turn came. */
 static bool has_sight(struct wrep_db *db)
 {
-	struct wrep_exclusive *x = db->w->exclusive;
+	struct wrep_exclusive *x = db->w->txns->exclusive;
 
 	if (!wrep_exclusive_is_blind(db))
 		return true;
@@ -122,7 +123,7 @@ int wrep_exclusive_wait(struct wrep_db *db, struct wrep_op *op)
 
 void wrep_exclusive_begin(struct wrep_db *db)
 {
-	struct wrep_exclusive *x = db->w->exclusive;
+	struct wrep_exclusive *x = db->w->txns->exclusive;
 	struct wrep_host *host = &db->w->config.host;
 	struct wrep_watched *e = db->extra->watched;
 	const uint64_t now = wrep_now_ms();
@@ -155,7 +156,7 @@ void wrep_exclusive_begin(struct wrep_db *db)
 
 bool wrep_exclusive_released(struct wrep_db *db)
 {
-	struct wrep_exclusive *x = db->w->exclusive;
+	struct wrep_exclusive *x = db->w->txns->exclusive;
 	bool retaken;
 
 	if (!db->extra->watched)
@@ -358,7 +359,7 @@ int wrep_exclusive_start(struct wrep *w, wrep_exclusive_tick *look_at)
 	x->look = look_at;
 	pthread_mutex_init(&x->lock, NULL);
 	pthread_cond_init(&x->wake, NULL);
-	w->exclusive = x;
+	w->txns->exclusive = x;
 	rc = pthread_create(&x->thread, NULL, run, x);
 	if (!rc)
 		return 0;
@@ -369,7 +370,7 @@ int wrep_exclusive_start(struct wrep *w, wrep_exclusive_tick *look_at)
 /* Nobody writes any more. */
 void wrep_exclusive_stop(struct wrep *w)
 {
-	struct wrep_exclusive *x = w->exclusive;
+	struct wrep_exclusive *x = w->txns->exclusive;
 
 	if (!x || x->stopping)
 		return;
@@ -392,12 +393,12 @@ void wrep_exclusive_stop(struct wrep *w)
 
 void wrep_exclusive_free(struct wrep *w)
 {
-	struct wrep_exclusive *x = w->exclusive;
+	struct wrep_exclusive *x = w->txns ? w->txns->exclusive : NULL;
 
 	if (!x)
 		return;
 	pthread_cond_destroy(&x->wake);
 	pthread_mutex_destroy(&x->lock);
 	free(x);
-	w->exclusive = NULL;
+	w->txns->exclusive = NULL;
 }

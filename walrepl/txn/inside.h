@@ -13,8 +13,9 @@ struct wrep_txns {
 	_Atomic(struct wrep_discard *) refused_discards; /* to be submitted again */
 	_Atomic unsigned
 		streaming_count; /* databases that have sent parts of an incomplete transaction */
-	_Atomic bool plain_written; /* a regular file may have uncommitted writes */
-	pthread_mutex_t lost_lock;  /* a leaf */
+	_Atomic bool plain_written;	  /* a regular file may have uncommitted writes */
+	struct wrep_exclusive *exclusive; /* exclusive.c */
+	pthread_mutex_t lost_lock;	  /* a leaf */
 	struct wrep_lost *lost GUARDED_BY(lost_lock);
 };
 

@@ -316,8 +316,9 @@ void wrep_plain_lend_pages(struct wrep_db *db, struct wrep_spool *spool)
 {
 	const struct wrep_commit *c = db->pending;
 
-	if (c && c->mode == WREP_COMMIT_PLAIN && !c->guessed && c->change_count == c->page_count &&
-	    wrep_spool_is_of(spool, db->w->origin, c->out->sequence))
+	if (c && c->mode == WREP_COMMIT_PLAIN && !c->sending.guessed &&
+	    c->change_count == c->page_count &&
+	    wrep_spool_is_of(spool, db->w->origin, c->sending.out->sequence))
 		wrep_spool_borrow(spool, wrep_overlay_share(db->overlay));
 }
 

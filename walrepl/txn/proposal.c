@@ -250,15 +250,15 @@ void wrep_setattr_entry(uint64_t id, const struct wrep_attr *attr, struct wrep_e
 	*e = (struct wrep_entry){
 		.type = WREP_ENTRY_SETATTR,
 		.db_id = id,
-		.attr_valid = attr->valid,
+		.setattr.valid = attr->valid,
 		.mode = attr->mode & 07777,
 		.uid = attr->uid,
 		.gid = attr->gid,
 	};
-	e->atime_omit = attr->atime.tv_nsec == UTIME_OMIT;
-	e->mtime_omit = attr->mtime.tv_nsec == UTIME_OMIT;
-	if (!e->atime_omit)
-		e->atime_ns = attr->atime.tv_sec * 1000000000LL + attr->atime.tv_nsec;
-	if (!e->mtime_omit)
+	e->setattr.atime_omit = attr->atime.tv_nsec == UTIME_OMIT;
+	e->setattr.mtime_omit = attr->mtime.tv_nsec == UTIME_OMIT;
+	if (!e->setattr.atime_omit)
+		e->setattr.atime_ns = attr->atime.tv_sec * 1000000000LL + attr->atime.tv_nsec;
+	if (!e->setattr.mtime_omit)
 		e->mtime_ns = attr->mtime.tv_sec * 1000000000LL + attr->mtime.tv_nsec;
 }

@@ -206,7 +206,7 @@ static void discard(struct wrep_db *db, struct wrep_outgoing *out)
 /* Where the entries of the undecided transaction come from, or NULL. */
 static const struct wrep_source *commit_source(const struct wrep_db *db) REQUIRES(db->lock)
 {
-	return db->pending ? db->pending->out->source : NULL;
+	return db->pending ? db->pending->sending.out->source : NULL;
 }
 
 /* db->lock held. */

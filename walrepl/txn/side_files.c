@@ -25,10 +25,10 @@ int wrep_commit_pull_trigger(struct wrep_db *db, const struct wrep_commit *c)
 		wrep_db_forget_file(db, WREP_JOURNAL);
 		return 0;
 	case WREP_TRIGGER_TRUNCATE:
-		return ftruncate(journal->fd, (off_t)c->journal_size) < 0 ? -errno : 0;
+		return ftruncate(journal->fd, (off_t)c->journal.size) < 0 ? -errno : 0;
 	case WREP_TRIGGER_WRITE:
-		if (pwrite(journal->fd, c->journal_bytes, c->journal_len, (off_t)c->journal_off) !=
-		    (ssize_t)c->journal_len)
+		if (pwrite(journal->fd, c->journal.bytes, c->journal.len, (off_t)c->journal.off) !=
+		    (ssize_t)c->journal.len)
 			return errno ? -errno : -EIO;
 		return 0;
 	case WREP_TRIGGER_NONE:

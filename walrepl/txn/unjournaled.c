@@ -104,11 +104,11 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 	c->may_be_undone = t->kind == WREP_TXN_UNJOURNALED && trigger == WREP_TRIGGER_SYNC;
 	c->refused = wrep_txn_abort_refused;
 	c->op = op;
-	c->strays = strays;
+	c->copy.has_orphans = strays;
 	if (t->kind == WREP_TXN_PLAIN)
 		c->mtime_ns = last_written(db->writing);
 	else if (db->writing && !strays) /* with them it is not the file that got the times */
-		c->times = db->writing->times;
+		c->copy.times = db->writing->times;
 	db->sender.syncs = trigger == WREP_TRIGGER_SYNC;
 	/* Should it be refused: only an SQLite in its fsync still holds the lock, and has been alone with the pages. */
 	t->revokes = copies || trigger != WREP_TRIGGER_SYNC;

@@ -214,7 +214,7 @@ static int check_woken(struct wrep_request *r, struct round *round)
 
 static bool serves(struct wrep *w)
 {
-	return wrep_is_ready(w) && !w->begins_to_serve;
+	return wrep_is_ready(w) && !w->standing.begins_to_serve;
 }
 
 int wrep_wait_ready(struct wrep *w, struct wrep_op *op)

@@ -20,7 +20,7 @@ bool wrep_wait_is_late(struct wrep_op *op);
 /* Until only `own_opens` handles of the database are open, or wrep_wait_is_late(). A program that has just closed the
  * database still counts for a moment: close(2) waits for FLUSH, but the kernel sends RELEASE later. WREP_AGAIN. */
 int wrep_wait_closed(struct wrep_op *op, struct wrep_db *db, unsigned own_opens);
-/* Until `holds`, which is called with db->lock held. Whoever makes it true calls wrep_waits_look(). WREP_AGAIN. */
+/* Until `holds`, which is called with db->lock held. The code that makes it true calls wrep_waits_look(). WREP_AGAIN. */
 int wrep_wait_until(struct wrep_op *op, struct wrep_db *db, bool (*holds)(struct wrep_db *db));
 /* Until the database has no undecided commit. WREP_AGAIN. */
 int wrep_wait_decided(struct wrep_op *op, struct wrep_db *db);
