@@ -107,7 +107,7 @@ def test_calls_do_what_they_do_on_a_local_disk(workspace, options, soak):
 
 
 def test_mode_outlasts_whatever_commits_the_content(shared_node):
-    """It is kept until then (kept_attr.h)."""
+    """It is kept until then (txn/plain.h)."""
     script = """
         import os
         for ends in ["fsync", "truncate", "other", "close"]:

@@ -1,4 +1,4 @@
-/* file_format.c: the header of a database, its lock page, and its side files' names. */
+/* sqlite/formats.c: the header of a database, its lock page, and its side files' names. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

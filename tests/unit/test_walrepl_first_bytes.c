@@ -1,4 +1,4 @@
-/* first_bytes.c: what the first write to an empty file says about it. The files are SQLite's own. */
+/* sqlite/formats.c: what the first write to an empty file says about it. The files are SQLite's own. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

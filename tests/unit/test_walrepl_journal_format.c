@@ -1,4 +1,4 @@
-/* journal_format.c: which journals hold something, and which super-journal they name. */
+/* sqlite/formats.c: which journals hold something, and which super-journal they name. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
