@@ -94,6 +94,7 @@ walrepl_sources = files(
   'file/flush.c',
   'file/journal.c',
   'file/link.c',
+  'file/list.c',
   'file/open.c',
   'file/orphan.c',
   'file/promotion.c',
