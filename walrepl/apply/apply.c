@@ -595,10 +595,7 @@ static void log_unnoticed(struct wrep_db *db)
 	bool is_due;
 
 	pthread_mutex_lock(&db->lock);
-	is_due = !db->extra->unnoticed_logged_ms ||
-		 now - db->extra->unnoticed_logged_ms >= UNNOTICED_LOG_MS;
-	if (is_due)
-		wrep_db_extra(db)->unnoticed_logged_ms = now;
+	is_due = rlog_allowance_take(&wrep_db_extra(db)->unnoticed_lines, now, 1, UNNOTICED_LOG_MS);
 	pthread_mutex_unlock(&db->lock);
 	if (!is_due)
 		return;

@@ -100,7 +100,7 @@ void wrep_op_drop_file(struct wrep_op *op)
 	op->file = NULL;
 }
 
-void wrep_op_finish_open(struct wrep_op *op, int result)
+static void finish_open(struct wrep_op *op, int result)
 {
 	if (result < 0 && op->state == WREP_OP_CREATE && op->file)
 		wrep_op_drop_file(op);
@@ -153,7 +153,7 @@ static void cancel(struct wrep *w, struct wrep_work *work)
 
 	(void)w;
 	if (op)
-		wrep_op_finish_open(op, -ENOTCONN);
+		finish_open(op, -ENOTCONN);
 }
 
 static void withdraw(struct wrep *w, struct wrep_op *op)
@@ -169,7 +169,7 @@ static void withdraw(struct wrep *w, struct wrep_op *op)
 		waiter->op = NULL;
 	pthread_mutex_unlock(&w->lock);
 	if (waiter)
-		wrep_op_finish_open(op, -EINTR);
+		finish_open(op, -EINTR);
 }
 
 void wrep_open_announce(struct wrep_work *work)
@@ -316,7 +316,7 @@ static void run_open(struct wrep *w, struct wrep_work *work)
 	/* During a snapshot transfer the open waits for its end: what the file shows will not go on, and the applier may have
 	 * been stopped in the middle of a transaction. */
 	rc = wrep_fetching(w) ? wrep_wait_ready(w, op) : 0;
-	wrep_op_finish_open(op, rc ? rc : open_database(w, o, op));
+	finish_open(op, rc ? rc : open_database(w, o, op));
 }
 
 /* What it finds is as old as what those see who are in already. */

@@ -18,7 +18,6 @@ void wrep_op_meets_file(struct wrep_op *op, uid_t uid);
 int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
 	REQUIRES(f->db->lock);
 void wrep_op_drop_file(struct wrep_op *op);
-void wrep_op_finish_open(struct wrep_op *op, int result);
 
 /* An open of `f`, or of whatever has the name of `db`: for wrep_open_push(), else to be dropped. */
 struct wrep_work *wrep_open_new(struct wrep_db *db, struct wrep_file *f, int flags,

@@ -25,7 +25,7 @@ struct wrep_report {
 	_Atomic bool has_xattrs;
 
 	_Atomic uint64_t no_space_ms; /* when a write last found the disk full; 0: never */
-	_Atomic uint64_t no_space_logged_ms;
+	struct rlog_allowance no_space_lines;
 	_Atomic bool is_nearly_full;
 	_Atomic uint64_t written_bytes; /* since the free space was checked */
 };
@@ -158,13 +158,10 @@ void wrep_space_missed(struct wrep *w)
 
 int wrep_space_asked(struct wrep *w, int rc)
 {
-	uint64_t now = wrep_now_ms(), last = atomic_load(&w->report->no_space_logged_ms);
-
 	if (rc != -ENOSPC && rc != -EDQUOT)
 		return rc;
 	wrep_space_missed(w);
-	if ((!last || now - last >= NO_SPACE_LOG_MS) &&
-	    atomic_compare_exchange_strong(&w->report->no_space_logged_ms, &last, now))
+	if (rlog_allowance_take(&w->report->no_space_lines, wrep_now_ms(), 1, NO_SPACE_LOG_MS))
 		wrep_logf(w, 'E', "disk full, applications get errors: free some space");
 	return rc;
 }

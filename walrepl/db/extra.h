@@ -11,6 +11,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
+#include "allowance.h"
 
 struct wrep_backlog;
 struct wrep_db;
@@ -40,8 +41,8 @@ struct wrep_extra {
 	struct wrep_backlog *backlog; /* what the files lag behind, on disk; or NULL */
 	struct wrep_seen *seen;	      /* by its name, while that changes: files.c */
 	/* A program whose database was replaced: users.c. */
-	uint64_t stranger_logged_ms; /* when a line last told of one */
-	pid_t refused_tid;	     /* was refused the -shm, and has not tried again; or 0 */
+	struct rlog_allowance stranger_lines;
+	pid_t refused_tid; /* was refused the -shm, and has not tried again; or 0 */
 	/* A mounted descriptor that holds RESERVED, for the next connection, or -1. */
 	int reserved;
 	/* A -wal that grows: long_wal.c. */
@@ -60,14 +61,14 @@ struct wrep_extra {
 	struct wrep_streaming *streaming; /* parts that leave before the transaction is complete */
 	const struct wrep_source *stream_source; /* where their entries come from */
 	struct wrep_outgoing *to_discard;	 /* parts that wait for a DISCARD alone */
-	uint64_t refusal_logged_ms;
+	struct rlog_allowance refusal_lines;
 
 	/* ---- changed by snapshot/ ---- */
 	pthread_cond_t wal_free; /* db->sync.wal_hold is not RESETTING any more */
 
 	/* ---- changed by apply/ ---- */
-	/* When a line told that applications lost it, as they would not notice a change. */
-	uint64_t unnoticed_logged_ms;
+	/* About handles that were revoked, because applications would not notice a change. */
+	struct rlog_allowance unnoticed_lines;
 	uint32_t frames_to_copy; /* in the -wal that the daemon wrote, not checkpointed yet */
 	pid_t holder; /* who kept it busy when that was asked last, or 0 (apply/apply.c) */
 

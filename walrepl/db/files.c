@@ -242,7 +242,7 @@ struct wrep_pins {
 	unsigned idle_count GUARDED_BY(lock);
 	/* Descriptors of the process. Those from `fd_spare` on are for the daemon alone. */
 	int fd_limit, fd_spare;
-	_Atomic uint64_t short_logged_ms;
+	struct rlog_allowance shortage_lines;
 	_Atomic unsigned shortages; /* how often none was left */
 };
 
@@ -299,13 +299,10 @@ unsigned wrep_descriptor_shortages(const struct wrep *w)
 
 bool wrep_out_of_descriptors(struct wrep *w, int error, const char *name)
 {
-	uint64_t now = wrep_now_ms(), last = atomic_load(&w->pins->short_logged_ms);
-
 	if (error != -EMFILE && error != -ENFILE)
 		return false;
 	atomic_fetch_add(&w->pins->shortages, 1);
-	if ((!last || now - last > LOG_MS) &&
-	    atomic_compare_exchange_strong(&w->pins->short_logged_ms, &last, now))
+	if (rlog_allowance_take(&w->pins->shortage_lines, wrep_now_ms(), 1, LOG_MS))
 		wrep_logf(
 			w, 'E',
 			"out of file descriptors, opens fail or wait: close databases, or mount again "

@@ -114,11 +114,9 @@ bool wrep_users_retries(struct wrep_db *db, pid_t tid)
 
 void wrep_users_log_stranger(struct wrep_db *db, pid_t tid, const char *what)
 {
-	uint64_t now = wrep_now_ms();
-
-	if (db->extra->stranger_logged_ms && now - db->extra->stranger_logged_ms < STRANGER_LOG_MS)
+	if (!rlog_allowance_take(&wrep_db_extra(db)->stranger_lines, wrep_now_ms(), 1,
+				 STRANGER_LOG_MS))
 		return;
-	wrep_db_extra(db)->stranger_logged_ms = now;
 	wrep_logf(
 		db->w, 'W',
 		"refused %s to a program whose database was replaced: it must reopen the database "

@@ -1027,15 +1027,15 @@ static void retire_all(struct wrep *w)
 static int fetch(struct wrep_fetch *f)
 {
 	struct wrep *w = f->w;
-	uint64_t logged_ms = 0;
+	struct rlog_allowance lines = {0};
 	int rc = -ECANCELED;
 
 	while (!wrep_stopping(f->w)) {
 		rc = attempt(f);
 		if (!rc)
 			break;
-		if (rc != -EAGAIN && wrep_now_ms() - logged_ms > LOG_MS && !wrep_stopping(f->w)) {
-			logged_ms = wrep_now_ms();
+		if (rc != -EAGAIN && !wrep_stopping(f->w) &&
+		    rlog_allowance_take(&lines, wrep_now_ms(), 1, LOG_MS)) {
 			wrep_logf(w, 'W',
 				  "cannot get the databases from the leader; trying again "
 				  "error=\"%s\"%s",

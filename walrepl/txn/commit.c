@@ -566,12 +566,11 @@ static const struct wrep_source source = {
 
 void wrep_commit_log_refused(struct wrep_db *db, enum wrep_commit_refusal refusal)
 {
-	const uint64_t now = wrep_now_ms(), last = db->extra->refusal_logged_ms;
 	const char *why = "the database has changed since it began";
 
-	if (last && now - last < REFUSED_LOG_MS)
+	if (!rlog_allowance_take(&wrep_db_extra(db)->refusal_lines, wrep_now_ms(), 1,
+				 REFUSED_LOG_MS))
 		return;
-	wrep_db_extra(db)->refusal_logged_ms = now;
 	if (refusal == WREP_REFUSED_NO_LEADER)
 		why = wrep_delegating(db->w) && wrep_writers_may_go_on(db->w)
 			      ? "this node lacks the write delegation, or no leader took the commit"
