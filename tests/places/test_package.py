@@ -2,6 +2,7 @@
 
 import gzip
 import re
+import runpy
 import shutil
 import subprocess
 import tarfile
@@ -79,6 +80,13 @@ def test_source_archive_has_the_source_of_each_part_that_a_relink_needs(made):
     if "libfuse" not in output("dpkg-deb", "--field", made["package"], "Depends"):
         wanted.append("third-party/fuse")
     assert [name for name in wanted if f"dqlitefs/{name}" not in names] == []
+
+
+def test_root_of_the_image_has_temporary_directories_for_all_users(made, directory):
+    image = runpy.run_path(str(TOP / "scripts/image"))
+    root = directory / "root"
+    image["make_root"](root, made["package"], *map(image["find_program"], ("busybox", "openssl")))
+    assert [(root / name).stat().st_mode & 0o7777 for name in ("tmp", "var/tmp")] == [0o1777, 0o1777]
 
 
 @pytest.mark.soak
