@@ -67,6 +67,7 @@ struct inode {
 	struct attributes attr, durable_attr;
 	struct timespec mtime;
 	unsigned open;
+	bool is_named; /* the mark of collect() */
 	char name[DISK_NAME_MAX + 1];
 };
 
@@ -434,14 +435,6 @@ static void names_apply(struct names *t, const struct change *c)
 	}
 }
 
-static bool names_have(const struct names *t, uint64_t ino)
-{
-	for (size_t i = 0; i < t->count; i++)
-		if (t->entries[i].ino == ino)
-			return true;
-	return false;
-}
-
 static void change(struct disk *d, enum change_kind kind, const struct disk_op *op, uint64_t ino)
 {
 	struct change *c;
@@ -457,17 +450,28 @@ static void change(struct disk *d, enum change_kind kind, const struct disk_op *
 	names_apply(&d->seen, c);
 }
 
+static void mark_named(struct disk *d, uint64_t ino)
+{
+	if (ino < d->inode_count && d->inodes[ino])
+		d->inodes[ino]->is_named = true;
+}
+
 /* Forget files that have no name any more, and will not get one back. */
 static void collect(struct disk *d)
 {
+	for (size_t i = 0; i < d->seen.count; i++)
+		mark_named(d, d->seen.entries[i].ino);
+	for (size_t i = 0; i < d->durable.count; i++)
+		mark_named(d, d->durable.entries[i].ino);
+	for (size_t i = 0; i < d->change_count; i++)
+		mark_named(d, d->changes[i].ino);
 	for (size_t ino = DISK_ROOT + 1; ino < d->inode_count; ino++) {
-		bool needed = !d->inodes[ino] || d->inodes[ino]->open ||
-			      names_have(&d->seen, ino) || names_have(&d->durable, ino);
+		struct inode *inode = d->inodes[ino];
 
-		for (size_t i = 0; i < d->change_count && !needed; i++)
-			needed = d->changes[i].ino == ino;
-		if (!needed)
+		if (inode && !inode->is_named && !inode->open)
 			inode_free(d, ino);
+		else if (inode)
+			inode->is_named = false;
 	}
 }
 
