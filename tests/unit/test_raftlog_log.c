@@ -712,13 +712,17 @@ static void torn_write_of_one_block_in_every_subset_is_whole_or_gone(void **stat
 	memdisk_free(m);
 }
 
-static void torn_write_of_two_blocks_in_every_subset_is_whole_or_gone(void **state)
+static void torn_write_of_two_blocks_is_whole_or_gone(void **state)
 {
 	struct memdisk *m = three_entries();
 
 	(void)state;
-	for (uint64_t mask = 0; mask < 65536; mask += 1 + mask % 5)
+	/* With this step, any nine adjacent sectors get all of their subsets. */
+	for (uint64_t mask = 0; mask < 65536; mask += 13)
 		torn_write(m, mask, 2300);
+	/* All but one sector, and all. */
+	for (unsigned lost = 0; lost <= 16; lost++)
+		torn_write(m, 65535 & ~(1u << lost), 2300);
 	memdisk_free(m);
 }
 
@@ -1545,7 +1549,7 @@ int main(void)
 		cmocka_unit_test(write_of_a_killed_process_comes_before_the_next_ones),
 		cmocka_unit_test(segment_named_by_a_killed_process_keeps_what_is_written_there),
 		cmocka_unit_test(torn_write_of_one_block_in_every_subset_is_whole_or_gone),
-		cmocka_unit_test(torn_write_of_two_blocks_in_every_subset_is_whole_or_gone),
+		cmocka_unit_test(torn_write_of_two_blocks_is_whole_or_gone),
 		cmocka_unit_test(torn_write_of_equal_bytes_again_does_not_revive_the_rest),
 		cmocka_unit_test(flipped_bit_after_close_is_damage_with_file_and_offset),
 		cmocka_unit_test(flipped_bit_after_crash_is_damage_except_in_the_last_write),
