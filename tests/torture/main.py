@@ -99,14 +99,15 @@ def quota(workload):
     return QUOTA // 4 if workload == PosixCalls.name else QUOTA  # its operations are rounds of some 40 calls
 
 
-def wait_quota(arena, since=0):
+def wait_quota(arena, since=0, but=()):
     """A slow machine makes the run longer, not weaker."""
+    names = set(arena.workloads) - {Maintenance.name, *but}
 
     def has_quota():
         arena.check_processes()
         operations = arena.history.refresh().operations.values()
         counts = Counter(each.workload for each in operations if each.outcome == ACKNOWLEDGED and each.began > since)
-        assert all(counts[name] >= quota(name) for name in set(arena.workloads) - {Maintenance.name}), dict(counts)
+        assert all(counts[name] >= quota(name) for name in names), dict(counts)
         return True
 
     wait("each workload has its quota of acknowledged operations", has_quota)
@@ -194,6 +195,9 @@ def torture(arena, options, struck):
             wait_progress(arena, everywhere=False)
     arena.say("all faults are healed")
     wait_progress(arena, everywhere=True)
+    wait_quota(arena, began, but=[PosixCalls.name])
+    # Faults spoil most of its rounds, so it is the last. The others would only slow it down.
+    arena.stop_clients(but=(Transactions.name, Maintenance.name, PosixCalls.name))
     wait_quota(arena, began)
     if Maintenance.name in options.workload:
         # A backup may fail for as long as other nodes keep replacing the databases that it reads.
