@@ -1145,7 +1145,10 @@ static bool rename_name(struct step *s)
 {
 	const uint8_t *at = s->progress->at;
 	const char from = last_name(s->call->path)[0], to = last_name(s->call->target)[0];
-	const unsigned moved = find(s, at[0], from), victim = find(s, at[1], to);
+	/* The kernel answers a rename of a name to itself after one lookup. */
+	const bool is_same = at[0] == at[1] && from == to;
+	const unsigned moved = is_same ? look_up(s, at[0], from) : find(s, at[0], from);
+	const unsigned victim = is_same ? moved : find(s, at[1], to);
 	const bool swaps = s->call->flags & RENAME_EXCHANGE;
 	const int error = rename_error(s, moved, victim);
 	const struct posix_version *newest = version_at(s, inode_at(s, moved)->newest);

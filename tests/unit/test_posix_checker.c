@@ -363,6 +363,7 @@ static void stale_node_may_read_old_names_but_not_change_them(void **state)
 	make("a", CALL_WRITE, 'x');
 	ON(0, CALL_RENAME, .path = "a", .target = "b");
 	ON(1, CALL_CAT, .path = "a", TEXT("x"), .is_stale = true);
+	ON(1, CALL_RENAME, .path = "a", .target = "a", .is_stale = true);
 	assert_needs(STALE_NODE);
 	ON(1, CALL_UNLINK, .path = "a", .is_stale = true);
 	assert_last_is_wrong();
