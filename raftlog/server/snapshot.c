@@ -201,6 +201,8 @@ static int follow_snapshot(struct rlog_server *s, const struct rlog_snapshot *of
 		rv = rlog_log_set_meta(s->log, of->taken_term, 0);
 	if (rv == 0 && !has_it)
 		rv = rlog_log_replace(s->log);
+	else if (rv == 0 && later)
+		rv = rlog_log_flush(s->log); /* a core that starts takes every entry for stored */
 	if (rv == 0)
 		return later || !has_it ? start_again(s) : 0;
 	rlog_server_fail(s,

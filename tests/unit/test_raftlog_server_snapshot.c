@@ -365,6 +365,27 @@ static void image_taken_in_a_later_term_moves_the_term(void **state)
 	}
 }
 
+static void entries_staged_before_an_install_are_acknowledged_only_when_stored(void **state)
+{
+	struct rig *r = rig_new();
+	uint64_t acknowledged;
+
+	(void)state;
+	r->hangs = true;
+	send_entries(r, 3, 1, 1, 3, 4, 2);
+	send_entries(r, 3, 5, 3, 3, 2, 2);
+	r->writing = false;
+	rlog_server_written(r->server, memdisk_write_finish(r->disk));
+	assert_int_equal(rlog_log_durable(r->log), 5);
+	assert_int_equal(install_taken(r, 4, 3, 7), 0);
+	send_entries(r, 7, 7, 3, 3, 0, 4);
+	acknowledged = answer(r).last_log_index;
+	assert_true(acknowledged >= 5 && acknowledged <= rlog_log_durable(r->log));
+	r->hangs = false;
+	turns(r);
+	rig_free(r);
+}
+
 static void stored_snapshot_of_a_later_term_moves_the_term_when_opened(void **state)
 {
 	struct rig *r = rig_new();
@@ -619,6 +640,8 @@ int main(void)
 		cmocka_unit_test(notice_is_answered_and_counts_as_a_heartbeat),
 		cmocka_unit_test(notice_is_answered_by_a_node_that_has_just_started),
 		cmocka_unit_test(image_taken_in_a_later_term_moves_the_term),
+		cmocka_unit_test(
+			entries_staged_before_an_install_are_acknowledged_only_when_stored),
 		cmocka_unit_test(stored_snapshot_of_a_later_term_moves_the_term_when_opened),
 		cmocka_unit_test(entries_in_front_of_the_log_are_stepped_over),
 		cmocka_unit_test(entries_in_front_of_a_shortened_log_are_stepped_over),
