@@ -30,6 +30,8 @@ struct peer {
 	 * `term`, or one empty message when count is 0. */
 	bool pending;
 	uint64_t term, prev, count;
+	uint64_t
+		sent; /* the last entry that the connection has taken in `term`; 0: it may be lost */
 
 	/* While this node leads. */
 	uint64_t acknowledged_ms; /* its last answer in this term; 0: none */
@@ -249,6 +251,8 @@ const struct peer *rlog_server_followed(const struct rlog_server *s);
 uint64_t rlog_server_match(const struct rlog_server *s, uint64_t id);
 /* Was the node heard within the election timeout? */
 bool rlog_server_heard(const struct rlog_server *s, uint64_t id);
+/* On a leader: the latest time since which a majority has answered in this term. 0: none has. NEVER: it is alone. */
+uint64_t rlog_server_majority_ms(const struct rlog_server *s);
 /* Returns the address that the node reported, else the one in the membership, else "". */
 const char *rlog_server_place_of(const struct rlog_server *s, uint64_t id);
 /* Has the node's log lacked acknowledged entries for an election timeout? */

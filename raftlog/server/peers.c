@@ -76,6 +76,32 @@ bool rlog_server_heard(const struct rlog_server *s, uint64_t id)
 	return p != NULL && p->heard_ms != 0 && s->now - p->heard_ms < s->raft.election_timeout;
 }
 
+uint64_t rlog_server_majority_ms(const struct rlog_server *s)
+{
+	const struct raft_configuration *conf = &s->raft.configuration;
+	uint64_t acknowledged[RLOG_MEMBERS_MAX], best = 0;
+	unsigned voters = 0;
+
+	for (unsigned i = 0; i < conf->n && voters < RLOG_MEMBERS_MAX; i++) {
+		if (conf->servers[i].role != RAFT_VOTER)
+			continue;
+		acknowledged[voters] = conf->servers[i].id == s->id ? NEVER : 0;
+		for (unsigned k = 0; k < s->peer_count; k++)
+			if (s->peers[k].id == conf->servers[i].id)
+				acknowledged[voters] = s->peers[k].acknowledged_ms;
+		voters++;
+	}
+	for (unsigned i = 0; i < voters; i++) {
+		unsigned since = 0;
+
+		for (unsigned k = 0; k < voters; k++)
+			since += acknowledged[k] >= acknowledged[i];
+		if (since > voters / 2 && acknowledged[i] > best)
+			best = acknowledged[i];
+	}
+	return best;
+}
+
 const char *rlog_server_place_of(const struct rlog_server *s, uint64_t id)
 {
 	const struct raft_server *server = rlog_configuration_find(&s->raft.configuration, id);

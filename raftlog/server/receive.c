@@ -289,6 +289,8 @@ static void receive_beside_raft(struct rlog_server *s, struct peer *p, const str
 static void note_answer(struct rlog_server *s, struct peer *p, const struct rlog_message *m)
 {
 	p->missing = m->missing;
+	if (m->append_result.rejected != 0)
+		p->sent = 0;
 	if (p->stands_by != m->stands_by || p->zone != m->zone)
 		s->members.review_ms = s->now;
 	p->stands_by = m->stands_by;

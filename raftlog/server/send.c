@@ -4,6 +4,10 @@
  * puts them into messages of about a MiB, and sends as many as the connection has room for. The rest is the pending
  * range. A later range extends it if it begins where that ends. Any other range replaces it: libraft starts again after
  * a rejection, and asks again for what was dropped. So a peer costs a bounded queue, however far it lags.
+ *
+ * libraft also starts again with each heartbeat to a follower that it probes. On a slow link those copies would queue up
+ * faster than they travel. So a range skips the entries that the connection has taken. If they were lost, the follower
+ * rejects the next message, and the next range is sent whole.
  */
 #include "server/inside.h"
 
@@ -242,6 +246,7 @@ static void send_some(struct rlog_server *s, struct peer *p)
 		rlog_server_post(s, p, &m);
 		p->prev += done;
 		p->count -= done;
+		p->sent = done > 0 ? p->prev : p->sent;
 		p->pending = p->count > 0;
 	} else {
 		p->pending = false;
@@ -273,6 +278,8 @@ static void drain(struct rlog_server *s, struct peer *p)
 	while (p->pending && !p->is_held && !rlog_server_failed(s) && !must_store_first(s, p)) {
 		int64_t room = s->io.room(s->io.ctx, p->id, p->address);
 
+		if (room < 0)
+			p->sent = 0;
 		if (room < 0 || p->term != s->lead.term || !rlog_server_format_may_send(s, p))
 			p->pending = false;
 		else if (room == 0)
@@ -315,10 +322,14 @@ static void send_append(struct rlog_server *s, struct peer *p,
 	if (p->pending && p->term == args->term && p->prev + p->count == args->prev_log_index) {
 		p->count += args->n_entries;
 	} else {
+		const uint64_t last = args->prev_log_index + args->n_entries;
+
+		if (p->term != args->term || p->sent > last)
+			p->sent = 0;
 		p->pending = true;
 		p->term = args->term;
-		p->prev = args->prev_log_index;
-		p->count = args->n_entries;
+		p->prev = p->sent > args->prev_log_index ? p->sent : args->prev_log_index;
+		p->count = last - p->prev;
 	}
 	thrift_decide(s, p);
 	drain(s, p);

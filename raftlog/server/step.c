@@ -30,6 +30,9 @@
  *    has is matched, so such messages are cut to what is behind it.
  *  - A message that ends in front of the commit index takes that back to its own end, if its leader has
  *    committed more. So such a message does not tell what that has.
+ *  - At each heartbeat a leader takes every follower for unreachable that has not answered since the previous one. It
+ *    then sends that follower nothing between the heartbeats, until an answer acknowledges a new entry. So that check is
+ *    made to look back an election timeout.
  *  - It frees entries[0].batch of a received message unless the update carries entries, in which
  *    case it is left to the caller. The payloads here live in counted buffers, so the batch is a
  *    token of one byte that exists to be freed.
@@ -261,10 +264,29 @@ int rlog_server_submit_records(struct rlog_server *s, size_t count, uint64_t *fi
 	return 0;
 }
 
-void rlog_server_timeout(struct rlog_server *s)
+/* A leader's election timer restarts whenever a majority has answered since its start, and the leader steps down when it
+ * runs out. libraft also counts a follower's silence from that start. So a running timer is set back for this step. */
+static int step_timeout(struct rlog_server *s)
 {
 	struct raft *r = &s->raft;
 	struct raft_event event = {.type = RAFT_TIMEOUT};
+	const uint64_t start_ms = r->election_timer_start;
+	int rv;
+
+	if (r->state != RAFT_LEADER || s->now < r->election_timeout ||
+	    s->now - start_ms >= r->election_timeout)
+		return rlog_server_step(s, &event, NULL, NULL, NULL);
+	r->election_timer_start = s->now - r->election_timeout + 1;
+	rv = rlog_server_step(s, &event, NULL, NULL, NULL);
+	if (r->state == RAFT_LEADER)
+		r->election_timer_start =
+			rlog_server_majority_ms(s) >= start_ms ? s->now : start_ms;
+	return rv;
+}
+
+void rlog_server_timeout(struct rlog_server *s)
+{
+	struct raft *r = &s->raft;
 	int rv;
 
 	if (r->state == RAFT_FOLLOWER && rlog_server_sole_voter(s)) {
@@ -274,7 +296,7 @@ void rlog_server_timeout(struct rlog_server *s)
 	}
 	if (rlog_server_failed(s))
 		return;
-	rv = rlog_server_step(s, &event, NULL, NULL, NULL);
+	rv = step_timeout(s);
 	if (rv != 0)
 		rlog_server_fail(s, "raft cannot continue after a timeout: %s", raft_strerror(rv));
 }

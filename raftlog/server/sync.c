@@ -32,29 +32,11 @@ bool rlog_server_may_have_successor(const struct rlog_server *s)
 /* Until when this node takes itself for the only leader; 0: it does not. */
 static uint64_t lease_ms(const struct rlog_server *s)
 {
-	const struct raft_configuration *conf = &s->raft.configuration;
-	uint64_t acknowledged[RLOG_MEMBERS_MAX], best = 0;
-	unsigned voters = 0;
+	uint64_t best;
 
 	if (!rlog_server_leads(s) || s->transfer.fired)
 		return 0;
-	for (unsigned i = 0; i < conf->n && voters < RLOG_MEMBERS_MAX; i++) {
-		if (conf->servers[i].role != RAFT_VOTER)
-			continue;
-		acknowledged[voters] = conf->servers[i].id == s->id ? NEVER : 0;
-		for (unsigned k = 0; k < s->peer_count; k++)
-			if (s->peers[k].id == conf->servers[i].id)
-				acknowledged[voters] = s->peers[k].acknowledged_ms;
-		voters++;
-	}
-	for (unsigned i = 0; i < voters; i++) {
-		unsigned since = 0;
-
-		for (unsigned k = 0; k < voters; k++)
-			since += acknowledged[k] >= acknowledged[i];
-		if (since > voters / 2 && acknowledged[i] > best)
-			best = acknowledged[i];
-	}
+	best = rlog_server_majority_ms(s);
 	if (is_doubted(s, best))
 		return 0;
 	return best == 0 || best == NEVER ? best : best + s->timing.election_timeout_ms;

@@ -1,4 +1,4 @@
-/* Thrifty replication: which follower gets an entry when. Time is the test's. */
+/* Which follower gets an entry when, and how often. Time is the test's. */
 #include <stdlib.h>
 #include <string.h>
 #include "../rig/server_rig.h"
@@ -8,6 +8,7 @@ enum {
 	TERM = 2,
 	LAST = 4,
 	HEARTBEAT_MS = 50,
+	ELECTION_MS = 500,
 	BATCH_MS = 10,
 	LATE_MS = 2,
 	SMALL = 100,
@@ -171,6 +172,50 @@ static void batch_is_bounded(void **state)
 	assert_true(has_all(r, OTHER));
 }
 
+/* Node 3 answers every heartbeat, and node 2 none. Returns how many entries node 2 was sent. */
+static unsigned pass_without_other(struct rig *r, unsigned heartbeats)
+{
+	unsigned entries = 0;
+
+	while (heartbeats--) {
+		r->sent_count = 0;
+		pass(r, HEARTBEAT_MS);
+		acknowledge(r, THIRD);
+		for (unsigned i = 0; i < r->sent_count; i++)
+			if (r->sent[i].to == OTHER && r->sent[i].m.type == RLOG_MSG_APPEND)
+				entries += r->sent[i].m.append.count;
+	}
+	return entries;
+}
+
+static void entry_on_its_way_is_sent_again_only_after_a_rejection(void **state)
+{
+	struct rig *r = *state;
+	struct rlog_message m = {.type = RLOG_MSG_APPEND_RESULT, .reads = RLOG_FORMAT_LEVEL};
+
+	submit(r, 300000, false);
+	assert_true(has_all(r, OTHER));
+	assert_int_equal(pass_without_other(r, 3 * ELECTION_MS / HEARTBEAT_MS), 0);
+	assert_true(has_all(r, OTHER)); /* the heartbeat names it */
+	m.append_result =
+		(struct raft_append_entries_result){.version = 2,
+						    .term = r->server->lead.term,
+						    .rejected = sent_to(r, OTHER),
+						    .last_log_index = sent_to(r, OTHER) - 1};
+	rlog_server_receive(r->server, OTHER, "node2:1", &m);
+	assert_int_equal(pass_without_other(r, 3), 1);
+}
+
+static void follower_that_answers_late_gets_the_next_entry_at_once(void **state)
+{
+	struct rig *r = *state;
+
+	pass_without_other(r, 3);
+	acknowledge(r, OTHER);
+	submit(r, SMALL, true);
+	assert_true(has_all(r, OTHER));
+}
+
 int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
@@ -181,6 +226,8 @@ int main(void)
 		TEST(urgent_entry_and_those_after_it_go_to_all),
 		TEST(note_does_not_overtake_entries),
 		TEST(batch_is_bounded),
+		TEST(entry_on_its_way_is_sent_again_only_after_a_rejection),
+		TEST(follower_that_answers_late_gets_the_next_entry_at_once),
 	};
 
 	return cmocka_run_group_tests_name("raftlog_thrift", tests, NULL, NULL);
