@@ -294,6 +294,10 @@ void rlog_submit(struct rlog *log, struct rlog_request *req);
  * The switch applies to every request that is submitted after the call. [any thread, under any lock] */
 void rlog_forward(struct rlog *log, bool on);
 
+/* On a leader: drops the entries of member `id` that have arrived and are not appended yet. A living member sends them
+ * again. Returns the end of the log. [only from the callbacks] */
+uint64_t rlog_drop_forwarded(struct rlog *log, uint64_t id);
+
 /* One call of rlog_sync(), owned by the caller, alive until `done`. */
 struct rlog_sync {
 	/* Called on the loop with 0, -ETIMEDOUT or -EIO (the loop has ended; then perhaps before rlog_sync() returns). */

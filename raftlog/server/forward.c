@@ -243,6 +243,17 @@ static void drop_first(struct rlog_server *s)
 	free(g);
 }
 
+uint64_t rlog_server_drop_guests(struct rlog_server *s, uint64_t id)
+{
+	struct guest *g;
+
+	/* No member has the ID 0, so handle() skips these. */
+	STAILQ_FOREACH(g, &s->guests.queue, entry)
+		if (g->from == id)
+			g->from = 0;
+	return rlog_log_last(s->log);
+}
+
 void rlog_server_guests_free(struct rlog_server *s)
 {
 	while (!STAILQ_EMPTY(&s->guests.queue))

@@ -202,6 +202,21 @@ static void leader_gives_no_read_index_right_after_a_failed_transfer(void **stat
 	assert_true(rlog_server_synced_until(r->server) > r->now);
 }
 
+static void entry_that_waits_for_a_transfer_can_be_dropped_and_sent_again(void **state)
+{
+	struct rig *r = *state;
+	const uint64_t last = rlog_log_last(r->log);
+
+	assert_int_equal(rlog_server_transfer(r->server, THIRD, HEARTBEAT_MS), 0);
+	turns(r);
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 1, .first = 1}), 0);
+	assert_int_equal(rlog_server_drop_guests(r->server, OTHER), last);
+	pass(r, 2 * HEARTBEAT_MS);
+	assert_int_equal(rlog_server_transfer_result(r->server), -ETIMEDOUT);
+	assert_int_equal(rlog_log_last(r->log), last);
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 1, .first = 1}), 1);
+}
+
 /* ---- a follower ---------------------------------------------------------------------------- */
 
 static void receive_tagged(struct rig *r, uint64_t origin, uint64_t stream)
@@ -429,6 +444,7 @@ int main(void)
 		AS_LEADER(damaged_entry_stays_out_of_the_log),
 		AS_LEADER(only_those_that_wait_are_told_and_the_leader_then_waits_too),
 		AS_LEADER(leader_gives_no_read_index_right_after_a_failed_transfer),
+		AS_LEADER(entry_that_waits_for_a_transfer_can_be_dropped_and_sent_again),
 		AS_FOLLOWER(same_bytes_of_another_node_or_process_are_not_ours),
 		AS_FOLLOWER(only_the_leader_refuses),
 		AS_FOLLOWER(follower_commits_only_what_it_has_stored_of_its_leader),
