@@ -249,9 +249,16 @@ uint64_t wrep_grants(const struct wrep *w)
 
 /* ---- the leader ---------------------------------------------------------------------------------- */
 
-static void forget(struct wrep_delegations *d, uint32_t slots) REQUIRES(d->lock)
+/* The next holder first applies a commit that is in the log. One that still waits to be appended would overtake its own. */
+static void forget(struct wrep *w, struct wrep_delegations *d, uint32_t slots) REQUIRES(d->lock)
 {
-	wrep_table_forget(&d->table, slots);
+	for (uint32_t held = wrep_table_forget(&d->table, slots); held; held &= held - 1) {
+		const uint64_t last_index =
+			rlog_drop_forwarded(w->log, d->sessions.peers[__builtin_ctz(held)].node);
+
+		if (last_index > d->table.index)
+			d->table.index = last_index;
+	}
 	d->has_lost_holders = true;
 }
 
@@ -284,7 +291,7 @@ static uint64_t watch_members(struct wrep *w, struct wrep_delegations *d, uint64
 	if (lost && last_index > d->table.index)
 		d->table.index = last_index;
 	if (lost)
-		forget(d, lost);
+		forget(w, d, lost);
 	revoked = wrep_table_tick(&d->table, last_index);
 	d->has_lost_holders |= revoked > 0;
 	wrep_flock_leader_tick(&d->flock_leader, members, count, now_ms);
@@ -324,15 +331,15 @@ static void lead(struct wrep *w, struct wrep_delegations *d, uint64_t term) REQU
 	watch_members(w, d, 0);
 }
 
-static void take_as_leader(struct wrep_delegations *d, uint64_t from, const struct wrep_message *m)
-	REQUIRES(d->lock)
+static void take_as_leader(struct wrep *w, struct wrep_delegations *d, uint64_t from,
+			   const struct wrep_message *m) REQUIRES(d->lock)
 {
 	unsigned slot = 0;
 	const enum wrep_session_event event =
 		wrep_sessions_receive(&d->sessions, from, m, d->claims.now_ms, &slot);
 
 	if (event == WREP_SESSION_BROKEN)
-		forget(d, 1u << slot);
+		forget(w, d, 1u << slot);
 	else if (event == WREP_SESSION_MESSAGE && m->kind == WREP_MSG_REPORT)
 		wrep_table_report(&d->table, slot, m);
 	else if (event == WREP_SESSION_MESSAGE)
@@ -489,7 +496,7 @@ bool wrep_delegations_told(struct wrep *w, uint64_t from, const struct rlog_note
 	if (!wrep_message_is_for_leader(&m))
 		is_news = take_as_member(d, from, &m);
 	else if (d->sessions.term)
-		take_as_leader(d, from, &m);
+		take_as_leader(w, d, from, &m);
 	has_recovered = finish_recovery(d);
 	leave_and_tell(w, d);
 	if (is_news)

@@ -343,9 +343,12 @@ void wrep_table_created(struct wrep_table *t, uint64_t id)
 	decide(t, e);
 }
 
-void wrep_table_forget(struct wrep_table *t, uint32_t slots)
+uint32_t wrep_table_forget(struct wrep_table *t, uint32_t slots)
 {
+	uint32_t holders = 0;
+
 	for (struct wrep_table_entry *e = t->entries; e; e = e->hh.next) {
+		holders |= slots & bit(e->holder);
 		if (slots & bit(e->holder))
 			set_holder(t, e, NOBODY);
 		e->open &= ~slots;
@@ -354,6 +357,7 @@ void wrep_table_forget(struct wrep_table *t, uint32_t slots)
 		e->opening &= ~slots;
 		e->wants &= ~slots;
 	}
+	return holders;
 }
 
 void wrep_table_review(struct wrep_table *t)

@@ -46,8 +46,9 @@ void wrep_table_report(struct wrep_table *t, unsigned slot, const struct wrep_me
 /* The entry that creates file `id` has been delivered. Its creator holds it without a grant, so no other node gets it
  * before the creator has reported that, or the timeout of the sessions has passed. */
 void wrep_table_created(struct wrep_table *t, uint64_t id);
-/* These members, a mask of slots, hold and want nothing any more. Call wrep_table_review() afterwards. */
-void wrep_table_forget(struct wrep_table *t, uint32_t slots);
+/* These members, a mask of slots, hold and want nothing any more. Returns those that held something. Call
+ * wrep_table_review() afterwards. */
+uint32_t wrep_table_forget(struct wrep_table *t, uint32_t slots);
 /* Decides about all files. Call it when the sessions may have finished their recovery. */
 void wrep_table_review(struct wrep_table *t);
 /* `last_index`: the end of the Raft log. Returns the slots of the members that have lost a delegation in this call. */
