@@ -268,6 +268,24 @@ def test_copy_over_an_open_database_is_refused(shared_cluster, workspace, db, mo
     same_bytes(shared_cluster, db, source)
 
 
+def output_after_waiting(workspace, command, holding):
+    """Runs a command that has to wait for the end of `holding()`, and returns what it printed. The daemon waits for a
+    second only, so a failure counts only if this process has ended `holding()` well within that."""
+    for _ in range(20):
+        with holding():
+            begun = time.monotonic()
+            process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+            workspace.children.append(process)
+            time.sleep(0.3)
+            has_waited = process.poll() is None
+        was_late = time.monotonic() - begun > 0.7
+        out, err = process.communicate(timeout=20)
+        if process.returncode == 0 or not was_late:
+            assert has_waited and (process.returncode, err) == (0, ""), (has_waited, process.returncode, out, err)
+            return out
+    raise AssertionError(f"this process was late each time: {err}")
+
+
 @pytest.mark.parametrize("how", ["cp", "dd", "truncate", "create", "mv"])
 def test_what_wants_a_database_to_itself_waits_for_who_is_about_to_close_it(
     node, workspace, db, how
@@ -277,17 +295,18 @@ def test_what_wants_a_database_to_itself_waits_for_who_is_about_to_close_it(
     sql(node, db, "CREATE TABLE t(i, x); INSERT INTO t VALUES(7, 7)")
     commands = {
         "cp": ["cp", source, node.path(db)],
-        "dd": ["dd", f"if={source}", f"of={node.path(db)}", "bs=1M", "conv=notrunc,fsync"],
+        "dd": ["dd", f"if={source}", f"of={node.path(db)}", "bs=1M", "conv=notrunc,fsync", "status=none"],
         "truncate": [PYTHON, "-c", f"import os; os.truncate({str(node.path(db))!r}, 0)"],
         "create": ["sh", "-c", f"cat {source} >{node.path(db)}"],
         "mv": ["mv", node.path(db), node.path("other_" + db)],
     }
-    with Connection(node, db) as last:
+
+    def last_connection():
+        last = Connection(node, db)
         assert last.value("SELECT count(*) FROM t") == 1
-        command = subprocess.Popen([str(word) for word in commands[how]], stderr=subprocess.PIPE, text=True)
-        time.sleep(0.3)
-        assert command.poll() is None, command.communicate()
-    assert command.wait(20) == 0, command.communicate()
+        return last
+
+    output_after_waiting(workspace, commands[how], last_connection)
     if how == "truncate":
         assert node.path(db).stat().st_size == 0
     elif how == "mv":
@@ -307,24 +326,17 @@ sys.stdin.read()
 
 def test_open_waits_for_a_copy_that_has_failed_and_is_about_to_be_closed(node, db):
     sql(node, db, "CREATE TABLE t(i, x); INSERT INTO t VALUES(7, 7)")
-    writes = subprocess.Popen(
-        [PYTHON, "-c", WRITES_GARBAGE, str(node.path(db))],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-    )
-    node.workspace.children.append(writes)
-    assert writes.stdout.readline() == b"\n"
-    opens = subprocess.Popen(
-        sqlite3_command(node.path(db)) + ["SELECT i FROM t"],
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-    )
-    node.workspace.children.append(opens)
-    time.sleep(0.3)
-    assert opens.poll() is None, opens.communicate()
-    writes.stdin.close()
-    assert opens.communicate(timeout=20) == ("7\n", "")
+
+    def failed_copy():
+        """It ends when its input is closed."""
+        command = [PYTHON, "-c", WRITES_GARBAGE, node.path(db)]
+        writes = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        node.workspace.children.append(writes)
+        assert writes.stdout.readline() == b"\n"
+        return writes
+
+    query = sqlite3_command(node.path(db)) + ["SELECT i FROM t"]
+    assert output_after_waiting(node.workspace, query, failed_copy) == "7\n"
 
 
 @pytest.mark.parametrize("mode", ["delete", "wal"])
