@@ -7,7 +7,20 @@ from pathlib import Path
 
 import pytest
 from conftest import preloaded
-from harness import PROGRAM, PYTHON, WORKERS, Connection, Node, is_mounted, mounts_under, run, sql, sql_file, until
+from harness import (
+    PROGRAM,
+    PYTHON,
+    WORKERS,
+    Connection,
+    Node,
+    Workspace,
+    is_mounted,
+    mounts_under,
+    run,
+    sql,
+    sql_file,
+    until,
+)
 
 PROTECTED = "protected from now on"
 
@@ -19,6 +32,16 @@ def can_protect(folder):
     run(["chattr", "-i", probe])
     probe.rmdir()
     return able
+
+
+@pytest.fixture
+def workspace(workspace):
+    """Among temporary files, where a node protects no mount point unless it is told to."""
+    if str(workspace.base).startswith(("/tmp/", "/var/tmp/")):
+        yield workspace
+        return
+    with Workspace("/var/tmp") as temporary:
+        yield temporary
 
 
 @pytest.fixture
