@@ -212,10 +212,8 @@ static void take_signals(struct fsd *fs, int fd)
 /* The machine's mounts have changed. Is ours still visible? */
 static bool look_at_mount(struct fsd *fs)
 {
-	if (fsd_place_is_visible(fs)) {
-		fsd_place_note_remount(fs);
+	if (fsd_place_look(fs))
 		return true;
-	}
 	fs->daemon->unmounted = true;
 	wrep_unmounted(fs->wrep);
 	if (fsd_app_opens(fs))

@@ -210,12 +210,14 @@ bool fsd_place_is_visible(const struct fsd *fs)
 	return find_mount(fs->place, &m) != -ENOENT; /* also when that cannot be told */
 }
 
-void fsd_place_note_remount(struct fsd *fs)
+bool fsd_place_look(struct fsd *fs)
 {
 	struct fsd_mountinfo m;
+	const int rv = find_mount(fs->place, &m);
 
-	if (!find_mount(fs->place, &m))
+	if (!rv)
 		wrep_read_only(fs->wrep, m.read_only);
+	return rv != -ENOENT;
 }
 
 void fsd_place_detach(struct fsd *fs)

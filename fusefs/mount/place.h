@@ -28,8 +28,9 @@ int fsd_place_watch(struct fsd_place *p);
 /* Is the mount that users see still there? */
 bool fsd_place_is_visible(const struct fsd *fs);
 
-/* The machine's mounts have changed: tell walrepl whether ours is read-only now. [main thread] */
-void fsd_place_note_remount(struct fsd *fs);
+/* The machine's mounts have changed: tell walrepl whether ours is read-only now. Returns what
+ * fsd_place_is_visible() would. [main thread] */
+bool fsd_place_look(struct fsd *fs);
 
 /* Take the visible mount away; files that are open stay usable. */
 void fsd_place_detach(struct fsd *fs);
