@@ -248,7 +248,7 @@ static int let_through(struct wrep_db *db, struct wrep_commit *c, struct wrep_sp
 		return 1;
 	}
 	wrep_commit_detach(db);
-	if (!rc) { /* else a durable point would count on what is not there */
+	if (!rc) { /* else a snapshot would count on what is not there */
 		assert(db->local.version == c->base_version);
 		wrep_db_shows(db, db->state.version, db->state.index, db->state.wal_mode);
 	}

@@ -120,7 +120,7 @@ static bool is_overdue(const struct wrep_work *work, struct wrep_db *db, uint64_
 
 /* Others may read it for a moment just then, and be found first. So it is asked again and again, and who was found keeps the
  * blame for as long as it has a lock: that is soon the one that stays, since new readers are kept out at first. In WAL mode
- * whoever has the database open has a lock on the -shm, and is to blame only if nobody writes. */
+ * each process that has it open has a lock on the -shm, and is to blame only if nobody writes. */
 void wrep_find_holder(struct wrep_db *db, char process[WREP_PROCESS_SIZE])
 {
 	static const struct wrep_bytes writers = {WREP_SHM_WRITE, WREP_SHM_READERS - 1},
@@ -402,7 +402,7 @@ static bool is_moving(const struct wrep_gathered *g)
 }
 
 /* No application has it open, and opens come through this thread: nobody looks. Should it fail half-way, nobody gets it open
- * until it is done. Of an ordinary file all may look. */
+ * until it is done. Of a regular file all may look. */
 int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 {
 	bool plain = g->mode == WREP_COMMIT_PLAIN;
@@ -555,7 +555,7 @@ static bool shows_database(struct wrep_db *db) REQUIRES(db->lock)
 	       wrep_first_bytes(head, sizeof head, 0) == WREP_CONTENT_DATABASE;
 }
 
-/* Nobody waits for an ordinary file, nor is waited for. But what an application has written here since another node
+/* Nobody waits for a regular file, nor is waited for. But what an application has written here since another node
  * leads is outdated; and who had the file open while it was empty may have taken it for a database to be. */
 static int make_plain_ready(struct wrep_db *db)
 {
@@ -570,7 +570,7 @@ static int make_plain_ready(struct wrep_db *db)
 }
 
 /* Will an SQLite that has the database open notice the transaction? Under a rollback journal its cache goes by the
- * counter in page 1. A writer with locking_mode=EXCLUSIVE leaves that as it is, since nobody reads where he is; and
+ * counter in page 1. A writer with locking_mode=EXCLUSIVE leaves that as it is, since nobody else reads on its node; and
  * SQLite brings an older one back where it undoes what was committed here already (ATTACH without journals), which
  * the next transaction may have again. After a failed first commit, SQLite keeps that commit's counter beside its cache of the
  * empty file, and every first commit has the same counter. db->lock held. */
@@ -805,7 +805,7 @@ void wrep_apply_queue_drop(struct wrep *w, struct wrep_spool *spool)
 	d = wrep_work_make(sizeof *d, &drop_ops);
 	d->spool = spool;
 	wrep_queue_push(w->queue,
-			&d->work); /* whoever is at these parts holds them, too: no lane */
+			&d->work); /* a job that uses these parts holds them too: no lane */
 }
 
 /* ---- disk space --------------------------------------------------------------------------------- */

@@ -4,7 +4,7 @@
  * An empty file has none until an SQLite looks for its -journal (file/undecided.c), because other programs lock all of such a file.
  *
  * It is taken before an application's first open returns, and when this node leads no more: as soon as the writer that
- * holds it lets go. Until then his commits are refused by Raft, or wait there as long as no majority is heard. It is
+ * holds it lets go. Until then its commits are refused by Raft, or wait there as long as no majority is heard. It is
  * opened when this node leads and everything before its barrier is applied to the database. Behind a closed fence nobody
  * but the daemon writes the -wal: what it does with that, and the last checkpoint of a database that nobody has open any
  * more, stand here as well.
@@ -313,8 +313,8 @@ static int close_fence(struct wrep_db *db)
 		return rc;
 	}
 	pthread_mutex_lock(&db->lock);
-	/* The lock of one who waits for Raft is his; without it he lost it, and is waited for. So is
-	 * one who has just begun to roll a dead writer's journal back, which takes no RESERVED. */
+	/* A writer that waits for Raft keeps its lock. If it has lost the lock, the fence still waits for it, and also for
+	 * a writer that has just begun to roll a dead writer's journal back, which takes no RESERVED. */
 	if (db->pending || (db->overlay && !alone && (!wal_mode || wrep_txn_lacks_journal(db))))
 		rc = -EBUSY;
 	else
@@ -441,7 +441,7 @@ int wrep_fence_close(struct wrep_db *db)
 }
 
 /* Does somebody write there who may go on, although this node does not lead just now? Then the fence is not to be
- * closed: he waits for Raft, with his locks. */
+ * closed: the writer waits for Raft, and keeps its locks. */
 static bool fence_waits(struct wrep_db *db)
 {
 	bool writes;
@@ -592,7 +592,7 @@ int wrep_fence_last_checkpoint(struct wrep_db *db)
 	return 0;
 }
 
-/* Writers pause, and one commits in WAL mode: his lock is free as soon as he has his answer, which needs no applier. */
+/* Writers pause, and one commits in WAL mode: its lock is free as soon as it has its answer, which needs no applier. */
 static bool is_awaited(struct wrep_db *db)
 {
 	bool commits;
@@ -603,7 +603,7 @@ static bool is_awaited(struct wrep_db *db)
 	return commits && db->w->applier->fences_await_until_ns;
 }
 
-/* Where writers pause: his next commit is the time to try again. */
+/* Where writers pause: the writer's next commit is the time to try again. */
 static void note_outlasting(struct wrep_db *db, bool is)
 {
 	if (!db->w->applier->fences_await_until_ns)

@@ -553,7 +553,7 @@ void wrep_dirs_retire(struct wrep *w)
 
 	wrep_tree_each(w->state->names, drop_data, NULL);
 	wrep_tree_clear(w->state->names);
-	pthread_rwlock_wrlock(&w->paths); /* nobody is still on his way to a file in one */
+	pthread_rwlock_wrlock(&w->paths); /* no thread still uses a path in one */
 	pthread_mutex_lock(&w->lock);
 	while ((d = w->tables->dirs)) { /* with the table's reference */
 		leave(w, d);

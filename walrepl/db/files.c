@@ -166,7 +166,7 @@ void wrep_db_forget_file(struct wrep_db *db, enum wrep_kind kind)
 		wrep_capture_close(db->capture);
 		db->capture = NULL;
 	}
-	if (f && !db->pins && f->fd >= 0) { /* else whoever has it open goes on with it */
+	if (f && !db->pins && f->fd >= 0) { /* else its open handles go on with it */
 		close(f->fd);
 		f->fd = -1;
 	}
@@ -214,7 +214,7 @@ struct wrep_capture *wrep_db_take_capture(struct wrep_db *db)
 /* Databases that nobody uses cost no file descriptor.
  *
  * The files of a database are open while somebody *holds* it: every open of one of its files does, by
- * an application or by the daemon itself, until its release, and so does whoever uses a descriptor
+ * an application or by the daemon itself, until its release, and so does any code that uses a descriptor
  * without having the file open, for as long as that takes. When the last hold ends the files are
  * closed; the incarnations stay (the kernel may know their numbers), and the next hold opens the same
  * files again, which takes some microseconds. That they are the same is checked by their inode: the
@@ -223,7 +223,7 @@ struct wrep_capture *wrep_db_take_capture(struct wrep_db *db)
  * Three things keep the files open beyond that. An undecided transaction and an overlay: what becomes
  * of them needs the files. And what was written and is not on the disk yet: should the kernel fail to
  * write it, only who has the file open then is sure to be told by the next sync. So a database that is
- * idle and *unsynced* stays open until the next durable point; of more than WREP_UNSYNCED_MAX the snapshotter syncs the
+ * idle and *unsynced* stays open until the next snapshot; of more than WREP_UNSYNCED_MAX the snapshotter syncs the
  * longest idle ones before that.
  *
  * Descriptors may run out all the same. Applications are refused (EMFILE) while there are still some left

@@ -53,7 +53,7 @@ void wrep_users_log_stranger(struct wrep_db *db, pid_t tid, const char *what) RE
  * All functions: db->lock held, but for the last.
  */
 
-/* The thread `tid` of an application opens the database, or the ordinary file, with these flags. `may_lag`: the files
+/* The thread `tid` of an application opens the database, or the regular file, with these flags. `may_lag`: the files
  * may lack a commit. 0 or -ENOMEM. */
 int wrep_copiers_open(struct wrep_db *db, pid_t tid, int flags, bool may_lag) REQUIRES(db->lock);
 /* The version that the state has come to is another node's commit. */

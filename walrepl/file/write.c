@@ -138,7 +138,8 @@ static int write_locked(struct wrep_db *db, const struct wrep_write *w)
 	bool outside, wal;
 
 	if (wrep_file_is_unlinked(f)) {
-		w->op->forget_file = true; /* the applier may not have dropped the writer's pages yet */
+		w->op->forget_file =
+			true; /* the applier may not have dropped the writer's pages yet */
 		return -EIO;
 	}
 	if (!w->off)

@@ -63,7 +63,7 @@ int wrep_capture_write(struct wrep_capture *c, const void *buf, size_t len, uint
  * file, and would publish frames that no capture can find. */
 bool wrep_capture_lacks_header(struct wrep_capture *c, uint64_t off);
 
-/* Call it for each write that wrep_capture_write() has accepted as an ordinary one. Returns true if SQLite would
+/* Call it for each write that wrep_capture_write() has accepted as a regular one. Returns true if SQLite would
  * nevertheless publish a transaction after it. */
 bool wrep_capture_misses_commit(struct wrep_capture *c, const void *buf, size_t len, uint64_t off);
 

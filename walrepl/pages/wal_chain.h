@@ -25,7 +25,7 @@ struct wrep_wal_chain_frame {
 struct wrep_wal_chain {
 	int fd;	     /* not owned */
 	bool loaded; /* the rest agrees with the backing file */
-	/* How often the frames were dropped, the file was read, and all was given up. Whoever keeps something
+	/* How often the frames were dropped, the file was read, and all was given up. Code that keeps something
 	 * about the chain compares what it was when that was true. */
 	uint64_t drops, loads, resets;
 

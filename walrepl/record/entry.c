@@ -33,7 +33,7 @@
  *               64: u32 commit_mode | 68: u32 dropped_count
  *               72: images, then page numbers, as in PAGES
  *                 : page numbers that are dropped, dropped_count * u32; then there are no images
- *   of an ordinary file
+ *   of a regular file
  *   PAGES        2: u16 1
  *   COMMIT       2: u16 tail, the bytes of the last page that are the file's, 0: all
  *               72: i64 mtime_ns; then the rest as above
@@ -62,7 +62,7 @@
  * Version history: 1, the first. (DISCARD and GROUP joined it before any release.)
  *   2: PAGES may repeat pages of those before them, in any order from one to the next, and a COMMIT may
  *      drop pages; commit_mode 3; MKDIR, RMDIR and RENAME; names with a '/'. Entries of version 1 read the same.
- *   3 (level 3): ordinary files (commit_mode 4) and symbolic links. PAGES and COMMIT of the former and CREATE of the latter
+ *   3 (level 3): regular files (commit_mode 4) and symbolic links. PAGES and COMMIT of the former and CREATE of the latter
  *      alone are of this version.
  *   4 (level 5): XATTR, which alone is of this version.
  *   5 (level 6): a RENAME with a condition, which alone is of this version.
@@ -70,7 +70,7 @@
  */
 
 #define ENTRY_VERSION 2	      /* but: */
-#define ENTRY_VERSION_PLAIN 3 /* of an ordinary file, or a symbolic link */
+#define ENTRY_VERSION_PLAIN 3 /* of a regular file, or a symbolic link */
 #define ENTRY_VERSION_XATTR 4
 #define ENTRY_VERSION_CONDITION 5
 #define ENTRY_VERSION_PRECONDITION 6
@@ -547,7 +547,7 @@ static int check_commit(const struct wrep_entry *e)
 	return 0;
 }
 
-/* What those of ordinary files say in addition. */
+/* What those of regular files say in addition. */
 static int decode_plain(const uint8_t *p, struct wrep_entry *e)
 {
 	uint16_t said = rlog_get16(p + 2);

@@ -46,7 +46,7 @@ enum wrep_entry_type {
 
 /* How the transaction was written, so how it is applied. REPLACE: not by SQLite (`cp` over the database):
  * what applications keep of the former content need not look outdated to them, so they lose the file. PLAIN: what is
- * there afterwards is no database, but an ordinary file (txn/plain.h). */
+ * there afterwards is no database, but a regular file (txn/plain.h). */
 enum wrep_commit_mode {
 	WREP_COMMIT_WAL = 1,
 	WREP_COMMIT_ROLLBACK = 2,
@@ -54,7 +54,7 @@ enum wrep_commit_mode {
 	WREP_COMMIT_PLAIN = 4,
 };
 
-/* An ordinary file is cut into pages of this size, for its checksum and for the log. What the last one has behind the
+/* A regular file is cut into pages of this size, for its checksum and for the log. What the last one has behind the
  * end of the file counts as zeros. */
 #define WREP_PLAIN_PAGE_BYTES 4096u
 
@@ -104,14 +104,14 @@ struct wrep_entry {
 	/* PAGES, COMMIT, DISCARD: which transaction; unique over all nodes and restarts. */
 	uint64_t origin, sequence;
 	uint32_t part; /* PAGES: 0, 1, ...; COMMIT: how many PAGES came before */
-	bool plain;    /* PAGES, COMMIT: of an ordinary file; CREATE: of a symbolic link */
+	bool plain;    /* PAGES, COMMIT: of a regular file; CREATE: of a symbolic link */
 	/* COMMIT */
 	enum wrep_commit_mode commit_mode; /* PLAIN, if `plain` */
-	uint16_t tail;	       /* of an ordinary file: so many bytes of its last page are; 0: all */
-	uint64_t base_version; /* it leads from this version to base_version + 1 */
-	uint64_t checksum;     /* of the whole database afterwards (pagesum.h) */
-	uint32_t page_count;   /* size of the database afterwards */
-	uint32_t total_pages;  /* that count in the whole transaction, all parts */
+	uint16_t tail;		/* of a regular file: so many bytes of its last page are; 0: all */
+	uint64_t base_version;	/* it leads from this version to base_version + 1 */
+	uint64_t checksum;	/* of the whole database afterwards (pagesum.h) */
+	uint32_t page_count;	/* size of the database afterwards */
+	uint32_t total_pages;	/* that count in the whole transaction, all parts */
 	uint32_t dropped_count; /* of the parts' pages, those that do not; then no image is in it */
 	const uint8_t *dropped; /* dropped_count little-endian u32, ascending */
 	/* PAGES, COMMIT */
@@ -153,7 +153,7 @@ static inline uint32_t wrep_entry_dropped(const struct wrep_entry *e, uint32_t i
 }
 
 /* Decode and check bounds, enums, page size (a power of two, 512..65536; 0 in a COMMIT that leaves
- * an empty database), page numbers (not 0, ascending, none above page_count in a COMMIT, and but for ordinary files
+ * an empty database), page numbers (not 0, ascending, none above page_count in a COMMIT, and but for regular files
  * not the lock page; so those that are dropped), names (wrep_names_path_valid()). 0 or -EBADMSG. */
 int wrep_entry_decode(const struct rlog_buf *buf, struct wrep_entry *out);
 

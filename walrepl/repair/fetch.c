@@ -416,7 +416,7 @@ static uint32_t read_pages(struct wrep_fetch *f, const struct file *file, uint32
 	got = rlog_read_some(file->fd, f->pages, len, off);
 	if (got <= 0)
 		return 0;
-	/* The last page of an ordinary file may end before it is full. */
+	/* The last page of a regular file may end before it is full. */
 	rest = file->d->plain ? (page_size - (size_t)got % page_size) % page_size : 0;
 	memset(f->pages + got, 0, rest);
 	return (uint32_t)(((size_t)got + rest) / page_size);

@@ -175,7 +175,7 @@ void wrep_scrub_stop(struct wrep *w)
 
 /* All pages of a database, read from the disk of the node that is meant, and compared with what was committed.
  *
- * Whoever asks goes from page to page: each question reads for a moment and says how far it came. So it can tell of the
+ * The caller goes from page to page: each question reads for a moment and says how far it came. So it can tell of the
  * progress, and may stop at any time. Another node is asked over a stream (wire.h); it reads and compares by itself, and
  * only numbers come back. What is damaged is repaired as if the scrubber had found it.
  */

@@ -1,10 +1,10 @@
-/* Taking up the databases where the last durable point left them.
+/* Taking up the databases where the last snapshot left them.
  *
  * The manifest says of each database: its file holds everything up to `version`, but for the pages that
  * are in the first frames of its -wal. These are copied into the file first; then the log is delivered
  * from behind the snapshot on, and entries that a database does not have yet (index above the one in
- * the manifest) are applied as at any other time. So a restart costs what came since the last durable
- * point, however large the databases are; only their page hashes, 8 bytes each, are read whole.
+ * the manifest) are applied as at any other time. So a restart costs what came since the last snapshot,
+ * however large the databases are; only their page hashes, 8 bytes each, are read whole.
  *
  * A file may hold more than `version`: pages that later transactions wrote before the crash, torn ones
  * among them, and so may the stored hashes. Entries carry whole pages, so applying again whatever was
@@ -18,7 +18,7 @@
  * A transaction over several databases may be in the files of some and not of others. The manifest says
  * which of them took effect (state/multi_list.c).
  *
- * Names are as the manifest says: the directories of the last durable point are made where they are
+ * Names are as the manifest says: the directories of the last snapshot are made where they are
  * missing, and what changes names behind `names_index` is done again (names/directory.c, names/rename.c,
  * names/dir_rename.c).
  *

@@ -35,7 +35,7 @@
  * for a -wal have a thread of their own, the releaser. A snapshot is not due before the log has grown by the size of the
  * manifest, so that writing all names costs no more than writing the log did.
  *
- * Locks: that of the manifest (current_manifest.h) is taken before any other of walrepl's, by whoever writes one. `lock`
+ * Locks: that of the manifest (current_manifest.h) is taken before any other of walrepl's, by the thread that writes one. `lock`
  * guards the requests to the two threads and is a leaf (but for db/files.c's and wal_hold.c's).
  */
 #include "snapshot/snapshotter.h"

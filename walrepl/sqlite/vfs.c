@@ -295,7 +295,7 @@ static int vfs_size(sqlite3_file *file, sqlite3_int64 *size)
  *	byte of the -shm    120      121    122      123..127    128
  *	lock                WRITE    CKPT   RECOVER  READ(0..4)  dead-man switch
  *
- * Whoever attaches while nobody holds the dead-man switch truncates the -shm: what the dead left is
+ * A connection that attaches while nobody holds the dead-man switch truncates the -shm: what the dead left is
  * not trusted. All who are attached hold it shared. So does the daemon, through the mount, or an
  * application would believe itself alone and empty the wal-index under it.
  *
@@ -488,8 +488,8 @@ static int vfs_check_reserved(sqlite3_file *file, int *out)
 
 /* ---- the wal-index ---- */
 
-/* os_unix.c's unixLockSharedMemory(). Somebody who has the switch exclusively is about to truncate;
- * he is not overtaken, since he may die just before he does. */
+/* os_unix.c's unixLockSharedMemory(). A process that has the switch exclusively is about to truncate.
+ * It is not overtaken, because it may die just before that. */
 static int shm_dead_man_switch(struct wrep_vfs *v)
 {
 	struct flock l = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = SHM_DMS, .l_len = 1};
@@ -820,7 +820,7 @@ static const sqlite3_io_methods wal_methods = {
 
 /* An application must be able to open the -wal that we made: it belongs to whom the database
  * belongs to, as os_unix.c's findCreateFileMode() has it. Only root can give it away; without that,
- * whoever runs the daemon owns both. */
+ * the daemon's user owns both. */
 static int wal_open(struct wrep_vfs *v)
 {
 	int fd = openat(v->host.data_fd, v->wal_name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);

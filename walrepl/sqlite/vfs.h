@@ -3,7 +3,7 @@
  *
  * SQLite reads, writes and maps the backing files in the data directory. It locks the same files opened
  * through the mount, because only there do its locks meet those of applications. The locks are OFD locks: they belong to the descriptor, neither to the process nor
- * to whoever else in it opens and closes the same file.
+ * to any other code in it that opens and closes the same file.
  *
  * (A child process that keeps the descriptors keeps the locks: they are all close-on-exec.)
  *

@@ -660,7 +660,7 @@ static bool others_are_busy(const struct wrep_db *db) REQUIRES(db->lock)
 static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 {
 	assert(c->db == db && !c->sending.out);
-	/* (Who has an ordinary file open keeps it when it is renamed.) */
+	/* (Who has a regular file open keeps it when it is renamed.) */
 	if (db->life != WREP_LIVE || (db->names.renames_pending && !wrep_db_keeps_users(db)) ||
 	    db->local.version != db->state.version) {
 		wrep_commit_log_refused(db, WREP_REFUSED_TOO_LATE);

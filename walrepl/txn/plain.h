@@ -1,4 +1,4 @@
-/* Ordinary files, as applications here write them.
+/* Regular files, as applications here write them.
  *
  * In the state a file is what a database is: pages, a version, a checksum, a name. What its last commit said makes it an
  * ordinary one (WREP_COMMIT_PLAIN); one without content is neither, and the first write decides. Of SQLite's rules none
@@ -12,7 +12,7 @@
  *  - While a transaction is on its way nothing is written: who comes then waits for its end. So each commit holds all
  *    that was written before it, and no other node ever shows a later write without an earlier one.
  *  - A refused or unknown one is EIO for who waits for it. Its writes are taken back, out of the kernel's cache as well:
- *    the file shows what is committed. Whoever else wrote into it learns that from his next fsync or close.
+ *    the file shows what is committed. Every other writer learns that from its next fsync or close.
  *  - Where each file has a delegation, a write waits until this node holds it and has applied the previous holder's commits.
  *    So the holder knows the end of the file, and chooses the offset of an append. A recall commits what has gathered.
  *  - On the other nodes the pages go into the file beneath those who read it. As with a local write(2) they may see some
@@ -29,11 +29,11 @@
 
 /* ---- deferred attributes ------------------------------------------------------------------------ */
 
-/* Attributes of an ordinary file that go with what is written.
+/* Attributes of a regular file that go with what is written.
  *
  * tar, cp and rsync make a file, write it, set its owner, mode and times, each by a call of its own, and close it. As entries
  * that somebody waits for these would cost more than the content. So what the thread that writes the file sets before that is
- * committed is kept here, and seen at once. It becomes one entry, which is submitted just ahead of the content: whoever
+ * committed is kept here, and seen at once. It becomes one entry, which is submitted just ahead of the content. A request that
  * waits for the one waits for both.
  *
  * Only a file without a commit gets that. Content that other nodes can read never stays under an outdated mode or owner.
@@ -57,7 +57,7 @@ void wrep_kept_attr_end(struct wrep_db *db);
  * locks costs a system call for each descriptor of the process. */
 pid_t wrep_plain_suspect(const struct wrep_op *op);
 
-/* Is it an ordinary file, or does this make it one: `len` bytes that thread `tid` writes at `off`, or (`buf` NULL) to
+/* Is it a regular file, or does this make it one: `len` bytes that thread `tid` writes at `off`, or (`buf` NULL) to
  * have it that long? db->lock held. */
 bool wrep_plain_takes(struct wrep_file *f, const void *buf, size_t len, uint64_t off, pid_t tid)
 	REQUIRES(f->db->lock);
