@@ -912,6 +912,12 @@ int wrep_local_readlink(struct wrep_file *f, char target[WREP_LINK_MAX + 1])
 	return 0;
 }
 
+bool wrep_local_is_revoked(struct wrep_file *f)
+{
+	LOCK_SCOPE(f->w->locals->lock);
+	return f->local->is_revoked;
+}
+
 int wrep_local_stat(struct wrep_file *f, struct stat *st)
 {
 	struct wrep_locals *l = f->w->locals;

@@ -68,6 +68,7 @@ int wrep_local_open(struct wrep_file *f, int flags, bool internal);
 /* False: it has become a replicated file, and the caller has to release that. */
 bool wrep_local_release(struct wrep_file *f, bool internal);
 int wrep_local_stat(struct wrep_file *f, struct stat *st);
+bool wrep_local_is_revoked(struct wrep_file *f);
 /* -EINVAL: it is no symbolic link. */
 int wrep_local_readlink(struct wrep_file *f, char target[WREP_LINK_MAX + 1]);
 

@@ -124,6 +124,27 @@ bool wrep_file_is_database(struct wrep_file *f)
 	return is;
 }
 
+enum wrep_validity wrep_file_validity(struct wrep_file *f)
+{
+	bool is_revoked, is_removed;
+	struct wrep_db *successor;
+
+	f = wrep_file_now(f);
+	if (f->kind == WREP_LOCAL)
+		return wrep_local_is_revoked(f) ? WREP_HANDLES_REVOKED : WREP_HANDLES_VALID;
+	pthread_mutex_lock(&f->db->lock);
+	is_revoked = f->revoked || f->db->life == WREP_RETIRED || (f->kind == WREP_DB && f->lost);
+	is_removed = f->db->life == WREP_REMOVED && is_database(f->db);
+	pthread_mutex_unlock(&f->db->lock);
+	if (is_revoked || !is_removed)
+		return is_revoked ? WREP_HANDLES_REVOKED : WREP_HANDLES_VALID;
+	successor = wrep_db_by_name(f->db->w, f->db->name);
+	is_revoked = successor && successor != f->db;
+	if (successor)
+		wrep_db_unref(successor);
+	return is_revoked ? WREP_HANDLES_REVOKED : WREP_HANDLES_REMOVED;
+}
+
 /* May an SQLite have `f` open, a file of `db`? `*is_empty`: as a database yet to be. */
 static bool may_be_database(struct wrep_db *db, const struct wrep_file *f, bool *is_empty)
 	REQUIRES(db->lock);

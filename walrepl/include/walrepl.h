@@ -279,6 +279,14 @@ int wrep_list(struct wrep *w, const char *path, int (*each)(void *arg, const cha
  * transaction). st_ino is not filled in. 0 or -errno; -ESTALE when
  * a database or -wal is no longer called so and nobody has it open. */
 int wrep_file_stat(struct wrep_file *f, struct stat *st);
+/* What the open handles of a file are good for. */
+enum wrep_validity {
+	WREP_HANDLES_VALID,
+	WREP_HANDLES_REMOVED, /* its database was removed: they read the last content, and cannot write */
+	WREP_HANDLES_REVOKED, /* they fail; or as before, and another file has the database's name */
+};
+/* [any thread] */
+enum wrep_validity wrep_file_validity(struct wrep_file *f);
 /* `f` has lost its name. May the process of the thread `tid` have open what is called so now, too? Then SQLite must not go on
  * with `f`, for whose side files it would take the other one's. Only of databases, and of empty files, which may become
  * such. Leaves a line. */
