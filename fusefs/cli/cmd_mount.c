@@ -32,6 +32,7 @@
 #include "node/text.h"
 
 #define TOKEN_FILE_MAX 4096
+#define REVOKED_GRACE_MS 10000
 #define SIZE_MAX_BYTES (UINT64_C(1) << 40)
 
 /* The index of `text` in `names`, which has `count` of them; -1 after a complaint. */
@@ -83,6 +84,22 @@ static bool parse_reads(const char *text, bool *are_eventual)
 
 	*are_eventual = i == 1;
 	return i >= 0;
+}
+
+static bool parse_revoked(const char *text, bool *terminates)
+{
+	const int i = parse_choice("revoked", text, (const char *[]){"report", "terminate"}, 2);
+
+	*terminates = i == 1;
+	return i >= 0;
+}
+
+static bool parse_grace(const char *option, const char *text, uint64_t *out_ms)
+{
+	static const struct fsd_duration_range range = {.bare_unit_ms = FSD_SECOND_MS,
+							.max_ms = FSD_DAY_MS};
+
+	return fsd_option_duration(option, text, &range, out_ms);
 }
 
 static bool parse_voters(const char *text, unsigned *voters)
@@ -374,6 +391,10 @@ static bool take(int option, char *text, struct fsd_options *o)
 		return parse_follow(text, &o->lead);
 	case FSD_OPT_READS:
 		return parse_reads(text, &o->replica.eventual_reads);
+	case FSD_OPT_REVOKED:
+		return parse_revoked(text, &o->terminates_revoked);
+	case FSD_OPT_REVOKED_GRACE:
+		return parse_grace(name, text, &o->revoked_grace_ms);
 	case FSD_OPT_MATCH:
 		return parse_globs(name, text, o->replica.match);
 	case FSD_OPT_LOCAL:
@@ -456,8 +477,15 @@ static bool parse_options(int argc, char **argv, struct fsd_options *o, bool *on
 {
 	struct parsed p = {.options = o};
 	const struct fsd_config config = {fsd_command_find("mount"), take_of_file, &p, &o->config};
+	/* A service's default, which its configuration file can override. */
+	const char *revoked = getenv("DQLITEFS_REVOKED");
 	int c;
 
+	o->revoked_grace_ms = REVOKED_GRACE_MS;
+	if (revoked && revoked[0] && !parse_revoked(revoked, &o->terminates_revoked)) {
+		fsd_complain("that value is from the environment variable DQLITEFS_REVOKED");
+		return false;
+	}
 	while ((c = fsd_next_option(argc, argv)) != -1) {
 		if (c == FSD_OPT_CONFIG)
 			p.config = optarg;

@@ -2,6 +2,9 @@
  *
  * It is a process of its own, so what it starts has the rights of whoever called it, not those of the daemon. It asks the
  * daemon ten times a second; one that does not answer serves nothing.
+ *
+ * The daemon may not see the command, which can be in another PID namespace. So `run` asks which files are revoked, and
+ * searches the command's processes itself.
  */
 #include <errno.h>
 #include <signal.h>
@@ -16,9 +19,15 @@
 #include "cli/client.h"
 #include "cli/command.h"
 #include "cli/health.h"
+#include "mount/numbers.h"
+#include "node/open_files.h"
+#include "node/paths.h"
 #include "raftlog.h"
+#include "scope.h"
 
 #define LOOK_MS 100
+#define HANDLES_LOOK_MS 500
+#define ANCESTORS_MAX 64
 #define EXIT_NOT_FOUND 127
 #define EXIT_SIGNAL 128
 
@@ -34,6 +43,9 @@ struct run {
 	pid_t child;	/* 0: none */
 	bool is_to_end; /* it was told so by a signal */
 	sigset_t signals;
+	char *directory; /* the working directory, if it is in the mount; else NULL */
+	uint64_t mount;	 /* the daemon's number for the child's mount; 0: not known */
+	uint64_t next_handles_look_ms;
 };
 
 static enum place look(struct run *r)
@@ -58,13 +70,109 @@ static void take_signal(struct run *r, unsigned ms)
 		kill(r->child, SIGHUP);
 }
 
+/* ---- revoked file handles ----------------------------------------------------------------------- */
+
+struct search {
+	pid_t child;
+	unsigned device;
+	json_t *inodes;
+	bool is_own, is_found;
+};
+
+/* daemon/revoked.h describes the answer. An older daemon's has none of the keys. */
+static json_t *ask_revoked(struct run *r)
+{
+	return fsd_query_ask(&r->query, json_pack("{s:s}", "command", "revoked"));
+}
+
+/* A file that `run` holds itself does not count: the next child would inherit it again. */
+static void note_file(const struct fsd_open_file *file, void *arg)
+{
+	struct search *s = arg;
+
+	for (size_t i = 0; file->device == s->device && i < json_array_size(s->inodes); i++) {
+		if (fsd_number_of(json_array_get(s->inodes, i)) != (file->inode & ~FSD_LOST_ITS_NAME))
+			continue;
+		if (s->is_own)
+			json_array_remove(s->inodes, i);
+		else
+			s->is_found = true;
+	}
+}
+
+static int note_own_files(const struct fsd_process *process, void *arg)
+{
+	return fsd_process_descriptors(process, note_file, arg);
+}
+
+static int note_parent(const struct fsd_process *process, void *arg)
+{
+	*(pid_t *)arg = process->parent;
+	return 0;
+}
+
+static int search_if_of_command(const struct fsd_process *process, void *arg)
+{
+	struct search *s = arg;
+	pid_t ancestor = process->group == s->child ? s->child : process->pid;
+
+	for (int i = 0; i < ANCESTORS_MAX && ancestor > 1 && ancestor != s->child; i++) {
+		const pid_t pid = ancestor;
+
+		ancestor = 0;
+		fsd_process_visit(pid, note_parent, &ancestor);
+	}
+	if (ancestor != s->child)
+		return 0;
+	fsd_process_descriptors(process, note_file, s);
+	fsd_process_mappings(process, note_file, s);
+	return 0;
+}
+
+static bool holds_revoked(const struct run *r, json_t *answer)
+{
+	struct search s = {.child = r->child,
+			   .device = (unsigned)fsd_client_number(answer, "device"),
+			   .inodes = json_object_get(answer, "inodes"),
+			   .is_own = true};
+
+	if (json_array_size(s.inodes))
+		fsd_process_visit(getpid(), note_own_files, &s);
+	s.is_own = false;
+	if (json_array_size(s.inodes))
+		fsd_process_visit_all(search_if_of_command, &s);
+	return s.is_found;
+}
+
+/* Why the command has to start again now; NULL: it need not. */
+static const char *look_at_handles(struct run *r)
+{
+	const uint64_t now_ms = rlog_clock_ms();
+	json_auto_t *answer = NULL;
+	uint64_t mount;
+
+	if (!r->child || r->on_change || now_ms < r->next_handles_look_ms)
+		return NULL;
+	r->next_handles_look_ms = now_ms + HANDLES_LOOK_MS;
+	answer = ask_revoked(r);
+	mount = fsd_client_number(answer, "mount");
+	if (!mount)
+		return NULL;
+	if (r->mount && r->mount != mount)
+		return "the daemon was restarted";
+	r->mount = mount;
+	return holds_revoked(r, answer) ? "its file handles were revoked" : NULL;
+}
+
 /* ---- the command -------------------------------------------------------------------------------- */
 
 /* With `word`, or NULL, behind it. */
 static void start(struct run *r, const char *word)
 {
+	json_auto_t *answer = word ? NULL : ask_revoked(r);
 	sigset_t none;
 
+	r->mount = fsd_client_number(answer, "mount");
 	r->command[r->words] = (char *)word;
 	r->child = fork();
 	if (r->child < 0) {
@@ -75,6 +183,9 @@ static void start(struct run *r, const char *word)
 		sigprocmask(SIG_SETMASK, &none, NULL);
 		setpgid(0, 0);
 		prctl(PR_SET_PDEATHSIG, SIGTERM);
+		/* The working directory may lie in a previous mount. */
+		if (!word && r->directory && chdir(r->directory))
+			fsd_complain("cannot change to %s: %s", r->directory, strerror(errno));
 		execvp(r->command[0], r->command);
 		fsd_complain("cannot run %s: %s", r->command[0], strerror(errno));
 		_exit(EXIT_NOT_FOUND);
@@ -109,6 +220,25 @@ static int stop(struct run *r)
 		take_signal(r, LOOK_MS);
 	}
 	return code;
+}
+
+/* Also waits for the processes that outlive the child, because they would keep their handles. */
+static void stop_for_restart(struct run *r, const char *why)
+{
+	const uint64_t until_ms = rlog_clock_ms() + r->grace_ms;
+	const pid_t group = r->child;
+
+	fsd_complain("restarting %s: %s", r->command[0], why);
+	stop(r);
+	while (!kill(-group, 0)) {
+		if (rlog_clock_ms() >= until_ms) {
+			kill(-group, SIGKILL);
+			return;
+		}
+		take_signal(r, LOOK_MS);
+		while (waitpid(-group, NULL, WNOHANG) > 0) /* as process 1, `run` inherits orphans */
+			;
+	}
 }
 
 /* ---- following the node -------------------------------------------------------------------------- */
@@ -158,6 +288,7 @@ static int follow(struct run *r)
 
 	for (;;) {
 		enum place now = look(r);
+		const char *why;
 
 		if (now != seen) {
 			since_ms = rlog_clock_ms();
@@ -173,6 +304,11 @@ static int follow(struct run *r)
 		take_signal(r, LOOK_MS);
 		if (has_ended(r, &code) && !r->on_change)
 			return code;
+		why = seen == PLACE_DOWN || r->is_to_end ? NULL : look_at_handles(r);
+		if (why) {
+			stop_for_restart(r, why);
+			acted = PLACE_DOWN;
+		}
 		if (r->is_to_end)
 			return stop(r);
 	}
@@ -201,6 +337,14 @@ static bool take_command(struct run *r, int argc, char **argv)
 	return r->command;
 }
 
+/* The working directory, to be freed, if it lies in `mountpoint`; else NULL. */
+static char *directory_within(const char *mountpoint)
+{
+	AUTO_FREE char *directory = getcwd(NULL, 0);
+
+	return directory && fsd_path_within(directory, mountpoint) ? TAKE_POINTER(directory) : NULL;
+}
+
 int fsd_cmd_run(int argc, char **argv)
 {
 	struct run r = {.from = PLACE_FOLLOWER, .settle_ms = 1000, .grace_ms = 10000};
@@ -225,7 +369,9 @@ int fsd_cmd_run(int argc, char **argv)
 		sigaddset(&r.signals, SIGINT);
 		sigaddset(&r.signals, SIGHUP);
 		sigprocmask(SIG_BLOCK, &r.signals, NULL);
+		r.directory = directory_within(r.query.mount.mountpoint);
 		code = follow(&r);
+		free(r.directory);
 		fsd_query_close(&r.query);
 	}
 	free(r.command);

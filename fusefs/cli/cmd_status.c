@@ -415,6 +415,36 @@ static void print_processes(json_t *list, const char *title, const char *what)
 		       fsd_client_text(process, "name", name), what);
 }
 
+static void print_revoked(json_t *revoked)
+{
+	json_t *processes = json_object_get(revoked, "processes"), *process;
+	const uint64_t count = fsd_client_number(revoked, "count");
+	const uint64_t unnamed = fsd_client_number(revoked, "unnamed_files");
+	char name[FSD_SHOWN_SIZE];
+	size_t i;
+
+	json_array_foreach(processes, i, process)
+	{
+		if (fsd_client_says(process, "holds", "revoked"))
+			printf("revoked  %" PRIu64 " (%s): %s revoked file handles\n",
+			       fsd_client_number(process, "pid"),
+			       fsd_client_text(process, "name", name),
+			       fsd_client_flag(process, "in_use") ? "keeps using" : "holds");
+		else if (fsd_client_says(process, "holds", "removed"))
+			printf("revoked  %" PRIu64 " (%s): holds a removed database\n",
+			       fsd_client_number(process, "pid"),
+			       fsd_client_text(process, "name", name));
+	}
+	if (count > json_array_size(processes))
+		printf("revoked  processes that are not listed hold revoked file handles or a "
+		       "previous mount: %" PRIu64 "\n",
+		       count - json_array_size(processes));
+	if (unnamed)
+		printf("revoked  files that are open in processes that the daemon cannot see: "
+		       "%" PRIu64 "\n",
+		       unnamed);
+}
+
 static void print_databases(json_t *status)
 {
 	json_t *list = json_object_get(status, "databases"), *db;
@@ -460,6 +490,7 @@ static void print(json_t *status)
 	print_node(status);
 	print_processes(json_object_get(status, "restart"), "restart",
 			"still uses a previous mount");
+	print_revoked(json_object_get(status, "revoked"));
 	print_processes(json_object_get(status, "hasty"), "hasty",
 			"retries a refused write without pausing");
 	putchar('\n');

@@ -74,6 +74,28 @@ static bool is_cut_off_from(json_t *status, json_t *leader)
 	return false;
 }
 
+/* The status lists the processes that use their handles first. */
+static enum fsd_health health_of_handles(json_t *status, char line[FSD_SHOWN_SIZE])
+{
+	json_t *revoked = json_object_get(status, "revoked");
+	json_t *process = json_array_get(json_object_get(revoked, "processes"), 0);
+	char name[FSD_SHOWN_SIZE];
+
+	if (!fsd_client_flag(revoked, "in_use"))
+		return FSD_HEALTHY;
+	if (fsd_client_flag(process, "in_use"))
+		snprintf(line, FSD_SHOWN_SIZE,
+			 "process %" PRIu64 " (%.100s) keeps using %s: restart it",
+			 fsd_client_number(process, "pid"), fsd_client_text(process, "name", name),
+			 fsd_client_says(process, "holds", "revoked") ? "revoked file handles"
+								      : "a previous mount");
+	else
+		snprintf(line, FSD_SHOWN_SIZE,
+			 "a process of another user or PID namespace keeps using revoked file "
+			 "handles or a previous mount: restart it");
+	return FSD_REVOKED;
+}
+
 /* Does the node fail its applications, although the cluster is in order? */
 static enum fsd_health health_of_serving(json_t *status, char line[FSD_SHOWN_SIZE])
 {
@@ -89,7 +111,7 @@ static enum fsd_health health_of_serving(json_t *status, char line[FSD_SHOWN_SIZ
 		return FSD_STUCK;
 	}
 	if (!json_is_object(failure))
-		return FSD_HEALTHY;
+		return health_of_handles(status, line);
 	snprintf(line, FSD_SHOWN_SIZE,
 		 "a database cannot be opened (%.100s), see the daemon log: %.7800s",
 		 fsd_client_text(failure, "error", error), fsd_client_text(failure, "name", name));

@@ -18,6 +18,7 @@ enum fsd_health {
 	FSD_CANNOT_OPEN = 9,
 	FSD_STUCK = 10,
 	FSD_AT_RISK = 11,
+	FSD_REVOKED = 12,
 };
 
 /* The worst of what the daemon's answer to "status" says, and one line of it for people. */

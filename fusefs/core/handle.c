@@ -9,6 +9,7 @@
 #include "core/shm.h"
 #include "guarded.h"
 #include "node/stop.h"
+#include "scope.h"
 
 #define BLOCK_HANDLES 1024
 #define MAX_BLOCKS 65536 /* only the used part of the array occupies memory */
@@ -58,12 +59,13 @@ struct fsd_handle *fsd_handle_new(struct fsd *fs, enum fsd_opener opener, int fl
 
 	pthread_mutex_lock(&all->lock);
 	handle = take_unused(all);
+	if (handle) /* fsd_handles_next_open() reads every record */
+		*handle = (struct fsd_handle){.number = handle->number,
+					      .opener = opener,
+					      .wrep.flags = flags};
 	pthread_mutex_unlock(&all->lock);
 	if (!handle)
 		return NULL;
-	*handle = (struct fsd_handle){.number = handle->number,
-				      .opener = opener,
-				      .wrep.flags = flags};
 	if (opener == FSD_BY_APPLICATION && atomic_fetch_add(&all->of_apps, 1) == 0)
 		fsd_stop_wake(fs->stop); /* daemon/wish.c listens from now on */
 	return handle;
@@ -88,6 +90,8 @@ void fsd_handle_describe(struct fsd_handle *handle, struct fuse_file_info *fi)
 	atomic_store_explicit(&handle->number, fi->fh, memory_order_release);
 	if (handle->opener == FSD_BY_READER)
 		return;
+	if (handle->opener == FSD_BY_APPLICATION)
+		atomic_store(&handle->open_inode, handle->inode->id);
 	/* A killed daemon closes its own files while it no longer answers: no FLUSH for those. */
 	fsd_fi_set_noflush(fi, handle->opener != FSD_BY_APPLICATION);
 	/* What changes is dropped by name (host.c). The backing file of a cached -shm never has anything newer. */
@@ -103,6 +107,7 @@ void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
 	if (!handle)
 		return;
 	of_app = handle->opener == FSD_BY_APPLICATION;
+	atomic_store(&handle->open_inode, 0);
 	assert(!of_app || atomic_load(&all->of_apps) > 0);
 	if (handle->io == FSD_IO_CACHED_SHM || handle->io == FSD_IO_PASSTHROUGH)
 		fsd_shm_release(fs, req, handle->inode);
@@ -116,6 +121,19 @@ void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
 	/* The last one to go may be what an unmounted directory was waiting for. */
 	if (of_app && atomic_fetch_sub(&all->of_apps, 1) == 1)
 		fsd_stop_wake(fs->stop);
+}
+
+bool fsd_handles_next_open(struct fsd *fs, uint64_t *cursor, uint64_t *inode)
+{
+	struct fsd_handles *all = fs->handles;
+
+	for (*inode = 0; !*inode;) {
+		LOCK_SCOPE(all->lock);
+		if (++*cursor > all->last_number)
+			return false;
+		*inode = all->blocks[*cursor / BLOCK_HANDLES][*cursor % BLOCK_HANDLES].open_inode;
+	}
+	return true;
 }
 
 long fsd_app_opens(struct fsd *fs)

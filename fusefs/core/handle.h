@@ -37,6 +37,7 @@ struct fsd_handle {
 	struct fsd_inode *inode; /* a reference; NULL at first, and for the top directory */
 	/* walrepl counts it as an open of `inode->file`. */
 	bool is_open;
+	_Atomic uint64_t open_inode; /* handle.c's alone: `inode->id` while an application has it */
 	/* flock.c's alone: it may hold a lock across the cluster, which this process has taken (0: not known) */
 	_Atomic bool has_flock;
 	_Atomic pid_t flock_process;
@@ -56,6 +57,10 @@ void fsd_handle_describe(struct fsd_handle *handle, struct fuse_file_info *fi);
 /* Release whatever the handle has acquired so far, and free it; NULL is allowed. `req` is the unanswered RELEASE, or
  * NULL. [any thread, holding no lock] */
 void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req);
+
+/* Walks the files that applications have open, one handle at a time. `*cursor` begins as 0. False: there are no more.
+ * [any thread] */
+bool fsd_handles_next_open(struct fsd *fs, uint64_t *cursor, uint64_t *inode);
 
 /* The number of files that applications have open, or are opening. The first and the last one wake the main loop.
  * [any thread] */

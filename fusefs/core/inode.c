@@ -186,12 +186,6 @@ void fsd_inode_forget(struct fsd *fs, uint64_t id, uint64_t lookups)
 	destroy(fs, dead);
 }
 
-/* The number of a database whose name has gone, or is another one's, while somebody has it open. The kernel goes on to ask
- * for its attributes when it is asked for those of the name (lookup.c). SQLite does that before it makes a journal, and
- * makes none unless it hears the number that the file had when it was opened: it would be the other one's journal, which the
- * next to open that would play back. */
-#define LOST_ITS_NAME (UINT64_C(1) << 62)
-
 int fsd_inode_attr(struct fsd_inode *inode, struct stat *st)
 {
 	struct wrep_file *file = inode->file;
@@ -204,7 +198,7 @@ int fsd_inode_attr(struct fsd_inode *inode, struct stat *st)
 		rv = wrep_file_stat(file, st);
 	st->st_ino = inode->id;
 	if (!rv && file && !st->st_nlink && wrep_file_is_database(file))
-		st->st_ino |= LOST_ITS_NAME;
+		st->st_ino |= FSD_LOST_ITS_NAME;
 	return rv;
 }
 

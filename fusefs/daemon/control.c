@@ -5,6 +5,7 @@
  *   {"command": "status", "ask": true}     the keys of `status --json`; "ask" may be absent: whose disk is full among
  *                                          the others? With "brief": true, "databases" and "files" are left out
  *   {"command": "role"}                    {"serves": true, "leads": false, "has_leader": true, "forwards": true}
+ *   {"command": "revoked"}                 see fsd_revoked_files_json()
  *   {"command": "quorum", "index": 17}     see quorum_answer(); "index" may be absent
  *   {"command": "pid"}                     {"pid": 4711, "descriptor_limit": 1024}
  *   {"command": "transfer", "to": "...",   {"leader": {...}}; "to" may be absent, and so may "keep_ms": for so long
@@ -46,6 +47,7 @@
 #include "daemon/handover.h"
 #include "daemon/policy_request.h"
 #include "daemon/questions.h"
+#include "daemon/revoked.h"
 #include "daemon/status.h"
 #include "daemon/vitals.h"
 #include "daemon/wish.h"
@@ -585,6 +587,8 @@ static json_t *answer_query(struct fsd *fs, const json_t *request)
 		return fsd_status_answer(fs, request);
 	if (!strcmp(command, "role"))
 		return answer_role(fs);
+	if (!strcmp(command, "revoked"))
+		return fsd_revoked_files_json(fs->daemon->revoked);
 	if (!strcmp(command, "quorum"))
 		return quorum_answer(fs, fsd_number_of(json_object_get(request, "index")));
 	if (!strcmp(command, "events"))

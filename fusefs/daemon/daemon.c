@@ -15,11 +15,11 @@
 #include "daemon/host.h"
 #include "daemon/installed.h"
 #include "daemon/questions.h"
+#include "daemon/revoked.h"
 #include "daemon/vitals.h"
 #include "daemon/watch.h"
 #include "daemon/wish.h"
 #include "mount/clone.h"
-#include "mount/former.h"
 #include "mount/numbers.h"
 #include "mount/place.h"
 #include "mount/session.h"
@@ -44,7 +44,7 @@ struct fsd *fsd_new(void)
 	fs->numbers = fsd_numbers_new();
 	fs->place = fsd_place_new();
 	fs->clone = fsd_clone_new();
-	d->former = fsd_former_new();
+	d->revoked = fsd_revoked_new(fs);
 	fs->admission = fsd_admission_new();
 	fs->inodes = fsd_inodes_new();
 	fs->handles = fsd_handles_new();
@@ -62,7 +62,7 @@ struct fsd *fsd_new(void)
 	d->watch = fsd_watch_new(fs);
 	d->vitals = fsd_vitals_new(fs);
 	d->history = fsd_history_new(fs);
-	if (fs->stop && fs->numbers && fs->place && fs->clone && d->former && fs->admission &&
+	if (fs->stop && fs->numbers && fs->place && fs->clone && d->revoked && fs->admission &&
 	    fs->inodes && fs->handles && fs->catch_up && fs->refusals && fs->ahead &&
 	    fs->caught_up && fs->settling && d->host && d->hasty && d->wish &&
 	    d->follow && d->questions && d->events && d->watch && d->vitals && d->history)

@@ -20,7 +20,7 @@ struct fsd_daemon {
 	_Atomic bool drained;	/* it neither leads nor asks for the lead, if another one can */
 	_Atomic bool unmounted; /* nor when nobody sees its mount any more (umount -l) */
 
-	struct fsd_former *former;
+	struct fsd_revoked *revoked;
 	struct fsd_host *host;
 	struct fsd_hasty *hasty;
 	struct fsd_wish *wish;

@@ -3,7 +3,8 @@
  *   /          a page for people (page.html), which asks for what follows
  *   /metrics   numbers for Prometheus
  *   /livez     200 unless a request is stuck, which only a restart ends
- *   /readyz    200 when databases can be opened here, no request is stuck and the node is not stale, else 503
+ *   /readyz    200 when databases can be opened here, no request is stuck, no revoked handle is in use and the node is not
+ *              stale, else 503
  *   /leader    200 when they can be opened and this node leads, else 503 with the leader's address between nodes
  *   /status    what `dqlitefs status --json` prints
  *   /events    what has happened: events.h; ?after=N: since then
@@ -29,6 +30,7 @@
 #include "daemon/history.h"
 #include "daemon/metrics.h"
 #include "daemon/page.h"
+#include "daemon/revoked.h"
 #include "daemon/status.h"
 #include "daemon/vitals.h"
 #include "node/addr.h"
@@ -86,6 +88,9 @@ static struct answer answer_ready(struct fsd *fs)
 	rlog_status(wrep_log(fs->wrep), &status);
 	if (!is_ready(fs, &status))
 		return plain(MHD_HTTP_SERVICE_UNAVAILABLE, "not ready\n");
+	if (fsd_revoked_in_use(fs->daemon->revoked))
+		return plain(MHD_HTTP_SERVICE_UNAVAILABLE,
+			     "revoked: a process uses revoked file handles or a previous mount\n");
 	wrep_reads_status(fs->wrep, &reads);
 	if (!fsd_freshness_is_lost(reads.staleness))
 		return plain(MHD_HTTP_OK, "ready\n");

@@ -11,6 +11,7 @@
 #include "daemon/daemon.h"
 #include "daemon/follow.h"
 #include "daemon/installed.h"
+#include "daemon/revoked.h"
 #include "daemon/vitals.h"
 #include "daemon/wish.h"
 #include "delays.h"
@@ -316,6 +317,37 @@ static void write_archives(FILE *out, const struct fsd *fs)
 	json_decref(archives);
 }
 
+/* The status names a limited number of processes, which bounds the number of series. */
+static void write_revoked(FILE *out, const struct fsd *fs)
+{
+	json_auto_t *status = fsd_revoked_json(fs->daemon->revoked);
+	const json_t *revoked = json_object_get(status, "revoked");
+	const json_t *processes = json_object_get(revoked, "processes");
+
+	number(out, "revoked_in_use", json_is_true(json_object_get(revoked, "in_use")),
+	       "Whether a process keeps using revoked file handles or a previous mount.");
+	number(out, "revoked_processes", fsd_number_of(json_object_get(revoked, "count")),
+	       "Processes that hold revoked file handles or a previous mount.");
+	number(out, "revoked_unnamed_files",
+	       fsd_number_of(json_object_get(revoked, "unnamed_files")),
+	       "Revoked files that are open in processes that the daemon cannot see.");
+	count(out, "revoked_terminations_total",
+	      fsd_number_of(json_object_get(revoked, "terminations")),
+	      "Processes that got SIGTERM because of --revoked=terminate.");
+	describe(out, "revoked_process_info", "gauge", "One of those processes, as labels.");
+	for (size_t i = 0; i < json_array_size(processes); i++) {
+		const json_t *process = json_array_get(processes, i);
+		char *name = fsd_bytes_of(json_object_get(process, "name"));
+
+		fprintf(out, "dqlitefs_revoked_process_info{pid=\"%" PRIu64 "\",holds=\"%s\",",
+			fsd_number_of(json_object_get(process, "pid")),
+			json_string_value(json_object_get(process, "holds")));
+		label(out, "name", name ? name : "");
+		fputs("} 1\n", out);
+		free(name);
+	}
+}
+
 static uint64_t open_descriptors(void)
 {
 	DIR *dir = opendir("/proc/self/fd");
@@ -376,6 +408,7 @@ static void write_mounted(FILE *out, struct fsd *fs)
 	write_member_versions(out, &status);
 	write_databases(out, fs);
 	write_archives(out, fs);
+	write_revoked(out, fs);
 }
 
 char *fsd_metrics(struct fsd *fs)

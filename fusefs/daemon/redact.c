@@ -45,6 +45,7 @@ static const char *const public_keys[] = {
 	"refused",
 	"removed",
 	"restart",
+	"revoked",
 	"role",
 	"state",
 	"stuck_seconds",
@@ -215,6 +216,7 @@ void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const 
 	redact_archives(json_object_get(status, "archives"));
 	keep_own_processes(user, json_object_get(status, "restart"));
 	keep_own_processes(user, json_object_get(status, "hasty"));
+	keep_own_processes(user, json_object_get(json_object_get(status, "revoked"), "processes"));
 	if (json_string_length(json_object_get(damage, "last")))
 		json_object_set_new(damage, "last", json_string(HIDDEN));
 	if (json_is_object(failure) && !is_listed(fs, user, json_object_get(failure, "name")))
@@ -242,5 +244,7 @@ void fsd_redact_events(const struct fsd *fs, const struct fsd_user *user, json_t
 			json_array_remove(events, i);
 		else if (!strcmp(kind, "damage-found"))
 			json_object_set_new(event, "text", json_string("this node found damage"));
+		else if (!strcmp(kind, "revoked-held") || !strcmp(kind, "revoked-signaled"))
+			json_object_set_new(event, "text", json_string(HIDDEN)); /* processes */
 	}
 }

@@ -29,8 +29,8 @@
 #include "daemon/host.h"
 #include "daemon/notice.h"
 #include "daemon/policy_request.h"
+#include "daemon/revoked.h"
 #include "mount/beneath.h"
-#include "mount/former.h"
 #include "mount/numbers.h"
 #include "mount/place.h"
 #include "node/log.h"
@@ -517,30 +517,6 @@ static int start_serving(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 			"the kernel did not start the file system: see its log (dmesg)");
 }
 
-/* Programs that are still at a mount before this one. */
-static void tell_of_former(struct fsd *fs, const struct fsd_options *options)
-{
-	struct fsd_mounted mounted = {.mountpoint = fs->mountpoint,
-				      .device = fsd_place_device(fs->place)};
-	char names[1024] = "", name[32];
-	pid_t pids[FSD_FORMER_USERS];
-	size_t count, len = 0;
-
-	fsd_numbers_of_databases(fs->numbers, &mounted.first);
-	fsd_former_mounted(fs->daemon->former, fs->daemon->state_fd, &mounted);
-	count = fsd_former_users(fs->daemon->former, pids);
-	for (size_t i = 0; i < count; i++) {
-		fsd_process_name(pids[i], name, sizeof(name));
-		len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%d (%s)",
-					len ? ", " : "", pids[i], name);
-	}
-	if (count)
-		fsd_notice(options, 'W',
-			   "programs still have files open on a previous mount, and get errors or "
-			   "stale data: restart them: %s",
-			   names);
-}
-
 int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd,
 	      char errmsg[FSD_ERRMSG_SIZE])
 {
@@ -564,7 +540,7 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	beneath_fd = fsd_beneath_open(fs->mountpoint);
 	rv = start_serving(fs, errmsg);
 	if (!rv) {
-		tell_of_former(fs, options);
+		fsd_revoked_start(fs->daemon->revoked, options);
 		tell_of_lead(fs, options);
 		tell_of_voters(fs, options);
 		fsd_data_disk_note(st.data, beneath_fd);

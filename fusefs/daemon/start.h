@@ -70,6 +70,8 @@ struct fsd_options {
 	bool foreground;
 	bool starts_empty; /* also where the data directory's disk seems to be missing */
 	enum fsd_lead lead;
+	bool terminates_revoked;   /* --revoked=terminate */
+	uint64_t revoked_grace_ms; /* between SIGTERM and SIGKILL */
 	/* The configuration file that was read, and an optional one that is missing; NULL: none. */
 	const char *config, *missing_config;
 	/* Tells the user who typed the command; NULL: the daemon log does. */

@@ -14,10 +14,10 @@
 #include "daemon/installed.h"
 #include "daemon/probe.h"
 #include "daemon/questions.h"
+#include "daemon/revoked.h"
 #include "daemon/vitals.h"
 #include "daemon/wish.h"
 #include "flocks.h"
-#include "mount/former.h"
 #include "node/process.h"
 #include "node/values.h"
 #include "node/version.h"
@@ -190,14 +190,6 @@ static json_t *processes_json(const pid_t *pids, size_t count)
 	return list;
 }
 
-/* Programs that are at a mount which has ended. */
-static json_t *former_json(struct fsd *fs)
-{
-	pid_t pids[FSD_FORMER_USERS];
-
-	return processes_json(pids, fsd_former_users(fs->daemon->former, pids));
-}
-
 /* Programs that try to write without a pause where they may not. */
 static json_t *hasty_json(struct fsd *fs)
 {
@@ -344,7 +336,7 @@ static json_t *node_json(struct fsd *fs, bool asks)
 	wrep_health(fs->wrep, &health);
 	return json_pack(
 		"{s:o, s:o, s:o, s:s, s:b, s:s, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, "
-		"s:o, s:o, s:o, s:o, s:o, s:o, s:i, s:b, s:b}",
+		"s:o, s:o, s:o, s:o, s:o, s:i, s:b, s:b}",
 		"node", fsd_hex_json(8, fs->daemon->identity.node), "address",
 		fsd_bytes_json(fs->daemon->identity.address), "tls", tls_json(fs), "role",
 		fsd_role_word(status.view.role), "leads", (int)wrep_leads(fs->wrep), "state",
@@ -354,10 +346,10 @@ static json_t *node_json(struct fsd *fs, bool asks)
 		fsd_number_json(status.commit_index), "applied_index",
 		fsd_number_json(status.delivered_index), "log", log_json(&status), "format",
 		format_json(&status), "fetch", fetch_json(&health), "damage", damage_json(&health),
-		"refused", refused_json(&status), "network", network_json(fs, &status), "restart",
-		former_json(fs), "hasty", hasty_json(fs), "follow_writer", follow_json(fs),
-		"members", members_json(fs, &status, asks), "voters_wanted",
-		(int)status.voters_wanted, "disk_full", (int)health.disk_full, "hidden_xattrs",
+		"refused", refused_json(&status), "network", network_json(fs, &status), "hasty",
+		hasty_json(fs), "follow_writer", follow_json(fs), "members",
+		members_json(fs, &status, asks), "voters_wanted", (int)status.voters_wanted,
+		"disk_full", (int)health.disk_full, "hidden_xattrs",
 		(int)(health.has_xattrs && !fs->xattrs));
 }
 
@@ -390,6 +382,7 @@ json_t *fsd_status_answer(struct fsd *fs, const json_t *request)
 	json_t *status = node_json(fs, json_is_true(json_object_get(request, "ask")));
 
 	json_object_update_new(status, fsd_vitals_json(fs->daemon->vitals));
+	json_object_update_new(status, fsd_revoked_json(fs->daemon->revoked));
 	json_object_set_new(status, "delegations", delegations_json(fs->wrep));
 	json_object_update_new(status, program_json());
 	json_object_set_new(status, "can_write", json_boolean(can_write(fs)));

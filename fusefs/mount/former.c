@@ -3,38 +3,32 @@
  *   7b1e6e2c-...                  another boot: nothing of it is open
  *   52 12803711022 2147484031     device, first inode number, id of the mount
  *
- * A file or directory that a process has open is of that mount when it is reached through it: the id of a mount is never
- * used again. In a container the mount has another id. There it counts that the file lies on that device, and has an inode
- * number that was given between the begin of that mount and of the one at hand (numbers.h). The kernel uses the number of a
- * device again as soon as nobody has anything of it open, for another mount of ours, too: then that one is mounted.
+ * An open file is of that mount if it is reached through it: the id of a mount is never used again. A container and a bind
+ * mount have other ids, and a mapping shows none. Such a file must lie on that device, and have one of that mount's first inode
+ * numbers (numbers.h). Later numbers prove nothing: the kernel gives an unused device to the next mount, which may be that of
+ * another node, and its applications must never be taken for holders.
  *
- * A line that nobody is found for is left out when the file is written the next time.
+ * A line that nobody is found for is left out when the file is written the next time. That of the last mount stays, because
+ * mappings are searched only afterwards.
  */
 #include "mount/former.h"
 
-#include <ctype.h>
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "guarded.h"
 #include "mount/mountinfo.h"
 #include "mount/numbers.h"
 #include "node/log.h"
 
-#ifndef STATX_MNT_ID_UNIQUE /* Linux 6.8 */
-#define STATX_MNT_ID_UNIQUE 0x4000U
-#endif
-
 #define RECORDS "mounts"
 #define RECORDS_MAX 32 /* former mounts that are remembered */
 #define BOOT_SIZE 64
+#define FIRST_NUMBERS (1U << 20) /* a mount that began 0.1 s later has none of them */
 
 struct record {
 	unsigned device;
@@ -43,21 +37,13 @@ struct record {
 };
 
 struct fsd_former {
-	struct record records[RECORDS_MAX +
-			      1]; /* the last one is the mount that is there; constant then */
+	struct record records[RECORDS_MAX + 1]; /* the last one is the mount that is there */
 	size_t count;
-	pthread_mutex_t lock;
-	pid_t users[FSD_FORMER_USERS] GUARDED_BY(lock);
-	size_t user_count GUARDED_BY(lock);
 };
 
 struct fsd_former *fsd_former_new(void)
 {
-	struct fsd_former *f = calloc(1, sizeof(*f));
-
-	if (f)
-		pthread_mutex_init(&f->lock, NULL);
-	return f;
+	return calloc(1, sizeof(struct fsd_former));
 }
 
 /* ---- the file ---------------------------------------------------------------------------------- */
@@ -90,7 +76,7 @@ static void read_records(struct fsd_former *f, int state_fd)
 		close(fd);
 }
 
-static void write_records(const struct fsd_former *f, int state_fd)
+void fsd_former_save(const struct fsd_former *f, int state_fd)
 {
 	int fd = openat(state_fd, RECORDS, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW,
 			0600);
@@ -102,7 +88,7 @@ static void write_records(const struct fsd_former *f, int state_fd)
 	if (file) {
 		fputs(boot, file);
 		for (size_t i = 0; i < f->count; i++)
-			if (f->records[i].used || i + 1 == f->count)
+			if (f->records[i].used || i + 2 >= f->count)
 				fprintf(file, "%u %" PRIu64 " %" PRIu64 "\n", f->records[i].device,
 					f->records[i].first, f->records[i].mount_id);
 		ok = !ferror(file);
@@ -117,29 +103,19 @@ static void write_records(const struct fsd_former *f, int state_fd)
 			strerror(errno));
 }
 
-/* ---- processes --------------------------------------------------------------------------------- */
+/* ---- the mounts -------------------------------------------------------------------------------- */
 
-/* Is what that name leads to, a descriptor or a working directory, of a former mount? */
-static bool is_former(struct fsd_former *f, int dir_fd, const char *name, bool contained)
+bool fsd_former_has(struct fsd_former *f, const struct fsd_open_file *file)
 {
-	const uint64_t now = f->records[f->count - 1].first;
-	struct statx about;
-	uint64_t place;
-	bool has_id;
+	const uint64_t place = fsd_numbers_place(file->inode);
 
-	/* The kernel's own knowledge: a file system that does not answer is not asked. */
-	if (statx(dir_fd, name, AT_STATX_DONT_SYNC, STATX_INO | STATX_MNT_ID_UNIQUE, &about) ||
-	    about.stx_dev_major)
-		return false;
-	place = fsd_numbers_place(about.stx_ino);
-	has_id = about.stx_mask & STATX_MNT_ID_UNIQUE; /* older kernels use an id again */
 	for (size_t i = 0; i + 1 < f->count; i++) {
 		struct record *r = &f->records[i];
 
-		if (about.stx_dev_minor != r->device)
+		if (file->device != r->device)
 			continue;
-		if ((has_id && about.stx_mnt_id == r->mount_id) ||
-		    ((contained || !has_id) && place >= r->first && place < now &&
+		if ((file->mount_id && file->mount_id == r->mount_id) ||
+		    (place >= r->first && place - r->first < FIRST_NUMBERS &&
 		     !fsd_mountinfo_has_device(r->device))) {
 			r->used = true;
 			return true;
@@ -148,67 +124,7 @@ static bool is_former(struct fsd_former *f, int dir_fd, const char *name, bool c
 	return false;
 }
 
-/* Is it in another mount namespace than this daemon? */
-static bool has_own_mounts(pid_t pid)
-{
-	struct stat own, its;
-	char path[64];
-
-	snprintf(path, sizeof(path), "/proc/%d/ns/mnt", pid);
-	return !stat("/proc/self/ns/mnt", &own) && !stat(path, &its) && own.st_ino != its.st_ino;
-}
-
-static bool has_former(struct fsd_former *f, pid_t pid)
-{
-	const bool contained = has_own_mounts(pid);
-	char path[64];
-	struct dirent *entry;
-	bool has;
-	DIR *dir;
-
-	snprintf(path, sizeof(path), "/proc/%d/cwd", pid);
-	has = is_former(f, AT_FDCWD, path, contained);
-	snprintf(path, sizeof(path), "/proc/%d/fd", pid);
-	dir = has ? NULL : opendir(path);
-	while (dir && !has && (entry = readdir(dir)))
-		has = entry->d_name[0] != '.' && is_former(f, dirfd(dir), entry->d_name, contained);
-	if (dir)
-		closedir(dir);
-	return has;
-}
-
-static void look_at_all(struct fsd_former *f)
-{
-	DIR *dir = opendir("/proc");
-	struct dirent *entry;
-	pid_t pid;
-
-	pthread_mutex_lock(&f->lock);
-	while (dir && f->user_count < FSD_FORMER_USERS && (entry = readdir(dir))) {
-		pid = isdigit((unsigned char)entry->d_name[0]) ? atoi(entry->d_name) : 0;
-		if (pid && pid != getpid() && has_former(f, pid))
-			f->users[f->user_count++] = pid;
-	}
-	pthread_mutex_unlock(&f->lock);
-	if (dir)
-		closedir(dir);
-}
-
-size_t fsd_former_users(struct fsd_former *f, pid_t pids[FSD_FORMER_USERS])
-{
-	size_t count = 0;
-
-	pthread_mutex_lock(&f->lock);
-	for (size_t i = 0; i < f->user_count; i++)
-		if (has_former(f, f->users[i]))
-			f->users[count++] = f->users[i];
-	f->user_count = count;
-	memcpy(pids, f->users, count * sizeof(*pids));
-	pthread_mutex_unlock(&f->lock);
-	return count;
-}
-
-void fsd_former_mounted(struct fsd_former *f, int state_fd, const struct fsd_mounted *mounted)
+bool fsd_former_mounted(struct fsd_former *f, int state_fd, const struct fsd_mounted *mounted)
 {
 	struct record *r;
 	struct statx about = {0};
@@ -219,7 +135,5 @@ void fsd_former_mounted(struct fsd_former *f, int state_fd, const struct fsd_mou
 	if (!statx(AT_FDCWD, mounted->mountpoint, AT_STATX_DONT_SYNC | AT_NO_AUTOMOUNT,
 		   STATX_MNT_ID_UNIQUE, &about))
 		r->mount_id = about.stx_mnt_id;
-	if (f->count > 1)
-		look_at_all(f);
-	write_records(f, state_fd);
+	return f->count > 1;
 }

@@ -14,6 +14,12 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+/* The number of a database whose name has gone, or is another one's, while somebody has it open. The kernel goes on to ask
+ * for its attributes when it is asked for those of the name (ops/lookup.c). SQLite does that before it makes a journal, and
+ * makes none unless it hears the number that the file had when it was opened: it would be the other one's journal, which the
+ * next to open that would play back. */
+#define FSD_LOST_ITS_NAME (UINT64_C(1) << 62)
+
 struct fsd_numbers;
 
 /* Before the guard is forked. NULL: out of memory. */

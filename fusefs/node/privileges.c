@@ -24,7 +24,7 @@ static const uint64_t kept =
 	BIT(CAP_CHOWN) | BIT(CAP_FOWNER) | BIT(CAP_FSETID) |
 	/* FS_IOC_SETFLAGS: the empty mount point is made immutable */
 	BIT(CAP_LINUX_IMMUTABLE) |
-	/* readlink() in /proc/PID/fd: who holds a database; kill(PID, 0): whether it lives */
+	/* readlink() in /proc/PID/fd: who holds a database; kill(PID, 0): whether it lives; --revoked=terminate */
 	BIT(CAP_SYS_PTRACE) | BIT(CAP_KILL) |
 	/* setpriority() of the threads that keep the cluster together */
 	BIT(CAP_SYS_NICE) |

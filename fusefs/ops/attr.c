@@ -95,6 +95,8 @@ void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	 * file (after_write.c). After an invalidation it ignores the answer. */
 	if (!rv && fsd_is_internal(fs, req) && fuse_req_ctx(req)->pid != wrep_applier_tid(fs->wrep))
 		fsd_session_invalidate(fs->session, ino, FSD_ATTRIBUTES_ONLY, 0);
+	if (rv && inode && !fsd_is_internal(fs, req))
+		atomic_store(&inode->failed_ms, rlog_clock_ms());
 	if (rv)
 		fsd_reply_read_err(req, rv);
 	else

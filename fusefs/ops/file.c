@@ -113,6 +113,8 @@ void fsd_op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct 
 		buf = allocated = malloc(size);
 	len = buf ? wrep_file_read(file, buf, size, (uint64_t)off) : -ENOMEM;
 	if (len < 0)
+		atomic_store(&handle->inode->failed_ms, rlog_clock_ms());
+	if (len < 0)
 		fsd_reply_read_err(req, (int)len);
 	else
 		fuse_reply_buf(req, buf, (size_t)len);
@@ -149,6 +151,8 @@ static void reply_write(struct fsd_pend *pend, int result)
 
 	assert(pend->write.cached || !pend->write.holds_pages);
 	end_write_back(pend);
+	if (result)
+		atomic_store(&inode->failed_ms, rlog_clock_ms());
 	if (result && op->hides_growth) /* its commit has failed */
 		wrep_file_show_growth(inode->file);
 	op->hides_growth &= !result;

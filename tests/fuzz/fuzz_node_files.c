@@ -112,6 +112,7 @@ static bool read_mounts(void)
 
 	MUST(former);
 	fsd_former_mounted(former, directory_fd, &mounted);
+	fsd_former_save(former, directory_fd);
 	free(former);
 	return true;
 }

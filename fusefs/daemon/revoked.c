@@ -1,0 +1,573 @@
+/* A task looks once a second, in four steps:
+ *
+ *   1. It lists the revoked files that applications have open. A file counts from its second look on, so an application
+ *      that reopens by itself is never named.
+ *   2. It searches /proc for the holders of those files and of previous mounts. The process that opened a file says little,
+ *      because descriptors are inherited and mappings outlive them. While nothing changes, it visits only the known holders.
+ *   3. It publishes the result.
+ *   4. With --revoked=terminate, it visits each holder again, and signals it if it still holds a file.
+ *
+ * A holder *uses* a revoked file if a call on that file has failed lately. Calls on a previous mount never reach this daemon,
+ * so every open file there counts as used. A directory of a previous mount is only named: its holder may be an idle shell.
+ * So is a removed database until a call on it fails, because a leftover connection to it does no harm.
+ *
+ * Step 2 can block (node/open_files.h), so nothing waits for the task, not even the end of the daemon. Step 1 therefore
+ * reaches walrepl through admission, as a request does.
+ */
+#include "daemon/revoked.h"
+
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+#include "core/admission.h"
+#include "core/handle.h"
+#include "core/inode.h"
+#include "daemon/daemon.h"
+#include "daemon/events.h"
+#include "daemon/notice.h"
+#include "mount/former.h"
+#include "mount/numbers.h"
+#include "mount/place.h"
+#include "node/log.h"
+#include "node/open_files.h"
+#include "node/stop.h"
+#include "node/task.h"
+#include "node/values.h"
+#include "scope.h"
+
+#define LOOK_MS 1000
+#define CPU_SHARE 20		/* looks take at most one part in so many of a CPU */
+#define SEARCH_ALL_MS 30000	/* finds the children that known holders have forked */
+#define IN_USE_MS 60000		/* after a failed call */
+#define TERMINATE_AFTER_MS 3000 /* `dqlitefs run` restarts its command before that */
+#define NAMED_MAX 16
+
+/* In ascending order of weight. */
+enum holds {
+	HOLDS_NOTHING,
+	HOLDS_REMOVED,
+	HOLDS_PREVIOUS_DIRECTORY,
+	HOLDS_REVOKED,
+	HOLDS_PREVIOUS_FILE,
+};
+
+struct file {
+	uint64_t inode;	 /* first: the key */
+	bool counts;	 /* the last look saw it too */
+	bool is_revoked; /* false: it is only removed */
+	bool is_used, has_holder;
+};
+
+struct holder {
+	pid_t pid;
+	uint64_t started_ticks;
+	char name[FSD_PROCESS_NAME_SIZE];
+	enum holds holds;
+	bool is_using, is_new;
+	int signal;	 /* the last one that it got; 0: none */
+	uint64_t due_ms; /* of the next one */
+};
+
+struct holders {
+	struct holder *all;
+	size_t count;
+	size_t unnamed_files; /* revoked and open, but in none of them */
+};
+
+struct fsd_revoked {
+	/* Constant once the task runs. */
+	struct fsd *fs;
+	struct fsd_former *former;
+	struct fsd_mounted mounted;
+	pid_t self; /* as /proc numbers it */
+	bool terminates;
+	uint64_t grace_ms;
+
+	/* The task's own. */
+	struct fsd_task task;
+	struct file *files; /* by inode */
+	size_t file_count;
+	struct holders holders;
+	bool reads_mappings, was_held;
+	uint64_t search_all_ms, terminations;
+
+	_Atomic bool in_use;
+	pthread_mutex_t lock; /* a leaf */
+	json_t *status GUARDED_BY(lock), *inodes GUARDED_BY(lock);
+};
+
+struct fsd_revoked *fsd_revoked_new(struct fsd *fs)
+{
+	AUTO_FREE struct fsd_revoked *r = calloc(1, sizeof(*r));
+
+	if (!r)
+		return NULL;
+	r->fs = fs;
+	r->former = fsd_former_new();
+	pthread_mutex_init(&r->lock, NULL);
+	return r->former ? TAKE_POINTER(r) : NULL;
+}
+
+/* Makes room for one more element in an array that has `count`. Returns the array, or NULL if it stays as it is. */
+static void *grow(void *array, size_t count, size_t element_size)
+{
+	return count & (count - 1) ? array : reallocarray(array, 2 * count + 1, element_size);
+}
+
+/* ---- 1. revoked files --------------------------------------------------------------------------- */
+
+static int by_inode(const void *a, const void *b)
+{
+	const uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+
+	return (x > y) - (x < y);
+}
+
+static struct file *find_file(const struct fsd_revoked *r, uint64_t inode)
+{
+	return r->files ? bsearch(&inode, r->files, r->file_count, sizeof(*r->files), by_inode)
+			: NULL;
+}
+
+static bool is_reported(const struct file *file)
+{
+	return file->counts && file->is_revoked;
+}
+
+/* Is the file revoked or removed? Then it is filled in. */
+static bool is_invalid(struct fsd_revoked *r, struct file *file)
+{
+	struct fsd_inode *inode;
+	enum wrep_validity validity = WREP_HANDLES_VALID;
+
+	if (!fsd_enter_as(r->fs, NULL, true))
+		return false;
+	inode = fsd_inode_find(r->fs, file->inode);
+	if (inode) {
+		const uint64_t failed_ms = atomic_load(&inode->failed_ms);
+
+		validity = wrep_file_validity(inode->file);
+		file->counts = find_file(r, file->inode);
+		file->is_used = failed_ms && rlog_clock_ms() < failed_ms + IN_USE_MS;
+		file->is_revoked = validity == WREP_HANDLES_REVOKED || file->is_used;
+		fsd_inode_unref(r->fs, inode);
+	}
+	fsd_leave(r->fs);
+	return validity != WREP_HANDLES_VALID;
+}
+
+/* 0 or -ENOMEM. A file that begins to count makes a search of all processes due. */
+static int list_files(struct fsd_revoked *r)
+{
+	AUTO_FREE struct file *files = NULL;
+	struct file file = {0};
+	size_t count = 0, kept = 0;
+	uint64_t cursor = 0;
+
+	while (fsd_handles_next_open(r->fs, &cursor, &file.inode)) {
+		struct file *grown;
+
+		if (!is_invalid(r, &file))
+			continue;
+		grown = grow(files, count, sizeof(*files));
+		if (!grown)
+			return -ENOMEM;
+		files = grown;
+		files[count++] = file;
+		if (file.counts && !find_file(r, file.inode)->counts)
+			r->search_all_ms = 0;
+	}
+	if (files)
+		qsort(files, count, sizeof(*files), by_inode);
+	for (size_t i = 0; i < count; i++)
+		if (!kept || files[kept - 1].inode != files[i].inode)
+			files[kept++] = files[i];
+	free(r->files);
+	r->files = TAKE_POINTER(files);
+	r->file_count = kept;
+	return 0;
+}
+
+/* ---- 2. their holders --------------------------------------------------------------------------- */
+
+struct search {
+	struct fsd_revoked *r;
+	struct holder one; /* the process at hand */
+	struct holders found;
+};
+
+static void note_file(const struct fsd_open_file *open_file, void *arg)
+{
+	struct search *s = arg;
+	enum holds holds = HOLDS_NOTHING;
+
+	if (open_file->device == s->r->mounted.device) {
+		struct file *file = find_file(s->r, open_file->inode & ~FSD_LOST_ITS_NAME);
+
+		if (!file || !file->counts)
+			return;
+		holds = file->is_revoked ? HOLDS_REVOKED : HOLDS_REMOVED;
+		file->has_holder = true;
+		s->one.is_using |= file->is_used;
+	} else if (fsd_former_has(s->r->former, open_file)) {
+		holds = open_file->is_directory ? HOLDS_PREVIOUS_DIRECTORY : HOLDS_PREVIOUS_FILE;
+		s->one.is_using |= !open_file->is_directory;
+	}
+	if (holds > s->one.holds)
+		s->one.holds = holds;
+}
+
+/* Fills `s->one` in. The daemon and its guard hold nothing. 0 or -errno. */
+static int inspect(const struct fsd_process *p, struct search *s)
+{
+	int rv;
+
+	s->one = (struct holder){.pid = p->pid, .started_ticks = p->started_ticks};
+	memcpy(s->one.name, p->name, sizeof(p->name));
+	if (p->pid == s->r->self || p->parent == s->r->self)
+		return 0;
+	rv = fsd_process_descriptors(p, note_file, s);
+	return rv || !s->r->reads_mappings ? rv : fsd_process_mappings(p, note_file, s);
+}
+
+static bool is_same_process(const struct holder *a, const struct holder *b)
+{
+	return a->pid == b->pid && a->started_ticks == b->started_ticks;
+}
+
+static bool holds_file(const struct holder *h)
+{
+	return h->holds > HOLDS_PREVIOUS_DIRECTORY;
+}
+
+static bool holds_previous(const struct holder *h)
+{
+	return h->holds == HOLDS_PREVIOUS_DIRECTORY || h->holds == HOLDS_PREVIOUS_FILE;
+}
+
+static int add_if_holder(const struct fsd_process *p, void *arg)
+{
+	struct search *s = arg;
+	const struct holders *known = &s->r->holders;
+	const int rv = inspect(p, s);
+	struct holder *grown;
+
+	if (rv || !s->one.holds)
+		return rv;
+	s->one.is_new = true;
+	s->one.due_ms = rlog_clock_ms() + TERMINATE_AFTER_MS;
+	for (size_t i = 0; i < known->count; i++) {
+		const struct holder *h = &known->all[i];
+
+		if (!is_same_process(h, &s->one) || holds_file(h) < holds_file(&s->one))
+			continue;
+		s->one.is_new = false;
+		s->one.signal = h->signal;
+		s->one.due_ms = h->due_ms;
+	}
+	grown = grow(s->found.all, s->found.count, sizeof(*grown));
+	if (!grown)
+		return -ENOMEM;
+	s->found.all = grown;
+	s->found.all[s->found.count++] = s->one;
+	return 0;
+}
+
+/* Searches all processes, or the known holders. 0 or -errno. The caller frees `s->found.all` in either case. */
+static int search(struct search *s, bool everywhere)
+{
+	struct fsd_revoked *r = s->r;
+	int rv = 0;
+
+	s->found.count = s->found.unnamed_files = 0;
+	for (size_t i = 0; i < r->file_count; i++)
+		r->files[i].has_holder = false;
+	if (everywhere)
+		rv = fsd_process_visit_all(add_if_holder, s);
+	for (size_t i = 0; !everywhere && !rv && i < r->holders.count; i++)
+		rv = fsd_process_visit(r->holders.all[i].pid, add_if_holder, s);
+	for (size_t i = 0; i < r->file_count; i++)
+		s->found.unnamed_files += is_reported(&r->files[i]) && !r->files[i].has_holder;
+	return rv;
+}
+
+static bool differ(const struct holders *a, const struct holders *b)
+{
+	return a->count != b->count || a->unnamed_files != b->unnamed_files;
+}
+
+/* A holder that has gone may have left its files to a child, even during the search. So after every change, this look and
+ * the next one search all processes. 0, or -errno: the holders stay as they were. */
+static int find_holders(struct fsd_revoked *r)
+{
+	const uint64_t now_ms = rlog_clock_ms();
+	bool everywhere = now_ms >= r->search_all_ms;
+	struct search s = {.r = r};
+	int rv = search(&s, everywhere);
+
+	if (!rv && !everywhere && differ(&s.found, &r->holders)) {
+		everywhere = true;
+		rv = search(&s, everywhere);
+	}
+	if (rv) {
+		free(s.found.all);
+		return rv;
+	}
+	if (differ(&s.found, &r->holders))
+		r->search_all_ms = 0;
+	else if (everywhere && (s.found.count || s.found.unnamed_files))
+		r->search_all_ms = now_ms + SEARCH_ALL_MS;
+	else if (everywhere)
+		r->search_all_ms = UINT64_MAX;
+	free(r->holders.all);
+	r->holders = s.found;
+	return 0;
+}
+
+/* ---- 3. the report ------------------------------------------------------------------------------ */
+
+static json_t *holder_json(const struct holder *h)
+{
+	static const char *const words[] = {[HOLDS_REMOVED] = "removed",
+					    [HOLDS_PREVIOUS_DIRECTORY] = "previous-directory",
+					    [HOLDS_REVOKED] = "revoked",
+					    [HOLDS_PREVIOUS_FILE] = "previous-file"};
+
+	return json_pack("{s:i, s:o, s:s, s:b}", "pid", h->pid, "name", fsd_bytes_json(h->name),
+			 "holds", words[h->holds], "in_use", (int)h->is_using);
+}
+
+/* Those that use their files come first, so that the limit cuts off the others. */
+static void name_holders(const struct holders *holders, json_t *named, json_t *restart)
+{
+	for (int is_using = 1; is_using >= 0; is_using--) {
+		for (size_t i = 0; i < holders->count; i++) {
+			const struct holder *h = &holders->all[i];
+
+			if (h->is_using == is_using && json_array_size(named) < NAMED_MAX)
+				json_array_append_new(named, holder_json(h));
+			if (h->is_using == is_using && json_array_size(restart) < NAMED_MAX &&
+			    holds_previous(h))
+				json_array_append_new(restart,
+						      json_pack("{s:i, s:o}", "pid", h->pid, "name",
+								fsd_bytes_json(h->name)));
+		}
+	}
+}
+
+static void publish(struct fsd_revoked *r)
+{
+	json_t *named = json_array(), *restart = json_array(), *inodes = json_array(), *status;
+	bool in_use = false;
+
+	for (size_t i = 0; i < r->file_count; i++) {
+		if (!is_reported(&r->files[i]))
+			continue;
+		in_use |= r->files[i].is_used;
+		json_array_append_new(inodes, fsd_number_json(r->files[i].inode));
+	}
+	for (size_t i = 0; i < r->holders.count; i++)
+		in_use |= r->holders.all[i].is_using;
+	name_holders(&r->holders, named, restart);
+	status = json_pack("{s:o, s:{s:s, s:b, s:o, s:o, s:o, s:o}}", "restart", restart, "revoked",
+			   "action", r->terminates ? "terminate" : "report", "in_use", (int)in_use,
+			   "count", fsd_number_json(r->holders.count), "processes", named,
+			   "unnamed_files", fsd_number_json(r->holders.unnamed_files),
+			   "terminations", fsd_number_json(r->terminations));
+	atomic_store(&r->in_use, in_use);
+
+	LOCK_SCOPE(r->lock);
+	json_decref(r->status);
+	json_decref(r->inodes);
+	r->status = status;
+	r->inodes = inodes;
+}
+
+bool fsd_revoked_in_use(struct fsd_revoked *r)
+{
+	return atomic_load(&r->in_use);
+}
+
+json_t *fsd_revoked_json(struct fsd_revoked *r)
+{
+	LOCK_SCOPE(r->lock);
+	return json_deep_copy(r->status);
+}
+
+json_t *fsd_revoked_files_json(struct fsd_revoked *r)
+{
+	LOCK_SCOPE(r->lock);
+	return json_pack("{s:o, s:o, s:o}", "mount", fsd_number_json(r->mounted.first), "device",
+			 fsd_number_json(r->mounted.device), "inodes", json_deep_copy(r->inodes));
+}
+
+/* Writes an event and a line in the daemon log. With `options`, the line also goes to the user who mounts. */
+static void tell_held(struct fsd_revoked *r, const struct fsd_options *options, const char *what,
+		      const char *who)
+{
+	r->was_held = true;
+	fsd_events_add(r->fs->daemon->events, &(struct fsd_event){.kind = "revoked-held"}, "%s: %s",
+		       what, who);
+	if (options)
+		fsd_notice(options, 'W', "%s: %s", what, who);
+	else
+		fsd_log('W', "%s: %s", what, who);
+}
+
+/* Names the new holders of revoked files, or those of previous mounts. */
+static void tell_new(struct fsd_revoked *r, const struct fsd_options *options, bool of_revoked)
+{
+	char who[NAMED_MAX * (FSD_PROCESS_NAME_SIZE + 16) + 32] = "";
+	size_t count = 0, len = 0;
+
+	for (size_t i = 0; i < r->holders.count; i++) {
+		const struct holder *h = &r->holders.all[i];
+
+		if (h->is_new && (of_revoked ? h->holds == HOLDS_REVOKED : holds_previous(h)) &&
+		    count++ < NAMED_MAX)
+			len += (size_t)snprintf(who + len, sizeof(who) - len, "%s%d (%s)",
+						len ? ", " : "", h->pid, h->name);
+	}
+	if (count > NAMED_MAX)
+		snprintf(who + len, sizeof(who) - len, " and %zu more", count - NAMED_MAX);
+	if (count)
+		tell_held(
+			r, options,
+			of_revoked
+				? "programs still hold revoked file handles, and get errors: restart them"
+				: "programs still have files open on a previous mount, and get errors or "
+				  "stale data: restart them",
+			who);
+}
+
+static void tell(struct fsd_revoked *r, bool had_unnamed)
+{
+	tell_new(r, NULL, true);
+	tell_new(r, NULL, false);
+	if (r->holders.unnamed_files && !had_unnamed)
+		tell_held(r, NULL, "programs that the daemon cannot see hold revoked file handles",
+			  "restart them, and run the daemon in their PID namespace");
+	if (!r->was_held || r->holders.count || r->holders.unnamed_files)
+		return;
+	r->was_held = false;
+	fsd_events_add(r->fs->daemon->events, &(struct fsd_event){.kind = "revoked-released"},
+		       "no program holds revoked file handles or a previous mount any more");
+}
+
+/* ---- 4. termination ----------------------------------------------------------------------------- */
+
+struct target {
+	struct fsd_revoked *r;
+	struct holder *holder;
+};
+
+/* The check and the signal go through the same pidfd, so they concern the same process. */
+static int signal_if_holder(const struct fsd_process *p, void *arg)
+{
+	static struct fsd_log_limit limit;
+	const struct target *target = arg;
+	struct fsd_revoked *r = target->r;
+	struct holder *h = target->holder;
+	const char *word = h->signal ? "SIGKILL" : "SIGTERM";
+	struct search s = {.r = r};
+	int rv = inspect(p, &s);
+
+	if (rv || !is_same_process(h, &s.one) || !holds_file(&s.one) ||
+	    fsd_stop_is_asked(r->fs->stop))
+		return rv;
+	h->signal = h->signal ? SIGKILL : SIGTERM;
+	h->due_ms = rlog_clock_ms() + r->grace_ms;
+	rv = fsd_process_signal(p, h->signal);
+	if (rv && rv != -ESRCH)
+		fsd_log_limited(
+			&limit, 'W',
+			"cannot signal a program that holds revoked file handles: restart it, "
+			"and give the daemon CAP_KILL pid=%d name=%s error=\"%s\"",
+			h->pid, h->name, strerror(-rv));
+	if (rv)
+		return rv;
+	r->terminations += h->signal == SIGTERM;
+	fsd_log_limited(
+		&limit, 'W',
+		"sent %s to a program that holds revoked file handles or files of a previous "
+		"mount pid=%d name=%s",
+		word, h->pid, h->name);
+	fsd_events_add(r->fs->daemon->events, &(struct fsd_event){.kind = "revoked-signaled"},
+		       "sent %s to %d (%s)", word, h->pid, h->name);
+	return 0;
+}
+
+/* Process 1 is spared: the daemon would end with it. */
+static void terminate_due(struct fsd_revoked *r)
+{
+	for (size_t i = 0; i < r->holders.count; i++) {
+		struct holder *h = &r->holders.all[i];
+
+		if (holds_file(h) && h->pid != 1 && h->signal != SIGKILL &&
+		    rlog_clock_ms() >= h->due_ms)
+			fsd_process_visit(h->pid, signal_if_holder, &(struct target){r, h});
+	}
+}
+
+/* ---- the task ----------------------------------------------------------------------------------- */
+
+static int64_t thread_cpu_ms(void)
+{
+	struct timespec t;
+
+	clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
+	return t.tv_sec * 1000 + t.tv_nsec / 1000000;
+}
+
+static int look(void *arg)
+{
+	struct fsd_revoked *r = arg;
+	const bool had_unnamed = r->holders.unnamed_files;
+	const int64_t begin_ms = thread_cpu_ms();
+	int64_t pause_ms;
+
+	if (fsd_stop_is_asked(r->fs->stop))
+		return FSD_TASK_IDLE;
+	if (!list_files(r) && !find_holders(r) && !fsd_stop_is_asked(r->fs->stop)) {
+		tell(r, had_unnamed);
+		if (r->terminates)
+			terminate_due(r);
+		publish(r);
+	}
+	pause_ms = (thread_cpu_ms() - begin_ms) * CPU_SHARE;
+	return pause_ms > LOOK_MS ? (int)pause_ms : LOOK_MS;
+}
+
+static pid_t own_pid_in_proc(void)
+{
+	char text[16] = "";
+
+	return readlink("/proc/self", text, sizeof(text) - 1) > 0 ? (pid_t)strtol(text, NULL, 10)
+								  : getpid();
+}
+
+/* The first search leaves the mappings out, so that nothing can block the start. */
+void fsd_revoked_start(struct fsd_revoked *r, const struct fsd_options *options)
+{
+	struct fsd *fs = r->fs;
+
+	r->self = own_pid_in_proc();
+	r->terminates = options->terminates_revoked;
+	r->grace_ms = options->revoked_grace_ms;
+	r->mounted = (struct fsd_mounted){.mountpoint = fs->mountpoint,
+					  .device = fsd_place_device(fs->place)};
+	fsd_numbers_of_databases(fs->numbers, &r->mounted.first);
+	if (fsd_former_mounted(r->former, fs->daemon->state_fd, &r->mounted)) {
+		find_holders(r);
+		tell_new(r, options, false);
+		r->search_all_ms = 0;
+	} else {
+		r->search_all_ms = UINT64_MAX;
+	}
+	fsd_former_save(r->former, fs->daemon->state_fd);
+	publish(r);
+	r->reads_mappings = true;
+	fsd_task_start(&r->task, FSD_ON_WORKER, look, r, LOOK_MS);
+}

@@ -1,0 +1,56 @@
+/* Which files the processes of this machine have open: by a descriptor, a mapping, or as their working directory.
+ *
+ * /proc and the kernel's cached attributes tell that. No file system is asked, so a dead or hung mount does no harm. A process
+ * that the caller may not inspect has no files, and one in a PID namespace that /proc does not show is missing.
+ * [any thread, holding no lock]
+ */
+#ifndef FUSEFS_OPEN_FILES_H
+#define FUSEFS_OPEN_FILES_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/types.h>
+
+#ifndef STATX_MNT_ID_UNIQUE /* Linux 6.8 */
+#define STATX_MNT_ID_UNIQUE 0x4000U
+#endif
+
+#define FSD_PROCESS_NAME_SIZE 16
+
+struct fsd_process {
+	/* Its directory in /proc. It is a pidfd too: it never refers to a later process with the same pid. */
+	int fd;
+	pid_t pid, parent, group;
+	uint64_t started_ticks;		  /* with `pid`, identifies the process */
+	char state;			  /* as in proc_pid_stat(5) */
+	char name[FSD_PROCESS_NAME_SIZE]; /* any bytes */
+};
+
+/* A file on a file system without a disk, such as FUSE. */
+struct fsd_open_file {
+	unsigned device; /* the minor number */
+	uint64_t inode;
+	uint64_t mount_id; /* never used again; 0 for a mapping, and before Linux 6.8 */
+	bool is_directory;
+};
+
+/* `process` is valid during the call. Returns 0, or -errno to end the walk. */
+typedef int fsd_process_visitor(const struct fsd_process *process, void *arg);
+
+/* These visit one process, if it exists, and all processes. They return 0, the visitor's error, or -errno if descriptors or
+ * memory ran out. */
+int fsd_process_visit(pid_t pid, fsd_process_visitor *visit, void *arg);
+int fsd_process_visit_all(fsd_process_visitor *visit, void *arg);
+
+/* Call `note` for each open file, perhaps repeatedly. They return 0, or -errno if descriptors or memory ran out.
+ *
+ * The list of mappings needs the process's memory lock, which a process can hold while it waits for a hung mount. Such a
+ * process is skipped, but one that just begins to wait blocks the caller. */
+typedef void fsd_file_visitor(const struct fsd_open_file *file, void *arg);
+int fsd_process_descriptors(const struct fsd_process *process, fsd_file_visitor *note, void *arg);
+int fsd_process_mappings(const struct fsd_process *process, fsd_file_visitor *note, void *arg);
+
+/* 0 or -errno; -ESRCH: it has ended. */
+int fsd_process_signal(const struct fsd_process *process, int signal);
+
+#endif

@@ -1,0 +1,229 @@
+"""Processes with revoked file handles or a previous mount are named, make the node unready, and are restarted."""
+
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+
+import pytest
+from harness import PROGRAM, PYTHON, WORKERS, Cluster, Connection, Node, SqlError, run, sql, until
+from test_health import check
+from test_http import LINE, get
+from test_ordinary_users import BOB, ask, command, open_up, user
+from test_vitals import event_kinds, readyz, start_alone, with_http
+
+PATIENCE = 60
+REVOKED = 12
+OWN_PIDS = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "--propagation=unchanged"]
+
+
+class Program:
+    """A process whose lines are collected."""
+
+    def __init__(self, workspace, *words, cwd=None):
+        self.path = workspace.base / f"output-{len(workspace.children)}"
+        with open(self.path, "wb") as out:
+            words = ["setpriv", "--pdeathsig=KILL", *map(str, words)]
+            self.process = subprocess.Popen(words, stdout=out, cwd=cwd)
+        workspace.children.append(self.process)
+
+    def said(self, word):
+        """The pids that have printed that word."""
+        return [int(line.split()[1]) for line in self.path.read_text().splitlines() if line.startswith(word)]
+
+    def wait_holds(self, count=1):
+        until(f"{count} processes have held the file", lambda: len(self.said("holds")) >= count, PATIENCE)
+        self.pid = self.said("holds")[count - 1]
+        return self
+
+    @property
+    def lives(self):
+        return self.process.poll() is None
+
+
+def holding(path, how):
+    return [PYTHON, WORKERS / "holder.py", path, how]
+
+
+def hold(node, db, how="open", prefix=()):
+    return Program(node.workspace, *prefix, *holding(node.path(db), how)).wait_holds()
+
+
+def pair(workspace, *options, prefix=()):
+    """Two nodes with app.db and other.db. The second one has the options."""
+    cluster = Cluster(workspace, 2, prefixes=[(), prefix])
+    with_http(cluster.nodes[1]).options += options
+    if prefix:  # the mount is to be seen outside the daemon's mount namespace
+        assert run(["mount", "--bind", "--make-shared", cluster.nodes[1].dir, cluster.nodes[1].dir]).code == 0
+    cluster.start()
+    for db in ("app.db", "other.db"):
+        sql(cluster.nodes[0], db, "PRAGMA journal_mode=WAL; CREATE TABLE t(x); INSERT INTO t VALUES(1)", busy_ms=20000)
+    cluster.wait_equal()
+    return cluster.nodes
+
+
+def revoke_elsewhere(node):
+    """Copies another database over app.db."""
+    sql(node, node.workspace.base / "new.db", "CREATE TABLE IF NOT EXISTS u(x)")
+    until("it is copied", lambda: run(["cp", node.workspace.base / "new.db", node.path("app.db")]).code == 0, PATIENCE)
+
+
+def revoked(node):
+    return node.status()["revoked"]
+
+
+def named(node):
+    return {each["pid"]: each["holds"] for each in revoked(node)["processes"]}
+
+
+def wait_named(node, expected):
+    def are_named():
+        assert named(node) == expected
+        return True
+
+    until("the holders are named", are_named, PATIENCE)
+
+
+def wait_ready(node):
+    until("the node is ready", lambda: check(node)[0] == 0 and readyz(node) == 200, PATIENCE)
+
+
+def test_holders_are_named_and_only_use_makes_the_node_unready(workspace):
+    open_up(workspace)
+    other, node = pair(workspace)
+    odd = workspace.base / 'a") \n\\<b'
+    odd.symlink_to(shutil.which("sleep"))
+    script = 'exec 3<"$1"; echo holds $$; exec "$2" 600'
+    sleeper = Program(workspace, "sh", "-c", script, "sh", node.path("app.db"), odd)
+    holders = [sleeper.wait_holds(), hold(node, "app.db", "mapped"), hold(node, "app.db", "inherited")]
+    holders.append(hold(node, "app.db", prefix=["unshare", "--mount"]))
+    hold(node, "other.db")
+    leaving = hold(node, "app.db")
+    with Connection(node, "app.db", busy_ms=20000) as connection:
+        assert connection.value("SELECT x FROM t") == 1
+        revoke_elsewhere(other)
+        staying = {holder.pid: "revoked" for holder in (*holders, connection.process)}
+        wait_named(node, staying | {leaving.pid: "revoked"})
+        assert sql(node, "app.db", "SELECT count(*) FROM u", busy_ms=20000) == "0"
+        leaving.process.kill()
+        wait_named(node, staying)
+        wait_ready(node)
+        assert not revoked(node)["in_use"] and "revoked-held" in event_kinds(node)
+        assert f'revoked  {sleeper.pid} (a") \\n\\\\<b): holds revoked file handles\n' in node.text_status()
+        metrics = [line for line in get(node.http, "/metrics")[1].splitlines() if line.startswith("dqlitefs_revoked")]
+        assert all(map(LINE.fullmatch, metrics)) and "dqlitefs_revoked_processes 5" in metrics
+        assert sum(f'_info{{pid="{sleeper.pid}"' in line for line in metrics) == 1
+
+        def fails():
+            with pytest.raises(SqlError, match="disk I/O error"):
+                connection.execute("SELECT x FROM t")
+            return check(node)[0] == REVOKED
+
+        until("the check fails", fails, PATIENCE)
+        assert "keeps using revoked file handles" in check(node)[1] and readyz(node) == 503
+        assert run([PROGRAM, "wait", node.mnt]).code == 0, "a restarted application must not wait for the others"
+        assert run(command(node, user(BOB), "status", "--check")).code == REVOKED
+        assert json.loads(run(command(node, user(BOB), "status", "--json")).out)["revoked"]["processes"] == []
+        events = ask(node, user(BOB), '{"command": "events", "after": 0}').out
+        assert "revoked-held" in events and f"{sleeper.pid} (" not in events
+    assert all(holder.lives and not holder.said("term") for holder in holders)
+    for holder in holders:
+        os.kill(holder.pid, signal.SIGKILL)
+    wait_ready(node)
+    until("the end is reported", lambda: "revoked-released" in event_kinds(node) and not named(node), PATIENCE)
+
+
+def test_terminate_ends_exactly_the_holders(workspace):
+    other, node = pair(workspace, "--revoked=terminate", "--revoked-grace=1")
+    stubborn, mapped, forked = (hold(node, "app.db", how) for how in ("stubborn", "mapped", "inherited"))
+    innocents = [hold(node, "other.db"), hold(other, "other.db"), hold(other, "other.db", "mapped")]
+    revoke_elsewhere(other)
+    until("the node has noticed", lambda: "revoked-held" in event_kinds(node), PATIENCE)
+    other.pause()  # the search passes files of a hung mount
+    assert stubborn.process.wait(PATIENCE) == -signal.SIGKILL
+    wait_named(node, {})
+    terminated = re.findall(r"sent SIGTERM to (\d+) ", get(node.http, "/events")[1])
+    assert sorted(map(int, terminated)) == sorted(holder.pid for holder in (stubborn, mapped, forked))
+    assert all(each.lives and each.process.pid not in each.said("term") for each in (forked, *innocents))
+    assert revoked(node)["terminations"] == 3
+    other.resume()
+
+
+def test_removed_database_counts_once_it_is_replaced_or_a_write_fails(workspace):
+    other, node = pair(workspace, "--revoked=terminate")
+    idle = hold(node, "other.db")
+    with Connection(node, "app.db", busy_ms=20000) as connection:
+        assert connection.value("SELECT x FROM t") == 1
+        assert run(["rm", other.path("app.db"), other.path("other.db")]).code == 0
+        wait_named(node, {idle.pid: "removed", connection.process.pid: "removed"})
+        with pytest.raises(SqlError, match="disk I/O error"):
+            connection.execute("INSERT INTO t VALUES(2)")
+        assert connection.process.wait(PATIENCE) == -signal.SIGTERM
+    wait_named(node, {idle.pid: "removed"})
+    wait_ready(node)
+    assert not idle.said("term")
+    sql(other, "other.db", "CREATE TABLE t(x)", busy_ms=20000)
+    assert idle.process.wait(PATIENCE) == 0
+
+
+def test_previous_mount_ends_holders_of_files_and_spares_a_shell(workspace):
+    node = start_alone(Node(workspace, "n1"))
+    sql(node, "app.db", "CREATE TABLE t(x)", busy_ms=20000)
+    shell = Program(workspace, "sh", "-c", "echo holds $$; exec sleep 600", cwd=node.mnt).wait_holds()
+    mapped, closing = hold(node, "app.db", "mapped"), hold(node, "app.db", "closing")
+    contained = hold(node, "app.db", prefix=["unshare", "--mount"])
+    node.kill9()
+    node.start()
+    files = {holder.pid: "previous-file" for holder in (mapped, closing, contained)}
+    wait_named(node, files | {shell.pid: "previous-directory"})
+    until("the check fails", lambda: check(node)[0] == REVOKED, PATIENCE)
+    assert "keeps using a previous mount" in check(node)[1] and readyz(node) == 503
+
+    config = workspace.base / "node.conf"
+    config.write_text("revoked = terminate\nrevoked-grace = 1h\n")
+    node.stop()
+    node.options += ["--config", str(config)]
+    node.prefix = ["env", "DQLITEFS_REVOKED=report"]
+    node.start()
+    wait_named(node, {shell.pid: "previous-directory"})
+    wait_ready(node)
+    assert mapped.process.wait(PATIENCE) == contained.process.wait(PATIENCE) == 0
+    assert shell.lives and closing.lives and revoked(node)["terminations"] == 3
+
+
+def test_holder_that_the_daemon_cannot_see_is_counted_and_run_restarts_it(workspace):
+    other, node = pair(workspace, "--revoked=terminate", prefix=OWN_PIDS)
+    script = '"$@" & wait'
+    supervisor = [PROGRAM, "run", node.mnt, "--settle=0", "--grace=1", "--", "sh", "-c", script, "sh"]
+    app = Program(workspace, *supervisor, *holding(node.path("app.db"), "stubborn")).wait_holds()
+    bystander = Program(workspace, *supervisor, *holding(node.path("other.db"), "open")).wait_holds()
+    first, unseen = app.pid, hold(node, "app.db")
+    revoke_elsewhere(other)
+    app.wait_holds(2)
+    until("the first process is gone", lambda: not os.path.exists(f"/proc/{first}/cwd"), PATIENCE)
+    assert len(bystander.said("holds")) == 1
+    assert (named(node), revoked(node)["unnamed_files"]) == ({}, 1) and unseen.lives
+    assert "processes that the daemon cannot see: 1" in node.text_status()
+
+
+def test_run_restarts_its_command_in_the_new_mount_after_a_short_outage(workspace):
+    node = start_alone(Node(workspace, "n1"))
+    sql(node, "app.db", "CREATE TABLE t(x)", busy_ms=20000)
+    app = Program(workspace, PROGRAM, "run", node.mnt, "--settle=0", "--", *holding("app.db", "open"), cwd=node.mnt)
+    app.wait_holds()
+    app.process.send_signal(signal.SIGSTOP)  # it misses the outage
+    node.kill9()
+    node.start()
+    until("the node serves", lambda: check(node)[0] == REVOKED, PATIENCE)
+    app.process.send_signal(signal.SIGCONT)
+    app.wait_holds(2)
+    assert app.said("term") == app.said("holds")[:1]
+    wait_ready(node)
+
+
+def test_wrong_action_is_refused(tmp_path):
+    for words, env in ((["--revoked=kill"], {}), ([], {"DQLITEFS_REVOKED": "kill"})):
+        result = run([PROGRAM, "mount", tmp_path, "--check", *words], env=env)
+        assert result.code == 2 and "not one of report, terminate" in result.err, result
