@@ -14,13 +14,14 @@ x-node: &node
     - --listen=0.0.0.0:7000
     - --join=node1:7000,node2:7000,node3:7000
     - --http=0.0.0.0:7080
+    - --revoked=terminate
   environment:
     DQLITEFS_OWNER: "1000:1000"
   secrets: [secret]
   devices: [/dev/fuse]
   cap_add: [SYS_ADMIN, SYS_PTRACE]
   security_opt: ["apparmor=unconfined"] # Docker's profile forbids mounting
-  pid: host # the daemon identifies the applications' processes
+  pid: host # the daemon identifies the applications' processes, and ends those with revoked handles
   restart: unless-stopped
   stop_grace_period: 90s
   healthcheck:

@@ -72,6 +72,9 @@ spec:
             - --advertise=$(POD_NAME).app-nodes:7000
             - --join=app-0.app-nodes:7000,app-1.app-nodes:7000,app-2.app-nodes:7000
             - --http=0.0.0.0:7080
+            # Ends processes whose file handles are revoked, or of a previous mount. The kubelet restarts their container.
+            - --revoked=terminate
+            - --revoked-grace=30
           env:
             - name: POD_NAME
               valueFrom:

@@ -91,6 +91,23 @@ groups:
           summary: Damaged pages were found on {{ $labels.instance }}
           description: The node repairs them from another node. Replace a disk that damages files. See 'dqlitefs events --recent'.
 
+      # A node whose load balancer has taken the requests away sees no failed call for a while.
+      - alert: DqlitefsRevokedHandlesInUse
+        expr: max_over_time(dqlitefs_revoked_in_use[2m]) == 1 and (dqlitefs_revoked_processes + dqlitefs_revoked_unnamed_files > 0)
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: An application on {{ $labels.instance }} keeps using revoked file handles or a previous mount, and gets errors
+          description: Restart it. 'dqlitefs status' on that node names the process. Mount with --revoked=terminate to automate that.
+
+      - alert: DqlitefsRevokedHandlesHeld
+        expr: dqlitefs_revoked_process_info == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: Process {{ $labels.pid }} ({{ $labels.name }}) on {{ $labels.instance }} holds revoked file handles or a previous mount
+          description: Its next call on them fails. Restart it. In a shell, change to the working directory again.
+
       - alert: DqlitefsHeldUp
         expr: dqlitefs_database_behind > 0
         for: 5m

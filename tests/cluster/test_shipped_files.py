@@ -48,3 +48,33 @@ def test_sidecar_is_not_drained_while_the_application_runs():
     """The kubelet runs a sidecar's preStop hook at once, and sends it SIGTERM only after the application has ended."""
     manifest = re.sub(r"#.*", "", (TOP / "packaging/kubernetes.yaml").read_text())
     assert "restartPolicy: Always" in manifest and "preStop" not in manifest
+
+
+@pytest.mark.skipif(not PROMTOOL, reason="needs promtool (scripts/test unpacks it)")
+def test_revoked_handles_are_critical_only_while_they_stay_in_use(tmp_path):
+    nodes = {
+        # in use, held
+        "broken": ("1x20", "1x20"),
+        "balanced": ("1 0 " * 10, "1x20"),
+        "idle": ("0x20", "1x20"),
+        "healed": ("0x8 1 0x10", "0x8 1 stale"),
+    }
+    series = []
+    for node, (in_use, held) in nodes.items():
+        labels = f'instance="{node}"'
+        series += [
+            {"series": f"dqlitefs_revoked_in_use{{{labels}}}", "values": in_use.strip()},
+            {"series": f"dqlitefs_revoked_processes{{{labels}}}", "values": held.replace("stale", "0x10")},
+            {"series": f"dqlitefs_revoked_unnamed_files{{{labels}}}", "values": "0x20"},
+            {"series": f'dqlitefs_revoked_process_info{{{labels},pid="7",name="app"}}', "values": held},
+        ]
+    expected = [f'{{severity="critical",instance="{node}"}}' for node in ("broken", "balanced")]
+    expected += [f'{{severity="warning",instance="{node}",name="app"}}' for node in ("broken", "balanced", "idle")]
+    firing = 'count by (severity, instance, name) (ALERTS{alertstate="firing"})'
+    samples = [{"labels": labels, "value": 1} for labels in expected]
+    checks = [{"expr": firing, "eval_time": f"{minute}m", "exp_samples": samples} for minute in range(8, 15)]
+    tests = [{"interval": "1m", "input_series": series, "promql_expr_test": checks}]
+    file = tmp_path / "test.yml"
+    file.write_text(json.dumps({"rule_files": [str(TOP / "packaging/prometheus-alerts.yml")], "tests": tests}))
+    result = run([PROMTOOL, "test", "rules", file], timeout=60)
+    assert result.code == 0, result

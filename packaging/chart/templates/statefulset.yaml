@@ -72,6 +72,9 @@ spec:
             - --advertise=$(POD_NAME).{{ $name }}-nodes:7000
             - --join={{ $name }}-0.{{ $name }}-nodes:7000,{{ $name }}-1.{{ $name }}-nodes:7000,{{ $name }}-2.{{ $name }}-nodes:7000
             - --http=0.0.0.0:7080
+            # Ends processes whose file handles are revoked. The kubelet restarts their container.
+            - --revoked=terminate
+            - --revoked-grace={{ int $app.graceSeconds }}
             # With off, Raft refuses the writes of an instance that has not noticed yet that it was replaced.
             - --follow-writer={{ $single | empty | ternary "on" "off" }}
             {{- range .Values.dqlitefs.options }}
