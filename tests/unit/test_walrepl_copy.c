@@ -88,6 +88,48 @@ static void copy_whose_times_cannot_be_set_again_is_committed_all_the_same(void 
 	}
 }
 
+static enum wrep_hold hides_descriptors(void *ctx, pid_t tid, struct wrep_file *file)
+{
+	return WREP_HOLD_UNKNOWN;
+}
+
+/* The Raft loop must not have to wait for this. */
+static pid_t reads_all_locks(void *ctx, struct wrep_file *file, uint64_t byte)
+{
+	const struct timespec limit = {.tv_sec = time(NULL) + 20};
+
+	assert_int_equal(pthread_mutex_timedlock(&file->db->lock, &limit), 0);
+	pthread_mutex_unlock(&file->db->lock);
+	return locker;
+}
+
+static int write_or_truncate(struct wrep_op *op)
+{
+	uint8_t page[PAGE];
+
+	op->tid = 7;
+	fill_page(page, 2, 1);
+	return locker ? write_file(copied, page, PAGE, PAGE, op) : truncate_file(copied, PAGE, op);
+}
+
+static void hidden_writer_is_told_from_a_copier_outside_the_lock(void **state)
+{
+	(void)state;
+	w->config.host.hold_of = hides_descriptors;
+	w->config.host.lock_holder = reads_all_locks;
+	lead();
+	for (int has_lock = 0; has_lock < 2; has_lock++) {
+		struct op o;
+
+		copied = make_database(has_lock ? "b.db" : "a.db");
+		locker = has_lock ? 7 : 0;
+		serve(&o, write_or_truncate);
+		assert_int_equal(wait_op(&o), 0);
+		assert_int_equal(handle_of(copied)->is_sqlite, has_lock);
+		close_database(copied);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -96,6 +138,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(
 			copy_whose_times_cannot_be_set_again_is_committed_all_the_same, setup,
 			teardown),
+		cmocka_unit_test_setup_teardown(
+			hidden_writer_is_told_from_a_copier_outside_the_lock, setup, teardown),
 	};
 
 	return replica_run("copy", tests, sizeof tests / sizeof *tests);

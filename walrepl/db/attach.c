@@ -89,9 +89,8 @@ static void conn_removed(void *ctx, enum wrep_kind kind)
 
 void wrep_db_reserved(struct wrep_db *db, int fd)
 {
-	if (db->extra->reserved >= 0)
-		close(db->extra->reserved);
-	if (fd >= 0 || db->extra->reserved >= 0)
+	assert(db->extra->reserved < 0);
+	if (fd >= 0)
 		wrep_db_extra(db)->reserved = fd;
 }
 

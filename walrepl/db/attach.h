@@ -4,8 +4,8 @@
 
 #include "db/db.h"
 
-/* Its next connection takes the writers' lock over that is held by the mounted descriptor `fd`; -1: none. Closes a former
- * one that no connection has taken. [applier] */
+/* Its next connection takes the writers' lock over that is held by the mounted descriptor `fd`; -1: none.
+ * wrep_db_unreserve() must follow. [applier] */
 void wrep_db_reserved(struct wrep_db *db, int fd) REQUIRES(db->lock);
 /* Closes that descriptor if no connection has taken it. The close may send a request that needs the lock. */
 void wrep_db_unreserve(struct wrep_db *db) EXCLUDES(db->lock);

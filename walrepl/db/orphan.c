@@ -117,7 +117,21 @@ static int keep(struct wrep_locals *l, struct wrep_local *one, enum wrep_kind ki
 	return rc ? rc : wrep_local_save_note(l, one);
 }
 
-void wrep_orphan_leave(struct wrep_db *db, enum wrep_kind kind, uint64_t index)
+int wrep_orphan_sync(struct wrep_db *db, enum wrep_kind kind)
+{
+	char name[WREP_FILE_NAME_SIZE];
+	int fd, rc;
+
+	wrep_names_file(db->name, kind, name);
+	fd = kind == WREP_SHM ? -1 : openat(db->w->config.data_fd, name, O_RDONLY | O_CLOEXEC);
+	if (fd < 0)
+		return 0;
+	rc = fdatasync(fd) < 0 ? -errno : 0;
+	close(fd);
+	return rc;
+}
+
+void wrep_orphan_leave(struct wrep_db *db, enum wrep_kind kind, uint64_t index, int sync_result)
 {
 	struct wrep_locals *l = db->w->locals;
 	char name[WREP_FILE_NAME_SIZE];
@@ -133,7 +147,7 @@ void wrep_orphan_leave(struct wrep_db *db, enum wrep_kind kind, uint64_t index)
 	one = wrep_local_add_orphan(l, name, WREP_ORPHAN_LEFT);
 	if (one) {
 		one->orphan.index = index;
-		rc = keep(l, one, kind, &st);
+		rc = sync_result ? sync_result : keep(l, one, kind, &st);
 	}
 	if (!rc)
 		return;

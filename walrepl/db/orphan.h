@@ -29,8 +29,12 @@
 
 /* ---- how they come -------------------------------------------------------------------------------- */
 
-/* Entry `index` has removed the database. Its side file `kind` is left, unless that is empty. [applier] */
-void wrep_orphan_leave(struct wrep_db *db, enum wrep_kind kind, uint64_t index);
+/* Syncs the content of a side file that is about to be left, so that little remains to do under the locks. 0, also without
+ * such a file, or -errno. [applier] */
+int wrep_orphan_sync(struct wrep_db *db, enum wrep_kind kind) EXCLUDES(db->lock);
+/* Entry `index` has removed the database. Its side file `kind` is left, unless that is empty or `sync_result`, from
+ * wrep_orphan_sync(), is an error. [applier] */
+void wrep_orphan_leave(struct wrep_db *db, enum wrep_kind kind, uint64_t index, int sync_result);
 /* The daemon has removed a side file of the database, whose attributes were `st`. An empty file has its name for a while, so
  * that a program which listed the directory before still finds it. [applier] */
 void wrep_orphan_trace(struct wrep_db *db, enum wrep_kind kind, const struct stat *st);

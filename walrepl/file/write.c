@@ -179,6 +179,17 @@ static int write_database(const struct wrep_write *w)
 	return rc;
 }
 
+/* Makes a write or truncation of a database file, if necessary again with the writer's lock known. */
+static int change_database(int (*change)(const struct wrep_write *w), struct wrep_write *w)
+{
+	const int rc = change(w);
+
+	if (rc != WREP_LOCK_UNKNOWN)
+		return rc;
+	wrep_writer_find_lock(w->file->db, w);
+	return change(w);
+}
+
 /* ---- a -wal ---------------------------------------------------------------------------------------- */
 
 /* May this be written? 0; WREP_PENDING: when the manifest needs the -wal no more; -errno. db->lock held. */
@@ -351,7 +362,7 @@ int wrep_file_write(struct wrep_file *f, const void *buf, size_t len, uint64_t o
 	if (!len)
 		return 0;
 	if (f->kind == WREP_DB)
-		return write_database(&w);
+		return change_database(write_database, &w);
 	if (f->kind == WREP_WAL)
 		return write_wal(&w);
 	if (f->kind == WREP_JOURNAL)
@@ -485,19 +496,19 @@ static int truncate_locked(struct wrep_db *db, const struct wrep_write *w) REQUI
 	return truncate_uncommitted(db, w);
 }
 
-static int truncate_database(struct wrep_file *f, uint64_t size, struct wrep_op *op)
+static int truncate_database(const struct wrep_write *w)
 {
-	const struct wrep_write w = {.file = f, .off = size, .op = op};
+	struct wrep_op *op = w->op;
 	const bool by_name = !op->handle; /* then it is a transaction of its own */
-	struct wrep_db *db = f->db;
+	struct wrep_db *db = w->file->db;
 	bool plain;
 	int rc;
 
 	if (by_name)
 		wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
-	plain = wrep_plain_takes(f, NULL, size, 0, wrep_plain_suspect(op));
-	rc = plain ? wrep_plain_write(db, &w) : truncate_locked(db, &w);
+	plain = wrep_plain_takes(w->file, NULL, w->off, 0, wrep_plain_suspect(op));
+	rc = plain ? wrep_plain_write(db, w) : truncate_locked(db, w);
 	if (plain && by_name && !rc && db->txn.kind)
 		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
 	wrep_txn_unlock(db);
@@ -550,7 +561,8 @@ static int truncate_journal(struct wrep_file *f, uint64_t size, struct wrep_op *
 static int truncate_file(struct wrep_file *f, uint64_t size, struct wrep_op *op)
 {
 	if (f->kind == WREP_DB)
-		return truncate_database(f, size, op);
+		return change_database(truncate_database,
+				       &(struct wrep_write){.file = f, .off = size, .op = op});
 	if (f->kind == WREP_WAL)
 		return truncate_wal(f, size, op);
 	if (f->kind == WREP_JOURNAL)

@@ -229,14 +229,17 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 	f = wrep_db_file(db, WREP_DB);
 	pthread_mutex_unlock(&db->lock);
 	for (int k = 0; k < 4 && !retired; k++) {
+		const bool leaves = c->work.op && k != WREP_DB;
+		const int sync_result = leaves ? wrep_orphan_sync(db, k) : 0;
+
 		wrep_db_backing_name(db, k, name);
 		pthread_mutex_lock(&db->lock);
 		wrep_plain_let_go(db); /* what was written or refused while the lock was free */
 		wrep_txn_removed(db);
 		/* As on a local disk; on other nodes they are the daemon's own. A -journal whose removal would
 		 * commit what is lost with the database goes with that. */
-		if (c->work.op && k != WREP_DB && !(k == WREP_JOURNAL && db->overlay))
-			wrep_orphan_leave(db, k, c->work.index);
+		if (leaves && !(k == WREP_JOURNAL && db->overlay))
+			wrep_orphan_leave(db, k, c->work.index, sync_result);
 		if (unlinkat(wrep_dir_fd(w, k), name, 0) < 0 && errno != ENOENT)
 			rc = -errno;
 		if (k == WREP_JOURNAL && !db->pending)

@@ -44,19 +44,17 @@
 
 /* ---- is it SQLite? ------------------------------------------------------------------------------- */
 
-static enum wrep_hold lock_of(struct wrep_db *db, const struct wrep_write *w)
+void wrep_writer_find_lock(struct wrep_db *db, struct wrep_write *w)
 {
 	const struct wrep_config *config = &db->w->config;
-	const enum wrep_hold hold = wrep_hold_of(db->w, w->op->tid, w->file);
-	pid_t holder;
+	const pid_t holder = config->host.lock_holder(config->host_ctx, w->file, WREP_SHARED_FIRST);
 
-	if (hold != WREP_HOLD_UNKNOWN || !w->op->tid)
-		return hold;
-	/* The process hides its descriptors from the daemon. The slower list of all locks still names it. */
-	holder = config->host.lock_holder(config->host_ctx, w->file, WREP_SHARED_FIRST);
 	if (holder < 0)
-		return WREP_HOLD_OFD;
-	return holder == wrep_users_process_of(db, w->op->tid) ? WREP_HOLD_POSIX : WREP_HOLD_OPEN;
+		w->listed_lock = WREP_HOLD_OFD;
+	else if (holder == wrep_users_process_of(db, w->op->tid))
+		w->listed_lock = WREP_HOLD_POSIX;
+	else
+		w->listed_lock = WREP_HOLD_OPEN;
 }
 
 /* The VFS unix-dotfile locks by making the directory NAME.lock. */
@@ -95,23 +93,25 @@ static bool looks_like_sqlite(struct wrep_db *db, const struct wrep_write *w, en
 	       begins_commit(db, w);
 }
 
-/* Sets `*lock` where the write may begin a transaction without a journal. */
-static bool is_sqlite(struct wrep_db *db, const struct wrep_write *w, bool hot,
-		      enum wrep_hold *lock) REQUIRES(db->lock)
+/* 1, 0 or WREP_LOCK_UNKNOWN. Sets `*lock` where the write may begin a transaction without a journal. */
+static int is_sqlite(struct wrep_db *db, const struct wrep_write *w, bool hot, enum wrep_hold *lock)
+	REQUIRES(db->lock)
 {
 	struct wrep_handle *handle = w->op->handle;
 	const pid_t tid = w->op->tid;
 
 	if (!handle || (handle->flags & O_ACCMODE) == O_WRONLY)
-		return false;
+		return 0;
 	if (handle->is_sqlite && (hot || handle->writes))
-		return true;
+		return 1;
 	if (hot &&
 	    (tid == db->extra->journal.tid ||
 	     wrep_users_process_of(db, tid) == wrep_users_process_of(db, db->extra->journal.tid))) {
 		handle->is_sqlite = true;
 	} else {
-		*lock = lock_of(db, w);
+		*lock = w->listed_lock ? w->listed_lock : wrep_hold_of(db->w, tid, w->file);
+		if (*lock == WREP_HOLD_UNKNOWN && tid)
+			return WREP_LOCK_UNKNOWN;
 		handle->is_sqlite = handle->is_sqlite || looks_like_sqlite(db, w, *lock);
 	}
 	return handle->is_sqlite;
@@ -187,6 +187,7 @@ int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w)
 {
 	enum wrep_hold lock = WREP_HOLD_UNKNOWN;
 	bool hot;
+	int rc;
 
 	if (db->txn.kind == WREP_TXN_COPY) { /* there is no other handle */
 		if (db->txn.state != WREP_TXN_WRITING)
@@ -201,10 +202,10 @@ int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w)
 		wrep_db_extra(db)->journal.announces = false;
 		return refuse_follower(db);
 	}
-	if (is_sqlite(db, w, hot, &lock))
-		return admit_sqlite(db, w->op, hot, lock);
-	const int rc = admit_copy(db, 1, w->op);
-
+	rc = is_sqlite(db, w, hot, &lock);
+	if (rc)
+		return rc < 0 ? rc : admit_sqlite(db, w->op, hot, lock);
+	rc = admit_copy(db, 1, w->op);
 	db->txn.written |= !rc;
 	return rc;
 }
@@ -252,8 +253,8 @@ int wrep_writer_failed(struct wrep_db *db, const struct wrep_write *w, int error
 {
 	struct wrep_txn *t = &db->txn;
 
-	if (error == WREP_AGAIN || !wrep_txn_lacks_journal(db) || t->kind == WREP_TXN_PLAIN ||
-	    !w->op->handle->writes || t->state == WREP_TXN_COMMITTING)
+	if (error == WREP_AGAIN || error == WREP_LOCK_UNKNOWN || !wrep_txn_lacks_journal(db) ||
+	    t->kind == WREP_TXN_PLAIN || !w->op->handle->writes || t->state == WREP_TXN_COMMITTING)
 		return error;
 	/* SQLite ignores the failure of the single byte by which it extends a file (SQLITE_FCNTL_SIZE_HINT). With a journal it
 	 * rolls back, unless it can write no more. */

@@ -2,6 +2,7 @@
 #ifndef WALREPL_TXN_WRITER_H
 #define WALREPL_TXN_WRITER_H
 
+#include <errno.h>
 #include "db/db.h"
 #include "guarded.h"
 
@@ -13,14 +14,21 @@ struct wrep_write {
 	uint64_t off;
 	struct wrep_op *op;
 	bool only_grows; /* a truncation of a regular file that leaves a longer file as it is */
+	enum wrep_hold listed_lock; /* by wrep_writer_find_lock() */
 };
+
+/* The request has changed nothing, and is repeated after wrep_writer_find_lock(). */
+#define WREP_LOCK_UNKNOWN (-EL2HLT)
 
 /* Makes the request a writer of the transaction, which begins if there is none.
  *   0             the change may go into the overlay
  *   WREP_AGAIN    an earlier transaction commits first; or it is a copy, and others have the database open
- *   -EBUSY        they have not closed it; -EROFS: this node may not write; -errno */
+ *   -EBUSY        they have not closed it; -EROFS: this node may not write; WREP_LOCK_UNKNOWN; -errno */
 int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
-/* The same for an open, which begins a copy if `flags` has O_TRUNC. */
+/* Looks the lock of a process that hides its descriptors up in the list of all locks. Reading that list can take seconds,
+ * and the Raft loop needs the database's lock. */
+void wrep_writer_find_lock(struct wrep_db *db, struct wrep_write *w) EXCLUDES(db->lock);
+/* As wrep_writer_admit() for an open, which begins a copy if `flags` has O_TRUNC. */
 int wrep_writer_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) REQUIRES(db->lock);
 /* The write has failed with `error`, which is returned; or WREP_AGAIN. May set `forget_file` of its op. */
 int wrep_writer_failed(struct wrep_db *db, const struct wrep_write *w, int error)
