@@ -155,14 +155,15 @@ def test_long_reader_of_one_attached_database_locks_the_other_too(shared_cluster
     writer = counter(connect(leader.path(db)), "DELETE")
     counter(connect(leader.path(f"b_{db}")), "DELETE")
     writer.execute("ATTACH ? AS b", (str(leader.path(f"b_{db}")),))
-    old, other = connect(follower.path(db)), connect(follower.path(f"b_{db}"), timeout=0)
-    old.execute("BEGIN")
-    assert (value(old), value(other)) == (0, 0)
-    timeouts = reads(leader)["timeouts"]
-    writer.executescript("BEGIN IMMEDIATE; UPDATE main.t SET n = 1; UPDATE b.t SET n = 1; COMMIT")
-    assert is_locked(other)
-    assert reads(leader)["timeouts"] == timeouts
-    old.execute("COMMIT")
+    # In another process: for a reader whose process has both open, the second is unlocked after three seconds.
+    with Connection(follower, db) as old:
+        other = connect(follower.path(f"b_{db}"), timeout=0)
+        old.execute("BEGIN")
+        assert (old.value("SELECT n FROM t"), value(other)) == (0, 0)
+        timeouts = reads(leader)["timeouts"]
+        writer.executescript("BEGIN IMMEDIATE; UPDATE main.t SET n = 1; UPDATE b.t SET n = 1; COMMIT")
+        assert is_locked(other)
+        assert reads(leader)["timeouts"] == timeouts
     until("readers are admitted", lambda: not is_locked(other))
     assert value(other) == 1
 
@@ -187,13 +188,12 @@ def test_database_that_is_opened_behind_a_waiting_transaction_is_locked(shared_c
     writer = counter(connect(leader.path(db)), "DELETE")
     counter(connect(leader.path(f"b_{db}")), "DELETE")
     writer.execute("ATTACH ? AS b", (str(leader.path(f"b_{db}")),))
-    old = connect(follower.path(db))
-    old.execute("BEGIN")
-    assert value(old) == 0
-    writer.executescript("BEGIN IMMEDIATE; UPDATE main.t SET n = 1; UPDATE b.t SET n = 1; COMMIT")
-    other = connect(follower.path(f"b_{db}"), timeout=0)
-    assert is_locked(other)
-    old.execute("COMMIT")
+    with Connection(follower, db) as old:  # in another process, as above
+        old.execute("BEGIN")
+        assert old.value("SELECT n FROM t") == 0
+        writer.executescript("BEGIN IMMEDIATE; UPDATE main.t SET n = 1; UPDATE b.t SET n = 1; COMMIT")
+        other = connect(follower.path(f"b_{db}"), timeout=0)
+        assert is_locked(other)
     until("readers are admitted", lambda: not is_locked(other))
     assert value(other) == 1
 
