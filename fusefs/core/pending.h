@@ -4,6 +4,7 @@
 
 #include <stdbool.h>
 #include <sys/queue.h>
+#include <sys/stat.h>
 #include "core/killpriv.h"
 #include "mount/fuse.h"
 #include "mount/mount.h"
@@ -30,6 +31,7 @@ struct fsd_write {
 struct fsd_setattr {
 	bool cuts;	       /* the current attempt changes the size */
 	struct wrep_attr rest; /* what it still has to do after that */
+	struct stat before;    /* as the attempt found them; without a mode if that failed */
 	/* A reference while cache.h counts the truncation as a write, until the record is freed; else NULL. */
 	struct fsd_inode *cut_inode;
 };

@@ -106,13 +106,26 @@ void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	fsd_leave(fs);
 }
 
+/* The attributes after a change that has succeeded. Another node may have revoked the inode meanwhile, for example by renaming
+ * the database. ESTALE would make the kernel repeat the change on whatever has the name now, or report a failure. So it gets
+ * the previous attributes, which it does not keep. */
+static int attr_after_change(const struct fsd_pend *pend, struct stat *st)
+{
+	const int rv = fsd_inode_attr(pend->inode, st);
+
+	if (rv != -ESTALE || !pend->setattr.before.st_mode)
+		return rv;
+	*st = pend->setattr.before;
+	return 0;
+}
+
 static void reply_setattr(struct fsd_pend *pend, int result)
 {
 	struct stat st;
 
 	fsd_settle_tell(pend->inode);
 	if (!result)
-		result = fsd_inode_attr(pend->inode, &st);
+		result = attr_after_change(pend, &st);
 	if (!result)
 		fuse_reply_attr(pend->req, &st, 0); /* not to be kept: see settle.c */
 	else if (
@@ -162,6 +175,8 @@ static int start_setattr(struct fsd_pend *pend)
 
 	fsd_settle_heard(pend->fs, inode);
 	pend->setattr.rest = pend->asked;
+	if (fsd_inode_attr(inode, &pend->setattr.before))
+		pend->setattr.before.st_mode = 0;
 	if (sizes && !pend->handle) /* truncate(2), by a path */
 		rv = fsd_moved_admit(pend->fs, inode, pend->tid);
 	pend->setattr.cuts = !rv && sizes && inode->file;

@@ -205,6 +205,17 @@ def test_request_does_not_wait_for_a_reader_when_the_lead_has_left(workspace, cl
     cluster.check_sound("a.db")
 
 
+@eventual
+def test_chmod_behind_a_rename_by_another_node_succeeds_if_it_takes_effect(kept_out):
+    """The reader delays the rename on the follower, which therefore revokes the inode while the chmod is under way."""
+    leader, follower, _ = kept_out
+    program = "import os, sys; os.rename(*sys.argv[1:3]); os.chmod(sys.argv[3], 0o604)"
+    result = run([PYTHON, "-c", program, leader.path("a.db"), leader.path("c.db"), follower.path("a.db")], 60)
+    wait_count(follower, "c.db", 2)
+    mode = run(["stat", "-c", "%a", follower.path("c.db")]).out.strip()
+    assert (result.code == 0) == (mode == "604"), result
+
+
 def start_with_limit(workspace, seconds):
     """(cluster, leader, follower): readers are waited for so long; a.db has one row."""
     cluster = Cluster(workspace, options=("--reader-limit", str(seconds))).start()
