@@ -8,7 +8,8 @@
 #define POSIX_DIFFERENCES(X)                                                          \
 	X(CLOSE_TO_OPEN, "Content is consistent from close to open")                  \
 	X(KEPT_MODE, "The attributes of a new file go with its content")              \
-	X(PREVIOUS_SIZE, "A read beside a waiting write can end early")               \
+	X(WAITING_WRITE, "A read beside a waiting write can be inexact")              \
+	X(REMOVED_FILE, "Each node has its own copy of a removed file")               \
 	X(CHANGE_UNDER_WAY, "A change under way can show on one node before another") \
 	X(OVERTAKEN_OPEN, "A call can be overtaken by changes of its name")           \
 	X(WHOLE_PAGES, "A mapping writes whole pages")                                \

@@ -210,6 +210,7 @@ static void place(struct step *s, unsigned inode, unsigned directory, char name)
 	n->moved_by = s->call - s->history->calls;
 	n->parent = directory;
 	n->name = name;
+	n->shared_age = name ? 0 : version_at(s, n->committed)->age;
 	n->names |= name ? POSIX_NAME_BIT(name) : 0;
 }
 
@@ -363,14 +364,44 @@ static bool is_beside_write(struct step *s, bool is_refused)
 	return false;
 }
 
-static bool is_readable(struct step *s, bool only_size)
+/* Has another node changed the removed file in a way that the caller's node never learns of? */
+static bool has_diverged(struct step *s, unsigned inode)
+{
+	const struct posix_inode *n = inode_at(s, inode);
+
+	for (const struct posix_version *v = version_at(s, n->newest);
+	     is_removed(s, inode) && v->age > n->shared_age; v = version_at(s, v->previous))
+		if (v->node != s->call->node)
+			return excuse(s, DIFFERENCE(REMOVED_FILE));
+	return false;
+}
+
+/* A bit for each byte of the read that a write under way on its node has put into the kernel's cache. */
+static unsigned waiting_bytes(const struct step *s)
+{
+	const struct posix_history *h = s->history;
+	unsigned bytes = 0;
+
+	for (unsigned i = 0; i < h->count; i++) {
+		const struct posix_call *c = &h->calls[i];
+
+		if (c->verb == CALL_WRITE && c->node == s->call->node && overlaps(s, c) &&
+		    s->state->files[s->script->roles[i].file].inode == s->progress->at[0] &&
+		    !(h->calls[c->file].flags & O_APPEND) &&
+		    s->call->content.bytes[c->number] == c->tag)
+			bytes |= 1U << c->number;
+	}
+	return bytes;
+}
+
+static bool matches_versions(struct step *s, bool only_size)
 {
 	const struct posix_content *seen = &s->call->content;
 	const struct posix_version *v = version_at(s, inode_at(s, s->progress->at[0])->newest);
 	const bool is_changing = v->age > s->progress->oldest_age;
 	const bool is_behind = s->progress->first_age > s->progress->oldest_age;
 	const unsigned newest_size = v->content.size;
-	unsigned explained = 0, settled = 0; /* a bit for each byte */
+	unsigned explained = 0, settled = 0, wrong; /* a bit for each byte */
 	bool has_size = false;
 
 	for (;; v = version_at(s, v->previous)) {
@@ -393,10 +424,18 @@ static bool is_readable(struct step *s, bool only_size)
 	}
 	if (!has_size && !only_size && seen->size < newest_size && is_beside_write(s, false) &&
 	    inode_at(s, s->progress->at[0])->changed_on & ~(1U << s->call->node))
-		has_size = excuse(s, DIFFERENCE(PREVIOUS_SIZE));
+		has_size = excuse(s, DIFFERENCE(WAITING_WRITE));
 	if (only_size || !has_size)
 		return has_size;
-	return !(~explained & ((1U << seen->size) - 1));
+	wrong = ~explained & ((1U << seen->size) - 1);
+	return !wrong || (!(wrong & ~waiting_bytes(s)) &&
+			  inode_at(s, s->progress->at[0])->changed_on & ~(1U << s->call->node) &&
+			  excuse(s, DIFFERENCE(WAITING_WRITE)));
+}
+
+static bool is_readable(struct step *s, bool only_size)
+{
+	return matches_versions(s, only_size) || has_diverged(s, s->progress->at[0]);
 }
 
 /* The kernel takes the file for empty when an open with O_TRUNC is answered, also if a later write has overtaken the answer. */
@@ -427,7 +466,7 @@ static bool end_reading(struct step *s)
 	struct posix_version *newest = version_at(s, n->newest);
 
 	if (!s->call->content.size && !is_readable(s, false) && is_beside_emptying(s) &&
-	    excuse(s, DIFFERENCE(PREVIOUS_SIZE)))
+	    excuse(s, DIFFERENCE(WAITING_WRITE)))
 		return returns(s, 0);
 	/* The kernel shows the bytes of a write until the daemon has refused it. */
 	if (!is_readable(s, false) && !(n->has_held_database && is_beside_write(s, true) &&
@@ -552,7 +591,8 @@ static bool store(struct step *s, struct posix_file *f)
 
 	if (s->call->is_stale || oldest_visible(s, f->inode, f->oldest_age) < before->age)
 		n->is_overwritten |= excuse(s, DIFFERENCE(WHOLE_PAGES));
-	if (!before->content.size && !before->is_unspecified && !n->is_overwritten)
+	if (!before->content.size && !before->is_unspecified && !n->is_overwritten &&
+	    !has_diverged(s, f->inode))
 		return false;
 	put_byte(change(s, f->inode, s->role->version), 0, s->call->tag);
 	f->written = n->newest;

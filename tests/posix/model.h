@@ -44,6 +44,7 @@ struct posix_inode {
 	uint8_t kept_by, kept_on;
 	char link;
 	uint8_t newest, committed; /* versions */
+	uint8_t shared_age;	   /* of the version that was committed at its removal */
 	bool may_be_database;	   /* by its first name, or by its content */
 	bool has_held_database;
 	bool is_overwritten; /* a mapping may still write an old page over it */

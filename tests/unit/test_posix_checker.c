@@ -229,7 +229,38 @@ static void read_may_end_early_beside_a_write_of_its_node(void **state)
 	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
 	beside(history.count - 1);
 	ON(1, CALL_CLOSE, .file = file);
-	assert_needs(PREVIOUS_SIZE);
+	assert_needs(WAITING_WRITE);
+}
+
+static void read_may_show_a_write_of_its_node_that_takes_effect_later(void **state)
+{
+	unsigned slow;
+
+	make("a", CALL_WRITE, 'x');
+	ON(0, CALL_TRUNCATE, .path = "a", .number = 2);
+	slow = ON(1, CALL_WRITE, .file = opened(1, "a", O_RDWR | O_DSYNC), .tag = 'y', .number = 1);
+	ON(1, CALL_CAT, .path = "a", TEXT("xy"));
+	history.calls[slow].ended = history.calls[ON(0, CALL_TRUNCATE, .path = "a")].ended;
+	ON(0, CALL_CAT, .path = "a", TEXT("\0y"));
+	assert_calmly_needs(WAITING_WRITE);
+	history.calls[slow + 1].node = 2;
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+}
+
+static void removed_file_is_shared_within_a_node_only(void **state)
+{
+	unsigned one, two;
+
+	make("a", CALL_WRITE, 'x');
+	one = opened(0, "a", O_RDWR | O_APPEND | O_DSYNC);
+	two = opened(1, "a", O_RDWR | O_APPEND | O_DSYNC);
+	ON(0, CALL_UNLINK, .path = "a");
+	ON(0, CALL_WRITE, .file = one, .tag = 'y');
+	ON(0, CALL_READ, .file = one, TEXT("x"));
+	assert_calmly_wrong();
+	ON(1, CALL_WRITE, .file = two, .tag = 'z');
+	ON(1, CALL_READ, .file = two, TEXT("xz"));
+	assert_needs(REMOVED_FILE);
 }
 
 static void mode_may_wait_for_the_first_content_but_not_for_later_writes(void **state)
@@ -487,7 +518,7 @@ static void read_may_be_empty_beside_a_truncating_open_of_its_node(void **state)
 	ON(2, CALL_CAT, .path = "a", TEXT(""));
 	assert_calmly_wrong();
 	ON(1, CALL_CAT, .path = "a", TEXT(""));
-	assert_calmly_needs(PREVIOUS_SIZE);
+	assert_calmly_needs(WAITING_WRITE);
 }
 
 static void read_of_a_database_may_fail_only_beside_a_change_of_it(void **state)
@@ -668,6 +699,8 @@ int main(void)
 		TEST(replaced_name_is_never_missing),
 		TEST(other_node_may_lag_until_the_close_and_its_next_open),
 		TEST(read_may_end_early_beside_a_write_of_its_node),
+		TEST(read_may_show_a_write_of_its_node_that_takes_effect_later),
+		TEST(removed_file_is_shared_within_a_node_only),
 		TEST(mode_may_wait_for_the_first_content_but_not_for_later_writes),
 		TEST(appends_do_not_overwrite_each_other),
 		TEST(new_file_may_be_missing_until_its_first_write),
