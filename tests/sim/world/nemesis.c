@@ -109,7 +109,7 @@ bool sim_node_is_undisturbed(const struct sim_node *node)
 
 	/* After a power cut, other nodes' connections to it are stale. A new leader that finds its own broken takes the node's
 	 * delegations away. */
-	return whole_lives && !d->must_stop &&
+	return whole_lives && !d->must_stop && d->outrun_life != node->life &&
 	       (!d->rebooted_at || sim_now() > d->rebooted_at + RECONNECT_NS);
 }
 
@@ -130,9 +130,11 @@ static void note_if_whole(void)
 {
 	const unsigned lives = sum_of_lives();
 
-	for (unsigned i = 0; i < sim_node_count; i++)
+	for (unsigned i = 0; i < sim_node_count; i++) {
 		if (!is_whole(&sim_nodes[i]))
 			return;
+		sim_daemons[i].whole_life = sim_nodes[i].life;
+	}
 	if (lives)
 		whole_lives = lives;
 }

@@ -192,6 +192,18 @@ int __wrap_rlog_snapshot(struct rlog *log, uint64_t index, struct rlog_buf *payl
 	return rv;
 }
 
+/* The snapshot transfer will revoke the handles of the node's programs. */
+SIM_WRAPS(wrep_fetch_offered);
+void __wrap_wrep_fetch_offered(struct wrep *w, uint64_t leader)
+{
+	const struct sim_node *node = sim_machine()->node;
+	struct sim_daemon *d = &sim_daemons[node->index];
+
+	if (d->whole_life == node->life)
+		d->outrun_life = node->life;
+	__real_wrep_fetch_offered(w, leader);
+}
+
 SIM_WRAPS(wrep_fetch_wanted);
 void __wrap_wrep_fetch_wanted(struct wrep *w, const char *reason, struct wrep_db *db)
 {
