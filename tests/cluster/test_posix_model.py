@@ -34,9 +34,21 @@ def test_two_winners_of_a_name_are_found_at_a_level_without_preconditions(worksp
     until("a call succeeds that one machine would refuse", has_found, 280)
 
 
+def check_cluster(cluster, rounds, *options):
+    command = [CHECK, "--dqlitefs", PROGRAM, "--rounds", str(rounds), *options]
+    result = run([*command, *(node.mnt for node in cluster.nodes)], 140 + rounds)
+    assert result.code == 0 and result.out.endswith(f"\n{rounds} passed, 0 failed\n"), result.out
+
+
 def test_cluster_without_faults_is_explained(cluster):
-    result = run([CHECK, "--dqlitefs", PROGRAM, "--rounds", "60", *(node.mnt for node in cluster.nodes)], 200)
-    assert result.code == 0 and result.out.endswith("\n60 passed, 0 failed\n"), result.out
+    """The calls are the same in every run, as the simulator's seeds are. Their timing is not."""
+    check_cluster(cluster, 60, "--seed", "1")
+
+
+@pytest.mark.soak
+@pytest.mark.limit(700)
+def test_cluster_without_faults_is_explained_for_new_seeds(cluster):
+    check_cluster(cluster, 500)
 
 
 def test_manual_lists_exactly_the_differences_of_the_model():
