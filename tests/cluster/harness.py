@@ -926,8 +926,8 @@ class Cluster:
     def check_sound(self, db, timeout=30):
         """Equal by status, equal by content, and integrity_check ok, on all running nodes."""
         self.wait_equal(timeout)
-        found = self.wait_same(db, ".sha3sum --schema\nPRAGMA integrity_check", timeout)
-        assert found.splitlines()[1:] == ["ok"], found
+        self.wait_same(db, ".sha3sum --schema", timeout)
+        assert self.wait_same(db, "PRAGMA integrity_check", timeout) == "ok"
 
     def check_rows(self, db, writers, timeout=30):
         """check_sound, and each node holds every acknowledged row of these writers, and every
