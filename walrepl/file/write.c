@@ -509,7 +509,7 @@ static int truncate_database(const struct wrep_write *w)
 	pthread_mutex_lock(&db->lock);
 	plain = wrep_plain_takes(w->file, NULL, w->off, 0, wrep_plain_suspect(op));
 	rc = plain ? wrep_plain_write(db, w) : truncate_locked(db, w);
-	if (plain && by_name && !rc && db->txn.kind)
+	if (plain && by_name && !rc && db->txn.kind == WREP_TXN_PLAIN)
 		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
 	wrep_txn_unlock(db);
 	return rc;
