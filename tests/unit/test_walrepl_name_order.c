@@ -353,6 +353,15 @@ static void names_beyond_the_limits_are_refused(void **state)
 	check_limit(path, (128 << 20) / 1000 + 1, "b.db");
 }
 
+static void link_without_a_target_is_refused(void **state)
+{
+	struct op o = NEW_OP;
+
+	lead();
+	assert_int_equal(wrep_symlink(w, "", "l", &(struct wrep_new_file){0}, &o.op), -ENOENT);
+	assert_int_equal(waiting(), 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -368,6 +377,7 @@ int main(void)
 		TEST(removal_before_a_rename_is_applied_spares_the_target),
 		TEST(file_that_a_later_entry_removes_has_its_name_until_then),
 		TEST(lookup_finds_the_file_that_has_just_replaced_another),
+		TEST(link_without_a_target_is_refused),
 	};
 
 	return replica_run("walrepl_name_order", tests, sizeof(tests) / sizeof(tests[0]));

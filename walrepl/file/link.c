@@ -60,6 +60,8 @@ int wrep_symlink(struct wrep *w, const char *target, const char *name,
 	char base[WREP_PATH_MAX + 1];
 	enum wrep_kind kind;
 
+	if (!*target) /* as symlink(2); no entry can hold it */
+		return -ENOENT;
 	if (is_taken(w, name))
 		return -EEXIST;
 	if (!wrep_names_split(name, &kind, base))
