@@ -386,6 +386,37 @@ static void try_without_a_leader_fails(void **state)
 	assert_int_equal(result_of(3), -ENOLCK);
 }
 
+/* Locks 3 to 5 are on the node that lags. With `is_unlocking` the first waits for its last commit; else it catches up. */
+static void assert_one_wait_for_a_lagging_node(bool is_unlocking)
+{
+	const uint64_t began_ms = clock_of(node_of(3));
+
+	assert_int_equal(ask_and_wait(3, EXCLUSIVE), 0);
+	assert_int_equal(ask_and_wait(4, EXCLUSIVE), NO_RESULT);
+	assert_int_equal(ask_and_wait(6, EXCLUSIVE), NO_RESULT);
+	ask(5, 8, EXCLUSIVE);
+	node_of(3)->claims.lag_ms = LEASE_MS;
+	if (is_unlocking)
+		claim_of(3)->committing_ms = began_ms;
+	else
+		claim_of(3)->catching_up_ms = began_ms;
+	run_ms(LEASE_MS * 3 / 4);
+	assert_int_equal(result_of(3), is_unlocking ? -EIO : -ENOLCK);
+	assert_int_equal(result_of(4), -ENOLCK);
+	assert_true(believes(node_of(5), claim_of(5)));
+	assert_int_equal(result_of(6), 0);
+}
+
+static void node_that_cannot_catch_up_withdraws_all_its_requests(void **state)
+{
+	assert_one_wait_for_a_lagging_node(false);
+}
+
+static void node_that_cannot_unlock_withdraws_all_its_requests(void **state)
+{
+	assert_one_wait_for_a_lagging_node(true);
+}
+
 /* ---- seeds --------------------------------------------------------------------------------------- */
 
 static void act_at_random(void)
@@ -499,6 +530,8 @@ int main(void)
 		flock_test(adopted_lock_excludes_other_nodes_or_is_lost),
 		flock_test(lock_outlives_its_leader_and_a_silent_holder_loses_it),
 		flock_test(try_without_a_leader_fails),
+		flock_test(node_that_cannot_catch_up_withdraws_all_its_requests),
+		flock_test(node_that_cannot_unlock_withdraws_all_its_requests),
 		flock_test(no_lock_is_lost_to_elections_and_lost_messages),
 		flock_test(no_two_nodes_believe_in_conflicting_locks),
 	};

@@ -898,29 +898,47 @@ void wrep_flock_claims_receive(struct wrep_flock_claims *all, const struct wrep_
 	answer_probes(all);
 }
 
-static void require_progress(struct wrep_flock_claims *all, struct wrep_flock_claim *c)
+/* The next lock with which the node has made no progress. */
+static struct wrep_flock_claim *next_stuck(struct wrep_flock_claims *all)
 {
 	const uint64_t patience_ms = (uint64_t)all->lease_ms * 3 / 4;
-	const bool is_stalled = all->stalled_ms >= patience_ms;
 
-	if (c->catching_up_ms && (is_stalled || all->now_ms >= c->catching_up_ms + patience_ms))
-		fail(all, c, -ENOLCK);
-	else if (is_stalled || (c->committing_ms && all->now_ms >= c->committing_ms + patience_ms &&
-				all->lag_ms >= patience_ms / 2))
-		fail(all, c, -EIO);
+	EACH_CLAIM(c, all) {
+		if (c->is_local || c->state != WREP_FLOCK_HELD)
+			continue;
+		if (all->stalled_ms >= patience_ms ||
+		    (c->catching_up_ms && all->now_ms >= c->catching_up_ms + patience_ms) ||
+		    (c->committing_ms && all->now_ms >= c->committing_ms + patience_ms &&
+		     all->lag_ms >= patience_ms / 2))
+			return c;
+	}
+	return NULL;
+}
+
+/* The node's other requests for the file end too. Each would get its turn, and keep the other nodes waiting for as long. */
+static void give_up(struct wrep_flock_claims *all, struct wrep_flock_claim *stuck)
+{
+	const uint64_t file = stuck->file;
+
+	if (!stuck->catching_up_ms)
+		fail(all, stuck, -EIO);
+	EACH_CLAIM(c, all)
+		if (!c->is_local && c->file == file &&
+		    (c->state != WREP_FLOCK_HELD || c->catching_up_ms))
+			fail(all, c, -ENOLCK);
 }
 
 void wrep_flock_claims_tick(struct wrep_flock_claims *all, uint64_t now_ms)
 {
+	struct wrep_flock_claim *stuck;
+
 	all->now_ms = now_ms;
 	expire(all);
-	EACH_CLAIM(c, all) {
-		if (c->is_local)
-			continue;
-		if (c->state == WREP_FLOCK_HELD)
-			require_progress(all, c);
-		else if (c->is_try && now_ms >= c->asked_ms + all->lease_ms + TRY_PATIENCE_MS)
+	while ((stuck = next_stuck(all)))
+		give_up(all, stuck);
+	EACH_CLAIM(c, all)
+		if (!c->is_local && c->state != WREP_FLOCK_HELD && c->is_try &&
+		    now_ms >= c->asked_ms + all->lease_ms + TRY_PATIENCE_MS)
 			fail(all, c, -ENOLCK);
-	}
 	answer_probes(all);
 }

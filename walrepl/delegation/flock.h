@@ -138,6 +138,8 @@ void wrep_flock_leader_tick(struct wrep_flock_leader *l, const struct rlog_conta
  *  - a lock that waits for its last commit, if the node lags (LOST);
  *  - all locks, if its disk does not answer or does not store the Raft log, or if it lags too far to write (LOST).
  *
+ * Its other requests for that file end at the same time (NONE, with -ENOLCK).
+ *
  * A *local* claim holds within this node. The node's own table decides it, at once and without a lease.
  */
 
