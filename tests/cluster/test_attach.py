@@ -282,6 +282,21 @@ def test_killed_application_committed_both_or_none(
         assert {int(word) for word in seen} == expected | {-1}
 
 
+@pytest.mark.parametrize("journal", ["TRUNCATE", "PERSIST"])
+def test_rollback_works_after_an_application_was_killed_at_its_commit(shared_cluster, workspace, db, kill_at, journal):
+    """SQLite reuses the dead one's journal, and skips a rollback if its end still names the super-journal."""
+    leader = shared_cluster.leader()
+    a, _, prepare = make(leader, db, journal)
+    sql(leader, a, "INSERT INTO t VALUES(1, randomblob(40000))", busy_ms=10000)
+    with Connection(leader, a, busy_ms=10000) as heir:
+        heir.execute(f"PRAGMA journal_mode={journal}")
+        script = prepare + both(2).replace("BEGIN;", "BEGIN; UPDATE t SET body=randomblob(40000);")
+        assert run_killed(leader, a, script, kill_at, "unlink", "-mj*", "after", 1, workspace.base / "count")
+        for statement in ("BEGIN", "INSERT INTO t VALUES(3, 1)", "ROLLBACK", "INSERT INTO t VALUES(4, 1)"):
+            heir.execute(statement)
+    assert turns(leader, a) == [1, 2, 4]
+
+
 # --- nodes that die ------------------------------------------------------------------------------
 
 

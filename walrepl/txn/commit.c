@@ -1038,7 +1038,7 @@ static int add_member(struct wrep_multi_commit *g, struct wrep_db *db, uint32_t 
 	c->member.group = g;
 	c->member.count = g->count;
 	c->member.parts_done = parts_done;
-	c->trigger = WREP_TRIGGER_NONE;
+	c->trigger = WREP_TRIGGER_TRUNCATE; /* to nothing: super_journal.c says why */
 	pthread_mutex_lock(&db->lock);
 	if (db->overlay) {
 		rc = wrep_commit_overlay(db, c);

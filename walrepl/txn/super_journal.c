@@ -13,10 +13,13 @@
  *
  * Here the removal is held back, as that of a -journal is for one database: the overlays of all databases
  * of this mount whose hot -journals name the file, and are named in it, become one GROUP entry (txn/commit.c).
- * Once that has committed all overlays go into the database files, and the super-journal with them; so the
- * application finds nothing to commit when it removes its -journals, and if it dies before, these are
- * stale. Refused, the super-journal stays, and SQLite rolls back each database by its own -journal. The
- * paths are compared by their ends: the same mount may be seen at several places.
+ * Once that has committed, all overlays go into the database files, their -journals are emptied, and the
+ * super-journal is removed. Refused, the super-journal stays, and SQLite rolls back each database by its own
+ * -journal. The paths are compared by their ends: the same mount may be seen at several places.
+ *
+ * The -journals are emptied because an application that is killed during the wait would leave them stale. In
+ * TRUNCATE and PERSIST mode SQLite keeps a stale -journal, and writes the next transaction over its beginning.
+ * The path at its end then makes SQLite skip the rollback of that transaction.
  *
  * Databases elsewhere that take part follow this mount, if their super-journal lies in it. If it lies
  * outside, where one of the databases does (the main one: that is why), its removal is not seen here, and
