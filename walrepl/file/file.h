@@ -112,8 +112,8 @@ int wrep_undecided_admit_open(struct wrep_file *f, int flags);
 
 /* ---- orphan.c: orphaned side files ------------------------------------------------------------- */
 
-/* 0; -ESTALE: the file is played, and a program that has its database open must not see it. */
-int wrep_orphan_admit_open(struct wrep_file *f, const struct wrep_op *op);
+/* 0; -ESTALE: the file is played, and a program that may be SQLite must not see it. */
+int wrep_orphan_admit_open(struct wrep_file *f, int flags, const struct wrep_op *op);
 /* As wrep_file_flush(). */
 int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op);
 /* As wrep_rename(), for any side file `f`. Only an orphaned one can be renamed. */

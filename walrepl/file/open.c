@@ -185,7 +185,7 @@ static int open_local(struct wrep_file *f, int flags, bool internal, const struc
 	int rc = 0;
 
 	if (wrep_local_is(f, WREP_LOCAL_ORPHAN))
-		rc = wrep_orphan_admit_open(f, op);
+		rc = wrep_orphan_admit_open(f, flags, op);
 	else if (wrep_local_is(f, WREP_LOCAL_ORDINARY) && !internal)
 		rc = wrep_undecided_admit_open(f, flags);
 	else if (wrep_local_is(f, WREP_LOCAL_PLACEHOLDER) && wrep_opens_as_copier(flags) &&
