@@ -5,7 +5,7 @@ import threading
 import time
 
 import pytest
-from harness import Cluster, Connection, Hang, Node, SqlError, sql, sql_file, until
+from harness import Cluster, Connection, Hang, SqlError, sql, sql_file, until
 from test_application_death import run_killed
 from test_log_command import log, objects
 

@@ -822,6 +822,7 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 	if (rc == 0)
 		return WREP_PENDING;
 fail:
+	assert(rc != WREP_PENDING);
 	unreserve(c);
 	wrep_commit_free(c);
 	return rc;
