@@ -428,10 +428,12 @@ void wrep_db_show(struct wrep_db *db, uint64_t index)
 
 void wrep_db_hide(struct wrep_db *db, uint64_t index)
 {
-	pthread_mutex_lock(&db->w->lock);
+	struct wrep *w = db->w;
+
+	pthread_mutex_lock(&w->lock);
 	wrep_db_hide_locked(db);
-	db->w->tables->names_index = index;
-	pthread_mutex_unlock(&db->w->lock);
+	w->tables->names_index = index;
+	pthread_mutex_unlock(&w->lock);
 }
 
 /* ---- state ------------------------------------------------------------------------------------ */

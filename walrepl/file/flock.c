@@ -302,10 +302,8 @@ static bool answer_while_behind(struct wrep_flock *l, struct action *a)
 
 	if (!l->awaited && l->step == WREP_STEP_IDLE)
 		l->is_behind = false;
-	if (!l->is_behind || !call ||
-	    (!call->is_try &&
-	     call->operation !=
-		     LOCK_UN)) // NOLINT(clang-analyzer-unix.Malloc): a due lock is not freed
+	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): an answered call has left the list
+	if (!l->is_behind || !call || (!call->is_try && call->operation != LOCK_UN))
 		return false;
 	answer(l, call->operation == LOCK_UN ? 0 : -ENOLCK, a);
 	return true;

@@ -754,7 +754,7 @@ static int index_frames(struct wrep_capture *c)
 			memset(c->content.slots, 0,
 			       c->content.slot_count * sizeof(*c->content.slots));
 	}
-	if ((size_t)c->chain.committed * 2 >= c->content.slot_count) {
+	if (c->content.slots == NULL || (size_t)c->chain.committed * 2 >= c->content.slot_count) {
 		size_t count = 1024;
 		uint32_t *slots;
 

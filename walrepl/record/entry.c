@@ -238,7 +238,7 @@ static struct rlog_buf *encode_xattr(const struct wrep_entry *e)
 	rlog_put32(buf->data + 4, e->xattr.value ? 0 : XATTR_REMOVES);
 	rlog_put32(buf->data + 16, e->xattr.bytes);
 	memcpy(buf->data + XATTR_BYTES, e->name, name_len);
-	if (e->xattr.bytes)
+	if (e->xattr.value)
 		memcpy(buf->data + XATTR_BYTES + name_len, e->xattr.value, e->xattr.bytes);
 	return buf;
 }

@@ -247,7 +247,7 @@ int wrep_verify_answer(struct wrep *w, struct wrep_wire *asked)
 	rc = v.page ? verify_here(w, rlog_get64(asked->body), &v, &db, &found) : -EBADMSG;
 	rlog_put32(answer, v.page);
 	rlog_put32(answer + 4, v.page_count);
-	rlog_put32(answer + 8, v.damaged);
+	rlog_put32(answer + 8, v.damaged ? 1 : 0);
 	rlog_put64(answer + 16, v.version);
 	rlog_put64(answer + 24, v.checksum);
 	if (rc == -ENOENT)

@@ -825,6 +825,7 @@ fail:
 	assert(rc != WREP_PENDING);
 	unreserve(c);
 	wrep_commit_free(c);
+	assert(rc != WREP_PENDING);
 	return rc;
 }
 
