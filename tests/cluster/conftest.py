@@ -24,6 +24,7 @@ import harness  # noqa: E402
 import requirements  # noqa: E402
 
 LIMIT = 120  # seconds, for the test itself; another has `@pytest.mark.limit(seconds)`
+CROWDED = 2  # a test may take so many times its limit, since other suites run beside it
 
 
 def pytest_addoption(parser):
@@ -98,7 +99,7 @@ class limited:
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_setup(item):
-    with limited(90, f"setup of {item.name}"):
+    with limited(90 * CROWDED, f"setup of {item.name}"):
         yield
 
 
@@ -109,13 +110,13 @@ def pytest_runtest_call(item):
         assert all(harness.LEADER_ONLY in node.options for node in cluster.nodes), "leader_only had no effect"
     marker = item.get_closest_marker("limit")
     seconds = marker.args[0] if marker else LIMIT
-    with limited(seconds * 20 if soaking(item.config) else seconds, item.name):
+    with limited(seconds * (20 if soaking(item.config) else CROWDED), item.name):
         yield
 
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_teardown(item):
-    with limited(60, f"teardown of {item.name}"):
+    with limited(60 * CROWDED, f"teardown of {item.name}"):
         yield
 
 

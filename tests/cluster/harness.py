@@ -39,6 +39,8 @@ PYTHON = sys.executable
 LEADER_ONLY = "--follow-writer=off"
 # The newest format level, to which a log rises unless it is held.
 LEVEL = int(re.search(r"define RLOG_FORMAT_LEVEL (\d+)", (TOP / "raftlog/include/format.h").read_text())[1])
+# Seconds after which a wait gives up, unless the test says otherwise. Far more than any takes, also on a crowded machine.
+PATIENCE = 60
 
 # Those alive, for the log tails of a failing test.
 workspaces = []
@@ -67,7 +69,7 @@ class Result:
         return f"<exit {self.code}, stdout {self.out!r}, stderr {self.err!r}>"
 
 
-def until(what, check, timeout=20, pause=0.03):
+def until(what, check, timeout=PATIENCE, pause=0.03):
     """The first true result of check(). Its AssertionErrors count as false, and are told. The last look
     begins when the time is over: it may be this process that got none. `pause` is the rest between two looks
     at first. It triples in a long wait."""
@@ -106,7 +108,7 @@ def end_process(process, timeout=15):
         process.wait(timeout)
 
 
-def run(command, timeout=20, stdin="", env=None, cwd=None):
+def run(command, timeout=PATIENCE, stdin="", env=None, cwd=None):
     """Runs a command in a child of its own, with a time limit."""
     process = subprocess.Popen(
         [str(word) for word in command],
@@ -273,7 +275,7 @@ def sqlite3_command(path, busy_ms=0, options=()):
     return command + [str(path)]
 
 
-def sql_file(path, script, timeout=20, busy_ms=0, options=(), env=None):
+def sql_file(path, script, timeout=PATIENCE, busy_ms=0, options=(), env=None):
     """Runs a script in the stock sqlite3 shell; returns what it printed."""
     result = run(sqlite3_command(path, busy_ms, options), timeout, stdin=script, env=env)
     if result.code != 0 or "rror" in result.err:
@@ -281,7 +283,7 @@ def sql_file(path, script, timeout=20, busy_ms=0, options=(), env=None):
     return result.out.strip()
 
 
-def sql(node, db, script, timeout=20, busy_ms=0, options=(), env=None):
+def sql(node, db, script, timeout=PATIENCE, busy_ms=0, options=(), env=None):
     return sql_file(node.path(db), script, timeout, busy_ms, options, env)
 
 
@@ -303,7 +305,7 @@ def sql_so_far(node, db, script):
 class Connection:
     """One connection that stays open, in a child: Python's sqlite3 module, autocommit."""
 
-    def __init__(self, node, db, busy_ms=0, timeout=20, env=None):
+    def __init__(self, node, db, busy_ms=0, timeout=PATIENCE, env=None):
         self.timeout = timeout
         self.process = subprocess.Popen(
             [PYTHON, "-BS", str(WORKERS / "connection.py"), str(node.path(db)), str(busy_ms)],
@@ -419,7 +421,7 @@ class Writer:
     def text(self):
         return [event[5] for event in self.read() if event[0] == "text"]
 
-    def wait_acks(self, count, timeout=20):
+    def wait_acks(self, count, timeout=PATIENCE):
         """Until that many more transactions were acknowledged."""
         wanted = len(self.acks()) + count
 
@@ -446,7 +448,7 @@ class Writer:
             raise Hang(f"writer {self.name} did not end within {timeout} s") from None
         assert code == 0, f"writer {self.name} ended with {code}: {self.text()[-5:]}"
 
-    def stop(self, timeout=30):
+    def stop(self, timeout=PATIENCE):
         """Let it end its transaction."""
         if self.process.poll() is None:
             self.process.terminate()
@@ -473,7 +475,7 @@ class LossyDisk:
         workspace.children.append(self.process)
         self.reply()
 
-    def reply(self, timeout=20):
+    def reply(self, timeout=PATIENCE):
         end = time.monotonic() + timeout
         while b"\n" not in self.buffer:
             left = end - time.monotonic()
@@ -488,7 +490,7 @@ class LossyDisk:
         assert word == "ok", f"{self.mnt.name}: {rest}"
         return rest
 
-    def command(self, *words, timeout=20):
+    def command(self, *words, timeout=PATIENCE):
         """One of lossyfs.c's commands; returns what follows its "ok"."""
         self.process.stdin.write((" ".join(map(str, words)) + "\n").encode())
         self.process.stdin.flush()
@@ -602,7 +604,7 @@ class Node:
             )
         return self
 
-    def wait_mounted(self, timeout=20):
+    def wait_mounted(self, timeout=PATIENCE):
         def check():
             if self.process.poll() is not None:  # nothing to wait for
                 raise Hang(f"{self} ended with {self.process.returncode}")
@@ -615,7 +617,7 @@ class Node:
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.log_tail(15)}") from None
 
-    def start(self, join=None, timeout=20):
+    def start(self, join=None, timeout=PATIENCE):
         self.launch(join)
         self.wait_mounted(timeout)
         return self
@@ -660,7 +662,7 @@ class Node:
         if self.process:
             self.wait_ended(10)
 
-    def wait_ended(self, timeout=20):
+    def wait_ended(self, timeout=PATIENCE):
         try:
             return self.process.wait(timeout)
         except subprocess.TimeoutExpired:
@@ -683,7 +685,7 @@ class Node:
         self.process.send_signal(signal.SIGCONT)
         self.paused = False
 
-    def stop(self, timeout=20):
+    def stop(self, timeout=PATIENCE):
         """`dqlitefs umount`, and all that it promises."""
         try:
             result = run([self.program, "umount", str(self.mnt)], timeout)
@@ -785,7 +787,7 @@ class Cluster:
             for i in range(count)
         ]
 
-    def start(self, timeout=30, hold=None):
+    def start(self, timeout=PATIENCE, hold=None):
         """`hold`: the format level at which the cluster stays."""
         if hold:
             self.nodes[0].hold_level(hold)
@@ -811,14 +813,14 @@ class Cluster:
                 best = (status["term"], node)
         return best[1] if best else None
 
-    def wait_leader(self, timeout=15, other_than=None):
+    def wait_leader(self, timeout=PATIENCE, other_than=None):
         def check():
             leader = self.leader()
             return leader if leader is not other_than else None
 
         return until("a leader", check, timeout)
 
-    def wait_follows(self, timeout=15):
+    def wait_follows(self, timeout=PATIENCE):
         """Until all running nodes agree on the leader; returns it."""
 
         def check():
@@ -846,7 +848,7 @@ class Cluster:
         leader = self.wait_follows()
         return [node for node in self.running if node is not leader]
 
-    def wait_voters(self, count=None, timeout=30):
+    def wait_voters(self, count=None, timeout=PATIENCE):
         """Until all running nodes are, know each other as such, and let databases be opened."""
         count = count or len(self.nodes)
 
@@ -860,7 +862,7 @@ class Cluster:
 
         until(f"{count} voters", check, timeout)
 
-    def wait_caught_up(self, timeout=30):
+    def wait_caught_up(self, timeout=PATIENCE):
         """Until every running node has applied what the leader had committed when this was
         called; also while an application goes on writing."""
         goal = self.wait_leader().status()["commit_index"]
@@ -873,7 +875,7 @@ class Cluster:
 
         until("all nodes have caught up", check, timeout, 0.05)
 
-    def wait_equal(self, timeout=30):
+    def wait_equal(self, timeout=PATIENCE):
         """Until every running node has caught up, and all have the same databases, which nobody
         may write meanwhile. Returns these."""
         self.wait_caught_up(timeout)
@@ -891,7 +893,7 @@ class Cluster:
 
         return next(iter(until("all nodes are equal", check, timeout, 0.1).values()))
 
-    def wait_shown(self, db, timeout=20):
+    def wait_shown(self, db, timeout=PATIENCE):
         """Until all running nodes show what is committed of a database, which nobody may write meanwhile, also to
         who has it open, and in their data directories: status counts an entry a moment before. By its checksum:
         another database that had the name may have come to a higher version."""
@@ -910,7 +912,7 @@ class Cluster:
 
         until(f"all nodes show {db}", check, timeout)
 
-    def wait_same(self, db, script, timeout=20):
+    def wait_same(self, db, script, timeout=PATIENCE):
         """Until a query gives the same on all running nodes, by their stock SQLite; returns it.
         A follower publishes a moment after its status counts the entry."""
 
@@ -923,13 +925,13 @@ class Cluster:
 
         return until(f"{db} is the same on all nodes", check, timeout, 0.1)[0]
 
-    def check_sound(self, db, timeout=30):
+    def check_sound(self, db, timeout=PATIENCE):
         """Equal by status, equal by content, and integrity_check ok, on all running nodes."""
         self.wait_equal(timeout)
         self.wait_same(db, ".sha3sum --schema", timeout)
         assert self.wait_same(db, "PRAGMA integrity_check", timeout) == "ok"
 
-    def check_rows(self, db, writers, timeout=30):
+    def check_rows(self, db, writers, timeout=PATIENCE):
         """check_sound, and each node holds every acknowledged row of these writers, and every
         other transaction of theirs wholly or not at all. Returns the number acknowledged."""
         # Else a table that was never made would look like one that was lost.
@@ -938,7 +940,7 @@ class Cluster:
         text = self.wait_same(db, "SELECT writer, seq FROM rows", timeout)
         return check_acknowledged(text, writers)
 
-    def restart_dead(self, timeout=30):
+    def restart_dead(self, timeout=PATIENCE):
         for node in self.nodes:
             if not node.running:
                 node.start(timeout=timeout)

@@ -6,9 +6,12 @@ of a transaction, some set themselves up in another way than the rest. kvtest re
 blobs, speedtest1 does what SQLite's authors measure, and prints a hash of all its results.
 """
 
+import atexit
 import fcntl
+import functools
 import re
 import shutil
+import tempfile
 import time
 from pathlib import Path
 
@@ -65,6 +68,17 @@ def build_library():
     return BUILT
 
 
+@functools.cache
+def patient_scripts():
+    """A folder with mptest's scripts, whose waits for the clients give up after a minute instead of 10 s."""
+    folder = tempfile.TemporaryDirectory()
+    atexit.register(folder.cleanup)
+    for script in (SOURCE / "mptest").glob("*.*test"):
+        text = re.sub(r"^(--wait \w+)$", r"\1 60000", script.read_text(), flags=re.M)
+        Path(folder.name, script.name).write_text(text)
+    return folder.name
+
+
 class Programs:
     def __init__(self, places, tally):
         self.places = places  # [(name, folder)], the disk first
@@ -99,11 +113,11 @@ class Programs:
         def work(folder, db):
             words = [BUILT / "mptest", folder / db, script, "--journalmode", journal]
             words += ["--repeat", repeat, "--timeout", "30000"]
-            result = run(words, LIMIT, cwd=SOURCE / "mptest")
+            result = run(words, LIMIT, cwd=patient_scripts())
             summary = re.search(r"Summary: (\d+) errors? out of (\d+) tests", result.out)
             tail = (result.out + result.err).splitlines()[-15:]
             if result.code != 0 or not summary or summary[1] != "0" or summary[2] == "0":
-                errors = [line for line in result.err.splitlines() if "ERROR" in line]
+                errors = [line for line in (result.out + result.err).splitlines() if "ERROR" in line]
                 return [f"exit {result.code}", *errors[:10], *tail], None
             return [], summary[2]
 

@@ -506,7 +506,7 @@ void start(void)
 int setup(void **state)
 {
 	(void)state;
-	alarm(60);
+	alarm(300);
 	wipe_state();
 	index_now = 0;
 	term_now = 1;

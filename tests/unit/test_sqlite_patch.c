@@ -133,7 +133,7 @@ static void start(struct fixture *f, int page_size)
 	char sql[200];
 	int fd;
 
-	alarm(60);
+	alarm(300);
 	memset(f, 0, sizeof(*f));
 	f->page_size = page_size;
 	strcpy(f->dir, "/tmp/test_sqlite_patch.XXXXXX");

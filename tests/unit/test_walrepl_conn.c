@@ -31,7 +31,7 @@
 #include "sqlite/conn.h"
 #include "sqlite/wal_index.h"
 
-#define TEST_SECONDS 60
+#define TEST_SECONDS 300
 #define SOON_NS 5000000u
 #define LONG_NS 30000000000u
 

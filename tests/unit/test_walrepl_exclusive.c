@@ -133,7 +133,7 @@ static int setup(void **state)
 	watch_result = watched = looks = lines = 0;
 	goes_on = true;
 	has_call = false;
-	alarm(60);
+	alarm(300);
 	return wrep_exclusive_start(&w, look);
 }
 

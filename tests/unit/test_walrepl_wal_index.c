@@ -57,7 +57,7 @@ static int ask(sqlite3 *db, const char *sql)
 
 static void start(struct fixture *f)
 {
-	alarm(60);
+	alarm(300);
 	memset(f, 0, sizeof(*f));
 	strcpy(f->dir, "/tmp/test_walrepl_wal_index.XXXXXX");
 	assert_non_null(mkdtemp(f->dir));

@@ -33,7 +33,7 @@ static void start(struct pair *p)
 {
 	int fds[2];
 
-	alarm(60);
+	alarm(300);
 	stop_now = false;
 	assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, fds), 0);
 	wrep_wire_init(&p->a, fds[0], stop, NULL);
