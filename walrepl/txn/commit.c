@@ -825,7 +825,6 @@ fail:
 	assert(rc != WREP_PENDING);
 	unreserve(c);
 	wrep_commit_free(c);
-	assert(rc != WREP_PENDING);
 	return rc;
 }
 
