@@ -11,6 +11,7 @@ import time
 
 import power
 import pytest
+from fetching import Fetches
 from harness import (
     Cluster,
     Connection,
@@ -247,6 +248,7 @@ def test_flipped_bit_on_a_follower_is_found_and_mended(lossy_cluster, db):
     writer.wait()
     cluster.wait_shown(db)  # or the page may yet be written
     follower = cluster.followers()[0]
+    fetches = Fetches(follower)
     follower.disk.command("flip", db, 20 * 4096 + 1000, 3)
     try:
         sql(follower, db, "SELECT sum(length(body)) FROM rows", busy_ms=5000)
@@ -254,6 +256,7 @@ def test_flipped_bit_on_a_follower_is_found_and_mended(lossy_cluster, db):
         pass  # better than a wrong answer
     found = "a page of a database file is damaged"
     until("the damage is found", lambda: found in follower.log_text(), 20)
+    fetches.wait()  # until then a reader gets an error
     cluster.check_rows(db, [writer])
 
 

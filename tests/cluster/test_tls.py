@@ -3,6 +3,7 @@
 import shutil
 
 import pytest
+from fetching import Fetches
 from harness import PROGRAM, Cluster, Node, run, sql, until
 
 
@@ -54,7 +55,11 @@ def test_damaged_page_is_fetched_encrypted(encrypted):
     content = bytearray(path.read_bytes())
     content[100000] ^= 0xFF
     path.write_bytes(content)
+    fetches = Fetches(follower)
     follower.start()
+    # A reader that finds the damage before the scrub gets an error, but no wrong bytes.
+    assert run(["cmp", leader.path("a.db"), follower.path("a.db")]).code != 1
+    fetches.wait()
     cluster.check_sound("a.db")
 
 
