@@ -20,6 +20,7 @@ from harness import (
     stored,
     until,
 )
+from test_quorum import wait_locked
 
 PAGE = 4096
 ROWS = 300
@@ -380,10 +381,14 @@ def test_failing_commit_waits_for_its_outcome_once(patient, db, journal):
         for error in ("IOERR", "BUSY", "BUSY"):
             with pytest.raises(SqlError, match=error):
                 c.execute("UPDATE t SET b = b || zeroblob(20000)")
+            if error == "IOERR":
+                wait_locked(c)  # the fence closes a moment after the writer has unlocked
             assert leader.status()["role"] == "leader"
             assert leader.log_text().count("commit outcome unknown") == before + 1
             if journal != "OFF":  # which cannot roll back
+                c.execute("PRAGMA busy_timeout=10000")  # the daemon keeps readers out while it closes the fence
                 assert c.execute("SELECT a, b FROM t") == [(1, "before")]
+                c.execute("PRAGMA busy_timeout=0")
         for node in others:
             node.resume()
 

@@ -370,7 +370,7 @@ def test_commit_that_fails_later_is_told_by_the_log(workspace, db, journal):
     with pytest.raises(SqlError, match="IOERR|CANTOPEN"):
         c.execute("INSERT INTO t VALUES(3, 'behind')")
     c.kill9()
-    assert sql(leader, db, "SELECT group_concat(i) FROM t; PRAGMA integrity_check") == "1\nok"
+    assert sql(leader, db, "SELECT group_concat(i) FROM t; PRAGMA integrity_check", busy_ms=5000) == "1\nok"
     for node in dead:
         node.start()
     cluster.wait_leader(30)
