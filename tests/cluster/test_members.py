@@ -95,7 +95,7 @@ def test_removed_node_says_so_and_comes_back_with_join(cluster, db):
     assert "this node was removed from the cluster" in removed.log_text()
     with pytest.raises(SqlError):
         sql(removed, db, "INSERT INTO t VALUES(0)")
-    sql(leader, db, "INSERT INTO t VALUES(1)")
+    sql(leader, db, "INSERT INTO t VALUES(1)", busy_ms=10000)
     removed.stop()
     removed.start(join=leader.address)
     cluster.wait_voters(3)

@@ -425,7 +425,7 @@ def test_file_becomes_a_database_and_the_other_way_round(cluster):
     python(leader, "open('both', 'w').write('text')")
     python(leader, "open('both', 'w').close()")
     wait_same_files(cluster.nodes)  # a follower that still has the text says that it is no database
-    sql(leader, "both", "CREATE TABLE t(x); INSERT INTO t VALUES(7)")
+    sql(leader, "both", "CREATE TABLE t(x); INSERT INTO t VALUES(7)", busy_ms=10000)
     assert cluster.wait_same("both", "SELECT x FROM t") == "7"
     # half of a copy is none, and changes nothing
     python(

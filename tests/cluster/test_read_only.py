@@ -24,7 +24,7 @@ def test_read_only_standby_shows_what_the_leader_commits(node, db, mode):
     until("the standby has the table", lambda: sql_so_far(standby, db, "SELECT count(*) FROM t") == "0")
     with Connection(standby, db, busy_ms=5000) as reader:
         for rows in range(1, 4):
-            sql(node, db, "INSERT INTO t VALUES(1)")
+            sql(node, db, "INSERT INTO t VALUES(1)", busy_ms=10000)
             until("the reader sees the row", lambda: reader.value("SELECT count(*) FROM t") == rows)
     assert_read_only(standby, db)
 

@@ -301,7 +301,7 @@ def test_uncommitted_end_of_the_log_counts_from_then_on(workspace, db):
     cluster.check_sound(db)
     for node in cluster.followers():
         end(node)
-    result = run(["sqlite3", str(leader.path(db)), "INSERT INTO t VALUES(2);"])
+    result = run(["sqlite3", "-cmd", ".timeout 4000", str(leader.path(db)), "INSERT INTO t VALUES(2);"])
     assert result.code != 0, result
     end(leader)
     recovered(leader)

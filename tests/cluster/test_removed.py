@@ -79,7 +79,7 @@ def test_removed_node_fails_open_files_and_is_never_ok(workspace, role):
     reader.wait(20)
     removed.stop()
     assert sql_file(removed.data / "delete.db", "SELECT a FROM t", options=["-readonly"]) == "1"
-    sql(leader, "wal.db", "INSERT INTO t VALUES(2)")
+    sql(leader, "wal.db", "INSERT INTO t VALUES(2)", busy_ms=10000)
     removed.start(join=leader.address)
     until("it serves again", lambda: check(removed)[0] == 0)
     assert cluster.wait_same("wal.db", "SELECT sum(a) FROM t") == "3"

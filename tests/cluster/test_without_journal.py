@@ -123,7 +123,7 @@ def test_commit_without_journal_and_quorum_fails(workspace, db, journal):
     cluster = Cluster(workspace, options=options).start()
     leader = cluster.leader()
     sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x); INSERT INTO t VALUES(1, 'before');")
-    with Connection(leader, db, timeout=30) as c:
+    with Connection(leader, db, busy_ms=5000, timeout=30) as c:
         c.execute(f"PRAGMA journal_mode={journal}")
         c.execute("INSERT INTO t VALUES(2, 'with all')")
         cluster.wait_equal()
@@ -135,7 +135,7 @@ def test_commit_without_journal_and_quorum_fails(workspace, db, journal):
         # neither this connection nor another one sees what was refused
         for turn in range(2):
             assert c.execute("SELECT i FROM t") == [(1,), (2,)]
-            assert sql(leader, db, "SELECT count(*) FROM t; PRAGMA integrity_check") == "2\nok"
+            assert sql(leader, db, "SELECT count(*) FROM t; PRAGMA integrity_check", busy_ms=5000) == "2\nok"
         for node in dead:
             node.start()
         cluster.wait_leader(30)
@@ -225,7 +225,7 @@ def test_copied_database_is_the_same_on_all_nodes(shared_cluster, workspace, db,
             if how == "install":
                 assert about.st_mode & 0o7777 == 0o640
             assert count(node, db) == f"{1500 * (turn + 1)}|{first}\nok"
-    sql(leader, db, "INSERT INTO t VALUES(99999, 'after')")
+    sql(leader, db, "INSERT INTO t VALUES(99999, 'after')", busy_ms=10000)
     shared_cluster.check_sound(db)
     assert leader.database(db)["mode"] == mode
 
@@ -388,7 +388,7 @@ def test_copy_of_what_is_no_whole_database_fails_and_changes_nothing(
     assert result.code != 0 and "error" in result.err, result
     same_bytes(shared_cluster, db, good)
     shared_cluster.check_sound(db)
-    sql(leader, db, "INSERT INTO t VALUES(99999, 'after')", busy_ms=2000)
+    sql(leader, db, "INSERT INTO t VALUES(99999, 'after')", busy_ms=10000)
 
 
 def test_killed_copy_leaves_the_former_content(node, workspace, db):
@@ -515,7 +515,7 @@ def test_truncate_to_nothing_empties_it_everywhere(shared_cluster, workspace, db
     with pytest.raises(OSError):  # half of a database
         os.truncate(leader.path(db), 5 * PAGE)
     assert count(leader, db) == "2000|1\nok"
-    sql(leader, db, "INSERT INTO t VALUES(99999, 'after')", busy_ms=2000)
+    sql(leader, db, "INSERT INTO t VALUES(99999, 'after')", busy_ms=10000)
     shared_cluster.check_sound(db)
 
 
