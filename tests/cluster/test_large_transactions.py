@@ -91,8 +91,9 @@ class Loader:
             text=True,
         )
         node.workspace.children.append(self.process)
-        self.process.stdin.write(begin + load(pages))
-        self.process.stdin.close()
+        print(begin + load(pages), file=self.process.stdin, flush=True)
+        if not begin:  # the end of its input would roll an open transaction back
+            self.process.stdin.close()
 
     def wait_parts(self, count, timeout=60):
         """Until that many parts of its transaction are committed."""

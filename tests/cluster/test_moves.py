@@ -490,6 +490,7 @@ def test_left_side_file_outlives_a_restart_but_no_new_database_takes_it(cluster,
     left = leader.path("x.db-wal").read_bytes()
     assert len(left) > 4096
     leader.kill9()
+    cluster.wait_leader(other_than=leader)
     leader.start()
     assert leader.path("x.db-wal").read_bytes() == left
     new = cluster.wait_leader()

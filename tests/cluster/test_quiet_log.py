@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from harness import PROGRAM, Cluster, Connection, run, sql
+from harness import PROGRAM, Cluster, Connection, run, sql, until
 
 # A node cannot know that its peer was stopped on purpose.
 QUIET = r"\S+ \S+ (I |W cannot reach node=)"
@@ -13,6 +13,10 @@ def complaints(cluster):
     lines = [f"{node}: {line}" for node in cluster.nodes for line in node.log_text().splitlines()]
     assert any(" I mounted " in line for line in lines) and any(" I ended exit=0" in line for line in lines)
     return [line for line in lines if not re.match(QUIET, line) or "error=" in line]
+
+
+def is_connected(node, peer):
+    return any(member["connected"] for member in node.status()["members"] if member["address"] == peer.address)
 
 
 def use(cluster, node, tag):
@@ -41,4 +45,6 @@ def test_starts_joins_transfers_and_unmounts_log_no_complaint(workspace, count):
     use(cluster, cluster.wait_leader(), "last")
     for node in cluster.nodes:
         node.stop()
+        for other in cluster.running:  # or it may hand over to that one
+            until(f"{other} knows it", lambda: not is_connected(other, node))
     assert complaints(cluster) == []

@@ -42,7 +42,10 @@ def test_check_and_spans_notice_each_file_of_an_archive(workspace, node):
         archiver = Archiver(workspace, node, archive, "--base-every", "1h" if value == 1 else "1ms")
         archiver.wait_base()
         sql(node, "a.db", f"INSERT INTO t VALUES({value})")
-        archiver.wait_has(node.status()["commit_index"])
+        index = node.status()["commit_index"]
+        archiver.wait_has(index)
+        if value != 1:  # the end of the archiver cancels a base that is under way
+            until("a base has the row", lambda: files(archive, "base")[-1][1] >= index)
         assert archiver.end() == 0
     bases, logs = files(archive, "base"), files(archive, "log")
     remote = ["--list", f"ls {archive}", "--fetch", f'cp {archive}/"$1" "$2"']

@@ -59,8 +59,10 @@ def test_changes_are_told(cluster, start):
     until("it follows", lambda: told.lines() == ["follower"])
     assert run([PROGRAM, "transfer", str(leader.mnt), "--to", other.address]).code == 0
     until("it leads", lambda: told.lines() == ["follower", "leader"])
+    cluster.have_lead(leader)  # a leader that stops is a follower in between, perhaps for longer than --settle
+    until("it follows again", lambda: told.lines() == ["follower", "leader", "follower"])
     other.stop()
-    until("it is down", lambda: told.lines() == ["follower", "leader", "down"])
+    until("it is down", lambda: told.lines() == ["follower", "leader", "follower", "down"])
     told.send_signal(signal.SIGTERM)
     assert told.wait(20) == 0
 

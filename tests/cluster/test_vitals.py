@@ -89,7 +89,7 @@ def test_stuck_requests_are_reported_and_waiting_ones_are_not(workspace, db):
         assert wait(deadlocked, "--timeout", "0").code == 1
         assert get(deadlocked.http, "/livez") == (503, "a request is stuck\n")
     until("the hung disk is reported", lambda: readyz(hung) == 503, 60, 0.5)
-    assert "a request is stuck" in until("it is logged", hung.log_text)
+    until("it is logged", lambda: "a request is stuck" in hung.log_text())
     hung.lose_power()
 
     assert commit.poll() is None and "stuck" not in waiting.log_text()
