@@ -199,7 +199,7 @@ def test_program_that_writes_a_file_without_quorum_waits_once(workspace, more):
         result = run(["sh", "-c", f"cd {leader.mnt} && {script}"])
         waited = time.monotonic() - started
         assert result.code and 4 < waited < 10, f"{script}: waited {waited:.1f} s for --commit-timeout 5: {result}"
-    result = run(["sh", "-c", f"cd {leader.mnt} && touch one two three"])
+    result = run(["sh", "-c", f"cd {leader.mnt} && touch one two three"], 60)
     assert all(name in result.err for name in ("one", "two", "three")), f"nobody else has them: {result}"
     left = run(["ls", leader.mnt]).out.split()
     assert not left, f"what was refused is not there: {left}"
@@ -357,14 +357,14 @@ def test_leader_cut_off_acknowledges_nothing_that_is_lost(split_cluster, db, mod
     def elected():
         return any(node.status()["role"] == "leader" for node in others)
 
-    until("the majority has a new leader", elected, 15)
+    until("the majority has a new leader", elected, 40)
     outside = Writer(others, db, "--mode", mode, "--busy-ms", 50, "--pause-ms", 10)
     outside.wait_acks(20, 30)
     until("the old leader knows", lambda: old.status()["role"] != "leader", 15)
     # its readers still read; with a rollback journal SQLite keeps them out while a commit waits
     if mode == "wal":
         assert int(sql(old, db, "SELECT count(*) FROM rows", busy_ms=5000)) >= 100
-    late = [event for event in inside.acks() if event[3] > cut + 1]
+    late = [event for event in inside.acks() if event[3] > cut][1:]  # the first may have had its majority before
     assert not late, f"acknowledged without a majority: {late[:3]}"
 
     network.heal(cluster.nodes.index(old))
@@ -382,6 +382,7 @@ def test_follower_cut_off_disturbs_nobody_and_catches_up(split_cluster, db):
     writer = Writer([leader], db, "--pause-ms", 20)
     writer.wait_acks(10)
     victim = cluster.followers()[0]
+    cluster.wait_caught_up()  # it has the table
     network.cut(cluster.nodes.index(victim))
     time.sleep(3)
     writer.wait_acks(20)

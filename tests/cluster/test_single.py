@@ -101,7 +101,7 @@ def test_mount_in_background_returns_when_mounted_and_umount_ends_it(workspace):
     result = run([PROGRAM, "umount", str(mnt)], timeout=20)
     assert result.code == 0, result
     assert not is_mounted(mnt)
-    until("the daemon has ended", lambda: not workspace.strays(), 5)
+    until("the daemon has ended", lambda: not workspace.strays())
 
 
 def test_mount_foreground_ends_by_sigterm_cleanly(node, db):

@@ -58,7 +58,7 @@ def test_leader_whose_disk_does_not_answer_hands_over(workspace, db):
         def taken_over():
             return next((node for node in others if node.status()["role"] == "leader"), None)
 
-        new = until("another node leads", taken_over)
+        new = until("another node leads", taken_over, 60)  # it bears with its disk for four election timeouts
         sql(new, db, "INSERT INTO t VALUES(2);", busy_ms=10000)
         assert sql(new, db, "SELECT count(*) FROM t", busy_ms=5000) == "2"
     finally:
