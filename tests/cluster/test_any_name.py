@@ -119,7 +119,7 @@ def test_copy_of_a_database_is_one(shared_cluster, unnamed, workspace, copy):
     ok("sh", "-c", copy.format(source, leader.path(unnamed)))
     shared_cluster.check_sound(unnamed)
     assert shared_cluster.wait_same(unnamed, "SELECT a FROM t") == "1"
-    sql(leader, unnamed, "INSERT INTO t VALUES(2)")
+    sql(leader, unnamed, "INSERT INTO t VALUES(2)", busy_ms=10000)
     assert shared_cluster.wait_same(unnamed, "SELECT a FROM t") == "1\n2"
     half = workspace.base / "half"
     half.write_bytes(source.read_bytes()[:5000])

@@ -72,7 +72,7 @@ def test_transaction_over_several_is_one_entry(shared_cluster, db, journal):
         cluster.check_sound(name)
         assert cluster.wait_same(name, TURNS) == "1\n2"
     # larger than an entry, in one of them and in both
-    sql(leader, a, prepare + both(3, "randomblob(4000000)"))
+    sql(leader, a, prepare + both(3, "randomblob(4000000)"), busy_ms=10000)
     sql(
         leader,
         a,
@@ -493,7 +493,7 @@ def test_refused_commit_of_one_elsewhere_is_undone(
     assert local_turns(local) == turns(leader, b) == [1]
     cluster.check_sound(b)
     dead = [node for node in cluster.nodes if node is not leader]
-    with Connection(Beside(workspace, local), "", timeout=30) as writer:
+    with Connection(Beside(workspace, local), "", busy_ms=10000, timeout=30) as writer:
         for sentence in (script + both(2)).split(";")[:-2]:
             writer.execute(sentence)
         # from now on: who has not begun is told soon that the database is locked

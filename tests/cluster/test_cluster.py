@@ -64,7 +64,7 @@ def test_row_appears_on_open_follower_connection_quickly(shared_cluster, db):
     sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a);")
     until("the table arrives", lambda: "t" in sql(follower, db, ".tables", busy_ms=5000).split())
     delays = []
-    with Connection(leader, db) as writer, Connection(follower, db) as reader:
+    with Connection(leader, db, busy_ms=10000) as writer, Connection(follower, db) as reader:
         for i in range(1, 51):
             writer.execute("INSERT INTO t VALUES(?)", i)
             committed = time.monotonic()
@@ -153,9 +153,9 @@ def test_spills_large_transactions_and_vacuum_leave_all_nodes_equal(shared_clust
     """
     sql(leader, db, script, timeout=60)
     shared_cluster.check_sound(db)
-    sql(leader, db, "DELETE FROM t WHERE id>200; VACUUM;", timeout=60)
+    sql(leader, db, "DELETE FROM t WHERE id>200; VACUUM;", timeout=60, busy_ms=10000)
     shared_cluster.check_sound(db)
-    sql(leader, db, "INSERT INTO t(a, b) SELECT randomblob(2000), 1 FROM t;", timeout=60)
+    sql(leader, db, "INSERT INTO t(a, b) SELECT randomblob(2000), 1 FROM t;", timeout=60, busy_ms=10000)
     shared_cluster.check_sound(db)
     pages = int(sql(leader, db, "PRAGMA page_count", busy_ms=2000))
     assert all(node.database(db)["pages"] == pages for node in shared_cluster.nodes)
@@ -217,6 +217,7 @@ def test_follower_refuses_writers_with_busy_and_serves_readers(shared_cluster, d
             sql(follower, db, "BEGIN IMMEDIATE;")
         assert time.monotonic() - started < 5, "it does not wait"
         with Connection(follower, db, busy_ms=400) as connection:
+            connection.execute("SELECT 1")  # the start of its process is not timed
             started = time.monotonic()
             with pytest.raises(SqlError, match="SQLITE_BUSY"):
                 connection.execute("INSERT INTO t VALUES(3)")

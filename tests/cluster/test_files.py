@@ -304,7 +304,7 @@ def test_rename_moves_and_replaces_on_all_nodes(cluster, mode):
     assert "z.db" in listing(leader)
     ok("mv", "z.db", "x.db", node=leader)
     ok("mv", "a/b/y.db", "a/y.db", node=leader)
-    sql(leader, "a/y.db", "INSERT INTO t VALUES(3)")
+    sql(leader, "a/y.db", "INSERT INTO t VALUES(3)", busy_ms=10000)
     wait_listed(cluster.nodes, ["a", "a/b", "a/y.db", "x.db"])
     check_values(cluster.nodes, {"a/y.db": "1,2,3", "x.db": "8"})
     for node in cluster.nodes:

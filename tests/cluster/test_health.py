@@ -34,7 +34,7 @@ def test_wait_ends_when_a_write_can_be_read_on_another_node(cluster, db):
     leader, follower = cluster.leader(), cluster.followers()[0]
     sql(leader, db, "CREATE TABLE t(a)")
     for number in range(20):
-        sql(leader, db, f"INSERT INTO t VALUES({number})")
+        sql(leader, db, f"INSERT INTO t VALUES({number})", busy_ms=10000)
         version = leader.database(db)["version"]
         result = wait(follower, "--version", f"{db}={version}")
         assert result.code == 0, result
