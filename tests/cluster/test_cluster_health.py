@@ -18,9 +18,13 @@ def check(node, scope="=cluster"):
 
 
 def wait_healthy(nodes, counts):
+    def is_healthy():
+        code, line = check(node)
+        assert code == 0 and re.fullmatch(rf"ok: (leader|follower); {counts}\n", line), (node, code, line)
+        return True
+
     for node in nodes:
-        until(f"{node} finds the cluster healthy", lambda: check(node)[0] == 0)
-        assert re.fullmatch(rf"ok: (leader|follower); {counts}\n", check(node)[1])
+        until(f"{node} finds the cluster healthy", is_healthy)
 
 
 def wait_at_risk(nodes, cause):

@@ -142,6 +142,8 @@ def test_leader_goes_on_with_a_damaged_page_that_no_other_node_can_give(workspac
     assert sql(leader, "sound.db", "SELECT a FROM t") == "1"
     gone.start()
     behind.wait_mounted(60)
+    cluster.wait_equal(60)
+    read_until_right(leader, "busy.db", SUM, "500|125250|1950000")  # its damage may still be there
     for name in ("sound.db", "busy.db"):
         cluster.check_sound(name, 60)
 

@@ -29,6 +29,8 @@ def test_killed_leader_is_succeeded_without_an_election_timeout(workspace, db):
     sql(old, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES(1);")
     cluster.wait_equal()
     for _ in range(3):
+        # The node that has just started may know the leader alone, and a failed election costs a whole timeout.
+        until("all are connected", lambda: all(m["connected"] for n in cluster.nodes for m in n.status()["members"]))
         old = cluster.wait_leader()
         old.kill9()
         sql(cluster.wait_leader(other_than=old), db, "INSERT INTO t VALUES(2);", busy_ms=10000)

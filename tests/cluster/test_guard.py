@@ -218,10 +218,15 @@ def test_follower_killed_in_a_storm_ends_every_time(shared_cluster, db, soak):
 def test_guard_goes_with_an_orderly_umount(node):
     guard = guard_of(node)
     assert guard
-    held = [os.readlink(f"/proc/{guard}/fd/{fd}") for fd in os.listdir(f"/proc/{guard}/fd")]
-    kinds = sorted(re.sub(r"^/\d+/|:\[\d+\]", "", name) for name in held)
-    # "/": the roots of the mount, and of that of the -shm's backing files, which are nowhere
-    assert kinds == ["/", "/", "/dev/fuse", "abort", "anon_inode:[pidfd]", "socket"], held
+
+    def holds_all():
+        held = [os.readlink(f"/proc/{guard}/fd/{fd}") for fd in os.listdir(f"/proc/{guard}/fd")]
+        kinds = sorted(re.sub(r"^/\d+/|:\[\d+\]", "", name) for name in held)
+        # "/": the roots of the mount, and of that of the -shm's backing files, which are nowhere
+        assert kinds == ["/", "/", "/dev/fuse", "abort", "anon_inode:[pidfd]", "socket"], held
+        return True
+
+    until("the guard has received its descriptors", holds_all)
     assert str(node.data) not in Path(f"/proc/{guard}/cmdline").read_text()
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         os.kill(guard, number)

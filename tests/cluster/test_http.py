@@ -7,6 +7,7 @@ import urllib.error
 import urllib.request
 
 import pytest
+from freshness import fresh_nodes
 from harness import Cluster, free_port, sql, until
 
 LINE = re.compile(r'dqlitefs_[a-z_]+(\{[a-z]+="([^"\\\n]|\\.)*"(,[a-z]+="([^"\\\n]|\\.)*")*\})? [0-9.]+')
@@ -27,7 +28,8 @@ def served(workspace):
     for node in cluster.nodes:
         node.http = free_port()
         node.options += ["--http", f"127.0.0.1:{node.http}"]
-    return cluster.start()
+    fresh_nodes(cluster.start())  # a node that serves is not ready until it has a read lease
+    return cluster
 
 
 def test_load_balancer_finds_the_leader(served):
