@@ -59,7 +59,9 @@ def kill_restore(workspace, archive, folder):
     process = subprocess.Popen([PROGRAM, "restore", archive, folder])
     workspace.children.append(process)
     until("it has begun", lambda: folder.exists() and any(folder.iterdir()), 60, pause=0)
-    process.kill()
+    process.send_signal(signal.SIGSTOP)
+    is_unfinished = (folder / ".dqlitefs-restore").exists()  # the process lives on for a while after its work
+    process.send_signal(signal.SIGKILL if is_unfinished else signal.SIGCONT)
     if process.wait(60) == -signal.SIGKILL:
         return True
     shutil.rmtree(folder)

@@ -4,6 +4,7 @@ import os
 import signal
 import subprocess
 import tarfile
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -106,7 +107,9 @@ def test_file_that_moves_behind_the_walk(node, workspace):
 
 
 def open_files(pid):
-    return [link.resolve() for link in Path(f"/proc/{pid}/fd").iterdir()]
+    for link in Path(f"/proc/{pid}/fd").iterdir():
+        with suppress(FileNotFoundError):  # it has just been closed
+            yield link.readlink()
 
 
 @pytest.mark.parametrize("change", ["removal", "page size"])
@@ -115,6 +118,8 @@ def test_file_that_is_superseded_while_a_base_reads_it(node, workspace, change):
     sql(node, "a.db", "CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(6000000))")
     node.path("text").write_text("text")
     file = workspace.base / "backup.tar"
+    # `--rate` counts the wait for a snapshot, whose sync on a slow disk would leave no time inside the file.
+    assert run(["sync", node.data / "a.db"]).code == 0
     backup = slow_backup(workspace, node, "copying", file, "--via-copy")
     backup.send_signal(signal.SIGCONT)
     until("it has stored a part", lambda: backup.poll() is not None or bytes_written(backup.pid) > 1 << 20)

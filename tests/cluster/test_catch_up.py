@@ -394,17 +394,18 @@ def test_node_is_told_to_end_in_the_middle_and_does(loaded, busy, how):
 
 def test_applications_wait_for_the_fetch_and_see_nothing_half_made(loaded, busy):
     leader = loaded.wait_leader()
-    victim = loaded.followers()[0]
+    victim, third = loaded.followers()
     rows = sql(leader, BIG[0], "SELECT count(*) FROM t")
     spoil(victim, BIG)
     seen = hold_in_the_middle(victim, BIG, 2000, held=leader)
+    third.pause()  # else it may be elected, and end the fetch
     try:
         assert re.search(r"^fetch    \d+ of \d+ files, \d+ MiB compared", victim.text_status(), re.M)
         for command in (
             ["ls", str(victim.mnt)],
             [SQLITE3, str(victim.path(BIG[0])), "SELECT count(*) FROM t"],
         ):
-            # It waits, and a signal ends it. (In all, this is over before others elect a leader.)
+            # It waits, and a signal ends it.
             with pytest.raises(Hang):
                 run(command, timeout=0.5)
         waits = subprocess.Popen(
@@ -419,6 +420,7 @@ def test_applications_wait_for_the_fetch_and_see_nothing_half_made(loaded, busy)
         assert not seen.done()
     finally:
         leader.resume()
+        third.resume()
     out, err = waits.communicate(timeout=60)
     assert (waits.returncode, out.strip()) == (0, rows), err
     seen.wait()
