@@ -67,9 +67,19 @@ def start_cluster(workspace, *options, **places):
 
 @pytest.fixture(scope="module")
 def three():
-    """Its lease is the shortest that there is."""
     with Workspace() as workspace:
-        yield start_cluster(workspace, "--election-timeout", "1250")
+        yield start_cluster(workspace)
+
+
+@pytest.fixture(scope="module")
+def brief():
+    """For tests that wait for the end of a lease: its lease is the shortest that there is."""
+    with Workspace() as workspace:
+        network = Network(workspace, 3)
+        options = "--election-timeout", "1250", "--commit-timeout", "60"
+        cluster = start_cluster(workspace, *options, hosts=network.hosts, prefixes=network.prefixes())
+        cluster.network = network
+        yield cluster
 
 
 @pytest.fixture
@@ -217,13 +227,13 @@ def test_locked_lock_file_that_is_renamed_excludes_other_nodes(three, agents):
     assert b("flock(fd, SH | NB)") == BUSY
 
 
-def test_lock_outlives_the_leader_and_ends_with_its_node(three, agents):
-    leader = three.wait_follows()
-    holder, waiter = agents(*three.followers())
+def test_lock_outlives_the_leader_and_ends_with_its_node(brief, agents):
+    leader = brief.wait_follows()
+    holder, waiter = agents(*brief.followers())
     assert holder("flock(fd, EX)") == DONE
     waiter.wait_for("EX")
     leader.kill9()
-    successor = three.wait_follows()
+    successor = brief.wait_follows()
     until("it knows both", lambda: (holder.state(successor), waiter.state(successor)) == ("held", "waiting"))
     leader.start()
     (other,) = agents(leader)
@@ -233,13 +243,13 @@ def test_lock_outlives_the_leader_and_ends_with_its_node(three, agents):
     assert waiter.receive() == DONE
     assert waiter("os.pread(fd, 10, 0)") == "b'mine'"
     holder.node.start()
-    three.wait_caught_up()
+    brief.wait_caught_up()
 
 
 @pytest.mark.parametrize("role", ["follower", "leader"])
-def test_paused_holder_loses_its_lock_and_commits_nothing(three, agents, role):
-    paused = three.wait_follows() if role == "leader" else three.followers()[0]
-    holder, waiter = agents(paused, next(node for node in three.nodes if node is not paused), name=f"paused-{role}")
+def test_paused_holder_loses_its_lock_and_commits_nothing(brief, agents, role):
+    paused = brief.wait_follows() if role == "leader" else brief.followers()[0]
+    holder, waiter = agents(paused, next(node for node in brief.nodes if node is not paused), name=f"paused-{role}")
     assert holder("flock(fd, EX), os.write(fd, b'old'), os.fsync(fd), os.write(fd, b' lost')") == "(None, 3, None, 5)"
     waiter.wait_for("EX")
     paused.pause()
@@ -251,31 +261,25 @@ def test_paused_holder_loses_its_lock_and_commits_nothing(three, agents, role):
     assert [holder(call) for call in ("os.write(fd, b'!')", "os.fsync(fd)", "flock(fd, EX)")] == ["EIO"] * 3
     assert holder.state() == "lost"
     until("reads fail too", lambda: holder("os.pread(fd, 10, 0)") == "EIO")
-    wait_everywhere(three, f"paused-{role}", "old")
+    wait_everywhere(brief, f"paused-{role}", "old")
     assert waiter("os.pwrite(fd, b'new', 0), flock(fd, UN)") == "(3, None)"
     assert holder("flock(fd, UN)") == "EIO"
     assert holder("flock(fd, EX), os.pread(fd, 10, 0)") == "(None, b'new')"
 
 
-def test_commit_that_arrives_after_the_lease_has_ended_is_refused(workspace, agents):
-    try:
-        network = Network(workspace, 3)
-    except OSError as error:
-        pytest.skip(f"no network namespaces here: {error}")
-    options = "--election-timeout", "1250", "--commit-timeout", "60"
-    cluster = start_cluster(workspace, *options, hosts=network.hosts, prefixes=network.prefixes())
-    holder, waiter = agents(*cluster.followers(), name="late")
+def test_commit_that_arrives_after_the_lease_has_ended_is_refused(brief, agents):
+    holder, waiter = agents(*brief.followers(), name="late")
     assert holder("flock(fd, EX), os.write(fd, b'old'), os.fsync(fd)") == "(None, 3, None)"
     written = holder("os.fstat(fd).st_mtime_ns")
     assert holder("os.write(fd, b' late')") == "5"
     waiter.wait_for("EX")
-    network.cut(cluster.nodes.index(holder.node))
+    brief.network.cut(brief.nodes.index(holder.node))
     holder.send("os.fsync(fd)")
     assert waiter.receive() == DONE
-    network.heal(cluster.nodes.index(holder.node))
+    brief.network.heal(brief.nodes.index(holder.node))
     assert holder.receive() == "EIO"
     assert waiter("os.pread(fd, 10, 0), os.fstat(fd).st_mtime_ns") == f"(b'old', {written})"
-    wait_everywhere(cluster, "late", "old")
+    wait_everywhere(brief, "late", "old")
 
 
 def test_lock_of_a_single_node_excludes_the_node_that_joins(workspace, agents):
