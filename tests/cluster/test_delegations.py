@@ -22,7 +22,7 @@ from harness import (
     sql,
     until,
 )
-from test_follow import MODES, SCHEMA, acknowledged, check_order, counting, strike
+from test_follow import MODES, SCHEMA, acknowledged, check_order, counting, stop_counting, strike
 
 LOCKED = "SQLITE_BUSY"
 INCREMENT = "UPDATE counter SET value = value + 1"
@@ -254,9 +254,12 @@ def test_writers_on_all_nodes_lose_no_update_under_faults(cluster):
     for mode in MODES[:2]:
         make(cluster, f"{mode}.db", mode)
     counters = [(f"{mode}.db", node, counting(node, f"{mode}.db")) for mode in MODES[:2] for node in cluster.nodes]
+    processes = [process for _, _, process in counters]
     for fault in ("kill", "pause", "end", "cut"):
+        stop_counting(processes)
         strike(cluster, fault)
         wait_delegating(cluster)
+    until("each has written", lambda: stop_counting(processes), 30)
     check_counters(cluster, [(db, node, acknowledged(process)) for db, node, process in counters])
 
 

@@ -60,21 +60,29 @@ def follow(node):
 
 
 def counting(node, db):
-    """workers/counter.py on that node."""
-    process = subprocess.Popen(
-        [PYTHON, "-B", str(WORKERS / "counter.py"), str(node.path(db)), node.name, str(SECONDS)],
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        text=True,
-    )
+    """workers/counter.py on that node, for SECONDS and until stop_counting()."""
+    output = node.workspace.base / f"counter-{len(node.workspace.children)}.txt"
+    command = [PYTHON, "-B", WORKERS / "counter.py", node.path(db), node.name, str(SECONDS)]
+    with open(output, "w") as out:
+        process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=out)
+    process.output = output
     node.workspace.children.append(process)
     return process
 
 
+def stop_counting(processes):
+    """Lets them end if each has had a turn, beside all the others. Returns whether that is so."""
+    if not all(re.search("^ack ", process.output.read_text(), re.M) for process in processes):
+        return False
+    for process in processes:
+        process.stdin.close()
+    return True
+
+
 def acknowledged(process):
     """[(value, when it began, when it returned)]"""
-    out, _ = process.communicate(timeout=60)
-    assert process.returncode == 0, out[-500:]
+    code, out = process.wait(60), process.output.read_text()
+    assert code == 0, out[-500:]
     words = [line.split() for line in out.splitlines() if line.startswith("ack ")]
     return [(int(value), float(end) - float(took), float(end)) for _, value, end, took in words]
 
@@ -114,9 +122,12 @@ def strike(cluster, fault):
 
 def test_counters_writers_on_all_nodes_and_faults_lose_no_update(cluster):
     counters = [(mode, node, counting(node, f"{mode}.db")) for mode in MODES for node in cluster.nodes]
+    processes = [process for _, _, process in counters]
     for fault in ("kill", "pause", "end", "cut"):
         time.sleep(1.5)
+        stop_counting(processes)
         strike(cluster, fault)
+    until("each has written", lambda: stop_counting(processes), 30)
     found = [(mode, node, acknowledged(process)) for mode, node, process in counters]
     for mode in MODES:
         cluster.check_sound(f"{mode}.db")
@@ -211,8 +222,9 @@ def test_emptied_node_joins_while_two_others_write_in_turns(cluster):
     node.stop()
     wipe(node)
     writers = [counting(one, "WAL.db") for one in cluster.nodes if one is not node]
-    node.start(join=cluster.wait_leader().address, timeout=SECONDS)
+    node.start(join=cluster.wait_leader().address)
     assert all(writer.poll() is None for writer in writers), "they wrote until then"
+    until("each has written", lambda: stop_counting(writers), 30)
     for writer in writers:
         assert acknowledged(writer)
     cluster.check_sound("WAL.db")
