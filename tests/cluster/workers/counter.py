@@ -1,11 +1,13 @@
 """counter.py DB NAME SECONDS [PAUSE_MS]: an application that adds one to a counter, again and again, and knows nothing of
 nodes. It has a busy timeout, and begins its transactions with BEGIN IMMEDIATE.
+It ends after SECONDS, but not before its standard input does.
 
 Prints "ack VALUE SECONDS TOOK" for each transaction whose COMMIT returned: the value that it wrote, the monotonic time, and
 how long the transaction took from its BEGIN on; "fail MESSAGE TOOK" for each that did not. After an error that may leave the
 outcome open ("unknown") it is not repeated: the next one reads first, as ever.
 """
 
+import select
 import sqlite3
 import sys
 import time
@@ -14,7 +16,7 @@ path, name, seconds = sys.argv[1], sys.argv[2], float(sys.argv[3])
 pause = float(sys.argv[4]) / 1000 if len(sys.argv) > 4 else 0
 end = time.monotonic() + seconds
 db = None
-while time.monotonic() < end:
+while time.monotonic() < end or not select.select([sys.stdin], [], [], 0)[0]:
     begun = time.monotonic()
     try:
         if db is None:
