@@ -143,6 +143,22 @@ static void two_databases(void)
 	b = make_database("b.db");
 }
 
+/* Version 1 of both has two pages of content 1. The applier would revoke the handles of an empty database whose commit fails. */
+static void two_filled_databases(void)
+{
+	struct op o;
+
+	two_databases();
+	make_super();
+	write_pages(a, SUPER, 2, 1);
+	write_pages(b, SUPER, 2, 1);
+	assert_int_equal(unlink_super(&o), WREP_PENDING);
+	assert_int_equal(deliver(true), WREP_ENTRY_GROUP);
+	assert_int_equal(wait_op(&o), 0);
+	second_phase("a.db");
+	second_phase("b.db");
+}
+
 static void close_both(void)
 {
 	close_database(a);
@@ -258,14 +274,14 @@ static void sync_that_would_commit_lost_pages_fails(void **state)
 
 static void refused_group_leaves_everything_as_it_is(void **state)
 {
-	struct foreign t = {.base_version = 0, .pages = 4, .content = 1};
+	struct foreign t = {.base_version = 1, .pages = 4, .content = 2};
 	struct flock reserved = {.l_type = F_WRLCK, .l_start = 0x40000001, .l_len = 1};
 	uint8_t page[PAGE], wanted[PAGE];
 	struct op o;
 	int fd;
 
 	(void)state;
-	two_databases();
+	two_filled_databases();
 	make_super();
 	write_pages(a, SUPER, 3, 7);
 	write_pages(b, SUPER, 2, 8);
@@ -282,22 +298,26 @@ static void refused_group_leaves_everything_as_it_is(void **state)
 	assert_int_equal(wait_op(&o), -EIO);
 	assert_true(is_there(SUPER));
 	assert_true(is_there("a.db-journal"));
-	assert_int_equal(version("a.db"), 0);
-	assert_int_equal(version("b.db"), 1);
-	expect_content("a.db", 0, 0);
+	assert_int_equal(version("a.db"), 1);
+	assert_int_equal(version("b.db"), 2);
+	expect_content("a.db", 2, 1);
 	/* what SQLite rolls back is still there */
 	fill_page(wanted, 2, 7);
 	assert_int_equal(wrep_file_read(a, page, PAGE, PAGE), PAGE);
 	assert_memory_equal(page, wanted, PAGE);
-	assert_int_equal(truncate_file(a, 0, &o.op), 0);
+	for (uint32_t pgno = 1; pgno <= 2; pgno++) {
+		fill_page(page, pgno, 1);
+		assert_int_equal(write_file(a, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &o.op), 0);
+	}
+	assert_int_equal(truncate_file(a, 2 * PAGE, &o.op), 0);
 	assert_int_equal(wrep_unlink(w, "a.db-journal", &o.op), 0);
 	assert_true(is_there("b.db-journal"));
 	close_both();
 	close(fd);
-	wait_local_version("b.db", 1);
-	expect_content("b.db", 4, 1);
+	wait_local_version("b.db", 2);
+	expect_content("b.db", 4, 2);
 	/* nobody has it open: its journal went, and with the last one the super-journal */
-	while (is_there(SUPER))
+	while (faccessat(dir_fd, SUPER, F_OK, 0) == 0)
 		usleep(500);
 }
 
@@ -378,7 +398,7 @@ static void no_majority_is_no_commit(void **state)
 	struct op o;
 
 	(void)state;
-	two_databases();
+	two_filled_databases();
 	make_super();
 	write_pages(a, SUPER, 3, 7);
 	write_pages(b, SUPER, 2, 8);
@@ -390,11 +410,11 @@ static void no_majority_is_no_commit(void **state)
 	assert_int_equal(unlink_super(&o), WREP_PENDING);
 	assert_int_equal(deliver(false), WREP_ENTRY_GROUP);
 	assert_int_equal(wait_op(&o), -EIO);
-	assert_int_equal(version("a.db"), 1);
-	assert_int_equal(version("b.db"), 1);
+	assert_int_equal(version("a.db"), 2);
+	assert_int_equal(version("b.db"), 2);
 	close_both();
-	wait_local_version("a.db", 1);
-	wait_local_version("b.db", 1);
+	wait_local_version("a.db", 2);
+	wait_local_version("b.db", 2);
 	expect_content("a.db", 3, 7);
 	expect_content("b.db", 2, 8);
 	assert_false(is_there("a.db-journal"));
