@@ -417,6 +417,18 @@ static void node_that_cannot_unlock_withdraws_all_its_requests(void **state)
 	assert_one_wait_for_a_lagging_node(true);
 }
 
+static void other_requests_of_a_stalled_holder_do_not_extend_its_lease(void **state)
+{
+	assert_int_equal(ask_and_wait(3, EXCLUSIVE), 0);
+	node_of(3)->claims.stalled_ms = LEASE_MS / 2;
+	assert_int_equal(ask_and_wait(6, EXCLUSIVE), NO_RESULT);
+	run_ms(LEASE_MS / 2);
+	ask(4, 8, EXCLUSIVE);
+	node_of(3)->paused_until_ms = UINT64_MAX;
+	run_ms(LEASE_MS * 6 / 10);
+	assert_int_equal(result_of(6), 0);
+}
+
 /* ---- seeds --------------------------------------------------------------------------------------- */
 
 static void act_at_random(void)
@@ -532,6 +544,7 @@ int main(void)
 		flock_test(try_without_a_leader_fails),
 		flock_test(node_that_cannot_catch_up_withdraws_all_its_requests),
 		flock_test(node_that_cannot_unlock_withdraws_all_its_requests),
+		flock_test(other_requests_of_a_stalled_holder_do_not_extend_its_lease),
 		flock_test(no_lock_is_lost_to_elections_and_lost_messages),
 		flock_test(no_two_nodes_believe_in_conflicting_locks),
 	};

@@ -23,7 +23,7 @@
  */
 
 enum type {
-	/* From a node. `time_ms` is its clock. */
+	/* From a node. `time_ms` is its clock, or 0 if the message must not extend its lease. */
 	MSG_BEGIN, /* a CLAIM or an ASK for all that it has follows, and then END */
 	MSG_END,
 	MSG_CLAIM,
@@ -582,8 +582,10 @@ void wrep_flock_leader_receive(struct wrep_flock_leader *l, unsigned slot,
 	if (!unpack(message, &m))
 		return;
 	p = peer_in(l, slot);
-	p->heard_ms = now_ms;
-	p->sent_ms = m.time_ms;
+	if (m.time_ms) {
+		p->heard_ms = now_ms;
+		p->sent_ms = m.time_ms;
+	}
 	process(l, p, &m, now_ms);
 	keep_leases(l, now_ms);
 }
@@ -625,6 +627,23 @@ static struct wrep_flock_claim *find(struct wrep_flock_claims *all, uint64_t tic
 	return c;
 }
 
+/* A holder whose disk stalls lets its lease run down, because its Raft loop may soon be unable to send a release. */
+static bool keeps_silent(const struct wrep_flock_claims *all)
+{
+	if (all->stalled_ms < all->lease_ms / 10)
+		return false;
+	EACH_CLAIM(c, all)
+		if (!c->is_local && c->state == WREP_FLOCK_HELD)
+			return true;
+	return false;
+}
+
+/* A report always does: a new leader has no other measure of the lease that its predecessor gave. */
+static bool extends_lease(const struct wrep_flock_claims *all, enum type type)
+{
+	return (type != MSG_ASK && type != MSG_RELEASE && type != MSG_KEPT) || !keeps_silent(all);
+}
+
 /* `c` may be NULL. */
 static void send_to_leader(struct wrep_flock_claims *all, enum type type,
 			   const struct wrep_flock_claim *c, uint64_t value)
@@ -634,6 +653,7 @@ static void send_to_leader(struct wrep_flock_claims *all, enum type type,
 	const bool has_lost = type == MSG_BEGIN
 				      ? all->lost_ms && all->now_ms < all->lost_ms + LOSS_MS
 				      : of->state == WREP_FLOCK_LOST;
+	const uint64_t time_ms = extends_lease(all, type) ? all->now_ms : 0;
 	struct wrep_message message = pack(&(struct message){.type = type,
 							     .is_exclusive = of->is_exclusive,
 							     .is_try = of->is_try,
@@ -642,7 +662,7 @@ static void send_to_leader(struct wrep_flock_claims *all, enum type type,
 							     .file = of->file,
 							     .ticket = of->ticket,
 							     .value = value,
-							     .time_ms = all->now_ms,
+							     .time_ms = time_ms,
 							     .process = of->process});
 
 	assert(type < MSG_GRANTED);
@@ -846,17 +866,6 @@ void wrep_flock_claims_report(struct wrep_flock_claims *all, uint64_t now_ms)
 		if (!c->is_local && c->state != WREP_FLOCK_HELD)
 			report_one(all, c);
 	send_to_leader(all, MSG_END, NULL, 0);
-}
-
-/* A holder whose disk stalls lets its lease run down, because its Raft loop may soon be unable to send a release. */
-static bool keeps_silent(const struct wrep_flock_claims *all)
-{
-	if (all->stalled_ms < all->lease_ms / 10)
-		return false;
-	EACH_CLAIM(c, all)
-		if (!c->is_local && c->state == WREP_FLOCK_HELD)
-			return true;
-	return false;
 }
 
 static void renew(struct wrep_flock_claims *all, const struct message *m)

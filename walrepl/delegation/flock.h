@@ -79,6 +79,8 @@ void wrep_flock_table_each(const struct wrep_flock_table *t,
  *  - The leader may drop the locks of a node from which it has heard nothing for T.
  *  - A new leader may grant once every member has reported its locks, or else after T.
  *
+ * Both sides leave out the messages that a node with a stalled disk marks as no sign of life.
+ *
  * The clocks need not agree, but their rates must within a tenth, and all nodes must have the same T. While the table is
  * empty, nothing is sent.
  */
@@ -95,7 +97,7 @@ struct wrep_flock_peer {
 	bool is_reporting;  /* between BEGIN and END */
 	bool has_reported;  /* to this leader */
 	bool may_have_rows; /* in the table */
-	uint64_t heard_ms;  /* when its last message came ... */
+	uint64_t heard_ms;  /* when its last sign of life came ... */
 	uint64_t sent_ms;   /* ... and when that was sent, by its clock */
 	uint64_t echoed_ms; /* the last CALL that it has answered */
 	uint64_t until_ms;  /* its last LEASE, by its clock */
