@@ -12,6 +12,7 @@
  *
  * A drop does not tell the kernel the new size. If a write then begins behind the size that it knows, a recent kernel zeroes
  * the cached bytes in between, although another node has written them. So such a write drops those pages as well.
+ * When the kernel writes a mapped page back, it also zeroes the part behind that size. So that page is dropped too.
  *
  * Only descriptors that were open before can see them for a moment longer, as they can while a commit is on its way.
  */
@@ -189,6 +190,24 @@ static bool dropper_start(struct fsd *fs, const struct fsd_inode *inode)
 	fsd_inode_unref(fs, d->inode);
 	free(d);
 	return false;
+}
+
+void fsd_cache_outdate(struct fsd *fs, struct fsd_inode *inode)
+{
+	struct fsd_cache *c = &inode->cache;
+	bool starts;
+
+	pthread_mutex_lock(&lock);
+	c->outdated++;
+	starts = !c->is_dropping;
+	c->is_dropping = true;
+	pthread_mutex_unlock(&lock);
+	if (!starts || dropper_start(fs, inode))
+		return;
+	/* Each open drops the pages then, until the next thread has. */
+	pthread_mutex_lock(&lock);
+	c->is_dropping = false;
+	pthread_mutex_unlock(&lock);
 }
 
 /* Without a thread the applier drops the pages itself. A write that it then waits for ends at --commit-timeout. */

@@ -48,6 +48,9 @@ bool fsd_cache_write_back_end(struct fsd_inode *inode);
  * it, which it took for a hole behind the end of the file; `off` if it has not. [any thread] */
 uint64_t fsd_cache_written(struct fsd_inode *inode, uint64_t off, uint64_t end);
 
+/* The kernel's pages differ from the file. They are dropped soon, and by each open until then. Waits for nothing. [any thread] */
+void fsd_cache_outdate(struct fsd *fs, struct fsd_inode *inode);
+
 /* Drops all pages and the attributes of a file. False, and nothing is done: no write to this file can wait for the applier,
  * so the caller drops them itself. [applier] */
 bool fsd_cache_drop(struct fsd *fs, struct wrep_file *file);

@@ -134,6 +134,16 @@ static bool leaves_stale_pages(struct fsd_pend *pend, struct fsd_inode *inode)
 	return !pend->write.cached || (from < pend->off && wrep_file_is_regular(inode->file));
 }
 
+/* Has the kernel cut a page of a mapping off at an outdated size? It has then zeroed the rest in its cache. */
+static bool has_zeroed_content(const struct fsd_pend *pend, struct fsd_inode *inode)
+{
+	const uint64_t end = pend->off + pend->size;
+	struct stat st;
+
+	return pend->write.from_mapping && end % (uint64_t)getpagesize() &&
+	       !fsd_inode_attr(inode, &st) && (uint64_t)st.st_size > end;
+}
+
 /* True: it was the last write from a mapping that this file had in the daemon. */
 static bool end_write_back(struct fsd_pend *pend)
 {
@@ -153,6 +163,8 @@ static void reply_write(struct fsd_pend *pend, int result)
 	end_write_back(pend);
 	if (result)
 		atomic_store(&inode->failed_ms, rlog_clock_ms());
+	else if (has_zeroed_content(pend, inode))
+		fsd_cache_outdate(pend->fs, inode);
 	if (result && op->hides_growth) /* its commit has failed */
 		wrep_file_show_growth(inode->file);
 	op->hides_growth &= !result;

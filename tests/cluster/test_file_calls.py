@@ -271,6 +271,16 @@ def test_fallocate_keeps_what_another_node_has_appended(three, agents):
     assert a("os.pread(fd, 1, 0), os.posix_fallocate(fd, 0, 7), os.pread(fd, 9, 0)") == "(b'a', None, b'abcdef\\x00')"
 
 
+def test_write_back_of_a_mapping_keeps_what_another_node_has_appended(three, agents):
+    """The kernel zeroes the page behind the size that it knows, and nothing tells it the new size before that."""
+    a, b = agents("tail", *three.nodes[:2])
+    assert a("os.write(fd, b'ab'), os.fsync(fd), globals().update(m=mmap.mmap(fd, 2))") == "(2, None, None)"
+    assert b("os.pwrite(fd, b'cd', 2), os.fsync(fd)") == "(2, None)"
+    until("it is applied", lambda: (a.node.data / "tail").stat().st_size == 4)
+    assert a("m.__setitem__(0, ord('x')), m.flush()") == "(None, None)"
+    assert read(a.node, "tail") == "xbcd"
+
+
 def test_fallocate_leaves_a_database_as_it_is(three):
     node = three.nodes[0]
     sql(node, "whole.db", "CREATE TABLE t(x)", busy_ms=10000)
