@@ -21,6 +21,7 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
+#include "db/announce.h"
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/files.h"
@@ -290,6 +291,21 @@ static void deliver_end_own(struct wrep_commit *c, int result)
 	wrep_commit_end(c, result);
 }
 
+static void run_expiry(struct wrep *w, struct wrep_work *work)
+{
+	wrep_announce_name(w, work->db->name);
+}
+
+/* The kernel keeps the name of a database, but has to look any other file up at each use: that is when it catches up. */
+static void expire_name(struct wrep_db *db)
+{
+	static const struct wrep_work_ops ops = {.name = "expire name",
+						 .run = run_expiry,
+						 .is_no_progress = true};
+
+	wrep_queue_push(db->w->queue, wrep_db_work_make(sizeof(struct wrep_work), &ops, db));
+}
+
 /* 0; -EAGAIN: nothing has happened, and this node's files are unfit: it is delivered again, after a fetch. */
 static int deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 {
@@ -302,12 +318,16 @@ static int deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 	const struct members m = {.w = d->w, .count = 1, .changes = &c, .of = &of};
 	struct wrep_spool *dead = NULL, *spool = NULL;
 	const struct wrep_change *bad;
+	bool ends_database;
 	int rc, let = 0;
 
 	assert(!asked ||
 	       (d->e.origin == d->w->origin && d->e.sequence == asked->sending.out->sequence));
 	pthread_mutex_lock(&db->lock);
+	ends_database = wrep_db_holds_database(db);
 	rc = change_all(&m, d->at, &bad);
+	ends_database = ends_database && !wrep_db_holds_database(db);
+	db->names.was_database |= ends_database;
 	if (rc == WREP_TAKES_EFFECT) {
 		dead = take_given_up(&c);
 		spool = wrep_spool_take(c.parts);
@@ -331,6 +351,8 @@ static int deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 			deliver_end_own(asked, -EIO);
 		return 0;
 	}
+	if (ends_database)
+		expire_name(db);
 	if (own)
 		end_let_through(d->w, own, let, spool);
 	wrep_apply_queue_drop(d->w, dead);

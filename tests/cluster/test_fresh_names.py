@@ -89,6 +89,29 @@ def test_directory_that_the_kernel_keeps_shows_each_change(places):
         assert not (there / "b").exists()
 
 
+def test_open_file_without_content_shows_each_change(places):
+    here, *others = places
+    for i in range(ROUNDS):
+        there = others[i % 2]
+        (here / "log").write_text("x")
+        with open(there / "log", "rb"):
+            os.truncate(here / "log", 0)
+            assert (there / "log").stat().st_size == 0
+            (here / "log").chmod(0o600 + i)
+            assert stat.S_IMODE((there / "log").stat().st_mode) == 0o600 + i
+
+
+def test_name_of_a_database_that_became_a_regular_file_shows_its_removal(places):
+    here, *others = places
+    for i in range(ROUNDS // 2):
+        there = others[i % 2]
+        make_database(here / "a.db", i)
+        assert (there / "a.db").exists()
+        (here / "a.db").write_text("no database")
+        (here / "a.db").unlink()
+        assert not (there / "a.db").exists()
+
+
 def test_database_name_that_the_kernel_keeps_shows_each_change(places):
     here, *others = places
     for i in range(ROUNDS // 2):

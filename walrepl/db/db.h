@@ -211,6 +211,7 @@ struct wrep_db_names {
 	bool rename_is_unknown;	  /* a RENAME from this node may still commit */
 	bool removal_applied;	  /* the applier has reached the entry that removes it */
 	bool is_replaced;	  /* it is a regular file, and a rename removes it */
+	bool was_database;	  /* so some kernel may still keep its name */
 };
 
 /* Its place in the lists of the replica. Other locks than db->lock guard it. */
@@ -300,6 +301,12 @@ static inline void wrep_db_written(struct wrep_db *db) REQUIRES(db->lock)
 {
 	wrep_db_touch(db);
 	db->sync.unsynced = true;
+}
+
+/* Has its last commit left a database? */
+static inline bool wrep_db_holds_database(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->state.sum.page_count && !db->state.plain;
 }
 
 /* Is it an ordinary file, or about to be one? db->lock held. */

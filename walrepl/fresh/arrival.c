@@ -166,7 +166,7 @@ void wrep_arrivals_tick(struct wrep_fresh *f)
 static bool is_needed(const struct wrep_arrival *a, const struct wrep_db *db) REQUIRES(db->lock)
 {
 	if (!a->subject)
-		return !db->opens || wrep_db_is_plain(db);
+		return !db->opens || wrep_db_is_plain(db) || !db->state.sum.page_count;
 	return db->opens || !wrep_subject_is_first(a->subject);
 }
 

@@ -161,14 +161,14 @@ struct wrep_op *wrep_gate_commit(struct wrep_db *db, struct wrep_op *op)
 
 /* ---- names ----------------------------------------------------------------------------------------- */
 
-static bool is_database(struct wrep_db *db)
+static bool has_kept_name(struct wrep_db *db)
 {
 	bool is;
 
 	if (!db)
 		return false;
 	pthread_mutex_lock(&db->lock);
-	is = db->state.sum.page_count && !db->state.plain;
+	is = wrep_db_holds_database(db) || db->names.was_database;
 	pthread_mutex_unlock(&db->lock);
 	return is;
 }
@@ -181,12 +181,12 @@ static bool changes_kept_name(struct wrep *w, const struct wrep_entry *e, struct
 
 	if (!e->db_id) /* it makes a name, and no kernel remembers that a name was missing */
 		return false;
-	if (!db || is_database(db))
+	if (!db || has_kept_name(db))
 		return true;
 	if (e->type != WREP_ENTRY_RENAME)
 		return false;
 	replaced = wrep_db_by_name(w, e->name);
-	replaces_database = is_database(replaced);
+	replaces_database = has_kept_name(replaced);
 	wrep_db_unref(replaced);
 	return replaces_database;
 }
@@ -195,10 +195,10 @@ static bool is_open_database(struct wrep_db *db)
 {
 	bool is;
 
-	if (!is_database(db))
+	if (!db)
 		return false;
 	pthread_mutex_lock(&db->lock);
-	is = db->opens;
+	is = wrep_db_holds_database(db) && db->opens;
 	pthread_mutex_unlock(&db->lock);
 	return is;
 }
