@@ -87,7 +87,7 @@ def test_dashboard_and_alerts_use_metrics_that_there_are(cluster):
     cluster.workspace.children.append(archiver)
     until("the archive is watched", lambda: leader.status()["archives"])
     archiver.terminate()
-    printed = set(re.findall(r"^(dqlitefs_\w+)", get(leader.http, "/metrics")[1], re.M))
+    printed = set(re.findall(r"^(?:# TYPE )?(dqlitefs_\w+)", get(leader.http, "/metrics")[1], re.M))
     for name in ("prometheus-alerts.yml", "grafana-dashboard.json"):
         text = (TOP / "packaging" / name).read_text()
         used = set(re.findall(r"\bdqlitefs_[a-z_0-9]+", text))
