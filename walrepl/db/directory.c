@@ -624,9 +624,12 @@ static int read_note(struct wrep *w, struct note *n)
 	ssize_t len;
 	char *end;
 
-	memset(n, 0, sizeof(*n)); /* so there are zeros behind the text */
-	if (fd < 0)
-		return -errno;
+	if (fd < 0) {
+		const int error = errno;
+
+		return error ? -error : -EIO;
+	}
+	memset(n, 0, sizeof(*n)); /* so there are zeros behind it */
 	len = rlog_read_some(fd, n->text, NOTE_BYTES_MAX, 0);
 	close(fd);
 	if (len < 0)
