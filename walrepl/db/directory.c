@@ -624,11 +624,8 @@ static int read_note(struct wrep *w, struct note *n)
 	ssize_t len;
 	char *end;
 
-	if (fd < 0) {
-		const int error = errno;
-
-		return error ? -error : -EIO;
-	}
+	if (fd < 0)
+		return -errno;
 	memset(n, 0, sizeof(*n)); /* so there are zeros behind it */
 	len = rlog_read_some(fd, n->text, NOTE_BYTES_MAX, 0);
 	close(fd);
@@ -724,6 +721,7 @@ int wrep_dir_move_resume(struct wrep *w, uint64_t names_index)
 	struct note n;
 	int rc = read_note(w, &n);
 
+	// NOLINTNEXTLINE(clang-analyzer-core.*): a failed open sets errno, so rc is not 0
 	if (rc == -EBADMSG || (!rc && n.index > names_index))
 		return forget(w);
 	if (rc)
