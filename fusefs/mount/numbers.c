@@ -1,5 +1,5 @@
 /* They are counted from the time at which the mount was made. A mount gives less than one each tick, so those of
- * former ones lie before it. All stay below 2^53 for 14 years without a reboot: some languages have no larger whole
+ * former ones lie before it. All stay below 2^53 for 13 years without a reboot: some languages have no larger whole
  * numbers.
  */
 #include "mount/numbers.h"
@@ -20,6 +20,8 @@
 #include "walrepl.h"
 
 #define TICK_NS 100
+/* Above the inode numbers of any disk. A container's overlay shows those, and may get the device of a previous mount. */
+#define LOWEST (UINT64_C(1) << 48)
 #define OTHERS (UINT64_C(1) << 52) /* so far behind the databases */
 #define SHM_SLOTS (1 << 20)	   /* only the pages that are used take memory */
 
@@ -37,7 +39,7 @@ struct fsd_numbers *fsd_numbers_new(void)
 
 	if (n == MAP_FAILED)
 		return NULL;
-	n->first = rlog_clock_ns() / TICK_NS;
+	n->first = LOWEST + rlog_clock_ns() / TICK_NS;
 	return n;
 }
 

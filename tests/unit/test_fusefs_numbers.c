@@ -45,11 +45,21 @@ static void number_of_a_former_mount_is_not_used_again(void **state)
 	assert_true(fsd_numbers_place(fsd_numbers_next(next, false)) >= first);
 }
 
+/* A container's overlay may get the device of a previous mount, and shows the inode numbers of its disk. */
+static void numbers_lie_above_those_of_any_disk(void **state)
+{
+	uint64_t first;
+
+	fsd_numbers_of_databases(fsd_numbers_new(), &first);
+	assert_true(fsd_numbers_place(first) >= UINT64_C(1) << 48);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(databases_are_in_a_row_of_their_own),
 		cmocka_unit_test(number_of_a_former_mount_is_not_used_again),
+		cmocka_unit_test(numbers_lie_above_those_of_any_disk),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
