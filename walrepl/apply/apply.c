@@ -589,6 +589,44 @@ static bool is_noticed(struct wrep_db *db, const struct wrep_gathered *g) REQUIR
 	       (int32_t)(wrep_db_counter(image) - wrep_db_counter(head)) > 0;
 }
 
+static bool are_all_among(const struct wrep_conn_txn *txn, const uint8_t *pages)
+{
+	for (uint32_t i = 0; i < txn->image_count; i++) {
+		const void *image;
+		uint32_t pgno;
+
+		if (wrep_conn_txn_fetch(txn, i, 1, &pgno, &image) || pgno > txn->page_count ||
+		    !(pages[pgno / 8] & 1U << pgno % 8))
+			return false;
+	}
+	return true;
+}
+
+/* SQLite journals no free page that it reuses. So the rollback of a transaction that has spilled leaves such pages changed,
+ * and the counter as it was. No reader needs to notice that. In doubt the answer is no. */
+static bool writes_only_free_pages(struct wrep_db *db, const struct wrep_conn_txn *txn)
+{
+	struct wrep_file *f;
+	uint8_t *leaves;
+	bool only;
+	int rc;
+
+	pthread_mutex_lock(&db->lock);
+	rc = wrep_db_pin(db, true);
+	f = rc ? NULL : wrep_db_file(db, WREP_DB);
+	pthread_mutex_unlock(&db->lock);
+	if (rc)
+		return false;
+	leaves = f ? wrep_db_free_leaves(f->fd, txn->page_size, txn->page_count) : NULL;
+	pthread_mutex_lock(&db->lock);
+	wrep_db_unpin(db);
+	pthread_mutex_unlock(&db->lock);
+	wrep_file_unref(f);
+	only = leaves && are_all_among(txn, leaves);
+	free(leaves);
+	return only;
+}
+
 static void log_unnoticed(struct wrep_db *db)
 {
 	const uint64_t now = wrep_now_ms();
@@ -602,12 +640,12 @@ static void log_unnoticed(struct wrep_db *db)
 	wrep_logf(
 		db->w, 'W',
 		"the file handles of a database are revoked, because applications would not notice "
-		"the change: its writer keeps its lock (locking_mode=EXCLUSIVE), or has rolled a "
-		"transaction back; WAL mode avoids this database=%s",
+		"the change: its writer keeps its lock (locking_mode=EXCLUSIVE), or has undone a "
+		"commit; WAL mode avoids this database=%s",
 		db->name);
 }
 
-int wrep_apply_make_ready(struct wrep_db *db, const struct wrep_gathered *g)
+int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 {
 	bool open, undecided, noticed;
 	int rc;
@@ -623,6 +661,9 @@ int wrep_apply_make_ready(struct wrep_db *db, const struct wrep_gathered *g)
 		return -EBUSY;
 	if (g->mode == WREP_COMMIT_PLAIN)
 		return make_plain_ready(db);
+	if (!noticed && !g->only_free_pages)
+		g->only_free_pages = writes_only_free_pages(db, &g->txn);
+	noticed |= g->only_free_pages;
 	if (open && (g->mode == WREP_COMMIT_REPLACE || !noticed)) {
 		if (!wrep_db_revoke(db))
 			return -EBUSY;

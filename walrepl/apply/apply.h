@@ -56,6 +56,7 @@ struct wrep_gathered {
 	bool sets_wal_mode, wal_mode;
 	bool changes_nothing; /* but the version */
 	bool was_written;     /* completely, by an attempt that failed in another database */
+	bool only_free_pages; /* wrep_apply_make_ready() has found that it writes no other page */
 	uint64_t file_bytes;  /* how long the database's file is then */
 	int64_t mtime_ns;     /* PLAIN: and when it was written */
 };
@@ -79,7 +80,7 @@ enum {
 	WREP_APPLY_THROUGH_SQLITE, /* an application has it open, and its fence is closed */
 	WREP_APPLY_TO_FILE,	   /* nobody has */
 };
-int wrep_apply_make_ready(struct wrep_db *db, const struct wrep_gathered *g);
+int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g);
 /* -EINPROGRESS: a slice of a large regular file is written; call again. */
 int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g);
 int wrep_apply_through_sqlite(struct wrep_db *db, const struct wrep_gathered *g);

@@ -3,6 +3,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include "bytes.h"
@@ -41,6 +42,54 @@ bool wrep_db_header_parse(const uint8_t bytes[WREP_DB_HEADER_BYTES], uint32_t *p
 	*page_size = wrep_page1_page_size(bytes);
 	*page_count = counted ? rlog_get_be32(bytes + 28) : 0;
 	return memcmp(bytes, magic, sizeof magic) == 0 && wrep_page_size_valid(*page_size);
+}
+
+static bool note_leaves(const uint8_t *trunk, uint32_t page_size, uint32_t page_count,
+			uint8_t *leaves)
+{
+	const uint32_t count = rlog_get_be32(trunk + 4);
+
+	if (count > page_size / 4 - 2)
+		return false;
+	for (size_t i = 0; i < count; i++) {
+		const uint32_t pgno = rlog_get_be32(trunk + 8 + 4 * i);
+
+		if (pgno < 2 || pgno > page_count)
+			return false;
+		leaves[pgno / 8] |= (uint8_t)(1U << pgno % 8);
+	}
+	return true;
+}
+
+static bool walk_freelist(int fd, uint32_t page_size, uint32_t page_count, uint8_t *page,
+			  uint8_t *leaves)
+{
+	uint32_t trunk, size, count;
+
+	if (rlog_read_exact(fd, page, page_size, 0) || !wrep_db_header_parse(page, &size, &count) ||
+	    size != page_size || count != page_count)
+		return false;
+	trunk = rlog_get_be32(page + 32);
+	for (uint32_t visited = 0; trunk; visited++) {
+		if (visited == page_count || trunk > page_count ||
+		    rlog_read_exact(fd, page, page_size, (uint64_t)(trunk - 1) * page_size) ||
+		    !note_leaves(page, page_size, page_count, leaves))
+			return false;
+		trunk = rlog_get_be32(page);
+	}
+	return true;
+}
+
+uint8_t *wrep_db_free_leaves(int fd, uint32_t page_size, uint32_t page_count)
+{
+	uint8_t *leaves = calloc(page_count / 8 + 1, 1), *page = malloc(page_size);
+
+	if (!leaves || !page || !walk_freelist(fd, page_size, page_count, page, leaves)) {
+		free(leaves);
+		leaves = NULL;
+	}
+	free(page);
+	return leaves;
 }
 
 uint32_t wrep_lock_page(uint32_t page_size)

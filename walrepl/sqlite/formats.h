@@ -19,6 +19,10 @@
  *   16  u16 page size; 1 means 65,536              28  size of the database in pages, if 92 says
  *   18  format version for writing; 2: WAL             what 24 says
  *   19  format version for reading; 2: WAL         92  the change counter that 28 is as of
+ *   32  first trunk page of the freelist
+ *
+ * A trunk page (section 1.5) has the number of the next one or 0, a count, and the numbers of so many leaf pages. The content
+ * of a leaf page means nothing.
  *
  * SQLite's rollback-mode locks are on bytes of this file, from 1 GiB on (os.h). The page that holds them
  * is never written:
@@ -43,6 +47,10 @@ uint32_t wrep_db_counter(const uint8_t *page1); /* the change counter */
 /* False: not the header of a database. `*page_count` is 0 where the header does not say it. */
 bool wrep_db_header_parse(const uint8_t bytes[WREP_DB_HEADER_BYTES], uint32_t *page_size,
 			  uint32_t *page_count);
+
+/* The leaf pages of the freelist of the database in `fd`, to be freed: page N is bit N % 8 of byte N / 8. NULL: the file has
+ * another shape than the given one, it cannot be read, its freelist is malformed, or memory ran out. */
+uint8_t *wrep_db_free_leaves(int fd, uint32_t page_size, uint32_t page_count);
 
 /* The number of the page that is never written. */
 uint32_t wrep_lock_page(uint32_t page_size);
