@@ -27,6 +27,7 @@
 
 #define LOOK_MS 100
 #define HANDLES_LOOK_MS 500
+#define SEARCH_AGAIN_MS 10000 /* for the same files, which another program may hold for days */
 #define ANCESTORS_MAX 64
 #define EXIT_NOT_FOUND 127
 #define EXIT_SIGNAL 128
@@ -45,7 +46,8 @@ struct run {
 	sigset_t signals;
 	char *directory; /* the working directory, if it is in the mount; else NULL */
 	uint64_t mount;	 /* the daemon's number for the child's mount; 0: not known */
-	uint64_t next_handles_look_ms;
+	json_t *searched; /* the daemon's answer at the last search for revoked files */
+	uint64_t next_handles_look_ms, search_again_ms;
 };
 
 static enum place look(struct run *r)
@@ -75,7 +77,7 @@ static void take_signal(struct run *r, unsigned ms)
 struct search {
 	pid_t child;
 	unsigned device;
-	json_t *inodes;
+	json_t *inodes, *readable;
 	bool is_own, is_found;
 };
 
@@ -85,19 +87,29 @@ static json_t *ask_revoked(struct run *r)
 	return fsd_query_ask(&r->query, json_pack("{s:s}", "command", "revoked"));
 }
 
+/* The size of the array if it lacks the file. */
+static size_t index_of(const json_t *inodes, const struct fsd_open_file *file)
+{
+	size_t i = 0;
+
+	while (i < json_array_size(inodes) &&
+	       fsd_number_of(json_array_get(inodes, i)) != (file->inode & ~FSD_LOST_ITS_NAME))
+		i++;
+	return i;
+}
+
 /* A file that `run` holds itself does not count: the next child would inherit it again. */
 static void note_file(const struct fsd_open_file *file, void *arg)
 {
 	struct search *s = arg;
+	const size_t at = index_of(s->inodes, file);
 
-	for (size_t i = 0; file->device == s->device && i < json_array_size(s->inodes); i++) {
-		if (fsd_number_of(json_array_get(s->inodes, i)) != (file->inode & ~FSD_LOST_ITS_NAME))
-			continue;
-		if (s->is_own)
-			json_array_remove(s->inodes, i);
-		else
-			s->is_found = true;
-	}
+	if (file->device != s->device || at == json_array_size(s->inodes))
+		return;
+	if (s->is_own)
+		json_array_remove(s->inodes, at);
+	else if (file->is_writable || index_of(s->readable, file) == json_array_size(s->readable))
+		s->is_found = true;
 }
 
 static int note_own_files(const struct fsd_process *process, void *arg)
@@ -134,6 +146,7 @@ static bool holds_revoked(const struct run *r, json_t *answer)
 	struct search s = {.child = r->child,
 			   .device = (unsigned)fsd_client_number(answer, "device"),
 			   .inodes = json_object_get(answer, "inodes"),
+			   .readable = json_object_get(answer, "readable"),
 			   .is_own = true};
 
 	if (json_array_size(s.inodes))
@@ -161,6 +174,11 @@ static const char *look_at_handles(struct run *r)
 	if (r->mount && r->mount != mount)
 		return "the daemon was restarted";
 	r->mount = mount;
+	if (now_ms < r->search_again_ms && json_equal(answer, r->searched))
+		return NULL;
+	r->search_again_ms = now_ms + SEARCH_AGAIN_MS;
+	json_decref(r->searched);
+	r->searched = json_deep_copy(answer);
 	return holds_revoked(r, answer) ? "its file handles were revoked" : NULL;
 }
 
@@ -372,6 +390,7 @@ int fsd_cmd_run(int argc, char **argv)
 		r.directory = directory_within(r.query.mount.mountpoint);
 		code = follow(&r);
 		free(r.directory);
+		json_decref(r.searched);
 		fsd_query_close(&r.query);
 	}
 	free(r.command);

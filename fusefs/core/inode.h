@@ -19,6 +19,8 @@
 
 struct fsd_inodes;
 
+#define FSD_SOME_HOLDER ((pid_t)-1)
+
 struct fsd_inode {
 	uint64_t id;
 	/* One of the two, a reference. The directory at the top has no inode. */
@@ -32,8 +34,8 @@ struct fsd_inode {
 	_Atomic uint32_t move;
 	_Atomic bool is_known; /* the kernel has asked for its attributes, so it knows the inode */
 	_Atomic uid_t owner;   /* in the answer to its last lookup */
-	/* By rlog_clock_ms(): the last read, write or stat that failed. 0: none. For daemon/revoked.c. */
-	_Atomic uint64_t failed_ms;
+	/* The process whose read, write or stat has failed last, or FSD_SOME_HOLDER. daemon/revoked.c resets it to 0. */
+	_Atomic pid_t failed_for;
 	struct fsd_cache cache;
 	/* shm.c's alone; -shm only */
 	int backing_id; /* the kernel's for passthrough, else a descriptor of the backing file */

@@ -9,7 +9,8 @@
  *
  * A holder *uses* a revoked file if a call on that file has failed lately. Calls on a previous mount never reach this daemon,
  * so every open file there counts as used. A directory of a previous mount is only named: its holder may be an idle shell.
- * So is a removed database until a call on it fails, because a leftover connection to it does no harm.
+ * So is a removed database until a call on it fails, because a leftover connection to it does no harm. A replaced one also
+ * counts where it is open for writing, because SQLite refuses those writes without a call. A backup tool may read it to the end.
  *
  * Step 2 can block (node/open_files.h), so nothing waits for the task, not even the end of the daemon. Step 1 therefore
  * reaches walrepl through admission, as a request does.
@@ -54,9 +55,10 @@ enum holds {
 };
 
 struct file {
-	uint64_t inode;	 /* first: the key */
-	bool counts;	 /* the last look saw it too */
-	bool is_revoked; /* false: it is only removed */
+	uint64_t inode; /* first: the key */
+	uint64_t used_until_ms;
+	enum wrep_validity validity;
+	bool counts; /* the last look saw it too */
 	bool is_used, has_holder;
 };
 
@@ -95,7 +97,7 @@ struct fsd_revoked {
 
 	_Atomic bool in_use;
 	pthread_mutex_t lock; /* a leaf */
-	json_t *status GUARDED_BY(lock), *inodes GUARDED_BY(lock);
+	json_t *status GUARDED_BY(lock), *listed GUARDED_BY(lock);
 };
 
 struct fsd_revoked *fsd_revoked_new(struct fsd *fs)
@@ -131,62 +133,108 @@ static struct file *find_file(const struct fsd_revoked *r, uint64_t inode)
 			: NULL;
 }
 
-static bool is_reported(const struct file *file)
+static bool fails_everybody(const struct file *file)
 {
-	return file->counts && file->is_revoked;
+	return file->validity == WREP_HANDLES_REVOKED || file->is_used;
 }
 
-/* Is the file revoked or removed? Then it is filled in. */
-static bool is_invalid(struct fsd_revoked *r, struct file *file)
+static bool is_reported(const struct file *file)
 {
-	struct fsd_inode *inode;
+	return file->counts && (fails_everybody(file) || file->validity == WREP_HANDLES_REPLACED);
+}
+
+struct caller {
+	unsigned device;
+	uint64_t inode;
+	bool holds;
+};
+
+static void note_callers_file(const struct fsd_open_file *open_file, void *arg)
+{
+	struct caller *c = arg;
+
+	c->holds |= open_file->device == c->device &&
+		    (open_file->inode & ~FSD_LOST_ITS_NAME) == c->inode;
+}
+
+static int inspect_caller(const struct fsd_process *p, void *arg)
+{
+	return fsd_process_descriptors(p, note_callers_file, arg);
+}
+
+/* A stat also fails for a process that only passes by, such as lsof. That cannot be told if the holders are not visible. */
+static bool is_use(const struct fsd_revoked *r, const struct file *file, pid_t failed_for)
+{
+	struct caller c = {.device = r->mounted.device, .inode = file->inode};
+
+	if (failed_for == FSD_SOME_HOLDER || (file->counts && !file->has_holder))
+		return true;
+	fsd_process_visit(failed_for, inspect_caller, &c);
+	return c.holds;
+}
+
+/* Fills `file` in. False: its handles are valid. */
+static bool examine(struct fsd_revoked *r, uint64_t number, struct file *file)
+{
+	const struct file *known = find_file(r, number);
 	enum wrep_validity validity = WREP_HANDLES_VALID;
+	struct fsd_inode *inode;
+	pid_t failed_for = 0;
 
 	if (!fsd_enter_as(r->fs, NULL, true))
 		return false;
-	inode = fsd_inode_find(r->fs, file->inode);
+	inode = fsd_inode_find(r->fs, number);
 	if (inode) {
-		const uint64_t failed_ms = atomic_load(&inode->failed_ms);
-
+		failed_for = atomic_exchange(&inode->failed_for, 0);
 		validity = wrep_file_validity(inode->file);
-		file->counts = find_file(r, file->inode);
-		file->is_used = failed_ms && rlog_clock_ms() < failed_ms + IN_USE_MS;
-		file->is_revoked = validity == WREP_HANDLES_REVOKED || file->is_used;
 		fsd_inode_unref(r->fs, inode);
 	}
 	fsd_leave(r->fs);
-	return validity != WREP_HANDLES_VALID;
+	if (validity == WREP_HANDLES_VALID)
+		return false;
+	*file = known ? *known : (struct file){.inode = number};
+	if (failed_for && is_use(r, file, failed_for))
+		file->used_until_ms = rlog_clock_ms() + IN_USE_MS;
+	file->is_used = rlog_clock_ms() < file->used_until_ms;
+	file->validity = validity;
+	if (known && !known->counts)
+		r->search_all_ms = 0;
+	file->counts = known;
+	return true;
 }
 
 /* 0 or -ENOMEM. A file that begins to count makes a search of all processes due. */
 static int list_files(struct fsd_revoked *r)
 {
+	AUTO_FREE uint64_t *numbers = NULL;
 	AUTO_FREE struct file *files = NULL;
-	struct file file = {0};
-	size_t count = 0, kept = 0;
-	uint64_t cursor = 0;
+	size_t open_count = 0, count = 0;
+	uint64_t cursor = 0, number;
 
-	while (fsd_handles_next_open(r->fs, &cursor, &file.inode)) {
-		struct file *grown;
+	while (fsd_handles_next_open(r->fs, &cursor, &number)) {
+		uint64_t *grown = grow(numbers, open_count, sizeof(*numbers));
 
-		if (!is_invalid(r, &file))
+		if (!grown)
+			return -ENOMEM;
+		numbers = grown;
+		numbers[open_count++] = number;
+	}
+	if (numbers)
+		qsort(numbers, open_count, sizeof(*numbers), by_inode);
+	for (size_t i = 0; i < open_count; i++) {
+		struct file file, *grown;
+
+		if ((i && numbers[i] == numbers[i - 1]) || !examine(r, numbers[i], &file))
 			continue;
 		grown = grow(files, count, sizeof(*files));
 		if (!grown)
 			return -ENOMEM;
 		files = grown;
 		files[count++] = file;
-		if (file.counts && !find_file(r, file.inode)->counts)
-			r->search_all_ms = 0;
 	}
-	if (files)
-		qsort(files, count, sizeof(*files), by_inode);
-	for (size_t i = 0; i < count; i++)
-		if (!kept || files[kept - 1].inode != files[i].inode)
-			files[kept++] = files[i];
 	free(r->files);
 	r->files = TAKE_POINTER(files);
-	r->file_count = kept;
+	r->file_count = count;
 	return 0;
 }
 
@@ -208,7 +256,9 @@ static void note_file(const struct fsd_open_file *open_file, void *arg)
 
 		if (!file || !file->counts)
 			return;
-		holds = file->is_revoked ? HOLDS_REVOKED : HOLDS_REMOVED;
+		holds = fails_everybody(file) || (is_reported(file) && open_file->is_writable)
+				? HOLDS_REVOKED
+				: HOLDS_REMOVED;
 		file->has_holder = true;
 		s->one.is_using |= file->is_used;
 	} else if (fsd_former_has(s->r->former, open_file)) {
@@ -359,7 +409,8 @@ static void name_holders(const struct holders *holders, json_t *named, json_t *r
 
 static void publish(struct fsd_revoked *r)
 {
-	json_t *named = json_array(), *restart = json_array(), *inodes = json_array(), *status;
+	json_t *named = json_array(), *restart = json_array(), *status, *listed;
+	json_t *inodes = json_array(), *readable = json_array();
 	bool in_use = false;
 
 	for (size_t i = 0; i < r->file_count; i++) {
@@ -367,7 +418,12 @@ static void publish(struct fsd_revoked *r)
 			continue;
 		in_use |= r->files[i].is_used;
 		json_array_append_new(inodes, fsd_number_json(r->files[i].inode));
+		if (!fails_everybody(&r->files[i]))
+			json_array_append_new(readable, fsd_number_json(r->files[i].inode));
 	}
+	listed = json_pack("{s:o, s:o, s:o, s:o}", "mount", fsd_number_json(r->mounted.first),
+			   "device", fsd_number_json(r->mounted.device), "inodes", inodes,
+			   "readable", readable);
 	for (size_t i = 0; i < r->holders.count; i++)
 		in_use |= r->holders.all[i].is_using;
 	name_holders(&r->holders, named, restart);
@@ -380,9 +436,9 @@ static void publish(struct fsd_revoked *r)
 
 	LOCK_SCOPE(r->lock);
 	json_decref(r->status);
-	json_decref(r->inodes);
+	json_decref(r->listed);
 	r->status = status;
-	r->inodes = inodes;
+	r->listed = listed;
 }
 
 bool fsd_revoked_in_use(struct fsd_revoked *r)
@@ -399,8 +455,7 @@ json_t *fsd_revoked_json(struct fsd_revoked *r)
 json_t *fsd_revoked_files_json(struct fsd_revoked *r)
 {
 	LOCK_SCOPE(r->lock);
-	return json_pack("{s:o, s:o, s:o}", "mount", fsd_number_json(r->mounted.first), "device",
-			 fsd_number_json(r->mounted.device), "inodes", json_deep_copy(r->inodes));
+	return json_deep_copy(r->listed);
 }
 
 /* Writes an event and a line in the daemon log. With `options`, the line also goes to the user who mounts. */

@@ -27,7 +27,8 @@ bool fsd_revoked_in_use(struct fsd_revoked *r);
 json_t *fsd_revoked_json(struct fsd_revoked *r);
 
 /* A new object, with which a caller recognizes the holders itself: {"mount": a number that differs for each mount,
- * "device": its minor number, "inodes": the revoked files that are open, in ascending order}. */
+ * "device": its minor number, "inodes": the revoked files that are open, in ascending order, "readable": those of them
+ * that count only if they are open for writing}. */
 json_t *fsd_revoked_files_json(struct fsd_revoked *r);
 
 #endif

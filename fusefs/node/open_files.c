@@ -61,6 +61,14 @@ int fsd_process_visit_all(fsd_process_visitor *visit, void *arg)
 	return rv;
 }
 
+/* The mode of a link in /proc/PID/fd is the access mode of the descriptor. */
+static bool is_writable(int dir_fd, const char *name)
+{
+	struct stat link;
+
+	return !fstatat(dir_fd, name, &link, AT_SYMLINK_NOFOLLOW) && (link.st_mode & S_IWUSR);
+}
+
 static void follow_link(int dir_fd, const char *name, fsd_file_visitor *note, void *arg)
 {
 	const unsigned wanted = STATX_TYPE | STATX_INO | STATX_MNT_ID_UNIQUE;
@@ -74,7 +82,9 @@ static void follow_link(int dir_fd, const char *name, fsd_file_visitor *note, vo
 				     .mount_id = about.stx_mask & STATX_MNT_ID_UNIQUE
 							 ? about.stx_mnt_id
 							 : 0,
-				     .is_directory = S_ISDIR(about.stx_mode)},
+				     .is_directory = S_ISDIR(about.stx_mode),
+				     .is_writable =
+					     S_ISREG(about.stx_mode) && is_writable(dir_fd, name)},
 	     arg);
 }
 

@@ -32,6 +32,7 @@ struct fsd_open_file {
 	uint64_t inode;
 	uint64_t mount_id; /* never used again; 0 for a mapping, and before Linux 6.8 */
 	bool is_directory;
+	bool is_writable; /* by this descriptor; false for a mapping */
 };
 
 /* `process` is valid during the call. Returns 0, or -errno to end the walk. */

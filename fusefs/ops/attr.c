@@ -25,6 +25,7 @@
 #include "mount/clone.h"
 #include "mount/session.h"
 #include "mount/status_socket.h"
+#include "node/process.h"
 
 /* The kernel asks for them whenever a path leads through there: five times for a commit with journal_mode=DELETE. Names
  * that come from other nodes change them without its knowledge. */
@@ -95,8 +96,12 @@ void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	 * file (after_write.c). After an invalidation it ignores the answer. */
 	if (!rv && fsd_is_internal(fs, req) && fuse_req_ctx(req)->pid != wrep_applier_tid(fs->wrep))
 		fsd_session_invalidate(fs->session, ino, FSD_ATTRIBUTES_ONLY, 0);
-	if (rv && inode && !fsd_is_internal(fs, req))
-		atomic_store(&inode->failed_ms, rlog_clock_ms());
+	if (rv && inode && !fsd_is_internal(fs, req)) {
+		const pid_t tid = fuse_req_ctx(req)->pid;
+
+		atomic_store(&inode->failed_for,
+			     tid && !fi ? fsd_process_of(tid) : FSD_SOME_HOLDER);
+	}
 	if (rv)
 		fsd_reply_read_err(req, rv);
 	else

@@ -113,7 +113,7 @@ void fsd_op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct 
 		buf = allocated = malloc(size);
 	len = buf ? wrep_file_read(file, buf, size, (uint64_t)off) : -ENOMEM;
 	if (len < 0)
-		atomic_store(&handle->inode->failed_ms, rlog_clock_ms());
+		atomic_store(&handle->inode->failed_for, FSD_SOME_HOLDER);
 	if (len < 0)
 		fsd_reply_read_err(req, (int)len);
 	else
@@ -162,7 +162,7 @@ static void reply_write(struct fsd_pend *pend, int result)
 	assert(pend->write.cached || !pend->write.holds_pages);
 	end_write_back(pend);
 	if (result)
-		atomic_store(&inode->failed_ms, rlog_clock_ms());
+		atomic_store(&inode->failed_for, FSD_SOME_HOLDER);
 	else if (has_zeroed_content(pend, inode))
 		fsd_cache_outdate(pend->fs, inode);
 	if (result && op->hides_growth) /* its commit has failed */

@@ -6,9 +6,10 @@ import re
 import shutil
 import signal
 import subprocess
+from contextlib import suppress
 
 import pytest
-from harness import PROGRAM, PYTHON, WORKERS, Cluster, Connection, Node, SqlError, run, sql, until
+from harness import PROGRAM, PYTHON, WORKERS, Cluster, Connection, Node, SqlError, read_proc, run, sql, until
 from test_health import check
 from test_http import LINE, get
 from test_ordinary_users import BOB, ask, command, open_up, user
@@ -70,6 +71,12 @@ def revoke_elsewhere(node):
     until("it is copied", lambda: run(["cp", node.workspace.base / "new.db", node.path("app.db")]).code == 0, PATIENCE)
 
 
+def replace_elsewhere(node):
+    """Renames another database to other.db."""
+    sql(node, "next.db", "CREATE TABLE u(x)", busy_ms=20000)
+    until("it is moved", lambda: run(["mv", node.path("next.db"), node.path("other.db")]).code == 0, PATIENCE)
+
+
 def revoked(node):
     return node.status()["revoked"]
 
@@ -98,6 +105,7 @@ def test_holders_are_named_and_only_use_makes_the_node_unready(workspace):
     script = 'exec 3<"$1"; echo holds $$; exec "$2" 600'
     sleeper = Program(workspace, "sh", "-c", script, "sh", node.path("app.db"), odd)
     holders = [sleeper.wait_holds(), hold(node, "app.db", "mapped"), hold(node, "app.db", "inherited")]
+    until("it has its odd name", lambda: read_proc(sleeper.pid, "comm").startswith(b'a"'), PATIENCE)
     holders.append(hold(node, "app.db", prefix=["unshare", "--mount"]))
     hold(node, "other.db")
     leaving = hold(node, "app.db")
@@ -119,12 +127,13 @@ def test_holders_are_named_and_only_use_makes_the_node_unready(workspace):
         def fails():
             with pytest.raises(SqlError, match="disk I/O error"):
                 connection.execute("SELECT x FROM t")
-            return check(node)[0] == REVOKED
+            code, line = check(node)
+            assert code == REVOKED and "keeps using revoked file handles" in line and readyz(node) == 503
+            return run(command(node, user(BOB), "status", "--check")).code == REVOKED
 
         until("the check fails", fails, PATIENCE)
-        assert "keeps using revoked file handles" in check(node)[1] and readyz(node) == 503
-        assert run([PROGRAM, "wait", node.mnt]).code == 0, "a restarted application must not wait for the others"
-        assert run(command(node, user(BOB), "status", "--check")).code == REVOKED
+        waited = run([PROGRAM, "wait", node.mnt], PATIENCE)
+        assert waited.code == 0, "a restarted application must not wait for the others"
         assert json.loads(run(command(node, user(BOB), "status", "--json")).out)["revoked"]["processes"] == []
         events = ask(node, user(BOB), '{"command": "events", "after": 0}').out
         assert "revoked-held" in events and f"{sleeper.pid} (" not in events
@@ -151,21 +160,47 @@ def test_terminate_ends_exactly_the_holders(workspace):
     other.resume()
 
 
-def test_removed_database_counts_once_it_is_replaced_or_a_write_fails(workspace):
-    other, node = pair(workspace, "--revoked=terminate")
-    idle = hold(node, "other.db")
+def test_removed_database_ends_only_the_holders_that_it_fails(workspace):
+    other, node = pair(workspace, "--revoked=terminate", "--revoked-grace=1h")
+    backup, writer = hold(node, "other.db"), hold(node, "other.db", "writable")
     with Connection(node, "app.db", busy_ms=20000) as connection:
+        pid = connection.process.pid
         assert connection.value("SELECT x FROM t") == 1
-        assert run(["rm", other.path("app.db"), other.path("other.db")]).code == 0
-        wait_named(node, {idle.pid: "removed", connection.process.pid: "removed"})
-        with pytest.raises(SqlError, match="disk I/O error"):
+        assert run(["rm", other.path("app.db"), other.path("other.db")], PATIENCE).code == 0
+        wait_named(node, {backup.pid: "removed", writer.pid: "removed", pid: "removed"})
+        as_lsof = run(["sh", "-c", f"stat -L /proc/{pid}/fd/*"], env={"LC_ALL": "C"})
+        assert "Stale file handle" in as_lsof.err
+        replace_elsewhere(other)
+        assert writer.process.wait(PATIENCE) == 0
+        wait_named(node, {backup.pid: "removed", pid: "removed"})
+        assert not revoked(node)["in_use"] and revoked(node)["terminations"] == 1
+        with suppress(EOFError), pytest.raises(SqlError, match="disk I/O error"):  # the signal may overtake the error
             connection.execute("INSERT INTO t VALUES(2)")
         assert connection.process.wait(PATIENCE) == -signal.SIGTERM
-    wait_named(node, {idle.pid: "removed"})
+    wait_named(node, {backup.pid: "removed"})
     wait_ready(node)
-    assert not idle.said("term")
-    sql(other, "other.db", "CREATE TABLE t(x)", busy_ms=20000)
-    assert idle.process.wait(PATIENCE) == 0
+    assert backup.lives and not backup.said("term")
+
+
+@pytest.mark.parametrize("mode", ["DELETE", "MEMORY"])
+def test_large_rollback_elsewhere_revokes_nothing(shared_cluster, db, mode):
+    """SQLite does not restore the free pages that the transaction has overwritten."""
+    writer, node = shared_cluster.nodes[:2]
+    fill = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 600)"
+    fill += " INSERT INTO t SELECT randomblob(400) FROM n"
+    prepare = f"PRAGMA page_size=512; PRAGMA secure_delete=OFF; CREATE TABLE t(x); {fill}; DELETE FROM t WHERE rowid>5"
+    sql(writer, db, prepare, PATIENCE, busy_ms=20000)
+    shared_cluster.wait_shown(db, PATIENCE)
+    version = writer.database(db)["version"]
+    with Connection(node, db, busy_ms=20000, timeout=PATIENCE) as reader:
+        assert reader.value("SELECT count(*) FROM t") == 5
+        script = f"PRAGMA journal_mode={mode}; PRAGMA cache_size=10; BEGIN IMMEDIATE; {fill}; ROLLBACK"
+        sql(writer, db, script, PATIENCE, busy_ms=20000)
+        until("the free pages are committed", lambda: node.database(db)["version"] > version, PATIENCE)
+        shared_cluster.wait_shown(db, PATIENCE)
+        assert reader.value("SELECT count(*) FROM t") == 5
+        reader.execute(fill)
+    shared_cluster.check_sound(db, PATIENCE)
 
 
 def test_previous_mount_ends_holders_of_files_and_spares_a_shell(workspace):
@@ -178,8 +213,8 @@ def test_previous_mount_ends_holders_of_files_and_spares_a_shell(workspace):
     node.start()
     files = {holder.pid: "previous-file" for holder in (mapped, closing, contained)}
     wait_named(node, files | {shell.pid: "previous-directory"})
-    until("the check fails", lambda: check(node)[0] == REVOKED, PATIENCE)
-    assert "keeps using a previous mount" in check(node)[1] and readyz(node) == 503
+    until("the check fails", lambda: "keeps using a previous mount" in check(node)[1], PATIENCE)
+    assert check(node)[0] == REVOKED and readyz(node) == 503
 
     config = workspace.base / "node.conf"
     config.write_text("revoked = terminate\nrevoked-grace = 1h\n")
@@ -199,13 +234,17 @@ def test_holder_that_the_daemon_cannot_see_is_counted_and_run_restarts_it(worksp
     supervisor = [PROGRAM, "run", node.mnt, "--settle=0", "--grace=1", "--", "sh", "-c", script, "sh"]
     app = Program(workspace, *supervisor, *holding(node.path("app.db"), "stubborn")).wait_holds()
     bystander = Program(workspace, *supervisor, *holding(node.path("other.db"), "open")).wait_holds()
+    writer = Program(workspace, *supervisor, *holding(node.path("other.db"), "writable")).wait_holds()
     first, unseen = app.pid, hold(node, "app.db")
+    replace_elsewhere(other)
+    writer.wait_holds(2)
     revoke_elsewhere(other)
     app.wait_holds(2)
     until("the first process is gone", lambda: not os.path.exists(f"/proc/{first}/cwd"), PATIENCE)
-    assert len(bystander.said("holds")) == 1
-    assert (named(node), revoked(node)["unnamed_files"]) == ({}, 1) and unseen.lives
-    assert "processes that the daemon cannot see: 1" in node.text_status()
+    assert bystander.said("holds") == [bystander.pid] and not bystander.said("term"), "it can still read"
+    until("both files are counted", lambda: revoked(node)["unnamed_files"] == 2, PATIENCE)
+    assert not named(node) and unseen.lives
+    assert "processes that the daemon cannot see: 2" in node.text_status()
 
 
 def test_run_restarts_its_command_in_the_new_mount_after_a_short_outage(workspace):

@@ -126,7 +126,7 @@ bool wrep_file_is_database(struct wrep_file *f)
 
 enum wrep_validity wrep_file_validity(struct wrep_file *f)
 {
-	bool is_revoked, is_removed;
+	bool is_revoked, is_removed, is_replaced;
 	struct wrep_db *successor;
 
 	f = wrep_file_now(f);
@@ -139,10 +139,10 @@ enum wrep_validity wrep_file_validity(struct wrep_file *f)
 	if (is_revoked || !is_removed)
 		return is_revoked ? WREP_HANDLES_REVOKED : WREP_HANDLES_VALID;
 	successor = wrep_db_by_name(f->db->w, f->db->name);
-	is_revoked = successor && successor != f->db;
+	is_replaced = f->kind == WREP_DB && successor && successor != f->db;
 	if (successor)
 		wrep_db_unref(successor);
-	return is_revoked ? WREP_HANDLES_REVOKED : WREP_HANDLES_REMOVED;
+	return is_replaced ? WREP_HANDLES_REPLACED : WREP_HANDLES_REMOVED;
 }
 
 /* May an SQLite have `f` open, a file of `db`? `*is_empty`: as a database yet to be. */

@@ -283,7 +283,8 @@ int wrep_file_stat(struct wrep_file *f, struct stat *st);
 enum wrep_validity {
 	WREP_HANDLES_VALID,
 	WREP_HANDLES_REMOVED, /* its database was removed: they read the last content, and cannot write */
-	WREP_HANDLES_REVOKED, /* they fail; or as before, and another file has the database's name */
+	WREP_HANDLES_REPLACED, /* likewise, and another file has its name; not said of side files */
+	WREP_HANDLES_REVOKED,  /* they fail */
 };
 /* [any thread] */
 enum wrep_validity wrep_file_validity(struct wrep_file *f);

@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 """Holds a file in one of several ways. Prints "holds PID" when it does, and "term PID" at SIGTERM.
 
-    holder.py FILE open       keeps a descriptor
+    holder.py FILE open       keeps a descriptor for reading
+    holder.py FILE writable   keeps a descriptor for reading and writing
     holder.py FILE mapped     keeps only a mapping
     holder.py FILE inherited  leaves the descriptor to a child, and goes on without it
     holder.py FILE stubborn   keeps a descriptor, and survives SIGTERM
@@ -13,6 +14,7 @@ import mmap
 import os
 import signal
 import sys
+import time
 
 PR_SET_PDEATHSIG = 1
 path, how = sys.argv[1:]
@@ -32,15 +34,20 @@ def terminated(*_):
 
 
 signal.signal(signal.SIGTERM, terminated)
-fd = os.open(path, os.O_RDONLY)
+fd = os.open(path, os.O_RDWR if how == "writable" else os.O_RDONLY)
 if how == "mapped":  # Python's mmap would keep a copy of the descriptor
     assert libc.mmap(None, ctypes.c_size_t(4096), mmap.PROT_READ, mmap.MAP_SHARED, fd, ctypes.c_long(0)) != -1
     os.close(fd)
-if how == "inherited" and os.fork():
-    os.close(fd)
-else:
-    if how == "inherited":
+if how == "inherited":
+    child_waits, parent_is_done = os.pipe()
+    if os.fork():
+        os.close(fd)
+        os.write(parent_is_done, b".")
+    else:
         libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+        os.read(child_waits, 1)
+        say("holds")
+else:
     say("holds")
 while True:
-    signal.pause()
+    time.sleep(1)  # signal.pause() would miss a signal that comes just before it
