@@ -69,6 +69,12 @@ def outgrow(node, db):
     )
 
 
+def flood(node, db):
+    """Write more than the node's queue and both sockets hold for a paused peer, which then gets no later entry."""
+    script = "CREATE TABLE IF NOT EXISTS flood(x);" + "REPLACE INTO flood(rowid, x) VALUES(1, randomblob(4000000));" * 12
+    sql(node, db, "PRAGMA journal_mode=WAL;" + script, timeout=180, busy_ms=60000)
+
+
 def segments(node):
     return sorted((node.data / ".dqlitefs" / "raft").glob("segment-*.log"))
 

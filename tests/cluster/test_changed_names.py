@@ -1,7 +1,7 @@
 """Names that another node changes: the kernel of each node finds out, whatever it had cached."""
 
 import pytest
-from fetching import Fetches, outgrow
+from fetching import Fetches, flood, outgrow
 from harness import PROGRAM, Cluster, Workspace, run, sql, until
 from test_lock_files import finish, start, wait_everywhere
 from test_ordinary_files import python
@@ -87,7 +87,7 @@ def test_names_changed_before_a_snapshot_transfer_are_told_apart(following, pair
     wait_prints(follower, "cat blue/v green/v", "12")
     fetches = Fetches(follower)
     follower.pause()
-    outgrow(leader, "filler.db")  # more than its socket holds
+    flood(leader, "flood.db")
     shell(leader, "mv blue aside; mv green blue; mv aside green; rm store; mkdir store; printf 3 >store/v")
     outgrow(leader, "filler.db")
     follower.resume()

@@ -8,7 +8,7 @@ import subprocess
 import time
 
 import pytest
-from fetching import Fetches, fill, outgrow
+from fetching import Fetches, fill, flood, outgrow
 from harness import (
     PROGRAM,
     PYTHON,
@@ -136,6 +136,7 @@ def test_readers_of_a_node_that_fetches_hear_of_no_damage(workspace, transport, 
         follower.pause()
         for mode in MODES:
             sql(leader, f"{mode}.db", f"UPDATE t SET v={turn}", timeout=60, busy_ms=40000)
+        flood(leader, "flood.db")
         outgrow(leader, "other.db")
         follower.resume()
         fetches.wait()
