@@ -20,12 +20,14 @@
 #include "sqlite/formats.h"
 #include "txn/commit.h"
 #include "txn/exclusive.h"
+#include "txn/inside.h"
 #include "txn/streaming.h"
 #include "txn/unjournaled.h"
 
 #define NUMBER 7
 
-static struct wrep w;
+static struct wrep_txns txns;
+static struct wrep w = {.txns = &txns};
 static struct wrep_db db;
 static struct wrep_file file;
 static _Atomic int watch_result, watched, looks, lines;
