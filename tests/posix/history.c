@@ -27,8 +27,9 @@ bool posix_call_only_looks(const struct posix_call *call)
 
 bool posix_call_met_fault(const struct posix_call *call)
 {
-	static const int errors[] = {EIO,    ENOTCONN, ECONNABORTED, ETIMEDOUT, ENOSPC,	 EROFS,
-				     ENOLCK, ESTALE,   EINTR,	     ENOMEM,	EBADMSG, EMFILE};
+	static const int errors[] = {EIO,    ENOTCONN, ECONNABORTED, ECANCELED, ETIMEDOUT,
+				     ENOSPC, EROFS,    ENOLCK,	     ESTALE,	EINTR,
+				     ENOMEM, EBADMSG,  EMFILE};
 
 	for (size_t i = 0; i < sizeof(errors) / sizeof(errors[0]); i++)
 		if (call->error == errors[i])
