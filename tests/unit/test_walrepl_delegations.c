@@ -67,6 +67,7 @@ static void tick_leader(void)
 
 	EACH_NODE(n)
 		members[n->id - 1] = (struct rlog_contact){.id = n->id,
+							   .role = RLOG_VOTER,
 							   .connected = !n->is_cut,
 							   .is_gone = n->is_dead};
 	wrep_table_forget(&table, wrep_sessions_tick(&sessions, members, NODES, now_ms));
@@ -455,6 +456,22 @@ static unsigned wait_for_turn(unsigned pause_ms, unsigned limit_ms)
 	return ms;
 }
 
+/* Its own writer would otherwise overtake the open transaction of a healthy node. */
+static void leader_that_hears_no_majority_takes_nothing_away(void **state)
+{
+	begin_with_stuck_holder(WREP_REPORT_KEEPS);
+	open_now(1, 1);
+	nodes[1].is_cut = true;
+	for (unsigned ms = 0; ms < 2 * TIMEOUT_MS; ms++) {
+		wrep_claims_wish(&nodes[1].claims, 1, WREP_WISH_RETRIES);
+		advance(100);
+		assert_false(holds(1, 1));
+	}
+	nodes[1].is_cut = false;
+	nodes[2].is_cut = true;
+	assert_in_range(wait_for_turn(10, 9999), 1, 2 * TIMEOUT_MS);
+}
+
 static void stuck_holder_loses_it_and_asks_again_only_when_it_has_caught_up(void **state)
 {
 	begin_with_stuck_holder(0);
@@ -616,6 +633,7 @@ int main(void)
 		cmocka_unit_test_teardown(holder_whose_disk_is_known_to_hang_forfeits_it_at_once,
 					  end),
 		cmocka_unit_test_teardown(holder_of_an_earlier_level_needs_no_renewal, end),
+		cmocka_unit_test_teardown(leader_that_hears_no_majority_takes_nothing_away, end),
 		cmocka_unit_test_teardown(dead_holder_loses_it_at_once, end),
 		cmocka_unit_test_teardown(new_leader_moves_no_delegation, end),
 		cmocka_unit_test_teardown(holder_waits_for_a_reader_that_no_leader_has_told_of,

@@ -211,6 +211,7 @@ uint32_t wrep_sessions_tick(struct wrep_sessions *s, const struct rlog_contact *
 			    unsigned count, uint64_t now_ms)
 {
 	uint32_t listed = 0, gone = 0, lost = 0;
+	unsigned voters = 0, heard = 0;
 
 	for (unsigned i = 0; i < count; i++) {
 		const struct wrep_peer *p = find_or_add(s, members[i].id, now_ms);
@@ -218,8 +219,13 @@ uint32_t wrep_sessions_tick(struct wrep_sessions *s, const struct rlog_contact *
 
 		listed |= bit;
 		gone |= members[i].is_gone ? bit : 0;
+		if (members[i].role == RLOG_VOTER) {
+			voters++;
+			heard += p && now_ms < p->heard_ms + s->timeout_ms / 2;
+		}
 	}
-	for (unsigned i = 0; i < RLOG_MEMBERS_MAX; i++) {
+	s->is_isolated = heard <= voters / 2;
+	for (unsigned i = 0; i < RLOG_MEMBERS_MAX && !s->is_isolated; i++) {
 		struct wrep_peer *p = &s->peers[i];
 		const uint32_t bit = 1u << i;
 

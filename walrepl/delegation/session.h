@@ -152,6 +152,8 @@ struct wrep_sessions {
 	uint8_t pong_flags;
 	uint64_t delivered; /* by the leader; the owner keeps this current */
 	bool is_behind; /* the leader has yet to deliver the entries of earlier terms: it recovers until then */
+	/* No majority has spoken for half the timeout. The fault may be the leader's, so no member loses anything by silence. */
+	bool is_isolated;
 	struct wrep_peer peers[RLOG_MEMBERS_MAX];
 };
 

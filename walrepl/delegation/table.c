@@ -395,6 +395,8 @@ uint32_t wrep_table_tick(struct wrep_table *t, uint64_t last_index)
 	struct wrep_table_entry *e, *next;
 	uint32_t revoked = 0;
 
+	if (t->sessions->is_isolated)
+		return 0;
 	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): the entry has left the list before it is freed
 	while ((e = TAILQ_FIRST(&t->created)) && e->creator_until_ms <= t->now_ms) {
 		stop_awaiting_creator(t, e);
