@@ -55,6 +55,25 @@ def test_writer_waits_until_an_unknown_commit_is_decided(workspace, db):
     assert cluster.wait_same(db, "SELECT group_concat(a) FROM t") == "1,2,3"
 
 
+@pytest.mark.soak
+def test_status_blames_the_missing_leader_for_a_wait_behind_an_unknown_commit(workspace, db):
+    cluster = Cluster(workspace, options=["--commit-timeout", "1"]).start()
+    leader = cluster.leader()
+    sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a);", busy_ms=20000)
+    with Connection(leader, db, busy_ms=60000) as writer:
+        writer.execute("BEGIN IMMEDIATE")
+        writer.execute("INSERT INTO t VALUES(1)")
+        for node in cluster.followers():
+            node.kill9()
+        with pytest.raises(SqlError, match="SQLITE_IOERR"):
+            writer.execute("COMMIT")
+        until("it steps down", lambda: not leader.status()["leader"])
+        writer.send("BEGIN IMMEDIATE")
+        reason = until("the writer waits", lambda: leader.database(db)["delegation"]["waits_for"])
+        writer.kill9()
+    assert reason == "the leader has not answered"
+
+
 def test_first_commit_that_takes_effect_late_never_looks_like_damage(workspace, db):
     """SQLite would find the change counter that it wrote, and keep its cache of the empty file."""
     cluster = Cluster(workspace, options=["--commit-timeout", "1", "--election-timeout", "10000"]).start()

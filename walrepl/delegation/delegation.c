@@ -593,6 +593,9 @@ void wrep_delegation_describe(const struct wrep *w, uint64_t id, struct wrep_del
 		return;
 	enter(w, d);
 	claim = wrep_claims_status(&d->claims, id);
+	/* Without a leader, a writer waits for one, whatever the last one has said. */
+	if (claim.waits_ms && !d->view.leader_id)
+		claim = (struct wrep_claim_status){.waits_ms = claim.waits_ms};
 	out->is_held = claim.state == WREP_CLAIM_HELD || claim.state == WREP_CLAIM_RELEASING;
 	out->is_granted = claim.is_behind;
 	out->is_holder_silent = claim.is_holder_silent;
