@@ -1072,10 +1072,14 @@ static bool is_overtaken(struct step *s)
 	    (verb != CALL_OPEN && verb != CALL_CAT && verb != CALL_TRUNCATE && verb != CALL_CHMOD))
 		return false;
 	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++) {
-		if (c->error || c->node == s->call->node || !overlaps(s, c) ||
+		if (c->error || !overlaps(s, c) ||
 		    (c->verb == CALL_RENAME && !strcmp(c->path, c->target)))
 			continue;
-		if (c->verb >= CALL_UNLINK)
+		if (c->node == s->call->node)
+			changes += c->verb >= CALL_UNLINK &&
+				   leads_through(s->call->path,
+						 c->verb == CALL_RENAME ? c->target : c->path);
+		else if (c->verb >= CALL_UNLINK)
 			changes += leads_through(s->call->path, c->path) +
 				   2 * leads_through(s->call->path, c->target);
 		else if (c->verb == CALL_CLOSE && (h->calls[c->file].flags & O_TRUNC))

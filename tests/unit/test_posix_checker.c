@@ -184,6 +184,8 @@ static void open_may_fail_beside_two_removals_but_not_one(void **state)
 	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
 	ON(0, CALL_UNLINK, .path = "a");
 	assert_true(is_explained(DIFFERENCE(OVERTAKEN_OPEN)));
+	history.calls[slow + 1].node = 1;
+	assert_true(is_explained(DIFFERENCE(OVERTAKEN_OPEN)));
 	shown_differences |= DIFFERENCE(OVERTAKEN_OPEN);
 }
 
