@@ -27,7 +27,7 @@
 #define NUMBER 7
 
 static struct wrep_txns txns;
-static struct wrep w = {.txns = &txns};
+static struct wrep w;
 static struct wrep_db db;
 static struct wrep_file file;
 static _Atomic int watch_result, watched, looks, lines;
@@ -118,6 +118,7 @@ static bool retaken(void)
 static int setup(void **state)
 {
 	memset(&w, 0, sizeof(w));
+	w.txns = &txns;
 	memset(&db, 0, sizeof(db));
 	w.config.host = (struct wrep_host){
 		.watch_locks = host_watch,
