@@ -131,12 +131,10 @@ static void linger(const struct connection *c)
 
 /* ---- connections ---- */
 
-/* Without a journal SQLite cannot undo a spill of its cache, on any disk. The rollback of a spill may leave free pages
- * changed, which revokes the handles on other nodes. */
+/* Without a journal SQLite cannot undo a spill of its cache, on any disk. */
 static int configure(struct connection *c, unsigned i)
 {
-	const bool spills = c->mode != JOURNAL_OFF && sim_one_in(3) &&
-			    (!sim_is_gentle() || c->databases[i]->modes == 1u << JOURNAL_WAL);
+	const bool spills = c->mode != JOURNAL_OFF && sim_one_in(3);
 	struct value mode;
 	int rc = run(c, "PRAGMA %s.synchronous=%u; PRAGMA %s.cache_size=%d", schemas[i],
 		     c->synchronous, schemas[i], spills ? 3 : 100000);
