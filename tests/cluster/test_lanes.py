@@ -216,6 +216,29 @@ def test_chmod_behind_a_rename_by_another_node_succeeds_if_it_takes_effect(kept_
     assert (result.code == 0) == (mode == "604"), result
 
 
+@eventual
+@pytest.mark.parametrize("moved", ["d/file", "d"])
+def test_copy_of_a_database_into_a_regular_file_ends_behind_its_rename(kept_out, moved):
+    """The first rename holds the second up on the follower, until the commit of the copy is delivered there."""
+    leader, follower, _ = kept_out
+    program = """
+        import os, sys
+        leader, follower, moved = sys.argv[1:]
+        os.mkdir(f"{follower}/d")
+        with open(f"{follower}/d/file", "w") as file:
+            file.write("x")
+        while not os.path.exists(f"{leader}/d/file"):
+            pass
+        with open(f"{leader}/b.db", "rb") as source, open(f"{follower}/d/file", "r+b", buffering=0) as file:
+            file.write(source.read())
+            os.rename(f"{leader}/a.db", f"{leader}/c.db")
+            os.rename(f"{leader}/{moved}", f"{leader}/renamed")
+    """
+    run([PYTHON, "-c", textwrap.dedent(program), leader.mnt, follower.mnt, moved], 60)  # the copy may be revoked
+    until("the follower has the new name", lambda: run(["test", "-e", follower.path("renamed")]).code == 0)
+    wait_count(follower, "c.db", 2)
+
+
 def start_with_limit(workspace, seconds):
     """(cluster, leader, follower): readers are waited for so long; a.db has one row."""
     cluster = Cluster(workspace, options=("--reader-limit", str(seconds))).start()

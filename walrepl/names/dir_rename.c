@@ -197,7 +197,7 @@ static bool keeps_users(struct wrep_db *db)
 	bool keeps;
 
 	pthread_mutex_lock(&db->lock);
-	keeps = wrep_db_keeps_users(db);
+	keeps = wrep_former_goes_on(db);
 	pthread_mutex_unlock(&db->lock);
 	return keeps;
 }

@@ -34,6 +34,12 @@ static void invalidate(struct wrep *w, struct wrep_file *f)
 		w->config.host.invalidate(w->config.host_ctx, f, 0, 0);
 }
 
+/* A commit that is delivered waits behind the rename. It found a regular file, although it may leave a database. */
+bool wrep_former_goes_on(const struct wrep_db *db)
+{
+	return wrep_db_keeps_users(db) || (db->pending && db->pending->index);
+}
+
 static int take_from_all(struct wrep_db *db, struct wrep_former *old)
 {
 	int rc = 0;
@@ -41,7 +47,7 @@ static int take_from_all(struct wrep_db *db, struct wrep_former *old)
 	memset(old, 0, sizeof *old);
 	old->db = db;
 	pthread_mutex_lock(&db->lock);
-	old->goes_on = wrep_db_keeps_users(db);
+	old->goes_on = wrep_former_goes_on(db);
 	if (db->life == WREP_RETIRED)
 		rc = -ECANCELED;
 	else if (db->pending && !old->goes_on)
