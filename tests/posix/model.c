@@ -839,6 +839,8 @@ static bool open_found(struct step *s, unsigned inode)
 		return returns(s, EISDIR);
 	if ((s->call->flags & O_TRUNC) ? is_busy(s, inode) : is_being_copied(s, inode))
 		return returns(s, EBUSY);
+	if ((s->call->flags & O_TRUNC) && got(s, EROFS) && is_refused_change(s, inode))
+		return returns(s, EROFS);
 	add_file(s, inode);
 	if (!(s->call->flags & O_TRUNC) || inode_at(s, inode)->only_on)
 		return returns(s, 0);

@@ -591,6 +591,10 @@ static void open_may_be_refused_only_while_its_node_overwrites_the_database(void
 	assert_last_is_wrong();
 	ON(0, CALL_CAT, .path = "a", .error = EBUSY);
 	assert_needs(BUSY_DATABASE);
+	ON(2, CALL_OPEN, .path = "a", .flags = O_WRONLY, .error = EROFS);
+	assert_calmly_wrong();
+	ON(2, CALL_OPEN, .path = "a", .flags = O_WRONLY | O_TRUNC, .error = EROFS);
+	assert_calmly_needs(WHOLE_DATABASES);
 }
 
 static void refused_write_shows_only_on_its_node_and_until_its_refusal(void **state)
