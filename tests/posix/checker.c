@@ -30,6 +30,7 @@ struct search {
 	struct posix_result result;
 	uint64_t farthest; /* horizon */
 	bool has_ebusy;
+	bool is_eager; /* it tries the calls in the order of their beginnings, and not the due one first */
 };
 
 static void *must(void *memory)
@@ -104,16 +105,18 @@ static void push(struct search *s, unsigned differences)
 }
 
 /* Sets `*call` to the one to try now: first the call that is due, then the other required ones, then the optional ones. */
-static bool pick(const struct posix_script *script, struct frame *f, unsigned *call)
+static bool pick(const struct search *s, struct frame *f, unsigned *call)
 {
+	const struct posix_script *script = s->script;
 	const unsigned count = script->history->count;
 
-	for (; f->tried <= 2 * count; f->tried++) {
+	for (f->tried += s->is_eager && !f->tried; f->tried <= 2 * count; f->tried++) {
 		*call = f->tried ? (f->tried - 1) % count : f->due;
-		if (f->tried && (*call == f->due || script->roles[*call].is_left_out ||
-				 f->state.progress[*call].phase == PHASE_DONE ||
-				 script->history->calls[*call].began > f->horizon ||
-				 is_required(script, f, *call) != (f->tried <= count)))
+		if (f->tried &&
+		    ((*call == f->due && !s->is_eager) || script->roles[*call].is_left_out ||
+		     f->state.progress[*call].phase == PHASE_DONE ||
+		     script->history->calls[*call].began > f->horizon ||
+		     is_required(script, f, *call) != (f->tried <= count)))
 			continue;
 		return true;
 	}
@@ -146,7 +149,7 @@ static enum posix_verdict explore(struct search *s, unsigned budget)
 		}
 		if (s->result.states > budget)
 			return VERDICT_GAVE_UP;
-		if (!pick(s->script, f, &call)) {
+		if (!pick(s, f, &call)) {
 			s->depth--;
 			continue;
 		}
@@ -163,9 +166,10 @@ static enum posix_verdict explore(struct search *s, unsigned budget)
 	return VERDICT_UNEXPLAINED;
 }
 
-static struct posix_result search(const struct posix_script *script, unsigned budget)
+static struct posix_result search_once(const struct posix_script *script, unsigned budget,
+				       bool is_eager)
 {
-	struct search s = {.script = script, .room = 64};
+	struct search s = {.script = script, .room = 64, .is_eager = is_eager};
 
 	for (unsigned i = 0; i < script->history->count; i++)
 		s.has_ebusy |= script->history->calls[i].error == EBUSY;
@@ -174,6 +178,14 @@ static struct posix_result search(const struct posix_script *script, unsigned bu
 	free(s.frames);
 	free(s.visited);
 	return s.result;
+}
+
+/* One wrong guess early in a long history can use up the budget. The other order guesses differently. */
+static struct posix_result search(const struct posix_script *script, unsigned budget)
+{
+	const struct posix_result result = search_once(script, budget, false);
+
+	return result.verdict == VERDICT_GAVE_UP ? search_once(script, budget, true) : result;
 }
 
 struct posix_result posix_check(const struct posix_history *h, unsigned budget)

@@ -23,7 +23,7 @@ struct posix_result {
 	unsigned stuck;	      /* if unexplained: the earliest call that no order gets past */
 };
 
-/* Gives up after visiting `budget` states. Aborts without memory. */
+/* Gives up after visiting `budget` states in each of two orders. Aborts without memory. */
 struct posix_result posix_check(const struct posix_history *h, unsigned budget);
 
 /* Prints a history that posix_check() has not explained. It leaves out the calls that neither changed anything nor are part of
