@@ -205,6 +205,8 @@ static void place(struct step *s, unsigned inode, unsigned directory, char name)
 	struct posix_inode *n = inode_at(s, inode);
 
 	revoke_below(s, inode);
+	EACH_FILE(f, s)
+		f->may_be_revoked |= !name && f->inode == inode && n->may_be_database;
 	n->former_parent = n->parent;
 	n->former_name = n->name;
 	n->moved_by = s->call - s->history->calls;

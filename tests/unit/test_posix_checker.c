@@ -525,6 +525,8 @@ static void read_may_be_empty_beside_a_truncating_open_of_its_node(void **state)
 
 static void read_of_a_database_may_fail_only_beside_a_change_of_it(void **state)
 {
+	unsigned file;
+
 	make("a", CALL_COPY, 'x');
 	make("b", CALL_COPY, 'y');
 	ON(0, CALL_UNLINK, .path = "b");
@@ -535,6 +537,15 @@ static void read_of_a_database_may_fail_only_beside_a_change_of_it(void **state)
 	assert_calmly_wrong();
 	ON(1, CALL_UNLINK, .path = "a");
 	beside(ON(1, CALL_CAT, .path = "a", .error = EIO));
+	assert_calmly_needs(REVOKED_DATABASE);
+
+	reset(NULL);
+	make("a", CALL_COPY, 'x');
+	file = opened(0, "a", O_RDONLY);
+	ON(0, CALL_READ, .file = file, .error = ESTALE);
+	assert_calmly_wrong();
+	ON(0, CALL_UNLINK, .path = "a");
+	ON(0, CALL_READ, .file = file, .error = ESTALE);
 	assert_calmly_needs(REVOKED_DATABASE);
 }
 
