@@ -1201,7 +1201,8 @@ static bool rename_name(struct step *s)
 	const int error = rename_error(s, moved, victim);
 	const struct posix_version *newest = version_at(s, inode_at(s, moved)->newest);
 
-	if (swaps && got(s, EINVAL) && !error && excuse(s, DIFFERENCE(NO_EXCHANGE)))
+	/* The kernel may have found both names, one after the other, although they never existed together. */
+	if (swaps && got(s, EINVAL) && error != EINVAL && excuse(s, DIFFERENCE(NO_EXCHANGE)))
 		return returns(s, EINVAL);
 	if (is_busy(s, moved) || is_busy(s, victim))
 		return returns(s, EBUSY);

@@ -383,6 +383,10 @@ static void exchange_and_removal_may_be_refused(void **state)
 	make("b", CALL_WRITE, 'y');
 	ON(1, CALL_RENAME, .path = "a", .target = "b", .flags = RENAME_EXCHANGE, .error = EINVAL);
 	assert_needs(NO_EXCHANGE);
+	ON(0, CALL_RENAME, .path = "b", .target = "d");
+	beside(ON(1, CALL_RENAME, .path = "b", .target = "d", .flags = RENAME_EXCHANGE,
+		  .error = EINVAL));
+	assert_needs(NO_EXCHANGE);
 	ON(1, CALL_UNLINK, .path = "a", .error = EBUSY);
 	assert_last_is_wrong();
 	ON(1, CALL_CAT, .path = "a", TEXT("x"));
