@@ -38,6 +38,7 @@
 #include "pages/capture.h"
 #include "record/entry.h"
 #include "repair/fetch.h"
+#include "scope.h"
 #include "snapshot/snapshotter.h"
 #include "state/parts.h"
 #include "state/state.h"
@@ -223,6 +224,15 @@ static bool is_moving(struct wrep_db *db)
 	return moving;
 }
 
+/* A snapshot transfer keeps the files. A commit that an application had on its way is applied like another node's then, and the
+ * application gets the error of an unknown outcome, on which it rolls back. */
+static bool is_kept(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return wrep_db_is_kept(db);
+}
+
 /* ---- one database -------------------------------------------------------------------------------- */
 
 /* The commit of an application of this node: `c` holds what was computed when it was captured, and its pages are in
@@ -311,7 +321,8 @@ static int deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 {
 	struct wrep_commit *asked = (struct wrep_commit *)d->req;
 	/* One that was written to files which are gone is applied to what has taken their place. */
-	bool retired = asked && (asked->db != db || is_moving(db));
+	const bool kept = asked && is_kept(db);
+	bool retired = asked && (asked->db != db || is_moving(db) || kept);
 	struct wrep_commit *own = retired ? NULL : asked;
 	struct wrep_change c = {.e = d->e};
 	struct member of = {.db = db, .own = own};
@@ -359,7 +370,7 @@ static int deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 	if (!own)
 		wrep_apply_queue(db, d->at.index, d->buf, spool, c.nothing);
 	if (retired) /* the side files of a copy stay orphaned */
-		deliver_end_own(asked, asked->copy.has_orphans ? -EIO : 0);
+		deliver_end_own(asked, kept || asked->copy.has_orphans ? -EIO : 0);
 	return 0;
 }
 
@@ -427,9 +438,10 @@ static int change_and_queue(struct wrep_delivery *d, const struct members *m,
 	return rc;
 }
 
-/* Find the databases. True: an application's own is to be applied to what has taken the place of its files. */
+/* Find the databases. True: an application's own is to be applied to what has taken the place of its files.
+ * `*kept`: or to a difference. */
 static bool find_members(struct wrep_delivery *d, struct members *m,
-			 const struct wrep_multi_commit *own)
+			 const struct wrep_multi_commit *own, bool *kept)
 {
 	bool retired = false;
 	size_t at = 0;
@@ -438,7 +450,8 @@ static bool find_members(struct wrep_delivery *d, struct members *m,
 		struct member *of = &m->of[m->count];
 
 		of->db = wrep_db_by_id(d->w, m->changes[m->count].e.db_id);
-		if (own && (own->members[m->count]->db != of->db || is_moving(of->db)))
+		*kept |= own && of->db && is_kept(of->db);
+		if (own && (own->members[m->count]->db != of->db || is_moving(of->db) || *kept))
 			retired = true;
 		if (++m->count == d->e.member_count)
 			break;
@@ -454,7 +467,7 @@ static int deliver_multi_commit(struct wrep_delivery *d, struct wrep_db *none)
 	struct members m = {.w = d->w,
 			    .changes = calloc(d->e.member_count, sizeof *m.changes),
 			    .of = calloc(d->e.member_count, sizeof *m.of)};
-	bool retired;
+	bool retired, kept = false;
 	int rc;
 
 	if (!m.changes || !m.of) {
@@ -464,10 +477,10 @@ static int deliver_multi_commit(struct wrep_delivery *d, struct wrep_db *none)
 		return 0;
 	}
 	assert(!own || own->count == d->e.member_count);
-	retired = find_members(d, &m, own);
+	retired = find_members(d, &m, own, &kept);
 	rc = change_and_queue(d, &m, retired ? NULL : own);
 	if (rc == WREP_TAKES_EFFECT && retired)
-		wrep_multi_commit_end(own, 0);
+		wrep_multi_commit_end(own, kept ? -EIO : 0);
 	else if (rc >= 0 && rc != WREP_TAKES_EFFECT && own &&
 		 (rc != WREP_REFUSED || retired || !wrep_multi_commit_send_again(own)))
 		wrep_multi_commit_end(own, -EIO);

@@ -11,6 +11,7 @@
 #include <sys/random.h>
 #include "apply/applier.h"
 #include "apply/apply.h"
+#include "apply/apply_multi.h"
 #include "apply/catch_up.h"
 #include "apply/handover.h"
 #include "apply/opening.h"
@@ -22,6 +23,7 @@
 #include "base/wrep.h"
 #include "db/backlog.h"
 #include "db/db.h"
+#include "db/difference.h"
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/local.h"
@@ -292,13 +294,15 @@ static void end(struct wrep *w)
 		wrep_db_remove(db);
 	}
 	wrep_locals_close(w);
-	wrep_dirs_retire(w);
+	wrep_dirs_leave_state(w);
+	wrep_dirs_retire(w, NULL, NULL);
 	wrep_dirs_release(w);
 	release(w);
 }
 
 static void db_freed(struct wrep_db *db) UNCHECKED /* the last reference needs no lock */
 {
+	wrep_difference_end(db);
 	wrep_streaming_forget(db);
 	wrep_sender_free(db);
 }
@@ -310,6 +314,8 @@ static const struct wrep_up up = {
 	.repair_noted = wrep_noted_damage_repair,
 	.db_closing = wrep_streaming_forget,
 	.db_freed = db_freed,
+	.transfer_proved = wrep_apply_differences,
+	.transfer_synced = wrep_fetch_synced,
 	.housekeeping_due = wrep_snapshotter_wake,
 	.delegation_changed = on_delegation,
 	.standing_changed = on_standing,

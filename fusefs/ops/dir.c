@@ -92,6 +92,18 @@ static void reply_opendir(struct fsd_pend *pend, int result)
 		close_dir(pend->fs, handle);
 }
 
+/* SQLite opens the directory inside a commit, with locks that a snapshot transfer and other nodes wait for. */
+static bool is_kept(struct fsd *fs, fuse_ino_t number)
+{
+	struct fsd_inode *inode = number == FUSE_ROOT_ID ? NULL : fsd_inode_find(fs, number);
+	const bool is_there =
+		number == FUSE_ROOT_ID || (inode && inode->dir && !wrep_dir_is_gone(inode->dir));
+
+	if (inode)
+		fsd_inode_unref(fs, inode);
+	return is_there && wrep_in_transfer(fs->wrep);
+}
+
 /* Like a lookup: which names there are is known once the node has caught up, and until then as of an earlier
  * time, if at all. */
 static int start_opendir(struct fsd_pend *pend)
@@ -99,7 +111,8 @@ static int start_opendir(struct fsd_pend *pend)
 	struct fsd *fs = pend->fs;
 
 	/* The daemon opens the root of its own mount for its clone. */
-	if (wrep_is_ready(fs->wrep) || pend->tid == getpid() || fsd_is_internal(fs, pend->req))
+	if (wrep_is_ready(fs->wrep) || pend->tid == getpid() || fsd_is_internal(fs, pend->req) ||
+	    is_kept(fs, pend->ino))
 		return 0;
 	return fsd_catch_up_wait(pend, wrep_knows_names(fs->wrep));
 }
@@ -233,19 +246,55 @@ static void reply_first_read(struct fsd_pend *pend, int result)
 	read_names(pend->req, pend->handle, pend->size, 0);
 }
 
-/* The first read catches up, and not the open: SQLite opens the directory in every commit with journal_mode=DELETE. */
+static void read_fresh(fuse_req_t req, struct fsd_handle *handle, size_t size)
+{
+	static const struct fsd_request_kind kind = {.enters = FSD_ENTERS_ITSELF,
+						     .start = fsd_fresh_start,
+						     .reply = reply_first_read};
+
+	fsd_fresh_names(req, &kind, &(struct fsd_pend){.handle = handle, .size = size});
+}
+
+static int start_after_transfer(struct fsd_pend *pend)
+{
+	return fsd_catch_up_wait(pend, wrep_knows_names(pend->fs->wrep));
+}
+
+static void reply_after_transfer(struct fsd_pend *pend, int result)
+{
+	if (result == -ETIMEDOUT && wrep_knows_names(pend->fs->wrep))
+		result = 0;
+	fsd_catch_up_report(pend, NULL, result);
+	if (result)
+		fuse_reply_err(pend->req, -result);
+	else
+		read_fresh(pend->req, pend->handle, pend->size);
+}
+
+/* The first read catches up, and not the open: SQLite opens the directory in every commit with journal_mode=DELETE. During
+ * a snapshot transfer it would find only the files that are open. */
 void fsd_op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 		    struct fuse_file_info *fi)
 {
-	static const struct fsd_request_kind first = {.enters = FSD_ENTERS_ITSELF,
-						      .start = fsd_fresh_start,
-						      .reply = reply_first_read};
-	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
+	static const struct fsd_request_kind waits = {.enters = FSD_ENTERS_TO_READ,
+						      .start = start_after_transfer,
+						      .reply = reply_after_transfer};
+	struct fsd *fs = fsd_of(req);
+	struct fsd_handle *handle = fsd_handle_of(fs, fi);
+	bool has_to_wait;
 
-	if (off)
+	if (off) {
 		read_names(req, handle, size, off);
+		return;
+	}
+	if (!fsd_enter(fs, req))
+		return;
+	has_to_wait = wrep_in_transfer(fs->wrep);
+	fsd_leave(fs);
+	if (has_to_wait)
+		fsd_request_begin(req, &waits, &(struct fsd_pend){.handle = handle, .size = size});
 	else
-		fsd_fresh_names(req, &first, &(struct fsd_pend){.handle = handle, .size = size});
+		read_fresh(req, handle, size);
 }
 
 /* Replicated names are durable already. After ENOSYS the kernel answers 0 by itself, which saves SQLite a request. */

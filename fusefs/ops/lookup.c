@@ -332,6 +332,19 @@ static bool may_be_asked_for(struct fsd *fs, fuse_ino_t parent, const char *name
 	return may;
 }
 
+static bool has_to_wait(struct fsd *fs, fuse_ino_t parent, const char *name)
+{
+	char path[FSD_PATH_SIZE];
+	bool is_kept;
+
+	if (wrep_is_ready(fs->wrep))
+		return false;
+	wrep_paths_hold(fs->wrep);
+	is_kept = !fsd_path(fs, parent, name, path) && wrep_name_is_kept(fs->wrep, path);
+	wrep_paths_let_go(fs->wrep);
+	return !is_kept;
+}
+
 /* The daemon's own directory (mount/clone.h), and the files in it. False: the request is about neither. */
 static bool look_up_by_number(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name)
 {
@@ -375,7 +388,7 @@ void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	if (!fsd_enter(fs, req))
 		return;
 	is_internal = fsd_is_internal(fs, req);
-	if (!is_internal && !wrep_is_ready(fs->wrep))
+	if (!is_internal && has_to_wait(fs, parent, name))
 		fsd_request_begin(req, &waits, &(struct fsd_pend){.parent = parent, .name = name});
 	else if (!is_internal && may_be_asked_for(fs, parent, name, path))
 		fsd_request_begin(req, &asks,

@@ -428,7 +428,7 @@ def test_applications_wait_for_the_fetch_and_see_nothing_half_made(loaded, busy)
 
 
 def test_open_connection_of_a_damaged_node_is_not_lied_to(loaded, busy):
-    """Damage comes to light while an application has databases open: what it had open fails, what it
+    """Damage comes to light while an application has databases open: a sound one goes on, what it
     opens waits and is right. Nobody sees an old page or another database's."""
     leader = loaded.wait_leader()
     victim = loaded.followers()[0]
@@ -443,12 +443,8 @@ def test_open_connection_of_a_damaged_node_is_not_lied_to(loaded, busy):
         compared, fetched = seen.wait()
         small = leader.database(Path(writer_path(busy)).name)["pages"]
         assert 1 <= fetched <= 1 + small, f"one page was damaged, {fetched} were fetched"
-        try:
-            rows = reader.execute("SELECT count(*), sum(length(x)) FROM t")
-            assert "|".join(map(str, rows[0])) == expected
-        except SqlError as error:
-            # in WAL mode it is the -wal that it looks at first (FSTAT)
-            assert error.code.startswith("SQLITE_IOERR") or error.code == "SQLITE_CANTOPEN"
+        rows = reader.execute("SELECT count(*), sum(length(x)) FROM t")
+        assert "|".join(map(str, rows[0])) == expected
     assert sql(victim, BIG[1], "SELECT count(*), sum(length(x)) FROM t") == expected
     busy.wait_acks(20)
     finish(loaded, busy)

@@ -26,7 +26,7 @@ import time
 
 import power
 import pytest
-from fetching import BEGUN, PAGE, Fetches, fill, outgrow, push_log, segments
+from fetching import BEGUN, PAGE, Fetches, fill, flood, outgrow, push_log, segments
 from harness import (
     PROGRAM,
     Cluster,
@@ -494,8 +494,35 @@ def fetch_away(cluster):
     follow(cluster)
 
 
+def fetch_open(cluster):
+    """It was paused while an application had a database open, whose new pages arrive as one transaction."""
+    leader, node = cluster.nodes[0], cluster.recorded
+    node.disk.command("record")
+    cluster.join()
+    for name, pages in (("a.db", 700), ("b.db", 300)):
+        fill(leader, name, pages)
+    cluster.wait_equal()
+    cluster.note()
+    with Connection(node, "a.db", busy_ms=10000) as connection:
+        connection.execute("SELECT count(*) FROM t")
+        seen = Fetches(node)
+        node.pause()
+        cluster.known["first"] = node.disk.ops() + 1
+        flood(leader, "flood.db")
+        leader.path("flood.db").unlink()
+        change(leader, "a.db", 20)
+        outgrow(leader, "pushed.db")
+        node.resume()
+        seen.wait()
+        until(f"{node} serves", lambda: node.status()["state"] == "serving", 60)
+    cluster.known["fetched"] = node.disk.ops()
+    cluster.wait_equal()
+    cluster.note()
+    follow(cluster)
+
+
 @pytest.mark.limit(300)
-@pytest.mark.parametrize("work", [fetch_new, fetch_away])
+@pytest.mark.parametrize("work", [fetch_new, fetch_away, fetch_open])
 def test_power_cut_in_every_operation_of_a_fetch_loses_nothing(workspace, work, soak):
     """The log of the others reaches back to the end of the fetch, not to what was before. So the node
     fetches again, or goes on, or follows."""

@@ -10,7 +10,7 @@
  *
  * The files of a database show what a prefix of the log says, never anything on top of a gap. Something that the log says
  * is passed over for one of these reasons only, each of which goes for all that is behind it as well: the
- * node stops; it is about to fetch, which retires whatever is there (from the moment that is wanted nothing
+ * node stops; it is about to fetch, which retires or keeps whatever is there (from the moment that is wanted nothing
  * of the log is begun any more, nor is a durable point taken, which would count on what was passed over); the
  * database is removed, or its file is gone for good (apply/apply.c has the rule, and asserts it).
  */

@@ -16,6 +16,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <linux/fiemap.h>
 #include <linux/fs.h>
 #include <linux/magic.h>
@@ -23,6 +24,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
+#include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 #include "apply/applier.h"
@@ -37,13 +39,16 @@
 #include "base/wrep.h"
 #include "db/attach.h"
 #include "db/db.h"
+#include "db/difference.h"
 #include "db/files.h"
 #include "db/permission.h"
 #include "db/spool.h"
 #include "db/table.h"
+#include "db/users.h"
 #include "fresh/reader.h"
 #include "pages/capture.h"
 #include "record/entry.h"
+#include "scope.h"
 #include "snapshot/wal_hold.h"
 #include "sqlite/conn.h"
 #include "sqlite/formats.h"
@@ -106,8 +111,9 @@ static bool is_overdue(const struct wrep_work *work, struct wrep_db *db, uint64_
 	pthread_mutex_lock(&w->lock);
 	blocks_writers = w->leadership.view.role == RLOG_LEADER;
 	pthread_mutex_unlock(&w->lock);
-	/* With delegations, other nodes write on, and this node's writers wait for its readers as on a local disk. */
-	blocks_writers &= !wrep_delegating(w);
+	/* With delegations, other nodes write on, and this node's writers wait for its readers as on a local disk. But
+	 * a leader that is still in a snapshot transfer can give no other node its pages. */
+	blocks_writers &= !wrep_delegating(w) || atomic_load(&w->transfer.keeping);
 	pthread_mutex_lock(&db->lock);
 	moving = db->names.renames_pending >
 		 0; /* who has it open loses it anyway, and all names wait for that */
@@ -265,6 +271,100 @@ static void let_readers_in(struct wrep_db *db, int rc, const struct wrep_retryin
 #define CHECKPOINT_FRAMES 1000 /* of a -wal that only the daemon writes; SQLite's own default */
 #define UNNOTICED_LOG_MS 60000 /* between two lines about a database */
 
+/* ---- files that a snapshot transfer keeps ---- */
+
+/* The difference that takes the database's transactions in the place of its files, or NULL. */
+static struct wrep_difference *collector(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	struct wrep_difference *d = db->extra->difference;
+
+	return d && !wrep_difference_is_sealed(d) ? d : NULL;
+}
+
+static struct wrep_difference *collector_of(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return collector(db);
+}
+
+/* The version that the next transaction is built on. */
+static uint64_t applied_version(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	struct wrep_difference *d = collector(db);
+
+	return d ? wrep_difference_target(d)->version : db->local.version;
+}
+
+static int collect(struct wrep_db *db, struct wrep_difference *d, const struct wrep_gathered *g)
+{
+	struct wrep_difference_target *target = wrep_difference_target(d);
+	const struct timespec times[2] = {{.tv_nsec = UTIME_OMIT},
+					  wrep_attr_time(g->mtime_ns, false)};
+	const bool plain = g->mode == WREP_COMMIT_PLAIN;
+	const int rc = wrep_difference_add(d, &g->txn);
+
+	if (rc)
+		return rc;
+	target->plain = plain && g->txn.page_count;
+	target->file_bytes = g->file_bytes;
+	if (!plain)
+		return 0;
+	/* At once, to stay in order with SETATTR entries. */
+	if (utimensat(db->w->config.data_fd, db->name, times, AT_SYMLINK_NOFOLLOW) < 0)
+		return -errno;
+	wrep_db_invalidate(db, WREP_DB, 0, 0);
+	return 0;
+}
+
+int wrep_gather_difference(struct wrep_db *db, struct wrep_gathered *g)
+{
+	struct wrep_difference *d = collector_of(db);
+	struct wrep_difference_txn sealed;
+	const int rc = wrep_difference_seal(d, &sealed);
+
+	if (rc)
+		return rc;
+	*g = (struct wrep_gathered){
+		.txn = sealed.txn,
+		.mode = sealed.mode,
+		.changes_nothing = sealed.changes_nothing,
+		.file_bytes = wrep_difference_target(d)->file_bytes,
+		.mtime_ns = sealed.mtime_ns,
+	};
+	LOCK_SCOPE(db->lock);
+	if (wrep_difference_target(d)->version != db->local.version)
+		wrep_copiers_outdate(db);
+	if (db->opens && sealed.mode == WREP_COMMIT_REPLACE)
+		wrep_logf(db->w, 'W',
+			  "the file handles of a database are revoked, because it was replaced or "
+			  "left WAL mode while this node was away database=%s",
+			  db->name);
+	return 0;
+}
+
+/* The files, or the difference that stands in for them, have the transaction of entry `index`. */
+static void advance(struct wrep_db *db, const struct wrep_gathered *g, uint64_t index)
+	REQUIRES(db->lock)
+{
+	struct wrep_difference *d = db->extra->difference;
+	struct wrep_difference_target *target = d ? wrep_difference_target(d) : NULL;
+
+	if (!d) {
+		wrep_db_shows(db, db->local.version + 1, index,
+			      g->sets_wal_mode ? g->wal_mode : db->local.wal_mode);
+	} else if (wrep_difference_is_sealed(d)) {
+		if (db->local.foreign_version > db->state.version) /* its entry comes again */
+			db->local.foreign_version = db->state.version;
+		wrep_db_shows(db, target->version, target->index, target->wal_mode);
+		wrep_difference_end(db);
+	} else {
+		target->version++;
+		target->index = index;
+		target->wal_mode = g->sets_wal_mode ? g->wal_mode : target->wal_mode;
+	}
+}
+
 /* ---- order ------------------------------------------------------------------------------------------ */
 
 /* Is the database where a transaction that was built on `base_version` can be applied to it? A transaction takes
@@ -282,7 +382,7 @@ bool wrep_apply_takes(struct wrep_db *db, uint64_t base_version)
 
 	pthread_mutex_lock(&db->lock);
 	takes = !wrep_db_is_passed_over(db) && !db->local.left_behind;
-	assert(!takes || db->local.version == base_version);
+	assert(!takes || applied_version(db) == base_version);
 	pthread_mutex_unlock(&db->lock);
 	return takes;
 }
@@ -307,7 +407,7 @@ int wrep_gathered_record(struct wrep_db *db, uint64_t base_version, uint64_t ind
 		.txn = g->changes_nothing ? NULL : &g->txn,
 	};
 	struct wrep_backlog_record record;
-	int rc = wrep_backlog_add(db, &e, &record);
+	int rc = wrep_difference_of(db) ? -EINVAL : wrep_backlog_add(db, &e, &record);
 
 	if (rc)
 		return rc;
@@ -405,11 +505,14 @@ static bool is_moving(const struct wrep_gathered *g)
  * until it is done. Of a regular file all may look. */
 int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 {
+	struct wrep_difference *d = collector_of(db);
 	bool plain = g->mode == WREP_COMMIT_PLAIN;
 	struct wrep_file *f;
 	int rc = 0;
 
 	assert(wrep_is_applier(db->w));
+	if (d)
+		return collect(db, d, g);
 	pthread_mutex_lock(&db->lock);
 	rc = wrep_db_pin(db, true);
 	f = rc ? NULL : wrep_db_file(db, WREP_DB);
@@ -650,6 +753,8 @@ int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 	bool open, undecided, noticed;
 	int rc;
 
+	if (collector_of(db)) /* no application sees that */
+		return WREP_APPLY_TO_FILE;
 	pthread_mutex_lock(&db->lock);
 	open = db->opens > 0;
 	undecided = db->pending;
@@ -721,9 +826,8 @@ void wrep_applied(struct wrep_db *db, uint64_t base_version, const struct wrep_g
 
 	assert(wrep_is_applier(db->w));
 	pthread_mutex_lock(&db->lock);
-	assert(db->local.version == base_version);
-	wrep_db_shows(db, base_version + 1, index,
-		      g->sets_wal_mode ? g->wal_mode : db->local.wal_mode);
+	assert(applied_version(db) == base_version);
+	advance(db, g, index);
 	db->local.half_applied = false;
 	wrep_db_written(db);
 	wrep_spool_applied(db, spool);
@@ -941,7 +1045,7 @@ int wrep_apply_take_room(struct wrep_db *db, const struct wrep_gathered *g, int 
 	if (!wrep_ask_room(db->w->config.data_fd, bytes + PLENTY))
 		return 0;
 	/* It may be all holes. And who reads one while it is written sees a part of it anyway. */
-	if (g->mode == WREP_COMMIT_PLAIN)
+	if (g->mode == WREP_COMMIT_PLAIN || collector_of(db))
 		return wrep_ask_room(db->w->config.data_fd, bytes);
 	pthread_mutex_lock(&db->lock);
 	rc = wrep_db_pin(db, true);

@@ -70,6 +70,8 @@ int wrep_apply_keep(struct wrep *w, struct wrep_db *db, struct wrep_spool *spool
 		    const struct wrep_entry *e);
 int wrep_gather(const struct wrep_entry *e, struct wrep_spool *spool,
 		struct wrep_gathered *g); /* 0, -ENOMEM */
+/* The same for the difference of a kept database, which is sealed by this. 0 or -errno. */
+int wrep_gather_difference(struct wrep_db *db, struct wrep_gathered *g);
 void wrep_gathered_free(struct wrep_gathered *g);
 /* Put the transaction of entry `index`, which was built on `base_version`, into the database's backlog: then `g` goes on
  * from there, and needs neither the entry nor `*spool`, which is dropped. 0, -EINVAL: another comes first; -errno. */

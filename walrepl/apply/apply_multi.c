@@ -1,4 +1,4 @@
-/* A transaction of another node over several databases goes into the files. */
+/* A transaction of another node over several databases goes into the files. So do the differences of a snapshot transfer. */
 #include "apply/apply_multi.h"
 
 #include <assert.h>
@@ -8,9 +8,11 @@
 #include "apply/apply.h"
 #include "base/io.h"
 #include "base/phase.h"
+#include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
 #include "db/db.h"
+#include "db/difference.h"
 #include "db/files.h"
 #include "db/spool.h"
 #include "db/table.h"
@@ -19,6 +21,7 @@
 #include "reads.h"
 #include "record/entry.h"
 #include "scope.h"
+#include "snapshot/snapshotter.h"
 #include "sqlite/conn.h"
 
 #define HOLD_MS 200  /* readers are kept out of what is ready meanwhile */
@@ -140,9 +143,32 @@ static int apply_all(struct wrep_multi *multi, struct wrep_multi_attempt *a)
 	return rc;
 }
 
+static bool is_passed_over(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return wrep_db_is_passed_over(db) || db->local.left_behind;
+}
+
+/* 0 or -errno. */
+static int gather_differences(struct wrep_multi *multi, struct wrep_multi_attempt *a)
+{
+	for (; a->kept < multi->count; a->kept++) {
+		const struct wrep_part *m = &multi->members[a->kept];
+		struct wrep_gathered *g = &a->of[a->kept].gathered;
+		const int rc = is_passed_over(m->db) ? 0 : wrep_gather_difference(m->db, g);
+
+		a->at = a->kept;
+		if (rc)
+			return rc;
+		multi->members[a->kept].changes_nothing = g->changes_nothing;
+	}
+	return 0;
+}
+
 static int attempt(struct wrep *w, struct wrep_multi *multi, struct wrep_multi_attempt *a)
 {
-	int rc = gather_all(w, multi, a);
+	int rc = multi->of_transfer ? gather_differences(multi, a) : gather_all(w, multi, a);
 
 	if (!rc)
 		rc = make_all_ready(multi, a);
@@ -225,6 +251,16 @@ static struct wrep_multi_attempt *attempt_of(struct wrep_multi *multi)
 	return a;
 }
 
+/* After the last one, a snapshot makes the differences durable. */
+static void transfer_job_ends(struct wrep *w)
+{
+	assert(w->transfer.unapplied_jobs > 0);
+	if (--w->transfer.unapplied_jobs)
+		return;
+	atomic_store(&w->transfer.keeping, WREP_KEEPING_SYNCING);
+	wrep_snapshotter_wake(w);
+}
+
 /* A transaction over several databases. Readers are kept out of all of them before the first is written, as
  * SQLite does it where the transaction comes from: who reads several in one transaction sees it in all or
  * in none of them. (In WAL mode they are not, and SQLite promises nothing.) While one is waited for, no new
@@ -253,6 +289,24 @@ static void run(struct wrep *w, struct wrep_work *work)
 			wrep_applied(multi->members[i].db, multi->members[i].entry.base_version,
 				     &a->of[i].gathered, multi->members[i].spool,
 				     multi->work.index);
+	if (multi->of_transfer)
+		transfer_job_ends(w);
+}
+
+/* A snapshot transfer must not keep a database that may have half of it. */
+static void cancel(struct wrep *w, struct wrep_work *work)
+{
+	const struct wrep_multi *multi = (struct wrep_multi *)work;
+	const struct wrep_multi_attempt *a = multi->attempt;
+
+	for (uint32_t i = 0; a && a->has_begun && wrep_fetching(w) && i < multi->count; i++) {
+		struct wrep_db *db = multi->members[i].db;
+		LOCK_SCOPE(db->lock);
+
+		db->local.half_applied |= a->of[i].gathered.mode != WREP_COMMIT_WAL &&
+					  a->of[i].gathered.mode != WREP_COMMIT_PLAIN &&
+					  !multi->members[i].changes_nothing;
+	}
 }
 
 /* Is the part of this database in its backlog, or in no need of it? It is recorded if it can be. */
@@ -327,7 +381,80 @@ void wrep_multi_push(struct wrep *w, struct wrep_multi *m)
 const struct wrep_work_ops wrep_apply_multi_ops = {
 	.name = "multi",
 	.run = run,
+	.cancel = cancel,
 	.record = record,
 	.release = wrep_multi_release,
 	.follows_log = true,
 };
+
+/* ---- the differences of a snapshot transfer ---------------------------------------------------------- */
+
+static struct wrep_multi *transfer_job_new(struct wrep *w, size_t members_max)
+{
+	struct wrep_multi *job = wrep_multi_new(&wrep_apply_multi_ops, (uint32_t)members_max);
+
+	job->of_transfer = true;
+	w->transfer.unapplied_jobs++;
+	return job;
+}
+
+/* The snapshot does not tell which databases with a rollback journal were in one GROUP entry, so all of them move together.
+ * Takes the references. */
+static void queue_differences(struct wrep *w, struct wrep_db *const *kept, size_t count)
+{
+	struct wrep_multi *together;
+
+	atomic_store(&w->transfer.keeping, WREP_KEEPING_APPLYING);
+	w->transfer.unapplied_jobs = 0;
+	together = transfer_job_new(w, count);
+	for (size_t i = 0; i < count; i++) {
+		struct wrep_part member = {.db = kept[i]};
+		struct wrep_multi *job;
+		bool is_alone;
+
+		pthread_mutex_lock(&member.db->lock);
+		is_alone = member.db->local.wal_mode || wrep_db_is_plain(member.db);
+		member.entry.base_version = member.db->local.version;
+		pthread_mutex_unlock(&member.db->lock);
+		job = is_alone ? transfer_job_new(w, 1) : together;
+		job->members[job->count++] = member;
+		if (is_alone)
+			wrep_multi_push(w, job);
+	}
+	wrep_multi_push(w, together);
+}
+
+/* True: the next transfer will replace the database in place. */
+static bool is_given_up(struct wrep_db *db)
+{
+	if (wrep_difference_can_apply(db))
+		return false;
+	LOCK_SCOPE(db->lock);
+	db->local.is_suspect = true;
+	return true;
+}
+
+/* No entry is delivered meanwhile. So each difference reaches db->state before its job runs, and no removal gets ahead. */
+void wrep_apply_differences(struct wrep *w)
+{
+	LOCK_SCOPE(w->delivery.lock);
+	AUTO_FREE struct wrep_db **all = NULL;
+	size_t count, kept = 0;
+	bool repeats = false;
+
+	if (wrep_db_all(w, &all, &count) < 0) {
+		wrep_fatalf(w, "out of memory");
+		return;
+	}
+	for (size_t i = 0; i < count; i++) {
+		if (!wrep_difference_of(all[i]) || wrep_db_is_removed(all[i])) {
+			wrep_db_unref(all[i]);
+			continue;
+		}
+		repeats |= is_given_up(all[i]);
+		all[kept++] = all[i];
+	}
+	if (repeats) /* which cancels the jobs */
+		w->up->damaged(w, "an open database cannot be continued", NULL);
+	queue_differences(w, all, kept);
+}

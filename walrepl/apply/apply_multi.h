@@ -28,6 +28,7 @@ struct wrep_multi {
 	uint32_t installed;		    /* an own one: so many members are in their files */
 	uint64_t logged;		    /* an own one: that the disk is full */
 	struct wrep_multi_attempt *attempt; /* another node's, once it has begun */
+	bool of_transfer;		    /* it has no entry: each member is a kept database */
 	uint32_t count;
 	struct wrep_part members[]; /* in order of the ids */
 };
@@ -38,5 +39,8 @@ extern const struct wrep_work_ops wrep_apply_multi_ops; /* another node's; an ow
 struct wrep_multi *wrep_multi_new(const struct wrep_work_ops *ops, uint32_t members_max);
 void wrep_multi_push(struct wrep *w, struct wrep_multi *m); /* takes it */
 void wrep_multi_release(struct wrep_work *work);	    /* as wrep_work_ops says */
+
+/* The differences of all kept databases are complete, and their checksums are proved: queues them. [applier] */
+void wrep_apply_differences(struct wrep *w);
 
 #endif

@@ -15,9 +15,12 @@
 #include "base/work.h"
 #include "base/wrep.h"
 #include "db/db.h"
+#include "db/directory.h"
 #include "db/files.h"
+#include "db/naming.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
+#include "scope.h"
 #include "snapshot/restore.h"
 #include "txn/waits.h"
 
@@ -31,10 +34,40 @@ bool wrep_knows_names(struct wrep *w)
 	return knows;
 }
 
+bool wrep_in_transfer(struct wrep *w)
+{
+	return wrep_fetching(w) || atomic_load(&w->transfer.keeping) != WREP_KEEPING_NONE;
+}
+
+bool wrep_name_is_kept(struct wrep *w, const char *path)
+{
+	struct wrep_dir *dir;
+	struct wrep_db *db;
+	bool is_open = false;
+
+	if (!wrep_in_transfer(w))
+		return false;
+	if (!wrep_dir_lookup(w, path, &dir)) {
+		wrep_dir_unref(dir);
+		return true;
+	}
+	wrep_name_resolve(w, path, &db);
+	if (db) {
+		LOCK_SCOPE(db->lock);
+		is_open = db->opens && !wrep_db_is_plain(db);
+	}
+	wrep_db_unref(db);
+	return is_open;
+}
+
 uint64_t wrep_progress(struct wrep *w)
 {
 	uint64_t steps;
 
+	/* The differences may wait for a reader, and that reader for a directory which a waiting request keeps locked. New
+	 * entries bring the end no nearer then, so the request has to give up. */
+	if (atomic_load(&w->transfer.keeping) == WREP_KEEPING_APPLYING)
+		return 0;
 	pthread_mutex_lock(&w->lock);
 	steps = w->leadership.led_term;
 	pthread_mutex_unlock(&w->lock);
@@ -108,8 +141,7 @@ static bool file_is_whole(struct wrep_db *db) REQUIRES(db->lock)
 	bool whole;
 	int rc;
 
-	if (db->opens || db->local.version != db->state.version || db->overlay ||
-	    !db->files[WREP_DB])
+	if (db->opens || !wrep_db_is_current(db) || db->overlay || !db->files[WREP_DB])
 		return true; /* what is read is checked then */
 	while (pages && !db->state.sum.hash[pages - 1])
 		pages--; /* never written */
@@ -137,7 +169,8 @@ static bool prove_all(struct wrep *w)
 
 		pthread_mutex_lock(&db->lock);
 		sound = db->life != WREP_LIVE || db->local.damaged ||
-			(wrep_verify(db) && file_is_whole(db));
+			(wrep_verify(db) && file_is_whole(db) &&
+			 !(wrep_db_is_kept(db) && db->local.is_suspect));
 		pthread_mutex_unlock(&db->lock);
 		if (!sound)
 			w->up->damaged(w, "the database file is damaged", db);
@@ -147,22 +180,25 @@ static bool prove_all(struct wrep *w)
 	return !wrep_fetching(w);
 }
 
-static void run_caught_up(struct wrep *w, struct wrep_work *work)
+/* Are the files sound, and as new as those of a snapshot transfer must be? False: this comes again. */
+static bool is_proved(struct wrep *w)
 {
-	bool early, serves, was_welcome;
+	bool early;
 
-	(void)work;
-	wrep_phase_wait_opened(w); /* so that it is known whether this node is alone */
 	pthread_mutex_lock(&w->lock);
 	atomic_store(&w->applier->verify_waits, true);
 	early = atomic_load(&w->delivery.last) < w->restart.verify_from;
 	if (!early)
 		atomic_store(&w->applier->verify_waits, false);
 	pthread_mutex_unlock(&w->lock);
-	if (early)
-		return; /* wrep_caught_up_delivered() comes back to it */
-	if (!prove_all(w))
-		return; /* raftlog tells again after the fetch */
+	/* wrep_caught_up_delivered() comes back to the one, and raftlog tells again after the fetch of the other. */
+	return !early && prove_all(w);
+}
+
+static void serve(struct wrep *w)
+{
+	bool serves, was_welcome;
+
 	w->standing.begins_to_serve = !wrep_is_ready(w);
 	was_welcome = wrep_delegating(w) && wrep_delegations_standing(w) == WREP_WRITERS_WELCOME;
 	serves = wrep_phase_serve(w);
@@ -174,6 +210,38 @@ static void run_caught_up(struct wrep *w, struct wrep_work *work)
 	w->standing.begins_to_serve = false;
 	if (serves)
 		wrep_waits_look(w);
+}
+
+static void run_caught_up(struct wrep *w, struct wrep_work *work)
+{
+	const enum wrep_keeping keeping = atomic_load(&w->transfer.keeping);
+
+	(void)work;
+	wrep_phase_wait_opened(w); /* so that it is known whether this node is alone */
+	if (keeping == WREP_KEEPING_NONE && is_proved(w))
+		serve(w);
+	else if (keeping == WREP_KEEPING_COLLECTING && is_proved(w))
+		w->up->transfer_proved(w);
+}
+
+static void run_synced(struct wrep *w, struct wrep_work *work)
+{
+	(void)work;
+	if (atomic_load(&w->transfer.keeping) != WREP_KEEPING_SYNCED)
+		return; /* the next transfer has begun */
+	atomic_store(&w->transfer.keeping, WREP_KEEPING_NONE);
+	serve(w);
+}
+
+/* Everything is proved already, so a later transaction that waits for a reader does not hold the node up. */
+void wrep_caught_up_synced(struct wrep *w)
+{
+	static const struct wrep_work_ops ops = {.name = "synced", .run = run_synced};
+	struct wrep_work *work = wrep_work_make(sizeof *work, &ops);
+
+	atomic_store(&w->transfer.keeping, WREP_KEEPING_SYNCED);
+	wrep_work_is_sweep(work);
+	wrep_queue_push(w->queue, work);
 }
 
 static const struct wrep_work_ops caught_up_ops = {.name = "caught up", .run = run_caught_up};

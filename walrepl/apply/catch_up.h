@@ -10,5 +10,7 @@ void wrep_view_queue(struct wrep *w, uint64_t sequence);
 void wrep_caught_up_queue(struct wrep *w);
 /* The same once more, if the proof had to wait for entry `index`, which has been dealt with. */
 void wrep_caught_up_delivered(struct wrep *w, uint64_t index);
+/* A snapshot has the files that a transfer kept, and the mark is gone: the node is to serve. [snapshotter] */
+void wrep_caught_up_synced(struct wrep *w);
 
 #endif

@@ -648,7 +648,7 @@ static bool try_to_close(struct wrep_db *db)
 bool wrep_fence_settle(struct wrep_db *db)
 {
 	const bool may_write = wrep_db_needs_no_fence(db);
-	bool is_missing, lags, plain;
+	bool is_missing, lags, plain, kept;
 
 	assert(wrep_is_applier(db->w));
 	pthread_mutex_lock(&db->lock);
@@ -656,9 +656,12 @@ bool wrep_fence_settle(struct wrep_db *db)
 	is_missing = !may_write && db->opens > 0 && db->life == WREP_LIVE &&
 		     !wrep_users_lack_sqlite(db) && !wrep_db_is_fenced(db);
 	lags = wrep_db_lags(db);
+	kept = wrep_db_is_kept(db);
 	pthread_mutex_unlock(&db->lock);
 	if (plain && !may_write)
 		return wrep_plain_settle(db);
+	if (kept) /* its transactions go into its difference */
+		return is_missing && try_to_close(db);
 	if (lags) /* What applies its transactions closes its fence, mostly, and opens it behind the last. */
 		return is_missing;
 	if (may_write)

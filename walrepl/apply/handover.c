@@ -107,8 +107,10 @@ static void run(struct wrep *w, struct wrep_work *work)
 
 	set_queued(db, false);
 	again_ms = step(w, db, h->id, h->attempts++);
-	/* A snapshot transfer waits for all earlier work, and must not wait for the writer that it is going to revoke. */
-	if (again_ms && wrep_fetching(w))
+	/* The steps of a snapshot transfer wait for all earlier work, and the writer may wait for the transfer. So the job goes
+	 * to the end of the queue: at once, or after one pause where no such step may be there. */
+	if (again_ms &&
+	    (wrep_fetching(w) || (h->attempts > 1 && atomic_load(&w->transfer.keeping))))
 		wrep_handover_look(w, h->id);
 	else if (again_ms && !set_queued(db, true))
 		wrep_work_put_off(work, again_ms);

@@ -313,7 +313,7 @@ static void run_open(struct wrep *w, struct wrep_work *work)
 
 	if (!op)
 		return;
-	/* During a snapshot transfer the open waits for its end: what the file shows will not go on, and the applier may have
+	/* During a snapshot transfer the open waits for its end: what the file shows may not go on, and the applier may have
 	 * been stopped in the middle of a transaction. */
 	rc = wrep_fetching(w) ? wrep_wait_ready(w, op) : 0;
 	finish_open(op, rc ? rc : open_database(w, o, op));

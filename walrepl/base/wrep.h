@@ -29,6 +29,9 @@ struct wrep_up {
 	void (*db_freed)(struct wrep_db *db);
 	/* There is something for the snapshotter's thread to do. Any lock but the snapshotter's may be held. [any thread] */
 	void (*housekeeping_due)(struct wrep *w);
+	/* As wrep_apply_differences() and wrep_fetch_synced(). */
+	void (*transfer_proved)(struct wrep *w);
+	int (*transfer_synced)(struct wrep *w);
 	/* From delegation/, with no lock held: this node's claim to a file has changed; so has whether the node delegates, or
 	 * may write; members have lost their delegations (on the leader). [any thread] */
 	void (*delegation_changed)(struct wrep *w, uint64_t id);
@@ -71,8 +74,20 @@ struct wrep_standing {
 	_Atomic bool begins_to_serve; /* the delegations may not know yet, so opens still wait */
 };
 
+/* How far a snapshot transfer is with the files that it keeps (db/difference.h). The steps follow each other in a circle, and
+ * any of them becomes COLLECTING when the next transfer begins. The node serves only at NONE. */
+enum wrep_keeping {
+	WREP_KEEPING_NONE,
+	WREP_KEEPING_COLLECTING, /* pages go into the differences */
+	WREP_KEEPING_APPLYING,	 /* the checksums are proved, and the differences are queued */
+	WREP_KEEPING_SYNCING,	 /* they are in the files, and a snapshot is due */
+	WREP_KEEPING_SYNCED,	 /* the snapshotter has taken it, and removed the mark */
+};
+
 /* The progress of the current or last snapshot transfer to this node. repair/ counts it. */
 struct wrep_transfer {
+	_Atomic enum wrep_keeping keeping;
+	unsigned unapplied_jobs; /* the applier's, while APPLYING */
 	_Atomic uint64_t compared_bytes, fetched_bytes, bytes_to_compare;
 	_Atomic size_t fetched_files, files_to_fetch; /* in this attempt */
 	_Atomic unsigned fetches;		      /* transfers that have succeeded */

@@ -151,6 +151,7 @@ struct wrep_db_local {
 	bool left_behind;  /* the file is gone, and the applier skips all further transactions */
 	bool lost;	   /* restored without its file */
 	bool damaged;	   /* and no other node has a copy, so nobody can open it */
+	bool is_suspect;   /* damage was reported, so no snapshot transfer keeps it */
 };
 
 /* The applications that use the file. */
@@ -288,6 +289,18 @@ static inline bool wrep_db_is_fenced(const struct wrep_db *db) REQUIRES(db->lock
 static inline bool wrep_db_is_barred(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return db->apply.fence == WREP_FENCE_BARRED;
+}
+
+/* Does a snapshot transfer keep its files for the applications that have them open (db/difference.h)? */
+static inline bool wrep_db_is_kept(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->extra->difference;
+}
+
+/* Does db->state describe what its files show? */
+static inline bool wrep_db_is_current(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->local.version == db->state.version && !wrep_db_is_kept(db);
 }
 
 /* Something that the manifest says of it has changed. */

@@ -31,6 +31,7 @@
 #include "guarded.h"
 #include "record/entry.h"
 #include "record/manifest.h"
+#include "scope.h"
 #include "sqlite/names.h"
 #include "state/name_tree.h"
 #include "state/state.h"
@@ -492,9 +493,12 @@ int wrep_dirs_restore(struct wrep *w, const struct wrep_manifest *m,
 
 	for (size_t i = 0; i < m->dir_count && !rc; i++) {
 		const struct wrep_manifest_dir *md = &m->dirs[i];
-		bool moved;
-		struct wrep_dir *d = take_retired(w, md, &moved);
+		struct wrep_dir *d;
+		const bool has_stayed = !wrep_dir_lookup(w, md->path, &d);
+		bool moved = false;
 
+		if (!has_stayed)
+			d = take_retired(w, md, &moved);
 		if (!d)
 			d = wrep_dir_new(w, md->path, md->id);
 		rc = d ? wrep_state_restore_name(w->state, md->id, md->path, true, d) : -ENOMEM;
@@ -503,7 +507,8 @@ int wrep_dirs_restore(struct wrep *w, const struct wrep_manifest *m,
 			return rc;
 		}
 		rc = wrep_locals_return(w, md->id, md->path);
-		wrep_dir_show(d, m->names_index);
+		if (!has_stayed)
+			wrep_dir_show(d, m->names_index);
 		if (moved)
 			has_moved(d);
 	}
@@ -525,47 +530,67 @@ static int by_path_from_the_end(const void *a, const void *b)
 	return strcmp((*(struct wrep_dir *const *)b)->path, (*(struct wrep_dir *const *)a)->path);
 }
 
-/* What is this node's alone in the directories that were retired is kept under their ids. */
-static void keep_locals(struct wrep *w)
+void wrep_dirs_leave_state(struct wrep *w)
 {
-	struct wrep_dir **all;
-	size_t count = 0, n = 0;
-
-	pthread_mutex_lock(&w->lock);
-	for (struct wrep_dir *d = w->tables->retired_dirs; d; d = d->next)
-		count++;
-	all = calloc(count + 1, sizeof *all);
-	for (struct wrep_dir *d = w->tables->retired_dirs; all && d; d = d->next)
-		all[n++] = wrep_dir_ref(d);
-	pthread_mutex_unlock(&w->lock);
-	if (n)
-		qsort(all, n, sizeof *all, by_path_from_the_end);
-	for (size_t i = 0; i < n; i++) {
-		wrep_locals_keep(w, all[i]->id, all[i]->path);
-		wrep_dir_unref(all[i]);
-	}
-	free(all);
-}
-
-void wrep_dirs_retire(struct wrep *w)
-{
-	struct wrep_dir *d;
-
 	wrep_tree_each(w->state->names, drop_data, NULL);
 	wrep_tree_clear(w->state->names);
+}
+
+/* Does the manifest have the directory whose path is the first `len` bytes of `path`, and all that it is in? */
+static bool stays(struct wrep *w, const struct wrep_manifest *m, const char *path, size_t len)
+	REQUIRES(w->lock)
+{
+	for (size_t end = 1; end <= len; end++) {
+		const struct wrep_manifest_dir *md;
+		const struct wrep_dir *d;
+
+		if (end < len && path[end] != '/')
+			continue;
+		d = find_shown(w, path, end);
+		md = d ? wrep_manifest_find_dir(m, d->path) : NULL;
+		if (!md || md->id != d->id)
+			return false;
+	}
+	return true;
+}
+
+bool wrep_dirs_stay_above(struct wrep *w, const struct wrep_manifest *m, const char *path)
+{
+	const char *slash = strrchr(path, '/');
+	LOCK_SCOPE(w->lock);
+
+	return !slash || stays(w, m, path, (size_t)(slash - path));
+}
+
+void wrep_dirs_retire(struct wrep *w, const struct wrep_manifest *m,
+		      void (*has_gone)(struct wrep *w, const char *path))
+{
+	AUTO_FREE struct wrep_dir **going = NULL;
+	size_t count = 0;
+
 	pthread_rwlock_wrlock(&w->paths); /* no thread still uses a path in one */
 	pthread_mutex_lock(&w->lock);
-	while ((d = w->tables->dirs)) { /* with the table's reference */
-		leave(w, d);
-		d->shown = false;
-		d->retired = true;
-		d->next = w->tables->retired_dirs;
-		w->tables->retired_dirs = d;
+	going = calloc(HASH_COUNT(w->tables->dirs) + 1, sizeof *going);
+	if (!going)
+		abort(); /* as wrep_work_make() */
+	for (struct wrep_dir *d = w->tables->dirs; d; d = d->hh.next)
+		if (!m || !stays(w, m, d->path, strlen(d->path)))
+			going[count++] = d;
+	for (size_t i = 0; i < count; i++) { /* with the table's reference */
+		leave(w, going[i]);
+		going[i]->shown = false;
+		going[i]->retired = true;
+		going[i]->next = w->tables->retired_dirs;
+		w->tables->retired_dirs = going[i];
 	}
 	pthread_mutex_unlock(&w->lock);
 	pthread_rwlock_unlock(&w->paths);
-	if (w->locals) /* else the replica is closed */
-		keep_locals(w);
+	/* Their local files are put aside under their IDs, unless the replica is closed. */
+	qsort(going, count, sizeof *going, by_path_from_the_end);
+	for (size_t i = 0; i < count && w->locals; i++) {
+		wrep_locals_keep(w, going[i]->id, going[i]->path);
+		has_gone(w, going[i]->path);
+	}
 }
 
 void wrep_dirs_release(struct wrep *w)

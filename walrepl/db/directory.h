@@ -59,8 +59,14 @@ int wrep_dirs_prepare(struct wrep *w, const struct wrep_manifest *m, bool attrib
  * each of those. */
 int wrep_dirs_restore(struct wrep *w, const struct wrep_manifest *m,
 		      void (*has_moved)(struct wrep_dir *d));
-/* Nobody sees a directory any more, and the tree is empty. Nothing is delivered meanwhile. */
-void wrep_dirs_retire(struct wrep *w);
+/* Empties the name tree of the replicated state. Nothing is delivered meanwhile. */
+void wrep_dirs_leave_state(struct wrep *w);
+/* Nobody sees a directory any more, unless the manifest (NULL: none) has it and those above it at their paths. Then calls
+ * `has_gone` for each, unless the replica is closed. [applier] */
+void wrep_dirs_retire(struct wrep *w, const struct wrep_manifest *m,
+		      void (*has_gone)(struct wrep *w, const char *path));
+/* Would that leave all directories that `path` is in? */
+bool wrep_dirs_stay_above(struct wrep *w, const struct wrep_manifest *m, const char *path);
 void wrep_dirs_release(
 	struct wrep *w); /* at the end, or after a restore those that did not return */
 

@@ -15,6 +15,7 @@
 
 struct wrep_backlog;
 struct wrep_db;
+struct wrep_difference;
 struct wrep_outgoing;
 struct wrep_seen;
 struct wrep_source;
@@ -38,8 +39,9 @@ struct wrep_question {
 /* It has parts as struct wrep_db does, and db->lock guards it. */
 struct wrep_extra {
 	/* ---- changed by db/ ---- */
-	struct wrep_backlog *backlog; /* what the files lag behind, on disk; or NULL */
-	struct wrep_seen *seen;	      /* by its name, while that changes: files.c */
+	struct wrep_backlog *backlog;	    /* what the files lag behind, on disk; or NULL */
+	struct wrep_difference *difference; /* while a snapshot transfer keeps it; or NULL */
+	struct wrep_seen *seen;		    /* by its name, while that changes: files.c */
 	/* A program whose database was replaced: users.c. */
 	struct rlog_allowance stranger_lines;
 	pid_t refused_tid; /* was refused the -shm, and has not tried again; or 0 */

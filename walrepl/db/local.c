@@ -373,17 +373,21 @@ struct wrep_file **wrep_locals_super_journals(struct wrep *w)
 	return wrep_local_collect(&w->locals->held, is_super_journal);
 }
 
-void wrep_locals_remove_super_journals(struct wrep *w)
+bool wrep_locals_remove_super_journals(struct wrep *w)
 {
 	struct wrep_locals *l = w->locals;
+	bool any = false;
 	struct wrep_local *next;
 	LOCK_SCOPE(l->lock);
 
 	for (struct wrep_local *one = LIST_FIRST(&l->held); one; one = next) {
 		next = LIST_NEXT(one, link);
-		if (is_super_journal(one))
-			wrep_local_take_out(l, one);
+		if (!is_super_journal(one))
+			continue;
+		wrep_local_take_out(l, one);
+		any = true;
 	}
+	return any;
 }
 
 /* ---- start and end -------------------------------------------------------------------------------- */

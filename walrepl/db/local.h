@@ -95,7 +95,7 @@ bool wrep_local_is_idle(struct wrep_file *f, uint64_t ms);
 struct wrep_file **wrep_locals_super_journals(struct wrep *w);
 /* Drops the references in a NULL-terminated array, and frees it. NULL is allowed. */
 void wrep_locals_unref(struct wrep_file **all);
-void wrep_locals_remove_super_journals(struct wrep *w);
+bool wrep_locals_remove_super_journals(struct wrep *w); /* true: there was one */
 
 /* ---- directories ---------------------------------------------------------------------------------- */
 

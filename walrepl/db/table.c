@@ -488,19 +488,22 @@ void wrep_db_shows(struct wrep_db *db, uint64_t version, uint64_t index, bool wa
 
 bool wrep_db_lags(const struct wrep_db *db)
 {
-	return !db->pending && db->local.version != db->state.version;
+	return !db->pending && !wrep_db_is_current(db);
 }
 
 uint64_t wrep_db_lag(const struct wrep_db *db)
 {
-	assert(db->local.version <= db->state.version);
-	return wrep_db_lags(db) ? db->state.version - db->local.version : 0;
+	const bool is_ahead = db->local.version > db->state.version;
+
+	assert(!is_ahead || wrep_db_is_kept(db)); /* of the leader's snapshot */
+	return wrep_db_lags(db) && !is_ahead ? db->state.version - db->local.version : 0;
 }
 
 void wrep_db_retire(struct wrep_db *db)
 {
 	pthread_mutex_lock(&db->lock);
-	wrep_db_end(db, WREP_RETIRED);
+	if (!wrep_db_is_kept(db))
+		wrep_db_end(db, WREP_RETIRED);
 	pthread_mutex_unlock(&db->lock);
 }
 

@@ -98,7 +98,7 @@ void wrep_db_shows(struct wrep_db *db, uint64_t version, uint64_t index, bool wa
  * held. */
 bool wrep_db_lags(const struct wrep_db *db) REQUIRES(db->lock);
 uint64_t wrep_db_lag(const struct wrep_db *db) REQUIRES(db->lock); /* how many */
-/* What the log says of it comes again. Takes the lock. */
+/* What the log says of it comes again. Does nothing to a kept one. Takes the lock. */
 void wrep_db_retire(struct wrep_db *db);
 
 /* As wrep_work_make(), with a reference to `db`. The work is in no lane yet. */

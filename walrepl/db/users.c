@@ -169,8 +169,10 @@ int wrep_copiers_open(struct wrep_db *db, pid_t tid, int flags, bool may_lag)
 
 void wrep_copiers_outdate(struct wrep_db *db)
 {
-	assert(db->local.foreign_version <= db->state.version);
-	db->local.foreign_version = db->state.version;
+	/* The snapshot of a transfer may be older than the files. */
+	assert(db->local.foreign_version <= db->state.version || wrep_db_is_kept(db));
+	if (db->local.foreign_version < db->state.version)
+		db->local.foreign_version = db->state.version;
 }
 
 int wrep_copiers_admit_removal(struct wrep_db *db, pid_t tid, uint64_t *version_below)

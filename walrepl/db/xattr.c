@@ -8,6 +8,7 @@
 #include "db/xattr.h"
 
 #include <errno.h>
+#include <stddef.h>
 #include <string.h>
 #include <sys/xattr.h>
 #include "base/report.h"
@@ -103,11 +104,15 @@ static void put(struct wrep *w, struct wrep_xattr **list, struct wrep_xattr *x)
 	pthread_mutex_unlock(&w->lock);
 }
 
+/* Directories and kept files outlast a snapshot transfer. */
 static void forget(void *arg, struct wrep_tree_node *n)
 {
 	(void)arg;
-	if (n->is_dir) /* a fetch keeps it; databases are new ones then */
+	if (n->is_dir)
 		wrep_xattr_free(&((struct wrep_dir *)n->data)->xattrs);
+	else
+		wrep_xattr_free(wrep_db_xattrs(
+			(struct wrep_db *)((char *)n->data - offsetof(struct wrep_db, state))));
 }
 
 /* What has gone since has none. */

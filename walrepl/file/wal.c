@@ -54,7 +54,8 @@ bool wrep_wal_may_go(struct wrep_db *db)
 {
 	struct wrep_file *f = db->files[WREP_DB];
 
-	if (!db->capture || !f || db->local.version != db->state.version ||
+	/* The frames of a kept database are part of what its difference builds on. */
+	if (!db->capture || !f || (!wrep_db_is_current(db) && !wrep_db_is_kept(db)) ||
 	    wrep_wal_content_copied(db->capture, f->fd, &db->state.sum))
 		return true;
 	wrep_logf(db->w, 'W',

@@ -422,7 +422,7 @@ static bool is_checkpoint_size(struct wrep_db *db, uint64_t size) REQUIRES(db->l
 
 	if (!pages)
 		return false;
-	return (db->local.version == db->state.version && pages >= db->state.sum.page_count) ||
+	return (wrep_db_is_current(db) && pages >= db->state.sum.page_count) ||
 	       (wrep_wal_capture(db) &&
 		(wrep_wal_content_fits(db->capture, pages) ||
 		 (wrep_wal_look_again(db) && wrep_wal_content_fits(db->capture, pages))));

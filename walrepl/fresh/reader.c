@@ -65,7 +65,8 @@ void wrep_reader_review(struct wrep_db *db)
 void wrep_reader_published(struct wrep_db *db)
 {
 	pthread_mutex_lock(&db->lock);
-	answer(db, db->local.version + 1);
+	if (!wrep_db_is_kept(db))
+		answer(db, db->local.version + 1);
 	pthread_mutex_unlock(&db->lock);
 }
 
@@ -93,7 +94,7 @@ void wrep_reader_bar(struct wrep_db *db, uint64_t busy_ms)
 
 	pthread_mutex_lock(&db->lock);
 	may = db->apply.fence == WREP_FENCE_CLOSED && !db->local.left_behind &&
-	      db->life == WREP_LIVE && wrep_db_lags(db) &&
+	      db->life == WREP_LIVE && wrep_db_lags(db) && !wrep_db_is_kept(db) &&
 	      (db->opens <= 1 || busy_ms >= WREP_CONFIRM_AGAIN_MS);
 	pthread_mutex_unlock(&db->lock);
 	/* Only this thread ends the lag or opens the fence. */
@@ -113,10 +114,10 @@ void wrep_reader_unbar(struct wrep_db *db, bool gives_up)
 
 	pthread_mutex_lock(&db->lock);
 	ends = wrep_db_is_barred(db) && !db->local.half_applied &&
-	       (gives_up || db->local.version == db->state.version);
+	       (gives_up || wrep_db_is_current(db));
 	if (ends)
 		wrep_db_set_fence(db, WREP_FENCE_CLOSED);
-	if (ends && db->local.version != db->state.version) /* the node has confirmed more */
+	if (ends && !wrep_db_is_current(db)) /* the node has confirmed more */
 		wrep_stale_declare(db->w, wrep_has_no_space(db->w) ? WREP_STALE_NO_SPACE
 								   : WREP_STALE_LOCKED);
 	pthread_mutex_unlock(&db->lock);

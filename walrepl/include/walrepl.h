@@ -79,7 +79,7 @@ struct wrep_config {
 	/* An application that keeps what the log says out of a database for so long loses it; 0: after 5 minutes;
 	 * WREP_NEVER: never, as long as another node leads. */
 	uint64_t reader_limit_ms;
-	bool follow_writer;  /* applications may write here while another node leads, and elsewhere while this one does */
+	bool follow_writer; /* applications may write here while another node leads, and elsewhere while this one does */
 	bool eventual_reads; /* commits of other nodes do not wait for this one, nor do its lookups for the leader */
 	struct rlog_config log; /* without cb and ctx, which walrepl fills */
 	struct wrep_host host;
@@ -192,7 +192,8 @@ static inline bool wrep_handle_may_write(const struct wrep_handle *handle)
 
 /* What an attempt leaves for the next one of the same request. Private. */
 struct wrep_op_notes {
-	uint64_t late_ms;      /* from then on it does not wait for others to close the database; 0: not set */
+	uint64_t
+		late_ms; /* from then on it does not wait for others to close the database; 0: not set */
 	uint64_t committed_id; /* a rename has committed the writes to this file or directory */
 	bool has_renamed;      /* a side file has its new name, and waits to join its database */
 	bool is_plain;	       /* it writes without SQLite's locks */
@@ -205,7 +206,7 @@ struct wrep_op {
 	/* in: set for a write, fsync, flush or ftruncate. Also set for an open or creation, unless the caller
 	 * only releases the file again. */
 	struct wrep_handle *handle;
-	pid_t tid;		/* in: the thread that asks; 0: not known */
+	pid_t tid; /* in: the thread that asks; 0: not known */
 	bool in_vain; /* in: its thread has just waited in vain, and does not wait for a leader once more */
 	bool hasty; /* in, of a write: it is refused rather than wait until others close the file */
 	/* in, of a write: O_APPEND; the rest of the system call may follow in another write */
@@ -223,9 +224,9 @@ struct wrep_op {
 	struct wrep_pinned_name source, target;
 	bool meets_file; /* private, like the next: a creation opens a file that exists */
 	uid_t creator;
-	const char *lock_file; /* private: the rename is that of this lock file */
-	struct wrep_op *next; /* private */
-	int state;	      /* private */
+	const char *lock_file;	      /* private: the rename is that of this lock file */
+	struct wrep_op *next;	      /* private */
+	int state;		      /* private */
 	struct wrep_request *request; /* private; NULL: it cannot wait */
 	struct wrep_op_notes notes;
 };
@@ -254,6 +255,11 @@ bool wrep_is_ready(struct wrep *w);
 /* Does it know names from an earlier time at least? They may have changed since; that is noticed when they are
  * used: opens wait. */
 bool wrep_knows_names(struct wrep *w);
+/* Is a snapshot transfer under way, or its result not yet in the open files? */
+bool wrep_in_transfer(struct wrep *w);
+/* Is the lookup of this path to be answered although the node has not caught up? So it is during a snapshot transfer with
+ * directories, and with the files of open databases: SQLite looks for those under a lock that the transfer waits for. */
+bool wrep_name_is_kept(struct wrep *w, const char *path);
 /* A number that changes while this node gets nearer to having caught up: it hears of a leader, entries come and
  * are applied, databases are compared and fetched. */
 uint64_t wrep_progress(struct wrep *w);
@@ -523,11 +529,11 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op);
 
 /* A file's write delegation, as this node knows it. All zero where the node does not delegate. */
 struct wrep_delegation_status {
-	bool is_held;	   /* by this node */
-	bool is_granted;   /* or revoked: this node has yet to apply the last holder's commits */
+	bool is_held;	 /* by this node */
+	bool is_granted; /* or revoked: this node has yet to apply the last holder's commits */
 	bool is_holder_silent; /* another node holds it, and has not answered the recall */
-	bool is_recalled;  /* from this node */
-	unsigned waits_ms; /* how long a writer has waited here; 0: none does */
+	bool is_recalled;      /* from this node */
+	unsigned waits_ms;     /* how long a writer has waited here; 0: none does */
 	/* Node IDs. Only the leader knows them for every file; a holder of 0 is none, or not known. */
 	uint64_t holder;
 	uint64_t waiting[RLOG_MEMBERS_MAX];
@@ -536,10 +542,10 @@ struct wrep_delegation_status {
 };
 
 struct wrep_delegation_counts {
-	unsigned held;	    /* by this node */
-	unsigned waits_ms;  /* the longest that a writer on this node has waited; 0: none waits */
-	uint64_t grants;    /* to this node, since its start */
-	uint64_t recalls;   /* by this node as the leader, since its start */
+	unsigned held;	   /* by this node */
+	unsigned waits_ms; /* the longest that a writer on this node has waited; 0: none waits */
+	uint64_t grants;   /* to this node, since its start */
+	uint64_t recalls;  /* by this node as the leader, since its start */
 	bool is_recovering; /* it leads, and grants nothing until a member has reported what it holds */
 };
 void wrep_delegations_count(struct wrep *w, struct wrep_delegation_counts *out); /* [any thread] */
@@ -606,7 +612,8 @@ struct wrep_health {
 	uint64_t leader_id; /* 0: none known */
 	/* Of the fetch that goes on, or of the last one; of all databases. */
 	uint64_t compared_bytes, fetched_bytes;
-	uint64_t bytes_to_compare; /* `compared_bytes` at the end, by the snapshot's sizes; 0: not known yet */
+	uint64_t
+		bytes_to_compare; /* `compared_bytes` at the end, by the snapshot's sizes; 0: not known yet */
 	/* Databases and other files that are compared by now, and all that there are; 0: not known yet. */
 	uint64_t fetched_files, files_to_fetch;
 	unsigned fetches;		    /* that have ended well since the start */

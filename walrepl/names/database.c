@@ -21,6 +21,7 @@
 #include "db/attach.h"
 #include "db/backlog.h"
 #include "db/db.h"
+#include "db/difference.h"
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/local.h"
@@ -255,6 +256,7 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 		wrep_sumfile_remove(w->config.state_fd, db->id);
 		wrep_wal_aside_remove(w, db->id);
 		wrep_backlog_remove(db);
+		wrep_difference_abandon(db);
 	}
 	/* A stat of the name would go on to find what the kernel kept. Open connections would read the pages of a transaction
 	 * that has just been dropped. */

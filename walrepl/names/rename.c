@@ -64,6 +64,7 @@
 #include "db/attach.h"
 #include "db/backlog.h"
 #include "db/db.h"
+#include "db/difference.h"
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/local_lock.h"
@@ -470,6 +471,7 @@ static void let_go(struct wrep_db *db)
 	wrep_sumfile_remove(w->config.state_fd, db->id);
 	wrep_wal_aside_remove(w, db->id);
 	wrep_backlog_remove(db);
+	wrep_difference_abandon(db);
 }
 
 /* NULL: it has none, or is a database, whose opens wait for the applier. */

@@ -812,16 +812,24 @@ bool wrep_wal_content_copied(struct wrep_capture *c, int db_fd, const struct wre
 int wrep_wal_content_find(struct wrep_capture *c, uint32_t page_size, const uint32_t *pgno,
 			  uint32_t count, uint64_t *offset)
 {
+	uint32_t least = UINT32_MAX, most = 0;
 	int rc = wrep_wal_chain_load(&c->chain);
 
 	memset(offset, 0, count * sizeof(*offset));
 	if (rc != 0 || c->chain.committed == 0 || c->chain.header.page_size != page_size)
 		return rc;
-	for (uint32_t i = 0; i < c->chain.committed; i++)
+	for (uint32_t k = 0; k < count; k++) {
+		least = pgno[k] < least ? pgno[k] : least;
+		most = pgno[k] > most ? pgno[k] : most;
+	}
+	for (uint32_t i = 0; i < c->chain.committed; i++) {
+		if (c->chain.frames[i].pgno < least || c->chain.frames[i].pgno > most)
+			continue;
 		for (uint32_t k = 0; k < count; k++)
 			if (c->chain.frames[i].pgno == pgno[k])
 				offset[k] = wrep_wal_frame_offset(page_size, i) +
 					    WREP_FRAME_HEADER_BYTES;
+	}
 	return 0;
 }
 

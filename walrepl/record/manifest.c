@@ -181,6 +181,15 @@ void wrep_manifest_sort_dirs(struct wrep_manifest *m)
 		qsort(m->dirs, m->dir_count, sizeof *m->dirs, compare_paths);
 }
 
+const struct wrep_manifest_dir *wrep_manifest_find_dir(const struct wrep_manifest *m,
+						       const char *path)
+{
+	const struct wrep_manifest_dir key = {.path = path};
+
+	return m->dir_count ? bsearch(&key, m->dirs, m->dir_count, sizeof key, compare_paths)
+			    : NULL;
+}
+
 static int compare_dir_ids(const void *a, const void *b)
 {
 	uint64_t x = (*(const struct wrep_manifest_dir *const *)a)->id;

@@ -37,6 +37,14 @@ struct wrep_manifest_db {
 	uint32_t backlog;
 };
 
+/* How long its file is. */
+static inline uint64_t wrep_manifest_file_bytes(const struct wrep_manifest_db *d)
+{
+	const uint64_t whole = (uint64_t)d->page_count * d->page_size;
+
+	return whole && d->tail ? whole - d->page_size + d->tail : whole;
+}
+
 /* One directory, and what it looks like. */
 struct wrep_manifest_dir {
 	const char *path; /* see wrep_manifest_keep() */
@@ -95,6 +103,9 @@ int wrep_manifest_add_link(struct wrep_manifest *m, uint64_t id, const char *tar
 /* Take copies of all that are in the list. 0 or -ENOMEM. */
 int wrep_manifest_add_xattrs(struct wrep_manifest *m, uint64_t id, const struct wrep_xattr *list);
 void wrep_manifest_sort_dirs(struct wrep_manifest *m);
+/* The directory at `path`, or NULL. They must be sorted. */
+const struct wrep_manifest_dir *wrep_manifest_find_dir(const struct wrep_manifest *m,
+						       const char *path);
 struct wrep_manifest_db *wrep_manifest_find(const struct wrep_manifest *m, uint64_t id);
 
 /* Take a copy of `indices`. 0 or -ENOMEM. */

@@ -1,16 +1,19 @@
 /* Getting the databases from the leader, when this node's own are unfit: the log no longer holds what
  * this node lacks (it is new, or was away for long), or a file is damaged.
  *
- * In the good case the applier finds the work in its queue. From wrep_fetch_wanted() on nothing more is
- * delivered, nor applied of what is queued (apply/applier.c). Peers that fetch from here are sent away, and all
- * databases are *retired*: their names lead nowhere, what applications had open answers with errors, new
- * opens wait, and what is still queued for them is dropped (the log has it). Then the leader is asked (repair/page_server.c): for its snapshot, and for each
- * database in it for the hashes of its pages. Before the first file is touched a mark in DATA/.dqlitefs
- * says, also after a crash, that the files are not what the manifest says; until then a restart finds
- * them, and what the -wal files hold, as they were. The pages of the file that lies here are hashed;
- * those that differ are fetched and written in place. A fetch that breaks off starts again and finds
- * most of them equal. At the end everything is synced, raftlog is given the leader's snapshot with a
- * manifest of this node, the mark goes, and the databases are taken up as after a restart.
+ * From wrep_fetch_wanted() on nothing more is delivered, and the jobs of earlier entries are cancelled (apply/applier.c).
+ * Peers that fetch from here are sent away, and new opens wait. A file that applications have open is *kept*: they go on
+ * with its previous content, and its new pages collect in a difference (db/difference.h). All other files are *retired*:
+ * their names lead nowhere, and their handles fail.
+ *
+ * Then the leader is asked (repair/page_server.c) for its snapshot, and for the page hashes of each file in it. Before the
+ * first file is touched, a mark in DATA/.dqlitefs records that the files are not what the manifest says. Until then a
+ * restart finds them as they were. The local pages are hashed; those that differ are fetched, and written in place or into
+ * the difference. An attempt that breaks off leaves most of them equal for the next one. At the end everything is synced,
+ * raftlog gets the leader's snapshot with a manifest of this node, and the databases are taken up as after a restart.
+ *
+ * If no file is kept, the mark goes at once. Otherwise it stays until the differences are applied and a snapshot has made
+ * them durable (enum wrep_keeping). So a crash at any step leads to another transfer, and a serving node has no mark.
  *
  * Why that gives the right databases. Every page here is, like every hash, as of the leader's snapshot S
  * or newer, up to the entry R that the leader names at the end. raftlog delivers from S + 1 on. Applying
@@ -39,6 +42,9 @@
 #include <sys/utsname.h>
 #include <time.h>
 #include <unistd.h>
+#include "apply/apply.h"
+#include "apply/catch_up.h"
+#include "apply/fence.h"
 #include "base/attr.h"
 #include "base/io.h"
 #include "base/phase.h"
@@ -49,14 +55,17 @@
 #include "db/announce.h"
 #include "db/attach.h"
 #include "db/db.h"
+#include "db/difference.h"
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/local.h"
 #include "db/shm.h"
+#include "db/spool.h"
 #include "db/state_files.h"
 #include "db/sync.h"
 #include "db/table.h"
 #include "durable.h"
+#include "fresh/reader.h"
 #include "inspect.h"
 #include "pages/pagesum.h"
 #include "record/manifest.h"
@@ -64,9 +73,11 @@
 #include "repair/page_check.h"
 #include "repair/page_server.h"
 #include "repair/wire.h"
+#include "scope.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/restore.h"
 #include "snapshot/snapshotter.h"
+#include "snapshot/wal_hold.h"
 #include "sqlite/formats.h"
 #include "sqlite/wal_index.h"
 #include "txn/abort.h"
@@ -212,6 +223,7 @@ static void fetch_sync_end(struct wrep_fetch_sync *s)
 /* A file that is being fetched. */
 struct file {
 	struct wrep_manifest_db *d;
+	struct wrep_difference *difference;   /* takes the pages, if the file is kept */
 	int fd;				      /* or -1 */
 	uint64_t size;			      /* of the file here */
 	uint64_t end;			      /* nothing is written beyond it */
@@ -309,6 +321,11 @@ static int ask_pages(struct wrep_fetch *f, const struct file *file)
 
 static int write_at(struct file *file, const void *bytes, size_t len, uint64_t off)
 {
+	const uint32_t page_size = file->d->page_size;
+
+	if (file->difference)
+		return wrep_difference_write(file->difference, (uint32_t)(off / page_size) + 1,
+					     (uint32_t)(len / page_size), bytes);
 	if (off + len > file->end)
 		len = off < file->end ? (size_t)(file->end - off) : 0;
 	if (len && off + len > file->size)
@@ -348,7 +365,7 @@ static int fetch_pages(struct wrep_fetch *f, struct file *file)
 	if (!rc)
 		rc = receive_pages(f, file, f->question + WREP_STREAM_PAGES_HEAD);
 	/* The leader hangs up if the sync of a large file takes long, so its write-back starts now. */
-	if (!rc && file->size > WREP_STREAM_PAGES_BYTES)
+	if (!rc && file->size > WREP_STREAM_PAGES_BYTES && !file->difference)
 		sync_file_range(file->fd, 0, 0, SYNC_FILE_RANGE_WRITE);
 	return rc;
 }
@@ -360,9 +377,14 @@ static int open_file(struct wrep *w, struct file *file)
 	const char *name = file->d->name;
 	struct stat st;
 	const bool exists = fstatat(w->config.data_fd, name, &st, AT_SYMLINK_NOFOLLOW) == 0;
+	struct wrep_db *kept = wrep_db_by_id(w, file->d->id);
 	off_t size;
 	int rc;
 
+	file->difference = kept ? wrep_difference_of(kept) : NULL;
+	wrep_db_unref(kept); /* the tables have it until the end of the attempt */
+	if (kept && !exists)
+		return -EIO;
 	if (!exists) /* should this attempt break off, the next one's manifest may lack the name */
 		wrep_retired_note(w, name);
 	else if (S_ISDIR(st.st_mode))
@@ -409,6 +431,8 @@ static uint32_t read_pages(struct wrep_fetch *f, const struct file *file, uint32
 	ssize_t got;
 	size_t rest;
 
+	if (file->difference)
+		return wrep_difference_read(file->difference, first, count, f->pages) ? 0 : count;
 	if (off >= file->size)
 		return 0;
 	/* From the disk: what a failed sync left in memory passes for written, and is not. */
@@ -436,6 +460,8 @@ static int compare_pages(struct wrep_fetch *f, struct file *file, const struct t
 	if (!hash)
 		return -ENOMEM;
 	file->hash = hash;
+	if (file->difference)
+		rc = wrep_difference_resize(file->difference, d->page_size, UINT32_MAX);
 	for (uint32_t at = 0; at < theirs->count && !rc; at += per_read) {
 		const uint32_t n = theirs->count - at < per_read ? theirs->count - at : per_read;
 		const uint32_t there = read_pages(f, file, theirs->first + at, n);
@@ -443,16 +469,20 @@ static int compare_pages(struct wrep_fetch *f, struct file *file, const struct t
 		for (uint32_t i = 0; i < n && !rc; i++) {
 			const uint32_t pgno = theirs->first + at + i;
 			const uint64_t their = rlog_get64(theirs->hashes + (size_t)(at + i) * 8);
+			const uint8_t *page = f->pages + (size_t)i * d->page_size;
+			const bool is_there =
+				i < there &&
+				(!file->difference || wrep_difference_has(file->difference, pgno));
 
 			hash[pgno - 1] = 0;
 			/* Never written: what is there does not matter to SQLite, but a hole reads as zeros. */
-			if (!their && d->plain)
+			if (!their && d->plain &&
+			    (!file->difference || i >= there ||
+			     memcmp(page, zeros, sizeof zeros) != 0))
 				rc = write_at(file, zeros, sizeof zeros,
 					      (uint64_t)(pgno - 1) * sizeof zeros);
-			if (their && i < there)
-				hash[pgno - 1] =
-					wrep_page_hash(pgno, f->pages + (size_t)i * d->page_size,
-						       d->page_size);
+			if (their && is_there)
+				hash[pgno - 1] = wrep_page_hash(pgno, page, d->page_size);
 			if (hash[pgno - 1] == their)
 				continue;
 			rlog_put32(f->question + WREP_STREAM_PAGES_HEAD + (size_t)file->wanted * 4,
@@ -464,13 +494,6 @@ static int compare_pages(struct wrep_fetch *f, struct file *file, const struct t
 		log_progress(f, d, theirs->first + at);
 	}
 	return rc;
-}
-
-static uint64_t bytes_of(const struct wrep_manifest_db *d)
-{
-	const uint64_t whole = (uint64_t)d->page_count * d->page_size;
-
-	return whole && d->tail ? whole - d->page_size + d->tail : whole;
 }
 
 static int set_attributes(int fd, const uint8_t *answer)
@@ -510,9 +533,14 @@ static int write_sums(struct wrep_fetch *f, struct file *file)
 /* All its pages are here. */
 static int complete(struct wrep_fetch *f, struct file *file)
 {
-	const uint64_t size = bytes_of(file->d);
-	int rc = size != file->size && ftruncate(file->fd, (off_t)size) < 0 ? -errno : 0;
+	const uint64_t size = wrep_manifest_file_bytes(file->d);
+	int rc = 0;
 
+	if (file->difference)
+		rc = wrep_difference_resize(file->difference, file->d->page_size,
+					    file->d->page_count);
+	else if (size != file->size && ftruncate(file->fd, (off_t)size) < 0)
+		rc = -errno;
 	if (!rc) /* last: what is written gives it another time */
 		rc = set_attributes(file->fd, file->about);
 	if (!rc) {
@@ -593,7 +621,8 @@ struct member {
 
 static bool is_small(const struct wrep_manifest_db *d)
 {
-	return !d->gone && d->page_count <= SMALL_PAGES && bytes_of(d) <= SMALL_BYTES;
+	return !d->gone && d->page_count <= SMALL_PAGES &&
+	       wrep_manifest_file_bytes(d) <= SMALL_BYTES;
 }
 
 /* Keeps an answer that concerns this file alone. Returns any other error. */
@@ -616,7 +645,7 @@ static int compare_member(struct wrep_fetch *f, struct member *m)
 		rc = -ESTALE;
 	if (rc)
 		return judge(m, rc);
-	file->end = bytes_of(file->d);
+	file->end = wrep_manifest_file_bytes(file->d);
 	rc = open_file(f->w, file);
 	if (!rc && theirs.count)
 		rc = compare_pages(f, file, &theirs);
@@ -688,6 +717,7 @@ static int fetch_files(struct wrep_fetch *f, struct wrep_manifest_db *dbs, size_
 /* ---- the whole transfer ---- */
 
 #define MARK "unfit"
+#define NOT_WHOLE "it is damaged, or was being replaced, renamed or removed"
 #define DIAL_MS 5000
 #define LOOK_MS 1000
 #define TRANSFER_MS 5000
@@ -762,6 +792,201 @@ static int sync_dirs(struct wrep *w, const struct wrep_manifest *m)
 		rc = fd < 0 ? -errno : rlog_sync_and_close(fd, 0);
 	}
 	return rc;
+}
+
+/* ---- retiring and keeping -------------------------------------------------------------------------- */
+
+/* Nobody sees the files of `db` any more. They stay where they are: what the fetch does not replace goes
+ * at its end (restore.c). `cause` is for the applications that have it open. */
+static void retire(struct wrep_db *db, const char *cause)
+{
+	struct wrep *w = db->w;
+	struct wrep_file *file[2];
+
+	pthread_mutex_lock(&db->lock);
+	if (db->opens)
+		wrep_logf(w, 'W',
+			  "the snapshot transfer revokes the handles of a file, because %s; "
+			  "applications must reopen it name=%s",
+			  cause, db->name);
+	wrep_db_end(db, WREP_RETIRED);
+	wrep_difference_end(db);
+	file[0] = db->files[WREP_DB] ? wrep_file_ref(db->files[WREP_DB]) : NULL;
+	file[1] = db->files[WREP_WAL] ? wrep_file_ref(db->files[WREP_WAL]) : NULL;
+	wrep_shm_spoil(db->files[WREP_SHM]);
+	if (!db->pending) {
+		wrep_txn_lose(db);
+		wrep_db_forget_files(db);
+	}
+	wrep_streaming_forget(db);
+	wrep_txn_unlock(db);
+	for (int i = 0; i < 2; i++) {
+		if (file[i])
+			w->config.host.invalidate(w->config.host_ctx, file[i], 0, 0);
+		wrep_file_unref(file[i]);
+	}
+	wrep_db_detach(db); /* last: what it kept readers out of may be half applied */
+	wrep_db_hide(db, 0);
+	wrep_announce_name(w, db->name);
+	wrep_db_remove(db);
+}
+
+static uint64_t shown_index(struct wrep *w)
+{
+	uint64_t index;
+
+	pthread_mutex_lock(&w->lock);
+	index = wrep_names_index(w);
+	pthread_mutex_unlock(&w->lock);
+	return index;
+}
+
+/* Do applications have it open, and are its files in one piece? */
+static bool is_worth_keeping(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+	const struct wrep_db_local *l = &db->local;
+
+	return db->opens && db->life == WREP_LIVE && db->files[WREP_DB] &&
+	       !db->names.renames_pending && !atomic_load(&db->growth_hiders) && !l->half_applied &&
+	       !l->left_behind && !l->lost && !l->damaged && !l->is_suspect &&
+	       !(db->conn && wrep_conn_leaves_wal(db->conn));
+}
+
+/* Undoes what was under way for entries that come again, or never. False: it cannot be kept. */
+static bool keep(struct wrep_db *db)
+{
+	struct wrep_parts *parts;
+
+	if (!is_worth_keeping(db) || wrep_difference_begin(db))
+		return false;
+	wrep_txn_abort_plain(db); /* its fsync would wait for this thread, and then fail */
+	wrep_reader_unbar(db, true);
+	if (db->conn)
+		wrep_conn_let_in(db->conn);
+	pthread_mutex_lock(&db->lock);
+	while (db->local.unapplied)
+		wrep_spool_applied(db, db->local.unapplied);
+	parts = wrep_version_take_parts(&db->state);
+	wrep_streaming_forget(db);
+	wrep_txn_unlock(db);
+	wrep_apply_queue_drop(db->w, wrep_spool_take(parts));
+	/* Writers are to find it locked. One that is in a transaction is refused anyway. */
+	if (wrep_fence_settle(db))
+		wrep_fences_settle_later(db->w);
+	return true;
+}
+
+static bool has_journal(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return db->files[WREP_JOURNAL];
+}
+
+/* A super-journal may name a database that is retired. Without it, SQLite would not roll the others back. */
+static void remove_super_journals(struct wrep *w)
+{
+	struct wrep_db *db;
+
+	if (!wrep_locals_remove_super_journals(w))
+		return;
+	WREP_EACH_DB(db, w)
+		if (has_journal(db))
+			retire(db, "a transaction over several databases was under way");
+}
+
+/* Only the databases that are kept stay in the tables. */
+static void retire_or_keep_all(struct wrep *w)
+{
+	const uint64_t names_index = shown_index(w);
+	struct wrep_db **all;
+	size_t count;
+
+	if (wrep_db_all(w, &all, &count) < 0) {
+		wrep_fatalf(w, "out of memory");
+		return;
+	}
+	wrep_dirs_leave_state(w);
+	for (size_t i = 0; i < count; i++) {
+		wrep_retired_note(w, all[i]->name);
+		if (!keep(all[i]))
+			retire(all[i], NOT_WHOLE);
+		wrep_db_unref(all[i]);
+	}
+	free(all);
+	remove_super_journals(w);
+	wrep_queue_retire(w->queue);
+	wrep_retired_note_log(w, names_index);
+}
+
+/* Retires the directories and the kept databases that the leader's manifest lacks, or calls otherwise. So it does with those
+ * that were closed meanwhile: they need no disk space then. The mark is set, so no restart relies on a -wal. 0 or -ENOMEM. */
+static int retire_departed(struct wrep *w, const struct wrep_manifest *m)
+{
+	AUTO_FREE struct wrep_db **all = NULL;
+	size_t count;
+
+	if (wrep_db_all(w, &all, &count) < 0)
+		return -ENOMEM;
+	for (size_t i = 0; i < count; i++) {
+		struct wrep_db *db = all[i];
+		const struct wrep_manifest_db *d = wrep_manifest_find(m, db->id);
+		const bool stays =
+			d && !strcmp(d->name, db->name) && wrep_dirs_stay_above(w, m, db->name);
+
+		pthread_mutex_lock(&db->lock);
+		wrep_wal_unhold(db);
+		pthread_mutex_unlock(&db->lock);
+		if (!stays || !is_worth_keeping(db))
+			retire(db, stays ? NOT_WHOLE : "it was removed or renamed");
+		wrep_db_unref(db);
+	}
+	remove_super_journals(w);
+	wrep_announce_all_dirs(w);		    /* while their parents can be found */
+	wrep_dirs_retire(w, m, wrep_announce_name); /* a lookup may have come in between */
+	return 0;
+}
+
+/* Retires the kept databases that the leader has removed during the attempt. For the others, makes the entry up to which the
+ * log is applied again so late that none goes back in time. False: none is kept. */
+static bool settle_kept(struct wrep *w, struct wrep_manifest *m)
+{
+	bool keeps = false;
+
+	for (size_t i = 0; i < m->count; i++) {
+		struct wrep_db *db = wrep_db_by_id(w, m->dbs[i].id);
+		const uint64_t index = db ? wrep_difference_base_index(wrep_difference_of(db)) : 0;
+
+		if (db && m->dbs[i].gone) {
+			retire(db, "it was removed");
+		} else if (db) {
+			keeps = true;
+			m->redo_until = index > m->redo_until ? index : m->redo_until;
+		}
+		wrep_db_unref(db);
+	}
+	return keeps;
+}
+
+/* A failed attempt leaves its pages to the next one, unless they have filled the disk. */
+static void discard_differences(struct wrep *w)
+{
+	struct wrep_db *db;
+
+	WREP_EACH_DB(db, w)
+		wrep_difference_abandon(db);
+}
+
+int wrep_fetch_synced(struct wrep *w)
+{
+	const int rc = rlog_remove_file(w->config.state_fd, MARK);
+
+	if (rc)
+		return rc;
+	wrep_retired_forget(w);
+	wrep_caught_up_synced(w);
+	return 0;
 }
 
 /* ---- all of them --------------------------------------------------------------------------------- */
@@ -840,6 +1065,29 @@ static void resume_log(struct wrep_fetch *f, struct rlog_buf *image, uint64_t in
 			     manifest); /* the next attempt repeats a failed one */
 }
 
+/* raftlog has the manifest, whose content this takes. On failure the node stops. */
+static int take_up(struct wrep *w, struct wrep_manifest *m, uint64_t index)
+{
+	const int rc = wrep_restore(w, m, m->redo_until);
+	struct wrep_db *db;
+
+	if (rc) {
+		wrep_fatalf(w,
+			    "cannot load the databases of the snapshot transfer "
+			    "error=\"%s\"; repair the disk and mount again",
+			    strerror(-rc));
+		return rc;
+	}
+	atomic_store(&w->delivery.last, index);
+	wrep_current_manifest_adopt(w, m, index);
+	/* Modes, owners and times are the leader's now. */
+	wrep_announce_all_dirs(w);
+	WREP_EACH_USED_DB(db, w)
+		if (wrep_difference_of(db))
+			wrep_db_invalidate(db, WREP_DB, 0, 0);
+	return 0;
+}
+
 /* With a connection: fetch, and make it what this node has. */
 static int fetch_all(struct wrep_fetch *f)
 {
@@ -847,6 +1095,7 @@ static int fetch_all(struct wrep_fetch *f)
 	struct rlog_buf *image = NULL, *theirs = NULL, *ours = NULL;
 	struct wrep_manifest m = {0};
 	uint64_t index, term;
+	bool keeps = false;
 	int rc = copy_image(f, &image);
 
 	if (!rc)
@@ -862,30 +1111,27 @@ static int fetch_all(struct wrep_fetch *f)
 	if (!rc)
 		rc = wrep_rename_notes_discard(w->config.state_fd);
 	if (!rc) {
+		wrep_manifest_sort(&m);
+		rc = retire_departed(w, &m);
+	}
+	if (!rc) {
 		rc = fetch_databases(f, &m);
 		if (rc == -EAGAIN)
 			resume_log(f, image, index, theirs);
 	}
 	if (!rc) {
+		keeps = settle_kept(w, &m);
 		ours = wrep_manifest_encode(&m);
 		rc = !ours		   ? -ENOMEM
 		     : wrep_stopping(f->w) ? -ECANCELED
 					   : rlog_install(w->log, image, ours);
 	}
-	if (!rc)
+	if (!rc && !keeps)
 		rc = rlog_remove_file(w->config.state_fd, MARK);
-	if (!rc) {
-		rc = wrep_restore(w, &m, m.redo_until);
-		if (!rc) {
-			atomic_store(&w->delivery.last, index);
-			wrep_current_manifest_adopt(w, &m, index);
-		} else {
-			wrep_fatalf(w,
-				    "cannot load the databases of the snapshot transfer "
-				    "error=\"%s\"; repair the disk and mount again",
-				    strerror(-rc));
-		}
-	}
+	if (!rc && !keeps)
+		atomic_store(&w->transfer.keeping, WREP_KEEPING_NONE);
+	if (!rc)
+		rc = take_up(w, &m, index);
 	wrep_manifest_clear(&m);
 	rlog_buf_unref(image);
 	rlog_buf_unref(theirs);
@@ -959,70 +1205,6 @@ static int attempt(struct wrep_fetch *f)
 	return rc;
 }
 
-/* ---- retiring -------------------------------------------------------------------------------------- */
-
-/* Nobody sees the files of `db` any more. They stay where they are: what the fetch does not replace goes
- * at its end (restore.c). */
-static void retire(struct wrep_db *db)
-{
-	struct wrep *w = db->w;
-	struct wrep_file *file[2];
-
-	wrep_retired_note(w, db->name);
-	pthread_mutex_lock(&db->lock);
-	wrep_db_end(db, WREP_RETIRED);
-	file[0] = db->files[WREP_DB] ? wrep_file_ref(db->files[WREP_DB]) : NULL;
-	file[1] = db->files[WREP_WAL] ? wrep_file_ref(db->files[WREP_WAL]) : NULL;
-	wrep_shm_spoil(db->files[WREP_SHM]);
-	if (!db->pending) {
-		wrep_txn_lose(db);
-		wrep_db_forget_files(db);
-	}
-	wrep_streaming_forget(db);
-	wrep_txn_unlock(db);
-	for (int i = 0; i < 2; i++) {
-		if (file[i])
-			w->config.host.invalidate(w->config.host_ctx, file[i], 0, 0);
-		wrep_file_unref(file[i]);
-	}
-	wrep_db_detach(db); /* last: what it kept readers out of may be half applied */
-	wrep_db_hide(db, 0);
-	wrep_announce_name(w, db->name);
-	wrep_db_remove(db);
-}
-
-static uint64_t shown_index(struct wrep *w)
-{
-	uint64_t index;
-
-	pthread_mutex_lock(&w->lock);
-	index = wrep_names_index(w);
-	pthread_mutex_unlock(&w->lock);
-	return index;
-}
-
-static void retire_all(struct wrep *w)
-{
-	const uint64_t names_index = shown_index(w);
-	struct wrep_db **all;
-	size_t count;
-
-	if (wrep_db_all(w, &all, &count) < 0) {
-		wrep_fatalf(w, "out of memory");
-		return;
-	}
-	for (size_t i = 0; i < count; i++) {
-		retire(all[i]);
-		wrep_db_unref(all[i]);
-	}
-	free(all);
-	wrep_locals_remove_super_journals(w);
-	wrep_queue_retire(w->queue); /* what is queued for names comes again, too */
-	wrep_announce_all_dirs(w);   /* lookups wait until the fetch has ended */
-	wrep_dirs_retire(w);
-	wrep_retired_note_log(w, names_index);
-}
-
 /* Try until it is done. 0, or -errno: the node stops. */
 static int fetch(struct wrep_fetch *f)
 {
@@ -1041,6 +1223,8 @@ static int fetch(struct wrep_fetch *f)
 				  "error=\"%s\"%s",
 				  strerror(-rc), rc == -ENOSPC ? "; free some disk space" : "");
 		}
+		if (rc == -ENOSPC)
+			discard_differences(w);
 		for (int i = 0; i < (rc == -ENOSPC ? FULL_TIMES : 1) && !wrep_stopping(f->w); i++)
 			nanosleep(&(struct timespec){.tv_nsec = RETRY_MS * 1000000L}, NULL);
 	}
@@ -1056,17 +1240,15 @@ static void run(struct wrep *w, struct wrep_work *work)
 	(void)work;
 	if (!wrep_phase_fetch(w))
 		return;
-	/* What raftlog's thread was at is done; now it sees that nothing may be delivered. */
-	pthread_mutex_lock(&w->delivery.lock);
-	pthread_mutex_unlock(&w->delivery.lock);
 	atomic_store(&w->transfer.compared_bytes, 0);
 	atomic_store(&w->transfer.fetched_bytes, 0);
 	atomic_store(&w->transfer.bytes_to_compare, 0);
 	atomic_store(&w->transfer.fetched_files, 0);
 	atomic_store(&w->transfer.files_to_fetch, 0);
 	wrep_snapshotter_void(w);
+	atomic_store(&w->transfer.keeping, WREP_KEEPING_COLLECTING);
 	wrep_page_servers_stop(w);
-	retire_all(w);
+	retire_or_keep_all(w);
 	f.pages = malloc(WREP_STREAM_PAGES_BYTES);
 	f.question = malloc(WREP_STREAM_PAGES_HEAD + WREP_STREAM_PAGES_BYTES / 512 * 4);
 	if (!f.pages || !f.question)
@@ -1087,15 +1269,27 @@ static void run(struct wrep *w, struct wrep_work *work)
 		rlog_resume(w->log);
 }
 
-static const struct wrep_work_ops ops = {.name = "fetch", .run = run};
-
-static void queue(struct wrep *w)
+static void queue(struct wrep *w, const struct wrep_work_ops *ops)
 {
-	struct wrep_work *work = wrep_work_make(sizeof *work, &ops);
+	struct wrep_work *work = wrep_work_make(sizeof *work, ops);
 
 	wrep_work_is_about_all(work);
 	wrep_queue_push(w->queue, work);
 }
+
+/* The transfer goes behind the jobs of the last delivery, so that none of them meets a kept database afterwards. */
+static void run_drain(struct wrep *w, struct wrep_work *work)
+{
+	static const struct wrep_work_ops fetch_ops = {.name = "fetch", .run = run};
+
+	(void)work;
+	/* What raftlog's thread was at is done; now it sees that nothing may be delivered. */
+	pthread_mutex_lock(&w->delivery.lock);
+	pthread_mutex_unlock(&w->delivery.lock);
+	queue(w, &fetch_ops);
+}
+
+static const struct wrep_work_ops drain_ops = {.name = "drain", .run = run_drain};
 
 /* ---- wanting it ------------------------------------------------------------------------------------ */
 
@@ -1126,6 +1320,10 @@ void wrep_fetch_wanted(struct wrep *w, const char *reason, struct wrep_db *db)
 
 	if (!reason)
 		reason = "the database file is damaged";
+	if (db) {
+		LOCK_SCOPE(db->lock);
+		db->local.is_suspect = true;
+	}
 	pthread_mutex_lock(&w->lock);
 	first = wrep_phase_can_be_unfit(w);
 	if (first && db && wrep_has_only_copy(w)) {
@@ -1155,7 +1353,7 @@ void wrep_fetch_wanted(struct wrep *w, const char *reason, struct wrep_db *db)
 			     db->name);
 	else
 		wrep_logf(w, 'W', "%s; getting the databases from the leader", reason);
-	queue(w);
+	queue(w, &drain_ops);
 }
 
 /* ---- offered ---------------------------------------------------------------------------------------- */

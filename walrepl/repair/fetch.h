@@ -16,6 +16,8 @@ void wrep_fetch_wanted(struct wrep *w, const char *reason, struct wrep_db *db);
 void wrep_fetch_offered(struct wrep *w, uint64_t leader);
 void wrep_fetch_stop(struct wrep *w); /* the node is closing: ends it, and waits */
 bool wrep_fetch_marked(struct wrep *w);
+/* A snapshot has the files that the transfer kept: removes the mark, and lets the node serve. 0 or -errno. [snapshotter] */
+int wrep_fetch_synced(struct wrep *w);
 
 /* The state of this folder. 0 or -ENOMEM. */
 int wrep_repair_new(struct wrep *w);

@@ -35,8 +35,8 @@ enum verdict { SOUND, DIFFERS, UNREADABLE };
 static bool in_motion(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return db->life != WREP_LIVE || db->local.damaged || db->state.unverified ||
-	       db->local.version != db->state.version || db->overlay || db->pending ||
-	       !db->files[WREP_DB] || !db->state.sum.page_count;
+	       !wrep_db_is_current(db) || db->overlay || db->pending || !db->files[WREP_DB] ||
+	       !db->state.sum.page_count;
 }
 
 bool wrep_page_is_newest(const struct wrep_db *db, uint32_t pgno, const uint8_t *page)
@@ -208,8 +208,8 @@ struct wrep_found wrep_pages_look(struct wrep_file *f, uint8_t *buf, size_t got,
 static bool file_is_newest(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return db->life == WREP_LIVE && !db->state.unverified && !db->local.half_applied &&
-	       db->local.version == db->state.version && !db->state.wal_mode &&
-	       db->files[WREP_DB] && db->state.sum.page_count;
+	       wrep_db_is_current(db) && !db->state.wal_mode && db->files[WREP_DB] &&
+	       db->state.sum.page_count;
 }
 
 static bool has_its_hash(struct wrep_db *db, uint32_t pgno, const uint8_t *page) REQUIRES(db->lock)

@@ -28,6 +28,7 @@
  */
 #include "snapshot/restore.h"
 
+#include <assert.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -44,6 +45,7 @@
 #include "db/announce.h"
 #include "db/backlog.h"
 #include "db/db.h"
+#include "db/difference.h"
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/naming.h"
@@ -167,7 +169,15 @@ int wrep_retired_tidy(struct wrep *w)
 	free(notes);
 	if (rc || len < 0)
 		return rc ? rc : (int)len;
+	if (atomic_load(
+		    &w->transfer.keeping)) /* the mark stays, so a restart would know no names */
+		return 0;
 	return unlinkat(w->config.state_fd, NOTES, 0) < 0 ? -errno : 0;
+}
+
+void wrep_retired_forget(struct wrep *w)
+{
+	unlinkat(w->config.state_fd, NOTES, 0); /* else the next start does it */
 }
 
 /* ---- the -wal ------------------------------------------------------------------------------------ */
@@ -360,11 +370,37 @@ static int restore_content(struct wrep_db *db, const struct wrep_manifest_db *d)
 	return rc;
 }
 
+/* A snapshot transfer has kept its name and its files. The record describes them together with its difference. */
+static int restore_kept(struct wrep_db *db, const struct wrep_manifest_db *d)
+{
+	const int rc = wrep_state_restore_name(db->w->state, d->id, d->name, false, &db->state);
+
+	if (rc)
+		return rc;
+	wrep_backlog_remove(db);
+	LOCK_SCOPE(db->lock);
+	assert(wrep_db_is_kept(db) && !db->state.parts);
+	*wrep_difference_target(db->extra->difference) = (struct wrep_difference_target){
+		.version = d->version,
+		.index = d->index,
+		.wal_mode = d->wal_mode,
+		.plain = d->plain,
+		.file_bytes = wrep_manifest_file_bytes(d),
+	};
+	wrep_version_clear(&db->state);
+	return restore_version(db, d);
+}
+
 static int restore_database(struct wrep *w, const struct wrep_manifest_db *d, uint64_t names_index)
 {
-	struct wrep_db *db;
+	struct wrep_db *db = wrep_db_by_id(w, d->id);
 	int rc;
 
+	if (db) { /* or the manifest names it twice, which the state refuses */
+		rc = restore_kept(db, d);
+		wrep_db_unref(db);
+		return rc;
+	}
 	db = wrep_db_new(w, d->name, d->id);
 	if (!db)
 		return -ENOMEM;
@@ -417,7 +453,8 @@ static int tidy_name(struct wrep *w, int dir_fd, const char *path, const char *n
 		return rc;
 	}
 	kind = wrep_name_resolve(w, path, &db);
-	known = kind == WREP_LOCAL /* somebody else's */ || (kind == WREP_DB && data && db);
+	known = kind == WREP_LOCAL /* somebody else's */ || (kind == WREP_DB && data && db) ||
+		(db && wrep_difference_of(db));
 	wrep_db_unref(db);
 	return !known && unlinkat(dir_fd, name, 0) < 0 ? -errno : 0;
 }

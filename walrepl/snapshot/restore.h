@@ -26,6 +26,8 @@ void wrep_retired_note(struct wrep *w, const char *name);
 void wrep_retired_note_log(struct wrep *w, uint64_t names_index);
 /* All databases are known: remove the files that are noted, and no database's. 0 or -errno. */
 int wrep_retired_tidy(struct wrep *w);
+/* The notes outlast that as long as the mark of a snapshot transfer does. It is gone now. */
+void wrep_retired_forget(struct wrep *w);
 
 /* ---- restoring ---------------------------------------------------------------------------------- */
 

@@ -576,9 +576,14 @@ static bool still_held(struct wrep_snapshotter *k)
 	return held;
 }
 
+static bool transfer_waits(const struct wrep *w)
+{
+	return atomic_load(&w->transfer.keeping) == WREP_KEEPING_SYNCING;
+}
+
 static bool can_point(struct wrep *w)
 {
-	return wrep_is_ready(w) && wrep_goes_on(w);
+	return (wrep_is_ready(w) || transfer_waits(w)) && wrep_goes_on(w);
 }
 
 /* What failed is tried again; the first time is worth a line, and so is its end. */
@@ -656,8 +661,8 @@ static void begin_point(struct wrep_snapshotter *k)
 	/* Before the look at the phase. */
 	k->point_generation = wrep_current_manifest_await_turn(w);
 	can = can_point(w);
-	go = can && (wanted || (!held && wrep_now_ms() >= k->not_before_ms && point_due(w) &&
-				!still_held(k)));
+	go = can && (wanted || (wrep_now_ms() >= k->not_before_ms &&
+				(transfer_waits(w) || (!held && point_due(w) && !still_held(k)))));
 	k->point_index = last_delivered(w);
 	pthread_mutex_lock(&k->lock);
 	if (!can || !k->point_index) /* not now, or nothing to make durable yet */
@@ -687,6 +692,9 @@ static int take_point(struct wrep_snapshotter *k, uint64_t waits_from)
 	k->waits_again = waits_from && waits_from == k->waits_from;
 	k->waits_from = waits_from;
 	rc = point_take(k->w, waits_from ? waits_from - 1 : k->point_index, &limit);
+	/* Within the draft, for whose end the next transfer waits. An earlier point is of another generation. */
+	if (!rc && transfer_waits(k->w))
+		rc = k->w->up->transfer_synced(k->w);
 	wrep_current_manifest_end_draft(k->w);
 	k->held_by = limit.db_id;
 	k->held_from = limit.first_index;

@@ -662,7 +662,7 @@ static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 	assert(c->db == db && !c->sending.out);
 	/* (Who has a regular file open keeps it when it is renamed.) */
 	if (db->life != WREP_LIVE || (db->names.renames_pending && !wrep_db_keeps_users(db)) ||
-	    db->local.version != db->state.version) {
+	    !wrep_db_is_current(db)) {
 		wrep_commit_log_refused(db, WREP_REFUSED_TOO_LATE);
 		return -EIO; /* built on a state that is no longer the database's */
 	}
@@ -739,7 +739,7 @@ int wrep_commit_error_of_rest(struct wrep_db *db, uint64_t off)
 static bool changes_nothing(const struct wrep_db *db, const struct wrep_commit *c)
 	REQUIRES(db->lock)
 {
-	return db->local.version == db->state.version && !c->change_count &&
+	return wrep_db_is_current(db) && !c->change_count &&
 	       c->page_count == db->state.sum.page_count &&
 	       (c->page_size == db->state.sum.page_size || !c->page_count);
 }
@@ -749,7 +749,7 @@ static bool changes_nothing(const struct wrep_db *db, const struct wrep_commit *
  * db->lock held. */
 static bool is_older(struct wrep_db *db) REQUIRES(db->lock)
 {
-	return db->local.version != db->state.version && wrep_overlay_restores(db);
+	return !wrep_db_is_current(db) && wrep_overlay_restores(db);
 }
 
 /* The overlay may hold what is committed already. Has a transaction committed all the same, on which its application relies

@@ -316,6 +316,8 @@ void wrep_plain_lend_pages(struct wrep_db *db, struct wrep_spool *spool)
 {
 	const struct wrep_commit *c = db->pending;
 
+	if (wrep_db_is_kept(db)) /* the commit will not be installed from the overlay */
+		return;
 	if (c && c->mode == WREP_COMMIT_PLAIN && !c->sending.guessed &&
 	    c->change_count == c->page_count &&
 	    wrep_spool_is_of(spool, db->w->origin, c->sending.out->sequence))

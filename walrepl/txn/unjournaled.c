@@ -383,7 +383,7 @@ int wrep_copy_begin(struct wrep_db *db)
 {
 	const char *reason = NULL;
 
-	if (db->local.version != db->state.version || db->pending)
+	if (!wrep_db_is_current(db) || db->pending)
 		reason = "a transaction is being written into the file; try again";
 	else if (wrep_journal_is_hot(db))
 		reason = "its -journal holds an unfinished transaction; let SQLite roll it back "
@@ -407,9 +407,8 @@ bool wrep_copy_is_recent(const struct wrep_db *db, uint64_t played_index)
 {
 	return db->extra->copied.index &&
 	       (!db->extra->copied.strays || db->extra->copied.index == played_index) &&
-	       db->extra->copied.index == db->local.index &&
-	       db->local.version == db->state.version && db->life == WREP_LIVE &&
-	       db->files[WREP_DB] && !db->txn.kind && !db->pending &&
+	       db->extra->copied.index == db->local.index && wrep_db_is_current(db) &&
+	       db->life == WREP_LIVE && db->files[WREP_DB] && !db->txn.kind && !db->pending &&
 	       wrep_now_ms() - db->extra->copied.at_ms < PAIR_MS;
 }
 

@@ -57,14 +57,15 @@ struct wrep_db *__wrap_wrep_db_new(struct wrep *w, const char *name, uint64_t id
 	return db;
 }
 
-/* A database calls this just before it is freed. */
+/* A database calls this just before it is freed, and when a snapshot transfer keeps it. */
 void __wrap_wrep_version_clear(struct wrep_version *v)
 {
 	struct watched *watched = find((uintptr_t)v - offsetof(struct wrep_db, state));
 
-	if (watched)
+	if (watched && !watched->db->refs) {
 		LIST_REMOVE(watched, link);
-	free(watched);
+		free(watched);
+	}
 	__real_wrep_version_clear(v);
 }
 

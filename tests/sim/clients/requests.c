@@ -253,7 +253,7 @@ int request_directory(struct mount *m, const char *path, struct inode **out)
 		return 0;
 	}
 	/* As fusefs/core/catch_up.c: a name that the node knows is served after the wait. */
-	rv = await_ready(m);
+	rv = wrep_name_is_kept(m->wrep, path) ? 0 : await_ready(m);
 	if (rv && rv != -ETIMEDOUT)
 		return rv;
 	catch_up(m, path);
@@ -278,13 +278,27 @@ static int announce_lookup(const struct place *at)
 	return end(&r, rv ? rv : wrep_side_asked_for(w, path, &r.op));
 }
 
+static bool lookup_waits(const struct place *at)
+{
+	struct wrep *w = at->parent->mount->wrep;
+	char path[PATH_BYTES];
+	bool is_kept;
+
+	if (wrep_is_ready(w))
+		return false;
+	wrep_paths_hold(w);
+	is_kept = !path_of(at, path) && wrep_name_is_kept(w, path);
+	wrep_paths_let_go(w);
+	return !is_kept;
+}
+
 int request_lookup(const struct place *at, struct inode **out)
 {
 	struct mount *m = at->parent->mount;
 	struct wrep_file *file = NULL;
 	struct wrep_dir *dir = NULL;
 	char path[PATH_BYTES];
-	int rv = wrep_is_ready(m->wrep) ? announce_lookup(at) : await_ready(m);
+	int rv = lookup_waits(at) ? await_ready(m) : announce_lookup(at);
 
 	if (rv && rv != -ETIMEDOUT)
 		return rv;

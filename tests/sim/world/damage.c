@@ -110,8 +110,8 @@ bool sim_damage_log(struct sim_node *node)
 
 static bool cannot_be_checked(const struct wrep_db *db)
 {
-	return db->local.version != db->state.version || db->state.unverified || db->pending ||
-	       db->overlay || db->life != WREP_LIVE || (db->state.wal_mode && db->files[WREP_WAL]);
+	return !wrep_db_is_current(db) || db->state.unverified || db->pending || db->overlay ||
+	       db->life != WREP_LIVE || (db->state.wal_mode && db->files[WREP_WAL]);
 }
 
 static void hide_flips(uint8_t *buf, size_t got, uint64_t off)
