@@ -8,14 +8,17 @@ import os
 import shutil
 import signal
 import time
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from typing import Callable
 
 import harness
 from arena import DISK, ELECTION_TIMEOUT_SECONDS, PATIENCE_SECONDS, STUTTERS, run, wait
+from fetching import Fetches
 
 BALLAST_BYTES = 16 << 20  # of Raft log, far above --log-size
+BALLAST = "CREATE TABLE IF NOT EXISTS t(x); REPLACE INTO t(rowid, x) VALUES(1, randomblob(2000000))"
+BUFFERED_BALLASTS = 24  # more than the leader's queue and both sockets hold for a stopped node
 # docs/reference/consistency.md bounds the wait beside a sick node. A loaded machine gets five times as long.
 WRITE_SECONDS = 5 * 3 * ELECTION_TIMEOUT_SECONDS
 LOCK_SECONDS = 5 + WRITE_SECONDS
@@ -120,14 +123,20 @@ def wipe(arena, choice):
     )
 
 
-@contextmanager
-def small_log(arena, choice):
-    """a node is down until the Raft log has moved on, and needs a snapshot transfer"""
-    (node,) = victims(arena, choice, 1)
-    arena.kill(node)
+def write(arena, name, script):
+    def is_written():
+        with suppress(harness.SqlError):
+            harness.sql(arena.leader(), name, script, PATIENCE_SECONDS, busy_ms=2000)
+            return True
+        return False
+
+    wait(f"{name} is written", is_written)
+
+
+def outrun(arena):
+    """Writes until the Raft logs of the running nodes have dropped all that they hold now."""
     others = arena.cluster.running
     missed = max(other.status()["log"]["last_index"] for other in others) + 1
-    ballast = "CREATE TABLE IF NOT EXISTS t(x); REPLACE INTO t(rowid, x) VALUES(1, randomblob(2000000))"
     looks = itertools.count()
 
     def has_moved_on():
@@ -135,12 +144,67 @@ def small_log(arena, choice):
         # A node keeps its Raft log for ten seconds after a snapshot transfer or a base backup, however large it grows.
         if any(log["bytes"] < BALLAST_BYTES for log in logs) or (logs and next(looks) % 20 == 0):
             with suppress(harness.SqlError):
-                harness.sql(arena.leader(), "log.ballast", ballast, PATIENCE_SECONDS, busy_ms=2000)
+                harness.sql(arena.leader(), "log.ballast", BALLAST, PATIENCE_SECONDS, busy_ms=2000)
         return not logs
 
     wait(f"the Raft log is compacted beyond entry {missed}", has_moved_on)
+
+
+@contextmanager
+def small_log(arena, choice):
+    """a node is down until the Raft log has moved on, and needs a snapshot transfer"""
+    (node,) = victims(arena, choice, 1)
+    arena.kill(node)
+    outrun(arena)
     yield node.name
     arena.bring_up(node)
+
+
+def is_listed(node, name):
+    return any(each["name"] == name for each in node.status()["databases"])
+
+
+def set_value(arena, mode, value):
+    script = f"PRAGMA journal_mode={mode}; CREATE TABLE IF NOT EXISTS t(x); REPLACE INTO t(rowid, x) VALUES(1, {value})"
+    write(arena, f"{mode}.ballast", script)
+
+
+@contextmanager
+def absence(arena, choice):
+    """SIGSTOP for a node until it needs a snapshot transfer, which idle connections must outlive"""
+    (node,) = victims(arena, choice, 1)
+    modes = ("WAL", "DELETE")
+
+    def wait_value(connection, value):
+        def has_value():
+            try:
+                return connection.execute("SELECT x FROM t") == [(value,)]
+            except harness.SqlError as error:
+                raise AssertionError(f"it fails: {error}") from error
+
+        wait(f"an open connection on {node} reads {value}", has_value)
+
+    with ExitStack() as stack:
+        for mode in modes:
+            set_value(arena, mode, 1)
+        wait(f"{node} has both databases", lambda: all(is_listed(node, f"{mode}.ballast") for mode in modes))
+        connections = [
+            stack.enter_context(harness.Connection(node, f"{mode}.ballast", 2000, PATIENCE_SECONDS)) for mode in modes
+        ]
+        for connection in connections:
+            wait_value(connection, 1)
+        transfers = Fetches(node)
+        node.pause()
+        for _ in range(BUFFERED_BALLASTS):
+            write(arena, "log.ballast", BALLAST)
+        for mode in modes:
+            set_value(arena, mode, 2)
+        outrun(arena)
+        yield node.name
+        node.resume()
+        transfers.wait(PATIENCE_SECONDS)
+        for connection in connections:
+            wait_value(connection, 2)
 
 
 @contextmanager
@@ -274,6 +338,7 @@ NEMESES = {
     "partition": Nemesis(partition, 2),
     "wipe": Nemesis(wipe, 3, combines=False),
     "small-log": Nemesis(small_log, 3, combines=False),
+    "absence": Nemesis(absence, 3, combines=False),
     "sick": Nemesis(sick, 3, combines=False),
     "transfer": Nemesis(transfer, 2),
     "clients": Nemesis(clients),

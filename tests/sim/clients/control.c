@@ -34,6 +34,7 @@ void request_transfer(struct sim_node *node, void *unused)
 void request_evict(struct mount *m)
 {
 	sim_trace("revokes all handles");
+	m->evictions++;
 	wrep_evict(m->wrep);
 }
 

@@ -102,7 +102,8 @@ struct mount {
 	struct sim_node *node;
 	struct wrep *wrep;
 	enum mount_state state;
-	unsigned changing; /* requests in a handler that may change something */
+	unsigned changing;  /* requests in a handler that may change something */
+	unsigned evictions; /* requests to revoke all handles */
 
 	struct inode top;
 	TAILQ_HEAD(, inode) inodes; /* least recently used first */

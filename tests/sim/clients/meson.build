@@ -24,6 +24,7 @@ world_sources += files(
   'publish.c',
   'refs.c',
   'requests.c',
+  'residents.c',
   'sql.c',
   'sqlite_os.c',
   'syscalls.c',

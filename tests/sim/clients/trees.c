@@ -34,9 +34,11 @@ struct state {
 struct tree {
 	char paths[NAMES][PATH_BYTES], mark[PATH_BYTES];
 	struct state now, next;
-	bool is_undecided;	      /* the tree is in state `now` or `next` */
-	unsigned modes;		      /* how many were used */
-	struct change last, proposed; /* that led to `now`, and to `next` */
+	bool is_undecided;		 /* the tree is in state `now` or `next` */
+	unsigned modes;			 /* how many were used */
+	struct change last, proposed;	 /* that led to `now`, and to `next` */
+	const struct sim_node *proposer; /* of `next` */
+	unsigned proposer_life;
 };
 
 static struct tree trees[TREES_MAX];
@@ -139,10 +141,18 @@ static int catch_up(const struct tree *t)
 	return rv;
 }
 
+/* A forwarded entry may reach the leader after its call has failed. Only a commit from the same node is certain to follow it. */
+static bool may_still_come(const struct tree *t)
+{
+	return t->is_undecided && sim_in_trouble() && t->proposer != process_node() &&
+	       t->proposer->life == t->proposer_life && t->proposer->wrep &&
+	       wrep_delegating(t->proposer->wrep);
+}
+
 static int decide(struct tree *t)
 {
 	struct state found;
-	int rv = catch_up(t);
+	int rv = may_still_come(t) ? -EAGAIN : catch_up(t);
 
 	if (!rv)
 		rv = observe_all(t, &found);
@@ -186,6 +196,8 @@ static void propose(struct tree *t, bool is_valid)
 	if (!is_valid)
 		t->next = t->now;
 	t->is_undecided = true;
+	t->proposer = process_node();
+	t->proposer_life = t->proposer->life;
 	change_begin(&t->proposed);
 }
 

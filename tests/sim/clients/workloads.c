@@ -13,7 +13,7 @@ static const struct workload *const workloads[] = {
 	&databases_workload, &huge_workload,	&imports_workload, &trees_workload,
 	&publish_workload,   &ledger_workload,	&locals_workload,  &browser_workload,
 	&operator_workload,  &appends_workload, &winners_workload, &refs_workload,
-	&mutex_workload,     &posix_workload,	&turns_workload,
+	&mutex_workload,     &posix_workload,	&turns_workload,   &residents_workload,
 };
 
 static bool is_chosen[COUNT_OF(workloads)];
@@ -219,4 +219,7 @@ void clients_begin(void)
 		sim_trace("workload %s", w->name);
 		w->begin();
 	}
+	if (workloads_include(
+		    &residents_workload)) /* a short limit would excuse most revocations */
+		rules.reader_limit_ms = 0;
 }

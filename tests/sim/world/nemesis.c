@@ -103,14 +103,23 @@ bool sim_node_may_end(void)
 	return !is_gentle || (whole_lives && whole_lives == sum_of_lives());
 }
 
+static bool has_just_rebooted(const struct sim_daemon *d)
+{
+	return d->rebooted_at && sim_now() <= d->rebooted_at + RECONNECT_NS;
+}
+
 bool sim_node_is_undisturbed(const struct sim_node *node)
 {
 	const struct sim_daemon *d = &sim_daemons[node->index];
 
 	/* After a power cut, other nodes' connections to it are stale. A new leader that finds its own broken takes the node's
-	 * delegations away. */
+	 * delegations away. If the node itself becomes the leader, that can hit any other (docs/reference/consistency.md). */
+	for (unsigned i = 0; i < sim_node_count; i++)
+		if (has_just_rebooted(&sim_daemons[i]) &&
+		    sim_daemons[i].led_at > sim_daemons[i].rebooted_at)
+			return false;
 	return whole_lives && !d->must_stop && d->outrun_life != node->life &&
-	       (!d->rebooted_at || sim_now() > d->rebooted_at + RECONNECT_NS);
+	       !has_just_rebooted(d);
 }
 
 static bool is_whole(struct sim_node *node)

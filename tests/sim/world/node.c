@@ -59,6 +59,8 @@ static void on_view(void *ctx, const struct rlog_view *view)
 {
 	struct sim_node *node = sim_machine()->node;
 
+	if (view->role == RLOG_LEADER && daemon_of(node)->view.role != RLOG_LEADER)
+		daemon_of(node)->led_at = sim_now();
 	daemon_of(node)->view = *view;
 	sim_witness_view(node, view);
 }
@@ -494,7 +496,7 @@ static void choose_cluster(void)
 	cluster.scrub_rate = sim_one_in(3) ? WREP_NEVER : sim_one_in(2) ? 0 : 256 * KIB;
 	if (!sim_is_gentle())
 		return;
-	/* No commit times out, and no node needs a snapshot transfer, which revokes its handles. */
+	/* No commit times out, and no node needs a snapshot transfer, during which its writers fail. */
 	cluster.voters = cluster.commit_timeout_ms = cluster.replace_after_ms = 0;
 	cluster.log_bytes = (uint64_t)64 * KIB * KIB;
 }

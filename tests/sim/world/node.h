@@ -20,6 +20,7 @@ struct sim_daemon {
 	bool disk_has_hung;   /* in this life */
 	unsigned visitors;    /* fibers inside sim_node_visit() */
 	uint64_t rebooted_at; /* after the last power cut; 0: there was none */
+	uint64_t led_at;      /* when it last became the leader */
 	unsigned whole_life;  /* the last life in which it served, and reached all members */
 	unsigned
 		outrun_life; /* the last in which it then fell behind the leader's whole Raft log */

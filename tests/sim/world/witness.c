@@ -192,7 +192,7 @@ int __wrap_rlog_snapshot(struct rlog *log, uint64_t index, struct rlog_buf *payl
 	return rv;
 }
 
-/* The snapshot transfer will revoke the handles of the node's programs. */
+/* The node's writers fail during the snapshot transfer. residents.c checks that their handles stay. */
 SIM_WRAPS(wrep_fetch_offered);
 void __wrap_wrep_fetch_offered(struct wrep *w, uint64_t leader)
 {
