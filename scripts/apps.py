@@ -1,7 +1,7 @@
 """What scripts/apps does: fetches applications, drives one after the other, and makes the table.
 
 tests/apps/applications.py has the applications, drive.py what each goes through. The sites run on all nodes at once:
-balanced.py drives them.
+balanced.py and paused.py drive them.
 """
 
 import argparse
@@ -19,6 +19,7 @@ from django_site import DjangoSite  # noqa: E402
 from drive import Drive  # noqa: E402
 from gitea import Gitea  # noqa: E402
 from harness import Workspace  # noqa: E402
+from paused import Paused  # noqa: E402
 
 HEAD = ("application", "version", "journal mode", "options", "on another node", "result")
 SITES = {site.name: site for site in (DjangoSite, Gitea)}
@@ -32,9 +33,9 @@ def fetch(name: str) -> None:
         packages.get(name, ALL[name].debian, ALL[name].npm)
 
 
-def drive_site(name: str, say: Callable[[str], None]) -> tuple[str, bool]:
+def drive_site(name: str, scenario: type[Balanced], say: Callable[[str], None]) -> tuple[str, bool]:
     with Workspace() as workspace:
-        run = Balanced(workspace, SITES[name], say)
+        run = scenario(workspace, SITES[name], say)
         try:
             return run.all(), True
         except AssertionError as error:
@@ -59,8 +60,8 @@ def drive(name):
     version = packages.version(name)
     options = " ".join(application.options) or "none"
     if name in SITES:
-        result, good = drive_site(name, say)
-        return (name, version, "wal", options, "active on all nodes", result), good
+        results, good = zip(*(drive_site(name, scenario, say) for scenario in (Balanced, Paused)))
+        return (name, version, "wal", options, "active on all nodes", ". ".join(results)), all(good)
     with Workspace() as workspace:
         run = Drive(workspace, application, say)
         try:

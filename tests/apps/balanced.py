@@ -5,6 +5,7 @@ application and the daemon of one node together, as a crash of its machine does.
 a request which the killed server had accepted. In the end every node must show every write that was acknowledged.
 """
 
+import contextlib
 import itertools
 import threading
 import time
@@ -76,10 +77,12 @@ def is_excused(failure, requests, kills):
 
 
 class Balanced:
+    options = []  # of `dqlitefs mount`, beside those of the site
+
     def __init__(self, workspace, site, say=lambda text: None):
         self.workspace = workspace
         self.site = site(workspace)
-        self.cluster = Cluster(workspace, options=site.options)
+        self.cluster = Cluster(workspace, options=site.options + self.options)
         self.instances = {}
         self.say = say
         self.balancer = None
@@ -160,18 +163,24 @@ class Balanced:
         for instance in self.instances.values():
             self.site.verify(instance)
 
-    def all(self):
-        """Returns a summary, or raises AssertionError."""
+    @contextlib.contextmanager
+    def visited(self):
+        """Starts the site. Its users work until the end of the block."""
         try:
             self.start()
-            for role in VICTIMS:
-                self.let_users_work()
-                self.crash(role)
-            self.let_users_work()
+            yield
         except Failed as error:
             raise AssertionError(f"preparing the site: {error}") from None
         finally:
             self.dismiss_users()
+
+    def all(self):
+        """Returns a summary, or raises AssertionError."""
+        with self.visited():
+            for role in VICTIMS:
+                self.let_users_work()
+                self.crash(role)
+            self.let_users_work()
         broken = self.judge_failures()
         requests = len(self.balancer.requests())
         self.verify()

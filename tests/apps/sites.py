@@ -8,6 +8,7 @@ import contextlib
 import os
 import signal
 import subprocess
+from pathlib import Path
 
 import balancer
 import packages
@@ -111,6 +112,17 @@ class Instance:
     def wait_listening(self):
         until(f"{self.name} listens", lambda: self.process.poll() is not None or balancer.listens(self.port), 300, 0.1)
         assert self.process.poll() is None, f"{self.site.name} on {self.name} has ended:\n{self.log_tail()}"
+
+    def holders(self):
+        """The pids of the server's processes that have the database open."""
+        found = set()
+        for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                for link in Path(f"/proc/{pid}/fd").iterdir() if os.getsid(pid) == self.process.pid else ():
+                    with contextlib.suppress(FileNotFoundError):
+                        if link.readlink().name == self.site.database:
+                            found.add(pid)
+        return found
 
     def kill(self):
         """Returns at once. The server can answer nothing after that."""

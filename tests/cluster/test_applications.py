@@ -14,6 +14,7 @@ from balancer import Request  # noqa: E402
 from django_site import DjangoSite  # noqa: E402
 from drive import Drive  # noqa: E402
 from gitea import Gitea  # noqa: E402
+from paused import Paused  # noqa: E402
 
 
 @pytest.mark.limit(300)
@@ -26,11 +27,12 @@ def test_application_goes_on_after_each_failover(workspace, name):
 
 @pytest.mark.soak
 @pytest.mark.parametrize("site", [DjangoSite, Gitea], ids=lambda site: site.name)
-def test_site_on_all_nodes_fails_no_request_on_a_surviving_node(workspace, site):
+@pytest.mark.parametrize("scenario", [Balanced, Paused], ids=["kills", "transfer"])
+def test_site_on_all_nodes_fails_no_request_on_a_healthy_node(workspace, site, scenario):
     if site.conda and not packages.have(site.name) and not shutil.which("micromamba"):
         pytest.skip(f"{site.name} comes from conda-forge, which needs micromamba")
     site.fetch()
-    print(Balanced(workspace, site, print).all())
+    print(scenario(workspace, site, print).all())
 
 
 @pytest.mark.parametrize(

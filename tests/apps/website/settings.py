@@ -24,6 +24,7 @@ DATABASES = {
     "default": {
         "ENGINE": "immediate",
         "NAME": os.path.join(os.environ["SITE_DATA"], "site.sqlite3"),
+        "CONN_MAX_AGE": None,
         "OPTIONS": {"timeout": 20},
     }
 }
