@@ -1,7 +1,8 @@
 """One web application on all three nodes, while the daemon of one is paused until it needs a snapshot transfer.
 
-The application on that node keeps its database open all the time. Requests may fail until the node has caught up, and none
-may fail after that. The nodes run with --revoked=terminate, so a revoked file handle would end a process of the application.
+The application on that node keeps its database open all the time. Requests may fail until the node has caught up,
+and none may fail after that. The nodes run with --revoked=terminate, so a revoked file handle would end a process of
+the application.
 """
 
 import time
@@ -17,7 +18,7 @@ class Paused(Balanced):
     options = ["--revoked=terminate"]
 
     def pause(self, node: Node) -> None:
-        """The balancer's users soon all wait for that node. So one user visits the leader directly, and changes the site."""
+        """The balancer's users soon all wait for that node. So one user changes the site directly on the leader."""
         leader, visitor = self.cluster.wait_follows(60), self.visitors[0]
 
         def let_write(count: int) -> None:
@@ -64,7 +65,7 @@ class Paused(Balanced):
         with self.visited():
             self.let_users_work()
             node = self.cluster.followers()[-1]
-            holders = until(f"the application on {node} has its database open", self.instances[node].holders, PATIENCE_S)
+            holders = until(f"the site on {node} has its database open", self.instances[node].holders, PATIENCE_S)
             self.pause(node)
             caught_up = time.monotonic()
             self.let_node_work(node)
