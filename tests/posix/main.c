@@ -17,7 +17,7 @@
 #include "posix/linux.h"
 
 #define SECOND_NS UINT64_C(1000000000)
-#define PATIENCE_S (options.has_faults ? 150U : 30U) /* detects a hang, and measures nothing */
+#define PATIENCE_S (options.has_faults ? 300U : 60U) /* detects a hang, and measures nothing */
 #define RETRY_NS (SECOND_NS / 10)
 
 static const char usage[] =

@@ -256,11 +256,11 @@ def main():
     findings, struck = [], Counter()
     with guarded_workspace() as workspace:
         try:
-            has_network = bool({"partition", "sick"} & set(options.nemesis))
+            has_network = bool({"partition", "absence", "sick"} & set(options.nemesis))
             mount_options = ("--reads=eventual",) if options.plant == "stale-reads" else ()
             arena = Arena(workspace, options.nodes, options.workload, options.seed, has_network, mount_options)
         except OSError as error:
-            sys.exit(f"torture: cannot make network namespaces; leave partition and sick out of --nemesis: {error}")
+            sys.exit(f"torture: cannot make network namespaces; leave out partition, absence and sick: {error}")
         try:
             torture(arena, options, struck)
             for finding in verdict.check_all(arena):

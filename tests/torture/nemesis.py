@@ -18,7 +18,6 @@ from fetching import Fetches
 
 BALLAST_BYTES = 16 << 20  # of Raft log, far above --log-size
 BALLAST = "CREATE TABLE IF NOT EXISTS t(x); REPLACE INTO t(rowid, x) VALUES(1, randomblob(2000000))"
-BUFFERED_BALLASTS = 24  # more than the leader's queue and both sockets hold for a stopped node
 # docs/reference/consistency.md bounds the wait beside a sick node. A loaded machine gets five times as long.
 WRITE_SECONDS = 5 * 3 * ELECTION_TIMEOUT_SECONDS
 LOCK_SECONDS = 5 + WRITE_SECONDS
@@ -133,9 +132,8 @@ def write(arena, name, script):
     wait(f"{name} is written", is_written)
 
 
-def outrun(arena):
-    """Writes until the Raft logs of the running nodes have dropped all that they hold now."""
-    others = arena.cluster.running
+def outrun(arena, others):
+    """Writes until the Raft logs of these nodes have dropped all that they hold now."""
     missed = max(other.status()["log"]["last_index"] for other in others) + 1
     looks = itertools.count()
 
@@ -155,13 +153,17 @@ def small_log(arena, choice):
     """a node is down until the Raft log has moved on, and needs a snapshot transfer"""
     (node,) = victims(arena, choice, 1)
     arena.kill(node)
-    outrun(arena)
+    outrun(arena, arena.cluster.running)
     yield node.name
     arena.bring_up(node)
 
 
 def is_listed(node, name):
     return any(each["name"] == name for each in node.status()["databases"])
+
+
+def reaches(node, other):
+    return any(each["address"] == other.address and each["connected"] for each in node.status()["members"])
 
 
 def set_value(arena, mode, value):
@@ -171,7 +173,7 @@ def set_value(arena, mode, value):
 
 @contextmanager
 def absence(arena, choice):
-    """SIGSTOP for a node until it needs a snapshot transfer, which idle connections must outlive"""
+    """a node is cut off until it needs a snapshot transfer, which idle connections must outlive"""
     (node,) = victims(arena, choice, 1)
     modes = ("WAL", "DELETE")
 
@@ -194,14 +196,14 @@ def absence(arena, choice):
         for connection in connections:
             wait_value(connection, 1)
         transfers = Fetches(node)
-        node.pause()
-        for _ in range(BUFFERED_BALLASTS):
-            write(arena, "log.ballast", BALLAST)
-        for mode in modes:
-            set_value(arena, mode, 2)
-        outrun(arena)
-        yield node.name
-        node.resume()
+        others = [other for other in arena.nodes if other is not node]
+        with cut_off(arena, [cut for other in others for cut in ((node, other), (other, node))]):
+            # Else the entries that it misses would wait for it in the connections.
+            wait(f"no node is connected to {node}", lambda: not any(reaches(other, node) for other in others))
+            for mode in modes:
+                set_value(arena, mode, 2)
+            outrun(arena, others)
+            yield node.name
         transfers.wait(PATIENCE_SECONDS)
         for connection in connections:
             wait_value(connection, 2)
