@@ -278,8 +278,8 @@ static void end_let_through(struct wrep *w, struct wrep_commit *c, int rc, struc
 			    "cannot write a committed transaction into the -wal database=%s "
 			    "error=%s; free some disk space and mount again",
 			    c->db->name, strerror(-rc));
-	/* The transaction is committed, whatever became of this copy of it. */
-	c->op->done(c->op, 0);
+	/* The transaction is committed. But after a success SQLite would publish a frame that the -wal lacks. */
+	c->op->done(c->op, rc < 0 ? -EIO : 0);
 	wrep_commit_free(c);
 	wrep_apply_queue_drop(w, spool);
 }

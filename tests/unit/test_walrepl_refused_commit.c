@@ -244,6 +244,57 @@ static void failed_rest_of_a_committed_write_invalidates_the_wal_index(void **st
 	close_database(file);
 }
 
+/* ---- disk errors ---- */
+
+/* Makes the daemon's reads (O_WRONLY) or writes (O_RDONLY) of a side file fail, or work again (O_RDWR). */
+static void reopen(struct wrep_file *f, const char *name, int access)
+{
+	const int fd = openat(dir_fd, name, access | O_CLOEXEC);
+
+	assert_int_equal(dup2(fd, f->fd), f->fd);
+	close(fd);
+}
+
+/* With journal_mode=PERSIST, zeroing the header commits. */
+static void unreadable_journal_acknowledges_no_commit(void **state)
+{
+	static const uint8_t zeros[28];
+	struct op o = {.op = {.done = op_done}, .result = 1};
+	struct wrep_file *file, *journal;
+	int rc;
+
+	lead();
+	file = make_database("a.db");
+	assert_int_equal(write_uncommitted(file, 2, 1), 0);
+	journal = create_side_file("a.db-journal");
+	reopen(journal, "a.db-journal", O_WRONLY);
+	rc = write_file(journal, zeros, sizeof zeros, 0, &o.op);
+	reopen(journal, "a.db-journal", O_RDWR);
+	close_side_file(journal);
+	close_database(file);
+	assert_int_equal(rc, -EIO);
+}
+
+/* After a success SQLite would publish the transaction, and readers would take the torn frame for a page. */
+static void commit_that_the_wal_cannot_take_has_an_unknown_outcome(void **state)
+{
+	struct wrep_file *file, *wal;
+	struct op o;
+
+	lead();
+	file = make_database("a.db");
+	wal = create_side_file("a.db-wal");
+	lay_out();
+	assert_int_equal(write_piece(wal, 0, sizeof bytes, &o), WREP_PENDING);
+	reopen(wal, "a.db-wal", O_RDONLY);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	assert_non_null(strstr(failure, "cannot write a committed transaction"));
+	failure[0] = 0;
+	close_side_file(wal);
+	close_database(file);
+	assert_int_equal(wait_op(&o), -EIO);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -257,6 +308,10 @@ int main(void)
 			writer_of_a_removed_database_does_not_read_back_previous_pages, setup,
 			teardown),
 		cmocka_unit_test_setup_teardown(failed_rest_of_a_committed_write_invalidates_the_wal_index, setup, teardown),
+		cmocka_unit_test_setup_teardown(unreadable_journal_acknowledges_no_commit, setup,
+						teardown),
+		cmocka_unit_test_setup_teardown(
+			commit_that_the_wal_cannot_take_has_an_unknown_outcome, setup, teardown),
 	};
 
 	return replica_run("walrepl_refused_commit", tests, sizeof(tests) / sizeof(tests[0]));

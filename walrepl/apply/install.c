@@ -108,12 +108,12 @@ static bool again_times(struct wrep_commit *c)
 	return false;
 }
 
-enum installed { INSTALLED, RETIRED, NO_SPACE, UNFINISHED };
+enum installed { INSTALLED, RETIRED, NO_SPACE, UNFINISHED, TORN };
 
 /* A rollback-journal transaction of an application here has committed: its pages move from the
  * overlay into the database file, and the journal goes. Or one in WAL mode: its last write is let
  * through, for which there was no room before. NO_SPACE: try again; RETIRED: its file has been;
- * UNFINISHED: a slice of a large regular file has moved. */
+ * UNFINISHED: a slice of a large regular file has moved; TORN: the -wal lacks the last write, and the node stops. */
 static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct wrep_commit *c,
 				     struct wrep_spool *spool)
 {
@@ -161,7 +161,7 @@ static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct 
 			    "cannot write a committed transaction into the database file "
 			    "database=%s error=%s; repair the disk and mount again",
 			    db->name, strerror(-rc));
-	return INSTALLED;
+	return rc && c->mode == WREP_COMMIT_WAL ? TORN : INSTALLED;
 }
 
 /* ---- the work ---------------------------------------------------------------------------------------- */
@@ -194,8 +194,8 @@ static void run_install(struct wrep *w, struct wrep_work *work)
 		      (i->commit->mode == WREP_COMMIT_REPLACE && !i->commit->page_count)))
 		wrep_db_invalidate(i->commit->db, WREP_DB, 0, 0);
 
-	/* It is committed, whatever became of this copy. */
-	if (i->commit->copy.orphans_stay)
+	/* It is committed, whatever became of this copy. But after a success SQLite would publish a torn frame. */
+	if (installed == TORN || i->commit->copy.orphans_stay)
 		wrep_commit_tell(i->commit, -EIO);
 	else if (!there || !again_times(i->commit))
 		wrep_commit_tell(i->commit, 0);

@@ -50,6 +50,7 @@ static int admit(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t of
 	const struct wrep_commit how = {.trigger = WREP_TRIGGER_WRITE,
 					.journal.bytes = buf,
 					.journal.len = len};
+	int hot;
 
 	if (wrep_journal_begins(buf, len)) {
 		/* What a stranger begins belongs to another file, and the next SQLite to open this one would play it back. */
@@ -62,10 +63,10 @@ static int admit(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t of
 	if (records_outdated_header(db, buf, len))
 		return wrep_file_refuse_write(
 			db, "another connection has committed while this one was leaving WAL mode");
-	if (!db->overlay || off != 0 || len < sizeof zero || memcmp(buf, zero, sizeof zero) ||
-	    !wrep_journal_is_hot(db))
+	if (!db->overlay || off != 0 || len < sizeof zero || memcmp(buf, zero, sizeof zero))
 		return 0;
-	return wrep_journal_end(db, &how, op);
+	hot = wrep_journal_check_hot(db);
+	return hot > 0 ? wrep_journal_end(db, &how, op) : hot;
 }
 
 int wrep_journal_write(struct wrep_file *f, const uint8_t *buf, size_t len, uint64_t off,

@@ -220,12 +220,17 @@ bool wrep_journal_begins(const void *bytes, size_t len)
 	return len >= sizeof journal_magic && !memcmp(bytes, journal_magic, sizeof journal_magic);
 }
 
-bool wrep_journal_fd_is_hot(int fd)
+int wrep_journal_read_hot(int fd)
 {
 	uint8_t head[sizeof journal_magic];
+	const ssize_t got = rlog_read_some(fd, head, sizeof head, 0);
 
-	return rlog_read_exact(fd, head, sizeof head, 0) == 0 &&
-	       wrep_journal_begins(head, sizeof head);
+	return got < 0 ? -EIO : wrep_journal_begins(head, (size_t)got);
+}
+
+bool wrep_journal_fd_is_hot(int fd)
+{
+	return wrep_journal_read_hot(fd) > 0;
 }
 
 int wrep_journal_read_header(int fd, uint64_t off, struct wrep_journal_header *h)

@@ -158,6 +158,8 @@ static inline uint64_t wrep_wal_frame_offset(uint32_t page_size, uint64_t index)
 bool wrep_journal_begins(const void *bytes, size_t len);
 /* Does the journal begin so? Else, or when it cannot be read: no. */
 bool wrep_journal_fd_is_hot(int fd);
+/* The same as 1 or 0, and -EIO if the journal cannot be read. */
+int wrep_journal_read_hot(int fd);
 
 struct wrep_journal_header {
 	uint32_t records, nonce, page_count, sector, page_size;

@@ -37,8 +37,8 @@ void wrep_txn_lose(struct wrep_db *db)
 		writer->lost = true;
 	db->sender.loss_bars_rename |=
 		db->txn.kind == WREP_TXN_PLAIN && !LIST_EMPTY(&db->txn.writers);
-	/* (A living writer keeps the files open.) */
-	if (db->overlay && journal && journal->fd >= 0 && wrep_journal_fd_is_hot(journal->fd)) {
+	/* A living writer keeps the files open. A journal that cannot be read counts as hot. */
+	if (db->overlay && journal && journal->fd >= 0 && wrep_journal_read_hot(journal->fd) != 0) {
 		journal->lost = true;
 		if (wrep_txn_owner(db))
 			wrep_lost_add(db, journal);

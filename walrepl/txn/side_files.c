@@ -39,16 +39,18 @@ int wrep_commit_pull_trigger(struct wrep_db *db, const struct wrep_commit *c)
 	return 0;
 }
 
-bool wrep_journal_is_hot(struct wrep_db *db)
+int wrep_journal_check_hot(struct wrep_db *db)
 {
 	struct wrep_file *journal = wrep_db_file(db, WREP_JOURNAL);
-	bool hot;
+	const int hot = journal && journal->fd >= 0 ? wrep_journal_read_hot(journal->fd) : 0;
 
-	if (!journal)
-		return false;
-	hot = wrep_journal_fd_is_hot(journal->fd);
 	wrep_file_unref(journal);
 	return hot;
+}
+
+bool wrep_journal_is_hot(struct wrep_db *db)
+{
+	return wrep_journal_check_hot(db) > 0;
 }
 
 bool wrep_wal_has_frames(struct wrep_db *db)

@@ -10,5 +10,7 @@ int wrep_commit_pull_trigger(struct wrep_db *db, const struct wrep_commit *c) RE
 bool wrep_wal_has_frames(struct wrep_db *db) REQUIRES(db->lock);
 /* Does the -journal hold what undoes the writes that come now? db->lock held. */
 bool wrep_journal_is_hot(struct wrep_db *db) REQUIRES(db->lock);
+/* The same as 1 or 0, and -EIO if the journal cannot be read. For callers whose answer decides when a transaction commits. */
+int wrep_journal_check_hot(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

@@ -80,19 +80,22 @@ static int find_path(struct wrep *w, const char *path, struct wrep_file **out)
 }
 
 /* Does the -journal of the database name a super-journal, and `super`, if that is not NULL? Fills `path`.
- * db->lock held. */
-static bool names_super(struct wrep_db *db, const struct wrep_file *super,
-			char path[WREP_SUPER_PATH_MAX]) REQUIRES(db->lock)
+ * 1, 0, or -EIO if the -journal cannot be read. db->lock held. */
+static int names_super(struct wrep_db *db, const struct wrep_file *super,
+		       char path[WREP_SUPER_PATH_MAX]) REQUIRES(db->lock)
 {
 	struct wrep_file *journal = wrep_db_file(db, WREP_JOURNAL);
-	bool named;
+	int named;
 
 	if (!journal || wrep_db_pin(db, true)) {
 		wrep_file_unref(journal);
-		return false;
+		return 0;
 	}
-	named = wrep_journal_fd_is_hot(journal->fd) && wrep_journal_super(journal->fd, path) &&
-		(!super || wrep_names_path_means(path, super->name));
+	named = wrep_journal_read_hot(journal->fd);
+	if (named > 0)
+		named = wrep_journal_read_super(journal->fd, path);
+	if (named > 0 && super)
+		named = wrep_names_path_means(path, super->name);
 	wrep_db_unpin(db);
 	wrep_file_unref(journal);
 	return named;
@@ -111,7 +114,7 @@ static void remove_unless_needed(struct wrep_file *super)
 		return;
 	for (size_t i = 0; i < count; i++) {
 		pthread_mutex_lock(&all[i]->lock);
-		is_needed = is_needed || names_super(all[i], super, path);
+		is_needed = is_needed || names_super(all[i], super, path) != 0;
 		pthread_mutex_unlock(&all[i]->lock);
 		wrep_db_unref(all[i]);
 	}
@@ -341,10 +344,13 @@ int wrep_super_sync(struct wrep_db *db, struct wrep_op *op)
 {
 	char path[WREP_SUPER_PATH_MAX];
 	struct wrep_file *inside;
+	int named;
 
-	if (!db->overlay || !wrep_overlay_dirty(db->overlay) || db->pending ||
-	    !names_super(db, NULL, path))
+	if (!db->overlay || !wrep_overlay_dirty(db->overlay) || db->pending)
 		return 0;
+	named = names_super(db, NULL, path);
+	if (named <= 0)
+		return named;
 	if (find_path(db->w, path, &inside))
 		return -ENOMEM;
 	wrep_file_unref(inside);

@@ -186,8 +186,7 @@ static int admit_sqlite(struct wrep_db *db, struct wrep_op *op, bool hot, enum w
 int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w)
 {
 	enum wrep_hold lock = WREP_HOLD_UNKNOWN;
-	bool hot;
-	int rc;
+	int hot, rc;
 
 	if (db->txn.kind == WREP_TXN_COPY) { /* there is no other handle */
 		if (db->txn.state != WREP_TXN_WRITING)
@@ -196,7 +195,9 @@ int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w)
 		wrep_txn_join(db, w->op);
 		return 0;
 	}
-	hot = db->txn.kind == WREP_TXN_JOURNALED || wrep_journal_is_hot(db);
+	hot = db->txn.kind == WREP_TXN_JOURNALED ? 1 : wrep_journal_check_hot(db);
+	if (hot < 0)
+		return hot;
 	/* A writer that began before the fence closed is refused at once, because readers here would see the overlay. */
 	if (hot && !wrep_db_may_write(db)) {
 		wrep_db_extra(db)->journal.announces = false;
