@@ -588,7 +588,7 @@ static void queue_unlock(const struct wrep_work_ops *ops, int fd)
 	wrep_queue_push(w->queue, &u->work);
 }
 
-/* The applier finds that it has to fetch, and goes on to do it: nobody sees the databases any more. */
+/* The applier finds that it has to fetch, and goes on to do it: the database is retired, or kept if it is open. */
 static void fetch(const char *name)
 {
 	struct wrep_db *db = wrep_db_by_name(w, name);
@@ -596,12 +596,12 @@ static void fetch(const char *name)
 	assert_non_null(db);
 	wrep_fetch_wanted(w, "this is a test", NULL);
 	for (;;) {
-		bool retired;
+		bool has_begun;
 
 		pthread_mutex_lock(&db->lock);
-		retired = db->life == WREP_RETIRED;
+		has_begun = db->life == WREP_RETIRED || wrep_db_is_kept(db);
 		pthread_mutex_unlock(&db->lock);
-		if (retired)
+		if (has_begun)
 			break;
 		usleep(500);
 	}
