@@ -17,7 +17,7 @@
  * fills the hole in front of it with zeros, as a longer truncation does; another header, which makes the
  * frames that are there already valid or not, so that they are read (`recheck`). A write into a frame
  * before it moves the scan position back first. A header is not changed, nor a committed frame, but by one
- * that starts a new generation at offset 0. A refused write changes nothing: the scan goes back to the
+ * that starts a new generation at offset 0, or by a correction (correct_last()). A refused write changes nothing: the scan goes back to the
  * first byte that the write would have changed, the hole included. And where a write was let through, but
  * only a part of it got into the file (a full disk), that part was never judged: what follows the committed
  * end is judged then, and made invalid if it completes something (wrep_capture_write_failed()).
@@ -37,6 +37,7 @@
 #include "bytes.h"
 #include "pages/pagesum.h"
 #include "pages/wal_chain.h"
+#include "scope.h"
 #include "sqlite/formats.h"
 #include "whole.h"
 
@@ -441,6 +442,60 @@ static int write_frames(struct wrep_capture *c, const struct wrep_wal_write *w, 
 	return rc != 0 || *commits > c->chain.committed ? rc : check_checksums_will_come(c, w);
 }
 
+/* Does `w` bring more of the page of the last committed frame, behind the write that completed that frame? */
+static bool continues_last(const struct wrep_capture *c, const struct wrep_wal_write *w)
+{
+	const uint64_t end = wrep_wal_chain_committed_end(&c->chain);
+
+	return c->held_committed == c->chain.committed && w->off >= c->held_off + c->held_len &&
+	       w->off >= end - c->chain.header.page_size && wrep_wal_write_end(w) <= end;
+}
+
+/* A frame counts as written once its checksum is right, which may be with the bytes that lay there before. But SQLite's
+ * checksum is weak: on a little-endian machine only 16 of its bits tell two lists of small page numbers apart. So the real page
+ * may differ from the committed one. It then becomes a transaction of its own, before SQLite publishes either.
+ *
+ * As judge(); -EPERM if the write would make the frame invalid. */
+static int correct_last(struct wrep_capture *c, const struct wrep_wal_write *w,
+			const struct wrep_wal_txn **txn)
+{
+	const uint32_t last = c->chain.committed - 1, page_size = c->chain.header.page_size;
+	const uint32_t *before = last ? c->chain.frames[last - 1].sum : c->chain.header.sum;
+	const uint64_t start = wrep_wal_chain_offset(&c->chain, last);
+	const size_t len = (size_t)wrep_wal_frame_bytes(page_size);
+	AUTO_FREE uint8_t *bytes = malloc(len);
+	struct wrep_wal_frame frame;
+	const uint8_t *page;
+	int rc;
+
+	if (!bytes ||
+	    wrep_array_reserve(&c->txn.images, &c->image_capacity, 1, sizeof(*c->txn.images)))
+		return -ENOMEM;
+	if (rlog_read_exact(c->chain.fd, bytes, len, start) != 0)
+		return -EIO;
+	wrep_wal_write_overlay(w, bytes, start, len);
+	page = bytes + WREP_FRAME_HEADER_BYTES;
+	if (!wrep_wal_frame_parse(&c->chain.header, before, bytes, page, &frame) ||
+	    frame.pgno > frame.page_count || frame.pgno == wrep_lock_page(page_size))
+		return -EPERM;
+	c->txn.images[0] =
+		(struct wrep_wal_image){.pgno = frame.pgno,
+					.hash = wrep_page_hash(frame.pgno, page, page_size),
+					.offset = start + WREP_FRAME_HEADER_BYTES};
+	c->txn.image_count = 1;
+	c->txn.page_size = page_size;
+	c->txn.page_count = frame.page_count;
+	c->txn.end = start + len;
+	c->txn.repeats = false;
+	c->held_restart = false;
+	c->size_before = c->chain.size;
+	rc = hold_back(c, w, c->chain.committed);
+	if (rc != 0)
+		return rc;
+	*txn = &c->txn;
+	return 1;
+}
+
 /* All of wrep_capture_write() but its cleanup: on an error the state is no longer to be trusted,
  * except where it is -EPERM. */
 static int judge(struct wrep_capture *c, const struct wrep_wal_write *w,
@@ -455,6 +510,8 @@ static int judge(struct wrep_capture *c, const struct wrep_wal_write *w,
 		rc = write_header(c, w, &restart);
 	else if (w->off < wrep_wal_chain_committed_end(&c->chain))
 		rc = check_committed(c, w);
+	if (rc == -EPERM && c->chain.committed > 0 && continues_last(c, w))
+		return correct_last(c, w, txn);
 	if (rc != 0)
 		return rc;
 	if (c->chain.size < wrep_wal_write_end(w))
@@ -626,7 +683,11 @@ int wrep_capture_committed(struct wrep_capture *c)
 		wrep_wal_chain_reset(&c->chain);
 		return rc;
 	}
-	assert(c->chain.committed < c->held_committed && c->held_committed <= c->chain.scanned);
+	assert(c->chain.committed <= c->held_committed && c->held_committed <= c->chain.scanned);
+	if (c->chain.committed == c->held_committed) { /* a correction */
+		c->chain.frames[c->chain.committed - 1].hash = c->txn.images[0].hash;
+		c->content.drops = c->chain.drops - 1; /* the index is built again */
+	}
 	c->chain.committed = c->held_committed;
 	begin_appends(c);
 	return 0;

@@ -50,7 +50,8 @@ void wrep_capture_forget(struct wrep_capture *c);
  *   1         it completes the transaction `*txn` (owned by the capture, valid until committed or
  *             refused): hold the bytes back;
  *   -EPERM    it would change what is committed (a whole header that starts a new WAL generation at
- *             offset 0 is allowed; so is writing again the same bytes);
+ *             offset 0 is allowed; so is writing again the same bytes, and the rest of the last frame's
+ *             page with the same checksum, which is a transaction);
  *   -EBUSY    a transaction is undecided;
  *   -EBADMSG  it ends a transaction whose frames have no checksums and never will: the work of an
  *             older SQLite (3.40 is one) after a cache spill and a ROLLBACK TO. The application sees
