@@ -450,9 +450,13 @@ static bool find_members(struct wrep_delivery *d, struct members *m,
 		struct member *of = &m->of[m->count];
 
 		of->db = wrep_db_by_id(d->w, m->changes[m->count].e.db_id);
-		*kept |= own && of->db && is_kept(of->db);
-		if (own && (own->members[m->count]->db != of->db || is_moving(of->db) || *kept))
+		if (own && of->db) {
+			*kept |= is_kept(of->db);
+			retired |=
+				*kept || own->members[m->count]->db != of->db || is_moving(of->db);
+		} else if (own) {
 			retired = true;
+		}
 		if (++m->count == d->e.member_count)
 			break;
 	}
