@@ -344,3 +344,21 @@ def test_appends_continue_when_the_holder_is_killed(cluster, programs, victim):
     assert together(programs[:victim] + programs[victim + 1 :], "write(fd, b'more '); close(fd)") == [None] * 2
     cluster.restart_dead()
     wait_content(cluster, name, "synced more more ")
+
+
+def test_truncation_to_the_size_that_a_paused_holder_knows_takes_effect(cluster, programs):
+    """The calls wait in the kernel, so the daemon meets them before it learns that it has lost the delegations."""
+    first, node = programs[0], cluster.followers()[0]
+    holders = {"": Program(node), "old": Program(node)}
+    for text, holder in holders.items():
+        holder.do(f"fd = open('paused-{text}', O_RDWR | O_CREAT | O_EXCL); write(fd, b'{text}'); fsync(fd)")
+    node.pause()
+    try:
+        for text, holder in holders.items():
+            first.do(f"fd = open('paused-{text}', O_WRONLY | O_APPEND); write(fd, b'more'); close(fd)")
+            holder.send(f"ftruncate(fd, {len(text)}); close(fd)")
+    finally:
+        node.resume()
+    assert [holder.receive() for holder in holders.values()] == [None, None]
+    for text in holders:
+        wait_content(cluster, f"paused-{text}", text)

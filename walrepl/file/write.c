@@ -458,9 +458,9 @@ static int keep_size(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db
 
 	if (handle && (handle->is_sqlite || !may_be_regular))
 		return 0;
-	return wrep_db_may_begin(db) && !(may_be_regular && wrep_db_lags(db))
-		       ? 0
-		       : wrep_delegation_ask(db);
+	if (may_be_regular && (wrep_db_lags(db) || wrep_plain_size_is_doubtful(db)))
+		return wrep_delegation_ask(db);
+	return wrep_db_may_begin(db) ? 0 : wrep_delegation_ask(db);
 }
 
 /* As truncate_uncommitted(), of any kind. */
@@ -508,7 +508,7 @@ static int truncate_database(const struct wrep_write *w)
 		wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
 	plain = wrep_plain_takes(w->file, NULL, w->off, 0, wrep_plain_suspect(op));
-	rc = plain ? wrep_plain_write(db, w) : truncate_locked(db, w);
+	rc = plain ? wrep_plain_truncate(db, w) : truncate_locked(db, w);
 	if (plain && by_name && !rc && db->txn.kind == WREP_TXN_PLAIN)
 		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
 	wrep_txn_unlock(db);
@@ -642,7 +642,7 @@ static int allocate_regular(struct wrep_db *db, const struct wrep_write *w, bool
 	if (w->off > db->w->config.max_file_bytes)
 		return -EFBIG;
 	rc = wrep_ask_to_grow(w->file->fd, w->off, 0);
-	return rc || keeps_size ? rc : wrep_plain_write(db, w);
+	return rc || keeps_size ? rc : wrep_plain_truncate(db, w);
 }
 
 int wrep_file_allocate(struct wrep_file *f, uint64_t end, bool keeps_size, struct wrep_op *op)

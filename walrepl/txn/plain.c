@@ -16,6 +16,7 @@
 #include "db/spool.h"
 #include "db/table.h"
 #include "db/users.h"
+#include "fresh/stale.h"
 #include "pages/overlay.h"
 #include "sqlite/formats.h"
 #include "txn/abort.h"
@@ -296,6 +297,27 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 	return 0;
 }
 
+bool wrep_plain_size_is_doubtful(const struct wrep_db *db)
+{
+	return wrep_delegating(db->w) && !wrep_stale_has_lease(db->w);
+}
+
+/* Would the truncation `w` leave nothing to commit? */
+static bool keeps_size(const struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	struct stat st;
+
+	return !(db->overlay && wrep_overlay_dirty(db->overlay)) && !fstat(w->file->fd, &st) &&
+	       size_after(w, (uint64_t)st.st_size) == (uint64_t)st.st_size;
+}
+
+int wrep_plain_truncate(struct wrep_db *db, const struct wrep_write *w)
+{
+	if (db->files[WREP_DB] == w->file && wrep_plain_size_is_doubtful(db) && keeps_size(db, w))
+		return wrep_delegation_ask(db);
+	return wrep_plain_write(db, w);
+}
+
 int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 {
 	if ((flags & O_ACCMODE) == O_RDONLY && !(flags & O_TRUNC))
@@ -304,8 +326,10 @@ int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 		return wrep_writers_may_go_on(db->w) ? 0 : -EROFS;
 	if (!wrep_db_may_begin(db))
 		return wrep_delegation_ask(db);
-	if (!(flags & O_TRUNC) || !wrep_db_is_plain(db))
+	if (!(flags & O_TRUNC))
 		return 0;
+	if (!wrep_db_is_plain(db)) /* it is empty */
+		return wrep_plain_size_is_doubtful(db) ? wrep_delegation_ask(db) : 0;
 	return wrep_plain_write(db, &(struct wrep_write){.file = db->files[WREP_DB], .op = op});
 }
 

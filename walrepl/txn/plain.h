@@ -66,6 +66,11 @@ bool wrep_plain_takes_open(const struct wrep_db *db, int flags) REQUIRES(db->loc
 
 /* A write or a truncation. 0; WREP_AGAIN: a commit is undecided; -EROFS: this node may not write; -EFBIG; -errno. db->lock held. */
 int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
+/* The same for an application's truncation, which also gets -EROFS if it keeps a doubtful size. */
+int wrep_plain_truncate(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
+/* May another node have written the file, although this one believes that it holds the delegation? A commit would find that
+ * out. A truncation that keeps the size commits nothing, so it has to wait for the read lease. */
+bool wrep_plain_size_is_doubtful(const struct wrep_db *db);
 int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) REQUIRES(db->lock);
 
 /* `spool` is new. If it is for this node's commit of a whole file, it uses the overlay's pages instead of a copy. */
