@@ -468,11 +468,12 @@ static int correct_last(struct wrep_capture *c, const struct wrep_wal_write *w,
 	const uint8_t *page;
 	int rc;
 
-	if (!bytes ||
-	    wrep_array_reserve(&c->txn.images, &c->image_capacity, 1, sizeof(*c->txn.images)))
+	if (!bytes)
 		return -ENOMEM;
 	if (rlog_read_exact(c->chain.fd, bytes, len, start) != 0)
 		return -EIO;
+	if (wrep_array_reserve(&c->txn.images, &c->image_capacity, 1, sizeof(*c->txn.images)))
+		return -ENOMEM;
 	wrep_wal_write_overlay(w, bytes, start, len);
 	page = bytes + WREP_FRAME_HEADER_BYTES;
 	if (!wrep_wal_frame_parse(&c->chain.header, before, bytes, page, &frame) ||
