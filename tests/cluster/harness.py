@@ -287,6 +287,20 @@ def sql(node, db, script, timeout=PATIENCE, busy_ms=0, options=(), env=None):
     return sql_file(node.path(db), script, timeout, busy_ms, options, env)
 
 
+def change_journal_mode(node, db, mode):
+    """While another node has the database open, as docs/reference/sqlite.md says: the PRAGMA does not ask for the
+    delegation, and ignores the busy timeout."""
+
+    def attempt():
+        try:
+            return sql(node, db, f"BEGIN IMMEDIATE; COMMIT; PRAGMA journal_mode={mode}", busy_ms=5000)
+        except SqlError as error:
+            assert "database is locked" not in error.message, f"{node}: {error}"
+            raise
+
+    assert until(f"{db} changes its journal mode", attempt) == mode
+
+
 def sql_so_far(node, db, script):
     """What a query gives there by now, for until(): a new database, and what is in it, comes to a follower
     later than the leader says so."""

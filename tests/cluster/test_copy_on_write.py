@@ -3,7 +3,7 @@
 import os
 
 import pytest
-from harness import Cluster, Connection, Node, SqlError, run, sql, until
+from harness import Cluster, Connection, Node, SqlError, change_journal_mode, run, sql, until
 from test_full_disk import Disk, try_sql
 
 SIZES_MIB = {"btrfs": 200, "xfs": 300}
@@ -119,7 +119,8 @@ def test_follower_that_cannot_create_a_wal_waits(workspace, db):
     with Connection(victim, db, busy_ms=5000) as reader:
         reader.execute("SELECT n FROM t")
         take_every_block(disk)
-        sql(first, db, "BEGIN IMMEDIATE; COMMIT; PRAGMA journal_mode=wal; UPDATE t SET n = 1;", busy_ms=5000)
+        change_journal_mode(first, db, "wal")
+        sql(first, db, "UPDATE t SET n = 1", busy_ms=5000)
         until("it waits or has ended", lambda: "disk full" in victim.log_text() or not victim.running)
         assert victim.running
         reader.execute("PRAGMA busy_timeout = 600")  # lets the applier make further attempts

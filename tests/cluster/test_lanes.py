@@ -5,7 +5,7 @@ import textwrap
 import time
 
 import pytest
-from harness import LEADER_ONLY, PYTHON, Cluster, Connection, SqlError, run, sql, until
+from harness import LEADER_ONLY, PYTHON, Cluster, Connection, SqlError, change_journal_mode, run, sql, until
 
 MAKE = "PRAGMA journal_mode=DELETE; CREATE TABLE t(x); INSERT INTO t VALUES(0);"
 # Such tests read the old state beside the reader. With fresh reads the database is locked then (test_fresh_reads.py).
@@ -298,8 +298,7 @@ def make_wal_database(cluster):
 
 
 def leave_wal_mode(leader):
-    script = "BEGIN IMMEDIATE; COMMIT; PRAGMA journal_mode=DELETE"  # the PRAGMA does not ask for the delegation
-    assert sql(leader, "a.db", script, busy_ms=5000) == "delete"
+    change_journal_mode(leader, "a.db", "delete")
     sql(leader, "a.db", "INSERT INTO t VALUES(1)", busy_ms=5000)
 
 
