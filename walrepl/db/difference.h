@@ -18,7 +18,7 @@
 #include "record/entry.h"
 #include "sqlite/conn.h"
 
-/* What the base and the difference are together. Whoever adds pages updates it. */
+/* What the base and the difference are together. The caller that adds pages updates it. */
 struct wrep_difference_target {
 	uint64_t version, index; /* as in struct wrep_db_local */
 	bool wal_mode;

@@ -17,7 +17,7 @@ struct wrep_former {
 
 /* Does the file keep its users over the rename that the applier has come to? [applier] */
 bool wrep_former_goes_on(const struct wrep_db *db) REQUIRES(db->lock);
-/* Nobody has the database open any more, unless it keeps its users (wrep_former_goes_on()). Who looks for it by its name
+/* Nobody has the database open any more, unless it keeps its users (wrep_former_goes_on()). A lookup by its name
  * finds it (db/files.h) until wrep_seen_end(). 0, and wrep_former_clear() is to follow; -EBUSY: a transaction is undecided;
  * -EMFILE; -ECANCELED: it has been retired. [applier] */
 int wrep_former_give_up(struct wrep_db *db, struct wrep_former *old);
