@@ -78,11 +78,21 @@ static bool parse_role(const char *text, bool *stands_by)
 	return i >= 0;
 }
 
-static bool parse_reads(const char *text, bool *are_eventual)
+static bool parse_reads(const char *text, struct fsd_replica_options *o)
 {
-	const int i = parse_choice("reads", text, (const char *[]){"fresh", "eventual"}, 2);
+	const int i =
+		parse_choice("reads", text, (const char *[]){"fresh", "eventual", "strict"}, 3);
 
-	*are_eventual = i == 1;
+	o->eventual_reads = i == 1;
+	o->strict_reads = i == 2;
+	return i >= 0;
+}
+
+static bool parse_locks(const char *text, bool *span_cluster)
+{
+	const int i = parse_choice("locks", text, (const char *[]){"node", "cluster"}, 2);
+
+	*span_cluster = i == 1;
 	return i >= 0;
 }
 
@@ -125,8 +135,9 @@ static bool parse_zone(const char *text, const char **zone)
 static bool parse_timeout(const char *option, const char *text, uint64_t bare_unit_ms,
 			  unsigned *out_ms)
 {
-	const struct fsd_duration_range range = {
-		.bare_unit_ms = bare_unit_ms, .min_ms = 100, .max_ms = FSD_HOUR_MS};
+	const struct fsd_duration_range range = {.bare_unit_ms = bare_unit_ms,
+						 .min_ms = 100,
+						 .max_ms = FSD_HOUR_MS};
 	uint64_t ms;
 
 	if (!fsd_option_duration(option, text, &range, &ms))
@@ -307,6 +318,11 @@ static bool fit_together(const struct fsd_options *o)
 			     "leads");
 		return false;
 	}
+	if (o->replica.strict_reads && !o->replica.cluster_locks) {
+		fsd_complain("--reads=strict needs --locks=cluster, without which SQLite reads "
+			     "without asking the daemon: give both");
+		return false;
+	}
 	if (o->member.token.expires && !o->member.join[0]) {
 		fsd_complain("--token needs --join HOST:PORT, the cluster to join");
 		return false;
@@ -390,7 +406,9 @@ static bool take(int option, char *text, struct fsd_options *o)
 	case FSD_OPT_FOLLOW_WRITER:
 		return parse_follow(text, &o->lead);
 	case FSD_OPT_READS:
-		return parse_reads(text, &o->replica.eventual_reads);
+		return parse_reads(text, &o->replica);
+	case FSD_OPT_LOCKS:
+		return parse_locks(text, &o->replica.cluster_locks);
 	case FSD_OPT_REVOKED:
 		return parse_revoked(text, &o->terminates_revoked);
 	case FSD_OPT_REVOKED_GRACE:

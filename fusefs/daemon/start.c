@@ -397,6 +397,8 @@ static int open_replica(struct fsd_start *st)
 		.scrub_rate = st->options->replica.scrub_rate,
 		.reader_limit_ms = st->options->replica.reader_limit_ms,
 		.eventual_reads = st->options->replica.eventual_reads,
+		.strict_reads = fs->strict_reads,
+		.cluster_locks = fs->cluster_locks,
 		.shm_fd = fs->shm_fd,
 		.cached_shm = fs->cached_shm,
 		.max_transaction_bytes = st->options->replica.max_transaction_bytes,
@@ -441,6 +443,8 @@ static int start_replication(struct fsd_start *st)
 	snprintf(fs->daemon->zone, sizeof(fs->daemon->zone), "%s",
 		 st->options->member.zone ? st->options->member.zone : "");
 	fs->xattrs = st->options->xattrs;
+	fs->cluster_locks = st->options->replica.cluster_locks;
+	fs->strict_reads = st->options->replica.strict_reads;
 	fs->daemon->config = st->options->config;
 	fs->daemon->missing_config = st->options->missing_config;
 	fs->follow_writer = follows_writer(st);

@@ -31,16 +31,18 @@ struct fsd {
 	int data_fd, shm_fd;
 	int top_fd; /* has the attributes of the mounted directory: daemon/start.h */
 	bool uring;
-	bool cached_shm; /* there is no passthrough: core/shm.h */
-	bool read_only;	 /* -o ro: for applications, not for the daemon */
-	bool xattrs;	 /* it has extended attributes, which the kernel asks for */
+	bool cached_shm;    /* there is no passthrough: core/shm.h */
+	bool read_only;	    /* -o ro: for applications, not for the daemon */
+	bool xattrs;	    /* it has extended attributes, which the kernel asks for */
+	bool cluster_locks; /* --locks=cluster */
+	bool strict_reads;  /* --reads=strict */
 	unsigned commit_timeout_ms;
 	unsigned names_timeout_ms; /* without progress, names are told as of before */
 	bool follow_writer;	   /* the lead goes where somebody wants to write */
 	int status_fd;		   /* listening: status_socket.h; or -1 */
 	struct wrep *wrep;
 
-	_Atomic bool removed;	/* from the cluster: applications get I/O errors */
+	_Atomic bool removed; /* from the cluster: applications get I/O errors */
 
 	struct fsd_stop *stop; /* node/ */
 
