@@ -143,6 +143,10 @@ def play(function, prefix, places, version, tally):
     return wrong + compare(sessions[0].steps, sessions[1].steps)
 
 
+def is_chosen(args: argparse.Namespace, name: str) -> bool:
+    return not args.k or any(text in name for text in args.k)
+
+
 def run_cases(args, places, mounts, tally):
     version = version_of(places[0])
     print(
@@ -152,7 +156,7 @@ def run_cases(args, places, mounts, tally):
     )
     number = 0
     for name, function, quick in CASES:
-        if (args.quick and not quick) or args.k not in name:
+        if (args.quick and not quick) or not is_chosen(args, name):
             continue
         number += 1
         began = time.monotonic()
@@ -163,7 +167,7 @@ def run_cases(args, places, mounts, tally):
     count, length = SEQUENCES["quick" if args.quick else "long" if args.long else "default"]
     if args.count is not None:
         count = args.count
-    if args.k not in "random":
+    if not is_chosen(args, "random"):
         count = 0
     if count:
         print(f"# random sequences from --seed {args.seed}", flush=True)
@@ -195,10 +199,11 @@ def arguments():
     parser.add_argument("--cluster", action="store_true")
     parser.add_argument("--mptest", action="store_true")
     parser.add_argument("--upstream", action="store_true")
+    parser.add_argument("--locks", choices=["node", "cluster"])
     parser.add_argument("--verbose", action="store_true", help="the time of each case")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6))
     parser.add_argument("--count", type=int, help="random sequences")
-    parser.add_argument("-k", default="", metavar="TEXT")
+    parser.add_argument("-k", action="append", metavar="TEXT")
     return parser.parse_args()
 
 
@@ -206,6 +211,8 @@ def main():
     args = arguments()
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, interrupted)
+    if args.locks:
+        os.environ["DQLITEFS_LOCKS"] = args.locks
     missing = known.rows_missing((TOP / "docs" / "limits.md").read_text())
     if missing:
         sys.exit(f"compat: not in docs/limits.md: {', '.join(missing)}")

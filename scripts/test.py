@@ -25,6 +25,7 @@ def parse_options() -> argparse.Namespace:
         parser.add_argument(f"--{flag}", action="store_true")
     for switch in SWITCHES:
         parser.add_argument(f"--{switch.replace('_', '-')}", choices=["on", "off"])
+    parser.add_argument("--locks", choices=["node", "cluster"])
     parser.add_argument("-j", type=int, default=3 * len(os.sched_getaffinity(0)) + 1, metavar="N")
     parser.add_argument("-k", metavar="EXPR")
     options = parser.parse_args()
@@ -56,6 +57,8 @@ def prepare(options: argparse.Namespace) -> Run:
     for switch, variable in SWITCHES.items():
         if wish := getattr(options, switch):
             os.environ[variable] = wish
+    if options.locks:
+        os.environ["DQLITEFS_LOCKS"] = options.locks
     if options.coverage:
         os.environ["DQLITEFS"] = str(builds.COVERAGE.directory / "dqlitefs")
         coverage.begin()

@@ -145,6 +145,12 @@ def fallbacks():
     return [f"--{option}={os.environ[name]}" for option, name in names.items() if os.environ.get(name)]
 
 
+def lock_mode():
+    """The option that DQLITEFS_LOCKS asks for, for all nodes of a run whose test does not choose a mode."""
+    wish = os.environ.get("DQLITEFS_LOCKS")
+    return [f"--locks={wish}"] if wish else []
+
+
 def transport():
     """The options of a node whose test does not care. What the machine is set to does not decide: one
     test that switches FUSE over io_uring on would do so for those that run beside it."""
@@ -590,6 +596,7 @@ class Node:
         command += ["--election-timeout", "3000"]
         if self.program == PROGRAM:  # the former one does not know it
             command += ["--no-protect"]  # its directories will be removed
+            command += lock_mode()
             if "--fuse-uring=on" not in self.options:  # that test is about the fast path
                 command += fallbacks()
         command += self.options
