@@ -213,15 +213,28 @@ void fsd_refusals_push(struct fsd_pend *pend, int error)
  * To store a page waits for a READ of it that is on its way. So no thread that serves requests does it.
  */
 
+void fsd_spoiled_push(struct fsd_pend *pend)
+{
+	const bool is_in_later_page = pend->op.spoiled.off >= behind(pend);
+
+	if (is_in_later_page && fsd_errands_push(pend->fs->ahead, pend))
+		return;
+	/* A store would wait for the page of this write, if that is locked. */
+	pend->write.stale_from = pend->off;
+	pend->op.forget_file = is_in_later_page;
+	fsd_refusals_push(pend, 0);
+}
+
 void fsd_ahead_store(struct fsd_pend *pend)
 {
-	const uint64_t page_bytes = (uint64_t)getpagesize();
-	uint64_t end = pend->off + pend->size;
+	struct fsd_session *session = pend->fs->session;
+	const struct wrep_spoiled *spoiled = &pend->op.spoiled;
 
-	assert(pend->write.cached && pend->op.longer);
+	assert(pend->write.cached && (pend->op.longer || spoiled->off));
+	if (spoiled->off && fsd_session_store_byte(session, pend->ino, spoiled->off, spoiled->byte))
+		drop(pend->fs, pend->ino, spoiled->off, 1);
 	/* Not the page in which the write ends: that is locked until the answer. Should the rest fail, the kernel asks as
 	 * it does without. */
-	end += (page_bytes - end % page_bytes) % page_bytes;
-	fsd_session_store_zeros(pend->fs->session, pend->ino, end, pend->op.longer);
+	fsd_session_store_zeros(session, pend->ino, behind(pend), pend->op.longer);
 	fuse_reply_write(pend->req, pend->size);
 }

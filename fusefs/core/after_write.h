@@ -1,5 +1,5 @@
 /* What the kernel's page cache needs between the outcome of a write and its reply: refused or outdated bytes are dropped,
- * and the next pages of a growing -wal are stored. Both may block, so they run as errands (pending.h).
+ * and the next bytes of a -wal are stored. Both may block, so they run as errands (pending.h).
  */
 #ifndef FUSEFS_CORE_AFTER_WRITE_H
 #define FUSEFS_CORE_AFTER_WRITE_H
@@ -18,8 +18,12 @@ void fsd_refusals_clean(struct fsd_pend *pend);
 
 /* ---- storing pages ahead ------------------------------------------------------------------------ */
 
-/* A write to a -wal has succeeded, behind which the file was made longer (op.longer). Give the kernel these pages, and
- * answer the write. [the task of fs->ahead, see pending.h] */
+/* A cached write to a -wal has succeeded, behind which a byte has changed (op.spoiled). Brings the cache up to date, and
+ * answers the write. [any thread; waits for nothing] */
+void fsd_spoiled_push(struct fsd_pend *pend);
+
+/* Gives the kernel that byte, or the pages by which the file was made longer behind the write (op.longer), and
+ * answers the write. [the task of fs->ahead, see pending.h] */
 void fsd_ahead_store(struct fsd_pend *pend);
 
 #endif

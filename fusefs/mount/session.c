@@ -78,6 +78,14 @@ int fsd_session_store_zeros(struct fsd_session *s, uint64_t number, uint64_t off
 	return rv;
 }
 
+int fsd_session_store_byte(struct fsd_session *s, uint64_t number, uint64_t off, uint8_t byte)
+{
+	struct fuse_bufvec bytes = FUSE_BUFVEC_INIT(1);
+
+	bytes.buf[0].mem = &byte;
+	return fuse_lowlevel_notify_store(s->fuse, number, (off_t)off, &bytes, 0);
+}
+
 /* While the mount starts, libfuse's complaint becomes part of the one error line. Only the main
  * thread and the INIT request write it. */
 static _Atomic bool is_starting;

@@ -177,6 +177,8 @@ static void reply_write(struct fsd_pend *pend, int result)
 		fsd_refusals_push(pend, -result);
 	else if (result)
 		fuse_reply_err(pend->req, -result);
+	else if (op->spoiled.off && pend->write.cached)
+		fsd_spoiled_push(pend);
 	else if (!pend->op.longer || !pend->write.cached || !fsd_errands_push(pend->fs->ahead, pend))
 		fuse_reply_write(pend->req, pend->size);
 }

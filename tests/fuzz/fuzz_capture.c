@@ -297,8 +297,6 @@ static void decide(struct run *r, const struct wrep_wal_txn *txn, bool restart)
 	}
 	must(wrep_capture_committed(r->capture) == 0, "what was agreed on cannot be written");
 	now = read_file(r);
-	if (former.frames && now.frames == former.frames && memcmp(r->file, r->agreed, now.bytes))
-		former.frames--; /* another page with the same checksum corrects the last frame */
 	must(now.frames > former.frames && now.page_size == page_size, "it is not in the file");
 	check_images(r, &former, &now, images, count, page_count);
 	r->agreed_log = now;

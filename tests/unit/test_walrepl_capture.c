@@ -219,6 +219,7 @@ static int write_piece(sqlite3_file *file, const uint8_t *buf, size_t len, uint6
 
 	rc = wrep_capture_write(h.capture, buf, len, off, &txn);
 	if (rc == 0) {
+		check(!wrep_capture_misses_commit(h.capture));
 		rc = REAL(file)->pMethods->xWrite(REAL(file), buf, (int)len, (sqlite3_int64)off);
 		check(rc == SQLITE_OK);
 		if (random_below(200) == 0)
@@ -1039,30 +1040,142 @@ static void new_generation_forgets_the_former_frames_and_leaves_the_file_its_siz
 	assert_false(wrep_wal_content_holds(s.c, 1, s.sum.hash[0]));
 }
 
-/* The last piece of a page equals what a former generation left there: a recovery would find the
- * transaction before that piece is written, so the piece before it has to wait. */
-static void piece_that_is_already_there_does_not_commit_unseen(void **state)
+/* What a recovery finds in the file. */
+static uint32_t recovered_frames(void)
+{
+	struct wrep_wal_position position;
+	struct wrep_capture *other;
+
+	assert_int_equal(wrep_capture_open(&other, s.fd), 0);
+	assert_int_equal(wrep_wal_content_position(other, &position), 0);
+	wrep_capture_close(other);
+	return position.frame_count;
+}
+
+/* Writes [off, end) with the result 0, which leaves `frames` for a recovery to find. */
+static void write_uncommitted(uint64_t off, uint64_t end, uint32_t frames)
 {
 	const struct wrep_wal_txn *txn;
-	uint64_t middle = frame_at(0) + 24 + 2000;
 
+	assert_int_equal(synth_write(off, end, &txn), 0);
+	assert_false(wrep_capture_misses_commit(s.c));
+	assert_int_equal(recovered_frames(), frames);
+}
+
+/* Writes [off, end), which commits the page that is laid out in `frame`. */
+static void write_commit(uint64_t off, uint64_t end, uint32_t frame)
+{
+	const struct wrep_wal_txn *txn;
+	uint8_t page[S_PAGE];
+
+	assert_int_equal(synth_write(off, end, &txn), 1);
+	assert_int_equal(wrep_capture_image(s.c, &txn->images[txn->image_count - 1], page), 0);
+	assert_memory_equal(page, s.bytes + frame_at(frame) + 24, S_PAGE);
+	commit_txn(txn);
+	assert_int_equal(recovered_frames(), frame + 1);
+}
+
+static void put_behind_the_capture(uint64_t off, uint64_t end)
+{
+	assert_int_equal(pwrite(s.fd, s.bytes + off, end - off, (off_t)off), (ssize_t)(end - off));
+	wrep_capture_forget(s.c);
+}
+
+/* Turns the page of a frame of zeros into another one with the same checksum, which differs from byte `at` on. */
+static void collide(uint32_t frame, size_t at)
+{
+	static const uint8_t words[12] = {1, 0, 0, 0, 255, 255, 255, 255, 255, 255, 255, 255};
+
+	memcpy(s.bytes + frame_at(frame) + 24 + at, words, sizeof(words));
+}
+
+/* The file holds zeros in the place of the page. The kernel splits its write before, among and behind the bytes that differ. */
+static void page_that_sums_like_the_previous_bytes_commits_at_its_last_byte(void **state)
+{
+	const uint64_t page = frame_at(0) + 24;
+
+	(void)state;
+	for (uint8_t split = 4; split < 32; split += 4) {
+		synth_header(false, split);
+		synth_frame(1, 1, 0);
+		write_uncommitted(0, 32, 0);
+		put_behind_the_capture(page, frame_at(1));
+		collide(0, 8);
+		write_uncommitted(frame_at(0), page, 0);
+		assert_int_equal(wrep_capture_spoiled(s.c).off, frame_at(1) - 1);
+		assert_int_equal(wrep_capture_spoiled(s.c).byte, file_byte(frame_at(1) - 1));
+		write_uncommitted(page, page + split, 0);
+		write_commit(page + split, frame_at(1), 0);
+	}
+}
+
+/* The last piece of a page equals what a former generation has left there. */
+static void piece_that_is_already_there_is_awaited(void **state)
+{
 	(void)state;
 	synth_header(false, 2);
 	synth_frame(1, 1, 'z');
-	assert_int_equal(pwrite(s.fd, s.bytes, 32, 0), 32);
-	assert_int_equal(pwrite(s.fd, s.bytes + middle, frame_at(1) - middle, (off_t)middle),
-			 (ssize_t)(frame_at(1) - middle));
-	assert_int_equal(synth_write(frame_at(0), frame_at(0) + 24, &txn), 0);
-	assert_int_equal(synth_write(frame_at(0) + 24, middle, &txn), 1);
-	assert_int_equal(synth_write(middle, frame_at(1), &txn), -EBUSY);
-	commit_txn(txn);
-	/* The rest changes nothing of what is committed. */
-	assert_int_equal(synth_write(middle, frame_at(1), &txn), 0);
-	assert_int_equal(committed_frames(), 1);
+	put_behind_the_capture(0, 32);
+	put_behind_the_capture(4096, frame_at(1));
+	write_uncommitted(frame_at(0), frame_at(0) + 24, 0);
+	write_uncommitted(frame_at(0) + 24, 4096, 0);
+	assert_int_equal(wrep_capture_spoiled(s.c).off, 0); /* the same call goes on */
+	write_commit(4096, frame_at(1), 0);
 }
 
-/* A write behind the scan position can complete it, too, by the hole that it leaves. */
-static void hole_that_completes_a_frame_is_seen(void **state)
+/* A writer has died after the header of its commit frame. The next one's first frame makes that frame valid. */
+static void commit_frame_of_a_dead_writer_commits_nothing(void **state)
+{
+	(void)state;
+	synth_header(false, 1);
+	synth_frame(1, 0, 'a');
+	synth_frame(2, 2, 'b');
+	put_behind_the_capture(0, 32);
+	put_behind_the_capture(frame_at(1), frame_at(2));
+	write_uncommitted(frame_at(0), frame_at(0) + 24, 0);
+	write_uncommitted(frame_at(0) + 24, frame_at(1), 0);
+	assert_int_equal(wrep_capture_spoiled(s.c).off, frame_at(2) - 1);
+	write_uncommitted(frame_at(1), frame_at(1) + 24, 0);
+	write_commit(frame_at(1) + 24, frame_at(2), 1);
+}
+
+/* A writer has died before it computed its checksums, and the daemon has applied a commit up to that writer's commit frame. */
+static void header_over_a_dead_writers_unsummed_frame_is_no_rewrite(void **state)
+{
+	(void)state;
+	synth_header(false, 1);
+	synth_frame(1, 0, 'a');
+	synth_frame(2, 2, 0);
+	strip_checksum(1);
+	write_uncommitted(0, frame_at(1), 0);
+	write_uncommitted(frame_at(0) + 24, frame_at(1), 0);
+	write_uncommitted(frame_at(1), frame_at(1) + 24, 0);
+	write_uncommitted(frame_at(1) + 24, frame_at(2), 0);
+	synth_header(false, 1);
+	synth_frame(1, 1, 'c');
+	put_behind_the_capture(frame_at(0), frame_at(1));
+	synth_frame(2, 2, 0);
+	collide(1, 0);
+	write_uncommitted(frame_at(1), frame_at(1) + 24, 1);
+	write_commit(frame_at(1) + 24, frame_at(2), 1);
+}
+
+/* The daemon's SQLite has written the header of a frame when the capture reads the file. */
+static void page_applied_over_bytes_with_its_checksum_is_read_again(void **state)
+{
+	(void)state;
+	synth_header(false, 1);
+	synth_frame(1, 1, 0);
+	put_behind_the_capture(0, frame_at(1));
+	assert_int_equal(committed_frames(), 1);
+	collide(0, 0);
+	put_behind_the_capture(frame_at(0) + 24, frame_at(1));
+	assert_true(wrep_wal_content_holds(s.c, 1,
+					   wrep_page_hash(1, s.bytes + frame_at(0) + 24, S_PAGE)));
+}
+
+/* A write behind the scan position can make that frame valid, too, by the hole that it leaves. */
+static void hole_that_completes_a_frame_is_refused(void **state)
 {
 	const struct wrep_wal_txn *txn;
 
@@ -1073,37 +1186,42 @@ static void hole_that_completes_a_frame_is_seen(void **state)
 	assert_int_equal(synth_write(0, 32, &txn), 0);
 	assert_int_equal(synth_write(frame_at(0), frame_at(0) + 24, &txn), 0);
 	assert_int_equal(wrep_capture_truncate(s.c, frame_at(1)), -EPERM);
-	assert_int_equal(synth_write(frame_at(1), frame_at(1) + 24, &txn), 1);
-	assert_int_equal(txn->end, frame_at(1));
-	wrep_capture_refused(s.c);
-	assert_int_equal(synth_write(frame_at(0) + 24, frame_at(1), &txn), 1);
-	commit_txn(txn);
-	assert_int_equal(committed_frames(), 1);
+	assert_int_equal(synth_write(frame_at(1), frame_at(1) + 24, &txn), -EPERM);
+	write_commit(frame_at(0), frame_at(1), 0);
 }
 
-/* After a refusal only the held-back write comes again, in whatever order. */
+/* After a refusal SQLite repeats the failed part of a split write: of a page, or of a header after a spill. */
 static void held_back_bytes_written_again_are_held_back_again(void **state)
 {
 	const struct wrep_wal_txn *txn;
 
 	(void)state;
-	synth_header(false, 1);
-	synth_frame(1, 0, 'a');
-	synth_frame(2, 2, 'b');
-	assert_int_equal(synth_write(0, 32, &txn), 0);
-	/* Headers last, the first of them at the very end. */
-	assert_int_equal(synth_write(frame_at(0) + 24, frame_at(1), &txn), 0);
-	assert_int_equal(synth_write(frame_at(1), frame_at(2), &txn), 0);
-	for (int i = 0; i < 3; i++) {
-		assert_int_equal(synth_write(frame_at(0), frame_at(0) + 24, &txn), 1);
-		assert_int_equal(txn->image_count, 2);
-		wrep_capture_refused(s.c);
-		assert_int_equal(committed_frames(), 0);
+	for (uint8_t spills = 0; spills < 2; spills++) {
+		const uint64_t end = spills ? frame_at(1) + 24 : frame_at(2);
+		uint8_t header[24];
+
+		synth_header(false, spills + 1);
+		synth_frame(1, 0, 'a');
+		synth_frame(2, 2, 'b' + spills);
+		write_uncommitted(0, frame_at(1), 0);
+		if (spills) {
+			write_uncommitted(frame_at(0) + 24, frame_at(1), 0);
+			memcpy(header, s.bytes + frame_at(1), sizeof(header));
+			strip_checksum(1);
+			write_uncommitted(frame_at(1), frame_at(1) + 24, 0);
+			write_uncommitted(frame_at(1) + 24, frame_at(2), 0);
+			memcpy(s.bytes + frame_at(1), header, sizeof(header));
+		}
+		write_uncommitted(frame_at(1), end - 8, 0);
+		for (int i = 0; i < 3; i++) {
+			assert_int_equal(synth_write(end - 8, end, &txn), 1);
+			assert_int_equal(txn->image_count, 2);
+			wrep_capture_refused(s.c);
+			assert_int_equal(committed_frames(), 0);
+		}
+		wrep_capture_forget(s.c);
+		write_commit(end - 8, end, 1);
 	}
-	wrep_capture_forget(s.c);
-	assert_int_equal(synth_write(frame_at(0), frame_at(0) + 24, &txn), 1);
-	commit_txn(txn);
-	assert_int_equal(committed_frames(), 2);
 }
 
 static void writes_below_the_committed_end_are_refused(void **state)
@@ -1407,16 +1525,15 @@ static void appended_frames_are_told_from_those_of_another_transaction(void **st
 	free(frames);
 }
 
-/* Frames written in any order, in pieces, some of them more than once: the transaction is complete
- * exactly with the write after which a recovery would find it. */
+/* Frames written in any order, in pieces, some of them more than once: a recovery finds nothing until the transaction is
+ * agreed, and the whole of it once its frames come in order. */
 static void random_order_of_pieces_completes_exactly_once(void **state)
 {
 	(void)state;
 	for (int round = 0; round < (getenv("DQLITEFS_SOAK") ? 400 : 100); round++) {
 		const struct wrep_wal_txn *txn = NULL;
-		uint8_t missing[sizeof(s.bytes)];
-		uint64_t left, end;
-		bool done = false;
+		uint64_t end;
+		int rc = 0;
 
 		random_round(round);
 		h.round = round;
@@ -1426,49 +1543,25 @@ static void random_order_of_pieces_completes_exactly_once(void **state)
 		while (frame_at(s.frames + 1) < end)
 			synth_frame(random_below(20) + 1, 0, (uint8_t)(1 + random_below(255)));
 		synth_frame(random_below(20) + 1, 20, (uint8_t)(1 + random_below(255)));
-		/* A byte of content is never 0, so that holes are no content. */
-		memset(missing, 1, sizeof(missing));
 		check(synth_write(0, 32, &txn) == 0);
-		memset(missing, 0, 32);
-		left = end - 32;
-		for (int step = 0; !done; step++) {
-			uint64_t off = 32 + random_below((uint32_t)end - 32);
+		for (int step = 0; rc != 1; step++) {
+			const uint64_t off = step < 60 ? 32 + random_below((uint32_t)end - 32) : 32;
 			uint64_t len = random_below(random_below(2) ? 9000 : 200) + 1;
-			uint64_t before = left;
-			int rc;
 
-			if (step > 300)
-				off = (uint64_t)((uint8_t *)memchr(missing, 1, end) - missing);
-			if (len > end - off)
+			if (len > end - off || step >= 60)
 				len = end - off;
-			for (uint64_t i = off; i < off + len; i++)
-				left -= missing[i];
-			/* A hole may by chance be right, where headers hold zeros: count those. */
 			rc = synth_write(off, off + len, &txn);
-			if (rc == 1) {
-				for (uint64_t i = 32; i < end; i++)
-					check(!missing[i] || (i >= off && i < off + len) ||
-					      s.bytes[i] == 0);
-				if (random_below(4) == 0) {
-					wrep_capture_refused(s.c);
-					left = before;
-					continue;
-				}
-				check(txn->end == end);
-				commit_txn(txn);
-				done = true;
-			} else if (rc == -EBADMSG) {
-				/* A commit frame that lacks nothing but its checksum: SQLite writes a
-				 * header in one piece, so there it is one that none will come for. */
-				for (uint64_t i = frame_at(s.frames - 1) + 16;
-				     i < frame_at(s.frames - 1) + 24; i++)
-					check(missing[i] && (i < off || i >= off + len));
-				left = before;
-			} else {
-				check(rc == 0 && left > 0);
-				memset(missing + off, 0, len);
+			check(rc == 1 || (step < 60 && (!rc || rc == -EPERM || rc == -EBADMSG)));
+			check(recovered_frames() == 0);
+			if (rc == 1 && random_below(4) == 0) {
+				wrep_capture_refused(s.c);
+				rc = 0;
 			}
 		}
+		check(txn->end == end);
+		commit_txn(txn);
+		for (uint64_t i = 0; i < end; i += 61)
+			check(file_byte(i) == s.bytes[i]);
 		check(committed_frames() == s.frames);
 		synth_teardown(NULL);
 	}
@@ -1478,24 +1571,15 @@ static void random_order_of_pieces_completes_exactly_once(void **state)
 
 /* ---- a writer that is no SQLite; tests/fuzz has more of him ---- */
 
-static void header_that_comes_last_completes_a_transaction(void **state)
+static void header_that_comes_last_commits_nothing(void **state)
 {
-	const struct wrep_wal_txn *txn;
-
 	(void)state;
 	synth_header(false, 1);
 	synth_frame(1, 0, 'a');
 	synth_frame(2, 2, 'b');
-	assert_int_equal(synth_write(frame_at(0), frame_at(2), &txn), 0);
-	assert_int_equal(synth_write(0, frame_at(0), &txn), 1);
-	assert_int_equal(txn->image_count, 2);
-	wrep_capture_refused(s.c);
-	assert_int_equal(committed_frames(), 0);
-	/* in two pieces, and over itself */
-	assert_int_equal(synth_write(0, 9, &txn), 0);
-	assert_int_equal(synth_write(9, frame_at(0), &txn), 1);
-	commit_txn(txn);
-	assert_int_equal(committed_frames(), 2);
+	write_uncommitted(frame_at(0), frame_at(2), 0);
+	write_uncommitted(0, frame_at(0), 0);
+	write_commit(frame_at(1), frame_at(2), 1);
 }
 
 static void same_header_again_leaves_no_frame_out(void **state)
@@ -1534,9 +1618,8 @@ static void hole_of_a_refused_write_completes_nothing(void **state)
 	assert_int_equal(synth_write(inside, frame_at(1), &txn), 0);
 	assert_int_equal(synth_write(frame_at(1), frame_at(2), &txn), 0);
 	s.bytes[inside] = 0;
-	assert_int_equal(synth_write(inside, frame_at(1), &txn), 1);
-	assert_int_equal(txn->image_count, 2);
-	commit_txn(txn);
+	write_uncommitted(inside, frame_at(1), 0);
+	write_commit(frame_at(1), frame_at(2), 1);
 }
 
 static void half_a_write_completes_nothing(void **state)
@@ -1571,15 +1654,19 @@ int main(void)
 		synth_test(refused_generation_leaves_the_former_one),
 		synth_test(frames_of_a_former_generation_are_no_transaction),
 		synth_test(new_generation_forgets_the_former_frames_and_leaves_the_file_its_size),
-		synth_test(piece_that_is_already_there_does_not_commit_unseen),
-		synth_test(hole_that_completes_a_frame_is_seen),
+		synth_test(page_that_sums_like_the_previous_bytes_commits_at_its_last_byte),
+		synth_test(piece_that_is_already_there_is_awaited),
+		synth_test(commit_frame_of_a_dead_writer_commits_nothing),
+		synth_test(header_over_a_dead_writers_unsummed_frame_is_no_rewrite),
+		synth_test(page_applied_over_bytes_with_its_checksum_is_read_again),
+		synth_test(hole_that_completes_a_frame_is_refused),
 		synth_test(held_back_bytes_written_again_are_held_back_again),
 		synth_test(writes_below_the_committed_end_are_refused),
 		synth_test(header_written_in_pieces_starts_a_generation),
 		synth_test(invalid_headers_are_ordinary_writes),
 		synth_test(forgetting_reads_what_other_hands_wrote),
 		synth_test(frame_that_comes_again_may_be_padding),
-		synth_test(header_that_comes_last_completes_a_transaction),
+		synth_test(header_that_comes_last_commits_nothing),
 		synth_test(same_header_again_leaves_no_frame_out),
 		synth_test(hole_of_a_refused_write_completes_nothing),
 		synth_test(half_a_write_completes_nothing),

@@ -6,7 +6,6 @@
 #include "../rig/replica_rig.h"
 #include "db/db.h"
 #include "pages/capture.h"
-#include "pages/pagesum.h"
 #include "sqlite/formats.h"
 #include "sqlite/wal_index.h"
 
@@ -68,7 +67,7 @@ static void zeros_ahead_complete_no_refused_transaction(void **state)
 	for (uint32_t i = 0; i < FRAMES - 1; i++)
 		assert_int_equal(write_piece(wal, i ? 32 + i * FRAME : 0, 32 + (i + 1) * FRAME, &o),
 				 0);
-	/* With zeros ahead the first piece may be all that there is to it. */
+	/* With zeros ahead the first piece would make the frame valid. */
 	rc = write_piece(wal, 32 + (FRAMES - 1) * FRAME, split, &o);
 	if (!rc)
 		rc = write_piece(wal, split, sizeof bytes, &o);
@@ -245,49 +244,6 @@ static void failed_rest_of_a_committed_write_invalidates_the_wal_index(void **st
 	close_database(file);
 }
 
-/* Two freelist trunk pages with one checksum. The first lies in the -wal when SQLite appends a frame with the second. */
-static void page_that_only_sums_like_the_previous_one_is_committed_too(void **state)
-{
-	static const uint8_t previous[PAGE] = {[7] = 2, [11] = 9, [15] = 10, [19] = 8};
-	static const uint8_t real[PAGE] = {[7] = 3, [11] = 10, [15] = 7, [19] = 6};
-	struct wrep_wal_header header = {.page_size = PAGE, .salt = {1, 2}};
-	struct wrep_wal_frame frame = {.pgno = 2, .page_count = 2};
-	const uint64_t hash = wrep_page_hash(2, real, PAGE);
-	struct wrep_file *file, *wal;
-	struct op o;
-
-	lead();
-	file = make_database("a.db");
-	assert_int_equal(write_transaction(file, 2, 1, &o), WREP_PENDING);
-	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
-	assert_int_equal(wait_op(&o), 0);
-	wal = create_side_file("a.db-wal");
-	wrep_wal_header_encode(&header, bytes);
-	memset(bytes + 32, 0, 24);
-	memcpy(bytes + 56, previous, PAGE);
-	assert_int_equal(write_piece(wal, 0, 32 + FRAME, &o), 0);
-
-	wrep_wal_frame_encode(&header, header.sum, &frame, real, bytes + 32);
-	memcpy(bytes + 56, real, PAGE);
-	assert_int_equal(write_piece(wal, 32, 56, &o), WREP_PENDING);
-	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
-	assert_int_equal(wait_op(&o), 0);
-	bytes[56 + CONTENT] = 1;
-	assert_int_equal(write_piece(wal, 56, 32 + FRAME, &o), -EPERM);
-	bytes[56 + CONTENT] = 0;
-	assert_int_equal(write_piece(wal, 56, 32 + FRAME, &o), WREP_PENDING);
-	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
-	assert_int_equal(wait_op(&o), 0);
-
-	pthread_mutex_lock(&file->db->lock);
-	assert_int_equal(file->db->state.sum.hash[1], hash);
-	assert_true(wrep_wal_content_holds(file->db->capture, 2, hash));
-	pthread_mutex_unlock(&file->db->lock);
-	assert_int_equal(frames_in_the_file(file->db), 1);
-	close_side_file(wal);
-	close_database(file);
-}
-
 /* ---- disk errors ---- */
 
 /* Makes the daemon's reads (O_WRONLY) or writes (O_RDONLY) of a side file fail, or work again (O_RDWR). */
@@ -352,9 +308,6 @@ int main(void)
 			writer_of_a_removed_database_does_not_read_back_previous_pages, setup,
 			teardown),
 		cmocka_unit_test_setup_teardown(failed_rest_of_a_committed_write_invalidates_the_wal_index, setup, teardown),
-		cmocka_unit_test_setup_teardown(
-			page_that_only_sums_like_the_previous_one_is_committed_too, setup,
-			teardown),
 		cmocka_unit_test_setup_teardown(unreadable_journal_acknowledges_no_commit, setup,
 						teardown),
 		cmocka_unit_test_setup_teardown(

@@ -152,7 +152,7 @@ bool wrep_wal_is_cut(struct wrep_db *db, uint64_t size) REQUIRES(db->lock);
 uint64_t wrep_wal_lengthen(const struct wrep_file *f, uint64_t end) REQUIRES(f->db->lock);
 /* Judges an application's write to the -wal as wrep_capture_write() does, and also refuses what could not be
  * replicated although the capture accepts it. Logs the cause of a refusal. Returns 0, 1, -EPERM, -EBUSY, -EFBIG,
- * -EIO or -ENOMEM. */
+ * -EIO, -ENOMEM or -ENOSPC. */
 int wrep_wal_judge(struct wrep_db *db, const void *buf, size_t len, uint64_t off,
 		   const struct wrep_wal_txn **txn) REQUIRES(db->lock);
 /* Does the write replace the header of a -wal by another, so that its frames count no more? */

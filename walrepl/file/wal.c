@@ -135,7 +135,7 @@ int wrep_wal_judge(struct wrep_db *db, const void *buf, size_t len, uint64_t off
 	if (rc == -EBADMSG) /* SQLite before 3.53 after a spill and a ROLLBACK TO: see capture.c */
 		return refuse_commit(db, "this SQLite wrote a transaction that no recovery would "
 					 "find; use a newer SQLite, or a larger PRAGMA cache_size");
-	if (rc == 0 && wrep_capture_misses_commit(db->capture, buf, len, off)) {
+	if (rc == 0 && wrep_capture_misses_commit(db->capture)) {
 		wrep_capture_forget(db->capture);
 		return refuse_commit(db,
 				     "its WAL frames have wrong checksums; a VFS that changes "
@@ -145,7 +145,7 @@ int wrep_wal_judge(struct wrep_db *db, const void *buf, size_t len, uint64_t off
 	if (rc == -EPERM)
 		wrep_logf(db->w, 'W',
 			  "write refused: it would change committed frames of "
-			  "the -wal database=%s offset=%llu",
+			  "the -wal, or commit frames out of order database=%s offset=%llu",
 			  db->name, (unsigned long long)off);
 	return rc;
 }

@@ -236,7 +236,7 @@ static bool is_unpublished(struct wrep_db *db) REQUIRES(db->lock)
 	return is;
 }
 
-/* A write to the -wal has failed. It may be the rest of a split write whose first piece was committed. SQLite then never
+/* A write to the -wal has failed. It may be padding behind a commit frame that was committed. SQLite then never
  * publishes that transaction, and the next writer would overwrite it, so the next reader has to recover the wal-index. */
 static void recover_after_failure(struct wrep_db *db, struct wrep_file *wal) REQUIRES(db->lock)
 {
@@ -254,6 +254,8 @@ static int capture_wal(struct wrep_db *db, const struct wrep_write *w, bool *unf
 	const struct wrep_wal_txn *txn;
 	int rc = wrep_wal_judge(db, w->bytes, w->len, w->off, &txn);
 
+	if (rc >= 0)
+		w->op->spoiled = wrep_capture_spoiled(db->capture);
 	if (rc == 1 && txn->repeats && is_unpublished(db)) {
 		rc = wrep_space_asked(db->w, wrep_capture_committed(db->capture));
 		if (rc == -ENOSPC)

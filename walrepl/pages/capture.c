@@ -6,7 +6,8 @@
  * a transaction, and that write is held back.
  *
  * The judgement is: were this write put into the backing file, would a recovery find one more
- * commit frame there? It holds at every write, so the backing file alone never holds a transaction
+ * commit frame there? If so, and the write is the last one of that frame, it is held back. If the writer has more of the
+ * frame to write, the frame is spoiled (await_writer()). So the backing file alone never holds a transaction
  * that was not agreed, whatever the writer does. The invariant, between any two calls:
  *
  *   In the backing file the frames before the scan position are valid, no commit frame is among those
@@ -17,7 +18,7 @@
  * fills the hole in front of it with zeros, as a longer truncation does; another header, which makes the
  * frames that are there already valid or not, so that they are read (`recheck`). A write into a frame
  * before it moves the scan position back first. A header is not changed, nor a committed frame, but by one
- * that starts a new generation at offset 0, or by a correction (correct_last()). A refused write changes nothing: the scan goes back to the
+ * that starts a new generation at offset 0. A refused write changes nothing: the scan goes back to the
  * first byte that the write would have changed, the hole included. And where a write was let through, but
  * only a part of it got into the file (a full disk), that part was never judged: what follows the committed
  * end is judged then, and made invalid if it completes something (wrep_capture_write_failed()).
@@ -37,7 +38,6 @@
 #include "bytes.h"
 #include "pages/pagesum.h"
 #include "pages/wal_chain.h"
-#include "scope.h"
 #include "sqlite/formats.h"
 #include "whole.h"
 
@@ -54,6 +54,8 @@ struct wrep_capture {
 
 	/* Where SQLite ends its transactions. */
 	struct wrep_wal_append append;
+	uint64_t ended; /* the frames up to the commit frame that the last write has ended, or 0 */
+	struct wrep_spoiled spoiled; /* by the last write */
 
 	/* SQLite was seen doing this: the frame (+ 1) whose header it wrote and whose page is next, and
 	 * the lowest frame whose page it overwrote since it last appended a frame with a checksum. */
@@ -83,6 +85,7 @@ struct wrep_capture {
 };
 
 #define RESERVE_BYTES (256u << 10) /* of room in the backing file, ahead */
+#define KERNEL_PAGE_BYTES 4096u	   /* every page size of Linux is a multiple */
 
 /* ---- what is appended ------------------------------------------------------------------------- */
 
@@ -153,6 +156,7 @@ int wrep_capture_write_failed(struct wrep_capture *c, uint64_t off)
 	int rc;
 
 	assert(!c->undecided);
+	c->append.unsummed = 0;
 	wrep_wal_chain_reset(&c->chain);
 	rc = wrep_wal_chain_load(&c->chain);
 	if (rc != 0 || !c->chain.header_valid)
@@ -265,8 +269,7 @@ static int hold_back(struct wrep_capture *c, const struct wrep_wal_write *w, uin
 
 /* ---- writes ------------------------------------------------------------------------------------ */
 
-/* The part of a write that lies below the committed end may only repeat what is there. A prepared
- * page whose last piece equalled what lay there before it counts as written before that piece comes. */
+/* The part of a write that lies below the committed end may only repeat what is there. */
 static int check_committed(const struct wrep_capture *c, const struct wrep_wal_write *w)
 {
 	uint64_t end = wrep_wal_chain_committed_end(&c->chain) < wrep_wal_write_end(w)
@@ -419,6 +422,60 @@ static int check_checksums_will_come(struct wrep_capture *c, const struct wrep_w
 	return 0;
 }
 
+/* Is the rest of the commit frame `frame` in the same write(2) as `w`? The kernel splits a write where one of its pages ends.
+ * SQLite itself splits only padding, at the end of a sector. */
+static bool is_split_by_kernel(const struct wrep_capture *c, const struct wrep_wal_write *w,
+			       uint32_t frame)
+{
+	const uint64_t page = wrep_wal_chain_offset(&c->chain, frame) + WREP_FRAME_HEADER_BYTES;
+
+	return wrep_wal_write_end(w) > page && wrep_wal_write_end(w) % KERNEL_PAGE_BYTES == 0 &&
+	       !repeats_last(c, frame + 1);
+}
+
+/* Leaves in `*commits` only the commit frames that the writer has ended.
+ *
+ * A frame can be valid earlier, with bytes that an older frame has left in its place. They are mostly what the writer is about
+ * to write, but the checksum does not prove that: on a little-endian machine, only 16 of its bits tell two lists of small page
+ * numbers apart. Nor may such a frame stay valid, since a recovery would find it if the writer died. So the last byte that the
+ * writer has yet to write is changed, which always changes the checksum. The frame becomes valid again with that byte.
+ *
+ * 0; -EPERM if there is no such byte, which takes another order of writes than SQLite's; or the -errno of the file. */
+static int await_writer(struct wrep_capture *c, const struct wrep_wal_write *w, uint32_t *commits)
+{
+	const uint32_t found = *commits;
+	uint32_t frame = c->chain.committed;
+	uint64_t start, last;
+	uint8_t byte;
+	int rc;
+
+	for (*commits = frame; frame < found; frame++) {
+		if (c->chain.frames[frame].page_count && frame >= c->ended)
+			break;
+		if (c->chain.frames[frame].page_count)
+			*commits = frame + 1;
+	}
+	if (frame == found)
+		return 0;
+	start = wrep_wal_chain_offset(&c->chain, frame);
+	last = c->append.is_rewrite && c->append.start == start
+		       ? start + WREP_FRAME_HEADER_BYTES - 1
+		       : wrep_wal_chain_offset(&c->chain, (uint64_t)frame + 1) - 1;
+	/* Until a new header is in the file, the bytes behind it are committed ones. */
+	if (last < wrep_wal_write_end(w) || c->before_committed > c->chain.committed) {
+		wrep_wal_chain_reset(&c->chain);
+		return -EPERM;
+	}
+	rc = rlog_read_exact(c->chain.fd, &byte, 1, last);
+	if (rc != 0)
+		return rc;
+	byte++;
+	if (!is_split_by_kernel(c, w, frame))
+		c->spoiled = (struct wrep_spoiled){.off = last, .byte = byte};
+	wrep_wal_chain_set_scan(&c->chain, frame);
+	return rlog_write_all(c->chain.fd, &byte, 1, last);
+}
+
 /* The frames in the write, from `from` on. Sets `*commits` when a transaction is complete. */
 static int write_frames(struct wrep_capture *c, const struct wrep_wal_write *w, uint64_t old_size,
 			uint32_t *commits)
@@ -438,63 +495,10 @@ static int write_frames(struct wrep_capture *c, const struct wrep_wal_write *w, 
 	if (concerns_scan(c, w, old_size))
 		rc = wrep_wal_chain_advance(&c->chain, w, commits);
 	if (rc == 0)
+		rc = await_writer(c, w, commits);
+	if (rc == 0)
 		rc = wrep_wal_chain_absorb(&c->chain, w);
 	return rc != 0 || *commits > c->chain.committed ? rc : check_checksums_will_come(c, w);
-}
-
-/* Does `w` bring more of the page of the last committed frame, behind the write that completed that frame? */
-static bool continues_last(const struct wrep_capture *c, const struct wrep_wal_write *w)
-{
-	const uint64_t end = wrep_wal_chain_committed_end(&c->chain);
-
-	return c->held_committed == c->chain.committed && w->off >= c->held_off + c->held_len &&
-	       w->off >= end - c->chain.header.page_size && wrep_wal_write_end(w) <= end;
-}
-
-/* A frame counts as written once its checksum is right, which may be with the bytes that lay there before. But SQLite's
- * checksum is weak: on a little-endian machine only 16 of its bits tell two lists of small page numbers apart. So the real page
- * may differ from the committed one. It then becomes a transaction of its own, before SQLite publishes either.
- *
- * As judge(); -EPERM if the write would make the frame invalid. */
-static int correct_last(struct wrep_capture *c, const struct wrep_wal_write *w,
-			const struct wrep_wal_txn **txn)
-{
-	const uint32_t last = c->chain.committed - 1, page_size = c->chain.header.page_size;
-	const uint32_t *before = last ? c->chain.frames[last - 1].sum : c->chain.header.sum;
-	const uint64_t start = wrep_wal_chain_offset(&c->chain, last);
-	const size_t len = (size_t)wrep_wal_frame_bytes(page_size);
-	AUTO_FREE uint8_t *bytes = malloc(len);
-	struct wrep_wal_frame frame;
-	const uint8_t *page;
-	int rc;
-
-	if (!bytes)
-		return -ENOMEM;
-	if (rlog_read_exact(c->chain.fd, bytes, len, start) != 0)
-		return -EIO;
-	if (wrep_array_reserve(&c->txn.images, &c->image_capacity, 1, sizeof(*c->txn.images)))
-		return -ENOMEM;
-	wrep_wal_write_overlay(w, bytes, start, len);
-	page = bytes + WREP_FRAME_HEADER_BYTES;
-	if (!wrep_wal_frame_parse(&c->chain.header, before, bytes, page, &frame) ||
-	    frame.pgno > frame.page_count || frame.pgno == wrep_lock_page(page_size))
-		return -EPERM;
-	c->txn.images[0] =
-		(struct wrep_wal_image){.pgno = frame.pgno,
-					.hash = wrep_page_hash(frame.pgno, page, page_size),
-					.offset = start + WREP_FRAME_HEADER_BYTES};
-	c->txn.image_count = 1;
-	c->txn.page_size = page_size;
-	c->txn.page_count = frame.page_count;
-	c->txn.end = start + len;
-	c->txn.repeats = false;
-	c->held_restart = false;
-	c->size_before = c->chain.size;
-	rc = hold_back(c, w, c->chain.committed);
-	if (rc != 0)
-		return rc;
-	*txn = &c->txn;
-	return 1;
 }
 
 /* All of wrep_capture_write() but its cleanup: on an error the state is no longer to be trusted,
@@ -511,14 +515,14 @@ static int judge(struct wrep_capture *c, const struct wrep_wal_write *w,
 		rc = write_header(c, w, &restart);
 	else if (w->off < wrep_wal_chain_committed_end(&c->chain))
 		rc = check_committed(c, w);
-	if (rc == -EPERM && c->chain.committed > 0 && continues_last(c, w))
-		return correct_last(c, w, txn);
 	if (rc != 0)
 		return rc;
 	if (c->chain.size < wrep_wal_write_end(w))
 		c->chain.size = wrep_wal_write_end(w);
-	if (!c->chain.header_valid ||
-	    wrep_wal_write_end(w) <= wrep_wal_chain_committed_end(&c->chain))
+	if (!c->chain.header_valid)
+		return 0;
+	c->ended = wrep_wal_append_follow(&c->append, &c->chain, w);
+	if (wrep_wal_write_end(w) <= wrep_wal_chain_committed_end(&c->chain))
 		return 0;
 	commits = c->chain.committed;
 	rc = write_frames(c, w, old_size, &commits);
@@ -546,6 +550,8 @@ int wrep_capture_write(struct wrep_capture *c, const void *buf, size_t len, uint
 
 	if (c->undecided)
 		return -EBUSY;
+	c->ended = 0;
+	c->spoiled = (struct wrep_spoiled){0};
 	if (len == 0)
 		return 0;
 	if (off > INT64_MAX || len > INT64_MAX - off)
@@ -557,6 +563,8 @@ int wrep_capture_write(struct wrep_capture *c, const void *buf, size_t len, uint
 	memcpy(c->before, c->chain.header_bytes, sizeof(c->before));
 	c->before_committed = c->chain.committed;
 	rc = judge(c, &w, txn);
+	if (rc < 0) /* no checksums will follow */
+		c->append.unsummed = 0;
 	if (rc < 0 && rc != -EPERM)
 		wrep_wal_chain_reset(&c->chain);
 	return rc;
@@ -568,12 +576,14 @@ bool wrep_capture_lacks_header(struct wrep_capture *c, uint64_t off)
 	       !c->chain.header_valid;
 }
 
-bool wrep_capture_misses_commit(struct wrep_capture *c, const void *buf, size_t len, uint64_t off)
+bool wrep_capture_misses_commit(const struct wrep_capture *c)
 {
-	const struct wrep_wal_write w = {.data = buf, .len = len, .off = off};
+	return c->ended > c->chain.committed;
+}
 
-	return c->chain.header_valid &&
-	       wrep_wal_append_follow(&c->append, &c->chain, &w) > c->chain.committed;
+struct wrep_spoiled wrep_capture_spoiled(const struct wrep_capture *c)
+{
+	return c->spoiled;
 }
 
 uint64_t wrep_capture_uncommitted(struct wrep_capture *c, size_t len, uint64_t off)
@@ -684,11 +694,7 @@ int wrep_capture_committed(struct wrep_capture *c)
 		wrep_wal_chain_reset(&c->chain);
 		return rc;
 	}
-	assert(c->chain.committed <= c->held_committed && c->held_committed <= c->chain.scanned);
-	if (c->chain.committed == c->held_committed) { /* a correction */
-		c->chain.frames[c->chain.committed - 1].hash = c->txn.images[0].hash;
-		c->content.drops = c->chain.drops - 1; /* the index is built again */
-	}
+	assert(c->chain.committed < c->held_committed && c->held_committed <= c->chain.scanned);
 	c->chain.committed = c->held_committed;
 	begin_appends(c);
 	return 0;

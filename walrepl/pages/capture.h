@@ -1,10 +1,9 @@
 /* Which of the writes to a -wal completes a transaction. Private to walrepl.
  *
- * Judged by content, never by the shape of the writes: a transaction is complete at the write after
- * which the chain of frame checksums is valid from the last committed frame through a frame whose
- * "database size" field is not zero (SQLite's file format, section 4). The kernel may split and
- * merge an application's writes at page boundaries; SQLite rewrites frames in place after a cache
- * spill, with headers (and their checksums) last. None of that matters here.
+ * A transaction is complete when two things hold. The chain of frame checksums is valid from the last committed frame through
+ * a frame whose "database size" field is not zero (SQLite's file format, section 4). And the writer has written all of that
+ * frame: its header and then its page, or, after a cache spill, its header once more (wal_chain.h). The kernel may split
+ * these writes anywhere.
  *
  * The caller serialises all calls on one capture (the database's lock).
  */
@@ -13,6 +12,7 @@
 
 #include <stdbool.h>
 #include "pages/pagesum.h"
+#include "walrepl.h"
 
 struct wrep_capture;
 
@@ -50,13 +50,13 @@ void wrep_capture_forget(struct wrep_capture *c);
  *   1         it completes the transaction `*txn` (owned by the capture, valid until committed or
  *             refused): hold the bytes back;
  *   -EPERM    it would change what is committed (a whole header that starts a new WAL generation at
- *             offset 0 is allowed; so is writing again the same bytes, and the rest of the last frame's
- *             page with the same checksum, which is a transaction);
+ *             offset 0 is allowed; so is writing again the same bytes), or make a commit frame valid that was
+ *             not written in order;
  *   -EBUSY    a transaction is undecided;
  *   -EBADMSG  it ends a transaction whose frames have no checksums and never will: the work of an
  *             older SQLite (3.40 is one) after a cache spill and a ROLLBACK TO. The application sees
  *             an I/O error and rolls back; a larger `PRAGMA cache_size` avoids it. Log it;
- *   -EFBIG, -EIO, -ENOMEM. */
+ *   -EFBIG, -EIO, -ENOMEM, -ENOSPC. */
 int wrep_capture_write(struct wrep_capture *c, const void *buf, size_t len, uint64_t off,
 		       const struct wrep_wal_txn **txn);
 
@@ -64,9 +64,13 @@ int wrep_capture_write(struct wrep_capture *c, const void *buf, size_t len, uint
  * file, and would publish frames that no capture can find. */
 bool wrep_capture_lacks_header(struct wrep_capture *c, uint64_t off);
 
-/* Call it for each write that wrep_capture_write() has accepted as a regular one. Returns true if SQLite would
- * nevertheless publish a transaction after it. */
-bool wrep_capture_misses_commit(struct wrep_capture *c, const void *buf, size_t len, uint64_t off);
+/* wrep_capture_write() has just returned 0. Would SQLite nevertheless publish a transaction after that write? */
+bool wrep_capture_misses_commit(const struct wrep_capture *c);
+
+/* wrep_capture_write() has just accepted a write. It may have changed a byte behind it in the backing file, to keep a commit
+ * frame invalid until the writer has written it. Returns that byte if the kernel's cache needs it too. It does not if the same
+ * write(2) goes on to that byte: the kernel then overwrites it, or drops its page at a failure. */
+struct wrep_spoiled wrep_capture_spoiled(const struct wrep_capture *c);
 
 /* The caller failed to put an ordinary write at `off` into the backing file, or put only a part of it there: what
  * that part might complete is made invalid. 0; -errno: it could not be (the caller stops the node). */

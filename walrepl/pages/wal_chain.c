@@ -181,21 +181,26 @@ void wrep_wal_chain_start_generation(struct wrep_wal_chain *c,
 	c->recheck = true; /* there may be frames in the file that it makes valid */
 }
 
-/* Is the last committed frame still where it was? Its checksum vouches for all before it. */
+/* Is the last committed frame still where it was? Its checksum vouches for all before it, but not for its own page: the frame
+ * may have been read while the daemon's SQLite had written only its header. */
 static bool committed_frames_remain(struct wrep_wal_chain *c, const uint8_t *header_bytes)
 {
-	uint8_t bytes[WREP_FRAME_HEADER_BYTES], expected[WREP_FRAME_HEADER_BYTES];
+	const size_t bytes = (size_t)wrep_wal_frame_bytes(c->header.page_size);
+	uint8_t expected[WREP_FRAME_HEADER_BYTES];
 	const struct wrep_wal_chain_frame *last;
 
 	if (!c->header_valid || c->committed == 0 || c->size < wrep_wal_chain_committed_end(c) ||
 	    memcmp(header_bytes, c->header_bytes, sizeof(c->header_bytes)) != 0)
 		return false;
 	last = &c->frames[c->committed - 1];
-	if (rlog_read_exact(c->fd, bytes, sizeof(bytes),
-			    wrep_wal_chain_offset(c, c->committed - 1)) != 0)
+	c->cached = 0;
+	if (wrep_array_reserve(&c->cache, &c->cache_capacity, bytes, 1) != 0 ||
+	    rlog_read_exact(c->fd, c->cache, bytes, wrep_wal_chain_offset(c, c->committed - 1)) != 0)
 		return false;
 	wrep_wal_frame_header(&c->header, last->pgno, last->page_count, last->sum, expected);
-	return memcmp(bytes, expected, sizeof(bytes)) == 0;
+	return memcmp(c->cache, expected, sizeof(expected)) == 0 &&
+	       wrep_page_hash(last->pgno, c->cache + sizeof(expected), c->header.page_size) ==
+		       last->hash;
 }
 
 int wrep_wal_chain_load(struct wrep_wal_chain *c)
@@ -222,7 +227,6 @@ int wrep_wal_chain_load(struct wrep_wal_chain *c)
 	}
 	if (committed_frames_remain(c, bytes)) {
 		c->scanned = c->committed;
-		c->cached = 0;
 	} else {
 		wrep_wal_chain_start_generation(c, bytes, &header);
 	}
@@ -254,18 +258,22 @@ static bool follow_frame(struct wrep_wal_append *a, const struct wrep_wal_write 
 	const uint64_t page = start + WREP_FRAME_HEADER_BYTES;
 	const uint64_t reached = wrep_wal_write_end(w) < end ? wrep_wal_write_end(w) : end;
 
-	if (reached > page)
-		a->unsummed = 0;
-	if (w->off <= start)
+	if (w->off <= start) {
 		a->start = start;
-	else if (a->start != start || w->off > a->end)
+		a->is_rewrite = a->unsummed == start;
+	}
+	if (reached > page)
+		a->is_rewrite = false;
+	if (reached > page || a->is_rewrite)
+		a->unsummed = 0;
+	if (w->off > start && (a->start != start || w->off > a->end))
 		return false;
 	a->end = reached;
 	wrep_wal_write_overlay(w, a->header, start, sizeof(a->header));
 	if (reached < page || rlog_get_be32(a->header + 4) == 0)
 		return false;
 	if (!wrep_wal_frame_is_unsummed(a->header))
-		return reached == end || a->unsummed == start;
+		return reached == end || a->is_rewrite;
 	if (reached == end)
 		a->unsummed = start;
 	return false;
@@ -281,6 +289,11 @@ uint64_t wrep_wal_append_follow(struct wrep_wal_append *a, const struct wrep_wal
 		*a = (struct wrep_wal_append){0};
 	else
 		frame = (w->off - WREP_WAL_HEADER_BYTES) / frame_bytes;
+	if (a->committed != chain->committed ||
+	    memcmp(a->salt, chain->header.salt, sizeof(a->salt)) != 0)
+		a->unsummed = 0;
+	a->committed = chain->committed;
+	memcpy(a->salt, chain->header.salt, sizeof(a->salt));
 	for (uint64_t start = wrep_wal_chain_offset(chain, frame); start < wrep_wal_write_end(w);
 	     start += frame_bytes) {
 		frame++;

@@ -104,8 +104,8 @@ int wrep_wal_chain_absorb(struct wrep_wal_chain *c, const struct wrep_wal_write 
 /* Finds the last write of a transaction by the order of SQLite's writes, whatever the checksums say.
  *
  * SQLite publishes a transaction in the wal-index after its last write to the -wal has succeeded, and
- * readers do not verify frames. The capture finds transactions by their checksums. If both disagree,
- * for example because a VFS shim changes pages after SQLite has summed them, the last write must fail.
+ * readers do not verify frames. So that write is the one to hold back. It must fail if the checksums are wrong,
+ * for example because a VFS shim changes pages after SQLite has summed them.
  *
  * In sqlite3WalFrames() (wal.c) a transaction ends in one of two ways:
  *
@@ -121,13 +121,17 @@ struct wrep_wal_append {
 	/* The frame whose header was written last. Its bytes [start, end) were written without a gap. */
 	uint64_t start, end;
 	uint8_t header[WREP_FRAME_HEADER_BYTES];
-	/* Where the commit frame starts that waits for its checksum, or 0. */
+	bool is_rewrite; /* that header brings the checksum of a commit frame, and no page follows */
+	/* Where the commit frame starts that waits for its checksum, or 0. Its writer is gone if the daemon has appended
+	 * since, or has started a generation. */
 	uint64_t unsummed;
+	uint32_t committed;
+	uint8_t salt[8];
 };
 
 /* Follows a write to a -wal with a valid header. If the write ends a transaction, returns the number
- * of frames up to and including its commit frame; otherwise 0. A repeated write gives the same result:
- * SQLite repeats the failed part of a write that the kernel has split. */
+ * of frames up to and including its commit frame; otherwise 0. SQLite repeats the failed part of a write
+ * that the kernel has split, which gives the same result. */
 uint64_t wrep_wal_append_follow(struct wrep_wal_append *a, const struct wrep_wal_chain *chain,
 				const struct wrep_wal_write *w);
 

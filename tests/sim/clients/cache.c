@@ -318,6 +318,18 @@ static void store_zeros(struct inode *inode, uint64_t off, uint64_t end)
 	inode->st.st_size = (off_t)MAX(size_of(inode), end);
 }
 
+/* As fusefs/core/after_write.c, behind a write that ends at `end`. */
+static void store_spoiled(struct inode *inode, uint64_t end, struct wrep_spoiled spoiled)
+{
+	const size_t index = spoiled.off / PAGE_BYTES;
+	struct page *page = page_await(inode, index);
+
+	if (page && index == (end - 1) / PAGE_BYTES)
+		page_drop(inode, index);
+	else if (page)
+		page->bytes[spoiled.off % PAGE_BYTES] = spoiled.byte;
+}
+
 /* A refused write leaves the cache before it is answered, as in fusefs/core/after_write.c. */
 static int write_one(struct open_file *f, struct write_request *w)
 {
@@ -333,6 +345,8 @@ static int write_one(struct open_file *f, struct write_request *w)
 		inode_invalidate(inode, 0, 0);
 	else if (rv || !w->is_cached)
 		inode_invalidate(inode, w->off, w->len);
+	else if (w->spoiled.off)
+		store_spoiled(inode, end, w->spoiled);
 	else if (w->longer)
 		store_zeros(inode, end, w->longer);
 	if (w->hides_growth)
@@ -369,6 +383,9 @@ ssize_t cache_write(struct open_file *f, const void *buf, size_t len, uint64_t o
 		rv = write_one(f, &w);
 		done += rv ? 0 : w.len;
 	}
+	/* The kernel fills the next request of a killed process too, and gives its pages up. */
+	if (!rv && done < len && is_cached(f))
+		inode_invalidate(inode, off + done, MIN(len - done, REQUEST_BYTES));
 	if (done)
 		inode->st.st_size = (off_t)MAX(size_of(inode), off + done);
 	inode->size_is_unstable = false;

@@ -220,6 +220,7 @@ struct write_request {
 	bool is_cached;
 	/* Results, as in struct wrep_op. */
 	uint64_t longer;
+	struct wrep_spoiled spoiled;
 	bool forget_file, hides_growth;
 };
 ssize_t request_read(struct open_file *f, void *buf, size_t len, uint64_t off);

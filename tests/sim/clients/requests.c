@@ -604,6 +604,7 @@ int request_write(struct open_file *f, struct write_request *w)
 	} while (rv == WREP_AGAIN);
 	f->inode->was_lengthened = r.op.longer;
 	w->longer = r.op.longer;
+	w->spoiled = r.op.spoiled;
 	w->forget_file = r.op.forget_file || r.op.offset != w->off;
 	w->hides_growth = r.op.hides_growth;
 	return rv;
