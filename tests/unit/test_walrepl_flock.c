@@ -44,6 +44,7 @@ static struct {
 	struct node nodes[NODES];
 	uint64_t seed, random, now_ms, term, leader;
 	unsigned loss_permille;
+	bool has_ranges;
 	unsigned grants, losses, messages;
 } world;
 
@@ -198,6 +199,7 @@ static void check_exclusion(void)
 
 			if (believes(m, b) && a->file == b->file &&
 			    (a->is_exclusive || b->is_exclusive) &&
+			    (m != n || !(a->file & WREP_FLOCK_RANGES)) &&
 			    (m == n || !(a->is_local || b->is_local)))
 				fail_msg("two holders: seed %lu at %lu ms", world.seed,
 					 world.now_ms);
@@ -255,7 +257,7 @@ static int set_up(void **state)
 	return 0;
 }
 
-enum { SHARED = 0, EXCLUSIVE = 1, TRY = 2, LOCAL = 4 };
+enum { SHARED = 0, EXCLUSIVE = 1, TRY = 2, LOCAL = 4, RANGES = 8, RAISE = 16 };
 
 /* Locks have the numbers 0 to 8: three on each node. */
 static struct node *node_of(unsigned lock)
@@ -281,13 +283,14 @@ static void ask(unsigned lock, uint64_t file, unsigned how)
 	c->is_exclusive = how & EXCLUSIVE;
 	c->is_try = how & TRY;
 	c->is_local = how & LOCAL;
+	c->is_raise = how & RAISE;
 	node_of(lock)->results[lock % CLAIMS] = NO_RESULT;
 	wrep_flock_claims_ask(&node_of(lock)->claims, c, clock_of(node_of(lock)));
 }
 
 static int ask_and_wait(unsigned lock, unsigned how)
 {
-	ask(lock, 7, how);
+	ask(lock, how & RANGES ? 7 | WREP_FLOCK_RANGES : 7, how);
 	run_ms(400);
 	return result_of(lock);
 }
@@ -295,6 +298,11 @@ static int ask_and_wait(unsigned lock, unsigned how)
 static void release(unsigned lock)
 {
 	wrep_flock_claims_release(&node_of(lock)->claims, claim_of(lock), clock_of(node_of(lock)));
+}
+
+static void lower(unsigned lock)
+{
+	wrep_flock_claims_lower(&node_of(lock)->claims, claim_of(lock), clock_of(node_of(lock)));
 }
 
 /* ---- cases --------------------------------------------------------------------------------------- */
@@ -378,6 +386,33 @@ static void lock_outlives_its_leader_and_a_silent_holder_loses_it(void **state)
 	assert_false(believes(node_of(3), claim_of(3)));
 }
 
+static void range_lease_conflicts_only_with_those_of_other_nodes(void **state)
+{
+	assert_int_equal(ask_and_wait(3, RANGES | EXCLUSIVE), 0);
+	assert_int_equal(ask_and_wait(4, RANGES | EXCLUSIVE | TRY), 0);
+	assert_int_equal(ask_and_wait(0, EXCLUSIVE | TRY), 0);
+	assert_int_equal(ask_and_wait(6, RANGES | SHARED), NO_RESULT);
+	lower(3);
+	run_ms(400);
+	assert_int_equal(result_of(6), NO_RESULT);
+	lower(4);
+	run_ms(400);
+	assert_int_equal(result_of(6), 0);
+	assert_int_equal(ask_and_wait(1, RANGES | EXCLUSIVE | TRY), -EAGAIN);
+}
+
+static void second_node_that_waits_to_raise_a_range_lease_is_denied(void **state)
+{
+	assert_int_equal(ask_and_wait(3, RANGES | SHARED), 0);
+	assert_int_equal(ask_and_wait(6, RANGES | SHARED), 0);
+	assert_int_equal(ask_and_wait(4, RANGES | EXCLUSIVE | RAISE), NO_RESULT);
+	assert_int_equal(ask_and_wait(7, RANGES | EXCLUSIVE | RAISE), -EAGAIN);
+	assert_int_equal(ask_and_wait(8, RANGES | EXCLUSIVE), NO_RESULT);
+	release(6);
+	run_ms(400);
+	assert_int_equal(result_of(4), 0);
+}
+
 static void try_without_a_leader_fails(void **state)
 {
 	world.nodes[0].paused_until_ms = UINT64_MAX;
@@ -439,8 +474,11 @@ static void act_at_random(void)
 	if (!runs(node_of(lock)))
 		return;
 	if (c->state == WREP_FLOCK_NONE)
-		ask(lock, 1 + below(2), (unsigned)below(4));
-	else if (believes(node_of(lock), c) && !below(12))
+		ask(lock, (1 + below(2)) | (world.has_ranges ? WREP_FLOCK_RANGES : 0),
+		    (unsigned)below(4));
+	else if (world.has_ranges && believes(node_of(lock), c) && !below(12))
+		lower(lock);
+	else if (!world.has_ranges && believes(node_of(lock), c) && !below(12))
 		ask(lock, c->file, (unsigned)below(4));
 	else if (!below(c->state == WREP_FLOCK_HELD ? 8 : 30))
 		release(lock);
@@ -499,13 +537,14 @@ static void check_progress(void)
 }
 
 /* Returns how many locks were lost. */
-static unsigned run_seeds(unsigned count, bool is_harsh)
+static unsigned run_seeds(unsigned count, bool is_harsh, bool has_ranges)
 {
 	unsigned grants = 0, losses = 0;
 
 	for (uint64_t seed = 1; seed <= count; seed++) {
 		tear_down(NULL);
 		begin_world(seed);
+		world.has_ranges = has_ranges;
 		world.loss_permille = (unsigned)below(is_harsh ? 50 : 10);
 		for (unsigned i = 0; i < 1000; i++) {
 			act_at_random();
@@ -523,12 +562,14 @@ static unsigned run_seeds(unsigned count, bool is_harsh)
 
 static void no_lock_is_lost_to_elections_and_lost_messages(void **state)
 {
-	assert_int_equal(run_seeds(30, false), 0);
+	assert_int_equal(run_seeds(30, false, false), 0);
+	assert_int_equal(run_seeds(10, false, true), 0);
 }
 
 static void no_two_nodes_believe_in_conflicting_locks(void **state)
 {
-	assert_true(run_seeds(150, true) > 0);
+	assert_true(run_seeds(150, true, false) > 0);
+	assert_true(run_seeds(40, true, true) > 0);
 }
 
 int main(void)
@@ -541,6 +582,8 @@ int main(void)
 		flock_test(local_try_waits_only_for_a_lock_that_may_be_leaving),
 		flock_test(adopted_lock_excludes_other_nodes_or_is_lost),
 		flock_test(lock_outlives_its_leader_and_a_silent_holder_loses_it),
+		flock_test(range_lease_conflicts_only_with_those_of_other_nodes),
+		flock_test(second_node_that_waits_to_raise_a_range_lease_is_denied),
 		flock_test(try_without_a_leader_fails),
 		flock_test(node_that_cannot_catch_up_withdraws_all_its_requests),
 		flock_test(node_that_cannot_unlock_withdraws_all_its_requests),

@@ -14,6 +14,13 @@
 
 static const char *const builtin[] = {"*.lock", "*.lck", "*.pid", ".~*", "etilqs_*", NULL};
 #define BUILTIN (sizeof(builtin) / sizeof(builtin[0]) - 1)
+#define LOCK_GLOBS 3 /* the first ones */
+
+/* Lock files are regular files where locks hold across the cluster. */
+static size_t first_builtin(const struct wrep *w)
+{
+	return w->config.cluster_locks && w->config.replicates_files ? LOCK_GLOBS : 0;
+}
 
 enum wrep_kind wrep_name_resolve(struct wrep *w, const char *name, struct wrep_db **db)
 {
@@ -83,6 +90,7 @@ const char *wrep_local_glob(const struct wrep *w, size_t i)
 {
 	const char *const *more = w->config.local_names;
 
+	i += first_builtin(w);
 	if (i < BUILTIN)
 		return builtin[i];
 	for (i -= BUILTIN; i && more && *more; i--)
@@ -115,7 +123,15 @@ bool wrep_name_is_for_local(const struct wrep *w, const char *name)
 	enum wrep_kind kind;
 
 	return !wrep_names_kind(w->config.match, name, &kind, NULL) &&
-	       (matches(builtin, last) || matches(w->config.local_names, last));
+	       (matches(builtin + first_builtin(w), last) || matches(w->config.local_names, last));
+}
+
+bool wrep_name_is_for_local_lock(const struct wrep *w, const char *name)
+{
+	const char *slash = strrchr(name, '/'), *last = slash ? slash + 1 : name;
+
+	return w->config.replicates_files && wrep_name_is_for_local(w, name) &&
+	       !matches(builtin + LOCK_GLOBS, last) && !matches(w->config.local_names, last);
 }
 
 bool wrep_name_is_local(struct wrep *w, const char *name)

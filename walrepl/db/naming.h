@@ -22,6 +22,8 @@ bool wrep_name_has_changed(struct wrep *w, const char *name, const struct wrep_d
 bool wrep_name_is_local(struct wrep *w, const char *name);
 /* Does a glob say that what is called so is local, always? */
 bool wrep_name_is_for_local(const struct wrep *w, const char *name);
+/* Is that only because it is the name of a lock file? */
+bool wrep_name_is_for_local_lock(const struct wrep *w, const char *name);
 /* Can there be one: is it no name of a database's file? (A socket, or what was made under other options.) */
 bool wrep_name_may_be_local(struct wrep *w, const char *name);
 /* May a directory be called so? 0, -EPERM: like the side file of a database; or what is wrong with the name. */

@@ -11,7 +11,7 @@
 
 /* The messages about flock, inside WREP_MSG_FLOCK_REPORT and WREP_MSG_FLOCK_VERDICT (session.h):
  *
- *	flags       type in the low four bits; 0x10 exclusive, 0x20 LOCK_NB, 0x40 adopted,
+ *	flags       type in the low four bits; 0x10 exclusive, 0x20 LOCK_NB, 0x40 adopted (in an ASK: raise),
  *	            0x80 has lost
  *	id          file
  *	index       ticket
@@ -44,6 +44,7 @@ struct message {
 	enum type type;
 	bool is_exclusive, is_try;
 	bool is_adopted; /* CLAIM: the lock has held within its node so far */
+	bool is_raise;	 /* ASK */
 	bool has_lost;	 /* the node has lost a lock lately */
 	uint64_t file, ticket, value, time_ms;
 	uint32_t process;
@@ -53,9 +54,11 @@ static struct wrep_message pack(const struct message *m)
 {
 	return (struct wrep_message){
 		.kind = m->type < MSG_GRANTED ? WREP_MSG_FLOCK_REPORT : WREP_MSG_FLOCK_VERDICT,
-		.flags = (uint8_t)(m->type | (m->is_exclusive ? 0x10u : 0) |
-				   (m->is_try ? 0x20u : 0) | (m->is_adopted ? 0x40u : 0) |
-				   (m->has_lost ? 0x80u : 0)),
+		.flags =
+			(uint8_t)(m->type | (m->is_exclusive ? 0x10u : 0) |
+				  (m->is_try ? 0x20u : 0) |
+				  ((m->type == MSG_ASK ? m->is_raise : m->is_adopted) ? 0x40u : 0) |
+				  (m->has_lost ? 0x80u : 0)),
 		.id = m->file,
 		.index = m->ticket,
 		.node = m->value,
@@ -75,6 +78,7 @@ static bool unpack(const struct wrep_message *m, struct message *out)
 		.is_exclusive = m->flags & 0x10u,
 		.is_try = m->flags & 0x20u,
 		.is_adopted = m->flags & 0x40u,
+		.is_raise = m->flags & 0x40u,
 		.has_lost = m->flags & 0x80u,
 		.file = m->id,
 		.ticket = m->index,
@@ -156,9 +160,15 @@ static void remove_row(struct wrep_flock_file *f, struct wrep_flock_row *r)
 	free(r);
 }
 
+static bool are_rivals(const struct wrep_flock_row *a, const struct wrep_flock_row *b)
+{
+	return a != b && (!(a->key.file & WREP_FLOCK_RANGES) || a->key.node != b->key.node);
+}
+
 static bool blocks(const struct wrep_flock_row *holder, const struct wrep_flock_row *r)
 {
-	return holder->standing == WREP_FLOCK_HOLDS && (holder->is_exclusive || r->is_exclusive);
+	return holder->standing == WREP_FLOCK_HOLDS && are_rivals(holder, r) &&
+	       (holder->is_exclusive || r->is_exclusive);
 }
 
 static bool is_blocked(const struct wrep_flock_file *f, const struct wrep_flock_row *r)
@@ -189,13 +199,10 @@ static void probe_holders(struct wrep_flock_table *t, const struct wrep_flock_fi
 
 static bool has_conflicting_holders(const struct wrep_flock_file *f)
 {
-	unsigned holders = 0, exclusive = 0;
-
-	EACH_ROW(r, f) {
-		holders += r->standing == WREP_FLOCK_HOLDS;
-		exclusive += r->standing == WREP_FLOCK_HOLDS && r->is_exclusive;
-	}
-	return exclusive && holders > 1;
+	EACH_ROW(r, f)
+		if (r->standing == WREP_FLOCK_HOLDS && r->is_exclusive)
+			return is_blocked(f, r);
+	return false;
 }
 
 /* Grants what can be granted. Frees `f` if it has no rows. */
@@ -225,6 +232,26 @@ void wrep_flock_table_clear(struct wrep_flock_table *t)
 	}
 }
 
+static void deny(struct wrep_flock_table *t, struct wrep_flock_file *f, struct wrep_flock_row *r)
+{
+	assert(r->standing != WREP_FLOCK_HOLDS);
+	t->tell(t->ctx, r, WREP_FLOCK_DENIED);
+	remove_row(f, r);
+}
+
+static bool waits_to_raise(const struct wrep_flock_row *r)
+{
+	return r->is_raise && r->standing == WREP_FLOCK_WAITS && !r->is_stale;
+}
+
+static bool would_deadlock(const struct wrep_flock_file *f, const struct wrep_flock_row *r)
+{
+	EACH_ROW(other, f)
+		if (waits_to_raise(r) && waits_to_raise(other) && are_rivals(other, r))
+			return true;
+	return false;
+}
+
 /* A request, which WAITS or TRIES; it may be a repetition. It converts the node's lock with the ticket `replaces`, unless
  * that is 0: that lock ends, and the request gets the first turn. */
 static void table_ask(struct wrep_flock_table *t, const struct wrep_flock_row *like,
@@ -248,11 +275,13 @@ static void table_ask(struct wrep_flock_table *t, const struct wrep_flock_row *l
 		grant(t, r);
 	else if (r->standing == WREP_FLOCK_TRIES)
 		r->serial = ++t->serial;
+	else if (would_deadlock(f, r))
+		deny(t, f, r);
 	settle(t, f);
 }
 
 /* A node says that it HOLDS this lock. A lock that the table does not have is entered if `may_add` and if no other is in
- * the way, and is DROPPED otherwise. */
+ * the way, and is DROPPED otherwise. A lock that it has may become shared. */
 static void table_claim(struct wrep_flock_table *t, const struct wrep_flock_row *like, bool may_add)
 {
 	struct wrep_flock_file *f = file_of(t, like->key.file);
@@ -261,6 +290,7 @@ static void table_claim(struct wrep_flock_table *t, const struct wrep_flock_row 
 	assert(like->standing == WREP_FLOCK_HOLDS);
 	if (r && r->standing == WREP_FLOCK_HOLDS) {
 		r->is_stale = false;
+		r->is_exclusive &= like->is_exclusive;
 		r->serial = 0; /* a probe may have been lost */
 	} else if (!r && may_add && !is_blocked(f, like)) {
 		add_row(f, like);
@@ -280,13 +310,6 @@ static void table_release(struct wrep_flock_table *t, struct wrep_flock_key key)
 		return;
 	remove_row(f, r);
 	settle(t, f);
-}
-
-static void deny(struct wrep_flock_table *t, struct wrep_flock_file *f, struct wrep_flock_row *r)
-{
-	assert(r->standing == WREP_FLOCK_TRIES);
-	t->tell(t->ctx, r, WREP_FLOCK_DENIED);
-	remove_row(f, r);
 }
 
 static void table_kept(struct wrep_flock_table *t, struct wrep_flock_key key, uint64_t serial)
@@ -529,6 +552,7 @@ static void process(struct wrep_flock_leader *l, struct wrep_flock_peer *p, cons
 	struct wrep_flock_row row = {.key = {m->file, p->node, m->ticket},
 				     .standing = m->is_try ? WREP_FLOCK_TRIES : WREP_FLOCK_WAITS,
 				     .is_exclusive = m->is_exclusive,
+				     .is_raise = m->is_raise,
 				     .process = m->process,
 				     .since_ms = now_ms};
 
@@ -658,6 +682,7 @@ static void send_to_leader(struct wrep_flock_claims *all, enum type type,
 							     .is_exclusive = of->is_exclusive,
 							     .is_try = of->is_try,
 							     .is_adopted = of->adopted_until_ms > 0,
+							     .is_raise = of->is_raise,
 							     .has_lost = has_lost,
 							     .file = of->file,
 							     .ticket = of->ticket,
@@ -802,6 +827,16 @@ void wrep_flock_claims_ask(struct wrep_flock_claims *all, struct wrep_flock_clai
 					   .is_exclusive = c->is_exclusive},
 		  replaces);
 	answer_probes(all);
+}
+
+void wrep_flock_claims_lower(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
+			     uint64_t now_ms)
+{
+	assert(c->state == WREP_FLOCK_HELD && (c->file & WREP_FLOCK_RANGES));
+	all->now_ms = now_ms;
+	c->is_exclusive = false;
+	c->probe = c->committing_ms = 0; /* the leader probes again */
+	send_to_leader(all, MSG_CLAIM, c, 0);
 }
 
 void wrep_flock_claims_release(struct wrep_flock_claims *all, struct wrep_flock_claim *c,

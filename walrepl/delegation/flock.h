@@ -20,7 +20,14 @@
  *
  * A request with LOCK_NB that meets a holder is not denied at once, because the holder's unlock or close may have
  * returned while its release is still on the way. The table probes the holder, and denies when that has kept its lock.
+ *
+ * A *range lease* stands for the fcntl locks of one owner. It conflicts only with range leases of other nodes, because each
+ * node decides the ranges among its own programs. Of two nodes that both wait to raise a shared one, the second is denied.
+ * A leader of release 0.2.0 takes a range lease for an flock on an unknown file, and so only finds more conflicts.
  */
+
+/* The `file` of a range lease is the file's id with this bit. */
+#define WREP_FLOCK_RANGES (UINT64_C(1) << 63)
 
 #define WREP_FLOCK_PROBE_MS 1000 /* a holder that does not answer for this long has kept its lock */
 
@@ -35,6 +42,7 @@ struct wrep_flock_row {
 	struct wrep_flock_key key;
 	enum wrep_flock_standing standing;
 	bool is_exclusive;
+	bool is_raise;	   /* of a request, as in the claim */
 	uint32_t process;  /* for status */
 	uint64_t since_ms; /* of the request */
 	/* The table's own. */
@@ -160,6 +168,7 @@ struct wrep_flock_claim {
 	uint64_t file; /* its id; of a local claim any number that stands for the file */
 	/* ... and these before each request. */
 	bool is_exclusive, is_try;
+	bool is_raise; /* of a range lease: its owner keeps a shared one while this one waits */
 	uint32_t process;
 	/* The owner sets this when a release may be imminent. Until then, no LOCK_NB is denied because of this lock. */
 	uint64_t leaving_until_ms;
@@ -202,6 +211,9 @@ struct wrep_flock_claims {
 /* Requests the lock; the claim is NONE, or HELD and to be converted. `changed` may be called before this returns. */
 void wrep_flock_claims_ask(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 			   uint64_t now_ms);
+/* Makes a HELD range lease shared. There is no moment without the lease, and no answer. */
+void wrep_flock_claims_lower(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
+			     uint64_t now_ms);
 /* Ends the lock or the request, in any state. `changed` is not called for this claim. */
 void wrep_flock_claims_release(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 			       uint64_t now_ms);

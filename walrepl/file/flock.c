@@ -3,7 +3,8 @@
  *
  *	IDLE --> COMMITTING --> ASKING --> CATCHING_UP --> FENCING --> answered
  *
- * LOCK_UN is answered after COMMITTING. A lock that holds within this node only asks.
+ * LOCK_UN is answered after COMMITTING. A lock that holds within this node only asks. A range lease is such a struct too, and
+ * takes the same steps.
  *
  * A holder that has lost its lease may still have a commit on the way to the log. So where the leader has such a doubt,
  * the next exclusive holder first commits the file unchanged. The late commit then names an old version, and every node
@@ -27,6 +28,7 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "db/local.h"
+#include "db/naming.h"
 #include "db/table.h"
 #include "db/undecided.h"
 #include "db/users.h"
@@ -34,6 +36,7 @@
 #include "delegation/flock.h"
 #include "file/file.h"
 #include "flocks.h"
+#include "sqlite/formats.h"
 #include "txn/abort.h"
 #include "txn/plain.h"
 #include "txn/sender.h"
@@ -50,6 +53,7 @@ struct wrep_flock_call {
 	struct wrep_op *op; /* NULL: nobody waits for it */
 	int operation;	    /* LOCK_SH, LOCK_EX or LOCK_UN */
 	bool is_try;
+	bool raises, tests; /* of a range lease */
 	pid_t process;
 	TAILQ_ENTRY(wrep_flock_call) link;
 };
@@ -67,10 +71,12 @@ enum wrep_flock_step {
 struct wrep_flock {
 	struct wrep_flock_claim claim; /* first */
 	struct wrep *w;
-	const struct wrep_handle *handle; /* NULL: it is gone */
-	uint64_t number;
+	const struct wrep_handle *handle; /* or the name of a range lease; NULL: it is gone */
+	bool is_lease;
+	const struct wrep_handle *via; /* of a range lease: its I/O fails after a loss; or NULL */
+	uint64_t number;	       /* 0 for a range lease */
 	struct wrep_file *file; /* a reference */
-	uint64_t id;		/* of the file, if that is a replicated regular one; else 0 */
+	uint64_t id;		/* of the file, if its locks can hold across the cluster; else 0 */
 	TAILQ_HEAD(, wrep_flock_call) calls;
 	enum wrep_flock_step step;
 	unsigned fence_rounds; /* of the first call */
@@ -92,6 +98,7 @@ struct wrep_flocks {
 	TAILQ_HEAD(, wrep_flock) all, due;
 	/* A file that has a commit behind entry `doubt_index` is fenced against the leader's `doubt`. */
 	uint64_t doubt, doubt_index;
+	unsigned lease_count; /* of `count` */
 	bool is_stopped;
 	/* These are read without the lock, too. */
 	_Atomic unsigned count;
@@ -108,6 +115,12 @@ struct action {
 	pid_t process;
 	uint64_t index; /* FENCE: the file needs a commit behind this entry */
 };
+
+/* The id of the file in a key of the cluster. */
+static uint64_t id_in(uint64_t file)
+{
+	return file & ~WREP_FLOCK_RANGES;
+}
 
 /* Something has happened to the lock. flock_advance() is to follow. */
 static void flock_mark_due(struct wrep_flock *l)
@@ -153,6 +166,10 @@ static void choose_scope(struct wrep_flock_claims *claims, struct wrep_flock *l)
 {
 	const struct wrep_flock *other;
 
+	if (l->is_lease) {
+		l->claim.file = l->id | WREP_FLOCK_RANGES;
+		return;
+	}
 	flock_widen(claims, l);
 	if (l->claim.state != WREP_FLOCK_NONE)
 		return;
@@ -193,6 +210,9 @@ static void ask(struct wrep_flock_claims *claims, struct wrep_flock *l,
 	l->step = WREP_STEP_ASKING;
 	l->claim.is_exclusive = call->operation == LOCK_EX;
 	l->claim.is_try = call->is_try;
+	l->claim.is_raise = call->raises;
+	if (call->tests) /* no LOCK_NB is to be denied because of it */
+		l->claim.leaving_until_ms = UINT64_MAX;
 	l->claim.process = (uint32_t)call->process;
 	wrep_flock_claims_ask(claims, &l->claim, rlog_clock_ms());
 }
@@ -206,6 +226,9 @@ static void proceed(struct wrep_flock_claims *claims, struct wrep_flock *l, int 
 
 	if (is_lost && call->operation != LOCK_UN) {
 		answer(l, -EIO, a);
+	} else if (l->is_lease && l->is_reported && call->operation == LOCK_SH) {
+		wrep_flock_claims_lower(claims, &l->claim, rlog_clock_ms());
+		answer(l, result, a);
 	} else if (result || call->operation == LOCK_UN) {
 		let_go(claims, l);
 		answer(l, is_lost ? -EIO : result, a);
@@ -213,6 +236,27 @@ static void proceed(struct wrep_flock_claims *claims, struct wrep_flock *l, int 
 		l->fence_rounds = 0;
 		ask(claims, l, call);
 	}
+}
+
+/* Is another range lease on the file about to end? The leader grants a node any number of them, so the programs of one node
+ * could pass a lock among themselves for ever. A request that waits for that end comes after those of the other nodes. */
+static bool follows_release(const struct wrep_flock *l)
+{
+	const struct wrep_flock *other;
+
+	TAILQ_FOREACH(other, &l->w->flocks->all, link)
+		if (other->is_lease && other->id == l->id && other->step == WREP_STEP_COMMITTING)
+			return true;
+	return false;
+}
+
+static void wake_followers(const struct wrep_flock *l)
+{
+	struct wrep_flock *other;
+
+	TAILQ_FOREACH(other, &l->w->flocks->all, link)
+		if (other->is_lease && other->id == l->id && !TAILQ_EMPTY(&other->calls))
+			flock_mark_due(other);
 }
 
 static void begin(struct wrep_flock_claims *claims, struct wrep_flock *l, struct action *a)
@@ -229,7 +273,8 @@ static void begin(struct wrep_flock_claims *claims, struct wrep_flock *l, struct
 		l->step = WREP_STEP_COMMITTING;
 		l->claim.committing_ms = rlog_clock_ms();
 		l->result = 0;
-	} else {
+	} else if (!l->is_lease || call->is_try || call->operation == LOCK_UN ||
+		   !follows_release(l)) {
 		proceed(claims, l, 0, a);
 	}
 }
@@ -281,6 +326,9 @@ static void conclude(struct wrep_flock_claims *claims, struct wrep_flock *l, str
 		ask(claims, l, call);
 	} else if (l->claim.state != WREP_FLOCK_HELD || l->step == WREP_STEP_RESTING) {
 		return;
+	} else if (call->tests) {
+		let_go(claims, l);
+		answer(l, 0, a);
 	} else if (l->step == WREP_STEP_CATCHING_UP && !l->result && l->claim.doubt &&
 		   l->claim.is_exclusive) {
 		begin_fence(l, a);
@@ -328,11 +376,14 @@ static void decide(struct wrep_flock_claims *claims, struct wrep_flock *l, struc
 		TAILQ_REMOVE(&all->all, l, link);
 		assert(all->count > 0 && l->step == WREP_STEP_IDLE);
 		all->count--;
+		all->lease_count -= l->is_lease;
 		a->kind = FREE;
 	} else if (l->step == WREP_STEP_IDLE) {
 		begin(claims, l, a);
 	} else if (l->step == WREP_STEP_COMMITTING) {
 		proceed(claims, l, l->result, a);
+		if (l->is_lease)
+			wake_followers(l);
 	} else {
 		conclude(claims, l, a);
 	}
@@ -519,7 +570,7 @@ static void push_barrier(struct wrep_flock *l, bool is_sweep)
 	if (is_sweep)
 		wrep_work_is_sweep(&b->work);
 	else
-		wrep_work_is_about(&b->work, l->claim.file);
+		wrep_work_is_about(&b->work, id_in(l->claim.file));
 	wrep_queue_push(l->w->queue, &b->work);
 }
 
@@ -560,9 +611,9 @@ static void discard(struct wrep_flock *l)
 
 	if (db) {
 		wrep_logf(l->w, 'W',
-			  "lost a flock: its lease has ended; the program must close the file or "
+			  "lost %s: its lease has ended; the program must close the file or "
 			  "unlock it name=%s process=%u",
-			  db->name, l->claim.process);
+			  l->is_lease ? "an fcntl lock" : "a flock", db->name, l->claim.process);
 		pthread_mutex_lock(&db->lock);
 		if (l->claim.is_exclusive && db->txn.kind == WREP_TXN_PLAIN &&
 		    db->txn.state == WREP_TXN_WRITING && !db->pending)
@@ -573,7 +624,7 @@ static void discard(struct wrep_flock *l)
 	l->is_tainted = false;
 	wrep_delegations_leave_flock(l->w);
 	b->lock = l;
-	wrep_work_is_about(&b->work, l->claim.file);
+	wrep_work_is_about(&b->work, id_in(l->claim.file));
 	wrep_queue_push(l->w->queue, &b->work);
 }
 
@@ -686,7 +737,7 @@ void wrep_flocks_clear(struct wrep *w)
 		}
 		flock_free(l);
 	}
-	all->count = 0;
+	all->count = all->lease_count = 0;
 }
 
 void wrep_flocks_free(struct wrep *w)
@@ -711,9 +762,16 @@ struct request {
 	struct wrep_file *file;
 	int operation;
 	struct wrep_op *asked;
+	const struct wrep_handle *lease; /* its name; NULL: this is an flock */
 };
 
-/* The id of a replicated regular file, or of an empty one that may become one under any name; else 0. */
+static const struct wrep_handle *name_of(const struct request *r)
+{
+	return r->lease ? r->lease : r->asked->handle;
+}
+
+/* The id of a replicated regular file, or of an empty one that may become one under any name; with `cluster_locks` also that
+ * of a database. Else 0. */
 static uint64_t shared_id(struct wrep_file *file)
 {
 	struct wrep_file *f = wrep_file_now(file);
@@ -721,6 +779,8 @@ static uint64_t shared_id(struct wrep_file *file)
 
 	if (f->kind != WREP_DB)
 		return 0;
+	if (f->db->w->config.cluster_locks)
+		return f->db->id;
 	pthread_mutex_lock(&f->db->lock);
 	is_shared = wrep_db_keeps_users(f->db);
 	pthread_mutex_unlock(&f->db->lock);
@@ -734,25 +794,28 @@ static struct wrep_flock *add_lock(const struct request *r)
 
 	if (!l)
 		return NULL;
-	l->handle = r->asked->handle;
+	l->handle = name_of(r);
 	HASH_ADD_PTR(all->by_handle, handle, l);
 	if (!l->hh.tbl) {
 		free(l);
 		return NULL;
 	}
 	l->w = r->w;
+	l->is_lease = r->lease;
+	l->via = r->lease ? r->asked->handle : NULL;
 	l->number = r->number;
 	l->file = wrep_file_ref(r->file);
 	TAILQ_INIT(&l->calls);
 	TAILQ_INSERT_TAIL(&all->all, l, link);
 	all->count++;
+	all->lease_count += l->is_lease;
 	return l;
 }
 
 /* Takes `call` if it returns WREP_PENDING. */
 static int enqueue(const struct request *r, struct wrep_flock_call *call, uint64_t id)
 {
-	struct wrep_flock *l = find(r->w, r->asked->handle);
+	struct wrep_flock *l = find(r->w, name_of(r));
 	const struct wrep_flock_call *first = l ? TAILQ_FIRST(&l->calls) : NULL;
 	/* Another thread waits through the same handle, which therefore holds nothing. */
 	const bool is_blocked = first && first->op && !first->is_try && l->step == WREP_STEP_ASKING;
@@ -769,6 +832,10 @@ static int enqueue(const struct request *r, struct wrep_flock_call *call, uint64
 		return -ENOMEM;
 	if (call->operation != LOCK_UN)
 		l->id = id;
+	if (call->operation == LOCK_UN && l->is_lease) {
+		l->via = NULL;
+		l->claim.leaving_until_ms = UINT64_MAX; /* a close does not wait for this */
+	}
 	TAILQ_INSERT_TAIL(&l->calls, call, link);
 	flock_mark_due(l);
 	return WREP_PENDING;
@@ -800,7 +867,7 @@ static bool withdraw(struct wrep_flock *l, const struct wrep_op *op)
 	return true;
 }
 
-static void interrupt(struct wrep *w, struct wrep_op *op)
+void wrep_flock_withdraw(struct wrep *w, struct wrep_op *op)
 {
 	bool was_waiting = false;
 	struct wrep_flock *l;
@@ -818,18 +885,25 @@ static int submit(const struct request *r)
 {
 	const bool unlocks = r->operation & LOCK_UN;
 	const uint64_t id = unlocks ? 0 : shared_id(r->file);
-	struct wrep_flock_call *call = malloc(sizeof *call);
+	struct wrep_flock_call *call;
 	struct wrep *w = r->w;
 	int rc;
 
+	if (r->lease && !unlocks && !id) /* the new file has lost its name: no other node has it */
+		return 0;
+	call = malloc(sizeof *call);
+	if (!call && r->lease)
+		abort(); /* as wrep_work_make(): nobody would end the lease */
 	if (!call)
 		return -ENOMEM;
 	*call = (struct wrep_flock_call){.op = r->asked,
-					 .operation = r->operation & ~LOCK_NB,
+					 .operation = r->operation & (LOCK_SH | LOCK_EX | LOCK_UN),
 					 .is_try = r->operation & LOCK_NB,
+					 .raises = r->operation & WREP_LEASE_RAISES,
+					 .tests = r->operation & WREP_LEASE_TESTS,
 					 .process = unlocks ? 0 : process_of(w, r->asked->tid)};
 	if (!unlocks)
-		wrep_wait_watch(w, r->asked, interrupt);
+		wrep_wait_watch(w, r->asked, wrep_flock_withdraw);
 	wrep_delegations_enter_flock(w);
 	rc = enqueue(r, call, id);
 	wrep_delegations_leave_flock(w);
@@ -844,21 +918,76 @@ bool wrep_flocks_span_nodes(struct wrep *w)
 	return rlog_format_needed(w->log) >= RLOG_FORMAT_DELEGATIONS;
 }
 
+/* Is it a local file, although a new file of its name would be replicated? `name` gets that. */
+static bool is_misplaced(struct wrep_file *f, char name[WREP_PATH_MAX + 1])
+{
+	return wrep_local_is(f, WREP_LOCAL_ORDINARY) && wrep_local_name(f, name) &&
+	       wrep_undecided_name_is_replicated(f->w, name);
+}
+
+int wrep_flock_share_file(struct wrep_file *file, struct wrep_op *op)
+{
+	struct wrep_file *f = wrep_file_now(file);
+	char name[WREP_PATH_MAX + 1];
+	int rc;
+
+	if (f->kind != WREP_LOCAL || !wrep_flocks_span_nodes(f->w))
+		return 0;
+	if (wrep_undecided_is_replicated(f)) {
+		/* The file is new, and only this node knows it. It is created on all nodes first. */
+		rc = wrep_become(f, O_RDWR, op);
+		if (rc != WREP_AGAIN)
+			wrep_local_refused(f);
+		return rc;
+	}
+	if (!f->w->config.cluster_locks || !is_misplaced(f, name) || wrep_file_now(f) != f)
+		return 0;
+	if (wrep_local_tell_once(f))
+		wrep_logf(
+			f->w, 'W',
+			"refused a lock that would hold on this node only: the file is local, from "
+			"a mount with other options; remove it, or replace it with a copy name=%s",
+			name);
+	return -ENOLCK;
+}
+
 int wrep_flock(struct wrep *w, uint64_t number, struct wrep_file *file, int operation,
 	       struct wrep_op *op)
 {
-	const struct request r = {w, number, file, operation, op};
-	int rc;
+	const int rc = operation & LOCK_UN ? 0 : wrep_flock_share_file(file, op);
 
-	if ((operation & LOCK_UN) || !wrep_flocks_span_nodes(w))
-		return submit(&r);
-	if (wrep_file_now(file)->kind != WREP_LOCAL || !wrep_undecided_is_replicated(file))
-		return submit(&r);
-	/* The file is new, and only this node knows it. It is created on all nodes first. */
-	rc = wrep_become(file, O_RDWR, op);
-	if (rc != WREP_AGAIN)
-		wrep_local_refused(file);
-	return rc;
+	return rc ? rc : submit(&(struct request){w, number, file, operation, op, NULL});
+}
+
+int wrep_range_lease(struct wrep *w, const struct wrep_handle *name, struct wrep_file *file,
+		     int operation, struct wrep_op *op)
+{
+	return submit(&(struct request){w, 0, file, operation, op, name});
+}
+
+bool wrep_file_is_local_lock(struct wrep_file *file)
+{
+	char name[WREP_PATH_MAX + 1];
+
+	return wrep_local_is(wrep_file_now(file), WREP_LOCAL_ORDINARY) &&
+	       wrep_local_name(file, name) && wrep_name_is_for_local_lock(file->w, name);
+}
+
+bool wrep_lease_is_needed(struct wrep_file *file, const struct wrep_bytes *bytes)
+{
+	const bool is_sqlites = bytes->first >= WREP_PENDING_BYTE &&
+				bytes->last < WREP_SHARED_FIRST + WREP_SHARED_BYTES;
+	char name[WREP_PATH_MAX + 1];
+	bool is_shared;
+
+	if (is_sqlites)
+		is_shared = wrep_file_is_regular(file);
+	else if (wrep_file_now(file)->kind == WREP_LOCAL &&
+		 (wrep_undecided_is_replicated(file) || is_misplaced(file, name)))
+		is_shared = true;
+	else /* it may have been replicated just now */
+		is_shared = wrep_file_now(file)->kind == WREP_DB && wrep_file_is_ordinary(file);
+	return is_shared && wrep_flocks_span_nodes(file->db ? file->db->w : file->w);
 }
 
 /* ---- the end of a handle -------------------------------------------------------------------------- */
@@ -946,12 +1075,16 @@ static bool is_lost(const struct wrep_flock_claims *claims, const struct wrep_fl
 bool wrep_flock_is_lost(struct wrep *w, const struct wrep_handle *handle)
 {
 	const struct wrep_flock_claims *claims;
+	const struct wrep_flock *l;
 	bool lost;
 
 	if (!w->flocks->count)
 		return false;
 	claims = wrep_delegations_enter_flock(w);
 	lost = is_lost(claims, find(w, handle));
+	if (w->flocks->lease_count && handle)
+		TAILQ_FOREACH(l, &w->flocks->all, link)
+			lost |= l->via == handle && is_lost(claims, l);
 	wrep_delegations_leave_flock(w);
 	return lost;
 }
@@ -966,8 +1099,10 @@ static void note_written(struct wrep_flock *l, uint64_t id)
 
 bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op)
 {
+	const struct wrep_flock_claims *claims;
 	struct wrep *w = db->w;
 	struct wrep_flock *l;
+	bool admits = true;
 	pid_t process;
 
 	if (!w->flocks->count)
@@ -975,13 +1110,20 @@ bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op)
 	if (wrep_flock_is_lost(w, op->handle))
 		return false;
 	process = db->txn.tid == op->tid ? db->txn.process : process_of(w, op->tid);
-	wrep_delegations_enter_flock(w);
-	TAILQ_FOREACH(l, &w->flocks->all, link)
-		if (process && l->is_reported && !l->claim.is_local && l->claim.file != db->id &&
-		    l->claim.process == (uint32_t)process)
+	claims = wrep_delegations_enter_flock(w);
+	TAILQ_FOREACH(l, &w->flocks->all, link) {
+		if (!process || !l->is_reported || l->claim.is_local ||
+		    l->claim.process != (uint32_t)process)
+			continue;
+		if (id_in(l->claim.file) != db->id)
 			note_written(l, db->id);
+		/* A program that guards a directory with a lock never writes the locked file, so it would not notice. */
+		if (w->config.cluster_locks && l->claim.is_exclusive && TAILQ_EMPTY(&l->calls) &&
+		    is_lost(claims, l))
+			admits = false;
+	}
 	wrep_delegations_leave_flock(w);
-	return true;
+	return admits;
 }
 
 bool wrep_flocks_admit_commit(struct wrep_db *db)
@@ -995,7 +1137,7 @@ bool wrep_flocks_admit_commit(struct wrep_db *db)
 		return true;
 	claims = wrep_delegations_enter_flock(w);
 	TAILQ_FOREACH(l, &w->flocks->all, link)
-		if (!l->claim.is_local && l->claim.file == db->id && l->claim.is_exclusive &&
+		if (!l->claim.is_local && id_in(l->claim.file) == db->id && l->claim.is_exclusive &&
 		    (l->claim.state == WREP_FLOCK_LOST ? l->is_tainted : is_lost(claims, l)))
 			admits = false;
 	wrep_delegations_leave_flock(w);
@@ -1050,8 +1192,9 @@ static void list_row(void *arg, const struct wrep_flock_row *row)
 				       .process = (pid_t)row->process,
 				       .state = row->standing == WREP_FLOCK_HOLDS ? "held"
 										  : "waiting",
-				       .is_exclusive = row->is_exclusive},
-				      .id = row->key.file};
+				       .is_exclusive = row->is_exclusive,
+				       .is_lease = row->key.file & WREP_FLOCK_RANGES},
+				      .id = id_in(row->key.file)};
 }
 
 static void list_own(struct listing *list, const struct wrep_flock *l, bool lost)
@@ -1064,6 +1207,7 @@ static void list_own(struct listing *list, const struct wrep_flock *l, bool lost
 				       .process = (pid_t)l->claim.process,
 				       .state = lost ? "lost" : state,
 				       .is_exclusive = l->claim.is_exclusive,
+				       .is_lease = l->is_lease,
 				       .is_local = l->claim.is_local},
 				      .file = wrep_file_ref(l->file)};
 }

@@ -1,7 +1,7 @@
-/* flock(2) for the files of a mount.
+/* flock(2) for the files of a mount, and the leases behind fcntl locks on regular files.
  *
- * From format level 6 on, a lock on a replicated regular file holds across the cluster, as a lease. Any other lock holds
- * within this node. A lock belongs to a `struct wrep_handle`, which is only used as a name.
+ * From format level 6 on, a lock on a replicated regular file holds across the cluster, as a lease. With
+ * `cluster_locks`, so does one on a database. Any other lock holds within this node. A lock belongs to a `struct wrep_handle`, which is only used as a name.
  *
  * Before a lock of the cluster ends, this node commits what was written to its file, and what its process has written to
  * other regular files. Before one is reported, this node's files show everything that was committed.
@@ -20,11 +20,18 @@ bool wrep_flocks_span_nodes(struct wrep *w);
  * Returns 0, -errno, WREP_AGAIN or WREP_PENDING; `done` may be called before the return.
  *   -EAGAIN  LOCK_NB, and another lock is in the way
  *   -EINTR   the caller has got a signal (requests.h)
- *   -ENOLCK  LOCK_NB, and no leader has answered
+ *   -ENOLCK  LOCK_NB, and no leader has answered; or, with `cluster_locks`, the file is local and its name is not
  *   -EIO     the handle has lost its lock, which LOCK_UN acknowledges; or its writes could not be committed
  *   -EROFS   the file is new, and this node may not create it on the others */
 int wrep_flock(struct wrep *w, uint64_t number, struct wrep_file *file, int operation,
 	       struct wrep_op *op);
+
+/* Is it a lock file that is local, and would not be with `cluster_locks`? */
+bool wrep_file_is_local_lock(struct wrep_file *file);
+
+/* Does an application's fcntl lock on these bytes hold across the cluster with `cluster_locks`, by a lease? SQLite's locks
+ * need none, also on an empty file. */
+bool wrep_lease_is_needed(struct wrep_file *file, const struct wrep_bytes *bytes);
 
 /* A descriptor of the handle is being closed. The kernel tells of the last one only after close(2) has returned, so
  * requests with LOCK_NB wait a moment for this lock. */
@@ -43,6 +50,7 @@ struct wrep_flock_status {
 	pid_t process;	   /* on that node; 0: not known */
 	const char *state; /* "held", "waiting", "lost" */
 	bool is_exclusive;
+	bool is_lease; /* for fcntl locks */
 	bool is_local; /* it holds within its node only */
 };
 /* Calls `each` for the locks and requests of this node, and on the leader for those of the others too. 0 or -ENOMEM. */
