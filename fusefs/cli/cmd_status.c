@@ -188,6 +188,34 @@ static void print_reads(json_t *reads)
 		       json_is_string(node) ? json_string_value(node) : "?");
 }
 
+/* An older daemon has no such object. */
+static void print_locks(json_t *locks)
+{
+	char text[FSD_SHOWN_SIZE];
+	json_t *item;
+	size_t i;
+
+	if (fsd_client_says(locks, "mode", "cluster"))
+		printf("locks    hold across the cluster (--locks=cluster)\n");
+	json_array_foreach(json_object_get(locks, "differs_on"), i, item)
+	{
+		if (json_is_string(item))
+			printf("locks    WARNING: %s has the other --locks mode, so programs there "
+			       "and here can hold the same lock\n",
+			       fsd_shown(json_string_value(item), text));
+	}
+	json_array_foreach(json_object_get(locks, "hints"), i, item)
+	{
+		if (fsd_client_number(item, "pid"))
+			printf("hint     process %" PRIu64 " (%s)", fsd_client_number(item, "pid"),
+			       fsd_client_text(item, "name", text));
+		else
+			printf("hint     a process");
+		printf(" at %s", fsd_client_text(item, "file", text));
+		printf(" %s\n", fsd_client_text(item, "text", text));
+	}
+}
+
 static void print_handovers(json_t *follow)
 {
 	char text[FSD_SHOWN_SIZE];
@@ -377,6 +405,7 @@ static void print_node(json_t *status)
 		     delegations_are_on(status));
 	print_delegations(status);
 	print_reads(json_object_get(status, "reads"));
+	print_locks(json_object_get(status, "locks"));
 	print_program(status);
 	print_format(json_object_get(status, "format"));
 	print_paths(json_object_get(status, "paths"));

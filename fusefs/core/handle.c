@@ -18,7 +18,7 @@ struct fsd_handles {
 	pthread_mutex_t lock; /* a leaf */
 	LIST_HEAD(, fsd_handle) unused GUARDED_BY(lock);
 	uint64_t last_number GUARDED_BY(lock);
-	_Atomic long of_apps;
+	_Atomic long of_apps, of_directories;
 	_Atomic(struct fsd_handle *) blocks[MAX_BLOCKS];
 };
 
@@ -66,6 +66,8 @@ struct fsd_handle *fsd_handle_new(struct fsd *fs, enum fsd_opener opener, int fl
 	pthread_mutex_unlock(&all->lock);
 	if (!handle)
 		return NULL;
+	if (opener == FSD_BY_READER)
+		all->of_directories++;
 	if (opener == FSD_BY_APPLICATION && atomic_fetch_add(&all->of_apps, 1) == 0)
 		fsd_stop_wake(fs->stop); /* daemon/wish.c listens from now on */
 	return handle;
@@ -107,6 +109,8 @@ void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
 	if (!handle)
 		return;
 	of_app = handle->opener == FSD_BY_APPLICATION;
+	if (handle->opener == FSD_BY_READER)
+		all->of_directories--;
 	atomic_store(&handle->open_inode, 0);
 	assert(!of_app || atomic_load(&all->of_apps) > 0);
 	if (handle->io == FSD_IO_CACHED_SHM || handle->io == FSD_IO_PASSTHROUGH)
@@ -134,6 +138,11 @@ bool fsd_handles_next_open(struct fsd *fs, uint64_t *cursor, uint64_t *inode)
 		*inode = all->blocks[*cursor / BLOCK_HANDLES][*cursor % BLOCK_HANDLES].open_inode;
 	}
 	return true;
+}
+
+long fsd_directory_opens(struct fsd *fs)
+{
+	return atomic_load(&fs->handles->of_directories);
 }
 
 long fsd_app_opens(struct fsd *fs)

@@ -65,5 +65,7 @@ bool fsd_handles_next_open(struct fsd *fs, uint64_t *cursor, uint64_t *inode);
 /* The number of files that applications have open, or are opening. The first and the last one wake the main loop.
  * [any thread] */
 long fsd_app_opens(struct fsd *fs);
+/* The number of open directories, the daemon's own included. [any thread] */
+long fsd_directory_opens(struct fsd *fs);
 
 #endif

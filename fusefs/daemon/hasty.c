@@ -200,7 +200,8 @@ static int sample(void *arg)
 
 void fsd_hasty_start(struct fsd_hasty *h)
 {
-	fsd_task_start(&h->task, FSD_ON_WORKER, sample, h, PAUSE_MS);
+	if (!h->fs->cluster_locks) /* the kernel then keeps no locks to trace */
+		fsd_task_start(&h->task, FSD_ON_WORKER, sample, h, PAUSE_MS);
 }
 
 void fsd_hasty_stop(struct fsd_hasty *h)

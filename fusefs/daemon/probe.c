@@ -281,10 +281,11 @@ static json_t *probe_locks(struct fsd_findings *f)
 	else
 		fsd_findings_add(
 			f, "locks",
-			limited("leadership does not follow writers: on a follower they get "
-				"\"database is locked\"",
-				"allow perf_event_open() and tracefs (CAP_SYS_ADMIN outside of a "
-				"user namespace), or write on the leader"),
+			limited("with --locks=node, a program on a follower gets \"database is locked\" "
+				"for a database that another node had open first",
+				"mount all nodes with --locks=cluster, which needs no tracing, or allow "
+				"perf_event_open() and tracefs (CAP_SYS_ADMIN outside of a user "
+				"namespace)"),
 			"the tracepoint filelock:posix_lock_inode is unavailable (%s)",
 			strerror(-rv));
 	return json_boolean(rv == 0);

@@ -6,6 +6,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
@@ -24,7 +25,8 @@
 
 /* On the wire: only append. */
 enum what {
-	ASKS_STATE = 1, /* reply: bits, the low half of its durable index, and the zone */
+	ASKS_STATE =
+		1, /* about: 1 if who asks has --locks=cluster; reply: bits, the low half of its durable index, and the zone */
 	ASKS_REMOVAL, /* about a member; reply: a place in `results`, and the quorum, a byte for each number */
 	ASKS_VOTERS, /* about how many are wanted; the same reply */
 };
@@ -57,6 +59,7 @@ struct fsd_questions {
 	struct fsd *fs;
 	pthread_t thread;
 	bool running;
+	_Atomic bool by_cluster_locks;
 	pthread_mutex_t lock; /* nothing is called while it is held */
 	pthread_cond_t changed;
 	bool stop GUARDED_BY(lock);
@@ -160,12 +163,15 @@ static unsigned ask(struct fsd_questions *q, struct asking *a, const struct fsd_
 void fsd_ask_states(struct fsd_questions *q, const struct rlog_member *members, unsigned count,
 		    struct fsd_member_state *states)
 {
+	const struct fsd_note question = {.kind = FSD_NOTE_QUESTION,
+					  .b = ASKS_STATE,
+					  .c = q->fs->cluster_locks};
 	struct asking a = {0};
 
 	for (unsigned i = 0; i < count; i++)
 		if (members[i].connected && members[i].id != q->fs->daemon->identity.node)
 			a.asked[a.count++].node = members[i].id;
-	ask(q, &a, &(struct fsd_note){.kind = FSD_NOTE_QUESTION, .b = ASKS_STATE}, STATES_MS);
+	ask(q, &a, &question, STATES_MS);
 	for (unsigned i = 0; i < count; i++) {
 		states[i] = (struct fsd_member_state){0};
 		if (members[i].id == q->fs->daemon->identity.node)
@@ -179,6 +185,11 @@ void fsd_ask_states(struct fsd_questions *q, const struct rlog_member *members, 
 			strcpy(states[i].zone, a.asked[k].text);
 		}
 	}
+}
+
+bool fsd_was_asked_by_cluster_locks(struct fsd_questions *q)
+{
+	return atomic_exchange(&q->by_cluster_locks, false);
 }
 
 static int change_here(const struct fsd *fs, const struct fsd_member_change *change,
@@ -272,6 +283,7 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state)
 		(health.disk_full ? FSD_IS_FULL : 0) | (trouble.stuck_seconds ? FSD_IS_STUCK : 0) |
 		(health.state != WREP_SERVING ? FSD_IS_CATCHING_UP : 0) |
 		(has_leader ? 0 : FSD_HAS_NO_LEADER) |
+		(fs->cluster_locks ? FSD_HAS_CLUSTER_LOCKS : 0) |
 		(reached <= voters / 2 + 1 ? FSD_REACHES_FEW : 0);
 }
 
@@ -293,6 +305,8 @@ static void answer(struct fsd_questions *q, const struct waiting *w)
 	if (w->question.b == ASKS_STATE) {
 		struct fsd_member_state own;
 
+		if (w->question.c)
+			q->by_cluster_locks = true;
 		fsd_own_state(q->fs, &own);
 		reply.b = own.bits;
 		reply.c = own.durable_low;

@@ -31,6 +31,7 @@ void fsd_questions_told(struct fsd_questions *q, uint64_t from, const struct fsd
 #define FSD_HAS_NO_LEADER 16u /* or no connection to it */
 #define FSD_REACHES_FEW 32u   /* it is connected to a bare majority of the voters at most */
 #define FSD_TELLS_INDEX 64u   /* `durable_low` is valid */
+#define FSD_HAS_CLUSTER_LOCKS 128u
 /* The upper half: during a rotation, a part of the newest secret's fingerprint that is not 0; otherwise 0. */
 #define FSD_NEW_SECRET 0xffff0000u
 
@@ -48,6 +49,9 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state);
  * that may wait] */
 void fsd_ask_states(struct fsd_questions *q, const struct rlog_member *members, unsigned count,
 		    struct fsd_member_state *states);
+
+/* Has a node with --locks=cluster asked for this one's state since the last call? [any thread] */
+bool fsd_was_asked_by_cluster_locks(struct fsd_questions *q);
 
 /* What the leader is to do: rlog_remove() of node `remove`, or where that is 0 rlog_want_voters(). */
 struct fsd_member_change {

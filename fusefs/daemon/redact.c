@@ -34,6 +34,7 @@ static const char *const public_keys[] = {
 	"installed_version",
 	"leader",
 	"leads",
+	"locks",
 	"log",
 	"members",
 	"network",
@@ -200,6 +201,15 @@ static void redact_archives(json_t *archives)
 	}
 }
 
+/* The process may have ended long ago, so its number does not tell whose it was. */
+static void redact_hints(json_t *hints)
+{
+	for (size_t i = 0; i < json_array_size(hints); i++)
+		json_object_update_new(json_array_get(hints, i),
+				       json_pack("{s:n, s:s, s:s}", "pid", "name", HIDDEN, "file",
+						 HIDDEN));
+}
+
 void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const char *named,
 		       json_t *status)
 {
@@ -216,6 +226,7 @@ void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const 
 	redact_archives(json_object_get(status, "archives"));
 	keep_own_processes(user, json_object_get(status, "restart"));
 	keep_own_processes(user, json_object_get(status, "hasty"));
+	redact_hints(json_object_get(json_object_get(status, "locks"), "hints"));
 	keep_own_processes(user, json_object_get(json_object_get(status, "revoked"), "processes"));
 	if (json_string_length(json_object_get(damage, "last")))
 		json_object_set_new(damage, "last", json_string(HIDDEN));

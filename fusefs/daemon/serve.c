@@ -36,6 +36,7 @@
 #include "daemon/handover.h"
 #include "daemon/hasty.h"
 #include "daemon/http.h"
+#include "daemon/lock_mode.h"
 #include "daemon/questions.h"
 #include "daemon/vitals.h"
 #include "daemon/watch.h"
@@ -144,6 +145,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 {
 	fsd_handover_start(fs);
 	fsd_hasty_start(fs->daemon->hasty);
+	fsd_lock_mode_start(fs);
 	fsd_wish_start(fs->daemon->wish);
 	fsd_follow_start(fs->daemon->follow);
 	fsd_questions_start(fs->daemon->questions);
@@ -166,6 +168,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_watch_stop(fs->daemon->watch);
 	fsd_hasty_stop(fs->daemon->hasty);
 	fsd_questions_stop(fs->daemon->questions);
+	fsd_lock_mode_stop();
 	/* Their threads use walrepl. */
 	fsd_http_stop(fs->daemon->http);
 	fsd_server_stop(s->status);

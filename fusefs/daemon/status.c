@@ -12,6 +12,7 @@
 #include "daemon/freshness.h"
 #include "daemon/hasty.h"
 #include "daemon/installed.h"
+#include "daemon/lock_mode.h"
 #include "daemon/probe.h"
 #include "daemon/questions.h"
 #include "daemon/revoked.h"
@@ -356,13 +357,14 @@ static json_t *node_json(struct fsd *fs, bool asks)
 static void add_flock_json(void *array, const struct wrep_flock_status *lock)
 {
 	json_array_append_new(array,
-			      json_pack("{s:o, s:o, s:o, s:s, s:s, s:s}", "name",
+			      json_pack("{s:o, s:o, s:o, s:s, s:s, s:s, s:s}", "name",
 					lock->name ? fsd_bytes_json(lock->name) : json_null(),
 					"node", fsd_hex_json(8, lock->node), "pid",
 					lock->process ? json_integer(lock->process) : json_null(),
 					"mode", lock->is_exclusive ? "exclusive" : "shared",
 					"state", lock->state, "scope",
-					lock->is_local ? "node" : "cluster"));
+					lock->is_local ? "node" : "cluster", "call",
+					lock->is_lease ? "fcntl" : "flock"));
 }
 
 static json_t *flocks_json(struct fsd *fs)
@@ -389,6 +391,7 @@ json_t *fsd_status_answer(struct fsd *fs, const json_t *request)
 	json_object_set_new(status, "config", config_json(fs));
 	json_object_set_new(status, "paths", fsd_paths_in_use(fs));
 	json_object_set_new(status, "reads", fsd_freshness_json(fs));
+	json_object_set_new(status, "locks", fsd_lock_mode_json(fs));
 	if (!brief)
 		json_object_set_new(status, "flocks", flocks_json(fs));
 	json_object_set_new(status, "archives", fsd_archives_json(fs->daemon->state_fd));

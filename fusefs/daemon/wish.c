@@ -15,6 +15,7 @@
 #include "core/handle.h"
 #include "core/inode.h"
 #include "daemon/daemon.h"
+#include "daemon/lock_mode.h"
 #include "guarded.h"
 #include "mount/locktrace.h"
 #include "mount/place.h"
@@ -274,8 +275,9 @@ static bool switch_on(struct fsd_wish *w)
 		fsd_log('W',
 			"the kernel does not report file locks error=\"%s\": unless this node is "
 			"the leader, a program here can write only a database that no other node "
-			"had open when the program opened it; allow perf_event_open() of "
-			"filelock:posix_lock_inode (CAP_SYS_ADMIN, and tracefs) to change that",
+			"had open when the program opened it; mount all nodes with "
+			"--locks=cluster, which needs no tracing, or allow perf_event_open() of "
+			"filelock:posix_lock_inode (CAP_SYS_ADMIN, and tracefs)",
 			strerror(-rv));
 	w->logged |= rv != 0;
 	w->is_on = !rv;
@@ -326,6 +328,8 @@ static void listen_once(struct fsd_wish *w)
 	fsd_locktrace_read(w->trace);
 	count = fsd_attempts_take(&w->attempts, &waits);
 	w->is_flooded = count >= FLOOD_ATTEMPTS;
+	for (unsigned i = 0; i < count && !waits; i++)
+		fsd_lock_mode_refused(w->attempts.refused[i], w->attempts.files[i]);
 	ask_for_delegations(w, count, waits);
 	pthread_mutex_lock(&w->lock);
 	if (count && !wrep_may_write(w->fs->wrep))
@@ -359,7 +363,8 @@ static int run(void *arg)
 	bool listens;
 
 	pthread_mutex_lock(&w->lock);
-	listens = w->listens && !w->stop;
+	/* With --locks=cluster, every lock call is a request. */
+	listens = w->listens && !w->stop && !w->fs->cluster_locks;
 	pthread_mutex_unlock(&w->lock);
 	ask(w);
 	if (!listens || !may_be_refused(w->fs->wrep))

@@ -48,11 +48,11 @@ struct lock {
 	char style[8];
 	int pid;
 	bool is_write;
-	uint64_t first, last;
+	uint64_t number, first, last;
 };
 
-/* False: the line tells of no lock that is held on that file. */
-static bool parse_lock(const char *line, const struct fsd_locked_file *file, struct lock *lock)
+/* False: the line tells of no lock that is held on that device. */
+static bool parse_line(const char *line, unsigned device, struct lock *lock)
 {
 	unsigned long long ino, first, last = UINT64_MAX;
 	unsigned major, minor;
@@ -60,12 +60,35 @@ static bool parse_lock(const char *line, const struct fsd_locked_file *file, str
 
 	if (sscanf(line, "%*s %7s ADVISORY %5s %d %x:%x:%llu %llu %llu", lock->style, type,
 		   &lock->pid, &major, &minor, &ino, &first, &last) < 7 ||
-	    major != 0 || minor != file->device || ino != file->number)
+	    major != 0 || minor != device)
 		return false;
+	lock->number = ino;
 	lock->is_write = !strcmp(type, "WRITE");
 	lock->first = first;
 	lock->last = last;
 	return true;
+}
+
+/* The same for one file. */
+static bool parse_lock(const char *line, const struct fsd_locked_file *file, struct lock *lock)
+{
+	return parse_line(line, file->device, lock) && lock->number == file->number;
+}
+
+void fsd_locks_each(unsigned device,
+		    void (*each)(void *arg, uint64_t number, pid_t pid,
+				 const struct wrep_bytes *bytes),
+		    void *arg)
+{
+	bool at_once;
+	char *text = read_locks(&at_once), *rest = text, *line;
+	struct lock lock;
+
+	while ((line = strsep(&rest, "\n")))
+		if (parse_line(line, device, &lock))
+			each(arg, lock.number, lock.pid > 0 ? lock.pid : 0,
+			     &(struct wrep_bytes){lock.first, lock.last});
+	free(text);
 }
 
 /* Which locks are looked for. */

@@ -16,6 +16,7 @@
 #include <unistd.h>
 #include "core/admission.h"
 #include "core/handle.h"
+#include "core/hints.h"
 #include "core/inode.h"
 #include "core/request.h"
 #include "flocks.h"
@@ -275,6 +276,10 @@ static void report_scope(const struct fsd_pend *pend, struct wrep_file *file, in
 				"flock holds within this node only, because the cluster is below "
 				"format level 6; see dqlitefs upgrade (logged once) name=%s",
 				wrep_file_name(file));
+	} else if (!result && !(pend->flags & LOCK_UN)) {
+		if (fsd_hint_is_open(pend->fs, FSD_HINT_FLOCK) && wrep_file_is_database(file))
+			fsd_hint_give(pend->fs, FSD_HINT_FLOCK, pend->tid, wrep_file_name(file));
+		fsd_hint_if_lock_file(pend->fs, file, pend->tid);
 	}
 }
 
@@ -350,13 +355,16 @@ static bool refuse_lost(fuse_req_t req, const struct fuse_file_info *fi)
 {
 	struct fsd *fs = fsd_of(req);
 	const struct fsd_handle *handle = fsd_handle_of(fs, fi);
-	bool is_lost;
+	bool is_lost, is_database;
 
 	if (handle->opener != FSD_BY_APPLICATION || !fsd_enter_as(fs, req, false))
 		return false;
 	is_lost = wrep_flock_is_lost(fs->wrep, &handle->wrep);
+	is_database = is_lost && wrep_file_is_database(handle->inode->file);
 	fsd_leave(fs);
-	if (is_lost)
+	if (is_database)
+		fsd_reply_read_err(req, -EIO);
+	else if (is_lost)
 		fuse_reply_err(req, EIO);
 	return is_lost;
 }

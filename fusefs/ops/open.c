@@ -16,6 +16,7 @@
 #include "core/cache.h"
 #include "core/catch_up.h"
 #include "core/handle.h"
+#include "core/hints.h"
 #include "core/inode.h"
 #include "core/moved.h"
 #include "core/request.h"
@@ -213,6 +214,8 @@ static void reply_create(struct fsd_pend *pend, int result)
 		fuse_reply_err(pend->req, -result);
 		return;
 	}
+	if (pend->flags & O_EXCL)
+		fsd_hint_if_lock_file(fs, handle->inode->file, pend->tid);
 	fsd_handle_describe(handle, &fi);
 	pend->owns_handle = fsd_entry_reply(fs, pend->req, handle->inode, &fi) != 0;
 }

@@ -116,6 +116,7 @@ def test_shared_and_exclusive_locks_on_a_new_file_hold_across_nodes(three, agent
             "mode": "exclusive",
             "state": "held",
             "scope": "cluster",
+            "call": "flock",
         }
     ]
 

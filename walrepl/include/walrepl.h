@@ -343,6 +343,8 @@ bool wrep_delegating(const struct wrep *w);
 /* A writer's lock call on this database, or on its -shm, was refused: the node asks for the delegation. `blocks`: the
  * writer waits in the call instead of trying again. [any thread] */
 void wrep_writer_refused(struct wrep_file *f, bool blocks);
+/* Does this node lack the delegation of the database that has this file? [any thread] */
+bool wrep_lacks_delegation(struct wrep_file *f);
 /* Is a database open whose writers may meet the write fence, so that the host has to look for refused ones? [any thread] */
 bool wrep_is_contested(const struct wrep *w);
 /* The host cannot see refused writers. Then the leader takes every database that is open for writing on it. [any thread] */

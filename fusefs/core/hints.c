@@ -1,0 +1,60 @@
+/* See hints.h. The thread that takes a kind fills in its record, and then publishes it. */
+#include "core/hints.h"
+
+#include <stdatomic.h>
+#include <stdio.h>
+#include "flocks.h"
+#include "node/log.h"
+#include "node/process.h"
+
+#define THIS_NODE_ONLY ", which excludes no program on another node: "
+#define REMEDY "mount all nodes with --locks=cluster"
+
+static struct fsd_hint hints[FSD_HINT_KINDS] = {
+	[FSD_HINT_WRITER] = {"refused-writer",
+			     "got \"database is locked\" because another node wrote last, and did "
+			     "not retry: use BEGIN IMMEDIATE and a busy timeout, or " REMEDY},
+	[FSD_HINT_FCNTL] = {"fcntl", "took an fcntl lock" THIS_NODE_ONLY REMEDY},
+	[FSD_HINT_FLOCK] = {"flock", "took an flock on a database" THIS_NODE_ONLY REMEDY},
+	[FSD_HINT_LOCK_FILE] = {"lock-file", "used a local lock file" THIS_NODE_ONLY REMEDY},
+	[FSD_HINT_DIRECTORY] =
+		{"directory", "locked a directory, which excludes no program on another node, even "
+			      "with --locks=cluster: lock a file, or run the program on one node"},
+};
+static atomic_bool is_taken[FSD_HINT_KINDS], is_given[FSD_HINT_KINDS];
+
+bool fsd_hint_is_open(const struct fsd *fs, enum fsd_hint_kind kind)
+{
+	return !is_taken[kind] && (!fs->cluster_locks || kind == FSD_HINT_DIRECTORY);
+}
+
+void fsd_hint_give(struct fsd *fs, enum fsd_hint_kind kind, pid_t tid, const char *path)
+{
+	struct fsd_hint *hint = &hints[kind];
+	struct rlog_status status;
+
+	if (!fsd_hint_is_open(fs, kind))
+		return;
+	rlog_status(wrep_log(fs->wrep), &status);
+	if (status.member_count < 2 || atomic_exchange(&is_taken[kind], true))
+		return;
+	if (tid) {
+		hint->pid = fsd_process_of(tid);
+		fsd_process_name(hint->pid, hint->process, sizeof(hint->process));
+	}
+	snprintf(hint->file, sizeof(hint->file), "%s", path);
+	fsd_log('W', "a program %s (logged once) process=\"%d (%s)\" name=%s", hint->text,
+		hint->pid, hint->process, hint->file);
+	is_given[kind] = true;
+}
+
+void fsd_hint_if_lock_file(struct fsd *fs, struct wrep_file *file, pid_t tid)
+{
+	if (fsd_hint_is_open(fs, FSD_HINT_LOCK_FILE) && wrep_file_is_local_lock(file))
+		fsd_hint_give(fs, FSD_HINT_LOCK_FILE, tid, wrep_file_name(file));
+}
+
+const struct fsd_hint *fsd_hint_given(enum fsd_hint_kind kind)
+{
+	return is_given[kind] ? &hints[kind] : NULL;
+}

@@ -1,0 +1,36 @@
+/* Hints: what programs on this node have done that does not work across nodes as they expect. Each kind is logged once for
+ * each mount, and `status` shows it from then on. A node that is the only member gives none. [any thread, holding no lock]
+ */
+#ifndef FUSEFS_CORE_HINTS_H
+#define FUSEFS_CORE_HINTS_H
+
+#include <stdbool.h>
+#include <sys/types.h>
+#include "mount/mount.h"
+
+enum fsd_hint_kind {
+	FSD_HINT_WRITER,    /* it met the write fence, and did not retry */
+	FSD_HINT_FCNTL,	    /* on a regular file */
+	FSD_HINT_FLOCK,	    /* on a database */
+	FSD_HINT_LOCK_FILE, /* locked, or made with O_EXCL */
+	FSD_HINT_DIRECTORY, /* locked; the only kind with --locks=cluster */
+	FSD_HINT_KINDS,
+};
+
+struct fsd_hint {
+	const char *kind, *text; /* constants: a word for programs; cause and remedy for people */
+	pid_t pid;		 /* 0: not known */
+	char process[32];
+	char file[WREP_PATH_MAX + 16];
+};
+
+/* Is that kind still to be given? Cheap. */
+bool fsd_hint_is_open(const struct fsd *fs, enum fsd_hint_kind kind);
+/* The thread `tid` (0: not known) has done that to the file at `path`. */
+void fsd_hint_give(struct fsd *fs, enum fsd_hint_kind kind, pid_t tid, const char *path);
+/* The thread uses `file` as a lock. Gives the hint if that is a local lock file. */
+void fsd_hint_if_lock_file(struct fsd *fs, struct wrep_file *file, pid_t tid);
+/* The hint of that kind, which never changes; NULL: there is none. */
+const struct fsd_hint *fsd_hint_given(enum fsd_hint_kind kind);
+
+#endif

@@ -1,0 +1,114 @@
+"""The default mode names the programs that need --locks=cluster, and nodes report members with the other mode."""
+
+import contextlib
+import json
+
+import pytest
+from harness import PROGRAM, Workspace, run, sql, until
+from test_flock import DONE, Agent, start_cluster
+from test_lock_files import start
+from test_ordinary_files import python
+
+WRITER = """
+import sqlite3, sys
+db = sqlite3.connect(sys.argv[1], timeout=60, isolation_level=None)
+db.execute("SELECT * FROM t").fetchall()
+print("open")
+for line in sys.stdin:
+    try:
+        db.executescript(line)
+        print("done")
+    except sqlite3.OperationalError as error:
+        print(error)
+        db.rollback()
+"""
+
+
+@pytest.fixture(scope="module")
+def three():
+    with Workspace() as workspace:
+        yield start_cluster(workspace)
+
+
+def hint(node, kind):
+    return next((each for each in node.status()["locks"]["hints"] if each["kind"] == kind), None)
+
+
+def ask(process, line):
+    process.stdin.write(line + "\n")
+    process.stdin.flush()
+    return process.stdout.readline().strip()
+
+
+def assert_told_once(node, kind, process, file):
+    found = until(f"the hint {kind}", lambda: hint(node, kind))
+    assert (found["pid"], found["file"]) == (process.pid, file)
+    assert "--locks=cluster" in found["text"]
+    (line,) = [line for line in node.log_text().splitlines() if found["text"] in line]
+    assert f'process="{process.pid} ({found["name"]})" name={file}' in line
+    shown = f"hint     process {process.pid} ({found['name']}) at {file} {found['text']}\n"
+    assert shown in run([PROGRAM, "status", node.mnt]).out
+
+
+def test_each_lock_that_holds_on_one_node_is_told_once(three):
+    node, other, quiet = three.nodes
+    sql(node, "guarded.db", "CREATE TABLE t(x)", busy_ms=60000)
+    agents = {name: Agent(node, name) for name in ("LOCK", "guarded.db", "server.pid")}
+    for _ in range(2):
+        assert agents["guarded.db"]("flock(fd, EX), flock(fd, UN)") == "(None, None)"
+        assert agents["server.pid"]("flock(fd, EX)") == DONE
+    assert agents["LOCK"]("os.lockf(fd, os.F_LOCK, 0), flock(os.open('.', os.O_RDONLY), EX)") == "(None, None)"
+    harmless = Agent(quiet, "job")
+    assert harmless("flock(fd, EX), os.close(os.open('new', os.O_CREAT | os.O_EXCL))") == "(None, None)"
+    for kind, name in ("flock", "guarded.db"), ("lock-file", "server.pid"), ("fcntl", "LOCK"):
+        assert_told_once(node, kind, agents[name].process, name)
+    assert_told_once(node, "directory", agents["LOCK"].process, ".")
+    python(other, "open('index.lock', 'x')")
+    assert hint(other, "lock-file")["file"] == "index.lock"
+    assert quiet.status()["locks"] == {"mode": "node", "differs_on": [], "hints": []}
+
+
+@pytest.mark.parametrize("mode, number", [("WAL", 0), ("DELETE", 1)])
+def test_refused_writer_that_does_not_retry_is_told(three, mode, number):
+    node, other = three.nodes[number], three.nodes[2]
+    name = f"{mode}.db"
+    sql(other, name, f"PRAGMA journal_mode={mode}; CREATE TABLE t(x)", busy_ms=60000)
+    three.wait_shown(name)
+    plain, patient = start(node, WRITER, name), start(other, WRITER, name)
+    assert [writer.stdout.readline() for writer in (plain, patient)] == ["open\n"] * 2
+
+    def is_refused():
+        """The first attempt may come before the node traces, or after the delegation."""
+        assert ask(patient, "BEGIN IMMEDIATE; INSERT INTO t VALUES(1); COMMIT") == "done"
+        if ask(plain, "BEGIN; SELECT * FROM t; INSERT INTO t VALUES(2); COMMIT") != "database is locked":
+            return False
+        with contextlib.suppress(AssertionError):
+            return until("the hint", lambda: hint(node, "refused-writer"), timeout=5)
+
+    until("a refusal is noticed", is_refused)
+    assert_told_once(node, "refused-writer", plain, name)
+    assert hint(other, "refused-writer") is None
+
+
+def test_members_with_the_other_mode_are_reported_until_they_agree(three):
+    odd, usual = three.followers()
+    options = odd.options
+    for child in three.workspace.children:  # they keep the mounts busy
+        child.kill()
+        child.wait(20)
+
+    def remount(*more):
+        odd.stop()
+        odd.options = [*options, *more]
+        odd.start()
+
+    remount("--locks=cluster")
+    until("both sides know", lambda: [len(node.status()["locks"]["differs_on"]) for node in (odd, usual)] == [2, 1])
+    assert usual.log_text().count("another has --locks=cluster") == 1
+    assert f"WARNING: {odd.address} has the other --locks mode" in run([PROGRAM, "status", usual.mnt]).out
+    checks = json.loads(run([PROGRAM, "doctor", "--data", usual.data, "--json"]).out)["checks"]
+    assert [(check["status"], odd.address in check["found"]) for check in checks if check["name"] == "lock_mode"] == [
+        ("limited", True)
+    ]
+    remount()
+    until("all agree", lambda: not any(node.status()["locks"]["differs_on"] for node in three.nodes))
