@@ -377,16 +377,10 @@ static bool take_as_given(int option, const char *text, struct fsd_options *o)
 	}
 }
 
-/* False after a complaint. */
-static bool take(int option, char *text, struct fsd_options *o)
+/* The options about addresses and membership. False after a complaint. */
+static bool take_network(int option, const char *name, char *text, struct fsd_options *o)
 {
-	const char *name = fsd_command_option_name(fsd_command_find("mount"), option);
-
-	if (take_as_given(option, text, o))
-		return true;
 	switch (option) {
-	case FSD_OPT_DATA:
-		return parse_data(text, o);
 	case FSD_OPT_LISTEN:
 		return parse_address(name, text, &o->member.listen);
 	case FSD_OPT_HTTP:
@@ -403,6 +397,24 @@ static bool take(int option, char *text, struct fsd_options *o)
 		return parse_voters(text, &o->member.voters);
 	case FSD_OPT_ZONE:
 		return parse_zone(text, &o->member.zone);
+	case FSD_OPT_REPLACE_AFTER:
+		return parse_limit(name, text, &o->member.replace_after_ms);
+	default:
+		assert(option == '?'); /* every option of the table has a case */
+		return false;
+	}
+}
+
+/* False after a complaint. */
+static bool take(int option, char *text, struct fsd_options *o)
+{
+	const char *name = fsd_command_option_name(fsd_command_find("mount"), option);
+
+	if (take_as_given(option, text, o))
+		return true;
+	switch (option) {
+	case FSD_OPT_DATA:
+		return parse_data(text, o);
 	case FSD_OPT_FOLLOW_WRITER:
 		return parse_follow(text, &o->lead);
 	case FSD_OPT_READS:
@@ -433,8 +445,6 @@ static bool take(int option, char *text, struct fsd_options *o)
 		return parse_timeout(name, text, 1, &o->raft.election_timeout_ms);
 	case FSD_OPT_READER_LIMIT:
 		return parse_limit(name, text, &o->replica.reader_limit_ms);
-	case FSD_OPT_REPLACE_AFTER:
-		return parse_limit(name, text, &o->member.replace_after_ms);
 	case FSD_OPT_MAX_TRANSACTION:
 		return parse_size(name, text, 1, &o->replica.max_transaction_bytes);
 	case FSD_OPT_MAX_FILE:
@@ -446,8 +456,7 @@ static bool take(int option, char *text, struct fsd_options *o)
 	case 'o':
 		return add_mount_options(text, &o->mount_options);
 	default:
-		assert(option == '?'); /* every option of the table has a case */
-		return false;
+		return take_network(option, name, text, o);
 	}
 }
 
