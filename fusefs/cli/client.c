@@ -22,10 +22,11 @@
 #include "node/secret.h"
 #include "raftlog.h"
 #include "scope.h"
+#include "tls.h"
 
 #define LEADER_MS 3000 /* within which a node that has just started hears of one */
 #define LOOK_MS 100
-#define ANSWER_S 30
+#define ANSWER_MS 30000
 
 static void complain_of_none(const char *path, const char *advice)
 {
@@ -48,9 +49,16 @@ static void complain_of_none(const char *path, const char *advice)
 			     path);
 }
 
+static void limit_wait(int fd, unsigned patience_ms)
+{
+	const struct timeval patience = {.tv_sec = patience_ms / 1000,
+					 .tv_usec = patience_ms % 1000 * 1000L};
+
+	setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof(patience));
+}
+
 static int dial(const char *data)
 {
-	const struct timeval patience = {.tv_sec = ANSWER_S};
 	struct sockaddr_un sa = {.sun_family = AF_UNIX};
 	AUTO_CLOSE int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	AUTO_CLOSE int dir_fd = -1;
@@ -64,7 +72,7 @@ static int dial(const char *data)
 		return -errno;
 	snprintf(sa.sun_path, sizeof(sa.sun_path), "/proc/self/fd/%d/%s", dir_fd,
 		 FSD_CONTROL_SOCKET);
-	setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof(patience));
+	limit_wait(fd, ANSWER_MS);
 	return connect(fd, (struct sockaddr *)&sa, sizeof(sa)) ? -errno : TAKE_FD(fd);
 }
 
@@ -250,12 +258,67 @@ json_t *fsd_client_refused_by(const json_t *status)
 	return json_object_get(json_object_get(status, "network"), "refused_by");
 }
 
+/* How many of these secrets the daemon has too. */
+static unsigned count_shared(const json_t *fingerprints, const struct rlog_tls_state *tls)
+{
+	unsigned count = 0;
+
+	for (unsigned i = 0; i < tls->secret_count; i++) {
+		json_auto_t *own = fsd_hex_json(8, tls->fingerprints[i]);
+		size_t at = 0;
+
+		while (at < json_array_size(fingerprints) &&
+		       !json_equal(json_array_get(fingerprints, at), own))
+			at++;
+		count += at < json_array_size(fingerprints);
+	}
+	return count;
+}
+
+int fsd_client_check_secrets(const char *mountpoint, const struct rlog_tls_state *tls)
+{
+	json_auto_t *status = NULL;
+	const json_t *fingerprints;
+	struct fsd_mountinfo mount;
+	char path[PATH_MAX];
+	unsigned shared;
+	bool has_leader;
+
+	if (!tls->secret_count || tls->has_certificates || fsd_path_resolve(mountpoint, path) ||
+	    fsd_mountinfo_at(path, &mount) || strcmp(mount.fstype, FSD_FSTYPE) != 0)
+		return 0;
+	status = fsd_client_ask(mount.source, fsd_client_brief_status());
+	fingerprints = json_object_get(json_object_get(status, "network"), "secret_fingerprints");
+	if (!json_array_size(fingerprints) ||
+	    json_array_size(json_object_get(status, "members")) < 2)
+		return 0;
+	shared = count_shared(fingerprints, tls);
+	has_leader = json_is_object(json_object_get(status, "leader"));
+	if (has_leader && !shared)
+		fsd_complain("--secret: the running node has another secret, so the other members "
+			     "would refuse this one: copy the file from one of them");
+	else if (!has_leader && shared == tls->secret_count &&
+		 json_array_size(fsd_client_refused_by(status)))
+		fsd_complain("--secret: the running node has this secret, and " FSD_REFUSED_ADVICE);
+	else
+		return 0;
+	return -EACCES;
+}
+
 /* May applications write on that node while another one leads? */
 static bool forwards(const struct fsd_mountinfo *mount)
 {
 	json_auto_t *role = fsd_client_ask(mount->source, json_pack("{s:s}", "command", "role"));
 
 	return fsd_client_flag(role, "forwards");
+}
+
+bool fsd_client_follows_without_writing(const struct fsd_mountinfo *mount)
+{
+	json_auto_t *role = fsd_client_ask(mount->source, json_pack("{s:s}", "command", "role"));
+
+	return fsd_client_flag(role, "has_leader") && !fsd_client_flag(role, "leads") &&
+	       !fsd_client_flag(role, "forwards");
 }
 
 int fsd_client_wants_lead(const struct fsd_mountinfo *mount, const char *what)
@@ -379,7 +442,6 @@ static int connect_by_child(const char *mountpoint, int fd)
 
 static int dial_status(struct fsd_query *q)
 {
-	const struct timeval patience = {.tv_sec = ANSWER_S};
 	struct fsd_mountinfo now;
 	int fd, rv;
 
@@ -389,23 +451,25 @@ static int dial_status(struct fsd_query *q)
 	fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	if (fd < 0)
 		return -errno;
-	setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof(patience));
 	rv = connect_by_child(q->mount.mountpoint, fd);
 	if (rv)
 		close(fd);
-	else
-		q->fd = fd;
-	return rv;
+	return rv ? rv : fd;
 }
 
 /* The pause also keeps a caller that wakes at SIGCHLD from spinning. */
 static bool is_connected(struct fsd_query *q)
 {
+	int rv;
+
 	if (q->fd >= 0 || rlog_clock_ms() < q->retry_ms)
 		return q->fd >= 0;
-	q->error = dial_status(q);
+	rv = q->uses_control ? dial(q->mount.source) : dial_status(q);
+	q->error = rv < 0 ? rv : 0;
 	if (q->error)
 		q->retry_ms = rlog_clock_ms() + RETRY_MS;
+	else
+		q->fd = rv;
 	return !q->error;
 }
 
@@ -448,7 +512,7 @@ int fsd_query_open(struct fsd_query *q, const char *mountpoint)
 	char path[PATH_MAX];
 	int rv;
 
-	*q = (struct fsd_query){.fd = -1};
+	*q = (struct fsd_query){.fd = -1, .overdue_fd = -1, .patience_ms = ANSWER_MS};
 	rv = fsd_client_find(mountpoint, path, &q->mount);
 	if (rv)
 		return rv;
@@ -466,31 +530,53 @@ void fsd_query_close(struct fsd_query *q)
 {
 	if (q->fd >= 0)
 		close(q->fd);
-	q->fd = -1;
+	if (q->overdue_fd >= 0)
+		close(q->overdue_fd);
+	q->fd = q->overdue_fd = -1;
+}
+
+void fsd_query_set_patience(struct fsd_query *q, unsigned patience_ms)
+{
+	q->patience_ms = patience_ms;
+}
+
+bool fsd_query_is_overdue(const struct fsd_query *q)
+{
+	return q->overdue_fd >= 0;
+}
+
+/* New connections to a paused daemon would fill its backlog, or hang in its mount. */
+static bool stays_overdue(struct fsd_query *q)
+{
+	struct pollfd late = {.fd = q->overdue_fd, .events = POLLIN};
+
+	if (fsd_query_is_overdue(q) && poll(&late, 1, 0) == 1)
+		fsd_query_close(q);
+	return fsd_query_is_overdue(q);
 }
 
 static json_t *query(struct fsd_query *q, const json_t *request)
 {
 	json_t *answer;
 
-	if (!is_connected(q))
+	if (stays_overdue(q) || !is_connected(q))
 		return NULL;
+	limit_wait(q->fd, q->patience_ms);
 	errno = 0;
 	answer = client_exchange(q->fd, request);
-	if (!answer) {
+	if (!answer)
 		q->error = errno == EAGAIN ? -ETIMEDOUT : -ECONNRESET;
+	if (!answer && q->error == -ETIMEDOUT)
+		q->overdue_fd = TAKE_FD(q->fd);
+	else if (!answer || q->uses_control) /* which takes one request per connection */
 		fsd_query_close(q);
-	}
 	return answer;
 }
 
 json_t *fsd_query_ask(struct fsd_query *q, json_t *request)
 {
-	json_t *answer;
+	json_t *answer = query(q, request);
 
-	if (q->uses_control)
-		return fsd_client_ask(q->mount.source, request);
-	answer = query(q, request);
 	/* The daemon closes idle connections when it has too many, and a new daemon may have replaced it. */
 	if (!answer && q->error == -ECONNRESET)
 		answer = query(q, request);

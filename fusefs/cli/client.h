@@ -38,6 +38,9 @@ bool fsd_client_is_cut_off(const char *data);
 /* Does that node lead, or forward its writes? 0; else a line on stderr that says where to do `what` instead, and -errno. */
 int fsd_client_wants_lead(const struct fsd_mountinfo *mount, const char *what);
 
+/* Does that node know of a leader, and leave all writes to it? Prints nothing. */
+bool fsd_client_follows_without_writing(const struct fsd_mountinfo *mount);
+
 /* Why a node has but what there was once; NULL: it hears of all that is committed, as far as is known. */
 const char *fsd_client_why_outdated(const char *data);
 /* Is it a member? 0; else a line on stderr that says what to do, and -ESTALE. */
@@ -61,6 +64,11 @@ void fsd_print_members(json_t *status);
 /* The addresses of the members that refuse this node's handshake, as a borrowed array. NULL from an older daemon. */
 json_t *fsd_client_refused_by(const json_t *status);
 
+/* Compares the secrets of a configuration with those of the node that runs at `mountpoint`. Returns 0 unless that shows that
+ * the other members would refuse them; then a line on stderr and -EACCES. */
+struct rlog_tls_state;
+int fsd_client_check_secrets(const char *mountpoint, const struct rlog_tls_state *tls);
+
 /* ---- queries ------------------------------------------------------------------------------------ */
 
 /* Read-only requests to the daemon of a mount, for `status`, `wait`, `events` and `run`.
@@ -76,6 +84,8 @@ struct fsd_query {
 	int fd;		   /* the connection to the status socket, or -1 */
 	int error;	   /* -errno of the last failure */
 	uint64_t retry_ms; /* by rlog_clock_ms(): no new connection before */
+	int overdue_fd;	   /* the connection of a request whose answer is overdue, or -1 */
+	unsigned patience_ms;
 };
 
 /* Finds the mount and a socket that the caller may use. Returns 0, also if the daemon does not answer at the moment.
@@ -88,5 +98,12 @@ json_t *fsd_query_call(struct fsd_query *q, json_t *request);
 
 /* The same without a line. Returns NULL if there is no answer; a later call reaches a new daemon at the same mount point. */
 json_t *fsd_query_ask(struct fsd_query *q, json_t *request);
+
+/* Sets how long fsd_query_ask() waits for an answer, by default 30 s. */
+void fsd_query_set_patience(struct fsd_query *q, unsigned patience_ms);
+
+/* Is an answer overdue, as from a paused daemon? Then fsd_query_ask() returns NULL at once, until that daemon continues or
+ * ends. The late answer is discarded. */
+bool fsd_query_is_overdue(const struct fsd_query *q);
 
 #endif

@@ -10,6 +10,7 @@
 #include "cli/command.h"
 
 #define PAUSE_US 200000
+#define PATIENCE_MS 3000 /* until a line reports that the daemon is silent */
 
 static void print(json_t *event, bool as_json)
 {
@@ -24,6 +25,21 @@ static void print(json_t *event, bool as_json)
 	}
 }
 
+/* Waits for a paused daemon. Consumes the request. Returns NULL when the daemon has ended. */
+static json_t *ask_patiently(struct fsd_query *q, json_t *request)
+{
+	json_t *answer = fsd_query_ask(q, json_incref(request));
+
+	if (fsd_query_is_overdue(q))
+		fsd_complain("the daemon does not answer: waiting for it");
+	while (fsd_query_is_overdue(q)) {
+		usleep(PAUSE_US);
+		answer = fsd_query_ask(q, json_incref(request));
+	}
+	json_decref(request);
+	return answer;
+}
+
 /* Until the daemon ends, or whoever reads does. */
 static int follow(struct fsd_query *q, bool recent, bool as_json)
 {
@@ -35,6 +51,7 @@ static int follow(struct fsd_query *q, bool recent, bool as_json)
 	answer = fsd_query_call(q, request);
 	if (!answer)
 		return FSD_EXIT_FAILED;
+	fsd_query_set_patience(q, PATIENCE_MS);
 	while (answer) {
 		const uint64_t missed = fsd_number_of(json_object_get(answer, "missed"));
 
@@ -53,7 +70,7 @@ static int follow(struct fsd_query *q, bool recent, bool as_json)
 			return FSD_EXIT_FAILED;
 		}
 		usleep(PAUSE_US);
-		answer = fsd_query_ask(q, request);
+		answer = ask_patiently(q, request);
 	}
 	fsd_complain("the daemon has stopped or does not answer");
 	return FSD_EXIT_FAILED;

@@ -18,6 +18,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 #include "cli/cli.h"
+#include "cli/client.h"
 #include "cli/command.h"
 #include "cli/config.h"
 #include "daemon/daemon.h"
@@ -623,13 +624,16 @@ static int check(const struct fsd_options *options)
 {
 	static char shown[FSD_ESCAPED_SIZE(FSD_ERRMSG_SIZE)];
 	char line[FSD_ERRMSG_SIZE] = "";
+	struct rlog_tls_state tls;
 
 	if (options->missing_config) /* a line has said so */
 		return FSD_EXIT_FAILED;
-	if (fsd_start_preview(options, line)) {
+	if (fsd_start_preview(options, &tls, line)) {
 		fsd_complain("%s", line);
 		return FSD_EXIT_FAILED;
 	}
+	if (fsd_client_check_secrets(options->mountpoint, &tls))
+		return FSD_EXIT_FAILED;
 	fsd_escape(FSD_FOR_PEOPLE, line, shown, sizeof(shown));
 	printf("ok: %s\n", shown);
 	return fflush(stdout) ? FSD_EXIT_FAILED : 0;

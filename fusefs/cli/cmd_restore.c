@@ -48,6 +48,7 @@ struct restore {
 	bool force;
 	const char *only; /* or NULL */
 	int marker_fd;	  /* with --if-empty; else -1 */
+	bool defers;	  /* with that option: the node may not write, and has not got the marker */
 	bool resumes;	  /* an interrupted restore with that option */
 	struct fsd_progress *progress;
 
@@ -337,6 +338,9 @@ static int first_pass(struct restore *r)
  * - A process that finds it so continues that restore. It is removed after the last entry.
  * - Each entry is written under a draft name, and renamed without replacing anything. So an entry that exists is complete, and
  *   nothing is ever overwritten.
+ *
+ * A node that may not write cannot get the marker, and cannot see that the leader has found nothing to restore. So it reads the
+ * source too. If that has files, it waits until the cluster has them, or until it may write.
  */
 
 /* Asks the daemon, whose counts leave out directories and local files. `is_locked`: this process has locked the marker, which
@@ -385,9 +389,11 @@ static int lock_marker(struct restore *r)
 	return 0;
 }
 
-/* Returns 0 if this process is to restore, 1 if the cluster has data, or -errno after a line. */
+/* Returns 0 if this process is to restore, 1 if the cluster has data, or -errno after a line. On a node that may not write, the
+ * first call sets r->defers and returns 0, and the second call waits. */
 static int claim(struct restore *r)
 {
+	const bool is_first = !r->defers;
 	int rv = fsd_client_wants_databases(&r->mount);
 
 	for (bool is_told = false; !rv; is_told = true) {
@@ -396,11 +402,20 @@ static int claim(struct restore *r)
 		if (rv < 0 || (rv && faccessat(r->mount_fd, MARKER, F_OK, AT_SYMLINK_NOFOLLOW) &&
 			       errno == ENOENT))
 			return rv;
-		rv = fsd_client_wants_lead(&r->mount, "restore") ? -EIO : lock_marker(r);
+		r->defers = fsd_client_follows_without_writing(&r->mount);
+		if (r->defers && is_first && !rv)
+			return 0;
+		if (r->defers)
+			rv = -EAGAIN;
+		else
+			rv = fsd_client_wants_lead(&r->mount, "restore") ? -EIO : lock_marker(r);
 		if (rv != -EAGAIN)
 			return rv || r->resumes ? rv : has_data(r, true);
 		if (!is_told)
-			fsd_complain("waiting for another restore into this cluster");
+			fsd_complain(
+				r->defers
+					? "this node may not write: waiting for the same command on the leader"
+					: "waiting for another restore into this cluster");
 		usleep(MARKER_US);
 		rv = 0;
 	}
@@ -544,6 +559,21 @@ static int print_summary(const char *done, size_t databases, size_t files, const
 	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
 }
 
+static int print_skipped(const char *why)
+{
+	printf("restored nothing: %s\n", why);
+	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
+}
+
+/* Would has_data() see the members? */
+static bool has_files(const struct restore *r)
+{
+	for (size_t i = 0; i < r->count; i++)
+		if (S_ISREG(r->members[i].type))
+			return true;
+	return false;
+}
+
 /* These functions return the exit code. */
 static int check_source(struct restore *r)
 {
@@ -564,9 +594,17 @@ static int check_source(struct restore *r)
 
 static int restore_source(struct restore *r)
 {
-	const bool is_marked = r->marker_fd >= 0;
+	const bool is_marked = r->marker_fd >= 0 || r->defers;
+	int rv;
 
-	if (first_pass(r) || judge(r) || (is_marked && begin_marked(r)))
+	if (first_pass(r))
+		return FSD_EXIT_FAILED;
+	if (r->defers && !has_files(r))
+		return print_skipped("the source has no files");
+	rv = r->defers ? claim(r) : 0;
+	if (rv > 0)
+		return print_skipped("the cluster is not empty");
+	if (rv || judge(r) || (is_marked && begin_marked(r)))
 		return FSD_EXIT_FAILED;
 	if (read_source(r, "restoring", store_member)) {
 		fsd_complain(
@@ -639,12 +677,6 @@ static int check_backup(struct restore *r, const char *file)
 	code = use_backup(r, file, check_source);
 	fsd_staging_end(&staging, false);
 	return code;
-}
-
-static int print_skipped(const char *why)
-{
-	printf("restored nothing: %s\n", why);
-	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
 }
 
 static int restore_archive(struct restore *r, const struct fsd_restore_request *request)

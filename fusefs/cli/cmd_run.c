@@ -1,7 +1,8 @@
 /* dqlitefs run MOUNTPOINT -- COMMAND: a program that runs where the databases are, or where they are written.
  *
  * It is a process of its own, so what it starts has the rights of whoever called it, not those of the daemon. It asks the
- * daemon ten times a second; one that does not answer serves nothing.
+ * daemon ten times a second; one that does not answer serves nothing. The other nodes replace a silent leader after one or
+ * two election timeouts, so `run` does not wait much longer for a leader's answer.
  *
  * The daemon may not see the command, which can be in another PID namespace. So `run` asks which files are revoked, and
  * searches the command's processes itself.
@@ -26,6 +27,10 @@
 #include "scope.h"
 
 #define LOOK_MS 100
+#define SILENT_ELECTIONS 2
+#define SILENT_MIN_MS 2000
+#define SILENT_MS 30000 /* where leadership does not matter */
+#define RESUME_MS 1000	/* for a daemon that was silent, to learn that it leads no longer */
 #define HANDLES_LOOK_MS 500
 #define SEARCH_AGAIN_MS 10000 /* for the same files, which another program may hold for days */
 #define ANCESTORS_MAX 64
@@ -44,21 +49,35 @@ struct run {
 	pid_t child;	/* 0: none */
 	bool is_to_end; /* it was told so by a signal */
 	sigset_t signals;
-	char *directory; /* the working directory, if it is in the mount; else NULL */
-	uint64_t mount;	 /* the daemon's number for the child's mount; 0: not known */
+	char *directory;  /* the working directory, if it is in the mount; else NULL */
+	uint64_t mount;	  /* the daemon's number for the child's mount; 0: not known */
 	json_t *searched; /* the daemon's answer at the last search for revoked files */
 	uint64_t next_handles_look_ms, search_again_ms;
+	uint64_t believe_from_ms; /* by rlog_clock_ms() */
 };
+
+/* `role` is the answer of a daemon at `place`. That of an older daemon lacks the election timeout. */
+static unsigned patience_ms(const struct run *r, enum place place, const json_t *role)
+{
+	const uint64_t ms = SILENT_ELECTIONS * fsd_client_number(role, "election_timeout_ms");
+
+	if (place != PLACE_LEADER || (r->from != PLACE_LEADER && !r->on_change) || ms > SILENT_MS)
+		return SILENT_MS;
+	return ms > SILENT_MIN_MS ? (unsigned)ms : SILENT_MIN_MS;
+}
 
 static enum place look(struct run *r)
 {
-	json_t *answer = fsd_query_ask(&r->query, json_pack("{s:s}", "command", "role"));
+	json_auto_t *answer = fsd_query_ask(&r->query, json_pack("{s:s}", "command", "role"));
 	enum place place = json_is_true(json_object_get(answer, "leads"))    ? PLACE_LEADER
 			   : json_is_true(json_object_get(answer, "serves")) ? PLACE_FOLLOWER
 									     : PLACE_DOWN;
 
-	json_decref(answer);
-	return place;
+	if (answer)
+		fsd_query_set_patience(&r->query, patience_ms(r, place, answer));
+	if (fsd_query_is_overdue(&r->query))
+		r->believe_from_ms = rlog_clock_ms() + RESUME_MS;
+	return rlog_clock_ms() < r->believe_from_ms ? PLACE_DOWN : place;
 }
 
 /* Until there is a signal, or so long. */
@@ -222,7 +241,8 @@ static bool has_ended(struct run *r, int *code)
 	return true;
 }
 
-/* With all that it has started. */
+/* Also waits for the processes of its group that outlive it. They would keep their handles, and write beside the next
+ * instance on this node. */
 static int stop(struct run *r)
 {
 	const uint64_t until_ms = rlog_clock_ms() + r->grace_ms;
@@ -237,26 +257,17 @@ static int stop(struct run *r)
 			kill(-group, SIGKILL);
 		take_signal(r, LOOK_MS);
 	}
-	return code;
-}
-
-/* Also waits for the processes that outlive the child, because they would keep their handles. */
-static void stop_for_restart(struct run *r, const char *why)
-{
-	const uint64_t until_ms = rlog_clock_ms() + r->grace_ms;
-	const pid_t group = r->child;
-
-	fsd_complain("restarting %s: %s", r->command[0], why);
-	stop(r);
 	while (!kill(-group, 0)) {
 		if (rlog_clock_ms() >= until_ms) {
 			kill(-group, SIGKILL);
-			return;
+			break;
 		}
 		take_signal(r, LOOK_MS);
-		while (waitpid(-group, NULL, WNOHANG) > 0) /* as process 1, `run` inherits orphans */
+		while (waitpid(-group, NULL, WNOHANG) >
+		       0) /* as process 1, `run` inherits orphans */
 			;
 	}
+	return code;
 }
 
 /* ---- following the node -------------------------------------------------------------------------- */
@@ -292,6 +303,8 @@ static bool act(struct run *r, enum place place)
 	} else if (wanted && !r->child) {
 		start(r, NULL);
 	} else if (!wanted) {
+		if (r->child && fsd_query_is_overdue(&r->query))
+			fsd_complain("stopping %s: the daemon does not answer", r->command[0]);
 		stop(r);
 	}
 	return !wanted || r->child;
@@ -315,7 +328,8 @@ static int follow(struct run *r)
 		seen = now;
 		if (seen != acted && rlog_clock_ms() - since_ms >= r->settle_ms && act(r, seen))
 			acted = seen;
-		if (!is_explained && !r->child && seen < (r->on_change ? PLACE_FOLLOWER : r->from)) {
+		if (!is_explained && !r->child &&
+		    seen < (r->on_change ? PLACE_FOLLOWER : r->from)) {
 			explain_wait(r, seen);
 			is_explained = true;
 		}
@@ -324,7 +338,8 @@ static int follow(struct run *r)
 			return code;
 		why = seen == PLACE_DOWN || r->is_to_end ? NULL : look_at_handles(r);
 		if (why) {
-			stop_for_restart(r, why);
+			fsd_complain("restarting %s: %s", r->command[0], why);
+			stop(r);
 			acted = PLACE_DOWN;
 		}
 		if (r->is_to_end)

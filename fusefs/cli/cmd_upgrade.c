@@ -127,8 +127,9 @@ static int hold_beside_old_daemon(const char *data, unsigned level)
 			reads);
 		return FSD_EXIT_FAILED;
 	}
-	printf("nothing is held yet, because the running daemon is of a release without holds: "
-	       "restart this node with the new release, and do not replace or remove it before\n");
+	printf("until then, the running daemon keeps the cluster at level %u or below, because it "
+	       "reads no other; only this node has the hold, so do not replace or remove it\n",
+	       reads);
 	return 0;
 }
 

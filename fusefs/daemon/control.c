@@ -4,7 +4,8 @@
  *
  *   {"command": "status", "ask": true}     the keys of `status --json`; "ask" may be absent: whose disk is full among
  *                                          the others? With "brief": true, "databases" and "files" are left out
- *   {"command": "role"}                    {"serves": true, "leads": false, "has_leader": true, "forwards": true}
+ *   {"command": "role"}                    {"serves": true, "leads": false, "has_leader": true, "forwards": true,
+ *                                           "election_timeout_ms": 500}
  *   {"command": "revoked"}                 see fsd_revoked_files_json()
  *   {"command": "quorum", "index": 17}     see quorum_answer(); "index" may be absent
  *   {"command": "pid"}                     {"pid": 4711, "descriptor_limit": 1024}
@@ -265,10 +266,11 @@ static json_t *answer_role(struct fsd *fs)
 
 	rlog_status(wrep_log(fs->wrep), &status);
 	wrep_health(fs->wrep, &health);
-	return json_pack("{s:b, s:b, s:b, s:b}", "serves",
+	return json_pack("{s:b, s:b, s:b, s:b, s:i}", "serves",
 			 (int)(health.state == WREP_SERVING && !status.removed), "leads",
 			 (int)wrep_leads(fs->wrep), "has_leader", status.view.leader_id != 0,
-			 "forwards", (int)(wrep_delegating(fs->wrep) && wrep_may_write(fs->wrep)));
+			 "forwards", (int)(wrep_delegating(fs->wrep) && wrep_may_write(fs->wrep)),
+			 "election_timeout_ms", (int)fs->daemon->election_timeout_ms);
 }
 
 /* A member named by its node id or its address, or NULL. */

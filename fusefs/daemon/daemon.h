@@ -11,6 +11,7 @@ struct fsd_daemon {
 	/* Set before the threads start. */
 	const char *config, *missing_config; /* as in struct fsd_options */
 	int state_fd, lock_fd;
+	unsigned election_timeout_ms;
 	struct fsd_identity identity;
 	struct rlog_tls *tls;	  /* or NULL */
 	struct fsd_http *http;	  /* or NULL */

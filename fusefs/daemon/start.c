@@ -451,9 +451,10 @@ static int start_replication(struct fsd_start *st)
 	fs->commit_timeout_ms = st->options->raft.commit_timeout_ms
 					? st->options->raft.commit_timeout_ms
 					: RLOG_COMMIT_TIMEOUT_MS;
-	fs->names_timeout_ms = NAMES_ELECTIONS * (st->options->raft.election_timeout_ms
-							  ? st->options->raft.election_timeout_ms
-							  : RLOG_ELECTION_TIMEOUT_MS);
+	fs->daemon->election_timeout_ms = st->options->raft.election_timeout_ms
+						  ? st->options->raft.election_timeout_ms
+						  : RLOG_ELECTION_TIMEOUT_MS;
+	fs->names_timeout_ms = NAMES_ELECTIONS * fs->daemon->election_timeout_ms;
 	if (fs->names_timeout_ms > fs->commit_timeout_ms)
 		fs->names_timeout_ms = fs->commit_timeout_ms;
 	/* No line names the cluster's id: without TLS that is what a member proves to know, and a log has more readers
@@ -561,7 +562,8 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	return rv;
 }
 
-int fsd_start_preview(const struct fsd_options *options, char line[FSD_ERRMSG_SIZE])
+int fsd_start_preview(const struct fsd_options *options, struct rlog_tls_state *tls,
+		      char line[FSD_ERRMSG_SIZE])
 {
 	struct fsd fs = {.daemon = &(struct fsd_daemon){0}};
 	struct fsd_start st = {.fs = &fs, .options = options, .errmsg = line};
@@ -571,6 +573,7 @@ int fsd_start_preview(const struct fsd_options *options, char line[FSD_ERRMSG_SI
 		rv = fsd_start_check_beside(&st);
 	if (rv)
 		return rv;
+	rlog_tls_state(fs.daemon->tls, tls);
 	if (st.has_identity)
 		snprintf(line, FSD_ERRMSG_SIZE, "node %08" PRIx32 " would start from %s",
 			 fs.daemon->identity.node, st.data);

@@ -90,7 +90,9 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	      char errmsg[FSD_ERRMSG_SIZE]);
 
 /* Those checks of a start that can run beside the node: no lock, no port and no peer is touched, and nothing changes. 0 with
- * what a start would do in `line`, or -errno with the cause and the remedy in it. */
-int fsd_start_preview(const struct fsd_options *options, char line[FSD_ERRMSG_SIZE]);
+ * what a start would do in `line` and its secrets in `tls`, or -errno with the cause and the remedy in `line`. */
+struct rlog_tls_state;
+int fsd_start_preview(const struct fsd_options *options, struct rlog_tls_state *tls,
+		      char line[FSD_ERRMSG_SIZE]);
 
 #endif

@@ -131,6 +131,18 @@ def test_different_new_secrets_are_noticed_before_the_old_one_is_retired(workspa
         (workspace.base / "aside").replace(file)
     until("all have the same", lambda: len(set(fingerprints())) == 1 and check().code == 0)
 
+    # `mount --check` notices a secret that the others would refuse, in another file or in the node's own.
+    node, wrong = cluster.followers()[0], workspace.base / "wrong"
+    own = files[cluster.nodes.index(node)]
+    mount = ["mount", node.mnt, "--data", node.data, "--listen", node.address, "--check", "--secret"]
+    succeeds("secret", wrong)
+    succeeds(*mount, workspace.base / "secret")
+    until("it is refused", lambda: "the running node has another secret" in dqlitefs(*mount, wrong).err)
+    wrong.replace(own)
+    until("it is refused", lambda: "refuses the handshake" in dqlitefs(*mount, own).err, 60)
+    assert dqlitefs(*mount, own).code == 1
+    succeeds(*mount, workspace.base / "secret")
+
 
 def test_can_write_is_true_where_a_write_succeeds(workspace):
     cluster = Cluster(workspace)
@@ -173,7 +185,7 @@ def test_hold_beside_a_daemon_without_holds_promises_no_more_than_it_does(node):
         threading.Thread(target=answer_as_a_release_without_holds, args=[listener], daemon=True).start()
         try:
             fails("ignores holds, and may move to level 5", "upgrade", "hold", node.mnt, "--level", "3")
-            assert "nothing is held yet" in succeeds("upgrade", "hold", node.mnt).out
+            assert "keeps the cluster at level 5" in succeeds("upgrade", "hold", node.mnt).out
         finally:
             listener.shutdown(socket.SHUT_RDWR)
             real.replace(control)

@@ -5,7 +5,7 @@ import shutil
 import subprocess
 
 from copies import describe, dqlitefs, fails, succeeds
-from harness import PROGRAM, Node, flip, run, sql, sql_file, until
+from harness import LEADER_ONLY, PROGRAM, Cluster, Node, flip, run, sql, sql_file, until
 from test_archive import Archiver, files
 from test_restore_checks import archive_of
 
@@ -144,3 +144,23 @@ def test_if_empty_restores_once_although_three_nodes_start_and_one_restore_is_ki
         assert "not empty" in succeeds("restore", file, first.mnt, "--if-empty").out
         assert sql(first, "a.db", "SELECT count(*) FROM t") == "0" and MARKER not in os.listdir(first.mnt)
         subprocess.run(["sh", "-c", 'rm -rf "$1"/*', "sh", second.mnt], check=True, timeout=60)
+
+
+def test_if_empty_on_a_node_that_may_not_write_waits_only_for_a_source_with_files(workspace):
+    cluster = Cluster(workspace, 2, options=[LEADER_ONLY]).start()
+    leader, follower = cluster.wait_leader(), cluster.followers()[0]
+    empty, full, err = (workspace.base / name for name in ("empty.tar", "full.tar", "err"))
+    succeeds("backup", leader.mnt, empty)
+    sql(leader, "a.db", "CREATE TABLE t(x); INSERT INTO t VALUES(7)", busy_ms=10000)
+    succeeds("backup", leader.mnt, full)
+    leader.path("a.db").unlink()
+    until("the cluster is empty", lambda: not follower.status()["databases"])
+    assert "has no files" in succeeds("restore", empty, follower.mnt, "--if-empty").out
+    assert "does not exist" in succeeds("restore", f"{empty}.not", follower.mnt, "--if-empty", "--if-exists").out
+
+    with open(err, "wb") as errors:
+        waiting = subprocess.Popen([PROGRAM, "restore", full, follower.mnt, "--if-empty"], stderr=errors)
+    workspace.children.append(waiting)
+    until("it waits", lambda: "waiting for the same command on the leader" in err.read_text())
+    assert "restored 1 database" in succeeds("restore", full, leader.mnt, "--if-empty").out
+    assert waiting.wait(60) == 0 and sql(follower, "a.db", "SELECT x FROM t", busy_ms=10000) == "7"

@@ -3,9 +3,11 @@
 import signal
 import subprocess
 import textwrap
+from pathlib import Path
 
 import pytest
-from harness import PROGRAM, PYTHON, run, sql, until
+from harness import PROGRAM, PYTHON, Node, run, sql, until
+from test_ordinary_users import open_up, user
 
 NOTES = """
     import os, signal, sys, time
@@ -51,6 +53,38 @@ def test_program_runs_where_the_lead_is(cluster, start):
         until("it runs again", lambda: here.lines()[-1] == "begins")
         here.send_signal(signal.SIGTERM)
         assert here.wait(20) == 7
+
+
+@pytest.mark.parametrize("uid", [0, 1000], ids=["control-socket", "status-socket"])
+def test_command_ends_beside_a_paused_leader_and_events_wait_for_it(workspace, uid):
+    """The helper outlives its parent and ignores SIGTERM. It must be gone before the next instance starts."""
+    node = Node(workspace, "n1", options=["--election-timeout", "1500"]).start()
+    open_up(workspace)
+    program = [*user(uid), workspace.base / "dqlitefs"]
+    out, err = workspace.base / "out", workspace.base / "err"
+    script = "(trap '' TERM; exec sleep 1000) & trap 'echo ends; exit' TERM; echo $!; wait"
+    supervise = ["run", node.mnt, "--on-leader", "--settle=0", "--grace=1", "--", "sh", "-c", script]
+    with open(out, "wb") as lines, open(err, "wb") as errors:
+        supervisor = subprocess.Popen([*program, *supervise], stdout=lines, stderr=errors)
+        events = subprocess.Popen([*program, "events", node.mnt, "--recent"], stdout=errors, stderr=errors)
+    workspace.children += [supervisor, events]
+    helper = Path("/proc", until("it runs", lambda: out.read_text().split())[0], "cmdline")
+    sql(node, "old.db", "CREATE TABLE t(x)", busy_ms=10000)
+    until("events are followed", lambda: "old.db" in err.read_text())
+
+    node.pause()
+    until("the command ends", lambda: "ends" in out.read_text(), 25)
+    until("both say why", lambda: err.read_text().count("the daemon does not answer") >= 2, 25)
+    until("events waits", lambda: "waiting for it" in err.read_text(), 25)
+    node.resume()
+    until("it runs again", lambda: len(out.read_text().split()) >= 3)
+    until("the first helper is gone", lambda: not helper.exists() or not helper.read_bytes())
+    sql(node, "new.db", "CREATE TABLE t(x)", busy_ms=10000)
+    until("events continues", lambda: "new.db" in err.read_text())
+    supervisor.terminate()
+    supervisor.wait(20)
+    node.stop()
+    assert events.wait(20) == 1
 
 
 def test_changes_are_told(cluster, start):
