@@ -109,6 +109,7 @@ foreach unit : ['dqlitefs@.service', 'dqlitefs-archive@.service']
     install: true,
     install_dir: 'lib/systemd/system')
 endforeach
+install_data('packaging/dqlitefs-generator', install_dir: 'lib/systemd/system-generators')
 
 custom_target('dqlitefs.8',
   input: [command_table_inputs, 'packaging/dqlitefs.8.in'],

@@ -40,6 +40,8 @@ def install(usr):
     (usr / "lib/systemd/system").mkdir(parents=True)
     for unit in (TOP / "packaging").glob("*.service"):
         (usr / "lib/systemd/system" / unit.name).write_text(unit.read_text().replace("@sbindir@", "/usr/sbin"))
+    (usr / "lib/systemd/system-generators").mkdir()
+    shutil.copy(TOP / "packaging/dqlitefs-generator", usr / "lib/systemd/system-generators")
 
 
 def make_root(root):

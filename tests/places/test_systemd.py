@@ -104,6 +104,27 @@ def test_configuration_is_found_under_the_plain_and_the_escaped_name(systemd, mo
     systemd.sh(f"systemctl stop '{unit}'")
 
 
+def test_node_waits_for_the_disk_of_its_data_directory_from_its_first_start(systemd):
+    forms = {
+        b"data = /d/a # text\n# data = /d/not\n": "/d/a",
+        b"\xef\xbb\xbfdata='/d/a; b' ; text\r\n": '"/d/a; b"',
+        "data = /d/50%  \r\n".encode("utf-16"): "/d/50%",
+        b'OPTIONS="--listen 127.0.0.1:7000 --data /d/old --xattrs"\n': "/d/old",
+    }
+    for number, text in enumerate(forms):
+        (systemd.root / f"etc/dqlitefs/srv-form{number}.conf").write_bytes(text)
+    unit = r"dqlitefs@srv-late\x2ddisk.service"
+    systemd.write("/etc/dqlitefs/srv-late-disk.conf", "data = /srv/to-late/data\n")
+    systemd.write("/etc/systemd/system/srv-late.mount", "[Mount]\nWhat=late\nWhere=/srv/late\nType=tmpfs\n")
+    systemd.sh(f"mkdir /srv/late /srv/late-disk; ln -s late /srv/to-late; systemctl enable --now '{unit}'")
+    assert systemd.sh("findmnt -n -o SOURCE -T /srv/late/data/.dqlitefs") == "late"
+    for number, path in enumerate(forms.values()):
+        assert f" {path} " in f" {show(systemd, f'dqlitefs@srv-form{number}', 'RequiresMountsFor')} "
+    systemd.sh("systemctl stop srv-late.mount")
+    assert (show(systemd, unit, "Result"), show(systemd, unit, "ActiveState")) == ("success", "inactive")
+    systemd.sh(f"systemctl disable '{unit}'; rm /etc/dqlitefs/srv-form*.conf /etc/dqlitefs/srv-late-disk.conf")
+
+
 def test_secret_is_taken_from_the_credential_of_the_manual(systemd):
     drop_in = re.search(r"```ini\n(.*?)```", (TOP / "docs" / "security.md").read_text(), re.S)[1]
     systemd.sh("mkdir -p /srv/closed /etc/dqlitefs /etc/systemd/system/dqlitefs@srv-closed.service.d")
@@ -277,10 +298,16 @@ def test_single_instance_and_its_address_move_after_a_crash_a_pause_and_a_partit
         def pause(number, begins):
             (machines[number].group / "cgroup.freeze").write_text(str(int(begins)))
 
+        def pause_daemon(number, begins):
+            name = "STOP" if begins else "CONT"
+            machines[number].sh(f"systemctl kill --kill-who=main -s {name} dqlitefs@var-lib-app")
+            if begins:
+                wait("the address is given up", lambda: "10.0.0.100" not in machines[number].sh("ip address"))
+
         def partition(number, begins):
             output(*network, "ip", "link", "set", f"port{number}", *(["nomaster"] if begins else ["master", "switch"]))
 
-        for fault in (crash, pause, partition):
+        for fault in (crash, pause, pause_daemon, partition):
             first, began = wait("one machine has the application and the address", is_whole), time.monotonic()
             fault(first, True)
             # After a crash, the same node may win the election.
