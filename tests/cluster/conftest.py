@@ -253,3 +253,8 @@ def kill_at(tmp_path_factory):
 @pytest.fixture(scope="session")
 def stepped_clock(tmp_path_factory):
     return preloaded(tmp_path_factory, "stepped_clock")
+
+
+@pytest.fixture(scope="session")
+def suspended_clock(tmp_path_factory):
+    return preloaded(tmp_path_factory, "suspended_clock")

@@ -2,7 +2,8 @@
 
 import pytest
 from fetching import PAGE, fill
-from harness import Connection, Node, flip, sql, until
+from freshness import fresh_nodes, reads
+from harness import Cluster, Connection, Node, flip, sql, until
 
 
 @pytest.fixture
@@ -29,3 +30,16 @@ def test_durable_points_and_scrub_go_on_when_the_wall_clock_is_set_back(unsteady
     found = "a page of a database file is damaged"
     until("the scrub finds it", lambda: found in node.log_text())
     assert sql(node, "busy.db", "SELECT count(*) FROM t", busy_ms=5000) == "4"
+
+
+def test_read_lease_ends_while_the_machine_is_suspended(workspace, suspended_clock):
+    suspends = workspace.base / "suspends"
+    sleeper = ["env", f"LD_PRELOAD={suspended_clock}", f"SUSPENDS={suspends}"]
+    cluster = Cluster(workspace, 2, prefixes=[(), sleeper]).start()
+    fresh_nodes(cluster)
+    node = cluster.nodes[1]
+    periods = reads(node)["stale_periods"]
+    suspends.write_text("x")
+    assert reads(node)["stale_periods"] > periods
+    fresh_nodes(cluster)
+    sql(node, "a.db", "CREATE TABLE t(x)", busy_ms=20000)  # its waits end although the clocks now differ
