@@ -122,6 +122,7 @@ fusefs_sources = files(
   'ops/name.c',
   'ops/open.c',
   'ops/ops.c',
+  'ops/strict.c',
   'ops/xattr.c',
 )
 

@@ -112,6 +112,7 @@ walrepl_sources = files(
   'fresh/gate.c',
   'fresh/reader.c',
   'fresh/stale.c',
+  'fresh/strict.c',
   'inspect/describe.c',
   'inspect/history.c',
   'names/database.c',

@@ -324,6 +324,12 @@ static bool fit_together(const struct fsd_options *o)
 			     "without asking the daemon: give both");
 		return false;
 	}
+	if (o->replica.strict_reads && o->raft.election_timeout_ms &&
+	    o->raft.election_timeout_ms < 400) {
+		fsd_complain("--reads=strict needs an --election-timeout of at least 400 ms, because "
+			     "a read lease lasts that long");
+		return false;
+	}
 	if (o->member.token.expires && !o->member.join[0]) {
 		fsd_complain("--token needs --join HOST:PORT, the cluster to join");
 		return false;

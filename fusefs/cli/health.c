@@ -5,6 +5,7 @@
 #include <time.h>
 #include "cli/cli.h"
 #include "cli/client.h"
+#include "format.h"
 #include "node/secret.h"
 #include "scope.h"
 
@@ -170,6 +171,22 @@ enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE])
 			 ? "; no configuration file was read"
 			 : "; no configuration file was read, and nothing is replicated");
 	return FSD_HEALTHY;
+}
+
+bool fsd_status_is_stale(json_t *status, char line[FSD_SHOWN_SIZE])
+{
+	json_t *reads = json_object_get(status, "reads");
+	char reason[FSD_SHOWN_SIZE];
+
+	if (!json_is_false(json_object_get(reads, "fresh")) ||
+	    fsd_client_says(reads, "mode", "eventual") ||
+	    (fsd_client_number(json_object_get(status, "format"), "needed") <
+		     RLOG_FORMAT_DELEGATIONS &&
+	     !fsd_client_says(reads, "mode", "strict")))
+		return false;
+	snprintf(line, FSD_SHOWN_SIZE, "stale: %.300s",
+		 fsd_client_text(reads, "stale_because", reason));
+	return true;
 }
 
 bool fsd_secrets_conflict(json_t *quorum, char line[FSD_SHOWN_SIZE])

@@ -23,6 +23,7 @@
 #include "node/log.h"
 #include "node/paths.h"
 #include "ops/ops.h"
+#include "ops/strict.h"
 
 #define LOCK_PATIENCE_MS 10000
 #define PORT_PATIENCE_MS 5000
@@ -592,7 +593,8 @@ int fsd_start_check(struct fsd_start *st)
 	fs->data_path = strdup(st->data);
 	if (!fs->mountpoint || !fs->data_path)
 		return fsd_fail(st->errmsg, -ENOMEM, "out of memory");
-	rv = fsd_session_prepare(fs, &fsd_ops, st->options->mount_options, st->errmsg);
+	rv = fsd_session_prepare(fs, st->options->replica.strict_reads ? fsd_strict_ops(&fsd_ops) : &fsd_ops,
+				 st->options->mount_options, st->errmsg);
 	return rv ? rv : check_network(st);
 }
 

@@ -16,6 +16,8 @@ const char *fsd_freshness_reason(enum wrep_staleness staleness)
 		[WREP_STALE_GAVE_UP] = "a request has given up waiting for the cluster",
 		[WREP_STALE_LOCKED] = "an application's lock keeps a change out",
 		[WREP_STALE_STOPPING] = "it is stopping",
+		[WREP_STALE_NO_LEASES] =
+			"--reads=strict needs format level 7; see dqlitefs upgrade",
 	};
 
 	return reasons[staleness];
@@ -31,12 +33,14 @@ json_t *fsd_freshness_json(struct fsd *fs)
 {
 	struct wrep_reads_status reads;
 	json_t *late = json_array();
+	const char *mode;
 
 	wrep_reads_status(fs->wrep, &reads);
+	mode = reads.staleness == WREP_STALE_BY_OPTION ? "eventual" : "fresh";
 	for (unsigned i = 0; i < reads.late_count; i++)
 		json_array_append_new(late, fsd_hex_json(8, reads.late[i]));
 	return json_pack("{s:s, s:b, s:s?, s:o, s:o, s:o, s:o, s:o}", "mode",
-			 reads.staleness == WREP_STALE_BY_OPTION ? "eventual" : "fresh", "fresh",
+			 fs->strict_reads ? "strict" : mode, "fresh",
 			 (int)(reads.staleness == WREP_NOT_STALE), "stale_because",
 			 fsd_freshness_reason(reads.staleness), "stale_periods",
 			 fsd_number_json(reads.stale_periods), "stale_ms",

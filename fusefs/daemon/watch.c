@@ -455,7 +455,8 @@ static void look_at_reads(struct fsd_watch *w)
 			return; /* a later look tells */
 		w->is_stale = true;
 		fsd_events_add(w->fs->daemon->events, &(struct fsd_event){.kind = "stale"},
-			       "this node has become stale, so its reads may return old data: %s",
+			       "this node has become stale, so its reads %s: %s",
+			       w->fs->strict_reads ? "wait and then fail" : "may return old data",
 			       fsd_freshness_reason(reads.staleness ? reads.staleness
 								    : reads.last_cause));
 	}

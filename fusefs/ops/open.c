@@ -26,12 +26,17 @@
 
 /* SQLite reads what it writes. A program that only writes needs no cache, and without one nobody sees what is refused
  * (after_write.c). A program that appends should have none either: the kernel would put the bytes at an outdated offset.
- * With O_DIRECT on a cached handle, the kernel would truncate the file to an outdated size after a failed write. */
+ * With O_DIRECT on a cached handle, the kernel would truncate the file to an outdated size after a failed write.
+ * With strict reads, every read of a regular file has to reach the daemon (strict.c). */
 static bool bypasses_cache(struct fsd *fs, const struct fsd_handle *handle)
 {
 	const int flags = handle->wrep.flags;
 
-	if (handle->opener != FSD_BY_APPLICATION || (flags & O_ACCMODE) == O_RDONLY)
+	if (handle->opener != FSD_BY_APPLICATION)
+		return false;
+	if (fs->strict_reads && fsd_cache_maps_direct() && wrep_file_is_regular(handle->inode->file))
+		return true;
+	if ((flags & O_ACCMODE) == O_RDONLY)
 		return false;
 	return (flags & O_ACCMODE) == O_WRONLY ||
 	       ((flags & (O_APPEND | O_DIRECT)) && fsd_cache_maps_direct() &&

@@ -6,6 +6,7 @@ import sqlite3
 import stat
 import subprocess
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 
@@ -192,6 +193,29 @@ def test_paused_node_counts_the_pause_as_stale_in_its_first_status(cluster):
     finally:
         follower.resume()
     assert reads(follower)["stale_periods"] > periods
+
+
+def test_leader_that_reads_old_acknowledgements_is_stale_once_it_has_a_successor(cluster):
+    """They wait in its sockets during a pause. Other delays than these would only make the test weaker."""
+    leader, *others = fresh_nodes(cluster)
+    try:
+        for node in others:
+            node.pause()
+        time.sleep(0.1)  # heartbeats go unanswered
+        leader.pause()
+        for node in others:
+            node.resume()
+        time.sleep(0.1)
+        cluster.network.cut(0)
+        time.sleep(2.3)  # less than an election timeout
+        leader.resume()
+        until("a successor leads", lambda: any(node.status()["role"] == "leader" for node in others), pause=0.1)
+        assert not reads(leader)["fresh"]
+    finally:
+        for node in cluster.nodes:
+            node.resume()
+        cluster.network.heal(0)
+    fresh_nodes(cluster)
 
 
 def test_node_behind_a_slow_link_lets_readers_wait_while_it_catches_up(cluster, db):

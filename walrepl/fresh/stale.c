@@ -3,6 +3,8 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
@@ -10,9 +12,19 @@
 #include "delegation/delegation.h"
 #include "fresh/confirmations.h"
 #include "fresh/inside.h"
+#include "strict_reads.h"
 
 #define RENEW_MS 90U	/* every other tick */
 #define DRIFT_SHARE 16U /* a node counts on its lease for all but this part */
+
+#define LEAVING_PAUSE_US 5000U
+/* This flag makes a WREP_FRESH_LEASE a probe, and a WREP_FRESH_RENEW its echo. `subject` is the term, and `version` the leader's
+ * clock at the probe. */
+#define PROBE 0x80U
+
+struct echo {
+	uint64_t node, probed_ms;
+};
 
 enum step { BEHIND, SYNCING, APPLYING, CAUGHT_UP };
 
@@ -31,6 +43,10 @@ struct wrep_stale {
 	/* What users are told. */
 	enum wrep_staleness staleness GUARDED_BY(lock);
 	uint64_t periods GUARDED_BY(lock), since_ms GUARDED_BY(lock), earlier_ms GUARDED_BY(lock);
+	uint64_t awaited_ms GUARDED_BY(lock); /* see wrep_stale_awaited_ms() */
+	/* The member that is being removed, or 0; and whether its lease has ended. */
+	uint64_t leaving GUARDED_BY(lock);
+	bool has_left GUARDED_BY(lock);
 
 	/* Only raftlog's thread uses these. */
 	bool is_syncing, is_on_probation;
@@ -39,8 +55,9 @@ struct wrep_stale {
 	uint64_t target;    /* APPLYING: the last entry that the files must show */
 	uint64_t
 		expired; /* the kernel has forgotten the names of open databases up to this entry */
-	uint64_t renewed_ms;
+	uint64_t renewed_ms, probed_ms;
 	struct wrep_lessor lessor;
+	struct echo echoes[RLOG_MEMBERS_MAX]; /* the latest of each member in this term */
 };
 
 /* ---- the state ------------------------------------------------------------------------------------- */
@@ -53,6 +70,7 @@ static void show(struct wrep_stale *s, enum wrep_staleness staleness, uint64_t a
 		s->since_ms = at_ms;
 	} else if (!staleness && s->staleness) {
 		s->earlier_ms += at_ms - s->since_ms;
+		s->awaited_ms = 0;
 	}
 	s->staleness = staleness;
 }
@@ -82,6 +100,8 @@ static enum wrep_staleness condition(struct wrep *w)
 		return WREP_STALE_STOPPING;
 	if (!wrep_is_ready(w))
 		return WREP_STALE_CATCHING_UP;
+	if (w->config.strict_reads && !atomic_load(&f->may_lease) && atomic_load(&f->has_peers))
+		return WREP_STALE_NO_LEASES;
 	if (!atomic_load(&f->is_on) && atomic_load(&f->has_peers))
 		return WREP_STALE_OLD_FORMAT;
 	if (wrep_has_no_space(w))
@@ -134,6 +154,19 @@ bool wrep_stale_has_lease(struct wrep *w)
 {
 	return !wrep_fresh_has_leases(w->fresh) ||
 	       wrep_now_ms() < atomic_load(&w->fresh->stale->lease_until_ms);
+}
+
+uint64_t wrep_stale_awaited_ms(struct wrep *w)
+{
+	struct wrep_stale *s = w->fresh->stale;
+	uint64_t awaited_ms;
+
+	enter(s);
+	if (s->staleness && !s->awaited_ms)
+		s->awaited_ms = wrep_now_ms();
+	awaited_ms = s->awaited_ms;
+	pthread_mutex_unlock(&s->lock);
+	return awaited_ms;
 }
 
 void wrep_stale_describe(struct wrep *w, struct wrep_reads_status *out)
@@ -216,6 +249,66 @@ static void catch_up(struct wrep_stale *s)
 		synced(&s->sync, 0);
 }
 
+/* ---- probes ---------------------------------------------------------------------------------------- */
+
+static void probe(struct wrep_stale *s, uint64_t term)
+{
+	const struct wrep_fresh_note note = {WREP_FRESH_LEASE, PROBE, term, wrep_now_ms()};
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+
+	s->probed_ms = note.version;
+	for (unsigned i = rlog_contacts(s->w->log, members); i-- > 0;)
+		if (members[i].id != s->w->node_id && members[i].connected)
+			wrep_fresh_post(s->w, members[i].id, &note);
+}
+
+/* A new node takes the place of the oldest echo. */
+static void note_echo(struct wrep_stale *s, uint64_t node, uint64_t probed_ms)
+{
+	struct echo *place = s->echoes;
+
+	for (struct echo *e = s->echoes; e < s->echoes + RLOG_MEMBERS_MAX && place->node != node;
+	     e++)
+		if (e->node == node || e->probed_ms < place->probed_ms)
+			place = e;
+	if (probed_ms <= wrep_now_ms())
+		*place = (struct echo){node, probed_ms};
+}
+
+static uint64_t echoed_ms(const struct wrep_stale *s, uint64_t node)
+{
+	for (const struct echo *e = s->echoes; e < s->echoes + RLOG_MEMBERS_MAX; e++)
+		if (e->node == node)
+			return e->probed_ms;
+	return 0;
+}
+
+/* Until when this leader has no successor, unless it asks for one; 0: it cannot tell. A follower's election timer starts at a
+ * heartbeat, which may be a tick older than the probe. */
+static uint64_t unrivalled_until_ms(const struct wrep_stale *s)
+{
+	struct wrep *w = s->w;
+	const unsigned timeout_ms = wrep_delegation_session_ms(w) - RLOG_TICK_MS;
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+	uint64_t times_ms[RLOG_MEMBERS_MAX], best_ms = 0;
+	unsigned voters = 0;
+
+	for (unsigned i = rlog_contacts(w->log, members); i-- > 0;)
+		if (members[i].role == RLOG_VOTER)
+			times_ms[voters++] = members[i].id == w->node_id
+						     ? wrep_now_ms()
+						     : echoed_ms(s, members[i].id);
+	for (unsigned i = 0; i < voters; i++) {
+		unsigned since = 0;
+
+		for (unsigned k = 0; k < voters; k++)
+			since += times_ms[k] >= times_ms[i];
+		if (since > voters / 2 && times_ms[i] > best_ms)
+			best_ms = times_ms[i];
+	}
+	return best_ms ? best_ms + timeout_ms - timeout_ms / DRIFT_SHARE : 0;
+}
+
 /* ---- this node's lease ----------------------------------------------------------------------------- */
 
 static void renew(struct wrep_stale *s)
@@ -232,6 +325,16 @@ static void renew(struct wrep_stale *s)
 	if (s->view.leader_id)
 		wrep_fresh_post(s->w, s->view.leader_id, &note);
 	pthread_mutex_unlock(&s->lock);
+}
+
+static struct rlog_view view_of(struct wrep_stale *s)
+{
+	struct rlog_view view;
+
+	pthread_mutex_lock(&s->lock);
+	view = s->view;
+	pthread_mutex_unlock(&s->lock);
+	return view;
 }
 
 static void take_lease(struct wrep_stale *s, uint64_t from, const struct wrep_fresh_note *note)
@@ -270,13 +373,16 @@ static void give_up_lease(struct wrep_stale *s)
 
 static void grant(struct wrep_stale *s, uint64_t node, const struct wrep_fresh_note *note)
 {
+	const uint64_t unrivalled_ms = unrivalled_until_ms(s);
 	const bool is_new = note->flags & WREP_RENEW_NEW;
 	const struct wrep_lease_request request = {
 		.node = node,
 		.serial = note->subject,
 		.is_new = is_new,
 		.wants_none = note->flags & WREP_RENEW_NONE,
-		.lease_ms = wrep_delegation_reader_ms(s->w, node, is_new),
+		.lease_ms = wrep_now_ms() < unrivalled_ms
+				    ? wrep_delegation_reader_ms(s->w, node, is_new)
+				    : 0,
 	};
 	struct wrep_fresh_note answer = {
 		.kind = WREP_FRESH_LEASE,
@@ -284,6 +390,8 @@ static void grant(struct wrep_stale *s, uint64_t node, const struct wrep_fresh_n
 		.version = note->version + request.lease_ms - request.lease_ms / DRIFT_SHARE,
 	};
 
+	if (node == s->w->node_id && answer.version > unrivalled_ms)
+		answer.version = unrivalled_ms;
 	if (!wrep_lessor_renew(&s->lessor, &request, wrep_now_ms()))
 		answer.kind = WREP_FRESH_REVOKE;
 	if (!request.wants_none && (request.lease_ms || answer.kind == WREP_FRESH_REVOKE))
@@ -300,6 +408,15 @@ static bool is_gone(struct wrep *w, uint64_t node)
 	return false;
 }
 
+/* True: the node has no lease any more. Otherwise it is asked to give it back. */
+static bool end_lease_of(struct wrep_stale *s, uint64_t node)
+{
+	if (wrep_lessor_suspend(&s->lessor, node, is_gone(s->w, node), wrep_now_ms()))
+		return true;
+	wrep_fresh_post(s->w, node, &(struct wrep_fresh_note){.kind = WREP_FRESH_REVOKE});
+	return false;
+}
+
 static void suspend(struct wrep_stale *s, uint64_t writer, const struct wrep_fresh_note *note)
 {
 	const uint64_t node = note->subject;
@@ -309,23 +426,107 @@ static void suspend(struct wrep_stale *s, uint64_t writer, const struct wrep_fre
 	    !wrep_lessor_is_out(&s->lessor, node, wrep_now_ms()))
 		return;
 	answer.kind = WREP_FRESH_SUSPENDED;
-	if (wrep_lessor_suspend(&s->lessor, node, is_gone(s->w, node), wrep_now_ms()))
+	if (end_lease_of(s, node) && wrep_now_ms() < unrivalled_until_ms(s))
 		wrep_fresh_post(s->w, writer, &answer);
-	else
-		wrep_fresh_post(s->w, node, &(struct wrep_fresh_note){.kind = WREP_FRESH_REVOKE});
+}
+
+/* ---- removing a member ----------------------------------------------------------------------------- */
+
+/* The suspension is repeated until the removal has ended. */
+static void suspend_leaving(struct wrep_stale *s)
+{
+	uint64_t node;
+
+	pthread_mutex_lock(&s->lock);
+	node = s->view.role == RLOG_LEADER ? s->leaving : 0;
+	pthread_mutex_unlock(&s->lock);
+	if (!node || !end_lease_of(s, node))
+		return;
+	pthread_mutex_lock(&s->lock);
+	s->has_left |= s->leaving == node;
+	pthread_mutex_unlock(&s->lock);
+}
+
+static bool is_other_member(struct wrep *w, uint64_t node)
+{
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+
+	for (unsigned i = rlog_contacts(w->log, members); i-- > 0;)
+		if (members[i].id == node)
+			return node != w->node_id;
+	return false;
+}
+
+/* 0: the node has no lease; -EAGAIN: not yet; -EALREADY: this node does not lead. One removal at a time `owns` the place. */
+static int let_leave(struct wrep_stale *s, uint64_t node, bool *owns)
+{
+	int rc;
+
+	pthread_mutex_lock(&s->lock);
+	if (!s->leaving) {
+		s->leaving = node;
+		s->has_left = false;
+		*owns = true;
+	}
+	rc = s->view.role != RLOG_LEADER ? -EALREADY : *owns && s->has_left ? 0 : -EAGAIN;
+	pthread_mutex_unlock(&s->lock);
+	return rc;
+}
+
+int wrep_remove_member(struct wrep *w, uint64_t id, unsigned timeout_ms, struct rlog_quorum *left)
+{
+	struct wrep_stale *s = w->fresh->stale;
+	const uint64_t until_ms = wrep_now_ms() + timeout_ms;
+	bool owns = false;
+	uint64_t now_ms;
+	int rc;
+
+	if (!wrep_fresh_has_leases(w->fresh) || !is_other_member(w, id))
+		return rlog_remove(w->log, id, timeout_ms, left);
+	while ((rc = let_leave(s, id, &owns)) == -EAGAIN && wrep_now_ms() < until_ms)
+		usleep(LEAVING_PAUSE_US);
+	now_ms = wrep_now_ms();
+	if (!rc)
+		rc = now_ms < until_ms
+			     ? rlog_remove(w->log, id, (unsigned)(until_ms - now_ms), left)
+			     : -EAGAIN;
+	pthread_mutex_lock(&s->lock);
+	if (owns)
+		s->leaving = 0;
+	pthread_mutex_unlock(&s->lock);
+	return rc;
 }
 
 /* ---- raftlog's thread ------------------------------------------------------------------------------ */
 
+/* A probe, or its echo. */
+static void take_probe(struct wrep_stale *s, const struct rlog_view *view, uint64_t from,
+		       const struct wrep_fresh_note *note)
+{
+	const struct wrep_fresh_note echo = {WREP_FRESH_RENEW, PROBE, note->subject, note->version};
+
+	if (note->subject != view->term)
+		return;
+	if (note->kind == WREP_FRESH_LEASE && from == view->leader_id) {
+		wrep_fresh_post(s->w, from, &echo);
+	} else if (note->kind == WREP_FRESH_RENEW && view->role == RLOG_LEADER) {
+		const uint64_t before_ms = unrivalled_until_ms(s);
+
+		note_echo(s, from, note->version);
+		if (unrivalled_until_ms(s) > before_ms)
+			renew(s);
+	}
+}
+
 void wrep_stale_told(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note)
 {
 	struct wrep_stale *s = w->fresh->stale;
-	bool leads;
+	const struct rlog_view view = view_of(s);
+	const bool leads = view.role == RLOG_LEADER;
 
-	pthread_mutex_lock(&s->lock);
-	leads = s->view.role == RLOG_LEADER;
-	pthread_mutex_unlock(&s->lock);
-	if (note->kind == WREP_FRESH_LEASE)
+	if (note->flags & PROBE)
+		take_probe(s, &view, from, note);
+	else if (note->kind == WREP_FRESH_LEASE)
 		take_lease(s, from, note);
 	else if (note->kind == WREP_FRESH_REVOKE)
 		give_up_lease(s);
@@ -352,17 +553,25 @@ void wrep_stale_viewed(struct wrep *w, const struct rlog_view *view)
 	else if (!view->leader_id && !wrep_fresh_has_leases(w->fresh))
 		fall_behind(s, WREP_STALE_NO_LEADER, wrep_now_ms());
 	pthread_mutex_unlock(&s->lock);
-	if (leads && (!led || is_new_term))
+	if (leads && (!led || is_new_term)) {
 		wrep_lessor_begin(&s->lessor, wrep_delegation_session_ms(w), wrep_now_ms());
-	s->renewed_ms = 0;
+		memset(s->echoes, 0, sizeof s->echoes);
+	}
+	s->renewed_ms = s->probed_ms = 0;
 }
 
 void wrep_stale_tick(struct wrep *w)
 {
 	struct wrep_stale *s = w->fresh->stale;
+	const struct rlog_view view = view_of(s);
+	const bool lacks_lease = !wrep_stale_has_lease(w);
 
-	if (wrep_now_ms() - s->renewed_ms >= RENEW_MS || !wrep_stale_has_lease(w))
+	if (view.role == RLOG_LEADER && wrep_fresh_has_leases(w->fresh) &&
+	    (wrep_now_ms() - s->probed_ms >= RENEW_MS || lacks_lease))
+		probe(s, view.term);
+	if (wrep_now_ms() - s->renewed_ms >= RENEW_MS || lacks_lease)
 		renew(s);
+	suspend_leaving(s);
 	catch_up(s);
 }
 

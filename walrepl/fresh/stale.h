@@ -21,7 +21,13 @@
  * A node with a lease can delay each writer by an election timeout. So a suspended node is *on probation*: it asks for no
  * lease until it has gone through the steps above within half an election timeout.
  *
- * The state is worked out from the clock whenever it is read, so it is right even just after a pause of the process.
+ * A leader that is cut off or paused does not know of its successor. So it *probes* the members, and each one that follows it
+ * in that term echoes the probe. No successor is elected within an election timeout after a probe that a majority has echoed. Only
+ * for so long does the leader grant and suspend leases, and its own lease ends with that time. Raft's acknowledgements cannot
+ * serve for this: they carry no time, and may have waited in a socket during the pause.
+ *
+ * The state is worked out from the clock whenever it is read, so it is right even just after a pause of the process or a
+ * suspend of the machine.
  */
 #ifndef WALREPL_FRESH_STALE_H
 #define WALREPL_FRESH_STALE_H
@@ -38,6 +44,9 @@ void wrep_stale_declare(struct wrep *w, enum wrep_staleness cause);
 
 /* Does the leader keep this node's lists of readers complete? True where there are no leases. [any thread, any lock] */
 bool wrep_stale_has_lease(struct wrep *w);
+
+/* 0 if the node is fresh. Otherwise the time of the first such call since it became stale. [any thread, no lock held] */
+uint64_t wrep_stale_awaited_ms(struct wrep *w);
 
 /* Fills in the fields about this node's own state. [any thread, no lock held] */
 void wrep_stale_describe(struct wrep *w, struct wrep_reads_status *out);

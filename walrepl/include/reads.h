@@ -32,6 +32,7 @@ enum wrep_staleness {
 	WREP_STALE_GAVE_UP,  /* a request has given up waiting for the cluster */
 	WREP_STALE_LOCKED,   /* an application's lock keeps a change out */
 	WREP_STALE_STOPPING,
+	WREP_STALE_NO_LEASES, /* with strict reads: the cluster's format level has no read leases */
 };
 
 struct wrep_reads_status {

@@ -8,6 +8,7 @@
  *	                a commit, or lock tracing          that step's own               none
  *	                an entry or a sync made for it     that step's own               none
  *	                the node, to catch up              no progress: -ETIMEDOUT       any: -EINTR
+ *	                the node, to be fresh              commit timeout: -ETIMEDOUT    a fatal one
  *	-EROFS          leadership, or a delegation        `waits_ms`, a last attempt    any; for a delegation a fatal one
  *	WREP_OUTDATED   nothing                            the commit timeout: -ESTALE   a fatal one
  *
@@ -59,6 +60,7 @@ struct wrep_wait {
 		WREP_UNTIL_WOKEN,
 		WREP_UNTIL_READY,
 		WREP_UNTIL_RIGHT,
+		WREP_UNTIL_FRESH,
 	} until;
 	struct wrep_db *db;		   /* CLOSED, TRUE: a reference */
 	unsigned own_opens;		   /* CLOSED */

@@ -18,7 +18,9 @@
 #include "base/phase.h"
 #include "base/wrep.h"
 #include "db/table.h"
+#include "fresh/stale.h"
 #include "guarded.h"
+#include "strict_reads.h"
 
 #define CLOSE_MS 1000 /* how long a request waits for others to close the database */
 #define ASK_MS 50     /* how often a request asks for a delegation */
@@ -279,6 +281,35 @@ static int check_ready(struct wrep_request *r, struct round *round)
 	return -ETIMEDOUT;
 }
 
+/* ---- strict reads ----------------------------------------------------------------------------------- */
+
+int wrep_wait_fresh(struct wrep *w, struct wrep_op *op)
+{
+	if (wrep_closing(w))
+		return -ENOTCONN;
+	if (!wrep_stale_awaited_ms(w))
+		return 0;
+	note(op, WREP_UNTIL_FRESH, NULL);
+	return WREP_AGAIN;
+}
+
+/* The request's own age counts too, in case the node is never fresh for long enough. */
+static bool may_await_fresh(struct wrep *w, struct wrep_request *r)
+{
+	const uint64_t awaited_ms = wrep_stale_awaited_ms(w);
+
+	r->wait.until_ms = (awaited_ms && awaited_ms < r->arrived_ms ? awaited_ms : r->arrived_ms) +
+			   commit_timeout_ms(w);
+	return wrep_now_ms() < r->wait.until_ms;
+}
+
+static int check_fresh(struct wrep_request *r, struct round *round)
+{
+	if (!wrep_stale_awaited_ms(round->w))
+		return WREP_AGAIN;
+	return round->now_ms < r->wait.until_ms ? WREP_PENDING : -ETIMEDOUT;
+}
+
 /* ---- the right to write ----------------------------------------------------------------------------- */
 
 /* Where the node delegates, -EROFS means that it lacks the file's delegation, for which the attempt has asked. Otherwise only
@@ -360,6 +391,7 @@ static const struct rule {
 	[WREP_UNTIL_NOW] = {check_nothing, 5},	 [WREP_UNTIL_CLOSED] = {check_closed, 10},
 	[WREP_UNTIL_TRUE] = {check_true, 0},	 [WREP_UNTIL_WOKEN] = {check_woken, 0},
 	[WREP_UNTIL_READY] = {check_ready, 100}, [WREP_UNTIL_RIGHT] = {check_right, 5},
+	[WREP_UNTIL_FRESH] = {check_fresh, 10},
 };
 
 /* The host reads /proc for signals, so it is not asked in every round. */
@@ -378,10 +410,10 @@ static bool is_interrupted(struct wrep_request *r, const struct round *round)
 	const enum wrep_until until = r->wait.until;
 	struct wrep *w = round->w;
 
-	if ((until != WREP_UNTIL_NOW && until != WREP_UNTIL_READY && until != WREP_UNTIL_RIGHT) ||
+	if (until == WREP_UNTIL_CLOSED || !rules[until].every_ms ||
 	    !is_time_for_signals(r, round, rules[until].every_ms))
 		return false;
-	if (until == WREP_UNTIL_NOW ||
+	if (until == WREP_UNTIL_NOW || until == WREP_UNTIL_FRESH ||
 	    (until == WREP_UNTIL_RIGHT && wrep_delegating(w) && wrep_writers_may_begin(w)))
 		return w->config.host.is_killed(w->config.host_ctx, r->tid);
 	return r->has_signal(r);
@@ -395,7 +427,8 @@ static int examine_parked(struct wrep_request *r, struct round *round)
 	if (until != WREP_UNTIL_WOKEN && wrep_closing(round->w))
 		return last_attempt(r);
 	if (is_interrupted(r, round))
-		return until == WREP_UNTIL_READY ? -EINTR : last_attempt(r);
+		return until == WREP_UNTIL_READY || until == WREP_UNTIL_FRESH ? -EINTR
+									      : last_attempt(r);
 	return rules[until].check(r, round);
 }
 
@@ -602,6 +635,10 @@ static bool may_wait(struct wrep *w, struct wrep_request *r, int *result)
 		*result = -ESTALE; /* the kernel then walks the path again, once */
 		wait->until = WREP_UNTIL_NOW;
 		return may_repeat(w, r, WREP_WAITS_LONG);
+	}
+	if (*result == WREP_AGAIN && wait->until == WREP_UNTIL_FRESH) {
+		*result = -ETIMEDOUT;
+		return may_await_fresh(w, r);
 	}
 	if (*result != WREP_AGAIN || wait->until != WREP_UNTIL_READY)
 		return *result == WREP_AGAIN;

@@ -1,0 +1,31 @@
+/* What the host needs to know about SQLite's locks for strict reads. See strict_reads.h. */
+#include "strict_reads.h"
+
+#include "db/db.h"
+#include "sqlite/formats.h"
+#include "sqlite/wal_index.h"
+
+/* The five read locks of the -shm follow those for writing, checkpoints and recovery (WAL-index format, section 2.3). */
+#define FIRST_READ_LOCK (WREP_SHM_WRITE + 3)
+#define READ_LOCKS 5
+
+/* In WAL mode, SQLite compares the wal-index header again once it has the lock. So it sees what was applied during a wait. */
+bool wrep_lock_begins_read(const struct wrep_file *f, uint64_t start)
+{
+	if (wrep_file_kind(f) == WREP_SHM)
+		return start >= FIRST_READ_LOCK && start < FIRST_READ_LOCK + READ_LOCKS;
+	return start == WREP_PENDING_BYTE;
+}
+
+bool wrep_file_has_rollback_journal(struct wrep_file *f)
+{
+	struct wrep_db *db = wrep_file_now(f)->db;
+	bool has;
+
+	if (wrep_file_kind(f) != WREP_DB)
+		return false;
+	pthread_mutex_lock(&db->lock);
+	has = !db->local.wal_mode && !wrep_db_is_plain(db);
+	pthread_mutex_unlock(&db->lock);
+	return has;
+}

@@ -1,0 +1,23 @@
+/* Strict reads: a node that is stale (reads.h) makes reads wait, and then fail. Any thread may call these functions, with no lock
+ * of walrepl held. */
+#ifndef WALREPL_STRICT_READS_H
+#define WALREPL_STRICT_READS_H
+
+#include "walrepl.h"
+
+/* 0 if this node is fresh now; -ENOTCONN when it stops; otherwise WREP_AGAIN (requests.h). The request then waits until the node
+ * is fresh, or ends with -ETIMEDOUT after the commit timeout. That time begins with the first wait of a stale period, because
+ * SQLite and the kernel each repeat a refused call many times. */
+int wrep_wait_fresh(struct wrep *w, struct wrep_op *op);
+
+/* Is a read lock that begins at this byte of the file the first lock of one of SQLite's read transactions? */
+bool wrep_lock_begins_read(const struct wrep_file *f, uint64_t start);
+
+/* Is it a database with a rollback journal, or an empty file? A lock on such a file keeps the applier out. */
+bool wrep_file_has_rollback_journal(struct wrep_file *f);
+
+/* As rlog_remove(), but the member's read lease ends first, because no writer waits for a removed node. That takes up to an
+ * election timeout if the member does not answer. -EAGAIN also if the lease outlasts `timeout_ms`. [not raftlog's thread] */
+int wrep_remove_member(struct wrep *w, uint64_t id, unsigned timeout_ms, struct rlog_quorum *left);
+
+#endif
