@@ -215,13 +215,11 @@ void fsd_refusals_push(struct fsd_pend *pend, int error)
 
 void fsd_spoiled_push(struct fsd_pend *pend)
 {
-	const bool is_in_later_page = pend->op.spoiled.off >= behind(pend);
-
-	if (is_in_later_page && fsd_errands_push(pend->fs->ahead, pend))
+	if (pend->op.spoiled.off >= behind(pend) && fsd_errands_push(pend->fs->ahead, pend))
 		return;
 	/* A store would wait for the page of this write, if that is locked. */
 	pend->write.stale_from = pend->off;
-	pend->op.forget_file = is_in_later_page;
+	pend->op.forget_file = pend->op.spoiled.end > behind(pend);
 	fsd_refusals_push(pend, 0);
 }
 
@@ -231,8 +229,9 @@ void fsd_ahead_store(struct fsd_pend *pend)
 	const struct wrep_spoiled *spoiled = &pend->op.spoiled;
 
 	assert(pend->write.cached && (pend->op.longer || spoiled->off));
-	if (spoiled->off && fsd_session_store_byte(session, pend->ino, spoiled->off, spoiled->byte))
-		drop(pend->fs, pend->ino, spoiled->off, 1);
+	if (spoiled->off &&
+	    fsd_session_fill(session, pend->ino, spoiled->off, spoiled->end, spoiled->byte))
+		drop(pend->fs, pend->ino, spoiled->off, spoiled->end - spoiled->off);
 	/* Not the page in which the write ends: that is locked until the answer. Should the rest fail, the kernel asks as
 	 * it does without. */
 	fsd_session_store_zeros(session, pend->ino, behind(pend), pend->op.longer);

@@ -18,11 +18,11 @@ void fsd_refusals_clean(struct fsd_pend *pend);
 
 /* ---- storing pages ahead ------------------------------------------------------------------------ */
 
-/* A cached write to a -wal has succeeded, behind which a byte has changed (op.spoiled). Brings the cache up to date, and
+/* A cached write to a -wal has succeeded, behind which bytes have changed (op.spoiled). Brings the cache up to date, and
  * answers the write. [any thread; waits for nothing] */
 void fsd_spoiled_push(struct fsd_pend *pend);
 
-/* Gives the kernel that byte, or the pages by which the file was made longer behind the write (op.longer), and
+/* Gives the kernel those bytes, or the pages by which the file was made longer behind the write (op.longer), and
  * answers the write. [the task of fs->ahead, see pending.h] */
 void fsd_ahead_store(struct fsd_pend *pend);
 

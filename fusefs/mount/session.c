@@ -78,12 +78,19 @@ int fsd_session_store_zeros(struct fsd_session *s, uint64_t number, uint64_t off
 	return rv;
 }
 
-int fsd_session_store_byte(struct fsd_session *s, uint64_t number, uint64_t off, uint8_t byte)
+int fsd_session_fill(struct fsd_session *s, uint64_t number, uint64_t off, uint64_t end,
+		     uint8_t byte)
 {
-	struct fuse_bufvec bytes = FUSE_BUFVEC_INIT(1);
+	struct fuse_bufvec bytes = FUSE_BUFVEC_INIT(end - off);
+	void *values = malloc(end - off);
+	int rv;
 
-	bytes.buf[0].mem = &byte;
-	return fuse_lowlevel_notify_store(s->fuse, number, (off_t)off, &bytes, 0);
+	if (!values)
+		return -ENOMEM;
+	bytes.buf[0].mem = memset(values, byte, end - off);
+	rv = fuse_lowlevel_notify_store(s->fuse, number, (off_t)off, &bytes, 0);
+	free(values);
+	return rv;
 }
 
 /* While the mount starts, libfuse's complaint becomes part of the one error line. Only the main

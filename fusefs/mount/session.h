@@ -48,7 +48,8 @@ int fsd_session_drop_name(struct fsd_session *s, uint64_t parent, const char *na
 /* Put zeros into the kernel's cache of the inode, from `off` to `end`, both at the beginning of a page. Its file is
  * no shorter than that from then on, for the kernel. Waits as above. [any thread that serves no request] */
 int fsd_session_store_zeros(struct fsd_session *s, uint64_t number, uint64_t off, uint64_t end);
-/* The same for one byte inside the file. Returns 0 or -errno. */
-int fsd_session_store_byte(struct fsd_session *s, uint64_t number, uint64_t off, uint8_t byte);
+/* The same with any value, for a short range that may begin anywhere. Returns 0 or -errno. */
+int fsd_session_fill(struct fsd_session *s, uint64_t number, uint64_t off, uint64_t end,
+		     uint8_t byte);
 
 #endif

@@ -171,6 +171,7 @@ static void reply_write(struct fsd_pend *pend, int result)
 	if (pend->write.holds_pages && fsd_cache_write_end(inode, pend->write.from_mapping))
 		op->forget_file = true;
 	op->forget_file |= pend->write.cached && op->offset != pend->off;
+	op->forget_file |= result && op->spoiled.off;
 	if (result && pend->write.from_mapping)
 		pend->write.written_back = true;
 	if (is_stale || op->forget_file)

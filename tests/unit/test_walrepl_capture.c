@@ -1123,6 +1123,23 @@ static void piece_that_is_already_there_is_awaited(void **state)
 	write_commit(4096, frame_at(1), 0);
 }
 
+/* Otherwise each of these commits would wait for the kernel's cache. */
+static void generation_that_repeats_its_pages_is_spoiled_once(void **state)
+{
+	(void)state;
+	for (uint8_t salt = 1; salt <= 2; salt++) {
+		synth_header(false, salt);
+		write_uncommitted(0, 32, 0);
+		for (uint32_t i = 0; i < 8; i++) {
+			synth_frame(1, 1, (uint8_t)(i % 2 ? 'a' : 'x'));
+			write_uncommitted(frame_at(i), frame_at(i) + 24, i);
+			assert_int_equal(wrep_capture_spoiled(s.c).end,
+					 salt == 2 && i == 0 ? frame_at(8) : 0);
+			write_commit(frame_at(i) + 24, frame_at(i + 1), i);
+		}
+	}
+}
+
 /* A writer has died after the header of its commit frame. The next one's first frame makes that frame valid. */
 static void commit_frame_of_a_dead_writer_commits_nothing(void **state)
 {
@@ -1656,6 +1673,7 @@ int main(void)
 		synth_test(new_generation_forgets_the_former_frames_and_leaves_the_file_its_size),
 		synth_test(page_that_sums_like_the_previous_bytes_commits_at_its_last_byte),
 		synth_test(piece_that_is_already_there_is_awaited),
+		synth_test(generation_that_repeats_its_pages_is_spoiled_once),
 		synth_test(commit_frame_of_a_dead_writer_commits_nothing),
 		synth_test(header_over_a_dead_writers_unsummed_frame_is_no_rewrite),
 		synth_test(page_applied_over_bytes_with_its_checksum_is_read_again),

@@ -254,8 +254,7 @@ static int capture_wal(struct wrep_db *db, const struct wrep_write *w, bool *unf
 	const struct wrep_wal_txn *txn;
 	int rc = wrep_wal_judge(db, w->bytes, w->len, w->off, &txn);
 
-	if (rc >= 0)
-		w->op->spoiled = wrep_capture_spoiled(db->capture);
+	w->op->spoiled = wrep_capture_spoiled(db->capture);
 	if (rc == 1 && txn->repeats && is_unpublished(db)) {
 		rc = wrep_space_asked(db->w, wrep_capture_committed(db->capture));
 		if (rc == -ENOSPC)

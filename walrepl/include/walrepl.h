@@ -219,10 +219,10 @@ struct wrep_op {
 	uint64_t offset; /* out, only if an append has not used the caller's offset */
 	/* out, of a write to a -wal that returned 0: the file was made longer behind it, by zeros, to this size; or 0 */
 	uint64_t longer;
-	/* out, of a write to a -wal that succeeded: this byte behind it has changed, unless `off` is 0. The kernel's cache must
-	 * not keep the previous one beyond the answer. */
+	/* out, of a write to a -wal: the bytes [off, end) behind it have got this value, unless `off` is 0. The kernel's cache
+	 * must not keep the previous ones beyond the answer. */
 	struct wrep_spoiled {
-		uint64_t off;
+		uint64_t off, end;
 		uint8_t byte;
 	} spoiled;
 	/* out, of a write or cut that failed: the transaction to which it belongs is taken back, and whatever the kernel

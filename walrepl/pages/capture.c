@@ -38,6 +38,7 @@
 #include "bytes.h"
 #include "pages/pagesum.h"
 #include "pages/wal_chain.h"
+#include "scope.h"
 #include "sqlite/formats.h"
 #include "whole.h"
 
@@ -86,6 +87,7 @@ struct wrep_capture {
 
 #define RESERVE_BYTES (256u << 10) /* of room in the backing file, ahead */
 #define KERNEL_PAGE_BYTES 4096u	   /* every page size of Linux is a multiple */
+#define SPOIL_BYTES (64u << 10)	   /* a multiple of every such size */
 
 /* ---- what is appended ------------------------------------------------------------------------- */
 
@@ -433,6 +435,41 @@ static bool is_split_by_kernel(const struct wrep_capture *c, const struct wrep_w
 	       !repeats_last(c, frame + 1);
 }
 
+/* Overwrites [off, end) with a value that the byte at `off` does not have. */
+static int spoil(struct wrep_capture *c, uint64_t off, uint64_t end)
+{
+	AUTO_FREE uint8_t *bytes = malloc(end - off);
+	int rc = bytes ? rlog_read_exact(c->chain.fd, bytes, 1, off) : -ENOMEM;
+
+	if (rc != 0)
+		return rc;
+	c->spoiled = (struct wrep_spoiled){.off = off, .end = end, .byte = (uint8_t)(bytes[0] + 1)};
+	memset(bytes, c->spoiled.byte, end - off);
+	return rlog_write_all(c->chain.fd, bytes, end - off, off);
+}
+
+/* Makes the commit frame `frame` invalid from its byte `last` on, which lies behind `w`.
+ *
+ * To update the kernel's cache delays the reply, and a program that repeats its pages would need that at each commit. So
+ * the old frames that follow are overwritten at the same time. */
+static int spoil_frame(struct wrep_capture *c, const struct wrep_wal_write *w, uint32_t frame,
+		       uint64_t last)
+{
+	const uint64_t ahead = (last / SPOIL_BYTES + 2) * SPOIL_BYTES;
+	int rc;
+
+	if (is_split_by_kernel(c, w, frame)) {
+		rc = spoil(c, last, last + 1);
+		if (rc == 0)
+			c->spoiled = (struct wrep_spoiled){0};
+		return rc;
+	}
+	if (c->append.is_rewrite ||
+	    last / KERNEL_PAGE_BYTES == (wrep_wal_write_end(w) - 1) / KERNEL_PAGE_BYTES)
+		return spoil(c, last, last + 1);
+	return spoil(c, last, ahead < c->chain.size ? ahead : c->chain.size);
+}
+
 /* Leaves in `*commits` only the commit frames that the writer has ended.
  *
  * A frame can be valid earlier, with bytes that an older frame has left in its place. They are mostly what the writer is about
@@ -446,8 +483,6 @@ static int await_writer(struct wrep_capture *c, const struct wrep_wal_write *w, 
 	const uint32_t found = *commits;
 	uint32_t frame = c->chain.committed;
 	uint64_t start, last;
-	uint8_t byte;
-	int rc;
 
 	for (*commits = frame; frame < found; frame++) {
 		if (c->chain.frames[frame].page_count && frame >= c->ended)
@@ -466,14 +501,8 @@ static int await_writer(struct wrep_capture *c, const struct wrep_wal_write *w, 
 		wrep_wal_chain_reset(&c->chain);
 		return -EPERM;
 	}
-	rc = rlog_read_exact(c->chain.fd, &byte, 1, last);
-	if (rc != 0)
-		return rc;
-	byte++;
-	if (!is_split_by_kernel(c, w, frame))
-		c->spoiled = (struct wrep_spoiled){.off = last, .byte = byte};
 	wrep_wal_chain_set_scan(&c->chain, frame);
-	return rlog_write_all(c->chain.fd, &byte, 1, last);
+	return spoil_frame(c, w, frame, last);
 }
 
 /* The frames in the write, from `from` on. Sets `*commits` when a transaction is complete. */

@@ -195,7 +195,8 @@ static bool committed_frames_remain(struct wrep_wal_chain *c, const uint8_t *hea
 	last = &c->frames[c->committed - 1];
 	c->cached = 0;
 	if (wrep_array_reserve(&c->cache, &c->cache_capacity, bytes, 1) != 0 ||
-	    rlog_read_exact(c->fd, c->cache, bytes, wrep_wal_chain_offset(c, c->committed - 1)) != 0)
+	    rlog_read_exact(c->fd, c->cache, bytes, wrep_wal_chain_offset(c, c->committed - 1)) !=
+		    0)
 		return false;
 	wrep_wal_frame_header(&c->header, last->pgno, last->page_count, last->sum, expected);
 	return memcmp(c->cache, expected, sizeof(expected)) == 0 &&

@@ -321,13 +321,21 @@ static void store_zeros(struct inode *inode, uint64_t off, uint64_t end)
 /* As fusefs/core/after_write.c, behind a write that ends at `end`. */
 static void store_spoiled(struct inode *inode, uint64_t end, struct wrep_spoiled spoiled)
 {
-	const size_t index = spoiled.off / PAGE_BYTES;
-	struct page *page = page_await(inode, index);
+	sim_count("WAL frames that were valid before they were written");
+	if (spoiled.off / PAGE_BYTES == (end - 1) / PAGE_BYTES) {
+		inode_invalidate(inode, spoiled.off, spoiled.end - spoiled.off);
+		return;
+	}
+	for (uint64_t at = spoiled.off, part; at < spoiled.end; at += part) {
+		struct page *page = page_await(inode, at / PAGE_BYTES);
 
-	if (page && index == (end - 1) / PAGE_BYTES)
-		page_drop(inode, index);
-	else if (page)
-		page->bytes[spoiled.off % PAGE_BYTES] = spoiled.byte;
+		part = MIN(spoiled.end - at, PAGE_BYTES - at % PAGE_BYTES);
+		if (!page && part == PAGE_BYTES)
+			page = page_add(inode, at / PAGE_BYTES);
+		if (page)
+			memset(page->bytes + at % PAGE_BYTES, spoiled.byte, part);
+	}
+	inode->st.st_size = (off_t)MAX(size_of(inode), spoiled.end);
 }
 
 /* A refused write leaves the cache before it is answered, as in fusefs/core/after_write.c. */
@@ -341,7 +349,7 @@ static int write_one(struct open_file *f, struct write_request *w)
 
 	if (has_locked)
 		page_unlock(inode, (end - 1) / PAGE_BYTES, false);
-	if (w->forget_file || drops != inode->drops)
+	if (w->forget_file || drops != inode->drops || (rv && w->spoiled.off))
 		inode_invalidate(inode, 0, 0);
 	else if (rv || !w->is_cached)
 		inode_invalidate(inode, w->off, w->len);
