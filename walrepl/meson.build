@@ -162,6 +162,7 @@ walrepl_sources = files(
   'txn/streaming.c',
   'txn/super_journal.c',
   'txn/txn.c',
+  'txn/unchanged.c',
   'txn/unjournaled.c',
   'txn/waits.c',
   'txn/writer.c',

@@ -238,6 +238,47 @@ def test_chmod_by_the_writer_of_a_file_with_content_shows_on_all_nodes(three, ag
     assert python(three.nodes[1], "import os; print(oct(os.stat('logged').st_mode))") == "0o100604"
 
 
+# ---- chmod and chown that change nothing ----
+
+TREE = """
+import os
+os.makedirs("same/folder")
+for i in range(40):
+    with open(f"same/folder/{i}", "w") as file:
+        file.write("content" * (i % 2))
+os.symlink("folder", "same/link")
+"""
+
+
+def test_chmod_and_chown_that_change_nothing_make_no_entry(three):
+    def entries(node, *command):
+        before = three.wait_leader().status()["commit_index"]
+        assert run([*command, node.path("same")], timeout=90).code == 0
+        return three.wait_leader().status()["commit_index"] - before
+
+    python(three.nodes[0], TREE, timeout=90)
+    assert entries(three.nodes[0], "chown", "-R", "12:34") >= 43
+    for node in three.nodes:
+        until("no entry for chown", lambda node=node: entries(node, "chown", "-R", "12:34") == 0)
+        until("no entry for chmod", lambda node=node: entries(node, "chmod", "-R", "u+rw") == 0)
+    assert entries(three.nodes[1], "chown", "-R", "12:35") >= 43
+    assert set(run(["find", three.nodes[2].path("same"), "-printf", "%U:%G\\n"]).out.split()) == {"12:35"}
+
+
+def test_chmod_to_the_mode_that_a_lagging_node_shows_takes_effect(three, agents):
+    leader, lagging = three.wait_follows(), three.followers()[0]
+    (holder,) = agents("lagging", lagging)
+    assert holder("os.write(fd, b'x'), os.fsync(fd), os.fchmod(fd, 0o644)") == "(1, None, None)"
+    lagging.pause()
+    try:
+        python(leader, "import os; open('ahead', 'wb').write(os.urandom(4 << 20)); os.chmod('lagging', 0o600)")
+        holder.send("os.fchmod(fd, 0o644)")
+    finally:
+        lagging.resume()
+    assert holder.receive() == DONE
+    assert python(leader, "import os; print(oct(os.stat('lagging').st_mode))") == "0o100644"
+
+
 # ---- fallocate ----
 
 

@@ -13,7 +13,7 @@
 #include "file/file.h"
 #include "pages/overlay.h"
 #include "txn/plain.h"
-#include "txn/proposal.h"
+#include "txn/unchanged.h"
 #include "txn/unjournaled.h"
 
 /* There is content that is not committed yet. db->lock held. */
@@ -287,7 +287,7 @@ int wrep_file_setattr(struct wrep_file *f, const struct wrep_attr *attr, struct 
 		if (!rest.valid)
 			return 0;
 		wrep_kept_attr_end(db);
-		return wrep_propose_attr(db, &rest, op);
+		return wrep_set_unless_unchanged(db, NULL, &rest, op);
 	}
 	pthread_mutex_lock(&db->lock);
 	rc = wrep_db_pin(db, false);

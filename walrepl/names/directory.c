@@ -20,6 +20,7 @@
 #include "state/state.h"
 #include "state/version.h"
 #include "txn/proposal.h"
+#include "txn/unchanged.h"
 
 /* ---- what applications ask for ------------------------------------------------------------------ */
 
@@ -60,14 +61,11 @@ int wrep_rmdir(struct wrep *w, const char *path, struct wrep_op *op)
 
 int wrep_dir_setattr(struct wrep_dir *d, const struct wrep_attr *attr, struct wrep_op *op)
 {
-	struct wrep_entry e;
-
 	if (wrep_dir_is_gone(d))
 		return -ESTALE;
 	if (!wrep_writers_may_go_on(d->w))
 		return -EROFS;
-	wrep_setattr_entry(d->id, attr, &e);
-	return wrep_propose(d->w, NULL, &e, 0, op);
+	return wrep_set_unless_unchanged(NULL, d, attr, op);
 }
 
 /* ---- on the disk -------------------------------------------------------------------------------- */
