@@ -79,6 +79,7 @@ fusefs_sources = files(
   'daemon/probe.c',
   'daemon/questions.c',
   'daemon/redact.c',
+  'daemon/refused_writers.c',
   'daemon/revoked.c',
   'daemon/serve.c',
   'daemon/server.c',

@@ -15,7 +15,7 @@
 #include "core/handle.h"
 #include "core/inode.h"
 #include "daemon/daemon.h"
-#include "daemon/lock_mode.h"
+#include "daemon/refused_writers.h"
 #include "guarded.h"
 #include "mount/locktrace.h"
 #include "mount/place.h"
@@ -329,7 +329,7 @@ static void listen_once(struct fsd_wish *w)
 	count = fsd_attempts_take(&w->attempts, &waits);
 	w->is_flooded = count >= FLOOD_ATTEMPTS;
 	for (unsigned i = 0; i < count && !waits; i++)
-		fsd_lock_mode_refused(w->attempts.refused[i], w->attempts.files[i]);
+		fsd_refused_writer(w->attempts.refused[i], w->attempts.files[i]);
 	ask_for_delegations(w, count, waits);
 	pthread_mutex_lock(&w->lock);
 	if (count && !wrep_may_write(w->fs->wrep))
@@ -380,8 +380,10 @@ static int run(void *arg)
 
 void fsd_wish_start(struct fsd_wish *w)
 {
-	if (w->fs->follow_writer)
-		fsd_task_start(&w->task, FSD_ON_WORKER, run, w, 0);
+	if (!w->fs->follow_writer)
+		return;
+	fsd_refused_writers_start(w->fs);
+	fsd_task_start(&w->task, FSD_ON_WORKER, run, w, 0);
 }
 
 void fsd_wish_stop(struct fsd_wish *w)
@@ -391,6 +393,7 @@ void fsd_wish_stop(struct fsd_wish *w)
 	wake(w);
 	pthread_mutex_unlock(&w->lock);
 	fsd_task_stop(&w->task);
+	fsd_refused_writers_stop();
 	switch_off(w);
 }
 
