@@ -176,6 +176,9 @@ static void print_reads(json_t *reads)
 		return;
 	if (fsd_client_flag(reads, "fresh"))
 		printf("reads    fresh\n");
+	else if (fsd_client_says(reads, "mode", "strict"))
+		printf("reads    refused on this node, which is stale: %s\n",
+		       fsd_client_text(reads, "stale_because", text));
 	else
 		printf("reads    may be stale on this node: %s\n",
 		       fsd_client_text(reads, "stale_because", text));
@@ -590,6 +593,27 @@ static void print_json(const json_t *status, size_t indent)
 	putchar('\n');
 }
 
+/* Returns the node's health with `line`, or FSD_EXIT_FAILED after a line on stderr. A node that has just started is stale for a
+ * moment, so that counts only if it lasts. `*status` may be replaced. */
+static int check_node(struct fsd_query *q, json_t **status, char line[FSD_SHOWN_SIZE])
+{
+	const uint64_t until_ms = rlog_clock_ms() + QUORUM_PATIENCE_MS;
+
+	while (*status) {
+		const int code = fsd_health_of(*status, line);
+
+		if ((code != FSD_HEALTHY && code != FSD_EXPIRES) ||
+		    !fsd_status_is_stale(*status, line))
+			return code;
+		if (rlog_clock_ms() >= until_ms)
+			return FSD_NOT_READY;
+		usleep(QUORUM_PAUSE_US);
+		json_decref(*status);
+		*status = ask(q);
+	}
+	return FSD_EXIT_FAILED;
+}
+
 /* The full status may wait for a stuck request, so the brief one is asked first. */
 static int check(struct fsd_query *q, bool of_cluster, bool as_json)
 {
@@ -601,9 +625,7 @@ static int check(struct fsd_query *q, bool of_cluster, bool as_json)
 		json_decref(status);
 		status = ask(q);
 	}
-	if (!status)
-		return FSD_EXIT_FAILED;
-	code = fsd_health_of(status, line);
+	code = check_node(q, &status, line);
 	if (of_cluster)
 		code = check_cluster(q, code, line);
 	if (code != FSD_EXIT_FAILED && as_json) {

@@ -15,6 +15,7 @@
 #include "daemon/vitals.h"
 #include "guarded.h"
 #include "node/log.h"
+#include "strict_reads.h"
 #include "tls.h"
 
 #define STATES_MS 500
@@ -197,7 +198,7 @@ static int change_here(const struct fsd *fs, const struct fsd_member_change *cha
 {
 	struct rlog *log = wrep_log(fs->wrep);
 
-	return change->remove ? rlog_remove(log, change->remove, FSD_CHANGE_MS, left)
+	return change->remove ? wrep_remove_member(fs->wrep, change->remove, FSD_CHANGE_MS, left)
 			      : rlog_want_voters(log, change->voters, FSD_CHANGE_MS);
 }
 
