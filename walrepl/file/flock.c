@@ -801,6 +801,8 @@ static struct wrep_flock *add_lock(const struct request *r)
 		return NULL;
 	}
 	l->w = r->w;
+	if (r->asked->handle && r->asked->handle->closes_unseen)
+		l->claim.leaving_until_ms = UINT64_MAX;
 	l->is_lease = r->lease;
 	l->via = r->lease ? r->asked->handle : NULL;
 	l->number = r->number;

@@ -176,7 +176,8 @@ struct wrep_pinned_name {
 /* One open of a file by an application. The host provides the memory, zeroed but for `flags`, from the open until
  * wrep_file_release(). A write transaction belongs to the handle that writes. */
 struct wrep_handle {
-	int flags; /* of open(2) */
+	int flags;	    /* of open(2) */
+	bool closes_unseen; /* set by the host: no flush precedes the release */
 	/* Private, and guarded by the lock of the file's database. */
 	LIST_ENTRY(wrep_handle) writers;
 	bool writes;	/* it is among the writers of the transaction */
