@@ -96,6 +96,8 @@ walrepl_sources = files(
   'file/journal.c',
   'file/link.c',
   'file/list.c',
+  'file/lock_calls.c',
+  'file/lock_table.c',
   'file/open.c',
   'file/orphan.c',
   'file/promotion.c',

@@ -6,6 +6,7 @@
 #include <sys/queue.h>
 #include <sys/stat.h>
 #include "core/killpriv.h"
+#include "locks.h"
 #include "mount/fuse.h"
 #include "mount/mount.h"
 #include "node/task.h"
@@ -43,7 +44,7 @@ struct fsd_held_reply {
 	struct fsd_task late;
 };
 
-/* The signals of a flock that waits. Only ops/flock.c uses it, and its lock guards `unseen`. */
+/* The signals of a lock request that waits. The lock of signals.c guards `unseen`. */
 struct fsd_flock_wait {
 	uint64_t unique;	     /* the kernel's number, if its interrupt matters; else 0 */
 	_Atomic bool is_interrupted; /* that has come */
@@ -93,6 +94,7 @@ struct fsd_pend {
 	struct fsd_setattr setattr;
 	struct fsd_held_reply held;
 	struct fsd_flock_wait flock;
+	struct wrep_lock_request lock; /* of an fcntl lock; a FLUSH has the owner's ID here */
 };
 
 static inline struct fsd_pend *fsd_pend_of(struct wrep_op *op)

@@ -30,12 +30,21 @@ void fsd_log_refusal(const char *what, const char *name)
 
 /* ---- attempts ----------------------------------------------------------------------------------- */
 
+static void announce_end(struct fsd_pend *pend)
+{
+	if (pend->kind->ends)
+		pend->kind->ends(pend);
+}
+
 /* The request has entered. */
 static void refuse(struct fsd_pend *pend, int error)
 {
 	const struct fsd_inode *inode = pend->handle ? pend->handle->inode : NULL;
+	const bool aborts =
+		inode && inode->file && wrep_file_refuse_request(inode->file, &pend->handle->wrep);
 
-	if (inode && inode->file && wrep_file_refuse_request(inode->file, &pend->handle->wrep)) {
+	announce_end(pend);
+	if (aborts) {
 		pend->ino = inode->id;
 		fsd_refusals_push(pend, error);
 	} else {
@@ -70,6 +79,7 @@ void fsd_request_done(struct wrep_op *op, int result)
 	if (wrep_request_waits(pend->fs->wrep, &pend->request, &result))
 		return;
 	fsd_pend_count(pend, true);
+	announce_end(pend);
 	if (pend->kind->reply)
 		pend->kind->reply(pend, result);
 	else

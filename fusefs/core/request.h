@@ -47,6 +47,8 @@ struct fsd_request_kind {
 	/* Answer with the final result, on any thread. NULL: the answer is nothing but an error, or none. Afterwards
 	 * `inode` is released, and so is `handle` if the record still owns it. */
 	void (*reply)(struct fsd_pend *pend, int result);
+	/* Comes before any answer, also before that of a request which is not admitted. May be NULL. */
+	void (*ends)(struct fsd_pend *pend);
 	/* Does a signal end its wait? NULL: any that its thread has to handle. */
 	bool (*has_signal)(struct fsd_pend *pend);
 };

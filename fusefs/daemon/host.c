@@ -22,6 +22,7 @@
 #include "daemon/wish.h"
 #include "flocks.h"
 #include "locals.h"
+#include "locks.h"
 #include "mount/clone.h"
 #include "mount/locks.h"
 #include "mount/locktrace.h"
@@ -203,16 +204,18 @@ static struct fsd_locked_file locked_file(struct fsd *fs, struct wrep_file *file
 
 static pid_t lock_holder(void *ctx, struct wrep_file *file, uint64_t byte)
 {
-	struct fsd_locked_file locked = locked_file(ctx, file);
+	struct fsd *fs = ctx;
+	struct fsd_locked_file locked = locked_file(fs, file);
 
-	return fsd_lock_holder(&locked, byte);
+	return fs->cluster_locks ? wrep_locks_holder(fs->wrep, locked.number, byte) : fsd_lock_holder(&locked, byte);
 }
 
 static pid_t blocker(void *ctx, struct wrep_file *file, const struct wrep_bytes *bytes, pid_t known,
 		     char out[WREP_PROCESS_SIZE])
 {
-	struct fsd_locked_file locked = locked_file(ctx, file);
-	pid_t pid = fsd_lock_owner(&locked, bytes, known);
+	struct fsd *fs = ctx;
+	struct fsd_locked_file locked = locked_file(fs, file);
+	pid_t pid = fs->cluster_locks ? wrep_locks_blocker(fs->wrep, locked.number, bytes, known) : fsd_lock_owner(&locked, bytes, known);
 	char name[WREP_PROCESS_SIZE / 2];
 
 	out[0] = '\0';
@@ -227,12 +230,15 @@ static pid_t blocker(void *ctx, struct wrep_file *file, const struct wrep_bytes 
 
 static enum wrep_hold hold_of(void *ctx, pid_t tid, struct wrep_file *file)
 {
-	struct fsd_locked_file locked = locked_file(ctx, file);
-	const enum wrep_hold hold = fsd_hold_of(&locked, tid);
+	struct fsd *fs = ctx;
+	struct fsd_locked_file locked = locked_file(fs, file);
+	enum wrep_hold hold = fsd_hold_of(&locked, tid);
 
+	if (hold == WREP_HOLD_OPEN && fs->cluster_locks)
+		hold = wrep_locks_hold(fs->wrep, locked.number, fsd_process_of(tid));
 	/* The kernel knows no flock of this mount. */
 	if (hold == WREP_HOLD_OPEN &&
-	    wrep_flock_is_exclusive(((struct fsd *)ctx)->wrep, locked.number, tid))
+	    wrep_flock_is_exclusive(fs->wrep, locked.number, tid))
 		return WREP_HOLD_MUTEX;
 	return hold;
 }

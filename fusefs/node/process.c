@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/capability.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -74,8 +75,8 @@ bool fsd_process_is_killed(pid_t tid)
 	return (flags & exiting) && (code & 0x7f);
 }
 
-/* Has the thread a signal that it does not block? A thread that is gone counts as one. */
-bool fsd_process_has_signal(pid_t tid)
+/* Has the thread one of these signals, and does not block it? A thread that is gone counts as one. */
+static bool has_one_of(pid_t tid, unsigned long long signals)
 {
 	unsigned long long pending = 0, blocked = 0, mask;
 	char path[64], line[256];
@@ -95,7 +96,18 @@ bool fsd_process_has_signal(pid_t tid)
 			blocked = mask;
 	}
 	fclose(file);
-	return (pending & ~blocked) != 0;
+	return (pending & ~blocked & signals) != 0;
+}
+
+bool fsd_process_has_signal(pid_t tid)
+{
+	return has_one_of(tid, ~0ULL);
+}
+
+/* The kernel turns a signal that ends a process into SIGKILL for each of its threads. */
+bool fsd_process_has_fatal_signal(pid_t tid)
+{
+	return has_one_of(tid, 1ULL << (SIGKILL - 1));
 }
 
 /* The main thread has ended, but the process has not. */

@@ -16,6 +16,8 @@ void fsd_process_name(pid_t pid, char *out, size_t size);
 bool fsd_process_is_killed(pid_t tid);
 /* Has the thread a signal that it does not block? A thread that is gone counts as one. */
 bool fsd_process_has_signal(pid_t tid);
+/* Has it one that ends the process? */
+bool fsd_process_has_fatal_signal(pid_t tid);
 /* What it does, as the letter that /proc/PID/stat has for it; '\0': it is gone. */
 char fsd_process_state(pid_t pid);
 /* The main thread has ended, but the process has not. */

@@ -33,6 +33,7 @@ static int start_flush(struct fsd_pend *pend)
 
 	if (wrep_handle_may_write(pend->op.handle) && wrep_file_is_ordinary(file))
 		pend->request.waits_ms = WREP_WAITS_LONG;
+	fsd_fcntl_closing(pend);
 	return wrep_file_flush(file, &pend->op);
 }
 
@@ -47,7 +48,7 @@ static int start_fsync(struct fsd_pend *pend)
 
 void fsd_op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
-	static const struct fsd_request_kind kind = {.start = start_flush};
+	static const struct fsd_request_kind kind = {.start = start_flush, .ends = fsd_fcntl_close};
 	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
 
 	(void)ino;
@@ -55,7 +56,8 @@ void fsd_op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	if (handle->opener != FSD_BY_APPLICATION)
 		fuse_reply_err(req, 0);
 	else
-		fsd_request_begin(req, &kind, &(struct fsd_pend){.handle = handle});
+		fsd_request_begin(req, &kind,
+				  &(struct fsd_pend){.handle = handle, .lock.owner.id = fi->lock_owner});
 }
 
 void fsd_op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
@@ -78,6 +80,7 @@ void fsd_op_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	struct fsd *fs = fsd_of(req);
 	struct fsd_handle *handle = fsd_handle_of(fs, fi);
 
+	fsd_fcntl_release(req, handle);
 	/* Else this process is soon gone. */
 	if (fsd_enter_to_write_as(fs, req, handle->opener != FSD_BY_APPLICATION)) {
 		fsd_handle_close(fs, handle, req);

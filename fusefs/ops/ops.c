@@ -8,7 +8,7 @@
  * To add an operation, put its handler into the file of its kind in this folder, its prototype into ops.h, and a line
  * into the table below. core/ has what handlers work with: requests, inodes, handles and the kernel's caches.
  *
- * The kernel does by itself, since nothing here asks for it: POSIX locks; the page
+ * The kernel does by itself, since nothing here asks for it: POSIX locks, except with --locks=cluster; the page
  * cache of databases and -wal, kept across opens and dropped only by name (EXPLICIT_INVAL_DATA);
  * reads, writes and mappings of -shm, which go straight to the backing file (passthrough) or to its cache. It keeps
  * names and attributes as lookup.c and attr.c say.
@@ -32,6 +32,7 @@
 #include "core/cache.h"
 #include "core/killpriv.h"
 #include "core/shm.h"
+#include "core/signals.h"
 #include "mount/session.h"
 #include "node/log.h"
 #include "ops/lookup.h"
@@ -56,6 +57,8 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 	/* So that walrepl can refuse it before anything is open, and tells it from truncate(2). */
 	fuse_set_feature_flag(conn, FUSE_CAP_ATOMIC_O_TRUNC);
 	fuse_unset_feature_flag(conn, FUSE_CAP_SPLICE_READ);
+	if (!fs->cluster_locks)
+		fuse_unset_feature_flag(conn, FUSE_CAP_POSIX_LOCKS);
 	if (!fs->uring)
 		fuse_unset_feature_flag(conn, FUSE_CAP_OVER_IO_URING);
 	fsd_cache_init(conn);
@@ -67,6 +70,14 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 #endif
 	fsd_session_init_done(fs->session, serves_shm);
 }
+
+#ifdef FUSE_HAS_INTERRUPT_OP
+static void op_interrupt(void *fs, uint64_t unique)
+{
+	fsd_op_interrupt(fs, unique);
+	fsd_signals_interrupt(unique);
+}
+#endif
 
 static void op_statfs(fuse_req_t req, fuse_ino_t ino)
 {
@@ -114,6 +125,8 @@ const struct fuse_lowlevel_ops fsd_ops = {
 	.fsync = fsd_op_locked_fsync,
 	.release = fsd_op_locked_release,
 	.flock = fsd_op_flock,
+	.getlk = fsd_op_getlk,
+	.setlk = fsd_op_setlk,
 	.opendir = fsd_op_opendir,
 	.readdir = fsd_op_readdir,
 	.fsyncdir = fsd_op_fsyncdir,
@@ -129,6 +142,6 @@ const struct fuse_lowlevel_ops fsd_ops = {
 	.link = op_link,
 	.rename = fsd_op_rename,
 #ifdef FUSE_HAS_INTERRUPT_OP
-	.interrupt = fsd_op_interrupt,
+	.interrupt = op_interrupt,
 #endif
 };

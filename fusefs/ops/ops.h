@@ -72,4 +72,18 @@ void fsd_op_interrupt(void *fs, uint64_t unique);
  * requests. [main thread] */
 void fsd_mapped_stop(void);
 
+/* ---- fcntl.c ------------------------------------------------------------------------------------ */
+
+struct fsd_handle;
+struct fsd_pend;
+
+void fsd_op_getlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *lock);
+void fsd_op_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *lock,
+		  int sleeps);
+/* An attempt of a FLUSH has entered; the FLUSH is about to be answered, and the process's POSIX locks end; a RELEASE has
+ * come, and the handle's OFD locks end. These do nothing where the kernel keeps the locks. */
+void fsd_fcntl_closing(struct fsd_pend *pend);
+void fsd_fcntl_close(struct fsd_pend *pend);
+void fsd_fcntl_release(fuse_req_t req, const struct fsd_handle *handle);
+
 #endif

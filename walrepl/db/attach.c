@@ -108,6 +108,7 @@ int wrep_db_attach(struct wrep_db *db)
 		.data_fd = db->w->config.data_fd,
 		.shm_fd = db->w->config.shm_fd,
 		.cached_shm = db->w->config.cached_shm,
+		.cluster_locks = db->w->config.cluster_locks,
 		.mounted_open = conn_mounted_open,
 		.invalidate = conn_invalidate,
 		.settle = conn_settle,

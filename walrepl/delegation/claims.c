@@ -37,6 +37,7 @@
 #define HANDOVER_MS 4 /* from the decision to release until the next holder's fence is open ... */
 #define HANDOVER_TRIPS 3 /* ... including the last commit, and the age of the recall */
 #define SLEEP_MAX_MS 100
+#define FEW_FAILURES 2 /* after so many in a row, a writer is taken to retry until it succeeds */
 
 /* All zero at first. */
 struct turn {
@@ -51,6 +52,9 @@ struct turn {
 	uint64_t began_ms;  /* its first commit since `held_ms`; until then that time */
 	unsigned trip_ms;   /* as of the last recall */
 	uint64_t needed_ms; /* a release before this time would leave the file idle */
+	/* Lock calls that have waited and failed since the last commit: how many, the last one's end, and the pause after it. */
+	unsigned failures;
+	uint64_t failed_ms, slept_ms;
 };
 
 static const uint8_t sleeps_ms[] = {1, 2, 5, 10, 15, 20, 25, 25, 25, 50, 50, SLEEP_MAX_MS};
@@ -91,6 +95,8 @@ static void turn_wish(struct turn *t, enum wrep_wish wish, uint64_t now_ms)
 
 	if (wish != WREP_WISH_RETRIES)
 		until = now_ms + (wish == WREP_WISH_BLOCKS ? BLOCKS_MS : REQUEST_MS);
+	if (t->failures && t->tried_ms <= t->failed_ms)
+		t->slept_ms = now_ms - t->failed_ms;
 	if (is_new)
 		t->since_ms = now_ms;
 	if (is_new || until > t->until_ms)
@@ -102,6 +108,24 @@ static void turn_wish(struct turn *t, enum wrep_wish wish, uint64_t now_ms)
 	t->wish = wish;
 	t->tried_ms = now_ms;
 	t->wrote_ms = lesser(t->wrote_ms, now_ms - 1);
+}
+
+/* A writer's lock call has waited, and is answered. A program that gives up after SQLITE_BUSY must not make other nodes wait,
+ * and one that retries must find the delegation here. So the node waits longer with each failure. */
+static void turn_answered(struct turn *t, bool fails, uint64_t now_ms)
+{
+	t->until_ms = now_ms + HANDOVER_MS;
+	if (!fails)
+		return;
+	t->failures = t->failures && t->slept_ms <= FORGET_MS ? t->failures + 1 : 1;
+	t->failed_ms = now_ms;
+	if (t->failures <= FEW_FAILURES) {
+		t->until_ms += sleep_behind(t->failures - 1);
+		return;
+	}
+	t->wish = WREP_WISH_RETRIES;
+	t->until_ms = now_ms + t->slept_ms + lesser(2 * t->slept_ms, GROWTH_MAX_MS) + LATE_MS;
+	t->wakes_ms = t->slept_ms > LONG_SLEEP_MS ? now_ms + t->slept_ms - EARLY_MS : 0;
 }
 
 /* The last application has closed the file, so no SQLite waits. */
@@ -122,6 +146,7 @@ static void turn_committed(struct turn *t, uint64_t now_ms)
 	if (t->wrote_ms < t->held_ms)
 		t->began_ms = now_ms;
 	t->wrote_ms = now_ms;
+	t->failures = 0;
 }
 
 /* The leader recalls it for a writer that wakes in `wake_ms`, at a distance of `trip_ms`. */
@@ -477,7 +502,9 @@ void wrep_claims_wish(struct wrep_claims *c, uint64_t id, enum wrep_wish wish)
 {
 	struct wrep_claim *claim = find_or_add(c, id);
 
-	if (claim->state != WREP_CLAIM_HELD)
+	if (wish == WREP_WISH_SERVED || wish == WREP_WISH_FAILED)
+		turn_answered(&claim->turn, wish == WREP_WISH_FAILED, c->now_ms);
+	else if (claim->state != WREP_CLAIM_HELD)
 		turn_wish(&claim->turn, wish, c->now_ms);
 	/* The holder is to know of each long sleep, so that it can go on writing meanwhile. */
 	if (turn_wake_ms(&claim->turn, c->now_ms) && (flags_of(c, claim) & WREP_REPORT_WANTS))

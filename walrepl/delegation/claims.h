@@ -26,6 +26,9 @@ enum wrep_wish {
 	WREP_WISH_REQUEST, /* a request, which is repeated at the grant */
 	WREP_WISH_RETRIES, /* SQLite, which sleeps and tries again */
 	WREP_WISH_BLOCKS,  /* SQLite, which waits in the lock call */
+	/* A lock call that has waited as a request is answered. */
+	WREP_WISH_SERVED, /* its writer goes on */
+	WREP_WISH_FAILED, /* its writer gets SQLITE_BUSY, and may sleep and try again */
 };
 
 enum wrep_claim_state {

@@ -6,6 +6,7 @@
  *	result          waits for                          limit                         signal that ends the wait
  *	WREP_AGAIN      others, to close the database      1 s, then a last attempt      none
  *	                a commit, or lock tracing          that step's own               none
+ *	                a lock, in short waits             the attempts' own             as the attempts decide
  *	                an entry or a sync made for it     that step's own               none
  *	                the node, to catch up              no progress: -ETIMEDOUT       any: -EINTR
  *	                the node, to be fresh              commit timeout: -ETIMEDOUT    a fatal one
@@ -57,6 +58,7 @@ struct wrep_wait {
 		WREP_UNTIL_NOW,
 		WREP_UNTIL_CLOSED,
 		WREP_UNTIL_TRUE,
+		WREP_UNTIL_CHANGED,
 		WREP_UNTIL_WOKEN,
 		WREP_UNTIL_READY,
 		WREP_UNTIL_RIGHT,
@@ -65,6 +67,8 @@ struct wrep_wait {
 	struct wrep_db *db;		   /* CLOSED, TRUE: a reference */
 	unsigned own_opens;		   /* CLOSED */
 	bool (*holds)(struct wrep_db *db); /* TRUE */
+	const _Atomic uint64_t *counter;   /* CHANGED, or NULL */
+	uint64_t seen;			   /* CHANGED */
 	_Atomic int outcome;	 /* what `resume` is to get; WREP_PENDING: not known yet */
 	struct wrep_op *watched; /* the pending op that `withdraw` ends, or NULL */
 	void (*withdraw)(struct wrep *w, struct wrep_op *op);

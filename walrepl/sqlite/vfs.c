@@ -330,6 +330,14 @@ static int byte_lock(int fd, short type, off_t start, off_t len)
 	return 0;
 }
 
+/* The locks go with the descriptor. Where the daemon serves them, it would learn of that only some time after close(2). */
+static void close_locked(const struct wrep_vfs *v, int fd)
+{
+	if (v->host.cluster_locks)
+		byte_lock(fd, F_UNLCK, 0, 0);
+	close(fd);
+}
+
 static int lock_rc(struct wrep_vfs *v, int r, int ioerr)
 {
 	if (r == 0 || r == -EBUSY)
@@ -531,7 +539,7 @@ static void vfs_detach(struct wrep_vfs *v)
 	if (v->shm_fd >= 0)
 		close(v->shm_fd);
 	if (v->shm_lock_fd >= 0)
-		close(v->shm_lock_fd); /* the locks go with it */
+		close_locked(v, v->shm_lock_fd);
 	v->shm_fd = v->shm_lock_fd = -1;
 	v->shm_shared = v->shm_exclusive = 0;
 	v->held &= ~WREP_HOLD_WAL_WRITE;
@@ -1021,7 +1029,7 @@ void wrep_vfs_close(struct wrep_vfs *v)
 		sqlite3_vfs_unregister(&v->base);
 	vfs_detach(v);
 	if (v->db_lock_fd >= 0)
-		close(v->db_lock_fd);
+		close_locked(v, v->db_lock_fd);
 	if (v->db_fd >= 0)
 		close(v->db_fd);
 	free(v->shm_name);

@@ -7,6 +7,8 @@
  * Where it cannot, the thread looks: soon after a session began, and then whenever an eighth of its age
  * has passed, but at least four times a second. Who writes all the time is caught between two transactions
  * sooner or later.
+ *
+ * Where the daemon serves the locks itself (file/lock_calls.c), every call is told before it returns, and nothing is switched.
  */
 #include "txn/exclusive.h"
 
@@ -43,7 +45,7 @@ struct wrep_watched {
 	bool logged;
 };
 
-enum tracing { TRACING_OFF, TRACING_ON, TRACING_IMPOSSIBLE };
+enum tracing { TRACING_OFF, TRACING_ON, TRACING_IMPOSSIBLE, TRACING_NEEDLESS };
 
 struct wrep_exclusive {
 	struct wrep *w;
@@ -77,6 +79,8 @@ void wrep_lock_called(struct wrep *w, const struct wrep_lock_call *call)
 		/* Of calls that are lost it is not known whether one took the lock: what is committed a
 		 * little later is whole, too. */
 		e->called = true;
+		if (w->config.cluster_locks)
+			pthread_cond_signal(&x->wake);
 		/* Anybody may unlock, but no lock is granted beside the writer's EXCLUSIVE, and the writer itself asks for a read
 		 * lock only to give that up. */
 		e->retaken |= call && call->type != F_UNLCK;
@@ -89,6 +93,18 @@ static void wake_before(struct wrep_exclusive *x, uint64_t at_ms)
 {
 	if (at_ms < x->wake_at_ms)
 		pthread_cond_signal(&x->wake);
+}
+
+/* All calls that have returned are told when this returns. */
+static void read_calls(const struct wrep *w)
+{
+	if (!w->config.cluster_locks)
+		w->config.host.read_lock_calls(w->config.host_ctx);
+}
+
+static bool is_told(int tracing)
+{
+	return tracing == TRACING_ON || tracing == TRACING_NEEDLESS;
 }
 
 bool wrep_exclusive_is_blind(const struct wrep_db *db)
@@ -131,7 +147,7 @@ void wrep_exclusive_begin(struct wrep_db *db)
 
 	/* That it took the lock is no news to the session that this begins. `tracing` does not say whether
 	 * that was told: the host begins a little before. */
-	host->read_lock_calls(db->w->config.host_ctx);
+	read_calls(db->w);
 	if (!e)
 		e = calloc(1, sizeof *e);
 	if (!e)
@@ -146,7 +162,7 @@ void wrep_exclusive_begin(struct wrep_db *db)
 	e->number = host->number_of(db->w->config.host_ctx, db->files[WREP_DB]);
 	e->retaken = e->called = e->logged = false;
 	e->since_ms = now;
-	e->look_at_ms = now + (tracing == TRACING_ON ? LOOK_LAST_MS
+	e->look_at_ms = now + (is_told(tracing) ? LOOK_LAST_MS
 			       : db->sender.syncs    ? SYNC_GRACE_MS
 						     : LOOK_FIRST_MS);
 	/* Where lock calls are told, the thread is to wait for these instead. */
@@ -161,7 +177,7 @@ bool wrep_exclusive_released(struct wrep_db *db)
 
 	if (!db->extra->watched)
 		return false;
-	db->w->config.host.read_lock_calls(db->w->config.host_ctx);
+	read_calls(db->w);
 	pthread_mutex_lock(&x->lock);
 	retaken = db->extra->watched->retaken;
 	db->extra->watched->retaken = false;
@@ -226,7 +242,7 @@ static uint64_t next_look(int tracing, uint64_t now, uint64_t age)
 {
 	uint64_t pause = age / 8;
 
-	if (tracing == TRACING_ON || pause > LOOK_LAST_MS)
+	if (is_told(tracing) || pause > LOOK_LAST_MS)
 		pause = LOOK_LAST_MS; /* should it have missed a call */
 	return now + (pause < LOOK_FIRST_MS ? LOOK_FIRST_MS : pause);
 }
@@ -357,6 +373,7 @@ int wrep_exclusive_start(struct wrep *w, wrep_exclusive_tick *look_at)
 		return -ENOMEM;
 	x->w = w;
 	x->look = look_at;
+	x->tracing = w->config.cluster_locks ? TRACING_NEEDLESS : TRACING_OFF;
 	pthread_mutex_init(&x->lock, NULL);
 	pthread_cond_init(&x->wake, NULL);
 	w->txns->exclusive = x;

@@ -347,6 +347,16 @@ static int flush_sqlite(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->loc
 	return wrep_txn_abort(db, may_have_ended ? WREP_ABORT_REVOKING : WREP_ABORT_QUIETLY, op, 0);
 }
 
+/* The daemon's own lock table can tell an OFD lock from a POSIX lock only once its process closes a descriptor. */
+static void recognize_ofd_lock(struct wrep_db *db) REQUIRES(db->lock)
+{
+	const struct wrep_config *config = &db->w->config;
+
+	if (config->cluster_locks && db->txn.lock == WREP_HOLD_POSIX && db->files[WREP_DB] &&
+	    config->host.lock_holder(config->host_ctx, db->files[WREP_DB], WREP_SHARED_FIRST) < 0)
+		db->txn.lock = WREP_HOLD_OFD;
+}
+
 int wrep_unjournaled_flush(struct wrep_db *db, struct wrep_op *op)
 {
 	const struct wrep_txn *t = &db->txn;
@@ -359,6 +369,7 @@ int wrep_unjournaled_flush(struct wrep_db *db, struct wrep_op *op)
 	case WREP_TXN_COPY:
 		return flush_copy(db, wrep_users_process_of(db, op->tid), op);
 	case WREP_TXN_UNJOURNALED:
+		recognize_ofd_lock(db);
 		/* Closing any descriptor ends a process's POSIX locks. A child's close ends none. */
 		if ((op->handle->writes || t->lock == WREP_HOLD_POSIX) &&
 		    wrep_users_process_of(db, op->tid) == t->process)

@@ -181,6 +181,28 @@ int wrep_wait_decided(struct wrep_op *op, struct wrep_db *db)
 	return wrep_wait_until(op, db, is_decided);
 }
 
+/* ---- a counter -------------------------------------------------------------------------------------- */
+
+int wrep_wait_change(struct wrep_op *op, const _Atomic uint64_t *counter, uint64_t seen,
+		     unsigned within_ms)
+{
+	struct wrep_wait *wait = note(op, WREP_UNTIL_CHANGED, NULL);
+
+	if (wait) {
+		wait->counter = counter;
+		wait->seen = seen;
+		wait->until_ms = wrep_now_ms() + within_ms;
+	}
+	return WREP_AGAIN;
+}
+
+static int check_changed(struct wrep_request *r, struct round *round)
+{
+	const bool has_changed = r->wait.counter && *r->wait.counter != r->wait.seen;
+
+	return has_changed || round->now_ms >= r->wait.until_ms ? WREP_AGAIN : WREP_PENDING;
+}
+
 /* ---- a step that is made for the request ------------------------------------------------------------ */
 
 struct wrep_request *wrep_wait_for_step(struct wrep_op *op)
@@ -391,7 +413,7 @@ static const struct rule {
 	[WREP_UNTIL_NOW] = {check_nothing, 5},	 [WREP_UNTIL_CLOSED] = {check_closed, 10},
 	[WREP_UNTIL_TRUE] = {check_true, 0},	 [WREP_UNTIL_WOKEN] = {check_woken, 0},
 	[WREP_UNTIL_READY] = {check_ready, 100}, [WREP_UNTIL_RIGHT] = {check_right, 5},
-	[WREP_UNTIL_FRESH] = {check_fresh, 10},
+	[WREP_UNTIL_FRESH] = {check_fresh, 10},	 [WREP_UNTIL_CHANGED] = {check_changed, 0},
 };
 
 /* The host reads /proc for signals, so it is not asked in every round. */
@@ -490,6 +512,10 @@ static void make_round(struct wrep_waits *all) REQUIRES(all->lock)
 		if (has_ended) {
 			unlist(all, r);
 			TAILQ_INSERT_TAIL(&ended, r, wait.link);
+		} else if (r->wait.state == WREP_WAIT_PARKED &&
+			   r->wait.until == WREP_UNTIL_CHANGED) {
+			if (r->wait.until_ms < all->round_ms)
+				all->round_ms = r->wait.until_ms;
 		} else if (every_ms && round.now_ms + every_ms < all->round_ms) {
 			all->round_ms = round.now_ms + every_ms;
 		}

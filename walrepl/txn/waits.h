@@ -22,6 +22,10 @@ bool wrep_wait_is_late(struct wrep_op *op);
 int wrep_wait_closed(struct wrep_op *op, struct wrep_db *db, unsigned own_opens);
 /* Until `holds`, which is called with db->lock held. The code that makes it true calls wrep_waits_look(). WREP_AGAIN. */
 int wrep_wait_until(struct wrep_op *op, struct wrep_db *db, bool (*holds)(struct wrep_db *db));
+/* Until `*counter` differs from `seen`, and for `within_ms` at most. `counter` may be NULL. The code that changes it calls
+ * wrep_waits_look(). The attempts themselves look for signals, and give up. WREP_AGAIN. */
+int wrep_wait_change(struct wrep_op *op, const _Atomic uint64_t *counter, uint64_t seen,
+		     unsigned within_ms);
 /* Until the database has no undecided commit. WREP_AGAIN. */
 int wrep_wait_decided(struct wrep_op *op, struct wrep_db *db);
 

@@ -1,0 +1,144 @@
+/* fcntl(2) locks, which the kernel forwards with --locks=cluster. walrepl decides each one (locks.h).
+ *
+ * Every read transaction makes two of these calls or more. The request's own thread answers all that need not wait. They go
+ * on while the daemon stops, because the applier takes its locks here, and applications may still read.
+ */
+#include "ops/ops.h"
+
+#include <errno.h>
+#include "core/admission.h"
+#include "core/handle.h"
+#include "core/inode.h"
+#include "core/request.h"
+#include "core/signals.h"
+#include "locks.h"
+#include "node/process.h"
+
+static struct wrep_lock_owner owner_of(const struct fsd_handle *handle, uint64_t id)
+{
+	return (struct wrep_lock_owner){id, &handle->wrep, handle->opener != FSD_BY_APPLICATION};
+}
+
+/* ---- lock calls --------------------------------------------------------------------------------- */
+
+static void reply_test(struct fsd_pend *pend, int result)
+{
+	const struct wrep_lock *found = &pend->lock.found;
+	struct flock lock = {.l_type = F_UNLCK, .l_whence = SEEK_SET};
+
+	if (result) {
+		lock.l_type = (short)found->type;
+		lock.l_start = (off_t)found->bytes.first;
+		if (found->bytes.last < INT64_MAX)
+			lock.l_len = (off_t)(found->bytes.last - found->bytes.first + 1);
+		lock.l_pid = found->process;
+	}
+	fuse_reply_lock(pend->req, &lock);
+}
+
+static void reply_lock(struct fsd_pend *pend, int result)
+{
+	fsd_signals_end(pend);
+	if (fsd_enter_as(pend->fs, pend->req, false)) {
+		wrep_lock_end(pend->fs->wrep, &pend->lock);
+		fsd_leave(pend->fs);
+	}
+	if (pend->lock.command == WREP_LOCK_TEST && (!result || result == -EAGAIN))
+		reply_test(pend, result);
+	else
+		fuse_reply_err(pend->req, -result);
+}
+
+static int start_lock(struct fsd_pend *pend)
+{
+	struct fsd *fs = pend->fs;
+	int rv;
+
+	if (!fsd_enter_as(fs, pend->req, false))
+		return -ENOTCONN;
+	wrep_request_begin(fs->wrep, &pend->request, &pend->op);
+	rv = wrep_lock(fs->wrep, &pend->lock, &pend->op);
+	if (rv == WREP_AGAIN) {
+		fsd_pend_count(pend, false);
+		fsd_signals_listen(pend);
+	}
+	fsd_request_done(&pend->op, rv);
+	fsd_leave(fs);
+	return WREP_PENDING;
+}
+
+/* Programs do not expect EINTR of a call that never waits on a local disk. */
+static bool has_signal(struct fsd_pend *pend)
+{
+	return pend->lock.command == WREP_LOCK_WAIT ? fsd_signals_has(pend)
+						    : fsd_process_has_fatal_signal(pend->tid);
+}
+
+static void serve(fuse_req_t req, const struct fuse_file_info *fi, const struct flock *lock,
+		  enum wrep_lock_command command)
+{
+	static const struct fsd_request_kind kind = {.enters = FSD_ENTERS_ITSELF,
+						     .start = start_lock,
+						     .reply = reply_lock,
+						     .has_signal = has_signal};
+	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
+	const uint64_t first = (uint64_t)lock->l_start;
+	const uint64_t last = lock->l_len ? first + (uint64_t)lock->l_len - 1 : INT64_MAX;
+	struct fsd_pend *pend =
+		fsd_pend_new(req,
+			     &(struct fsd_pend){.handle = handle,
+						.lock = {.command = command,
+							 .number = handle->inode->id,
+							 .file = handle->inode->file,
+							 .owner = owner_of(handle, fi->lock_owner),
+							 .lock = {lock->l_type,
+								  {first, last},
+								  lock->l_pid}}});
+
+	if (pend)
+		fsd_request_run(pend, &kind);
+	else
+		fuse_reply_err(req, ENOLCK);
+}
+
+void fsd_op_getlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *lock)
+{
+	serve(req, fi, lock, WREP_LOCK_TEST);
+}
+
+void fsd_op_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *lock,
+		  int sleeps)
+{
+	serve(req, fi, lock, sleeps ? WREP_LOCK_WAIT : WREP_LOCK_TRY);
+}
+
+/* ---- closing ------------------------------------------------------------------------------------ */
+
+void fsd_fcntl_closing(struct fsd_pend *pend)
+{
+	const struct wrep_lock_owner owner = owner_of(pend->handle, pend->lock.owner.id);
+
+	if (pend->fs->cluster_locks)
+		wrep_locks_closing(pend->fs->wrep, pend->handle->inode->id, &owner, pend->tid);
+}
+
+void fsd_fcntl_close(struct fsd_pend *pend)
+{
+	const struct wrep_lock_owner owner = owner_of(pend->handle, pend->lock.owner.id);
+	struct fsd *fs = pend->fs;
+
+	if (!fs->cluster_locks || !fsd_enter_as(fs, pend->req, false))
+		return;
+	wrep_locks_close(fs->wrep, pend->handle->inode->id, &owner);
+	fsd_leave(fs);
+}
+
+void fsd_fcntl_release(fuse_req_t req, const struct fsd_handle *handle)
+{
+	struct fsd *fs = fsd_of(req);
+
+	if (!fs->cluster_locks || !fsd_enter_as(fs, req, false))
+		return;
+	wrep_locks_release(fs->wrep, handle->inode->id, &handle->wrep);
+	fsd_leave(fs);
+}

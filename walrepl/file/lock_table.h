@@ -1,0 +1,65 @@
+/* The table of byte-range locks: which owner has locked which bytes of which file.
+ *
+ * An owner's ranges on a file are split, merged and converted as fcntl(2) describes. Owners are searched in the order of
+ * their first locks, as in Linux. Pure: no thread, no lock, no clock.
+ */
+#ifndef WALREPL_FILE_LOCK_TABLE_H
+#define WALREPL_FILE_LOCK_TABLE_H
+
+#include "hash.h"
+#include "locks.h"
+
+struct wrep_range {
+	struct wrep_bytes bytes;
+	int type;	   /* F_RDLCK or F_WRLCK */
+	uint64_t since_ms; /* of the oldest lock that was merged into it */
+};
+
+/* An owner that has locks on one file. */
+struct wrep_lock_holder {
+	TAILQ_ENTRY(wrep_lock_holder) link;
+	struct wrep_lock_owner owner; /* with the handle of its last call */
+	pid_t process;
+	bool is_ofd;  /* for certain: the locks have outlasted a close by `process` */
+	bool may_end; /* a descriptor of its handle was closed, and the RELEASE may be on its way */
+	struct wrep_range *ranges; /* ascending, disjoint, at least one */
+	size_t count, room;
+};
+
+/* A file that has locks. */
+struct wrep_locked_file {
+	uint64_t number;
+	UT_hash_handle hh;
+	TAILQ_HEAD(, wrep_lock_holder) holders;
+	uint64_t gave_up_ms; /* when a call last gave up waiting for the cluster, or 0 */
+};
+
+/* All zero is empty. */
+struct wrep_lock_table {
+	struct wrep_locked_file *files;
+};
+
+void wrep_lock_table_clear(struct wrep_lock_table *t);
+/* NULL: it has no locks. The functions below accept that. */
+struct wrep_locked_file *wrep_lock_table_file(const struct wrep_lock_table *t, uint64_t number);
+/* NULL: that owner has no lock on the file. */
+struct wrep_lock_holder *wrep_lock_table_holder(const struct wrep_locked_file *file,
+						const struct wrep_lock_owner *owner);
+
+/* Locks or unlocks, whatever other owners hold. 0, or -ENOLCK: out of memory, and nothing has changed. */
+int wrep_lock_table_set(struct wrep_lock_table *t, uint64_t number,
+			const struct wrep_lock_owner *owner, const struct wrep_lock *lock,
+			uint64_t now_ms);
+/* Ends all of the holder's locks. Frees it, and also the file if that has no other. */
+void wrep_lock_table_drop(struct wrep_lock_table *t, struct wrep_locked_file *file,
+			  struct wrep_lock_holder *holder);
+
+/* The holder's first range that is in the way of a lock of `type` on `bytes`, or NULL. `holder` may be NULL. */
+const struct wrep_range *wrep_lock_table_meets(const struct wrep_lock_holder *holder, int type,
+					       struct wrep_bytes bytes);
+
+#define WREP_EACH_HOLDER(h, file)                                                           \
+	for (struct wrep_lock_holder *h = (file) ? TAILQ_FIRST(&(file)->holders) : NULL; h; \
+	     h = TAILQ_NEXT(h, link))
+
+#endif
