@@ -20,9 +20,11 @@ from drive import Drive  # noqa: E402
 from gitea import Gitea  # noqa: E402
 from harness import Workspace  # noqa: E402
 from paused import Paused  # noqa: E402
+from radicale_site import Radicale  # noqa: E402
+from redmine import Redmine  # noqa: E402
 
 HEAD = ("application", "version", "journal mode", "options", "on another node", "result")
-SITES = {site.name: site for site in (DjangoSite, Gitea)}
+SITES = {site.name: site for site in (DjangoSite, Gitea, Redmine, Radicale)}
 KNOWN = ALL | SITES
 
 
@@ -61,7 +63,7 @@ def drive(name):
     options = " ".join(application.options) or "none"
     if name in SITES:
         results, good = zip(*(drive_site(name, scenario, say) for scenario in (Balanced, Paused)))
-        return (name, version, "wal", options, "active on all nodes", ". ".join(results)), all(good)
+        return (name, version, application.journal, options, "active on all nodes", ". ".join(results)), all(good)
     with Workspace() as workspace:
         run = Drive(workspace, application, say)
         try:
@@ -89,6 +91,7 @@ def main():
     parser.add_argument("names", nargs="*", metavar="NAME")
     parser.add_argument("--list", action="store_true")
     parser.add_argument("--get", action="store_true")
+    parser.add_argument("--locks", choices=["node", "cluster"])
     args = parser.parse_args()
     unknown = [name for name in args.names if name not in KNOWN]
     if unknown:
@@ -104,6 +107,9 @@ def main():
         except packages.Missing as error:
             sys.exit(f"apps: {error}")
         return 0
+    for name in names if args.locks else ():
+        others = [option for option in KNOWN[name].options if not option.startswith("--locks=")]
+        KNOWN[name].options = [*others, f"--locks={args.locks}"]
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, interrupted)
     rows, good = zip(*map(drive, names))

@@ -70,6 +70,9 @@ THREAD_TESTS = """
     streamed_transactions without_journal
 """.split()
 
+# Parts of the names of the cases in tests/compat/cases.py whose results depend on locks.
+LOCK_CASES = ("busy", "checkpoint[PASSIVE", "checkpoint[TRUNCATE", "exclusive_locking", "snapshots", "wal_last_close")
+
 # The program, and the seeds of a default run in the release build and in the sanitized build.
 SIMULATORS = {"log": ("dqlitefs-sim", 25, 1), "replica": ("tests/sim/dqlitefs-world", 150, 10)}
 SOAK_FACTOR = 60
@@ -220,8 +223,16 @@ class Catalog:
             yield Suite(name, command, count_summary, self.limit, 120, self.mounting_needs(), env)
 
     def compat(self) -> Iterator[Suite]:
+        """A default run repeats only the cases about locks with --locks=cluster. --soak repeats all, on three nodes."""
         whole, env = ["scripts/compat", "--long" if self.soak else "--quick"], {"DQLITEFS_BUILT": "1"}
-        for name, command, guess in (("compat", whole, 240), ("compat-sqlite", [*whole, "--mptest"], 30)):
+        runs = [("compat", whole, 240), ("compat-sqlite", [*whole, "--mptest"], 30)]
+        locks = [*whole, "--locks=cluster"]
+        if self.soak:
+            runs += [("compat-locks", [*locks, "--cluster"], 240)]
+            runs += [("compat-locks-sqlite", [*locks, "--cluster", "--mptest"], 30)]
+        else:
+            runs += [("compat-locks", [*locks, *(f"-k{text}" for text in LOCK_CASES)], 30)]
+        for name, command, guess in runs:
             yield Suite(name, command, count_summary, self.limit, guess, self.mounting_needs(), env)
 
     def places(self) -> Iterator[Suite]:

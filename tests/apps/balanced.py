@@ -34,7 +34,7 @@ class Visitor(threading.Thread):
         self.user = user
         self.think_s = think_s
         self.operations = itertools.count(1)
-        self.writes = 0
+        self.writes = 0  # that were acknowledged
         self.failures = []
         self.error = None
         self.leaving = threading.Event()
@@ -88,6 +88,7 @@ class Balanced:
         self.balancer = None
         self.visitors = []
         self.kills = []
+        self.findings = []
 
     def start(self):
         self.cluster.start()
@@ -133,7 +134,7 @@ class Balanced:
                 raise visitor.error
 
     def judge_failures(self):
-        """Returns the number of operations that a kill broke off."""
+        """Returns the number of operations that a kill broke off. Any other failure is a finding."""
         requests = self.balancer.requests()
         failures = sorted((each for visitor in self.visitors for each in visitor.failures), key=lambda each: each.begun)
         findings = []
@@ -141,25 +142,42 @@ class Balanced:
             its = [request for request in requests if request.operation == failure.operation]
             if not is_excused(failure, its, self.kills):
                 findings.append(f"{failure.operation}: {failure.message} [{'; '.join(map(str, its))}]")
-        assert not findings, f"{len(findings)} operations failed on surviving nodes:\n" + "\n".join(findings[:20])
+        if findings:
+            writes = sum("-write-" in finding.partition(":")[0] for finding in findings)
+            begun = sum(visitor.user.step for visitor in self.visitors)
+            reads = len(findings) - writes
+            self.note(f"{writes} of {begun} writes and {reads} reads failed on surviving nodes", findings)
         for instance in self.instances.values():
             wrote = any(each.server == instance.name and "-write-" in each.operation for each in requests)
             assert wrote, f"the balancer sent no write to {instance.name}"
-        return len(failures)
+        return len(failures) - len(findings)
+
+    def note(self, summary, findings):
+        """verify() raises these, after it has also counted the lost writes."""
+        self.findings += [f"{summary}:", *findings[:5]]
+
+    def look_for_writes(self, instance):
+        lost = []
+        for visitor in self.visitors:
+            visitor.user.web.port = instance.port
+            for key, check in visitor.user.checks.items():
+                try:
+                    check()
+                except Failed as error:
+                    lost.append(f"{visitor.user.name}'s {key}: {error}")
+        if lost:
+            count = sum(len(visitor.user.checks) for visitor in self.visitors)
+            self.note(f"{instance.name} lacks {len(lost)} of {count} acknowledged writes", lost)
 
     def verify(self):
         for instance in self.instances.values():
-            for visitor in self.visitors:
-                visitor.user.web.port = instance.port
-                for key, check in visitor.user.checks.items():
-                    try:
-                        check()
-                    except Failed as error:
-                        raise AssertionError(f"{instance.name} lacks {visitor.user.name}'s {key}: {error}") from None
+            self.look_for_writes(instance)
+        assert not self.findings, "\n".join(self.findings)
         for instance in self.instances.values():
             instance.kill()
             instance.wait_ended()
-        self.cluster.check_sound(self.site.database, 120)
+        if self.site.database:
+            self.cluster.check_sound(self.site.database, 120)
         for instance in self.instances.values():
             self.site.verify(instance)
 

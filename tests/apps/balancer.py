@@ -45,6 +45,10 @@ listen site
 class Failed(Exception):
     """The site gave no answer, or another than the expected one."""
 
+    def __init__(self, message, status=None):
+        super().__init__(message)
+        self.status = status  # of the answer, if that was the fault
+
 
 class Request(NamedTuple):
     operation: str
@@ -102,10 +106,11 @@ class Browser:
         self.operation = "-"
         self.headers = {}
         self.cookies = {}
+        self.etag = None  # of the last answer
 
-    def request(self, method, path, body=None, content_type=None, status=200):
+    def request(self, method, path, body=None, content_type=None, status=200, headers=None):
         """Returns the body of the answer. Raises Failed unless the answer is whole and has that status."""
-        headers = self.headers | {OPERATION: self.operation}
+        headers = self.headers | (headers or {}) | {OPERATION: self.operation}
         if content_type:
             headers["Content-Type"] = content_type
         if self.cookies:
@@ -120,7 +125,9 @@ class Browser:
         finally:
             connection.close()
         if answer.status != status:
-            raise Failed(f"{method} {path}: status {answer.status} instead of {status}: {content[:200]!r}")
+            message = f"{method} {path}: status {answer.status} instead of {status}: {content[:200]!r}"
+            raise Failed(message, answer.status)
+        self.etag = answer.headers["ETag"]
         for cookie in answer.headers.get_all("Set-Cookie", []):
             name, _, value = cookie.split(";")[0].partition("=")
             self.cookies[name.strip()] = value

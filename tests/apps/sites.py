@@ -22,7 +22,8 @@ class Site:
     debian = []  # its packages; the first one's version is reported
     conda = []
     options = []  # of `dqlitefs mount`
-    database = None  # in the shared directory
+    database = None  # in the shared directory, if the site has one
+    journal = "wal"  # the journal mode of that database
     steps = None  # writes of each user before a kill, and again before the node returns
     think_s = 0.1  # between the actions of a user
 
@@ -114,13 +115,13 @@ class Instance:
         assert self.process.poll() is None, f"{self.site.name} on {self.name} has ended:\n{self.log_tail()}"
 
     def holders(self):
-        """The pids of the server's processes that have the database open."""
+        """The pids of the server's processes that have the database open. Without a database, of all its processes."""
         found = set()
         for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
             with contextlib.suppress(FileNotFoundError, ProcessLookupError):
                 for link in Path(f"/proc/{pid}/fd").iterdir() if os.getsid(pid) == self.process.pid else ():
                     with contextlib.suppress(FileNotFoundError):
-                        if link.readlink().name == self.site.database:
+                        if self.site.database in (None, link.readlink().name):
                             found.add(pid)
         return found
 

@@ -15,6 +15,8 @@ from django_site import DjangoSite  # noqa: E402
 from drive import Drive  # noqa: E402
 from gitea import Gitea  # noqa: E402
 from paused import Paused  # noqa: E402
+from radicale_site import Radicale  # noqa: E402
+from redmine import Redmine  # noqa: E402
 
 
 @pytest.mark.limit(300)
@@ -26,7 +28,7 @@ def test_application_goes_on_after_each_failover(workspace, name):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("site", [DjangoSite, Gitea], ids=lambda site: site.name)
+@pytest.mark.parametrize("site", [DjangoSite, Gitea, Redmine, Radicale], ids=lambda site: site.name)
 @pytest.mark.parametrize("scenario", [Balanced, Paused], ids=["kills", "transfer"])
 def test_site_on_all_nodes_fails_no_request_on_a_healthy_node(workspace, site, scenario):
     if site.conda and not packages.have(site.name) and not shutil.which("micromamba"):

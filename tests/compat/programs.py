@@ -10,6 +10,7 @@ import atexit
 import fcntl
 import functools
 import re
+import shlex
 import shutil
 import tempfile
 import time
@@ -31,6 +32,12 @@ DEFINES = [
 ]
 LIBRARIES = ["-lpthread", "-ldl", "-lm"]
 LIMIT = 300
+# mptest starts a client as `$0 DATABASE --client N`. This script gives each client the database on another node.
+SPREAD = """#!/usr/bin/env bash
+mounts=({mounts})
+[ "$2" != --client ] || set -- "${{mounts[$3 % ${{#mounts[@]}}]}}/${{1##*/}}" "${{@:2}}"
+exec -a "$0" {mptest} "$@"
+"""
 
 
 def compiled(*words):
@@ -79,6 +86,15 @@ def patient_scripts():
     return folder.name
 
 
+def spread_mptest(folder, nodes):
+    """A program like mptest, whose clients run on all of these nodes."""
+    program = folder / "mptest"
+    mounts = shlex.join(str(node.mnt) for node in nodes)
+    program.write_text(SPREAD.format(mounts=mounts, mptest=shlex.quote(str(BUILT / "mptest"))))
+    program.chmod(0o755)
+    return program
+
+
 class Programs:
     def __init__(self, places, tally):
         self.places = places  # [(name, folder)], the disk first
@@ -109,9 +125,12 @@ class Programs:
             print(f"# {name} on the {place}: {seconds:.1f} s", flush=True)
             self.tally.add(f"{group} on the {place}", f"{name} on the {place}", seconds, wrong)
 
-    def mptest(self, script, journal, repeat=1):
+    def mptest(self, script, journal, repeat=1, spread=None):
+        """`spread` takes the place of mptest on the mount."""
+
         def work(folder, db):
-            words = [BUILT / "mptest", folder / db, script, "--journalmode", journal]
+            program = spread if spread and folder != self.places[0][1] else BUILT / "mptest"
+            words = [program, folder / db, script, "--journalmode", journal]
             words += ["--repeat", repeat, "--timeout", "30000"]
             result = run(words, LIMIT, cwd=patient_scripts())
             summary = re.search(r"Summary: (\d+) errors? out of (\d+) tests", result.out)
@@ -121,7 +140,8 @@ class Programs:
                 return [f"exit {result.code}", *errors[:10], *tail], None
             return [], summary[2]
 
-        self.check("mptest", f"mptest {script} {journal}", work)
+        group = "spread mptest" if spread else "mptest"
+        self.check(group, f"{group} {script} {journal}", work)
 
     def kvtest(self, journal, *options, count=300):
         def work(folder, db):
@@ -178,6 +198,11 @@ def run_all(args, workspace, disk, mounts_of, tally):
         alone = ("--exclusive", "--testset", "main,orm", "--cachesize", "5")
         programs.speedtest1("wal", 5, *alone, "--checkpoint")
         programs.speedtest1("delete", 5, *alone, "--incrvacuum")
+    if args.cluster and args.locks == "cluster":
+        spread = spread_mptest(workspace.base, mounts.cluster.nodes)
+        for journal in ("WAL", "DELETE"):
+            for script in ("multiwrite01.test", "crash01.test"):
+                programs.mptest(script, journal, spread=spread)
     began = time.monotonic()
     tally.add("the same after all", "the same after all", time.monotonic() - began, mounts.verify())
 
