@@ -1119,7 +1119,7 @@ static void piece_that_is_already_there_is_awaited(void **state)
 	put_behind_the_capture(4096, frame_at(1));
 	write_uncommitted(frame_at(0), frame_at(0) + 24, 0);
 	write_uncommitted(frame_at(0) + 24, 4096, 0);
-	assert_int_equal(wrep_capture_spoiled(s.c).off, 0); /* the same call goes on */
+	assert_int_equal(wrep_capture_spoiled(s.c).off, frame_at(1) - 1);
 	write_commit(4096, frame_at(1), 0);
 }
 

@@ -424,50 +424,26 @@ static int check_checksums_will_come(struct wrep_capture *c, const struct wrep_w
 	return 0;
 }
 
-/* Is the rest of the commit frame `frame` in the same write(2) as `w`? The kernel splits a write where one of its pages ends.
- * SQLite itself splits only padding, at the end of a sector. */
-static bool is_split_by_kernel(const struct wrep_capture *c, const struct wrep_wal_write *w,
-			       uint32_t frame)
+/* Makes a frame invalid from its byte `last` on, which lies behind `w`.
+ *
+ * The kernel's cache needs the change too, which delays the reply. A program that repeats its pages would pay that at each
+ * commit, so the old frames that follow are overwritten at the same time. The exception is a byte in the kernel's page of
+ * `w`, because then the cache can only be dropped (fusefs/core/after_write.c). */
+static int spoil(struct wrep_capture *c, const struct wrep_wal_write *w, uint64_t last)
 {
-	const uint64_t page = wrep_wal_chain_offset(&c->chain, frame) + WREP_FRAME_HEADER_BYTES;
-
-	return wrep_wal_write_end(w) > page && wrep_wal_write_end(w) % KERNEL_PAGE_BYTES == 0 &&
-	       !repeats_last(c, frame + 1);
-}
-
-/* Overwrites [off, end) with a value that the byte at `off` does not have. */
-static int spoil(struct wrep_capture *c, uint64_t off, uint64_t end)
-{
-	AUTO_FREE uint8_t *bytes = malloc(end - off);
-	int rc = bytes ? rlog_read_exact(c->chain.fd, bytes, 1, off) : -ENOMEM;
+	const bool is_alone =
+		c->append.is_rewrite ||
+		last / KERNEL_PAGE_BYTES == (wrep_wal_write_end(w) - 1) / KERNEL_PAGE_BYTES;
+	const uint64_t ahead = is_alone ? last + 1 : (last / SPOIL_BYTES + 2) * SPOIL_BYTES;
+	const uint64_t end = ahead < c->chain.size ? ahead : c->chain.size;
+	AUTO_FREE uint8_t *bytes = malloc(end - last);
+	const int rc = bytes ? rlog_read_exact(c->chain.fd, bytes, 1, last) : -ENOMEM;
 
 	if (rc != 0)
 		return rc;
-	c->spoiled = (struct wrep_spoiled){.off = off, .end = end, .byte = (uint8_t)(bytes[0] + 1)};
-	memset(bytes, c->spoiled.byte, end - off);
-	return rlog_write_all(c->chain.fd, bytes, end - off, off);
-}
-
-/* Makes the commit frame `frame` invalid from its byte `last` on, which lies behind `w`.
- *
- * To update the kernel's cache delays the reply, and a program that repeats its pages would need that at each commit. So
- * the old frames that follow are overwritten at the same time. */
-static int spoil_frame(struct wrep_capture *c, const struct wrep_wal_write *w, uint32_t frame,
-		       uint64_t last)
-{
-	const uint64_t ahead = (last / SPOIL_BYTES + 2) * SPOIL_BYTES;
-	int rc;
-
-	if (is_split_by_kernel(c, w, frame)) {
-		rc = spoil(c, last, last + 1);
-		if (rc == 0)
-			c->spoiled = (struct wrep_spoiled){0};
-		return rc;
-	}
-	if (c->append.is_rewrite ||
-	    last / KERNEL_PAGE_BYTES == (wrep_wal_write_end(w) - 1) / KERNEL_PAGE_BYTES)
-		return spoil(c, last, last + 1);
-	return spoil(c, last, ahead < c->chain.size ? ahead : c->chain.size);
+	c->spoiled = (struct wrep_spoiled){last, end, (uint8_t)(bytes[0] + 1)};
+	memset(bytes, c->spoiled.byte, end - last);
+	return rlog_write_all(c->chain.fd, bytes, end - last, last);
 }
 
 /* Leaves in `*commits` only the commit frames that the writer has ended.
@@ -502,7 +478,7 @@ static int await_writer(struct wrep_capture *c, const struct wrep_wal_write *w, 
 		return -EPERM;
 	}
 	wrep_wal_chain_set_scan(&c->chain, frame);
-	return spoil_frame(c, w, frame, last);
+	return spoil(c, w, last);
 }
 
 /* The frames in the write, from `from` on. Sets `*commits` when a transaction is complete. */

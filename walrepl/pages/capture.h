@@ -68,8 +68,7 @@ bool wrep_capture_lacks_header(struct wrep_capture *c, uint64_t off);
 bool wrep_capture_misses_commit(const struct wrep_capture *c);
 
 /* The last wrep_capture_write() may have changed bytes behind the write in the backing file, to keep a commit frame invalid
- * until the writer has written it. Returns them if the kernel's cache needs them too. It does not if the same write(2) goes
- * on to them: the kernel then overwrites them, or drops their page at a failure. */
+ * until the writer has written it. The kernel's cache needs them too. */
 struct wrep_spoiled wrep_capture_spoiled(const struct wrep_capture *c);
 
 /* The caller failed to put an ordinary write at `off` into the backing file, or put only a part of it there: what

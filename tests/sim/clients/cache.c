@@ -391,9 +391,6 @@ ssize_t cache_write(struct open_file *f, const void *buf, size_t len, uint64_t o
 		rv = write_one(f, &w);
 		done += rv ? 0 : w.len;
 	}
-	/* The kernel fills the next request of a killed process too, and gives its pages up. */
-	if (!rv && done < len && is_cached(f))
-		inode_invalidate(inode, off + done, MIN(len - done, REQUEST_BYTES));
 	if (done)
 		inode->st.st_size = (off_t)MAX(size_of(inode), off + done);
 	inode->size_is_unstable = false;
