@@ -97,6 +97,8 @@ walrepl_sources = files(
   'file/link.c',
   'file/list.c',
   'file/lock_calls.c',
+  'file/lock_notes.c',
+  'file/lock_state.c',
   'file/lock_table.c',
   'file/open.c',
   'file/orphan.c',

@@ -32,7 +32,8 @@
 #include "delegation/delegation.h"
 #include "deliver.h"
 #include "file/flock.h"
-#include "file/lock_calls.h"
+#include "file/lock_notes.h"
+#include "file/lock_state.h"
 #include "fresh/fresh.h"
 #include "record/entry.h"
 #include "record/manifest.h"
@@ -194,8 +195,8 @@ static void on_told(void *ctx, uint64_t from, const struct rlog_note *note)
 {
 	struct wrep *w = ctx;
 
-	if (!wrep_locks_told(w, from, note) && !wrep_delegations_told(w, from, note) && !wrep_fresh_told(w, from, note) &&
-	    w->config.host.told)
+	if (!wrep_locks_told(w, from, note) && !wrep_delegations_told(w, from, note) &&
+	    !wrep_fresh_told(w, from, note) && w->config.host.told)
 		w->config.host.told(w->config.host_ctx, from, note);
 	wrep_flocks_settle(w);
 }
@@ -414,7 +415,7 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 	static int (*const parts[])(struct wrep *) = {
 		wrep_report_new,      wrep_tables_new,	    wrep_pins_new,   wrep_txns_new,
 		wrep_repair_new,      wrep_delegations_new, wrep_flocks_new, wrep_applier_new,
-		wrep_snapshotter_new, wrep_fresh_new,	    wrep_waits_new, wrep_locks_new,
+		wrep_snapshotter_new, wrep_fresh_new,	    wrep_waits_new,  wrep_locks_new,
 	};
 	struct wrep *w = make(config);
 	bool marked = false;

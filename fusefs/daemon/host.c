@@ -207,7 +207,8 @@ static pid_t lock_holder(void *ctx, struct wrep_file *file, uint64_t byte)
 	struct fsd *fs = ctx;
 	struct fsd_locked_file locked = locked_file(fs, file);
 
-	return fs->cluster_locks ? wrep_locks_holder(fs->wrep, locked.number, byte) : fsd_lock_holder(&locked, byte);
+	return fs->cluster_locks ? wrep_locks_holder(fs->wrep, locked.number, byte)
+				 : fsd_lock_holder(&locked, byte);
 }
 
 static pid_t blocker(void *ctx, struct wrep_file *file, const struct wrep_bytes *bytes, pid_t known,
@@ -215,7 +216,8 @@ static pid_t blocker(void *ctx, struct wrep_file *file, const struct wrep_bytes 
 {
 	struct fsd *fs = ctx;
 	struct fsd_locked_file locked = locked_file(fs, file);
-	pid_t pid = fs->cluster_locks ? wrep_locks_blocker(fs->wrep, locked.number, bytes, known) : fsd_lock_owner(&locked, bytes, known);
+	pid_t pid = fs->cluster_locks ? wrep_locks_blocker(fs->wrep, locked.number, bytes, known)
+				      : fsd_lock_owner(&locked, bytes, known);
 	char name[WREP_PROCESS_SIZE / 2];
 
 	out[0] = '\0';
@@ -237,8 +239,7 @@ static enum wrep_hold hold_of(void *ctx, pid_t tid, struct wrep_file *file)
 	if (hold == WREP_HOLD_OPEN && fs->cluster_locks)
 		hold = wrep_locks_hold(fs->wrep, locked.number, fsd_process_of(tid));
 	/* The kernel knows no flock of this mount. */
-	if (hold == WREP_HOLD_OPEN &&
-	    wrep_flock_is_exclusive(fs->wrep, locked.number, tid))
+	if (hold == WREP_HOLD_OPEN && wrep_flock_is_exclusive(fs->wrep, locked.number, tid))
 		return WREP_HOLD_MUTEX;
 	return hold;
 }

@@ -67,11 +67,13 @@ static int start_lock(struct fsd_pend *pend)
 	return WREP_PENDING;
 }
 
-/* Programs do not expect EINTR of a call that never waits on a local disk. */
+/* Programs do not expect EINTR of a call that never waits on a local disk, so only a fatal signal ends that. For a thread of
+ * another pid namespace any signal may be fatal. The kernel restarts its call if the handler has SA_RESTART. */
 static bool has_signal(struct fsd_pend *pend)
 {
-	return pend->lock.command == WREP_LOCK_WAIT ? fsd_signals_has(pend)
-						    : fsd_process_has_fatal_signal(pend->tid);
+	return pend->lock.command == WREP_LOCK_WAIT || !pend->tid
+		       ? fsd_signals_has(pend)
+		       : fsd_process_has_fatal_signal(pend->tid);
 }
 
 static void serve(fuse_req_t req, const struct fuse_file_info *fi, const struct flock *lock,

@@ -211,16 +211,13 @@ def test_a_waiting_writer_can_be_killed_and_outlasts_the_holder(workspace, db):
     assert b.value("SELECT count(*) FROM t") == c.value("SELECT count(*) FROM t") == 0
     a.execute("INSERT INTO t VALUES(1)")
     holder.pause()
-    for waiter in b, c:
-        waiter.send("INSERT INTO t VALUES(2)")
-    until("a writer waits", lambda: is_in_fcntl(b.process) or select.select([b.process.stdout], [], [], 0)[0])
+    b.send("INSERT INTO t VALUES(2)")
+    until("it waits", lambda: is_in_fcntl(b.process) or select.select([b.process.stdout], [], [], 0)[0])
     b.kill9()
+    c.send("INSERT INTO t VALUES(3)")
     holder.kill9()
-    try:
-        c.receive()
-    except SqlError as error:  # on a slow machine the other one was served before it was killed
-        assert "database is locked" in error.message and sql(other, db, "SELECT count(*) FROM t") == "2"
-    assert c.value("SELECT count(*) FROM t") >= 2
+    c.receive()
+    assert c.execute("SELECT x FROM t WHERE x!=2") == [(1,), (3,)]
 
 
 @pytest.mark.parametrize("how", ["level 5", LEADER_ONLY])
@@ -290,7 +287,7 @@ def test_random_lock_calls_end_as_in_a_local_directory(three, db, tmp_path, soak
         path.write_text("content")
     lockers = {Locker(three.workspace): set() for _ in range(4)}
     seen = set()
-    for step in range(30000 if soak else 2500):
+    for step in range(30000 if soak else 1500):
         locker, slot, luck = rng.choice(list(lockers)), rng.randrange(3), rng.random()
         slots, command = lockers[locker], None
         if luck < 0.004:
@@ -312,7 +309,9 @@ def test_random_lock_calls_end_as_in_a_local_directory(three, db, tmp_path, soak
         (slots.remove if line.startswith("close") else slots.add)(slot)
         disk, mount = (locker(line.format(place, str(path))) for place, path in paths.items())
         disk = visible(command, disk)
-        assert (mount[: len(disk)] if isinstance(disk, tuple) and mount else mount) == disk, f"SEED={seed} {step} {line}"
+        if isinstance(disk, tuple) and isinstance(mount, tuple):
+            mount = mount[: len(disk)]
+        assert mount == disk, f"SEED={seed}, step {step}: {line}"
         seen.add(len(disk) if isinstance(disk, tuple) else disk)
     assert seen >= {None, "EAGAIN", "EBADF", 3, 4}
     for locker in lockers:

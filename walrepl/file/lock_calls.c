@@ -14,30 +14,20 @@
  *
  * A call also fails if the applier needs the database to itself, and the caller's own SHARED lock or a long reader's is in
  * the way. On a local disk, that call would have met the other writer.
- *
- * A waiting call asks other nodes directly, by notes that may be lost. An answer describes a moment during the call, so a
- * refusal is one that a local disk could have given. No commit depends on these notes.
- *
- *	0     1        2            10       14
- *	kind  answer   database ID  ticket
  */
-#include "file/lock_calls.h"
-
-#include <assert.h>
-#include <stdlib.h>
 #include "base/io.h"
-#include "bytes.h"
 #include "db/db.h"
 #include "db/permission.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
-#include "file/lock_table.h"
+#include "file/lock_notes.h"
+#include "file/lock_state.h"
+#include "locks.h"
 #include "scope.h"
 #include "sqlite/formats.h"
 #include "sqlite/wal_index.h"
 #include "txn/waits.h"
 
-#define SHORT_MS 20	/* a transaction up to this age is waited for */
 #define ASK_MS 5	/* between the attempts of a call that waits for the daemon */
 #define SIGNALS_MS 20	/* between two looks for signals */
 #define DAEMON_MS 2	/* the daemon's own F_OFD_SETLKW */
@@ -48,26 +38,8 @@
 
 #define SHM_LAST_READER (WREP_SHM_READERS + WREP_SHM_READERS_COUNT - 1)
 #define SHM_DEAD_MAN (SHM_LAST_READER + 1)
-#define ALL_BYTES ((struct wrep_bytes){0, INT64_MAX})
-#define SHARED_BYTES \
-	((struct wrep_bytes){WREP_SHARED_FIRST, WREP_SHARED_FIRST + WREP_SHARED_BYTES - 1})
-#define BYTE(byte) ((struct wrep_bytes){byte, byte})
-
-#define NOTE_BYTES 14
-enum note_kind {
-	NOTE_WRITES = 0xa0, /* has an application been in a write transaction for SHORT_MS? */
-	NOTE_USES,	    /* has an application any lock on the database file? */
-	NOTE_ANSWER,
-};
 
 enum intent { RETRY, PASS, WRITE, ALONE };
-
-struct wrep_locks {
-	pthread_mutex_t lock; /* a leaf, but for that of the waiting requests */
-	struct wrep_lock_table table GUARDED_BY(lock);
-	LIST_HEAD(, wrep_lock_request) waiting GUARDED_BY(lock);
-	uint32_t last_ticket GUARDED_BY(lock);
-};
 
 /* What an attempt knows. */
 struct attempt {
@@ -79,44 +51,13 @@ struct attempt {
 	uint64_t seen; /* r->wait.changes, before it looked at anything */
 };
 
-int wrep_locks_new(struct wrep *w)
-{
-	w->locks = calloc(1, sizeof *w->locks);
-	if (!w->locks)
-		return -ENOMEM;
-	pthread_mutex_init(&w->locks->lock, NULL);
-	return 0;
-}
-
-/* No other thread knows it any more. */
-void wrep_locks_free(struct wrep *w) UNCHECKED
-{
-	if (!w->locks)
-		return;
-	wrep_lock_table_clear(&w->locks->table);
-	pthread_mutex_destroy(&w->locks->lock);
-	free(w->locks);
-	w->locks = NULL;
-}
-
 /* ---- the table ----------------------------------------------------------------------------------- */
-
-static bool covers(const struct wrep_lock *lock, uint64_t byte)
-{
-	return lock->bytes.first <= byte && byte <= lock->bytes.last;
-}
-
-static struct wrep_locked_file *locked_file(struct wrep_locks *all, uint64_t number)
-	REQUIRES(all->lock)
-{
-	return wrep_lock_table_file(&all->table, number);
-}
 
 /* The first other owner whose lock is in the request's way. For a call that locks, applications come before the daemon. */
 static struct wrep_lock_holder *obstacle(struct wrep_locks *all, const struct wrep_lock_request *r)
 	REQUIRES(all->lock)
 {
-	const struct wrep_locked_file *file = locked_file(all, r->number);
+	const struct wrep_locked_file *file = wrep_lock_table_file(&all->table, r->number);
 	const struct wrep_lock_holder *own = wrep_lock_table_holder(file, &r->owner);
 	struct wrep_lock_holder *daemon = NULL;
 
@@ -128,45 +69,6 @@ static struct wrep_lock_holder *obstacle(struct wrep_locks *all, const struct wr
 		daemon = h;
 	}
 	return daemon;
-}
-
-/* Does an application have a lock since `before_ms` or earlier that is in the way of a lock of `type`? */
-static bool is_held(const struct wrep_locked_file *file, int type, struct wrep_bytes bytes,
-		    uint64_t before_ms)
-{
-	WREP_EACH_HOLDER(h, file) {
-		const struct wrep_range *range = wrep_lock_table_meets(h, type, bytes);
-
-		if (range && !h->owner.is_daemon && range->since_ms <= before_ms)
-			return true;
-	}
-	return false;
-}
-
-/* An owner's locks on the file have changed, or the daemon has tried to change its own. */
-static void wake(struct wrep *w, uint64_t number, bool by_daemon) REQUIRES(w->locks->lock)
-{
-	struct wrep_lock_request *r;
-	bool wakes = false;
-
-	LIST_FOREACH(r, &w->locks->waiting, wait.link) {
-		if (r->number == number && (by_daemon || r->wait.is_blocked)) {
-			r->wait.changes++;
-			wakes = true;
-		}
-	}
-	if (wakes)
-		wrep_waits_look(w);
-}
-
-/* txn/exclusive.c learns from this where a transaction without a journal ends. No lock held. */
-static void tell_exclusive(struct wrep *w, uint64_t number, const struct wrep_lock *lock)
-{
-	if (covers(lock, WREP_SHARED_FIRST))
-		wrep_lock_called(w, &(struct wrep_lock_call){.number = number,
-							     .first = lock->bytes.first,
-							     .last = lock->bytes.last,
-							     .type = lock->type});
 }
 
 /* ---- calls that wait ----------------------------------------------------------------------------- */
@@ -210,7 +112,7 @@ static int wait_for_change(const struct attempt *a, unsigned within_ms)
 	if (waited >= r->wait.signals_ms + SIGNALS_MS) {
 		r->wait.signals_ms = waited;
 		if (request->has_signal(request))
-			return blocks ? -EINTR : -EAGAIN;
+			return -EINTR;
 	}
 	r->wait.was_parked = true;
 	return wrep_wait_change(a->op, &r->wait.changes, a->seen, within_ms);
@@ -254,89 +156,6 @@ static int meet_application(const struct attempt *a, struct wrep_lock_holder *ho
 	return WREP_AGAIN;
 }
 
-/* ---- questions between nodes --------------------------------------------------------------------- */
-
-static void ask_node(const struct attempt *a, uint64_t node, enum note_kind kind)
-{
-	struct rlog_note note = {.len = NOTE_BYTES, .bytes = {kind}};
-
-	rlog_put64(note.bytes + 2, a->db->id);
-	rlog_put32(note.bytes + 10, a->r->wait.ticket);
-	rlog_post(a->w->log, node, &note);
-}
-
-/* 0: the kernel does not know the file, so it has no locks. */
-static uint64_t number_of(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock)
-{
-	const struct wrep_config *config = &db->w->config;
-	struct wrep_file *f = db->files[kind];
-
-	return f && db->opens ? config->host.number_of(config->host_ctx, f) : 0;
-}
-
-static bool answer_about(struct wrep_db *db, enum note_kind kind)
-{
-	const struct wrep_bytes writers = {WREP_RESERVED_BYTE, WREP_SHARED_FIRST};
-	const uint64_t before_ms = wrep_now_ms() - SHORT_MS;
-	struct wrep_locks *all = db->w->locks;
-	uint64_t main, shm;
-	bool is_open;
-
-	pthread_mutex_lock(&db->lock);
-	is_open = db->opens;
-	main = number_of(db, WREP_DB);
-	shm = number_of(db, WREP_SHM);
-	pthread_mutex_unlock(&db->lock);
-	if (!db->w->config.cluster_locks) /* only the kernel knows more */
-		return kind == NOTE_USES && is_open;
-	LOCK_SCOPE(all->lock);
-	if (kind == NOTE_USES)
-		return is_held(locked_file(all, main), F_WRLCK, SHARED_BYTES, UINT64_MAX);
-	return is_held(locked_file(all, main), F_RDLCK, writers, before_ms) ||
-	       is_held(locked_file(all, shm), F_RDLCK, BYTE(WREP_SHM_WRITE), before_ms);
-}
-
-/* A "no" matters only to USES, and WRITES gets none. */
-static void answer(struct wrep *w, uint64_t from, const struct rlog_note *question)
-{
-	struct wrep_db *db = wrep_db_by_id(w, rlog_get64(question->bytes + 2));
-	struct rlog_note note = *question;
-
-	note.bytes[0] = NOTE_ANSWER;
-	note.bytes[1] = db && answer_about(db, question->bytes[0]);
-	wrep_db_unref(db);
-	if (note.bytes[1] || question->bytes[0] == NOTE_USES)
-		rlog_post(w->log, from, &note);
-}
-
-static void take_answer(struct wrep *w, uint32_t ticket, bool is_yes)
-{
-	struct wrep_lock_request *r;
-
-	LOCK_SCOPE(w->locks->lock);
-	LIST_FOREACH(r, &w->locks->waiting, wait.link) {
-		if (r->wait.ticket != ticket)
-			continue;
-		if (is_yes)
-			r->wait.is_refused = true;
-		else
-			r->wait.noes++;
-		r->wait.changes++;
-		wrep_waits_look(w);
-	}
-}
-
-bool wrep_locks_told(struct wrep *w, uint64_t from, const struct rlog_note *note)
-{
-	if (note->len != NOTE_BYTES || note->bytes[0] < NOTE_WRITES || note->bytes[0] > NOTE_ANSWER)
-		return false;
-	if (note->bytes[0] == NOTE_ANSWER)
-		take_answer(w, rlog_get32(note->bytes + 10), note->bytes[1]);
-	else if (wrep_opened(w))
-		answer(w, from, note);
-	return true;
-}
-
 /* ---- calls that meet the daemon ------------------------------------------------------------------ */
 
 /* A reader that recovers the wal-index takes the writers' byte too, but holds no other lock of the -shm then. */
@@ -352,7 +171,9 @@ static enum intent intent_of_shm(const struct attempt *a)
 	if (first != WREP_SHM_WRITE)
 		return first == WREP_WAL_CHECKPOINT_BYTE ? PASS : RETRY;
 	LOCK_SCOPE(all->lock);
-	return wrep_lock_table_meets(wrep_lock_table_holder(locked_file(all, r->number), &r->owner),
+	return wrep_lock_table_meets(wrep_lock_table_holder(wrep_lock_table_file(&all->table,
+										 r->number),
+							    &r->owner),
 				     F_WRLCK, of_writers)
 		       ? WRITE
 		       : RETRY;
@@ -368,9 +189,9 @@ static enum intent intent_of(const struct attempt *a)
 		return intent_of_shm(a);
 	if (r->lock.type == F_RDLCK)
 		return PASS;
-	if (covers(&r->lock, WREP_RESERVED_BYTE))
+	if (wrep_lock_covers(&r->lock, WREP_RESERVED_BYTE))
 		return WRITE;
-	if (!a->db || !covers(&r->lock, WREP_SHARED_FIRST))
+	if (!a->db || !wrep_lock_covers(&r->lock, WREP_SHARED_FIRST))
 		return PASS;
 	LOCK_SCOPE(a->db->lock);
 	return a->db->local.wal_mode ? ALONE : PASS;
@@ -388,29 +209,31 @@ static bool lacks_right(const struct attempt *a, enum intent intent)
 	return a->db->conn || wrep_db_holds_database(a->db);
 }
 
-/* Does the applier wait for the caller, or for a reader that is not about to leave? */
+/* Does the applier wait for the caller, or for a reader that is not about to leave? That the database lags proves nothing by
+ * itself: the applier notes a transaction only after it has let the readers in. */
 static bool holds_up_applier(const struct attempt *a)
 {
+	const uint64_t before_ms = wrep_now_ms() - WREP_SHORT_MS;
 	struct wrep_locks *all = a->w->locks;
 	const struct wrep_locked_file *file;
-	bool lags, needs_all;
+	bool lags;
 
 	if (!a->db || a->is_shm)
 		return false;
 	pthread_mutex_lock(&a->db->lock);
 	lags = wrep_db_lags(a->db);
-	needs_all = !a->db->local.wal_mode;
 	pthread_mutex_unlock(&a->db->lock);
 	LOCK_SCOPE(all->lock);
-	file = locked_file(all, a->r->number);
-	WREP_EACH_HOLDER(h, file)
-		if (h->owner.is_daemon &&
-		    wrep_lock_table_meets(h, F_RDLCK, BYTE(WREP_PENDING_BYTE)))
-			needs_all = true;
-	return lags && needs_all &&
-	       (wrep_lock_table_meets(wrep_lock_table_holder(file, &a->r->owner), F_WRLCK,
-				      SHARED_BYTES) ||
-		is_held(file, F_WRLCK, SHARED_BYTES, wrep_now_ms() - SHORT_MS));
+	file = lags ? wrep_lock_table_file(&all->table, a->r->number) : NULL;
+	WREP_EACH_HOLDER(h, file) {
+		const struct wrep_range *shared =
+			wrep_lock_table_meets(h, F_WRLCK, WREP_SHARED_RANGE);
+
+		if (h->blocks_applier && shared &&
+		    (h->owner.id == a->r->owner.id || shared->since_ms <= before_ms))
+			return true;
+	}
+	return false;
 }
 
 /* Has F_SETLK waited for `limit_ms`? SQLite's busy handler counts only its own sleeps, so the retries do not wait again. */
@@ -422,9 +245,9 @@ static bool gives_up(const struct attempt *a, unsigned limit_ms)
 	bool is_retry;
 
 	LOCK_SCOPE(all->lock);
-	file = locked_file(all, a->r->number);
+	file = wrep_lock_table_file(&all->table, a->r->number);
 	is_retry = file && file->gave_up_ms && now_ms < file->gave_up_ms + GAVE_UP_MS;
-	if (waited_ms(a) < (is_retry ? SHORT_MS : limit_ms))
+	if (waited_ms(a) < (is_retry ? WREP_SHORT_MS : limit_ms))
 		return false;
 	if (file && (!is_retry || a->r->wait.has_wished))
 		file->gave_up_ms = now_ms;
@@ -461,7 +284,7 @@ static void ask_holder(const struct attempt *a)
 
 	wrep_delegation_describe(a->w, a->db->id, &status);
 	if (status.holder && status.holder != a->w->node_id)
-		ask_node(a, status.holder, NOTE_WRITES);
+		wrep_locks_ask(a->db, status.holder, WREP_ASK_WRITES, a->r);
 }
 
 /* Only the daemon is in the way. Returns WREP_AGAIN or the answer. */
@@ -486,19 +309,20 @@ static int meet_daemon(const struct attempt *a, enum intent intent)
 static int await_answers(const struct attempt *a)
 {
 	struct wrep_lock_wait *wait = &a->r->wait;
-	uint64_t nodes[RLOG_MEMBERS_MAX];
+	uint64_t nodes[RLOG_MEMBERS_MAX] = {0};
 
 	if (!wait->has_asked) {
 		if (!wrep_writers_may_begin(a->w))
 			return -EAGAIN;
 		wait->has_asked = true;
-		if (wrep_delegating(a->w))
-			wait->asked = wrep_delegation_readers_of(a->w, a->db->id, nodes);
+		wait->asked = wrep_delegating(a->w)
+				      ? wrep_delegation_readers_of(a->w, a->db->id, nodes)
+				      : 0;
 		pthread_mutex_lock(&a->w->locks->lock);
 		enlist(a, false);
 		pthread_mutex_unlock(&a->w->locks->lock);
 		for (unsigned i = 0; i < wait->asked; i++)
-			ask_node(a, nodes[i], NOTE_USES);
+			wrep_locks_ask(a->db, nodes[i], WREP_ASK_USES, a->r);
 	}
 	if (wait->is_refused)
 		return -EAGAIN;
@@ -519,6 +343,19 @@ static void report(struct wrep_lock_request *r, const struct wrep_lock_holder *h
 		(struct wrep_lock){range->type, range->bytes, holder->is_ofd ? 0 : holder->process};
 }
 
+/* The daemon is refused a lock. A writer that waits for the daemon may be the cause. */
+static void note_blockers(const struct attempt *a) REQUIRES(a->w->locks->lock)
+{
+	const struct wrep_lock_request *r = a->r;
+	const struct wrep_locked_file *file = wrep_lock_table_file(&a->w->locks->table, r->number);
+
+	if (r->lock.type != F_WRLCK || !wrep_lock_covers(&r->lock, WREP_SHARED_FIRST))
+		return;
+	WREP_EACH_HOLDER(h, file)
+		h->blocks_applier = !h->owner.is_daemon;
+	wrep_locks_wake(a->w, r->number, true);
+}
+
 /* Takes the lock if nothing is in the way, and unless `is_barred`. DECIDED: `*rc` is the answer. */
 static enum outcome try_table(const struct attempt *a, enum intent intent, bool is_barred, int *rc)
 {
@@ -528,8 +365,8 @@ static enum outcome try_table(const struct attempt *a, enum intent intent, bool 
 
 	LOCK_SCOPE(all->lock);
 	holder = obstacle(all, r);
-	if (r->owner.is_daemon && !r->wait.is_listed && holder)
-		wake(a->w, r->number, true); /* a waiting writer may be what holds it up */
+	if (holder && r->owner.is_daemon)
+		note_blockers(a);
 	if (holder && r->command == WREP_LOCK_TEST)
 		report(r, holder);
 	if (holder && !holder->owner.is_daemon) {
@@ -551,8 +388,8 @@ static enum outcome try_table(const struct attempt *a, enum intent intent, bool 
 	*rc = wrep_lock_table_set(&all->table, r->number, &r->owner, &r->lock,
 				  a->op->request ? a->op->request->wait.attempt_ms : wrep_now_ms());
 	if (!*rc && intent == WRITE)
-		locked_file(all, r->number)->gave_up_ms = 0;
-	wake(a->w, r->number, r->owner.is_daemon);
+		wrep_lock_table_file(&all->table, r->number)->gave_up_ms = 0;
+	wrep_locks_wake(a->w, r->number, r->owner.is_daemon);
 	return DECIDED;
 }
 
@@ -603,7 +440,7 @@ static int make_attempt(struct wrep *w, struct wrep_lock_request *r, struct wrep
 	const int rc = decide(&a);
 
 	if (!rc && r->command != WREP_LOCK_TEST && !r->is_dry)
-		tell_exclusive(w, r->number, &r->lock);
+		wrep_locks_tell_exclusive(w, r->number, &r->lock);
 	if (rc != WREP_AGAIN && r->wait.has_wished && a.db)
 		end_wish(&a, rc);
 	return rc == -EAGAIN && r->owner.is_daemon && r->command == WREP_LOCK_WAIT ? -EBUSY : rc;
@@ -622,172 +459,4 @@ void wrep_lock_end(struct wrep *w, struct wrep_lock_request *r)
 		return;
 	LOCK_SCOPE(w->locks->lock);
 	unlist(r);
-}
-
-/* ---- closing ------------------------------------------------------------------------------------- */
-
-static bool has_other_holder(struct wrep_locks *all, uint64_t number,
-			     const struct wrep_lock_owner *owner)
-{
-	const struct wrep_locked_file *file;
-
-	LOCK_SCOPE(all->lock);
-	file = locked_file(all, number);
-	WREP_EACH_HOLDER(h, file)
-		if (h->owner.id != owner->id && !h->is_ofd)
-			return true;
-	return false;
-}
-
-/* A process is one owner, so its locks under any other owner's ID are OFD locks. */
-void wrep_locks_closing(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner,
-			pid_t tid)
-{
-	const struct wrep_locked_file *file;
-	pid_t process;
-
-	if (!tid || !has_other_holder(w->locks, number, owner))
-		return;
-	process = w->config.host.process_of(w->config.host_ctx, tid);
-	LOCK_SCOPE(w->locks->lock);
-	file = locked_file(w->locks, number);
-	WREP_EACH_HOLDER(h, file)
-		h->is_ofd |= h->owner.id != owner->id && h->process == process;
-}
-
-/* True: it had a lock on SQLite's SHARED bytes. */
-static bool drop(struct wrep *w, struct wrep_locked_file *file, struct wrep_lock_holder *holder)
-	REQUIRES(w->locks->lock)
-{
-	const bool had_shared = wrep_lock_table_meets(holder, F_WRLCK, SHARED_BYTES);
-
-	wake(w, file->number, holder->owner.is_daemon);
-	wrep_lock_table_drop(&w->locks->table, file, holder);
-	return had_shared;
-}
-
-void wrep_locks_close(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner)
-{
-	struct wrep_lock_holder *own = NULL;
-	struct wrep_locked_file *file;
-	bool had_shared;
-
-	pthread_mutex_lock(&w->locks->lock);
-	file = locked_file(w->locks, number);
-	WREP_EACH_HOLDER(h, file) {
-		if (h->owner.id == owner->id && !h->is_ofd)
-			own = h;
-		else if (h->owner.handle == owner->handle && (h->is_ofd || !h->process))
-			h->may_end = true;
-	}
-	had_shared = own && drop(w, file, own);
-	pthread_mutex_unlock(&w->locks->lock);
-	if (had_shared)
-		tell_exclusive(w, number, &(struct wrep_lock){F_UNLCK, ALL_BYTES, 0});
-}
-
-static struct wrep_lock_holder *holder_through(const struct wrep_locked_file *file,
-					       const struct wrep_handle *handle)
-{
-	WREP_EACH_HOLDER(h, file)
-		if (h->owner.handle == handle)
-			return h;
-	return NULL;
-}
-
-/* A process that has locked through the handle has closed it by now, so only OFD locks are left. */
-void wrep_locks_release(struct wrep *w, uint64_t number, const struct wrep_handle *handle)
-{
-	struct wrep_locked_file *file;
-	struct wrep_lock_holder *holder;
-	bool had_shared = false;
-
-	pthread_mutex_lock(&w->locks->lock);
-	while ((file = locked_file(w->locks, number)) && (holder = holder_through(file, handle)))
-		had_shared |= drop(w, file, holder);
-	pthread_mutex_unlock(&w->locks->lock);
-	if (had_shared)
-		tell_exclusive(w, number, &(struct wrep_lock){F_UNLCK, ALL_BYTES, 0});
-}
-
-/* ---- questions of the host ----------------------------------------------------------------------- */
-
-pid_t wrep_locks_holder(struct wrep *w, uint64_t number, uint64_t byte)
-{
-	const struct wrep_locked_file *file;
-
-	LOCK_SCOPE(w->locks->lock);
-	file = locked_file(w->locks, number);
-	WREP_EACH_HOLDER(h, file)
-		if (wrep_lock_table_meets(h, F_RDLCK, BYTE(byte)))
-			return h->is_ofd || !h->process ? -1 : h->process;
-	return 0;
-}
-
-pid_t wrep_locks_blocker(struct wrep *w, uint64_t number, const struct wrep_bytes *bytes,
-			 pid_t known)
-{
-	const struct wrep_locked_file *file;
-	pid_t found = 0;
-
-	LOCK_SCOPE(w->locks->lock);
-	file = locked_file(w->locks, number);
-	WREP_EACH_HOLDER(h, file)
-		if (!h->owner.is_daemon && (!found || (known && h->process == known)) &&
-		    wrep_lock_table_meets(h, F_WRLCK, *bytes))
-			found = h->process ? h->process : -1;
-	return found;
-}
-
-enum wrep_hold wrep_locks_hold(struct wrep *w, uint64_t number, pid_t process)
-{
-	const struct wrep_locked_file *file;
-
-	LOCK_SCOPE(w->locks->lock);
-	file = locked_file(w->locks, number);
-	WREP_EACH_HOLDER(h, file) {
-		const struct wrep_range *range =
-			wrep_lock_table_meets(h, F_RDLCK, BYTE(WREP_EXCLUSIVE_BYTE));
-
-		if (!range || h->process != process || h->owner.is_daemon)
-			continue;
-		if (!range->bytes.first)
-			return WREP_HOLD_MUTEX;
-		if (h->is_ofd)
-			return WREP_HOLD_OFD;
-		return range->bytes.first < WREP_EXCLUSIVE_BYTE ? WREP_HOLD_POSIX : WREP_HOLD_KEPT;
-	}
-	return WREP_HOLD_OPEN;
-}
-
-int wrep_locks_strongest(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner)
-{
-	const struct wrep_locked_file *file;
-	const struct wrep_lock_holder *own;
-	int type = F_UNLCK;
-
-	LOCK_SCOPE(w->locks->lock);
-	file = locked_file(w->locks, number);
-	own = owner ? wrep_lock_table_holder(file, owner) : NULL;
-	WREP_EACH_HOLDER(h, file)
-		if (type != F_WRLCK && (owner ? h == own : !h->owner.is_daemon))
-			type = wrep_lock_table_meets(h, F_RDLCK, ALL_BYTES) ? F_WRLCK : F_RDLCK;
-	return type;
-}
-
-size_t wrep_locks_of(struct wrep *w, pid_t process, uint64_t *numbers, size_t room)
-{
-	size_t count = 0;
-
-	LOCK_SCOPE(w->locks->lock);
-	for (struct wrep_locked_file *file = w->locks->table.files; file && count < room;
-	     file = file->hh.next) {
-		bool has_lock = false;
-
-		WREP_EACH_HOLDER(h, file)
-			has_lock |= h->process == process && !h->owner.is_daemon;
-		if (has_lock)
-			numbers[count++] = file->number;
-	}
-	return count;
 }

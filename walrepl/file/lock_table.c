@@ -36,6 +36,18 @@ const struct wrep_range *wrep_lock_table_meets(const struct wrep_lock_holder *ho
 	return NULL;
 }
 
+bool wrep_lock_table_is_held(const struct wrep_locked_file *file, int type, struct wrep_bytes bytes,
+			     uint64_t before_ms)
+{
+	WREP_EACH_HOLDER(h, file) {
+		const struct wrep_range *range = wrep_lock_table_meets(h, type, bytes);
+
+		if (range && !h->owner.is_daemon && range->since_ms <= before_ms)
+			return true;
+	}
+	return false;
+}
+
 static void merge(struct wrep_range *into, const struct wrep_range *range)
 {
 	if (range->bytes.first < into->bytes.first)

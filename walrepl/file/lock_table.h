@@ -22,6 +22,7 @@ struct wrep_lock_holder {
 	pid_t process;
 	bool is_ofd;  /* for certain: the locks have outlasted a close by `process` */
 	bool may_end; /* a descriptor of its handle was closed, and the RELEASE may be on its way */
+	bool blocks_applier;	   /* the daemon was refused EXCLUSIVE because of it */
 	struct wrep_range *ranges; /* ascending, disjoint, at least one */
 	size_t count, room;
 };
@@ -57,6 +58,10 @@ void wrep_lock_table_drop(struct wrep_lock_table *t, struct wrep_locked_file *fi
 /* The holder's first range that is in the way of a lock of `type` on `bytes`, or NULL. `holder` may be NULL. */
 const struct wrep_range *wrep_lock_table_meets(const struct wrep_lock_holder *holder, int type,
 					       struct wrep_bytes bytes);
+
+/* Has an application had such a range since `before_ms` or earlier? */
+bool wrep_lock_table_is_held(const struct wrep_locked_file *file, int type, struct wrep_bytes bytes,
+			     uint64_t before_ms);
 
 #define WREP_EACH_HOLDER(h, file)                                                           \
 	for (struct wrep_lock_holder *h = (file) ? TAILQ_FIRST(&(file)->holders) : NULL; h; \

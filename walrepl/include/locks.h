@@ -64,7 +64,7 @@ struct wrep_lock_request {
  *   -EAGAIN   another lock is in the way
  *   -EBUSY    the same for the daemon's own F_OFD_SETLKW, which waits only for a moment
  *   -EDEADLK  the owner of that lock waits for the caller
- *   -EINTR    the caller of F_SETLKW has got a signal
+ *   -EINTR    the caller has got a signal, as the request's `has_signal` says
  *   -ENOLCK   out of memory, or the replica stops during F_SETLKW
  *   -EINVAL   the bytes are no range */
 int wrep_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op);

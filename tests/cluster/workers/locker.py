@@ -1,4 +1,4 @@
-"""A process that makes lock calls for a test. It evaluates each line of its input, and prints the value or the errno."""
+"""Makes lock calls for a test. It evaluates each line of its input, and prints the value or the errno."""
 
 import errno
 import fcntl

@@ -1,0 +1,221 @@
+/* See lock_state.h. lock_calls.c takes the locks. Here they end with their descriptors, and the host asks about them. */
+#include "file/lock_state.h"
+
+#include <stdlib.h>
+#include "scope.h"
+#include "txn/waits.h"
+
+#define ALL_BYTES ((struct wrep_bytes){0, INT64_MAX})
+
+int wrep_locks_new(struct wrep *w)
+{
+	w->locks = calloc(1, sizeof *w->locks);
+	if (!w->locks)
+		return -ENOMEM;
+	pthread_mutex_init(&w->locks->lock, NULL);
+	return 0;
+}
+
+/* No other thread knows it any more. */
+void wrep_locks_free(struct wrep *w) UNCHECKED
+{
+	if (!w->locks)
+		return;
+	wrep_lock_table_clear(&w->locks->table);
+	pthread_mutex_destroy(&w->locks->lock);
+	free(w->locks);
+	w->locks = NULL;
+}
+
+void wrep_locks_wake(struct wrep *w, uint64_t number, bool by_daemon)
+{
+	struct wrep_lock_request *r;
+	bool wakes = false;
+
+	LIST_FOREACH(r, &w->locks->waiting, wait.link) {
+		if (r->number == number && (by_daemon || r->wait.is_blocked)) {
+			r->wait.changes++;
+			wakes = true;
+		}
+	}
+	if (wakes)
+		wrep_waits_look(w);
+}
+
+void wrep_locks_tell_exclusive(struct wrep *w, uint64_t number, const struct wrep_lock *lock)
+{
+	if (wrep_lock_covers(lock, WREP_SHARED_FIRST))
+		wrep_lock_called(w, &(struct wrep_lock_call){.number = number,
+							     .first = lock->bytes.first,
+							     .last = lock->bytes.last,
+							     .type = lock->type});
+}
+
+/* ---- closing ------------------------------------------------------------------------------------- */
+
+static bool has_other_holder(struct wrep_locks *all, uint64_t number,
+			     const struct wrep_lock_owner *owner)
+{
+	const struct wrep_locked_file *file;
+
+	LOCK_SCOPE(all->lock);
+	file = wrep_lock_table_file(&all->table, number);
+	WREP_EACH_HOLDER(h, file)
+		if (h->owner.id != owner->id && !h->is_ofd)
+			return true;
+	return false;
+}
+
+/* A process is one owner, so its locks under any other owner's ID are OFD locks. */
+void wrep_locks_closing(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner,
+			pid_t tid)
+{
+	const struct wrep_locked_file *file;
+	pid_t process;
+
+	if (!tid || !has_other_holder(w->locks, number, owner))
+		return;
+	process = w->config.host.process_of(w->config.host_ctx, tid);
+	LOCK_SCOPE(w->locks->lock);
+	file = wrep_lock_table_file(&w->locks->table, number);
+	WREP_EACH_HOLDER(h, file)
+		h->is_ofd |= h->owner.id != owner->id && h->process == process;
+}
+
+/* True: it had a lock on SQLite's SHARED bytes. */
+static bool drop(struct wrep *w, struct wrep_locked_file *file, struct wrep_lock_holder *holder)
+	REQUIRES(w->locks->lock)
+{
+	const bool had_shared = wrep_lock_table_meets(holder, F_WRLCK, WREP_SHARED_RANGE);
+
+	wrep_locks_wake(w, file->number, holder->owner.is_daemon);
+	wrep_lock_table_drop(&w->locks->table, file, holder);
+	return had_shared;
+}
+
+void wrep_locks_close(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner)
+{
+	struct wrep_lock_holder *own = NULL;
+	struct wrep_locked_file *file;
+	bool had_shared;
+
+	pthread_mutex_lock(&w->locks->lock);
+	file = wrep_lock_table_file(&w->locks->table, number);
+	WREP_EACH_HOLDER(h, file) {
+		if (h->owner.id == owner->id && !h->is_ofd)
+			own = h;
+		else if (h->owner.handle == owner->handle && (h->is_ofd || !h->process))
+			h->may_end = true;
+	}
+	had_shared = own && drop(w, file, own);
+	pthread_mutex_unlock(&w->locks->lock);
+	if (had_shared)
+		wrep_locks_tell_exclusive(w, number, &(struct wrep_lock){F_UNLCK, ALL_BYTES, 0});
+}
+
+static struct wrep_lock_holder *holder_through(const struct wrep_locked_file *file,
+					       const struct wrep_handle *handle)
+{
+	WREP_EACH_HOLDER(h, file)
+		if (h->owner.handle == handle)
+			return h;
+	return NULL;
+}
+
+/* A process that has locked through the handle has closed it by now, so only OFD locks are left. */
+void wrep_locks_release(struct wrep *w, uint64_t number, const struct wrep_handle *handle)
+{
+	struct wrep_locked_file *file;
+	struct wrep_lock_holder *holder;
+	bool had_shared = false;
+
+	pthread_mutex_lock(&w->locks->lock);
+	while ((file = wrep_lock_table_file(&w->locks->table, number)) &&
+	       (holder = holder_through(file, handle)))
+		had_shared |= drop(w, file, holder);
+	pthread_mutex_unlock(&w->locks->lock);
+	if (had_shared)
+		wrep_locks_tell_exclusive(w, number, &(struct wrep_lock){F_UNLCK, ALL_BYTES, 0});
+}
+
+/* ---- questions of the host ----------------------------------------------------------------------- */
+
+pid_t wrep_locks_holder(struct wrep *w, uint64_t number, uint64_t byte)
+{
+	const struct wrep_locked_file *file;
+
+	LOCK_SCOPE(w->locks->lock);
+	file = wrep_lock_table_file(&w->locks->table, number);
+	WREP_EACH_HOLDER(h, file)
+		if (wrep_lock_table_meets(h, F_RDLCK, WREP_BYTE(byte)))
+			return h->is_ofd || !h->process ? -1 : h->process;
+	return 0;
+}
+
+pid_t wrep_locks_blocker(struct wrep *w, uint64_t number, const struct wrep_bytes *bytes,
+			 pid_t known)
+{
+	const struct wrep_locked_file *file;
+	pid_t found = 0;
+
+	LOCK_SCOPE(w->locks->lock);
+	file = wrep_lock_table_file(&w->locks->table, number);
+	WREP_EACH_HOLDER(h, file)
+		if (!h->owner.is_daemon && (!found || (known && h->process == known)) &&
+		    wrep_lock_table_meets(h, F_WRLCK, *bytes))
+			found = h->process ? h->process : -1;
+	return found;
+}
+
+enum wrep_hold wrep_locks_hold(struct wrep *w, uint64_t number, pid_t process)
+{
+	const struct wrep_locked_file *file;
+
+	LOCK_SCOPE(w->locks->lock);
+	file = wrep_lock_table_file(&w->locks->table, number);
+	WREP_EACH_HOLDER(h, file) {
+		const struct wrep_range *range =
+			wrep_lock_table_meets(h, F_RDLCK, WREP_BYTE(WREP_EXCLUSIVE_BYTE));
+
+		if (!range || h->process != process || h->owner.is_daemon)
+			continue;
+		if (!range->bytes.first)
+			return WREP_HOLD_MUTEX;
+		if (h->is_ofd)
+			return WREP_HOLD_OFD;
+		return range->bytes.first < WREP_EXCLUSIVE_BYTE ? WREP_HOLD_POSIX : WREP_HOLD_KEPT;
+	}
+	return WREP_HOLD_OPEN;
+}
+
+int wrep_locks_strongest(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner)
+{
+	const struct wrep_locked_file *file;
+	const struct wrep_lock_holder *own;
+	int type = F_UNLCK;
+
+	LOCK_SCOPE(w->locks->lock);
+	file = wrep_lock_table_file(&w->locks->table, number);
+	own = owner ? wrep_lock_table_holder(file, owner) : NULL;
+	WREP_EACH_HOLDER(h, file)
+		if (type != F_WRLCK && (owner ? h == own : !h->owner.is_daemon))
+			type = wrep_lock_table_meets(h, F_RDLCK, ALL_BYTES) ? F_WRLCK : F_RDLCK;
+	return type;
+}
+
+size_t wrep_locks_of(struct wrep *w, pid_t process, uint64_t *numbers, size_t room)
+{
+	size_t count = 0;
+
+	LOCK_SCOPE(w->locks->lock);
+	for (struct wrep_locked_file *file = w->locks->table.files; file && count < room;
+	     file = file->hh.next) {
+		bool has_lock = false;
+
+		WREP_EACH_HOLDER(h, file)
+			has_lock |= h->process == process && !h->owner.is_daemon;
+		if (has_lock)
+			numbers[count++] = file->number;
+	}
+	return count;
+}

@@ -1,0 +1,34 @@
+/* The fcntl locks of this node: the table, the calls that wait, and their mutex. include/locks.h has the host's functions. */
+#ifndef WALREPL_FILE_LOCK_STATE_H
+#define WALREPL_FILE_LOCK_STATE_H
+
+#include "base/wrep.h"
+#include "file/lock_table.h"
+#include "sqlite/formats.h"
+
+#define WREP_SHORT_MS 20 /* a transaction up to this age is waited for */
+#define WREP_BYTE(byte) ((struct wrep_bytes){byte, byte})
+#define WREP_SHARED_RANGE \
+	((struct wrep_bytes){WREP_SHARED_FIRST, WREP_SHARED_FIRST + WREP_SHARED_BYTES - 1})
+
+struct wrep_locks {
+	pthread_mutex_t lock; /* a leaf, but for that of the waiting requests */
+	struct wrep_lock_table table GUARDED_BY(lock);
+	LIST_HEAD(, wrep_lock_request) waiting GUARDED_BY(lock);
+	uint32_t last_ticket GUARDED_BY(lock);
+};
+
+static inline bool wrep_lock_covers(const struct wrep_lock *lock, uint64_t byte)
+{
+	return lock->bytes.first <= byte && byte <= lock->bytes.last;
+}
+
+int wrep_locks_new(struct wrep *w); /* 0 or -ENOMEM */
+void wrep_locks_free(struct wrep *w);
+
+/* An owner's locks on the file have changed, or the daemon has tried to change its own. */
+void wrep_locks_wake(struct wrep *w, uint64_t number, bool by_daemon) REQUIRES(w->locks->lock);
+/* The lock was set. txn/exclusive.c learns from this where a transaction without a journal ends. No lock held. */
+void wrep_locks_tell_exclusive(struct wrep *w, uint64_t number, const struct wrep_lock *lock);
+
+#endif
