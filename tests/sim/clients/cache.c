@@ -194,14 +194,16 @@ void inode_set_size(struct inode *inode, uint64_t size)
 int inode_stat(struct inode *inode, bool force, struct stat *st)
 {
 	const uint64_t version = inode->mount->st_version;
-	bool is_cacheable;
+	bool is_cacheable = false;
 	int rv;
 
 	if (inode->st_is_valid && !force) {
 		*st = inode->st;
 		return 0;
 	}
-	rv = request_getattr(inode, st, &is_cacheable);
+	rv = force ? 0 : strict_admit_read(inode); /* forced ones come with another answer */
+	if (!rv)
+		rv = request_getattr(inode, st, &is_cacheable);
 	/* While a cached write that extends the file waits for its delegation, reads end at the previous size. */
 	if (!rv && inode->size_is_unstable && st->st_size > inode->st.st_size)
 		freshness_excuse();
@@ -261,8 +263,14 @@ ssize_t cache_read(struct open_file *f, void *buf, size_t len, uint64_t off)
 	struct inode *inode = f->inode;
 	size_t done = 0;
 	struct stat st;
-	int rv = off + len > size_of(inode) ? inode_stat(inode, false, &st) : 0;
+	int rv = 0;
 
+	if (f->reads_directly) {
+		rv = strict_admit_read(inode);
+		return rv ? rv : request_read(f, buf, len, off);
+	}
+	if (off + len > size_of(inode))
+		rv = inode_stat(inode, false, &st);
 	while (!rv && done < len && off + done < size_of(inode)) {
 		const uint64_t at = off + done;
 		const struct page *page = page_await(inode, at / PAGE_BYTES);
@@ -367,7 +375,7 @@ static bool is_cached(const struct open_file *f)
 {
 	const int flags = f->handle.flags;
 
-	return (flags & O_ACCMODE) != O_WRONLY &&
+	return (flags & O_ACCMODE) != O_WRONLY && !f->reads_directly &&
 	       (!(flags & O_APPEND) || f->inode->mount->caches_appends);
 }
 

@@ -41,6 +41,8 @@ bool is_local_name(const char *name)
 {
 	static const char *const globs[] = {"*.lock", "*.pid", ".~*"};
 
+	if (sim_has_cluster_locks() && workloads_replicate_files())
+		return matches_any(name, &globs[2], 1);
 	return matches_any(name, globs, COUNT_OF(globs));
 }
 

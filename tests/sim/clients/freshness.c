@@ -62,10 +62,11 @@ bool change_is_due(const struct change *c, uint64_t read_at)
 {
 	const struct watched *n = &of_node[here()];
 
-	return c->acknowledged_at && c->acknowledged_at < read_at && n->excused_at < read_at &&
-	       n->life == sim_nodes[here()].life && n->fresh_since_at &&
-	       n->fresh_since_at < read_at && !is_excused_by_writer(c) &&
-	       !sim_nodes[here()].is_dismissed;
+	if (!c->acknowledged_at || c->acknowledged_at >= read_at || n->excused_at >= read_at)
+		return false;
+	return sim_has_strict_reads() || (n->life == sim_nodes[here()].life && n->fresh_since_at &&
+					  n->fresh_since_at < read_at && !is_excused_by_writer(c) &&
+					  !sim_nodes[here()].is_dismissed);
 }
 
 void change_missed(const char *format, ...)
@@ -79,6 +80,8 @@ void change_missed(const char *format, ...)
 	va_start(arguments, format);
 	vsnprintf(s->text, sizeof(s->text), format, arguments);
 	va_end(arguments);
+	if (sim_has_strict_reads())
+		sim_finding("with strict reads, %s", s->text);
 	sim_trace("suspects: %s", s->text);
 }
 

@@ -8,6 +8,8 @@
  *  - The operator is removing the node from the cluster.
  *  - The caller of freshness_excuse() names the case.
  *
+ * With --reads=strict no status excuses anything, and only the last exception remains.
+ *
  * Moments are those of history_now(). The functions use the node of the calling fiber. None switches fibers.
  */
 #ifndef TESTS_SIM_CLIENTS_FRESHNESS_H

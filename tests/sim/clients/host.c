@@ -178,20 +178,28 @@ static pid_t holder_of(const struct inode *inode, const struct wrep_bytes *bytes
 
 static pid_t lock_holder(void *ctx, struct wrep_file *file, uint64_t byte)
 {
+	struct mount *m = ctx;
+
+	if (sim_has_cluster_locks())
+		return wrep_locks_holder(m->wrep, request_number(m, file), byte);
 	return holder_of(inode_of(ctx, file), &(struct wrep_bytes){byte, byte}, true, 0);
 }
 
 static pid_t blocker(void *ctx, struct wrep_file *file, const struct wrep_bytes *bytes, pid_t known,
 		     char out[WREP_PROCESS_SIZE])
 {
-	const pid_t pid = holder_of(inode_of(ctx, file), bytes, false, known);
+	struct mount *m = ctx;
+	const pid_t pid =
+		sim_has_cluster_locks()
+			? wrep_locks_blocker(m->wrep, request_number(m, file), bytes, known)
+			: holder_of(inode_of(ctx, file), bytes, false, known);
+	const struct process *p = process_find(m, pid);
 
 	out[0] = '\0';
 	if (pid < 0)
 		snprintf(out, WREP_PROCESS_SIZE, "with an OFD lock");
 	if (pid > 0)
-		snprintf(out, WREP_PROCESS_SIZE, "%d (%s)", pid,
-			 process_find(ctx, pid)->program.name);
+		snprintf(out, WREP_PROCESS_SIZE, "%d (%s)", pid, p ? p->program.name : "?");
 	return pid;
 }
 
@@ -221,6 +229,8 @@ static enum wrep_hold hold_of(void *ctx, pid_t tid, struct wrep_file *file)
 	for (size_t i = 0; p && i < PROCESS_FDS; i++)
 		if (p->fds[i] && p->fds[i]->inode == inode && hold_through(p, p->fds[i]) > most)
 			most = hold_through(p, p->fds[i]);
+	if (most == WREP_HOLD_OPEN && sim_has_cluster_locks())
+		return wrep_locks_hold(p->mount->wrep, inode->number, p->pid);
 	return most;
 }
 

@@ -7,6 +7,7 @@
  *	requests.c   FUSE requests, answered by walrepl   \
  *	tracepoint.c lock calls that meet the fence        | only these pass requests to walrepl
  *	control.c    requests on the control socket        |
+ *	strict.c     what waits with --reads=strict        |
  *	host.c       struct wrep_host                     /
  *
  * It follows Linux's fs/fuse without a writeback cache, and with explicit invalidation. It differs in these points:
@@ -23,6 +24,7 @@
 #include <pthread.h>
 #include <sys/queue.h>
 #include "clients/sys.h"
+#include "locks.h"
 
 #define PROCESS_FDS 64
 #define DAEMON_PID 2
@@ -73,7 +75,9 @@ struct open_file {
 	struct inode *inode;	     /* a reference; NULL once the mount has ended */
 	struct wrep_handle handle;   /* has the flags of open(2) */
 	unsigned refs;
-	bool is_own; /* the daemon's */
+	bool is_own;	     /* the daemon's */
+	bool reads_directly; /* past the page cache */
+	uint64_t owner;	     /* of its OFD locks, in requests; 0: it has made no such call */
 };
 
 struct process {
@@ -122,6 +126,8 @@ struct mount {
 	uint64_t refused
 		[16]; /* the inodes of writers' lock calls that the daemon has yet to hear of */
 	unsigned refused_count;
+
+	uint64_t spare_owner; /* of the open file that was freed last; or 0 */
 };
 
 /* ---- process.c ---- */
@@ -180,7 +186,7 @@ ssize_t cache_write(struct open_file *f, const void *buf, size_t len,
 
 /* ---- locks.c ---- */
 
-/* fcntl(2) with F_SETLK, F_GETLK or their OFD forms, including F_OFD_SETLKW. */
+/* fcntl(2) with F_SETLK, F_GETLK or their OFD forms, and with F_SETLKW or F_OFD_SETLKW. */
 int lock_call(struct open_file *f, int command, struct flock *lock);
 void locks_drop(struct inode *inode, const void *owner);
 
@@ -207,6 +213,12 @@ int request_flush(struct open_file *f);
 int request_sync(struct open_file *f);
 void request_release(struct open_file *f);
 int request_flock(struct open_file *f, int operation);
+/* With --locks=cluster. The caller has set the command, the owner's ID and the lock. */
+int request_lock(struct open_file *f, struct wrep_lock_request *call);
+/* As wrep_wait_fresh(). The other two give up silently. */
+int request_fresh(struct mount *m);
+void request_catch_up(struct mount *m, const char *path);
+void request_catch_up_file(struct inode *inode);
 
 /* `*is_cacheable`: the kernel may keep the answer. */
 int request_getattr(struct inode *inode, struct stat *st, bool *is_cacheable);
@@ -240,6 +252,14 @@ int request_setxattr(struct inode *inode, const struct wrep_xattr_wish *wish);
 /* `name` NULL: the list of names. */
 ssize_t request_getxattr(struct inode *inode, const char *name, char value[WREP_XATTR_ROOM]);
 int request_committed(struct inode *inode, struct wrep_committed *out);
+
+/* ---- strict.c: each returns 0 if the request may reach its handler, or -errno ---- */
+
+int strict_admit_name(struct mount *m, const char *path);
+int strict_admit_listing(struct mount *m);
+int strict_admit_open(struct inode *inode);
+int strict_admit_read(struct inode *inode); /* of attributes, or of bytes past the page cache */
+int strict_admit_lock(struct inode *inode, const struct wrep_lock *lock);
 
 /* ---- control.c ---- */
 

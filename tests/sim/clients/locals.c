@@ -11,7 +11,9 @@ static const char *const directories[] = {"run", "var"};
 
 static void random_path(char path[PATH_BYTES])
 {
-	static const char *const names[] = {"a.lock", "b.pid", ".~c"};
+	/* With --locks=cluster, lock files and pid files are regular files. */
+	const char *const names[] = {sim_has_cluster_locks() ? ".~a" : "a.lock",
+				     sim_has_cluster_locks() ? ".~b" : "b.pid", ".~c"};
 
 	if (sim_one_in(3))
 		snprintf(path, PATH_BYTES, "%s", ONE_OF(names));

@@ -1,5 +1,7 @@
 /* The kernel's byte-range locks (fs/locks.c). They never cause a request. While the daemon traces a byte, each call that
  * touches it leaves a record before it returns.
+ *
+ * With --locks=cluster the kernel keeps no lock, and forwards every call.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -120,9 +122,50 @@ static void describe(const struct byte_lock *held, struct flock *out)
 	out->l_pid = held->pid;
 }
 
+/* The kernel names an open file by its address. A new one often has that of the last one, whose RELEASE may be under way. */
+static uint64_t owner_of(struct open_file *f)
+{
+	static uint64_t last = UINT32_MAX; /* above all process IDs */
+	struct mount *m = f->inode->mount;
+
+	if (!f->owner) {
+		f->owner = m->spare_owner ? m->spare_owner : ++last;
+		m->spare_owner = 0;
+	}
+	return f->owner;
+}
+
+static int forward(struct open_file *f, int command, const struct byte_lock *wanted,
+		   struct flock *lock)
+{
+	const struct process *p = process_self();
+	struct wrep_lock_request call = {
+		.command = command == F_GETLK || command == F_OFD_GETLK	    ? WREP_LOCK_TEST
+			   : command == F_SETLKW || command == F_OFD_SETLKW ? WREP_LOCK_WAIT
+									    : WREP_LOCK_TRY,
+		.owner.id = wanted->owner == f ? owner_of(f) : (uint64_t)p->pid,
+		.lock = {lock->l_type, {wanted->first, wanted->last}},
+	};
+	int rv;
+
+	if (lock->l_type != F_UNLCK && process_visible_tid())
+		call.lock.process = p ? p->pid : DAEMON_PID;
+	rv = request_lock(f, &call);
+	if (call.command != WREP_LOCK_TEST || (rv && rv != -EAGAIN))
+		return rv;
+	describe(rv ? &(struct byte_lock){.pid = call.found.process,
+					  .is_write = call.found.type == F_WRLCK,
+					  .first = call.found.bytes.first,
+					  .last = call.found.bytes.last}
+		    : NULL,
+		 lock);
+	return 0;
+}
+
 int lock_call(struct open_file *f, int command, struct flock *lock)
 {
-	const bool is_posix = command == F_SETLK || command == F_GETLK;
+	const bool is_posix = command == F_SETLK || command == F_SETLKW || command == F_GETLK;
+	const bool is_test = command == F_GETLK || command == F_OFD_GETLK;
 	const struct process *p = process_self();
 	struct inode *inode = f->inode;
 	struct byte_lock wanted = {
@@ -137,16 +180,18 @@ int lock_call(struct open_file *f, int command, struct flock *lock)
 		wanted.owner = p;
 		wanted.pid = process_visible_tid() ? p->pid : 0;
 	}
-	if (command == F_GETLK || command == F_OFD_GETLK) {
+	if (!is_test && wanted.is_write && (f->handle.flags & O_ACCMODE) == O_RDONLY)
+		return -EBADF;
+	if (sim_has_cluster_locks())
+		return forward(f, command, &wanted, lock);
+	if (is_test) {
 		describe(conflict(inode, &wanted), lock);
 		return 0;
 	}
-	if (wanted.is_write && (f->handle.flags & O_ACCMODE) == O_RDONLY)
-		return -EBADF;
 	while (lock->l_type != F_UNLCK && conflict(inode, &wanted)) {
 		trace(inode, &wanted, lock->l_type, -EAGAIN);
 		tracepoint_lock_refused(inode, &wanted);
-		if (command != F_OFD_SETLKW)
+		if (command != F_SETLKW && command != F_OFD_SETLKW)
 			return -EAGAIN;
 		if (sim_wait(&inode->locks, SIM_NEVER) == -EINTR)
 			return -EINTR;

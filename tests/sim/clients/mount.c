@@ -43,7 +43,7 @@ void clients_node_configure(struct sim_node *node, struct wrep_config *config)
 	m->node = node;
 	m->top = (struct inode){.mount = m, .number = ++m->last_number, .refs = 1};
 	m->can_trace = sim_setting("lock-tracing", !sim_one_in(4) || sim_has_sickness());
-	m->caches_appends = sim_one_in(3);
+	m->caches_appends = sim_one_in(3) && !sim_has_strict_reads();
 	TAILQ_INIT(&m->inodes);
 	TAILQ_INIT(&m->own_files);
 	TAILQ_INIT(&m->closed_files);
@@ -67,7 +67,8 @@ void clients_node_up(struct sim_node *node)
 	m->wrep = node->wrep;
 	m->state = MOUNT_SERVING;
 	sim_spawn(node, "release", files_release, m);
-	sim_spawn(node, "tracepoint", tracepoint_listen, m);
+	if (!sim_has_cluster_locks())
+		sim_spawn(node, "tracepoint", tracepoint_listen, m);
 	sim_wake(&m->state);
 }
 

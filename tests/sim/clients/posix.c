@@ -130,11 +130,13 @@ static uint64_t now(void)
 	return last;
 }
 
-/* What `dqlitefs status` shows. */
+/* What `dqlitefs status` shows. With strict reads it excuses nothing. */
 static uint64_t fresh_period(void)
 {
 	struct wrep_reads_status status;
 
+	if (sim_has_strict_reads())
+		return 1;
 	wrep_reads_status(process_node()->wrep, &status);
 	return status.staleness == WREP_NOT_STALE ? 1 + status.stale_periods : 0;
 }

@@ -57,6 +57,11 @@ bool process_is_running(const struct process *p)
 	return !p->is_killed && !p->has_ended;
 }
 
+bool process_has_ended(const struct process *p)
+{
+	return p->has_ended;
+}
+
 pid_t process_id(void)
 {
 	return process_self()->pid;

@@ -3,6 +3,8 @@
  * A program creates the lock file with O_EXCL, reads the file, writes the next version into the lock file, and renames that
  * over the file. The lock file is local, so it excludes only the programs of one node. The rename must fail if another node was
  * first. The file holds the id of its version, and history.c checks that the versions form one chain.
+ *
+ * With --locks=cluster the lock file is a regular file, and excludes all programs.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -16,6 +18,7 @@
 static struct timeline ref;
 static struct generation *generation; /* the only one; its first version is the absent file */
 static struct version *first;
+static const struct process *users[SIM_NODES_MAX], *remover; /* of the lock file */
 
 static int look(struct version **out)
 {
@@ -57,12 +60,33 @@ static int write_lock_file(int fd, struct version **out)
 	return rv;
 }
 
-static int update(void)
+/* As an operator would, who knows that no program uses the lock file. Returns false if another program is doing that. */
+static bool remove_stale_lock(void)
+{
+	bool is_used = false;
+
+	if (!sim_has_cluster_locks()) {
+		sys_unlink(LOCK);
+		return true;
+	}
+	if (remover && !process_has_ended(remover))
+		return false;
+	for (unsigned i = 0; i < sim_node_count; i++)
+		is_used |= users[i] && !process_has_ended(users[i]);
+	users[process_node()->index] = process_self();
+	if (!is_used) {
+		remover = process_self();
+		sys_unlink(LOCK);
+		remover = NULL;
+	}
+	return true;
+}
+
+static int lock_and_update(void)
 {
 	struct version *v = NULL;
 	int fd, rv, closed;
 
-	sys_unlink(LOCK); /* of a program that was killed */
 	fd = sys_open(LOCK, O_CREAT | O_EXCL | O_RDWR, 0644);
 	if (fd < 0)
 		return fd;
@@ -76,6 +100,14 @@ static int update(void)
 	if (v->outcome == OUTCOME_UNKNOWN)
 		expect_no_error(REF, strerror(-rv));
 	sim_count(rv ? "renames of a lock file failed" : "renames of a lock file acknowledged");
+	return rv;
+}
+
+static int update(void)
+{
+	const int rv = remove_stale_lock() ? lock_and_update() : -EEXIST;
+
+	users[process_node()->index] = NULL;
 	return rv;
 }
 

@@ -11,6 +11,7 @@
 #include "locals.h"
 #include "reads.h"
 #include "requests.h"
+#include "strict_reads.h"
 
 /* A request waits so long for a node that makes no progress in catching up. */
 #define CATCH_UP_MS 2000
@@ -221,13 +222,49 @@ static bool is_name_kept(struct wrep *w, const char *path)
 }
 
 /* A request that gives up catching up is served with what the node has. */
-static void catch_up(struct mount *m, const char *path)
+void request_catch_up(struct mount *m, const char *path)
 {
 	struct request r = {0};
 
 	begin(&r, m, false);
 	if (wrep_catches_up(m->wrep))
 		end(&r, wrep_catch_up(m->wrep, path, &r.op));
+}
+
+void request_catch_up_file(struct inode *inode)
+{
+	struct request r = {0};
+
+	begin(&r, inode->mount, false);
+	end(&r, wrep_catch_up_file(inode->file, &r.op));
+}
+
+int request_fresh(struct mount *m)
+{
+	struct request r = {0};
+	int rv;
+
+	do {
+		begin(&r, m, false);
+		rv = end(&r, wrep_wait_fresh(m->wrep, &r.op));
+	} while (rv == WREP_AGAIN);
+	if (rv)
+		sim_count("strict reads refused");
+	return rv;
+}
+
+static int admit_name(const struct place *at)
+{
+	struct mount *m = at->parent->mount;
+	char path[PATH_BYTES];
+	int rv;
+
+	if (!sim_has_strict_reads())
+		return 0;
+	wrep_paths_hold(m->wrep);
+	rv = path_of(at, path);
+	wrep_paths_let_go(m->wrep);
+	return rv ? request_fresh(m) : strict_admit_name(m, path);
 }
 
 static void catch_up_name(const struct place *at)
@@ -240,7 +277,7 @@ static void catch_up_name(const struct place *at)
 	is_shared = !path_of(at, path) && wrep_name_is_shared(w, path) && !is_name_kept(w, path);
 	wrep_paths_let_go(w);
 	if (is_shared)
-		catch_up(at->parent->mount, path);
+		request_catch_up(at->parent->mount, path);
 }
 
 int request_directory(struct mount *m, const char *path, struct inode **out)
@@ -252,11 +289,14 @@ int request_directory(struct mount *m, const char *path, struct inode **out)
 		*out = inode_get(&m->top);
 		return 0;
 	}
+	rv = strict_admit_name(m, path);
+	if (rv)
+		return rv;
 	/* As fusefs/core/catch_up.c: a name that the node knows is served after the wait. */
 	rv = wrep_name_is_kept(m->wrep, path) ? 0 : await_ready(m);
 	if (rv && rv != -ETIMEDOUT)
 		return rv;
-	catch_up(m, path);
+	request_catch_up(m, path);
 	found = wrep_dir_lookup(m->wrep, path, &dir);
 	if (found)
 		return rv ? rv : found;
@@ -298,8 +338,11 @@ int request_lookup(const struct place *at, struct inode **out)
 	struct wrep_file *file = NULL;
 	struct wrep_dir *dir = NULL;
 	char path[PATH_BYTES];
-	int rv = lookup_waits(at) ? await_ready(m) : announce_lookup(at);
+	int rv = admit_name(at);
 
+	if (rv)
+		return rv;
+	rv = lookup_waits(at) ? await_ready(m) : announce_lookup(at);
 	if (rv && rv != -ETIMEDOUT)
 		return rv;
 	catch_up_name(at);
@@ -341,8 +384,10 @@ int request_open(struct inode *inode, int flags, unsigned moves, struct open_fil
 {
 	const bool writes = (flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY;
 	struct request r = {0};
-	int rv;
+	int rv = strict_admit_open(inode);
 
+	if (rv)
+		return rv;
 	do {
 		struct open_file *f = file_new(flags);
 
@@ -407,6 +452,7 @@ static int refuse(struct open_file *f, int error)
 
 int request_flush(struct open_file *f)
 {
+	const struct wrep_lock_owner owner = {.id = (uint64_t)process_id(), .handle = &f->handle};
 	struct wrep_file *file = f->inode->file;
 	struct request r = {0};
 	int rv;
@@ -417,8 +463,12 @@ int request_flush(struct open_file *f)
 		r.op.handle = &f->handle;
 		wait_for_right_if(&r,
 				  wrep_handle_may_write(&f->handle) && wrep_file_is_ordinary(file));
+		if (!rv && sim_has_cluster_locks())
+			wrep_locks_closing(r.mount->wrep, f->inode->number, &owner, r.op.tid);
 		rv = end(&r, rv ? refuse(f, rv) : wrep_file_flush(file, &r.op));
 	} while (rv == WREP_AGAIN);
+	if (sim_has_cluster_locks())
+		wrep_locks_close(r.mount->wrep, f->inode->number, &owner);
 	return rv;
 }
 
@@ -443,6 +493,8 @@ int request_sync(struct open_file *f)
 
 void request_release(struct open_file *f)
 {
+	if (sim_has_cluster_locks())
+		wrep_locks_release(f->inode->mount->wrep, f->inode->number, &f->handle);
 	if (!f->is_own && f->inode->mount->state == MOUNT_SERVING)
 		wrep_flock_release(f->inode->mount->wrep, &f->handle);
 	wrep_file_release(f->inode->file, &f->handle, f->is_own);
@@ -464,6 +516,29 @@ int request_flock(struct open_file *f, int operation)
 		rv = end(&r, rv);
 	} while (rv == WREP_AGAIN);
 	return rv == -EROFS ? -ENOLCK : rv;
+}
+
+/* As fusefs/ops/fcntl.c. */
+int request_lock(struct open_file *f, struct wrep_lock_request *call)
+{
+	struct mount *m = f->inode->mount;
+	struct request r = {0};
+	int rv = strict_admit_lock(f->inode, &call->lock);
+
+	if (rv)
+		return rv;
+	call->number = f->inode->number;
+	call->file = f->inode->file;
+	call->owner.handle = &f->handle;
+	call->owner.is_daemon = f->is_own;
+	do {
+		begin(&r, m, false);
+		r.op.handle = &f->handle;
+		wait_for_right_if(&r, false);
+		rv = end(&r, wrep_lock(m->wrep, call, &r.op));
+	} while (rv == WREP_AGAIN);
+	wrep_lock_end(m->wrep, call);
+	return rv;
 }
 
 /* ---- attributes ---- */
@@ -726,11 +801,13 @@ int request_list(struct inode *dir, struct listing *out)
 {
 	char path[PATH_BYTES];
 	struct request r = {0};
-	int rv = await_ready(dir->mount);
+	int rv = strict_admit_listing(dir->mount);
 
+	if (!rv)
+		rv = await_ready(dir->mount);
 	if (rv)
 		return rv;
-	catch_up(dir->mount, "");
+	request_catch_up(dir->mount, "");
 	out->count = 0;
 	rv = begin_at(&r, &(struct place){dir, ""}, false, path);
 	return end_at(&r, rv ? rv : wrep_list(r.mount->wrep, path, list_name, out));

@@ -41,6 +41,7 @@ struct process *process_self(void); /* NULL in a thread of the daemon */
 struct sim_node *process_node(void);
 enum lock_style process_locks(void);
 bool process_is_running(const struct process *p); /* it has neither ended nor been killed */
+bool process_has_ended(const struct process *p);  /* none of its calls is under way */
 /* A number that no other process has, and one for the calling thread's own use. */
 pid_t process_id(void);
 uint64_t *thread_word(void);
@@ -73,7 +74,7 @@ int sys_ftruncate(int fd, uint64_t size);
 int sys_fsync(int fd);
 int sys_fstat(int fd, struct stat *st);
 int sys_fsetattr(int fd, const struct wrep_attr *attr);
-/* `command`: F_SETLK, F_GETLK, F_OFD_SETLK or F_OFD_GETLK. */
+/* `command`: F_GETLK, F_SETLK, F_SETLKW, or one of their OFD forms. */
 int sys_lock(int fd, int command, struct flock *lock);
 int sys_flock(int fd, int operation);
 /* A shared mapping of a -shm, as mmap(2) returns it. */

@@ -30,6 +30,8 @@ int file_opened(struct open_file *f, struct inode *inode, int rv, struct open_fi
 		return rv;
 	}
 	f->inode = inode;
+	f->reads_directly =
+		sim_has_strict_reads() && !f->is_own && wrep_file_is_regular(inode->file);
 	if (f->is_own)
 		TAILQ_INSERT_TAIL(&inode->mount->own_files, f, link);
 	*out = f;
@@ -44,6 +46,8 @@ void file_put(struct open_file *f)
 		return;
 	m = f->inode->mount;
 	locks_drop(f->inode, f);
+	if (f->owner)
+		m->spare_owner = f->owner;
 	if (f->is_own)
 		TAILQ_REMOVE(&m->own_files, f, link);
 	TAILQ_INSERT_TAIL(&m->closed_files, f, link);

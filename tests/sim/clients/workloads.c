@@ -14,6 +14,7 @@ static const struct workload *const workloads[] = {
 	&publish_workload,   &ledger_workload,	&locals_workload,  &browser_workload,
 	&operator_workload,  &appends_workload, &winners_workload, &refs_workload,
 	&mutex_workload,     &posix_workload,	&turns_workload,   &residents_workload,
+	&relay_workload,
 };
 
 static bool is_chosen[COUNT_OF(workloads)];
@@ -212,6 +213,8 @@ void clients_begin(void)
 	for (size_t i = 0; i < COUNT_OF(workloads); i++) {
 		const struct workload *w = workloads[i];
 
+		if (w == &relay_workload && !sim_has_cluster_locks())
+			continue;
 		is_chosen[i] = sim_setting(w->name, sim_below(100) < w->percent && runs_others) &&
 			       (rules.replicates_files || !w->needs_files);
 		if (!is_chosen[i])

@@ -1,4 +1,7 @@
-/* Most runs delegate writes to all nodes. `--set mode=N` chooses one of enum mode, counted from 0. */
+/* Most runs delegate writes to all nodes. `--set mode=N` chooses one of enum mode, counted from 0.
+ *
+ * With `--set cluster-locks=1` all nodes have --locks=cluster. A third of those runs have --reads=strict too, which
+ * `--set strict=1` or `=0` forces. */
 #include "world/mode.h"
 
 #include "policy.h"
@@ -18,6 +21,7 @@ enum mode {
 };
 
 static enum mode mode;
+static bool has_strict_reads;
 static bool is_held, follows[SIM_NODES_MAX], is_eventual[SIM_NODES_MAX];
 
 void sim_mode_begin(void)
@@ -33,13 +37,28 @@ void sim_mode_begin(void)
 	if (chosen >= MODES)
 		sim_finding("--set mode takes 0 to %d", MODES - 1);
 	mode = (enum mode)chosen;
+	has_strict_reads = sim_has_cluster_locks() && sim_setting("strict", sim_one_in(3));
+	if (has_strict_reads && mode == HELD) /* no node would ever get a read lease */
+		mode = CHANGE_OVER;
 	is_held = mode == HELD || mode == CHANGE_OVER;
 	for (unsigned i = 0; i < sim_node_count; i++) {
 		follows[i] = mode == MIXED ? sim_one_in(2) : mode != LEADER_ONLY;
-		is_eventual[i] = has_eventual && sim_one_in(2);
+		is_eventual[i] = has_eventual && !has_strict_reads && sim_one_in(2);
 		sim_trace("world: node %u has follow_writer=%d eventual_reads=%d held=%d", i,
 			  follows[i], is_eventual[i], is_held);
 	}
+	if (sim_has_cluster_locks())
+		sim_trace("world: cluster locks, strict_reads=%d", has_strict_reads);
+}
+
+bool sim_has_cluster_locks(void)
+{
+	return sim_setting("cluster-locks", sim_setting("strict", 0));
+}
+
+bool sim_has_strict_reads(void)
+{
+	return has_strict_reads;
 }
 
 int sim_mode_prepare(void)
@@ -51,6 +70,8 @@ void sim_mode_configure(const struct sim_node *node, struct wrep_config *config)
 {
 	config->follow_writer = follows[node->index];
 	config->eventual_reads = is_eventual[node->index];
+	config->cluster_locks = sim_has_cluster_locks();
+	config->strict_reads = has_strict_reads;
 	config->log.policy_file = mode == HELD || mode == CHANGE_OVER ? POLICY_FILE : NULL;
 }
 

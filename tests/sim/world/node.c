@@ -512,6 +512,8 @@ void sim_nodes_begin(void)
 {
 	choose_cluster();
 	sim_mode_begin();
+	if (sim_has_strict_reads() && cluster.election_timeout_ms)
+		cluster.election_timeout_ms = 400; /* the least that `mount` accepts */
 	sim_trace("world: nodes=%u log_bytes=%" PRIu64 " election_ms=%u commit_timeout_ms=%u",
 		  sim_node_count, cluster.log_bytes, cluster.election_timeout_ms,
 		  cluster.commit_timeout_ms);

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
+#include "strict_reads.h"
 #include "world/damage.h"
 #include "world/inventory.h"
 #include "world/nemesis.h"
@@ -122,7 +123,7 @@ static void bring_down(struct sim_node *node)
 static void remove_member(struct sim_node *leader, void *id)
 {
 	struct rlog_quorum left;
-	const int rv = rlog_remove(wrep_log(leader->wrep), *(uint64_t *)id, CHANGE_MS, &left);
+	const int rv = wrep_remove_member(leader->wrep, *(uint64_t *)id, CHANGE_MS, &left);
 
 	sim_trace("world: removal of %08" PRIx64 ": %s", *(uint64_t *)id,
 		  rv ? strerror(-rv) : "done");

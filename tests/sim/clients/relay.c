@@ -1,0 +1,71 @@
+/* With --locks=cluster, programs on all nodes use one database in turn, with no busy timeout.
+ *
+ * No two transactions overlap, so none would fail on one disk. In a gentle run none may fail here, whether it begins plainly or
+ * not (docs/reference/sqlite.md, "With --locks=cluster").
+ */
+#include <sqlite3.h>
+#include "clients/databases.h"
+
+static struct database baton;
+static const struct process *runner; /* whose turn it is; or NULL */
+
+static void await_turn(void)
+{
+	while (runner && !process_has_ended(runner))
+		process_sleep(sim_between(SIM_MS, 10 * SIM_MS));
+	runner = process_self();
+}
+
+static int take_turn(struct connection *c)
+{
+	const bool was_undisturbed = sim_node_is_undisturbed(process_node());
+	int rc = c->db ? SQLITE_OK : connection_open(c);
+
+	if (!rc)
+		rc = sim_one_in(4) ? connection_read(c, false) : connection_write(c);
+	if (rc == SQLITE_BUSY && was_undisturbed && !sim_has_sickness())
+		expect_no_error(baton.timeline.path, "it is locked, although nobody else uses it");
+	if (!rc)
+		sim_count("transactions in turn without a busy timeout");
+	return rc;
+}
+
+static void runner_main(void *arg)
+{
+	const uint64_t pace_ns = sim_one_in(2) ? 20 * SIM_MS : 300 * SIM_MS;
+	struct connection c = {.databases = {&baton},
+			       .mode = (enum journal_mode)__builtin_ctz(baton.modes),
+			       .synchronous = 2};
+
+	if (!sim_node_delegates(process_node()))
+		return;
+	await_turn();
+	if (timeline_may_be_void(&baton.timeline)) {
+		database_create(&baton);
+		return;
+	}
+	for (uint64_t n = sim_between(1, 20); n && !workloads_are_ending() && !take_turn(&c); n--) {
+		runner = NULL;
+		process_sleep(sim_below(pace_ns));
+		await_turn();
+	}
+	connection_close(&c);
+}
+
+static void relay_begin(void)
+{
+	static const enum journal_mode modes[] = {JOURNAL_WAL, JOURNAL_WAL, JOURNAL_DELETE,
+						  JOURNAL_TRUNCATE};
+
+	database_init(&baton, "relay.db");
+	baton.modes = 1u << ONE_OF(modes);
+	role_start_on_each_node(&(struct program){.name = "runner", .run = runner_main},
+				200 * SIM_MS);
+}
+
+static void relay_finish(void)
+{
+	eventually_on_each_node(database_is_current, &baton);
+}
+
+const struct workload relay_workload = {"relay", 50, false, relay_begin, relay_finish};
