@@ -18,7 +18,7 @@ from curves import CURVES, Curves  # noqa: E402
 from fallbacks import FALLBACK_PARTS, Fallbacks  # noqa: E402
 from figures import Run, machine, ratio  # noqa: E402
 from harness import Workspace, run  # noqa: E402
-from places import DISK, Client  # noqa: E402
+from places import DISK, Client, transports  # noqa: E402
 from rows import PARTS, Rows  # noqa: E402
 from scale import SCALE, Growth  # noqa: E402
 from sheet import Sheet  # noqa: E402
@@ -110,7 +110,7 @@ def draw(rows, about):
             continue
         disk = row.run.get(DISK, row.statistic)
         groups[row.words] = [
-            figure and ratio(figure, disk) ** (-1 if row.unit == "/s" else 1)
+            ratio(figure, disk) ** (-1 if row.unit == "/s" else 1) if figure and figure.value else None
             for figure in (row.run.get(row.places[column], row.statistic) for column in columns)
         ]
     if groups:
@@ -225,6 +225,7 @@ def arguments():
     parser.add_argument("--size", type=float, metavar="FRACTION")
     parser.add_argument("--runs", type=int, metavar="N")
     parser.add_argument("--baseline", type=Path, metavar="PROGRAM")
+    parser.add_argument("--transport", choices=["/dev/fuse", "io_uring"])
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--only", metavar="NAMES")
     parser.add_argument("--json", type=Path, metavar="FILE")
@@ -235,6 +236,10 @@ def arguments():
     known = list(args.staged or known)
     if (args.runs is not None or args.baseline) and not (args.spread or args.costs):
         parser.error("--runs and --baseline need --spread or --costs")
+    if args.transport and (args.staged or args.scaling or args.fallbacks):
+        parser.error("--transport is for the main table only")
+    if args.transport and args.transport not in transports():
+        parser.error(f"--transport: this kernel has no FUSE over {args.transport}")
     if args.size is not None and not (args.scale and 0 < args.size <= 5):
         parser.error("--size needs --scale, and is above 0 and at most 5")
     args.size = args.size or (0.005 if args.quick else 1)
@@ -267,6 +272,7 @@ def measure(args, workspace):
         measure_targets(args, workspace, about, load)
         return
     subject = (Curves if args.scaling else Fallbacks if args.fallbacks else Rows)(workspace, args.quick, note)
+    subject.transport = args.transport
     failure = None
     try:
         subject.start()

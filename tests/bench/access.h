@@ -8,7 +8,18 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-enum work_kind { WORK_COMMIT, WORK_SELECT, WORK_SCAN, WORK_UPDATE };
+enum work_kind {
+	WORK_COMMIT,
+	WORK_SELECT,
+	WORK_SCAN,
+	WORK_UPDATE,
+	WORK_VISIT, /* open, select, close */
+	/* Of regular files: */
+	WORK_STAT,
+	WORK_MISSING,
+	WORK_READ,
+	WORK_LIST,
+};
 
 #define VALUE_BYTES 100 /* random, in every row */
 
@@ -33,7 +44,7 @@ struct access {
 	void (*close)(void *session);
 };
 
-extern const struct access access_sqlite, access_dqlite, access_etcd;
+extern const struct access access_sqlite, access_files, access_dqlite, access_etcd;
 
 /* Try to insert a row every millisecond, until SQLite says that it is committed. */
 void access_sqlite_poll(const char *path);

@@ -9,6 +9,8 @@
 
 struct session {
 	const struct work *work;
+	const char *folder;
+	int database;
 	sqlite3 *db;
 	sqlite3_stmt *statement;
 	sqlite3_int64 rows; /* in the table, for selects */
@@ -56,6 +58,8 @@ static void prepare(const char *folder, const struct work *work, int database)
 {
 	sqlite3 *db;
 
+	if (work->kind >= WORK_STAT)
+		fail(folder, "this work needs a place of the kind files");
 	if (!writes(work))
 		return;
 	db = open_database(folder, work, database);
@@ -88,6 +92,10 @@ static void *open_session(const char *folder, const struct work *work, int datab
 	struct session *s = allocate(sizeof *s);
 
 	s->work = work;
+	s->folder = folder;
+	s->database = database;
+	if (work->kind == WORK_VISIT)
+		return s;
 	s->db = open_database(folder, work, database);
 	if (!writes(work))
 		s->rows = count_rows(s->db);
@@ -160,6 +168,16 @@ static void query(struct session *s)
 	sqlite3_reset(s->statement);
 }
 
+/* As PHP does for each request. No other connection keeps the -wal and the -shm. */
+static void visit(const struct session *s)
+{
+	sqlite3 *db = open_database(s->folder, s->work, s->database);
+
+	if (count_rows(db) < 1)
+		fail("select", "a wrong answer");
+	sqlite3_close(db);
+}
+
 static void run(void *session)
 {
 	struct session *s = session;
@@ -168,6 +186,8 @@ static void run(void *session)
 		commit(s);
 	else if (s->work->kind == WORK_UPDATE)
 		update(s);
+	else if (s->work->kind == WORK_VISIT)
+		visit(s);
 	else
 		query(s);
 }

@@ -1,6 +1,7 @@
 /* The client of scripts/bench: does the same work at several places by turns, and tells what it took.
  *
- *   client commit|update|select|scan [OPTIONS] NAME=KIND:WHERE...
+ *   client commit|update|select|scan|visit [OPTIONS] NAME=KIND:WHERE...
+ *   client stat|missing|read|list --file PATH [OPTIONS] NAME=files:FOLDER...
  *
  *   KIND:WHERE           sqlite:FOLDER, dqlite:HOST:PORT or etcd:HOST:PORT. With N folders, separated by
  *                        "|", client i uses folder i modulo N
@@ -422,7 +423,8 @@ static void split_where(struct place *place, char *where)
 
 static void add_place(char *text)
 {
-	static const struct access *const all[] = {&access_sqlite, &access_dqlite, &access_etcd};
+	static const struct access *const all[] = {&access_sqlite, &access_files, &access_dqlite,
+						   &access_etcd};
 	char *kind = strchr(text, '='), *where = kind != NULL ? strchr(kind, ':') : NULL;
 
 	if (where == NULL || place_count == PLACES_MAX)
@@ -440,14 +442,15 @@ static void add_place(char *text)
 
 static void read_kind(const char *text)
 {
-	static const char *const kinds[] = {"commit", "select", "scan", "update"};
+	static const char *const kinds[] = {"commit", "select",	 "scan", "update", "visit",
+					    "stat",   "missing", "read", "list"};
 
 	for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++)
 		if (strcmp(kinds[i], text) == 0) {
 			work.kind = (enum work_kind)i;
 			return;
 		}
-	fail(text, "is none of commit, update, select, scan, poll");
+	fail(text, "is no kind of work: see the head of client.c");
 }
 
 static void read_options(int argc, char **argv)

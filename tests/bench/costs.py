@@ -6,12 +6,14 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import peers
+from cluster_locks import locks
 from django_site import Author, DjangoSite
 from harness import PROGRAM, Network, Node
 from places import DISK
 from sites import Instance, serve
 from spread import ONE, STALL, THREE
 from stage import BASELINE, cpu_us, figures_of, resident_kib, succeed
+from unchanged import chown, reads, tree
 
 FLOOR, TLS = "the FUSE floor", "three nodes with TLS"
 LINKS = {"no limit": None, "1 Gbit/s": "1gbit", "100 Mbit/s": "100mbit"}  # as tc writes them
@@ -226,9 +228,11 @@ def large_file(stage):
         for place, most in ((ONE, 2.5), (THREE, 5)):
             figures = run.get(place, "copy"), run.get(DISK, "copy")
             sheet.compare(f"a file of {megabytes} MB: {place} against the disk", *figures, "us", at_most=most)
-        for place in (DISK, THREE):
-            result = copy(places[place], "beside_copy", places[place] / "beside.db", stage.scaled(20, 1000))
-            record_stall(sheet, f"worst commit while and after {megabytes} MB are copied in", place, result)
+        beside = {at: copy(top, "beside_copy", top / "beside.db", stage.scaled(0.1, 2)) for at, top in places.items()}
+        run = figures_of("beside a copy", beside)
+        for place in (ONE, THREE):
+            words = f"worst commit while and after {megabytes} MB are copied in: {place} against the disk"
+            sheet.compare(words, run.get(place, "worst"), run.get(DISK, "worst"), "us", at_most=1)
 
 
 def requests_per_second(authors, seconds):
@@ -268,5 +272,5 @@ def django(stage):
             stage.sheet.compare(f"requests to a Django site: {place} against the disk", *figures, "/s")
 
 
-PARTS = (commit, normal, journal, writers, bulk, links, small_files, large_file, django)
+PARTS = (commit, normal, journal, writers, bulk, links, small_files, large_file, reads, tree, chown, locks, django)
 COSTS = {part.__name__: part for part in PARTS}

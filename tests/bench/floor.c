@@ -5,6 +5,8 @@
  * It serves one flat directory from BACKING and replicates nothing. Writes go to the page cache of BACKING. Each fsync
  * of a -wal makes one synchronous write to a preallocated log, as dqlitefs does. That write holds no real data, so
  * this is a measuring device and no place to store anything.
+ *
+ * With FLOOR_LOCKS in the environment, POSIX locks come as requests too, and all are granted.
  */
 #define FUSE_USE_VERSION 312
 #define _FILE_OFFSET_BITS 64
@@ -224,9 +226,28 @@ static void on_unlink(fuse_req_t request, fuse_ino_t parent, const char *name)
 	fuse_reply_err(request, 0);
 }
 
+static void on_getlk(fuse_req_t request, fuse_ino_t ino, struct fuse_file_info *info,
+		     struct flock *lock)
+{
+	(void)ino;
+	(void)info;
+	lock->l_type = F_UNLCK;
+	fuse_reply_lock(request, lock);
+}
+
+static void on_setlk(fuse_req_t request, fuse_ino_t ino, struct fuse_file_info *info,
+		     struct flock *lock, int waits)
+{
+	(void)ino;
+	(void)info;
+	(void)lock;
+	(void)waits;
+	fuse_reply_err(request, 0);
+}
+
 int main(int argc, char **argv)
 {
-	static const struct fuse_lowlevel_ops operations = {
+	struct fuse_lowlevel_ops operations = {
 		.init = on_init,
 		.lookup = on_lookup,
 		.getattr = on_getattr,
@@ -246,6 +267,10 @@ int main(int argc, char **argv)
 	if (argc < 3) {
 		fprintf(stderr, "usage: floor BACKING MOUNTPOINT [FUSE OPTIONS]\n");
 		return 2;
+	}
+	if (getenv("FLOOR_LOCKS") != NULL) {
+		operations.getlk = on_getlk;
+		operations.setlk = on_setlk;
 	}
 	files[FUSE_ROOT_ID].fd = open(argv[1], O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (files[FUSE_ROOT_ID].fd < 0)

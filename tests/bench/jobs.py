@@ -10,6 +10,7 @@ import statistics
 import subprocess
 import sys
 import time
+from typing import Callable
 
 FILE_BYTES = 2000
 ROW_BYTES = 65536  # of the large database
@@ -77,17 +78,56 @@ def copy(source, target):
     say(copy=timed(subprocess.check_call, copy_command(source, target)))
 
 
-def beside_copy(database, count, source, target):
-    """Commits before, during and after a copy."""
+def beside_copy(database, seconds, source, target):
+    """Commits during a copy, and for that long after it, while snapshots write the file and free the Raft log."""
     db = create(database)
-    mean = statistics.mean(commits(db, count))
+    commits(db, 10)
     copier = subprocess.Popen(copy_command(source, target))
     took = []
     while copier.poll() is None:
         took.append(commit(db))
     if copier.returncode != 0:
         sys.exit("the copy has failed")
-    say(commit=mean, worst=max(took + commits(db, count)))
+    end = time.monotonic() + float(seconds)
+    while time.monotonic() < end:
+        took.append(commit(db))
+    say(worst=max(took))
+
+
+def site(path: str) -> None:
+    """A file of 5 KB, and nine beside it."""
+    os.makedirs(os.path.dirname(path))
+    for end in ["", *range(9)]:
+        with open(f"{path}{end}", "wb") as file:
+            file.write(b"x" * 5000)
+    say()
+
+
+def tree(top: str, count: str) -> None:
+    """Directories of 100 files. All have the same content, so git stores one."""
+    for i in range(int(count)):
+        if i % 100 == 0:
+            os.makedirs(f"{top}/{i // 100}")
+        with open(f"{top}/{i // 100}/{i}.txt", "wb") as file:
+            file.write(b"x" * FILE_BYTES)
+    say()
+
+
+def waits(path: str) -> None:
+    """How often a read of an unchanged file or directory sleeps. Each FUSE request that it waits for counts once."""
+
+    def read() -> None:
+        descriptor = os.open(path, os.O_RDONLY)
+        os.read(descriptor, 8192)
+        os.close(descriptor)
+
+    def count(work: Callable[[], object], times: int = 300) -> float:
+        before = resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw
+        for _ in range(times):
+            work()
+        return (resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw - before) / times
+
+    say(read=count(read), listing=count(lambda: os.listdir(os.path.dirname(path))))
 
 
 def until_told(database):
@@ -162,6 +202,6 @@ def rename_tenth(top: str) -> None:
 
 
 if __name__ == "__main__":
-    JOBS = {job.__name__: job for job in (stale, small_files, copy, beside_copy, until_told, roam)}
+    JOBS = {job.__name__: job for job in (stale, small_files, copy, beside_copy, until_told, roam, site, tree, waits)}
     JOBS |= {job.__name__: job for job in (many_files, many_databases, large_database, churn, rename_tenth)}
     JOBS[sys.argv[1]](*sys.argv[2:])

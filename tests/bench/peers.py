@@ -1,4 +1,4 @@
-"""What somebody may use instead, where Debian has it: etcd and dqlite, three nodes of each, with their defaults.
+"""What somebody may use instead, where Debian has it: etcd, dqlite and GlusterFS, three nodes of each, with their defaults.
 
 Their packages are unpacked into build/peers and nothing is installed, so that no service starts and this project's own
 libraries stay as they are. Programs of the same name in the path are taken where build/peers has none.
@@ -10,13 +10,18 @@ import shutil
 import socket
 import struct
 import subprocess
+import sys
 import urllib.request
 from pathlib import Path
 
+import gluster
 from harness import TOP, free_port, run, until
 
 FOLDER = TOP / "build" / "peers"
 PACKAGES = ["etcd-server", "libdqlite0", "libdqlite-dev", "libraft2", "libuv1", "liblz4-1"]
+PACKAGES += [f"glusterfs-{part}" for part in ("server", "client", "cli", "common")]
+PACKAGES += ["libglusterfs0", "libglusterd0", "libgfrpc0", "libgfxdr0", "libgfapi0", "libgfchangelog0"]
+PACKAGES += ["libaio1", "liburcu8", "libxml2", "libicu72"]
 SOURCE = Path(__file__).resolve().parent / "dqlite_node.c"
 
 
@@ -153,6 +158,17 @@ def start_dqlite(workspace, program):
     for i in (1, 2):
         dqlite_add(addresses[0], i + 1, addresses[i])
     return f"dqlite:{addresses[0]}"
+
+
+def start_file_systems(workspace):
+    """{name: folder} of those that are there. One that this machine cannot run is told, and left out."""
+    if not gluster.is_unpacked(FOLDER):
+        return {}
+    try:
+        return {"GlusterFS": gluster.start(workspace, FOLDER)}
+    except AssertionError as error:
+        print(f"# GlusterFS is left out: {error}", file=sys.stderr, flush=True)
+        return {}
 
 
 def start(workspace):

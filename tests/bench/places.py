@@ -8,7 +8,7 @@ from figures import Run
 from harness import TOP, Cluster, Node, over_io_uring, run, until
 
 SOURCES = Path(__file__).resolve().parent
-CLIENT_SOURCES = ["client.c", "connection.c", "access_sqlite.c", "access_dqlite.c", "access_etcd.c"]
+CLIENT_SOURCES = ["client.c", "connection.c", "access_sqlite.c", "access_files.c", "access_dqlite.c", "access_etcd.c"]
 STATISTICS = ["median", "p99", "p99.9", "worst"]  # as client.c prints them, in microseconds
 DISK = "SQLite"
 

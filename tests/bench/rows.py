@@ -25,6 +25,7 @@ class Row:
 class Rows:
     reference = DISK  # the column that ratios refer to
     plot_name = "bench"
+    transport = None  # the only one to measure
 
     def __init__(self, workspace, quick, note):
         self.workspace = workspace
@@ -36,14 +37,18 @@ class Rows:
         self.one = {}
         self.three = {}
         self.peers = {}
+        self.file_systems = {}  # the peers on which SQLite itself runs
         self.disk = workspace.base / "disk"
         self.disk.mkdir()
 
     def start(self):
         for i, (transport, options) in enumerate(transports().items()):
+            if self.transport not in (None, transport):
+                continue
             self.one[transport] = OneNode(self.workspace, f"one{i}", options).start()
             self.three[transport] = Nodes(self.workspace, f"t{i}n", options).start()
-        self.peers = peers.start(self.workspace)
+        self.file_systems = peers.start_file_systems(self.workspace)
+        self.peers = peers.start(self.workspace) | self.file_systems
 
     def scaled(self, quick, full):
         return quick if self.quick else full
@@ -131,11 +136,11 @@ class Rows:
         self.crowd("8 writers, one database", "writers", self.places(True))
 
     def databases(self):
-        self.crowd("8 databases, a writer each", "each", self.places(), "--databases", 8)
+        self.crowd("8 databases, a writer each", "each", self.places() | self.file_systems, "--databases", 8)
 
     def delete(self):
         options = ["--databases", 8, "--journal", "delete"]
-        self.crowd("the same, journal_mode=DELETE", "delete", self.places(), *options)
+        self.crowd("the same, journal_mode=DELETE", "delete", self.places() | self.file_systems, *options)
 
     def bulk(self):
         rows = self.scaled(20000, 200000)

@@ -32,8 +32,8 @@ class Stage:
     def one_node(self):
         return OneNode(self.workspace, "one", []).start().folder()
 
-    def three_nodes(self, prefix="n", **more):
-        return Nodes(self.workspace, prefix, [], **more).start().cluster
+    def three_nodes(self, prefix="n", options=(), **more):
+        return Nodes(self.workspace, prefix, options, **more).start().cluster
 
     def baseline_nodes(self):
         nodes = Nodes(self.workspace, "base", ["--no-protect"])
@@ -50,7 +50,7 @@ class Stage:
             node.options += ["--tls", str(authority / node.name)]
         return nodes.start().cluster
 
-    def floor(self):
+    def floor(self, with_locks=False):
         """Mounts floor.c, and returns the mount point. Call it after a node has chosen the FUSE transport."""
         prefix = TOP / "build" / "third-party" / "prefix"
         is_ours = (prefix / "lib" / "libfuse3.a").exists()
@@ -61,6 +61,7 @@ class Stage:
         point.mkdir()
         options = ["-oio_uring"] if is_ours and over_io_uring() else []
         command = ["setpriv", "--pdeathsig=KILL", program, backing, point, *options]
+        command = ["env", "FLOOR_LOCKS=1", *command] if with_locks else command
         process = subprocess.Popen(command, start_new_session=True)  # a scheduling group of its own, like a node
         self.workspace.children.append(process)
         until("the floor is mounted", lambda: process.poll() is not None or is_mounted(point), 60)

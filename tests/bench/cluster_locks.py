@@ -1,0 +1,48 @@
+"""The part of scripts/bench --costs about --locks=cluster, under which every lock is a FUSE request."""
+
+from places import DISK
+from spread import assert_none_refused, everywhere, refused_percent
+
+CLUSTER, NODE, FLOOR = "--locks=cluster", "--locks=node", "the FUSE floor with locks"
+
+
+def record_alone(stage, places):
+    """One program on the leader."""
+    commits = stage.measure(["commit", "--count", stage.scaled(20, 500), "--turn", 10], places)
+    selects = stage.measure(["select", "--count", stage.scaled(500, 5000), "--turn", 500], places)
+    rows = [
+        ("one-row commit", commits, NODE, 1.3),
+        ("point select", selects, FLOOR, 1.2),
+        ("point select", selects, NODE, None),
+        ("point select", selects, DISK, None),
+    ]
+    for words, run, other, most in rows:
+        figures = run.get(CLUSTER, "median"), run.get(other, "median")
+        stage.sheet.compare(f"{words}, median: {CLUSTER} against {other}", *figures, "us", at_most=most)
+
+
+def record_shared(stage, places):
+    """Three programs on one database, each with 50 transactions a second that read and then write."""
+
+    def load(begin, seconds):
+        words = ["update", "--clients", 3, "--rate", 150, "--begin", begin, "--file", begin, "--slice", 500]
+        return stage.measure([*words, "--seconds", stage.scaled(0.5, seconds)], places)
+
+    run = load("immediate", 2)
+    assert_none_refused(run, places)
+    for place, most in ((CLUSTER, 5), (NODE, None)):
+        words = f"three programs, BEGIN IMMEDIATE, 99th percentile: {place} against the disk"
+        stage.sheet.compare(words, run.get(place, "p99"), run.get(DISK, "p99"), "us", at_most=most)
+    run = load("deferred", 1)
+    for place in places:
+        stage.sheet.record(f"three programs, plain BEGIN, failed: {place}", refused_percent(run, place), "%")
+
+
+def locks(stage):
+    clusters = {NODE: stage.three_nodes(), CLUSTER: stage.three_nodes("locks", options=[CLUSTER])}
+    alone = {DISK: stage.disk, FLOOR: stage.floor(with_locks=True)}
+    alone |= {place: cluster.wait_follows().mnt for place, cluster in clusters.items()}
+    shared = {DISK: stage.disk} | {place: everywhere(cluster, "shared") for place, cluster in clusters.items()}
+    for _ in stage.runs:
+        record_alone(stage, alone)
+        record_shared(stage, shared)
