@@ -15,6 +15,7 @@
 #include "base/work.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
+#include "scope.h"
 #include "txn/waits.h"
 
 #define AWAIT_NS RLOG_NS_PER_MS /* in the lock of a writer that does not pause */
@@ -50,12 +51,29 @@ static struct activity activity_of(struct wrep_db *db)
 	return a;
 }
 
+/* Has a transaction begun that has written nothing yet? Only the daemon's own lock table tells that cheaply. */
+static bool has_locked_writer(struct wrep_db *db)
+{
+	const struct wrep_config *config = &db->w->config;
+	struct wrep_file *f;
+
+	if (!config->cluster_locks)
+		return false;
+	LOCK_SCOPE(db->lock);
+	f = db->files[db->local.wal_mode ? WREP_SHM : WREP_DB];
+	return f && db->opens && !wrep_db_is_fenced(db) && !wrep_db_is_plain(db) &&
+	       config->host.lock_holder(config->host_ctx, f,
+					f->kind == WREP_SHM ? WREP_WAL_WRITER_BYTE
+							    : WREP_WRITER_BYTE);
+}
+
 /* Takes the claim one step further. Returns the milliseconds until the next step, or 0. */
 static unsigned step(struct wrep *w, struct wrep_db *db, uint64_t id, unsigned attempts)
 {
 	const struct activity before = db ? activity_of(db) : (struct activity){0};
 	const uint64_t grants = wrep_grants(w);
-	const struct wrep_claim_step s = wrep_delegation_step(w, id, before.is_writing);
+	const bool is_writing = before.is_writing || (db && has_locked_writer(db));
+	const struct wrep_claim_step s = wrep_delegation_step(w, id, is_writing);
 	const bool is_hot = s.is_hot || before.commits;
 	bool is_busy = false;
 
