@@ -34,8 +34,12 @@ def record_shared(stage, places):
         words = f"three programs, BEGIN IMMEDIATE, 99th percentile: {place} against the disk"
         stage.sheet.compare(words, run.get(place, "p99"), run.get(DISK, "p99"), "us", at_most=most)
     run = load("deferred", 1)
-    for place in places:
-        stage.sheet.record(f"three programs, plain BEGIN, failed: {place}", refused_percent(run, place), "%")
+    failed = {place: refused_percent(run, place) for place in places}
+    for place, percent in failed.items():
+        stage.sheet.record(f"three programs, plain BEGIN, failed: {place}", percent, "%")
+    if failed[DISK]:
+        words = f"three programs, plain BEGIN: failures with {CLUSTER} against the disk"
+        stage.sheet.record(words, failed[CLUSTER] / failed[DISK], at_most=3)
 
 
 def locks(stage):

@@ -140,7 +140,7 @@ class Rows:
 
     def delete(self):
         options = ["--databases", 8, "--journal", "delete"]
-        self.crowd("the same, journal_mode=DELETE", "delete", self.places() | self.file_systems, *options)
+        self.crowd("the same, journal_mode=DELETE", "delete", self.places(), *options)
 
     def bulk(self):
         rows = self.scaled(20000, 200000)
