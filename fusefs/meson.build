@@ -50,6 +50,7 @@ fusefs_sources = files(
   'core/hints.c',
   'core/inode.c',
   'core/killpriv.c',
+  'core/mapped.c',
   'core/moved.c',
   'core/pending.c',
   'core/request.c',

@@ -94,6 +94,7 @@ walrepl_sources = files(
   'file/flock.c',
   'file/flush.c',
   'file/journal.c',
+  'file/lease.c',
   'file/link.c',
   'file/list.c',
   'file/lock_calls.c',

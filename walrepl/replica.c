@@ -32,6 +32,7 @@
 #include "delegation/delegation.h"
 #include "deliver.h"
 #include "file/flock.h"
+#include "file/lease.h"
 #include "file/lock_notes.h"
 #include "file/lock_state.h"
 #include "fresh/fresh.h"
@@ -250,6 +251,7 @@ static void release(struct wrep *w)
 	wrep_phase_destroy(&w->phase);
 	wrep_queue_free(w->queue);
 	wrep_flocks_free(w);
+	wrep_leases_free(w);
 	wrep_locks_free(w);
 	wrep_delegations_free(w);
 	wrep_tables_free(w);
@@ -288,6 +290,7 @@ static void end(struct wrep *w)
 		stop(w);
 	wrep_applier_end_rest(w);
 	wrep_flocks_clear(w);
+	wrep_leases_clear(w);
 	WREP_EACH_DB(db, w) {
 		pthread_mutex_lock(&db->lock);
 		wrep_txn_drop(db, WREP_TXN_IDLE);
@@ -416,6 +419,7 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 		wrep_report_new,      wrep_tables_new,	    wrep_pins_new,   wrep_txns_new,
 		wrep_repair_new,      wrep_delegations_new, wrep_flocks_new, wrep_applier_new,
 		wrep_snapshotter_new, wrep_fresh_new,	    wrep_waits_new,  wrep_locks_new,
+		wrep_leases_new,
 	};
 	struct wrep *w = make(config);
 	bool marked = false;

@@ -8,6 +8,7 @@
 #include "core/after_write.h"
 #include "core/handle.h"
 #include "core/inode.h"
+#include "flocks.h"
 #include "node/log.h"
 #include "node/process.h"
 #include "walrepl.h"
@@ -123,6 +124,9 @@ static int start_at_path(struct fsd_pend *pend)
 	pend->request.waits_ms = WREP_WAITS_LONG;
 	wrep_paths_hold(w);
 	rv = fsd_path(pend->fs, pend->parent, pend->name, path);
+	if (!rv && pend->kind->enters == FSD_ENTERS_TO_WRITE &&
+	    wrep_flock_bars_name(w, pend->tid, path))
+		rv = -EIO;
 	if (!rv)
 		rv = pend->kind->start_at(pend, path);
 	wrep_paths_let_go(w);

@@ -6,6 +6,7 @@
 #include "core/catch_up.h"
 #include "core/handle.h"
 #include "core/inode.h"
+#include "core/mapped.h"
 #include "core/request.h"
 #include "core/settle.h"
 #include "daemon/events.h"
@@ -64,8 +65,8 @@ struct fsd *fsd_new(void)
 	d->history = fsd_history_new(fs);
 	if (fs->stop && fs->numbers && fs->place && fs->clone && d->revoked && fs->admission &&
 	    fs->inodes && fs->handles && fs->catch_up && fs->refusals && fs->ahead &&
-	    fs->caught_up && fs->settling && d->host && d->hasty && d->wish &&
-	    d->follow && d->questions && d->events && d->watch && d->vitals && d->history)
+	    fs->caught_up && fs->settling && d->host && d->hasty && d->wish && d->follow &&
+	    d->questions && d->events && d->watch && d->vitals && d->history)
 		return fs;
 	return NULL; /* and with it the process ends */
 }

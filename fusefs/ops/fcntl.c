@@ -9,9 +9,10 @@
 #include "core/admission.h"
 #include "core/handle.h"
 #include "core/inode.h"
+#include "core/mapped.h"
 #include "core/request.h"
 #include "core/signals.h"
-#include "locks.h"
+#include "leases.h"
 #include "node/process.h"
 
 static struct wrep_lock_owner owner_of(const struct fsd_handle *handle, uint64_t id)
@@ -40,13 +41,13 @@ static void reply_lock(struct fsd_pend *pend, int result)
 {
 	fsd_signals_end(pend);
 	if (fsd_enter_as(pend->fs, pend->req, false)) {
-		wrep_lock_end(pend->fs->wrep, &pend->lock);
+		wrep_lease_end(pend->fs->wrep, &pend->lock);
 		fsd_leave(pend->fs);
 	}
 	if (pend->lock.command == WREP_LOCK_TEST && (!result || result == -EAGAIN))
 		reply_test(pend, result);
 	else
-		fuse_reply_err(pend->req, -result);
+		fuse_reply_err(pend->req, result == -EROFS ? ENOLCK : -result);
 }
 
 static int start_lock(struct fsd_pend *pend)
@@ -57,7 +58,7 @@ static int start_lock(struct fsd_pend *pend)
 	if (!fsd_enter_as(fs, pend->req, false))
 		return -ENOTCONN;
 	wrep_request_begin(fs->wrep, &pend->request, &pend->op);
-	rv = wrep_lock(fs->wrep, &pend->lock, &pend->op);
+	rv = wrep_lease_lock(fs->wrep, &pend->lock, &pend->op);
 	if (rv == WREP_AGAIN) {
 		fsd_pend_count(pend, false);
 		fsd_signals_listen(pend);
@@ -76,13 +77,41 @@ static bool has_signal(struct fsd_pend *pend)
 		       : fsd_process_has_fatal_signal(pend->tid);
 }
 
+static const struct fsd_request_kind calls = {.enters = FSD_ENTERS_ITSELF,
+					      .start = start_lock,
+					      .reply = reply_lock,
+					      .has_signal = has_signal};
+
+static void reply_uncommitted(struct fsd_pend *pend, int result)
+{
+	reply_lock(pend, result ? result : -EIO);
+}
+
+/* If the mappings could not be committed, the call takes effect and fails, as it does for other writes. */
+static void resume_lock(struct fsd_pend *pend, int result)
+{
+	static const struct fsd_request_kind fails = {.enters = FSD_ENTERS_ITSELF,
+						      .start = start_lock,
+						      .reply = reply_uncommitted,
+						      .has_signal = has_signal};
+
+	fsd_request_run(pend, result ? &fails : &calls);
+}
+
+static bool guards_mappings(const struct fsd_pend *pend)
+{
+	bool guards;
+
+	if (wrep_file_kind(pend->lock.file) != WREP_DB || !fsd_enter_as(pend->fs, pend->req, false))
+		return false;
+	guards = wrep_lease_may_weaken(pend->fs->wrep, &pend->lock);
+	fsd_leave(pend->fs);
+	return guards;
+}
+
 static void serve(fuse_req_t req, const struct fuse_file_info *fi, const struct flock *lock,
 		  enum wrep_lock_command command)
 {
-	static const struct fsd_request_kind kind = {.enters = FSD_ENTERS_ITSELF,
-						     .start = start_lock,
-						     .reply = reply_lock,
-						     .has_signal = has_signal};
 	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
 	const uint64_t first = (uint64_t)lock->l_start;
 	const uint64_t last = lock->l_len ? first + (uint64_t)lock->l_len - 1 : INT64_MAX;
@@ -97,10 +126,12 @@ static void serve(fuse_req_t req, const struct fuse_file_info *fi, const struct 
 								  {first, last},
 								  lock->l_pid}}});
 
-	if (pend)
-		fsd_request_run(pend, &kind);
-	else
+	if (!pend)
 		fuse_reply_err(req, ENOLCK);
+	else if (guards_mappings(pend))
+		fsd_mapped_commit(pend, pend->tid, resume_lock);
+	else
+		fsd_request_run(pend, &calls);
 }
 
 void fsd_op_getlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *lock)
@@ -132,6 +163,7 @@ void fsd_fcntl_close(struct fsd_pend *pend)
 	if (!fs->cluster_locks || !fsd_enter_as(fs, pend->req, false))
 		return;
 	wrep_locks_close(fs->wrep, pend->handle->inode->id, &owner);
+	wrep_leases_trim(fs->wrep, pend->handle->inode->id);
 	fsd_leave(fs);
 }
 
@@ -142,5 +174,6 @@ void fsd_fcntl_release(fuse_req_t req, const struct fsd_handle *handle)
 	if (!fs->cluster_locks || !fsd_enter_as(fs, req, false))
 		return;
 	wrep_locks_release(fs->wrep, handle->inode->id, &handle->wrep);
+	wrep_leases_trim(fs->wrep, handle->inode->id);
 	fsd_leave(fs);
 }

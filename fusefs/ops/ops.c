@@ -74,7 +74,6 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 #ifdef FUSE_HAS_INTERRUPT_OP
 static void op_interrupt(void *fs, uint64_t unique)
 {
-	fsd_op_interrupt(fs, unique);
 	fsd_signals_interrupt(unique);
 }
 #endif

@@ -65,13 +65,6 @@ void fsd_op_locked_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fu
 void fsd_op_locked_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
 void fsd_op_locked_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
 
-/* The kernel has interrupted the request with this number. [any thread] */
-void fsd_op_interrupt(void *fs, uint64_t unique);
-
-/* Waits for the commits of shared mappings that unlocks have begun; later ones fail. The session must still answer
- * requests. [main thread] */
-void fsd_mapped_stop(void);
-
 /* ---- fcntl.c ------------------------------------------------------------------------------------ */
 
 struct fsd_handle;

@@ -139,6 +139,7 @@ struct wrep {
 	struct wrep_applier *applier;			    /* apply/ */
 	struct wrep_repair *repair;			    /* repair/ */
 	struct wrep_flocks *flocks;			    /* file/ */
+	struct wrep_leases *leases;			    /* file/ */
 	struct wrep_locks *locks;			    /* file/ */
 	struct wrep_promotion *promotions GUARDED_BY(lock); /* file/ */
 };

@@ -75,8 +75,8 @@ struct wrep_flock {
 	bool is_lease;
 	const struct wrep_handle *via; /* of a range lease: its I/O fails after a loss; or NULL */
 	uint64_t number;	       /* 0 for a range lease */
-	struct wrep_file *file; /* a reference */
-	uint64_t id;		/* of the file, if its locks can hold across the cluster; else 0 */
+	struct wrep_file *file;	       /* a reference */
+	uint64_t id; /* of the file, if its locks can hold across the cluster; else 0 */
 	TAILQ_HEAD(, wrep_flock_call) calls;
 	enum wrep_flock_step step;
 	unsigned fence_rounds; /* of the first call */
@@ -1004,6 +1004,10 @@ void wrep_flock_closing(struct wrep *w, const struct wrep_handle *handle)
 	l = find(w, handle);
 	if (l)
 		l->claim.leaving_until_ms = rlog_clock_ms() + CLOSING_MS;
+	if (w->flocks->lease_count)
+		TAILQ_FOREACH(l, &w->flocks->all, link)
+			if (l->via == handle)
+				l->claim.leaving_until_ms = rlog_clock_ms() + CLOSING_MS;
 	wrep_delegations_leave_flock(w);
 }
 
@@ -1091,6 +1095,37 @@ bool wrep_flock_is_lost(struct wrep *w, const struct wrep_handle *handle)
 	return lost;
 }
 
+/* A program that guards a directory with a lock never writes the locked file, so it would not notice the loss. */
+static bool bars_process(const struct wrep_flock_claims *claims, const struct wrep_flock *l)
+{
+	return l->w->config.cluster_locks && l->claim.is_exclusive && TAILQ_EMPTY(&l->calls) &&
+	       is_lost(claims, l);
+}
+
+/* Any process, if that is 0. */
+static bool is_barred(struct wrep *w, pid_t process)
+{
+	const struct wrep_flock_claims *claims = wrep_delegations_enter_flock(w);
+	const struct wrep_flock *l;
+	bool is = false;
+
+	TAILQ_FOREACH(l, &w->flocks->all, link)
+		is |= (!process || l->claim.process == (uint32_t)process) &&
+		      bars_process(claims, l);
+	wrep_delegations_leave_flock(w);
+	return is;
+}
+
+bool wrep_flock_bars_name(struct wrep *w, pid_t tid, const char *path)
+{
+	enum wrep_kind kind;
+
+	if (!w->config.cluster_locks || !tid || !w->flocks->count || !is_barred(w, 0))
+		return false;
+	kind = wrep_name_resolve(w, path, NULL);
+	return (kind == WREP_DB || kind == WREP_LOCAL) && is_barred(w, process_of(w, tid));
+}
+
 static void note_written(struct wrep_flock *l, uint64_t id)
 {
 	for (unsigned i = 0; i < WREP_FLOCK_WRITTEN_MAX; i++)
@@ -1119,10 +1154,7 @@ bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op)
 			continue;
 		if (id_in(l->claim.file) != db->id)
 			note_written(l, db->id);
-		/* A program that guards a directory with a lock never writes the locked file, so it would not notice. */
-		if (w->config.cluster_locks && l->claim.is_exclusive && TAILQ_EMPTY(&l->calls) &&
-		    is_lost(claims, l))
-			admits = false;
+		admits &= !bars_process(claims, l);
 	}
 	wrep_delegations_leave_flock(w);
 	return admits;

@@ -41,6 +41,9 @@ void wrep_flock_release(struct wrep *w, const struct wrep_handle *handle);
 
 /* Has the handle lost its lock with the lease? Then its I/O must fail. [also under a database's lock] */
 bool wrep_flock_is_lost(struct wrep *w, const struct wrep_handle *handle);
+/* With `cluster_locks`: has the process of thread `tid` lost an exclusive lock, so that it must not create, rename or remove
+ * `path`? Another program may have taken over the files that the lock guards. SQLite's side files are exempt. */
+bool wrep_flock_bars_name(struct wrep *w, pid_t tid, const char *path);
 /* Has the process of thread `tid` taken an exclusive lock on the file? [also under a database's lock] */
 bool wrep_flock_is_exclusive(struct wrep *w, uint64_t number, pid_t tid);
 

@@ -58,6 +58,8 @@ struct wrep_lock_request {
 	struct wrep_lock found; /* out, of a test that ends with -EAGAIN */
 	bool is_dry; /* private, like the next: the attempt sets no lock, and returns 0 where it would */
 	struct wrep_lock_wait wait;
+	struct wrep_lease *lease; /* these two are private to walrepl/file/lease.c */
+	unsigned lease_step;
 };
 
 /* Makes one attempt (requests.h). Returns 0, WREP_AGAIN or -errno, and never WREP_PENDING. No lock held.

@@ -1,0 +1,439 @@
+/* See include/leases.h. A call that sets a lock first waits until no lock of this node is in its way, so that a waiting program holds
+ * no lease. It then gets a lease, pins it, and sets the lock. After every change, wrep_leases_trim() compares the owner's leases with
+ * its locks. A call that weakens a lock is answered when its lease has followed, which commits what was written.
+ *
+ *	ASKING --> HELD <--> LOWERING
+ *	   |        |
+ *	   v        v
+ *	 ENDED <-- ENDING
+ *
+ * A shared lease cannot become exclusive, so an owner that raises a lock has two leases for a moment.
+ */
+#include "file/lease.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/file.h>
+#include "base/phase.h"
+#include "base/wrep.h"
+#include "file/flock.h"
+#include "flocks.h"
+#include "leases.h"
+#include "requests.h"
+#include "scope.h"
+#include "txn/waits.h"
+
+#define BUCKETS 256
+#define SIGNALS_MS 20 /* how often a waiting caller is checked for signals */
+
+struct wrep_lease {
+	struct wrep_op op;	 /* first; of the call that is under way */
+	struct wrep_handle name; /* only its address matters */
+	struct wrep *w;
+	struct wrep_file *file; /* a reference */
+	uint64_t number;
+	bool is_test;
+	/* The lock of all leases guards the rest. */
+	enum { ASKING, HELD, LOWERING, ENDING, ENDED } state;
+	struct wrep_lock_owner owner;
+	bool is_exclusive;
+	int result;    /* of the last call */
+	unsigned pins; /* requests that are about to set a lock under it */
+	unsigned refs; /* these, others that wait for it, and one until it has ENDED */
+	LIST_ENTRY(wrep_lease) link;
+};
+
+struct wrep_leases {
+	pthread_mutex_t lock; /* before that of the lock table */
+	LIST_HEAD(, wrep_lease) buckets[BUCKETS] GUARDED_BY(lock);
+	_Atomic unsigned count;
+	_Atomic uint64_t changes;
+};
+
+/* r->lease_step: what the request does with r->lease. */
+enum { PINS, AWAITS_TRIM, TESTS_EXCLUSIVE, TESTS_SHARED };
+
+#define EACH_LEASE(l, all, file_number)                                 \
+	LIST_FOREACH(l, &(all)->buckets[(file_number) % BUCKETS], link) \
+		if ((l)->number == (file_number))
+#define EACH_OF_OWNER(l, all, of) \
+	EACH_LEASE(l, all, (of)->number) if ((l)->owner.id == (of)->owner.id)
+
+int wrep_leases_new(struct wrep *w)
+{
+	w->leases = calloc(1, sizeof *w->leases);
+	if (!w->leases)
+		return -ENOMEM;
+	pthread_mutex_init(&w->leases->lock, NULL);
+	return 0;
+}
+
+/* No other thread knows them any more. */
+void wrep_leases_clear(struct wrep *w) UNCHECKED
+{
+	struct wrep_lease *l;
+
+	for (unsigned i = 0; w->leases && i < BUCKETS; i++) {
+		while ((l = LIST_FIRST(&w->leases->buckets[i]))) {
+			LIST_REMOVE(
+				l,
+				link); // NOLINT(clang-analyzer-unix.Malloc): it has left the list
+			wrep_file_unref(l->file);
+			free(l);
+		}
+	}
+}
+
+void wrep_leases_free(struct wrep *w)
+{
+	free(w->leases);
+	w->leases = NULL;
+}
+
+/* ---- one lease ----------------------------------------------------------------------------------- */
+
+static void unref(struct wrep_lease *l)
+{
+	struct wrep_leases *all = l->w->leases;
+	bool is_last;
+
+	pthread_mutex_lock(&all->lock);
+	assert(l->refs > l->pins);
+	is_last = !--l->refs;
+	if (is_last)
+		LIST_REMOVE(l, link);
+	pthread_mutex_unlock(&all->lock);
+	if (!is_last)
+		return;
+	all->count--;
+	wrep_flock_release(l->w, &l->name); /* another lease may get the address */
+	wrep_file_unref(l->file);
+	free(l);
+}
+
+static void call_ended(struct wrep_op *op, int result)
+{
+	struct wrep_lease *l = (struct wrep_lease *)op;
+	const uint64_t number = l->number;
+	struct wrep *w = l->w;
+	bool is_held;
+
+	pthread_mutex_lock(&w->leases->lock);
+	assert(l->state != HELD && l->state != ENDED);
+	is_held = l->state == LOWERING || (l->state == ASKING && !result && !l->is_test);
+	l->state = is_held ? HELD : ENDED;
+	l->result = result;
+	pthread_mutex_unlock(&w->leases->lock);
+	w->leases->changes++;
+	wrep_waits_look(w);
+	if (is_held)
+		wrep_leases_trim(w, number);
+	else
+		unref(l);
+}
+
+/* The caller has set the state, and has a reference. */
+static void call(struct wrep_lease *l, int operation)
+{
+	const int rc = wrep_range_lease(l->w, &l->name, l->file, operation, &l->op);
+
+	if (rc != WREP_PENDING)
+		call_ended(&l->op, rc);
+}
+
+/* Begins to get a new lease for the request. `operation` is that of wrep_range_lease(). 0 or -ENOLCK. */
+static int ask(struct wrep *w, struct wrep_lock_request *r, const struct wrep_op *op, int operation)
+{
+	struct wrep_lease *l = malloc(sizeof *l);
+
+	if (!l)
+		return -ENOLCK;
+	*l = (struct wrep_lease){.op = {.done = call_ended, .handle = op->handle, .tid = op->tid},
+				 .w = w,
+				 .file = wrep_file_ref(r->file),
+				 .number = r->number,
+				 .owner = r->owner,
+				 .is_test = operation & WREP_LEASE_TESTS,
+				 .is_exclusive = operation & LOCK_EX,
+				 .pins = r->lease_step == PINS,
+				 .refs = 2};
+	w->leases->count++;
+	pthread_mutex_lock(&w->leases->lock);
+	LIST_INSERT_HEAD(&w->leases->buckets[l->number % BUCKETS], l, link);
+	pthread_mutex_unlock(&w->leases->lock);
+	r->lease = l;
+	call(l, operation);
+	return 0;
+}
+
+/* ---- giving back --------------------------------------------------------------------------------- */
+
+static bool covers(const struct wrep_lease *l, int type)
+{
+	return l->state == HELD && (l->is_exclusive || type != F_WRLCK);
+}
+
+static bool is_spare(struct wrep_leases *all, const struct wrep_lease *l, int strongest)
+	REQUIRES(all->lock)
+{
+	const struct wrep_lease *other;
+
+	EACH_OF_OWNER(other, all, l)
+	if (other != l && covers(other, strongest))
+		return true;
+	return strongest == F_UNLCK;
+}
+
+/* A lease that is stronger than it needs to be, with a reference and its next state; or NULL. */
+static struct wrep_lease *take_excess(struct wrep *w, uint64_t number, int *operation)
+{
+	struct wrep_leases *all = w->leases;
+	struct wrep_lease *l;
+	LOCK_SCOPE(all->lock);
+
+	EACH_LEASE(l, all, number)
+	{
+		if (l->state != HELD || l->pins)
+			continue;
+		const int strongest = wrep_locks_strongest(w, number, &l->owner);
+
+		if (is_spare(all, l, strongest))
+			l->state = ENDING;
+		else if (l->is_exclusive && strongest == F_RDLCK)
+			l->state = LOWERING;
+		else
+			continue;
+		*operation = l->state == ENDING ? LOCK_UN : LOCK_SH;
+		l->is_exclusive = false;
+		l->refs++;
+		return l;
+	}
+	return NULL;
+}
+
+void wrep_leases_trim(struct wrep *w, uint64_t number)
+{
+	struct wrep_lease *l;
+	int operation;
+
+	while (w->leases->count && (l = take_excess(w, number, &operation))) {
+		call(l, operation);
+		unref(l); // NOLINT(clang-analyzer-unix.Malloc): take_excess() has added a reference
+	}
+}
+
+/* The request lets go of r->lease, and withdraws it if it is still asking. */
+static void let_go(struct wrep *w, struct wrep_lock_request *r)
+{
+	struct wrep_lease *l = r->lease;
+	bool is_asking;
+
+	if (!l)
+		return;
+	r->lease = NULL;
+	pthread_mutex_lock(&w->leases->lock);
+	l->pins -= r->lease_step == PINS;
+	is_asking = l->state == ASKING;
+	pthread_mutex_unlock(&w->leases->lock);
+	if (is_asking)
+		wrep_flock_withdraw(w, &l->op);
+	unref(l);
+}
+
+static void give_back(struct wrep *w, struct wrep_lock_request *r)
+{
+	if (!r->lease)
+		return;
+	let_go(w, r);
+	wrep_leases_trim(w, r->number);
+}
+
+void wrep_lease_end(struct wrep *w, struct wrep_lock_request *r)
+{
+	wrep_lock_end(w, r);
+	give_back(w, r);
+}
+
+/* ---- a call -------------------------------------------------------------------------------------- */
+
+/* The result of the last call for r->lease, or WREP_AGAIN while the request waits for that. */
+static int await(struct wrep *w, const struct wrep_lock_request *r, struct wrep_op *op)
+{
+	const uint64_t seen = w->leases->changes;
+	const struct wrep_lease *l = r->lease;
+	bool is_busy;
+	int result;
+
+	pthread_mutex_lock(&w->leases->lock);
+	is_busy = l->state != HELD && l->state != ENDED;
+	result = l->result;
+	pthread_mutex_unlock(&w->leases->lock);
+	return is_busy ? wrep_wait_change(op, &w->leases->changes, seen, SIGNALS_MS) : result;
+}
+
+/* The owner's strongest lease that is held, with a reference; or NULL. */
+static struct wrep_lease *best_held(struct wrep *w, const struct wrep_lock_request *r)
+{
+	struct wrep_lease *l, *best = NULL;
+
+	if (!w->leases->count)
+		return NULL;
+	LOCK_SCOPE(w->leases->lock);
+	EACH_OF_OWNER(l, w->leases, r)
+	{
+		l->owner =
+			r->owner; /* the kernel uses an ID again, perhaps before the last RELEASE */
+		if (l->state == HELD && (!best || l->is_exclusive))
+			best = l;
+	}
+	if (best)
+		best->refs++;
+	return best;
+}
+
+/* The request takes over the reference of `l`, if that is held and at least as strong as `type`. */
+static bool pin(struct wrep_lease *l, struct wrep_lock_request *r, int type)
+{
+	LOCK_SCOPE(l->w->leases->lock);
+
+	if (!covers(l, type))
+		return false;
+	l->pins++;
+	l->result = 0;
+	r->lease = l;
+	return true;
+}
+
+/* For a call that needs no lease, but may end one: it is then that call which waits for the end, and reports a failure. */
+static void pin_best(struct wrep *w, struct wrep_lock_request *r)
+{
+	struct wrep_lease *l = best_held(w, r);
+
+	if (l && !pin(l, r, F_UNLCK))
+		unref(l);
+}
+
+bool wrep_lease_may_weaken(struct wrep *w, const struct wrep_lock_request *r)
+{
+	const bool weakens = r->command != WREP_LOCK_TEST && r->lock.type != F_WRLCK;
+	struct wrep_lease *l = weakens ? best_held(w, r) : NULL;
+	bool may;
+
+	if (!l)
+		return false;
+	pthread_mutex_lock(&w->leases->lock);
+	may = l->is_exclusive || r->lock.type == F_UNLCK;
+	pthread_mutex_unlock(&w->leases->lock);
+	may = may && !wrep_flock_is_lost(w, &l->name);
+	unref(l);
+	return may;
+}
+
+/* Pins a lease, or begins to get one. */
+static int find_lease(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op)
+{
+	struct wrep_lease *l = best_held(w, r);
+	int rc, operation = r->lock.type == F_WRLCK ? LOCK_EX : LOCK_SH;
+
+	if (l) {
+		const bool is_lost = wrep_flock_is_lost(w, &l->name);
+
+		if (!is_lost && pin(l, r, r->lock.type))
+			return 0;
+		unref(l);
+		if (is_lost)
+			return -EIO;
+	}
+	if (wrep_closing(w))
+		return -ENOLCK;
+	if (op->request)
+		op->request->waits_ms = WREP_WAITS_LONG; /* for the creation of a new file */
+	rc = wrep_flock_share_file(r->file, op);
+	if (rc)
+		return rc;
+	r->is_dry = true;
+	rc = wrep_lock(w, r, op);
+	r->is_dry = false;
+	if (rc)
+		return rc;
+	if (r->command == WREP_LOCK_TRY)
+		operation |= LOCK_NB;
+	if (operation == LOCK_EX && wrep_locks_strongest(w, r->number, &r->owner) == F_RDLCK)
+		operation |= WREP_LEASE_RAISES;
+	return ask(w, r, op, operation);
+}
+
+/* 0 when the request has pinned a lease that is held. */
+static int get_lease(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op)
+{
+	int rc = 0;
+
+	if (!r->lease)
+		rc = find_lease(w, r, op);
+	else if (r->command == WREP_LOCK_WAIT && op->request->has_signal(op->request))
+		rc = -EINTR;
+	if (rc)
+		return rc;
+	rc = await(w, r, op);
+	return rc == -EAGAIN && r->command == WREP_LOCK_WAIT ? -EDEADLK : rc;
+}
+
+/* No lock of this node is in the way. The leader knows no ranges, and so a lock on another node covers the file. */
+static int test(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op)
+{
+	const bool is_exclusive = r->lease_step == TESTS_EXCLUSIVE;
+	int rc = 0;
+
+	if (!r->lease)
+		rc = ask(w, r, op, (is_exclusive ? LOCK_EX : LOCK_SH) | LOCK_NB | WREP_LEASE_TESTS);
+	if (!rc)
+		rc = await(w, r, op);
+	if (is_exclusive && rc == -EAGAIN) { /* the second test finds out the lock's type */
+		let_go(w, r);
+		r->lease_step = TESTS_SHARED;
+		return test(w, r, op);
+	}
+	if (rc != -EAGAIN && (rc || is_exclusive || r->lock.type != F_WRLCK))
+		return rc;
+	r->found = (struct wrep_lock){rc ? F_WRLCK : F_RDLCK, {0, INT64_MAX}, 0};
+	return -EAGAIN;
+}
+
+int wrep_lease_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op)
+{
+	bool is_leased;
+	int rc = 0;
+
+	if (r->lease_step != PINS)
+		return r->lease_step == AWAITS_TRIM ? await(w, r, op) : test(w, r, op);
+	if (r->owner.is_daemon || (r->file->kind != WREP_DB && r->file->kind != WREP_LOCAL))
+		return wrep_lock(w, r, op);
+	is_leased = r->lease ||
+		    (r->lock.type != F_UNLCK && wrep_lease_is_needed(r->file, &r->lock.bytes));
+	if (r->command == WREP_LOCK_TEST) {
+		rc = wrep_lock(w, r, op);
+		if (rc || !is_leased)
+			return rc;
+		r->lease_step = r->lock.type == F_WRLCK ? TESTS_EXCLUSIVE : TESTS_SHARED;
+		return test(w, r, op);
+	}
+	if (is_leased)
+		rc = get_lease(w, r, op);
+	else
+		pin_best(w, r);
+	if (rc)
+		return rc;
+	rc = wrep_lock(w, r, op);
+	if (rc || !r->lease) {
+		give_back(w, r);
+		return rc;
+	}
+	pthread_mutex_lock(&w->leases->lock);
+	r->lease->pins--;
+	pthread_mutex_unlock(&w->leases->lock);
+	r->lease_step = AWAITS_TRIM;
+	wrep_leases_trim(w, r->number);
+	return await(w, r, op);
+}
