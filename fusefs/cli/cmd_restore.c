@@ -340,11 +340,12 @@ static int first_pass(struct restore *r)
  *   nothing is ever overwritten.
  *
  * A node that may not write cannot get the marker, and cannot see that the leader has found nothing to restore. So it reads the
- * source too. If that has files, it waits until the cluster has them, or until it may write.
+ * source too. If that has data, it waits until the cluster has it, or until it may write.
  */
 
-/* Asks the daemon, whose counts leave out directories and local files. `is_locked`: this process has locked the marker, which
- * is not counted. Returns 1 if the cluster has data, 0, or -errno after a line. */
+/* Asks the daemon, whose counts leave out directories and local files. Empty files are no data either: the marker of a restore
+ * that fails its checks is one, and can be gone at the next look. `is_locked`: this process has locked the marker.
+ * Returns 1 if the cluster has data, 0, or -errno after a line. */
 static int has_data(const struct restore *r, bool is_locked)
 {
 	json_auto_t *status =
@@ -364,7 +365,7 @@ static int has_data(const struct restore *r, bool is_locked)
 		return -ENOLCK;
 	}
 	return json_array_size(json_object_get(status, "databases")) ||
-	       fsd_client_number(json_object_get(status, "files"), "count") > is_locked;
+	       fsd_client_number(json_object_get(status, "files"), "bytes");
 }
 
 /* Sets r->marker_fd. Returns 0, -EAGAIN if another process has or had the marker, or -errno after a line. */
@@ -566,10 +567,10 @@ static int print_skipped(const char *why)
 }
 
 /* Would has_data() see the members? */
-static bool has_files(const struct restore *r)
+static bool source_has_data(const struct restore *r)
 {
 	for (size_t i = 0; i < r->count; i++)
-		if (S_ISREG(r->members[i].type))
+		if (r->members[i].bytes)
 			return true;
 	return false;
 }
@@ -599,8 +600,8 @@ static int restore_source(struct restore *r)
 
 	if (first_pass(r))
 		return FSD_EXIT_FAILED;
-	if (r->defers && !has_files(r))
-		return print_skipped("the source has no files");
+	if (is_marked && !r->resumes && !source_has_data(r))
+		return print_skipped("the source has no data");
 	rv = r->defers ? claim(r) : 0;
 	if (rv > 0)
 		return print_skipped("the cluster is not empty");

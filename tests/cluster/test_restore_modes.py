@@ -146,7 +146,7 @@ def test_if_empty_restores_once_although_three_nodes_start_and_one_restore_is_ki
         subprocess.run(["sh", "-c", 'rm -rf "$1"/*', "sh", second.mnt], check=True, timeout=60)
 
 
-def test_if_empty_on_a_node_that_may_not_write_waits_only_for_a_source_with_files(workspace):
+def test_if_empty_on_a_node_that_may_not_write_waits_only_for_a_source_with_data(workspace):
     cluster = Cluster(workspace, 2, options=[LEADER_ONLY]).start()
     leader, follower = cluster.wait_leader(), cluster.followers()[0]
     empty, full, err = (workspace.base / name for name in ("empty.tar", "full.tar", "err"))
@@ -155,7 +155,10 @@ def test_if_empty_on_a_node_that_may_not_write_waits_only_for_a_source_with_file
     succeeds("backup", leader.mnt, full)
     leader.path("a.db").unlink()
     until("the cluster is empty", lambda: not follower.status()["databases"])
-    assert "has no files" in succeeds("restore", empty, follower.mnt, "--if-empty").out
+    leader.path("nothing").touch()  # like the marker of a restore that fails, and that is gone at the next look
+    assert "has no data" in succeeds("restore", empty, follower.mnt, "--if-empty").out
+    assert "has no data" in succeeds("restore", empty, leader.mnt, "--if-empty").out
+    assert os.listdir(leader.mnt) == ["nothing"]
     assert "does not exist" in succeeds("restore", f"{empty}.not", follower.mnt, "--if-empty", "--if-exists").out
 
     with open(err, "wb") as errors:
