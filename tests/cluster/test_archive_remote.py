@@ -18,12 +18,15 @@ from test_archive import Archiver, files, restore
 class Directory:
     """A remote whose name needs quoting. It records each download in `log`."""
 
+    base_every = "200ms"  # no faster than it takes uploads
+
     def __init__(self, workspace):
         self.path = workspace.base / "the store"
         self.path.mkdir()
         self.log = workspace.base / "downloads"
         store = shlex.quote(str(self.path))
         self.upload, self.list, self.download = f'cp "$1" {store}', f"ls -l {store}", f'cp {store}/"$1" "$2"'
+        self.delete = f'rm {store}/"$1"'
 
     def names(self):
         return run(["sh", "-c", self.list], 120).out.split()
@@ -44,6 +47,8 @@ class Directory:
 
 class S3(Directory):
     """SeaweedFS and rclone, in a network namespace that has no way out."""
+
+    base_every = "10s"
 
     def __init__(self, workspace, programs, ports):
         self.log = workspace.base / "downloads"
@@ -77,6 +82,7 @@ class S3(Directory):
         self.upload = f'{rclone} copy "$1" store:bucket/app'
         self.list = f"{rclone} lsf store:bucket/app"
         self.download = f'{rclone} copyto "store:bucket/app/$1" "$2"'
+        self.delete = f'{rclone} deletefile "store:bucket/app/$1"'
 
 
 def s3_programs():
@@ -292,18 +298,20 @@ def test_killed_restore_leaves_no_download(workspace):
     until("nothing is left", lambda: not list_of(temp), 60)
 
 
-def test_keep_expires_the_uploaded_files_that_no_moment_needs(workspace, node):
-    remote, out, refuse = Directory(workspace), workspace.base / "out", workspace.base / "refuse"
-    delete = f'test ! -e {refuse} && rm {shlex.quote(str(remote.path))}/"$1"'
+@pytest.mark.limit(900)
+def test_keep_expires_the_uploaded_files_that_no_moment_needs(workspace, node, remote):
+    out, refuse = workspace.base / "out", workspace.base / "refuse"
+    delete = f"test ! -e {refuse} && {remote.delete}"
     expiry = ["--keep", "1ms", "--list", f"{remote.list}; {remote.list}", "--delete", delete]
     assert run([PROGRAM, "archive", node.mnt, out, *expiry]).code == 2, "nothing is uploaded"
     refuse.touch()
-    (remote.path / "notes").write_text("of somebody else")
-    archiver = start(workspace, node, remote, "--base-every", "200ms", *expiry)
-    first = files(remote.path, "base")[0][2]
-    other_cluster = Path(shutil.copy(first, remote.path / f"00000000{first.name[8:]}"))
-    old_log = remote.path / f"{first.name[:8]}-log-{1:012}-{2:012}-00000000-20200101T000000.000Z.tar.zst"
-    old_log.touch()
+    archiver = start(workspace, node, remote, "--base-every", remote.base_every, *expiry)
+    first = min(name for name in remote.names() if "-base-" in name)
+    old_log = f"{first[:8]}-log-{1:012}-{2:012}-00000000-20200101T000000.000Z.tar.zst"
+    expired, foreign = {first, old_log}, {"notes", f"00000000{first[8:]}"}
+    for name in (old_log, *foreign):
+        (workspace.base / name).write_text("of somebody else")
+        assert run(["sh", "-c", remote.upload, "-", workspace.base / name], 120).code == 0
     rows_written = []
 
     def after_more_commits(check):
@@ -311,9 +319,9 @@ def test_keep_expires_the_uploaded_files_that_no_moment_needs(workspace, node):
         commit(node, rows_written[-1])
         return check()
 
-    until("the failure is logged", lambda: after_more_commits(lambda: "cannot delete" in archiver.log.read_text()), 60)
-    assert first.exists() and old_log.exists()
+    until("the failure is logged", lambda: after_more_commits(lambda: "cannot delete" in archiver.log.read_text()), 120)
+    assert expired <= set(remote.names())
     refuse.unlink()
-    until("they have expired", lambda: after_more_commits(lambda: not first.exists() and not old_log.exists()), 60)
-    assert archiver.end() == 0 and (remote.path / "notes").exists() and other_cluster.exists()
+    until("they have expired", lambda: after_more_commits(lambda: not expired & set(remote.names())), 120)
+    assert archiver.end() == 0 and foreign <= set(remote.names())
     assert remote.restore(out).code == 0 and rows(out) == ",".join(rows_written)
