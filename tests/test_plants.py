@@ -10,6 +10,11 @@ import pytest
 SIMULATOR = Path(__file__).resolve().parents[1] / "build" / "tests" / "sim" / "dqlitefs-world"
 SEEDS = 1000  # at most: a run ends at its first finding
 NAMED = ["ack-before-majority", "lost-journal", "apply-out-of-order", "reader-not-awaited"]
+# The plants that need another mode than the default.
+SETTINGS = {
+    "writer-not-parked": ["--set", "cluster-locks=1"],
+    "stale-node-serves": ["--set", "strict=1"],
+}
 SOAK = os.environ.get("DQLITEFS_SOAK") == "1"  # looks for all plants; some take hundreds of seeds
 
 
@@ -27,10 +32,11 @@ def test_plants_are_listed():
 
 @pytest.mark.parametrize("plant", PLANTS if SOAK else NAMED)
 def test_planted_fault_is_found_by_a_seed_that_passes_without_it(plant):
-    status, output = simulate("--plant", plant, "--seeds", SEEDS)
+    settings = SETTINGS.get(plant, [])
+    status, output = simulate("--plant", plant, "--seeds", SEEDS, *settings)
     assert status == 1, output
     print(output)
-    status, output = simulate("--seed", re.search(r"^seed (\d+):", output, re.M)[1])
+    status, output = simulate("--seed", re.search(r"^seed (\d+):", output, re.M)[1], *settings)
     assert status == 0, output
 
 

@@ -53,10 +53,12 @@ world_wraps += [
   'wrep_flock_claims_ask',
   'wrep_fresh_tick',
   'wrep_gate_commit',
+  'wrep_lock',
   'wrep_lock_file_admit',
   'wrep_lost_add',
   'wrep_propose',
   'wrep_shm_spoil',
   'wrep_users_lose',
   'wrep_version_clear',
+  'wrep_wait_fresh',
 ]

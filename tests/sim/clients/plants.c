@@ -6,7 +6,9 @@
 #include "delegation/delegation.h"
 #include "delegation/flock.h"
 #include "fresh/gate.h"
+#include "locks.h"
 #include "record/entry.h"
+#include "strict_reads.h"
 #include "txn/commit.h"
 #include "txn/exclusive.h"
 #include "txn/lost.h"
@@ -34,6 +36,8 @@ const struct sim_plant clients_plants[] = {
 	{"reader-not-registered", "an open returns before the holder knows of the new reader"},
 	{"lookup-not-caught-up", "a lookup does not ask the leader what is committed"},
 	{"source-not-checked", "a rename or removal does not tell the log which name it has meant"},
+	{"writer-not-parked", "with cluster locks, a lock call fails where it should wait"},
+	{"stale-node-serves", "with strict reads, a stale node answers"},
 	{NULL, NULL},
 };
 
@@ -144,6 +148,24 @@ void __wrap_rlog_submit(struct rlog *log, struct rlog_request *req)
 {
 	req->single_term |= sim_planted("entry-not-resent");
 	__real_rlog_submit(log, req);
+}
+
+/* ---- cluster locks ---- */
+
+WRAP(wrep_lock);
+int __wrap_wrep_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op)
+{
+	const int rv = __real_wrep_lock(w, r, op);
+
+	return rv == WREP_AGAIN && r->command == WREP_LOCK_TRY && sim_planted("writer-not-parked")
+		       ? -EAGAIN
+		       : rv;
+}
+
+WRAP(wrep_wait_fresh);
+int __wrap_wrep_wait_fresh(struct wrep *w, struct wrep_op *op)
+{
+	return sim_planted("stale-node-serves") ? 0 : __real_wrep_wait_fresh(w, op);
 }
 
 /* ---- regular files ---- */
