@@ -6,7 +6,6 @@
 #include <fcntl.h>
 #include <string.h>
 #include <unistd.h>
-#include "base/io.h"
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/backlog.h"
@@ -16,9 +15,6 @@
 
 #define PIECE_BYTES (128 << 10)
 #define PIECES_MOST 8192
-#define LARGE_BYTES (8 << 20)
-#define FLUSH_BYTES (1 << 20)
-#define FLUSH_AFTER_NS 1000000
 #define TRIM_BATCHES 8 /* in one call: the snapshotter has other work */
 
 /* A sync failed. What the kernel had of the file may be gone by now, and the next sync would succeed all
@@ -34,51 +30,20 @@ int wrep_db_sync_failed(struct wrep_db *db)
 	return rc;
 }
 
-/* Pieces that are written only reach the disk's cache, and a commit's flush waits for all of that cache. The longer one flush
- * takes, the more the next one finds. So a large file flushes after itself, and thereby goes at the pace of the medium. */
-struct flusher {
-	int dir_fd;
-	int fd;		 /* an empty file, whose sync flushes the disk and writes nothing; or -1 */
-	off_t at;	 /* how far the pieces had come at the last flush */
-	uint64_t end_ns; /* when that was over */
-};
-
-/* Pieces that were clean take no time, and need no flush. Without a descriptor the sync is only less gentle. */
-static int flush_if_due(struct flusher *f, off_t at)
-{
-	if (at - f->at < FLUSH_BYTES || rlog_clock_ns() - f->end_ns < FLUSH_AFTER_NS)
-		return 0;
-	if (f->fd < 0)
-		f->fd = openat(f->dir_fd, ".", O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600);
-	if (f->fd >= 0 && fdatasync(f->fd) < 0 && !wrep_is_shortage(-errno))
-		return -1;
-	f->at = at;
-	f->end_ns = rlog_clock_ns();
-	return 0;
-}
-
 /* Commits wait for what the disk is at, and a sync gives it all that was written of a file at once. So write it in small
  * pieces first, one after the other. Of a large file in fewer, since each is a call. What fails here counts as a sync that
  * failed: the kernel tells of an error once for a descriptor, and not again at the sync. 0, or -1 with errno. */
-static int write_gently(const struct wrep *w, int fd)
+static int write_gently(int fd)
 {
 	const off_t size = lseek(fd, 0, SEEK_END);
 	const off_t piece = size / PIECES_MOST > PIECE_BYTES ? size / PIECES_MOST : PIECE_BYTES;
-	struct flusher flusher = {.dir_fd = w->config.state_fd, .fd = -1};
-	int rc = 0, error;
 
-	for (off_t at = 0; at < size && size > piece && !rc; at += piece) {
-		rc = sync_file_range(fd, at, piece,
-				     SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE |
-					     SYNC_FILE_RANGE_WAIT_AFTER);
-		if (!rc && size > LARGE_BYTES)
-			rc = flush_if_due(&flusher, at);
-	}
-	error = errno;
-	if (flusher.fd >= 0)
-		close(flusher.fd);
-	errno = error;
-	return rc;
+	for (off_t at = 0; at < size && size > piece; at += piece)
+		if (sync_file_range(fd, at, piece,
+				    SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE |
+					    SYNC_FILE_RANGE_WAIT_AFTER) < 0)
+			return -1;
+	return 0;
 }
 
 void wrep_sync_start(int fd)
@@ -89,8 +54,7 @@ void wrep_sync_start(int fd)
 
 int wrep_db_sync(struct wrep_db *db, const struct wrep_synced *s)
 {
-	if (write_gently(db->w, s->files[0]->fd) < 0 ||
-	    (s->files[1] && write_gently(db->w, s->files[1]->fd) < 0))
+	if (write_gently(s->files[0]->fd) < 0 || (s->files[1] && write_gently(s->files[1]->fd) < 0))
 		return wrep_db_sync_failed(db);
 	/* The file's mode and owner are part of the database: not fdatasync(). */
 	if (fsync(s->files[0]->fd) < 0 || (s->files[1] && fdatasync(s->files[1]->fd) < 0) ||
