@@ -1,4 +1,4 @@
-/* Programs on all nodes read and rewrite one file under flock.
+/* Programs on all nodes read and rewrite one file under flock, or with --locks=cluster also under POSIX and OFD locks.
  *
  * The file holds the id of its version, and history.c checks that the versions form one chain. Two programs may hold the lock
  * at once only if a node has lost its lease, which a gentle run rules out. Then the first one must fail to write.
@@ -16,6 +16,7 @@ static struct timeline counter;
 static struct version *first; /* the empty file */
 static struct process *holder;
 static unsigned holder_node;
+static bool uses_fcntl;
 
 static int look(int fd, struct version **out)
 {
@@ -37,9 +38,25 @@ static int look(int fd, struct version **out)
 	return 0;
 }
 
+/* `operation` is that of flock(2). */
+static int call_lock(int fd, int operation)
+{
+	static const int commands[2][2] = {{F_SETLKW, F_SETLK}, {F_OFD_SETLKW, F_OFD_SETLK}};
+	struct flock range = {.l_type = operation == LOCK_UN ? F_UNLCK : F_WRLCK};
+	int rv;
+
+	if (!uses_fcntl)
+		return sys_flock(fd, operation);
+	if (operation != LOCK_UN && sim_one_in(2))
+		range.l_len = sizeof(uint64_t);
+	rv = sys_lock(fd, commands[process_id() % 2][operation != LOCK_EX], &range);
+	sim_trace("fcntl lock with %d: %d", operation, rv);
+	return rv;
+}
+
 static int lock(int fd)
 {
-	const int rv = sys_flock(fd, LOCK_EX | (sim_one_in(4) ? LOCK_NB : 0));
+	const int rv = call_lock(fd, LOCK_EX | (sim_one_in(4) ? LOCK_NB : 0));
 
 	if (rv)
 		return rv;
@@ -88,7 +105,8 @@ static int increment(int fd)
 			    process_node()->index);
 	v->is_early = false;
 	version_end(v, OUTCOME_ACKNOWLEDGED);
-	sim_count("writes under flock acknowledged");
+	sim_count(uses_fcntl ? "writes under an fcntl lock acknowledged"
+			     : "writes under flock acknowledged");
 	return 0;
 }
 
@@ -103,7 +121,7 @@ static int update(void)
 		expect_no_error(COUNTER, strerror(-rv));
 	leave();
 	if (fd >= 0 && sim_one_in(2))
-		sys_flock(fd, LOCK_UN);
+		call_lock(fd, LOCK_UN);
 	if (fd >= 0)
 		sys_close(fd);
 	return rv;
@@ -132,6 +150,7 @@ static void mutex_begin(void)
 {
 	timeline_init(&counter, COUNTER);
 	counter.is_regular = true;
+	uses_fcntl = sim_has_cluster_locks() && !sim_one_in(4);
 	for (uint64_t n = sim_between(2, 3); n; n--)
 		role_start(&(struct program){.name = "locker", .run = locker_main}, 300 * SIM_MS,
 			   0);

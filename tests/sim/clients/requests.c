@@ -8,6 +8,7 @@
 #include "clients/databases.h"
 #include "clients/kernel.h"
 #include "flocks.h"
+#include "leases.h"
 #include "locals.h"
 #include "reads.h"
 #include "requests.h"
@@ -184,10 +185,12 @@ static int path_of(const struct place *at, char path[PATH_BYTES])
 /* begin() for a request about a name. Also gives the path, which stays right until end_at(). */
 static int begin_at(struct request *r, const struct place *at, bool changes, char path[PATH_BYTES])
 {
-	const int rv = begin(r, at->parent->mount, changes);
+	int rv = begin(r, at->parent->mount, changes);
 
 	wrep_paths_hold(r->mount->wrep);
-	return rv ? rv : path_of(at, path);
+	if (!rv)
+		rv = path_of(at, path);
+	return !rv && changes && wrep_flock_bars_name(r->mount->wrep, r->op.tid, path) ? -EIO : rv;
 }
 
 static int end_at(struct request *r, int rv)
@@ -467,8 +470,10 @@ int request_flush(struct open_file *f)
 			wrep_locks_closing(r.mount->wrep, f->inode->number, &owner, r.op.tid);
 		rv = end(&r, rv ? refuse(f, rv) : wrep_file_flush(file, &r.op));
 	} while (rv == WREP_AGAIN);
-	if (sim_has_cluster_locks())
+	if (sim_has_cluster_locks()) {
 		wrep_locks_close(r.mount->wrep, f->inode->number, &owner);
+		wrep_leases_trim(r.mount->wrep, f->inode->number);
+	}
 	return rv;
 }
 
@@ -493,8 +498,10 @@ int request_sync(struct open_file *f)
 
 void request_release(struct open_file *f)
 {
-	if (sim_has_cluster_locks())
+	if (sim_has_cluster_locks()) {
 		wrep_locks_release(f->inode->mount->wrep, f->inode->number, &f->handle);
+		wrep_leases_trim(f->inode->mount->wrep, f->inode->number);
+	}
 	if (!f->is_own && f->inode->mount->state == MOUNT_SERVING)
 		wrep_flock_release(f->inode->mount->wrep, &f->handle);
 	wrep_file_release(f->inode->file, &f->handle, f->is_own);
@@ -535,10 +542,10 @@ int request_lock(struct open_file *f, struct wrep_lock_request *call)
 		begin(&r, m, false);
 		r.op.handle = &f->handle;
 		wait_for_right_if(&r, false);
-		rv = end(&r, wrep_lock(m->wrep, call, &r.op));
+		rv = end(&r, wrep_lease_lock(m->wrep, call, &r.op));
 	} while (rv == WREP_AGAIN);
-	wrep_lock_end(m->wrep, call);
-	return rv;
+	wrep_lease_end(m->wrep, call);
+	return rv == -EROFS ? -ENOLCK : rv;
 }
 
 /* ---- attributes ---- */
