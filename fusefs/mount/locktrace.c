@@ -34,6 +34,7 @@
 #include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 #include "clock.h"
 #include "guarded.h"
@@ -76,6 +77,7 @@ struct fsd_locktrace {
 	pthread_mutex_t lock; /* readers, one after the other; calls `each` */
 	_Atomic bool on;
 	struct fsd_lockrings *rings GUARDED_BY(lock);
+	int64_t suspended_ns GUARDED_BY(lock); /* how long the machine has been, in all */
 	int waiter; /* an epoll of all rings, and of `waker`; whoever calls on, off and wait */
 	int waker;
 	void (*each)(void *ctx, const struct wrep_lock_call *call);
@@ -185,6 +187,21 @@ struct sample {
 	uint8_t bytes[RECORD_BYTES_MAX];
 };
 
+/* The kernel stamps a tracepoint's samples by CLOCK_MONOTONIC, which falls behind rlog_clock_ns() at each suspend. A delay
+ * between the two readings makes the difference look smaller, so the largest one counts. */
+static uint64_t by_own_clock(struct fsd_locktrace *t, uint64_t monotonic_ns) REQUIRES(t->lock)
+{
+	const uint64_t own_ns = rlog_clock_ns();
+	struct timespec now;
+	int64_t ahead_ns;
+
+	clock_gettime(CLOCK_MONOTONIC, &now);
+	ahead_ns = (int64_t)own_ns - (now.tv_sec * (int64_t)RLOG_NS_PER_S + now.tv_nsec);
+	if (ahead_ns > t->suspended_ns)
+		t->suspended_ns = ahead_ns;
+	return monotonic_ns + (uint64_t)t->suspended_ns;
+}
+
 static void tell(struct fsd_locktrace *t, const struct sample *s) REQUIRES(t->lock)
 {
 	const struct layout *layout = &t->rings->layout;
@@ -196,7 +213,7 @@ static void tell(struct fsd_locktrace *t, const struct sample *s) REQUIRES(t->lo
 		.pid = (int32_t)s->pid > 0 ? (pid_t)s->pid : 0,
 		.tid = (pid_t)s->tid,
 		.result = (int)value_of(s->bytes, layout->result),
-		.at_ns = s->at_ns,
+		.at_ns = by_own_clock(t, s->at_ns),
 	};
 
 	if (!(value_of(s->bytes, layout->flags) & NOT_A_LOCK))

@@ -3,8 +3,6 @@
 
 #include <errno.h>
 #include <stdlib.h>
-#include <string.h>
-#include <unistd.h>
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
@@ -12,19 +10,10 @@
 #include "delegation/delegation.h"
 #include "fresh/confirmations.h"
 #include "fresh/inside.h"
-#include "strict_reads.h"
+#include "fresh/probes.h"
+#include "scope.h"
 
-#define RENEW_MS 90U	/* every other tick */
-#define DRIFT_SHARE 16U /* a node counts on its lease for all but this part */
-
-#define LEAVING_PAUSE_US 5000U
-/* This flag makes a WREP_FRESH_LEASE a probe, and a WREP_FRESH_RENEW its echo. `subject` is the term, and `version` the leader's
- * clock at the probe. */
-#define PROBE 0x80U
-
-struct echo {
-	uint64_t node, probed_ms;
-};
+#define RENEW_MS 90U /* every other tick */
 
 enum step { BEHIND, SYNCING, APPLYING, CAUGHT_UP };
 
@@ -55,9 +44,9 @@ struct wrep_stale {
 	uint64_t target;    /* APPLYING: the last entry that the files must show */
 	uint64_t
 		expired; /* the kernel has forgotten the names of open databases up to this entry */
-	uint64_t renewed_ms, probed_ms;
+	uint64_t renewed_ms;
 	struct wrep_lessor lessor;
-	struct echo echoes[RLOG_MEMBERS_MAX]; /* the latest of each member in this term */
+	struct wrep_probes probes;
 };
 
 /* ---- the state ------------------------------------------------------------------------------------- */
@@ -249,66 +238,6 @@ static void catch_up(struct wrep_stale *s)
 		synced(&s->sync, 0);
 }
 
-/* ---- probes ---------------------------------------------------------------------------------------- */
-
-static void probe(struct wrep_stale *s, uint64_t term)
-{
-	const struct wrep_fresh_note note = {WREP_FRESH_LEASE, PROBE, term, wrep_now_ms()};
-	struct rlog_contact members[RLOG_MEMBERS_MAX];
-
-	s->probed_ms = note.version;
-	for (unsigned i = rlog_contacts(s->w->log, members); i-- > 0;)
-		if (members[i].id != s->w->node_id && members[i].connected)
-			wrep_fresh_post(s->w, members[i].id, &note);
-}
-
-/* A new node takes the place of the oldest echo. */
-static void note_echo(struct wrep_stale *s, uint64_t node, uint64_t probed_ms)
-{
-	struct echo *place = s->echoes;
-
-	for (struct echo *e = s->echoes; e < s->echoes + RLOG_MEMBERS_MAX && place->node != node;
-	     e++)
-		if (e->node == node || e->probed_ms < place->probed_ms)
-			place = e;
-	if (probed_ms <= wrep_now_ms())
-		*place = (struct echo){node, probed_ms};
-}
-
-static uint64_t echoed_ms(const struct wrep_stale *s, uint64_t node)
-{
-	for (const struct echo *e = s->echoes; e < s->echoes + RLOG_MEMBERS_MAX; e++)
-		if (e->node == node)
-			return e->probed_ms;
-	return 0;
-}
-
-/* Until when this leader has no successor, unless it asks for one; 0: it cannot tell. A follower's election timer starts at a
- * heartbeat, which may be a tick older than the probe. */
-static uint64_t unrivalled_until_ms(const struct wrep_stale *s)
-{
-	struct wrep *w = s->w;
-	const unsigned timeout_ms = wrep_delegation_session_ms(w) - RLOG_TICK_MS;
-	struct rlog_contact members[RLOG_MEMBERS_MAX];
-	uint64_t times_ms[RLOG_MEMBERS_MAX], best_ms = 0;
-	unsigned voters = 0;
-
-	for (unsigned i = rlog_contacts(w->log, members); i-- > 0;)
-		if (members[i].role == RLOG_VOTER)
-			times_ms[voters++] = members[i].id == w->node_id
-						     ? wrep_now_ms()
-						     : echoed_ms(s, members[i].id);
-	for (unsigned i = 0; i < voters; i++) {
-		unsigned since = 0;
-
-		for (unsigned k = 0; k < voters; k++)
-			since += times_ms[k] >= times_ms[i];
-		if (since > voters / 2 && times_ms[i] > best_ms)
-			best_ms = times_ms[i];
-	}
-	return best_ms ? best_ms + timeout_ms - timeout_ms / DRIFT_SHARE : 0;
-}
-
 /* ---- this node's lease ----------------------------------------------------------------------------- */
 
 static void renew(struct wrep_stale *s)
@@ -373,7 +302,7 @@ static void give_up_lease(struct wrep_stale *s)
 
 static void grant(struct wrep_stale *s, uint64_t node, const struct wrep_fresh_note *note)
 {
-	const uint64_t unrivalled_ms = unrivalled_until_ms(s);
+	const uint64_t unrivalled_ms = wrep_probes_unrivalled_until_ms(&s->probes, s->w);
 	const bool is_new = note->flags & WREP_RENEW_NEW;
 	const struct wrep_lease_request request = {
 		.node = node,
@@ -387,7 +316,7 @@ static void grant(struct wrep_stale *s, uint64_t node, const struct wrep_fresh_n
 	struct wrep_fresh_note answer = {
 		.kind = WREP_FRESH_LEASE,
 		.subject = note->subject,
-		.version = note->version + request.lease_ms - request.lease_ms / DRIFT_SHARE,
+		.version = note->version + request.lease_ms - request.lease_ms / WREP_DRIFT_SHARE,
 	};
 
 	if (node == s->w->node_id && answer.version > unrivalled_ms)
@@ -426,7 +355,8 @@ static void suspend(struct wrep_stale *s, uint64_t writer, const struct wrep_fre
 	    !wrep_lessor_is_out(&s->lessor, node, wrep_now_ms()))
 		return;
 	answer.kind = WREP_FRESH_SUSPENDED;
-	if (end_lease_of(s, node) && wrep_now_ms() < unrivalled_until_ms(s))
+	if (end_lease_of(s, node) &&
+	    wrep_now_ms() < wrep_probes_unrivalled_until_ms(&s->probes, s->w))
 		wrep_fresh_post(s->w, writer, &answer);
 }
 
@@ -447,76 +377,30 @@ static void suspend_leaving(struct wrep_stale *s)
 	pthread_mutex_unlock(&s->lock);
 }
 
-static bool is_other_member(struct wrep *w, uint64_t node)
+int wrep_stale_let_leave(struct wrep *w, uint64_t node, bool *has_turn)
 {
-	struct rlog_contact members[RLOG_MEMBERS_MAX];
+	struct wrep_stale *s = w->fresh->stale;
 
-	for (unsigned i = rlog_contacts(w->log, members); i-- > 0;)
-		if (members[i].id == node)
-			return node != w->node_id;
-	return false;
-}
-
-/* 0: the node has no lease; -EAGAIN: not yet; -EALREADY: this node does not lead. One removal at a time `owns` the place. */
-static int let_leave(struct wrep_stale *s, uint64_t node, bool *owns)
-{
-	int rc;
-
-	pthread_mutex_lock(&s->lock);
+	LOCK_SCOPE(s->lock);
 	if (!s->leaving) {
 		s->leaving = node;
 		s->has_left = false;
-		*owns = true;
+		*has_turn = true;
 	}
-	rc = s->view.role != RLOG_LEADER ? -EALREADY : *owns && s->has_left ? 0 : -EAGAIN;
-	pthread_mutex_unlock(&s->lock);
-	return rc;
+	if (s->view.role != RLOG_LEADER)
+		return -EALREADY;
+	return *has_turn && s->has_left ? 0 : -EAGAIN;
 }
 
-int wrep_remove_member(struct wrep *w, uint64_t id, unsigned timeout_ms, struct rlog_quorum *left)
+void wrep_stale_end_leaving(struct wrep *w)
 {
 	struct wrep_stale *s = w->fresh->stale;
-	const uint64_t until_ms = wrep_now_ms() + timeout_ms;
-	bool owns = false;
-	uint64_t now_ms;
-	int rc;
 
-	if (!wrep_fresh_has_leases(w->fresh) || !is_other_member(w, id))
-		return rlog_remove(w->log, id, timeout_ms, left);
-	while ((rc = let_leave(s, id, &owns)) == -EAGAIN && wrep_now_ms() < until_ms)
-		usleep(LEAVING_PAUSE_US);
-	now_ms = wrep_now_ms();
-	if (!rc)
-		rc = now_ms < until_ms
-			     ? rlog_remove(w->log, id, (unsigned)(until_ms - now_ms), left)
-			     : -EAGAIN;
-	pthread_mutex_lock(&s->lock);
-	if (owns)
-		s->leaving = 0;
-	pthread_mutex_unlock(&s->lock);
-	return rc;
+	LOCK_SCOPE(s->lock);
+	s->leaving = 0;
 }
 
 /* ---- raftlog's thread ------------------------------------------------------------------------------ */
-
-/* A probe, or its echo. */
-static void take_probe(struct wrep_stale *s, const struct rlog_view *view, uint64_t from,
-		       const struct wrep_fresh_note *note)
-{
-	const struct wrep_fresh_note echo = {WREP_FRESH_RENEW, PROBE, note->subject, note->version};
-
-	if (note->subject != view->term)
-		return;
-	if (note->kind == WREP_FRESH_LEASE && from == view->leader_id) {
-		wrep_fresh_post(s->w, from, &echo);
-	} else if (note->kind == WREP_FRESH_RENEW && view->role == RLOG_LEADER) {
-		const uint64_t before_ms = unrivalled_until_ms(s);
-
-		note_echo(s, from, note->version);
-		if (unrivalled_until_ms(s) > before_ms)
-			renew(s);
-	}
-}
 
 void wrep_stale_told(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note)
 {
@@ -524,9 +408,12 @@ void wrep_stale_told(struct wrep *w, uint64_t from, const struct wrep_fresh_note
 	const struct rlog_view view = view_of(s);
 	const bool leads = view.role == RLOG_LEADER;
 
-	if (note->flags & PROBE)
-		take_probe(s, &view, from, note);
-	else if (note->kind == WREP_FRESH_LEASE)
+	if (note->flags & WREP_FRESH_PROBE) {
+		if (wrep_probes_told(&s->probes, w, &view, from, note))
+			renew(s);
+		return;
+	}
+	if (note->kind == WREP_FRESH_LEASE)
 		take_lease(s, from, note);
 	else if (note->kind == WREP_FRESH_REVOKE)
 		give_up_lease(s);
@@ -555,9 +442,9 @@ void wrep_stale_viewed(struct wrep *w, const struct rlog_view *view)
 	pthread_mutex_unlock(&s->lock);
 	if (leads && (!led || is_new_term)) {
 		wrep_lessor_begin(&s->lessor, wrep_delegation_session_ms(w), wrep_now_ms());
-		memset(s->echoes, 0, sizeof s->echoes);
+		s->probes = (struct wrep_probes){0};
 	}
-	s->renewed_ms = s->probed_ms = 0;
+	s->renewed_ms = 0;
 }
 
 void wrep_stale_tick(struct wrep *w)
@@ -567,8 +454,8 @@ void wrep_stale_tick(struct wrep *w)
 	const bool lacks_lease = !wrep_stale_has_lease(w);
 
 	if (view.role == RLOG_LEADER && wrep_fresh_has_leases(w->fresh) &&
-	    (wrep_now_ms() - s->probed_ms >= RENEW_MS || lacks_lease))
-		probe(s, view.term);
+	    (wrep_now_ms() - s->probes.sent_ms >= RENEW_MS || lacks_lease))
+		wrep_probes_send(&s->probes, w, view.term);
 	if (wrep_now_ms() - s->renewed_ms >= RENEW_MS || lacks_lease)
 		renew(s);
 	suspend_leaving(s);

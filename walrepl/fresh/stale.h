@@ -21,10 +21,7 @@
  * A node with a lease can delay each writer by an election timeout. So a suspended node is *on probation*: it asks for no
  * lease until it has gone through the steps above within half an election timeout.
  *
- * A leader that is cut off or paused does not know of its successor. So it *probes* the members, and each one that follows it
- * in that term echoes the probe. No successor is elected within an election timeout after a probe that a majority has echoed. Only
- * for so long does the leader grant and suspend leases, and its own lease ends with that time. Raft's acknowledgements cannot
- * serve for this: they carry no time, and may have waited in a socket during the pause.
+ * The leader grants and suspends leases only while it is sure to have no successor (probes.h). Its own lease ends with that time.
  *
  * The state is worked out from the clock whenever it is read, so it is right even just after a pause of the process or a
  * suspend of the machine.
@@ -50,6 +47,12 @@ uint64_t wrep_stale_awaited_ms(struct wrep *w);
 
 /* Fills in the fields about this node's own state. [any thread, no lock held] */
 void wrep_stale_describe(struct wrep *w, struct wrep_reads_status *out);
+
+/* Suspends a member that is to be removed, one at a time. Repeat the call while it returns -EAGAIN. 0: the node has no lease;
+ * -EALREADY: this node does not lead. `*has_turn` begins as false. If it has become true, the suspension lasts until
+ * wrep_stale_end_leaving(). [any thread, no lock held] */
+int wrep_stale_let_leave(struct wrep *w, uint64_t node, bool *has_turn);
+void wrep_stale_end_leaving(struct wrep *w);
 
 /* ---- raftlog's thread, with no lock held ---- */
 
