@@ -15,6 +15,11 @@
  *  - The daemon's own, by which the node catches up.
  *  - Those about side files, local files, the status socket and the top directory. No other node changes these.
  *  - Those that fill the page cache. They keep pages locked that the applier has to drop.
+ *  - The path walks of a process that has locked a database with a rollback journal. The applier may be waiting for that lock.
+ *    SQLite would also take a failed lookup of a -journal for its absence.
+ *
+ * A read lock of a -shm is refused at once instead, and SQLite repeats the call for ten seconds. If it waited here, it would keep
+ * a mutex without which a writer of the same process cannot release the lock that the applier needs.
  */
 #include "ops/strict.h"
 
@@ -27,11 +32,14 @@
 #include "core/admission.h"
 #include "core/inode.h"
 #include "core/request.h"
+#include "locks.h"
 #include "mount/status_socket.h"
 #include "node/log.h"
 #include "node/process.h"
 #include "reads.h"
 #include "strict_reads.h"
+
+#define LOCKED_FILES_MAX 256 /* of one process, as far as they are examined */
 
 static const struct fuse_lowlevel_ops *usual;
 
@@ -41,7 +49,8 @@ enum subject {
 	ABOUT_DIRECTORY,
 	ABOUT_DATABASE,
 	ABOUT_EMPTY_FILE, /* which SQLite may be making a database of */
-	ABOUT_OTHER,	  /* a regular file, a name that does not exist, a listing, a lock */
+	ABOUT_SHM_LOCK,
+	ABOUT_OTHER, /* a regular file, a name that does not exist, a listing, another lock */
 };
 
 /* The arguments that a struct fsd_pend has no place for. Its `kept` owns a copy. */
@@ -87,13 +96,43 @@ static void handle(fuse_req_t req, const struct fsd_pend *args, struct call *cal
 
 /* ---- waiting ------------------------------------------------------------------------------------ */
 
-/* Returns as wrep_wait_fresh(). */
+static bool is_in_transaction(struct fsd *fs, pid_t tid)
+{
+	uint64_t numbers[LOCKED_FILES_MAX];
+	const size_t count =
+		wrep_locks_of(fs->wrep, tid ? fsd_process_of(tid) : 0, numbers, LOCKED_FILES_MAX);
+	bool is = false;
+
+	for (size_t i = 0; i < count && i < LOCKED_FILES_MAX && !is; i++) {
+		struct fsd_inode *inode = fsd_inode_find(fs, numbers[i]);
+
+		if (!inode)
+			continue;
+		is = inode->file && wrep_file_has_rollback_journal(inode->file);
+		fsd_inode_unref(fs, inode);
+	}
+	return is;
+}
+
+/* Could it be a step of SQLite's way to a database or its side files? */
+static bool is_walk(const struct call *call)
+{
+	return (call->op == LOOKUP || call->op == GETATTR) && call->subject != ABOUT_OTHER;
+}
+
+/* Returns as wrep_wait_fresh(), or -EAGAIN. */
 static int await_fresh(struct fsd_pend *pend)
 {
+	const struct call *call = call_of(pend);
 	const int rv = wrep_wait_fresh(pend->fs->wrep, &pend->op);
 
-	if (rv == WREP_AGAIN)
-		fsd_pend_count(pend, false);
+	if (rv != WREP_AGAIN)
+		return rv;
+	if (call->subject == ABOUT_SHM_LOCK)
+		return -EAGAIN;
+	if (is_walk(call) && is_in_transaction(pend->fs, pend->tid))
+		return 0;
+	fsd_pend_count(pend, false);
 	return rv;
 }
 
@@ -140,7 +179,8 @@ static int catch_up(struct fsd_pend *pend)
 
 	if (call->op == READDIR)
 		return wrep_catch_up(pend->fs->wrep, "", &pend->op);
-	if (call->op == LOOKUP && call->subject >= ABOUT_EMPTY_FILE)
+	if (call->op == LOOKUP && call->subject != ABOUT_DIRECTORY &&
+	    call->subject != ABOUT_DATABASE)
 		return wrep_catch_up(pend->fs->wrep, pend->new_name, &pend->op);
 	if (call->op != OPEN || !(inode = fsd_inode_find(pend->fs, pend->ino)))
 		return 0;
@@ -213,10 +253,10 @@ static enum subject subject_of_inode(const struct fsd_inode *inode, const struct
 
 	if (!inode->file)
 		return call->op == GETATTR ? ABOUT_DIRECTORY : ABOUT_NOTHING_SHARED;
+	if (call->op == SETLK && !wrep_lock_begins_read(inode->file, (uint64_t)call->lock.l_start))
+		return ABOUT_NOTHING_SHARED;
 	if (call->op == SETLK)
-		return wrep_lock_begins_read(inode->file, (uint64_t)call->lock.l_start)
-			       ? ABOUT_OTHER
-			       : ABOUT_NOTHING_SHARED;
+		return wrep_file_kind(inode->file) == WREP_SHM ? ABOUT_SHM_LOCK : ABOUT_OTHER;
 	subject = subject_of_file(inode->file);
 	/* SQLite asks for the size inside a transaction, which its lock call has admitted. */
 	return subject == ABOUT_DATABASE && call->op != OPEN ? ABOUT_NOTHING_SHARED : subject;
@@ -341,6 +381,6 @@ const struct fuse_lowlevel_ops *fsd_strict_ops(const struct fuse_lowlevel_ops *o
 	strict.open = op_open;
 	strict.readdir = op_readdir;
 	strict.read = op_read;
-	strict.setlk = ops->setlk ? op_setlk : NULL;
+	strict.setlk = op_setlk;
 	return &strict;
 }
