@@ -73,8 +73,12 @@ THREAD_TESTS = """
 # Parts of the names of the cases in tests/compat/cases.py whose results depend on locks.
 LOCK_CASES = ("busy", "checkpoint[PASSIVE", "checkpoint[TRUNCATE", "exclusive_locking", "snapshots", "wal_last_close")
 
-# The program, and the seeds of a default run in the release build and in the sanitized build.
-SIMULATORS = {"log": ("dqlitefs-sim", 25, 1), "replica": ("tests/sim/dqlitefs-world", 150, 10)}
+# The program with its options, and the seeds of a default run in the release build and in the sanitized build.
+SIMULATORS = {
+    "log": (["dqlitefs-sim"], 25, 1),
+    "replica": (["tests/sim/dqlitefs-world"], 150, 10),
+    "cluster-locks": (["tests/sim/dqlitefs-world", "--set", "cluster-locks=1"], 30, 2),
+}
 SOAK_FACTOR = 60
 
 # Inputs of a default run: about a second for each fuzzer.
@@ -148,7 +152,7 @@ class Catalog:
 
     def sim(self) -> Iterator[Suite]:
         """The instrumented build runs other seeds than the release build. With --coverage it runs those instead."""
-        for name, (program, seeds, sanitized_seeds) in SIMULATORS.items():
+        for name, ((program, *options), seeds, sanitized_seeds) in SIMULATORS.items():
             if self.soak:
                 seeds, sanitized_seeds = SOAK_FACTOR * seeds, SOAK_FACTOR * sanitized_seeds
             if self.options.coverage:
@@ -158,7 +162,7 @@ class Catalog:
                 runs = [(name, builds.RELEASE, 1, seeds), sanitized]
             for title, directory, first, count in runs:
                 needs = [] if directory == builds.RELEASE else [self.build(self.instrumented)]
-                command = [directory / program, "--first", first, "--seeds", count]
+                command = [directory / program, *options, "--first", first, "--seeds", count]
                 yield Suite(f"simulator/{title}", command, count_summary, 2 * self.limit, 60 + count, needs, SANITIZERS)
         if not self.options.coverage:
             plants = self.pytest("simulator/plants", TOP / "tests" / "test_plants.py")
