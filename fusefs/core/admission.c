@@ -127,8 +127,9 @@ int fsd_open_internal(struct fsd *fs, uint64_t number)
 	return fd;
 }
 
-static _Thread_local bool is_writing;	     /* this thread is inside, and entered to write */
 static _Thread_local unsigned depth, ticket; /* how often it is inside; its FSD_STAGE_HANDLER */
+static _Thread_local unsigned
+	writing_depth; /* of its outermost entry to write, which alone counts; or 0 */
 
 /* A handle knows who opened it; otherwise the caller is asked, which needs walrepl, so only once inside. */
 static bool enter(struct fsd *fs, fuse_req_t req, bool internal, bool to_write)
@@ -142,12 +143,13 @@ static bool enter(struct fsd *fs, fuse_req_t req, bool internal, bool to_write)
 		pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, NULL);
 		prepared = true;
 	}
-	is_writing = to_write;
 	if (depth++ == 0)
 		ticket = fsd_inflight_begin(FSD_STAGE_HANDLER);
 	atomic_fetch_add(&a->inside, 1);
-	if (to_write)
+	if (to_write && !writing_depth) {
+		writing_depth = depth;
 		atomic_fetch_add(&a->inside_to_write, 1);
+	}
 	admits = atomic_load(&a->admits);
 	if (admits == FSD_ADMITS_ALL ||
 	    (admits == FSD_ADMITS_READING &&
@@ -170,10 +172,12 @@ bool fsd_enter_to_write_as(struct fsd *fs, fuse_req_t req, bool internal)
 void fsd_leave(struct fsd *fs)
 {
 	struct fsd_admission *a = fs->admission;
-	bool last = is_writing && atomic_fetch_sub(&a->inside_to_write, 1) == 1;
+	const bool was_writing = writing_depth == depth;
+	bool last = was_writing && atomic_fetch_sub(&a->inside_to_write, 1) == 1;
 
 	assert(depth > 0); /* this thread has entered */
-	is_writing = false;
+	if (was_writing)
+		writing_depth = 0;
 	if (--depth == 0)
 		fsd_inflight_end(FSD_STAGE_HANDLER, ticket);
 	last = atomic_fetch_sub(&a->inside, 1) == 1 || last;
