@@ -19,6 +19,7 @@ from harness import (
     WORKERS,
     Cluster,
     Connection,
+    Node,
     SqlError,
     Workspace,
     over_io_uring,
@@ -218,6 +219,20 @@ def test_a_waiting_writer_can_be_killed_and_outlasts_the_holder(workspace, db):
     holder.kill9()
     c.receive()
     assert c.execute("SELECT x FROM t WHERE x!=2") == [(1,), (3,)]
+    c.close()
+    other.stop()
+
+
+def test_without_a_majority_a_writer_fails_and_a_reader_goes_on(workspace, db):
+    cluster = Cluster(workspace, 2, [OPTION, "--commit-timeout", str(LONG_S), "--election-timeout", "1500"]).start()
+    leader, (follower,) = cluster.wait_follows(), cluster.followers()
+    sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(x);")
+    with Connection(leader, db, busy_ms=60000) as a, Connection(follower, db) as b:
+        assert a.value("SELECT count(*) FROM t") == b.value("SELECT count(*) FROM t") == 0
+        a.execute("BEGIN IMMEDIATE")
+        leader.kill9()
+        is_locked(b, "INSERT INTO t VALUES(1)")
+        assert b.value("SELECT count(*) FROM t") == 0
 
 
 @pytest.mark.parametrize("how", ["level 5", LEADER_ONLY])
@@ -360,6 +375,19 @@ def test_a_waiter_that_is_killed_leaves_nothing(lockers):
     b.end(kills=True)
     assert a("in_thread(0, 'SETLK', W, 1, 1)") is None
     assert c("call(0, 'GETLK', R, 0, 0)") == (fcntl.F_WRLCK, 0, 2, a.process.pid)
+
+
+def test_a_daemon_that_stops_answers_a_waiting_call(workspace):
+    node = Node(workspace, "n1", options=[OPTION]).start()
+    until("the node leads", lambda: node.status()["leads"])
+    node.path("file").write_text("content")
+    a, b = Locker(workspace), Locker(workspace)
+    assert a(f"use(0, {str(node.path('file'))!r})") is b(f"use(0, {str(node.path('file'))!r})") is None
+    assert a("call(0, 'SETLK', W, 0, 0)") is None
+    wait_for(b, "SETLKW", 0)
+    node.process.terminate()
+    assert b.receive() in ("ENOLCK", "EIO", "ENOTCONN")
+    assert node.wait_ended() == 0
 
 
 def test_one_call_of_a_deadlock_fails(lockers):
