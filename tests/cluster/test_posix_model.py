@@ -15,7 +15,7 @@ CHECK = TOP / "build" / "tests" / "posix" / "dqlitefs-posix"
 @pytest.mark.parametrize("parent", ["/dev/shm", "/var/tmp"])
 def test_local_directory_needs_no_difference(parent):
     with tempfile.TemporaryDirectory(dir=parent) as directory:
-        result = run([CHECK, "--rounds", "200", directory], 200)
+        result = run([CHECK, "--cluster-locks", "--rounds", "200", directory], 200)
     assert result.code == 0 and result.out.endswith("\n200 passed, 0 failed\n"), result.out
     assert "rounds used" not in result.out
 
@@ -49,6 +49,30 @@ def test_cluster_without_faults_is_explained(cluster):
 @pytest.mark.limit(700)
 def test_cluster_without_faults_is_explained_for_new_seeds(cluster):
     check_cluster(cluster, 500)
+
+
+def check_strict_cluster(workspace, rounds, *options):
+    cluster = Cluster(workspace, options=["--locks=cluster", "--reads=strict"]).start()
+    check_cluster(cluster, rounds, "--cluster-locks", "--strict-reads", *options)
+
+
+def test_cluster_with_strict_reads_is_explained_without_stale_reads(workspace):
+    check_strict_cluster(workspace, 40, "--seed", "101")
+
+
+@pytest.mark.soak
+@pytest.mark.limit(700)
+def test_cluster_with_strict_reads_is_explained_for_new_seeds(workspace):
+    check_strict_cluster(workspace, 500)
+
+
+@pytest.mark.soak
+@pytest.mark.limit(300)
+@pytest.mark.parametrize("option", ["--strict-reads", "--cluster-locks"])
+def test_mounts_that_lack_a_promised_option_are_found(workspace, option):
+    cluster = Cluster(workspace, options=["--locks=node", *["--reads=eventual"] * (option == "--strict-reads")]).start()
+    command = [CHECK, "--dqlitefs", PROGRAM, "--rounds", "10", option, *(node.mnt for node in cluster.nodes)]
+    until("a round is not explained", lambda: "no order of the calls explains" in run(command, 200).out, 280)
 
 
 def test_manual_lists_exactly_the_differences_of_the_model():

@@ -86,6 +86,8 @@ static void print_arguments(const struct posix_call *c, FILE *out)
 	case CALL_FLOCK:
 		fputs(c->flags & LOCK_EX ? " EX" : c->flags & LOCK_SH ? " SH" : " UN", out);
 		fputs(c->flags & LOCK_NB ? "|NB" : "", out);
+		fputs(c->flags & POSIX_OFD_LOCK ? " by F_OFD_SETLK" : "", out);
+		fputs(c->flags & POSIX_PROCESS_LOCK ? " by F_SETLK" : "", out);
 		break;
 	case CALL_CHMOD:
 	case CALL_MKDIR:

@@ -16,6 +16,10 @@
 #define POSIX_TEXT_MAX 13	  /* the longest content that the model follows byte by byte */
 #define POSIX_DATABASE_BYTES 1024 /* of every database that a program writes */
 
+/* In the flags of a CALL_FLOCK: it is made by fcntl(2), for the whole file, with F_OFD_SETLK or F_SETLK or their waiting forms. */
+#define POSIX_OFD_LOCK 0x1000
+#define POSIX_PROCESS_LOCK 0x2000
+
 /* The comments name the fields of struct posix_call that are arguments, and after "->" the results. */
 enum posix_verb {
 	CALL_OPEN,	/* path, flags, mode; always with O_NOFOLLOW */

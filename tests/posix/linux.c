@@ -94,6 +94,15 @@ static int linux_fsync(int fd)
 
 static int linux_flock(int fd, int operation)
 {
+	const bool waits = !(operation & LOCK_NB);
+	struct flock lock = {.l_type = operation & LOCK_EX ? F_WRLCK : F_RDLCK};
+
+	if (operation & LOCK_UN)
+		lock.l_type = F_UNLCK;
+	if (operation & POSIX_OFD_LOCK)
+		return or_errno(fcntl(fd, waits ? F_OFD_SETLKW : F_OFD_SETLK, &lock));
+	if (operation & POSIX_PROCESS_LOCK)
+		return or_errno(fcntl(fd, waits ? F_SETLKW : F_SETLK, &lock));
 	return or_errno(flock(fd, operation));
 }
 

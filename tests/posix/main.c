@@ -28,6 +28,9 @@ static const char usage[] =
 	"\n"
 	"  --dqlitefs PROGRAM  They are mount points. PROGRAM is asked for their status, and\n"
 	"                      the differences of docs/reference/differences.md are allowed.\n"
+	"  --cluster-locks     They have --locks=cluster, or are local. Some rounds lock with fcntl,\n"
+	"                      and flock on a database must hold across nodes.\n"
+	"  --strict-reads      They have --reads=strict. A stale node must not answer with old data.\n"
 	"  --in NAME           Work in this existing subdirectory of each.\n"
 	"  --faults            Also allow the differences that only a fault can cause.\n"
 	"  --bystanders        Other programs, such as a backup, may open the files.\n"
@@ -43,7 +46,7 @@ static struct {
 	const char *program, *in;
 	const char *points[POSIX_NODES_MAX];
 	unsigned node_count;
-	bool has_faults, has_bystanders, repeats;
+	bool has_faults, has_bystanders, has_cluster_locks, has_strict_reads, repeats;
 	uint64_t seed, rounds, seconds;
 	uint32_t without;
 } options = {.in = ".", .rounds = 100};
@@ -161,7 +164,7 @@ static bool mark_stale(struct status *statuses, uint64_t from)
 
 /* ---- the processes of a round ---- */
 
-enum job { MAKE, FURNISH, ACT, READ_BACK, CLEAR };
+enum job { MAKE, FURNISH, WARM, ACT, READ_BACK, CLEAR };
 
 /* Begins together with the other actors, unless a fault holds one up. */
 static void act(unsigned actor)
@@ -189,10 +192,13 @@ static bool do_job(enum job job, unsigned node, unsigned actor)
 		return false;
 	if (job == FURNISH)
 		posix_round_furnish(&shared->round, &posix_linux);
+	else if (job == WARM)
+		posix_round_warm(&shared->round, &posix_linux);
 	else if (job == ACT)
 		act(actor);
 	else if (job == READ_BACK)
-		return posix_round_read_back(&shared->round, &posix_linux, node);
+		return posix_round_stat_paths(&shared->round, &posix_linux, node) &&
+		       posix_round_read_back(&shared->round, &posix_linux, node);
 	else
 		return !posix_round_clear(&posix_linux) && !chdir("..") && !rmdir(round_name);
 	return true;
@@ -214,6 +220,8 @@ static bool race(struct posix_round *r)
 	const unsigned count = r->actor_count;
 	bool is_whole = await(start(FURNISH, r->node_of[0], 0));
 
+	for (unsigned node = 0; node < options.node_count && r->seed % 2; node++)
+		is_whole &= await(start(WARM, node, 0));
 	shared->ready = 0;
 	for (unsigned actor = 1; actor <= count; actor++)
 		pids[actor] = start(ACT, r->node_of[actor], actor);
@@ -240,21 +248,28 @@ static void fail(const char *why)
 	totals.failed++;
 }
 
+/* Those of `differences` that the mounts' options leave. */
+static unsigned allowed(unsigned differences)
+{
+	return differences & ~(options.has_cluster_locks ? DIFFERENCE(DATABASE_FLOCK) : 0) &
+	       ~(options.has_strict_reads ? DIFFERENCE(STALE_NODE) : 0);
+}
+
 static void judge(struct posix_history *h, bool is_whole, uint64_t began)
 {
 	struct posix_result result;
 
 	h->has_bystanders = options.has_bystanders;
-	h->differences = options.program ? DIFFERENCES_WITHOUT_FAULTS : 0;
+	h->differences = options.program ? allowed(DIFFERENCES_WITHOUT_FAULTS) : 0;
 	result = posix_check(h, POSIX_STATES_MAX);
 	if (options.has_faults && (result.verdict != VERDICT_EXPLAINED || !is_whole)) {
-		h->differences = DIFFERENCES_ALL;
+		h->differences = allowed(DIFFERENCES_ALL);
 		result = posix_check(h, POSIX_STATES_MAX);
 		if (result.verdict == VERDICT_EXPLAINED) {
 			printf("round %" PRIu64 ": met a fault between %.3f and %.3f\n",
 			       shared->round.seed, (double)began / 1e9,
 			       (double)posix_linux.now() / 1e9);
-			h->differences = DIFFERENCES_WITHOUT_FAULTS;
+			h->differences = allowed(DIFFERENCES_WITHOUT_FAULTS);
 			posix_report(h, stdout);
 		}
 	}
@@ -280,6 +295,18 @@ static bool may_retry(uint64_t began)
 	return posix_linux.now() < began + PATIENCE_S * SECOND_NS;
 }
 
+/* On a database, fcntl locks are SQLite's. */
+static void plan(struct posix_round *r, uint64_t seed)
+{
+	static const int lock_kinds[] = {0, POSIX_OFD_LOCK, POSIX_PROCESS_LOCK};
+
+	posix_round_plan(r, seed, options.node_count, options.without);
+	if (options.has_cluster_locks && !r->has_databases)
+		r->lock_kind = lock_kinds[seed % 3];
+	if (seed % 5 == 0)
+		r->mode_count = 2; /* a chmod often changes nothing */
+}
+
 static void run_round(uint64_t seed, struct status *statuses)
 {
 	struct posix_round *r = &shared->round;
@@ -287,7 +314,7 @@ static void run_round(uint64_t seed, struct status *statuses)
 	unsigned raced;
 	bool is_whole;
 
-	posix_round_plan(r, seed, options.node_count, options.without);
+	plan(r, seed);
 	snprintf(round_name, sizeof(round_name), "round-%d-%u", getpid(),
 		 totals.passed + totals.failed);
 	while (!await(start(MAKE, r->node_of[0], 0)))
@@ -302,7 +329,7 @@ static void run_round(uint64_t seed, struct status *statuses)
 
 		totals.stale_rounds += !from && !are_fresh;
 		is_whole &= has_read;
-		if (are_fresh && (has_read || !options.has_faults))
+		if ((are_fresh || options.has_strict_reads) && (has_read || !options.has_faults))
 			break;
 		if (!may_retry(began)) {
 			fail("the nodes do not become fresh and readable again");
@@ -351,6 +378,8 @@ static void parse_without(char *list)
 static void parse(int argc, char **argv)
 {
 	static const struct option known[] = {{"dqlitefs", 1, NULL, 'd'},
+					      {"cluster-locks", 0, NULL, 'l'},
+					      {"strict-reads", 0, NULL, 'c'},
 					      {"in", 1, NULL, 'i'},
 					      {"faults", 0, NULL, 'f'},
 					      {"bystanders", 0, NULL, 'b'},
@@ -372,6 +401,8 @@ static void parse(int argc, char **argv)
 		options.in = option == 'i' ? optarg : options.in;
 		options.has_faults |= option == 'f';
 		options.has_bystanders |= option == 'b';
+		options.has_cluster_locks |= option == 'l';
+		options.has_strict_reads |= option == 'c';
 		options.repeats |= option == 'p';
 		if (option == 's')
 			options.seed = parse_number(optarg);

@@ -1140,7 +1140,8 @@ static bool has_missed_change(const struct step *s, const struct posix_inode *n)
 {
 	for (const struct posix_call *c = s->history->calls; c < s->call; c++)
 		if (c->verb == CALL_CAT && c->actor == s->call->actor &&
-		    (c->is_stale || posix_call_met_fault(c)) &&
+		    ((c->is_stale && (s->history->differences & DIFFERENCE(STALE_NODE))) ||
+		     posix_call_met_fault(c)) &&
 		    ends_with_one_of(c->path, n->names) && (n->changed_on & ~(1U << s->call->node)))
 			return true;
 	return n->missed_by & ACTOR_BIT(s->call);

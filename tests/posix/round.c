@@ -12,6 +12,7 @@
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
 #define DESCRIPTORS 2	/* of one actor */
 #define RACING_CALLS 36 /* of all actors together, without their last closes */
+#define WARMING_PASSES 3
 #define LINK_PREFIX "nowhere/"
 
 static const char *const all_names[] = {"a", "b", "c.db", "d"};
@@ -201,14 +202,19 @@ static const struct posix_call *perform(struct actor *a, struct posix_call call,
 	if (c->verb == CALL_CLOSE)
 		d->is_open = d->is_locked = false;
 	if (c->verb == CALL_FLOCK)
-		d->is_locked = !rv && c->flags != LOCK_UN;
+		d->is_locked = !rv && !(c->flags & LOCK_UN);
 	return c;
+}
+
+static unsigned any_mode(struct actor *a)
+{
+	return 0700 | below(&a->random, a->round->mode_count);
 }
 
 static const struct posix_call *on_path(struct actor *a, enum posix_verb verb, const char *path)
 {
-	return perform(a, (struct posix_call){.verb = verb, .mode = 0700 | below(&a->random, 0100)},
-		       path, &(struct descriptor){0});
+	return perform(a, (struct posix_call){.verb = verb, .mode = any_mode(a)}, path,
+		       &(struct descriptor){0});
 }
 
 static void on_file(struct actor *a, enum posix_verb verb, struct descriptor *d)
@@ -219,7 +225,7 @@ static void on_file(struct actor *a, enum posix_verb verb, struct descriptor *d)
 
 static void open_with(struct actor *a, const char *path, int flags, struct descriptor *d)
 {
-	const unsigned mode = 0700 | below(&a->random, 0100);
+	const unsigned mode = any_mode(a);
 
 	perform(a, (struct posix_call){.verb = CALL_OPEN, .flags = flags, .mode = mode}, path, d);
 }
@@ -262,6 +268,7 @@ void posix_round_plan(struct posix_round *r, uint64_t seed, unsigned node_count,
 
 	memset(r, 0, sizeof(*r));
 	r->seed = seed;
+	r->mode_count = 0100;
 	r->actor_count = 2 + below(&random, POSIX_ACTORS_MAX - 1);
 	r->calls_each = 1 + below(&random, RACING_CALLS / r->actor_count);
 	r->pause_ns = pauses_ns[below(&random, COUNT(pauses_ns))];
@@ -347,13 +354,16 @@ static void copy_database(struct actor *a, struct descriptor *d)
 /* A program waits for a lock only while it holds none, so none waits for ever. */
 static int any_lock(struct actor *a, const struct descriptor *d)
 {
-	bool may_wait = one_in(a, 2);
+	const int access = a->round->history.calls[d->opened_by].flags & O_ACCMODE;
+	const int kind = a->round->lock_kind;
+	bool may_wait = one_in(a, 2), is_shared;
 
 	for (unsigned i = 0; i < DESCRIPTORS; i++)
 		may_wait &= !a->descriptors[i].is_locked;
 	if (d->is_locked)
-		return LOCK_UN;
-	return (one_in(a, 4) ? LOCK_SH : LOCK_EX) | (may_wait ? 0 : LOCK_NB);
+		return LOCK_UN | kind;
+	is_shared = kind && access != O_RDWR ? access == O_RDONLY : one_in(a, 4);
+	return (is_shared ? LOCK_SH : LOCK_EX) | (may_wait ? 0 : LOCK_NB) | kind;
 }
 
 static void use_descriptor(struct actor *a, enum posix_verb verb, struct descriptor *d)
@@ -377,7 +387,7 @@ static void use_descriptor(struct actor *a, enum posix_verb verb, struct descrip
 
 static void use_path(struct actor *a, enum posix_verb verb)
 {
-	struct posix_call call = {.verb = verb, .mode = 0700 | below(&a->random, 0100)};
+	struct posix_call call = {.verb = verb, .mode = any_mode(a)};
 	char path[POSIX_PATH_BYTES];
 
 	snprintf(path, sizeof(path), "%s", any_path(a));
@@ -405,19 +415,27 @@ static enum posix_verb any_verb(struct actor *a)
 	return verb;
 }
 
+/* A process loses its POSIX locks on a file with any descriptor that it closes. With only one, they are like the other kinds. */
+static bool has_one_descriptor(const struct actor *a)
+{
+	return a->round->lock_kind == POSIX_PROCESS_LOCK;
+}
+
 void posix_round_act(struct posix_round *r, const struct posix_system *sys, unsigned actor)
 {
 	struct actor a = actor_of(r, sys, actor, r->node_of[actor]);
 
 	for (unsigned calls = 0; calls < r->calls_each && !a.has_met_fault; calls++) {
 		const struct posix_call call = {.verb = any_verb(&a)};
-		struct descriptor *d = &a.descriptors[one_in(&a, 5)];
+		struct descriptor *d = &a.descriptors[one_in(&a, 5) && !has_one_descriptor(&a)];
 
 		if (r->pause_ns)
 			sys->pause(below(&a.random, r->pause_ns));
 		if (call.verb == CALL_COPY) {
 			copy_database(&a, d);
 			calls += 2;
+		} else if (call.verb == CALL_CAT && d->is_locked && has_one_descriptor(&a)) {
+			use_descriptor(&a, CALL_READ, d);
 		} else if (call.verb != CALL_OPEN && !posix_call_has_file(&call)) {
 			use_path(&a, call.verb);
 		} else if (!d->is_open) {
@@ -475,6 +493,33 @@ bool posix_round_read_back(struct posix_round *r, const struct posix_system *sys
 	a.is_quiet = true;
 	read_directory(&a, "");
 	return !a.has_met_fault;
+}
+
+bool posix_round_stat_paths(struct posix_round *r, const struct posix_system *sys, unsigned node)
+{
+	struct actor a = actor_of(r, sys, POSIX_ACTORS_MAX + 1 + node, node);
+
+	a.is_quiet = true;
+	for (unsigned i = 0; i < r->path_count && !a.has_met_fault; i++)
+		on_path(&a, CALL_STAT, r->paths[i]);
+	return !a.has_met_fault;
+}
+
+/* A node may cache a directory only after a first look, so there are several. */
+void posix_round_warm(const struct posix_round *r, const struct posix_system *sys)
+{
+	for (unsigned i = 0; i < WARMING_PASSES * r->path_count; i++) {
+		for (enum posix_verb verb = CALL_CAT; verb <= CALL_LIST; verb++) {
+			struct posix_call c = {.verb = verb, .ended = 1};
+
+			strcpy(c.path, r->paths[i % r->path_count]);
+			if (verb == CALL_LIST)
+				c.path[c.path[1] == '/'] = 0; /* its directory */
+			c.error = -look(sys, &c);
+			if (posix_call_met_fault(&c))
+				return;
+		}
+	}
 }
 
 static int clear(const struct posix_system *sys, const char *directory)

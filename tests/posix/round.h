@@ -53,7 +53,10 @@ struct posix_round {
 	uint8_t weights[CALL_VERBS];
 	uint64_t pause_ns; /* the longest between two calls */
 	bool has_databases;
-	unsigned tags; /* how many were given out */
+	/* The caller may change these two after the plan. */
+	int lock_kind;	     /* 0 for flock(2), POSIX_OFD_LOCK or POSIX_PROCESS_LOCK */
+	unsigned mode_count; /* how many different modes the calls set */
+	unsigned tags;	     /* how many were given out */
 	struct posix_history history;
 };
 
@@ -69,6 +72,13 @@ void posix_round_act(struct posix_round *r, const struct posix_system *sys, unsi
 
 /* Reads the whole tree. Returns false if a call has met a fault: the caller may reset the history's count, and try again. */
 bool posix_round_read_back(struct posix_round *r, const struct posix_system *sys, unsigned node);
+
+/* Looks at each of the round's paths in every way, and records nothing. The node's kernel then has all that it may keep. */
+void posix_round_warm(const struct posix_round *r, const struct posix_system *sys);
+
+/* Asks for each of the round's paths, since a kernel may keep a name that the listing lacks. Returns as
+ * posix_round_read_back(). */
+bool posix_round_stat_paths(struct posix_round *r, const struct posix_system *sys, unsigned node);
 
 /* Removes all that the directory holds, and records nothing. Returns 0 or the last -errno. */
 int posix_round_clear(const struct posix_system *sys);
