@@ -11,7 +11,7 @@ from contextlib import closing
 
 import content
 from history import ACKNOWLEDGED, REFUSED, UNKNOWN, check_register
-from workload import Workload, probe
+from workload import Workload, begin_writing, probe
 
 ATTEMPTS = 4  # of one step
 
@@ -89,7 +89,7 @@ class Plan:
             with closing(content.connect(root / path, "rwc" if creates_in else "rw")) as connection:
                 if creates_in:
                     connection.execute(f"PRAGMA journal_mode = {creates_in}")
-                connection.execute("BEGIN IMMEDIATE")
+                begin_writing(connection)
                 content.create_tables(connection)
                 content.apply(connection, marker)
                 attempt.decide(connection.execute, "COMMIT")

@@ -3,7 +3,8 @@
 An acknowledged operation must be on every node at the end, and a refused one on none. An unknown one may be on all
 nodes or on none. Readers, backups and restored archives must show a prefix of the final history. Reads must be
 fresh unless their node's status says otherwise. Away from partitions and stopped nodes, a commit on a surviving
-node must get no I/O error.
+node must get no I/O error. With --locks cluster the nodes also have --reads=strict, so no read may be stale, and
+writers use a plain BEGIN.
 
 The run lasts until --seconds have passed and each nemesis has struck. After each fault a write must succeed. After the
 last, each workload must succeed on each node, and 40 times in all (posix: 10 rounds). The last line reads
@@ -12,6 +13,7 @@ last, each workload must succeed on each node, and 40 times in all (posix: 10 ro
 
 import argparse
 import itertools
+import os
 import random
 import shutil
 import signal
@@ -67,6 +69,8 @@ def parse_arguments():
     add("--nodes", type=int, default=3, choices=range(1, 8), metavar="N", help="1 to 7 (3)")
     add("--workload", type=listed(WORKLOADS), metavar="W,...", help=f"some of {', '.join(WORKLOADS)} (all)")
     add("--nemesis", type=listed(NEMESES), metavar="X,...", help="some nemeses, or none (all that the nodes allow)")
+    locks = os.environ.get("DQLITEFS_LOCKS") or "node"
+    add("--locks", choices=("node", "cluster"), default=locks, metavar="MODE", help=f"node or cluster ({locks})")
     add("--plant", choices=PLANTS, metavar="FAULT", help="break a guarantee, to show that the checks notice")
     options = parser.parse_args()
     possible = [name for name, nemesis in NEMESES.items() if nemesis.least_nodes <= options.nodes]
@@ -79,6 +83,12 @@ def parse_arguments():
     for name in set(options.nemesis) - set(possible):
         parser.error(f"the nemesis {name} needs --nodes {NEMESES[name].least_nodes} or more")
     return options
+
+
+def mount_options(options):
+    if options.plant == "stale-reads":
+        return ("--reads=eventual",)
+    return ("--reads=strict",) if options.locks == "cluster" else ()
 
 
 def wait_progress(arena, everywhere):
@@ -251,14 +261,15 @@ def main():
         signal.signal(number, lambda received, _: sys.exit(128 + received))
     repeat = f"scripts/torture --seed {options.seed} --seconds {options.seconds:g} --nodes {options.nodes}"
     repeat += f" --workload {','.join(options.workload)} --nemesis {','.join(options.nemesis) or 'none'}"
+    repeat += f" --locks {options.locks}"
     repeat += f" --plant {options.plant}" if options.plant else ""
     print(repeat)
+    os.environ["DQLITEFS_LOCKS"] = options.locks  # for the harness, and for the clients
     findings, struck = [], Counter()
     with guarded_workspace() as workspace:
         try:
             has_network = bool({"partition", "absence", "sick"} & set(options.nemesis))
-            mount_options = ("--reads=eventual",) if options.plant == "stale-reads" else ()
-            arena = Arena(workspace, options.nodes, options.workload, options.seed, has_network, mount_options)
+            arena = Arena(workspace, options.nodes, options.workload, options.seed, has_network, mount_options(options))
         except OSError as error:
             sys.exit(f"torture: cannot make network namespaces; leave out partition, absence and sick: {error}")
         try:

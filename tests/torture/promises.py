@@ -12,6 +12,7 @@ from arena import ELECTION_TIMEOUT_SECONDS
 from history import ACKNOWLEDGED, UNKNOWN
 from shared_files import SharedFiles
 from transactions import Transactions
+from workload import has_cluster_locks
 
 READERS = (Transactions.name, SharedFiles.name)  # the workloads that record their reads
 # During one of these alone a majority stays in touch, and the connections to a dead node are refused at once.
@@ -46,7 +47,7 @@ def rough_periods(arena):
 
 
 def stale_reads(history, workload, tree, was_fresh):
-    """Of the reads on fresh nodes, yields a description for each stale one, and None for each other."""
+    """Of the reads that had to be fresh, yields a description for each stale one, and None for each other."""
     for target, operations in history.by_target(workload).items():
         ids = tree.get(f"{workload}/{target}", {}).get("ids", [])
         positions = {id: position for position, id in enumerate(ids, 1)}
@@ -61,7 +62,7 @@ def stale_reads(history, workload, tree, was_fresh):
             if (read["workload"], read["target"]) != (workload, target):
                 continue
             before = bisect.bisect_left(ends, read["began"])
-            if before and was_fresh(read["node"], read["began"], read["ended"]):
+            if before and (has_cluster_locks() or was_fresh(read["node"], read["began"], read["ended"])):
                 due = newest[before - 1]
                 text = f"a reader of {workload}/{target} on {read['node']} missed {due}"
                 yield text if read["count"] < positions[due.id] else None

@@ -1,17 +1,18 @@
 """The workload `shared`: all nodes write the same regular files, and rely on the rules of one machine.
 
-Three files only grow, each by another rule: O_APPEND, a lock file as git uses it, and flock. Besides, the nodes race to
-create the same names with O_EXCL.
+Three files only grow, each by another rule: O_APPEND, a lock file as git uses it, and flock, or fcntl with
+--locks=cluster. Besides, the nodes race to create the same names with O_EXCL.
 """
 
 import fcntl
 import os
+import stat
 import time
 from contextlib import contextmanager, suppress
 
 import content
 from history import ACKNOWLEDGED, UNKNOWN, check_sequence
-from workload import Workload, probe
+from workload import Workload, has_cluster_locks, probe
 
 APPENDED, BRANCH, LOCKED = "appended", "branch", "locked"
 RECORD_BYTES = 64  # divides the page size, so the kernel never splits a write
@@ -31,6 +32,10 @@ def opened(path, flags):
 class SharedFiles(Workload):
     name = "shared"
 
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        os.umask(0)
+
     @classmethod
     def sequences(cls):
         return [APPENDED, BRANCH, LOCKED]
@@ -43,7 +48,7 @@ class SharedFiles(Workload):
 
     def step(self):
         name = self.choice.choice(self.sequences())
-        write = {APPENDED: self.append, BRANCH: self.update_branch, LOCKED: self.write_under_flock}[name]
+        write = {APPENDED: self.append, BRANCH: self.update_branch, LOCKED: self.write_under_lock}[name]
         with self.attempt(name) as attempt:
             probe(self.root)
             write(attempt, content.record(attempt.id, RECORD_BYTES))
@@ -56,15 +61,18 @@ class SharedFiles(Workload):
 
     def update_branch(self, attempt, record):
         lock = self.root / f"{BRANCH}.lock"
+        # With --locks=cluster all nodes share the lock file. Its mode tells which node has made it.
+        mode = 0o640 | list(self.mounts).index(self.home)
         with suppress(FileNotFoundError):
-            lock.unlink()  # of an attempt that failed; a node has only one such client
-        with open(lock, "xb") as file:
+            if stat.S_IMODE(lock.stat().st_mode) == mode:
+                lock.unlink()  # of an attempt that failed; a node has only one such client
+        with open(lock, "xb", opener=lambda path, flags: os.open(path, flags, mode)) as file:
             file.write((self.root / BRANCH).read_bytes() + record)
         attempt.decide(os.rename, lock, self.root / BRANCH)
 
-    def write_under_flock(self, attempt, record):
+    def write_under_lock(self, attempt, record):
         with opened(self.root / LOCKED, os.O_RDWR) as fd:
-            fcntl.flock(fd, fcntl.LOCK_EX)
+            (fcntl.lockf if has_cluster_locks() else fcntl.flock)(fd, fcntl.LOCK_EX)
             end = os.fstat(fd).st_size
             time.sleep(self.choice.choice((0, 0, 0.02)))
             attempt.outcome = UNKNOWN

@@ -6,7 +6,7 @@ from contextlib import closing
 
 import content
 from history import ACKNOWLEDGED, check_sequence
-from workload import Workload, primary_code
+from workload import Workload, begin_writing, primary_code
 
 # Path: (journal mode, page size). A commit in DELETE mode locks its directory, so it gets its own.
 DATABASES = {
@@ -86,7 +86,7 @@ class Transactions(Workload):
     def write(self, name):
         with self.attempt(name) as attempt:
             connection = self.connection(name)
-            connection.execute("BEGIN IMMEDIATE")
+            begin_writing(connection)
             position = attempt.facts["position"] = content.apply(connection, attempt.id)
             if name == PAIR and content.apply(connection, attempt.id, "attached") != position:
                 self.journal.finding(f"a writer on {self.home} found {PAIR} and {ATTACHED} at different positions")

@@ -14,6 +14,15 @@ REFUSING_CODES = (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_FULL)
 CORRUPT_CODES = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_CONSTRAINT)
 
 
+def has_cluster_locks():
+    """Are the nodes mounted with --locks=cluster and --reads=strict? main.py tells its clients so."""
+    return os.environ.get("DQLITEFS_LOCKS") == "cluster"
+
+
+def begin_writing(connection):
+    connection.execute("BEGIN" if has_cluster_locks() else "BEGIN IMMEDIATE")
+
+
 def primary_code(error):
     return getattr(error, "sqlite_errorcode", 0) & 0xFF
 
