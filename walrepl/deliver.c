@@ -33,6 +33,7 @@
 #include "delegation/delegation.h"
 #include "fresh/gate.h"
 #include "fresh/reader.h"
+#include "fresh/watcher.h"
 #include "guarded.h"
 #include "names/names.h"
 #include "pages/capture.h"
@@ -787,6 +788,7 @@ static int deliver_entry(struct wrep_delivery *d) REQUIRES(d->w->delivery.lock)
 			    (unsigned long long)d->at.index);
 		return 0;
 	}
+	wrep_watcher_delivering(w, d->buf, &d->e, d->req);
 	h = &handlers[d->e.type];
 	db = d->e.db_id ? wrep_db_by_id(w, d->e.db_id) : NULL;
 	if (is_proposal(d->e.type))

@@ -120,6 +120,8 @@ walrepl_sources = files(
   'fresh/removal.c',
   'fresh/stale.c',
   'fresh/strict.c',
+  'fresh/watcher.c',
+  'fresh/watches.c',
   'inspect/describe.c',
   'inspect/history.c',
   'names/database.c',

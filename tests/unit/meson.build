@@ -65,6 +65,7 @@ unit_tests = {
   'test_walrepl_capture': [walrepl_inside],
   'test_walrepl_capture_hostile': [walrepl_inside],
   'test_walrepl_confirmations': [walrepl_inside],
+  'test_walrepl_watches': [walrepl_inside],
   'test_walrepl_conn': [walrepl_inside, dl],
   'test_walrepl_copy': [walrepl_inside, threads],
   'test_walrepl_describe': [walrepl_inside],

@@ -9,7 +9,7 @@
 
 /* ---- messages ----------------------------------------------------------------------------------- */
 
-enum { AT_KIND, AT_FLAGS, AT_SUBJECT, AT_VERSION = 10, NOTE_BYTES = 18, KINDS = 0x20 };
+enum { AT_KIND, AT_FLAGS, AT_SUBJECT, AT_VERSION = 10, KINDS = 0x20 };
 
 bool wrep_fresh_note_is_ours(const struct rlog_note *bytes)
 {
@@ -19,7 +19,7 @@ bool wrep_fresh_note_is_ours(const struct rlog_note *bytes)
 
 void wrep_fresh_note_encode(const struct wrep_fresh_note *note, struct rlog_note *out)
 {
-	out->len = NOTE_BYTES;
+	out->len = WREP_FRESH_NOTE_BYTES;
 	out->bytes[AT_KIND] = (uint8_t)note->kind;
 	out->bytes[AT_FLAGS] = note->flags;
 	rlog_put64(out->bytes + AT_SUBJECT, note->subject);
@@ -28,7 +28,7 @@ void wrep_fresh_note_encode(const struct wrep_fresh_note *note, struct rlog_note
 
 bool wrep_fresh_note_decode(const struct rlog_note *bytes, struct wrep_fresh_note *out)
 {
-	if (bytes->len < NOTE_BYTES || !wrep_fresh_note_is_ours(bytes) ||
+	if (bytes->len < WREP_FRESH_NOTE_BYTES || !wrep_fresh_note_is_ours(bytes) ||
 	    bytes->bytes[AT_KIND] >= WREP_FRESH_END)
 		return false;
 	*out = (struct wrep_fresh_note){
@@ -332,6 +332,7 @@ static void release_waits(struct wrep_confirmations *c, struct subject *s, uint6
 			w->unwaived_ms += passed_ms;
 		if (lack == LACKS_WAIVER && w->unwaived_ms >= c->waiver_limit_ms) {
 			c->effects.abandoned(c->effects.ctx);
+			w->is_abandoned = true;
 			release(c, w);
 		} else if (lack == LACKS_NOTHING) {
 			release(c, w);
@@ -437,8 +438,7 @@ bool wrep_confirmations_await(struct wrep_confirmations *c, const struct wrep_no
 	}
 	if (lack_of(c, s, notice->version, now_ms) == LACKS_NOTHING)
 		return false;
-	wait->version = notice->version;
-	wait->unwaived_ms = 0;
+	*wait = (struct wrep_confirmation_wait){.version = notice->version};
 	LIST_INSERT_HEAD(&s->waits, wait, link);
 	c->waits++;
 	return true;

@@ -39,17 +39,23 @@
  *	WREP_SUBJECT_NAMES            all names and directories; `version` is an index of the Raft log
  *	WREP_SUBJECT_NAMES | an ID    the same, and the attributes of that database
  *	WREP_SUBJECT_FIRST | an ID    all names, and that database's first commit where applications have it open
+ *	WREP_SUBJECT_RECALL | ...     what the node watches (watches.h); `version` numbers the writer's changes
  *
- * The messages about read leases (stale.h) exist from format level 7 on, and use the two numbers otherwise:
+ * The messages about read leases (stale.h) and watches exist from format level 7 on, and use the two numbers otherwise:
  *
  *	                     subject               version
  *	RENEW                the lease's serial    the sender's clock, in milliseconds
  *	LEASE                the same              the end of the lease, on that clock
  *	SUSPEND, SUSPENDED   the ID of a node      the writer's clock, at its request
+ *	WATCH                the round's serial    the last entry that the watcher had
+ *	WATCHED              the same              0
  *
  * Pure.
  */
 
+#define WREP_FRESH_NOTE_BYTES 18U
+
+#define WREP_SUBJECT_RECALL (UINT64_C(1) << 62)
 #define WREP_SUBJECT_NAMES (UINT64_C(1) << 63)
 #define WREP_SUBJECT_FIRST (UINT64_C(3) << 62) /* includes WREP_SUBJECT_NAMES */
 
@@ -62,6 +68,11 @@ static inline uint64_t wrep_subject_id(uint64_t subject)
 static inline bool wrep_subject_is_first(uint64_t subject)
 {
 	return (subject & WREP_SUBJECT_FIRST) == WREP_SUBJECT_FIRST;
+}
+
+static inline bool wrep_subject_is_recall(uint64_t subject)
+{
+	return (subject & WREP_SUBJECT_FIRST) == WREP_SUBJECT_RECALL;
 }
 
 enum wrep_fresh_kind {
@@ -81,6 +92,9 @@ enum wrep_fresh_kind {
 	WREP_FRESH_LEASE,
 	WREP_FRESH_REVOKE,    /* the node is suspended */
 	WREP_FRESH_SUSPENDED, /* that node has no lease, and gets none for WREP_SUSPENSION_MS */
+	/* Between any two members. */
+	WREP_FRESH_WATCH,   /* the sender watches these slots, or wants to */
+	WREP_FRESH_WATCHED, /* the sender's changes recall them from now on */
 	WREP_FRESH_END,
 };
 
@@ -88,6 +102,8 @@ enum wrep_fresh_kind {
 #define WREP_CONFIRM_COMMITTED 1U /* otherwise the version is only submitted, and may never come */
 #define WREP_CONFIRM_REPEATED 2U
 #define WREP_CONFIRM_UNAWAITED 4U /* the writer does not wait, because the node is late */
+/* Flag of WREP_FRESH_HELLO. */
+#define WREP_HELLO_WATCHES 1U /* otherwise the node watches nothing */
 /* Flags of WREP_FRESH_RENEW. */
 #define WREP_RENEW_NEW 1U  /* the node has no lease */
 #define WREP_RENEW_NONE 2U /* ... and wants none yet */
@@ -160,8 +176,9 @@ bool wrep_lessor_suspend(struct wrep_lessor *l, uint64_t node, bool is_gone, uin
 
 struct wrep_confirmations;
 
-/* One wait. The caller provides the memory, until `release`. The fields are private. */
+/* One wait. The caller provides the memory, until `release`. */
 struct wrep_confirmation_wait {
+	bool is_abandoned; /* for `release`; the other fields are private */
 	uint64_t version;
 	unsigned unwaived_ms; /* for so long it has lacked nothing but waivers */
 	LIST_ENTRY(wrep_confirmation_wait) link;

@@ -14,6 +14,7 @@
 #include "fresh/inside.h"
 #include "fresh/reader.h"
 #include "fresh/stale.h"
+#include "fresh/watcher.h"
 #include "reads.h"
 
 /* A writer reminds a late node once in WREP_CONFIRM_LATE_AGAIN_MS. */
@@ -40,7 +41,7 @@ int wrep_fresh_new(struct wrep *w)
 	f->nudge.done = nudged;
 	pthread_mutex_init(&f->lock, NULL);
 	w->fresh = f;
-	return wrep_stale_new(w) ? -ENOMEM : wrep_gates_start(f);
+	return wrep_stale_new(w) || wrep_watcher_new(w) ? -ENOMEM : wrep_gates_start(f);
 }
 
 void wrep_fresh_stop(struct wrep *w)
@@ -53,6 +54,7 @@ void wrep_fresh_free(struct wrep *w)
 	if (!w->fresh)
 		return;
 	wrep_gates_stop(w->fresh);
+	wrep_watcher_free(w);
 	wrep_stale_free(w);
 	pthread_mutex_destroy(&w->fresh->lock);
 	free(w->fresh);
@@ -85,10 +87,10 @@ void wrep_fresh_viewed(struct wrep *w, const struct rlog_view *view)
 
 static void say_mode(struct wrep *w, uint64_t node)
 {
-	const struct wrep_fresh_note note = {.kind = w->config.eventual_reads ? WREP_FRESH_EVENTUAL
-									      : WREP_FRESH_HELLO};
-
-	wrep_fresh_post(w, node, &note);
+	if (w->config.eventual_reads)
+		wrep_fresh_post(w, node, &(struct wrep_fresh_note){.kind = WREP_FRESH_EVENTUAL});
+	else
+		wrep_watcher_greet(w, node);
 }
 
 /* Tells each member whether to wait for this node: when a connection is up, and again in case that note was lost. */
@@ -132,6 +134,7 @@ void wrep_fresh_tick(struct wrep *w)
 	greet(f, members, count);
 	wrep_gates_tick(f, members, count);
 	wrep_arrivals_tick(f);
+	wrep_watcher_tick(w);
 }
 
 /* The entry is committed, but it was not urgent: without asking, this node would learn that with the next heartbeat. */
@@ -173,13 +176,25 @@ static void asked(struct wrep *w, uint64_t from, const struct wrep_fresh_note *n
 	}
 }
 
+static bool is_about_watches(const struct wrep *w, const struct wrep_fresh_note *note)
+{
+	if (note->kind == WREP_FRESH_CONFIRM)
+		return wrep_subject_is_recall(note->subject) && !w->config.eventual_reads;
+	return note->kind == WREP_FRESH_WATCH || note->kind == WREP_FRESH_WATCHED;
+}
+
 bool wrep_fresh_told(struct wrep *w, uint64_t from, const struct rlog_note *bytes)
 {
 	struct wrep_fresh_note note;
 
 	if (!wrep_fresh_note_decode(bytes, &note))
 		return wrep_fresh_note_is_ours(bytes);
-	if (note.kind == WREP_FRESH_CONFIRM) {
+	if (note.kind == WREP_FRESH_HELLO || note.kind == WREP_FRESH_EVENTUAL)
+		wrep_watcher_told(w, from, &note, bytes);
+	if (is_about_watches(w, &note)) {
+		if (wrep_opened(w))
+			wrep_watcher_told(w, from, &note, bytes);
+	} else if (note.kind == WREP_FRESH_CONFIRM) {
 		if (wrep_opened(w))
 			asked(w, from, &note);
 	} else if (note.kind < WREP_FRESH_RENEW || note.kind == WREP_FRESH_SUSPENDED) {

@@ -2,8 +2,8 @@
  *
  * There are two ways. What the kernel uses without asking the daemon is *pushed*: the writer's answer waits (gate.h) until
  * the other nodes confirm the change (reader.h, reader.h). That covers open databases, and the names of databases and
- * directories. Everything else is *pulled*: the reader's request catches up first (arrival.h). A node
- * on which either way fails is stale (stale.h).
+ * directories. Everything else is *pulled*: the reader's request catches up first (arrival.h). That is needless in a
+ * directory that the node watches (watcher.h). A node on which any of this fails is stale (stale.h).
  *
  * This header connects the folder to the replica.
  */

@@ -21,6 +21,7 @@ struct wrep_gate {
 	struct wrep_confirmation_wait wait;
 	_Atomic unsigned closed;
 	int result; /* set before the wait is released */
+	bool is_recall;
 	SLIST_ENTRY(wrep_gate) link;
 };
 
@@ -53,6 +54,7 @@ static struct wrep_op *gate_for(struct wrep_fresh *f, const struct wrep_notice *
 	if (!gate)
 		abort(); /* as wrep_work_make() */
 	*gate = (struct wrep_gate){.op = *op, .application = op, .closed = 2};
+	gate->is_recall = wrep_subject_is_recall(notice->subject);
 	gate->op.done = op_done;
 	pthread_mutex_lock(&f->lock);
 	if (f->confirmations && wrep_fresh_has_leases(f))
@@ -78,6 +80,12 @@ static struct wrep_op *gate_for_all(struct wrep *w, uint64_t subject, uint64_t i
 		if (members[i].id != w->node_id)
 			notice.readers[notice.count++] = members[i];
 	return notice.count ? gate_for(w->fresh, &notice, op) : op;
+}
+
+struct wrep_op *wrep_gate_recall(struct wrep *w, const struct wrep_notice *notice,
+				 struct wrep_op *op)
+{
+	return gate_for(w->fresh, notice, op);
 }
 
 /* ---- commits --------------------------------------------------------------------------------------- */
@@ -179,7 +187,7 @@ static bool changes_kept_name(struct wrep *w, const struct wrep_entry *e, struct
 	struct wrep_db *replaced;
 	bool replaces_database;
 
-	if (!e->db_id) /* it makes a name, and no kernel remembers that a name was missing */
+	if (!e->db_id) /* it makes a name, whose absence only a watcher remembers */
 		return false;
 	if (!db || has_kept_name(db))
 		return true;
@@ -245,6 +253,8 @@ static void release(void *ctx, struct wrep_confirmation_wait *wait) UNCHECKED
 		(struct wrep_gate *)((char *)wait - offsetof(struct wrep_gate, wait));
 	struct wrep_fresh *f = ctx;
 
+	if (gate->is_recall && wait->is_abandoned)
+		gate->result = -ETIMEDOUT;
 	SLIST_INSERT_HEAD(&f->released, gate, link);
 }
 

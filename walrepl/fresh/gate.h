@@ -29,6 +29,11 @@ struct wrep_op *wrep_gate_commit(struct wrep_db *db, struct wrep_op *op) REQUIRE
 void wrep_gate_names(struct wrep *w, const struct wrep_entry *e, uint64_t index, struct wrep_db *db,
 		     struct wrep_op **op);
 
+/* Asks the readers to confirm a recall (watcher.h). Returns the op to end in the place of `op`, which gets -ETIMEDOUT if the wait is
+ * abandoned. No lock held. */
+struct wrep_op *wrep_gate_recall(struct wrep *w, const struct wrep_notice *notice,
+				 struct wrep_op *op);
+
 /* ---- for fresh.c; no lock held ---- */
 
 int wrep_gates_start(struct wrep_fresh *f); /* 0 or -ENOMEM */

@@ -13,12 +13,17 @@ struct wrep_arrival;
 struct wrep_confirmations;
 struct wrep_gate;
 struct wrep_stale;
+struct wrep_watcher;
 
 struct wrep_fresh {
 	struct wrep *w;
 	unsigned election_ms;
 	uint64_t started_ms;
 	struct wrep_stale *stale;
+	struct wrep_watcher *watcher;
+	/* The node is stale, and may have missed a recall. Ends all watches, and begins none until it is fresh. True: the kernel has
+	 * forgotten what they covered. [raftlog's thread, no lock held] */
+	bool (*give_up_watches)(struct wrep *w);
 	_Atomic bool is_on;	/* the log has reached the format level of fresh reads */
 	_Atomic bool may_lease; /* ... and that of read leases */
 	_Atomic bool has_peers;

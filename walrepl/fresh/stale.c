@@ -198,7 +198,7 @@ static bool is_applied(struct wrep_stale *s)
 		return false;
 	if (removed <= s->target)
 		s->expired = removed;
-	return true;
+	return s->w->fresh->give_up_watches(s->w);
 }
 
 static void finish(struct wrep_stale *s)

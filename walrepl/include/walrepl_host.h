@@ -65,6 +65,11 @@ struct wrep_host {
 	void (*file_moved)(void *ctx, struct wrep_file *file);
 	/* Has the kernel yet to learn of one of these changes? May be NULL. [any thread] */
 	bool (*expires_names)(void *ctx);
+	/* The watch on a slot has ended (watched.h): the kernel is to forget all that it covered. True: no call that begins from now
+	 * on uses attributes or a listing from that watch, nor `name`. Otherwise the host calls wrep_watches_review() later.
+	 * `is_urgent`: do not wait for a lock of the kernel's that a request may hold. Waits for nothing, calls nothing of
+	 * walrepl's, and may be NULL. [any thread] */
+	bool (*recall)(void *ctx, unsigned slot, uint64_t name, bool is_urgent);
 	/* The process that thread `tid` belongs to. [any, even under a database's lock: asks the kernel] */
 	pid_t (*process_of)(void *ctx, pid_t tid);
 	/* The process that holds a write lock on byte `byte` of the mounted file. 0: nobody, or a process of another pid

@@ -52,6 +52,7 @@
 #include "db/permission.h"
 #include "db/table.h"
 #include "fresh/gate.h"
+#include "fresh/watcher.h"
 #include "pages/capture.h"
 #include "pages/overlay.h"
 #include "pages/pagesum.h"
@@ -595,6 +596,7 @@ static void commit_done(struct rlog_request *req, enum rlog_outcome outcome)
 	struct wrep_commit *c = (struct wrep_commit *)req;
 	struct wrep_db *db = c->db;
 
+	wrep_watcher_failed(db->w, req);
 	if (outcome == RLOG_UNKNOWN)
 		wrep_logf(db->w, 'W',
 			  "commit outcome unknown: no majority answered in time; the "
@@ -901,6 +903,7 @@ static void group_refused(struct rlog_request *req, enum rlog_outcome outcome)
 {
 	struct wrep_multi_commit *g = (struct wrep_multi_commit *)req;
 
+	wrep_watcher_failed(g->w, req);
 	if (outcome == RLOG_UNKNOWN)
 		wrep_logf(g->w, 'W',
 			  "commit outcome unknown: no majority answered in time; the application "
@@ -1007,7 +1010,7 @@ static void go_on(struct wrep_multi_commit *g)
 		return;
 	}
 	g->request.done = group_refused;
-	rlog_submit(g->w->log, &g->request);
+	wrep_watcher_submit(g->w, &g->request);
 }
 
 static void parts_done(struct wrep_commit *c)

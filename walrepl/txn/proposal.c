@@ -15,6 +15,7 @@
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/table.h"
+#include "fresh/watcher.h"
 #include "record/entry.h"
 #include "txn/inside.h"
 #include "txn/sender.h"
@@ -96,6 +97,7 @@ static void meta_done(struct rlog_request *req, enum rlog_outcome outcome)
 {
 	struct wrep_proposal *m = (struct wrep_proposal *)req;
 
+	wrep_watcher_failed(m->w, req);
 	if (outcome == RLOG_UNKNOWN && m->renamed)
 		set_rename_is_unknown(m->renamed, true);
 	if (outcome == RLOG_UNKNOWN)
@@ -176,7 +178,7 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *as
 	m->open_flags = open_flags;
 	m->op = op;
 	atomic_store(&w->txns->wrote_ms, wrep_now_ms());
-	rlog_submit(w->log, &m->request);
+	wrep_watcher_submit(w, &m->request);
 	return WREP_PENDING;
 }
 

@@ -14,6 +14,7 @@
 #include "db/spool.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
+#include "fresh/watcher.h"
 #include "record/entry.h"
 #include "txn/commit.h"
 #include "txn/inside.h"
@@ -283,7 +284,7 @@ static void submit_all(struct wrep_db *db)
 		if (discarded)
 			discard(db, discarded);
 		else if (req)
-			rlog_submit(db->w->log, req);
+			wrep_watcher_submit(db->w, req);
 		pthread_mutex_lock(&db->lock);
 	}
 	db->sender.sending = false;
