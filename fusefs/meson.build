@@ -49,6 +49,7 @@ fusefs_sources = files(
   'core/handle.c',
   'core/hints.c',
   'core/inode.c',
+  'core/kept.c',
   'core/killpriv.c',
   'core/mapped.c',
   'core/moved.c',

@@ -113,6 +113,12 @@ static bool parse_grace(const char *option, const char *text, uint64_t *out_ms)
 	return fsd_option_duration(option, text, &range, out_ms);
 }
 
+static bool parse_name_cache(const char *option, const char *text, uint64_t *out_ms)
+{
+	*out_ms = WREP_NEVER;
+	return !strcmp(text, "off") || parse_grace(option, text, out_ms);
+}
+
 static bool parse_voters(const char *text, unsigned *voters)
 {
 	*voters = fsd_parse_voters(text);
@@ -450,6 +456,8 @@ static bool take(int option, char *text, struct fsd_options *o)
 		return parse_timeout(name, text, FSD_SECOND_MS, &o->raft.commit_timeout_ms);
 	case FSD_OPT_ELECTION_TIMEOUT:
 		return parse_timeout(name, text, 1, &o->raft.election_timeout_ms);
+	case FSD_OPT_NAME_CACHE:
+		return parse_name_cache(name, text, &o->name_cache_ms);
 	case FSD_OPT_READER_LIMIT:
 		return parse_limit(name, text, &o->replica.reader_limit_ms);
 	case FSD_OPT_MAX_TRANSACTION:
@@ -516,6 +524,7 @@ static bool parse_options(int argc, char **argv, struct fsd_options *o, bool *on
 	int c;
 
 	o->revoked_grace_ms = REVOKED_GRACE_MS;
+	o->name_cache_ms = FSD_SECOND_MS;
 	if (revoked && revoked[0] && !parse_revoked(revoked, &o->terminates_revoked)) {
 		fsd_complain("that value is from the environment variable DQLITEFS_REVOKED");
 		return false;

@@ -121,8 +121,8 @@ void fsd_catch_up_report(const struct fsd_pend *pend, const char *path, int resu
 
 /* ---- fresh reads -------------------------------------------------------------------------------- */
 
-/* The kernel looks a regular file's name up at every use, so an open by a path has just caught up. An open through a
- * bind mount or /proc/PID/fd has not. A table of each thread's last lookup tells the two apart.
+/* Unless the kernel keeps a regular file's name (kept.h), it looks it up at every use, so an open by a path has just caught up. An
+ * open through a bind mount or /proc/PID/fd has not. A table of each thread's last lookup tells the two apart.
  */
 
 /* Threads that share a slot only catch up more often than they need to. */
@@ -178,15 +178,17 @@ static int catch_up_names(struct fsd_pend *pend)
 /* The open of a database waits in walrepl, where the node becomes one of its readers. */
 static int catch_up_file(struct fsd_pend *pend)
 {
-	struct fsd_inode *inode;
+	struct fsd_inode *inode = fsd_inode_find(pend->fs, pend->ino);
+	enum fsd_cover cover;
+	bool is_current;
 	int rv = 0;
 
-	if (has_looked_up(pend->tid, pend->ino))
-		return 0;
-	inode = fsd_inode_find(pend->fs, pend->ino);
 	if (!inode)
 		return 0;
-	if (inode->file && wrep_file_is_ordinary(inode->file))
+	cover = fsd_kept_cover(inode);
+	is_current =
+		cover == FSD_NOT_KEPT ? has_looked_up(pend->tid, pend->ino) : cover == FSD_COVERED;
+	if (!is_current && inode->file && wrep_file_is_ordinary(inode->file))
 		rv = wrep_catch_up_file(inode->file, &pend->op);
 	fsd_inode_unref(pend->fs, inode);
 	return rv;
@@ -207,7 +209,8 @@ static void begin(fuse_req_t req, const struct fsd_request_kind *kind, const str
 	pend->kind = kind;
 	pend->op.done = caught_up;
 	if (fsd_enter_as(fs, req, false)) {
-		if (!fsd_is_internal(fs, req) && wrep_catches_up(fs->wrep))
+		/* With strict reads the request has caught up before its handler. */
+		if (!fs->strict_reads && !fsd_is_internal(fs, req) && wrep_catches_up(fs->wrep))
 			rv = catch_up(pend);
 		fsd_leave(fs);
 	}

@@ -43,7 +43,7 @@ void fsd_fresh_looked_up(pid_t tid, uint64_t ino);
  * [any thread] */
 void fsd_fresh_names(fuse_req_t req, const struct fsd_request_kind *kind,
 		     const struct fsd_pend *args);
-/* The same for an open of `args->ino`. [request threads] */
+/* The same for a request that reads the file `args->ino`. [request threads] */
 void fsd_fresh_open(fuse_req_t req, const struct fsd_request_kind *kind,
 		    const struct fsd_pend *args);
 

@@ -14,12 +14,14 @@
 #include "map.h"
 #include "mount/numbers.h"
 #include "node/identity.h"
+#include "scope.h"
 
 /* ---- the table ---------------------------------------------------------------------------------- */
 
 struct fsd_inodes {
 	pthread_mutex_t lock;
 	struct wrep_map by_id GUARDED_BY(lock);
+	void (*leaves)(struct fsd_inode *inode) GUARDED_BY(lock);
 };
 
 struct fsd_inodes *fsd_inodes_new(void)
@@ -29,6 +31,13 @@ struct fsd_inodes *fsd_inodes_new(void)
 	if (all)
 		pthread_mutex_init(&all->lock, NULL);
 	return all;
+}
+
+void fsd_inodes_report(struct fsd *fs, void (*leaves)(struct fsd_inode *inode))
+{
+	LOCK_SCOPE(fs->inodes->lock);
+
+	fs->inodes->leaves = leaves;
 }
 
 static uint64_t number_in(struct fsd *fs, _Atomic(void *) *slot, bool database)
@@ -137,6 +146,8 @@ static struct fsd_inode *unlink_if_unused(struct fsd *fs, struct fsd_inode *inod
 	if (inode->refs || inode->lookups)
 		return NULL;
 	wrep_map_remove(&fs->inodes->by_id, &inode->id, sizeof inode->id, inode);
+	if (fs->inodes->leaves)
+		fs->inodes->leaves(inode);
 	return inode;
 }
 
@@ -170,6 +181,13 @@ void fsd_inode_looked_up(struct fsd *fs, struct fsd_inode *inode)
 	assert(inode->refs > 0);
 	inode->lookups++;
 	pthread_mutex_unlock(&fs->inodes->lock);
+}
+
+bool fsd_inode_is_looked_up(struct fsd *fs, const struct fsd_inode *inode)
+{
+	LOCK_SCOPE(fs->inodes->lock);
+
+	return inode->lookups;
 }
 
 void fsd_inode_forget(struct fsd *fs, uint64_t id, uint64_t lookups)

@@ -11,6 +11,7 @@
 #include <stdatomic.h>
 #include <stdint.h>
 #include "core/cache.h"
+#include "core/kept.h"
 #include "mount/fuse.h"
 #include "mount/mount.h"
 #include "walrepl.h"
@@ -33,10 +34,12 @@ struct fsd_inode {
 	/* moved.c's alone: the number of its last rename by another node; 0: there was none */
 	_Atomic uint32_t move;
 	_Atomic bool is_known; /* the kernel has asked for its attributes, so it knows the inode */
+	_Atomic bool has_had_flock; /* so its closes are to be reported (ops/open.c) */
 	_Atomic uid_t owner;   /* in the answer to its last lookup */
 	/* The process whose read, write or stat has failed last, or FSD_SOME_HOLDER. daemon/revoked.c resets it to 0. */
 	_Atomic pid_t failed_for;
 	struct fsd_cache cache;
+	struct fsd_kept kept;
 	/* shm.c's alone; -shm only */
 	int backing_id; /* the kernel's for passthrough, else a descriptor of the backing file */
 	unsigned backing_opens;
@@ -44,6 +47,9 @@ struct fsd_inode {
 
 /* NULL: out of memory. */
 struct fsd_inodes *fsd_inodes_new(void);
+
+/* From now on `leaves` is called for each inode that leaves the table, under its lock: before another one can have the number. */
+void fsd_inodes_report(struct fsd *fs, void (*leaves)(struct fsd_inode *inode));
 
 /* The number of a file, made at its first use. [any thread] */
 uint64_t fsd_inode_number(struct fsd *fs, struct wrep_file *file);
@@ -62,6 +68,8 @@ void fsd_inode_unref(struct fsd *fs, struct fsd_inode *inode);
 /* The kernel got, or gave back, references to the number. */
 void fsd_inode_looked_up(struct fsd *fs, struct fsd_inode *inode);
 void fsd_inode_forget(struct fsd *fs, uint64_t id, uint64_t lookups);
+/* Has it any? */
+bool fsd_inode_is_looked_up(struct fsd *fs, const struct fsd_inode *inode);
 
 /* The attributes that applications see. 0 or -errno. */
 int fsd_inode_attr(struct fsd_inode *inode, struct stat *st);

@@ -15,7 +15,6 @@
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/fuse.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,7 +22,6 @@
 #include <sys/prctl.h>
 #include <sys/queue.h>
 #include <sys/stat.h>
-#include <sys/uio.h>
 #include <unistd.h>
 #include "core/inode.h"
 #include "guarded.h"
@@ -32,6 +30,7 @@
 #include "mount/session.h"
 #include "node/log.h"
 #include "reads.h"
+#include "watched.h"
 
 /* ---- names --------------------------------------------------------------------------------------- */
 
@@ -67,25 +66,13 @@ static void complain(const char *path, int error)
 			path, strerror(error));
 }
 
-/* As fuse_lowlevel_notify_expire_entry(), which needs the session. An expired name that is still right stays as it is,
- * with what is cached and mounted below it. */
 static void expire(const struct lane *lane, const struct change *c)
 {
-	const size_t len = strlen(c->name);
-	struct fuse_notify_inval_entry_out entry = {lane->parent, (uint32_t)len, FUSE_EXPIRE_ONLY};
-	struct fuse_out_header header = {.len = (uint32_t)(sizeof(header) + sizeof(entry) + len +
-							   1),
-					 .error = FUSE_NOTIFY_INVAL_ENTRY};
-	const struct iovec parts[] = {
-		{&header, sizeof(header)},
-		{&entry, sizeof(entry)},
-		{(char *)c->name, len + 1},
-	};
+	const int rv = fsd_expire_name(lane->device_fd, lane->parent, c->name);
 
 	/* ENOENT: the kernel does not know the name. The others: the mount has gone. */
-	if (writev(lane->device_fd, parts, 3) < 0 && errno != ENOENT && errno != ENODEV &&
-	    errno != ENOTCONN)
-		complain(c->path, errno);
+	if (rv && rv != -ENOENT && rv != -ENODEV && rv != -ENOTCONN)
+		complain(c->path, -rv);
 }
 
 static void lane_free(struct lane *lane)
@@ -235,6 +222,7 @@ static void drop_attributes(struct fsd *fs, struct wrep_dir *parent, const char 
 
 void fsd_moved_name(struct fsd *fs, struct wrep_dir *parent, const char *name)
 {
+	fsd_kept_replaced(wrep_dir_id(parent), name);
 	drop_attributes(fs, parent, name);
 	queue(fs, parent, name, false);
 }

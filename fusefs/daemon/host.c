@@ -106,6 +106,9 @@ static int mounted_open(void *ctx, const char *name, int flags)
 	}
 	if (rv)
 		return rv;
+	if (created ||
+	    wrep_file_kind(file) == WREP_WAL) /* that one is made in the data directory */
+		fsd_kept_created(fs, name);
 	inode = fsd_inode_of(fs, file);
 	if (!inode)
 		return -ENOMEM;
@@ -190,6 +193,11 @@ static void file_moved(void *ctx, struct wrep_file *file)
 static bool expires_names(void *ctx)
 {
 	return fsd_moved_is_busy();
+}
+
+static bool recall(void *ctx, unsigned slot, uint64_t name, bool is_urgent)
+{
+	return fsd_kept_recall(slot, name, is_urgent);
 }
 
 static pid_t process_of(void *ctx, pid_t tid)
@@ -374,6 +382,7 @@ const struct wrep_host fsd_host_calls = {
 	.dir_moved = dir_moved,
 	.file_moved = file_moved,
 	.expires_names = expires_names,
+	.recall = recall,
 	.process_of = process_of,
 	.lock_holder = lock_holder,
 	.blocker = blocker,

@@ -443,6 +443,8 @@ static int start_replication(struct fsd_start *st)
 	snprintf(fs->daemon->zone, sizeof(fs->daemon->zone), "%s",
 		 st->options->member.zone ? st->options->member.zone : "");
 	fs->xattrs = st->options->xattrs;
+	fs->keeps_names = st->options->name_cache_ms != WREP_NEVER;
+	fs->name_cache_ms = (unsigned)st->options->name_cache_ms;
 	fs->cluster_locks = st->options->replica.cluster_locks;
 	fs->strict_reads = st->options->replica.strict_reads;
 	fs->daemon->config = st->options->config;

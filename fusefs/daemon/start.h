@@ -60,6 +60,7 @@ struct fsd_options {
 	const char *mountpoint;
 	const char *mount_options; /* NULL: not given */
 	bool xattrs;
+	uint64_t name_cache_ms; /* WREP_NEVER: off */
 	enum fsd_protect protect;
 	enum fsd_use uring;	  /* FUSE requests over io_uring */
 	enum fsd_use passthrough; /* for -shm files */

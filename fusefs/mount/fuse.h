@@ -60,6 +60,12 @@ static inline void fuse_unset_feature_flag(struct fuse_conn_info *conn, uint64_t
 #define FUSE_SET_ATTR_KILL_SUID 0
 #endif
 
+#ifdef FUSE_CAP_EXPIRE_ONLY
+#define FSD_CAP_EXPIRE_ONLY FUSE_CAP_EXPIRE_ONLY
+#else
+#define FSD_CAP_EXPIRE_ONLY 0
+#endif
+
 /* Ask the kernel to send no FLUSH when this file is closed. Linux before 5.16 sends it all the same. */
 static inline void fsd_fi_set_noflush(struct fuse_file_info *fi, bool noflush)
 {

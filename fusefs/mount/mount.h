@@ -5,7 +5,7 @@
  * daemon/host.c; replies to requests that waited come from walrepl's and raftlog's threads. The main thread starts
  * and stops the mount and, between, runs the loop of daemon/serve.c. Background work runs as tasks (node/task.h).
  *
- * Every lock is held alone, but a task may be scheduled under any of them. Nothing calls walrepl while holding one,
+ * Every lock is held alone, but that of core/kept.c may be taken, and a task may be scheduled under any of them. Nothing calls walrepl while holding one,
  * except for reference counts.
  */
 #ifndef FUSEFS_MOUNT_H
@@ -36,6 +36,8 @@ struct fsd {
 	bool xattrs;	    /* it has extended attributes, which the kernel asks for */
 	bool cluster_locks; /* --locks=cluster */
 	bool strict_reads;  /* --reads=strict */
+	bool keeps_names;   /* not --name-cache=off */
+	unsigned name_cache_ms;
 	unsigned commit_timeout_ms;
 	unsigned names_timeout_ms; /* without progress, names are told as of before */
 	bool follow_writer;	   /* the lead goes where somebody wants to write */

@@ -13,6 +13,7 @@
 #include <stdint.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/uio.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -94,6 +95,22 @@ int fsd_forget_inode(int device, uint64_t number)
 		     .inode = {.ino = number}};
 
 	return write(device, &message, sizeof(message)) < 0 ? -errno : 0;
+}
+
+int fsd_expire_name(int device, uint64_t parent, const char *name)
+{
+	const size_t len = strlen(name);
+	struct fuse_notify_inval_entry_out entry = {parent, (uint32_t)len, FUSE_EXPIRE_ONLY};
+	struct fuse_out_header header = {.len = (uint32_t)(sizeof(header) + sizeof(entry) + len +
+							   1),
+					 .error = FUSE_NOTIFY_INVAL_ENTRY};
+	const struct iovec parts[] = {
+		{&header, sizeof(header)},
+		{&entry, sizeof(entry)},
+		{(char *)name, len + 1},
+	};
+
+	return writev(device, parts, 3) < 0 ? -errno : 0;
 }
 
 /* Its pages are changed, not dropped: a process that has them mapped would get SIGBUS. */

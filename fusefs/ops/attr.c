@@ -2,8 +2,8 @@
  *
  * The kernel keeps a database's attributes, since SQLite asks for its size in every transaction while
  * the -wal is empty. It knows the changes that applications here make. The daemon's own changes are
- * invalidated together with the content. The attributes of side files it does not keep, and those of directories only
- * for a moment (lookup.c).
+ * invalidated together with the content. Of side files it keeps only those of an empty -journal. Those of directories and
+ * regular files it keeps while this node watches them (core/kept.h).
  *
  * The directory at the top has its owner and mode from daemon/start.h, the rest from this node's data directory.
  */
@@ -16,6 +16,7 @@
 #include <unistd.h>
 #include "core/admission.h"
 #include "core/after_write.h"
+#include "core/catch_up.h"
 #include "core/handle.h"
 #include "core/inode.h"
 #include "core/killpriv.h"
@@ -26,10 +27,15 @@
 #include "mount/session.h"
 #include "mount/status_socket.h"
 #include "node/process.h"
+#include "ops/lookup.h"
+#include "watched.h"
 
 /* The kernel asks for them whenever a path leads through there: five times for a commit with journal_mode=DELETE. Names
  * that come from other nodes change them without its knowledge. */
 #define ROOT_TIMEOUT_S 0.1
+/* Of a watched directory. For so long, programs that are in it may still use its names after the daemon has ended. */
+#define DIRECTORY_TIMEOUT_S 1.0
+#define JOURNAL_TIMEOUT_S 1.0 /* the daemon may remove it */
 
 /* `inside`: walrepl may be asked. */
 static int root_attr(struct fsd *fs, bool inside, struct stat *st)
@@ -46,39 +52,66 @@ static int root_attr(struct fsd *fs, bool inside, struct stat *st)
 	return 0;
 }
 
-/* Seconds for which the kernel may keep them. A removed file that somebody has open: once it is closed, its name must lead
- * nowhere. */
-static double attr_timeout(const struct fsd_inode *inode, const struct stat *st)
+static bool is_journal(const struct fsd_inode *inode)
 {
-	struct wrep_file *file = inode->file;
-
-	return file && st->st_nlink && wrep_file_is_database(file) ? 3600 : 0;
+	return inode->file && wrep_file_kind(inode->file) == WREP_JOURNAL;
 }
 
-void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
+/* Is the inode covered by a watch? Ask before its attributes are read. */
+static bool is_watched(struct fsd *fs, const struct fsd_inode *inode)
 {
-	struct fsd *fs = fsd_of(req);
-	struct fsd_inode *inode;
+	struct fsd_look look;
+
+	if (inode->file)
+		return fsd_kept_cover(inode) == FSD_COVERED &&
+		       (is_journal(inode) || wrep_file_is_at_rest(inode->file));
+	look = fsd_kept_look(fs, inode->id);
+	return fsd_kept_attributes(&look);
+}
+
+/* Seconds for which the kernel may keep them. A removed file that somebody has open: once it is closed, its name must lead
+ * nowhere. The daemon clears set-ID bits unknown to the kernel. */
+static double attr_timeout(struct fsd *fs, const struct fsd_inode *inode, const struct stat *st,
+			   bool is_covered)
+{
+	const double moment_s = inode->dir ? fsd_directory_moment(fs, inode->id) : 0;
+
+	if (!st->st_nlink)
+		return 0;
+	if (inode->dir)
+		return is_covered && moment_s > 0 ? DIRECTORY_TIMEOUT_S : moment_s;
+	if (is_journal(inode))
+		return is_covered && !st->st_size ? JOURNAL_TIMEOUT_S : 0;
+	is_covered &= !(st->st_mode & (S_ISUID | S_ISGID));
+	return is_covered || wrep_file_is_database(inode->file) ? FSD_KEPT_S : 0;
+}
+
+static void answer_root(struct fsd *fs, fuse_req_t req)
+{
+	const bool inside = fsd_enter_as(fs, req, false);
 	struct stat st;
-	bool inside;
+	const int rv = root_attr(fs, inside, &st);
+
+	fsd_session_note_uring(fs->session, fuse_req_is_uring(req));
+	if (rv)
+		fsd_reply_read_err(req, rv);
+	else
+		fuse_reply_attr(req, &st,
+				fsd_kept_passage(FUSE_ROOT_ID) == FSD_PASSES ? ROOT_TIMEOUT_S : 0);
+	if (inside)
+		fsd_leave(fs);
+}
+
+/* `by_handle`: the kernel asks for a read or write of an open file. */
+static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t ino, bool by_handle)
+{
+	struct fsd_inode *inode;
+	bool is_covered;
+	struct stat st;
 	int rv;
 
-	if (fsd_status_socket_getattr(req, ino))
-		return;
-	if (ino == FSD_BY_NUMBER_ID) {
-		fuse_reply_attr(req, &(struct stat)FSD_BY_NUMBER_ATTR, 0);
-		return;
-	}
 	if (ino == FUSE_ROOT_ID) {
-		fsd_session_note_uring(fs->session, fuse_req_is_uring(req));
-		inside = fsd_enter_as(fs, req, false);
-		rv = root_attr(fs, inside, &st);
-		if (rv)
-			fsd_reply_read_err(req, rv);
-		else
-			fuse_reply_attr(req, &st, ROOT_TIMEOUT_S);
-		if (inside)
-			fsd_leave(fs);
+		answer_root(fs, req);
 		return;
 	}
 	if (!fsd_enter(fs, req))
@@ -86,11 +119,15 @@ void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	inode = fsd_inode_find(fs, ino);
 	if (inode && inode->dir)
 		atomic_store(&inode->is_known, true);
+	is_covered = inode && is_watched(fs, inode);
 	rv = inode ? fsd_inode_attr(inode, &st) : -ESTALE;
 	/* SQLite asks how long a database is before each transaction, unless it has the -wal open, and before it opens that:
 	 * so the connections that knew the former one end here, and no other does. */
 	if (!rv && inode->file && !st.st_nlink &&
 	    wrep_file_is_superseded(inode->file, fuse_req_ctx(req)->pid))
+		rv = -ESTALE;
+	/* The kernel is to look up the name that it keeps of a -journal that has gone. */
+	if (!rv && is_covered && is_journal(inode) && !st.st_nlink && !by_handle)
 		rv = -ESTALE;
 	/* To take in another size the kernel locks the last page, which a write may hold until the cleaner has opened the
 	 * file (after_write.c). After an invalidation it ignores the answer. */
@@ -100,15 +137,88 @@ void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 		const pid_t tid = fuse_req_ctx(req)->pid;
 
 		atomic_store(&inode->failed_for,
-			     tid && !fi ? fsd_process_of(tid) : FSD_SOME_HOLDER);
+			     tid && !by_handle ? fsd_process_of(tid) : FSD_SOME_HOLDER);
 	}
 	if (rv)
 		fsd_reply_read_err(req, rv);
 	else
-		fuse_reply_attr(req, &st, attr_timeout(inode, &st));
+		fuse_reply_attr(req, &st, attr_timeout(fs, inode, &st, is_covered));
 	if (inode)
 		fsd_inode_unref(fs, inode);
 	fsd_leave(fs);
+}
+
+/* A path may lead through the directory to a name that has to expire first. */
+static void reply_passage(struct fsd_pend *pend, int result)
+{
+	struct fsd_pend *held = fsd_pend_new(pend->req, &(struct fsd_pend){.ino = pend->ino});
+
+	if (!held) {
+		fuse_reply_err(pend->req, ENOMEM);
+		return;
+	}
+	held->kind = pend->kind;
+	if (!fsd_kept_holds(held))
+		answer(pend->fs, pend->req, pend->ino, false);
+}
+
+/* `flags`: the doubt may end. */
+static void reply_doubted(struct fsd_pend *pend, int result)
+{
+	struct fsd_inode *inode = pend->flags ? fsd_inode_find(pend->fs, pend->ino) : NULL;
+
+	if (inode) {
+		fsd_kept_doubt_ends(inode);
+		fsd_inode_unref(pend->fs, inode);
+	}
+	answer(pend->fs, pend->req, pend->ino, false);
+}
+
+/* False: the request need not wait for anything, and is still to be answered. Only once inside. */
+static bool answer_later(struct fsd *fs, fuse_req_t req, fuse_ino_t ino)
+{
+	static const struct fsd_request_kind passes = {.enters = FSD_ENTERS_ITSELF,
+						       .start = fsd_fresh_start,
+						       .reply = reply_passage};
+	static const struct fsd_request_kind doubts = {.enters = FSD_ENTERS_ITSELF,
+						       .start = fsd_fresh_start,
+						       .reply = reply_doubted};
+	const enum fsd_passage passage = fsd_kept_passage(ino);
+	struct fsd_inode *inode = fsd_inode_find(fs, ino);
+	const bool is_in_doubt = inode && inode->file && fsd_kept_cover(inode) == FSD_IN_DOUBT;
+	const bool waits = (is_in_doubt || passage != FSD_PASSES) && !fsd_is_internal(fs, req) &&
+			   !fsd_kept_is_own(req);
+
+	if (waits && is_in_doubt)
+		fsd_fresh_open(req, &doubts,
+			       &(struct fsd_pend){.ino = ino,
+						  .flags = fsd_kept_doubt_may_end(inode)});
+	else if (waits && passage == FSD_CATCHES_UP)
+		fsd_fresh_names(req, &passes, &(struct fsd_pend){.ino = ino});
+	else if (waits)
+		fsd_request_begin(req, &passes, &(struct fsd_pend){.ino = ino});
+	if (inode)
+		fsd_inode_unref(fs, inode);
+	return waits;
+}
+
+void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
+{
+	struct fsd *fs = fsd_of(req);
+	bool waits = false;
+
+	if (fsd_status_socket_getattr(req, ino))
+		return;
+	if (ino == FSD_BY_NUMBER_ID) {
+		fuse_reply_attr(req, &(struct stat)FSD_BY_NUMBER_ATTR, 0);
+		return;
+	}
+	if (!fi && fsd_enter_as(fs, req, false)) {
+		waits = answer_later(fs, req, ino);
+		fsd_leave(fs);
+	}
+	if (!waits)
+		answer(fs, req, ino, fi);
 }
 
 /* The attributes after a change that has succeeded. Another node may have revoked the inode meanwhile, for example by renaming

@@ -1,4 +1,8 @@
-/* Directories read. A reader sees the names as of its first read, or of its last rewind. */
+/* Directories read. A reader sees the names as of its first read, or of its last rewind.
+ *
+ * The kernel keeps the listing of a small directory that this node watches (core/kept.h). A reader may then begin in one listing and
+ * continue in another. So its offsets are hashes of the names, and not positions.
+ */
 #include "ops/ops.h"
 
 #include <errno.h>
@@ -7,17 +11,23 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <xxhash.h>
 #include "core/admission.h"
 #include "core/catch_up.h"
 #include "core/handle.h"
 #include "core/inode.h"
 #include "core/request.h"
 #include "locals.h"
+#include "mount/session.h"
+#include "watched.h"
+
+#define FIRST_HASH 3 /* the offsets below are those of "." and ".." */
 
 /* The names that one reader of the directory sees, as of its first read. */
 struct fsd_listing {
 	char **names;
 	size_t count, room;
+	uint32_t generation; /* 0: the kernel's cache is not used */
 };
 
 static void listing_clear(struct fsd_listing *listing)
@@ -49,9 +59,51 @@ static int listing_add(void *arg, const char *name)
 	return 0;
 }
 
+static uint64_t hash_of(const char *name)
+{
+	if (!strcmp(name, ".") || !strcmp(name, ".."))
+		return strlen(name);
+	return FIRST_HASH + (XXH3_64bits(name, strlen(name)) >> 2);
+}
+
+static int compare_hashes(const void *a, const void *b)
+{
+	const uint64_t first = hash_of(*(char *const *)a), second = hash_of(*(char *const *)b);
+
+	return (first > second) - (first < second);
+}
+
+/* The offset at which a reader continues behind name `i`. */
+static uint64_t offset_after(const struct fsd_listing *listing, size_t i)
+{
+	return listing->generation ? hash_of(listing->names[i]) : i + 1;
+}
+
+static size_t position_of(const struct fsd_listing *listing, uint64_t off)
+{
+	size_t low = 0, high = listing->count;
+
+	while (low < high) {
+		const size_t middle = low + (high - low) / 2;
+
+		if (offset_after(listing, middle) <= off)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}
+
+static fuse_ino_t number_of(const struct fsd_handle *handle)
+{
+	return handle->inode ? handle->inode->id : FUSE_ROOT_ID;
+}
+
 static void close_dir(struct fsd *fs, struct fsd_handle *handle)
 {
 	if (handle && handle->listing) {
+		if (handle->listing->generation)
+			fsd_kept_listing_closes(number_of(handle), handle->listing->generation);
 		listing_clear(handle->listing);
 		free(handle->listing);
 	}
@@ -72,6 +124,12 @@ static int open_dir(struct fsd *fs, struct fsd_handle *handle, uint64_t number)
 	return 0;
 }
 
+static void describe(struct fsd_handle *handle, struct fuse_file_info *fi)
+{
+	handle->listing->generation = fsd_kept_listing_opens(number_of(handle), fi);
+	fsd_handle_describe(handle, fi);
+}
+
 static void reply_opendir(struct fsd_pend *pend, int result)
 {
 	struct fsd_handle *handle = NULL;
@@ -87,7 +145,7 @@ static void reply_opendir(struct fsd_pend *pend, int result)
 	if (result)
 		fuse_reply_err(pend->req, -result);
 	else
-		fsd_handle_describe(handle, &fi);
+		describe(handle, &fi);
 	if (result || fuse_reply_open(pend->req, &fi))
 		close_dir(pend->fs, handle);
 }
@@ -152,8 +210,10 @@ static fuse_ino_t number_of_dir(struct fsd *fs, const char *path)
 	return number;
 }
 
-/* Number and type of what is called `name` in the directory `path`; false: it is there no more. */
-static bool look_at(struct fsd *fs, const char *path, const char *name, struct stat *st)
+/* Number and type of what is called `name` in the directory `path`; false: it is there no more. Clears `*is_watchable` unless
+ * a watch covers it. */
+static bool look_at(struct fsd *fs, const char *path, const char *name, struct stat *st,
+		    bool *is_watchable)
 {
 	char full[FSD_PATH_SIZE];
 	char target[WREP_LINK_MAX + 1];
@@ -179,6 +239,7 @@ static bool look_at(struct fsd *fs, const char *path, const char *name, struct s
 	if (wrep_file_kind(file) != WREP_LOCAL || wrep_file_stat(file, st))
 		st->st_mode = wrep_file_readlink(file, target) ? S_IFREG : S_IFLNK;
 	st->st_ino = fsd_inode_number(fs, file);
+	*is_watchable = *is_watchable && wrep_file_is_watchable(file);
 	wrep_file_unref(file);
 	return true;
 }
@@ -201,15 +262,42 @@ static int listing_fill(struct fsd *fs, const struct fsd_handle *handle)
 		rv = listing_add(listing, "..");
 	if (!rv)
 		rv = wrep_list(fs->wrep, path_of(handle), listing_add, listing);
+	if (!rv && listing->generation)
+		qsort(listing->names, listing->count, sizeof(listing->names[0]), compare_hashes);
 	return rv;
 }
 
-static void read_names(fuse_req_t req, const struct fsd_handle *handle, size_t size, off_t off)
+static void drop_and_end(struct fsd_pend *pend, int result)
 {
+	fsd_session_invalidate(pend->fs->session, pend->ino, 0, 0);
+	fuse_reply_buf(pend->req, NULL, 0);
+}
+
+/* Ends a listing that the kernel must not keep. */
+static void end_unkept(struct fsd *fs, fuse_req_t req, fuse_ino_t directory)
+{
+	static const struct fsd_request_kind kind = {.enters = FSD_ENTERS_ITSELF,
+						     .start = fsd_fresh_start,
+						     .reply = drop_and_end};
+	struct fsd_pend *pend = fsd_pend_new(req, &(struct fsd_pend){.ino = directory});
+
+	if (pend)
+		pend->kind = &kind;
+	if (!pend || !fsd_errands_push(fs->caught_up, pend))
+		fuse_reply_err(req, pend ? ENOTCONN : ENOMEM);
+	if (pend)
+		fsd_pend_unref(pend);
+}
+
+/* `look`: taken before the names are read, if that is from their beginning. */
+static void read_names(fuse_req_t req, const struct fsd_handle *handle, size_t size, off_t off,
+		       const struct fsd_look *look)
+{
+	bool suits = look->is_watched;
 	struct fsd *fs = fsd_of(req);
 	const struct fsd_listing *listing = handle->listing;
 	struct stat st = {0};
-	size_t used = 0;
+	size_t used = 0, i;
 	char *buf;
 	int rv = 0;
 
@@ -219,22 +307,28 @@ static void read_names(fuse_req_t req, const struct fsd_handle *handle, size_t s
 	buf = malloc(size);
 	if (!buf)
 		rv = -ENOMEM;
-	else if (!off)
+	else if (!off || (listing->generation && !listing->count))
 		rv = listing_fill(fs, handle);
-	for (size_t i = (size_t)off; !rv && i < listing->count; i++) {
+	for (i = position_of(listing, (uint64_t)off); !rv && i < listing->count; i++) {
 		const char *name = listing->names[i];
 		size_t need;
 
-		if (!look_at(fs, path_of(handle), name, &st))
+		if (!look_at(fs, path_of(handle), name, &st, &suits))
 			continue; /* removed meanwhile */
-		need = fuse_add_direntry(req, buf + used, size - used, name, &st, (off_t)i + 1);
+		need = fuse_add_direntry(req, buf + used, size - used, name, &st,
+					 (off_t)offset_after(listing, i));
 		if (need > size - used)
 			break;
 		used += need;
 	}
 	wrep_paths_let_go(fs->wrep);
+	if (used && (!off || listing->generation))
+		fsd_kept_listed(look, listing->generation, suits && i == listing->count);
 	if (rv)
 		fuse_reply_err(req, -rv);
+	else if (!used && listing->generation &&
+		 !fsd_kept_listing_may_end(number_of(handle), listing->generation))
+		end_unkept(fs, req, number_of(handle));
 	else
 		fuse_reply_buf(req, buf, used);
 	free(buf);
@@ -243,7 +337,8 @@ static void read_names(fuse_req_t req, const struct fsd_handle *handle, size_t s
 
 static void reply_first_read(struct fsd_pend *pend, int result)
 {
-	read_names(pend->req, pend->handle, pend->size, 0);
+	read_names(pend->req, pend->handle, pend->size, 0,
+		   &(struct fsd_look){.number = number_of(pend->handle)});
 }
 
 static void read_fresh(fuse_req_t req, struct fsd_handle *handle, size_t size)
@@ -281,18 +376,22 @@ void fsd_op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 						      .reply = reply_after_transfer};
 	struct fsd *fs = fsd_of(req);
 	struct fsd_handle *handle = fsd_handle_of(fs, fi);
+	struct fsd_look look = {.number = ino};
 	bool has_to_wait;
 
 	if (off) {
-		read_names(req, handle, size, off);
+		read_names(req, handle, size, off, &look);
 		return;
 	}
 	if (!fsd_enter(fs, req))
 		return;
 	has_to_wait = wrep_in_transfer(fs->wrep);
+	look = fsd_kept_look(fs, ino);
 	fsd_leave(fs);
 	if (has_to_wait)
 		fsd_request_begin(req, &waits, &(struct fsd_pend){.handle = handle, .size = size});
+	else if (look.is_watched)
+		read_names(req, handle, size, 0, &look);
 	else
 		read_fresh(req, handle, size);
 }

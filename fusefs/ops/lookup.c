@@ -8,11 +8,10 @@
  * that, so the applier cannot wait for it. Until then the change is noticed when the name is used: walrepl answers ESTALE
  * for a database that is no longer called so, and the kernel looks the name up again.
  *
- * That cannot work for a renamed directory, which stays valid. So the kernel asks for a directory's name at every use, as
- * for a regular file's. FUSE_NOTIFY_INC_EPOCH would expire names without a lock, but it also detaches everything that is
- * mounted on them.
+ * That cannot work for a renamed directory or regular file, which stays valid, nor for a missing name. The kernel keeps those only
+ * in a directory that this node watches (core/kept.h).
  *
- * With fresh reads, a lookup first catches up with the cluster (reads.h). A lookup that finds a directory need not, because
+ * With fresh reads, a lookup in any other directory first catches up with the cluster (reads.h). A lookup that finds a directory need not, because
  * a change to a directory or a database does not return on the other node before this one has carried it out. SQLite's
  * probes for side files do not wait either.
  *
@@ -117,14 +116,19 @@ static void alias_forget(uint64_t id)
 
 /* The kernel checks a directory's mode right after it has looked it up. This saves that request: it is rounded up to one
  * jiffy. Another node's change of the mode ends it sooner (moved.c). */
-#define DIRECTORY_ATTR_TIMEOUT_S 1e-6
+double fsd_directory_moment(const struct fsd *fs, fuse_ino_t directory)
+{
+	return fs->strict_reads || fsd_kept_passage(directory) != FSD_PASSES ? 0 : 1e-6;
+}
 
 /* Seconds for which the kernel may keep the name. */
-static double name_timeout(const struct fsd_inode *inode)
+static double name_timeout(const struct fsd *fs, const struct fsd_inode *inode)
 {
 	struct wrep_file *file = inode->file;
 
-	return file && (wrep_file_kind(file) == WREP_WAL || wrep_file_is_database(file)) ? 3600 : 0;
+	if (file && wrep_file_kind(file) == WREP_WAL)
+		return FSD_KEPT_S;
+	return file && !fs->strict_reads && wrep_file_is_database(file) ? FSD_KEPT_S : 0;
 }
 
 static int look_up_path(struct fsd *fs, fuse_ino_t parent, const char *name, struct fsd_inode **out)
@@ -165,10 +169,10 @@ static int look_up(struct fsd *fs, fuse_ino_t parent, const char *name, struct f
 
 /* The kernel may not keep the attributes of a new inode. Until it has taken the answer in, it does not know the inode and
  * ignores the applier's invalidations of it. It asks again by GETATTR, whose answer an invalidation overrides. */
-int fsd_entry_reply(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
-		    const struct fuse_file_info *fi)
+static int reply_inode(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
+		       const struct fuse_file_info *fi, double timeout_s)
 {
-	struct fuse_entry_param entry = {.ino = inode->id, .entry_timeout = name_timeout(inode)};
+	struct fuse_entry_param entry = {.ino = inode->id, .entry_timeout = timeout_s};
 	int rv = fsd_inode_attr(inode, &entry.attr);
 
 	if (rv) {
@@ -176,13 +180,19 @@ int fsd_entry_reply(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 		return rv;
 	}
 	if (inode->dir && atomic_load(&inode->is_known))
-		entry.attr_timeout = DIRECTORY_ATTR_TIMEOUT_S;
+		entry.attr_timeout = fsd_directory_moment(fs, inode->id);
 	inode->owner = entry.attr.st_uid;
 	fsd_inode_looked_up(fs, inode);
 	rv = fi ? fuse_reply_create(req, &entry, fi) : fuse_reply_entry(req, &entry);
 	if (rv)
 		fsd_inode_forget(fs, entry.ino, 1);
 	return rv;
+}
+
+int fsd_entry_reply(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
+		    const struct fuse_file_info *fi)
+{
+	return reply_inode(fs, req, inode, fi, name_timeout(fs, inode));
 }
 
 static void reply_alias(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode)
@@ -196,10 +206,21 @@ static void reply_alias(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode)
 		fuse_reply_entry(req, &entry);
 }
 
-/* `waited`: the request's record if it has waited, else NULL. */
-static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name,
-		   const struct fsd_pend *waited)
+/* A rename may also have found its source among the names that the kernel keeps. */
+static bool needs_alias(pid_t tid, fuse_ino_t parent, const char *name,
+			const struct fsd_inode *inode)
 {
+	const bool is_due = fsd_alias_is_due(tid, parent, name, inode ? inode->id : 0) ||
+			    (tid && inode && fsd_kept_has_other_name(inode, parent, name));
+
+	return is_due && fsd_process_may_be_renaming(tid);
+}
+
+/* `waited`: the request's record if it has waited, else NULL. `look`: NULL unless the answer may be kept. */
+static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
+		   const struct fsd_pend *waited, const struct fsd_look *look)
+{
+	struct fsd *fs = fsd_of(req);
 	const uint32_t moves = fsd_moved_count();
 	struct fsd_inode *inode = NULL;
 	int rv = look_up(fs, parent, name, &inode);
@@ -209,10 +230,13 @@ static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char
 	if (waited)
 		fsd_catch_up_report(waited, name, rv);
 	if (!fsd_is_internal(fs, req) && strcmp(name, ".") != 0 &&
-	    fsd_alias_is_due(fuse_req_ctx(req)->pid, parent, name, rv ? 0 : inode->id) &&
-	    fsd_process_may_be_renaming(fuse_req_ctx(req)->pid)) {
+	    needs_alias(fuse_req_ctx(req)->pid, parent, name, rv ? NULL : inode)) {
 		reply_alias(fs, req, inode);
 		fsd_inode_unref(fs, inode);
+		return;
+	}
+	if (rv == -ENOENT && look && fsd_kept_missed(fs, look, name)) {
+		fuse_reply_entry(req, &(struct fuse_entry_param){.entry_timeout = FSD_KEPT_S});
 		return;
 	}
 	if (rv) {
@@ -220,15 +244,19 @@ static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char
 		return;
 	}
 	fsd_moved_looked_up(inode, fuse_req_ctx(req)->pid, moves);
-	if (waited)
-		fsd_fresh_looked_up(waited->tid, inode->id);
-	fsd_entry_reply(fs, req, inode, NULL);
+	if (waited || (look && look->is_watched))
+		fsd_fresh_looked_up(fuse_req_ctx(req)->pid, inode->id);
+	fsd_kept_leads_to(fs, parent, name, inode);
+	if (look && fsd_kept_found(fs, req, look, name, inode))
+		reply_inode(fs, req, inode, NULL, FSD_KEPT_S);
+	else
+		fsd_entry_reply(fs, req, inode, NULL);
 	fsd_inode_unref(fs, inode);
 }
 
 void fsd_lookup_reply(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-	answer(fs, req, parent, name, NULL);
+	answer(req, parent, name, NULL, NULL);
 }
 
 void fsd_lookup_renamed(struct fsd *fs, fuse_ino_t parent, const char *name)
@@ -247,7 +275,7 @@ static void reply_lookup(struct fsd_pend *pend, int result)
 	if (result && result != -ETIMEDOUT)
 		fuse_reply_err(pend->req, -result);
 	else
-		answer(pend->fs, pend->req, pend->parent, pend->name, pend);
+		answer(pend->req, pend->parent, pend->name, pend, NULL);
 }
 
 static bool is_directory(struct fsd *fs, const char *path)
@@ -260,8 +288,21 @@ static bool is_directory(struct fsd *fs, const char *path)
 	return true;
 }
 
-/* May another node have changed the name without waiting for this one? `path` gets its path. */
-static bool is_shared(struct fsd *fs, fuse_ino_t parent, const char *name, char path[FSD_PATH_SIZE])
+static bool is_database(struct fsd *fs, const char *path)
+{
+	struct wrep_file *file;
+	bool is;
+
+	if (wrep_lookup(fs->wrep, path, &file))
+		return false;
+	is = wrep_file_is_database(file);
+	wrep_file_unref(file);
+	return is;
+}
+
+/* May another node have changed the name, or its file, without waiting for this one? `path` gets its path. */
+static bool is_shared(struct fsd *fs, fuse_ino_t parent, const char *name, bool is_watched,
+		      char path[FSD_PATH_SIZE])
 {
 	bool is;
 
@@ -269,7 +310,7 @@ static bool is_shared(struct fsd *fs, fuse_ino_t parent, const char *name, char 
 		return false;
 	wrep_paths_hold(fs->wrep);
 	is = !fsd_path(fs, parent, name, path) && !is_directory(fs, path) &&
-	     wrep_name_is_shared(fs->wrep, path);
+	     (!is_watched || is_database(fs, path)) && wrep_name_is_shared(fs->wrep, path);
 	wrep_paths_let_go(fs->wrep);
 	return is;
 }
@@ -283,14 +324,15 @@ static void reply_caught_up(struct fsd_pend *pend, int result)
 }
 
 /* False: the name needs no catching up, and the request is still to be answered. */
-static bool answer_caught_up(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name)
+static bool answer_caught_up(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name,
+			     bool is_watched)
 {
 	static const struct fsd_request_kind kind = {.enters = FSD_ENTERS_ITSELF,
 						     .start = fsd_fresh_start,
 						     .reply = reply_caught_up};
 	char path[FSD_PATH_SIZE];
 
-	if (!is_shared(fs, parent, name, path))
+	if (!is_shared(fs, parent, name, is_watched, path))
 		return false;
 	fsd_fresh_names(req, &kind,
 			&(struct fsd_pend){.parent = parent, .name = name, .new_name = path});
@@ -300,7 +342,7 @@ static bool answer_caught_up(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, 
 /* The node is ready as of its first contact with the leader, which may be older than the lookup. */
 static void reply_ready(struct fsd_pend *pend, int result)
 {
-	if (result || !answer_caught_up(pend->fs, pend->req, pend->parent, pend->name))
+	if (result || !answer_caught_up(pend->fs, pend->req, pend->parent, pend->name, false))
 		reply_lookup(pend, result);
 }
 
@@ -365,6 +407,16 @@ static bool look_up_by_number(struct fsd *fs, fuse_req_t req, fuse_ino_t parent,
 	return true;
 }
 
+/* The lookup of an application, or of a thread of kept.c. */
+static void answer_or_catch_up(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name)
+{
+	const struct fsd_look look =
+		strcmp(name, ".") ? fsd_kept_look(fs, parent) : (struct fsd_look){0};
+
+	if (fsd_kept_is_own(req) || !answer_caught_up(fs, req, parent, name, look.is_watched))
+		answer(req, parent, name, NULL, &look);
+}
+
 /* A node that has not caught up does not know yet which names there are: "no such file" would be a
  * wrong answer, on which SQLite makes a new database. */
 void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
@@ -388,15 +440,17 @@ void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	if (!fsd_enter(fs, req))
 		return;
 	is_internal = fsd_is_internal(fs, req);
-	if (!is_internal && has_to_wait(fs, parent, name))
+	if (!is_internal && !fsd_kept_is_own(req) && has_to_wait(fs, parent, name))
 		fsd_request_begin(req, &waits, &(struct fsd_pend){.parent = parent, .name = name});
 	else if (!is_internal && may_be_asked_for(fs, parent, name, path))
 		fsd_request_begin(req, &asks,
 				  &(struct fsd_pend){.parent = parent,
 						     .name = name,
 						     .new_name = path});
-	else if (is_internal || !answer_caught_up(fs, req, parent, name))
+	else if (is_internal)
 		fsd_lookup_reply(fs, req, parent, name);
+	else
+		answer_or_catch_up(fs, req, parent, name);
 	fsd_leave(fs);
 }
 

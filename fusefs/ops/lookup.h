@@ -34,6 +34,9 @@ uint64_t fsd_alias_found(pid_t tid, uint64_t parent, const char *name);
 
 /* ---- lookups ------------------------------------------------------------------------------------ */
 
+/* Seconds for which the kernel may keep the attributes of a directory that is not watched. */
+double fsd_directory_moment(const struct fsd *fs, fuse_ino_t directory);
+
 /* Answer with the inode: a CREATE, whose handle `fi` describes, or without `fi` a request that finds or makes a name. 0,
  * or -errno: the kernel got an error, or did not take the answer. */
 int fsd_entry_reply(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,

@@ -17,10 +17,17 @@
 /* Answer a request that has made a name. */
 static void reply_entry(struct fsd_pend *pend, int result)
 {
+	fsd_kept_answers(pend->parent, pend->name, result);
 	if (result)
 		fuse_reply_err(pend->req, -result);
 	else
 		fsd_lookup_reply(pend->fs, pend->req, pend->parent, pend->name);
+}
+
+static void reply_removal(struct fsd_pend *pend, int result)
+{
+	fsd_kept_answers(pend->parent, pend->name, result);
+	fuse_reply_err(pend->req, -result);
 }
 
 /* ---- sticky directories --------------------------------------------------------------------------
@@ -109,7 +116,8 @@ static int start_rmdir(struct fsd_pend *pend, const char *path)
 
 void fsd_op_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-	static const struct fsd_request_kind kind = {.start_at = start_rmdir};
+	static const struct fsd_request_kind kind = {.start_at = start_rmdir,
+						     .reply = reply_removal};
 
 	fsd_request_begin(req, &kind, &(struct fsd_pend){.parent = parent, .name = name});
 }
@@ -201,13 +209,15 @@ static int start_unlink(struct fsd_pend *pend, const char *path)
 	int rv;
 
 	fsd_settle_heard_path(pend->fs, path);
+	fsd_kept_removes(pend->fs, pend->parent, pend->name);
 	rv = pin_source(pend, path);
 	return rv ? rv : wrep_unlink(pend->fs->wrep, path, &pend->op);
 }
 
 void fsd_op_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-	static const struct fsd_request_kind kind = {.start_at = start_unlink};
+	static const struct fsd_request_kind kind = {.start_at = start_unlink,
+						     .reply = reply_removal};
 
 	fsd_request_begin(req, &kind, &(struct fsd_pend){.parent = parent, .name = name});
 }
@@ -226,9 +236,14 @@ static int start_rename(struct fsd_pend *pend, const char *from)
 		return -ENOENT;
 	fsd_settle_heard_path(fs, from);
 	fsd_settle_heard_path(fs, to);
+	fsd_kept_removes(fs, pend->parent, pend->name);
+	fsd_kept_removes(fs, pend->new_parent, pend->new_name);
 	rv = pin_source(pend, from);
 	if (!rv)
 		rv = pin_target(pend, to);
+	if (!rv)
+		rv = fsd_kept_renames(fs, pend->parent, pend->name, pend->new_parent,
+				      pend->new_name);
 	if (!rv)
 		rv = wrep_rename(fs->wrep, from, to, (unsigned)pend->flags, &pend->op);
 	if (rv == -EPERM)
@@ -240,7 +255,8 @@ static void reply_rename(struct fsd_pend *pend, int result)
 {
 	if (!result)
 		fsd_lookup_renamed(pend->fs, pend->new_parent, pend->new_name);
-	fuse_reply_err(pend->req, -result);
+	fsd_kept_answers(pend->new_parent, pend->new_name, result);
+	reply_removal(pend, result);
 }
 
 void fsd_op_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t newparent,

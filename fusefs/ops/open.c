@@ -66,6 +66,17 @@ static int choose_io(struct fsd_pend *pend, struct fuse_file_info *fi)
 	return rv;
 }
 
+/* The close of a handle that only reads commits nothing. But FLUSH also announces the end of an flock, and with --locks=cluster it
+ * ends a process's locks. */
+static bool needs_no_flush(const struct fsd *fs, const struct fsd_handle *handle)
+{
+	const struct fsd_inode *inode = handle->inode;
+
+	return !fs->cluster_locks && !wrep_handle_may_write(&handle->wrep) &&
+	       !inode->has_had_flock && fsd_kept_cover(inode) == FSD_COVERED &&
+	       wrep_file_is_regular(inode->file);
+}
+
 static void reply_open(struct fsd_pend *pend, int result)
 {
 	struct fsd_handle *handle = pend->handle;
@@ -80,7 +91,10 @@ static void reply_open(struct fsd_pend *pend, int result)
 		fuse_reply_err(pend->req, -result);
 		return;
 	}
+	handle->wrep.closes_unseen = needs_no_flush(pend->fs, handle);
 	fsd_handle_describe(handle, &fi);
+	if (handle->wrep.closes_unseen)
+		fsd_fi_set_noflush(&fi, true);
 	pend->owns_handle = fuse_reply_open(pend->req, &fi) != 0;
 }
 
@@ -216,11 +230,13 @@ static void reply_create(struct fsd_pend *pend, int result)
 		wrep_file_unref(pend->op.file);
 	}
 	if (result) {
+		fsd_kept_answers(pend->parent, pend->name, result);
 		fuse_reply_err(pend->req, -result);
 		return;
 	}
 	if (pend->flags & O_EXCL)
 		fsd_hint_if_lock_file(fs, handle->inode->file, pend->tid);
+	fsd_kept_leads_to(fs, pend->parent, pend->name, handle->inode);
 	fsd_handle_describe(handle, &fi);
 	pend->owns_handle = fsd_entry_reply(fs, pend->req, handle->inode, &fi) != 0;
 }

@@ -30,6 +30,7 @@
 #include <sys/statvfs.h>
 #include "core/admission.h"
 #include "core/cache.h"
+#include "core/kept.h"
 #include "core/killpriv.h"
 #include "core/shm.h"
 #include "core/signals.h"
@@ -62,6 +63,7 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 	if (!fs->uring)
 		fuse_unset_feature_flag(conn, FUSE_CAP_OVER_IO_URING);
 	fsd_cache_init(conn);
+	fsd_kept_init(fs, conn);
 	conn->max_write = FSD_MAX_WRITE;
 	conn->max_background = 64;
 #if FUSE_VERSION >= 317

@@ -1,0 +1,284 @@
+"""The kernel answers for what no other node changes, and never for anything else.
+
+Requests are counted as the reader's voluntary context switches, which other load does not change.
+"""
+
+import os
+import resource
+import sqlite3
+import stat
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+
+import pytest
+from freshness import fresh_nodes, reads
+from harness import Cluster, Connection, Workspace, run, until
+from test_posix_model import check_cluster
+
+TIMES = 20
+
+
+def requests(action):
+    """The fewest of several tries: the kernel asks for a directory's attributes now and then."""
+
+    def once():
+        before = resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw
+        action()
+        return resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw - before
+
+    return sorted(once() for _ in range(TIMES))[TIMES // 4]
+
+
+def wait_cached(action, most=0):
+    def check():
+        assert requests(action) <= most
+        return True
+
+    until("the kernel keeps it", check)
+
+
+def read(path):
+    fd = os.open(path, os.O_RDONLY)
+    try:
+        return os.read(fd, 8192)
+    finally:
+        os.close(fd)
+
+
+@pytest.fixture(scope="module")
+def eager():
+    """Its nodes watch a directory again right after a change."""
+    with Workspace() as workspace:
+        yield Cluster(workspace, options=["--name-cache=0"]).start()
+
+
+@pytest.fixture
+def places(eager, db):
+    """The test's directory on the leader and on two followers."""
+    nodes = fresh_nodes(eager)
+    nodes[0].path(f"{db}.d").mkdir()
+    return [node.path(f"{db}.d") for node in nodes]
+
+
+def stale_periods(cluster):
+    return [reads(node)["stale_periods"] for node in cluster.nodes]
+
+
+@pytest.mark.parametrize("mode", ["DELETE", "TRUNCATE"])
+def test_select_with_a_rollback_journal_asks_nothing_and_finds_a_hot_journal(shared_node, db, mode):
+    path = shared_node.path(db)
+    with closing(sqlite3.connect(path, timeout=20)) as reader:
+        reader.executescript(f"PRAGMA journal_mode={mode}; CREATE TABLE t AS SELECT zeroblob(99999) AS x")
+        wait_cached(lambda: reader.execute("SELECT length(x) FROM t").fetchall())
+        with Connection(shared_node, db) as writer:
+            for statement in (f"PRAGMA journal_mode={mode}", "PRAGMA cache_size=1", "BEGIN"):
+                writer.execute(statement)
+            writer.execute("UPDATE t SET x = randomblob(200000)")
+            writer.kill9()
+        assert reader.execute("SELECT x FROM t").fetchall() == [(bytes(99999),)]
+
+
+def test_unchanged_things_come_from_the_kernel(shared_cluster, db):
+    leader, follower, _ = fresh_nodes(shared_cluster)
+    leader.path(f"{db}.d/static").mkdir(parents=True)
+    leader.path(f"{db}.d/static/logo").write_bytes(b"x" * 5000)
+    with closing(sqlite3.connect(leader.path(f"{db}.d/a.db"))) as connection:
+        connection.execute("CREATE TABLE t AS SELECT 1")
+    for node in (leader, follower):
+        logo = node.path(f"{db}.d/static/logo")
+        with closing(sqlite3.connect(node.path(f"{db}.d/a.db"))) as connection:
+            wait_cached(lambda: connection.execute("SELECT * FROM t").fetchall())
+        wait_cached(logo.stat)
+        wait_cached(logo.with_suffix(".gz").exists)
+        wait_cached(lambda: read(logo), 1)
+        wait_cached(lambda: os.listdir(logo.parent), 1)
+
+
+NAMES = ["file", "link", "empty", "sub", "sub/inner", "new", "new/inner"]
+
+
+def attributes(top):
+    found = {}
+    for name in NAMES:
+        with suppress(FileNotFoundError, NotADirectoryError):
+            st = os.lstat(top / name)
+            found[name] = (st.st_mode, st.st_uid, *((st.st_size, st.st_mtime_ns) if name == "file" else ()))
+    return found
+
+
+def view(top):
+    found = attributes(top)
+    contents = {name: read(top / name) for name in found if stat.S_ISREG(found[name][0])}
+    return found, contents, sorted(os.listdir(top))
+
+
+def append(path):
+    with open(path, "a") as file:
+        file.write("more")
+
+
+CHANGES = {
+    "create": lambda top: (top / "new").write_text("new"),
+    "mkdir": lambda top: (top / "new").mkdir(),
+    "symlink": lambda top: (top / "new").symlink_to("file"),
+    "unlink": lambda top: (top / "file").unlink(),
+    "rename": lambda top: (top / "file").rename(top / "new"),
+    "replace": lambda top: (top / "sub/inner").rename(top / "file"),
+    "move directory": lambda top: (top / "sub").rename(top / "new"),
+    "append": lambda top: append(top / "file"),
+    "first write": lambda top: append(top / "empty"),
+    "truncate": lambda top: os.truncate(top / "file", 1),
+    "chmod": lambda top: (top / "file").chmod(0o600),
+    "chown": lambda top: os.chown(top / "file", 12, 12),
+    "utime": lambda top: os.utime(top / "file", (1, 2)),
+    "chmod directory": lambda top: (top / "sub").chmod(0o700),
+}
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_change_shows_at_once_on_every_node_that_has_cached_it(places, change):
+    writer = places[1]
+    (writer / "sub").mkdir()
+    (writer / "sub/inner").write_text("inner")
+    (writer / "file").write_text("content")
+    (writer / "empty").touch()
+    (writer / "link").symlink_to("file")
+    for top in places:
+        before = view(top)
+        wait_cached(lambda: attributes(top))
+        wait_cached(lambda: os.listdir(top), 1)
+    CHANGES[change](writer)
+    views = [view(top) for top in places]
+    assert views[0] != before and views == [views[0]] * 3
+
+
+def test_writer_waits_only_for_a_directory_that_another_node_has_looked_at(shared_cluster, db):
+    leader, follower, _ = fresh_nodes(shared_cluster)
+
+    def waits_for_files_in(directory):
+        before = reads(leader)["waits"]
+        for i in range(10):
+            leader.path(f"{directory}/{i}").write_text("content")
+        return reads(leader)["waits"] - before
+
+    for directory in ("unseen", "seen"):
+        leader.path(f"{db}.d/{directory}").mkdir(parents=True)
+    wait_cached(follower.path(f"{db}.d/seen/0").exists)
+    assert waits_for_files_in(f"{db}.d/unseen") == 0
+    assert waits_for_files_in(f"{db}.d/seen") >= 1
+
+
+def test_two_nodes_that_create_one_cached_name_wait_for_neither_lock(eager, places):
+    def has_won(path):
+        with suppress(FileExistsError):
+            path.mkdir()
+            return True
+        return False
+
+    periods = stale_periods(eager)
+    with ThreadPoolExecutor(2) as pool:
+        for i in range(5):
+            paths = [top / f"lock{i}" for top in places[:2]]
+            for path in paths:
+                wait_cached(path.exists)
+            assert sorted(pool.map(has_won, paths)) == [False, True]
+            assert all(path.is_dir() for path in paths)
+    assert stale_periods(eager) == periods
+
+
+def test_cached_name_that_moves_to_an_unwatched_directory_is_not_kept_there(places):
+    here, there = places[1:]
+    (there / "target").mkdir()
+    (there / "file").write_text("content")
+    wait_cached((here / "file").stat)
+    (here / "file").rename(here / "target/file")
+    (there / "target/file").rename(there / "target/other")
+    assert not (here / "target/file").exists()
+
+
+def test_listing_that_begins_in_the_cache_has_each_unchanged_name_once(places):
+    here, there = places[1:]
+    names = {f"name{i}" for i in range(20)}
+    for name in names:
+        (there / name).mkdir()
+    wait_cached(lambda: os.listdir(here), 1)
+    fd = os.open(here, os.O_RDONLY)
+    try:
+        with os.scandir(here) as entries:
+            listed = [next(entries).name]
+            for i in range(5):
+                (there / f"more{i}").mkdir()
+            assert len(os.listdir(fd)) == 25
+            listed += [entry.name for entry in entries]
+        assert sorted(name for name in listed if name in names) == sorted(names)
+        (there / "last").mkdir()
+        assert "last" in os.listdir(fd)
+    finally:
+        os.close(fd)
+
+
+def test_recall_detaches_no_mount_and_deletes_no_open_file(places):
+    here, there = places[1:]
+    (there / "nested").mkdir()
+    (there / "file").touch()
+    assert run(["mount", "-t", "tmpfs", "nested", here / "nested"]).code == 0
+    try:
+        wait_cached((here / "nested").stat)
+        wait_cached((here / "file").stat)
+        with open(here / "file") as file:
+            (there / "other").touch()
+            assert (here / "other").exists() and (here / "file").exists() and os.path.ismount(here / "nested")
+            assert os.readlink(f"/proc/self/fd/{file.fileno()}") == str(here / "file")
+    finally:
+        run(["umount", here / "nested"])
+
+
+def test_side_files_are_found_after_their_absence_was_cached(places):
+    here, there = places[1:]
+    with closing(sqlite3.connect(there / "a.db", timeout=20)) as writer:
+        writer.execute("CREATE TABLE t AS SELECT 1")
+        with closing(sqlite3.connect(here / "a.db", timeout=20)) as reader:
+            wait_cached(lambda: reader.execute("SELECT * FROM t").fetchall())
+            until("the mode has changed", lambda: writer.execute("PRAGMA journal_mode=WAL").fetchall() == [("wal",)])
+            writer.executescript("INSERT INTO t VALUES (2)")
+            assert (here / "a.db-wal").exists()
+            assert len(reader.execute("SELECT * FROM t").fetchall()) == 2
+
+
+def test_empty_file_in_the_place_of_a_database_gets_its_write_fence(eager, places):
+    here, there = places[1:]
+    with closing(sqlite3.connect(there / "data")) as writer:
+        writer.execute("CREATE TABLE t(x)")
+    with closing(sqlite3.connect(here / "data")) as reader:
+        wait_cached(lambda: reader.execute("SELECT * FROM t").fetchall())
+    (there / "data").unlink()
+    with closing(sqlite3.connect(there / "data", isolation_level=None)) as writer:
+        writer.execute("BEGIN IMMEDIATE")
+        with closing(sqlite3.connect(here / "data", timeout=0)) as rival:
+            with pytest.raises(sqlite3.OperationalError, match="locked"):
+                rival.execute("BEGIN IMMEDIATE")
+
+
+def test_watcher_that_missed_a_recall_is_fresh_only_without_its_cache(workspace):
+    cluster = Cluster(workspace, options=["--name-cache=0", "--election-timeout=1000"]).start()
+    leader, follower, _ = fresh_nodes(cluster)
+    wait_cached(follower.path("file").exists)
+    follower.pause()
+    leader.path("file").write_text("content")
+    follower.resume()
+    fresh_nodes(cluster)
+    assert follower.path("file").read_text() == "content"
+
+
+@pytest.mark.parametrize("options, hold", [(["--name-cache=off"], None), (["--name-cache=0"], 6)])
+def test_node_asks_without_the_cache_and_beside_older_releases(workspace, options, hold):
+    cluster = Cluster(workspace, options=options).start(hold=hold)
+    follower = fresh_nodes(cluster)[1]
+    follower.path("file").touch()
+    assert all(requests(follower.path("file").stat) > 0 for _ in range(20))
+    if not hold:
+        check_cluster(cluster, 10, "--seed", "1")
+
+
+def test_model_explains_a_cluster_that_caches_at_once(eager):
+    check_cluster(eager, 30, "--seed", "1001")
