@@ -125,6 +125,7 @@ void fsd_op_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int
 	const struct fsd_pend args = {.handle = handle, .flags = operation};
 	struct fsd_pend *pend = fsd_pend_new(req, &args);
 
+	handle->inode->has_had_flock = true;
 	if (!pend)
 		fuse_reply_err(req, ENOMEM);
 	else if (guards_mappings(req, handle))
