@@ -28,24 +28,43 @@ bool fsd_hint_is_open(const struct fsd *fs, enum fsd_hint_kind kind)
 	return !is_taken[kind] && (!fs->cluster_locks || kind == FSD_HINT_DIRECTORY);
 }
 
-void fsd_hint_give(struct fsd *fs, enum fsd_hint_kind kind, pid_t tid, const char *path)
+static bool is_due(struct fsd *fs, enum fsd_hint_kind kind)
 {
-	struct fsd_hint *hint = &hints[kind];
 	struct rlog_status status;
 
 	if (!fsd_hint_is_open(fs, kind))
-		return;
+		return false;
 	rlog_status(wrep_log(fs->wrep), &status);
-	if (status.member_count < 2 || atomic_exchange(&is_taken[kind], true))
+	return status.member_count > 1;
+}
+
+void fsd_hint_describe(struct fsd_hint_case *out, pid_t tid, const char *path)
+{
+	out->pid = tid ? fsd_process_of(tid) : 0;
+	out->process[0] = '\0';
+	if (tid)
+		fsd_process_name(out->pid, out->process, sizeof(out->process));
+	snprintf(out->file, sizeof(out->file), "%s", path);
+}
+
+void fsd_hint_give_case(struct fsd *fs, enum fsd_hint_kind kind, const struct fsd_hint_case *of)
+{
+	if (!is_due(fs, kind) || atomic_exchange(&is_taken[kind], true))
 		return;
-	if (tid) {
-		hint->pid = fsd_process_of(tid);
-		fsd_process_name(hint->pid, hint->process, sizeof(hint->process));
-	}
-	snprintf(hint->file, sizeof(hint->file), "%s", path);
-	fsd_log('W', "a program %s (logged once) process=\"%d (%s)\" name=%s", hint->text,
-		hint->pid, hint->process, hint->file);
+	hints[kind].of = *of;
+	fsd_log('W', "a program %s (logged once) process=\"%d (%s)\" name=%s", hints[kind].text,
+		of->pid, of->process, of->file);
 	is_given[kind] = true;
+}
+
+void fsd_hint_give(struct fsd *fs, enum fsd_hint_kind kind, pid_t tid, const char *path)
+{
+	struct fsd_hint_case of;
+
+	if (!is_due(fs, kind))
+		return;
+	fsd_hint_describe(&of, tid, path);
+	fsd_hint_give_case(fs, kind, &of);
 }
 
 void fsd_hint_if_lock_file(struct fsd *fs, struct wrep_file *file, pid_t tid)

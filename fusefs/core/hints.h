@@ -17,17 +17,25 @@ enum fsd_hint_kind {
 	FSD_HINT_KINDS,
 };
 
-struct fsd_hint {
-	const char *kind, *text; /* constants: a word for programs; cause and remedy for people */
-	pid_t pid;		 /* 0: not known */
+/* Who has done it to which file. */
+struct fsd_hint_case {
+	pid_t pid; /* 0: not known */
 	char process[32];
 	char file[WREP_PATH_MAX + 16];
+};
+
+struct fsd_hint {
+	const char *kind, *text; /* constants: a word for programs; cause and remedy for people */
+	struct fsd_hint_case of;
 };
 
 /* Is that kind still to be given? Cheap. */
 bool fsd_hint_is_open(const struct fsd *fs, enum fsd_hint_kind kind);
 /* The thread `tid` (0: not known) has done that to the file at `path`. */
 void fsd_hint_give(struct fsd *fs, enum fsd_hint_kind kind, pid_t tid, const char *path);
+/* The same in two steps, for a process that may end between them. */
+void fsd_hint_describe(struct fsd_hint_case *out, pid_t tid, const char *path);
+void fsd_hint_give_case(struct fsd *fs, enum fsd_hint_kind kind, const struct fsd_hint_case *of);
 /* The thread uses `file` as a lock. Gives the hint if that is a local lock file. */
 void fsd_hint_if_lock_file(struct fsd *fs, struct wrep_file *file, pid_t tid);
 /* The hint of that kind, which never changes; NULL: there is none. */

@@ -180,13 +180,14 @@ static json_t *hints_json(void)
 		const struct fsd_hint *hint = fsd_hint_given(kind);
 
 		if (hint)
-			json_array_append_new(list, json_pack("{s:s, s:o, s:o, s:o, s:s}", "kind",
-							      hint->kind, "pid",
-							      hint->pid ? json_integer(hint->pid)
-									: json_null(),
-							      "name", fsd_bytes_json(hint->process),
-							      "file", fsd_bytes_json(hint->file),
-							      "text", hint->text));
+			json_array_append_new(list,
+					      json_pack("{s:s, s:o, s:o, s:o, s:s}", "kind",
+							hint->kind, "pid",
+							hint->of.pid ? json_integer(hint->of.pid)
+								     : json_null(),
+							"name", fsd_bytes_json(hint->of.process),
+							"file", fsd_bytes_json(hint->of.file),
+							"text", hint->text));
 	}
 	return list;
 }

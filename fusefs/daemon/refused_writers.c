@@ -9,7 +9,6 @@
 
 #include <fcntl.h>
 #include <stdatomic.h>
-#include <stdio.h>
 #include <string.h>
 #include "core/hints.h"
 #include "core/inode.h"
@@ -37,8 +36,8 @@ static struct {
 	unsigned respite_ms, score;
 
 	pid_t tid;
-	uint64_t number, since_ns;
-	char name[WREP_PATH_MAX + 16];
+	uint64_t number, since_ns, grants;
+	struct fsd_hint_case of;
 	enum { NO_CALL, GRANTED, REFUSED_FIRST, REFUSED_AGAIN } last; /* of the thread's calls */
 	uint64_t last_ns;
 	bool is_over; /* it retries, or calls were missed */
@@ -79,11 +78,12 @@ static bool begin_sample(pid_t tid, const struct fsd_inode *inode)
 
 	if (!wrep_lacks_delegation(inode->file))
 		return false;
-	snprintf(writers.name, sizeof(writers.name), "%s", wrep_file_name(inode->file));
-	if (is_wal && strrchr(writers.name, '-'))
-		*strrchr(writers.name, '-') = '\0';
+	fsd_hint_describe(&writers.of, tid, wrep_file_name(inode->file));
+	if (is_wal && strrchr(writers.of.file, '-'))
+		*strrchr(writers.of.file, '-') = '\0';
 	writers.tid = tid;
 	writers.number = inode->id;
+	writers.grants = wrep_grants(mounted->wrep);
 	writers.last = NO_CALL;
 	writers.since_ns = writers.last_ns = rlog_clock_ns();
 	writers.next_ms = rlog_clock_ms() + RESPITE_MAX_MS; /* if this fails */
@@ -131,8 +131,11 @@ static int sample_writer(void *arg)
 	if (waits && !writers.is_over && writers.score < SCORE_MAX)
 		return age_ms < SAMPLE_MS ? READ_MS : HANDLER_MS;
 	fsd_locktrace_off(writers.trace);
-	if (writers.score >= SCORE_MAX || (writers.last == NO_CALL && !writers.is_over))
-		fsd_hint_give(mounted, FSD_HINT_WRITER, writers.tid, writers.name);
+	/* If no delegation has come, waiting would not have helped: there is no leader, or another writer is at work. */
+	if (!writers.is_over && wrep_grants(mounted->wrep) == writers.grants)
+		writers.score = 0;
+	else if (writers.score >= SCORE_MAX || (writers.last == NO_CALL && !writers.is_over))
+		fsd_hint_give_case(mounted, FSD_HINT_WRITER, &writers.of);
 	if (!writers.score && writers.respite_ms < RESPITE_MAX_MS)
 		writers.respite_ms = writers.respite_ms ? 2 * writers.respite_ms : RESPITE_MS;
 	writers.next_ms = rlog_clock_ms() + (writers.score ? 0 : writers.respite_ms);

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 
 import pytest
 from harness import PROGRAM, Workspace, run, sql, until
@@ -88,6 +89,30 @@ def test_refused_writer_that_does_not_retry_is_told(three, mode, number):
     until("a refusal is noticed", is_refused)
     assert_told_once(node, "refused-writer", plain, name)
     assert hint(other, "refused-writer") is None
+
+
+def test_writer_that_is_refused_by_an_open_transaction_gets_no_hint(workspace):
+    node, other, _ = start_cluster(workspace).nodes
+    sql(other, "busy.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(x)", busy_ms=60000)
+    holder = start(other, WRITER, "busy.db")
+    assert (holder.stdout.readline(), ask(holder, "BEGIN IMMEDIATE")) == ("open\n", "done")
+    plain = start(node, WRITER, "busy.db")
+    assert plain.stdout.readline() == "open\n"
+    until("the node traces", lambda: traces(node) >= 1)
+
+    def is_sampled():
+        assert ask(plain, "BEGIN; SELECT * FROM t; INSERT INTO t VALUES(2); COMMIT") == "database is locked"
+        with contextlib.suppress(AssertionError):
+            return until("a sample begins", lambda: traces(node) > 1, timeout=2)
+
+    until("a refusal is sampled", is_sampled)
+    until("the sample has ended", lambda: traces(node) <= 1)
+    assert hint(node, "refused-writer") is None
+
+
+def traces(node):
+    """A trace has one perf event for each CPU."""
+    return run(["ls", "-l", f"/proc/{node.process.pid}/fd"]).out.count("perf_event") / os.cpu_count()
 
 
 def test_members_with_the_other_mode_are_reported_until_they_agree(three):
