@@ -233,6 +233,10 @@ def test_without_a_majority_a_writer_fails_and_a_reader_goes_on(workspace, db):
         leader.kill9()
         is_locked(b, "INSERT INTO t VALUES(1)")
         assert b.value("SELECT count(*) FROM t") == 0
+        b.execute("PRAGMA busy_timeout=600000")
+        b.send("INSERT INTO t VALUES(1)")
+        until("status has the reason", lambda: "to write: there is no leader" in follower.text_status())
+        b.kill9()
 
 
 @pytest.mark.parametrize("how", ["level 5", LEADER_ONLY])

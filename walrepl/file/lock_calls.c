@@ -270,12 +270,14 @@ static bool ask_for_right(const struct attempt *a)
 		wrep_delegation_wish(w, a->db->id, WREP_WISH_REQUEST);
 	if (wrep_writers_may_begin(w))
 		return true;
-	if (wrep_delegating(w) ? wrep_delegations_standing(w) == WREP_WRITERS_GO_ON
-			       : !config->follow_writer && !w->up->leads(w))
+	if (!config->follow_writer && !w->up->leads(w))
 		return false;
-	return !wait->was_parked || /* only the `waits` thread may ask */
-	       (config->host.ask_for_leadership &&
-		config->host.ask_for_leadership(config->host_ctx));
+	if (!wait->was_parked) /* only the `waits` thread may ask the host */
+		return true;
+	/* The host is asked even without a majority, so that it can report why the writer waits. */
+	return config->host.ask_for_leadership &&
+	       config->host.ask_for_leadership(config->host_ctx) &&
+	       (!wrep_delegating(w) || wrep_delegations_standing(w) != WREP_WRITERS_GO_ON);
 }
 
 static void ask_holder(const struct attempt *a)
