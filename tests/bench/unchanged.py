@@ -72,11 +72,10 @@ def microseconds(*command, limit_s=300):
 
 
 def walk_again(stage, network, command):
-    """The times of each run. The walks before them have no delay, which only saves time."""
+    """The times of each run. The first walk has no delay, which only saves time."""
     network.set_round_trip(0)
-    succeed(*command)  # git rewrites its index, since inode numbers differ between nodes
     time.sleep(QUIET_S)
-    succeed(*command)
+    succeed(*command)  # git rewrites its index, since inode numbers differ between nodes
     network.set_round_trip(FAR_MS)
     times = []
     while len(times) < len(stage.runs) and None not in times:
