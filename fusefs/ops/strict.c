@@ -294,6 +294,7 @@ static void admit(fuse_req_t req, struct fsd_pend *args, struct call *call,
 	struct fsd *fs = fsd_of(req);
 	char path[FSD_PATH_SIZE];
 	struct fsd_pend *pend;
+	struct call *copy;
 
 	call->has_fi = fi;
 	if (fi)
@@ -307,15 +308,16 @@ static void admit(fuse_req_t req, struct fsd_pend *args, struct call *call,
 		return;
 	}
 	args->new_name = call->op == LOOKUP ? path : NULL;
-	args->kept = malloc(sizeof(*call));
-	pend = args->kept ? fsd_pend_new(req, args) : NULL;
+	copy = malloc(sizeof(*copy));
+	args->kept = (char *)copy;
+	pend = copy ? fsd_pend_new(req, args) : NULL;
 	args->new_name = NULL;
 	if (!pend) {
-		free(args->kept);
+		free(copy);
 		fuse_reply_err(req, ENOMEM);
 		return;
 	}
-	*call_of(pend) = *call;
+	*copy = *call;
 	fsd_request_run(pend, &kind);
 }
 

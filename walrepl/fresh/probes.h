@@ -16,6 +16,9 @@
  * clock at the probe. */
 #define WREP_FRESH_PROBE 0x80U
 
+/* Flag of a WREP_FRESH_RENEW: the node has strict reads. */
+#define WREP_RENEW_STRICT 0x40U
+
 #define WREP_DRIFT_SHARE 16U /* a node counts on another one's time for all but this part */
 
 /* Zero it at the beginning of each term. */

@@ -249,6 +249,7 @@ static void renew(struct wrep_stale *s)
 	enter(s);
 	note.flags = atomic_load(&s->lease_until_ms) ? 0 : WREP_RENEW_NEW;
 	note.flags |= s->is_on_probation ? WREP_RENEW_NONE : 0;
+	note.flags |= s->w->config.strict_reads ? WREP_RENEW_STRICT : 0;
 	note.subject = s->serial;
 	note.version = s->renewed_ms = wrep_now_ms();
 	if (s->view.leader_id)
@@ -300,18 +301,47 @@ static void give_up_lease(struct wrep_stale *s)
 
 /* ---- the leader ------------------------------------------------------------------------------------ */
 
+/* A lease that outlasts this leadership holds up the successor's writers, but not its changes to regular files. For those the node
+ * relies on this leader's read index. That depends on no clock only if the two nodes are a majority. */
+static bool ends_with_leadership(struct wrep *w, uint64_t node, unsigned flags)
+{
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+	unsigned voters = 0;
+	bool votes = false;
+
+	if (!(flags & WREP_RENEW_STRICT))
+		return false;
+	for (unsigned i = rlog_contacts(w->log, members); i-- > 0;) {
+		voters += members[i].role == RLOG_VOTER;
+		votes |= members[i].role == RLOG_VOTER && members[i].id == node;
+	}
+	return !votes || voters > 3;
+}
+
+/* How long a lease from now on may be; 0: the node gets none. */
+static unsigned lease_ms_for(struct wrep_stale *s, uint64_t node, unsigned flags)
+{
+	const uint64_t until_ms = wrep_probes_unrivalled_until_ms(&s->probes, s->w),
+		       now_ms = wrep_now_ms();
+	unsigned lease_ms;
+
+	if (now_ms >= until_ms)
+		return 0;
+	lease_ms = wrep_delegation_reader_ms(s->w, node, flags & WREP_RENEW_NEW);
+	if (now_ms + lease_ms > until_ms && ends_with_leadership(s->w, node, flags))
+		return (unsigned)(until_ms - now_ms);
+	return lease_ms;
+}
+
 static void grant(struct wrep_stale *s, uint64_t node, const struct wrep_fresh_note *note)
 {
 	const uint64_t unrivalled_ms = wrep_probes_unrivalled_until_ms(&s->probes, s->w);
-	const bool is_new = note->flags & WREP_RENEW_NEW;
 	const struct wrep_lease_request request = {
 		.node = node,
 		.serial = note->subject,
-		.is_new = is_new,
+		.is_new = note->flags & WREP_RENEW_NEW,
 		.wants_none = note->flags & WREP_RENEW_NONE,
-		.lease_ms = wrep_now_ms() < unrivalled_ms
-				    ? wrep_delegation_reader_ms(s->w, node, is_new)
-				    : 0,
+		.lease_ms = lease_ms_for(s, node, note->flags),
 	};
 	struct wrep_fresh_note answer = {
 		.kind = WREP_FRESH_LEASE,
