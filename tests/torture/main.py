@@ -40,6 +40,7 @@ PLANTS = {
     "seen-refused": "clients record some acknowledged operations as refused",
     "stale-reads": "the nodes are mounted with --reads=eventual",
 }
+NAME_CACHES = ("1s", "0", "0", "off")  # the seed chooses; with 0, the kernels also keep busy directories
 QUOTA = 40
 SHOWN_FINDINGS = 3  # of one workload
 
@@ -88,7 +89,9 @@ def parse_arguments():
 def mount_options(options):
     if options.plant == "stale-reads":
         return ("--reads=eventual",)
-    return ("--reads=strict",) if options.locks == "cluster" else ()
+    if options.locks == "cluster":
+        return ("--reads=strict",)
+    return (f"--name-cache={NAME_CACHES[options.seed % len(NAME_CACHES)]}",)
 
 
 def wait_progress(arena, everywhere):

@@ -1,0 +1,176 @@
+"""With --reads=strict, a node that cannot prove that it is current makes reads wait and then fail."""
+
+import errno
+import json
+import os
+import subprocess
+from contextlib import contextmanager
+
+import pytest
+from freshness import fresh_nodes, reads
+from harness import (
+    PROGRAM,
+    PYTHON,
+    WORKERS,
+    Cluster,
+    Connection,
+    Network,
+    Node,
+    Workspace,
+    end_process,
+    run,
+    sql,
+    until,
+)
+
+STRICT = ["--locks=cluster", "--reads=strict"]
+VALUE = "SELECT n FROM t"
+
+
+@pytest.fixture(scope="module")
+def shared():
+    with Workspace() as workspace:
+        network = Network(workspace, 3)
+        options = [*STRICT, "--election-timeout=2000", "--commit-timeout=8"]
+        cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes())
+        cluster.network = network
+        yield cluster.start()
+
+
+@pytest.fixture
+def cluster(shared):
+    """The first node leads."""
+    shared.wait_voters()
+    shared.have_lead(shared.nodes[0])
+    fresh_nodes(shared)
+    return shared
+
+
+@contextmanager
+def cut_off(cluster, node):
+    cluster.network.cut(cluster.nodes.index(node))
+    try:
+        yield
+    finally:
+        cluster.network.heal(cluster.nodes.index(node))
+
+
+class Scene:
+    """Files whose names begin with `prefix`, and workers/looks.py on the node `reader`."""
+
+    def __init__(self, writer, reader, prefix):
+        self.writer, self.prefix = writer, prefix
+        self.path("dir").mkdir(0o700)
+        for name in ("file", "gone"):
+            self.path(name).write_text("old")
+        for name, journal in (("wal", "WAL"), ("delete", "DELETE"), ("gone", "DELETE")):
+            sql(writer, f"{prefix}{name}.db", f"PRAGMA journal_mode={journal}; CREATE TABLE t AS SELECT 0 AS n")
+        command = [PYTHON, "-BS", WORKERS / "looks.py", reader.path(prefix)]
+        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        reader.workspace.children.append(self.process)
+        for _ in range(2):  # the kernel then has all that it may keep
+            self.begin()
+            self.expect("old")
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        end_process(self.process)
+
+    def path(self, name):
+        return self.writer.path(self.prefix + name)
+
+    def change(self):
+        self.path("dir").chmod(0o750)
+        for name in ("file", "new", "dir/new"):
+            self.path(name).write_text("newer")
+        for name in ("gone", "gone.db"):
+            self.path(name).unlink()
+        for name in ("wal.db", "delete.db"):
+            sql(self.writer, self.prefix + name, "UPDATE t SET n = 1", busy_ms=20000)
+
+    def begin(self):
+        print(file=self.process.stdin, flush=True)
+        assert self.process.stdout.readline() == "begun\n"
+
+    def expect(self, result, but=()):
+        results = json.loads(self.process.stdout.readline())
+        assert results and results == dict.fromkeys(results, result) | dict(but)
+
+
+def test_node_that_is_cut_off_refuses_every_read_until_it_is_back(cluster):
+    leader, _, there = cluster.nodes
+    with Scene(leader, there, "cut-") as scene:
+        with cut_off(cluster, there):
+            scene.change()
+            scene.begin()
+            scene.expect("ETIMEDOUT", but={"WAL": "locking protocol", "rollback journal": "database is locked"})
+            assert (reads(there)["mode"], reads(there)["fresh"]) == ("strict", False)
+            assert "reads    refused on this node" in there.text_status()
+            assert "refused a read: this node is stale" in there.log_text()
+        fresh_nodes(cluster)
+        scene.begin()
+        scene.expect("new")
+
+
+@pytest.mark.parametrize("paused", [2, 0], ids=["follower", "leader"])
+def test_reads_that_begin_during_a_pause_see_what_was_committed_meanwhile(cluster, paused):
+    there = cluster.nodes[paused]
+    with Scene(cluster.nodes[1], there, f"pause{paused}-") as scene:
+        there.pause()
+        try:
+            cluster.wait_leader(other_than=there)
+            scene.change()
+            scene.begin()
+        finally:
+            there.resume()
+        scene.expect("new")
+
+
+def test_transaction_with_a_rollback_journal_can_end_on_a_stale_node(cluster):
+    """Its lock keeps the applier out, so the node could not become fresh while the transaction waited for that."""
+    leader, _, there = cluster.nodes
+    leader.path("deep").mkdir()
+    sql(leader, "deep/a.db", "CREATE TABLE t AS SELECT 0 AS n")
+    with Connection(there, "deep/a.db", busy_ms=20000) as connection:
+        connection.execute("BEGIN")
+        connection.execute("UPDATE t SET n = 1")
+        with cut_off(cluster, there):
+            until("the node is stale", lambda: not reads(there)["fresh"])
+            connection.execute("ROLLBACK")
+            assert not (there.data / "deep/a.db-journal").exists()
+        assert connection.value(VALUE) == 0
+
+
+def test_member_is_stale_before_its_removal_returns_and_can_be_unmounted(cluster):
+    """This is the last test of the cluster, which loses a node."""
+    leader, _, there = cluster.nodes
+    with cut_off(cluster, there):
+        result = run([PROGRAM, "member", "remove", leader.mnt, there.address])
+        assert result.code == 0 and not reads(there)["fresh"], result
+        there.stop()
+
+
+def test_cluster_without_read_leases_refuses_reads(workspace):
+    cluster = Cluster(workspace, 2, options=["--locks=cluster", "--commit-timeout=2"])
+    cluster.nodes[1].options += ["--reads=strict"]
+    node = cluster.start(hold=6).nodes[1]
+    until("status says why", lambda: "needs format level 7" in reads(node)["stale_because"])
+    with pytest.raises(OSError) as refusal:
+        os.listdir(node.mnt)
+    assert refusal.value.errno == errno.ETIMEDOUT
+    result = run([PROGRAM, "status", node.mnt, "--check"])
+    assert result.code == 4 and result.out.startswith("stale: --reads=strict needs format level 7"), result
+
+
+@pytest.mark.parametrize(
+    "options, why",
+    [
+        (["--locks=node", "--reads=strict"], "needs --locks=cluster"),
+        ([*STRICT, "--election-timeout=300"], "at least 400 ms"),
+    ],
+)
+def test_options_that_cannot_keep_the_promise_are_refused(workspace, options, why):
+    result = run(Node(workspace, "n1", options=options).command())
+    assert result.code == 2 and why in result.err, result
