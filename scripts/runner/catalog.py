@@ -43,7 +43,7 @@ SECONDS = {
     "test_members": 90,
     "test_moves": 120,
     "test_no_majority_at_start": 60,
-    "test_posix_model": 30,
+    "test_posix_model": 45,
     "test_power_loss": 120,
     "test_power_loss_follower": 120,
     "test_previous_release": 30,
@@ -53,6 +53,7 @@ SECONDS = {
     "test_replaced_databases": 60,
     "test_sick_nodes": 50,
     "test_streamed_transactions": 160,
+    "test_strict_reads": 45,
     "test_tls": 70,
     "test_torture": 50,
     "test_unchanged": 140,
@@ -220,8 +221,11 @@ class Catalog:
 
     def torture(self) -> Iterator[Suite]:
         runs = {"torture": ["--seconds", "30", "--seed", "1"]}
+        runs["torture-strict"] = ["--locks", "cluster", "--seconds", "0", "--seed", "1"]
+        runs["torture-strict"] += ["--workload", "sql,shared,posix", "--nemesis", "kill,stop,partition"]
         if self.soak:
             runs = {f"torture-{nodes}": ["--seconds", "600", "--nodes", nodes] for nodes in ("3", "5")}
+            runs["torture-strict"] = ["--locks", "cluster", "--seconds", "600"]
         for name, words in runs.items():
             command, env = ["scripts/torture", *words], {"DQLITEFS_BUILT": "1"}
             yield Suite(name, command, count_summary, self.limit, 120, self.mounting_needs(), env)
