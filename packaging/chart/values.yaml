@@ -1,7 +1,7 @@
 # docs/kubernetes.md has examples.
 
 # single: the application runs on the leader's pod only, and no other pod can write.
-# all: the application runs on every pod, and every pod can write.
+# all: the application runs on every pod, and every pod can write. The nodes run with --locks=cluster.
 # To change the mode of a release, set app.enabled to false first, and delete the application's Service.
 mode: single
 
@@ -79,6 +79,10 @@ archive:
   destination: ""
   # A Secret with rclone's environment variables, such as RCLONE_CONFIG_STORE_TYPE.
   existingSecret: ""
+  # Deletes the uploaded files that are not needed to go back so many days. By default, all files stay.
+  keepDays: null
+  # An empty cluster restores the newest state from the destination before the application starts.
+  restoreIfEmpty: true
   # More options of `dqlitefs archive`, such as --base-every=6h
   options: []
   resources: {}

@@ -13,12 +13,10 @@ import re
 import shutil
 import signal
 import sys
-import tarfile
 import time
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-import former
 import image
 import kube
 import pytest
@@ -36,7 +34,11 @@ FOSSIL = ["fossil", "server", "/data"]  # on port 8080
 STORE = {"TYPE": "s3", "PROVIDER": "Rclone", "ENDPOINT": f"http://{kube.GATEWAY}:9000"}
 STORE |= {"ACCESS_KEY_ID": "archiver", "SECRET_ACCESS_KEY": "only-for-this-test"}
 ARCHIVE = ["archive.enabled=true", "archive.image=localhost/rclone:1", "archive.existingSecret=store"]
-ARCHIVE += ["archive.options={--interval=2}"]
+ARCHIVE += ["archive.options={--interval=2}", "archive.keepDays=7"]
+
+
+def node_image():
+    return f"localhost/dqlitefs:{output(PROGRAM, '--version').split()[1]}"
 
 
 def add_program_image(cluster, name, program, libraries=(), **config):
@@ -54,13 +56,8 @@ def add_program_image(cluster, name, program, libraries=(), **config):
 def add_images(cluster):
     archive = output(TOP / "scripts/image", "--no-build").splitlines()[-1].removeprefix("image: ")
     cluster.load(archive)
-    # The same image with the program of the previous release.
-    root = cluster.directory / "previous"
-    with tarfile.open(archive) as tar:
-        (layer,) = json.load(tar.extractfile("manifest.json"))[0]["Layers"]
-        tarfile.open(fileobj=tar.extractfile(layer)).extractall(root)
-    shutil.copy(former.program(former.PREVIOUS), root / "usr/sbin/dqlitefs")
-    cluster.add_image("localhost/dqlitefs:previous", root)
+    # No earlier release has the options that the chart gives, so an upgrade starts from another name of this image.
+    cluster.output("ctr", "-n", "k8s.io", "images", "tag", node_image(), "localhost/dqlitefs:before")
 
     packages.get("fossil", ["fossil"])
     fossil, libraries = packages.root("fossil") / "usr/bin/fossil", list(packages.root("fossil").rglob("lib*.so.*"))
@@ -96,7 +93,7 @@ class Release:
     def __init__(self, cluster, mode):
         self.cluster, self.mode = cluster, mode
         self.stored = {}  # the time at which the request for each acknowledged page began
-        self.numbers, self.login = itertools.count(), {}
+        self.numbers, self.login, self.failures = itertools.count(), {}, 0
 
     def helm(self, action, *values):
         words = ["--reuse-values"] if action == "upgrade" else []
@@ -108,6 +105,11 @@ class Release:
         needed = [f"mode={self.mode}", "app.image=localhost/fossil:1", "app.path=/data", "app.user=1000"]
         needed += [f"app.command={{{','.join(FOSSIL)}}}"] if self.mode == "single" else []
         self.helm("install", *needed, "app.port=8080", *values)
+
+    def save_values(self):
+        """For the manual's commands."""
+        values = self.cluster.output("helm", "get", "values", "app", "--output=yaml")
+        (self.cluster.directory / "values.yaml").write_text(values)
 
     def uninstall(self):
         """The pods end only if they leave no mount behind."""
@@ -171,8 +173,9 @@ class Release:
             connection.close()
 
     def create_repository(self):
-        script = "cd /tmp; rm -f new; fossil init new; fossil user password app test -R new; cp new /data/new"
-        script += "; mv /data/new /data/wiki.fossil"
+        script = "cd /tmp; rm -f new; fossil init new; fossil user password app test -R new"
+        script += "; fossil settings backoffice-disable 1 -R new"  # a second writer, which fails requests on any disk
+        script += "; cp new /data/new; mv /data/new /data/wiki.fossil"
         wait("the repository exists", lambda: self.execute(self.leader(), "app", "sh", "-ec", script))
         with self.cluster.thread() as thread:
             request = (self.ask, self.address, "login", {"name": "app", "password": "test"})
@@ -183,6 +186,7 @@ class Release:
         if self.ask(address, "wiki/create", {"name": name, "content": name}, timeout):
             self.stored[name] = began
             return True
+        self.failures += 1
         return False
 
     @contextmanager
@@ -209,7 +213,7 @@ class Release:
     def fault(self, what):
         """The block injects a fault. Then the Service must work again, and the cluster must become whole."""
         self.wait_served(time.monotonic())
-        began = max(self.stored.copy().values())
+        began, failures = max(self.stored.copy().values()), self.failures
         yield
         self.wait_served(time.monotonic())
         self.wait_ready()
@@ -218,7 +222,8 @@ class Release:
         self.wait_served(time.monotonic())
         times = sorted(moment for moment in self.stored.copy().values() if moment >= began)
         pause = max(after - before for before, after in itertools.pairwise(times))
-        print(f"{self.mode}, {what}: longest pause {pause:.1f} s, load {os.getloadavg()[0]:.1f}", flush=True)
+        figures = f"longest pause {pause:.1f} s, {self.failures - failures} failed requests"
+        print(f"{self.mode}, {what}: {figures}, load {os.getloadavg()[0]:.1f}", flush=True)
 
     def check_pages(self):
         addresses = [self.address]
@@ -251,10 +256,17 @@ def installed(cluster, mode, *values):
         release.uninstall()
 
 
-def manual(heading):
-    """The first shell block below a heading of the manual."""
+def manual(heading, number=0):
+    """A shell block below a heading of the manual."""
     section = (TOP / "docs/kubernetes.md").read_text().partition(f"# {heading}\n")[2]
-    return re.search(r"```sh\n(.*?)```", section, re.S)[1].replace("packaging/chart", str(CHART))
+    return re.findall(r"```sh\n(.*?)```", section, re.S)[number].replace("packaging/chart", str(CHART))
+
+
+def write_on_every_pod(release):
+    """Fossil reads before it writes. With --locks=node, most of these requests would find the database locked."""
+    addresses = [pod["status"]["podIP"] for pod in release.cluster.get("pods")["items"]]
+    with release.cluster.thread() as thread:
+        assert [thread.submit(release.store, address, 60).result() for address in addresses * 10] == [True] * 30
 
 
 def upgrade(release):
@@ -264,7 +276,8 @@ def upgrade(release):
     assert release.cluster.get("secret/app-dqlitefs")["data"] == secret
     for pod in release.pods:
         assert release.execute(pod, "app", "sh", "-c", "echo $VERSION") == "2\n"
-        assert release.execute(pod, "dqlitefs", "dqlitefs", "--version") == output(PROGRAM, "--version")
+        containers = release.cluster.get("pod", pod)["spec"]["initContainers"]
+        assert [each["image"] for each in containers if each["name"] == "dqlitefs"] == [node_image()]
 
 
 def delete_pod(release):
@@ -328,12 +341,28 @@ def pause_pod(release):
     replace_unnoticed(release, "paused pod", lambda pod, _: release.signal(pod, signal.SIGSTOP), resume)
 
 
+def pause_sidecar(release):
+    """The supervisor runs on, and must end the first instance while its node is still paused."""
+    pod = release.leader()
+    with release.fault("paused sidecar"):
+        release.signal(pod, signal.SIGSTOP, "dqlitefs mount")
+        wait("one other instance runs", lambda: len(serving := release.serving()) == 1 and serving != [pod])
+        release.wait_served(time.monotonic())
+        release.signal(pod, signal.SIGCONT, "dqlitefs mount")
+
+
 def cut_off_pod(release):
     def rules(action, address):
         for side, port in itertools.product(("-s", "-d"), ("--sport", "--dport")):
-            release.cluster.output("iptables", action, "FORWARD", side, address, "-ptcp", port, "7000", "-j", "DROP")
+            rule = [side, address, "-p", "tcp", port, "7000", "-j", "DROP"]
+            release.cluster.output("iptables", action, "FORWARD", *rule)
 
     replace_unnoticed(release, "partition", lambda _, ip: rules("-I", ip), lambda _, ip: rules("-D", ip))
+
+
+def set_store_key(cluster, key):
+    change = {"stringData": {"RCLONE_CONFIG_STORE_SECRET_ACCESS_KEY": key}}
+    cluster.kubectl("patch", "secret/store", "--patch", json.dumps(change))
 
 
 def restore_into_empty_cluster(release):
@@ -345,18 +374,30 @@ def restore_into_empty_cluster(release):
     wait("the last commit is uploaded", is_archived)
     refused = release.cluster.run("sh", "-c", manual("Restoring from the archive").splitlines()[1])
     assert refused.code == 1 and "app.enabled=false" in refused.err
-    values = release.cluster.output("helm", "get", "values", "app", "--output=yaml")
-    (release.cluster.directory / "values.yaml").write_text(values)
+    release.save_values()
     release.uninstall()
     release.cluster.output("sh", "-ec", manual("Restoring from the archive"))
     release.helm("upgrade")
     release.check_pages()
 
+    # Without a command of the operator. While the store refuses, no application may start on the empty cluster.
+    release.uninstall()
+    set_store_key(release.cluster, "wrong")
+    release.cluster.output("helm", "install", "app", CHART, "-f", "values.yaml")
+    for pod in release.pods:
+        wait("the restore fails", lambda: "exit code" in release.cluster.kubectl("logs", pod, "-c", "restore"))
+    assert release.serving() == []
+    set_store_key(release.cluster, STORE["SECRET_ACCESS_KEY"])
+    release.helm("upgrade")
+    release.check_pages()
 
-@pytest.mark.parametrize("mode", ["single", "all"])
+
+@pytest.mark.parametrize("mode", ["all", "single"])
 def test_application_loses_nothing_through_faults_an_upgrade_and_a_restore(cluster, mode):
-    values = ["dqlitefs.image.tag=previous", *ARCHIVE, f"archive.destination=store:bucket/{mode}"]
+    values = ["dqlitefs.image.tag=before", *ARCHIVE, f"archive.destination=store:bucket/{mode}"]
     with installed(cluster, mode, *values) as release:
+        if mode == "all":
+            write_on_every_pod(release)
         with release.client():
             for step in (upgrade, delete_pod, kill_sidecar, end_sidecar, kill_pod, lose_volume):
                 step(release)
@@ -368,17 +409,24 @@ def test_replaced_instance_cannot_write_after_a_pause_or_a_partition(cluster):
     with installed(cluster, "single") as release:
         with release.client():
             pause_pod(release)
+            pause_sidecar(release)
             cut_off_pod(release)
         release.check_pages()
 
 
-def test_recipe_recovers_from_the_loss_of_two_volumes(cluster):
+def test_recipes_restore_a_backup_and_recover_from_the_loss_of_two_volumes(cluster):
     with installed(cluster, "single") as release:
         with release.client():
             pass
+        release.save_values()
+        cluster.output("sh", "-ec", manual("Backups"))
+        release.execute(release.leader(), "app", "sh", "-c", "echo mistake >/data/wiki.fossil")
+        cluster.output("sh", "-ec", manual("Backups", 1))
+        release.helm("upgrade")
+        release.check_pages()
+
         release.dqlitefs("app-1", "verify")  # the survivor has every commit
-        version = output(PROGRAM, "--version").split()[1]
-        cluster.output("env", f"IMAGE=localhost/dqlitefs:{version}", "sh", "-ec", manual("Recovering from quorum loss"))
+        cluster.output("env", f"IMAGE={node_image()}", "sh", "-ec", manual("Recovering from quorum loss"))
         release.wait_ready()
         with release.client():
             pass

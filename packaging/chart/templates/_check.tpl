@@ -45,6 +45,10 @@
   {{- end }}
 {{- end }}
 
+{{- if regexMatch `^v?0\.[12]\.` (.Values.dqlitefs.image.tag | default "") }}
+  {{- $errors = append $errors "dqlitefs.image.tag names a release that lacks the chart's options: use 0.3.0 or later." }}
+{{- end }}
+
 {{- /* `dqlitefs mount` accepts abbreviations. */}}
 {{- range .Values.dqlitefs.options }}
   {{- if contains (regexFind "^[^=]*" . | print " ") " --data --listen --advertise --join --http --secret --tls --follow-writer --protect" }}

@@ -77,6 +77,10 @@ spec:
             - --revoked-grace={{ int $app.graceSeconds }}
             # With off, Raft refuses the writes of an instance that has not noticed yet that it was replaced.
             - --follow-writer={{ $single | empty | ternary "on" "off" }}
+            {{- if eq .Values.mode "all" }}
+            # Writers wait for their turn, and locks on files hold on all pods.
+            - --locks=cluster
+            {{- end }}
             {{- range .Values.dqlitefs.options }}
             - {{ quote . }}
             {{- end }}
@@ -113,13 +117,19 @@ spec:
             - {name: secret, mountPath: /etc/dqlitefs, readOnly: true}
             - {name: scripts, mountPath: /scripts}
         {{- with .Values.archive }}
-        {{- if .enabled }}
-        - name: archive
+        {{- $restores := and .enabled .restoreIfEmpty $app.enabled }}
+        {{- range $container := list ($restores | ternary "restore" "") (.enabled | ternary "archive" "") | compact }}
+        {{- with $.Values.archive }}
+        - name: {{ $container }}
           image: {{ quote .image }}
+          {{- if eq $container "restore" }}
+          command: [sh, /scripts/archive.sh, restore-if-empty]
+          {{- else }}
           restartPolicy: Always # stops after the application and before the node, so it uploads the last commits
           command: [sh, /scripts/archive.sh, run]
           {{- with .options }}
           args: {{ toJson . }}
+          {{- end }}
           {{- end }}
           env:
             {{- include "dqlitefs.podName" $ | nindent 12 }}
@@ -127,6 +137,8 @@ spec:
               value: {{ $app.enabled | ternary (print $name "-0") "" | quote }}
             - name: DESTINATION
               value: {{ trimSuffix "/" .destination | quote }}
+            - name: KEEP_DAYS
+              value: "{{ with .keepDays }}{{ int . }}{{ end }}"
           {{- with .existingSecret }}
           envFrom:
             - secretRef:
@@ -142,6 +154,7 @@ spec:
             - {name: data, mountPath: /var/lib/dqlitefs}
             - {name: program, mountPath: /dqlitefs, readOnly: true}
             - {name: scripts, mountPath: /scripts}
+        {{- end }}
         {{- end }}
         {{- end }}
       containers:
