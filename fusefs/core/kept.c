@@ -69,6 +69,7 @@ struct fsd_kept_name {
 	enum name_state state : 2;
 	enum bar bar : 2;
 	bool is_absent : 1, is_stray : 1;
+	bool may_lead_on : 1; /* the kernel may keep it with an inode, also if `inode` is NULL by now */
 	bool is_awaited : 1; /* by a recall */
 	char text[];
 };
@@ -337,6 +338,7 @@ static fuse_ino_t point_to(struct fsd_kept_name *name, struct fsd_inode *inode) 
 	if (before)
 		before->kept.name = NULL;
 	name->inode = inode;
+	name->may_lead_on |= inode != NULL;
 	if (inode)
 		inode->kept = (struct fsd_kept){.name = name, .doubt = DOUBT};
 	return before && before != inode ? before->id : 0;
@@ -354,7 +356,7 @@ static void name_free(struct fsd_kept_name *name) REQUIRES(lock)
 	dir->bars[name->bar] -= name->bar != NO_BAR;
 	all.obstacles -= name->is_stray + (name->bar != NO_BAR);
 	dir->has_given_up &= is_barred(dir);
-	if (name->bar || name->is_awaited || TAILQ_EMPTY(&dir->due))
+	if (name->state >= OUTDATED && (name->bar || name->is_awaited || TAILQ_EMPTY(&dir->due)))
 		wake_task();
 	free(name);
 }
@@ -410,6 +412,7 @@ static void expire_first(struct dir *dir) REQUIRES(lock)
 	struct fsd_kept_name *name = dir->current = TAILQ_FIRST(&dir->due);
 	const int device_fd = all.device_fd;
 
+	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it does not follow TAILQ_REMOVE
 	if (name->is_stray)
 		await_grants();
 	dir->expires_current = true;
@@ -855,6 +858,7 @@ bool fsd_kept_missed(struct fsd *fs, const struct fsd_look *look, const char *te
 		name = admit(watched_dir(look), text);
 	if (name) {
 		before = point_to(name, NULL);
+		name->may_lead_on = false;
 		name->is_absent = absence == WREP_ABSENT_WHILE_WATCHED;
 		all.absent += name->is_absent;
 	}
@@ -889,7 +893,7 @@ static int follow_rename(struct fsd_kept_name *source, const struct fsd_look *to
 	expire_soon(target);
 	dir->strays += !target->is_stray;
 	all.obstacles += !target->is_stray;
-	target->is_stray = true;
+	target->is_stray = target->may_lead_on = true;
 	if (target == dir->current) /* that expiry may have come before the rename */
 		dir->expires_current = false;
 	return 0;
@@ -907,6 +911,8 @@ int fsd_kept_renames(struct fsd *fs, fuse_ino_t parent, const char *name, fuse_i
 		return 0;
 	pthread_mutex_lock(&lock);
 	source = find_name(find_dir(parent), name);
+	if (source && !source->may_lead_on)
+		source = NULL;
 	rv = source ? follow_rename(source, &to, new_name, inodes) : 0;
 	pthread_mutex_unlock(&lock);
 	if (!source || rv)
