@@ -1019,6 +1019,10 @@ void wrep_flock_release(struct wrep *w, const struct wrep_handle *handle)
 	if (!w->flocks->count)
 		return;
 	wrep_delegations_enter_flock(w);
+	if (w->flocks->lease_count) /* the memory may serve another handle */
+		TAILQ_FOREACH(l, &w->flocks->all, link)
+			if (l->via == handle)
+				l->via = NULL;
 	l = find(w, handle);
 	if (l) {
 		call = calloc(1, sizeof *call);

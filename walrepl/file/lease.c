@@ -35,6 +35,7 @@ struct wrep_lease {
 	struct wrep_file *file; /* a reference */
 	uint64_t number;
 	bool is_test;
+	_Atomic uint64_t changes; /* calls that have ended */
 	/* The lock of all leases guards the rest. */
 	enum { ASKING, HELD, LOWERING, ENDING, ENDED } state;
 	struct wrep_lock_owner owner;
@@ -49,7 +50,6 @@ struct wrep_leases {
 	pthread_mutex_t lock; /* before that of the lock table */
 	LIST_HEAD(, wrep_lease) buckets[BUCKETS] GUARDED_BY(lock);
 	_Atomic unsigned count;
-	_Atomic uint64_t changes;
 };
 
 /* r->lease_step: what the request does with r->lease. */
@@ -125,8 +125,8 @@ static void call_ended(struct wrep_op *op, int result)
 	is_held = l->state == LOWERING || (l->state == ASKING && !result && !l->is_test);
 	l->state = is_held ? HELD : ENDED;
 	l->result = result;
+	l->changes++;
 	pthread_mutex_unlock(&w->leases->lock);
-	w->leases->changes++;
 	wrep_waits_look(w);
 	if (is_held)
 		wrep_leases_trim(w, number);
@@ -261,8 +261,8 @@ void wrep_lease_end(struct wrep *w, struct wrep_lock_request *r)
 /* The result of the last call for r->lease, or WREP_AGAIN while the request waits for that. */
 static int await(struct wrep *w, const struct wrep_lock_request *r, struct wrep_op *op)
 {
-	const uint64_t seen = w->leases->changes;
 	const struct wrep_lease *l = r->lease;
+	const uint64_t seen = l->changes;
 	bool is_busy;
 	int result;
 
@@ -270,7 +270,7 @@ static int await(struct wrep *w, const struct wrep_lock_request *r, struct wrep_
 	is_busy = l->state != HELD && l->state != ENDED;
 	result = l->result;
 	pthread_mutex_unlock(&w->leases->lock);
-	return is_busy ? wrep_wait_change(op, &w->leases->changes, seen, SIGNALS_MS) : result;
+	return is_busy ? wrep_wait_change(op, &l->changes, seen, SIGNALS_MS) : result;
 }
 
 /* The owner's strongest lease that is held, with a reference; or NULL. */
@@ -300,8 +300,9 @@ static bool pin(struct wrep_lease *l, struct wrep_lock_request *r, int type)
 
 	if (!covers(l, type))
 		return false;
+	if (l->refs == l->pins + 2) /* no other request has yet to report the last result */
+		l->result = 0;
 	l->pins++;
-	l->result = 0;
 	r->lease = l;
 	return true;
 }
@@ -372,7 +373,7 @@ static int get_lease(struct wrep *w, struct wrep_lock_request *r, struct wrep_op
 
 	if (!r->lease)
 		rc = find_lease(w, r, op);
-	else if (r->command == WREP_LOCK_WAIT && op->request->has_signal(op->request))
+	else if (op->request->has_signal(op->request))
 		rc = -EINTR;
 	if (rc)
 		return rc;
