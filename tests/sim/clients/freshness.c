@@ -65,8 +65,7 @@ bool change_is_due(const struct change *c, uint64_t read_at)
 	if (!c->acknowledged_at || c->acknowledged_at >= read_at || n->excused_at >= read_at)
 		return false;
 	return sim_has_strict_reads() || (n->life == sim_nodes[here()].life && n->fresh_since_at &&
-					  n->fresh_since_at < read_at && !is_excused_by_writer(c) &&
-					  !sim_nodes[here()].is_dismissed);
+					  n->fresh_since_at < read_at && !is_excused_by_writer(c));
 }
 
 void change_missed(const char *format, ...)

@@ -2,10 +2,9 @@
  *
  * The checker learns that a node is stale as a user does. It polls each node's status, and holds a read against the node if
  * a status before it and one after it are fresh and count the same stale periods. So a finding comes with the next status.
- * There are three more exceptions, which the manual lists:
+ * There are two more exceptions, which the manual lists:
  *
  *  - The writer's call took longer than an election timeout, and its own node became stale meanwhile.
- *  - The operator is removing the node from the cluster.
  *  - The caller of freshness_excuse() names the case.
  *
  * With --reads=strict no status excuses anything, and only the last exception remains.

@@ -215,8 +215,9 @@ void request_release(struct open_file *f);
 int request_flock(struct open_file *f, int operation);
 /* With --locks=cluster. The caller has set the command, the owner's ID and the lock. */
 int request_lock(struct open_file *f, struct wrep_lock_request *call);
-/* As wrep_wait_fresh(). The other two give up silently. */
-int request_fresh(struct mount *m);
+/* As wrep_wait_fresh(). Unless `if_stale` is WREP_AGAIN, it is the result in place of a wait. */
+int request_fresh(struct mount *m, int if_stale);
+/* These two give up silently. */
 void request_catch_up(struct mount *m, const char *path);
 void request_catch_up_file(struct inode *inode);
 

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "clients/databases.h"
+#include "clients/freshness.h"
 #include "clients/kernel.h"
 #include "flocks.h"
 #include "leases.h"
@@ -242,14 +243,17 @@ void request_catch_up_file(struct inode *inode)
 	end(&r, wrep_catch_up_file(inode->file, &r.op));
 }
 
-int request_fresh(struct mount *m)
+int request_fresh(struct mount *m, int if_stale)
 {
 	struct request r = {0};
 	int rv;
 
 	do {
 		begin(&r, m, false);
-		rv = end(&r, wrep_wait_fresh(m->wrep, &r.op));
+		rv = wrep_wait_fresh(m->wrep, &r.op);
+		if (rv == WREP_AGAIN && !if_stale)
+			freshness_excuse();
+		rv = end(&r, rv == WREP_AGAIN ? if_stale : rv);
 	} while (rv == WREP_AGAIN);
 	if (rv)
 		sim_count("strict reads refused");
@@ -267,7 +271,7 @@ static int admit_name(const struct place *at)
 	wrep_paths_hold(m->wrep);
 	rv = path_of(at, path);
 	wrep_paths_let_go(m->wrep);
-	return rv ? request_fresh(m) : strict_admit_name(m, path);
+	return rv ? request_fresh(m, WREP_AGAIN) : strict_admit_name(m, path);
 }
 
 static void catch_up_name(const struct place *at)

@@ -159,12 +159,10 @@ static void replace(void)
 	if (!can_spare(node))
 		return;
 	if (sim_one_in(2) && node != sim_leader()) {
-		node->is_dismissed = true;
 		try_to_remove(node->id);
 		sim_sleep(sim_below(SIM_S));
 	}
 	bring_down(node);
-	node->is_dismissed = false;
 	replace_held(node);
 }
 
