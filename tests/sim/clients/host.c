@@ -126,7 +126,7 @@ static int spoil_cached(void *ctx, struct wrep_file *shm)
 	return 0;
 }
 
-/* The kernel keeps no names here. */
+/* Here the kernel keeps only names that a recall covers. */
 static void name_changed(void *ctx, struct wrep_dir *parent, const char *name)
 {
 }
@@ -296,6 +296,7 @@ const struct wrep_host mount_host = {
 	.name_changed = name_changed,
 	.dir_moved = name_changed,
 	.file_moved = file_moved,
+	.recall = names_recall,
 	.process_of = process_of,
 	.lock_holder = lock_holder,
 	.blocker = blocker,

@@ -3,6 +3,7 @@
  *	process.c    processes, threads, kills and stalls
  *	syscalls.c   descriptors and paths; the locks that the kernel holds around each request
  *	cache.c      inodes, their attributes and their pages
+ *	names.c      the names that the kernel keeps
  *	locks.c      POSIX and OFD locks, and their tracing
  *	requests.c   FUSE requests, answered by walrepl   \
  *	tracepoint.c lock calls that meet the fence        | only these pass requests to walrepl
@@ -11,8 +12,8 @@
  *	host.c       struct wrep_host                     /
  *
  * It follows Linux's fs/fuse without a writeback cache, and with explicit invalidation. It differs in these points:
- *  - The kernel keeps no names, so every use of a path looks it up. Only the lookup of a database that is never replaced
- *    does not catch up.
+ *  - The kernel keeps names only in watched directories, and none of a database. The lookup of a database that is never
+ *    replaced does not catch up.
  *  - A request runs in the fiber of its caller.
  *  - Without delegations, a request that needs leadership fails with EROFS. fusefs would ask for leadership, or provide a
  *    placeholder.
@@ -126,6 +127,11 @@ struct mount {
 	uint64_t refused
 		[16]; /* the inodes of writers' lock calls that the daemon has yet to hear of */
 	unsigned refused_count;
+
+	bool keeps_names;
+	unsigned quiet_ms; /* --name-cache */
+	uint64_t recalls;
+	LIST_HEAD(, kept_name) names;
 
 	uint64_t spare_owner; /* of the open file that was freed last; or 0 */
 };
@@ -253,6 +259,27 @@ int request_setxattr(struct inode *inode, const struct wrep_xattr_wish *wish);
 /* `name` NULL: the list of names. */
 ssize_t request_getxattr(struct inode *inode, const char *name, char value[WREP_XATTR_ROOM]);
 int request_committed(struct inode *inode, struct wrep_committed *out);
+
+/* ---- names.c ---- */
+
+/* Was a directory watched when a lookup began? */
+struct look {
+	bool is_watched;
+	uint64_t recalls;
+};
+struct look names_look(struct inode *directory);
+/* Are all directories above `path` watched? */
+bool names_lead_through_watches(struct mount *m, const char *path);
+/* A lookup has found `inode` at `path`, or with NULL nothing. */
+void names_keep(const struct place *at, const struct look *look, const char *path,
+		struct inode *inode);
+/* As request_lookup(); -EAGAIN: the daemon has to be asked. */
+int names_find(const struct place *at, struct inode **out);
+void names_forget(const struct inode *inode); /* after ESTALE */
+/* As wrep_host's recall, and the fiber that completes it. */
+bool names_recall(void *mount, unsigned slot, uint64_t hash, bool is_urgent);
+void names_expire(void *mount);
+void names_drop(struct mount *m);
 
 /* ---- strict.c: each returns 0 if the request may reach its handler, or -errno ---- */
 

@@ -18,6 +18,7 @@ world_sources += files(
   'locks.c',
   'mount.c',
   'mutex.c',
+  'names.c',
   'plants.c',
   'posix.c',
   'process.c',
@@ -60,5 +61,6 @@ world_wraps += [
   'wrep_shm_spoil',
   'wrep_users_lose',
   'wrep_version_clear',
+  'wrep_watcher_submit',
   'wrep_wait_fresh',
 ]

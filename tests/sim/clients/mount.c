@@ -38,12 +38,15 @@ static bool remove_leftovers(int parent_fd, const char *name)
 
 void clients_node_configure(struct sim_node *node, struct wrep_config *config)
 {
+	static const unsigned quiet_ms[] = {0, 50, 1000};
 	struct mount *m = sim_alloc(sizeof(*m));
 
 	m->node = node;
 	m->top = (struct inode){.mount = m, .number = ++m->last_number, .refs = 1};
 	m->can_trace = sim_setting("lock-tracing", !sim_one_in(4) || sim_has_sickness());
 	m->caches_appends = sim_one_in(3) && !sim_has_strict_reads();
+	m->keeps_names = sim_setting("name-cache", !sim_one_in(5)) && !sim_has_strict_reads();
+	m->quiet_ms = ONE_OF(quiet_ms);
 	TAILQ_INIT(&m->inodes);
 	TAILQ_INIT(&m->own_files);
 	TAILQ_INIT(&m->closed_files);
@@ -67,6 +70,7 @@ void clients_node_up(struct sim_node *node)
 	m->wrep = node->wrep;
 	m->state = MOUNT_SERVING;
 	sim_spawn(node, "release", files_release, m);
+	sim_spawn(node, "expiry", names_expire, m);
 	if (!sim_has_cluster_locks())
 		sim_spawn(node, "tracepoint", tracepoint_listen, m);
 	sim_wake(&m->state);
@@ -98,6 +102,7 @@ void clients_node_stopped(struct sim_node *node)
 	}
 	while (!TAILQ_EMPTY(&m->closed_files))
 		sim_wait(&m->closed_files, SIM_NEVER);
+	names_drop(m);
 	inodes_drop(m);
 }
 

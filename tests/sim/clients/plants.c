@@ -6,6 +6,7 @@
 #include "delegation/delegation.h"
 #include "delegation/flock.h"
 #include "fresh/gate.h"
+#include "fresh/watcher.h"
 #include "locks.h"
 #include "record/entry.h"
 #include "strict_reads.h"
@@ -35,6 +36,8 @@ const struct sim_plant clients_plants[] = {
 	{"reader-not-awaited", "a commit returns before the other nodes show it"},
 	{"reader-not-registered", "an open returns before the holder knows of the new reader"},
 	{"lookup-not-caught-up", "a lookup does not ask the leader what is committed"},
+	{"watch-not-recalled",
+	 "a change is submitted while other nodes keep the names of its directory"},
 	{"source-not-checked", "a rename or removal does not tell the log which name it has meant"},
 	{"writer-not-parked", "with cluster locks, a lock call fails where it should wait"},
 	{"stale-node-serves", "with strict reads, a stale node answers"},
@@ -65,6 +68,15 @@ WRAP(wrep_assume_source);
 int __wrap_wrep_assume_source(struct wrep *w, const char *path, struct wrep_entry *e)
 {
 	return sim_planted("source-not-checked") ? 0 : __real_wrep_assume_source(w, path, e);
+}
+
+WRAP(wrep_watcher_submit);
+void __wrap_wrep_watcher_submit(struct wrep *w, struct rlog_request *req)
+{
+	if (sim_planted("watch-not-recalled"))
+		rlog_submit(w->log, req);
+	else
+		__real_wrep_watcher_submit(w, req);
 }
 
 WRAP(wrep_file_sync);

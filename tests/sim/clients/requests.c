@@ -212,19 +212,6 @@ static int await_ready(struct mount *m)
 	return rv;
 }
 
-/* The kernel keeps the name of a database, so only the open makes its content fresh. */
-static bool is_name_kept(struct wrep *w, const char *path)
-{
-	struct wrep_file *file;
-	bool is_kept;
-
-	if (!database_is_lasting(path) || wrep_lookup(w, path, &file))
-		return false;
-	is_kept = wrep_file_is_database(file);
-	wrep_file_unref(file);
-	return is_kept;
-}
-
 /* A request that gives up catching up is served with what the node has. */
 void request_catch_up(struct mount *m, const char *path)
 {
@@ -274,14 +261,29 @@ static int admit_name(const struct place *at)
 	return rv ? request_fresh(m, WREP_AGAIN) : strict_admit_name(m, path);
 }
 
-static void catch_up_name(const struct place *at)
+static bool names_database(struct wrep *w, const char *path)
+{
+	struct wrep_file *file;
+	bool is;
+
+	if (wrep_lookup(w, path, &file))
+		return false;
+	is = wrep_file_is_database(file);
+	wrep_file_unref(file);
+	return is;
+}
+
+static void catch_up_name(const struct place *at, bool is_watched)
 {
 	struct wrep *w = at->parent->mount->wrep;
 	char path[PATH_BYTES];
 	bool is_shared;
 
 	wrep_paths_hold(w);
-	is_shared = !path_of(at, path) && wrep_name_is_shared(w, path) && !is_name_kept(w, path);
+	is_shared = !path_of(at, path) && wrep_name_is_shared(w, path);
+	/* The kernel keeps the name of a database, so only the open makes its content fresh. */
+	if (is_shared && (is_watched || database_is_lasting(path)))
+		is_shared = names_database(w, path) ? !database_is_lasting(path) : !is_watched;
 	wrep_paths_let_go(w);
 	if (is_shared)
 		request_catch_up(at->parent->mount, path);
@@ -303,7 +305,8 @@ int request_directory(struct mount *m, const char *path, struct inode **out)
 	rv = wrep_name_is_kept(m->wrep, path) ? 0 : await_ready(m);
 	if (rv && rv != -ETIMEDOUT)
 		return rv;
-	request_catch_up(m, path);
+	if (!names_lead_through_watches(m, path))
+		request_catch_up(m, path);
 	found = wrep_dir_lookup(m->wrep, path, &dir);
 	if (found)
 		return rv ? rv : found;
@@ -344,15 +347,20 @@ int request_lookup(const struct place *at, struct inode **out)
 	struct mount *m = at->parent->mount;
 	struct wrep_file *file = NULL;
 	struct wrep_dir *dir = NULL;
-	char path[PATH_BYTES];
-	int rv = admit_name(at);
+	char path[PATH_BYTES] = "";
+	struct look look;
+	int rv = names_find(at, out);
 
+	if (rv != -EAGAIN)
+		return rv;
+	rv = admit_name(at);
 	if (rv)
 		return rv;
 	rv = lookup_waits(at) ? await_ready(m) : announce_lookup(at);
 	if (rv && rv != -ETIMEDOUT)
 		return rv;
-	catch_up_name(at);
+	look = names_look(at->parent);
+	catch_up_name(at, look.is_watched);
 	wrep_paths_hold(m->wrep);
 	rv = path_of(at, path);
 	if (!rv && wrep_dir_lookup(m->wrep, path, &dir))
@@ -360,6 +368,8 @@ int request_lookup(const struct place *at, struct inode **out)
 	wrep_paths_let_go(m->wrep);
 	if (!rv)
 		*out = inode_of(m, file, dir);
+	if (!rv || rv == -ENOENT)
+		names_keep(at, &look, path, rv ? NULL : *out);
 	return rv == -EAGAIN ? -ETIMEDOUT : rv;
 }
 
@@ -818,7 +828,8 @@ int request_list(struct inode *dir, struct listing *out)
 		rv = await_ready(dir->mount);
 	if (rv)
 		return rv;
-	request_catch_up(dir->mount, "");
+	if (!names_look(dir).is_watched)
+		request_catch_up(dir->mount, "");
 	out->count = 0;
 	rv = begin_at(&r, &(struct place){dir, ""}, false, path);
 	return end_at(&r, rv ? rv : wrep_list(r.mount->wrep, path, list_name, out));

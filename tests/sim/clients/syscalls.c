@@ -385,6 +385,8 @@ static int look_up(const struct place *at, struct inode **out, struct stat *st)
 	rv = request_lookup(at, out);
 	if (!rv)
 		rv = inode_stat(*out, true, st);
+	if (rv && *out)
+		names_forget(*out);
 	if (rv) {
 		inode_put(*out);
 		*out = NULL;
@@ -456,6 +458,8 @@ static int open_once(const char *path, int flags, mode_t mode, struct open_file 
 		rv = -EEXIST;
 	else if (inode)
 		rv = S_ISLNK(st.st_mode) ? -ELOOP : open_inode(inode, flags & ~O_CREAT, out);
+	if (inode && rv == -ESTALE)
+		names_forget(inode);
 	inode_put(inode);
 	return rv;
 }
