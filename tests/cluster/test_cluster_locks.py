@@ -381,6 +381,29 @@ def test_a_waiter_that_is_killed_leaves_nothing(lockers):
     assert c("call(0, 'GETLK', R, 0, 0)") == (fcntl.F_WRLCK, 0, 2, a.process.pid)
 
 
+@pytest.mark.parametrize(
+    "journal, suffix, calls",
+    [
+        ("delete", "", [("'SETLK', R, 0, 0", None)]),
+        ("wal", "-shm", [("'SETLKW', W, 120, 1", None)]),
+        ("wal", "-shm", [("'SETLK', R, 128, 1", None), ("'SETLK', W, 120, 1", "EAGAIN"), ("'SETLK', W, 120, 1", None)]),
+    ],
+    ids=["whole file", "blocking", "polling"],
+)
+def test_other_locks_that_meet_the_fence_bring_the_delegation(three, pool, db, journal, suffix, calls):
+    """As a backup tool takes them, and an SQLite that is built with SQLITE_ENABLE_SETLK_TIMEOUT."""
+    first = pool(journal)[0]
+    first.execute("INSERT INTO t VALUES(1)")
+    locker = Locker(three.workspace)
+    for key, name in (1, db), (0, db + suffix):  # only a process that has the database open gets its -shm
+        assert locker(f"use({key}, {str(three.nodes[1].path(name))!r})") is None
+    for call, answer in calls:
+        assert locker(f"call(0, {call})") == answer
+    is_locked(first, "INSERT INTO t VALUES(2)")
+    locker.end()
+    first.execute("INSERT INTO t VALUES(2)")
+
+
 def test_a_daemon_that_stops_answers_a_waiting_call(workspace):
     node = Node(workspace, "n1", options=[OPTION]).start()
     until("the node leads", lambda: node.status()["leads"])

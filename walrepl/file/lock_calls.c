@@ -158,25 +158,30 @@ static int meet_application(const struct attempt *a, struct wrep_lock_holder *ho
 
 /* ---- calls that meet the daemon ------------------------------------------------------------------ */
 
-/* A reader that recovers the wal-index takes the writers' byte too, but holds no other lock of the -shm then. */
+/* A reader that recovers the wal-index takes the writers' byte too, but holds no other lock of the -shm then. Neither does a
+ * writer of an SQLite with blocking locks. That one blocks or repeats its call, whereas the reader next locks another byte. */
 static enum intent intent_of_shm(const struct attempt *a)
 {
 	const struct wrep_bytes of_writers = {WREP_WAL_CHECKPOINT_BYTE, SHM_LAST_READER};
 	const struct wrep_lock_request *r = a->r;
 	const uint64_t first = r->lock.bytes.first;
 	struct wrep_locks *all = a->w->locks;
+	struct wrep_lock_holder *own;
+	bool repeats;
 
+	if (r->command == WREP_LOCK_WAIT && wrep_lock_covers(&r->lock, WREP_SHM_WRITE))
+		return WRITE;
 	if (r->lock.type == F_RDLCK)
 		return first == WREP_WAL_RECOVER_BYTE || first == SHM_DEAD_MAN ? PASS : RETRY;
 	if (first != WREP_SHM_WRITE)
 		return first == WREP_WAL_CHECKPOINT_BYTE ? PASS : RETRY;
 	LOCK_SCOPE(all->lock);
-	return wrep_lock_table_meets(wrep_lock_table_holder(wrep_lock_table_file(&all->table,
-										 r->number),
-							    &r->owner),
-				     F_WRLCK, of_writers)
-		       ? WRITE
-		       : RETRY;
+	own = wrep_lock_table_holder(wrep_lock_table_file(&all->table, r->number), &r->owner);
+	if (!own)
+		return RETRY;
+	repeats = own->tried_to_write || r->wait.has_wished;
+	own->tried_to_write = true;
+	return repeats || wrep_lock_table_meets(own, F_WRLCK, of_writers) ? WRITE : RETRY;
 }
 
 static enum intent intent_of(const struct attempt *a)
@@ -187,11 +192,9 @@ static enum intent intent_of(const struct attempt *a)
 		return RETRY;
 	if (a->is_shm)
 		return intent_of_shm(a);
-	if (r->lock.type == F_RDLCK)
-		return PASS;
-	if (wrep_lock_covers(&r->lock, WREP_RESERVED_BYTE))
+	if (wrep_lock_covers(&r->lock, WREP_RESERVED_BYTE)) /* even a read lock keeps writers out */
 		return WRITE;
-	if (!a->db || !wrep_lock_covers(&r->lock, WREP_SHARED_FIRST))
+	if (r->lock.type == F_RDLCK || !a->db || !wrep_lock_covers(&r->lock, WREP_SHARED_FIRST))
 		return PASS;
 	LOCK_SCOPE(a->db->lock);
 	return a->db->local.wal_mode ? ALONE : PASS;

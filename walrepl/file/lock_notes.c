@@ -33,7 +33,6 @@ static uint64_t number_of(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->
 
 static bool answer_about(struct wrep_db *db, enum wrep_lock_question kind)
 {
-	const struct wrep_bytes writers = {WREP_RESERVED_BYTE, WREP_SHARED_FIRST};
 	const uint64_t before_ms = wrep_now_ms() - WREP_SHORT_MS;
 	struct wrep_locks *all = db->w->locks;
 	uint64_t main, shm;
@@ -50,8 +49,10 @@ static bool answer_about(struct wrep_db *db, enum wrep_lock_question kind)
 	if (kind == WREP_ASK_USES)
 		return wrep_lock_table_is_held(wrep_lock_table_file(&all->table, main), F_WRLCK,
 					       WREP_SHARED_RANGE, UINT64_MAX);
-	return wrep_lock_table_is_held(wrep_lock_table_file(&all->table, main), F_RDLCK, writers,
-				       before_ms) ||
+	return wrep_lock_table_is_held(wrep_lock_table_file(&all->table, main), F_WRLCK,
+				       WREP_BYTE(WREP_RESERVED_BYTE), before_ms) ||
+	       wrep_lock_table_is_held(wrep_lock_table_file(&all->table, main), F_RDLCK,
+				       WREP_BYTE(WREP_SHARED_FIRST), before_ms) ||
 	       wrep_lock_table_is_held(wrep_lock_table_file(&all->table, shm), F_RDLCK,
 				       WREP_BYTE(WREP_SHM_WRITE), before_ms);
 }
