@@ -396,6 +396,27 @@ static unsigned waiting_bytes(const struct step *s)
 	return bytes;
 }
 
+/* The kernel ignores every new size while a call on the reader's node changes the size. */
+static bool is_beside_resizing(const struct step *s)
+{
+	const struct posix_history *h = s->history;
+	const unsigned inode = s->progress->at[0];
+
+	for (unsigned i = 0; i < h->count; i++) {
+		const struct posix_call *c = &h->calls[i];
+
+		if (c->node != s->call->node || !overlaps(s, c))
+			continue;
+		if ((c->verb == CALL_FTRUNCATE || c->verb == CALL_FALLOCATE) &&
+		    s->state->files[s->script->roles[i].file].inode == inode)
+			return true;
+		if (c->verb == CALL_TRUNCATE &&
+		    (inode_at(s, inode)->names & POSIX_NAME_BIT(last_name(c->path)[0])))
+			return true;
+	}
+	return false;
+}
+
 static bool matches_versions(struct step *s, bool only_size)
 {
 	const struct posix_content *seen = &s->call->content;
@@ -424,7 +445,8 @@ static bool matches_versions(struct step *s, bool only_size)
 		if (v->age <= s->progress->oldest_age)
 			break;
 	}
-	if (!has_size && !only_size && seen->size < newest_size && is_beside_write(s, false) &&
+	if (!has_size && !only_size && seen->size < newest_size &&
+	    (is_beside_write(s, false) || is_beside_resizing(s)) &&
 	    inode_at(s, s->progress->at[0])->changed_on & ~(1U << s->call->node))
 		has_size = excuse(s, DIFFERENCE(WAITING_WRITE));
 	if (only_size || !has_size)
@@ -1048,16 +1070,24 @@ static bool meets_moved_directory(struct step *s)
 	return false;
 }
 
-/* A renamed database has a new inode, and the kernel may still have the previous one under the new name. */
-static bool is_renamed_database(struct step *s)
+/* Has a database had the last name of the call's path? */
+static bool has_named_database(const struct step *s)
 {
-	const struct posix_history *h = s->history;
 	bool has_database = false;
 
 	for (unsigned i = TOP + 1; i < MODEL_INODES; i++)
 		has_database |=
 			inode_at(s, i)->may_be_database &&
 			(inode_at(s, i)->names & POSIX_NAME_BIT(last_name(s->call->path)[0]));
+	return has_database;
+}
+
+/* A renamed database has a new inode, and the kernel may still have the previous one under the new name. */
+static bool is_renamed_database(struct step *s)
+{
+	const struct posix_history *h = s->history;
+	const bool has_database = has_named_database(s);
+
 	for (const struct posix_call *c = h->calls; c < h->calls + h->count && has_database; c++)
 		if (c->verb == CALL_RENAME && !c->error && c->began <= s->call->began &&
 		    leads_through(s->call->path, c->target))
@@ -1073,7 +1103,8 @@ static bool is_overtaken(struct step *s)
 	unsigned changes = 0;
 
 	if (!got(s, ESTALE) ||
-	    (verb != CALL_OPEN && verb != CALL_CAT && verb != CALL_TRUNCATE && verb != CALL_CHMOD))
+	    (verb != CALL_OPEN && verb != CALL_CAT && verb != CALL_TRUNCATE && verb != CALL_CHMOD &&
+	     (verb != CALL_STAT || !has_named_database(s))))
 		return false;
 	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++) {
 		if (c->error || !overlaps(s, c) ||

@@ -234,6 +234,17 @@ static void read_may_end_early_beside_a_write_of_its_node(void **state)
 	assert_needs(WAITING_WRITE);
 }
 
+static void read_may_end_early_beside_a_truncation_of_its_node(void **state)
+{
+	make("a", CALL_WRITE, 'x');
+	ON(0, CALL_TRUNCATE, .path = "a", .number = 2);
+	ON(1, CALL_TRUNCATE, .path = "a", .number = 3);
+	ON(1, CALL_CAT, .path = "a", TEXT("x"));
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+	beside(history.count - 1);
+	assert_needs(WAITING_WRITE);
+}
+
 static void read_may_show_a_write_of_its_node_that_takes_effect_later(void **state)
 {
 	unsigned slow;
@@ -454,6 +465,8 @@ static void open_of_a_renamed_database_may_fail_beside_one_removal(void **state)
 	ON(0, CALL_RENAME, .path = "a", .target = "c.db");
 	ON(0, CALL_UNLINK, .path = "c.db");
 	beside(ON(1, CALL_CHMOD, .path = "c.db", .error = ESTALE));
+	assert_calmly_needs(OVERTAKEN_OPEN);
+	history.calls[history.count - 1].verb = CALL_STAT;
 	assert_calmly_needs(OVERTAKEN_OPEN);
 }
 
@@ -720,6 +733,7 @@ int main(void)
 		TEST(replaced_name_is_never_missing),
 		TEST(other_node_may_lag_until_the_close_and_its_next_open),
 		TEST(read_may_end_early_beside_a_write_of_its_node),
+		TEST(read_may_end_early_beside_a_truncation_of_its_node),
 		TEST(read_may_show_a_write_of_its_node_that_takes_effect_later),
 		TEST(removed_file_is_shared_within_a_node_only),
 		TEST(mode_may_wait_for_the_first_content_but_not_for_later_writes),
