@@ -258,3 +258,8 @@ def stepped_clock(tmp_path_factory):
 @pytest.fixture(scope="session")
 def suspended_clock(tmp_path_factory):
     return preloaded(tmp_path_factory, "suspended_clock")
+
+
+@pytest.fixture(scope="session")
+def deaf_kernel(tmp_path_factory):
+    return preloaded(tmp_path_factory, "deaf_kernel")

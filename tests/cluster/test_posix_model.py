@@ -51,6 +51,33 @@ def test_cluster_without_faults_is_explained_for_new_seeds(cluster):
     check_cluster(cluster, 500)
 
 
+@pytest.mark.limit(700)
+@pytest.mark.parametrize("rounds, options", [(30, ["--seed", "61"]), pytest.param(500, [], marks=pytest.mark.soak)])
+def test_cluster_whose_kernels_keep_busy_directories_is_explained(workspace, rounds, options):
+    """By default a node keeps only a directory that has rested for longer than a round lasts."""
+    check_cluster(Cluster(workspace, options=["--name-cache=0"]).start(), rounds, *options)
+
+
+@pytest.mark.soak
+@pytest.mark.limit(400)
+@pytest.mark.parametrize(
+    "kept, without, finding",
+    [
+        ("names", "list,cat,read,chmod", r"stat \S+ = ENOENT"),
+        ("attributes", "list,cat,read,unlink,rmdir,rename", r"stat \S+ = (file|directory) "),
+        ("pages", "cat,read,stat,write,truncate,ftruncate,fallocate", r"list "),
+        ("pages", "list,stat,unlink,rmdir,rename", r"(cat|read) "),
+    ],
+    ids=["name", "attribute", "listing", "content"],
+)
+def test_cache_that_the_kernel_keeps_too_long_is_found(workspace, deaf_kernel, kept, without, finding):
+    prefix = ["env", f"LD_PRELOAD={deaf_kernel}", f"DEAF_TO={kept}"]
+    cluster = Cluster(workspace, options=["--name-cache=0"], prefixes=[prefix] * 3).start()
+    command = [CHECK, "--dqlitefs", PROGRAM, "--rounds", "10", "--without", f"copy,store,{without}"]
+    command += [node.mnt for node in cluster.nodes]
+    until("a round is not explained", lambda: re.search(rf"^!.* p\d+ +{finding}", run(command, 200).out, re.M), 380)
+
+
 def check_strict_cluster(workspace, rounds, *options):
     cluster = Cluster(workspace, options=["--locks=cluster", "--reads=strict"]).start()
     check_cluster(cluster, rounds, "--cluster-locks", "--strict-reads", *options)
