@@ -34,7 +34,7 @@ static void judge_lock(void *arg, uint64_t number, pid_t pid, const struct wrep_
 		return;
 	if (inode->dir)
 		fsd_hint_give(fs, FSD_HINT_DIRECTORY, pid, wrep_dir_path(inode->dir));
-	else if (wrep_lease_is_needed(inode->file, bytes))
+	else if (wrep_file_is_ordinary(inode->file) && wrep_lease_is_needed(inode->file, bytes))
 		fsd_hint_give(fs, FSD_HINT_FCNTL, pid, wrep_file_name(inode->file));
 	else
 		fsd_hint_if_lock_file(fs, inode->file, pid);
@@ -55,7 +55,8 @@ static bool may_find_locks(struct fsd *fs)
 
 		if (!inode)
 			continue;
-		may = (files && wrep_lease_is_needed(inode->file, &(struct wrep_bytes){0, 0})) ||
+		may = (files && wrep_file_is_ordinary(inode->file) &&
+		       wrep_lease_is_needed(inode->file, &(struct wrep_bytes){0, 0})) ||
 		      (lock_files && wrep_file_is_local_lock(inode->file));
 		fsd_inode_unref(fs, inode);
 	}

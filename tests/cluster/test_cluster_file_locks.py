@@ -34,6 +34,8 @@ try:
     fd = os.open(name, os.O_RDWR | os.O_CREAT | (os.O_EXCL if call == "O_EXCL" else 0))
     if call == "ofd":
         fcntl.fcntl(fd, fcntl.F_OFD_SETLK, struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, 0, 0, 0))
+    elif call == "byte":
+        fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB, 1)
     elif call != "O_EXCL":
         getattr(fcntl, call)(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
 except (BlockingIOError, FileExistsError):
@@ -79,7 +81,7 @@ def test_second_instance_is_refused_by_each_guard_until_the_first_has_ended(thre
     python(first, "open('settings', 'w').write('x')")
     guards = [("flock", name) for name in ("server.lock", "server.pid", "guard.db", "settings")]
     guards += [("lockf", name) for name in ("write.lock", "LOCK", "settings", "empty.db")]
-    guards += [("ofd", "ofd.lck"), ("O_EXCL", "made.lock"), ("O_EXCL", "made.pid")]
+    guards += [("byte", "guard.db"), ("ofd", "ofd.lck"), ("O_EXCL", "made.lock"), ("O_EXCL", "made.pid")]
     for guard in guards:
         running = start(first, INSTANCE, *guard)
         assert running.stdout.readline() == "started\n", guard

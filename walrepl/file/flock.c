@@ -988,7 +988,7 @@ bool wrep_lease_is_needed(struct wrep_file *file, const struct wrep_bytes *bytes
 		 (wrep_undecided_is_replicated(file) || is_misplaced(file, name)))
 		is_shared = true;
 	else /* it may have been replicated just now */
-		is_shared = wrep_file_now(file)->kind == WREP_DB && wrep_file_is_ordinary(file);
+		is_shared = wrep_file_now(file)->kind == WREP_DB;
 	return is_shared && wrep_flocks_span_nodes(file->db ? file->db->w : file->w);
 }
 

@@ -30,7 +30,7 @@ int wrep_flock(struct wrep *w, uint64_t number, struct wrep_file *file, int oper
 bool wrep_file_is_local_lock(struct wrep_file *file);
 
 /* Does an application's fcntl lock on these bytes hold across the cluster with `cluster_locks`, by a lease? SQLite's locks
- * need none, also on an empty file. */
+ * need none, on a database or an empty file. */
 bool wrep_lease_is_needed(struct wrep_file *file, const struct wrep_bytes *bytes);
 
 /* A descriptor of the handle is being closed. The kernel tells of the last one only after close(2) has returned, so
