@@ -18,6 +18,7 @@
  *
  * Renames. A name takes its timeout along, perhaps into a directory that nobody recalls. Such a *stray* name is expired right
  * after the rename. Until then, a path through its directory catches up, which bars it if another node has changed the name.
+ * No name gets a timeout while a rename out of its directory is under way.
  *
  * Listings. The kernel notices its own changes. But it fills its cache from any handle, at any time. So a listing is kept only
  * if it fits into one answer, and while no handle of an earlier *generation* is open.
@@ -101,6 +102,7 @@ struct slot {
 	LIST_HEAD(, dir) dirs;
 	_Atomic uint32_t recalls;
 	unsigned outdated; /* names and directories that the first step has yet to finish */
+	unsigned renames;  /* under way, out of its directories */
 	bool is_used;	   /* the kernel has got something under the present watch */
 };
 
@@ -688,7 +690,8 @@ void fsd_kept_init(struct fsd *fs, const struct fuse_conn_info *conn)
 /* A look that tells only which directory it is. */
 static struct fsd_look identify(struct fsd *fs, fuse_ino_t directory)
 {
-	struct fsd_look look = {.number = all.fs ? directory : 0};
+	struct fsd_look look = {.number = all.fs && fsd_clone_expires_names(fs->clone) ? directory
+										       : 0};
 	struct fsd_inode *inode;
 
 	if (!look.number || directory == FUSE_ROOT_ID)
@@ -790,11 +793,13 @@ static bool may_keep(struct fsd *fs, const struct fsd_look *look, const char *na
 static bool keep(const struct fsd_look *look, const char *text, struct fsd_inode *inode, char *path)
 {
 	const bool is_side_file = is_journal(inode);
+	const struct slot *slot = slot_of(look->dir_id);
 	struct fsd_kept_name *name = NULL;
 	fuse_ino_t before = 0;
 
 	pthread_mutex_lock(&lock);
-	if (!inode->kept.name || inode->kept.name == find_name(find_dir(look->number), text))
+	if (!slot->renames && look->recalls == slot->recalls &&
+	    (!inode->kept.name || inode->kept.name == find_name(find_dir(look->number), text)))
 		name = admit(is_side_file ? dir_of_side_file(look) : watched_dir(look), text);
 	if (name)
 		before = point_to(name, inode);
@@ -899,29 +904,45 @@ static int follow_rename(struct fsd_kept_name *source, const struct fsd_look *to
 	return 0;
 }
 
-int fsd_kept_renames(struct fsd *fs, fuse_ino_t parent, const char *name, fuse_ino_t new_parent,
-		     const char *new_name)
+/* `pend->off` is 1 + the slot that counts the rename. */
+int fsd_kept_renames(struct fsd_pend *pend)
 {
-	const struct fsd_look to = identify(fs, new_parent);
+	const struct fsd_look from = identify(pend->fs, pend->parent);
+	const struct fsd_look to = identify(pend->fs, pend->new_parent);
 	struct fsd_kept_name *source;
 	fuse_ino_t inodes[2] = {0};
 	int rv;
 
-	if (!to.number)
+	if (!from.number || !to.number)
 		return 0;
 	pthread_mutex_lock(&lock);
-	source = find_name(find_dir(parent), name);
+	if (!pend->off) {
+		pend->off = 1 + wrep_watch_slot(from.dir_id);
+		all.slots[pend->off - 1].renames++;
+	}
+	source = find_name(find_dir(pend->parent), pend->name);
 	if (source && !source->may_lead_on)
 		source = NULL;
-	rv = source ? follow_rename(source, &to, new_name, inodes) : 0;
+	rv = source ? follow_rename(source, &to, pend->new_name, inodes) : 0;
 	pthread_mutex_unlock(&lock);
 	if (!source || rv)
 		return rv;
-	drop_attributes(new_parent);
+	drop_attributes(pend->new_parent);
 	for (unsigned i = 0; i < 2; i++)
 		if (inodes[i])
 			drop_attributes(inodes[i]);
 	return 0;
+}
+
+/* A lookup that has found the previous name may be answered later still. */
+void fsd_kept_renamed(struct fsd_pend *pend)
+{
+	LOCK_SCOPE(lock);
+
+	if (pend->off) {
+		all.slots[pend->off - 1].renames--;
+		all.slots[pend->off - 1].recalls++;
+	}
 }
 
 /* After these errors the kernel looks the name up again, or nothing has changed. After any other, the change may have been made. */

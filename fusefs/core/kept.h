@@ -49,9 +49,10 @@ bool fsd_kept_missed(struct fsd *fs, const struct fsd_look *look, const char *na
 /* May the kernel still find the inode by a name that another node has changed to this one? */
 bool fsd_kept_has_other_name(const struct fsd_inode *inode, fuse_ino_t parent, const char *name);
 
-/* The kernel is about to move a name, with its timeout. 0 or -ENOMEM. */
-int fsd_kept_renames(struct fsd *fs, fuse_ino_t parent, const char *name, fuse_ino_t new_parent,
-		     const char *new_name);
+/* An attempt of the rename `pend` begins: the kernel will move the name with its timeout. 0 or -ENOMEM. Uses `pend->off`. */
+int fsd_kept_renames(struct fsd_pend *pend);
+/* The rename is about to be answered. */
+void fsd_kept_renamed(struct fsd_pend *pend);
 /* A request that changes this name is about to be answered with `result`. */
 void fsd_kept_answers(fuse_ino_t parent, const char *name, int result);
 

@@ -12,6 +12,7 @@
 #include <unistd.h>
 #include "guarded.h"
 #include "mount/guard.h"
+#include "mount/numbers.h"
 #include "mount/session.h"
 #include "mount/syscalls.h"
 #include "node/log.h"
@@ -27,6 +28,7 @@ struct fsd_clone {
 	int dir_fd GUARDED_BY(lock); /* its directory, opened: file handles want that */
 	int by_number_fd GUARDED_BY(lock);
 	struct fsd_session *session; /* set before it is there */
+	_Atomic bool expires_names;
 };
 
 struct fsd_clone *fsd_clone_new(void)
@@ -53,6 +55,18 @@ static void is_there(struct fsd_clone *c, int fd, int dir_fd, int by_number_fd)
 	pthread_mutex_unlock(&c->lock);
 }
 
+/* No application sees the mount yet, so none holds the lock of its top. */
+static bool probe_expiry(struct fsd_session *session, int dir_fd)
+{
+	return faccessat(dir_fd, FSD_PROBE_NAME, F_OK, 0) && errno == ENOENT &&
+	       !fsd_expire_name(fsd_session_device(session), FUSE_ROOT_ID, FSD_PROBE_NAME);
+}
+
+bool fsd_clone_expires_names(const struct fsd_clone *c)
+{
+	return c->expires_names;
+}
+
 int fsd_clone_open(struct fsd *fs, const char *path)
 {
 	int rv, dir_fd, by_number_fd = -1;
@@ -71,6 +85,9 @@ int fsd_clone_open(struct fsd *fs, const char *path)
 		return rv;
 	}
 	fs->clone->session = fs->session;
+	fs->clone->expires_names = probe_expiry(fs->session, dir_fd);
+	if (fs->keeps_names && !fs->clone->expires_names)
+		fsd_log('I', "names are not cached: this kernel does not expire a missing name");
 	rv = fsd_guard_hold(fs->guard, FSD_GUARDED_MOUNT, fd);
 	if (rv)
 		fsd_log('W',

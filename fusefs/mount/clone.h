@@ -21,6 +21,9 @@ struct fsd_clone *fsd_clone_new(void);
 #define FSD_BY_NUMBER_ID 2		 /* its inode number, below those of mount/numbers.h */
 #define FSD_BY_NUMBER_ATTR {.st_ino = FSD_BY_NUMBER_ID, .st_mode = S_IFDIR | 0500, .st_nlink = 2}
 
+/* A name at the top that the main thread is to find missing, with a timeout. */
+#define FSD_PROBE_NAME FSD_STATE_DIR "-probe"
+
 /* Make it of the mount at `path`, which applications do not see yet: this asks the daemon itself, and so proves that the
  * way is open. 0 or -errno. [main thread] */
 int fsd_clone_open(struct fsd *fs, const char *path);
@@ -29,6 +32,10 @@ int fsd_clone_open(struct fsd *fs, const char *path);
 void fsd_clone_drop(struct fsd_clone *c);
 
 bool fsd_clone_is_there(struct fsd_clone *c);
+
+/* Has the kernel expired a missing name when asked to? Some releases from 6.19 on do not, and expire other names without waiting for
+ * the directory's lock. False until the clone is there. [any thread] */
+bool fsd_clone_expires_names(const struct fsd_clone *c);
 
 /* Wait until it is there. 0, or -ENOTCONN once the mount is gone. [applier] */
 int fsd_clone_wait(struct fsd_clone *c);

@@ -387,7 +387,7 @@ static bool has_to_wait(struct fsd *fs, fuse_ino_t parent, const char *name)
 	return !is_kept;
 }
 
-/* The daemon's own directory (mount/clone.h), and the files in it. False: the request is about neither. */
+/* The daemon's own names (mount/clone.h), and the files in its directory. False: the request is about neither. */
 static bool look_up_by_number(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name)
 {
 	static const struct fuse_entry_param directory = {.ino = FSD_BY_NUMBER_ID,
@@ -396,6 +396,11 @@ static bool look_up_by_number(struct fsd *fs, fuse_req_t req, fuse_ino_t parent,
 	if (parent == FUSE_ROOT_ID && !strcmp(name, FSD_BY_NUMBER_NAME) &&
 	    fuse_req_ctx(req)->pid == getpid()) {
 		fuse_reply_entry(req, &directory);
+		return true;
+	}
+	if (parent == FUSE_ROOT_ID && !strcmp(name, FSD_PROBE_NAME) &&
+	    fuse_req_ctx(req)->pid == getpid()) {
+		fuse_reply_entry(req, &(struct fuse_entry_param){.entry_timeout = FSD_KEPT_S});
 		return true;
 	}
 	if (parent != FSD_BY_NUMBER_ID)

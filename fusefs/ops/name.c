@@ -242,8 +242,7 @@ static int start_rename(struct fsd_pend *pend, const char *from)
 	if (!rv)
 		rv = pin_target(pend, to);
 	if (!rv)
-		rv = fsd_kept_renames(fs, pend->parent, pend->name, pend->new_parent,
-				      pend->new_name);
+		rv = fsd_kept_renames(pend);
 	if (!rv)
 		rv = wrep_rename(fs->wrep, from, to, (unsigned)pend->flags, &pend->op);
 	if (rv == -EPERM)
@@ -255,6 +254,7 @@ static void reply_rename(struct fsd_pend *pend, int result)
 {
 	if (!result)
 		fsd_lookup_renamed(pend->fs, pend->new_parent, pend->new_name);
+	fsd_kept_renamed(pend);
 	fsd_kept_answers(pend->new_parent, pend->new_name, result);
 	reply_removal(pend, result);
 }

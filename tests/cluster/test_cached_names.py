@@ -7,7 +7,7 @@ import os
 import resource
 import sqlite3
 import stat
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing, suppress
 
 import pytest
@@ -193,6 +193,29 @@ def test_cached_name_that_moves_to_an_unwatched_directory_is_not_kept_there(plac
     wait_cached((here / "file").stat)
     (here / "file").rename(here / "target/file")
     (there / "target/file").rename(there / "target/other")
+    assert not (here / "target/file").exists()
+
+
+def test_name_that_is_looked_up_during_its_rename_is_not_kept_afterwards(eager, places):
+    here, there = places[1:]
+    watcher = next(node for node in eager.nodes if node.mnt in there.parents)
+    (there / "target").mkdir()
+    wait_cached((here / "missing").exists)
+    wait_cached((there / "target/missing").exists)
+    (here / "file").write_text("content")
+    with ThreadPoolExecutor(1) as pool:
+        watcher.pause()
+        try:
+            renaming = pool.submit((here / "file").rename, here / "target/file")
+            for _ in range(6):  # while the rename waits for its recall
+                wait([renaming], 0.05)
+                (here / "file").exists()
+        finally:
+            watcher.resume()
+        renaming.result()
+    fresh_nodes(eager)
+    assert (here / "target/file").exists()
+    (there / "target/file").unlink()
     assert not (here / "target/file").exists()
 
 
