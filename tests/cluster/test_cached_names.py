@@ -78,8 +78,8 @@ def test_select_with_a_rollback_journal_asks_nothing_and_finds_a_hot_journal(sha
         assert reader.execute("SELECT x FROM t").fetchall() == [(bytes(99999),)]
 
 
-def test_unchanged_things_come_from_the_kernel(shared_cluster, db):
-    leader, follower, _ = fresh_nodes(shared_cluster)
+def test_unchanged_things_come_from_the_kernel(cluster, db):
+    leader, follower, _ = fresh_nodes(cluster)
     leader.path(f"{db}.d/static").mkdir(parents=True)
     leader.path(f"{db}.d/static/logo").write_bytes(b"x" * 5000)
     with closing(sqlite3.connect(leader.path(f"{db}.d/a.db"))) as connection:
@@ -152,8 +152,8 @@ def test_change_shows_at_once_on_every_node_that_has_cached_it(places, change):
     assert views[0] != before and views == [views[0]] * 3
 
 
-def test_writer_waits_only_for_a_directory_that_another_node_has_looked_at(shared_cluster, db):
-    leader, follower, _ = fresh_nodes(shared_cluster)
+def test_writer_waits_only_for_a_directory_that_another_node_has_looked_at(eager, db):
+    leader, follower, _ = fresh_nodes(eager)
 
     def waits_for_files_in(directory):
         before = reads(leader)["waits"]

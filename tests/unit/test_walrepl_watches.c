@@ -149,6 +149,26 @@ static void directory_that_another_node_changes_is_left_alone(void **state)
 	watch();
 }
 
+static void directory_that_two_nodes_change_is_left_alone_for_long(void **state)
+{
+	const uint64_t began_ms = t.view.now_ms;
+
+	watch();
+	wrep_watches_changed_here(t.rules, SLOT, t.view.now_ms);
+	assert_true(wrep_watches_hold(t.rules, SLOT));
+	be_recalled(0);
+	t.view.now_ms = began_ms + QUIET_MS * WREP_WATCH_CONTESTED - 1;
+	look();
+	assert_false(has_announced());
+	t.view.now_ms++;
+	watch();
+	be_recalled(0);
+	t.view.now_ms += QUIET_MS;
+	watch();
+	wrep_watches_changed_here(t.rules, SLOT, t.view.now_ms);
+	assert_false(wrep_watches_hold(t.rules, SLOT));
+}
+
 static void writer_answers_after_the_entries_and_its_own_earlier_changes(void **state)
 {
 	const struct wrep_fresh_note note = {.kind = WREP_FRESH_WATCH, .subject = 5, .version = 9};
@@ -191,6 +211,7 @@ int main(void)
 		TEST(recall_during_a_round_ends_the_watch_before_it_begins),
 		TEST(slot_stays_announced_until_the_host_has_forgotten_it),
 		TEST(directory_that_another_node_changes_is_left_alone),
+		TEST(directory_that_two_nodes_change_is_left_alone_for_long),
 		TEST(writer_answers_after_the_entries_and_its_own_earlier_changes),
 		TEST(member_counts_as_watching_everything_until_it_says_otherwise),
 	};

@@ -129,6 +129,7 @@ struct scope {
 	struct wrep *w;
 	void (*add)(void *arg, uint64_t subject);
 	void *arg;
+	bool has_journals; /* a commit with a rollback journal counts, as it makes and removes a name */
 };
 
 static void add(const struct scope *s, uint64_t dir_id, uint64_t name)
@@ -209,7 +210,8 @@ static void add_commit(const struct scope *s, const struct wrep_entry *e)
 	struct wrep_db *db =
 		e->commit_mode == WREP_COMMIT_WAL ? NULL : wrep_db_by_id(s->w, e->db_id);
 
-	if (db && (e->commit_mode != WREP_COMMIT_ROLLBACK || !holds_database(db)))
+	if (db &&
+	    (e->commit_mode != WREP_COMMIT_ROLLBACK || s->has_journals || !holds_database(db)))
 		add_file(s, db, false);
 	wrep_db_unref(db);
 }
@@ -386,7 +388,7 @@ void wrep_watcher_submit(struct wrep *w, struct rlog_request *req)
 	c->number = k->next_number++;
 	TAILQ_INSERT_TAIL(&k->changes, c, link);
 	pthread_mutex_unlock(&k->lock);
-	add_all(&(struct scope){w, add_subject, c}, req->buf, &e);
+	add_all(&(struct scope){w, add_subject, c, false}, req->buf, &e);
 	pthread_mutex_lock(&k->lock);
 	TAILQ_INSERT_TAIL(&k->unsent, c, unsent_link);
 	pthread_mutex_unlock(&k->lock);
@@ -424,6 +426,14 @@ static void note_foreign(void *arg, uint64_t subject)
 	wrep_watches_changed(k->watches, subject, wrep_now_ms());
 }
 
+static void note_own(void *arg, uint64_t subject)
+{
+	struct wrep_watcher *k = arg;
+	LOCK_SCOPE(k->lock);
+
+	wrep_watches_changed_here(k->watches, wrep_recall_slot(subject), wrep_now_ms());
+}
+
 /* A node that writes the moved file may not know of the move yet, and would recall the previous directory. A moved directory
  * lists another parent. */
 static void note_own_move(struct wrep_watcher *k, const struct wrep_entry *e)
@@ -446,10 +456,11 @@ void wrep_watcher_delivering(struct wrep *w, const struct rlog_buf *buf, const s
 	if (!may_concern_watches(e))
 		return;
 	if (!req) {
-		add_all(&(struct scope){w, note_foreign, k}, buf, e);
+		add_all(&(struct scope){w, note_foreign, k, false}, buf, e);
 		return;
 	}
 	end_change(k, req);
+	add_all(&(struct scope){w, note_own, k, true}, buf, e);
 	if (e->type == WREP_ENTRY_RENAME &&
 	    e->precondition.source_dir != e->precondition.target_dir)
 		note_own_move(k, e);

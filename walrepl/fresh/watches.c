@@ -17,6 +17,7 @@ struct slot {
 	uint64_t changed_ms : 48; /* by another node; 0: never */
 	uint64_t looks : 8;	  /* since it is OFF and quiet */
 	uint64_t state : 8;
+	uint64_t changed_here_ms;
 };
 
 struct peer {
@@ -39,6 +40,7 @@ struct wrep_watches {
 	/* The round that makes the ASKED slots HELD. */
 	enum { IDLE, ASKING, SYNCING, APPLYING } round;
 	uint64_t serial, index, sent_ms;
+	unsigned quiet_ms; /* of the last look */
 	bool has_news; /* the set has changed since it was sent */
 	struct wrep_watch_set set;
 	unsigned counts[STATES];
@@ -124,12 +126,26 @@ bool wrep_watches_hold(const struct wrep_watches *s, unsigned slot)
 	return s->slots[slot].state == HELD;
 }
 
+static bool is_recent(uint64_t then_ms, uint64_t span_ms, uint64_t now_ms)
+{
+	return then_ms && now_ms - then_ms < span_ms;
+}
+
+static bool is_contested(const struct wrep_watches *s, const struct slot *it, uint64_t now_ms)
+{
+	const uint64_t span_ms = (uint64_t)s->quiet_ms * WREP_WATCH_CONTESTED;
+
+	return is_recent(it->changed_ms, span_ms, now_ms) &&
+	       is_recent(it->changed_here_ms, span_ms, now_ms);
+}
+
 bool wrep_watches_look(struct wrep_watches *s, unsigned slot, unsigned quiet_ms, uint64_t now_ms)
 {
 	struct slot *it = &s->slots[slot];
 
-	if (it->state != OFF || (it->changed_ms && now_ms - it->changed_ms < quiet_ms) ||
-	    ++it->looks < WREP_WATCH_LOOKS)
+	s->quiet_ms = quiet_ms;
+	if (it->state != OFF || is_recent(it->changed_ms, quiet_ms, now_ms) ||
+	    is_contested(s, it, now_ms) || ++it->looks < WREP_WATCH_LOOKS)
 		return false;
 	enter(s, slot, WANTED);
 	return true;
@@ -164,6 +180,13 @@ void wrep_watches_changed(struct wrep_watches *s, uint64_t subject, uint64_t now
 {
 	note_change(s, subject, now_ms);
 	host_recall(s, wrep_recall_slot(subject), wrep_recall_name(subject), true);
+}
+
+void wrep_watches_changed_here(struct wrep_watches *s, unsigned slot, uint64_t now_ms)
+{
+	s->slots[slot].changed_here_ms = now_ms;
+	if (is_contested(s, &s->slots[slot], now_ms))
+		wrep_watches_end(s, slot);
 }
 
 /* A recall that has to be repeated is urgent: the host may be waiting for a call that waits for the asking node. */

@@ -23,6 +23,9 @@
 #include "watched.h"
 
 #define WREP_WATCH_LOOKS 4U	 /* until a slot is wanted */
+/* A directory that both this node and another one change stays unwatched this many times as long as one that only others change.
+ * Calls that change it hold the kernel's lock, behind which a recall can get stuck. */
+#define WREP_WATCH_CONTESTED 300U
 #define WREP_WATCH_AGAIN_MS 250U /* until an unanswered WATCH is repeated */
 
 struct wrep_watch_set {
@@ -93,6 +96,8 @@ void wrep_watches_end(struct wrep_watches *s, unsigned slot);
 bool wrep_watches_end_all(struct wrep_watches *s);
 /* Another node's change is being delivered. It may have come without a recall, after an unknown outcome. */
 void wrep_watches_changed(struct wrep_watches *s, uint64_t subject, uint64_t now_ms);
+/* A change of this node's is being delivered. */
+void wrep_watches_changed_here(struct wrep_watches *s, unsigned slot, uint64_t now_ms);
 /* A CONFIRM with WREP_SUBJECT_RECALL has arrived. */
 void wrep_watches_recalled(struct wrep_watches *s, uint64_t node,
 			   const struct wrep_fresh_note *note, uint64_t now_ms);
