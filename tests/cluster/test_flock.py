@@ -210,6 +210,20 @@ def test_next_holder_sees_unsynced_writes_through_its_old_descriptor(three, lock
     wait_everywhere(three, "counter", "90 xx")
 
 
+def test_unlock_commits_other_files_of_a_process_that_the_daemon_cannot_see(workspace, agents):
+    cluster = Cluster(workspace, 2)
+    blind, other = cluster.nodes
+    assert run(["mount", "--bind", blind.dir, blind.dir]).code == 0
+    assert run(["mount", "--make-shared", blind.dir]).code == 0  # the daemon's mount shows outside its namespace
+    blind.prefix = [*OF_ITS_OWN, "--propagation=unchanged"]
+    cluster.start()
+    python(blind, "open('data', 'w').write('old')")
+    a, b = agents(blind, other, name="guard")
+    assert [agent("os.pread(data := os.open('data', os.O_RDWR), 3, 0)") for agent in (a, b)] == ["b'old'"] * 2
+    assert a("flock(fd, EX), os.pwrite(data, b'new', 0), flock(fd, UN)") == "(None, 3, None)"
+    assert b("flock(fd, EX), os.pread(data, 3, 0)") == "(None, b'new')"
+
+
 def test_locks_on_local_files_and_databases_hold_within_their_node(three, agents):
     sql(three.nodes[0], "app.db", "CREATE TABLE t(x)", busy_ms=10000)
     three.wait_shown("app.db")

@@ -45,7 +45,8 @@
 
 /* The lock of the delegations guards all these structs (wrep_delegations_enter_flock()). */
 
-/* So many other files are committed before a lock ends: those that its process began to write last. */
+/* So many other files are committed before a lock ends: those that its process began to write last. All processes that
+ * the daemon cannot see count as one, number 0. */
 #define WREP_FLOCK_WRITTEN_MAX 16
 
 /* One call of flock(2), or the end of the handle. */
@@ -431,7 +432,7 @@ static void committed(struct wrep_op *op, int result)
 }
 
 /* Commits the gathered writes of `db`; with a `process`, only if that has written last. */
-static void commit(struct wrep_flock *l, struct wrep_db *db, pid_t process)
+static void commit(struct wrep_flock *l, struct wrep_db *db, const pid_t *process)
 {
 	struct commit *c = malloc(sizeof *c);
 	int rc = 0;
@@ -444,7 +445,7 @@ static void commit(struct wrep_flock *l, struct wrep_db *db, pid_t process)
 	wrep_delegations_leave_flock(l->w);
 	wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
-	if (db->txn.kind == WREP_TXN_PLAIN && (!process || db->txn.process == process))
+	if (db->txn.kind == WREP_TXN_PLAIN && (!process || db->txn.process == *process))
 		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, &c->op);
 	wrep_txn_unlock(db);
 	if (rc == WREP_PENDING)
@@ -462,12 +463,12 @@ static struct wrep_db *db_of(const struct wrep_flock *l)
 static void commit_all(struct wrep_flock *l, const struct action *a)
 {
 	if (db_of(l))
-		commit(l, db_of(l), 0);
+		commit(l, db_of(l), NULL);
 	for (unsigned i = 0; i < WREP_FLOCK_WRITTEN_MAX; i++) {
 		struct wrep_db *db = a->written[i] ? wrep_db_by_id(l->w, a->written[i]) : NULL;
 
 		if (db)
-			commit(l, db, a->process);
+			commit(l, db, &a->process);
 		wrep_db_unref(db);
 	}
 	note_end(l, 0);
@@ -1153,12 +1154,11 @@ bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op)
 	process = db->txn.tid == op->tid ? db->txn.process : process_of(w, op->tid);
 	claims = wrep_delegations_enter_flock(w);
 	TAILQ_FOREACH(l, &w->flocks->all, link) {
-		if (!process || !l->is_reported || l->claim.is_local ||
-		    l->claim.process != (uint32_t)process)
+		if (!l->is_reported || l->claim.is_local || l->claim.process != (uint32_t)process)
 			continue;
 		if (id_in(l->claim.file) != db->id)
 			note_written(l, db->id);
-		admits &= !bars_process(claims, l);
+		admits &= !process || !bars_process(claims, l);
 	}
 	wrep_delegations_leave_flock(w);
 	return admits;
