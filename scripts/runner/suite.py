@@ -58,6 +58,7 @@ class Suite:
         command = [str(word) for word in self.command]
         if shutil.which("setpriv"):
             command = ["setpriv", "--pdeathsig=INT", *command]
+        logs = {"DQLITEFS_LOGS": str(self.log.parent)}
         with open(self.log, "wb") as log:
             self.process = subprocess.Popen(
                 command,
@@ -65,7 +66,7 @@ class Suite:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=subprocess.STDOUT,
-                env=dict(os.environ, DQLITEFS_TMP=str(self.tmp), TMPDIR=str(self.tmp), **self.env),
+                env=dict(os.environ, DQLITEFS_TMP=str(self.tmp), TMPDIR=str(self.tmp), **logs, **self.env),
                 start_new_session=True,
             )
         self.fd = os.pidfd_open(self.process.pid)

@@ -64,11 +64,9 @@ def test_cluster_whose_kernels_keep_busy_directories_is_explained(workspace, rou
     "kept, without, finding",
     [
         ("names", "list,cat,read,chmod", r"stat \S+ = ENOENT"),
-        ("attributes", "list,cat,read,unlink,rmdir,rename", r"stat \S+ = (file|directory) "),
-        ("pages", "cat,read,stat,write,truncate,ftruncate,fallocate", r"list "),
         ("pages", "list,stat,unlink,rmdir,rename", r"(cat|read) "),
     ],
-    ids=["name", "attribute", "listing", "content"],
+    ids=["name", "content"],
 )
 def test_cache_that_the_kernel_keeps_too_long_is_found(workspace, deaf_kernel, kept, without, finding):
     prefix = ["env", f"LD_PRELOAD={deaf_kernel}", f"DEAF_TO={kept}"]

@@ -134,6 +134,8 @@ static int linux_list(const char *path, uint32_t *names)
 		if (strcmp(name, ".") && strcmp(name, ".."))
 			posix_note_name(names, name);
 	}
+	if (len > 0) /* the kernel keeps only a listing that was read to its end */
+		getdents64(fd, entries, sizeof(entries));
 	if (fd >= 0)
 		close(fd);
 	return len < 0 ? len : 0;

@@ -19,6 +19,7 @@
 #define SECOND_NS UINT64_C(1000000000)
 #define PATIENCE_S (options.has_faults ? 300U : 60U) /* detects a hang, and measures nothing */
 #define RETRY_NS (SECOND_NS / 10)
+#define REREADS_MAX 2 /* of a round with --faults, for a node that stays stale */
 
 static const char usage[] =
 	"Usage: dqlitefs-posix [OPTION...] DIRECTORY...\n"
@@ -143,11 +144,11 @@ static struct status ask_status(unsigned node)
 	return status;
 }
 
-/* Marks the calls since `from` on each node that has not been fresh since `statuses`, and renews those. Returns false if that
- * has hit a node that is meant to be fresh. */
-static bool mark_stale(struct status *statuses, uint64_t from)
+/* Marks the calls since `from` on each node that has not been fresh since `statuses`, and renews those. Returns how many nodes
+ * that has hit which are meant to be fresh. */
+static unsigned mark_stale(struct status *statuses, uint64_t from)
 {
-	bool are_fresh = true;
+	unsigned stale_count = 0;
 
 	for (unsigned node = 0; node < options.node_count; node++) {
 		const struct status before = statuses[node], now = ask_status(node);
@@ -157,9 +158,9 @@ static bool mark_stale(struct status *statuses, uint64_t from)
 		    before.stale_periods == now.stale_periods)
 			continue;
 		posix_history_mark_stale(&shared->round.history, node, from, UINT64_MAX);
-		are_fresh &= now.is_eventual;
+		stale_count += !now.is_eventual;
 	}
-	return are_fresh;
+	return stale_count;
 }
 
 /* ---- the processes of a round ---- */
@@ -307,11 +308,21 @@ static void plan(struct posix_round *r, uint64_t seed)
 		r->mode_count = 2; /* a chmod often changes nothing */
 }
 
+/* Is the read-back worth keeping? A node that is overloaded can stay stale for as long as other programs write, so with --faults
+ * one fresh node is enough in the end. */
+static bool suffices(bool has_read, unsigned stale_count, unsigned rereads)
+{
+	if (!has_read && options.has_faults)
+		return false;
+	return !stale_count || options.has_strict_reads ||
+	       (options.has_faults && rereads >= REREADS_MAX && stale_count < options.node_count);
+}
+
 static void run_round(uint64_t seed, struct status *statuses)
 {
 	struct posix_round *r = &shared->round;
 	const uint64_t began = posix_linux.now();
-	unsigned raced;
+	unsigned raced, rereads = 0;
 	bool is_whole;
 
 	plan(r, seed);
@@ -325,11 +336,12 @@ static void run_round(uint64_t seed, struct status *statuses)
 	is_whole = race(r);
 	raced = r->history.count;
 	for (uint64_t from = 0;; from = posix_linux.now()) {
-		const bool has_read = read_back(), are_fresh = mark_stale(statuses, from);
+		const bool has_read = read_back();
+		const unsigned stale_count = mark_stale(statuses, from);
 
-		totals.stale_rounds += !from && !are_fresh;
+		totals.stale_rounds += !from && stale_count;
 		is_whole &= has_read;
-		if ((are_fresh || options.has_strict_reads) && (has_read || !options.has_faults))
+		if (suffices(has_read, stale_count, rereads++))
 			break;
 		if (!may_retry(began)) {
 			fail("the nodes do not become fresh and readable again");

@@ -246,8 +246,9 @@ def print_findings(findings):
 
 
 def keep_evidence(arena):
-    kept = Path(tempfile.mkdtemp(prefix="torture-", dir=arena.workspace.base.parent))
-    for path in (*arena.scratch.glob("*.journal"), *arena.scratch.glob("*.errors")):
+    parent = os.environ.get("DQLITEFS_LOGS") or arena.workspace.base.parent  # scripts/test removes the second
+    kept = Path(tempfile.mkdtemp(prefix="torture-", dir=parent))
+    for path in (*arena.scratch.glob("*.journal"), *arena.scratch.glob("*.errors"), *arena.scratch.glob("*.statuses")):
         if path.stat().st_size:
             shutil.copy(path, kept)
     for node in arena.nodes:

@@ -94,7 +94,20 @@ def clear_rounds(arena):
     wait("the directories of interrupted rounds are removed", is_clear)
 
 
+def wait_fresh(arena):
+    """Under load a node may stay stale. Without load it must not."""
+
+    def are_fresh():
+        for node in arena.nodes:
+            reads = node.status()["reads"]
+            assert reads["fresh"] or reads["mode"] == "eventual", f"{node}: {reads['stale_because']}"
+        return True
+
+    wait("all nodes are fresh", are_fresh)
+
+
 def check_all(arena):
+    wait_fresh(arena)
     if posix_calls.PosixCalls.name in arena.workloads:
         yield from posix_calls.check_errors(arena, promises.RETURN_SECONDS)
         clear_rounds(arena)

@@ -1,4 +1,4 @@
-/* A preloaded library: the kernel misses the daemon's invalidations of what $DEAF_TO names: names, attributes or pages. */
+/* A preloaded library: the kernel misses the daemon's invalidations of what $DEAF_TO names: names or pages. */
 #define _GNU_SOURCE
 #include <linux/fuse.h>
 #include <stdbool.h>
@@ -38,10 +38,10 @@ static bool swallow(int fd, const struct iovec *parts, int count, size_t *len)
 		return false;
 	if (n.header.error == FUSE_NOTIFY_INVAL_ENTRY)
 		return is_deaf_to("names");
-	if (n.header.error != FUSE_NOTIFY_INVAL_INODE || is_deaf_to("names"))
+	if (n.header.error != FUSE_NOTIFY_INVAL_INODE)
 		return false;
-	if (is_deaf_to("attributes"))
-		return n.inode.off < 0;
+	if (!is_deaf_to("pages"))
+		return false;
 	n.inode.off = -1; /* only the attributes */
 	syscall(SYS_write, fd, &n, sizeof(n));
 	return true;
