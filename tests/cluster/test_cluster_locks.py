@@ -404,6 +404,30 @@ def test_other_locks_that_meet_the_fence_bring_the_delegation(three, pool, db, j
     first.execute("INSERT INTO t VALUES(2)")
 
 
+def test_a_writer_does_not_wait_for_a_handover_that_its_process_holds_up(three, pool, db):
+    """Another thread has locked read marks, and SQLite's mutex keeps it from unlocking during the writer's call."""
+    a, b, _ = pool("wal")
+    a.execute("INSERT INTO t VALUES(1)")
+    assert a.value("SELECT count(*) FROM t") == 2
+    holder, locker = three.nodes[0], Locker(three.workspace)
+    for key, name in (1, db), (0, db + "-shm"):
+        assert locker(f"use({key}, {str(holder.path(name))!r})") is None
+    assert locker("call(0, 'SETLK', W, 123, 5)") is None
+    b.send("INSERT INTO t VALUES(2)")
+    until("it is recalled", lambda: holder.database(db)["delegation"]["recalled"])
+    for _ in range(10):
+        assert locker("call(0, 'SETLK', W, 120, 1)") in (None, "EAGAIN")
+        assert locker("call(0, 'SETLK', U, 120, 1)") is None
+        holder.status()
+    locker.end()
+    try:
+        b.receive()
+    except SqlError as error:  # it has met the other writer
+        assert "database is locked" in error.message
+        b.execute("INSERT INTO t VALUES(2)")
+    assert a.value("SELECT count(*) FROM t") == 3
+
+
 def test_a_daemon_that_stops_answers_a_waiting_call(workspace):
     node = Node(workspace, "n1", options=[OPTION]).start()
     until("the node leads", lambda: node.status()["leads"])

@@ -12,8 +12,7 @@
  *	         121, 122 and 128 of the -shm
  *	RETRY    the rest of the -shm               nothing                      always: SQLite tries again by itself
  *
- * A call also fails if the applier needs the database to itself, and the caller's own SHARED lock or a long reader's is in
- * the way. On a local disk, that call would have met the other writer.
+ * A call also fails if the applier waits for a lock of the caller's process, or for a long reader's SHARED lock.
  */
 #include "base/io.h"
 #include "db/db.h"
@@ -173,12 +172,15 @@ static enum intent intent_of_shm(const struct attempt *a)
 		return WRITE;
 	if (r->lock.type == F_RDLCK)
 		return first == WREP_WAL_RECOVER_BYTE || first == SHM_DEAD_MAN ? PASS : RETRY;
-	if (first != WREP_SHM_WRITE)
-		return first == WREP_WAL_CHECKPOINT_BYTE ? PASS : RETRY;
+	if (first == WREP_WAL_CHECKPOINT_BYTE)
+		return PASS;
 	LOCK_SCOPE(all->lock);
 	own = wrep_lock_table_holder(wrep_lock_table_file(&all->table, r->number), &r->owner);
 	if (!own)
 		return RETRY;
+	if (first != WREP_SHM_WRITE) /* behind the write lock, the daemon reads only for a moment */
+		return wrep_lock_table_meets(own, F_RDLCK, WREP_BYTE(WREP_SHM_WRITE)) ? PASS
+										      : RETRY;
 	repeats = own->tried_to_write || r->wait.has_wished;
 	own->tried_to_write = true;
 	return repeats || wrep_lock_table_meets(own, F_WRLCK, of_writers) ? WRITE : RETRY;
@@ -200,19 +202,8 @@ static enum intent intent_of(const struct attempt *a)
 	return a->db->local.wal_mode ? ALONE : PASS;
 }
 
-/* Does the call have to wait even if the fence is open? So a writer that never pauses cannot outrun a recall. */
-static bool lacks_right(const struct attempt *a, enum intent intent)
-{
-	const struct wrep_lock *lock = &a->r->lock;
-
-	if (intent != WRITE || !a->db || lock->bytes.first != lock->bytes.last ||
-	    wrep_db_may_begin(a->db))
-		return false;
-	LOCK_SCOPE(a->db->lock);
-	return a->db->conn || wrep_db_holds_database(a->db);
-}
-
-/* Does the applier wait for the caller, or for a reader that is not about to leave? That the database lags proves nothing by
+/* Does the applier wait for the caller's process, or for a reader that is not about to leave? SQLite holds a mutex during the
+ * call, so the process's other threads cannot release their locks on the file either. That a database lags proves nothing by
  * itself: the applier notes a transaction only after it has let the readers in. */
 static bool holds_up_applier(const struct attempt *a)
 {
@@ -221,22 +212,36 @@ static bool holds_up_applier(const struct attempt *a)
 	const struct wrep_locked_file *file;
 	bool lags;
 
-	if (!a->db || a->is_shm)
+	if (!a->db)
 		return false;
 	pthread_mutex_lock(&a->db->lock);
 	lags = wrep_db_lags(a->db);
 	pthread_mutex_unlock(&a->db->lock);
 	LOCK_SCOPE(all->lock);
-	file = lags ? wrep_lock_table_file(&all->table, a->r->number) : NULL;
+	file = wrep_lock_table_file(&all->table, a->r->number);
 	WREP_EACH_HOLDER(h, file) {
 		const struct wrep_range *shared =
 			wrep_lock_table_meets(h, F_WRLCK, WREP_SHARED_RANGE);
 
-		if (h->blocks_applier && shared &&
-		    (h->owner.id == a->r->owner.id || shared->since_ms <= before_ms))
+		if (h->blocks_applier && (h->owner.id == a->r->owner.id ||
+					  (lags && shared && shared->since_ms <= before_ms)))
 			return true;
 	}
 	return false;
+}
+
+/* Does the call have to wait even if the fence is open? So a writer that never pauses cannot outrun a recall. */
+static bool lacks_right(const struct attempt *a, enum intent intent)
+{
+	const struct wrep_lock *lock = &a->r->lock;
+
+	if (intent != WRITE || !a->db || lock->bytes.first != lock->bytes.last ||
+	    wrep_db_may_begin(a->db))
+		return false;
+	if (wrep_db_may_go_on(a->db) && holds_up_applier(a))
+		return false;
+	LOCK_SCOPE(a->db->lock);
+	return a->db->conn || wrep_db_holds_database(a->db);
 }
 
 /* Has F_SETLK waited for `limit_ms`? SQLite's busy handler counts only its own sleeps, so the retries do not wait again. */
@@ -348,16 +353,19 @@ static void report(struct wrep_lock_request *r, const struct wrep_lock_holder *h
 		(struct wrep_lock){range->type, range->bytes, holder->is_ofd ? 0 : holder->process};
 }
 
-/* The daemon is refused a lock. A writer that waits for the daemon may be the cause. */
+/* The daemon is refused a lock. It does without a read mark or a checkpoint of its own, and a writer's lock is released in any
+ * case. For the others it waits, and a call that waits for the daemon may be the cause. */
 static void note_blockers(const struct attempt *a) REQUIRES(a->w->locks->lock)
 {
 	const struct wrep_lock_request *r = a->r;
 	const struct wrep_locked_file *file = wrep_lock_table_file(&a->w->locks->table, r->number);
+	const uint64_t needed = a->is_shm ? WREP_WAL_RECOVER_BYTE : WREP_SHARED_FIRST;
 
-	if (r->lock.type != F_WRLCK || !wrep_lock_covers(&r->lock, WREP_SHARED_FIRST))
+	if (r->lock.type == F_WRLCK && !wrep_lock_covers(&r->lock, needed))
 		return;
 	WREP_EACH_HOLDER(h, file)
-		h->blocks_applier = !h->owner.is_daemon;
+		if (!h->owner.is_daemon && wrep_lock_table_meets(h, r->lock.type, r->lock.bytes))
+			h->blocks_applier = true;
 	wrep_locks_wake(a->w, r->number, true);
 }
 

@@ -151,7 +151,7 @@ int wrep_lock_table_set(struct wrep_lock_table *t, uint64_t number,
 		TAILQ_INSERT_TAIL(&file->holders, h, link);
 	}
 	h->owner = *owner;
-	h->may_end = h->tried_to_write = false;
+	h->may_end = h->blocks_applier = h->tried_to_write = false;
 	if (lock->type != F_UNLCK)
 		h->process = lock->process;
 	rc = set_range(h, &(struct wrep_range){lock->bytes, lock->type, now_ms});

@@ -22,7 +22,7 @@ struct wrep_lock_holder {
 	pid_t process;
 	bool is_ofd;  /* for certain: the locks have outlasted a close by `process` */
 	bool may_end; /* a descriptor of its handle was closed, and the RELEASE may be on its way */
-	bool blocks_applier; /* the daemon was refused EXCLUSIVE because of it */
+	bool blocks_applier; /* the daemon was refused a lock that it needs, since these last changed */
 	bool tried_to_write; /* it has asked for the WAL write lock since its locks last changed */
 	struct wrep_range *ranges; /* ascending, disjoint, at least one */
 	size_t count, room;
