@@ -164,12 +164,18 @@ def hammer(request):
     return [[",".join(sorted(codes)), "; ".join(sorted(errors))]]
 
 
-def written(path):
-    """Up to where a -wal is written, in whole frames: on a mount zeros may follow, ahead of what is to come."""
+def committed(path):
+    """Where the last commit of a -wal ends. The daemon may extend and overwrite what follows (docs/reference/differences.md)."""
     with open(path, "rb") as file:
-        content = file.read().rstrip(b"\0")
-    frame = 24 + int.from_bytes(content[8:12], "big")  # behind a header of 32 bytes
-    return 32 + -(-(len(content) - 32) // frame) * frame if len(content) > 32 else len(content)
+        content = file.read()
+    end = min(len(content), 32)  # of the header
+    frame = 24 + int.from_bytes(content[8:12], "big")
+    for start in range(32, len(content) - frame + 1, frame):
+        if content[start + 8 : start + 16] != content[16:24]:  # the salts
+            break
+        if any(content[start + 4 : start + 8]):
+            end = start + frame
+    return end
 
 
 def sizes(request):
@@ -179,7 +185,8 @@ def sizes(request):
         try:
             size = os.stat(path_of(request["db"]) + suffix).st_size
             if suffix == "-wal":
-                size = written(path_of(request["db"]) + suffix)
+                # The daemon extends no smaller file, so a truncation still shows.
+                size = [committed(path_of(request["db"]) + suffix), min(size, 64 << 10)]
         except FileNotFoundError:
             continue
         # how long a wal-index is, SQLite does not promise
