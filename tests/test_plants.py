@@ -40,6 +40,13 @@ def test_planted_fault_is_found_by_a_seed_that_passes_without_it(plant):
     assert status == 0, output
 
 
+def test_handover_lets_the_commit_behind_a_barrier_pass():
+    cluster = "barriers=1 nodes=3 mode=0 faults=0 seconds=4 lock-tracing=1"
+    work = "others=0 databases=1 database-count=3 modes=48"  # no journal
+    status, output = simulate("--seeds", 12, *(f"--set={setting}" for setting in f"{cluster} {work}".split()))
+    assert status == 0, output
+
+
 def test_seed_repeats_its_trace():
     first, again, other = (simulate("--seed", seed, "--trace") for seed in (1, 1, 2))
     assert first[0] == 0 and first == again and first != other

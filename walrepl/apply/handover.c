@@ -25,6 +25,7 @@ struct handover {
 	struct wrep_work work; /* first */
 	uint64_t id;
 	unsigned attempts;
+	unsigned pause_ms; /* before its step */
 };
 
 struct activity {
@@ -117,41 +118,52 @@ static bool set_queued(struct wrep_db *db, bool is_queued)
 	return was;
 }
 
-static void run(struct wrep *w, struct wrep_work *work)
+static void run(struct wrep *w, struct wrep_work *work);
+
+static void look(struct wrep *w, uint64_t id, unsigned attempts, unsigned pause_ms)
 {
-	struct handover *h = (struct handover *)work;
-	struct wrep_db *db = wrep_db_by_id(w, h->id);
-	unsigned again_ms;
-
-	set_queued(db, false);
-	again_ms = step(w, db, h->id, h->attempts++);
-	/* The steps of a snapshot transfer wait for all earlier work, and the writer may wait for the transfer. So the job goes
-	 * to the end of the queue: at once, or after one pause where no such step may be there. */
-	if (again_ms &&
-	    (wrep_fetching(w) || (h->attempts > 1 && atomic_load(&w->transfer.keeping))))
-		wrep_handover_look(w, h->id);
-	else if (again_ms && !set_queued(db, true))
-		wrep_work_put_off(work, again_ms);
-	wrep_db_unref(db);
-}
-
-static const struct wrep_work_ops ops = {
-	.name = "handover",
-	.run = run,
-	.is_no_progress = true,
-};
-
-void wrep_handover_look(struct wrep *w, uint64_t id)
-{
+	static const struct wrep_work_ops ops = {
+		.name = "handover",
+		.run = run,
+		.is_no_progress = true,
+	};
 	struct wrep_db *db = wrep_db_by_id(w, id);
 
 	if (!set_queued(db, true)) {
 		struct handover *h = wrep_work_make(sizeof *h, &ops);
 
 		h->id = id;
+		h->attempts = attempts;
+		h->pause_ms = pause_ms;
 		wrep_queue_push(w->queue, &h->work);
 	}
 	wrep_db_unref(db);
+}
+
+/* Each step is a new work at the end of the queue. A work about everything waits for all earlier ones, and the commit that
+ * the handover waits for may be behind it. */
+static void run(struct wrep *w, struct wrep_work *work)
+{
+	struct handover *h = (struct handover *)work;
+	struct wrep_db *db;
+	unsigned again_ms;
+
+	if (h->pause_ms) {
+		wrep_work_put_off(work, h->pause_ms);
+		h->pause_ms = 0;
+		return;
+	}
+	db = wrep_db_by_id(w, h->id);
+	set_queued(db, false);
+	again_ms = step(w, db, h->id, h->attempts);
+	wrep_db_unref(db);
+	if (again_ms)
+		look(w, h->id, h->attempts + 1, again_ms);
+}
+
+void wrep_handover_look(struct wrep *w, uint64_t id)
+{
+	look(w, id, 0, 0);
 }
 
 void wrep_handover_accept(struct wrep_db *db)

@@ -3,6 +3,8 @@
 #include <errno.h>
 #include <string.h>
 #include <unistd.h>
+#include "base/work.h"
+#include "base/wrep.h"
 #include "clients/kernel.h"
 #include "clients/workloads.h"
 
@@ -63,6 +65,29 @@ void clients_node_configure(struct sim_node *node, struct wrep_config *config)
 		remove_leftovers(config->state_fd, "local");
 }
 
+static void pass_barrier(struct wrep *w, struct wrep_work *work)
+{
+	sim_count("barriers that the applier has passed");
+}
+
+/* `--set barriers=1`: the applier often gets a work that waits for all earlier ones, as it does when a node has caught up. */
+static void push_barriers(void *mount)
+{
+	static const struct wrep_work_ops ops = {.name = "barrier", .run = pass_barrier};
+	struct mount *m = mount;
+
+	while (m->state == MOUNT_SERVING && sim_in_trouble()) {
+		struct wrep_work *work = wrep_work_make(sizeof(*work), &ops);
+
+		m->changing++;
+		wrep_work_is_about_all(work);
+		wrep_queue_push(m->wrep->queue, work);
+		m->changing--;
+		sim_wake(&m->changing);
+		sim_sleep(sim_below(10 * SIM_MS));
+	}
+}
+
 void clients_node_up(struct sim_node *node)
 {
 	struct mount *m = node->clients;
@@ -71,6 +96,8 @@ void clients_node_up(struct sim_node *node)
 	m->state = MOUNT_SERVING;
 	sim_spawn(node, "release", files_release, m);
 	sim_spawn(node, "expiry", names_expire, m);
+	if (sim_setting("barriers", 0))
+		sim_spawn(node, "barriers", push_barriers, m);
 	if (!sim_has_cluster_locks())
 		sim_spawn(node, "tracepoint", tracepoint_listen, m);
 	sim_wake(&m->state);
