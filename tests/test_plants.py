@@ -10,10 +10,11 @@ import pytest
 SIMULATOR = Path(__file__).resolve().parents[1] / "build" / "tests" / "sim" / "dqlitefs-world"
 SEEDS = 1000  # at most: a run ends at its first finding
 NAMED = ["ack-before-majority", "lost-journal", "apply-out-of-order", "reader-not-awaited"]
-# The plants that need another mode than the default.
+# The plants that need another mode than the default, or a narrower search.
 SETTINGS = {
     "writer-not-parked": ["--set", "cluster-locks=1"],
     "stale-node-serves": ["--set", "strict=1"],
+    "watch-not-recalled": ["--set", "others=0", "--set", "trees=1", "--set", "faults=0"],
 }
 SOAK = os.environ.get("DQLITEFS_SOAK") == "1"  # looks for all plants; some take hundreds of seeds
 
