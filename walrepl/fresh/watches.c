@@ -41,7 +41,7 @@ struct wrep_watches {
 	enum { IDLE, ASKING, SYNCING, APPLYING } round;
 	uint64_t serial, index, sent_ms;
 	unsigned quiet_ms; /* of the last look */
-	bool has_news; /* the set has changed since it was sent */
+	bool has_news;	   /* the set has changed since it was sent */
 	struct wrep_watch_set set;
 	unsigned counts[STATES];
 	unsigned recall_count;

@@ -22,7 +22,7 @@
 #include "fresh/confirmations.h"
 #include "watched.h"
 
-#define WREP_WATCH_LOOKS 4U	 /* until a slot is wanted */
+#define WREP_WATCH_LOOKS 4U /* until a slot is wanted */
 /* A directory that both this node and another one change stays unwatched this many times as long as one that only others change.
  * Calls that change it hold the kernel's lock, behind which a recall can get stuck. */
 #define WREP_WATCH_CONTESTED 300U
