@@ -15,7 +15,7 @@
  *  - The daemon's own, by which the node catches up.
  *  - Those about side files, local files, the status socket and the top directory. No other node changes these.
  *  - Those that fill the page cache. They keep pages locked that the applier has to drop.
- *  - The path walks of a process that has locked a database with a rollback journal. The applier may be waiting for that lock.
+ *  - A process's way to a database with a rollback journal that it has locked. The applier may be waiting for that lock.
  *    SQLite would also take a failed lookup of a -journal for its absence.
  *
  * A read lock of a -shm is refused at once instead, and SQLite repeats the call for ten seconds. If it waited here, it would keep
@@ -96,28 +96,56 @@ static void handle(fuse_req_t req, const struct fsd_pend *args, struct call *cal
 
 /* ---- waiting ------------------------------------------------------------------------------------ */
 
-static bool is_in_transaction(struct fsd *fs, pid_t tid)
+/* Is `path` that of the file, or of a directory above it? */
+static bool leads_to(const char *path, const struct wrep_file *file)
+{
+	const char *name = wrep_file_name(file);
+	const size_t len = strlen(path);
+
+	return !strncmp(name, path, len) && (!name[len] || name[len] == '/');
+}
+
+/* Has the process locked a database with a rollback journal at or below `path`? wrep_paths_hold() is in force. */
+static bool has_locked_below(struct fsd *fs, pid_t process, const char *path)
 {
 	uint64_t numbers[LOCKED_FILES_MAX];
-	const size_t count =
-		wrep_locks_of(fs->wrep, tid ? fsd_process_of(tid) : 0, numbers, LOCKED_FILES_MAX);
-	bool is = false;
+	const size_t count = wrep_locks_of(fs->wrep, process, numbers, LOCKED_FILES_MAX);
+	bool has = false;
 
-	for (size_t i = 0; i < count && i < LOCKED_FILES_MAX && !is; i++) {
+	for (size_t i = 0; i < count && i < LOCKED_FILES_MAX && !has; i++) {
 		struct fsd_inode *inode = fsd_inode_find(fs, numbers[i]);
 
 		if (!inode)
 			continue;
-		is = inode->file && wrep_file_has_rollback_journal(inode->file);
+		has = inode->file && leads_to(path, inode->file) &&
+		      wrep_file_has_rollback_journal(inode->file);
 		fsd_inode_unref(fs, inode);
 	}
-	return is;
+	return has;
 }
 
-/* Could it be a step of SQLite's way to a database or its side files? */
-static bool is_walk(const struct call *call)
+/* Could the request be a step of SQLite's way to a database that it has locked, or to its side files? */
+static bool is_within_transaction(const struct fsd_pend *pend)
 {
-	return (call->op == LOOKUP || call->op == GETATTR) && call->subject != ABOUT_OTHER;
+	const struct call *call = call_of(pend);
+	struct fsd *fs = pend->fs;
+	struct fsd_inode *inode;
+	const char *path = pend->new_name;
+	pid_t process;
+	bool is;
+
+	if ((call->op != LOOKUP && call->op != GETATTR) || call->subject == ABOUT_OTHER)
+		return false;
+	process = pend->tid ? fsd_process_of(pend->tid) : 0;
+	inode = call->op == GETATTR ? fsd_inode_find(fs, pend->ino) : NULL;
+	wrep_paths_hold(fs->wrep);
+	if (inode)
+		path = inode->dir ? wrep_dir_path(inode->dir) : wrep_file_name(inode->file);
+	is = path && has_locked_below(fs, process, path);
+	wrep_paths_let_go(fs->wrep);
+	if (inode)
+		fsd_inode_unref(fs, inode);
+	return is;
 }
 
 /* Returns as wrep_wait_fresh(), or -EAGAIN. */
@@ -130,7 +158,7 @@ static int await_fresh(struct fsd_pend *pend)
 		return rv;
 	if (call->subject == ABOUT_SHM_LOCK)
 		return -EAGAIN;
-	if (is_walk(call) && is_in_transaction(pend->fs, pend->tid))
+	if (is_within_transaction(pend))
 		return 0;
 	fsd_pend_count(pend, false);
 	return rv;

@@ -143,6 +143,27 @@ def test_transaction_with_a_rollback_journal_can_end_on_a_stale_node(cluster):
         assert connection.value(VALUE) == 0
 
 
+def test_transaction_admits_no_other_path_of_its_process(cluster):
+    leader, _, there = cluster.nodes
+    leader.path("own").mkdir()
+    for name in ("own.db", "own/other.db"):
+        sql(leader, name, "CREATE TABLE t AS SELECT 0 AS n")
+    script = """if True:
+        import os, sqlite3, sys
+        connection = sqlite3.connect(sys.argv[1] + ".db")
+        print(connection.executescript("BEGIN; SELECT n FROM t") and "locked", flush=True)
+        input()
+        os.stat(sys.argv[1] + ".db")
+        os.stat(sys.argv[1])"""
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    process = subprocess.Popen([PYTHON, "-c", script, there.path("own")], text=True, **pipes)
+    cluster.workspace.children.append(process)
+    assert process.stdout.readline() == "locked\n"
+    with cut_off(cluster, there):
+        until("the node is stale", lambda: not reads(there)["fresh"])
+        assert process.communicate("\n", 60)[1].endswith(f"Connection timed out: '{there.path('own')}'\n")
+
+
 def test_member_is_stale_before_its_removal_returns_and_can_be_unmounted(cluster):
     """This is the last test of the cluster, which loses a node."""
     leader, _, there = cluster.nodes
