@@ -27,15 +27,26 @@ def observe(arena):
         arena.spawn([sys.executable, "-B", observer.__file__, node.data, output], output.with_suffix(".errors"))
 
 
+def fresh_periods(arena):
+    return {node.name: list(observer.fresh_periods(arena.scratch / f"{node.name}.statuses")) for node in arena.nodes}
+
+
 def freshness(arena):
     """Returns a function: was the named node fresh all the time between two moments?"""
-    periods = {node.name: list(observer.fresh_periods(arena.scratch / f"{node.name}.statuses")) for node in arena.nodes}
+    periods = fresh_periods(arena)
     return lambda name, began, ended: any(first <= began and ended <= last for first, last in periods[name])
 
 
 def has_timed_out(operation, was_fresh):
     is_slow = operation.ended - operation.began > ELECTION_TIMEOUT_SECONDS
     return is_slow and not was_fresh(operation.node, operation.began, operation.ended)
+
+
+def has_lagged(operation, periods):
+    """Was its node stale from an election timeout before it to its end? Such a node may lose a delegation at once:
+    docs/reference/consistency.md, "The wait beside a sick node"."""
+    since = operation.began - ELECTION_TIMEOUT_SECONDS
+    return not any(first <= operation.ended and since <= last for first, last in periods[operation.node])
 
 
 def is_disturbed(periods, began, ended):
@@ -80,9 +91,9 @@ def check_fresh_reads(arena, tree):
 
 def check_survivors(arena):
     """A commit that is under way during a gentle fault gets no I/O error, unless its own node ends."""
-    rough, was_fresh = rough_periods(arena), freshness(arena)
+    rough, was_fresh, periods = rough_periods(arena), freshness(arena), fresh_periods(arena)
     for operation in arena.history.of(Transactions.name):
-        if operation.outcome != UNKNOWN or has_timed_out(operation, was_fresh):
+        if operation.outcome != UNKNOWN or has_timed_out(operation, was_fresh) or has_lagged(operation, periods):
             continue
         ends = [(began, ended) for node, began, ended in arena.downtimes if node == operation.node]
         if not is_disturbed(rough + ends, operation.began, operation.ended):
