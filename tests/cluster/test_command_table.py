@@ -88,7 +88,7 @@ def test_abbreviations_of_each_release_keep_their_meaning(command):
         ("mount --commit_timeout 5", "did you mean '--commit-timeout'?"),
         ("mount --writer on", "did you mean '--follow-writer'?"),
         ("mount --frobnicate", "for mount: see"),
-        ("mount --lo x", "option '--lo' is ambiguous (--log, --local, --log-size)"),
+        ("mount --lo x", "option '--lo' is ambiguous (--log, --locks, --local, --log-size)"),
         ("mount --commit-timeout 5M", "(M can mean months: write min for minutes)"),
         ("status /mnt -json", "unknown option '-json' for status: did you mean '--json'?"),
         ("status /mnt --json=yes", "option '--json' takes no value"),
