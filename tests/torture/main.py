@@ -40,7 +40,7 @@ PLANTS = {
     "seen-refused": "clients record some acknowledged operations as refused",
     "stale-reads": "the nodes are mounted with --reads=eventual",
 }
-NAME_CACHES = ("1s", "0", "0", "off")  # the seed chooses; with 0, the kernels also keep busy directories
+NAME_CACHES = ("0", "1s", "0", "off")  # the seed chooses; with 0, the kernels also keep busy directories
 QUOTA = 40
 SHOWN_FINDINGS = 3  # of one workload
 
