@@ -404,15 +404,16 @@ def test_other_locks_that_meet_the_fence_bring_the_delegation(three, pool, db, j
     first.execute("INSERT INTO t VALUES(2)")
 
 
-def test_a_writer_does_not_wait_for_a_handover_that_its_process_holds_up(three, pool, db):
-    """Another thread has locked read marks, and SQLite's mutex keeps it from unlocking during the writer's call."""
+@pytest.mark.parametrize("held", ["0, 'SETLK', W, 123, 5", "1, 'SETLK', W, 1 << 30, 1"], ids=["read marks", "PENDING"])
+def test_a_writer_does_not_wait_for_a_handover_that_its_process_holds_up(three, pool, db, held):
+    """Another thread has a lock, and SQLite's mutex keeps it from unlocking during the writer's call."""
     a, b, _ = pool("wal")
     a.execute("INSERT INTO t VALUES(1)")
     assert a.value("SELECT count(*) FROM t") == 2
     holder, locker = three.nodes[0], Locker(three.workspace)
     for key, name in (1, db), (0, db + "-shm"):
         assert locker(f"use({key}, {str(holder.path(name))!r})") is None
-    assert locker("call(0, 'SETLK', W, 123, 5)") is None
+    assert locker("call(0, 'SETLK', R, 123, 1)") is locker(f"call({held})") is None
     b.send("INSERT INTO t VALUES(2)")
     until("it is recalled", lambda: holder.database(db)["delegation"]["recalled"])
     for _ in range(10):

@@ -203,29 +203,34 @@ static enum intent intent_of(const struct attempt *a)
 }
 
 /* Does the applier wait for the caller's process, or for a reader that is not about to leave? SQLite holds a mutex during the
- * call, so the process's other threads cannot release their locks on the file either. That a database lags proves nothing by
- * itself: the applier notes a transaction only after it has let the readers in. */
+ * call, so the process's other threads cannot release their locks either, on the database or on its -shm. That a database lags
+ * proves nothing by itself: the applier notes a transaction only after it has let the readers in. */
 static bool holds_up_applier(const struct attempt *a)
 {
 	const uint64_t before_ms = wrep_now_ms() - WREP_SHORT_MS;
 	struct wrep_locks *all = a->w->locks;
-	const struct wrep_locked_file *file;
-	bool lags;
+	uint64_t numbers[2];
+	bool readers_count;
 
 	if (!a->db)
 		return false;
 	pthread_mutex_lock(&a->db->lock);
-	lags = wrep_db_lags(a->db);
+	readers_count = !a->is_shm && wrep_db_lags(a->db);
+	numbers[0] = wrep_locks_number_of(a->db, WREP_DB);
+	numbers[1] = wrep_locks_number_of(a->db, WREP_SHM);
 	pthread_mutex_unlock(&a->db->lock);
 	LOCK_SCOPE(all->lock);
-	file = wrep_lock_table_file(&all->table, a->r->number);
-	WREP_EACH_HOLDER(h, file) {
-		const struct wrep_range *shared =
-			wrep_lock_table_meets(h, F_WRLCK, WREP_SHARED_RANGE);
+	for (int i = 0; i < 2; i++) {
+		const struct wrep_locked_file *file = wrep_lock_table_file(&all->table, numbers[i]);
 
-		if (h->blocks_applier && (h->owner.id == a->r->owner.id ||
-					  (lags && shared && shared->since_ms <= before_ms)))
-			return true;
+		WREP_EACH_HOLDER(h, file) {
+			const struct wrep_range *shared =
+				wrep_lock_table_meets(h, F_WRLCK, WREP_SHARED_RANGE);
+			const bool stays = readers_count && shared && shared->since_ms <= before_ms;
+
+			if (h->blocks_applier && (h->owner.id == a->r->owner.id || stays))
+				return true;
+		}
 	}
 	return false;
 }

@@ -22,15 +22,6 @@ void wrep_locks_ask(const struct wrep_db *db, uint64_t node, enum wrep_lock_ques
 	rlog_post(db->w->log, node, &note);
 }
 
-/* 0: the kernel does not know the file, so it has no locks. */
-static uint64_t number_of(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock)
-{
-	const struct wrep_config *config = &db->w->config;
-	struct wrep_file *f = db->files[kind];
-
-	return f && db->opens ? config->host.number_of(config->host_ctx, f) : 0;
-}
-
 static bool answer_about(struct wrep_db *db, enum wrep_lock_question kind)
 {
 	const uint64_t before_ms = wrep_now_ms() - WREP_SHORT_MS;
@@ -40,8 +31,8 @@ static bool answer_about(struct wrep_db *db, enum wrep_lock_question kind)
 
 	pthread_mutex_lock(&db->lock);
 	is_open = db->opens;
-	main = number_of(db, WREP_DB);
-	shm = number_of(db, WREP_SHM);
+	main = wrep_locks_number_of(db, WREP_DB);
+	shm = wrep_locks_number_of(db, WREP_SHM);
 	pthread_mutex_unlock(&db->lock);
 	if (!db->w->config.cluster_locks) /* only the kernel knows more */
 		return kind == WREP_ASK_USES && is_open;

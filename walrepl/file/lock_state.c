@@ -27,6 +27,14 @@ void wrep_locks_free(struct wrep *w) UNCHECKED
 	w->locks = NULL;
 }
 
+uint64_t wrep_locks_number_of(struct wrep_db *db, enum wrep_kind kind)
+{
+	const struct wrep_config *config = &db->w->config;
+	struct wrep_file *f = db->files[kind];
+
+	return f && db->opens ? config->host.number_of(config->host_ctx, f) : 0;
+}
+
 void wrep_locks_wake(struct wrep *w, uint64_t number, bool by_daemon)
 {
 	struct wrep_lock_request *r;

@@ -2,7 +2,7 @@
 #ifndef WALREPL_FILE_LOCK_STATE_H
 #define WALREPL_FILE_LOCK_STATE_H
 
-#include "base/wrep.h"
+#include "db/db.h"
 #include "file/lock_table.h"
 #include "sqlite/formats.h"
 
@@ -26,6 +26,8 @@ static inline bool wrep_lock_covers(const struct wrep_lock *lock, uint64_t byte)
 int wrep_locks_new(struct wrep *w); /* 0 or -ENOMEM */
 void wrep_locks_free(struct wrep *w);
 
+/* The number of the database's file of that kind; 0: no application can have locked it. */
+uint64_t wrep_locks_number_of(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock);
 /* An owner's locks on the file have changed, or the daemon has tried to change its own. */
 void wrep_locks_wake(struct wrep *w, uint64_t number, bool by_daemon) REQUIRES(w->locks->lock);
 /* The lock was set. txn/exclusive.c learns from this where a transaction without a journal ends. No lock held. */
