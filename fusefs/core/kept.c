@@ -56,7 +56,6 @@
 #define RETRY_MS 50
 
 enum name_state { KEPT, WANTED, OUTDATED, DUE };
-enum bar { NO_BAR, OWN_BAR, RECALL_BAR, BARS };
 enum doubt { NO_DOUBT, DOUBT, DOUBT_MAY_END };
 
 TAILQ_HEAD(names, fsd_kept_name);
@@ -68,7 +67,7 @@ struct fsd_kept_name {
 	struct fsd_inode *inode; /* no reference; or NULL */
 	char *path;		 /* WANTED: owned */
 	enum name_state state : 2;
-	enum bar bar : 2;
+	bool is_barring : 1;
 	bool is_absent : 1, is_stray : 1;
 	bool may_lead_on : 1; /* the kernel may keep it with an inode, also if `inode` is NULL by now */
 	bool is_awaited : 1; /* by a recall */
@@ -83,7 +82,7 @@ struct dir {
 	bool is_ready, is_outdated; /* it is in that list */
 	bool is_forgotten;	    /* by the kernel */
 	struct names kept, wanted, due;
-	unsigned names, strays, bars[BARS];
+	unsigned names, strays, bars;
 
 	pid_t worker;		       /* 0: it has none */
 	struct fsd_kept_name *current; /* the worker's, until it has the lock again */
@@ -216,7 +215,7 @@ static void free_if_unused(struct dir *dir) REQUIRES(lock)
 
 static bool is_barred(const struct dir *dir)
 {
-	return dir->bars[OWN_BAR] || dir->bars[RECALL_BAR];
+	return dir->bars;
 }
 
 /* The task is to drop its attributes and its listing. */
@@ -355,10 +354,11 @@ static void name_free(struct fsd_kept_name *name) REQUIRES(lock)
 	wrep_map_remove(&all.names, &name->hash, sizeof name->hash, name);
 	dir->names--;
 	dir->strays -= name->is_stray;
-	dir->bars[name->bar] -= name->bar != NO_BAR;
-	all.obstacles -= name->is_stray + (name->bar != NO_BAR);
+	dir->bars -= name->is_barring;
+	all.obstacles -= name->is_stray + name->is_barring;
 	dir->has_given_up &= is_barred(dir);
-	if (name->state >= OUTDATED && (name->bar || name->is_awaited || TAILQ_EMPTY(&dir->due)))
+	if (name->state >= OUTDATED &&
+	    (name->is_barring || name->is_awaited || TAILQ_EMPTY(&dir->due)))
 		wake_task();
 	free(name);
 }
@@ -374,17 +374,14 @@ static void expire_soon(struct fsd_kept_name *name) REQUIRES(lock)
 	wake_task();
 }
 
-static void bar(struct fsd_kept_name *name, enum bar kind) REQUIRES(lock)
+static void bar(struct fsd_kept_name *name) REQUIRES(lock)
 {
-	struct dir *dir = name->dir;
-
-	if (name->bar >= kind)
+	if (name->is_barring)
 		return;
-	all.obstacles += name->bar == NO_BAR;
-	dir->bars[name->bar] -= name->bar != NO_BAR;
-	dir->bars[kind]++;
-	name->bar = kind;
-	drop_attributes(dir->number);
+	name->is_barring = true;
+	name->dir->bars++;
+	all.obstacles++;
+	drop_attributes(name->dir->number);
 }
 
 /* ---- the workers -------------------------------------------------------------------------------- */
@@ -642,8 +639,8 @@ bool fsd_kept_recall(unsigned slot_number, uint64_t hash, bool is_urgent)
 		expire_soon(name);
 	}
 	if (name && is_urgent)
-		bar(name, RECALL_BAR);
-	return !slot->outdated && (!name || name->bar == RECALL_BAR);
+		bar(name);
+	return !slot->outdated && (!name || name->is_barring);
 }
 
 static void forget_inode(struct fsd_inode *inode)
@@ -970,7 +967,7 @@ static void expire_side_file(uint64_t dir_id, const char *text, bool is_urgent) 
 	if (name)
 		expire_soon(name);
 	if (name && is_urgent)
-		bar(name, OWN_BAR);
+		bar(name);
 }
 
 static void expire_side_files(uint64_t dir_id, const char *database, bool is_urgent)
@@ -1089,7 +1086,7 @@ bool fsd_kept_holds(struct fsd_pend *pend)
 	pthread_mutex_lock(&lock);
 	dir = find_dir(pend->ino);
 	holds = dir && is_barred(dir) && !dir->has_given_up;
-	breaks = dir && dir->bars[RECALL_BAR] && !holds;
+	breaks = dir && is_barred(dir) && !holds;
 	if (holds && STAILQ_EMPTY(&dir->held)) {
 		dir->held_since_ms = rlog_clock_ms();
 		TAILQ_INSERT_TAIL(&all.holding, dir, holding);

@@ -234,11 +234,22 @@ static int attr_after_change(const struct fsd_pend *pend, struct stat *st)
 	return 0;
 }
 
+/* No name is kept in a directory with the sticky bit (core/kept.c). */
+static void note_directory_mode(struct fsd *fs, fuse_req_t req, const struct wrep_attr *attr)
+{
+	if ((attr->valid & WREP_ATTR_MODE) && (attr->mode & S_ISVTX) && fsd_enter_as(fs, req, false)) {
+		wrep_watches_recall(fs->wrep);
+		fsd_leave(fs);
+	}
+}
+
 static void reply_setattr(struct fsd_pend *pend, int result)
 {
 	struct stat st;
 
 	fsd_settle_tell(pend->inode);
+	if (pend->inode->dir)
+		note_directory_mode(pend->fs, pend->req, &pend->asked);
 	if (!result)
 		result = attr_after_change(pend, &st);
 	if (!result)
@@ -329,13 +340,17 @@ static void setattr_root(fuse_req_t req, const struct wrep_attr *attr)
 	struct fsd *fs = fsd_of(req);
 	struct timespec times[2] = {attr->atime, attr->mtime};
 	struct stat st;
+	int error = 0;
 
 	if (((attr->valid & WREP_ATTR_MODE) && fchmod(fs->top_fd, attr->mode)) ||
 	    ((attr->valid & (WREP_ATTR_UID | WREP_ATTR_GID)) &&
 	     fchown(fs->top_fd, attr->valid & WREP_ATTR_UID ? attr->uid : (uid_t)-1,
 		    attr->valid & WREP_ATTR_GID ? attr->gid : (gid_t)-1)) ||
 	    ((attr->valid & WREP_ATTR_TIMES) && futimens(fs->data_fd, times)))
-		fuse_reply_err(req, errno);
+		error = errno;
+	note_directory_mode(fs, req, attr);
+	if (error)
+		fuse_reply_err(req, error);
 	else if (root_attr(fs, false, &st))
 		fuse_reply_err(req, EIO);
 	else

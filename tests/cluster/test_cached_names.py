@@ -186,6 +186,36 @@ def test_two_nodes_that_create_one_cached_name_wait_for_neither_lock(eager, plac
     assert stale_periods(eager) == periods
 
 
+@pytest.mark.parametrize("changer", [0, 1])
+def test_directory_that_loses_its_permissions_refuses_cached_names_at_once(places, changer):
+    (places[0] / "file").touch()
+    top = os.open(places[1], os.O_PATH)
+
+    def may_reach():
+        os.seteuid(12)
+        try:
+            return os.access("file", os.F_OK, dir_fd=top, effective_ids=True)
+        finally:
+            os.seteuid(0)
+
+    try:
+        places[0].chmod(0o755)
+        wait_cached((places[1] / "file").stat)
+        assert may_reach()
+        places[changer].chmod(0)
+        assert not may_reach()
+    finally:
+        os.close(top)
+
+
+def test_directory_that_becomes_sticky_keeps_no_names(places):
+    file = places[1] / "file"
+    file.touch()
+    wait_cached(file.stat)
+    places[1].chmod(0o1777)
+    until("each use asks", lambda: requests(file.stat) > 0)
+
+
 def test_cached_name_that_moves_to_an_unwatched_directory_is_not_kept_there(places):
     here, there = places[1:]
     (there / "target").mkdir()

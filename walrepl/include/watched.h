@@ -36,7 +36,7 @@ bool wrep_watch_look(struct wrep *w, uint64_t dir_id, unsigned quiet_ms);
 
 /* A recall that the host could not complete at once may be complete by now. */
 void wrep_watches_review(struct wrep *w);
-/* The host wants all watches recalled, to free its memory. */
+/* The host wants all watches recalled. */
 void wrep_watches_recall(struct wrep *w);
 /* The host is about to let the kernel use a name that was recalled. The node becomes stale. */
 void wrep_watch_break(struct wrep *w);
