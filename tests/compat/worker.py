@@ -165,7 +165,7 @@ def hammer(request):
 
 
 def committed(path):
-    """Where the last commit of a -wal ends. The daemon may extend and overwrite what follows (docs/reference/differences.md)."""
+    """Where the last commit of a -wal ends. The daemon may extend and overwrite what follows."""
     with open(path, "rb") as file:
         content = file.read()
     end = min(len(content), 32)  # of the header

@@ -130,6 +130,7 @@ static bool free_one(struct mount *m, bool all)
 	struct kept_name *name;
 
 	LIST_FOREACH(name, &m->names, link)
+		// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): a freed name has left the list
 		if (all || name->state != KEPT)
 			break;
 	if (!name)
