@@ -195,6 +195,12 @@ spec:
             tcpSocket: {port: app}
             periodSeconds: 2
           {{- end }}
+          {{- if and (not $single) (semverCompare ">=1.30.0-0" $.Capabilities.KubeVersion.Version) }}
+          # The Service still sends requests for a moment after the pod's deletion has begun.
+          lifecycle:
+            preStop:
+              sleep: {seconds: 5}
+          {{- end }}
           {{- end }}
           {{- end }}
           securityContext:
