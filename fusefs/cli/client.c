@@ -189,6 +189,24 @@ json_t *fsd_client_brief_status(void)
 	return json_pack("{s:s, s:b}", "command", "status", "brief", 1);
 }
 
+const char *fsd_client_node(const char *data, char out[FSD_SHOWN_SIZE])
+{
+	json_auto_t *status = fsd_client_ask(data, fsd_client_brief_status());
+
+	return fsd_client_text(status, "node", out);
+}
+
+/* Older daemons know this request too. It reads nothing, because the page lies beyond the end. */
+bool fsd_client_is_unreplicated(const char *data, const char *node, const char *path)
+{
+	json_auto_t *answer =
+		fsd_client_ask(data, json_pack("{s:s, s:s, s:o, s:o}", "command", "verify", "to",
+					       node, "name", fsd_bytes_json(path), "page",
+					       fsd_number_json(UINT32_MAX)));
+
+	return fsd_client_flag(answer, "gone");
+}
+
 json_t *fsd_client_unless_error(json_t *answer)
 {
 	char *text;

@@ -26,6 +26,13 @@ json_t *fsd_client_ask(const char *data, json_t *request);
 /* The request for a status without "databases", "files" and "flocks", whose cost does not grow with those. */
 json_t *fsd_client_brief_status(void);
 
+/* This node's ID, for fsd_client_is_unreplicated(). "-" if the daemon does not answer. Returns `out`. */
+const char *fsd_client_node(const char *data, char out[FSD_SHOWN_SIZE]);
+
+/* Does the daemon say that no replicated file or link has this path? A name does not tell: a replicated file can have that of a
+ * local file. False also if it does not answer. Prints nothing. */
+bool fsd_client_is_unreplicated(const char *data, const char *node, const char *path);
+
 /* Returns `answer`, which may be NULL. If it is an error, prints it, releases it and returns NULL. */
 json_t *fsd_client_unless_error(json_t *answer);
 

@@ -60,6 +60,7 @@ struct backup_database {
 
 struct backup {
 	const char *mountpoint, *data;
+	char node[FSD_SHOWN_SIZE];
 	int root_fd;	    /* of the mount, or of the temporary copy */
 	bool is_via_copy;   /* the second way */
 	char why[PATH_MAX]; /* the first way was given up; or "" */
@@ -537,7 +538,7 @@ static int put_file(struct backup *b, struct fsd_entry *e)
 	return stop_unless_ok(b, rv || !e->read ? rv : put_content(b, e));
 }
 
-/* Databases, side files and local files are not among the other files. */
+/* Databases, side files and local files are not among the other files. A replicated file can have the name of a local one. */
 static bool is_left_out(const struct backup *b, const char *path, const char *name)
 {
 	size_t length, i;
@@ -551,7 +552,7 @@ static bool is_left_out(const struct backup *b, const char *path, const char *na
 		AUTO_FREE char *pattern = fsd_bytes_of(glob);
 
 		if (pattern && !fnmatch(pattern, name, 0))
-			return true;
+			return fsd_client_is_unreplicated(b->data, b->node, path);
 	}
 	return false;
 }
@@ -830,6 +831,7 @@ static int write_all(struct backup *b)
 
 	if (!status)
 		return -EIO;
+	fsd_client_text(status, "node", b->node);
 	b->file_bytes = fsd_client_number(json_object_get(status, "files"), "bytes");
 	json_array_foreach(listed, i, item)
 	{

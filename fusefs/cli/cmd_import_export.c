@@ -27,11 +27,14 @@
 #include "node/paths.h"
 #include "scope.h"
 
+#define SHOWN 10 /* lines about local files */
+
 struct copy {
 	const char *from, *to; /* in messages */
 	const char *
 		own_data; /* of an import: the mount's data directory, which is not read; else NULL */
 	int temp_fd;	  /* of an import: a directory for temporary files */
+	char node[FSD_SHOWN_SIZE]; /* of an import */
 	/* Copies one regular file to `place`, or leaves it out. Returns 0, or -ESTALE without a line if its name has changed. */
 	int (*file)(struct copy *c, struct fsd_entry *e);
 	struct fsd_sink place;
@@ -40,7 +43,7 @@ struct copy {
 	int to_fds[PATH_MAX / 2 + 1]; /* the destination's open directories, by depth */
 	struct fsd_progress progress;
 
-	unsigned databases, files, present, left_out;
+	unsigned databases, files, present, left_out, local_files;
 	unsigned unsound; /* of the databases */
 	uint64_t bytes;	  /* copied */
 };
@@ -67,6 +70,16 @@ static bool is_skipped(const struct copy *c, const char *path)
 {
 	return !strcmp(path, FSD_STATE_DIR) || !strcmp(path, FSD_TAR_LIST) ||
 	       (c->own_data && !strcmp(path, "lost+found"));
+}
+
+/* A directory does not tell whether its app.pid is meant for all nodes. So an import leaves such a file local, and says so. */
+static void tell_if_local(struct copy *c, const char *path)
+{
+	if (c->own_data && fsd_client_is_unreplicated(c->own_data, c->node, path) &&
+	    c->local_files++ < SHOWN)
+		fsd_complain("%s was imported as a local file, on this node only: to replicate it, "
+			     "use --files=replicate, copy it to another name and rename the copy",
+			     path);
 }
 
 static bool is_side_file_of_database(const struct fsd_entry *e)
@@ -141,6 +154,8 @@ static int copy_link(struct copy *c, struct fsd_entry *e)
 		rv = fsd_sink_store(&c->place, e);
 	if (rv)
 		leave_out(c, e->path, "the link cannot be made: %s", strerror(-rv));
+	else
+		tell_if_local(c, e->path);
 	c->files += !rv;
 	return 0;
 }
@@ -228,6 +243,8 @@ static int copy_all(struct copy *c, int from_fd, int to_fd)
 	fsd_walk(&(struct fsd_walk){copy_entry, leave, fail, .ctx = c}, from_fd);
 	sync_directory(c, to_fd, c->from);
 	fsd_progress_clear(&c->progress);
+	if (c->local_files > SHOWN)
+		fsd_complain("%u more files were imported as local files", c->local_files - SHOWN);
 	printf("%s %u database%s and %u other file%s, %" PRIu64
 	       " MiB; %u were there already, %u left out\n",
 	       c->own_data ? "imported" : "exported", c->databases, c->databases == 1 ? "" : "s",
@@ -461,6 +478,7 @@ static void check_copy(struct copy *c, const char *path, struct wrep_image *imag
 		c->unsound += !fsd_sink_check_database(&c->place, path, "copied");
 	} else {
 		c->files++;
+		tell_if_local(c, path);
 	}
 }
 
@@ -559,6 +577,7 @@ static int import_all(const char *dir, const struct fsd_mountinfo *mount)
 			 .temp_fd = temp_fd,
 			 .file = import_file};
 
+	fsd_client_node(mount->source, c.node);
 	if (temp_fd < 0)
 		fsd_complain("cannot open %s for temporary files: %s: set TMPDIR", temp,
 			     strerror(errno));

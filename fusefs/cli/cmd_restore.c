@@ -44,6 +44,7 @@ struct member {
 
 struct restore {
 	struct fsd_mountinfo mount;
+	char node[FSD_SHOWN_SIZE];
 	int mount_fd;
 	bool force;
 	const char *only; /* or NULL */
@@ -61,7 +62,7 @@ struct restore {
 
 	unsigned present, obstacles, busy_looks;
 	uint64_t new_bytes, replaced_bytes;
-	unsigned databases, files, unsound;
+	unsigned databases, files, unsound, local_files;
 };
 
 /* ---- the source ---------------------------------------------------------------------------------- */
@@ -485,6 +486,31 @@ static int release(struct restore *r, int code)
 
 /* ---- the second pass ----------------------------------------------------------------------------- */
 
+/* A source holds replicated files, but a new file with a name such as Gemfile.lock is local. A rename to another name replicates
+ * it, and it stays replicated when it gets its name back. Returns 0, after a line if the file stays local; or -errno. */
+static int replicate(struct restore *r, const struct fsd_sink *to, const char *path)
+{
+	char draft[NAME_MAX + 1];
+
+	if (!fsd_client_is_unreplicated(r->mount.source, r->node, path))
+		return 0;
+	snprintf(draft, sizeof(draft), MARKER ".%016" PRIx64, fsd_identity_random64());
+	if (renameat(to->dir_fd, to->name, to->dir_fd, draft)) {
+		if (errno != EXDEV && errno != EPERM) /* too large, or --files=refuse */
+			return -errno;
+	} else if (renameat(to->dir_fd, draft, to->dir_fd, to->name)) {
+		const int error = errno;
+
+		unlinkat(to->dir_fd, draft, 0);
+		return -error;
+	}
+	if (fsd_client_is_unreplicated(r->mount.source, r->node, path) && r->local_files++ < SHOWN)
+		fsd_complain("%s was restored as a local file, on this node only: to replicate it, "
+			     "use --files=replicate, copy it to another name and rename the copy",
+			     path);
+	return 0;
+}
+
 /* Missing directories are made: a backup lacks the member of one that appeared while it was taken. */
 static int store_member(void *restore, struct fsd_entry *e)
 {
@@ -502,6 +528,8 @@ static int store_member(void *restore, struct fsd_entry *e)
 	rv = dir_fd < 0 ? dir_fd : fsd_entry_open(e);
 	if (!rv && !m->is_done)
 		rv = uses_draft ? store_via_draft(r, &to, e) : fsd_sink_store(&to, e);
+	if (!rv && !is_database && !S_ISDIR(e->st.st_mode))
+		rv = replicate(r, &to, e->path);
 	if (rv) {
 		fsd_complain("cannot restore %s: %s", e->path, fsd_sink_why_not(rv, is_database));
 		return FSD_WALK_STOP;
@@ -607,6 +635,7 @@ static int restore_source(struct restore *r)
 		return print_skipped("the cluster is not empty");
 	if (rv || judge(r) || (is_marked && begin_marked(r)))
 		return FSD_EXIT_FAILED;
+	fsd_client_node(r->mount.source, r->node);
 	if (read_source(r, "restoring", store_member)) {
 		fsd_complain(
 			"the files restored so far stay: remove the cause, and repeat the command%s",
@@ -614,6 +643,8 @@ static int restore_source(struct restore *r)
 		return FSD_EXIT_FAILED;
 	}
 	fsd_progress_clear(r->progress);
+	if (r->local_files > SHOWN)
+		fsd_complain("%u more files were restored as local files", r->local_files - SHOWN);
 	r->resumes = false;
 	return release(r, 0) || print_summary("restored", r->databases, r->files, r->taken) ||
 	       r->unsound;

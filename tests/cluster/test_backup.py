@@ -7,7 +7,7 @@ import tarfile
 import textwrap
 
 import pytest
-from harness import PROGRAM, PYTHON, Connection, run, sql, sql_file, tree
+from harness import PROGRAM, PYTHON, Connection, run, sql, sql_file, tree, until
 
 # Each row is in the first database, and committed, before it is in the second.
 PAIRS = """
@@ -196,6 +196,44 @@ def test_pipes_and_what_is_damaged(shared_cluster, workspace):
         command = [PROGRAM, "restore", "-", leader.mnt, "--force"]
         assert subprocess.run(command, stdin=source, timeout=60, check=False).returncode == 0
     assert sql(leader, "piped.db", "SELECT length(x) FROM t") == "300000"
+
+
+def test_replicated_files_with_local_names(cluster, workspace):
+    """A backup has them and no local file, and a restore replicates them again."""
+    leader, follower = cluster.wait_follows(), cluster.followers()[0]
+    here, there = leader.path("named"), follower.path("named")
+    here.mkdir()
+    (here / "app.pid").write_text("local")
+    for name, text in (("Gemfile.lock", "gems"), ("empty.lck", "")):
+        (here / "new").write_text(text)
+        (here / "new").chmod(0o640)
+        os.utime(here / "new", (1000, 1000))
+        (here / "new").rename(here / name)
+    (here / "new").symlink_to("Gemfile.lock")
+    (here / "new").rename(here / "link.pid")
+    names = ["Gemfile.lock", "empty.lck", "link.pid"]
+    for i, options in enumerate(([], ["--via-copy"])):
+        assert (result := backup(leader, workspace.base / f"{i}.tar", *options)).code == 0, result
+        folder = unpack(workspace.base / f"{i}.tar", workspace.base / str(i))
+        assert sorted(os.listdir(folder / "named")) == names
+    ok(PROGRAM, "export", leader.mnt, workspace.base / "exported")
+    assert (workspace.base / "exported/named/Gemfile.lock").read_text() == "gems"
+    assert "named/Gemfile.lock" in run([PROGRAM, "verify", leader.mnt, "--json"], 60).out
+
+    shutil.rmtree(here)
+    until("the other node has removed them", lambda: not there.exists())
+    result = restore(leader, workspace.base / "0.tar", "--force")
+    assert result.code == 0 and not result.err, result
+    until("the other node has them", lambda: there.exists() and sorted(os.listdir(there)) == names)
+    assert (there / "link.pid").read_text() == "gems"
+    for name in names[:2]:
+        assert ((there / name).stat().st_mode & 0o777, (there / name).stat().st_mtime) == (0o640, 1000)
+
+    shutil.rmtree(here)
+    result = run([PROGRAM, "import", folder / "named", leader.mnt], 60)
+    assert result.code == 0 and all(f"{name} was imported as a local file" in result.err for name in names), result
+    for name in names:
+        leader.path(name).unlink()
 
 
 def test_transaction_that_does_not_end(node, workspace):
