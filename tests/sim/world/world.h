@@ -135,7 +135,7 @@ struct sim_node {
 		wrep; /* set from clients_node_up() until clients_node_stopped() returns or a crash */
 	/* Since when, by sim_now(), its disk has misbehaved; 0: never. Reset by a wipe. */
 	uint64_t full_since, failed_since, flipped_since;
-	void *clients;	   /* theirs */
+	void *clients; /* theirs */
 };
 
 extern struct sim_node sim_nodes[SIM_NODES_MAX];
