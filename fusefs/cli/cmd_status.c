@@ -210,10 +210,11 @@ static void print_locks(json_t *locks)
 	json_array_foreach(json_object_get(locks, "hints"), i, item)
 	{
 		if (fsd_client_number(item, "pid"))
-			printf("hint     process %" PRIu64 " (%s)", fsd_client_number(item, "pid"),
-			       fsd_client_text(item, "name", text));
+			printf("hint     process %" PRIu64, fsd_client_number(item, "pid"));
 		else
 			printf("hint     a process");
+		if (json_string_length(json_object_get(item, "name")))
+			printf(" (%s)", fsd_client_text(item, "name", text));
 		printf(" at %s", fsd_client_text(item, "file", text));
 		printf(" %s\n", fsd_client_text(item, "text", text));
 	}

@@ -25,7 +25,8 @@ static atomic_bool is_taken[FSD_HINT_KINDS], is_given[FSD_HINT_KINDS];
 
 bool fsd_hint_is_open(const struct fsd *fs, enum fsd_hint_kind kind)
 {
-	return !is_taken[kind] && (!fs->cluster_locks || kind == FSD_HINT_DIRECTORY);
+	return !is_taken[kind] && fs->follow_writer &&
+	       (!fs->cluster_locks || kind == FSD_HINT_DIRECTORY);
 }
 
 static bool is_due(struct fsd *fs, enum fsd_hint_kind kind)
@@ -49,11 +50,13 @@ void fsd_hint_describe(struct fsd_hint_case *out, pid_t tid, const char *path)
 
 void fsd_hint_give_case(struct fsd *fs, enum fsd_hint_kind kind, const struct fsd_hint_case *of)
 {
+	const bool is_named = of->process[0]; /* not if it has exited */
+
 	if (!is_due(fs, kind) || atomic_exchange(&is_taken[kind], true))
 		return;
 	hints[kind].of = *of;
-	fsd_log('W', "a program %s (logged once) process=\"%d (%s)\" name=%s", hints[kind].text,
-		of->pid, of->process, of->file);
+	fsd_log('W', "a program %s (logged once) process=\"%d%s%s%s\" name=%s", hints[kind].text,
+		of->pid, is_named ? " (" : "", of->process, is_named ? ")" : "", of->file);
 	is_given[kind] = true;
 }
 

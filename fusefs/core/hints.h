@@ -1,5 +1,6 @@
 /* Hints: what programs on this node have done that does not work across nodes as they expect. Each kind is logged once for
- * each mount, and `status` shows it from then on. A node that is the only member gives none. [any thread, holding no lock]
+ * each mount, and `status` shows it from then on. A node that is the only member gives none, nor does one with
+ * --follow-writer=off, where programs write on the leader only. [any thread, holding no lock]
  */
 #ifndef FUSEFS_CORE_HINTS_H
 #define FUSEFS_CORE_HINTS_H

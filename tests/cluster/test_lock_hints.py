@@ -5,7 +5,7 @@ import json
 import os
 
 import pytest
-from harness import PROGRAM, Workspace, run, sql, until
+from harness import LEADER_ONLY, PROGRAM, Cluster, Workspace, run, sql, until
 from test_flock import DONE, Agent, start_cluster
 from test_lock_files import start
 from test_ordinary_files import python
@@ -67,6 +67,12 @@ def test_each_lock_that_holds_on_one_node_is_told_once(three):
     python(other, "open('index.lock', 'x')")
     assert hint(other, "lock-file")["file"] == "index.lock"
     assert quiet.status()["locks"] == {"mode": "node", "differs_on": [], "hints": []}
+
+
+def test_no_hints_where_only_the_leader_writes(workspace):
+    leader = Cluster(workspace, options=[LEADER_ONLY]).start().wait_follows()
+    python(leader, "import fcntl; fcntl.flock(open('job.lock', 'x'), fcntl.LOCK_EX)")
+    assert leader.status()["locks"]["hints"] == []
 
 
 @pytest.mark.parametrize("mode, number", [("WAL", 0), ("DELETE", 1)])
