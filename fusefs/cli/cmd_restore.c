@@ -664,6 +664,7 @@ static int use_backup(struct restore *r, const char *file, int (*use)(struct res
 
 	r->source_fd = fd;
 	r->tar = fd < 0 ? NULL : fsd_tar_read(fd, r->progress);
+	fsd_tar_name_source(r->tar, strcmp(file, "-") ? file : "on standard input");
 	code = r->tar ? use(r) : FSD_EXIT_FAILED;
 	fsd_tar_free(r->tar);
 	forget_members(r);

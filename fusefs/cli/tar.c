@@ -30,6 +30,7 @@ struct fsd_tar {
 
 	/* reading */
 	int fd;
+	const char *source; /* in messages; or NULL */
 	struct fsd_progress *progress;
 	bool has_content;
 	json_t *list;
@@ -42,6 +43,10 @@ static int fail(const struct fsd_tar *t, const char *what)
 
 	if (t->name && error > 0) /* libarchive's own text is "Write error" */
 		fsd_complain("cannot %s %s: %s", what, t->name, strerror(error));
+	else if (t->source)
+		fsd_complain("cannot read the backup %s: %s: copy it again from where it is kept, "
+			     "or use another backup",
+			     t->source, archive_error_string(t->archive));
 	else
 		fsd_complain("cannot %s the backup: %s", what, archive_error_string(t->archive));
 	return error > 0 ? -error : -EIO;
@@ -338,6 +343,12 @@ struct fsd_tar *fsd_tar_read(int fd, struct fsd_progress *progress)
 		t->progress = !fstat(fd, &st) && st.st_size ? progress : NULL; /* not of a device */
 	}
 	return t;
+}
+
+void fsd_tar_name_source(struct fsd_tar *t, const char *source)
+{
+	if (t)
+		t->source = source;
 }
 
 json_t *fsd_tar_list(const struct fsd_tar *t)

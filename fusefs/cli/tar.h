@@ -32,6 +32,9 @@ int fsd_tar_finish(struct fsd_tar *t, json_t *about);
 /* The caller keeps `fd`, which must be seekable. `progress` may be NULL. */
 struct fsd_tar *fsd_tar_read(int fd, struct fsd_progress *progress);
 
+/* A read error then names `source`, which the caller keeps, and a remedy. `t` may be NULL. */
+void fsd_tar_name_source(struct fsd_tar *t, const char *source);
+
 /* Visits all members from the beginning, as the progress phase `doing`, and then compares them with the list. So a visit sees
  * unchecked data, unless an earlier walk has succeeded. A path is relative and has no "..", and a hard link has no type. `visit`
  * may be NULL; any result of it other than 0 ends the walk, and is returned. */

@@ -182,9 +182,9 @@ def test_pipes_and_what_is_damaged(shared_cluster, workspace):
     leader.path("piped.db").unlink()
     for i, (damaged, why) in enumerate(
         (
-            (content[:200_000], ""),
+            (content[:200_000], "use another"),
             (content[:150_000] + hurt + content[150_001:], "damaged"),
-            (b"text", "cannot read the backup"),
+            (b"text", f"cannot read the backup {workspace.base}/bad2: "),
         )
     ):
         bad = workspace.base / f"bad{i}"
