@@ -120,6 +120,7 @@ static struct {
 	struct wrep_map names, dirs; /* by hash; by number */
 	struct names outdated_names;
 	TAILQ_HEAD(, dir) ready, outdated, holding;
+	bool is_stopped; /* no request is held any more */
 	unsigned absent;
 	unsigned grants;       /* timeouts that are on their way to a worker */
 	unsigned stray_waits;  /* workers that wait for those */
@@ -561,7 +562,7 @@ static struct fsd_pend *take_released(void) REQUIRES(lock)
 	TAILQ_FOREACH(dir, &all.holding, holding) {
 		dir->has_given_up |=
 			is_barred(dir) && rlog_clock_ms() - dir->held_since_ms >= limit_ms;
-		if (!is_barred(dir) || dir->has_given_up)
+		if (!is_barred(dir) || dir->has_given_up || all.is_stopped)
 			break;
 	}
 	if (!dir)
@@ -574,18 +575,10 @@ static struct fsd_pend *take_released(void) REQUIRES(lock)
 	return pend;
 }
 
-static int run_task(void *arg)
+static void resume_released(struct fsd *fs) REQUIRES(lock)
 {
-	struct fsd *fs = arg;
-	const bool is_inside = fsd_enter_as(fs, NULL, true);
 	struct fsd_pend *pend;
-	bool is_idle;
 
-	pthread_mutex_lock(&lock);
-	if (is_inside) {
-		drop_outdated(fs);
-		start_workers(fs);
-	}
 	while ((pend = take_released())) {
 		pthread_mutex_unlock(&lock);
 		if (!fsd_errands_push(fs->caught_up, pend))
@@ -593,6 +586,20 @@ static int run_task(void *arg)
 		fsd_pend_unref(pend);
 		pthread_mutex_lock(&lock);
 	}
+}
+
+static int run_task(void *arg)
+{
+	struct fsd *fs = arg;
+	const bool is_inside = fsd_enter_as(fs, NULL, true);
+	bool is_idle;
+
+	pthread_mutex_lock(&lock);
+	if (is_inside) {
+		drop_outdated(fs);
+		start_workers(fs);
+	}
+	resume_released(fs);
 	is_idle = TAILQ_EMPTY(&all.holding) && (TAILQ_EMPTY(&all.ready) || !is_inside);
 	pthread_mutex_unlock(&lock);
 	if (is_inside) {
@@ -680,6 +687,17 @@ void fsd_kept_init(struct fsd *fs, const struct fuse_conn_info *conn)
 	fsd_task_start(&all.task, FSD_ON_WORKER, run_task, fs, FSD_TASK_IDLE);
 	fsd_inodes_report(fs, forget_inode);
 	all.fs = fs;
+}
+
+void fsd_kept_stop(struct fsd *fs)
+{
+	if (!all.fs)
+		return;
+	fsd_task_stop(&all.task);
+	pthread_mutex_lock(&lock);
+	all.is_stopped = true;
+	resume_released(fs);
+	pthread_mutex_unlock(&lock);
 }
 
 /* ---- names -------------------------------------------------------------------------------------- */
@@ -1085,7 +1103,7 @@ bool fsd_kept_holds(struct fsd_pend *pend)
 
 	pthread_mutex_lock(&lock);
 	dir = find_dir(pend->ino);
-	holds = dir && is_barred(dir) && !dir->has_given_up;
+	holds = dir && is_barred(dir) && !dir->has_given_up && !all.is_stopped;
 	breaks = dir && is_barred(dir) && !holds;
 	if (holds && STAILQ_EMPTY(&dir->held)) {
 		dir->held_since_ms = rlog_clock_ms();

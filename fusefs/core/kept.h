@@ -24,6 +24,8 @@ struct fsd_kept {
 
 /* Without this call, or on a kernel that cannot expire names, nothing is kept. [the INIT request] */
 void fsd_kept_init(struct fsd *fs, const struct fuse_conn_info *conn);
+/* Resumes the requests that wait here, and holds no further one. The session must still answer requests. [main thread] */
+void fsd_kept_stop(struct fsd *fs);
 
 /* As `recall` of struct wrep_host. */
 bool fsd_kept_recall(unsigned slot, uint64_t name, bool is_urgent);

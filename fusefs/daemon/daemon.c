@@ -6,6 +6,7 @@
 #include "core/catch_up.h"
 #include "core/handle.h"
 #include "core/inode.h"
+#include "core/kept.h"
 #include "core/mapped.h"
 #include "core/request.h"
 #include "core/settle.h"
@@ -73,6 +74,7 @@ struct fsd *fsd_new(void)
 
 void fsd_end_session(struct fsd *fs)
 {
+	fsd_kept_stop(fs);
 	fsd_errands_stop(fs->refusals); /* while the requests are served that they may wait for */
 	fsd_errands_stop(fs->ahead);
 	fsd_errands_stop(fs->caught_up);
