@@ -18,7 +18,7 @@ enum fsd_hint_kind {
 	FSD_HINT_KINDS,
 };
 
-/* Who has done it to which file. */
+/* The process and the file that a hint names. */
 struct fsd_hint_case {
 	pid_t pid; /* 0: not known */
 	char process[32];

@@ -105,7 +105,7 @@ static const char *mode_word(bool is_cluster)
 	return is_cluster ? "cluster" : "node";
 }
 
-/* Of any node, if that is 0. */
+/* Does `node` have the other mode? With 0, does any node? */
 static bool is_other(uint64_t node)
 {
 	LOCK_SCOPE(lock);

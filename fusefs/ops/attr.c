@@ -2,7 +2,7 @@
  *
  * The kernel keeps a database's attributes, since SQLite asks for its size in every transaction while
  * the -wal is empty. It knows the changes that applications here make. The daemon's own changes are
- * invalidated together with the content. Of side files it keeps only those of an empty -journal. Those of directories and
+ * invalidated together with the content. An empty -journal is the only side file whose attributes it keeps. Those of directories and
  * regular files it keeps while this node watches them (core/kept.h).
  *
  * The directory at the top has its owner and mode from daemon/start.h, the rest from this node's data directory.
@@ -33,7 +33,7 @@
 /* The kernel asks for them whenever a path leads through there: five times for a commit with journal_mode=DELETE. Names
  * that come from other nodes change them without its knowledge. */
 #define ROOT_TIMEOUT_S 0.1
-/* Of a watched directory. For so long, programs that are in it may still use its names after the daemon has ended. */
+/* For a watched directory. Programs in it may use its names for this long after the daemon has ended. */
 #define DIRECTORY_TIMEOUT_S 1.0
 #define JOURNAL_TIMEOUT_S 1.0 /* the daemon may remove it */
 

@@ -22,7 +22,7 @@
  * returned while its release is still on the way. The table probes the holder, and denies when that has kept its lock.
  *
  * A *range lease* stands for the fcntl locks of one owner. It conflicts only with range leases of other nodes, because each
- * node decides the ranges among its own programs. Of two nodes that both wait to raise a shared one, the second is denied.
+ * node decides the ranges among its own programs. If two nodes both wait to raise a shared one, the second is denied.
  * A leader of release 0.2.0 takes a range lease for an flock on an unknown file, and so only finds more conflicts.
  */
 
