@@ -1,9 +1,13 @@
 """scripts/torture can fail, and leaves nothing behind. scripts/test runs the torture itself as a suite of its own."""
 
+import json
 import os
 import re
 import signal
+import sqlite3
 import subprocess
+import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -65,3 +69,40 @@ def test_interrupted_run_leaves_nothing(workspace, number):
 def test_run_that_would_prove_nothing_is_refused(options, why):
     result = run([TORTURE, *options], 60, env={"DQLITEFS": PROGRAM})
     assert result.code == 2 and why in result.err, result
+
+
+def survey(root):
+    return run([sys.executable, "-B", TOP / "tests" / "torture" / "content.py", root])
+
+
+def put(root, name, data):
+    (root / name).parent.mkdir(parents=True, exist_ok=True)
+    (root / name).write_bytes(data)
+    return root
+
+
+@pytest.fixture
+def image(tmp_path):
+    """A database like those of tests/posix."""
+    with closing(sqlite3.connect(tmp_path / "image")) as connection:
+        connection.executescript("PRAGMA page_size=1024; PRAGMA user_version=1")
+    return (tmp_path / "image").read_bytes()
+
+
+def test_survey_compares_what_posix_calls_write_under_the_name_of_a_database(tmp_path, image):
+    contents = [b"ab", b"ac", b"SQ\0", b"a" + image[1:], b"a" + image[1:-1] + b"b"]
+    for i, data in enumerate(contents):
+        put(tmp_path / "tree", f"posix/{i}/c.db", data)
+    result = survey(tmp_path / "tree")
+    assert result.code == 0, result
+    found = [json.loads(result.out)[f"posix/{i}/c.db"] for i in range(len(contents))]
+    assert {entry["kind"] for entry in found} == {"file"}
+    assert len({entry["problem"] for entry in found}) == len(contents)
+
+
+def test_survey_finds_a_damaged_database_wherever_it_is(tmp_path, image):
+    damaged = [bytes(16) + image[16:], b"\0" + image[1:], image[:100] + bytes(924), image[:100], bytes(1024)]
+    cases = [*(("posix/c.db", data) for data in damaged), ("sql/c.db", b"ab"), ("sql/c.db", b"a" + image[1:])]
+    for i, (name, data) in enumerate(cases):
+        result = survey(put(tmp_path / str(i), name, data))
+        assert result.code == 1 and re.search("not a database|malformed", result.err), (i, result)

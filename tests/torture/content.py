@@ -6,9 +6,11 @@ database has one row of `log` for each transaction, and its other tables follow 
     content.py DIR    prints the description of a tree as JSON
 """
 
+import hashlib
 import json
 import os
 import random
+import re
 import sqlite3
 import stat
 import sys
@@ -19,6 +21,8 @@ from pathlib import Path
 ACCOUNTS = 8
 PADS = 16
 SIDE_FILES = ("-wal", "-shm", "-journal")
+DATABASE_HEADER = b"SQLite format 3\0"
+SMALLEST_PAGE_BYTES = 512
 TABLES = (
     "log(position INTEGER PRIMARY KEY, id TEXT UNIQUE)",
     "accounts(number INTEGER PRIMARY KEY, balance INTEGER)",
@@ -42,7 +46,7 @@ def parse_records(data):
         words = data[at : at + 64].partition(b"\n")[0].decode(errors="replace").split(" ")
         size = int(words[1]) if len(words) == 2 and words[1].isascii() and words[1].isdigit() else 0
         if not 64 <= size <= len(data) - at or data[at : at + size] != record(words[0], size):
-            return ids, f"torn at byte {at} of {len(data)}"
+            return ids, f"torn at byte {at} of {len(data)}, SHA-256 {hashlib.sha256(data).hexdigest()}"
         ids.append(words[0])
         at += size
     return ids, None
@@ -115,14 +119,24 @@ def link(target):
     return {"kind": "link", "target": target}
 
 
-def describe(path):
+def is_database(root, path):
+    """The name decides, except in the workload `posix`. Under any name, its calls write a few letters and digits, also
+    over the first four bytes of a database (tests/posix/round.c). Any other damage there is not theirs."""
+    if path.suffix != ".db" or path.relative_to(root).parts[0] != "posix":
+        return path.suffix == ".db"
+    data = path.read_bytes()
+    is_overwritten = re.match(rb"(?!SQLi)[0-9A-Za-z]{4}te format 3\0", data)
+    return data.startswith(DATABASE_HEADER) or (len(data) >= SMALLEST_PAGE_BYTES and not is_overwritten)
+
+
+def describe(root, path):
     """Returns None for a file or database that holds no operation: a refused write may leave one."""
     mode = path.lstat().st_mode
     if stat.S_ISDIR(mode):
         return directory(stat.S_IMODE(mode))
     if stat.S_ISLNK(mode):
         return link(os.readlink(path))
-    if path.suffix == ".db":
+    if is_database(root, path):
         with closing(connect(path)) as connection:
             kind, (ids, problem) = "database", parse_database(connection)
     else:
@@ -141,7 +155,7 @@ def survey(root):
         for path in (Path(folder, name) for name in folders + files):
             if not path.name.endswith((*SIDE_FILES, ".lock", ".ballast")):
                 try:
-                    found[str(path.relative_to(root))] = describe(path)
+                    found[str(path.relative_to(root))] = describe(root, path)
                 except sqlite3.Error as error:
                     raise OSError(f"{path}: {error}") from None
     return {name: entry for name, entry in found.items() if entry}
