@@ -3,16 +3,21 @@
 Requests are counted as the reader's voluntary context switches, which other load does not change.
 """
 
+import errno
 import os
+import re
 import resource
 import sqlite3
 import stat
+import threading
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
 
 import pytest
+from conftest import preloaded
 from freshness import fresh_nodes, reads
-from harness import Cluster, Connection, Workspace, run, until
+from harness import Cluster, Connection, Node, Workspace, run, until
 from test_posix_model import check_cluster
 
 TIMES = 20
@@ -321,6 +326,61 @@ def test_watcher_that_missed_a_recall_is_fresh_only_without_its_cache(workspace)
     follower.resume()
     fresh_nodes(cluster)
     assert follower.path("file").read_text() == "content"
+
+
+class Holds:
+    """Where a daemon is held back: see workers/held_request.c."""
+
+    def __init__(self, directory, library):
+        self.expiry, self.exit = directory / "expiry", directory / "exit"
+        self.prefix = ["env", f"LD_PRELOAD={library}", f"HOLD={directory}"]
+
+    def stop_before_expiry(self, node):
+        """The expiries go on after the node's session has ended, and before its process does."""
+
+        def has_settled():
+            with suppress(FileNotFoundError, ProcessLookupError):  # a thread has just ended
+                threads = "".join(path.read_text() for path in Path(f"/proc/{node.process.pid}/task").glob("*/stat"))
+                return not re.search(r"\(fsd-(kept|moved)\)|\(fsd-worker\) [RD]", threads)
+
+        until("an expiry is held", self.expiry.read_text)
+        self.exit.touch()
+        node.process.terminate()
+        until("the daemon is about to exit", self.exit.read_text)
+        self.expiry.unlink()
+        until("the expiries and what they have woken have ended", has_settled)
+        self.exit.unlink()
+        assert node.wait_ended() == 0, node.log_tail()
+
+
+@pytest.fixture
+def holds(workspace, tmp_path, tmp_path_factory):
+    holds = Holds(tmp_path, preloaded(tmp_path_factory, "held_request"))
+    yield holds
+    holds.expiry.unlink(missing_ok=True)
+    holds.exit.unlink(missing_ok=True)
+
+
+def test_request_behind_a_barred_directory_is_answered_before_the_session_ends(workspace, holds):
+    patient = ["--election-timeout=120000", "--commit-timeout=480"]  # the request may wait for a minute
+    node = Node(workspace, "n1", options=patient, prefix=holds.prefix).start()
+    until("the node leads", lambda: node.status()["role"] == "leader")
+    path = node.path("directory/a.db")
+    path.parent.mkdir()
+    with closing(sqlite3.connect(path, timeout=20)) as connection:
+        connection.execute("CREATE TABLE t AS SELECT 1")
+    wait_cached(path.with_name("a.db-journal").exists)
+    holds.expiry.touch()
+    path.unlink()
+    os.close(os.open(path, os.O_CREAT))  # the journal's absence must expire before this file is used
+    with ExitStack() as stack, ThreadPoolExecutor(1) as pool:
+        directory = os.open(path.parent, os.O_PATH)
+        stack.callback(os.close, directory)
+        wchan = Path(f"/proc/self/task/{pool.submit(threading.get_native_id).result()}/wchan")
+        passing = pool.submit(os.stat, path.name, dir_fd=directory)
+        until("the request waits", lambda: passing.done() or wchan.read_text() == "request_wait_answer")
+        holds.stop_before_expiry(node)
+    assert passing.exception().errno in (errno.ENOTCONN, errno.ECONNABORTED)  # the abort may overtake the answer
 
 
 @pytest.mark.parametrize("options, hold", [(["--name-cache=off"], None), (["--name-cache=0"], 6)])

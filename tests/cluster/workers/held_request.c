@@ -1,7 +1,8 @@
 /* A preloaded library that holds back a request that the daemon has read from /dev/fuse, or its applier.
  *
  * HOLD names a directory. While a file in it is called after a FUSE opcode, such requests wait. While it has a file "applier",
- * the daemon waits before it sets the owner of a new file. A thread that waits first writes to that file.
+ * the daemon waits before it sets the owner of a new file; with "expiry", before it expires a name; with "exit", before it exits.
+ * A thread that waits first writes to that file.
  */
 #define _GNU_SOURCE
 #include <fcntl.h>
@@ -10,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 static void hold(const char *name)
@@ -30,7 +32,8 @@ static void hold(const char *name)
 
 ssize_t read(int fd, void *buf, size_t nbytes)
 {
-	const ssize_t got = syscall(SYS_read, fd, buf, nbytes);
+	/* A cancellation point, as libfuse needs to end its threads. */
+	const ssize_t got = readv(fd, &(struct iovec){buf, nbytes}, 1);
 	const struct fuse_in_header *request = buf;
 	char opcode[16];
 
@@ -39,6 +42,22 @@ ssize_t read(int fd, void *buf, size_t nbytes)
 		hold(opcode);
 	}
 	return got;
+}
+
+/* Only an expiry has flags, which older headers call padding. */
+ssize_t writev(int fd, const struct iovec *parts, int count)
+{
+	const struct fuse_out_header *header = count == 3 ? parts[0].iov_base : NULL;
+
+	if (header && parts[0].iov_len == sizeof(*header) && !header->unique &&
+	    header->error == FUSE_NOTIFY_INVAL_ENTRY && ((const uint32_t *)parts[1].iov_base)[3])
+		hold("expiry");
+	return syscall(SYS_writev, fd, parts, count);
+}
+
+__attribute__((destructor)) static void hold_exit(void)
+{
+	hold("exit");
 }
 
 int fchown(int fd, uid_t owner, gid_t group)
