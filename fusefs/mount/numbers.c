@@ -86,7 +86,7 @@ static bool numbers_get_shm(const struct fsd_numbers *n, uint64_t slot, uint64_t
 #define LOOK_NS 200000
 #define LOOKS_MAX 2500 /* without progress, where /proc does not tell what a helper does */
 
-int fsd_forget_inode(int device, uint64_t number)
+static int invalidate(int device, uint64_t number)
 {
 	const struct {
 		struct fuse_out_header header;
@@ -95,6 +95,17 @@ int fsd_forget_inode(int device, uint64_t number)
 		     .inode = {.ino = number}};
 
 	return write(device, &message, sizeof(message)) < 0 ? -errno : 0;
+}
+
+/* No inode has the number 0, so a live connection answers ENOENT. */
+int fsd_notify_result(int device, int result)
+{
+	return result == -EINVAL && invalidate(device, 0) == -EINVAL ? -ENOTCONN : result;
+}
+
+int fsd_forget_inode(int device, uint64_t number)
+{
+	return fsd_notify_result(device, invalidate(device, number));
 }
 
 int fsd_expire_name(int device, uint64_t parent, const char *name)
@@ -110,7 +121,7 @@ int fsd_expire_name(int device, uint64_t parent, const char *name)
 		{(char *)name, len + 1},
 	};
 
-	return writev(device, parts, 3) < 0 ? -errno : 0;
+	return writev(device, parts, 3) < 0 ? fsd_notify_result(device, -errno) : 0;
 }
 
 /* Its pages are changed, not dropped: a process that has them mapped would get SIGBUS. */
@@ -126,7 +137,7 @@ int fsd_forget_cached_wal_index(int device, uint64_t number)
 	for (unsigned copy = 0; copy < 2; copy++) {
 		message.store.offset = WREP_WAL_INDEX_INIT_BYTE(copy);
 		if (write(device, &message, sizeof(message)) < 0)
-			return -errno;
+			return fsd_notify_result(device, -errno);
 	}
 	return 0;
 }

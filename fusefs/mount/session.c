@@ -11,6 +11,7 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include "guarded.h"
+#include "mount/numbers.h"
 #include "node/log.h"
 #include "node/stop.h"
 
@@ -49,7 +50,9 @@ bool fsd_session_is_over_uring(struct fsd_session *s)
 
 int fsd_session_invalidate(struct fsd_session *s, uint64_t number, uint64_t off, uint64_t len)
 {
-	return fuse_lowlevel_notify_inval_inode(s->fuse, number, (off_t)off, (off_t)len);
+	const int rv = fuse_lowlevel_notify_inval_inode(s->fuse, number, (off_t)off, (off_t)len);
+
+	return s->fuse ? fsd_notify_result(fsd_session_device(s), rv) : -ENOTCONN;
 }
 
 int fsd_session_retrieve(struct fsd_session *s, uint64_t number, size_t len, void *cookie)

@@ -383,6 +383,17 @@ def test_request_behind_a_barred_directory_is_answered_before_the_session_ends(w
     assert passing.exception().errno in (errno.ENOTCONN, errno.ECONNABORTED)  # the abort may overtake the answer
 
 
+def test_expiry_after_the_end_of_the_connection_is_no_error(workspace, holds):
+    cluster = Cluster(workspace, 2, options=["--name-cache=off"], prefixes=[[], holds.prefix]).start()
+    writer, stopping = cluster.nodes
+    writer.path("directory").mkdir()
+    until("the other node knows it", stopping.path("directory").exists)
+    holds.expiry.touch()
+    writer.path("directory").rename(writer.path("other"))
+    holds.stop_before_expiry(stopping)
+    assert "cannot expire" not in stopping.log_text()
+
+
 @pytest.mark.parametrize("options, hold", [(["--name-cache=off"], None), (["--name-cache=0"], 6)])
 def test_node_asks_without_the_cache_and_beside_older_releases(workspace, options, hold):
     cluster = Cluster(workspace, options=options).start(hold=hold)
