@@ -74,6 +74,7 @@ walrepl_sources = files(
   'db/naming.c',
   'db/orphan.c',
   'db/permission.c',
+  'db/previous.c',
   'db/shm.c',
   'db/spool.c',
   'db/state_files.c',

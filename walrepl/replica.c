@@ -28,6 +28,7 @@
 #include "db/files.h"
 #include "db/local.h"
 #include "db/long_wal.h"
+#include "db/previous.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
 #include "deliver.h"
@@ -242,6 +243,7 @@ static void release(struct wrep *w)
 	rlog_free(w->log);
 	wrep_applier_free(w);
 	wrep_fresh_free(w);
+	wrep_previous_free(w);
 	wrep_pins_free(w);
 	wrep_txns_free(w);
 	wrep_repair_free(w);
@@ -419,7 +421,7 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 		wrep_report_new,      wrep_tables_new,	    wrep_pins_new,   wrep_txns_new,
 		wrep_repair_new,      wrep_delegations_new, wrep_flocks_new, wrep_applier_new,
 		wrep_snapshotter_new, wrep_fresh_new,	    wrep_waits_new,  wrep_locks_new,
-		wrep_leases_new,
+		wrep_leases_new,      wrep_previous_new,
 	};
 	struct wrep *w = make(config);
 	bool marked = false;

@@ -252,6 +252,18 @@ static enum wrep_hold hold_of(void *ctx, pid_t tid, struct wrep_file *file)
 	return hold;
 }
 
+static bool has_write_lock(void *ctx, pid_t tid, struct wrep_file *file,
+			   const struct wrep_bytes *bytes)
+{
+	struct fsd *fs = ctx;
+	const struct fsd_locked_file locked = locked_file(fs, file);
+	const pid_t process = tid ? fsd_process_of(tid) : 0;
+
+	if (fs->cluster_locks)
+		return wrep_locks_has_write_lock(fs->wrep, locked.number, process, bytes);
+	return tid && process != getpid() && fsd_has_write_lock(&locked, tid, bytes);
+}
+
 static uint64_t number_of(void *ctx, struct wrep_file *file)
 {
 	return fsd_inode_number(ctx, file);
@@ -387,6 +399,7 @@ const struct wrep_host fsd_host_calls = {
 	.lock_holder = lock_holder,
 	.blocker = blocker,
 	.hold_of = hold_of,
+	.has_write_lock = has_write_lock,
 	.number_of = number_of,
 	.watch_locks = watch_locks,
 	.read_lock_calls = read_lock_calls,

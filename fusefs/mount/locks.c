@@ -171,33 +171,64 @@ static const char *next_descriptor(DIR *dir, const struct fsd_locked_file *file,
 	return NULL;
 }
 
-/* What the locks that were taken through one descriptor amount to. Each has a line "lock:" and then that of /proc/locks. */
-static enum wrep_hold hold_through(const struct fsd_locked_file *file, pid_t pid,
-				   const char *descriptor)
+/* Finds a write lock on one of these bytes that was taken through the descriptor. Each lock has a line "lock:" and then that
+ * of /proc/locks. 1: `*lock` is one; 0: there is none; -1: the descriptor is closed by now. */
+static int find_write_lock(const struct fsd_locked_file *file, pid_t pid, const char *descriptor,
+			   const struct wrep_bytes *bytes, struct lock *lock)
 {
-	enum wrep_hold hold = WREP_HOLD_UNKNOWN;
 	char path[64], line[256];
-	struct lock lock;
+	int found = -1;
 	FILE *text;
 
 	snprintf(path, sizeof(path), "/proc/%d/fdinfo/%.20s", pid, descriptor);
 	text = fopen(path, "re");
-	while (text && fgets(line, sizeof(line), text) && hold <= WREP_HOLD_OPEN) {
-		hold = WREP_HOLD_OPEN;
-		if (strncmp(line, "lock:", 5) != 0 || !parse_lock(line + 5, file, &lock) ||
-		    !lock.is_write || lock.first > WREP_EXCLUSIVE_BYTE ||
-		    lock.last < WREP_EXCLUSIVE_BYTE)
-			continue;
-		if (!lock.first)
-			hold = WREP_HOLD_MUTEX;
-		else if (lock.pid < 0)
-			hold = WREP_HOLD_OFD;
-		else
-			hold = lock.first < WREP_EXCLUSIVE_BYTE ? WREP_HOLD_POSIX : WREP_HOLD_KEPT;
-	}
+	while (text && found <= 0 && fgets(line, sizeof(line), text))
+		found = !strncmp(line, "lock:", 5) && parse_lock(line + 5, file, lock) &&
+			lock->is_write && lock->first <= bytes->last && lock->last >= bytes->first;
 	if (text)
 		fclose(text);
-	return hold;
+	return found;
+}
+
+/* What the locks that were taken through one descriptor amount to. */
+static enum wrep_hold hold_through(const struct fsd_locked_file *file, pid_t pid,
+				   const char *descriptor)
+{
+	static const struct wrep_bytes bytes = {WREP_EXCLUSIVE_BYTE, WREP_EXCLUSIVE_BYTE};
+	struct lock lock;
+	const int found = find_write_lock(file, pid, descriptor, &bytes, &lock);
+
+	if (found <= 0)
+		return found ? WREP_HOLD_UNKNOWN : WREP_HOLD_OPEN;
+	if (!lock.first)
+		return WREP_HOLD_MUTEX;
+	if (lock.pid < 0)
+		return WREP_HOLD_OFD;
+	return lock.first < WREP_EXCLUSIVE_BYTE ? WREP_HOLD_POSIX : WREP_HOLD_KEPT;
+}
+
+static DIR *open_descriptors(pid_t pid)
+{
+	char path[64];
+
+	snprintf(path, sizeof(path), "/proc/%d/fd", pid);
+	return opendir(path);
+}
+
+bool fsd_has_write_lock(const struct fsd_locked_file *file, pid_t pid,
+			const struct wrep_bytes *bytes)
+{
+	DIR *dir = open_descriptors(pid);
+	bool has = false, hidden = false;
+	const char *descriptor;
+	struct lock lock;
+
+	while (!has && (descriptor = next_descriptor(dir, file, &hidden)))
+		has = find_write_lock(file, pid, descriptor, bytes, &lock) > 0 &&
+		      strcmp(lock.style, "FLOCK") != 0;
+	if (dir)
+		closedir(dir);
+	return has;
 }
 
 enum wrep_hold fsd_hold_of(const struct fsd_locked_file *file, pid_t pid)
@@ -205,11 +236,8 @@ enum wrep_hold fsd_hold_of(const struct fsd_locked_file *file, pid_t pid)
 	enum wrep_hold most = WREP_HOLD_NONE;
 	const char *descriptor;
 	bool hidden = false, closed = false;
-	char path[64];
-	DIR *dir;
+	DIR *dir = open_descriptors(pid);
 
-	snprintf(path, sizeof(path), "/proc/%d/fd", pid);
-	dir = opendir(path);
 	if (!dir)
 		return WREP_HOLD_UNKNOWN;
 	while (most < WREP_HOLD_KEPT && (descriptor = next_descriptor(dir, file, &hidden))) {

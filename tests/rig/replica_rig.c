@@ -236,6 +236,12 @@ static enum wrep_hold host_hold_of(void *ctx, pid_t tid, struct wrep_file *file)
 	return tid == locker ? WREP_HOLD_POSIX : WREP_HOLD_OPEN;
 }
 
+static bool host_has_write_lock(void *ctx, pid_t tid, struct wrep_file *file,
+				const struct wrep_bytes *bytes)
+{
+	return false;
+}
+
 static bool host_has_ended(void *ctx, pid_t pid)
 {
 	return false;
@@ -483,6 +489,7 @@ void start(void)
 			 .settle = host_settle,
 			 .process_of = host_process_of,
 			 .hold_of = host_hold_of,
+			 .has_write_lock = host_has_write_lock,
 			 .is_killed = host_is_killed,
 			 .has_ended = host_has_ended,
 			 .lock_holder = host_lock_holder,

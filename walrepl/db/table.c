@@ -17,6 +17,7 @@
 #include "db/backlog.h"
 #include "db/db.h"
 #include "db/inside.h"
+#include "db/previous.h"
 #include "db/spool.h"
 #include "db/users.h"
 #include "hash.h"
@@ -443,6 +444,7 @@ void wrep_db_end(struct wrep_db *db, enum wrep_life life)
 	/* No entry finds it once a fetch has retired it. */
 	assert(life != WREP_LIVE && life >= db->life);
 	db->life = life;
+	wrep_previous_add(db, db->files[WREP_DB]);
 }
 
 bool wrep_db_is_passed_over(const struct wrep_db *db)

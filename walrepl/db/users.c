@@ -10,6 +10,7 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/permission.h"
+#include "db/previous.h"
 #include "delegation/delegation.h"
 
 #define STRANGER_LOG_MS 10000
@@ -86,6 +87,8 @@ bool wrep_users_is_stranger(struct wrep_db *db, pid_t tid)
 	const struct wrep_host *host = &db->w->config.host;
 	void *ctx = db->w->config.host_ctx;
 
+	if (wrep_previous_has_writer(db, tid))
+		return true;
 	if (!tid || tid == db->users.tid)
 		return false;
 	if (!db->files[WREP_DB])
@@ -119,8 +122,8 @@ void wrep_users_log_stranger(struct wrep_db *db, pid_t tid, const char *what)
 		return;
 	wrep_logf(
 		db->w, 'W',
-		"refused %s to a program whose database was replaced: it must reopen the database "
-		"process=%d database=%s",
+		"refused %s to a program whose database was replaced: it must end its transactions "
+		"on the previous one, and reopen the database process=%d database=%s",
 		what, (int)tid, db->name);
 }
 

@@ -18,8 +18,8 @@ int wrep_journal_end(struct wrep_db *db, const struct wrep_commit *how, struct w
 		return 0;
 	/* A program that does not have the database open would commit half of another one's transaction. We cannot
 	 * tell that in another pid namespace, but SQLite closes its own journal before it removes it. */
-	if (op->tid ? wrep_users_is_stranger(db, op->tid)
-		    : how->trigger == WREP_TRIGGER_UNLINK && db->extra->journal.is_open) {
+	if (wrep_users_is_stranger(db, op->tid) ||
+	    (!op->tid && how->trigger == WREP_TRIGGER_UNLINK && db->extra->journal.is_open)) {
 		wrep_users_log_stranger(db, op->tid, "the end of a transaction");
 		return -EBUSY;
 	}

@@ -196,6 +196,20 @@ enum wrep_hold wrep_locks_hold(struct wrep *w, uint64_t number, pid_t process)
 	return WREP_HOLD_OPEN;
 }
 
+bool wrep_locks_has_write_lock(struct wrep *w, uint64_t number, pid_t process,
+			       const struct wrep_bytes *bytes)
+{
+	const struct wrep_locked_file *file;
+
+	LOCK_SCOPE(w->locks->lock);
+	file = wrep_lock_table_file(&w->locks->table, number);
+	WREP_EACH_HOLDER(h, file)
+		if (h->process == process && !h->owner.is_daemon &&
+		    wrep_lock_table_meets(h, F_RDLCK, *bytes))
+			return true;
+	return false;
+}
+
 int wrep_locks_strongest(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner)
 {
 	const struct wrep_locked_file *file;

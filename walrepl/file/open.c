@@ -13,6 +13,7 @@
 #include "db/files.h"
 #include "db/local.h"
 #include "db/permission.h"
+#include "db/previous.h"
 #include "db/table.h"
 #include "db/undecided.h"
 #include "db/users.h"
@@ -227,6 +228,7 @@ void wrep_file_release(struct wrep_file *f, struct wrep_handle *handle, bool int
 		wrep_txn_note_journal_closed(f, NULL);
 	if (!internal && f->kind == WREP_DB) {
 		last = !f->revoked && wrep_users_remove(db);
+		wrep_previous_release(f);
 		wrep_txn_release(db, handle);
 	}
 	if (last) {

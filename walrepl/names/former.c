@@ -13,6 +13,7 @@
 #include "bytes.h"
 #include "db/attach.h"
 #include "db/files.h"
+#include "db/previous.h"
 #include "db/shm.h"
 #include "db/table.h"
 #include "db/users.h"
@@ -75,6 +76,7 @@ static int take_from_all(struct wrep_db *db, struct wrep_former *old)
 		}
 		/* Else what readers have cached might be all that they need. */
 		wrep_shm_spoil(old->files[WREP_SHM]);
+		wrep_previous_add(db, old->files[WREP_DB]);
 		wrep_users_lose(db);
 	}
 	wrep_txn_unlock(db);

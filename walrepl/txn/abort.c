@@ -16,6 +16,7 @@
 #include "base/work.h"
 #include "db/attach.h"
 #include "db/files.h"
+#include "db/previous.h"
 #include "db/shm.h"
 #include "db/table.h"
 #include "db/users.h"
@@ -142,6 +143,7 @@ bool wrep_db_revoke(struct wrep_db *db)
 	wrep_shm_spoil(db->files[WREP_SHM]);
 	unlinkat(wrep_dir_fd(w, WREP_SHM), name, 0);
 	wrep_db_forget_file(db, WREP_SHM);
+	wrep_previous_add(db, old[0]);
 	wrep_users_lose(db);
 	wrep_txn_unlock(db);
 	for (int i = 0; i < 2; i++) {

@@ -1,22 +1,25 @@
 /* A preloaded library that kills its process at a chosen system call, to hit instants that no
  * timer hits. Settings (environment):
  *
- *   KILL_CALL    pwrite, ftruncate, unlink, fdatasync; "state": whatever changes a node's state
- *                directory: these and write, pwritev2, mkdir, rmdir, rename, renameat, renameat2,
+ *   KILL_CALL    open, pwrite, ftruncate, unlink, fdatasync; "state": whatever changes a node's state
+ *                directory: the last four and write, pwritev2, mkdir, rmdir, rename, renameat, renameat2,
  *                unlinkat, fsync
  *   KILL_SUFFIX  only calls on files whose path ends so; a pattern, as of fnmatch()
  *   KILL_WHEN    before, after: the call itself is made, or not
  *   KILL_N       which of them, from 1; 0: none, only count
  *   KILL_STOPS   not empty: the process is stopped there instead, until SIGCONT
+ *   KILL_WAITS   a FIFO: only the thread is stopped there, until the FIFO's writer closes it
  *   KILL_COUNT   file that gets the number of calls when the process ends by itself
  *
  * SQLite looks its system calls up as ordinary symbols, so that this stands before libc's.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <fcntl.h>
 #include <fnmatch.h>
 #include <limits.h>
 #include <signal.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -81,6 +84,18 @@ static int fd_is_state(int fd)
 	return strstr(path, "/.dqlitefs") != NULL;
 }
 
+static void strike(void)
+{
+	FILE *fifo = *setting("KILL_WAITS") ? fopen(setting("KILL_WAITS"), "r") : NULL;
+
+	if (!fifo) {
+		kill(getpid(), *setting("KILL_STOPS") ? SIGSTOP : SIGKILL);
+		return;
+	}
+	fgetc(fifo);
+	fclose(fifo);
+}
+
 /* Kills at the chosen one; `before` and `after` are called around every call. */
 static void before(int counts)
 {
@@ -88,16 +103,29 @@ static void before(int counts)
 		return;
 	seen++;
 	if (seen == atoi(setting("KILL_N")) && !strcmp(setting("KILL_WHEN"), "before"))
-		kill(getpid(), *setting("KILL_STOPS") ? SIGSTOP : SIGKILL);
+		strike();
 }
 
 static void after(int counts)
 {
 	if (counts && seen == atoi(setting("KILL_N")) && strcmp(setting("KILL_WHEN"), "before"))
-		kill(getpid(), *setting("KILL_STOPS") ? SIGSTOP : SIGKILL);
+		strike();
 }
 
 #define NEXT(name) ((typeof(&name))dlsym(RTLD_NEXT, #name))
+
+int open64(const char *path, int flags, ...)
+{
+	int counts = is_chosen("open") && path_matches(path), fd;
+	va_list more;
+
+	va_start(more, flags);
+	before(counts);
+	fd = NEXT(open64)(path, flags, __OPEN_NEEDS_MODE(flags) ? va_arg(more, mode_t) : 0);
+	after(counts);
+	va_end(more);
+	return fd;
+}
 
 ssize_t pwrite64(int fd, const void *buf, size_t len, off64_t off)
 {

@@ -234,6 +234,29 @@ static enum wrep_hold hold_of(void *ctx, pid_t tid, struct wrep_file *file)
 	return most;
 }
 
+static bool has_write_lock(void *ctx, pid_t tid, struct wrep_file *file,
+			   const struct wrep_bytes *bytes)
+{
+	const struct inode *inode = inode_of(ctx, file);
+	const struct process *p = process_find(ctx, tid);
+	const struct byte_lock *lock;
+
+	if (!p || !inode)
+		return false;
+	if (sim_has_cluster_locks())
+		return wrep_locks_has_write_lock(p->mount->wrep, inode->number, p->pid, bytes);
+	LIST_FOREACH(lock, &inode->locks, link) {
+		bool is_own = lock->owner == p;
+
+		for (size_t i = 0; i < PROCESS_FDS; i++)
+			is_own |= lock->owner == p->fds[i];
+		if (is_own && lock->is_write && lock->first <= bytes->last &&
+		    bytes->first <= lock->last)
+			return true;
+	}
+	return false;
+}
+
 /* ---- lock tracing ---- */
 
 static int watch_locks(void *ctx, uint64_t byte, bool on)
@@ -301,6 +324,7 @@ const struct wrep_host mount_host = {
 	.lock_holder = lock_holder,
 	.blocker = blocker,
 	.hold_of = hold_of,
+	.has_write_lock = has_write_lock,
 	.number_of = number_of,
 	.watch_locks = watch_locks,
 	.read_lock_calls = read_lock_calls,

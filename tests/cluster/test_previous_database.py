@@ -1,0 +1,129 @@
+"""A process reopens a database while one of its connections is in a write transaction on the previous one."""
+
+import os
+import signal
+import subprocess
+import textwrap
+
+import pytest
+from harness import PATIENCE, PYTHON, Cluster, sql, until
+
+IO_ERROR = "disk I/O error"
+TWO_TABLES = "CREATE TABLE t AS SELECT 1 AS v; CREATE TABLE u AS SELECT 1 AS v;"
+MANY_PAGES = "CREATE TABLE t AS SELECT 1 AS v, zeroblob(1000) FROM generate_series(1, 500);"
+
+PRELUDE = """
+    import os, sqlite3, sys, threading
+
+    def connect():
+        return sqlite3.connect(sys.argv[1], isolation_level=None, timeout=60, check_same_thread=False)
+
+    def attempt(db, *statements):
+        try:
+            for statement in statements:
+                rows = db.execute(statement).fetchall()
+        except sqlite3.Error as error:
+            rows = error
+        print(rows, flush=True)
+
+    def pause():
+        print("paused", flush=True)
+        sys.stdin.readline()
+
+    old = connect()
+    """
+
+
+@pytest.fixture(params=["node", "cluster"])
+def locks(request):
+    return f"--locks={request.param}"
+
+
+def start_until_pause(node, script, env=None):
+    process = subprocess.Popen(
+        [PYTHON, "-c", textwrap.dedent(PRELUDE) + textwrap.dedent(script), node.path("a.db")],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+        env={**os.environ, **(env or {})},
+    )
+    node.workspace.children.append(process)
+    assert process.stdout.readline() == "paused\n"
+    return process
+
+
+def finish(process):
+    return process.communicate("\n", timeout=PATIENCE)[0].splitlines()
+
+
+def replace(node, content):
+    sql(node, "b.db", content, busy_ms=10000)
+    os.rename(node.path("b.db"), node.path("a.db"))
+
+
+def test_revoked_writer_leaves_no_journal_that_undoes_a_later_commit(workspace, kill_at, tmp_path, locks):
+    """The revocation and the reopening fall between SQLite's check that the file has not moved and its open of the journal."""
+    cluster = Cluster(workspace, options=("--reader-limit", "1", "--election-timeout", "1500", locks)).start()
+    sql(cluster.wait_follows(), "a.db", TWO_TABLES, busy_ms=10000)
+    node, other = cluster.followers()
+    os.mkfifo(tmp_path / "gate")
+    gate = {"KILL_CALL": "open", "KILL_SUFFIX": "-journal", "KILL_WHEN": "before", "KILL_N": "1"}
+    script = """
+        writer = threading.Thread(target=attempt, args=(old, "BEGIN IMMEDIATE", "UPDATE t SET v = 0", "COMMIT"))
+        writer.start()
+        with open(os.environ["KILL_WAITS"], "w"):
+            pause()
+            new = connect()
+            attempt(new, "SELECT * FROM t, u")
+        writer.join()
+        attempt(new, "UPDATE u SET v = v + 1", "SELECT * FROM t, u")
+        """
+    process = start_until_pause(node, script, {"LD_PRELOAD": str(kill_at), "KILL_WAITS": str(tmp_path / "gate"), **gate})
+    node.process.send_signal(signal.SIGSTOP)  # until it has lost its delegation
+    sql(other, "a.db", "BEGIN IMMEDIATE; UPDATE t SET v = 2; UPDATE u SET v = 2; COMMIT;", busy_ms=30000)
+    node.process.send_signal(signal.SIGCONT)
+    until("the handles are revoked", lambda: "file handles are revoked" in node.log_text())
+    cluster.wait_shown("a.db")
+
+    assert finish(process) == ["[(2, 2)]", IO_ERROR, "[(2, 3)]"]
+    cluster.check_sound("a.db")
+    assert sql(other, "a.db", "SELECT * FROM t, u", busy_ms=10000) == "2|3"
+
+
+def test_writer_of_a_replaced_empty_database_does_not_empty_the_new_one(workspace, locks):
+    """SQLite never checks whether an empty database has moved."""
+    node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
+    sql(node, "a.db", "PRAGMA user_version = 1")
+    os.truncate(node.path("a.db"), 0)
+    script = """
+        old.executescript("PRAGMA synchronous = OFF; BEGIN; SELECT * FROM sqlite_master")
+        pause()
+        new = connect()
+        attempt(new, "SELECT * FROM t, u")
+        attempt(old, "CREATE TABLE lost(x)")
+        attempt(new, "SELECT * FROM t, u")
+        """
+    process = start_until_pause(node, script)
+    replace(node, TWO_TABLES)
+
+    assert finish(process) == ["[(1, 1)]", IO_ERROR, "[(1, 1)]"]
+
+
+def test_rollback_on_a_replaced_database_commits_no_half_of_the_new_ones_transaction(workspace, locks):
+    node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
+    sql(node, "a.db", MANY_PAGES)
+    script = """
+        old.executescript("BEGIN; UPDATE t SET v = 0 WHERE rowid = 1")
+        pause()
+        new = connect()
+        attempt(new, "PRAGMA cache_size = 10", "BEGIN", "UPDATE t SET v = 2")
+        attempt(old, "ROLLBACK")
+        os._exit(0)
+        """
+    process = start_until_pause(node, script)
+    replace(node, MANY_PAGES)
+
+    outcomes = finish(process)
+    assert sql(node, "a.db", "SELECT sum(v) FROM t", busy_ms=10000) == "500"
+    assert outcomes[0] == IO_ERROR
+    assert "it must end its transactions on the previous one" in node.log_text()

@@ -1,0 +1,27 @@
+/* Previous databases of a name: files that were revoked, removed or replaced, and that applications still have open.
+ *
+ * SQLite finds its side files by name, so a connection to a previous database reaches those of the current one. Its journal
+ * would roll outdated pages into that database, and its removal of a journal would commit half of another transaction. The
+ * daemon tells processes apart, but not their connections. Such a connection holds its RESERVED or PENDING lock throughout,
+ * so its whole process counts as a stranger (db/users.h) until that lock ends. The process's idle connections do no harm.
+ *
+ * [any thread; the list's lock is a leaf]
+ */
+#ifndef WALREPL_DB_PREVIOUS_H
+#define WALREPL_DB_PREVIOUS_H
+
+#include "db/db.h"
+
+int wrep_previous_new(struct wrep *w);	 /* 0 or -ENOMEM */
+void wrep_previous_free(struct wrep *w); /* no other thread is left */
+
+/* `f`, which may be NULL, ceases to be the database of its name. db->opens still counts its handles. */
+void wrep_previous_add(struct wrep_db *db, struct wrep_file *f) REQUIRES(db->lock);
+/* An application has closed a handle of `f`, which may be any database file. */
+void wrep_previous_release(struct wrep_file *f) REQUIRES(f->db->lock);
+
+/* Is the process of thread `tid` in a write transaction on a previous database of this one's name? False if the host
+ * cannot tell. */
+bool wrep_previous_has_writer(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
+
+#endif
