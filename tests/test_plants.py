@@ -41,11 +41,19 @@ def test_planted_fault_is_found_by_a_seed_that_passes_without_it(plant):
     assert status == 0, output
 
 
+def assert_no_finding(seeds, cluster, work):
+    status, output = simulate("--seeds", seeds, *(f"--set={setting}" for setting in f"{cluster} {work}".split()))
+    assert status == 0, output
+
+
 def test_handover_lets_the_commit_behind_a_barrier_pass():
     cluster = "barriers=1 nodes=3 mode=0 faults=0 seconds=4 lock-tracing=1"
-    work = "others=0 databases=1 database-count=3 modes=48"  # no journal
-    status, output = simulate("--seeds", 12, *(f"--set={setting}" for setting in f"{cluster} {work}".split()))
-    assert status == 0, output
+    assert_no_finding(12, cluster, "others=0 databases=1 database-count=3 modes=48")  # no journal
+
+
+def test_eviction_that_is_still_queued_explains_a_revocation():
+    cluster = "nodes=1 mode=0 gentle=0 sick=0 seconds=3 upset-odds=100 eviction-ms=300"
+    assert_no_finding(12, cluster, "others=0 databases=1 residents=1")
 
 
 def test_seed_repeats_its_trace():

@@ -1,5 +1,8 @@
 /* Requests on the control socket, as fusefs/daemon/control.c hands them to walrepl. */
 #include <stdlib.h>
+#include <string.h>
+#include "base/work.h"
+#include "base/wrep.h"
 #include "clients/kernel.h"
 
 #define TRANSFER_MS 300
@@ -34,8 +37,35 @@ void request_transfer(struct sim_node *node, void *unused)
 void request_evict(struct mount *m)
 {
 	sim_trace("revokes all handles");
-	m->evictions++;
 	wrep_evict(m->wrep);
+}
+
+static const struct wrep_work_ops *evict_ops;
+
+/* `--set eviction-ms=N` makes the applier late for it. */
+static void run_evict(struct wrep *w, struct wrep_work *work)
+{
+	struct mount *m = w->config.host_ctx;
+	const uint64_t late_ms = sim_setting("eviction-ms", 0);
+
+	if (late_ms)
+		sim_sleep(late_ms * SIM_MS);
+	evict_ops->run(w, work);
+	m->evictions_done++;
+}
+
+void clients_work_queued(const struct sim_node *node, struct wrep_work *work)
+{
+	static struct wrep_work_ops counting;
+	struct mount *m = node->clients;
+
+	if (strcmp(work->ops->name, "evict"))
+		return;
+	evict_ops = work->ops;
+	counting = *evict_ops;
+	counting.run = run_evict;
+	work->ops = &counting;
+	m->evictions_queued++;
 }
 
 void request_check_health(struct mount *m)

@@ -107,8 +107,9 @@ struct mount {
 	struct sim_node *node;
 	struct wrep *wrep;
 	enum mount_state state;
-	unsigned changing;  /* requests in a handler that may change something */
-	unsigned evictions; /* requests to revoke all handles */
+	unsigned changing; /* requests in a handler that may change something */
+	/* The applier's jobs that revoke all handles. */
+	unsigned evictions_queued, evictions_done;
 
 	struct inode top;
 	TAILQ_HEAD(, inode) inodes; /* least recently used first */

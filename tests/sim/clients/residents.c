@@ -23,7 +23,7 @@ static const struct process *settled[SIM_NODES_MAX]; /* the last resident that g
 struct resident {
 	struct connection connection;
 	struct stat database, notes; /* when they were opened */
-	unsigned evictions;	     /* of the mount, by then */
+	unsigned evictions_done;     /* on the mount, by then */
 	bool has_kept_waiting;	     /* it may have held a lock for too long */
 	bool may_have_journal;	     /* its last write failed, and had a rollback journal */
 };
@@ -46,7 +46,7 @@ static bool has_listed_cause(const struct resident *r, bool is_database)
 {
 	const struct sim_node *node = process_node();
 
-	if (!daemon_runs() || process_self()->mount->evictions != r->evictions ||
+	if (!daemon_runs() || process_self()->mount->evictions_queued != r->evictions_done ||
 	    node->flipped_since || node->failed_since)
 		return true;
 	return is_database && (r->has_kept_waiting || r->may_have_journal);
@@ -136,7 +136,7 @@ static void resident_main(void *arg)
 			       .synchronous = 2,
 			       .busy_timeout_ms = 100,
 			       .linger_ns = 300 * SIM_MS},
-		.evictions = process_self()->mount->evictions,
+		.evictions_done = process_self()->mount->evictions_done,
 	};
 	int fd;
 

@@ -94,6 +94,7 @@ void __wrap_wrep_queue_push(struct wrep_queue *q, struct wrep_work *work)
 	struct kept *kept = &kept_of[node->index];
 	struct wrep_work *earlier = kept->life == node->life ? kept->work : NULL;
 
+	clients_work_queued(node, work);
 	*kept = (struct kept){.life = node->life};
 	if (sim_planted("apply-out-of-order") && !earlier && work->index && !work->is_awaited &&
 	    sim_leader() != node && sim_in_trouble() && sim_one_in(20)) {

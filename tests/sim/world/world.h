@@ -202,6 +202,10 @@ void clients_node_stopped(struct sim_node *node);
 /* The node's fibers have ended, and its daemon's memory must not be used. Must not wait or call the product. */
 void clients_node_crashed(struct sim_node *node);
 
+/* A job is about to enter the queue of the node's applier. Does not switch. */
+struct wrep_work;
+void clients_work_queued(const struct sim_node *node, struct wrep_work *work);
+
 /* In a fiber of no node, once the faults have stopped, all nodes serve and one leads. Let the workloads end, show that
  * every kind of work makes progress, and check the history. Taking more than ten minutes is a finding. Afterwards the
  * world compares the nodes' replicated states and pages, and stops them in order. */
