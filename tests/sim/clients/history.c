@@ -114,6 +114,8 @@ static void check_generation_is_fresh(const struct generation *g, uint64_t opene
 {
 	const struct timeline *t = g->timeline;
 
+	if (process_walked_stale_at() > opened_at) /* docs/reference/consistency.md */
+		return;
 	for (const struct generation *later = t->newest; later != g; later = later->previous)
 		if (change_is_due(&later->change, opened_at))
 			change_missed(
@@ -272,6 +274,11 @@ static void check_version_is_fresh(const struct version *v, uint64_t began_at)
 
 void version_seen(struct version *v, uint64_t began_at)
 {
+	version_seen_under_lock(v, began_at, began_at);
+}
+
+void version_seen_under_lock(struct version *v, uint64_t began_at, uint64_t locked_at)
+{
 	const struct sim_node *node = process_node();
 	const struct version *seen = v;
 
@@ -287,7 +294,7 @@ void version_seen(struct version *v, uint64_t began_at)
 	if (v->next && is_before(v->next->seen_at[node->index], began_at))
 		sim_finding("%s: node %u shows version %u, but had shown the later version %u",
 			    path_of(v), node->index, seen->id, v->next->id);
-	check_version_is_fresh(v, began_at);
+	check_version_is_fresh(v, locked_at);
 	/* If the outcome stays unknown, its node shows the previous state again until it learns more (docs/reference/sqlite.md). */
 	while (v && is_early_on(v, node) && !sim_is_gentle())
 		v = v->parent;

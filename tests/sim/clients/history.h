@@ -104,6 +104,8 @@ void version_end(struct version *v, enum outcome outcome);
 struct version *version_find(int64_t id);
 /* A transaction that began at `began_at` has found `v`. With 0 the reader is allowed to be stale. */
 void version_seen(struct version *v, uint64_t began_at);
+/* The same under a lock from `locked_at`, which may be earlier. Other nodes' commits are due only as of that moment. */
+void version_seen_under_lock(struct version *v, uint64_t began_at, uint64_t locked_at);
 /* `v` must be durable by now. */
 void version_confirm(struct version *v);
 

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "clients/databases.h"
-#include "clients/freshness.h"
+#include "clients/history.h"
 #include "clients/kernel.h"
 #include "flocks.h"
 #include "leases.h"
@@ -239,7 +239,7 @@ int request_fresh(struct mount *m, int if_stale)
 		begin(&r, m, false);
 		rv = wrep_wait_fresh(m->wrep, &r.op);
 		if (rv == WREP_AGAIN && !if_stale)
-			freshness_excuse();
+			process_self()->walked_stale_at = history_now();
 		rv = end(&r, rv == WREP_AGAIN ? if_stale : rv);
 	} while (rv == WREP_AGAIN);
 	if (rv)

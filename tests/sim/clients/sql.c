@@ -299,12 +299,7 @@ static int read_version(struct connection *c, unsigned i, uint64_t began_at, str
 	/* An exclusive connection looks at the file only once. */
 	if (c->is_exclusive || c->opened_at < c->databases[i]->unspoiled_at[process_node()->index])
 		began_at = c->opened_at;
-	/* SQLite lets a connection share the SHARED lock of another one in its process, past the daemon's PENDING lock.
-	 * Strict reads do not see a shared read lock of the -shm either (docs/reference/consistency.md). */
-	if (process_has_had_threads() &&
-	    (c->databases[i]->modes != 1u << JOURNAL_WAL || sim_has_strict_reads()))
-		freshness_excuse();
-	version_seen(v, began_at);
+	version_seen_under_lock(v, began_at, sqlite_os_locked_at(t->path, began_at));
 	*out = v;
 	return SQLITE_OK;
 }

@@ -10,9 +10,11 @@
 #include <errno.h>
 #include <sqlite3.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "clients/history.h"
 #include "clients/sys.h"
 
 /* The world's fsync() calls this for a descriptor of an application. */
@@ -21,6 +23,78 @@ int clients_sync(int fd);
 int clients_sync(int fd)
 {
 	return sys_fsync(fd);
+}
+
+/* ---- shared locks ---- */
+
+/* Connections of one process share a read lock without a system call. The daemon then learns nothing of the later ones
+ * (docs/reference/consistency.md). So this keeps the calls of such processes that have begun a read. */
+
+#define PENDING_BYTE 0x40000000
+#define SHM_FIRST_READ_BYTE 123
+#define SHM_LAST_READ_BYTE 127
+
+/* A descriptor that was opened, or a read lock that was granted. */
+struct event {
+	struct event *earlier;
+	pid_t process;
+	int fd;
+	const void *thread;
+	char path[PATH_BYTES]; /* of the database */
+	bool is_shm;
+	uint64_t called_at, granted_at;
+};
+
+static struct event *opens, *read_locks; /* the newest first */
+
+static bool may_share_locks(void)
+{
+	return process_has_had_threads() && process_locks() != LOCKS_OFD;
+}
+
+static void note_open(int fd, const char *path)
+{
+	const size_t len = strlen(path), suffix = strlen("-shm");
+	struct event *e = sim_alloc(sizeof(*e));
+
+	*e = (struct event){.earlier = opens, .process = process_id(), .fd = fd};
+	e->is_shm = len > suffix && !strcmp(path + len - suffix, "-shm");
+	snprintf(e->path, sizeof(e->path), "%.*s", (int)(e->is_shm ? len - suffix : len), path);
+	opens = e;
+}
+
+static void note_read_lock(int fd, off_t byte, uint64_t called_at)
+{
+	const struct event *open = opens;
+	struct event *e;
+
+	while (open && (open->process != process_id() || open->fd != fd))
+		open = open->earlier;
+	if (!open || (open->is_shm ? byte < SHM_FIRST_READ_BYTE || byte > SHM_LAST_READ_BYTE
+				   : byte != PENDING_BYTE))
+		return;
+	e = sim_alloc(sizeof(*e));
+	*e = *open;
+	e->earlier = read_locks;
+	e->thread = thread_word();
+	e->called_at = called_at;
+	e->granted_at = history_now();
+	read_locks = e;
+}
+
+uint64_t sqlite_os_locked_at(const char *path, uint64_t began_at)
+{
+	for (const struct event *e = may_share_locks() ? read_locks : NULL; e; e = e->earlier) {
+		if (e->process != process_id() || strcmp(e->path, path))
+			continue;
+		/* In WAL mode only strict reads rely on the lock. */
+		if (e->is_shm && !sim_has_strict_reads())
+			break;
+		/* A -shm has several read locks. Another thread's newer one may have come after this read. */
+		if (!e->is_shm || e->thread == thread_word() || e->granted_at < began_at)
+			return e->called_at < began_at ? e->called_at : began_at;
+	}
+	return began_at;
 }
 
 /* ---- system calls ---- */
@@ -48,7 +122,11 @@ static int with_device(int rv, struct stat *st)
 
 static int os_open(const char *path, int flags, int mode)
 {
-	return (int)as_libc(sys_open(path + 1, flags, (mode_t)mode));
+	const int fd = sys_open(path + 1, flags, (mode_t)mode);
+
+	if (fd >= 0 && may_share_locks())
+		note_open(fd, path + 1);
+	return (int)as_libc(fd);
 }
 
 static int os_close(int fd)
@@ -85,8 +163,10 @@ static int os_ftruncate(int fd, off_t size)
 
 static int os_fcntl(int fd, int command, ...)
 {
+	const uint64_t called_at = history_now();
 	struct flock *lock;
 	va_list args;
+	int rv;
 
 	if (command != F_SETLK && command != F_GETLK)
 		return 0;
@@ -95,7 +175,10 @@ static int os_fcntl(int fd, int command, ...)
 	va_end(args);
 	if (process_locks() == LOCKS_OFD)
 		command = command == F_SETLK ? F_OFD_SETLK : F_OFD_GETLK;
-	return (int)as_libc(sys_lock(fd, command, lock));
+	rv = sys_lock(fd, command, lock);
+	if (!rv && command == F_SETLK && lock->l_type == F_RDLCK && may_share_locks())
+		note_read_lock(fd, lock->l_start, called_at);
+	return (int)as_libc(rv);
 }
 
 /* During truncate(2) the kernel keeps an outdated size, and SQLite may report damage (docs/reference/sqlite.md). Here it gets a plain

@@ -49,6 +49,8 @@ uint64_t *thread_word(void);
 /* Another thread of the calling process, which exits after its last thread. */
 void thread_start(void (*run)(void *arg), void *arg);
 bool process_has_had_threads(void); /* has it called thread_start()? */
+/* With --reads=strict, the last moment (history.h) when a stale node answered its way to a database that it had locked; or 0. */
+uint64_t process_walked_stale_at(void);
 /* SIGKILL for the calling process. */
 _Noreturn void process_die(void);
 /* Sleeps; a kill ends the sleep and the thread. */
