@@ -13,6 +13,8 @@
 #define PUBLISHED "published"
 
 static struct timeline published;
+/* A rename of the replicated lock file has an unknown outcome. It may yet publish what the next program writes there. */
+static bool lock_is_in_doubt;
 
 static struct bytes content_of(unsigned serial)
 {
@@ -23,21 +25,25 @@ static int publish(void)
 {
 	struct generation *g = generation_begin(&published, false);
 	struct bytes content = content_of(g->serial);
+	const bool locks = sim_one_in(3) && !lock_is_in_doubt;
 	char temporary[PATH_BYTES];
 	int rv;
 
-	if (sim_one_in(3))
+	if (locks)
 		snprintf(temporary, sizeof(temporary), PUBLISHED ".lock");
 	else
 		snprintf(temporary, sizeof(temporary), PUBLISHED ".%u", g->serial);
 	rv = copy_file(temporary, content, NULL);
 	if (!rv) {
 		g->outcome = OUTCOME_UNKNOWN;
+		lock_is_in_doubt |= locks && sim_has_cluster_locks();
 		/* A program retries a rename that was refused, with the same temporary file. */
 		for (unsigned tries = 3;
 		     (rv = sys_rename(temporary, published.path, 0)) == -EROFS && --tries;)
 			process_sleep(sim_below(300 * SIM_MS));
 		generation_end(g, outcome_of_errno(rv));
+		if (locks && g->outcome != OUTCOME_UNKNOWN)
+			lock_is_in_doubt = false;
 	}
 	if (rv)
 		sys_unlink(temporary);

@@ -20,10 +20,13 @@ static int take_turn(struct connection *c)
 {
 	const bool was_undisturbed = sim_node_is_undisturbed(process_node());
 	int rc = c->db ? SQLITE_OK : connection_open(c);
+	const bool writes = !rc && !sim_one_in(4);
+	/* With --reads=eventual, the last turn's commit can arrive while the writer waits for its lock. */
+	const bool may_be_outdated = writes && !sim_node_reads_fresh(process_node());
 
 	if (!rc)
-		rc = sim_one_in(4) ? connection_read(c, false) : connection_write(c);
-	if (rc == SQLITE_BUSY && was_undisturbed && !sim_has_sickness())
+		rc = writes ? connection_write(c) : connection_read(c, false);
+	if (rc == SQLITE_BUSY && was_undisturbed && !sim_has_sickness() && !may_be_outdated)
 		expect_no_error(baton.timeline.path, "it is locked, although nobody else uses it");
 	if (!rc)
 		sim_count("transactions in turn without a busy timeout");
