@@ -25,6 +25,7 @@
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/local.h"
 #include "db/local_lock.h"
 #include "db/spool.h"
 #include "db/table.h"
@@ -565,6 +566,13 @@ static bool is_exclusive(const struct wrep_delivery *d)
 	return d->req && (((struct wrep_proposal *)d->req)->open_flags & O_EXCL);
 }
 
+static bool opens_like_sqlite(const struct wrep_delivery *d)
+{
+	const int flags = d->req ? ((struct wrep_proposal *)d->req)->open_flags : 0;
+
+	return (flags & O_ACCMODE) == O_RDWR && !wrep_opens_as_copier(flags);
+}
+
 static int deliver_create(struct wrep_delivery *d, struct wrep_db *none)
 {
 	struct wrep_name_effect effect;
@@ -577,7 +585,7 @@ static int deliver_create(struct wrep_delivery *d, struct wrep_db *none)
 		if (db && (!d->e.link.target ||
 			   !wrep_db_make_link(db, d->e.link.target, d->e.link.bytes))) {
 			wrep_state_attach(d->w->state, d->at.index, &db->state);
-			wrep_delegation_created(d->w, db->id, d->req);
+			wrep_delegation_created(d->w, db->id, d->req, opens_like_sqlite(d));
 			wrep_create_queue(db, d->buf, d->req);
 			return 0;
 		}

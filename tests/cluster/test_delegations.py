@@ -5,6 +5,7 @@ The tests share one cluster. The rules themselves are tested in tests/unit/test_
 
 import re
 import subprocess
+import time
 
 import pytest
 from harness import (
@@ -124,6 +125,33 @@ def test_open_does_not_overtake_the_opening_of_the_fence(cluster, db, mode):
     with idle, writer:
         writer.receive()
     assert cluster.wait_same(db, VALUE) == "1"
+
+
+def test_programs_that_start_together_switch_a_new_database_to_wal(cluster, db):
+    """SQLite does not retry that PRAGMA. The manual excuses it only if the creator commits late."""
+    wal, patience_s = "PRAGMA journal_mode=WAL", 0.49
+    first, *others = connections = [Connection(node, db, busy_ms=60000) for node in cluster.nodes]
+    began = time.monotonic()
+    first.execute("SELECT 1")
+    for connection in others:
+        connection.send(wal)
+    time.sleep(0.1)  # a head start for the others, which the result must not depend on
+    first.send(wal)
+    refused = []
+    for connection in connections:
+        try:
+            assert connection.receive() == [("wal",)]
+        except SqlError as error:
+            assert error.code == LOCKED
+            refused.append(connection)
+    assert not refused or time.monotonic() - began >= patience_s
+    for connection in refused:
+        until("its retry succeeds", lambda c=connection: not is_refused(c, wal))
+    for connection in connections:
+        with connection:
+            connection.execute("CREATE TABLE IF NOT EXISTS t(x)")
+            connection.execute("INSERT INTO t VALUES(1)")
+    assert cluster.wait_same(db, "SELECT count(*) FROM t") == "3"
 
 
 def test_open_transactions_on_three_nodes_commit_side_by_side(cluster, db):

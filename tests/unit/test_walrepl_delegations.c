@@ -584,11 +584,48 @@ static void creator_keeps_it_although_another_node_opens_first(void **state)
 	begin_open(&nodes[3], 1);
 	wait_ms(20);
 	assert_false(finish_open(&nodes[3], 1));
-	wrep_claims_created(&nodes[2].claims, 1);
+	wrep_claims_created(&nodes[2].claims, 1, false);
 	open_now(2, 1);
 	wait_ms(200);
 	assert_true(finish_open(&nodes[3], 1));
 	assert_true(holds(2, 1) && !holds(3, 1) && waits_for(&nodes[2], 1, 3));
+}
+
+/* Node 2 creates the file as SQLite does, and node 3 begins to open it before the creator's own open. */
+static void create_and_race(uint64_t file)
+{
+	wrep_table_created(&table, file);
+	wrep_claims_created(&nodes[2].claims, file, true);
+	begin_open(&nodes[3], file);
+	wait_ms(20);
+	open_now(2, file);
+	wait_ms(20);
+	assert_false(finish_open(&nodes[3], file));
+}
+
+static void opens_wait_for_the_creators_first_commit_or_close(void **state)
+{
+	begin(TIMEOUT_MS);
+	create_and_race(1);
+	try_to_write(&nodes[2], 1);
+	wait_ms(20);
+	assert_true(finish_open(&nodes[3], 1) && holds(2, 1));
+	assert_true(nodes[3].claims.delivered >= last_commit[1]);
+
+	create_and_race(2);
+	begin_open(&nodes[1], 2); /* a lone opener would wait for the delegation too */
+	close_file(&nodes[2], 2);
+	wait_ms(20);
+	assert_true(finish_open(&nodes[3], 2));
+}
+
+static void idle_creator_delays_opens_only_briefly(void **state)
+{
+	begin(TIMEOUT_MS);
+	create_and_race(1);
+	wait_ms(TIMEOUT_MS / 4);
+	assert_true(finish_open(&nodes[3], 1) && waits_for(&nodes[2], 1, 3));
+	assert_int_equal(nodes[3].claims.opens_given_up, 0);
 }
 
 static void malformed_messages_are_refused(void **state)
@@ -639,6 +676,8 @@ int main(void)
 		cmocka_unit_test_teardown(holder_waits_for_a_reader_that_no_leader_has_told_of,
 					  end),
 		cmocka_unit_test_teardown(creator_keeps_it_although_another_node_opens_first, end),
+		cmocka_unit_test_teardown(opens_wait_for_the_creators_first_commit_or_close, end),
+		cmocka_unit_test_teardown(idle_creator_delays_opens_only_briefly, end),
 		cmocka_unit_test(malformed_messages_are_refused),
 	};
 

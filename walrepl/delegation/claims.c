@@ -208,6 +208,7 @@ static unsigned turn_keeps_ms(const struct turn *t, bool is_writing, uint64_t no
 #define RECHECK_MS 200 /* until the leader has acknowledged a report, mostly */
 #define CLOSING_MS \
 	100 /* from a close until the kernel reports it, unless the descriptor was not the last */
+#define FIRST_COMMIT_MAX_MS 500 /* for which a creator delays the opens of other nodes */
 #define COMMITTED_MS \
 	100 /* a writer may wait for its readers, with its lock, for so long after a commit */
 #define RENEW_MS 100   /* from a recall to its first renewal, and between two */
@@ -224,6 +225,7 @@ struct wrep_claim {
 	unsigned use;	  /* WREP_USE_* of all opens since the file was last unused */
 	uint64_t unused_ms, granted_ms;
 	uint64_t closing_until_ms;
+	uint64_t first_commit_until_ms; /* its creator's first commit is expected by then; 0: not */
 	unsigned doubts; /* commits of this node that have timed out, and may still take effect */
 	/* An open waits until then; 0: none does. It needs an answer to report `open_seq`, and then `index`. */
 	uint64_t open_until_ms, open_seq;
@@ -292,6 +294,7 @@ static void enter(struct wrep_claims *c, struct wrep_claim *claim, enum wrep_cla
 	assert(state != WREP_CLAIM_NONE || (claim->state != WREP_CLAIM_NONE && c->held > 0));
 	c->held += (unsigned)((state != WREP_CLAIM_NONE) - (claim->state != WREP_CLAIM_NONE));
 	claim->state = state;
+	claim->first_commit_until_ms = 0;
 	if (state == WREP_CLAIM_HELD) {
 		c->grants++;
 		claim->unused_ms = c->now_ms;
@@ -310,9 +313,11 @@ static bool is_used(const struct wrep_claim *claim)
 	return claim->opening || claim->open;
 }
 
+/* A creator's open is reported in advance, because a second report would confirm the opens of other nodes. */
 static uint8_t flags_of(const struct wrep_claims *c, const struct wrep_claim *claim)
 {
-	const bool is_open = is_used(claim) && (claim->use & WREP_USE_DATABASE);
+	const bool is_open = (is_used(claim) && (claim->use & WREP_USE_DATABASE)) ||
+			     claim->first_commit_until_ms;
 	const bool may_hold = c->may_hold && !claim->is_behind;
 	const bool is_writable = is_open && may_hold && (claim->use & WREP_USE_WRITABLE);
 	const bool holds = claim->state != WREP_CLAIM_NONE;
@@ -371,11 +376,15 @@ static void settle(struct wrep_claims *c, struct wrep_claim *claim)
 	assert(claim->state != WREP_CLAIM_NONE || !(claim->is_recalled || claim->is_shared));
 	assert(!claim->is_contested || c->contested > 0);
 	assert(claim->reader_count <= 0 || claim->readers);
+	if (claim->first_commit_until_ms <= c->now_ms)
+		claim->first_commit_until_ms = 0;
 	if (flags_of(c, claim) != claim->reported ||
-	    (claim->owes_report && claim->closing_until_ms <= c->now_ms))
+	    (claim->owes_report && claim->closing_until_ms <= c->now_ms &&
+	     !claim->first_commit_until_ms))
 		report(c, claim, 0);
-	if (claim->owes_report)
+	if (claim->owes_report && claim->closing_until_ms > c->now_ms)
 		note_due(c, claim->closing_until_ms);
+	note_due(c, claim->first_commit_until_ms);
 	c->contested += (unsigned)(is_contested - claim->is_contested);
 	claim->is_contested = is_contested;
 	if (awaits_index(claim) && claim->index > c->delivered &&
@@ -482,12 +491,13 @@ void wrep_claims_closed(struct wrep_claims *c, uint64_t id)
 
 	assert(claim && claim->open > 0);
 	claim->open--;
-	claim->closing_until_ms = 0;
+	claim->closing_until_ms = claim->first_commit_until_ms = 0;
 	settle_use(c, claim);
 }
 
-/* No other node can open the file before this one has confirmed it. */
-void wrep_claims_created(struct wrep_claims *c, uint64_t id)
+/* No other node can open the file before this one has confirmed it. Such an open may hold the kernel's lock on its directory,
+ * so the delay stays below a quarter of `timeout_ms`, after which a wait for that lock makes a node stale. */
+void wrep_claims_created(struct wrep_claims *c, uint64_t id, bool expects_commit)
 {
 	struct wrep_claim *claim = find_or_add(c, id);
 
@@ -495,6 +505,9 @@ void wrep_claims_created(struct wrep_claims *c, uint64_t id)
 	enter(c, claim, WREP_CLAIM_HELD);
 	claim->reader_count = 0;
 	claim->use |= WREP_USE_WRITABLE;
+	if (expects_commit)
+		claim->first_commit_until_ms =
+			c->now_ms + lesser(c->timeout_ms / 8, FIRST_COMMIT_MAX_MS);
 	settle(c, claim);
 }
 
@@ -515,12 +528,18 @@ void wrep_claims_wish(struct wrep_claims *c, uint64_t id, enum wrep_wish wish)
 bool wrep_claims_committed(struct wrep_claims *c, uint64_t id)
 {
 	struct wrep_claim *claim = find(c, id);
+	bool is_recalled;
 
 	if (!claim)
 		return false;
 	turn_committed(&claim->turn, c->now_ms);
 	claim->unused_ms = c->now_ms;
-	return claim->is_recalled;
+	is_recalled = claim->is_recalled;
+	if (claim->first_commit_until_ms) {
+		claim->first_commit_until_ms = 0;
+		settle(c, claim);
+	}
+	return is_recalled;
 }
 
 void wrep_claims_doubt(struct wrep_claims *c, uint64_t id, bool begins)

@@ -92,7 +92,9 @@ void wrep_claims_opened(struct wrep_claims *c, uint64_t id, unsigned use, bool i
 void wrep_claims_closing(struct wrep_claims *c, uint64_t id);
 void wrep_claims_closed(struct wrep_claims *c, uint64_t id);
 
-void wrep_claims_created(struct wrep_claims *c, uint64_t id); /* by this node */
+/* This node has created the file. With `expects_commit`, it delays the opens of other nodes until its first commit or last
+ * close, or for a short time. SQLite's busy timeout does not cover a `PRAGMA journal_mode` that has read the empty file. */
+void wrep_claims_created(struct wrep_claims *c, uint64_t id, bool expects_commit);
 void wrep_claims_wish(struct wrep_claims *c, uint64_t id, enum wrep_wish wish);
 /* A transaction of this node was delivered. True: the delegation is recalled. */
 bool wrep_claims_committed(struct wrep_claims *c, uint64_t id);

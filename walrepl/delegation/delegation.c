@@ -734,14 +734,14 @@ void wrep_delegation_closed(struct wrep *w, uint64_t id)
 	leave(w, d);
 }
 
-void wrep_delegation_created(struct wrep *w, uint64_t id, bool is_own)
+void wrep_delegation_created(struct wrep *w, uint64_t id, bool is_own, bool like_sqlite)
 {
 	struct wrep_delegations *d = w->delegations;
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
 
 	enter(w, d);
 	if (is_own && d->claims.may_hold)
-		wrep_claims_created(&d->claims, id);
+		wrep_claims_created(&d->claims, id, like_sqlite && d->delegates);
 	/* A single node that replays its log has no creator to wait for. */
 	if (d->sessions.term && (is_own || rlog_contacts(w->log, members) > 1))
 		wrep_table_created(&d->table, id);

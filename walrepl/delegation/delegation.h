@@ -44,8 +44,8 @@ bool wrep_delegation_open_waits(const struct wrep *w, uint64_t id);
 void wrep_delegation_opened(struct wrep *w, uint64_t id, unsigned use, bool is_first);
 void wrep_delegation_closing(struct wrep *w, uint64_t id);
 void wrep_delegation_closed(struct wrep *w, uint64_t id);
-/* Its CREATE has been delivered. `is_own`: an application here waits for it. */
-void wrep_delegation_created(struct wrep *w, uint64_t id, bool is_own);
+/* Its CREATE has been delivered. `is_own`: an application here waits for it. `like_sqlite`: that one opens it as SQLite does. */
+void wrep_delegation_created(struct wrep *w, uint64_t id, bool is_own, bool like_sqlite);
 void wrep_delegation_wish(struct wrep *w, uint64_t id, enum wrep_wish wish);
 bool wrep_delegation_committed(struct wrep *w, uint64_t id);
 void wrep_delegation_doubt(struct wrep *w, uint64_t id, bool begins);
