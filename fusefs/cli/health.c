@@ -205,6 +205,24 @@ bool fsd_secrets_conflict(json_t *quorum, char line[FSD_SHOWN_SIZE])
 	return true;
 }
 
+/* Appends a warning, and fails nothing: the remedy is to restart the nodes one at a time, which waits for this check to pass. */
+static void warn_of_other_locks(json_t *quorum, char line[FSD_SHOWN_SIZE])
+{
+	json_t *addresses = json_object_get(quorum, "other_locks");
+	const char *first = json_string_value(json_array_get(addresses, 0));
+	const size_t length = strlen(line);
+	char address[FSD_SHOWN_SIZE], more[32] = "";
+
+	if (!first)
+		return;
+	if (json_array_size(addresses) > 1)
+		snprintf(more, sizeof(more), " and %zu more", json_array_size(addresses) - 1);
+	snprintf(line + length, FSD_SHOWN_SIZE - length,
+		 "; WARNING: --locks differs on %.300s%s, so programs on two nodes can hold the "
+		 "same lock: mount all nodes with the same mode",
+		 fsd_shown(first, address), more);
+}
+
 enum fsd_health fsd_health_of_quorum(json_t *quorum, char line[FSD_SHOWN_SIZE])
 {
 	json_t *unhealthy = json_object_get(quorum, "unhealthy"), *member;
@@ -235,6 +253,7 @@ enum fsd_health fsd_health_of_quorum(json_t *quorum, char line[FSD_SHOWN_SIZE])
 	if (voters <= needed && length < FSD_SHOWN_SIZE)
 		snprintf(line + length, FSD_SHOWN_SIZE - length,
 			 "; a cluster needs three voters to survive a failure");
+	warn_of_other_locks(quorum, line);
 	return healthy > needed ? FSD_HEALTHY : FSD_AT_RISK;
 }
 

@@ -26,7 +26,7 @@ enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE]);
 /* Is the node stale for a reason that no operator has chosen? Then `line` gets it. */
 bool fsd_status_is_stale(json_t *status, char line[FSD_SHOWN_SIZE]);
 /* Judges the daemon's answer to "quorum" (daemon/control.c): FSD_HEALTHY, or FSD_AT_RISK if the next failure would stop
- * writes. `line` gets the counts and the causes, for people. */
+ * writes. `line` gets the counts and the causes, for people, and a warning if the members differ in --locks. */
 enum fsd_health fsd_health_of_quorum(json_t *quorum, char line[FSD_SHOWN_SIZE]);
 /* From the same answer: would the end of a rotation split the cluster? Then `line` gets the cause and the remedy. */
 bool fsd_secrets_conflict(json_t *quorum, char line[FSD_SHOWN_SIZE]);

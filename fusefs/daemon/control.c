@@ -166,11 +166,28 @@ static json_t *secret_conflict(const struct rlog_status *status,
 	return addresses;
 }
 
+/* The members that have answered with the other --locks mode than this node's. */
+static json_t *other_locks(const struct fsd *fs, const struct rlog_status *status,
+			   const struct fsd_member_state *states)
+{
+	json_t *addresses = json_array();
+
+	for (unsigned i = 0; i < status->member_count; i++) {
+		const bool is_cluster = states[i].bits & FSD_HAS_CLUSTER_LOCKS;
+
+		if (states[i].replied && is_cluster != fs->cluster_locks)
+			json_array_append_new(addresses,
+					      fsd_bytes_json(status->members[i].address));
+	}
+	return addresses;
+}
+
 /* Asks every voter, and returns a new object, or NULL when out of memory:
  *
  *   {"voters": 3, "needed": 2, "index": 17, "unhealthy": [{"node": "...", "address": "...", "connected": true, "why": "..."}]}
  *
  * "secret_conflict" also lists the addresses of members whose new secrets differ during a rotation, or none.
+ * "other_locks" lists those of the members that have the other --locks mode.
  *
  * A healthy voter has stored the Raft log up to "index". That is `index`, or the current commit index if `index` is 0. On a
  * busy cluster a voter is always a little behind, so a caller asks again with the "index" of the first answer.
@@ -206,9 +223,10 @@ static json_t *quorum_answer(struct fsd *fs, uint64_t index)
 							fsd_bytes_json(m->address), "connected",
 							(int)m->connected, "why", why[i]));
 	}
-	return json_pack("{s:i, s:i, s:o, s:o, s:o}", "voters", voters, "needed", voters / 2 + 1,
-			 "index", fsd_number_json(index), "unhealthy", unhealthy, "secret_conflict",
-			 secret_conflict(&status, states));
+	return json_pack("{s:i, s:i, s:o, s:o, s:o, s:o}", "voters", voters, "needed",
+			 voters / 2 + 1, "index", fsd_number_json(index), "unhealthy", unhealthy,
+			 "secret_conflict", secret_conflict(&status, states), "other_locks",
+			 other_locks(fs, &status, states));
 }
 
 /* ---- commands ----------------------------------------------------------------------------------- */

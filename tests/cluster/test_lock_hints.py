@@ -133,7 +133,16 @@ def test_members_with_the_other_mode_are_reported_until_they_agree(three):
         odd.options = [*options, *more]
         odd.start()
 
+    def cluster_check(node):
+        def passes():
+            result = run([PROGRAM, "status", node.mnt, "--check=cluster"])
+            return result.code == 0 and result.out
+
+        return until("the check passes, so that a change of mode can continue with the next node", passes)
+
     remount("--locks=cluster")
+    assert f"WARNING: --locks differs on {odd.address}, so programs" in cluster_check(usual)
+    assert " and 1 more, so programs on two nodes can hold the same lock" in cluster_check(odd)
     until("both sides know", lambda: [len(node.status()["locks"]["differs_on"]) for node in (odd, usual)] == [2, 1])
     assert usual.log_text().count("another has --locks=cluster") == 1
     assert f"WARNING: {odd.address} has the other --locks mode" in run([PROGRAM, "status", usual.mnt]).out
@@ -143,3 +152,4 @@ def test_members_with_the_other_mode_are_reported_until_they_agree(three):
     ]
     remount()
     until("all agree", lambda: not any(node.status()["locks"]["differs_on"] for node in three.nodes))
+    assert "WARNING" not in cluster_check(usual)
