@@ -20,7 +20,7 @@
 
 #define EXIT_DAMAGED 6 /* as `status --check` */
 #define PAUSE_MS 200
-#define PATIENCE 100 /* pauses, for one node */
+#define PATIENCE_MS 20000 /* for all failed questions to one node */
 #define STUCK_MAX 60 /* answers without progress, half a second each */
 #define NAMES_BYTES 3500 /* in one request, which the daemon limits to 4,096 */
 
@@ -68,20 +68,21 @@ static json_t *ask(struct verify *v, const char *node, size_t k, uint64_t page)
 }
 
 /* All pages of the k-th file on one node: the last answer, or NULL. A node that repairs what was found cannot be asked for
- * a moment: `*patience` is for that. */
-static json_t *read_all(struct verify *v, const char *node, size_t k, int *patience)
+ * a moment: `*patience_ms` is for that. */
+static json_t *read_all(struct verify *v, const char *node, size_t k, int64_t *patience_ms)
 {
 	const uint64_t size = fsd_number_of(json_array_get(v->sizes, k));
 	uint64_t page = 1, next, pages;
 	int stuck = 0;
 
 	for (;;) {
+		const uint64_t asked_ms = rlog_clock_ms();
 		json_t *answer = ask(v, node, k, page);
 
 		next = fsd_number_of(json_object_get(answer, "page"));
-		if (json_object_get(answer, "fails") && *patience > 0) {
-			*patience -= 1;
+		if (json_object_get(answer, "fails") && *patience_ms > 0) {
 			usleep(PAUSE_MS * 1000);
+			*patience_ms -= (int64_t)(rlog_clock_ms() - asked_ms);
 			next = page;
 		} else if (next == page && ++stuck > STUCK_MAX) {
 			json_object_set_new(answer, "fails",
@@ -165,10 +166,11 @@ static void print_line(struct verify *v, json_t *line, json_t *answer)
 }
 
 /* False: the daemon here does not answer any more. */
-static bool verify_one(struct verify *v, json_t *member, size_t k, int *patience)
+static bool verify_one(struct verify *v, json_t *member, size_t k, int64_t *patience_ms)
 {
 	const char *node = json_string_value(json_object_get(member, "node"));
-	json_t *name = json_array_get(v->names, k), *answer = read_all(v, node, k, patience), *line;
+	json_t *name = json_array_get(v->names, k), *line;
+	json_t *answer = read_all(v, node, k, patience_ms);
 
 	v->progress.passed += fsd_number_of(json_array_get(v->sizes, k));
 	fsd_progress_show(&v->progress, 0);
@@ -228,10 +230,10 @@ static bool verify_all(struct verify *v, json_t *status)
 	fsd_progress_begin(&v->progress, "verifying", bytes * json_array_size(members), NULL);
 	for (size_t i = 0; i < json_array_size(members); i++) {
 		json_t *member = json_array_get(members, i);
-		int patience = json_is_true(json_object_get(member, "connected")) ? PATIENCE : 0;
+		int64_t patience_ms = fsd_client_flag(member, "connected") ? PATIENCE_MS : 0;
 
 		for (size_t k = 0; k < json_array_size(v->names); k++)
-			if (!verify_one(v, member, k, &patience))
+			if (!verify_one(v, member, k, &patience_ms))
 				return false;
 	}
 	return true;

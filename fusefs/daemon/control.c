@@ -488,9 +488,47 @@ static json_t *answer_voters(struct fsd *fs, int wanted)
 	}
 }
 
-/* Some pages of one file: whoever asks goes on with what the answer says. */
-static json_t *verify_pages(struct wrep_verifier *by, const json_t *name_json, uint32_t page)
+static bool is_in_transfer(struct fsd *fs)
 {
+	struct wrep_health health;
+
+	wrep_health(fs->wrep, &health);
+	return health.state == WREP_FETCHING;
+}
+
+/* A new node knows no member but the leader until its first snapshot transfer has ended. It accepts the others' connections,
+ * but sends them neither answers nor its profile. */
+static bool is_catching_up(struct fsd *fs, const struct rlog_member *member)
+{
+	struct fsd_member_state state;
+
+	if (member->id == fs->daemon->identity.node)
+		fsd_own_state(fs, &state);
+	else
+		fsd_ask_states(fs->daemon->questions, member, 1, &state);
+	return state.replied ? state.bits & FSD_IS_CATCHING_UP
+			     : member->connected && !member->profile.format_reads;
+}
+
+static json_t *verify_too_early(const char *address)
+{
+	char line[RLOG_ERRMSG_SIZE];
+
+	snprintf(line, sizeof(line),
+		 "the node at %.128s is catching up, as in a snapshot transfer: run verify again "
+		 "when 'dqlitefs wait' succeeds there",
+		 address);
+	return json_pack("{s:o}", "fails", fsd_bytes_json(line));
+}
+
+/* Some pages of one file: whoever asks goes on with what the answer says.
+ *
+ * A node in a snapshot transfer refuses the stream, or has pages that it cannot check yet. During its own transfer this node
+ * knows few names, so a file that it does not find need not be gone. */
+static json_t *verify_pages(struct fsd *fs, struct wrep_verifier *by, const json_t *name_json,
+			    uint32_t page)
+{
+	const bool was_in_transfer = is_in_transfer(fs);
 	struct wrep_verified v = {.page = page};
 	char reason[RLOG_ERRMSG_SIZE], *name = fsd_bytes_of(name_json);
 	int rv;
@@ -499,8 +537,12 @@ static json_t *verify_pages(struct wrep_verifier *by, const json_t *name_json, u
 		return error_answer("not a request");
 	rv = wrep_verify_pages(by, name, &v, reason);
 	free(name);
+	if (rv && (was_in_transfer || is_in_transfer(fs)))
+		return verify_too_early(fs->daemon->identity.address);
 	if (rv == -ENOENT)
 		return json_pack("{s:b}", "gone", 1);
+	if ((rv || v.page == page) && is_catching_up(fs, by->node))
+		return verify_too_early(by->node->address);
 	if (rv)
 		return json_pack("{s:o}", "fails",
 				 fsd_bytes_json(reason[0] ? reason : strerror(-rv)));
@@ -533,12 +575,12 @@ static json_t *answer_verify(struct fsd *fs, const char *node, const json_t *req
 	by.node = find_member(&status, node);
 	if (!by.node)
 		return no_member(node);
-	first = last = verify_pages(&by, json_object_get(request, "name"), (uint32_t)page);
+	first = last = verify_pages(fs, &by, json_object_get(request, "name"), (uint32_t)page);
 	more = json_array();
 	for (size_t i = 0;
 	     i < json_array_size(names) && may_verify_next(last) && rlog_clock_ms() < until_ms;
 	     i++) {
-		last = verify_pages(&by, json_array_get(names, i), 1);
+		last = verify_pages(fs, &by, json_array_get(names, i), 1);
 		if (json_array_append_new(more, last))
 			break;
 	}

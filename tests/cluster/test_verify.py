@@ -2,11 +2,12 @@
 
 import json
 
-from harness import PROGRAM, Cluster, flip, run, sql, until
+from harness import PROGRAM, Cluster, Connection, flip, run, sql, until
+from test_open_during_transfer import BUSY_MS, OPTIONS, away, wait_serving, write
 
 
 def verify(node, *options):
-    return run([PROGRAM, "verify", str(node.mnt), *options], timeout=60)
+    return run([PROGRAM, "verify", str(node.mnt), *options], timeout=120)
 
 
 def test_verify_reads_all_nodes_and_tells_what_is_damaged(workspace, db):
@@ -36,3 +37,26 @@ def test_verify_reads_all_nodes_and_tells_what_is_damaged(workspace, db):
     result = verify(leader)
     assert result.code == 1 and result.out.count("not read: cannot reach") == 3, result
     assert run([PROGRAM, "verify"]).code == 2
+    other.stop()
+    other.start()  # it has now never heard the victim's format level
+    until("it serves", lambda: other.status()["state"] == "serving", 60)
+    result = verify(other)
+    assert result.code == 1 and "older version" not in result.out, result
+    assert result.out.count(f"not read: the node at {victim.address} is down, unreachable or still joining") == 3, result
+
+
+def test_verify_names_a_snapshot_transfer_and_succeeds_after_it(workspace, db):
+    cluster = Cluster(workspace, options=OPTIONS).start()
+    leader, node = cluster.wait_leader(), cluster.followers()[0]
+    write(leader, db, "CREATE TABLE t(a)")
+    with Connection(node, db, BUSY_MS, timeout=90) as reader:  # it keeps the transfer from ending
+        reader.execute("BEGIN")
+        reader.execute("SELECT * FROM t")
+        with away(node, leader) as seen:
+            write(leader, db, "INSERT INTO t VALUES(1)")
+        until("the transfer waits for the reader", lambda: "waits for an application" in seen.text(), 120)
+        result = verify(leader)
+        assert result.code == 1 and f"not read: the node at {node.address} is catching up" in result.out, result
+        reader.execute("COMMIT")
+    wait_serving(node, seen)
+    until("all copies are read", lambda: verify(leader).code == 0, 60)
