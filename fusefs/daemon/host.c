@@ -252,15 +252,14 @@ static enum wrep_hold hold_of(void *ctx, pid_t tid, struct wrep_file *file)
 	return hold;
 }
 
-static bool has_write_lock(void *ctx, pid_t tid, struct wrep_file *file,
-			   const struct wrep_bytes *bytes)
+static bool has_write_lock(void *ctx, pid_t tid, uint64_t number, const struct wrep_bytes *bytes)
 {
 	struct fsd *fs = ctx;
-	const struct fsd_locked_file locked = locked_file(fs, file);
+	const struct fsd_locked_file locked = {fsd_place_device(fs->place), number};
 	const pid_t process = tid ? fsd_process_of(tid) : 0;
 
 	if (fs->cluster_locks)
-		return wrep_locks_has_write_lock(fs->wrep, locked.number, process, bytes);
+		return wrep_locks_has_write_lock(fs->wrep, number, process, bytes);
 	return tid && process != getpid() && fsd_has_write_lock(&locked, tid, bytes);
 }
 

@@ -236,7 +236,7 @@ static enum wrep_hold host_hold_of(void *ctx, pid_t tid, struct wrep_file *file)
 	return tid == locker ? WREP_HOLD_POSIX : WREP_HOLD_OPEN;
 }
 
-static bool host_has_write_lock(void *ctx, pid_t tid, struct wrep_file *file,
+static bool host_has_write_lock(void *ctx, pid_t tid, uint64_t number,
 				const struct wrep_bytes *bytes)
 {
 	return false;

@@ -109,6 +109,23 @@ static void of_several_owners_the_known_one_is_named_while_it_has_a_lock(void **
 	end(pids[COUNT - 1]);
 }
 
+static void write_lock_counts_for_its_process_and_its_bytes_only(void **state)
+{
+	const struct wrep_bytes bytes = {BYTE, BYTE + 1}, others = {BYTE + 2, BYTE + 3};
+	const pid_t writer = start_holder(F_WRLCK, BYTE + 1, 1);
+	const pid_t reader = start_holder(F_RDLCK, BYTE, 1);
+
+	assert_true(fsd_has_write_lock(&file, writer, &bytes));
+	assert_false(fsd_has_write_lock(&file, writer, &others));
+	assert_false(fsd_has_write_lock(&file, reader, &bytes));
+	end(writer);
+	end(reader);
+	assert_false(fsd_has_write_lock(&file, writer, &bytes));
+	assert_int_equal(flock(fd, LOCK_EX), 0);
+	assert_false(fsd_has_write_lock(&file, getpid(), &bytes));
+	assert_int_equal(flock(fd, LOCK_UN), 0);
+}
+
 static void lock_of_the_whole_file_is_a_mutex(void **state)
 {
 	pid_t pid = start_holder(F_WRLCK, 0, 0);
@@ -185,6 +202,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(holder_of_a_write_lock_on_the_byte_is_found),
 		cmocka_unit_test(of_several_owners_the_known_one_is_named_while_it_has_a_lock),
+		cmocka_unit_test(write_lock_counts_for_its_process_and_its_bytes_only),
 		cmocka_unit_test(lock_of_the_whole_file_is_a_mutex),
 		cmocka_unit_test(ofd_lock_has_a_holder_without_a_process),
 		cmocka_unit_test(read_lock_is_none),

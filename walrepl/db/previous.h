@@ -18,7 +18,7 @@ void wrep_previous_free(struct wrep *w); /* no other thread is left */
 /* `f`, which may be NULL, ceases to be the database of its name. db->opens still counts its handles. */
 void wrep_previous_add(struct wrep_db *db, struct wrep_file *f) REQUIRES(db->lock);
 /* An application has closed a handle of `f`, which may be any database file. */
-void wrep_previous_release(struct wrep_file *f) REQUIRES(f->db->lock);
+void wrep_previous_release(const struct wrep_file *f) REQUIRES(f->db->lock);
 
 /* Is the process of thread `tid` in a write transaction on a previous database of this one's name? False if the host
  * cannot tell. */

@@ -82,9 +82,9 @@ struct wrep_host {
 			 pid_t known, char out[WREP_PROCESS_SIZE]);
 	/* What the process of thread `tid`, which is not 0, has of the mounted file. [as process_of] */
 	enum wrep_hold (*hold_of)(void *ctx, pid_t tid, struct wrep_file *file);
-	/* Does the process of thread `tid` hold a write lock of fcntl on one of these bytes of the mounted file? False for the
-	 * daemon, and where that is not to be found out. `tid` may be 0. [as process_of] */
-	bool (*has_write_lock)(void *ctx, pid_t tid, struct wrep_file *file,
+	/* Does the process of thread `tid` hold a write lock of fcntl on one of these bytes of the file with that number? False for
+	 * the daemon, and where that is not to be found out. `tid` may be 0. [as process_of] */
+	bool (*has_write_lock)(void *ctx, pid_t tid, uint64_t number,
 			       const struct wrep_bytes *bytes);
 	/* The number by which the kernel knows the file, never another's. [any, even under a database's lock] */
 	uint64_t (*number_of)(void *ctx, struct wrep_file *file);

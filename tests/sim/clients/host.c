@@ -234,17 +234,17 @@ static enum wrep_hold hold_of(void *ctx, pid_t tid, struct wrep_file *file)
 	return most;
 }
 
-static bool has_write_lock(void *ctx, pid_t tid, struct wrep_file *file,
-			   const struct wrep_bytes *bytes)
+static bool has_write_lock(void *ctx, pid_t tid, uint64_t number, const struct wrep_bytes *bytes)
 {
-	const struct inode *inode = inode_of(ctx, file);
+	sim_yield();
+	const struct inode *inode = inode_find(ctx, number);
 	const struct process *p = process_find(ctx, tid);
 	const struct byte_lock *lock;
 
 	if (!p || !inode)
 		return false;
 	if (sim_has_cluster_locks())
-		return wrep_locks_has_write_lock(p->mount->wrep, inode->number, p->pid, bytes);
+		return wrep_locks_has_write_lock(p->mount->wrep, number, p->pid, bytes);
 	LIST_FOREACH(lock, &inode->locks, link) {
 		bool is_own = lock->owner == p;
 
