@@ -11,6 +11,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "mount/numbers.h"
 
 /* All of /proc/locks, to be freed; NULL: no memory. `*at_once`: as of one moment. The kernel hands it out in
  * pieces, and from one to the next counts lines: when a lock goes that was told of already, another one
@@ -62,7 +63,7 @@ static bool parse_line(const char *line, unsigned device, struct lock *lock)
 		   &lock->pid, &major, &minor, &ino, &first, &last) < 7 ||
 	    major != 0 || minor != device)
 		return false;
-	lock->number = ino;
+	lock->number = ino & ~FSD_LOST_ITS_NAME;
 	lock->is_write = !strcmp(type, "WRITE");
 	lock->first = first;
 	lock->last = last;
@@ -165,16 +166,16 @@ static const char *next_descriptor(DIR *dir, const struct fsd_locked_file *file,
 		if (statx(dirfd(dir), entry->d_name, AT_STATX_DONT_SYNC, STATX_INO, &about))
 			*hidden |= errno != ENOENT;
 		else if (about.stx_dev_major == 0 && about.stx_dev_minor == file->device &&
-			 about.stx_ino == file->number)
+			 (about.stx_ino & ~FSD_LOST_ITS_NAME) == file->number)
 			return entry->d_name;
 	}
 	return NULL;
 }
 
-/* Finds a write lock on one of these bytes that was taken through the descriptor. Each lock has a line "lock:" and then that
+/* Finds a wanted lock of any style that was taken through the descriptor. Each lock has a line "lock:" and then that
  * of /proc/locks. 1: `*lock` is one; 0: there is none; -1: the descriptor is closed by now. */
-static int find_write_lock(const struct fsd_locked_file *file, pid_t pid, const char *descriptor,
-			   const struct wrep_bytes *bytes, struct lock *lock)
+static int find_lock_through(const struct wanted *wanted, pid_t pid, const char *descriptor,
+			     struct lock *lock)
 {
 	char path[64], line[256];
 	int found = -1;
@@ -183,8 +184,9 @@ static int find_write_lock(const struct fsd_locked_file *file, pid_t pid, const 
 	snprintf(path, sizeof(path), "/proc/%d/fdinfo/%.20s", pid, descriptor);
 	text = fopen(path, "re");
 	while (text && found <= 0 && fgets(line, sizeof(line), text))
-		found = !strncmp(line, "lock:", 5) && parse_lock(line + 5, file, lock) &&
-			lock->is_write && lock->first <= bytes->last && lock->last >= bytes->first;
+		found = !strncmp(line, "lock:", 5) && parse_lock(line + 5, wanted->file, lock) &&
+			(lock->is_write || !wanted->is_write) && lock->first <= wanted->bytes.last &&
+			lock->last >= wanted->bytes.first;
 	if (text)
 		fclose(text);
 	return found;
@@ -194,9 +196,10 @@ static int find_write_lock(const struct fsd_locked_file *file, pid_t pid, const 
 static enum wrep_hold hold_through(const struct fsd_locked_file *file, pid_t pid,
 				   const char *descriptor)
 {
-	static const struct wrep_bytes bytes = {WREP_EXCLUSIVE_BYTE, WREP_EXCLUSIVE_BYTE};
+	const struct wanted wanted = {
+		file, {WREP_EXCLUSIVE_BYTE, WREP_EXCLUSIVE_BYTE}, .is_write = true};
 	struct lock lock;
-	const int found = find_write_lock(file, pid, descriptor, &bytes, &lock);
+	const int found = find_lock_through(&wanted, pid, descriptor, &lock);
 
 	if (found <= 0)
 		return found ? WREP_HOLD_UNKNOWN : WREP_HOLD_OPEN;
@@ -215,16 +218,17 @@ static DIR *open_descriptors(pid_t pid)
 	return opendir(path);
 }
 
-bool fsd_has_write_lock(const struct fsd_locked_file *file, pid_t pid,
-			const struct wrep_bytes *bytes)
+bool fsd_has_lock(const struct fsd_locked_file *file, pid_t pid, const struct wrep_bytes *bytes,
+		  bool or_read)
 {
+	const struct wanted wanted = {file, *bytes, .is_write = !or_read};
 	DIR *dir = open_descriptors(pid);
 	bool has = false, hidden = false;
 	const char *descriptor;
 	struct lock lock;
 
 	while (!has && (descriptor = next_descriptor(dir, file, &hidden)))
-		has = find_write_lock(file, pid, descriptor, bytes, &lock) > 0 &&
+		has = find_lock_through(&wanted, pid, descriptor, &lock) > 0 &&
 		      strcmp(lock.style, "FLOCK") != 0;
 	if (dir)
 		closedir(dir);

@@ -32,8 +32,9 @@ void fsd_locks_each(unsigned device,
 /* What the process has of the file. Asks about the files of that process alone. [any thread] */
 enum wrep_hold fsd_hold_of(const struct fsd_locked_file *file, pid_t pid);
 
-/* Does the process hold a POSIX or OFD write lock on one of these bytes? False if its descriptors are hidden. [any thread] */
-bool fsd_has_write_lock(const struct fsd_locked_file *file, pid_t pid,
-			const struct wrep_bytes *bytes);
+/* Does the process hold a POSIX or OFD write lock, or with `or_read` any, on one of these bytes?
+ * False if its descriptors are hidden. [any thread] */
+bool fsd_has_lock(const struct fsd_locked_file *file, pid_t pid, const struct wrep_bytes *bytes,
+		  bool or_read);
 
 #endif

@@ -109,12 +109,17 @@ def test_writer_of_a_replaced_empty_database_does_not_empty_the_new_one(workspac
     assert finish(process) == ["[(1, 1)]", IO_ERROR, "[(1, 1)]"]
 
 
-def test_rollback_on_a_replaced_database_commits_no_half_of_the_new_ones_transaction(workspace, locks):
+@pytest.mark.parametrize("vfs", ["unix", "unix-excl"])
+def test_rollback_on_a_replaced_database_commits_no_half_of_the_new_ones_transaction(workspace, locks, vfs):
+    """The stat makes the kernel know the old file by another inode number."""
     node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
     sql(node, "a.db", MANY_PAGES)
-    script = """
+    script = f"""
+        old = sqlite3.connect("file:" + sys.argv[1] + "?vfs={vfs}", uri=True, isolation_level=None)
         old.executescript("BEGIN; UPDATE t SET v = 0 WHERE rowid = 1")
+        descriptor = os.open(sys.argv[1], os.O_PATH)
         pause()
+        os.fstat(descriptor)
         new = connect()
         attempt(new, "PRAGMA cache_size = 10", "BEGIN", "UPDATE t SET v = 2")
         attempt(old, "ROLLBACK")
@@ -126,4 +131,22 @@ def test_rollback_on_a_replaced_database_commits_no_half_of_the_new_ones_transac
     outcomes = finish(process)
     assert sql(node, "a.db", "SELECT sum(v) FROM t", busy_ms=10000) == "500"
     assert outcomes[0] == IO_ERROR
-    assert "it must end its transactions on the previous one" in node.log_text()
+    assert "it must close its connections to the previous one" in node.log_text()
+
+
+def test_idle_and_reading_connections_to_a_replaced_database_hinder_no_writer(workspace, locks):
+    node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
+    sql(node, "a.db", TWO_TABLES)
+    script = """
+        idle = connect()
+        old.executescript("BEGIN; SELECT * FROM t")
+        pause()
+        new = connect()
+        attempt(new, "UPDATE t SET v = 2", "SELECT * FROM t, u")
+        attempt(old, "UPDATE u SET v = 0")
+        attempt(new, "UPDATE t SET v = 3", "SELECT * FROM t, u")
+        """
+    process = start_until_pause(node, script)
+    replace(node, TWO_TABLES)
+
+    assert finish(process) == ["[(2, 1)]", "attempt to write a readonly database", "[(3, 1)]"]

@@ -236,8 +236,8 @@ static enum wrep_hold host_hold_of(void *ctx, pid_t tid, struct wrep_file *file)
 	return tid == locker ? WREP_HOLD_POSIX : WREP_HOLD_OPEN;
 }
 
-static bool host_has_write_lock(void *ctx, pid_t tid, uint64_t number,
-				const struct wrep_bytes *bytes)
+static bool host_has_lock(void *ctx, pid_t tid, uint64_t number,
+				const struct wrep_bytes *bytes, bool or_read)
 {
 	return false;
 }
@@ -489,7 +489,7 @@ void start(void)
 			 .settle = host_settle,
 			 .process_of = host_process_of,
 			 .hold_of = host_hold_of,
-			 .has_write_lock = host_has_write_lock,
+			 .has_lock = host_has_lock,
 			 .is_killed = host_is_killed,
 			 .has_ended = host_has_ended,
 			 .lock_holder = host_lock_holder,

@@ -115,14 +115,15 @@ static void write_lock_counts_for_its_process_and_its_bytes_only(void **state)
 	const pid_t writer = start_holder(F_WRLCK, BYTE + 1, 1);
 	const pid_t reader = start_holder(F_RDLCK, BYTE, 1);
 
-	assert_true(fsd_has_write_lock(&file, writer, &bytes));
-	assert_false(fsd_has_write_lock(&file, writer, &others));
-	assert_false(fsd_has_write_lock(&file, reader, &bytes));
+	assert_true(fsd_has_lock(&file, writer, &bytes, false));
+	assert_false(fsd_has_lock(&file, writer, &others, false));
+	assert_false(fsd_has_lock(&file, reader, &bytes, false));
+	assert_true(fsd_has_lock(&file, reader, &bytes, true));
 	end(writer);
 	end(reader);
-	assert_false(fsd_has_write_lock(&file, writer, &bytes));
+	assert_false(fsd_has_lock(&file, writer, &bytes, false));
 	assert_int_equal(flock(fd, LOCK_EX), 0);
-	assert_false(fsd_has_write_lock(&file, getpid(), &bytes));
+	assert_false(fsd_has_lock(&file, getpid(), &bytes, false));
 	assert_int_equal(flock(fd, LOCK_UN), 0);
 }
 

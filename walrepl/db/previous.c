@@ -4,9 +4,12 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include "base/wrep.h"
 #include "scope.h"
 #include "sqlite/formats.h"
+
+#define CLEARED_MAX 16
 
 struct previous {
 	struct previous *next;
@@ -14,6 +17,9 @@ struct previous {
 	const struct wrep_file *file; /* only compared; its handles keep it alive */
 	uint64_t number;	      /* of the file, as wrep_host's number_of */
 	unsigned handle_count;
+	bool is_empty;
+	pid_t cleared[CLEARED_MAX]; /* a ring of the processes that were found without the lock */
+	unsigned cleared_count;
 	char name[];
 };
 
@@ -59,12 +65,14 @@ void wrep_previous_add(struct wrep_db *db, struct wrep_file *f)
 {
 	struct wrep_previous *all = db->w->previous;
 	struct previous *p;
+	struct stat st;
 
 	if (!f || !db->opens || wrep_db_is_plain(db))
 		return;
 	const uint64_t number = db->w->config.host.number_of(db->w->config.host_ctx, f);
 	const char *name = f->name;
 	const size_t name_bytes = strlen(name) + 1;
+	const bool is_empty = fstat(f->fd, &st) < 0 || !st.st_size;
 
 	LOCK_SCOPE(all->lock);
 	if (*find(all, f))
@@ -72,7 +80,12 @@ void wrep_previous_add(struct wrep_db *db, struct wrep_file *f)
 	p = malloc(sizeof *p + name_bytes);
 	if (!p)
 		abort(); /* as wrep_work_make() */
-	*p = (struct previous){all->first, ++all->last_serial, f, number, db->opens};
+	*p = (struct previous){.next = all->first,
+			       .serial = ++all->last_serial,
+			       .file = f,
+			       .number = number,
+			       .handle_count = db->opens,
+			       .is_empty = is_empty};
 	memcpy(p->name, name, name_bytes);
 	all->first = p;
 }
@@ -93,31 +106,66 @@ void wrep_previous_release(const struct wrep_file *f)
 	free(p);
 }
 
-/* The number of the newest file of the database's name, other than its own, whose serial is below `*serial`. That becomes the
- * file's serial. 0: there is none. */
-static uint64_t next_of(const struct wrep_db *db, uint64_t *serial) REQUIRES(db->lock)
+/* ---- looking for writers ------------------------------------------------------------------------- */
+
+/* The host is asked outside the list's lock, so a search keeps its place by the serial. */
+struct search {
+	pid_t tid;
+	pid_t process; /* -1: not looked up yet */
+	uint64_t serial, number;
+	bool is_empty;
+};
+
+static bool is_cleared(const struct previous *p, pid_t process)
+{
+	for (size_t i = 0; process && i < CLEARED_MAX; i++)
+		if (p->cleared[i] == process)
+			return true;
+	return false;
+}
+
+/* Moves on to the next older file of the database's name that the process may lock. False: there is none. */
+static bool advance(const struct wrep_db *db, struct search *s) REQUIRES(db->lock)
 {
 	struct wrep_previous *all = db->w->previous;
+	const struct wrep_config *config = &db->w->config;
 
 	LOCK_SCOPE(all->lock);
 	for (const struct previous *p = all->first; p; p = p->next) {
-		if (p->serial < *serial && p->file != db->files[WREP_DB] &&
-		    !strcmp(p->name, db->name)) {
-			*serial = p->serial;
-			return p->number;
-		}
+		if (p->serial >= s->serial || p->file == db->files[WREP_DB] ||
+		    strcmp(p->name, db->name) != 0)
+			continue;
+		if (s->process < 0)
+			s->process = s->tid ? config->host.process_of(config->host_ctx, s->tid) : 0;
+		if (is_cleared(p, s->process))
+			continue;
+		s->serial = p->serial;
+		s->number = p->number;
+		s->is_empty = p->is_empty;
+		return true;
 	}
-	return 0;
+	return false;
+}
+
+static void clear(struct wrep_previous *all, const struct search *s)
+{
+	LOCK_SCOPE(all->lock);
+	for (struct previous *p = all->first; p; p = p->next)
+		if (p->serial == s->serial)
+			p->cleared[p->cleared_count++ % CLEARED_MAX] = s->process;
 }
 
 bool wrep_previous_has_writer(struct wrep_db *db, pid_t tid)
 {
-	static const struct wrep_bytes bytes = {WREP_PENDING_BYTE, WREP_RESERVED_BYTE};
+	static const struct wrep_bytes bytes = {WREP_PENDING_BYTE,
+						WREP_SHARED_FIRST + WREP_SHARED_BYTES - 1};
 	const struct wrep_config *config = &db->w->config;
-	uint64_t serial = UINT64_MAX, number;
+	struct search s = {.tid = tid, .process = -1, .serial = UINT64_MAX};
 
-	while ((number = next_of(db, &serial)))
-		if (config->host.has_write_lock(config->host_ctx, tid, number, &bytes))
+	while (advance(db, &s)) {
+		if (config->host.has_lock(config->host_ctx, tid, s.number, &bytes, s.is_empty))
 			return true;
+		clear(db->w->previous, &s);
+	}
 	return false;
 }

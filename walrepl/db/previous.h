@@ -2,8 +2,11 @@
  *
  * SQLite finds its side files by name, so a connection to a previous database reaches those of the current one. Its journal
  * would roll outdated pages into that database, and its removal of a journal would commit half of another transaction. The
- * daemon tells processes apart, but not their connections. Such a connection holds its RESERVED or PENDING lock throughout,
- * so its whole process counts as a stranger (db/users.h) until that lock ends. The process's idle connections do no harm.
+ * daemon tells processes apart, but not their connections, so it judges the whole process by its locks on the previous file.
+ *
+ * SQLite takes its write lock, checks that the file has not moved, and then opens the journal. So only a connection that has
+ * held that lock since before the move is a danger, and a process that is found without it need not be asked about again.
+ * SQLite omits the check for an empty file, so a read lock counts there too. Idle connections do no harm.
  *
  * [any thread; the list's lock is a leaf]
  */
@@ -20,8 +23,8 @@ void wrep_previous_add(struct wrep_db *db, struct wrep_file *f) REQUIRES(db->loc
 /* An application has closed a handle of `f`, which may be any database file. */
 void wrep_previous_release(const struct wrep_file *f) REQUIRES(f->db->lock);
 
-/* Is the process of thread `tid` in a write transaction on a previous database of this one's name? False if the host
- * cannot tell. */
+/* Is the process of thread `tid` such a writer of a previous database of this one's name? False if the host cannot tell.
+ * The process has opened the current database, so its kernel knows of the move. */
 bool wrep_previous_has_writer(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
 
 #endif

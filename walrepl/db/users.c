@@ -87,8 +87,6 @@ bool wrep_users_is_stranger(struct wrep_db *db, pid_t tid)
 	const struct wrep_host *host = &db->w->config.host;
 	void *ctx = db->w->config.host_ctx;
 
-	if (wrep_previous_has_writer(db, tid))
-		return true;
 	if (!tid || tid == db->users.tid)
 		return false;
 	if (!db->files[WREP_DB])
@@ -100,6 +98,11 @@ bool wrep_users_is_stranger(struct wrep_db *db, pid_t tid)
 		return true;
 	db->users.tid = tid;
 	return false;
+}
+
+bool wrep_users_may_mistake(struct wrep_db *db, pid_t tid)
+{
+	return wrep_users_is_stranger(db, tid) || wrep_previous_has_writer(db, tid);
 }
 
 void wrep_users_refuse(struct wrep_db *db, pid_t tid)
@@ -122,8 +125,8 @@ void wrep_users_log_stranger(struct wrep_db *db, pid_t tid, const char *what)
 		return;
 	wrep_logf(
 		db->w, 'W',
-		"refused %s to a program whose database was replaced: it must end its transactions "
-		"on the previous one, and reopen the database process=%d database=%s",
+		"refused %s to a program whose database was replaced: it must close its connections "
+		"to the previous one, and reopen the database process=%d database=%s",
 		what, (int)tid, db->name);
 }
 

@@ -32,9 +32,11 @@ static inline bool wrep_hold_is_exclusive(enum wrep_hold hold)
 void wrep_users_know(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
 /* Is it certain that the process of that thread has not the database open? SQLite opens a database before it goes by its
  * side files. So this program is none, or has another file open that was called so before: one that was replaced or removed,
- * or of the directory beneath the mount, or of a mount that has ended. A process that has reopened the database is a stranger
- * while it is in a write transaction on a previous one (db/previous.h). */
+ * or of the directory beneath the mount, or of a mount that has ended. */
 bool wrep_users_is_stranger(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
+/* May that process write the -journal, or remove a side file, for another database? It is a stranger, or it has reopened the
+ * database beside a writer of a previous one (db/previous.h). */
+bool wrep_users_may_mistake(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
 /* The thread was refused the -shm. Its next open of it is a retry, for which the second function returns true. */
 void wrep_users_refuse(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
 bool wrep_users_retries(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);

@@ -18,7 +18,7 @@ int wrep_journal_end(struct wrep_db *db, const struct wrep_commit *how, struct w
 		return 0;
 	/* A program that does not have the database open would commit half of another one's transaction. We cannot
 	 * tell that in another pid namespace, but SQLite closes its own journal before it removes it. */
-	if (wrep_users_is_stranger(db, op->tid) ||
+	if (wrep_users_may_mistake(db, op->tid) ||
 	    (!op->tid && how->trigger == WREP_TRIGGER_UNLINK && db->extra->journal.is_open)) {
 		wrep_users_log_stranger(db, op->tid, "the end of a transaction");
 		return -EBUSY;
@@ -54,7 +54,7 @@ static int admit(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t of
 
 	if (wrep_journal_begins(buf, len)) {
 		/* What a stranger begins belongs to another file, and the next SQLite to open this one would play it back. */
-		if (wrep_users_is_stranger(db, op->tid)) {
+		if (wrep_users_may_mistake(db, op->tid)) {
 			wrep_users_log_stranger(db, op->tid, "a journal");
 			return -EIO;
 		}

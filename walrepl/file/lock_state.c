@@ -196,8 +196,8 @@ enum wrep_hold wrep_locks_hold(struct wrep *w, uint64_t number, pid_t process)
 	return WREP_HOLD_OPEN;
 }
 
-bool wrep_locks_has_write_lock(struct wrep *w, uint64_t number, pid_t process,
-			       const struct wrep_bytes *bytes)
+bool wrep_locks_has_lock(struct wrep *w, uint64_t number, pid_t process,
+			 const struct wrep_bytes *bytes, bool or_read)
 {
 	const struct wrep_locked_file *file;
 
@@ -205,7 +205,7 @@ bool wrep_locks_has_write_lock(struct wrep *w, uint64_t number, pid_t process,
 	file = wrep_lock_table_file(&w->locks->table, number);
 	WREP_EACH_HOLDER(h, file)
 		if (h->process == process && !h->owner.is_daemon &&
-		    wrep_lock_table_meets(h, F_RDLCK, *bytes))
+		    wrep_lock_table_meets(h, or_read ? F_WRLCK : F_RDLCK, *bytes))
 			return true;
 	return false;
 }

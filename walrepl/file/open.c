@@ -80,8 +80,9 @@ static int admit_to_side_file(struct wrep_db *db, struct wrep_file *f, int flags
 	if (f->kind == WREP_JOURNAL &&
 	    ((flags & O_TRUNC) || (!db->overlay && !wrep_journal_is_hot(db))))
 		return 0; /* empty_side_file() judges; it says nothing yet */
-	if (!wrep_users_is_stranger(db, op->tid)) /* some programs' own VFS truncates */
-		return 0;
+	if (f->kind == WREP_JOURNAL ? !wrep_users_may_mistake(db, op->tid)
+				    : !wrep_users_is_stranger(db, op->tid))
+		return 0; /* some programs' own VFS truncates */
 	if (!copies) {
 		wrep_users_log_stranger(db, op->tid,
 					f->kind == WREP_WAL ? "the -wal" : "the -journal");

@@ -46,7 +46,7 @@ static int admit_removal(struct wrep_db *db, enum wrep_kind kind, struct wrep_op
 	    (wrep_db_is_fenced(db) && db->local.wal_mode && kind != WREP_JOURNAL))
 		return -EBUSY;
 	/* Who has them open would go on with those, and who opens the database next make new ones. */
-	if (kind != WREP_JOURNAL && db->opens && wrep_users_is_stranger(db, op->tid))
+	if (kind != WREP_JOURNAL && db->opens && wrep_users_may_mistake(db, op->tid))
 		return -EBUSY;
 	if (kind == WREP_WAL && !wrep_wal_may_go(db))
 		return -EBUSY;

@@ -89,9 +89,9 @@ pid_t wrep_locks_blocker(struct wrep *w, uint64_t number, const struct wrep_byte
 			 pid_t known);
 /* That of hold_of, for a process that has the file open: WREP_HOLD_OPEN or more. */
 enum wrep_hold wrep_locks_hold(struct wrep *w, uint64_t number, pid_t process);
-/* That of has_write_lock. The processes that the daemon cannot see count as one, which is 0. */
-bool wrep_locks_has_write_lock(struct wrep *w, uint64_t number, pid_t process,
-			       const struct wrep_bytes *bytes);
+/* That of has_lock. The processes that the daemon cannot see count as one, which is 0. */
+bool wrep_locks_has_lock(struct wrep *w, uint64_t number, pid_t process,
+			 const struct wrep_bytes *bytes, bool or_read);
 /* The strongest type among the owner's locks on the file, or with NULL among all applications'; F_UNLCK: there are none. */
 int wrep_locks_strongest(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner);
 /* Stores the numbers of the files on which the process has a lock, as far as there is room, and returns how many. */

@@ -82,10 +82,10 @@ struct wrep_host {
 			 pid_t known, char out[WREP_PROCESS_SIZE]);
 	/* What the process of thread `tid`, which is not 0, has of the mounted file. [as process_of] */
 	enum wrep_hold (*hold_of)(void *ctx, pid_t tid, struct wrep_file *file);
-	/* Does the process of thread `tid` hold a write lock of fcntl on one of these bytes of the file with that number? False for
-	 * the daemon, and where that is not to be found out. `tid` may be 0. [as process_of] */
-	bool (*has_write_lock)(void *ctx, pid_t tid, uint64_t number,
-			       const struct wrep_bytes *bytes);
+	/* Does the process of thread `tid` hold a write lock of fcntl, or with `or_read` any, on one of these bytes of the file
+	 * with that number? False for the daemon, and where that is not to be found out. `tid` may be 0. Slow. [as process_of] */
+	bool (*has_lock)(void *ctx, pid_t tid, uint64_t number, const struct wrep_bytes *bytes,
+			 bool or_read);
 	/* The number by which the kernel knows the file, never another's. [any, even under a database's lock] */
 	uint64_t (*number_of)(void *ctx, struct wrep_file *file);
 	/* Tell wrep_lock_called() of all lock calls that touch byte `byte` of any file of the mount, from now on,

@@ -234,7 +234,8 @@ static enum wrep_hold hold_of(void *ctx, pid_t tid, struct wrep_file *file)
 	return most;
 }
 
-static bool has_write_lock(void *ctx, pid_t tid, uint64_t number, const struct wrep_bytes *bytes)
+static bool has_lock(void *ctx, pid_t tid, uint64_t number, const struct wrep_bytes *bytes,
+		     bool or_read)
 {
 	sim_yield();
 	const struct inode *inode = inode_find(ctx, number);
@@ -244,13 +245,13 @@ static bool has_write_lock(void *ctx, pid_t tid, uint64_t number, const struct w
 	if (!p || !inode)
 		return false;
 	if (sim_has_cluster_locks())
-		return wrep_locks_has_write_lock(p->mount->wrep, number, p->pid, bytes);
+		return wrep_locks_has_lock(p->mount->wrep, number, p->pid, bytes, or_read);
 	LIST_FOREACH(lock, &inode->locks, link) {
 		bool is_own = lock->owner == p;
 
 		for (size_t i = 0; i < PROCESS_FDS; i++)
 			is_own |= lock->owner == p->fds[i];
-		if (is_own && lock->is_write && lock->first <= bytes->last &&
+		if (is_own && (lock->is_write || or_read) && lock->first <= bytes->last &&
 		    bytes->first <= lock->last)
 			return true;
 	}
@@ -324,7 +325,7 @@ const struct wrep_host mount_host = {
 	.lock_holder = lock_holder,
 	.blocker = blocker,
 	.hold_of = hold_of,
-	.has_write_lock = has_write_lock,
+	.has_lock = has_lock,
 	.number_of = number_of,
 	.watch_locks = watch_locks,
 	.read_lock_calls = read_lock_calls,
