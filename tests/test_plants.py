@@ -56,6 +56,11 @@ def test_eviction_that_is_still_queued_explains_a_revocation():
     assert_no_finding(12, cluster, "others=0 databases=1 residents=1")
 
 
+def test_full_disk_of_the_leader_makes_no_other_node_stale():
+    cluster = "nodes=3 seconds=5 sick=1 sickness=1 sick-leader=1"
+    assert_no_finding(24, cluster, "others=0 turns=1")
+
+
 def test_seed_repeats_its_trace():
     first, again, other = (simulate("--seed", seed, "--trace") for seed in (1, 1, 2))
     assert first[0] == 0 and first == again and first != other

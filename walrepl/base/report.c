@@ -25,7 +25,7 @@ struct wrep_report {
 	_Atomic bool has_xattrs;
 
 	_Atomic uint64_t no_space_ms; /* when a write last found the disk full; 0: never */
-	struct rlog_allowance no_space_lines;
+	struct rlog_allowance no_space_lines, leader_space_lines;
 	_Atomic bool is_nearly_full;
 	_Atomic uint64_t written_bytes; /* since the free space was checked */
 };
@@ -164,6 +164,22 @@ int wrep_space_asked(struct wrep *w, int rc)
 	if (rlog_allowance_take(&w->report->no_space_lines, wrep_now_ms(), 1, NO_SPACE_LOG_MS))
 		wrep_logf(w, 'E', "disk full, applications get errors: free some space");
 	return rc;
+}
+
+void wrep_space_refused(struct wrep *w)
+{
+	bool leads;
+
+	pthread_mutex_lock(&w->lock);
+	leads = w->leadership.view.role == RLOG_LEADER;
+	pthread_mutex_unlock(&w->lock);
+	if (leads)
+		wrep_space_asked(w, -ENOSPC);
+	else if (rlog_allowance_take(&w->report->leader_space_lines, wrep_now_ms(), 1,
+				     NO_SPACE_LOG_MS))
+		wrep_logf(
+			w, 'E',
+			"the leader's disk is full, applications get errors: free some space there");
 }
 
 bool wrep_has_no_space(const struct wrep *w)

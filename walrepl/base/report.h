@@ -25,6 +25,9 @@ void wrep_fatalf(struct wrep *w, const char *format, ...) __attribute__((format(
 int wrep_space_asked(struct wrep *w, int rc);
 /* The same for what the daemon does, where somebody else says so. */
 void wrep_space_missed(struct wrep *w);
+/* The leader's Raft log had no room for an application's commit. On another node that says nothing about its own disk. No lock
+ * held. */
+void wrep_space_refused(struct wrep *w);
 bool wrep_has_no_space(const struct wrep *w); /* as far as the last seconds tell */
 /* Somebody is about to write so many bytes: is there so little left that room is to be looked for? */
 bool wrep_space_is_short(struct wrep *w, size_t bytes);

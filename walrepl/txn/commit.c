@@ -382,6 +382,8 @@ static void tell_refused(struct wrep_commit *c, int result)
 {
 	struct wrep_db *db = c->db;
 
+	if (result == -ENOSPC)
+		wrep_space_refused(db->w);
 	if (c->sending.out->next_part > 0)
 		wrep_submit_discard(db->w, db->id, db->w->origin, c->sending.out->sequence);
 	wrep_commit_end(c, result);
@@ -551,7 +553,7 @@ static void drained(struct wrep_db *db)
 	/* (No space, and the like, say so themselves.) */
 	if (c->sending.out->failed == -EIO)
 		wrep_commit_log_refused(db, WREP_REFUSED_NO_LEADER);
-	end_refused(db, c, wrep_space_asked(db->w, c->sending.out->failed));
+	end_refused(db, c, c->sending.out->failed);
 	c->due.run = run_tell_refused;
 	wrep_txn_later(db, &c->due);
 }
@@ -613,7 +615,7 @@ static void commit_done(struct rlog_request *req, enum rlog_outcome outcome)
 	pthread_mutex_lock(&db->lock);
 	if (outcome == RLOG_REFUSED)
 		wrep_outgoing_forget(db, c->sending.out);
-	end_refused(db, c, wrep_space_asked(db->w, wrep_commit_error(req, outcome)));
+	end_refused(db, c, wrep_commit_error(req, outcome));
 	pthread_mutex_unlock(&db->lock);
 	if (outcome == RLOG_UNKNOWN && c->mode != WREP_COMMIT_PLAIN)
 		wrep_commit_doubt(db);

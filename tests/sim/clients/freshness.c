@@ -98,6 +98,8 @@ static void poll_status(struct wrep *w)
 	bool is_same;
 
 	wrep_reads_status(w, &status);
+	if (status.staleness == WREP_STALE_NO_SPACE && !sim_nodes[here()].full_since)
+		sim_finding("node %u is stale for a full disk, but has always had space", here());
 	is_same = n->life == sim_nodes[here()].life && n->periods == status.stale_periods;
 	if (!is_same || status.staleness) {
 		if (n->fresh_since_at) {
