@@ -29,7 +29,6 @@
 #include "mount/numbers.h"
 #include "mount/session.h"
 #include "node/log.h"
-#include "reads.h"
 #include "watched.h"
 
 /* ---- names --------------------------------------------------------------------------------------- */
@@ -246,7 +245,10 @@ bool fsd_moved_is_busy(void)
 
 #define MAX_THREADS (4 << 20) /* the kernel's PID_MAX_LIMIT */
 
-/* Renames are numbered. Each thread has the count as of its last lookup of a renamed file. Only the pages of the
+/* A stale node can find a file by a name that it has lost before the call began. An open or truncation then waits for the right
+ * to write, and would destroy the renamed file. On a fresh node the lookup has come first, so walrepl reports no such rename.
+ *
+ * Renames are numbered. Each thread has the count as of its last lookup of a renamed file. Only the pages of the
  * table that such threads have touched occupy memory. */
 static _Atomic uint32_t move_count, moves_known[MAX_THREADS];
 
@@ -277,7 +279,7 @@ int fsd_moved_admit(struct fsd *fs, struct fsd_inode *inode, pid_t tid)
 {
 	const uint32_t move = atomic_load(&inode->move);
 
-	if (!move || wrep_catches_up(fs->wrep) || atomic_load(&moves_known[tid % MAX_THREADS]) >= move)
+	if (!move || atomic_load(&moves_known[tid % MAX_THREADS]) >= move)
 		return 0;
 	/* The second attempt may come without a lookup, by /proc/PID/fd. */
 	fsd_moved_looked_up(inode, tid, move);

@@ -2,7 +2,8 @@
 
 import pytest
 from fetching import Fetches, flood, outgrow
-from harness import PROGRAM, Cluster, Workspace, run, sql, until
+from freshness import fresh_nodes, reads
+from harness import PROGRAM, Cluster, Network, Workspace, read_proc, run, sql, until
 from test_lock_files import finish, start, wait_everywhere
 from test_ordinary_files import python
 
@@ -133,6 +134,29 @@ def test_write_that_waited_for_leadership_spares_the_renamed_file(following, pai
     else:
         assert finish(child) == "gone"
     wait_everywhere(following, moved, "old")
+
+
+def test_write_that_waited_on_a_stale_node_spares_the_renamed_file(workspace):
+    network = Network(workspace, 3)
+    options = ["--commit-timeout", "100", "--election-timeout", "1000"]
+    cluster = Cluster(workspace, hosts=network.hosts, prefixes=network.prefixes(), options=options).start()
+    here, there, _ = fresh_nodes(cluster)
+    shell(here, "mkdir dir; for name in open cut dir/log; do printf old >$name; done")
+    for name in ("open", "cut", "dir/log"):
+        wait_everywhere(cluster, name, "old")
+    network.cut(cluster.nodes.index(there))
+    until(f"{there} is stale", lambda: not reads(there)["fresh"])
+    shell(here, "mv open open.1; mv cut cut.1; mv dir dir.1")
+
+    calls = ["open('open', 'w').write('new')", "os.truncate('cut', 0)", "open('dir/log', 'w').write('new')"]
+    children = [start(there, f"import os\ntry:\n  {c}\nexcept FileNotFoundError:\n  print('gone')") for c in calls]
+    until("a call waits for the right to write", lambda: there.status()["follow_writer"]["waits_ms"])
+    for child in children:
+        until("the call waits", lambda: read_proc(child.pid, "wchan") == b"request_wait_answer")
+    network.heal(cluster.nodes.index(there))
+    assert [finish(child) for child in children] == ["", "gone", "gone"]
+    for name, content in {"open": "new", "open.1": "old", "cut.1": "old", "dir.1/log": "old"}.items():
+        wait_everywhere(cluster, name, content)
 
 
 @pytest.mark.parametrize("call", ["rename('{0}/job', '{0}/mine')", "unlink('{0}/job')"], ids=["rename", "unlink"])

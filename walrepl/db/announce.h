@@ -12,7 +12,8 @@
 void wrep_announce_name(struct wrep *w, const char *path);
 /* The directory has a new path. Its previous path is announced separately. */
 void wrep_announce_dir(struct wrep_dir *d);
-/* The file of `db` has a new path, and is the same incarnation. */
+/* The file of `db` has a new path, and is the same incarnation. Only a stale node needs to say so: a lookup there may have found
+ * the previous path after the rename had returned. */
 void wrep_announce_file(struct wrep_db *db);
 /* The path of any directory may lead to something else after a snapshot transfer. */
 void wrep_announce_all_dirs(struct wrep *w);

@@ -145,6 +145,14 @@ bool wrep_stale_has_lease(struct wrep *w)
 	       wrep_now_ms() < atomic_load(&w->fresh->stale->lease_until_ms);
 }
 
+bool wrep_stale_now(struct wrep *w)
+{
+	struct wrep_reads_status status;
+
+	wrep_stale_describe(w, &status);
+	return status.staleness || !wrep_fresh_is_wanted(w->fresh);
+}
+
 uint64_t wrep_stale_awaited_ms(struct wrep *w)
 {
 	struct wrep_stale *s = w->fresh->stale;

@@ -42,6 +42,9 @@ void wrep_stale_declare(struct wrep *w, enum wrep_staleness cause);
 /* Does the leader keep this node's lists of readers complete? True where there are no leases. [any thread, any lock] */
 bool wrep_stale_has_lease(struct wrep *w);
 
+/* May a lookup have answered with an outdated name since the node was last fresh? [any thread, no lock but wrep->paths] */
+bool wrep_stale_now(struct wrep *w);
+
 /* 0 if the node is fresh. Otherwise the time of the first such call since it became stale. [any thread, no lock held] */
 uint64_t wrep_stale_awaited_ms(struct wrep *w);
 

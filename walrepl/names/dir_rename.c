@@ -40,6 +40,7 @@
 #include "db/naming.h"
 #include "db/table.h"
 #include "db/users.h"
+#include "fresh/stale.h"
 #include "names/former.h"
 #include "names/names.h"
 #include "snapshot/current_manifest.h"
@@ -329,8 +330,10 @@ static int move(struct dir_rename *r, const struct wrep_move *m)
 /* Another node has renamed it. */
 static void announce(struct dir_rename *r, const struct wrep_move *m)
 {
+	const bool is_stale = wrep_stale_now(r->dir->w);
+
 	for (size_t i = 0; i < r->count; i++)
-		if (r->dbs[i].goes_on)
+		if (r->dbs[i].goes_on && is_stale)
 			wrep_announce_file(r->dbs[i].db);
 	wrep_announce_dir(r->dir);
 	wrep_announce_name(r->dir->w, m->from);

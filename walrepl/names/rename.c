@@ -73,6 +73,7 @@
 #include "db/table.h"
 #include "db/undecided.h"
 #include "db/users.h"
+#include "fresh/stale.h"
 #include "names/former.h"
 #include "names/names.h"
 #include "pages/pagesum.h"
@@ -506,7 +507,7 @@ static void announce(struct rename_work *r, const char *from)
 {
 	struct wrep_db *db = r->work.db;
 
-	if (r->former.goes_on)
+	if (r->former.goes_on && wrep_stale_now(db->w))
 		wrep_announce_file(db);
 	wrep_announce_name(db->w, from);
 	if (r->replaced)

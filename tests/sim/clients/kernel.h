@@ -51,7 +51,7 @@ struct inode {
 	struct wrep_dir *dir;
 	bool is_shm;
 	bool is_kept;	/* it stays cached without references */
-	unsigned moves; /* how often another node has renamed it */
+	unsigned moves; /* how often another node has renamed it while this one was stale */
 
 	int users;		  /* i_rwsem: the number of readers, or -1 */
 	unsigned waiting_writers; /* new readers wait behind them */

@@ -412,8 +412,7 @@ int request_open(struct inode *inode, int flags, unsigned moves, struct open_fil
 		r.op.handle = &f->handle;
 		wait_for_right_if(&r, writes);
 		/* As fsd_moved_admit(). */
-		if (!rv && writes && inode->moves != moves && wrep_file_is_ordinary(inode->file) &&
-		    !wrep_catches_up(inode->mount->wrep))
+		if (!rv && writes && inode->moves != moves && wrep_file_is_ordinary(inode->file))
 			rv = -ESTALE;
 		rv = end(&r, rv ? rv : wrep_file_open(inode->file, flags, false, &r.op));
 		file_opened(f, rv ? NULL : inode_get(inode), rv, out);
