@@ -160,7 +160,7 @@ wrapped = {
   'test_fusefs_open': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_req_userdata,--wrap=fuse_reply_open',
     '-Wl,--wrap=fuse_passthrough_open,--wrap=fuse_passthrough_close,--wrap=wrep_applier_tid',
     '-Wl,--wrap=wrep_file_host_data,--wrap=wrep_file_kind,--wrap=wrep_file_fd,--wrap=wrep_file_open',
-    '-Wl,--wrap=wrep_file_release,--wrap=wrep_file_is_ordinary,--wrap=wrep_catches_up',
+    '-Wl,--wrap=wrep_file_release,--wrap=wrep_file_is_ordinary',
     '-Wl,--wrap=wrep_request_begin'],
   'test_fusefs_pending': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_reply_err,--wrap=wrep_applier_tid',
     '-Wl,--wrap=fuse_req_userdata,--wrap=sysconf,--wrap=wrep_request_begin'],

@@ -145,14 +145,6 @@ static void handles_keep_their_numbers_while_the_table_grows(void **state)
 	assert_int_equal(fsd_handle_new(&own, FSD_BY_APPLIER, 0)->number, freed);
 }
 
-bool __wrap_wrep_catches_up(struct wrep *w);
-
-/* With fresh reads the node would admit every thread. */
-bool __wrap_wrep_catches_up(struct wrep *w)
-{
-	return false;
-}
-
 static void lookup_of_a_moved_file_admits_no_other_thread(void **state)
 {
 	enum { THREAD = 100 };
