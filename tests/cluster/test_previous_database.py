@@ -91,13 +91,15 @@ def test_revoked_writer_leaves_no_journal_that_undoes_a_later_commit(workspace, 
 
 
 def test_writer_of_a_replaced_empty_database_does_not_empty_the_new_one(workspace, locks):
-    """SQLite never checks whether an empty database has moved."""
+    """SQLite never checks whether an empty database has moved. The process has been found harmless once before."""
     node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
     sql(node, "a.db", "PRAGMA user_version = 1")
     os.truncate(node.path("a.db"), 0)
     script = """
-        old.executescript("PRAGMA synchronous = OFF; BEGIN; SELECT * FROM sqlite_master")
+        old.execute("PRAGMA synchronous = OFF")
         pause()
+        connect().execute("PRAGMA user_version = 2").connection.close()
+        old.executescript("BEGIN; SELECT * FROM sqlite_master")
         new = connect()
         attempt(new, "SELECT * FROM t, u")
         attempt(old, "CREATE TABLE lost(x)")

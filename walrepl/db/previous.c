@@ -165,7 +165,8 @@ bool wrep_previous_has_writer(struct wrep_db *db, pid_t tid)
 	while (advance(db, &s)) {
 		if (config->host.has_lock(config->host_ctx, tid, s.number, &bytes, s.is_empty))
 			return true;
-		clear(db->w->previous, &s);
+		if (!s.is_empty)
+			clear(db->w->previous, &s);
 	}
 	return false;
 }

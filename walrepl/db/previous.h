@@ -6,7 +6,7 @@
  *
  * SQLite takes its write lock, checks that the file has not moved, and then opens the journal. So only a connection that has
  * held that lock since before the move is a danger, and a process that is found without it need not be asked about again.
- * SQLite omits the check for an empty file, so a read lock counts there too. Idle connections do no harm.
+ * SQLite omits the check for an empty file. There a read lock counts too, whenever it was taken. Idle connections do no harm.
  *
  * [any thread; the list's lock is a leaf]
  */
