@@ -16,13 +16,21 @@ static void await_turn(void)
 	runner = process_self();
 }
 
+/* With --reads=eventual, another node's last commit can arrive while a writer waits for its lock. */
+static bool may_lack_last_commit(void)
+{
+	const struct version *last = baton.timeline.known->tip;
+
+	return !sim_node_reads_fresh(process_node()) && last &&
+	       !last->seen_at[process_node()->index];
+}
+
 static int take_turn(struct connection *c)
 {
 	const bool was_undisturbed = sim_node_is_undisturbed(process_node());
 	int rc = c->db ? SQLITE_OK : connection_open(c);
 	const bool writes = !rc && !sim_one_in(4);
-	/* With --reads=eventual, the last turn's commit can arrive while the writer waits for its lock. */
-	const bool may_be_outdated = writes && !sim_node_reads_fresh(process_node());
+	const bool may_be_outdated = writes && may_lack_last_commit();
 
 	if (!rc)
 		rc = writes ? connection_write(c) : connection_read(c, false);
