@@ -65,18 +65,9 @@ static bool uses_replaced(const struct connection *c)
 	return c->databases[0]->is_replaced || (c->databases[1] && c->databases[1]->is_replaced);
 }
 
-/* A process must not write to a database and to its replacement at once (docs/reference/sqlite.md). */
 static int write_something(struct connection *c)
 {
-	const bool is_replaced = uses_replaced(c);
-	int rc;
-
-	if (is_replaced)
-		process_lock(process_mutex(MUTEX_APPLICATION));
-	rc = sim_one_in(8) ? connection_maintain(c) : connection_write(c);
-	if (is_replaced)
-		process_unlock(process_mutex(MUTEX_APPLICATION));
-	return rc;
+	return sim_one_in(8) ? connection_maintain(c) : connection_write(c);
 }
 
 static void work(struct database *d, bool only_reads)

@@ -240,12 +240,13 @@ static bool has_lock(void *ctx, pid_t tid, uint64_t number, const struct wrep_by
 	sim_yield();
 	const struct inode *inode = inode_find(ctx, number);
 	const struct process *p = process_find(ctx, tid);
+	const struct mount *m = ctx;
 	const struct byte_lock *lock;
 
+	if (sim_has_cluster_locks() && (p || !tid))
+		return wrep_locks_has_lock(m->wrep, number, p ? p->pid : 0, bytes, or_read);
 	if (!p || !inode)
 		return false;
-	if (sim_has_cluster_locks())
-		return wrep_locks_has_lock(p->mount->wrep, number, p->pid, bytes, or_read);
 	LIST_FOREACH(lock, &inode->locks, link) {
 		bool is_own = lock->owner == p;
 

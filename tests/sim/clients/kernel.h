@@ -90,7 +90,7 @@ struct process {
 	bool is_killed, has_ended, has_had_threads;
 	uint64_t walked_stale_at;		    /* see process_walked_stale_at() */
 	unsigned kill_odds, stall_odds, upset_odds; /* one step in so many; 0: none */
-	bool mutexes[MUTEX_COUNT];
+	bool vfs_mutex;
 	struct open_file *fds[PROCESS_FDS];
 	LIST_HEAD(, closing) closings; /* its threads that are in close(2) */
 };

@@ -183,9 +183,9 @@ void process_unlock(bool *held)
 		sim_wake(p);
 }
 
-bool *process_mutex(enum process_mutex which)
+bool *process_vfs_mutex(void)
 {
-	return &process_self()->mutexes[which];
+	return &process_self()->vfs_mutex;
 }
 
 /* ---- mishaps ---- */

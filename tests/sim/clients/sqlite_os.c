@@ -316,7 +316,7 @@ static bool *mutex_flag(sqlite3_mutex *mutex)
 		return NULL;
 	if (!process_self())
 		return NULL;
-	return mutex->kind == SQLITE_MUTEX_FAST ? &mutex->held : process_mutex(MUTEX_VFS);
+	return mutex->kind == SQLITE_MUTEX_FAST ? &mutex->held : process_vfs_mutex();
 }
 
 static void mutex_enter(sqlite3_mutex *mutex)

@@ -58,9 +58,8 @@ void process_sleep(uint64_t ns);
 /* A mutex between the threads of one process. `*held` is false at first. */
 void process_lock(bool *held);
 void process_unlock(bool *held);
-/* Two such mutexes of each process: SQLite's list of inodes, and the application's own. */
-enum process_mutex { MUTEX_VFS, MUTEX_APPLICATION, MUTEX_COUNT };
-bool *process_mutex(enum process_mutex which);
+/* The calling process's mutex for SQLite's list of inodes. */
+bool *process_vfs_mutex(void);
 
 /* ---- descriptors ---- */
 
