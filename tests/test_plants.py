@@ -52,8 +52,9 @@ def test_handover_lets_the_commit_behind_a_barrier_pass():
 
 
 def test_eviction_that_is_still_queued_explains_a_revocation():
-    cluster = "nodes=1 mode=0 gentle=0 sick=0 seconds=3 upset-odds=100 eviction-ms=300"
-    assert_no_finding(12, cluster, "others=0 databases=1 residents=1")
+    cluster = "nodes=1 mode=0 gentle=0 sick=0 seconds=4 upset-odds=2000 eviction-ms=1000"
+    no_restarts = "crashes=0 disk-crashes=0 disk-errors=0 blackouts=0 stops=0"
+    assert_no_finding(12, f"{cluster} {no_restarts}", "others=0 databases=1 appends=1 residents=1")
 
 
 def test_full_disk_of_the_leader_makes_no_other_node_stale():
