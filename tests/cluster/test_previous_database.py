@@ -62,12 +62,13 @@ def replace(node, content):
 
 
 def test_revoked_writer_leaves_no_journal_that_undoes_a_later_commit(workspace, kill_at, tmp_path, locks):
-    """The revocation and the reopening fall between SQLite's check that the file has not moved and its open of the journal."""
+    """Revocation and reopening fall between SQLite's check that the file has not moved and its open of the journal."""
     cluster = Cluster(workspace, options=("--reader-limit", "1", "--election-timeout", "1500", locks)).start()
     sql(cluster.wait_follows(), "a.db", TWO_TABLES, busy_ms=10000)
     node, other = cluster.followers()
     os.mkfifo(tmp_path / "gate")
     gate = {"KILL_CALL": "open", "KILL_SUFFIX": "-journal", "KILL_WHEN": "before", "KILL_N": "1"}
+    gate.update(LD_PRELOAD=str(kill_at), KILL_WAITS=str(tmp_path / "gate"))
     script = """
         writer = threading.Thread(target=attempt, args=(old, "BEGIN IMMEDIATE", "UPDATE t SET v = 0", "COMMIT"))
         writer.start()
@@ -78,7 +79,7 @@ def test_revoked_writer_leaves_no_journal_that_undoes_a_later_commit(workspace, 
         writer.join()
         attempt(new, "UPDATE u SET v = v + 1", "SELECT * FROM t, u")
         """
-    process = start_until_pause(node, script, {"LD_PRELOAD": str(kill_at), "KILL_WAITS": str(tmp_path / "gate"), **gate})
+    process = start_until_pause(node, script, gate)
     node.process.send_signal(signal.SIGSTOP)  # until it has lost its delegation
     sql(other, "a.db", "BEGIN IMMEDIATE; UPDATE t SET v = 2; UPDATE u SET v = 2; COMMIT;", busy_ms=30000)
     node.process.send_signal(signal.SIGCONT)
