@@ -247,7 +247,7 @@ static void print_follow(json_t *follow, bool leads, bool delegates)
 	if (fsd_client_flag(follow, "drained"))
 		print_drained(leads);
 	if (!fsd_client_flag(follow, "on")) {
-		printf("follow   off: leadership does not move to a writer's node (see --follow-writer)\n");
+		printf("follow   off: this node writes only while it is the leader (see --follow-writer)\n");
 		return;
 	}
 	if (!delegates)
