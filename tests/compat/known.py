@@ -9,7 +9,7 @@ SPILL_AND_ROLLBACK_TO = Known(
     "the frames of such a transaction have checksums that no recovery would accept",
     "SQLITE_IOERR*",
 )
-SPILL_MENDED = (3, 53)  # the first release that writes them
+SPILL_MENDED = (3, 50, 2)  # the first release that writes them
 
 ALL = [SPILL_AND_ROLLBACK_TO]
 

@@ -132,7 +132,7 @@ int wrep_wal_judge(struct wrep_db *db, const void *buf, size_t len, uint64_t off
 	rc = wrep_capture_write(db->capture, buf, len, off, txn);
 	if (rc == 1)
 		return check_stamps(db, *txn);
-	if (rc == -EBADMSG) /* SQLite before 3.53 after a spill and a ROLLBACK TO: see capture.c */
+	if (rc == -EBADMSG) /* SQLite before 3.50.2 after a spill and a ROLLBACK TO: see capture.c */
 		return refuse_commit(db, "this SQLite wrote a transaction that no recovery would "
 					 "find; use a newer SQLite, or a larger PRAGMA cache_size");
 	if (rc == 0 && wrep_capture_misses_commit(db->capture)) {
