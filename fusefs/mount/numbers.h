@@ -58,8 +58,8 @@ int fsd_numbers_set_shm(struct fsd_numbers *n, int slot, uint64_t number);
 void fsd_forget_databases(const struct fsd_numbers *numbers, int device);
 void fsd_forget_databases_end(const struct fsd_numbers *numbers, int device);
 
-/* Newer kernels refuse every notification with EINVAL once the connection has ended. Returns -ENOTCONN for that, and any other
- * `result` of a notification as it is. The functions below have called it. */
+/* Newer kernels refuse every notification with EINVAL before INIT and after the connection's end. Returns -ENOTCONN for that,
+ * and any other `result` of a notification as it is. The functions below have called it. */
 int fsd_notify_result(int device, int result);
 
 /* Make the kernel drop content and attributes of one inode. It needs no session. 0 or -errno. */

@@ -137,6 +137,25 @@ def test_rollback_on_a_replaced_database_commits_no_half_of_the_new_ones_transac
     assert "it must close its connections to the previous one" in node.log_text()
 
 
+def test_change_of_the_journal_mode_on_a_replaced_database_commits_no_half(workspace, locks):
+    """SQLite takes its lock only then, and removes the journal without a check that the file has not moved."""
+    node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
+    sql(node, "a.db", MANY_PAGES)
+    script = """
+        old.executescript("PRAGMA journal_mode = PERSIST; BEGIN; SELECT count(*) FROM t")
+        pause()
+        new = connect()
+        attempt(new, "PRAGMA cache_size = 10", "BEGIN", "UPDATE t SET v = 2", "SELECT sum(v) FROM t")
+        attempt(old, "PRAGMA journal_mode = DELETE")
+        os._exit(0)
+        """
+    process = start_until_pause(node, script)
+    replace(node, MANY_PAGES)
+
+    assert finish(process) == ["[(1000,)]", "[('delete',)]"]
+    assert sql(node, "a.db", "SELECT sum(v) FROM t", busy_ms=10000) == "500"
+
+
 def test_idle_and_reading_connections_to_a_replaced_database_hinder_no_writer(workspace, locks):
     node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
     sql(node, "a.db", TWO_TABLES)

@@ -114,6 +114,7 @@ struct search {
 	pid_t process; /* -1: not looked up yet */
 	uint64_t serial, number;
 	bool is_empty;
+	bool asks_again; /* it ignores `cleared` */
 };
 
 static bool is_cleared(const struct previous *p, pid_t process)
@@ -137,7 +138,7 @@ static bool advance(const struct wrep_db *db, struct search *s) REQUIRES(db->loc
 			continue;
 		if (s->process < 0)
 			s->process = s->tid ? config->host.process_of(config->host_ctx, s->tid) : 0;
-		if (is_cleared(p, s->process))
+		if (!s->asks_again && is_cleared(p, s->process))
 			continue;
 		s->serial = p->serial;
 		s->number = p->number;
@@ -155,17 +156,20 @@ static void clear(struct wrep_previous *all, const struct search *s)
 			p->cleared[p->cleared_count++ % CLEARED_MAX] = s->process;
 }
 
-bool wrep_previous_has_writer(struct wrep_db *db, pid_t tid)
+bool wrep_previous_has_writer(struct wrep_db *db, pid_t tid, bool asks_again)
 {
 	static const struct wrep_bytes bytes = {WREP_PENDING_BYTE,
 						WREP_SHARED_FIRST + WREP_SHARED_BYTES - 1};
 	const struct wrep_config *config = &db->w->config;
-	struct search s = {.tid = tid, .process = -1, .serial = UINT64_MAX};
+	struct search s = {.tid = tid,
+			   .process = -1,
+			   .serial = UINT64_MAX,
+			   .asks_again = asks_again};
 
 	while (advance(db, &s)) {
 		if (config->host.has_lock(config->host_ctx, tid, s.number, &bytes, s.is_empty))
 			return true;
-		if (!s.is_empty)
+		if (!s.is_empty && !asks_again)
 			clear(db->w->previous, &s);
 	}
 	return false;

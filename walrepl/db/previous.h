@@ -24,7 +24,8 @@ void wrep_previous_add(struct wrep_db *db, struct wrep_file *f) REQUIRES(db->loc
 void wrep_previous_release(const struct wrep_file *f) REQUIRES(f->db->lock);
 
 /* Is the process of thread `tid` such a writer of a previous database of this one's name? False if the host cannot tell.
- * The process has opened the current database, so its kernel knows of the move. */
-bool wrep_previous_has_writer(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
+ * The process has opened the current database, so its kernel knows of the move. `asks_again`: it need not have, and earlier
+ * answers do not count. That is for removals, because a change of the journal mode makes them without SQLite's check. */
+bool wrep_previous_has_writer(struct wrep_db *db, pid_t tid, bool asks_again) REQUIRES(db->lock);
 
 #endif

@@ -102,7 +102,7 @@ bool wrep_users_is_stranger(struct wrep_db *db, pid_t tid)
 
 bool wrep_users_may_mistake(struct wrep_db *db, pid_t tid)
 {
-	return wrep_users_is_stranger(db, tid) || wrep_previous_has_writer(db, tid);
+	return wrep_users_is_stranger(db, tid) || wrep_previous_has_writer(db, tid, false);
 }
 
 void wrep_users_refuse(struct wrep_db *db, pid_t tid)

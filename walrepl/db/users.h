@@ -34,8 +34,8 @@ void wrep_users_know(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
  * side files. So this program is none, or has another file open that was called so before: one that was replaced or removed,
  * or of the directory beneath the mount, or of a mount that has ended. */
 bool wrep_users_is_stranger(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
-/* May that process write the -journal, or remove a side file, for another database? It is a stranger, or it has reopened the
- * database beside a writer of a previous one (db/previous.h). */
+/* May that process write or end the -journal for another database? It is a stranger, or it has reopened the database
+ * beside a writer of a previous one (db/previous.h). */
 bool wrep_users_may_mistake(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
 /* The thread was refused the -shm. Its next open of it is a retry, for which the second function returns true. */
 void wrep_users_refuse(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);

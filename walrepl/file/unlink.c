@@ -8,6 +8,7 @@
 #include "db/local.h"
 #include "db/local_lock.h"
 #include "db/naming.h"
+#include "db/previous.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
@@ -46,7 +47,11 @@ static int admit_removal(struct wrep_db *db, enum wrep_kind kind, struct wrep_op
 	    (wrep_db_is_fenced(db) && db->local.wal_mode && kind != WREP_JOURNAL))
 		return -EBUSY;
 	/* Who has them open would go on with those, and who opens the database next make new ones. */
-	if (kind != WREP_JOURNAL && db->opens && wrep_users_may_mistake(db, op->tid))
+	if (kind != WREP_JOURNAL && db->opens && wrep_users_is_stranger(db, op->tid))
+		return -EBUSY;
+	/* The owner of a journal closes it before it removes it, so a commit does not pay for this. */
+	if ((kind == WREP_JOURNAL ? db->extra->journal.is_open : db->opens > 0) &&
+	    wrep_previous_has_writer(db, op->tid, true))
 		return -EBUSY;
 	if (kind == WREP_WAL && !wrep_wal_may_go(db))
 		return -EBUSY;
