@@ -110,11 +110,23 @@ void generation_end(struct generation *g, enum outcome outcome)
 		g->replaced_at = history_now();
 }
 
+/* A node that lags then skips what was committed before, also an overwrite (docs/reference/consistency.md). */
+static bool is_replaced_since(const struct generation *g, uint64_t opened_at)
+{
+	for (const struct generation *later = g->timeline->newest; later != g;
+	     later = later->previous)
+		if (later->outcome == OUTCOME_UNKNOWN || later->change.acknowledged_at >= opened_at)
+			return true;
+	return false;
+}
+
 static void check_generation_is_fresh(const struct generation *g, uint64_t opened_at)
 {
 	const struct timeline *t = g->timeline;
 
 	if (process_walked_stale_at() > opened_at) /* docs/reference/consistency.md */
+		return;
+	if (!t->is_regular && is_replaced_since(g, opened_at))
 		return;
 	for (const struct generation *later = t->newest; later != g; later = later->previous)
 		if (change_is_due(&later->change, opened_at))
