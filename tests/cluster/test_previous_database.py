@@ -153,6 +153,7 @@ def test_change_of_the_journal_mode_on_a_replaced_database_commits_no_half(works
     replace(node, MANY_PAGES)
 
     assert finish(process) == ["[(1000,)]", "[('delete',)]"]
+    assert "refused the removal of a side file" in node.log_text()
     assert sql(node, "a.db", "SELECT sum(v) FROM t", busy_ms=10000) == "500"
 
 

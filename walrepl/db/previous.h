@@ -4,9 +4,10 @@
  * would roll outdated pages into that database, and its removal of a journal would commit half of another transaction. The
  * daemon tells processes apart, but not their connections, so it judges the whole process by its locks on the previous file.
  *
- * SQLite takes its write lock, checks that the file has not moved, and then opens the journal. So only a connection that has
- * held that lock since before the move is a danger, and a process that is found without it need not be asked about again.
- * SQLite omits the check for an empty file. There a read lock counts too, whenever it was taken. Idle connections do no harm.
+ * SQLite takes its write lock, checks that the file has not moved, and then opens the journal. So a connection that writes the
+ * journal has held that lock since before the move, and a process that is found without it is not asked about again.
+ * SQLite omits the check for an empty file, where a read lock counts too, and for the removals of a change of the journal mode.
+ * In these two cases the lock may be newer. Idle connections do no harm.
  *
  * [any thread; the list's lock is a leaf]
  */
@@ -25,7 +26,7 @@ void wrep_previous_release(const struct wrep_file *f) REQUIRES(f->db->lock);
 
 /* Is the process of thread `tid` such a writer of a previous database of this one's name? False if the host cannot tell.
  * The process has opened the current database, so its kernel knows of the move. `asks_again`: it need not have, and earlier
- * answers do not count. That is for removals, because a change of the journal mode makes them without SQLite's check. */
+ * answers do not count. That is for removals. */
 bool wrep_previous_has_writer(struct wrep_db *db, pid_t tid, bool asks_again) REQUIRES(db->lock);
 
 #endif

@@ -51,8 +51,10 @@ static int admit_removal(struct wrep_db *db, enum wrep_kind kind, struct wrep_op
 		return -EBUSY;
 	/* The owner of a journal closes it before it removes it, so a commit does not pay for this. */
 	if ((kind == WREP_JOURNAL ? db->extra->journal.is_open : db->opens > 0) &&
-	    wrep_previous_has_writer(db, op->tid, true))
+	    wrep_previous_has_writer(db, op->tid, true)) {
+		wrep_users_log_stranger(db, op->tid, "the removal of a side file");
 		return -EBUSY;
+	}
 	if (kind == WREP_WAL && !wrep_wal_may_go(db))
 		return -EBUSY;
 	if (kind == WREP_JOURNAL && db->files[kind]->lost)
