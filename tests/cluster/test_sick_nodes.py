@@ -123,6 +123,25 @@ def test_node_on_a_hung_disk_loses_its_flock(cluster):
     holder.end()
 
 
+def test_flocks_that_are_lost_one_after_the_other_are_each_fenced_once(cluster):
+    """The leader learns of each loss apart, so each grant carries another doubt."""
+    leader, healthy, sick = cluster.nodes
+    names = [f"lost-{n}.job" for n in range(4)]
+    holders = [Agent(sick, name) for name in names]
+    assert [holder("flock(fd, EX)") for holder in holders] == [DONE] * len(names)
+    waiters = [Agent(healthy, name) for name in names]
+    for waiter in waiters:
+        waiter.wait_for("EX")
+    before = leader.status()["commit_index"]
+    with hung_disk(cluster):
+        assert [waiter.receive() for waiter in waiters] == [DONE] * len(names)
+        entries = leader.status()["commit_index"] - before
+    for agent in holders + waiters:
+        agent.end()
+    # A fence is repeated if a later doubt reaches the node while it is under way.
+    assert len(names) <= entries <= len(names) ** 2
+
+
 def test_slow_link_costs_an_idle_delegation_but_no_transaction_and_no_flock(cluster, db):
     healthy, _, far = cluster.nodes
     locker = Agent(far, "slow.job")

@@ -481,7 +481,7 @@ static void keep_leases(struct wrep_flock_leader *l, uint64_t now_ms)
 			call(l, p, now_ms);
 }
 
-/* No other leader uses the same number. */
+/* Every later leader uses higher numbers. */
 static void raise_doubt(struct wrep_flock_leader *l)
 {
 	l->doubt = (l->doubt ? l->doubt : l->sessions->term << 32u) + 1;

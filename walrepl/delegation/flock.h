@@ -120,7 +120,7 @@ struct wrep_flock_leader {
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
 	unsigned member_count; /* 0 until the first tick */
 	uint64_t since_ms, called_ms;
-	/* Changes whenever a node may have lost a lock, with a commit that could still enter the log. 0: none has. */
+	/* Grows whenever a node may have lost a lock, with a commit that could still enter the log. 0: none has. */
 	uint64_t doubt;
 };
 

@@ -97,7 +97,7 @@ struct wrep_flock {
 struct wrep_flocks {
 	struct wrep_flock *by_handle;
 	TAILQ_HEAD(, wrep_flock) all, due;
-	/* A file that has a commit behind entry `doubt_index` is fenced against the leader's `doubt`. */
+	/* A file that has a commit behind entry `doubt_index` is fenced against the leader's `doubt`, and all lower ones. */
 	uint64_t doubt, doubt_index;
 	unsigned lease_count; /* of `count` */
 	bool is_stopped;
@@ -287,9 +287,10 @@ static void begin_fence(struct wrep_flock *l, struct action *a)
 	const uint64_t delivered = l->w->delivery.last, delivering = l->w->delivery.current;
 
 	assert(l->claim.state == WREP_FLOCK_HELD && l->claim.is_exclusive && !l->awaited);
-	if (all->doubt != l->claim.doubt)
+	if (l->claim.doubt > all->doubt) {
 		all->doubt_index = delivering > delivered ? delivering : delivered;
-	all->doubt = l->claim.doubt;
+		all->doubt = l->claim.doubt;
+	}
 	*a = (struct action){.kind = FENCE, .index = all->doubt_index};
 	l->step = WREP_STEP_FENCING;
 	l->fence_rounds++;
