@@ -920,15 +920,13 @@ class Cluster:
         another database that had the name may have come to a higher version."""
 
         def content(entry):
-            return entry and (entry["version"] - entry["behind"], entry["checksum"])
-
-        goal = content(self.wait_leader().database(db))
-        assert goal, f"the leader has no {db}"
+            return entry and (entry["version"], entry["checksum"], entry["behind"])
 
         def check():
-            for node in self.running:
-                shown = content(node.database(db))
-                assert shown == goal, f"{node} shows {shown} of {db}, not {goal}"
+            """The leader can lag behind a writer on another node, too."""
+            shown = {node: content(node.database(db)) for node in self.running}
+            first = next(iter(shown.values()))
+            assert first and not first[-1] and set(shown.values()) == {first}, f"version, checksum and lag: {shown}"
             return True
 
         until(f"all nodes show {db}", check, timeout)
