@@ -124,6 +124,7 @@ static void publish_finish(void)
 static void publish_begin(void)
 {
 	timeline_init(&published, PUBLISHED);
+	published.is_regular = true;
 	role_start(&(struct program){.name = "publisher", .run = publisher_main}, 400 * SIM_MS, 85);
 	for (unsigned i = 0; i < 2; i++)
 		role_start(&(struct program){.name = "subscriber", .run = subscriber_main},
