@@ -326,6 +326,22 @@ static void put_byte(struct posix_version *v, unsigned offset, char byte)
 		v->content.size = offset + 1;
 }
 
+static bool end_committing(struct step *s, unsigned inode)
+{
+	if (version_at(s, s->role->version)->age > committed_age(s, inode))
+		commit_up_to(inode_at(s, inode), s->role->version);
+	return succeeds(s, inode);
+}
+
+/* For a call that commits its own change. One with an unknown outcome need not take a second step, so it commits in its first. */
+static bool begin_committing(struct step *s, unsigned inode)
+{
+	if (s->role->is_unknown || !may(s, DIFFERENCE(CHANGE_UNDER_WAY)))
+		return end_committing(s, inode);
+	*s->progress = (struct posix_progress){.phase = PHASE_COMMITTING, .at[0] = inode};
+	return got(s, 0);
+}
+
 /* The age of the oldest version that the caller's node may still show, to a reader that is due to see that age. */
 static unsigned oldest_visible(struct step *s, unsigned inode, unsigned due)
 {
@@ -604,7 +620,7 @@ static bool write_file(struct step *s, struct posix_file *f, int open_flags)
 	}
 	f->written = n->newest;
 	if (c->verb == CALL_WRITE && ((open_flags & O_DSYNC) || c->flags))
-		commit(s, f->inode);
+		return begin_committing(s, f->inode);
 	return succeeds(s, f->inode);
 }
 
@@ -912,8 +928,7 @@ static bool truncate_found(struct step *s, unsigned inode)
 	if (inode_at(s, inode)->only_on)
 		return !s->call->number && returns(s, 0);
 	resize(s, inode, s->call->number);
-	commit(s, inode);
-	return returns(s, 0);
+	return begin_committing(s, inode);
 }
 
 static bool chmod_found(struct step *s, unsigned inode)
@@ -1297,6 +1312,8 @@ bool posix_model_step(const struct posix_script *script, unsigned call, struct p
 	choices->differences = s.role->is_unknown ? DIFFERENCE(UNKNOWN_OUTCOME) : 0;
 	if (s.progress->phase == PHASE_LINGERING)
 		return linger(&s);
+	if (s.progress->phase == PHASE_COMMITTING)
+		return end_committing(&s, s.progress->at[0]);
 	if (posix_call_has_file(s.call))
 		return use_file(&s);
 	if (s.progress->phase == PHASE_ACTING)

@@ -172,6 +172,37 @@ static void other_node_may_keep_a_directory_until_its_removal_returns(void **sta
 	assert_last_is_wrong();
 }
 
+static void truncation_may_show_on_its_own_node_first_until_it_returns(void **state)
+{
+	unsigned slow;
+
+	make("a", CALL_WRITE, 'x');
+	slow = ON(0, CALL_TRUNCATE, .path = "a");
+	ON(0, CALL_CAT, .path = "a", TEXT(""));
+	ON(1, CALL_CAT, .path = "a", TEXT("x"));
+	assert_false(is_explained(DIFFERENCES_ALL));
+	history.calls[slow].ended = history.calls[history.count - 1].ended;
+	assert_needs(CHANGE_UNDER_WAY);
+	ON(2, CALL_CAT, .path = "a", TEXT("x"));
+	assert_last_is_wrong();
+}
+
+static void synchronous_write_may_show_on_its_own_node_first_until_it_returns(void **state)
+{
+	unsigned file, slow;
+
+	make("a", CALL_WRITE, 'x');
+	file = opened(0, "a", O_RDWR | O_DSYNC);
+	slow = ON(0, CALL_WRITE, .file = file, .tag = 'y');
+	ON(0, CALL_CAT, .path = "a", TEXT("y"));
+	ON(1, CALL_CAT, .path = "a", TEXT("x"));
+	history.calls[slow].ended = history.calls[history.count - 1].ended;
+	ON(0, CALL_CLOSE, .file = file);
+	assert_needs(CHANGE_UNDER_WAY);
+	history.calls[slow].ended = history.calls[slow].began + 1;
+	assert_false(is_explained(DIFFERENCES_ALL));
+}
+
 static void open_may_fail_beside_two_removals_but_not_one(void **state)
 {
 	unsigned slow;
@@ -729,6 +760,8 @@ int main(void)
 		TEST(directories_stay_a_tree),
 		TEST(walk_and_change_are_two_steps),
 		TEST(other_node_may_keep_a_directory_until_its_removal_returns),
+		TEST(truncation_may_show_on_its_own_node_first_until_it_returns),
+		TEST(synchronous_write_may_show_on_its_own_node_first_until_it_returns),
 		TEST(open_may_fail_beside_two_removals_but_not_one),
 		TEST(replaced_name_is_never_missing),
 		TEST(other_node_may_lag_until_the_close_and_its_next_open),
