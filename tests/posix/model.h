@@ -79,7 +79,7 @@ enum posix_phase {
 	PHASE_WALKING,
 	PHASE_ACTING,
 	PHASE_COMMITTING, /* its own node shows its change, which the others get before it returns */
-	PHASE_LINGERING, /* it has returned, and may have one more effect */
+	PHASE_LINGERING,  /* it has returned, and may have one more effect */
 	PHASE_DONE,
 };
 
