@@ -176,6 +176,14 @@ static bool holds_revoked(const struct run *r, json_t *answer)
 	return s.is_found;
 }
 
+/* `answer` is that of ask_revoked(). */
+static bool is_of_later_mount(const struct run *r, const json_t *answer)
+{
+	const uint64_t mount = fsd_client_number(answer, "mount");
+
+	return r->mount && mount && r->mount != mount;
+}
+
 /* Why the command has to start again now; NULL: it need not. */
 static const char *look_at_handles(struct run *r)
 {
@@ -190,7 +198,7 @@ static const char *look_at_handles(struct run *r)
 	mount = fsd_client_number(answer, "mount");
 	if (!mount)
 		return NULL;
-	if (r->mount && r->mount != mount)
+	if (is_of_later_mount(r, answer))
 		return "the daemon was restarted";
 	r->mount = mount;
 	if (now_ms < r->search_again_ms && json_equal(answer, r->searched))
@@ -241,18 +249,17 @@ static bool has_ended(struct run *r, int *code)
 	return true;
 }
 
-/* Also waits for the processes of its group that outlive it. They would keep their handles, and write beside the next
- * instance on this node. */
-static int stop(struct run *r)
+/* Ends the command, if it still runs, and the processes of its `group` that outlive it. They would keep their handles, and
+ * write beside the next instance on this node. */
+static int stop(struct run *r, pid_t group)
 {
 	const uint64_t until_ms = rlog_clock_ms() + r->grace_ms;
-	const pid_t group = r->child;
 	int code = 0;
 
 	if (!group)
 		return 0;
 	kill(-group, SIGTERM);
-	while (!has_ended(r, &code)) {
+	while (r->child && !has_ended(r, &code)) {
 		if (rlog_clock_ms() >= until_ms)
 			kill(-group, SIGKILL);
 		take_signal(r, LOOK_MS);
@@ -305,9 +312,23 @@ static bool act(struct run *r, enum place place)
 	} else if (!wanted) {
 		if (r->child && fsd_query_is_overdue(&r->query))
 			fsd_complain("stopping %s: the daemon does not answer", r->command[0]);
-		stop(r);
+		stop(r, r->child);
 	}
 	return !wanted || r->child;
+}
+
+/* A busy command often fails from a fault of its node before `run` has noticed that. Returns the fault; NULL: there is none. */
+static const char *cause_of_failure(struct run *r)
+{
+	const enum place place = look(r);
+	json_auto_t *answer = NULL;
+
+	if (place == PLACE_DOWN)
+		return "it failed while this node served no databases";
+	if (place < r->from)
+		return "it failed after this node lost leadership";
+	answer = ask_revoked(r);
+	return is_of_later_mount(r, answer) ? "it failed after the daemon was restarted" : NULL;
 }
 
 static int follow(struct run *r)
@@ -320,6 +341,7 @@ static int follow(struct run *r)
 	for (;;) {
 		enum place now = look(r);
 		const char *why;
+		pid_t group;
 
 		if (now != seen) {
 			since_ms = rlog_clock_ms();
@@ -334,16 +356,21 @@ static int follow(struct run *r)
 			is_explained = true;
 		}
 		take_signal(r, LOOK_MS);
-		if (has_ended(r, &code) && !r->on_change)
-			return code;
-		why = seen == PLACE_DOWN || r->is_to_end ? NULL : look_at_handles(r);
+		group = r->child;
+		if (has_ended(r, &code) && !r->on_change) {
+			why = code && !r->is_to_end ? cause_of_failure(r) : NULL;
+			if (!why)
+				return code;
+		} else {
+			why = seen == PLACE_DOWN || r->is_to_end ? NULL : look_at_handles(r);
+		}
 		if (why) {
 			fsd_complain("restarting %s: %s", r->command[0], why);
-			stop(r);
+			stop(r, group);
 			acted = PLACE_DOWN;
 		}
 		if (r->is_to_end)
-			return stop(r);
+			return stop(r, r->child);
 	}
 }
 

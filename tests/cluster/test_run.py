@@ -1,5 +1,6 @@
 """`dqlitefs run`: programs that follow the lead."""
 
+import os
 import signal
 import subprocess
 import textwrap
@@ -85,6 +86,44 @@ def test_command_ends_beside_a_paused_leader_and_events_wait_for_it(workspace, u
     supervisor.wait(20)
     node.stop()
     assert events.wait(20) == 1
+
+
+def has_ended(pid):
+    try:
+        return not Path("/proc", pid, "cmdline").read_bytes()
+    except (FileNotFoundError, ProcessLookupError):
+        return True
+
+
+@pytest.mark.parametrize("fault", ["crash", "restart", "transfer"])
+def test_program_that_fails_with_its_node_starts_again(cluster, start, fault):
+    """`run` is paused, so that the program fails before `run` has noticed the fault."""
+    node, other = cluster.wait_follows(), cluster.followers()[0]
+    options = ["--on-leader"] if fault == "transfer" else []
+    supervisor = start(node, *options, "--", "sh", "-c", "trap 'exit 3' USR1; sleep 1000 & echo $$ $!; wait")
+    program, helper = until("it runs", supervisor.lines)
+    supervisor.send_signal(signal.SIGSTOP)
+    if fault == "transfer":
+        cluster.have_lead(other)
+    else:
+        node.kill9()
+    if fault == "restart":
+        node.start()
+        cluster.wait_voters()
+    os.kill(int(program), signal.SIGUSR1)
+    until("it has failed", lambda: has_ended(program))
+    supervisor.send_signal(signal.SIGCONT)
+    until("its helper is gone", lambda: has_ended(helper) or supervisor.poll() is not None)
+    assert supervisor.poll() is None
+    if fault == "crash":
+        node.start()
+    if fault == "transfer":
+        cluster.have_lead(node)
+    program, helper = until("it runs again", lambda: supervisor.lines()[2:])
+
+    os.kill(int(program), signal.SIGUSR1)
+    assert supervisor.wait(20) == 3
+    os.kill(int(helper), signal.SIGKILL)
 
 
 def test_changes_are_told(cluster, start):
