@@ -326,9 +326,16 @@ static void put_byte(struct posix_version *v, unsigned offset, char byte)
 		v->content.size = offset + 1;
 }
 
+/* The call cannot succeed if its node has lost the change meanwhile. */
 static bool end_committing(struct step *s, unsigned inode)
 {
-	if (version_at(s, s->role->version)->age > committed_age(s, inode))
+	const unsigned age = version_at(s, s->role->version)->age;
+
+	for (const struct posix_version *v = version_at(s, inode_at(s, inode)->newest);
+	     v->age > age; v = version_at(s, v->previous))
+		if (v->is_loss && v->node == s->call->node)
+			return false;
+	if (age > committed_age(s, inode))
 		commit_up_to(inode_at(s, inode), s->role->version);
 	return succeeds(s, inode);
 }

@@ -203,6 +203,27 @@ static void synchronous_write_may_show_on_its_own_node_first_until_it_returns(vo
 	assert_false(is_explained(DIFFERENCES_ALL));
 }
 
+static void call_that_commits_is_not_lost_with_an_earlier_write(void **state)
+{
+	for (int truncates = 0; truncates < 2; truncates++) {
+		unsigned plain, synced;
+
+		reset(NULL);
+		make("a", CALL_WRITE, 'x');
+		plain = opened(0, "a", O_RDWR);
+		synced = opened(0, "a", O_RDWR | O_DSYNC);
+		ON(0, CALL_WRITE, .file = plain, .tag = 'y');
+		if (truncates)
+			ON(0, CALL_TRUNCATE, .path = "a");
+		else
+			ON(0, CALL_WRITE, .file = synced, .tag = 'z');
+		ON(0, CALL_CLOSE, .file = plain, .error = ENOTCONN);
+		ON(0, CALL_CLOSE, .file = synced, .error = ENOTCONN);
+		ON(1, CALL_CAT, .path = "a", TEXT("x"));
+		assert_last_is_wrong();
+	}
+}
+
 static void open_may_fail_beside_two_removals_but_not_one(void **state)
 {
 	unsigned slow;
@@ -762,6 +783,7 @@ int main(void)
 		TEST(other_node_may_keep_a_directory_until_its_removal_returns),
 		TEST(truncation_may_show_on_its_own_node_first_until_it_returns),
 		TEST(synchronous_write_may_show_on_its_own_node_first_until_it_returns),
+		TEST(call_that_commits_is_not_lost_with_an_earlier_write),
 		TEST(open_may_fail_beside_two_removals_but_not_one),
 		TEST(replaced_name_is_never_missing),
 		TEST(other_node_may_lag_until_the_close_and_its_next_open),
