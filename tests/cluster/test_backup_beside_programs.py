@@ -56,6 +56,25 @@ def test_names_that_change_their_kind(cluster, workspace, rounds):
     assert all(program.poll() is None for program in programs)
 
 
+@pytest.mark.parametrize("renamed", ["there/a.db", "there"])
+def test_base_beside_a_database_that_is_renamed_all_the_time(node, workspace, renamed):
+    """The base needs a snapshot. That comes to the database last, after the many files that it has to sync."""
+    for i in range(200):
+        node.path(f"text{i}").write_text("text")
+    node.path("there").mkdir()
+    sql(node, "there/a.db", "CREATE TABLE t(x); INSERT INTO t VALUES(1)")
+    script = "import os, sys\nprint(flush=True)\nwhile True: os.rename(*sys.argv[1:]); os.rename(*sys.argv[:0:-1])"
+    names = [node.path(renamed), node.path(f"{renamed}.moved")]
+    program = subprocess.Popen([PYTHON, "-c", script, *names], stdout=subprocess.PIPE)
+    workspace.children.append(program)
+    assert program.stdout.readline()
+    file = workspace.base / "backup.tar"
+    succeeds("backup", node.mnt, file, "--via-copy")
+    assert program.poll() is None
+    (database,) = unpack(file).glob("there*/a.db*")
+    assert sql_file(database, "PRAGMA integrity_check; SELECT * FROM t") == "ok\n1"
+
+
 def slow_backup(workspace, node, phase, *options, stdout=subprocess.PIPE):
     """Returns a backup that has begun `phase`, and needs some seconds for it."""
     command = [PROGRAM, "backup", node.mnt, *options, "--rate", "3M", "--progress"]

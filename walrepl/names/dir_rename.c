@@ -388,7 +388,7 @@ static int attempt(struct dir_rename *r, const char *to)
 {
 	const struct wrep_move m = {wrep_dir_path(r->dir), to};
 	struct wrep *w = r->dir->w;
-	int rc = prepare(r);
+	int rc = wrep_current_manifest_is_free(w) ? prepare(r) : -EBUSY;
 
 	if (rc)
 		return rc;

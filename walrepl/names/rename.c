@@ -551,7 +551,7 @@ static int move(struct wrep *w, struct rename_work *r, const char *to)
 
 static int attempt(struct wrep *w, struct rename_work *r, const char *to)
 {
-	int rc = r->given_up ? 0 : begin(r);
+	int rc = r->given_up ? 0 : wrep_current_manifest_is_free(w) ? begin(r) : -EBUSY;
 
 	if (rc)
 		return rc;

@@ -37,6 +37,7 @@
 #include "repair/page_check.h"
 #include "repair/scrubber.h"
 #include "repair/wire.h"
+#include "snapshot/current_manifest.h"
 #include "snapshot/snapshotter.h"
 
 /* ---- entries for an archive ---- */
@@ -131,6 +132,7 @@ static int log_answer(struct wrep *w, struct wrep_wire *stream)
 #define LINES_A_MINUTE 5
 #define POINT_MS 30000
 #define MOVES_MS 5000
+#define RETRY_MS 20
 #define PAGES_LOCKED 16		 /* pages read under one hold of a database's lock */
 #define BUSY_RATE (32u << 20)	 /* bytes a second while applications commit */
 #define PAUSE_BYTES (256u << 10) /* between two pauses, at least */
@@ -206,10 +208,37 @@ static int send_image_only(struct wrep_page_server *o, uint64_t oldest)
 	return rc;
 }
 
+/* Holds a snapshot of `oldest` or a later index for the peer, and copies it. -EAGAIN: a database is being renamed or repaired,
+ * or lags behind a reader; -errno. */
+static int hold_image(struct wrep_page_server *o, uint64_t oldest, struct rlog_buf **out)
+{
+	struct wrep *w = o->w;
+	int rc = o->holds ? 0 : wrep_snapshotter_hold(w, POINT_MS);
+	const uint64_t until_ms = wrep_now_ms() + MOVES_MS;
+
+	o->holds = true;
+	if (!rc)
+		rc = copy_image(w, oldest, out);
+	/* What was taken for others, if anything, does not help this one; and a rename takes a moment only. */
+	while ((rc == -ENOENT || rc == -EAGAIN) && wrep_is_ready(w) &&
+	       !wrep_current_manifest_has_backlog(w) && wrep_now_ms() < until_ms) {
+		if (rc == -EAGAIN)
+			usleep(RETRY_MS * 1000);
+		rc = wrep_snapshotter_take(w, POINT_MS);
+		if (!rc)
+			rc = wrep_current_manifest_has_backlog(w) ? -EAGAIN
+								  : copy_image(w, oldest, out);
+		if (rc == -ENOENT) /* this node has not come so far */
+			break;
+	}
+	return rc;
+}
+
 static int send_image(struct wrep_page_server *o)
 {
 	struct wrep *w = o->w;
 	struct rlog_buf *image;
+	char why[128];
 	uint64_t oldest;
 	int rc;
 
@@ -218,17 +247,14 @@ static int send_image(struct wrep_page_server *o)
 	oldest = rlog_get64(o->stream.body);
 	if (!wrep_is_ready(w))
 		return send_image_only(o, oldest);
-	rc = o->holds ? 0 : wrep_snapshotter_hold(w, POINT_MS);
-	o->holds = true;
-	if (!rc)
-		rc = copy_image(w, oldest, &image);
-	if (rc == -ENOENT) { /* what was taken for others, if anything, does not help this one */
-		rc = wrep_snapshotter_take(w, POINT_MS);
-		if (!rc)
-			rc = copy_image(w, oldest, &image);
+	rc = hold_image(o, oldest, &image);
+	if (rc) {
+		snprintf(why, sizeof why, "the databases cannot be made durable here now: %s",
+			 rc == -EAGAIN ? "one is being renamed or repaired, or lags behind a reader"
+			 : rc == -ENOENT ? "this node lags"
+					 : strerror(-rc));
+		return refuse(o, why);
 	}
-	if (rc)
-		return refuse(o, "the databases cannot be made durable here now");
 	rc = wrep_wire_send(&o->stream, WREP_STREAM_IMAGE, image->data, image->len);
 	rlog_buf_unref(image);
 	return rc;

@@ -180,9 +180,9 @@ struct wrep_current_manifest {
 	uint64_t index;
 	bool exists; /* `last` says something */
 	bool closed;
-	bool in_doubt; /* writing the next one failed, so the disk may have either */
-	bool drafting; /* a snapshot is being taken */
-	bool awaited;  /* wrep_current_manifest_try() has failed, and will be called again */
+	bool in_doubt;		/* writing the next one failed, so the disk may have either */
+	bool drafting;		/* a snapshot is being taken */
+	bool awaited;		/* a rename has met a snapshot, and will try again */
 	pthread_cond_t changed; /* one of these two has become false */
 	unsigned generation;
 	struct wrep_rename_notes notes;
@@ -237,6 +237,18 @@ bool wrep_current_manifest_try(struct wrep *w)
 	}
 	pthread_cond_broadcast(&c->changed);
 	return true;
+}
+
+bool wrep_current_manifest_is_free(struct wrep *w)
+{
+	struct wrep_current_manifest *c = w->manifest;
+	bool is_free;
+
+	pthread_mutex_lock(&c->lock);
+	is_free = !c->drafting;
+	c->awaited = c->awaited || !is_free;
+	pthread_mutex_unlock(&c->lock);
+	return is_free;
 }
 
 /* The lock, once no snapshot is being taken. */

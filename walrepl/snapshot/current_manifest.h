@@ -66,6 +66,8 @@ void wrep_current_manifest_lock(struct wrep *w);
 void wrep_current_manifest_unlock(struct wrep *w);
 /* Takes the lock for a rename. False: a snapshot is being taken, so try again in a few milliseconds. */
 bool wrep_current_manifest_try(struct wrep *w);
+/* The same without the lock. A rename asks before it takes a database's files away, which would fail the snapshot. */
+bool wrep_current_manifest_is_free(struct wrep *w);
 
 /* ---- a snapshot; no lock held ---- */
 
