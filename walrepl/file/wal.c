@@ -1,6 +1,7 @@
 /* What an application may do to a -wal, and to the database by a checkpoint. */
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 #include "base/report.h"
@@ -9,6 +10,7 @@
 #include "file/file.h"
 #include "pages/capture.h"
 #include "pages/pagesum.h"
+#include "scope.h"
 #include "sqlite/formats.h"
 
 struct wrep_capture *wrep_wal_capture(struct wrep_db *db)
@@ -105,15 +107,34 @@ static int refuse_commit(struct wrep_db *db, const char *why)
 	return -EIO;
 }
 
+/* SQLite uses a -wal that it finds, whatever page 1 says. So where the -wal has stayed, it commits the end of WAL mode into
+ * it, and goes on with it, while the other nodes write the database file. 0; -EPROTO: `txn` is such a commit; -errno. */
+static int check_mode(struct wrep_capture *capture, const struct wrep_wal_txn *txn)
+{
+	if (!txn->image_count || txn->images[0].pgno != 1)
+		return 0;
+	AUTO_FREE uint8_t *page = malloc(txn->page_size);
+	const int rc = page ? wrep_capture_image(capture, txn->images, page) : -ENOMEM;
+
+	return rc || wrep_page1_is_wal(page) ? rc : -EPROTO;
+}
+
 /* The capture holds `txn` back. 1, or -errno when it has been dropped. */
-static int check_stamps(struct wrep_db *db, const struct wrep_wal_txn *txn) REQUIRES(db->lock)
+static int check_pages(struct wrep_db *db, const struct wrep_wal_txn *txn) REQUIRES(db->lock)
 {
 	const struct wrep_file *f = db->files[WREP_DB];
-	const int rc = f ? wrep_wal_stamps_check(db->capture, txn, f->fd) : 0;
+	int rc = check_mode(db->capture, txn);
 
+	if (!rc && f)
+		rc = wrep_wal_stamps_check(db->capture, txn, f->fd);
 	if (!rc)
 		return 1;
 	wrep_capture_refused(db->capture);
+	if (rc == -EPROTO)
+		return refuse_commit(
+			db,
+			"it leaves WAL mode, but the -wal is still there; turn off "
+			"SQLITE_FCNTL_PERSIST_WAL or free some disk space, and repeat the PRAGMA");
 	if (rc != -ENOTSUP)
 		return rc;
 	return refuse_commit(db, "the database has page checksums of SQLite's checksum VFS "
@@ -131,8 +152,9 @@ int wrep_wal_judge(struct wrep_db *db, const void *buf, size_t len, uint64_t off
 					 "connections and open them again");
 	rc = wrep_capture_write(db->capture, buf, len, off, txn);
 	if (rc == 1)
-		return check_stamps(db, *txn);
-	if (rc == -EBADMSG) /* SQLite before 3.50.2 after a spill and a ROLLBACK TO: see capture.c */
+		return check_pages(db, *txn);
+	if (rc ==
+	    -EBADMSG) /* SQLite before 3.50.2 after a spill and a ROLLBACK TO: see capture.c */
 		return refuse_commit(db, "this SQLite wrote a transaction that no recovery would "
 					 "find; use a newer SQLite, or a larger PRAGMA cache_size");
 	if (rc == 0 && wrep_capture_misses_commit(db->capture)) {

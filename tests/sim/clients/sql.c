@@ -135,6 +135,7 @@ static void linger(const struct connection *c)
 static int configure(struct connection *c, unsigned i)
 {
 	const bool spills = c->mode != JOURNAL_OFF && sim_one_in(3);
+	const bool sets_mode = !c->only_reads && c->databases[i]->modes & 1u << c->mode;
 	struct value mode;
 	int rc = run(c, "PRAGMA %s.synchronous=%u; PRAGMA %s.cache_size=%d", schemas[i],
 		     c->synchronous, schemas[i], spills ? 3 : 100000);
@@ -142,9 +143,10 @@ static int configure(struct connection *c, unsigned i)
 	if (!rc && sim_one_in(6))
 		rc = run(c, "PRAGMA %s.journal_size_limit=%d", schemas[i],
 			 (int)sim_below(3) * 9000);
-	if (!rc && sim_one_in(10))
+	/* A connection that keeps its -wal cannot leave WAL mode (docs/reference/sqlite.md). */
+	if (!rc && sim_one_in(10) && (!sets_mode || c->mode == JOURNAL_WAL))
 		sqlite3_file_control(c->db, schemas[i], SQLITE_FCNTL_PERSIST_WAL, &(int){1});
-	if (rc || c->only_reads || !(c->databases[i]->modes & 1u << c->mode))
+	if (rc || !sets_mode)
 		return rc;
 	/* Entering or leaving WAL mode is a write, and needs the database alone. */
 	rc = query(c, &mode, "PRAGMA %s.journal_mode=%s", schemas[i], mode_words[c->mode]);
