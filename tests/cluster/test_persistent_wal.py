@@ -22,6 +22,7 @@ SELECT group_concat(x) FROM t;
     result = run(["sqlite3", node.path(db)], stdin=script, timeout=60)
     assert "1,2,3,4" in result.out.split() and result.err.count("disk I/O error") == 1, result
     assert "it leaves WAL mode, but the -wal is still there" in node.log_text()
+    assert "repeat the PRAGMA on a new connection" in node.log_text()
     shared_cluster.wait_shown(db)
     for each in shared_cluster.nodes:
         assert sql(each, db, "PRAGMA journal_mode; SELECT count(*) FROM t", busy_ms=10000) == "wal\n4"

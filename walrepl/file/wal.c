@@ -132,9 +132,9 @@ static int check_pages(struct wrep_db *db, const struct wrep_wal_txn *txn) REQUI
 	wrep_capture_refused(db->capture);
 	if (rc == -EPROTO)
 		return refuse_commit(
-			db,
-			"it leaves WAL mode, but the -wal is still there; turn off "
-			"SQLITE_FCNTL_PERSIST_WAL or free some disk space, and repeat the PRAGMA");
+			db, "it leaves WAL mode, but the -wal is still there; turn off "
+			    "SQLITE_FCNTL_PERSIST_WAL or free some disk space, and repeat the "
+			    "PRAGMA on a new connection");
 	if (rc != -ENOTSUP)
 		return rc;
 	return refuse_commit(db, "the database has page checksums of SQLite's checksum VFS "
@@ -153,8 +153,8 @@ int wrep_wal_judge(struct wrep_db *db, const void *buf, size_t len, uint64_t off
 	rc = wrep_capture_write(db->capture, buf, len, off, txn);
 	if (rc == 1)
 		return check_pages(db, *txn);
-	if (rc ==
-	    -EBADMSG) /* SQLite before 3.50.2 after a spill and a ROLLBACK TO: see capture.c */
+	/* SQLite before 3.50.2 after a spill and a ROLLBACK TO: see capture.c */
+	if (rc == -EBADMSG)
 		return refuse_commit(db, "this SQLite wrote a transaction that no recovery would "
 					 "find; use a newer SQLite, or a larger PRAGMA cache_size");
 	if (rc == 0 && wrep_capture_misses_commit(db->capture)) {
