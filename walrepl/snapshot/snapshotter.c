@@ -652,7 +652,8 @@ static void begin_point(struct wrep_snapshotter *k) REQUIRES(k->lock);
 static void begin_point(struct wrep_snapshotter *k)
 {
 	struct wrep *w = k->w;
-	bool wanted = k->wanted != k->done;
+	const unsigned asked = k->wanted; /* a later request may find the node ready */
+	bool wanted = asked != k->done;
 	bool held = k->holds || wrep_now_ms() < k->hold_until_ms;
 	struct barrier_work *barrier;
 	bool can, go;
@@ -666,7 +667,7 @@ static void begin_point(struct wrep_snapshotter *k)
 	k->point_index = last_delivered(w);
 	pthread_mutex_lock(&k->lock);
 	if (!can || !k->point_index) /* not now, or nothing to make durable yet */
-		serve(k, k->wanted, can ? 0 : -EAGAIN);
+		serve(k, asked, can ? 0 : -EAGAIN);
 	if (!go || !k->point_index || k->stop)
 		return;
 	k->barrier = BARRIER_OUT;
