@@ -28,6 +28,8 @@ static void lay_out(void)
 		uint8_t *p = bytes + 32 + i * FRAME;
 
 		memset(p + 24, 'a', i + 1 == FRAMES ? CONTENT : PAGE);
+		if (i == 0) /* page 1 says WAL mode */
+			memset(p + 24 + 18, 2, 2);
 		wrep_wal_frame_encode(&header, running, &frame, p + 24, p);
 		memcpy(running, frame.sum, sizeof running);
 	}
