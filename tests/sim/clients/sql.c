@@ -143,7 +143,7 @@ static int configure(struct connection *c, unsigned i)
 	if (!rc && sim_one_in(6))
 		rc = run(c, "PRAGMA %s.journal_size_limit=%d", schemas[i],
 			 (int)sim_below(3) * 9000);
-	/* A connection that keeps its -wal cannot leave WAL mode (docs/reference/sqlite.md). */
+	/* A connection that keeps its -wal can fail to leave WAL mode (docs/reference/sqlite.md). */
 	if (!rc && sim_one_in(10) && (!sets_mode || c->mode == JOURNAL_WAL))
 		sqlite3_file_control(c->db, schemas[i], SQLITE_FCNTL_PERSIST_WAL, &(int){1});
 	if (rc || !sets_mode)
