@@ -83,9 +83,16 @@ void __wrap_rlog_resume(struct rlog *log)
 	(void)log;
 }
 
+_Thread_local void (*overtakes_status)(void);
+
 void __wrap_rlog_status(struct rlog *log, struct rlog_status *out)
 {
+	void (*const overtakes)(void) = overtakes_status;
+
 	(void)log;
+	overtakes_status = NULL;
+	if (overtakes)
+		overtakes();
 	/* No log to speak of: a durable point is taken when asked for. */
 	*out = (struct rlog_status){.log_room = UINT64_MAX};
 	out->view.leader_id = other_leader;

@@ -38,6 +38,8 @@ extern struct rlog_request *submitted[ROOM];
 extern unsigned submitted_count, taken;
 /* What happens, once, before the next one who submits runs again; or NULL. */
 extern void (*_Atomic overtakes_submitter)(void);
+/* The same, when the thread that has set it next asks for the log's status. */
+extern _Thread_local void (*overtakes_status)(void);
 /* Of the last entry that was delivered, and of the next. */
 extern uint64_t index_now, term_now;
 /* What the log begins with; NULL: nothing. */

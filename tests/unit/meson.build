@@ -94,6 +94,7 @@ unit_tests = {
   'test_walrepl_failed_apply': [walrepl_inside, threads],
   'test_walrepl_large_file': [walrepl_inside, threads],
   'test_walrepl_races': [walrepl_inside, threads],
+  'test_walrepl_snapshot_request': [walrepl_inside, threads],
   'test_walrepl_refused_commit': [walrepl_inside, threads],
   'test_walrepl_refused_session': [walrepl_inside, threads],
   'test_walrepl_pin': [walrepl_inside, threads],
@@ -145,6 +146,7 @@ extra_sources = {
   'test_walrepl_failed_apply': replica_rig,
   'test_walrepl_large_file': replica_rig,
   'test_walrepl_races': replica_rig,
+  'test_walrepl_snapshot_request': replica_rig,
   'test_walrepl_refused_commit': replica_rig,
   'test_walrepl_refused_session': replica_rig,
   'test_walrepl_precondition': files('../rig/state_rig.c'),
@@ -182,6 +184,8 @@ wrapped = {
   'test_walrepl_races': raftlog_is_rig + ['-Wl,--wrap=wrep_db_attach,--wrap=wrep_wire_clear,--wrap=shutdown'],
   'test_walrepl_refused_commit': raftlog_is_rig,
   'test_walrepl_refused_session': raftlog_is_rig,
+  'test_walrepl_snapshot_request': raftlog_is_rig + [
+    '-Wl,--wrap=wrep_current_manifest_await_turn,--wrap=wrep_goes_on'],
 }
 
 # These spend their time in loops of their own. The sanitized build optimizes nothing else.

@@ -652,7 +652,7 @@ static void begin_point(struct wrep_snapshotter *k) REQUIRES(k->lock);
 static void begin_point(struct wrep_snapshotter *k)
 {
 	struct wrep *w = k->w;
-	const unsigned asked = k->wanted; /* a later request may find the node ready */
+	const unsigned asked = k->wanted; /* a later request needs a later phase and index */
 	bool wanted = asked != k->done;
 	bool held = k->holds || wrep_now_ms() < k->hold_until_ms;
 	struct barrier_work *barrier;
@@ -671,7 +671,7 @@ static void begin_point(struct wrep_snapshotter *k)
 	if (!go || !k->point_index || k->stop)
 		return;
 	k->barrier = BARRIER_OUT;
-	k->serving = k->wanted;
+	k->serving = asked;
 	pthread_mutex_unlock(&k->lock);
 	barrier = wrep_work_make(sizeof *barrier, &barrier_ops);
 	barrier->snapshotter = k;
