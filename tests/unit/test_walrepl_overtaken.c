@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 #include "../rig/foreign.h"
+#include "apply/opening.h"
 #include "db/db.h"
 #include "sqlite/formats.h"
 
@@ -113,6 +114,24 @@ static void open_waits_for_an_applier_that_has_found_nobody(void **state)
 	close_database(file);
 }
 
+/* The handler has found the node serving, and then stood still until the applier had gone. */
+static void open_that_is_queued_after_the_stop_ends_at_the_close(void **state)
+{
+	struct op o = {.op.done = op_done, .result = 1};
+	struct wrep_file *file;
+
+	lead();
+	file = make_database("a.db");
+	wrep_stop(w);
+	wrep_open_push(wrep_open_new(file->db, file, O_RDONLY, &o.op));
+	close_database(file);
+	assert_int_equal(o.result, 1);
+	wrep_close(w);
+	assert_int_equal(o.result, -ENOTCONN);
+	wipe_state();
+	start();
+}
+
 static void stand_still(struct wrep *replica, struct wrep_work *work)
 {
 	while (applier_is_held)
@@ -203,6 +222,8 @@ int main(void)
 						teardown),
 		cmocka_unit_test_setup_teardown(commit_without_pages_passes_an_undecided_one, setup,
 						teardown),
+		cmocka_unit_test_setup_teardown(
+			open_that_is_queued_after_the_stop_ends_at_the_close, setup, teardown),
 		cmocka_unit_test_setup_teardown(open_waits_for_an_applier_that_has_found_nobody,
 						setup, teardown),
 	};

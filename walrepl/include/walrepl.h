@@ -110,7 +110,7 @@ int wrep_stand_by(struct wrep *w, bool stands_by);
  * mount must answer that, and the applier's own requests. Afterwards nothing that is not committed is in the
  * kernel's cache. */
 void wrep_stop(struct wrep *w);
-/* Stops, unless that is done, and frees. Nobody else is inside. */
+/* Stops, unless that is done, ends the ops that were queued after the stop, and frees. Nobody else is inside. */
 void wrep_close(struct wrep *w);
 
 struct rlog *wrep_log(struct wrep *w); /* for status and transfer */

@@ -148,7 +148,7 @@ void process_step(enum step step);
 pid_t process_visible_tid(void);
 /* The live process that has, or had, this thread; or NULL. */
 struct process *process_find(struct mount *m, pid_t tid);
-void processes_kill(struct mount *m); /* and waits for their end */
+void processes_kill(struct mount *m); /* after wrep_stop(); waits for their end */
 void processes_vanish(struct mount *m);
 
 /* ---- syscalls.c ---- */

@@ -3,16 +3,19 @@
  * A kill takes effect as SIGKILL does. Each thread ends at its next step, but first waits for the answer to a request that
  * the daemon has received. The last thread closes the descriptors.
  */
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "apply/applier.h"
 #include "clients/kernel.h"
 #include "world/net.h"
 #include "world/node.h"
 
 /* A step that commits a transaction is so many times more likely to be hit than another one. */
 #define DECISIVE_WEIGHT 12
+#define LATE_WORK_NS (1000 * SIM_MS)
 
 struct thread {
 	struct thread *next;
@@ -131,8 +134,11 @@ void processes_kill(struct mount *m)
 
 	LIST_FOREACH(p, &m->processes, link)
 		process_kill(p);
+	/* A handler can queue work after the applier has stopped. The daemon ends that in wrep_close(), which frees what these
+	 * processes still use. So that step comes early here. */
 	while ((p = LIST_FIRST(&m->processes)))
-		sim_wait(&p->has_ended, SIM_NEVER);
+		if (sim_wait(&p->has_ended, sim_now() + LATE_WORK_NS) == -ETIMEDOUT)
+			wrep_applier_end_rest(m->wrep);
 }
 
 void processes_vanish(struct mount *m)
