@@ -1122,6 +1122,8 @@ static bool is_overtaken(struct step *s)
 {
 	const struct posix_history *h = s->history;
 	const enum posix_verb verb = s->call->verb;
+	const bool opens_or_creates =
+		verb == CALL_OPEN && (s->call->flags & (O_CREAT | O_EXCL)) == O_CREAT;
 	unsigned changes = 0;
 
 	if (!got(s, ESTALE) ||
@@ -1141,6 +1143,8 @@ static bool is_overtaken(struct step *s)
 				   2 * leads_through(s->call->path, c->target);
 		else if (c->verb == CALL_CLOSE && (h->calls[c->file].flags & O_TRUNC))
 			changes += leads_through(s->call->path, h->calls[c->file].path);
+		else if (c->verb == CALL_SYMLINK && opens_or_creates)
+			changes += !strcmp(s->call->path, c->path);
 	}
 	if (changes == 1 && is_renamed_database(s))
 		changes++;
@@ -1243,6 +1247,26 @@ static int rename_error(struct step *s, unsigned moved, unsigned victim)
 	return error;
 }
 
+/* Has a rename of the file, or a call on a descriptor that may write it, failed on the caller's node since the lost write? */
+static bool has_reported_loss(const struct step *s, unsigned inode)
+{
+	const struct posix_history *h = s->history;
+	const struct posix_inode *n = inode_at(s, inode);
+	const struct posix_call *lost = &h->calls[version_at(s, n->newest)->call];
+
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++) {
+		const struct posix_call *by = posix_call_has_file(c) ? &h->calls[c->file] : c;
+		const bool writes =
+			by != c && (by->flags & O_ACCMODE) != O_RDONLY && !posix_call_only_looks(c);
+
+		if (c != s->call && c->node == s->call->node && posix_call_met_fault(c) &&
+		    c->ended >= lost->began && c->began <= s->call->ended &&
+		    (writes || c->verb == CALL_RENAME) && ends_with_one_of(by->path, n->names))
+			return true;
+	}
+	return false;
+}
+
 static bool rename_name(struct step *s)
 {
 	const uint8_t *at = s->progress->at;
@@ -1265,7 +1289,7 @@ static bool rename_name(struct step *s)
 	if (inode_at(s, moved)->only_on || inode_at(s, victim)->only_on)
 		return false;
 	/* A name never overtakes its data. */
-	if (has_lost_writes(s, moved))
+	if (has_lost_writes(s, moved) && !has_reported_loss(s, moved))
 		return false;
 	if (newest->node == s->call->node && !inode_at(s, moved)->may_be_database)
 		commit(s, moved);

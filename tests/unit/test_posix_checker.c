@@ -507,6 +507,53 @@ static void crash_loses_only_what_was_not_synced(void **state)
 	assert_last_is_wrong();
 }
 
+static void rename_succeeds_without_lost_writes_only_after_their_report(void **state)
+{
+	const struct posix_call reports[] = {
+		{.verb = CALL_FSYNC, .error = EIO},
+		{.verb = CALL_CLOSE, .error = EIO},
+		{.verb = CALL_RENAME, .path = "a", .target = "d", .error = EIO},
+	};
+
+	for (size_t i = 0; i < sizeof(reports) / sizeof(*reports); i++) {
+		reset(NULL);
+		opened(0, "a", O_WRONLY | O_CREAT | O_EXCL);
+		ON(0, CALL_WRITE, .tag = 'x');
+		add(reports[i]);
+		ON(0, CALL_RENAME, .path = "a", .target = "b");
+		if (reports[i].verb != CALL_CLOSE)
+			ON(0, CALL_CLOSE, .error = EIO);
+		ON(1, CALL_CAT, .path = "b", TEXT(""));
+		assert_needs(LOST_WRITES);
+	}
+	reset(NULL);
+	opened(0, "a", O_WRONLY | O_CREAT | O_EXCL);
+	ON(0, CALL_WRITE, .tag = 'x');
+	ON(0, CALL_CLOSE, .file = opened(0, "d", O_WRONLY | O_CREAT), .error = EIO);
+	ON(0, CALL_CLOSE, .file = opened(0, "a", O_RDONLY), .error = EIO);
+	ON(1, CALL_CLOSE, .file = opened(1, "a", O_WRONLY), .error = EIO);
+	ON(0, CALL_RENAME, .path = "a", .target = "b");
+	ON(0, CALL_CLOSE, .error = EIO);
+	ON(1, CALL_CAT, .path = "b", TEXT(""));
+	assert_last_is_wrong();
+}
+
+static void creation_may_fail_beside_two_new_links_but_not_one(void **state)
+{
+	const unsigned slow = ON(1, CALL_OPEN, .path = "a", .flags = O_CREAT, .error = ESTALE);
+
+	history.calls[slow].ended = 1000;
+	ON(0, CALL_SYMLINK, .path = "a", .tag = 'x');
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+	ON(0, CALL_UNLINK, .path = "a");
+	ON(0, CALL_SYMLINK, .path = "a", .tag = 'y');
+	assert_calmly_needs(OVERTAKEN_OPEN);
+	history.calls[slow].flags = O_CREAT | O_EXCL;
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+	history.calls[slow].flags = O_RDWR;
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+}
+
 static void open_of_a_renamed_database_may_fail_beside_one_removal(void **state)
 {
 	make("c.db", CALL_COPY, 'x');
@@ -801,6 +848,8 @@ int main(void)
 		TEST(stale_node_may_read_old_names_but_not_change_them),
 		TEST(unknown_call_takes_effect_later_or_never_but_once),
 		TEST(crash_loses_only_what_was_not_synced),
+		TEST(rename_succeeds_without_lost_writes_only_after_their_report),
+		TEST(creation_may_fail_beside_two_new_links_but_not_one),
 		TEST(open_of_a_renamed_database_may_fail_beside_one_removal),
 		TEST(open_may_fail_beside_a_rename_onto_its_name),
 		TEST(moved_directory_may_fail_calls_until_the_node_has_found_it),
