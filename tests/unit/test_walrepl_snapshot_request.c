@@ -102,6 +102,15 @@ static void request_is_not_served_by_an_earlier_index(void **state)
 	expect_snapshot_of_last_entry();
 }
 
+static int serve_first(void **state)
+{
+	const int rc = setup(state);
+
+	while (!wrep_is_ready(w))
+		usleep(500);
+	return rc;
+}
+
 static int let_go(void **state)
 {
 	int rc;
@@ -115,10 +124,10 @@ static int let_go(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_setup_teardown(request_is_not_refused_for_an_earlier_phase, setup,
-						let_go),
-		cmocka_unit_test_setup_teardown(request_is_not_served_by_an_earlier_index, setup,
-						let_go),
+		cmocka_unit_test_setup_teardown(request_is_not_refused_for_an_earlier_phase,
+						serve_first, let_go),
+		cmocka_unit_test_setup_teardown(request_is_not_served_by_an_earlier_index,
+						serve_first, let_go),
 	};
 
 	return replica_run("walrepl_snapshot_request", tests, sizeof tests / sizeof *tests);
