@@ -1247,21 +1247,22 @@ static int rename_error(struct step *s, unsigned moved, unsigned victim)
 	return error;
 }
 
-/* Has a rename of the file, or a call on a descriptor that may write it, failed on the caller's node since the lost write? */
+/* Before the caller's rename ended, has the same rename failed, or an fsync or close of the descriptor whose write is lost? */
 static bool has_reported_loss(const struct step *s, unsigned inode)
 {
 	const struct posix_history *h = s->history;
-	const struct posix_inode *n = inode_at(s, inode);
-	const struct posix_call *lost = &h->calls[version_at(s, n->newest)->call];
+	const unsigned lost = version_at(s, inode_at(s, inode)->newest)->call;
+	const unsigned file = h->calls[lost].verb == CALL_OPEN ? lost : h->calls[lost].file;
 
 	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++) {
-		const struct posix_call *by = posix_call_has_file(c) ? &h->calls[c->file] : c;
-		const bool writes =
-			by != c && (by->flags & O_ACCMODE) != O_RDONLY && !posix_call_only_looks(c);
-
-		if (c != s->call && c->node == s->call->node && posix_call_met_fault(c) &&
-		    c->ended >= lost->began && c->began <= s->call->ended &&
-		    (writes || c->verb == CALL_RENAME) && ends_with_one_of(by->path, n->names))
+		if (c == s->call || c->ended < h->calls[lost].ended ||
+		    (s->call->ended && c->began > s->call->ended))
+			continue;
+		if ((c->verb == CALL_FSYNC || c->verb == CALL_CLOSE) && c->file == file &&
+		    posix_call_met_fault(c))
+			return true;
+		if (c->verb == CALL_RENAME && c->node == s->call->node && c->error == EIO &&
+		    !strcmp(c->path, s->call->path))
 			return true;
 	}
 	return false;

@@ -507,35 +507,51 @@ static void crash_loses_only_what_was_not_synced(void **state)
 	assert_last_is_wrong();
 }
 
+/* Node 0 writes through descriptor 0, and makes the call `between`. Its rename then publishes the file without the write. */
+static void rename_without_write(struct posix_call between, int error)
+{
+	unsigned other;
+
+	reset(NULL);
+	opened(0, "a", O_WRONLY | O_CREAT | O_EXCL);
+	ON(0, CALL_MKDIR, .path = "d");
+	other = opened(0, "d/a", O_WRONLY | O_CREAT | O_EXCL);
+	ON(0, CALL_WRITE, .tag = 'x');
+	between.file = between.file ? other : 0;
+	add(between);
+	ON(0, CALL_RENAME, .path = "a", .target = "b", .error = error);
+	if (between.verb != CALL_CLOSE || between.file)
+		ON(0, CALL_CLOSE, .error = EIO);
+	ON(1, CALL_CAT, .path = "b", TEXT(""));
+}
+
 static void rename_succeeds_without_lost_writes_only_after_their_report(void **state)
 {
 	const struct posix_call reports[] = {
 		{.verb = CALL_FSYNC, .error = EIO},
 		{.verb = CALL_CLOSE, .error = EIO},
-		{.verb = CALL_RENAME, .path = "a", .target = "d", .error = EIO},
+		{.verb = CALL_RENAME, .path = "a", .target = "e", .error = EIO},
+	};
+	const struct posix_call others[] = {
+		{.verb = CALL_CLOSE, .file = 1, .error = EIO},
+		{.verb = CALL_FLOCK, .flags = LOCK_EX, .error = ENOLCK},
+		{.verb = CALL_WRITE, .tag = 'y', .error = EROFS},
+		{.verb = CALL_RENAME, .path = "d/a", .target = "e", .error = EIO},
+		{.verb = CALL_RENAME, .path = "a", .target = "e", .error = EROFS},
+		{.verb = CALL_RENAME, .node = 1, .path = "a", .target = "e", .error = EIO},
 	};
 
 	for (size_t i = 0; i < sizeof(reports) / sizeof(*reports); i++) {
-		reset(NULL);
-		opened(0, "a", O_WRONLY | O_CREAT | O_EXCL);
-		ON(0, CALL_WRITE, .tag = 'x');
-		add(reports[i]);
-		ON(0, CALL_RENAME, .path = "a", .target = "b");
-		if (reports[i].verb != CALL_CLOSE)
-			ON(0, CALL_CLOSE, .error = EIO);
-		ON(1, CALL_CAT, .path = "b", TEXT(""));
+		rename_without_write(reports[i], 0);
 		assert_needs(LOST_WRITES);
 	}
-	reset(NULL);
-	opened(0, "a", O_WRONLY | O_CREAT | O_EXCL);
-	ON(0, CALL_WRITE, .tag = 'x');
-	ON(0, CALL_CLOSE, .file = opened(0, "d", O_WRONLY | O_CREAT), .error = EIO);
-	ON(0, CALL_CLOSE, .file = opened(0, "a", O_RDONLY), .error = EIO);
-	ON(1, CALL_CLOSE, .file = opened(1, "a", O_WRONLY), .error = EIO);
-	ON(0, CALL_RENAME, .path = "a", .target = "b");
-	ON(0, CALL_CLOSE, .error = EIO);
-	ON(1, CALL_CAT, .path = "b", TEXT(""));
-	assert_last_is_wrong();
+	rename_without_write(reports[1], EIO);
+	history.calls[history.count - 2].ended = 0; /* the rename never returns */
+	assert_needs(LOST_WRITES);
+	for (size_t i = 0; i < sizeof(others) / sizeof(*others); i++) {
+		rename_without_write(others[i], 0);
+		assert_last_is_wrong();
+	}
 }
 
 static void creation_may_fail_beside_two_new_links_but_not_one(void **state)
