@@ -1247,16 +1247,18 @@ static int rename_error(struct step *s, unsigned moved, unsigned victim)
 	return error;
 }
 
-/* Before the caller's rename ended, has the same rename failed, or an fsync or close of the descriptor whose write is lost? */
+/* Between the last lost write and the end of the caller's rename, has a rename of that path failed, or an fsync or close of the
+ * writer's descriptor? */
 static bool has_reported_loss(const struct step *s, unsigned inode)
 {
 	const struct posix_history *h = s->history;
-	const unsigned lost = version_at(s, inode_at(s, inode)->newest)->call;
+	const struct posix_version *loss = version_at(s, inode_at(s, inode)->newest);
+	const uint64_t written = h->calls[version_at(s, loss->previous)->call].ended;
+	const unsigned lost = loss->call;
 	const unsigned file = h->calls[lost].verb == CALL_OPEN ? lost : h->calls[lost].file;
 
 	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++) {
-		if (c == s->call || c->ended < h->calls[lost].ended ||
-		    (s->call->ended && c->began > s->call->ended))
+		if (c == s->call || c->ended < written || c->began > s->call->ended)
 			continue;
 		if ((c->verb == CALL_FSYNC || c->verb == CALL_CLOSE) && c->file == file &&
 		    posix_call_met_fault(c))

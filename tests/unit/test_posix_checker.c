@@ -545,13 +545,30 @@ static void rename_succeeds_without_lost_writes_only_after_their_report(void **s
 		rename_without_write(reports[i], 0);
 		assert_needs(LOST_WRITES);
 	}
-	rename_without_write(reports[1], EIO);
-	history.calls[history.count - 2].ended = 0; /* the rename never returns */
-	assert_needs(LOST_WRITES);
 	for (size_t i = 0; i < sizeof(others) / sizeof(*others); i++) {
 		rename_without_write(others[i], 0);
 		assert_last_is_wrong();
 	}
+}
+
+static void report_excuses_no_later_write_and_no_earlier_rename(void **state)
+{
+	opened(0, "a", O_WRONLY | O_CREAT | O_EXCL);
+	ON(0, CALL_WRITE, .tag = 'x');
+	ON(0, CALL_FSYNC, .error = EIO);
+	ON(0, CALL_WRITE, .tag = 'y');
+	ON(0, CALL_RENAME, .path = "a", .target = "b");
+	ON(0, CALL_CLOSE, .error = EIO);
+	ON(1, CALL_CAT, .path = "b", TEXT(""));
+	assert_last_is_wrong();
+
+	reset(NULL);
+	opened(0, "a", O_WRONLY | O_CREAT | O_EXCL);
+	ON(0, CALL_WRITE, .tag = 'x');
+	history.calls[ON(0, CALL_RENAME, .path = "a", .target = "b")].ended = 0;
+	ON(1, CALL_CAT, .path = "b", TEXT(""));
+	ON(0, CALL_CLOSE, .error = EIO);
+	assert_false(is_explained(DIFFERENCES_ALL));
 }
 
 static void creation_may_fail_beside_two_new_links_but_not_one(void **state)
@@ -865,6 +882,7 @@ int main(void)
 		TEST(unknown_call_takes_effect_later_or_never_but_once),
 		TEST(crash_loses_only_what_was_not_synced),
 		TEST(rename_succeeds_without_lost_writes_only_after_their_report),
+		TEST(report_excuses_no_later_write_and_no_earlier_rename),
 		TEST(creation_may_fail_beside_two_new_links_but_not_one),
 		TEST(open_of_a_renamed_database_may_fail_beside_one_removal),
 		TEST(open_may_fail_beside_a_rename_onto_its_name),
