@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/param.h>
 #include "clients/databases.h"
+#include "world/net.h"
 
 #define TOPS 3
 #define GROUP 3 /* a name at the top, then the names inside it */
@@ -141,12 +142,15 @@ static int catch_up(const struct tree *t)
 	return rv;
 }
 
-/* A forwarded entry may reach the leader after its call has failed. Only a commit from the same node is certain to follow it. */
+/* A forwarded entry may reach the leader after its call has failed, and even after its daemon has ended. Only a commit from
+ * the same node is certain to follow it. */
 static bool may_still_come(const struct tree *t)
 {
-	return t->is_undecided && sim_in_trouble() && t->proposer != process_node() &&
-	       t->proposer->life == t->proposer_life && t->proposer->wrep &&
-	       wrep_delegating(t->proposer->wrep);
+	if (!t->is_undecided || t->proposer == process_node())
+		return false;
+	if (t->proposer->life != t->proposer_life || !t->proposer->wrep)
+		return sim_net_has_leftovers(t->proposer);
+	return sim_in_trouble() && wrep_delegating(t->proposer->wrep);
 }
 
 static int decide(struct tree *t)

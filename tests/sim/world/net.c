@@ -380,6 +380,15 @@ void sim_net_power_cut(const struct sim_machine *m)
 	}
 }
 
+bool sim_net_has_leftovers(const struct sim_node *node)
+{
+	for (const struct sim_socket *s = newest; s; s = s->older)
+		if (s->machine->node == node && s->state == CLOSED && s->unread && s->peer &&
+		    s->peer->state == CONNECTED)
+			return true;
+	return false;
+}
+
 /* ---- system calls ---- */
 
 static struct sim_file *get(int fd)

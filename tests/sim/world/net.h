@@ -25,6 +25,8 @@ int sim_net_listen(uint16_t port);
 void sim_net_reset_one(const struct sim_machine *m);
 /* The machine forgets its connections without a word. Call it before its descriptors are closed. */
 void sim_net_power_cut(const struct sim_machine *m);
+/* Has the node closed a connection whose other end is open, and has yet to read what the node sent? */
+bool sim_net_has_leftovers(const struct sim_node *node);
 
 /* Does this seed's network carry less than 4 MB/s on a connection, even without a fault? */
 bool sim_net_is_slow(void);
