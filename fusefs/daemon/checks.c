@@ -432,8 +432,8 @@ static int gather(struct fsd_start *st, const struct rlog_gathering *gathering)
 
 	name_peers(st, false, names);
 	fsd_log('I',
-		"looking for the other nodes of --join for %d s, %s; they form a cluster when all "
-		"have started",
+		"looking for the other nodes of --join for %d s, %s; unless one of them is in a "
+		"cluster, they form one when all have started",
 		GATHER_TIMEOUT_MS / 1000, names);
 	rv = rlog_gather(gathering, &st->peer, st->errmsg);
 	if (rv != -ETIMEDOUT)
