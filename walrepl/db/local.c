@@ -764,14 +764,15 @@ static int give_way(struct wrep_locals *l, const char *path) REQUIRES(l->lock)
 	AUTO_FREE char *aside = NULL;
 	struct stat st;
 
-	if (fstatat(l->fd, path, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISDIR(st.st_mode))
+	if (fstatat(l->fd, path, &st, AT_SYMLINK_NOFOLLOW) < 0)
+		return errno == ENOENT ? 0 : -errno;
+	if (S_ISDIR(st.st_mode))
 		return 0;
 	aside = malloc(strlen(path) + 2);
 	if (!aside)
 		return -ENOMEM;
 	memcpy(stpcpy(aside, path), "~", 2);
-	if (renameat2(l->fd, path, l->fd, aside, RENAME_NOREPLACE) < 0 ||
-	    mkdirat(l->fd, path, 0700) < 0)
+	if (renameat2(l->fd, path, l->fd, aside, RENAME_NOREPLACE) < 0)
 		return -errno; // NOLINT(clang-analyzer-unix.Malloc): AUTO_FREE
 	wrep_logf(l->w, 'W',
 		  "a directory has the name of a local file, so the local file was renamed name=%s "
@@ -782,19 +783,20 @@ static int give_way(struct wrep_locals *l, const char *path) REQUIRES(l->lock)
 	return 0;
 }
 
-/* Directories are replicated. They are made in .dqlitefs/local when they get their first ordinary local file. With `is_dir`,
- * `path` itself is made too. 0 or -errno. */
-static int make_dirs(struct wrep_locals *l, const char *path, bool is_dir) REQUIRES(l->lock)
+/* Directories are replicated. They are made in .dqlitefs/local when they get their first ordinary local file. This makes
+ * those above `path`. 0 or -errno. */
+static int make_dirs(struct wrep_locals *l, const char *path) REQUIRES(l->lock)
 {
 	AUTO_FREE char *part = strdup(path);
 	int rc = part ? 0 : -ENOMEM;
 
-	for (size_t at = 0, len = strlen(path); !rc && at < len + is_dir; at++) {
-		if (at < len && path[at] != '/')
+	for (size_t at = 0; !rc && path[at]; at++) {
+		if (path[at] != '/')
 			continue;
 		part[at] = '\0';
-		if (mkdirat(l->fd, part, 0700) < 0)
-			rc = errno == EEXIST ? give_way(l, part) : -errno;
+		rc = give_way(l, part);
+		if (!rc && mkdirat(l->fd, part, 0700) < 0 && errno != EEXIST)
+			rc = -errno;
 		part[at] = path[at];
 	}
 	return rc; // NOLINT(clang-analyzer-unix.Malloc): AUTO_FREE
@@ -805,7 +807,7 @@ static int make_dirs(struct wrep_locals *l, const char *path, bool is_dir) REQUI
 static int make_ordinary(struct wrep_locals *l, const char *name, const struct wrep_new_file *as,
 			 struct wrep_file **out) REQUIRES(l->lock)
 {
-	int rc = make_dirs(l, name, false);
+	int rc = make_dirs(l, name);
 
 	if (rc)
 		return rc;
@@ -872,7 +874,7 @@ int wrep_local_mknod(struct wrep *w, const char *name, mode_t type, const struct
 {
 	struct wrep_locals *l = w->locals;
 	LOCK_SCOPE(l->lock);
-	const int rc = make_dirs(l, name, false);
+	const int rc = make_dirs(l, name);
 
 	assert(S_ISSOCK(type) || S_ISFIFO(type));
 	if (!rc && (mknodat(l->fd, name, type | 0600, 0) < 0 ||
@@ -889,7 +891,7 @@ int wrep_local_symlink(struct wrep *w, const char *name, const char *target,
 	int rc;
 
 	pthread_mutex_lock(&l->lock);
-	rc = make_dirs(l, name, false);
+	rc = make_dirs(l, name);
 	if (!rc && (symlinkat(target, l->fd, name) < 0 ||
 		    fchownat(l->fd, name, as->uid, as->gid, AT_SYMLINK_NOFOLLOW) < 0))
 		rc = -errno;
@@ -1095,7 +1097,7 @@ static int rename_on_disk(struct wrep_locals *l, const struct wrep_local *one, c
 		renamed.path = to;
 		return wrep_local_save_note(l, &renamed);
 	}
-	rc = make_dirs(l, to, false);
+	rc = make_dirs(l, to);
 	if (!rc && renameat2(l->fd, one->path, l->fd, to, flags) < 0)
 		rc = -errno;
 	return rc;
@@ -1307,14 +1309,29 @@ static void move_entries(struct wrep_locals *l, struct wrep_local_list *list,
 	}
 }
 
-/* The ordinary files move by one rename(2) of their directory. 0 or -errno. */
-static int move_tree(struct wrep_locals *l, const struct wrep_move *m) REQUIRES(l->lock)
+static bool has_tree(struct wrep_locals *l, const char *path) REQUIRES(l->lock)
 {
 	struct stat st;
 
-	if (fstatat(l->fd, m->from, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISDIR(st.st_mode)) {
-		const int rc = make_dirs(l, m->to, true); /* so that a file gives way to it */
+	return fstatat(l->fd, path, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISDIR(st.st_mode);
+}
 
+int wrep_locals_prepare_move(struct wrep *w, const struct wrep_move *m)
+{
+	struct wrep_locals *l = w->locals;
+	LOCK_SCOPE(l->lock);
+
+	return has_tree(l, m->from) ? make_dirs(l, m->to) : 0;
+}
+
+/* The ordinary files move by one rename(2) of their directory. 0 or -errno. */
+static int move_tree(struct wrep_locals *l, const struct wrep_move *m) REQUIRES(l->lock)
+{
+	if (has_tree(l, m->from)) {
+		int rc = make_dirs(l, m->to);
+
+		if (!rc)
+			rc = give_way(l, m->to);
 		if (rc)
 			return rc;
 		wrep_remove_tree(l->fd, m->to);

@@ -107,6 +107,8 @@ int wrep_locals_list(struct wrep *w, const char *path, int (*each)(void *arg, co
 bool wrep_locals_are_in(struct wrep *w, const char *path);
 /* The directory is gone, and its local files go with it. [applier] */
 void wrep_locals_end_in(struct wrep *w, const char *path);
+/* Makes the directories that wrep_locals_move() will need, while a full disk can still put the move off. 0 or -errno. [applier] */
+int wrep_locals_prepare_move(struct wrep *w, const struct wrep_move *m);
 /* The directory has another path, and replaces what was there. Open handles continue. Repeating the call changes nothing.
  * 0 or -errno. [applier, and before it begins] */
 int wrep_locals_move(struct wrep *w, const struct wrep_move *m);

@@ -165,7 +165,8 @@ struct dir_rename {
 	size_t count, ready; /* step 1 is done for so many */
 	bool given_up;	     /* and for the next as far as that nobody has it open: */
 	struct wrep_former former;
-	uint64_t logged; /* that the disk is full */
+	bool is_in_manifest; /* step 3 is done, so it cannot be put off any more */
+	uint64_t logged;     /* that the disk is full */
 };
 
 /* What is kept of the former file until it is the database's again. */
@@ -350,7 +351,9 @@ static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 		wrep_dir_leaves(r->replaced);
 		wrep_locals_end_in(w, m->to);
 	}
-	rc = wrep_dirs_sync(w);
+	rc = wrep_locals_prepare_move(w, m);
+	if (!rc)
+		rc = wrep_dirs_sync(w);
 	for (size_t i = 0; i < r->count && !rc; i++)
 		rc = r->dbs[i].goes_on ? wrep_former_sync_kept(r->dbs[i].db) : 0;
 	if (!rc)
@@ -360,6 +363,7 @@ static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 						  r->work.index);
 	if (rc)
 		return rc == -EBUSY ? -ECANCELED /* the end has come */ : rc;
+	r->is_in_manifest = true;
 	for (size_t i = 0; i < r->count && !rc; i++)
 		rc = wrep_side_files_remove(w, r->dbs[i].db->name);
 	if (!rc)
@@ -368,11 +372,10 @@ static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 		announce(r, m);
 	if (!rc)
 		rc = wrep_dir_move_end(w, m);
-	if (!rc)
-		return 0;
 	/* The next start goes on from the note. A manifest that came before would have other names. */
-	wrep_current_manifest_void_locked(w);
-	return wrep_is_shortage(rc) ? -EIO : rc;
+	if (rc)
+		wrep_current_manifest_void_locked(w);
+	return rc;
 }
 
 /* It was done: what is left over of the databases' former names. */
@@ -405,6 +408,7 @@ static int attempt(struct dir_rename *r, const char *to)
 static void run(struct wrep *w, struct wrep_work *work)
 {
 	struct dir_rename *r = (struct dir_rename *)work;
+	const char *from = wrep_dir_path(r->dir); /* lasts as long as the directory */
 	struct wrep_entry e;
 	int rc = wrep_entry_decode(r->work.buf, &e);
 
@@ -415,16 +419,16 @@ static void run(struct wrep *w, struct wrep_work *work)
 		wrep_work_put_off(work, SETTLE_MS);
 		return;
 	}
-	if (wrep_is_shortage(rc)) {
-		wrep_put_off_for_space(w, work, wrep_dir_path(r->dir), rc, &r->logged);
+	if (wrep_is_shortage(rc) && !r->is_in_manifest) {
+		wrep_put_off_for_space(w, work, from, rc, &r->logged);
 		return;
 	}
 	wrep_work_end(&r->work, rc ? -EIO : 0);
 	if (rc && rc != -ECANCELED)
 		wrep_fatalf(w,
-			    "cannot rename a directory name=%s to=%s error=%s; repair the disk and "
-			    "mount again",
-			    wrep_dir_path(r->dir), e.name, strerror(-rc));
+			    "cannot rename a directory name=%s to=%s error=%s; %s and mount again",
+			    from, e.name, strerror(-rc),
+			    rc == -ENOSPC || rc == -EDQUOT ? "free some space" : "repair the disk");
 }
 
 static void retire_dir(struct wrep_dir *d)

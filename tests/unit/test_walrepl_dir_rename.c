@@ -1,0 +1,169 @@
+/* The disk is full when another node's rename of a directory with a local file is applied. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include "../rig/replica_rig.h"
+#include "base/io.h"
+#include "db/local.h"
+
+#define PATIENCE_MS 20000
+#define AWAIT(condition)                                                        \
+	do {                                                                    \
+		const uint64_t until_ms = wrep_now_ms() + PATIENCE_MS;          \
+		while (!(condition) && !failure[0] && wrep_now_ms() < until_ms) \
+			usleep(500);                                            \
+		assert_true(condition);                                         \
+	} while (0)
+
+static _Atomic bool refuses_mkdir, refuses_rename;
+static _Atomic unsigned refusals;
+
+int __real_mkdirat(int fd, const char *path, mode_t mode);
+int __wrap_mkdirat(int fd, const char *path, mode_t mode);
+int __real_renameat(int from_fd, const char *from, int to_fd, const char *to);
+int __wrap_renameat(int from_fd, const char *from, int to_fd, const char *to);
+
+static int refuse(void)
+{
+	refusals++;
+	errno = ENOSPC;
+	return -1;
+}
+
+int __wrap_mkdirat(int fd, const char *path, mode_t mode)
+{
+	return refuses_mkdir && faccessat(fd, path, F_OK, 0) ? refuse()
+							     : __real_mkdirat(fd, path, mode);
+}
+
+int __wrap_renameat(int from_fd, const char *from, int to_fd, const char *to)
+{
+	return refuses_rename && from_fd == dir_fd ? refuse()
+						   : __real_renameat(from_fd, from, to_fd, to);
+}
+
+static bool has_directory(const char *path)
+{
+	struct wrep_dir *dir;
+
+	if (wrep_dir_lookup(w, path, &dir))
+		return false;
+	wrep_dir_unref(dir);
+	return true;
+}
+
+static bool has_file(const char *path)
+{
+	struct wrep_file *f;
+
+	if (wrep_lookup(w, path, &f))
+		return false;
+	wrep_file_unref(f);
+	return true;
+}
+
+/* Returns the entry's index, which is the id of what it makes. */
+static uint64_t deliver_name(enum wrep_entry_type type, uint64_t id, const char *name)
+{
+	struct wrep_entry e = {.type = type, .db_id = id, .mode = 0755};
+	struct rlog_buf *buf;
+
+	snprintf(e.name, sizeof(e.name), "%s", name);
+	buf = wrep_entry_encode(&e);
+	deliver_buf(buf, NULL);
+	rlog_buf_unref(buf);
+	return index_now;
+}
+
+static void make_local(const char *path)
+{
+	const struct wrep_new_file as = {.mode = 0644, .flags = O_WRONLY | O_CREAT};
+	struct op o = {.op.done = op_done, .result = 1};
+
+	assert_int_equal(wrep_local_create(w, path, WREP_LOCAL_ORDINARY, &as, &o.op), 0);
+	wrep_file_release(o.op.file, NULL, false);
+	wrep_file_unref(o.op.file);
+}
+
+/* Returns the id of "run". */
+static uint64_t make_directories(void)
+{
+	const uint64_t id = deliver_name(WREP_ENTRY_MKDIR, 0, "run");
+
+	deliver_name(WREP_ENTRY_MKDIR, 0, "var");
+	AWAIT(has_directory("var"));
+	make_local("run/a.pid");
+	return id;
+}
+
+static void new_name_in_the_same_directory_needs_no_space(void **state)
+{
+	const uint64_t id = make_directories();
+
+	make_local("old.pid");
+	refuses_mkdir = true;
+	deliver_name(WREP_ENTRY_RENAME, id, "old.pid");
+	AWAIT(has_file("old.pid/a.pid"));
+	assert_true(has_file("old.pid~"));
+	assert_string_equal(failure, "");
+}
+
+static void move_to_another_directory_waits_for_space(void **state)
+{
+	const uint64_t id = make_directories();
+
+	refuses_mkdir = true;
+	deliver_name(WREP_ENTRY_RENAME, id, "var/run");
+	AWAIT(refusals >= 2);
+	assert_true(has_file("run/a.pid"));
+	refuses_mkdir = false;
+	AWAIT(has_file("var/run/a.pid"));
+	assert_false(has_directory("run"));
+	assert_string_equal(failure, "");
+}
+
+static void failure_of_the_move_itself_names_its_cause(void **state)
+{
+	const uint64_t id = make_directories();
+
+	refuses_rename = true;
+	deliver_name(WREP_ENTRY_RENAME, id, "old");
+	AWAIT(failure[0]);
+	wrep_stop(w); /* the applier has finished the text */
+	assert_non_null(strstr(failure, "name=run to=old error=No space left on device; free"));
+	failure[0] = 0;
+}
+
+static int remove_directories(void **state)
+{
+	int rc;
+
+	refuses_mkdir = refuses_rename = false;
+	refusals = 0;
+	rc = teardown(state);
+	wrep_remove_tree(state_fd, "local");
+	for (const char *const *name = (const char *[]){"run", "var", "old.pid", NULL}; *name;
+	     name++) {
+		wrep_remove_tree(dir_fd, *name);
+		wrep_remove_tree(shm_fd, *name);
+	}
+	return rc;
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(new_name_in_the_same_directory_needs_no_space,
+						setup, remove_directories),
+		cmocka_unit_test_setup_teardown(move_to_another_directory_waits_for_space, setup,
+						remove_directories),
+		cmocka_unit_test_setup_teardown(failure_of_the_move_itself_names_its_cause, setup,
+						remove_directories),
+	};
+
+	return replica_run("walrepl_dir_rename", tests, sizeof tests / sizeof *tests);
+}
