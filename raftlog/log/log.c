@@ -1674,25 +1674,34 @@ static void note_last(void *arg, const char *name)
 		*last = seq;
 }
 
-/* A killed process may have left names that are visible but not durable. It may also have left a write on its way to
- * the last segment, which could overwrite what this process writes there and acknowledges. */
+static int settle_file(struct rlog_log *l, const char *name)
+{
+	const int handle = l->d->open(l->d, name, false);
+	int err;
+
+	if (handle < 0) /* whoever reads the file reports its absence */
+		return handle == -ENOENT ? 0 : handle;
+	err = l->d->settle(l->d, handle);
+	l->d->close(l->d, handle);
+	return err;
+}
+
+/* A killed process may have left names, a term and a vote that are visible but not durable. It may also have left a write on
+ * its way to the last segment, which could overwrite what this process writes there and acknowledges. */
 static int settle_previous(struct rlog_log *l)
 {
 	char name[RLOG_SEGMENT_NAME_SIZE];
 	uint64_t last = 0;
-	int handle, err = l->d->sync_dir(l->d);
+	int err = l->d->sync_dir(l->d);
 
+	if (err == 0)
+		err = settle_file(l, RLOG_META_NAME);
 	if (err == 0)
 		err = l->d->list(l->d, note_last, &last);
 	if (err < 0 || last == 0) /* the scan tells that there is none */
 		return err;
 	rlog_segment_name(name, last);
-	handle = l->d->open(l->d, name, false);
-	if (handle < 0)
-		return handle;
-	err = l->d->settle(l->d, handle);
-	l->d->close(l->d, handle);
-	return err;
+	return settle_file(l, name);
 }
 
 static int open_all(struct rlog_log *l, char errmsg[RLOG_ERRMSG_SIZE])

@@ -611,6 +611,40 @@ static void write_of_a_killed_process_comes_before_the_next_ones(void **state)
 	memdisk_free(m);
 }
 
+static int64_t begin_write_only(struct rlog_disk *d, int handle, const struct iovec *iov,
+				int iov_count, uint64_t off)
+{
+	const struct rlog_log_write w = {handle, off, iov_count, {iov[0]}, iov[0].iov_len};
+
+	memdisk_write_start((struct memdisk *)d, &w);
+	return -EIO;
+}
+
+/* Otherwise the next process would act in a term, and on a vote, that a power cut can take back. */
+static void vote_of_a_killed_process_is_durable_before_it_counts(void **state)
+{
+	struct memdisk *m = disk_with_log(1);
+	struct rlog_disk *d = memdisk_disk(m);
+	const struct rlog_disk working = *d;
+	struct rlog_log *l = open_log(m);
+	uint64_t term, voted_for;
+
+	(void)state;
+	assert_ptr_equal(d, m);
+	d->pwritev = begin_write_only;
+	assert_int_equal(rlog_log_set_meta(l, 2, 7), -EIO);
+	*d = working;
+	rlog_log_close(l);
+	l = open_log(m);
+	assert_false(memdisk_write_pending(m));
+	l = crash(m, l);
+	rlog_log_meta(l, &term, &voted_for);
+	assert_int_equal(term, 2);
+	assert_int_equal(voted_for, 7);
+	rlog_log_close(l);
+	memdisk_free(m);
+}
+
 /* It was killed between giving a new segment its name and making that durable. */
 static void segment_named_by_a_killed_process_keeps_what_is_written_there(void **state)
 {
@@ -1547,6 +1581,7 @@ int main(void)
 		cmocka_unit_test(truncate_staged_writes_nothing_of_it),
 		cmocka_unit_test(truncate_in_flight_is_never_durable_again),
 		cmocka_unit_test(write_of_a_killed_process_comes_before_the_next_ones),
+		cmocka_unit_test(vote_of_a_killed_process_is_durable_before_it_counts),
 		cmocka_unit_test(segment_named_by_a_killed_process_keeps_what_is_written_there),
 		cmocka_unit_test(torn_write_of_one_block_in_every_subset_is_whole_or_gone),
 		cmocka_unit_test(torn_write_of_two_blocks_is_whole_or_gone),
