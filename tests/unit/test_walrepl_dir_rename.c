@@ -100,7 +100,7 @@ static uint64_t make_directories(void)
 	return id;
 }
 
-static void new_name_in_the_same_directory_needs_no_space(void **state)
+static void new_name_under_the_same_parent_needs_no_mkdir(void **state)
 {
 	const uint64_t id = make_directories();
 
@@ -122,7 +122,7 @@ static void move_to_another_directory_waits_for_space(void **state)
 	assert_true(has_file("run/a.pid"));
 	refuses_mkdir = false;
 	AWAIT(has_file("var/run/a.pid"));
-	assert_false(has_directory("run"));
+	AWAIT(!has_directory("run"));
 	assert_string_equal(failure, "");
 }
 
@@ -157,7 +157,7 @@ static int remove_directories(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_setup_teardown(new_name_in_the_same_directory_needs_no_space,
+		cmocka_unit_test_setup_teardown(new_name_under_the_same_parent_needs_no_mkdir,
 						setup, remove_directories),
 		cmocka_unit_test_setup_teardown(move_to_another_directory_waits_for_space, setup,
 						remove_directories),

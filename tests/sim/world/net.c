@@ -384,7 +384,8 @@ bool sim_net_has_leftovers(const struct sim_node *node)
 {
 	for (const struct sim_socket *s = newest; s; s = s->older)
 		if (s->machine->node == node && s->state == CLOSED && s->unread && s->peer &&
-		    s->peer->state == CONNECTED)
+		    (s->peer->state == CONNECTED ||
+		     (s->peer->state == BROKEN && !STAILQ_EMPTY(&s->peer->in))))
 			return true;
 	return false;
 }
