@@ -180,3 +180,45 @@ def test_each_node_has_its_own(workspace):
     assert run(["mkdir", leader.path("d")]).code == 0
     until("another one is there", lambda: names(follower) == ["d"])
     assert names(follower, "d") == []
+
+
+@pytest.mark.parametrize("path", ["z/a.pid", "z/below/a.pid"])
+def test_crash_keeps_the_local_files_of_a_directory_that_was_made_again(workspace, path):
+    node = Node(workspace, "n1").start()
+    until("the node leads", lambda: node.status()["role"] == "leader")
+    python(
+        node,
+        """
+        import os, sys
+        os.mkdir("z")
+        os.rmdir("z")
+        os.makedirs(os.path.dirname(sys.argv[1]))
+        with open(sys.argv[1], "w") as f:
+            f.write("kept")
+            f.flush()
+            os.fsync(f.fileno())
+        """,
+        path,
+    )
+    node.kill9()
+    node.start()
+    until("the node leads", lambda: node.status()["role"] == "leader")
+    assert run(["cat", node.mnt / path]).out == "kept"
+
+
+@pytest.mark.parametrize("name", ["old.pid", "x" * 251 + ".pid"], ids=["short", "longest"])
+def test_local_file_gives_way_to_a_directory_any_number_of_times(workspace, name):
+    cluster = Cluster(workspace, 2).start()
+    one, two = cluster.nodes
+    python(one, "import os; os.mkdir('run')")
+    until("the directory has arrived", lambda: "run" in names(two))
+    python(two, "open('run/a.pid', 'w').write('moved')")
+    for content in "abc":
+        python(two, "import sys; open(sys.argv[1], 'w').write(sys.argv[2])", name, content)
+        python(one, "import os, sys; os.rename('run', sys.argv[1])", name)
+        until("the directory has its new name", lambda: "run" not in names(two))
+        python(one, "import os, sys; os.rename(sys.argv[1], 'run')", name)
+        until("the directory has its old name", lambda: "run" in names(two))
+    aside = [two.mnt / each for each in names(two) if "~" in each]
+    assert sorted(run(["cat", *aside]).out) == ["a", "b", "c"]
+    assert run(["cat", two.mnt / "run/a.pid"]).out == "moved"

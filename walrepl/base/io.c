@@ -68,6 +68,13 @@ bool wrep_is_shortage(int rc)
 	return rc == -ENOSPC || rc == -EDQUOT || rc == -EMFILE || rc == -ENFILE;
 }
 
+const char *wrep_remedy(int rc)
+{
+	if (rc == -ENOSPC || rc == -EDQUOT)
+		return "free some space";
+	return wrep_is_shortage(rc) ? "raise the limit of open files" : "repair the disk";
+}
+
 int wrep_ask_room(int fd, uint64_t bytes)
 {
 	return rlog_free_bytes(fd) < bytes + LEFT ? -ENOSPC : 0;

@@ -19,9 +19,11 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/queue.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -756,6 +758,23 @@ bool wrep_local_is_idle(struct wrep_file *f, uint64_t ms)
 
 /* ---- new files ------------------------------------------------------------------------------------ */
 
+#define SUFFIX_SIZE 12
+
+/* PATH~ at the first attempt, then PATH~2 and so on. The suffix replaces the end of a name that would get too long. */
+static void name_aside(char *aside, const char *path, unsigned attempt)
+{
+	const char *slash = strrchr(path, '/');
+	const size_t start = slash ? (size_t)(slash + 1 - path) : 0;
+	const size_t limit = MIN(start + NAME_MAX, WREP_PATH_MAX);
+	char suffix[SUFFIX_SIZE] = "~";
+	size_t kept;
+
+	if (attempt > 1)
+		(void)snprintf(suffix, sizeof suffix, "~%u", attempt);
+	kept = MAX(start, MIN(strlen(path), limit - strlen(suffix)));
+	memcpy(mempcpy(aside, path, kept), suffix, strlen(suffix) + 1);
+}
+
 /* A replicated directory may hide an ordinary local file, until it gets local files of its own. Then that file is renamed.
  * 0 or -errno. */
 static int give_way(struct wrep_locals *l, const char *path) REQUIRES(l->lock)
@@ -768,12 +787,16 @@ static int give_way(struct wrep_locals *l, const char *path) REQUIRES(l->lock)
 		return errno == ENOENT ? 0 : -errno;
 	if (S_ISDIR(st.st_mode))
 		return 0;
-	aside = malloc(strlen(path) + 2);
+	aside = malloc(strlen(path) + SUFFIX_SIZE);
 	if (!aside)
 		return -ENOMEM;
-	memcpy(stpcpy(aside, path), "~", 2);
-	if (renameat2(l->fd, path, l->fd, aside, RENAME_NOREPLACE) < 0)
-		return -errno; // NOLINT(clang-analyzer-unix.Malloc): AUTO_FREE
+	for (unsigned attempt = 1;; attempt++) {
+		name_aside(aside, path, attempt);
+		if (renameat2(l->fd, path, l->fd, aside, RENAME_NOREPLACE) == 0)
+			break;
+		if (errno != EEXIST)
+			return -errno; // NOLINT(clang-analyzer-unix.Malloc): AUTO_FREE
+	}
 	wrep_logf(l->w, 'W',
 		  "a directory has the name of a local file, so the local file was renamed name=%s "
 		  "now=%s",
@@ -1314,6 +1337,15 @@ static bool has_tree(struct wrep_locals *l, const char *path) REQUIRES(l->lock)
 	struct stat st;
 
 	return fstatat(l->fd, path, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISDIR(st.st_mode);
+}
+
+bool wrep_locals_may_be_below(struct wrep *w, const char *path)
+{
+	struct wrep_locals *l = w->locals;
+	const bool has_orphan = has_orphan_in(l, path);
+	LOCK_SCOPE(l->lock);
+
+	return has_orphan || has_tree(l, path);
 }
 
 int wrep_locals_prepare_move(struct wrep *w, const struct wrep_move *m)

@@ -105,6 +105,8 @@ int wrep_locals_list(struct wrep *w, const char *path, int (*each)(void *arg, co
 		     void *arg);
 /* Does the directory contain a local file that prevents its removal? */
 bool wrep_locals_are_in(struct wrep *w, const char *path);
+/* False: no local file lies at any depth below the path, which need not be a directory's at present. */
+bool wrep_locals_may_be_below(struct wrep *w, const char *path);
 /* The directory is gone, and its local files go with it. [applier] */
 void wrep_locals_end_in(struct wrep *w, const char *path);
 /* Makes the directories that wrep_locals_move() will need, while a full disk can still put the move off. 0 or -errno. [applier] */

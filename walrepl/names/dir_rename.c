@@ -427,8 +427,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 	if (rc && rc != -ECANCELED)
 		wrep_fatalf(w,
 			    "cannot rename a directory name=%s to=%s error=%s; %s and mount again",
-			    from, e.name, strerror(-rc),
-			    rc == -ENOSPC || rc == -EDQUOT ? "free some space" : "repair the disk");
+			    from, e.name, strerror(-rc), wrep_remedy(rc));
 }
 
 static void retire_dir(struct wrep_dir *d)

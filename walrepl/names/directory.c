@@ -17,6 +17,7 @@
 #include "db/naming.h"
 #include "names/names.h"
 #include "record/entry.h"
+#include "snapshot/restore.h"
 #include "state/state.h"
 #include "state/version.h"
 #include "txn/proposal.h"
@@ -131,7 +132,10 @@ static void run_rmdir(struct wrep *w, struct wrep_work *work)
 	}
 	wrep_dir_leaves(d);
 	wrep_dir_hide(d, change->work.index);
-	wrep_locals_end_in(w, d->path);
+	/* If the entry is applied for the second time, the local files at that path can be those of a later directory. */
+	if (!wrep_locals_may_be_below(w, d->path) ||
+	    !wrep_restore_may_have_remade(w, d->path, change->work.index))
+		wrep_locals_end_in(w, d->path);
 	unlinkat(w->config.shm_fd, d->path, AT_REMOVEDIR);
 	if (unlinkat(w->config.data_fd, d->path, AT_REMOVEDIR) < 0 && errno != ENOENT)
 		wrep_logf(w, 'W',

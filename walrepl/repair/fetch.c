@@ -1074,8 +1074,8 @@ static int take_up(struct wrep *w, struct wrep_manifest *m, uint64_t index)
 	if (rc) {
 		wrep_fatalf(w,
 			    "cannot load the databases of the snapshot transfer "
-			    "error=\"%s\"; repair the disk and mount again",
-			    strerror(-rc));
+			    "error=\"%s\"; %s and mount again",
+			    strerror(-rc), wrep_remedy(rc));
 		return rc;
 	}
 	atomic_store(&w->delivery.last, index);

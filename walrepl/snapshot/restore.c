@@ -92,10 +92,11 @@ void wrep_retired_note(struct wrep *w, const char *name)
 			  name);
 }
 
-static int note_created(void *ctx, const struct rlog_kept *entry)
+/* Gives the type and the name of an entry that may make a name. 1; 0: it is another entry; -ENOMEM. */
+static int decode_name(const struct rlog_kept *entry, struct wrep_entry *e)
 {
 	struct rlog_buf *buf;
-	struct wrep_entry e;
+	bool is_valid;
 
 	if (entry->len > CREATE_BYTES_MAX)
 		return 0;
@@ -103,11 +104,40 @@ static int note_created(void *ctx, const struct rlog_kept *entry)
 	if (!buf)
 		return -ENOMEM;
 	memcpy(buf->data, entry->bytes, entry->len);
-	if (wrep_entry_decode(buf, &e) == 0 &&
-	    (e.type == WREP_ENTRY_CREATE || e.type == WREP_ENTRY_RENAME))
-		wrep_retired_note(ctx, e.name);
+	is_valid = wrep_entry_decode(buf, e) == 0;
 	rlog_buf_unref(buf);
-	return 0;
+	return is_valid;
+}
+
+static int note_created(void *ctx, const struct rlog_kept *entry)
+{
+	struct wrep_entry e;
+	const int rc = decode_name(entry, &e);
+
+	if (rc > 0 && (e.type == WREP_ENTRY_CREATE || e.type == WREP_ENTRY_RENAME))
+		wrep_retired_note(ctx, e.name);
+	return rc < 0 ? rc : 0;
+}
+
+static int makes_directory(void *path, const struct rlog_kept *entry)
+{
+	struct wrep_entry e;
+	const int rc = decode_name(entry, &e);
+
+	return rc > 0 ? e.type == WREP_ENTRY_MKDIR && !strcmp(e.name, path) : rc;
+}
+
+bool wrep_restore_may_have_remade(struct wrep *w, const char *path, uint64_t index)
+{
+	struct rlog_reading r = {.next = index + 1,
+				 .until = w->restart.made_until,
+				 .entry = makes_directory,
+				 .ctx = (void *)path};
+	int rc = 0;
+
+	while (!rc && r.next <= r.until)
+		rc = rlog_read(w->log, &r);
+	return rc && rc != -ENOENT; /* -ENOENT: the rest was never committed, so never applied */
 }
 
 static int sync_notes(struct wrep *w)
