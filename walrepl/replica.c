@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
+#include <unistd.h>
 #include "apply/applier.h"
 #include "apply/apply.h"
 #include "apply/apply_multi.h"
@@ -248,6 +249,7 @@ static void release(struct wrep *w)
 	wrep_txns_free(w);
 	wrep_repair_free(w);
 	wrep_snapshotter_free(w);
+	wrep_restore_free(w);
 	wrep_state_free(w->state);
 	pthread_mutex_destroy(&w->delivery.lock);
 	wrep_phase_destroy(&w->phase);
@@ -440,7 +442,10 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 		release(w);
 		return rc;
 	}
-	rc = wrep_locals_open(w); /* restored databases may have the names of local files */
+	/* A killed process may have made or removed a note there, and a power cut must not take back what this one finds. */
+	rc = fsync(w->config.state_fd) < 0 ? -errno : 0;
+	if (!rc)
+		rc = wrep_locals_open(w); /* restored databases may have the names of local files */
 	if (rc) {
 		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot prepare the data directory: %s",
 			 strerror(-rc));

@@ -206,6 +206,20 @@ def test_crash_keeps_the_local_files_of_a_directory_that_was_made_again(workspac
     assert run(["cat", node.mnt / path]).out == "kept"
 
 
+def test_replayed_rmdir_removes_the_local_files_of_a_directory_that_stays_gone(workspace):
+    node = Node(workspace, "n1").start()
+    until("the node leads", lambda: node.status()["role"] == "leader")
+    python(node, "import os; os.mkdir('z'); os.rmdir('z'); os.mkdir('y')")
+    node.kill9()
+    left = node.data / ".dqlitefs/local/z"  # as if the crash had come before their removal
+    left.mkdir()
+    (left / "a.pid").write_text("left")
+    node.start()
+    until("the node leads", lambda: node.status()["role"] == "leader")
+    python(node, "import os; os.mkdir('z')")
+    assert names(node) == ["y", "z"] and names(node, "z") == []
+
+
 @pytest.mark.parametrize("name", ["old.pid", "x" * 251 + ".pid"], ids=["short", "longest"])
 def test_local_file_gives_way_to_a_directory_any_number_of_times(workspace, name):
     cluster = Cluster(workspace, 2).start()

@@ -1,4 +1,4 @@
-/* The disk is full when another node's rename of a directory with a local file is applied. */
+/* Another node's rename of a directory with a local file meets a full disk, or a crash. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdatomic.h>
@@ -20,12 +20,14 @@
 	} while (0)
 
 static _Atomic bool refuses_mkdir, refuses_rename;
-static _Atomic unsigned refusals;
+static _Atomic unsigned refusals, state_syncs;
 
 int __real_mkdirat(int fd, const char *path, mode_t mode);
 int __wrap_mkdirat(int fd, const char *path, mode_t mode);
 int __real_renameat(int from_fd, const char *from, int to_fd, const char *to);
 int __wrap_renameat(int from_fd, const char *from, int to_fd, const char *to);
+int __real_fsync(int fd);
+int __wrap_fsync(int fd);
 
 static int refuse(void)
 {
@@ -44,6 +46,12 @@ int __wrap_renameat(int from_fd, const char *from, int to_fd, const char *to)
 {
 	return refuses_rename && from_fd == dir_fd ? refuse()
 						   : __real_renameat(from_fd, from, to_fd, to);
+}
+
+int __wrap_fsync(int fd)
+{
+	state_syncs += fd == state_fd;
+	return __real_fsync(fd);
 }
 
 static bool has_directory(const char *path)
@@ -138,6 +146,15 @@ static void failure_of_the_move_itself_names_its_cause(void **state)
 	failure[0] = 0;
 }
 
+/* A killed process may have removed the note of a move without a sync. If it came back, the move would be repeated. */
+static void start_makes_the_absence_of_a_note_durable(void **state)
+{
+	wrep_close(w);
+	state_syncs = 0;
+	start();
+	assert_int_not_equal(state_syncs, 0);
+}
+
 static int remove_directories(void **state)
 {
 	int rc;
@@ -162,6 +179,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(move_to_another_directory_waits_for_space, setup,
 						remove_directories),
 		cmocka_unit_test_setup_teardown(failure_of_the_move_itself_names_its_cause, setup,
+						remove_directories),
+		cmocka_unit_test_setup_teardown(start_makes_the_absence_of_a_note_durable, setup,
 						remove_directories),
 	};
 

@@ -121,6 +121,9 @@ struct wrep {
 		 * time, and find their files. */
 		bool restored; /* from a snapshot */
 		uint64_t made_until;
+		/* snapshot/restore.c's, on the applier: a hash table, and how far the log was read for it */
+		struct wrep_made_dir *made_dirs;
+		uint64_t made_dirs_until;
 		/* Transferred files may contain entries up to here, so they cannot be verified earlier. */
 		uint64_t verify_from GUARDED_BY(lock);
 	} restart;

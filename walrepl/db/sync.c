@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <string.h>
 #include <unistd.h>
+#include "base/io.h"
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/backlog.h"
@@ -23,10 +24,8 @@ int wrep_db_sync_failed(struct wrep_db *db)
 {
 	int rc = -errno;
 
-	wrep_fatalf(db->w,
-		    "cannot sync a database file name=%s error=\"%s\"; repair the disk and mount "
-		    "again",
-		    db->name, strerror(-rc));
+	wrep_fatalf(db->w, "cannot sync a database file name=%s error=\"%s\"; %s and mount again",
+		    db->name, strerror(-rc), wrep_remedy(rc));
 	return rc;
 }
 

@@ -54,6 +54,7 @@
 #include "db/undecided.h"
 #include "db/xattr.h"
 #include "durable.h"
+#include "hash.h"
 #include "pages/pagesum.h"
 #include "pages/wal_chain.h"
 #include "record/entry.h"
@@ -117,27 +118,6 @@ static int note_created(void *ctx, const struct rlog_kept *entry)
 	if (rc > 0 && (e.type == WREP_ENTRY_CREATE || e.type == WREP_ENTRY_RENAME))
 		wrep_retired_note(ctx, e.name);
 	return rc < 0 ? rc : 0;
-}
-
-static int makes_directory(void *path, const struct rlog_kept *entry)
-{
-	struct wrep_entry e;
-	const int rc = decode_name(entry, &e);
-
-	return rc > 0 ? e.type == WREP_ENTRY_MKDIR && !strcmp(e.name, path) : rc;
-}
-
-bool wrep_restore_may_have_remade(struct wrep *w, const char *path, uint64_t index)
-{
-	struct rlog_reading r = {.next = index + 1,
-				 .until = w->restart.made_until,
-				 .entry = makes_directory,
-				 .ctx = (void *)path};
-	int rc = 0;
-
-	while (!rc && r.next <= r.until)
-		rc = rlog_read(w->log, &r);
-	return rc && rc != -ENOENT; /* -ENOENT: the rest was never committed, so never applied */
 }
 
 static int sync_notes(struct wrep *w)
@@ -208,6 +188,69 @@ int wrep_retired_tidy(struct wrep *w)
 void wrep_retired_forget(struct wrep *w)
 {
 	unlinkat(w->config.state_fd, NOTES, 0); /* else the next start does it */
+}
+
+/* ---- directories that the previous process may have made ---------------------------------------- */
+
+struct wrep_made_dir {
+	uint64_t index; /* of the last MKDIR of that path */
+	UT_hash_handle hh;
+	char path[];
+};
+
+static int note_mkdir(void *ctx, const struct rlog_kept *entry)
+{
+	struct wrep *w = ctx;
+	struct wrep_made_dir *made;
+	struct wrep_entry e;
+	const int rc = decode_name(entry, &e);
+
+	if (rc <= 0 || e.type != WREP_ENTRY_MKDIR)
+		return rc < 0 ? rc : 0;
+	HASH_FIND_STR(w->restart.made_dirs, e.name, made);
+	if (!made) {
+		made = calloc(1, sizeof *made + strlen(e.name) + 1);
+		if (!made)
+			return -ENOMEM;
+		strcpy(made->path, e.name);
+		HASH_ADD_STR(w->restart.made_dirs, path, made);
+		if (!made->hh.tbl) {
+			free(made);
+			return -ENOMEM;
+		}
+	}
+	made->index = entry->index;
+	return 0;
+}
+
+bool wrep_restore_may_have_remade(struct wrep *w, const char *path, uint64_t index)
+{
+	const uint64_t read = w->restart.made_dirs_until;
+	struct rlog_reading r = {.next = (read > index ? read : index) + 1,
+				 .until = w->restart.made_until,
+				 .entry = note_mkdir,
+				 .ctx = w};
+	const struct wrep_made_dir *made;
+	int rc = 0;
+
+	while (!rc && r.next <= r.until)
+		rc = rlog_read(w->log, &r);
+	if (rc && rc != -ENOENT) /* -ENOENT: the rest was never committed, so never applied */
+		return true;
+	w->restart.made_dirs_until = r.until;
+	HASH_FIND_STR(w->restart.made_dirs, path, made);
+	return made && made->index > index;
+}
+
+void wrep_restore_free(struct wrep *w)
+{
+	struct wrep_made_dir *made = w->restart.made_dirs, *next;
+
+	HASH_CLEAR(hh, w->restart.made_dirs);
+	for (; made; made = next) {
+		next = made->hh.next;
+		free(made);
+	}
 }
 
 /* ---- the -wal ------------------------------------------------------------------------------------ */

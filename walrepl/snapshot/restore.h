@@ -24,9 +24,11 @@ void wrep_retired_note(struct wrep *w, const char *name);
  * one never gets delivered, since the fetch comes first. Then makes all notes durable. Call it before the databases are
  * replaced, while `names_index` is that of their names. [applier] */
 void wrep_retired_note_log(struct wrep *w, uint64_t names_index);
-/* May the previous process have made a directory at `path` after entry `index`? Reads the Raft log; true if that fails. A rename
- * that it carried out does not count, since no entry before that is applied again. [applier] */
+/* May the previous process have made a directory at `path` after entry `index`? The first call reads the Raft log; true if that
+ * fails. `index` must not decrease between calls. A directory that got the path by a rename does not count, since no entry
+ * before a completed rename is applied again. [applier] */
 bool wrep_restore_may_have_remade(struct wrep *w, const char *path, uint64_t index);
+void wrep_restore_free(struct wrep *w); /* what that has read */
 /* All databases are known: remove the files that are noted, and no database's. 0 or -errno. */
 int wrep_retired_tidy(struct wrep *w);
 /* The notes outlast that as long as the mark of a snapshot transfer does. It is gone now. */
