@@ -246,6 +246,44 @@ def test_databases_of_one_transaction_wait_together_for_a_reader(trio, end):
         assert digest(node, name) == digest(leader, name)
 
 
+LOCKER = """
+import errno, fcntl, os
+fd = os.open("counter", os.O_RDWR)
+print(flush=True)
+input()
+try:
+    fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    print("locked", flush=True)
+except OSError as error:
+    print(errno.errorcode[error.errno], flush=True)
+fcntl.flock(fd, fcntl.LOCK_EX)
+print(os.pread(fd, 10, 0).decode())
+"""
+
+
+def test_flock_is_granted_only_when_the_open_files_are_current(trio):
+    """Otherwise its holder would build on what the previous holder has replaced."""
+    leader, node = trio.wait_leader(), trio.followers()[0]
+    write(leader, "a.db", ROWS)
+    (leader.mnt / "counter").write_text("1")
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    with contextlib.ExitStack() as stack:
+        reader = connect(stack, node, "a.db")
+        locker = stack.enter_context(subprocess.Popen([PYTHON, "-c", LOCKER], cwd=node.mnt, **pipes))
+        stack.callback(locker.kill)
+        locker.stdout.readline()
+        reader.execute("BEGIN")
+        reader.execute(DIGEST)
+        with away(node, leader) as seen:
+            write(leader, "a.db", CHANGE)
+            (leader.mnt / "counter").write_text("2")
+        until("it waits for the reader", lambda: "waits for an application" in seen.text(), 120)
+        print(file=locker.stdin, flush=True)
+        assert locker.stdout.readline() == "ENOLCK\n"
+        reader.execute("COMMIT")
+        assert locker.communicate(timeout=120)[0] == "2\n"
+
+
 def test_full_disk_delays_the_transfer_and_leaves_the_previous_state(workspace, disks):  # noqa: F811
     cluster = Cluster(workspace, options=OPTIONS)
     node = cluster.nodes[2]

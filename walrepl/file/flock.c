@@ -548,7 +548,10 @@ static void pass_barrier(struct wrep *w, struct wrep_work *work)
 {
 	struct wrep_flock *l = ((struct barrier *)work)->lock;
 
-	if (work->scope == WREP_WORK_SWEEP)
+	/* Files that have stayed open through a snapshot transfer show their previous content until its end. */
+	if (atomic_load(&w->transfer.keeping) != WREP_KEEPING_NONE)
+		end_and_advance(l, -EAGAIN);
+	else if (work->scope == WREP_WORK_SWEEP)
 		push_barrier(l, false);
 	else
 		end_and_advance(l, 0);
