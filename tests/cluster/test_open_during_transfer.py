@@ -261,8 +261,8 @@ print(os.pread(fd, 10, 0).decode())
 """
 
 
-def test_flock_is_granted_only_when_the_open_files_are_current(trio):
-    """Otherwise its holder would build on what the previous holder has replaced."""
+def test_flock_waits_for_the_end_of_the_transfer(trio):
+    """A reader can stop only the last step. In the steps before, the locked file would show its previous content."""
     leader, node = trio.wait_leader(), trio.followers()[0]
     write(leader, "a.db", ROWS)
     (leader.mnt / "counter").write_text("1")
