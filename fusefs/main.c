@@ -2,9 +2,9 @@
 #include <commit_id.h>
 #include <stdio.h>
 #include <string.h>
-#include "cli/cli.h"
 #include "cli/command.h"
 #include "cli/mount_helper.h"
+#include "client/cli.h"
 
 #define RUNNER(name) {#name, fsd_cmd_##name},
 static const struct {

@@ -41,7 +41,7 @@ FLOORS = {
         "file",
         ".",
     ],
-    "fusefs": ["node", "mount", "core", "ops", "daemon", "cli", "."],
+    "fusefs": ["node", "mount", "core", "ops", "daemon", "client", "backup", "cli", "."],
 }
 
 # What is visible outside its file begins with one of these.

@@ -2,7 +2,7 @@
 #include "cli/agreement.h"
 
 #include <unistd.h>
-#include "cli/client.h"
+#include "client/client.h"
 
 #define PATIENCE_MS 5000
 #define PAUSE_US 20000

@@ -4,12 +4,12 @@
 #include <string.h>
 #include <sys/file.h>
 #include <unistd.h>
-#include "cli/archiver.h"
-#include "cli/cli.h"
-#include "cli/client.h"
+#include "backup/archiver.h"
+#include "backup/destination.h"
 #include "cli/command.h"
 #include "cli/config.h"
-#include "cli/destination.h"
+#include "client/cli.h"
+#include "client/client.h"
 #include "node/log.h"
 #include "node/parse.h"
 #include "node/paths.h"
@@ -125,9 +125,10 @@ static bool parse(int argc, char **argv, struct given *g, const char **mountpoin
 	o->keep_ms = first_of(o->keep_ms, file.options.keep_ms, 0);
 	o->list = o->list ? o->list : file.options.list;
 	o->delete = o->delete ? o->delete : file.options.delete;
-	if ((!o->list && !o->delete) || (o->list && o->delete && o->command && o->keep_ms))
+	if ((!o->list && !o->delete) || (o->list && o->delete &&o->command && o->keep_ms))
 		return true;
-	fsd_complain("to expire uploaded files, give all of --command, --keep, --list and --delete");
+	fsd_complain(
+		"to expire uploaded files, give all of --command, --keep, --list and --delete");
 	return false;
 }
 
@@ -173,9 +174,7 @@ int fsd_cmd_archive(int argc, char **argv)
 		return FSD_EXIT_FAILED;
 	rv = fsd_path_resolve(g.options.dir, dir);
 	if (g.forgets)
-		return forget(mount.source, rv ? g.options.dir : dir)
-			       ? FSD_EXIT_FAILED
-			       : 0;
+		return forget(mount.source, rv ? g.options.dir : dir) ? FSD_EXIT_FAILED : 0;
 	if (fsd_client_wants_member(&mount))
 		return FSD_EXIT_FAILED;
 	if (rv) {
@@ -186,8 +185,9 @@ int fsd_cmd_archive(int argc, char **argv)
 	if (g.options.dir_fd < 0)
 		return FSD_EXIT_FAILED;
 	if (g.options.command && g.options.keep_ms && !g.options.delete)
-		fsd_log('W', "--keep has no effect with --command: uploaded files are never removed "
-			     "without --list and --delete");
+		fsd_log('W',
+			"--keep has no effect with --command: uploaded files are never removed "
+			"without --list and --delete");
 	g.options.data = mount.source;
 	g.options.dir = dir;
 	code = fsd_archiver_run(&g.options);

@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
-#include "cli/cli.h"
-#include "cli/client.h"
 #include "cli/command.h"
+#include "client/cli.h"
+#include "client/client.h"
 #include "daemon/probe.h"
 #include "node/paths.h"
 #include "node/values.h"

@@ -3,10 +3,10 @@
  */
 #include <stdio.h>
 #include <string.h>
-#include "cli/cli.h"
-#include "cli/client.h"
 #include "cli/command.h"
-#include "cli/health.h"
+#include "client/cli.h"
+#include "client/client.h"
+#include "client/health.h"
 
 static bool is_only_voter(json_t *status)
 {
@@ -35,7 +35,8 @@ static bool may_go(const char *data, bool forced)
 		fsd_complain("no other node can become the leader: add one with --join, or run "
 			     "'dqlitefs umount' without draining");
 		may = false;
-	} else if (may && fsd_leave_stops_others(status, "start another node first, or use --force")) {
+	} else if (may &&
+		   fsd_leave_stops_others(status, "start another node first, or use --force")) {
 		may = forced;
 	}
 	json_decref(status);

@@ -5,9 +5,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
-#include "cli/cli.h"
-#include "cli/client.h"
 #include "cli/command.h"
+#include "client/cli.h"
+#include "client/client.h"
 
 #define PAUSE_US 200000
 #define PATIENCE_MS 3000 /* until a line reports that the daemon is silent */

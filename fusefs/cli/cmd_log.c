@@ -41,9 +41,9 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-#include "cli/cli.h"
 #include "cli/command.h"
 #include "cli/stopped.h"
+#include "client/cli.h"
 #include "inspect.h"
 #include "node/identity.h"
 #include "node/values.h"

@@ -4,9 +4,9 @@
 #include <string.h>
 #include <unistd.h>
 #include "cli/agreement.h"
-#include "cli/cli.h"
-#include "cli/client.h"
 #include "cli/command.h"
+#include "client/cli.h"
+#include "client/client.h"
 
 #define ROLE_S 5
 #define DEFAULT_MINUTES 60
@@ -214,8 +214,9 @@ static int close_joining(const char *data)
 
 static bool parse_minutes(const char *text, int *out)
 {
-	static const struct fsd_duration_range range = {
-		.bare_unit_ms = FSD_MINUTE_MS, .min_ms = FSD_MINUTE_MS, .max_ms = 7 * FSD_DAY_MS};
+	static const struct fsd_duration_range range = {.bare_unit_ms = FSD_MINUTE_MS,
+							.min_ms = FSD_MINUTE_MS,
+							.max_ms = 7 * FSD_DAY_MS};
 	uint64_t ms;
 
 	if (!fsd_option_duration("minutes", text, &range, &ms))

@@ -17,10 +17,10 @@
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
-#include "cli/cli.h"
-#include "cli/client.h"
 #include "cli/command.h"
 #include "cli/config.h"
+#include "client/cli.h"
+#include "client/client.h"
 #include "daemon/daemon.h"
 #include "daemon/serve.h"
 #include "daemon/start.h"
@@ -332,8 +332,9 @@ static bool fit_together(const struct fsd_options *o)
 	}
 	if (o->replica.strict_reads && o->raft.election_timeout_ms &&
 	    o->raft.election_timeout_ms < 400) {
-		fsd_complain("--reads=strict needs an --election-timeout of at least 400 ms, because "
-			     "a read lease lasts that long");
+		fsd_complain(
+			"--reads=strict needs an --election-timeout of at least 400 ms, because "
+			"a read lease lasts that long");
 		return false;
 	}
 	if (o->member.token.expires && !o->member.join[0]) {

@@ -16,9 +16,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include "cli/cli.h"
 #include "cli/command.h"
 #include "cli/stopped.h"
+#include "client/cli.h"
 #include "inspect.h"
 #include "node/identity.h"
 #include "node/values.h"
@@ -268,10 +268,9 @@ static int lock(struct recovery *r)
 
 static int unfit(const struct recovery *r)
 {
-	fsd_complain(
-		"the databases in %s are incomplete: a snapshot transfer to this node had not "
-		"finished; recover another node",
-		r->node.data);
+	fsd_complain("the databases in %s are incomplete: a snapshot transfer to this node had not "
+		     "finished; recover another node",
+		     r->node.data);
 	return -EUCLEAN;
 }
 
@@ -294,7 +293,8 @@ static int plan_and_do(struct recovery *r, const char *listen, bool yes)
 	if (wrep_history_wants(r->history) > r->last_index)
 		return unfit(r);
 	if (is_alone(r)) {
-		printf("node %08" PRIx32 " is a majority by itself: there is nothing to recover%s\n",
+		printf("node %08" PRIx32
+		       " is a majority by itself: there is nothing to recover%s\n",
 		       r->identity.node,
 		       listen ? "; 'dqlitefs mount' with another --listen gives it a new address"
 			      : "");

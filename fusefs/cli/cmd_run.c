@@ -16,10 +16,10 @@
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
-#include "cli/cli.h"
-#include "cli/client.h"
 #include "cli/command.h"
-#include "cli/health.h"
+#include "client/cli.h"
+#include "client/client.h"
+#include "client/health.h"
 #include "mount/numbers.h"
 #include "node/open_files.h"
 #include "node/paths.h"

@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
-#include "cli/cli.h"
 #include "cli/command.h"
+#include "client/cli.h"
 #include "durable.h"
 #include "node/secret.h"
 #include "scope.h"

@@ -6,10 +6,10 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
-#include "cli/cli.h"
-#include "cli/client.h"
 #include "cli/command.h"
-#include "cli/health.h"
+#include "client/cli.h"
+#include "client/client.h"
+#include "client/health.h"
 #include "node/values.h"
 #include "node/version.h"
 #include "raftlog.h"

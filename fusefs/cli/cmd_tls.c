@@ -12,9 +12,9 @@
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
-#include "cli/cli.h"
+#include "backup/destination.h"
 #include "cli/command.h"
-#include "cli/destination.h"
+#include "client/cli.h"
 #include "node/identity.h"
 
 #define DAY_SECONDS (24L * 3600)

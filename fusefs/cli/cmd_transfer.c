@@ -1,9 +1,9 @@
 /* dqlitefs transfer MOUNTPOINT [--to NODE|HOST:PORT] [--keep SECONDS]: hand leadership to another node. */
 #include <stdio.h>
 #include <stdlib.h>
-#include "cli/cli.h"
-#include "cli/client.h"
 #include "cli/command.h"
+#include "client/cli.h"
+#include "client/client.h"
 
 #define KEEP_MS 3000 /* less than programs wait that want to write elsewhere */
 
@@ -31,9 +31,9 @@ int fsd_cmd_transfer(int argc, char **argv)
 		return FSD_EXIT_USAGE;
 	if (fsd_client_find(mountpoint, path, &mount))
 		return FSD_EXIT_FAILED;
-	answer = fsd_client_call(mount.source, json_pack("{s:s, s:i, s:o*}", "command", "transfer",
-							 "keep_ms", (int)keep_ms, "to",
-							 to ? fsd_bytes_json(to) : NULL));
+	answer = fsd_client_call(mount.source,
+				 json_pack("{s:s, s:i, s:o*}", "command", "transfer", "keep_ms",
+					   (int)keep_ms, "to", to ? fsd_bytes_json(to) : NULL));
 	if (!answer)
 		return FSD_EXIT_FAILED;
 	leader = json_object_get(answer, "leader");

@@ -8,11 +8,11 @@
 #include <sys/mount.h>
 #include <sys/syscall.h>
 #include <unistd.h>
-#include "cli/cli.h"
-#include "cli/client.h"
 #include "cli/command.h"
-#include "cli/health.h"
-#include "cli/programs.h"
+#include "client/cli.h"
+#include "client/client.h"
+#include "client/health.h"
+#include "client/programs.h"
 #include "mount/beneath.h"
 #include "mount/guard.h"
 #include "node/paths.h"
@@ -54,9 +54,8 @@ static bool may_go(const char *data, bool forced)
 		fsd_client_ask(data, json_pack("{s:s, s:b}", "command", "status", "ask", 1));
 	const bool stops =
 		status && !forced &&
-		fsd_leave_stops_others(status,
-				       asks ? "start another node first, or use --force"
-					    : "unmounting anyway");
+		fsd_leave_stops_others(status, asks ? "start another node first, or use --force"
+						    : "unmounting anyway");
 
 	json_decref(status);
 	return !(stops && asks);

@@ -10,9 +10,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "cli/agreement.h"
-#include "cli/client.h"
 #include "cli/command.h"
 #include "cli/stopped.h"
+#include "client/client.h"
 #include "daemon/policy_request.h"
 #include "node/paths.h"
 #include "node/text.h"

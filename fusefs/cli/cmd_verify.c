@@ -11,26 +11,26 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "cli/cli.h"
-#include "cli/client.h"
+#include "backup/destination.h"
+#include "backup/walk.h"
 #include "cli/command.h"
-#include "cli/destination.h"
-#include "cli/progress.h"
-#include "cli/walk.h"
+#include "client/cli.h"
+#include "client/client.h"
+#include "client/progress.h"
 
 #define EXIT_DAMAGED 6 /* as `status --check` */
 #define PAUSE_MS 200
 #define PATIENCE_MS 20000 /* for all failed questions to one node */
-#define STUCK_MAX 60 /* answers without progress, half a second each */
-#define NAMES_BYTES 3500 /* in one request, which the daemon limits to 4,096 */
+#define STUCK_MAX 60	  /* answers without progress, half a second each */
+#define NAMES_BYTES 3500  /* in one request, which the daemon limits to 4,096 */
 
 struct verify {
 	const char *data;
 	bool as_json;
 	struct fsd_progress progress; /* bytes of all copies */
 	json_t *names, *sizes;	      /* of the files, in the same order */
-	json_t *ahead;		      /* answers about the next files, which came with an earlier one */
-	json_t *checksums;	      /* the first that was seen, by id, version and name */
+	json_t *ahead;	   /* answers about the next files, which came with an earlier one */
+	json_t *checksums; /* the first that was seen, by id, version and name */
 	uint64_t other_files, printed;
 	bool damaged, unasked;
 };

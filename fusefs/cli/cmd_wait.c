@@ -3,11 +3,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "cli/cli.h"
-#include "cli/client.h"
 #include "cli/command.h"
-#include "cli/health.h"
-#include "cli/progress.h"
+#include "client/cli.h"
+#include "client/client.h"
+#include "client/health.h"
+#include "client/progress.h"
 
 /* ---- progress ----------------------------------------------------------------------------------- */
 

@@ -8,7 +8,7 @@
 #include <strings.h>
 #include <sys/param.h>
 #include <unistd.h>
-#include "cli/cli.h"
+#include "client/cli.h"
 #include "engine.h"
 #include "libraries.h"
 #include "mount/fuse.h"

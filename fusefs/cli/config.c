@@ -7,8 +7,8 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "cli/cli.h"
 #include "cli/command.h"
+#include "client/cli.h"
 #include "node/escape.h"
 #include "node/paths.h"
 #include "node/text.h"

@@ -22,8 +22,8 @@
 #include <sys/wait.h>
 #include <syslog.h>
 #include <unistd.h>
-#include "cli/cli.h"
 #include "cli/command.h"
+#include "client/cli.h"
 #include "mount/guard.h"
 #include "mount/mountinfo.h"
 #include "node/identity.h"

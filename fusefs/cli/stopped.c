@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
-#include "cli/cli.h"
+#include "client/cli.h"
 #include "mount/mountinfo.h"
 #include "node/paths.h"
 

@@ -4,9 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "backup/archive.h"
+#include "backup/tar.h"
 #include "bytes.h"
-#include "cli/archive.h"
-#include "cli/tar.h"
 #include "feed.h"
 #include "fuzz.h"
 #include "repair/wire.h"

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "cli/tar.h"
+#include "backup/tar.h"
 #include "fuzz.h"
 #include "sqlite/names.h"
 

@@ -2,8 +2,8 @@
  * the same value again, and a refusal names its cause. */
 #include <stdlib.h>
 #include <time.h>
-#include "cli/archive.h"
-#include "cli/moment.h"
+#include "backup/archive.h"
+#include "backup/moment.h"
 #include "fuzz.h"
 #include "node/parse.h"
 

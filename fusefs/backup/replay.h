@@ -4,7 +4,7 @@
 
 #include <stddef.h>
 #include <stdint.h>
-#include "cli/progress.h"
+#include "client/progress.h"
 
 struct fsd_replay {
 	const char *dir;	       /* the data directory */

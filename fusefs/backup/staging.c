@@ -1,7 +1,7 @@
 /* The private directory is PARENT/NAME, and the tree is PARENT/NAME/tree: what is applied to the root of the tree cannot
  * open the private directory to others.
  */
-#include "cli/staging.h"
+#include "backup/staging.h"
 
 #include <assert.h>
 #include <fcntl.h>
@@ -11,9 +11,9 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/wait.h>
-#include "cli/cli.h"
-#include "cli/destination.h"
-#include "cli/sink.h"
+#include "backup/destination.h"
+#include "backup/sink.h"
+#include "client/cli.h"
 #include "node/identity.h"
 #include "scope.h"
 

@@ -1,4 +1,4 @@
-#include "cli/output.h"
+#include "backup/output.h"
 
 #include <assert.h>
 #include <fcntl.h>
@@ -9,9 +9,9 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/vfs.h>
-#include "cli/cli.h"
-#include "cli/destination.h"
-#include "cli/walk.h"
+#include "backup/destination.h"
+#include "backup/walk.h"
+#include "client/cli.h"
 #include "node/identity.h"
 #include "scope.h"
 #include "whole.h"

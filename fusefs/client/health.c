@@ -1,10 +1,10 @@
-#include "cli/health.h"
+#include "client/health.h"
 
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
-#include "cli/cli.h"
-#include "cli/client.h"
+#include "client/cli.h"
+#include "client/client.h"
 #include "format.h"
 #include "node/secret.h"
 #include "scope.h"

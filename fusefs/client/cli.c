@@ -1,5 +1,5 @@
 /* Options and arguments, with one line for everything that is wrong with them. */
-#include "cli/cli.h"
+#include "client/cli.h"
 
 #include <errno.h>
 #include <stdarg.h>

@@ -1,4 +1,4 @@
-#include "cli/archive.h"
+#include "backup/archive.h"
 
 #include <assert.h>
 #include <fcntl.h>
@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
-#include "cli/cli.h"
-#include "cli/tar.h"
+#include "backup/tar.h"
+#include "client/cli.h"
 #include "durable.h"
 #include "node/values.h"
 #include "scope.h"

@@ -2,7 +2,7 @@
  * parts finds the moment's entry, and any damage. The files then become a data directory whose log ends with that entry, and
  * replay.c applies it. The names alone tell which files are needed, so only those are downloaded.
  */
-#include "cli/moment.h"
+#include "backup/moment.h"
 
 #include <assert.h>
 #include <ctype.h>
@@ -15,12 +15,12 @@
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "cli/archive.h"
-#include "cli/cli.h"
-#include "cli/remote.h"
-#include "cli/replay.h"
-#include "cli/sink.h"
-#include "cli/tar.h"
+#include "backup/archive.h"
+#include "backup/remote.h"
+#include "backup/replay.h"
+#include "backup/sink.h"
+#include "backup/tar.h"
+#include "client/cli.h"
 #include "feed.h"
 #include "node/identity.h"
 #include "node/parse.h"

@@ -1,6 +1,6 @@
 /* The process of `dqlitefs archive`: follows a node's Raft log into an archive (archive.h). */
-#ifndef FUSEFS_CLI_ARCHIVER_H
-#define FUSEFS_CLI_ARCHIVER_H
+#ifndef FUSEFS_BACKUP_ARCHIVER_H
+#define FUSEFS_BACKUP_ARCHIVER_H
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,15 +1,15 @@
 /* The daemon's own code applies the log, and compares the files with it (walrepl/snapshot/restore.c). Without applications it
  * never waits for a lock, and as the only voter it commits everything at once.
  */
-#include "cli/replay.h"
+#include "backup/replay.h"
 
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/xattr.h>
-#include "cli/cli.h"
-#include "cli/sink.h"
+#include "backup/sink.h"
+#include "client/cli.h"
 #include "node/identity.h"
 #include "requests.h"
 #include "scope.h"

@@ -1,10 +1,10 @@
 /* The command line's side: from a mount point to its daemon. */
-#ifndef FUSEFS_CLI_CLIENT_H
-#define FUSEFS_CLI_CLIENT_H
+#ifndef FUSEFS_CLIENT_CLIENT_H
+#define FUSEFS_CLIENT_CLIENT_H
 
 #include <jansson.h>
 #include <stdint.h>
-#include "cli/cli.h"
+#include "client/cli.h"
 #include "mount/mountinfo.h"
 #include "node/values.h"
 

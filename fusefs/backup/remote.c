@@ -1,4 +1,4 @@
-#include "cli/remote.h"
+#include "backup/remote.h"
 
 #include <assert.h>
 #include <fcntl.h>
@@ -9,7 +9,7 @@
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
-#include "cli/cli.h"
+#include "client/cli.h"
 #include "durable.h"
 #include "node/log.h"
 #include "raftlog.h"

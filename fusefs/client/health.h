@@ -1,9 +1,9 @@
 /* Judges a node's status: the exit codes of `status --check`, and the warnings of other commands. */
-#ifndef FUSEFS_CLI_HEALTH_H
-#define FUSEFS_CLI_HEALTH_H
+#ifndef FUSEFS_CLIENT_HEALTH_H
+#define FUSEFS_CLIENT_HEALTH_H
 
 #include <stdbool.h>
-#include "cli/cli.h"
+#include "client/cli.h"
 #include "node/values.h"
 
 enum fsd_health {

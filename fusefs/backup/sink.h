@@ -6,8 +6,8 @@
 #ifndef FUSEFS_SINK_H
 #define FUSEFS_SINK_H
 
-#include "cli/progress.h"
-#include "cli/walk.h"
+#include "backup/walk.h"
+#include "client/progress.h"
 
 /* The place of one entry. */
 struct fsd_sink {

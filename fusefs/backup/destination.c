@@ -1,11 +1,11 @@
-#include "cli/destination.h"
+#include "backup/destination.h"
 
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
-#include "cli/cli.h"
+#include "client/cli.h"
 #include "node/identity.h"
 #include "scope.h"
 

@@ -1,12 +1,12 @@
 /* An archive's remote storage, which the user's shell commands reach: `archive --command`, and `restore --list --fetch`. */
-#ifndef FUSEFS_CLI_REMOTE_H
-#define FUSEFS_CLI_REMOTE_H
+#ifndef FUSEFS_BACKUP_REMOTE_H
+#define FUSEFS_BACKUP_REMOTE_H
 
 #include <limits.h>
 #include <sys/types.h>
-#include "cli/archive.h"
-#include "cli/progress.h"
-#include "cli/staging.h"
+#include "backup/archive.h"
+#include "backup/staging.h"
+#include "client/progress.h"
 
 /* ---- uploads ------------------------------------------------------------------------------------ */
 

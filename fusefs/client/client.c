@@ -1,7 +1,7 @@
 /* Finds the data directory of a mount in /proc/self/mountinfo, where the mount's source names it,
  * and talks to the control socket there.
  */
-#include "cli/client.h"
+#include "client/client.h"
 
 #include <fcntl.h>
 #include <poll.h>
@@ -13,8 +13,8 @@
 #include <sys/time.h>
 #include <sys/un.h>
 #include <sys/wait.h>
-#include "cli/cli.h"
-#include "cli/programs.h"
+#include "client/cli.h"
+#include "client/programs.h"
 #include "mount/status_socket.h"
 #include "node/identity.h"
 #include "node/paths.h"

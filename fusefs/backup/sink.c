@@ -1,11 +1,11 @@
-#include "cli/sink.h"
+#include "backup/sink.h"
 
 #include <assert.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/xattr.h>
-#include "cli/cli.h"
+#include "client/cli.h"
 #include "copies.h"
 #include "scope.h"
 #include "whole.h"

@@ -1,12 +1,12 @@
 /* The files of a mount as they were at a moment, from an archive (archive.h). */
-#ifndef FUSEFS_CLI_MOMENT_H
-#define FUSEFS_CLI_MOMENT_H
+#ifndef FUSEFS_BACKUP_MOMENT_H
+#define FUSEFS_BACKUP_MOMENT_H
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
-#include "cli/progress.h"
-#include "cli/staging.h"
+#include "backup/staging.h"
+#include "client/progress.h"
 
 /* The files from which an archive is restored: those of a directory, those of a remote (remote.h), or both. The directory
  * may be that of a running archiver, which holds the files that are not uploaded yet. It is only read. */

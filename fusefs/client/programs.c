@@ -1,4 +1,4 @@
-#include "cli/programs.h"
+#include "client/programs.h"
 
 #include <ctype.h>
 #include <fcntl.h>
@@ -58,7 +58,7 @@ static bool uses(pid_t pid, int mount_id)
 	if (fd < 0)
 		return false;
 	return leads_in(fd, "cwd", mount_id) || leads_in(fd, "root", mount_id) ||
-	      any_leads_in(fd, "fd", mount_id) || any_leads_in(fd, "map_files", mount_id);
+	       any_leads_in(fd, "fd", mount_id) || any_leads_in(fd, "map_files", mount_id);
 }
 
 bool fsd_programs_in(int mount_id, char *out, size_t size)

@@ -11,7 +11,7 @@
  * - A base gets its name after the files with the entries that complete it.
  * - A restore applies the log as a node does after a restart. Each database must then have the checksum of its last entry.
  */
-#include "cli/archiver.h"
+#include "backup/archiver.h"
 
 #include <assert.h>
 #include <fcntl.h>
@@ -21,12 +21,12 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <time.h>
-#include "cli/archive.h"
-#include "cli/cli.h"
-#include "cli/client.h"
-#include "cli/health.h"
-#include "cli/remote.h"
-#include "cli/tar.h"
+#include "backup/archive.h"
+#include "backup/remote.h"
+#include "backup/tar.h"
+#include "client/cli.h"
+#include "client/client.h"
+#include "client/health.h"
 #include "feed.h"
 #include "node/identity.h"
 #include "node/log.h"

@@ -1,7 +1,7 @@
 /* Every step goes through the descriptor of a directory, so a rename above it changes nothing, and no symbolic link that takes
  * a directory's place leads elsewhere.
  */
-#include "cli/walk.h"
+#include "backup/walk.h"
 
 #include <assert.h>
 #include <fcntl.h>
@@ -9,7 +9,7 @@
 #include <string.h>
 #include <sys/sysmacros.h>
 #include <sys/xattr.h>
-#include "cli/cli.h"
+#include "client/cli.h"
 #include "raftlog.h"
 #include "scope.h"
 

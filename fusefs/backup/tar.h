@@ -8,8 +8,8 @@
 #define FUSEFS_TAR_H
 
 #include <jansson.h>
-#include "cli/progress.h"
-#include "cli/walk.h"
+#include "backup/walk.h"
+#include "client/progress.h"
 
 #define FSD_TAR_LIST ".dqlitefs-backup.json"
 

@@ -1,4 +1,4 @@
-#include "cli/tar.h"
+#include "backup/tar.h"
 
 #include <archive.h>
 #include <archive_entry.h>
@@ -8,7 +8,7 @@
 #include <locale.h>
 #include <openssl/evp.h>
 #include <string.h>
-#include "cli/cli.h"
+#include "client/cli.h"
 #include "node/values.h"
 #include "scope.h"
 
