@@ -230,6 +230,14 @@ class Catalog:
             command, env = ["scripts/torture", *words], {"DQLITEFS_BUILT": "1"}
             yield Suite(name, command, count_summary, self.limit, 120, self.mounting_needs(), env)
 
+    def sweep(self) -> Iterator[Suite]:
+        """In several parts, because a part often waits for a timeout of its cluster."""
+        parts, words, guess = (8, [], 600) if self.soak else (2, ["--sample"], 60)
+        needs = [self.build(builds.COVERAGE)] if self.options.coverage else []
+        for part in range(1, parts + 1):
+            command = ["scripts/sweep", *words, "--share", f"{part}/{parts}"]
+            yield Suite(f"sweep-{part}", command, count_summary, self.limit, guess, needs, {"DQLITEFS_BUILT": "1"})
+
     def compat(self) -> Iterator[Suite]:
         """A default run repeats only the cases about locks with --locks=cluster. --soak repeats all, on three nodes."""
         whole, env = ["scripts/compat", "--long" if self.soak else "--quick"], {"DQLITEFS_BUILT": "1"}

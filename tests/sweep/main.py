@@ -1,0 +1,199 @@
+"""Stops a real SQLite before the Nth call of open, transaction and close, lets one event happen, and lets it go on.
+
+Before the stopped victim goes on, a rival attempts its own transaction. On every node, an acknowledged transaction must
+then be whole, a refused one absent, an unknown one all or nothing, and the database sound. On a healthy cluster no call
+may fail. Without options, the whole sweep runs. The last line reads "N passed, N failed". A finding makes the exit
+code 1, and keeps the daemon logs.
+"""
+
+import argparse
+import itertools
+import math
+import os
+import re
+import resource
+import shutil
+import signal
+import sys
+import tempfile
+import time
+from collections import Counter
+from pathlib import Path
+
+import application
+import checker
+import harness
+import requirements
+from batch import Batch, Point, Setup
+from events import EVENTS
+from modes import MODES, READ
+
+BATCH_CASES = 160
+LOCKS, NAMESPACES, ROLES = ("node", "cluster"), ("inside", "outside"), ("follower", "leader")
+# The sample has the points with these labels, at which a lock begins or a journal's name is used, and a few others.
+SAMPLE_LABELS = re.compile(rf"{READ}|open\(a.db-journal|unlink\(a.db-(journal|mj)")
+SAMPLE_STRIDE = 41
+
+
+def parse_arguments():
+    def listed(known):
+        def parse(text):
+            for word in set(text.split(",")) - set(known):
+                raise argparse.ArgumentTypeError(f"{word!r} is not one of {', '.join(known)}")
+            return list(dict.fromkeys(text.split(",")))
+
+        return {"type": parse, "default": list(known), "metavar": "X,..."}
+
+    def numbers(text):
+        ranges = (word.partition("-") for word in text.split(","))
+        return {number for first, _, last in ranges for number in range(int(first), int(last or first) + 1)}
+
+    def share(text):
+        index, count = map(int, text.split("/"))
+        if not 1 <= index <= count:
+            raise ValueError
+        return slice(index - 1, None, count)
+
+    epilog = "\n".join(["events:", *(f"  {name:16}{event.text}" for name, event in EVENTS.items())])
+    parser = argparse.ArgumentParser(
+        "scripts/sweep", description=__doc__, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    add = parser.add_argument
+    add("--event", **listed(EVENTS), help="some of the events below (all)")
+    add("--mode", **listed(MODES), help=f"some of {', '.join(MODES)} (all)")
+    add("--locks", **listed(LOCKS), help="node, cluster (both)")
+    add("--namespace", **listed(NAMESPACES), help="inside, outside the daemon's PID namespace (both)")
+    add("--role", choices=ROLES, help="of the victim's node (each once for each lock mode and namespace)")
+    add("--at", type=numbers, metavar="N,N-M", help="the points at which to stop (all)")
+    add("--sample", action="store_true", help="only a few points, and each event in one setup")
+    add("--share", type=share, default=slice(None), metavar="I/N", help="only the Ith of N parts")
+    add("--repeat", type=int, default=1, metavar="N", help="run everything so many times (1)")
+    add("--list", action="store_true", help="print the points, and run nothing")
+    add("--verbose", action="store_true", help="print what each connection was told")
+    return parser.parse_args()
+
+
+def chart(names, program):
+    """Steps through each mode on a mount. Returns {Point: (label, whether SQLite holds a mutex there)}."""
+    points = {}
+
+    def walk(batch):
+        for case in batch:
+            for number in itertools.count(1):
+                if case.victim.state != application.STOPPED:
+                    break
+                points[Point(case.point.mode, number)] = (case.victim.label, case.victim.holds_mutex)
+                case.victim.go(1)
+                application.settle([case.victim])
+            assert case.victim.run.has_passed("COMMIT"), f"{case.point.mode} fails by itself: {case.victim.run.error}"
+
+    with harness.Workspace() as workspace:
+        batch = Batch(workspace, Setup("node", "inside", "leader"), ())
+        batch.run(EVENTS["handover"]._replace(happen=walk), [Point(name, 1) for name in names], program)
+    return points
+
+
+def choose_points(options, name, points):
+    event = EVENTS[name]
+    for index, (point, (label, holds_mutex)) in enumerate(points.items(), list(EVENTS).index(name)):
+        if event.is_in_process and holds_mutex:
+            continue
+        if event.needs_journal and not MODES[point.mode].has_rollback_journal:
+            continue
+        if options.sample and index % SAMPLE_STRIDE and not SAMPLE_LABELS.match(label):
+            continue
+        if not options.at or point.number in options.at:
+            yield point
+
+
+def plan(options, points):
+    """Yields the event, the setup and the points of each batch."""
+    setups = [
+        Setup(locks, namespace, options.role or ROLES[LOCKS.index(locks) ^ NAMESPACES.index(namespace)])
+        for namespace, locks in itertools.product(options.namespace, options.locks)
+    ]
+    for index, name in enumerate(options.event):
+        chosen = list(choose_points(options, name, points))
+        count = math.ceil(len(chosen) / BATCH_CASES)
+        for setup in [setups[index % len(setups)]] if options.sample else setups:
+            for part in range(count):
+                yield name, setup, chosen[part * len(chosen) // count : (part + 1) * len(chosen) // count]
+
+
+def describe(case):
+    print(f"    {case.point.mode} {case.point.number}, before {case.label}")
+    for name, run in {**case.transactions, **case.chores}.items():
+        told = checker.outcome(run) if name in case.transactions else "ran"
+        print(f"      {name}: " + "; ".join(filter(None, [told, run.error, *run.failed_calls[:3]])))
+
+
+def report(batch, name, command, is_verbose):
+    """Prints each kind of finding once for each mode. Returns the number of failed cases."""
+    groups = {}
+    for case in batch:
+        if findings := checker.check(case, EVENTS[name], batch.setup):
+            groups.setdefault((case.point.mode, findings[0]), []).append(case)
+        if is_verbose:
+            describe(case)
+    for (mode, finding), cases in groups.items():
+        print(f"FINDING {finding}: {command} --mode {mode} --at {','.join(str(case.point.number) for case in cases)}")
+        describe(cases[0])
+    return sum(map(len, groups.values()))
+
+
+def keep_logs(workspace):
+    kept = Path(tempfile.mkdtemp(prefix="sweep-", dir=os.environ.get("DQLITEFS_LOGS") or workspace.base.parent))
+    for node in workspace.nodes:
+        if node.stderr_path.exists():
+            shutil.copy(node.stderr_path, kept / f"{node}.log")
+    print(f"the logs are in {kept}")
+
+
+def sweep(name, setup, points, program, is_verbose):
+    """Runs one batch. Returns the number of failed cases."""
+    command = f"scripts/sweep --event {name} --locks {setup.locks} --namespace {setup.namespace} --role {setup.role}"
+    began, failed = time.monotonic(), len(points)
+    try:
+        with harness.Workspace() as workspace:
+            batch = Batch(workspace, setup, EVENTS[name].options)
+            try:
+                batch.run(EVENTS[name], points, program)
+                failed = report(batch, name, command, is_verbose)
+            finally:
+                if failed:
+                    keep_logs(workspace)
+    except AssertionError as error:
+        print(f"FINDING {error}: {command} --mode {','.join(dict.fromkeys(point.mode for point in points))}")
+        return len(points)
+    runs = (each for case in batch for each in case.transactions.items())
+    commits = Counter(who for who, run in runs if checker.outcome(run) == checker.ACKNOWLEDGED)
+    account = ", ".join(f"{who} {count}" for who, count in sorted(commits.items()))
+    print(f"{name} ({', '.join(setup)}): {len(points)} cases in {time.monotonic() - began:.1f} s; commits: {account}")
+    return failed
+
+
+def main():
+    options = parse_arguments()
+    if reason := requirements.unmet():
+        sys.exit(f"sweep: the nodes cannot run here: {reason}")
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, lambda received, _: sys.exit(128 + received))
+    sys.stdout.reconfigure(line_buffering=True)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    with harness.Workspace() as workspace:
+        program = application.build(workspace.base)
+        points = chart(options.mode, program)
+        if options.list:
+            for point, (label, _) in points.items():
+                print(*point, label[:40])
+            return 0
+        batches = list(plan(options, points))[options.share] * options.repeat
+        if not batches:
+            sys.exit("sweep: these options select no case; --list prints the points")
+        failed = sum(sweep(*batch, program, options.verbose) for batch in batches)
+    print(f"{sum(len(batch[-1]) for batch in batches) - failed} passed, {failed} failed")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
