@@ -46,16 +46,18 @@ class Mode(NamedTuple):
 
     def transaction(self, directory, name, busy_ms, begin="BEGIN IMMEDIATE"):
         """From open to close."""
-        settings, writes = f"PRAGMA busy_timeout = {busy_ms};", WRITE
+        settings, reads, writes = f"PRAGMA busy_timeout = {busy_ms};", "", ""
         for schema, journal in zip(FILES, self.journals):
             if schema != "main":
                 path = str(directory / FILES[schema]).replace("'", "''")
                 settings += f"ATTACH '{path}' AS {schema};"
             settings += f"PRAGMA {schema}.journal_mode = {journal};"
-            writes += tables(schema) * self.creates + f"INSERT INTO {schema}.small VALUES('{name}');"
+            # With all pages in its cache, a writer completes its journal before it notices a revocation.
+            reads += tables(schema) * self.creates + f"SELECT 1 FROM {schema}.small; SELECT 1 FROM {schema}.large;"
+            writes += f"INSERT INTO {schema}.small VALUES('{name}');"
             writes += f"INSERT INTO {schema}.large VALUES('{name}', printf('%-5000s', '{name}'));"
         settings += "PRAGMA synchronous = OFF;" * (not self.is_synchronous) + "PRAGMA cache_size = 1;" * self.spills
-        return ["open", directory / FILES["main"], settings, begin, READ, writes, "COMMIT", "close"]
+        return ["open", directory / FILES["main"], settings, begin, READ, WRITE + reads + writes, "COMMIT", "close"]
 
 
 MODES = {
