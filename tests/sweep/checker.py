@@ -2,7 +2,7 @@
 
 from sqlite3 import SQLITE_BUSY, SQLITE_CORRUPT, SQLITE_FULL, SQLITE_NOTADB
 
-from modes import CONTENTS, FILES, INTEGRITY, READ, WRITE
+from modes import CONTENTS, FILES, INTEGRITY, INTRUSION, READ, WRITE
 
 ACKNOWLEDGED, REFUSED, UNKNOWN = "acknowledged", "refused", "unknown"
 
@@ -32,6 +32,8 @@ def check_calls(case, event):
     for name, run in {**case.transactions, **case.chores}.items():
         if not run.has_ended and not (case.was_killed and name == "victim"):
             yield f"the process of {name} has died"
+        elif run.has_passed(INTRUSION):
+            yield "victim has lost its lock"
         elif run.code in (SQLITE_CORRUPT, SQLITE_NOTADB) or (name == "last" and run.error):
             yield f"{name} got {run.error}"
         elif event.is_healthy and (run.failed_calls or (run.error and run.code != SQLITE_BUSY)):

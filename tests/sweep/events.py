@@ -7,7 +7,7 @@ from typing import Callable, NamedTuple
 import harness
 from application import DEAD, NOWHERE, STOPPED, settle_or_block
 from batch import PATIENT_MS
-from modes import FILES, WRITE
+from modes import FILES, INTRUSION, WRITE
 
 REPLACEMENT = "new.db"
 
@@ -75,6 +75,13 @@ def rival_reopens(batch, midway=False):
         batch.give_time()
 
 
+def intrude(batch, cases):
+    """These victims have read. In any journal mode, their locks must keep this out."""
+    for case in cases:
+        case.chores["intruder"] = case.operator.start(["open", case.database(batch.home), INTRUSION, "close"])
+    batch.settle()
+
+
 def close_beside(batch, is_open=False):
     # A lock that is taken between SQLite's check and the start of close(2) is lost on a local disk too. So the victim
     # goes on only when that call has returned or waits for the daemon. It stops again when its transaction has read.
@@ -96,6 +103,7 @@ def close_beside(batch, is_open=False):
     settle_or_block(batch.threads())
     batch.home.resume()
     batch.settle()
+    intrude(batch, [case for case in closing if case.victim.state == STOPPED])
     rival_next_door(batch)
 
 

@@ -7,6 +7,7 @@ code 1, and keeps the daemon logs.
 """
 
 import argparse
+import functools
 import itertools
 import math
 import os
@@ -25,7 +26,7 @@ import checker
 import harness
 import requirements
 from batch import Batch, Point, Setup
-from events import EVENTS
+from events import EVENTS, Event, create, create_by_sibling
 from modes import MODES, READ
 
 BATCH_CASES = 160
@@ -68,29 +69,37 @@ def parse_arguments():
     add("--sample", action="store_true", help="only a few points, and each event in one setup")
     add("--share", type=share, default=slice(None), metavar="I/N", help="only the Ith of N parts")
     add("--repeat", type=int, default=1, metavar="N", help="run everything so many times (1)")
-    add("--list", action="store_true", help="print the points, and run nothing")
+    add("--list", action="store_true", help="print the points of the first event, and run nothing")
     add("--verbose", action="store_true", help="print what each connection was told")
     return parser.parse_args()
 
 
-def chart(names, program):
-    """Steps through each mode on a mount. Returns {Point: (label, whether SQLite holds a mutex there)}."""
+@functools.cache
+def chart(names, prepare, program):
+    """Steps through these modes on a mount. Returns {Point: (label, whether SQLite holds a mutex there)}."""
     points = {}
 
     def walk(batch):
-        for case in batch:
-            for number in itertools.count(1):
-                if case.victim.state != application.STOPPED:
-                    break
+        number = 0
+        while stopped := [case for case in batch if case.victim.state == application.STOPPED]:
+            number += 1
+            for case in stopped:
                 points[Point(case.point.mode, number)] = (case.victim.label, case.victim.holds_mutex)
-                case.victim.go(1)
-                application.settle([case.victim])
+            batch.go(1)
+            batch.settle()
+        for case in batch:
             assert case.victim.run.has_passed("COMMIT"), f"{case.point.mode} fails by itself: {case.victim.run.error}"
 
     with harness.Workspace() as workspace:
         batch = Batch(workspace, Setup("node", "inside", "leader"), ())
-        batch.run(EVENTS["handover"]._replace(happen=walk), [Point(name, 1) for name in names], program)
-    return points
+        batch.run(Event("nothing", walk, prepare), [Point(name, 1) for name in names], program)
+    return dict(sorted(points.items(), key=lambda item: names.index(item[0].mode)))
+
+
+def points_of(options, name, program):
+    """Beside an open connection of its process, SQLite makes other calls."""
+    has_sibling = EVENTS[name].prepare is create_by_sibling
+    return chart(tuple(options.mode), create_by_sibling if has_sibling else create, program)
 
 
 def choose_points(options, name, points):
@@ -106,14 +115,14 @@ def choose_points(options, name, points):
             yield point
 
 
-def plan(options, points):
+def plan(options, program):
     """Yields the event, the setup and the points of each batch."""
     setups = [
         Setup(locks, namespace, options.role or ROLES[LOCKS.index(locks) ^ NAMESPACES.index(namespace)])
         for namespace, locks in itertools.product(options.namespace, options.locks)
     ]
     for index, name in enumerate(options.event):
-        chosen = list(choose_points(options, name, points))
+        chosen = list(choose_points(options, name, points_of(options, name, program)))
         count = math.ceil(len(chosen) / BATCH_CASES)
         for setup in [setups[index % len(setups)]] if options.sample else setups:
             for part in range(count):
@@ -182,12 +191,11 @@ def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     with harness.Workspace() as workspace:
         program = application.build(workspace.base)
-        points = chart(options.mode, program)
         if options.list:
-            for point, (label, _) in points.items():
+            for point, (label, _) in points_of(options, options.event[0], program).items():
                 print(*point, label[:40])
             return 0
-        batches = list(plan(options, points))[options.share] * options.repeat
+        batches = list(plan(options, program))[options.share] * options.repeat
         if not batches:
             sys.exit("sweep: these options select no case; --list prints the points")
         failed = sum(sweep(*batch, program, options.verbose) for batch in batches)

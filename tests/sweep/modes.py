@@ -8,6 +8,7 @@ from typing import NamedTuple
 FILES = {"main": "a.db", "other": "b.db"}
 READ = "PRAGMA user_version"  # 1 in a database that has replaced the first one
 WRITE = "/*write*/ "  # begins the step that follows the read
+INTRUSION = "PRAGMA journal_mode = DELETE; BEGIN EXCLUSIVE"
 INTEGRITY = "PRAGMA integrity_check"
 CONTENTS = ("SELECT name FROM small", "SELECT name FROM large WHERE rtrim(padding) = name")
 
