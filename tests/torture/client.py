@@ -16,12 +16,13 @@ from lifecycles import Copies, Names, Tenants
 from maintenance import Maintenance
 from posix_calls import PosixCalls
 from regular_files import RegularFiles
+from server import Server
 from shared_files import SharedFiles
 from transactions import Transactions
 
 WORKLOADS = {
     each.name: each
-    for each in (Transactions, RegularFiles, SharedFiles, Names, Copies, Tenants, PosixCalls, Maintenance)
+    for each in (Transactions, Server, RegularFiles, SharedFiles, Names, Copies, Tenants, PosixCalls, Maintenance)
 }
 PAUSE_SECONDS = {Transactions.name: 0.04, Maintenance.name: 1.5}  # the longest rest between two steps
 OTHER_PAUSE_SECONDS = 0.15

@@ -4,6 +4,7 @@ A client appends one JSON line to its own journal before an operation, and one a
 mounts. An operation without a second line belongs to a killed client, so its outcome is unknown.
 """
 
+import itertools
 import json
 import math
 import os
@@ -38,15 +39,14 @@ class Journal:
         self.client = path.stem
         self.workload = workload
         self.lies = lies  # report every third acknowledged operation as refused
-        self.count = 0
+        self.numbers = itertools.count(1)  # threads share it
         self.acknowledged = 0
 
     def write(self, kind, **fields):
         os.write(self.fd, json.dumps({"kind": kind, **fields}).encode() + b"\n")
 
     def next_id(self):
-        self.count += 1
-        return f"{self.client}-{self.count}"
+        return f"{self.client}-{next(self.numbers)}"
 
     def begin(self, id, node, target):
         self.write("begin", id=id, workload=self.workload, node=node, target=target, began=time.monotonic())
