@@ -312,6 +312,11 @@ static bool has_ended(void *ctx, pid_t pid)
 	return kill(pid, 0) && errno == ESRCH;
 }
 
+static bool is_detached(void *ctx)
+{
+	return fsd_place_is_detached(ctx);
+}
+
 static void fatal(void *ctx, const char *msg)
 {
 	struct fsd *fs = ctx;
@@ -405,6 +410,7 @@ const struct wrep_host fsd_host_calls = {
 	.read_lock_calls = read_lock_calls,
 	.wait_lock_calls = wait_lock_calls,
 	.is_killed = is_killed,
+	.is_detached = is_detached,
 	.has_ended = has_ended,
 	.fatal = fatal,
 	.log = log_line,

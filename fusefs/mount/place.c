@@ -210,6 +210,16 @@ bool fsd_place_is_visible(const struct fsd *fs)
 	return find_mount(fs->place, &m) != -ENOENT; /* also when that cannot be told */
 }
 
+bool fsd_place_is_detached(const struct fsd *fs)
+{
+	const struct fsd_place *p = fs->place;
+	struct fsd_mountinfo m;
+
+	/* It may only be covered, or have moved. */
+	return read_mount_id(AT_FDCWD, fs->mountpoint, NULL) != p->mount_id &&
+	       fsd_mountinfo_by_id(-1, p->mount_id, p->device, &m) != 0;
+}
+
 bool fsd_place_look(struct fsd *fs)
 {
 	struct fsd_mountinfo m;

@@ -27,6 +27,8 @@ int fsd_place_watch(struct fsd_place *p);
 
 /* Is the mount that users see still there? */
 bool fsd_place_is_visible(const struct fsd *fs);
+/* The opposite, for any thread. It costs one system call while the mount is in its place. */
+bool fsd_place_is_detached(const struct fsd *fs);
 
 /* The machine's mounts have changed: tell walrepl whether ours is read-only now. Returns what
  * fsd_place_is_visible() would. [main thread] */

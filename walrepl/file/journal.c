@@ -8,11 +8,14 @@
 #include "txn/commit.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
+#include "txn/super_journal.h"
 #include "txn/txn.h"
 #include "whole.h"
 
 int wrep_journal_end(struct wrep_db *db, const struct wrep_commit *how, struct wrep_op *op)
 {
+	int rc;
+
 	/* Any other overlay is an earlier writer's, so this journal has covered no page yet. */
 	if (db->txn.kind != WREP_TXN_JOURNALED)
 		return 0;
@@ -23,7 +26,8 @@ int wrep_journal_end(struct wrep_db *db, const struct wrep_commit *how, struct w
 		wrep_users_log_stranger(db, op->tid, "the end of a transaction");
 		return -EBUSY;
 	}
-	return wrep_commit_journaled(db, how, op);
+	rc = wrep_super_admit_end(db, op);
+	return rc ? rc : wrep_commit_journaled(db, how, op);
 }
 
 /* SQLite journals a database in WAL mode only to leave that mode, and only its page 1. It lets other connections in between
@@ -77,6 +81,8 @@ int wrep_journal_write(struct wrep_file *f, const uint8_t *buf, size_t len, uint
 
 	pthread_mutex_lock(&db->lock);
 	rc = wrep_file_is_unlinked(f) || f->lost ? -EIO : admit(db, buf, len, off, op);
+	if (rc == 0)
+		rc = wrep_super_admit_write(db, len, off, op);
 	if (rc == 0)
 		rc = rlog_write_all(f->fd, buf, len, off);
 	wrep_txn_unlock(db);

@@ -100,6 +100,8 @@ struct wrep_host {
 	bool (*is_killed)(void *ctx, pid_t tid);
 	/* Is there no such process any more? [as process_of] */
 	bool (*has_ended)(void *ctx, pid_t pid);
+	/* Has `umount -l` detached the mount? Unlike wrep_unmounted(), it is never late. May be NULL. [as process_of] */
+	bool (*is_detached)(void *ctx);
 	/* The node cannot go on; `msg` names the remedy. The daemon unmounts and exits. [any] */
 	void (*fatal)(void *ctx, const char *msg);
 	/* One log line. [any] */

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include "bytes.h"
 #include "pages/overlay.h"
+#include "scope.h"
 #include "sqlite/formats.h"
 #include "whole.h"
 
@@ -120,7 +121,26 @@ struct journal {
 	struct wrep_overlay *overlay;
 	uint8_t *record; /* room for one */
 	uint8_t *done;	 /* a bit for each page of the database as it was */
+	/* Takes the first image of each page. 1 or -errno. */
+	int (*take)(struct journal *j, const uint8_t *page, uint64_t off);
 };
+
+static int write_page(struct journal *j, const uint8_t *page, uint64_t off)
+{
+	const int rc = wrep_overlay_write(j->overlay, j->base_fd, page, j->first.page_size, off);
+
+	return rc < 0 ? -EIO : 1;
+}
+
+static int compare_page(struct journal *j, const uint8_t *page, uint64_t off)
+{
+	const size_t len = j->first.page_size;
+	AUTO_FREE uint8_t *shown = malloc(len);
+
+	if (!shown || wrep_overlay_read(j->overlay, j->base_fd, shown, len, off) != (ssize_t)len)
+		return -EIO;
+	return memcmp(shown, page, len) == 0 ? 1 : -EBADMSG;
+}
 
 /* 1; 0: here it ends; -errno. */
 static int play_record(struct journal *j, uint64_t off, uint32_t nonce)
@@ -140,19 +160,15 @@ static int play_record(struct journal *j, uint64_t off, uint32_t nonce)
 	if (pgno > j->first.page_count || (j->done[pgno / 8] & 1u << pgno % 8))
 		return 1;
 	j->done[pgno / 8] |= (uint8_t)(1u << pgno % 8);
-	return wrep_overlay_write(j->overlay, j->base_fd, page, page_size,
-				  (uint64_t)(pgno - 1) * page_size) < 0
-		       ? -EIO
-		       : 1;
+	return j->take(j, page, (uint64_t)(pgno - 1) * page_size);
 }
 
-static int play(struct journal *j)
+static int play_segments(struct journal *j)
 {
 	struct wrep_journal_header h = j->first;
 	uint64_t off = 0;
-	int rc = wrep_overlay_truncate(j->overlay, (uint64_t)h.page_count * h.page_size);
 
-	while (!rc) {
+	for (;;) {
 		uint64_t end = off + h.sector;
 		uint64_t room = end < j->size ? (j->size - end) / (h.page_size + 8) : 0;
 		uint64_t records = h.records == UINT32_MAX ? room : h.records;
@@ -169,14 +185,28 @@ static int play(struct journal *j)
 		if (more < 1 || h.page_size != j->first.page_size)
 			return more < 0 ? more : 0;
 	}
+}
+
+static int play(struct journal *j)
+{
+	struct stat st;
+	int rc;
+
+	if (fstat(j->fd, &st) < 0)
+		return -errno;
+	j->size = (uint64_t)st.st_size;
+	j->record = malloc(j->first.page_size + 8);
+	j->done = calloc(1, j->first.page_count / 8 + 1);
+	rc = j->record && j->done ? play_segments(j) : -ENOMEM;
+	free(j->record);
+	free(j->done);
 	return rc;
 }
 
 int wrep_playback_journal(int journal_fd, struct wrep_overlay *o, int base_fd)
 {
-	struct journal j = {.fd = journal_fd, .base_fd = base_fd, .overlay = o};
+	struct journal j = {.fd = journal_fd, .base_fd = base_fd, .overlay = o, .take = write_page};
 	char super[WREP_SUPER_PATH_MAX];
-	struct stat st;
 	uint32_t size;
 	int rc = wrep_journal_read_header(journal_fd, 0, &j.first);
 
@@ -188,13 +218,16 @@ int wrep_playback_journal(int journal_fd, struct wrep_overlay *o, int base_fd)
 	size = page_size_of(o, base_fd);
 	if (wrep_page_size_valid(size) && size != j.first.page_size)
 		return -EBADMSG;
-	if (fstat(journal_fd, &st) < 0)
-		return -errno;
-	j.size = (uint64_t)st.st_size;
-	j.record = malloc(j.first.page_size + 8);
-	j.done = calloc(1, j.first.page_count / 8 + 1);
-	rc = j.record && j.done ? play(&j) : -ENOMEM;
-	free(j.record);
-	free(j.done);
-	return rc;
+	rc = wrep_overlay_truncate(o, (uint64_t)j.first.page_count * j.first.page_size);
+	return rc ? rc : play(&j);
+}
+
+bool wrep_playback_journal_is_done(int journal_fd, struct wrep_overlay *o, int base_fd)
+{
+	struct journal j = {.fd = journal_fd, .base_fd = base_fd, .overlay = o};
+
+	if (wrep_journal_read_header(journal_fd, 0, &j.first) <= 0)
+		return false;
+	j.take = compare_page;
+	return j.first.page_count ? play(&j) == 0 : !wrep_overlay_size(o);
 }

@@ -16,4 +16,7 @@ int wrep_playback_journal_holds(int journal_fd);
 int wrep_playback_wal(int wal_fd, struct wrep_overlay *o, int base_fd);
 int wrep_playback_journal(int journal_fd, struct wrep_overlay *o, int base_fd);
 
+/* Does the overlay show every page as the hot journal records it? False after an error too. */
+bool wrep_playback_journal_is_done(int journal_fd, struct wrep_overlay *o, int base_fd);
+
 #endif

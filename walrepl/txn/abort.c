@@ -355,6 +355,27 @@ void wrep_txn_abort_plain(struct wrep_db *db)
 		discard(&(struct abort_work){.work.db = db});
 }
 
+static void run_journaled(struct wrep *w, struct wrep_work *work)
+{
+	wrep_db_revoke_writer(work->db);
+	wrep_work_end(work, -EIO);
+}
+
+int wrep_txn_abort_journaled(struct wrep_db *db, struct wrep_op *op)
+{
+	static const struct wrep_work_ops ops = {
+		.name = "abort under a journal",
+		.run = run_journaled,
+		.overtakes = overtakes,
+	};
+	struct wrep_work *work = wrep_db_work_make(sizeof *work, &ops, db);
+
+	work->op = op;
+	wrep_work_is_about(work, db->id);
+	wrep_txn_push_later(db, work);
+	return WREP_PENDING;
+}
+
 void wrep_txn_release(struct wrep_db *db, struct wrep_handle *handle)
 {
 	const struct wrep_txn *t = &db->txn;

@@ -20,6 +20,9 @@ int wrep_txn_abort(struct wrep_db *db, enum wrep_abort how, struct wrep_op *op, 
 void wrep_txn_abort_refused(struct wrep_commit *c, int result);
 /* The same at once, for the writes to a regular file, unless they are COMMITTING. No lock held. [applier] */
 void wrep_txn_abort_plain(struct wrep_db *db);
+/* SQLite will not play the journal back, so the applier revokes all handles. Then `op` gets -EIO. Returns WREP_PENDING.
+ * wrep_txn_unlock() is to follow. */
+int wrep_txn_abort_journaled(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 
 /* Ends the transaction, whose writers may be alive and have been refused nothing. Each request by which they would commit
  * fails from now on: fsync and close of the handle, the end of the -journal, the removal of the super-journal. */

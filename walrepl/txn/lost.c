@@ -7,7 +7,9 @@
 #include <string.h>
 #include "base/io.h"
 #include "base/report.h"
+#include "db/local.h"
 #include "db/users.h"
+#include "scope.h"
 #include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "txn/inside.h"
@@ -22,7 +24,6 @@ struct wrep_lost {
 	pid_t process;
 	struct rlog_allowance lines;
 	char journal[WREP_FILE_NAME_SIZE]; /* "" once it no longer bars anything */
-	char super[WREP_SUPER_PATH_MAX];   /* as the -journal names it, or "" */
 };
 
 void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal)
@@ -37,8 +38,6 @@ void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal)
 	lost->tid = db->txn.tid;
 	lost->process = wrep_users_process_of(db, lost->tid);
 	snprintf(lost->journal, sizeof lost->journal, "%s", journal->name);
-	if (!wrep_journal_super(journal->fd, lost->super))
-		lost->super[0] = '\0';
 	pthread_mutex_lock(&w->txns->lost_lock);
 	lost->next = w->txns->lost;
 	w->txns->lost = lost;
@@ -100,17 +99,41 @@ bool wrep_lost_bars_removal(struct wrep *w, const char *name, pid_t tid)
 	return bars(w, name, tid, true);
 }
 
-bool wrep_lost_bars_super(struct wrep *w, const char *name)
-{
-	bool barred = false;
+/* ---- super-journals -------------------------------------------------------------------------------- */
 
-	pthread_mutex_lock(&w->txns->lost_lock);
-	for (struct wrep_lost *lost = w->txns->lost; lost; lost = lost->next) {
-		if (wrep_names_path_means(lost->super, name)) {
-			lost->super[0] = '\0';
-			barred = true;
-		}
-	}
-	pthread_mutex_unlock(&w->txns->lost_lock);
+/* lost_lock guards two flags of a super-journal. `lost`: a part of its transaction is gone. `revoked`: its writer knows. */
+
+void wrep_lost_part(struct wrep_db *db)
+{
+	const struct wrep_file *journal = db->files[WREP_JOURNAL];
+	char path[WREP_SUPER_PATH_MAX];
+	const int named = journal ? wrep_journal_read_super(journal->fd, path) : 0;
+	struct wrep_file **all;
+
+	if (!named)
+		return;
+	all = wrep_locals_super_journals(db->w);
+	if (!all)
+		abort(); /* as wrep_work_make() */
+	pthread_mutex_lock(&db->w->txns->lost_lock);
+	for (size_t i = 0; all[i]; i++) /* a journal that cannot be read may name any */
+		all[i]->lost |= named < 0 || wrep_names_path_means(path, all[i]->name);
+	pthread_mutex_unlock(&db->w->txns->lost_lock);
+	wrep_locals_unref(all);
+}
+
+void wrep_lost_rolled_back(struct wrep_file *super)
+{
+	LOCK_SCOPE(super->w->txns->lost_lock);
+
+	super->lost = super->revoked = true;
+}
+
+bool wrep_lost_bars_super(struct wrep_file *super, bool has_parts)
+{
+	LOCK_SCOPE(super->w->txns->lost_lock);
+	const bool barred = super->lost && (has_parts || !super->revoked);
+
+	super->revoked |= barred;
 	return barred;
 }

@@ -19,7 +19,13 @@ void wrep_lost_forget(struct wrep *w, const struct wrep_handle *handle);
 bool wrep_lost_bars_open(struct wrep *w, const char *name, pid_t tid);
 /* May the thread not remove the -journal `name`? A known thread is refused once: its next removal ends a rollback. */
 bool wrep_lost_bars_removal(struct wrep *w, const char *name, pid_t tid);
-/* The same for a super-journal, whoever asks. */
-bool wrep_lost_bars_super(struct wrep *w, const char *name);
+
+/* The pages of a living writer are dropped. If its -journal names a super-journal of this mount, that can no longer commit. */
+void wrep_lost_part(struct wrep_db *db) REQUIRES(db->lock);
+/* The same when an application has ended a -journal that names `super`. */
+void wrep_lost_rolled_back(struct wrep_file *super);
+/* Must the removal of `super` fail? After a loss it must while it would commit other parts (`has_parts`), and once if the writer
+ * may take it for its commit. */
+bool wrep_lost_bars_super(struct wrep_file *super, bool has_parts);
 
 #endif

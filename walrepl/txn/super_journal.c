@@ -21,6 +21,10 @@
  * TRUNCATE and PERSIST mode SQLite keeps a stale -journal, and writes the next transaction over its beginning.
  * The path at its end then makes SQLite skip the rollback of that transaction.
  *
+ * Nothing else commits such an overlay. The end of its -journal is a rollback, even if SQLite has skipped the playback because
+ * it cannot reach the super-journal: after `umount -l`, or in a container with other paths. Once one part is gone, the removal
+ * commits no other (txn/lost.h).
+ *
  * Databases elsewhere that take part follow this mount, if their super-journal lies in it. If it lies
  * outside, where one of the databases does (the main one: that is why), its removal is not seen here, and
  * the errors of what comes after it SQLite ignores. So such a transaction commits at the sync of the
@@ -45,21 +49,27 @@
 #include <unistd.h>
 #include "base/io.h"
 #include "base/phase.h"
+#include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/files.h"
 #include "db/local.h"
 #include "db/table.h"
 #include "pages/overlay.h"
+#include "pages/playback.h"
 #include "record/entry.h"
 #include "scope.h"
 #include "sqlite/formats.h"
 #include "sqlite/names.h"
+#include "txn/abort.h"
 #include "txn/commit.h"
 #include "txn/lost.h"
+#include "txn/shape.h"
+#include "txn/txn.h"
 
 #define CONTENT_BYTES_MAX (1u << 20)
-#define ABANDONED_MS 60000 /* closed that long ago, and named by no -journal */
+#define JOURNAL_HEADER_BYTES_MIN 512 /* with its padding; later writes to it are shorter */
+#define ABANDONED_MS 60000	     /* closed that long ago, and named by no -journal */
 
 /* ---- names in journals -------------------------------------------------------------------------- */
 
@@ -222,6 +232,13 @@ static int is_member(struct wrep_db *db, const struct wrep_file *super) REQUIRES
 		rc = 0;
 	if (rc > 0 && !wrep_journal_fd_is_hot(journal->fd))
 		rc = -EIO;
+	if (rc > 0 && !wrep_txn_owner(db)) { /* it may have died before it wrote everything */
+		wrep_logf(db->w, 'W',
+			  "refused to remove the super-journal of an unfinished transaction; read "
+			  "the database with SQLite to roll that back database=%s",
+			  db->name);
+		rc = -EIO;
+	}
 	wrep_db_unpin(db);
 	return rc;
 }
@@ -267,8 +284,7 @@ static int find_members(struct wrep_file *super, struct wrep_db ***out, size_t *
 		qsort(all, n, sizeof *all, by_id);
 	*out = all;
 	*count = n;
-	*whole = !wrep_lost_bars_super(super->w, super->name) && !is_retired(super) &&
-		 !is_unreadable;
+	*whole = !wrep_lost_bars_super(super, n > 0) && !is_retired(super) && !is_unreadable;
 	return 0;
 }
 
@@ -338,6 +354,49 @@ int wrep_super_unlink(struct wrep_file *f, struct wrep_op *op)
 	return rc;
 }
 
+/* ---- the -journals that name it ---------------------------------------------------------------------- */
+
+int wrep_super_admit_write(struct wrep_db *db, size_t len, uint64_t off, struct wrep_op *op)
+{
+	const int fd = db->files[WREP_JOURNAL]->fd;
+	char path[WREP_SUPER_PATH_MAX];
+	int named;
+
+	if (off || len < JOURNAL_HEADER_BYTES_MIN || db->txn.kind == WREP_TXN_JOURNALED ||
+	    lseek(fd, 0, SEEK_END) == 0)
+		return 0;
+	named = wrep_journal_read_super(fd, path);
+	if (named <= 0)
+		return named;
+	op->forget_file = true;
+	return ftruncate(fd, 0) < 0 ? -errno : 0;
+}
+
+int wrep_super_admit_end(struct wrep_db *db, struct wrep_op *op)
+{
+	const struct wrep_file *journal = db->files[WREP_JOURNAL], *f = db->files[WREP_DB];
+	char path[WREP_SUPER_PATH_MAX];
+	struct wrep_file *super;
+	const int named = db->pending || !f ? -EIO : wrep_journal_read_super(journal->fd, path);
+
+	if (named <= 0)
+		return named;
+	if (find_path(db->w, path, &super))
+		return -ENOMEM;
+	if (!super)
+		return 0;
+	wrep_lost_rolled_back(super);
+	wrep_file_unref(super);
+	if (wrep_overlay_restores(db) ||
+	    wrep_playback_journal_is_done(journal->fd, db->overlay, f->fd))
+		return 0;
+	wrep_logf(db->w, 'W',
+		  "a transaction over several databases is rolled back, because SQLite cannot "
+		  "reach its super-journal; applications must reopen the database database=%s",
+		  db->name);
+	return wrep_txn_abort_journaled(db, op);
+}
+
 /* ---- one that lies outside -------------------------------------------------------------------------- */
 
 int wrep_super_sync(struct wrep_db *db, struct wrep_op *op)
@@ -346,7 +405,7 @@ int wrep_super_sync(struct wrep_db *db, struct wrep_op *op)
 	struct wrep_file *inside;
 	int named;
 
-	if (!db->overlay || !wrep_overlay_dirty(db->overlay) || db->pending)
+	if (!db->overlay || !wrep_overlay_dirty(db->overlay) || db->pending || !db->files[WREP_DB])
 		return 0;
 	named = names_super(db, NULL, path);
 	if (named <= 0)
@@ -356,5 +415,10 @@ int wrep_super_sync(struct wrep_db *db, struct wrep_op *op)
 	wrep_file_unref(inside);
 	if (inside)
 		return 0;
+	/* The undoing of a part that has committed goes through. */
+	if (!wrep_playback_journal_is_done(db->files[WREP_JOURNAL]->fd, db->overlay,
+					   db->files[WREP_DB]->fd) &&
+	    wrep_txn_is_detached(db))
+		return -EIO;
 	return wrep_commit_journaled(db, &(struct wrep_commit){.may_be_undone = true}, op);
 }

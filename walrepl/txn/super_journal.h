@@ -20,6 +20,15 @@ int wrep_super_unlink(struct wrep_file *f, struct wrep_op *op);
  * mount and no other -journal names it. */
 void wrep_super_orphaned(struct wrep *w, const char *path);
 
+/* An application ends the -journal of the database's transaction. 0: that may commit the overlay. WREP_PENDING or -errno: it
+ * would commit one part of a transaction over several databases, and fails. wrep_txn_unlock() is to follow. */
+int wrep_super_admit_end(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
+
+/* An application is about to write `len` bytes at `off` of the -journal. If that begins a transaction, a super-journal's name
+ * that a dead writer has left there is removed. 0 or -errno. */
+int wrep_super_admit_write(struct wrep_db *db, size_t len, uint64_t off, struct wrep_op *op)
+	REQUIRES(db->lock);
+
 /* An application syncs the database file. If its transaction is one whose super-journal lies outside of
  * this mount, it is committed now, for nobody asks later. As wrep_commit_overlay(). */
 int wrep_super_sync(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);

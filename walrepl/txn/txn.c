@@ -36,6 +36,19 @@ void wrep_txn_enter(struct wrep_db *db, enum wrep_txn_state state)
 	db->txn.state = state;
 }
 
+bool wrep_txn_is_detached(struct wrep_db *db)
+{
+	const struct wrep_config *config = &db->w->config;
+
+	if (!config->host.is_detached || !config->host.is_detached(config->host_ctx))
+		return false;
+	wrep_logf(db->w, 'W',
+		  "transaction refused: the directory is unmounted; mount it again, and reopen the "
+		  "database database=%s",
+		  db->name);
+	return true;
+}
+
 int wrep_txn_begin(struct wrep_db *db, enum wrep_txn_kind kind)
 {
 	struct stat st;
@@ -44,6 +57,8 @@ int wrep_txn_begin(struct wrep_db *db, enum wrep_txn_kind kind)
 	assert(kind != WREP_TXN_NONE);
 	assert(!db->overlay);
 	assert(db->txn.state == WREP_TXN_IDLE);
+	if (kind == WREP_TXN_UNJOURNALED && wrep_txn_is_detached(db))
+		return -EIO;
 	wrep_streaming_forget(db);
 	if (fstat(db->files[WREP_DB]->fd, &st) < 0)
 		return -errno;
@@ -116,6 +131,8 @@ void wrep_txn_differs(struct wrep_db *db)
 void wrep_txn_drop(struct wrep_db *db, enum wrep_txn_state state)
 {
 	assert(state == WREP_TXN_IDLE || state == WREP_TXN_UNDONE || state == WREP_TXN_ABORTING);
+	if (db->txn.kind == WREP_TXN_JOURNALED && !db->pending && wrep_txn_owner(db))
+		wrep_lost_part(db);
 	wrep_streaming_forget(db);
 	wrep_overlay_close(db->overlay);
 	db->overlay = NULL;

@@ -22,6 +22,9 @@ void wrep_txns_free(struct wrep *w); /* no other thread is left */
 
 /* Asserts that the change of state is allowed. */
 void wrep_txn_enter(struct wrep_db *db, enum wrep_txn_state state) REQUIRES(db->lock);
+/* Is the mount detached? Then SQLite creates its journals beneath the mount point, so their absence here proves nothing.
+ * If so, this logs that the transaction is refused. */
+bool wrep_txn_is_detached(struct wrep_db *db);
 /* Begins a transaction with an empty overlay. The database is pinned. 0 or -errno. */
 int wrep_txn_begin(struct wrep_db *db, enum wrep_txn_kind kind) REQUIRES(db->lock);
 /* The request writes in the transaction, and its handle, if it has one, becomes the owner. */
