@@ -59,6 +59,8 @@ walrepl_sources = files(
   'base/report.c',
   'base/work.c',
   'base/xattr.c',
+  'copies/check.c',
+  'copies/connection.c',
   'copies/database.c',
   'copies/image.c',
   'db/announce.c',

@@ -210,11 +210,18 @@ int fsd_sink_store(const struct fsd_sink *to, struct fsd_entry *e)
 bool fsd_sink_check_database(const struct fsd_sink *to, const char *path, const char *done)
 {
 	char full[FSD_NAME_PATH_SIZE], problem[WREP_PROBLEM_SIZE];
+	const int rv = wrep_check_database(fsd_name_path(to->dir_fd, to->name, full), problem);
 
-	if (!wrep_check_database(fsd_name_path(to->dir_fd, to->name, full), problem))
-		return true;
-	fsd_complain("%s was %s unchanged, but SQLite reports a problem: %s", path, done, problem);
-	return false;
+	if (rv == WREP_CHECKED_IN_PART)
+		fsd_complain("%s shows no damage, but was checked only in part: %s; run PRAGMA "
+			     "integrity_check in the application for the rest",
+			     path, problem);
+	else if (rv && done)
+		fsd_complain("%s was %s unchanged, but SQLite reports a problem: %s", path, done,
+			     problem);
+	else if (rv)
+		fsd_complain("SQLite reports a problem in %s: %s", path, problem);
+	return rv >= 0;
 }
 
 /* ---- extended attributes ------------------------------------------------------------------------- */

@@ -38,7 +38,8 @@ void fsd_sink_xattrs(const struct fsd_sink *to, const struct fsd_entry *e);
 /* Prints that line; only once for a file system without attributes. `result` is -errno. */
 void fsd_sink_lost_xattrs(const char *path, int result);
 
-/* Runs SQLite's check on a stored database. False after a line, which says that `path` was `done` ("copied") unchanged. */
+/* Runs SQLite's check on a stored database. False after a line, which says that `path` was `done` ("copied") unchanged;
+ * `done` may be NULL. A part that only the application can check gets a line too, and is no failure. */
 bool fsd_sink_check_database(const struct fsd_sink *to, const char *path, const char *done);
 
 /* What the -errno of a mount means for a file that is stored there. */

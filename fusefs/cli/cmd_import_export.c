@@ -353,7 +353,10 @@ static int export_file(struct copy *c, struct fsd_entry *e)
 		rv = write_copy(c, e, is_database, problem);
 		fsd_remove_on_signal(-1, NULL);
 	}
-	if (rv && rv != -ESTALE)
+	if (rv == -EUCLEAN && problem[0])
+		leave_out(c, e->path, "%s; 'dqlitefs backup' keeps the bytes of a damaged database",
+			  problem);
+	else if (rv && rv != -ESTALE)
 		leave_out(c, e->path, "%s",
 			  rv == -EBADMSG ? "it is damaged: export again, and if that "
 					   "does not help, see the daemon log"

@@ -39,6 +39,7 @@ struct member {
 	mode_t type;
 	uint64_t bytes;
 	bool is_database, lacks_target;
+	bool is_torn; /* a database whose size does not fit its header */
 	bool is_done; /* by the interrupted restore */
 };
 
@@ -142,6 +143,8 @@ static int note_member(void *restore, struct fsd_entry *e)
 		.type = e->st.st_mode & S_IFMT,
 		.bytes = S_ISREG(e->st.st_mode) ? (uint64_t)e->st.st_size : 0,
 		.is_database = fsd_bytes_are_database(bytes, got),
+		.is_torn = fsd_bytes_are_database(bytes, got) &&
+			   !wrep_is_whole_database(bytes, (size_t)got, (uint64_t)e->st.st_size),
 		.lacks_target = S_ISLNK(e->st.st_mode) && (!e->target || !e->target[0]),
 	};
 	return 0;
@@ -530,6 +533,13 @@ static int store_member(void *restore, struct fsd_entry *e)
 		rv = uses_draft ? store_via_draft(r, &to, e) : fsd_sink_store(&to, e);
 	if (!rv && !is_database && !S_ISDIR(e->st.st_mode))
 		rv = replicate(r, &to, e->path);
+	if (rv == -EIO && m->is_torn) {
+		fsd_complain(
+			"left out %s: it was damaged before the backup, and the mount refuses it; %s gives you its bytes",
+			e->path, r->tar ? "'tar -xf'" : "a restore into a directory");
+		r->unsound++;
+		return 0;
+	}
 	if (rv) {
 		fsd_complain("cannot restore %s: %s", e->path, fsd_sink_why_not(rv, is_database));
 		return FSD_WALK_STOP;
@@ -552,7 +562,7 @@ static int check_member(void *restore, struct fsd_entry *e)
 {
 	struct restore *r = restore;
 	const struct member *m = find_member(r, e->path);
-	char path[FSD_NAME_PATH_SIZE], problem[WREP_PROBLEM_SIZE] = "";
+	struct fsd_sink place = {.dir_fd = r->tar ? r->mount_fd : e->dir_fd};
 
 	if (!m || S_ISDIR(m->type))
 		return 0;
@@ -569,11 +579,8 @@ static int check_member(void *restore, struct fsd_entry *e)
 			return FSD_WALK_STOP;
 		}
 	}
-	fsd_name_path(r->tar ? r->mount_fd : e->dir_fd, r->tar ? "copy" : e->name, path);
-	if (wrep_check_database(path, problem)) {
-		fsd_complain("SQLite reports a problem in %s: %s", e->path, problem);
-		r->unsound++;
-	}
+	snprintf(place.name, sizeof(place.name), "%s", r->tar ? "copy" : e->name);
+	r->unsound += !fsd_sink_check_database(&place, e->path, NULL);
 	if (!r->tar)
 		r->progress->passed += m->bytes;
 	return 0;

@@ -1,4 +1,4 @@
-/* Copies and checks of whole databases, by an SQLite that is an application like any other.
+/* Copies of whole databases, by an SQLite that is an application like any other.
  *
  * In WAL mode the copy is of one read transaction, beside which everybody goes on. With a rollback journal a reader keeps
  * writers out, so there the locks are let go between the pieces; when somebody has written, SQLite begins again by
@@ -8,126 +8,24 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "copies/connection.h"
 #include "sqlite/formats.h"
 
-#include <sqlite3.h>
-
-#define BUSY_MS 30000
 #define PIECE_PAGES 1024
 #define RESTARTS 3
-#define DESCRIPTORS "/proc/self/fd/"
-#define BY_DESCRIPTOR "by-descriptor"
 
-static int fail(sqlite3 *db, int rc, char problem[WREP_PROBLEM_SIZE])
-{
-	snprintf(problem, WREP_PROBLEM_SIZE, "%s", db ? sqlite3_errmsg(db) : sqlite3_errstr(rc));
-	switch (rc & 0xff) {
-	case SQLITE_BUSY:
-	case SQLITE_LOCKED:
-		return -EBUSY;
-	case SQLITE_FULL:
-		return -ENOSPC;
-	case SQLITE_CORRUPT:
-	case SQLITE_NOTADB:
-		return -EUCLEAN;
-	default:
-		return -EIO;
-	}
-}
-
-static int keep_path(sqlite3_vfs *vfs, const char *path, int size, char *out)
-{
-	(void)vfs;
-	return snprintf(out, (size_t)size, "%s", path) < size ? SQLITE_OK : SQLITE_CANTOPEN;
-}
-
-/* SQLite resolves the links in a path once, and opens the database and its side files by the result later. That would turn
- * /proc/self/fd/N/NAME into a path whose directories another user can swap. This VFS is the default one without that step;
- * it opens the last part with O_NOFOLLOW, as the default one does. */
-static void register_vfs(void)
-{
-	static sqlite3_vfs vfs;
-
-	vfs = *sqlite3_vfs_find(NULL);
-	vfs.zName = BY_DESCRIPTOR;
-	vfs.xFullPathname = keep_path;
-	sqlite3_vfs_register(&vfs, 0);
-}
-
-static const char *vfs_for(const char *path)
-{
-	static pthread_once_t once = PTHREAD_ONCE_INIT;
-
-	if (strncmp(path, DESCRIPTORS, strlen(DESCRIPTORS)) != 0)
-		return NULL;
-	pthread_once(&once, register_vfs);
-	return BY_DESCRIPTOR;
-}
-
-static int open_at(const char *path, int flags, sqlite3 **db, char problem[WREP_PROBLEM_SIZE])
-{
-	int rc = sqlite3_open_v2(path, db, flags | SQLITE_OPEN_EXRESCODE, vfs_for(path)), rv;
-
-	if (rc == SQLITE_OK) {
-		sqlite3_busy_timeout(*db, BUSY_MS);
-		return 0;
-	}
-	rv = fail(*db, rc, problem);
-	sqlite3_close(*db);
-	*db = NULL;
-	return rv;
-}
-
-/* The first column of the first row, as text. */
-static int ask(sqlite3 *db, const char *sql, char *out, size_t size)
-{
-	sqlite3_stmt *statement;
-	const unsigned char *text;
-	int rc = sqlite3_prepare_v2(db, sql, -1, &statement, NULL);
-
-	if (rc == SQLITE_OK)
-		rc = sqlite3_step(statement);
-	if (rc == SQLITE_ROW) {
-		text = sqlite3_column_text(statement, 0);
-		snprintf(out, size, "%s", text ? (const char *)text : "");
-		rc = SQLITE_OK;
-	}
-	sqlite3_finalize(statement);
-	return rc == SQLITE_DONE ? SQLITE_OK : rc;
-}
-
-/* A number, as ask(). */
+/* A number, as wrep_connection_ask(). */
 static int ask_number(sqlite3 *db, const char *sql, uint64_t *out)
 {
 	char text[24] = "";
-	int rc = ask(db, sql, text, sizeof(text));
+	int rc = wrep_connection_ask(db, sql, text, sizeof(text));
 
 	*out = strtoull(text, NULL, 10);
 	return rc;
-}
-
-int wrep_check_database(const char *path, char problem[WREP_PROBLEM_SIZE])
-{
-	char answer[WREP_PROBLEM_SIZE] = "";
-	sqlite3 *db;
-	int rc, rv = open_at(path, SQLITE_OPEN_READWRITE, &db, problem);
-
-	if (rv)
-		return rv;
-	rc = ask(db, "PRAGMA integrity_check(1)", answer, sizeof(answer));
-	if (rc != SQLITE_OK)
-		rv = fail(db, rc, problem);
-	sqlite3_close(db);
-	if (!rv && strcmp(answer, "ok")) {
-		memcpy(problem, answer, sizeof(answer));
-		rv = -EUCLEAN;
-	}
-	return rv;
 }
 
 /* How long the source is, in bytes, as far as it is copied. */
@@ -159,7 +57,7 @@ static int copy(sqlite3 *from, sqlite3 *to, wrep_progress_fn *progress, void *ct
 	char mode[16] = "";
 	uint64_t page_size = 0;
 	sqlite3_backup *backup;
-	int rc = ask(from, "PRAGMA journal_mode", mode, sizeof(mode)), end;
+	int rc = wrep_connection_ask(from, "PRAGMA journal_mode", mode, sizeof(mode)), end;
 
 	if (rc == SQLITE_OK)
 		rc = ask_number(from, "PRAGMA page_size", &page_size);
@@ -183,19 +81,20 @@ int wrep_copy_database(const char *from, const char *to, wrep_progress_fn *progr
 		       char problem[WREP_PROBLEM_SIZE])
 {
 	sqlite3 *source, *target;
-	int rc, rv = open_at(from, SQLITE_OPEN_READWRITE, &source, problem);
+	int rc, rv = wrep_connection_open(from, SQLITE_OPEN_READWRITE, &source, problem);
 
 	if (rv)
 		return rv;
-	rv = open_at(to, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE, &target, problem);
+	rv = wrep_connection_open(to, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE, &target, problem);
 	if (!rv) {
 		rc = copy(source, target, progress, ctx);
 		if (rc != SQLITE_OK)
-			rv = fail(sqlite3_errcode(target) != SQLITE_OK ? target : source, rc,
-				  problem);
+			rv = wrep_connection_fail(sqlite3_errcode(target) != SQLITE_OK ? target
+										       : source,
+						  rc, problem);
 		rc = sqlite3_close(target);
 		if (rc != SQLITE_OK && !rv)
-			rv = fail(NULL, rc, problem);
+			rv = wrep_connection_fail(NULL, rc, problem);
 	}
 	sqlite3_close(source);
 	return rv;
@@ -220,8 +119,8 @@ int wrep_view_open(struct wrep_view **out, const char *path, char problem[WREP_P
 {
 	struct wrep_view *v = calloc(1, sizeof(*v));
 	char mode[16] = "";
-	int rc, rv = v ? open_at(path, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOFOLLOW, &v->db,
-				 problem)
+	int rc, rv = v ? wrep_connection_open(path, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOFOLLOW,
+					      &v->db, problem)
 		       : -ENOMEM;
 
 	if (v)
@@ -229,8 +128,8 @@ int wrep_view_open(struct wrep_view **out, const char *path, char problem[WREP_P
 	if (!rv && v->lock_fd < 0)
 		rv = -errno;
 	if (!rv) { /* it has its files open from now on, and no lock */
-		rc = ask(v->db, "PRAGMA journal_mode", mode, sizeof(mode));
-		rv = rc == SQLITE_OK ? 0 : fail(v->db, rc, problem);
+		rc = wrep_connection_ask(v->db, "PRAGMA journal_mode", mode, sizeof(mode));
+		rv = rc == SQLITE_OK ? 0 : wrep_connection_fail(v->db, rc, problem);
 		v->keeps_out = strcmp(mode, "wal") != 0;
 	}
 	if (rv) {
@@ -266,7 +165,7 @@ int wrep_view_hold(struct wrep_view *v, char problem[WREP_PROBLEM_SIZE])
 
 	if (!v->keeps_out) {
 		rc = sqlite3_exec(v->db, "BEGIN; PRAGMA schema_version", NULL, NULL, NULL);
-		return rc == SQLITE_OK ? 0 : fail(v->db, rc, problem);
+		return rc == SQLITE_OK ? 0 : wrep_connection_fail(v->db, rc, problem);
 	}
 	rv = lock(v, F_RDLCK);
 	if (rv)
@@ -285,13 +184,13 @@ int wrep_view_begin(struct wrep_view *v, char problem[WREP_PROBLEM_SIZE])
 	if (rc == SQLITE_OK)
 		rc = ask_number(v->db, "PRAGMA page_size", &v->page_size);
 	if (rc == SQLITE_OK)
-		rc = ask(v->db, "PRAGMA journal_mode", mode, sizeof(mode));
+		rc = wrep_connection_ask(v->db, "PRAGMA journal_mode", mode, sizeof(mode));
 	v->size = pages * v->page_size;
 	if (rc == SQLITE_OK)
 		rc = sqlite3_prepare_v2(v->db, "SELECT data FROM sqlite_dbpage ORDER BY pgno", -1,
 					&v->pages, NULL);
 	if (rc != SQLITE_OK)
-		return fail(v->db, rc, problem);
+		return wrep_connection_fail(v->db, rc, problem);
 	if (!v->keeps_out)
 		return 0;
 	if (!strcmp(mode, "wal")) { /* where that lock keeps out nobody */
@@ -320,10 +219,11 @@ int wrep_view_next(struct wrep_view *v, const void **page, size_t *len,
 	if (rc == SQLITE_DONE)
 		return 0;
 	if (rc != SQLITE_ROW)
-		return fail(v->db, rc, problem);
+		return wrep_connection_fail(v->db, rc, problem);
 	*page = sqlite3_column_blob(v->pages, 0);
 	*len = (size_t)sqlite3_column_bytes(v->pages, 0);
-	return *page && *len == v->page_size ? 0 : fail(NULL, SQLITE_CORRUPT, problem);
+	return *page && *len == v->page_size ? 0
+					     : wrep_connection_fail(NULL, SQLITE_CORRUPT, problem);
 }
 
 void wrep_view_close(struct wrep_view *v)

@@ -29,6 +29,10 @@ bool wrep_image_is_cut(struct wrep_image *image);
 int wrep_image_read(struct wrep_image *image, void *buf, size_t len, uint64_t off);
 void wrep_image_close(struct wrep_image *image);
 
+/* Does a file of `size` bytes, which begins with the `len` bytes at `head`, have all pages that its header names, and no part of
+ * a page? A mount takes nothing else as a database. */
+bool wrep_is_whole_database(const void *head, size_t len, uint64_t size);
+
 /* Is this the name of a side file of a database? Then `*length` is that of the database's name. */
 bool wrep_is_side_file(const char *name, size_t *length);
 
@@ -39,7 +43,11 @@ bool wrep_is_side_file(const char *name, size_t *length);
 /* Called now and then with what has been copied, in bytes. */
 typedef void wrep_progress_fn(void *ctx, uint64_t bytes);
 
-/* SQLite's own check of the database at `path`. 0: it is sound; else -errno, -EUCLEAN: it is not, with a line. */
+#define WREP_CHECKED_IN_PART 1
+
+/* SQLite's own check of the database at `path`. Returns 0 if it is sound. Every other result comes with a line:
+ * WREP_CHECKED_IN_PART: no damage was found, but a part needs the application's collation, function or extension;
+ * -EUCLEAN: it is damaged; another -errno: it could not be read. */
 int wrep_check_database(const char *path, char problem[WREP_PROBLEM_SIZE]);
 
 /* Make the file `to`, which is empty or missing, a copy of the database `from` as it is between two transactions.

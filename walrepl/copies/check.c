@@ -1,0 +1,102 @@
+/* Is a database sound, damaged, or not fully checkable without its application?
+ *
+ * SQLite's integrity check first walks the pages of all tables and indexes, and counts their entries. That needs nothing of the
+ * application. Then it compares rows with indexes and constraints. If it calls a placeholder there (connection.h), each table is
+ * checked by itself, and a table that calls one is checked without its indexes and CHECK constraints.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include "copies/connection.h"
+
+struct check {
+	sqlite3 *db;
+	char *problem;
+	unsigned unchecked; /* tables; `problem` names the first */
+};
+
+/* Runs `pragma` on one table, or on all for NULL. Returns as wrep_check_database(), but only an error has a line. */
+static int run(const struct check *c, const char *pragma, const char *table)
+{
+	char answer[WREP_PROBLEM_SIZE] = "";
+	char *sql = sqlite3_mprintf(table ? "PRAGMA %s(%Q)" : "PRAGMA %s(1)", pragma, table);
+	int rc;
+
+	if (!sql)
+		return wrep_connection_fail(NULL, SQLITE_NOMEM, c->problem);
+	rc = wrep_connection_ask(c->db, sql, answer, sizeof(answer));
+	sqlite3_free(sql);
+	if ((rc == SQLITE_OK || rc == SQLITE_ERROR) && wrep_connection_lacked(c->db))
+		return WREP_CHECKED_IN_PART;
+	if (rc != SQLITE_OK)
+		return wrep_connection_fail(c->db, rc, c->problem);
+	if (!strcmp(answer, "ok"))
+		return 0;
+	memcpy(c->problem, answer, sizeof(answer));
+	return -EUCLEAN;
+}
+
+static int check_table(struct check *c, const char *table)
+{
+	int rv = run(c, "integrity_check", table);
+
+	if (rv != WREP_CHECKED_IN_PART)
+		return rv;
+	if (!c->unchecked++)
+		snprintf(c->problem, WREP_PROBLEM_SIZE,
+			 "the table %.200s needs the application's %.200s", table,
+			 wrep_connection_lacked(c->db));
+	sqlite3_exec(c->db, "PRAGMA ignore_check_constraints=ON", NULL, NULL, NULL);
+	rv = run(c, "quick_check", table);
+	sqlite3_exec(c->db, "PRAGMA ignore_check_constraints=OFF", NULL, NULL, NULL);
+	return rv < 0 ? rv : 0;
+}
+
+/* This SQLite has no extensions. It checks the ordinary tables in which a virtual table keeps its data. */
+static int note_virtual_table(struct check *c, const char *table)
+{
+	if (!c->unchecked++)
+		snprintf(c->problem, WREP_PROBLEM_SIZE,
+			 "the virtual table %.200s needs its extension", table);
+	return 0;
+}
+
+/* The names are read first, because a PRAGMA can end a running statement. */
+static int each_table(struct check *c, const char *query,
+		      int (*each)(struct check *c, const char *table))
+{
+	char **names = NULL;
+	int count = 0;
+	const int rc = sqlite3_get_table(c->db, query, &names, &count, NULL, NULL);
+	int rv = rc == SQLITE_OK ? 0 : wrep_connection_fail(c->db, rc, c->problem);
+
+	for (int i = 1; i <= count && !rv; i++)
+		rv = each(c, names[i]);
+	sqlite3_free_table(names);
+	return rv;
+}
+
+#define TABLES "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT NULL"
+
+int wrep_check_database(const char *path, char problem[WREP_PROBLEM_SIZE])
+{
+	struct check c = {.problem = problem};
+	int rv = wrep_connection_open(path, SQLITE_OPEN_READWRITE, &c.db, problem);
+
+	if (!rv)
+		rv = run(&c, "integrity_check", NULL);
+	if (rv == WREP_CHECKED_IN_PART)
+		rv = each_table(&c, TABLES " AND rootpage > 0", check_table);
+	if (!rv)
+		rv = each_table(&c, TABLES " AND rootpage = 0", note_virtual_table);
+	sqlite3_close(c.db);
+	if (rv || !c.unchecked)
+		return rv;
+	if (c.unchecked > 1) {
+		const size_t len = strlen(problem);
+
+		snprintf(problem + len, WREP_PROBLEM_SIZE - len, " (the first of %u such tables)",
+			 c.unchecked);
+	}
+	return WREP_CHECKED_IN_PART;
+}

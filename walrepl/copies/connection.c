@@ -1,0 +1,177 @@
+#include "copies/connection.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define BUSY_MS 30000
+#define DESCRIPTORS "/proc/self/fd/"
+#define BY_DESCRIPTOR "by-descriptor"
+#define CALLED \
+	"called" /* client data of a connection: the text of the placeholder that was called last */
+#define NAME_SIZE 256 /* of a function, as in SQLite */
+
+/* ---- placeholders -------------------------------------------------------------------------------- */
+
+struct placeholder {
+	sqlite3 *db;
+	char text[NAME_SIZE + 16];
+};
+
+/* The connection owns the result. NULL without memory, or if it has that placeholder already. */
+static struct placeholder *add_placeholder(sqlite3 *db, const char *kind, const char *name)
+{
+	struct placeholder made = {.db = db}, *p;
+
+	snprintf(made.text, sizeof(made.text), "%s %s", kind, name);
+	p = sqlite3_get_clientdata(db, made.text) ? NULL : malloc(sizeof(*p));
+	if (!p)
+		return NULL;
+	*p = made;
+	return sqlite3_set_clientdata(db, made.text, p, free) == SQLITE_OK ? p : NULL;
+}
+
+static void note_call(struct placeholder *p)
+{
+	sqlite3_set_clientdata(p->db, CALLED, p->text, NULL);
+}
+
+static int compare(void *placeholder, int a_len, const void *a, int b_len, const void *b)
+{
+	note_call(placeholder);
+	return 1; /* no row is found in its index, so a check ends soon */
+}
+
+static void call(sqlite3_context *context, int count, sqlite3_value **values)
+{
+	note_call(sqlite3_user_data(context));
+	sqlite3_result_error_code(context, SQLITE_ERROR);
+}
+
+static void add_collation(void *ctx, sqlite3 *db, int encoding, const char *name)
+{
+	struct placeholder *p = add_placeholder(db, "collation", name);
+
+	if (p)
+		sqlite3_create_collation(db, name, encoding, p, compare);
+}
+
+/* SQLite has no callback for a missing function, and names it only in the error. All but the first of these texts are about a
+ * built-in function of the same name. Returns whether a placeholder was added. */
+static bool add_function(sqlite3 *db)
+{
+	static const char *const errors[] = {
+		"unknown function: ",
+		"wrong number of arguments to function ",
+		"misuse of aggregate function ",
+		"misuse of window function ",
+	};
+	const int flags = SQLITE_UTF8 | SQLITE_DETERMINISTIC | SQLITE_INNOCUOUS;
+
+	for (size_t i = 0; i < sizeof(errors) / sizeof(errors[0]); i++) {
+		const char *at = strstr(sqlite3_errmsg(db), errors[i]);
+		const char *end = at ? strrchr(at, '(') : NULL;
+		char name[NAME_SIZE];
+		struct placeholder *p;
+
+		if (!end)
+			continue;
+		at += strlen(errors[i]);
+		snprintf(name, sizeof(name), "%.*s", (int)(end - at), at);
+		p = add_placeholder(db, "function", name);
+		return p && sqlite3_create_function(db, name, -1, flags, p, call, NULL, NULL) ==
+				    SQLITE_OK;
+	}
+	return false;
+}
+
+const char *wrep_connection_lacked(sqlite3 *db)
+{
+	return sqlite3_get_clientdata(db, CALLED);
+}
+
+/* ---- the connection ------------------------------------------------------------------------------ */
+
+int wrep_connection_fail(sqlite3 *db, int rc, char problem[WREP_PROBLEM_SIZE])
+{
+	snprintf(problem, WREP_PROBLEM_SIZE, "%s", db ? sqlite3_errmsg(db) : sqlite3_errstr(rc));
+	switch (rc & 0xff) {
+	case SQLITE_BUSY:
+	case SQLITE_LOCKED:
+		return -EBUSY;
+	case SQLITE_FULL:
+		return -ENOSPC;
+	case SQLITE_CORRUPT:
+	case SQLITE_NOTADB:
+		return -EUCLEAN;
+	default:
+		return -EIO;
+	}
+}
+
+static int keep_path(sqlite3_vfs *vfs, const char *path, int size, char *out)
+{
+	(void)vfs;
+	return snprintf(out, (size_t)size, "%s", path) < size ? SQLITE_OK : SQLITE_CANTOPEN;
+}
+
+/* SQLite resolves the links in a path once, and opens the database and its side files by the result later. That would turn
+ * /proc/self/fd/N/NAME into a path whose directories another user can swap. This VFS is the default one without that step;
+ * it opens the last part with O_NOFOLLOW, as the default one does. */
+static void register_vfs(void)
+{
+	static sqlite3_vfs vfs;
+
+	vfs = *sqlite3_vfs_find(NULL);
+	vfs.zName = BY_DESCRIPTOR;
+	vfs.xFullPathname = keep_path;
+	sqlite3_vfs_register(&vfs, 0);
+}
+
+static const char *vfs_for(const char *path)
+{
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+	if (strncmp(path, DESCRIPTORS, strlen(DESCRIPTORS)) != 0)
+		return NULL;
+	pthread_once(&once, register_vfs);
+	return BY_DESCRIPTOR;
+}
+
+int wrep_connection_open(const char *path, int flags, sqlite3 **db, char problem[WREP_PROBLEM_SIZE])
+{
+	int rc = sqlite3_open_v2(path, db, flags | SQLITE_OPEN_EXRESCODE, vfs_for(path)), rv;
+
+	if (rc == SQLITE_OK) {
+		sqlite3_busy_timeout(*db, BUSY_MS);
+		sqlite3_collation_needed(*db, NULL, add_collation);
+		return 0;
+	}
+	rv = wrep_connection_fail(*db, rc, problem);
+	sqlite3_close(*db);
+	*db = NULL;
+	return rv;
+}
+
+int wrep_connection_ask(sqlite3 *db, const char *sql, char *out, size_t size)
+{
+	sqlite3_stmt *statement;
+	const unsigned char *text;
+	int rc;
+
+	sqlite3_set_clientdata(db, CALLED, NULL, NULL);
+	do
+		rc = sqlite3_prepare_v2(db, sql, -1, &statement, NULL);
+	while (rc != SQLITE_OK && add_function(db));
+	if (rc == SQLITE_OK)
+		rc = sqlite3_step(statement);
+	if (rc == SQLITE_ROW) {
+		text = sqlite3_column_text(statement, 0);
+		snprintf(out, size, "%s", text ? (const char *)text : "");
+		rc = SQLITE_OK;
+	}
+	sqlite3_finalize(statement);
+	return rc == SQLITE_DONE ? SQLITE_OK : rc;
+}
