@@ -6,6 +6,7 @@ fusefs_sources = files(
   'backup/destination.c',
   'backup/moment.c',
   'backup/output.c',
+  'backup/pax.c',
   'backup/remote.c',
   'backup/replay.c',
   'backup/sink.c',

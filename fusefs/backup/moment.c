@@ -578,7 +578,7 @@ struct target {
 
 static int write_member(void *target, struct fsd_entry *e)
 {
-	struct fsd_sink to = {.keeps_setuid = true};
+	struct fsd_sink to = {.keeps_directory_time = true};
 	AUTO_CLOSE const int dir_fd =
 		fsd_sink_find(&to, ((const struct target *)target)->fd, e->path, false);
 	int rv;

@@ -23,7 +23,7 @@ struct node {
 	int data_fd, state_fd, shm_fd, listen_fd;
 	struct wrep *wrep;
 	size_t hidden, hidden_databases; /* see is_hidden(); the first includes the second */
-	struct link *links;
+	struct chore *chores;		 /* a directory follows its content */
 	pthread_mutex_t lock;
 	pthread_cond_t changed;
 	bool is_ready GUARDED_BY(lock), failed GUARDED_BY(lock);
@@ -227,22 +227,30 @@ static int check(struct node *n)
 
 /* ---- what is not in the files -------------------------------------------------------------------- */
 
-/* A link's file is empty. It becomes one when the node has ended. Without a target, the file is only removed. */
-struct link {
-	struct link *next;
+/* What is done to an entry when the node has ended. */
+enum action {
+	REMOVE,
+	MAKE_LINK, /* of its empty file */
+	SET_TIME,  /* of a directory, which those two and the removal of side files change */
+};
+
+struct chore {
+	struct chore *next;
+	enum action action;
 	char *path, *target;
 	struct stat st;
 };
 
-static int note_link(struct node *n, const struct fsd_entry *e, const char *target)
+static int note_chore(struct node *n, enum action action, const struct fsd_entry *e,
+		      const char *target)
 {
-	struct link *link = calloc(1, sizeof(*link));
+	struct chore *chore = calloc(1, sizeof(*chore));
 
-	if (!link)
+	if (!chore)
 		return -ENOMEM;
-	*link = (struct link){n->links, strdup(e->path), target ? strdup(target) : NULL, e->st};
-	n->links = link;
-	return link->path && (link->target || !target) ? 0 : -ENOMEM;
+	*chore = (struct chore){n->chores, action, strdup(e->path), strdup(target), e->st};
+	n->chores = chore;
+	return chore->path && chore->target ? 0 : -ENOMEM;
 }
 
 /* Of a file, or of a directory. */
@@ -275,39 +283,47 @@ static int complete(void *node, struct fsd_entry *e)
 		return 0;
 	if (file && is_hidden(n, e->path)) {
 		n->hidden++;
-		rv = note_link(n, e, NULL);
+		rv = note_chore(n, REMOVE, e, "");
 	} else if (file && !wrep_file_readlink(file, target)) {
-		rv = note_link(n, e, target);
+		rv = note_chore(n, MAKE_LINK, e, target);
 	} else {
 		const int lost = give_xattrs(file, dir, fsd_name_path(e->dir_fd, e->name, path));
 
 		if (lost)
 			fsd_sink_lost_xattrs(e->path, lost);
+		rv = dir ? note_chore(n, SET_TIME, e, "") : 0;
 	}
 	wrep_file_unref(file);
 	wrep_dir_unref(dir);
 	return rv;
 }
 
-/* Frees them, too. */
-static int make_links(const struct node *n, struct link *links, int rv)
+static int do_chore(int data_fd, const struct chore *c)
 {
-	while (links) {
-		struct link *next = links->next;
-		const struct timespec times[2] = {links->st.st_atim, links->st.st_mtim};
+	const struct timespec times[2] = {c->st.st_atim, c->st.st_mtim};
 
-		if (!rv && unlinkat(n->data_fd, links->path, 0))
-			rv = -errno;
-		if (!rv && links->target &&
-		    (symlinkat(links->target, n->data_fd, links->path) ||
-		     fchownat(n->data_fd, links->path, links->st.st_uid, links->st.st_gid,
-			      AT_SYMLINK_NOFOLLOW) ||
-		     utimensat(n->data_fd, links->path, times, AT_SYMLINK_NOFOLLOW)))
-			rv = -errno;
-		free(links->path);
-		free(links->target);
-		free(links);
-		links = next;
+	if (c->action != SET_TIME && unlinkat(data_fd, c->path, 0))
+		return -errno;
+	if (c->action == MAKE_LINK &&
+	    (symlinkat(c->target, data_fd, c->path) ||
+	     fchownat(data_fd, c->path, c->st.st_uid, c->st.st_gid, AT_SYMLINK_NOFOLLOW)))
+		return -errno;
+	return c->action != REMOVE && utimensat(data_fd, c->path, times, AT_SYMLINK_NOFOLLOW)
+		       ? -errno
+		       : 0;
+}
+
+/* Frees them, too. */
+static int do_chores(struct node *n, int rv)
+{
+	while (n->chores) {
+		struct chore *chore = n->chores;
+
+		n->chores = chore->next;
+		rv = rv ? rv : do_chore(n->data_fd, chore);
+		free(chore->path);
+		free(chore->target);
+		free(chore);
 	}
 	return rv;
 }
@@ -344,7 +360,7 @@ int fsd_replay(struct fsd_replay *r)
 		rv = fsd_walk(&(struct fsd_walk){complete, .ctx = &n, .root = r->dir}, n.data_fd);
 	if (n.wrep)
 		wrep_close(n.wrep);
-	rv = make_links(&n, n.links, rv);
+	rv = do_chores(&n, rv);
 	close_all(&n);
 	r->databases -= n.hidden_databases;
 	r->files -= n.hidden - n.hidden_databases;

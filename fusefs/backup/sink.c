@@ -41,13 +41,44 @@ const char *fsd_sink_why_not(int result, bool is_database)
 	}
 }
 
-/* ---- directories --------------------------------------------------------------------------------- */
+/* ---- metadata ------------------------------------------------------------------------------------ */
 
-static int set_owner_and_mode(int fd, const struct stat *st, mode_t mask)
+static int set_owner_and_mode(int fd, const struct stat *st)
 {
 	/* In this order, because a new owner clears the set-user-ID bit. */
-	return fchown(fd, st->st_uid, st->st_gid) || fchmod(fd, st->st_mode & mask) ? -errno : 0;
+	return fchown(fd, st->st_uid, st->st_gid) || fchmod(fd, st->st_mode & 07777) ? -errno : 0;
 }
+
+int fsd_sink_metadata(int fd, const struct stat *st)
+{
+	const struct timespec times[2] = {st->st_atim, st->st_mtim};
+
+	return set_owner_and_mode(fd, st) || futimens(fd, times) ? -errno : 0;
+}
+
+int fsd_sink_time(const struct fsd_sink *to, struct timespec mtime)
+{
+	const struct timespec times[2] = {{.tv_nsec = UTIME_OMIT}, mtime};
+
+	return utimensat(to->dir_fd, to->name, times, AT_SYMLINK_NOFOLLOW) ? -errno : 0;
+}
+
+/* Another user may have a reused file open for writing, and must not get a set-ID program that way. */
+static mode_t mode_for_reused(int fd, const struct fsd_entry *e)
+{
+	const mode_t plain = e->st.st_mode & ~(mode_t)(S_ISUID | S_ISGID);
+	struct stat st;
+
+	if (plain == e->st.st_mode || (!fstat(fd, &st) && st.st_mode == e->st.st_mode &&
+				       st.st_uid == e->st.st_uid && st.st_gid == e->st.st_gid))
+		return e->st.st_mode;
+	fsd_complain("%s has lost its set-ID bits, because it existed with another owner or mode: "
+		     "remove it, and repeat the command",
+		     e->path);
+	return plain;
+}
+
+/* ---- directories --------------------------------------------------------------------------------- */
 
 /* With `resets`, an existing directory also gets the owner and the mode. */
 static int open_directory(const struct fsd_sink *to, const struct stat *st, bool resets)
@@ -57,7 +88,7 @@ static int open_directory(const struct fsd_sink *to, const struct stat *st, bool
 		is_new || errno == EEXIST ? openat(to->dir_fd, to->name, FSD_OPEN_DIRECTORY) : -1;
 
 	assert(S_ISDIR(st->st_mode));
-	if (fd < 0 || ((is_new || resets) && set_owner_and_mode(fd, st, 07777)))
+	if (fd < 0 || ((is_new || resets) && set_owner_and_mode(fd, st)))
 		return -errno;
 	return TAKE_FD(fd);
 }
@@ -154,7 +185,7 @@ static int open_empty(const struct fsd_sink *to, mode_t mode, bool *is_new)
 
 static int store_file(const struct fsd_sink *to, struct fsd_entry *e)
 {
-	const struct timespec times[2] = {e->st.st_atim, e->st.st_mtim};
+	struct stat st = e->st;
 	bool is_new;
 	int rv, fd = open_empty(to, e->st.st_mode, &is_new);
 
@@ -163,12 +194,12 @@ static int store_file(const struct fsd_sink *to, struct fsd_entry *e)
 		fd = open_empty(to, e->st.st_mode, &is_new);
 	if (fd < 0)
 		return fd;
+	if (!is_new)
+		st.st_mode = mode_for_reused(fd, e);
 	rv = fsd_sink_content(fd, e, to->progress);
 	/* In a mount the close commits, so the attributes are set before it and share that commit. */
 	if (!rv)
-		rv = set_owner_and_mode(fd, &e->st, to->keeps_setuid ? 07777 : 0777);
-	if (!rv && futimens(fd, times))
-		rv = -errno;
+		rv = fsd_sink_metadata(fd, &st);
 	if (close(fd) && !rv)
 		rv = -errno;
 	if (rv && is_new)
@@ -182,29 +213,45 @@ static int store_link(const struct fsd_sink *to, const struct fsd_entry *e)
 
 	if (to->overwrites)
 		unlinkat(to->dir_fd, to->name, 0);
-	if (!symlinkat(e->target, to->dir_fd, to->name))
-		return fchownat(to->dir_fd, to->name, e->st.st_uid, e->st.st_gid,
-				AT_SYMLINK_NOFOLLOW)
-			       ? -errno
-			       : 0;
-	if (errno != EEXIST)
+	if (symlinkat(e->target, to->dir_fd, to->name)) {
+		if (errno != EEXIST)
+			return -errno;
+		if (readlinkat(to->dir_fd, to->name, there, sizeof(there) - 1) < 0)
+			return -EEXIST;
+		return strcmp(there, e->target) ? -EEXIST : 0;
+	}
+	if (fchownat(to->dir_fd, to->name, e->st.st_uid, e->st.st_gid, AT_SYMLINK_NOFOLLOW))
 		return -errno;
-	if (readlinkat(to->dir_fd, to->name, there, sizeof(there) - 1) < 0)
-		return -EEXIST;
-	return strcmp(there, e->target) ? -EEXIST : 0;
+	return fsd_sink_time(to, e->st.st_mtim);
 }
 
-int fsd_sink_store(const struct fsd_sink *to, struct fsd_entry *e)
+static int store(const struct fsd_sink *to, struct fsd_entry *e)
 {
-	assert(!strchr(to->name, '/')); /* the kernel would follow links on the way */
 	if (S_ISDIR(e->st.st_mode)) {
 		AUTO_CLOSE const int fd = open_directory(to, &e->st, true);
 
-		return fd < 0 ? fd : 0;
+		if (fd < 0)
+			return fd;
+		return to->keeps_directory_time ? fsd_sink_time(to, e->st.st_mtim) : 0;
 	}
 	if (S_ISLNK(e->st.st_mode) && e->target)
 		return store_link(to, e);
 	return S_ISREG(e->st.st_mode) ? store_file(to, e) : -EINVAL;
+}
+
+int fsd_sink_store(const struct fsd_sink *to, struct fsd_entry *e)
+{
+	const struct fsd_sink directory = {.dir_fd = to->dir_fd, .name = "."};
+	struct stat before;
+	int rv;
+
+	assert(!strchr(to->name, '/')); /* the kernel would follow links on the way */
+	if (!to->keeps_directory_time)
+		return store(to, e);
+	if (fstat(to->dir_fd, &before))
+		return -errno;
+	rv = store(to, e);
+	return rv ? rv : fsd_sink_time(&directory, before.st_mtim);
 }
 
 bool fsd_sink_check_database(const struct fsd_sink *to, const char *path, const char *done)
@@ -229,6 +276,7 @@ bool fsd_sink_check_database(const struct fsd_sink *to, const char *path, const 
 struct xattr_copy {
 	const struct fsd_entry *from;
 	char to[FSD_NAME_PATH_SIZE];
+	int lost; /* -errno of an attribute that was refused */
 };
 
 static int has_name(void *wanted, const char *name, const void *value, size_t size)
@@ -245,9 +293,13 @@ static int remove_other(void *ctx, const char *name, const void *value, size_t s
 	return lremovexattr(copy->to, name) && errno != ENODATA ? -errno : 0;
 }
 
-static int set_xattr(void *path, const char *name, const void *value, size_t size)
+static int set_xattr(void *ctx, const char *name, const void *value, size_t size)
 {
-	return lsetxattr(path, name, value, size, 0) ? -errno : 0;
+	struct xattr_copy *copy = ctx;
+
+	if (lsetxattr(copy->to, name, value, size, 0))
+		copy->lost = -errno;
+	return 0;
 }
 
 void fsd_sink_xattrs(const struct fsd_sink *to, const struct fsd_entry *e)
@@ -257,10 +309,11 @@ void fsd_sink_xattrs(const struct fsd_sink *to, const struct fsd_entry *e)
 	int rv = 0;
 
 	fsd_name_path(to->dir_fd, to->name, copy.to);
-	if (to->overwrites && S_ISREG(e->st.st_mode)) /* first, because a mount has little room */
+	if (to->overwrites && !S_ISLNK(e->st.st_mode)) /* first, because a mount has little room */
 		rv = fsd_entry_each_xattr(&stored, remove_other, &copy);
 	if (!rv && !S_ISLNK(e->st.st_mode))
-		rv = fsd_entry_each_xattr(e, set_xattr, copy.to);
+		rv = fsd_entry_each_xattr(e, set_xattr, &copy);
+	rv = rv ? rv : copy.lost;
 	if (rv && !fsd_has_vanished(-rv))
 		fsd_sink_lost_xattrs(e->path, rv);
 }

@@ -14,7 +14,7 @@ struct fsd_sink {
 	int dir_fd;
 	char name[NAME_MAX + 1];
 	bool overwrites;	       /* also a link and a damaged file */
-	bool keeps_setuid;	       /* a file keeps the bits 07000 of its mode */
+	bool keeps_directory_time;     /* of `dir_fd`; in a mount that would cost a commit */
 	struct fsd_progress *progress; /* gets the position in a file; or NULL */
 };
 
@@ -23,9 +23,16 @@ struct fsd_sink {
  * caller closes: a descriptor; -ENOTDIR if something else is in the place of a directory; -EXDEV; or -errno. */
 int fsd_sink_find(struct fsd_sink *to, int root_fd, const char *path, bool create);
 
-/* Stores a directory, or an open file or link, with its owner and mode; a file also gets its times. A file or a directory that
- * exists is reused, and an equal link stays. Returns 0 or -errno. After an error a new file is removed, unless it got content. */
+/* Stores a directory, or an open file or link, with its owner, mode and times. A file or a directory that exists is reused, and an
+ * equal link stays. A directory gets its time only with `keeps_directory_time`; else call fsd_sink_time() when it is filled.
+ * Returns 0 or -errno. After an error a new file is removed, unless it got content. */
 int fsd_sink_store(const struct fsd_sink *to, struct fsd_entry *e);
+
+/* Gives an open file or directory the owner, mode and times in `st`. 0 or -errno. */
+int fsd_sink_metadata(int fd, const struct stat *st);
+
+/* Gives a stored entry its modification time again, as a directory needs when it is filled. 0 or -errno. */
+int fsd_sink_time(const struct fsd_sink *to, struct timespec mtime);
 
 /* Opens a directory. A missing one is made with the owner and the mode in `st`. Returns a descriptor, or -errno. */
 int fsd_sink_directory(const struct fsd_sink *to, const struct stat *st);
@@ -33,7 +40,7 @@ int fsd_sink_directory(const struct fsd_sink *to, const struct stat *st);
 /* Writes the rest of an open file to `fd`. `progress` may be NULL. 0 or -errno. */
 int fsd_sink_content(int fd, struct fsd_entry *e, struct fsd_progress *progress);
 
-/* Gives the stored entry its extended attributes; with `overwrites`, a file loses its others. A failure only gets a line. */
+/* Gives the stored entry its extended attributes; with `overwrites`, it loses its others. A failure only gets a line. */
 void fsd_sink_xattrs(const struct fsd_sink *to, const struct fsd_entry *e);
 /* Prints that line; only once for a file system without attributes. `result` is -errno. */
 void fsd_sink_lost_xattrs(const char *path, int result);

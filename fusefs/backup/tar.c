@@ -7,13 +7,17 @@
 #include <linux/limits.h>
 #include <locale.h>
 #include <openssl/evp.h>
+#include <openssl/sha.h>
 #include <string.h>
+#include "backup/pax.h"
+#include "bytes.h"
 #include "client/cli.h"
 #include "node/values.h"
 #include "scope.h"
 
-#define FORMAT 1	      /* of the list */
-#define OWN_SUM "list_sha256" /* a key of the list; releases before 0.3.0 do not know it */
+#define FORMAT 1		    /* of the list */
+#define OWN_SUM "list_sha256"	    /* a key of the list; releases before 0.3.0 do not know it */
+#define METADATA_SUM "metadata_sum" /* another key, which older backups lack */
 #define BLOCK (64u << 10)
 #define LIST_MAX (1u << 30)
 #define DIGEST_SIZE (2 * EVP_MAX_MD_SIZE + 1)
@@ -23,13 +27,15 @@ struct fsd_tar {
 	struct archive_entry *entry; /* the current member */
 	char *key;		     /* its name as the list has it, if it is a file; else NULL */
 	EVP_MD_CTX *digest;
-	json_t *sums; /* of the files before it, by name */
+	json_t *sums;				      /* of the files before it, by name */
+	unsigned char metadata[SHA256_DIGEST_LENGTH]; /* see struct summed */
 
 	/* writing */
 	const char *name; /* in messages; NULL when reading */
 
 	/* reading */
 	int fd;
+	struct fsd_pax *pax;
 	const char *source; /* in messages; or NULL */
 	struct fsd_progress *progress;
 	bool has_content;
@@ -82,6 +88,7 @@ void fsd_tar_free(struct fsd_tar *t)
 		archive_entry_free(t->entry); /* that of a reader is its archive's */
 	if (t->archive)
 		archive_free(t->archive);
+	fsd_pax_free(t->pax);
 	EVP_MD_CTX_free(t->digest);
 	json_decref(t->sums);
 	json_decref(t->true_names);
@@ -154,6 +161,24 @@ static void decode_xattr_name(const char *text, char out[XATTR_NAME_MAX + 2])
 	out[len] = '\0';
 }
 
+static int each_xattr(const struct fsd_entry *e, fsd_xattr_fn *each, void *ctx)
+{
+	const struct fsd_tar *t = e->source;
+	char decoded[XATTR_NAME_MAX + 2];
+	const char *name;
+	const void *value;
+	size_t size;
+	int rv = 0;
+
+	archive_entry_xattr_reset(t->entry);
+	while (!rv && archive_entry_xattr_next(t->entry, &name, &value, &size) == ARCHIVE_OK) {
+		decode_xattr_name(name, decoded);
+		if (!strncmp(decoded, "user.", 5))
+			rv = each(ctx, decoded, value, size);
+	}
+	return rv;
+}
+
 /* ---- sums --------------------------------------------------------------------------------------- */
 
 static int begin_sum(struct fsd_tar *t, const char *path)
@@ -185,6 +210,53 @@ static void end_sum(struct fsd_tar *t)
 	json_object_set_new(t->sums, t->key, hex_json(digest, len));
 	free(t->key);
 	t->key = NULL;
+}
+
+/* A tar file has no checksum for its pax headers, which hold times, attributes and long names. The list has the XOR of one SHA-256
+ * for each member and one for each attribute, because libarchive does not keep the order of attributes:
+ *
+ *   member      path, NUL | link target, NUL | mode, uid, gid, seconds, nanoseconds, each as a little-endian u64
+ *   attribute   path, NUL | name, NUL        | value
+ */
+struct summed {
+	struct fsd_tar *tar;
+	const char *path;
+};
+
+static int sum_item(void *summed, const char *text, const void *bytes, size_t len)
+{
+	const struct summed *s = summed;
+	EVP_MD_CTX *ctx = s->tar->digest;
+	unsigned char digest[SHA256_DIGEST_LENGTH];
+
+	assert(!s->tar->key); /* no content is being summed */
+	if (!EVP_DigestInit_ex(ctx, EVP_sha256(), NULL))
+		return -ENOMEM;
+	EVP_DigestUpdate(ctx, s->path, strlen(s->path) + 1);
+	EVP_DigestUpdate(ctx, text, strlen(text) + 1);
+	EVP_DigestUpdate(ctx, bytes, len);
+	EVP_DigestFinal_ex(ctx, digest, NULL);
+	for (size_t i = 0; i < sizeof(digest); i++)
+		s->tar->metadata[i] ^= digest[i];
+	return 0;
+}
+
+/* A time before 1970 counts as 0: implementations of tar disagree on the sign of its fraction. */
+static int sum_metadata(struct summed *s, const char *target)
+{
+	const struct stat *st = archive_entry_stat(s->tar->entry);
+	uint8_t numbers[40] = {0};
+
+	if (!st)
+		return -ENOMEM;
+	rlog_put64(numbers, st->st_mode);
+	rlog_put64(numbers + 8, st->st_uid);
+	rlog_put64(numbers + 16, st->st_gid);
+	if (st->st_mtim.tv_sec >= 0) {
+		rlog_put64(numbers + 24, (uint64_t)st->st_mtim.tv_sec);
+		rlog_put64(numbers + 32, (uint64_t)st->st_mtim.tv_nsec);
+	}
+	return sum_item(s, target && S_ISLNK(st->st_mode) ? target : "", numbers, sizeof(numbers));
 }
 
 /* Covers the keys of the list that no member confirms, such as the times of an archive. NULL without memory. */
@@ -261,15 +333,18 @@ static int end_member(struct fsd_tar *t)
 	return archive_write_finish_entry(t->archive) < ARCHIVE_WARN ? fail(t, "write") : 0;
 }
 
-static int take_xattr(void *entry, const char *name, const void *value, size_t size)
+static int take_xattr(void *summed, const char *name, const void *value, size_t size)
 {
-	archive_entry_xattr_add_entry(entry, name, value, size);
-	return 0;
+	struct summed *s = summed;
+
+	archive_entry_xattr_add_entry(s->tar->entry, name, value, size);
+	return sum_item(s, name, value, size);
 }
 
 int fsd_tar_add(struct fsd_tar *t, const struct fsd_entry *e)
 {
 	const struct stat *st = &e->st;
+	struct summed summed = {t, e->path};
 	int rv = t->entry ? end_member(t) : 0;
 
 	assert(t->name);
@@ -287,7 +362,9 @@ int fsd_tar_add(struct fsd_tar *t, const struct fsd_entry *e)
 	archive_entry_set_size(t->entry, S_ISREG(st->st_mode) ? st->st_size : 0);
 	if (e->target)
 		archive_entry_copy_symlink(t->entry, e->target);
-	rv = fsd_entry_each_xattr(e, take_xattr, t->entry);
+	if (sum_metadata(&summed, e->target))
+		return out_of_memory();
+	rv = fsd_entry_each_xattr(e, take_xattr, &summed);
 	if (rv && !fsd_has_vanished(-rv)) {
 		fsd_complain("cannot read the extended attributes of %s: %s", e->path,
 			     strerror(-rv));
@@ -314,6 +391,7 @@ int fsd_tar_finish(struct fsd_tar *t, json_t *about)
 	int rv = t->entry ? end_member(t) : 0;
 
 	json_object_set_new(about, "format", json_integer(FORMAT));
+	json_object_set_new(about, METADATA_SUM, hex_json(t->metadata, sizeof(t->metadata)));
 	json_object_set_new(about, OWN_SUM, own_sum(about));
 	json_object_set(about, "sha256", t->sums);
 	if (!rv) {
@@ -364,8 +442,11 @@ static int begin_reading(struct fsd_tar *t, const char *doing)
 	if (t->archive)
 		archive_free(t->archive);
 	t->archive = archive_read_new();
-	if (!t->archive)
+	fsd_pax_free(t->pax);
+	t->pax = fsd_pax_new(t->fd);
+	if (!t->archive || !t->pax)
 		return out_of_memory();
+	memset(t->metadata, 0, sizeof(t->metadata));
 	json_object_clear(t->sums);
 	json_decref(t->list);
 	t->list = NULL;
@@ -391,24 +472,6 @@ static ssize_t read_member(struct fsd_entry *e, const void **bytes)
 	if (t->key)
 		EVP_DigestUpdate(t->digest, block, (size_t)len);
 	return len;
-}
-
-static int each_xattr(const struct fsd_entry *e, fsd_xattr_fn *each, void *ctx)
-{
-	const struct fsd_tar *t = e->source;
-	char decoded[XATTR_NAME_MAX + 2];
-	const char *name;
-	const void *value;
-	size_t size;
-	int rv = 0;
-
-	archive_entry_xattr_reset(t->entry);
-	while (!rv && archive_entry_xattr_next(t->entry, &name, &value, &size) == ARCHIVE_OK) {
-		decode_xattr_name(name, decoded);
-		if (!strncmp(decoded, "user.", 5))
-			rv = each(ctx, decoded, value, size);
-	}
-	return rv;
 }
 
 static int refuse(const char *why)
@@ -489,6 +552,7 @@ static int check_list(struct fsd_tar *t, struct fsd_entry *e)
 {
 	json_auto_t *list = NULL;
 	json_auto_t *sum = NULL;
+	json_auto_t *metadata = hex_json(t->metadata, sizeof(t->metadata));
 	AUTO_FREE char *text = NULL;
 	const void *bytes;
 	size_t size = 0;
@@ -512,7 +576,7 @@ static int check_list(struct fsd_tar *t, struct fsd_entry *e)
 		return refuse(
 			"the backup was made by a newer version: restore it with that version");
 	sum = own_sum(list);
-	if (!sum)
+	if (!sum || !metadata)
 		return out_of_memory();
 	if (json_object_get(list, OWN_SUM) && !json_equal(json_object_get(list, OWN_SUM), sum))
 		return refuse(
@@ -521,6 +585,12 @@ static int check_list(struct fsd_tar *t, struct fsd_entry *e)
 		return refuse(
 			"the backup is damaged: its content does not match its list of files; "
 			"use another backup");
+	if (json_object_get(list, METADATA_SUM) &&
+	    !json_equal(json_object_get(list, METADATA_SUM), metadata))
+		return refuse(
+			"the backup is damaged: a time, owner, mode, link or attribute does not "
+			"match its checksum; use another backup, or unpack the intact content "
+			"with 'tar -xf'");
 	t->list = json_incref(list);
 	return 0;
 }
@@ -537,6 +607,7 @@ static int read_header(struct fsd_tar *t, struct fsd_entry *e)
 		e->path = archive_entry_pathname(t->entry);
 		e->target = archive_entry_symlink(t->entry);
 		e->st = *archive_entry_stat(t->entry);
+		e->st.st_atim = e->st.st_mtim; /* it is not stored */
 		if (archive_entry_hardlink(t->entry))
 			e->st.st_mode &= ~(mode_t)S_IFMT;
 	}
@@ -546,6 +617,9 @@ static int read_header(struct fsd_tar *t, struct fsd_entry *e)
 			      "one");
 	if (!t->has_content)
 		return fail(t, "read");
+	if (result == ARCHIVE_WARN &&
+	    fsd_pax_read_xattrs(t->pax, archive_read_header_position(t->archive), t->entry))
+		return refuse("the backup is damaged: a header cannot be read; use another backup");
 	if (e->path && is_harmless(e->path))
 		return 0;
 	fsd_complain("the backup has a file that would be written outside of the mount, %s: "
@@ -557,11 +631,15 @@ static int read_header(struct fsd_tar *t, struct fsd_entry *e)
 static int visit_member(struct fsd_tar *t, struct fsd_entry *e, fsd_visit_fn *visit, void *ctx)
 {
 	AUTO_FREE char *path = strdup(e->path);
+	struct summed summed = {.tar = t};
 	const void *bytes;
 	ssize_t len = 1;
 	int rv;
 
 	if (!path || fsd_tar_correct_name(t, &path))
+		return out_of_memory();
+	summed.path = path;
+	if (sum_metadata(&summed, e->target) || each_xattr(e, sum_item, &summed))
 		return out_of_memory();
 	e->path = path;
 	rv = S_ISREG(e->st.st_mode) ? begin_sum(t, path) : 0;

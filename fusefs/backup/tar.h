@@ -1,8 +1,9 @@
 /* A tar file as a sink and as a source of entries (walk.h): a backup, or a file of an archive.
  *
  * Any tar unpacks it. Its name selects the compression: .tar, .tar.gz, .tar.xz, .tar.lz4, and otherwise zstd. Its last member,
- * FSD_TAR_LIST, has the SHA-256 of all other files. Names, link targets and names of extended attributes are bytes, and are read
- * as they were written. Unless stated otherwise, functions return 0, or -errno or NULL after a line on stderr.
+ * FSD_TAR_LIST, has the SHA-256 of all other files, and a sum of all metadata.
+ * Names, link targets and names of extended attributes are bytes, and are read as they were written.
+ * Unless stated otherwise, functions return 0, or -errno or NULL after a line on stderr.
  */
 #ifndef FUSEFS_TAR_H
 #define FUSEFS_TAR_H

@@ -415,14 +415,31 @@ static const char *inode_key(const struct stat *st, char key[KEY_SIZE])
 	return key;
 }
 
+/* The Raft log has no times for directories and databases, so the copy has lost some. The data directory has them, and a look
+ * there waits for nothing. */
+static void take_time_from_node(const struct backup *b, struct fsd_entry *e)
+{
+	char path[2 * PATH_MAX];
+	struct stat st;
+
+	if (!S_ISDIR(e->st.st_mode) && !(e->read && fsd_file_is_database(e->fd)))
+		return;
+	snprintf(path, sizeof(path), "%s/%s", b->data, e->path);
+	if (!lstat(path, &st) && st.st_mode == e->st.st_mode)
+		e->st.st_mtim = st.st_mtim;
+}
+
 /* Begins a member. */
 static int add(struct backup *b, const struct fsd_entry *e)
 {
+	struct fsd_entry member = *e;
 	char key[KEY_SIZE];
 
+	if (b->is_via_copy)
+		take_time_from_node(b, &member);
 	json_object_del(b->owed, e->path);
 	json_object_del(b->owed, inode_key(&e->st, key));
-	return fsd_tar_add(b->tar, e);
+	return fsd_tar_add(b->tar, &member);
 }
 
 static int put_database(struct backup *b, struct backup_database *d)

@@ -122,7 +122,8 @@ static const char *enter(struct copy *c, const struct fsd_entry *e)
 		return "another file system is mounted in its place in the mount";
 	if (!c->own_data && fsd_is_data_directory(fd))
 		return "its copy would be written into a node's data directory";
-	fsd_sink_xattrs(&(struct fsd_sink){.dir_fd = fd, .name = "."}, e);
+	fsd_sink_xattrs(&(struct fsd_sink){.dir_fd = fd, .name = ".", .overwrites = !c->own_data},
+			e);
 	assert(e->depth + 1 < sizeof(c->to_fds) / sizeof(c->to_fds[0]));
 	c->to_fds[e->depth + 1] = TAKE_FD(fd);
 	return NULL;
@@ -139,17 +140,28 @@ static void leave(void *copy, const struct fsd_entry *e)
 {
 	struct copy *c = copy;
 	AUTO_CLOSE const int fd = TAKE_FD(c->to_fds[e->depth + 1]);
+	int rv;
 
 	assert(fd >= 0); /* the walk enters exactly the directories that enter() has opened */
+	/* An export updates an earlier copy. An import gives no directory of the mount to another owner. */
+	rv = c->own_data
+		     ? fsd_sink_time(&(struct fsd_sink){.dir_fd = fd, .name = "."}, e->st.st_mtim)
+		     : fsd_sink_metadata(fd, &e->st);
+	if (rv)
+		leave_out(c, e->path, "its owner, mode or time cannot be set: %s", strerror(-rv));
 	sync_directory(c, fd, e->path);
 }
 
 static int copy_link(struct copy *c, struct fsd_entry *e)
 {
 	int rv = fsd_entry_open(e);
+	struct stat there;
 
 	if (rv == -ESTALE)
 		return rv;
+	c->place.overwrites = !c->own_data &&
+			      !fstatat(c->place.dir_fd, e->name, &there, AT_SYMLINK_NOFOLLOW) &&
+			      S_ISLNK(there.st_mode);
 	if (!rv)
 		rv = fsd_sink_store(&c->place, e);
 	if (rv)
@@ -331,8 +343,9 @@ static int write_copy(struct copy *c, struct fsd_entry *e, bool is_database,
 	if (!rv && !is_database &&
 	    fsd_file_is_database(fd)) /* it was read without SQLite's locks */
 		rv = -ESTALE;
-	if (!rv && (fchown(fd, e->st.st_uid, e->st.st_gid) || fchmod(fd, e->st.st_mode & 0777) ||
-		    fstat(fd, &copied)))
+	if (!rv)
+		rv = fsd_sink_metadata(fd, &e->st);
+	if (!rv && fstat(fd, &copied))
 		rv = -errno;
 	rv = rlog_draft_finish(dir_fd, DRAFT, e->name, fd, rv);
 	if (!rv) {
@@ -488,6 +501,7 @@ static void check_copy(struct copy *c, const char *path, struct wrep_image *imag
 static void import_image(struct copy *c, const struct fsd_entry *e, struct wrep_image *image)
 {
 	struct image_reader reader = {.image = image};
+	struct fsd_entry opened = {.path = e->path, .read = read_image, .source = &reader};
 	struct stat there;
 	int rv;
 
@@ -501,9 +515,12 @@ static void import_image(struct copy *c, const struct fsd_entry *e, struct wrep_
 				  rv ? ": " : "", rv ? strerror(-rv) : "");
 		return;
 	}
-	rv = fsd_sink_store(&c->place, &(struct fsd_entry){.st = e->st,
-							   .read = read_image,
-							   .source = &reader});
+	rv = wrep_image_stat(image, &opened.st);
+	if (!rv)
+		rv = fsd_sink_store(&c->place, &opened);
+	if (!rv &&
+	    wrep_image_is_database(image)) /* each node has given it the time of the commit */
+		rv = fsd_sink_time(&c->place, opened.st.st_mtim);
 	if (rv == -EIO && wrep_image_is_cut(image))
 		leave_out(c, e->path,
 			  "it is damaged, its end is missing: restore it from a backup, "

@@ -38,6 +38,7 @@ struct member {
 	char *path;
 	mode_t type;
 	uint64_t bytes;
+	struct timespec mtime;
 	bool is_database, lacks_target;
 	bool is_torn; /* a database whose size does not fit its header */
 	bool is_done; /* by the interrupted restore */
@@ -142,6 +143,7 @@ static int note_member(void *restore, struct fsd_entry *e)
 		.path = path,
 		.type = e->st.st_mode & S_IFMT,
 		.bytes = S_ISREG(e->st.st_mode) ? (uint64_t)e->st.st_size : 0,
+		.mtime = e->st.st_mtim,
 		.is_database = fsd_bytes_are_database(bytes, got),
 		.is_torn = fsd_bytes_are_database(bytes, got) &&
 			   !wrep_is_whole_database(bytes, (size_t)got, (uint64_t)e->st.st_size),
@@ -555,6 +557,27 @@ static int store_member(void *restore, struct fsd_entry *e)
 	return 0;
 }
 
+/* Each entry has changed the time of its directory, and each node has given a database the time of the commit. With --only, a
+ * directory is not as it was, and keeps its time. 0, or -errno after a line. */
+static int set_times(const struct restore *r)
+{
+	for (size_t i = r->count; i-- > 0;) {
+		const struct member *m = &r->members[i];
+		const bool is_due = S_ISDIR(m->type) ? !r->only : m->is_database && !m->is_torn;
+		struct fsd_sink to;
+		AUTO_CLOSE const int dir_fd =
+			is_due ? fsd_sink_find(&to, r->mount_fd, m->path, false) : -1;
+		const int rv = dir_fd < 0 ? dir_fd : fsd_sink_time(&to, m->mtime);
+
+		if (is_due && rv && !fsd_has_vanished(-rv)) {
+			fsd_complain("cannot set the time of %s: %s", m->path,
+				     fsd_sink_why_not(rv, false));
+			return rv;
+		}
+	}
+	return 0;
+}
+
 /* ---- --check ------------------------------------------------------------------------------------- */
 
 /* SQLite checks a database of a tree in place, and one of a tar file in the temporary directory r->mount_fd. */
@@ -643,7 +666,7 @@ static int restore_source(struct restore *r)
 	if (rv || judge(r) || (is_marked && begin_marked(r)))
 		return FSD_EXIT_FAILED;
 	fsd_client_node(r->mount.source, r->node);
-	if (read_source(r, "restoring", store_member)) {
+	if (read_source(r, "restoring", store_member) || set_times(r)) {
 		fsd_complain(
 			"the files restored so far stay: remove the cause, and repeat the command%s",
 			is_marked ? "" : " with --force");

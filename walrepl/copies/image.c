@@ -189,6 +189,11 @@ int wrep_image_read(struct wrep_image *image, void *buf, size_t len, uint64_t of
 	return got < 0 ? (int)got : (size_t)got == len ? 0 : -EIO;
 }
 
+int wrep_image_stat(const struct wrep_image *image, struct stat *st)
+{
+	return fstat(image->fd, st) ? -errno : 0;
+}
+
 bool wrep_image_is_cut(struct wrep_image *image)
 {
 	uint8_t header[WREP_DB_HEADER_BYTES];

@@ -8,6 +8,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/stat.h>
 #include <sys/types.h>
 
 /* ---- in: what a file outside of the mount holds ------------------------------------------------- */
@@ -23,6 +24,8 @@ int wrep_image_open(struct wrep_image **out, int dir_fd, const char *name, int t
 		    pid_t *user);
 bool wrep_image_is_database(const struct wrep_image *image);
 uint64_t wrep_image_size(const struct wrep_image *image);
+/* The attributes of the file that was opened. 0 or -errno. */
+int wrep_image_stat(const struct wrep_image *image, struct stat *st);
 /* Is it a database that lacks pages at its end? */
 bool wrep_image_is_cut(struct wrep_image *image);
 /* All `len` bytes, which must be there: 0 or -errno. */
