@@ -4,6 +4,7 @@ fusefs_sources = files(
   'backup/archive.c',
   'backup/archiver.c',
   'backup/destination.c',
+  'backup/inventory.c',
   'backup/moment.c',
   'backup/output.c',
   'backup/pax.c',

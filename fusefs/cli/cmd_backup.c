@@ -1,11 +1,11 @@
 /* dqlitefs backup MOUNTPOINT FILE [DATABASE...]: all databases as of one moment and the other files, or the named databases.
  *
  * The daemon pauses the writers of all databases for some milliseconds (wrep_quiesce()). Meanwhile this command begins a read
- * transaction in each, which shows the state as of one Raft log entry while applications continue. The other files follow as
- * they are by then. So a file that a row names is in the backup, unless it was removed since.
+ * transaction in each, which shows the state as of one Raft log entry while applications continue. The other files follow, and
+ * each that existed then has to be unchanged (inventory.h). So a file that a row names is in the backup.
  *
  * All of that goes by names, so programs can disturb it: another node renames a database that is being read, a transaction
- * does not end, a file moves to where the walk has been. The backup then starts over by another way, which depends on no
+ * does not end, a file changes before the walk reads it. The backup then starts over by another way, which depends on no
  * name and no lock: it takes a base as the archive does, applies the Raft log to it in a temporary directory, and packs that.
  */
 #include <assert.h>
@@ -26,6 +26,7 @@
 #include <unistd.h>
 #include "backup/archiver.h"
 #include "backup/destination.h"
+#include "backup/inventory.h"
 #include "backup/moment.h"
 #include "backup/output.h"
 #include "backup/tar.h"
@@ -72,18 +73,14 @@ struct backup {
 	size_t count;
 	json_t *directories; /* those that are written: a set of paths */
 	json_t *owed; /* what was there at the start and is not written yet: a set of paths and inode_key()s */
-	int result;    /* for which a walk was stopped */
-	json_t *local; /* the patterns of local files */
+	json_t *inventory; /* the files of the moment that are not written yet */
+	int result;	   /* for which a walk was stopped */
+	json_t *local;	   /* the patterns of local files */
 	uint64_t index, rate, begun_ms;
 	uint64_t file_bytes, database_bytes; /* at the start */
 	size_t databases_written, files;
 	struct fsd_progress progress;
 };
-
-/* Opens the wanted databases, and begins a read transaction in each, all as of b->index. `listed`: the databases in the node's
- * status. 0, DISTURBED, or -errno after a line. Close them in every case. */
-
-/* The open database of that name, or NULL. */
 
 /* ---- the databases as of one moment ------------------------------------------------------------- */
 
@@ -377,6 +374,54 @@ static int begin_reading(struct backup *b, const json_t *listed)
 	return disturbed(b, "databases were being created all the time");
 }
 
+/* ---- files that change --------------------------------------------------------------------------- */
+
+/* The base, and the files that are made of it. */
+static uint64_t room_for_copy(const struct backup *b)
+{
+	return 2 * (b->file_bytes + b->database_bytes) + SPARE_BYTES;
+}
+
+static bool lacks_room_for_copy(const struct backup *b)
+{
+	struct statvfs fs;
+
+	return !statvfs(fsd_temporary_directory(), &fs) &&
+	       (uint64_t)fs.f_bavail * fs.f_frsize < room_for_copy(b);
+}
+
+static bool can_start_over(const struct backup *b)
+{
+	return fsd_output_can_rewind(&b->output) && !lacks_room_for_copy(b);
+}
+
+/* A file of the inventory is not in the backup as it was. Returns DISTURBED, or 0 after a warning. */
+static int lose_file(struct backup *b, const char *path, const char *how)
+{
+	if (can_start_over(b))
+		return disturbed(b, "%s was %s", path, how);
+	fsd_complain("%s was %s meanwhile, so the backup may not have it as its databases expect: "
+		     "--via-copy prevents that",
+		     path, how);
+	return 0;
+}
+
+/* After a file or a link is written. 0 or DISTURBED. */
+static int check_unchanged(struct backup *b, const struct fsd_entry *e)
+{
+	struct stat now;
+	const bool is_torn = e->read && e->st.st_size &&
+			     (fstat(e->fd, &now) || now.st_size != e->st.st_size ||
+			      memcmp(&now.st_mtim, &e->st.st_mtim, sizeof(now.st_mtim)) != 0);
+	const bool is_same = !is_torn && fsd_inventory_matches(b->inventory, e->path, &e->st);
+
+	if (!json_object_del(b->inventory, e->path))
+		return is_same ? 0 : lose_file(b, e->path, "changed or replaced");
+	if (is_torn) /* it is newer than the databases */
+		fsd_complain("%s changed while it was read", e->path);
+	return 0;
+}
+
 /* ---- what is written ------------------------------------------------------------------------------ */
 
 /* Is a database that was asked for in the directory `path`? */
@@ -488,7 +533,6 @@ static int put_databases(struct backup *b)
 static int put_content(struct backup *b, struct fsd_entry *e)
 {
 	static const char zeros[1 << 16];
-	struct stat now;
 	int rv = 0;
 
 	for (off_t left = e->st.st_size, len; left && !rv; left -= len) {
@@ -508,10 +552,6 @@ static int put_content(struct backup *b, struct fsd_entry *e)
 		len = len < left ? len : left;
 		rv = put(b, bytes, (size_t)len);
 	}
-	if (!rv && e->st.st_size &&
-	    (fstat(e->fd, &now) || now.st_size != e->st.st_size ||
-	     memcmp(&now.st_mtim, &e->st.st_mtim, sizeof(now.st_mtim)) != 0))
-		fsd_complain("%s changed while it was read", e->path);
 	return rv;
 }
 
@@ -552,7 +592,9 @@ static int put_file(struct backup *b, struct fsd_entry *e)
 		return 0;
 	b->files++;
 	rv = add(b, e);
-	return stop_unless_ok(b, rv || !e->read ? rv : put_content(b, e));
+	if (!rv && e->read)
+		rv = put_content(b, e);
+	return stop_unless_ok(b, rv ? rv : check_unchanged(b, e));
 }
 
 /* Databases, side files and local files are not among the other files. A replicated file can have the name of a local one. */
@@ -633,20 +675,6 @@ static int finish_tar(struct backup *b, time_t taken)
 
 /* ---- the first way: through the mount ------------------------------------------------------------- */
 
-/* The base, and the files that are made of it. */
-static uint64_t room_for_copy(const struct backup *b)
-{
-	return 2 * (b->file_bytes + b->database_bytes) + SPARE_BYTES;
-}
-
-static bool lacks_room_for_copy(const struct backup *b)
-{
-	struct statvfs fs;
-
-	return !statvfs(fsd_temporary_directory(), &fs) &&
-	       (uint64_t)fs.f_bavail * fs.f_frsize < room_for_copy(b);
-}
-
 static int note_owed(void *backup, struct fsd_entry *e)
 {
 	struct backup *b = backup;
@@ -655,6 +683,47 @@ static int note_owed(void *backup, struct fsd_entry *e)
 	if (S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode) || S_ISDIR(e->st.st_mode)) {
 		json_object_set_new_nocheck(b->owed, e->path, json_true());
 		json_object_set_new_nocheck(b->owed, inode_key(&e->st, key), json_true());
+	}
+	if (S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode))
+		return fsd_inventory_add(b->inventory, e->path, &e->st);
+	return 0;
+}
+
+/* Right after the moment. `walked`: the Raft log index before note_owed(). 0 or DISTURBED. */
+static int complete_inventory(struct backup *b, uint64_t walked)
+{
+	const int rv = fsd_inventory_complete(b->inventory, b->data, b->root_fd, walked, b->index);
+	const char *path;
+	json_t *stamp;
+	void *next;
+
+	if (rv == -ENOENT && can_start_over(b))
+		return disturbed(b, "the Raft log was compacted while the files were listed");
+	if (rv)
+		fsd_complain(
+			"cannot read the Raft log (%s), so the backup may lack a file that was "
+			"created at its start and removed since: repeat it with --via-copy",
+			rv == -ENOENT ? "it was compacted" : strerror(-rv));
+	json_object_foreach_safe(b->inventory, next, path, stamp)
+	{
+		const char *slash = strrchr(path, '/');
+
+		if (is_left_out(b, path, slash ? slash + 1 : path))
+			json_object_del(b->inventory, path);
+	}
+	return 0;
+}
+
+/* When all is written. 0 or DISTURBED. */
+static int find_removed(struct backup *b)
+{
+	const char *path;
+	json_t *stamp;
+
+	json_object_foreach(b->inventory, path, stamp)
+	{
+		if (lose_file(b, path, "removed or renamed"))
+			return DISTURBED;
 	}
 	return 0;
 }
@@ -670,7 +739,7 @@ static int find_missed(void *backup, struct fsd_entry *e)
 	     !json_object_get(b->owed, inode_key(&e->st, key))) ||
 	    is_left_out(b, e->path, e->name))
 		return 0;
-	if (fsd_output_can_rewind(&b->output) && !lacks_room_for_copy(b))
+	if (can_start_over(b))
 		return stop_unless_ok(b, disturbed(b, "%s was moved or replaced", e->path));
 	fsd_complain("%s was moved or replaced meanwhile, and is not in the backup: --via-copy "
 		     "prevents that",
@@ -678,7 +747,7 @@ static int find_missed(void *backup, struct fsd_entry *e)
 	return 0;
 }
 
-static int read_through_mount(struct backup *b, const json_t *listed)
+static int read_through_mount(struct backup *b, const json_t *listed, uint64_t applied)
 {
 	const bool is_all = !*b->wanted;
 	uint64_t bytes = is_all ? b->file_bytes : 0;
@@ -686,9 +755,12 @@ static int read_through_mount(struct backup *b, const json_t *listed)
 	int rv;
 
 	b->owed = json_object();
-	rv = is_all ? walk(b, note_owed, true) : 0;
+	b->inventory = json_object();
+	rv = is_all ? walk(b, note_owed, false) : 0;
 	if (!rv)
 		rv = begin_reading(b, listed);
+	if (!rv && is_all)
+		rv = complete_inventory(b, applied);
 	if (rv)
 		return rv;
 	taken = time(NULL);
@@ -703,6 +775,8 @@ static int read_through_mount(struct backup *b, const json_t *listed)
 		rv = walk(b, put_rest, false);
 	if (!rv && json_object_size(b->owed))
 		rv = walk(b, find_missed, true);
+	if (!rv)
+		rv = find_removed(b);
 	return rv ? rv : finish_tar(b, taken);
 }
 
@@ -805,8 +879,9 @@ static void clear(struct backup *b)
 	json_decref(b->local);
 	json_decref(b->directories);
 	json_decref(b->owed);
+	json_decref(b->inventory);
 	fsd_tar_free(b->tar);
-	b->local = b->directories = b->owed = NULL;
+	b->local = b->directories = b->owed = b->inventory = NULL;
 	b->tar = NULL;
 	b->databases_written = b->files = 0;
 }
@@ -856,7 +931,9 @@ static int write_all(struct backup *b)
 			fsd_client_number(item, "pages") * fsd_client_number(item, "page_size");
 	}
 	fsd_warn_without_majority(b->data);
-	rv = b->is_via_copy ? read_via_copy(b) : read_through_mount(b, listed);
+	rv = b->is_via_copy
+		     ? read_via_copy(b)
+		     : read_through_mount(b, listed, fsd_client_number(status, "applied_index"));
 	return rv == DISTURBED ? start_over(b) : rv;
 }
 

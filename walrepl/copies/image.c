@@ -25,6 +25,11 @@ struct wrep_image {
 	struct wrep_overlay *overlay; /* NULL: the file is all */
 };
 
+bool wrep_is_transient_file(const char *path)
+{
+	return wrep_names_is_side(path);
+}
+
 bool wrep_is_side_file(const char *name, size_t *length)
 {
 	static const enum wrep_kind kinds[] = {WREP_WAL, WREP_SHM, WREP_JOURNAL};

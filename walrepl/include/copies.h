@@ -38,6 +38,8 @@ bool wrep_is_whole_database(const void *head, size_t len, uint64_t size);
 
 /* Is this the name of a side file of a database? Then `*length` is that of the database's name. */
 bool wrep_is_side_file(const char *name, size_t *length);
+/* Is it that, a super-journal, or rsync's draft of a side file? */
+bool wrep_is_transient_file(const char *path);
 
 /* ---- out, and checks ---------------------------------------------------------------------------- */
 
