@@ -72,7 +72,8 @@ struct backup {
 	struct backup_database *databases; /* by name */
 	size_t count;
 	json_t *directories; /* those that are written: a set of paths */
-	json_t *owed; /* what was there at the start and is not written yet: a set of paths and inode_key()s */
+	/* What was there at the start and is not written yet: paths and inode_key()s. The key of a directory has its time. */
+	json_t *owed;
 	json_t *inventory; /* the files of the moment that are not written yet */
 	int result;	   /* for which a walk was stopped */
 	json_t *local;	   /* the patterns of local files */
@@ -474,6 +475,17 @@ static void take_time_from_node(const struct backup *b, struct fsd_entry *e)
 		e->st.st_mtim = st.st_mtim;
 }
 
+/* This command changes the time of a directory itself, when it opens a database in WAL mode. */
+static void take_time_from_start(const struct backup *b, struct fsd_entry *e)
+{
+	char key[KEY_SIZE];
+	json_int_t seconds, nanoseconds;
+
+	if (!json_unpack(json_object_get(b->owed, inode_key(&e->st, key)), "[II]", &seconds,
+			 &nanoseconds))
+		e->st.st_mtim = (struct timespec){(time_t)seconds, (long)nanoseconds};
+}
+
 /* Begins a member. */
 static int add(struct backup *b, const struct fsd_entry *e)
 {
@@ -482,6 +494,8 @@ static int add(struct backup *b, const struct fsd_entry *e)
 
 	if (b->is_via_copy)
 		take_time_from_node(b, &member);
+	else if (S_ISDIR(e->st.st_mode))
+		take_time_from_start(b, &member);
 	json_object_del(b->owed, e->path);
 	json_object_del(b->owed, inode_key(&e->st, key));
 	return fsd_tar_add(b->tar, &member);
@@ -681,8 +695,13 @@ static int note_owed(void *backup, struct fsd_entry *e)
 	char key[KEY_SIZE];
 
 	if (S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode) || S_ISDIR(e->st.st_mode)) {
+		json_t *mtime = S_ISDIR(e->st.st_mode)
+					? json_pack("[II]", (json_int_t)e->st.st_mtim.tv_sec,
+						    (json_int_t)e->st.st_mtim.tv_nsec)
+					: json_true();
+
 		json_object_set_new_nocheck(b->owed, e->path, json_true());
-		json_object_set_new_nocheck(b->owed, inode_key(&e->st, key), json_true());
+		json_object_set_new_nocheck(b->owed, inode_key(&e->st, key), mtime);
 	}
 	if (S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode))
 		return fsd_inventory_add(b->inventory, e->path, &e->st);
