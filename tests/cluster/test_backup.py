@@ -1,5 +1,7 @@
 """`dqlitefs backup` and `dqlitefs restore`."""
 
+import io
+import json
 import os
 import shutil
 import subprocess
@@ -144,7 +146,12 @@ def test_link_in_the_place_of_a_directory_leads_nowhere(shared_cluster, workspac
         for member in old:
             if member.name == "led":
                 member.type, member.linkname = tarfile.SYMTYPE, str(outside)
-            new.addfile(member, old.extractfile(member) if member.isreg() else None)
+            content = old.extractfile(member).read() if member.isreg() else b""
+            if member.name == ".dqlitefs-backup.json":  # as an older one, whose list does not cover links
+                listed = json.loads(content)
+                del listed["metadata_sum"], listed["list_sha256"]
+                content = json.dumps(listed).encode().ljust(member.size)
+            new.addfile(member, io.BytesIO(content))
     ok("rm", "-r", place)
     result = restore(leader, turned, "--force")
     assert result.code == 1 and "symbolic link" in result.err, result

@@ -1,0 +1,107 @@
+"""A backup holds the files that its rows name, as they were; or it names those that it does not."""
+
+import os
+import signal
+import subprocess
+import tarfile
+
+import pytest
+from conftest import preloaded
+from harness import PROGRAM, sql, sql_file
+
+
+def remove(path):
+    path.unlink()
+
+
+def replace(path):
+    """With the same size and time."""
+    draft = path.with_name("draft")
+    draft.write_text("new")
+    os.utime(draft, ns=(0, path.stat().st_mtime_ns))
+    draft.rename(path)
+
+
+def overwrite(path):
+    path.write_text("new")
+
+
+class Backup:
+    """Stops itself before it asks for the pause, and again when the writers have resumed."""
+
+    def __init__(self, workspace, node, library):
+        self.file = workspace.base / "backup.tar"
+        env = {**os.environ, "LD_PRELOAD": str(library)}
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+        self.process = subprocess.Popen([PROGRAM, "backup", node.mnt, self.file], env=env, text=True, **pipes)
+        workspace.children.append(self.process)
+        self.wait_stopped()
+
+    def wait_stopped(self):
+        assert os.WIFSTOPPED(os.waitpid(self.process.pid, os.WUNTRACED)[1])
+
+    def capture(self):
+        self.process.send_signal(signal.SIGCONT)
+        self.wait_stopped()
+
+    def finish(self):
+        self.process.send_signal(signal.SIGCONT)
+        printed = self.process.communicate(timeout=60)[0]
+        assert self.process.returncode == 0, printed
+        with tarfile.open(self.file) as tar:
+            tar.extractall(self.file.with_name("out"))
+        return printed, self.file.with_name("out")
+
+
+@pytest.fixture(scope="module")
+def stops(tmp_path_factory):
+    return preloaded(tmp_path_factory, "stops_around_pause")
+
+
+@pytest.mark.parametrize("change", [remove, replace, overwrite])
+@pytest.mark.parametrize("is_late", [False, True], ids=["old", "created_after_the_listing"])
+def test_file_that_changes_after_the_capture_starts_the_backup_over(workspace, node, stops, change, is_late):
+    photo = node.path("photo")
+    sql(node, "a.db", "PRAGMA journal_mode=wal; CREATE TABLE t(content)")
+    if not is_late:
+        photo.write_text("old")
+    backup = Backup(workspace, node, stops)
+    if is_late:
+        photo.write_text("old")
+    sql(node, "a.db", "INSERT INTO t VALUES('old')")
+    backup.capture()
+    sql(node, "a.db", "DELETE FROM t" if change is remove else "UPDATE t SET content = 'new'", busy_ms=20000)
+    change(photo)
+    printed, out = backup.finish()
+    assert [path.read_text() for path in out.glob("photo")] == sql_file(out / "a.db", "SELECT * FROM t").split()
+    assert "via a temporary copy, because photo was" in printed
+
+
+def test_new_and_local_files_do_not_start_the_backup_over(workspace, node, stops):
+    sql(node, "a.db", "PRAGMA journal_mode=wal; CREATE TABLE t(x)")
+    node.path("app.pid").write_text("local")
+    backup = Backup(workspace, node, stops)
+    for name in ("draft", "brief"):
+        node.path(name).write_text("late")
+    node.path("draft").rename(node.path("late"))
+    node.path("brief").unlink()
+    backup.capture()
+    node.path("app.pid").unlink()
+    node.path("new").write_text("new")
+    printed, out = backup.finish()
+    assert len(printed.splitlines()) == 1 and (out / "late").read_text() == "late", printed
+
+
+def test_stream_that_cannot_start_over_names_each_file(workspace, node):
+    sql(node, "a.db", "CREATE TABLE t(x)")
+    node.path("large").write_bytes(os.urandom(34 << 20))
+    changes = (overwrite, remove, replace)
+    for change in changes:
+        node.path(change.__name__).write_text("old")
+    process = subprocess.Popen([PROGRAM, "backup", node.mnt, "-"], stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    workspace.children.append(process)
+    assert process.stdout.read(1)  # the full pipe now holds it inside the large file
+    for change in changes:
+        change(node.path(change.__name__))
+    printed = process.communicate(timeout=60)[1].decode()
+    assert process.returncode == 0 and all(f"{change.__name__} was" in printed for change in changes), printed
