@@ -289,13 +289,23 @@ static void end_unkept(struct fsd *fs, fuse_req_t req, fuse_ino_t directory)
 		fsd_pend_unref(pend);
 }
 
+static void read_after_transfer(fuse_req_t req, struct fsd_handle *handle, size_t size, off_t off);
+
+/* A snapshot transfer hides the files that nobody has open. It does not end during wrep_paths_hold(), so this is asked after
+ * the names were read. */
+static bool hides_names(struct fsd *fs)
+{
+	return !wrep_knows_names(fs->wrep) && wrep_in_transfer(fs->wrep);
+}
+
 /* `look`: taken before the names are read, if that is from their beginning. */
-static void read_names(fuse_req_t req, const struct fsd_handle *handle, size_t size, off_t off,
+static void read_names(fuse_req_t req, struct fsd_handle *handle, size_t size, off_t off,
 		       const struct fsd_look *look)
 {
-	bool suits = look->is_watched;
+	bool suits = look->is_watched, is_partial;
 	struct fsd *fs = fsd_of(req);
 	const struct fsd_listing *listing = handle->listing;
+	const bool fills = !off || (listing->generation && !listing->count);
 	struct stat st = {0};
 	size_t used = 0, i;
 	char *buf;
@@ -307,7 +317,9 @@ static void read_names(fuse_req_t req, const struct fsd_handle *handle, size_t s
 	buf = malloc(size);
 	if (!buf)
 		rv = -ENOMEM;
-	else if (!off || (listing->generation && !listing->count))
+	else if (handle->inode && wrep_dir_check(handle->inode->dir) == -ESTALE)
+		rv = -ESTALE; /* a snapshot transfer has taken it away, which need not mean it is empty */
+	else if (fills)
 		rv = listing_fill(fs, handle);
 	for (i = position_of(listing, (uint64_t)off); !rv && i < listing->count; i++) {
 		const char *name = listing->names[i];
@@ -321,10 +333,15 @@ static void read_names(fuse_req_t req, const struct fsd_handle *handle, size_t s
 			break;
 		used += need;
 	}
+	is_partial = hides_names(fs);
 	wrep_paths_let_go(fs->wrep);
-	if (used && (!off || listing->generation))
+	if (is_partial && fills)
+		listing_clear(handle->listing);
+	if (!is_partial && used && (!off || listing->generation))
 		fsd_kept_listed(look, listing->generation, suits && i == listing->count);
-	if (rv)
+	if (is_partial)
+		read_after_transfer(req, handle, size, off);
+	else if (rv)
 		fuse_reply_err(req, -rv);
 	else if (!used && listing->generation &&
 		 !fsd_kept_listing_may_end(number_of(handle), listing->generation))
@@ -335,9 +352,9 @@ static void read_names(fuse_req_t req, const struct fsd_handle *handle, size_t s
 	fsd_leave(fs);
 }
 
-static void reply_first_read(struct fsd_pend *pend, int result)
+static void reply_read(struct fsd_pend *pend, int result)
 {
-	read_names(pend->req, pend->handle, pend->size, 0,
+	read_names(pend->req, pend->handle, pend->size, pend->off,
 		   &(struct fsd_look){.number = number_of(pend->handle)});
 }
 
@@ -345,7 +362,7 @@ static void read_fresh(fuse_req_t req, struct fsd_handle *handle, size_t size)
 {
 	static const struct fsd_request_kind kind = {.enters = FSD_ENTERS_ITSELF,
 						     .start = fsd_fresh_start,
-						     .reply = reply_first_read};
+						     .reply = reply_read};
 
 	fsd_fresh_names(req, &kind, &(struct fsd_pend){.handle = handle, .size = size});
 }
@@ -362,8 +379,20 @@ static void reply_after_transfer(struct fsd_pend *pend, int result)
 	fsd_catch_up_report(pend, NULL, result);
 	if (result)
 		fuse_reply_err(pend->req, -result);
+	else if (pend->off)
+		reply_read(pend, 0);
 	else
 		read_fresh(pend->req, pend->handle, pend->size);
+}
+
+static void read_after_transfer(fuse_req_t req, struct fsd_handle *handle, size_t size, off_t off)
+{
+	static const struct fsd_request_kind kind = {.enters = FSD_ENTERS_TO_READ,
+						     .start = start_after_transfer,
+						     .reply = reply_after_transfer};
+
+	fsd_request_begin(req, &kind,
+			  &(struct fsd_pend){.handle = handle, .size = size, .off = off});
 }
 
 /* The first read catches up, and not the open: SQLite opens the directory in every commit with journal_mode=DELETE. During
@@ -371,9 +400,6 @@ static void reply_after_transfer(struct fsd_pend *pend, int result)
 void fsd_op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 		    struct fuse_file_info *fi)
 {
-	static const struct fsd_request_kind waits = {.enters = FSD_ENTERS_TO_READ,
-						      .start = start_after_transfer,
-						      .reply = reply_after_transfer};
 	struct fsd *fs = fsd_of(req);
 	struct fsd_handle *handle = fsd_handle_of(fs, fi);
 	struct fsd_look look = {.number = ino};
@@ -389,7 +415,7 @@ void fsd_op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 	look = fsd_kept_look(fs, ino);
 	fsd_leave(fs);
 	if (has_to_wait)
-		fsd_request_begin(req, &waits, &(struct fsd_pend){.handle = handle, .size = size});
+		read_after_transfer(req, handle, size, 0);
 	else if (look.is_watched)
 		read_names(req, handle, size, 0, &look);
 	else

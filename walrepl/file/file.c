@@ -42,13 +42,16 @@ int wrep_lookup(struct wrep *w, const char *name, struct wrep_file **out)
 {
 	struct wrep_db *db;
 	const enum wrep_kind kind = wrep_name_resolve(w, name, &db);
-	const bool may_come = !db && kind != WREP_SUPER; /* with an entry that is not applied yet */
+	/* With an entry that is not applied yet. Or a snapshot transfer has taken the file, and is about to hide its name. */
+	const bool may_come = db ? kind == WREP_DB : kind != WREP_SUPER;
 	int rc;
 
 	*out = db && kind != WREP_SUPER ? seen(db, kind) : NULL;
-	if (*out)
-		rc = 0;
-	else if (db && kind == WREP_DB)
+	if (*out) {
+		wrep_db_unref(db);
+		return 0;
+	}
+	if (db && kind == WREP_DB)
 		rc = is_replaced(db, name) ? wrep_lookup(w, name, out) : -ENOENT;
 	else
 		rc = wrep_local_lookup(w, name, kind, out);

@@ -1264,7 +1264,10 @@ static void run(struct wrep *w, struct wrep_work *work)
 			  (unsigned long long)atomic_load(&w->transfer.fetched_bytes),
 			  (double)(wrep_now_ms() - begun_ms) / 1000);
 	atomic_fetch_add(&w->transfer.fetches, !rc);
+	/* A listing or lookup that has missed a hidden name must still find the transfer going on. */
+	pthread_rwlock_wrlock(&w->paths);
 	wrep_phase_fetched(w, !rc);
+	pthread_rwlock_unlock(&w->paths);
 	if (!rc)
 		rlog_resume(w->log);
 }
