@@ -71,6 +71,7 @@ walrepl_sources = files(
   'db/extra.c',
   'db/files.c',
   'db/local.c',
+  'db/local_label.c',
   'db/local_lock.c',
   'db/long_wal.c',
   'db/naming.c',

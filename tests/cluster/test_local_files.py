@@ -220,6 +220,20 @@ def test_replayed_rmdir_removes_the_local_files_of_a_directory_that_stays_gone(w
     assert names(node) == ["y", "z"] and names(node, "z") == []
 
 
+def test_replayed_rmdir_removes_its_own_local_files_although_the_directory_is_made_again(workspace):
+    node = Node(workspace, "n1").start()
+    until("the node leads", lambda: node.status()["role"] == "leader")
+    python(node, "import os; os.mkdir('z'); open('z/a.pid', 'w').write('left')")
+    tree, aside = node.data / ".dqlitefs/local/z", node.dir / "aside"
+    tree.rename(aside)
+    python(node, "import os; os.rmdir('z'); os.mkdir('z')")
+    node.kill9()
+    aside.rename(tree)  # as if the crash had come before their removal
+    node.start()
+    until("the node serves", lambda: node.status()["state"] == "serving")
+    assert names(node, "z") == []
+
+
 @pytest.mark.parametrize("name", ["old.pid", "x" * 251 + ".pid"], ids=["short", "longest"])
 def test_local_file_gives_way_to_a_directory_any_number_of_times(workspace, name):
     cluster = Cluster(workspace, 2).start()

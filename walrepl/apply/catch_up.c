@@ -17,6 +17,7 @@
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/local_label.h"
 #include "db/naming.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
@@ -202,6 +203,8 @@ static void serve(struct wrep *w)
 	w->standing.begins_to_serve = !wrep_is_ready(w);
 	was_welcome = wrep_delegating(w) && wrep_delegations_standing(w) == WREP_WRITERS_WELCOME;
 	serves = wrep_phase_serve(w);
+	if (serves && w->standing.begins_to_serve)
+		wrep_label_all(w);
 	if (serves)
 		wrep_delegations_review(w);
 	/* A snapshot transfer keeps writers out. If it fell between two reviews, none has seen a change. */

@@ -13,6 +13,7 @@
 #include "db/directory.h"
 
 #include <assert.h>
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -26,6 +27,7 @@
 #include "base/wrep.h"
 #include "db/inside.h"
 #include "db/local.h"
+#include "db/local_label.h"
 #include "db/state_files.h"
 #include "durable.h"
 #include "guarded.h"
@@ -525,11 +527,6 @@ static void drop_data(void *arg, struct wrep_tree_node *n)
 		wrep_dir_unref(n->data);
 }
 
-static int by_path_from_the_end(const void *a, const void *b)
-{
-	return strcmp((*(struct wrep_dir *const *)b)->path, (*(struct wrep_dir *const *)a)->path);
-}
-
 void wrep_dirs_leave_state(struct wrep *w)
 {
 	wrep_tree_each(w->state->names, drop_data, NULL);
@@ -585,12 +582,70 @@ void wrep_dirs_retire(struct wrep *w, const struct wrep_manifest *m,
 	}
 	pthread_mutex_unlock(&w->lock);
 	pthread_rwlock_unlock(&w->paths);
-	/* Their local files are put aside under their IDs, unless the replica is closed. */
-	qsort(going, count, sizeof *going, by_path_from_the_end);
-	for (size_t i = 0; i < count && w->locals; i++) {
-		wrep_locals_keep(w, going[i]->id, going[i]->path);
+	for (size_t i = 0; i < count && w->locals; i++)
 		has_gone(w, going[i]->path);
+}
+
+/* The ID of the directory that has this path, or had it before it was retired; or 0. */
+static uint64_t id_at(struct wrep *w, const char *path)
+{
+	LOCK_SCOPE(w->lock);
+	const struct wrep_dir *shown = find_shown(w, path, strlen(path));
+
+	if (shown)
+		return shown->id;
+	for (const struct wrep_dir *d = w->tables->retired_dirs; d; d = d->next)
+		if (!strcmp(d->path, path))
+			return d->id;
+	return 0;
+}
+
+static int keep_trees_in(struct wrep *w, const struct wrep_manifest *m, char *path);
+
+/* `m` NULL: a tree above it goes, so it cannot stay. `path` has room for WREP_PATH_MAX bytes and a NUL. */
+static int keep_tree(struct wrep *w, const struct wrep_manifest *m, char *path)
+{
+	const struct wrep_manifest_dir *md = m ? wrep_manifest_find_dir(m, path) : NULL;
+	uint64_t id;
+	bool goes;
+	int rc = wrep_label_read(w, path, &id);
+
+	if (rc)
+		return rc;
+	if (!id)
+		id = id_at(w, path);
+	goes = id && (!md || md->id != id);
+	/* Another tree may return to the place of one whose directory is unknown. */
+	rc = keep_trees_in(w, goes || !id ? NULL : m, path);
+	return rc || !goes ? rc : wrep_locals_keep(w, id, path);
+}
+
+static int keep_trees_in(struct wrep *w, const struct wrep_manifest *m, char *path)
+{
+	AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(wrep_locals_fd(w), *path ? path : ".");
+	const size_t len = strlen(path);
+	const struct dirent *entry;
+	int rc = 0;
+
+	if (!dir)
+		return errno == ENOENT || errno == ENOTDIR || errno == ELOOP ? 0 : -errno;
+	while (!rc && (entry = readdir(dir))) {
+		const int added = snprintf(path + len, WREP_PATH_MAX + 1 - len, "%s%s",
+					   len ? "/" : "", entry->d_name);
+
+		if ((entry->d_type == DT_DIR || entry->d_type == DT_UNKNOWN) &&
+		    wrep_names_path_valid(path, len + (size_t)added))
+			rc = keep_tree(w, m, path);
+		path[len] = '\0';
 	}
+	return rc;
+}
+
+int wrep_dirs_keep_locals(struct wrep *w, const struct wrep_manifest *m)
+{
+	char path[WREP_PATH_MAX + 1] = "";
+
+	return keep_trees_in(w, m, path);
 }
 
 void wrep_dirs_release(struct wrep *w)
@@ -734,8 +789,10 @@ static int sync_both(struct wrep *w, const struct wrep_move *m)
 
 int wrep_dir_move_end(struct wrep *w, const struct wrep_move *m)
 {
-	int rc = sync_both(w, m);
+	int rc;
 
+	wrep_label_above(w, m->to);
+	rc = sync_both(w, m);
 	return rc ? rc : forget(w);
 }
 

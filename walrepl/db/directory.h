@@ -22,6 +22,7 @@ struct wrep_dir {
 	bool shown;		   /* w->lock: it is there */
 	bool retired;		   /* w->lock: what the log says of it comes again, after a fetch */
 	bool changed;		   /* w->lock: the directory itself is not synced */
+	bool is_labelled;	   /* w->lock: its local files are (local_label.h) */
 	struct wrep_dir *next;	   /* w->lock: in w->tables->retired_dirs */
 	struct wrep_xattr *xattrs; /* w->lock; owned */
 	struct stat last;	   /* w->lock: if it is removed; else zeros */
@@ -65,7 +66,10 @@ void wrep_dirs_leave_state(struct wrep *w);
  * `has_gone` for each, unless the replica is closed. [applier] */
 void wrep_dirs_retire(struct wrep *w, const struct wrep_manifest *m,
 		      void (*has_gone)(struct wrep *w, const char *path));
-/* Would that leave all directories that `path` is in? */
+/* Afterwards: keeps all local files under their directories' IDs, unless they lie where the manifest has the directory.
+ * 0 or -errno. [applier] */
+int wrep_dirs_keep_locals(struct wrep *w, const struct wrep_manifest *m);
+/* Would wrep_dirs_retire() leave all directories that `path` is in? */
 bool wrep_dirs_stay_above(struct wrep *w, const struct wrep_manifest *m, const char *path);
 void wrep_dirs_release(
 	struct wrep *w); /* at the end, or after a restore those that did not return */

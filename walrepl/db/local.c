@@ -33,6 +33,7 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/files.h"
+#include "db/local_label.h"
 #include "db/local_lock.h"
 #include "db/local_table.h"
 #include "db/naming.h"
@@ -884,8 +885,10 @@ int wrep_local_create(struct wrep *w, const char *name, enum wrep_local_tag tag,
 			rc = open_locked(l, f->local, as->flags, false);
 	}
 	pthread_mutex_unlock(&l->lock);
-	if (is_new)
+	if (is_new) {
+		wrep_label_above(w, name);
 		wrep_lock_file_made(w, name, as->flags & O_EXCL ? op : NULL);
+	}
 	if (rc)
 		wrep_file_unref(f);
 	else
@@ -896,14 +899,17 @@ int wrep_local_create(struct wrep *w, const char *name, enum wrep_local_tag tag,
 int wrep_local_mknod(struct wrep *w, const char *name, mode_t type, const struct wrep_new_file *as)
 {
 	struct wrep_locals *l = w->locals;
-	LOCK_SCOPE(l->lock);
-	const int rc = make_dirs(l, name);
+	int rc;
 
 	assert(S_ISSOCK(type) || S_ISFIFO(type));
+	pthread_mutex_lock(&l->lock);
+	rc = make_dirs(l, name);
 	if (!rc && (mknodat(l->fd, name, type | 0600, 0) < 0 ||
 		    fchownat(l->fd, name, as->uid, as->gid, AT_SYMLINK_NOFOLLOW) < 0 ||
 		    fchmodat(l->fd, name, as->mode & 07777, 0) < 0))
-		return -errno;
+		rc = -errno;
+	pthread_mutex_unlock(&l->lock);
+	wrep_label_above(w, name);
 	return rc;
 }
 
@@ -919,6 +925,7 @@ int wrep_local_symlink(struct wrep *w, const char *name, const char *target,
 		    fchownat(l->fd, name, as->uid, as->gid, AT_SYMLINK_NOFOLLOW) < 0))
 		rc = -errno;
 	pthread_mutex_unlock(&l->lock);
+	wrep_label_above(w, name);
 	if (!rc)
 		wrep_lock_file_made(w, name, NULL);
 	return rc;
@@ -1166,8 +1173,10 @@ int wrep_local_rename(struct wrep_file *f, const char *to, unsigned flags, struc
 	if (rc)
 		one->orphan.state = was;
 	pthread_mutex_unlock(&l->lock);
-	if (!rc && !is_same)
+	if (!rc && !is_same) {
+		wrep_label_above(f->w, to);
 		wrep_lock_file_made(f->w, to, NULL);
+	}
 	return rc;
 }
 
@@ -1297,7 +1306,11 @@ void wrep_locals_end_in(struct wrep *w, const char *path)
 	struct wrep_local *next;
 	LOCK_SCOPE(l->lock);
 
-	wrep_remove_tree(l->fd, path);
+	/* A power cut must not bring files back when no entry removes them again. */
+	if (unlinkat(l->fd, path, AT_REMOVEDIR) < 0 && errno != ENOENT) {
+		wrep_remove_tree(l->fd, path);
+		(void)rlog_sync_parent(l->fd, path);
+	}
 	for (struct wrep_local *one = l->by_path; one; one = next) {
 		next = one->hh.next;
 		if (wrep_path_is_below(one->path, path))
@@ -1385,14 +1398,20 @@ int wrep_locals_move(struct wrep *w, const struct wrep_move *m)
 	return move_tree(l, m);
 }
 
-void wrep_locals_keep(struct wrep *w, uint64_t id, const char *path)
+int wrep_locals_keep(struct wrep *w, uint64_t id, const char *path)
 {
 	struct wrep_locals *l = w->locals;
 	char kept[KEPT_SIZE];
-	LOCK_SCOPE(l->lock);
+	int rc;
 
 	(void)snprintf(kept, sizeof kept, KEPT_PREFIX "%" PRIu64, id);
-	move_tree(l, &(struct wrep_move){path, kept}); /* if that fails, they stay where they are */
+	pthread_mutex_lock(&l->lock);
+	rc = has_tree(l, kept) ? 0 : move_tree(l, &(struct wrep_move){path, kept});
+	pthread_mutex_unlock(&l->lock);
+	/* A start after the transfer takes every tree for that of the directory at its path. */
+	if (!rc && fsync(l->fd) < 0)
+		rc = -errno;
+	return rc ? rc : rlog_sync_parent(l->fd, path);
 }
 
 int wrep_locals_return(struct wrep *w, uint64_t id, const char *path)

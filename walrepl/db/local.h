@@ -12,7 +12,8 @@
  *
  * A database that gets the name of an ordinary local file hides that file, and nothing is lost.
  *
- * Any thread may call these functions. The table's lock is a leaf, so any other lock may be held.
+ * Any thread may call these functions. The table's lock is a leaf, so any other lock may be held. Those that
+ * give an ordinary file a name also take w->lock.
  */
 #ifndef WALREPL_DB_LOCAL_H
 #define WALREPL_DB_LOCAL_H
@@ -118,8 +119,9 @@ int wrep_locals_move(struct wrep *w, const struct wrep_move *m);
 int wrep_locals_fd(const struct wrep *w);
 
 /* A snapshot transfer is about to replace all names. The directory may come back under another path, or not at all, so its
- * ordinary local files are kept under its ID meanwhile. Call this for a directory before its parent. [applier] */
-void wrep_locals_keep(struct wrep *w, uint64_t id, const char *path);
+ * ordinary local files are kept under its ID meanwhile. Call this for a directory before its parent. 0 or -errno.
+ * [applier] */
+int wrep_locals_keep(struct wrep *w, uint64_t id, const char *path);
 /* The directory exists again, or for the first time: what was kept returns. 0 or -errno. [applier, and before it begins] */
 int wrep_locals_return(struct wrep *w, uint64_t id, const char *path);
 /* The names are as of entry `names_index`, so what is still kept for older directories is removed. */

@@ -14,6 +14,7 @@
 #include "db/announce.h"
 #include "db/directory.h"
 #include "db/local.h"
+#include "db/local_label.h"
 #include "db/naming.h"
 #include "names/names.h"
 #include "record/entry.h"
@@ -121,6 +122,16 @@ static void run_mkdir(struct wrep *w, struct wrep_work *work)
 			    d->path, strerror(-rc));
 }
 
+/* If entry `index` removes it for the second time, the local files at its path can be those of a later directory. */
+static bool owns_locals(const struct wrep_dir *d, uint64_t index)
+{
+	uint64_t id;
+
+	return !wrep_locals_may_be_below(d->w, d->path) ||
+	       !wrep_restore_may_have_remade(d->w, d->path, index) ||
+	       (!wrep_label_read(d->w, d->path, &id) && id == d->id);
+}
+
 static void run_rmdir(struct wrep *w, struct wrep_work *work)
 {
 	struct dir_work *change = (struct dir_work *)work;
@@ -132,9 +143,7 @@ static void run_rmdir(struct wrep *w, struct wrep_work *work)
 	}
 	wrep_dir_leaves(d);
 	wrep_dir_hide(d, change->work.index);
-	/* If the entry is applied for the second time, the local files at that path can be those of a later directory. */
-	if (!wrep_locals_may_be_below(w, d->path) ||
-	    !wrep_restore_may_have_remade(w, d->path, change->work.index))
+	if (owns_locals(d, change->work.index))
 		wrep_locals_end_in(w, d->path);
 	unlinkat(w->config.shm_fd, d->path, AT_REMOVEDIR);
 	if (unlinkat(w->config.data_fd, d->path, AT_REMOVEDIR) < 0 && errno != ENOENT)

@@ -921,7 +921,7 @@ static void retire_or_keep_all(struct wrep *w)
 }
 
 /* Retires the directories and the kept databases that the leader's manifest lacks, or calls otherwise. So it does with those
- * that were closed meanwhile: they need no disk space then. The mark is set, so no restart relies on a -wal. 0 or -ENOMEM. */
+ * that were closed meanwhile: they need no disk space then. The mark is set, so no restart relies on a -wal. 0 or -errno. */
 static int retire_departed(struct wrep *w, const struct wrep_manifest *m)
 {
 	AUTO_FREE struct wrep_db **all = NULL;
@@ -945,7 +945,7 @@ static int retire_departed(struct wrep *w, const struct wrep_manifest *m)
 	remove_super_journals(w);
 	wrep_announce_all_dirs(w);		    /* while their parents can be found */
 	wrep_dirs_retire(w, m, wrep_announce_name); /* a lookup may have come in between */
-	return 0;
+	return wrep_dirs_keep_locals(w, m);
 }
 
 /* Retires the kept databases that the leader has removed during the attempt. For the others, makes the entry up to which the

@@ -1,0 +1,83 @@
+"""Names across a snapshot transfer: listings stay whole, and files follow their IDs instead of their paths."""
+
+import os
+import shutil
+import subprocess
+
+import pytest
+from fetching import Fetches, mark, outgrow
+from harness import PYTHON, Cluster, until
+from test_open_during_transfer import away, wait_serving
+
+# It lists without a pause until its input ends. The names are so long that a listing takes several reads.
+LISTER = """
+import os, select, sys
+directory, counts = os.open(".", os.O_RDONLY), set()
+print(flush=True)
+while not select.select([sys.stdin], [], [], 0)[0]:
+    counts.add(len(os.listdir(directory)))
+print(*sorted(counts))
+"""
+
+
+@pytest.fixture
+def trio(workspace):
+    return Cluster(workspace, options=["--log-size", "8M"]).start()
+
+
+def child(script, directory, *words):
+    """It has printed its first line, and goes on when its input ends."""
+    command = [PYTHON, "-c", script, *words]
+    process = subprocess.Popen(command, cwd=directory, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    process.stdout.readline()
+    return process
+
+
+def files_below(top):
+    return {str(path.relative_to(top)): path.read_bytes() for path in top.rglob("*") if path.is_file()}
+
+
+def test_listing_is_whole_throughout(trio):
+    leader, node = trio.wait_leader(), trio.followers()[0]
+    leader.path("d").mkdir()
+    for number in range(200):
+        leader.path(f"d/{number:0200}").write_text("x")
+    trio.wait_equal()
+    listers = [child(LISTER, node.path("d")) for _ in range(3)]
+    with away(node, leader) as seen:
+        pass
+    wait_serving(node, seen)
+    assert [lister.communicate(timeout=60)[0] for lister in listers] == ["200\n"] * 3
+
+
+@pytest.mark.parametrize("crash", ["before", "during"])
+def test_local_files_follow_their_directory_through_a_crash(trio, crash):
+    leader, node = trio.wait_leader(), trio.followers()[0]
+    here, there = node.path("top"), leader.path("top")
+    for name in ("remade", "old-removed"):
+        (here / name).mkdir(parents=True)
+    node.stop()  # its last snapshot has these directories
+    node.start()
+    until("it serves", lambda: node.status()["state"] == "serving")
+    (there / "remade").rmdir()
+    for name in ("remade", "old-removed", "new-removed", "moves", "moves/inner"):
+        (there / name).mkdir(exist_ok=True)
+        trio.wait_caught_up()
+        (here / name / "a.pid").write_text(name)
+    node.kill9()
+    if crash == "during":
+        mark(node).touch()
+    for name in ("old-removed", "new-removed"):
+        shutil.rmtree(there / name)
+        (there / name).mkdir()
+    (there / "moves/inner").rename(there / "outer")
+    (there / "moves").rename(there / "outer/moved")
+    outgrow(leader, "pushed.db")
+    seen = Fetches(node)
+    node.start()
+    wait_serving(node, seen)
+    expected = {"remade/a.pid": b"remade", "outer/a.pid": b"moves/inner", "outer/moved/a.pid": b"moves"}
+    assert files_below(here) == expected
+    # Earlier releases look for them by path.
+    assert os.listdir(node.data / ".dqlitefs/local") == ["top"]
+    assert files_below(node.data / ".dqlitefs/local/top") == expected

@@ -1,0 +1,94 @@
+/* See local_label.h. The attribute's value is the ID as a little-endian u64. */
+#include "db/local_label.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/xattr.h>
+#include "base/wrep.h"
+#include "bytes.h"
+#include "db/directory.h"
+#include "db/inside.h"
+#include "db/local_table.h"
+#include "guarded.h"
+#include "scope.h"
+
+#define ATTRIBUTE "user.dqlitefs.directory"
+
+static int open_tree(struct wrep *w, const char *path)
+{
+	return openat(w->locals->fd, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+}
+
+static int read_label(int fd, uint64_t *id)
+{
+	uint8_t value[sizeof *id];
+	const ssize_t len = fgetxattr(fd, ATTRIBUTE, value, sizeof value);
+
+	*id = len == (ssize_t)sizeof value ? rlog_get64(value) : 0;
+	return len < 0 && (errno == EIO || errno == ENOMEM) ? -errno : 0;
+}
+
+int wrep_label_read(struct wrep *w, const char *path, uint64_t *id)
+{
+	AUTO_CLOSE const int fd = open_tree(w, path);
+
+	*id = 0;
+	if (fd < 0)
+		return errno == ENOENT || errno == ENOTDIR || errno == ELOOP ? 0 : -errno;
+	return read_label(fd, id);
+}
+
+/* False: it has to be tried again. */
+static bool write_label(struct wrep *w, const char *path, uint64_t id)
+{
+	AUTO_CLOSE const int fd = open_tree(w, path);
+	uint8_t value[sizeof id];
+	uint64_t present;
+
+	if (fd < 0 || read_label(fd, &present))
+		return false;
+	rlog_put64(value, id);
+	return present == id || fsetxattr(fd, ATTRIBUTE, value, sizeof value, 0) == 0 ||
+	       errno == ENOTSUP;
+}
+
+/* The label that the tree at `path` needs, or 0. `written`: what this thread has just given it, or 0. The directory may have
+ * been removed and made again meanwhile, and then that was wrong. */
+static uint64_t due_label(struct wrep *w, const char *path, uint64_t written)
+{
+	struct wrep_dir *d;
+	LOCK_SCOPE(w->lock);
+
+	HASH_FIND_STR(w->tables->dirs, path, d);
+	if (d && written)
+		d->is_labelled = d->id == written;
+	return d && !d->is_labelled ? d->id : 0;
+}
+
+static void label(struct wrep *w, const char *path)
+{
+	uint64_t id = due_label(w, path, 0);
+
+	while (id && wrep_is_ready(w) && write_label(w, path, id))
+		id = due_label(w, path, id);
+}
+
+void wrep_label_above(struct wrep *w, const char *path)
+{
+	char above[WREP_PATH_MAX + 1];
+
+	for (size_t at = 0; at < sizeof above && path[at]; at++) {
+		above[at] = '\0';
+		if (path[at] == '/')
+			label(w, above);
+		above[at] = path[at];
+	}
+}
+
+void wrep_label_all(struct wrep *w) UNCHECKED
+{
+	/* Only this thread changes the table, so it may read it without the lock. */
+	for (const struct wrep_dir *d = w->tables->dirs; d; d = d->hh.next)
+		label(w, d->path);
+}
