@@ -22,7 +22,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 #include "daemon/daemon.h"
 #include "daemon/events.h"
@@ -39,7 +38,8 @@
 #define CLIENTS_MAX_EACH 32u /* from one address: who holds them all keeps nobody else out */
 #define CLIENT_SECONDS 10u
 #define CLIENT_BYTES 16384u /* of a request */
-#define LISTING_PATIENCE_S 10
+#define LISTING_PATIENCE_MS 10000
+#define LISTING_LOOK_US 2000
 
 struct fsd_http {
 	struct fsd *fs;
@@ -141,12 +141,16 @@ static struct answer metrics(char *text)
 
 static struct answer answer_listing(struct fsd_http *http, bool as_metrics)
 {
-	const struct timespec until = {.tv_sec = time(NULL) + LISTING_PATIENCE_S};
+	const uint64_t until_ms = rlog_clock_ms() + LISTING_PATIENCE_MS;
 	struct answer a;
 
-	if (pthread_mutex_timedlock(&http->listing, &until))
-		return plain(MHD_HTTP_SERVICE_UNAVAILABLE,
-			     "busy: an earlier request has not finished\n");
+	/* pthread_mutex_timedlock() goes by the time of day, and ThreadSanitizer does not know pthread_mutex_clocklock(). */
+	while (pthread_mutex_trylock(&http->listing)) {
+		if (rlog_clock_ms() >= until_ms)
+			return plain(MHD_HTTP_SERVICE_UNAVAILABLE,
+				     "busy: an earlier request has not finished\n");
+		usleep(LISTING_LOOK_US);
+	}
 	a = as_metrics ? metrics(fsd_metrics(http->fs)) : dumped(fsd_status_answer(http->fs, NULL));
 	pthread_mutex_unlock(&http->listing);
 	return a;

@@ -304,12 +304,15 @@ static int open_log(struct fsd_start *st)
 
 /* ---- all of it --------------------------------------------------------------------------------- */
 
-/* Until when nodes of other machines may join without a token. */
+/* Until when nodes of other machines may join without a token. If the node was set up in the future, one of the two
+ * clocks is wrong, and its age is unknown. */
 static uint64_t open_until(const struct fsd_start *st)
 {
 	const uint64_t made = st->fs->daemon->identity.made;
 
-	return st->options->encryption.insecure ? UINT64_MAX : made ? made + OPEN_SECONDS : 0;
+	if (st->options->encryption.insecure)
+		return UINT64_MAX;
+	return made && made <= (uint64_t)time(NULL) ? made + OPEN_SECONDS : 0;
 }
 
 static void warn_of_plain_tcp(const struct fsd_start *st)

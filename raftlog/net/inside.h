@@ -79,7 +79,8 @@ struct rlog_net {
 
 	/* see profiles.c */
 	struct rlog_policy policy;
-	bool owes_policy; /* it could not be stored */
+	bool owes_policy;      /* it could not be stored */
+	uint64_t open_ends_ms; /* config.open_until by rlog_clock_ms(), which nobody sets back */
 	struct rlog_heard profiles[PROFILES_MAX];
 
 	/* as last told */

@@ -188,7 +188,9 @@ int rlog_net_close_joining(struct rlog_net *net)
 
 uint64_t rlog_profiles_open_until(const struct rlog_net *net)
 {
-	return net->policy.closed && net->config.open_until != UINT64_MAX ? 0
+	if (net->config.open_until == UINT64_MAX)
+		return UINT64_MAX;
+	return net->policy.closed || rlog_clock_ms() >= net->open_ends_ms ? 0
 									  : net->config.open_until;
 }
 
