@@ -9,15 +9,20 @@ set -eu
 dqlitefs="/dqlitefs/ld.so --library-path /dqlitefs /dqlitefs/dqlitefs"
 export TMPDIR=/var/lib/dqlitefs/tmp # on the volume, which has more room than the container
 export RCLONE_CONFIG="${RCLONE_CONFIG:-/dev/null}" # or rclone reports its absence at every call
+# "store:" is the home directory on SFTP, but "store:/NAME" is in the root. A connection string can have more colons, in quotes.
+case ${DESTINATION#?*:} in
+'' | */ | *[\"\']*:) export DESTINATION_PREFIX="$DESTINATION" ;;
+*) export DESTINATION_PREFIX="$DESTINATION/" ;;
+esac
 # rclone exits with 3 if the destination does not exist yet.
 list='rclone lsf "$DESTINATION" || [ $? = 3 ]'
-fetch='rclone copyto "$DESTINATION/$1" "$2"'
+fetch='rclone copyto "$DESTINATION_PREFIX$1" "$2"'
 mkdir -p $TMPDIR
 case ${1:-} in
 run)
 	shift
 	[ "$POD_NAME" = "$ARCHIVING_POD" ] || exec sleep 2147483647
-	[ -z "$KEEP_DAYS" ] || set -- --keep "$KEEP_DAYS" --list "$list" --delete 'rclone deletefile "$DESTINATION/$1"' "$@"
+	[ -z "$KEEP_DAYS" ] || set -- --keep "$KEEP_DAYS" --list "$list" --delete 'rclone deletefile "$DESTINATION_PREFIX$1"' "$@"
 	exec $dqlitefs archive /shared/db /var/lib/dqlitefs/archive --command 'rclone copy "$1" "$DESTINATION"' "$@"
 	;;
 restore-if-empty)
