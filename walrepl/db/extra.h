@@ -16,6 +16,8 @@
 struct wrep_backlog;
 struct wrep_db;
 struct wrep_difference;
+struct wrep_file;
+struct wrep_handle;
 struct wrep_outgoing;
 struct wrep_seen;
 struct wrep_source;
@@ -28,6 +30,17 @@ struct wrep_journal_use {
 	bool is_open; /* and no writable descriptor has been closed since */
 	/* It wrote the header, and no page that differs since: see is_commit() in txn/commit.c. */
 	bool announces;
+};
+
+/* The handle that has written the header of the -journal: txn/journal_guard.c. */
+struct wrep_journal_author {
+	const struct wrep_handle *handle; /* NULL: it is gone */
+	const struct wrep_file *file;	  /* the handle keeps it alive */
+	bool is_at_work;		  /* it has neither ended nor closed the journal */
+	uint32_t page_size, page_count;	  /* by the header */
+	uint32_t counter;		  /* the database's change counter at that time */
+	uint32_t pgno;			  /* of the record that it is writing */
+	uint64_t page_at;		  /* where the page of that record begins, or 0 */
 };
 
 /* The versions that another node has asked this one to confirm: fresh/reader.c. */
@@ -54,6 +67,7 @@ struct wrep_extra {
 	/* ---- changed by txn/ ---- */
 	int wal_ended; /* how a transaction in the -wal failed, if none has begun since: its rest may come */
 	struct wrep_journal_use journal;
+	struct wrep_journal_author author;
 	struct wrep_watched *watched; /* exclusive.c: for the end of the session, or NULL */
 	struct {
 		uint64_t index; /* of the COMMIT of what was copied here over it */

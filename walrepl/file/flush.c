@@ -11,6 +11,7 @@
 #include "file/file.h"
 #include "pages/capture.h"
 #include "txn/abort.h"
+#include "txn/journal_guard.h"
 #include "txn/plain.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
@@ -136,6 +137,7 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op)
 		flush_shm(f, op);
 	} else {
 		wrep_txn_note_journal_closed(f, op->handle);
+		wrep_journal_note_close(db, op->handle, false);
 	}
 	wrep_txn_unlock(db);
 	return tells && !rc ? wrep_propose_attr(db, &times, op) : rc;

@@ -23,6 +23,7 @@
 #include "pages/capture.h"
 #include "reads.h"
 #include "txn/abort.h"
+#include "txn/journal_guard.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
 #include "txn/streaming.h"
@@ -143,6 +144,8 @@ int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool
 			rc = -EBADMSG;
 		else if (now && !internal)
 			rc = admit_to_side_file(db, f, flags, op);
+		if (!rc && !internal && f->kind == WREP_JOURNAL && (flags & O_ACCMODE) != O_RDONLY)
+			rc = wrep_journal_admit_open(db, op);
 		if (!rc && now)
 			rc = wrep_file_opened(f, flags, internal, op);
 		if (!rc && now && !internal && (flags & O_TRUNC)) {
@@ -227,6 +230,7 @@ void wrep_file_release(struct wrep_file *f, struct wrep_handle *handle, bool int
 	pthread_mutex_lock(&db->lock);
 	if (!internal && !handle) /* no flush has come before */
 		wrep_txn_note_journal_closed(f, NULL);
+	wrep_journal_note_close(db, handle, true);
 	if (!internal && f->kind == WREP_DB) {
 		last = !f->revoked && wrep_users_remove(db);
 		wrep_previous_release(f);

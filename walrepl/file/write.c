@@ -24,6 +24,7 @@
 #include "sqlite/formats.h"
 #include "txn/commit.h"
 #include "txn/exclusive.h"
+#include "txn/journal_guard.h"
 #include "txn/plain.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
@@ -146,6 +147,8 @@ static int write_locked(struct wrep_db *db, const struct wrep_write *w)
 		wrep_users_note_header(db);
 	if (wrep_file_rollback_pending(db))
 		return wrep_file_write_later(db, w->op);
+	if (wrep_journal_admit_page(db, w->op))
+		return -EPERM;
 	if (db->txn.state == WREP_TXN_UNDONE && restores(f, w->bytes, w->len, w->off)) {
 		wrep_writer_restored(db, w);
 		return 0;
@@ -476,6 +479,8 @@ static int truncate_locked(struct wrep_db *db, const struct wrep_write *w) REQUI
 		return -EIO;
 	if (wrep_file_rollback_pending(db))
 		return wrep_file_write_later(db, w->op);
+	if (wrep_journal_admit_page(db, w->op))
+		return -EPERM;
 	if (fstat(f->fd, &st) < 0)
 		return opened ? wrep_writer_failed(db, w, -errno) : -errno;
 	if (!written && (uint64_t)st.st_size == size)

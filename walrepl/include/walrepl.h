@@ -182,6 +182,7 @@ struct wrep_handle {
 	LIST_ENTRY(wrep_handle) writers;
 	bool writes;	/* it is among the writers of the transaction */
 	bool is_sqlite; /* it has behaved as an SQLite connection */
+	bool began_journal; /* it has written the header of a -journal */
 	bool refused;	/* its fsync was refused, and it has written nothing new since */
 	bool lost;	/* its writes were discarded, which fsync and close must report */
 	pid_t process;	/* that wrote through it; 0: several, or not known */

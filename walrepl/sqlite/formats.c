@@ -212,6 +212,8 @@ void wrep_wal_frame_encode(const struct wrep_wal_header *h, const uint32_t befor
 
 /* ---- the rollback journal ----------------------------------------------------------------------- */
 
+#define JOURNAL_HEADER_BYTES 28
+
 static const uint8_t journal_magic[WREP_JOURNAL_MAGIC_BYTES] = {0xd9, 0xd5, 0x05, 0xf9,
 								0x20, 0xa1, 0x63, 0xd7};
 
@@ -233,13 +235,10 @@ bool wrep_journal_fd_is_hot(int fd)
 	return wrep_journal_read_hot(fd) > 0;
 }
 
-int wrep_journal_read_header(int fd, uint64_t off, struct wrep_journal_header *h)
+bool wrep_journal_header_parse(const uint8_t *bytes, size_t len, struct wrep_journal_header *h)
 {
-	uint8_t bytes[28];
-	const ssize_t got = rlog_read_some(fd, bytes, sizeof bytes, off);
-
-	if (got != sizeof bytes || !wrep_journal_begins(bytes, sizeof bytes))
-		return got < 0 ? (int)got : 0;
+	if (len < JOURNAL_HEADER_BYTES)
+		return false;
 	*h = (struct wrep_journal_header){
 		.records = rlog_get_be32(bytes + 8),
 		.nonce = rlog_get_be32(bytes + 12),
@@ -249,6 +248,17 @@ int wrep_journal_read_header(int fd, uint64_t off, struct wrep_journal_header *h
 	};
 	return h->sector >= 32 && h->sector <= 65536 && !(h->sector & (h->sector - 1)) &&
 	       wrep_page_size_valid(h->page_size);
+}
+
+int wrep_journal_read_header(int fd, uint64_t off, struct wrep_journal_header *h)
+{
+	uint8_t bytes[JOURNAL_HEADER_BYTES];
+	const ssize_t got = rlog_read_some(fd, bytes, sizeof bytes, off);
+
+	if (got < 0)
+		return (int)got;
+	return wrep_journal_begins(bytes, (size_t)got) &&
+	       wrep_journal_header_parse(bytes, (size_t)got, h);
 }
 
 uint32_t wrep_journal_checksum(const uint8_t *page, uint32_t page_size, uint32_t nonce)

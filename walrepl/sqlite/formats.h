@@ -167,6 +167,8 @@ struct wrep_journal_header {
 
 /* The header at `off`. 1; 0: there is none, or not one of a journal that holds something; -errno. */
 int wrep_journal_read_header(int fd, uint64_t off, struct wrep_journal_header *h);
+/* Do the bytes begin with a header? Its magic is not checked: SQLite adds that when it syncs the journal. */
+bool wrep_journal_header_parse(const uint8_t *bytes, size_t len, struct wrep_journal_header *h);
 /* The checksum of a page record. */
 uint32_t wrep_journal_checksum(const uint8_t *page, uint32_t page_size, uint32_t nonce);
 

@@ -166,6 +166,7 @@ static int admit_sqlite(struct wrep_db *db, struct wrep_op *op, bool hot, enum w
 	if (!wrep_db_may_write(db))
 		return refuse_follower(db);
 	if (hot && t->kind) {
+		t->is_taken_over |= !op->handle->writes;
 		t->kind = WREP_TXN_JOURNALED; /* the journal's end commits the earlier writes too */
 	} else if (hot) {
 		rc = wrep_txn_begin(db, WREP_TXN_JOURNALED);

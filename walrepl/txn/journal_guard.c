@@ -1,0 +1,242 @@
+/* See journal_guard.h.
+ *
+ * SQLite writes the header of a journal at once, and each record in three writes ("Database File Format", section 3):
+ *
+ *	| page number, 4 bytes | the page before the transaction | checksum, 4 bytes |
+ *
+ * Records begin at multiples of 8. The kernel may split the page, but not the numbers.
+ */
+#include "txn/journal_guard.h"
+
+#include <errno.h>
+#include "base/io.h"
+#include "base/report.h"
+#include "bytes.h"
+#include "db/users.h"
+#include "sqlite/formats.h"
+#include "txn/abort.h"
+#include "txn/base_pages.h"
+#include "txn/side_files.h"
+#include "txn/txn.h"
+#include "txn/waits.h"
+
+#define NUMBER_BYTES 4
+#define LOOK_MS 2
+#define LINES_A_MINUTE 6
+
+static int refuse(struct wrep_db *db, const char *what, int error) REQUIRES(db->lock)
+{
+	if (rlog_allowance_take(&wrep_db_extra(db)->refusal_lines, wrep_now_ms(), LINES_A_MINUTE,
+				RLOG_MINUTE_MS))
+		wrep_logf(db->w, 'W',
+			  "refused %s: a connection writes without its lock on this database, and "
+			  "must be reopened database=%s",
+			  what, db->name);
+	return error;
+}
+
+/* ---- one author ---------------------------------------------------------------------------------- */
+
+/* Is the handle that began the present -journal still there? */
+static bool has_author(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	const struct wrep_journal_author *a = &db->extra->author;
+
+	return a->handle && a->file == db->files[WREP_JOURNAL] && !a->file->lost;
+}
+
+static bool is_author(const struct wrep_db *db, const struct wrep_handle *handle) REQUIRES(db->lock)
+{
+	return has_author(db) && db->extra->author.handle == handle;
+}
+
+static bool is_in_use(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return has_author(db) && db->extra->author.is_at_work;
+}
+
+/* A child's close of an inherited descriptor looks like the author's own. The author's next write corrects that. */
+void wrep_journal_note_close(struct wrep_db *db, const struct wrep_handle *handle, bool is_last)
+{
+	if (!handle || db->extra->author.handle != handle)
+		return;
+	wrep_db_extra(db)->author.is_at_work = false;
+	if (is_last)
+		wrep_db_extra(db)->author.handle = NULL;
+}
+
+/* A process that dies loses its locks before it closes the journal. That close needs the kernel's lock on the file, so the
+ * next writer cannot wait for it in a write. */
+int wrep_journal_admit_open(struct wrep_db *db, struct wrep_op *op)
+{
+	if (!is_in_use(db))
+		return 0;
+	return wrep_wait_is_late(op) ? refuse(db, "a second writer of the -journal", -EISDIR)
+				     : wrep_wait_change(op, NULL, 0, LOOK_MS);
+}
+
+int wrep_journal_admit_page(struct wrep_db *db, const struct wrep_op *op)
+{
+	if (db->txn.kind != WREP_TXN_JOURNALED || !op->handle || op->handle->writes)
+		return 0;
+	return is_in_use(db) ? refuse(db, "a second writer of the database", -EPERM) : 0;
+}
+
+/* ---- only the pages that the database has -------------------------------------------------------- */
+
+static int refuse_outdated(struct wrep_db *db) REQUIRES(db->lock)
+{
+	return refuse(db, "a journal of outdated pages", -EPERM);
+}
+
+static int admit_header(struct wrep_db *db, const struct wrep_journal_header *h,
+			struct wrep_handle *handle) REQUIRES(db->lock)
+{
+	struct wrep_base_header base;
+	const int rc = wrep_base_header(db, true, &base);
+
+	if (rc < 0)
+		return rc;
+	if (db->txn.kind == WREP_TXN_JOURNALED)
+		return refuse(db, "a journal over an unfinished one", -EPERM);
+	/* A rollback cuts the file to that size. A file that is too short already loses nothing by it. */
+	if ((uint64_t)h->page_count * h->page_size < (uint64_t)base.page_count * base.page_size &&
+	    base.page_count <= db->state.sum.page_count)
+		return refuse_outdated(db);
+	handle->began_journal = true;
+	wrep_db_extra(db)->author = (struct wrep_journal_author){.handle = handle,
+								 .file = db->files[WREP_JOURNAL],
+								 .is_at_work = true,
+								 .page_size = h->page_size,
+								 .page_count = h->page_count,
+								 .counter = base.counter};
+	return 0;
+}
+
+/* The magic makes the journal hot. Another node may have committed since the records were written. */
+static int admit_magic(struct wrep_db *db) REQUIRES(db->lock)
+{
+	struct wrep_base_header base;
+	const int rc = wrep_base_header(db, true, &base);
+
+	if (rc < 0)
+		return rc;
+	return base.counter == db->extra->author.counter || db->txn.kind == WREP_TXN_JOURNALED
+		       ? 0
+		       : refuse_outdated(db);
+}
+
+/* SQLite journals a database in WAL mode only to leave that mode. It lets other connections in between removing the -wal and
+ * taking the EXCLUSIVE lock, and does not notice if one of them commits through a new -wal. */
+static int admit_page_bytes(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off)
+	REQUIRES(db->lock)
+{
+	const struct wrep_journal_author *a = &db->extra->author;
+	const bool leaves_wal = db->local.wal_mode && !db->txn.kind;
+	const uint64_t at = (uint64_t)(a->pgno - 1) * a->page_size + (off - a->page_at);
+	const int rc = leaves_wal && wrep_wal_has_frames(db) ? 0 : wrep_base_holds(db, buf, len, at);
+
+	if (rc)
+		return rc < 0 ? rc : 0;
+	if (!leaves_wal)
+		return refuse_outdated(db);
+	wrep_logf(db->w, 'W',
+		  "write refused: another connection has committed while this one was leaving WAL "
+		  "mode database=%s",
+		  db->name);
+	return -EPERM;
+}
+
+static int admit_record(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off)
+	REQUIRES(db->lock)
+{
+	struct wrep_journal_author *a = &wrep_db_extra(db)->author;
+
+	a->is_at_work = true;
+	if (!off)
+		return admit_magic(db);
+	if (a->page_at && off >= a->page_at && off + len <= a->page_at + a->page_size) {
+		/* The name of a super-journal has the number of the lock page. SQLite plays none of these back. */
+		if (!a->pgno || a->pgno > a->page_count || a->pgno == wrep_lock_page(a->page_size))
+			return 0;
+		return admit_page_bytes(db, buf, len, off);
+	}
+	a->page_at = len == NUMBER_BYTES && off % 8 == 0 ? off + len : 0;
+	if (a->page_at)
+		a->pgno = rlog_get_be32(buf);
+	return 0;
+}
+
+int wrep_journal_admit_write(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off,
+			     const struct wrep_op *op)
+{
+	const bool is_own = is_author(db, op->handle);
+	struct wrep_journal_header h;
+
+	if (!db->files[WREP_DB])
+		return -EIO;
+	if (!is_own && is_in_use(db))
+		return refuse(db, "a second writer of the -journal", -EPERM);
+	if (!off && wrep_journal_header_parse(buf, len, &h))
+		return admit_header(db, &h, op->handle);
+	if (is_own)
+		return admit_record(db, buf, len, off);
+	return op->handle->began_journal ? refuse_outdated(db) : 0;
+}
+
+/* ---- the end ------------------------------------------------------------------------------------- */
+
+/* Is it certain that the request is not from the process that has written the last page? */
+static bool is_other_process(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock)
+{
+	const struct wrep_config *config = &db->w->config;
+	const pid_t writer = db->txn.tid;
+
+	return op->tid != writer &&
+	       wrep_users_process_of(db, op->tid) != wrep_users_process_of(db, writer) &&
+	       !(writer && config->host.has_ended(config->host_ctx, writer));
+}
+
+/* A removal comes without a handle, after its author has closed the journal. A commit has written page 1 by then, unless the
+ * connection is leaving locking_mode=EXCLUSIVE. */
+static bool is_authors_end(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock)
+{
+	if (db->txn.is_taken_over || !wrep_txn_owner(db))
+		return false;
+	if (op->handle)
+		return is_author(db, op->handle);
+	return (!has_author(db) || wrep_overlay_holds(db->overlay, 0)) && !is_other_process(db, op);
+}
+
+static int admit_other_end(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+{
+	char super[WREP_SUPER_PATH_MAX];
+	int rc;
+
+	/* The super-journal decides, for whichever connection finds the journal: see super_journal.c. */
+	if (wrep_journal_super(db->files[WREP_JOURNAL]->fd, super))
+		return 0;
+	rc = wrep_base_is_restored(db);
+	if (rc)
+		return rc < 0 ? rc : 0;
+	/* The overlay is neither a transaction nor its rollback, and the journal may never make it one. */
+	if (db->txn.is_taken_over || !wrep_txn_owner(db) || (op->handle && !has_author(db)))
+		return refuse(db, "half a transaction, and revoked the file handles",
+			      wrep_txn_abort_journaled(db, op));
+	/* The kernel tells of the last close only after close(2) has returned. */
+	if (!op->handle && has_author(db) && !wrep_wait_is_late(op))
+		return wrep_wait_change(op, NULL, 0, LOOK_MS);
+	return refuse(db, "the end of another connection's journal", -EBUSY);
+}
+
+int wrep_journal_admit_end(struct wrep_db *db, struct wrep_op *op)
+{
+	if (is_author(db, op->handle))
+		wrep_db_extra(db)->author.is_at_work = false;
+	else if (is_in_use(db))
+		return refuse(db, "the end of another connection's journal", -EBUSY);
+	if (db->txn.kind != WREP_TXN_JOURNALED || db->pending || !db->files[WREP_DB] ||
+	    is_authors_end(db, op))
+		return 0;
+	return admit_other_end(db, op);
+}

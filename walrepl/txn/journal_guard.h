@@ -1,0 +1,34 @@
+/* Keeps a writer that lacks SQLite's lock from harming a database through its -journal.
+ *
+ * Such a writer does not know it. Its handles were revoked, its database was replaced, its daemon was restarted, or a close in its
+ * process has ended the lock. It still finds the -journal by name. Three rules stop it, and none needs to know its process:
+ *
+ *  1. A journal has one author: the handle that wrote its header. Until the author ends or closes the journal, no other handle
+ *     opens it for writing, changes it, removes it, or plays it back.
+ *  2. A journal holds only the pages that the database has. So playing it back undoes no commit. And every transaction journals
+ *     page 1 with its change counter, so one that has read an older state cannot commit.
+ *  3. Only the author's end of the journal commits. Any other end must complete a rollback.
+ *
+ * Each refusal is logged. Callers unlock by wrep_txn_unlock().
+ */
+#ifndef WALREPL_TXN_JOURNAL_GUARD_H
+#define WALREPL_TXN_JOURNAL_GUARD_H
+
+#include "db/db.h"
+
+/* May the -journal be opened for writing? 0; WREP_AGAIN: its author may be dying; -EISDIR, after which SQLite does not try to read
+ * it instead. */
+int wrep_journal_admit_open(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
+/* May `len` bytes be written to it at `off`, which do not end it? 0, -EPERM or -errno. */
+int wrep_journal_admit_write(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off,
+			     const struct wrep_op *op) REQUIRES(db->lock);
+/* May the request write or truncate the database file? 0 or -EPERM. */
+int wrep_journal_admit_page(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock);
+/* May the request remove, truncate or zero the -journal? 0, WREP_AGAIN, -EBUSY or -errno; WREP_PENDING: it fails later. */
+int wrep_journal_admit_end(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
+
+/* A descriptor of the handle, which may be of any file of the database, is closed. `is_last`: the handle is gone. */
+void wrep_journal_note_close(struct wrep_db *db, const struct wrep_handle *handle, bool is_last)
+	REQUIRES(db->lock);
+
+#endif
