@@ -108,6 +108,7 @@ fusefs_sources = files(
   'mount/status_socket.c',
   'node/addr.c',
   'node/escape.c',
+  'node/fate.c',
   'node/identity.c',
   'node/log.c',
   'node/open_files.c',

@@ -95,7 +95,7 @@ void fsd_handle_describe(struct fsd_handle *handle, struct fuse_file_info *fi)
 	if (handle->opener == FSD_BY_APPLICATION)
 		atomic_store(&handle->open_inode, handle->inode->id);
 	/* A killed daemon closes its own files while it no longer answers: no FLUSH for those. */
-	fsd_fi_set_noflush(fi, handle->opener != FSD_BY_APPLICATION);
+	fsd_fi_set_noflush(fi, handle->opener != FSD_BY_APPLICATION || handle->wrep.closes_unseen);
 	/* What changes is dropped by name (host.c). The backing file of a cached -shm never has anything newer. */
 	fi->keep_cache = handle->io != FSD_IO_PASSTHROUGH && !handle->drops_cache;
 	fi->direct_io = handle->io == FSD_IO_UNCACHED;

@@ -29,6 +29,7 @@
 #include "mount/numbers.h"
 #include "mount/place.h"
 #include "mount/session.h"
+#include "node/fate.h"
 #include "node/log.h"
 #include "node/process.h"
 #include "node/stop.h"
@@ -412,6 +413,8 @@ const struct wrep_host fsd_host_calls = {
 	.is_killed = is_killed,
 	.is_detached = is_detached,
 	.has_ended = has_ended,
+	.watch_process = fsd_fate_watch,
+	.fate_of = fsd_fate_of,
 	.fatal = fatal,
 	.log = log_line,
 	.view = view,

@@ -44,6 +44,7 @@ struct fsd {
 	int status_fd;		   /* listening: status_socket.h; or -1 */
 	struct wrep *wrep;
 
+	_Atomic bool can_omit_flush; /* by INIT: the kernel and libfuse have FOPEN_NOFLUSH */
 	_Atomic bool removed; /* from the cluster: applications get I/O errors */
 
 	struct fsd_stop *stop; /* node/ */

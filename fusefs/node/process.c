@@ -49,7 +49,7 @@ void fsd_process_name(pid_t pid, char *out, size_t size)
 
 /* /proc/TID/stat: what follows the name, which may hold anything, is the 3rd field on. The 9th are its
  * flags, the 52nd is what it exits with, as of wait(2). */
-bool fsd_process_is_killed(pid_t tid)
+int fsd_process_ends(pid_t tid, int *status)
 {
 	const unsigned long exiting = 4; /* PF_EXITING */
 	unsigned long flags = 0, code = 0;
@@ -60,7 +60,7 @@ bool fsd_process_is_killed(pid_t tid)
 	snprintf(path, sizeof(path), "/proc/%d/stat", tid);
 	file = fopen(path, "re");
 	if (!file)
-		return false;
+		return -ESRCH;
 	len = fread(text, 1, sizeof(text) - 1, file);
 	fclose(file);
 	text[len] = '\0';
@@ -72,7 +72,15 @@ bool fsd_process_is_killed(pid_t tid)
 		else if (at && field == 52)
 			code = strtoul(at, NULL, 10);
 	}
-	return (flags & exiting) && (code & 0x7f);
+	*status = (int)code;
+	return at ? (flags & exiting) != 0 : -ESRCH;
+}
+
+bool fsd_process_is_killed(pid_t tid)
+{
+	int status;
+
+	return fsd_process_ends(tid, &status) > 0 && (status & 0x7f);
 }
 
 /* Has the thread one of these signals, and does not block it? A thread that is gone counts as one. */

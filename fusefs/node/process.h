@@ -14,6 +14,8 @@ pid_t fsd_process_of(pid_t tid);
 void fsd_process_name(pid_t pid, char *out, size_t size);
 /* Is it ending because of a signal? */
 bool fsd_process_is_killed(pid_t tid);
+/* 1: that thread is ending, with `*status` as of wait(2); 0: it is not; -ESRCH: /proc does not tell. */
+int fsd_process_ends(pid_t tid, int *status);
 /* Has the thread a signal that it does not block? A thread that is gone counts as one. */
 bool fsd_process_has_signal(pid_t tid);
 /* Has it one that ends the process? */

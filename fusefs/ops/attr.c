@@ -14,6 +14,7 @@
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
+#include "closes.h"
 #include "core/admission.h"
 #include "core/after_write.h"
 #include "core/catch_up.h"
@@ -82,6 +83,8 @@ static double attr_timeout(struct fsd *fs, const struct fsd_inode *inode, const 
 		return is_covered && moment_s > 0 ? DIRECTORY_TIMEOUT_S : moment_s;
 	if (is_journal(inode))
 		return is_covered && !st->st_size ? JOURNAL_TIMEOUT_S : 0;
+	if (wrep_stat_may_wait(inode->file))
+		return 0;
 	is_covered &= !(st->st_mode & (S_ISUID | S_ISGID));
 	return is_covered || wrep_file_is_database(inode->file) ? FSD_KEPT_S : 0;
 }
@@ -174,6 +177,22 @@ static void reply_doubted(struct fsd_pend *pend, int result)
 	answer(pend->fs, pend->req, pend->ino, false);
 }
 
+static int start_beside_writer(struct fsd_pend *pend)
+{
+	struct fsd *fs = pend->fs;
+	int rv;
+
+	if (!fsd_enter_as(fs, pend->req, false))
+		return 0;
+	pend->inode = fsd_inode_find(fs, pend->ino);
+	wrep_request_begin(fs->wrep, &pend->request, &pend->op);
+	rv = pend->inode ? wrep_stat_wait(pend->inode->file, &pend->op) : 0;
+	if (rv != WREP_PENDING)
+		fsd_request_done(&pend->op, rv);
+	fsd_leave(fs);
+	return WREP_PENDING;
+}
+
 /* False: the request need not wait for anything, and is still to be answered. Only once inside. */
 static bool answer_later(struct fsd *fs, fuse_req_t req, fuse_ino_t ino)
 {
@@ -183,13 +202,19 @@ static bool answer_later(struct fsd *fs, fuse_req_t req, fuse_ino_t ino)
 	static const struct fsd_request_kind doubts = {.enters = FSD_ENTERS_ITSELF,
 						       .start = fsd_fresh_start,
 						       .reply = reply_doubted};
+	static const struct fsd_request_kind follows = {.enters = FSD_ENTERS_ITSELF,
+							.start = start_beside_writer,
+							.reply = reply_doubted};
 	const enum fsd_passage passage = fsd_kept_passage(ino);
 	struct fsd_inode *inode = fsd_inode_find(fs, ino);
 	const bool is_in_doubt = inode && inode->file && fsd_kept_cover(inode) == FSD_IN_DOUBT;
-	const bool waits = (is_in_doubt || passage != FSD_PASSES) && !fsd_is_internal(fs, req) &&
-			   !fsd_kept_is_own(req);
+	const bool has_writer = inode && inode->file && wrep_stat_may_wait(inode->file);
+	const bool waits = (is_in_doubt || has_writer || passage != FSD_PASSES) &&
+			   !fsd_is_internal(fs, req) && !fsd_kept_is_own(req);
 
-	if (waits && is_in_doubt)
+	if (waits && has_writer)
+		fsd_request_begin(req, &follows, &(struct fsd_pend){.ino = ino});
+	else if (waits && is_in_doubt)
 		fsd_fresh_open(req, &doubts,
 			       &(struct fsd_pend){.ino = ino,
 						  .flags = fsd_kept_doubt_may_end(inode)});

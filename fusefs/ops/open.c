@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "advice.h"
+#include "closes.h"
 #include "core/admission.h"
 #include "core/cache.h"
 #include "core/catch_up.h"
@@ -77,6 +78,12 @@ static bool needs_no_flush(const struct fsd *fs, const struct fsd_handle *handle
 	       wrep_file_is_regular(inode->file);
 }
 
+static bool closes_as_sqlite(const struct fsd *fs, const struct fsd_handle *handle)
+{
+	return fs->can_omit_flush && handle->opener == FSD_BY_APPLICATION &&
+	       wrep_close_must_be_unseen(handle->inode->file, handle->wrep.flags);
+}
+
 static void reply_open(struct fsd_pend *pend, int result)
 {
 	struct fsd_handle *handle = pend->handle;
@@ -91,10 +98,9 @@ static void reply_open(struct fsd_pend *pend, int result)
 		fuse_reply_err(pend->req, -result);
 		return;
 	}
-	handle->wrep.closes_unseen = needs_no_flush(pend->fs, handle);
+	handle->wrep.closes_unseen =
+		needs_no_flush(pend->fs, handle) || closes_as_sqlite(pend->fs, handle);
 	fsd_handle_describe(handle, &fi);
-	if (handle->wrep.closes_unseen)
-		fsd_fi_set_noflush(&fi, true);
 	pend->owns_handle = fuse_reply_open(pend->req, &fi) != 0;
 }
 
@@ -237,6 +243,7 @@ static void reply_create(struct fsd_pend *pend, int result)
 	if (pend->flags & O_EXCL)
 		fsd_hint_if_lock_file(fs, handle->inode->file, pend->tid);
 	fsd_kept_leads_to(fs, pend->parent, pend->name, handle->inode);
+	handle->wrep.closes_unseen = closes_as_sqlite(fs, handle);
 	fsd_handle_describe(handle, &fi);
 	pend->owns_handle = fsd_entry_reply(fs, pend->req, handle->inode, &fi) != 0;
 }

@@ -64,6 +64,7 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 		fuse_unset_feature_flag(conn, FUSE_CAP_OVER_IO_URING);
 	fsd_cache_init(conn);
 	fsd_kept_init(fs, conn);
+	fs->can_omit_flush = FUSE_VERSION >= 311 && conn->proto_minor >= 35;
 	conn->max_write = FSD_MAX_WRITE;
 	conn->max_background = 64;
 #if FUSE_VERSION >= 317

@@ -2,6 +2,7 @@
 #include "file/lock_state.h"
 
 #include <stdlib.h>
+#include "closes.h"
 #include "scope.h"
 #include "txn/waits.h"
 
@@ -101,6 +102,15 @@ static bool drop(struct wrep *w, struct wrep_locked_file *file, struct wrep_lock
 	return had_shared;
 }
 
+/* SQLite closes a descriptor only while its process has no lock. So another thread has taken these since (closes.h). They end with
+ * the descriptor through which they came. */
+static bool outlasts_close(const struct wrep_lock_holder *h, const struct wrep_handle *closed)
+{
+	return h->owner.handle != closed && wrep_opens_as_sqlite(closed->flags) &&
+	       h->ranges[0].bytes.first >= WREP_PENDING_BYTE &&
+	       h->ranges[h->count - 1].bytes.last < WREP_SHARED_FIRST + WREP_SHARED_BYTES;
+}
+
 void wrep_locks_close(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner)
 {
 	struct wrep_lock_holder *own = NULL;
@@ -115,7 +125,7 @@ void wrep_locks_close(struct wrep *w, uint64_t number, const struct wrep_lock_ow
 		else if (h->owner.handle == owner->handle && (h->is_ofd || !h->process))
 			h->may_end = true;
 	}
-	had_shared = own && drop(w, file, own);
+	had_shared = own && !outlasts_close(own, owner->handle) && drop(w, file, own);
 	pthread_mutex_unlock(&w->locks->lock);
 	if (had_shared)
 		wrep_locks_tell_exclusive(w, number, &(struct wrep_lock){F_UNLCK, ALL_BYTES, 0});

@@ -19,6 +19,7 @@
 #include "db/users.h"
 #include "delegation/delegation.h"
 #include "file/file.h"
+#include "file/unseen_close.h"
 #include "fresh/reader.h"
 #include "pages/capture.h"
 #include "reads.h"
@@ -232,6 +233,7 @@ void wrep_file_release(struct wrep_file *f, struct wrep_handle *handle, bool int
 		wrep_txn_note_journal_closed(f, NULL);
 	wrep_journal_note_close(db, handle, true);
 	if (!internal && f->kind == WREP_DB) {
+		wrep_unseen_release(db, handle);
 		last = !f->revoked && wrep_users_remove(db);
 		wrep_previous_release(f);
 		wrep_txn_release(db, handle);

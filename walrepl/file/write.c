@@ -18,6 +18,7 @@
 #include "db/undecided.h"
 #include "db/users.h"
 #include "file/file.h"
+#include "file/unseen_close.h"
 #include "pages/capture.h"
 #include "pages/overlay.h"
 #include "snapshot/snapshotter.h"
@@ -177,7 +178,7 @@ static int write_database(const struct wrep_write *w)
 
 	pthread_mutex_lock(&db->lock);
 	plain = wrep_plain_takes(w->file, w->bytes, w->len, w->off, wrep_plain_suspect(w->op));
-	rc = plain ? wrep_plain_write(db, w) : write_locked(db, w);
+	rc = wrep_unseen_change(db, w, plain ? wrep_plain_write : write_locked);
 	wrep_txn_unlock(db);
 	return rc;
 }
@@ -514,7 +515,7 @@ static int truncate_database(const struct wrep_write *w)
 		wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
 	plain = wrep_plain_takes(w->file, NULL, w->off, 0, wrep_plain_suspect(op));
-	rc = plain ? wrep_plain_truncate(db, w) : truncate_locked(db, w);
+	rc = wrep_unseen_change(db, w, plain ? wrep_plain_truncate : truncate_locked);
 	if (plain && by_name && !rc && db->txn.kind == WREP_TXN_PLAIN)
 		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
 	wrep_txn_unlock(db);
@@ -648,7 +649,7 @@ static int allocate_regular(struct wrep_db *db, const struct wrep_write *w, bool
 	if (w->off > db->w->config.max_file_bytes)
 		return -EFBIG;
 	rc = wrep_ask_to_grow(w->file->fd, w->off, 0);
-	return rc || keeps_size ? rc : wrep_plain_truncate(db, w);
+	return rc || keeps_size ? rc : wrep_unseen_change(db, w, wrep_plain_truncate);
 }
 
 int wrep_file_allocate(struct wrep_file *f, uint64_t end, bool keeps_size, struct wrep_op *op)

@@ -21,7 +21,7 @@ struct wrep_lock {
 /* The kernel does not tell POSIX locks from OFD locks. It names an owner, which is a process or an open file. */
 struct wrep_lock_owner {
 	uint64_t id;
-	const struct wrep_handle *handle; /* through which the call came; only used as a name */
+	const struct wrep_handle *handle; /* through which the call came */
 	bool is_daemon;
 };
 
@@ -74,7 +74,8 @@ int wrep_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op);
 void wrep_lock_end(struct wrep *w, struct wrep_lock_request *r);
 
 /* A process closes a descriptor; `owner` is the process. The first function comes before wrep_file_flush(), with the
- * thread that closes. The second comes after its outcome, and ends the process's POSIX locks on the file. No lock held. */
+ * thread that closes. The second comes after its outcome, and ends the process's POSIX locks on the file, except those
+ * of another SQLite connection (closes.h). No lock held. */
 void wrep_locks_closing(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner,
 			pid_t tid);
 void wrep_locks_close(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner);

@@ -186,6 +186,9 @@ struct wrep_handle {
 	bool refused;	/* its fsync was refused, and it has written nothing new since */
 	bool lost;	/* its writes were discarded, which fsync and close must report */
 	pid_t process;	/* that wrote through it; 0: several, or not known */
+	bool syncs;	/* its last transaction without a journal has ended by fsync */
+	uint32_t counter; /* the change counter that its last such transaction has set */
+	struct wrep_process_watch watch;
 };
 
 /* False: closing it commits nothing. */
@@ -200,6 +203,7 @@ struct wrep_op_notes {
 		late_ms; /* from then on it does not wait for others to close the database; 0: not set */
 	uint64_t committed_id; /* a rename has committed the writes to this file or directory */
 	bool has_renamed;      /* a side file has its new name, and waits to join its database */
+	bool has_written;      /* and waits for the commit of that */
 	bool is_plain;	       /* it writes without SQLite's locks */
 };
 

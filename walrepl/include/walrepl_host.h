@@ -40,6 +40,19 @@ enum wrep_hold {
 	WREP_HOLD_OFD,	 /* the same as an open file description lock, which ends with its handle */
 };
 
+/* Lets the host tell how a process has ended. All zero: it watches none. */
+struct wrep_process_watch {
+	pid_t process;
+	int fd; /* the host's */
+};
+
+enum wrep_fate {
+	WREP_FATE_UNKNOWN,
+	WREP_FATE_ALIVE,
+	WREP_FATE_EXITS,  /* by itself, or at least its first thread does */
+	WREP_FATE_KILLED, /* by a signal */
+};
+
 struct wrep_host {
 	/* Open `name` through the mount (the private clone): locks taken on this descriptor meet those
 	 * of applications. A file descriptor or -errno. [applier] */
@@ -102,6 +115,10 @@ struct wrep_host {
 	bool (*has_ended)(void *ctx, pid_t pid);
 	/* Has `umount -l` detached the mount? Unlike wrep_unmounted(), it is never late. May be NULL. [as process_of] */
 	bool (*is_detached)(void *ctx);
+	/* Watch that process instead of the previous one; 0: none. Only a host that sets `closes_unseen` needs these two.
+	 * [as process_of] */
+	void (*watch_process)(void *ctx, struct wrep_process_watch *watch, pid_t process);
+	enum wrep_fate (*fate_of)(void *ctx, const struct wrep_process_watch *watch);
 	/* The node cannot go on; `msg` names the remedy. The daemon unmounts and exits. [any] */
 	void (*fatal)(void *ctx, const char *msg);
 	/* One log line. [any] */

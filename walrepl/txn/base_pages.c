@@ -130,8 +130,8 @@ static int changes_only_free_pages(struct wrep_db *db, const struct wrep_base_he
 	REQUIRES(db->lock)
 {
 	const uint64_t written = wrep_overlay_size(db->overlay) / h->page_size;
-	const uint32_t last = h->page_count && h->page_count < written ? h->page_count
-								       : (uint32_t)written;
+	const uint32_t last =
+		h->page_count && h->page_count < written ? h->page_count : (uint32_t)written;
 	AUTO_FREE uint8_t *bits = calloc(last / 8 + 1, 1);
 	AUTO_FREE uint8_t *page = malloc(h->page_size);
 	struct page_set changed = {.last = last, .bits = bits};

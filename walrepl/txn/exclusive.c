@@ -43,6 +43,8 @@ struct wrep_watched {
 	bool called;	     /* somebody released or took the lock: look at once */
 	bool retaken;	     /* somebody took it since wrep_exclusive_released() said so */
 	bool logged;
+	pid_t process; /* the writer's */
+	enum wrep_unlock unlock;
 };
 
 enum tracing { TRACING_OFF, TRACING_ON, TRACING_IMPOSSIBLE, TRACING_NEEDLESS };
@@ -84,6 +86,10 @@ void wrep_lock_called(struct wrep *w, const struct wrep_lock_call *call)
 		/* Anybody may unlock, but no lock is granted beside the writer's EXCLUSIVE, and the writer itself asks for a read
 		 * lock only to give that up. */
 		e->retaken |= call && call->type != F_UNLCK;
+		if (call && call->type != F_UNLCK && call->pid == e->process)
+			e->unlock = WREP_UNLOCK_SEEN;
+		else if (!call && e->unlock == WREP_UNLOCK_NONE)
+			e->unlock = WREP_UNLOCK_UNKNOWN;
 	}
 	pthread_mutex_unlock(&x->lock);
 }
@@ -112,9 +118,10 @@ bool wrep_exclusive_is_blind(const struct wrep_db *db)
 	return atomic_load(&db->w->txns->exclusive->tracing) == TRACING_OFF;
 }
 
-bool wrep_exclusive_must_wait(const struct wrep_db *db)
+bool wrep_exclusive_must_wait(const struct wrep_db *db, const struct wrep_handle *handle)
 {
-	return !db->sender.syncs && wrep_exclusive_is_blind(db);
+	return !(handle->closes_unseen ? handle->syncs : db->sender.syncs) &&
+	       wrep_exclusive_is_blind(db);
 }
 
 /* Asks for it as often as it is not so, because tracing may have ended again before the request's turn came. */
@@ -135,6 +142,37 @@ int wrep_exclusive_wait(struct wrep_db *db, struct wrep_op *op)
 {
 	has_sight(db);
 	return wrep_wait_until(op, db, has_sight);
+}
+
+/* The writer holds its lock now. x->lock held. */
+static void note_write(struct wrep_exclusive *x, const struct wrep_db *db) REQUIRES(db->lock)
+{
+	struct wrep_watched *e = db->extra->watched;
+
+	e->process = db->txn.process;
+	e->unlock = is_told(atomic_load(&x->tracing)) ? WREP_UNLOCK_NONE : WREP_UNLOCK_UNKNOWN;
+}
+
+void wrep_exclusive_continue(struct wrep_db *db)
+{
+	struct wrep_exclusive *x = db->w->txns->exclusive;
+
+	pthread_mutex_lock(&x->lock);
+	if (db->extra->watched)
+		note_write(x, db);
+	pthread_mutex_unlock(&x->lock);
+}
+
+enum wrep_unlock wrep_exclusive_unlock(struct wrep_db *db)
+{
+	struct wrep_exclusive *x = db->w->txns->exclusive;
+	enum wrep_unlock unlock;
+
+	read_calls(db->w);
+	pthread_mutex_lock(&x->lock);
+	unlock = db->extra->watched ? db->extra->watched->unlock : WREP_UNLOCK_UNKNOWN;
+	pthread_mutex_unlock(&x->lock);
+	return unlock;
 }
 
 void wrep_exclusive_begin(struct wrep_db *db)
@@ -161,6 +199,7 @@ void wrep_exclusive_begin(struct wrep_db *db)
 	}
 	e->number = host->number_of(db->w->config.host_ctx, db->files[WREP_DB]);
 	e->retaken = e->called = e->logged = false;
+	note_write(x, db);
 	e->since_ms = now;
 	e->look_at_ms = now + (is_told(tracing) ? LOOK_LAST_MS
 			       : db->sender.syncs    ? SYNC_GRACE_MS
@@ -211,6 +250,7 @@ static void trace(struct wrep_exclusive *x)
 static void trace_no_more(struct wrep_exclusive *x)
 {
 	atomic_store(&x->tracing, TRACING_OFF);
+	wrep_lock_called(x->w, NULL); /* for a session that has just begun */
 	x->w->config.host.watch_locks(x->w->config.host_ctx, WREP_SHARED_FIRST, false);
 }
 

@@ -20,15 +20,27 @@ void wrep_exclusive_free(struct wrep *w); /* it has stopped, and no request is l
 
 /* Does the host not tell of lock calls, though it could? */
 bool wrep_exclusive_is_blind(const struct wrep_db *db);
-/* Is it to, before a session of this database begins? */
-bool wrep_exclusive_must_wait(const struct wrep_db *db) REQUIRES(db->lock);
+/* Is it to, before that handle begins a session? */
+bool wrep_exclusive_must_wait(const struct wrep_db *db, const struct wrep_handle *handle)
+	REQUIRES(db->lock);
 /* The request waits until the host tells of lock calls, or has failed to. WREP_AGAIN. */
 int wrep_exclusive_wait(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 
-/* A session begins, by a write that follows. db->lock held. */
+/* A session begins, by a write that has joined the transaction. db->lock held. */
 void wrep_exclusive_begin(struct wrep_db *db) REQUIRES(db->lock);
 /* Has anybody locked those bytes since the session's last write, as far as the host tells? Then all that was
  * written until now is whole transactions. Asked before each write; says so once. db->lock held. */
 bool wrep_exclusive_released(struct wrep_db *db) REQUIRES(db->lock);
+
+enum wrep_unlock {
+	WREP_UNLOCK_UNKNOWN, /* the host has not told of all calls */
+	WREP_UNLOCK_NONE,
+	WREP_UNLOCK_SEEN,
+};
+
+/* Has the writer's own process locked those bytes since the session's last write? */
+enum wrep_unlock wrep_exclusive_unlock(struct wrep_db *db) REQUIRES(db->lock);
+/* The session goes on with another write. */
+void wrep_exclusive_continue(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

@@ -134,7 +134,8 @@ static int admit_page_bytes(struct wrep_db *db, const uint8_t *buf, size_t len, 
 	const struct wrep_journal_author *a = &db->extra->author;
 	const bool leaves_wal = db->local.wal_mode && !db->txn.kind;
 	const uint64_t at = (uint64_t)(a->pgno - 1) * a->page_size + (off - a->page_at);
-	const int rc = leaves_wal && wrep_wal_has_frames(db) ? 0 : wrep_base_holds(db, buf, len, at);
+	const int rc =
+		leaves_wal && wrep_wal_has_frames(db) ? 0 : wrep_base_holds(db, buf, len, at);
 
 	if (rc)
 		return rc < 0 ? rc : 0;

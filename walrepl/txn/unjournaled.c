@@ -14,7 +14,8 @@
  *    until the earlier ones are committed. A process that dies in its next transaction loses only that one.
  *  - Another connection writes.
  *
- * If no boundary is seen, several transactions are committed together at the next one, or at the close.
+ * If no boundary is seen, several transactions are committed together at the next one, or at the close. If no FLUSH tells of
+ * the owner's close (include/closes.h), its death looks like a boundary, and fate.h decides.
  *
  * A copier must be alone from its first write to its close. So no application sees half a copy, or keeps cached pages that
  * were replaced: SQLite would notice that only by the counter in page 1, which two files may share. For the same reason other
@@ -30,6 +31,7 @@
 #include <time.h>
 #include "base/io.h"
 #include "base/report.h"
+#include "closes.h"
 #include "db/attach.h"
 #include "db/files.h"
 #include "db/orphan.h"
@@ -38,7 +40,9 @@
 #include "record/entry.h"
 #include "sqlite/formats.h"
 #include "txn/abort.h"
+#include "txn/base_pages.h"
 #include "txn/exclusive.h"
+#include "txn/fate.h"
 #include "txn/sender.h"
 #include "txn/shape.h"
 #include "txn/side_files.h"
@@ -82,6 +86,24 @@ static int64_t last_written(const struct wrep_writing *t)
 	return (int64_t)time.tv_sec * 1000000000 + time.tv_nsec;
 }
 
+/* Has SQLite read an older state, because a close in its process has ended its lock? A commit raises the change counter that it
+ * has read. The counter stays or goes back only in a rollback, or in a connection that has made the last commit itself. */
+static bool is_outdated(struct wrep_db *db) REQUIRES(db->lock)
+{
+	struct wrep_handle *owner = wrep_txn_owner(db);
+	struct wrep_base_header before, after;
+
+	if (db->txn.kind != WREP_TXN_UNJOURNALED || !owner || !wrep_overlay_holds(db->overlay, 0) ||
+	    (db->txn.lock != WREP_HOLD_POSIX && !wrep_opens_as_sqlite(owner->flags)) ||
+	    wrep_base_header(db, false, &before) < 0 || wrep_base_header(db, true, &after) <= 0)
+		return false;
+	if (!before.page_size || (int32_t)(after.counter - before.counter) > 0) {
+		owner->counter = after.counter;
+		return false;
+	}
+	return owner->counter != before.counter && wrep_base_is_restored(db) <= 0;
+}
+
 /* `op` waits for the outcome, and may be NULL. 0: there was nothing to commit. */
 static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op *op)
 	REQUIRES(db->lock)
@@ -93,10 +115,18 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 	};
 	struct wrep_txn *t = &db->txn;
 	const bool copies = t->kind == WREP_TXN_COPY, strays = t->strays;
-	struct wrep_commit *c = calloc(1, sizeof *c);
+	struct wrep_commit *c;
 	int rc;
 
 	assert(wrep_txn_lacks_journal(db));
+	if (is_outdated(db)) {
+		wrep_logf(db->w, 'W',
+			  "refused outdated pages: a connection writes without its lock on this "
+			  "database, and must be reopened database=%s",
+			  db->name);
+		return wrep_txn_abort(db, WREP_ABORT_REVOKING, op, -EIO);
+	}
+	c = calloc(1, sizeof *c);
 	if (!c)
 		return -ENOMEM;
 	c->mode = modes[t->kind];
@@ -110,6 +140,8 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 	else if (db->writing && !strays) /* with them it is not the file that got the times */
 		c->copy.times = db->writing->times;
 	db->sender.syncs = trigger == WREP_TRIGGER_SYNC;
+	if (wrep_txn_owner(db))
+		wrep_txn_owner(db)->syncs = db->sender.syncs;
 	/* Should it be refused: only an SQLite in its fsync still holds the lock, and has been alone with the pages. */
 	t->revokes = copies || trigger != WREP_TRIGGER_SYNC;
 	rc = wrep_commit_overlay(db, c);
@@ -208,6 +240,32 @@ int wrep_unjournaled_commit(struct wrep_db *db, enum wrep_trigger trigger, struc
 
 /* ---- SQLite releases its lock ----------------------------------------------------------------------- */
 
+static int roll_back_for_death(struct wrep_db *db, bool may_be_read, struct wrep_op *op)
+	REQUIRES(db->lock)
+{
+	const struct wrep_txn *t = &db->txn;
+
+	wrep_logf(db->w, 'I',
+		  "a writer without a journal died; its transaction is rolled back database=%s",
+		  db->name);
+	/* With page 1 an earlier transaction may have ended, and without a lock others may have read this one. */
+	may_be_read |= t->failed || t->lock == WREP_HOLD_OPEN ||
+		       (db->overlay && wrep_overlay_holds(db->overlay, 0));
+	return wrep_txn_abort(db, may_be_read ? WREP_ABORT_REVOKING : WREP_ABORT_QUIETLY, op, 0);
+}
+
+/* A reader waits for this in its fstat if the writer was killed, or if its own lock was traced. */
+static bool roll_back_if_cut_short(struct wrep_db *db) REQUIRES(db->lock)
+{
+	if (!wrep_fate_is_cut_short(db))
+		return false;
+	roll_back_for_death(db,
+			    wrep_fate_of_writer(db) != WREP_FATE_KILLED &&
+				    wrep_exclusive_unlock(db) != WREP_UNLOCK_NONE,
+			    NULL);
+	return true;
+}
+
 /* Ends a transaction whose owner waits for nothing. The next write does not wait for an abort,
  * because the kernel may keep its page locked until the answer. 0: it has ended; WREP_PENDING; -errno. */
 static int end_unasked(struct wrep_db *db, bool released) REQUIRES(db->lock)
@@ -217,6 +275,8 @@ static int end_unasked(struct wrep_db *db, bool released) REQUIRES(db->lock)
 	if (t->failed || t->state == WREP_TXN_ABORTING ||
 	    (t->state == WREP_TXN_UNDONE && !released))
 		return wrep_txn_abort(db, WREP_ABORT_REVOKING, NULL, -EIO);
+	if (roll_back_if_cut_short(db))
+		return -EIO;
 	if (t->state == WREP_TXN_UNDONE)
 		wrep_txn_drop(db, WREP_TXN_IDLE);
 	else if (!drop_rollback(db))
@@ -231,30 +291,52 @@ int wrep_unjournaled_yield(struct wrep_db *db, bool released, struct wrep_op *op
 	return rc < 0 ? rc : wrep_wait_decided(op, db);
 }
 
-bool wrep_unjournaled_tick(struct wrep_db *db)
+/* A child may keep the handle of a writer that has died. */
+static bool has_died_unseen(struct wrep_db *db) REQUIRES(db->lock)
+{
+	const struct wrep_config *config = &db->w->config;
+
+	return wrep_fate_is_unseen(db) && db->txn.process &&
+	       (wrep_fate_of_writer(db) == WREP_FATE_KILLED ||
+		config->host.has_ended(config->host_ctx, db->txn.process));
+}
+
+bool wrep_unjournaled_look(struct wrep_db *db)
 {
 	const struct wrep_txn *t = &db->txn;
+	bool released, goes_on;
+
+	if (t->kind != WREP_TXN_UNJOURNALED || t->state == WREP_TXN_ABORTING || db->pending ||
+	    !db->files[WREP_DB])
+		return false;
+	/* Only the absence of a lock that was seen proves anything. */
+	released = wrep_exclusive_released(db) || has_died_unseen(db) ||
+		   (t->lock > WREP_HOLD_OPEN &&
+		    wrep_hold_of(db->w, t->process, db->files[WREP_DB]) == WREP_HOLD_OPEN);
+	if (t->state == WREP_TXN_UNDONE)
+		goes_on = !released && wrep_now_ms() - t->since_ms < HELD_MS;
+	else
+		goes_on = !released ||
+			  !(t->failed || wrep_unjournaled_is_whole(db) || wrep_fate_is_cut_short(db));
+	if (!goes_on)
+		end_unasked(db, released);
+	return goes_on;
+}
+
+bool wrep_unjournaled_tick(struct wrep_db *db)
+{
 	bool goes_on;
 
 	pthread_mutex_lock(&db->lock);
-	goes_on = t->kind == WREP_TXN_UNJOURNALED && t->state != WREP_TXN_ABORTING &&
-		  !db->pending && db->files[WREP_DB];
-	if (goes_on) {
-		/* Only the absence of a lock that was seen proves anything. */
-		const bool released =
-			wrep_exclusive_released(db) ||
-			(t->lock > WREP_HOLD_OPEN &&
-			 wrep_hold_of(db->w, t->process, db->files[WREP_DB]) == WREP_HOLD_OPEN);
-
-		if (t->state == WREP_TXN_UNDONE)
-			goes_on = !released && wrep_now_ms() - t->since_ms < HELD_MS;
-		else
-			goes_on = !released || !(t->failed || wrep_unjournaled_is_whole(db));
-		if (!goes_on)
-			end_unasked(db, released);
-	}
+	goes_on = wrep_unjournaled_look(db);
 	wrep_txn_unlock(db);
 	return goes_on;
+}
+
+void wrep_unjournaled_abandoned(struct wrep_db *db)
+{
+	if (!roll_back_if_cut_short(db))
+		wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, NULL);
 }
 
 /* ---- a descriptor is closed ------------------------------------------------------------------------- */
@@ -319,7 +401,6 @@ static int flush_sqlite(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->loc
 	const struct wrep_txn *t = &db->txn;
 	const struct wrep_txn before = *t;
 	const bool holds = !db->pending && t->state != WREP_TXN_ABORTING && holds_lock(db, op);
-	bool may_have_ended;
 
 	/* The transaction may have ended meanwhile. Writes without that lock are those of a later one. */
 	if (t->kind != WREP_TXN_UNJOURNALED || t->process != before.process ||
@@ -338,13 +419,7 @@ static int flush_sqlite(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->loc
 			(int)t->process, db->name);
 		return wrep_txn_abort(db, WREP_ABORT_REVOKING, op, 0);
 	}
-	wrep_logf(db->w, 'I',
-		  "a writer without a journal died; its transaction is rolled back database=%s",
-		  db->name);
-	/* With page 1 an earlier transaction may have ended, and without a lock others may have read this one. */
-	may_have_ended = t->failed || t->lock == WREP_HOLD_OPEN ||
-			 (db->overlay && wrep_overlay_holds(db->overlay, 0));
-	return wrep_txn_abort(db, may_have_ended ? WREP_ABORT_REVOKING : WREP_ABORT_QUIETLY, op, 0);
+	return roll_back_for_death(db, false, op);
 }
 
 /* The daemon's own lock table can tell an OFD lock from a POSIX lock only once its process closes a descriptor. */
@@ -370,6 +445,9 @@ int wrep_unjournaled_flush(struct wrep_db *db, struct wrep_op *op)
 		return flush_copy(db, wrep_users_process_of(db, op->tid), op);
 	case WREP_TXN_UNJOURNALED:
 		recognize_ofd_lock(db);
+		if (db->w->config.cluster_locks && wrep_opens_as_sqlite(op->handle->flags) &&
+		    !op->handle->writes && !db->pending)
+			break; /* the writer keeps its lock: see wrep_locks_close() */
 		/* Closing any descriptor ends a process's POSIX locks. A child's close ends none. */
 		if ((op->handle->writes || t->lock == WREP_HOLD_POSIX) &&
 		    wrep_users_process_of(db, op->tid) == t->process)

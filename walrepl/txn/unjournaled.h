@@ -17,6 +17,10 @@ int wrep_unjournaled_yield(struct wrep_db *db, bool released, struct wrep_op *op
 	REQUIRES(db->lock);
 /* As exclusive.h wants it. No lock held. */
 bool wrep_unjournaled_tick(struct wrep_db *db);
+/* The same with the lock. */
+bool wrep_unjournaled_look(struct wrep_db *db) REQUIRES(db->lock);
+/* The owner's handle is gone without a FLUSH, and the transaction is WRITING. Commits or aborts it. */
+void wrep_unjournaled_abandoned(struct wrep_db *db) REQUIRES(db->lock);
 /* Is the overlay a complete database by its own header, with no failed write? db->lock held. */
 bool wrep_unjournaled_is_whole(struct wrep_db *db) REQUIRES(db->lock);
 /* Is the undecided commit one that its writer does not wait for? db->lock held. */

@@ -153,6 +153,7 @@ static int admit_sqlite(struct wrep_db *db, struct wrep_op *op, bool hot, enum w
 	REQUIRES(db->lock)
 {
 	struct wrep_txn *t = &db->txn;
+	const bool begins = !t->kind;
 	int rc = 0;
 
 	if (t->kind == WREP_TXN_UNJOURNALED) {
@@ -171,17 +172,20 @@ static int admit_sqlite(struct wrep_db *db, struct wrep_op *op, bool hot, enum w
 	} else if (hot) {
 		rc = wrep_txn_begin(db, WREP_TXN_JOURNALED);
 	} else if (!t->kind) {
-		if (wrep_exclusive_must_wait(db))
+		if (wrep_exclusive_must_wait(db, op->handle))
 			return wrep_exclusive_wait(db, op);
 		rc = wrep_txn_begin(db, WREP_TXN_UNJOURNALED);
-		if (!rc) {
+		if (!rc)
 			t->lock = lock;
-			wrep_exclusive_begin(db);
-		}
 	}
-	if (!rc)
-		wrep_txn_join(db, op);
-	return rc;
+	if (rc)
+		return rc;
+	wrep_txn_join(db, op);
+	if (!hot && begins)
+		wrep_exclusive_begin(db);
+	else if (!hot)
+		wrep_exclusive_continue(db);
+	return 0;
 }
 
 int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w)

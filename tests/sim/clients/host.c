@@ -160,6 +160,16 @@ static bool has_ended(void *ctx, pid_t pid)
 	return pid && !process_find(ctx, pid);
 }
 
+static void watch_process(void *ctx, struct wrep_process_watch *watch, pid_t process)
+{
+	watch->process = process;
+}
+
+static enum wrep_fate fate_of(void *ctx, const struct wrep_process_watch *watch)
+{
+	return process_fate(watch->process);
+}
+
 /* The process that locks one of these bytes, preferably `known`; -1 for an OFD lock; or 0. */
 static pid_t holder_of(const struct inode *inode, const struct wrep_bytes *bytes, bool writers,
 		       pid_t known)
@@ -333,5 +343,7 @@ const struct wrep_host mount_host = {
 	.wait_lock_calls = wait_lock_calls,
 	.is_killed = is_killed,
 	.has_ended = has_ended,
+	.watch_process = watch_process,
+	.fate_of = fate_of,
 	.ask_for_leadership = ask_for_leadership,
 };

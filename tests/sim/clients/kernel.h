@@ -92,7 +92,6 @@ struct process {
 	unsigned kill_odds, stall_odds, upset_odds; /* one step in so many; 0: none */
 	bool vfs_mutex;
 	struct open_file *fds[PROCESS_FDS];
-	LIST_HEAD(, closing) closings; /* its threads that are in close(2) */
 };
 
 struct traced_call {
@@ -148,6 +147,7 @@ void process_step(enum step step);
 pid_t process_visible_tid(void);
 /* The live process that has, or had, this thread; or NULL. */
 struct process *process_find(struct mount *m, pid_t tid);
+enum wrep_fate process_fate(pid_t pid);
 void processes_kill(struct mount *m); /* after wrep_stop(); waits for their end */
 void processes_vanish(struct mount *m);
 
@@ -230,6 +230,7 @@ void request_catch_up(struct mount *m, const char *path);
 void request_catch_up_file(struct inode *inode);
 
 /* `*is_cacheable`: the kernel may keep the answer. */
+void request_await_writer(struct inode *inode);
 int request_getattr(struct inode *inode, struct stat *st, bool *is_cacheable);
 int request_setattr(struct inode *inode, const struct wrep_attr *attr);
 int request_truncate(struct inode *inode, struct open_file *f, uint64_t size); /* `f` may be NULL */

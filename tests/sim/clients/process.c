@@ -90,6 +90,18 @@ struct process *process_find(struct mount *m, pid_t tid)
 	return NULL;
 }
 
+/* As from Linux 6.15 on, where a pidfd keeps the status. */
+enum wrep_fate process_fate(pid_t pid)
+{
+	const struct thread *t = threads;
+
+	while (t->process->pid != pid)
+		t = t->next;
+	if (t->process->threads)
+		return WREP_FATE_ALIVE;
+	return t->process->is_killed ? WREP_FATE_KILLED : WREP_FATE_EXITS;
+}
+
 /* ---- the end ---- */
 
 static void process_end(struct process *p)

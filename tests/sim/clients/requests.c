@@ -8,6 +8,7 @@
 #include "clients/databases.h"
 #include "clients/history.h"
 #include "clients/kernel.h"
+#include "closes.h"
 #include "flocks.h"
 #include "leases.h"
 #include "locals.h"
@@ -563,6 +564,18 @@ int request_lock(struct open_file *f, struct wrep_lock_request *call)
 
 /* ---- attributes ---- */
 
+/* As start_beside_writer() in fusefs/ops/attr.c. */
+void request_await_writer(struct inode *inode)
+{
+	struct request r = {0};
+
+	if (!inode->file || !process_self() || !wrep_stat_may_wait(inode->file))
+		return;
+	do
+		begin(&r, inode->mount, false);
+	while (end(&r, wrep_stat_wait(inode->file, &r.op)) == WREP_AGAIN);
+}
+
 int request_getattr(struct inode *inode, struct stat *st, bool *is_cacheable)
 {
 	struct wrep_file *file = inode->file;
@@ -584,7 +597,7 @@ int request_getattr(struct inode *inode, struct stat *st, bool *is_cacheable)
 			rv = -ESTALE;
 	}
 	st->st_ino = inode->number | (is_database && !st->st_nlink ? LOST_ITS_NAME : 0);
-	*is_cacheable = is_database && st->st_nlink;
+	*is_cacheable = is_database && st->st_nlink && !wrep_stat_may_wait(file);
 	sim_yield();
 	return read_error(rv);
 }

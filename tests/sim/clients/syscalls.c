@@ -12,6 +12,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 #include "clients/kernel.h"
+#include "closes.h"
 
 /* ---- open files ---- */
 
@@ -30,6 +31,8 @@ int file_opened(struct open_file *f, struct inode *inode, int rv, struct open_fi
 		return rv;
 	}
 	f->inode = inode;
+	f->handle.closes_unseen =
+		!f->is_own && wrep_close_must_be_unseen(inode->file, f->handle.flags);
 	f->reads_directly =
 		sim_has_strict_reads() && !f->is_own && wrep_file_is_regular(inode->file);
 	if (f->is_own)
@@ -144,11 +147,13 @@ static int setattr_inode(struct inode *inode, const struct wrep_attr *attr)
 
 static int file_close(struct process *p, struct open_file *f)
 {
-	int rv;
+	int rv = 0;
 
-	inode_lock(f->inode);
-	inode_unlock(f->inode);
-	rv = request_flush(f);
+	if (!f->handle.closes_unseen) {
+		inode_lock(f->inode);
+		inode_unlock(f->inode);
+		rv = request_flush(f);
+	}
 	sim_trace("close inode %llu: %d", (unsigned long long)f->inode->number, rv);
 	locks_drop(f->inode, p);
 	file_put(f);
@@ -200,43 +205,16 @@ static int leave(int rv)
 	return rv;
 }
 
-struct closing {
-	LIST_ENTRY(closing) link;
-	const struct inode *inode;
-};
-
+/* Without FLUSH the window between SQLite's check and the end of the locks is that of a local disk, and no time passes in it. */
 int sys_close(int fd)
 {
 	struct process *p = process_self();
-	struct closing *closing = sim_alloc(sizeof(*closing));
-	struct open_file *f;
-	int rv;
+	struct open_file *f = p->fds[fd - SYS_FD_FIRST];
 
-	closing->inode = p->fds[fd - SYS_FD_FIRST]->inode;
-	LIST_INSERT_HEAD(&p->closings, closing, link);
-	f = enter(fd, STEP_PLAIN);
+	if (!f->handle.closes_unseen)
+		enter(fd, STEP_PLAIN);
 	p->fds[fd - SYS_FD_FIRST] = NULL;
-	rv = file_close(p, f);
-	LIST_REMOVE(closing, link);
-	free(closing);
-	if (p->threads > 1)
-		sim_wake(p);
-	return rv;
-}
-
-/* As docs/reference/sqlite.md asks, no thread takes a POSIX lock while another one closes the same file. */
-static void await_closings(const struct inode *inode)
-{
-	struct process *p = process_self();
-	const struct closing *closing = LIST_FIRST(&p->closings);
-
-	while (closing && !p->is_killed) {
-		const bool waits = closing->inode == inode;
-
-		if (waits)
-			sim_wait(p, SIM_NEVER);
-		closing = waits ? LIST_FIRST(&p->closings) : LIST_NEXT(closing, link);
-	}
+	return file_close(p, f);
 }
 
 bool sys_is_being_cut(int fd)
@@ -300,7 +278,11 @@ int sys_fsync(int fd)
 
 int sys_fstat(int fd, struct stat *st)
 {
-	return inode_stat(enter(fd, STEP_PLAIN)->inode, false, st);
+	struct inode *inode = enter(fd, STEP_PLAIN)->inode;
+
+	if (!inode->st_is_valid)
+		request_await_writer(inode);
+	return inode_stat(inode, false, st);
 }
 
 int sys_fsetattr(int fd, const struct wrep_attr *attr)
@@ -313,11 +295,8 @@ int sys_lock(int fd, int command, struct flock *lock)
 	static const char *const types[] =
 		{[F_RDLCK] = "read lock", [F_WRLCK] = "write lock", [F_UNLCK] = "unlock"};
 	struct open_file *f = enter(fd, STEP_PLAIN);
-	int rv;
+	const int rv = lock_call(f, command, lock);
 
-	if (command == F_SETLK && lock->l_type != F_UNLCK)
-		await_closings(f->inode);
-	rv = lock_call(f, command, lock);
 	if (sim_tracing && sim_setting("trace-locks", 0))
 		sim_trace("%s of inode %llu, %lld bytes at %#llx: %d", types[lock->l_type],
 			  (unsigned long long)f->inode->number, (long long)lock->l_len,

@@ -1,0 +1,138 @@
+/* See include/closes.h. */
+#include "file/unseen_close.h"
+
+#include "closes.h"
+#include "db/users.h"
+#include "scope.h"
+#include "txn/abort.h"
+#include "txn/base_pages.h"
+#include "txn/fate.h"
+#include "txn/sender.h"
+#include "txn/txn.h"
+#include "txn/unjournaled.h"
+#include "txn/waits.h"
+
+/* An empty file counts, because the connection that creates a database may be closed long after. */
+bool wrep_close_must_be_unseen(struct wrep_file *f, int flags)
+{
+	f = wrep_file_now(f);
+	return f->kind == WREP_DB && !f->db->w->config.cluster_locks &&
+	       wrep_opens_as_sqlite(flags) && !wrep_file_is_regular(f);
+}
+
+/* ---- regular files and copies -------------------------------------------------------------------- */
+
+static bool completes_copy(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	struct wrep_base_header h;
+	uint64_t bytes;
+
+	if (!wrep_overlay_size(db->overlay) || wrep_copy_is_unfinished(db, UINT64_MAX))
+		return false;
+	if (wrep_base_header(db, true, &h) <= 0)
+		return true; /* it becomes a regular file, or is refused */
+	bytes = h.page_count ? (uint64_t)h.page_count * h.page_size
+			     : wrep_overlay_size(db->overlay);
+	return w->off + w->len >= bytes && wrep_overlay_bytes_with(db->overlay, 0, 0) >= bytes;
+}
+
+static bool needs_commit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	const struct wrep_handle *handle = w->op->handle;
+
+	if (!handle || !handle->closes_unseen || !handle->writes ||
+	    db->txn.state != WREP_TXN_WRITING)
+		return false;
+	return db->txn.kind == WREP_TXN_PLAIN ||
+	       (db->txn.kind == WREP_TXN_COPY && completes_copy(db, w));
+}
+
+/* The request does not wait for the abort of a refused commit, which may need a page that the kernel has locked for it. */
+int wrep_unseen_change(struct wrep_db *db, const struct wrep_write *w,
+		       int (*change)(struct wrep_db *db, const struct wrep_write *w))
+{
+	struct wrep_op *op = w->op;
+	int rc;
+
+	if (op->notes.has_written) {
+		const bool is_lost = wrep_txn_reports_loss(db, w->file, op, true);
+
+		return is_lost || db->txn.state == WREP_TXN_ABORTING || w->file->revoked ? -EIO : 0;
+	}
+	rc = change(db, w);
+	wrep_fate_watch(db);
+	if (rc || !needs_commit(db, w))
+		return rc;
+	rc = wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, NULL);
+	if (rc != WREP_PENDING)
+		return rc == -EROFS ? -EIO : rc;
+	op->notes.has_written = true;
+	return wrep_wait_decided(op, db);
+}
+
+void wrep_unseen_release(struct wrep_db *db, struct wrep_handle *handle)
+{
+	if (!handle)
+		return;
+	if (handle->writes && wrep_fate_is_unseen(db) && db->txn.state == WREP_TXN_WRITING)
+		wrep_unjournaled_abandoned(db);
+	wrep_fate_forget(db, handle);
+}
+
+/* ---- fstat --------------------------------------------------------------------------------------- */
+
+/* SQLite asks for the size before it closes a database, and before it reads the first page of a transaction. The kernel has
+ * forgotten the size at the last write. So no reader gets the pages of a writer that has died. */
+
+static bool may_wait(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return !db->w->config.cluster_locks && !wrep_db_is_plain(db) &&
+	       (db->txn.kind == WREP_TXN_UNJOURNALED || db->sender.aborts);
+}
+
+bool wrep_stat_may_wait(struct wrep_file *f)
+{
+	f = wrep_file_now(f);
+	if (f->kind != WREP_DB)
+		return false;
+	LOCK_SCOPE(f->db->lock);
+	return f->db->files[WREP_DB] == f && may_wait(f->db);
+}
+
+static bool has_no_abort(struct wrep_db *db) REQUIRES(db->lock)
+{
+	return !db->sender.aborts;
+}
+
+/* The VFS unix-excl keeps its lock until the close. Its thread makes no other call between the writes of one commit. */
+static bool ends_under_kept_lock(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock)
+{
+	return db->txn.lock == WREP_HOLD_KEPT && db->txn.state == WREP_TXN_WRITING &&
+	       op->tid == db->txn.tid && wrep_overlay_holds(db->overlay, 0) &&
+	       wrep_unjournaled_is_whole(db);
+}
+
+static int wait_for_writer(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+{
+	if (db->txn.kind == WREP_TXN_UNJOURNALED && wrep_fate_is_unseen(db)) {
+		if (ends_under_kept_lock(db, op))
+			wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, NULL);
+		else
+			wrep_unjournaled_look(db);
+		if (wrep_unjournaled_is_ending(db) &&
+		    wrep_users_process_of(db, op->tid) == db->txn.process)
+			return wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
+	}
+	return db->sender.aborts ? wrep_wait_until(op, db, has_no_abort) : 0;
+}
+
+int wrep_stat_wait(struct wrep_file *f, struct wrep_op *op)
+{
+	struct wrep_db *db = wrep_file_now(f)->db;
+	int rc;
+
+	pthread_mutex_lock(&db->lock);
+	rc = may_wait(db) ? wait_for_writer(db, op) : 0;
+	wrep_txn_unlock(db);
+	return rc;
+}

@@ -1,0 +1,38 @@
+/* Closing an SQLite connection beside another thread's transaction.
+ *
+ * A close ends all POSIX locks of its process on the file. SQLite checks that there are none, releases its mutex, and calls
+ * close(2). The kernel drops the locks only after FLUSH has returned, and by then another thread may have taken one.
+ *
+ * With cluster locks the daemon keeps that lock (locks.h). Otherwise SQLite's handles get no FLUSH, which leaves the window of a
+ * local disk. Other requests then do the work of FLUSH:
+ *
+ *	a regular file		each write commits
+ *	a copy			the write that completes the database commits
+ *	SQLite, no journal	the fstat(2) before its close waits for the commit
+ *	anything left		RELEASE commits it, unless its writer was cut short
+ *
+ * No lock held. [any thread]
+ */
+#ifndef WALREPL_CLOSES_H
+#define WALREPL_CLOSES_H
+
+#include <fcntl.h>
+#include "walrepl.h"
+
+/* Are these the flags of open(2) with which SQLite 3.31 and newer opens a database? */
+static inline bool wrep_opens_as_sqlite(int flags)
+{
+	const int others = O_WRONLY | O_TRUNC | O_EXCL | O_APPEND | O_NONBLOCK | O_SYNC | O_DIRECT;
+
+	return (flags & O_NOFOLLOW) && !(flags & others);
+}
+
+/* Should a new handle with these flags get no FLUSH? If the kernel can do that, the host sets its `closes_unseen`. */
+bool wrep_close_must_be_unseen(struct wrep_file *f, int flags);
+
+/* May an application's request for the attributes have to wait? The kernel must not keep them meanwhile. */
+bool wrep_stat_may_wait(struct wrep_file *f);
+/* An attempt of that wait (requests.h). The host answers with the attributes, whatever the result. */
+int wrep_stat_wait(struct wrep_file *f, struct wrep_op *op);
+
+#endif

@@ -1,0 +1,58 @@
+/* See fate.h. */
+#include "txn/fate.h"
+
+#include "txn/exclusive.h"
+#include "txn/txn.h"
+
+bool wrep_fate_is_unseen(const struct wrep_db *db)
+{
+	return wrep_txn_owner(db) && wrep_txn_owner(db)->closes_unseen &&
+	       (db->txn.kind == WREP_TXN_UNJOURNALED || db->txn.kind == WREP_TXN_COPY);
+}
+
+void wrep_fate_forget(struct wrep_db *db, struct wrep_handle *handle)
+{
+	if (handle->watch.process)
+		db->w->config.host.watch_process(db->w->config.host_ctx, &handle->watch, 0);
+}
+
+void wrep_fate_watch(struct wrep_db *db)
+{
+	struct wrep_handle *owner = wrep_txn_owner(db);
+
+	if (wrep_fate_is_unseen(db) && owner->watch.process != db->txn.process)
+		db->w->config.host.watch_process(db->w->config.host_ctx, &owner->watch,
+						 db->txn.process);
+}
+
+enum wrep_fate wrep_fate_of_writer(struct wrep_db *db)
+{
+	const struct wrep_process_watch *watch = &wrep_txn_owner(db)->watch;
+
+	return watch->process ? db->w->config.host.fate_of(db->w->config.host_ctx, watch)
+			      : WREP_FATE_UNKNOWN;
+}
+
+bool wrep_fate_is_cut_short(struct wrep_db *db)
+{
+	const struct wrep_txn *t = &db->txn;
+	enum wrep_fate fate;
+	enum wrep_unlock unlock;
+
+	if (!wrep_fate_is_unseen(db) || t->state != WREP_TXN_WRITING)
+		return false;
+	fate = wrep_fate_of_writer(db);
+	if (t->kind == WREP_TXN_COPY)
+		return fate == WREP_FATE_KILLED;
+	unlock = wrep_exclusive_unlock(db);
+	if (unlock == WREP_UNLOCK_SEEN || !t->process)
+		return false;
+	if (fate == WREP_FATE_KILLED)
+		return true;
+	/* With locking_mode=EXCLUSIVE only the first commit must write page 1, so a writer that is not suspect needs none. */
+	if (t->lock != WREP_HOLD_POSIX && t->lock != WREP_HOLD_OFD)
+		return fate == WREP_FATE_UNKNOWN && !wrep_overlay_holds(db->overlay, 0);
+	/* The lock goes a moment before the call is traced, so only a writer that has ended is judged by the missing call. */
+	return fate != WREP_FATE_ALIVE &&
+	       (unlock == WREP_UNLOCK_NONE || !wrep_overlay_holds(db->overlay, 0));
+}

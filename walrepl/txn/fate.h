@@ -1,0 +1,27 @@
+/* What has become of a writer without a journal, if no FLUSH tells of its close (include/closes.h).
+ *
+ * Its lock ends when it commits, and also when it dies. These facts tell the two apart, the best first:
+ *
+ *  - SQLite ends a transaction by asking for a read lock, which lock tracing shows.
+ *  - A signal has ended the process.
+ *  - SQLite writes page 1 only when it commits.
+ *
+ * Where none of them decides, the writes stay, as on a local disk.
+ */
+#ifndef WALREPL_TXN_FATE_H
+#define WALREPL_TXN_FATE_H
+
+#include "db/db.h"
+
+/* Does the transaction belong to a handle that gets no FLUSH? */
+bool wrep_fate_is_unseen(const struct wrep_db *db) REQUIRES(db->lock);
+/* The owner has written. If it is such a handle, the host watches its process until wrep_fate_forget(). */
+void wrep_fate_watch(struct wrep_db *db) REQUIRES(db->lock);
+void wrep_fate_forget(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
+/* Of the owner's process. Only if wrep_fate_is_unseen(). */
+enum wrep_fate wrep_fate_of_writer(struct wrep_db *db) REQUIRES(db->lock);
+
+/* The writer has lost its lock or its handle. Was that in the middle of its work? False unless wrep_fate_is_unseen(). */
+bool wrep_fate_is_cut_short(struct wrep_db *db) REQUIRES(db->lock);
+
+#endif
