@@ -1,0 +1,173 @@
+"""A close keeps another thread's lock, and a writer that has lost its lock all the same harms no commit."""
+
+import os
+import sqlite3
+import threading
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from harness import PATIENCE, Connection, Node, SqlError, Workspace, sql, sql_file, until
+
+AS_SQLITE = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW
+TABLE = "CREATE TABLE t AS SELECT 0 AS v, zeroblob(1000) AS pad FROM generate_series(1, 200);"
+SUM = "SELECT sum(v) FROM t; PRAGMA integrity_check"
+CONTAINED = ["unshare", "--pid", "--fork", "--kill-child"]
+
+
+def serve(locks, prefix=()):
+    with Workspace() as workspace:
+        node = Node(workspace, "n1", options=[f"--locks={locks}"], prefix=prefix).start()
+        until("the node leads", lambda: node.status()["role"] == "leader")
+        yield node
+
+
+@pytest.fixture(scope="module", params=["node", "cluster"])
+def seeing(request):
+    yield from serve(request.param)
+
+
+@pytest.fixture(scope="module", params=["node", "cluster"])
+def blind(request):
+    """Its daemon sees none of the applications' processes."""
+    yield from serve(request.param, CONTAINED)
+
+
+def connect(node, db, script=""):
+    connection = sqlite3.connect(node.path(db), isolation_level=None, check_same_thread=False, timeout=PATIENCE)
+    connection.executescript(script)
+    return closing(connection)
+
+
+def start_until_blocked(call):
+    """Returns the thread when it has ended, or waits for the paused daemon."""
+    thread = threading.Thread(target=call)
+    thread.start()
+
+    def is_blocked():
+        try:
+            return Path(f"/proc/self/task/{thread.native_id}/wchan").read_text() == "request_wait_answer"
+        except OSError:
+            return True
+
+    until("the thread is blocked or done", is_blocked, pause=0.002)
+    return thread
+
+
+@pytest.mark.parametrize("closed", ["creator", "later"])
+def test_close_beside_a_thread_keeps_its_lock(seeing, db, closed):
+    """The descriptor stands for a connection that SQLite has found safe to close."""
+    if closed == "later":
+        sql(seeing, db, TABLE)
+    descriptor = os.open(seeing.path(db), AS_SQLITE)
+    if closed == "creator":
+        sql(seeing, db, TABLE)
+    with connect(seeing, db, "SELECT count(*) FROM t") as working:
+        if "--locks=cluster" in seeing.options:  # the lock calls overtake the close
+            working.execute("BEGIN IMMEDIATE")
+            os.close(descriptor)
+        else:
+            seeing.pause()
+            threads = [
+                start_until_blocked(lambda: os.close(descriptor)),
+                start_until_blocked(lambda: working.executescript("BEGIN; SELECT count(*) FROM t")),
+            ]
+            seeing.resume()
+            for thread in threads:
+                thread.join()
+        with pytest.raises(SqlError, match="locked"):
+            sql(seeing, db, "UPDATE t SET v = 5")
+        working.execute("UPDATE t SET v = v + 1")
+        working.execute("COMMIT")
+    assert sql(seeing, db, SUM) == "200\nok"
+
+
+def lose_locks(node, db):
+    """As any close does on a kernel that always sends FLUSH."""
+    os.close(os.open(node.path(db), os.O_RDONLY))
+
+
+@pytest.mark.parametrize("mode", ["DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"])
+def test_commit_after_a_lost_lock_is_refused(blind, db, mode):
+    sql(blind, db, TABLE)
+    with connect(blind, db, f"PRAGMA journal_mode={mode}; BEGIN IMMEDIATE; SELECT sum(v) FROM t") as late:
+        lose_locks(blind, db)
+        sql(blind, db, "UPDATE t SET v = v + 1")
+        with pytest.raises(sqlite3.OperationalError, match="disk I/O error"):
+            late.execute("UPDATE t SET v = v + 10 WHERE rowid = 1")
+            late.execute("COMMIT")
+    assert sql(blind, db, SUM, busy_ms=10000) == "200\nok"
+
+
+@pytest.mark.parametrize("forks", [False, True])
+def test_second_writer_commits_no_half_of_the_first(blind, db, forks):
+    """The header of a new journal begins with zeros, as the end of one does. A child's close looks like its parent's."""
+    sql(blind, db, TABLE)
+    with Connection(blind, db) as second, connect(blind, db, "PRAGMA cache_size=5") as first:
+        first.executescript("BEGIN; UPDATE t SET v = 1")
+        if forks:
+            sql_file(":memory:", "SELECT 1")
+        lose_locks(blind, db)
+        acknowledged = 0
+        for worth, commit in (1000, lambda: second.execute("INSERT INTO t VALUES(1000, '')")), (200, first.commit):
+            try:
+                commit()
+                acknowledged += worth
+            except (SqlError, sqlite3.OperationalError):
+                pass
+    assert acknowledged
+    assert sql(blind, db, SUM, busy_ms=10000) == f"{acknowledged}\nok"
+
+
+def test_removal_of_the_journal_after_a_fork_commits_no_half(blind, db):
+    sql(blind, db, TABLE)
+    with connect(blind, db, "PRAGMA cache_size=5; BEGIN; UPDATE t SET v = 1") as writer:
+        sql_file(":memory:", "SELECT 1")
+        with pytest.raises(OSError, match="busy"):
+            os.unlink(blind.path(f"{db}-journal"))
+        writer.execute("ROLLBACK")
+    assert sql(blind, db, SUM) == "0\nok"
+
+
+def test_pages_that_differ_only_on_the_freelist_are_not_outdated(seeing, db):
+    """SQLite does not write a page that it has changed and then freed, and VACUUM journals the page from its cache."""
+    sql(seeing, db, TABLE)
+    script = """PRAGMA secure_delete=OFF; BEGIN; UPDATE t SET v = 1; DELETE FROM t WHERE rowid <= 100; COMMIT; VACUUM"""
+    assert sql(seeing, db, f"{script}; {SUM}") == "0\n100\nok"
+
+
+@pytest.mark.parametrize("content", ["text", "database"])
+@pytest.mark.parametrize("exists", [False, True])
+def test_program_with_sqlites_flags_has_committed_before_its_close(shared_cluster, db, tmp_path, content, exists):
+    node = shared_cluster.followers()[0]
+    sql_file(tmp_path / "source", TABLE)
+    data = (tmp_path / "source").read_bytes() if content == "database" else b"text\n" * 30000
+    if exists:
+        sql(node, db, "CREATE TABLE previous(x)", busy_ms=10000)
+    with open(os.open(node.path(db), AS_SQLITE), "wb", buffering=0) as file:
+        for at in range(0, len(data), 65536):
+            file.write(data[at : at + 65536])
+        if node.status()["locks"] == "cluster":
+            file.close()
+        assert Path(shared_cluster.leader().path(db)).read_bytes() == data
+
+
+@pytest.mark.parametrize("setting", ["locking_mode=NORMAL", "locking_mode=EXCLUSIVE"])
+def test_close_without_journal_and_fsync_waits_for_the_commit(shared_cluster, db, setting):
+    leader, followers = shared_cluster.leader(), shared_cluster.followers()
+    sql(leader, db, TABLE, busy_ms=10000)
+    version = leader.database(db)["version"]
+    with connect(leader, db, f"PRAGMA journal_mode=MEMORY; PRAGMA synchronous=OFF; PRAGMA {setting}") as writer:
+        writer.executescript("BEGIN IMMEDIATE; UPDATE t SET v = 1")
+        for follower in followers:
+            follower.pause()
+        try:
+            writer.commit()
+            thread = start_until_blocked(writer.close)
+            assert leader.database(db)["version"] == version
+            assert thread.is_alive()
+        finally:
+            for follower in followers:
+                follower.resume()
+        thread.join()
+    assert sql(followers[0], db, SUM, busy_ms=10000) == "200\nok"
