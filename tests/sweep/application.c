@@ -23,7 +23,6 @@
 #endif
 #include <errno.h>
 #include <pthread.h>
-#include <sched.h>
 #include <signal.h>
 #include <sqlite3.h>
 #include <stdbool.h>
@@ -43,7 +42,6 @@ static __thread char stop_label[LABEL_BYTES];
 static __thread long points_to_go;
 static __thread int held_mutexes;
 
-static char **sockets;
 static char fd_names[MAX_FDS][NAME_BYTES];
 static sqlite3_mutex_methods real_mutexes;
 
@@ -249,28 +247,10 @@ static bool run_step(const char *step, char **rest)
 	return check_sqlite(sqlite3_exec(connection, step, report_row, NULL, NULL));
 }
 
-/* Over io_uring, only requests from different processors can overtake each other. */
-static void choose_processor(long thread_index)
+static void *serve(void *socket)
 {
-	cpu_set_t allowed, chosen;
+	int fd = (int)strtol(socket, NULL, 10);
 
-	if (sched_getaffinity(0, sizeof(allowed), &allowed))
-		return;
-	long skipped = (getpid() / 4 + thread_index) % CPU_COUNT(&allowed);
-
-	CPU_ZERO(&chosen);
-	for (int cpu = 0; cpu < CPU_SETSIZE; cpu++)
-		if (CPU_ISSET(cpu, &allowed) && !skipped--)
-			CPU_SET(cpu, &chosen);
-	sched_setaffinity(0, sizeof(chosen), &chosen);
-}
-
-static void *serve(void *argument)
-{
-	char **socket = argument;
-	int fd = (int)strtol(*socket, NULL, 10);
-
-	choose_processor(socket - sockets);
 	orders = fdopen(fd, "r");
 	reports = fdopen(fd, "w");
 	while (orders && reports) {
@@ -300,15 +280,14 @@ int main(int argc, char **argv)
 	if (argc < 2)
 		return 2;
 	prctl(PR_SET_PDEATHSIG, SIGKILL);
-	sockets = argv + 1;
 	instrument_sqlite();
 	sigaction(SIGUSR1, &(struct sigaction){.sa_handler = handle_signal}, NULL);
 	sigemptyset(&handled);
 	sigaddset(&handled, SIGUSR1);
 	pthread_sigmask(SIG_BLOCK, &handled, NULL);
 	for (int i = 2; i < argc; i++)
-		if (pthread_create(&thread, NULL, serve, argv + i))
+		if (pthread_create(&thread, NULL, serve, argv[i]))
 			return 1;
 	pthread_sigmask(SIG_UNBLOCK, &handled, NULL);
-	serve(sockets);
+	serve(argv[1]);
 }

@@ -82,26 +82,41 @@ def intrude(batch, cases):
     batch.settle()
 
 
+def overtake_in_kernel(batch, cases):
+    """A lock that is taken between SQLite's check and the start of close(2) is lost on a local disk too. So a victim
+    goes on only when that call has returned, or waits for the daemon."""
+    batch.home.pause()
+    for case in cases:
+        case.sibling.go()
+    settle_or_block(batch.threads())
+    for case in cases:
+        case.victim.go(WRITE)
+    settle_or_block(batch.threads())
+    batch.home.resume()
+
+
+def overtake_in_daemon(batch, cases):
+    """The daemon serves the locks. It cannot tell a late close(2) from one whose request has waited in a queue."""
+    for case in cases:
+        case.victim.go(WRITE)
+    batch.give_time()
+    for case in cases:
+        case.sibling.go()
+
+
 def close_beside(batch, is_open=False):
-    # A lock that is taken between SQLite's check and the start of close(2) is lost on a local disk too. So the victim
-    # goes on only when that call has returned or waits for the daemon. It stops again when its transaction has read.
-    for case in batch:
-        while case.victim.state == STOPPED and case.victim.holds_mutex:
-            case.victim.go(1)
-            batch.settle()
+    """If SQLite decides to close the file, the victim overtakes that call. It stops again when it has read."""
+    while holders := [case.victim for case in batch if case.victim.state == STOPPED and case.victim.holds_mutex]:
+        for victim in holders:
+            victim.go(1)
+        batch.settle()
     for case in batch:
         steps = ["close"] if is_open else ["open", case.database(batch.home), "close"]
         case.chores["close"] = case.sibling.start(steps, f"close({FILES['main']})")
     batch.settle()
     closing = [case for case in batch if case.sibling.state == STOPPED]
-    batch.home.pause()
-    for case in closing:
-        case.sibling.go()
-    settle_or_block(batch.threads())
-    for case in closing:
-        case.victim.go(WRITE)
-    settle_or_block(batch.threads())
-    batch.home.resume()
+    overtake = overtake_in_daemon if batch.setup.locks == "cluster" else overtake_in_kernel
+    overtake(batch, closing)
     batch.settle()
     intrude(batch, [case for case in closing if case.victim.state == STOPPED])
     rival_next_door(batch)
@@ -158,9 +173,20 @@ def restart(batch, midway=False):
     rival_reopens(batch, midway)
 
 
-def detach(batch):
-    result = harness.run(["umount", "-l", batch.home.mnt])
+def unmount_lazily(node):
+    result = harness.run(["umount", "--lazy", "--no-canonicalize", "--internal-only", node.mnt])
     assert result.code == 0, result
+
+
+def detach(batch, is_noticed=True):
+    if is_noticed:
+        unmount_lazily(batch.home)
+    else:
+        batch.home.pause()
+        unmount_lazily(batch.home)
+        batch.go()
+        settle_or_block(batch.threads())
+        batch.home.resume()
     rival_away(batch)
     batch.finish()
     batch.home.wait_ended()
@@ -219,6 +245,9 @@ EVENTS = {
     "pause": Event("the daemon is paused, also while the victim goes on", pause, options=IMPATIENT),
     "delegation": Event("the node has lost the delegation, and is back", lose_delegation, options=IMPATIENT),
     "detach": Event("umount -l", detach),
+    "detach-early": Event(
+        "the victim goes on before the daemon notices that", partial(detach, is_noticed=False), needs_journal=True
+    ),
     "restart": RESTART,
     "restart-midway": RESTART.midway(),
     "revoke": REVOKE,
