@@ -145,6 +145,7 @@ walrepl_sources = files(
   'repair/fetch.c',
   'repair/page_check.c',
   'repair/page_server.c',
+  'repair/places.c',
   'repair/scrubber.c',
   'repair/wire.c',
   'replica.c',

@@ -5,7 +5,7 @@ import shutil
 import subprocess
 
 import pytest
-from fetching import Fetches, mark, outgrow
+from fetching import PAGE, Fetches, mark, outgrow
 from harness import PYTHON, Cluster, until
 from test_open_during_transfer import away, wait_serving
 
@@ -17,6 +17,16 @@ print(flush=True)
 while not select.select([sys.stdin], [], [], 0)[0]:
     counts.add(len(os.listdir(directory)))
 print(*sorted(counts))
+"""
+# It holds files open until its input ends, and then appends their first bytes to them.
+HOLDER = """
+import os, sys
+fds = [os.open(name, os.O_RDWR | os.O_APPEND) for name in sys.argv[1:]]
+print(flush=True)
+sys.stdin.read()
+for fd in fds:
+    os.write(fd, os.pread(fd, 8, 0))
+    os.close(fd)
 """
 
 
@@ -48,6 +58,34 @@ def test_listing_is_whole_throughout(trio):
         pass
     wait_serving(node, seen)
     assert [lister.communicate(timeout=60)[0] for lister in listers] == ["200\n"] * 3
+
+
+def test_renamed_files_are_not_fetched_again_and_stay_open(trio):
+    leader, node = trio.wait_leader(), trio.followers()[0]
+    top, pages = leader.path("top"), 256
+    (top / "old").mkdir(parents=True)
+    # Two files exchange their names, and one gets that of a directory.
+    new_names = {"old/open": "new/open", "old/closed": "new/closed", "a": "b", "b": "a", "c": "old"}
+    held = ["old/open", "a", "c"]
+    content = {name: os.urandom(pages * PAGE) for name in new_names}
+    for name, data in content.items():
+        (top / name).write_bytes(data)
+    trio.wait_equal()
+    holder = child(HOLDER, node.path("top"), *held)
+    with away(node, leader) as seen:
+        for old, new in [("old", "new"), ("a", "spare"), ("b", "a"), ("spare", "b"), ("c", "old")]:
+            (top / old).rename(top / new)
+        with open(top / "new/open", "r+b") as file:
+            file.write(b"changed!")
+        content["old/open"] = b"changed!" + content["old/open"][8:]
+        leader.path("flood.db").unlink()
+    wait_serving(node, seen)
+    holder.communicate(timeout=60)
+    assert seen.done()[-1][1] < leader.path("pushed.db").stat().st_size // PAGE + pages // 2
+    assert holder.returncode == 0
+    expected = {new_names[name]: data + (data[:8] if name in held else b"") for name, data in content.items()}
+    for view in (top, node.path("top"), node.data / "top"):
+        assert files_below(view) == expected
 
 
 @pytest.mark.parametrize("crash", ["before", "during"])

@@ -8,7 +8,9 @@
  *
  * Then the leader is asked (repair/page_server.c) for its snapshot, and for the page hashes of each file in it. Before the
  * first file is touched, a mark in DATA/.dqlitefs records that the files are not what the manifest says. Until then a
- * restart finds them as they were. The local pages are hashed; those that differ are fetched, and written in place or into
+ * restart finds them as they were. Renamed files get their new names (repair/places.h).
+ *
+ * The local pages are hashed; those that differ are fetched, and written in place or into
  * the difference. An attempt that breaks off leaves most of them equal for the next one. At the end everything is synced,
  * raftlog gets the leader's snapshot with a manifest of this node, and the databases are taken up as after a restart.
  *
@@ -72,6 +74,7 @@
 #include "repair/inside.h"
 #include "repair/page_check.h"
 #include "repair/page_server.h"
+#include "repair/places.h"
 #include "repair/wire.h"
 #include "scope.h"
 #include "snapshot/current_manifest.h"
@@ -102,6 +105,7 @@ struct wrep_fetch {
 	uint64_t logged_ms;
 	unsigned transfers; /* tried */
 	bool may_omit_sumfiles;
+	struct wrep_manifest places; /* where the files lie: only IDs and names */
 	struct wrep_fetch_sync sync; /* gets every file that is complete */
 };
 
@@ -897,8 +901,9 @@ static void remove_super_journals(struct wrep *w)
 }
 
 /* Only the databases that are kept stay in the tables. */
-static void retire_or_keep_all(struct wrep *w)
+static void retire_or_keep_all(struct wrep_fetch *f)
 {
+	struct wrep *w = f->w;
 	const uint64_t names_index = shown_index(w);
 	struct wrep_db **all;
 	size_t count;
@@ -910,6 +915,7 @@ static void retire_or_keep_all(struct wrep *w)
 	wrep_dirs_leave_state(w);
 	for (size_t i = 0; i < count; i++) {
 		wrep_retired_note(w, all[i]->name);
+		wrep_places_add(&f->places, all[i]->id, all[i]->name);
 		if (!keep(all[i]))
 			retire(all[i], NOT_WHOLE);
 		wrep_db_unref(all[i]);
@@ -920,8 +926,9 @@ static void retire_or_keep_all(struct wrep *w)
 	wrep_retired_note_log(w, names_index);
 }
 
-/* Retires the directories and the kept databases that the leader's manifest lacks, or calls otherwise. So it does with those
- * that were closed meanwhile: they need no disk space then. The mark is set, so no restart relies on a -wal. 0 or -errno. */
+/* Retires the directories and the kept databases that the leader's manifest lacks, or calls otherwise; a regular file may have
+ * another name. So it does with those that were closed meanwhile: they need no disk space then. The mark is set, so no restart
+ * relies on a -wal. 0 or -errno. */
 static int retire_departed(struct wrep *w, const struct wrep_manifest *m)
 {
 	AUTO_FREE struct wrep_db **all = NULL;
@@ -932,10 +939,10 @@ static int retire_departed(struct wrep *w, const struct wrep_manifest *m)
 	for (size_t i = 0; i < count; i++) {
 		struct wrep_db *db = all[i];
 		const struct wrep_manifest_db *d = wrep_manifest_find(m, db->id);
-		const bool stays =
-			d && !strcmp(d->name, db->name) && wrep_dirs_stay_above(w, m, db->name);
+		bool stays = d && !strcmp(d->name, db->name) && wrep_dirs_stay_above(w, m, db->name);
 
 		pthread_mutex_lock(&db->lock);
+		stays = stays || (d && wrep_db_keeps_users(db));
 		wrep_wal_unhold(db);
 		pthread_mutex_unlock(&db->lock);
 		if (!stays || !is_worth_keeping(db))
@@ -1114,6 +1121,8 @@ static int fetch_all(struct wrep_fetch *f)
 		wrep_manifest_sort(&m);
 		rc = retire_departed(w, &m);
 	}
+	if (!rc)
+		rc = wrep_places_follow(w, &f->places, &m, retire);
 	if (!rc) {
 		rc = fetch_databases(f, &m);
 		if (rc == -EAGAIN)
@@ -1248,12 +1257,13 @@ static void run(struct wrep *w, struct wrep_work *work)
 	wrep_snapshotter_void(w);
 	atomic_store(&w->transfer.keeping, WREP_KEEPING_COLLECTING);
 	wrep_page_servers_stop(w);
-	retire_or_keep_all(w);
+	retire_or_keep_all(&f);
 	f.pages = malloc(WREP_STREAM_PAGES_BYTES);
 	f.question = malloc(WREP_STREAM_PAGES_HEAD + WREP_STREAM_PAGES_BYTES / 512 * 4);
 	if (!f.pages || !f.question)
 		wrep_fatalf(w, "out of memory");
 	rc = fetch(&f);
+	wrep_manifest_clear(&f.places);
 	free(f.pages);
 	free(f.question);
 	if (!rc)
