@@ -800,6 +800,24 @@ static int hand_out(const struct rlog_log *l, struct rlog_log_write *w)
 	return 1;
 }
 
+static void remove_before(struct rlog_log *l, uint64_t seq);
+
+/* Begins the segment that restarts the log, if that is due. Returns as next_segment(). */
+static int store_owed_restart(struct rlog_log *l)
+{
+	int err;
+
+	if (!l->replacing)
+		return 0;
+	err = next_segment(l, 0);
+	if (err < 0)
+		return err;
+	l->replacing = false;
+	remove_before(l, l->tail.seq);
+	log_line(l, 'I', "the Raft log restarts after a snapshot index=%" PRIu64, l->next_index);
+	return 0;
+}
+
 int rlog_log_write_begin(struct rlog_log *l, struct rlog_log_write *w)
 {
 	size_t bytes, total;
@@ -809,6 +827,8 @@ int rlog_log_write_begin(struct rlog_log *l, struct rlog_log_write *w)
 	assert(l->write.bytes == 0 || l->write.again);
 	/* No entry may reach the disk before its term and its format level. */
 	err = l->failed ? -EIO : store_owed_meta(l);
+	if (err == 0)
+		err = store_owed_restart(l);
 	if (err < 0)
 		return err;
 	if (l->write.again)
@@ -896,7 +916,7 @@ void rlog_log_write_end(struct rlog_log *l, int64_t result)
 
 bool rlog_log_is_stalled(const struct rlog_log *l)
 {
-	return l->write.again || l->meta_owed > 0;
+	return l->write.again || l->meta_owed > 0 || l->replacing;
 }
 
 /* ---- what there is ------------------------------------------------------------------------- */
@@ -1337,7 +1357,7 @@ void rlog_log_compact(struct rlog_log *l, uint64_t keep_bytes)
 	uint64_t needed = first_needed(l), bytes = rlog_log_bytes(l), first, seq;
 	size_t gone = 0;
 
-	if (!l->snapshot.image || l->failed)
+	if (!l->snapshot.image || l->failed || l->replacing)
 		return;
 	/* What a truncation replaces still counts on disk, and what it leaves may be behind the first
 	 * entry of the segments that would stay. */
@@ -1364,20 +1384,13 @@ void rlog_log_compact(struct rlog_log *l, uint64_t keep_bytes)
 
 int rlog_log_replace(struct rlog_log *l)
 {
-	const uint64_t first = l->snapshot.index + 1, next_index = l->next_index;
-	int err;
+	const uint64_t first = l->snapshot.index + 1;
 
 	assert(l->snapshot.image && l->write.bytes == 0);
 	if (l->failed)
 		return -EIO;
 	l->replacing = true;
 	l->next_index = first;
-	err = next_segment(l, 0);
-	l->replacing = false;
-	if (err < 0) {
-		l->next_index = next_index;
-		return err;
-	}
 	for (; l->cache.bufs && l->cache.first <= l->index.last; l->cache.first++)
 		cache_drop(l, l->cache.first);
 	assert(l->cache.bytes == 0);
@@ -1387,9 +1400,7 @@ int rlog_log_replace(struct rlog_log *l)
 	l->durable = l->placed = l->delivered = l->write.last = first - 1;
 	l->cache.first = first;
 	l->bytes_since = 0;
-	remove_before(l, l->tail.seq);
-	log_line(l, 'I', "the Raft log restarts after a snapshot index=%" PRIu64, first);
-	return 0;
+	return store_owed_restart(l);
 }
 
 /* ---- creating, opening and closing ---- */

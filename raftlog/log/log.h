@@ -98,7 +98,7 @@ int rlog_log_write_begin(struct rlog_log *l, struct rlog_log_write *w);
  * rlog_log_write_begin() hands out the same bytes again. After any other error the log accepts no more
  * writes (the state of the disk is unknown); the owner stops the node. */
 void rlog_log_write_end(struct rlog_log *l, int64_t result);
-/* Has a write, or the term and vote, found the disk full and not succeeded since? */
+/* Has a write, a restart of the log, or the term and vote, found the disk full and not succeeded since? */
 bool rlog_log_is_stalled(const struct rlog_log *l);
 
 /* Entries up to `index` are delivered: their payloads may leave memory, oldest first, when the cache
@@ -190,7 +190,8 @@ int rlog_log_set_snapshot(struct rlog_log *l, struct rlog_buf *image);
  * that cannot be removed stays, with the later ones, until the next call. */
 void rlog_log_compact(struct rlog_log *l, uint64_t keep_bytes);
 /* Restarts the log after the snapshot: all entries, staged or durable, are gone. No write may be in flight. Returns 0,
- * or an error of rlog_log_write_begin(); nothing has changed then, and the next opening restarts the log. */
+ * or an error of rlog_log_write_begin(); the entries are gone then, too. After -ENOSPC the log owes the new segment to the
+ * disk: rlog_log_write_begin() or the next opening makes it. */
 int rlog_log_replace(struct rlog_log *l);
 uint64_t rlog_log_cluster(const struct rlog_log *l); /* its id */
 uint64_t rlog_log_bytes(const struct rlog_log *l);   /* of all segments */

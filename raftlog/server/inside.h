@@ -371,6 +371,8 @@ void rlog_server_yield_tick(struct rlog_server *s);
 /* ---- write.c ---- */
 
 void rlog_server_start_write(struct rlog_server *s);
+/* Writes all that is staged, and waits. No write may be in flight. 0, -ENOSPC, -EDQUOT, or -EIO: the server has failed. */
+int rlog_server_flush(struct rlog_server *s);
 /* Logs that the disk is full, and hands leadership over. */
 void rlog_server_disk_full(struct rlog_server *s);
 

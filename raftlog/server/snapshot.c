@@ -191,7 +191,8 @@ static int holds(struct rlog_server *s, const struct rlog_snapshot *of)
 	return term == of->term && of->index <= rlog_log_durable(s->log);
 }
 
-/* The snapshot is stored: term and log come after it, as they would when the log is opened. */
+/* The snapshot is stored: term and log come after it, as they would when the log is opened. What a full disk refuses,
+ * write.c stores before the next entry. */
 static int follow_snapshot(struct rlog_server *s, const struct rlog_snapshot *of, bool has_it)
 {
 	const bool later = of->taken_term > s->raft.current_term;
@@ -199,14 +200,12 @@ static int follow_snapshot(struct rlog_server *s, const struct rlog_snapshot *of
 
 	if (later)
 		rv = rlog_log_set_meta(s->log, of->taken_term, 0);
-	if (rv == 0 && !has_it)
+	if ((rv == 0 || rv == -ENOSPC) && !has_it)
 		rv = rlog_log_replace(s->log);
-	else if (rv == 0 && later)
-		rv = rlog_log_flush(s->log); /* a core that starts takes every entry for stored */
-	if (rv == 0)
+	if (rv == 0 || rv == -ENOSPC)
 		return later || !has_it ? start_again(s) : 0;
 	rlog_server_fail(s,
-			 "cannot replace the log: %s; free or repair the disk, then start this "
+			 "cannot replace the log: %s; repair the disk, then start this "
 			 "node again",
 			 strerror(-rv));
 	return rv;
@@ -237,6 +236,8 @@ int rlog_server_install(struct rlog_server *s, struct rlog_disk *d, struct rlog_
 	rv = has_it < 0 ? has_it : 0;
 	if (has_it == 0)
 		rv = rlog_log_spare_now(s->log); /* a full disk shows before anything changes */
+	else if (has_it > 0 && of.taken_term > s->raft.current_term)
+		rv = rlog_server_flush(s); /* a core that starts takes every entry for stored */
 	if (rv == 0)
 		rv = store(s, d, &of, payload);
 	if (rv == 0)

@@ -63,12 +63,33 @@ void rlog_server_start_write(struct rlog_server *s)
 	s->io.write(s->io.ctx, &w);
 }
 
-void rlog_server_written(struct rlog_server *s, int64_t result)
+static void fail_write(struct rlog_server *s, int error)
+{
+	rlog_server_fail(s,
+			 "writing the log failed: %s; check the disk under the data directory, "
+			 "then start this node again",
+			 strerror(-error));
+}
+
+static void note_durable(struct rlog_server *s)
 {
 	struct raft_event event = {.type = RAFT_PERSISTED_ENTRIES};
 	uint64_t durable;
 	int rv;
 
+	/* Entries truncated while they were being written do not count as durable any more. */
+	durable = rlog_log_durable(s->log);
+	assert(durable <= rlog_log_last(s->log));
+	if (durable <= s->raft.last_stored)
+		return;
+	event.persisted_entries.index = durable;
+	rv = rlog_server_step(s, &event, NULL, NULL, NULL);
+	if (rv != 0)
+		rlog_server_fail(s, "raft cannot continue after a write: %s", raft_strerror(rv));
+}
+
+void rlog_server_written(struct rlog_server *s, int64_t result)
+{
 	assert(s->disk.writing);
 	s->disk.writing = s->disk.is_outrun = false;
 	rlog_log_write_end(s->log, result);
@@ -79,23 +100,22 @@ void rlog_server_written(struct rlog_server *s, int64_t result)
 		return;
 	}
 	if (result < 0) {
-		rlog_server_fail(
-			s,
-			"writing the log failed: %s; check the disk under the data directory, "
-			"then start this node again",
-			strerror((int)-result));
+		fail_write(s, (int)result);
 		return;
 	}
 	note_space(s);
-	/* Entries truncated while they were being written do not count as durable any more. */
-	durable = rlog_log_durable(s->log);
-	assert(durable <= rlog_log_last(s->log));
-	if (durable <= s->raft.last_stored)
-		return;
-	event.persisted_entries.index = durable;
-	rv = rlog_server_step(s, &event, NULL, NULL, NULL);
-	if (rv != 0)
-		rlog_server_fail(s, "raft cannot continue after a write: %s", raft_strerror(rv));
+	note_durable(s);
+}
+
+int rlog_server_flush(struct rlog_server *s)
+{
+	const int rv = rlog_log_flush(s->log);
+
+	if (rv == 0 || rv == -ENOSPC || rv == -EDQUOT)
+		note_durable(s);
+	else
+		fail_write(s, rv);
+	return rlog_server_failed(s) ? -EIO : rv;
 }
 
 bool rlog_server_writing(const struct rlog_server *s)

@@ -541,8 +541,10 @@ static void error_at_each_call_of_replacing_is_told_and_opening_goes_on(void **s
 			rv = rlog_log_replace(l);
 			assert_true(rv == -EIO || rv == -ENOSPC);
 			if (rv == -ENOSPC) {
-				assert_int_equal(rlog_log_last(l), 100);
-				assert_int_equal(rlog_log_replace(l), 0);
+				assert_int_equal(rlog_log_last(l), 150);
+				assert_true(rlog_log_is_stalled(l));
+				assert_int_equal(rlog_log_flush(l), 0);
+				assert_false(rlog_log_is_stalled(l));
 			} else {
 				assert_int_equal(rlog_log_replace(l), -EIO);
 			}

@@ -553,6 +553,36 @@ static void disk_full_changes_nothing(void **state)
 	rig_free(r);
 }
 
+/* On a copy-on-write file system, an overwrite or a rename may find no space. */
+static void disk_full_after_the_snapshot_is_stored_is_made_up_for(void **state)
+{
+	(void)state;
+	/* create, write, replace, directory; term, header, rename */
+	for (unsigned call = 5; call <= 7; call++) {
+		for (int restarts = 0; restarts < 2; restarts++) {
+			struct rig *r = rig_new();
+
+			send_entries(r, 1, 1, 1, 1, 4, 5);
+			assert_int_equal(rlog_log_spare_now(r->log), 0);
+			memdisk_fail_at(r->disk, call, -ENOSPC);
+			assert_int_equal(install(r, 100, 2), 0);
+			assert_true(rlog_log_is_stalled(r->log));
+			if (restarts) {
+				stop(r);
+				start(r);
+			}
+			assert_int_equal(r->server->raft.current_term, 2);
+			send_entries(r, 2, 100, 2, 2, 1, 101);
+			assert_null(rlog_server_failure(r->server));
+			stop(r);
+			start(r);
+			assert_int_equal(rlog_log_first(r->log), 101);
+			assert_int_equal(rlog_log_durable(r->log), 101);
+			rig_free(r);
+		}
+	}
+}
+
 /* Which snapshot the disk has is not known then. */
 static void error_while_storing_stops_the_node_and_opening_goes_on(void **state)
 {
@@ -648,6 +678,7 @@ int main(void)
 		cmocka_unit_test(image_has_the_membership_that_was_in_force),
 		cmocka_unit_test(membership_that_is_replaced_falls_back_to_the_one_before),
 		cmocka_unit_test(disk_full_changes_nothing),
+		cmocka_unit_test(disk_full_after_the_snapshot_is_stored_is_made_up_for),
 		cmocka_unit_test(error_while_storing_stops_the_node_and_opening_goes_on),
 		cmocka_unit_test(payload_that_could_not_be_loaded_again_is_refused),
 		cmocka_unit_test(requests_that_an_install_passes_over_end_as_unknown),
