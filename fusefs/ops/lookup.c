@@ -216,6 +216,8 @@ static bool needs_alias(pid_t tid, fuse_ino_t parent, const char *name,
 	return is_due && fsd_process_may_be_renaming(tid);
 }
 
+static void answer_when_ready(fuse_req_t req, fuse_ino_t parent, const char *name);
+
 /* `waited`: the request's record if it has waited, else NULL. `look`: NULL unless the answer may be kept. */
 static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 		   const struct fsd_pend *waited, const struct fsd_look *look)
@@ -225,6 +227,12 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 	struct fsd_inode *inode = NULL;
 	int rv = look_up(fs, parent, name, &inode);
 
+	/* A snapshot transfer has begun since the lookup was admitted. */
+	if (rv == -EAGAIN &&
+	    (waited ? !waited->request.reads_names : look && !fsd_kept_is_own(req))) {
+		answer_when_ready(req, parent, name);
+		return;
+	}
 	if (rv == -EAGAIN) /* the node does not know the name yet: whoever asks again waits */
 		rv = -ETIMEDOUT;
 	if (waited)
@@ -356,6 +364,15 @@ static int start_waiting(struct fsd_pend *pend)
 	return fsd_catch_up_wait(pend, is_known);
 }
 
+static void answer_when_ready(fuse_req_t req, fuse_ino_t parent, const char *name)
+{
+	static const struct fsd_request_kind kind = {.enters = FSD_ENTERS_TO_READ,
+						     .start = start_waiting,
+						     .reply = reply_ready};
+
+	fsd_request_begin(req, &kind, &(struct fsd_pend){.parent = parent, .name = name});
+}
+
 /* An SQLite looks for the -journal before it writes to a file: walrepl is to know, where that is about to become a
  * database. `new_name` is the path of the -journal. */
 static int start_asking(struct fsd_pend *pend)
@@ -426,9 +443,6 @@ static void answer_or_catch_up(struct fsd *fs, fuse_req_t req, fuse_ino_t parent
  * wrong answer, on which SQLite makes a new database. */
 void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-	static const struct fsd_request_kind waits = {.enters = FSD_ENTERS_TO_READ,
-						      .start = start_waiting,
-						      .reply = reply_ready};
 	static const struct fsd_request_kind asks = {.enters = FSD_ENTERS_TO_READ,
 						     .start = start_asking,
 						     .reply = reply_lookup};
@@ -446,7 +460,7 @@ void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 		return;
 	is_internal = fsd_is_internal(fs, req);
 	if (!is_internal && !fsd_kept_is_own(req) && has_to_wait(fs, parent, name))
-		fsd_request_begin(req, &waits, &(struct fsd_pend){.parent = parent, .name = name});
+		answer_when_ready(req, parent, name);
 	else if (!is_internal && may_be_asked_for(fs, parent, name, path))
 		fsd_request_begin(req, &asks,
 				  &(struct fsd_pend){.parent = parent,

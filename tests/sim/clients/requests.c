@@ -835,6 +835,7 @@ int request_list(struct inode *dir, struct listing *out)
 	char path[PATH_BYTES];
 	struct request r = {0};
 	int rv = strict_admit_listing(dir->mount);
+	bool is_partial;
 
 	if (!rv)
 		rv = await_ready(dir->mount);
@@ -844,5 +845,9 @@ int request_list(struct inode *dir, struct listing *out)
 		request_catch_up(dir->mount, "");
 	out->count = 0;
 	rv = begin_at(&r, &(struct place){dir, ""}, false, path);
-	return end_at(&r, rv ? rv : wrep_list(r.mount->wrep, path, list_name, out));
+	if (!rv)
+		rv = wrep_list(r.mount->wrep, path, list_name, out);
+	is_partial = !rv && !wrep_knows_names(r.mount->wrep) && wrep_in_transfer(r.mount->wrep);
+	rv = end_at(&r, rv);
+	return is_partial ? request_list(dir, out) : rv;
 }
