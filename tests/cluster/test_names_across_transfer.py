@@ -5,17 +5,21 @@ import shutil
 import subprocess
 
 import pytest
+from conftest import preloaded
 from fetching import PAGE, Fetches, mark, outgrow
 from harness import PYTHON, Cluster, until
 from test_open_during_transfer import away, wait_serving
 
-# It lists without a pause until its input ends. The names are so long that a listing takes several reads.
+# It lists, or looks up the given files, without a pause until its input ends.
 LISTER = """
 import os, select, sys
 directory, counts = os.open(".", os.O_RDONLY), set()
 print(flush=True)
 while not select.select([sys.stdin], [], [], 0)[0]:
-    counts.add(len(os.listdir(directory)))
+    if sys.argv[1:]:
+        counts.add(sum(os.stat(name).st_size for name in sys.argv[1:]))
+    else:
+        counts.add(len(os.listdir(directory)))
 print(*sorted(counts))
 """
 # It holds files open until its input ends, and then appends their first bytes to them.
@@ -47,13 +51,14 @@ def files_below(top):
     return {str(path.relative_to(top)): path.read_bytes() for path in top.rglob("*") if path.is_file()}
 
 
-def test_listing_is_whole_throughout(trio):
+def test_listings_and_lookups_find_every_file_throughout(trio):
     leader, node = trio.wait_leader(), trio.followers()[0]
     leader.path("d").mkdir()
-    for number in range(200):
-        leader.path(f"d/{number:0200}").write_text("x")
+    names = [f"{number:0200}" for number in range(200)]  # so long that a listing takes several reads
+    for name in names:
+        leader.path(f"d/{name}").write_text("x")
     trio.wait_equal()
-    listers = [child(LISTER, node.path("d")) for _ in range(3)]
+    listers = [child(LISTER, node.path("d"), *words) for words in ([], [], names)]
     with away(node, leader) as seen:
         pass
     wait_serving(node, seen)
@@ -119,3 +124,26 @@ def test_local_files_follow_their_directory_through_a_crash(trio, crash):
     # Earlier releases look for them by path.
     assert os.listdir(node.data / ".dqlitefs/local") == ["top"]
     assert files_below(node.data / ".dqlitefs/local/top") == expected
+
+
+@pytest.mark.parametrize("is_open", [False, True], ids=["closed", "open"])
+def test_last_step_without_space_is_repeated(trio, tmp_path_factory, is_open):
+    leader, node = trio.wait_leader(), trio.followers()[0]
+    node.stop()
+    node.prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'late_quota')}"]
+    node.start()
+    leader.path("old").mkdir()
+    leader.path("old/file").write_text("previous")
+    trio.wait_equal()
+    node.path("old/a.pid").write_text("local")
+    (node.data / "left.db").touch()
+    holder = child(HOLDER, node.path("old"), *["file"] * is_open)
+    with away(node, leader) as seen:
+        leader.path("old").rename(leader.path("new"))
+        leader.path("new/file").write_text("changed!")
+    until("the transfer ends", lambda: seen.done() or not node.running, 120)
+    assert node.running
+    wait_serving(node, seen)
+    holder.communicate(timeout=60)
+    assert seen.text().count("the quota refuses") == 2
+    assert files_below(node.path("new")) == {"a.pid": b"local", "file": b"changed!" * (1 + is_open)}

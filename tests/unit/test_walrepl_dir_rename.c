@@ -19,7 +19,8 @@
 		assert_true(condition);                                         \
 	} while (0)
 
-static _Atomic bool refuses_mkdir, refuses_rename;
+static _Atomic bool refuses_mkdir;
+static _Atomic int refuses_rename_in = -1, refusal = ENOSPC;
 static _Atomic unsigned refusals, state_syncs;
 
 int __real_mkdirat(int fd, const char *path, mode_t mode);
@@ -32,7 +33,7 @@ int __wrap_fsync(int fd);
 static int refuse(void)
 {
 	refusals++;
-	errno = ENOSPC;
+	errno = refusal;
 	return -1;
 }
 
@@ -44,8 +45,7 @@ int __wrap_mkdirat(int fd, const char *path, mode_t mode)
 
 int __wrap_renameat(int from_fd, const char *from, int to_fd, const char *to)
 {
-	return refuses_rename && from_fd == dir_fd ? refuse()
-						   : __real_renameat(from_fd, from, to_fd, to);
+	return from_fd == refuses_rename_in ? refuse() : __real_renameat(from_fd, from, to_fd, to);
 }
 
 int __wrap_fsync(int fd)
@@ -134,15 +134,45 @@ static void move_to_another_directory_waits_for_space(void **state)
 	assert_string_equal(failure, "");
 }
 
+static void move_waits_for_space_in_each_tree(void **state)
+{
+	const uint64_t id = make_directories();
+	const int trees[] = {dir_fd, shm_fd, wrep_locals_fd(w)};
+
+	deliver_name(WREP_ENTRY_CREATE, 0, "run/notes");
+	AWAIT(has_file("run/notes"));
+	refuses_rename_in = trees[0];
+	deliver_name(WREP_ENTRY_RENAME, id, "var/run");
+	for (size_t i = 0; i < sizeof trees / sizeof *trees; i++) {
+		bool is_unmoved;
+
+		wrep_paths_hold(w);
+		refuses_rename_in = trees[i];
+		refusals = 0;
+		wrep_paths_let_go(w);
+		AWAIT(refusals);
+		wrep_paths_hold(w);
+		is_unmoved = has_file("run/a.pid") && has_file("run/notes") &&
+			     !faccessat(dir_fd, "run/notes", F_OK, 0) &&
+			     !faccessat(shm_fd, "run", F_OK, 0);
+		wrep_paths_let_go(w);
+		assert_true(is_unmoved);
+	}
+	refuses_rename_in = -1;
+	AWAIT(has_file("var/run/a.pid") && has_file("var/run/notes"));
+	assert_string_equal(failure, "");
+}
+
 static void failure_of_the_move_itself_names_its_cause(void **state)
 {
 	const uint64_t id = make_directories();
 
-	refuses_rename = true;
+	refusal = EIO;
+	refuses_rename_in = dir_fd;
 	deliver_name(WREP_ENTRY_RENAME, id, "old");
 	AWAIT(failure[0]);
 	wrep_stop(w); /* the applier has finished the text */
-	assert_non_null(strstr(failure, "name=run to=old error=No space left on device; free"));
+	assert_non_null(strstr(failure, "name=run to=old error=Input/output error; repair"));
 	failure[0] = 0;
 }
 
@@ -159,7 +189,9 @@ static int remove_directories(void **state)
 {
 	int rc;
 
-	refuses_mkdir = refuses_rename = false;
+	refuses_mkdir = false;
+	refuses_rename_in = -1;
+	refusal = ENOSPC;
 	refusals = 0;
 	rc = teardown(state);
 	wrep_remove_tree(state_fd, "local");
@@ -177,6 +209,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(new_name_under_the_same_parent_needs_no_mkdir,
 						setup, remove_directories),
 		cmocka_unit_test_setup_teardown(move_to_another_directory_waits_for_space, setup,
+						remove_directories),
+		cmocka_unit_test_setup_teardown(move_waits_for_space_in_each_tree, setup,
 						remove_directories),
 		cmocka_unit_test_setup_teardown(failure_of_the_move_itself_names_its_cause, setup,
 						remove_directories),

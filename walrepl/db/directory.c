@@ -514,10 +514,11 @@ int wrep_dirs_restore(struct wrep *w, const struct wrep_manifest *m,
 		if (moved)
 			has_moved(d);
 	}
+	if (rc)
+		return rc;
 	wrep_dirs_release(w);
-	if (!rc)
-		wrep_locals_drop_kept(w, m->names_index);
-	return rc;
+	wrep_locals_drop_kept(w, m->names_index);
+	return 0;
 }
 
 static void drop_data(void *arg, struct wrep_tree_node *n)
@@ -562,7 +563,7 @@ bool wrep_dirs_stay_above(struct wrep *w, const struct wrep_manifest *m, const c
 void wrep_dirs_retire(struct wrep *w, const struct wrep_manifest *m,
 		      void (*has_gone)(struct wrep *w, const char *path))
 {
-	AUTO_FREE struct wrep_dir **going = NULL;
+	struct wrep_dir **going;
 	size_t count = 0;
 
 	pthread_rwlock_wrlock(&w->paths); /* no thread still uses a path in one */
@@ -584,6 +585,7 @@ void wrep_dirs_retire(struct wrep *w, const struct wrep_manifest *m,
 	pthread_rwlock_unlock(&w->paths);
 	for (size_t i = 0; i < count && w->locals; i++)
 		has_gone(w, going[i]->path);
+	free(going);
 }
 
 /* The ID of the directory that has this path, or had it before it was retired; or 0. */
@@ -785,6 +787,22 @@ static int sync_both(struct wrep *w, const struct wrep_move *m)
 			rc = sync_way(fds[i], m->from);
 	}
 	return rc;
+}
+
+static int move_back(int fd, const struct wrep_move *m)
+{
+	if (faccessat(fd, m->from, F_OK, AT_SYMLINK_NOFOLLOW) == 0)
+		return 0;
+	return errno == ENOENT && renameat(fd, m->to, fd, m->from) == 0 ? 0 : -errno;
+}
+
+int wrep_dir_move_undo(struct wrep *w, const struct wrep_move *m)
+{
+	int rc = move_back(w->config.data_fd, m);
+
+	if (!rc)
+		rc = move_back(w->config.shm_fd, m);
+	return rc ? rc : sync_both(w, m);
 }
 
 int wrep_dir_move_end(struct wrep *w, const struct wrep_move *m)

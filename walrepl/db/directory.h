@@ -83,7 +83,9 @@ int wrep_dir_move_note(struct wrep *w, const struct wrep_move *m, uint64_t index
 /* Do it on the disk: the databases' directory, that of their -shm, and that of this node's own files. What is empty at the
  * new path goes. Where it was done before nothing happens. 0 or -errno. */
 int wrep_dir_move_files(struct wrep *w, const struct wrep_move *m, uint64_t index);
-/* Make that durable, and forget the note. 0 or -errno. */
+/* That has failed: puts back, durably, what it has moved. 0 or -errno. */
+int wrep_dir_move_undo(struct wrep *w, const struct wrep_move *m);
+/* Make the move durable, and forget the note. 0 or -errno. */
 int wrep_dir_move_end(struct wrep *w, const struct wrep_move *m);
 
 /* After a restart, before anything is taken up: names are as of entry `names_index`. Do what is noted, if they are as that

@@ -1393,9 +1393,11 @@ int wrep_locals_move(struct wrep *w, const struct wrep_move *m)
 {
 	struct wrep_locals *l = w->locals;
 	LOCK_SCOPE(l->lock);
+	const int rc = move_tree(l, m);
 
-	move_entries(l, &l->held, m);
-	return move_tree(l, m);
+	if (!rc)
+		move_entries(l, &l->held, m);
+	return rc;
 }
 
 int wrep_locals_keep(struct wrep *w, uint64_t id, const char *path)

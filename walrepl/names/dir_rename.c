@@ -18,6 +18,9 @@
  * entry is passed over, and the note says what may be left of step 4: whatever is still called by the former name is
  * moved before anything is taken up. It is this directory's, and not another's that has the name since: the applier does
  * nothing else to names before step 5 is over. The content is untouched, as with one database.
+ *
+ * If step 4 finds no space, it is undone, and the job starts again later. A snapshot in between has the former names, as before
+ * step 3.
  */
 #include <assert.h>
 #include <errno.h>
@@ -43,6 +46,7 @@
 #include "fresh/stale.h"
 #include "names/former.h"
 #include "names/names.h"
+#include "scope.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/restore.h"
 #include "snapshot/wal_hold.h"
@@ -165,8 +169,8 @@ struct dir_rename {
 	size_t count, ready; /* step 1 is done for so many */
 	bool given_up;	     /* and for the next as far as that nobody has it open: */
 	struct wrep_former former;
-	bool is_in_manifest; /* step 3 is done, so it cannot be put off any more */
-	uint64_t logged;     /* that the disk is full */
+	bool has_moved;	 /* step 4 has changed something, so it cannot be put off any more */
+	uint64_t logged; /* that the disk is full */
 };
 
 /* What is kept of the former file until it is the database's again. */
@@ -242,7 +246,7 @@ static void hold_file(struct moved *one)
 	pthread_mutex_unlock(&db->lock);
 }
 
-/* It has its new name. db->lock held. */
+/* Its name leads to its file again. db->lock held. */
 static int let_go_of_file(struct moved *one) REQUIRES(one->db->lock)
 {
 	struct wrep_db *db = one->db;
@@ -305,6 +309,21 @@ static int give_name(struct moved *one, const struct wrep_move *m) REQUIRES(one-
 	return rc;
 }
 
+/* Step 4 has found no space. 0: all is as it was before; -errno. */
+static int undo(struct dir_rename *r, const struct wrep_move *m)
+{
+	int rc = wrep_dir_move_undo(r->dir->w, m);
+
+	for (size_t i = 0; i < r->count && !rc; i++) {
+		struct moved *one = &r->dbs[i];
+		LOCK_SCOPE(one->db->lock);
+
+		if (one->goes_on)
+			rc = let_go_of_file(one);
+	}
+	return rc;
+}
+
 /* Step 4, and all names with it. */
 static int move(struct dir_rename *r, const struct wrep_move *m)
 {
@@ -316,6 +335,11 @@ static int move(struct dir_rename *r, const struct wrep_move *m)
 		if (r->dbs[i].goes_on)
 			hold_file(&r->dbs[i]);
 	rc = wrep_dir_move_files(w, m, r->work.index);
+	if (wrep_is_shortage(rc) && !undo(r, m)) {
+		pthread_rwlock_unlock(&w->paths);
+		return rc;
+	}
+	r->has_moved = true;
 	if (r->replaced)
 		wrep_dir_hide(r->replaced, r->work.index);
 	pthread_mutex_lock(&w->lock);
@@ -363,7 +387,6 @@ static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 						  r->work.index);
 	if (rc)
 		return rc == -EBUSY ? -ECANCELED /* the end has come */ : rc;
-	r->is_in_manifest = true;
 	for (size_t i = 0; i < r->count && !rc; i++)
 		rc = wrep_side_files_remove(w, r->dbs[i].db->name);
 	if (!rc)
@@ -373,7 +396,7 @@ static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 	if (!rc)
 		rc = wrep_dir_move_end(w, m);
 	/* The next start goes on from the note. A manifest that came before would have other names. */
-	if (rc)
+	if (rc && r->has_moved)
 		wrep_current_manifest_void_locked(w);
 	return rc;
 }
@@ -419,7 +442,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 		wrep_work_put_off(work, SETTLE_MS);
 		return;
 	}
-	if (wrep_is_shortage(rc) && !r->is_in_manifest) {
+	if (wrep_is_shortage(rc) && !r->has_moved) {
 		wrep_put_off_for_space(w, work, from, rc, &r->logged);
 		return;
 	}

@@ -10,9 +10,9 @@
  * first file is touched, a mark in DATA/.dqlitefs records that the files are not what the manifest says. Until then a
  * restart finds them as they were. Renamed files get their new names (repair/places.h).
  *
- * The local pages are hashed; those that differ are fetched, and written in place or into
- * the difference. An attempt that breaks off leaves most of them equal for the next one. At the end everything is synced,
- * raftlog gets the leader's snapshot with a manifest of this node, and the databases are taken up as after a restart.
+ * The local pages are hashed; those that differ are fetched, and written in place or into the difference. An attempt that
+ * breaks off leaves most of them equal for the next one. At the end everything is synced, raftlog gets the leader's
+ * snapshot with a manifest of this node, and the databases are taken up as after a restart.
  *
  * If no file is kept, the mark goes at once. Otherwise it stays until the differences are applied and a snapshot has made
  * them durable (enum wrep_keeping). So a crash at any step leads to another transfer, and a serving node has no mark.
@@ -1072,12 +1072,19 @@ static void resume_log(struct wrep_fetch *f, struct rlog_buf *image, uint64_t in
 			     manifest); /* the next attempt repeats a failed one */
 }
 
-/* raftlog has the manifest, whose content this takes. On failure the node stops. */
-static int take_up(struct wrep *w, struct wrep_manifest *m, uint64_t index)
+/* raftlog has the manifest, whose content this takes. After a shortage the transfer begins again, and finds its pages. On any
+ * other failure the node stops. */
+static int take_up(struct wrep_fetch *f, struct wrep_manifest *m, uint64_t index)
 {
+	struct wrep *w = f->w;
 	const int rc = wrep_restore(w, m, m->redo_until);
 	struct wrep_db *db;
 
+	if (wrep_is_shortage(rc)) {
+		atomic_store(&w->transfer.keeping, WREP_KEEPING_COLLECTING);
+		retire_or_keep_all(f);
+		return rc;
+	}
 	if (rc) {
 		wrep_fatalf(w,
 			    "cannot load the databases of the snapshot transfer "
@@ -1140,7 +1147,7 @@ static int fetch_all(struct wrep_fetch *f)
 	if (!rc && !keeps)
 		atomic_store(&w->transfer.keeping, WREP_KEEPING_NONE);
 	if (!rc)
-		rc = take_up(w, &m, index);
+		rc = take_up(f, &m, index);
 	wrep_manifest_clear(&m);
 	rlog_buf_unref(image);
 	rlog_buf_unref(theirs);
