@@ -55,6 +55,7 @@ struct wrep_capture {
 
 	/* Where SQLite ends its transactions. */
 	struct wrep_wal_append append;
+	const void *writer; /* of the last write; only compared */
 	uint64_t ended; /* the frames up to the commit frame that the last write has ended, or 0 */
 	struct wrep_spoiled spoiled; /* by the last write */
 
@@ -573,6 +574,19 @@ int wrep_capture_write(struct wrep_capture *c, const void *buf, size_t len, uint
 	if (rc < 0 && rc != -EPERM)
 		wrep_wal_chain_reset(&c->chain);
 	return rc;
+}
+
+void wrep_capture_writer_comes(struct wrep_capture *c, const void *writer)
+{
+	if (c->writer != writer)
+		c->append.unsummed = 0;
+	c->writer = writer;
+}
+
+void wrep_capture_writer_leaves(struct wrep_capture *c, const void *writer)
+{
+	if (c->writer == writer)
+		c->append.unsummed = 0;
 }
 
 bool wrep_capture_lacks_header(struct wrep_capture *c, uint64_t off)

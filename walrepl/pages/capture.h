@@ -42,6 +42,12 @@ void wrep_capture_close(struct wrep_capture *c);
  * valid through a commit frame counts as committed. Not while a transaction is undecided. */
 void wrep_capture_forget(struct wrep_capture *c);
 
+/* The next write comes through the handle `writer`. Only the writer of a commit frame brings its checksum later. Another one's
+ * header in that place looks the same, but its page is yet to come. */
+void wrep_capture_writer_comes(struct wrep_capture *c, const void *writer);
+/* That handle is closed, or its transaction has failed. */
+void wrep_capture_writer_leaves(struct wrep_capture *c, const void *writer);
+
 /* An application is about to write `len` bytes at `off`; the backing file does not hold them yet.
  * A write that holds several commit frames makes one transaction, which leads to the last of them; what it holds
  * behind that frame belongs to the next.
