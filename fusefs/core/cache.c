@@ -65,6 +65,17 @@ bool fsd_cache_open(struct fsd_inode *inode)
 	return is_current;
 }
 
+bool fsd_cache_size_is_frozen(struct fsd_inode *inode)
+{
+	const struct fsd_cache *c = &inode->cache;
+	bool is;
+
+	pthread_mutex_lock(&lock);
+	is = c->writes && c->cleaned != c->outdated;
+	pthread_mutex_unlock(&lock);
+	return is;
+}
+
 bool fsd_cache_has_pages(struct fsd_inode *inode)
 {
 	bool has;

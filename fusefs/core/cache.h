@@ -31,6 +31,9 @@ bool fsd_cache_maps_direct(void);
 
 /* A handle that can read is being opened. False: the open must make the kernel drop its pages. [any thread] */
 bool fsd_cache_open(struct fsd_inode *inode);
+/* Is a write under way on a file that has changed behind the kernel's back? The kernel accepts no new size until it ends, so
+ * cached reads would end early, or go on with zeros. [any thread] */
+bool fsd_cache_size_is_frozen(struct fsd_inode *inode);
 /* May the kernel have pages of the file? [any thread] */
 bool fsd_cache_has_pages(struct fsd_inode *inode);
 

@@ -35,7 +35,8 @@ static bool bypasses_cache(struct fsd *fs, const struct fsd_handle *handle)
 
 	if (handle->opener != FSD_BY_APPLICATION)
 		return false;
-	if (fs->strict_reads && fsd_cache_maps_direct() && wrep_file_is_regular(handle->inode->file))
+	if ((fs->strict_reads || fsd_cache_size_is_frozen(handle->inode)) &&
+	    fsd_cache_maps_direct() && wrep_file_is_regular(handle->inode->file))
 		return true;
 	if ((flags & O_ACCMODE) == O_RDONLY)
 		return false;
