@@ -182,6 +182,7 @@ walrepl_sources = files(
   'txn/txn.c',
   'txn/unchanged.c',
   'txn/unjournaled.c',
+  'txn/unsynced.c',
   'txn/waits.c',
   'txn/writer.c',
 )

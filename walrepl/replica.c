@@ -56,6 +56,7 @@
 #include "txn/streaming.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
+#include "txn/unsynced.h"
 #include "txn/waits.h"
 
 #define CLOSE_POINT_MS 2000 /* for a last durable point */
@@ -420,10 +421,10 @@ static int start(struct wrep *w, bool marked)
 int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[RLOG_ERRMSG_SIZE])
 {
 	static int (*const parts[])(struct wrep *) = {
-		wrep_report_new,      wrep_tables_new,	    wrep_pins_new,   wrep_txns_new,
-		wrep_repair_new,      wrep_delegations_new, wrep_flocks_new, wrep_applier_new,
-		wrep_snapshotter_new, wrep_fresh_new,	    wrep_waits_new,  wrep_locks_new,
-		wrep_leases_new,      wrep_previous_new,
+		wrep_report_new,      wrep_tables_new,	    wrep_pins_new,     wrep_txns_new,
+		wrep_repair_new,      wrep_delegations_new, wrep_flocks_new,   wrep_applier_new,
+		wrep_snapshotter_new, wrep_fresh_new,	    wrep_waits_new,    wrep_locks_new,
+		wrep_leases_new,      wrep_previous_new,    wrep_unsynced_new,
 	};
 	struct wrep *w = make(config);
 	bool marked = false;

@@ -171,6 +171,7 @@ struct wrep_db_sender {
 	bool sending;	       /* a thread is submitting entries */
 	bool syncs;	       /* the last transaction without a journal ended by fsync */
 	bool loss_bars_rename; /* writes were lost, and their handle has not reported it */
+	bool may_return;       /* a commit of a regular file has failed, perhaps only for now */
 	bool unreported_loss;  /* and their handles are gone: the next fsync or close fails */
 };
 

@@ -92,6 +92,7 @@
 #include "txn/super_journal.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
+#include "txn/unsynced.h"
 #include "txn/waits.h"
 
 /* ---- names in doubt ---------------------------------------------------------------------------- */
@@ -231,6 +232,7 @@ static void start_commits_below(struct batch *b, struct wrep_dir *dir)
 
 int wrep_commit_data_first(struct wrep_db *db, struct wrep_dir *dir, struct wrep_op *op)
 {
+	struct wrep *w = dir ? dir->w : db->w;
 	const uint64_t id = dir ? dir->id : db->id;
 	struct batch *b;
 	int rc;
@@ -238,10 +240,12 @@ int wrep_commit_data_first(struct wrep_db *db, struct wrep_dir *dir, struct wrep
 	assert(!db != !dir);
 	if (op->notes.committed_id == id)
 		return 0;
+	if (wrep_unsynced_bars_rename(w, db, dir ? wrep_dir_path(dir) : NULL))
+		return -EIO;
 	b = calloc(1, sizeof *b);
 	if (!b)
 		return -ENOMEM;
-	b->w = dir ? dir->w : db->w;
+	b->w = w;
 	b->awaited = 1;
 	if (dir)
 		start_commits_below(b, dir);

@@ -286,6 +286,11 @@ bool wrep_overlay_dirty(const struct wrep_overlay *o)
 	return o->dirty;
 }
 
+void wrep_overlay_touch(struct wrep_overlay *o)
+{
+	o->dirty = true;
+}
+
 bool wrep_overlay_holds(const struct wrep_overlay *o, uint64_t off)
 {
 	return unit_written(o, off / UNIT_BYTES);

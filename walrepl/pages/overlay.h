@@ -27,6 +27,8 @@ void wrep_overlay_check_base(struct wrep_overlay *o, wrep_overlay_check *check, 
 
 uint64_t wrep_overlay_size(const struct wrep_overlay *o); /* of the file as the writer sees it */
 bool wrep_overlay_dirty(const struct wrep_overlay *o);	  /* anything written or truncated */
+/* Makes it dirty without a change. */
+void wrep_overlay_touch(struct wrep_overlay *o);
 /* Has anything of the 512 bytes around `off` been written? */
 bool wrep_overlay_holds(const struct wrep_overlay *o, uint64_t off);
 /* Bytes that the temporary file would hold after a write of `len` bytes at `off`. */

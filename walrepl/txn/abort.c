@@ -185,6 +185,7 @@ static void lose_plain(struct wrep_db *db, const struct abort_work *a) REQUIRES(
 	wrep_logf(db->w, 'W', "the last writes were not committed, and are rolled back name=%s",
 		  db->name);
 	db->sender.unreported_loss |= !op && !wrep_txn_owner(db);
+	db->sender.may_return |= a->commit != NULL;
 	if (db->writing)
 		db->writing->kept = (struct wrep_kept_attr){0};
 	wrep_txn_lose(db);

@@ -15,6 +15,7 @@ struct wrep_txns {
 		streaming_count; /* databases that have sent parts of an incomplete transaction */
 	_Atomic bool plain_written;	  /* a regular file may have uncommitted writes */
 	struct wrep_exclusive *exclusive; /* exclusive.c */
+	struct wrep_unsynced *unsynced;	  /* unsynced.c */
 	pthread_mutex_t lost_lock;	  /* a leaf */
 	struct wrep_lost *lost GUARDED_BY(lost_lock);
 };

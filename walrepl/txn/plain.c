@@ -27,6 +27,7 @@
 #include "txn/side_files.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
+#include "txn/unsynced.h"
 #include "txn/waits.h"
 
 /* ---- deferred attributes ------------------------------------------------------------------------ */
@@ -137,6 +138,13 @@ static bool is_removed(const struct wrep_file *f) REQUIRES(f->db->lock)
 	return f->db->files[WREP_DB] != f && f->db->life == WREP_REMOVED;
 }
 
+/* Can the file get content that this node does not know of, in spite of its read lease? Then even the truncation of an empty
+ * file becomes a commit, which the Raft log orders or refuses. */
+static bool may_hide_commit(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->sender.may_return || (db->w->config.eventual_reads && wrep_delegating(db->w));
+}
+
 static bool is_sqlite(struct wrep_file *f, pid_t tid)
 {
 	return wrep_hold_is_exclusive(wrep_hold_of(f->db->w, tid, f));
@@ -158,7 +166,8 @@ bool wrep_plain_takes(struct wrep_file *f, const void *buf, size_t len, uint64_t
 
 	if (wrep_db_is_plain(db) || (is_removed(f) && is_open_to_all(db)))
 		return true;
-	return is_open_to_all(db) && len && !wrep_journal_is_hot(db) &&
+	return is_open_to_all(db) && (len || (may_hide_commit(db) && !db->capture)) &&
+	       !wrep_journal_is_hot(db) &&
 	       !(buf && wrep_first_bytes(buf, len, off) == WREP_CONTENT_DATABASE) &&
 	       !is_sqlite(f, tid);
 }
@@ -211,11 +220,28 @@ static uint64_t offset_of(const struct wrep_db *db, const struct wrep_write *w, 
 
 /* ---- a session ------------------------------------------------------------------------------------- */
 
+/* Is a database being copied into an empty file that has only been emptied again? */
+static bool begins_database(const struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	return w->bytes && may_hide_commit(db) && !db->state.sum.page_count &&
+	       db->txn.state == WREP_TXN_WRITING && !wrep_overlay_size(db->overlay) &&
+	       wrep_overlay_dirty(db->overlay) &&
+	       wrep_first_bytes(w->bytes, w->len, w->off) == WREP_CONTENT_DATABASE;
+}
+
+static int commit_first(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+{
+	const int rc = wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, NULL);
+
+	return rc == WREP_PENDING ? wrep_wait_decided(op, db) : rc;
+}
+
 static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	const bool begun = db->txn.kind == WREP_TXN_PLAIN;
 	/* After a recall no new write(2) begins to append, so the commit falls between two of them. */
 	const bool goes_on = begun && (!w->op->is_piece || db->writing->piece_ms);
+	int rc;
 
 	if (!db->up->flock_admits_write(db, w->op))
 		return -EIO;
@@ -227,7 +253,10 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 	    is_sqlite(w->file, wrep_plain_suspect(w->op)))
 		return refuse_sqlite(db);
 	if (begun)
-		return 0;
+		return begins_database(db, w) ? commit_first(db, w->op) : 0;
+	rc = wrep_space_asked(db->w, wrep_unsynced_add(db));
+	if (rc && (w->bytes || rc != -ENOSPC)) /* a truncation must be able to free a full disk */
+		return rc;
 	if (db->writing && !db->writing->kept.is_due)
 		db->writing->kept.attr.valid = 0;
 	atomic_store(&db->w->txns->plain_written, true);
@@ -291,6 +320,7 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 	db->writing->piece_ms = !rc && w->op->is_piece ? wrep_now_ms() : 0;
 	if (rc)
 		return wrep_space_asked(db->w, rc);
+	wrep_overlay_touch(db->overlay); /* a size that stays here may have changed elsewhere */
 	clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
 	db->writing->times.valid = 0; /* what was set before is outdated */
 	wrep_txn_join(db, w->op);
@@ -302,7 +332,7 @@ bool wrep_plain_size_is_doubtful(const struct wrep_db *db)
 	return wrep_delegating(db->w) && !wrep_stale_has_lease(db->w);
 }
 
-/* Would the truncation `w` leave nothing to commit? */
+/* Would the truncation `w` change nothing here? */
 static bool keeps_size(const struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	struct stat st;
@@ -328,8 +358,14 @@ int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 		return wrep_delegation_ask(db);
 	if (!(flags & O_TRUNC))
 		return 0;
-	if (!wrep_db_is_plain(db)) /* it is empty */
-		return wrep_plain_size_is_doubtful(db) ? wrep_delegation_ask(db) : 0;
+	if (!wrep_db_is_plain(db)) { /* it is empty */
+		const bool is_new = (flags & O_CREAT) && !op->meets_file;
+
+		if (wrep_plain_size_is_doubtful(db))
+			return wrep_delegation_ask(db);
+		if (is_new || !may_hide_commit(db))
+			return 0;
+	}
 	return wrep_plain_write(db, &(struct wrep_write){.file = db->files[WREP_DB], .op = op});
 }
 

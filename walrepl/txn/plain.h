@@ -69,7 +69,8 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db
 /* The same for an application's truncation, which also gets -EROFS if it keeps a doubtful size. */
 int wrep_plain_truncate(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 /* May another node have written the file, although this one believes that it holds the delegation? A commit would find that
- * out. A truncation that keeps the size commits nothing, so it has to wait for the read lease. */
+ * out. The truncation of an empty file commits nothing, so it has to wait for the read lease. Others that keep the size
+ * wait too, instead of failing. */
 bool wrep_plain_size_is_doubtful(const struct wrep_db *db);
 int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) REQUIRES(db->lock);
 

@@ -16,6 +16,7 @@
 #include "txn/lost.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
+#include "txn/unsynced.h"
 
 #define TO(state) (1u << WREP_TXN_##state)
 
@@ -133,6 +134,8 @@ void wrep_txn_drop(struct wrep_db *db, enum wrep_txn_state state)
 	assert(state == WREP_TXN_IDLE || state == WREP_TXN_UNDONE || state == WREP_TXN_ABORTING);
 	if (db->txn.kind == WREP_TXN_JOURNALED && !db->pending && wrep_txn_owner(db))
 		wrep_lost_part(db);
+	if (db->txn.kind == WREP_TXN_PLAIN && db->pending)
+		wrep_unsynced_remove(db);
 	wrep_streaming_forget(db);
 	wrep_overlay_close(db->overlay);
 	db->overlay = NULL;
@@ -207,6 +210,7 @@ void wrep_txns_free(struct wrep *w)
 	if (!w->txns)
 		return;
 	wrep_lost_forget(w, NULL);
+	wrep_unsynced_free(w);
 	wrep_discards_free(w);
 	pthread_mutex_destroy(&w->txns->lost_lock);
 	free(w->txns);

@@ -1,0 +1,51 @@
+"""No rename or truncation of a regular file reports success for what a fault has undone."""
+
+from harness import Cluster, run, sql, sql_file
+from test_files_on_any_node import Program, wait_delegating
+
+
+def test_rename_after_a_restart_does_not_publish_a_file_without_its_writes(node):
+    def rename(name):
+        return writer.value(f"rename('{node.path(name)}', '{node.path(name)}.new')")
+
+    writer = Program(node)
+    writer.do("mkdir('folder'); fd = open('synced', O_WRONLY | O_CREAT); write(fd, b'text'); fsync(fd)")
+    writer.do("for name in 'lost', 'folder/lost', 'rewritten': write(open(name, O_WRONLY | O_CREAT), b'text')")
+    for _ in range(2):
+        node.kill9()
+        node.start()
+    node.path("rewritten").write_text("again")
+    assert rename("synced") is rename("rewritten") is None
+    for name, file in ("lost", "lost"), ("folder", "folder/lost"):
+        if not node.path(file).read_text():  # a slow test meets the daemon's own commit
+            assert rename(name) == "EIO"
+        assert rename(name) is None
+
+
+def test_truncation_that_keeps_the_size_is_a_commit_with_eventual_reads(workspace):
+    """Other nodes do not wait for such a node's read lease, so only the Raft log knows the size."""
+    cluster = Cluster(workspace, 1, options=["--reads=eventual", "--max-file=1M"]).start()
+    wait_delegating(cluster)
+    node = cluster.leader()
+    writer = Program(node)
+    writer.do("full, empty = (open(name, O_RDWR | O_CREAT) for name in 'fe'); write(full, b'old'); fsync(full)")
+    for call in "ftruncate(full, 3); fsync(full)", "truncate('e', 0)", "fsync(fd := open('e', O_WRONLY | O_TRUNC))":
+        index = node.status()["commit_index"]
+        writer.do(call)
+        assert node.status()["commit_index"] > index, call
+    # The emptied file still takes a database that is too large for a regular file.
+    writer.do("close(fd); close(empty)")
+    sql_file(workspace.base / "large.db", "CREATE TABLE t AS SELECT zeroblob(2000000)")
+    assert run(["cp", workspace.base / "large.db", node.path("e")]).code == 0
+    assert sql(node, "e", "SELECT count(*) FROM t", busy_ms=10000) == "1"
+
+
+def test_truncation_behind_a_commit_of_unknown_outcome_needs_a_majority(workspace):
+    """That commit may still bring the bytes that the truncation is to remove."""
+    cluster = Cluster(workspace, options=["--commit-timeout", "1", "--follow-writer=off"]).start()
+    writer = Program(cluster.wait_follows())
+    writer.do("fd = open('file', O_RDWR | O_CREAT | O_EXCL); write(fd, b'text')")
+    for node in cluster.followers():
+        node.pause()
+    assert writer.value("write(fd, b'more'), fsync(fd)") in ("EIO", "EROFS")
+    assert writer.value("ftruncate(fd, 0), fsync(fd)") in ("EIO", "EROFS")
