@@ -335,6 +335,7 @@ static const struct wrep_up up = {
 	.leads = wrep_leads,
 	.flock_admits_write = wrep_flocks_admit_write,
 	.flock_admits_commit = wrep_flocks_admit_commit,
+	.held_up = wrep_flocks_break_deadlock,
 };
 
 /* With everything that cannot fail; NULL: no memory. */

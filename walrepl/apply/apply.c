@@ -75,6 +75,7 @@
 #define RETRY_MAX_MS 50	     /* and later */
 #define LATE_MS 250	     /* see wrep_busy_for_ms() */
 #define LOOK_MS 20	     /* before it is asked who holds the lock */
+#define LOOK_MAX_MS 1000     /* and between later questions */
 #define BUSY_LOG_MS 5000     /* an attempt that lasts this long is worth a log line */
 #define SHORT_LIMIT_MS 2000  /* see is_overdue() */
 #define LET_IN_AFTER_MS 1000 /* new readers are kept out for so long, then for */
@@ -204,6 +205,20 @@ uint64_t wrep_busy_for_ms(struct wrep_retrying *t, uint64_t now_ms)
 	return now_ms - t->since;
 }
 
+/* The holder may itself wait for a lock across nodes, and so for the applier. Another of its threads may be about to end the
+ * transaction, so a brief one does not count. */
+static void report_holder(struct wrep_db *db, uint64_t waited_ms)
+{
+	pid_t holder;
+
+	if (waited_ms < SHORT_LIMIT_MS)
+		return;
+	pthread_mutex_lock(&db->lock);
+	holder = db->extra->holder;
+	pthread_mutex_unlock(&db->lock);
+	db->w->up->held_up(db, holder > 0 ? holder : 0);
+}
+
 void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc, struct wrep_retrying *t)
 {
 	char process[WREP_PROCESS_SIZE];
@@ -222,8 +237,9 @@ void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc, stru
 	}
 	wrep_reader_note_lock(db);
 	waited = wrep_busy_for_ms(t, wrep_now_ms());
-	if (waited >= 2 * t->looked_ms + LOOK_MS) {
+	if (waited >= 2 * t->looked_ms + LOOK_MS || waited >= t->looked_ms + LOOK_MAX_MS) {
 		wrep_find_holder(db, process);
+		report_holder(db, waited);
 		t->looked_ms = waited;
 	}
 	if (!t->logged && waited > BUSY_LOG_MS) {

@@ -43,6 +43,7 @@ struct wrep_up {
 	/* As wrep_flocks_admit_write() and wrep_flocks_admit_commit(). */
 	bool (*flock_admits_write)(struct wrep_db *db, const struct wrep_op *op);
 	bool (*flock_admits_commit)(struct wrep_db *db);
+	void (*held_up)(struct wrep_db *db, pid_t holder); /* as wrep_flocks_break_deadlock() */
 };
 
 /* How far the delivery of committed entries has come. deliver.c advances it. */

@@ -8,7 +8,7 @@
  *
  * A holder that has lost its lease may still have a commit on the way to the log. So where the leader has such a doubt,
  * the next exclusive holder first commits the file unchanged. The late commit then names an old version, and every node
- * refuses it.
+ * refuses it. A node that cannot commit gets the lock *unfenced*: if another commit then comes before its first, it must not write.
  *
  * A node that does not catch up in time gives the lock back (delegation/flock.h). A call with LOCK_NB then fails with
  * ENOLCK. Any other call catches up without the lock, and asks again.
@@ -86,6 +86,7 @@ struct wrep_flock {
 	bool is_reported;      /* the application was told that it holds the lock */
 	bool is_behind; /* it gave a lock back for that reason, and has not caught up since */
 	bool is_tainted; /* it is lost, and the writes that were made under it are not discarded yet */
+	uint64_t late_version; /* if it is unfenced, the version that a late commit makes; else 0 */
 	uint64_t written[WREP_FLOCK_WRITTEN_MAX]; /* a ring of ids */
 	unsigned written_count;
 	struct rlog_sync sync;
@@ -158,8 +159,20 @@ static void flock_free(struct wrep_flock *l)
 /* Lets the local locks on the file of `l` hold across the cluster, if they can by now. */
 static void flock_widen(struct wrep_flock_claims *claims, const struct wrep_flock *l)
 {
+	const bool is_local = l->claim.is_local && l->claim.state != WREP_FLOCK_NONE;
+
 	if (l->id && rlog_format_needed(l->w->log) >= RLOG_FORMAT_DELEGATIONS)
-		wrep_flock_claims_adopt(claims, l->number, l->id, rlog_clock_ms());
+		wrep_flock_claims_adopt(claims, is_local ? l->claim.file : l->number, l->id,
+					rlog_clock_ms());
+}
+
+/* A database gets another number when its handles are revoked. Their locks stay, because their holders are not told. */
+static bool is_same_file(const struct wrep_flock *a, const struct wrep_flock *b)
+{
+	const struct wrep_file *f = wrep_file_now(a->file), *g = wrep_file_now(b->file);
+
+	return a->number == b->number ||
+	       (f->kind == WREP_DB && g->kind == WREP_DB && f->db->id == g->db->id);
 }
 
 /* All locks on a file are decided in one place, also while the file turns into a database or out of one. */
@@ -177,8 +190,8 @@ static void choose_scope(struct wrep_flock_claims *claims, struct wrep_flock *l)
 	l->claim.is_local = !l->id || rlog_format_needed(l->w->log) < RLOG_FORMAT_DELEGATIONS;
 	l->claim.file = l->claim.is_local ? l->number : l->id;
 	TAILQ_FOREACH(other, &l->w->flocks->all, link) {
-		if (other->number == l->number && other->claim.state != WREP_FLOCK_NONE &&
-		    other->claim.state != WREP_FLOCK_LOST) {
+		if (!other->is_lease && is_same_file(l, other) &&
+		    other->claim.state != WREP_FLOCK_NONE && other->claim.state != WREP_FLOCK_LOST) {
 			l->claim.is_local = other->claim.is_local;
 			l->claim.file = other->claim.file;
 		}
@@ -208,6 +221,7 @@ static void ask(struct wrep_flock_claims *claims, struct wrep_flock *l,
 	assert(call == TAILQ_FIRST(&l->calls) && call->operation != LOCK_UN);
 	choose_scope(claims, l);
 	l->is_reported = l->is_behind = false;
+	l->late_version = 0;
 	l->step = WREP_STEP_ASKING;
 	l->claim.is_exclusive = call->operation == LOCK_EX;
 	l->claim.is_try = call->is_try;
@@ -480,7 +494,7 @@ static void fence_committed(struct wrep_op *op, int result)
 	struct wrep_flock *l = ((struct commit *)op)->lock;
 
 	free(op);
-	/* The next round finds out. A full log does not take the late commit either. */
+	/* The next round finds out. With a full log the lock stays unfenced. */
 	end_and_advance(l, result == -ENOSPC ? 0 : -EAGAIN);
 }
 
@@ -512,7 +526,14 @@ static int commit_unchanged(struct wrep_db *db, struct wrep_op *op) REQUIRES(db-
 	return rc ? rc : -EAGAIN;
 }
 
-/* A node that may not write does without. */
+static void set_late_version(struct wrep_flock *l, uint64_t version)
+{
+	wrep_delegations_enter_flock(l->w);
+	l->late_version = version;
+	wrep_delegations_leave_flock(l->w);
+}
+
+/* A node that may not write does not wait for that right, which a standby may never get. */
 static void fence(struct wrep_flock *l, uint64_t index)
 {
 	struct wrep_db *db = db_of(l);
@@ -524,8 +545,11 @@ static void fence(struct wrep_flock *l, uint64_t index)
 	*c = (struct commit){.op.done = fence_committed, .lock = l};
 	if (db) {
 		pthread_mutex_lock(&db->lock);
-		if (db->local.index <= index && db->life == WREP_LIVE && db->opens &&
-		    db->files[WREP_DB] && wrep_db_keeps_users(db) && wrep_writers_may_go_on(l->w))
+		const bool is_needed = db->local.index <= index && wrep_db_keeps_users(db);
+
+		set_late_version(l, is_needed ? db->local.version + 1 : 0);
+		if (is_needed && db->life == WREP_LIVE && db->opens && db->files[WREP_DB] &&
+		    wrep_writers_may_go_on(l->w))
 			rc = commit_unchanged(db, &c->op);
 		wrep_txn_unlock(db);
 	}
@@ -888,6 +912,44 @@ void wrep_flock_withdraw(struct wrep *w, struct wrep_op *op)
 		op->done(op, -EINTR);
 }
 
+/* Withdraws one call of `process` that waits for the applier to write file `id` (0: all files). Returns its op, or NULL. */
+static struct wrep_op *take_deadlocked(struct wrep *w, uint64_t id, pid_t process)
+{
+	const struct wrep_flock_call *call;
+	struct wrep_flock *l;
+
+	TAILQ_FOREACH(l, &w->flocks->all, link) {
+		if (l->claim.is_local || l->is_reported || (id && l->id != id))
+			continue;
+		TAILQ_FOREACH(call, &l->calls, link) {
+			struct wrep_op *op = call->op;
+
+			if (op && !call->is_try && call->process == process && withdraw(l, op))
+				return op;
+		}
+	}
+	return NULL;
+}
+
+void wrep_flocks_break_deadlock(struct wrep_db *db, pid_t holder)
+{
+	struct wrep *w = db->w;
+	const bool stops_all = atomic_load(&w->transfer.keeping) == WREP_KEEPING_APPLYING;
+	struct wrep_op *op;
+
+	wrep_delegations_enter_flock(w);
+	op = take_deadlocked(w, stops_all ? 0 : db->id, holder);
+	wrep_delegations_leave_flock(w);
+	if (!op)
+		return;
+	wrep_logf(w, 'W',
+		  "refused a lock: it waits for replication, which waits for a transaction of the "
+		  "same process; end the transaction, and lock again database=%s process=%d",
+		  db->name, (int)holder);
+	flock_advance(w);
+	op->done(op, -EDEADLK);
+}
+
 static int submit(const struct request *r)
 {
 	const bool unlocks = r->operation & LOCK_UN;
@@ -896,6 +958,8 @@ static int submit(const struct request *r)
 	struct wrep *w = r->w;
 	int rc;
 
+	if (!unlocks && wrep_file_validity(r->file) == WREP_HANDLES_REVOKED)
+		return -ESTALE;
 	if (r->lease && !unlocks && !id) /* the new file has lost its name: no other node has it */
 		return 0;
 	call = malloc(sizeof *call);
@@ -1143,12 +1207,18 @@ static void note_written(struct wrep_flock *l, uint64_t id)
 	l->written[l->written_count++ % WREP_FLOCK_WRITTEN_MAX] = id;
 }
 
+static bool is_unfenced(const struct wrep_flock *l, const struct wrep_db *db)
+{
+	return l->late_version && l->is_reported && l->claim.is_exclusive &&
+	       id_in(l->claim.file) == db->id;
+}
+
 bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op)
 {
 	const struct wrep_flock_claims *claims;
 	struct wrep *w = db->w;
 	struct wrep_flock *l;
-	bool admits = true;
+	bool admits = true, is_overtaken = false;
 	pid_t process;
 
 	if (!w->flocks->count)
@@ -1158,6 +1228,7 @@ bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op)
 	process = db->txn.tid == op->tid ? db->txn.process : process_of(w, op->tid);
 	claims = wrep_delegations_enter_flock(w);
 	TAILQ_FOREACH(l, &w->flocks->all, link) {
+		is_overtaken |= is_unfenced(l, db) && db->state.version >= l->late_version;
 		if (!l->is_reported || l->claim.is_local || l->claim.process != (uint32_t)process)
 			continue;
 		if (id_in(l->claim.file) != db->id)
@@ -1165,23 +1236,31 @@ bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op)
 		admits &= !process || !bars_process(claims, l);
 	}
 	wrep_delegations_leave_flock(w);
-	return admits;
+	if (is_overtaken)
+		wrep_logf(w, 'W',
+			  "write refused: the file has changed under an exclusive lock, perhaps by "
+			  "its previous holder; unlock it, and lock it again name=%s",
+			  db->name);
+	return admits && !is_overtaken;
 }
 
 bool wrep_flocks_admit_commit(struct wrep_db *db)
 {
 	const struct wrep_flock_claims *claims;
-	const struct wrep_flock *l;
+	struct wrep_flock *l;
 	struct wrep *w = db->w;
 	bool admits = true;
 
 	if (!w->flocks->count)
 		return true;
 	claims = wrep_delegations_enter_flock(w);
-	TAILQ_FOREACH(l, &w->flocks->all, link)
+	TAILQ_FOREACH(l, &w->flocks->all, link) {
+		if (is_unfenced(l, db) && db->state.version < l->late_version)
+			l->late_version = 0; /* the log takes this commit or the late one */
 		if (!l->claim.is_local && id_in(l->claim.file) == db->id && l->claim.is_exclusive &&
 		    (l->claim.state == WREP_FLOCK_LOST ? l->is_tainted : is_lost(claims, l)))
 			admits = false;
+	}
 	wrep_delegations_leave_flock(w);
 	return admits;
 }

@@ -21,6 +21,9 @@ void wrep_flocks_settle(struct wrep *w);
 int wrep_flock_share_file(struct wrep_file *file, struct wrep_op *op);
 /* Ends the call of `op` with -EINTR, if it still waits for a lock. */
 void wrep_flock_withdraw(struct wrep *w, struct wrep_op *op);
+/* The applier cannot write `db` because process `holder` has it locked. Ends with -EDEADLK a blocking call of that process
+ * which waits for the applier. All processes that the daemon cannot see count as one, number 0. [applier, no lock held] */
+void wrep_flocks_break_deadlock(struct wrep_db *db, pid_t holder);
 
 #define WREP_LEASE_RAISES \
 	0x100 /* the owner keeps a shared lease meanwhile; -EAGAIN then means a deadlock */
@@ -33,9 +36,9 @@ int wrep_range_lease(struct wrep *w, const struct wrep_handle *name, struct wrep
 		     int operation, struct wrep_op *op);
 
 /* `op` is about to write the regular file `db`. False: its handle has lost its lock, or, with `cluster_locks`, its
- * process has lost an exclusive one. db->lock held. */
+ * process has lost an exclusive one; or the file has changed under an unfenced lock. db->lock held. */
 bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock);
 /* May the gathered writes of `db` be committed? Not if they were made under a lock that is lost. db->lock held. */
-bool wrep_flocks_admit_commit(struct wrep_db *db);
+bool wrep_flocks_admit_commit(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

@@ -22,6 +22,8 @@ bool wrep_flocks_span_nodes(struct wrep *w);
  *   -EINTR   the caller has got a signal (requests.h)
  *   -ENOLCK  LOCK_NB, and no leader has answered; or, with `cluster_locks`, the file is local and its name is not
  *   -EIO     the handle has lost its lock, which LOCK_UN acknowledges; or its writes could not be committed
+ *   -ESTALE  the handle is revoked
+ *   -EDEADLK the lock waits for the applier, and the applier for a transaction of the caller's process
  *   -EROFS   the file is new, and this node may not create it on the others */
 int wrep_flock(struct wrep *w, uint64_t number, struct wrep_file *file, int operation,
 	       struct wrep_op *op);

@@ -1,0 +1,80 @@
+"""A lock meets a late commit, a revocation, or replication that waits for the locking process."""
+
+from harness import LEADER_ONLY, Cluster, Network, sql, until
+from test_flock import BUSY, DONE, agents, start_cluster  # noqa: F401  (a fixture)
+from test_lock_files import wait_everywhere
+from test_open_during_transfer import OPTIONS, away, wait_serving, write
+
+COUNT = "db.execute('SELECT count(*) FROM t').fetchall()[0][0]"
+
+
+def begin_reading(agent):
+    assert agent("bool(db := __import__('sqlite3').connect('a.db', 60)), bool(db.execute('BEGIN'))") == "(True, True)"
+    assert agent(COUNT) == "0"
+
+
+def test_holder_that_could_not_fence_does_not_overwrite_a_late_commit(workspace, agents):  # noqa: F811
+    network = Network(workspace, 3)
+    options = "--election-timeout", "1250", "--commit-timeout", "60"
+    cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes())
+    leader, cut_off, follower = cluster.nodes
+    follower.options = [*follower.options, LEADER_ONLY]
+    cluster.start().have_lead(follower)
+    (waiter,) = agents(follower, name="counter")
+    assert waiter("os.write(fd, b'1'), os.fsync(fd)") == "(1, None)"
+    cluster.have_lead(leader)
+    (holder,) = agents(cut_off, name="counter")
+    assert holder("flock(fd, EX), os.pwrite(fd, b'2', 0)") == "(None, 1)"
+    network.cut(1)
+    holder.send("os.fsync(fd)")
+    assert waiter("flock(fd, EX), os.pread(fd, 1, 0)") == "(None, b'1')"
+    network.heal(1)
+    assert holder.receive() == DONE
+    cluster.have_lead(follower)
+    assert waiter("os.pwrite(fd, b'2', 0), os.fsync(fd)") == "EIO"
+    assert waiter("flock(fd, UN), flock(fd, EX), os.pread(fd, 1, 0)") == "(None, None, b'2')"
+    assert waiter("os.pwrite(fd, b'3', 0), os.fsync(fd)") == "(1, None)"
+    wait_everywhere(cluster, "counter", "3")
+
+
+def test_revoked_handle_keeps_its_lock_and_gets_no_new_one(shared_cluster, db, agents):  # noqa: F811
+    here, there = shared_cluster.nodes[:2]
+    sql(there, f"old-{db}", "CREATE TABLE t(x)", busy_ms=10000)
+    holder, revoked = agents(here, here, name=f"old-{db}")
+    assert holder("flock(fd, EX)") == DONE
+    (there.mnt / f"old-{db}").rename(there.mnt / db)
+    (other,) = agents(here, name=db)
+    assert other("flock(fd, EX | NB)") == BUSY
+    assert holder("flock(fd, UN)") == DONE
+    assert revoked("flock(fd, EX)") == "ESTALE"
+    assert other("flock(fd, EX | NB)") == DONE
+
+
+def test_reader_that_holds_up_a_transfer_is_refused_a_lock_and_others_wait(workspace, agents):  # noqa: F811
+    cluster = start_cluster(workspace, *OPTIONS)
+    leader, node = cluster.wait_leader(), cluster.followers()[0]
+    write(leader, "a.db", "CREATE TABLE t(x)")
+    (leader.mnt / "job").write_text("1")
+    reader, other = agents(node, node, name="job")
+    begin_reading(reader)
+    with away(node, leader) as seen:
+        write(leader, "a.db", "INSERT INTO t VALUES (1)")
+        (leader.mnt / "job").write_text("2")
+    other.send("flock(fd, SH), os.pread(fd, 1, 0)")
+    reader.send("flock(fd, SH)")
+    until("it is refused", lambda: "refused a lock" in seen.text(), 60)
+    assert reader.receive() == "EDEADLOCK"
+    assert reader(f"{COUNT}, db.commit()") == "(0, None)"
+    wait_serving(node, seen)
+    assert other.receive() == "(None, b'2')"
+    assert reader(f"flock(fd, SH), {COUNT}") == "(None, 1)"
+
+
+def test_reader_that_holds_up_a_commit_is_refused_a_lock_on_that_database(workspace, agents):  # noqa: F811
+    here, there = start_cluster(workspace, "--locks=cluster").followers()
+    write(there, "a.db", "CREATE TABLE t(x)")
+    (reader,) = agents(here, name="a.db")
+    begin_reading(reader)
+    write(there, "a.db", "INSERT INTO t VALUES (1)")
+    assert reader("flock(fd, EX)") == "EDEADLOCK"
+    assert reader(f"db.commit(), flock(fd, EX), {COUNT}") == "(None, None, 1)"
