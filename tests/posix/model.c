@@ -656,8 +656,6 @@ static bool is_locked_against(struct step *s, const struct posix_file *f, unsign
 		if (other == f || other->inode != f->inode || !other->lock ||
 		    !((other->lock | lock) & LOCK_EX))
 			continue;
-		if (got(s, 0) && other->may_be_revoked && excuse(s, DIFFERENCE(REVOKED_DATABASE)))
-			continue;
 		if (other->node == f->node)
 			return true;
 		is_elsewhere = true;
@@ -1117,6 +1115,24 @@ static bool is_renamed_database(struct step *s)
 	return false;
 }
 
+/* A regular file or link stays usable after its lookup on a fresh node. A database or a directory does not. */
+static bool may_lose_its_file(const struct step *s)
+{
+	bool may = s->call->is_stale || has_named_database(s);
+
+	for (unsigned i = TOP + 1; i < MODEL_INODES; i++)
+		may |= is_directory(s, i) &&
+		       (inode_at(s, i)->names & POSIX_NAME_BIT(last_name(s->call->path)[0]));
+	return may;
+}
+
+/* Does a change of `name` count against the call? */
+static bool overtakes(const struct step *s, const char *name)
+{
+	return leads_through(s->call->path, name) &&
+	       (strcmp(s->call->path, name) != 0 || may_lose_its_file(s));
+}
+
 /* The kernel repeats a call once after ESTALE. A rename onto the name can cause two: see fusefs/ops/lookup.h. */
 static bool is_overtaken(struct step *s)
 {
@@ -1136,13 +1152,11 @@ static bool is_overtaken(struct step *s)
 			continue;
 		if (c->node == s->call->node)
 			changes += c->verb >= CALL_UNLINK &&
-				   leads_through(s->call->path,
-						 c->verb == CALL_RENAME ? c->target : c->path);
+				   overtakes(s, c->verb == CALL_RENAME ? c->target : c->path);
 		else if (c->verb >= CALL_UNLINK)
-			changes += leads_through(s->call->path, c->path) +
-				   2 * leads_through(s->call->path, c->target);
+			changes += overtakes(s, c->path) + 2 * overtakes(s, c->target);
 		else if (c->verb == CALL_CLOSE && (h->calls[c->file].flags & O_TRUNC))
-			changes += leads_through(s->call->path, h->calls[c->file].path);
+			changes += overtakes(s, h->calls[c->file].path);
 		else if (c->verb == CALL_SYMLINK && opens_or_creates)
 			changes += !strcmp(s->call->path, c->path);
 	}

@@ -602,7 +602,7 @@ static void open_of_a_renamed_database_may_fail_beside_one_removal(void **state)
 	assert_calmly_needs(OVERTAKEN_OPEN);
 }
 
-static void open_may_fail_beside_a_rename_onto_its_name(void **state)
+static void open_may_fail_beside_a_rename_of_a_database_only(void **state)
 {
 	make("a", CALL_WRITE, 'x');
 	make("b", CALL_WRITE, 'y');
@@ -612,6 +612,10 @@ static void open_may_fail_beside_a_rename_onto_its_name(void **state)
 	ON(0, CALL_RENAME, .path = "a", .target = "b");
 	beside(ON(1, CALL_STAT, .path = "b", .error = ESTALE));
 	assert_calmly_wrong();
+	beside(ON(1, CALL_CAT, .path = "b", .error = ESTALE));
+	assert_calmly_wrong();
+	make("a", CALL_COPY, 'z');
+	ON(0, CALL_RENAME, .path = "a", .target = "b");
 	beside(ON(1, CALL_CAT, .path = "b", .error = ESTALE));
 	assert_calmly_needs(OVERTAKEN_OPEN);
 }
@@ -885,7 +889,7 @@ int main(void)
 		TEST(report_excuses_no_later_write_and_no_earlier_rename),
 		TEST(creation_may_fail_beside_two_new_links_but_not_one),
 		TEST(open_of_a_renamed_database_may_fail_beside_one_removal),
-		TEST(open_may_fail_beside_a_rename_onto_its_name),
+		TEST(open_may_fail_beside_a_rename_of_a_database_only),
 		TEST(moved_directory_may_fail_calls_until_the_node_has_found_it),
 		TEST(other_node_may_keep_the_mode_of_a_directory_but_not_of_a_file),
 		TEST(read_may_be_empty_beside_a_truncating_open_of_its_node),

@@ -230,6 +230,9 @@ void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc, stru
 		return;
 	}
 	if (rc != -EBUSY) {
+		pthread_mutex_lock(&db->lock);
+		db->names.is_completed = false; /* its removal makes room, and must not wait */
+		pthread_mutex_unlock(&db->lock);
 		wrep_put_off_for_space(db->w, work, db->name, rc, &t->logged_full);
 		if (wrep_has_no_space(db->w))
 			wrep_readers_unbar_all(db->w);

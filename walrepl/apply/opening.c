@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 #include "apply/fence.h"
 #include "apply/handover.h"
 #include "apply/inside.h"
@@ -24,11 +25,14 @@
 #include "db/files.h"
 #include "db/orphan.h"
 #include "db/permission.h"
+#include "db/previous.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
 #include "fresh/reader.h"
+#include "fresh/stale.h"
 #include "guarded.h"
+#include "scope.h"
 #include "txn/lost.h"
 #include "txn/plain.h"
 #include "txn/txn.h"
@@ -50,6 +54,25 @@ static bool owner_may_open(const struct wrep_file *f, uid_t uid, int flags)
 	return fstat(f->fd, &st) == 0 && st.st_uid == uid && (st.st_mode & needed) == needed;
 }
 
+static bool may_write(int flags)
+{
+	return (flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY;
+}
+
+/* SQLite would take a removed empty file for its database, and the side files of the name for those of that. */
+static bool may_be_sqlite(const struct wrep_db *db, int flags) REQUIRES(db->lock)
+{
+	return !wrep_db_is_plain(db) && (flags & O_NOFOLLOW) && !wrep_opens_as_copier(flags);
+}
+
+/* The file has lost its name since the lookup. */
+static int admit_removed(struct wrep_file *f, int flags) REQUIRES(f->db->lock)
+{
+	if (!wrep_file_lingers(f, may_write(flags)) || may_be_sqlite(f->db, flags))
+		return -ESTALE;
+	return (flags & O_TRUNC) && ftruncate(f->fd, 0) < 0 ? -errno : 0;
+}
+
 /* An application opens the database, or the ordinary file. db->lock held. */
 static int admit(struct wrep_file *f, int flags, struct wrep_op *op) UNCHECKED;
 
@@ -60,6 +83,8 @@ static int admit(struct wrep_file *f, int flags, struct wrep_op *op)
 
 	if (op->meets_file && !owner_may_open(f, op->creator, flags))
 		return -ESTALE;
+	if (f->db->files[WREP_DB] != f)
+		return admit_removed(f, flags);
 	rc = wrep_copiers_open(f->db, op->tid, flags, may_lag);
 	if (rc)
 		return rc;
@@ -89,9 +114,12 @@ int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_
 		rc = admit(f, flags, op);
 	if (rc)
 		wrep_db_unpin(f->db);
-	else if (f->kind == WREP_DB && !internal)
-		wrep_users_add(f->db, op->handle ? op->handle->flags : O_RDWR);
-	return rc;
+	if (rc || f->kind != WREP_DB || internal)
+		return rc;
+	wrep_users_add(f->db, op->handle ? op->handle->flags : O_RDWR);
+	if (f->db->life == WREP_REMOVED)
+		wrep_previous_add(f->db, f);
+	return 0;
 }
 
 void wrep_op_drop_file(struct wrep_op *op)
@@ -305,6 +333,21 @@ static int open_database(struct wrep *w, struct wrep_waiter *o, struct wrep_op *
 	return rc;
 }
 
+/* The removal is delivered, and may not be applied yet. */
+static int open_removed(struct wrep *w, const struct wrep_waiter *o, struct wrep_op *op)
+{
+	const bool is_late = may_write(o->flags) && wrep_stale_now(w);
+	struct wrep_db *db = o->work.db;
+	LOCK_SCOPE(db->lock);
+
+	if (!o->file && wrep_db_may_linger(db) && !(o->flags & O_EXCL))
+		return WREP_OUTDATED; /* O_CREAT has met the file, and can create it now */
+	if (!o->file || !wrep_db_may_linger(db) || may_be_sqlite(db, o->flags) ||
+	    (is_late && db->files[WREP_DB]))
+		return -ESTALE;
+	return wrep_file_opened(o->file, o->flags, false, op);
+}
+
 static void run_open(struct wrep *w, struct wrep_work *work)
 {
 	struct wrep_waiter *o = (struct wrep_waiter *)work;
@@ -316,7 +359,9 @@ static void run_open(struct wrep *w, struct wrep_work *work)
 	/* During a snapshot transfer the open waits for its end: what the file shows may not go on, and the applier may have
 	 * been stopped in the middle of a transaction. */
 	rc = wrep_fetching(w) ? wrep_wait_ready(w, op) : 0;
-	finish_open(op, rc ? rc : open_database(w, o, op));
+	if (!rc)
+		rc = open_database(w, o, op);
+	finish_open(op, rc == -ESTALE ? open_removed(w, o, op) : rc);
 }
 
 /* What it finds is as old as what those see who are in already. */

@@ -33,6 +33,7 @@ struct wrep_due;
 struct wrep_source;
 struct wrep_spool;
 struct wrep_local;
+struct wrep_linger;
 struct wrep_copier;
 
 /* Links a database or a directory into the directory that holds it (db/table.h). */
@@ -56,6 +57,7 @@ struct wrep_file {
 	bool is_new; /* the same lock: an application here has made it, so its time is this node's alone */
 	bool passing;			    /* it stands in for a database's: db/files.h */
 	void (*freed)(struct wrep_file *f); /* NULL: nobody is to be told */
+	struct wrep_linger *linger;	    /* db->lock: owned, or NULL; see db/files.h */
 	/* WREP_LOCAL, which has no db: db/local.h */
 	struct wrep *w;
 	struct wrep_local *local;	    /* owned by `freed` */
@@ -213,7 +215,8 @@ struct wrep_db_names {
 	unsigned renames_pending; /* RENAME entries that are delivered and not applied */
 	bool rename_is_unknown;	  /* a RENAME from this node may still commit */
 	bool removal_applied;	  /* the applier has reached the entry that removes it */
-	bool is_replaced;	  /* it is a regular file, and a rename removes it */
+	bool is_replaced : 1;	  /* it is a regular file, and a rename removes it */
+	bool is_completed : 1; /* a removed regular file gets its last commits, while there is space */
 	bool was_database;	  /* so some kernel may still keep its name */
 };
 

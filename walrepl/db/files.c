@@ -17,9 +17,11 @@
 #include "db/db.h"
 #include "db/local.h"
 #include "db/table.h"
+#include "db/users.h"
 #include "pages/capture.h"
 #include "pages/overlay.h"
 #include "record/entry.h"
+#include "scope.h"
 #include "sqlite/names.h"
 
 void wrep_db_backing_name(const struct wrep_db *db, enum wrep_kind kind,
@@ -54,10 +56,14 @@ struct wrep_file *wrep_file_ref(struct wrep_file *f)
 	return f;
 }
 
+static void end_lingering(struct wrep_file *f);
+
 void wrep_file_unref(struct wrep_file *f)
 {
 	if (!f || atomic_fetch_sub(&f->refs, 1) != 1)
 		return;
+	if (f->linger)
+		end_lingering(f);
 	if (f->fd >= 0)
 		close(f->fd);
 	wrep_db_unref(f->db);
@@ -166,7 +172,7 @@ void wrep_db_forget_file(struct wrep_db *db, enum wrep_kind kind)
 		wrep_capture_close(db->capture);
 		db->capture = NULL;
 	}
-	if (f && !db->pins && f->fd >= 0) { /* else its open handles go on with it */
+	if (f && !db->pins && !f->linger && f->fd >= 0) { /* else its users go on with it */
 		close(f->fd);
 		f->fd = -1;
 	}
@@ -234,12 +240,21 @@ struct wrep_capture *wrep_db_take_capture(struct wrep_db *db)
 #define RESERVE 128  /* descriptors that applications cannot use up, or half of what there is */
 #define LOG_MS 60000 /* between two lines that say that there are none left */
 
+struct wrep_linger {
+	struct wrep_file *file; /* no reference */
+	bool is_late;
+	/* The lock of w->pins: */
+	uint64_t until_ms;
+	TAILQ_ENTRY(wrep_linger) link;
+};
+
 struct wrep_pins {
 	pthread_mutex_t lock;		       /* a leaf */
 	struct wrep_map used GUARDED_BY(lock); /* by id; see WREP_EACH_USED_DB() */
 	/* The databases that are idle and unsynced, oldest first; references. */
 	struct wrep_db *idle GUARDED_BY(lock), **idle_tail GUARDED_BY(lock);
 	unsigned idle_count GUARDED_BY(lock);
+	TAILQ_HEAD(, wrep_linger) lingering GUARDED_BY(lock); /* by `until_ms` */
 	/* Descriptors of the process. Those from `fd_spare` on are for the daemon alone. */
 	int fd_limit, fd_spare;
 	struct rlog_allowance shortage_lines;
@@ -255,6 +270,7 @@ int wrep_pins_new(struct wrep *w) UNCHECKED /* nobody else knows it yet */
 		return -ENOMEM;
 	pthread_mutex_init(&w->pins->lock, NULL);
 	w->pins->idle_tail = &w->pins->idle;
+	TAILQ_INIT(&w->pins->lingering);
 	w->pins->fd_limit = w->pins->fd_spare = INT32_MAX;
 	if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_cur < INT32_MAX) {
 		w->pins->fd_limit = (int)files.rlim_cur;
@@ -268,6 +284,10 @@ static void forget_all(struct wrep *w) UNCHECKED /* no other thread is left */
 {
 	struct wrep_db *db;
 
+	for (struct wrep_linger *l = TAILQ_FIRST(&w->pins->lingering), *next; l; l = next) {
+		next = TAILQ_NEXT(l, link);
+		end_lingering(l->file);
+	}
 	while ((db = wrep_unsynced_pop(w, 0)))
 		wrep_db_unref(db);
 	for (uint32_t at = 0; (db = wrep_map_next(&w->pins->used, &at));) {
@@ -350,7 +370,7 @@ static void close_file(struct wrep_file *f) REQUIRES(f->db->lock)
 	struct wrep_db *db = f->db;
 	struct stat st;
 
-	if (f->fd < 0)
+	if (f->fd < 0 || f->linger)
 		return;
 	if (fstat(f->fd, &st) == 0)
 		f->ino = st.st_ino;
@@ -549,7 +569,7 @@ void wrep_file_unpin(struct wrep_file *f)
 	struct wrep_db *db = f->db;
 
 	wrep_db_unpin(db);
-	/* Removed while it was open: nobody can open it again. */
+	/* Removed while it was open: nobody can open it again, unless it lingers. */
 	if (!db->pins && db->files[f->kind] != f)
 		close_file(f);
 }
@@ -582,6 +602,97 @@ void wrep_db_settled(struct wrep_db *db)
 		return;
 	}
 	wrep_db_forget_files(db);
+}
+
+/* ---- removed files ------------------------------------------------------------------------------ */
+
+#define LINGER_MS 5000
+
+bool wrep_db_may_linger(const struct wrep_db *db)
+{
+	return db->life == WREP_REMOVED && wrep_users_lack_sqlite(db) && !db->names.was_database &&
+	       !db->local.half_applied && !db->local.damaged && !db->local.lost;
+}
+
+static void queue_lingering(struct wrep_pins *pins, struct wrep_linger *l) REQUIRES(pins->lock)
+{
+	l->until_ms = wrep_now_ms() + LINGER_MS;
+	TAILQ_INSERT_TAIL(&pins->lingering, l, link);
+}
+
+void wrep_db_linger(struct wrep_db *db, bool is_late)
+{
+	LOCK_SCOPE(db->lock);
+	struct wrep_pins *pins = db->w->pins;
+	struct wrep_file *f = db->files[WREP_DB];
+
+	if (!f || f->linger || !wrep_db_may_linger(db) || !wrep_db_is_current(db) ||
+	    wrep_db_pin(db, true))
+		return;
+	if (f->fd >= 0 && f->fd < pins->fd_spare / 2)
+		f->linger = malloc(sizeof *f->linger);
+	if (f->linger) {
+		*f->linger = (struct wrep_linger){.file = f, .is_late = is_late};
+		pthread_mutex_lock(&pins->lock);
+		queue_lingering(pins, f->linger);
+		pthread_mutex_unlock(&pins->lock);
+	}
+	wrep_db_unpin(db);
+}
+
+bool wrep_file_lingers(const struct wrep_file *f, bool changes)
+{
+	return f->linger && f->db->life == WREP_REMOVED && !(changes && f->linger->is_late);
+}
+
+/* db->lock held, or nobody else can use the file. */
+static void end_lingering(struct wrep_file *f)
+{
+	struct wrep_pins *pins = f->db->w->pins;
+	LOCK_SCOPE(pins->lock);
+
+	TAILQ_REMOVE(&pins->lingering, f->linger, link);
+	free(f->linger);
+	f->linger = NULL;
+}
+
+/* False: it is being freed. */
+static bool try_ref(struct wrep_file *f)
+{
+	unsigned refs = atomic_load(&f->refs);
+
+	while (refs && !atomic_compare_exchange_weak(&f->refs, &refs, refs + 1))
+		continue;
+	return refs;
+}
+
+/* A file whose time was over at `now_ms`, with a reference; or NULL. Its time begins again. */
+static struct wrep_file *next_overdue(struct wrep_pins *pins, uint64_t now_ms)
+{
+	LOCK_SCOPE(pins->lock);
+	struct wrep_linger *l = TAILQ_FIRST(&pins->lingering);
+
+	if (!l || l->until_ms > now_ms || !try_ref(l->file))
+		return NULL;
+	TAILQ_REMOVE(&pins->lingering, l, link);
+	queue_lingering(pins, l);
+	return l->file;
+}
+
+void wrep_lingering_prune(struct wrep *w)
+{
+	const uint64_t now_ms = wrep_now_ms();
+	struct wrep_file *f;
+
+	while ((f = next_overdue(w->pins, now_ms))) {
+		pthread_mutex_lock(&f->db->lock);
+		if (!f->db->pins && f->db->files[WREP_DB] != f) {
+			end_lingering(f);
+			close_file(f);
+		}
+		pthread_mutex_unlock(&f->db->lock);
+		wrep_file_unref(f);
+	}
 }
 
 /* ---- growth ------------------------------------------------------------------------------------- */

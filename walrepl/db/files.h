@@ -70,6 +70,25 @@ void wrep_used_prune(struct wrep *w);
 /* The first of them if they are more than `max`, else NULL; a reference. */
 struct wrep_db *wrep_unsynced_pop(struct wrep *w, unsigned max);
 
+/* ---- removed files ------------------------------------------------------------------------------ */
+
+/* The kernel looks a name up in one request, and opens the file in another. A regular file or link that is removed in between
+ * *lingers*: its descriptor stays open, so the call goes on with the file that it has found, as on a local disk.
+ *
+ * That ends with the last reference, when the kernel forgets the file. The kernel need never forget one that another node has
+ * removed, so it also ends after a few seconds, unless the file is open. A call then gets ESTALE, and the kernel repeats it.
+ */
+
+/* Is it removed, and no database? The kernel keeps a database's name, and only ESTALE tells it of the removal. */
+bool wrep_db_may_linger(const struct wrep_db *db) REQUIRES(db->lock);
+/* The backing file is about to lose its name. `is_late`: a stale lookup may have found it after its removal had returned on
+ * another node, so it admits no change. Does nothing if descriptors or memory are scarce. Takes the lock. [applier] */
+void wrep_db_linger(struct wrep_db *db, bool is_late);
+/* May a call that has found the file by a path go on? `changes`: it may write, or set attributes. */
+bool wrep_file_lingers(const struct wrep_file *f, bool changes) REQUIRES(f->db->lock);
+/* Closes those whose time is over. No lock held. [snapshotter] */
+void wrep_lingering_prune(struct wrep *w);
+
 /* ---- growth ------------------------------------------------------------------------------------- */
 
 /* A regular file that grows without the kernel's knowledge keeps its previous size for a moment.

@@ -75,8 +75,11 @@ void wrep_previous_add(struct wrep_db *db, struct wrep_file *f)
 	const bool is_empty = fstat(f->fd, &st) < 0 || !st.st_size;
 
 	LOCK_SCOPE(all->lock);
-	if (*find(all, f))
+	p = *find(all, f);
+	if (p) { /* a removed file can get further handles */
+		p->handle_count = db->opens;
 		return;
+	}
 	p = malloc(sizeof *p + name_bytes);
 	if (!p)
 		abort(); /* as wrep_work_make() */

@@ -449,7 +449,8 @@ void wrep_db_end(struct wrep_db *db, enum wrep_life life)
 
 bool wrep_db_is_passed_over(const struct wrep_db *db)
 {
-	return db->life == WREP_RETIRED || (db->life == WREP_REMOVED && !db->names.is_replaced);
+	return db->life == WREP_RETIRED ||
+	       (db->life == WREP_REMOVED && !db->names.is_replaced && !db->names.is_completed);
 }
 
 bool wrep_db_passes_over(struct wrep_db *db)

@@ -83,8 +83,8 @@ struct wrep_db *wrep_db_walk_next(struct wrep_db_walk *walk, struct wrep *w);
 /* Its life is over, in this way; it may have been before. db->lock held. */
 void wrep_db_end(struct wrep_db *db, enum wrep_life life) REQUIRES(db->lock);
 bool wrep_db_is_removed(struct wrep_db *db); /* or retired. Takes the lock */
-/* Does the applier pass over what the log says of its content? As soon as it is removed, or retired; but a regular file that
- * another one replaces is seen until then. db->lock held. */
+/* Does the applier pass over what the log says of its content? As soon as it is removed, or retired; but applications
+ * can still read a removed regular file. db->lock held. */
 bool wrep_db_is_passed_over(const struct wrep_db *db) REQUIRES(db->lock);
 bool wrep_db_passes_over(struct wrep_db *db); /* the same; takes the lock */
 /* A rename is about to remove it. Takes the lock */

@@ -11,7 +11,9 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
+#include "fresh/stale.h"
 #include "pages/overlay.h"
+#include "scope.h"
 #include "txn/plain.h"
 #include "txn/unchanged.h"
 #include "txn/unjournaled.h"
@@ -67,7 +69,8 @@ int wrep_file_stat(struct wrep_file *f, struct stat *st)
 			wrep_growth_limit(db, st);
 	} else if (!rc) {
 		/* SQLite has closed its -wal before it, or we, removed the name. */
-		stale = f->kind == WREP_WAL || (f->kind == WREP_DB && !db->opens);
+		stale = f->kind == WREP_WAL ||
+			(f->kind == WREP_DB && !db->opens && !wrep_file_lingers(f, false));
 	}
 	pthread_mutex_unlock(&db->lock);
 	if (!rc && db->link) {
@@ -229,16 +232,21 @@ static void drop_needless(struct wrep_file *f, struct wrep_attr *attr) REQUIRES(
 		attr->valid &= ~WREP_ATTR_TIMES;
 }
 
-/* A removed file is its holders' alone. Without any, the kernel resolves the path again. */
+/* A removed file belongs to those who have it open, or have found it in time. Otherwise the kernel resolves the path again. */
 static int set_on_removed(struct wrep_file *f, const struct wrep_attr *attr)
 {
 	struct wrep_db *db = f->db;
-	int rc = -ESTALE;
+	const bool is_stale = wrep_stale_now(db->w);
+	LOCK_SCOPE(db->lock);
+	const bool is_in_time = db->files[WREP_DB] == f ? wrep_db_may_linger(db) && !is_stale
+							: wrep_file_lingers(f, true);
+	int rc;
 
-	pthread_mutex_lock(&db->lock);
-	if (db->life == WREP_REMOVED && db->opens && !f->revoked && f->fd >= 0)
-		rc = wrep_attr_set(f->fd, attr);
-	pthread_mutex_unlock(&db->lock);
+	if (db->life != WREP_REMOVED || f->revoked || !(db->opens || is_in_time) ||
+	    wrep_db_pin(db, false))
+		return -ESTALE;
+	rc = f->fd < 0 ? -ESTALE : wrep_attr_set(f->fd, attr);
+	wrep_db_unpin(db);
 	return rc;
 }
 

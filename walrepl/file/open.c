@@ -139,7 +139,8 @@ int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool
 
 	if (f) {
 		pthread_mutex_lock(&db->lock);
-		if (!internal && db->files[f->kind] != f && !wrep_seen_is(db, f))
+		if (!internal && db->files[f->kind] != f && !wrep_seen_is(db, f) &&
+		    !wrep_file_lingers(f, false))
 			rc = -ESTALE;
 		else if (!internal && db->local.damaged)
 			rc = -EBADMSG;
@@ -167,9 +168,7 @@ int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool
 		pthread_mutex_lock(&db->lock);
 		if (wrep_seen_is(db, f))
 			rc = WREP_PENDING; /* until it is called otherwise, and is looked up again */
-		else if (db->files[WREP_DB] != f) /* just now */
-			rc = -ESTALE;
-		else if (opens_at_once(db))
+		else if (db->files[WREP_DB] != f || opens_at_once(db))
 			rc = wrep_file_opened(f, flags, internal, op);
 		else
 			rc = WREP_PENDING;

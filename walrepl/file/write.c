@@ -604,7 +604,11 @@ int wrep_file_truncate(struct wrep_file *f, uint64_t size, struct wrep_op *op)
 	if (f->kind == WREP_LOCAL)
 		return truncate_local(f, size, op);
 	pthread_mutex_lock(&db->lock);
-	rc = wrep_db_pin(db, false);
+	if (!op->handle && f->kind == WREP_DB && wrep_file_is_unlinked(f) &&
+	    !wrep_file_lingers(f, true))
+		rc = -ESTALE; /* the kernel looks the name up again */
+	else
+		rc = wrep_db_pin(db, false);
 	if (!rc)
 		wrep_db_ref(db); /* `f` may go when `op` is done */
 	pthread_mutex_unlock(&db->lock);

@@ -31,6 +31,7 @@
 #include "db/state_files.h"
 #include "db/table.h"
 #include "db/undecided.h"
+#include "fresh/stale.h"
 #include "names/names.h"
 #include "pages/pagesum.h"
 #include "record/entry.h"
@@ -222,6 +223,7 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 	int rc = 0;
 
 	wrep_db_detach(db);
+	wrep_db_linger(db, !c->work.op && wrep_stale_now(w));
 	pthread_mutex_lock(&db->lock);
 	db->names.removal_applied = true;
 	wrep_plain_let_go(db);
@@ -394,6 +396,7 @@ void wrep_db_unlinked(struct wrep_db *db)
 
 	pthread_mutex_lock(&db->lock);
 	wrep_db_end(db, WREP_REMOVED);
+	db->names.is_completed = wrep_is_ready(db->w) && wrep_db_may_linger(db);
 	dead = wrep_version_take_parts(&db->state);
 	wrep_streaming_forget(db);
 	wrep_txn_unlock(db);

@@ -566,6 +566,8 @@ static int attempt(struct wrep *w, struct rename_work *r, const char *to)
 	wrep_current_manifest_unlock(w);
 	if (rc)
 		return rc;
+	if (r->kept)
+		wrep_db_linger(r->replaced, !r->work.op && wrep_stale_now(w));
 	if (r->replaced)
 		let_go(r->replaced);
 	wrep_wal_aside_remove(w, r->work.db->id);

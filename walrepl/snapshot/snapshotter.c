@@ -729,6 +729,7 @@ static void keep_house(struct wrep *w)
 	if (wrep_unsynced_many(w))
 		wrep_unsynced_trim(w);
 	wrep_used_prune(w);
+	wrep_lingering_prune(w);
 	wrep_discards_again(w);
 	wrep_plain_tick(w);
 	wrep_txns_abort_unmounted(w);

@@ -1,0 +1,131 @@
+"""A call goes on with the file that its lookup has found, although that is removed or replaced meanwhile.
+
+An O_PATH descriptor is a lookup without an open, so it stops a call between the two.
+"""
+
+import contextlib
+import errno
+import os
+from pathlib import Path
+
+import pytest
+from harness import Cluster, until
+from test_lock_files import finish, start
+
+
+@contextlib.contextmanager
+def looked_up(path):
+    fd = os.open(path, os.O_PATH | os.O_NOFOLLOW)
+    try:
+        yield Path(f"/proc/self/fd/{fd}")
+    finally:
+        os.close(fd)
+
+
+def replace(path):
+    path.with_suffix(".new").write_text("new")
+    path.with_suffix(".new").rename(path)
+
+
+def recreate(path):
+    path.unlink()
+    path.write_text("new")
+
+
+@pytest.fixture(params=["local disk", "same node", "other node"])
+def paths(request, shared_cluster, tmp_path, db):
+    """One name, for the caller and for the program that changes it."""
+    first, second = (node.mnt for node in shared_cluster.nodes[:2])
+    places = {"local disk": (tmp_path, tmp_path), "same node": (first, first), "other node": (first, second)}
+    return [place / f"{db}.txt" for place in places[request.param]]
+
+
+@pytest.mark.parametrize("change", [replace, recreate])
+@pytest.mark.parametrize("content", ["old", ""])
+def test_calls_go_on_with_the_file_that_was_found(paths, change, content):
+    here, there = paths
+    there.write_text(content)
+    with looked_up(here) as found:
+        change(there)
+        assert here.read_text() == "new"
+        assert (found.stat().st_nlink, found.read_text()) == (0, content)
+        found.write_text("mine")
+        found.chmod(0o700)
+        os.truncate(found, 2)
+        assert (found.stat().st_mode & 0o777, found.read_text()) == (0o700, "mi")
+    assert [(path.read_text(), path.stat().st_mode & 0o100) for path in paths] == [("new", 0)] * 2
+
+
+def test_link_that_was_found_can_be_read(paths):
+    here, there = paths
+    there.symlink_to("old")
+    with looked_up(here) as found:
+        replace(there)
+        assert here.read_text() == "new"
+        assert (os.fstat(int(found.name)).st_size, os.readlink("", dir_fd=int(found.name))) == (3, "old")
+
+
+def test_open_file_gets_the_commits_before_its_removal(shared_cluster):
+    leader, node = shared_cluster.wait_follows(), shared_cluster.followers()[0]
+    (leader.mnt / "followed").write_text("-")
+    script = "import os; f = open('followed'); print(); input(); print(os.path.exists(f.name), f.read())"
+    reader = start(node, script)
+    reader.stdout.readline()
+    node.pause()
+    try:
+        with open(leader.mnt / "followed", "ab", 0) as file:
+            for _ in range(50):
+                file.write(b"x")
+                os.fsync(file.fileno())
+        (leader.mnt / "followed").unlink()
+    finally:
+        node.resume()
+    until("it is removed", lambda: not (node.mnt / "followed").exists())
+    assert reader.communicate("\n", 60)[0] == f"False -{'x' * 50}\n"
+
+
+def test_stale_node_changes_no_file_that_had_lost_its_name(workspace):
+    """Its lookup may have come after the replacement had returned, so the write belongs into the new file."""
+    here, there = (node.mnt / "file" for node in Cluster(workspace, 2, ["--reads=eventual"]).start().nodes)
+    here.write_text("old")
+    with looked_up(here) as found:
+        replace(there)
+        until("it is replaced", lambda: here.read_text() == "new")
+        here.with_name("after the replacement").mkdir()
+        for call in lambda: found.chmod(0), lambda: os.truncate(found, 0), lambda: found.open("a"):
+            with pytest.raises(OSError) as failure:
+                call()
+            assert failure.value.errno == errno.ESTALE
+        assert found.read_text() == "old"
+
+
+WRITER = """
+import os
+for _ in range(60):
+    with open(f"contested-{os.getpid()}", "w") as file:
+        file.write("whole")
+    os.rename(file.name, "contested")
+"""
+READER = """
+import os, select
+while not select.select([0], [], [], 0)[0]:
+    with open("contested") as file:
+        assert (file.read(), os.stat("contested").st_size) == ("whole", 5)
+"""
+
+
+def removed_but_open(node):
+    links = [os.path.realpath(fd) for fd in Path(f"/proc/{node.process.pid}/fd").iterdir()]
+    return [link for link in links if link.endswith("contested (deleted)")]
+
+
+def test_readers_beside_replacements_never_fail_and_leave_no_descriptor(shared_cluster):
+    nodes = shared_cluster.nodes
+    (nodes[0].mnt / "contested").write_text("whole")
+    readers = [start(node, READER) for node in nodes]
+    for writer in [start(node, WRITER) for node in nodes]:
+        finish(writer)
+    for reader in readers:
+        finish(reader)
+    (nodes[0].mnt / "contested").unlink()
+    until("all are closed", lambda: not any(map(removed_but_open, nodes)))
