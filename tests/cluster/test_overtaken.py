@@ -22,9 +22,18 @@ def looked_up(path):
         os.close(fd)
 
 
+def keeps_removed(node, name):
+    for fd in Path(f"/proc/{node.process.pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            if os.readlink(fd).endswith(f"/{name} (deleted)"):
+                return True
+    return False
+
+
 def replace(path):
-    path.with_suffix(".new").write_text("new")
-    path.with_suffix(".new").rename(path)
+    new = path.with_name(f"new-{path.name}")
+    new.write_text("new")
+    new.rename(path)
 
 
 def recreate(path):
@@ -54,6 +63,17 @@ def test_calls_go_on_with_the_file_that_was_found(paths, change, content):
         os.truncate(found, 2)
         assert (found.stat().st_mode & 0o777, found.read_text()) == (0o700, "mi")
     assert [(path.read_text(), path.stat().st_mode & 0o100) for path in paths] == [("new", 0)] * 2
+
+
+@pytest.mark.parametrize("change", [replace, recreate])
+def test_local_file_that_was_found_can_be_read_until_it_is_forgotten(shared_node, change):
+    path = shared_node.mnt / "overtaken.pid"
+    path.write_text("old")
+    with looked_up(path) as found:
+        change(path)
+        assert (found.read_text(), path.read_text()) == ("old", "new")
+        assert keeps_removed(shared_node, path.name)
+    until("it is closed", lambda: not keeps_removed(shared_node, path.name))
 
 
 def test_link_that_was_found_can_be_read(paths):
@@ -114,11 +134,6 @@ while not select.select([0], [], [], 0)[0]:
 """
 
 
-def removed_but_open(node):
-    links = [os.path.realpath(fd) for fd in Path(f"/proc/{node.process.pid}/fd").iterdir()]
-    return [link for link in links if link.endswith("contested (deleted)")]
-
-
 def test_readers_beside_replacements_never_fail_and_leave_no_descriptor(shared_cluster):
     nodes = shared_cluster.nodes
     (nodes[0].mnt / "contested").write_text("whole")
@@ -128,4 +143,4 @@ def test_readers_beside_replacements_never_fail_and_leave_no_descriptor(shared_c
     for reader in readers:
         finish(reader)
     (nodes[0].mnt / "contested").unlink()
-    until("all are closed", lambda: not any(map(removed_but_open, nodes)))
+    until("all are closed", lambda: not any(keeps_removed(node, "contested") for node in nodes))

@@ -224,11 +224,11 @@ static void call_that_commits_is_not_lost_with_an_earlier_write(void **state)
 	}
 }
 
-static void open_may_fail_beside_two_removals_but_not_one(void **state)
+static void open_of_a_database_may_fail_beside_two_removals_but_not_one(void **state)
 {
 	unsigned slow;
 
-	make("a", CALL_WRITE, 'x');
+	make("a", CALL_COPY, 'x');
 	slow = ON(1, CALL_TRUNCATE, .path = "a", .error = ESTALE);
 	history.calls[slow].ended = 1000;
 	ON(0, CALL_UNLINK, .path = "a");
@@ -616,7 +616,7 @@ static void open_may_fail_beside_a_rename_of_a_database_only(void **state)
 	assert_calmly_wrong();
 	make("a", CALL_COPY, 'z');
 	ON(0, CALL_RENAME, .path = "a", .target = "b");
-	beside(ON(1, CALL_CAT, .path = "b", .error = ESTALE));
+	beside(ON(1, CALL_CHMOD, .path = "b", .error = ESTALE));
 	assert_calmly_needs(OVERTAKEN_OPEN);
 }
 
@@ -702,7 +702,7 @@ static void read_of_a_database_may_fail_only_beside_a_change_of_it(void **state)
 	assert_calmly_needs(REVOKED_DATABASE);
 }
 
-static void lock_ends_with_a_revoked_database_but_not_with_a_renamed_file(void **state)
+static void lock_outlasts_the_rename_of_a_file_or_database(void **state)
 {
 	for (int is_database = 0; is_database < 2; is_database++) {
 		unsigned old;
@@ -714,9 +714,8 @@ static void lock_ends_with_a_revoked_database_but_not_with_a_renamed_file(void *
 		ON(0, CALL_RENAME, .path = "a", .target = "b");
 		ON(1, CALL_FLOCK, .file = opened(1, "b", O_RDONLY), .flags = LOCK_EX);
 		ON(1, CALL_CLOSE, .file = old);
-		assert_int_equal(is_explained(DIFFERENCES_ALL), is_database);
+		assert_false(is_explained(DIFFERENCES_ALL));
 	}
-	assert_needs(REVOKED_DATABASE);
 }
 
 static void regular_file_has_none_of_the_refusals_of_a_database(void **state)
@@ -868,7 +867,7 @@ int main(void)
 		TEST(truncation_may_show_on_its_own_node_first_until_it_returns),
 		TEST(synchronous_write_may_show_on_its_own_node_first_until_it_returns),
 		TEST(call_that_commits_is_not_lost_with_an_earlier_write),
-		TEST(open_may_fail_beside_two_removals_but_not_one),
+		TEST(open_of_a_database_may_fail_beside_two_removals_but_not_one),
 		TEST(replaced_name_is_never_missing),
 		TEST(other_node_may_lag_until_the_close_and_its_next_open),
 		TEST(read_may_end_early_beside_a_write_of_its_node),
@@ -894,7 +893,7 @@ int main(void)
 		TEST(other_node_may_keep_the_mode_of_a_directory_but_not_of_a_file),
 		TEST(read_may_be_empty_beside_a_truncating_open_of_its_node),
 		TEST(read_of_a_database_may_fail_only_beside_a_change_of_it),
-		TEST(lock_ends_with_a_revoked_database_but_not_with_a_renamed_file),
+		TEST(lock_outlasts_the_rename_of_a_file_or_database),
 		TEST(regular_file_has_none_of_the_refusals_of_a_database),
 		TEST(open_may_be_refused_only_while_its_node_overwrites_the_database),
 		TEST(refused_write_shows_only_on_its_node_and_until_its_refusal),

@@ -23,6 +23,7 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/local.h"
 #include "db/orphan.h"
 #include "db/permission.h"
 #include "db/previous.h"

@@ -1103,13 +1103,28 @@ static bool awaits_creation(struct wrep_locals *l, struct wrep_local *one, struc
 	return true;
 }
 
+/* Pins a file with content that is about to lose its name. If it does, the pin stays until the kernel forgets the file, so a call
+ * that has looked it up goes on. Returns whether it is pinned. */
+static bool linger(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock)
+{
+	struct stat st;
+
+	return one->tag == WREP_LOCAL_ORDINARY && !one->is_gone &&
+	       fstatat(l->fd, one->path, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(st.st_mode) &&
+	       st.st_size && !atomic_load(&one->file->became) &&
+	       (one->file->fd >= 0 || !open_backing(l, one, false)) && !wrep_local_pin(l, one);
+}
+
 int wrep_local_unlink(struct wrep_file *f, struct wrep_op *op)
 {
 	struct wrep_locals *l = f->w->locals;
 	LOCK_SCOPE(l->lock);
+	const bool lingers = op && linger(l, f->local);
 	const int rc =
 		awaits_creation(l, f->local, op) ? WREP_PENDING : wrep_local_remove(l, f->local);
 
+	if (rc && lingers)
+		wrep_local_unpin(l, f->local);
 	if (!rc)
 		wrep_lock_file_gone(f->w, f->local->path);
 	return rc;
@@ -1159,11 +1174,14 @@ int wrep_local_rename(struct wrep_file *f, const char *to, unsigned flags, struc
 	struct wrep_locals *l = f->w->locals;
 	struct wrep_local *one = f->local;
 	enum wrep_orphan_state was;
-	bool is_same;
+	struct wrep_file *replaced = NULL;
+	bool is_same, lingers;
 	int rc;
 
+	wrep_local_find(f->w, to, &replaced);
 	pthread_mutex_lock(&l->lock);
 	is_same = strcmp(one->path, to) == 0;
+	lingers = replaced && linger(l, replaced->local);
 	was = one->orphan.state;
 	/* Under a new name, an orphaned side file is a copy like any other. One note records both changes. */
 	if (one->tag == WREP_LOCAL_ORPHAN && !is_same &&
@@ -1172,7 +1190,10 @@ int wrep_local_rename(struct wrep_file *f, const char *to, unsigned flags, struc
 	rc = awaits_creation(l, one, op) ? WREP_PENDING : wrep_local_move(l, one, to, flags);
 	if (rc)
 		one->orphan.state = was;
+	if (lingers && !replaced->local->is_gone)
+		wrep_local_unpin(l, replaced->local);
 	pthread_mutex_unlock(&l->lock);
+	wrep_file_unref(replaced);
 	if (!rc && !is_same) {
 		wrep_label_above(f->w, to);
 		wrep_lock_file_made(f->w, to, NULL);
