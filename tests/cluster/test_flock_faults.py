@@ -1,5 +1,6 @@
 """A lock meets a late commit, a revocation, or replication that waits for the locking process."""
 
+import pytest
 from harness import LEADER_ONLY, Cluster, Network, sql, until
 from test_flock import BUSY, DONE, agents, start_cluster  # noqa: F401  (a fixture)
 from test_lock_files import wait_everywhere
@@ -37,6 +38,18 @@ def test_holder_that_could_not_fence_does_not_overwrite_a_late_commit(workspace,
     wait_everywhere(cluster, "counter", "3")
 
 
+@pytest.mark.parametrize("count", [1, 20])
+def test_unlock_commits_all_files_of_its_process(shared_cluster, agents, count):  # noqa: F811
+    here, there = shared_cluster.nodes[:2]
+    holder, bystander, successor = agents(here, here, there)
+    opens = f"len(fds := [os.open(f'guarded-{count}-{{i}}', os.O_RDWR | os.O_CREAT) for i in range({count})])"
+    assert {agent(opens) for agent in (holder, bystander, successor)} == {str(count)}
+    assert holder("flock(fd, EX), {os.write(each, b'x') for each in fds}") == "(None, {1})"
+    assert bystander("os.pwrite(fds[0], b'y', 1)") == "1"
+    assert holder("flock(fd, UN)") == DONE
+    assert successor("flock(fd, EX), {os.pread(each, 1, 0) for each in fds}") == "(None, {b'x'})"
+
+
 def test_revoked_handle_keeps_its_lock_and_gets_no_new_one(shared_cluster, db, agents):  # noqa: F811
     here, there = shared_cluster.nodes[:2]
     sql(there, f"old-{db}", "CREATE TABLE t(x)", busy_ms=10000)
@@ -70,6 +83,7 @@ def test_reader_that_holds_up_a_transfer_is_refused_a_lock_and_others_wait(works
     assert reader(f"flock(fd, SH), {COUNT}") == "(None, 1)"
 
 
+@pytest.mark.soak
 def test_reader_that_holds_up_a_commit_is_refused_a_lock_on_that_database(workspace, agents):  # noqa: F811
     here, there = start_cluster(workspace, "--locks=cluster").followers()
     write(there, "a.db", "CREATE TABLE t(x)")

@@ -27,6 +27,7 @@
 #include "base/array.h"
 #include "base/report.h"
 #include "base/work.h"
+#include "db/files.h"
 #include "db/local.h"
 #include "db/naming.h"
 #include "db/table.h"
@@ -45,8 +46,8 @@
 
 /* The lock of the delegations guards all these structs (wrep_delegations_enter_flock()). */
 
-/* So many other files are committed before a lock ends: those that its process began to write last. All processes that
- * the daemon cannot see count as one, number 0. */
+/* The other files that its process has written are committed before a lock ends; if they are more than this, all files are.
+ * All processes that the daemon cannot see count as one, number 0. */
 #define WREP_FLOCK_WRITTEN_MAX 16
 
 /* One call of flock(2), or the end of the handle. */
@@ -87,8 +88,8 @@ struct wrep_flock {
 	bool is_behind; /* it gave a lock back for that reason, and has not caught up since */
 	bool is_tainted; /* it is lost, and the writes that were made under it are not discarded yet */
 	uint64_t late_version; /* if it is unfenced, the version that a late commit makes; else 0 */
-	uint64_t written[WREP_FLOCK_WRITTEN_MAX]; /* a ring of ids */
-	unsigned written_count;
+	uint64_t written[WREP_FLOCK_WRITTEN_MAX]; /* ids, or 0 */
+	bool wrote_more;
 	struct rlog_sync sync;
 	bool is_due;
 	TAILQ_ENTRY(wrep_flock) due, link;
@@ -114,7 +115,7 @@ struct action {
 	struct wrep_op *op; /* ANSWER; may be NULL */
 	int result;
 	uint64_t written[WREP_FLOCK_WRITTEN_MAX]; /* COMMIT: ids, or 0 */
-	pid_t process;
+	bool commits_all;
 	uint64_t index; /* FENCE: the file needs a commit behind this entry */
 };
 
@@ -191,7 +192,8 @@ static void choose_scope(struct wrep_flock_claims *claims, struct wrep_flock *l)
 	l->claim.file = l->claim.is_local ? l->number : l->id;
 	TAILQ_FOREACH(other, &l->w->flocks->all, link) {
 		if (!other->is_lease && is_same_file(l, other) &&
-		    other->claim.state != WREP_FLOCK_NONE && other->claim.state != WREP_FLOCK_LOST) {
+		    other->claim.state != WREP_FLOCK_NONE &&
+		    other->claim.state != WREP_FLOCK_LOST) {
 			l->claim.is_local = other->claim.is_local;
 			l->claim.file = other->claim.file;
 		}
@@ -282,9 +284,10 @@ static void begin(struct wrep_flock_claims *claims, struct wrep_flock *l, struct
 	if (holds && call->operation == (l->claim.is_exclusive ? LOCK_EX : LOCK_SH)) {
 		answer(l, 0, a);
 	} else if (holds && !l->claim.is_local) {
-		*a = (struct action){.kind = COMMIT, .process = (pid_t)l->claim.process};
+		*a = (struct action){.kind = COMMIT, .commits_all = l->wrote_more};
 		memcpy(a->written, l->written, sizeof a->written);
 		memset(l->written, 0, sizeof l->written);
+		l->wrote_more = false;
 		l->step = WREP_STEP_COMMITTING;
 		l->claim.committing_ms = rlog_clock_ms();
 		l->result = 0;
@@ -446,27 +449,27 @@ static void committed(struct wrep_op *op, int result)
 	end_and_advance(c.lock, c.is_reported && result ? -EIO : 0);
 }
 
-/* Commits the gathered writes of `db`; with a `process`, only if that has written last. */
-static void commit(struct wrep_flock *l, struct wrep_db *db, const pid_t *process)
+/* Commits the gathered writes of `db`. */
+static void commit(struct wrep_flock *l, struct wrep_db *db, bool is_reported)
 {
 	struct commit *c = malloc(sizeof *c);
 	int rc = 0;
 
 	if (!c)
 		abort(); /* as wrep_work_make() */
-	*c = (struct commit){{.done = committed}, l, !process};
+	*c = (struct commit){{.done = committed}, l, is_reported};
 	wrep_delegations_enter_flock(l->w);
 	l->awaited++;
 	wrep_delegations_leave_flock(l->w);
 	wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
-	if (db->txn.kind == WREP_TXN_PLAIN && (!process || db->txn.process == *process))
+	if (db->txn.kind == WREP_TXN_PLAIN)
 		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, &c->op);
 	wrep_txn_unlock(db);
 	if (rc == WREP_PENDING)
 		return; // NOLINT(clang-analyzer-unix.Malloc): committed() frees it
 	free(c);
-	note_end(l, rc && !process ? -EIO : 0);
+	note_end(l, rc && is_reported ? -EIO : 0);
 }
 
 /* NULL: the file is not replicated. */
@@ -477,13 +480,18 @@ static struct wrep_db *db_of(const struct wrep_flock *l)
 
 static void commit_all(struct wrep_flock *l, const struct action *a)
 {
-	if (db_of(l))
-		commit(l, db_of(l), NULL);
-	for (unsigned i = 0; i < WREP_FLOCK_WRITTEN_MAX; i++) {
-		struct wrep_db *db = a->written[i] ? wrep_db_by_id(l->w, a->written[i]) : NULL;
+	struct wrep_db *db;
 
+	if (db_of(l))
+		commit(l, db_of(l), true);
+	if (a->commits_all)
+		WREP_EACH_USED_DB(db, l->w)
+			if (db != db_of(l))
+				commit(l, db, false);
+	for (unsigned i = 0; !a->commits_all && i < WREP_FLOCK_WRITTEN_MAX; i++) {
+		db = a->written[i] ? wrep_db_by_id(l->w, a->written[i]) : NULL;
 		if (db)
-			commit(l, db, &a->process);
+			commit(l, db, false);
 		wrep_db_unref(db);
 	}
 	note_end(l, 0);
@@ -1201,10 +1209,13 @@ bool wrep_flock_bars_name(struct wrep *w, pid_t tid, const char *path)
 
 static void note_written(struct wrep_flock *l, uint64_t id)
 {
-	for (unsigned i = 0; i < WREP_FLOCK_WRITTEN_MAX; i++)
-		if (l->written[i] == id)
+	for (unsigned i = 0; i < WREP_FLOCK_WRITTEN_MAX; i++) {
+		if (!l->written[i] || l->written[i] == id) {
+			l->written[i] = id;
 			return;
-	l->written[l->written_count++ % WREP_FLOCK_WRITTEN_MAX] = id;
+		}
+	}
+	l->wrote_more = true;
 }
 
 static bool is_unfenced(const struct wrep_flock *l, const struct wrep_db *db)
