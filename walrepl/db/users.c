@@ -87,7 +87,9 @@ bool wrep_users_is_stranger(struct wrep_db *db, pid_t tid)
 	const struct wrep_host *host = &db->w->config.host;
 	void *ctx = db->w->config.host_ctx;
 
-	if (!tid || tid == db->users.tid)
+	if (!tid)
+		return !db->opens;
+	if (tid == db->users.tid)
 		return false;
 	if (!db->files[WREP_DB])
 		return true;

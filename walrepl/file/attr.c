@@ -162,7 +162,7 @@ static bool may_be_database(struct wrep_db *db, const struct wrep_file *f, bool 
 
 bool wrep_file_is_superseded(struct wrep_file *f, pid_t tid)
 {
-	bool is, was_empty, is_empty;
+	bool is, was_empty, is_empty, seeks_wal;
 	struct wrep_db *now;
 
 	f = wrep_file_now(f);
@@ -170,14 +170,17 @@ bool wrep_file_is_superseded(struct wrep_file *f, pid_t tid)
 		return false;
 	pthread_mutex_lock(&f->db->lock);
 	is = may_be_database(f->db, f, &was_empty);
+	/* An unseen thread gets the -wal as soon as any program has the new database open. */
+	seeks_wal = !tid && f->db->local.wal_mode;
 	pthread_mutex_unlock(&f->db->lock);
 	now = is ? wrep_db_by_name(f->db->w, f->db->name) : NULL;
 	if (!now)
 		return false;
 	pthread_mutex_lock(&now->lock);
 	/* An SQLite that has an empty file open removes a -wal or -journal that it finds. */
-	is = now != f->db && now->opens && may_be_database(now, now->files[WREP_DB], &is_empty) &&
-	     !(was_empty && is_empty) && !wrep_users_is_stranger(now, tid);
+	is = now != f->db && may_be_database(now, now->files[WREP_DB], &is_empty) &&
+	     !(was_empty && is_empty) &&
+	     (seeks_wal || (now->opens && !wrep_users_is_stranger(now, tid)));
 	if (is)
 		wrep_users_log_stranger(now, tid, "a transaction");
 	pthread_mutex_unlock(&now->lock);
