@@ -101,7 +101,7 @@ def test_commit_after_a_lost_lock_is_refused(blind, db, mode):
 
 @pytest.mark.parametrize("forks", [False, True])
 def test_second_writer_commits_no_half_of_the_first(blind, db, forks):
-    """The header of a new journal begins with zeros, as the end of one does. A child's close looks like its parent's."""
+    """The second takes the first one's journal for that of a dead writer. A child's close looks like its parent's."""
     sql(blind, db, TABLE)
     with Connection(blind, db) as second, connect(blind, db, "PRAGMA cache_size=5") as first:
         first.executescript("BEGIN; UPDATE t SET v = 1")
@@ -127,6 +127,22 @@ def test_removal_of_the_journal_after_a_fork_commits_no_half(blind, db):
             os.unlink(blind.path(f"{db}-journal"))
         writer.execute("ROLLBACK")
     assert sql(blind, db, SUM) == "0\nok"
+
+
+@pytest.mark.parametrize("mode", ["MEMORY", "OFF"])
+def test_commit_that_overlooks_a_dead_writers_journal_is_refused(seeing, db, mode):
+    """OFF never plays a journal back. Any mode looks for one only when it begins to read."""
+    sql(seeing, db, TABLE)
+    with Connection(seeing, db) as dying, connect(seeing, db, f"PRAGMA journal_mode={mode}; BEGIN") as later:
+        if mode == "MEMORY":
+            later.execute("SELECT sum(v) FROM t").fetchall()
+        for statement in "PRAGMA synchronous=OFF", "PRAGMA cache_size=5", "BEGIN", "UPDATE t SET v = 1":
+            dying.execute(statement)
+        dying.kill9()
+        with pytest.raises(sqlite3.OperationalError, match="disk I/O error"):
+            later.execute("UPDATE t SET v = v + 10 WHERE rowid = 1")
+            later.execute("COMMIT")
+    assert sql(seeing, db, SUM, busy_ms=10000) == "0\nok"
 
 
 def test_pages_that_differ_only_on_the_freelist_are_not_outdated(seeing, db):

@@ -143,6 +143,13 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op)
 	return tells && !rc ? wrep_propose_attr(db, &times, op) : rc;
 }
 
+static int sync_under_journal(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+{
+	const int rc = wrep_journal_admit_sync(db, op);
+
+	return rc ? rc : wrep_super_sync(db, op);
+}
+
 static int sync_database(struct wrep_file *f, struct wrep_op *op)
 {
 	struct wrep_db *db = f->db;
@@ -155,7 +162,7 @@ static int sync_database(struct wrep_file *f, struct wrep_op *op)
 	if (wrep_txn_reports_loss(db, f, op, true))
 		rc = -EIO;
 	else if (op->handle->writes && db->txn.kind == WREP_TXN_JOURNALED)
-		rc = wrep_super_sync(db, op);
+		rc = sync_under_journal(db, op);
 	else if (op->handle->writes || (is_shared && db->files[WREP_DB] == f))
 		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, op);
 	wrep_txn_unlock(db);

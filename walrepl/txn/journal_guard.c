@@ -209,21 +209,43 @@ static bool is_authors_end(struct wrep_db *db, const struct wrep_op *op) REQUIRE
 	return (!has_author(db) || wrep_overlay_holds(db->overlay, 0)) && !is_other_process(db, op);
 }
 
-static int admit_other_end(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+/* May any connection end the journal? Yes after a rollback, and where a super-journal decides (super_journal.c). 1, 0 or -errno. */
+static int is_settled(struct wrep_db *db) REQUIRES(db->lock)
 {
+	const struct wrep_file *journal = db->files[WREP_JOURNAL];
 	char super[WREP_SUPER_PATH_MAX];
+
+	return journal && wrep_journal_super(journal->fd, super) ? 1 : wrep_base_is_restored(db);
+}
+
+/* The overlay is neither a transaction nor its rollback, and the journal may never make it one. */
+static int discard(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+{
+	return refuse(db, "half a transaction, and revoked the file handles",
+		      wrep_txn_abort_journaled(db, op));
+}
+
+/* A connection with journal_mode MEMORY or OFF can overlook the journal of a dead writer. It takes this sync for its commit. */
+int wrep_journal_admit_sync(struct wrep_db *db, struct wrep_op *op)
+{
 	int rc;
 
-	/* The super-journal decides, for whichever connection finds the journal: see super_journal.c. */
-	if (wrep_journal_super(db->files[WREP_JOURNAL]->fd, super))
+	if (db->pending || !db->files[WREP_DB] || (has_author(db) && !db->txn.is_taken_over))
 		return 0;
-	rc = wrep_base_is_restored(db);
+	rc = is_settled(db);
 	if (rc)
 		return rc < 0 ? rc : 0;
-	/* The overlay is neither a transaction nor its rollback, and the journal may never make it one. */
+	return discard(db, op);
+}
+
+static int admit_other_end(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+{
+	const int rc = is_settled(db);
+
+	if (rc)
+		return rc < 0 ? rc : 0;
 	if (db->txn.is_taken_over || !wrep_txn_owner(db) || (op->handle && !has_author(db)))
-		return refuse(db, "half a transaction, and revoked the file handles",
-			      wrep_txn_abort_journaled(db, op));
+		return discard(db, op);
 	/* The kernel tells of the last close only after close(2) has returned. */
 	if (!op->handle && has_author(db) && !wrep_wait_is_late(op))
 		return wrep_wait_change(op, NULL, 0, LOOK_MS);

@@ -26,6 +26,8 @@ int wrep_journal_admit_write(struct wrep_db *db, const uint8_t *buf, size_t len,
 int wrep_journal_admit_page(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock);
 /* May the request remove, truncate or zero the -journal? 0, WREP_AGAIN, -EBUSY or -errno; WREP_PENDING: it fails later. */
 int wrep_journal_admit_end(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
+/* May the owner of a transaction under the -journal sync the database? 0 or -errno; WREP_PENDING: it fails later. */
+int wrep_journal_admit_sync(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 
 /* A descriptor of the handle, which may be of any file of the database, is closed. `is_last`: the handle is gone. */
 void wrep_journal_note_close(struct wrep_db *db, const struct wrep_handle *handle, bool is_last)
