@@ -939,7 +939,8 @@ static int retire_departed(struct wrep *w, const struct wrep_manifest *m)
 	for (size_t i = 0; i < count; i++) {
 		struct wrep_db *db = all[i];
 		const struct wrep_manifest_db *d = wrep_manifest_find(m, db->id);
-		bool stays = d && !strcmp(d->name, db->name) && wrep_dirs_stay_above(w, m, db->name);
+		bool stays =
+			d && !strcmp(d->name, db->name) && wrep_dirs_stay_above(w, m, db->name);
 
 		pthread_mutex_lock(&db->lock);
 		stays = stays || (d && wrep_db_keeps_users(db));
