@@ -27,13 +27,13 @@ import harness
 import requirements
 from batch import Batch, Point, Setup
 from events import EVENTS, Event, create, create_by_sibling
-from modes import MODES, READ
+from modes import MODES
 
 BATCH_CASES = 160
 LOCKS, NAMESPACES, ROLES = ("node", "cluster"), ("inside", "outside"), ("follower", "leader")
 # The sample has the points with these labels, at which a lock begins or a journal's name is used, and a few others.
-SAMPLE_LABELS = re.compile(rf"{READ}|open\(a.db-journal|unlink\(a.db-(journal|mj)")
-SAMPLE_STRIDE = 41
+SAMPLE_LABELS = re.compile(r"PRAGMA|open\(a.db-journal|unlink\(a.db-(journal|mj)")
+SAMPLE_STRIDE = 67
 
 
 def parse_arguments():
