@@ -382,8 +382,6 @@ static void tell_refused(struct wrep_commit *c, int result)
 {
 	struct wrep_db *db = c->db;
 
-	if (result == -ENOSPC)
-		wrep_space_refused(db->w);
 	if (c->sending.out->next_part > 0)
 		wrep_submit_discard(db->w, db->id, db->w->origin, c->sending.out->sequence);
 	wrep_commit_end(c, result);
@@ -610,6 +608,8 @@ static void commit_done(struct rlog_request *req, enum rlog_outcome outcome)
 			"refused to write a regular file: a member runs a version without regular "
 			"files; upgrade it, or end a hold with 'dqlitefs upgrade finalize' name=%s",
 			db->name);
+	else if (req->error == -ENOSPC)
+		wrep_space_refused(db->w);
 	else if (wrep_commit_error(req, outcome) == -EIO)
 		wrep_commit_report_refused(db, WREP_REFUSED_NO_LEADER);
 	pthread_mutex_lock(&db->lock);

@@ -367,9 +367,12 @@ static void part_ended(struct rlog_request *req, uint64_t term, int error, bool 
  * time is over, has met a change of leader. */
 static void part_done(struct rlog_request *req, enum rlog_outcome outcome)
 {
-	const struct wrep *w = ((struct wrep_part_request *)req)->db->w;
+	struct wrep *w = ((struct wrep_part_request *)req)->db->w;
 	const uint64_t age_ms = (rlog_clock_ns() - req->submitted_ns) / 1000000;
 
+	/* By the time that the other parts have ended, this node may be the leader. */
+	if (wrep_commit_error(req, outcome) == -ENOSPC)
+		wrep_space_refused(w);
 	/* raftlog rounds its deadlines down to milliseconds. */
 	part_ended(req, 0, wrep_commit_error(req, outcome),
 		   outcome == RLOG_REFUSED && !req->error &&
