@@ -155,26 +155,26 @@ static void wait_for_calls(void)
 	pthread_mutex_lock(&db.lock);
 	assert_int_equal(wrep_exclusive_wait(&db, &(struct wrep_op){0}), WREP_AGAIN);
 	pthread_mutex_unlock(&db.lock);
-	while (wrep_exclusive_must_wait(&db))
+	while (wrep_exclusive_must_wait(&db, &(struct wrep_handle){0}))
 		usleep(1000);
 }
 
 static void first_write_waits_until_the_host_tells(void **state)
 {
-	assert_true(wrep_exclusive_must_wait(&db));
+	assert_true(wrep_exclusive_must_wait(&db, &(struct wrep_handle){0}));
 	wait_for_calls();
 	assert_true(watched);
 	/* and for a moment longer than it is needed */
 	while (watched)
 		usleep(1000);
-	assert_true(wrep_exclusive_must_wait(&db));
+	assert_true(wrep_exclusive_must_wait(&db, &(struct wrep_handle){0}));
 }
 
 static void session_that_may_end_by_fsync_waits_for_nothing(void **state)
 {
 	db.sender.syncs = true;
 	goes_on = false;
-	assert_false(wrep_exclusive_must_wait(&db));
+	assert_false(wrep_exclusive_must_wait(&db, &(struct wrep_handle){0}));
 	begin_session();
 	pthread_mutex_lock(&db.lock);
 	db.txn.kind = WREP_TXN_NONE;
@@ -227,7 +227,7 @@ static void host_that_cannot_tell_is_named_once_and_sessions_are_looked_at(void 
 	watch_result = -EPERM;
 	wait_for_calls();
 	for (int i = 0; i < 3; i++) {
-		assert_false(wrep_exclusive_must_wait(&db));
+		assert_false(wrep_exclusive_must_wait(&db, &(struct wrep_handle){0}));
 		goes_on = true;
 		begin_session();
 		while (looks < 5 * (i + 1))

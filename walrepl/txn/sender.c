@@ -8,6 +8,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
+#include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
 #include "db/db.h"
