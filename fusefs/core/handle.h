@@ -41,6 +41,8 @@ struct fsd_handle {
 	/* flock.c's alone: it may hold a lock across the cluster, which this process has taken (0: not known) */
 	_Atomic bool has_flock;
 	_Atomic pid_t flock_process;
+	/* signals.c's alone: no handled signal ends a lock call that is younger */
+	_Atomic unsigned lock_patience_ms;
 	struct fsd_listing *listing; /* of a directory; dir.c's alone */
 	LIST_ENTRY(fsd_handle) entry; /* among the unused ones */
 };

@@ -49,7 +49,8 @@ struct fsd_flock_wait {
 	uint64_t unique;	     /* the kernel's number, if its interrupt matters; else 0 */
 	_Atomic bool is_interrupted; /* that has come */
 	LIST_ENTRY(fsd_pend) unseen;
-	uint64_t signal_ms; /* when a signal was first found pending, or 0 */
+	bool listens;	     /* a handled signal may end its wait ... */
+	bool has_ended_wait; /* ... and has */
 };
 
 /* A request's place in FSD_STAGE_PENDING (admission.h). Only fsd_pend_count() uses it. */

@@ -8,9 +8,9 @@
 #include "core/after_write.h"
 #include "core/handle.h"
 #include "core/inode.h"
+#include "core/signals.h"
 #include "flocks.h"
 #include "node/log.h"
-#include "node/process.h"
 #include "walrepl.h"
 
 /* ---- common replies ----------------------------------------------------------------------------- */
@@ -44,6 +44,7 @@ static void refuse(struct fsd_pend *pend, int error)
 	const bool aborts =
 		inode && inode->file && wrep_file_refuse_request(inode->file, &pend->handle->wrep);
 
+	fsd_signals_end(pend, -error);
 	announce_end(pend);
 	if (aborts) {
 		pend->ino = inode->id;
@@ -80,6 +81,7 @@ void fsd_request_done(struct wrep_op *op, int result)
 	if (wrep_request_waits(pend->fs->wrep, &pend->request, &result))
 		return;
 	fsd_pend_count(pend, true);
+	result = fsd_signals_end(pend, result);
 	announce_end(pend);
 	if (pend->kind->reply)
 		pend->kind->reply(pend, result);
@@ -109,10 +111,7 @@ static void resume(struct wrep_request *request, int result)
 
 static bool has_signal(struct wrep_request *request)
 {
-	struct fsd_pend *pend = pend_of_request(request);
-
-	return pend->kind->has_signal ? pend->kind->has_signal(pend)
-				      : fsd_process_has_signal(pend->tid);
+	return fsd_signals_has(pend_of_request(request));
 }
 
 static int start_at_path(struct fsd_pend *pend)
@@ -169,6 +168,7 @@ void fsd_request_run(struct fsd_pend *pend, const struct fsd_request_kind *kind)
 	may_write =
 		kind->enters == FSD_ENTERS_TO_WRITE && fsd_enter_to_write_as(fs, pend->req, false);
 	if (!may_write && !fsd_enter_as(fs, pend->req, false)) {
+		fsd_signals_end(pend, -EIO);
 		fuse_reply_err(pend->req, kind->enters == FSD_ENTERS_TO_READ ? ENOTCONN : EIO);
 		fsd_pend_unref(pend);
 		return;

@@ -49,8 +49,6 @@ struct fsd_request_kind {
 	void (*reply)(struct fsd_pend *pend, int result);
 	/* Comes before any answer, also before that of a request which is not admitted. May be NULL. */
 	void (*ends)(struct fsd_pend *pend);
-	/* Does a signal end its wait? NULL: any that its thread has to handle. */
-	bool (*has_signal)(struct fsd_pend *pend);
 };
 
 /* Serve a request. `args` has the arguments and nothing else. [request threads] */

@@ -1,12 +1,16 @@
 /* See signals.h. Two sources tell of a signal: the kernel's interrupt, and /proc, which shows no other pid namespace. */
 #include "core/signals.h"
 
+#include <errno.h>
 #include <pthread.h>
+#include <sys/param.h>
+#include "core/handle.h"
 #include "guarded.h"
 #include "node/process.h"
 #include "scope.h"
 
-#define SIGNAL_STAYS_MS 60
+#define PATIENCE_STEP_MS 50U
+#define PATIENCE_MAX_MS 1000U
 #define EARLY_INTERRUPTS 256
 
 static struct {
@@ -33,8 +37,9 @@ void fsd_signals_interrupt(uint64_t unique)
 
 void fsd_signals_listen(struct fsd_pend *pend)
 {
-	if (pend->flock.unique)
+	if (pend->flock.listens)
 		return;
+	pend->flock.listens = true;
 	pend->flock.unique = fuse_req_unique(pend->req);
 	if (!pend->flock.unique)
 		return;
@@ -45,30 +50,48 @@ void fsd_signals_listen(struct fsd_pend *pend)
 			pend->flock.is_interrupted = true;
 }
 
-void fsd_signals_end(struct fsd_pend *pend)
+/* A restarted call asks the cluster from the beginning. Under a timer that is faster than the cluster's answer it would never get
+ * even a free lock. So each interruption in a row gives the handle's next call more time. */
+static void adjust_patience(struct fsd_handle *handle, int result)
 {
-	if (!pend->flock.unique)
-		return;
-	LOCK_SCOPE(listeners.lock);
-	LIST_REMOVE(pend, flock.unseen);
-	pend->flock.unique = 0;
+	const unsigned longer_ms = 2 * handle->lock_patience_ms + PATIENCE_STEP_MS;
+
+	if (handle->opener == FSD_BY_APPLICATION)
+		handle->lock_patience_ms = result == -EINTR ? MIN(longer_ms, PATIENCE_MAX_MS) : 0;
 }
 
-/* The kernel restarts a lock call that gets EINTR, and the application sees errno 512 if its thread has no signal to handle
- * after all. A signal to a process goes to the main thread if that can take it. So it counts for another thread only when
- * it stays pending. The kernel's interrupt leaves no such doubt. */
+int fsd_signals_end(struct fsd_pend *pend, int result)
+{
+	if (!pend->flock.listens)
+		return result;
+	pend->flock.listens = false;
+	if (pend->flock.unique) {
+		LOCK_SCOPE(listeners.lock);
+		LIST_REMOVE(pend, flock.unseen);
+	}
+	if (pend->flock.has_ended_wait && (result == -EROFS || result == -ESTALE))
+		result = -EINTR; /* those are the results of a last attempt */
+	adjust_patience(pend->handle, result);
+	return result;
+}
+
+/* The kernel turns the EINTR of a lock call into a restart, and a thread without a signal would see that as errno 512. Its
+ * interrupt is proof. Over io_uring it sends none for a signal that came before the request left. */
+static bool is_interrupted(struct fsd_pend *pend)
+{
+#ifndef FUSE_HAS_INTERRUPT_OP
+	if (fuse_req_interrupted(pend->req))
+		return true;
+#endif
+	return pend->flock.is_interrupted || fsd_process_has_signal(pend->tid);
+}
+
 bool fsd_signals_has(struct fsd_pend *pend)
 {
-	const uint64_t now_ms = rlog_clock_ms();
-
-	if (pend->flock.is_interrupted)
-		return true;
-	if (!fsd_process_has_signal(pend->tid)) {
-		pend->flock.signal_ms = 0;
-		return false;
-	}
-	if (!pend->flock.signal_ms)
-		pend->flock.signal_ms = now_ms;
-	return fsd_process_of(pend->tid) == pend->tid ||
-	       now_ms >= pend->flock.signal_ms + SIGNAL_STAYS_MS;
+	if (!pend->flock.listens ||
+	    rlog_clock_ms() < pend->request.arrived_ms + pend->handle->lock_patience_ms)
+		return fsd_process_has_fatal_signal(pend->tid);
+	if (is_interrupted(pend))
+		pend->flock.has_ended_wait = true;
+	return pend->flock.has_ended_wait;
 }

@@ -1,17 +1,18 @@
-/* Signals to the caller of a lock request that waits. [any thread] */
+/* Signals to the caller of a request that waits. As on a local disk, a handled signal ends only the wait of a blocking lock call,
+ * and a fatal one ends any. [any thread] */
 #ifndef FUSEFS_CORE_SIGNALS_H
 #define FUSEFS_CORE_SIGNALS_H
 
 #include "core/pending.h"
 
-/* The request hears of the kernel's interrupts from now on, and until fsd_signals_end(), which must come before its answer.
- * Both may be called more than once. */
+/* The request is a blocking lock call through `pend->handle`. May be called more than once. */
 void fsd_signals_listen(struct fsd_pend *pend);
-void fsd_signals_end(struct fsd_pend *pend);
+/* Must come before any request's answer. Returns `result` (0 or -errno), or -EINTR if a handled signal is its cause. */
+int fsd_signals_end(struct fsd_pend *pend, int result);
 /* The kernel reports that the caller of request `unique` has got a signal. Only the patched libfuse passes that on. */
 void fsd_signals_interrupt(uint64_t unique);
 
-/* Is it certain that the caller has a signal to handle, so that the request may end with EINTR? */
+/* Is it certain that the calling thread has a signal that ends this wait? */
 bool fsd_signals_has(struct fsd_pend *pend);
 
 #endif

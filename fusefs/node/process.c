@@ -83,39 +83,53 @@ bool fsd_process_is_killed(pid_t tid)
 	return fsd_process_ends(tid, &status) > 0 && (status & 0x7f);
 }
 
-/* Has the thread one of these signals, and does not block it? A thread that is gone counts as one. */
-static bool has_one_of(pid_t tid, unsigned long long signals)
+#define SIGNAL_BIT(number) (1ULL << ((number)-1))
+
+struct signals {
+	unsigned long long due;	     /* the thread meets these when its call returns */
+	unsigned long long survived; /* they do not end the process */
+};
+
+/* A signal to the process is due only in a thread that the kernel has woken for one. In a FUSE request that thread goes from
+ * state S to D. All is zero where /proc does not tell. */
+static struct signals signals_of(pid_t tid)
 {
-	unsigned long long pending = 0, blocked = 0, mask;
-	char path[64], line[256];
+	unsigned long long own = 0, shared = 0, blocked = 0, caught = 0, ignored = 0;
+	char path[64], line[256], state = '\0';
 	FILE *file;
 
-	if (!tid)
-		return false;
 	snprintf(path, sizeof(path), "/proc/%d/status", tid);
-	file = fopen(path, "re");
+	file = tid ? fopen(path, "re") : NULL;
 	if (!file)
-		return errno == ENOENT; /* and not for want of a descriptor */
+		return (struct signals){0};
 	while (fgets(line, sizeof(line), file)) {
-		if (sscanf(line, "SigPnd: %llx", &mask) == 1 ||
-		    sscanf(line, "ShdPnd: %llx", &mask) == 1)
-			pending |= mask;
-		else if (sscanf(line, "SigBlk: %llx", &mask) == 1)
-			blocked = mask;
+		sscanf(line, "State: %c", &state);
+		sscanf(line, "SigPnd: %llx", &own);
+		sscanf(line, "ShdPnd: %llx", &shared);
+		sscanf(line, "SigBlk: %llx", &blocked);
+		sscanf(line, "SigIgn: %llx", &ignored);
+		sscanf(line, "SigCgt: %llx", &caught);
 	}
 	fclose(file);
-	return (pending & ~blocked & signals) != 0;
+	return (struct signals){.due = (own | (state == 'D' ? shared : 0)) & ~blocked,
+				.survived = caught | ignored | SIGNAL_BIT(SIGCHLD) |
+					    SIGNAL_BIT(SIGURG) | SIGNAL_BIT(SIGWINCH) |
+					    SIGNAL_BIT(SIGCONT) | SIGNAL_BIT(SIGSTOP) |
+					    SIGNAL_BIT(SIGTSTP) | SIGNAL_BIT(SIGTTIN) |
+					    SIGNAL_BIT(SIGTTOU)};
 }
 
 bool fsd_process_has_signal(pid_t tid)
 {
-	return has_one_of(tid, ~0ULL);
+	return signals_of(tid).due != 0;
 }
 
-/* The kernel turns a signal that ends a process into SIGKILL for each of its threads. */
+/* The kernel turns most of them into SIGKILL for each thread, but not one that dumps core or that follows a pending signal. */
 bool fsd_process_has_fatal_signal(pid_t tid)
 {
-	return has_one_of(tid, 1ULL << (SIGKILL - 1));
+	const struct signals signals = signals_of(tid);
+
+	return (signals.due & ~signals.survived) != 0;
 }
 
 /* The main thread has ended, but the process has not. */

@@ -16,7 +16,7 @@ void fsd_process_name(pid_t pid, char *out, size_t size);
 bool fsd_process_is_killed(pid_t tid);
 /* 1: that thread is ending, with `*status` as of wait(2); 0: it is not; -ESRCH: /proc does not tell. */
 int fsd_process_ends(pid_t tid, int *status);
-/* Has the thread a signal that it does not block? A thread that is gone counts as one. */
+/* The thread waits for an answer of the daemon. Is it certain that a signal has interrupted this very thread? */
 bool fsd_process_has_signal(pid_t tid);
 /* Has it one that ends the process? */
 bool fsd_process_has_fatal_signal(pid_t tid);

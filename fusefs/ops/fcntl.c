@@ -13,7 +13,6 @@
 #include "core/request.h"
 #include "core/signals.h"
 #include "leases.h"
-#include "node/process.h"
 
 static struct wrep_lock_owner owner_of(const struct fsd_handle *handle, uint64_t id)
 {
@@ -39,7 +38,6 @@ static void reply_test(struct fsd_pend *pend, int result)
 
 static void reply_lock(struct fsd_pend *pend, int result)
 {
-	fsd_signals_end(pend);
 	if (fsd_enter_as(pend->fs, pend->req, false)) {
 		wrep_lease_end(pend->fs->wrep, &pend->lock);
 		fsd_leave(pend->fs);
@@ -61,26 +59,17 @@ static int start_lock(struct fsd_pend *pend)
 	rv = wrep_lease_lock(fs->wrep, &pend->lock, &pend->op);
 	if (rv == WREP_AGAIN) {
 		fsd_pend_count(pend, false);
-		fsd_signals_listen(pend);
+		if (pend->lock.command == WREP_LOCK_WAIT)
+			fsd_signals_listen(pend);
 	}
 	fsd_request_done(&pend->op, rv);
 	fsd_leave(fs);
 	return WREP_PENDING;
 }
 
-/* Programs do not expect EINTR of a call that never waits on a local disk, so only a fatal signal ends that. For a thread of
- * another pid namespace any signal may be fatal. The kernel restarts its call if the handler has SA_RESTART. */
-static bool has_signal(struct fsd_pend *pend)
-{
-	return pend->lock.command == WREP_LOCK_WAIT || !pend->tid
-		       ? fsd_signals_has(pend)
-		       : fsd_process_has_fatal_signal(pend->tid);
-}
-
 static const struct fsd_request_kind calls = {.enters = FSD_ENTERS_ITSELF,
 					      .start = start_lock,
-					      .reply = reply_lock,
-					      .has_signal = has_signal};
+					      .reply = reply_lock};
 
 static void reply_uncommitted(struct fsd_pend *pend, int result)
 {
@@ -92,8 +81,7 @@ static void resume_lock(struct fsd_pend *pend, int result)
 {
 	static const struct fsd_request_kind fails = {.enters = FSD_ENTERS_ITSELF,
 						      .start = start_lock,
-						      .reply = reply_uncommitted,
-						      .has_signal = has_signal};
+						      .reply = reply_uncommitted};
 
 	fsd_request_run(pend, result ? &fails : &calls);
 }

@@ -1,5 +1,5 @@
 /* flock(2), and the requests that a lock affects. walrepl decides every lock (flocks.h); the kernel keeps only those on
- * directories. A signal to the caller ends a request that waits. What a program has stored into shared mappings is
+ * directories. A signal to the caller ends a request that blocks. What a program has stored into shared mappings is
  * committed before its lock ends.
  */
 #include "ops/ops.h"
@@ -20,26 +20,15 @@
 
 /* ---- locking and unlocking ---------------------------------------------------------------------- */
 
-static void attempt_done(struct wrep_op *op, int result)
-{
-	fsd_signals_end(fsd_pend_of(op));
-	fsd_request_done(op, result);
-}
-
 static int start_flock(struct fsd_pend *pend)
 {
 	const struct fsd_inode *inode = pend->handle->inode;
-	int rv;
 
 	pend->request.waits_ms = WREP_WAITS_LONG; /* for the creation of a new file */
-	if (!pend->tid) /* /proc does not show the signals of a thread in another pid namespace */
+	if (!(pend->flags & (LOCK_NB | LOCK_UN)))
 		fsd_signals_listen(pend);
 	fsd_pend_count(pend, false);
-	pend->op.done = attempt_done;
-	rv = wrep_flock(pend->fs->wrep, inode->id, inode->file, pend->flags, &pend->op);
-	if (rv != WREP_PENDING)
-		attempt_done(&pend->op, rv);
-	return WREP_PENDING;
+	return wrep_flock(pend->fs->wrep, inode->id, inode->file, pend->flags, &pend->op);
 }
 
 /* Programs must not take a lock that holds within one node for one that excludes the others. */
@@ -90,9 +79,7 @@ static void reply_uncommitted(struct fsd_pend *pend, int result)
 	reply_flock(pend, -EIO);
 }
 
-static const struct fsd_request_kind flocks = {.start = start_flock,
-					       .reply = reply_flock,
-					       .has_signal = fsd_signals_has};
+static const struct fsd_request_kind flocks = {.start = start_flock, .reply = reply_flock};
 
 /* If the mappings could not be committed, the lock ends with an error, as it does for other writes. */
 static void resume_flock(struct fsd_pend *pend, int result)

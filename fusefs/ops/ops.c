@@ -67,8 +67,8 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 	fs->can_omit_flush = FUSE_VERSION >= 311 && conn->proto_minor >= 35;
 	conn->max_write = FSD_MAX_WRITE;
 	conn->max_background = 64;
-#if FUSE_VERSION >= 317
-	/* walrepl asks for the signals of waiting requests; commits are waited for. */
+#ifdef FUSE_HAS_INTERRUPT_OP
+	/* They go to op_interrupt(). Without that, libfuse would make the kernel stop sending them. */
 	conn->no_interrupt = 1;
 #endif
 	fsd_session_init_done(fs->session, serves_shm);

@@ -186,7 +186,10 @@ static uint64_t linux_now(void)
 
 static void linux_pause(uint64_t ns)
 {
-	nanosleep(&(struct timespec){(time_t)(ns / 1000000000), (long)(ns % 1000000000)}, NULL);
+	struct timespec left = {(time_t)(ns / 1000000000), (long)(ns % 1000000000)};
+
+	while (nanosleep(&left, &left) && errno == EINTR)
+		continue;
 }
 
 const struct posix_system posix_linux = {

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/time.h>
 #include <sys/wait.h>
 #include <unistd.h>
 #include "posix/checker.h"
@@ -35,6 +36,7 @@ static const char usage[] =
 	"  --in NAME           Work in this existing subdirectory of each.\n"
 	"  --faults            Also allow the differences that only a fault can cause.\n"
 	"  --bystanders        Other programs, such as a backup, may open the files.\n"
+	"  --timer             The programs handle a signal every 0.5 ms, with SA_RESTART.\n"
 	"  --seed N            That of the first round. It repeats the calls, not their timing.\n"
 	"  --repeat            Give every round the same seed.\n"
 	"  --rounds N          Stop after N rounds (100).\n"
@@ -47,7 +49,7 @@ static struct {
 	const char *program, *in;
 	const char *points[POSIX_NODES_MAX];
 	unsigned node_count;
-	bool has_faults, has_bystanders, has_cluster_locks, has_strict_reads, repeats;
+	bool has_faults, has_bystanders, has_cluster_locks, has_strict_reads, has_timer, repeats;
 	uint64_t seed, rounds, seconds;
 	uint32_t without;
 } options = {.in = ".", .rounds = 100};
@@ -205,10 +207,21 @@ static bool do_job(enum job job, unsigned node, unsigned actor)
 	return true;
 }
 
+static void start_timer(void)
+{
+	const struct timeval period = {.tv_usec = 500};
+
+	sigaction(SIGALRM, &(struct sigaction){.sa_handler = on_alarm, .sa_flags = SA_RESTART},
+		  NULL);
+	setitimer(ITIMER_REAL, &(struct itimerval){period, period}, NULL);
+}
+
 static pid_t start(enum job job, unsigned node, unsigned actor)
 {
 	const pid_t pid = fork_child();
 
+	if (!pid && options.has_timer)
+		start_timer();
 	if (!pid)
 		_exit(!do_job(job, node, actor));
 	return pid;
@@ -395,6 +408,7 @@ static void parse(int argc, char **argv)
 					      {"in", 1, NULL, 'i'},
 					      {"faults", 0, NULL, 'f'},
 					      {"bystanders", 0, NULL, 'b'},
+					      {"timer", 0, NULL, 'a'},
 					      {"seed", 1, NULL, 's'},
 					      {"repeat", 0, NULL, 'p'},
 					      {"rounds", 1, NULL, 'r'},
@@ -415,6 +429,7 @@ static void parse(int argc, char **argv)
 		options.has_bystanders |= option == 'b';
 		options.has_cluster_locks |= option == 'l';
 		options.has_strict_reads |= option == 'c';
+		options.has_timer |= option == 'a';
 		options.repeats |= option == 'p';
 		if (option == 's')
 			options.seed = parse_number(optarg);

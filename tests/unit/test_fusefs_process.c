@@ -84,7 +84,7 @@ static void dying_is_whose_main_thread_has_ended(void **state)
 	assert_false(fsd_process_is_dying(ended));
 }
 
-static void signal_that_is_not_blocked_is_seen(void **state)
+static void signal_counts_only_for_the_thread_that_has_it(void **state)
 {
 	pid_t child = fork();
 	int status;
@@ -99,10 +99,15 @@ static void signal_that_is_not_blocked_is_seen(void **state)
 	assert_true(WIFSTOPPED(status));
 	assert_false(fsd_process_has_signal(child));
 	assert_int_equal(kill(child, SIGTERM), 0);
+	assert_false(fsd_process_has_signal(child)); /* any thread may take it */
+	assert_int_equal(tgkill(child, child, SIGSTOP), 0);
 	assert_true(fsd_process_has_signal(child));
+	assert_false(fsd_process_has_fatal_signal(child));
+	assert_int_equal(tgkill(child, child, SIGUSR2), 0);
+	assert_true(fsd_process_has_fatal_signal(child));
 	assert_int_equal(kill(child, SIGKILL), 0);
 	waitpid(child, NULL, 0);
-	assert_true(fsd_process_has_signal(child)); /* gone */
+	assert_false(fsd_process_has_signal(child)); /* as where /proc is missing */
 }
 
 static void signal_that_is_blocked_is_none(void **state)
@@ -125,7 +130,7 @@ int main(void)
 		cmocka_unit_test(process_of_a_thread_is_found),
 		cmocka_unit_test(killed_is_who_ends_by_a_signal),
 		cmocka_unit_test(dying_is_whose_main_thread_has_ended),
-		cmocka_unit_test(signal_that_is_not_blocked_is_seen),
+		cmocka_unit_test(signal_counts_only_for_the_thread_that_has_it),
 		cmocka_unit_test(signal_that_is_blocked_is_none),
 	};
 

@@ -8,9 +8,9 @@
  *	                a commit, or lock tracing          that step's own               none
  *	                a lock, in short waits             the attempts' own             as the attempts decide
  *	                an entry or a sync made for it     that step's own               none
- *	                the node, to catch up              no progress: -ETIMEDOUT       any: -EINTR
+ *	                the node, to catch up              no progress: -ETIMEDOUT       a fatal one
  *	                the node, to be fresh              commit timeout: -ETIMEDOUT    a fatal one
- *	-EROFS          leadership, or a delegation        `waits_ms`, a last attempt    any; for a delegation a fatal one
+ *	-EROFS          leadership, or a delegation        `waits_ms`, a last attempt    a fatal one
  *	WREP_OUTDATED   nothing                            the commit timeout: -ESTALE   a fatal one
  *
  *	wrep_request_begin() ──→ the call ──→ wrep_request_waits() ── false ──→ the host answers
@@ -23,7 +23,7 @@
  * all requests, and it never waits for the applier.
  *
  * An open that the applier has yet to serve, and a flock in its queue, are pending instead of parked. The same thread
- * withdraws them when their caller gets a signal.
+ * withdraws them when their caller gets a fatal signal. For a blocking lock call, any signal counts as a fatal one does.
  *
  * No wake-up is lost, because no request depends on being told. The thread evaluates each request's condition itself, in
  * rounds, and a round always follows the later of these two events:
@@ -83,7 +83,7 @@ struct wrep_request {
 	/* The wait is over. WREP_AGAIN: make another attempt. Anything else is the result of the last attempt, and goes to
 	 * wrep_request_waits() like any other. [the `waits` thread, holding no lock] */
 	void (*resume)(struct wrep_request *request, int result);
-	/* Has the caller a signal to handle? [the same] */
+	/* Has the caller a signal that ends its wait? [the same] */
 	bool (*has_signal)(struct wrep_request *request);
 	pid_t tid;	     /* the thread that asks; 0: not known */
 	uint64_t arrived_ms; /* by rlog_clock_ms() */

@@ -426,7 +426,7 @@ static bool is_time_for_signals(struct wrep_request *r, const struct round *roun
 	return true;
 }
 
-/* Where a call on a local disk would wait for a lock, only a fatal signal ends the wait. */
+/* A killed process that closes its files has no pending signal any more. */
 static bool is_interrupted(struct wrep_request *r, const struct round *round)
 {
 	const enum wrep_until until = r->wait.until;
@@ -435,10 +435,7 @@ static bool is_interrupted(struct wrep_request *r, const struct round *round)
 	if (until == WREP_UNTIL_CLOSED || !rules[until].every_ms ||
 	    !is_time_for_signals(r, round, rules[until].every_ms))
 		return false;
-	if (until == WREP_UNTIL_NOW || until == WREP_UNTIL_FRESH ||
-	    (until == WREP_UNTIL_RIGHT && wrep_delegating(w) && wrep_writers_may_begin(w)))
-		return w->config.host.is_killed(w->config.host_ctx, r->tid);
-	return r->has_signal(r);
+	return r->has_signal(r) || (r->tid && w->config.host.is_killed(w->config.host_ctx, r->tid));
 }
 
 static int examine_parked(struct wrep_request *r, struct round *round)

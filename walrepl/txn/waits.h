@@ -35,7 +35,7 @@ struct wrep_request *wrep_wait_for_step(struct wrep_op *op);
 /* The step has ended. `result` 0: the request is repeated; -errno: that is the attempt's result. */
 void wrep_wait_wake(struct wrep *w, struct wrep_request *request, int result);
 
-/* `op` is about to be pending, for a time without a bound. If its caller gets a signal, `withdraw` is called with no lock
+/* `op` is about to be pending, for a time without a bound. If a signal ends its wait, `withdraw` is called with no lock
  * held, perhaps several times. It ends the op with -EINTR, unless that has ended or cannot be withdrawn. */
 void wrep_wait_watch(struct wrep *w, struct wrep_op *op,
 		     void (*withdraw)(struct wrep *w, struct wrep_op *op));

@@ -1,0 +1,175 @@
+"""As on a local disk, a handled signal ends only a blocking lock call, and only that of the thread which gets it.
+
+The sleeps give a wrong daemon time to end a wait. A right one passes with any length of them.
+"""
+
+import signal
+import time
+
+import pytest
+from harness import Cluster, Workspace, over_io_uring, run, sql, until
+from pauses import await_request, standstill
+from test_lock_files import finish, start
+from test_ordinary_files import python
+from test_posix_model import check_cluster
+from test_views import OF_ITS_OWN
+
+# Python would repeat a call after EINTR, so these programs call the C library.
+PRELUDE = """
+import ctypes, fcntl, os, resource, signal, struct, sys, threading
+libc = ctypes.CDLL(None, use_errno=True)
+resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+signal.signal(signal.SIGALRM, lambda *_: None)
+def outcome(result):
+    return "ok" if result >= 0 else os.strerror(ctypes.get_errno())
+def lock(fd, command, first=0):
+    return libc.fcntl(fd, command, struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, first, 1, 0))
+"""
+UNDER_TIMER = """
+exec(sys.argv[1])
+print("ready")
+input()
+signal.setitimer(signal.ITIMER_REAL, 0.002, 0.002)
+result = outcome(eval(sys.argv[2]))
+signal.setitimer(signal.ITIMER_REAL, 0)
+print(result)
+"""
+SETTINGS = ["node dev_fuse seen", "cluster io_uring seen", "cluster dev_fuse unseen"]
+MORE_SETTINGS = [
+    "node io_uring seen",
+    "node io_uring unseen",
+    "node dev_fuse unseen",
+    "cluster dev_fuse seen",
+    "cluster io_uring unseen",
+]
+
+
+@pytest.fixture(scope="module", params=SETTINGS + [pytest.param(s, marks=pytest.mark.soak) for s in MORE_SETTINGS])
+def three(request):
+    """`unseen`: the applications are outside the daemons' PID namespaces."""
+    locks, transport, sight = request.param.split()
+    options = ["--fuse-uring=off"] if transport == "dev_fuse" else over_io_uring()
+    if not options:
+        pytest.skip("this kernel has no FUSE over io_uring")
+    with Workspace() as workspace:
+        cluster = Cluster(workspace, options=[f"--locks={locks}", *options])
+        for node in cluster.nodes if sight == "unseen" else []:
+            assert run(["mount", "--bind", "--make-shared", node.dir, node.dir]).code == 0
+            node.prefix = [*OF_ITS_OWN, "--propagation=unchanged"]
+        cluster.has_cluster_locks = locks == "cluster"
+        yield cluster.start()
+
+
+def prepare(node, preparation, call):
+    process = start(node, PRELUDE + UNDER_TIMER, preparation, call)
+    assert process.stdout.readline() == "ready\n"
+    return process
+
+
+def let_call(process):
+    process.stdin.write("\n")
+    process.stdin.flush()
+    await_request(process)
+
+
+def test_calls_under_a_timer_outlast_a_pause(three):
+    node = three.followers()[0]
+    opened = "fd = os.open('f', os.O_RDWR | os.O_CREAT)"
+    for db in "closed.db", "open.db":
+        sql(three.leader(), db, "CREATE TABLE t(a)")
+    calls = {
+        "libc.mkdir(b'd', 0o755)": "",
+        "libc.creat(b'f', 0o644)": "",
+        "libc.write(fd, b'x', 1)": opened,
+        "libc.rename(b'f', b'g')": opened,
+        "libc.unlink(b'f')": opened,
+        "libc.open(b'../closed.db', os.O_RDWR)": "",
+    }
+    if three.has_cluster_locks:  # SQLite's RESERVED
+        calls["lock(fd, fcntl.F_SETLK, 2**30 + 1)"] = "fd = os.open('../open.db', os.O_RDWR)"
+    programs = {
+        call: prepare(node, f"os.mkdir('{i}'); os.chdir('{i}'); {preparation}", call)
+        for i, (call, preparation) in enumerate(calls.items())
+    }
+    with standstill(node):
+        for program in programs.values():
+            let_call(program)
+        time.sleep(0.2)
+    assert {call: finish(program) for call, program in programs.items()} == dict.fromkeys(calls, "ok")
+
+
+BESIDE_MAIN_THREAD = """
+def wait(call):
+    results.append(outcome(eval(call, globals(), {"fd": os.open("guard", os.O_RDWR)})))
+results = []
+held = os.open("guard", os.O_RDWR | os.O_CREAT)
+assert libc.flock(held, fcntl.LOCK_EX) == lock(held, fcntl.F_OFD_SETLK) == 0
+calls = "libc.flock(fd, fcntl.LOCK_EX)", "lock(fd, fcntl.F_OFD_SETLKW)"
+threads = [threading.Thread(target=wait, args=[call]) for call in calls]
+for thread in threads:
+    thread.start()
+print("ready")
+input()
+os.symlink("anywhere", sys.argv[1])
+os.close(held)
+for thread in threads:
+    thread.join()
+print(*results)
+"""
+
+
+def test_lock_waits_go_on_while_the_signal_of_another_thread_is_pending(three):
+    node, slow = three.followers()
+    program = start(node, PRELUDE + BESIDE_MAIN_THREAD, str(slow.path("link")))
+    assert program.stdout.readline() == "ready\n"
+    until("a thread waits", lambda: any(lock["state"] == "waiting" for lock in node.status()["flocks"]))
+    with standstill(slow):
+        let_call(program)
+        time.sleep(0.05)
+        program.send_signal(signal.SIGALRM)
+        time.sleep(0.25)
+    assert finish(program) == "ok ok"
+
+
+def test_blocking_lock_ends_with_a_signal_of_its_own_thread(three):
+    script = """
+held, fd = (os.open("taken", os.O_RDWR | os.O_CREAT) for _ in range(2))
+assert libc.flock(held, fcntl.LOCK_EX) == lock(held, fcntl.F_OFD_SETLK) == 0
+signal.setitimer(signal.ITIMER_REAL, 0.1, 0.1)
+print(outcome(libc.flock(fd, fcntl.LOCK_EX)), outcome(lock(fd, fcntl.F_OFD_SETLKW)), sep="\\n")
+signal.setitimer(signal.ITIMER_REAL, 0)
+"""
+    assert python(three.nodes[1], PRELUDE + script).splitlines() == ["Interrupted system call"] * 2
+
+
+def test_posix_workload_under_a_fast_timer_is_explained(three):
+    check_cluster(three, 10, "--timer", "--seed", "201", *["--cluster-locks"] * three.has_cluster_locks)
+
+
+@pytest.mark.soak
+@pytest.mark.limit(300)
+def test_posix_workload_under_a_fast_timer_is_explained_for_new_seeds(three):
+    check_cluster(three, 100, "--timer", *["--cluster-locks"] * three.has_cluster_locks)
+
+
+def test_fatal_signal_after_a_handled_one_ends_a_wait(cluster):
+    node = cluster.leader()
+    for number in signal.SIGKILL, signal.SIGTERM, signal.SIGABRT:
+        program = prepare(node, "", "libc.creat(b'never', 0o644)")
+        with standstill(node):
+            let_call(program)
+            time.sleep(0.05)
+            program.send_signal(number)
+            assert program.wait(20) == -number
+
+
+@pytest.mark.parametrize("flags, restarts", [("fcntl.LOCK_EX", True), ("fcntl.LOCK_EX | fcntl.LOCK_NB", False)])
+def test_free_lock_is_granted_under_a_timer_that_is_faster_than_the_leader(cluster, flags, restarts):
+    leader = cluster.leader()
+    preparation = f"fd = os.open('free', os.O_RDWR | os.O_CREAT); signal.siginterrupt(signal.SIGALRM, {not restarts})"
+    program = prepare(cluster.followers()[0], preparation, f"libc.flock(fd, {flags})")
+    leader.pause()
+    let_call(program)
+    time.sleep(0.2)
+    leader.resume()
+    assert finish(program) == "ok"
