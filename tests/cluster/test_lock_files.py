@@ -229,8 +229,9 @@ def test_empty_file_is_on_all_nodes_although_leadership_has_moved(following, cal
     finish(child)
 
 
-@pytest.mark.leader_only
-def test_empty_file_that_cannot_be_replicated_fails_its_close(cluster):
+def test_empty_file_that_cannot_be_replicated_fails_its_close(workspace):
+    """At this format level the file is still local when leadership moves."""
+    cluster = Cluster(workspace, options=["--follow-writer=off"]).start(hold=6)
     child, outcome = call_after_leadership_has_moved(cluster, "done", "close")
     assert outcome == "EROFS"
     finish(child)

@@ -40,8 +40,8 @@ def test_commit_to_a_removed_database_fails(shared_node, successor, error):
 
 @pytest.mark.parametrize("successor", ["foreign", "touched"])
 def test_commit_to_a_removed_database_fails_beside_an_undecided_file(workspace, successor):
-    """Only a node that does not delegate keeps a new file local, and lets `touch` make a -wal beside it."""
-    check_commit_fails(Cluster(workspace, 1, [LEADER_ONLY]).start().nodes[0], successor, "SQLITE_CANTOPEN")
+    """At this format level the node keeps a new file local, and lets `touch` make a -wal beside it."""
+    check_commit_fails(Cluster(workspace, 1, [LEADER_ONLY]).start(hold=6).nodes[0], successor, "SQLITE_CANTOPEN")
 
 
 def check_commit_fails(node, successor, error):

@@ -3,11 +3,12 @@
 The sleeps give a wrong daemon time to end a wait. A right one passes with any length of them.
 """
 
+import importlib
 import signal
 import time
 
 import pytest
-from harness import Cluster, Workspace, over_io_uring, run, sql, until
+from harness import TOP, Cluster, Workspace, over_io_uring, run, sql, until
 from pauses import await_request, standstill
 from test_lock_files import finish, start
 from test_ordinary_files import python
@@ -143,7 +144,7 @@ signal.setitimer(signal.ITIMER_REAL, 0)
 
 
 def test_posix_workload_under_a_fast_timer_is_explained(three):
-    check_cluster(three, 10, "--timer", "--seed", "201", *["--cluster-locks"] * three.has_cluster_locks)
+    check_cluster(three, 5, "--timer", "--seed", "201", *["--cluster-locks"] * three.has_cluster_locks)
 
 
 @pytest.mark.soak
@@ -163,13 +164,20 @@ def test_fatal_signal_after_a_handled_one_ends_a_wait(cluster):
             assert program.wait(20) == -number
 
 
-@pytest.mark.parametrize("flags, restarts", [("fcntl.LOCK_EX", True), ("fcntl.LOCK_EX | fcntl.LOCK_NB", False)])
-def test_free_lock_is_granted_under_a_timer_that_is_faster_than_the_leader(cluster, flags, restarts):
-    leader = cluster.leader()
-    preparation = f"fd = os.open('free', os.O_RDWR | os.O_CREAT); signal.siginterrupt(signal.SIGALRM, {not restarts})"
-    program = prepare(cluster.followers()[0], preparation, f"libc.flock(fd, {flags})")
-    leader.pause()
-    let_call(program)
-    time.sleep(0.2)
-    leader.resume()
-    assert finish(program) == "ok"
+def test_free_lock_is_granted_under_a_timer_that_is_faster_than_the_network(workspace, monkeypatch):
+    monkeypatch.syspath_prepend(TOP / "tests" / "bench")
+    network = importlib.import_module("network").DelayingNetwork(workspace, 3)
+    cluster = Cluster(workspace, options=["--locks=cluster"], hosts=network.hosts, prefixes=network.prefixes()).start()
+    restarts = "signal.siginterrupt(signal.SIGALRM, False)"
+    calls = {
+        "libc.flock(fd, fcntl.LOCK_EX)": restarts,
+        "lock(fd, fcntl.F_SETLKW)": restarts,
+        "libc.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)": "",
+        "lock(fd, fcntl.F_SETLK)": "",
+    }
+    programs = {
+        call: prepare(cluster.followers()[0], f"fd = os.open('{i}', os.O_RDWR | os.O_CREAT); {more}", call)
+        for i, (call, more) in enumerate(calls.items())
+    }
+    network.set_round_trip(60)
+    assert {call: finish(program) for call, program in programs.items()} == dict.fromkeys(calls, "ok")

@@ -402,20 +402,14 @@ static void parse_without(char *list)
 
 static void parse(int argc, char **argv)
 {
-	static const struct option known[] = {{"dqlitefs", 1, NULL, 'd'},
-					      {"cluster-locks", 0, NULL, 'l'},
-					      {"strict-reads", 0, NULL, 'c'},
-					      {"in", 1, NULL, 'i'},
-					      {"faults", 0, NULL, 'f'},
-					      {"bystanders", 0, NULL, 'b'},
-					      {"timer", 0, NULL, 'a'},
-					      {"seed", 1, NULL, 's'},
-					      {"repeat", 0, NULL, 'p'},
-					      {"rounds", 1, NULL, 'r'},
-					      {"seconds", 1, NULL, 't'},
-					      {"without", 1, NULL, 'w'},
-					      {"help", 0, NULL, 'h'},
-					      {0}};
+	static const struct option known[] =
+		{{"dqlitefs", 1, NULL, 'd'},	 {"cluster-locks", 0, NULL, 'l'},
+		 {"strict-reads", 0, NULL, 'c'}, {"in", 1, NULL, 'i'},
+		 {"faults", 0, NULL, 'f'},	 {"bystanders", 0, NULL, 'b'},
+		 {"timer", 0, NULL, 'a'},	 {"seed", 1, NULL, 's'},
+		 {"repeat", 0, NULL, 'p'},	 {"rounds", 1, NULL, 'r'},
+		 {"seconds", 1, NULL, 't'},	 {"without", 1, NULL, 'w'},
+		 {"help", 0, NULL, 'h'},	 {0}};
 
 	options.seed = posix_linux.now() % 1000000 * 10000;
 	for (int option; (option = getopt_long(argc, argv, "h", known, NULL)) != -1;) {

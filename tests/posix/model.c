@@ -1172,7 +1172,7 @@ static bool find_file(struct step *s)
 	const bool creates = c->verb == CALL_OPEN && (c->flags & O_CREAT);
 	const unsigned inode = c->path[0] ? look_up(s, directory, last_name(c->path)[0]) : TOP;
 
-	if (creates && !(c->flags & O_EXCL) &&
+	if (creates && (c->flags & (O_ACCMODE | O_APPEND | O_TRUNC | O_EXCL)) == O_RDWR &&
 	    (c->is_stale || (!inode && !is_removed(s, directory))) &&
 	    may(s, DIFFERENCE(LATE_CREATION)))
 		return create_file(s, true);

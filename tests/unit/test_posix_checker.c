@@ -362,7 +362,7 @@ static void appends_do_not_overwrite_each_other(void **state)
 
 static void new_file_may_be_missing_until_its_first_write(void **state)
 {
-	const unsigned file = opened(0, "a", O_WRONLY | O_CREAT);
+	const unsigned file = opened(0, "a", O_RDWR | O_CREAT);
 
 	ON(1, CALL_STAT, .path = "a", .error = ENOENT);
 	assert_needs(LATE_CREATION);
@@ -801,14 +801,14 @@ static void removal_may_be_refused_only_for_a_change_after_the_read(void **state
 
 static void new_file_may_lose_its_name_only_to_a_directory(void **state)
 {
-	const unsigned file = opened(0, "a", O_WRONLY | O_CREAT);
+	const unsigned file = opened(0, "a", O_RDWR | O_CREAT);
 
 	ON(0, CALL_WRITE, .file = file, .tag = 'x', .error = EISDIR);
 	assert_last_is_wrong();
 	ON(1, CALL_MKDIR, .path = "a");
 	ON(0, CALL_WRITE, .file = file, .tag = 'x', .error = EISDIR);
 	assert_needs(LATE_CREATION);
-	opened(0, "b", O_WRONLY | O_CREAT | O_EXCL);
+	opened(0, "b", O_WRONLY | O_CREAT);
 	ON(1, CALL_STAT, .path = "b", .error = ENOENT);
 	assert_last_is_wrong();
 }

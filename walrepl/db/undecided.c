@@ -211,7 +211,7 @@ bool wrep_local_becomes(struct wrep_file *db, wrep_local_adopt_fn *adopt, int *r
 	pthread_mutex_lock(&l->lock);
 	content = look(l, db->name);
 	if (content == EMPTY) {
-		continues = carry_over(l, db);
+		continues = !db->db->link && carry_over(l, db);
 		f = take(l, db->name);
 	}
 	if (f && !continues) {

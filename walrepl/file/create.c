@@ -19,6 +19,7 @@
 #include "db/table.h"
 #include "db/undecided.h"
 #include "db/users.h"
+#include "delegation/delegation.h"
 #include "file/file.h"
 #include "record/entry.h"
 #include "sharing.h"
@@ -27,6 +28,8 @@
 #include "txn/proposal.h"
 #include "txn/super_journal.h"
 #include "txn/waits.h"
+
+#define SQLITE_WAITS_MS 1000 /* for the right to write, before its busy timeout takes over */
 
 /* ---- the CREATE entry -------------------------------------------------------------------------- */
 
@@ -294,19 +297,41 @@ static bool is_local(struct wrep *w, const char *name)
 	return is;
 }
 
-/* The Raft log decides which file gets a new name. But while this node cannot write, a program that may be SQLite gets an undecided
+/* Does at most a pause, or the applier's queue, keep this node's writers waiting? */
+static bool is_entitled(struct wrep *w)
+{
+	return wrep_delegating(w) ? wrep_delegations_standing(w) == WREP_WRITERS_WELCOME
+				  : w->up->leads(w);
+}
+
+/* As mkdir, the entry passes a pause that still waits for a transaction: that may be the caller's, or need the directory which
+ * the kernel has locked for this call. A copier's open begins a transaction, and has to wait. */
+static int create_by_log(struct wrep *w, const char *name, const struct wrep_new_file *as,
+			 struct wrep_op *op)
+{
+	const bool may = is_entitled(w);
+
+	if (may && op->request)
+		op->request->waits_ms = WREP_WAITS_LONG; /* no placeholder is due */
+	return wrep_database_create(w, name, as,
+				    may && wrep_delegating(w) && !wrep_opens_as_copier(as->flags),
+				    op);
+}
+
+/* The Raft log decides which file gets a new name. But on a node that cannot write, a program that may be SQLite gets an undecided
  * local file (db/undecided.h), on which its busy timeout works. */
 static bool is_created_by_log(struct wrep *w, int flags)
 {
-	return wrep_opens_as_copier(flags) ||
-	       (wrep_has_preconditions(w) && wrep_writers_may_begin(w));
+	if (!wrep_has_preconditions(w))
+		return wrep_delegating(w) && wrep_opens_as_copier(flags);
+	return (flags & (O_ACCMODE | O_APPEND | O_TRUNC | O_EXCL)) != O_RDWR || is_entitled(w);
 }
 
 /* A file of no database. */
 static int create_of_none(struct wrep *w, const char *name, const struct wrep_new_file *as,
 			  struct wrep_op *op)
 {
-	const bool is_shared = wrep_delegating(w) && wrep_undecided_name_is_replicated(w, name);
+	const bool is_shared = wrep_undecided_name_is_replicated(w, name);
 	bool arrives;
 	int rc;
 
@@ -317,12 +342,16 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 		return rc;
 	if (!wrep_undecided_may_make(w, name, as->flags) && !is_local(w, name))
 		return -EROFS;
-	if (is_shared && is_created_by_log(w, as->flags) && !is_local(w, name))
-		return wrep_database_create(w, name, as, false, op);
+	if (is_shared && !is_local(w, name)) {
+		if (is_created_by_log(w, as->flags))
+			return create_by_log(w, name, as, op);
+		if (wrep_has_preconditions(w) && wrep_wait_right(w, op, SQLITE_WAITS_MS))
+			return WREP_AGAIN;
+	}
 	rc = wrep_local_create(w, name, WREP_LOCAL_ORDINARY, as, op);
 	if (rc)
 		return rc;
-	arrives = is_shared && is_arriving(w, name);
+	arrives = is_shared && wrep_delegating(w) && is_arriving(w, name);
 	if (wrep_file_kind(op->file) != WREP_LOCAL ||
 	    (!arrives && wrep_name_resolve(w, name, NULL) == WREP_LOCAL))
 		return 0;
@@ -358,7 +387,7 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 	else if (kind == WREP_LOCAL)
 		rc = create_of_none(w, name, as, op);
 	else if (kind == WREP_DB)
-		rc = wrep_database_create(w, name, as, false, op);
+		rc = create_by_log(w, name, as, op);
 	else if (kind == WREP_STRAY || wrep_opens_as_copier(as->flags))
 		rc = wrep_local_create(w, name, WREP_LOCAL_ORPHAN, as, op);
 	else /* SQLite makes no side file without its database */

@@ -76,6 +76,13 @@ static int replicate_empty(struct wrep_file *f, struct wrep_op *op)
 	return rc;
 }
 
+/* Another file has taken the name of a new one, which no other node has ever had. */
+static bool is_displaced(struct wrep_file *f)
+{
+	return wrep_local_is(f, WREP_LOCAL_ORDINARY) && wrep_local_is_revoked(f) &&
+	       wrep_undecided_name_is_replicated(f->w, f->name);
+}
+
 /* A program that may be SQLite closes a placeholder without an error while this node may not write. */
 static bool close_replicates(struct wrep_file *f, const struct wrep_handle *handle)
 {
@@ -118,6 +125,8 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op)
 	db = f->db;
 	if (wrep_local_is(f, WREP_LOCAL_ORPHAN))
 		return wrep_orphan_flush(f, op);
+	if (is_displaced(f) && wrep_handle_may_write(op->handle))
+		return -ESTALE;
 	if (f->kind == WREP_LOCAL && close_replicates(f, op->handle))
 		return replicate_empty(f, op);
 	if (f->kind != WREP_SHM && f->kind != WREP_DB && f->kind != WREP_JOURNAL)
@@ -172,6 +181,8 @@ static int sync_database(struct wrep_file *f, struct wrep_op *op)
 int wrep_file_sync(struct wrep_file *f, struct wrep_op *op)
 {
 	f = wrep_file_now(f);
+	if (is_displaced(f))
+		return -ESTALE;
 	if (f->kind == WREP_LOCAL && wrep_undecided_is_replicated(f))
 		return replicate_empty(f, op);
 	if (f->kind == WREP_LOCAL && !wrep_local_is(f, WREP_LOCAL_SUPER_JOURNAL))

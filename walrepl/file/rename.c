@@ -1,5 +1,6 @@
 /* An application renames a file or a directory. */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include "base/wrep.h"
@@ -22,8 +23,7 @@ static bool may_be_called(struct wrep_file *f, const char *to)
 	       (wrep_local_stat(f, &st) == 0 && (S_ISSOCK(st.st_mode) || S_ISFIFO(st.st_mode)));
 }
 
-/* Does the ordinary local file become a replicated one by that name? An undecided file does so by what is done to it next,
- * unless it replaces something. */
+/* Does the ordinary local file become a replicated one by that name? */
 static bool is_promoted(struct wrep_file *f, const char *to)
 {
 	char base[WREP_PATH_MAX + 1];
@@ -34,8 +34,7 @@ static bool is_promoted(struct wrep_file *f, const char *to)
 	if (!w->config.replicates_files || !wrep_names_split(to, &kind, base) || kind != WREP_DB ||
 	    (wrep_name_is_for_local(w, to) && wrep_name_may_be_local(w, to)))
 		return false;
-	return wrep_local_stat(f, &st) == 0 && (S_ISREG(st.st_mode) || S_ISLNK(st.st_mode)) &&
-	       (st.st_size || !wrep_undecided_is_replicated(f) || !wrep_name_may_be_local(w, to));
+	return wrep_local_stat(f, &st) == 0 && (S_ISREG(st.st_mode) || S_ISLNK(st.st_mode));
 }
 
 /* Can something on all nodes get that name? It stays there, also by the name of a file that would be made as a local one: who
@@ -98,7 +97,9 @@ static int rename_other(struct wrep *w, const char *from, const char *to, unsign
 
 	if (rc)
 		return rc == -EAGAIN ? -EROFS : rc; /* the node is not ready */
-	if (wrep_local_is(f, WREP_LOCAL_ORDINARY))
+	if (wrep_undecided_is_replicated(f)) /* the other nodes get it first */
+		rc = wrep_become(f, O_RDWR, op);
+	else if (wrep_local_is(f, WREP_LOCAL_ORDINARY))
 		rc = rename_ordinary(f, from, to, flags, op);
 	else if (f->kind == WREP_DB) /* it has become one just now */
 		rc = -ENOENT;
@@ -126,8 +127,8 @@ int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags
 		return rc;
 	}
 	kind = wrep_name_resolve(w, from, &db);
-	if (kind == WREP_DB)
-		rc = db ? rename_database(db, from, to, flags, op) : -ENOENT;
+	if (kind == WREP_DB && db)
+		rc = rename_database(db, from, to, flags, op);
 	else
 		rc = rename_other(w, from, to, flags, op);
 	if (rc == -ENOENT && wrep_name_has_changed(w, from, db))

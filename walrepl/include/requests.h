@@ -17,6 +17,8 @@
  *	         ↑                                   │ true       ↑
  *	         └────── WREP_AGAIN ────────────  `resume` ── any other result
  *
+ * While the writers pause for a backup or a handover, `waits_ms` does not run.
+ *
  * A repeated attempt is the same as a request that arrives late, so it may rely on nothing that an earlier attempt saw. The
  * few facts that must outlast an attempt are in `wrep_op.notes`. A waiting request holds no lock of walrepl's. The kernel
  * may hold a directory or a page for it, which the applier may need. So one thread of its own, `waits`, checks and resumes
@@ -75,6 +77,7 @@ struct wrep_wait {
 	uint64_t attempt_ms, until_ms,
 		signals_ms; /* the attempt began; the deadline; the last look for signals */
 	uint64_t grants;    /* when the attempt began */
+	uint64_t paused_ms, checked_ms; /* RIGHT: how long writers have paused, up to that time */
 	bool is_last;
 };
 

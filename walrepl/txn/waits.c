@@ -343,17 +343,42 @@ static bool may_come_to_write(struct wrep *w)
 	return w->config.follow_writer || w->up->leads(w);
 }
 
+/* The time of a pause does not count: the pause has a limit of its own, and is no fault. */
+static uint64_t waits_since_ms(const struct wrep_request *r)
+{
+	return r->arrived_ms + r->wait.paused_ms;
+}
+
+/* Returns whether the writers pause, and then moves the deadline. */
+static bool allow_for_pause(struct wrep *w, struct wrep_wait *wait)
+{
+	const uint64_t now_ms = wrep_now_ms();
+	bool pauses = false;
+
+	if (!wrep_writers_may_begin(w)) {
+		pthread_mutex_lock(&w->lock);
+		pauses = w->leadership.writers_paused;
+		pthread_mutex_unlock(&w->lock);
+	}
+	if (pauses) {
+		wait->paused_ms += now_ms - wait->checked_ms;
+		wait->until_ms += now_ms - wait->checked_ms;
+	}
+	wait->checked_ms = now_ms;
+	return pauses;
+}
+
 static void note_if_in_vain(struct wrep *w, const struct wrep_request *r)
 {
-	if (wrep_now_ms() >= r->arrived_ms + commit_timeout_ms(w))
+	if (wrep_now_ms() >= waits_since_ms(r) + commit_timeout_ms(w))
 		give_up(w->waits, r, WREP_UNTIL_RIGHT);
 }
 
 /* Sets the deadline, `limit_ms` after the arrival. False: the result is final. */
 static bool may_repeat(struct wrep *w, struct wrep_request *r, unsigned limit_ms)
 {
-	r->wait.until_ms =
-		r->arrived_ms + (limit_ms < commit_timeout_ms(w) ? limit_ms : commit_timeout_ms(w));
+	r->wait.until_ms = waits_since_ms(r) +
+			   (limit_ms < commit_timeout_ms(w) ? limit_ms : commit_timeout_ms(w));
 	return !r->wait.is_last && wrep_is_ready(w) && wrep_now_ms() < r->wait.until_ms;
 }
 
@@ -362,6 +387,14 @@ static bool may_await_right(struct wrep *w, struct wrep_request *r)
 	note_if_in_vain(w, r);
 	return may_come_to_write(w) && may_repeat(w, r, r->waits_ms) &&
 	       !gave_up(w->waits, r, WREP_UNTIL_RIGHT, 0);
+}
+
+bool wrep_wait_right(struct wrep *w, struct wrep_op *op, unsigned limit_ms)
+{
+	if (!op->request)
+		return false;
+	op->request->waits_ms = limit_ms;
+	return may_await_right(w, op->request) && note(op, WREP_UNTIL_RIGHT, NULL);
 }
 
 /* The request's own attempt knows the right error, so a wait that is given up ends in one more. */
@@ -375,6 +408,7 @@ static int check_right(struct wrep_request *r, struct round *round)
 {
 	struct wrep *w = round->w;
 	const struct wrep_config *config = &w->config;
+	const bool pauses = allow_for_pause(w, &r->wait);
 
 	note_if_in_vain(w, r);
 	if (round->now_ms >= r->wait.until_ms || !may_come_to_write(w))
@@ -389,7 +423,7 @@ static int check_right(struct wrep_request *r, struct round *round)
 		round->is_denied = !config->host.ask_for_leadership ||
 				   !config->host.ask_for_leadership(config->host_ctx);
 	round->has_asked = true;
-	return round->is_denied ? last_attempt(r) : WREP_PENDING;
+	return round->is_denied && !pauses ? last_attempt(r) : WREP_PENDING;
 }
 
 void wrep_waits_granted(struct wrep *w)
@@ -578,6 +612,7 @@ void wrep_request_begin(struct wrep *w, struct wrep_request *request, struct wre
 	atomic_store_explicit(&wait->outcome, WREP_PENDING, memory_order_relaxed);
 	wait->grants = w->waits->grants;
 	wait->attempt_ms = wait->attempt_ms ? wrep_now_ms() : request->arrived_ms;
+	wait->checked_ms = wait->attempt_ms;
 	if (!wait->signals_ms)
 		wait->signals_ms = request->arrived_ms;
 }

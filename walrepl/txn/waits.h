@@ -26,6 +26,9 @@ int wrep_wait_until(struct wrep_op *op, struct wrep_db *db, bool (*holds)(struct
  * wrep_waits_look(). The attempts themselves look for signals, and give up. WREP_AGAIN. */
 int wrep_wait_change(struct wrep_op *op, const _Atomic uint64_t *counter, uint64_t seen,
 		     unsigned within_ms);
+/* As after -EROFS, for `limit_ms` from the arrival on, but the attempt itself learns when the wait is over. True: it must return
+ * WREP_AGAIN. False: the right to write has not come. No lock of a database held. */
+bool wrep_wait_right(struct wrep *w, struct wrep_op *op, unsigned limit_ms);
 /* Until the database has no undecided commit. WREP_AGAIN. */
 int wrep_wait_decided(struct wrep_op *op, struct wrep_db *db);
 

@@ -13,22 +13,12 @@ static struct wrep *control(void)
 	return process_self()->mount->wrep;
 }
 
-uint64_t sys_paused_until;
-
-static void note_pause(unsigned ms)
-{
-	if (sys_paused_until < sim_now() + ms * SIM_MS)
-		sys_paused_until = sim_now() + ms * SIM_MS;
-}
-
 int sys_quiesce(unsigned patience_ms, unsigned lasts_ms, uint64_t *ticket)
 {
 	struct wrep_quiesced quiesced = {0};
 	int rv;
 
-	note_pause(patience_ms);
 	rv = wrep_quiesce(control(), patience_ms, lasts_ms, &quiesced);
-	note_pause(rv ? 0 : lasts_ms);
 	sim_trace("quiesce: %d", rv);
 	*ticket = quiesced.ticket;
 	return rv;

@@ -21,8 +21,7 @@ static struct trial {
 	struct posix_round round;
 	char directory[16];
 	bool exists;
-	bool is_calm;	    /* no fault has hit a node */
-	bool has_met_pause; /* of a node's writers */
+	bool is_calm; /* no fault has hit a node */
 } * trials[ROUNDS];
 static unsigned trial_count, running_actors;
 static bool is_running;
@@ -224,8 +223,6 @@ static void judge(struct trial *t)
 
 	h->has_bystanders = workloads_include(&browser_workload);
 	h->differences = t->is_calm ? DIFFERENCES_WITHOUT_FAULTS : DIFFERENCES_ALL;
-	if (t->has_met_pause)
-		h->differences |= DIFFERENCE(LATE_CREATION);
 	result = posix_check(h, POSIX_STATES_MAX);
 	if (result.verdict == VERDICT_EXPLAINED)
 		return;
@@ -255,7 +252,6 @@ static void run_round(void)
 	struct trial *t = trials[trial_count] = sim_alloc(sizeof(*t));
 	struct task tasks[POSIX_ACTORS_MAX + 1];
 	const unsigned lives = calm_lives();
-	const uint64_t began = sim_now();
 
 	snprintf(t->directory, sizeof(t->directory), "posix%u", trial_count++);
 	posix_round_plan(&t->round, sim_random(), sim_node_count,
@@ -272,7 +268,6 @@ static void run_round(void)
 	while (running_actors)
 		sim_wait(&running_actors, SIM_NEVER);
 	t->is_calm &= lives && lives == calm_lives();
-	t->has_met_pause = sys_paused_until > began;
 	for (unsigned i = 0; i < sim_node_count; i++)
 		t->is_calm &= process_run(&sim_nodes[i], &(struct program){"posix", read_back_main,
 									   t, .spared = true});

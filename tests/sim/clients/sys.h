@@ -113,8 +113,6 @@ int sys_committed(const char *path, struct wrep_committed *out);
 /* As wrep_quiesce() and wrep_quiesce_end(). */
 int sys_quiesce(unsigned patience_ms, unsigned lasts_ms, uint64_t *ticket);
 int sys_quiesce_end(uint64_t ticket);
-/* The latest sim_now() at which the calls of sys_quiesce() so far can pause the writers of a node. */
-extern uint64_t sys_paused_until;
 /* Asks everything that `dqlitefs status` and `import` ask. Returns how many databases lag behind the log. */
 int sys_status(void);
 

@@ -1,0 +1,116 @@
+"""A new file is on all nodes when `open` returns, also beside a backup or a handover."""
+
+import time
+
+import pytest
+from harness import LEADER_ONLY, Cluster, Connection, SqlError, Workspace, run, sql, until
+from pauses import await_request, begin_pause, standstill
+from test_flock import Agent
+from test_lock_files import finish, start
+from test_ordinary_files import python
+
+# Prints whether another node has the file, while it is still open and empty.
+CREATE = """
+import os, sys
+name, flags, elsewhere = sys.argv[1:]
+os.open(name, os.O_CREAT | int(eval(flags, vars(os))))
+print(os.path.exists(f"{elsewhere}/{name}"))
+"""
+KINDS = [("file", "O_RDWR"), ("mark", "O_RDONLY"), ("log", "O_RDWR | O_APPEND"), ("new.db", "O_RDWR")]
+
+
+@pytest.fixture(scope="module")
+def three():
+    with Workspace() as workspace:
+        yield Cluster(workspace).start()
+
+
+@pytest.fixture(scope="module")
+def leader_only():
+    with Workspace() as workspace:
+        yield Cluster(workspace, options=[LEADER_ONLY]).start()
+
+
+def is_locked(node, db):
+    try:
+        sql(node, db, "BEGIN IMMEDIATE; COMMIT")
+    except SqlError as error:
+        return "locked" in str(error)
+    return False
+
+
+def test_creation_within_a_transaction_that_a_pause_waits_for_reaches_all_nodes(workspace):
+    """With --locks=cluster the writer that detects the pause would wait for its end."""
+    node, other, _ = Cluster(workspace, options=["--locks=node"]).start().nodes
+    for db in "long.db", "probe.db":
+        sql(node, db, "CREATE TABLE t(a)")
+    with Connection(node, "long.db") as writer:
+        writer.execute("BEGIN IMMEDIATE")
+        pause = begin_pause(node)
+        until("the writers pause", lambda: is_locked(node, "probe.db"))
+        found = [python(node, CREATE, *kind, other.mnt) for kind in KINDS]
+        writer.execute("COMMIT")
+    with standstill(node, pause):
+        assert found == ["True"] * len(KINDS)
+
+
+def test_creation_outlasts_a_pause_that_is_longer_than_the_commit_timeout(workspace):
+    node, other, _ = Cluster(workspace, options=["--commit-timeout", "2"]).start().nodes
+    kinds = [*KINDS, ("copy", "O_WRONLY")]
+    assert run(["mkdir", *(node.path(f"{name}.d") for name, _ in kinds)]).code == 0  # a creation locks its directory
+    with standstill(node):
+        programs = [start(node, CREATE, f"{name}.d/{name}", flags, other.mnt) for name, flags in kinds]
+        for program in programs:
+            await_request(program)
+        time.sleep(2.2)
+    assert [finish(program) for program in programs] == ["True"] * len(kinds)
+
+
+def test_creations_beside_handovers_reach_all_nodes(three):
+    script = """
+import itertools, os, select, sys
+print("begun")
+for i in itertools.takewhile(lambda _: not select.select([0], [], [], 0)[0], itertools.count()):
+    name = f"{os.getpid()}-{i}"
+    fd = os.open(name, os.O_RDWR | os.O_CREAT)
+    os.unlink(name) if os.path.exists(f"{sys.argv[1]}/{name}") else print(name, "is missing")
+    os.close(fd)
+"""
+    programs = [start(node, script, three.nodes[2].mnt) for node in three.nodes[:2]]
+    assert [program.stdout.readline() for program in programs] == ["begun\n"] * 2
+    for node in three.nodes[1], three.nodes[0], three.nodes[2]:
+        three.have_lead(node)
+    assert [finish(program) for program in programs] == ["", ""]
+
+
+def test_only_writer_creates_on_all_nodes(leader_only):
+    for kind in [*KINDS, ("copy", "O_WRONLY")]:
+        assert python(leader_only.leader(), CREATE, *kind, leader_only.followers()[0].mnt) == "True", kind
+
+
+def test_node_that_cannot_write_refuses_other_creations_and_the_rename_of_its_own_file(leader_only):
+    agent = Agent(leader_only.followers()[0], "own")
+    assert agent("os.open('refused', os.O_RDONLY | os.O_CREAT)") == "EROFS"
+    assert agent("os.open('refused', os.O_RDWR | os.O_APPEND | os.O_CREAT)") == "EROFS"
+    assert agent("os.rename('own', 'renamed')") == "EROFS"
+    agent.end()
+
+
+@pytest.mark.parametrize("name", ["early", "early.db"])
+def test_file_from_before_the_node_could_write_is_renamed_on_all_nodes(leader_only, name):
+    node, other = leader_only.followers()
+    agent = Agent(node, name)
+    leader_only.have_lead(node)
+    assert agent(f"os.rename('{name}', 'not-{name}')") == "None"
+    assert agent(f"os.path.exists('{other.mnt}/not-{name}')") == "True"
+    agent.end()
+
+
+def test_file_of_one_node_that_a_link_displaces_reports_its_loss(leader_only):
+    node = leader_only.followers()[0]
+    agent = Agent(node, "displaced")
+    assert run(["ln", "-s", "target", leader_only.leader().path("displaced")]).code == 0
+    leader_only.have_lead(node)
+    assert [agent(call) for call in ("os.write(fd, b'x')", "os.fsync(fd)", "os.close(fd)")] == ["ESTALE"] * 3
+    assert agent("os.readlink('displaced')") == "target"
+    agent.end()
