@@ -324,6 +324,9 @@ static bool is_created_by_log(struct wrep *w, int flags)
 {
 	if (!wrep_has_preconditions(w))
 		return wrep_delegating(w) && wrep_opens_as_copier(flags);
+	/* With --follow-writer=off no open waits for an election. The copier's write or close does. */
+	if (!w->config.follow_writer && wrep_opens_as_copier(flags))
+		return is_entitled(w);
 	return (flags & (O_ACCMODE | O_APPEND | O_TRUNC | O_EXCL)) != O_RDWR || is_entitled(w);
 }
 
