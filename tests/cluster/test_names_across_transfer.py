@@ -32,6 +32,19 @@ for fd in fds:
     os.write(fd, os.pread(fd, 8, 0))
     os.close(fd)
 """
+# As `mv` out of the mount, with a pause before the removals.
+MOVER = """
+import errno, pathlib, sys
+for name in sys.argv[1:]:
+    pathlib.Path(name).read_bytes()
+print(flush=True)
+sys.stdin.read()
+for name in sys.argv[1:]:
+    try:
+        pathlib.Path(name).unlink()
+    except OSError as error:
+        print(name, errno.errorcode[error.errno])
+"""
 
 
 @pytest.fixture
@@ -91,6 +104,20 @@ def test_renamed_files_are_not_fetched_again_and_stay_open(trio):
     expected = {new_names[name]: data + (data[:8] if name in held else b"") for name, data in content.items()}
     for view in (top, node.path("top"), node.data / "top"):
         assert files_below(view) == expected
+
+
+def test_file_that_changed_since_it_was_copied_is_not_removed(trio):
+    leader, node = trio.wait_leader(), trio.followers()[0]
+    leader.path("d").mkdir()
+    for name in ("d/changed", "d/same"):
+        leader.path(name).write_text("copied")
+    trio.wait_equal()
+    mover = child(MOVER, node.path("d"), "changed", "same")
+    with away(node, leader) as seen:
+        leader.path("d/changed").write_text("later")
+    wait_serving(node, seen)
+    assert mover.communicate(timeout=60)[0] == "changed EBUSY\n"
+    assert files_below(leader.path("d")) == {"changed": b"later"}
 
 
 @pytest.mark.parametrize("crash", ["before", "during"])

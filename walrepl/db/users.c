@@ -202,6 +202,27 @@ int wrep_copiers_admit_removal(struct wrep_db *db, pid_t tid, uint64_t *version_
 	return -EBUSY;
 }
 
+bool wrep_copiers_exist(const struct wrep_db *db)
+{
+	return db->users.copiers;
+}
+
+void wrep_copiers_inherit(struct wrep_db *db, struct wrep_db *old)
+{
+	struct wrep_copier *copiers, **end;
+
+	pthread_mutex_lock(&old->lock);
+	copiers = old->users.copiers;
+	old->users.copiers = NULL;
+	pthread_mutex_unlock(&old->lock);
+	pthread_mutex_lock(&db->lock);
+	for (end = &db->users.copiers; *end;)
+		end = &(*end)->next;
+	*end = copiers;
+	wrep_copiers_outdate(db); /* a snapshot does not say who has committed */
+	pthread_mutex_unlock(&db->lock);
+}
+
 void wrep_copiers_free(struct wrep_db *db)
 {
 	for (struct wrep_copier *c = db->users.copiers, *next; c; c = next) {

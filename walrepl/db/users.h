@@ -53,7 +53,7 @@ void wrep_users_log_stranger(struct wrep_db *db, pid_t tid, const char *what) RE
  * reading only. It refuses the removal if another node has committed a later version, and the Raft log does so for the commits
  * that this node does not know yet. That is told once, and the process's next open counts anew.
  *
- * All functions: db->lock held, but for the last.
+ * All functions: db->lock held, but for the last two.
  */
 
 /* The thread `tid` of an application opens the database, or the regular file, with these flags. `may_lag`: the files
@@ -65,6 +65,9 @@ void wrep_copiers_outdate(struct wrep_db *db) REQUIRES(db->lock);
  * limit for the precondition of the UNLINK. */
 int wrep_copiers_admit_removal(struct wrep_db *db, pid_t tid, uint64_t *version_below)
 	REQUIRES(db->lock);
+bool wrep_copiers_exist(const struct wrep_db *db) REQUIRES(db->lock);
+/* A snapshot transfer has retired `old`, and loaded the same file as `db`, which gets its copiers. No lock held. */
+void wrep_copiers_inherit(struct wrep_db *db, struct wrep_db *old);
 /* The last reference is gone. */
 void wrep_copiers_free(struct wrep_db *db) REQUIRES(db->lock);
 
