@@ -3,6 +3,7 @@
 The victims run on the node `home`. This process never touches a mount.
 """
 
+import ctypes
 import os
 import signal
 from typing import NamedTuple
@@ -14,6 +15,27 @@ from modes import MODES, inspection
 # Busy timeouts. A rival may meet a lock of the stopped victim, and then gives up. No verdict depends on when.
 BRIEF_MS, PATIENT_MS = 300, 30000
 RIVAL_SILENCE_SECONDS = 1.5
+CONTAINER = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "--propagation=unchanged"]
+CLONE_NEWNS, MNT_DETACH = 0x20000, 2
+
+
+def enter_mount_namespace():
+    """Gives this process mounts of its own, which it shares with a daemon in a CONTAINER."""
+
+    def propagate(how):
+        result = harness.run(["mount", f"--make-{how}", "/"])
+        if result.code:
+            raise OSError(result.err)
+
+    libc = ctypes.CDLL(None, use_errno=True)
+    if libc.unshare(CLONE_NEWNS):
+        raise OSError(ctypes.get_errno(), "cannot make a mount namespace")
+    propagate("rprivate")
+    # These private copies would keep the daemons of other tests from ending at their unmount.
+    for line in reversed(harness.mount_table()):
+        if " - fuse.dqlitefs " in line:
+            libc.umount2(line.split()[4].encode().decode("unicode_escape").encode("latin-1"), MNT_DETACH)
+    propagate("rshared")
 
 
 class Setup(NamedTuple):
@@ -85,7 +107,7 @@ class Batch:
     def __init__(self, workspace, setup, options):
         self.workspace, self.setup = workspace, setup
         options = [f"--locks={setup.locks}", *options]
-        prefix = ["unshare", "--pid", "--fork", "--kill-child"] if setup.namespace == "outside" else []
+        prefix = CONTAINER if setup.namespace == "outside" else []
         self.home = Home(workspace, "home", options=options, prefix=prefix)
         self.cluster = harness.Cluster(workspace, 2, options)
         self.away = self.cluster.nodes[0]

@@ -25,7 +25,7 @@ import application
 import checker
 import harness
 import requirements
-from batch import Batch, Point, Setup
+from batch import Batch, Point, Setup, enter_mount_namespace
 from events import EVENTS, Event, create, create_by_sibling
 from modes import MODES
 
@@ -187,6 +187,7 @@ def main():
         sys.exit(f"sweep: the nodes cannot run here: {reason}")
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda received, _: sys.exit(128 + received))
+    enter_mount_namespace()
     sys.stdout.reconfigure(line_buffering=True)
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     with harness.Workspace() as workspace:
