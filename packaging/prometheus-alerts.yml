@@ -155,3 +155,11 @@ groups:
         annotations:
           summary: The archive {{ $labels.directory }} of {{ $labels.job }} lacks the last {{ $value | humanizeDuration }} or more
           description: The archiver has stopped, or cannot write or upload. 'dqlitefs status' on its node gives the reason.
+
+      - alert: DqlitefsArchiveShared
+        expr: dqlitefs_archive_other_lines * dqlitefs_archive_running > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Another cluster has archived to the same place as {{ $labels.job }}
+          description: A restore refuses until a line is named. 'dqlitefs restore --spans' shows the lines. Give each cluster its own place.

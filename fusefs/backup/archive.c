@@ -12,11 +12,10 @@
 #include "durable.h"
 #include "node/values.h"
 #include "scope.h"
+#include "whole.h"
 
 #define ENTRIES "entries"
-#define IDLE "%08" PRIx32 "-idle.json"
-#define GAP "%08" PRIx32 "-gap"
-#define IDLE_PART "idle.json" FSD_ARCHIVE_PART
+#define JSON_PART "json" FSD_ARCHIVE_PART
 
 /* ---- times --------------------------------------------------------------------------------------- */
 
@@ -111,21 +110,16 @@ bool fsd_archived_parse(const char *text, struct fsd_archived *out)
 	return !text[length] || out->is_sent;
 }
 
-static int by_last(const void *left, const void *right)
+int fsd_archived_compare(const void *left, const void *right)
 {
+	char one[FSD_ARCHIVED_NAME_SIZE], other[FSD_ARCHIVED_NAME_SIZE];
 	const struct fsd_archived *a = left, *b = right;
 
 	if (a->last != b->last)
 		return a->last < b->last ? -1 : 1;
 	if (a->is_base != b->is_base)
 		return a->is_base ? 1 : -1;
-	return a->at_ms < b->at_ms ? -1 : a->at_ms > b->at_ms;
-}
-
-void fsd_archive_sort(struct fsd_archived *files, size_t count)
-{
-	if (count)
-		qsort(files, count, sizeof(*files), by_last);
+	return strcmp(fsd_archived_name(a, one), fsd_archived_name(b, other));
 }
 
 int fsd_archive_append(struct fsd_archived **all, size_t *count, const struct fsd_archived *file)
@@ -165,79 +159,11 @@ int fsd_archive_list(int dir_fd, struct fsd_archived **out, size_t *count)
 		free(found.all);
 		return rv;
 	}
-	fsd_archive_sort(found.all, found.count);
+	if (found.count)
+		qsort(found.all, found.count, sizeof(*found.all), fsd_archived_compare);
 	*out = found.all;
 	*count = found.count;
 	return 0;
-}
-
-static int bases_first(const void *left, const void *right)
-{
-	const struct fsd_archived *a = left, *b = right;
-
-	return a->is_base != b->is_base ? b->is_base - a->is_base : by_last(a, b);
-}
-
-/* Nothing before the newest base that is old enough is needed. */
-size_t fsd_archive_expired(struct fsd_archived *all, size_t count, uint32_t cluster,
-			   int64_t since_ms)
-{
-	struct fsd_archived oldest = {0};
-	size_t expired = 0;
-
-	for (size_t i = 0; i < count; i++)
-		if (all[i].is_base && all[i].cluster == cluster && all[i].at_ms <= since_ms)
-			oldest = all[i];
-	for (size_t i = 0; i < count && oldest.is_base; i++)
-		if (all[i].cluster == cluster &&
-		    all[i].last < (all[i].is_base ? oldest.last : oldest.first + 1))
-			all[expired++] = all[i];
-	if (expired)
-		qsort(all, expired, sizeof(*all), bases_first);
-	return expired;
-}
-
-void fsd_archive_remove_old(int dir_fd, uint32_t cluster, int64_t since_ms)
-{
-	AUTO_FREE struct fsd_archived *all = NULL;
-	char name[FSD_ARCHIVED_NAME_SIZE];
-	size_t count;
-
-	if (fsd_archive_list(dir_fd, &all, &count))
-		return;
-	count = fsd_archive_expired(all, count, cluster, since_ms);
-	for (size_t i = 0; i < count; i++)
-		unlinkat(dir_fd, fsd_archived_name(&all[i], name), 0);
-}
-
-int fsd_archive_set_gap(int dir_fd, uint32_t cluster, bool has_gap)
-{
-	char name[FSD_ARCHIVED_NAME_SIZE];
-	int fd;
-
-	snprintf(name, sizeof(name), GAP, cluster);
-	if (!has_gap)
-		return unlinkat(dir_fd, name, 0) && errno != ENOENT ? -errno : 0;
-	fd = rlog_draft_open(dir_fd, name);
-	return fd < 0 ? fd : close(fd) ? -errno : 0;
-}
-
-bool fsd_archive_has_gap(int dir_fd, uint32_t cluster)
-{
-	char name[FSD_ARCHIVED_NAME_SIZE];
-
-	snprintf(name, sizeof(name), GAP, cluster);
-	return !faccessat(dir_fd, name, F_OK, 0);
-}
-
-bool fsd_archive_has_gap_since(int dir_fd, uint32_t cluster, int64_t since_ms)
-{
-	char name[FSD_ARCHIVED_NAME_SIZE];
-	struct stat st;
-
-	snprintf(name, sizeof(name), GAP, cluster);
-	return dir_fd >= 0 && !fstatat(dir_fd, name, &st, 0) &&
-	       (int64_t)st.st_mtim.tv_sec * 1000 + st.st_mtim.tv_nsec / 1000000 >= since_ms;
 }
 
 /* ---- files --------------------------------------------------------------------------------------- */
@@ -267,13 +193,20 @@ int fsd_archive_end(int dir_fd, const struct fsd_archived *a, int fd, int result
 int fsd_log_part_add_mark(struct fsd_log_part *part, const struct fsd_mark *mark)
 {
 	struct fsd_mark *last = part->mark_count ? &part->marks[part->mark_count - 1] : NULL;
+
+	if (!last || last->index < mark->index || last->run != mark->run)
+		return fsd_log_part_append_mark(part, mark);
+	if (mark->to_ms) {
+		last->to_ms = mark->to_ms;
+		last->seen_ms = mark->seen_ms;
+	}
+	return 0;
+}
+
+int fsd_log_part_append_mark(struct fsd_log_part *part, const struct fsd_mark *mark)
+{
 	struct fsd_mark *more;
 
-	if (last && last->index >= mark->index) {
-		if (mark->to_ms)
-			last->to_ms = mark->to_ms;
-		return 0;
-	}
 	assert(part->mark_count <= part->mark_room);
 	if (!part->marks || part->mark_count == part->mark_room) {
 		more = reallocarray(part->marks, 2 * part->mark_room + 64, sizeof(*more));
@@ -304,6 +237,20 @@ int fsd_log_part_add_entries(struct fsd_log_part *part, const uint8_t *entries, 
 	return 0;
 }
 
+struct fsd_mark fsd_log_part_last_state(const struct fsd_log_part *part, uint64_t index)
+{
+	struct fsd_mark state = {.index = index};
+
+	for (size_t i = part->mark_count; i-- && part->marks[i].index >= index;) {
+		if (state.from_ms && part->marks[i].run != state.run)
+			break;
+		state.run = part->marks[i].run;
+		state.from_ms = part->marks[i].from_ms;
+		state.to_ms = state.to_ms ? state.to_ms : part->marks[i].to_ms;
+	}
+	return state;
+}
+
 void fsd_log_part_clear(struct fsd_log_part *part)
 {
 	free(part->entries);
@@ -313,17 +260,19 @@ void fsd_log_part_clear(struct fsd_log_part *part)
 
 static json_t *mark_json(const struct fsd_mark *mark)
 {
-	return json_pack("[I, I, I]", (json_int_t)mark->index, (json_int_t)mark->from_ms,
-			 (json_int_t)mark->to_ms);
+	return json_pack("[I, I, I, o*]", (json_int_t)mark->index, (json_int_t)mark->from_ms,
+			 (json_int_t)mark->to_ms, mark->run ? fsd_number_json(mark->run) : NULL);
 }
 
 static bool read_mark(json_t *json, struct fsd_mark *out)
 {
 	json_int_t index, from, to;
 
-	if (!json || json_unpack(json, "[I, I, I]", &index, &from, &to))
+	if (!json || json_unpack(json, "[I, I, I]", &index, &from, &to) || index < 0 || from < 0 ||
+	    to < 0)
 		return false;
-	*out = (struct fsd_mark){(uint64_t)index, from, to};
+	*out = (struct fsd_mark){(uint64_t)index, from, to, fsd_number_of(json_array_get(json, 3)),
+				 0};
 	return true;
 }
 
@@ -410,41 +359,57 @@ int fsd_log_part_read(int dir_fd, const struct fsd_archived *a, struct fsd_log_p
 	return rv;
 }
 
-/* ---- the idle mark ------------------------------------------------------------------------------- */
+/* ---- small files --------------------------------------------------------------------------------- */
 
-const char *fsd_idle_mark_name(uint32_t cluster, char name[FSD_ARCHIVED_NAME_SIZE])
+int fsd_archive_write_json(int dir_fd, const char *name, const json_t *json, bool is_durable)
 {
-	snprintf(name, FSD_ARCHIVED_NAME_SIZE, IDLE, cluster);
-	return name;
-}
-
-int fsd_idle_mark_write(int dir_fd, uint32_t cluster, const struct fsd_mark *mark)
-{
-	json_auto_t *json = json_pack("{s:o}", "mark", mark_json(mark));
-	char name[FSD_ARCHIVED_NAME_SIZE];
-	int rv = 0, fd = rlog_draft_open(dir_fd, IDLE_PART);
+	AUTO_FREE char *text = json_dumps(json, 0);
+	const int fd = text ? rlog_draft_open(dir_fd, JSON_PART) : -ENOMEM;
+	int rv;
 
 	if (fd < 0)
 		return fd;
-	errno = ENOMEM;
-	if (!json || json_dumpfd(json, fd, 0))
-		rv = -errno;
-	if (close(fd) && !rv)
-		rv = -errno;
-	fsd_idle_mark_name(cluster, name);
-	if (!rv && renameat(dir_fd, IDLE_PART, dir_fd, name))
-		rv = -errno;
-	if (rv)
-		unlinkat(dir_fd, IDLE_PART, 0);
-	return rv;
+	rv = rlog_write_all(fd, text, strlen(text), 0);
+	if (rv || is_durable)
+		return rlog_draft_finish(dir_fd, JSON_PART, name, fd, rv);
+	return close(fd) || renameat(dir_fd, JSON_PART, dir_fd, name) ? -errno : 0;
 }
 
-bool fsd_idle_mark_read(int dir_fd, uint32_t cluster, struct fsd_mark *mark)
+json_t *fsd_archive_read_json(int dir_fd, const char *name)
+{
+	AUTO_CLOSE const int fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+
+	return fd < 0 ? NULL : json_loadfd(fd, 0, NULL);
+}
+
+int fsd_stamp_write(int dir_fd, const struct fsd_stamp *stamp)
+{
+	json_auto_t *json = json_pack("{s:o}", "mark", mark_json(&stamp->mark));
+	char name[FSD_ARCHIVED_NAME_SIZE];
+
+	return fsd_archive_write_json(dir_fd, fsd_stamp_name(stamp, name), json,
+				      stamp->kind != FSD_STAMP_IDLE);
+}
+
+bool fsd_stamp_read(int dir_fd, struct fsd_stamp *stamp)
 {
 	char name[FSD_ARCHIVED_NAME_SIZE];
-	AUTO_CLOSE const int fd = openat(dir_fd, fsd_idle_mark_name(cluster, name),
-					 O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-	json_auto_t *json = fd < 0 ? NULL : json_loadfd(fd, 0, NULL);
+	json_auto_t *json = fsd_archive_read_json(dir_fd, fsd_stamp_name(stamp, name));
+	struct stat st;
 
-	return read_mark(json_object_get(json, "mark"), mark);
+	if (read_mark(json_object_get(json, "mark"), &stamp->mark)) {
+		stamp->serial = (uint64_t)stamp->mark.to_ms;
+		return true;
+	}
+	if (stamp->kind != FSD_STAMP_GAP || fstatat(dir_fd, name, &st, 0))
+		return false;
+	stamp->mark.from_ms = (int64_t)st.st_mtim.tv_sec * 1000 + st.st_mtim.tv_nsec / 1000000;
+	return true;
+}
+
+void fsd_stamp_remove(int dir_fd, const struct fsd_stamp *stamp)
+{
+	char name[FSD_ARCHIVED_NAME_SIZE];
+
+	unlinkat(dir_fd, fsd_stamp_name(stamp, name), 0);
 }

@@ -9,26 +9,22 @@
  *
  * tar.h describes the files. In a part of the log, wrep_feed_entry() reads the member "entries", and the list has "marks":
  * [INDEX, FROM, TO], in ms since 1970. At FROM all entries up to INDEX had been committed, and at TO no later one. Nothing is
- * known of the time between two marks.
+ * known of the time between two marks. After a step of the clock, a fourth number tells its RUN.
  *
- *   CLUSTER-idle.json   {"mark": [INDEX, FROM, TO]}: the newest mark, when the files above hold everything up to it
- *
- * It is replaced while nothing is committed, and so tells how long the last state has lasted. It also shows when the newest files
- * are lost. An archive is whole without it.
- *
- *   CLUSTER-gap   empty; entries were missed, and no base has been written since. It is not uploaded.
+ * stamp.h describes the other files. They tell how long the last state has lasted, whether the newest files are lost, when the
+ * clock was set, and where the cluster came from.
  */
 #ifndef FUSEFS_ARCHIVE_H
 #define FUSEFS_ARCHIVE_H
 
+#include <jansson.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include "backup/stamp.h"
 #include "raftlog.h"
 
-#define FSD_ARCHIVED_NAME_SIZE 128
 #define FSD_ARCHIVE_PART ".part"
-#define FSD_ARCHIVE_SENT ".sent"
 
 struct fsd_archived {
 	uint32_t cluster;
@@ -50,20 +46,8 @@ bool fsd_archived_parse(const char *text, struct fsd_archived *out);
 int fsd_archive_list(int dir_fd, struct fsd_archived **out, size_t *count);
 /* Adds a file to an array that is empty, or that only these two functions have filled. 0 or -ENOMEM. */
 int fsd_archive_append(struct fsd_archived **all, size_t *count, const struct fsd_archived *file);
-/* Puts files into that order. */
-void fsd_archive_sort(struct fsd_archived *files, size_t count);
-/* Reduces a sorted array to the cluster's files that no moment from `since_ms` on needs, and returns their number. The bases
- * come first, so that an interrupted removal leaves no base without its log. */
-size_t fsd_archive_expired(struct fsd_archived *all, size_t count, uint32_t cluster,
-			   int64_t since_ms);
-/* Removes those files from a directory. Errors are ignored. */
-void fsd_archive_remove_old(int dir_fd, uint32_t cluster, int64_t since_ms);
-
-/* Creates or removes the cluster's gap mark. It is durable with the next file of the archive. 0 or -errno. */
-int fsd_archive_set_gap(int dir_fd, uint32_t cluster, bool has_gap);
-bool fsd_archive_has_gap(int dir_fd, uint32_t cluster);
-/* Was the mark set at `since_ms` or later? An older one can outlive its gap, after a crash or in a copy of the directory. */
-bool fsd_archive_has_gap_since(int dir_fd, uint32_t cluster, int64_t since_ms);
+/* That order, for qsort(). Only files with the same name are equal. */
+int fsd_archived_compare(const void *left, const void *right);
 
 /* Begins a file; only a->is_base matters yet. Returns a descriptor, or -errno. */
 int fsd_archive_begin(int dir_fd, const struct fsd_archived *a);
@@ -71,11 +55,6 @@ int fsd_archive_begin(int dir_fd, const struct fsd_archived *a);
 int fsd_archive_end(int dir_fd, const struct fsd_archived *a, int fd, int result);
 
 /* ---- a part of the log --------------------------------------------------------------------------- */
-
-struct fsd_mark {
-	uint64_t index;
-	int64_t from_ms, to_ms;
-};
 
 struct fsd_log_part {
 	uint8_t *entries;
@@ -87,17 +66,29 @@ struct fsd_log_part {
 int fsd_log_part_write(int dir_fd, const struct fsd_archived *a, const struct fsd_log_part *part);
 /* Checks all of it. 0 or -errno, after a line. `part` is empty, or that of another call. */
 int fsd_log_part_read(int dir_fd, const struct fsd_archived *a, struct fsd_log_part *part);
-/* Both append a copy, and return 0 or -ENOMEM. A mark that has no later index than the last one only extends that in time. */
+/* Both append a copy, and return 0 or -ENOMEM. A mark of the same run as the last one, and no later index, only extends that. */
 int fsd_log_part_add_mark(struct fsd_log_part *part, const struct fsd_mark *mark);
 int fsd_log_part_add_entries(struct fsd_log_part *part, const uint8_t *entries, size_t bytes);
+/* Appends a mark whatever its index. 0 or -ENOMEM. */
+int fsd_log_part_append_mark(struct fsd_log_part *part, const struct fsd_mark *mark);
+/* Returns one mark for entry `index`, from those of the last run that have that index or a later one. No entry may follow `index`.
+ * Its times are 0 if there is no such mark. */
+struct fsd_mark fsd_log_part_last_state(const struct fsd_log_part *part, uint64_t index);
 void fsd_log_part_clear(struct fsd_log_part *part);
 
-/* Returns `name`. */
-const char *fsd_idle_mark_name(uint32_t cluster, char name[FSD_ARCHIVED_NAME_SIZE]);
-/* Replace the idle mark of `cluster`. It is not synced: an older one is true as well. 0 or -errno. */
-int fsd_idle_mark_write(int dir_fd, uint32_t cluster, const struct fsd_mark *mark);
-/* False: there is none, or it cannot be read. */
-bool fsd_idle_mark_read(int dir_fd, uint32_t cluster, struct fsd_mark *mark);
+/* ---- small files --------------------------------------------------------------------------------- */
+
+/* Creates or replaces a file. 0 or -errno. */
+int fsd_archive_write_json(int dir_fd, const char *name, const json_t *json, bool is_durable);
+/* Returns a new value, or NULL if the file cannot be read. */
+json_t *fsd_archive_read_json(int dir_fd, const char *name);
+
+/* An idle mark is not synced, because an older one is true as well. 0 or -errno. */
+int fsd_stamp_write(int dir_fd, const struct fsd_stamp *stamp);
+/* Completes a stamp whose values are inside its file. False if that cannot be read. */
+bool fsd_stamp_read(int dir_fd, struct fsd_stamp *stamp);
+/* Errors are ignored. */
+void fsd_stamp_remove(int dir_fd, const struct fsd_stamp *stamp);
 
 /* ---- times --------------------------------------------------------------------------------------- */
 

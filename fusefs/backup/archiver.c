@@ -19,11 +19,14 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <time.h>
 #include "backup/archive.h"
 #include "backup/remote.h"
+#include "backup/report.h"
 #include "backup/tar.h"
+#include "backup/upkeep.h"
 #include "client/cli.h"
 #include "client/client.h"
 #include "client/health.h"
@@ -31,72 +34,6 @@
 #include "node/identity.h"
 #include "node/log.h"
 #include "scope.h"
-
-/* ---- reports to the daemon ---------------------------------------------------------------------- */
-
-/* The archiver's reports to its daemon, which shows them in its status and metrics (daemon/archives.h).
- *
- * The central figure is the time up to which every commit is at the archive's destination. With a command, that is after
- * the upload. An archiver that hangs, fails or is killed stops advancing it.
- */
-
-/* The files up to entry `index` restore every commit made until `until_ms`, since 1970. */
-struct fsd_coverage {
-	uint64_t index;
-	int64_t until_ms;
-};
-
-struct fsd_archive_report {
-	const char *data, *dir; /* the node's data directory, and the archive's; absolute */
-	uint64_t interval_ms;
-	struct fsd_coverage written; /* by the files in `dir`; the archiver advances it */
-	int64_t base_at_ms;	     /* 0: there is no usable base */
-	const char *problem;	     /* or NULL */
-
-	/* private; zeros at first */
-	struct fsd_coverage uploading, safe;
-	uint64_t due_ms;
-};
-
-#define REPORT_MS 1000
-
-/* Under steady writes the uploads never catch up with `written`, so they are measured against an earlier value of it. */
-static void advance(struct fsd_archive_report *r, uint64_t oldest_unsent)
-{
-	if (oldest_unsent > r->uploading.index) {
-		r->safe = r->uploading;
-		r->uploading = r->written;
-	}
-	if (oldest_unsent > r->written.index)
-		r->safe = r->written;
-}
-
-/* Reports, at most once a second unless `is_last`. A daemon that is away or too old is no error. */
-static void archive_report_send(struct fsd_archive_report *r, const struct fsd_courier *courier,
-				bool is_last)
-{
-	const char *problem = r->problem ? r->problem : fsd_courier_problem(courier);
-	uint64_t oldest_unsent;
-	size_t unsent;
-
-	if (!is_last && rlog_clock_ms() < r->due_ms)
-		return;
-	unsent = fsd_courier_backlog(courier, &oldest_unsent);
-	advance(r, oldest_unsent);
-	json_decref(fsd_client_ask(r->data,
-				   json_pack("{s:s, s:o, s:b, s:I, s:o, s:I, s:o, s:o, s:o*}",
-					     "command", "archive", "directory",
-					     fsd_bytes_json(r->dir), "running", (int)!is_last,
-					     "until", (json_int_t)(r->safe.until_ms / 1000),
-					     "index", fsd_number_json(r->safe.index), "base_at",
-					     (json_int_t)(r->base_at_ms / 1000), "interval_seconds",
-					     fsd_number_json((r->interval_ms + 999) / 1000),
-					     "unsent_files", fsd_number_json(unsent), "problem",
-					     problem ? fsd_bytes_json(problem) : NULL)));
-	r->due_ms = rlog_clock_ms() + REPORT_MS;
-}
-
-/* ---- the archiver ------------------------------------------------------------------------------- */
 
 #define PART_BYTES (8u << 20) /* of entries: then it becomes a file */
 #define LOOK_MS 1000
@@ -109,6 +46,8 @@ static void archive_report_send(struct fsd_archive_report *r, const struct fsd_c
 #define TOUCH_MS 1000 /* for a node to get what it has missed, once it knows a leader again */
 #define IDLE_MS 10000 /* between two idle marks, at most */
 #define IDLE_UPLOAD_INTERVALS 6 /* between two uploads of the idle mark */
+#define ORIGIN_MS 60000		/* between two questions to the other members */
+#define UPKEEP_MS 60000u	/* between two looks at the whole archive, at most */
 #define LAST_MS 30000		/* for the command, at the end */
 
 enum trouble { TROUBLE_DAEMON, TROUBLE_DISK, TROUBLE_BASE, TROUBLE_MEMBER, TROUBLES };
@@ -123,10 +62,18 @@ struct seam {
 	bool is_parted;	    /* the log is a different one */
 };
 
+/* The last reading of the node's clock. */
+struct reading {
+	int64_t ms;	   /* or 0 */
+	uint64_t index;	   /* the node's last entry then */
+	uint64_t asked_ms; /* on the monotonic clock; 0 if an earlier archiver has read it */
+};
+
 struct archive {
 	const char *data; /* of the node */
 	int dir_fd;
-	uint64_t interval_ms, base_every_ms, keep_ms; /* keep_ms 0: forever */
+	uint64_t interval_ms, base_every_ms;
+	struct fsd_upkeep upkeep;
 	struct fsd_courier courier;
 	struct fsd_archive_report report;	   /* without `data`, the node gets none */
 	void (*has_read)(void *ctx, size_t bytes); /* of a base; or NULL */
@@ -144,10 +91,18 @@ struct archive {
 	struct fsd_log_part part;
 	uint64_t first, next; /* 0: a base says where it begins */
 	uint64_t begun_ms;
-	int64_t at_ms;
+	struct reading clock;
+	uint64_t run; /* of that clock (stamp.h) */
 	struct seam seam;
 	uint64_t trusted_ms; /* from then on the node's silence means that nothing is committed */
 	uint64_t idle_ms;    /* when the next idle mark is due */
+	struct fsd_stamp idle, previous_idle; /* both stay, so that a listing sees at least one */
+
+	struct fsd_origin origin, recorded; /* as the members have it, and as the archive has it */
+	bool has_origin_stamp;
+	bool is_inherited; /* an earlier release began the line */
+	uint64_t origin_ms,
+		members_ms; /* when this node, and all members, are asked for it again */
 
 	struct fsd_archived base; /* the newest; at_ms 0: there is none, or a gap follows it */
 	uint64_t member_until_ms; /* not to be looked at again before */
@@ -191,13 +146,16 @@ static int tell(struct archive *a, enum trouble trouble, int rv)
 
 /* ---- the report --------------------------------------------------------------------------------- */
 
-static void cover(struct archive *a, int64_t until_ms)
+/* The last entry that the files hold. */
+static uint64_t last_written(const struct archive *a)
 {
-	const uint64_t last = a->first ? a->first - 1 : 0;
+	return MAX(a->first ? a->first - 1 : 0, a->base.last);
+}
 
-	if (until_ms > a->report.written.until_ms)
-		a->report.written =
-			(struct fsd_coverage){last > a->base.last ? last : a->base.last, until_ms};
+static void cover(struct archive *a, int64_t until_ms, uint64_t seen_ms)
+{
+	if (until_ms && seen_ms > a->report.written.seen_ms)
+		a->report.written = (struct fsd_coverage){last_written(a), until_ms, seen_ms};
 }
 
 static void report(struct archive *a, bool is_last)
@@ -207,7 +165,9 @@ static void report(struct archive *a, bool is_last)
 
 	for (size_t i = 0; a->base.at_ms && i < a->part.mark_count && marks[i].index < unwritten;
 	     i++)
-		cover(a, marks[i].to_ms);
+		cover(a, marks[i].to_ms, marks[i].seen_ms);
+	a->report.line = a->cluster;
+	a->report.rivals = a->upkeep.rivals;
 	a->report.base_at_ms = a->base.at_ms;
 	a->report.problem = NULL;
 	for (int trouble = 0; trouble < TROUBLES; trouble++)
@@ -218,35 +178,120 @@ static void report(struct archive *a, bool is_last)
 			"the cluster is in an earlier state than the archive: archive to "
 			"another directory";
 	if (a->report.data)
-		archive_report_send(&a->report, &a->courier, is_last);
+		fsd_archive_report_send(&a->report, &a->courier, is_last);
 }
 
-/* ---- the log ------------------------------------------------------------------------------------- */
+/* ---- stamps -------------------------------------------------------------------------------------- */
 
 /* A node that is cut off may miss commits, so its marks have 0 for TO. */
 static struct fsd_mark mark_of(struct archive *a, const struct wrep_feed_log *log)
 {
+	struct fsd_mark mark = {log->committed, log->after_ms, 0, a->run, rlog_clock_ms()};
+
 	if (!fsd_is_in_touch(a->data))
 		a->trusted_ms = rlog_clock_ms() + TOUCH_MS;
-	return (struct fsd_mark){log->committed, log->after_ms,
-				 rlog_clock_ms() >= a->trusted_ms ? log->before_ms : 0};
+	if (rlog_clock_ms() >= a->trusted_ms)
+		mark.to_ms = MIN(log->before_ms, log->after_ms);
+	return mark;
 }
 
-/* If the mark cannot be written, the archive only ends sooner. */
+/* No mark spans a step of the clock, and the step gets a stamp. 0 or -errno. */
+static int add_mark(struct archive *a, const struct wrep_feed_log *log)
+{
+	struct fsd_stamp step = {.cluster = a->cluster, .kind = FSD_STAMP_STEP};
+	struct fsd_mark mark = mark_of(a, log);
+	const int64_t elapsed_ms = a->clock.asked_ms ? (int64_t)(mark.seen_ms - a->clock.asked_ms)
+						     : FSD_ELAPSED_UNKNOWN;
+	int rv;
+
+	if (!a->clock.ms || !fsd_clock_has_stepped(a->clock.ms, log->after_ms, elapsed_ms, &step))
+		return fsd_log_part_add_mark(&a->part, &mark);
+	step.mark = fsd_log_part_last_state(&a->part, a->clock.index);
+	step.next = mark.index = MAX(mark.index, step.mark.index);
+	step.mark.run = a->run;
+	mark.to_ms = mark.to_ms ? mark.from_ms : 0;
+	rv = tell(a, TROUBLE_DISK, fsd_stamp_write(a->dir_fd, &step));
+	if (rv)
+		return rv;
+	fsd_log('I', "the node's clock was set change_ms=%" PRId64, log->after_ms - a->clock.ms);
+	mark.run = ++a->run;
+	return fsd_log_part_add_mark(&a->part, &mark);
+}
+
+static void rotate_idle_marks(struct archive *a, const struct fsd_stamp *newest)
+{
+	if (a->previous_idle.kind == FSD_STAMP_IDLE)
+		fsd_stamp_remove(a->dir_fd, &a->previous_idle);
+	a->previous_idle = a->idle;
+	a->idle = *newest;
+}
+
+/* If the mark cannot be written, the archive only ends sooner. A new mark is a sign of life, so an unchanged one is not written. */
 static void write_idle_mark(struct archive *a)
 {
-	struct fsd_mark mark;
+	struct fsd_stamp idle;
 
 	if (fsd_courier_carries_idle_mark(&a->courier) || a->part.bytes || !a->part.mark_count ||
 	    !a->base.at_ms || !a->seam.is_sure || a->is_behind ||
 	    (rlog_clock_ms() < a->idle_ms && !a->is_to_end))
 		return;
-	mark = a->part.marks[a->part.mark_count - 1];
-	mark.index = a->seam.last > a->base.last ? a->seam.last : a->base.last;
-	if (!fsd_idle_mark_write(a->dir_fd, a->cluster, &mark))
-		fsd_courier_offer_idle_mark(&a->courier, a->cluster);
-	a->idle_ms = rlog_clock_ms() + (a->interval_ms < IDLE_MS ? a->interval_ms : IDLE_MS);
+	idle = fsd_stamp_idle(&a->idle, fsd_log_part_last_state(&a->part, last_written(a)));
+	if (idle.mark.from_ms &&
+	    (idle.mark.index != a->idle.mark.index ||
+	     (idle.mark.to_ms && idle.mark.to_ms != a->idle.mark.to_ms)) &&
+	    !fsd_stamp_write(a->dir_fd, &idle)) {
+		rotate_idle_marks(a, &idle);
+		fsd_courier_offer_idle_mark(&a->courier, &idle);
+	}
+	a->idle_ms = rlog_clock_ms() + MIN(a->interval_ms, IDLE_MS);
 }
+
+/* A restore can end at any time, and on any member. */
+static void ask_for_origin(struct archive *a)
+{
+	const uint64_t now = rlog_clock_ms();
+	const bool asks_all = now >= a->members_ms || a->is_to_end;
+	json_auto_t *answer = NULL;
+	struct fsd_origin origin;
+
+	if (!a->feed || (now < a->origin_ms && !asks_all))
+		return;
+	answer = fsd_client_ask(a->data, json_pack("{s:s, s:b}", "command", "origin", "members",
+						   (int)asks_all));
+	origin = fsd_origin_of(answer);
+	if (origin.parent != a->cluster && fsd_origin_supersedes(&origin, &a->origin))
+		a->origin = origin;
+	a->origin_ms = now + LOOK_MS;
+	if (asks_all)
+		a->members_ms = now + (a->upkeep.rivals ? MEMBER_MS : ORIGIN_MS);
+}
+
+/* The line continues its parent only once its files hold the whole restore. After a failure, the next call tries again. */
+static void write_origin(struct archive *a)
+{
+	struct fsd_stamp stamp = {.cluster = a->cluster, .kind = FSD_STAMP_ORIGIN};
+
+	if (!a->base.at_ms || a->seam.is_parted)
+		return;
+	ask_for_origin(a);
+	if (fsd_origin_supersedes(&a->origin, &a->recorded) &&
+	    (a->part.bytes ? a->first : a->next) > a->origin.index) {
+		stamp.mark.index = MIN(last_written(a), a->origin.index);
+		stamp.parent = a->origin.parent;
+		stamp.fork = a->origin.fork;
+		stamp.serial = a->origin.serial;
+	} else if (a->has_origin_stamp) {
+		return;
+	} else {
+		stamp.mark.index = a->is_inherited;
+	}
+	if (fsd_stamp_write(a->dir_fd, &stamp))
+		return;
+	a->has_origin_stamp = true;
+	a->recorded = fsd_stamp_origin(&stamp);
+}
+
+/* ---- the log ------------------------------------------------------------------------------------- */
 
 /* The file's last mark is also the next file's first, because it holds until the next commit. */
 static int finish_part(struct archive *a)
@@ -255,7 +300,7 @@ static int finish_part(struct archive *a)
 					  .first = a->first,
 					  .last = a->seam.last,
 					  .last_hash = a->seam.last_hash,
-					  .at_ms = a->at_ms};
+					  .at_ms = a->clock.ms};
 	struct fsd_log_part part = a->part;
 	size_t keep;
 	int rv;
@@ -285,10 +330,13 @@ static bool part_is_due(const struct archive *a)
  * also after a failed attempt or a restart. */
 static int miss(struct archive *a)
 {
+	const struct fsd_stamp gap = {.cluster = a->cluster,
+				      .kind = FSD_STAMP_GAP,
+				      .mark.index = last_written(a) + 1};
 	int rv = finish_part(a);
 
 	if (!rv)
-		rv = tell(a, TROUBLE_DISK, fsd_archive_set_gap(a->dir_fd, a->cluster, true));
+		rv = tell(a, TROUBLE_DISK, fsd_stamp_write(a->dir_fd, &gap));
 	if (rv)
 		return rv;
 	fsd_log('W',
@@ -343,9 +391,8 @@ static int compare_last(struct archive *a, struct wrep_feed_log *log)
 	return 0;
 }
 
-static int take(struct archive *a, const struct wrep_feed_log *log)
+static int take(struct archive *a, const struct wrep_feed_log *log, uint64_t asked_ms)
 {
-	const struct fsd_mark mark = mark_of(a, log);
 	struct rlog_kept entry;
 	size_t at = 0;
 	int rv;
@@ -353,9 +400,9 @@ static int take(struct archive *a, const struct wrep_feed_log *log)
 	assert(a->seam.is_sure); /* no entry of a different log is taken */
 	if (!a->part.bytes)
 		a->begun_ms = rlog_clock_ms();
-	rv = fsd_log_part_add_entries(&a->part, log->entries, log->bytes);
+	rv = add_mark(a, log);
 	if (!rv)
-		rv = fsd_log_part_add_mark(&a->part, &mark);
+		rv = fsd_log_part_add_entries(&a->part, log->entries, log->bytes);
 	if (rv)
 		return rv;
 	while ((rv = wrep_feed_entry(log->entries, log->bytes, &at, &entry)) > 0)
@@ -364,14 +411,18 @@ static int take(struct archive *a, const struct wrep_feed_log *log)
 			a->seam.last_hash = fsd_archive_hash(&entry);
 		}
 	a->next = log->next;
-	a->at_ms = log->after_ms;
 	a->is_behind = log->next <= log->committed;
+	a->clock =
+		(struct reading){log->after_ms,
+				 a->is_behind ? log->committed : MAX(a->seam.last, last_written(a)),
+				 asked_ms};
 	return rv;
 }
 
 /* Takes the new entries, and waits up to `wait_ms` for some. 0 or -errno: the feed is gone, or the disk is full. */
 static int look(struct archive *a, unsigned wait_ms)
 {
+	const uint64_t asked_ms = rlog_clock_ms();
 	struct wrep_feed_log log;
 	int rv;
 
@@ -387,7 +438,7 @@ static int look(struct archive *a, unsigned wait_ms)
 	if (!rv)
 		rv = a->seam.is_sure ? 1 : compare_last(a, &log);
 	if (rv > 0)
-		rv = take(a, &log);
+		rv = take(a, &log, asked_ms);
 	if (rv) {
 		hang_up(a);
 		return tell(a, TROUBLE_DAEMON, rv);
@@ -397,12 +448,14 @@ static int look(struct archive *a, unsigned wait_ms)
 
 /* ---- a base -------------------------------------------------------------------------------------- */
 
+/* The time of day also counts the time without an archiver. If it is wrong, that costs one base. */
 static bool base_is_due(const struct archive *a)
 {
 	if (!a->next || !a->base.at_ms)
 		return rlog_clock_ms() >= a->base_not_before_ms;
 	return a->next > a->base.last + 1 && rlog_clock_ms() >= a->base_not_before_ms &&
-	       fsd_time_now_ms() - a->base.at_ms >= (int64_t)a->base_every_ms;
+	       (fsd_upkeep_base_age_ms(&a->upkeep) >= a->base_every_ms ||
+		a->clock.ms - a->base.at_ms >= (int64_t)a->base_every_ms);
 }
 
 /* Was nothing ever written to the mount? Then there is nothing to begin with yet. */
@@ -464,13 +517,14 @@ static int complete(struct archive *a, struct fsd_archived *file, uint64_t until
 	if (!rv)
 		rv = !a->next ? -ECANCELED : finish_part(a);
 	file->last = until;
-	file->at_ms = a->at_ms;
+	file->at_ms = a->clock.ms;
 	return rv;
 }
 
 static int write_base(struct archive *a, struct wrep_feed *feed)
 {
 	struct fsd_archived file = {.cluster = a->cluster, .is_base = true};
+	const struct fsd_stamp gap = {.cluster = a->cluster, .kind = FSD_STAMP_GAP};
 	struct wrep_feed_base base;
 	struct fsd_tar *tar;
 	int fd, rv = wrep_feed_begin(feed, a->cluster_id, &base);
@@ -495,8 +549,7 @@ static int write_base(struct archive *a, struct wrep_feed *feed)
 	if (!rv) {
 		assert(a->next > file.last && !a->part.bytes); /* its entries are in files */
 		a->base = file;
-		fsd_archive_set_gap(a->dir_fd, a->cluster,
-				    false); /* if it stays, it costs a base */
+		fsd_stamp_remove(a->dir_fd, &gap); /* if it stays, it costs a base */
 	}
 	return rv;
 }
@@ -521,46 +574,69 @@ static int take_base(struct archive *a)
 			a->courier.command ? "a base backup is written, and waits for its upload"
 					   : "all files are archived",
 			fsd_archived_name(&a->base, name));
-		if (a->keep_ms && !a->courier.command)
-			fsd_archive_remove_old(a->dir_fd, a->cluster,
-					       fsd_time_now_ms() - (int64_t)a->keep_ms);
+		write_origin(a);
 	}
 	return rv;
 }
 
 /* ---- the loop ------------------------------------------------------------------------------------ */
 
+static void recall_file(struct archive *a, const struct fsd_archived *file)
+{
+	a->clock = (struct reading){file->at_ms, file->last, 0};
+	if (file->is_base) {
+		a->base = *file;
+	} else {
+		a->seam.last = file->last;
+		a->seam.last_hash = file->last_hash;
+	}
+}
+
+static void recall_stamp(struct archive *a, struct fsd_stamp *stamp)
+{
+	a->run = MAX(a->run, stamp->mark.run + (stamp->kind == FSD_STAMP_STEP));
+	if (stamp->kind == FSD_STAMP_ORIGIN) {
+		a->has_origin_stamp = true;
+		a->origin = a->recorded = fsd_stamp_origin(stamp);
+	} else if (stamp->kind == FSD_STAMP_GAP) {
+		a->base = (struct fsd_archived){0};
+	} else if (stamp->kind == FSD_STAMP_IDLE ||
+		   (stamp->kind == FSD_STAMP_OLD_IDLE && fsd_stamp_read(a->dir_fd, stamp))) {
+		rotate_idle_marks(a, stamp);
+	}
+}
+
 /* Continues after this cluster's newest file. */
 static int find_position(struct archive *a)
 {
-	AUTO_FREE struct fsd_archived *all = NULL;
-	struct fsd_mark idle;
-	size_t count;
-	int rv = fsd_archive_list(a->dir_fd, &all, &count);
+	const struct fsd_mark *idle = &a->idle.mark;
+	struct fsd_catalog c = {0};
+	const int rv = fsd_catalog_add_directory(&c, a->dir_fd);
 
-	if (rv)
-		return rv;
 	a->base = (struct fsd_archived){0};
-	a->seam.last = 0;
-	for (size_t i = 0; i < count; i++) {
-		if (all[i].cluster != a->cluster)
-			continue;
-		if (all[i].is_base)
-			a->base = all[i];
-		else
-			a->seam.last = all[i].last;
-		if (!all[i].is_base)
-			a->seam.last_hash = all[i].last_hash;
-	}
+	a->clock = (struct reading){0};
+	a->idle = a->previous_idle = (struct fsd_stamp){.cluster = a->cluster};
+	a->origin = a->recorded = (struct fsd_origin){0};
+	a->has_origin_stamp = false;
+	a->seam.last = a->members_ms = 0;
+	fsd_catalog_sort(&c);
+	for (size_t i = 0; !rv && i < c.file_count; i++)
+		if (c.files[i].cluster == a->cluster)
+			recall_file(a, &c.files[i]);
+	for (size_t i = 0; !rv && i < c.stamp_count; i++)
+		if (c.stamps[i].cluster == a->cluster)
+			recall_stamp(a, &c.stamps[i]);
+	a->is_inherited = !a->has_origin_stamp && fsd_catalog_base(&c, a->cluster, UINT64_MAX);
+	fsd_catalog_clear(&c);
 	/* Without a last entry, nothing tells whether the log is that of the base. */
-	if (!a->seam.last || fsd_archive_has_gap(a->dir_fd, a->cluster))
+	if (!a->seam.last)
 		a->base = (struct fsd_archived){0};
 	a->first = a->next = a->seam.last ? a->seam.last + 1 : 0;
+	if (idle->index >= a->clock.index)
+		a->clock.ms = MAX(idle->from_ms, idle->to_ms);
 	/* The next file keeps what was known of the time after the last one. */
-	if (a->seam.last && fsd_idle_mark_read(a->dir_fd, a->cluster, &idle) &&
-	    idle.index == a->seam.last)
-		return fsd_log_part_add_mark(&a->part, &idle);
-	return 0;
+	return a->seam.last && idle->index == a->seam.last ? fsd_log_part_add_mark(&a->part, idle)
+							   : rv;
 }
 
 /* The node may be another one by now, and of another cluster. */
@@ -635,12 +711,15 @@ static void follow(struct archive *a)
 			if (!is_empty(a))
 				rv = take_base(a);
 			else if (fsd_is_in_touch(a->data))
-				cover(a, fsd_time_now_ms());
+				cover(a, fsd_time_now_ms(), rlog_clock_ms());
 		}
 		if (a->feed && a->next)
 			rv = look(a, patience(a));
+		write_origin(a);
 		write_idle_mark(a);
 		fsd_courier_turn(&a->courier);
+		if (a->base.at_ms)
+			fsd_upkeep_turn(&a->upkeep, &a->base, fsd_courier_has_place(&a->courier));
 		report(a, false);
 		take_signal(a, a->told[TROUBLE_DISK] ? DISK_RETRY_MS
 			       : rv || !a->next	     ? RETRY_MS
@@ -677,6 +756,8 @@ static int end(struct archive *a)
 		fsd_log('W', "the last commits are not archived; the next start continues there");
 		rv = -ETIMEDOUT;
 	}
+	fsd_upkeep_stop(&a->upkeep);
+	write_origin(a);
 	if (fsd_courier_carries_idle_mark(&a->courier))
 		wait_for_courier(a, until_ms);
 	write_idle_mark(a);
@@ -710,21 +791,23 @@ static int run(struct archive *a)
 
 int fsd_archiver_run(const struct fsd_archiver_options *o)
 {
-	struct archive a = {.data = o->data,
+	struct archive a =
+		{.data = o->data,
+		 .dir_fd = o->dir_fd,
+		 .interval_ms = o->interval_ms,
+		 .base_every_ms = o->base_every_ms,
+		 .upkeep = {.dir = o->dir,
 			    .dir_fd = o->dir_fd,
-			    .interval_ms = o->interval_ms,
-			    .base_every_ms = o->base_every_ms,
-			    .keep_ms = o->keep_ms,
-			    .courier = {.command = o->command,
-					.list = o->list,
-					.delete = o->delete,
-					.keep_ms = o->keep_ms,
-					.dir = o->dir,
-					.dir_fd = o->dir_fd,
-					.idle_every_ms = IDLE_UPLOAD_INTERVALS * o->interval_ms},
-			    .report = {.data = o->data,
-				       .dir = o->dir,
-				       .interval_ms = o->interval_ms}};
+			    .is_uploaded = o->command,
+			    .list = o->list,
+			    .delete = o->delete,
+			    .every_ms = MIN(IDLE_UPLOAD_INTERVALS * o->interval_ms, UPKEEP_MS),
+			    .keep_ms = o->keep_ms},
+		 .courier = {.command = o->command,
+			     .dir = o->dir,
+			     .dir_fd = o->dir_fd,
+			     .idle_every_ms = IDLE_UPLOAD_INTERVALS * o->interval_ms},
+		 .report = {.data = o->data, .dir = o->dir, .interval_ms = o->interval_ms}};
 	const int code = run(&a);
 
 	hang_up(&a);

@@ -10,7 +10,7 @@ struct fsd_archiver_options {
 	const char *dir;	   /* the archive; absolute */
 	int dir_fd;		   /* of `dir`, locked by the caller */
 	const char *command;	   /* uploads a file (remote.h), or NULL */
-	const char *list, *delete; /* expire the uploaded files; both or neither NULL */
+	const char *list, *delete; /* list and expire the uploaded files; or NULL */
 	uint64_t interval_ms, base_every_ms;
 	uint64_t keep_ms; /* 0: forever */
 };

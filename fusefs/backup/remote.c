@@ -16,12 +16,9 @@
 #include "scope.h"
 #include "whole.h"
 
-#define FAILURE_SIZE 32
-
 /* ---- commands ----------------------------------------------------------------------------------- */
 
-/* Like fork(), but returns -errno. The child blocks no signal, and gets SIGTERM if the calling thread ends. */
-static pid_t fork_child(void)
+pid_t fsd_remote_fork(void)
 {
 	const pid_t parent = getpid(), child = fork();
 	sigset_t none;
@@ -32,7 +29,7 @@ static pid_t fork_child(void)
 	sigprocmask(SIG_SETMASK, &none, NULL);
 	prctl(PR_SET_PDEATHSIG, SIGTERM);
 	if (getppid() != parent)
-		_exit(127);
+		_exit(EXIT_FAILURE);
 	return 0;
 }
 
@@ -40,7 +37,7 @@ static pid_t fork_child(void)
  * output goes to `output_fd`. Returns the pid, or -errno. */
 static pid_t shell_start(const char *command, const char *first, const char *second, int output_fd)
 {
-	const pid_t child = fork_child();
+	const pid_t child = fsd_remote_fork();
 
 	if (child)
 		return child;
@@ -50,76 +47,24 @@ static pid_t shell_start(const char *command, const char *first, const char *sec
 }
 
 /* Takes a status of waitpid(2). Returns false for exit code 0; otherwise `why` says "exit code N" or "signal N". */
-static bool shell_has_failed(int status, char why[FAILURE_SIZE])
+static bool shell_has_failed(int status, char why[FSD_FAILURE_SIZE])
 {
 	if (WIFEXITED(status))
-		snprintf(why, FAILURE_SIZE, "exit code %d", WEXITSTATUS(status));
+		snprintf(why, FSD_FAILURE_SIZE, "exit code %d", WEXITSTATUS(status));
 	else
-		snprintf(why, FAILURE_SIZE, "signal %d", WTERMSIG(status));
+		snprintf(why, FSD_FAILURE_SIZE, "signal %d", WTERMSIG(status));
 	return !WIFEXITED(status) || WEXITSTATUS(status);
 }
 
-/* ---- expiry ------------------------------------------------------------------------------------- */
-
-/* Only the listing decides, so the base that stays is really there. Returns NULL, or why it has stopped. */
-static const char *delete_expired(const struct fsd_courier *c, char why[FAILURE_SIZE])
+int fsd_remote_delete(const char *command, const char *name, char why[FSD_FAILURE_SIZE])
 {
-	struct fsd_remote remote = {.list = c->list};
-	AUTO_FREE struct fsd_archived *all = NULL;
-	char name[FSD_ARCHIVED_NAME_SIZE], previous[FSD_ARCHIVED_NAME_SIZE] = "";
-	size_t count = 0;
-	const int rv = fsd_remote_list(&remote, &all, &count);
+	const pid_t child = shell_start(command, name, NULL, STDOUT_FILENO);
+	int status;
 
-	free(remote.listing);
-	if (rv)
-		return "the --list command failed";
-	fsd_archive_sort(all, count);
-	count = fsd_archive_expired(all, count, c->new_base.cluster,
-				    fsd_time_now_ms() - (int64_t)c->keep_ms);
-	for (size_t i = 0; i < count; i++) {
-		int status;
-		pid_t child;
-
-		if (!strcmp(fsd_archived_name(&all[i], name), previous)) /* it was listed twice */
-			continue;
-		memcpy(previous, name, sizeof(name));
-		child = shell_start(c->delete, name, NULL, STDOUT_FILENO);
-		if (child < 0 || waitpid(child, &status, 0) != child)
-			return strerror(child < 0 ? -child : errno);
-		if (shell_has_failed(status, why))
-			return why;
-	}
-	return NULL;
-}
-
-/* Runs when no file waits, so every uploaded base has the entries that complete it. Thousands of files may expire at once, and
- * the uploads must not wait for that. */
-static void expire(struct fsd_courier *c)
-{
-	char why[FAILURE_SIZE];
-	const char *failure;
-	pid_t child;
-
-	if (c->expirer && waitpid(c->expirer, NULL, WNOHANG))
-		c->expirer = 0;
-	if (c->expirer || !c->delete || !c->new_base.is_base)
-		return;
-	assert(c->list && c->keep_ms);
-	child = fork_child();
-	if (child > 0) {
-		c->expirer = child;
-		c->new_base = (struct fsd_archived){0};
-	}
-	if (child)
-		return;
-	closefrom(STDERR_FILENO + 1); /* the archive's lock, and the feed that holds the Raft log */
-	failure = delete_expired(c, why);
-	if (failure)
-		fsd_log('W',
-			"cannot delete the expired uploads; trying again after the next base "
-			"backup error=\"%s\"",
-			failure);
-	_exit(0);
+	if (child > 0 && waitpid(child, &status, 0) == child)
+		return shell_has_failed(status, why) ? -EIO : 0;
+	snprintf(why, FSD_FAILURE_SIZE, "%s", strerror(child < 0 ? -child : errno));
+	return -EIO;
 }
 
 /* ---- uploads ------------------------------------------------------------------------------------ */
@@ -137,7 +82,7 @@ static int note_sent(const struct fsd_courier *c)
 	size_t count;
 	int fd, rv;
 
-	assert(!c->carries.is_sent && !c->carries_idle_mark);
+	assert(!c->carries.is_sent && !c->carries_stamp);
 	fsd_archived_name(&c->carries, name);
 	snprintf(sent, sizeof(sent), "%s" FSD_ARCHIVE_SENT, name);
 	if (renameat(c->dir_fd, name, c->dir_fd, sent))
@@ -165,11 +110,14 @@ static void upload_failed(struct fsd_courier *c, const char *why)
 	char name[FSD_ARCHIVED_NAME_SIZE];
 	uint64_t ms = RETRY_MS << (c->failures < 6 ? c->failures : 6);
 
-	if (c->carries_idle_mark) {
-		if (!c->idle_mark_fails)
-			fsd_log('W', "the upload command failed for the idle mark error=\"%s\"",
-				why);
-		c->idle_mark_fails = true;
+	if (c->carries_stamp) {
+		if (!c->stamp_fails)
+			fsd_log('W', "the upload command failed for a mark file=%s error=\"%s\"",
+				fsd_stamp_name(&c->stamp, name), why);
+		c->stamp_fails = true;
+		c->stamp_not_before_ms = rlog_clock_ms() + c->idle_every_ms;
+		c->has_idle_mark |= c->stamp.kind == FSD_STAMP_IDLE;
+		c->idle_not_before_ms = c->stamp_not_before_ms;
 		return;
 	}
 	snprintf(c->problem, sizeof(c->problem), "the upload command fails: %s", why);
@@ -181,9 +129,20 @@ static void upload_failed(struct fsd_courier *c, const char *why)
 	c->not_before_ms = rlog_clock_ms() + (ms < RETRY_MAX_MS ? ms : RETRY_MAX_MS);
 }
 
+static void note_stamp_sent(struct fsd_courier *c)
+{
+	char name[FSD_ARCHIVED_NAME_SIZE], sent[FSD_ARCHIVED_NAME_SIZE + 8];
+
+	snprintf(sent, sizeof(sent), "%s" FSD_ARCHIVE_SENT, fsd_stamp_name(&c->stamp, name));
+	if (c->stamp.kind != FSD_STAMP_IDLE && renameat(c->dir_fd, name, c->dir_fd, sent))
+		upload_failed(c, strerror(errno));
+	else
+		c->stamp_fails = false;
+}
+
 static void end_upload(struct fsd_courier *c)
 {
-	char why[FAILURE_SIZE], name[FSD_ARCHIVED_NAME_SIZE];
+	char why[FSD_FAILURE_SIZE], name[FSD_ARCHIVED_NAME_SIZE];
 	int status, rv;
 
 	if (!c->child || waitpid(c->child, &status, WNOHANG) != c->child)
@@ -193,8 +152,9 @@ static void end_upload(struct fsd_courier *c)
 		upload_failed(c, why);
 		return;
 	}
-	if (c->carries_idle_mark) {
-		c->idle_mark_fails = false;
+	c->has_uploaded = true;
+	if (c->carries_stamp) {
+		note_stamp_sent(c);
 		return;
 	}
 	rv = note_sent(c);
@@ -204,37 +164,23 @@ static void end_upload(struct fsd_courier *c)
 	}
 	if (c->failures)
 		fsd_log('I', "the upload command works again");
-	if (c->carries.is_base) {
-		c->new_base = c->carries;
+	if (c->carries.is_base)
 		fsd_log('I', "the upload command accepted a base backup file=%s",
 			fsd_archived_name(&c->carries, name));
-	}
+	if (c->failures)
+		c->stamp_not_before_ms = 0;
 	c->failures = 0;
 	c->not_before_ms = 0;
 }
 
-static bool find_unsent(struct fsd_courier *c)
-{
-	AUTO_FREE struct fsd_archived *all = NULL;
-	size_t count, i = 0;
-
-	if (fsd_archive_list(c->dir_fd, &all, &count))
-		return false;
-	while (i < count && all[i].is_sent)
-		i++;
-	if (i < count)
-		c->carries = all[i];
-	return i < count;
-}
-
-static void start_upload(struct fsd_courier *c, const char *name, bool is_idle_mark)
+static void start_upload(struct fsd_courier *c, const char *name, bool is_stamp)
 {
 	char path[PATH_MAX + FSD_ARCHIVED_NAME_SIZE];
 	pid_t child;
 
 	assert(!c->child); /* one upload at a time keeps the order */
 	snprintf(path, sizeof(path), "%s/%s", c->dir, name);
-	c->carries_idle_mark = is_idle_mark;
+	c->carries_stamp = is_stamp;
 	c->not_before_ms = 0;
 	child = shell_start(c->command, path, NULL, STDOUT_FILENO);
 	c->child = child < 0 ? 0 : child;
@@ -242,43 +188,77 @@ static void start_upload(struct fsd_courier *c, const char *name, bool is_idle_m
 		upload_failed(c, strerror(-child));
 }
 
-void fsd_courier_turn(struct fsd_courier *c)
+static void start_stamp(struct fsd_courier *c, const struct fsd_stamp *stamp)
 {
 	char name[FSD_ARCHIVED_NAME_SIZE];
+
+	c->stamp = *stamp;
+	start_upload(c, fsd_stamp_name(stamp, name), true);
+}
+
+/* Returns false if nothing is due. */
+static bool start_next(struct fsd_courier *c, const struct fsd_catalog *spool)
+{
+	const uint64_t now = rlog_clock_ms();
+	char name[FSD_ARCHIVED_NAME_SIZE];
+
+	for (size_t i = 0; now >= c->stamp_not_before_ms && i < spool->stamp_count; i++) {
+		if (spool->stamps[i].kind > FSD_STAMP_ORIGIN || spool->stamps[i].is_sent)
+			continue;
+		start_stamp(c, &spool->stamps[i]);
+		return true;
+	}
+	for (size_t i = 0; i < spool->file_count; i++) {
+		if (spool->files[i].is_sent)
+			continue;
+		c->carries = spool->files[i];
+		start_upload(c, fsd_archived_name(&c->carries, name), false);
+		return true;
+	}
+	if (!c->has_idle_mark || now < c->idle_not_before_ms)
+		return false;
+	c->has_idle_mark = false;
+	c->idle_not_before_ms = now + c->idle_every_ms;
+	start_stamp(c, &c->idle);
+	return true;
+}
+
+void fsd_courier_turn(struct fsd_courier *c)
+{
+	struct fsd_catalog spool = {0};
+	int rv;
 
 	if (!c->command)
 		return;
 	end_upload(c);
 	if (c->child || rlog_clock_ms() < c->not_before_ms)
 		return;
-	if (find_unsent(c)) {
-		start_upload(c, fsd_archived_name(&c->carries, name), false);
-		return;
-	}
-	expire(c);
-	if (c->has_idle_mark && rlog_clock_ms() >= c->idle_not_before_ms) {
-		c->has_idle_mark = false;
-		c->idle_not_before_ms = rlog_clock_ms() + c->idle_every_ms;
-		start_upload(c, fsd_idle_mark_name(c->idle_cluster, name), true);
-	} else {
+	rv = fsd_catalog_add_directory(&spool, c->dir_fd);
+	fsd_catalog_sort(&spool);
+	if (rv || !start_next(c, &spool))
 		c->not_before_ms = rlog_clock_ms() + LOOK_MS;
-	}
+	fsd_catalog_clear(&spool);
 }
 
 void fsd_courier_hurry(struct fsd_courier *c)
 {
-	c->not_before_ms = c->idle_not_before_ms = 0;
+	c->not_before_ms = c->idle_not_before_ms = c->stamp_not_before_ms = 0;
 }
 
 bool fsd_courier_carries_idle_mark(const struct fsd_courier *c)
 {
-	return c->child && c->carries_idle_mark;
+	return c->child && c->carries_stamp && c->stamp.kind == FSD_STAMP_IDLE;
 }
 
-void fsd_courier_offer_idle_mark(struct fsd_courier *c, uint32_t cluster)
+void fsd_courier_offer_idle_mark(struct fsd_courier *c, const struct fsd_stamp *idle)
 {
 	c->has_idle_mark = true;
-	c->idle_cluster = cluster;
+	c->idle = *idle;
+}
+
+bool fsd_courier_has_place(const struct fsd_courier *c)
+{
+	return !c->command || c->has_uploaded;
 }
 
 size_t fsd_courier_backlog(const struct fsd_courier *c, uint64_t *oldest)
@@ -314,11 +294,11 @@ bool fsd_courier_rests(const struct fsd_courier *c)
 #define ATTEMPTS 3
 #define LOOK_US 2000
 
-int fsd_remote_open(struct fsd_remote *r, const char *list, const char *fetch)
+int fsd_remote_open(struct fsd_remote *r, const char *fetch)
 {
 	int rv;
 
-	*r = (struct fsd_remote){.list = list, .fetch = fetch};
+	*r = (struct fsd_remote){.fetch = fetch};
 	rv = fsd_staging_begin_temporary(&r->downloads);
 	if (rv || realpath(r->downloads.path, r->path))
 		return rv;
@@ -332,32 +312,30 @@ int fsd_remote_open(struct fsd_remote *r, const char *list, const char *fetch)
 void fsd_remote_close(struct fsd_remote *r)
 {
 	fsd_staging_end(&r->downloads, false);
-	free(r->listing);
-	r->listing = NULL;
 }
 
 /* Reads to the end. A NUL, as `find -print0` writes it, becomes a newline. */
-static int read_listing(struct fsd_remote *r, int fd)
+static int read_listing(char **listing, int fd)
 {
-	const ssize_t len = rlog_stream_read_all(fd, LISTING_MAX, &r->listing);
+	const ssize_t len = rlog_stream_read_all(fd, LISTING_MAX, listing);
 
 	for (ssize_t i = 0; i < len; i++)
-		if (!r->listing[i])
-			r->listing[i] = '\n';
+		if (!(*listing)[i])
+			(*listing)[i] = '\n';
 	return len < 0 ? (int)len : 0;
 }
 
 /* A listing that breaks off could hide the newest files, so only exit code 0 counts. */
-static int run_list(struct fsd_remote *r)
+static int run_list(const char *command, char **listing)
 {
-	char why[FAILURE_SIZE];
+	char why[FSD_FAILURE_SIZE];
 	int ends[2], status = 0, rv = pipe2(ends, O_CLOEXEC) ? -errno : 0;
 
 	if (!rv) {
-		const pid_t child = shell_start(r->list, NULL, NULL, ends[1]);
+		const pid_t child = shell_start(command, NULL, NULL, ends[1]);
 
 		close(ends[1]);
-		rv = child < 0 ? child : read_listing(r, ends[0]);
+		rv = child < 0 ? child : read_listing(listing, ends[0]);
 		close(ends[0]);
 		if (child > 0 && waitpid(child, &status, 0) != child && !rv)
 			rv = -errno;
@@ -374,23 +352,19 @@ static int run_list(struct fsd_remote *r)
 	return -EIO;
 }
 
-int fsd_remote_list(struct fsd_remote *r, struct fsd_archived **all, size_t *count)
+int fsd_remote_list(const char *command, struct fsd_catalog *catalog)
 {
-	int rv;
+	AUTO_FREE char *listing = NULL;
+	const int rv = run_list(command, &listing);
 
-	free(r->listing);
-	r->listing = NULL;
-	rv = run_list(r);
-	for (const char *at = rv ? "" : r->listing; *at; at += strspn(at, SEPARATORS)) {
+	for (const char *at = rv ? "" : listing; *at; at += strspn(at, SEPARATORS)) {
 		const size_t len = strcspn(at, SEPARATORS);
 		char name[FSD_ARCHIVED_NAME_SIZE] = "";
-		struct fsd_archived file;
 
 		if (len < sizeof(name))
 			memcpy(name, at, len);
 		at += len;
-		if (fsd_archived_parse(name, &file) && !file.is_sent &&
-		    fsd_archive_append(all, count, &file)) {
+		if (!strstr(name, FSD_ARCHIVE_SENT) && fsd_catalog_add(catalog, name)) {
 			fsd_complain("out of memory");
 			return -ENOMEM;
 		}
@@ -427,7 +401,7 @@ static int download_failed(const struct fsd_remote *r, struct download *d, const
 /* Starts an attempt, or takes its result. Does not wait. */
 static int advance(const struct fsd_remote *r, struct download *d)
 {
-	char path[PATH_MAX + FSD_ARCHIVED_NAME_SIZE], why[FAILURE_SIZE];
+	char path[PATH_MAX + FSD_ARCHIVED_NAME_SIZE], why[FSD_FAILURE_SIZE];
 	int status = 0;
 	pid_t pid;
 
@@ -481,12 +455,12 @@ int fsd_remote_fetch(struct fsd_remote *r, const struct fsd_archived *files, siz
 	return rv;
 }
 
-int fsd_remote_fetch_idle_mark(struct fsd_remote *r, uint32_t cluster)
+int fsd_remote_fetch_stamp(struct fsd_remote *r, const struct fsd_stamp *stamp)
 {
 	struct download d = {0};
 	int rv = 0;
 
-	if (!r->listing || !strstr(r->listing, fsd_idle_mark_name(cluster, d.name)))
+	if (is_downloaded(r, fsd_stamp_name(stamp, d.name)))
 		return 0;
 	while (!rv && d.name[0]) {
 		rv = advance(r, &d);

@@ -125,10 +125,13 @@ static bool parse(int argc, char **argv, struct given *g, const char **mountpoin
 	o->keep_ms = first_of(o->keep_ms, file.options.keep_ms, 0);
 	o->list = o->list ? o->list : file.options.list;
 	o->delete = o->delete ? o->delete : file.options.delete;
-	if ((!o->list && !o->delete) || (o->list && o->delete &&o->command && o->keep_ms))
+	if (o->delete &&!(o->list && o->command && o->keep_ms))
+		fsd_complain(
+			"to expire uploaded files, give all of --command, --keep, --list and --delete");
+	else if (o->list && !o->command)
+		fsd_complain("--list prints the uploaded files: give --command too");
+	else
 		return true;
-	fsd_complain(
-		"to expire uploaded files, give all of --command, --keep, --list and --delete");
 	return false;
 }
 

@@ -16,6 +16,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include "backup/archive.h"
 #include "cli/command.h"
 #include "cli/stopped.h"
 #include "client/cli.h"
@@ -230,6 +231,23 @@ static int finish(struct recovery *r)
 	return 0;
 }
 
+/* The old cluster counts as lost from now on. If its archive shows it alive later, the two have forked. */
+static int write_origin(const struct recovery *r, uint64_t old_cluster,
+			char errmsg[FSD_ERRMSG_SIZE])
+{
+	const struct fsd_origin origin = {.parent = fsd_archive_cluster(old_cluster),
+					  .fork = r->last_index,
+					  .serial = (uint64_t)fsd_time_now_ms(),
+					  .index = r->last_index};
+	const int err = fsd_origin_write(r->node.state_fd, r->identity.cluster, &origin);
+
+	if (err)
+		snprintf(errmsg, FSD_ERRMSG_SIZE,
+			 "cannot record the cluster's origin: %s: repeat the command",
+			 strerror(-err));
+	return err;
+}
+
 static int begin(struct recovery *r)
 {
 	struct rlog_new_cluster_options options = {.id = r->identity.node,
@@ -243,6 +261,8 @@ static int begin(struct recovery *r)
 	r->identity.made = (uint64_t)time(NULL); /* the others join it now */
 	r->identity.state = FSD_RECOVERING;
 	err = rlog_new_cluster_prepare(r->node.raft, &options, errmsg);
+	if (!err)
+		err = write_origin(r, options.cluster_id, errmsg);
 	if (!err)
 		err = fsd_identity_write(r->node.state_fd, &r->identity, errmsg);
 	/* Which identity counts after an error is not known, so the new log stays; the next attempt, or

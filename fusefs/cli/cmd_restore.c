@@ -1,6 +1,6 @@
 /* dqlitefs restore: a backup or an archive, into a mount or a directory.
  *
- * An archive first becomes a tree of files (moment.h). For a mount, the source is therefore a tar file or a temporary tree, and
+ * An archive first becomes a tree of files (point_in_time.h). For a mount, the source is therefore a tar file or a temporary tree, and
  * it is read twice. The first pass changes nothing: it checks the source, and every entry against the mount. The second pass
  * stores the entries, each database as one transaction.
  */
@@ -13,7 +13,7 @@
 #include <sys/statvfs.h>
 #include "backup/archive.h"
 #include "backup/destination.h"
-#include "backup/moment.h"
+#include "backup/point_in_time.h"
 #include "backup/sink.h"
 #include "backup/staging.h"
 #include "backup/tar.h"
@@ -55,9 +55,10 @@ struct restore {
 	bool resumes;	  /* an interrupted restore with that option */
 	struct fsd_progress *progress;
 
-	const char *source;  /* in messages */
-	int source_fd;	     /* the backup, or the root of the tree */
-	struct fsd_tar *tar; /* NULL for a tree */
+	const char *source;		     /* in messages */
+	int source_fd;			     /* the backup, or the root of the tree */
+	struct fsd_tar *tar;		     /* NULL for a tree */
+	const struct fsd_restored *restored; /* NULL for a backup */
 	char taken[FSD_SHOWN_SIZE];
 	struct member *members; /* sorted by path after the first pass */
 	size_t count, room;
@@ -633,6 +634,12 @@ static bool source_has_data(const struct restore *r)
 	return false;
 }
 
+/* Returns 0, or -errno after a line. */
+static int record_origin(const struct restore *r)
+{
+	return r->restored && !r->only ? fsd_restored_record(r->restored, r->mount.source) : 0;
+}
+
 /* These functions return the exit code. */
 static int check_source(struct restore *r)
 {
@@ -659,14 +666,14 @@ static int restore_source(struct restore *r)
 	if (first_pass(r))
 		return FSD_EXIT_FAILED;
 	if (is_marked && !r->resumes && !source_has_data(r))
-		return print_skipped("the source has no data");
+		return record_origin(r) ? FSD_EXIT_FAILED : print_skipped("the source has no data");
 	rv = r->defers ? claim(r) : 0;
 	if (rv > 0)
 		return print_skipped("the cluster is not empty");
 	if (rv || judge(r) || (is_marked && begin_marked(r)))
 		return FSD_EXIT_FAILED;
 	fsd_client_node(r->mount.source, r->node);
-	if (read_source(r, "restoring", store_member) || set_times(r)) {
+	if (read_source(r, "restoring", store_member) || set_times(r) || record_origin(r)) {
 		fsd_complain(
 			"the files restored so far stay: remove the cause, and repeat the command%s",
 			is_marked ? "" : " with --force");
@@ -716,6 +723,7 @@ static int use_tree(struct restore *r, int root_fd, const struct fsd_restored *r
 	int code;
 
 	r->source_fd = root_fd;
+	r->restored = restored;
 	moment_text(restored, r->taken);
 	code = use(r);
 	forget_members(r);
@@ -821,6 +829,7 @@ static bool parse_options(int argc, char **argv, struct arguments *a)
 
 		if (c == '?' ||
 		    (c == FSD_OPT_TO && !fsd_moment_parse(optarg, &a->request.moment)) ||
+		    (c == FSD_OPT_LINE && !fsd_moment_parse_line(optarg, &a->request.moment)) ||
 		    (c == FSD_OPT_ONLY && !parse_only(a, optarg)))
 			return false;
 		if (is_mode && a->mode && a->mode != c) {
@@ -876,6 +885,7 @@ static int refuse_source(const struct arguments *a)
 	const char *file = a->request.from.dir;
 	const char *option = a->request.from.fetch			 ? "--fetch"
 			     : a->mode == FSD_OPT_SPANS			 ? "--spans"
+			     : a->request.moment.has_line		 ? "--line"
 			     : a->request.moment.kind != FSD_MOMENT_LAST ? "--to"
 									 : NULL;
 

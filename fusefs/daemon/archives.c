@@ -26,8 +26,10 @@ struct archive {
 	json_t *directory, *problem; /* strings; the second may be NULL */
 	uint64_t since;		     /* Unix time of the first report */
 	uint64_t until, base_at;     /* Unix times, or 0 */
-	uint64_t index, interval_seconds, unsent_files;
-	uint64_t heard_ms; /* of the last report of a running archiver, or 0 */
+	uint64_t index, interval_seconds, unsent_files, other_lines;
+	char line[9];
+	uint64_t complete_ms; /* `until`, or else `since`, on the monotonic clock; it may wrap */
+	uint64_t heard_ms;    /* of the last report of a running archiver, or 0 */
 };
 
 struct registry {
@@ -52,15 +54,35 @@ static json_t *time_json(uint64_t seconds)
 	return seconds ? fsd_number_json(seconds) : json_null();
 }
 
+/* The monotonic clock measures the lag. Only the time of day can add the time during which the daemon did not run, and an archiver
+ * of an earlier release reports nothing else. */
+static uint64_t lag_ms_of(const struct archive *a, const json_t *report)
+{
+	const uint64_t now = (uint64_t)time(NULL), from = a->until ? a->until : a->since;
+	const uint64_t saved = number_of(report, "lag_seconds");
+
+	if (json_object_get(report, "lag_ms"))
+		return number_of(report, "lag_ms");
+	return 1000 * (now > from + saved ? now - from : saved);
+}
+
 /* A report and a saved object have the same keys. A restarted archiver does not know at first how far the archive is. */
 static void take(struct archive *a, const json_t *report)
 {
 	const json_t *problem = json_object_get(report, "problem");
+	const char *line = json_string_value(json_object_get(report, "line"));
+	const uint64_t until = number_of(report, "until");
+	const bool has_lag = json_object_get(report, "lag_seconds") ||
+			     (until && (until != a->until || json_object_get(report, "lag_ms")));
 
-	if (number_of(report, "until")) {
-		a->until = number_of(report, "until");
+	if (until) {
+		a->until = until;
 		a->index = number_of(report, "index");
 	}
+	if (has_lag)
+		a->complete_ms = rlog_clock_ms() - lag_ms_of(a, report);
+	snprintf(a->line, sizeof(a->line), "%s", line ? line : "");
+	a->other_lines = number_of(report, "other_lines");
 	a->base_at = number_of(report, "base_at");
 	a->interval_seconds = number_of(report, "interval_seconds");
 	a->unsent_files = number_of(report, "unsent_files");
@@ -84,7 +106,8 @@ static struct archive *add(struct registry *r, const json_t *directory, uint64_t
 
 	if (!copy)
 		return NULL;
-	r->all[r->count] = (struct archive){.directory = copy, .since = since};
+	r->all[r->count] =
+		(struct archive){.directory = copy, .since = since, .complete_ms = rlog_clock_ms()};
 	return &r->all[r->count++];
 }
 
@@ -114,16 +137,19 @@ static void load(struct registry *r, int state_fd) REQUIRES(r->lock)
 
 static json_t *archive_json(const struct archive *a, bool is_for_file)
 {
-	const uint64_t now = (uint64_t)time(NULL), from = a->until ? a->until : a->since;
+	const uint64_t lag_ms = rlog_clock_ms() - a->complete_ms;
 	const bool runs = a->heard_ms && rlog_clock_ms() - a->heard_ms < SILENT_MS;
 
-	return json_pack("{s:o, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o?, s:o*}", "directory",
-			 json_deep_copy(a->directory), "running", (int)runs, "lag_seconds",
-			 fsd_number_json(now > from ? now - from : 0), "until", time_json(a->until),
-			 "index", fsd_number_json(a->index), "base_at", time_json(a->base_at),
-			 "interval_seconds", fsd_number_json(a->interval_seconds), "unsent_files",
+	return json_pack("{s:o, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o?, s:o?, s:o, s:o*}",
+			 "directory", json_deep_copy(a->directory), "running", (int)runs,
+			 "lag_seconds", fsd_number_json(lag_ms / 1000), "until",
+			 time_json(a->until), "index", fsd_number_json(a->index), "base_at",
+			 time_json(a->base_at), "interval_seconds",
+			 fsd_number_json(a->interval_seconds), "unsent_files",
 			 fsd_number_json(a->unsent_files), "problem", json_deep_copy(a->problem),
-			 "since", is_for_file ? fsd_number_json(a->since) : NULL);
+			 "line", a->line[0] ? json_string(a->line) : NULL, "other_lines",
+			 fsd_number_json(a->other_lines), "since",
+			 is_for_file ? fsd_number_json(a->since) : NULL);
 }
 
 static json_t *all_json(struct registry *r, int state_fd, bool is_for_file)

@@ -23,6 +23,7 @@
  *                                          wrep_verify_pages(). "more" names files to go on with, and has such an answer
  *                                          for each that was begun; it may be absent
  *   {"command": "archive", ...}            {}: see archives.h
+ *   {"command": "origin", "members": B}    the cluster's origin: see fsd_ask_origin()
  *   anything that fails                    {"error": "one line"}
  *
  * Names and texts in it are as values.h says.
@@ -627,6 +628,13 @@ static json_t *answer_events(struct fsd *fs, const json_t *after)
 			       after ? fsd_number_of(after) : fsd_events_last(fs->daemon->events));
 }
 
+static json_t *answer_origin(struct fsd *fs, bool asks_members)
+{
+	const struct fsd_origin origin = fsd_ask_origin(fs->daemon->questions, asks_members);
+
+	return fsd_origin_json(&origin);
+}
+
 /* An archive asks walrepl from now on, when it has read this answer. */
 static json_t *answer_feed(struct fsd *fs, int fd)
 {
@@ -694,6 +702,8 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 		reply = answer_feed(fs, caller->fd);
 	else if (!strcmp(command, "archive"))
 		reply = fsd_archives_answer(fs->daemon->state_fd, request);
+	else if (!strcmp(command, "origin"))
+		reply = answer_origin(fs, json_is_true(json_object_get(request, "members")));
 	else if (!strcmp(command, "voters"))
 		reply = answer_voters(fs,
 				      (int)json_integer_value(json_object_get(request, "wanted")));

@@ -314,6 +314,9 @@ static void write_archives(FILE *out, const struct fsd *fs)
 			    "The time since the last moment that the archive can restore.");
 	write_archive_field(out, archives, "interval_seconds", "The archiver's --interval.");
 	write_archive_field(out, archives, "unsent_files", "Files that wait for their upload.");
+	write_archive_field(
+		out, archives, "other_lines",
+		"Lines of history in the same place that this cluster does not continue.");
 	json_decref(archives);
 }
 

@@ -5,8 +5,10 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
@@ -30,6 +32,7 @@ enum what {
 		1, /* about: 1 if who asks has --locks=cluster; reply: bits, the low half of its durable index, and the zone */
 	ASKS_REMOVAL, /* about a member; reply: a place in `results`, and the quorum, a byte for each number */
 	ASKS_VOTERS, /* about how many are wanted; the same reply */
+	ASKS_ORIGIN, /* reply: see put_origin() */
 };
 
 static_assert(FSD_NOTE_TEXT == FSD_ZONE_SIZE, "a reply has room for a zone");
@@ -188,6 +191,52 @@ void fsd_ask_states(struct fsd_questions *q, const struct rlog_member *members, 
 	}
 }
 
+/* The text has the low 40 bits of both indexes, and 48 bits of the serial. `c` has 16 more bits of each index. */
+static void put_origin(const struct fsd_origin *origin, struct fsd_note *reply)
+{
+	reply->b = origin->parent;
+	reply->c = (uint32_t)(origin->fork >> 40 << 16 | origin->index >> 40);
+	snprintf(reply->text, sizeof(reply->text), "%010" PRIx64 "%010" PRIx64 "%012" PRIx64,
+		 origin->fork & 0xffffffffff, origin->index & 0xffffffffff,
+		 origin->serial & 0xffffffffffff);
+}
+
+static struct fsd_origin get_origin(const struct asked *reply)
+{
+	struct fsd_origin origin = {.parent = reply->result};
+
+	if (sscanf(reply->text, "%10" SCNx64 "%10" SCNx64 "%12" SCNx64, &origin.fork, &origin.index,
+		   &origin.serial) != 3)
+		return (struct fsd_origin){0};
+	origin.fork |= (uint64_t)(reply->more >> 16) << 40;
+	origin.index |= (uint64_t)(reply->more & 0xffff) << 40;
+	return origin;
+}
+
+struct fsd_origin fsd_ask_origin(struct fsd_questions *q, bool asks_members)
+{
+	const struct fsd_note question = {.kind = FSD_NOTE_QUESTION, .b = ASKS_ORIGIN};
+	const struct fsd_identity *identity = &q->fs->daemon->identity;
+	struct fsd_origin origin = fsd_origin_read(q->fs->daemon->state_fd, identity->cluster);
+	struct rlog_status status;
+	struct asking a = {0};
+
+	if (!asks_members)
+		return origin;
+	rlog_status(wrep_log(q->fs->wrep), &status);
+	for (unsigned i = 0; i < status.member_count; i++)
+		if (status.members[i].connected && status.members[i].id != identity->node)
+			a.asked[a.count++].node = status.members[i].id;
+	ask(q, &a, &question, STATES_MS);
+	for (unsigned i = 0; i < a.count; i++) {
+		const struct fsd_origin told = get_origin(&a.asked[i]);
+
+		if (fsd_origin_supersedes(&told, &origin))
+			origin = told;
+	}
+	return origin;
+}
+
 bool fsd_was_asked_by_cluster_locks(struct fsd_questions *q)
 {
 	return atomic_exchange(&q->by_cluster_locks, false);
@@ -316,6 +365,10 @@ static void answer(struct fsd_questions *q, const struct waiting *w)
 		change_members(q->fs, &(struct fsd_member_change){.remove = w->question.c}, &reply);
 	} else if (w->question.b == ASKS_VOTERS) {
 		change_members(q->fs, &(struct fsd_member_change){.voters = w->question.c}, &reply);
+	} else if (w->question.b == ASKS_ORIGIN) {
+		const struct fsd_origin origin = fsd_ask_origin(q, false);
+
+		put_origin(&origin, &reply);
 	} else {
 		return; /* a later version's */
 	}
@@ -350,7 +403,8 @@ void fsd_questions_start(struct fsd_questions *q)
 
 	q->running = !rv;
 	if (rv)
-		fsd_log('W', "this node cannot answer requests of other nodes error=%s", strerror(-rv));
+		fsd_log('W', "this node cannot answer requests of other nodes error=%s",
+			strerror(-rv));
 }
 
 void fsd_questions_stop(struct fsd_questions *q)

@@ -9,6 +9,7 @@
 #include "daemon/daemon.h"
 #include "daemon/notes.h"
 #include "mount/mount.h"
+#include "node/origin.h"
 
 struct fsd_questions;
 
@@ -25,7 +26,7 @@ void fsd_questions_told(struct fsd_questions *q, uint64_t from, const struct fsd
 
 /* Bits of how a node is. On the wire: only append. */
 #define FSD_IS_DRAINED 1u
-#define FSD_IS_FULL 2u /* its disk: it stores no commit */
+#define FSD_IS_FULL 2u	/* its disk: it stores no commit */
 #define FSD_IS_STUCK 4u /* a request is: vitals.h */
 #define FSD_IS_CATCHING_UP 8u
 #define FSD_HAS_NO_LEADER 16u /* or no connection to it */
@@ -49,6 +50,10 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state);
  * that may wait] */
 void fsd_ask_states(struct fsd_questions *q, const struct rlog_member *members, unsigned count,
 		    struct fsd_member_state *states);
+
+/* The cluster's origin as this node has it, or with `asks_members` as any connected member has it. Waits for a moment then.
+ * [any thread that may wait] */
+struct fsd_origin fsd_ask_origin(struct fsd_questions *q, bool asks_members);
 
 /* Has a node with --locks=cluster asked for this one's state since the last call? [any thread] */
 bool fsd_was_asked_by_cluster_locks(struct fsd_questions *q);

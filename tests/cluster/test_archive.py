@@ -1,6 +1,5 @@
 """`dqlitefs archive`, and `dqlitefs restore --to`: any moment comes back as it was."""
 
-import json
 import os
 import re
 import shutil
@@ -40,8 +39,8 @@ class Archiver:
         """Until the archive knows that nothing more was committed up to that time."""
 
         def covers():
-            marks = [json.loads(path.read_text())["mark"] for path in self.folder.glob("*-idle.json")]
-            return any(to_ms > seconds * 1000 + 1 for _, _, to_ms in marks)
+            marks = [path.name.split("-") for path in self.folder.glob("*-*-idle.json")]
+            return any(int(fields[3]) > seconds * 1000 + 1 for fields in marks)
 
         until("the archive covers the time", covers, 60)
 

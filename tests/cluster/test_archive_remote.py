@@ -169,7 +169,7 @@ def test_each_moment_comes_back_from_only_the_files_that_it_needs(workspace, nod
     assert remote.downloads() in ([bases[0], logs[0]], [bases[0], *logs[:2]])
     result = remote.restore(out)
     assert result.code == 0 and rows(out) == "1,2,3,4" and result.out.startswith("restored 1 database"), result
-    assert remote.downloads() == [bases[1], bases[1][:8] + "-idle.json", logs[3]]
+    assert remote.downloads() == [bases[1], logs[3]]
     result = remote.restore(out, "--to", idle)
     assert result.code == 0 and rows(out) == "1,2,3,4", result
     result = remote.restore(out, "--to", as_time(time.time() + 60))
@@ -237,7 +237,7 @@ def test_commands_that_fail_or_bring_the_wrong_file_restore_nothing(workspace, n
     # Each file fails once. The names come as paths, twice, between NULs.
     flaky = f'[ $(grep -c "$1" {remote.log}) = 2 ] && echo chatter && {remote.download}'
     result = remote.restore(out, fetch=flaky, list=f"find {store} {store} -print0")
-    assert result.code == 0 and "chatter" not in result.out and len(remote.downloads()) == 8, result
+    assert result.code == 0 and "chatter" not in result.out and len(remote.downloads()) == 6, result
     result = remote.restore(out)
     assert result.code == 1 and "not an empty directory" in result.err and not remote.downloads(), result
     assert rows(out) == "1,2"
@@ -254,7 +254,7 @@ def test_loss_of_the_newest_files_is_refused(workspace, node):
         commit(node, value)
     assert archiver.end() == 0
     (_, kept, _), *lost = files(remote.path, "log")
-    (idle,) = remote.path.glob("*-idle.json")
+    marks = sorted(remote.path.glob("*-idle.json"))
 
     def check(result, why=f"lacks the log's entries {kept + 1} to {lost[-1][1]}:"):
         assert result.code == 1 and why in result.err and f"--to {kept} " in result.err and not out.exists(), result
@@ -270,6 +270,10 @@ def test_loss_of_the_newest_files_is_refused(workspace, node):
     for to in ([], ["--to", str(kept + 1)], ["--to", as_time(time.time())]):
         check(remote.restore(out, *to))
         check(restore(remote.path, out, *to))
+    idle = marks.pop().rename(remote.path / f"{lost[0][2].name[:8]}-idle.json")  # as an earlier release names it
+    for mark in marks:
+        mark.unlink()
+    check(remote.restore(out))
     check(remote.restore(out, fetch=f"case $1 in *.json) exit 1;; esac; {remote.download}"), "without the idle mark")
     assert remote.restore(out, "--to", str(kept)).code == 0 and rows(out) == "1"
 
@@ -324,4 +328,4 @@ def test_keep_expires_the_uploaded_files_that_no_moment_needs(workspace, node, r
     refuse.unlink()
     until("they have expired", lambda: after_more_commits(lambda: not expired & set(remote.names())), 120)
     assert archiver.end() == 0 and foreign <= set(remote.names())
-    assert remote.restore(out).code == 0 and rows(out) == ",".join(rows_written)
+    assert remote.restore(out, "--line", first[:8]).code == 0 and rows(out) == ",".join(rows_written)

@@ -26,8 +26,11 @@ static bool is_listed(int dir_fd, const struct rlog_buf *piece)
 	char *name = fuzz_text(piece->data, piece->len), again[FSD_ARCHIVED_NAME_SIZE];
 	const int fd = strchr(name, '/') ? -1 : create(dir_fd, name);
 	struct fsd_archived *list = NULL;
+	struct fsd_stamp stamp;
 	size_t count = 0;
 
+	if (fsd_stamp_parse(name, &stamp))
+		MUST(strstr(name, fsd_stamp_name(&stamp, again)) == name);
 	if (fd >= 0) {
 		MUST(fsd_archive_list(dir_fd, &list, &count) == 0);
 		MUST(close(fd) == 0 && unlinkat(dir_fd, name, 0) == 0);
@@ -43,11 +46,11 @@ static bool is_idle_mark(int dir_fd, const struct rlog_buf *piece)
 {
 	static const char name[] = "00000001-idle.json";
 	const int fd = create(dir_fd, name);
-	struct fsd_mark mark;
+	struct fsd_stamp stamp = {.cluster = sample.cluster, .kind = FSD_STAMP_OLD_IDLE};
 	bool accepted;
 
 	MUST(fd >= 0 && write(fd, piece->data, piece->len) == (ssize_t)piece->len);
-	accepted = fsd_idle_mark_read(dir_fd, sample.cluster, &mark);
+	accepted = fsd_stamp_read(dir_fd, &stamp);
 	MUST(close(fd) == 0 && unlinkat(dir_fd, name, 0) == 0);
 	return accepted;
 }

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <time.h>
 #include "backup/archive.h"
-#include "backup/moment.h"
+#include "backup/point_in_time.h"
 #include "fuzz.h"
 #include "node/parse.h"
 

@@ -5,6 +5,7 @@ unit_tests = {
   'test_fusefs_admission': [fusefs, threads],
   'test_fusefs_addr': [fusefs],
   'test_fusefs_alias': [fusefs],
+  'test_fusefs_archive_rules': [fusefs],
   'test_fusefs_attempts': [fusefs],
   'test_fusefs_bare': [fusefs],
   'test_fusefs_config': [fusefs],

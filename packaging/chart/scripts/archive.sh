@@ -22,8 +22,8 @@ case ${1:-} in
 run)
 	shift
 	[ "$POD_NAME" = "$ARCHIVING_POD" ] || exec sleep 2147483647
-	[ -z "$KEEP_DAYS" ] || set -- --keep "$KEEP_DAYS" --list "$list" --delete 'rclone deletefile "$DESTINATION_PREFIX$1"' "$@"
-	exec $dqlitefs archive /shared/db /var/lib/dqlitefs/archive --command 'rclone copy "$1" "$DESTINATION"' "$@"
+	[ -z "$KEEP_DAYS" ] || set -- --keep "$KEEP_DAYS" --delete 'rclone deletefile "$DESTINATION_PREFIX$1"' "$@"
+	exec $dqlitefs archive /shared/db /var/lib/dqlitefs/archive --command 'rclone copy "$1" "$DESTINATION"' --list "$list" "$@"
 	;;
 restore-if-empty)
 	exec $dqlitefs restore /shared/db --if-empty --if-exists --progress --list "$list" --fetch "$fetch"

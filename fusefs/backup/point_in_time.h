@@ -1,28 +1,19 @@
-/* The files of a mount as they were at a moment, from an archive (archive.h). */
-#ifndef FUSEFS_BACKUP_MOMENT_H
-#define FUSEFS_BACKUP_MOMENT_H
+/* Point-in-time restore: the files of a mount as they were at a moment, from an archive (archive.h). */
+#ifndef FUSEFS_BACKUP_POINT_IN_TIME_H
+#define FUSEFS_BACKUP_POINT_IN_TIME_H
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include "backup/choice.h"
+#include "backup/source.h"
 #include "backup/staging.h"
 #include "client/progress.h"
 
-/* The files from which an archive is restored: those of a directory, those of a remote (remote.h), or both. The directory
- * may be that of a running archiver, which holds the files that are not uploaded yet. It is only read. */
-struct fsd_source_place {
-	const char *dir;	  /* or NULL */
-	const char *list, *fetch; /* the commands of a remote; both or neither NULL */
-};
-
-struct fsd_moment {
-	enum { FSD_MOMENT_LAST, FSD_MOMENT_INDEX, FSD_MOMENT_TIME } kind;
-	uint64_t index; /* of the log */
-	int64_t ms;	/* since 1970 */
-};
-
 /* An index, or a time as fsd_timestamp_parse() takes it. False after a line. */
 bool fsd_moment_parse(const char *text, struct fsd_moment *out);
+/* The same for the name of a line of history. */
+bool fsd_moment_parse_line(const char *text, struct fsd_moment *out);
 
 struct fsd_restore_request {
 	struct fsd_source_place from;
@@ -36,6 +27,7 @@ struct fsd_restored {
 	uint64_t index;	 /* as of this entry */
 	int64_t from_ms; /* when it had been committed, and no later one */
 	size_t databases, files;
+	struct fsd_origin origin; /* for a cluster that gets these files */
 };
 
 /* Restores into `dir`, which is empty or missing. Returns 0, or -errno after a line; then nothing is left in `dir`. */
@@ -46,19 +38,23 @@ int fsd_restore_moment(const struct fsd_restore_request *request, const char *di
 int fsd_restore_moment_in(const struct fsd_restore_request *request,
 			  const struct fsd_staging *staging, struct fsd_restored *out);
 
+/* Records that the cluster of the data directory `data` has got all restored files. Returns 0, or -errno after a line. */
+int fsd_restored_record(const struct fsd_restored *restored, const char *data);
+
 /* Is `path` the path `only`, or a directory above it? */
 bool fsd_leads_to(const char *path, const char *only);
 
 /* Gets the root of a restored tree. Returns 0, or something else after a line. */
 typedef int fsd_inspect_fn(void *ctx, int root_fd, const struct fsd_restored *restored);
 
-/* Restores the request's moment into a temporary tree, and inspects that. FSD_MOMENT_LAST stands for the whole archive here:
- * each base is restored with the entries up to the next base, and the last one with all others. Returns 0, or -errno after a
+/* Restores the request's moment into a temporary tree, and inspects that. FSD_MOMENT_LAST stands for the whole archive here,
+ * or the whole line: each base is restored with the entries up to the next base, and the last one with all others. Returns 0, or -errno after a
  * line. */
 int fsd_archive_check(const struct fsd_restore_request *request, fsd_inspect_fn *inspect,
 		      void *ctx);
 
-/* Prints a table of the spans of time that the archive can restore. Returns 0, or -errno after a line. */
+/* Prints a table of the spans of time that the archive can restore, and the origins of its lines.
+ * Returns 0, or -errno after a line. */
 int fsd_archive_print_spans(const struct fsd_restore_request *request);
 
 #endif

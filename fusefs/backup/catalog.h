@@ -1,0 +1,37 @@
+/* What the names in an archive tell. The rules for lines, times, restores and expiry work on a catalog, and do no I/O. */
+#ifndef FUSEFS_BACKUP_CATALOG_H
+#define FUSEFS_BACKUP_CATALOG_H
+
+#include "backup/archive.h"
+
+/* Zeros are an empty catalog. Sort it after additions, before any other use. */
+struct fsd_catalog {
+	struct fsd_archived *files; /* by their last entries */
+	struct fsd_stamp *stamps;   /* by kind, index and serial */
+	size_t file_count, stamp_count;
+};
+
+/* These three return 0 or -errno. A name that does not belong to an archive is ignored. */
+int fsd_catalog_add(struct fsd_catalog *c, const char *name);
+int fsd_catalog_add_stamp(struct fsd_catalog *c, const struct fsd_stamp *stamp);
+int fsd_catalog_add_directory(struct fsd_catalog *c, int dir_fd);
+/* Also drops repeated names. */
+void fsd_catalog_sort(struct fsd_catalog *c);
+void fsd_catalog_clear(struct fsd_catalog *c);
+
+/* Each returns a member of the catalog, or NULL: the part of the log that holds entry `index`; the newest base that is complete
+ * at that entry or earlier; and the last stamp of a kind. */
+const struct fsd_archived *fsd_catalog_part(const struct fsd_catalog *c, uint32_t cluster,
+					    uint64_t index);
+const struct fsd_archived *fsd_catalog_base(const struct fsd_catalog *c, uint32_t cluster,
+					    uint64_t index);
+const struct fsd_stamp *fsd_catalog_stamp(const struct fsd_catalog *c, uint32_t cluster,
+					  enum fsd_stamp_kind kind);
+
+/* The last entry that the parts of the log reach from entry `index` without a gap; at least `index`. */
+uint64_t fsd_catalog_reach(const struct fsd_catalog *c, uint32_t cluster, uint64_t index);
+/* As fsd_catalog_base(), among the bases that have the entries which complete them. */
+const struct fsd_archived *fsd_catalog_whole_base(const struct fsd_catalog *c, uint32_t cluster,
+						  uint64_t index);
+
+#endif

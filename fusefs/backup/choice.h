@@ -1,0 +1,38 @@
+/* Chooses what a restore returns: a line, an entry, and the base to begin with. Pure rules.
+ *
+ * The result is exactly the wanted state, or a refusal that names the cause and the options that would work.
+ */
+#ifndef FUSEFS_BACKUP_CHOICE_H
+#define FUSEFS_BACKUP_CHOICE_H
+
+#include "backup/lines.h"
+#include "backup/times.h"
+
+/* Without a line, the moment is in the line that continues all others. A time may also be in that line's ancestors. */
+struct fsd_moment {
+	enum { FSD_MOMENT_LAST, FSD_MOMENT_INDEX, FSD_MOMENT_TIME } kind;
+	uint64_t index; /* of the log */
+	int64_t ms;	/* since 1970 */
+	bool has_line;
+	uint32_t line;
+};
+
+struct fsd_choice {
+	const struct fsd_catalog *catalog;
+	const struct fsd_lines *lines;
+
+	/* The results. The catalog has the parts of the log from the base up to the entry. */
+	const struct fsd_line *line;
+	const struct fsd_archived *base;
+	uint64_t index;
+	char refusal[512];
+};
+
+/* Returns 0; -ENOENT with a refusal; or, with an empty one, -ENOMEM or the reader's error. */
+int fsd_choose(struct fsd_choice *c, const struct fsd_moment *moment,
+	       const struct fsd_part_reader *reader);
+
+/* The same from a given base up to entry `index`, or with 0 up to the end of the base's line. */
+int fsd_choose_from(struct fsd_choice *c, const struct fsd_archived *base, uint64_t index);
+
+#endif

@@ -1,0 +1,573 @@
+/* choice.c chooses a base and an entry. Only that base and the parts of the log up to that entry are downloaded, and they are
+ * checked before anything is written. They then become a data directory whose log ends with that entry, and replay.c applies it.
+ */
+#include "backup/point_in_time.h"
+
+#include <assert.h>
+#include <ctype.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include "backup/replay.h"
+#include "backup/sink.h"
+#include "backup/tar.h"
+#include "client/cli.h"
+#include "client/client.h"
+#include "feed.h"
+#include "node/identity.h"
+#include "node/parse.h"
+#include "scope.h"
+#include "whole.h"
+
+bool fsd_moment_parse(const char *text, struct fsd_moment *out)
+{
+	const char *why;
+	char *end;
+
+	out->kind = FSD_MOMENT_INDEX;
+	out->index = strtoull(text, &end, 10);
+	if (isdigit((unsigned char)*text) && !*end)
+		return true;
+	out->kind = FSD_MOMENT_TIME;
+	if (!fsd_timestamp_parse(text, &out->ms, &why))
+		return true;
+	fsd_complain("--to %s: give a time, as \"2026-12-23 21:04:05\" (local time; append Z for "
+		     "UTC), or the index of a Raft log entry: %s",
+		     text, why);
+	return false;
+}
+
+bool fsd_moment_parse_line(const char *text, struct fsd_moment *out)
+{
+	out->has_line = strspn(text, "0123456789abcdefABCDEF") == 8 && !text[8];
+	out->line = (uint32_t)strtoul(text, NULL, 16);
+	if (!out->has_line)
+		fsd_complain("--line %s: give the eight digits of a CLUSTER that --spans prints",
+			     text);
+	return out->has_line;
+}
+
+/* ---- the plan ----------------------------------------------------------------------------------- */
+
+struct plan {
+	struct fsd_source source;
+	struct fsd_lines lines;
+	struct fsd_choice choice;
+	const struct fsd_moment *moment;
+	struct fsd_progress *progress;
+	const char *only;
+	int64_t from_ms; /* when the chosen entry had been committed */
+};
+
+/* Clear the plan also after a failure. */
+static int open_plan(struct plan *p, const struct fsd_restore_request *request)
+{
+	const struct fsd_moment *moment = &request->moment;
+	int rv;
+
+	*p = (struct plan){.choice = {.catalog = &p->source.catalog, .lines = &p->lines},
+			   .moment = moment,
+			   .progress = request->progress,
+			   .only = request->only};
+	rv = fsd_source_open(&p->source, &request->from,
+			     moment->kind == FSD_MOMENT_TIME ? moment->ms : 0);
+	if (rv)
+		return rv;
+	if (fsd_lines_find(&p->source.catalog, fsd_time_now_ms(), &p->lines)) {
+		fsd_complain("out of memory");
+		return -ENOMEM;
+	}
+	if (p->lines.count)
+		return 0;
+	if (faccessat(p->source.dir_fd, FSD_TAR_LIST, F_OK, 0))
+		return request->may_be_empty && !moment->has_line ? -ENODATA : 0;
+	fsd_complain("that directory is an unpacked backup, not an archive: 'dqlitefs import' "
+		     "copies it into a mount");
+	return -ENOENT;
+}
+
+static void clear_plan(struct plan *p)
+{
+	free(p->lines.all);
+	fsd_source_close(&p->source);
+}
+
+/* Takes the result of a choice, and returns it. */
+static int explain(const struct plan *p, int rv)
+{
+	if (p->choice.refusal[0] || rv == -ENOMEM)
+		fsd_complain("%s", rv == -ENOMEM ? "out of memory" : p->choice.refusal);
+	return rv;
+}
+
+static int choose(struct plan *p)
+{
+	const struct fsd_part_reader reader = {fsd_source_read_part, &p->source};
+	const int rv = explain(p, fsd_choose(&p->choice, p->moment, &reader));
+	char text[FSD_LINE_TEXT_SIZE];
+
+	if (!rv && !p->moment->has_line && p->choice.line->is_presumed)
+		fsd_complain("%s: if a clock was wrong, name the right line with --line",
+			     fsd_line_text(p->choice.line, text));
+	return rv;
+}
+
+/* The chosen part of the log that follows a base or a part; NULL after the last. */
+static const struct fsd_archived *next_part(const struct plan *p, const struct fsd_archived *a)
+{
+	const uint64_t last = a->is_base ? a->first : a->last;
+
+	if (last >= p->choice.index)
+		return NULL;
+	a = fsd_catalog_part(&p->source.catalog, a->cluster, last + 1);
+	assert(a);
+	return a;
+}
+
+static int prefetch(struct plan *p, size_t *count)
+{
+	struct fsd_archived *needed = NULL;
+	int rv = 0;
+
+	for (const struct fsd_archived *a = p->choice.base; a && !rv; a = next_part(p, a))
+		rv = explain(p, fsd_archive_append(&needed, count, a));
+	if (!rv)
+		rv = fsd_source_prefetch(&p->source, needed, *count, p->progress);
+	free(needed);
+	return rv;
+}
+
+/* Downloads the chosen files, checks the parts of the log, and sets p->from_ms. */
+static int check_log(struct plan *p)
+{
+	const int64_t limit_ms = p->moment->kind == FSD_MOMENT_TIME ? p->moment->ms : INT64_MAX;
+	const struct fsd_archived *base = p->choice.base;
+	const struct fsd_log_part *part;
+	size_t count = 0, done = 0;
+	int rv = prefetch(p, &count);
+
+	if (rv)
+		return rv;
+	p->from_ms = MIN(base->at_ms, limit_ms);
+	fsd_progress_begin(p->progress, "checking the log", count - 1, "files");
+	for (const struct fsd_archived *a = base; (a = next_part(p, a));) {
+		rv = fsd_source_read_part(&p->source, a, &part);
+		if (rv)
+			return rv;
+		for (size_t i = 0; i < part->mark_count; i++) {
+			const uint64_t index = MIN(part->marks[i].index, a->last);
+
+			if (index >= base->last && index <= p->choice.index &&
+			    part->marks[i].from_ms <= limit_ms)
+				p->from_ms = part->marks[i].from_ms;
+		}
+		fsd_progress_show(p->progress, ++done);
+	}
+	return 0;
+}
+
+/* ---- the data directory -------------------------------------------------------------------------- */
+
+struct target {
+	int fd;
+	char log[PATH_MAX];
+	uint64_t index, term; /* of the base */
+};
+
+static int write_member(void *target, struct fsd_entry *e)
+{
+	struct fsd_sink to = {.keeps_directory_time = true};
+	AUTO_CLOSE const int dir_fd =
+		fsd_sink_find(&to, ((const struct target *)target)->fd, e->path, false);
+	int rv;
+
+	/* A data directory has no links: it stores each as an empty file. */
+	if (!S_ISDIR(e->st.st_mode))
+		e->st.st_mode = S_IFREG | (e->st.st_mode & 07777);
+	e->st.st_atim = e->st.st_mtim;
+	rv = dir_fd < 0 ? dir_fd : fsd_sink_store(&to, e);
+	if (rv)
+		fsd_complain("cannot write %s: %s", e->path, strerror(-rv));
+	return rv;
+}
+
+static int write_base(struct plan *p, struct target *t)
+{
+	const int dir_fd = fsd_source_directory_of(&p->source, p->choice.base);
+	char name[FSD_ARCHIVED_NAME_SIZE];
+	AUTO_CLOSE const int fd =
+		openat(dir_fd, fsd_archived_name(p->choice.base, name), O_RDONLY | O_CLOEXEC);
+	struct fsd_tar *tar = fd < 0 ? NULL : fsd_tar_read(fd, p->progress);
+	int rv = fd < 0 ? -errno : -EIO;
+
+	if (tar) /* nothing damaged is written */
+		rv = fsd_tar_walk(tar, "checking the base", NULL, NULL);
+	if (!rv)
+		rv = fsd_tar_walk(tar, "unpacking the base", write_member, t);
+	if (rv) {
+		fsd_complain("%s was not restored", name);
+	} else {
+		t->index =
+			(uint64_t)json_integer_value(json_object_get(fsd_tar_list(tar), "index"));
+		t->term = (uint64_t)json_integer_value(json_object_get(fsd_tar_list(tar), "term"));
+	}
+	fsd_tar_free(tar);
+	return rv;
+}
+
+static struct rlog_buf *read_manifest(const struct target *t)
+{
+	struct stat st;
+	AUTO_CLOSE const int fd = fsd_name_open_file(t->fd, WREP_FEED_MANIFEST, &st);
+	struct rlog_buf *buf = fd < 0 ? NULL : rlog_buf_new((size_t)st.st_size);
+
+	if (!buf || !rlog_read_exact(fd, buf->data, buf->len, 0))
+		return buf;
+	rlog_buf_unref(buf);
+	return NULL;
+}
+
+/* Adds the entries of a part that follow `*last`. */
+static int add_entries(const struct plan *p, const struct fsd_log_part *part,
+		       struct rlog_composing *log, uint64_t *last)
+{
+	struct rlog_kept entry;
+	size_t at = 0;
+	int rv;
+
+	while ((rv = wrep_feed_entry(part->entries, part->bytes, &at, &entry)) > 0) {
+		if (entry.index <= *last)
+			continue;
+		if (entry.index > p->choice.index)
+			return 0;
+		rv = rlog_compose_add(log, &entry);
+		if (rv)
+			return rv;
+		*last = entry.index;
+	}
+	return rv;
+}
+
+static int write_entries(struct plan *p, struct rlog_composing *log)
+{
+	uint64_t last = p->choice.base->first;
+	const struct fsd_log_part *part;
+	int rv = 0;
+
+	fsd_progress_begin(p->progress, "unpacking the log", p->choice.index - last, "entries");
+	for (const struct fsd_archived *a = p->choice.base; !rv && (a = next_part(p, a));) {
+		rv = fsd_source_read_part(&p->source, a, &part);
+		if (!rv)
+			rv = add_entries(p, part, log, &last);
+		if (!rv)
+			fsd_progress_show(p->progress, last - p->choice.base->first);
+	}
+	return rv;
+}
+
+static int write_log(struct plan *p, const struct target *t)
+{
+	struct rlog_compose_options options = {.id = FSD_REPLAY_NODE,
+					       .cluster_id = 1,
+					       .address = FSD_REPLAY_ADDRESS,
+					       .index = t->index,
+					       .term = t->term,
+					       .payload = read_manifest(t)};
+	char errmsg[RLOG_ERRMSG_SIZE] = "its manifest cannot be read";
+	struct rlog_composing *log = NULL;
+	int rv = options.payload && options.index == p->choice.base->first
+			 ? rlog_compose(&log, t->log, &options, errmsg)
+			 : -EBADMSG;
+
+	if (!rv) {
+		int end;
+
+		rv = write_entries(p, log);
+		end = rlog_compose_end(log);
+		rv = rv ? rv : end;
+		snprintf(errmsg, sizeof(errmsg), "%s", strerror(-rv));
+	}
+	if (rv)
+		fsd_complain("cannot build a Raft log from the archive: %s", errmsg);
+	rlog_buf_unref(options.payload);
+	return rv;
+}
+
+/* ---- the directory ------------------------------------------------------------------------------- */
+
+bool fsd_leads_to(const char *path, const char *only)
+{
+	const size_t len = strlen(path);
+
+	return !strncmp(path, only, len) && (!only[len] || only[len] == '/');
+}
+
+static int remove_unwanted(void *plan, struct fsd_entry *e)
+{
+	const struct plan *p = plan;
+	const int rv = fsd_leads_to(e->path, p->only) ? 1 : fsd_tree_remove(e->dir_fd, e->name);
+
+	return rv > 0 ? 0 : rv ? rv : FSD_WALK_SKIP;
+}
+
+/* Leaves only p->only in the tree. A link on the way to it would lead out of the tree. */
+static int keep_only(struct plan *p, int root_fd, struct fsd_replay *counts)
+{
+	struct fsd_sink place;
+	struct stat st;
+	AUTO_CLOSE const int dir_fd = fsd_sink_find(&place, root_fd, p->only, false);
+	AUTO_CLOSE const int fd = dir_fd < 0 ? -1 : fsd_name_open_file(dir_fd, place.name, &st);
+
+	if (fd < 0) {
+		fsd_complain("the archive has no database or file %s at that moment", p->only);
+		return -ENOENT;
+	}
+	counts->databases = fsd_file_is_database(fd);
+	counts->files = !counts->databases;
+	return fsd_walk(&(struct fsd_walk){remove_unwanted, .ctx = p, .root = "the archive"},
+			root_fd);
+}
+
+static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_restored *out)
+{
+	struct target t = {.fd = staging->fd};
+	struct fsd_replay replay = {.dir = staging->path,
+				    .log = t.log,
+				    .cluster_id = 1,
+				    .first = p->choice.base->first,
+				    .last = p->choice.index,
+				    .progress = p->progress};
+	int rv = mkdirat(t.fd, FSD_STATE_DIR, 0700) ? -errno : 0;
+
+	snprintf(t.log, sizeof(t.log), "%s/%s/%s", staging->path, FSD_STATE_DIR, FSD_LOG_DIR);
+	if (!rv)
+		rv = write_base(p, &t);
+	if (!rv)
+		rv = write_log(p, &t);
+	if (!rv)
+		rv = fsd_replay(&replay);
+	if (!rv)
+		rv = fsd_tree_remove(t.fd, FSD_STATE_DIR);
+	if (!rv && p->only)
+		rv = keep_only(p, t.fd, &replay);
+	if (rv)
+		fsd_complain("nothing was restored");
+	*out = (struct fsd_restored){p->choice.index,
+				     p->from_ms,
+				     replay.databases,
+				     replay.files,
+				     {p->choice.line->id, p->choice.index, p->choice.line->serial,
+				      0}};
+	return rv;
+}
+
+static int make_plan(struct plan *p, const struct fsd_restore_request *request)
+{
+	int rv = open_plan(p, request);
+
+	if (!rv)
+		rv = choose(p);
+	return rv ? rv : check_log(p);
+}
+
+int fsd_restore_moment_in(const struct fsd_restore_request *request,
+			  const struct fsd_staging *staging, struct fsd_restored *out)
+{
+	struct plan p;
+	int rv = make_plan(&p, request);
+
+	if (!rv)
+		rv = fill(&p, staging, out);
+	clear_plan(&p);
+	return rv;
+}
+
+/* A directory that will be refused is refused before any download. */
+static int try_destination(const char *dir)
+{
+	struct fsd_staging staging;
+	int rv;
+
+	if (access(dir, F_OK))
+		return 0;
+	rv = fsd_staging_begin(&staging, dir);
+	return rv ? rv : fsd_staging_end(&staging, false);
+}
+
+int fsd_restore_moment(const struct fsd_restore_request *request, const char *dir,
+		       struct fsd_restored *out)
+{
+	struct fsd_staging staging;
+	struct plan p;
+	int end, rv = request->from.fetch ? try_destination(dir) : 0;
+
+	if (rv)
+		return rv;
+	rv = make_plan(&p, request);
+	if (!rv)
+		rv = fsd_staging_begin(&staging, dir);
+	if (!rv) {
+		rv = fill(&p, &staging, out);
+		end = fsd_staging_end(&staging, !rv);
+		rv = rv ? rv : end;
+	}
+	clear_plan(&p);
+	return rv;
+}
+
+int fsd_restored_record(const struct fsd_restored *restored, const char *data)
+{
+	json_auto_t *status = fsd_client_call(data, fsd_client_brief_status());
+	AUTO_CLOSE const int data_fd = open(data, O_PATH | O_CLOEXEC);
+	AUTO_CLOSE const int fd = openat(data_fd, FSD_STATE_DIR, O_RDONLY | O_CLOEXEC);
+	struct fsd_origin origin = restored->origin;
+	struct fsd_identity identity = {0};
+	char errmsg[FSD_ERRMSG_SIZE];
+	int rv = status ? fsd_identity_read(fd, &identity, errmsg) : -ENOTCONN;
+
+	origin.index = fsd_client_number(status, "commit_index");
+	if (!rv && fsd_archive_cluster(identity.cluster) != origin.parent)
+		rv = fsd_origin_write(fd, identity.cluster, &origin);
+	if (rv)
+		fsd_complain("cannot record the cluster's origin in %s: %s", data, strerror(-rv));
+	return rv;
+}
+
+/* ---- the whole archive --------------------------------------------------------------------------- */
+
+/* The line's base after `base`, or its first one after NULL. Returns NULL at the end. */
+static const struct fsd_archived *next_base(const struct plan *p, const struct fsd_line *line,
+					    const struct fsd_archived *base)
+{
+	const struct fsd_catalog *c = &p->source.catalog;
+
+	if (p->moment->has_line && p->moment->line != line->id)
+		return NULL;
+	for (size_t i = base ? (size_t)(base - c->files) + 1 : 0; i < c->file_count; i++)
+		if (c->files[i].is_base && c->files[i].cluster == line->id)
+			return &c->files[i];
+	return NULL;
+}
+
+static int check_choice(struct plan *p, fsd_inspect_fn *inspect, void *ctx)
+{
+	struct fsd_restored restored;
+	struct fsd_staging staging;
+	int rv = check_log(p);
+
+	if (!rv)
+		rv = fsd_staging_begin_temporary(&staging);
+	if (rv)
+		return rv;
+	rv = fill(p, &staging, &restored);
+	if (!rv && inspect(ctx, staging.fd, &restored))
+		rv = -EUCLEAN;
+	fsd_staging_end(&staging, false);
+	return rv;
+}
+
+/* Continues after a failure, to show which moments remain. */
+static int check_line(struct plan *p, const struct fsd_line *line, fsd_inspect_fn *inspect,
+		      void *ctx)
+{
+	char name[FSD_ARCHIVED_NAME_SIZE];
+	int rv = 0;
+
+	for (const struct fsd_archived *base = next_base(p, line, NULL), *next; base; base = next) {
+		next = next_base(p, line, base);
+		if (explain(p, fsd_choose_from(&p->choice, base, next ? next->last : 0)) ||
+		    check_choice(p, inspect, ctx)) {
+			fsd_complain("%s, or the log after it, has failed the check",
+				     fsd_archived_name(base, name));
+			rv = -EBADMSG;
+		}
+		fsd_source_drop_downloads(&p->source); /* the whole archive may not fit */
+	}
+	return rv;
+}
+
+/* An archive from which the same restore would be refused fails, also for a fork. */
+int fsd_archive_check(const struct fsd_restore_request *request, fsd_inspect_fn *inspect, void *ctx)
+{
+	struct plan p;
+	int rv = open_plan(&p, request);
+	const bool is_whole = !rv && request->moment.kind == FSD_MOMENT_LAST;
+
+	for (size_t i = 0; is_whole && i < p.lines.count; i++)
+		if (check_line(&p, &p.lines.all[i], inspect, ctx))
+			rv = -EBADMSG;
+	if (!rv)
+		rv = choose(&p);
+	if (!rv && !is_whole)
+		rv = check_choice(&p, inspect, ctx);
+	clear_plan(&p);
+	return rv;
+}
+
+/* Sets `*ms` to the last time at which a line was seen at entry `reach`: by an idle mark, a base or the last part. */
+static int find_span_end(struct plan *p, uint32_t line, uint64_t reach, int64_t *ms)
+{
+	const struct fsd_catalog *c = &p->source.catalog;
+	const struct fsd_archived *base = fsd_catalog_base(c, line, reach);
+	const struct fsd_archived *file = fsd_catalog_part(c, line, reach);
+	const struct fsd_log_part *part;
+	const int rv = file ? fsd_source_read_part(&p->source, file, &part) : 0;
+
+	*ms = base->at_ms;
+	for (size_t i = 0; file && !rv && base->last < reach && i < part->mark_count; i++)
+		*ms = part->marks[i].to_ms ? part->marks[i].to_ms : *ms;
+	for (size_t i = 0; i < c->stamp_count; i++)
+		if (c->stamps[i].cluster == line && c->stamps[i].mark.index == reach &&
+		    c->stamps[i].kind >= FSD_STAMP_OLD_IDLE && c->stamps[i].mark.to_ms)
+			*ms = c->stamps[i].mark.to_ms;
+	return rv;
+}
+
+/* A base begins a span unless an earlier base reaches the same entry. */
+static int print_spans_of(struct plan *p, const struct fsd_line *line, unsigned *spans)
+{
+	char from[FSD_TIME_SIZE], to[FSD_TIME_SIZE];
+	uint64_t printed = 0;
+	int64_t to_ms;
+
+	for (const struct fsd_archived *base = NULL; (base = next_base(p, line, base));) {
+		const uint64_t reach = fsd_catalog_reach(&p->source.catalog, line->id, base->first);
+
+		if (reach < base->last || reach == printed)
+			continue;
+		if (find_span_end(p, line->id, reach, &to_ms))
+			return -EBADMSG;
+		if (!(*spans)++)
+			printf("%-8s  %-24s  %-24s %12s %12s\n", "CLUSTER", "FROM", "TO",
+			       "FIRST INDEX", "LAST INDEX");
+		printf("%08" PRIx32 "  %s  %s %12" PRIu64 " %12" PRIu64 "\n", line->id,
+		       fsd_time_text(base->at_ms, from), fsd_time_text(to_ms, to), base->last,
+		       reach);
+		printed = reach;
+	}
+	return 0;
+}
+
+int fsd_archive_print_spans(const struct fsd_restore_request *request)
+{
+	char text[FSD_LINE_TEXT_SIZE];
+	struct plan p;
+	int rv = open_plan(&p, request);
+	unsigned spans = 0;
+
+	for (size_t i = 0; !rv && i < p.lines.count; i++)
+		rv = print_spans_of(&p, &p.lines.all[i], &spans);
+	for (size_t i = 0; !rv && p.lines.count > 1 && i < p.lines.count; i++)
+		printf("%s%s%s\n", i ? "" : "\n", fsd_line_text(&p.lines.all[i], text),
+		       fsd_line_rivals(&p.lines, &p.lines.all[i]) ? "" : "; restore follows it");
+	if (!rv && !spans)
+		rv = choose(&p); /* for its refusal */
+	clear_plan(&p);
+	return rv;
+}

@@ -1,0 +1,48 @@
+#include "backup/report.h"
+
+#include <inttypes.h>
+#include "backup/upkeep.h"
+#include "client/client.h"
+
+#define REPORT_MS 1000
+
+/* Under steady writes the uploads never catch up with `written`, so they are measured against an earlier value of it. */
+static void advance(struct fsd_archive_report *r, uint64_t oldest_unsent)
+{
+	if (oldest_unsent > r->uploading.index) {
+		r->safe = r->uploading;
+		r->uploading = r->written;
+	}
+	if (oldest_unsent > r->written.index)
+		r->safe = r->written;
+}
+
+void fsd_archive_report_send(struct fsd_archive_report *r, const struct fsd_courier *courier,
+			     bool is_last)
+{
+	const char *problem = r->problem ? r->problem : fsd_courier_problem(courier);
+	uint64_t oldest_unsent;
+	json_t *json;
+	size_t unsent;
+
+	if (!is_last && rlog_clock_ms() < r->due_ms)
+		return;
+	if (!problem && r->rivals)
+		problem = FSD_RIVALS_TEXT;
+	unsent = fsd_courier_backlog(courier, &oldest_unsent);
+	advance(r, oldest_unsent);
+	json = json_pack("{s:s, s:o, s:b, s:o*}", "command", "archive", "directory",
+			 fsd_bytes_json(r->dir), "running", (int)!is_last, "problem",
+			 problem ? fsd_bytes_json(problem) : NULL);
+	json_object_set_new(json, "until", json_integer(r->safe.until_ms / 1000));
+	json_object_set_new(json, "lag_ms", fsd_number_json(rlog_clock_ms() - r->safe.seen_ms));
+	json_object_set_new(json, "index", fsd_number_json(r->safe.index));
+	json_object_set_new(json, "base_at", json_integer(r->base_at_ms / 1000));
+	json_object_set_new(json, "interval_seconds",
+			    fsd_number_json((r->interval_ms + 999) / 1000));
+	json_object_set_new(json, "unsent_files", fsd_number_json(unsent));
+	json_object_set_new(json, "line", json_sprintf("%08" PRIx32, r->line));
+	json_object_set_new(json, "other_lines", fsd_number_json(r->rivals));
+	json_decref(fsd_client_ask(r->data, json));
+	r->due_ms = rlog_clock_ms() + REPORT_MS;
+}

@@ -1,0 +1,40 @@
+/* The archiver's look at the whole archive: it removes the files that have expired (expiry.h), and counts the other lines of
+ * history (lines.h). A child process does that every few intervals, so that a slow store delays no commit's upload.
+ *
+ * The ages of the bases outlast a restart in the file CLUSTER-ages. If that is lost, they begin at zero.
+ */
+#ifndef FUSEFS_BACKUP_UPKEEP_H
+#define FUSEFS_BACKUP_UPKEEP_H
+
+#include <sys/types.h>
+#include "backup/expiry.h"
+
+#define FSD_RIVALS_TEXT \
+	"another cluster has archived to the same place, so a restore needs --line: give each cluster its own place; see 'dqlitefs restore --spans'"
+
+struct fsd_upkeep {
+	const char *dir; /* the archiver's; absolute */
+	int dir_fd;
+	bool is_uploaded;	   /* the directory is only a spool */
+	const char *list, *delete; /* the commands of the remote; or NULL */
+	uint64_t every_ms;
+	uint64_t keep_ms; /* 0: forever */
+	unsigned rivals;  /* out: fsd_line_rivals() at the last look */
+
+	/* private; zeros at first */
+	uint32_t cluster;
+	struct fsd_ages ages;
+	uint64_t aged_ms, save_ms, begun_ms, due_ms;
+	pid_t child;
+	bool has_failed;
+};
+
+/* Call it regularly, with the newest base. Before the first upload, there may be no place to list. Does not wait,
+ * and logs its errors. */
+void fsd_upkeep_turn(struct fsd_upkeep *u, const struct fsd_archived *base, bool may_list);
+/* The age of the base of the last turn, or 0. */
+uint64_t fsd_upkeep_base_age_ms(const struct fsd_upkeep *u);
+/* Ends the child, and saves the ages. */
+void fsd_upkeep_stop(struct fsd_upkeep *u);
+
+#endif

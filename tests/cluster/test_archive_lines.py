@@ -1,0 +1,283 @@
+"""A restore gives the right data or refuses, beside other clusters and under wrong clocks."""
+
+import json
+import re
+import shutil
+import subprocess
+import time
+
+import former
+import pytest
+from conftest import preloaded
+from harness import PROGRAM, Node, free_port, run, sql, sql_file, until
+from test_archive import files, restore
+from test_archive_watched import metrics, wait_archive
+
+DAY = 86400
+
+
+@pytest.fixture(scope="session")
+def offset_clock(tmp_path_factory):
+    return preloaded(tmp_path_factory, "offset_clock")
+
+
+class Clock:
+    """The wall clock of the processes that are started with `prefix`."""
+
+    def __init__(self, link, library):
+        self.link, self.offset = link, 0
+        self.prefix = ["env", f"LD_PRELOAD={library}", f"CLOCK_OFFSET={link}"]
+
+    def set(self, offset):
+        self.offset = offset
+        self.link.with_suffix(".new").symlink_to(str(offset))
+        self.link.with_suffix(".new").rename(self.link)
+
+    def now(self):
+        return time.time() + self.offset
+
+
+@pytest.fixture
+def clock(workspace, offset_clock):
+    return Clock(workspace.base / "clock", offset_clock)
+
+
+@pytest.fixture
+def store(workspace):
+    (workspace.base / "store").mkdir()
+    return workspace.base / "store"
+
+
+def start(workspace, name, prefix=()):
+    port = free_port()
+    node = Node(workspace, name, options=["--http", f"127.0.0.1:{port}"], prefix=prefix).start()
+    node.http = port
+    until("the node leads", lambda: node.status()["leads"])
+    return node
+
+
+class Archiving:
+    """An archiver with the node's program and clock, for the time of a `with` block. The node has data."""
+
+    def __init__(self, node, folder, *options):
+        self.node, self.folder = node, folder
+        command = [*node.prefix, node.program, "archive", node.mnt, folder, "--interval", "0.1", *options]
+        self.before = self.written()
+        self.process = subprocess.Popen(command)
+        node.workspace.children.append(self.process)
+
+    def written(self):
+        return set(self.folder.glob("*Z.tar.zst*"))
+
+    def __enter__(self):
+        new = until("the archiver has written a file", lambda: self.written() - self.before, 60)
+        line = new.pop().name[:8]
+        until("its line has a base", lambda: any(self.folder.glob(f"{line}-base-*")), 60)
+        return self
+
+    def __exit__(self, *error):
+        self.process.terminate()
+        assert self.process.wait(60) == 0
+
+    def commit(self, value):
+        insert(self.node, value)
+        index = self.node.status()["commit_index"]
+        until("it is archived", lambda: any(f"-{index:012}-" in path.name for path in self.written() - self.before), 60)
+        return index
+
+    def moment(self, clock):
+        """Returns a --to for now, when an idle mark has passed it."""
+        ms = int(clock.now() * 1000)
+
+        def has_passed():
+            try:
+                marks = [json.loads(path.read_text())["mark"] for path in self.folder.glob("*-idle.json")]
+            except FileNotFoundError:
+                return False
+            return any(ms < mark[2] <= clock.now() * 1000 for mark in marks)
+
+        until("the archive covers the time", has_passed, 60)
+        return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(ms // 1000)) + f".{ms % 1000:03}Z"
+
+
+def insert(node, value):
+    sql(node, "a.db", f"CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES('{value}')", busy_ms=20000)
+
+
+def rows(store, *options):
+    out = store.with_name("out")
+    result = restore(store, out, *options)
+    assert result.code == 0, result
+    found = sql_file(out / "a.db", "SELECT group_concat(x) FROM t")
+    shutil.rmtree(out)
+    return found
+
+
+def refusal(store, *options):
+    result = restore(store, store.with_name("out"), *options)
+    assert result.code == 1 and not store.with_name("out").exists(), result
+    return result.err
+
+
+def offered(store, *options):
+    """The rows of each restore that the refusal names."""
+    ways = re.findall(r"--line \w{8}(?: --to \d+)?|--to \d+", refusal(store, *options))
+    return {rows(store, *way.split()) for way in ways}
+
+
+def archive_row(node, store, value):
+    insert(node, value)
+    with Archiving(node, store):
+        pass
+
+
+def test_trial_copy_and_unrelated_cluster_must_be_named(workspace, node, store):
+    trial, stranger = start(workspace, "trial"), start(workspace, "stranger")
+    archive_row(node, store, "order")
+    assert restore(store, trial.mnt).code == 0
+    archive_row(node, store, "later")
+    archive_row(trial, store, "trial")
+    assert offered(store) == {"order,later", "order,trial"}
+    assert re.search(r"^line \w{8} forks from \w{8} at log index \d+$", restore(store, "--spans").out, re.M)
+    assert restore(store, "--check").code == 1
+    result = restore(store, stranger.mnt, "--if-empty", "--if-exists")
+    assert result.code == 1 and "--line" in result.err and not list(stranger.mnt.iterdir()), result
+    archive_row(stranger, store, "other")
+    assert offered(store, "--line", "00000000") == {"order,later", "order,trial", "other"}
+    assert restore(store, stranger.mnt, "--line", "123").code == 2
+
+
+def test_idle_production_and_its_trial_both_warn(workspace, store):
+    production, trial = start(workspace, "production"), start(workspace, "trial")
+    upload = ["--command", f'cp "$1" {store}', "--list", f"ls {store}"]
+    insert(production, "order")
+    with Archiving(production, production.dir / "spool", *upload):
+        assert wait_archive(production, "it is uploaded", lambda each: each["until"])["other_lines"] == 0
+        assert restore(store, trial.mnt).code == 0
+        insert(trial, "trial")
+        with Archiving(trial, trial.dir / "spool", *upload):
+            for node in (production, trial):
+                line = wait_archive(node, "it warns", lambda each: each["other_lines"])["line"]
+                assert metrics(node)["other_lines"] == 1 and "another cluster has archived" in node.text_status()
+    assert offered(store) == {"order", "order,trial"} and rows(store, "--line", line) == "order,trial"
+
+
+def test_rebuilt_and_recovered_clusters_continue_one_whose_clock_was_ahead(workspace, cluster, clock, store):
+    """As in the Helm chart, the node that restores is not the node that archives."""
+    clock.set(DAY)
+    lost = start(workspace, "lost", clock.prefix)
+    insert(lost, "lost")
+    with Archiving(lost, store) as archiver:
+        then = archiver.moment(clock)
+    leader, survivor = cluster.wait_follows(), cluster.followers()[0]
+    assert restore(store, leader.mnt, "--if-empty", "--if-exists").code == 0
+    archive_row(survivor, store, "rebuilt")
+    assert rows(store) == "lost,rebuilt"
+    for node in cluster.nodes:
+        node.kill9()
+    assert run([PROGRAM, "recover", "--data", survivor.data, "--yes"], 60).code == 0
+    survivor.start()
+    until("the node leads", lambda: survivor.status()["leads"])
+    archive_row(survivor, store, "recovered")
+    assert rows(store) == "lost,rebuilt,recovered" and rows(store, "--to", then) == "lost"
+    assert restore(store, "--spans").out.count(" continues ") == 2
+
+
+def test_clock_that_jumps_expires_nothing_and_each_time_keeps_its_state(workspace, clock, store):
+    node = start(workspace, "n1", clock.prefix)
+    insert(node, 0)
+    moments = {}
+    with Archiving(node, store, "--keep", "30") as archiver:
+        first = archiver.written()
+        for value, days in enumerate((0, 365, 730, 1, -365), 1):
+            clock.set(days * DAY)
+            archiver.commit(value)
+            moments[archiver.moment(clock)] = ",".join(map(str, range(value + 1)))
+        assert len(files(store, "base")) > 1
+    assert first <= archiver.written()
+    assert {moment: rows(store, "--to", moment) for moment in moments} == moments
+    assert "clock stepped over it" in refusal(store, "--to", f"@{int(time.time()) + 100 * DAY}")
+
+
+def test_time_that_the_clock_showed_twice_is_refused_with_both(workspace, clock, store):
+    node = start(workspace, "n1", clock.prefix)
+    insert(node, 1)
+    with Archiving(node, store) as archiver:
+        twice, then = archiver.moment(clock), time.time()
+        clock.set(-DAY)
+        archiver.commit(2)
+        clock.set(int(then - time.time()) - 2)
+        archiver.moment(clock)
+        until("the clock has shown it again", lambda: clock.now() > then)
+        archiver.moment(clock)
+    assert offered(store, "--to", twice) == {"1", "1,2"}
+
+
+def test_lag_grows_after_a_step_back(workspace, clock, store):
+    node = start(workspace, "n1", clock.prefix)
+    insert(node, 1)
+    with Archiving(node, node.dir / "spool", "--command", f'cp -t {store} "$1"'):
+        wait_archive(node, "it is uploaded", lambda each: each["until"])
+        clock.set(-3600)
+        store.rename(store.with_name("away"))
+        insert(node, 2)
+        until("the lag grows", lambda: metrics(node)["lag_seconds"] >= 2, 60)
+    node.stop()
+    node.start()
+    assert metrics(node)["lag_seconds"] >= 2
+
+
+def test_store_that_replaces_nothing_shows_the_loss_of_its_newest_file(node, clock, store):
+    insert(node, 1)
+    upload = f'[ -e {store}/"${{1##*/}}" ] || cp "$1" {store}'
+    with Archiving(node, node.dir / "spool", "--command", upload) as archiver:
+        until("an idle mark is uploaded", lambda: any(store.glob("*-idle.json")), 60)
+        archiver.commit(2)
+        quiet = archiver.moment(clock)
+    assert rows(store, "--to", quiet) == "1,2"
+    files(store, "log")[-1][2].unlink()
+    assert offered(store) == {"1"}
+
+
+def test_age_of_a_base_outlasts_a_restart_of_the_archiver(node, store):
+    archive_row(node, store, 1)
+    insert(node, 2)
+    with Archiving(node, store) as archiver:
+        until("there is a second base", lambda: len(files(store, "base")) == 2, 60)
+        archiver.commit(3)
+    (ages,) = store.glob("*-ages")
+    old, new = files(store, "base")
+    assert json.loads(ages.read_text())[::2] == [old[1], new[1]]
+    ages.write_text(json.dumps([old[1], 32 * DAY * 1000, new[1], 31 * DAY * 1000]))
+    insert(node, 4)
+    with Archiving(node, store, "--keep", "30"):
+        until("the first base has expired", lambda: files(store, "base")[0] == new, 60)
+    assert rows(store) == "1,2,3,4"
+
+
+@pytest.mark.soak
+@pytest.mark.limit(1800)
+@pytest.mark.parametrize("release", former.RELEASES, ids=lambda commit: commit[:7])
+def test_archive_of_a_release_restores_and_continues(workspace, clock, store, release):
+    """It holds a lost cluster and its successor, without a record of that."""
+    try:
+        program = former.program(release)
+    except former.Unavailable as why:
+        pytest.skip(str(why))
+    for name in ("lost", "rebuilt"):
+        node = Node(workspace, name, options=["--no-protect"])
+        node.program = program
+        node.start()
+        until("the node leads", lambda node=node: node.status()["role"] == "leader")
+        if name == "rebuilt":
+            assert run([program, "restore", store, node.mnt], 60).code == 0
+        insert(node, name)
+        with Archiving(node, store) as archiver:
+            index = archiver.commit(1)
+            archiver.commit(2)
+    assert rows(store) == "lost,1,2,rebuilt,1,2" and rows(store, "--to", str(index)) == "lost,1,2,rebuilt,1"
+    spans = sorted(line.split()[1:3] for line in restore(store, "--spans").out.splitlines()[1:3])
+    assert [rows(store, "--to", moment) for moment in spans[0]] == ["lost", "lost,1,2"]
+    node.program = PROGRAM  # the new archiver, beside the daemon of the release
+    archive_row(node, store, 3)
+    assert rows(store) == "lost,1,2,rebuilt,1,2,3" and len(files(store, "base")) == 2
