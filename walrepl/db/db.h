@@ -173,8 +173,8 @@ struct wrep_db_sender {
 	bool sending;	       /* a thread is submitting entries */
 	bool syncs;	       /* the last transaction without a journal ended by fsync */
 	bool loss_bars_rename; /* writes were lost, and their handle has not reported it */
-	bool may_return;       /* a commit of a regular file has failed, perhaps only for now */
-	bool unreported_loss;  /* and their handles are gone: the next fsync or close fails */
+	bool unreported_loss : 1; /* and their handles are gone: the next fsync or close fails */
+	bool may_return : 1;   /* a commit of a regular file has failed, perhaps only for now */
 };
 
 /* The write fence. Only the applier changes it, by wrep_db_set_fence(): OPEN <-> CLOSED <-> BARRED -> OPEN. */
