@@ -375,10 +375,10 @@ struct wrep_handle *handle_of(struct wrep_file *f)
 }
 
 /* Only the database file has transactions that belong to a handle. */
+static struct wrep_handle of_side_file = {.flags = O_RDWR};
+
 static struct wrep_op *through(struct wrep_file *f, struct wrep_op *op)
 {
-	static struct wrep_handle of_side_file = {.flags = O_RDWR};
-
 	op->handle = wrep_file_kind(f) == WREP_DB ? handle_of(f) : &of_side_file;
 	return op;
 }
@@ -436,6 +436,23 @@ void fill_page(uint8_t *page, uint32_t pgno, uint8_t content)
 	page[16] = PAGE >> 8;
 	page[18] = page[19] = 1; /* a rollback journal */
 	page[27] = content;	 /* the change counter */
+}
+
+struct wrep_file *open_journal(uint8_t pages)
+{
+	const uint8_t header[512] = {[19] = pages, [22] = sizeof header >> 8, [26] = PAGE >> 8};
+	const struct wrep_new_file as = {.mode = 0644, .flags = O_CREAT | O_RDWR};
+	struct op o = {.op.done = op_done, .result = 1};
+
+	assert_int_equal(wrep_create(w, "a.db-journal", &as, false, &o.op), 0);
+	assert_int_equal(write_file(o.op.file, header, sizeof header, 0, &o.op), 0);
+	return o.op.file;
+}
+
+void release_journal(struct wrep_file *journal)
+{
+	wrep_file_release(journal, &of_side_file, false);
+	of_side_file = (struct wrep_handle){.flags = O_RDWR};
 }
 
 int write_uncommitted(struct wrep_file *f, uint32_t pages, uint8_t content)

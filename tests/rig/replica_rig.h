@@ -99,6 +99,9 @@ void close_database(struct wrep_file *f);
 /* A page as the tests write them: by its number and one byte, which SQLite's readers notice if it has become
  * greater. */
 void fill_page(uint8_t *page, uint32_t pgno, uint8_t content);
+/* The application begins a.db-journal for a database of `pages`, and keeps it open. The reference outlasts the release. */
+struct wrep_file *open_journal(uint8_t pages);
+void release_journal(struct wrep_file *journal);
 /* The application writes `pages` of them to a.db in rollback mode. 0, or the error that ended it. */
 int write_uncommitted(struct wrep_file *f, uint32_t pages, uint8_t content);
 /* All of them, and removes its journal, whose result this is. */

@@ -19,7 +19,7 @@ static void commit_and_remove_journal(void)
 
 	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
 	assert_int_equal(wait_op(&commit), 0);
-	wrep_file_release(journal, NULL, false);
+	release_journal(journal);
 	assert_int_equal(wrep_unlink(w, "a.db-journal", &o.op), 0);
 	wrep_file_unref(journal);
 }
@@ -28,15 +28,13 @@ static void commit_and_remove_journal(void)
 static void journal_goes_before_the_write_that_commits_returns(void **state)
 {
 	static const uint8_t zeros[28];
-	struct op o = {.op.done = op_done, .result = 1};
 	struct wrep_file *f;
 
 	(void)state;
 	lead();
 	f = make_database("a.db");
+	journal = open_journal(0);
 	assert_int_equal(write_uncommitted(f, 3, 1), 0);
-	assert_int_equal(wrep_lookup(w, "a.db-journal", &journal), 0);
-	assert_int_equal(wrep_file_open(journal, O_RDWR, false, &o.op), 0);
 	journal->freed = spoil;
 	overtakes_submitter = commit_and_remove_journal;
 	assert_int_equal(write_file(journal, zeros, sizeof zeros, 0, &commit.op), WREP_PENDING);

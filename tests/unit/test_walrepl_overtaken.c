@@ -197,15 +197,16 @@ static void unseen_program_commits_no_journal_that_is_still_open(void **state)
 	(void)state;
 	lead();
 	file = make_database("a.db");
+	journal = open_journal(0);
 	assert_int_equal(write_uncommitted(file, PAGES, 1), 0);
-	assert_int_equal(wrep_lookup(w, "a.db-journal", &journal), 0);
-	assert_int_equal(wrep_file_open(journal, O_RDWR, false, &o.op), 0);
 	assert_int_equal(wrep_unlink(w, "a.db-journal", &o.op), -EBUSY);
 	assert_int_equal(flush_file(journal, &o.op), 0);
+	o.op.handle = NULL;
 	assert_int_equal(wrep_unlink(w, "a.db-journal", &o.op), WREP_PENDING);
 	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
 	assert_int_equal(wait_op(&o), 0);
-	close_database(journal);
+	release_journal(journal);
+	wrep_file_unref(journal);
 	close_database(file);
 }
 

@@ -142,22 +142,11 @@ static void close_side_file(struct wrep_file *f)
 	wrep_file_unref(f);
 }
 
-static void begin_record_of_page_1(struct wrep_file *journal, struct wrep_op *op)
-{
-	const uint8_t header[512] = {[19] = 2, [22] = 512 >> 8, [26] = PAGE >> 8};
-	const uint8_t pgno[4] = {[3] = 1};
-
-	assert_int_equal(wrep_file_write(journal, header, sizeof header, 0, op), 0);
-	assert_int_equal(wrep_file_write(journal, pgno, sizeof pgno, sizeof header, op), 0);
-}
-
 /* SQLite has read page 1, and journals it after another connection has used a new -wal. */
 static void leaving_wal_mode_after_a_foreign_commit_is_refused(void **state)
 {
 	struct wrep_file *file, *journal, *wal;
 	uint8_t page[PAGE], older[PAGE];
-	struct wrep_handle author = {.flags = O_RDWR};
-	struct wrep_op by_author = {.handle = &author};
 	struct op o = {.op = {.done = op_done}, .result = 1};
 
 	lead();
@@ -166,22 +155,23 @@ static void leaving_wal_mode_after_a_foreign_commit_is_refused(void **state)
 	fill_page(page, 1, 2);
 	page[18] = page[19] = 2;
 	assert_int_equal(write_file(file, page, PAGE, 0, &o.op), 0);
+	o.op.handle = NULL;
 	assert_int_equal(wrep_unlink(w, "a.db-journal", &o.op), WREP_PENDING);
 	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
 	assert_int_equal(wait_op(&o), 0);
 	memcpy(older, page, PAGE);
 	older[27] = 1;
-	journal = create_side_file("a.db-journal");
+	journal = open_journal(2);
+	assert_int_equal(write_file(journal, "\0\0\0\1", 4, 512, &o.op), 0);
 	wal = create_side_file("a.db-wal");
 
-	begin_record_of_page_1(journal, &by_author);
-	assert_int_equal(wrep_file_write(journal, page, PAGE, 516, &by_author), 0);
-	assert_int_equal(wrep_file_write(journal, older, PAGE, 516, &by_author), -EPERM);
+	assert_int_equal(write_file(journal, page, PAGE, 516, &o.op), 0);
+	assert_int_equal(write_file(journal, older, PAGE, 516, &o.op), -EPERM);
 	lay_out();
 	assert_int_equal(write_piece(wal, 0, 32 + FRAME, &o), 0);
-	assert_int_equal(wrep_file_write(journal, page, PAGE, 516, &by_author), -EPERM);
+	assert_int_equal(write_file(journal, page, PAGE, 516, &o.op), -EPERM);
 	close_side_file(wal);
-	wrep_file_release(journal, &author, false);
+	release_journal(journal);
 	wrep_file_unref(journal);
 	close_database(file);
 }
