@@ -47,6 +47,22 @@ void fsd_process_name(pid_t pid, char *out, size_t size)
 	out[strcspn(out, "\n")] = '\0';
 }
 
+/* A thread that ends gives up its memory before it closes its files. */
+static bool has_memory(pid_t tid)
+{
+	char path[64], digit;
+	bool has;
+	int fd;
+
+	snprintf(path, sizeof(path), "/proc/%d/statm", tid);
+	fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (fd < 0)
+		return false;
+	has = read(fd, &digit, 1) == 1 && digit != '0';
+	close(fd);
+	return has;
+}
+
 /* /proc/TID/stat: what follows the name, which may hold anything, is the 3rd field on. The 9th are its
  * flags, the 52nd is what it exits with, as of wait(2). */
 int fsd_process_ends(pid_t tid, int *status)
@@ -57,6 +73,10 @@ int fsd_process_ends(pid_t tid, int *status)
 	size_t len;
 	FILE *file;
 
+	/* A read of that file waits for an exec, which may be waiting for the daemon to close a file. */
+	*status = 0;
+	if (has_memory(tid))
+		return 0;
 	snprintf(path, sizeof(path), "/proc/%d/stat", tid);
 	file = fopen(path, "re");
 	if (!file)

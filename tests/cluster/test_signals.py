@@ -181,3 +181,20 @@ def test_free_lock_is_granted_under_a_timer_that_is_faster_than_the_network(work
     }
     network.set_round_trip(60)
     assert {call: finish(program) for call, program in programs.items()} == dict.fromkeys(calls, "ok")
+
+
+def test_exec_that_closes_a_copied_database_commits_it(node):
+    """The daemon asks whether a signal has killed the copier, and /proc/PID/stat is locked during an exec."""
+    sql(node, "source.db", "CREATE TABLE t(a); INSERT INTO t VALUES(7)")
+    script = """
+import os
+os.write(os.open("copy.db", os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC), open("source.db", "rb").read())
+os.execvp("true", ["true"])
+"""
+    copier = start(node, script)
+    try:
+        assert copier.wait(20) == 0
+    finally:
+        if copier.poll() is None:
+            node.kill9()  # every reader of that file would hang too
+    assert sql(node, "copy.db", "SELECT a FROM t") == "7"
