@@ -3,6 +3,7 @@
 fusefs_sources = files(
   'backup/archive.c',
   'backup/archiver.c',
+  'backup/backup.c',
   'backup/catalog.c',
   'backup/choice.c',
   'backup/destination.c',

@@ -1,0 +1,1029 @@
+/* The daemon pauses the writers of all databases for some milliseconds (wrep_quiesce()). Meanwhile this command begins a read
+ * transaction in each, which shows the state as of one Raft log entry while applications continue. The other files follow, and
+ * each that existed then has to be unchanged (inventory.h). So a file that a row names is in the backup.
+ *
+ * All of that goes by names, so programs can disturb it: another node renames a database that is being read, a transaction
+ * does not end, a file changes before the walk reads it. The backup then starts over by another way, which depends on no
+ * name and no lock: it takes a base as the archive does, applies the Raft log to it in a temporary directory, and packs that.
+ */
+#include "backup/backup.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <fnmatch.h>
+#include <inttypes.h>
+#include <jansson.h>
+#include <limits.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <time.h>
+#include <unistd.h>
+#include "backup/archiver.h"
+#include "backup/destination.h"
+#include "backup/inventory.h"
+#include "backup/output.h"
+#include "backup/point_in_time.h"
+#include "backup/tar.h"
+#include "backup/walk.h"
+#include "client/cli.h"
+#include "client/client.h"
+#include "client/health.h"
+#include "client/progress.h"
+#include "copies.h"
+#include "raftlog.h"
+#include "scope.h"
+
+#define BEGINS_MS 1000		/* an SQLite writes the first pages of a database */
+#define SPARE_BYTES (64u << 20) /* for the Raft log of a temporary copy */
+#define KEY_SIZE 24
+#define ATTEMPTS 20   /* databases come and go */
+#define LASTS_MS 2000 /* and one for each database */
+/* Besides those for the databases; the daemon keeps up to 128 from applications. */
+#define OWN_DESCRIPTORS 16
+#define DAEMON_DESCRIPTORS 192
+
+/* A result without a line on stderr: reading through the mount cannot give a correct backup. `why` has the reason. */
+#define DISTURBED (-ERESTART)
+
+struct backup_database {
+	char *name;
+	struct wrep_view *view;
+	struct stat st;
+	bool listed; /* it existed during the pause */
+};
+
+struct backup {
+	const char *mountpoint, *data;
+	char node[FSD_SHOWN_SIZE];
+	int root_fd;	    /* of the mount, or of the temporary copy */
+	bool is_via_copy;   /* the second way */
+	char why[PATH_MAX]; /* the first way was given up; or "" */
+	char **wanted;	    /* names of databases, then NULL; none: all, and the other files */
+	json_t *wanted_set; /* the same names */
+	struct fsd_output output;
+	struct fsd_tar *tar;
+	struct backup_database *databases; /* by name */
+	size_t count;
+	json_t *directories; /* those that are written: a set of paths */
+	/* What was there at the start and is not written yet: paths and inode_key()s. The key of a directory has its time. */
+	json_t *owed;
+	json_t *inventory; /* the files of the moment that are not written yet */
+	int result;	   /* for which a walk was stopped */
+	json_t *local;	   /* the patterns of local files */
+	uint64_t index, rate, begun_ms;
+	uint64_t file_bytes, database_bytes; /* at the start */
+	size_t databases_written, files;
+	struct fsd_progress progress;
+};
+
+/* ---- the databases as of one moment ------------------------------------------------------------- */
+
+/* No database can be opened while the daemon pauses the writers. So they are opened first; if the daemon then lists
+ * others, those are opened too, and the attempt is repeated.
+ */
+
+static int by_name(const void *a, const void *b)
+{
+	return strcmp(((const struct backup_database *)a)->name,
+		      ((const struct backup_database *)b)->name);
+}
+
+/* The open database of that name, or NULL. */
+static struct backup_database *find_database(const struct backup *b, const char *name)
+{
+	const struct backup_database key = {.name = (char *)name};
+
+	return b->count ? bsearch(&key, b->databases, b->count, sizeof(key), by_name) : NULL;
+}
+
+static void close_databases(struct backup *b)
+{
+	for (size_t i = 0; i < b->count; i++) {
+		wrep_view_close(b->databases[i].view);
+		free(b->databases[i].name);
+	}
+	free(b->databases);
+	b->databases = NULL;
+	b->count = 0;
+}
+
+/* Notes the reason, and returns DISTURBED. */
+static __attribute__((format(printf, 2, 3))) int disturbed(struct backup *b, const char *format,
+							   ...)
+{
+	va_list args;
+
+	va_start(args, format);
+	vsnprintf(b->why, sizeof(b->why), format, args);
+	va_end(args);
+	return DISTURBED;
+}
+
+/* The second way reads every database that is not damaged. Returns DISTURBED, or -EBADMSG after a line. */
+static int cannot_read(struct backup *b, const char *name, const char *problem)
+{
+	struct stat st;
+	AUTO_CLOSE const int fd = fsd_name_open_file(b->root_fd, name, &st);
+
+	if (fd != -EBADMSG)
+		return disturbed(b, "%s could not be read (%s)", name, problem);
+	fsd_complain("%s is damaged, and no other node has a copy: restore it as the daemon log "
+		     "describes, or list the other databases after FILE to back up only those",
+		     name);
+	return fd;
+}
+
+/* 1: it is open; 0: not now; -EBADMSG after a line. */
+static int open_database(struct backup *b, const char *name, struct backup_database *out)
+{
+	char path[2 * PATH_MAX], problem[WREP_PROBLEM_SIZE] = "";
+	int rv;
+
+	snprintf(path, sizeof(path), "%s/%s", b->mountpoint, name);
+	rv = lstat(path, &out->st) ? -errno : 0;
+	if (!rv)
+		rv = wrep_view_open(&out->view, path, problem);
+	if (!rv)
+		return 1;
+	rv = cannot_read(b, name, problem[0] ? problem : strerror(-rv));
+	return rv == DISTURBED ? 0 : rv;
+}
+
+static bool is_wanted(const struct backup *b, const char *name)
+{
+	return !*b->wanted || json_object_get(b->wanted_set, name);
+}
+
+/* Is this item of the daemon's list a wanted database? The list also has regular files that are damaged or behind. */
+static bool is_database_item(const struct backup *b, const json_t *item)
+{
+	AUTO_FREE char *name = fsd_bytes_of(json_object_get(item, "name"));
+
+	return !fsd_client_says(item, "mode", "file") &&
+	       (!name || is_wanted(b, name)); /* without memory it fails later */
+}
+
+/* Returns -ENOENT after a line. */
+static int no_such_database(const struct backup *b, const char *name)
+{
+	fsd_complain("there is no database %s: 'dqlitefs status %s' lists the databases", name,
+		     b->mountpoint);
+	return -ENOENT;
+}
+
+/* Are those there that were asked for? 0; -ENOENT after a line. */
+static int find_wanted(const struct backup *b)
+{
+	for (char **wanted = b->wanted; *wanted; wanted++)
+		if (!find_database(b, *wanted))
+			return no_such_database(b, *wanted);
+	return 0;
+}
+
+/* Makes the daemon's list that of the backup, and opens the databases that are new in it. 0 or -errno. */
+static int take_list(struct backup *b, const json_t *listed)
+{
+	struct backup_database *now = calloc(json_array_size(listed) + 1, sizeof(*now));
+	size_t n = 0, i;
+	json_t *item;
+	int rv = now ? 0 : -ENOMEM;
+
+	json_array_foreach(listed, i, item)
+	{
+		struct backup_database *known;
+
+		if (rv < 0 || !is_database_item(b, item))
+			continue;
+		now[n].name = fsd_bytes_of(json_object_get(item, "name"));
+		known = now[n].name ? find_database(b, now[n].name) : NULL;
+		if (known && known->view) {
+			now[n].view = known->view;
+			now[n].st = known->st;
+			known->view = NULL;
+			rv = 1;
+		} else {
+			rv = now[n].name ? open_database(b, now[n].name, &now[n]) : -ENOMEM;
+		}
+		if (rv > 0)
+			n++;
+		else
+			free(now[n].name);
+	}
+	close_databases(b);
+	b->databases = now;
+	b->count = n;
+	if (n)
+		qsort(now, n, sizeof(*now), by_name);
+	return rv < 0 ? rv : 0;
+}
+
+/* Are all of those open? */
+static bool is_all_open(struct backup *b, const json_t *listed)
+{
+	json_t *item;
+	size_t i;
+
+	for (i = 0; i < b->count; i++)
+		b->databases[i].listed = false;
+	json_array_foreach(listed, i, item)
+	{
+		const bool counts = is_database_item(b, item);
+		AUTO_FREE char *name = counts ? fsd_bytes_of(json_object_get(item, "name")) : NULL;
+		struct backup_database *known = name ? find_database(b, name) : NULL;
+
+		if (known)
+			known->listed = true;
+		if (!known && counts)
+			return false;
+	}
+	return true;
+}
+
+typedef int step_fn(struct wrep_view *v, char problem[WREP_PROBLEM_SIZE]);
+
+static int each_listed(struct backup *b, step_fn *step)
+{
+	char problem[WREP_PROBLEM_SIZE] = "";
+	int rv = 0;
+
+	for (size_t i = 0; i < b->count && !rv; i++) {
+		assert(b->databases[i].view); /* none can be opened while writers are paused */
+		if (b->databases[i].listed && step(b->databases[i].view, problem))
+			rv = cannot_read(b, b->databases[i].name, problem);
+	}
+	return rv;
+}
+
+/* A name that leads to the same inode before the open and after the moment has led to it at the moment: a database gets a new
+ * inode number with each name. */
+static int check_names(struct backup *b)
+{
+	for (const struct backup_database *d = b->databases; d < b->databases + b->count; d++)
+		if (d->listed && !fsd_name_leads_to(b->root_fd, d->name, &d->st))
+			return disturbed(b, "%s was replaced, renamed or removed", d->name);
+	return 0;
+}
+
+/* Consumes the request. Returns the answer; or NULL, and then `*rv` becomes DISTURBED, or -EMFILE after a line, if it was 0. */
+static json_t *call(struct backup *b, json_t *request, const char *refusal, int *rv)
+{
+	json_t *answer = fsd_client_ask(b->data, request);
+
+	if (answer && !json_object_get(answer, "error"))
+		return answer;
+	if (!*rv &&
+	    json_object_get(answer, "out_of_descriptors")) { /* which the second way needs too */
+		*rv = -EMFILE;
+		return fsd_client_unless_error(answer);
+	}
+	if (!*rv)
+		*rv = disturbed(b, "%s", refusal);
+	json_decref(answer);
+	return NULL;
+}
+
+/* 1: all are in their transactions, as of b->index; 0: others are there now, and open; DISTURBED; -errno after a line. While
+ * the databases stand still none can be opened, nor closed. */
+static int try_to_begin(struct backup *b)
+{
+	int rv = 0;
+	json_t *still =
+		call(b,
+		     json_pack("{s:s, s:i, s:o}", "command", "quiesce", "lasts_ms",
+			       LASTS_MS + (int)b->count, "opened", fsd_number_json(b->count)),
+		     "the node could not pause its writers, as when a transaction stays open", &rv);
+	const json_t *listed = json_object_get(still, "databases");
+	const bool begins = still && is_all_open(b, listed);
+
+	if (!still)
+		return rv;
+	b->index = fsd_client_number(still, "index");
+	rv = begins ? each_listed(b, wrep_view_hold) : 0;
+	json_decref(call(b,
+			 json_pack("{s:s, s:O}", "command", "resume", "ticket",
+				   json_object_get(still, "ticket")),
+			 "it took too long to start reading all databases", &rv));
+	if (!rv && begins)
+		rv = each_listed(b, wrep_view_begin);
+	if (!rv && begins)
+		rv = check_names(b);
+	if (!rv)
+		rv = take_list(b, listed);
+	json_decref(b->local);
+	b->local = json_incref(json_object_get(still, "local"));
+	json_decref(still);
+	return rv ? rv : begins;
+}
+
+static bool has_descriptors(const char *whose, uint64_t needed, uint64_t limit)
+{
+	if (needed > limit)
+		fsd_complain(
+			"a backup opens all its databases at once, so %s needs %" PRIu64
+			" file descriptors, and its limit is %" PRIu64
+			": raise that (ulimit -Hn, or LimitNOFILE= of a service), or name fewer "
+			"databases after FILE",
+			whose, needed, limit);
+	return needed <= limit;
+}
+
+/* Refuses before the daemon runs out of them, which would fail its applications too. 0; -EMFILE after a line. */
+static int check_descriptors(const struct backup *b, const json_t *listed)
+{
+	json_t *item, *daemon = fsd_client_ask(b->data, json_pack("{s:s}", "command", "pid"));
+	const uint64_t limit = fsd_client_number(daemon, "descriptor_limit");
+	uint64_t own = OWN_DESCRIPTORS, daemons = DAEMON_DESCRIPTORS;
+	size_t i;
+
+	json_decref(daemon);
+	json_array_foreach(listed, i, item)
+	{
+		const bool is_wal = fsd_client_says(item, "mode", "wal");
+
+		if (!is_database_item(b, item))
+			continue;
+		own += is_wal ? 4 : 2;
+		daemons += is_wal ? 9 : 3; /* with the write fence */
+	}
+	if (limit && !has_descriptors("the daemon", daemons, limit))
+		return -EMFILE;
+	return has_descriptors("this command", own, (uint64_t)sysconf(_SC_OPEN_MAX)) ? 0 : -EMFILE;
+}
+
+/* Opens the wanted databases, and begins a read transaction in each, all as of b->index. `listed`: the databases in the node's
+ * status. 0, DISTURBED, or -errno after a line. Close them in every case. */
+static int begin_reading(struct backup *b, const json_t *listed)
+{
+	int rv = check_descriptors(b, listed);
+
+	if (!rv)
+		rv = take_list(b, listed);
+	for (int i = 0; i < ATTEMPTS && rv >= 0; i++) {
+		rv = try_to_begin(b);
+		if (rv)
+			return rv < 0 ? rv : find_wanted(b);
+	}
+	if (rv < 0 || b->why[0])
+		return rv < 0 ? rv : DISTURBED;
+	return disturbed(b, "databases were being created all the time");
+}
+
+/* ---- files that change --------------------------------------------------------------------------- */
+
+/* The base, and the files that are made of it. */
+static uint64_t room_for_copy(const struct backup *b)
+{
+	return 2 * (b->file_bytes + b->database_bytes) + SPARE_BYTES;
+}
+
+static bool lacks_room_for_copy(const struct backup *b)
+{
+	struct statvfs fs;
+
+	return !statvfs(fsd_temporary_directory(), &fs) &&
+	       (uint64_t)fs.f_bavail * fs.f_frsize < room_for_copy(b);
+}
+
+static bool can_start_over(const struct backup *b)
+{
+	return fsd_output_can_rewind(&b->output) && !lacks_room_for_copy(b);
+}
+
+/* A file of the inventory is not in the backup as it was. Returns DISTURBED, or 0 after a warning. */
+static int lose_file(struct backup *b, const char *path, const char *how)
+{
+	if (can_start_over(b))
+		return disturbed(b, "%s was %s", path, how);
+	fsd_complain("%s was %s meanwhile, so the backup may not have it as its databases expect: "
+		     "--via-copy prevents that",
+		     path, how);
+	return 0;
+}
+
+/* After a file or a link is written. 0 or DISTURBED. */
+static int check_unchanged(struct backup *b, const struct fsd_entry *e)
+{
+	struct stat now;
+	const bool is_torn = e->read && e->st.st_size &&
+			     (fstat(e->fd, &now) || now.st_size != e->st.st_size ||
+			      memcmp(&now.st_mtim, &e->st.st_mtim, sizeof(now.st_mtim)) != 0);
+	const bool is_same = !is_torn && fsd_inventory_matches(b->inventory, e->path, &e->st);
+
+	if (!json_object_del(b->inventory, e->path))
+		return is_same ? 0 : lose_file(b, e->path, "changed or replaced");
+	if (is_torn) /* it is newer than the databases */
+		fsd_complain("%s changed while it was read", e->path);
+	return 0;
+}
+
+/* ---- what is written ------------------------------------------------------------------------------ */
+
+/* Is a database that was asked for in the directory `path`? */
+static bool leads_to_wanted(const struct backup *b, const char *path)
+{
+	char **wanted = b->wanted;
+
+	while (*wanted && !fsd_leads_to(path, *wanted))
+		wanted++;
+	return *wanted || !*b->wanted;
+}
+
+/* Shows the progress, and keeps to --rate. */
+static void has_read(void *backup, size_t len)
+{
+	struct backup *b = backup;
+
+	b->progress.passed += len;
+	fsd_progress_show(&b->progress, 0);
+	while (b->rate && rlog_clock_ms() < b->begun_ms + b->progress.passed * 1000 / b->rate)
+		usleep(10000);
+}
+
+static int put(struct backup *b, const void *bytes, size_t len)
+{
+	const int rv = fsd_tar_put(b->tar, bytes, len);
+
+	has_read(b, len);
+	return rv ? rv : fsd_output_flow(&b->output);
+}
+
+/* No path begins with a slash. A regular file and a directory keep their inode number through a rename. */
+static const char *inode_key(const struct stat *st, char key[KEY_SIZE])
+{
+	snprintf(key, KEY_SIZE, "/%jx", (uintmax_t)st->st_ino);
+	return key;
+}
+
+/* The Raft log has no times for directories and databases, so the copy has lost some. The data directory has them, and a look
+ * there waits for nothing. */
+static void take_time_from_node(const struct backup *b, struct fsd_entry *e)
+{
+	char path[2 * PATH_MAX];
+	struct stat st;
+
+	if (!S_ISDIR(e->st.st_mode) && !(e->read && fsd_file_is_database(e->fd)))
+		return;
+	snprintf(path, sizeof(path), "%s/%s", b->data, e->path);
+	if (!lstat(path, &st) && st.st_mode == e->st.st_mode)
+		e->st.st_mtim = st.st_mtim;
+}
+
+/* This command changes the time of a directory itself, when it opens a database in WAL mode. */
+static void take_time_from_start(const struct backup *b, struct fsd_entry *e)
+{
+	char key[KEY_SIZE];
+	json_int_t seconds, nanoseconds;
+
+	if (!json_unpack(json_object_get(b->owed, inode_key(&e->st, key)), "[II]", &seconds,
+			 &nanoseconds))
+		e->st.st_mtim = (struct timespec){(time_t)seconds, (long)nanoseconds};
+}
+
+/* Begins a member. */
+static int add(struct backup *b, const struct fsd_entry *e)
+{
+	struct fsd_entry member = *e;
+	char key[KEY_SIZE];
+
+	if (b->is_via_copy)
+		take_time_from_node(b, &member);
+	else if (S_ISDIR(e->st.st_mode))
+		take_time_from_start(b, &member);
+	json_object_del(b->owed, e->path);
+	json_object_del(b->owed, inode_key(&e->st, key));
+	return fsd_tar_add(b->tar, &member);
+}
+
+static int put_database(struct backup *b, struct backup_database *d)
+{
+	struct fsd_entry e = {.path = d->name, .st = d->st, .dir_fd = b->root_fd, .name = d->name};
+	char problem[WREP_PROBLEM_SIZE] = "", path[PATH_MAX];
+	const void *page;
+	size_t len = 1;
+	int rv;
+
+	/* Its directories may have gone since it was opened. `restore` makes them. */
+	snprintf(path, sizeof(path), "%s", d->name);
+	for (char *slash; (slash = strrchr(path, '/'));) {
+		*slash = '\0';
+		json_object_set_new_nocheck(b->directories, path, json_true());
+	}
+	e.st.st_size = (off_t)wrep_view_size(d->view);
+	rv = add(b, &e);
+	b->databases_written++;
+	while (!rv && len) {
+		rv = wrep_view_next(d->view, &page, &len, problem);
+		if (rv)
+			rv = cannot_read(b, d->name, problem);
+		else if (len)
+			rv = put(b, page, len);
+	}
+	wrep_view_close(d->view);
+	d->view = NULL;
+	return rv;
+}
+
+/* Begins with the databases whose writers wait while they are read. */
+static int put_databases(struct backup *b)
+{
+	int rv = 0;
+
+	for (int keeps_out = 1; keeps_out >= 0; keeps_out--)
+		for (size_t i = 0; i < b->count && !rv; i++)
+			if (b->databases[i].view &&
+			    wrep_view_keeps_writers_out(b->databases[i].view) == keeps_out)
+				rv = put_database(b, &b->databases[i]);
+	return rv;
+}
+
+/* Writes as many bytes as the member's header says, whatever becomes of the file. */
+static int put_content(struct backup *b, struct fsd_entry *e)
+{
+	static const char zeros[1 << 16];
+	int rv = 0;
+
+	for (off_t left = e->st.st_size, len; left && !rv; left -= len) {
+		const void *bytes;
+
+		len = e->read(e, &bytes);
+		if (len == -ESTALE)
+			return disturbed(b, "%s was overwritten", e->path);
+		if (len < 0) {
+			fsd_complain("cannot read %s: %s", e->path, strerror((int)-len));
+			return -EIO;
+		}
+		if (!len) { /* it was truncated meanwhile */
+			bytes = zeros;
+			len = sizeof(zeros);
+		}
+		len = len < left ? len : left;
+		rv = put(b, bytes, (size_t)len);
+	}
+	return rv;
+}
+
+/* Also waits for a database that is being created. SQLite makes the -journal before it writes the first page, which others may
+ * not see before the commit. So a file without a -journal has its header by now, or is no database. */
+static bool is_database(const struct fsd_entry *e)
+{
+	const uint64_t until_ms = rlog_clock_ms() + BEGINS_MS;
+	char journal[NAME_MAX + 16];
+	bool begins;
+
+	snprintf(journal, sizeof(journal), "%s-journal", e->name);
+	for (;;) {
+		begins = !faccessat(e->dir_fd, journal, F_OK, AT_SYMLINK_NOFOLLOW);
+		if (fsd_file_is_database(e->fd))
+			return true;
+		if (!begins || rlog_clock_ms() >= until_ms)
+			return false;
+		usleep(1000);
+	}
+}
+
+/* Makes the result of a function that has printed its line that of a visit (walk.h). */
+static int stop_unless_ok(struct backup *b, int rv)
+{
+	b->result = rv;
+	return rv ? FSD_WALK_STOP : 0;
+}
+
+/* A regular file or a link. */
+static int put_file(struct backup *b, struct fsd_entry *e)
+{
+	int rv = fsd_entry_open(e);
+
+	if (rv)
+		return rv;
+	if (e->read && !b->is_via_copy && is_database(e)) /* it is newer than the moment */
+		return 0;
+	b->files++;
+	rv = add(b, e);
+	if (!rv && e->read)
+		rv = put_content(b, e);
+	return stop_unless_ok(b, rv ? rv : check_unchanged(b, e));
+}
+
+/* Databases, side files and local files are not among the other files. A replicated file can have the name of a local one. */
+static bool is_left_out(const struct backup *b, const char *path, const char *name)
+{
+	size_t length, i;
+	json_t *glob;
+
+	if (find_database(b, path) || json_object_get(b->directories, path) ||
+	    !strcmp(path, FSD_TAR_LIST) || wrep_is_side_file(path, &length))
+		return true;
+	json_array_foreach(b->local, i, glob)
+	{
+		AUTO_FREE char *pattern = fsd_bytes_of(glob);
+
+		if (pattern && !fnmatch(pattern, name, 0))
+			return fsd_client_is_unreplicated(b->data, b->node, path);
+	}
+	return false;
+}
+
+/* Each directory is written once, by the first walk that meets it. A name is of one kind in the backup, whatever it has
+ * become meanwhile. */
+static int put_directory(void *backup, struct fsd_entry *e)
+{
+	struct backup *b = backup;
+
+	if (!S_ISDIR(e->st.st_mode))
+		return 0;
+	if (find_database(b, e->path) || !leads_to_wanted(b, e->path))
+		return FSD_WALK_SKIP;
+	if (json_object_get(b->directories, e->path))
+		return 0;
+	json_object_set_new_nocheck(b->directories, e->path, json_true());
+	return stop_unless_ok(b, add(b, e));
+}
+
+/* All that is not written yet. */
+static int put_rest(void *backup, struct fsd_entry *e)
+{
+	struct backup *b = backup;
+
+	if (S_ISDIR(e->st.st_mode))
+		return put_directory(b, e);
+	if (is_left_out(b, e->path, e->name))
+		return 0;
+	return S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode) ? put_file(b, e) : 0;
+}
+
+/* `is_brief` as in walk.h. Returns 0, DISTURBED, or -errno after a line. */
+static int walk(struct backup *b, fsd_visit_fn *visit, bool is_brief)
+{
+	const struct fsd_walk walk = {visit, .ctx = b, .root = b->mountpoint, .is_brief = is_brief};
+	const int rv = fsd_walk(&walk, b->root_fd);
+
+	assert(rv != FSD_WALK_STOP || b->result < 0); /* a stopped walk is no complete backup */
+	return rv == FSD_WALK_STOP ? b->result : rv;
+}
+
+static int begin_tar(struct backup *b, uint64_t bytes)
+{
+	assert(!b->tar && !b->files && !b->databases_written); /* nothing of an earlier attempt */
+	b->directories = json_object();
+	b->tar = fsd_tar_write(b->output.fd, b->output.shown);
+	b->begun_ms = rlog_clock_ms();
+	fsd_progress_begin(&b->progress, "backing up", bytes, NULL);
+	return b->tar ? 0 : -EIO;
+}
+
+static int finish_tar(struct backup *b, time_t taken)
+{
+	char when[32];
+
+	strftime(when, sizeof(when), "%Y-%m-%dT%H:%M:%SZ", gmtime(&taken));
+	return fsd_tar_finish(b->tar, json_pack("{s:s, s:o}", "taken", when, "index",
+						fsd_number_json(b->index)));
+}
+
+/* ---- the first way: through the mount ------------------------------------------------------------- */
+
+static int note_owed(void *backup, struct fsd_entry *e)
+{
+	struct backup *b = backup;
+	char key[KEY_SIZE];
+
+	if (S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode) || S_ISDIR(e->st.st_mode)) {
+		json_t *mtime = S_ISDIR(e->st.st_mode)
+					? json_pack("[II]", (json_int_t)e->st.st_mtim.tv_sec,
+						    (json_int_t)e->st.st_mtim.tv_nsec)
+					: json_true();
+
+		json_object_set_new_nocheck(b->owed, e->path, json_true());
+		json_object_set_new_nocheck(b->owed, inode_key(&e->st, key), mtime);
+	}
+	if (S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode))
+		return fsd_inventory_add(b->inventory, e->path, &e->st);
+	return 0;
+}
+
+/* Right after the moment. `walked`: the Raft log index before note_owed(). 0 or DISTURBED. */
+static int complete_inventory(struct backup *b, uint64_t walked)
+{
+	const int rv = fsd_inventory_complete(b->inventory, b->data, b->root_fd, walked, b->index);
+	const char *path;
+	json_t *stamp;
+	void *next;
+
+	if (rv == -ENOENT && can_start_over(b))
+		return disturbed(b, "the Raft log was compacted while the files were listed");
+	if (rv)
+		fsd_complain(
+			"cannot read the Raft log (%s), so the backup may lack a file that was "
+			"created at its start and removed since: repeat it with --via-copy",
+			rv == -ENOENT ? "it was compacted" : strerror(-rv));
+	json_object_foreach_safe(b->inventory, next, path, stamp)
+	{
+		const char *slash = strrchr(path, '/');
+
+		if (is_left_out(b, path, slash ? slash + 1 : path))
+			json_object_del(b->inventory, path);
+	}
+	return 0;
+}
+
+/* When all is written. 0 or DISTURBED. */
+static int find_removed(struct backup *b)
+{
+	const char *path;
+	json_t *stamp;
+
+	json_object_foreach(b->inventory, path, stamp)
+	{
+		if (lose_file(b, path, "removed or renamed"))
+			return DISTURBED;
+	}
+	return 0;
+}
+
+/* A name or a file that is there before and after the backup has to be in it. The databases are complete even so, and are not
+ * given up if the backup cannot start over. */
+static int find_missed(void *backup, struct fsd_entry *e)
+{
+	struct backup *b = backup;
+	char key[KEY_SIZE];
+
+	if ((!json_object_get(b->owed, e->path) &&
+	     !json_object_get(b->owed, inode_key(&e->st, key))) ||
+	    is_left_out(b, e->path, e->name))
+		return 0;
+	if (can_start_over(b))
+		return stop_unless_ok(b, disturbed(b, "%s was moved or replaced", e->path));
+	fsd_complain("%s was moved or replaced meanwhile, and is not in the backup: --via-copy "
+		     "prevents that",
+		     e->path);
+	return 0;
+}
+
+static int read_through_mount(struct backup *b, const json_t *listed, uint64_t applied)
+{
+	const bool is_all = !*b->wanted;
+	uint64_t bytes = is_all ? b->file_bytes : 0;
+	time_t taken;
+	int rv;
+
+	b->owed = json_object();
+	b->inventory = json_object();
+	rv = is_all ? walk(b, note_owed, false) : 0;
+	if (!rv)
+		rv = begin_reading(b, listed);
+	if (!rv && is_all)
+		rv = complete_inventory(b, applied);
+	if (rv)
+		return rv;
+	taken = time(NULL);
+	for (size_t i = 0; i < b->count; i++)
+		bytes += wrep_view_size(b->databases[i].view);
+	rv = begin_tar(b, bytes);
+	if (!rv)
+		rv = walk(b, put_directory, true);
+	if (!rv)
+		rv = put_databases(b);
+	if (!rv && is_all)
+		rv = walk(b, put_rest, false);
+	if (!rv && json_object_size(b->owed))
+		rv = walk(b, find_missed, true);
+	if (!rv)
+		rv = find_removed(b);
+	return rv ? rv : finish_tar(b, taken);
+}
+
+/* ---- the second way: via a temporary copy --------------------------------------------------------- */
+
+/* Fills `copy` with all files as of one entry. 0, or -errno after a line. */
+static int make_copy(struct backup *b, const struct fsd_staging *copy, struct fsd_restored *out)
+{
+	struct fsd_staging archive;
+	const struct fsd_restore_request request = {.from.dir = archive.path,
+						    .moment.kind = FSD_MOMENT_LAST,
+						    .progress = &b->progress};
+	int rv = fsd_staging_begin_temporary(&archive);
+
+	if (rv)
+		return rv;
+	b->begun_ms = rlog_clock_ms();
+	fsd_progress_begin(&b->progress, "copying", b->file_bytes + b->database_bytes, NULL);
+	rv = fsd_archiver_once(b->data, archive.fd, has_read, b);
+	if (!rv)
+		rv = fsd_restore_moment_in(&request, copy, out);
+	else
+		*out = (struct fsd_restored){.from_ms = (int64_t)time(NULL) * 1000};
+	fsd_staging_end(&archive, false);
+	return rv < 0 ? rv : 0;
+}
+
+static int put_wanted(void *backup, struct fsd_entry *e)
+{
+	struct backup *b = backup;
+
+	if (S_ISDIR(e->st.st_mode))
+		return put_directory(b, e);
+	return is_wanted(b, e->path) ? put_rest(b, e) : 0;
+}
+
+static int find_wanted_in_copy(const struct backup *b)
+{
+	for (char **wanted = b->wanted; *wanted; wanted++) {
+		struct stat st;
+		AUTO_CLOSE const int fd = fsd_name_open_file(b->root_fd, *wanted, &st);
+
+		if (fd < 0 || (st.st_size && !fsd_file_is_database(fd)))
+			return no_such_database(b, *wanted);
+	}
+	return 0;
+}
+
+static int pack_copy(struct backup *b, const struct fsd_restored *copied)
+{
+	int rv = find_wanted_in_copy(b);
+
+	b->rate = 0; /* the node is not read any more */
+	b->index = copied->index;
+	if (!rv)
+		rv = begin_tar(b, b->file_bytes + b->database_bytes);
+	if (!rv)
+		rv = walk(b, put_wanted, false);
+	if (!rv && *b->wanted && b->files < json_object_size(b->wanted_set)) {
+		fsd_complain("give each database as 'dqlitefs status %s' lists it", b->mountpoint);
+		rv = -ENOENT;
+	}
+	b->databases_written = *b->wanted ? b->files : copied->databases;
+	b->files = *b->wanted ? 0 : copied->files;
+	return rv ? rv : finish_tar(b, (time_t)(copied->from_ms / 1000));
+}
+
+static int read_via_copy(struct backup *b)
+{
+	const int mount_fd = b->root_fd;
+	struct fsd_restored copied;
+	struct fsd_staging copy;
+	int rv;
+
+	if (lacks_room_for_copy(b)) {
+		fsd_complain("a temporary copy needs %" PRIu64 " MiB in %s: set TMPDIR to a "
+			     "directory with that much room",
+			     room_for_copy(b) >> 20, fsd_temporary_directory());
+		return -ENOSPC;
+	}
+	rv = fsd_staging_begin_temporary(&copy);
+	if (rv)
+		return rv;
+	b->is_via_copy = true;
+	b->root_fd = copy.fd;
+	rv = make_copy(b, &copy, &copied);
+	if (!rv)
+		rv = pack_copy(b, &copied);
+	b->root_fd = mount_fd;
+	fsd_staging_end(&copy, false);
+	return rv;
+}
+
+/* ---- all of it ------------------------------------------------------------------------------------ */
+
+/* Forgets what one attempt at the backup has read and written. */
+static void clear(struct backup *b)
+{
+	close_databases(b);
+	json_decref(b->local);
+	json_decref(b->directories);
+	json_decref(b->owed);
+	json_decref(b->inventory);
+	fsd_tar_free(b->tar);
+	b->local = b->directories = b->owed = b->inventory = NULL;
+	b->tar = NULL;
+	b->databases_written = b->files = 0;
+}
+
+/* Each database takes some descriptors. */
+static void raise_limit(void)
+{
+	struct rlimit limit;
+
+	if (getrlimit(RLIMIT_NOFILE, &limit))
+		return;
+	limit.rlim_cur = limit.rlim_max;
+	setrlimit(RLIMIT_NOFILE, &limit);
+}
+
+static int start_over(struct backup *b)
+{
+	int rv = -ESPIPE;
+
+	clear(b);
+	fsd_progress_clear(&b->progress);
+	if (fsd_output_rewind(&b->output))
+		rv = read_via_copy(b);
+	else
+		fsd_complain("cannot start over on %s: write to a file, or give --via-copy",
+			     b->output.shown);
+	if (rv)
+		fsd_complain("the backup could not be read through the mount: %s", b->why);
+	return rv;
+}
+
+static int write_all(struct backup *b)
+{
+	json_t *item;
+	json_auto_t *status = fsd_client_call(b->data, json_pack("{s:s}", "command", "status"));
+	const json_t *listed = json_object_get(status, "databases");
+	size_t i;
+	int rv;
+
+	if (!status)
+		return -EIO;
+	fsd_client_text(status, "node", b->node);
+	b->file_bytes = fsd_client_number(json_object_get(status, "files"), "bytes");
+	json_array_foreach(listed, i, item)
+	{
+		b->database_bytes +=
+			fsd_client_number(item, "pages") * fsd_client_number(item, "page_size");
+	}
+	fsd_warn_without_majority(b->data);
+	rv = b->is_via_copy
+		     ? read_via_copy(b)
+		     : read_through_mount(b, listed, fsd_client_number(status, "applied_index"));
+	return rv == DISTURBED ? start_over(b) : rv;
+}
+
+static void summarize(const struct backup *b, struct fsd_backed_up *out)
+{
+	*out = (struct fsd_backed_up){.index = b->index,
+				      .bytes = b->progress.passed,
+				      .databases = b->databases_written,
+				      .files = b->files,
+				      .is_stdout = b->output.is_stdout};
+	if (b->is_via_copy)
+		memcpy(out->why, b->why, sizeof(out->why));
+}
+
+#define NOT_A_DATABASE \
+	"a backup is a tar file, and 'dqlitefs export' writes files that SQLite can open"
+
+/* A user who gives a database's name expects a database. 0, or -EEXIST after a line. */
+static int check_name(const char *file)
+{
+	static const char *const ends[] = {".db", ".db3", ".sqlite", ".sqlite3", ".sql"};
+	const char *end = strrchr(file, '.');
+	struct stat st;
+	const bool is_file = strcmp(file, "-") != 0 && !stat(file, &st) && S_ISREG(st.st_mode);
+	AUTO_CLOSE const int fd = is_file ? open(file, O_RDONLY | O_CLOEXEC | O_NONBLOCK) : -1;
+
+	if (fd >= 0 && fsd_file_is_database(fd)) {
+		fsd_complain("%s is a database, and stays: give another name; " NOT_A_DATABASE,
+			     file);
+		return -EEXIST;
+	}
+	for (size_t i = 0; end && i < sizeof(ends) / sizeof(ends[0]); i++)
+		if (!strcasecmp(end, ends[i]))
+			fsd_complain("%s will not be a database: " NOT_A_DATABASE, file);
+	return 0;
+}
+
+static int back_up(struct backup *b, const char *file, const struct fsd_mountinfo *mount,
+		   struct fsd_backed_up *out)
+{
+	int rv = fsd_output_open(&b->output, file, mount);
+
+	if (!rv)
+		rv = check_name(file);
+	raise_limit();
+	b->wanted_set = json_object();
+	for (char **name = b->wanted; *name; name++)
+		json_object_set_new_nocheck(b->wanted_set, *name, json_true());
+	b->root_fd = rv ? rv : fsd_mount_root_open(mount);
+	rv = b->root_fd < 0 ? b->root_fd : write_all(b);
+	fsd_progress_clear(&b->progress);
+	if (!rv)
+		rv = fsd_output_commit(&b->output);
+	if (!rv)
+		summarize(b, out);
+	clear(b);
+	if (b->root_fd >= 0)
+		close(b->root_fd);
+	json_decref(b->wanted_set);
+	fsd_output_close(&b->output);
+	return rv;
+}
+
+int fsd_backup(const struct fsd_backup_request *request, struct fsd_backed_up *out)
+{
+	struct backup b = {.mountpoint = request->mountpoint,
+			   .data = request->mount.source,
+			   .is_via_copy = request->is_via_copy,
+			   .wanted = request->wanted,
+			   .rate = request->rate};
+
+	fsd_progress_init(&b.progress, request->wants_progress);
+	fsd_warn_of_hidden_xattrs(b.data);
+	return back_up(&b, request->file, &request->mount, out);
+}
