@@ -1,4 +1,4 @@
-"""Upload, expiry and restore with the commands of the manual and of the chart, against rclone's own servers on loopback."""
+"""The commands of the manual and of the chart, against the servers of rclone on loopback."""
 
 import os
 import re
@@ -122,10 +122,23 @@ def test_archive_is_uploaded_expired_and_restored(workspace, node, kind, command
     # This server has one directory for both, but OpenSSH takes "store:" for the home and "store:/" for the root.
     assert "store:/" not in store.calls.read_text()
 
-    newest = max(last for _, last, _ in files(folder, "log") + files(folder, "base"))
-    for _, last, file in files(folder, "log") + files(folder, "base"):
-        if last == newest:
-            assert run(["rclone", "deletefile", f"store:{file.relative_to(store.root)}"], 60, env=store.env).code == 0
+
+@pytest.mark.limit(300)
+@pytest.mark.parametrize("kind", ["webdav", long("sftp"), long("s3")])
+def test_loss_of_the_newest_file_is_noticed(workspace, node, kind):
+    """On WebDAV, `rclone copy` replaces no file by another of the same size."""
+    store = Store(workspace, kind)
+    folder = store.root / "bucket/app"
+    archive, restore = of_the_manual(workspace, node)
+    sql(node, "a.db", "CREATE TABLE t(x);" + "INSERT INTO t VALUES(0);" * 10)  # each later index has two digits
+    archiver = subprocess.Popen([*archive, "--interval", "0.1"], env={**os.environ, **store.env})
+    workspace.children.append(archiver)
+    until("an idle mark is uploaded", lambda: list(folder.glob("*-idle.json")), 120)
+    sql(node, "a.db", "INSERT INTO t VALUES(1)")
+    archiver.terminate()
+    assert archiver.wait(60) == 0
+    newest = files(folder, "log")[-1][2].name
+    assert run(["rclone", "deletefile", f"store:bucket/app/{newest}"], 60, env=store.env).code == 0
     empty(node.mnt)
     result = run(restore, 120, env=store.env)
-    assert result.code == 1 and not node.path("a.db").exists(), result
+    assert result.code == 1 and "lacks the log's entries" in result.err, result
