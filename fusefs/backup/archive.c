@@ -246,6 +246,7 @@ struct fsd_mark fsd_log_part_last_state(const struct fsd_log_part *part, uint64_
 			break;
 		state.run = part->marks[i].run;
 		state.from_ms = part->marks[i].from_ms;
+		state.seen_ms = state.to_ms ? state.seen_ms : part->marks[i].seen_ms;
 		state.to_ms = state.to_ms ? state.to_ms : part->marks[i].to_ms;
 	}
 	return state;
@@ -382,9 +383,31 @@ json_t *fsd_archive_read_json(int dir_fd, const char *name)
 	return fd < 0 ? NULL : json_loadfd(fd, 0, NULL);
 }
 
+/* Names this machine's monotonic clock. Returns a new string, or NULL without /proc. */
+static json_t *boot_json(void)
+{
+	AUTO_CLOSE const int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
+	char id[36];
+
+	return fd < 0 || rlog_read_exact(fd, id, sizeof(id), 0) ? NULL
+								: json_stringn(id, sizeof(id));
+}
+
+uint64_t fsd_stamp_seen_ms(int dir_fd, const struct fsd_stamp *stamp)
+{
+	char name[FSD_ARCHIVED_NAME_SIZE];
+	json_auto_t *json = fsd_archive_read_json(dir_fd, fsd_stamp_name(stamp, name));
+	json_auto_t *boot = boot_json();
+	const uint64_t ms = fsd_number_of(json_object_get(json, "seen_ms"));
+
+	return json_equal(boot, json_object_get(json, "boot")) && ms <= rlog_clock_ms() ? ms : 0;
+}
+
 int fsd_stamp_write(int dir_fd, const struct fsd_stamp *stamp)
 {
-	json_auto_t *json = json_pack("{s:o}", "mark", mark_json(&stamp->mark));
+	json_auto_t *json =
+		json_pack("{s:o, s:o, s:o*}", "mark", mark_json(&stamp->mark), "seen_ms",
+			  fsd_number_json(stamp->mark.seen_ms), "boot", boot_json());
 	char name[FSD_ARCHIVED_NAME_SIZE];
 
 	return fsd_archive_write_json(dir_fd, fsd_stamp_name(stamp, name), json,

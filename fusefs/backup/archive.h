@@ -87,6 +87,8 @@ json_t *fsd_archive_read_json(int dir_fd, const char *name);
 int fsd_stamp_write(int dir_fd, const struct fsd_stamp *stamp);
 /* Completes a stamp whose values are inside its file. False if that cannot be read. */
 bool fsd_stamp_read(int dir_fd, struct fsd_stamp *stamp);
+/* The `seen_ms` of a written stamp; 0 unless it is of this machine since its last boot. */
+uint64_t fsd_stamp_seen_ms(int dir_fd, const struct fsd_stamp *stamp);
 /* Errors are ignored. */
 void fsd_stamp_remove(int dir_fd, const struct fsd_stamp *stamp);
 

@@ -66,7 +66,7 @@ struct seam {
 struct reading {
 	int64_t ms;	   /* or 0 */
 	uint64_t index;	   /* the node's last entry then */
-	uint64_t asked_ms; /* on the monotonic clock; 0 if an earlier archiver has read it */
+	uint64_t asked_ms; /* on the monotonic clock; 0 if that is unknown */
 };
 
 struct archive {
@@ -207,6 +207,9 @@ static int add_mark(struct archive *a, const struct wrep_feed_log *log)
 	if (!a->clock.ms || !fsd_clock_has_stepped(a->clock.ms, log->after_ms, elapsed_ms, &step))
 		return fsd_log_part_add_mark(&a->part, &mark);
 	step.mark = fsd_log_part_last_state(&a->part, a->clock.index);
+	if (!step.mark.from_ms && a->idle.mark.index == a->clock.index &&
+	    a->idle.mark.run == a->run)
+		step.mark = a->idle.mark; /* no part follows it */
 	step.next = mark.index = MAX(mark.index, step.mark.index);
 	step.mark.run = a->run;
 	mark.to_ms = mark.to_ms ? mark.from_ms : 0;
@@ -632,8 +635,10 @@ static int find_position(struct archive *a)
 	if (!a->seam.last)
 		a->base = (struct fsd_archived){0};
 	a->first = a->next = a->seam.last ? a->seam.last + 1 : 0;
-	if (idle->index >= a->clock.index)
+	if (idle->index && idle->index >= a->clock.index) {
 		a->clock.ms = MAX(idle->from_ms, idle->to_ms);
+		a->clock.asked_ms = fsd_stamp_seen_ms(a->dir_fd, &a->idle);
+	}
 	/* The next file keeps what was known of the time after the last one. */
 	return a->seam.last && idle->index == a->seam.last ? fsd_log_part_add_mark(&a->part, idle)
 							   : rv;

@@ -12,7 +12,9 @@ bool fsd_ages_add(struct fsd_ages *ages, uint64_t index)
 {
 	const struct fsd_age *all = ages->all;
 
-	if (ages->count && all[ages->count - 1].index >= index)
+	while (ages->count && all[ages->count - 1].index > index) /* that base is gone */
+		ages->count--;
+	if (ages->count && all[ages->count - 1].index == index)
 		return false;
 	if (ages->count == FSD_AGES_MAX) {
 		size_t densest = 1;

@@ -18,7 +18,7 @@ struct fsd_ages {
 	size_t count;
 };
 
-/* Entry `index` is committed by now. Returns whether that is new. A full list forgets an age, which only delays an expiry. */
+/* The newest base ends at entry `index`. Returns whether that is new. A full list forgets an age, which only delays an expiry. */
 bool fsd_ages_add(struct fsd_ages *ages, uint64_t index);
 void fsd_ages_advance(struct fsd_ages *ages, uint64_t elapsed_ms);
 /* Returns the last entry that is at least `keep_ms` old, or 0. Forgets the ages before it. */

@@ -31,7 +31,7 @@ struct fsd_mark {
 	uint64_t index;
 	int64_t from_ms, to_ms;
 	uint64_t run;	  /* grows with each step of the clock */
-	uint64_t seen_ms; /* `to_ms` on the archiver's monotonic clock; not stored */
+	uint64_t seen_ms; /* `to_ms` on the archiver's monotonic clock, or 0; in no name */
 };
 
 enum fsd_stamp_kind {

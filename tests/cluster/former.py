@@ -18,8 +18,7 @@ TOP = Path(__file__).resolve().parents[2]
 COMMIT = "d570f84216f7368a765705b9b3d62cc35027134c"
 RELEASE = "781d45647cc4979897603f3988f4324bcf705c60"  # the last one without delegations
 PREVIOUS = "5d3525b16f54bc79dd7dff4305b87310600842b6"  # the newest release, which reads format level 6
-RELEASES = (
-    "8473c4945474b538885fea665ec98232a1263206",
+WITH_ARCHIVES = (  # the releases that have `dqlitefs archive`
     RELEASE,
     "5d3525b16f54bc79dd7dff4305b87310600842b6",
     "84ed6f490ec54c98734466156dbd18fbe57a3413",
@@ -107,7 +106,7 @@ def program(commit=COMMIT):
             shutil.rmtree(making, ignore_errors=True)
             compile_tree(making, commit)
             for entry in BUILT.iterdir():  # of landings before that one
-                if entry.is_dir() and entry != making and entry.name not in (COMMIT, *RELEASES):
+                if entry.is_dir() and entry != making and entry.name not in (COMMIT, PREVIOUS, *WITH_ARCHIVES):
                     shutil.rmtree(entry)
             os.rename(making, found.parent)
     return str(found)

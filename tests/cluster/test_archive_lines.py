@@ -199,6 +199,17 @@ def test_clock_that_jumps_expires_nothing_and_each_time_keeps_its_state(workspac
     assert "clock stepped over it" in refusal(store, "--to", f"@{int(time.time()) + 100 * DAY}")
 
 
+def test_start_with_a_slow_clock_hides_no_earlier_time(workspace, clock, store):
+    node = start(workspace, "n1", clock.prefix)
+    moments = []
+    for value, days in enumerate((0, -365, 0)):
+        clock.set(days * DAY)
+        insert(node, value)
+        with Archiving(node, store, "--keep", "30") as archiver:
+            moments.append(archiver.moment(clock))
+    assert [rows(store, "--to", moment) for moment in moments] == ["0", "0,1", "0,1,2"]
+
+
 def test_time_that_the_clock_showed_twice_is_refused_with_both(workspace, clock, store):
     node = start(workspace, "n1", clock.prefix)
     insert(node, 1)
@@ -257,7 +268,7 @@ def test_age_of_a_base_outlasts_a_restart_of_the_archiver(node, store):
 
 @pytest.mark.soak
 @pytest.mark.limit(1800)
-@pytest.mark.parametrize("release", former.RELEASES, ids=lambda commit: commit[:7])
+@pytest.mark.parametrize("release", former.WITH_ARCHIVES, ids=lambda commit: commit[:7])
 def test_archive_of_a_release_restores_and_continues(workspace, clock, store, release):
     """It holds a lost cluster and its successor, without a record of that."""
     try:

@@ -346,7 +346,7 @@ static void write_base(struct cluster *c, uint64_t first)
 static void expire(struct cluster *c)
 {
 	const int since = MAX(w.now - KEEP_SECONDS, 0);
-	bool was_stored[SECONDS];
+	bool was_stored[SECONDS] = {0};
 
 	for (int i = since; i <= w.now; i++)
 		was_stored[i] = is_stored(c, c->seconds[i].index);
@@ -564,6 +564,47 @@ static void full_list_of_ages_delays_expiry_only_a_little(void **state)
 		fsd_ages_add(&ages, index);
 	}
 	assert_in_range(fsd_ages_horizon(&ages, 5000), 4900, 5000);
+	assert_true(fsd_ages_add(&ages, 7));
+	assert_int_equal(fsd_ages_horizon(&ages, 5000), 0);
+}
+
+/* Returns the refusal of a plain restore from an archive with these three names, or "". */
+static const char *refusal_of(const char *first, const char *second, const char *third)
+{
+	memset(&w, 0, sizeof(w));
+	snprintf(w.store[w.count++].name, FSD_ARCHIVED_NAME_SIZE, "%s", first);
+	snprintf(w.store[w.count++].name, FSD_ARCHIVED_NAME_SIZE, "%s", second);
+	snprintf(w.store[w.count++].name, FSD_ARCHIVED_NAME_SIZE, "%s", third);
+	list();
+	fsd_choose(&w.choice, &w.moment, &reader);
+	fsd_catalog_clear(&w.catalog);
+	free(w.lines.all);
+	return w.choice.refusal;
+}
+
+#define BASE_OF(line, year) \
+	"0000000" line "-base-000000000003-000000000003-" year "0101T000000.000Z.tar.zst"
+#define PART_OF(hash, year) \
+	"00000001-log-000000000004-000000000004-0000000" hash "-" year "0101T000000.000Z.tar.zst"
+
+static void lines_without_a_record_are_followed_only_if_their_times_are_plain(void **state)
+{
+	const char *base = BASE_OF("1", "2020"), *part = PART_OF("a", "2022");
+
+	(void)state;
+	assert_string_equal(refusal_of(base, part, BASE_OF("2", "2023")), "");
+	assert_int_equal(w.choice.index, 3);
+	assert_non_null(strstr(refusal_of(base, part, BASE_OF("2", "2021")), "--line"));
+	assert_non_null(strstr(refusal_of(base, part, BASE_OF("2", "2099")), "--line"));
+}
+
+static void two_versions_of_an_entry_are_refused(void **state)
+{
+	const char *base = BASE_OF("1", "2020"), *part = PART_OF("a", "2022");
+
+	(void)state;
+	assert_string_equal(refusal_of(base, part, PART_OF("a", "2023")), "");
+	assert_non_null(strstr(refusal_of(base, part, PART_OF("b", "2023")), "--to 3 "));
 }
 
 int main(int argc, char **argv)
@@ -572,6 +613,8 @@ int main(int argc, char **argv)
 		cmocka_unit_test(restore_in_any_world_is_exact_or_refused),
 		cmocka_unit_test(expiry_keeps_the_fork_until_the_child_has_a_base),
 		cmocka_unit_test(full_list_of_ages_delays_expiry_only_a_little),
+		cmocka_unit_test(lines_without_a_record_are_followed_only_if_their_times_are_plain),
+		cmocka_unit_test(two_versions_of_an_entry_are_refused),
 	};
 
 	if (argc == 3) {
