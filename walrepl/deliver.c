@@ -585,6 +585,7 @@ static int deliver_create(struct wrep_delivery *d, struct wrep_db *none)
 		if (db && (!d->e.link.target ||
 			   !wrep_db_make_link(db, d->e.link.target, d->e.link.bytes))) {
 			wrep_state_attach(d->w->state, d->at.index, &db->state);
+			wrep_copiers_inherit(db);
 			wrep_delegation_created(d->w, db->id, d->req, opens_like_sqlite(d));
 			wrep_create_queue(db, d->buf, d->req);
 			return 0;

@@ -31,6 +31,7 @@
 #include "db/long_wal.h"
 #include "db/previous.h"
 #include "db/table.h"
+#include "db/users.h"
 #include "delegation/delegation.h"
 #include "deliver.h"
 #include "file/flock.h"
@@ -304,6 +305,7 @@ static void end(struct wrep *w)
 		wrep_db_hide(db, 0);
 		wrep_db_remove(db);
 	}
+	wrep_copiers_drop_saved(w, UINT64_MAX);
 	wrep_locals_close(w);
 	wrep_dirs_leave_state(w);
 	wrep_dirs_retire(w, NULL, NULL);

@@ -1,5 +1,6 @@
 """Names across a snapshot transfer: listings stay whole, and files follow their IDs instead of their paths."""
 
+import contextlib
 import os
 import shutil
 import subprocess
@@ -7,7 +8,7 @@ import subprocess
 import pytest
 from conftest import preloaded
 from fetching import PAGE, Fetches, mark, outgrow
-from harness import PYTHON, Cluster, until
+from harness import PYTHON, Cluster, drop_cache, flip, until
 from test_open_during_transfer import away, wait_serving
 
 # It lists, or looks up the given files, without a pause until its input ends.
@@ -116,6 +117,32 @@ def test_file_that_changed_since_it_was_copied_is_not_removed(trio):
     with away(node, leader) as seen:
         leader.path("d/changed").write_text("later")
     wait_serving(node, seen)
+    assert mover.communicate(timeout=60)[0] == "changed EBUSY\n"
+    assert files_below(leader.path("d")) == {"changed": b"later"}
+
+
+def repair(node, name):
+    """The node finds that file damaged, and goes back to the leader's snapshot."""
+    seen = Fetches(node)
+    drop_cache(node, name)
+    flip(node.data / name, PAGE + 1)
+    with contextlib.suppress(OSError):
+        node.path(name).read_bytes()
+    wait_serving(node, seen)
+
+
+def test_copied_file_that_is_newer_than_the_snapshot_is_not_removed(trio):
+    leader, node = trio.wait_leader(), trio.followers()[0]
+    leader.path("victim").write_bytes(os.urandom(4 * PAGE))
+    leader.path("d").mkdir()
+    trio.wait_equal()
+    repair(node, "victim")  # the next one gets the same snapshot
+    for name in ("d/changed", "d/same"):
+        leader.path(name).write_text("copied")
+    trio.wait_equal()
+    mover = child(MOVER, node.path("d"), "changed", "same")
+    leader.path("d/changed").write_text("later")
+    repair(node, "victim")
     assert mover.communicate(timeout=60)[0] == "changed EBUSY\n"
     assert files_below(leader.path("d")) == {"changed": b"later"}
 

@@ -9,9 +9,12 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
+#include "db/inside.h"
 #include "db/permission.h"
 #include "db/previous.h"
 #include "delegation/delegation.h"
+#include "hash.h"
+#include "scope.h"
 
 #define STRANGER_LOG_MS 10000
 
@@ -202,31 +205,76 @@ int wrep_copiers_admit_removal(struct wrep_db *db, pid_t tid, uint64_t *version_
 	return -EBUSY;
 }
 
-bool wrep_copiers_exist(const struct wrep_db *db)
+static void free_copiers(struct wrep_copier *first)
 {
-	return db->users.copiers;
+	for (struct wrep_copier *c = first, *next; c; c = next) {
+		next = c->next;
+		free(c);
+	}
 }
 
-void wrep_copiers_inherit(struct wrep_db *db, struct wrep_db *old)
-{
-	struct wrep_copier *copiers, **end;
+/* The copiers of a file that a snapshot transfer has retired. */
+struct wrep_saved_copiers {
+	uint64_t id;
+	struct wrep_copier *first;
+	UT_hash_handle hh;
+};
 
-	pthread_mutex_lock(&old->lock);
-	copiers = old->users.copiers;
-	old->users.copiers = NULL;
-	pthread_mutex_unlock(&old->lock);
+void wrep_copiers_save(struct wrep_db *db)
+{
+	struct wrep_saved_copiers *saved;
+	struct wrep_copier *first;
+	LOCK_SCOPE(db->w->lock);
+
+	pthread_mutex_lock(&db->lock);
+	first = db->users.copiers;
+	db->users.copiers = NULL;
+	pthread_mutex_unlock(&db->lock);
+	if (!first)
+		return;
+	saved = malloc(sizeof *saved);
+	if (!saved)
+		abort(); /* as wrep_work_make() */
+	*saved = (struct wrep_saved_copiers){.id = db->id, .first = first};
+	HASH_ADD(hh, db->w->tables->saved_copiers, id, sizeof saved->id, saved);
+	if (!saved->hh.tbl)
+		abort();
+}
+
+void wrep_copiers_inherit(struct wrep_db *db)
+{
+	struct wrep_saved_copiers *saved;
+	struct wrep_copier **end;
+	LOCK_SCOPE(db->w->lock);
+
+	HASH_FIND(hh, db->w->tables->saved_copiers, &db->id, sizeof db->id, saved);
+	if (!saved)
+		return;
+	HASH_DEL(db->w->tables->saved_copiers, saved);
 	pthread_mutex_lock(&db->lock);
 	for (end = &db->users.copiers; *end;)
 		end = &(*end)->next;
-	*end = copiers;
+	*end = saved->first;
+	free(saved);
 	wrep_copiers_outdate(db); /* a snapshot does not say who has committed */
 	pthread_mutex_unlock(&db->lock);
 }
 
+void wrep_copiers_drop_saved(struct wrep *w, uint64_t index)
+{
+	LOCK_SCOPE(w->lock);
+
+	for (struct wrep_saved_copiers *s = w->tables->saved_copiers, *next; s; s = next) {
+		next = s->hh.next;
+		if (s->id > index)
+			continue;
+		HASH_DEL(w->tables->saved_copiers, s); // NOLINT(clang-analyzer-*): the table has it
+		free_copiers(s->first);
+		free(s);
+	}
+}
+
 void wrep_copiers_free(struct wrep_db *db)
 {
-	for (struct wrep_copier *c = db->users.copiers, *next; c; c = next) {
-		next = c->next;
-		free(c);
-	}
+	free_copiers(db->users.copiers);
 }

@@ -52,8 +52,6 @@ void wrep_users_log_stranger(struct wrep_db *db, pid_t tid, const char *what) RE
  * acknowledged commits which the copy lacks. So such a node notes the version that a process finds when it opens the file for
  * reading only. It refuses the removal if another node has committed a later version, and the Raft log does so for the commits
  * that this node does not know yet. That is told once, and the process's next open counts anew.
- *
- * All functions: db->lock held, but for the last two.
  */
 
 /* The thread `tid` of an application opens the database, or the regular file, with these flags. `may_lag`: the files
@@ -65,9 +63,12 @@ void wrep_copiers_outdate(struct wrep_db *db) REQUIRES(db->lock);
  * limit for the precondition of the UNLINK. */
 int wrep_copiers_admit_removal(struct wrep_db *db, pid_t tid, uint64_t *version_below)
 	REQUIRES(db->lock);
-bool wrep_copiers_exist(const struct wrep_db *db) REQUIRES(db->lock);
-/* A snapshot transfer has retired `old`, and loaded the same file as `db`, which gets its copiers. No lock held. */
-void wrep_copiers_inherit(struct wrep_db *db, struct wrep_db *old);
+/* A snapshot transfer has retired the file. Its copiers wait under its ID. These three take w->lock. */
+void wrep_copiers_save(struct wrep_db *db);
+/* A snapshot or its CREATE entry has just brought the file, which gets the copiers that wait for it. */
+void wrep_copiers_inherit(struct wrep_db *db);
+/* The files that were created up to entry `index`, and have not come back, are gone. */
+void wrep_copiers_drop_saved(struct wrep *w, uint64_t index);
 /* The last reference is gone. */
 void wrep_copiers_free(struct wrep_db *db) REQUIRES(db->lock);
 

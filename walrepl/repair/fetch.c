@@ -47,7 +47,6 @@
 #include "apply/apply.h"
 #include "apply/catch_up.h"
 #include "apply/fence.h"
-#include "base/array.h"
 #include "base/attr.h"
 #include "base/io.h"
 #include "base/phase.h"
@@ -107,8 +106,6 @@ struct wrep_fetch {
 	uint64_t logged_ms;
 	unsigned transfers; /* tried */
 	bool may_omit_sumfiles;
-	struct wrep_db **copied; /* references: the files that had copiers (db/users.h) */
-	size_t copied_count, copied_capacity;
 	struct wrep_manifest places; /* where the files lie: only IDs and names */
 	struct wrep_fetch_sync sync; /* gets every file that is complete */
 };
@@ -836,6 +833,7 @@ static void retire(struct wrep_db *db, const char *cause)
 	wrep_db_detach(db); /* last: what it kept readers out of may be half applied */
 	wrep_db_hide(db, 0);
 	wrep_announce_name(w, db->name);
+	wrep_copiers_save(db);
 	wrep_db_remove(db);
 }
 
@@ -904,33 +902,6 @@ static void remove_super_journals(struct wrep *w)
 			retire(db, "a transaction over several databases was under way");
 }
 
-/* An `mv` out of the mount may have closed the file, and remove it after the transfer. 0 or -ENOMEM. */
-static int note_copiers(struct wrep_fetch *f, struct wrep_db *db)
-{
-	LOCK_SCOPE(db->lock);
-
-	if (!wrep_copiers_exist(db))
-		return 0;
-	if (wrep_array_reserve(&f->copied, &f->copied_capacity, f->copied_count + 1,
-			       sizeof(struct wrep_db *)))
-		return -ENOMEM;
-	f->copied[f->copied_count++] = wrep_db_ref(db);
-	return 0;
-}
-
-static void pass_on_copiers(struct wrep_fetch *f)
-{
-	for (size_t i = 0; i < f->copied_count; i++) {
-		struct wrep_db *old = f->copied[i], *db = wrep_db_by_id(f->w, old->id);
-
-		if (db && db != old)
-			wrep_copiers_inherit(db, old);
-		wrep_db_unref(db);
-		wrep_db_unref(old);
-	}
-	free(f->copied);
-}
-
 /* Only the databases that are kept stay in the tables. */
 static void retire_or_keep_all(struct wrep_fetch *f)
 {
@@ -947,8 +918,6 @@ static void retire_or_keep_all(struct wrep_fetch *f)
 	for (size_t i = 0; i < count; i++) {
 		wrep_retired_note(w, all[i]->name);
 		wrep_places_add(&f->places, all[i]->id, all[i]->name);
-		if (note_copiers(f, all[i]))
-			wrep_fatalf(w, "out of memory");
 		if (!keep(all[i]))
 			retire(all[i], NOT_WHOLE);
 		wrep_db_unref(all[i]);
@@ -1127,6 +1096,7 @@ static int take_up(struct wrep_fetch *f, struct wrep_manifest *m, uint64_t index
 		return rc;
 	}
 	atomic_store(&w->delivery.last, index);
+	wrep_copiers_drop_saved(w, index);
 	wrep_current_manifest_adopt(w, m, index);
 	/* Modes, owners and times are the leader's now. */
 	wrep_announce_all_dirs(w);
@@ -1304,7 +1274,6 @@ static void run(struct wrep *w, struct wrep_work *work)
 	if (!f.pages || !f.question)
 		wrep_fatalf(w, "out of memory");
 	rc = fetch(&f);
-	pass_on_copiers(&f);
 	wrep_manifest_clear(&f.places);
 	free(f.pages);
 	free(f.question);

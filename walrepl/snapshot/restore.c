@@ -52,6 +52,7 @@
 #include "db/state_files.h"
 #include "db/table.h"
 #include "db/undecided.h"
+#include "db/users.h"
 #include "db/xattr.h"
 #include "durable.h"
 #include "hash.h"
@@ -485,7 +486,11 @@ static int restore_database(struct wrep *w, const struct wrep_manifest_db *d, ui
 	/* A directory may have got the name since. All that is in it comes again, and no file of the manifest is there. */
 	wrep_remove_tree(w->config.data_fd, d->name);
 	rc = wrep_moved_place(w, d->id, d->name, names_index);
-	return rc ? rc : restore_content(db, d);
+	if (!rc)
+		rc = restore_content(db, d);
+	if (!rc)
+		wrep_copiers_inherit(db);
+	return rc;
 }
 
 /* (It is not to be found yet: this node has not caught up.) */
