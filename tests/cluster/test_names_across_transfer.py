@@ -180,6 +180,42 @@ def test_local_files_follow_their_directory_through_a_crash(trio, crash):
     assert files_below(node.data / ".dqlitefs/local/top") == expected
 
 
+@pytest.mark.parametrize("crash", ["before", "during"])
+def test_local_files_of_an_unknown_directory_are_kept(trio, crash):
+    leader, node = trio.wait_leader(), trio.followers()[0]
+    here, there = node.path("top"), leader.path("top")
+    trees, label = node.data / ".dqlitefs/local/top", "user.dqlitefs.directory"
+    known, doubtful = ["old-moves", "old-removed"], ["remade", "mislabelled", "new-moves"]
+    for name in [*known, "remade", "mislabelled"]:
+        (here / name).mkdir(parents=True)
+    node.stop()  # its last snapshot has these directories
+    node.start()
+    until("it serves", lambda: node.status()["state"] == "serving")
+    (here / "remade").rmdir()
+    for name in known + doubtful:
+        (here / name).mkdir(exist_ok=True)
+        (here / name / "a.pid").write_text(name)
+    node.kill9()
+    for tree in (trees, *trees.iterdir()):  # as an earlier release leaves them
+        os.removexattr(tree, label)
+    if crash == "during":
+        mark(node).touch()
+    else:
+        os.setxattr(trees / "mislabelled", label, (1).to_bytes(8, "little"))
+    (there / "old-removed").rmdir()
+    (there / "new-moves").rename(there / "elsewhere")
+    (there / "old-moves").rename(there / "new-moves")
+    outgrow(leader, "pushed.db")
+    seen = Fetches(node)
+    node.start()
+    wait_serving(node, seen)
+    assert [(here / name / "a.pid").read_text() for name in doubtful[:2]] == doubtful[:2]
+    saved = {path.read_text(): path.name for path in node.data.glob(".dqlitefs/saved/*")}
+    assert set(saved) == set(doubtful if crash == "before" else known + doubtful)
+    assert f"name=top/new-moves/a.pid saved=.dqlitefs/saved/{saved['new-moves']}" in seen.text()
+    assert crash == "during" or (here / "new-moves/a.pid").read_text() == "old-moves"
+
+
 @pytest.mark.parametrize("is_open", [False, True], ids=["closed", "open"])
 def test_last_step_without_space_is_repeated(trio, tmp_path_factory, is_open):
     leader, node = trio.wait_leader(), trio.followers()[0]

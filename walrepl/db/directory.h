@@ -66,9 +66,16 @@ void wrep_dirs_leave_state(struct wrep *w);
  * `has_gone` for each, unless the replica is closed. [applier] */
 void wrep_dirs_retire(struct wrep *w, const struct wrep_manifest *m,
 		      void (*has_gone)(struct wrep *w, const char *path));
+/* How the names that this node knows may lag behind its local files, after a crash. */
+struct wrep_dirs_lag {
+	uint64_t index; /* the entry that the names are as of */
+	/* May a directory have been made at `path` after that entry? */
+	bool (*may_have_remade)(struct wrep *w, const char *path, uint64_t index);
+};
 /* Afterwards: keeps all local files under their directories' IDs, unless they lie where the manifest has the directory.
  * 0 or -errno. [applier] */
-int wrep_dirs_keep_locals(struct wrep *w, const struct wrep_manifest *m);
+int wrep_dirs_keep_locals(struct wrep *w, const struct wrep_manifest *m,
+			  const struct wrep_dirs_lag *lag);
 /* Would wrep_dirs_retire() leave all directories that `path` is in? */
 bool wrep_dirs_stay_above(struct wrep *w, const struct wrep_manifest *m, const char *path);
 void wrep_dirs_release(

@@ -970,7 +970,7 @@ int wrep_local_stat(struct wrep_file *f, struct stat *st)
 	} else if (fstat(f->fd, st) < 0) {
 		return -errno;
 	}
-	if (one->tag == WREP_LOCAL_PLACEHOLDER)
+	if (one->tag == WREP_LOCAL_PLACEHOLDER || st->st_nlink > 1) /* saved: local_label.h */
 		st->st_nlink = 1;
 	if (one->tag == WREP_LOCAL_ORPHAN && one->orphan.state == WREP_ORPHAN_PLAYED && st->st_size)
 		st->st_mtim = (struct timespec){0}; /* orphan.h says why */

@@ -3,8 +3,8 @@
  * .dqlitefs/local is laid out by path. After a crash the node knows the directories of its last snapshot, or none, while the
  * trees belong to later ones. So each tree has a *label*: its directory's ID, in an extended attribute.
  *
- * A tree without a label is judged by its path. That concerns file systems without extended attributes, and the trees of
- * earlier releases until the node serves.
+ * There are no labels on a file system without extended attributes, nor after an earlier release until the node serves. Such a
+ * tree is judged by its path. If that leaves a doubt, a snapshot transfer first saves its files.
  */
 #ifndef WALREPL_DB_LOCAL_LABEL_H
 #define WALREPL_DB_LOCAL_LABEL_H
@@ -21,5 +21,9 @@ int wrep_label_read(struct wrep *w, const char *path, uint64_t *id);
 void wrep_label_above(struct wrep *w, const char *path);
 /* The node begins to serve: labels every tree. [applier] */
 void wrep_label_all(struct wrep *w);
+
+/* The directory of the tree at `path` is unknown. Links each file with content that lies directly in it, durably, as
+ * .dqlitefs/saved/INODE-NAME, and logs that. Only the operator removes those. 0 or -errno. [applier] */
+int wrep_label_save_files(struct wrep *w, const char *path);
 
 #endif

@@ -106,6 +106,7 @@ struct wrep_fetch {
 	uint64_t logged_ms;
 	unsigned transfers; /* tried */
 	bool may_omit_sumfiles;
+	struct wrep_dirs_lag lag;
 	struct wrep_manifest places; /* where the files lie: only IDs and names */
 	struct wrep_fetch_sync sync; /* gets every file that is complete */
 };
@@ -907,6 +908,7 @@ static void retire_or_keep_all(struct wrep_fetch *f)
 {
 	struct wrep *w = f->w;
 	const uint64_t names_index = shown_index(w);
+	struct rlog_status status;
 	struct wrep_db **all;
 	size_t count;
 
@@ -926,6 +928,9 @@ static void retire_or_keep_all(struct wrep_fetch *f)
 	remove_super_journals(w);
 	wrep_queue_retire(w->queue);
 	wrep_retired_note_log(w, names_index);
+	rlog_status(w->log, &status);
+	f->lag.index = names_index < status.first_index ? status.first_index - 1 : names_index;
+	f->lag.may_have_remade = wrep_restore_may_have_remade;
 }
 
 /* Retires the directories and the kept databases that the leader's manifest lacks, or calls otherwise; a regular file may have
@@ -955,7 +960,7 @@ static int retire_departed(struct wrep *w, const struct wrep_manifest *m)
 	remove_super_journals(w);
 	wrep_announce_all_dirs(w);		    /* while their parents can be found */
 	wrep_dirs_retire(w, m, wrep_announce_name); /* a lookup may have come in between */
-	return wrep_dirs_keep_locals(w, m);
+	return 0;
 }
 
 /* Retires the kept databases that the leader has removed during the attempt. For the others, makes the entry up to which the
@@ -1132,6 +1137,8 @@ static int fetch_all(struct wrep_fetch *f)
 		wrep_manifest_sort(&m);
 		rc = retire_departed(w, &m);
 	}
+	if (!rc)
+		rc = wrep_dirs_keep_locals(w, &m, &f->lag);
 	if (!rc)
 		rc = wrep_places_follow(w, &f->places, &m, retire);
 	if (!rc) {
