@@ -116,7 +116,8 @@ static int save_file(struct wrep *w, int tree_fd, const char *path, const char *
 	if (mkdirat(state_fd, SAVED, 0700) < 0 && errno != EEXIST)
 		return -errno;
 	(void)snprintf(saved, sizeof saved, SAVED "/%ju-%.200s", (uintmax_t)st.st_ino, name);
-	if (linkat(tree_fd, name, state_fd, saved, 0) < 0)
+	if (linkat(tree_fd, name, state_fd, saved, 0) < 0 &&
+	    ((errno != EPERM && errno != ENOTSUP) || renameat(tree_fd, name, state_fd, saved) < 0))
 		return errno == EEXIST ? 1 : -errno;
 	wrep_logf(w, 'W',
 		  "saved a local file whose directory may have been renamed or removed: copy it "

@@ -23,7 +23,8 @@ void wrep_label_above(struct wrep *w, const char *path);
 void wrep_label_all(struct wrep *w);
 
 /* The directory of the tree at `path` is unknown. Links each file with content that lies directly in it, durably, as
- * .dqlitefs/saved/INODE-NAME, and logs that. Only the operator removes those. 0 or -errno. [applier] */
+ * .dqlitefs/saved/INODE-NAME, and logs that. Without hard links it moves them. Only the operator removes those.
+ * 0 or -errno. [applier] */
 int wrep_label_save_files(struct wrep *w, const char *path);
 
 #endif

@@ -37,7 +37,7 @@ world_wraps += [
   'fchmodat', 'fchown', 'fchownat', 'fcntl64', 'fdatasync', 'fdopendir', 'free', 'freeaddrinfo', 'fstat64',
   'fstatat64', 'fstatfs64', 'fstatvfs64', 'fsync', 'ftruncate64', 'futimens', 'getaddrinfo', 'geteuid',
   'getpeername', 'getrandom', 'getrlimit64', 'getsockname', 'getsockopt', 'gettid', 'gettimeofday', 'ioctl',
-  'lseek64', 'lstat64', 'malloc', 'malloc_trim', 'memfd_create', 'mkdir', 'mkdirat', 'mknodat', 'mmap64',
+  'linkat', 'lseek64', 'lstat64', 'malloc', 'malloc_trim', 'memfd_create', 'mkdir', 'mkdirat', 'mknodat', 'mmap64',
   'munmap', 'nanosleep', 'open64', 'openat64', 'opendir', 'poll', 'posix_fadvise64', 'posix_fallocate64',
   'prctl', 'pread64', 'pthread_cond_broadcast', 'pthread_cond_clockwait', 'pthread_cond_signal',
   'pthread_cond_wait', 'pthread_create', 'pthread_detach', 'pthread_join', 'pthread_mutex_destroy',

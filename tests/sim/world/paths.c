@@ -217,6 +217,13 @@ int __wrap_symlinkat(const char *target, int at, const char *path)
 	return 0;
 }
 
+/* The simulated disk has no hard links. */
+SIM_WRAPS(linkat);
+int __wrap_linkat(int from_at, const char *from, int to_at, const char *to, int flags)
+{
+	return (int)sim_result(-EPERM);
+}
+
 SIM_WRAPS(readlinkat);
 ssize_t __wrap_readlinkat(int at, const char *path, char *buf, size_t len)
 {
