@@ -172,6 +172,7 @@ walrepl_sources = files(
   'txn/fate.c',
   'txn/journal_guard.c',
   'txn/lost.c',
+  'txn/outdated.c',
   'txn/plain.c',
   'txn/proposal.c',
   'txn/sender.c',

@@ -99,6 +99,45 @@ def test_commit_after_a_lost_lock_is_refused(blind, db, mode):
     assert sql(blind, db, SUM, busy_ms=10000) == "200\nok"
 
 
+@pytest.mark.parametrize("end", ["COMMIT", "ROLLBACK"])
+def test_same_update_without_a_journal_after_a_lost_lock_changes_nothing(blind, db, end):
+    """Its commit writes the bytes of the other one. Its rollback, after a spill, writes the older ones."""
+    sql(blind, db, TABLE)
+    with connect(blind, db, "PRAGMA journal_mode=MEMORY; BEGIN IMMEDIATE; SELECT sum(v) FROM t") as late:
+        lose_locks(blind, db)
+        with Connection(blind, db) as other:
+            other.execute("UPDATE t SET v = v + 1")
+        late.execute("UPDATE t SET v = v + 1 WHERE rowid <= ?", [200 if end == "COMMIT" else 100])
+        if end == "COMMIT":
+            with pytest.raises(sqlite3.OperationalError, match="disk I/O error"):
+                late.commit()
+        else:
+            late.execute("PRAGMA cache_size=5")
+            late.execute("SELECT sum(v) FROM t").fetchall()
+            late.rollback()
+    assert sql(blind, db, SUM, busy_ms=10000) == "200\nok"
+
+
+def test_spill_without_a_journal_is_not_committed_by_a_close(seeing, db):
+    sql(seeing, db, TABLE)
+    script = "PRAGMA journal_mode=MEMORY; PRAGMA cache_size=5; BEGIN; UPDATE t SET v = 1"
+    version = seeing.database(db)["version"]
+    with connect(seeing, db, script):
+        os.close(os.open(seeing.path(db), AS_SQLITE))
+        os.stat(seeing.path(db))
+        assert seeing.database(db)["version"] == version
+    assert sql(seeing, db, SUM, busy_ms=10000) == "0\nok"
+
+
+def test_older_copy_with_sqlites_flags_is_not_taken_for_an_outdated_commit(blind, db):
+    sql(blind, db, TABLE)
+    older = Path(blind.path(db)).read_bytes()
+    sql(blind, db, "UPDATE t SET v = 1")
+    with open(os.open(blind.path(db), AS_SQLITE), "wb") as file:
+        file.write(older)
+    assert sql(blind, db, SUM, busy_ms=10000) == "0\nok"
+
+
 @pytest.mark.parametrize("forks", [False, True])
 def test_second_writer_commits_no_half_of_the_first(blind, db, forks):
     """The second takes the first one's journal for that of a dead writer. A child's close looks like its parent's."""

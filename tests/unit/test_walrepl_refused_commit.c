@@ -270,12 +270,13 @@ static void unreadable_journal_acknowledges_no_commit(void **state)
 
 	lead();
 	file = make_database("a.db");
+	journal = open_journal(0);
 	assert_int_equal(write_uncommitted(file, 2, 1), 0);
-	journal = create_side_file("a.db-journal");
 	reopen(journal, "a.db-journal", O_WRONLY);
 	rc = write_file(journal, zeros, sizeof zeros, 0, &o.op);
 	reopen(journal, "a.db-journal", O_RDWR);
-	close_side_file(journal);
+	release_journal(journal);
+	wrep_file_unref(journal);
 	close_database(file);
 	assert_int_equal(rc, -EIO);
 }

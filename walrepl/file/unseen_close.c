@@ -104,21 +104,10 @@ static bool has_no_abort(struct wrep_db *db) REQUIRES(db->lock)
 	return !db->sender.aborts;
 }
 
-/* The VFS unix-excl keeps its lock until the close. Its thread makes no other call between the writes of one commit. */
-static bool ends_under_kept_lock(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock)
-{
-	return db->txn.lock == WREP_HOLD_KEPT && db->txn.state == WREP_TXN_WRITING &&
-	       op->tid == db->txn.tid && wrep_overlay_holds(db->overlay, 0) &&
-	       wrep_unjournaled_is_whole(db);
-}
-
 static int wait_for_writer(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
 {
 	if (db->txn.kind == WREP_TXN_UNJOURNALED && wrep_fate_is_unseen(db)) {
-		if (ends_under_kept_lock(db, op))
-			wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, NULL);
-		else
-			wrep_unjournaled_look(db);
+		wrep_unjournaled_look(db);
 		if (wrep_unjournaled_is_ending(db) &&
 		    wrep_users_process_of(db, op->tid) == db->txn.process)
 			return wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);

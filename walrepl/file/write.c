@@ -26,6 +26,7 @@
 #include "txn/commit.h"
 #include "txn/exclusive.h"
 #include "txn/journal_guard.h"
+#include "txn/outdated.h"
 #include "txn/plain.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
@@ -126,6 +127,8 @@ static int write_uncommitted(struct wrep_db *db, const struct wrep_write *w) REQ
 {
 	int rc = wrep_writer_admit(db, w);
 
+	if (!rc && wrep_outdated_refuses_write(db, w->bytes, w->len, w->off))
+		rc = -EIO;
 	if (!rc)
 		rc = write_overlay(db, w->file, w->bytes, w->len, w->off);
 	return rc < 0 ? wrep_writer_failed(db, w, rc) : rc;

@@ -187,7 +187,7 @@ struct wrep_handle {
 	bool lost;	/* its writes were discarded, which fsync and close must report */
 	pid_t process;	/* that wrote through it; 0: several, or not known */
 	bool syncs;	/* its last transaction without a journal has ended by fsync */
-	uint32_t counter; /* the change counter that its last such transaction has set */
+	uint32_t counter; /* the change counter that its last commit has set */
 	struct wrep_process_watch watch;
 };
 

@@ -52,7 +52,8 @@ bool wrep_fate_is_cut_short(struct wrep_db *db)
 	/* With locking_mode=EXCLUSIVE only the first commit must write page 1, so a writer that is not suspect needs none. */
 	if (t->lock != WREP_HOLD_POSIX && t->lock != WREP_HOLD_OFD)
 		return fate == WREP_FATE_UNKNOWN && !wrep_overlay_holds(db->overlay, 0);
-	/* The lock goes a moment before the call is traced, so only a writer that has ended is judged by the missing call. */
-	return fate != WREP_FATE_ALIVE &&
-	       (unlock == WREP_UNLOCK_NONE || !wrep_overlay_holds(db->overlay, 0));
+	/* Older kernels trace a call a moment after its effect, so the missing call alone does not convict a living writer. */
+	if (fate == WREP_FATE_ALIVE)
+		return unlock == WREP_UNLOCK_NONE && !wrep_overlay_holds(db->overlay, 0);
+	return unlock == WREP_UNLOCK_NONE || !wrep_overlay_holds(db->overlay, 0);
 }

@@ -40,9 +40,9 @@
 #include "record/entry.h"
 #include "sqlite/formats.h"
 #include "txn/abort.h"
-#include "txn/base_pages.h"
 #include "txn/exclusive.h"
 #include "txn/fate.h"
+#include "txn/outdated.h"
 #include "txn/sender.h"
 #include "txn/shape.h"
 #include "txn/side_files.h"
@@ -86,24 +86,6 @@ static int64_t last_written(const struct wrep_writing *t)
 	return (int64_t)time.tv_sec * 1000000000 + time.tv_nsec;
 }
 
-/* Has SQLite read an older state, because a close in its process has ended its lock? A commit raises the change counter that it
- * has read. The counter stays or goes back only in a rollback, or in a connection that has made the last commit itself. */
-static bool is_outdated(struct wrep_db *db) REQUIRES(db->lock)
-{
-	struct wrep_handle *owner = wrep_txn_owner(db);
-	struct wrep_base_header before, after;
-
-	if (db->txn.kind != WREP_TXN_UNJOURNALED || !owner || !wrep_overlay_holds(db->overlay, 0) ||
-	    (db->txn.lock != WREP_HOLD_POSIX && !wrep_opens_as_sqlite(owner->flags)) ||
-	    wrep_base_header(db, false, &before) < 0 || wrep_base_header(db, true, &after) <= 0)
-		return false;
-	if (!before.page_size || (int32_t)(after.counter - before.counter) > 0) {
-		owner->counter = after.counter;
-		return false;
-	}
-	return owner->counter != before.counter && wrep_base_is_restored(db) <= 0;
-}
-
 /* `op` waits for the outcome, and may be NULL. 0: there was nothing to commit. */
 static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op *op)
 	REQUIRES(db->lock)
@@ -119,13 +101,8 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 	int rc;
 
 	assert(wrep_txn_lacks_journal(db));
-	if (is_outdated(db)) {
-		wrep_logf(db->w, 'W',
-			  "refused outdated pages: a connection writes without its lock on this "
-			  "database, and must be reopened database=%s",
-			  db->name);
+	if (wrep_outdated_refuses_commit(db, trigger == WREP_TRIGGER_SYNC))
 		return wrep_txn_abort(db, WREP_ABORT_REVOKING, op, -EIO);
-	}
 	c = calloc(1, sizeof *c);
 	if (!c)
 		return -ENOMEM;
@@ -254,15 +231,30 @@ static int roll_back_for_death(struct wrep_db *db, bool may_be_read, struct wrep
 	return wrep_txn_abort(db, may_be_read ? WREP_ABORT_REVOKING : WREP_ABORT_QUIETLY, op, 0);
 }
 
+/* The writer lives, and would write the rest without its lock, and commit that. */
+static int roll_back_for_close(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+{
+	wrep_logf(db->w, 'W',
+		  "a writer without a journal gave up its lock by closing the database in a "
+		  "transaction; it must open the file only through SQLite process=%d database=%s",
+		  (int)db->txn.process, db->name);
+	return wrep_txn_abort(db, WREP_ABORT_REVOKING, op, 0);
+}
+
 /* A reader waits for this in its fstat if the writer was killed, or if its own lock was traced. */
 static bool roll_back_if_cut_short(struct wrep_db *db) REQUIRES(db->lock)
 {
+	enum wrep_fate fate;
+	bool may_be_read;
+
 	if (!wrep_fate_is_cut_short(db))
 		return false;
-	roll_back_for_death(db,
-			    wrep_fate_of_writer(db) != WREP_FATE_KILLED &&
-				    wrep_exclusive_unlock(db) != WREP_UNLOCK_NONE,
-			    NULL);
+	fate = wrep_fate_of_writer(db);
+	may_be_read = fate != WREP_FATE_KILLED && wrep_exclusive_unlock(db) != WREP_UNLOCK_NONE;
+	if (fate == WREP_FATE_ALIVE)
+		roll_back_for_close(db, NULL);
+	else
+		roll_back_for_death(db, may_be_read, NULL);
 	return true;
 }
 
@@ -335,8 +327,17 @@ bool wrep_unjournaled_tick(struct wrep_db *db)
 
 void wrep_unjournaled_abandoned(struct wrep_db *db)
 {
-	if (!roll_back_if_cut_short(db))
-		wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, NULL);
+	struct wrep_txn *t = &db->txn;
+
+	if (roll_back_if_cut_short(db))
+		return;
+	/* No close can report that a copy is incomplete. A new file keeps its bytes, as a regular one. */
+	if (t->kind == WREP_TXN_COPY && !t->failed && !db->state.sum.page_count &&
+	    db->w->config.replicates_files && !wrep_unjournaled_is_whole(db)) {
+		t->kind = WREP_TXN_PLAIN;
+		clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
+	}
+	wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, NULL);
 }
 
 /* ---- a descriptor is closed ------------------------------------------------------------------------- */
@@ -409,16 +410,8 @@ static int flush_sqlite(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->loc
 	if (db->pending || t->state == WREP_TXN_ABORTING || !holds ||
 	    (wrep_exclusive_released(db) && wrep_unjournaled_is_whole(db)))
 		return commit_at_close(db, op);
-	/* The writer lives, and would write the rest without its lock, and commit that. */
-	if (wrep_hold_of(db->w, op->tid, db->files[WREP_DB]) != WREP_HOLD_NONE) {
-		wrep_logf(
-			db->w, 'W',
-			"a writer without a journal gave up its lock by closing the database in a "
-			"transaction; it must open the file only through SQLite process=%d "
-			"database=%s",
-			(int)t->process, db->name);
-		return wrep_txn_abort(db, WREP_ABORT_REVOKING, op, 0);
-	}
+	if (wrep_hold_of(db->w, op->tid, db->files[WREP_DB]) != WREP_HOLD_NONE)
+		return roll_back_for_close(db, op);
 	return roll_back_for_death(db, false, op);
 }
 

@@ -25,6 +25,7 @@
 #include <stdio.h>
 #include <sys/stat.h>
 #include "base/io.h"
+#include "closes.h"
 #include "db/attach.h"
 #include "db/local.h"
 #include "db/permission.h"
@@ -82,12 +83,25 @@ static bool begins_commit(struct wrep_db *db, const struct wrep_write *w) REQUIR
 	return wrep_db_counter(w->bytes) == wrep_db_counter(head) + 1;
 }
 
+/* SQLite writes one page at a time, and does not begin by emptying the file. */
+static bool begins_copy(const struct wrep_write *w)
+{
+	uint32_t page_size, page_count;
+
+	return !w->off &&
+	       (w->len < WREP_DB_HEADER_BYTES ||
+		!wrep_db_header_parse(w->bytes, &page_size, &page_count) || w->len > page_size);
+}
+
 static bool looks_like_sqlite(struct wrep_db *db, const struct wrep_write *w, enum wrep_hold lock)
 	REQUIRES(db->lock)
 {
 	if (wrep_hold_is_exclusive(lock))
 		return true;
 	if (wrep_opens_as_copier(w->op->handle->flags) || (w->off | w->len) % MIN_PAGE_BYTES)
+		return false;
+	if (wrep_opens_as_sqlite(w->op->handle->flags) && !wrep_journal_is_hot(db) &&
+	    begins_copy(w))
 		return false;
 	return lock == WREP_HOLD_UNKNOWN || lock == WREP_HOLD_MUTEX || has_dot_lock(db) ||
 	       begins_commit(db, w);

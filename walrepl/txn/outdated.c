@@ -1,0 +1,69 @@
+/* See outdated.h. */
+#include "txn/outdated.h"
+
+#include "base/report.h"
+#include "closes.h"
+#include "sqlite/formats.h"
+#include "txn/base_pages.h"
+#include "txn/txn.h"
+
+static bool may_lose_its_lock(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	const struct wrep_handle *owner = wrep_txn_owner(db);
+
+	return db->txn.kind == WREP_TXN_UNJOURNALED && owner &&
+	       (db->txn.lock == WREP_HOLD_POSIX || wrep_opens_as_sqlite(owner->flags));
+}
+
+/* May the owner commit a page 1 with that counter? */
+static bool is_current(struct wrep_db *db, uint32_t counter) REQUIRES(db->lock)
+{
+	struct wrep_base_header before;
+
+	return wrep_base_header(db, false, &before) <= 0 ||
+	       (int32_t)(counter - before.counter) > 0 ||
+	       wrep_txn_owner(db)->counter == before.counter;
+}
+
+static bool refuse(const struct wrep_db *db)
+{
+	wrep_logf(db->w, 'W',
+		  "refused outdated pages: a connection writes without its lock on this database, "
+		  "and must be reopened database=%s",
+		  db->name);
+	return true;
+}
+
+/* A commit writes page 1 first. A rollback follows other writes, or a refusal. */
+bool wrep_outdated_refuses_write(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
+{
+	struct wrep_handle *owner = wrep_txn_owner(db);
+
+	if (off || len < WREP_DB_HEADER_BYTES || !owner)
+		return false;
+	if (!may_lose_its_lock(db)) {
+		owner->counter = wrep_db_counter(bytes);
+		return false;
+	}
+	return !wrep_overlay_dirty(db->overlay) && !owner->refused &&
+	       !is_current(db, wrep_db_counter(bytes)) && refuse(db);
+}
+
+/* With journal_mode=OFF, a ROLLBACK leaves the pages that were spilled. It neither writes page 1 nor syncs. */
+bool wrep_outdated_refuses_commit(struct wrep_db *db, bool is_synced)
+{
+	struct wrep_base_header after;
+	bool has_header;
+
+	if (!may_lose_its_lock(db))
+		return false;
+	has_header = wrep_overlay_holds(db->overlay, 0);
+	if (!(has_header || is_synced) || wrep_base_header(db, true, &after) <= 0)
+		return false;
+	if (is_current(db, after.counter)) {
+		wrep_txn_owner(db)->counter = after.counter;
+		return false;
+	}
+	/* Two writers that add one to the same number write the same bytes. A rollback has something to undo. */
+	return ((has_header && !db->txn.differs) || wrep_base_is_restored(db) <= 0) && refuse(db);
+}

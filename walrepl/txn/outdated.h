@@ -1,0 +1,17 @@
+/* Refuses a transaction without a journal that has read an older state, because a close in its process has ended its lock.
+ *
+ * A commit raises the change counter that it has read. The counter stays or goes back only in a rollback, or in a connection that
+ * has made the last commit itself. Both functions pass any other kind of transaction, and log a refusal.
+ */
+#ifndef WALREPL_TXN_OUTDATED_H
+#define WALREPL_TXN_OUTDATED_H
+
+#include "db/db.h"
+
+/* Must the owner's write of `len` bytes at `off` fail? This tells a writer that will not wait for its commit. */
+bool wrep_outdated_refuses_write(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
+	REQUIRES(db->lock);
+/* Must the transaction be aborted instead of committed? `is_synced`: its writer has called fsync. */
+bool wrep_outdated_refuses_commit(struct wrep_db *db, bool is_synced) REQUIRES(db->lock);
+
+#endif
