@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "mount/numbers.h"
+#include "node/process.h"
 
 /* All of /proc/locks, to be freed; NULL: no memory. `*at_once`: as of one moment. The kernel hands it out in
  * pieces, and from one to the next counts lines: when a lock goes that was told of already, another one
@@ -215,7 +216,7 @@ static DIR *open_descriptors(pid_t pid)
 	char path[64];
 
 	snprintf(path, sizeof(path), "/proc/%d/fd", pid);
-	return opendir(path);
+	return fsd_process_execs(pid) ? NULL : opendir(path);
 }
 
 bool fsd_has_lock(const struct fsd_locked_file *file, pid_t pid, const struct wrep_bytes *bytes,

@@ -47,20 +47,39 @@ void fsd_process_name(pid_t pid, char *out, size_t size)
 	out[strcspn(out, "\n")] = '\0';
 }
 
-/* A thread that ends gives up its memory before it closes its files. */
-static bool has_memory(pid_t tid)
+/* The pages of its address space, and those of its program's code; 0 where /proc does not tell. Never waits for an exec. */
+static void count_pages(pid_t tid, unsigned long *all, unsigned long *code)
 {
-	char path[64], digit;
-	bool has;
+	char path[64], text[128] = "", *at = text;
 	int fd;
 
 	snprintf(path, sizeof(path), "/proc/%d/statm", tid);
 	fd = open(path, O_RDONLY | O_CLOEXEC);
-	if (fd < 0)
-		return false;
-	has = read(fd, &digit, 1) == 1 && digit != '0';
-	close(fd);
-	return has;
+	if (fd >= 0 && read(fd, text, sizeof(text) - 1) < 0)
+		text[0] = '\0';
+	if (fd >= 0)
+		close(fd);
+	*all = strtoul(at, &at, 10);
+	for (int field = 2; field <= 4; field++)
+		*code = strtoul(at, &at, 10);
+}
+
+/* A thread that ends gives up its memory before it closes its files. */
+static bool has_memory(pid_t tid)
+{
+	unsigned long all, code;
+
+	count_pages(tid, &all, &code);
+	return all;
+}
+
+/* exec closes files when the new address space has a stack, but no program yet. */
+bool fsd_process_execs(pid_t tid)
+{
+	unsigned long all, code;
+
+	count_pages(tid, &all, &code);
+	return all && !code;
 }
 
 /* /proc/TID/stat: what follows the name, which may hold anything, is the 3rd field on. The 9th are its

@@ -16,6 +16,8 @@ void fsd_process_name(pid_t pid, char *out, size_t size);
 bool fsd_process_is_killed(pid_t tid);
 /* 1: that thread is ending, with `*status` as of wait(2); 0: it is not; -ESRCH: /proc does not tell. */
 int fsd_process_ends(pid_t tid, int *status);
+/* Is it in the middle of exec? Most of its files in /proc then block until the daemon has answered its FLUSH. */
+bool fsd_process_execs(pid_t tid);
 /* The thread waits for an answer of the daemon. Is it certain that a signal has interrupted this very thread? */
 bool fsd_process_has_signal(pid_t tid);
 /* Has it one that ends the process? */
