@@ -7,11 +7,12 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from harness import PATIENCE, Connection, Node, SqlError, Workspace, sql, sql_file, until
+from harness import PATIENCE, PYTHON, Connection, Node, SqlError, Workspace, run, sql, sql_file, until
 
 AS_SQLITE = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW
 TABLE = "CREATE TABLE t AS SELECT 0 AS v, zeroblob(1000) AS pad FROM generate_series(1, 200);"
 SUM = "SELECT sum(v) FROM t; PRAGMA integrity_check"
+UNSYNCED = "PRAGMA journal_mode=MEMORY; PRAGMA synchronous=OFF"
 CONTAINED = ["unshare", "--pid", "--fork", "--kill-child"]
 
 
@@ -103,7 +104,7 @@ def test_commit_after_a_lost_lock_is_refused(blind, db, mode):
 def test_same_update_without_a_journal_after_a_lost_lock_changes_nothing(blind, db, end):
     """Its commit writes the bytes of the other one. Its rollback, after a spill, writes the older ones."""
     sql(blind, db, TABLE)
-    with connect(blind, db, "PRAGMA journal_mode=MEMORY; BEGIN IMMEDIATE; SELECT sum(v) FROM t") as late:
+    with connect(blind, db, f"{UNSYNCED}; BEGIN IMMEDIATE; SELECT sum(v) FROM t") as late:
         lose_locks(blind, db)
         with Connection(blind, db) as other:
             other.execute("UPDATE t SET v = v + 1")
@@ -116,6 +117,25 @@ def test_same_update_without_a_journal_after_a_lost_lock_changes_nothing(blind, 
             late.execute("SELECT sum(v) FROM t").fetchall()
             late.rollback()
     assert sql(blind, db, SUM, busy_ms=10000) == "200\nok"
+
+
+def test_same_update_as_another_nodes_after_a_lost_lock_is_refused(shared_cluster, db):
+    node, other = shared_cluster.followers()
+    sql(node, db, TABLE, busy_ms=10000)
+    with connect(node, db, "PRAGMA journal_mode=MEMORY; BEGIN IMMEDIATE; UPDATE t SET v = v + 1") as late:
+        lose_locks(node, db)
+        sql(other, db, "BEGIN IMMEDIATE; UPDATE t SET v = v + 1; COMMIT", busy_ms=30000)
+        with pytest.raises(sqlite3.OperationalError, match="disk I/O error|locked"):
+            late.commit()
+    assert shared_cluster.wait_same(db, SUM) == "200\nok"
+
+
+def test_exec_in_a_transaction_without_a_journal_rolls_it_back(seeing, db):
+    sql(seeing, db, TABLE)
+    script = "PRAGMA journal_mode=MEMORY; PRAGMA cache_size=5; BEGIN; UPDATE t SET v = 1"
+    program = "import os, sqlite3, sys; c = sqlite3.connect(sys.argv[1]); c.executescript(sys.argv[2]); "
+    assert run([PYTHON, "-c", program + "os.execlp('true', 'true')", seeing.path(db), script]).code == 0
+    assert sql(seeing, db, SUM, busy_ms=10000) == "0\nok"
 
 
 def test_spill_without_a_journal_is_not_committed_by_a_close(seeing, db):
@@ -212,7 +232,7 @@ def test_close_without_journal_and_fsync_waits_for_the_commit(shared_cluster, db
     leader, followers = shared_cluster.leader(), shared_cluster.followers()
     sql(leader, db, TABLE, busy_ms=10000)
     version = leader.database(db)["version"]
-    with connect(leader, db, f"PRAGMA journal_mode=MEMORY; PRAGMA synchronous=OFF; PRAGMA {setting}") as writer:
+    with connect(leader, db, f"{UNSYNCED}; PRAGMA {setting}") as writer:
         writer.executescript("BEGIN IMMEDIATE; UPDATE t SET v = 1")
         for follower in followers:
             follower.pause()

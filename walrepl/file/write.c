@@ -166,7 +166,9 @@ static int write_locked(struct wrep_db *db, const struct wrep_write *w)
 	}
 	if (wal && wrep_wal_has_frames(db))
 		return wrep_file_refuse_write(db, "content that no transaction has committed");
-	if (wrep_file_is_rollback(db) && restores(f, w->bytes, w->len, w->off))
+	/* Without a journal, page 1 may begin a commit that has the same bytes as another node's (txn/outdated.h). */
+	if (wrep_file_is_rollback(db) && (w->off || !outside || w->op->handle->refused) &&
+	    restores(f, w->bytes, w->len, w->off))
 		return db->overlay
 			       ? wrep_overlay_write(db->overlay, f->fd, w->bytes, w->len, w->off)
 			       : 0;

@@ -28,8 +28,9 @@ static bool is_current(struct wrep_db *db, uint32_t counter) REQUIRES(db->lock)
 static bool refuse(const struct wrep_db *db)
 {
 	wrep_logf(db->w, 'W',
-		  "refused outdated pages: a connection writes without its lock on this database, "
-		  "and must be reopened database=%s",
+		  "refused pages that are outdated, or only part of a transaction: a connection "
+		  "without a journal has lost its lock or cannot roll back, and must be reopened "
+		  "database=%s",
 		  db->name);
 	return true;
 }
@@ -49,21 +50,19 @@ bool wrep_outdated_refuses_write(struct wrep_db *db, const uint8_t *bytes, size_
 	       !is_current(db, wrep_db_counter(bytes)) && refuse(db);
 }
 
-/* With journal_mode=OFF, a ROLLBACK leaves the pages that were spilled. It neither writes page 1 nor syncs. */
-bool wrep_outdated_refuses_commit(struct wrep_db *db, bool is_synced)
+/* This also refuses the pages that a dead writer has spilled, or that a ROLLBACK with journal_mode=OFF leaves behind. */
+bool wrep_outdated_refuses_commit(struct wrep_db *db)
 {
 	struct wrep_base_header after;
-	bool has_header;
 
-	if (!may_lose_its_lock(db))
-		return false;
-	has_header = wrep_overlay_holds(db->overlay, 0);
-	if (!(has_header || is_synced) || wrep_base_header(db, true, &after) <= 0)
+	if (!may_lose_its_lock(db) || wrep_base_header(db, true, &after) <= 0)
 		return false;
 	if (is_current(db, after.counter)) {
 		wrep_txn_owner(db)->counter = after.counter;
 		return false;
 	}
 	/* Two writers that add one to the same number write the same bytes. A rollback has something to undo. */
-	return ((has_header && !db->txn.differs) || wrep_base_is_restored(db) <= 0) && refuse(db);
+	return ((wrep_overlay_holds(db->overlay, 0) && !db->txn.differs) ||
+		wrep_base_is_restored(db) <= 0) &&
+	       refuse(db);
 }

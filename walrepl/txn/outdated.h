@@ -11,7 +11,7 @@
 /* Must the owner's write of `len` bytes at `off` fail? This tells a writer that will not wait for its commit. */
 bool wrep_outdated_refuses_write(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
 	REQUIRES(db->lock);
-/* Must the transaction be aborted instead of committed? `is_synced`: its writer has called fsync. */
-bool wrep_outdated_refuses_commit(struct wrep_db *db, bool is_synced) REQUIRES(db->lock);
+/* Must the transaction be aborted instead of committed? */
+bool wrep_outdated_refuses_commit(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

@@ -101,7 +101,7 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 	int rc;
 
 	assert(wrep_txn_lacks_journal(db));
-	if (wrep_outdated_refuses_commit(db, trigger == WREP_TRIGGER_SYNC))
+	if (wrep_outdated_refuses_commit(db))
 		return wrep_txn_abort(db, WREP_ABORT_REVOKING, op, -EIO);
 	c = calloc(1, sizeof *c);
 	if (!c)
