@@ -31,8 +31,8 @@ from modes import MODES
 
 BATCH_CASES = 160
 LOCKS, NAMESPACES, ROLES = ("node", "cluster"), ("inside", "outside"), ("follower", "leader")
-# The sample has the points with these labels, at which a lock begins or a journal's name is used, and a few others.
-SAMPLE_LABELS = re.compile(r"PRAGMA|open\(a.db-journal|unlink\(a.db-(journal|mj)")
+# The sample: the points where a lock begins, a journal's name is used or half of an ATTACH is written, and others.
+SAMPLE_LABELS = re.compile(r"PRAGMA|open\(a.db-journal|unlink\(a.db-(journal|mj)|sync\(b.db-journal")
 SAMPLE_STRIDE = 67
 
 
