@@ -2,6 +2,7 @@
 
 import os
 import signal
+from types import SimpleNamespace
 
 import pytest
 from harness import Connection, SqlError, run, sql
@@ -93,3 +94,33 @@ def test_name_that_a_dead_writer_left_in_a_journal_does_not_bind_the_next_one(no
         node.path(leftovers(node)[0]).unlink()
     sql(node, a, is_removed * "BEGIN; INSERT INTO t VALUES(2, 1); ROLLBACK;" + "INSERT INTO t VALUES(3, 1)")
     assert turns(node, a) == [3]
+
+
+@pytest.mark.parametrize("mode", ["DELETE", "TRUNCATE", "PERSIST"])
+def test_commit_whose_failure_sqlite_would_ignore_is_refused(node, workspace, db, mode):
+    """SQLite makes a super-journal for two synced databases, and ignores all errors after its removal."""
+    a, b, _ = make(node, db)
+    sql(node, b, "INSERT INTO t VALUES(0, randomblob(200000))")
+    outside = SimpleNamespace(workspace=workspace, path=workspace.base.joinpath)
+    sql(outside, "main.db", "CREATE TABLE t(turn, body)")
+
+    def write(turn):
+        writer.execute("BEGIN")
+        writer.execute("UPDATE b.t SET body = randomblob(200000)")
+        for name in "main", "a", "b":
+            writer.execute(f"INSERT INTO {name}.t VALUES({turn}, 0)")
+        writer.execute("COMMIT")
+
+    with Connection(outside, "main.db", busy_ms=10000) as writer:
+        writer.execute(f"ATTACH '{node.path(a)}' AS a")
+        writer.execute(f"ATTACH '{node.path(b)}' AS b")
+        for pragma in f"journal_mode={mode}", "synchronous=OFF", "cache_size=5":
+            writer.execute(f"PRAGMA b.{pragma}")
+        for size in 900000, 200000:  # PERSIST keeps this longer journal
+            writer.execute(f"UPDATE b.t SET body = randomblob({size})")
+        with pytest.raises(SqlError, match="SQLITE_IOERR"):
+            write(1)
+        writer.execute("PRAGMA b.synchronous=NORMAL")
+        write(2)
+    assert (turns(outside, "main.db"), turns(node, a), turns(node, b)) == ([2], [2], [0, 2])
+    assert sql(node, b, "PRAGMA integrity_check") == "ok"

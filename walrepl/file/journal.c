@@ -68,6 +68,8 @@ int wrep_journal_write(struct wrep_file *f, const uint8_t *buf, size_t len, uint
 		rc = wrep_super_admit_write(db, len, off, op);
 	if (rc == 0)
 		rc = rlog_write_all(f->fd, buf, len, off);
+	if (rc == 0)
+		rc = wrep_super_check_written(db, buf, len, off);
 	wrep_txn_unlock(db);
 	return rc;
 }

@@ -268,28 +268,42 @@ uint32_t wrep_journal_checksum(const uint8_t *page, uint32_t page_size, uint32_t
 	return nonce;
 }
 
-int wrep_journal_read_super(int fd, char path[WREP_SUPER_PATH_MAX])
+static int read_super_before(int fd, uint64_t end, char path[WREP_SUPER_PATH_MAX])
 {
 	uint8_t tail[16];
 	uint32_t len, sum = 0;
-	struct stat st;
 
-	if (fstat(fd, &st) < 0)
-		return -EIO;
-	if (st.st_size < (off_t)sizeof tail)
+	if (end < sizeof tail)
 		return 0;
-	if (rlog_read_exact(fd, tail, sizeof tail, (uint64_t)st.st_size - sizeof tail))
+	if (rlog_read_exact(fd, tail, sizeof tail, end - sizeof tail))
 		return -EIO;
 	len = rlog_get_be32(tail);
 	if (memcmp(tail + 8, journal_magic, sizeof journal_magic) != 0 || len == 0 ||
-	    len >= WREP_SUPER_PATH_MAX || len > (uint64_t)st.st_size - sizeof tail)
+	    len >= WREP_SUPER_PATH_MAX || len > end - sizeof tail)
 		return 0;
-	if (rlog_read_exact(fd, path, len, (uint64_t)st.st_size - sizeof tail - len))
+	if (rlog_read_exact(fd, path, len, end - sizeof tail - len))
 		return -EIO;
 	for (uint32_t i = 0; i < len; i++)
 		sum += (uint32_t)path[i]; /* signed or not, as SQLite on this machine */
 	path[len] = '\0';
 	return sum == rlog_get_be32(tail + 4) && path[0] != '\0';
+}
+
+int wrep_journal_read_super(int fd, char path[WREP_SUPER_PATH_MAX])
+{
+	struct stat st;
+
+	return fstat(fd, &st) < 0 ? -EIO : read_super_before(fd, (uint64_t)st.st_size, path);
+}
+
+int wrep_journal_wrote_super(int fd, const uint8_t *bytes, size_t len, uint64_t off,
+			     char path[WREP_SUPER_PATH_MAX])
+{
+	/* SQLite writes the magic by itself, and the kernel may split it. */
+	if (len > sizeof journal_magic ||
+	    memcmp(bytes, journal_magic + sizeof journal_magic - len, len) != 0)
+		return 0;
+	return read_super_before(fd, off + len, path);
 }
 
 bool wrep_journal_super(int fd, char path[WREP_SUPER_PATH_MAX])

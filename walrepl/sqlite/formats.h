@@ -177,6 +177,9 @@ uint32_t wrep_journal_checksum(const uint8_t *page, uint32_t page_size, uint32_t
 bool wrep_journal_super(int journal_fd, char path[WREP_SUPER_PATH_MAX]);
 /* The same as 1 or 0, and -EIO if the journal cannot be read. */
 int wrep_journal_read_super(int journal_fd, char path[WREP_SUPER_PATH_MAX]);
+/* The same for a name that the write of `bytes` at `off` has just completed, even if old content follows it. */
+int wrep_journal_wrote_super(int journal_fd, const uint8_t *bytes, size_t len, uint64_t off,
+			     char path[WREP_SUPER_PATH_MAX]);
 
 /* ---- telling a file by its first bytes ---------------------------------------------------------- */
 

@@ -32,7 +32,7 @@
  * stays hot: if another database fails in its first phase, SQLite rolls this one back, which is a new
  * transaction that undoes the first. What lies between the two is seen by no application here, since the
  * writer still holds its locks; but other nodes show it, and it stays if the node dies in between. With
- * synchronous=OFF there is no sync: then the removal of the -journal commits, too late to be refused.
+ * synchronous=OFF there is no sync: such a transaction is refused when its -journal gets the name.
  *
  * A super-journal that nobody removes is one of a dead application. Who rolls its last -journal back removes
  * it (pager_delsuper()), the applier as well where it discards that -journal. One that no -journal named
@@ -398,6 +398,33 @@ int wrep_super_admit_end(struct wrep_db *db, struct wrep_op *op)
 }
 
 /* ---- one that lies outside -------------------------------------------------------------------------- */
+
+int wrep_super_check_written(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
+{
+	const int fd = db->files[WREP_JOURNAL]->fd;
+	char path[WREP_SUPER_PATH_MAX];
+	struct wrep_journal_header header;
+	struct wrep_file *inside;
+	int rc = wrep_journal_wrote_super(fd, bytes, len, off, path);
+
+	if (rc > 0)
+		rc = wrep_journal_read_header(fd, 0, &header);
+	if (rc <= 0)
+		return rc;
+	if (header.records != UINT32_MAX) /* SQLite counts them only if it syncs */
+		return 0;
+	if (find_path(db->w, path, &inside))
+		return -ENOMEM;
+	wrep_file_unref(inside);
+	if (inside)
+		return 0;
+	wrep_logf(db->w, 'W',
+		  "refused a transaction whose main database is outside the mount: with "
+		  "synchronous=OFF, SQLite would not report a failed commit; set "
+		  "synchronous=NORMAL for the attached database=%s",
+		  db->name);
+	return ftruncate(fd, (off_t)off) < 0 ? -errno : -EIO;
+}
 
 int wrep_super_sync(struct wrep_db *db, struct wrep_op *op)
 {

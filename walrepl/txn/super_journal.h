@@ -29,6 +29,11 @@ int wrep_super_admit_end(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lo
 int wrep_super_admit_write(struct wrep_db *db, size_t len, uint64_t off, struct wrep_op *op)
 	REQUIRES(db->lock);
 
+/* These bytes have been written to the -journal. 0 or -errno. If they name a super-journal outside this mount, and no sync will
+ * follow that could report a refused commit, they are cut off again with -EIO. */
+int wrep_super_check_written(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
+	REQUIRES(db->lock);
+
 /* An application syncs the database file. If its transaction is one whose super-journal lies outside of
  * this mount, it is committed now, for nobody asks later. As wrep_commit_overlay(). */
 int wrep_super_sync(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
