@@ -4,8 +4,8 @@ import mmap
 import struct
 
 import pytest
-from harness import Connection, run, sql, sqlite3_command
-from test_application_death import run_killed
+from conftest import preloaded
+from harness import Connection, SqlError, run, sql, sqlite3_command
 
 # The only row of a table ends its page. Adding 1, -1, -1 and 0 to four aligned words keeps SQLite's checksum.
 PREVIOUS, COLLIDING, CURRENT = (
@@ -57,19 +57,19 @@ def test_writer_that_dies_after_a_frame_header_leaves_no_transaction(node, db, k
 
 
 @pytest.mark.parametrize("value", [COLLIDING, CURRENT], ids=["colliding", "other"])
-def test_header_over_a_dead_writers_only_frame_waits_for_its_page(node, workspace, db, kill_at, value):
+def test_header_over_a_failed_writers_only_frame_waits_for_its_page(node, db, tmp_path_factory, value):
     """After ROLLBACK TO, SQLite 3.40 writes even a transaction's first frame without a checksum, and adds that last."""
     sql(node, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(b); INSERT INTO t VALUES(zeroblob(16))")
     sql(node, db, "CREATE TABLE big AS SELECT 5 AS n, zeroblob(3000) FROM generate_series(1, 40)")
-    spill = "PRAGMA cache_size=2; SAVEPOINT s;" + 2 * "UPDATE big SET n = n + 1;" + "ROLLBACK TO s;"
-    script = spill + f"UPDATE t SET b = x'{PREVIOUS}'; COMMIT;"
-    count_file = workspace.base / "count"
-    with Connection(node, db, busy_ms=20000) as heir:
-        heir.execute("UPDATE t SET b = randomblob(16)")
-        assert not run_killed(node, db, script, kill_at, "pwrite", "-wal", "before", 0, count_file)
-        heir.execute("UPDATE t SET b = randomblob(16)")
-        assert run_killed(node, db, script, kill_at, "pwrite", "-wal", "before", count_file.read_text(), count_file)
-        heir.execute(f"UPDATE t SET b = x'{value}'")
+    env = {"LD_PRELOAD": str(preloaded(tmp_path_factory, "unreadable_checksum"))}
+    with Connection(node, db, busy_ms=20000, env=env) as writer:
+        writer.execute("UPDATE t SET b = randomblob(16)")
+        for statement in "PRAGMA cache_size=2", "SAVEPOINT s", *2 * ["UPDATE big SET n = n + 1"], "ROLLBACK TO s":
+            writer.execute(statement)
+        writer.execute(f"UPDATE t SET b = x'{PREVIOUS}'")
+        with pytest.raises(SqlError, match="SQLITE_IOERR"):
+            writer.execute("COMMIT")
+        writer.execute(f"UPDATE t SET b = x'{value}'")
     node.kill9()
     node.start()
     assert sql(node, db, SELECT, busy_ms=20000) == value

@@ -231,8 +231,6 @@ void wrep_file_release(struct wrep_file *f, struct wrep_handle *handle, bool int
 	if (!internal && !handle) /* no flush has come before */
 		wrep_txn_note_journal_closed(f, NULL);
 	wrep_journal_note_close(db, handle, true);
-	if (handle && f->kind == WREP_WAL && db->capture)
-		wrep_capture_writer_leaves(db->capture, handle);
 	if (!internal && f->kind == WREP_DB) {
 		wrep_unseen_release(db, handle);
 		last = !f->revoked && wrep_users_remove(db);

@@ -300,10 +300,7 @@ static int write_wal(const struct wrep_write *w)
 			     ? wrep_file_write_later(db, w->op)
 			     : wrep_unjournaled_yield(db, wrep_exclusive_released(db), w->op);
 	} else {
-		wrep_capture_writer_comes(db->capture, w->op->handle);
 		rc = admit_to_wal(f, w->bytes, w->len, w->off);
-		if (rc < 0)
-			wrep_capture_writer_leaves(db->capture, w->op->handle);
 		put_off = rc == WREP_PENDING;
 		if (!rc)
 			rc = capture_wal(db, w, &unfit);

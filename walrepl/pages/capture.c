@@ -55,7 +55,6 @@ struct wrep_capture {
 
 	/* Where SQLite ends its transactions. */
 	struct wrep_wal_append append;
-	const void *writer; /* of the last write; only compared */
 	uint64_t ended; /* the frames up to the commit frame that the last write has ended, or 0 */
 	struct wrep_spoiled spoiled; /* by the last write */
 
@@ -530,6 +529,10 @@ static int judge(struct wrep_capture *c, const struct wrep_wal_write *w,
 	c->ended = wrep_wal_append_follow(&c->append, &c->chain, w);
 	if (wrep_wal_write_end(w) <= wrep_wal_chain_committed_end(&c->chain))
 		return 0;
+	/* The bug of check_checksums_will_come() can also leave a transaction's only frame without a checksum. If its writer
+	 * failed now, the next transaction's first header would look like that checksum, and could commit this page. */
+	if (c->append.unsummed == append_start(c))
+		return -EBADMSG;
 	commits = c->chain.committed;
 	rc = write_frames(c, w, old_size, &commits);
 	if (rc != 0)
@@ -574,19 +577,6 @@ int wrep_capture_write(struct wrep_capture *c, const void *buf, size_t len, uint
 	if (rc < 0 && rc != -EPERM)
 		wrep_wal_chain_reset(&c->chain);
 	return rc;
-}
-
-void wrep_capture_writer_comes(struct wrep_capture *c, const void *writer)
-{
-	if (c->writer != writer)
-		c->append.unsummed = 0;
-	c->writer = writer;
-}
-
-void wrep_capture_writer_leaves(struct wrep_capture *c, const void *writer)
-{
-	if (c->writer == writer)
-		c->append.unsummed = 0;
 }
 
 bool wrep_capture_lacks_header(struct wrep_capture *c, uint64_t off)

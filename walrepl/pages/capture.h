@@ -42,12 +42,6 @@ void wrep_capture_close(struct wrep_capture *c);
  * valid through a commit frame counts as committed. Not while a transaction is undecided. */
 void wrep_capture_forget(struct wrep_capture *c);
 
-/* The next write comes through the handle `writer`. Only the writer of a commit frame brings its checksum later. Another one's
- * header in that place looks the same, but its page is yet to come. */
-void wrep_capture_writer_comes(struct wrep_capture *c, const void *writer);
-/* That handle is closed, or its transaction has failed. */
-void wrep_capture_writer_leaves(struct wrep_capture *c, const void *writer);
-
 /* An application is about to write `len` bytes at `off`; the backing file does not hold them yet.
  * A write that holds several commit frames makes one transaction, which leads to the last of them; what it holds
  * behind that frame belongs to the next.
@@ -59,7 +53,7 @@ void wrep_capture_writer_leaves(struct wrep_capture *c, const void *writer);
  *             offset 0 is allowed; so is writing again the same bytes), or make a commit frame valid that was
  *             not written in order;
  *   -EBUSY    a transaction is undecided;
- *   -EBADMSG  it ends a transaction whose frames have no checksums and never will: the work of an
+ *   -EBADMSG  it ends a transaction whose frames have no checksums and never will, or whose only frame has none: the work of an
  *             older SQLite (3.40 is one) after a cache spill and a ROLLBACK TO. The application sees
  *             an I/O error and rolls back; a larger `PRAGMA cache_size` avoids it. Log it;
  *   -EFBIG, -EIO, -ENOMEM, -ENOSPC. */
