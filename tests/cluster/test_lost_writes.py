@@ -1,5 +1,9 @@
 """No rename or truncation of a regular file reports success for what a fault has undone."""
 
+import os
+import time
+
+from conftest import preloaded
 from harness import Cluster, run, sql, sql_file
 from test_files_on_any_node import Program, wait_delegating
 
@@ -49,3 +53,33 @@ def test_truncation_behind_a_commit_of_unknown_outcome_needs_a_majority(workspac
         node.pause()
     assert writer.value("write(fd, b'more'), fsync(fd)") in ("EIO", "EROFS")
     assert writer.value("ftruncate(fd, 0), fsync(fd)") in ("EIO", "EROFS")
+
+
+def test_writes_behind_a_truncation_on_a_full_disk_bar_the_rename_too(node, tmp_path_factory):
+    node.path("file").write_text("old")
+    node.kill9()
+    node.prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'full_for_a_note')}"]
+    node.start()
+    writer = Program(node)
+    writer.do("write(open('file', O_WRONLY | O_TRUNC), b'new')")
+    node.kill9()
+    node.prefix = []
+    node.start()
+    is_lost = node.path("file").read_text() != "new"  # a slow test meets the daemon's own commit
+    assert writer.value(f"rename('{node.path('file')}', '{node.path('final')}')") == ("EIO" if is_lost else None)
+
+
+def test_renamed_side_file_outlasts_a_crash_after_the_clock_went_back(node, workspace):
+    node.path("target.db-wal").write_text("target")
+    files = list((node.data / ".dqlitefs").glob("stray-*"))
+    assert len(files) == 2, "its content and its note"
+    for file in files:
+        os.utime(file, 2 * (time.time() + 86400,))
+        os.link(file, workspace.base / file.name)
+    node.path("source.db-wal").write_text("source")
+    node.path("source.db-wal").rename(node.path("target.db-wal"))
+    node.kill9()
+    for file in files:  # the crash came before their removal
+        os.link(workspace.base / file.name, file)
+    node.start()
+    assert node.path("target.db-wal").read_text() == "source"

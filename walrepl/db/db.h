@@ -102,6 +102,7 @@ struct wrep_txn {
 	bool written : 1; /* COPY: it has done more than open the file with O_TRUNC */
 	bool strays : 1;  /* COPY: its copied side files are in it */
 	bool is_taken_over : 1; /* JOURNALED: a second handle has written, to play the journal back */
+	bool is_unnoted : 1; /* PLAIN: the disk was too full for its note (txn/unsynced.h) */
 	enum wrep_hold lock : 8; /* UNJOURNALED: what `process` held at the first write */
 	pid_t tid;		 /* of the last write; 0: of another pid namespace */
 	pid_t process;		 /* of that thread, unless it is JOURNALED */

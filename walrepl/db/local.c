@@ -1130,6 +1130,20 @@ int wrep_local_unlink(struct wrep_file *f, struct wrep_op *op)
 	return rc;
 }
 
+/* Makes a note older than the next one for is_superseded(), whatever the clock has done since. 0 or -errno. */
+static int backdate_note(struct wrep_locals *l, const struct wrep_local *one) REQUIRES(l->lock)
+{
+	static const struct timespec epoch[2];
+	char note[NOTE_NAME_SIZE];
+	AUTO_CLOSE int fd = -1;
+
+	note_name(one, "", note);
+	fd = openat(l->w->config.state_fd, note, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	if (fd < 0)
+		return errno == ENOENT ? 0 : -errno;
+	return futimens(fd, epoch) < 0 || fsync(fd) < 0 ? -errno : 0;
+}
+
 /* The note decides an orphaned side file's name, so it is written before the table changes. */
 static int rename_on_disk(struct wrep_locals *l, const struct wrep_local *one, char *to,
 			  unsigned flags) REQUIRES(l->lock)
@@ -1137,10 +1151,12 @@ static int rename_on_disk(struct wrep_locals *l, const struct wrep_local *one, c
 	int rc;
 
 	if (one->tag == WREP_LOCAL_ORPHAN) {
+		const struct wrep_local *target = wrep_local_entry(l, to);
 		struct wrep_local renamed = *one;
 
 		renamed.path = to;
-		return wrep_local_save_note(l, &renamed);
+		rc = target && target->tag == WREP_LOCAL_ORPHAN ? backdate_note(l, target) : 0;
+		return rc ? rc : wrep_local_save_note(l, &renamed);
 	}
 	rc = make_dirs(l, to);
 	if (!rc && renameat2(l->fd, one->path, l->fd, to, flags) < 0)

@@ -236,11 +236,20 @@ static int commit_first(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->loc
 	return rc == WREP_PENDING ? wrep_wait_decided(op, db) : rc;
 }
 
+static int begin(struct wrep_db *db) REQUIRES(db->lock)
+{
+	if (db->writing && !db->writing->kept.is_due)
+		db->writing->kept.attr.valid = 0;
+	atomic_store(&db->w->txns->plain_written, true);
+	return wrep_txn_begin(db, WREP_TXN_PLAIN);
+}
+
 static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	const bool begun = db->txn.kind == WREP_TXN_PLAIN;
 	/* After a recall no new write(2) begins to append, so the commit falls between two of them. */
 	const bool goes_on = begun && (!w->op->is_piece || db->writing->piece_ms);
+	bool is_unnoted;
 	int rc;
 
 	if (!db->up->flock_admits_write(db, w->op))
@@ -252,15 +261,18 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 	if ((!begun || db->txn.tid != w->op->tid) && db->state.plain &&
 	    is_sqlite(w->file, wrep_plain_suspect(w->op)))
 		return refuse_sqlite(db);
-	if (begun)
-		return begins_database(db, w) ? commit_first(db, w->op) : 0;
+	if (begun && begins_database(db, w))
+		return commit_first(db, w->op);
+	if (begun && !db->txn.is_unnoted)
+		return 0;
 	rc = wrep_space_asked(db->w, wrep_unsynced_add(db));
 	if (rc && (w->bytes || rc != -ENOSPC)) /* a truncation must be able to free a full disk */
 		return rc;
-	if (db->writing && !db->writing->kept.is_due)
-		db->writing->kept.attr.valid = 0;
-	atomic_store(&db->w->txns->plain_written, true);
-	return wrep_txn_begin(db, WREP_TXN_PLAIN);
+	is_unnoted = rc != 0;
+	rc = begun ? 0 : begin(db);
+	if (!rc)
+		db->txn.is_unnoted = is_unnoted;
+	return rc;
 }
 
 /* The size of a file that had `size` bytes before the truncation `w`. */
