@@ -13,6 +13,7 @@
 #include "core/request.h"
 #include "core/signals.h"
 #include "leases.h"
+#include "node/process.h"
 
 static struct wrep_lock_owner owner_of(const struct fsd_handle *handle, uint64_t id)
 {
@@ -134,6 +135,22 @@ void fsd_op_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, str
 }
 
 /* ---- closing ------------------------------------------------------------------------------------ */
+
+/* An exec has written its mappings back, and /proc/PID/maps would wait for the end of that exec. */
+bool fsd_fcntl_close_guards_mappings(fuse_req_t req, const struct fsd_handle *handle,
+				     uint64_t owner_id)
+{
+	const struct wrep_lock_owner owner = owner_of(handle, owner_id);
+	const pid_t tid = fuse_req_ctx(req)->pid;
+	struct fsd *fs = fsd_of(req);
+	bool guards;
+
+	if (!fs->cluster_locks || !tid || !fsd_enter_as(fs, req, false))
+		return false;
+	guards = wrep_lease_may_close(fs->wrep, handle->inode->id, &owner);
+	fsd_leave(fs);
+	return guards && !fsd_process_execs(tid);
+}
 
 void fsd_fcntl_closing(struct fsd_pend *pend)
 {

@@ -20,6 +20,7 @@
 #include "core/handle.h"
 #include "core/inode.h"
 #include "core/killpriv.h"
+#include "core/mapped.h"
 #include "core/request.h"
 #include "core/settle.h"
 #include "core/shm.h"
@@ -46,18 +47,42 @@ static int start_fsync(struct fsd_pend *pend)
 	return wrep_file_sync(file, &pend->op);
 }
 
+static const struct fsd_request_kind flushes = {.start = start_flush, .ends = fsd_fcntl_close};
+
+static void reply_uncommitted(struct fsd_pend *pend, int result)
+{
+	fuse_reply_err(pend->req, result ? -result : EIO);
+}
+
+/* If the mappings could not be committed, the close takes effect and fails. */
+static void resume_flush(struct fsd_pend *pend, int result)
+{
+	static const struct fsd_request_kind fails = {.start = start_flush,
+						      .reply = reply_uncommitted,
+						      .ends = fsd_fcntl_close};
+
+	fsd_request_run(pend, result ? &fails : &flushes);
+}
+
 void fsd_op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
-	static const struct fsd_request_kind kind = {.start = start_flush, .ends = fsd_fcntl_close};
 	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
+	struct fsd_pend *pend;
 
 	(void)ino;
 	/* Before Linux 5.16 the kernel sends it for the daemon's own files, too, although they were opened with `noflush`. */
-	if (handle->opener != FSD_BY_APPLICATION)
+	if (handle->opener != FSD_BY_APPLICATION) {
 		fuse_reply_err(req, 0);
+		return;
+	}
+	pend = fsd_pend_new(req,
+			    &(struct fsd_pend){.handle = handle, .lock.owner.id = fi->lock_owner});
+	if (!pend)
+		fuse_reply_err(req, ENOMEM);
+	else if (fsd_fcntl_close_guards_mappings(req, handle, fi->lock_owner))
+		fsd_mapped_commit(pend, pend->tid, resume_flush);
 	else
-		fsd_request_begin(req, &kind,
-				  &(struct fsd_pend){.handle = handle, .lock.owner.id = fi->lock_owner});
+		fsd_request_run(pend, &flushes);
 }
 
 void fsd_op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)

@@ -73,6 +73,9 @@ struct fsd_pend;
 void fsd_op_getlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *lock);
 void fsd_op_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *lock,
 		  int sleeps);
+/* May a FLUSH by lock owner `owner_id` end a lock across the cluster, while its process has mappings? */
+bool fsd_fcntl_close_guards_mappings(fuse_req_t req, const struct fsd_handle *handle,
+				     uint64_t owner_id);
 /* An attempt of a FLUSH has entered; the FLUSH is about to be answered, and the process's POSIX locks end; a RELEASE has
  * come, and the handle's OFD locks end. These do nothing where the kernel keeps the locks. */
 void fsd_fcntl_closing(struct fsd_pend *pend);

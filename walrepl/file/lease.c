@@ -332,6 +332,34 @@ bool wrep_lease_may_weaken(struct wrep *w, const struct wrep_lock_request *r)
 	return may;
 }
 
+/* A lease of the owner or of its handle that is held, with a reference; or NULL. */
+static struct wrep_lease *held_at_close(struct wrep_leases *all, uint64_t number,
+					const struct wrep_lock_owner *owner)
+{
+	struct wrep_lease *l;
+	LOCK_SCOPE(all->lock);
+
+	EACH_LEASE(l, all, number)
+	{
+		if (l->state == HELD &&
+		    (l->owner.id == owner->id || l->owner.handle == owner->handle)) {
+			l->refs++;
+			return l;
+		}
+	}
+	return NULL;
+}
+
+bool wrep_lease_may_close(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner)
+{
+	struct wrep_lease *l = w->leases->count ? held_at_close(w->leases, number, owner) : NULL;
+	const bool may = l && !wrep_flock_is_lost(w, &l->name);
+
+	if (l)
+		unref(l);
+	return may;
+}
+
 /* Pins a lease, or begins to get one. */
 static int find_lease(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op)
 {

@@ -20,5 +20,7 @@ void wrep_lease_end(struct wrep *w, struct wrep_lock_request *r);
 void wrep_leases_trim(struct wrep *w, uint64_t number);
 /* May the call end or lower a lease? The host then first commits what the caller has stored into shared mappings. */
 bool wrep_lease_may_weaken(struct wrep *w, const struct wrep_lock_request *r);
+/* The same for a close of file `number` by `owner`, which may also end the OFD locks of its handle. */
+bool wrep_lease_may_close(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner);
 
 #endif
