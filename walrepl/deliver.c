@@ -49,6 +49,7 @@
 #include "txn/plain.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
+#include "txn/txn.h"
 
 /* A committed entry, as raftlog hands it over. */
 struct wrep_delivery {
@@ -251,6 +252,7 @@ static int let_through(struct wrep_db *db, struct wrep_commit *c, struct wrep_sp
 	assert(db->state.version == c->base_version + 1);
 	assert(db->pending == c);
 	c->index = db->state.index;
+	wrep_txn_was_in_time(db);
 	if (c->mode == WREP_COMMIT_WAL)
 		rc = wrep_capture_committed(db->capture);
 	/* The overlay may be large, and a full disk is waited for. */
@@ -616,7 +618,7 @@ static int deliver_unlink(struct wrep_delivery *d, struct wrep_db *db)
 
 	wrep_state_change_names(d->w->state, d->at.index, &d->e, &effect);
 	if (effect.verdict == WREP_TAKES_EFFECT) {
-		wrep_db_unlinked(db);
+		wrep_db_unlinked(db, d->req);
 		wrep_unlink_queue(db, d->at.index, d->buf, d->req);
 	} else {
 		wrep_proposal_finish(d->req, effect.error);

@@ -21,6 +21,7 @@
 #include "file/file.h"
 #include "file/unseen_close.h"
 #include "fresh/reader.h"
+#include "fresh/stale.h"
 #include "pages/capture.h"
 #include "reads.h"
 #include "txn/abort.h"
@@ -162,12 +163,17 @@ int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool
 	rc = wrep_wait_ready(w, op);
 	if (rc)
 		return rc;
+	if (op->handle)
+		op->handle->may_be_late = wrep_handle_may_write(op->handle) && wrep_stale_now(w);
 	work = wrep_open_new(db, f, flags, op);
 	if (f) {
 		wrep_open_announce(work);
 		pthread_mutex_lock(&db->lock);
 		if (wrep_seen_is(db, f))
 			rc = WREP_PENDING; /* until it is called otherwise, and is looked up again */
+		else if (db->life == WREP_REMOVED && db->files[WREP_DB] == f && op->handle &&
+			 op->handle->may_be_late)
+			rc = -ESTALE;
 		else if (db->files[WREP_DB] != f || opens_at_once(db))
 			rc = wrep_file_opened(f, flags, internal, op);
 		else

@@ -185,6 +185,7 @@ struct wrep_handle {
 	bool began_journal; /* it has written the header of a -journal */
 	bool refused;	/* its fsync was refused, and it has written nothing new since */
 	bool lost;	/* its writes were discarded, which fsync and close must report */
+	bool may_be_late; /* a stale node has opened it, and none of its writes is committed yet */
 	pid_t process;	/* that wrote through it; 0: several, or not known */
 	bool syncs;	/* its last transaction without a journal has ended by fsync */
 	uint32_t counter; /* the change counter that its last commit has set */

@@ -390,12 +390,15 @@ void wrep_create_redo(struct wrep_db *db, struct rlog_buf *buf)
 		wrep_setattr_queue(db, db->id, buf, NULL);
 }
 
-void wrep_db_unlinked(struct wrep_db *db)
+void wrep_db_unlinked(struct wrep_db *db, bool is_own)
 {
+	const bool is_late = !is_own && wrep_stale_now(db->w);
 	struct wrep_parts *dead;
 
 	pthread_mutex_lock(&db->lock);
 	wrep_db_end(db, WREP_REMOVED);
+	if (is_late)
+		wrep_txn_removed_late(db);
 	db->names.is_completed = wrep_is_ready(db->w) && wrep_db_may_linger(db);
 	dead = wrep_version_take_parts(&db->state);
 	wrep_streaming_forget(db);

@@ -19,8 +19,8 @@ void wrep_setattr_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf
 /* The CREATE entry of a file that the manifest names comes again. If a rename's manifest has named the file before any
  * snapshot synced it, its owner and mode are set again. The later SETATTR entries follow. [raftlog's thread] */
 void wrep_create_redo(struct wrep_db *db, struct rlog_buf *buf);
-/* It is removed, as the log says: no entry finds it any more. [raftlog's thread] */
-void wrep_db_unlinked(struct wrep_db *db);
+/* It is removed, as the log says: no entry finds it any more. `is_own`: a call here waits for that. [raftlog's thread] */
+void wrep_db_unlinked(struct wrep_db *db, bool is_own);
 /* Logs that a committed SETATTR of the file or directory `name` has failed with `rc`, if it has. */
 void wrep_attr_report(struct wrep *w, const char *name, int rc);
 

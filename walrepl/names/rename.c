@@ -662,7 +662,7 @@ void wrep_rename_delivered(struct wrep_db *db, uint64_t index, const struct wrep
 		replaced = wrep_db_by_id(w, effect.replaced);
 	if (replaced) {
 		wrep_db_will_be_replaced(replaced);
-		wrep_db_unlinked(replaced);
+		wrep_db_unlinked(replaced, req);
 	}
 	pthread_mutex_lock(&db->lock);
 	db->names.renames_pending++;

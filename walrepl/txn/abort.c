@@ -255,14 +255,16 @@ static void tell(struct abort_work *a, int result)
 	wrep_work_end(&a->work, result);
 }
 
-/* Has a removal overtaken the commit of a regular file? Then its holders keep what they wrote, and nothing has failed. */
-static bool keep_for_holders(const struct abort_work *a)
+/* Has a removal overtaken the commit of a regular file? Then its holders keep what they wrote, and only late writers have failed. */
+static bool keep_for_holders(struct abort_work *a)
 {
 	struct wrep_db *db = a->work.db;
 	bool is_removed;
 
 	pthread_mutex_lock(&db->lock);
 	is_removed = a->commit && a->commit->mode == WREP_COMMIT_PLAIN && db->life == WREP_REMOVED;
+	if (is_removed)
+		a->result = db->names.has_late_writes ? -ESTALE : 0;
 	if (is_removed && db->names.removal_applied) { /* else the removal does it */
 		wrep_plain_let_go(db);
 		wrep_txn_drop(db, WREP_TXN_IDLE);
@@ -276,9 +278,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 {
 	struct abort_work *a = (struct abort_work *)work;
 
-	if (keep_for_holders(a))
-		a->result = 0;
-	else
+	if (!keep_for_holders(a))
 		discard(a);
 	tell(a, a->result);
 	wrep_waits_look(w);

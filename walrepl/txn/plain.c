@@ -313,6 +313,8 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 	struct wrep_file *f = w->file;
 	int rc;
 
+	if (db->names.is_removal_late && (!w->op->handle || w->op->handle->may_be_late))
+		return -ESTALE;
 	if (is_removed(f))
 		return write_removed(db, w);
 	if (db->files[WREP_DB] != f)

@@ -173,6 +173,27 @@ void wrep_plain_let_go(struct wrep_db *db)
 			  db->name, strerror(-rc));
 }
 
+void wrep_txn_removed_late(struct wrep_db *db)
+{
+	struct wrep_handle *writer;
+
+	db->names.is_removal_late = true;
+	if (db->txn.kind != WREP_TXN_PLAIN)
+		return;
+	db->names.has_late_writes = LIST_EMPTY(&db->txn.writers); /* truncate(2) has no handle */
+	LIST_FOREACH(writer, &db->txn.writers, writers)
+		if (writer->may_be_late)
+			writer->lost = db->names.has_late_writes = true;
+}
+
+void wrep_txn_was_in_time(struct wrep_db *db)
+{
+	struct wrep_handle *writer;
+
+	LIST_FOREACH(writer, &db->txn.writers, writers)
+		writer->may_be_late = false;
+}
+
 void wrep_txn_removed(struct wrep_db *db)
 {
 	if (db->overlay && !db->pending && !wrep_db_is_plain(db) && wrep_txn_owner(db) &&

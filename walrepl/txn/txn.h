@@ -57,6 +57,11 @@ static inline bool wrep_txn_lacks_journal(const struct wrep_db *db) REQUIRES(db-
 }
 /* A regular file is removed: who has it open goes on with what is written. db->lock held. */
 void wrep_plain_let_go(struct wrep_db *db) REQUIRES(db->lock);
+/* A stale node learns that another one has removed the file. A program here may have opened it after that call had returned, and
+ * meant its successor. Such writers fail, because nobody could ever read what they write. */
+void wrep_txn_removed_late(struct wrep_db *db) REQUIRES(db->lock);
+/* The transaction's commit has taken effect, so its writers have opened the file before any removal. */
+void wrep_txn_was_in_time(struct wrep_db *db) REQUIRES(db->lock);
 /* A database is removed, and its overlay is about to be dropped. If the writer is alive, reads of the file fail from now on:
  * SQLite would take the previous content of a page that it has spilled for damage. db->lock held. */
 void wrep_txn_removed(struct wrep_db *db) REQUIRES(db->lock);

@@ -1,0 +1,73 @@
+"""What a program writes reaches the next reader, or a call fails: after a stale lookup, and when a close ends a lock."""
+
+import pytest
+from harness import Cluster, Network, Workspace, until
+from test_flock import DONE, agents  # noqa: F401  (a fixture)
+from test_overtaken import recreate, replace
+
+
+@pytest.fixture(scope="module")
+def three():
+    """The last node is always stale."""
+    with Workspace() as workspace:
+        network = Network(workspace, 3)
+        options = "--locks=cluster", "--commit-timeout", "60"
+        cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes())
+        cluster.nodes[2].options = [*cluster.nodes[2].options, "--reads=eventual"]
+        cluster.network = network
+        cluster.start().have_lead(cluster.nodes[0])
+        yield cluster
+
+
+def wait_for(path, content):
+    until("it has arrived", lambda: path.exists() and path.read_text() == content)
+
+
+@pytest.mark.parametrize("change", [replace, recreate])
+@pytest.mark.parametrize("has_delegation", [False, True])
+def test_write_to_a_file_that_was_gone_before_its_open_fails(three, agents, change, has_delegation):  # noqa: F811
+    name = f"{change.__name__}-{has_delegation}"
+    there, _, here = (node.mnt / name for node in three.nodes)
+    (writer,) = agents(three.nodes[2])
+    (here if has_delegation else there).write_text("old")
+    wait_for(here, "old")
+    three.network.cut(2)
+    try:
+        change(there)
+        assert writer(f"bool(late := os.open('{name}', os.O_WRONLY | os.O_APPEND))") == "True"
+        writer.send("os.write(late, b'+'), os.fsync(late)")
+    finally:
+        three.network.heal(2)
+    assert writer.receive() in ("ESTALE", "EIO")
+    wait_for(here, "new")
+
+
+def test_stale_node_goes_on_writing_a_file_that_it_had_before_the_removal(three, agents):  # noqa: F811
+    there, _, here = (node.mnt / "rotated" for node in three.nodes)
+    here.write_text("old")
+    (writer,) = agents(three.nodes[2], name=here.name)
+    assert writer("os.write(fd, b'1'), os.fsync(fd)") == "(1, None)"
+    replace(there)
+    wait_for(here, "new")
+    assert writer("os.write(fd, b'2'), os.fsync(fd), os.pread(fd, 3, 0)") == "(1, None, b'12d')"
+    (remover,) = agents(three.nodes[2], name=here.name)
+    assert remover("os.unlink('rotated'), os.write(fd, b'3'), os.fsync(fd)") == "(None, 1, None)"
+
+
+LOCKS = {
+    "posix": "__import__('fcntl').lockf(fd, EX)",
+    "ofd": "(f := __import__('fcntl')).fcntl(fd, f.F_OFD_SETLKW, __import__('struct').pack('h30x', f.F_WRLCK)) and None",
+}
+ENDS = {"close": "os.close(fd)", "exec": "os.execlp('echo', 'echo', 'None')"}
+
+
+@pytest.mark.parametrize("lock", LOCKS)
+@pytest.mark.parametrize("end", ENDS)
+def test_close_of_a_locked_file_commits_the_mappings_of_others(three, agents, lock, end):  # noqa: F811
+    holder, successor = agents(*three.nodes[:2])
+    name = f"mapped-{lock}-{end}"
+    (holder.node.mnt / name).write_text("0")
+    assert holder(LOCKS[lock]) == DONE
+    assert holder(f"(mapping := __import__('mmap').mmap(os.open('{name}', os.O_RDWR), 1)).write(b'1')") == "1"
+    assert holder(ENDS[end]) == DONE
+    assert successor(f"{LOCKS[lock]}, open('{name}').read()") == "(None, '1')"
