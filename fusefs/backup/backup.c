@@ -392,7 +392,8 @@ static bool lacks_room_for_copy(const struct backup *b)
 
 static bool can_start_over(const struct backup *b)
 {
-	return fsd_output_can_rewind(&b->output) && !lacks_room_for_copy(b);
+	return fsd_output_can_rewind(&b->output) && !lacks_room_for_copy(b) &&
+	       !access(fsd_temporary_directory(), W_OK);
 }
 
 /* A file of the inventory is not in the backup as it was. Returns DISTURBED, or 0 after a warning. */
@@ -409,11 +410,11 @@ static int lose_file(struct backup *b, const char *path, const char *how)
 /* After a file or a link is written. 0 or DISTURBED. */
 static int check_unchanged(struct backup *b, const struct fsd_entry *e)
 {
-	struct stat now;
+	struct stat now = e->st;
 	const bool is_torn = e->read && e->st.st_size &&
 			     (fstat(e->fd, &now) || now.st_size != e->st.st_size ||
 			      memcmp(&now.st_mtim, &e->st.st_mtim, sizeof(now.st_mtim)) != 0);
-	const bool is_same = !is_torn && fsd_inventory_matches(b->inventory, e->path, &e->st);
+	const bool is_same = !is_torn && fsd_inventory_matches(b->inventory, e->path, &now);
 
 	if (!json_object_del(b->inventory, e->path))
 		return is_same ? 0 : lose_file(b, e->path, "changed or replaced");

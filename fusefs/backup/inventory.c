@@ -1,4 +1,5 @@
-/* Each file has a stamp: its inode number, size and modification time. The empty stamp matches no file.
+/* Each file has a stamp: its inode number, size, modification time, and change time, which no program can set back. The empty stamp
+ * matches no file.
  *
  * No name can be looked up during the moment itself. A late file, which gets its name between the walk and the moment, can be gone
  * right after it. So the Raft log supplies those names. They are stamped after the moment, and the entries since the moment then
@@ -16,13 +17,15 @@
 #include "feed.h"
 #include "inspect.h"
 
-#define STAMP_SIZE 72
+#define STAMP_SIZE 104
 #define ID_SIZE 24
 
 static const char *stamp_of(const struct stat *st, char out[STAMP_SIZE])
 {
-	snprintf(out, STAMP_SIZE, "%jx %jx %jx.%lx", (uintmax_t)st->st_ino, (uintmax_t)st->st_size,
-		 (uintmax_t)st->st_mtim.tv_sec, (unsigned long)st->st_mtim.tv_nsec);
+	snprintf(out, STAMP_SIZE, "%jx %jx %jx.%lx %jx.%lx", (uintmax_t)st->st_ino,
+		 (uintmax_t)st->st_size, (uintmax_t)st->st_mtim.tv_sec,
+		 (unsigned long)st->st_mtim.tv_nsec, (uintmax_t)st->st_ctim.tv_sec,
+		 (unsigned long)st->st_ctim.tv_nsec);
 	return out;
 }
 

@@ -7,7 +7,7 @@ import tarfile
 
 import pytest
 from conftest import preloaded
-from harness import PROGRAM, sql, sql_file
+from harness import PROGRAM, sql, sql_file, until
 
 
 def remove(path):
@@ -24,6 +24,14 @@ def replace(path):
 
 def overwrite(path):
     path.write_text("new")
+
+
+def rewrite(path):
+    """In place, with the same size and time."""
+    mtime = path.stat().st_mtime_ns
+    with path.open("r+") as file:
+        file.write("new")
+    os.utime(path, ns=(0, mtime))
 
 
 class Backup:
@@ -58,7 +66,7 @@ def stops(tmp_path_factory):
     return preloaded(tmp_path_factory, "stops_around_pause")
 
 
-@pytest.mark.parametrize("change", [remove, replace, overwrite])
+@pytest.mark.parametrize("change", [remove, replace, overwrite, rewrite])
 @pytest.mark.parametrize("is_late", [False, True], ids=["old", "created_after_the_listing"])
 def test_file_that_changes_after_the_capture_starts_the_backup_over(workspace, node, stops, change, is_late):
     photo = node.path("photo")
@@ -90,6 +98,31 @@ def test_new_and_local_files_do_not_start_the_backup_over(workspace, node, stops
     node.path("new").write_text("new")
     printed, out = backup.finish()
     assert len(printed.splitlines()) == 1 and (out / "late").read_text() == "late", printed
+
+
+def test_rewrite_on_another_node_starts_the_backup_over(workspace, cluster, stops):
+    leader, reader = cluster.wait_follows(), cluster.followers()[0]
+    leader.path("photo").write_text("old")
+    until("the file has arrived", lambda: [path.read_text() for path in reader.mnt.glob("photo")] == ["old"])
+    backup = Backup(workspace, reader, stops)
+    backup.capture()
+    rewrite(leader.path("photo"))
+    mtime = leader.path("photo").stat().st_mtime_ns
+    until("the content has arrived", lambda: reader.path("photo").read_text() == "new")
+    until("the time has arrived", lambda: reader.path("photo").stat().st_mtime_ns == mtime)
+    assert "via a temporary copy, because photo was" in backup.finish()[0]
+
+
+def test_backup_without_a_temporary_directory_names_the_file(workspace, node, stops, monkeypatch):
+    """As in a container whose root is read-only."""
+    sql(node, "a.db", "CREATE TABLE t(x)")
+    node.path("photo").write_text("old")
+    monkeypatch.setenv("TMPDIR", str(workspace.base / "missing"))
+    backup = Backup(workspace, node, stops)
+    backup.capture()
+    overwrite(node.path("photo"))
+    printed, out = backup.finish()
+    assert "photo was changed" in printed and (out / "a.db").exists()
 
 
 def test_stream_that_cannot_start_over_names_each_file(workspace, node):
