@@ -106,6 +106,50 @@ static int explain(const struct plan *p, int rv)
 	return rv;
 }
 
+/* A part that cannot be read proves nothing. If the restore needs it, that fails later. */
+static bool contradicts(struct plan *p, const struct fsd_archived *outer,
+			const struct fsd_archived *inner)
+{
+	const struct fsd_log_part *part;
+	struct rlog_kept entry;
+
+	if (outer->last == inner->last)
+		return outer->last_hash != inner->last_hash;
+	if (fsd_source_read_part(&p->source, outer, &part))
+		return false;
+	for (size_t at = 0; wrep_feed_entry(part->entries, part->bytes, &at, &entry) > 0;)
+		if (entry.index == inner->last)
+			return fsd_archive_hash(&entry) != inner->last_hash;
+	return true;
+}
+
+/* Machines that were reset or copied keep their line, and archive other entries under the same indexes. Two such logs never agree
+ * again, so this compares only the last two parts that overlap. */
+static int check_overlap(struct plan *p)
+{
+	const struct fsd_catalog *c = &p->source.catalog;
+	const struct fsd_archived *outer = NULL;
+	char one[FSD_ARCHIVED_NAME_SIZE], other[FSD_ARCHIVED_NAME_SIZE];
+
+	for (size_t i = c->file_count; i--;) {
+		const struct fsd_archived *a = &c->files[i];
+
+		if (a->is_base || a->cluster != p->choice.line->id || a->first > p->choice.index)
+			continue;
+		if (!outer || outer->first > a->last) {
+			outer = a;
+			continue;
+		}
+		if (!contradicts(p, outer, a))
+			return 0;
+		fsd_complain("two copies of one cluster have archived different entries, as in %s "
+			     "and %s: move the files of one copy out of the archive",
+			     fsd_archived_name(a, one), fsd_archived_name(outer, other));
+		return -ENOENT;
+	}
+	return 0;
+}
+
 static int choose(struct plan *p)
 {
 	const struct fsd_part_reader reader = {fsd_source_read_part, &p->source};
@@ -115,7 +159,7 @@ static int choose(struct plan *p)
 	if (!rv && !p->moment->has_line && p->choice.line->is_presumed)
 		fsd_complain("%s: if a clock was wrong, name the right line with --line",
 			     fsd_line_text(p->choice.line, text));
-	return rv;
+	return rv ? rv : check_overlap(p);
 }
 
 /* The chosen part of the log that follows a base or a part; NULL after the last. */

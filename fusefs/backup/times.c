@@ -117,9 +117,21 @@ static int add_part(struct scan *s, const struct fsd_archived *file)
 	return file->at_ms >= s->ms && MAX(mark.from_ms, mark.to_ms) < s->ms;
 }
 
+/* By the marks from `first` on, did an archiver look at the log shortly before the time? */
+static bool has_watched(const struct scan *s, size_t first)
+{
+	for (size_t i = first; i < s->all.mark_count; i++)
+		if (s->all.marks[i].from_ms <= s->ms &&
+		    s->ms < s->all.marks[i].to_ms + FSD_VAGUE_MS)
+			return true;
+	return false;
+}
+
+/* The parts of two archivers overlap. If one did not watch at the time, a part of the other that ends later may know it. */
 static int add_parts(struct scan *s)
 {
 	struct range since = {INT64_MIN, INT64_MIN};
+	uint64_t unwatched = 0; /* the last entry of such a part */
 	int rv = 0;
 
 	for (size_t i = 0; rv >= 0 && i < s->c->file_count; i++) {
@@ -134,8 +146,16 @@ static int add_parts(struct scan *s)
 			widen(&since, a->at_ms);
 			continue;
 		}
-		rv = rv || may_show_time(s, a, since) ? add_part(s, a)
-						      : fsd_log_part_append_mark(&s->all, &label);
+		if (rv || may_show_time(s, a, since)) {
+			const size_t known = s->all.mark_count;
+
+			rv = add_part(s, a);
+			unwatched = has_watched(s, known) ? unwatched : a->last;
+		} else if (a->first <= unwatched) {
+			rv = add_part(s, a);
+		} else {
+			rv = fsd_log_part_append_mark(&s->all, &label);
+		}
 		since = (struct range){a->at_ms, a->at_ms};
 	}
 	return MIN(rv, 0);

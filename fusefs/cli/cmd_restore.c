@@ -31,6 +31,8 @@
 #define BUSY_LOOKS 20 /* the daemon learns of a close(2) a moment after it has returned */
 #define BUSY_US 50000
 #define MARKER "dqlitefs-restore.unfinished" /* of --if-empty; its drafts have this prefix */
+#define MARKER_LINE "\nline "
+#define MARKER_SIZE (FSD_SHOWN_SIZE + 16)
 #define MARKER_US 200000
 
 /* What the first pass keeps of an entry. */
@@ -341,7 +343,8 @@ static int first_pass(struct restore *r)
 /* Every node may run this command at its start. MARKER, a replicated file, orders them and outlives a crash:
  *
  * - Only the process that has locked it restores. The others wait until it is gone, and then find data.
- * - It is empty until its holder has seen an empty cluster and checked the source. Then it names the source's moment.
+ * - It is empty until its holder has seen an empty cluster and checked the source. Then it names the source's moment, and an
+ *   archive's line of history: an archiver may meanwhile add the half-restored cluster to that archive.
  * - A process that finds it so continues that restore. It is removed after the last entry.
  * - Each entry is written under a draft name, and renamed without replacing anything. So an entry that exists is complete, and
  *   nothing is ever overwritten.
@@ -437,20 +440,35 @@ static int remove_draft(void *restore, const char *name)
 	return 0;
 }
 
+/* Takes the line of history from the marker. If that cannot be read, begin_marked() says so. */
+static void resume_line(const struct restore *r, struct fsd_moment *moment)
+{
+	char begun[MARKER_SIZE] = "";
+	const char *at = rlog_read_some(r->marker_fd, begun, sizeof(begun) - 1, 0) > 0
+				 ? strstr(begun, MARKER_LINE)
+				 : NULL;
+
+	moment->has_line = at;
+	moment->line = at ? (uint32_t)strtoul(at + strlen(MARKER_LINE), NULL, 16) : 0;
+}
+
 /* Before the first entry is stored. 0, or -errno after a line. */
 static int begin_marked(struct restore *r)
 {
-	char line[FSD_SHOWN_SIZE + 1], begun[sizeof(line)] = "";
-	const int len = snprintf(line, sizeof(line), "%s\n", r->taken);
+	char line[MARKER_SIZE], begun[MARKER_SIZE] = "";
+	int len = snprintf(line, sizeof(line), "%s\n", r->taken);
 	int rv = (int)rlog_read_some(r->marker_fd, begun, sizeof(begun) - 1, 0);
 
-	if (rv > 0 && strcmp(begun, line) != 0) {
+	if (rv > 0 && strncmp(begun, line, (size_t)len) != 0) {
 		fsd_complain(
 			"an interrupted restore has left files as of %.*s: give that source and "
 			"moment again, or empty the mount",
 			(int)strcspn(begun, "\n"), begun);
 		return -EEXIST;
 	}
+	if (r->restored)
+		len = snprintf(line, sizeof(line), "%s" MARKER_LINE "%08" PRIx32 "\n", r->taken,
+			       r->restored->origin.parent);
 	if (!rv)
 		rv = rlog_write_all(r->marker_fd, line, (size_t)len, 0);
 	if (rv >= 0)
@@ -916,6 +934,8 @@ static int restore_if_empty(struct restore *r, struct arguments *a)
 	code = refuse_source(a);
 	if (code)
 		return code;
+	if (r->resumes && !a->request.moment.has_line)
+		resume_line(r, &a->request.moment);
 	return !file || is_directory(file) ? restore_archive(r, &a->request)
 					   : use_backup(r, file, restore_source);
 }
