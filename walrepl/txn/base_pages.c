@@ -72,6 +72,8 @@ static void set_remove(struct page_set *set, uint32_t pgno)
 	}
 }
 
+// NOLINTBEGIN(clang-analyzer-unix.Malloc): it does not know AUTO_FREE
+
 /* Are all these pages leaves of the freelist? The list of a damaged database may be a circle, which Brent's method finds. */
 static int are_free(struct wrep_db *db, bool as_written, const struct wrep_base_header *h,
 		    struct page_set *set) REQUIRES(db->lock)
@@ -154,6 +156,8 @@ static int changes_only_free_pages(struct wrep_db *db, const struct wrep_base_he
 	}
 	return are_free(db, false, h, &changed);
 }
+
+// NOLINTEND(clang-analyzer-unix.Malloc)
 
 int wrep_base_is_restored(struct wrep_db *db)
 {
