@@ -1,7 +1,7 @@
-"""What a program writes reaches the next reader, or a call fails: after a stale lookup, and when a close ends a lock."""
+"""A write reaches the next reader, or a call fails: after a stale lookup, and when a close ends a lock."""
 
 import pytest
-from harness import Cluster, Network, Workspace, until
+from harness import Cluster, Network, Workspace, read_proc, until
 from test_flock import DONE, agents  # noqa: F401  (a fixture)
 from test_overtaken import recreate, replace
 
@@ -42,6 +42,26 @@ def test_write_to_a_file_that_was_gone_before_its_open_fails(three, agents, chan
     wait_for(here, "new")
 
 
+CUTS = {"open": "open('open', 'w').close()", "truncate": "os.truncate('truncate', 1)"}
+
+
+@pytest.mark.parametrize("call", CUTS)
+def test_stale_holder_of_the_delegation_does_not_truncate_a_renamed_file(three, agents, call):  # noqa: F811
+    there, _, here = (node.mnt / call for node in three.nodes)
+    (writer,) = agents(three.nodes[2])
+    here.write_text("old")
+    three.network.cut(2)
+    try:
+        kept = there.rename(there.with_suffix(".1"))
+        there.write_text("new")
+        assert writer(f"print(), {CUTS[call]}") == ""
+        until("it waits", lambda: b"request_wait" in read_proc(writer.process.pid, "wchan"))
+    finally:
+        three.network.heal(2)
+    assert writer.receive() == "(None, None)"
+    assert (kept.read_text(), there.read_text()) == ("old", "" if call == "open" else "n")
+
+
 def test_stale_node_goes_on_writing_a_file_that_it_had_before_the_removal(three, agents):  # noqa: F811
     there, _, here = (node.mnt / "rotated" for node in three.nodes)
     here.write_text("old")
@@ -56,7 +76,8 @@ def test_stale_node_goes_on_writing_a_file_that_it_had_before_the_removal(three,
 
 LOCKS = {
     "posix": "__import__('fcntl').lockf(fd, EX)",
-    "ofd": "(f := __import__('fcntl')).fcntl(fd, f.F_OFD_SETLKW, __import__('struct').pack('h30x', f.F_WRLCK)) and None",
+    "ofd": "(f := __import__('fcntl')).fcntl(fd, f.F_OFD_SETLKW, "
+    "__import__('struct').pack('h30x', f.F_WRLCK)) and None",
 }
 ENDS = {"close": "os.close(fd)", "exec": "os.execlp('echo', 'echo', 'None')"}
 

@@ -47,6 +47,11 @@ bool wrep_file_is_rollback(const struct wrep_db *db) REQUIRES(db->lock);
 int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool internal,
 			struct wrep_op *op);
 
+/* ---- stale_cut.c ------------------------------------------------------------------------------- */
+
+/* Comes before O_TRUNC and truncate(2). 0, or WREP_AGAIN: the request waits, and ends with -EROFS without a leader. No lock held. */
+int wrep_stale_cut_admit(struct wrep_db *db, struct wrep_op *op);
+
 /* ---- create.c ---------------------------------------------------------------------------------- */
 
 /* Submits the CREATE entry of a replicated file. After success the application has op->file open. `begun`: the application has

@@ -161,6 +161,8 @@ int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool
 	if (rc || now)
 		return wrep_file_cannot_open(db, rc);
 	rc = wrep_wait_ready(w, op);
+	if (!rc && (flags & O_TRUNC))
+		rc = wrep_stale_cut_admit(db, op);
 	if (rc)
 		return rc;
 	if (op->handle)

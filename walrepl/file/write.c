@@ -605,6 +605,8 @@ int wrep_file_truncate(struct wrep_file *f, uint64_t size, struct wrep_op *op)
 	db = f->db;
 	if (f->kind == WREP_LOCAL)
 		return truncate_local(f, size, op);
+	if (!op->handle && f->kind == WREP_DB && wrep_stale_cut_admit(db, op))
+		return WREP_AGAIN;
 	pthread_mutex_lock(&db->lock);
 	if (!op->handle && f->kind == WREP_DB && wrep_file_is_unlinked(f) &&
 	    !wrep_file_lingers(f, true))

@@ -205,6 +205,7 @@ struct wrep_op_notes {
 	uint64_t committed_id; /* a rename has committed the writes to this file or directory */
 	bool has_renamed;      /* a side file has its new name, and waits to join its database */
 	bool has_written;      /* and waits for the commit of that */
+	bool knows_name;       /* this node has applied the renames that came before the call */
 	bool is_plain;	       /* it writes without SQLite's locks */
 };
 
