@@ -22,6 +22,7 @@ fusefs_sources = files(
   'backup/stamp.c',
   'backup/tar.c',
   'backup/times.c',
+  'backup/twins.c',
   'backup/upkeep.c',
   'backup/walk.c',
   'cli/agreement.c',

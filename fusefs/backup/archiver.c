@@ -167,9 +167,9 @@ static void report(struct archive *a, bool is_last)
 	     i++)
 		cover(a, marks[i].to_ms, marks[i].seen_ms);
 	a->report.line = a->cluster;
-	a->report.rivals = a->upkeep.rivals;
+	a->report.rivals = a->upkeep.rivals + a->upkeep.is_reset;
 	a->report.base_at_ms = a->base.at_ms;
-	a->report.problem = NULL;
+	a->report.problem = a->upkeep.is_reset ? FSD_RESET_TEXT : NULL;
 	for (int trouble = 0; trouble < TROUBLES; trouble++)
 		if (a->told[trouble])
 			a->report.problem = a->problems[trouble];
@@ -801,7 +801,8 @@ int fsd_archiver_run(const struct fsd_archiver_options *o)
 		 .dir_fd = o->dir_fd,
 		 .interval_ms = o->interval_ms,
 		 .base_every_ms = o->base_every_ms,
-		 .upkeep = {.dir = o->dir,
+		 .upkeep = {.data = o->data,
+			    .dir = o->dir,
 			    .dir_fd = o->dir_fd,
 			    .is_uploaded = o->command,
 			    .list = o->list,

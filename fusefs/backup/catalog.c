@@ -79,6 +79,20 @@ void fsd_catalog_sort(struct fsd_catalog *c)
 	c->stamp_count = sort_unique(c->stamps, c->stamp_count, sizeof(*c->stamps), compare_stamps);
 }
 
+void fsd_catalog_drop(struct fsd_catalog *c, uint32_t cluster)
+{
+	size_t files = 0, stamps = 0;
+
+	for (size_t i = 0; i < c->file_count; i++)
+		if (c->files[i].cluster != cluster)
+			c->files[files++] = c->files[i];
+	for (size_t i = 0; i < c->stamp_count; i++)
+		if (c->stamps[i].cluster != cluster)
+			c->stamps[stamps++] = c->stamps[i];
+	c->file_count = files;
+	c->stamp_count = stamps;
+}
+
 void fsd_catalog_clear(struct fsd_catalog *c)
 {
 	free(c->files);

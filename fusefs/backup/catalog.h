@@ -17,6 +17,8 @@ int fsd_catalog_add_stamp(struct fsd_catalog *c, const struct fsd_stamp *stamp);
 int fsd_catalog_add_directory(struct fsd_catalog *c, int dir_fd);
 /* Also drops repeated names. */
 void fsd_catalog_sort(struct fsd_catalog *c);
+/* Forgets all names of one line. */
+void fsd_catalog_drop(struct fsd_catalog *c, uint32_t cluster);
 void fsd_catalog_clear(struct fsd_catalog *c);
 
 /* Each returns a member of the catalog, or NULL: the part of the log that holds entry `index`; the newest base that is complete

@@ -17,6 +17,7 @@
 #include "backup/replay.h"
 #include "backup/sink.h"
 #include "backup/tar.h"
+#include "backup/twins.h"
 #include "client/cli.h"
 #include "client/client.h"
 #include "feed.h"
@@ -65,6 +66,28 @@ struct plan {
 	int64_t from_ms; /* when the chosen entry had been committed */
 };
 
+/* The archiver of an empty cluster begins a line as soon as the restore creates its marker. Such a line, which is related to no
+ * other, is no rival. 0 or -ENOMEM. */
+static int drop_empty_line(struct plan *p, const char *data)
+{
+	AUTO_CLOSE const int data_fd = open(data, O_PATH | O_CLOEXEC);
+	AUTO_CLOSE const int fd = openat(data_fd, FSD_STATE_DIR, O_RDONLY | O_CLOEXEC);
+	struct fsd_identity identity = {0};
+	const struct fsd_line *own = NULL;
+	char errmsg[FSD_ERRMSG_SIZE];
+
+	if (p->lines.count > 1 && !fsd_identity_read(fd, &identity, errmsg))
+		own = fsd_lines_get(&p->lines, fsd_archive_cluster(identity.cluster));
+	if (!own || own->origin.fork)
+		return 0;
+	for (size_t i = 0; i < p->lines.count; i++)
+		if (p->lines.all[i].parent == own)
+			return 0;
+	fsd_catalog_drop(&p->source.catalog, own->id);
+	free(p->lines.all);
+	return fsd_lines_find(&p->source.catalog, fsd_time_now_ms(), &p->lines);
+}
+
 /* Clear the plan also after a failure. */
 static int open_plan(struct plan *p, const struct fsd_restore_request *request)
 {
@@ -79,7 +102,8 @@ static int open_plan(struct plan *p, const struct fsd_restore_request *request)
 			     moment->kind == FSD_MOMENT_TIME ? moment->ms : 0);
 	if (rv)
 		return rv;
-	if (fsd_lines_find(&p->source.catalog, fsd_time_now_ms(), &p->lines)) {
+	if (fsd_lines_find(&p->source.catalog, fsd_time_now_ms(), &p->lines) ||
+	    (request->empty_data && !moment->has_line && drop_empty_line(p, request->empty_data))) {
 		fsd_complain("out of memory");
 		return -ENOMEM;
 	}
@@ -106,50 +130,6 @@ static int explain(const struct plan *p, int rv)
 	return rv;
 }
 
-/* A part that cannot be read proves nothing. If the restore needs it, that fails later. */
-static bool contradicts(struct plan *p, const struct fsd_archived *outer,
-			const struct fsd_archived *inner)
-{
-	const struct fsd_log_part *part;
-	struct rlog_kept entry;
-
-	if (outer->last == inner->last)
-		return outer->last_hash != inner->last_hash;
-	if (fsd_source_read_part(&p->source, outer, &part))
-		return false;
-	for (size_t at = 0; wrep_feed_entry(part->entries, part->bytes, &at, &entry) > 0;)
-		if (entry.index == inner->last)
-			return fsd_archive_hash(&entry) != inner->last_hash;
-	return true;
-}
-
-/* Machines that were reset or copied keep their line, and archive other entries under the same indexes. Two such logs never agree
- * again, so this compares only the last two parts that overlap. */
-static int check_overlap(struct plan *p)
-{
-	const struct fsd_catalog *c = &p->source.catalog;
-	const struct fsd_archived *outer = NULL;
-	char one[FSD_ARCHIVED_NAME_SIZE], other[FSD_ARCHIVED_NAME_SIZE];
-
-	for (size_t i = c->file_count; i--;) {
-		const struct fsd_archived *a = &c->files[i];
-
-		if (a->is_base || a->cluster != p->choice.line->id || a->first > p->choice.index)
-			continue;
-		if (!outer || outer->first > a->last) {
-			outer = a;
-			continue;
-		}
-		if (!contradicts(p, outer, a))
-			return 0;
-		fsd_complain("two copies of one cluster have archived different entries, as in %s "
-			     "and %s: move the files of one copy out of the archive",
-			     fsd_archived_name(a, one), fsd_archived_name(outer, other));
-		return -ENOENT;
-	}
-	return 0;
-}
-
 static int choose(struct plan *p)
 {
 	const struct fsd_part_reader reader = {fsd_source_read_part, &p->source};
@@ -159,7 +139,7 @@ static int choose(struct plan *p)
 	if (!rv && !p->moment->has_line && p->choice.line->is_presumed)
 		fsd_complain("%s: if a clock was wrong, name the right line with --line",
 			     fsd_line_text(p->choice.line, text));
-	return rv ? rv : check_overlap(p);
+	return rv ? rv : fsd_twins_check(&p->source, &p->choice, p->moment);
 }
 
 /* The chosen part of the log that follows a base or a part; NULL after the last. */
@@ -392,6 +372,8 @@ static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_re
 	snprintf(t.log, sizeof(t.log), "%s/%s/%s", staging->path, FSD_STATE_DIR, FSD_LOG_DIR);
 	if (!rv)
 		rv = write_base(p, &t);
+	if (!rv)
+		rv = fsd_twins_check_base(&p->source, p->choice.base, t.term);
 	if (!rv)
 		rv = write_log(p, &t);
 	if (!rv)

@@ -26,6 +26,8 @@ const char *fsd_stamp_name(const struct fsd_stamp *s, char name[FSD_ARCHIVED_NAM
 		snprintf(name, size, LINE INDEX TIME TIME SERIAL INDEX TIME TIME "step.json",
 			 s->cluster, m->index, m->from_ms, m->to_ms, m->run, s->next, s->left_ms,
 			 s->reached_ms);
+	else if (s->kind == FSD_STAMP_RESET)
+		snprintf(name, size, LINE INDEX INDEX "reset.json", s->cluster, m->index, s->next);
 	else if (s->kind == FSD_STAMP_ORIGIN)
 		snprintf(name, size, LINE INDEX LINE INDEX SERIAL "origin.json", s->cluster,
 			 m->index, s->parent, s->fork, s->serial);
@@ -65,6 +67,9 @@ bool fsd_stamp_parse(const char *text, struct fsd_stamp *out)
 		out->parent = (uint32_t)f[2];
 		out->fork = f[3];
 		out->serial = f[4];
+	} else if (strstr(text, "reset")) {
+		out->kind = FSD_STAMP_RESET;
+		out->next = f[2];
 	} else if (count == 1) {
 		out->kind = strstr(text, "gap") ? FSD_STAMP_GAP : FSD_STAMP_OLD_IDLE;
 	} else {

@@ -8,6 +8,8 @@
  *   CLUSTER-INDEX-PARENT-FORK-SERIAL-origin.json
  *       By entry INDEX, the cluster had taken over the state of PARENT at entry FORK. SERIAL was the parent's highest then.
  *       Without a known parent all are zero, except that INDEX is 1 if an earlier release began the line.
+ *   CLUSTER-INDEX-NEXT-reset.json
+ *       An archiver whose files ended at INDEX found entry NEXT in the store, which its cluster had not committed.
  *
  * Two stamps have their values inside:
  *
@@ -36,6 +38,7 @@ struct fsd_mark {
 
 enum fsd_stamp_kind {
 	FSD_STAMP_STEP,
+	FSD_STAMP_RESET,
 	FSD_STAMP_ORIGIN,
 	FSD_STAMP_GAP,	/* of an earlier release: no index, and the file's time in `from_ms` */
 	FSD_STAMP_SENT, /* has no name: it stands for an uploaded file that is out of reach */

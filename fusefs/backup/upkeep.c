@@ -9,6 +9,7 @@
 #include <sys/wait.h>
 #include "backup/lines.h"
 #include "backup/remote.h"
+#include "client/client.h"
 #include "node/log.h"
 #include "node/values.h"
 #include "scope.h"
@@ -20,7 +21,7 @@
 #define PAUSE_MAX_MS 3600000u
 
 /* The child's exit code is the number of rivals, with these bits. */
-enum { RIVALS_MAX = 31, HAS_COUNTED = 32, HAS_FAILED = 64 };
+enum { RIVALS_MAX = 31, HAS_COUNTED = 32, HAS_FAILED = 64, IS_RESET = 128 };
 
 /* ---- the ages ----------------------------------------------------------------------------------- */
 
@@ -99,6 +100,54 @@ static int count_rivals(const struct fsd_upkeep *u, struct fsd_catalog *place,
 	return code;
 }
 
+static uint64_t last_entry(const struct fsd_catalog *c, uint32_t cluster)
+{
+	for (size_t i = c->file_count; i--;)
+		if (c->files[i].cluster == cluster)
+			return c->files[i].last;
+	return 0;
+}
+
+/* This node may only be behind that of another archiver. But no majority lacks a committed entry. */
+static bool majority_lacks(const char *data, uint64_t index)
+{
+	json_auto_t *quorum = fsd_client_ask(data, json_pack("{s:s, s:o}", "command", "quorum",
+							     "index", fsd_number_json(index)));
+	const json_t *voters = json_object_get(quorum, "unhealthy");
+	uint64_t count = 0;
+
+	for (size_t i = 0; i < json_array_size(voters); i++)
+		count += fsd_client_says(json_array_get(voters, i), "why",
+					 "lacks committed entries");
+	return count && count >= fsd_client_number(quorum, "needed");
+}
+
+/* Does the place have entries that the cluster has not committed? A stamp keeps that finding, because the log will grow past them.
+ * An archiver whose own files are ahead of the cluster adds no second history. */
+static bool find_reset(const struct look *l, const struct fsd_catalog *place,
+		       const struct fsd_catalog *local)
+{
+	const uint32_t cluster = l->u->cluster;
+	const struct fsd_stamp *own = fsd_catalog_stamp(local, cluster, FSD_STAMP_RESET);
+	const struct fsd_stamp reset = {.cluster = cluster,
+					.kind = FSD_STAMP_RESET,
+					.mark.index = last_entry(local, cluster),
+					.next = last_entry(place, cluster)};
+	json_auto_t *status = NULL;
+	uint64_t committed;
+
+	if ((own && !own->is_sent) || fsd_catalog_stamp(place, cluster, FSD_STAMP_RESET))
+		return true;
+	if (reset.next <= reset.mark.index || !majority_lacks(l->u->data, reset.next))
+		return false;
+	status = fsd_client_ask(l->u->data, fsd_client_brief_status());
+	committed = fsd_client_number(status, "commit_index");
+	if (committed < reset.mark.index || committed >= reset.next)
+		return false;
+	fsd_stamp_write(l->dir_fd, &reset); /* or the next look does */
+	return true;
+}
+
 /* Only the listing of the place decides, so the base that stays is really there. */
 static _Noreturn void look(const struct fsd_upkeep *u, uint64_t horizon)
 {
@@ -114,7 +163,9 @@ static _Noreturn void look(const struct fsd_upkeep *u, uint64_t horizon)
 		rv = fsd_remote_list(u->list, &uploaded);
 	if (!rv)
 		code = count_rivals(u, place, &local);
-	if (code && (u->delete || !u->is_uploaded))
+	if (code && find_reset(&l, place, &local))
+		code |= IS_RESET;
+	else if (code && (u->delete || !u->is_uploaded))
 		rv = fsd_expire(place, u->cluster, horizon, remove_expired, &l);
 	if (rv && !u->has_failed)
 		fsd_log('W', "cannot %s; trying again error=\"%s\"",
@@ -133,7 +184,10 @@ static void take_result(struct fsd_upkeep *u, int status, uint64_t now)
 	if (code & HAS_COUNTED) {
 		if ((code & RIVALS_MAX) > u->rivals)
 			fsd_log('W', FSD_RIVALS_TEXT " line=%08" PRIx32, u->cluster);
+		if ((code & IS_RESET) && !u->is_reset)
+			fsd_log('W', FSD_RESET_TEXT " line=%08" PRIx32, u->cluster);
 		u->rivals = code & RIVALS_MAX;
+		u->is_reset = code & IS_RESET;
 	}
 	u->has_failed = code & HAS_FAILED;
 	u->child = 0;

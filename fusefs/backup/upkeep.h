@@ -11,15 +11,19 @@
 
 #define FSD_RIVALS_TEXT \
 	"another cluster has archived to the same place, so a restore needs --line: give each cluster its own place; see 'dqlitefs restore --spans'"
+#define FSD_RESET_TEXT \
+	"the cluster's machines were reset or copied, so the archive holds two histories: archive to a new directory and a new place"
 
 struct fsd_upkeep {
-	const char *dir; /* the archiver's; absolute */
+	const char *data; /* of the node */
+	const char *dir;  /* the archiver's; absolute */
 	int dir_fd;
 	bool is_uploaded;	   /* the directory is only a spool */
 	const char *list, *delete; /* the commands of the remote; or NULL */
 	uint64_t every_ms;
 	uint64_t keep_ms; /* 0: forever */
 	unsigned rivals;  /* out: fsd_line_rivals() at the last look */
+	bool is_reset;	  /* out: the place has a second history of this line */
 
 	/* private; zeros at first */
 	uint32_t cluster;

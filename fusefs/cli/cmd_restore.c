@@ -700,6 +700,9 @@ static int restore_source(struct restore *r)
 	fsd_progress_clear(r->progress);
 	if (r->local_files > SHOWN)
 		fsd_complain("%u more files were restored as local files", r->local_files - SHOWN);
+	if (is_marked && r->unsound)
+		fsd_complain("the restore is finished, so the next --if-empty will exit with 0: "
+			     "repair or replace the databases named above before you use them");
 	r->resumes = false;
 	return release(r, 0) || print_summary("restored", r->databases, r->files, r->taken) ||
 	       r->unsound;
@@ -927,6 +930,7 @@ static int restore_if_empty(struct restore *r, struct arguments *a)
 
 	if (rv)
 		return rv < 0 ? FSD_EXIT_FAILED : print_skipped("the cluster is not empty");
+	a->request.empty_data = r->mount.source;
 	a->request.may_be_empty = a->if_exists && !r->resumes;
 	if (a->request.may_be_empty && !a->request.from.fetch && strcmp(file, "-") != 0 &&
 	    access(file, F_OK) && errno == ENOENT)

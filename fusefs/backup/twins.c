@@ -1,0 +1,169 @@
+#include "backup/twins.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include "backup/tar.h"
+#include "client/cli.h"
+#include "feed.h"
+#include "scope.h"
+
+static int refuse(const struct fsd_archived *a, const struct fsd_archived *b)
+{
+	char one[FSD_ARCHIVED_NAME_SIZE], other[FSD_ARCHIVED_NAME_SIZE];
+
+	fsd_complain("two copies of one cluster have archived different entries, as in %s "
+		     "and %s: move the files of one copy out of the archive",
+		     fsd_archived_name(a, one), fsd_archived_name(b, other));
+	return -ENOENT;
+}
+
+/* A part that cannot be read proves nothing. If the restore needs it, that fails later. */
+static bool contradicts(struct fsd_source *s, const struct fsd_archived *outer,
+			const struct fsd_archived *inner)
+{
+	const struct fsd_log_part *part;
+	struct rlog_kept entry;
+
+	if (outer->last == inner->last)
+		return outer->last_hash != inner->last_hash;
+	if (fsd_source_read_part(s, outer, &part))
+		return false;
+	for (size_t at = 0; wrep_feed_entry(part->entries, part->bytes, &at, &entry) > 0;)
+		if (entry.index == inner->last)
+			return fsd_archive_hash(&entry) != inner->last_hash;
+	return true;
+}
+
+static bool is_part_before(const struct fsd_choice *choice, const struct fsd_archived *a)
+{
+	return !a->is_base && a->cluster == choice->line->id && a->first <= choice->index;
+}
+
+/* Is this the last part of its archiver? A part that begins at a base may be of another one. */
+static bool is_tip(const struct fsd_choice *choice, const struct fsd_archived *part)
+{
+	const struct fsd_archived *end = choice->catalog->files + choice->catalog->file_count;
+
+	for (const struct fsd_archived *a = part + 1; a < end; a++) {
+		if (a->is_base && a->cluster == part->cluster && a->first == part->last)
+			return true;
+		if (is_part_before(choice, a) && a->first == part->last + 1)
+			return false;
+	}
+	return true;
+}
+
+/* Two histories never agree again, so it is enough to look for each tip's last entry in the other parts. */
+static int check_tips(struct fsd_source *s, const struct fsd_choice *choice)
+{
+	const struct fsd_archived *end = s->catalog.files + s->catalog.file_count;
+
+	for (const struct fsd_archived *tip = s->catalog.files; tip < end; tip++) {
+		if (!is_part_before(choice, tip) || !is_tip(choice, tip))
+			continue;
+		for (const struct fsd_archived *a = tip + 1; a < end; a++)
+			if (is_part_before(choice, a) && a->first <= tip->last &&
+			    contradicts(s, a, tip))
+				return refuse(tip, a);
+	}
+	return 0;
+}
+
+static int check_stamps(const struct fsd_choice *choice)
+{
+	char name[FSD_ARCHIVED_NAME_SIZE];
+
+	for (size_t i = 0; i < choice->catalog->stamp_count; i++) {
+		const struct fsd_stamp *s = &choice->catalog->stamps[i];
+
+		if (s->kind != FSD_STAMP_RESET || s->cluster != choice->line->id ||
+		    s->mark.index >= choice->index)
+			continue;
+		fsd_complain(
+			"two copies of one cluster have archived here, one up to log index %" PRIu64
+			" when the other had reached %" PRIu64
+			": give an index with --to, or move %s "
+			"and the files of one copy out of the archive",
+			s->mark.index, s->next, fsd_stamp_name(s, name));
+		return -ENOENT;
+	}
+	return 0;
+}
+
+/* The line's latest time belongs to its last entry, unless the clock went back. */
+static void warn_of_times(const struct fsd_choice *choice)
+{
+	const struct fsd_catalog *c = choice->catalog;
+	const struct fsd_line *line = choice->line;
+	const struct fsd_stamp *step = fsd_catalog_stamp(c, line->id, FSD_STAMP_STEP);
+	uint64_t latest = 0;
+
+	for (size_t i = 0; i < c->file_count; i++)
+		if (c->files[i].cluster == line->id && c->files[i].at_ms == line->last_ms)
+			latest = c->files[i].last;
+	for (size_t i = 0; i < c->stamp_count; i++)
+		if (c->stamps[i].cluster == line->id && c->stamps[i].mark.to_ms == line->last_ms &&
+		    c->stamps[i].mark.index > latest)
+			latest = c->stamps[i].mark.index;
+	if (latest < choice->index && (!step || step->next < latest))
+		fsd_complain("log index %" PRIu64 " has a later time than the last one, %" PRIu64
+			     ": if the cluster's machines were reset, --to %" PRIu64
+			     " restores their newer state",
+			     latest, choice->index, latest);
+}
+
+int fsd_twins_check(struct fsd_source *s, const struct fsd_choice *choice,
+		    const struct fsd_moment *moment)
+{
+	int rv = check_tips(s, choice);
+
+	if (!rv && moment->kind != FSD_MOMENT_INDEX)
+		rv = check_stamps(choice);
+	if (!rv && moment->kind == FSD_MOMENT_LAST)
+		warn_of_times(choice);
+	return rv;
+}
+
+/* These two return the Raft term of a file, or 0 if it cannot be read. */
+static uint64_t term_of_part(struct fsd_source *s, const struct fsd_archived *file)
+{
+	const struct fsd_log_part *part;
+	struct rlog_kept entry;
+	uint64_t term = 0;
+
+	if (fsd_source_read_part(s, file, &part))
+		return 0;
+	for (size_t at = 0; wrep_feed_entry(part->entries, part->bytes, &at, &entry) > 0;)
+		term = entry.term;
+	return term;
+}
+
+static uint64_t term_of_base(struct fsd_source *s, const struct fsd_archived *file)
+{
+	char name[FSD_ARCHIVED_NAME_SIZE];
+	AUTO_CLOSE const int fd = openat(fsd_source_directory_of(s, file),
+					 fsd_archived_name(file, name), O_RDONLY | O_CLOEXEC);
+	struct fsd_tar *tar = fd < 0 ? NULL : fsd_tar_read(fd, NULL);
+	uint64_t term = 0;
+
+	if (tar && !fsd_tar_walk(tar, "checking another base", NULL, NULL))
+		term = (uint64_t)json_integer_value(json_object_get(fsd_tar_list(tar), "term"));
+	fsd_tar_free(tar);
+	return term;
+}
+
+/* In one log, terms never fall. The other file costs a download, so it is read only if its time is out of order. */
+int fsd_twins_check_base(struct fsd_source *s, const struct fsd_archived *base, uint64_t term)
+{
+	const struct fsd_archived *before = NULL;
+
+	for (const struct fsd_archived *a = s->catalog.files; a < base; a++)
+		if (a->cluster == base->cluster && a->last < base->first &&
+		    a->at_ms > base->at_ms &&
+		    !fsd_catalog_part(&s->catalog, a->cluster, a->last + 1))
+			before = a;
+	if (before && (before->is_base ? term_of_base(s, before) : term_of_part(s, before)) > term)
+		return refuse(before, base);
+	return 0;
+}
