@@ -107,6 +107,7 @@ static bool has_no_abort(struct wrep_db *db) REQUIRES(db->lock)
 static int wait_for_writer(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
 {
 	if (db->txn.kind == WREP_TXN_UNJOURNALED && wrep_fate_is_unseen(db)) {
+		wrep_fate_note_stat(db, op->tid);
 		wrep_unjournaled_look(db);
 		if (wrep_unjournaled_is_ending(db) &&
 		    wrep_users_process_of(db, op->tid) == db->txn.process)

@@ -25,6 +25,7 @@
 #include "sqlite/formats.h"
 #include "txn/commit.h"
 #include "txn/exclusive.h"
+#include "txn/fate.h"
 #include "txn/journal_guard.h"
 #include "txn/outdated.h"
 #include "txn/plain.h"
@@ -129,8 +130,10 @@ static int write_uncommitted(struct wrep_db *db, const struct wrep_write *w) REQ
 
 	if (!rc && wrep_outdated_refuses_write(db, w->bytes, w->len, w->off))
 		rc = -EIO;
-	if (!rc)
+	if (!rc) {
+		wrep_fate_note_write(db, w->bytes, w->len, w->off);
 		rc = write_overlay(db, w->file, w->bytes, w->len, w->off);
+	}
 	return rc < 0 ? wrep_writer_failed(db, w, rc) : rc;
 }
 

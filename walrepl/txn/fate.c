@@ -1,6 +1,8 @@
 /* See fate.h. */
 #include "txn/fate.h"
 
+#include "sqlite/formats.h"
+#include "txn/base_pages.h"
 #include "txn/exclusive.h"
 #include "txn/txn.h"
 
@@ -25,6 +27,27 @@ void wrep_fate_watch(struct wrep_db *db)
 						 db->txn.process);
 }
 
+/* Only for the locking styles whose unlock cannot be traced. */
+void wrep_fate_note_write(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
+{
+	struct wrep_txn *t = &db->txn;
+	bool commits = t->commit_end && off >= t->commit_end && !t->is_finished;
+	struct wrep_base_header before;
+
+	if (t->kind != WREP_TXN_UNJOURNALED || t->lock == WREP_HOLD_POSIX ||
+	    t->lock == WREP_HOLD_OFD)
+		return;
+	if (!off && len >= WREP_DB_HEADER_BYTES && wrep_base_header(db, true, &before) >= 0)
+		commits = wrep_db_counter(bytes) == before.counter + 1;
+	t->commit_end = commits ? off + len : 0;
+	t->is_finished = false;
+}
+
+void wrep_fate_note_stat(struct wrep_db *db, pid_t tid)
+{
+	db->txn.is_finished |= db->txn.commit_end && tid == db->txn.tid;
+}
+
 enum wrep_fate wrep_fate_of_writer(struct wrep_db *db)
 {
 	const struct wrep_process_watch *watch = &wrep_txn_owner(db)->watch;
@@ -45,7 +68,7 @@ bool wrep_fate_is_cut_short(struct wrep_db *db)
 	if (t->kind == WREP_TXN_COPY)
 		return fate == WREP_FATE_KILLED;
 	unlock = wrep_exclusive_unlock(db);
-	if (unlock == WREP_UNLOCK_SEEN || !t->process)
+	if (unlock == WREP_UNLOCK_SEEN || t->is_finished || !t->process)
 		return false;
 	if (fate == WREP_FATE_KILLED)
 		return true;

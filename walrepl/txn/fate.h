@@ -3,8 +3,9 @@
  * Its lock ends when it commits, and also when it dies. These facts tell the two apart, the best first:
  *
  *  - SQLite ends a transaction by asking for a read lock, which lock tracing shows.
+ *  - A commit raises the change counter and writes in ascending order. Its thread calls fstat only after that, as in a close.
  *  - A signal has ended the process.
- *  - SQLite writes page 1 only when it commits.
+ *  - SQLite writes page 1 only when it commits or rolls back.
  *
  * Where none of them decides, the writes stay, as on a local disk.
  */
@@ -18,6 +19,11 @@ bool wrep_fate_is_unseen(const struct wrep_db *db) REQUIRES(db->lock);
 /* The owner has written. If it is such a handle, the host watches its process until wrep_fate_forget(). */
 void wrep_fate_watch(struct wrep_db *db) REQUIRES(db->lock);
 void wrep_fate_forget(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
+/* The owner is about to write `len` bytes at `off`. */
+void wrep_fate_note_write(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
+	REQUIRES(db->lock);
+/* The thread `tid` asks for the file's attributes. */
+void wrep_fate_note_stat(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
 /* Of the owner's process. Only if wrep_fate_is_unseen(). */
 enum wrep_fate wrep_fate_of_writer(struct wrep_db *db) REQUIRES(db->lock);
 

@@ -50,6 +50,15 @@ bool wrep_outdated_refuses_write(struct wrep_db *db, const uint8_t *bytes, size_
 	       !is_current(db, wrep_db_counter(bytes)) && refuse(db);
 }
 
+void wrep_outdated_note_journal(struct wrep_db *db)
+{
+	struct wrep_base_header after;
+
+	if (may_lose_its_lock(db) && wrep_base_header(db, true, &after) > 0 &&
+	    is_current(db, after.counter))
+		wrep_txn_owner(db)->counter = after.counter;
+}
+
 /* This also refuses the pages that a dead writer has spilled, or that a ROLLBACK with journal_mode=OFF leaves behind. */
 bool wrep_outdated_refuses_commit(struct wrep_db *db)
 {

@@ -1,7 +1,7 @@
 /* Refuses a transaction without a journal that has read an older state, because a close in its process has ended its lock.
  *
  * A commit raises the change counter that it has read. The counter stays or goes back only in a rollback, or in a connection that
- * has made the last commit itself. Both functions pass any other kind of transaction, and log a refusal.
+ * has made the last commit itself. Both checks pass any other kind of transaction, and log a refusal.
  */
 #ifndef WALREPL_TXN_OUTDATED_H
 #define WALREPL_TXN_OUTDATED_H
@@ -13,5 +13,7 @@ bool wrep_outdated_refuses_write(struct wrep_db *db, const uint8_t *bytes, size_
 	REQUIRES(db->lock);
 /* Must the transaction be aborted instead of committed? */
 bool wrep_outdated_refuses_commit(struct wrep_db *db) REQUIRES(db->lock);
+/* A journal is about to take the transaction over, and will commit the owner's earlier writes too. */
+void wrep_outdated_note_journal(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

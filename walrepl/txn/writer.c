@@ -36,6 +36,7 @@
 #include "txn/abort.h"
 #include "txn/commit.h"
 #include "txn/exclusive.h"
+#include "txn/outdated.h"
 #include "txn/side_files.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
@@ -181,6 +182,7 @@ static int admit_sqlite(struct wrep_db *db, struct wrep_op *op, bool hot, enum w
 	if (!wrep_db_may_write(db))
 		return refuse_follower(db);
 	if (hot && t->kind) {
+		wrep_outdated_note_journal(db);
 		t->is_taken_over |= !op->handle->writes;
 		t->kind = WREP_TXN_JOURNALED; /* the journal's end commits the earlier writes too */
 	} else if (hot) {

@@ -1,0 +1,62 @@
+"""What a connection without a journal and without fsync has committed is kept once it has closed."""
+
+import os
+import signal
+import subprocess
+
+import pytest
+from harness import PATIENCE, PYTHON, Node, Workspace, sql, until
+
+TABLE = "CREATE TABLE t AS SELECT 2 AS v, zeroblob(1000) AS pad FROM generate_series(1, 200)"
+ADD = "UPDATE t SET v = v + 1"  # from 2 on it changes no row's size, and so leaves page 1 alone
+VALUES = "SELECT DISTINCT v FROM t; PRAGMA integrity_check"
+UNSYNCED = "PRAGMA journal_mode=MEMORY; PRAGMA synchronous=OFF"
+# The child keeps the handle, so that the daemon learns of the death before it learns of the close.
+DYING = """
+import os, signal, sqlite3, sys
+path, style, script = sys.argv[1:]
+connection = sqlite3.connect(f"file:{path}?{style}", uri=True)
+connection.executescript(script)
+if not os.fork():
+    sys.stdin.read()
+    os._exit(0)
+if connection.in_transaction:
+    os.stat(path)
+else:
+    connection.close()
+os.kill(os.getpid(), signal.SIGKILL)
+"""
+
+
+@pytest.fixture(scope="module")
+def node():
+    with Workspace() as workspace:
+        started = Node(workspace, "n1", options=["--locks=node"]).start()
+        until("the node leads", lambda: started.status()["role"] == "leader")
+        yield started
+
+
+def write_and_die(node, db, style, script):
+    sql(node, db, TABLE)
+    with subprocess.Popen([PYTHON, "-c", DYING, node.path(db), style, script], stdin=subprocess.PIPE) as writer:
+        assert writer.wait(PATIENCE) == -signal.SIGKILL
+        os.access(node.path(db), os.R_OK)
+
+
+def test_exclusive_connection_may_use_a_journal_in_between(node, db):
+    """Only its first commit raises the change counter."""
+    sql(node, db, TABLE)
+    commits = "".join(f"PRAGMA journal_mode={mode}; {ADD};" for mode in ("OFF", "DELETE", "OFF"))
+    sql(node, db, f"PRAGMA locking_mode=EXCLUSIVE; PRAGMA synchronous=OFF; {commits}")
+    assert sql(node, db, VALUES, busy_ms=10000) == "5\nok"
+
+
+@pytest.mark.parametrize("style", ["nolock=1", "vfs=unix-excl"])
+def test_kill_after_the_close_loses_nothing(node, db, style):
+    write_and_die(node, db, style, f"{UNSYNCED}; {ADD}; {ADD}")
+    assert sql(node, db, VALUES, busy_ms=10000) == "4\nok"
+
+
+def test_stat_after_a_spill_is_no_close(node, db):
+    write_and_die(node, db, "nolock=1", f"{UNSYNCED}; {ADD}; PRAGMA cache_size=5; BEGIN; {ADD}")
+    assert sql(node, db, VALUES, busy_ms=10000) == "2\nok"
