@@ -4,6 +4,7 @@
 #include "closes.h"
 #include "db/users.h"
 #include "scope.h"
+#include "sqlite/formats.h"
 #include "txn/abort.h"
 #include "txn/base_pages.h"
 #include "txn/fate.h"
@@ -36,6 +37,20 @@ static bool completes_copy(struct wrep_db *db, const struct wrep_write *w) REQUI
 	return w->off + w->len >= bytes && wrep_overlay_bytes_with(db->overlay, 0, 0) >= bytes;
 }
 
+/* A new database is a regular file at first if SQLite extends it or spills, with neither a journal nor a visible lock. Page 1 then
+ * makes it look complete, but only begins the commit. */
+static void recognize_sqlite(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	struct wrep_handle *handle = w->op->handle;
+	uint32_t page_size, page_count;
+
+	if (db->txn.kind != WREP_TXN_PLAIN || !handle || w->off || w->len < WREP_DB_HEADER_BYTES ||
+	    !wrep_db_header_parse(w->bytes, &page_size, &page_count) || page_size != w->len)
+		return;
+	handle->counter = wrep_db_counter(w->bytes);
+	handle->is_sqlite |= handle->closes_unseen && handle->counter == 1;
+}
+
 static bool needs_commit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	const struct wrep_handle *handle = w->op->handle;
@@ -43,7 +58,7 @@ static bool needs_commit(struct wrep_db *db, const struct wrep_write *w) REQUIRE
 	if (!handle || !handle->closes_unseen || !handle->writes ||
 	    db->txn.state != WREP_TXN_WRITING)
 		return false;
-	return db->txn.kind == WREP_TXN_PLAIN ||
+	return (db->txn.kind == WREP_TXN_PLAIN && !handle->is_sqlite) ||
 	       (db->txn.kind == WREP_TXN_COPY && completes_copy(db, w));
 }
 
@@ -61,6 +76,8 @@ int wrep_unseen_change(struct wrep_db *db, const struct wrep_write *w,
 	}
 	rc = change(db, w);
 	wrep_fate_watch(db);
+	if (!rc)
+		recognize_sqlite(db, w);
 	if (rc || !needs_commit(db, w))
 		return rc;
 	rc = wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, NULL);
@@ -76,6 +93,9 @@ void wrep_unseen_release(struct wrep_db *db, struct wrep_handle *handle)
 		return;
 	if (handle->writes && wrep_fate_is_unseen(db) && db->txn.state == WREP_TXN_WRITING)
 		wrep_unjournaled_abandoned(db);
+	else if (handle->writes && handle->is_sqlite && db->txn.kind == WREP_TXN_PLAIN &&
+		 db->txn.state == WREP_TXN_WRITING)
+		wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, NULL);
 	wrep_fate_forget(db, handle);
 }
 
