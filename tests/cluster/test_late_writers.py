@@ -62,6 +62,22 @@ def test_stale_holder_of_the_delegation_does_not_truncate_a_renamed_file(three, 
     assert (kept.read_text(), there.read_text()) == ("old", "" if call == "open" else "n")
 
 
+def test_stale_holder_does_not_truncate_a_file_in_a_renamed_directory(three, agents):  # noqa: F811
+    there, _, here = (node.mnt / "logs" for node in three.nodes)
+    (writer,) = agents(three.nodes[2])
+    here.mkdir()
+    (here / "file").write_text("old")
+    three.network.cut(2)
+    try:
+        kept = there.rename(there.with_suffix(".1"))
+        assert writer("print(), os.truncate('logs/file', 1)") == ""
+        until("it waits", lambda: b"request_wait" in read_proc(writer.process.pid, "wchan"))
+    finally:
+        three.network.heal(2)
+    assert writer.receive() == "ENOENT"
+    assert (kept / "file").read_text() == "old"
+
+
 def test_stale_node_goes_on_writing_a_file_that_it_had_before_the_removal(three, agents):  # noqa: F811
     there, _, here = (node.mnt / "rotated" for node in three.nodes)
     here.write_text("old")

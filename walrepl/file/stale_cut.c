@@ -35,16 +35,27 @@ static void cancel(struct wrep *w, struct wrep_work *work)
 	wrep_wait_wake(w, ((struct catch_up *)work)->op->request, -EROFS);
 }
 
+/* On a full disk the applier may be waiting for this very truncation. */
+static bool may_skip_applier(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return wrep_has_no_space(db->w) && !db->names.renames_pending;
+}
+
 static void synced(struct rlog_sync *sync, int result)
 {
 	struct catch_up *c = (struct catch_up *)((char *)sync - offsetof(struct catch_up, sync));
 	struct wrep *w = c->work.db->w;
 
-	if (!result) {
+	if (!result && !may_skip_applier(c->work.db)) {
 		wrep_queue_push(w->queue, &c->work);
 		return;
 	}
-	cancel(w, &c->work);
+	if (result)
+		cancel(w, &c->work);
+	else
+		run(w, &c->work);
 	wrep_work_drop(&c->work);
 }
 
@@ -65,9 +76,8 @@ int wrep_stale_cut_admit(struct wrep_db *db, struct wrep_op *op)
 	struct wrep *w = db->w;
 	struct catch_up *c;
 
-	/* On a full disk the applier may be waiting for this very truncation. */
 	if (op->notes.knows_name || !op->request || !wrep_delegating(w) || !wrep_stale_now(w) ||
-	    wrep_has_no_space(w) || !would_cut_at_once(db))
+	    !would_cut_at_once(db))
 		return 0;
 	c = wrep_db_work_make(sizeof *c, &ops, db);
 	c->op = op;
