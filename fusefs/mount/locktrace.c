@@ -47,6 +47,7 @@
 #define RENEW_MS 1000
 #define TRACEPOINT "events/filelock/posix_lock_inode"
 #define NOT_A_LOCK 8u /* FL_ACCESS: asks only (the kernel's filelock.h) */
+#define BY_CLOSE 64u  /* FL_CLOSE */
 
 /* Where a field lies in a record. */
 struct field {
@@ -210,6 +211,7 @@ static void tell(struct fsd_locktrace *t, const struct sample *s) REQUIRES(t->lo
 		.first = value_of(s->bytes, layout->first),
 		.last = value_of(s->bytes, layout->last),
 		.type = (int)value_of(s->bytes, layout->type),
+		.is_close = value_of(s->bytes, layout->flags) & BY_CLOSE,
 		.pid = (int32_t)s->pid > 0 ? (pid_t)s->pid : 0,
 		.tid = (pid_t)s->tid,
 		.result = (int)value_of(s->bytes, layout->result),

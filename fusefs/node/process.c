@@ -73,7 +73,7 @@ static bool has_memory(pid_t tid)
 	return all;
 }
 
-/* exec closes files when the new address space has a stack, but no program yet. */
+/* Newer kernels close files when the new address space has a stack, but no program yet. */
 bool fsd_process_execs(pid_t tid)
 {
 	unsigned long all, code;

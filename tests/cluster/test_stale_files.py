@@ -49,13 +49,16 @@ def test_commit_into_a_removed_journal_is_not_acknowledged(node, db, mode):
     with Connection(node, db) as connection:
         connection.execute(f"PRAGMA journal_mode={mode}")
         connection.execute("CREATE TABLE t(a)")
+        connection.execute("PRAGMA locking_mode=EXCLUSIVE")  # it keeps the journal open
         connection.execute("BEGIN IMMEDIATE")
         connection.execute("INSERT INTO t VALUES(1)")
+        assert "busy" in run(["rm", str(node.path(f"{db}-journal"))]).err
+        connection.execute("COMMIT")
         version = node.database(db)["version"]
         result = run(["rm", str(node.path(f"{db}-journal"))])
         assert result.code == 0, result
         with pytest.raises(SqlError):
-            connection.execute("COMMIT")
+            connection.execute("INSERT INTO t VALUES(2)")
         assert node.database(db)["version"] == version
 
 

@@ -51,7 +51,32 @@ def test_exclusive_connection_may_use_a_journal_in_between(node, db):
     assert sql(node, db, VALUES, busy_ms=10000) == "5\nok"
 
 
-@pytest.mark.parametrize("style", ["nolock=1", "vfs=unix-excl"])
+EXCLUSIVE_ENDS = {
+    "unlock": f"PRAGMA journal_mode=OFF; {ADD}; PRAGMA synchronous=OFF; {ADD}; BEGIN; {ADD}; ROLLBACK;",
+    "freed": "PRAGMA journal_mode=MEMORY; PRAGMA secure_delete=0; PRAGMA cache_size=20; BEGIN; PRAGMA user_version=1;"
+    f"DELETE FROM t WHERE rowid < 80; ROLLBACK; {ADD}; {ADD};",
+}
+
+
+@pytest.mark.parametrize("end", EXCLUSIVE_ENDS)
+def test_rollback_of_an_exclusive_connection_costs_no_commit(node, db, end):
+    """The first ends its lock without asking for a read lock. The second spills only pages that it need not write."""
+    sql(node, db, TABLE)
+    sql(node, db, f"PRAGMA locking_mode=EXCLUSIVE; {EXCLUSIVE_ENDS[end]}")
+    assert sql(node, db, VALUES, busy_ms=10000) == "4\nok"
+
+
+def test_connection_leaves_exclusive_mode_while_a_child_has_its_journal(node, db):
+    sql(node, db, TABLE)
+    last = f"    connection.executescript('PRAGMA locking_mode=NORMAL; {ADD}')"
+    program = DYING.replace("    connection.close()", last)
+    command = [PYTHON, "-c", program, node.path(db), "", f"PRAGMA locking_mode=EXCLUSIVE; {ADD}"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE) as writer:
+        assert writer.wait(PATIENCE) == -signal.SIGKILL
+    assert sql(node, db, VALUES, busy_ms=10000) == "4\nok"
+
+
+@pytest.mark.parametrize("style", ["nolock=1", "vfs=unix-excl", "vfs=unix-dotfile", "vfs=unix-none"])
 def test_kill_after_the_close_loses_nothing(node, db, style):
     write_and_die(node, db, style, f"{UNSYNCED}; {ADD}; {ADD}")
     assert sql(node, db, VALUES, busy_ms=10000) == "4\nok"

@@ -103,7 +103,6 @@ struct wrep_txn {
 	bool strays : 1;  /* COPY: its copied side files are in it */
 	bool is_taken_over : 1; /* JOURNALED: a second handle has written, to play the journal back */
 	bool is_unnoted : 1; /* PLAIN: the disk was too full for its note (txn/unsynced.h) */
-	bool is_finished : 1; /* UNJOURNALED: the last writes were a whole commit (txn/fate.h) */
 	enum wrep_hold lock : 8; /* UNJOURNALED: what `process` held at the first write */
 	pid_t tid;		 /* of the last write; 0: of another pid namespace */
 	pid_t process;		 /* of that thread, unless it is JOURNALED */
@@ -111,7 +110,6 @@ struct wrep_txn {
 	/* The first is the owner. Only a PLAIN transaction has others. */
 	LIST_HEAD(, wrep_handle) writers;
 	uint64_t since_ms; /* when it began; UNDONE: when its owner last made progress */
-	uint64_t commit_end; /* UNJOURNALED: the offset after the last write if that was a commit's, or 0 */
 };
 
 /* Attributes that go with the content of an ordinary file: txn/plain.h. */
@@ -128,6 +126,8 @@ struct wrep_writing {
 	/* PLAIN: when the owner appended a piece whose rest may follow, and since when that delays the commit; or 0 */
 	uint64_t piece_ms, delayed_ms;
 	struct wrep_kept_attr kept;
+	/* UNJOURNALED: where the last write has ended if it was part of a commit, else 0; see txn/fate.h */
+	uint64_t commit_end;
 };
 
 /* It goes one way: LIVE ─→ REMOVED ─→ RETIRED, or at once to the last. */

@@ -146,7 +146,7 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op)
 		flush_shm(f, op);
 	} else {
 		wrep_txn_note_journal_closed(f, op->handle);
-		wrep_journal_note_close(db, op->handle, false);
+		wrep_journal_note_close(db, op->handle, op);
 	}
 	wrep_txn_unlock(db);
 	return tells && !rc ? wrep_propose_attr(db, &times, op) : rc;

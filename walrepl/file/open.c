@@ -148,7 +148,7 @@ int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool
 		else if (now && !internal)
 			rc = admit_to_side_file(db, f, flags, op);
 		if (!rc && !internal && f->kind == WREP_JOURNAL && (flags & O_ACCMODE) != O_RDONLY)
-			rc = wrep_journal_admit_open(db, op);
+			rc = wrep_journal_admit_open(db, wrep_opens_as_copier(flags) ? -EBUSY : -EISDIR, op);
 		if (!rc && now)
 			rc = wrep_file_opened(f, flags, internal, op);
 		if (!rc && now && !internal && (flags & O_TRUNC)) {
@@ -238,7 +238,7 @@ void wrep_file_release(struct wrep_file *f, struct wrep_handle *handle, bool int
 	pthread_mutex_lock(&db->lock);
 	if (!internal && !handle) /* no flush has come before */
 		wrep_txn_note_journal_closed(f, NULL);
-	wrep_journal_note_close(db, handle, true);
+	wrep_journal_note_close(db, handle, NULL);
 	if (!internal && f->kind == WREP_DB) {
 		wrep_unseen_release(db, handle);
 		last = !f->revoked && wrep_users_remove(db);

@@ -189,6 +189,7 @@ struct wrep_handle {
 	pid_t process;	/* that wrote through it; 0: several, or not known */
 	bool syncs;	/* its last transaction without a journal has ended by fsync */
 	uint32_t counter; /* the change counter that its last commit has set */
+	uint64_t opened_version; /* of the database, at the open */
 	struct wrep_process_watch watch;
 };
 

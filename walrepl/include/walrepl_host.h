@@ -19,6 +19,7 @@ struct wrep_lock_call {
 	pid_t pid;	      /* of the process; 0: of another pid namespace, or it has ended */
 	pid_t tid;	      /* of its thread */
 	int result;	      /* 0: done; -EAGAIN: another one's is in the way; -errno */
+	bool is_close;	      /* no call, but the close of a descriptor */
 	uint64_t at_ns;	      /* when, by rlog_clock_ns() */
 };
 

@@ -44,6 +44,7 @@ struct wrep_watched {
 	bool retaken;	     /* somebody took it since wrep_exclusive_released() said so */
 	bool logged;
 	pid_t process; /* the writer's */
+	bool is_posix; /* so no other connection of that process unlocks */
 	enum wrep_unlock unlock;
 };
 
@@ -86,7 +87,8 @@ void wrep_lock_called(struct wrep *w, const struct wrep_lock_call *call)
 		/* Anybody may unlock, but no lock is granted beside the writer's EXCLUSIVE, and the writer itself asks for a read
 		 * lock only to give that up. */
 		e->retaken |= call && call->type != F_UNLCK;
-		if (call && call->type != F_UNLCK && call->pid == e->process)
+		if (call && call->pid == e->process &&
+		    (call->type != F_UNLCK || (e->is_posix && !call->is_close)))
 			e->unlock = WREP_UNLOCK_SEEN;
 		else if (!call && e->unlock == WREP_UNLOCK_NONE)
 			e->unlock = WREP_UNLOCK_UNKNOWN;
@@ -150,6 +152,7 @@ static void note_write(struct wrep_exclusive *x, const struct wrep_db *db) REQUI
 	struct wrep_watched *e = db->extra->watched;
 
 	e->process = db->txn.process;
+	e->is_posix = db->txn.lock == WREP_HOLD_POSIX;
 	e->unlock = is_told(atomic_load(&x->tracing)) ? WREP_UNLOCK_NONE : WREP_UNLOCK_UNKNOWN;
 }
 

@@ -38,7 +38,7 @@ enum wrep_unlock {
 	WREP_UNLOCK_SEEN,
 };
 
-/* Has the writer's own process locked those bytes since the session's last write? */
+/* Has the writer's own process given up that lock by a call, since the session's last write? */
 enum wrep_unlock wrep_exclusive_unlock(struct wrep_db *db) REQUIRES(db->lock);
 /* The session goes on with another write. */
 void wrep_exclusive_continue(struct wrep_db *db) REQUIRES(db->lock);

@@ -30,8 +30,8 @@ void wrep_fate_watch(struct wrep_db *db)
 /* Only for the locking styles whose unlock cannot be traced. */
 void wrep_fate_note_write(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
 {
-	struct wrep_txn *t = &db->txn;
-	bool commits = t->commit_end && off >= t->commit_end && !t->is_finished;
+	const struct wrep_txn *t = &db->txn;
+	bool commits = db->writing->commit_end && off >= db->writing->commit_end;
 	struct wrep_base_header before;
 
 	if (t->kind != WREP_TXN_UNJOURNALED || t->lock == WREP_HOLD_POSIX ||
@@ -39,13 +39,13 @@ void wrep_fate_note_write(struct wrep_db *db, const uint8_t *bytes, size_t len, 
 		return;
 	if (!off && len >= WREP_DB_HEADER_BYTES && wrep_base_header(db, true, &before) >= 0)
 		commits = wrep_db_counter(bytes) == before.counter + 1;
-	t->commit_end = commits ? off + len : 0;
-	t->is_finished = false;
+	db->writing->commit_end = commits ? off + len : 0;
 }
 
 void wrep_fate_note_stat(struct wrep_db *db, pid_t tid)
 {
-	db->txn.is_finished |= db->txn.commit_end && tid == db->txn.tid;
+	if (db->writing->commit_end && tid == db->txn.tid)
+		db->writing->commit_end = UINT64_MAX; /* no later write belongs to it */
 }
 
 enum wrep_fate wrep_fate_of_writer(struct wrep_db *db)
@@ -68,7 +68,7 @@ bool wrep_fate_is_cut_short(struct wrep_db *db)
 	if (t->kind == WREP_TXN_COPY)
 		return fate == WREP_FATE_KILLED;
 	unlock = wrep_exclusive_unlock(db);
-	if (unlock == WREP_UNLOCK_SEEN || t->is_finished || !t->process)
+	if (unlock == WREP_UNLOCK_SEEN || db->writing->commit_end || !t->process)
 		return false;
 	if (fate == WREP_FATE_KILLED)
 		return true;

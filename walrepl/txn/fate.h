@@ -2,8 +2,8 @@
  *
  * Its lock ends when it commits, and also when it dies. These facts tell the two apart, the best first:
  *
- *  - SQLite ends a transaction by asking for a read lock, which lock tracing shows.
- *  - A commit raises the change counter and writes in ascending order. Its thread calls fstat only after that, as in a close.
+ *  - SQLite ends a transaction with a lock call, which lock tracing shows.
+ *  - Without such calls, writes that end with a commit stay. That raises the change counter, and ascends until the next fstat.
  *  - A signal has ended the process.
  *  - SQLite writes page 1 only when it commits or rolls back.
  *

@@ -55,23 +55,24 @@ static bool is_in_use(const struct wrep_db *db) REQUIRES(db->lock)
 	return has_author(db) && db->extra->author.is_at_work;
 }
 
-/* A child's close of an inherited descriptor looks like the author's own. The author's next write corrects that. */
-void wrep_journal_note_close(struct wrep_db *db, const struct wrep_handle *handle, bool is_last)
+/* A child's close of an inherited descriptor may look like the author's own, until the author's next write. */
+void wrep_journal_note_close(struct wrep_db *db, const struct wrep_handle *handle,
+			     const struct wrep_op *flush)
 {
 	if (!handle || db->extra->author.handle != handle)
 		return;
 	wrep_db_extra(db)->author.is_at_work = false;
-	if (is_last)
+	if (!flush || (flush->tid && flush->tid == db->txn.tid))
 		wrep_db_extra(db)->author.handle = NULL;
 }
 
 /* A process that dies loses its locks before it closes the journal. That close needs the kernel's lock on the file, so the
  * next writer cannot wait for it in a write. */
-int wrep_journal_admit_open(struct wrep_db *db, struct wrep_op *op)
+int wrep_journal_admit_open(struct wrep_db *db, int error, struct wrep_op *op)
 {
 	if (!is_in_use(db))
 		return 0;
-	return wrep_wait_is_late(op) ? refuse(db, "a second writer of the -journal", -EISDIR)
+	return wrep_wait_is_late(op) ? refuse(db, "a second writer of the -journal", error)
 				     : wrep_wait_change(op, NULL, 0, LOOK_MS);
 }
 

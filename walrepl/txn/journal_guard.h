@@ -16,9 +16,8 @@
 
 #include "db/db.h"
 
-/* May the -journal be opened for writing? 0; WREP_AGAIN: its author may be dying; -EISDIR, after which SQLite does not try to read
- * it instead. */
-int wrep_journal_admit_open(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
+/* May the -journal be opened for writing? 0; WREP_AGAIN: its author may be dying; `error`. */
+int wrep_journal_admit_open(struct wrep_db *db, int error, struct wrep_op *op) REQUIRES(db->lock);
 /* May `len` bytes be written to it at `off`, which do not end it? 0, -EPERM or -errno. */
 int wrep_journal_admit_write(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off,
 			     const struct wrep_op *op) REQUIRES(db->lock);
@@ -29,8 +28,8 @@ int wrep_journal_admit_end(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->
 /* May the owner of a transaction under the -journal sync the database? 0 or -errno; WREP_PENDING: it fails later. */
 int wrep_journal_admit_sync(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 
-/* A descriptor of the handle, which may be of any file of the database, is closed. `is_last`: the handle is gone. */
-void wrep_journal_note_close(struct wrep_db *db, const struct wrep_handle *handle, bool is_last)
-	REQUIRES(db->lock);
+/* A descriptor of the handle, which may be of any file of the database, is closed. `flush` NULL: the handle is gone. */
+void wrep_journal_note_close(struct wrep_db *db, const struct wrep_handle *handle,
+			     const struct wrep_op *flush) REQUIRES(db->lock);
 
 #endif

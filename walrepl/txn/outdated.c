@@ -25,6 +25,11 @@ static bool is_current(struct wrep_db *db, uint32_t counter) REQUIRES(db->lock)
 	       wrep_txn_owner(db)->counter == before.counter;
 }
 
+static bool may_have_missed_a_commit(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return wrep_txn_owner(db)->opened_version != db->local.version;
+}
+
 static bool refuse(const struct wrep_db *db)
 {
 	wrep_logf(db->w, 'W',
@@ -35,7 +40,7 @@ static bool refuse(const struct wrep_db *db)
 	return true;
 }
 
-/* A commit writes page 1 first. A rollback follows other writes, or a refusal. */
+/* A commit writes page 1 first. A rollback follows other writes or a refusal, unless only freed pages were spilled. */
 bool wrep_outdated_refuses_write(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
 {
 	struct wrep_handle *owner = wrep_txn_owner(db);
@@ -47,7 +52,8 @@ bool wrep_outdated_refuses_write(struct wrep_db *db, const uint8_t *bytes, size_
 		return false;
 	}
 	return !wrep_overlay_dirty(db->overlay) && !owner->refused &&
-	       !is_current(db, wrep_db_counter(bytes)) && refuse(db);
+	       may_have_missed_a_commit(db) && !is_current(db, wrep_db_counter(bytes)) &&
+	       refuse(db);
 }
 
 void wrep_outdated_note_journal(struct wrep_db *db)
@@ -71,7 +77,8 @@ bool wrep_outdated_refuses_commit(struct wrep_db *db)
 		return false;
 	}
 	/* Two writers that add one to the same number write the same bytes. A rollback has something to undo. */
-	return ((wrep_overlay_holds(db->overlay, 0) && !db->txn.differs) ||
+	return ((wrep_overlay_holds(db->overlay, 0) && !db->txn.differs &&
+		 may_have_missed_a_commit(db)) ||
 		wrep_base_is_restored(db) <= 0) &&
 	       refuse(db);
 }

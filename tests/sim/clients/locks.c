@@ -78,7 +78,8 @@ static void add_merged(struct inode *inode, const struct byte_lock *wanted)
 	add(inode, &merged, merged.first, merged.last);
 }
 
-static void trace(struct inode *inode, const struct byte_lock *range, int type, int result)
+static void trace(struct inode *inode, const struct byte_lock *range, int type, int result,
+		  bool is_close)
 {
 	struct mount *m = inode->mount;
 	const struct process *p = process_self();
@@ -98,6 +99,7 @@ static void trace(struct inode *inode, const struct byte_lock *range, int type, 
 			     : 0,
 		.tid = tid,
 		.result = result,
+		.is_close = is_close,
 		.at_ns = rlog_clock_ns(),
 	};
 	STAILQ_INSERT_TAIL(&m->traced, record, link);
@@ -109,7 +111,7 @@ void locks_drop(struct inode *inode, const void *owner)
 	const struct byte_lock all = {.owner = owner, .last = LAST_BYTE};
 
 	if (clear(inode, &all))
-		trace(inode, &all, F_UNLCK, 0);
+		trace(inode, &all, F_UNLCK, 0, true);
 }
 
 static void describe(const struct byte_lock *held, struct flock *out)
@@ -189,7 +191,7 @@ int lock_call(struct open_file *f, int command, struct flock *lock)
 		return 0;
 	}
 	while (lock->l_type != F_UNLCK && conflict(inode, &wanted)) {
-		trace(inode, &wanted, lock->l_type, -EAGAIN);
+		trace(inode, &wanted, lock->l_type, -EAGAIN, false);
 		tracepoint_lock_refused(inode, &wanted);
 		if (command != F_SETLKW && command != F_OFD_SETLKW)
 			return -EAGAIN;
@@ -199,6 +201,6 @@ int lock_call(struct open_file *f, int command, struct flock *lock)
 	clear(inode, &wanted);
 	if (lock->l_type != F_UNLCK)
 		add_merged(inode, &wanted);
-	trace(inode, &wanted, lock->l_type, 0);
+	trace(inode, &wanted, lock->l_type, 0, false);
 	return 0;
 }
