@@ -327,14 +327,30 @@ static int copy_database(struct copy *c, const struct fsd_entry *e, char problem
 	return rv;
 }
 
+/* The copy has the commits in the -wal too. With the database's own time, rsync would take it for the previous copy. */
+static void take_time_of_wal(const struct fsd_entry *e, struct timespec *mtime)
+{
+	char name[NAME_MAX + 16];
+	struct stat wal;
+
+	snprintf(name, sizeof(name), "%s-wal", e->name);
+	if (fstatat(e->dir_fd, name, &wal, AT_SYMLINK_NOFOLLOW) || !wal.st_size)
+		return;
+	if (wal.st_mtim.tv_sec == mtime->tv_sec ? wal.st_mtim.tv_nsec > mtime->tv_nsec
+						: wal.st_mtim.tv_sec > mtime->tv_sec)
+		*mtime = wal.st_mtim;
+}
+
 /* 0; -ESTALE: the source has changed its kind, or its handle was revoked; -errno. */
 static int write_copy(struct copy *c, struct fsd_entry *e, bool is_database,
 		      char problem[WREP_PROBLEM_SIZE])
 {
 	const int dir_fd = c->place.dir_fd;
-	struct stat copied = {0};
+	struct stat copied = {0}, source = e->st;
 	int fd, rv;
 
+	if (is_database)
+		take_time_of_wal(e, &source.st_mtim);
 	unlinkat(dir_fd, DRAFT, 0);
 	fd = openat(dir_fd, DRAFT, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
 	if (fd < 0)
@@ -344,7 +360,7 @@ static int write_copy(struct copy *c, struct fsd_entry *e, bool is_database,
 	    fsd_file_is_database(fd)) /* it was read without SQLite's locks */
 		rv = -ESTALE;
 	if (!rv)
-		rv = fsd_sink_metadata(fd, &e->st);
+		rv = fsd_sink_metadata(fd, &source);
 	if (!rv && fstat(fd, &copied))
 		rv = -errno;
 	rv = rlog_draft_finish(dir_fd, DRAFT, e->name, fd, rv);

@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 from copies import describe, dqlitefs, empty, fails, grow, succeeds, xattrs_of
-from harness import TOP, Node, run, sql, until
+from harness import TOP, Connection, Node, run, sql, until
 from test_archive import Archiver
 
 NAMES = ["d/e/text", "d/e/empty", "d/e/link", "d/wal.db", "d/plain.db", "d/void", "d/e", "d"]
@@ -74,6 +74,16 @@ def test_metadata_survives_the_way_out_and_back(workspace, node, way):
     options = ["--if-empty"] if way == "base" else []
     succeeds("import" if way == "export" else "restore", source, node.mnt, *options)
     assert metadata(node.mnt) == wanted
+
+
+def test_export_of_commits_in_the_wal_has_their_time(workspace, node, tmp_path):
+    sql(node, "a.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(x)")
+    os.utime(node.path("a.db"), (1, 1))
+    with Connection(node, "a.db", busy_ms=10000) as writer:
+        writer.execute("INSERT INTO t VALUES(1)")
+        committed = os.stat(node.path("a.db-wal")).st_mtime_ns
+        succeeds("export", node.mnt, tmp_path / "out")
+    assert (tmp_path / "out/a.db").stat().st_mtime_ns == committed
 
 
 def test_second_export_updates_directories_and_links(workspace, node):
