@@ -17,7 +17,8 @@ def outcome(run):
 
 def may_be_lost(case, event, name):
     """Without a journal file and with synchronous=OFF, SQLite makes no call at which a commit could fail."""
-    return case.mode.has_no_journal_file and not case.mode.is_synchronous and not event.is_healthy and name == "victim"
+    is_struck = not event.is_healthy and not case.was_killed
+    return case.mode.has_no_journal_file and not case.mode.is_synchronous and is_struck and name == "victim"
 
 
 def may_be_damaged(case, setup):
@@ -47,7 +48,12 @@ def check_soundness(case):
                 yield f"{file} is not sound on {node}: {run.error or 'integrity_check lists defects'}"
             elif run.rows.get(CONTENTS[0]) != run.rows.get(CONTENTS[1]):
                 yield f"{file} holds part of a transaction on {node}"
-            elif run.rows != runs["home"].rows:
+
+
+def check_equality(case):
+    for file, runs in case.inspections.items():
+        for node, run in runs.items():
+            if run.rows != runs["home"].rows:
                 yield f"{file} differs between home and {node}"
 
 
@@ -75,5 +81,6 @@ def check_transactions(case, event):
 def check(case, event, setup):
     """Returns the findings, the gravest first."""
     if may_be_damaged(case, setup):
-        return []
-    return (list(check_soundness(case)) or list(check_transactions(case, event))) + list(check_calls(case, event))
+        return list(check_equality(case))
+    damage = [*check_soundness(case), *check_equality(case)]
+    return (damage or list(check_transactions(case, event))) + list(check_calls(case, event))

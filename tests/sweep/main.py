@@ -124,7 +124,10 @@ def plan(options, program):
     for index, name in enumerate(options.event):
         chosen = list(choose_points(options, name, points_of(options, name, program)))
         count = math.ceil(len(chosen) / BATCH_CASES)
-        for setup in [setups[index % len(setups)]] if options.sample else setups:
+        sampled = [setups[index % len(setups)]]
+        if name == "kill" and setups[0] not in sampled:  # only there is the writer judged by how its process ended
+            sampled.append(setups[0])
+        for setup in sampled if options.sample else setups:
             for part in range(count):
                 yield name, setup, chosen[part * len(chosen) // count : (part + 1) * len(chosen) // count]
 
