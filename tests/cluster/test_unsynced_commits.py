@@ -53,8 +53,8 @@ def test_exclusive_connection_may_use_a_journal_in_between(node, db):
 
 EXCLUSIVE_ENDS = {
     "unlock": f"PRAGMA journal_mode=OFF; {ADD}; PRAGMA synchronous=OFF; {ADD}; BEGIN; {ADD}; ROLLBACK;",
-    "freed": "PRAGMA journal_mode=MEMORY; PRAGMA secure_delete=0; PRAGMA cache_size=20; BEGIN; PRAGMA user_version=1;"
-    f"DELETE FROM t WHERE rowid < 80; ROLLBACK; {ADD}; {ADD};",
+    "freed": "PRAGMA journal_mode=MEMORY; PRAGMA secure_delete=0; PRAGMA cache_size=8; BEGIN; PRAGMA user_version=1;"
+    f"DELETE FROM t WHERE rowid < 32; ROLLBACK; {ADD}; {ADD};",
 }
 
 
@@ -80,6 +80,17 @@ def test_connection_leaves_exclusive_mode_while_a_child_has_its_journal(node, db
 def test_kill_after_the_close_loses_nothing(node, db, style):
     write_and_die(node, db, style, f"{UNSYNCED}; {ADD}; {ADD}")
     assert sql(node, db, VALUES, busy_ms=10000) == "4\nok"
+
+
+@pytest.mark.parametrize("style", ["nolock=1", "vfs=unix-excl"])
+def test_kill_between_the_writes_of_a_commit_leaves_nothing(node, db, kill_at, style):
+    """Each commit writes 51 pages."""
+    sql(node, db, TABLE)
+    gate = {"LD_PRELOAD": str(kill_at), "KILL_CALL": "pwrite", "KILL_SUFFIX": db, "KILL_WHEN": "after", "KILL_N": "70"}
+    command = [PYTHON, "-c", DYING, node.path(db), style, f"PRAGMA journal_mode=MEMORY; {ADD}; {ADD}"]
+    with subprocess.Popen(command, env=os.environ | gate, stdin=subprocess.PIPE) as writer:
+        os.waitid(os.P_PID, writer.pid, os.WEXITED | os.WNOWAIT)  # older kernels forget how a collected process ended
+        assert sql(node, db, VALUES, busy_ms=10000) == "3\nok"
 
 
 def test_stat_after_a_spill_is_no_close(node, db):

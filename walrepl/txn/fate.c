@@ -56,6 +56,15 @@ enum wrep_fate wrep_fate_of_writer(struct wrep_db *db)
 			      : WREP_FATE_UNKNOWN;
 }
 
+/* A commit without an fstat after it may be complete only if no fsync is due, and if the VFS closes without that call. */
+static bool may_have_committed(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	const uint64_t end = db->writing->commit_end;
+
+	return end == UINT64_MAX ||
+	       (end && !wrep_txn_owner(db)->syncs && db->txn.lock != WREP_HOLD_KEPT);
+}
+
 bool wrep_fate_is_cut_short(struct wrep_db *db)
 {
 	const struct wrep_txn *t = &db->txn;
@@ -68,7 +77,7 @@ bool wrep_fate_is_cut_short(struct wrep_db *db)
 	if (t->kind == WREP_TXN_COPY)
 		return fate == WREP_FATE_KILLED;
 	unlock = wrep_exclusive_unlock(db);
-	if (unlock == WREP_UNLOCK_SEEN || db->writing->commit_end || !t->process)
+	if (unlock == WREP_UNLOCK_SEEN || may_have_committed(db) || !t->process)
 		return false;
 	if (fate == WREP_FATE_KILLED)
 		return true;
