@@ -130,6 +130,20 @@ static int explain(const struct plan *p, int rv)
 	return rv;
 }
 
+/* A script may still name the line of a cluster that has been rebuilt since. */
+static void warn_of_successors(const struct plan *p)
+{
+	char text[FSD_LINE_TEXT_SIZE];
+
+	for (size_t i = 0; i < p->lines.count; i++) {
+		const struct fsd_line *line = &p->lines.all[i];
+
+		if (line->parent == p->choice.line && fsd_line_continues_parent(line))
+			fsd_complain("%s: for its later commits, give --line %08" PRIx32,
+				     fsd_line_text(line, text), line->id);
+	}
+}
+
 static int choose(struct plan *p)
 {
 	const struct fsd_part_reader reader = {fsd_source_read_part, &p->source};
@@ -139,6 +153,8 @@ static int choose(struct plan *p)
 	if (!rv && !p->moment->has_line && p->choice.line->is_presumed)
 		fsd_complain("%s: if a clock was wrong, name the right line with --line",
 			     fsd_line_text(p->choice.line, text));
+	if (!rv && p->moment->has_line && p->moment->kind == FSD_MOMENT_LAST)
+		warn_of_successors(p);
 	return rv ? rv : fsd_twins_check(&p->source, &p->choice, p->moment);
 }
 

@@ -183,7 +183,7 @@ static void take_result(struct fsd_upkeep *u, int status, uint64_t now)
 
 	if (code & HAS_COUNTED) {
 		if ((code & RIVALS_MAX) > u->rivals)
-			fsd_log('W', FSD_RIVALS_TEXT " line=%08" PRIx32, u->cluster);
+			fsd_log('W', FSD_RIVALS_TEXT " own_line=%08" PRIx32, u->cluster);
 		if ((code & IS_RESET) && !u->is_reset)
 			fsd_log('W', FSD_RESET_TEXT " line=%08" PRIx32, u->cluster);
 		u->rivals = code & RIVALS_MAX;

@@ -181,6 +181,8 @@ def test_rebuilt_and_recovered_clusters_continue_one_whose_clock_was_ahead(works
     archive_row(survivor, store, "recovered")
     assert rows(store) == "lost,rebuilt,recovered" and rows(store, "--to", then) == "lost"
     assert restore(store, "--spans").out.count(" continues ") == 2
+    child, parent = re.search(r"line (\w{8}) continues (\w{8})", restore(store, "--spans").out).groups()
+    assert f"for its later commits, give --line {child}" in restore(store, store.with_name("out"), "--line", parent).err
 
 
 def test_clock_that_jumps_expires_nothing_and_each_time_keeps_its_state(workspace, clock, store):
