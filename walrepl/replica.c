@@ -503,17 +503,23 @@ struct rlog *wrep_log(struct wrep *w)
 	return w->log;
 }
 
+/* How long one status looks for processes. Each look reads all locks of the machine, perhaps many times. */
+#define HOLDERS_MS 500
+
 /* Who keeps applications, or replication, from what they want? Slow: no lock held. */
-static void note_holder(struct wrep_db *db, struct wrep_db_status *s)
+static void note_holder(struct wrep_db *db, struct wrep_db_status *s, uint64_t *spent_ms)
 {
+	const uint64_t began_ms = wrep_now_ms();
 	bool may_be_read;
 
 	pthread_mutex_lock(&db->lock);
 	may_be_read = !db->local.wal_mode && db->opens;
 	pthread_mutex_unlock(&db->lock);
 	s->long_wal_bytes = wrep_long_wal(db, s->held_by);
-	if (s->behind && may_be_read)
+	if (s->behind && may_be_read && *spent_ms < HOLDERS_MS) {
 		wrep_find_holder(db, s->held_by);
+		*spent_ms += wrep_now_ms() - began_ms;
+	}
 }
 
 /* db->lock held. */
@@ -555,6 +561,7 @@ int wrep_databases(struct wrep *w, struct wrep_db_status **out, size_t *count,
 		   struct wrep_files_status *files)
 {
 	struct wrep_db_status *list = NULL;
+	uint64_t spent_ms = 0;
 	size_t n, living = 0, room = 0;
 	struct wrep_db **all;
 	int rc = wrep_db_all(w, &all, &n);
@@ -580,7 +587,7 @@ int wrep_databases(struct wrep *w, struct wrep_db_status **out, size_t *count,
 		}
 		pthread_mutex_unlock(&db->lock);
 		if (living > listed)
-			note_holder(db, &list[listed]);
+			note_holder(db, &list[listed], &spent_ms);
 		wrep_db_unref(db);
 	}
 	free(all);
