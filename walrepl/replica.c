@@ -509,7 +509,7 @@ struct rlog *wrep_log(struct wrep *w)
 /* Who keeps applications, or replication, from what they want? Slow: no lock held. */
 static void note_holder(struct wrep_db *db, struct wrep_db_status *s, uint64_t *spent_ms)
 {
-	const uint64_t began_ms = wrep_now_ms();
+	const uint64_t began_ms = rlog_clock_ms();
 	bool may_be_read;
 
 	pthread_mutex_lock(&db->lock);
@@ -518,7 +518,7 @@ static void note_holder(struct wrep_db *db, struct wrep_db_status *s, uint64_t *
 	s->long_wal_bytes = wrep_long_wal(db, s->held_by);
 	if (s->behind && may_be_read && *spent_ms < HOLDERS_MS) {
 		wrep_find_holder(db, s->held_by);
-		*spent_ms += wrep_now_ms() - began_ms;
+		*spent_ms += rlog_clock_ms() - began_ms;
 	}
 }
 
