@@ -232,7 +232,7 @@ class Catalog:
 
     def sweep(self) -> Iterator[Suite]:
         """In several parts, because a part often waits for a timeout of its cluster."""
-        parts, words, guess = (8, [], 600) if self.soak else (2, ["--sample"], 60)
+        parts, words, guess = (7, [], 600) if self.soak else (2, ["--sample"], 60)
         needs = [self.build(builds.COVERAGE)] if self.options.coverage else []
         for part in range(1, parts + 1):
             command = ["scripts/sweep", *words, "--share", f"{part}/{parts}"]
