@@ -225,10 +225,15 @@ static pid_t blocker(void *ctx, struct wrep_file *file, const struct wrep_bytes 
 {
 	struct fsd *fs = ctx;
 	struct fsd_locked_file locked = locked_file(fs, file);
-	pid_t pid = fs->cluster_locks ? wrep_locks_blocker(fs->wrep, locked.number, bytes, known)
-				      : fsd_lock_owner(&locked, bytes, known);
 	char name[WREP_PROCESS_SIZE / 2];
+	pid_t pid;
 
+	if (fs->cluster_locks)
+		pid = wrep_locks_blocker(fs->wrep, locked.number, bytes, known);
+	else if (known == WREP_ANY_BLOCKER)
+		pid = fsd_lock_owner(&locked, bytes, 0);
+	else
+		pid = fsd_lock_recent_owner(&locked, bytes, known);
 	out[0] = '\0';
 	if (pid < 0) {
 		snprintf(out, WREP_PROCESS_SIZE, "of another container");

@@ -6,13 +6,16 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "clock.h"
 #include "mount/numbers.h"
 #include "node/process.h"
+#include "scope.h"
 
 /* All of /proc/locks, to be freed; NULL: no memory. `*at_once`: as of one moment. The kernel hands it out in
  * pieces, and from one to the next counts lines: when a lock goes that was told of already, another one
@@ -124,7 +127,7 @@ static pid_t find_lock(char *text, const struct wanted *wanted)
 /* Where there are too many locks for one piece, so often until one is believed not to be held. */
 #define LOCKS_READS 20
 
-static pid_t find_holder(const struct wanted *wanted)
+static pid_t find_holder(const struct wanted *wanted, char *(*list)(bool *at_once))
 {
 	const pid_t known = wanted->known;
 	bool at_once = false;
@@ -132,7 +135,7 @@ static pid_t find_holder(const struct wanted *wanted)
 
 	for (int i = 0; i < LOCKS_READS && !at_once && (!holder || (known && holder != known));
 	     i++) {
-		char *text = read_locks(&at_once);
+		char *text = list(&at_once);
 
 		holder = find_lock(text, wanted);
 		free(text);
@@ -142,13 +145,42 @@ static pid_t find_holder(const struct wanted *wanted)
 
 pid_t fsd_lock_holder(const struct fsd_locked_file *file, uint64_t byte)
 {
-	return find_holder(&(struct wanted){file, {byte, byte}, .is_write = true});
+	return find_holder(&(struct wanted){file, {byte, byte}, .is_write = true}, read_locks);
+}
+
+/* Each piece of a long list stops all lock calls of the machine again, so messages about many databases share one reading. */
+#define LONG_LIST_BYTES 16384
+#define SHARED_MS 1000
+
+/* Returns a recent list for the caller to free. `*is_enough`: it is of one moment, or too long to be read again. */
+static char *share_locks(bool *is_enough)
+{
+	static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+	static uint64_t until_ms;
+	static char *shared;
+
+	LOCK_SCOPE(lock);
+	if (!shared || rlog_clock_ms() >= until_ms) {
+		free(shared);
+		shared = read_locks(is_enough);
+		if (!shared || strlen(shared) < LONG_LIST_BYTES)
+			return TAKE_POINTER(shared);
+		until_ms = rlog_clock_ms() + SHARED_MS;
+	}
+	*is_enough = true;
+	return strdup(shared);
 }
 
 pid_t fsd_lock_owner(const struct fsd_locked_file *file, const struct wrep_bytes *bytes,
 		     pid_t known)
 {
-	return find_holder(&(struct wanted){file, *bytes, .known = known});
+	return find_holder(&(struct wanted){file, *bytes, .known = known}, read_locks);
+}
+
+pid_t fsd_lock_recent_owner(const struct fsd_locked_file *file, const struct wrep_bytes *bytes,
+			    pid_t known)
+{
+	return find_holder(&(struct wanted){file, *bytes, .known = known}, share_locks);
 }
 
 /* ---- one process --------------------------------------------------------------------------------- */

@@ -21,6 +21,9 @@ pid_t fsd_lock_holder(const struct fsd_locked_file *file, uint64_t byte);
  * that is one. [any thread] */
 pid_t fsd_lock_owner(const struct fsd_locked_file *file, const struct wrep_bytes *bytes,
 		     pid_t known);
+/* The same for a message. Among hundreds of locks, the answer may be a second old, or miss one. */
+pid_t fsd_lock_recent_owner(const struct fsd_locked_file *file, const struct wrep_bytes *bytes,
+			    pid_t known);
 
 /* Calls `each` for the locks of any style that are held on files and directories of the device. `pid` is 0 for an OFD lock. The
  * locks of processes that the daemon cannot see are missing. Reads the locks of the whole machine, once. [any thread] */

@@ -97,7 +97,8 @@ static bool is_only_open(struct wrep_db *db)
 	pthread_mutex_lock(&db->lock);
 	shm = db->files[WREP_SHM] ? wrep_file_ref(db->files[WREP_SHM]) : NULL;
 	pthread_mutex_unlock(&db->lock);
-	reads = shm && host->blocker(db->w->config.host_ctx, shm, &readers, 0, process);
+	reads = shm &&
+		host->blocker(db->w->config.host_ctx, shm, &readers, WREP_ANY_BLOCKER, process);
 	wrep_file_unref(shm);
 	return !reads;
 }

@@ -24,6 +24,8 @@ struct wrep_lock_call {
 };
 
 #define WREP_PROCESS_SIZE 64
+/* As `known` of wrep_host's blocker: the answer is for a decision. Any other may be a second old, or miss a lock. */
+#define WREP_ANY_BLOCKER (-2)
 
 /* A range of bytes in a file, including both ends. */
 struct wrep_bytes {
