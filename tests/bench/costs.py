@@ -100,6 +100,10 @@ def normal(stage):
 def journal(stage):
     """SQLite's default mode, in which every transaction also looks up its -journal, even a read."""
     _, places = disk_one_three(stage)
+    pairs = [(ONE, DISK), (THREE, DISK)]
+    if stage.baseline:
+        places[BASELINE] = stage.baseline_nodes().wait_follows().mnt
+        pairs.append((THREE, BASELINE))
     works = {
         "one-row commit": ["commit", "--journal", "delete", "--count", stage.scaled(20, 300), "--turn", 50],
         "point select": ["select", "--count", stage.scaled(500, 5000), "--turn", 500],
@@ -107,9 +111,9 @@ def journal(stage):
     for _ in stage.runs:
         for words, options in works.items():
             run = stage.measure(options, places)
-            for place in (ONE, THREE):
-                figures = run.get(place, "median"), run.get(DISK, "median")
-                stage.sheet.compare(f"journal_mode=DELETE, {words}, median: {place} against {DISK}", *figures, "us")
+            for place, other in pairs:
+                figures = run.get(place, "median"), run.get(other, "median")
+                stage.sheet.compare(f"journal_mode=DELETE, {words}, median: {place} against {other}", *figures, "us")
 
 
 def bulk(stage):

@@ -6,7 +6,7 @@ import peers
 from harness import Hang, run
 from network import DelayingNetwork
 from places import DISK
-from stage import figures_of, succeed
+from stage import BASELINE, figures_of, succeed
 
 LEADER, FOLLOWER = "the leader", "a follower"
 QUIET_S = 1.5  # a node caches a directory that no other node has changed for a second
@@ -36,6 +36,8 @@ def fill_folders(stage):
     leader = cluster.wait_follows()
     written = {DISK: stage.disk, LEADER: leader.path("leader"), FOLLOWER: leader.path("follower")}
     written |= peers.start_file_systems(stage.workspace)
+    if stage.baseline:
+        written[BASELINE] = stage.baseline_nodes().wait_follows().path("leader")
     for top in written.values():
         stage.job("site", top / FILE)
     for journal in ("delete", "truncate", "wal"):
@@ -55,6 +57,9 @@ def reads(stage):
                 figures = found.get(place, "median"), found.get(DISK, "median")
                 target = most if place in (LEADER, FOLLOWER) else None
                 sheet.compare(f"{words}: {place} against the disk", *figures, "us", at_most=target)
+            if stage.baseline:
+                figures = found.get(LEADER, "median"), found.get(BASELINE, "median")
+                sheet.compare(f"{words}: {LEADER} against {BASELINE}", *figures, "us")
         for place in (LEADER, FOLLOWER):
             for words, count in stage.job("waits", folders[place] / FILE).items():
                 sheet.record(f"waits for the daemon, {words}: {place}", count, at_most=1.1)
