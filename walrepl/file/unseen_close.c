@@ -124,6 +124,21 @@ static bool has_no_abort(struct wrep_db *db) REQUIRES(db->lock)
 	return !db->sender.aborts;
 }
 
+/* A connection that has a lock is not closing. It must not wait for the applier, which may be waiting for its lock on another
+ * database. An unseen one may have a lock, so it waits only for the Raft log. */
+static int wait_as_closer(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+{
+	static const struct wrep_bytes shared = {WREP_SHARED_FIRST, WREP_SHARED_FIRST};
+	const struct wrep_host *host = &db->w->config.host;
+	void *ctx = db->w->config.host_ctx;
+
+	if (!op->tid || !db->files[WREP_DB])
+		return db->pending->index ? 0 : wrep_wait_change(op, NULL, 0, 1);
+	if (host->has_lock(ctx, op->tid, host->number_of(ctx, db->files[WREP_DB]), &shared, true))
+		return 0;
+	return wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
+}
+
 static int wait_for_writer(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
 {
 	if (db->txn.kind == WREP_TXN_UNJOURNALED && wrep_fate_is_unseen(db)) {
@@ -131,7 +146,7 @@ static int wait_for_writer(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->
 		wrep_unjournaled_look(db);
 		if (wrep_unjournaled_is_ending(db) &&
 		    wrep_users_process_of(db, op->tid) == db->txn.process)
-			return wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
+			return wait_as_closer(db, op);
 	}
 	return db->sender.aborts ? wrep_wait_until(op, db, has_no_abort) : 0;
 }
