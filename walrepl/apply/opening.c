@@ -113,12 +113,12 @@ int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_
 		rc = -ENOTCONN; /* it will not be completed */
 	else if (f->kind == WREP_DB && !internal)
 		rc = admit(f, flags, op);
-	if (op->handle)
-		op->handle->opened_version = f->db->local.version;
 	if (rc)
 		wrep_db_unpin(f->db);
 	if (rc || f->kind != WREP_DB || internal)
 		return rc;
+	if (op->handle)
+		op->handle->opened_version = f->db->local.version;
 	wrep_users_add(f->db, op->handle ? op->handle->flags : O_RDWR);
 	if (f->db->life == WREP_REMOVED)
 		wrep_previous_add(f->db, f);
