@@ -91,7 +91,8 @@ static int check_stamps(const struct fsd_choice *choice)
 	return 0;
 }
 
-/* The line's latest time belongs to its last entry, unless the clock went back. */
+/* The line's latest time belongs to its last entry, unless the clock went back. But a base takes time to write, and the log may
+ * have grown past it meanwhile. */
 static void warn_of_times(const struct fsd_choice *choice)
 {
 	const struct fsd_catalog *c = choice->catalog;
@@ -101,7 +102,9 @@ static void warn_of_times(const struct fsd_choice *choice)
 
 	for (size_t i = 0; i < c->file_count; i++)
 		if (c->files[i].cluster == line->id && c->files[i].at_ms == line->last_ms)
-			latest = c->files[i].last;
+			latest = c->files[i].is_base
+					 ? fsd_catalog_reach(c, line->id, c->files[i].last)
+					 : c->files[i].last;
 	for (size_t i = 0; i < c->stamp_count; i++)
 		if (c->stamps[i].cluster == line->id && c->stamps[i].mark.to_ms == line->last_ms &&
 		    c->stamps[i].mark.index > latest)
