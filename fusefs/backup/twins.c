@@ -103,7 +103,7 @@ static void warn_of_times(const struct fsd_choice *choice)
 	for (size_t i = 0; i < c->file_count; i++)
 		if (c->files[i].cluster == line->id && c->files[i].at_ms == line->last_ms)
 			latest = c->files[i].is_base
-					 ? fsd_catalog_reach(c, line->id, c->files[i].last)
+					 ? fsd_catalog_reach(c, line->id, c->files[i].first)
 					 : c->files[i].last;
 	for (size_t i = 0; i < c->stamp_count; i++)
 		if (c->stamps[i].cluster == line->id && c->stamps[i].mark.to_ms == line->last_ms &&
