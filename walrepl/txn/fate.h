@@ -24,7 +24,7 @@ void wrep_fate_note_write(struct wrep_db *db, const uint8_t *bytes, size_t len, 
 	REQUIRES(db->lock);
 /* The thread `tid` asks for the file's attributes. */
 void wrep_fate_note_stat(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
-/* Of the owner's process. Only if wrep_fate_is_unseen(). */
+/* Returns the fate of the owner's process. Call it only if wrep_fate_is_unseen(). */
 enum wrep_fate wrep_fate_of_writer(struct wrep_db *db) REQUIRES(db->lock);
 
 /* The writer has lost its lock or its handle. Was that in the middle of its work? False unless wrep_fate_is_unseen(). */
