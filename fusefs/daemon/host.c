@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include "core/admission.h"
 #include "core/cache.h"
 #include "core/inode.h"
 #include "core/moved.h"
@@ -220,6 +221,20 @@ static pid_t lock_holder(void *ctx, struct wrep_file *file, uint64_t byte)
 				 : fsd_lock_holder(&locked, byte);
 }
 
+static bool is_write_locked(void *ctx, struct wrep_file *file, uint64_t byte)
+{
+	struct fsd *fs = ctx;
+	struct flock lock = {.l_type = F_RDLCK, .l_start = (off_t)byte, .l_len = 1};
+	const int fd = fs->cluster_locks ? -1 : fsd_open_internal(fs, fsd_inode_number(fs, file));
+	bool is_locked;
+
+	if (fd < 0)
+		return lock_holder(fs, file, byte);
+	is_locked = fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+	close(fd);
+	return is_locked;
+}
+
 static pid_t blocker(void *ctx, struct wrep_file *file, const struct wrep_bytes *bytes, pid_t known,
 		     char out[WREP_PROCESS_SIZE])
 {
@@ -408,6 +423,7 @@ const struct wrep_host fsd_host_calls = {
 	.recall = recall,
 	.process_of = process_of,
 	.lock_holder = lock_holder,
+	.is_write_locked = is_write_locked,
 	.blocker = blocker,
 	.hold_of = hold_of,
 	.has_lock = has_lock,

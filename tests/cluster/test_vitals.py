@@ -42,7 +42,7 @@ def background(workspace, *command):
 
 
 @contextlib.contextmanager
-def thread_stopped(node, name):
+def thread_stopped(pid, name):
     """One thread of the daemon stands still, as in a deadlock."""
     libc = ctypes.CDLL(None, use_errno=True)
 
@@ -53,7 +53,7 @@ def thread_stopped(node, name):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             return (task / "comm").read_text().strip() == name
 
-    [tid] = [int(task.name) for task in Path(f"/proc/{node.process.pid}/task").iterdir() if is_it(task)]
+    [tid] = [int(task.name) for task in Path(f"/proc/{pid}/task").iterdir() if is_it(task)]
     ptrace(PTRACE_SEIZE)
     ptrace(PTRACE_INTERRUPT)
     os.waitpid(tid, WAIT_ALL)
@@ -79,7 +79,7 @@ def test_stuck_requests_are_reported_and_waiting_ones_are_not(workspace, db):
     drop_cache(hung, db)
     hung.disk.cut()
     background(workspace, "cat", hung.path(db))
-    with thread_stopped(deadlocked, "applier"):
+    with thread_stopped(deadlocked.process.pid, "applier"):
         writer = background(workspace, "sqlite3", deadlocked.path(db), "INSERT INTO t VALUES(1)")
         until("the deadlock is reported", lambda: check(deadlocked)[0] == 10, 60, 0.5)
         assert "a request has been stuck for" in check(deadlocked)[1]

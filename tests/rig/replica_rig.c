@@ -264,6 +264,11 @@ static pid_t host_lock_holder(void *ctx, struct wrep_file *file, uint64_t byte)
 	return locker;
 }
 
+static bool host_is_write_locked(void *ctx, struct wrep_file *file, uint64_t byte)
+{
+	return host_lock_holder(ctx, file, byte);
+}
+
 static int host_watch_locks(void *ctx, uint64_t byte, bool on)
 {
 	return 0;
@@ -517,6 +522,7 @@ void start(void)
 			 .is_killed = host_is_killed,
 			 .has_ended = host_has_ended,
 			 .lock_holder = host_lock_holder,
+			 .is_write_locked = host_is_write_locked,
 			 .watch_locks = host_watch_locks,
 			 .read_lock_calls = host_read_lock_calls,
 			 .wait_lock_calls = host_wait_lock_calls,

@@ -65,9 +65,10 @@ static uint8_t reason_of(struct wrep_db *db, bool is_blocked, bool has_advanced)
 		wrep_file_ref(lockable);
 	pthread_mutex_unlock(&db->lock);
 	/* The applier is busy elsewhere, and only the kernel knows of a transaction that has written nothing yet. */
-	if (lockable && config->host.lock_holder(config->host_ctx, lockable,
-						 lockable->kind == WREP_SHM ? WREP_SHM_WRITE
-									    : WREP_RESERVED_BYTE))
+	if (lockable &&
+	    config->host.is_write_locked(config->host_ctx, lockable,
+					 lockable->kind == WREP_SHM ? WREP_SHM_WRITE
+								    : WREP_RESERVED_BYTE))
 		reason = WREP_REPORT_KEEPS;
 	wrep_file_unref(lockable);
 	return reason;

@@ -91,6 +91,9 @@ struct wrep_host {
 	/* The process that holds a write lock on byte `byte` of the mounted file. 0: nobody, or a process of another pid
 	 * namespace. -1: it is an OFD lock, which has no process. Slow. [as process_of] */
 	pid_t (*lock_holder)(void *ctx, struct wrep_file *file, uint64_t byte);
+	/* Has anybody such a lock, in whatever namespace? It concerns this file alone, but may send requests to the mount.
+	 * [witness; no lock held] */
+	bool (*is_write_locked)(void *ctx, struct wrep_file *file, uint64_t byte);
 	/* Who has a lock of any kind on one of these bytes of the mounted file, this daemon aside: "4711 (sqlite3)", for people;
 	 * "" where that is not to be found out. Of several it is process `known`, if that is one. Returns the process, or 0.
 	 * [as process_of] */

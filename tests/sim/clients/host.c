@@ -195,6 +195,11 @@ static pid_t lock_holder(void *ctx, struct wrep_file *file, uint64_t byte)
 	return holder_of(inode_of(ctx, file), &(struct wrep_bytes){byte, byte}, true, 0);
 }
 
+static bool is_write_locked(void *ctx, struct wrep_file *file, uint64_t byte)
+{
+	return lock_holder(ctx, file, byte);
+}
+
 static pid_t blocker(void *ctx, struct wrep_file *file, const struct wrep_bytes *bytes, pid_t known,
 		     char out[WREP_PROCESS_SIZE])
 {
@@ -334,6 +339,7 @@ const struct wrep_host mount_host = {
 	.recall = names_recall,
 	.process_of = process_of,
 	.lock_holder = lock_holder,
+	.is_write_locked = is_write_locked,
 	.blocker = blocker,
 	.hold_of = hold_of,
 	.has_lock = has_lock,
