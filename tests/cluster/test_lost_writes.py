@@ -5,7 +5,7 @@ import time
 
 from conftest import preloaded
 from harness import Cluster, run, sql, sql_file
-from test_files_on_any_node import Program, wait_delegating
+from test_files_on_any_node import Program, together, wait_delegating
 
 
 def test_rename_after_a_restart_does_not_publish_a_file_without_its_writes(node):
@@ -83,3 +83,28 @@ def test_renamed_side_file_outlasts_a_crash_after_the_clock_went_back(node, work
         os.link(workspace.base / file.name, file)
     node.start()
     assert node.path("target.db-wal").read_text() == "source"
+
+
+def test_unlock_reports_the_writes_that_were_lost_under_it(workspace):
+    """The lease outlasts the commits' timeout. One commit is the unlock's own, and two have failed before it."""
+    cluster = Cluster(workspace, options=["--commit-timeout", "1", "--election-timeout", "3000"]).start()
+    wait_delegating(cluster)
+    node = cluster.wait_follows()
+    files = {"a.mutex": "a", "b.mutex": "b", "c": "c"}
+    writers, others = [Program(node) for _ in files], [Program(node) for _ in range(2)]
+    for writer, names in zip(writers, files.items()):
+        for name in names:
+            node.path(name).write_text("old")
+        writer.do(f"from fcntl import *; lock, fd = (open(name, O_RDWR) for name in {names}); flock(lock, LOCK_EX)")
+    together(others, "fd = open('bc'[me], O_RDWR)")
+    together(writers, "write(fd, b'new')")
+    followers = cluster.followers()
+    for follower in followers:
+        follower.pause()
+    writers[0].send("flock(lock, LOCK_UN)")
+    assert together(others, "fsync(fd)") == ["EIO"] * 2
+    first = writers[0].receive()
+    for follower in followers:
+        follower.resume()
+    assert [first, *together(writers[1:], "flock(lock, LOCK_UN)")] == ["EIO"] * 3
+    assert together(writers, "flock(lock, LOCK_EX); write(fd, b'next'); flock(lock, LOCK_UN)") == [None] * 3

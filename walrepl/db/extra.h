@@ -78,6 +78,7 @@ struct wrep_extra {
 	const struct wrep_source *stream_source; /* where their entries come from */
 	struct wrep_outgoing *to_discard;	 /* parts that wait for a DISCARD alone */
 	struct rlog_allowance refusal_lines;
+	uint64_t lost_ns; /* when writes to the regular file were last taken back, or 0 */
 
 	/* ---- changed by snapshot/ ---- */
 	pthread_cond_t wal_free; /* db->sync.wal_hold is not RESETTING any more */

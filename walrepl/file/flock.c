@@ -90,6 +90,7 @@ struct wrep_flock {
 	uint64_t late_version; /* if it is unfenced, the version that a late commit makes; else 0 */
 	uint64_t written[WREP_FLOCK_WRITTEN_MAX]; /* ids, or 0 */
 	bool wrote_more;
+	uint64_t written_ns; /* when its process first wrote any file under it, or 0 */
 	struct rlog_sync sync;
 	bool is_due;
 	TAILQ_ENTRY(wrep_flock) due, link;
@@ -116,6 +117,7 @@ struct action {
 	int result;
 	uint64_t written[WREP_FLOCK_WRITTEN_MAX]; /* COMMIT: ids, or 0 */
 	bool commits_all;
+	uint64_t written_ns;
 	uint64_t index; /* FENCE: the file needs a commit behind this entry */
 };
 
@@ -223,7 +225,7 @@ static void ask(struct wrep_flock_claims *claims, struct wrep_flock *l,
 	assert(call == TAILQ_FIRST(&l->calls) && call->operation != LOCK_UN);
 	choose_scope(claims, l);
 	l->is_reported = l->is_behind = false;
-	l->late_version = 0;
+	l->late_version = l->written_ns = 0;
 	l->step = WREP_STEP_ASKING;
 	l->claim.is_exclusive = call->operation == LOCK_EX;
 	l->claim.is_try = call->is_try;
@@ -288,6 +290,8 @@ static void begin(struct wrep_flock_claims *claims, struct wrep_flock *l, struct
 		memcpy(a->written, l->written, sizeof a->written);
 		memset(l->written, 0, sizeof l->written);
 		l->wrote_more = false;
+		a->written_ns = l->written_ns;
+		l->written_ns = 0;
 		l->step = WREP_STEP_COMMITTING;
 		l->claim.committing_ms = rlog_clock_ms();
 		l->result = 0;
@@ -438,7 +442,7 @@ static void end_and_advance(struct wrep_flock *l, int result)
 struct commit {
 	struct wrep_op op; /* first */
 	struct wrep_flock *lock;
-	bool is_reported; /* False for other files: their next fsync or close reports a failure. */
+	bool follows_loss;
 };
 
 static void committed(struct wrep_op *op, int result)
@@ -446,30 +450,31 @@ static void committed(struct wrep_op *op, int result)
 	const struct commit c = *(struct commit *)op;
 
 	free(op);
-	end_and_advance(c.lock, c.is_reported && result ? -EIO : 0);
+	end_and_advance(c.lock, result || c.follows_loss ? -EIO : 0);
 }
 
-/* Commits the gathered writes of `db`. */
-static void commit(struct wrep_flock *l, struct wrep_db *db, bool is_reported)
+/* Commits the gathered writes of `db`. It also fails if writes were taken back earlier under the lock. */
+static void commit(struct wrep_flock *l, struct wrep_db *db, const struct action *a)
 {
 	struct commit *c = malloc(sizeof *c);
 	int rc = 0;
 
 	if (!c)
 		abort(); /* as wrep_work_make() */
-	*c = (struct commit){{.done = committed}, l, is_reported};
+	*c = (struct commit){.op.done = committed, .lock = l};
 	wrep_delegations_enter_flock(l->w);
 	l->awaited++;
 	wrep_delegations_leave_flock(l->w);
 	wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
+	c->follows_loss = a->written_ns && db->extra->lost_ns >= a->written_ns;
 	if (db->txn.kind == WREP_TXN_PLAIN)
 		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, &c->op);
 	wrep_txn_unlock(db);
 	if (rc == WREP_PENDING)
 		return; // NOLINT(clang-analyzer-unix.Malloc): committed() frees it
+	note_end(l, rc || c->follows_loss ? -EIO : 0);
 	free(c);
-	note_end(l, rc && is_reported ? -EIO : 0);
 }
 
 /* NULL: the file is not replicated. */
@@ -483,15 +488,15 @@ static void commit_all(struct wrep_flock *l, const struct action *a)
 	struct wrep_db *db;
 
 	if (db_of(l))
-		commit(l, db_of(l), true);
+		commit(l, db_of(l), a);
 	if (a->commits_all)
 		WREP_EACH_USED_DB(db, l->w)
 			if (db != db_of(l))
-				commit(l, db, false);
+				commit(l, db, a);
 	for (unsigned i = 0; !a->commits_all && i < WREP_FLOCK_WRITTEN_MAX; i++) {
 		db = a->written[i] ? wrep_db_by_id(l->w, a->written[i]) : NULL;
 		if (db)
-			commit(l, db, false);
+			commit(l, db, a);
 		wrep_db_unref(db);
 	}
 	note_end(l, 0);
@@ -1242,6 +1247,8 @@ bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op)
 		is_overtaken |= is_unfenced(l, db) && db->state.version >= l->late_version;
 		if (!l->is_reported || l->claim.is_local || l->claim.process != (uint32_t)process)
 			continue;
+		if (!l->written_ns)
+			l->written_ns = rlog_clock_ns();
 		if (id_in(l->claim.file) != db->id)
 			note_written(l, db->id);
 		admits &= !process || !bars_process(claims, l);

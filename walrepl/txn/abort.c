@@ -14,6 +14,7 @@
 #include <unistd.h>
 #include "base/report.h"
 #include "base/work.h"
+#include "clock.h"
 #include "db/attach.h"
 #include "db/files.h"
 #include "db/previous.h"
@@ -38,6 +39,8 @@ void wrep_txn_lose(struct wrep_db *db)
 		writer->lost = true;
 	db->sender.loss_bars_rename |=
 		db->txn.kind == WREP_TXN_PLAIN && !LIST_EMPTY(&db->txn.writers);
+	if (db->txn.kind == WREP_TXN_PLAIN)
+		wrep_db_extra(db)->lost_ns = rlog_clock_ns();
 	/* A living writer keeps the files open. A journal that cannot be read counts as hot. */
 	if (db->overlay && journal && journal->fd >= 0 && wrep_journal_read_hot(journal->fd) != 0) {
 		journal->lost = true;
