@@ -1,5 +1,6 @@
 """A close keeps another thread's lock, and a writer that has lost its lock all the same harms no commit."""
 
+import mmap
 import os
 import sqlite3
 import threading
@@ -246,3 +247,43 @@ def test_close_without_journal_and_fsync_waits_for_the_commit(shared_cluster, db
                 follower.resume()
         thread.join()
     assert sql(followers[0], db, SUM, busy_ms=10000) == "200\nok"
+
+
+def test_reader_in_the_writers_process_does_not_wait_for_the_commit(shared_cluster, db):
+    """The applier may be waiting for that reader's lock on another database."""
+    leader, followers = shared_cluster.leader(), shared_cluster.followers()
+    sql(leader, db, TABLE, busy_ms=10000)
+    with connect(leader, db, f"{UNSYNCED}; BEGIN IMMEDIATE; UPDATE t SET v = 1") as writer:
+        for follower in followers:
+            follower.pause()
+        try:
+            writer.commit()
+            assert writer.execute("SELECT sum(v) FROM t").fetchall() == [(200,)]
+        finally:
+            for follower in followers:
+                follower.resume()
+    assert sql(followers[0], db, SUM, busy_ms=10000) == "200\nok"
+
+
+@pytest.mark.parametrize("mode", ["DELETE", "WAL"])
+def test_patch_with_sqlites_flags_is_committed_when_its_close_returns(shared_cluster, db, mode):
+    """The second descriptor holds the kernel's RELEASE back."""
+    node, other = shared_cluster.followers()
+    sql(node, db, f"PRAGMA journal_mode={mode}; {TABLE}", busy_ms=10000)
+    descriptor = os.open(node.path(db), AS_SQLITE)
+    with open(os.dup(descriptor), "rb"):
+        os.pwrite(descriptor, b"\0\0\0\7", 60)
+        os.pwrite(descriptor, b"\0\0\0\5", 68)
+        os.close(descriptor)
+        assert sql(other, db, "PRAGMA user_version; PRAGMA application_id", busy_ms=10000) == "7\n5"
+
+
+def test_mapping_with_sqlites_flags_is_committed_when_it_is_unmapped_and_closed(shared_cluster, db):
+    node, other = shared_cluster.followers()
+    descriptor = os.open(node.path(db), AS_SQLITE)
+    with open(os.dup(descriptor), "rb"):
+        os.write(descriptor, b"old")
+        with mmap.mmap(descriptor, 3) as mapping:
+            mapping[:] = b"new"
+        os.close(descriptor)
+        assert other.path(db).read_bytes() == b"new"

@@ -37,6 +37,13 @@ static bool completes_copy(struct wrep_db *db, const struct wrep_write *w) REQUI
 	return w->off + w->len >= bytes && wrep_overlay_bytes_with(db->overlay, 0, 0) >= bytes;
 }
 
+/* Of a transaction's first write. A copy begins at offset 0, and SQLite writes whole pages. */
+static bool is_patch(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	return w->bytes && w->off && w->len < db->state.sum.page_size &&
+	       wrep_unjournaled_is_whole(db);
+}
+
 /* A new database is a regular file at first if SQLite extends it or spills, with neither a journal nor a visible lock. Page 1 then
  * makes it look complete, but only begins the commit. */
 static void recognize_sqlite(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
@@ -51,7 +58,8 @@ static void recognize_sqlite(struct wrep_db *db, const struct wrep_write *w) REQ
 	handle->is_sqlite |= handle->closes_unseen && handle->counter == 1;
 }
 
-static bool needs_commit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+static bool needs_commit(struct wrep_db *db, const struct wrep_write *w, bool is_first)
+	REQUIRES(db->lock)
 {
 	const struct wrep_handle *handle = w->op->handle;
 
@@ -59,13 +67,15 @@ static bool needs_commit(struct wrep_db *db, const struct wrep_write *w) REQUIRE
 	    db->txn.state != WREP_TXN_WRITING)
 		return false;
 	return (db->txn.kind == WREP_TXN_PLAIN && !handle->is_sqlite) ||
-	       (db->txn.kind == WREP_TXN_COPY && completes_copy(db, w));
+	       (db->txn.kind == WREP_TXN_COPY &&
+		(completes_copy(db, w) || (is_first && is_patch(db, w))));
 }
 
 /* The request does not wait for the abort of a refused commit, which may need a page that the kernel has locked for it. */
 int wrep_unseen_change(struct wrep_db *db, const struct wrep_write *w,
 		       int (*change)(struct wrep_db *db, const struct wrep_write *w))
 {
+	const bool is_first = !db->txn.kind;
 	struct wrep_op *op = w->op;
 	int rc;
 
@@ -78,7 +88,7 @@ int wrep_unseen_change(struct wrep_db *db, const struct wrep_write *w,
 	wrep_fate_watch(db);
 	if (!rc)
 		recognize_sqlite(db, w);
-	if (rc || !needs_commit(db, w))
+	if (rc || !needs_commit(db, w, is_first))
 		return rc;
 	rc = wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, NULL);
 	if (rc != WREP_PENDING)
