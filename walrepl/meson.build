@@ -110,7 +110,7 @@ walrepl_sources = files(
   'file/promotion.c',
   'file/read.c',
   'file/rename.c',
-  'file/stale_cut.c',
+  'file/stale_name.c',
   'file/undecided.c',
   'file/unlink.c',
   'file/unseen_close.c',

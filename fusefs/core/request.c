@@ -114,6 +114,45 @@ static bool has_signal(struct wrep_request *request)
 	return fsd_signals_has(pend_of_request(request));
 }
 
+int fsd_request_check_name(struct fsd_pend *pend)
+{
+	const struct fsd_inode *inode = pend->inode;
+
+	if (fsd_is_internal(pend->fs, pend->req))
+		return 0;
+	return inode->dir ? wrep_dir_check_name(inode->dir, WREP_SUBJECT_DIR, true, &pend->op)
+			  : wrep_file_check_name(inode->file, true, &pend->op);
+}
+
+static int check_parent(struct fsd_pend *pend, enum wrep_subject what, bool waits)
+{
+	const fuse_ino_t id = what == WREP_SUBJECT_DIR ? pend->parent : pend->new_parent;
+	struct fsd_inode *inode = id > FUSE_ROOT_ID ? fsd_inode_find(pend->fs, id) : NULL;
+	const int rv = inode && inode->dir ? wrep_dir_check_name(inode->dir, what, waits, &pend->op) : 0;
+
+	if (inode)
+		fsd_inode_unref(pend->fs, inode);
+	return rv;
+}
+
+/* The Raft log checks the whole path of a new name, so only the loss of a replicated name has to wait. */
+static int check_parents(struct fsd_pend *pend, const char *path)
+{
+	struct wrep_pinned_name source = {0};
+	enum wrep_kind kind = WREP_LOCAL;
+	uid_t owner;
+	int rv;
+
+	if (pend->parent == FUSE_ROOT_ID && !pend->new_parent)
+		return 0;
+	wrep_name_kind(pend->fs->wrep, path, &kind);
+	if (kind != WREP_DB && kind != WREP_LOCAL)
+		return 0;
+	wrep_name_pin(pend->fs->wrep, path, &source, &owner);
+	rv = check_parent(pend, WREP_SUBJECT_TARGET_DIR, false);
+	return rv ? rv : check_parent(pend, WREP_SUBJECT_DIR, source.id);
+}
+
 static int start_at_path(struct fsd_pend *pend)
 {
 	struct wrep *w = pend->fs->wrep;
@@ -126,6 +165,8 @@ static int start_at_path(struct fsd_pend *pend)
 	if (!rv && pend->kind->enters == FSD_ENTERS_TO_WRITE &&
 	    wrep_flock_bars_name(w, pend->tid, path))
 		rv = -EIO;
+	if (!rv)
+		rv = check_parents(pend, path);
 	if (!rv)
 		rv = pend->kind->start_at(pend, path);
 	wrep_paths_let_go(w);

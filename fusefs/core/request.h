@@ -60,4 +60,7 @@ void fsd_request_run(struct fsd_pend *pend, const struct fsd_request_kind *kind)
 /* The `done` of every attempt: the request waits, or is answered. */
 void fsd_request_done(struct wrep_op *op, int result);
 
+/* As wrep_file_check_name() with a wait, for the request's inode. */
+int fsd_request_check_name(struct fsd_pend *pend);
+
 #endif

@@ -328,7 +328,9 @@ static int start_setattr(struct fsd_pend *pend)
 	pend->setattr.rest = pend->asked;
 	if (fsd_inode_attr(inode, &pend->setattr.before))
 		pend->setattr.before.st_mode = 0;
-	if (sizes && !pend->handle) /* truncate(2), by a path */
+	if (!pend->handle)
+		rv = fsd_request_check_name(pend);
+	if (!rv && sizes && !pend->handle) /* truncate(2), by a path */
 		rv = fsd_moved_admit(pend->fs, inode, pend->tid);
 	pend->setattr.cuts = !rv && sizes && inode->file;
 	/* Until the answer the kernel writes back no mapped page, so the applier must not wait for a drop (cache.c). */

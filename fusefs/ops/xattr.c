@@ -114,12 +114,14 @@ static int start_change(struct fsd_pend *pend)
 	struct wrep_xattr_wish wish = {.name = pend->name,
 				       .size = pend->size,
 				       .flags = pend->flags};
+	int rv;
 
 	if (fsd_pend_keep_bytes(pend))
 		pend->request.waits_ms = WREP_WAITS_LONG;
 	wish.value = pend->bytes;
 	fsd_settle_heard(pend->fs, inode);
-	return wrep_xattr_set(inode->file, inode->dir, &wish, &pend->op);
+	rv = fsd_request_check_name(pend);
+	return rv ? rv : wrep_xattr_set(inode->file, inode->dir, &wish, &pend->op);
 }
 
 /* Without `bytes` the attribute is removed. */

@@ -47,10 +47,12 @@ bool wrep_file_is_rollback(const struct wrep_db *db) REQUIRES(db->lock);
 int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool internal,
 			struct wrep_op *op);
 
-/* ---- stale_cut.c ------------------------------------------------------------------------------- */
+/* ---- stale_name.c ------------------------------------------------------------------------------ */
 
-/* Comes before O_TRUNC and truncate(2). 0, or WREP_AGAIN: the request waits, and ends with -EROFS without a leader. No lock held. */
-int wrep_stale_cut_admit(struct wrep_db *db, struct wrep_op *op);
+/* Come before an application's open (`f` may be NULL), and before a change through its handle. They return as
+ * wrep_file_check_name(), the second also -EIO. No lock held. */
+int wrep_stale_admit_open(struct wrep_db *db, struct wrep_file *f, int flags, struct wrep_op *op);
+int wrep_stale_admit_change(struct wrep_file *f, struct wrep_op *op);
 
 /* ---- create.c ---------------------------------------------------------------------------------- */
 

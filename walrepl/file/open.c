@@ -136,9 +136,9 @@ int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool
 	struct wrep *w = db->w;
 	bool now = f && (internal || f->kind != WREP_DB);
 	struct wrep_work *work;
-	int rc = 0;
+	int rc = now && !internal ? wrep_stale_admit_open(db, f, flags, op) : 0;
 
-	if (f) {
+	if (f && !rc) {
 		pthread_mutex_lock(&db->lock);
 		if (!internal && db->files[f->kind] != f && !wrep_seen_is(db, f) &&
 		    !wrep_file_lingers(f, false))
@@ -161,8 +161,8 @@ int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool
 	if (rc || now)
 		return wrep_file_cannot_open(db, rc);
 	rc = wrep_wait_ready(w, op);
-	if (!rc && (flags & O_TRUNC))
-		rc = wrep_stale_cut_admit(db, op);
+	if (!rc && !internal)
+		rc = wrep_stale_admit_open(db, f, flags, op);
 	if (rc)
 		return rc;
 	if (op->handle)

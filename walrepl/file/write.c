@@ -368,12 +368,16 @@ int wrep_file_write(struct wrep_file *f, const void *buf, size_t len, uint64_t o
 		    struct wrep_op *op)
 {
 	struct wrep_write w = {.bytes = buf, .len = len, .off = off, .op = op};
+	int rc;
 
 	w.file = f = wrep_file_now(f);
 	if (f->kind == WREP_SHM)
 		return -EIO;
 	if (!len)
 		return 0;
+	rc = wrep_stale_admit_change(f, op);
+	if (rc)
+		return rc == WREP_AGAIN || rc == -EROFS ? rc : wrep_file_refuse_bytes(f, len, rc, op);
 	if (f->kind == WREP_DB)
 		return change_database(write_database, &w);
 	if (f->kind == WREP_WAL)
@@ -608,8 +612,11 @@ int wrep_file_truncate(struct wrep_file *f, uint64_t size, struct wrep_op *op)
 	db = f->db;
 	if (f->kind == WREP_LOCAL)
 		return truncate_local(f, size, op);
-	if (!op->handle && f->kind == WREP_DB && wrep_stale_cut_admit(db, op))
-		return WREP_AGAIN;
+	rc = op->handle ? 0 : wrep_file_check_name(f, true, op);
+	if (!rc && f->kind == WREP_DB)
+		rc = wrep_stale_admit_change(f, op);
+	if (rc)
+		return rc;
 	pthread_mutex_lock(&db->lock);
 	if (!op->handle && f->kind == WREP_DB && wrep_file_is_unlinked(f) &&
 	    !wrep_file_lingers(f, true))
@@ -677,6 +684,9 @@ int wrep_file_allocate(struct wrep_file *f, uint64_t end, bool keeps_size, struc
 		return allocate_local(now, end, keeps_size, op);
 	if (now->kind != WREP_DB)
 		return -EOPNOTSUPP;
+	rc = wrep_stale_admit_change(now, op);
+	if (rc)
+		return rc;
 	pthread_mutex_lock(&db->lock);
 	rc = allocate_regular(db, &w, keeps_size);
 	wrep_txn_unlock(db);

@@ -81,6 +81,9 @@ struct wrep_wait {
 	bool is_last;
 };
 
+/* What a request has found by a path. */
+enum wrep_subject { WREP_SUBJECT_FILE, WREP_SUBJECT_DIR, WREP_SUBJECT_TARGET_DIR, WREP_SUBJECT_COUNT };
+
 /* The host provides the memory, zeroed but for the fields above `wait`, until the request is answered. */
 struct wrep_request {
 	/* The wait is over. WREP_AGAIN: make another attempt. Anything else is the result of the last attempt, and goes to
@@ -96,6 +99,9 @@ struct wrep_request {
 		catch_up_ms; /* for a node that makes no progress in catching up; 0: the commit timeout */
 	bool reads_names; /* that time counts from the last progress, also if the request came later */
 	struct wrep_wait wait;
+	/* Private to walrepl/file/stale_name.c. */
+	const char *found_as[WREP_SUBJECT_COUNT];
+	bool knows_names; /* this node has the renames that came before the call */
 };
 
 /* An attempt begins, and uses `op`. The host has filled that in, and has kept the `notes` of the previous attempt's. An op
@@ -105,6 +111,12 @@ void wrep_request_begin(struct wrep *w, struct wrep_request *request, struct wre
  * `*result` is the answer, and never WREP_AGAIN or WREP_OUTDATED. [any thread, holding no lock of walrepl's; also after
  * wrep_close(), for an attempt that the host has refused] */
 bool wrep_request_waits(struct wrep *w, struct wrep_request *request, int *result);
+
+/* Each attempt calls these before it changes what it has found by a path. 0; -ESTALE: this node was stale, and the path has
+ * changed since the first call. With `waits` a stale node first catches up: WREP_AGAIN; -EROFS or -ENOSPC if it cannot.
+ * [any thread] */
+int wrep_file_check_name(struct wrep_file *f, bool waits, struct wrep_op *op);
+int wrep_dir_check_name(struct wrep_dir *d, enum wrep_subject what, bool waits, struct wrep_op *op);
 
 /* 0 if this node has caught up; else WREP_AGAIN, or -ENOTCONN when it stops. [any thread] */
 int wrep_wait_ready(struct wrep *w, struct wrep_op *op);

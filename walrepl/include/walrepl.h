@@ -186,6 +186,7 @@ struct wrep_handle {
 	bool refused;	/* its fsync was refused, and it has written nothing new since */
 	bool lost;	/* its writes were discarded, which fsync and close must report */
 	bool may_be_late; /* a stale node has opened it, and none of its writes is committed yet */
+	const char *_Atomic unchecked_path; /* which the file may have lost before the open, or NULL */
 	pid_t process;	/* that wrote through it; 0: several, or not known */
 	bool syncs;	/* its last transaction without a journal has ended by fsync */
 	uint32_t counter; /* the change counter that its last commit has set */
@@ -206,7 +207,7 @@ struct wrep_op_notes {
 	uint64_t committed_id; /* a rename has committed the writes to this file or directory */
 	bool has_renamed;      /* a side file has its new name, and waits to join its database */
 	bool has_written;      /* and waits for the commit of that */
-	bool knows_name;       /* this node has applied the renames that came before the call */
+	bool lacks_read_index; /* it has waited for one in vain */
 	bool is_plain;	       /* it writes without SQLite's locks */
 };
 

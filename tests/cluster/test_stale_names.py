@@ -1,0 +1,100 @@
+"""A stale node changes nothing by a name that was lost before the call."""
+
+import os
+
+import pytest
+from harness import Cluster, Network, Workspace, read_proc, sql, until
+from test_flock import agents  # noqa: F401  (a fixture)
+
+
+@pytest.fixture(scope="module")
+def three():
+    """The last node is always stale."""
+    with Workspace() as workspace:
+        network = Network(workspace, 3)
+        options = "--xattrs", "--commit-timeout", "60"
+        cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes())
+        cluster.nodes[2].options = [*cluster.nodes[2].options, "--reads=eventual"]
+        cluster.network = network
+        cluster.start().have_lead(cluster.nodes[0])
+        yield cluster
+
+
+def begin(program, call):
+    assert program(f"print(), {call}") == ""
+    until("it waits", lambda: b"request_wait" in read_proc(program.process.pid, "wchan"))
+
+
+def state(top):
+    return {
+        str(path.relative_to(top)): (path.stat().st_mode, os.listxattr(path), path.is_file() and path.read_text())
+        for path in (top, *top.rglob("*"))
+    }
+
+
+CALLS = {
+    "append": "os.write(f := os.open('@/file', os.O_WRONLY | os.O_APPEND), b'+'), os.close(f)",
+    "overwrite": "os.write(f := os.open('@/file', os.O_RDWR), b'+'), os.close(f)",
+    "chmod": "os.chmod('@/file', 0o600)",
+    "xattr": "os.setxattr('@/file', 'user.a', b'b')",
+    "chmod-dir": "os.chmod('@/sub', 0o700)",
+    "unlink": "os.unlink('@/file')",
+    "rmdir": "os.rmdir('@/sub')",
+    "mkdir": "os.mkdir('@/new')",
+    "create": "open('@/new', 'w').close()",
+    "rename": "os.rename('@/file', '@/other')",
+}
+
+
+def test_calls_change_nothing_in_a_renamed_directory(three, agents):  # noqa: F811
+    there, _, here = (node.mnt for node in three.nodes)
+    programs = dict(zip(CALLS, agents(*[three.nodes[2]] * len(CALLS))))
+    for name in CALLS:
+        (here / name / "sub").mkdir(parents=True)
+        (here / name / "file").write_text("old")
+    before = state(there / "append")
+    three.network.cut(2)
+    try:
+        for name, call in CALLS.items():
+            (there / name).rename(there / f"{name}.1")
+            begin(programs[name], call.replace("@", name))
+    finally:
+        three.network.heal(2)
+    results = {name: program.receive() for name, program in programs.items()}
+    assert [name for name in CALLS if state(there / f"{name}.1") != before] == []
+    assert set(results.values()) <= {"ENOENT", "ESTALE"}, results
+
+
+def test_descriptor_from_a_time_without_a_leader_reads_but_changes_no_renamed_file(three, agents):  # noqa: F811
+    there, _, here = (node.mnt for node in three.nodes)
+    (program,) = agents(three.nodes[2])
+    for name in "moved", "stays":
+        (here / name).write_text("old")
+    three.network.cut(2)
+    try:
+        kept = (there / "moved").rename(there / "moved.1")
+        for name in "moved", "stays":
+            assert program(f"os.read({name} := os.open('{name}', os.O_RDWR), 9)") == "b'old'"
+    finally:
+        three.network.heal(2)
+    for call in "pwrite(moved, b'+', 0)", "ftruncate(moved, 1)", "posix_fallocate(moved, 0, 9)":
+        assert program(f"os.{call}") == "ESTALE"
+    assert program("os.write(stays, b'+'), os.close(stays), os.pread(moved, 9, 0)") == "(1, None, b'old')"
+    assert (kept.read_text(), (there / "stays").read_text()) == ("old", "old+")
+
+
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+def test_no_commit_reaches_a_database_that_was_renamed_before_its_open(three, agents, mode):  # noqa: F811
+    leader, _, stale = three.nodes
+    (program,) = agents(stale)
+    script = "import sqlite3\ntry: db.executescript('INSERT INTO t VALUES(1)')\nexcept sqlite3.Error: pass"
+    sql(stale, mode, f"PRAGMA journal_mode={mode}; CREATE TABLE t(x)", busy_ms=10000)
+    three.network.cut(2)
+    try:
+        leader.path(mode).rename(leader.path(f"{mode}.1"))
+        assert program(f"(db := __import__('sqlite3').connect('{mode}')).execute('SELECT * FROM t').fetchall()") == "[]"
+        begin(program, f"exec({script!r})")
+    finally:
+        three.network.heal(2)
+    program.receive()
+    assert not sql(leader, f"{mode}.1", "SELECT * FROM t", busy_ms=10000)
