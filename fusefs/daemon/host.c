@@ -259,6 +259,13 @@ static pid_t blocker(void *ctx, struct wrep_file *file, const struct wrep_bytes 
 	return pid;
 }
 
+static bool writes_on_dead_mount(void *ctx, pid_t tid)
+{
+	const struct fsd *fs = ctx;
+
+	return !fs->cluster_locks && fsd_writes_on_dead_mount(tid, fsd_place_device(fs->place));
+}
+
 static enum wrep_hold hold_of(void *ctx, pid_t tid, struct wrep_file *file)
 {
 	struct fsd *fs = ctx;
@@ -426,6 +433,7 @@ const struct wrep_host fsd_host_calls = {
 	.is_write_locked = is_write_locked,
 	.blocker = blocker,
 	.hold_of = hold_of,
+	.writes_on_dead_mount = writes_on_dead_mount,
 	.has_lock = has_lock,
 	.number_of = number_of,
 	.watch_locks = watch_locks,

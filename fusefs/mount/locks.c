@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 #include "clock.h"
 #include "mount/numbers.h"
@@ -266,6 +267,35 @@ bool fsd_has_lock(const struct fsd_locked_file *file, pid_t pid, const struct wr
 	if (dir)
 		closedir(dir);
 	return has;
+}
+
+static bool is_dead_writer(pid_t pid, const char *descriptor, unsigned own_device)
+{
+	struct fsd_locked_file file;
+	struct statfs mount;
+	struct statx about;
+	char path[64];
+
+	snprintf(path, sizeof(path), "/proc/%d/fd/%.20s", pid, descriptor);
+	if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_TYPE | STATX_INO, &about) ||
+	    !S_ISREG(about.stx_mode) || about.stx_dev_major || about.stx_dev_minor == own_device)
+		return false;
+	file = (struct fsd_locked_file){about.stx_dev_minor, about.stx_ino & ~FSD_LOST_ITS_NAME};
+	return hold_through(&file, pid, descriptor) > WREP_HOLD_OPEN && statfs(path, &mount) &&
+	       errno == ENOTCONN;
+}
+
+bool fsd_writes_on_dead_mount(pid_t pid, unsigned own_device)
+{
+	DIR *dir = open_descriptors(pid);
+	const struct dirent *entry;
+	bool writes = false;
+
+	while (dir && !writes && (entry = readdir(dir)))
+		writes = is_dead_writer(pid, entry->d_name, own_device);
+	if (dir)
+		closedir(dir);
+	return writes;
 }
 
 enum wrep_hold fsd_hold_of(const struct fsd_locked_file *file, pid_t pid)

@@ -40,4 +40,8 @@ enum wrep_hold fsd_hold_of(const struct fsd_locked_file *file, pid_t pid);
 bool fsd_has_lock(const struct fsd_locked_file *file, pid_t pid, const struct wrep_bytes *bytes,
 		  bool or_read);
 
+/* Does the process hold SQLite's EXCLUSIVE lock on a FUSE mount whose daemon has ended? `own_device` is not asked.
+ * False if its descriptors are hidden. [any thread] */
+bool fsd_writes_on_dead_mount(pid_t pid, unsigned own_device);
+
 #endif

@@ -163,3 +163,16 @@ def test_writer_that_closes_another_descriptor_commits_no_half(node, mode):
     assert "disk I/O error" in result.err, result
     assert sql(node, "a.db", "SELECT count(*), sum(v) FROM t", busy_ms=5000) == "500|0"
     assert "open the file only through SQLite" in node.log_text()
+
+
+def test_writer_of_a_previous_mount_cannot_commit_by_removing_a_later_journal(workspace, kill_at):
+    cluster = Cluster(workspace, 1).start()
+    node = cluster.wait_follows()
+    for db in "a.db", "b.db":
+        sql(node, db, "CREATE TABLE t(x)", busy_ms=5000)
+    writer = stop_at_commit(node, kill_at, "delete")
+    node.kill9()
+    node.start()
+    sql(node, "a.db", "PRAGMA journal_mode=PERSIST; INSERT INTO t VALUES('later')", busy_ms=20000)
+    check_commit_fails(writer)
+    assert sql(node, "a.db", "SELECT x FROM t") == "later"

@@ -105,6 +105,9 @@ struct wrep_host {
 	 * with that number? False for the daemon, and where that is not to be found out. `tid` may be 0. Slow. [as process_of] */
 	bool (*has_lock)(void *ctx, pid_t tid, uint64_t number, const struct wrep_bytes *bytes,
 			 bool or_read);
+	/* Does the process of thread `tid`, which is not 0, hold SQLite's EXCLUSIVE lock on a mount whose daemon has ended?
+	 * Slow. May be NULL. [as process_of] */
+	bool (*writes_on_dead_mount)(void *ctx, pid_t tid);
 	/* The number by which the kernel knows the file, never another's. [any, even under a database's lock] */
 	uint64_t (*number_of)(void *ctx, struct wrep_file *file);
 	/* Tell wrep_lock_called() of all lock calls that touch byte `byte` of any file of the mount, from now on,

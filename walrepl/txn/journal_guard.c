@@ -253,8 +253,20 @@ static int admit_other_end(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->
 	return refuse(db, "the end of another connection's journal", -EBUSY);
 }
 
+/* A thread that stood still before its commit, while the daemon was restarted, would take this removal for that commit. */
+static bool is_of_previous_mount(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock)
+{
+	const struct wrep_config *config = &db->w->config;
+
+	return !op->handle && op->tid && op->tid != db->txn.tid &&
+	       op->tid != db->extra->journal.tid && config->host.writes_on_dead_mount &&
+	       config->host.writes_on_dead_mount(config->host_ctx, op->tid);
+}
+
 int wrep_journal_admit_end(struct wrep_db *db, struct wrep_op *op)
 {
+	if (is_of_previous_mount(db, op))
+		return refuse(db, "the commit of a transaction of a previous mount", -EIO);
 	if (is_author(db, op->handle))
 		wrep_db_extra(db)->author.is_at_work = false;
 	else if (is_in_use(db))
