@@ -232,6 +232,9 @@ class Catalog:
 
     def sweep(self) -> Iterator[Suite]:
         """In several parts, because a part often waits for a timeout of its cluster."""
+        for suite in self.pytest_folder("sweep", 1):
+            suite.env["PYTHONPATH"] = "tests/cluster"
+            yield suite
         parts, words, guess = (7, [], 600) if self.soak else (2, ["--sample"], 60)
         needs = [self.build(builds.COVERAGE)] if self.options.coverage else []
         for part in range(1, parts + 1):
