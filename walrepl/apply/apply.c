@@ -185,7 +185,7 @@ static void take_away(struct wrep_db *db, uint64_t waited_ms)
 	if (undecided)
 		return;
 	wrep_find_holder(db, process);
-	if (wrep_db_revoke(db))
+	if (wrep_db_revoke(db) || wrep_db_revoke_removed(db))
 		wrep_logf(
 			w, 'W',
 			"an application kept replication waiting, so its file handles are revoked: "

@@ -11,6 +11,7 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
+#include "db/attach.h"
 #include "db/db.h"
 #include "db/difference.h"
 #include "db/files.h"
@@ -82,6 +83,18 @@ static int gather_all(struct wrep *w, struct wrep_multi *multi, struct wrep_mult
 	return 0;
 }
 
+/* A member that has been removed since does not get its part. Its readers must end before the others get theirs. 0 or -EBUSY. */
+static int drain_removed(struct wrep_db *db)
+{
+	bool is_read;
+
+	pthread_mutex_lock(&db->lock);
+	is_read = wrep_db_is_removed_and_readable(db) && db->opens && wrep_db_is_fenced(db) &&
+		  !db->local.wal_mode;
+	pthread_mutex_unlock(&db->lock);
+	return is_read && wrep_conn_drain(db->conn) == -EBUSY ? -EBUSY : 0;
+}
+
 /* Bring all members to where nobody reads them. What is held already stays so on -EBUSY. */
 static int make_all_ready(struct wrep_multi *multi, struct wrep_multi_attempt *a)
 {
@@ -93,8 +106,10 @@ static int make_all_ready(struct wrep_multi *multi, struct wrep_multi_attempt *a
 
 		a->at = i;
 		a->of[i].way = PASSED_OVER;
-		if (!wrep_apply_takes(db, multi->members[i].entry.base_version))
+		if (!wrep_apply_takes(db, multi->members[i].entry.base_version)) {
+			rc = drain_removed(db);
 			continue;
+		}
 		if (multi->members[i].changes_nothing) {
 			a->of[i].way = NOTHING;
 			continue;
@@ -130,6 +145,9 @@ static int apply_all(struct wrep_multi *multi, struct wrep_multi_attempt *a)
 	int rc = 0;
 
 	assert(a->kept == multi->count);
+	for (uint32_t i = 0; i < multi->count; i++)
+		if (a->of[i].way == PASSED_OVER)
+			wrep_db_revoke_removed(multi->members[i].db);
 	for (uint32_t i = 0; i < multi->count && !rc; i++) {
 		struct wrep_db *db = multi->members[i].db;
 

@@ -72,6 +72,11 @@ struct wrep_db *wrep_unsynced_pop(struct wrep *w, unsigned max);
 
 /* ---- removed files ------------------------------------------------------------------------------ */
 
+/* Is it removed, so that it gets no more commits, while its handles still read the previous content? */
+bool wrep_db_is_removed_and_readable(const struct wrep_db *db) REQUIRES(db->lock);
+/* If so, their reads fail from now on, and it returns true. No lock held. [applier] */
+bool wrep_db_revoke_removed(struct wrep_db *db);
+
 /* The kernel looks a name up in one request, and opens the file in another. A regular file or link that is removed in between
  * *lingers*: its descriptor stays open, so the call goes on with the file that it has found, as on a local disk.
  *
