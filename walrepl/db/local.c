@@ -656,6 +656,15 @@ static int open_backing(struct wrep_locals *l, struct wrep_local *one, bool inte
 	return 0;
 }
 
+/* SQLite would take a removed empty file for its database, and the side files of the name for those of that. */
+static bool may_mislead_sqlite(const struct wrep_local *one, int flags)
+{
+	struct stat st;
+
+	return (flags & O_NOFOLLOW) && (flags & O_ACCMODE) != O_WRONLY && !one->opens &&
+	       (fstat(one->file->fd, &st) < 0 || !st.st_size);
+}
+
 static int open_locked(struct wrep_locals *l, struct wrep_local *one, int flags, bool internal)
 	REQUIRES(l->lock)
 {
@@ -665,7 +674,8 @@ static int open_locked(struct wrep_locals *l, struct wrep_local *one, int flags,
 	if (one->is_revoked || atomic_load(&f->became) || (one->is_frozen && (flags & O_TRUNC)))
 		return -ESTALE;
 	/* SQLite must not get a side file that has lost its name since the lookup. */
-	if (one->is_gone && (f->fd < 0 || (is_held(one->tag) && !internal)))
+	if (one->is_gone &&
+	    (f->fd < 0 || (!internal && (is_held(one->tag) || may_mislead_sqlite(one, flags)))))
 		return -ESTALE;
 	rc = f->fd < 0 ? open_backing(l, one, internal) : 0;
 	if (rc)
@@ -1103,7 +1113,7 @@ static bool awaits_creation(struct wrep_locals *l, struct wrep_local *one, struc
 	return true;
 }
 
-/* Pins a file with content that is about to lose its name. If it does, the pin stays until the kernel forgets the file, so a call
+/* Pins a file that is about to lose its name. If it does, the pin stays until the kernel forgets the file, so a call
  * that has looked it up goes on. Returns whether it is pinned. */
 static bool linger(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock)
 {
@@ -1111,7 +1121,7 @@ static bool linger(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lo
 
 	return one->tag == WREP_LOCAL_ORDINARY && !one->is_gone &&
 	       fstatat(l->fd, one->path, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(st.st_mode) &&
-	       st.st_size && !atomic_load(&one->file->became) &&
+	       !atomic_load(&one->file->became) &&
 	       (one->file->fd >= 0 || !open_backing(l, one, false)) && !wrep_local_pin(l, one);
 }
 
