@@ -192,6 +192,20 @@ static void file_moved(void *ctx, struct wrep_file *file)
 	fsd_moved_file(ctx, file);
 }
 
+static bool prune(void *ctx, struct wrep_file *file)
+{
+	struct fsd *fs = ctx;
+	struct fsd_inode *inode = fsd_inode_find(fs, fsd_inode_number(fs, file));
+	bool is_asked;
+
+	if (!inode)
+		return false;
+	is_asked = fsd_inode_is_looked_up(fs, inode) && fsd_clone_is_there(fs->clone) &&
+		   !fsd_prune_inode(fsd_session_device(fs->session), inode->id);
+	fsd_inode_unref(fs, inode);
+	return is_asked;
+}
+
 static bool expires_names(void *ctx)
 {
 	return fsd_moved_is_busy();
@@ -426,6 +440,7 @@ const struct wrep_host fsd_host_calls = {
 	.name_changed = name_changed,
 	.dir_moved = dir_moved,
 	.file_moved = file_moved,
+	.prune = prune,
 	.expires_names = expires_names,
 	.recall = recall,
 	.process_of = process_of,

@@ -108,6 +108,18 @@ int fsd_forget_inode(int device, uint64_t number)
 	return fsd_notify_result(device, invalidate(device, number));
 }
 
+int fsd_prune_inode(int device, uint64_t number)
+{
+	enum { NOTIFY_PRUNE = 9 }; /* older headers lack it, and struct fuse_notify_prune_out */
+	const struct {
+		struct fuse_out_header header;
+		uint32_t count, padding;
+		uint64_t spare, number;
+	} note = {{.len = sizeof(note), .error = NOTIFY_PRUNE}, .count = 1, .number = number};
+
+	return write(device, &note, sizeof(note)) < 0 ? -errno : 0;
+}
+
 int fsd_expire_name(int device, uint64_t parent, const char *name)
 {
 	const size_t len = strlen(name);

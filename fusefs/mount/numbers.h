@@ -65,6 +65,9 @@ int fsd_notify_result(int device, int result);
 /* Make the kernel drop content and attributes of one inode. It needs no session. 0 or -errno. */
 int fsd_forget_inode(int device, uint64_t number);
 
+/* Make the kernel forget an inode, unless a call or descriptor uses it. 0; -EINVAL before Linux 6.18; -errno. */
+int fsd_prune_inode(int device, uint64_t number);
+
 /* Make the kernel look a name up at its next use. A name that is still right stays as it is, with what is cached and mounted
  * below it. Takes the lock of the directory, and needs no session. 0 or -errno. */
 int fsd_expire_name(int device, uint64_t parent, const char *name);

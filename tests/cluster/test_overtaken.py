@@ -6,6 +6,7 @@ An O_PATH descriptor is a lookup without an open, so it stops a call between the
 import contextlib
 import errno
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -77,6 +78,24 @@ def test_local_file_that_was_found_can_be_read_until_it_is_forgotten(shared_node
         assert (found.read_text(), path.read_text()) == ("mine", "new")
         assert keeps_removed(shared_node, path.name)
     until("it is closed", lambda: not keeps_removed(shared_node, path.name))
+
+
+@pytest.mark.soak
+def test_found_file_outlasts_one_that_nobody_uses(shared_cluster):
+    here, there = shared_cluster.nodes[:2]
+    for name in "used", "unused":
+        (there.mnt / name).write_text("old")
+    with looked_up(here.mnt / "used") as found:
+        with looked_up(here.mnt / "unused"):
+            for name in "used", "unused":
+                (there.mnt / name).unlink()
+            until("it is removed", lambda: keeps_removed(here, "unused"))
+        until("it is closed", lambda: not keeps_removed(here, "unused"))
+        if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (6, 18):
+            assert found.read_text() == "old"
+        else:
+            assert not keeps_removed(here, "used")
+    until("it is closed", lambda: not keeps_removed(here, "used"))
 
 
 def test_link_that_was_found_can_be_read(paths):

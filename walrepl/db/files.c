@@ -708,8 +708,11 @@ void wrep_lingering_prune(struct wrep *w)
 	struct wrep_file *f;
 
 	while ((f = next_overdue(w->pins, now_ms))) {
+		const bool awaits_kernel =
+			w->config.host.prune && w->config.host.prune(w->config.host_ctx, f);
+
 		pthread_mutex_lock(&f->db->lock);
-		if (!f->db->pins && f->db->files[WREP_DB] != f) {
+		if (!awaits_kernel && !f->db->pins && f->db->files[WREP_DB] != f) {
 			end_lingering(f);
 			close_file(f);
 		}

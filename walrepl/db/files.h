@@ -81,7 +81,8 @@ bool wrep_db_revoke_removed(struct wrep_db *db);
  * *lingers*: its descriptor stays open, so the call goes on with the file that it has found, as on a local disk.
  *
  * That ends with the last reference, when the kernel forgets the file. The kernel need never forget one that another node has
- * removed, so it also ends after a few seconds, unless the file is open. A call then gets ESTALE, and the kernel repeats it.
+ * removed, so it is asked to every few seconds. Where it cannot be asked, the lingering ends then, unless the file is open.
+ * A later call gets ESTALE, and the kernel repeats it.
  */
 
 /* Is it removed, and no database? The kernel keeps a database's name, and only ESTALE tells it of the removal. */
@@ -91,7 +92,7 @@ bool wrep_db_may_linger(const struct wrep_db *db) REQUIRES(db->lock);
 void wrep_db_linger(struct wrep_db *db, bool is_late);
 /* May a call that has found the file by a path go on? `changes`: it may write, or set attributes. */
 bool wrep_file_lingers(const struct wrep_file *f, bool changes) REQUIRES(f->db->lock);
-/* Closes those whose time is over. No lock held. [snapshotter] */
+/* Asks the kernel to forget those that are due, or closes them. No lock held. [snapshotter] */
 void wrep_lingering_prune(struct wrep *w);
 
 /* ---- growth ------------------------------------------------------------------------------------- */

@@ -79,6 +79,9 @@ struct wrep_host {
 	void (*name_changed)(void *ctx, struct wrep_dir *parent, const char *name);
 	void (*dir_moved)(void *ctx, struct wrep_dir *parent, const char *name);
 	void (*file_moved)(void *ctx, struct wrep_file *file);
+	/* Asks the kernel to forget a removed file, unless it is in use. False: the kernel cannot, or does not know the file.
+	 * May be NULL. [snapshotter] */
+	bool (*prune)(void *ctx, struct wrep_file *file);
 	/* Has the kernel yet to learn of one of these changes? May be NULL. [any thread] */
 	bool (*expires_names)(void *ctx);
 	/* The watch on a slot has ended (watched.h): the kernel is to forget all that it covered. True: no call that begins from now
