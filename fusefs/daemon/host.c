@@ -221,6 +221,11 @@ static pid_t process_of(void *ctx, pid_t tid)
 	return fsd_process_of(tid);
 }
 
+static pid_t parent_of(void *ctx, pid_t pid)
+{
+	return fsd_process_parent(pid);
+}
+
 static struct fsd_locked_file locked_file(struct fsd *fs, struct wrep_file *file)
 {
 	return (struct fsd_locked_file){fsd_place_device(fs->place), fsd_inode_number(fs, file)};
@@ -444,6 +449,7 @@ const struct wrep_host fsd_host_calls = {
 	.expires_names = expires_names,
 	.recall = recall,
 	.process_of = process_of,
+	.parent_of = parent_of,
 	.lock_holder = lock_holder,
 	.is_write_locked = is_write_locked,
 	.blocker = blocker,

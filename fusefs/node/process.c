@@ -10,27 +10,42 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+/* The number behind `label` in /proc/TID/status, or `otherwise`. */
+static pid_t status_pid(pid_t tid, const char *label, pid_t otherwise)
+{
+	char path[64], line[128];
+	pid_t pid = otherwise;
+	FILE *file;
+
+	snprintf(path, sizeof(path), "/proc/%d/status", tid);
+	file = fopen(path, "re");
+	if (!file)
+		return otherwise;
+	while (fgets(line, sizeof(line), file)) {
+		if (strncmp(line, label, strlen(label)) == 0) {
+			pid = (pid_t)strtol(line + strlen(label), NULL, 10);
+			break;
+		}
+	}
+	fclose(file);
+	return pid;
+}
+
 pid_t fsd_process_of(pid_t tid)
 {
 	/* It opens processes only, so threads that have the number of theirs, as most do, and costs a tenth of /proc. */
 	int fd = (int)syscall(SYS_pidfd_open, tid, 0);
-	char path[64], line[128];
-	int pid = tid;
-	FILE *file;
 
 	if (fd >= 0) {
 		close(fd);
 		return tid;
 	}
-	snprintf(path, sizeof(path), "/proc/%d/status", tid);
-	file = fopen(path, "re");
-	if (!file)
-		return tid;
-	while (fgets(line, sizeof(line), file))
-		if (sscanf(line, "Tgid: %d", &pid) == 1)
-			break;
-	fclose(file);
-	return pid;
+	return status_pid(tid, "Tgid:", tid);
+}
+
+pid_t fsd_process_parent(pid_t pid)
+{
+	return status_pid(pid, "PPid:", 0);
 }
 
 void fsd_process_name(pid_t pid, char *out, size_t size)

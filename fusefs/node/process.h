@@ -10,6 +10,8 @@
 
 /* The process that the thread belongs to; the thread itself, if that cannot be told. */
 pid_t fsd_process_of(pid_t tid);
+/* Its parent; 0 if that cannot be told. */
+pid_t fsd_process_parent(pid_t pid);
 /* Its name, as ps tells it; "" if that cannot be told. */
 void fsd_process_name(pid_t pid, char *out, size_t size);
 /* Is it ending because of a signal? */

@@ -1,5 +1,8 @@
 """A lock meets a late commit, a revocation, or replication that waits for the locking process."""
 
+import fcntl
+import struct
+
 import pytest
 from harness import LEADER_ONLY, Cluster, Network, sql, until
 from test_flock import BUSY, DONE, agents, start_cluster  # noqa: F401  (a fixture)
@@ -81,6 +84,27 @@ def test_reader_that_holds_up_a_transfer_is_refused_a_lock_and_others_wait(works
     wait_serving(node, seen)
     assert other.receive() == "(None, b'2')"
     assert reader(f"flock(fd, SH), {COUNT}") == "(None, 1)"
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("command, in_child", [(fcntl.F_OFD_SETLK, False), (fcntl.F_SETLK, True)], ids=["ofd", "child"])
+def test_ofd_reader_and_child_of_a_reader_are_refused_too(workspace, agents, command, in_child):  # noqa: F811
+    cluster = start_cluster(workspace, *OPTIONS)
+    leader, node = cluster.wait_leader(), cluster.followers()[0]
+    write(leader, "a.db", "CREATE TABLE t(x)")
+    (leader.mnt / "job").write_text("1")
+    (reader,) = agents(node, name="job")
+    shared = struct.pack("hhqqi4x", fcntl.F_RDLCK, 0, 0x40000002, 510, 0)
+    assert reader(f"bool(__import__('fcntl').fcntl(db := os.open('a.db', 0), {command}, {shared}))") == "True"
+    with away(node, leader) as seen:
+        write(leader, "a.db", "INSERT INTO t VALUES (1)")
+        (leader.mnt / "job").write_text("2")
+    child = "__import__('subprocess').run(['flock', '-s', '0'], stdin=fd, capture_output=True).stderr"
+    reader.send(child if in_child else "flock(fd, SH)")
+    until("it is refused", lambda: "refused a lock" in seen.text())
+    assert "deadlock" in reader.receive().lower()
+    assert reader("os.close(db)") == DONE
+    wait_serving(node, seen)
 
 
 @pytest.mark.soak

@@ -38,6 +38,7 @@
 #include "file/file.h"
 #include "flocks.h"
 #include "sqlite/formats.h"
+#include "sqlite/wal_index.h"
 #include "txn/abort.h"
 #include "txn/plain.h"
 #include "txn/sender.h"
@@ -944,21 +945,70 @@ static struct wrep_op *take_deadlocked(struct wrep *w, uint64_t id, pid_t proces
 	return NULL;
 }
 
+/* The lowest process above `after` that has a call under way, or -1. */
+static pid_t next_caller(struct wrep *w, pid_t after)
+{
+	const struct wrep_flock_call *call;
+	struct wrep_flock *l;
+	pid_t next = -1;
+
+	wrep_delegations_enter_flock(w);
+	TAILQ_FOREACH(l, &w->flocks->all, link)
+		TAILQ_FOREACH(call, &l->calls, link)
+			if (call->process > after && (next < 0 || call->process < next) &&
+			    !l->claim.is_local && !l->is_reported)
+				next = call->process;
+	wrep_delegations_leave_flock(w);
+	return next;
+}
+
+/* Does `process` keep the applier out of `db`, or an ancestor, which may be waiting for it? `holder` is only one of those
+ * that do, and an OFD lock names none. */
+static bool holds_up(struct wrep_db *db, pid_t process, pid_t holder)
+{
+	static const struct wrep_bytes shared = {WREP_SHARED_FIRST, WREP_SHARED_FIRST},
+				       writer = {WREP_SHM_WRITE, WREP_SHM_WRITE};
+	const struct wrep_host *host = &db->w->config.host;
+	void *ctx = db->w->config.host_ctx;
+	struct wrep_file *f;
+	uint64_t number;
+	bool is_wal;
+
+	if (!process)
+		return !holder;
+	pthread_mutex_lock(&db->lock);
+	is_wal = db->local.wal_mode;
+	f = db->files[is_wal ? WREP_SHM : WREP_DB];
+	number = f ? host->number_of(ctx, f) : 0;
+	pthread_mutex_unlock(&db->lock);
+	for (pid_t p = process; p; p = host->parent_of ? host->parent_of(ctx, p) : 0)
+		if (p == holder ||
+		    (number && host->has_lock(ctx, p, number, is_wal ? &writer : &shared, !is_wal)))
+			return true;
+	return false;
+}
+
 void wrep_flocks_break_deadlock(struct wrep_db *db, pid_t holder)
 {
 	struct wrep *w = db->w;
 	const bool stops_all = atomic_load(&w->transfer.keeping) == WREP_KEEPING_APPLYING;
-	struct wrep_op *op;
+	struct wrep_op *op = NULL;
+	pid_t caller = -1;
 
-	wrep_delegations_enter_flock(w);
-	op = take_deadlocked(w, stops_all ? 0 : db->id, holder);
-	wrep_delegations_leave_flock(w);
+	while (!op && (caller = next_caller(w, caller)) >= 0) {
+		if (!holds_up(db, caller, holder))
+			continue;
+		wrep_delegations_enter_flock(w);
+		op = take_deadlocked(w, stops_all ? 0 : db->id, caller);
+		wrep_delegations_leave_flock(w);
+	}
 	if (!op)
 		return;
 	wrep_logf(w, 'W',
 		  "refused a lock: it waits for replication, which waits for a transaction of the "
-		  "same process; end the transaction, and lock again database=%s process=%d",
-		  db->name, (int)holder);
+		  "same process or an ancestor; end the transaction, and lock again "
+		  "database=%s process=%d",
+		  db->name, (int)caller);
 	flock_advance(w);
 	op->done(op, -EDEADLK);
 }

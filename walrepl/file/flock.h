@@ -21,8 +21,9 @@ void wrep_flocks_settle(struct wrep *w);
 int wrep_flock_share_file(struct wrep_file *file, struct wrep_op *op);
 /* Ends the call of `op` with -EINTR, if it still waits for a lock. */
 void wrep_flock_withdraw(struct wrep *w, struct wrep_op *op);
-/* The applier cannot write `db` because process `holder` has it locked. Ends with -EDEADLK a blocking call of that process
- * which waits for the applier. All processes that the daemon cannot see count as one, number 0. [applier, no lock held] */
+/* The applier cannot write `db` because process `holder` has it locked. Ends with -EDEADLK a blocking call that waits for
+ * the applier, if its process or an ancestor has such a lock.
+ * All processes that the daemon cannot see count as one, number 0. [applier, no lock held] */
 void wrep_flocks_break_deadlock(struct wrep_db *db, pid_t holder);
 
 #define WREP_LEASE_RAISES \

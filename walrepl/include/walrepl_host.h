@@ -91,6 +91,8 @@ struct wrep_host {
 	bool (*recall)(void *ctx, unsigned slot, uint64_t name, bool is_urgent);
 	/* The process that thread `tid` belongs to. [any, even under a database's lock: asks the kernel] */
 	pid_t (*process_of)(void *ctx, pid_t tid);
+	/* The parent of a process, or 0. May be NULL. [as process_of] */
+	pid_t (*parent_of)(void *ctx, pid_t pid);
 	/* The process that holds a write lock on byte `byte` of the mounted file. 0: nobody, or a process of another pid
 	 * namespace. -1: it is an OFD lock, which has no process. Slow. [as process_of] */
 	pid_t (*lock_holder)(void *ctx, struct wrep_file *file, uint64_t byte);
