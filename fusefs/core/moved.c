@@ -29,7 +29,7 @@
 #include "mount/numbers.h"
 #include "mount/session.h"
 #include "node/log.h"
-#include "watched.h"
+#include "reads.h"
 
 /* ---- names --------------------------------------------------------------------------------------- */
 
@@ -204,31 +204,29 @@ static void queue(struct fsd *fs, struct wrep_dir *parent, const char *name, boo
 		complain(name, -rv);
 }
 
-/* If the name is a directory's, its attributes may have changed. Dropping those needs no lock of a directory. */
-static void drop_attributes(struct fsd *fs, struct wrep_dir *parent, const char *name)
+/* 0: the name is no directory that the kernel may know. */
+static uint64_t number_of_dir(struct fsd *fs, struct wrep_dir *parent, const char *name)
 {
 	char path[FSD_PATH_SIZE];
 	struct wrep_dir *dir;
+	uint64_t id;
 
 	snprintf(path, sizeof(path), "%s%s%s", parent ? wrep_dir_path(parent) : "",
 		 parent ? "/" : "", name);
 	if (!fsd_clone_is_there(fs->clone) || wrep_dir_lookup(fs->wrep, path, &dir))
-		return;
-	if (atomic_load(wrep_dir_host_data(dir)))
-		fsd_forget_inode(fsd_session_device(fs->session), fsd_inode_number_of_dir(fs, dir));
+		return 0;
+	id = atomic_load(wrep_dir_host_data(dir)) ? fsd_inode_number_of_dir(fs, dir) : 0;
 	wrep_dir_unref(dir);
+	return id;
 }
 
 void fsd_moved_name(struct fsd *fs, struct wrep_dir *parent, const char *name)
 {
-	fsd_kept_replaced(wrep_dir_id(parent), name);
-	drop_attributes(fs, parent, name);
-	queue(fs, parent, name, false);
-}
+	const uint64_t id = number_of_dir(fs, parent, name);
 
-void fsd_moved_dir(struct fsd *fs, struct wrep_dir *parent, const char *name)
-{
-	queue(fs, parent, name, true);
+	if (id) /* its attributes may have changed; dropping those needs no lock of a directory */
+		fsd_forget_inode(fsd_session_device(fs->session), id);
+	queue(fs, parent, name, false);
 }
 
 bool fsd_moved_is_busy(void)
@@ -251,22 +249,44 @@ bool fsd_moved_is_busy(void)
  * Renames are numbered. Each thread has the count as of its last lookup of a renamed file. Only the pages of the
  * table that such threads have touched occupy memory. */
 static _Atomic uint32_t move_count, moves_known[MAX_THREADS];
+static _Atomic uint64_t misled_to[MAX_THREADS];
 
 uint32_t fsd_moved_count(void)
 {
 	return atomic_load(&move_count);
 }
 
-void fsd_moved_file(struct fsd *fs, struct wrep_file *file)
+bool fsd_moved_may_be_late(struct fsd *fs)
 {
-	struct fsd_inode *inode = atomic_load(wrep_file_host_data(file))
-					  ? fsd_inode_find(fs, fsd_inode_number(fs, file))
-					  : NULL;
+	struct wrep_reads_status status;
+
+	wrep_reads_status(fs->wrep, &status);
+	return status.staleness;
+}
+
+static void count_move(struct fsd *fs, uint64_t id)
+{
+	struct fsd_inode *inode = fsd_inode_find(fs, id);
 
 	if (!inode)
 		return;
 	atomic_store(&inode->move, atomic_fetch_add(&move_count, 1) + 1);
 	fsd_inode_unref(fs, inode);
+}
+
+void fsd_moved_file(struct fsd *fs, struct wrep_file *file)
+{
+	if (atomic_load(wrep_file_host_data(file)))
+		count_move(fs, fsd_inode_number(fs, file));
+}
+
+void fsd_moved_dir(struct fsd *fs, struct wrep_dir *parent, const char *name)
+{
+	const uint64_t id = number_of_dir(fs, parent, name);
+
+	if (id && fsd_moved_may_be_late(fs))
+		count_move(fs, id);
+	queue(fs, parent, name, true);
 }
 
 void fsd_moved_looked_up(const struct fsd_inode *inode, pid_t tid, uint32_t moves)
@@ -275,10 +295,40 @@ void fsd_moved_looked_up(const struct fsd_inode *inode, pid_t tid, uint32_t move
 		atomic_store(&moves_known[tid % MAX_THREADS], moves);
 }
 
+bool fsd_moved_misleads(struct fsd *fs, uint64_t directory, pid_t tid)
+{
+	const uint32_t moves = fsd_moved_count(), known = atomic_load(&moves_known[tid % MAX_THREADS]);
+	struct fsd_inode *inode = known < moves ? fsd_inode_find(fs, directory) : NULL;
+	const bool misleads = inode && known < atomic_load(&inode->move);
+
+	if (misleads)
+		fsd_moved_looked_up(inode, tid, moves);
+	if (inode)
+		fsd_inode_unref(fs, inode);
+	return misleads;
+}
+
+void fsd_moved_misled(pid_t tid, uint64_t id)
+{
+	atomic_store(&misled_to[tid % MAX_THREADS], id);
+}
+
+int fsd_moved_admit_thread(pid_t tid, uint64_t id)
+{
+	const uint64_t found = atomic_load(&misled_to[tid % MAX_THREADS]);
+
+	if (!found || (id && id != found))
+		return 0;
+	fsd_moved_misled(tid, 0);
+	return -ESTALE;
+}
+
 int fsd_moved_admit(struct fsd *fs, struct fsd_inode *inode, pid_t tid)
 {
 	const uint32_t move = atomic_load(&inode->move);
 
+	if (fsd_moved_admit_thread(tid, inode->id))
+		return -ESTALE;
 	if (!move || atomic_load(&moves_known[tid % MAX_THREADS]) >= move)
 		return 0;
 	/* The second attempt may come without a lookup, by /proc/PID/fd. */

@@ -14,12 +14,21 @@ void fsd_moved_file(struct fsd *fs, struct wrep_file *file);
 /* Is a name that was reported here still to be expired? [any thread] */
 bool fsd_moved_is_busy(void);
 
-/* How many files other nodes have renamed so far while this one was stale. [any thread] */
+/* How many files and directories other nodes have renamed so far while this one was stale. [any thread] */
 uint32_t fsd_moved_count(void);
 /* Thread `tid` has found the inode by a name. `moves` is fsd_moved_count() from before the search. [any thread] */
 void fsd_moved_looked_up(const struct fsd_inode *inode, pid_t tid, uint32_t moves);
 /* Thread `tid` has come to the inode by a path, and wants to change its content. 0; -ESTALE, once: that may have been a
  * previous path, and the kernel is to resolve it again. [any thread] */
 int fsd_moved_admit(struct fsd *fs, struct fsd_inode *inode, pid_t tid);
+
+/* Has thread `tid` perhaps come to `directory` by a path that it lost while this node was stale? True once. [any thread] */
+bool fsd_moved_misleads(struct fsd *fs, uint64_t directory, pid_t tid);
+/* The thread has found inode `id` in such a directory, or nothing in directory `id`. [any thread] */
+void fsd_moved_misled(pid_t tid, uint64_t id);
+/* The thread uses inode `id` (0: a name). 0; -ESTALE, once after fsd_moved_misled(). [any thread] */
+int fsd_moved_admit_thread(pid_t tid, uint64_t id);
+/* May this node lack renames? [any thread] */
+bool fsd_moved_may_be_late(struct fsd *fs);
 
 #endif

@@ -8,6 +8,7 @@
 #include "core/after_write.h"
 #include "core/handle.h"
 #include "core/inode.h"
+#include "core/moved.h"
 #include "core/signals.h"
 #include "flocks.h"
 #include "node/log.h"
@@ -120,6 +121,8 @@ int fsd_request_check_name(struct fsd_pend *pend)
 
 	if (fsd_is_internal(pend->fs, pend->req))
 		return 0;
+	if (fsd_moved_admit_thread(pend->tid, inode->id))
+		return -ESTALE;
 	return inode->dir ? wrep_dir_check_name(inode->dir, WREP_SUBJECT_DIR, true, &pend->op)
 			  : wrep_file_check_name(inode->file, true, &pend->op);
 }
@@ -148,6 +151,10 @@ static int check_parents(struct fsd_pend *pend, const char *path)
 	wrep_name_kind(pend->fs->wrep, path, &kind);
 	if (kind != WREP_DB && kind != WREP_LOCAL)
 		return 0;
+	if (fsd_moved_misleads(pend->fs, pend->parent, pend->tid))
+		fsd_moved_misled(pend->tid, pend->parent);
+	if (fsd_moved_admit_thread(pend->tid, 0))
+		return -ESTALE;
 	wrep_name_pin(pend->fs->wrep, path, &source, &owner);
 	rv = check_parent(pend, WREP_SUBJECT_TARGET_DIR, false);
 	return rv ? rv : check_parent(pend, WREP_SUBJECT_DIR, source.id);

@@ -35,6 +35,7 @@
 #include "node/process.h"
 #include "node/stop.h"
 #include "node/values.h"
+#include "watched.h"
 
 struct fsd_host {
 	struct fsd_locktrace *locktrace;
@@ -179,6 +180,7 @@ static int spoil_cached(void *ctx, struct wrep_file *shm)
 
 static void name_changed(void *ctx, struct wrep_dir *parent, const char *name)
 {
+	fsd_kept_replaced(wrep_dir_id(parent), name);
 	fsd_moved_name(ctx, parent, name);
 }
 

@@ -216,6 +216,17 @@ static bool needs_alias(pid_t tid, fuse_ino_t parent, const char *name,
 	return is_due && fsd_process_may_be_renaming(tid);
 }
 
+/* May the kernel have come to `parent` by a lost path? An error of the lookup would not make it walk that again.
+ * `waited->flags`: the node was stale when the lookup of the path `new_name` arrived. */
+static bool is_misled(struct fsd *fs, pid_t tid, fuse_ino_t parent, const struct fsd_pend *waited)
+{
+	char path[FSD_PATH_SIZE];
+
+	return fsd_moved_misleads(fs, parent, tid) || fsd_moved_admit_thread(tid, parent) ||
+	       (waited && waited->flags && !fsd_path(fs, parent, waited->name, path) &&
+		strcmp(path, waited->new_name) != 0);
+}
+
 static void answer_when_ready(fuse_req_t req, fuse_ino_t parent, const char *name);
 
 /* `waited`: the request's record if it has waited, else NULL. `look`: NULL unless the answer may be kept. */
@@ -237,6 +248,8 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 		rv = -ETIMEDOUT;
 	if (waited)
 		fsd_catch_up_report(waited, name, rv);
+	if (strcmp(name, ".") != 0 && is_misled(fs, fuse_req_ctx(req)->pid, parent, waited))
+		fsd_moved_misled(fuse_req_ctx(req)->pid, rv ? parent : inode->id);
 	if (!fsd_is_internal(fs, req) && strcmp(name, ".") != 0 &&
 	    needs_alias(fuse_req_ctx(req)->pid, parent, name, rv ? NULL : inode)) {
 		reply_alias(fs, req, inode);
@@ -343,7 +356,10 @@ static bool answer_caught_up(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, 
 	if (!is_shared(fs, parent, name, is_watched, path))
 		return false;
 	fsd_fresh_names(req, &kind,
-			&(struct fsd_pend){.parent = parent, .name = name, .new_name = path});
+			&(struct fsd_pend){.parent = parent,
+					   .name = name,
+					   .new_name = path,
+					   .flags = parent != FUSE_ROOT_ID && fsd_moved_may_be_late(fs)});
 	return true;
 }
 

@@ -153,6 +153,8 @@ static int start_open(struct fsd_pend *pend)
 		wrep_file_check_name(inode->file, false, &pend->op);
 	if (!internal && writes)
 		rv = fsd_moved_admit(pend->fs, inode, pend->tid);
+	else /* the kernel would not repeat an fchmod that follows */
+		fsd_moved_admit_thread(pend->tid, inode->id);
 	return rv ? rv : fsd_killpriv_then(pend, inode, open_file);
 }
 

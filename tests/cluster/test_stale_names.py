@@ -65,6 +65,26 @@ def test_calls_change_nothing_in_a_renamed_directory(three, agents):  # noqa: F8
     assert set(results.values()) <= {"ENOENT", "ESTALE"}, results
 
 
+def test_default_node_that_wakes_up_changes_nothing_in_a_renamed_directory(three, agents):  # noqa: F811
+    """Its lookups wait for the leader, after the kernel has passed through the directory."""
+    leader, sleeper, _ = three.nodes
+    calls = {f"woken-{name}": CALLS[name] for name in ("append", "chmod", "unlink", "create")}
+    programs = dict(zip(calls, agents(*[sleeper] * len(calls))))
+    for name in calls:
+        sleeper.path(name).mkdir()
+        sleeper.path(f"{name}/file").write_text("old")
+    before = state(leader.path("woken-append"))
+    sleeper.pause()
+    try:
+        for name, call in calls.items():
+            leader.path(name).rename(leader.path(f"{name}.1"))
+            begin(programs[name], call.replace("@", name))
+    finally:
+        sleeper.resume()
+    results = {name: program.receive() for name, program in programs.items()}
+    assert [name for name in calls if state(leader.path(f"{name}.1")) != before] == [], results
+
+
 def test_descriptor_from_a_time_without_a_leader_reads_but_changes_no_renamed_file(three, agents):  # noqa: F811
     there, _, here = (node.mnt for node in three.nodes)
     (program,) = agents(three.nodes[2])
@@ -83,7 +103,7 @@ def test_descriptor_from_a_time_without_a_leader_reads_but_changes_no_renamed_fi
     assert (kept.read_text(), (there / "stays").read_text()) == ("old", "old+")
 
 
-@pytest.mark.parametrize("mode", ["wal", "delete"])
+@pytest.mark.parametrize("mode", ["wal", pytest.param("delete", marks=pytest.mark.soak)])
 def test_no_commit_reaches_a_database_that_was_renamed_before_its_open(three, agents, mode):  # noqa: F811
     leader, _, stale = three.nodes
     (program,) = agents(stale)

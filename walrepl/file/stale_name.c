@@ -113,12 +113,17 @@ static const char *note(struct wrep *w, enum wrep_subject what, const char *path
 	return op->request->found_as[what];
 }
 
+static const char *path_unless_removed(struct wrep_db *db)
+{
+	return wrep_db_is_removed(db) ? NULL : db->name;
+}
+
 static int check_file(struct wrep_db *db, bool waits, struct wrep_op *op)
 {
-	const char *found = note(db->w, WREP_SUBJECT_FILE, db->name, op);
+	const char *found = note(db->w, WREP_SUBJECT_FILE, path_unless_removed(db), op);
 	const int rc = found && waits ? catch_up(db->w, db, op) : 0;
 
-	return rc != WREP_AGAIN && found && found != db->name ? -ESTALE : rc;
+	return rc != WREP_AGAIN && found && found != path_unless_removed(db) ? -ESTALE : rc;
 }
 
 int wrep_file_check_name(struct wrep_file *f, bool waits, struct wrep_op *op)
