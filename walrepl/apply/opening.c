@@ -36,6 +36,7 @@
 #include "scope.h"
 #include "txn/lost.h"
 #include "txn/plain.h"
+#include "txn/sender.h"
 #include "txn/txn.h"
 #include "txn/waits.h"
 #include "txn/writer.h"
@@ -316,7 +317,7 @@ static int open_database(struct wrep *w, struct wrep_waiter *o, struct wrep_op *
 		rc = wrep_file_opened(f, o->flags, false, op);
 		if (!rc)
 			wrep_users_know(db, op->tid);
-		pthread_mutex_unlock(&db->lock);
+		wrep_txn_unlock(db);
 	}
 	if (!rc) {
 		if (op->state == WREP_OP_CREATE && !op->file)

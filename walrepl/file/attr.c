@@ -45,7 +45,7 @@ int wrep_file_stat(struct wrep_file *f, struct stat *st)
 	pthread_mutex_lock(&db->lock);
 	/* The file of a retired database is as long as the fetch has come: told of that, the kernel would end
 	 * a read early, and SQLite take what is missing for zeros. */
-	if (f->revoked || db->life == WREP_RETIRED)
+	if (f->revoked || db->life == WREP_RETIRED || wrep_file_is_incomplete(db))
 		rc = -ESTALE;
 	else if (wrep_seen_is(db, f))
 		*st = db->extra->seen->st;

@@ -47,6 +47,11 @@ bool wrep_file_is_rollback(const struct wrep_db *db) REQUIRES(db->lock);
 int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool internal,
 			struct wrep_op *op);
 
+/* ---- read.c ------------------------------------------------------------------------------------ */
+
+/* Is it a removed regular file whose last commits this node has given up, for lack of space? */
+bool wrep_file_is_incomplete(const struct wrep_db *db) REQUIRES(db->lock);
+
 /* ---- stale_name.c ------------------------------------------------------------------------------ */
 
 /* Come before an application's open (`f` may be NULL), and before a change through its handle. They return as

@@ -182,7 +182,7 @@ int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool
 			rc = WREP_PENDING;
 		if (!rc)
 			wrep_users_know(db, op->tid);
-		pthread_mutex_unlock(&db->lock);
+		wrep_txn_unlock(db);
 	} else {
 		rc = WREP_PENDING;
 	}

@@ -1,9 +1,17 @@
 /* An application reads a file. */
 #include <errno.h>
 #include "db/db.h"
+#include "db/table.h"
+#include "file/file.h"
 #include "pages/overlay.h"
 #include "repair/page_check.h"
 #include "whole.h"
+
+bool wrep_file_is_incomplete(const struct wrep_db *db)
+{
+	return db->names.removal_applied && db->local.version < db->state.version &&
+	       wrep_db_is_passed_over(db) && wrep_db_is_plain(db) && !db->names.was_database;
+}
 
 ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 {
@@ -31,7 +39,7 @@ ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 	 * SQLite takes for a damaged database, where there is nothing that removing it would cure. What the
 	 * disk cannot read (`n`) is a damaged page like any other: another node has it. */
 	pthread_mutex_lock(&db->lock);
-	retired = db->life == WREP_RETIRED || f->revoked ||
+	retired = db->life == WREP_RETIRED || f->revoked || wrep_file_is_incomplete(db) ||
 		  (f->kind == WREP_DB && (db->local.half_applied || f->lost));
 	damaged = db->local.damaged;
 	pthread_mutex_unlock(&db->lock);

@@ -355,11 +355,31 @@ static bool keeps_size(const struct wrep_db *db, const struct wrep_write *w) REQ
 	       size_after(w, (uint64_t)st.st_size) == (uint64_t)st.st_size;
 }
 
+/* Without its note, no rename would learn that a truncation was lost. So the call waits for the commit. */
+static int cut(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	const int rc = wrep_plain_write(db, w);
+
+	if (rc || !db->txn.is_unnoted || !w->op->handle)
+		return rc;
+	w->op->notes.has_written = true;
+	return commit_first(db, w->op);
+}
+
+static int cut_at_open(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+{
+	const int rc = cut(db, &(struct wrep_write){.file = db->files[WREP_DB], .op = op});
+
+	if (rc) /* the handle ends with this attempt */
+		wrep_txn_leave(db, op->handle);
+	return rc;
+}
+
 int wrep_plain_truncate(struct wrep_db *db, const struct wrep_write *w)
 {
 	if (db->files[WREP_DB] == w->file && wrep_plain_size_is_doubtful(db) && keeps_size(db, w))
 		return wrep_delegation_ask(db);
-	return wrep_plain_write(db, w);
+	return cut(db, w);
 }
 
 int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
@@ -368,6 +388,8 @@ int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 		return 0;
 	if (!(flags & O_TRUNC) && wrep_delegating(db->w)) /* its writes wait for the delegation */
 		return wrep_writers_may_go_on(db->w) ? 0 : -EROFS;
+	if (op->notes.has_written)
+		return db->state.sum.page_count ? -ENOSPC : 0;
 	if (!wrep_db_may_begin(db))
 		return wrep_delegation_ask(db);
 	if (!(flags & O_TRUNC))
@@ -380,7 +402,7 @@ int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 		if (is_new || !may_hide_commit(db))
 			return 0;
 	}
-	return wrep_plain_write(db, &(struct wrep_write){.file = db->files[WREP_DB], .op = op});
+	return cut_at_open(db, op);
 }
 
 /* ---- its end --------------------------------------------------------------------------------------- */

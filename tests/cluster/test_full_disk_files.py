@@ -1,0 +1,76 @@
+"""Regular files on a full disk are not silently outdated."""
+
+import os
+from contextlib import suppress
+
+import pytest
+from harness import Cluster, Network, read_proc, until
+from test_files_on_any_node import Program, wait_delegating
+from test_full_disk import MIB, disks, small  # noqa: F401  (fixtures)
+
+
+def take_all(disk):
+    disk.take()
+    with disk.balloon.open("ab") as file, suppress(OSError):
+        while True:
+            os.posix_fallocate(file.fileno(), disk.balloon.stat().st_size, 512)
+
+
+@pytest.mark.parametrize("call", ["ftruncate(open('a', O_WRONLY), 0)", "open('a', O_WRONLY | O_TRUNC)"])
+def test_truncation_on_a_full_disk_outlasts_the_daemon(small, call):  # noqa: F811
+    """There is no room for the note by which a rename would learn of its loss."""
+    node, disk = small
+    node.path("a").write_text("old")
+    node.stop()
+    (notes,) = node.data.rglob("unsynced")
+    notes.unlink()  # as on a node that has only read so far
+    node.start()
+    node.path("ready").mkdir()
+    writer = Program(node)
+    take_all(disk)
+    writer.do(call)
+    node.kill9()
+    disk.give_back()
+    node.start()
+    assert node.path("a").read_text() == ""
+
+
+@pytest.fixture
+def behind(workspace, disks):  # noqa: F811
+    """The last node has written "log", has "big" open, and finds no room for a commit to that."""
+    network = Network(workspace, 3)
+    cluster = Cluster(workspace, hosts=network.hosts, prefixes=network.prefixes())
+    leader, _, full = cluster.nodes
+    disk = disks(full)
+    cluster.start().have_lead(leader)
+    wait_delegating(cluster)
+    leader.path("big").write_text("old")
+    full.path("log").write_text("old")
+    program = Program(full)
+    program.do("big = open('big', O_RDONLY); read(big, 3)")
+    disk.keep_full()
+    with leader.path("big").open("ab") as file:
+        file.write(b"x" * (MIB // 8))
+    return leader, full, disk, program, network
+
+
+def test_removed_file_that_lacks_a_commit_has_no_false_end(behind):
+    leader, full, disk, program, _ = behind
+    leader.path("big").unlink()
+    until("it is removed", lambda: not (full.data / "big").exists())
+    disk.give_back()
+    until("its name is gone", lambda: not full.path("big").exists())
+    assert program.value("read(big, 1)") == "ESTALE"
+
+
+@pytest.mark.soak
+def test_node_with_a_full_disk_truncates_no_renamed_file(behind):
+    leader, _, disk, program, network = behind
+    network.cut(2)
+    kept = leader.path("log").rename(leader.path("log.1"))
+    program.send("truncate('log', 0)")
+    until("it waits", lambda: b"request_wait" in read_proc(program.process.pid, "wchan"))
+    network.heal(2)
+    assert program.receive() in ("ENOENT", "ENOSPC")
+    disk.give_back()
+    assert kept.read_text() == "old"
