@@ -165,17 +165,24 @@ static unsigned find(struct step *s, unsigned directory, char name)
 }
 
 /* The same for a lookup that the Raft log does not check. */
+static unsigned look_up_now(struct step *s, unsigned directory, char name)
+{
+	const unsigned inode = got(s, 0) ? predecessor(s, directory, name) : 0;
+
+	return inode ? inode : find(s, directory, name);
+}
+
+/* The same for a call that a stale node answers without catching up. */
 static unsigned look_up(struct step *s, unsigned directory, char name)
 {
-	unsigned former[MODEL_INODES], count = 0, inode;
+	unsigned former[MODEL_INODES], count = 0;
 
 	for (unsigned i = TOP + 1; i < MODEL_INODES && s->call->is_stale; i++)
 		if (inode_at(s, i)->names & POSIX_NAME_BIT(name))
 			former[count++] = i;
 	if (count && may(s, DIFFERENCE(STALE_NODE)))
 		return former[choose(s, count)];
-	inode = got(s, 0) ? predecessor(s, directory, name) : 0;
-	return inode ? inode : find(s, directory, name);
+	return look_up_now(s, directory, name);
 }
 
 static uint32_t names_in(const struct step *s, unsigned directory)
@@ -1170,7 +1177,10 @@ static bool find_file(struct step *s)
 	const struct posix_call *c = s->call;
 	const unsigned directory = s->progress->at[0];
 	const bool creates = c->verb == CALL_OPEN && (c->flags & O_CREAT);
-	const unsigned inode = c->path[0] ? look_up(s, directory, last_name(c->path)[0]) : TOP;
+	const bool cuts = c->verb == CALL_TRUNCATE || (c->verb == CALL_OPEN && (c->flags & O_TRUNC));
+	const unsigned inode = !c->path[0]	   ? TOP
+			       : cuts && !c->error ? look_up_now(s, directory, last_name(c->path)[0])
+						   : look_up(s, directory, last_name(c->path)[0]);
 
 	if (creates && (c->flags & (O_ACCMODE | O_APPEND | O_TRUNC | O_EXCL)) == O_RDWR &&
 	    (c->is_stale || (!inode && !is_removed(s, directory))) &&
