@@ -131,7 +131,8 @@ static int check_parent(struct fsd_pend *pend, enum wrep_subject what, bool wait
 {
 	const fuse_ino_t id = what == WREP_SUBJECT_DIR ? pend->parent : pend->new_parent;
 	struct fsd_inode *inode = id > FUSE_ROOT_ID ? fsd_inode_find(pend->fs, id) : NULL;
-	const int rv = inode && inode->dir ? wrep_dir_check_name(inode->dir, what, waits, &pend->op) : 0;
+	const int rv =
+		inode && inode->dir ? wrep_dir_check_name(inode->dir, what, waits, &pend->op) : 0;
 
 	if (inode)
 		fsd_inode_unref(pend->fs, inode);

@@ -104,7 +104,8 @@ static bool may_miss_renames(struct wrep *w, const struct wrep_op *op)
 }
 
 /* Returns the path that the request has found on a stale node, or NULL. A new path has a new address. */
-static const char *note(struct wrep *w, enum wrep_subject what, const char *path, struct wrep_op *op)
+static const char *note(struct wrep *w, enum wrep_subject what, const char *path,
+			struct wrep_op *op)
 {
 	if (!op->request)
 		return NULL;
