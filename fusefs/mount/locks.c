@@ -281,7 +281,7 @@ static bool is_dead_writer(pid_t pid, const char *descriptor, unsigned own_devic
 	    !S_ISREG(about.stx_mode) || about.stx_dev_major || about.stx_dev_minor == own_device)
 		return false;
 	file = (struct fsd_locked_file){about.stx_dev_minor, about.stx_ino & ~FSD_LOST_ITS_NAME};
-	return hold_through(&file, pid, descriptor) > WREP_HOLD_OPEN && statfs(path, &mount) &&
+	return hold_through(&file, pid, descriptor) > WREP_HOLD_MUTEX && statfs(path, &mount) &&
 	       errno == ENOTCONN;
 }
 

@@ -1,8 +1,12 @@
 """A writer loses the pages that it has written before it comes to commit them: its COMMIT fails."""
 
+import fcntl
 import os
 import signal
+import sqlite3
 import textwrap
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
@@ -176,3 +180,20 @@ def test_writer_of_a_previous_mount_cannot_commit_by_removing_a_later_journal(wo
     sql(node, "a.db", "PRAGMA journal_mode=PERSIST; INSERT INTO t VALUES('later')", busy_ms=20000)
     check_commit_fails(writer)
     assert sql(node, "a.db", "SELECT x FROM t") == "later"
+
+
+def test_lock_file_of_a_previous_mount_does_not_hinder_a_thread_pool(workspace):
+    node = Cluster(workspace, 1).start().wait_follows()
+    lock = os.open(node.path("app.pid"), os.O_RDWR | os.O_CREAT)
+    try:
+        fcntl.lockf(lock, fcntl.LOCK_EX)
+        node.kill9()
+        node.start()
+        sql(node, "a.db", "CREATE TABLE t(x)", busy_ms=20000)
+        with closing(sqlite3.connect(node.path("a.db"), check_same_thread=False)) as db, ThreadPoolExecutor() as pool:
+            pool.submit(db.execute, "INSERT INTO t VALUES(1)").result()
+            db.rollback()
+            assert not node.path("a.db-journal").exists()
+    finally:
+        with suppress(OSError):
+            os.close(lock)
