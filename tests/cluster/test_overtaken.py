@@ -4,6 +4,7 @@ An O_PATH descriptor is a lookup without an open, so it stops a call between the
 """
 
 import contextlib
+import ctypes
 import errno
 import os
 import re
@@ -96,6 +97,18 @@ def test_found_file_outlasts_one_that_nobody_uses(shared_cluster):
         else:
             assert not keeps_removed(here, "used")
     until("it is closed", lambda: not keeps_removed(here, "used"))
+
+
+@pytest.mark.soak
+def test_inotify_watch_does_not_keep_the_space_of_a_removed_file(shared_cluster):
+    here, there = shared_cluster.nodes[:2]
+    libc, in_modify = ctypes.CDLL(None), 2
+    (there.mnt / "watched").write_text("old")
+    with open(libc.inotify_init(), "rb") as watcher:
+        assert libc.inotify_add_watch(watcher.fileno(), bytes(here.mnt / "watched"), in_modify) > 0
+        (there.mnt / "watched").unlink()
+        until("it is removed", lambda: keeps_removed(here, "watched"))
+        until("it is closed", lambda: not keeps_removed(here, "watched"), timeout=90)
 
 
 def test_link_that_was_found_can_be_read(paths):

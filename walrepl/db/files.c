@@ -243,6 +243,7 @@ struct wrep_capture *wrep_db_take_capture(struct wrep_db *db)
 struct wrep_linger {
 	struct wrep_file *file; /* no reference */
 	bool is_late;
+	unsigned prunes; /* how often the kernel was asked to forget it [snapshotter] */
 	/* The lock of w->pins: */
 	uint64_t until_ms;
 	TAILQ_ENTRY(wrep_linger) link;
@@ -607,6 +608,7 @@ void wrep_db_settled(struct wrep_db *db)
 /* ---- removed files ------------------------------------------------------------------------------ */
 
 #define LINGER_MS 5000
+#define PRUNES_MAX 11 /* with the first wait, a minute */
 
 bool wrep_db_is_removed_and_readable(const struct wrep_db *db)
 {
@@ -708,8 +710,9 @@ void wrep_lingering_prune(struct wrep *w)
 	struct wrep_file *f;
 
 	while ((f = next_overdue(w->pins, now_ms))) {
-		const bool awaits_kernel =
-			w->config.host.prune && w->config.host.prune(w->config.host_ctx, f);
+		const bool awaits_kernel = w->config.host.prune &&
+					   w->config.host.prune(w->config.host_ctx, f) &&
+					   f->linger->prunes++ < PRUNES_MAX;
 
 		pthread_mutex_lock(&f->db->lock);
 		if (!awaits_kernel && !f->db->pins && f->db->files[WREP_DB] != f) {

@@ -82,7 +82,7 @@ bool wrep_db_revoke_removed(struct wrep_db *db);
  *
  * That ends with the last reference, when the kernel forgets the file. The kernel need never forget one that another node has
  * removed, so it is asked to every few seconds. Where it cannot be asked, the lingering ends then, unless the file is open.
- * A later call gets ESTALE, and the kernel repeats it.
+ * An inotify watch keeps it from forgetting, so a minute is the limit. A later call gets ESTALE, and the kernel repeats it.
  */
 
 /* Is it removed, and no database? The kernel keeps a database's name, and only ESTALE tells it of the removal. */
