@@ -278,6 +278,24 @@ def test_patch_with_sqlites_flags_is_committed_when_its_close_returns(shared_clu
         assert sql(other, db, "PRAGMA user_version; PRAGMA application_id", busy_ms=10000) == "7\n5"
 
 
+@pytest.mark.parametrize("step", [512, 8192])
+def test_change_in_place_with_sqlites_flags_shows_no_half(shared_cluster, db, tmp_path, step):
+    """The kernel splits even a single write that begins within a page."""
+    node, other = shared_cluster.followers()
+    sql(other, db, "CREATE TABLE t(x UNIQUE); INSERT INTO t VALUES(1)", busy_ms=10000)
+    (tmp_path / db).write_bytes(other.path(db).read_bytes())
+    local = sqlite3.connect(tmp_path / db)
+    local.executescript("INSERT INTO t VALUES(2)")
+    local.close()
+    new = (tmp_path / db).read_bytes()
+    with open(os.open(node.path(db), AS_SQLITE), "rb") as file:
+        for offset in range(4099, len(new), step):
+            os.pwrite(file.fileno(), new[offset : offset + step], offset)
+            assert sql(other, db, "PRAGMA integrity_check", busy_ms=10000) == "ok"
+        os.fsync(file)
+    assert sql(other, db, "SELECT sum(x) FROM t", busy_ms=10000) == "3"
+
+
 def test_mapping_with_sqlites_flags_is_committed_when_it_is_unmapped_and_closed(shared_cluster, db):
     node, other = shared_cluster.followers()
     descriptor = os.open(node.path(db), AS_SQLITE)

@@ -37,11 +37,11 @@ static bool completes_copy(struct wrep_db *db, const struct wrep_write *w) REQUI
 	return w->off + w->len >= bytes && wrep_overlay_bytes_with(db->overlay, 0, 0) >= bytes;
 }
 
-/* Of a transaction's first write. A copy begins at offset 0, and SQLite writes whole pages. */
+/* Of a transaction's first write. Only a field of the header stands alone; other bytes may be part of a larger change. */
 static bool is_patch(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
-	return w->bytes && w->off && w->len < db->state.sum.page_size &&
-	       wrep_unjournaled_is_whole(db);
+	return w->bytes && w->off && w->len <= sizeof(uint32_t) &&
+	       w->off + w->len <= WREP_DB_HEADER_BYTES && wrep_unjournaled_is_whole(db);
 }
 
 /* A new database is a regular file at first if SQLite extends it or spills, with neither a journal nor a visible lock. Page 1 then

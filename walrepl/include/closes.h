@@ -8,7 +8,7 @@
  *
  *	a regular file		each write commits
  *	a copy			the write that completes the database commits
- *	a patch			a write of less than a page commits, unless it may belong to a copy
+ *	a patch			a write of one header field commits, unless it may belong to a copy
  *	SQLite, no journal	the fstat(2) before its close waits for the commit
  *	anything left		RELEASE commits it, unless its writer was cut short
  *
