@@ -151,6 +151,7 @@ walrepl_sources = files(
   'repair/wire.c',
   'replica.c',
   'snapshot/current_manifest.c',
+  'snapshot/dir_move.c',
   'snapshot/restore.c',
   'snapshot/snapshotter.c',
   'snapshot/wal_hold.c',

@@ -46,6 +46,7 @@
 #include "repair/page_server.h"
 #include "repair/scrubber.h"
 #include "snapshot/current_manifest.h"
+#include "snapshot/dir_move.h"
 #include "snapshot/restore.h"
 #include "snapshot/snapshotter.h"
 #include "sqlite/conn.h"

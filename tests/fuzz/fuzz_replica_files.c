@@ -12,6 +12,7 @@
 #include "fuzz.h"
 #include "scratch.h"
 #include "snapshot/current_manifest.h"
+#include "snapshot/dir_move.h"
 #include "snapshot/restore.h"
 
 #define NAMES_INDEX 9

@@ -26,8 +26,6 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/inside.h"
-#include "db/local.h"
-#include "db/local_label.h"
 #include "db/state_files.h"
 #include "durable.h"
 #include "guarded.h"
@@ -489,6 +487,7 @@ static struct wrep_dir *take_retired(struct wrep *w, const struct wrep_manifest_
 }
 
 int wrep_dirs_restore(struct wrep *w, const struct wrep_manifest *m,
+		      int (*returns)(struct wrep *w, uint64_t id, const char *path),
 		      void (*has_moved)(struct wrep_dir *d))
 {
 	int rc = wrep_dirs_prepare(w, m, false);
@@ -508,17 +507,15 @@ int wrep_dirs_restore(struct wrep *w, const struct wrep_manifest *m,
 			wrep_dir_unref(d);
 			return rc;
 		}
-		rc = wrep_locals_return(w, md->id, md->path);
+		rc = returns(w, md->id, md->path);
 		if (!has_stayed)
 			wrep_dir_show(d, m->names_index);
 		if (moved)
 			has_moved(d);
 	}
-	if (rc)
-		return rc;
-	wrep_dirs_release(w);
-	wrep_locals_drop_kept(w, m->names_index);
-	return 0;
+	if (!rc)
+		wrep_dirs_release(w);
+	return rc;
 }
 
 static void drop_data(void *arg, struct wrep_tree_node *n)
@@ -588,8 +585,7 @@ void wrep_dirs_retire(struct wrep *w, const struct wrep_manifest *m,
 	free(going);
 }
 
-/* The ID of the directory that has this path, or had it before it was retired; or 0. */
-static uint64_t id_at(struct wrep *w, const char *path)
+uint64_t wrep_dir_id_at(struct wrep *w, const char *path)
 {
 	LOCK_SCOPE(w->lock);
 	const struct wrep_dir *shown = find_shown(w, path, strlen(path));
@@ -602,68 +598,22 @@ static uint64_t id_at(struct wrep *w, const char *path)
 	return 0;
 }
 
-/* `*id` gets the directory of the tree of local files at `path`. If that is in doubt, it gets 0, and the files are saved. */
-static int find_owner(struct wrep *w, const char *path, const struct wrep_dirs_lag *lag,
-		      uint64_t *id)
+uint64_t wrep_dir_due_label(struct wrep *w, const char *path, uint64_t written)
 {
-	const uint64_t known = id_at(w, path);
-	const int rc = wrep_label_read(w, path, id);
+	struct wrep_dir *d;
+	LOCK_SCOPE(w->lock);
 
-	/* With an older label, an earlier release has given the tree to another directory. */
-	if (rc || (*id && *id >= known))
-		return rc;
-	*id = !*id && known && !lag->may_have_remade(w, path, lag->index) ? known : 0;
-	return *id ? 0 : wrep_label_save_files(w, path);
+	HASH_FIND_STR(w->tables->dirs, path, d);
+	if (d && written)
+		d->is_labelled = d->id == written;
+	return d && !d->is_labelled ? d->id : 0;
 }
 
-static int keep_trees_in(struct wrep *w, const struct wrep_manifest *m, char *path,
-			 const struct wrep_dirs_lag *lag);
-
-/* `m` NULL: a tree above it goes, so it cannot stay. `path` has room for WREP_PATH_MAX bytes and a NUL. */
-static int keep_tree(struct wrep *w, const struct wrep_manifest *m, char *path,
-		     const struct wrep_dirs_lag *lag)
+void wrep_dirs_each(struct wrep *w, void (*each)(struct wrep *w, const char *path)) UNCHECKED
 {
-	const struct wrep_manifest_dir *md = m ? wrep_manifest_find_dir(m, path) : NULL;
-	uint64_t id;
-	bool goes;
-	int rc = find_owner(w, path, lag, &id);
-
-	if (rc)
-		return rc;
-	goes = id && (!md || md->id != id);
-	/* Another tree may return to the place of one whose directory is unknown. */
-	rc = keep_trees_in(w, goes || !id ? NULL : m, path, lag);
-	return rc || !goes ? rc : wrep_locals_keep(w, id, path);
-}
-
-static int keep_trees_in(struct wrep *w, const struct wrep_manifest *m, char *path,
-			 const struct wrep_dirs_lag *lag)
-{
-	AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(wrep_locals_fd(w), *path ? path : ".");
-	const size_t len = strlen(path);
-	const struct dirent *entry;
-	int rc = 0;
-
-	if (!dir)
-		return errno == ENOENT || errno == ENOTDIR || errno == ELOOP ? 0 : -errno;
-	while (!rc && (entry = readdir(dir))) {
-		const int added = snprintf(path + len, WREP_PATH_MAX + 1 - len, "%s%s",
-					   len ? "/" : "", entry->d_name);
-
-		if ((entry->d_type == DT_DIR || entry->d_type == DT_UNKNOWN) &&
-		    wrep_names_path_valid(path, len + (size_t)added))
-			rc = keep_tree(w, m, path, lag);
-		path[len] = '\0';
-	}
-	return rc;
-}
-
-int wrep_dirs_keep_locals(struct wrep *w, const struct wrep_manifest *m,
-			  const struct wrep_dirs_lag *lag)
-{
-	char path[WREP_PATH_MAX + 1] = "";
-
-	return keep_trees_in(w, m, path, lag);
+	/* Only this thread changes the table, so it may read it without the lock. */
+	for (const struct wrep_dir *d = w->tables->dirs; d; d = d->hh.next)
+		each(w, d->path);
 }
 
 void wrep_dirs_release(struct wrep *w)
@@ -676,179 +626,4 @@ void wrep_dirs_release(struct wrep *w)
 		wrep_dir_unref(d);
 	}
 	pthread_mutex_unlock(&w->lock);
-}
-
-/* ---- moving a directory ------------------------------------------------------------------------- */
-
-/* The note is DATA/.dqlitefs/renaming: the index of the entry in decimal, the former path and the new one,
- * each with a zero byte behind it. */
-
-#define NOTE "renaming"
-#define NOTE_BYTES_MAX (2 * (WREP_PATH_MAX + 1) + 24)
-
-/* ---- the note ------------------------------------------------------------------------------------ */
-
-struct note {
-	struct wrep_move move; /* in `text` */
-	uint64_t index;
-	char text[NOTE_BYTES_MAX + 1];
-};
-
-int wrep_dir_move_note(struct wrep *w, const struct wrep_move *m, uint64_t index)
-{
-	char text[NOTE_BYTES_MAX + 1];
-	const int len = snprintf(text, sizeof(text), "%" PRIu64 "%c%s%c%s", index, '\0', m->from,
-				 '\0', m->to);
-
-	return rlog_replace_file(w->config.state_fd, NOTE "~", NOTE, text, (size_t)len + 1);
-}
-
-static int forget(struct wrep *w)
-{
-	if (unlinkat(w->config.state_fd, NOTE, 0) < 0)
-		return errno == ENOENT ? 0 : -errno;
-	return fsync(w->config.state_fd) < 0 ? -errno : 0;
-}
-
-static bool is_path(const char *path)
-{
-	return wrep_names_path_valid(path, strlen(path));
-}
-
-/* 0; -ENOENT: there is none; -EBADMSG; -errno. */
-static int read_note(struct wrep *w, struct note *n)
-{
-	int fd = openat(w->config.state_fd, NOTE, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-	ssize_t len;
-	char *end;
-
-	if (fd < 0)
-		return -errno;
-	memset(n, 0, sizeof(*n)); /* so there are zeros behind it */
-	len = rlog_read_some(fd, n->text, NOTE_BYTES_MAX, 0);
-	close(fd);
-	if (len < 0)
-		return (int)len;
-	n->index = strtoull(n->text, &end, 10);
-	n->move.from = end + 1;
-	if (*end || end + 1 >= n->text + len)
-		return -EBADMSG;
-	n->move.to = n->move.from + strlen(n->move.from) + 1;
-	if (n->move.to >= n->text + len || !is_path(n->move.from) || !is_path(n->move.to))
-		return -EBADMSG;
-	return 0;
-}
-
-/* ---- on the disk --------------------------------------------------------------------------------- */
-
-static int move_databases(struct wrep *w, const struct wrep_move *m, uint64_t index)
-{
-	const int fd = w->config.data_fd;
-	int rc = 0;
-
-	if (renameat(fd, m->from, fd, m->to) == 0 || errno == ENOENT)
-		return 0;
-	if (errno != ENOTEMPTY && errno != EEXIST && errno != ENOTDIR)
-		return -errno;
-	rc = wrep_make_way(w, m->to, index);
-	if (!rc && renameat(fd, m->from, fd, m->to) < 0)
-		rc = -errno;
-	return rc;
-}
-
-int wrep_dir_move_files(struct wrep *w, const struct wrep_move *m, uint64_t index)
-{
-	const int shm_fd = w->config.shm_fd;
-	int rc = move_databases(w, m, index);
-
-	if (!rc) {
-		/* Nobody uses what is in one that is replaced. After a restart there is nothing at all. */
-		wrep_remove_tree(shm_fd, m->to);
-		if (renameat(shm_fd, m->from, shm_fd, m->to) < 0 && errno != ENOENT)
-			rc = -errno;
-	}
-	return rc ? rc : wrep_locals_move(w, m);
-}
-
-/* All directories that `path` is in, so that the way to it lasts. */
-static int sync_way(int at_fd, const char *path)
-{
-	char *part = strdup(path), *slash;
-	int rc = !part ? -ENOMEM : fsync(at_fd) < 0 ? -errno : 0;
-
-	while (!rc && (slash = strrchr(part, '/'))) {
-		int fd;
-
-		*slash = '\0';
-		fd = wrep_dir_open(at_fd, part);
-		if (fd < 0)
-			rc = fd == -ENOENT ? 0 : fd; /* nothing of this node is there */
-		else if (fsync(fd) < 0)
-			rc = -errno;
-		if (fd >= 0)
-			close(fd);
-	}
-	free(part);
-	return rc;
-}
-
-static int sync_both(struct wrep *w, const struct wrep_move *m)
-{
-	const int fds[] = {w->config.data_fd, wrep_locals_fd(w)};
-	int rc = 0;
-
-	for (int i = 0; i < 2 && !rc; i++) {
-		rc = sync_way(fds[i], m->to);
-		if (!rc)
-			rc = sync_way(fds[i], m->from);
-	}
-	return rc;
-}
-
-static int move_back(int fd, const struct wrep_move *m)
-{
-	if (faccessat(fd, m->from, F_OK, AT_SYMLINK_NOFOLLOW) == 0)
-		return 0;
-	return errno == ENOENT && renameat(fd, m->to, fd, m->from) == 0 ? 0 : -errno;
-}
-
-int wrep_dir_move_undo(struct wrep *w, const struct wrep_move *m)
-{
-	int rc = move_back(w->config.data_fd, m);
-
-	if (!rc)
-		rc = move_back(w->config.shm_fd, m);
-	return rc ? rc : sync_both(w, m);
-}
-
-int wrep_dir_move_end(struct wrep *w, const struct wrep_move *m)
-{
-	int rc;
-
-	wrep_label_above(w, m->to);
-	rc = sync_both(w, m);
-	return rc ? rc : forget(w);
-}
-
-/* ---- after a restart ----------------------------------------------------------------------------- */
-
-int wrep_dir_move_resume(struct wrep *w, uint64_t names_index)
-{
-	struct note n;
-	int rc = read_note(w, &n);
-
-	// NOLINTNEXTLINE(clang-analyzer-core.*): a failed open sets errno, so rc is not 0
-	if (rc == -EBADMSG || (!rc && n.index > names_index))
-		return forget(w);
-	if (rc)
-		return rc == -ENOENT ? 0 : rc;
-	rc = wrep_dir_move_files(w, &n.move, n.index);
-	return rc ? rc : sync_both(w, &n.move);
-}
-
-int wrep_dir_move_finish(struct wrep *w)
-{
-	struct note n;
-
-	return read_note(w, &n) == -ENOENT ? 0 : forget(w);
 }

@@ -57,8 +57,9 @@ int wrep_dirs_describe(struct wrep *w, struct wrep_manifest *m);
 /* Make those of the manifest on the disk, with `attributes` as it says, and let them be found. */
 int wrep_dirs_prepare(struct wrep *w, const struct wrep_manifest *m, bool attributes);
 /* A restart, or the end of a fetch: some of these were there before, perhaps under other paths. `has_moved` is called for
- * each of those. */
+ * each of those. `returns` is called for every directory before it is shown, and its error ends the restore. */
 int wrep_dirs_restore(struct wrep *w, const struct wrep_manifest *m,
+		      int (*returns)(struct wrep *w, uint64_t id, const char *path),
 		      void (*has_moved)(struct wrep_dir *d));
 /* Empties the name tree of the replicated state. Nothing is delivered meanwhile. */
 void wrep_dirs_leave_state(struct wrep *w);
@@ -66,39 +67,16 @@ void wrep_dirs_leave_state(struct wrep *w);
  * `has_gone` for each, unless the replica is closed. [applier] */
 void wrep_dirs_retire(struct wrep *w, const struct wrep_manifest *m,
 		      void (*has_gone)(struct wrep *w, const char *path));
-/* How the names that this node knows may lag behind its local files, after a crash. */
-struct wrep_dirs_lag {
-	uint64_t index; /* the entry that the names are as of */
-	/* May a directory have been made at `path` after that entry? */
-	bool (*may_have_remade)(struct wrep *w, const char *path, uint64_t index);
-};
-/* Afterwards: keeps all local files under their directories' IDs, unless they lie where the manifest has the directory.
- * 0 or -errno. [applier] */
-int wrep_dirs_keep_locals(struct wrep *w, const struct wrep_manifest *m,
-			  const struct wrep_dirs_lag *lag);
+/* The ID of the directory that has this path, or had it before it was retired; or 0. */
+uint64_t wrep_dir_id_at(struct wrep *w, const char *path);
+/* The label that the local tree at `path` needs, or 0. `written`: what this thread has just given it, or 0. The directory may have
+ * been removed and made again meanwhile, and then that was wrong. */
+uint64_t wrep_dir_due_label(struct wrep *w, const char *path, uint64_t written);
+/* Calls `each` for every directory, with no lock held. [applier] */
+void wrep_dirs_each(struct wrep *w, void (*each)(struct wrep *w, const char *path));
 /* Would wrep_dirs_retire() leave all directories that `path` is in? */
 bool wrep_dirs_stay_above(struct wrep *w, const struct wrep_manifest *m, const char *path);
 void wrep_dirs_release(
 	struct wrep *w); /* at the end, or after a restore those that did not return */
-
-/* ---- moving a directory ------------------------------------------------------------------------- */
-
-/* In the order in which the applier calls them; names/dir_rename.c says why a crash does no harm. */
-
-/* Write down, durably, that entry `index` does that. 0 or -errno. */
-int wrep_dir_move_note(struct wrep *w, const struct wrep_move *m, uint64_t index);
-/* Do it on the disk: the databases' directory, that of their -shm, and that of this node's own files. What is empty at the
- * new path goes. Where it was done before nothing happens. 0 or -errno. */
-int wrep_dir_move_files(struct wrep *w, const struct wrep_move *m, uint64_t index);
-/* That has failed: puts back, durably, what it has moved. 0 or -errno. */
-int wrep_dir_move_undo(struct wrep *w, const struct wrep_move *m);
-/* Make the move durable, and forget the note. 0 or -errno. */
-int wrep_dir_move_end(struct wrep *w, const struct wrep_move *m);
-
-/* After a restart, before anything is taken up: names are as of entry `names_index`. Do what is noted, if they are as that
- * entry left them; else it comes again, and the note goes. 0 or -errno. */
-int wrep_dir_move_resume(struct wrep *w, uint64_t names_index);
-/* A restart is complete, or a snapshot transfer replaces all names: the note goes. 0 or -errno. */
-int wrep_dir_move_finish(struct wrep *w);
 
 #endif

@@ -15,7 +15,6 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
-#include "db/local.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "pages/capture.h"

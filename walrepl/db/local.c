@@ -32,6 +32,7 @@
 #include "base/io.h"
 #include "base/report.h"
 #include "base/wrep.h"
+#include "db/directory.h"
 #include "db/files.h"
 #include "db/local_label.h"
 #include "db/local_lock.h"
@@ -40,6 +41,7 @@
 #include "durable.h"
 #include "guarded.h"
 #include "locals.h"
+#include "record/manifest.h"
 #include "scope.h"
 #include "sqlite/names.h"
 #include "whole.h"
@@ -1489,4 +1491,68 @@ void wrep_locals_drop_kept(struct wrep *w, uint64_t names_index)
 			wrep_remove_tree(l->fd, entry->d_name);
 		}
 	}
+}
+
+/* `*id` gets the directory of the tree of local files at `path`. If that is in doubt, it gets 0, and the files are saved. */
+static int find_owner(struct wrep *w, const char *path, const struct wrep_dirs_lag *lag,
+		      uint64_t *id)
+{
+	const uint64_t known = wrep_dir_id_at(w, path);
+	const int rc = wrep_label_read(w, path, id);
+
+	/* With an older label, an earlier release has given the tree to another directory. */
+	if (rc || (*id && *id >= known))
+		return rc;
+	*id = !*id && known && !lag->may_have_remade(w, path, lag->index) ? known : 0;
+	return *id ? 0 : wrep_label_save_files(w, path);
+}
+
+static int keep_trees_in(struct wrep *w, const struct wrep_manifest *m, char *path,
+			 const struct wrep_dirs_lag *lag);
+
+/* `m` NULL: a tree above it goes, so it cannot stay. `path` has room for WREP_PATH_MAX bytes and a NUL. */
+static int keep_tree(struct wrep *w, const struct wrep_manifest *m, char *path,
+		     const struct wrep_dirs_lag *lag)
+{
+	const struct wrep_manifest_dir *md = m ? wrep_manifest_find_dir(m, path) : NULL;
+	uint64_t id;
+	bool goes;
+	int rc = find_owner(w, path, lag, &id);
+
+	if (rc)
+		return rc;
+	goes = id && (!md || md->id != id);
+	/* Another tree may return to the place of one whose directory is unknown. */
+	rc = keep_trees_in(w, goes || !id ? NULL : m, path, lag);
+	return rc || !goes ? rc : wrep_locals_keep(w, id, path);
+}
+
+static int keep_trees_in(struct wrep *w, const struct wrep_manifest *m, char *path,
+			 const struct wrep_dirs_lag *lag)
+{
+	AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(wrep_locals_fd(w), *path ? path : ".");
+	const size_t len = strlen(path);
+	const struct dirent *entry;
+	int rc = 0;
+
+	if (!dir)
+		return errno == ENOENT || errno == ENOTDIR || errno == ELOOP ? 0 : -errno;
+	while (!rc && (entry = readdir(dir))) {
+		const int added = snprintf(path + len, WREP_PATH_MAX + 1 - len, "%s%s",
+					   len ? "/" : "", entry->d_name);
+
+		if ((entry->d_type == DT_DIR || entry->d_type == DT_UNKNOWN) &&
+		    wrep_names_path_valid(path, len + (size_t)added))
+			rc = keep_tree(w, m, path, lag);
+		path[len] = '\0';
+	}
+	return rc;
+}
+
+int wrep_dirs_keep_locals(struct wrep *w, const struct wrep_manifest *m,
+			  const struct wrep_dirs_lag *lag)
+{
+	char path[WREP_PATH_MAX + 1] = "";
+
+	return keep_trees_in(w, m, path, lag);
 }

@@ -122,6 +122,17 @@ int wrep_locals_fd(const struct wrep *w);
  * ordinary local files are kept under its ID meanwhile. Call this for a directory before its parent. 0 or -errno.
  * [applier] */
 int wrep_locals_keep(struct wrep *w, uint64_t id, const char *path);
+struct wrep_manifest;
+/* How the names that this node knows may lag behind its local files, after a crash. */
+struct wrep_dirs_lag {
+	uint64_t index; /* the entry that the names are as of */
+	/* May a directory have been made at `path` after that entry? */
+	bool (*may_have_remade)(struct wrep *w, const char *path, uint64_t index);
+};
+/* Afterwards: keeps all local files under their directories' IDs, unless they lie where the manifest has the directory.
+ * 0 or -errno. [applier] */
+int wrep_dirs_keep_locals(struct wrep *w, const struct wrep_manifest *m,
+			  const struct wrep_dirs_lag *lag);
 /* The directory exists again, or for the first time: what was kept returns. 0 or -errno. [applier, and before it begins] */
 int wrep_locals_return(struct wrep *w, uint64_t id, const char *path);
 /* The names are as of entry `names_index`, so what is still kept for older directories is removed. */

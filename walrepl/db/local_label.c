@@ -15,10 +15,8 @@
 #include "base/wrep.h"
 #include "bytes.h"
 #include "db/directory.h"
-#include "db/inside.h"
 #include "db/local_table.h"
 #include "durable.h"
-#include "guarded.h"
 #include "scope.h"
 
 #define ATTRIBUTE "user.dqlitefs.directory"
@@ -62,25 +60,12 @@ static bool write_label(struct wrep *w, const char *path, uint64_t id)
 	       errno == ENOTSUP;
 }
 
-/* The label that the tree at `path` needs, or 0. `written`: what this thread has just given it, or 0. The directory may have
- * been removed and made again meanwhile, and then that was wrong. */
-static uint64_t due_label(struct wrep *w, const char *path, uint64_t written)
-{
-	struct wrep_dir *d;
-	LOCK_SCOPE(w->lock);
-
-	HASH_FIND_STR(w->tables->dirs, path, d);
-	if (d && written)
-		d->is_labelled = d->id == written;
-	return d && !d->is_labelled ? d->id : 0;
-}
-
 static void label(struct wrep *w, const char *path)
 {
-	uint64_t id = due_label(w, path, 0);
+	uint64_t id = wrep_dir_due_label(w, path, 0);
 
 	while (id && wrep_is_ready(w) && write_label(w, path, id))
-		id = due_label(w, path, id);
+		id = wrep_dir_due_label(w, path, id);
 }
 
 void wrep_label_above(struct wrep *w, const char *path)
@@ -95,11 +80,9 @@ void wrep_label_above(struct wrep *w, const char *path)
 	}
 }
 
-void wrep_label_all(struct wrep *w) UNCHECKED
+void wrep_label_all(struct wrep *w)
 {
-	/* Only this thread changes the table, so it may read it without the lock. */
-	for (const struct wrep_dir *d = w->tables->dirs; d; d = d->hh.next)
-		label(w, d->path);
+	wrep_dirs_each(w, label);
 }
 
 /* 1: it is saved, now or earlier; 0: it has no content; -errno. The link keeps the inode number from being used again. */

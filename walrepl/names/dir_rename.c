@@ -48,6 +48,7 @@
 #include "names/names.h"
 #include "scope.h"
 #include "snapshot/current_manifest.h"
+#include "snapshot/dir_move.h"
 #include "snapshot/restore.h"
 #include "snapshot/wal_hold.h"
 #include "sqlite/names.h"

@@ -79,6 +79,7 @@
 #include "repair/wire.h"
 #include "scope.h"
 #include "snapshot/current_manifest.h"
+#include "snapshot/dir_move.h"
 #include "snapshot/restore.h"
 #include "snapshot/snapshotter.h"
 #include "snapshot/wal_hold.h"

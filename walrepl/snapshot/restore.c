@@ -48,6 +48,7 @@
 #include "db/difference.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/local.h"
 #include "db/naming.h"
 #include "db/state_files.h"
 #include "db/table.h"
@@ -62,6 +63,7 @@
 #include "record/manifest.h"
 #include "scope.h"
 #include "snapshot/current_manifest.h"
+#include "snapshot/dir_move.h"
 #include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "state/state.h"
@@ -622,7 +624,9 @@ int wrep_restore(struct wrep *w, const struct wrep_manifest *m, uint64_t last_in
 	if (!rc)
 		rc = wrep_rename_notes_undo(w->config.data_fd, w->config.state_fd, m->names_index);
 	if (!rc)
-		rc = wrep_dirs_restore(w, m, wrep_announce_dir);
+		rc = wrep_dirs_restore(w, m, wrep_locals_return, wrep_announce_dir);
+	if (!rc)
+		wrep_locals_drop_kept(w, m->names_index);
 	for (size_t i = 0; i < m->count && !rc; i++)
 		rc = restore_database(w, &m->dbs[i], m->names_index);
 	for (size_t i = 0; i < m->link_count && !rc; i++)

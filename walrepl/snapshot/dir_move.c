@@ -1,0 +1,188 @@
+/* See dir_move.h. The note is DATA/.dqlitefs/renaming: the index of the entry in decimal, the former path and the new
+ * one, each followed by a zero byte. */
+#include "snapshot/dir_move.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+#include "base/io.h"
+#include "db/directory.h"
+#include "db/local.h"
+#include "db/local_label.h"
+#include "db/state_files.h"
+#include "durable.h"
+#include "sqlite/names.h"
+
+#define NOTE "renaming"
+#define NOTE_BYTES_MAX (2 * (WREP_PATH_MAX + 1) + 24)
+
+/* ---- the note ------------------------------------------------------------------------------------ */
+
+struct note {
+	struct wrep_move move; /* in `text` */
+	uint64_t index;
+	char text[NOTE_BYTES_MAX + 1];
+};
+
+int wrep_dir_move_note(struct wrep *w, const struct wrep_move *m, uint64_t index)
+{
+	char text[NOTE_BYTES_MAX + 1];
+	const int len = snprintf(text, sizeof(text), "%" PRIu64 "%c%s%c%s", index, '\0', m->from,
+				 '\0', m->to);
+
+	return rlog_replace_file(w->config.state_fd, NOTE "~", NOTE, text, (size_t)len + 1);
+}
+
+static int forget(struct wrep *w)
+{
+	if (unlinkat(w->config.state_fd, NOTE, 0) < 0)
+		return errno == ENOENT ? 0 : -errno;
+	return fsync(w->config.state_fd) < 0 ? -errno : 0;
+}
+
+static bool is_path(const char *path)
+{
+	return wrep_names_path_valid(path, strlen(path));
+}
+
+/* 0; -ENOENT: there is none; -EBADMSG; -errno. */
+static int read_note(struct wrep *w, struct note *n)
+{
+	int fd = openat(w->config.state_fd, NOTE, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	ssize_t len;
+	char *end;
+
+	if (fd < 0)
+		return -errno;
+	memset(n, 0, sizeof(*n)); /* so there are zeros behind it */
+	len = rlog_read_some(fd, n->text, NOTE_BYTES_MAX, 0);
+	close(fd);
+	if (len < 0)
+		return (int)len;
+	n->index = strtoull(n->text, &end, 10);
+	n->move.from = end + 1;
+	if (*end || end + 1 >= n->text + len)
+		return -EBADMSG;
+	n->move.to = n->move.from + strlen(n->move.from) + 1;
+	if (n->move.to >= n->text + len || !is_path(n->move.from) || !is_path(n->move.to))
+		return -EBADMSG;
+	return 0;
+}
+
+/* ---- on the disk --------------------------------------------------------------------------------- */
+
+static int move_databases(struct wrep *w, const struct wrep_move *m, uint64_t index)
+{
+	const int fd = w->config.data_fd;
+	int rc = 0;
+
+	if (renameat(fd, m->from, fd, m->to) == 0 || errno == ENOENT)
+		return 0;
+	if (errno != ENOTEMPTY && errno != EEXIST && errno != ENOTDIR)
+		return -errno;
+	rc = wrep_make_way(w, m->to, index);
+	if (!rc && renameat(fd, m->from, fd, m->to) < 0)
+		rc = -errno;
+	return rc;
+}
+
+int wrep_dir_move_files(struct wrep *w, const struct wrep_move *m, uint64_t index)
+{
+	const int shm_fd = w->config.shm_fd;
+	int rc = move_databases(w, m, index);
+
+	if (!rc) {
+		/* Nobody uses what is in one that is replaced. After a restart there is nothing at all. */
+		wrep_remove_tree(shm_fd, m->to);
+		if (renameat(shm_fd, m->from, shm_fd, m->to) < 0 && errno != ENOENT)
+			rc = -errno;
+	}
+	return rc ? rc : wrep_locals_move(w, m);
+}
+
+/* All directories that `path` is in, so that the way to it lasts. */
+static int sync_way(int at_fd, const char *path)
+{
+	char *part = strdup(path), *slash;
+	int rc = !part ? -ENOMEM : fsync(at_fd) < 0 ? -errno : 0;
+
+	while (!rc && (slash = strrchr(part, '/'))) {
+		int fd;
+
+		*slash = '\0';
+		fd = wrep_dir_open(at_fd, part);
+		if (fd < 0)
+			rc = fd == -ENOENT ? 0 : fd; /* nothing of this node is there */
+		else if (fsync(fd) < 0)
+			rc = -errno;
+		if (fd >= 0)
+			close(fd);
+	}
+	free(part);
+	return rc;
+}
+
+static int sync_both(struct wrep *w, const struct wrep_move *m)
+{
+	const int fds[] = {w->config.data_fd, wrep_locals_fd(w)};
+	int rc = 0;
+
+	for (int i = 0; i < 2 && !rc; i++) {
+		rc = sync_way(fds[i], m->to);
+		if (!rc)
+			rc = sync_way(fds[i], m->from);
+	}
+	return rc;
+}
+
+static int move_back(int fd, const struct wrep_move *m)
+{
+	if (faccessat(fd, m->from, F_OK, AT_SYMLINK_NOFOLLOW) == 0)
+		return 0;
+	return errno == ENOENT && renameat(fd, m->to, fd, m->from) == 0 ? 0 : -errno;
+}
+
+int wrep_dir_move_undo(struct wrep *w, const struct wrep_move *m)
+{
+	int rc = move_back(w->config.data_fd, m);
+
+	if (!rc)
+		rc = move_back(w->config.shm_fd, m);
+	return rc ? rc : sync_both(w, m);
+}
+
+int wrep_dir_move_end(struct wrep *w, const struct wrep_move *m)
+{
+	int rc;
+
+	wrep_label_above(w, m->to);
+	rc = sync_both(w, m);
+	return rc ? rc : forget(w);
+}
+
+/* ---- after a restart ----------------------------------------------------------------------------- */
+
+int wrep_dir_move_resume(struct wrep *w, uint64_t names_index)
+{
+	struct note n;
+	int rc = read_note(w, &n);
+
+	// NOLINTNEXTLINE(clang-analyzer-core.*): a failed open sets errno, so rc is not 0
+	if (rc == -EBADMSG || (!rc && n.index > names_index))
+		return forget(w);
+	if (rc)
+		return rc == -ENOENT ? 0 : rc;
+	rc = wrep_dir_move_files(w, &n.move, n.index);
+	return rc ? rc : sync_both(w, &n.move);
+}
+
+int wrep_dir_move_finish(struct wrep *w)
+{
+	struct note n;
+
+	return read_note(w, &n) == -ENOENT ? 0 : forget(w);
+}
