@@ -33,6 +33,7 @@ FLOORS = {
         "pages",
         "state delegation",
         "db inspect copies",
+        "local",
         "fresh",
         "txn",
         "snapshot",

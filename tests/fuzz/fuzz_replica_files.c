@@ -8,8 +8,8 @@
 #include <unistd.h>
 #include "../rig/replica_rig.h"
 #include "db/directory.h"
-#include "db/local_table.h"
 #include "fuzz.h"
+#include "local/inside.h"
 #include "scratch.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/dir_move.h"

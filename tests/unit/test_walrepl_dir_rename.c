@@ -8,7 +8,7 @@
 #include <unistd.h>
 #include "../rig/replica_rig.h"
 #include "base/io.h"
-#include "db/local.h"
+#include "local/local.h"
 
 #define PATIENCE_MS 20000
 #define AWAIT(condition)                                                        \

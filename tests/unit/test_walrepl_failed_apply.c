@@ -5,8 +5,8 @@
 #include <unistd.h>
 #include "../rig/foreign.h"
 #include "db/db.h"
-#include "db/local.h"
-#include "db/orphan.h"
+#include "local/local.h"
+#include "local/orphan.h"
 
 #define POLL_US 500
 #define POLLS 20000

@@ -5,7 +5,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "../rig/foreign.h"
-#include "db/local_table.h"
+#include "local/inside.h"
 
 /* Half a journal would roll back half a transaction. */
 static void copy_with_a_failed_write_is_not_complete_until_it_is_begun_again(void **state)

@@ -58,14 +58,14 @@ struct wrep_file {
 	bool passing;			    /* it stands in for a database's: db/files.h */
 	void (*freed)(struct wrep_file *f); /* NULL: nobody is to be told */
 	struct wrep_linger *linger;	    /* db->lock: owned, or NULL; see db/files.h */
-	/* WREP_LOCAL, which has no db: db/local.h */
+	/* WREP_LOCAL, which has no db: local/local.h */
 	struct wrep *w;
 	struct wrep_local *local;	    /* owned by `freed` */
 	_Atomic(struct wrep_file *) became; /* the replicated file that it is now; a reference */
 	char own_name[];
 };
 
-/* What a request for `f` is about: an empty local file may have become a database's (db/local.h). */
+/* What a request for `f` is about: an empty local file may have become a database's (local/local.h). */
 static inline struct wrep_file *wrep_file_now(struct wrep_file *f)
 {
 	struct wrep_file *became = f->kind == WREP_LOCAL ? atomic_load(&f->became) : NULL;

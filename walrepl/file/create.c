@@ -14,13 +14,13 @@
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/files.h"
-#include "db/local.h"
 #include "db/naming.h"
 #include "db/table.h"
-#include "db/undecided.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
 #include "file/file.h"
+#include "local/local.h"
+#include "local/undecided.h"
 #include "record/entry.h"
 #include "sharing.h"
 #include "sqlite/names.h"
@@ -36,7 +36,7 @@
 /* A database is made: by an application that opens one, or since a file becomes one.
  *
  * The latter is an entry like any other CREATE, which the request waits for. When it has been carried out, the file is
- * that of the database (db/undecided.h), and the request is asked again, of that. Why it is correct:
+ * that of the database (local/undecided.h), and the request is asked again, of that. Why it is correct:
  *
  *  - Nothing is ever in the file before: what decides is the first write, or comes before it. So the database begins
  *    as the log says, empty, and all that is written to it is captured.
@@ -319,7 +319,7 @@ static int create_by_log(struct wrep *w, const char *name, const struct wrep_new
 }
 
 /* The Raft log decides which file gets a new name. But on a node that cannot write, a program that may be SQLite gets an undecided
- * local file (db/undecided.h), on which its busy timeout works. */
+ * local file (local/undecided.h), on which its busy timeout works. */
 static bool is_created_by_log(struct wrep *w, int flags)
 {
 	if (!wrep_has_preconditions(w))

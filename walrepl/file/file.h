@@ -7,7 +7,7 @@
  *             hot journal, the pages gather in the overlay. So do those that come without a journal (txn/unjournaled.c).
  *   -journal  It goes to the backing file. Removing, truncating or zeroing the journal is the commit.
  *   -shm      It never comes here: the kernel passes it through to the backing file.
- *   local     It goes to the backing file (db/local.h), unless it decides an undecided file. Removing a super-journal is the
+ *   local     It goes to the backing file (local/local.h), unless it decides an undecided file. Removing a super-journal is the
  *             commit of several databases.
  */
 #ifndef WALREPL_FILE_FILE_H

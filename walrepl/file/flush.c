@@ -4,11 +4,11 @@
 #include <unistd.h>
 #include "base/report.h"
 #include "db/db.h"
-#include "db/local.h"
 #include "db/shm.h"
-#include "db/undecided.h"
 #include "delegation/delegation.h"
 #include "file/file.h"
+#include "local/local.h"
+#include "local/undecided.h"
 #include "pages/capture.h"
 #include "txn/abort.h"
 #include "txn/journal_guard.h"

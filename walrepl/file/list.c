@@ -5,9 +5,9 @@
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/files.h"
-#include "db/local.h"
 #include "db/table.h"
 #include "file/file.h"
+#include "local/local.h"
 
 int wrep_list(struct wrep *w, const char *path, int (*each)(void *arg, const char *name), void *arg)
 {

@@ -1,4 +1,4 @@
-/* Applications open, close and rename orphaned side files (db/orphan.h). These operations also concern the file's database. */
+/* Applications open, close and rename orphaned side files (local/orphan.h). These operations also concern the file's database. */
 #include <errno.h>
 #include <fcntl.h>
 #include "base/report.h"
@@ -6,13 +6,13 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
-#include "db/local.h"
 #include "db/naming.h"
-#include "db/orphan.h"
 #include "db/permission.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
+#include "local/local.h"
+#include "local/orphan.h"
 #include "locals.h"
 #include "sqlite/names.h"
 #include "txn/sender.h"

@@ -1,4 +1,4 @@
-/* Many programs write a lock file, which is local to this node (db/local.h), and rename it over the file that it
+/* Many programs write a lock file, which is local to this node (local/local.h), and rename it over the file that it
  * locks: git does, for each of its files. The target changes from one content to the other at once, on every node:
  *
  *   1. a CREATE entry makes a staging file, which no listing shows
@@ -7,7 +7,7 @@
  *   4. the local file loses its name, and its open handles continue with the replicated file
  *
  * The local file is only read until step 3 has taken effect. After a failure or a crash at any earlier step it is
- * intact, and the rename can be repeated. For a lock file, step 3 is conditional (db/local_lock.h).
+ * intact, and the rename can be repeated. For a lock file, step 3 is conditional (local/lock_file.h).
  *
  * A staging name holds the node's id and the lowest slot that no other promotion of this node uses. A staging file
  * that could not be removed (leadership moved, the daemon died) is therefore met again, and removed, by the next
@@ -25,13 +25,13 @@
 #include "base/report.h"
 #include "db/db.h"
 #include "db/files.h"
-#include "db/local.h"
-#include "db/local_lock.h"
 #include "db/permission.h"
 #include "db/table.h"
-#include "db/undecided.h"
 #include "db/users.h"
 #include "file/file.h"
+#include "local/local.h"
+#include "local/lock_file.h"
+#include "local/undecided.h"
 #include "names/names.h"
 #include "record/entry.h"
 #include "txn/proposal.h"

@@ -6,11 +6,11 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/directory.h"
-#include "db/local.h"
 #include "db/naming.h"
 #include "db/table.h"
-#include "db/undecided.h"
 #include "file/file.h"
+#include "local/local.h"
+#include "local/undecided.h"
 #include "names/names.h"
 #include "sqlite/names.h"
 

@@ -5,13 +5,13 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/files.h"
-#include "db/local.h"
-#include "db/local_lock.h"
 #include "db/naming.h"
 #include "db/previous.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
+#include "local/local.h"
+#include "local/lock_file.h"
 #include "names/names.h"
 #include "record/entry.h"
 #include "snapshot/snapshotter.h"
@@ -94,7 +94,7 @@ static int unlink_side_file(struct wrep_db *db, enum wrep_kind kind, const char 
 	return rc;
 }
 
-/* Submits the UNLINK `e`, unless the caller holds an outdated lock file of `name` (db/local_lock.h). */
+/* Submits the UNLINK `e`, unless the caller holds an outdated lock file of `name` (local/lock_file.h). */
 static int propose_removal(struct wrep_db *db, const char *name, struct wrep_entry *e,
 			   struct wrep_op *op)
 {

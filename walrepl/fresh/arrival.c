@@ -8,11 +8,11 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "db/db.h"
-#include "db/local.h"
 #include "db/naming.h"
 #include "db/table.h"
 #include "fresh/inside.h"
 #include "fresh/stale.h"
+#include "local/local.h"
 #include "reads.h"
 
 #define BUSY_LIMIT_MS 30000U /* for an applier that is at work, perhaps on a very large file */

@@ -143,7 +143,7 @@ bool wrep_gate_announce(struct wrep_db *db)
 	return true;
 }
 
-/* An empty local file on any node may have become this database beneath its open handles (db/undecided.h), and that node
+/* An empty local file on any node may have become this database beneath its open handles (local/undecided.h), and that node
  * has had no time to become known as a reader. A name that matches a database pattern is never a local file's. */
 static bool may_have_unknown_readers(const struct wrep_db *db) REQUIRES(db->lock)
 {

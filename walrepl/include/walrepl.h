@@ -40,7 +40,7 @@ struct wrep_request;
 #define WREP_PATH_MAX 1000
 #define WREP_STATE_DIR ".dqlitefs" /* nothing at the top is called so, or begins like it */
 
-/* A file is one of the four of a database, or a local file of this node (db/local.h). SUPER and STRAY are kinds of names only:
+/* A file is one of the four of a database, or a local file of this node (local/local.h). SUPER and STRAY are kinds of names only:
  * that of a super-journal, and that of rsync's copy of a side file. The files of those names are LOCAL. */
 enum wrep_kind { WREP_DB, WREP_WAL, WREP_SHM, WREP_JOURNAL, WREP_SUPER, WREP_STRAY, WREP_LOCAL };
 
@@ -327,7 +327,7 @@ struct wrep_new_file {
 
 /* Make `name` and open it. A database is created on every node (EROFS where this node may not
  * write); side files are local. -EEXIST with O_EXCL, else an existing file is opened. A side file that is copied
- * here is no database's until that is copied, too (db/orphan.h): EROFS where this node may not write, -EBUSY while an
+ * here is no database's until that is copied, too (local/orphan.h): EROFS where this node may not write, -EBUSY while an
  * application has the database open.
  * `internal`: the caller is the applier itself (its thread id: wrep_applier_tid()). 0, WREP_PENDING, -errno; the file
  * comes in op->file. */
@@ -501,7 +501,7 @@ int wrep_unlink(struct wrep *w, const char *name, struct wrep_op *op);
  * directory, with all that is in it; it takes the place of an empty one only.
  * -EBUSY when it stays open, -EEXIST, -EISDIR, -ENOTDIR, -ENOTEMPTY, -EINVAL (a directory into itself), -EXDEV (a member
  * runs a version that cannot rename directories: copy it), -EPERM (a database's side file, or no name
- * for what it is), -ESTALE (another node has changed the target of a lock file: db/local_lock.h), -EROFS (this node may not
+ * for what it is), -ESTALE (another node has changed the target of a lock file: local/lock_file.h), -EROFS (this node may not
  * write), WREP_PENDING. What is no database's is renamed here alone. */
 int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags,
 		struct wrep_op *op);

@@ -58,7 +58,7 @@ enum wrep_commit_mode {
  * end of the file counts as zeros. */
 #define WREP_PLAIN_PAGE_BYTES 4096u
 
-/* What a conditional RENAME expects of its target (db/local_lock.h). */
+/* What a conditional RENAME expects of its target (local/lock_file.h). */
 struct wrep_rename_condition {
 	bool is_set;
 	uint64_t id;	  /* of the file that has the name; 0: the name is free */

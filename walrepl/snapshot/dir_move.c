@@ -11,10 +11,10 @@
 #include <unistd.h>
 #include "base/io.h"
 #include "db/directory.h"
-#include "db/local.h"
-#include "db/local_label.h"
 #include "db/state_files.h"
 #include "durable.h"
+#include "local/label.h"
+#include "local/local.h"
 #include "sqlite/names.h"
 
 #define NOTE "renaming"

@@ -7,8 +7,8 @@
 #include <string.h>
 #include "base/io.h"
 #include "base/report.h"
-#include "db/local.h"
 #include "db/users.h"
+#include "local/local.h"
 #include "scope.h"
 #include "sqlite/formats.h"
 #include "sqlite/names.h"

@@ -1,6 +1,6 @@
 /* Super-journals: the files by which SQLite commits a transaction over several databases.
  *
- * They are local files (db/local.h) that live from the commit of a transaction to its end. Those that are left when nobody can
+ * They are local files (local/local.h) that live from the commit of a transaction to its end. Those that are left when nobody can
  * roll back by them any more are removed. Any thread may call these functions, with no lock held unless one is named.
  */
 #ifndef WALREPL_SUPER_H

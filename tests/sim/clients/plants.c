@@ -1,12 +1,12 @@
 /* Faults planted in walrepl's rules for transactions, names and several writing nodes. Each must lead to a finding. */
 #include <errno.h>
-#include "db/local_lock.h"
 #include "db/shm.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
 #include "delegation/flock.h"
 #include "fresh/gate.h"
 #include "fresh/watcher.h"
+#include "local/lock_file.h"
 #include "locks.h"
 #include "record/entry.h"
 #include "strict_reads.h"

@@ -1,5 +1,5 @@
 /* The rules by which empty local files become replicated ones. See undecided.h. */
-#include "db/undecided.h"
+#include "local/undecided.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -10,8 +10,8 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/files.h"
-#include "db/local_table.h"
 #include "db/users.h"
+#include "local/inside.h"
 #include "scope.h"
 #include "sharing.h"
 #include "sqlite/formats.h"

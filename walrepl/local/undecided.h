@@ -15,8 +15,8 @@
  *
  * Any thread may call these functions, unless they name one.
  */
-#ifndef WALREPL_DB_UNDECIDED_H
-#define WALREPL_DB_UNDECIDED_H
+#ifndef WALREPL_LOCAL_UNDECIDED_H
+#define WALREPL_LOCAL_UNDECIDED_H
 
 #include "db/db.h"
 

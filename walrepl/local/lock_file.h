@@ -13,8 +13,8 @@
  *
  * Any thread, holding no lock of a database or of a table.
  */
-#ifndef WALREPL_DB_LOCAL_LOCK_H
-#define WALREPL_DB_LOCAL_LOCK_H
+#ifndef WALREPL_LOCAL_LOCK_FILE_H
+#define WALREPL_LOCAL_LOCK_FILE_H
 
 #include "db/db.h"
 #include "record/entry.h"

@@ -6,8 +6,8 @@
  * There are no labels on a file system without extended attributes, nor after an earlier release until the node serves. Such a
  * tree is judged by its path. If that leaves a doubt, a snapshot transfer first saves its files.
  */
-#ifndef WALREPL_DB_LOCAL_LABEL_H
-#define WALREPL_DB_LOCAL_LABEL_H
+#ifndef WALREPL_LOCAL_LABEL_H
+#define WALREPL_LOCAL_LABEL_H
 
 #include <stdint.h>
 

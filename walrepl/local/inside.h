@@ -1,15 +1,15 @@
 /* The table of local files. Private to local.c, which keeps it, and to undecided.c and orphan.c, which have the rules by
  * which local files meet databases. */
-#ifndef WALREPL_DB_LOCAL_TABLE_H
-#define WALREPL_DB_LOCAL_TABLE_H
+#ifndef WALREPL_LOCAL_INSIDE_H
+#define WALREPL_LOCAL_INSIDE_H
 
 #include <pthread.h>
 #include <stdbool.h>
 #include <sys/queue.h>
 #include "allowance.h"
-#include "db/local.h"
 #include "guarded.h"
 #include "hash.h"
+#include "local/local.h"
 
 /* local.c has the table of allowed changes. */
 enum wrep_orphan_state {

@@ -1,5 +1,5 @@
 /* The rules by which orphaned side files meet their databases. See orphan.h. */
-#include "db/orphan.h"
+#include "local/orphan.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -12,7 +12,7 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/files.h"
-#include "db/local_table.h"
+#include "local/inside.h"
 #include "pages/playback.h"
 #include "scope.h"
 #include "sqlite/names.h"

@@ -1,11 +1,11 @@
-/* See local_lock.h.
+/* See lock_file.h.
  *
  * A lock file knows its own NAME exactly. Any other target is looked up in a ring of the latest changes by other nodes.
  *
  * The records are in memory. The backing file of a lock file has a copy in an extended attribute, which outlives the
  * daemon and moves with its directory. The copy cannot tell which node made a change, so with it every change counts.
  */
-#include "db/local_lock.h"
+#include "local/lock_file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -17,8 +17,8 @@
 #include <unistd.h>
 #include "base/path.h"
 #include "base/report.h"
-#include "db/local_table.h"
 #include "db/table.h"
+#include "local/inside.h"
 #include "state/state.h"
 
 #define RECENT_CHANGES 4096u

@@ -12,7 +12,7 @@
  *
  * The note is written after the content exists, and removed before it. A restart removes content that has no note.
  */
-#include "db/local.h"
+#include "local/local.h"
 
 #include <assert.h>
 #include <dirent.h>
@@ -34,12 +34,12 @@
 #include "base/wrep.h"
 #include "db/directory.h"
 #include "db/files.h"
-#include "db/local_label.h"
-#include "db/local_lock.h"
-#include "db/local_table.h"
 #include "db/naming.h"
 #include "durable.h"
 #include "guarded.h"
+#include "local/inside.h"
+#include "local/label.h"
+#include "local/lock_file.h"
 #include "locals.h"
 #include "record/manifest.h"
 #include "scope.h"
@@ -982,7 +982,7 @@ int wrep_local_stat(struct wrep_file *f, struct stat *st)
 	} else if (fstat(f->fd, st) < 0) {
 		return -errno;
 	}
-	if (one->tag == WREP_LOCAL_PLACEHOLDER || st->st_nlink > 1) /* saved: local_label.h */
+	if (one->tag == WREP_LOCAL_PLACEHOLDER || st->st_nlink > 1) /* saved: label.h */
 		st->st_nlink = 1;
 	if (one->tag == WREP_LOCAL_ORPHAN && one->orphan.state == WREP_ORPHAN_PLAYED && st->st_size)
 		st->st_mtim = (struct timespec){0}; /* orphan.h says why */

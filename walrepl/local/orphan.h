@@ -22,8 +22,8 @@
  *
  * Any thread may call these functions, with any lock but that of the table of local files.
  */
-#ifndef WALREPL_DB_ORPHAN_H
-#define WALREPL_DB_ORPHAN_H
+#ifndef WALREPL_LOCAL_ORPHAN_H
+#define WALREPL_LOCAL_ORPHAN_H
 
 #include "db/db.h"
 

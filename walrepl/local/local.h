@@ -15,8 +15,8 @@
  * Any thread may call these functions. The table's lock is a leaf, so any other lock may be held. Those that
  * give an ordinary file a name also take w->lock.
  */
-#ifndef WALREPL_DB_LOCAL_H
-#define WALREPL_DB_LOCAL_H
+#ifndef WALREPL_LOCAL_LOCAL_H
+#define WALREPL_LOCAL_LOCAL_H
 
 #include "base/path.h"
 #include "db/db.h"

@@ -1,5 +1,5 @@
-/* See local_label.h. The attribute's value is the ID as a little-endian u64. */
-#include "db/local_label.h"
+/* See label.h. The attribute's value is the ID as a little-endian u64. */
+#include "local/label.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -15,8 +15,8 @@
 #include "base/wrep.h"
 #include "bytes.h"
 #include "db/directory.h"
-#include "db/local_table.h"
 #include "durable.h"
+#include "local/inside.h"
 #include "scope.h"
 
 #define ATTRIBUTE "user.dqlitefs.directory"
