@@ -311,6 +311,9 @@ def sick(arena, choice):
             run(harness.PROGRAM, "transfer", node.mnt)
         return arena.leader() is not node
 
+    # After the previous fault, a node may not have noticed yet that it needs a snapshot transfer.
+    arena.cluster.wait_caught_up(PATIENCE_SECONDS)
+    arena.wait_whole()
     wait(f"{node} follows", follows)
     must("touch", others[0].path("job.ballast"))
     harness.sql(others[0], "turn.ballast", TURN, PATIENCE_SECONDS, busy_ms=60000)
