@@ -12,6 +12,8 @@ from .suite import OUT, TOP, Suite
 PYTHON = ["/usr/bin/python3", "-B"]
 PYTEST = [*PYTHON, "-m", "pytest", "-v", "-rs", "-p", "no:cacheprovider", "--color=no"]
 
+CLUSTER_FILES = sorted(TOP.glob("tests/cluster/**/test_*.py"))
+
 # The options of scripts/test that choose a path for every node, and the variables that tell the harness.
 SWITCHES = {
     "fuse_uring": "DQLITEFS_FUSE_URING",
@@ -204,7 +206,7 @@ class Catalog:
     def cluster(self) -> Iterator[Suite]:
         """--soak runs them once more at their ordinary length, without passthrough and without io_uring."""
         fallbacks = dict.fromkeys(SWITCHES.values(), "off") | {"DQLITEFS_SOAK": "0"}
-        for source in sorted(TOP.glob("tests/cluster/test_*.py")):
+        for source in CLUSTER_FILES:
             yield from self.cluster_file("cluster", source, {})
             if self.soak and not self.options.passthrough and not self.options.io_uring:
                 yield from self.cluster_file("fallbacks", source, fallbacks)
@@ -213,8 +215,9 @@ class Catalog:
         """Over /dev/fuse: ThreadSanitizer does not see how the kernel orders the requests in a ring."""
         env = {"DQLITEFS": str(builds.THREADS.directory / "dqlitefs"), "DQLITEFS_SOAK": "0"}
         env[SWITCHES["fuse_uring"]] = "off"
+        sources = {source.stem: source for source in CLUSTER_FILES}
         for name in THREAD_TESTS:
-            for suite in self.cluster_file("threads", TOP / "tests" / "cluster" / f"test_{name}.py", env):
+            for suite in self.cluster_file("threads", sources[f"test_{name}"], env):
                 suite.needs = [*suite.needs, self.build(builds.THREADS)]
                 suite.env["TSAN_OPTIONS"] = f"log_path='{suite.log.with_suffix('.report')}'"
                 yield suite

@@ -1,6 +1,6 @@
 """Fixtures and time limits; what a failing test's nodes had to say.
 
-    pytest tests/cluster [--soak] [--share I/N]
+    pytest tests/cluster[/SUBJECT] [--soak] [--share I/N]
 
 --soak (or DQLITEFS_SOAK=1) adds the tests marked `soak` or named in soak.list, and makes others longer.
 --share leaves the I-th of N shares of the tests, in their order: scripts/test runs those of a long
@@ -19,7 +19,9 @@ from pathlib import Path
 
 import pytest
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
+HERE = Path(__file__).resolve().parent
+# A test file imports another one by its name alone, whatever its subject.
+sys.path[:0] = map(str, [HERE, *sorted({file.parent for file in HERE.glob("*/test_*.py")})])
 import harness  # noqa: E402
 import requirements  # noqa: E402
 
@@ -53,7 +55,7 @@ def share_of(items, share):
 
 def mark_listed(items):
     """Gives the marker `soak` to the variants in soak.list."""
-    lines = set((Path(__file__).parent / "soak.list").read_text().splitlines())
+    lines = set((HERE / "soak.list").read_text().splitlines())
     for item in items:
         if f"{item.path.stem} {item.name}" in lines:
             item.add_marker("soak")

@@ -50,7 +50,7 @@ def test_run_that_cannot_mount_fails_with_the_reason(tree, lack):
 
 @needs_root
 def test_pytest_alone_that_cannot_mount_fails_with_the_reason():
-    words = ["-m", "pytest", "-p", "no:cacheprovider", "tests/cluster/test_single.py"]
+    words = ["-m", "pytest", "-p", "no:cacheprovider", "tests/cluster/sqlite/test_single.py"]
     command = [*LACKS["CAP_SYS_ADMIN"], *PYTHON, *words]
     result = subprocess.run(command, cwd=TOP, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     assert result.returncode == 1
@@ -91,13 +91,13 @@ def collected(*options):
     command = [*PYTHON, "-m", "pytest", "-p", "no:cacheprovider", "--collect-only", "-q", *options]
     env = os.environ | {"DQLITEFS_SOAK": "0"}
     lines = subprocess.check_output(command, cwd=TOP, env=env, text=True).splitlines()
-    return {line.removeprefix("tests/cluster/").replace(".py::", " ") for line in lines if "::" in line}
+    return {line.split("/", 3)[3].replace(".py::", " ") for line in lines if "::" in line}
 
 
 def test_each_variant_in_the_soak_list_exists_and_leaves_another_in_every_run():
     lines = (TOP / "tests/cluster/soak.list").read_text().splitlines()
     listed = {line for line in lines if line and not line.startswith("#")}
-    files = sorted({f"tests/cluster/{line.split()[0]}.py" for line in listed})
+    files = sorted({file for line in listed for file in TOP.glob(f"tests/cluster/*/{line.split()[0]}.py")})
     always = collected(*files)
     assert listed - collected("--soak", *files) == set() and listed & always == set()
     assert {line.partition("[")[0] for line in listed} - {name.partition("[")[0] for name in always} == set()

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from copies import describe, dqlitefs, fails, succeeds
-from harness import PROGRAM, PYTHON, run, sql, sql_file, until
+from harness import PROGRAM, PYTHON, WORKERS, run, sql, sql_file, until
 
 SLOTS = [f"{directory}slot{i}" for directory in ("", "a/b/") for i in range(2)]
 LARGE = "CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(3000000))"
@@ -39,7 +39,7 @@ def test_names_that_change_their_kind(cluster, workspace, rounds):
     node.path("a/b").mkdir(parents=True)
     for name in SLOTS:
         node.path(name).write_text("text" * 100)
-    worker = Path(__file__).parent / "workers/changing_kinds.py"
+    worker = WORKERS / "changing_kinds.py"
     programs = [
         subprocess.Popen([PYTHON, worker, cluster.nodes[i].mnt, str(i)], stdout=subprocess.PIPE) for i in (1, 2)
     ]

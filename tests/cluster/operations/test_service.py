@@ -7,9 +7,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from harness import PROGRAM, Node, free_port, is_mounted, run, sql, until
+from harness import PROGRAM, TOP, Node, free_port, is_mounted, run, sql, until
 
-TOP = Path(__file__).resolve().parents[2]
 
 
 def test_service_manager_is_told_when_the_node_is_there_and_when_it_ends(workspace):

@@ -2,15 +2,14 @@
 
 import json
 import sys
-from pathlib import Path
 
 import pytest
 from conftest import preloaded
-from harness import PROGRAM, Cluster, Workspace, run, until
+from harness import PROGRAM, WORKERS, Cluster, Workspace, run, until
 from test_lock_files import finish, start
 from test_ordinary_files import python
 
-RACE = Path(__file__).parent / "workers" / "race.py"
+RACE = WORKERS / "race.py"
 FILES = "put('a', 'a'); put('b', 'b')"
 SWAP = "os.rename('d', 'old'); os.rename('e', 'd')"
 TWO_DIRECTORIES = "os.mkdir('d'); os.mkdir('e'); put('d/a', 'of d'); put('e/a', 'of e')"
