@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 from runner import builds, coverage
-from runner.catalog import SWITCHES, Catalog
+from runner.catalog import SUBJECTS, SWITCHES, Catalog
 from runner.run import Run
 from runner.scratch import Scratch
 from runner.suite import OUT, TOP, processor_seconds
@@ -28,7 +28,13 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--locks", choices=["node", "cluster"])
     parser.add_argument("-j", type=int, default=3 * len(os.sched_getaffinity(0)) + 1, metavar="N")
     parser.add_argument("-k", metavar="EXPR")
-    options = parser.parse_args()
+    parser.add_argument("subjects", nargs="*", metavar="SUBJECT")
+    options = parser.parse_intermixed_args()
+    for subject in options.subjects:
+        if subject not in SUBJECTS:
+            parser.error(f"there is no subject {subject!r}: choose from {', '.join(SUBJECTS)}")
+    if options.subjects and not options.threads:
+        options.cluster = True
     if options.j < 1:
         parser.error("-j wants a number of suites, 1 or more")
     for kind in KINDS:
@@ -97,7 +103,7 @@ def main() -> int:
         scratch.remove()
     if not (options.k or options.soak or options.coverage):
         run.keep_times()
-    if options.k and not run.count and not run.broken:
+    if (options.k or options.subjects) and not run.count and not run.broken:
         run.missing("cluster", "no test matches")
     if options.coverage and not run.interrupted:
         try:

@@ -13,6 +13,7 @@ PYTHON = ["/usr/bin/python3", "-B"]
 PYTEST = [*PYTHON, "-m", "pytest", "-v", "-rs", "-p", "no:cacheprovider", "--color=no"]
 
 CLUSTER_FILES = sorted(TOP.glob("tests/cluster/**/test_*.py"))
+SUBJECTS = sorted({source.parent.name for source in TOP.glob("tests/cluster/*/test_*.py")})
 
 # The options of scripts/test that choose a path for every node, and the variables that tell the harness.
 SWITCHES = {
@@ -189,6 +190,8 @@ class Catalog:
             yield Suite(f"fuzz/{name}", [*command, *words], count_fuzzer, self.limit, 10, needs, SANITIZERS)
 
     def cluster_file(self, folder: str, source: Path, env: dict[str, str]) -> Iterator[Suite]:
+        if self.options.subjects and source.parent.name not in self.options.subjects:
+            return
         needs = self.mounting_needs()
         if source.stem in NEED_FORMER and not self.options.k:  # with -k, the test builds it if it runs
             needs.append(self.step("former", [*PYTHON, "tests/cluster/former.py"], 100))

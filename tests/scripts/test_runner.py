@@ -87,6 +87,36 @@ def test_switches_reach_the_cluster_tests(tree, options, expected):
     assert sorted((tree / "seen").read_text().splitlines()) == expected
 
 
+@pytest.fixture
+def subjects(tree):
+    for subject, count in (("backup", 1), ("files", 2), ("locks", 4)):
+        (tree / "tests/cluster" / subject).mkdir()
+        tests = "".join(f"def test_{number}(): pass\n" for number in range(count))
+        (tree / "tests/cluster" / subject / f"test_{subject}.py").write_text(tests)
+    (tree / "tests/cluster/workers").mkdir()
+    return tree
+
+
+@needs_root
+@pytest.mark.parametrize("words, count", [("locks", 4), ("backup -j 1 files", 3), ("files -k test_0", 1)])
+def test_subjects_choose_their_folders(subjects, words, count):
+    status, lines = run(subjects, *words.split())
+    assert (status, lines[-1]) == (0, f"{count} passed, 0 failed")
+
+
+def test_unknown_subject_is_refused_with_the_known_ones(subjects, capfd):
+    assert run(subjects, "locks", "workers") == (2, [])
+    assert "there is no subject 'workers': choose from backup, files, locks" in capfd.readouterr().err
+
+
+def test_each_cluster_test_file_has_its_own_name_and_a_subject_of_the_help():
+    files = list(TOP.glob("tests/cluster/**/test_*.py"))
+    assert len({file.name for file in files}) == len(files)
+    usage = subprocess.check_output([TOP / "scripts/test", "--help"], text=True)
+    (listed,) = (line.split() for line in usage.splitlines() if line.startswith("  sqlite "))
+    assert {file.parent.name for file in files} == set(listed)
+
+
 def collected(*options):
     command = [*PYTHON, "-m", "pytest", "-p", "no:cacheprovider", "--collect-only", "-q", *options]
     env = os.environ | {"DQLITEFS_SOAK": "0"}
