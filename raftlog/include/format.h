@@ -19,7 +19,7 @@
  *
  * How to add a form: raise RLOG_FORMAT_LEVEL by one and add a line here; read it; where it is written, ask
  * rlog_format_level() for an entry, rlog_format_needed() for a manifest or a snapshot, which others read
- * later, and rlog_format_of() for a stream to one peer. tests/cluster/test_former_landing.py shows that the
+ * later, and rlog_format_of() for a stream to one peer. tests/cluster/upgrades/test_former_landing.py shows that the
  * former landing does not meet it.
  *
  *   level  what it adds
