@@ -1,20 +1,23 @@
-/* The file holds a JSON array of the objects that the status shows, with "since" added. It is replaced when an archive appears
+/* The archives that `dqlitefs archive` writes from this node, as their archivers report them (backup/report.h).
+ *
+ * The daemon remembers each one in DATA/.dqlitefs/archives until it is told to forget it. An archiver that stops, or that does
+ * not return after a reboot, therefore shows as a growing lag. `state_fd` is that directory, and the same in all calls of
+ * a process.
+ *
+ * The file holds a JSON array of the objects that the status shows, with "since" added. It is replaced when an archive appears
  * or goes, when its archiver ends, and otherwise once a minute: a report of a running archiver soon corrects an old one.
  */
-#include "daemon/archives.h"
-
 #include <errno.h>
 #include <fcntl.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+#include "daemon/internal.h"
 #include "durable.h"
 #include "guarded.h"
 #include "node/log.h"
 #include "node/values.h"
-#include "raftlog.h"
 
 #define FILE_NAME "archives"
 #define NEW_FILE_NAME "archives.new"

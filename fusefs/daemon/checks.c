@@ -13,7 +13,6 @@
 #include "daemon/daemon.h"
 #include "daemon/data_disk.h"
 #include "daemon/encryption.h"
-#include "daemon/http.h"
 #include "daemon/probe.h"
 #include "mount/guard.h"
 #include "mount/mountinfo.h"
@@ -500,7 +499,9 @@ static int ask_again(struct fsd_start *st)
 
 static int listen_for_http(struct fsd_start *st)
 {
-	return st->options->http ? fsd_http_start(st->fs, st->options->http, st->errmsg) : 0;
+	const char *address = st->options->http;
+
+	return address ? fsd_http_start(&st->fs->daemon->monitor, address, st->errmsg) : 0;
 }
 
 static int check_network(struct fsd_start *st)

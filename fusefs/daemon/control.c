@@ -22,7 +22,7 @@
  *                                          {"page": 0, "damaged": false, ..., "more": [{...}, ...]}: see
  *                                          wrep_verify_pages(). "more" names files to go on with, and has such an answer
  *                                          for each that was begun; it may be absent
- *   {"command": "archive", ...}            {}: see archives.h
+ *   {"command": "archive", ...}            {}: see daemon/archives.c
  *   {"command": "origin", "members": B}    the cluster's origin: see fsd_ask_origin()
  *   anything that fails                    {"error": "one line"}
  *
@@ -42,16 +42,12 @@
 #include <sys/un.h>
 #include <time.h>
 #include <unistd.h>
-#include "daemon/archives.h"
 #include "daemon/daemon.h"
-#include "daemon/events.h"
 #include "daemon/follow.h"
 #include "daemon/handover.h"
 #include "daemon/policy_request.h"
 #include "daemon/questions.h"
 #include "daemon/revoked.h"
-#include "daemon/status.h"
-#include "daemon/vitals.h"
 #include "daemon/wish.h"
 #include "node/secret.h"
 #include "node/stop.h"
@@ -241,7 +237,6 @@ static json_t *answer_quiesce(struct fsd *fs, int lasts_ms, uint64_t opened)
 {
 	const unsigned patience_ms =
 		PATIENCE_MS + FENCE_MS * (unsigned)(opened < FENCES_MOST ? opened : FENCES_MOST);
-	struct wrep_files_status files;
 	struct wrep_quiesced still;
 	json_t *local = json_array();
 	const char *glob;
@@ -252,7 +247,7 @@ static json_t *answer_quiesce(struct fsd *fs, int lasts_ms, uint64_t opened)
 	if (!rv)
 		return json_pack("{s:o, s:o, s:o, s:o}", "ticket", fsd_number_json(still.ticket),
 				 "index", fsd_number_json(still.index), "databases",
-				 fsd_status_databases(fs, &files), "local", local);
+				 fsd_status_databases(fs), "local", local);
 	json_decref(local);
 	if (rv == -EMFILE)
 		return json_pack(
@@ -654,7 +649,7 @@ static json_t *answer_query(struct fsd *fs, const json_t *request)
 	if (!command)
 		return NULL;
 	if (!strcmp(command, "status"))
-		return fsd_status_answer(fs, request);
+		return fsd_status_answer(&fs->daemon->monitor, request);
 	if (!strcmp(command, "role"))
 		return answer_role(fs);
 	if (!strcmp(command, "revoked"))

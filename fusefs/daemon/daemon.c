@@ -1,6 +1,7 @@
 #include "daemon/daemon.h"
 
 #include <stdlib.h>
+#include <string.h>
 #include "core/admission.h"
 #include "core/after_write.h"
 #include "core/catch_up.h"
@@ -10,16 +11,13 @@
 #include "core/mapped.h"
 #include "core/request.h"
 #include "core/settle.h"
-#include "daemon/events.h"
 #include "daemon/follow.h"
 #include "daemon/hasty.h"
-#include "daemon/history.h"
 #include "daemon/host.h"
-#include "daemon/installed.h"
+#include "daemon/lock_mode.h"
+#include "daemon/probe.h"
 #include "daemon/questions.h"
 #include "daemon/revoked.h"
-#include "daemon/vitals.h"
-#include "daemon/watch.h"
 #include "daemon/wish.h"
 #include "mount/clone.h"
 #include "mount/numbers.h"
@@ -28,6 +26,30 @@
 #include "mount/status_socket.h"
 #include "node/stop.h"
 #include "ops/ops.h"
+
+static void read_daemon(struct fsd *fs, struct fsd_readings *r)
+{
+	struct fsd_member_state states[RLOG_MEMBERS_MAX];
+	const struct fsd_daemon *d = fs->daemon;
+
+	if (r->asks_members)
+		fsd_ask_states(d->questions, r->raft.members, r->raft.member_count, states);
+	for (unsigned i = 0; r->asks_members && i < r->raft.member_count; i++) {
+		r->replies[i].is_disk_full = states[i].bits & FSD_IS_FULL;
+		memcpy(r->replies[i].zone, states[i].zone, FSD_ZONE_SIZE);
+	}
+	fsd_follow_state(d->follow, &r->follow);
+	fsd_wish_state(d->wish, &r->wish);
+	r->revoked = fsd_revoked_json(d->revoked);
+	if (!r->is_for_status)
+		return;
+	r->is_drained = d->drained;
+	r->config = d->config;
+	r->missing_config = d->missing_config;
+	r->hasty_count = fsd_hasty_writers(d->hasty, r->hasty);
+	r->paths = fsd_paths_in_use(fs);
+	r->locks = fsd_lock_mode_json(fs);
+}
 
 struct fsd *fsd_new(void)
 {
@@ -41,7 +63,6 @@ struct fsd *fsd_new(void)
 	}
 	fs->daemon = d;
 	fs->data_fd = fs->top_fd = d->state_fd = fs->shm_fd = d->lock_fd = fs->status_fd = -1;
-	fsd_installed_init();
 	fs->stop = fsd_stop_new();
 	fs->numbers = fsd_numbers_new();
 	fs->place = fsd_place_new();
@@ -61,13 +82,16 @@ struct fsd *fsd_new(void)
 	d->follow = fsd_follow_new(fs);
 	d->questions = fsd_questions_new(fs);
 	d->events = fsd_events_new();
-	d->watch = fsd_watch_new(fs);
-	d->vitals = fsd_vitals_new(fs);
-	d->history = fsd_history_new(fs);
+	d->monitor = (struct fsd_monitor){.fs = fs,
+					  .events = d->events,
+					  .identity = &d->identity,
+					  .unmounted = &d->unmounted,
+					  .read_daemon = read_daemon,
+					  .is_revoked_in_use = fsd_revoked_in_use};
 	if (fs->stop && fs->numbers && fs->place && fs->clone && d->revoked && fs->admission &&
 	    fs->inodes && fs->handles && fs->catch_up && fs->refusals && fs->ahead &&
 	    fs->caught_up && fs->settling && d->host && d->hasty && d->wish && d->follow &&
-	    d->questions && d->events && d->watch && d->vitals && d->history)
+	    d->questions && d->events && fsd_monitor_init(&d->monitor))
 		return fs;
 	return NULL; /* and with it the process ends */
 }

@@ -2,9 +2,7 @@
 #ifndef FUSEFS_DAEMON_H
 #define FUSEFS_DAEMON_H
 
-#include "mount/mount.h"
-
-#define FSD_ZONE_SIZE 33 /* of the name of a zone, with the terminating zero */
+#include "daemon/monitor.h"
 
 /* The part of a mount that only this folder knows: the node as a member of its cluster. */
 struct fsd_daemon {
@@ -14,7 +12,6 @@ struct fsd_daemon {
 	unsigned election_timeout_ms;
 	struct fsd_identity identity;
 	struct rlog_tls *tls;	  /* or NULL */
-	struct fsd_http *http;	  /* or NULL */
 	char zone[FSD_ZONE_SIZE]; /* which may fail as one; empty: not known */
 
 	_Atomic bool stands_by; /* it can lead only while it votes in the place of another one */
@@ -28,9 +25,7 @@ struct fsd_daemon {
 	struct fsd_follow *follow;
 	struct fsd_questions *questions;
 	struct fsd_events *events;
-	struct fsd_watch *watch;
-	struct fsd_vitals *vitals;
-	struct fsd_history *history;
+	struct fsd_monitor monitor;
 };
 
 /* With all its rooms. NULL: out of memory. It lives as long as the process. */

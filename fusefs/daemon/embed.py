@@ -17,7 +17,7 @@ policy = (
     f"default-src 'none'; script-src 'sha256-{digest}'; style-src 'unsafe-inline'; connect-src 'self'; img-src data:; "
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 )
-print('#include "daemon/page.h"\n\nconst char fsd_page[] = {')
+print('#include "daemon/internal.h"\n\nconst char fsd_page[] = {')
 for start in range(0, len(page), 20):
     print("".join(f"{byte - 256 if byte > 127 else byte}," for byte in page[start : start + 20]))
 print(f'0}};\nconst char fsd_page_policy[] = "{policy}";')

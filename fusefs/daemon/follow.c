@@ -25,10 +25,8 @@
 #include <limits.h>
 #include <pthread.h>
 #include <stdlib.h>
-#include <string.h>
 #include "daemon/daemon.h"
-#include "daemon/tenure.h"
-#include "daemon/watch.h"
+#include "daemon/handover.h"
 #include "guarded.h"
 #include "node/task.h"
 
@@ -210,11 +208,8 @@ static int move(struct fsd_follow *f, uint64_t node, unsigned patience_ms, uint6
 	*begun_ms = rlog_clock_ms();
 	if (rv)
 		return rv;
-	fsd_watch_gives(f->fs->daemon->watch,
-			"handed over because an application there wants to write");
-	rv = rlog_transfer(wrep_log(f->fs->wrep), node, TRANSFER_MS);
-	if (rv)
-		fsd_watch_gives(f->fs->daemon->watch, NULL);
+	rv = fsd_transfer_now(f->fs, node, TRANSFER_MS,
+			      "handed over because an application there wants to write");
 	wrep_resume_writers(f->fs->wrep);
 	return rv;
 }
@@ -277,12 +272,9 @@ static uint64_t drift(struct fsd_follow *f, uint64_t now) REQUIRES(f->lock)
 		return f->drift.until_ms;
 	pthread_mutex_unlock(&f->lock);
 	result = may_go(f, node);
-	if (!result) {
-		fsd_watch_gives(f->fs->daemon->watch, "handed over because that node commits most");
-		result = rlog_transfer(log, node, TRANSFER_MS);
-		if (result)
-			fsd_watch_gives(f->fs->daemon->watch, NULL);
-	}
+	if (!result)
+		result = fsd_transfer_now(f->fs, node, TRANSFER_MS,
+					  "handed over because that node commits most");
 	pthread_mutex_lock(&f->lock);
 	if (!result)
 		note_result(f, node, 0, now);
@@ -343,6 +335,10 @@ void fsd_follow_state(struct fsd_follow *f, struct fsd_follow_state *out)
 				     : 0,
 		.asker_count = f->asker_count,
 	};
-	memcpy(out->askers, f->askers, sizeof(out->askers));
+	for (unsigned i = 0; i < f->asker_count; i++) {
+		out->askers[i].node = f->askers[i].node;
+		out->askers[i].waits_ms = rlog_clock_ms() - f->askers[i].since_ms;
+		out->askers[i].answer = fsd_answer_words(f->askers[i].told);
+	}
 	pthread_mutex_unlock(&f->lock);
 }

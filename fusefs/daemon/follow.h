@@ -5,9 +5,9 @@
 #ifndef FUSEFS_FOLLOW_H
 #define FUSEFS_FOLLOW_H
 
+#include "daemon/monitor.h"
 #include "daemon/notes.h"
 #include "daemon/tenure.h"
-#include "mount/mount.h"
 
 struct fsd_follow;
 
@@ -30,15 +30,6 @@ void fsd_follow_try(struct fsd_follow *f);
 /* Whoever leads keeps the lead for so long; 0: no longer. All members are told. [any thread that may wait] */
 void fsd_follow_pin(struct fsd_follow *f, unsigned ms);
 
-/* What has become of it so far. */
-struct fsd_follow_state {
-	uint64_t given;	      /* times that this node gave the lead away */
-	uint64_t last_node;   /* the last one that got it; 0: none */
-	unsigned last_ms;     /* how long nobody could write for that here */
-	unsigned pinned_ms;   /* so long yet */
-	unsigned asker_count; /* who ask now */
-	struct fsd_asker askers[RLOG_MEMBERS_MAX];
-};
 void fsd_follow_state(struct fsd_follow *f, struct fsd_follow_state *out); /* [any thread] */
 
 #endif

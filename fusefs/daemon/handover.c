@@ -3,8 +3,6 @@
 #include <errno.h>
 #include <string.h>
 #include "daemon/daemon.h"
-#include "daemon/watch.h"
-#include "mount/mount.h"
 #include "node/log.h"
 #include "node/task.h"
 
@@ -25,15 +23,22 @@ static bool leads_others(struct fsd *fs)
 	return status.view.role == RLOG_LEADER && voters > 1;
 }
 
+int fsd_transfer_now(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why)
+{
+	int rv;
+
+	fsd_monitor_gives(&fs->daemon->monitor, why);
+	rv = rlog_transfer(wrep_log(fs->wrep), to, timeout_ms);
+	if (rv)
+		fsd_monitor_gives(&fs->daemon->monitor, NULL);
+	return rv;
+}
+
 int fsd_transfer(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why)
 {
 	bool pause = !wrep_delegating(fs->wrep) && !wrep_pause_writers(fs->wrep, PATIENCE_MS);
-	int rv;
+	const int rv = fsd_transfer_now(fs, to, timeout_ms, why);
 
-	fsd_watch_gives(fs->daemon->watch, why);
-	rv = rlog_transfer(wrep_log(fs->wrep), to, timeout_ms);
-	if (rv)
-		fsd_watch_gives(fs->daemon->watch, NULL);
 	if (pause)
 		wrep_resume_writers(fs->wrep);
 	return rv;

@@ -11,7 +11,7 @@
 
 struct fsd;
 
-/* Hand it over, if this node leads others. Waits. `why` as in fsd_watch_gives(). */
+/* Hand it over, if this node leads others. Waits. `why` as in fsd_monitor_gives(). */
 void fsd_hand_over(struct fsd *fs, const char *why);
 
 /* The task that hands leadership over after an unmount. Stopping waits for a transfer under way. [main thread] */
@@ -20,8 +20,9 @@ void fsd_handover_stop(void);
 /* The mount is not visible, and this node's role may have changed: hand leadership over if it leads. [any thread] */
 void fsd_handover_look(void);
 
-/* As rlog_transfer(), but who is in a transaction here may end it, if that takes no more than a moment. `why` as in
- * fsd_watch_gives(). */
+/* As rlog_transfer(). `why` as in fsd_monitor_gives(). */
+int fsd_transfer_now(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why);
+/* The same, but open transactions get a moment to end. */
 int fsd_transfer(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why);
 
 #endif

@@ -7,9 +7,7 @@
 #ifndef FUSEFS_HASTY_H
 #define FUSEFS_HASTY_H
 
-#include "mount/mount.h"
-
-#define FSD_HASTY_MAX 8 /* so many of them are known at most */
+#include "daemon/monitor.h"
 
 struct fsd_hasty;
 

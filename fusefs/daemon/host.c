@@ -19,7 +19,6 @@
 #include "daemon/daemon.h"
 #include "daemon/follow.h"
 #include "daemon/questions.h"
-#include "daemon/watch.h"
 #include "daemon/wish.h"
 #include "flocks.h"
 #include "locals.h"
@@ -401,7 +400,7 @@ static void view(void *ctx, const struct rlog_view *view)
 	const uint64_t expects_ms = fsd_wish_viewed(fs->daemon->wish, view);
 
 	log_view(fs->daemon->host, view);
-	fsd_watch_viewed(fs->daemon->watch, view, expects_ms);
+	fsd_monitor_viewed(&fs->daemon->monitor, view, expects_ms);
 	fsd_follow_viewed(fs->daemon->follow, view, expects_ms);
 	if (view->role != last->role)
 		fsd_stop_wake(fs->stop); /* leadership may have to go: handover.c */

@@ -11,10 +11,8 @@
  *   /history   how much was committed: history.h; the same
  *
  * The server runs from before the node looks for its peers. Each connection has a thread, so a probe never waits behind a
- * request that lists the databases. Such requests take turns.
+ * request that lists the databases. Such requests take turns. The probes take no readings (readings.h), which may wait.
  */
-#include "daemon/http.h"
-
 #include <errno.h>
 #include <microhttpd.h>
 #include <pthread.h>
@@ -23,15 +21,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "daemon/daemon.h"
-#include "daemon/events.h"
-#include "daemon/freshness.h"
 #include "daemon/history.h"
-#include "daemon/metrics.h"
-#include "daemon/page.h"
-#include "daemon/revoked.h"
-#include "daemon/status.h"
-#include "daemon/vitals.h"
+#include "daemon/internal.h"
 #include "node/addr.h"
 
 #define CLIENTS_MAX 256u
@@ -42,9 +33,9 @@
 #define LISTING_LOOK_US 2000
 
 struct fsd_http {
-	struct fsd *fs;
+	const struct fsd_monitor *monitor;
 	struct MHD_Daemon *daemon;
-	_Atomic bool serves;	 /* false: `fs` is incomplete */
+	_Atomic bool serves;	 /* false: the node is starting */
 	pthread_mutex_t listing; /* held while an answer with all databases is made */
 };
 
@@ -68,31 +59,32 @@ static bool has_leader(const struct rlog_status *status)
 	return status->view.leader_id != 0;
 }
 
-static bool is_ready(struct fsd *fs, const struct rlog_status *status)
+static bool is_ready(const struct fsd_monitor *m, const struct rlog_status *status)
 {
 	struct fsd_trouble trouble;
 	struct wrep_health health;
 
-	if (fsd_vitals_trouble(fs->daemon->vitals, &trouble) || fs->removed)
+	if (fsd_monitor_trouble(m, &trouble) || m->fs->removed)
 		return false;
-	wrep_health(fs->wrep, &health);
+	wrep_health(m->fs->wrep, &health);
 	return health.state == WREP_SERVING && has_leader(status);
 }
 
-static struct answer answer_ready(struct fsd *fs)
+static struct answer answer_ready(const struct fsd_monitor *m)
 {
 	struct wrep_reads_status reads;
 	struct rlog_status status;
 	char line[128];
 
-	rlog_status(wrep_log(fs->wrep), &status);
-	if (!is_ready(fs, &status))
+	rlog_status(wrep_log(m->fs->wrep), &status);
+	if (!is_ready(m, &status))
 		return plain(MHD_HTTP_SERVICE_UNAVAILABLE, "not ready\n");
-	if (fsd_revoked_in_use(fs->daemon->revoked))
+	if (m->is_revoked_in_use(m->fs))
 		return plain(MHD_HTTP_SERVICE_UNAVAILABLE,
 			     "revoked: a process uses revoked file handles or a previous mount\n");
-	wrep_reads_status(fs->wrep, &reads);
-	if (!fsd_freshness_is_lost(reads.staleness))
+	wrep_reads_status(m->fs->wrep, &reads);
+	if (reads.staleness == WREP_NOT_STALE || reads.staleness == WREP_STALE_BY_OPTION ||
+	    reads.staleness == WREP_STALE_OLD_FORMAT)
 		return plain(MHD_HTTP_OK, "ready\n");
 	snprintf(line, sizeof(line), "stale: %s\n", fsd_freshness_reason(reads.staleness));
 	return plain(MHD_HTTP_SERVICE_UNAVAILABLE, line);
@@ -103,18 +95,18 @@ static struct answer answer_live(struct fsd_http *http)
 	struct fsd_trouble trouble = {0};
 
 	if (atomic_load(&http->serves))
-		fsd_vitals_trouble(http->fs->daemon->vitals, &trouble);
+		fsd_monitor_trouble(http->monitor, &trouble);
 	return trouble.stuck_seconds ? plain(MHD_HTTP_SERVICE_UNAVAILABLE, "a request is stuck\n")
 				     : plain(MHD_HTTP_OK, "alive\n");
 }
 
-static struct answer answer_leader(struct fsd *fs)
+static struct answer answer_leader(const struct fsd_monitor *m)
 {
 	struct rlog_status status;
 	char line[RLOG_ADDRESS_MAX + 2];
 
-	rlog_status(wrep_log(fs->wrep), &status);
-	if (status.view.role == RLOG_LEADER && status.view.ready && is_ready(fs, &status))
+	rlog_status(wrep_log(m->fs->wrep), &status);
+	if (status.view.role == RLOG_LEADER && status.view.ready && is_ready(m, &status))
 		return plain(MHD_HTTP_OK, "leader\n");
 	snprintf(line, sizeof(line), "%s\n", status.leader_address);
 	return plain(MHD_HTTP_SERVICE_UNAVAILABLE, line);
@@ -151,7 +143,8 @@ static struct answer answer_listing(struct fsd_http *http, bool as_metrics)
 				     "busy: an earlier request has not finished\n");
 		usleep(LISTING_LOOK_US);
 	}
-	a = as_metrics ? metrics(fsd_metrics(http->fs)) : dumped(fsd_status_answer(http->fs, NULL));
+	a = as_metrics ? metrics(fsd_metrics(http->monitor))
+		       : dumped(fsd_status_answer(http->monitor, NULL));
 	pthread_mutex_unlock(&http->listing);
 	return a;
 }
@@ -166,25 +159,25 @@ static struct answer answer_to(struct fsd_http *http, const char *url, const cha
 {
 	const uint64_t number = after ? strtoull(after, NULL, 10) : 0;
 	const bool serves = atomic_load(&http->serves);
-	struct fsd *fs = http->fs;
+	const struct fsd_monitor *m = http->monitor;
 
 	if (!strcmp(url, "/"))
 		return (struct answer){MHD_HTTP_OK, "text/html; charset=utf-8", strdup(fsd_page)};
 	if (!strcmp(url, "/livez"))
 		return answer_live(http);
 	if (!strcmp(url, "/readyz"))
-		return serves ? answer_ready(fs)
+		return serves ? answer_ready(m)
 			      : plain(MHD_HTTP_SERVICE_UNAVAILABLE, "not ready\n");
 	if (!strcmp(url, "/leader"))
-		return serves ? answer_leader(fs) : plain(MHD_HTTP_SERVICE_UNAVAILABLE, "\n");
+		return serves ? answer_leader(m) : plain(MHD_HTTP_SERVICE_UNAVAILABLE, "\n");
 	if (!strcmp(url, "/metrics"))
 		return serves ? answer_listing(http, true) : metrics(fsd_metrics(NULL));
 	if (!strcmp(url, "/status"))
 		return serves ? answer_listing(http, false) : starting();
 	if (!strcmp(url, "/events"))
-		return serves ? dumped(fsd_events_json(fs->daemon->events, number)) : starting();
+		return serves ? dumped(fsd_events_json(m->events, number)) : starting();
 	if (!strcmp(url, "/history"))
-		return serves ? json(fsd_history_json(fs->daemon->history, number)) : starting();
+		return serves ? json(fsd_history_json(m->history, number)) : starting();
 	return plain(MHD_HTTP_NOT_FOUND, "not found: try /, /livez, /readyz, /leader, /metrics, "
 					 "/status, /events or /history\n");
 }
@@ -220,7 +213,7 @@ static enum MHD_Result fsd_http_handle(void *cls, struct MHD_Connection *connect
 	return result;
 }
 
-int fsd_http_start(struct fsd *fs, const char *address, char errmsg[FSD_ERRMSG_SIZE])
+int fsd_http_start(struct fsd_monitor *m, const char *address, char errmsg[FSD_ERRMSG_SIZE])
 {
 	const unsigned flags =
 		MHD_USE_THREAD_PER_CONNECTION | MHD_USE_INTERNAL_POLLING_THREAD | MHD_USE_POLL;
@@ -233,7 +226,7 @@ int fsd_http_start(struct fsd *fs, const char *address, char errmsg[FSD_ERRMSG_S
 		return listen_fd;
 	http = calloc(1, sizeof(*http));
 	if (http) {
-		http->fs = fs;
+		http->monitor = m;
 		pthread_mutex_init(&http->listing, NULL);
 		http->daemon = MHD_start_daemon(flags, 0, NULL, NULL, fsd_http_handle, http,
 						MHD_OPTION_LISTEN_SOCKET, listen_fd,
@@ -244,7 +237,7 @@ int fsd_http_start(struct fsd *fs, const char *address, char errmsg[FSD_ERRMSG_S
 						(size_t)CLIENT_BYTES, MHD_OPTION_END);
 	}
 	if (http && http->daemon) {
-		fs->daemon->http = http;
+		m->http = http;
 		return 0;
 	}
 	error = errno ? errno : ENOMEM;
@@ -253,16 +246,15 @@ int fsd_http_start(struct fsd *fs, const char *address, char errmsg[FSD_ERRMSG_S
 	return fsd_fail(errmsg, -error, "cannot serve HTTP at %s: %s", address, strerror(error));
 }
 
-void fsd_http_note_serving(struct fsd_http *http)
+void fsd_http_note_serving(struct fsd_monitor *m)
 {
-	if (http)
-		atomic_store(&http->serves, true);
+	if (m->http)
+		atomic_store(&m->http->serves, true);
 }
 
-void fsd_http_stop(struct fsd_http *http)
+void fsd_http_stop(struct fsd_monitor *m)
 {
-	if (!http)
-		return;
-	MHD_stop_daemon(http->daemon); /* and its socket */
-	free(http);
+	if (m->http)
+		MHD_stop_daemon(m->http->daemon); /* and its socket */
+	free(m->http);
 }

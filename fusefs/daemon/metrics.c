@@ -1,25 +1,16 @@
-#include "daemon/metrics.h"
-
+/* Renders the readings (readings.h) in the text format of Prometheus, and adds what the process knows about itself. */
 #include <dirent.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/resource.h>
 #include <unistd.h>
-#include "daemon/archives.h"
-#include "daemon/daemon.h"
-#include "daemon/follow.h"
 #include "daemon/installed.h"
-#include "daemon/revoked.h"
-#include "daemon/vitals.h"
-#include "daemon/wish.h"
+#include "daemon/internal.h"
 #include "delays.h"
 #include "node/escape.h"
 #include "node/values.h"
 #include "node/version.h"
-#include "reads.h"
-#include "tls.h"
 
 static void describe(FILE *out, const char *name, const char *type, const char *help)
 {
@@ -74,48 +65,42 @@ static void write_readiness(FILE *out, const struct rlog_view *view, bool ready)
 	number(out, "ready", ready, "Whether applications can open databases.");
 }
 
-static void write_reads(FILE *out, struct fsd *fs)
+static void write_reads(FILE *out, const struct fsd_readings *r)
 {
-	struct wrep_reads_status reads;
-
-	wrep_reads_status(fs->wrep, &reads);
-	number(out, "reads_fresh", reads.staleness == WREP_NOT_STALE,
+	number(out, "reads_fresh", r->reads.staleness == WREP_NOT_STALE,
 	       "Whether reads on this node see every change that has returned on another.");
-	count(out, "stale_periods_total", reads.stale_periods,
+	count(out, "stale_periods_total", r->reads.stale_periods,
 	      "How often this node has become stale, its start included.");
-	number(out, "late_readers", reads.late_count,
+	number(out, "late_readers", r->reads.late_count,
 	       "Nodes that the commits of this node do not wait for, because they are late.");
-	count(out, "reader_waits_total", reads.waits,
+	count(out, "reader_waits_total", r->reads.waits,
 	      "Changes of this node that have waited for another node to show them.");
-	count(out, "reader_timeouts_total", reads.timeouts,
+	count(out, "reader_timeouts_total", r->reads.timeouts,
 	      "How often another node has not confirmed a change in time.");
 }
 
-static void write_node(FILE *out, struct fsd *fs, const struct rlog_status *s)
+static void write_node(FILE *out, const struct fsd_readings *r)
 {
-	struct fsd_trouble trouble;
-	const bool troubled = fsd_vitals_trouble(fs->daemon->vitals, &trouble);
-	struct rlog_tls_state tls;
-	struct wrep_health health;
+	const struct rlog_status *s = &r->raft;
 
-	wrep_health(fs->wrep, &health);
-	write_readiness(out, &s->view, health.state == WREP_SERVING && !troubled && !s->removed);
-	number(out, "opens_fail", trouble.open_error != 0,
+	write_readiness(out, &s->view,
+			r->health.state == WREP_SERVING && !r->is_troubled && !s->removed);
+	number(out, "opens_fail", r->trouble.open_error != 0,
 	       "Whether a fault of this node prevents opening a database.");
-	number(out, "stuck_seconds", trouble.stuck_seconds,
+	number(out, "stuck_seconds", r->trouble.stuck_seconds,
 	       "How long a request has been stuck; 0 if none is.");
-	number(out, "disk_full", health.disk_full, "Whether the disk has no room for commits.");
-	write_reads(out, fs);
+	number(out, "disk_full", r->health.disk_full, "Whether the disk has no room for commits.");
+	write_reads(out, r);
 	number(out, "removed", s->removed, "Whether this node was removed from the cluster.");
 	number(out, "term", s->view.term, "The Raft term.");
 	number(out, "commit_index", s->commit_index, "The last entry known to be committed.");
 	number(out, "applied_index", s->delivered_index, "The last entry delivered on this node.");
 	number(out, "log_bytes", s->log_bytes, "The size of the Raft log.");
-	count(out, "fetched_bytes_total", health.fetched_bytes,
+	count(out, "fetched_bytes_total", r->health.fetched_bytes,
 	      "Bytes received in the current or last snapshot transfer.");
-	count(out, "fetched_bytes", health.fetched_bytes,
+	count(out, "fetched_bytes", r->health.fetched_bytes,
 	      "The same as dqlitefs_fetched_bytes_total.");
-	count(out, "damages_total", health.damages, "How often this node has found damage.");
+	count(out, "damages_total", r->health.damages, "How often this node has found damage.");
 	count(out, "refused_messages_total", s->refused_messages,
 	      "Invalid messages from members that this node refused.");
 	count(out, "refused_connections_total", s->refused_connections,
@@ -124,14 +109,10 @@ static void write_node(FILE *out, struct fsd *fs, const struct rlog_status *s)
 	number(out, "format_needed", s->format_needed, "The format level that the Raft log needs.");
 	number(out, "format_held", s->format_held,
 	       "The format level at which the cluster is held; 0 without a hold.");
-	rlog_tls_state(fs->daemon->tls, &tls);
-	if (tls.has_certificates) {
-		struct rlog_tls_expiry expiry;
-
-		rlog_tls_expiry(fs->daemon->tls, &expiry);
-		number(out, "certificate_expires_seconds", (uint64_t)expiry.expires,
+	if (r->tls.has_certificates) {
+		number(out, "certificate_expires_seconds", (uint64_t)r->expiry.expires,
 		       "The Unix time of the first expiry in the certificate chain.");
-		number(out, "certificate_warn_from_seconds", (uint64_t)expiry.warn_from,
+		number(out, "certificate_warn_from_seconds", (uint64_t)r->expiry.warn_from,
 		       "The Unix time at which warnings about the expiry begin.");
 	}
 }
@@ -153,38 +134,32 @@ static void write_delays(FILE *out, const char *name, const struct rlog_delays *
 }
 
 /* The lead follows the writer. */
-static void write_follow(FILE *out, struct fsd *fs)
+static void write_follow(FILE *out, const struct fsd_readings *r)
 {
-	struct wrep_delegation_counts d;
-	struct fsd_follow_state f;
-	struct fsd_wish_state w;
-
-	fsd_follow_state(fs->daemon->follow, &f);
-	fsd_wish_state(fs->daemon->wish, &w);
-	wrep_delegations_count(fs->wrep, &d);
-	count(out, "lead_asked_total", w.asked,
+	count(out, "lead_asked_total", r->wish.asked,
 	      "Leadership requests by this node for an application that wants to write.");
-	count(out, "lead_got_total", w.got, "Successful leadership requests.");
-	count(out, "lead_given_total", f.given, "Handovers of leadership to a requesting node.");
-	duration(out, "lead_got_after", w.last_ms,
+	count(out, "lead_got_total", r->wish.got, "Successful leadership requests.");
+	count(out, "lead_given_total", r->follow.given,
+	      "Handovers of leadership to a requesting node.");
+	duration(out, "lead_got_after", r->wish.last_ms,
 		 "How long the last successful leadership request took.");
-	duration(out, "lead_waits", w.waits_ms > d.waits_ms ? w.waits_ms : d.waits_ms,
+	duration(out, "lead_waits",
+		 r->wish.waits_ms > r->delegations.waits_ms ? r->wish.waits_ms
+							    : r->delegations.waits_ms,
 		 "How long an application has waited to write; 0 if none waits.");
-	duration(out, "lead_given_within", f.last_ms,
+	duration(out, "lead_given_within", r->follow.last_ms,
 		 "How long writes paused during the last handover.");
 }
 
-static void write_delegations(FILE *out, struct fsd *fs)
+static void write_delegations(FILE *out, const struct fsd_readings *r)
 {
-	struct wrep_delegation_counts counts;
-
-	wrep_delegations_count(fs->wrep, &counts);
-	number(out, "delegations_on", wrep_delegating(fs->wrep),
+	number(out, "delegations_on", r->is_delegating,
 	       "Whether each file has a write delegation of its own.");
-	number(out, "delegations_held", counts.held, "Write delegations that this node holds.");
-	count(out, "delegation_grants_total", counts.grants,
+	number(out, "delegations_held", r->delegations.held,
+	       "Write delegations that this node holds.");
+	count(out, "delegation_grants_total", r->delegations.grants,
 	      "Write delegations that this node has received.");
-	count(out, "delegation_recalls_total", counts.recalls,
+	count(out, "delegation_recalls_total", r->delegations.recalls,
 	      "Write delegations that this node has recalled as the leader.");
 }
 
@@ -264,25 +239,20 @@ static uint64_t value_of(const struct wrep_db_status *db, size_t metric)
 	return values[metric];
 }
 
-static void write_databases(FILE *out, struct fsd *fs)
+static void write_databases(FILE *out, const struct fsd_readings *r)
 {
-	struct wrep_db_status *all = NULL;
-	struct wrep_files_status files;
-	size_t n = 0;
-
-	if (wrep_databases(fs->wrep, &all, &n, &files))
+	if (!r->is_listed)
 		return;
-	number(out, "files", files.count, "The number of regular files.");
-	number(out, "files_bytes", files.bytes, "The total size of regular files.");
+	number(out, "files", r->files.count, "The number of regular files.");
+	number(out, "files_bytes", r->files.bytes, "The total size of regular files.");
 	for (size_t k = 0; k < sizeof(database_metrics) / sizeof(database_metrics[0]); k++) {
 		describe(out, database_metrics[k].name, "gauge", database_metrics[k].help);
-		for (size_t i = 0; i < n; i++) {
+		for (size_t i = 0; i < r->database_count; i++) {
 			fprintf(out, "dqlitefs_%s{", database_metrics[k].name);
-			label(out, "database", all[i].name);
-			fprintf(out, "} %" PRIu64 "\n", value_of(&all[i], k));
+			label(out, "database", r->databases[i].name);
+			fprintf(out, "} %" PRIu64 "\n", value_of(&r->databases[i], k));
 		}
 	}
-	free(all);
 }
 
 /* One field of each archive, as dqlitefs_archive_FIELD. */
@@ -305,10 +275,8 @@ static void write_archive_field(FILE *out, const json_t *archives, const char *f
 	}
 }
 
-static void write_archives(FILE *out, const struct fsd *fs)
+static void write_archives(FILE *out, const json_t *archives)
 {
-	json_t *archives = fsd_archives_json(fs->daemon->state_fd);
-
 	write_archive_field(out, archives, "running", "Whether the archiver runs.");
 	write_archive_field(out, archives, "lag_seconds",
 			    "The time since the last moment that the archive can restore.");
@@ -317,14 +285,12 @@ static void write_archives(FILE *out, const struct fsd *fs)
 	write_archive_field(
 		out, archives, "other_lines",
 		"Lines of history in the same place that this cluster does not continue.");
-	json_decref(archives);
 }
 
 /* The status names a limited number of processes, which bounds the number of series. */
-static void write_revoked(FILE *out, const struct fsd *fs)
+static void write_revoked(FILE *out, const struct fsd_readings *r)
 {
-	json_auto_t *status = fsd_revoked_json(fs->daemon->revoked);
-	const json_t *revoked = json_object_get(status, "revoked");
+	const json_t *revoked = json_object_get(r->revoked, "revoked");
 	const json_t *processes = json_object_get(revoked, "processes");
 
 	number(out, "revoked_in_use", json_is_true(json_object_get(revoked, "in_use")),
@@ -395,26 +361,27 @@ static void write_process(FILE *out)
 			(double)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6);
 }
 
-static void write_mounted(FILE *out, struct fsd *fs)
+static void write_mounted(FILE *out, const struct fsd_monitor *m)
 {
-	struct rlog_status status;
+	struct fsd_readings r = {.lists_databases = true};
 
-	rlog_status(wrep_log(fs->wrep), &status);
-	write_node(out, fs, &status);
-	write_delays(out, "commit_seconds", wrep_commit_delays(fs->wrep),
+	fsd_readings_take(m, &r);
+	write_node(out, &r);
+	write_delays(out, "commit_seconds", r.commit_delays,
 		     "The time from submitting an entry on this node until a majority has it.");
-	write_delays(out, "log_write_seconds", rlog_write_delays(wrep_log(fs->wrep)),
+	write_delays(out, "log_write_seconds", r.log_write_delays,
 		     "The time of a durable write to the Raft log.");
-	write_follow(out, fs);
-	write_members(out, &status);
-	write_delegations(out, fs);
-	write_member_versions(out, &status);
-	write_databases(out, fs);
-	write_archives(out, fs);
-	write_revoked(out, fs);
+	write_follow(out, &r);
+	write_members(out, &r.raft);
+	write_delegations(out, &r);
+	write_member_versions(out, &r.raft);
+	write_databases(out, &r);
+	write_archives(out, r.archives);
+	write_revoked(out, &r);
+	fsd_readings_clear(&r);
 }
 
-char *fsd_metrics(struct fsd *fs)
+char *fsd_metrics(const struct fsd_monitor *m)
 {
 	char *text = NULL;
 	size_t len;
@@ -422,8 +389,8 @@ char *fsd_metrics(struct fsd *fs)
 
 	if (!out)
 		return NULL;
-	if (fs)
-		write_mounted(out, fs);
+	if (m)
+		write_mounted(out, m);
 	else
 		write_readiness(out, &(struct rlog_view){.role = RLOG_FOLLOWER}, false);
 	write_program(out);

@@ -14,7 +14,6 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 #include "daemon/daemon.h"
-#include "daemon/vitals.h"
 #include "guarded.h"
 #include "node/log.h"
 #include "strict_reads.h"
@@ -319,7 +318,7 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state)
 
 	rlog_status(wrep_log(fs->wrep), &status);
 	wrep_health(fs->wrep, &health);
-	fsd_vitals_trouble(fs->daemon->vitals, &trouble);
+	fsd_monitor_trouble(&fs->daemon->monitor, &trouble);
 	for (const struct rlog_member *m = status.members; m < status.members + status.member_count;
 	     m++) {
 		voters += m->role == RLOG_VOTER;

@@ -1,11 +1,15 @@
-#include "daemon/redact.h"
-
+/* Removes from an answer whatever the permissions in the mount hide from an ordinary user.
+ *
+ * The user sees a database if the user can find it by listing directories, and can read it. The user sees a process if it
+ * is the user's own. Root sees everything. The modes come from the backing files at the time of the call.
+ */
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "daemon/monitor.h"
 #include "node/values.h"
 
 #define HIDDEN "(withheld)"

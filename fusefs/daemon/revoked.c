@@ -26,7 +26,6 @@
 #include "core/handle.h"
 #include "core/inode.h"
 #include "daemon/daemon.h"
-#include "daemon/events.h"
 #include "daemon/notice.h"
 #include "mount/former.h"
 #include "mount/numbers.h"
@@ -441,8 +440,10 @@ static void publish(struct fsd_revoked *r)
 	r->listed = listed;
 }
 
-bool fsd_revoked_in_use(struct fsd_revoked *r)
+bool fsd_revoked_in_use(struct fsd *fs)
 {
+	struct fsd_revoked *r = fs->daemon->revoked;
+
 	return atomic_load(&r->in_use);
 }
 

@@ -21,7 +21,7 @@ void fsd_revoked_start(struct fsd_revoked *r, const struct fsd_options *options)
 /* The others return the result of the last search, and never wait for one. [any thread] */
 
 /* Does a process keep using such handles? */
-bool fsd_revoked_in_use(struct fsd_revoked *r);
+bool fsd_revoked_in_use(struct fsd *fs);
 
 /* A new object with the keys "revoked" and "restart" of `status --json`. */
 json_t *fsd_revoked_json(struct fsd_revoked *r);

@@ -35,11 +35,8 @@
 #include "daemon/follow.h"
 #include "daemon/handover.h"
 #include "daemon/hasty.h"
-#include "daemon/http.h"
 #include "daemon/lock_mode.h"
 #include "daemon/questions.h"
-#include "daemon/vitals.h"
-#include "daemon/watch.h"
 #include "daemon/wish.h"
 #include "mount/guard.h"
 #include "mount/place.h"
@@ -149,10 +146,9 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_wish_start(fs->daemon->wish);
 	fsd_follow_start(fs->daemon->follow);
 	fsd_questions_start(fs->daemon->questions);
-	fsd_watch_start(fs->daemon->watch);
-	fsd_vitals_start(fs->daemon->vitals);
+	fsd_monitor_start(&fs->daemon->monitor, fs->daemon->tls, fs->daemon->state_fd);
 	start_servers(fs, s);
-	fsd_http_note_serving(fs->daemon->http);
+	fsd_http_note_serving(&fs->daemon->monitor);
 }
 
 static void shut_down(struct fsd *fs, const struct serving *s)
@@ -164,13 +160,12 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_follow_stop(fs->daemon->follow);
 	if (!fsd_stop_exit_code(fs->stop))
 		fsd_hand_over(fs, "handed over because this node is stopping");
-	fsd_vitals_stop(fs->daemon->vitals);
-	fsd_watch_stop(fs->daemon->watch);
+	fsd_monitor_stop(&fs->daemon->monitor);
 	fsd_hasty_stop(fs->daemon->hasty);
 	fsd_questions_stop(fs->daemon->questions);
 	fsd_lock_mode_stop();
 	/* Their threads use walrepl. */
-	fsd_http_stop(fs->daemon->http);
+	fsd_http_stop(&fs->daemon->monitor);
 	fsd_server_stop(s->status);
 	fsd_status_socket_close(fs);
 	fsd_server_stop(s->control);

@@ -8,9 +8,7 @@
 #ifndef FUSEFS_SERVER_H
 #define FUSEFS_SERVER_H
 
-#include <jansson.h>
-#include "daemon/redact.h"
-#include "mount/mount.h"
+#include "daemon/monitor.h"
 
 struct fsd_caller {
 	struct fsd_user user;

@@ -1,39 +1,60 @@
-#include "daemon/status.h"
-
-#include <stdatomic.h>
-#include <stdlib.h>
+/* Renders the readings (readings.h) and the mount's options as the JSON of `dqlitefs status`. */
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
-#include "core/catch_up.h"
-#include "daemon/archives.h"
-#include "daemon/daemon.h"
-#include "daemon/follow.h"
-#include "daemon/freshness.h"
-#include "daemon/hasty.h"
 #include "daemon/installed.h"
-#include "daemon/lock_mode.h"
-#include "daemon/probe.h"
-#include "daemon/questions.h"
-#include "daemon/revoked.h"
-#include "daemon/vitals.h"
-#include "daemon/wish.h"
+#include "daemon/internal.h"
 #include "flocks.h"
 #include "node/process.h"
 #include "node/values.h"
 #include "node/version.h"
-#include "tls.h"
+
+const char *fsd_freshness_reason(enum wrep_staleness staleness)
+{
+	static const char *const reasons[] = {
+		[WREP_NOT_STALE] = NULL,
+		[WREP_STALE_BY_OPTION] = "it is mounted with --reads=eventual",
+		[WREP_STALE_NO_LEADER] = "it knows no leader",
+		[WREP_STALE_CATCHING_UP] = "it is catching up",
+		[WREP_STALE_OLD_FORMAT] = "the cluster is below format level 6",
+		[WREP_STALE_NO_SPACE] = "its disk is full",
+		[WREP_STALE_LATE] = "it has not confirmed a commit in time",
+		[WREP_STALE_NO_LEASE] = "the leader has not renewed its read lease",
+		[WREP_STALE_GAVE_UP] = "a request has given up waiting for the cluster",
+		[WREP_STALE_LOCKED] = "an application's lock keeps a change out",
+		[WREP_STALE_STOPPING] = "it is stopping",
+		[WREP_STALE_NO_LEASES] =
+			"--reads=strict needs format level 7; see dqlitefs upgrade",
+	};
+
+	return reasons[staleness];
+}
+
+static json_t *reads_json(const struct fsd *fs, const struct fsd_readings *r)
+{
+	const char *mode = r->reads.staleness == WREP_STALE_BY_OPTION ? "eventual" : "fresh";
+	json_t *late = json_array();
+
+	for (unsigned i = 0; i < r->reads.late_count; i++)
+		json_array_append_new(late, fsd_hex_json(8, r->reads.late[i]));
+	return json_pack("{s:s, s:b, s:s?, s:o, s:o, s:o, s:o, s:o}", "mode",
+			 fs->strict_reads ? "strict" : mode, "fresh",
+			 (int)(r->reads.staleness == WREP_NOT_STALE), "stale_because",
+			 fsd_freshness_reason(r->reads.staleness), "stale_periods",
+			 fsd_number_json(r->reads.stale_periods), "stale_ms",
+			 fsd_number_json(r->reads.stale_ms), "late_nodes", late, "waits",
+			 fsd_number_json(r->reads.waits), "timeouts",
+			 fsd_number_json(r->reads.timeouts));
+}
 
 /* The value of "delegations". */
-static json_t *delegations_json(struct wrep *w)
+static json_t *delegations_json(const struct fsd_readings *r)
 {
-	struct wrep_delegation_counts counts;
-
-	wrep_delegations_count(w, &counts);
-	return json_pack("{s:b, s:o, s:o, s:o, s:b}", "on", (int)wrep_delegating(w), "held",
-			 fsd_number_json(counts.held), "grants", fsd_number_json(counts.grants),
-			 "recalls", fsd_number_json(counts.recalls), "recovering",
-			 (int)counts.is_recovering);
+	return json_pack("{s:b, s:o, s:o, s:o, s:b}", "on", (int)r->is_delegating, "held",
+			 fsd_number_json(r->delegations.held), "grants",
+			 fsd_number_json(r->delegations.grants), "recalls",
+			 fsd_number_json(r->delegations.recalls), "recovering",
+			 (int)r->delegations.is_recovering);
 }
 
 /* Why a writer waits on this node; NULL: none does. */
@@ -67,7 +88,7 @@ static json_t *delegation_json(const struct wrep_delegation_status *d)
 
 static json_t *text_or_null_json(const char *text)
 {
-	return text[0] ? fsd_bytes_json(text) : json_null();
+	return text && text[0] ? fsd_bytes_json(text) : json_null();
 }
 
 static json_t *level_or_null_json(unsigned level)
@@ -94,22 +115,18 @@ json_t *fsd_status_member(const struct rlog_member *m)
 			 level_or_null_json(m->profile.format_reads));
 }
 
-/* `asks`: how the others are. */
-static json_t *members_json(struct fsd *fs, const struct rlog_status *status, bool asks)
+static json_t *members_json(const struct fsd_readings *r)
 {
-	struct fsd_member_state states[RLOG_MEMBERS_MAX];
-	json_t *list = json_array(), *member;
+	json_t *list = json_array();
 
-	if (asks)
-		fsd_ask_states(fs->daemon->questions, status->members, status->member_count,
-			       states);
-	for (unsigned i = 0; i < status->member_count; i++) {
-		member = fsd_status_member(&status->members[i]);
-		if (asks)
+	for (unsigned i = 0; i < r->raft.member_count; i++) {
+		json_t *member = fsd_status_member(&r->raft.members[i]);
+
+		if (r->asks_members)
 			json_object_update_new(member,
 					       json_pack("{s:b, s:o}", "disk_full",
-							 states[i].bits & FSD_IS_FULL, "zone",
-							 fsd_bytes_json(states[i].zone)));
+							 (int)r->replies[i].is_disk_full, "zone",
+							 fsd_bytes_json(r->replies[i].zone)));
 		json_array_append_new(list, member);
 	}
 	return list;
@@ -128,17 +145,23 @@ static json_t *database_json(const struct wrep_db_status *db)
 			 (int)db->uncommitted, "delegation", delegation_json(&db->delegation));
 }
 
-json_t *fsd_status_databases(struct fsd *fs, struct wrep_files_status *files)
+static json_t *databases_json(const struct fsd_readings *r)
 {
-	struct wrep_db_status *all = NULL;
 	json_t *list = json_array();
-	size_t count = 0;
 
-	if (wrep_databases(fs->wrep, &all, &count, files))
-		count = 0;
-	for (size_t i = 0; i < count; i++)
-		json_array_append_new(list, database_json(&all[i]));
-	free(all);
+	for (size_t i = 0; i < r->database_count; i++)
+		json_array_append_new(list, database_json(&r->databases[i]));
+	return list;
+}
+
+json_t *fsd_status_databases(struct fsd *fs)
+{
+	struct fsd_readings r = {0};
+	json_t *list;
+
+	wrep_databases(fs->wrep, &r.databases, &r.database_count, &r.files);
+	list = databases_json(&r);
+	fsd_readings_clear(&r);
 	return list;
 }
 
@@ -191,60 +214,42 @@ static json_t *processes_json(const pid_t *pids, size_t count)
 	return list;
 }
 
-/* Programs that try to write without a pause where they may not. */
-static json_t *hasty_json(struct fsd *fs)
-{
-	pid_t pids[FSD_HASTY_MAX];
-
-	return processes_json(pids, fsd_hasty_writers(fs->daemon->hasty, pids));
-}
-
 static json_t *askers_json(const struct fsd_follow_state *s)
 {
-	const uint64_t now = rlog_clock_ms();
 	json_t *list = json_array();
 
 	for (unsigned i = 0; i < s->asker_count; i++)
 		json_array_append_new(list,
 				      json_pack("{s:o, s:o, s:s}", "node",
 						fsd_hex_json(8, s->askers[i].node), "waits_ms",
-						fsd_number_json(now - s->askers[i].since_ms),
-						"answer", fsd_answer_words(s->askers[i].told)));
+						fsd_number_json(s->askers[i].waits_ms), "answer",
+						s->askers[i].answer));
 	return list;
 }
 
-/* The lead follows the writer: wish.h, follow.h. */
-static json_t *follow_json(struct fsd *fs)
+static json_t *follow_json(const struct fsd *fs, const struct fsd_readings *r)
 {
-	struct fsd_follow_state f;
-	struct fsd_wish_state w;
-
-	fsd_follow_state(fs->daemon->follow, &f);
-	fsd_wish_state(fs->daemon->wish, &w);
 	return json_pack("{s:b, s:b, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "on",
-			 (int)fs->follow_writer, "drained", (int)fs->daemon->drained, "deaf",
-			 (int)w.is_deaf, "asked", fsd_number_json(w.asked), "got",
-			 fsd_number_json(w.got), "got_after_ms", fsd_number_json(w.last_ms),
-			 "waits_ms", fsd_number_json(w.waits_ms), "waits_for",
-			 w.waits_ms ? json_string(fsd_answer_words(w.answer)) : json_null(),
-			 "given", fsd_number_json(f.given), "given_to",
-			 f.last_node ? fsd_hex_json(8, f.last_node) : json_null(),
-			 "given_within_ms", fsd_number_json(f.last_ms), "pinned_ms",
-			 fsd_number_json(f.pinned_ms), "askers", askers_json(&f));
+			 (int)fs->follow_writer, "drained", (int)r->is_drained, "deaf",
+			 (int)r->wish.is_deaf, "asked", fsd_number_json(r->wish.asked), "got",
+			 fsd_number_json(r->wish.got), "got_after_ms",
+			 fsd_number_json(r->wish.last_ms), "waits_ms",
+			 fsd_number_json(r->wish.waits_ms), "waits_for",
+			 r->wish.waits_ms ? json_string(r->wish.waits_for) : json_null(), "given",
+			 fsd_number_json(r->follow.given), "given_to",
+			 r->follow.last_node ? fsd_hex_json(8, r->follow.last_node) : json_null(),
+			 "given_within_ms", fsd_number_json(r->follow.last_ms), "pinned_ms",
+			 fsd_number_json(r->follow.pinned_ms), "askers", askers_json(&r->follow));
 }
 
-static json_t *tls_json(struct fsd *fs)
+static json_t *tls_json(const struct fsd_readings *r)
 {
-	struct rlog_tls_expiry expiry;
-	struct rlog_tls_state state;
-
-	rlog_tls_state(fs->daemon->tls, &state);
-	if (!state.has_certificates)
+	if (!r->tls.has_certificates)
 		return json_null();
-	rlog_tls_expiry(fs->daemon->tls, &expiry);
-	return json_pack("{s:o, s:o, s:s?}", "expires", fsd_number_json((uint64_t)expiry.expires),
-			 "warn_from", fsd_number_json((uint64_t)expiry.warn_from), "warning",
-			 expiry.warning[0] ? expiry.warning : NULL);
+	return json_pack("{s:o, s:o, s:s?}", "expires",
+			 fsd_number_json((uint64_t)r->expiry.expires), "warn_from",
+			 fsd_number_json((uint64_t)r->expiry.warn_from), "warning",
+			 r->expiry.warning[0] ? r->expiry.warning : NULL);
 }
 
 /* What was refused of other nodes, and of who is none. */
@@ -275,30 +280,27 @@ static json_t *fingerprints_json(const struct rlog_tls_state *tls)
 }
 
 /* How nodes of other machines talk to this one, and who of them may join. */
-static json_t *network_json(struct fsd *fs, const struct rlog_status *status)
+static json_t *network_json(const struct fsd_monitor *m, const struct fsd_readings *r)
 {
-	const bool alone = fsd_identity_is_local(&fs->daemon->identity);
+	const bool alone = fsd_identity_is_local(m->identity);
+	const bool takes_plain = !m->tls || r->tls.also_plain;
 	const char *encryption = "none", *joining;
-	struct rlog_tls_state tls;
-	bool takes_plain;
 
-	rlog_tls_state(fs->daemon->tls, &tls);
-	takes_plain = !fs->daemon->tls || tls.also_plain;
-	if (fs->daemon->tls)
-		encryption = tls.has_certificates ? "certificate" : "secret";
+	if (m->tls)
+		encryption = r->tls.has_certificates ? "certificate" : "secret";
 	if (!takes_plain)
 		joining = encryption;
 	else if (alone)
 		joining = "root";
 	else
-		joining = status->open_until > (uint64_t)time(NULL) ? "anybody" : "token";
+		joining = r->raft.open_until > (uint64_t)time(NULL) ? "anybody" : "token";
 	return json_pack("{s:b, s:s, s:s, s:b, s:o, s:o, s:o, s:o}", "insecure",
 			 takes_plain && !alone, "joining", joining, "encryption", encryption,
-			 "also_plain", (int)tls.also_plain, "secrets",
-			 fsd_number_json(tls.secret_count), "secret_fingerprints",
-			 fingerprints_json(&tls), "secret_warning",
-			 text_or_null_json(tls.secret_warning), "refused_by",
-			 refused_by_json(status));
+			 "also_plain", (int)r->tls.also_plain, "secrets",
+			 fsd_number_json(r->tls.secret_count), "secret_fingerprints",
+			 fingerprints_json(&r->tls), "secret_warning",
+			 text_or_null_json(r->tls.secret_warning), "refused_by",
+			 refused_by_json(&r->raft));
 }
 
 static json_t *program_json(void)
@@ -312,46 +314,42 @@ static json_t *program_json(void)
 			 (int)installed.is_newer);
 }
 
-static json_t *config_json(const struct fsd *fs)
+static json_t *config_json(const struct fsd_readings *r)
 {
-	return json_pack("{s:o, s:o}", "file",
-			 text_or_null_json(fs->daemon->config ? fs->daemon->config : ""), "missing",
-			 text_or_null_json(fs->daemon->missing_config ? fs->daemon->missing_config
-								      : ""));
+	return json_pack("{s:o, s:o}", "file", text_or_null_json(r->config), "missing",
+			 text_or_null_json(r->missing_config));
 }
 
-static bool can_write(struct fsd *fs)
+static json_t *trouble_json(const struct fsd_trouble *t)
 {
-	return !fs->read_only && !fs->removed && wrep_is_ready(fs->wrep) &&
-	       wrep_may_write(fs->wrep);
+	return json_pack("{s:o, s:o}", "stuck_seconds", fsd_number_json(t->stuck_seconds),
+			 "cannot_open",
+			 t->open_error ? json_pack("{s:o, s:s}", "name", fsd_bytes_json(t->name),
+						   "error", strerror(t->open_error))
+				       : json_null());
 }
 
-static json_t *node_json(struct fsd *fs, bool asks)
+static json_t *node_json(const struct fsd_monitor *m, const struct fsd_readings *r)
 {
 	static const char *const states[] = {"catching up", "fetching", "serving"};
-	struct rlog_status status;
-	struct wrep_health health;
-	const char *reason = fsd_opens_reason(fs);
 
-	rlog_status(wrep_log(fs->wrep), &status);
-	wrep_health(fs->wrep, &health);
 	return json_pack(
 		"{s:o, s:o, s:o, s:s, s:b, s:s, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, "
 		"s:o, s:o, s:o, s:o, s:o, s:i, s:b, s:b}",
-		"node", fsd_hex_json(8, fs->daemon->identity.node), "address",
-		fsd_bytes_json(fs->daemon->identity.address), "tls", tls_json(fs), "role",
-		fsd_role_word(status.view.role), "leads", (int)wrep_leads(fs->wrep), "state",
-		states[health.state], "removed", (int)status.removed, "waits",
-		reason ? fsd_bytes_json(reason) : json_null(), "leader", fsd_status_leader(&status),
-		"term", fsd_number_json(status.view.term), "commit_index",
-		fsd_number_json(status.commit_index), "applied_index",
-		fsd_number_json(status.delivered_index), "log", log_json(&status), "format",
-		format_json(&status), "fetch", fetch_json(&health), "damage", damage_json(&health),
-		"refused", refused_json(&status), "network", network_json(fs, &status), "hasty",
-		hasty_json(fs), "follow_writer", follow_json(fs), "members",
-		members_json(fs, &status, asks), "voters_wanted", (int)status.voters_wanted,
-		"disk_full", (int)health.disk_full, "hidden_xattrs",
-		(int)(health.has_xattrs && !fs->xattrs));
+		"node", fsd_hex_json(8, m->identity->node), "address",
+		fsd_bytes_json(m->identity->address), "tls", tls_json(r), "role",
+		fsd_role_word(r->raft.view.role), "leads", (int)r->leads, "state",
+		states[r->health.state], "removed", (int)r->raft.removed, "waits",
+		text_or_null_json(r->opens_wait_for), "leader", fsd_status_leader(&r->raft), "term",
+		fsd_number_json(r->raft.view.term), "commit_index",
+		fsd_number_json(r->raft.commit_index), "applied_index",
+		fsd_number_json(r->raft.delivered_index), "log", log_json(&r->raft), "format",
+		format_json(&r->raft), "fetch", fetch_json(&r->health), "damage",
+		damage_json(&r->health), "refused", refused_json(&r->raft), "network",
+		network_json(m, r), "hasty", processes_json(r->hasty, r->hasty_count),
+		"follow_writer", follow_json(m->fs, r), "members", members_json(r), "voters_wanted",
+		(int)r->raft.voters_wanted, "disk_full", (int)r->health.disk_full, "hidden_xattrs",
+		(int)(r->health.has_xattrs && !m->fs->xattrs));
 }
 
 static void add_flock_json(void *array, const struct wrep_flock_status *lock)
@@ -375,30 +373,33 @@ static json_t *flocks_json(struct fsd *fs)
 	return array;
 }
 
-/* The list of databases needs the lock of each, which a stuck request may hold: a brief answer does without. */
-json_t *fsd_status_answer(struct fsd *fs, const json_t *request)
+json_t *fsd_status_answer(const struct fsd_monitor *m, const json_t *request)
 {
 	const bool brief = json_is_true(json_object_get(request, "brief"));
-	struct wrep_files_status files;
-	json_t *databases = brief ? NULL : fsd_status_databases(fs, &files);
-	json_t *status = node_json(fs, json_is_true(json_object_get(request, "ask")));
+	struct fsd_readings r = {.is_for_status = true,
+				 .lists_databases = !brief,
+				 .asks_members = json_is_true(json_object_get(request, "ask"))};
+	json_t *status;
 
-	json_object_update_new(status, fsd_vitals_json(fs->daemon->vitals));
-	json_object_update_new(status, fsd_revoked_json(fs->daemon->revoked));
-	json_object_set_new(status, "delegations", delegations_json(fs->wrep));
+	fsd_readings_take(m, &r);
+	status = node_json(m, &r);
+	json_object_update_new(status, trouble_json(&r.trouble));
+	json_object_update(status, r.revoked);
+	json_object_set_new(status, "delegations", delegations_json(&r));
 	json_object_update_new(status, program_json());
-	json_object_set_new(status, "can_write", json_boolean(can_write(fs)));
-	json_object_set_new(status, "config", config_json(fs));
-	json_object_set_new(status, "paths", fsd_paths_in_use(fs));
-	json_object_set_new(status, "reads", fsd_freshness_json(fs));
-	json_object_set_new(status, "locks", fsd_lock_mode_json(fs));
+	json_object_set_new(status, "can_write", json_boolean(r.can_write));
+	json_object_set_new(status, "config", config_json(&r));
+	json_object_set_new(status, "paths", json_incref(r.paths));
+	json_object_set_new(status, "reads", reads_json(m->fs, &r));
+	json_object_set_new(status, "locks", json_incref(r.locks));
 	if (!brief)
-		json_object_set_new(status, "flocks", flocks_json(fs));
-	json_object_set_new(status, "archives", fsd_archives_json(fs->daemon->state_fd));
+		json_object_set_new(status, "flocks", flocks_json(m->fs));
+	json_object_set_new(status, "archives", json_incref(r.archives));
 	if (!brief)
-		json_object_update_new(status,
-				       json_pack("{s:o, s:{s:o, s:o}}", "databases", databases,
-						 "files", "count", fsd_number_json(files.count),
-						 "bytes", fsd_number_json(files.bytes)));
+		json_object_update_new(status, json_pack("{s:o, s:{s:o, s:o}}", "databases",
+							 databases_json(&r), "files", "count",
+							 fsd_number_json(r.files.count), "bytes",
+							 fsd_number_json(r.files.bytes)));
+	fsd_readings_clear(&r);
 	return status;
 }

@@ -17,13 +17,10 @@
 #include <unistd.h>
 #include "core/admission.h"
 #include "core/catch_up.h"
-#include "daemon/daemon.h"
-#include "daemon/events.h"
 #include "guarded.h"
 #include "mount/clone.h"
 #include "node/log.h"
 #include "node/task.h"
-#include "node/values.h"
 
 /* ---- stuck requests ----------------------------------------------------------------------------- */
 
@@ -49,7 +46,7 @@ unsigned fsd_stall_seconds(const struct fsd_stall *s)
 #define TICK_MS 1000
 
 struct fsd_vitals {
-	struct fsd *fs;
+	const struct fsd_monitor *m;
 	struct fsd_task task;
 	pthread_mutex_t lock; /* a leaf */
 	struct fsd_trouble trouble GUARDED_BY(lock);
@@ -63,35 +60,25 @@ struct fsd_vitals {
 	unsigned looks;
 };
 
-struct fsd_vitals *fsd_vitals_new(struct fsd *fs)
+struct fsd_vitals *fsd_vitals_new(const struct fsd_monitor *m)
 {
 	struct fsd_vitals *v = calloc(1, sizeof(*v));
 
 	if (!v)
 		return NULL;
-	v->fs = fs;
+	v->m = m;
 	pthread_mutex_init(&v->lock, NULL);
 	return v;
 }
 
-bool fsd_vitals_trouble(struct fsd_vitals *v, struct fsd_trouble *out)
+bool fsd_monitor_trouble(const struct fsd_monitor *m, struct fsd_trouble *out)
 {
+	struct fsd_vitals *v = m->vitals;
+
 	pthread_mutex_lock(&v->lock);
 	*out = v->trouble;
 	pthread_mutex_unlock(&v->lock);
 	return out->stuck_seconds || out->open_error;
-}
-
-json_t *fsd_vitals_json(struct fsd_vitals *v)
-{
-	struct fsd_trouble t;
-
-	fsd_vitals_trouble(v, &t);
-	return json_pack("{s:o, s:o}", "stuck_seconds", fsd_number_json(t.stuck_seconds),
-			 "cannot_open",
-			 t.open_error ? json_pack("{s:o, s:s}", "name", fsd_bytes_json(t.name),
-						  "error", strerror(t.open_error))
-				      : json_null());
 }
 
 /* ---- databases that cannot be opened ------------------------------------------------------------- */
@@ -117,7 +104,7 @@ static int try_open(struct fsd *fs, const char *name)
 	return error;
 }
 
-static void tell_of_opens(struct fsd *fs, const char *name, int error)
+static void tell_of_opens(struct fsd_events *events, const char *name, int error)
 {
 	const struct fsd_event event = {.kind = error ? "opens-fail" : "opens-work",
 					.database = name};
@@ -126,11 +113,11 @@ static void tell_of_opens(struct fsd *fs, const char *name, int error)
 		fsd_log('E',
 			"this node is not ready: a database cannot be opened name=%s error=\"%s\"",
 			name, strerror(error));
-		fsd_events_add(fs->daemon->events, &event, "%s cannot be opened on this node: %s",
-			       name, strerror(error));
+		fsd_events_add(events, &event, "%s cannot be opened on this node: %s", name,
+			       strerror(error));
 	} else {
 		fsd_log('I', "databases can be opened again");
-		fsd_events_add(fs->daemon->events, &event, "databases can be opened again");
+		fsd_events_add(events, &event, "databases can be opened again");
 	}
 }
 
@@ -138,15 +125,15 @@ static void look_at_opens(struct fsd_vitals *v)
 {
 	struct fsd_trouble known;
 	char suspect[sizeof(known.name)];
-	const bool suspected = fsd_opens_take_failure(v->fs, suspect);
+	const bool suspected = fsd_opens_take_failure(v->m->fs, suspect);
 	const char *name;
 	int error;
 
-	fsd_vitals_trouble(v, &known);
+	fsd_monitor_trouble(v->m, &known);
 	if (known.open_error ? ++v->looks % RETRY_LOOKS != 0 : !suspected)
 		return;
 	name = known.open_error ? known.name : suspect;
-	error = try_open(v->fs, name);
+	error = try_open(v->m->fs, name);
 	if (!fsd_opens_is_node_fault(error))
 		error = 0;
 	pthread_mutex_lock(&v->lock);
@@ -154,13 +141,13 @@ static void look_at_opens(struct fsd_vitals *v)
 	strcpy(v->trouble.name, name);
 	pthread_mutex_unlock(&v->lock);
 	if (!error != !known.open_error)
-		tell_of_opens(v->fs, name, error);
+		tell_of_opens(v->m->events, name, error);
 }
 
 void fsd_vitals_look(struct fsd_vitals *v, const struct rlog_status *status,
 		     const struct wrep_health *health)
 {
-	const uint64_t progress = wrep_progress(v->fs->wrep);
+	const uint64_t progress = wrep_progress(v->m->fs->wrep);
 	const bool serves = health->state == WREP_SERVING && !status->removed;
 	const bool waits = !serves || !status->view.leader_id || health->disk_full ||
 			   status->last_index > status->commit_index;
@@ -169,26 +156,25 @@ void fsd_vitals_look(struct fsd_vitals *v, const struct rlog_status *status,
 	atomic_store(&v->idle_s,
 		     waits || progress != v->progress ? 0 : atomic_load(&v->idle_s) + 1);
 	v->progress = progress;
-	if (serves && !v->fs->daemon->unmounted)
+	if (serves && !*v->m->unmounted)
 		look_at_opens(v);
 }
 
 /* ---- stuck requests ------------------------------------------------------------------------------ */
 
-static void tell_of_requests(struct fsd *fs, unsigned seconds)
+static void tell_of_requests(struct fsd_events *events, unsigned seconds)
 {
 	const struct fsd_event event = {.kind = seconds ? "requests-stuck" : "requests-answered"};
 
 	/* The event comes first: the log may be on the disk that hangs. */
 	if (seconds) {
-		fsd_events_add(fs->daemon->events, &event, "a request has had no answer for %u s",
-			       seconds);
+		fsd_events_add(events, &event, "a request has had no answer for %u s", seconds);
 		fsd_log('E',
 			"this node is not ready: a request is stuck; check the disk of the data "
 			"directory, and if it works, kill the daemon and mount again seconds=%u",
 			seconds);
 	} else {
-		fsd_events_add(fs->daemon->events, &event, "requests are answered again");
+		fsd_events_add(events, &event, "requests are answered again");
 		fsd_log('I', "requests are answered again");
 	}
 }
@@ -200,7 +186,7 @@ static int tick(void *arg)
 		.handler_s = fsd_inflight_tick(FSD_STAGE_HANDLER),
 		.pending_s = fsd_inflight_tick(FSD_STAGE_PENDING),
 		.idle_s = atomic_load(&v->idle_s),
-		.commit_timeout_s = v->fs->commit_timeout_ms / 1000,
+		.commit_timeout_s = v->m->fs->commit_timeout_ms / 1000,
 		.serves = atomic_load(&v->serves),
 	};
 	const unsigned seconds = fsd_stall_seconds(&stall);
@@ -211,7 +197,7 @@ static int tick(void *arg)
 	v->trouble.stuck_seconds = seconds;
 	pthread_mutex_unlock(&v->lock);
 	if (!seconds != !before)
-		tell_of_requests(v->fs, seconds);
+		tell_of_requests(v->m->events, seconds);
 	return TICK_MS;
 }
 

@@ -1,12 +1,10 @@
 /* Does this node serve its applications? Raft can be in order while requests are stuck or databases cannot be opened.
  * `status`, /readyz and the metrics ask here. Each change is logged and becomes an event.
  */
-#ifndef FUSEFS_DAEMON_VITALS_H
-#define FUSEFS_DAEMON_VITALS_H
+#ifndef FUSEFS_MONITOR_VITALS_H
+#define FUSEFS_MONITOR_VITALS_H
 
-#include <jansson.h>
-#include <stdbool.h>
-#include "mount/mount.h"
+#include "daemon/monitor.h"
 
 /* ---- stuck requests ----------------------------------------------------------------------------- */
 
@@ -31,16 +29,8 @@ unsigned fsd_stall_seconds(const struct fsd_stall *s);
 
 /* ---- the watchdog ------------------------------------------------------------------------------- */
 
-struct fsd_vitals;
-
-struct fsd_trouble {
-	unsigned stuck_seconds; /* 0: no request is stuck */
-	int open_error;		/* 0, or the positive errno with which `name` cannot be opened */
-	char name[WREP_PATH_MAX + 1];
-};
-
 /* NULL: out of memory. */
-struct fsd_vitals *fsd_vitals_new(struct fsd *fs);
+struct fsd_vitals *fsd_vitals_new(const struct fsd_monitor *m);
 
 /* Start and stop the watchdog. [main thread] */
 void fsd_vitals_start(struct fsd_vitals *v);
@@ -49,11 +39,5 @@ void fsd_vitals_stop(struct fsd_vitals *v);
 /* The part of the work that may wait for walrepl or for the mount. Call it once a second. [watch.c's task] */
 void fsd_vitals_look(struct fsd_vitals *v, const struct rlog_status *status,
 		     const struct wrep_health *health);
-
-/* Fills `out`, and returns whether there is any trouble. Waits for no lock that a request can hold. [any thread] */
-bool fsd_vitals_trouble(struct fsd_vitals *v, struct fsd_trouble *out);
-
-/* A new object with the keys "stuck_seconds" and "cannot_open" of `status --json`. [any thread] */
-json_t *fsd_vitals_json(struct fsd_vitals *v);
 
 #endif

@@ -1,5 +1,8 @@
-#include "daemon/watch.h"
-
+/* Looks at the node every second, and tells what has changed (events.h): who leads, the members, the databases, the disk,
+ * damage, the certificate. It also stops a node from serving once that was removed from the cluster.
+ *
+ * Changes of the lead are told at once. Where it moves many times a minute, as the writers do, one event stands for several.
+ */
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -7,16 +10,14 @@
 #include <string.h>
 #include <time.h>
 #include "core/handle.h"
-#include "daemon/daemon.h"
-#include "daemon/events.h"
-#include "daemon/freshness.h"
 #include "daemon/history.h"
+#include "daemon/installed.h"
+#include "daemon/internal.h"
 #include "daemon/vitals.h"
 #include "guarded.h"
 #include "node/log.h"
 #include "node/task.h"
 #include "node/values.h"
-#include "tls.h"
 
 /* ---- databases that were created, removed or given up as damaged -------------------------------- */
 
@@ -29,22 +30,12 @@ struct known {
 };
 
 struct listing {
-	struct fsd *fs;
+	const struct fsd_monitor *m;
 	struct known *all; /* by name */
 	size_t count;
 	bool has_looked;
 	uint64_t next_ms;
 };
-
-/* NULL: out of memory */
-static struct listing *listing_new(struct fsd *fs)
-{
-	struct listing *l = calloc(1, sizeof(*l));
-
-	if (l)
-		l->fs = fs;
-	return l;
-}
 
 static int by_name(const void *a, const void *b)
 {
@@ -88,11 +79,11 @@ static void tell_change(struct listing *l, unsigned *events, const char *kind, c
 	if (++*events > EVENTS)
 		return;
 	if (!strcmp(kind, "database-damaged"))
-		fsd_events_add(l->fs->daemon->events, &event,
+		fsd_events_add(l->m->events, &event,
 			       "%s is damaged, and no other node has a copy: see the daemon log",
 			       name);
 	else
-		fsd_events_add(l->fs->daemon->events, &event, "%s %s", name,
+		fsd_events_add(l->m->events, &event, "%s %s", name,
 			       !strcmp(kind, "database-made") ? "was created" : "was removed");
 }
 
@@ -117,8 +108,7 @@ static void compare(struct listing *l, const struct known *now, size_t count)
 		j += order >= 0;
 	}
 	if (events > EVENTS)
-		fsd_events_add(l->fs->daemon->events,
-			       &(struct fsd_event){.kind = "databases-changed"},
+		fsd_events_add(l->m->events, &(struct fsd_event){.kind = "databases-changed"},
 			       "%u more databases were created, removed or found damaged",
 			       events - EVENTS);
 }
@@ -132,7 +122,7 @@ static void listing_look(struct listing *l)
 
 	if (begin_ms < l->next_ms)
 		return;
-	now = list(l->fs, &count);
+	now = list(l->m->fs, &count);
 	if (!now)
 		return;
 	if (l->has_looked)
@@ -172,7 +162,7 @@ struct member {
 };
 
 struct fsd_watch {
-	struct fsd *fs;
+	const struct fsd_monitor *m;
 	struct fsd_task task;
 	pthread_mutex_t lock;
 	struct lead lead GUARDED_BY(lock);
@@ -191,29 +181,28 @@ struct fsd_watch {
 	unsigned looks;
 	uint64_t next_look_ms;
 	unsigned expires; /* as closeness() says */
-	struct listing *databases;
+	struct listing databases;
 };
 
-struct fsd_watch *fsd_watch_new(struct fsd *fs)
+bool fsd_monitor_init(struct fsd_monitor *m)
 {
-	struct fsd_watch *w = calloc(1, sizeof(*w));
-
-	if (!w)
-		return NULL;
-	w->fs = fs;
-	pthread_mutex_init(&w->lock, NULL);
-	w->databases = listing_new(fs);
-	if (w->databases)
-		return w;
-	free(w);
-	return NULL;
+	fsd_installed_init();
+	m->watch = calloc(1, sizeof(*m->watch));
+	if (!m->watch)
+		return false;
+	m->watch->m = m->watch->databases.m = m;
+	pthread_mutex_init(&m->watch->lock, NULL);
+	m->vitals = fsd_vitals_new(m);
+	m->history = fsd_history_new(m->fs);
+	return m->vitals && m->history;
 }
 
 /* ---- who leads ----------------------------------------------------------------------------------- */
 
-void fsd_watch_viewed(struct fsd_watch *w, const struct rlog_view *view, bool asked)
+void fsd_monitor_viewed(struct fsd_monitor *m, const struct rlog_view *view, bool asked)
 {
-	const uint64_t self = w->fs->daemon->identity.node;
+	struct fsd_watch *w = m->watch;
+	const uint64_t self = m->identity->node;
 	const bool leads = view->role == RLOG_LEADER && view->ready;
 	const uint64_t leader = leads ? self : view->leader_id == self ? 0 : view->leader_id;
 
@@ -234,11 +223,11 @@ void fsd_watch_viewed(struct fsd_watch *w, const struct rlog_view *view, bool as
 	pthread_mutex_unlock(&w->lock);
 }
 
-void fsd_watch_gives(struct fsd_watch *w, const char *why)
+void fsd_monitor_gives(struct fsd_monitor *m, const char *why)
 {
-	pthread_mutex_lock(&w->lock);
-	w->lead.given = why;
-	pthread_mutex_unlock(&w->lock);
+	pthread_mutex_lock(&m->watch->lock);
+	m->watch->lead.given = why;
+	pthread_mutex_unlock(&m->watch->lock);
 }
 
 static const struct rlog_member *find(const struct rlog_status *status, uint64_t id)
@@ -258,36 +247,36 @@ static const char *address_of(const struct rlog_status *status, uint64_t id)
 
 static void tell_won(struct fsd_watch *w, const struct lead *lead, const char *others)
 {
-	const struct fsd_event event = {.kind = "lead-won", .node = w->fs->daemon->identity.node};
+	const struct fsd_event event = {.kind = "lead-won", .node = w->m->identity->node};
 	const struct rlog_member *former = find(&w->status, w->leader);
 
 	if (lead->asked)
-		fsd_events_add(w->fs->daemon->events, &event,
+		fsd_events_add(w->m->events, &event,
 			       "this node is the leader in term %" PRIu64
 			       ": an application on this node wants to write%s",
 			       lead->term, others);
 	else if (!w->leader && lead->term == w->term)
-		fsd_events_add(w->fs->daemon->events, &event,
+		fsd_events_add(w->m->events, &event,
 			       "this node is the leader again: a majority answers%s", others);
-	else if (former && former->id != w->fs->daemon->identity.node)
-		fsd_events_add(w->fs->daemon->events, &event,
+	else if (former && former->id != w->m->identity->node)
+		fsd_events_add(w->m->events, &event,
 			       "this node is the leader in term %" PRIu64
 			       ": elected after %08" PRIx64 " at %s%s%s",
 			       lead->term, former->id, former->address,
 			       former->connected ? "" : ", which is not connected", others);
 	else
-		fsd_events_add(w->fs->daemon->events, &event,
+		fsd_events_add(w->m->events, &event,
 			       "this node is the leader in term %" PRIu64 ": elected%s", lead->term,
 			       others);
 }
 
 static void tell_other(struct fsd_watch *w, const struct lead *lead, const char *others)
 {
-	const bool lost = w->leader == w->fs->daemon->identity.node;
+	const bool lost = w->leader == w->m->identity->node;
 	const struct fsd_event event = {.kind = lost ? "lead-lost" : "lead-moved",
 					.node = lead->leader};
 
-	fsd_events_add(w->fs->daemon->events, &event,
+	fsd_events_add(w->m->events, &event,
 		       "%08" PRIx64 " at %s is the leader in term %" PRIu64 "%s%s%s", lead->leader,
 		       address_of(&w->status, lead->leader), lead->term, lost ? ": " : "",
 		       !lost	       ? ""
@@ -312,14 +301,14 @@ static void tell_lead(struct fsd_watch *w)
 		return; /* a later look tells where it is then */
 	if (lead.moves > 1)
 		snprintf(others, sizeof(others), " (leadership has moved %u times)", lead.moves);
-	rlog_status(wrep_log(w->fs->wrep), &w->status);
-	if (lead.leader == w->fs->daemon->identity.node)
+	rlog_status(wrep_log(w->m->fs->wrep), &w->status);
+	if (lead.leader == w->m->identity->node)
 		tell_won(w, &lead, others);
 	else if (lead.leader)
 		tell_other(w, &lead, others);
 	else
 		fsd_events_add(
-			w->fs->daemon->events, &(struct fsd_event){.kind = "lead-none"},
+			w->m->events, &(struct fsd_event){.kind = "lead-none"},
 			"there is no leader, so no application can write: check that a majority of the voters is running and reachable");
 	w->leader = lead.leader;
 	w->term = lead.term;
@@ -334,7 +323,7 @@ static void tell_lead(struct fsd_watch *w)
 static void tell_member(struct fsd_watch *w, const char *kind, const struct rlog_member *m,
 			const char *what)
 {
-	fsd_events_add(w->fs->daemon->events, &(struct fsd_event){.kind = kind, .node = m->id},
+	fsd_events_add(w->m->events, &(struct fsd_event){.kind = kind, .node = m->id},
 		       "%08" PRIx64 " at %s %s", m->id, m->address, what);
 }
 
@@ -415,7 +404,7 @@ static void look_at_members(struct fsd_watch *w)
 
 static void tell(struct fsd_watch *w, const char *kind, const char *text)
 {
-	fsd_events_add(w->fs->daemon->events, &(struct fsd_event){.kind = kind}, "%s", text);
+	fsd_events_add(w->m->events, &(struct fsd_event){.kind = kind}, "%s", text);
 }
 
 static void look_at_databases(struct fsd_watch *w)
@@ -423,11 +412,11 @@ static void look_at_databases(struct fsd_watch *w)
 	const struct wrep_health last = w->health;
 	const struct wrep_health *now = &w->health;
 
-	wrep_health(w->fs->wrep, &w->health);
+	wrep_health(w->m->fs->wrep, &w->health);
 	if (now->damages != last.damages) {
 		w->was_damaged = true;
-		fsd_events_add(w->fs->daemon->events, &(struct fsd_event){.kind = "damage-found"},
-			       "%s", now->last_damage);
+		fsd_events_add(w->m->events, &(struct fsd_event){.kind = "damage-found"}, "%s",
+			       now->last_damage);
 	}
 	if (now->fetches != last.fetches)
 		tell(w, w->was_damaged ? "damage-repaired" : "fetched",
@@ -440,7 +429,7 @@ static void look_at_databases(struct fsd_watch *w)
 	else if (now->state != WREP_SERVING && last.state == WREP_SERVING)
 		tell(w, "waits", "applications wait to open databases while this node catches up");
 	if (now->state == WREP_SERVING)
-		listing_look(w->databases);
+		listing_look(&w->databases);
 }
 
 /* The first period is the node's start, which has its own event. A period may be over before the look that finds it. */
@@ -448,15 +437,16 @@ static void look_at_reads(struct fsd_watch *w)
 {
 	struct wrep_reads_status reads;
 
-	wrep_reads_status(w->fs->wrep, &reads);
+	wrep_reads_status(w->m->fs->wrep, &reads);
 	if (!w->is_stale && reads.stale_periods > 1 && reads.stale_periods != w->stale_periods) {
 		if (!rlog_allowance_take(&w->stale_events, rlog_clock_ms(), STALE_EVENTS,
 					 RLOG_MINUTE_MS))
 			return; /* a later look tells */
 		w->is_stale = true;
-		fsd_events_add(w->fs->daemon->events, &(struct fsd_event){.kind = "stale"},
+		fsd_events_add(w->m->events, &(struct fsd_event){.kind = "stale"},
 			       "this node has become stale, so its reads %s: %s",
-			       w->fs->strict_reads ? "wait and then fail" : "may return old data",
+			       w->m->fs->strict_reads ? "wait and then fail"
+						      : "may return old data",
 			       fsd_freshness_reason(reads.staleness ? reads.staleness
 								    : reads.last_cause));
 	}
@@ -486,13 +476,12 @@ static void look_at_certificate(struct fsd_watch *w)
 	struct rlog_tls_expiry expiry;
 	unsigned now;
 
-	if (!w->fs->daemon->tls)
+	if (!w->m->tls)
 		return;
-	rlog_tls_expiry(w->fs->daemon->tls, &expiry);
+	rlog_tls_expiry(w->m->tls, &expiry);
 	now = closeness(&expiry);
 	if (now > w->expires)
-		fsd_events_add(w->fs->daemon->events,
-			       &(struct fsd_event){.kind = "certificate-expires"},
+		fsd_events_add(w->m->events, &(struct fsd_event){.kind = "certificate-expires"},
 			       "%s%s: see 'dqlitefs help tls'", expiry.warning,
 			       now == EXPIRED ? ", so new connections fail" : "");
 	else if (!now && w->expires)
@@ -504,7 +493,7 @@ static void look_at_certificate(struct fsd_watch *w)
  * out for a moment (raftlog/server/members.c): then the node serves again as soon as it follows that leader. */
 static void look_at_membership(struct fsd_watch *w)
 {
-	struct fsd *fs = w->fs;
+	struct fsd *fs = w->m->fs;
 
 	if (w->status.removed && !fs->removed) {
 		fs->removed = true;
@@ -526,12 +515,12 @@ static void look(struct fsd_watch *w)
 {
 	const bool was_full = w->health.disk_full;
 
-	rlog_status(wrep_log(w->fs->wrep), &w->status);
+	rlog_status(wrep_log(w->m->fs->wrep), &w->status);
 	look_at_members(w);
 	look_at_membership(w);
 	look_at_databases(w);
 	look_at_reads(w);
-	fsd_vitals_look(w->fs->daemon->vitals, &w->status, &w->health);
+	fsd_vitals_look(w->m->vitals, &w->status, &w->health);
 	if (w->health.disk_full != was_full)
 		tell(w, was_full ? "disk-free" : "disk-full",
 		     was_full
@@ -539,7 +528,7 @@ static void look(struct fsd_watch *w)
 			     : "the disk is full, and this node falls behind or refuses commits: free some space");
 	look_at_certificate(w);
 	if (++w->looks % FSD_HISTORY_SECONDS == 0)
-		fsd_history_look(w->fs->daemon->history, w->status.commit_index);
+		fsd_history_look(w->m->history, w->status.commit_index);
 	w->has_looked = true;
 }
 
@@ -557,12 +546,16 @@ static int run(void *arg)
 	return LOOK_MS;
 }
 
-void fsd_watch_start(struct fsd_watch *w)
+void fsd_monitor_start(struct fsd_monitor *m, struct rlog_tls *tls, int state_fd)
 {
-	fsd_task_start(&w->task, FSD_ON_WORKER, run, w, 0);
+	m->tls = tls;
+	m->state_fd = state_fd;
+	fsd_task_start(&m->watch->task, FSD_ON_WORKER, run, m->watch, 0);
+	fsd_vitals_start(m->vitals);
 }
 
-void fsd_watch_stop(struct fsd_watch *w)
+void fsd_monitor_stop(struct fsd_monitor *m)
 {
-	fsd_task_stop(&w->task);
+	fsd_vitals_stop(m->vitals);
+	fsd_task_stop(&m->watch->task);
 }

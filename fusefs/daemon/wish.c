@@ -54,7 +54,8 @@ struct fsd_wish {
 	/* As it was sent last. */
 	uint64_t sent_ms GUARDED_BY(lock), sent_to GUARDED_BY(lock);
 	unsigned sent_tried GUARDED_BY(lock);
-	struct fsd_wish_state state GUARDED_BY(lock); /* without waits_ms */
+	struct fsd_wish_state state GUARDED_BY(lock); /* without waits_ms and waits_for */
+	enum fsd_answer answer GUARDED_BY(lock);
 };
 
 struct fsd_wish *fsd_wish_new(struct fsd *fs)
@@ -111,7 +112,7 @@ static void add(struct fsd_wish *w, unsigned count, bool waits) REQUIRES(w->lock
 		w->pause_ms = PAUSE_MIN_MS;
 		w->sent_to = 0;
 		w->state.asked++;
-		w->state.answer = FSD_ANSWER_NONE;
+		w->answer = FSD_ANSWER_NONE;
 	} else {
 		w->pause_ms = (unsigned)(gap + (gap < 4 * FSD_LATER_MS ? gap / 4 : FSD_LATER_MS));
 		if (w->pause_ms < PAUSE_MIN_MS)
@@ -131,7 +132,7 @@ bool fsd_wish_add(struct fsd *fs)
 
 	pthread_mutex_lock(&w->lock);
 	add(w, 1, false);
-	answer = w->state.answer;
+	answer = w->answer;
 	wake(w);
 	pthread_mutex_unlock(&w->lock);
 	/* (One that cannot serve may soon: it has just joined, or its files lag. And a lead is not pinned for long.) */
@@ -165,7 +166,7 @@ uint64_t fsd_wish_viewed(struct fsd_wish *w, const struct rlog_view *view)
 void fsd_wish_answered(struct fsd_wish *w, enum fsd_answer answer)
 {
 	pthread_mutex_lock(&w->lock);
-	w->state.answer = answer;
+	w->answer = answer;
 	pthread_mutex_unlock(&w->lock);
 }
 
@@ -181,8 +182,8 @@ static bool begin_to_send(struct fsd_wish *w, uint64_t leader, struct fsd_note *
 	    (leader == w->sent_to &&
 	     (w->tried == w->sent_tried || (w->sent_tried >= 2 && now - w->sent_ms < RESEND_MS))))
 		return false;
-	if (leader != w->sent_to || w->state.answer == FSD_ANSWER_NO_LEADER)
-		w->state.answer = FSD_ANSWER_NONE; /* it was another one's, or nobody's */
+	if (leader != w->sent_to || w->answer == FSD_ANSWER_NO_LEADER)
+		w->answer = FSD_ANSWER_NONE; /* it was another one's, or nobody's */
 	w->sent_to = leader;
 	w->sent_ms = now;
 	w->sent_tried = w->tried;
@@ -403,6 +404,7 @@ void fsd_wish_state(struct fsd_wish *w, struct fsd_wish_state *out)
 
 	pthread_mutex_lock(&w->lock);
 	*out = w->state;
+	out->waits_for = fsd_answer_words(w->answer);
 	if (lasts(w, now))
 		out->waits_ms = (unsigned)(now - w->since_ms) + 1;
 	pthread_mutex_unlock(&w->lock);

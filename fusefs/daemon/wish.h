@@ -6,9 +6,9 @@
 #ifndef FUSEFS_WISH_H
 #define FUSEFS_WISH_H
 
+#include "daemon/monitor.h"
 #include "daemon/notes.h"
 #include "daemon/tenure.h"
-#include "mount/mount.h"
 
 struct fsd_wish;
 
@@ -35,14 +35,6 @@ uint64_t fsd_wish_viewed(struct fsd_wish *w, const struct rlog_view *view);
 /* The leader has answered. [raftlog's thread] */
 void fsd_wish_answered(struct fsd_wish *w, enum fsd_answer answer);
 
-struct fsd_wish_state {
-	bool is_deaf;	   /* the kernel does not tell of locks */
-	uint64_t asked;	   /* times that it has asked for the lead */
-	uint64_t got;	   /* and got it */
-	unsigned last_ms;  /* from the first refused attempt until it might write, the last time */
-	unsigned waits_ms; /* somebody waits since then; 0: nobody */
-	enum fsd_answer answer; /* why he does */
-};
 void fsd_wish_state(struct fsd_wish *w, struct fsd_wish_state *out); /* [any thread] */
 
 #endif

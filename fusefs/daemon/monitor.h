@@ -1,0 +1,75 @@
+/* Monitoring: the status, the metrics, the HTTP routes and the events. readings.h says where each value comes from.
+ *
+ * A json_t result is a new reference, or NULL when out of memory. docs/reference/formats.md lists the keys. Unless a comment
+ * names a thread, any thread may call.
+ */
+#ifndef FUSEFS_MONITOR_MONITOR_H
+#define FUSEFS_MONITOR_MONITOR_H
+
+#include "daemon/events.h"
+#include "daemon/readings.h"
+#include "node/log.h"
+
+struct fsd_monitor {
+	/* The daemon sets these before fsd_monitor_init(). */
+	struct fsd *fs;
+	struct fsd_events *events;
+	const struct fsd_identity *identity;
+	const _Atomic bool *unmounted;
+	void (*read_daemon)(struct fsd *fs, struct fsd_readings *r); /* fills the daemon's part */
+	bool (*is_revoked_in_use)(struct fsd *fs); /* for /readyz: must not wait */
+
+	/* private */
+	struct rlog_tls *tls;
+	int state_fd;
+	struct fsd_watch *watch;
+	struct fsd_vitals *vitals;
+	struct fsd_history *history;
+	struct fsd_http *http;
+};
+
+/* Call it before any other thread exists. False: out of memory. */
+bool fsd_monitor_init(struct fsd_monitor *m);
+/* Start and stop the tasks that watch the node. `tls` may be NULL. `state_fd` is DATA/.dqlitefs. [main thread] */
+void fsd_monitor_start(struct fsd_monitor *m, struct rlog_tls *tls, int state_fd);
+void fsd_monitor_stop(struct fsd_monitor *m);
+
+/* The node's view of the cluster has changed. `asked`: it has become the leader at its own request. [raftlog's thread] */
+void fsd_monitor_viewed(struct fsd_monitor *m, const struct rlog_view *view, bool asked);
+/* The node is about to hand leadership over. `why` is a constant for the event, or NULL if the handover has failed. */
+void fsd_monitor_gives(struct fsd_monitor *m, const char *why);
+/* Fills `out`, and returns whether there is any trouble. Waits for no lock that a request can hold. */
+bool fsd_monitor_trouble(const struct fsd_monitor *m, struct fsd_trouble *out);
+
+/* Listens at `address`, and reports that the node is starting until fsd_http_note_serving(). Returns 0, or -errno with one
+ * line. Without a start, the other two do nothing. [main thread] */
+int fsd_http_start(struct fsd_monitor *m, const char *address, char errmsg[FSD_ERRMSG_SIZE]);
+void fsd_http_note_serving(struct fsd_monitor *m);
+void fsd_http_stop(struct fsd_monitor *m);
+
+/* Answers the request "status". May wait for a peer. */
+json_t *fsd_status_answer(const struct fsd_monitor *m, const json_t *request);
+/* Parts of that answer: "leader", one of the "members", and "databases". */
+json_t *fsd_status_leader(const struct rlog_status *status);
+json_t *fsd_status_member(const struct rlog_member *m);
+json_t *fsd_status_databases(struct fsd *fs);
+
+/* Answers the request "archive": a report, or with "forget": true the end of watching. Returns {} or {"error": ...}. */
+json_t *fsd_archives_answer(int state_fd, const json_t *request);
+
+struct fsd_user {
+	uid_t uid;
+	gid_t gid;
+	gid_t *groups; /* supplementary */
+	size_t group_count;
+};
+
+/* Edits the answer to "status" in place, and adds the key "withheld". Drops every top-level key that redact.c does not
+ * list. `named` is a database whose name the user gave, so that its directories need not be listable; or NULL. */
+void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const char *named,
+		       json_t *status);
+
+/* Edits the answer to "events" (events.h) in place. */
+void fsd_redact_events(const struct fsd *fs, const struct fsd_user *user, json_t *answer);
+
+#endif

@@ -1,0 +1,80 @@
+/* The readings: one snapshot of the node's values. readings.c takes it, and status.c and metrics.c render it.
+ *
+ * To trace a metric, find its name in metrics.c, its field here, and the call that fills the field in readings.c. The values are
+ * read one after the other, under no common lock.
+ */
+#ifndef FUSEFS_MONITOR_READINGS_H
+#define FUSEFS_MONITOR_READINGS_H
+
+#include <jansson.h>
+#include "mount/mount.h"
+#include "reads.h"
+#include "tls.h"
+
+#define FSD_ZONE_SIZE 33 /* of the name of a zone, with the terminating zero */
+#define FSD_HASTY_MAX 8
+
+struct fsd_trouble {
+	unsigned stuck_seconds; /* 0: no request is stuck */
+	int open_error;		/* 0, or the positive errno with which `name` cannot be opened */
+	char name[WREP_PATH_MAX + 1];
+};
+
+/* This node's requests for leadership, as daemon/wish.c counts them. */
+struct fsd_wish_state {
+	bool is_deaf; /* the kernel does not report file locks */
+	uint64_t asked, got;
+	unsigned last_ms;      /* from the first refused attempt until the node could write */
+	unsigned waits_ms;     /* how long a writer has waited; 0: none waits */
+	const char *waits_for; /* why, if one waits */
+};
+
+/* Its handovers to a node that asks or commits most, as daemon/follow.c counts them. */
+struct fsd_follow_state {
+	uint64_t given, last_node;
+	unsigned last_ms;   /* how long writes paused */
+	unsigned pinned_ms; /* the remaining time */
+	unsigned asker_count;
+	struct {
+		uint64_t node, waits_ms;
+		const char *answer;
+	} askers[RLOG_MEMBERS_MAX];
+};
+
+struct fsd_readings {
+	/* What to read. Listing needs the lock of each database, which a stuck request may hold. Asking waits for peers. */
+	bool is_for_status, lists_databases, asks_members;
+
+	struct rlog_status raft;
+	struct rlog_tls_state tls;
+	struct rlog_tls_expiry expiry;				    /* only with certificates */
+	const struct rlog_delays *commit_delays, *log_write_delays; /* these keep counting */
+	struct wrep_health health;
+	struct wrep_reads_status reads;
+	struct wrep_delegation_counts delegations;
+	bool is_delegating, is_listed, is_troubled;
+	struct wrep_db_status *databases;
+	size_t database_count;
+	struct wrep_files_status files;
+	struct fsd_trouble trouble; /* found by vitals.c */
+	json_t *archives;	    /* reported by the archivers: archives.c */
+	bool leads, can_write;	    /* only for the status */
+	const char *opens_wait_for; /* the same; or NULL */
+
+	/* The daemon's part. */
+	struct fsd_wish_state wish;
+	struct fsd_follow_state follow;
+	json_t *revoked; /* the last search of daemon/revoked.c for holders of revoked handles */
+	/* The rest is only for the status. */
+	bool is_drained;
+	const char *config, *missing_config; /* or NULL */
+	json_t *paths, *locks;
+	pid_t hasty[FSD_HASTY_MAX]; /* processes that try to write without a pause */
+	size_t hasty_count;
+	struct {
+		bool is_disk_full;
+		char zone[FSD_ZONE_SIZE];
+	} replies[RLOG_MEMBERS_MAX]; /* of raft.members, if they were asked */
+};
+
+#endif
