@@ -1,4 +1,4 @@
-/* The archiver's reports to its daemon, which shows them in its status and metrics (daemon/archives.c).
+/* The archiver's reports to its daemon, which shows them in its status and metrics (monitor/archives.c).
  *
  * The central figure is the time up to which every commit is at the archive's destination. With a command, that is after
  * the upload. An archiver that hangs, fails or is killed stops advancing it.

@@ -1,6 +1,6 @@
 /* dqlitefs events MOUNTPOINT [--recent] [--json]: what happens, a line each.
  *
- * The daemon is asked again and again for what is new (daemon/events.h). So it never waits for whoever reads the lines.
+ * The daemon is asked again and again for what is new (monitor/events.h). So it never waits for whoever reads the lines.
  */
 #include <inttypes.h>
 #include <stdio.h>

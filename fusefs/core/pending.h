@@ -112,7 +112,7 @@ struct fsd_pend *fsd_pend_ref(struct fsd_pend *pend);
 void fsd_pend_unref(struct fsd_pend *pend);
 
 /* Does the watchdog count the request? A wait for leadership, a delegation or a lock is not a stuck request
- * (daemon/vitals.c). */
+ * (monitor/vitals.c). */
 void fsd_pend_count(struct fsd_pend *pend, bool counts);
 
 /* `bytes` lies in libfuse's buffer, which lasts only while the handler runs. Make it a copy, unless it is one. False: out

@@ -16,13 +16,13 @@
  *   {"command": "remove", "to": "..."}     {"removed": {...}}: a member
  *   {"command": "voters", "wanted": 3}     {}: so many are to vote in this cluster; 0: all
  *   {"command": "token", "minutes": 60}    {"token": "..."}: for a node to join
- *   {"command": "events", "after": 17}     {"events": [...], "last": 18, "missed": 0}: see events.h; "after" may be
+ *   {"command": "events", "after": 17}     {"events": [...], "last": 18, "missed": 0}: see monitor/events.h; "after" may be
  *                                          absent: what is yet to come
  *   {"command": "verify", "to": "...", "name": "...", "page": 1, "more": ["...", ...]}
  *                                          {"page": 0, "damaged": false, ..., "more": [{...}, ...]}: see
  *                                          wrep_verify_pages(). "more" names files to go on with, and has such an answer
  *                                          for each that was begun; it may be absent
- *   {"command": "archive", ...}            {}: see daemon/archives.c
+ *   {"command": "archive", ...}            {}: see monitor/archives.c
  *   {"command": "origin", "members": B}    the cluster's origin: see fsd_ask_origin()
  *   anything that fails                    {"error": "one line"}
  *

@@ -2,7 +2,7 @@
 #ifndef FUSEFS_DAEMON_H
 #define FUSEFS_DAEMON_H
 
-#include "daemon/monitor.h"
+#include "monitor/monitor.h"
 
 /* The part of a mount that only this folder knows: the node as a member of its cluster. */
 struct fsd_daemon {

@@ -5,9 +5,9 @@
 #ifndef FUSEFS_FOLLOW_H
 #define FUSEFS_FOLLOW_H
 
-#include "daemon/monitor.h"
 #include "daemon/notes.h"
 #include "daemon/tenure.h"
+#include "monitor/monitor.h"
 
 struct fsd_follow;
 

@@ -7,7 +7,7 @@
 #ifndef FUSEFS_HASTY_H
 #define FUSEFS_HASTY_H
 
-#include "daemon/monitor.h"
+#include "monitor/monitor.h"
 
 struct fsd_hasty;
 

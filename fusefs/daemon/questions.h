@@ -27,7 +27,7 @@ void fsd_questions_told(struct fsd_questions *q, uint64_t from, const struct fsd
 /* Bits of how a node is. On the wire: only append. */
 #define FSD_IS_DRAINED 1u
 #define FSD_IS_FULL 2u	/* its disk: it stores no commit */
-#define FSD_IS_STUCK 4u /* a request is: vitals.h */
+#define FSD_IS_STUCK 4u /* a request is: monitor/vitals.h */
 #define FSD_IS_CATCHING_UP 8u
 #define FSD_HAS_NO_LEADER 16u /* or no connection to it */
 #define FSD_REACHES_FEW 32u   /* it is connected to a bare majority of the voters at most */

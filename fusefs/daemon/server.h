@@ -8,7 +8,7 @@
 #ifndef FUSEFS_SERVER_H
 #define FUSEFS_SERVER_H
 
-#include "daemon/monitor.h"
+#include "monitor/monitor.h"
 
 struct fsd_caller {
 	struct fsd_user user;

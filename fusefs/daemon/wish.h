@@ -6,9 +6,9 @@
 #ifndef FUSEFS_WISH_H
 #define FUSEFS_WISH_H
 
-#include "daemon/monitor.h"
 #include "daemon/notes.h"
 #include "daemon/tenure.h"
+#include "monitor/monitor.h"
 
 struct fsd_wish;
 

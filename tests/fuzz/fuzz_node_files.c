@@ -6,9 +6,9 @@
 #include <stdlib.h>
 #include "base/policy_file.h"
 // NOLINTNEXTLINE(bugprone-suspicious-include): a process reads that file only once
-#include "daemon/archives.c"
 #include "daemon/policy_request.h"
 #include "fuzz.h"
+#include "monitor/archives.c"
 #include "mount/former.h"
 #include "node/identity.h"
 

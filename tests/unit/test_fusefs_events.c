@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include "daemon/events.h"
+#include "monitor/events.h"
 #include "node/values.h"
 
 /* A daemon never frees its events. LeakSanitizer accepts what stays reachable. */

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "core/admission.h"
-#include "daemon/vitals.h"
+#include "monitor/vitals.h"
 
 static void requests_that_overlap_for_ever_do_not_age(void **state)
 {

@@ -57,7 +57,7 @@ def test_exit_codes_of_the_health_check_are_listed():
 
 
 def test_every_event_kind_is_listed():
-    code = source("daemon/watch.c")
+    code = source("monitor/watch.c")
     hyphenated = set(re.findall(r'"((?!fsd-)[a-z]+(?:-[a-z]+)+)"', code))
     plain = set(re.findall(r'(?:\.kind = |tell\(w, |tell\(w, [^,;]*: )"([a-z]+)"', code))
     assert {"lead-won", "database-made", "fetched", "ready"} <= hyphenated | plain
@@ -97,7 +97,7 @@ def test_fields_and_metrics_of_a_running_node_are_listed(workspace):
 
 
 def test_status_fields_that_only_trouble_shows_are_listed():
-    keys = packed_keys(source("daemon/status.c"))
+    keys = packed_keys(source("monitor/status.c"))
     assert {"waits_ms", "of_files"} <= keys
     assert keys - set(re.findall(r"\w+", " ".join(re.findall(r"`[^`]+`", section(FORMATS, "Status"))))) == set()
 
@@ -108,5 +108,5 @@ def test_fields_of_the_doctor_are_listed(workspace):
 
 
 def test_every_http_route_is_listed():
-    routes = re.findall(r'strcmp\(url, "(/\w*)"\)', source("daemon/http.c"))
+    routes = re.findall(r'strcmp\(url, "(/\w*)"\)', source("monitor/http.c"))
     assert lacking(routes, section((TOP / "docs" / "monitoring.md").read_text(), "HTTP endpoints")) == []

@@ -74,7 +74,7 @@ def test_user_gets_every_field_but_only_readable_databases(mounted):
     assert names(user(ALICE)) == {"public.db", "mine.db"}
     assert names(user(BOB, STAFF)) == {"public.db", "team/plans.db"}
     seen = status(mounted, user(BOB))
-    assert set(seen) == set(mounted.status()) | {"withheld"}, "list new keys in fusefs/daemon/redact.c"
+    assert set(seen) == set(mounted.status()) | {"withheld"}, "list new keys in fusefs/monitor/redact.c"
     assert list(map(stored, seen["databases"])) == [stored(mounted.database("public.db"))] and seen["files"] is None
     text = run(command(mounted, user(BOB), "status")).out
     assert "public.db" in text and "payroll" not in text

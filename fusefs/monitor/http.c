@@ -21,8 +21,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "daemon/history.h"
-#include "daemon/internal.h"
+#include "monitor/history.h"
+#include "monitor/internal.h"
 #include "node/addr.h"
 
 #define CLIENTS_MAX 256u

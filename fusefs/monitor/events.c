@@ -1,4 +1,4 @@
-#include "daemon/events.h"
+#include "monitor/events.h"
 
 #include <assert.h>
 #include <pthread.h>

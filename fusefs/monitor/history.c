@@ -1,4 +1,4 @@
-#include "daemon/history.h"
+#include "monitor/history.h"
 
 #include <inttypes.h>
 #include <pthread.h>

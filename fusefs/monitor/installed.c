@@ -1,5 +1,5 @@
 /* The daemon never runs the file. It searches the file for the marker below, as what(1) does. */
-#include "daemon/installed.h"
+#include "monitor/installed.h"
 
 #include <fcntl.h>
 #include <limits.h>

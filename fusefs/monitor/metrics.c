@@ -5,9 +5,9 @@
 #include <stdlib.h>
 #include <sys/resource.h>
 #include <unistd.h>
-#include "daemon/installed.h"
-#include "daemon/internal.h"
 #include "delays.h"
+#include "monitor/installed.h"
+#include "monitor/internal.h"
 #include "node/escape.h"
 #include "node/values.h"
 #include "node/version.h"

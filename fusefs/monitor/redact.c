@@ -9,7 +9,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "daemon/monitor.h"
+#include "monitor/monitor.h"
 #include "node/values.h"
 
 #define HIDDEN "(withheld)"

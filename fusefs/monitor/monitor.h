@@ -6,8 +6,8 @@
 #ifndef FUSEFS_MONITOR_MONITOR_H
 #define FUSEFS_MONITOR_MONITOR_H
 
-#include "daemon/events.h"
-#include "daemon/readings.h"
+#include "monitor/events.h"
+#include "monitor/readings.h"
 #include "node/log.h"
 
 struct fsd_monitor {

@@ -13,9 +13,9 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
-#include "daemon/internal.h"
 #include "durable.h"
 #include "guarded.h"
+#include "monitor/internal.h"
 #include "node/log.h"
 #include "node/values.h"
 

@@ -2,7 +2,7 @@
 #ifndef FUSEFS_MONITOR_INTERNAL_H
 #define FUSEFS_MONITOR_INTERNAL_H
 
-#include "daemon/monitor.h"
+#include "monitor/monitor.h"
 
 /* Fills `r`, which says what to read and is otherwise zero. Clear it afterwards. */
 void fsd_readings_take(const struct fsd_monitor *m, struct fsd_readings *r);

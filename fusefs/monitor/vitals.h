@@ -4,7 +4,7 @@
 #ifndef FUSEFS_MONITOR_VITALS_H
 #define FUSEFS_MONITOR_VITALS_H
 
-#include "daemon/monitor.h"
+#include "monitor/monitor.h"
 
 /* ---- stuck requests ----------------------------------------------------------------------------- */
 

@@ -10,11 +10,11 @@
 #include <string.h>
 #include <time.h>
 #include "core/handle.h"
-#include "daemon/history.h"
-#include "daemon/installed.h"
-#include "daemon/internal.h"
-#include "daemon/vitals.h"
 #include "guarded.h"
+#include "monitor/history.h"
+#include "monitor/installed.h"
+#include "monitor/internal.h"
+#include "monitor/vitals.h"
 #include "node/log.h"
 #include "node/task.h"
 #include "node/values.h"

@@ -6,7 +6,7 @@
  * confirms it by opening the same file through the mount, and retries until that works. So the node becomes ready
  * again even if a load balancer has taken all applications away.
  */
-#include "daemon/vitals.h"
+#include "monitor/vitals.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -2,9 +2,9 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
-#include "daemon/installed.h"
-#include "daemon/internal.h"
 #include "flocks.h"
+#include "monitor/installed.h"
+#include "monitor/internal.h"
 #include "node/process.h"
 #include "node/values.h"
 #include "node/version.h"

@@ -1,7 +1,7 @@
 /* Takes the readings (readings.h). */
 #include <stdlib.h>
 #include "core/catch_up.h"
-#include "daemon/internal.h"
+#include "monitor/internal.h"
 
 void fsd_readings_take(const struct fsd_monitor *m, struct fsd_readings *r)
 {
