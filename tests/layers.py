@@ -42,7 +42,7 @@ FLOORS = {
         "file",
         ".",
     ],
-    "fusefs": ["node", "mount", "core", "ops monitor", "daemon", "client", "backup", "cli", "."],
+    "fusefs": ["node", "mount", "core", "ops monitor daemon/leadership", "daemon", "client", "backup", "cli", "."],
 }
 
 # What is visible outside its file begins with one of these.

@@ -17,7 +17,7 @@
  * whoever asks gets SQLITE_BUSY for as long as he would on a local disk. The next attempt comes with the COMMIT of that one,
  * or after a while.
  *
- * Where nodes delegate, nobody asks. Leadership then only drifts (tenure.h), and no writer pauses for that.
+ * Where nodes delegate, nobody asks. Leadership then only drifts (drift.h), and no writer pauses for that.
  */
 #include "daemon/follow.h"
 
@@ -26,6 +26,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include "daemon/daemon.h"
+#include "daemon/drift.h"
 #include "daemon/handover.h"
 #include "guarded.h"
 #include "node/task.h"

@@ -5,8 +5,8 @@
 #ifndef FUSEFS_FOLLOW_H
 #define FUSEFS_FOLLOW_H
 
+#include "daemon/leadership/leadership.h"
 #include "daemon/notes.h"
-#include "daemon/tenure.h"
 #include "monitor/monitor.h"
 
 struct fsd_follow;

@@ -26,8 +26,6 @@ enum fsd_note_kind {
 	FSD_NOTE_REPLY,	   /* a: the question's number; b, c: what it says */
 };
 
-#define FSD_WAITS UINT32_MAX /* it does not try again, but waits for the lock */
-
 #define FSD_NOTE_TEXT 33 /* with the terminating zero */
 
 struct fsd_note {

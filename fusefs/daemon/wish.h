@@ -6,8 +6,8 @@
 #ifndef FUSEFS_WISH_H
 #define FUSEFS_WISH_H
 
+#include "daemon/leadership/leadership.h"
 #include "daemon/notes.h"
-#include "daemon/tenure.h"
 #include "monitor/monitor.h"
 
 struct fsd_wish;

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "daemon/tenure.h"
+#include "daemon/drift.h"
 
 enum { LEADER = 1, SECOND = 2, THIRD = 3, MANY = 20 };
 

@@ -6,8 +6,7 @@
 
 #include <cmocka.h>
 
-#include "daemon/notes.h"
-#include "daemon/tenure.h"
+#include "daemon/leadership/leadership.h"
 
 enum { NOW = 1000000, ONE = 1, TWO = 2, TRIES_MS = 100 };
 

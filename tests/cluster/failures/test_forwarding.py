@@ -10,7 +10,7 @@ PAGE_BYTES = 4096
 PART_PAGES = 256
 STREAMED_PAGES = 4096
 SENT_AGAIN = "sending a large transaction again"
-DRIFT_SECONDS = 16  # the most that the periods of fusefs/daemon/tenure.h take
+DRIFT_SECONDS = 16  # the most that the periods of fusefs/daemon/drift.h take
 
 
 @pytest.fixture(scope="module")

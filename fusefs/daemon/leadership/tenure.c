@@ -2,59 +2,7 @@
  * that keeps the lead for 250 ms loses a fifth to that. Where more than two want it each has it for a shorter time, so
  * that everybody's turn comes within half a second or so; a busy timeout is seconds. Where a move takes long, because the
  * network does, it has to pay as well. */
-#include "daemon/tenure.h"
-
-#include <stddef.h>
-#include "daemon/notes.h"
-
-/* ---- drift -------------------------------------------------------------------------------------- */
-
-/* A member that is new, or was added again, has no share in this period. */
-static uint64_t entries_of(const struct fsd_drift *d, const struct rlog_member *m)
-{
-	for (unsigned i = 0; i < d->count; i++)
-		if (d->began[i].id == m->id && d->began[i].submitted <= m->submitted)
-			return m->submitted - d->began[i].submitted;
-	return 0;
-}
-
-/* The member with a clear majority of the period's entries, or 0. */
-static uint64_t find_busiest(const struct fsd_drift *d, const struct rlog_status *status)
-{
-	uint64_t id = 0, most = 0, all = 0;
-
-	for (unsigned i = 0; i < status->member_count; i++) {
-		const uint64_t entries = entries_of(d, &status->members[i]);
-
-		all += entries;
-		if (entries > most) {
-			most = entries;
-			id = status->members[i].id;
-		}
-	}
-	return most >= FSD_DRIFT_ENTRIES && 4 * most >= 3 * all ? id : 0;
-}
-
-uint64_t fsd_drift_end_period(struct fsd_drift *d, const struct rlog_status *status,
-			      uint64_t now_ms)
-{
-	const uint64_t busiest = find_busiest(d, status);
-
-	d->periods = busiest == d->busiest ? d->periods + 1 : 1;
-	d->busiest = busiest;
-	d->until_ms = now_ms + FSD_DRIFT_PERIOD_MS;
-	d->count = status->member_count;
-	for (unsigned i = 0; i < d->count; i++) {
-		d->began[i].id = status->members[i].id;
-		d->began[i].submitted = status->members[i].submitted;
-	}
-	if (busiest == status->view.leader_id || d->periods < FSD_DRIFT_PERIODS)
-		return 0;
-	d->periods = 0;
-	return busiest;
-}
-
-/* ---- turns -------------------------------------------------------------------------------------- */
+#include "daemon/leadership/leadership.h"
 
 #define KEEP_MIN_MS 50u
 #define KEEP_MAX_MS 250u
