@@ -82,6 +82,7 @@ fusefs_sources = files(
   'daemon/handover.c',
   'daemon/hasty.c',
   'daemon/host.c',
+  'daemon/leadership/requests.c',
   'daemon/leadership/tenure.c',
   'daemon/lock_mode.c',
   'daemon/notes.c',

@@ -5,7 +5,6 @@
 #ifndef FUSEFS_FOLLOW_H
 #define FUSEFS_FOLLOW_H
 
-#include "daemon/leadership/leadership.h"
 #include "daemon/notes.h"
 #include "monitor/monitor.h"
 

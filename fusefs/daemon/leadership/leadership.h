@@ -1,5 +1,5 @@
-/* When does a node that leads give the lead to one where somebody wants to write? The rules, without a thread, a clock or
- * a lock; follow.c carries them out.
+/* Leadership requests, which only clusters below format level 6 send. When does the leader hand over to a node that wants to
+ * write? These are the rules, without a thread, a clock or a lock. daemon/wish.c asks, and daemon/follow.c carries them out.
  *
  *	                       ┌ it got the lead for a program that has not tried again yet: until it may have
  *	somebody asks ─→ keeps ┤ applications here write: 50 to 250 ms from its beginning on, so that a move pays
@@ -64,6 +64,31 @@ struct fsd_verdict {
 	enum fsd_answer answer;	    /* for those who do not */
 	uint64_t until_ms;	    /* ask again then; FSD_NEVER: when something changes */
 };
+
+/* Zeros at first. Only the functions below change it. */
+struct fsd_leadership {
+	struct fsd_tenure tenure;
+	struct fsd_asker askers[RLOG_MEMBERS_MAX];
+	unsigned asker_count;
+	uint64_t busy_since_ms; /* attempts have failed since then; 0: none has */
+};
+
+/* The node begins or ceases to lead. */
+void fsd_leadership_restart(struct fsd_leadership *l, uint64_t expects_ms, uint64_t now_ms);
+/* A node asks; and the transaction that was in the way ends. Both return whether to judge again. */
+bool fsd_leadership_add(struct fsd_leadership *l, struct fsd_asker asker);
+bool fsd_leadership_retry(struct fsd_leadership *l);
+/* `is_on`: --follow-writer. */
+struct fsd_verdict fsd_leadership_judge(struct fsd_leadership *l, bool is_on, uint64_t wrote_ms,
+					uint64_t pinned_until_ms, uint64_t now_ms);
+/* Nobody gets leadership. Fills `out` with the nodes whose answer has changed, and returns their number. */
+unsigned fsd_leadership_refuse(struct fsd_leadership *l, enum fsd_answer answer, uint64_t now_ms,
+			       struct fsd_asker out[RLOG_MEMBERS_MAX]);
+/* An attempt to hand over begins. Returns the milliseconds that transactions get to end. */
+unsigned fsd_leadership_begin(struct fsd_leadership *l, uint64_t now_ms);
+/* `result`: 0; -EBUSY: a transaction did not end; -EROFS, -EALREADY: this node cannot hand over now; else `node` has failed. */
+void fsd_leadership_end(struct fsd_leadership *l, uint64_t node, int result, uint64_t begun_ms,
+			uint64_t now_ms);
 
 /* Take out of the list who does not ask any more; how many are left. */
 unsigned fsd_askers_prune(struct fsd_asker *askers, unsigned count, uint64_t now_ms);
