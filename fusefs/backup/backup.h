@@ -1,11 +1,11 @@
-/* Writes a backup of a mount: all databases and files as of one moment, or the named databases. */
+/* The work of the commands backup, archive, restore, import and export. Each has its file in this folder, and
+ * point_in_time.c says which files of an archive a restore reads. "After a line" means a message on stderr. */
 #ifndef FUSEFS_BACKUP_BACKUP_H
 #define FUSEFS_BACKUP_BACKUP_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stddef.h>
-#include <stdint.h>
+#include "client/progress.h"
 #include "mount/mountinfo.h"
 
 struct fsd_backup_request {
@@ -25,7 +25,69 @@ struct fsd_backed_up {
 	char why[PATH_MAX]; /* it started over via a temporary copy; or "" */
 };
 
-/* Raises this process's limit of descriptors, and may warn on stderr. Returns 0 and fills `out`, or -errno after a line. */
+/* Backs up all databases and files as of one moment, or the named databases.
+ * Raises this process's limit of descriptors, and may warn on stderr. Returns 0 and fills `out`, or -errno after a line. */
 int fsd_backup(const struct fsd_backup_request *request, struct fsd_backed_up *out);
+
+struct fsd_archiver_options {
+	const char *data;	   /* the node's data directory */
+	const char *dir;	   /* the archive; absolute */
+	int dir_fd;		   /* of `dir`, locked by the caller */
+	const char *command;	   /* uploads a file (remote.h), or NULL */
+	const char *list, *delete; /* list and expire the uploaded files; or NULL */
+	uint64_t interval_ms, base_every_ms;
+	uint64_t keep_ms; /* 0: forever */
+};
+
+/* Archives until SIGTERM or SIGINT, and logs to stderr. Returns the command's exit code. */
+int fsd_archiver_run(const struct fsd_archiver_options *options);
+
+/* Without a line, the moment is in the line that continues all others. A time may also be in that line's ancestors. */
+struct fsd_moment {
+	enum { FSD_MOMENT_LAST, FSD_MOMENT_INDEX, FSD_MOMENT_TIME } kind;
+	uint64_t index; /* of the log */
+	int64_t ms;	/* since 1970 */
+	bool has_line;
+	uint32_t line;
+};
+
+struct fsd_source_place {
+	const char *dir;	  /* or NULL */
+	const char *list, *fetch; /* the commands of a remote; both or neither NULL */
+};
+
+/* An index, or a time as fsd_timestamp_parse() takes it. False after a line. */
+bool fsd_moment_parse(const char *text, struct fsd_moment *out);
+/* The same for the name of a line of history. */
+bool fsd_moment_parse_line(const char *text, struct fsd_moment *out);
+
+struct fsd_restore_request {
+	struct fsd_source_place from;
+	struct fsd_moment moment;
+	struct fsd_progress *progress; /* or NULL */
+	const char *only;	       /* the one path to restore, or NULL */
+	const char *empty_data;	       /* the data directory of a target without files, or NULL */
+	bool may_be_empty;	       /* an archive without any file gives -ENODATA, and no line */
+};
+
+enum fsd_restore_mode {
+	FSD_RESTORE_PLAIN,
+	FSD_RESTORE_FORCE,
+	FSD_RESTORE_IF_EMPTY,
+	FSD_RESTORE_CHECK,
+	FSD_RESTORE_SPANS
+};
+
+struct fsd_restore_options {
+	struct fsd_restore_request request; /* `from.dir` is also the FILE of a backup */
+	const char *target; /* a mount point or a directory; NULL with --check and --spans */
+	enum fsd_restore_mode mode;
+	bool if_exists, wants_progress;
+};
+
+/* These print their result, and return the command's exit code. */
+int fsd_restore(struct fsd_restore_options a);
+int fsd_import(const char *dir, const struct fsd_mountinfo *mount);
+int fsd_export(const struct fsd_mountinfo *mount, const char *dir);
 
 #endif

@@ -5,17 +5,9 @@
 #ifndef FUSEFS_BACKUP_CHOICE_H
 #define FUSEFS_BACKUP_CHOICE_H
 
+#include "backup/backup.h"
 #include "backup/lines.h"
 #include "backup/times.h"
-
-/* Without a line, the moment is in the line that continues all others. A time may also be in that line's ancestors. */
-struct fsd_moment {
-	enum { FSD_MOMENT_LAST, FSD_MOMENT_INDEX, FSD_MOMENT_TIME } kind;
-	uint64_t index; /* of the log */
-	int64_t ms;	/* since 1970 */
-	bool has_line;
-	uint32_t line;
-};
 
 struct fsd_choice {
 	const struct fsd_catalog *catalog;

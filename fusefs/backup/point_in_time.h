@@ -2,27 +2,9 @@
 #ifndef FUSEFS_BACKUP_POINT_IN_TIME_H
 #define FUSEFS_BACKUP_POINT_IN_TIME_H
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
 #include "backup/choice.h"
 #include "backup/source.h"
 #include "backup/staging.h"
-#include "client/progress.h"
-
-/* An index, or a time as fsd_timestamp_parse() takes it. False after a line. */
-bool fsd_moment_parse(const char *text, struct fsd_moment *out);
-/* The same for the name of a line of history. */
-bool fsd_moment_parse_line(const char *text, struct fsd_moment *out);
-
-struct fsd_restore_request {
-	struct fsd_source_place from;
-	struct fsd_moment moment;
-	struct fsd_progress *progress; /* or NULL */
-	const char *only;	       /* the one path to restore, or NULL */
-	const char *empty_data;	       /* the data directory of a target without files, or NULL */
-	bool may_be_empty;	       /* an archive without any file gives -ENODATA, and no line */
-};
 
 struct fsd_restored {
 	uint64_t index;	 /* as of this entry */

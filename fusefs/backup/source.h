@@ -6,12 +6,8 @@
 #ifndef FUSEFS_BACKUP_SOURCE_H
 #define FUSEFS_BACKUP_SOURCE_H
 
+#include "backup/backup.h"
 #include "backup/remote.h"
-
-struct fsd_source_place {
-	const char *dir;	  /* or NULL */
-	const char *list, *fetch; /* the commands of a remote; both or neither NULL */
-};
 
 struct fsd_source {
 	struct fsd_catalog catalog;

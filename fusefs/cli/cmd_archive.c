@@ -4,7 +4,7 @@
 #include <string.h>
 #include <sys/file.h>
 #include <unistd.h>
-#include "backup/archiver.h"
+#include "backup/backup.h"
 #include "backup/destination.h"
 #include "cli/command.h"
 #include "cli/config.h"

@@ -1,0 +1,611 @@
+/* `import` and `export` copy a tree into a mount, or out of it.
+ *
+ * Both commands share one walk, and differ in how they copy a regular file. A database's side files are not copied, because
+ * reading the database includes their content. Either command can be repeated after an interruption.
+ */
+#include <assert.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/file.h>
+#include "backup/backup.h"
+#include "backup/destination.h"
+#include "backup/output.h"
+#include "backup/sink.h"
+#include "backup/staging.h"
+#include "backup/tar.h"
+#include "client/cli.h"
+#include "client/client.h"
+#include "copies.h"
+#include "durable.h"
+#include "mount/beneath.h"
+#include "node/identity.h"
+#include "node/log.h"
+#include "node/paths.h"
+#include "scope.h"
+
+#define SHOWN 10 /* lines about local files */
+
+struct copy {
+	const char *from, *to; /* in messages */
+	const char *
+		own_data; /* of an import: the mount's data directory, which is not read; else NULL */
+	int temp_fd;	  /* of an import: a directory for temporary files */
+	char node[FSD_SHOWN_SIZE]; /* of an import */
+	/* Copies one regular file to `place`, or leaves it out. Returns 0, or -ESTALE without a line if its name has changed. */
+	int (*file)(struct copy *c, struct fsd_entry *e);
+	struct fsd_sink place;
+
+	dev_t device, to_device;
+	int to_fds[PATH_MAX / 2 + 1]; /* the destination's open directories, by depth */
+	struct fsd_progress progress;
+
+	unsigned databases, files, present, left_out, local_files;
+	unsigned unsound; /* of the databases */
+	uint64_t bytes;	  /* copied */
+};
+
+/* ---- the walk ----------------------------------------------------------------------------------- */
+
+/* Names what is not copied, and why. */
+static __attribute__((format(printf, 3, 4))) void leave_out(struct copy *c, const char *path,
+							    const char *format, ...)
+{
+	char why[FSD_ERRMSG_SIZE];
+	va_list args;
+
+	va_start(args, format);
+	vsnprintf(why, sizeof(why), format, args);
+	va_end(args);
+	fsd_complain("left out %s: %s", path, why);
+	c->left_out++;
+}
+
+/* Some names at the top are not the application's: the state of a node whose data directory this was, the list of an unpacked
+ * backup, and the lost+found of the file system that is imported. */
+static bool is_skipped(const struct copy *c, const char *path)
+{
+	return !strcmp(path, FSD_STATE_DIR) || !strcmp(path, FSD_TAR_LIST) ||
+	       (c->own_data && !strcmp(path, "lost+found"));
+}
+
+/* A directory does not tell whether its app.pid is meant for all nodes. So an import leaves such a file local, and says so. */
+static void tell_if_local(struct copy *c, const char *path)
+{
+	if (c->own_data && fsd_client_is_unreplicated(c->own_data, c->node, path) &&
+	    c->local_files++ < SHOWN)
+		fsd_complain("%s was imported as a local file, on this node only: to replicate it, "
+			     "use --files=replicate, copy it to another name and rename the copy",
+			     path);
+}
+
+static bool is_side_file_of_database(const struct fsd_entry *e)
+{
+	char database[NAME_MAX + 1];
+	struct stat st;
+	size_t length;
+
+	if (!wrep_is_side_file(e->name, &length))
+		return false;
+	snprintf(database, sizeof(database), "%.*s", (int)length, e->name);
+	return !fstatat(e->dir_fd, database, &st, AT_SYMLINK_NOFOLLOW) && S_ISREG(st.st_mode);
+}
+
+static bool is_own_data(const struct copy *c, const struct stat *st)
+{
+	struct stat data;
+
+	return c->own_data && !stat(c->own_data, &data) && data.st_dev == st->st_dev &&
+	       data.st_ino == st->st_ino;
+}
+
+/* Opens the directory's copy. A mount or a data directory may lie beneath either of the two roots. Returns NULL, or why the
+ * directory is left out. */
+static const char *enter(struct copy *c, const struct fsd_entry *e)
+{
+	AUTO_CLOSE int fd = -1;
+	struct stat to;
+
+	if (e->st.st_dev != c->device)
+		return "another file system is mounted there";
+	if (is_own_data(c, &e->st))
+		return "it is the data directory of this mount";
+	fd = fsd_sink_directory(&c->place, &e->st);
+	if (fd < 0 || fstat(fd, &to))
+		return strerror(fd < 0 ? -fd : errno);
+	if (to.st_dev == c->device)
+		return "its copy would be written over its own source";
+	if (c->own_data && to.st_dev != c->to_device)
+		return "another file system is mounted in its place in the mount";
+	if (!c->own_data && fsd_is_data_directory(fd))
+		return "its copy would be written into a node's data directory";
+	fsd_sink_xattrs(&(struct fsd_sink){.dir_fd = fd, .name = ".", .overwrites = !c->own_data},
+			e);
+	assert(e->depth + 1 < sizeof(c->to_fds) / sizeof(c->to_fds[0]));
+	c->to_fds[e->depth + 1] = TAKE_FD(fd);
+	return NULL;
+}
+
+/* Outside of a mount, new directories and links are not durable before this. */
+static void sync_directory(struct copy *c, int fd, const char *path)
+{
+	if (!c->own_data && fsync(fd) && errno != EINVAL)
+		leave_out(c, path, "%s", strerror(errno));
+}
+
+static void leave(void *copy, const struct fsd_entry *e)
+{
+	struct copy *c = copy;
+	AUTO_CLOSE const int fd = TAKE_FD(c->to_fds[e->depth + 1]);
+	int rv;
+
+	assert(fd >= 0); /* the walk enters exactly the directories that enter() has opened */
+	/* An export updates an earlier copy. An import gives no directory of the mount to another owner. */
+	rv = c->own_data
+		     ? fsd_sink_time(&(struct fsd_sink){.dir_fd = fd, .name = "."}, e->st.st_mtim)
+		     : fsd_sink_metadata(fd, &e->st);
+	if (rv)
+		leave_out(c, e->path, "its owner, mode or time cannot be set: %s", strerror(-rv));
+	sync_directory(c, fd, e->path);
+}
+
+static int copy_link(struct copy *c, struct fsd_entry *e)
+{
+	int rv = fsd_entry_open(e);
+	struct stat there;
+
+	if (rv == -ESTALE)
+		return rv;
+	c->place.overwrites = !c->own_data &&
+			      !fstatat(c->place.dir_fd, e->name, &there, AT_SYMLINK_NOFOLLOW) &&
+			      S_ISLNK(there.st_mode);
+	if (!rv)
+		rv = fsd_sink_store(&c->place, e);
+	if (rv)
+		leave_out(c, e->path, "the link cannot be made: %s", strerror(-rv));
+	else
+		tell_if_local(c, e->path);
+	c->files += !rv;
+	return 0;
+}
+
+static int copy_file(struct copy *c, struct fsd_entry *e)
+{
+	const unsigned left_out = c->left_out;
+
+	if (!is_side_file_of_database(e)) {
+		const int rv = c->file(c, e);
+
+		assert(!rv || (rv == -ESTALE && c->left_out == left_out));
+		if (rv)
+			return rv;
+		if (c->left_out == left_out)
+			fsd_sink_xattrs(&c->place, e);
+	}
+	c->progress.passed += (uint64_t)e->st.st_size;
+	fsd_progress_show(&c->progress, 0);
+	return 0;
+}
+
+static int copy_entry(void *copy, struct fsd_entry *e)
+{
+	struct copy *c = copy;
+	const char *why;
+
+	if (is_skipped(c, e->path))
+		return FSD_WALK_SKIP;
+	c->place = (struct fsd_sink){.dir_fd = c->to_fds[e->depth], .progress = &c->progress};
+	snprintf(c->place.name, sizeof(c->place.name), "%s", e->name);
+	if (S_ISREG(e->st.st_mode))
+		return copy_file(c, e);
+	if (S_ISLNK(e->st.st_mode))
+		return copy_link(c, e);
+	why = S_ISDIR(e->st.st_mode) ? enter(c, e) : "it is a device, a socket or a pipe";
+	if (why)
+		leave_out(c, e->path, "%s", why);
+	return why ? FSD_WALK_SKIP : 0;
+}
+
+static void fail(void *copy, const char *path, int error)
+{
+	struct copy *c = copy;
+
+	if (!is_skipped(c, path))
+		leave_out(c, path[0] ? path : c->from, "%s",
+			  error == ESTALE	  ? "it is replaced faster than it can be copied"
+			  : error == ENAMETOOLONG ? "a path in it is too long"
+						  : strerror(error));
+}
+
+static int add_size(void *total, struct fsd_entry *e)
+{
+	*(uint64_t *)total += S_ISREG(e->st.st_mode) ? (uint64_t)e->st.st_size : 0;
+	return 0;
+}
+
+/* The walk that copies reports the same failure. */
+static void ignore(void *ctx, const char *path, int error)
+{
+}
+
+/* Returns the command's exit code: 0 if nothing was left out. */
+static int copy_all(struct copy *c, int from_fd, int to_fd)
+{
+	struct stat from, to;
+
+	if (fstat(from_fd, &from) || fstat(to_fd, &to)) {
+		fsd_complain("cannot read %s or %s: %s", c->from, c->to, strerror(errno));
+		return FSD_EXIT_FAILED;
+	}
+	if (from.st_dev == to.st_dev) {
+		fsd_complain("%s and %s are both in the mount: give a directory outside of it",
+			     c->from, c->to);
+		return FSD_EXIT_FAILED;
+	}
+	c->device = from.st_dev;
+	c->to_device = to.st_dev;
+	c->to_fds[0] = to_fd;
+	fsd_progress_init(&c->progress, false);
+	if (c->progress.shows)
+		fsd_walk(&(struct fsd_walk){add_size, .fail = ignore, .ctx = &c->progress.total},
+			 from_fd);
+	fsd_walk(&(struct fsd_walk){copy_entry, leave, fail, .ctx = c}, from_fd);
+	sync_directory(c, to_fd, c->from);
+	fsd_progress_clear(&c->progress);
+	if (c->local_files > SHOWN)
+		fsd_complain("%u more files were imported as local files", c->local_files - SHOWN);
+	printf("%s %u database%s and %u other file%s, %" PRIu64
+	       " MiB; %u were there already, %u left out\n",
+	       c->own_data ? "imported" : "exported", c->databases, c->databases == 1 ? "" : "s",
+	       c->files, c->files == 1 ? "" : "s", c->bytes >> 20, c->present, c->left_out);
+	return c->left_out || c->unsound || fflush(stdout) ? FSD_EXIT_FAILED : 0;
+}
+
+/* ---- export ------------------------------------------------------------------------------------- */
+
+/* Each copy shows a database between two transactions, while applications continue. It replaces an earlier copy atomically. */
+
+#define DRAFT ".dqlitefs-export" /* the one copy that is not complete yet */
+
+static void show_position(void *progress, uint64_t bytes)
+{
+	fsd_progress_show(progress, bytes);
+}
+
+/* An earlier copy may be replaced, unless a program uses it. False after a line. */
+static bool may_replace(struct copy *c, const struct fsd_entry *e, bool is_database)
+{
+	static const char *const sides[] = {"-wal", "-journal"};
+	struct stat st;
+	AUTO_CLOSE int fd = -1;
+	char side[NAME_MAX + 16];
+
+	if (!fstatat(c->place.dir_fd, e->name, &st, AT_SYMLINK_NOFOLLOW) && !S_ISREG(st.st_mode)) {
+		leave_out(c, e->path, "%s has an entry of that name that is not a regular file",
+			  c->to);
+		return false;
+	}
+	fd = openat(c->place.dir_fd, e->name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+	if (fd < 0 ? errno != ENOENT : fstat(fd, &st)) {
+		leave_out(c, e->path, "the file of that name in %s: %s", c->to, strerror(errno));
+		return false;
+	}
+	if (fd >= 0 && is_database && st.st_size && !fsd_file_is_database(fd)) {
+		leave_out(c, e->path, "%s has a file of that name that is not a database", c->to);
+		return false;
+	}
+	for (int i = 0; i < 2 && is_database; i++) {
+		snprintf(side, sizeof(side), "%s%s", e->name, sides[i]);
+		if (faccessat(c->place.dir_fd, side, F_OK, AT_SYMLINK_NOFOLLOW))
+			continue;
+		leave_out(c, e->path,
+			  "%s/%s%s exists: stop the programs that use that copy, or "
+			  "open it with sqlite3 once",
+			  c->to, e->path, sides[i]);
+		return false;
+	}
+	return true;
+}
+
+/* SQLite opens the database by its name. 0; -ESTALE: it may have met another file there; -errno. */
+static int copy_database(struct copy *c, const struct fsd_entry *e, char problem[WREP_PROBLEM_SIZE])
+{
+	char from[FSD_NAME_PATH_SIZE], to[FSD_NAME_PATH_SIZE];
+	const int rv = wrep_copy_database(fsd_name_path(e->dir_fd, e->name, from),
+					  fsd_name_path(c->place.dir_fd, DRAFT, to), show_position,
+					  &c->progress, problem);
+	struct stat now;
+
+	if (!fsd_name_leads_to(e->dir_fd, e->name, &e->st) || fstat(e->fd, &now))
+		return -ESTALE;
+	/* A program may also have copied something else over it. */
+	if (rv == -EUCLEAN && memcmp(&now.st_ctim, &e->st.st_ctim, sizeof(now.st_ctim)) != 0)
+		return -ESTALE;
+	return rv;
+}
+
+/* The copy has the commits in the -wal too. With the database's own time, rsync would take it for the previous copy. */
+static void take_time_of_wal(const struct fsd_entry *e, struct timespec *mtime)
+{
+	char name[NAME_MAX + 16];
+	struct stat wal;
+
+	snprintf(name, sizeof(name), "%s-wal", e->name);
+	if (fstatat(e->dir_fd, name, &wal, AT_SYMLINK_NOFOLLOW) || !wal.st_size)
+		return;
+	if (wal.st_mtim.tv_sec == mtime->tv_sec ? wal.st_mtim.tv_nsec > mtime->tv_nsec
+						: wal.st_mtim.tv_sec > mtime->tv_sec)
+		*mtime = wal.st_mtim;
+}
+
+/* 0; -ESTALE: the source has changed its kind, or its handle was revoked; -errno. */
+static int write_copy(struct copy *c, struct fsd_entry *e, bool is_database,
+		      char problem[WREP_PROBLEM_SIZE])
+{
+	const int dir_fd = c->place.dir_fd;
+	struct stat copied = {0}, source = e->st;
+	int fd, rv;
+
+	if (is_database)
+		take_time_of_wal(e, &source.st_mtim);
+	unlinkat(dir_fd, DRAFT, 0);
+	fd = openat(dir_fd, DRAFT, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
+	if (fd < 0)
+		return -errno;
+	rv = is_database ? copy_database(c, e, problem) : fsd_sink_content(fd, e, &c->progress);
+	if (!rv && !is_database &&
+	    fsd_file_is_database(fd)) /* it was read without SQLite's locks */
+		rv = -ESTALE;
+	if (!rv)
+		rv = fsd_sink_metadata(fd, &source);
+	if (!rv && fstat(fd, &copied))
+		rv = -errno;
+	rv = rlog_draft_finish(dir_fd, DRAFT, e->name, fd, rv);
+	if (!rv) {
+		*(is_database ? &c->databases : &c->files) += 1;
+		c->bytes += (uint64_t)copied.st_size;
+	}
+	return rv;
+}
+
+static int export_file(struct copy *c, struct fsd_entry *e)
+{
+	char problem[WREP_PROBLEM_SIZE] = "";
+	int rv = fsd_entry_open(e);
+	const bool is_database = !rv && fsd_file_is_database(e->fd);
+
+	if (!rv && may_replace(c, e, is_database)) {
+		fsd_remove_on_signal(c->place.dir_fd, DRAFT);
+		rv = write_copy(c, e, is_database, problem);
+		fsd_remove_on_signal(-1, NULL);
+	}
+	if (rv == -EUCLEAN && problem[0])
+		leave_out(c, e->path, "%s; 'dqlitefs backup' keeps the bytes of a damaged database",
+			  problem);
+	else if (rv && rv != -ESTALE)
+		leave_out(c, e->path, "%s",
+			  rv == -EBADMSG ? "it is damaged: export again, and if that "
+					   "does not help, see the daemon log"
+			  : problem[0]	 ? problem
+					 : strerror(-rv));
+	return rv == -ESTALE ? rv : 0;
+}
+
+int fsd_export(const struct fsd_mountinfo *mount, const char *dir)
+{
+	struct copy c = {.from = mount->mountpoint, .to = dir, .file = export_file};
+	AUTO_CLOSE const int from_fd = fsd_mount_root_open(mount);
+	AUTO_CLOSE const int to_fd = from_fd < 0 ? -1 : fsd_destination_open(dir, 0755, mount);
+
+	if (to_fd < 0)
+		return FSD_EXIT_FAILED;
+	/* Two exports would write one DRAFT. */
+	if (!flock(to_fd, LOCK_EX | LOCK_NB) || errno != EWOULDBLOCK)
+		return copy_all(&c, from_fd, to_fd);
+	fsd_complain("another command writes to %s: wait until it has ended, or give another "
+		     "directory",
+		     dir);
+	return FSD_EXIT_FAILED;
+}
+
+/* ---- import ------------------------------------------------------------------------------------- */
+
+/* Each database is one transaction, so an interrupted import leaves an empty file at most. The copy is read back and compared,
+ * and SQLite checks it. DIR is not changed. copies.h describes how a database with a -wal or a -journal is read. */
+
+#define PIECE_BYTES (1u << 20)
+
+/* The source of an entry that is read as SQLite would read it. */
+struct image_reader {
+	struct wrep_image *image;
+	uint64_t off;
+};
+
+static ssize_t read_image(struct fsd_entry *e, const void **bytes)
+{
+	static char piece[PIECE_BYTES];
+	struct image_reader *reader = e->source;
+	const uint64_t left = wrep_image_size(reader->image) - reader->off;
+	const size_t len = left < PIECE_BYTES ? left : PIECE_BYTES;
+	const int rv = len ? wrep_image_read(reader->image, piece, len, reader->off) : 0;
+
+	*bytes = piece;
+	reader->off += len;
+	return rv ? rv : (ssize_t)len;
+}
+
+/* Clears the change counters of a database's header, which differ in each copy that SQLite makes. */
+static void forget_counts(char *head)
+{
+	static const struct {
+		size_t at, len;
+	} counts[] = {{24, 4}, {40, 4}, {92, 8}};
+
+	for (size_t i = 0; i < sizeof(counts) / sizeof(counts[0]); i++)
+		memset(head + counts[i].at, 0, counts[i].len);
+}
+
+enum likeness { SAME_BYTES, SAME_CONTENT };
+
+/* 1: the file in the mount is what the image holds; 0: it is not; -errno. */
+static int is_equal(const struct fsd_sink *place, struct wrep_image *image, enum likeness likeness)
+{
+	static char ours[PIECE_BYTES], theirs[PIECE_BYTES];
+	AUTO_CLOSE const int fd =
+		openat(place->dir_fd, place->name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	const uint64_t size = wrep_image_size(image);
+	struct stat st;
+
+	if (fd < 0 || fstat(fd, &st))
+		return -errno;
+	if (!S_ISREG(st.st_mode) || (uint64_t)st.st_size != size)
+		return 0;
+	for (uint64_t off = 0; off < size; off += PIECE_BYTES) {
+		const size_t len = size - off < PIECE_BYTES ? size - off : PIECE_BYTES;
+		const int rv = wrep_image_read(image, ours, len, off);
+
+		if (rv || pread(fd, theirs, len, (off_t)off) != (ssize_t)len)
+			return rv;
+		if (!off && likeness == SAME_CONTENT && wrep_image_is_database(image)) {
+			forget_counts(ours);
+			forget_counts(theirs);
+		}
+		if (memcmp(ours, theirs, len) != 0)
+			return 0;
+	}
+	return 1;
+}
+
+static void check_copy(struct copy *c, const char *path, struct wrep_image *image)
+{
+	const int rv = is_equal(&c->place, image, SAME_BYTES);
+
+	if (rv <= 0) {
+		leave_out(c, path, "the copy differs from its source: %s",
+			  rv ? strerror(-rv) : "check whether a program is writing to it");
+		return;
+	}
+	c->bytes += wrep_image_size(image);
+	if (wrep_image_is_database(image)) {
+		c->databases++;
+		c->unsound += !fsd_sink_check_database(&c->place, path, "copied");
+	} else {
+		c->files++;
+		tell_if_local(c, path);
+	}
+}
+
+static void import_image(struct copy *c, const struct fsd_entry *e, struct wrep_image *image)
+{
+	struct image_reader reader = {.image = image};
+	struct fsd_entry opened = {.path = e->path, .read = read_image, .source = &reader};
+	struct stat there;
+	int rv;
+
+	if (!fstatat(c->place.dir_fd, e->name, &there, AT_SYMLINK_NOFOLLOW) &&
+	    (there.st_size || !wrep_image_size(image))) {
+		rv = is_equal(&c->place, image, SAME_CONTENT);
+		if (rv > 0)
+			c->present++;
+		else
+			leave_out(c, e->path, "the mount has another file of that name%s%s",
+				  rv ? ": " : "", rv ? strerror(-rv) : "");
+		return;
+	}
+	rv = wrep_image_stat(image, &opened.st);
+	if (!rv)
+		rv = fsd_sink_store(&c->place, &opened);
+	if (!rv &&
+	    wrep_image_is_database(image)) /* each node has given it the time of the commit */
+		rv = fsd_sink_time(&c->place, opened.st.st_mtim);
+	if (rv == -EIO && wrep_image_is_cut(image))
+		leave_out(c, e->path,
+			  "it is damaged, its end is missing: restore it from a backup, "
+			  "or try the .recover command of sqlite3");
+	else if (rv)
+		leave_out(c, e->path, "%s", fsd_sink_why_not(rv, wrep_image_is_database(image)));
+	else
+		check_copy(c, e->path, image);
+}
+
+static int import_file(struct copy *c, struct fsd_entry *e)
+{
+	const char *path = e->path;
+	struct wrep_image *image;
+	pid_t user;
+	const int rv = wrep_image_open(&image, e->dir_fd, e->name, c->temp_fd, &user);
+
+	if (!rv) {
+		import_image(c, e, image);
+		wrep_image_close(image);
+	} else if (rv == -EBUSY && user) {
+		leave_out(c, path,
+			  "process %d has it open: stop that program, and import "
+			  "again",
+			  user);
+	} else if (rv == -EBUSY) {
+		leave_out(c, path,
+			  "a program has it open: stop that program, and import "
+			  "again");
+	} else if (rv == -EXDEV || rv == -EBADMSG) {
+		leave_out(c, path,
+			  "its -journal or -wal %s: open it with sqlite3 once, and import "
+			  "again",
+			  rv == -EXDEV ? "is part of a transaction over several databases"
+				       : "belongs to another database");
+	} else if (!fsd_name_leads_to(e->dir_fd, e->name, &e->st)) {
+		return -ESTALE;
+	} else {
+		leave_out(c, path, "%s", strerror(-rv));
+	}
+	return 0;
+}
+
+/* For the mount point itself, this opens the directory that the mount hides. */
+static int open_source(const char *dir, const char *mountpoint)
+{
+	char path[PATH_MAX];
+	int fd;
+
+	if (!fsd_path_resolve(dir, path) && !strcmp(path, mountpoint)) {
+		fd = fsd_beneath_open(mountpoint);
+		if (fd == -ENOTUNIQ)
+			fsd_complain("several file systems are mounted at %s: unmount, move the "
+				     "files away, mount again and import them from there",
+				     mountpoint);
+	} else {
+		fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+		fd = fd < 0 ? -errno : fd;
+	}
+	if (fd < 0 && fd != -ENOTUNIQ)
+		fsd_complain("cannot read the directory %s: %s", dir, strerror(-fd));
+	return fd;
+}
+
+int fsd_import(const char *dir, const struct fsd_mountinfo *mount)
+{
+	const char *temp = fsd_temporary_directory();
+	AUTO_CLOSE const int from_fd = open_source(dir, mount->mountpoint);
+	AUTO_CLOSE const int to_fd = fsd_mount_root_open(mount);
+	AUTO_CLOSE const int temp_fd = open(temp, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	struct copy c = {.from = dir,
+			 .to = mount->mountpoint,
+			 .own_data = mount->source,
+			 .temp_fd = temp_fd,
+			 .file = import_file};
+
+	fsd_client_node(mount->source, c.node);
+	if (temp_fd < 0)
+		fsd_complain("cannot open %s for temporary files: %s: set TMPDIR", temp,
+			     strerror(errno));
+	else if (from_fd >= 0 && fsd_directory_is_within(from_fd, mount->source))
+		fsd_complain(
+			"%s is in the data directory of this mount, so each file would be "
+			"written over itself: import it into a node with another data directory",
+			dir);
+	else if (from_fd >= 0 && to_fd >= 0)
+		return copy_all(&c, from_fd, to_fd);
+	return FSD_EXIT_FAILED;
+}

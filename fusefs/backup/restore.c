@@ -1,0 +1,912 @@
+/* Restores a backup or an archive into a mount or a directory.
+ *
+ * An archive first becomes a tree of files (point_in_time.h). For a mount, the source is therefore a tar file or a temporary tree, and
+ * it is read twice. The first pass changes nothing: it checks the source, and every entry against the mount. The second pass
+ * stores the entries, each database as one transaction.
+ */
+#include <assert.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/statvfs.h>
+#include "backup/archive.h"
+#include "backup/destination.h"
+#include "backup/point_in_time.h"
+#include "backup/sink.h"
+#include "backup/staging.h"
+#include "backup/tar.h"
+#include "client/cli.h"
+#include "client/client.h"
+#include "copies.h"
+#include "durable.h"
+#include "node/identity.h"
+#include "node/paths.h"
+#include "scope.h"
+#include "whole.h"
+
+#define SHOWN 10      /* lines of each kind */
+#define BUSY_LOOKS 20 /* the daemon learns of a close(2) a moment after it has returned */
+#define BUSY_US 50000
+#define MARKER "dqlitefs-restore.unfinished" /* of --if-empty; its drafts have this prefix */
+#define MARKER_LINE "\nline "
+#define MARKER_SIZE (FSD_SHOWN_SIZE + 16)
+#define MARKER_US 200000
+
+/* What the first pass keeps of an entry. */
+struct member {
+	char *path;
+	mode_t type;
+	uint64_t bytes;
+	struct timespec mtime;
+	bool is_database, lacks_target;
+	bool is_torn; /* a database whose size does not fit its header */
+	bool is_done; /* by the interrupted restore */
+};
+
+struct restore {
+	struct fsd_mountinfo mount;
+	char node[FSD_SHOWN_SIZE];
+	int mount_fd;
+	bool force;
+	const char *only; /* or NULL */
+	int marker_fd;	  /* with --if-empty; else -1 */
+	bool defers;	  /* with that option: the node may not write, and has not got the marker */
+	bool resumes;	  /* an interrupted restore with that option */
+	struct fsd_progress *progress;
+
+	const char *source;		     /* in messages */
+	int source_fd;			     /* the backup, or the root of the tree */
+	struct fsd_tar *tar;		     /* NULL for a tree */
+	const struct fsd_restored *restored; /* NULL for a backup */
+	char taken[FSD_SHOWN_SIZE];
+	struct member *members; /* sorted by path after the first pass */
+	size_t count, room;
+
+	unsigned present, obstacles, busy_looks;
+	uint64_t new_bytes, replaced_bytes;
+	unsigned databases, files, unsound, local_files;
+};
+
+/* ---- the source ---------------------------------------------------------------------------------- */
+
+/* Copies a pipe into a temporary file. Returns a descriptor, or -1 after a line. */
+static int spool(int from_fd, const char *shown)
+{
+	const char *temp = fsd_temporary_directory();
+	AUTO_CLOSE int fd = open(temp, O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
+	int rv;
+
+	if (fd < 0) {
+		fsd_complain("cannot make a temporary file in %s: %s: set TMPDIR", temp,
+			     strerror(errno));
+		return -1;
+	}
+	rv = fsd_sink_content(fd, &(struct fsd_entry){.read = fsd_entry_read_fd, .fd = from_fd},
+			      NULL);
+	if (rv)
+		fsd_complain("cannot read %s, or store it in %s: %s", shown, temp, strerror(-rv));
+	return rv ? -1 : TAKE_FD(fd);
+}
+
+/* Returns a descriptor that can be read twice, or -1 after a line. */
+static int open_backup(const char *file, const char *shown)
+{
+	AUTO_CLOSE int fd = -1;
+	struct stat st;
+
+	if (!strcmp(file, "-"))
+		return spool(STDIN_FILENO, shown);
+	fd = open(file, O_RDONLY | O_NOCTTY | O_CLOEXEC);
+	if (fd < 0 || fstat(fd, &st)) {
+		fsd_complain("cannot read %s: %s", file, strerror(errno));
+		return -1;
+	}
+	return S_ISREG(st.st_mode) || S_ISBLK(st.st_mode) ? TAKE_FD(fd) : spool(fd, shown);
+}
+
+/* One pass. Returns 0, or something else after a line. */
+static int read_source(struct restore *r, const char *doing, fsd_visit_fn *visit)
+{
+	if (r->tar)
+		return fsd_tar_walk(r->tar, doing, visit, r);
+	if (r->new_bytes) /* the first pass reads too little to show */
+		fsd_progress_begin(r->progress, doing, r->new_bytes, NULL);
+	return fsd_walk(&(struct fsd_walk){visit, .ctx = r, .root = r->source}, r->source_fd);
+}
+
+/* ---- the first pass ------------------------------------------------------------------------------ */
+
+/* Only the list at the end of a tar file tells whether it is a backup. So the entries are collected first, and judged then. */
+static int note_member(void *restore, struct fsd_entry *e)
+{
+	struct restore *r = restore;
+	struct member *more = r->members;
+	const void *bytes = NULL;
+	ssize_t got = fsd_entry_open(e);
+	char *path;
+
+	if (!got && S_ISREG(e->st.st_mode))
+		got = e->read(e, &bytes);
+	if (got < 0)
+		return (int)got;
+	if (r->count == r->room) {
+		r->room = 2 * r->room + 64;
+		more = reallocarray(r->members, r->room, sizeof(*more));
+	}
+	path = more ? strdup(e->path) : NULL;
+	r->members = more ? more : r->members;
+	if (!path) {
+		fsd_complain("out of memory");
+		return FSD_WALK_STOP;
+	}
+	more[r->count++] = (struct member){
+		.path = path,
+		.type = e->st.st_mode & S_IFMT,
+		.bytes = S_ISREG(e->st.st_mode) ? (uint64_t)e->st.st_size : 0,
+		.mtime = e->st.st_mtim,
+		.is_database = fsd_bytes_are_database(bytes, got),
+		.is_torn = fsd_bytes_are_database(bytes, got) &&
+			   !wrep_is_whole_database(bytes, (size_t)got, (uint64_t)e->st.st_size),
+		.lacks_target = S_ISLNK(e->st.st_mode) && (!e->target || !e->target[0]),
+	};
+	return 0;
+}
+
+/* Takes the backup's time and its true names from its list. 0 or -errno. */
+static int use_list(struct restore *r, json_t *list)
+{
+	const bool is_base = json_object_get(list, "term");
+	int rv = 0;
+
+	if (is_base || json_object_get(list, "marks")) {
+		fsd_complain("%s is %s of an archive, and cannot be restored alone: give the "
+			     "directory that holds all files of the archive",
+			     r->source, is_base ? "a base" : "a part of the log");
+		return -EINVAL;
+	}
+	fsd_client_text(list, "taken", r->taken);
+	for (size_t i = 0; i < r->count && !rv; i++)
+		rv = fsd_tar_correct_name(r->tar, &r->members[i].path);
+	return rv;
+}
+
+static int by_path(const void *a, const void *b)
+{
+	return strcmp(((const struct member *)a)->path, ((const struct member *)b)->path);
+}
+
+static struct member *find_member(const struct restore *r, const char *path)
+{
+	const struct member key = {.path = (char *)path};
+
+	return r->count ? bsearch(&key, r->members, r->count, sizeof(key), by_path) : NULL;
+}
+
+/* Why the backup contradicts itself at this member; NULL: it does not. */
+static const char *contradiction(const struct restore *r, const struct member *m)
+{
+	char above[PATH_MAX], *slash;
+
+	if (!S_ISREG(m->type) && !S_ISDIR(m->type) && !S_ISLNK(m->type))
+		return "it is a hard link, a device or a pipe, which no backup has";
+	if (m->lacks_target)
+		return "it is a symbolic link without a target";
+	if (m > r->members && !by_path(m, m - 1))
+		return "the backup has that name twice; 'tar -xf' unpacks it";
+	if (snprintf(above, sizeof(above), "%s", m->path) >= (int)sizeof(above))
+		return strerror(ENAMETOOLONG);
+	while ((slash = strrchr(above, '/'))) {
+		const struct member *found;
+
+		*slash = '\0';
+		found = find_member(r, above);
+		if (found && !S_ISDIR(found->type))
+			return "the backup has a symbolic link or a file in the place of its directory";
+	}
+	return NULL;
+}
+
+/* A daemon that does not know this question refuses the file when it is written. */
+static int ask_daemon(const struct restore *r, const struct member *m)
+{
+	json_auto_t *answer =
+		fsd_client_ask(r->mount.source, json_pack("{s:s, s:o, s:o, s:b}", "command",
+							  "admits", "to", fsd_bytes_json(m->path),
+							  "bytes", fsd_number_json(m->bytes),
+							  "database", (int)m->is_database));
+
+	return answer ? -(int)json_integer_value(json_object_get(answer, "refusal")) : -ENOTCONN;
+}
+
+static const char *refusal(struct restore *r, const struct member *m)
+{
+	int rv;
+
+	while ((rv = ask_daemon(r, m)) == -EBUSY && r->busy_looks++ < BUSY_LOOKS)
+		usleep(BUSY_US);
+	return rv ? fsd_sink_why_not(rv, m->is_database) : NULL;
+}
+
+/* What the mount has at the member's path. 0, or -errno as fsd_sink_find(). */
+static int look_up(const struct restore *r, const struct member *m, struct stat *st)
+{
+	struct fsd_sink place;
+	AUTO_CLOSE const int dir_fd = fsd_sink_find(&place, r->mount_fd, m->path, false);
+
+	if (dir_fd < 0)
+		return dir_fd;
+	return fstatat(dir_fd, place.name, st, AT_SYMLINK_NOFOLLOW) ? -errno : 0;
+}
+
+/* What keeps the member from its place, with or without --force; NULL: nothing. */
+static const char *obstacle(struct restore *r, struct member *m)
+{
+	struct stat st = {0}, source;
+	const int rv = look_up(r, m, &st);
+
+	if (rv && rv != -ENOENT)
+		return fsd_sink_why_not(rv, m->is_database);
+	r->new_bytes += m->bytes;
+	if (rv)
+		return refusal(r, m);
+	if (S_ISDIR(m->type))
+		return S_ISDIR(st.st_mode) ? NULL : fsd_sink_why_not(-ENOTDIR, false);
+	if (S_ISDIR(st.st_mode))
+		return "the mount has a directory of that name: move it aside";
+	if (!fstat(r->source_fd, &source) && source.st_dev == st.st_dev &&
+	    source.st_ino == st.st_ino)
+		return "that file is the backup itself: copy it out of the mount first";
+	r->replaced_bytes += (uint64_t)st.st_size;
+	m->is_done = r->resumes;
+	if (r->resumes && ((st.st_mode & S_IFMT) != m->type ||
+			   (S_ISREG(m->type) && (uint64_t)st.st_size != m->bytes)))
+		return "a program has written it since the restore was interrupted: move it aside";
+	if (r->resumes)
+		return NULL;
+	if (r->force)
+		return refusal(r, m);
+	if (r->present++ < SHOWN)
+		fsd_complain("the mount has %s already", m->path);
+	return NULL;
+}
+
+/* This is the least that is needed: the Raft log takes more for a while. */
+static void check_room(struct restore *r)
+{
+	struct statvfs fs;
+	uint64_t free_bytes;
+
+	if (r->new_bytes <= r->replaced_bytes || fstatvfs(r->mount_fd, &fs) || !fs.f_blocks)
+		return;
+	free_bytes = (uint64_t)fs.f_bfree * fs.f_frsize;
+	if (r->new_bytes - r->replaced_bytes <= free_bytes)
+		return;
+	r->obstacles++;
+	fsd_complain("the files need %" PRIu64 " MiB more, and the mount has %" PRIu64
+		     " MiB free: make room on the disk of %s",
+		     ((r->new_bytes - r->replaced_bytes) >> 20) + 1, free_bytes >> 20,
+		     r->mount.source);
+}
+
+/* Sorts the members, and drops those that --only excludes. 0, or -ENOENT after a line. */
+static int select_members(struct restore *r)
+{
+	const struct member *wanted;
+	size_t kept = 0;
+
+	for (size_t i = 0; i < r->count; i++)
+		if (!r->only || fsd_leads_to(r->members[i].path, r->only))
+			r->members[kept++] = r->members[i];
+		else
+			free(r->members[i].path);
+	r->count = kept;
+	if (r->count)
+		qsort(r->members, r->count, sizeof(*r->members), by_path);
+	if (!r->only || ((wanted = find_member(r, r->only)) && S_ISREG(wanted->type)))
+		return 0;
+	fsd_complain("%s has no database or file %s: 'tar -tf' lists its names", r->source,
+		     r->only);
+	return -ENOENT;
+}
+
+static int judge(struct restore *r)
+{
+	for (size_t i = 0; i < r->count; i++) {
+		const char *why = contradiction(r, &r->members[i]);
+
+		why = why ? why : obstacle(r, &r->members[i]);
+		if (why && r->obstacles++ < SHOWN)
+			fsd_complain("cannot restore %s: %s", r->members[i].path, why);
+	}
+	check_room(r);
+	if (r->present)
+		fsd_complain(
+			"%u file%s would be replaced, and nothing was changed: move them aside, or "
+			"use --force",
+			r->present, r->present == 1 ? "" : "s");
+	else if (r->obstacles)
+		fsd_complain("nothing was changed");
+	return r->present || r->obstacles ? -ECANCELED : 0;
+}
+
+static int first_pass(struct restore *r)
+{
+	return read_source(r, "checking", note_member) ||
+	       (r->tar && use_list(r, fsd_tar_list(r->tar))) || select_members(r);
+}
+
+/* ---- --if-empty ---------------------------------------------------------------------------------- */
+
+/* Every node may run this command at its start. MARKER, a replicated file, orders them and outlives a crash:
+ *
+ * - Only the process that has locked it restores. The others wait until it is gone, and then find data.
+ * - It is empty until its holder has seen an empty cluster and checked the source. Then it names the source's moment, and an
+ *   archive's line of history: an archiver may meanwhile add the half-restored cluster to that archive.
+ * - A process that finds it so continues that restore. It is removed after the last entry.
+ * - Each entry is written under a draft name, and renamed without replacing anything. So an entry that exists is complete, and
+ *   nothing is ever overwritten.
+ *
+ * A node that may not write cannot get the marker, and cannot see that the leader has found nothing to restore. So it reads the
+ * source too. If that has data, it waits until the cluster has it, or until it may write.
+ */
+
+/* Asks the daemon, whose counts leave out directories and local files. Empty files are no data either: the marker of a restore
+ * that fails its checks is one, and can be gone at the next look. `is_locked`: this process has locked the marker.
+ * Returns 1 if the cluster has data, 0, or -errno after a line. */
+static int has_data(const struct restore *r, bool is_locked)
+{
+	json_auto_t *status =
+		fsd_client_call(r->mount.source, json_pack("{s:s}", "command", "status"));
+	const json_t *locks = json_object_get(status, "flocks");
+	bool is_shared = false;
+
+	if (!status)
+		return -EIO;
+	for (size_t i = 0; i < json_array_size(locks); i++)
+		is_shared |= fsd_client_says(json_array_get(locks, i), "name", MARKER) &&
+			     fsd_client_says(json_array_get(locks, i), "scope", "cluster");
+	if (is_locked && !is_shared) {
+		fsd_complain(
+			"--if-empty needs flock across the cluster: use --files=replicate, and "
+			"format level 6 or later");
+		return -ENOLCK;
+	}
+	return json_array_size(json_object_get(status, "databases")) ||
+	       fsd_client_number(json_object_get(status, "files"), "bytes");
+}
+
+/* Sets r->marker_fd. Returns 0, -EAGAIN if another process has or had the marker, or -errno after a line. */
+static int lock_marker(struct restore *r)
+{
+	const int flags = O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC;
+	AUTO_CLOSE int fd = openat(r->mount_fd, MARKER, flags, 0600);
+	struct stat st;
+	const bool is_open = fd >= 0 && !fstat(fd, &st);
+	const int error = !is_open || flock(fd, LOCK_EX | LOCK_NB) ? errno : 0;
+
+	if (error == EWOULDBLOCK || error == ESTALE ||
+	    (is_open && !fsd_name_leads_to(r->mount_fd, MARKER, &st)))
+		return -EAGAIN;
+	if (!is_open || error || fstat(fd, &st)) {
+		fsd_complain("cannot lock " MARKER " in the mount: %s",
+			     fsd_sink_why_not(error ? -error : -errno, false));
+		return -EIO;
+	}
+	r->resumes = st.st_size > 0;
+	r->marker_fd = TAKE_FD(fd);
+	return 0;
+}
+
+/* Returns 0 if this process is to restore, 1 if the cluster has data, or -errno after a line. On a node that may not write, the
+ * first call sets r->defers and returns 0, and the second call waits. */
+static int claim(struct restore *r)
+{
+	const bool is_first = !r->defers;
+	int rv = fsd_client_wants_databases(&r->mount);
+
+	for (bool is_told = false; !rv; is_told = true) {
+		/* In this order: the data of an unfinished restore appears after the marker. */
+		rv = has_data(r, false);
+		if (rv < 0 || (rv && faccessat(r->mount_fd, MARKER, F_OK, AT_SYMLINK_NOFOLLOW) &&
+			       errno == ENOENT))
+			return rv;
+		r->defers = fsd_client_follows_without_writing(&r->mount);
+		if (r->defers && is_first && !rv)
+			return 0;
+		if (r->defers)
+			rv = -EAGAIN;
+		else
+			rv = fsd_client_wants_lead(&r->mount, "restore") ? -EIO : lock_marker(r);
+		if (rv != -EAGAIN)
+			return rv || r->resumes ? rv : has_data(r, true);
+		if (!is_told)
+			fsd_complain(
+				r->defers
+					? "this node may not write: waiting for the same command on the leader"
+					: "waiting for another restore into this cluster");
+		usleep(MARKER_US);
+		rv = 0;
+	}
+	return rv;
+}
+
+static int remove_draft(void *restore, const char *name)
+{
+	if (!strncmp(name, MARKER ".", sizeof(MARKER)))
+		unlinkat(((const struct restore *)restore)->mount_fd, name, 0);
+	return 0;
+}
+
+/* Takes the line of history from the marker. If that cannot be read, begin_marked() says so. */
+static void resume_line(const struct restore *r, struct fsd_moment *moment)
+{
+	char begun[MARKER_SIZE] = "";
+	const char *at = rlog_read_some(r->marker_fd, begun, sizeof(begun) - 1, 0) > 0
+				 ? strstr(begun, MARKER_LINE)
+				 : NULL;
+
+	moment->has_line = at;
+	moment->line = at ? (uint32_t)strtoul(at + strlen(MARKER_LINE), NULL, 16) : 0;
+}
+
+/* Before the first entry is stored. 0, or -errno after a line. */
+static int begin_marked(struct restore *r)
+{
+	char line[MARKER_SIZE], begun[MARKER_SIZE] = "";
+	int len = snprintf(line, sizeof(line), "%s\n", r->taken);
+	int rv = (int)rlog_read_some(r->marker_fd, begun, sizeof(begun) - 1, 0);
+
+	if (rv > 0 && strncmp(begun, line, (size_t)len) != 0) {
+		fsd_complain(
+			"an interrupted restore has left files as of %.*s: give that source and "
+			"moment again, or empty the mount",
+			(int)strcspn(begun, "\n"), begun);
+		return -EEXIST;
+	}
+	if (r->restored)
+		len = snprintf(line, sizeof(line), "%s" MARKER_LINE "%08" PRIx32 "\n", r->taken,
+			       r->restored->origin.parent);
+	if (!rv)
+		rv = rlog_write_all(r->marker_fd, line, (size_t)len, 0);
+	if (rv >= 0)
+		rv = fsync(r->marker_fd) ? -errno : fsd_each_name(r->mount_fd, remove_draft, r);
+	if (rv)
+		fsd_complain("cannot write " MARKER " in the mount: %s", strerror(-rv));
+	r->resumes |= !rv; /* the marker now stays until the restore is complete */
+	return rv;
+}
+
+static int store_via_draft(const struct restore *r, const struct fsd_sink *to, struct fsd_entry *e)
+{
+	struct fsd_sink draft = {.dir_fd = r->mount_fd, .progress = to->progress};
+	int rv;
+
+	snprintf(draft.name, sizeof(draft.name), MARKER ".%016" PRIx64, fsd_identity_random64());
+	rv = fsd_sink_store(&draft, e);
+	if (rv)
+		return rv;
+	fsd_sink_xattrs(&draft, e);
+	return renameat2(draft.dir_fd, draft.name, to->dir_fd, to->name, RENAME_NOREPLACE) ? -errno
+											   : 0;
+}
+
+/* Returns the command's exit code. */
+static int release(struct restore *r, int code)
+{
+	AUTO_CLOSE const int fd = TAKE_FD(r->marker_fd);
+
+	if (fd < 0 || r->resumes)
+		return code;
+	/* The sync fails if the lock was lost; the marker may then be another process's. */
+	if (!fsync(fd) && !unlinkat(r->mount_fd, MARKER, 0))
+		return code;
+	fsd_complain("cannot remove " MARKER " from the mount: %s: repeat the command",
+		     strerror(errno));
+	return FSD_EXIT_FAILED;
+}
+
+/* ---- the second pass ----------------------------------------------------------------------------- */
+
+/* A source holds replicated files, but a new file with a name such as Gemfile.lock is local. A rename to another name replicates
+ * it, and it stays replicated when it gets its name back. Returns 0, after a line if the file stays local; or -errno. */
+static int replicate(struct restore *r, const struct fsd_sink *to, const char *path)
+{
+	char draft[NAME_MAX + 1];
+
+	if (!fsd_client_is_unreplicated(r->mount.source, r->node, path))
+		return 0;
+	snprintf(draft, sizeof(draft), MARKER ".%016" PRIx64, fsd_identity_random64());
+	if (renameat(to->dir_fd, to->name, to->dir_fd, draft)) {
+		if (errno != EXDEV && errno != EPERM) /* too large, or --files=refuse */
+			return -errno;
+	} else if (renameat(to->dir_fd, draft, to->dir_fd, to->name)) {
+		const int error = errno;
+
+		unlinkat(to->dir_fd, draft, 0);
+		return -error;
+	}
+	if (fsd_client_is_unreplicated(r->mount.source, r->node, path) && r->local_files++ < SHOWN)
+		fsd_complain("%s was restored as a local file, on this node only: to replicate it, "
+			     "use --files=replicate, copy it to another name and rename the copy",
+			     path);
+	return 0;
+}
+
+/* Missing directories are made: a backup lacks the member of one that appeared while it was taken. */
+static int store_member(void *restore, struct fsd_entry *e)
+{
+	struct restore *r = restore;
+	const struct member *m = find_member(r, e->path);
+	const bool is_database = m && m->is_database;
+	const bool uses_draft = r->marker_fd >= 0 && !S_ISDIR(e->st.st_mode);
+	struct fsd_sink to = {.overwrites = r->force, .progress = r->tar ? NULL : r->progress};
+	AUTO_CLOSE const int dir_fd = m ? fsd_sink_find(&to, r->mount_fd, e->path, true) : -1;
+	int rv;
+
+	assert(!r->present && !r->obstacles && !(r->force && uses_draft));
+	if (!m)
+		return 0;
+	rv = dir_fd < 0 ? dir_fd : fsd_entry_open(e);
+	if (!rv && !m->is_done)
+		rv = uses_draft ? store_via_draft(r, &to, e) : fsd_sink_store(&to, e);
+	if (!rv && !is_database && !S_ISDIR(e->st.st_mode))
+		rv = replicate(r, &to, e->path);
+	if (rv == -EIO && m->is_torn) {
+		fsd_complain(
+			"left out %s: it was damaged before the backup, and the mount refuses it; %s gives you its bytes",
+			e->path, r->tar ? "'tar -xf'" : "a restore into a directory");
+		r->unsound++;
+		return 0;
+	}
+	if (rv) {
+		fsd_complain("cannot restore %s: %s", e->path, fsd_sink_why_not(rv, is_database));
+		return FSD_WALK_STOP;
+	}
+	if (is_database)
+		r->unsound += !fsd_sink_check_database(&to, e->path, "restored");
+	r->databases += is_database;
+	r->files += !is_database && !S_ISDIR(e->st.st_mode);
+	if (!uses_draft)
+		fsd_sink_xattrs(&to, e);
+	if (to.progress)
+		to.progress->passed += m->bytes;
+	return 0;
+}
+
+/* Each entry has changed the time of its directory, and each node has given a database the time of the commit. With --only, a
+ * directory is not as it was, and keeps its time. 0, or -errno after a line. */
+static int set_times(const struct restore *r)
+{
+	for (size_t i = r->count; i-- > 0;) {
+		const struct member *m = &r->members[i];
+		const bool is_due = S_ISDIR(m->type) ? !r->only : m->is_database && !m->is_torn;
+		struct fsd_sink to;
+		AUTO_CLOSE const int dir_fd =
+			is_due ? fsd_sink_find(&to, r->mount_fd, m->path, false) : -1;
+		const int rv = dir_fd < 0 ? dir_fd : fsd_sink_time(&to, m->mtime);
+
+		if (is_due && rv && !fsd_has_vanished(-rv)) {
+			fsd_complain("cannot set the time of %s: %s", m->path,
+				     fsd_sink_why_not(rv, false));
+			return rv;
+		}
+	}
+	return 0;
+}
+
+/* ---- --check ------------------------------------------------------------------------------------- */
+
+/* SQLite checks a database of a tree in place, and one of a tar file in the temporary directory r->mount_fd. */
+static int check_member(void *restore, struct fsd_entry *e)
+{
+	struct restore *r = restore;
+	const struct member *m = find_member(r, e->path);
+	struct fsd_sink place = {.dir_fd = r->tar ? r->mount_fd : e->dir_fd};
+
+	if (!m || S_ISDIR(m->type))
+		return 0;
+	*(m->is_database ? &r->databases : &r->files) += 1;
+	if (!m->is_database)
+		return 0;
+	if (r->tar) {
+		const int fd = rlog_draft_open(r->mount_fd, "copy");
+		const int rv = fd < 0 ? fd : rlog_sync_and_close(fd, fsd_sink_content(fd, e, NULL));
+
+		if (rv) {
+			fsd_complain("cannot copy %s to %s: %s", e->path, fsd_temporary_directory(),
+				     strerror(-rv));
+			return FSD_WALK_STOP;
+		}
+	}
+	snprintf(place.name, sizeof(place.name), "%s", r->tar ? "copy" : e->name);
+	r->unsound += !fsd_sink_check_database(&place, e->path, NULL);
+	if (!r->tar)
+		r->progress->passed += m->bytes;
+	return 0;
+}
+
+/* ---- the command --------------------------------------------------------------------------------- */
+
+static int print_summary(const char *done, size_t databases, size_t files, const char *taken)
+{
+	printf("%s %zu database%s and %zu other file%s, as of %s\n", done, databases,
+	       databases == 1 ? "" : "s", files, files == 1 ? "" : "s", taken);
+	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
+}
+
+static int print_skipped(const char *why)
+{
+	printf("restored nothing: %s\n", why);
+	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
+}
+
+/* Would has_data() see the members? */
+static bool source_has_data(const struct restore *r)
+{
+	for (size_t i = 0; i < r->count; i++)
+		if (r->members[i].bytes)
+			return true;
+	return false;
+}
+
+/* Returns 0, or -errno after a line. */
+static int record_origin(const struct restore *r)
+{
+	return r->restored && !r->only ? fsd_restored_record(r->restored, r->mount.source) : 0;
+}
+
+/* These functions return the exit code. */
+static int check_source(struct restore *r)
+{
+	if (first_pass(r))
+		return FSD_EXIT_FAILED;
+	for (size_t i = 0; i < r->count; i++) {
+		const char *why = contradiction(r, &r->members[i]);
+
+		r->new_bytes += r->members[i].bytes;
+		if (why && r->obstacles++ < SHOWN)
+			fsd_complain("cannot restore %s: %s", r->members[i].path, why);
+	}
+	if (r->obstacles || read_source(r, "checking databases", check_member) || r->unsound)
+		return FSD_EXIT_FAILED;
+	fsd_progress_clear(r->progress);
+	return print_summary("checked", r->databases, r->files, r->taken);
+}
+
+static int restore_source(struct restore *r)
+{
+	const bool is_marked = r->marker_fd >= 0 || r->defers;
+	int rv;
+
+	if (first_pass(r))
+		return FSD_EXIT_FAILED;
+	if (is_marked && !r->resumes && !source_has_data(r))
+		return record_origin(r) ? FSD_EXIT_FAILED : print_skipped("the source has no data");
+	rv = r->defers ? claim(r) : 0;
+	if (rv > 0)
+		return print_skipped("the cluster is not empty");
+	if (rv || judge(r) || (is_marked && begin_marked(r)))
+		return FSD_EXIT_FAILED;
+	fsd_client_node(r->mount.source, r->node);
+	if (read_source(r, "restoring", store_member) || set_times(r) || record_origin(r)) {
+		fsd_complain(
+			"the files restored so far stay: remove the cause, and repeat the command%s",
+			is_marked ? "" : " with --force");
+		return FSD_EXIT_FAILED;
+	}
+	fsd_progress_clear(r->progress);
+	if (r->local_files > SHOWN)
+		fsd_complain("%u more files were restored as local files", r->local_files - SHOWN);
+	if (is_marked && r->unsound)
+		fsd_complain("the restore is finished, so the next --if-empty will exit with 0: "
+			     "repair or replace the databases named above before you use them");
+	r->resumes = false;
+	return release(r, 0) || print_summary("restored", r->databases, r->files, r->taken) ||
+	       r->unsound;
+}
+
+static void forget_members(struct restore *r)
+{
+	for (size_t i = 0; i < r->count; i++)
+		free(r->members[i].path);
+	free(r->members);
+}
+
+static int use_backup(struct restore *r, const char *file, int (*use)(struct restore *r))
+{
+	AUTO_CLOSE const int fd = open_backup(file, r->source);
+	int code;
+
+	r->source_fd = fd;
+	r->tar = fd < 0 ? NULL : fsd_tar_read(fd, r->progress);
+	fsd_tar_name_source(r->tar, strcmp(file, "-") ? file : "on standard input");
+	code = r->tar ? use(r) : FSD_EXIT_FAILED;
+	fsd_tar_free(r->tar);
+	forget_members(r);
+	return code;
+}
+
+static const char *moment_text(const struct fsd_restored *restored, char out[FSD_SHOWN_SIZE])
+{
+	char when[FSD_TIME_SIZE];
+
+	snprintf(out, FSD_SHOWN_SIZE, "%s, log index %" PRIu64,
+		 fsd_time_text(restored->from_ms, when), restored->index);
+	return out;
+}
+
+static int use_tree(struct restore *r, int root_fd, const struct fsd_restored *restored,
+		    int (*use)(struct restore *r))
+{
+	int code;
+
+	r->source_fd = root_fd;
+	r->restored = restored;
+	moment_text(restored, r->taken);
+	code = use(r);
+	forget_members(r);
+	return code;
+}
+
+static int check_tree(void *restore, int root_fd, const struct fsd_restored *restored)
+{
+	struct restore r = *(const struct restore *)restore;
+
+	return use_tree(&r, root_fd, restored, check_source);
+}
+
+static int check_backup(struct restore *r, const char *file)
+{
+	struct fsd_staging staging;
+	int code;
+
+	if (fsd_staging_begin_temporary(&staging))
+		return FSD_EXIT_FAILED;
+	r->mount_fd = staging.fd;
+	code = use_backup(r, file, check_source);
+	fsd_staging_end(&staging, false);
+	return code;
+}
+
+static int restore_archive(struct restore *r, const struct fsd_restore_request *request)
+{
+	struct fsd_restored restored;
+	struct fsd_staging staging;
+	int rv, code;
+
+	if (fsd_staging_begin_temporary(&staging))
+		return FSD_EXIT_FAILED;
+	rv = fsd_restore_moment_in(request, &staging, &restored);
+	if (rv == -ENODATA && request->may_be_empty)
+		code = print_skipped("the archive is empty");
+	else
+		code = rv ? FSD_EXIT_FAILED : use_tree(r, staging.fd, &restored, restore_source);
+	fsd_staging_end(&staging, false);
+	return code;
+}
+
+static int restore_into_directory(const struct fsd_restore_request *request, const char *dir)
+{
+	struct fsd_restored restored;
+	char taken[FSD_SHOWN_SIZE];
+
+	if (fsd_restore_moment(request, dir, &restored))
+		return FSD_EXIT_FAILED;
+	fsd_progress_clear(request->progress);
+	return print_summary("restored", restored.databases, restored.files,
+			     moment_text(&restored, taken));
+}
+
+static bool is_directory(const char *path)
+{
+	struct stat st;
+
+	return !stat(path, &st) && S_ISDIR(st.st_mode);
+}
+
+static bool is_mount(const char *dir)
+{
+	struct fsd_mountinfo mount;
+	char path[PATH_MAX];
+
+	return !fsd_path_resolve(dir, path) && !fsd_mountinfo_at(path, &mount) &&
+	       !strcmp(mount.fstype, FSD_FSTYPE);
+}
+
+/* Returns 0 if the source exists and suits the options, or else the exit code after a line. */
+static int refuse_source(const struct fsd_restore_options *a)
+{
+	const char *file = a->request.from.dir;
+	const char *option = a->request.from.fetch			 ? "--fetch"
+			     : a->mode == FSD_RESTORE_SPANS		 ? "--spans"
+			     : a->request.moment.has_line		 ? "--line"
+			     : a->request.moment.kind != FSD_MOMENT_LAST ? "--to"
+									 : NULL;
+
+	if (file && strcmp(file, "-") != 0 && access(file, F_OK)) {
+		fsd_complain("cannot read %s: %s", file, strerror(errno));
+		return FSD_EXIT_FAILED;
+	}
+	if (!file || !option || is_directory(file))
+		return 0;
+	fsd_complain("%s is for a directory that 'dqlitefs archive' wrote, and %s is not one",
+		     option, file);
+	return FSD_EXIT_USAGE;
+}
+
+/* A cluster with data needs no source, so this looks at the source only after the claim. */
+static int restore_if_empty(struct restore *r, struct fsd_restore_options *a)
+{
+	const char *file = a->request.from.dir;
+	const int rv = claim(r);
+	int code;
+
+	if (rv)
+		return rv < 0 ? FSD_EXIT_FAILED : print_skipped("the cluster is not empty");
+	a->request.empty_data = r->mount.source;
+	a->request.may_be_empty = a->if_exists && !r->resumes;
+	if (a->request.may_be_empty && !a->request.from.fetch && strcmp(file, "-") != 0 &&
+	    access(file, F_OK) && errno == ENOENT)
+		return print_skipped("the source does not exist");
+	code = refuse_source(a);
+	if (code)
+		return code;
+	if (r->resumes && !a->request.moment.has_line)
+		resume_line(r, &a->request.moment);
+	return !file || is_directory(file) ? restore_archive(r, &a->request)
+					   : use_backup(r, file, restore_source);
+}
+
+static int restore_into_mount(struct restore *r, struct fsd_restore_options *a, bool is_archive)
+{
+	const bool if_empty = a->mode == FSD_RESTORE_IF_EMPTY;
+	AUTO_CLOSE int mount_fd = -1;
+	char path[PATH_MAX];
+
+	if (fsd_client_find_or(
+		    a->target,
+		    if_empty
+			    ? NULL
+			    : "a backup goes into a mount; elsewhere 'tar -xf FILE -C DIR' unpacks it",
+		    path, &r->mount) ||
+	    (!if_empty && fsd_client_wants_lead(&r->mount, "restore")))
+		return FSD_EXIT_FAILED;
+	r->mount_fd = mount_fd = fsd_mount_root_open(&r->mount);
+	if (mount_fd < 0)
+		return FSD_EXIT_FAILED;
+	if (if_empty)
+		return release(r, restore_if_empty(r, a));
+	return is_archive ? restore_archive(r, &a->request)
+			  : use_backup(r, a->request.from.dir, restore_source);
+}
+
+int fsd_restore(struct fsd_restore_options a)
+{
+	const char *file = a.request.from.dir;
+	const bool is_archive = !file || is_directory(file);
+	struct fsd_progress progress;
+	struct restore r = {.marker_fd = -1, .progress = &progress};
+	int code;
+
+	fsd_progress_init(&progress, a.wants_progress);
+	a.request.progress = &progress;
+	r.force = a.mode == FSD_RESTORE_FORCE;
+	r.only = a.request.only;
+	r.source = !file ? "the archive" : strcmp(file, "-") ? file : "standard input";
+	if (a.mode == FSD_RESTORE_IF_EMPTY)
+		return restore_into_mount(&r, &a, is_archive);
+	code = refuse_source(&a);
+	if (code)
+		return code;
+	if (a.mode == FSD_RESTORE_SPANS)
+		return fsd_archive_print_spans(&a.request) || fflush(stdout) ? FSD_EXIT_FAILED : 0;
+	if (a.mode == FSD_RESTORE_CHECK && is_archive)
+		return fsd_archive_check(&a.request, check_tree, &r) ? FSD_EXIT_FAILED : 0;
+	if (a.mode == FSD_RESTORE_CHECK)
+		return check_backup(&r, file);
+	if (is_archive && !is_mount(a.target))
+		return restore_into_directory(&a.request, a.target);
+	return restore_into_mount(&r, &a, is_archive);
+}
