@@ -9,6 +9,7 @@
 #include "../rig/replica_rig.h"
 #include "base/io.h"
 #include "local/local.h"
+#include "local/tree.h"
 
 #define PATIENCE_MS 20000
 #define AWAIT(condition)                                                        \

@@ -20,7 +20,7 @@
 #include "db/naming.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
-#include "local/label.h"
+#include "local/tree.h"
 #include "scope.h"
 #include "snapshot/restore.h"
 #include "txn/waits.h"

@@ -16,23 +16,16 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 #include "base/attr.h"
-#include "base/io.h"
-#include "base/report.h"
 #include "base/wrep.h"
 #include "db/inside.h"
-#include "db/state_files.h"
-#include "durable.h"
 #include "guarded.h"
 #include "record/entry.h"
 #include "record/manifest.h"
 #include "scope.h"
-#include "sqlite/names.h"
 #include "state/name_tree.h"
 #include "state/state.h"
 

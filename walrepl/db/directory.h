@@ -22,7 +22,7 @@ struct wrep_dir {
 	bool shown;		   /* w->lock: it is there */
 	bool retired;		   /* w->lock: what the log says of it comes again, after a fetch */
 	bool changed;		   /* w->lock: the directory itself is not synced */
-	bool is_labelled;	   /* w->lock: its local files are (local/label.h) */
+	bool is_labelled;	   /* w->lock: its local files are (local/tree.h) */
 	struct wrep_dir *next;	   /* w->lock: in w->tables->retired_dirs */
 	struct wrep_xattr *xattrs; /* w->lock; owned */
 	struct stat last;	   /* w->lock: if it is removed; else zeros */

@@ -1,5 +1,4 @@
-/* The table of local files. Private to local.c, which keeps it, and to undecided.c and orphan.c, which have the rules by
- * which local files meet databases. */
+/* What the files of this folder share. Other folders do not include it. */
 #ifndef WALREPL_LOCAL_INSIDE_H
 #define WALREPL_LOCAL_INSIDE_H
 
@@ -11,7 +10,12 @@
 #include "hash.h"
 #include "local/local.h"
 
-/* local.c has the table of allowed changes. */
+#define ORPHAN_PREFIX "stray-"
+#define NOTE_SUFFIX ".is"
+#define NOTE_NAME_SIZE 48
+#define NOTE_BYTES (WREP_PATH_MAX + 64)
+
+/* note.c has the table of allowed changes. */
 enum wrep_orphan_state {
 	WREP_ORPHAN_LEFT,    /* by a database that was removed */
 	WREP_ORPHAN_WRITING, /* a program copies it, and has not closed it */
@@ -76,6 +80,30 @@ struct wrep_locals {
 	} synced[16] GUARDED_BY(lock);
 };
 
+/* Where a backing file is. */
+struct wrep_local_place {
+	int dir_fd;
+	const char *name;
+};
+
+/* ---- note.c ---------------------------------------------------------------------------------- */
+
+/* The name of its note in the state directory, followed by `suffix`. */
+void wrep_local_note_name(const struct wrep_local *one, const char *suffix,
+			  char name[NOTE_NAME_SIZE]);
+/* The content is about to change from `off` on. An orphaned side file is then a copy in progress. 0 or -errno. */
+int wrep_local_will_change(struct wrep_locals *l, struct wrep_local *one, uint64_t off)
+	REQUIRES(l->lock);
+/* Makes a note older than the next one for is_superseded(), whatever the clock has done since. 0 or -errno. */
+int wrep_local_backdate_note(struct wrep_locals *l, const struct wrep_local *one) REQUIRES(l->lock);
+/* Stores durably what a restart has to know of it. 0 or -errno. */
+int wrep_local_save_note(struct wrep_locals *l, const struct wrep_local *one) REQUIRES(l->lock);
+/* Changes its state, and its note if that differs. 0, or -errno from the note; the state changes in both cases. */
+int wrep_local_set_state(struct wrep_locals *l, struct wrep_local *one,
+			 enum wrep_orphan_state state) REQUIRES(l->lock);
+
+/* ---- table.c --------------------------------------------------------------------------------- */
+
 /* The entry of that path, or NULL. An ordinary file has one only while somebody refers to it. */
 struct wrep_local *wrep_local_entry(struct wrep_locals *l, const char *path) REQUIRES(l->lock);
 /* Takes a reference to its file. NULL: the last reference is gone, and the entry is about to be. */
@@ -88,12 +116,6 @@ struct wrep_file **wrep_local_collect(struct wrep_local_list *list,
 void wrep_local_take_out(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
 /* The same with any backing file. 0 or -errno. */
 int wrep_local_remove(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
-/* As wrep_local_rename(), but an orphaned side file keeps its state. */
-int wrep_local_move(struct wrep_locals *l, struct wrep_local *one, const char *to, unsigned flags)
-	REQUIRES(l->lock);
-/* As wrep_local_open() and wrep_local_release() by the daemon. */
-int wrep_local_pin(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
-void wrep_local_unpin(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
 
 /* A new orphaned side file, which takes the name from any other file. The caller makes its backing file and its note, or takes
  * it out again. NULL: out of memory. */
@@ -102,10 +124,62 @@ struct wrep_local *wrep_local_add_orphan(struct wrep_locals *l, const char *path
 /* Makes an empty backing file for it. 0 or -errno. */
 int wrep_local_make_backing(struct wrep_locals *l, struct wrep_local *one,
 			    const struct wrep_new_file *as) REQUIRES(l->lock);
-/* Stores durably what a restart has to know of it. 0 or -errno. */
-int wrep_local_save_note(struct wrep_locals *l, const struct wrep_local *one) REQUIRES(l->lock);
-/* Changes its state, and its note if that differs. 0, or -errno from the note; the state changes in both cases. */
-int wrep_local_set_state(struct wrep_locals *l, struct wrep_local *one,
-			 enum wrep_orphan_state state) REQUIRES(l->lock);
+/* Not for a placeholder, whose backing file has no name. That is open for as long as the placeholder has its own name. */
+struct wrep_local_place wrep_local_place(const struct wrep_locals *l, const struct wrep_local *one)
+	REQUIRES(l->lock);
+/* Makes a backing file. 0 or -errno; -EEXIST: there is one, and `flags` has O_EXCL. */
+int wrep_local_make_at(struct wrep_local_place at, int flags, const struct wrep_new_file *as);
+/* Are the files with this tag in `held`? */
+bool wrep_local_is_held(enum wrep_local_tag tag);
+/* Takes it out of the table, and leaves the disk alone. */
+void wrep_local_unlist(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
+/* Renames it in the table only. Takes `path`, which is allocated. */
+void wrep_local_set_path(struct wrep_locals *l, struct wrep_local *one, char *path)
+	REQUIRES(l->lock);
+/* A new entry. Its one reference is the table's if it is held, and else the caller's. NULL: out of memory. */
+struct wrep_local *wrep_local_add(struct wrep_locals *l, const char *path, enum wrep_local_tag tag)
+	REQUIRES(l->lock);
+/* As wrep_local_add_orphan(), with the backing file stray-`number`. */
+struct wrep_local *wrep_local_add_numbered(struct wrep_locals *l, const char *path, uint64_t number,
+					   enum wrep_orphan_state state) REQUIRES(l->lock);
+/* Can an ordinary local file have this type? */
+bool wrep_local_has_file_type(const struct stat *st);
+/* The file of that path, with a reference, unless it is an ordinary one; or NULL. */
+struct wrep_file *wrep_local_find_tagged(struct wrep_locals *l, const char *path) REQUIRES(l->lock);
+/* The ordinary file that is on disk under `path`, with a reference. NULL: out of memory. */
+struct wrep_file *wrep_local_ordinary(struct wrep_locals *l, const char *path) REQUIRES(l->lock);
+
+/* ---- start.c --------------------------------------------------------------------------------- */
+
+/* Reads the decimal number after `prefix`, and returns what follows it. NULL: `text` does not begin like that. */
+const char *wrep_local_parse_number(const char *text, const char *prefix, uint64_t *number);
+
+/* ---- file.c ---------------------------------------------------------------------------------- */
+
+/* As wrep_local_open(). */
+int wrep_local_open_locked(struct wrep_locals *l, struct wrep_local *one, int flags, bool internal)
+	REQUIRES(l->lock);
+/* Pins a file that is about to lose its name. If it does, the pin stays until the kernel forgets the file, so a call
+ * that has looked it up goes on. Returns whether it is pinned. */
+bool wrep_local_linger(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
+/* As wrep_local_open() and wrep_local_release() by the daemon. */
+int wrep_local_pin(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
+void wrep_local_unpin(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
+
+/* ---- tree.c ---------------------------------------------------------------------------------- */
+
+/* Directories are replicated. They are made in .dqlitefs/local when they get their first ordinary local file. This makes
+ * those above `path`. 0 or -errno. */
+int wrep_local_make_dirs(struct wrep_locals *l, const char *path) REQUIRES(l->lock);
+/* Is `path` a directory in .dqlitefs/local? */
+bool wrep_local_has_tree(struct wrep_locals *l, const char *path) REQUIRES(l->lock);
+/* The ordinary files move by one rename(2) of their directory. 0 or -errno. */
+int wrep_local_move_tree(struct wrep_locals *l, const struct wrep_move *m) REQUIRES(l->lock);
+
+/* ---- names.c --------------------------------------------------------------------------------- */
+
+/* As wrep_local_rename(), but an orphaned side file keeps its state. */
+int wrep_local_move(struct wrep_locals *l, struct wrep_local *one, const char *to, unsigned flags)
+	REQUIRES(l->lock);
 
 #endif

@@ -12,6 +12,9 @@
  *
  * A database that gets the name of an ordinary local file hides that file, and nothing is lost.
  *
+ * This header has what all of them can do. The rules by which they meet replicated files are in undecided.h, orphan.h and
+ * lock_file.h, and tree.h says how they follow their directories.
+ *
  * Any thread may call these functions. The table's lock is a leaf, so any other lock may be held. Those that
  * give an ordinary file a name also take w->lock.
  */
@@ -45,6 +48,10 @@ int wrep_local_find(struct wrep *w, const char *name, struct wrep_file **out);
 /* The same for a name that wrep_name_resolve() has found to be a `kind`. Ordinary files are hidden unless that is WREP_LOCAL. */
 int wrep_local_lookup(struct wrep *w, const char *name, enum wrep_kind kind,
 		      struct wrep_file **out);
+/* Calls `each` with the last component of each name in the directory `path`, until that returns non-zero, and returns that.
+ * Placeholders are left out. `each` must not call walrepl. */
+int wrep_locals_list(struct wrep *w, const char *path, int (*each)(void *arg, const char *name),
+		     void *arg);
 /* Copies the current name of `f`. False: it has none. */
 bool wrep_local_name(struct wrep_file *f, char name[WREP_PATH_MAX + 1]);
 
@@ -97,45 +104,5 @@ struct wrep_file **wrep_locals_super_journals(struct wrep *w);
 /* Drops the references in a NULL-terminated array, and frees it. NULL is allowed. */
 void wrep_locals_unref(struct wrep_file **all);
 bool wrep_locals_remove_super_journals(struct wrep *w); /* true: there was one */
-
-/* ---- directories ---------------------------------------------------------------------------------- */
-
-/* Calls `each` with the last component of each name in the directory `path`, until that returns non-zero, and returns that.
- * Placeholders are left out. `each` must not call walrepl. */
-int wrep_locals_list(struct wrep *w, const char *path, int (*each)(void *arg, const char *name),
-		     void *arg);
-/* Does the directory contain a local file that prevents its removal? */
-bool wrep_locals_are_in(struct wrep *w, const char *path);
-/* False: no local file lies at any depth below the path, which need not be a directory's at present. */
-bool wrep_locals_may_be_below(struct wrep *w, const char *path);
-/* The directory is gone, and its local files go with it. [applier] */
-void wrep_locals_end_in(struct wrep *w, const char *path);
-/* Makes the directories that wrep_locals_move() will need, while a full disk can still put the move off. 0 or -errno. [applier] */
-int wrep_locals_prepare_move(struct wrep *w, const struct wrep_move *m);
-/* The directory has another path, and replaces what was there. Open handles continue. Repeating the call changes nothing.
- * 0 or -errno. [applier, and before it begins] */
-int wrep_locals_move(struct wrep *w, const struct wrep_move *m);
-/* A descriptor of the tree of ordinary local files, which stays the table's. */
-int wrep_locals_fd(const struct wrep *w);
-
-/* A snapshot transfer is about to replace all names. The directory may come back under another path, or not at all, so its
- * ordinary local files are kept under its ID meanwhile. Call this for a directory before its parent. 0 or -errno.
- * [applier] */
-int wrep_locals_keep(struct wrep *w, uint64_t id, const char *path);
-struct wrep_manifest;
-/* How the names that this node knows may lag behind its local files, after a crash. */
-struct wrep_dirs_lag {
-	uint64_t index; /* the entry that the names are as of */
-	/* May a directory have been made at `path` after that entry? */
-	bool (*may_have_remade)(struct wrep *w, const char *path, uint64_t index);
-};
-/* Afterwards: keeps all local files under their directories' IDs, unless they lie where the manifest has the directory.
- * 0 or -errno. [applier] */
-int wrep_dirs_keep_locals(struct wrep *w, const struct wrep_manifest *m,
-			  const struct wrep_dirs_lag *lag);
-/* The directory exists again, or for the first time: what was kept returns. 0 or -errno. [applier, and before it begins] */
-int wrep_locals_return(struct wrep *w, uint64_t id, const char *path);
-/* The names are as of entry `names_index`, so what is still kept for older directories is removed. */
-void wrep_locals_drop_kept(struct wrep *w, uint64_t names_index);
 
 #endif

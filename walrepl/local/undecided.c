@@ -9,7 +9,6 @@
 #include "base/io.h"
 #include "base/report.h"
 #include "base/wrep.h"
-#include "db/files.h"
 #include "db/users.h"
 #include "local/inside.h"
 #include "scope.h"

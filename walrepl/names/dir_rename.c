@@ -43,7 +43,7 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "fresh/stale.h"
-#include "local/local.h"
+#include "local/tree.h"
 #include "names/former.h"
 #include "names/names.h"
 #include "scope.h"

@@ -70,6 +70,7 @@
 #include "fresh/reader.h"
 #include "inspect.h"
 #include "local/local.h"
+#include "local/tree.h"
 #include "pages/pagesum.h"
 #include "record/manifest.h"
 #include "repair/inside.h"

@@ -13,8 +13,7 @@
 #include "db/directory.h"
 #include "db/state_files.h"
 #include "durable.h"
-#include "local/label.h"
-#include "local/local.h"
+#include "local/tree.h"
 #include "sqlite/names.h"
 
 #define NOTE "renaming"

@@ -56,6 +56,7 @@
 #include "durable.h"
 #include "hash.h"
 #include "local/local.h"
+#include "local/tree.h"
 #include "local/undecided.h"
 #include "pages/pagesum.h"
 #include "pages/wal_chain.h"

@@ -1,0 +1,175 @@
+/* Makes and frees the table of local files. A start finds the orphaned side files by their notes (note.c). */
+#include <assert.h>
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include "base/io.h"
+#include "local/inside.h"
+#include "local/lock_file.h"
+#include "scope.h"
+#include "sqlite/names.h"
+#include "whole.h"
+
+#define DIRECTORY "local"
+
+/* A side file's name, or the name that rsync gives its copy of one. */
+static bool is_orphan_name(const struct wrep *w, const char *name)
+{
+	char base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind;
+
+	return (wrep_names_split(name, &kind, base) && kind != WREP_DB) ||
+	       wrep_names_kind(w->config.match, name, &kind, NULL);
+}
+
+const char *wrep_local_parse_number(const char *text, const char *prefix, uint64_t *number)
+{
+	const size_t len = strlen(prefix);
+	char *end;
+
+	if (strncmp(text, prefix, len) != 0 || text[len] < '0' || text[len] > '9')
+		return NULL;
+	*number = strtoull(text + len, &end, 10);
+	return end;
+}
+
+/* A crash during a rename can leave two notes with one name. The later note is that of the file that replaces the other. */
+static bool is_superseded(struct wrep_locals *l, const char *name, int note_fd) REQUIRES(l->lock)
+{
+	const struct wrep_local *other = wrep_local_entry(l, name);
+	char note[NOTE_NAME_SIZE];
+	struct stat mine, its;
+
+	if (!other)
+		return false;
+	wrep_local_note_name(other, "", note);
+	if (fstat(note_fd, &mine) < 0 || fstatat(l->w->config.state_fd, note, &its, 0) < 0)
+		return false;
+	return its.st_mtim.tv_sec != mine.st_mtim.tv_sec
+		       ? its.st_mtim.tv_sec > mine.st_mtim.tv_sec
+		       : its.st_mtim.tv_nsec > mine.st_mtim.tv_nsec;
+}
+
+/* Adds the orphaned side file that `note` describes. A note that makes no sense adds nothing. 0 or -errno. */
+static int load_orphan(struct wrep_locals *l, const char *note, uint64_t number) REQUIRES(l->lock)
+{
+	AUTO_CLOSE const int fd =
+		openat(l->w->config.state_fd, note, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	char text[NOTE_BYTES];
+	const ssize_t len = fd < 0 ? -errno : rlog_read_some(fd, text, sizeof text - 1, 0);
+	struct wrep_local *one;
+	const char *rest;
+	uint64_t index;
+	bool is_left;
+
+	if (len < 0)
+		return len == -ENOENT ? 0 : (int)len;
+	text[len] = '\0';
+	is_left = text[0] == 'l';
+	rest = wrep_local_parse_number(text, is_left ? "left " : "copied ", &index);
+	/* The name may begin with a space. */
+	if (!rest || *rest != ' ' || !is_orphan_name(l->w, rest + 1) ||
+	    is_superseded(l, rest + 1, fd))
+		return 0;
+	one = wrep_local_add_numbered(l, rest + 1, number,
+				      is_left ? WREP_ORPHAN_LEFT : WREP_ORPHAN_COPIED);
+	if (!one)
+		return -ENOMEM;
+	one->orphan.index = index;
+	return 0;
+}
+
+/* Is `name` the content or the note of an orphaned side file in the table? */
+static bool is_loaded(struct wrep_locals *l, const char *name) REQUIRES(l->lock)
+{
+	char note[NOTE_NAME_SIZE];
+	struct wrep_local *one;
+
+	LIST_FOREACH(one, &l->held, link) {
+		wrep_local_note_name(one, "", note);
+		if (strcmp(name, one->orphan.backing) == 0 || strcmp(name, note) == 0)
+			return true;
+	}
+	return false;
+}
+
+static int load_orphans(struct wrep_locals *l)
+{
+	AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(l->w->config.state_fd, ".");
+	const struct dirent *entry;
+	uint64_t number;
+	int rc = dir ? 0 : -errno;
+	LOCK_SCOPE(l->lock);
+
+	while (dir && !rc && (entry = readdir(dir))) {
+		const char *suffix = wrep_local_parse_number(entry->d_name, ORPHAN_PREFIX, &number);
+
+		if (suffix && strcmp(suffix, NOTE_SUFFIX) == 0)
+			rc = load_orphan(l, entry->d_name, number);
+	}
+	if (!dir || rc)
+		return rc;
+	rewinddir(dir);
+	while ((entry = readdir(dir)))
+		if (wrep_local_parse_number(entry->d_name, ORPHAN_PREFIX, &number) &&
+		    !is_loaded(l, entry->d_name))
+			unlinkat(l->w->config.state_fd, entry->d_name, 0);
+	return 0;
+}
+
+static int prepare(struct wrep_locals *l)
+{
+	const int state_fd = l->w->config.state_fd;
+
+	l->lock_files = wrep_lock_files_new();
+	if (!l->lock_files)
+		return -ENOMEM;
+	if (mkdirat(state_fd, DIRECTORY, 0700) < 0 && errno != EEXIST)
+		return -errno;
+	l->fd = openat(state_fd, DIRECTORY, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+	return l->fd < 0 ? -errno : load_orphans(l);
+}
+
+int wrep_locals_open(struct wrep *w)
+{
+	struct wrep_locals *l = calloc(1, sizeof *l);
+	int rc;
+
+	assert(!w->locals);
+	if (!l)
+		return -ENOMEM;
+	l->w = w;
+	l->fd = -1;
+	pthread_mutex_init(&l->lock, NULL);
+	w->locals = l;
+	rc = prepare(l);
+	if (rc)
+		wrep_locals_close(w);
+	return rc;
+}
+
+void wrep_locals_close(struct wrep *w)
+{
+	struct wrep_locals *l = w->locals;
+
+	if (!l)
+		return;
+	wrep_locals_remove_super_journals(w);
+	pthread_mutex_lock(&l->lock);
+	while (!LIST_EMPTY(&l->held))
+		wrep_local_unlist(
+			l, LIST_FIRST(&l->held)); // NOLINT(clang-analyzer-*): it leaves the list
+	HASH_CLEAR(hh,
+		   l->by_path); /* the files that somebody still refers to go with the process */
+	pthread_mutex_unlock(&l->lock);
+	if (l->fd >= 0)
+		close(l->fd);
+	wrep_lock_files_free(l->lock_files);
+	pthread_mutex_destroy(&l->lock);
+	free(l);
+	w->locals = NULL;
+}
