@@ -40,6 +40,7 @@ FLOORS = {
         "apply",
         "names repair",
         "file",
+        "lock",
         ".",
     ],
     "fusefs": ["node", "mount", "core", "ops monitor daemon/leadership", "daemon", "client", "backup", "cli", "."],

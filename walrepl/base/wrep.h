@@ -143,9 +143,9 @@ struct wrep {
 	struct wrep_current_manifest *manifest;		    /* snapshot/ */
 	struct wrep_applier *applier;			    /* apply/ */
 	struct wrep_repair *repair;			    /* repair/ */
-	struct wrep_flocks *flocks;			    /* file/ */
-	struct wrep_leases *leases;			    /* file/ */
-	struct wrep_locks *locks;			    /* file/ */
+	struct wrep_flocks *flocks;			    /* lock/ */
+	struct wrep_leases *leases;			    /* lock/ */
+	struct wrep_locks *locks;			    /* lock/ */
 	struct wrep_promotion *promotions GUARDED_BY(lock); /* file/ */
 };
 

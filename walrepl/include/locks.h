@@ -2,7 +2,7 @@
  *
  * One table holds the locks of applications and those of the daemon, which takes its own through the mount. Between
  * applications the rules are the kernel's. A call that meets only the daemon's locks waits, and a writer asks for the
- * delegation meanwhile: walrepl/file/lock_calls.c has these rules.
+ * delegation meanwhile: walrepl/lock/fcntl_calls.c has these rules.
  *
  * A file is known by its `number`, as wrep_host's number_of returns it. Any thread may call these functions. Those that only
  * ask may be called under any lock.
@@ -31,7 +31,7 @@ enum wrep_lock_command {
 	WREP_LOCK_WAIT
 }; /* F_GETLK, F_SETLK, F_SETLKW */
 
-/* Private to walrepl/file/lock_calls.c. */
+/* Private to walrepl/lock/fcntl_calls.c. */
 struct wrep_lock_wait {
 	/* The table's mutex guards these. */
 	LIST_ENTRY(wrep_lock_request) link;
@@ -58,7 +58,7 @@ struct wrep_lock_request {
 	struct wrep_lock found; /* out, of a test that ends with -EAGAIN */
 	bool is_dry; /* private, like the next: the attempt sets no lock, and returns 0 where it would */
 	struct wrep_lock_wait wait;
-	struct wrep_lease *lease; /* these two are private to walrepl/file/lease.c */
+	struct wrep_lease *lease; /* these two are private to walrepl/lock/fcntl_lease.c */
 	unsigned lease_step;
 };
 

@@ -8,7 +8,7 @@
  * has passed, but at least four times a second. Who writes all the time is caught between two transactions
  * sooner or later.
  *
- * Where the daemon serves the locks itself (file/lock_calls.c), every call is told before it returns, and nothing is switched.
+ * Where the daemon serves the locks itself (lock/fcntl_calls.c), every call is told before it returns, and nothing is switched.
  */
 #include "txn/exclusive.h"
 

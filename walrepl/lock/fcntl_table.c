@@ -1,5 +1,5 @@
-/* See lock_table.h. */
-#include "file/lock_table.h"
+/* See fcntl_table.h. */
+#include "lock/fcntl_table.h"
 
 #include <assert.h>
 #include <stdlib.h>

@@ -3,8 +3,8 @@
  * An owner's ranges on a file are split, merged and converted as fcntl(2) describes. Owners are searched in the order of
  * their first locks, as in Linux. Pure: no thread, no lock, no clock.
  */
-#ifndef WALREPL_FILE_LOCK_TABLE_H
-#define WALREPL_FILE_LOCK_TABLE_H
+#ifndef WALREPL_LOCK_FCNTL_TABLE_H
+#define WALREPL_LOCK_FCNTL_TABLE_H
 
 #include "hash.h"
 #include "locks.h"

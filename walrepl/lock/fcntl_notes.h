@@ -6,8 +6,8 @@
  *	0     1        2            10       14
  *	kind  answer   database ID  ticket
  */
-#ifndef WALREPL_FILE_LOCK_NOTES_H
-#define WALREPL_FILE_LOCK_NOTES_H
+#ifndef WALREPL_LOCK_FCNTL_NOTES_H
+#define WALREPL_LOCK_FCNTL_NOTES_H
 
 #include "db/db.h"
 #include "locks.h"

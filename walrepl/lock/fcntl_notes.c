@@ -1,10 +1,10 @@
-/* See lock_notes.h. */
-#include "file/lock_notes.h"
+/* See fcntl_notes.h. */
+#include "lock/fcntl_notes.h"
 
 #include "base/io.h"
 #include "bytes.h"
 #include "db/table.h"
-#include "file/lock_state.h"
+#include "lock/fcntl_state.h"
 #include "scope.h"
 #include "sqlite/wal_index.h"
 #include "txn/waits.h"

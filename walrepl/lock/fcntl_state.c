@@ -1,5 +1,5 @@
-/* See lock_state.h. lock_calls.c takes the locks. Here they end with their descriptors, and the host asks about them. */
-#include "file/lock_state.h"
+/* See fcntl_state.h. fcntl_calls.c takes the locks. Here they end with their descriptors, and the host asks about them. */
+#include "lock/fcntl_state.h"
 
 #include <stdlib.h>
 #include "closes.h"

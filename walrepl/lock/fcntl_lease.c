@@ -9,7 +9,7 @@
  *
  * A shared lease cannot become exclusive, so an owner that raises a lock has two leases for a moment.
  */
-#include "file/lease.h"
+#include "lock/fcntl_lease.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -18,9 +18,9 @@
 #include <sys/file.h>
 #include "base/phase.h"
 #include "base/wrep.h"
-#include "file/flock.h"
 #include "flocks.h"
 #include "leases.h"
+#include "lock/flock.h"
 #include "requests.h"
 #include "scope.h"
 #include "txn/waits.h"

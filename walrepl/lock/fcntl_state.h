@@ -1,9 +1,9 @@
 /* The fcntl locks of this node: the table, the calls that wait, and their mutex. include/locks.h has the host's functions. */
-#ifndef WALREPL_FILE_LOCK_STATE_H
-#define WALREPL_FILE_LOCK_STATE_H
+#ifndef WALREPL_LOCK_FCNTL_STATE_H
+#define WALREPL_LOCK_FCNTL_STATE_H
 
 #include "db/db.h"
-#include "file/lock_table.h"
+#include "lock/fcntl_table.h"
 #include "sqlite/formats.h"
 
 #define WREP_SHORT_MS 20 /* a transaction up to this age is waited for */

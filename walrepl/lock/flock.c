@@ -16,7 +16,7 @@
  * decide() runs under the lock of the delegations, and names one action. That is carried out without the lock, and its
  * end makes the lock due again.
  */
-#include "file/flock.h"
+#include "lock/flock.h"
 
 #include <assert.h>
 #include <errno.h>

@@ -1,6 +1,6 @@
 /* The replica's side of leases.h. */
-#ifndef WALREPL_FILE_LEASE_H
-#define WALREPL_FILE_LEASE_H
+#ifndef WALREPL_LOCK_LEASE_H
+#define WALREPL_LOCK_LEASE_H
 
 struct wrep;
 

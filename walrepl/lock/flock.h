@@ -1,6 +1,6 @@
 /* The replica's side of flocks.h. */
-#ifndef WALREPL_FILE_FLOCK_H
-#define WALREPL_FILE_FLOCK_H
+#ifndef WALREPL_LOCK_FLOCK_H
+#define WALREPL_LOCK_FLOCK_H
 
 #include "db/db.h"
 
