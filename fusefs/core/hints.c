@@ -3,7 +3,7 @@
 
 #include <stdatomic.h>
 #include <stdio.h>
-#include "flocks.h"
+#include "locks.h"
 #include "node/log.h"
 #include "node/process.h"
 

@@ -10,7 +10,7 @@
 #include "core/inode.h"
 #include "core/moved.h"
 #include "core/signals.h"
-#include "flocks.h"
+#include "locks.h"
 #include "node/log.h"
 #include "walrepl.h"
 

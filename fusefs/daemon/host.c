@@ -20,7 +20,6 @@
 #include "daemon/follow.h"
 #include "daemon/questions.h"
 #include "daemon/wish.h"
-#include "flocks.h"
 #include "locals.h"
 #include "locks.h"
 #include "mount/clone.h"

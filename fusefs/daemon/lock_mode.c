@@ -9,7 +9,7 @@
 #include "core/inode.h"
 #include "daemon/daemon.h"
 #include "daemon/questions.h"
-#include "flocks.h"
+#include "locks.h"
 #include "mount/locks.h"
 #include "mount/place.h"
 #include "node/log.h"

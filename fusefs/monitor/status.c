@@ -2,7 +2,7 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
-#include "flocks.h"
+#include "locks.h"
 #include "monitor/installed.h"
 #include "monitor/internal.h"
 #include "node/process.h"

@@ -12,7 +12,7 @@
 #include "core/mapped.h"
 #include "core/request.h"
 #include "core/signals.h"
-#include "leases.h"
+#include "locks.h"
 #include "node/process.h"
 
 static struct wrep_lock_owner owner_of(const struct fsd_handle *handle, uint64_t id)

@@ -1,4 +1,4 @@
-/* flock(2), and the requests that a lock affects. walrepl decides every lock (flocks.h); the kernel keeps only those on
+/* flock(2), and the requests that a lock affects. walrepl decides every lock (locks.h); the kernel keeps only those on
  * directories. A signal to the caller ends a request that blocks. What a program has stored into shared mappings is
  * committed before its lock ends.
  */
@@ -14,7 +14,7 @@
 #include "core/mapped.h"
 #include "core/request.h"
 #include "core/signals.h"
-#include "flocks.h"
+#include "locks.h"
 #include "node/log.h"
 #include "node/process.h"
 

@@ -1,17 +1,73 @@
-/* fcntl(2) locks for the files of a mount with wrep_config.cluster_locks.
+/* flock(2) and fcntl(2) locks for the files of a mount. walrepl/lock/lock.h explains how they work.
  *
- * One table holds the locks of applications and those of the daemon, which takes its own through the mount. Between
- * applications the rules are the kernel's. A call that meets only the daemon's locks waits, and a writer asks for the
- * delegation meanwhile: walrepl/lock/fcntl_calls.c has these rules.
+ * Before a lock of the cluster ends, this node commits what was written to its file, and what its process has written to
+ * other regular files. Before one is reported, this node's files show everything that was committed.
  *
- * A file is known by its `number`, as wrep_host's number_of returns it. Any thread may call these functions. Those that only
- * ask may be called under any lock.
+ * A file is known by its `number`, as wrep_host's number_of returns it. Any thread may call these functions, with no lock
+ * held unless a comment allows one. They hold no lock when they call an op's `done`.
  */
 #ifndef WALREPL_LOCKS_H
 #define WALREPL_LOCKS_H
 
 #include "walrepl.h"
 
+/* ---- flock --------------------------------------------------------------------------------------- */
+
+/* From format level 6 on, an flock on a replicated regular file holds across the cluster. With `cluster_locks`, so does one on
+ * a database. Any other holds within this node. Has the cluster reached that level? */
+bool wrep_flocks_span_nodes(struct wrep *w);
+
+/* flock(2) through op->handle, by the thread op->tid. The lock belongs to the handle, which only serves as a name.
+ * Returns 0, -errno, WREP_AGAIN or WREP_PENDING; `done` may be called before the return.
+ *   -EAGAIN  LOCK_NB, and another lock is in the way
+ *   -EINTR   the caller has got a signal (requests.h)
+ *   -ENOLCK  LOCK_NB, and no leader has answered; or, with `cluster_locks`, the file is local and its name is not
+ *   -EIO     the handle has lost its lock, which LOCK_UN acknowledges; or its writes could not be committed
+ *   -ESTALE  the handle is revoked
+ *   -EDEADLK the lock waits for the applier, and the applier for a transaction of the caller's process
+ *   -EROFS   the file is new, and this node may not create it on the others */
+int wrep_flock(struct wrep *w, uint64_t number, struct wrep_file *file, int operation,
+	       struct wrep_op *op);
+
+/* Is it a lock file that is local, and would not be with `cluster_locks`? */
+bool wrep_file_is_local_lock(struct wrep_file *file);
+
+/* Does an application's fcntl lock on these bytes hold across the cluster with `cluster_locks`, by a lease? SQLite's locks
+ * need none, on a database or an empty file. */
+bool wrep_lease_is_needed(struct wrep_file *file, const struct wrep_bytes *bytes);
+
+/* A descriptor of the handle is being closed. The kernel tells of the last one only after close(2) has returned, so
+ * requests with LOCK_NB wait a moment for this lock. */
+void wrep_flock_closing(struct wrep *w, const struct wrep_handle *handle);
+/* The handle is gone, and its lock ends. */
+void wrep_flock_release(struct wrep *w, const struct wrep_handle *handle);
+
+/* Has the handle lost its lock with the lease? Then its I/O must fail. [also under a database's lock] */
+bool wrep_flock_is_lost(struct wrep *w, const struct wrep_handle *handle);
+/* With `cluster_locks`: has the process of thread `tid` lost an exclusive lock, so that it must not create, rename or remove
+ * `path`? Another program may have taken over the files that the lock guards. SQLite's side files are exempt. */
+bool wrep_flock_bars_name(struct wrep *w, pid_t tid, const char *path);
+/* Has the process of thread `tid` taken an exclusive lock on the file? [also under a database's lock] */
+bool wrep_flock_is_exclusive(struct wrep *w, uint64_t number, pid_t tid);
+
+struct wrep_flock_status {
+	const char *name; /* of the file; NULL: not known */
+	uint64_t node;
+	pid_t process;	   /* on that node; 0: not known */
+	const char *state; /* "held", "waiting", "lost" */
+	bool is_exclusive;
+	bool is_lease; /* for fcntl locks */
+	bool is_local; /* it holds within its node only */
+};
+/* Calls `each` for the locks and requests of this node, and on the leader for those of the others too. 0 or -ENOMEM. */
+int wrep_flocks_list(struct wrep *w, void (*each)(void *arg, const struct wrep_flock_status *lock),
+		     void *arg);
+
+/* ---- fcntl locks, with `cluster_locks` ----------------------------------------------------------- */
+
+/* One table holds the locks of applications and those of the daemon, which takes its own through the mount. Between the
+ * applications of a node the rules are the kernel's. A call that meets only the daemon's locks waits. Locks on a regular file
+ * also hold across the cluster, by a lease: between nodes they conflict as if each covered the whole file. */
 struct wrep_lock {
 	int type; /* F_RDLCK, F_WRLCK or F_UNLCK */
 	struct wrep_bytes bytes;
@@ -48,7 +104,7 @@ struct wrep_lock_wait {
 	uint64_t signals_ms; /* the last look for signals, from the arrival on */
 };
 
-/* One call. The host provides the memory, zeroed but for the fields above `found`, until wrep_lock_end(). */
+/* One call. The host provides the memory, zeroed but for the fields above `found`, until wrep_lease_end(). */
 struct wrep_lock_request {
 	enum wrep_lock_command command;
 	uint64_t number;
@@ -62,27 +118,34 @@ struct wrep_lock_request {
 	unsigned lease_step;
 };
 
-/* Makes one attempt (requests.h). Returns 0, WREP_AGAIN or -errno, and never WREP_PENDING. No lock held.
+/* Makes one attempt (requests.h). Returns 0, WREP_AGAIN or -errno, and never WREP_PENDING.
  *   -EAGAIN   another lock is in the way
  *   -EBUSY    the same for the daemon's own F_OFD_SETLKW, which waits only for a moment
- *   -EDEADLK  the owner of that lock waits for the caller
+ *   -EDEADLK  the owner of that lock waits for the caller; or a program on another node also waits to raise its read lock
  *   -EINTR    the caller has got a signal, as the request's `has_signal` says
- *   -ENOLCK   out of memory, or the replica stops during F_SETLKW
+ *   -ENOLCK   out of memory, or the replica stops during F_SETLKW; or as of wrep_flock(), like -EROFS
+ *   -EIO      the owner's lease is lost, or its writes could not be committed; an unlock has taken effect nevertheless
  *   -EINVAL   the bytes are no range */
-int wrep_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op);
-/* The request is about to be answered, with whatever result. No lock held. */
-void wrep_lock_end(struct wrep *w, struct wrep_lock_request *r);
+int wrep_lease_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op);
+/* The request is about to be answered, with whatever result. */
+void wrep_lease_end(struct wrep *w, struct wrep_lock_request *r);
 
 /* A process closes a descriptor; `owner` is the process. The first function comes before wrep_file_flush(), with the
  * thread that closes. The second comes after its outcome, and ends the process's POSIX locks on the file, except those
- * of another SQLite connection (closes.h). No lock held. */
+ * of another SQLite connection (closes.h). */
 void wrep_locks_closing(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner,
 			pid_t tid);
 void wrep_locks_close(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner);
-/* The handle is gone, and its OFD locks end. No lock held. */
+/* The handle is gone, and its OFD locks end. */
 void wrep_locks_release(struct wrep *w, uint64_t number, const struct wrep_handle *handle);
+/* After wrep_locks_close() and wrep_locks_release(): gives back the file's leases that are no longer needed. Waits for nothing. */
+void wrep_leases_trim(struct wrep *w, uint64_t number);
+/* May the call end or lower a lease? The host then first commits what the caller has stored into shared mappings. */
+bool wrep_lease_may_weaken(struct wrep *w, const struct wrep_lock_request *r);
+/* The same for a close of file `number` by `owner`, which may also end the OFD locks of its handle. */
+bool wrep_lease_may_close(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner);
 
-/* ---- questions ----------------------------------------------------------------------------------- */
+/* ---- questions about fcntl locks, under any lock ------------------------------------------------ */
 
 /* The answers of wrep_host's lock_holder and blocker. */
 pid_t wrep_locks_holder(struct wrep *w, uint64_t number, uint64_t byte);
@@ -93,8 +156,6 @@ enum wrep_hold wrep_locks_hold(struct wrep *w, uint64_t number, pid_t process);
 /* That of has_lock. The processes that the daemon cannot see count as one, which is 0. */
 bool wrep_locks_has_lock(struct wrep *w, uint64_t number, pid_t process,
 			 const struct wrep_bytes *bytes, bool or_read);
-/* The strongest type among the owner's locks on the file, or with NULL among all applications'; F_UNLCK: there are none. */
-int wrep_locks_strongest(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner);
 /* Stores the numbers of the files on which the process has a lock, as far as there is room, and returns how many. */
 size_t wrep_locks_of(struct wrep *w, pid_t process, uint64_t *numbers, size_t room);
 

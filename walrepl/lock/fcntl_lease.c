@@ -1,4 +1,5 @@
-/* See include/leases.h. A call that sets a lock first waits until no lock of this node is in its way, so that a waiting program holds
+/* For each owner of fcntl locks on a regular file, the node holds a range lease that is at least as strong as those locks.
+ * A call that sets a lock first waits until no lock of this node is in its way, so that a waiting program holds
  * no lease. It then gets a lease, pins it, and sets the lock. After every change, wrep_leases_trim() compares the owner's leases with
  * its locks. A call that weakens a lock is answered when its lease has followed, which commits what was written.
  *
@@ -18,9 +19,9 @@
 #include <sys/file.h>
 #include "base/phase.h"
 #include "base/wrep.h"
-#include "flocks.h"
-#include "leases.h"
+#include "lock/fcntl_state.h"
 #include "lock/flock.h"
+#include "locks.h"
 #include "requests.h"
 #include "scope.h"
 #include "txn/waits.h"

@@ -1,4 +1,4 @@
-/* The replica's side of leases.h. */
+/* The replica's side of locks.h. */
 #ifndef WALREPL_LOCK_LEASE_H
 #define WALREPL_LOCK_LEASE_H
 

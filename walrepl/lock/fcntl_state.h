@@ -32,5 +32,11 @@ uint64_t wrep_locks_number_of(struct wrep_db *db, enum wrep_kind kind) REQUIRES(
 void wrep_locks_wake(struct wrep *w, uint64_t number, bool by_daemon) REQUIRES(w->locks->lock);
 /* The lock was set. txn/exclusive.c learns from this where a transaction without a journal ends. No lock held. */
 void wrep_locks_tell_exclusive(struct wrep *w, uint64_t number, const struct wrep_lock *lock);
+/* The strongest type among the owner's locks on the file, or with NULL among all applications'; F_UNLCK: there are none. */
+int wrep_locks_strongest(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner);
+
+/* As wrep_lease_lock() and wrep_lease_end(), but within this node: they take no lease. */
+int wrep_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op);
+void wrep_lock_end(struct wrep *w, struct wrep_lock_request *r);
 
 #endif

@@ -1,4 +1,4 @@
-/* The replica's side of flocks.h. */
+/* The replica's side of locks.h. */
 #ifndef WALREPL_LOCK_FLOCK_H
 #define WALREPL_LOCK_FLOCK_H
 

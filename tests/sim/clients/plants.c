@@ -7,7 +7,7 @@
 #include "fresh/gate.h"
 #include "fresh/watcher.h"
 #include "local/lock_file.h"
-#include "locks.h"
+#include "lock/fcntl_state.h"
 #include "record/entry.h"
 #include "strict_reads.h"
 #include "txn/commit.h"
