@@ -426,7 +426,7 @@ void wrep_flock_leader_reset(struct wrep_flock_leader *l, uint64_t now_ms)
 /* The last CALL that a majority of the voters has answered; 0: none. */
 static uint64_t confirmed_ms(struct wrep_flock_leader *l)
 {
-	uint64_t echoes[RLOG_MEMBERS_MAX], best = 0;
+	uint64_t echoes[RLOG_MEMBERS_MAX];
 	unsigned voters = 0;
 
 	for (unsigned i = 0; i < l->member_count; i++) {
@@ -435,15 +435,7 @@ static uint64_t confirmed_ms(struct wrep_flock_leader *l)
 		if (l->members[i].role == RLOG_VOTER)
 			echoes[voters++] = p ? p->echoed_ms : 0;
 	}
-	for (unsigned i = 0; i < voters; i++) {
-		unsigned as_late = 0;
-
-		for (unsigned k = 0; k < voters; k++)
-			as_late += echoes[k] >= echoes[i];
-		if (as_late > voters / 2 && echoes[i] > best)
-			best = echoes[i];
-	}
-	return best;
+	return wrep_majority_ms(echoes, voters);
 }
 
 static void renew_leases(struct wrep_flock_leader *l)

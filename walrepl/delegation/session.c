@@ -260,3 +260,18 @@ bool wrep_sessions_recover(const struct wrep_sessions *s)
 			return true;
 	return s->is_behind;
 }
+
+uint64_t wrep_majority_ms(const uint64_t *times_ms, unsigned voters)
+{
+	uint64_t best_ms = 0;
+
+	for (unsigned i = 0; i < voters; i++) {
+		unsigned since = 0;
+
+		for (unsigned k = 0; k < voters; k++)
+			since += times_ms[k] >= times_ms[i];
+		if (since > voters / 2 && times_ms[i] > best_ms)
+			best_ms = times_ms[i];
+	}
+	return best_ms;
+}

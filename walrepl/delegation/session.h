@@ -174,4 +174,7 @@ void wrep_sessions_heard(struct wrep_sessions *s, uint64_t node, uint64_t heard_
 
 bool wrep_sessions_recover(const struct wrep_sessions *s);
 
+/* The latest time that a majority of the voters has reached. `times_ms` has one for each voter; 0: there are none. */
+uint64_t wrep_majority_ms(const uint64_t *times_ms, unsigned voters);
+
 #endif

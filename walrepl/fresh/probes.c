@@ -43,7 +43,7 @@ uint64_t wrep_probes_unrivalled_until_ms(const struct wrep_probes *p, struct wre
 {
 	const unsigned timeout_ms = wrep_delegation_session_ms(w) - RLOG_TICK_MS;
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
-	uint64_t times_ms[RLOG_MEMBERS_MAX], best_ms = 0;
+	uint64_t times_ms[RLOG_MEMBERS_MAX], best_ms;
 	unsigned voters = 0;
 
 	for (unsigned i = rlog_contacts(w->log, members); i-- > 0;)
@@ -51,14 +51,7 @@ uint64_t wrep_probes_unrivalled_until_ms(const struct wrep_probes *p, struct wre
 			times_ms[voters++] = members[i].id == w->node_id
 						     ? wrep_now_ms()
 						     : echoed_ms(p, members[i].id);
-	for (unsigned i = 0; i < voters; i++) {
-		unsigned since = 0;
-
-		for (unsigned k = 0; k < voters; k++)
-			since += times_ms[k] >= times_ms[i];
-		if (since > voters / 2 && times_ms[i] > best_ms)
-			best_ms = times_ms[i];
-	}
+	best_ms = wrep_majority_ms(times_ms, voters);
 	return best_ms ? best_ms + timeout_ms - timeout_ms / WREP_DRIFT_SHARE : 0;
 }
 
