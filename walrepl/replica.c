@@ -35,10 +35,7 @@
 #include "deliver.h"
 #include "fresh/fresh.h"
 #include "local/local.h"
-#include "lock/fcntl_lease.h"
-#include "lock/fcntl_notes.h"
-#include "lock/fcntl_state.h"
-#include "lock/flock.h"
+#include "lock/lock.h"
 #include "record/entry.h"
 #include "record/manifest.h"
 #include "repair/fetch.h"
@@ -167,7 +164,7 @@ static void on_tick(void *ctx)
 	wrep_delegations_tick(ctx);
 	wrep_witness_tick(ctx);
 	wrep_fresh_tick(ctx);
-	wrep_flocks_tick(ctx);
+	wrep_locks_tick(ctx);
 }
 
 /* Unless the node delegates, the view decides who may write here. Losing it to another leader takes effect at once; gaining it
@@ -204,7 +201,7 @@ static void on_told(void *ctx, uint64_t from, const struct rlog_note *note)
 	if (!wrep_locks_told(w, from, note) && !wrep_delegations_told(w, from, note) &&
 	    !wrep_fresh_told(w, from, note) && w->config.host.told)
 		w->config.host.told(w->config.host_ctx, from, note);
-	wrep_flocks_settle(w);
+	wrep_locks_advance(w);
 }
 
 /* The applier has taken something from a queue that was full. */
@@ -257,8 +254,6 @@ static void release(struct wrep *w)
 	pthread_mutex_destroy(&w->delivery.lock);
 	wrep_phase_destroy(&w->phase);
 	wrep_queue_free(w->queue);
-	wrep_flocks_free(w);
-	wrep_leases_free(w);
 	wrep_locks_free(w);
 	wrep_delegations_free(w);
 	wrep_tables_free(w);
@@ -273,7 +268,7 @@ static void stop(struct wrep *w)
 {
 	wrep_writers_keep_out(w);
 	wrep_phase_close(w);
-	wrep_flocks_stop(w);
+	wrep_locks_stop(w);
 	wrep_queue_close(w->queue);
 	wrep_waits_look(w);
 	wrep_witness_stop(w);
@@ -296,8 +291,7 @@ static void end(struct wrep *w)
 	if (wrep_applier_runs(w))
 		stop(w);
 	wrep_applier_end_rest(w);
-	wrep_flocks_clear(w);
-	wrep_leases_clear(w);
+	wrep_locks_clear(w);
 	WREP_EACH_DB(db, w) {
 		pthread_mutex_lock(&db->lock);
 		wrep_txn_drop(db, WREP_TXN_IDLE);
@@ -426,9 +420,9 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 {
 	static int (*const parts[])(struct wrep *) = {
 		wrep_report_new,      wrep_tables_new,	    wrep_pins_new,     wrep_txns_new,
-		wrep_repair_new,      wrep_delegations_new, wrep_flocks_new,   wrep_applier_new,
-		wrep_snapshotter_new, wrep_fresh_new,	    wrep_waits_new,    wrep_locks_new,
-		wrep_leases_new,      wrep_previous_new,    wrep_unsynced_new,
+		wrep_repair_new,      wrep_delegations_new, wrep_locks_new,    wrep_applier_new,
+		wrep_snapshotter_new, wrep_fresh_new,	    wrep_waits_new,    wrep_previous_new,
+		wrep_unsynced_new,
 	};
 	struct wrep *w = make(config);
 	bool marked = false;

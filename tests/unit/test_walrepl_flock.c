@@ -430,7 +430,7 @@ static void assert_one_wait_for_a_lagging_node(bool is_unlocking)
 	assert_int_equal(ask_and_wait(4, EXCLUSIVE), NO_RESULT);
 	assert_int_equal(ask_and_wait(6, EXCLUSIVE), NO_RESULT);
 	ask(5, 8, EXCLUSIVE);
-	node_of(3)->claims.lag_ms = LEASE_MS;
+	node_of(3)->session.lag_ms = LEASE_MS;
 	if (is_unlocking)
 		claim_of(3)->committing_ms = began_ms;
 	else
@@ -455,7 +455,7 @@ static void node_that_cannot_unlock_withdraws_all_its_requests(void **state)
 static void other_requests_of_a_stalled_holder_do_not_extend_its_lease(void **state)
 {
 	assert_int_equal(ask_and_wait(3, EXCLUSIVE), 0);
-	node_of(3)->claims.stalled_ms = LEASE_MS / 2;
+	node_of(3)->session.stalled_ms = LEASE_MS / 2;
 	assert_int_equal(ask_and_wait(6, EXCLUSIVE), NO_RESULT);
 	run_ms(LEASE_MS / 2);
 	ask(4, 8, EXCLUSIVE);

@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <stdlib.h>
 #include "base/report.h"
-#include "delegation/flock.h"
 #include "delegation/table.h"
 
 #define TIMEOUT_MIN_MS 400u /* a few PINGs */
@@ -36,11 +35,10 @@ struct wrep_delegations {
 	bool has_peers GUARDED_BY(lock);
 	struct wrep_session session GUARDED_BY(lock);
 	struct wrep_claims claims GUARDED_BY(lock);
-	struct wrep_flock_claims flocks GUARDED_BY(lock);
+	struct wrep_flock_hooks flock GUARDED_BY(lock);
 	/* The leader's, while sessions.term is not 0. */
 	struct wrep_sessions sessions GUARDED_BY(lock);
 	struct wrep_table table GUARDED_BY(lock);
-	struct wrep_flock_leader flock_leader GUARDED_BY(lock);
 	uint64_t ticked_ms GUARDED_BY(lock);
 	bool has_lost_holders GUARDED_BY(lock); /* since the last recovery */
 };
@@ -103,11 +101,6 @@ int wrep_delegations_new(struct wrep *w) UNCHECKED
 				       .self = w->node_id,
 				       .is_exclusive = !w->config.follow_writer};
 	wrep_table_init(&d->table);
-	d->flocks = (struct wrep_flock_claims){.session = &d->session,
-					       .lease_ms = wrep_flock_lease_ms(election_ms),
-					       .ticket = w->origin >> 1};
-	d->flock_leader.sessions = &d->sessions;
-	d->flock_leader.lease_ms = d->flocks.lease_ms;
 	w->delegations = d;
 	return 0;
 }
@@ -120,7 +113,6 @@ void wrep_delegations_free(struct wrep *w) UNCHECKED
 		return;
 	wrep_table_clear(&d->table);
 	wrep_claims_clear(&d->claims);
-	wrep_flock_leader_reset(&d->flock_leader, 0);
 	pthread_mutex_destroy(&d->lock);
 	free(d);
 	w->delegations = NULL;
@@ -294,7 +286,7 @@ static uint64_t watch_members(struct wrep *w, struct wrep_delegations *d, uint64
 		forget(w, d, lost);
 	revoked = wrep_table_tick(&d->table, last_index);
 	d->has_lost_holders |= revoked > 0;
-	wrep_flock_leader_tick(&d->flock_leader, members, count, now_ms);
+	d->flock.leader_tick(d->flock.leader, members, count, now_ms);
 	return revoked ? d->sessions.peers[__builtin_ctz(revoked)].node : 0;
 }
 
@@ -314,7 +306,7 @@ static void lead(struct wrep *w, struct wrep_delegations *d, uint64_t term) REQU
 	if (term == d->sessions.term)
 		return;
 	wrep_table_clear(&d->table);
-	wrep_flock_leader_reset(&d->flock_leader, d->claims.now_ms);
+	d->flock.leader_reset(d->flock.leader, d->claims.now_ms);
 	d->sessions =
 		(struct wrep_sessions){.wire = {post, w},
 				       .term = term,
@@ -343,7 +335,7 @@ static void take_as_leader(struct wrep *w, struct wrep_delegations *d, uint64_t 
 	else if (event == WREP_SESSION_MESSAGE && m->kind == WREP_MSG_REPORT)
 		wrep_table_report(&d->table, slot, m);
 	else if (event == WREP_SESSION_MESSAGE)
-		wrep_flock_leader_receive(&d->flock_leader, slot, m, d->claims.now_ms);
+		d->flock.leader_receive(d->flock.leader, slot, m, d->claims.now_ms);
 }
 
 bool wrep_delegation_is_vacant(const struct wrep *w, uint64_t id)
@@ -367,7 +359,7 @@ static void begin_session(struct wrep_delegations *d) REQUIRES(d->lock)
 	wrep_session_begin(&d->session, d->view.leader_id, d->view.term);
 	wrep_claims_doubt_readers(&d->claims);
 	wrep_claims_report_all(&d->claims);
-	wrep_flock_claims_report(&d->flocks, d->claims.now_ms);
+	d->flock.claims_report(d->flock.claims, d->claims.now_ms);
 	wrep_session_ready(&d->session);
 }
 
@@ -414,8 +406,8 @@ static void note_progress(struct wrep_delegations *d, const struct rlog_status *
 
 	if (d->claims.delivered >= d->lag_index)
 		d->lag_since_ms = 0;
-	d->flocks.lag_ms = d->lag_since_ms ? now_ms - d->lag_since_ms : 0;
-	d->claims.lags = d->flocks.lag_ms >= d->timeout_ms / 2;
+	d->session.lag_ms = d->lag_since_ms ? now_ms - d->lag_since_ms : 0;
+	d->claims.lags = d->session.lag_ms >= d->timeout_ms / 2;
 	if (status->durable_index != d->stored_index ||
 	    status->durable_index >= status->commit_index || !d->stored_ms)
 		d->stored_ms = now_ms;
@@ -480,7 +472,7 @@ static bool take_as_member(struct wrep_delegations *d, uint64_t from, const stru
 	else if (event == WREP_SESSION_MESSAGE && m->kind == WREP_MSG_PONG)
 		take_pong(d, m);
 	else if (event == WREP_SESSION_MESSAGE)
-		wrep_flock_claims_receive(&d->flocks, m, d->claims.now_ms);
+		d->flock.claims_receive(d->flock.claims, m, d->claims.now_ms);
 	return d->is_invited != was_invited;
 }
 
@@ -528,17 +520,17 @@ struct wrep_rights wrep_delegations_disk_stalls(struct wrep *w, uint64_t stalled
 
 	enter(w, d);
 	log_ms = d->claims.now_ms - d->stored_ms;
-	d->flocks.stalled_ms = !d->has_peers ? 0 : stalled_ms > log_ms ? stalled_ms : log_ms;
+	d->session.stalled_ms = !d->has_peers ? 0 : stalled_ms > log_ms ? stalled_ms : log_ms;
 	/* A node that lags too far to write has stalled too. */
-	if (d->flocks.by_ticket && d->flocks.lag_ms >= 2ull * d->timeout_ms) {
+	if (d->flock.claims_exist(d->flock.claims) && d->session.lag_ms >= 2ull * d->timeout_ms) {
 		const unsigned waits_ms = wrep_claims_behind_wait_ms(&d->claims);
 
-		if (waits_ms > d->flocks.stalled_ms)
-			d->flocks.stalled_ms = waits_ms;
+		if (waits_ms > d->session.stalled_ms)
+			d->session.stalled_ms = waits_ms;
 	}
 	d->claims.stalls = stalled_ms >= d->timeout_ms;
 	rights.has_unrenewed = d->claims.unrenewed_count > 0;
-	rights.has_flocks = d->has_peers && d->flocks.by_ticket;
+	rights.has_flocks = d->has_peers && d->flock.claims_exist(d->flock.claims);
 	pthread_mutex_unlock(&d->lock);
 	return rights;
 }
@@ -565,20 +557,14 @@ void wrep_delegation_renew(struct wrep *w, uint64_t id, uint8_t reason)
 
 /* ---- flock --------------------------------------------------------------------------------------- */
 
-struct wrep_flock_claims *wrep_delegations_enter_flock(struct wrep *w) UNCHECKED
+/* No other thread knows the delegations yet. */
+struct wrep_channel wrep_delegations_carry(struct wrep *w,
+					   const struct wrep_flock_hooks *hooks) UNCHECKED
 {
-	pthread_mutex_lock(&w->delegations->lock);
-	return &w->delegations->flocks;
-}
+	struct wrep_delegations *d = w->delegations;
 
-const struct wrep_flock_table *wrep_delegations_flock_table(struct wrep *w) UNCHECKED
-{
-	return &w->delegations->flock_leader.table;
-}
-
-void wrep_delegations_leave_flock(struct wrep *w) UNCHECKED
-{
-	pthread_mutex_unlock(&w->delegations->lock);
+	d->flock = *hooks;
+	return (struct wrep_channel){&d->lock, &d->session, &d->sessions};
 }
 
 /* ---- status -------------------------------------------------------------------------------------- */

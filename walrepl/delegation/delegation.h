@@ -13,9 +13,6 @@
 #include "base/wrep.h"
 #include "delegation/claims.h"
 
-struct wrep_flock_claims;
-struct wrep_flock_table;
-
 int wrep_delegations_new(struct wrep *w); /* 0 or -ENOMEM */
 void wrep_delegations_free(struct wrep *w);
 
@@ -82,10 +79,27 @@ uint64_t wrep_delegation_opens_given_up(const struct wrep *w);
 
 /* ---- flock --------------------------------------------------------------------------------------- */
 
-/* Take and release the lock, which guards this node's flock claims too. The table is empty unless this node leads. */
-struct wrep_flock_claims *wrep_delegations_enter_flock(struct wrep *w);
-const struct wrep_flock_table *wrep_delegations_flock_table(struct wrep *w);
-void wrep_delegations_leave_flock(struct wrep *w);
+/* The sessions also carry the messages about locks. These are functions of delegation/flock.h, and run under the channel's lock. */
+struct wrep_flock_hooks {
+	struct wrep_flock_claims *claims;
+	bool (*claims_exist)(const struct wrep_flock_claims *all);
+	void (*claims_report)(struct wrep_flock_claims *all, uint64_t now_ms);
+	void (*claims_receive)(struct wrep_flock_claims *all, const struct wrep_message *m,
+			       uint64_t now_ms);
+	struct wrep_flock_leader *leader;
+	void (*leader_reset)(struct wrep_flock_leader *l, uint64_t now_ms);
+	void (*leader_receive)(struct wrep_flock_leader *l, unsigned slot,
+			       const struct wrep_message *m, uint64_t now_ms);
+	void (*leader_tick)(struct wrep_flock_leader *l, const struct rlog_contact *members,
+			    unsigned count, uint64_t now_ms);
+};
+struct wrep_channel {
+	pthread_mutex_t *lock;
+	struct wrep_session *session;
+	struct wrep_sessions *sessions;
+};
+/* Call it once, before the Raft log starts. */
+struct wrep_channel wrep_delegations_carry(struct wrep *w, const struct wrep_flock_hooks *hooks);
 
 /* ---- status -------------------------------------------------------------------------------------- */
 

@@ -646,7 +646,7 @@ static struct wrep_flock_claim *find(struct wrep_flock_claims *all, uint64_t tic
 /* A holder whose disk stalls lets its lease run down, because its Raft loop may soon be unable to send a release. */
 static bool keeps_silent(const struct wrep_flock_claims *all)
 {
-	if (all->stalled_ms < all->lease_ms / 10)
+	if (all->session->stalled_ms < all->lease_ms / 10)
 		return false;
 	EACH_CLAIM(c, all)
 		if (!c->is_local && c->state == WREP_FLOCK_HELD)
@@ -942,10 +942,10 @@ static struct wrep_flock_claim *next_stuck(struct wrep_flock_claims *all)
 	EACH_CLAIM(c, all) {
 		if (c->is_local || c->state != WREP_FLOCK_HELD)
 			continue;
-		if (all->stalled_ms >= patience_ms ||
+		if (all->session->stalled_ms >= patience_ms ||
 		    (c->catching_up_ms && all->now_ms >= c->catching_up_ms + patience_ms) ||
 		    (c->committing_ms && all->now_ms >= c->committing_ms + patience_ms &&
-		     all->lag_ms >= patience_ms / 2))
+		     all->session->lag_ms >= patience_ms / 2))
 			return c;
 	}
 	return NULL;

@@ -28,6 +28,7 @@
 
 /* The `file` of a range lease is the file's id with this bit. */
 #define WREP_FLOCK_RANGES (UINT64_C(1) << 63)
+#define WREP_FLOCK_ID(file) ((file) & ~WREP_FLOCK_RANGES)
 
 #define WREP_FLOCK_PROBE_MS 1000 /* a holder that does not answer for this long has kept its lock */
 
@@ -197,8 +198,6 @@ struct wrep_flock_claims {
 	 * (-EAGAIN) or no leader has answered a try, or the node has not caught up (-ENOLCK). Must not call these functions. */
 	void (*changed)(void *ctx, struct wrep_flock_claim *claim, int result);
 	void *ctx;
-	/* The owner keeps these current: for how long the node has lagged behind the leader, and its disk has stalled. */
-	uint64_t lag_ms, stalled_ms;
 
 	struct wrep_flock_claim *by_ticket;
 	struct wrep_flock_table local;

@@ -107,6 +107,8 @@ struct wrep_session {
 	uint64_t pinged_ms, ping_seq;
 	uint16_t trip_ms;  /* the round trip to the leader: it falls at once, and rises slowly */
 	uint64_t heard_ms; /* when a leader last answered in a session; 0: never */
+	/* The owner keeps these current: for how long the node has lagged behind the leader, and its disk has stalled. */
+	uint64_t lag_ms, stalled_ms;
 };
 
 /* Begins a session. The caller reports all that it has, and then calls wrep_session_ready(). */

@@ -15,15 +15,11 @@
  * A call also fails if the applier waits for a lock of the caller's process, or for a long reader's SHARED lock.
  */
 #include "base/io.h"
-#include "db/db.h"
 #include "db/permission.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
-#include "lock/fcntl_notes.h"
 #include "lock/fcntl_state.h"
-#include "locks.h"
 #include "scope.h"
-#include "sqlite/formats.h"
 #include "sqlite/wal_index.h"
 #include "txn/waits.h"
 

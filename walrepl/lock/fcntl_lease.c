@@ -10,23 +10,12 @@
  *
  * A shared lease cannot become exclusive, so an owner that raises a lock has two leases for a moment.
  */
-#include "lock/fcntl_lease.h"
-
 #include <assert.h>
-#include <errno.h>
-#include <fcntl.h>
-#include <stdlib.h>
-#include <sys/file.h>
 #include "base/phase.h"
-#include "base/wrep.h"
 #include "lock/fcntl_state.h"
 #include "lock/flock.h"
-#include "locks.h"
-#include "requests.h"
-#include "scope.h"
 #include "txn/waits.h"
 
-#define BUCKETS 256
 #define SIGNALS_MS 20 /* how often a waiting caller is checked for signals */
 
 struct wrep_lease {
@@ -47,50 +36,29 @@ struct wrep_lease {
 	LIST_ENTRY(wrep_lease) link;
 };
 
-struct wrep_leases {
-	pthread_mutex_t lock; /* before that of the lock table */
-	LIST_HEAD(, wrep_lease) buckets[BUCKETS] GUARDED_BY(lock);
-	_Atomic unsigned count;
-};
-
 /* r->lease_step: what the request does with r->lease. */
 enum { PINS, AWAITS_TRIM, TESTS_EXCLUSIVE, TESTS_SHARED };
 
-#define EACH_LEASE(l, all, file_number)                                 \
-	LIST_FOREACH(l, &(all)->buckets[(file_number) % BUCKETS], link) \
+#define EACH_LEASE(l, all, file_number)                                            \
+	LIST_FOREACH(l, &(all)->buckets[(file_number) % WREP_LEASE_BUCKETS], link) \
 		if ((l)->number == (file_number))
-#define EACH_OF_OWNER(l, all, of) \
-	EACH_LEASE(l, all, (of)->number) if ((l)->owner.id == (of)->owner.id)
-
-int wrep_leases_new(struct wrep *w)
-{
-	w->leases = calloc(1, sizeof *w->leases);
-	if (!w->leases)
-		return -ENOMEM;
-	pthread_mutex_init(&w->leases->lock, NULL);
-	return 0;
-}
+#define EACH_OF_OWNER(l, all, of)        \
+	EACH_LEASE(l, all, (of)->number) \
+		if ((l)->owner.id == (of)->owner.id)
 
 /* No other thread knows them any more. */
 void wrep_leases_clear(struct wrep *w) UNCHECKED
 {
 	struct wrep_lease *l;
 
-	for (unsigned i = 0; w->leases && i < BUCKETS; i++) {
+	for (unsigned i = 0; i < WREP_LEASE_BUCKETS; i++) {
 		while ((l = LIST_FIRST(&w->leases->buckets[i]))) {
-			LIST_REMOVE(
-				l,
-				link); // NOLINT(clang-analyzer-unix.Malloc): it has left the list
+			// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it has left the list
+			LIST_REMOVE(l, link);
 			wrep_file_unref(l->file);
 			free(l);
 		}
 	}
-}
-
-void wrep_leases_free(struct wrep *w)
-{
-	free(w->leases);
-	w->leases = NULL;
 }
 
 /* ---- one lease ----------------------------------------------------------------------------------- */
@@ -162,7 +130,7 @@ static int ask(struct wrep *w, struct wrep_lock_request *r, const struct wrep_op
 				 .refs = 2};
 	w->leases->count++;
 	pthread_mutex_lock(&w->leases->lock);
-	LIST_INSERT_HEAD(&w->leases->buckets[l->number % BUCKETS], l, link);
+	LIST_INSERT_HEAD(&w->leases->buckets[l->number % WREP_LEASE_BUCKETS], l, link);
 	pthread_mutex_unlock(&w->leases->lock);
 	r->lease = l;
 	call(l, operation);
@@ -182,8 +150,8 @@ static bool is_spare(struct wrep_leases *all, const struct wrep_lease *l, int st
 	const struct wrep_lease *other;
 
 	EACH_OF_OWNER(other, all, l)
-	if (other != l && covers(other, strongest))
-		return true;
+		if (other != l && covers(other, strongest))
+			return true;
 	return strongest == F_UNLCK;
 }
 
@@ -194,8 +162,7 @@ static struct wrep_lease *take_excess(struct wrep *w, uint64_t number, int *oper
 	struct wrep_lease *l;
 	LOCK_SCOPE(all->lock);
 
-	EACH_LEASE(l, all, number)
-	{
+	EACH_LEASE(l, all, number) {
 		if (l->state != HELD || l->pins)
 			continue;
 		const int strongest = wrep_locks_strongest(w, number, &l->owner);
@@ -282,8 +249,7 @@ static struct wrep_lease *best_held(struct wrep *w, const struct wrep_lock_reque
 	if (!w->leases->count)
 		return NULL;
 	LOCK_SCOPE(w->leases->lock);
-	EACH_OF_OWNER(l, w->leases, r)
-	{
+	EACH_OF_OWNER(l, w->leases, r) {
 		l->owner =
 			r->owner; /* the kernel uses an ID again, perhaps before the last RELEASE */
 		if (l->state == HELD && (!best || l->is_exclusive))
@@ -340,8 +306,7 @@ static struct wrep_lease *held_at_close(struct wrep_leases *all, uint64_t number
 	struct wrep_lease *l;
 	LOCK_SCOPE(all->lock);
 
-	EACH_LEASE(l, all, number)
-	{
+	EACH_LEASE(l, all, number) {
 		if (l->state == HELD &&
 		    (l->owner.id == owner->id || l->owner.handle == owner->handle)) {
 			l->refs++;
@@ -438,7 +403,7 @@ int wrep_lease_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op 
 
 	if (r->lease_step != PINS)
 		return r->lease_step == AWAITS_TRIM ? await(w, r, op) : test(w, r, op);
-	if (r->owner.is_daemon || (r->file->kind != WREP_DB && r->file->kind != WREP_LOCAL))
+	if (r->owner.is_daemon || wrep_kind_is_side_file(r->file->kind))
 		return wrep_lock(w, r, op);
 	is_leased = r->lease ||
 		    (r->lock.type != F_UNLCK && wrep_lease_is_needed(r->file, &r->lock.bytes));

@@ -1,6 +1,11 @@
-/* See fcntl_notes.h. */
-#include "lock/fcntl_notes.h"
-
+/* Questions that a waiting lock call asks other nodes about their locks on a database.
+ *
+ * They travel as notes, which may be lost. An answer describes a moment during the call, so a refusal is one that a local disk
+ * could have given. No commit depends on these notes.
+ *
+ *	0     1        2            10       14
+ *	kind  answer   database ID  ticket
+ */
 #include "base/io.h"
 #include "bytes.h"
 #include "db/table.h"

@@ -1,32 +1,11 @@
 /* See fcntl_state.h. fcntl_calls.c takes the locks. Here they end with their descriptors, and the host asks about them. */
 #include "lock/fcntl_state.h"
 
-#include <stdlib.h>
 #include "closes.h"
 #include "scope.h"
 #include "txn/waits.h"
 
 #define ALL_BYTES ((struct wrep_bytes){0, INT64_MAX})
-
-int wrep_locks_new(struct wrep *w)
-{
-	w->locks = calloc(1, sizeof *w->locks);
-	if (!w->locks)
-		return -ENOMEM;
-	pthread_mutex_init(&w->locks->lock, NULL);
-	return 0;
-}
-
-/* No other thread knows it any more. */
-void wrep_locks_free(struct wrep *w) UNCHECKED
-{
-	if (!w->locks)
-		return;
-	wrep_lock_table_clear(&w->locks->table);
-	pthread_mutex_destroy(&w->locks->lock);
-	free(w->locks);
-	w->locks = NULL;
-}
 
 uint64_t wrep_locks_number_of(struct wrep_db *db, enum wrep_kind kind)
 {
@@ -65,11 +44,8 @@ void wrep_locks_tell_exclusive(struct wrep *w, uint64_t number, const struct wre
 static bool has_other_holder(struct wrep_locks *all, uint64_t number,
 			     const struct wrep_lock_owner *owner)
 {
-	const struct wrep_locked_file *file;
-
 	LOCK_SCOPE(all->lock);
-	file = wrep_lock_table_file(&all->table, number);
-	WREP_EACH_HOLDER(h, file)
+	WREP_EACH_HOLDER(h, wrep_lock_table_file(&all->table, number))
 		if (h->owner.id != owner->id && !h->is_ofd)
 			return true;
 	return false;
@@ -79,15 +55,13 @@ static bool has_other_holder(struct wrep_locks *all, uint64_t number,
 void wrep_locks_closing(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner,
 			pid_t tid)
 {
-	const struct wrep_locked_file *file;
 	pid_t process;
 
 	if (!tid || !has_other_holder(w->locks, number, owner))
 		return;
 	process = w->config.host.process_of(w->config.host_ctx, tid);
 	LOCK_SCOPE(w->locks->lock);
-	file = wrep_lock_table_file(&w->locks->table, number);
-	WREP_EACH_HOLDER(h, file)
+	WREP_EACH_HOLDER(h, wrep_lock_table_file(&w->locks->table, number))
 		h->is_ofd |= h->owner.id != owner->id && h->process == process;
 }
 
@@ -160,11 +134,8 @@ void wrep_locks_release(struct wrep *w, uint64_t number, const struct wrep_handl
 
 pid_t wrep_locks_holder(struct wrep *w, uint64_t number, uint64_t byte)
 {
-	const struct wrep_locked_file *file;
-
 	LOCK_SCOPE(w->locks->lock);
-	file = wrep_lock_table_file(&w->locks->table, number);
-	WREP_EACH_HOLDER(h, file)
+	WREP_EACH_HOLDER(h, wrep_lock_table_file(&w->locks->table, number))
 		if (wrep_lock_table_meets(h, F_RDLCK, WREP_BYTE(byte)))
 			return h->is_ofd || !h->process ? -1 : h->process;
 	return 0;
@@ -173,12 +144,10 @@ pid_t wrep_locks_holder(struct wrep *w, uint64_t number, uint64_t byte)
 pid_t wrep_locks_blocker(struct wrep *w, uint64_t number, const struct wrep_bytes *bytes,
 			 pid_t known)
 {
-	const struct wrep_locked_file *file;
 	pid_t found = 0;
 
 	LOCK_SCOPE(w->locks->lock);
-	file = wrep_lock_table_file(&w->locks->table, number);
-	WREP_EACH_HOLDER(h, file)
+	WREP_EACH_HOLDER(h, wrep_lock_table_file(&w->locks->table, number))
 		if (!h->owner.is_daemon && (!found || (known && h->process == known)) &&
 		    wrep_lock_table_meets(h, F_WRLCK, *bytes))
 			found = h->process ? h->process : -1;
@@ -187,11 +156,8 @@ pid_t wrep_locks_blocker(struct wrep *w, uint64_t number, const struct wrep_byte
 
 enum wrep_hold wrep_locks_hold(struct wrep *w, uint64_t number, pid_t process)
 {
-	const struct wrep_locked_file *file;
-
 	LOCK_SCOPE(w->locks->lock);
-	file = wrep_lock_table_file(&w->locks->table, number);
-	WREP_EACH_HOLDER(h, file) {
+	WREP_EACH_HOLDER(h, wrep_lock_table_file(&w->locks->table, number)) {
 		const struct wrep_range *range =
 			wrep_lock_table_meets(h, F_RDLCK, WREP_BYTE(WREP_EXCLUSIVE_BYTE));
 
@@ -209,11 +175,8 @@ enum wrep_hold wrep_locks_hold(struct wrep *w, uint64_t number, pid_t process)
 bool wrep_locks_has_lock(struct wrep *w, uint64_t number, pid_t process,
 			 const struct wrep_bytes *bytes, bool or_read)
 {
-	const struct wrep_locked_file *file;
-
 	LOCK_SCOPE(w->locks->lock);
-	file = wrep_lock_table_file(&w->locks->table, number);
-	WREP_EACH_HOLDER(h, file)
+	WREP_EACH_HOLDER(h, wrep_lock_table_file(&w->locks->table, number))
 		if (h->process == process && !h->owner.is_daemon &&
 		    wrep_lock_table_meets(h, or_read ? F_WRLCK : F_RDLCK, *bytes))
 			return true;

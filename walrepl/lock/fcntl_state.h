@@ -2,8 +2,8 @@
 #ifndef WALREPL_LOCK_FCNTL_STATE_H
 #define WALREPL_LOCK_FCNTL_STATE_H
 
-#include "db/db.h"
 #include "lock/fcntl_table.h"
+#include "lock/lock.h"
 #include "sqlite/formats.h"
 
 #define WREP_SHORT_MS 20 /* a transaction up to this age is waited for */
@@ -18,13 +18,17 @@ struct wrep_locks {
 	uint32_t last_ticket GUARDED_BY(lock);
 };
 
+#define WREP_LEASE_BUCKETS 256
+struct wrep_leases {
+	pthread_mutex_t lock; /* before that of the lock table */
+	LIST_HEAD(, wrep_lease) buckets[WREP_LEASE_BUCKETS] GUARDED_BY(lock);
+	_Atomic unsigned count;
+};
+
 static inline bool wrep_lock_covers(const struct wrep_lock *lock, uint64_t byte)
 {
 	return lock->bytes.first <= byte && byte <= lock->bytes.last;
 }
-
-int wrep_locks_new(struct wrep *w); /* 0 or -ENOMEM */
-void wrep_locks_free(struct wrep *w);
 
 /* The number of the database's file of that kind; 0: no application can have locked it. */
 uint64_t wrep_locks_number_of(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock);
@@ -38,5 +42,17 @@ int wrep_locks_strongest(struct wrep *w, uint64_t number, const struct wrep_lock
 /* As wrep_lease_lock() and wrep_lease_end(), but within this node: they take no lease. */
 int wrep_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op);
 void wrep_lock_end(struct wrep *w, struct wrep_lock_request *r);
+/* The leases let go of their files. */
+void wrep_leases_clear(struct wrep *w);
+
+enum wrep_lock_question {
+	WREP_ASK_WRITES =
+		0xa0,  /* has an application been in a write transaction for WREP_SHORT_MS? */
+	WREP_ASK_USES, /* has an application SQLite's SHARED lock? */
+};
+
+/* While the request is listed as waiting, a "yes" sets its `is_refused`, and a "no" to USES counts in `noes`. [any thread] */
+void wrep_locks_ask(const struct wrep_db *db, uint64_t node, enum wrep_lock_question kind,
+		    const struct wrep_lock_request *r);
 
 #endif

@@ -64,8 +64,11 @@ const struct wrep_range *wrep_lock_table_meets(const struct wrep_lock_holder *ho
 bool wrep_lock_table_is_held(const struct wrep_locked_file *file, int type, struct wrep_bytes bytes,
 			     uint64_t before_ms);
 
-#define WREP_EACH_HOLDER(h, file)                                                           \
-	for (struct wrep_lock_holder *h = (file) ? TAILQ_FIRST(&(file)->holders) : NULL; h; \
-	     h = TAILQ_NEXT(h, link))
+static inline struct wrep_lock_holder *wrep_lock_table_first(const struct wrep_locked_file *file)
+{
+	return file ? TAILQ_FIRST(&file->holders) : NULL;
+}
+#define WREP_EACH_HOLDER(h, file) \
+	for (struct wrep_lock_holder *h = wrep_lock_table_first(file); h; h = TAILQ_NEXT(h, link))
 
 #endif

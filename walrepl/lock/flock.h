@@ -1,30 +1,127 @@
-/* The replica's side of locks.h. */
+/* What the files of this folder share about flocks and range leases. A handle has a `struct wrep_flock` while it holds, requests
+ * or has lost a lock. A range lease is such a struct too. */
 #ifndef WALREPL_LOCK_FLOCK_H
 #define WALREPL_LOCK_FLOCK_H
 
-#include "db/db.h"
+#include <sys/file.h>
+#include "delegation/flock.h"
+#include "lock/lock.h"
+#include "locks.h"
+#include "scope.h"
 
-/* After wrep_delegations_new(). 0 or -ENOMEM. */
-int wrep_flocks_new(struct wrep *w);
-/* Ends every call with -EIO. No lock held. */
-void wrep_flocks_stop(struct wrep *w);
-/* When the log and the applier have stopped: the locks let go of their files. */
-void wrep_flocks_clear(struct wrep *w);
-void wrep_flocks_free(struct wrep *w);
+/* The other files that its process has written are committed before a lock ends; if they are more than this, all files are.
+ * All processes that the daemon cannot see count as one, number 0. */
+#define WREP_FLOCK_WRITTEN_MAX 16
 
-/* At each tick, and after each message about delegations. [raftlog's thread, no lock held] */
-void wrep_flocks_tick(struct wrep *w);
-void wrep_flocks_settle(struct wrep *w);
+/* One call of flock(2), or the end of the handle. */
+struct wrep_flock_call {
+	struct wrep_op *op; /* NULL: nobody waits for it */
+	int operation;	    /* LOCK_SH, LOCK_EX or LOCK_UN */
+	bool is_try;
+	bool raises, tests; /* of a range lease */
+	pid_t process;
+	TAILQ_ENTRY(wrep_flock_call) link;
+};
 
+/* How far the first call of a lock has come. */
+enum wrep_flock_step {
+	WREP_STEP_IDLE,
+	WREP_STEP_COMMITTING, /* what was written under the previous lock */
+	WREP_STEP_ASKING,
+	WREP_STEP_CATCHING_UP, /* with the previous holder's commits */
+	WREP_STEP_FENCING,     /* against a commit of a holder that has lost the lock */
+	WREP_STEP_RESTING, /* one of these two is not done: both are repeated at the next tick */
+};
+
+/* The lock of struct wrep_flocks guards these, and their calls. */
+struct wrep_flock {
+	struct wrep_flock_claim claim; /* first */
+	struct wrep *w;
+	const struct wrep_handle *handle; /* or the name of a range lease; NULL: it is gone */
+	bool is_lease;
+	const struct wrep_handle *via; /* of a range lease: its I/O fails after a loss; or NULL */
+	uint64_t number;	       /* 0 for a range lease */
+	struct wrep_file *file;	       /* a reference */
+	uint64_t id; /* of the file, if its locks can hold across the cluster; else 0 */
+	TAILQ_HEAD(, wrep_flock_call) calls;
+	enum wrep_flock_step step;
+	unsigned fence_rounds; /* of the first call */
+	unsigned awaited;      /* actions that are under way, outside the lock */
+	int result;	       /* of the last of them, or of the claim */
+	bool is_reported;      /* the application was told that it holds the lock */
+	bool is_behind; /* it gave a lock back for that reason, and has not caught up since */
+	bool is_tainted; /* it is lost, and the writes that were made under it are not discarded yet */
+	uint64_t late_version; /* if it is unfenced, the version that a late commit makes; else 0 */
+	uint64_t written[WREP_FLOCK_WRITTEN_MAX]; /* ids, or 0 */
+	bool wrote_more;
+	uint64_t written_ns; /* when its process first wrote any file under it, or 0 */
+	struct rlog_sync sync;
+	bool is_due;
+	TAILQ_ENTRY(wrep_flock) due, link;
+	UT_hash_handle hh; /* by handle */
+};
+
+struct wrep_flocks {
+	pthread_mutex_t *lock; /* that of the delegations, whose sessions carry the messages */
+	struct wrep_flock_claims claims GUARDED_BY(lock);
+	struct wrep_flock_leader leader GUARDED_BY(lock); /* empty unless this node leads */
+	struct wrep_flock *by_handle GUARDED_BY(lock);
+	TAILQ_HEAD(, wrep_flock) all GUARDED_BY(lock), due GUARDED_BY(lock);
+	/* A file that has a commit behind entry `doubt_index` is fenced against the leader's `doubt`, and all lower ones. */
+	uint64_t doubt GUARDED_BY(lock), doubt_index GUARDED_BY(lock);
+	unsigned lease_count GUARDED_BY(lock); /* of `count` */
+	bool is_stopped GUARDED_BY(lock);
+	/* These are read without the lock, too. */
+	_Atomic unsigned count;
+	_Atomic bool has_due;
+};
+
+#define WREP_EACH_FLOCK(l, flocks) \
+	for (struct wrep_flock *l = TAILQ_FIRST(&(flocks)->all); l; l = TAILQ_NEXT(l, link))
+
+struct wrep_flock_action {
+	enum { NOTHING, ANSWER, COMMIT, CATCH_UP, FENCE, DISCARD, FREE } kind;
+	struct wrep_op *op; /* ANSWER; may be NULL */
+	int result;
+	uint64_t written[WREP_FLOCK_WRITTEN_MAX]; /* COMMIT: ids, or 0 */
+	bool commits_all;
+	uint64_t written_ns;
+	uint64_t index; /* FENCE: the file needs a commit behind this entry */
+};
+
+/* ---- scope.c ------------------------------------------------------------------------------------- */
+
+/* The locks on SQLite's side files need no lease, and a lost lock does not bar their names. */
+bool wrep_kind_is_side_file(enum wrep_kind kind);
 /* Makes sure that a lock on the file can hold across the cluster, if its name says so. 0, or as wrep_flock(); never
  * WREP_PENDING. */
 int wrep_flock_share_file(struct wrep_file *file, struct wrep_op *op);
+/* The id of a replicated regular file, or of an empty one that may become one under any name; with `cluster_locks` also that
+ * of a database. Else 0. */
+uint64_t wrep_flock_shared_id(struct wrep_file *file);
+/* All locks on a file are decided in one place, also while the file turns into a database or out of one. */
+void wrep_flock_choose_scope(struct wrep_flocks *all, struct wrep_flock *l) REQUIRES(*all->lock);
+/* A lock that holds within this node may have to hold across the cluster by now. */
+void wrep_flock_review_scope(struct wrep_flocks *all, struct wrep_flock *l) REQUIRES(*all->lock);
+
+/* ---- flock_steps.c, flock_actions.c -------------------------------------------------------------- */
+
+/* Something has happened to the lock. wrep_locks_advance() is to follow. */
+void wrep_flock_mark_due(struct wrep_flocks *all, struct wrep_flock *l) REQUIRES(*all->lock);
+/* Takes the next step of a lock that was due, and names its action in `a`, which is zeroed. */
+void wrep_flock_decide(struct wrep_flocks *all, struct wrep_flock *l, struct wrep_flock_action *a)
+	REQUIRES(*all->lock);
+/* It is in no list any more. No lock held. */
+void wrep_flock_free(struct wrep_flock *l);
+
+/* ---- flock_calls.c ------------------------------------------------------------------------------- */
+
+/* NULL: the handle has no lock and no call. */
+struct wrep_flock *wrep_flock_find(const struct wrep *w, const struct wrep_handle *handle)
+	REQUIRES(*w->flocks->lock);
+pid_t wrep_flock_process_of(struct wrep *w, pid_t tid); /* 0: not known */
 /* Ends the call of `op` with -EINTR, if it still waits for a lock. */
 void wrep_flock_withdraw(struct wrep *w, struct wrep_op *op);
-/* The applier cannot write `db` because process `holder` has it locked. Ends with -EDEADLK a blocking call that waits for
- * the applier, if its process or an ancestor has such a lock.
- * All processes that the daemon cannot see count as one, number 0. [applier, no lock held] */
-void wrep_flocks_break_deadlock(struct wrep_db *db, pid_t holder);
 
 #define WREP_LEASE_RAISES \
 	0x100 /* the owner keeps a shared lease meanwhile; -EAGAIN then means a deadlock */
@@ -35,11 +132,5 @@ void wrep_flocks_break_deadlock(struct wrep_db *db, pid_t holder);
  * first call fails. */
 int wrep_range_lease(struct wrep *w, const struct wrep_handle *name, struct wrep_file *file,
 		     int operation, struct wrep_op *op);
-
-/* `op` is about to write the regular file `db`. False: its handle has lost its lock, or, with `cluster_locks`, its
- * process has lost an exclusive one; or the file has changed under an unfenced lock. db->lock held. */
-bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock);
-/* May the gathered writes of `db` be committed? Not if they were made under a lock that is lost. db->lock held. */
-bool wrep_flocks_admit_commit(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

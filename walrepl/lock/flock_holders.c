@@ -1,0 +1,210 @@
+/* Questions about the holders of flocks and range leases: who they are, and whether they may still read and write. */
+#include "base/array.h"
+#include "base/report.h"
+#include "db/naming.h"
+#include "db/table.h"
+#include "lock/flock.h"
+
+static bool is_lost(const struct wrep_flocks *all, const struct wrep_flock *l) REQUIRES(*all->lock)
+{
+	return l && l->is_reported &&
+	       wrep_flock_claim_is_lost(&all->claims, &l->claim, rlog_clock_ms());
+}
+
+bool wrep_flock_is_lost(struct wrep *w, const struct wrep_handle *handle)
+{
+	bool lost;
+
+	if (!w->flocks->count)
+		return false;
+	LOCK_SCOPE(*w->flocks->lock);
+	lost = is_lost(w->flocks, wrep_flock_find(w, handle));
+	if (w->flocks->lease_count && handle)
+		WREP_EACH_FLOCK(l, w->flocks)
+			lost |= l->via == handle && is_lost(w->flocks, l);
+	return lost;
+}
+
+/* A program that guards a directory with a lock never writes the locked file, so it would not notice the loss. */
+static bool bars_process(const struct wrep_flocks *all, const struct wrep_flock *l)
+	REQUIRES(*all->lock)
+{
+	return l->w->config.cluster_locks && l->claim.is_exclusive && TAILQ_EMPTY(&l->calls) &&
+	       is_lost(all, l);
+}
+
+/* Any process, if that is 0. */
+static bool is_barred(struct wrep *w, pid_t process)
+{
+	bool is = false;
+
+	LOCK_SCOPE(*w->flocks->lock);
+	WREP_EACH_FLOCK(l, w->flocks)
+		is |= (!process || l->claim.process == (uint32_t)process) &&
+		      bars_process(w->flocks, l);
+	return is;
+}
+
+bool wrep_flock_bars_name(struct wrep *w, pid_t tid, const char *path)
+{
+	if (!w->config.cluster_locks || !tid || !w->flocks->count || !is_barred(w, 0))
+		return false;
+	return !wrep_kind_is_side_file(wrep_name_resolve(w, path, NULL)) &&
+	       is_barred(w, wrep_flock_process_of(w, tid));
+}
+
+static void note_written(struct wrep_flock *l, uint64_t id)
+{
+	for (unsigned i = 0; i < WREP_FLOCK_WRITTEN_MAX; i++) {
+		if (!l->written[i] || l->written[i] == id) {
+			l->written[i] = id;
+			return;
+		}
+	}
+	l->wrote_more = true;
+}
+
+static bool is_unfenced(const struct wrep_flock *l, const struct wrep_db *db)
+{
+	return l->late_version && l->is_reported && l->claim.is_exclusive &&
+	       WREP_FLOCK_ID(l->claim.file) == db->id;
+}
+
+bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op)
+{
+	struct wrep *w = db->w;
+	bool admits = true, is_overtaken = false;
+	pid_t process;
+
+	if (!w->flocks->count)
+		return true;
+	if (wrep_flock_is_lost(w, op->handle))
+		return false;
+	process = db->txn.tid == op->tid ? db->txn.process : wrep_flock_process_of(w, op->tid);
+	pthread_mutex_lock(w->flocks->lock);
+	WREP_EACH_FLOCK(l, w->flocks) {
+		is_overtaken |= is_unfenced(l, db) && db->state.version >= l->late_version;
+		if (!l->is_reported || l->claim.is_local || l->claim.process != (uint32_t)process)
+			continue;
+		if (!l->written_ns)
+			l->written_ns = rlog_clock_ns();
+		if (WREP_FLOCK_ID(l->claim.file) != db->id)
+			note_written(l, db->id);
+		admits &= !process || !bars_process(w->flocks, l);
+	}
+	pthread_mutex_unlock(w->flocks->lock);
+	if (is_overtaken)
+		wrep_logf(w, 'W',
+			  "write refused: the file has changed under an exclusive lock, perhaps by "
+			  "its previous holder; unlock it, and lock it again name=%s",
+			  db->name);
+	return admits && !is_overtaken;
+}
+
+bool wrep_flocks_admit_commit(struct wrep_db *db)
+{
+	struct wrep *w = db->w;
+	bool admits = true;
+
+	if (!w->flocks->count)
+		return true;
+	LOCK_SCOPE(*w->flocks->lock);
+	WREP_EACH_FLOCK(l, w->flocks) {
+		if (is_unfenced(l, db) && db->state.version < l->late_version)
+			l->late_version = 0; /* the log takes this commit or the late one */
+		if (!l->claim.is_local && WREP_FLOCK_ID(l->claim.file) == db->id &&
+		    l->claim.is_exclusive &&
+		    (l->claim.state == WREP_FLOCK_LOST ? l->is_tainted : is_lost(w->flocks, l)))
+			admits = false;
+	}
+	return admits;
+}
+
+bool wrep_flock_is_exclusive(struct wrep *w, uint64_t number, pid_t tid)
+{
+	bool is_exclusive = false;
+	pid_t process;
+
+	if (!w->flocks->count)
+		return false;
+	process = wrep_flock_process_of(w, tid);
+	LOCK_SCOPE(*w->flocks->lock);
+	WREP_EACH_FLOCK(l, w->flocks)
+		is_exclusive |= l->number == number && l->is_reported && l->claim.is_exclusive &&
+				l->claim.process == (uint32_t)process;
+	return is_exclusive;
+}
+
+/* ---- status -------------------------------------------------------------------------------------- */
+
+struct listing {
+	struct item {
+		struct wrep_flock_status status;
+		struct wrep_file *file; /* a reference; NULL: `id` names it */
+		uint64_t id;
+	} * items;
+	size_t count, room;
+	uint64_t own_node;
+	int error;
+};
+
+static struct item *add_item(struct listing *list)
+{
+	if (!list->error)
+		list->error = wrep_array_reserve(&list->items, &list->room, list->count + 1,
+						 sizeof *list->items);
+	return list->error ? NULL : &list->items[list->count++];
+}
+
+static void list_row(void *arg, const struct wrep_flock_row *row)
+{
+	struct listing *list = arg;
+	struct item *item = row->key.node == list->own_node ? NULL : add_item(list);
+
+	if (item)
+		*item = (struct item){{.node = row->key.node,
+				       .process = (pid_t)row->process,
+				       .state = row->standing == WREP_FLOCK_HOLDS ? "held"
+										  : "waiting",
+				       .is_exclusive = row->is_exclusive,
+				       .is_lease = row->key.file & WREP_FLOCK_RANGES},
+				      .id = WREP_FLOCK_ID(row->key.file)};
+}
+
+static void list_own(struct listing *list, const struct wrep_flock *l, bool lost)
+{
+	struct item *item = l->claim.state == WREP_FLOCK_NONE ? NULL : add_item(list);
+	const char *state = l->is_reported ? "held" : "waiting";
+
+	if (item)
+		*item = (struct item){{.node = list->own_node,
+				       .process = (pid_t)l->claim.process,
+				       .state = lost ? "lost" : state,
+				       .is_exclusive = l->claim.is_exclusive,
+				       .is_lease = l->is_lease,
+				       .is_local = l->claim.is_local},
+				      .file = wrep_file_ref(l->file)};
+}
+
+int wrep_flocks_list(struct wrep *w, void (*each)(void *arg, const struct wrep_flock_status *lock),
+		     void *arg)
+{
+	struct listing list = {.own_node = w->node_id};
+
+	pthread_mutex_lock(w->flocks->lock);
+	WREP_EACH_FLOCK(l, w->flocks)
+		list_own(&list, l, is_lost(w->flocks, l));
+	wrep_flock_table_each(&w->flocks->leader.table, list_row, &list);
+	pthread_mutex_unlock(w->flocks->lock);
+	for (struct item *item = list.items; item < list.items + list.count; item++) {
+		struct wrep_db *db = item->id ? wrep_db_by_id(w, item->id) : NULL;
+
+		if (db || item->file)
+			item->status.name = db ? db->name : wrep_file_name(item->file);
+		each(arg, &item->status);
+		wrep_db_unref(db);
+		wrep_file_unref(item->file);
+	}
+	free(list.items);
+	return list.error;
+}
