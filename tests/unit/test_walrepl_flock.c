@@ -10,7 +10,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include "delegation/flock.h"
+#include "lock/protocol.h"
 
 #define NODES 3
 #define CLAIMS 3

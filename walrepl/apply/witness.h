@@ -1,7 +1,7 @@
 /* The witness: a thread that establishes whether this node may keep its rights.
  *
  * A recalled delegation stays only while the witness renews it (delegation/table.h). It does so if the disk answers and an
- * application is writing the file. A flock stays only while the disk answers (delegation/flock.h).
+ * application is writing the file. A flock stays only while the disk answers (lock/protocol.h).
  *
  * The applier cannot do this, because a long work would cost an open transaction its delegation. The Raft loop cannot,
  * because both questions may block. A witness that blocks renews nothing, which is the intended answer.

@@ -79,7 +79,7 @@ uint64_t wrep_delegation_opens_given_up(const struct wrep *w);
 
 /* ---- flock --------------------------------------------------------------------------------------- */
 
-/* The sessions also carry the messages about locks. These are functions of delegation/flock.h, and run under the channel's lock. */
+/* The sessions also carry the messages about locks. These are functions of lock/protocol.h, and run under the channel's lock. */
 struct wrep_flock_hooks {
 	struct wrep_flock_claims *claims;
 	bool (*claims_exist)(const struct wrep_flock_claims *all);

@@ -4,8 +4,8 @@
 #define WALREPL_LOCK_FLOCK_H
 
 #include <sys/file.h>
-#include "delegation/flock.h"
 #include "lock/lock.h"
+#include "lock/protocol.h"
 #include "locks.h"
 #include "scope.h"
 
@@ -127,7 +127,7 @@ void wrep_flock_withdraw(struct wrep *w, struct wrep_op *op);
 	0x100 /* the owner keeps a shared lease meanwhile; -EAGAIN then means a deadlock */
 #define WREP_LEASE_TESTS 0x200 /* with LOCK_NB: only finds out whether it would be granted */
 
-/* As wrep_flock(), for the range lease (delegation/flock.h) that has the name `name`. LOCK_SH lowers an exclusive lease, which
+/* As wrep_flock(), for the range lease (lock/protocol.h) that has the name `name`. LOCK_SH lowers an exclusive lease, which
  * then stays whatever the result. A shared one cannot become exclusive. If the lease is lost, I/O through the op->handle of its
  * first call fails. */
 int wrep_range_lease(struct wrep *w, const struct wrep_handle *name, struct wrep_file *file,

@@ -8,7 +8,7 @@
  * the next exclusive holder first commits the file unchanged. The late commit then names an old version, and every node
  * refuses it. A node that cannot commit gets the lock *unfenced*: if another commit then comes before its first, it must not write.
  *
- * A node that does not catch up in time gives the lock back (delegation/flock.h). A call with LOCK_NB then fails with
+ * A node that does not catch up in time gives the lock back (lock/protocol.h). A call with LOCK_NB then fails with
  * ENOLCK. Any other call catches up without the lock, and asks again.
  */
 #include <assert.h>

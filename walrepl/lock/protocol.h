@@ -2,8 +2,8 @@
  *
  * Pure: no thread, no lock, no clock. Aborts when memory is missing.
  */
-#ifndef WALREPL_DELEGATION_FLOCK_H
-#define WALREPL_DELEGATION_FLOCK_H
+#ifndef WALREPL_LOCK_PROTOCOL_H
+#define WALREPL_LOCK_PROTOCOL_H
 
 #include <stdbool.h>
 #include <stdint.h>

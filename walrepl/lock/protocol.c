@@ -1,5 +1,5 @@
-/* See flock.h. */
-#include "delegation/flock.h"
+/* See protocol.h. */
+#include "lock/protocol.h"
 
 #include <assert.h>
 #include <errno.h>
