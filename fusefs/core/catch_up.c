@@ -121,7 +121,7 @@ void fsd_catch_up_report(const struct fsd_pend *pend, const char *path, int resu
 
 /* ---- fresh reads -------------------------------------------------------------------------------- */
 
-/* Unless the kernel keeps a regular file's name (kept.h), it looks it up at every use, so an open by a path has just caught up. An
+/* Unless the kernel keeps a regular file's name (name_cache.h), it looks it up at every use, so an open by a path has just caught up. An
  * open through a bind mount or /proc/PID/fd has not. A table of each thread's last lookup tells the two apart.
  */
 
@@ -185,7 +185,7 @@ static int catch_up_file(struct fsd_pend *pend)
 
 	if (!inode)
 		return 0;
-	cover = fsd_kept_cover(inode);
+	cover = fsd_name_cache_cover(inode);
 	is_current =
 		cover == FSD_NOT_KEPT ? has_looked_up(pend->tid, pend->ino) : cover == FSD_COVERED;
 	if (!is_current && inode->file && wrep_file_is_ordinary(inode->file))

@@ -11,7 +11,7 @@
 #include <stdatomic.h>
 #include <stdint.h>
 #include "core/cache.h"
-#include "core/kept.h"
+#include "core/name_cache.h"
 #include "mount/fuse.h"
 #include "mount/mount.h"
 #include "walrepl.h"

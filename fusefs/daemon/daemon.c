@@ -7,8 +7,8 @@
 #include "core/catch_up.h"
 #include "core/handle.h"
 #include "core/inode.h"
-#include "core/kept.h"
 #include "core/mapped.h"
+#include "core/name_cache.h"
 #include "core/request.h"
 #include "core/settle.h"
 #include "daemon/follow.h"
@@ -98,7 +98,7 @@ struct fsd *fsd_new(void)
 
 void fsd_end_session(struct fsd *fs)
 {
-	fsd_kept_stop(fs);
+	fsd_name_cache_stop(fs);
 	fsd_errands_stop(fs->refusals); /* while the requests are served that they may wait for */
 	fsd_errands_stop(fs->ahead);
 	fsd_errands_stop(fs->caught_up);

@@ -109,7 +109,7 @@ static int mounted_open(void *ctx, const char *name, int flags)
 		return rv;
 	if (created ||
 	    wrep_file_kind(file) == WREP_WAL) /* that one is made in the data directory */
-		fsd_kept_created(fs, name);
+		fsd_name_cache_created(fs, name);
 	inode = fsd_inode_of(fs, file);
 	if (!inode)
 		return -ENOMEM;
@@ -178,7 +178,7 @@ static int spoil_cached(void *ctx, struct wrep_file *shm)
 
 static void name_changed(void *ctx, struct wrep_dir *parent, const char *name)
 {
-	fsd_kept_replaced(wrep_dir_id(parent), name);
+	fsd_name_cache_replaced(wrep_dir_id(parent), name);
 	fsd_moved_name(ctx, parent, name);
 }
 
@@ -213,7 +213,7 @@ static bool expires_names(void *ctx)
 
 static bool recall(void *ctx, unsigned slot, uint64_t name, bool is_urgent)
 {
-	return fsd_kept_recall(slot, name, is_urgent);
+	return fsd_name_cache_recall(slot, name, is_urgent);
 }
 
 static pid_t process_of(void *ctx, pid_t tid)

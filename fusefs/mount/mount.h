@@ -5,7 +5,7 @@
  * daemon/host.c; replies to requests that waited come from walrepl's and raftlog's threads. The main thread starts
  * and stops the mount and, between, runs the loop of daemon/serve.c. Background work runs as tasks (node/task.h).
  *
- * Every lock is held alone, but that of core/kept.c may be taken, and a task may be scheduled under any of them. Nothing calls walrepl while holding one,
+ * Every lock is held alone, but that of core/name_cache.c may be taken, and a task may be scheduled under any of them. Nothing calls walrepl while holding one,
  * except for reference counts.
  */
 #ifndef FUSEFS_MOUNT_H

@@ -3,7 +3,7 @@
  * The kernel keeps a database's attributes, since SQLite asks for its size in every transaction while
  * the -wal is empty. It knows the changes that applications here make. The daemon's own changes are
  * invalidated together with the content. An empty -journal is the only side file whose attributes it keeps. Those of directories and
- * regular files it keeps while this node watches them (core/kept.h).
+ * regular files it keeps while this node watches them (core/name_cache.h).
  *
  * The directory at the top has its owner and mode from daemon/start.h, the rest from this node's data directory.
  */
@@ -64,10 +64,10 @@ static bool is_watched(struct fsd *fs, const struct fsd_inode *inode)
 	struct fsd_look look;
 
 	if (inode->file)
-		return fsd_kept_cover(inode) == FSD_COVERED &&
+		return fsd_name_cache_cover(inode) == FSD_COVERED &&
 		       (is_journal(inode) || wrep_file_is_at_rest(inode->file));
-	look = fsd_kept_look(fs, inode->id);
-	return fsd_kept_attributes(&look);
+	look = fsd_name_cache_look(fs, inode->id);
+	return fsd_name_cache_attributes(&look);
 }
 
 /* Seconds for which the kernel may keep them. A removed file that somebody has open: once it is closed, its name must lead
@@ -100,7 +100,7 @@ static void answer_root(struct fsd *fs, fuse_req_t req)
 		fsd_reply_read_err(req, rv);
 	else
 		fuse_reply_attr(req, &st,
-				fsd_kept_passage(FUSE_ROOT_ID) == FSD_PASSES ? ROOT_TIMEOUT_S : 0);
+				fsd_name_cache_passage(FUSE_ROOT_ID) == FSD_PASSES ? ROOT_TIMEOUT_S : 0);
 	if (inside)
 		fsd_leave(fs);
 }
@@ -161,7 +161,7 @@ static void reply_passage(struct fsd_pend *pend, int result)
 		return;
 	}
 	held->kind = pend->kind;
-	if (!fsd_kept_holds(held))
+	if (!fsd_name_cache_holds(held))
 		answer(pend->fs, pend->req, pend->ino, false);
 }
 
@@ -171,7 +171,7 @@ static void reply_doubted(struct fsd_pend *pend, int result)
 	struct fsd_inode *inode = pend->flags ? fsd_inode_find(pend->fs, pend->ino) : NULL;
 
 	if (inode) {
-		fsd_kept_doubt_ends(inode);
+		fsd_name_cache_doubt_ends(inode);
 		fsd_inode_unref(pend->fs, inode);
 	}
 	answer(pend->fs, pend->req, pend->ino, false);
@@ -205,19 +205,19 @@ static bool answer_later(struct fsd *fs, fuse_req_t req, fuse_ino_t ino)
 	static const struct fsd_request_kind follows = {.enters = FSD_ENTERS_ITSELF,
 							.start = start_beside_writer,
 							.reply = reply_doubted};
-	const enum fsd_passage passage = fsd_kept_passage(ino);
+	const enum fsd_passage passage = fsd_name_cache_passage(ino);
 	struct fsd_inode *inode = fsd_inode_find(fs, ino);
-	const bool is_in_doubt = inode && inode->file && fsd_kept_cover(inode) == FSD_IN_DOUBT;
+	const bool is_in_doubt = inode && inode->file && fsd_name_cache_cover(inode) == FSD_IN_DOUBT;
 	const bool has_writer = inode && inode->file && wrep_stat_may_wait(inode->file);
 	const bool waits = (is_in_doubt || has_writer || passage != FSD_PASSES) &&
-			   !fsd_is_internal(fs, req) && !fsd_kept_is_own(req);
+			   !fsd_is_internal(fs, req) && !fsd_name_cache_is_own(req);
 
 	if (waits && has_writer)
 		fsd_request_begin(req, &follows, &(struct fsd_pend){.ino = ino});
 	else if (waits && is_in_doubt)
 		fsd_fresh_open(req, &doubts,
 			       &(struct fsd_pend){.ino = ino,
-						  .flags = fsd_kept_doubt_may_end(inode)});
+						  .flags = fsd_name_cache_doubt_may_end(inode)});
 	else if (waits && passage == FSD_CATCHES_UP)
 		fsd_fresh_names(req, &passes, &(struct fsd_pend){.ino = ino});
 	else if (waits)
@@ -259,7 +259,7 @@ static int attr_after_change(const struct fsd_pend *pend, struct stat *st)
 	return 0;
 }
 
-/* No name is kept in a directory with the sticky bit (core/kept.c). */
+/* No name is kept in a directory with the sticky bit (core/name_cache.c). */
 static void note_directory_mode(struct fsd *fs, fuse_req_t req, const struct wrep_attr *attr)
 {
 	if ((attr->valid & WREP_ATTR_MODE) && (attr->mode & S_ISVTX) && fsd_enter_as(fs, req, false)) {

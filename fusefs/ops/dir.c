@@ -1,6 +1,6 @@
 /* Directories read. A reader sees the names as of its first read, or of its last rewind.
  *
- * The kernel keeps the listing of a small directory that this node watches (core/kept.h). A reader may then begin in one listing and
+ * The kernel keeps the listing of a small directory that this node watches (core/name_cache.h). A reader may then begin in one listing and
  * continue in another. So its offsets are hashes of the names, and not positions.
  */
 #include "ops/ops.h"
@@ -103,7 +103,7 @@ static void close_dir(struct fsd *fs, struct fsd_handle *handle)
 {
 	if (handle && handle->listing) {
 		if (handle->listing->generation)
-			fsd_kept_listing_closes(number_of(handle), handle->listing->generation);
+			fsd_name_cache_listing_closes(number_of(handle), handle->listing->generation);
 		listing_clear(handle->listing);
 		free(handle->listing);
 	}
@@ -126,7 +126,7 @@ static int open_dir(struct fsd *fs, struct fsd_handle *handle, uint64_t number)
 
 static void describe(struct fsd_handle *handle, struct fuse_file_info *fi)
 {
-	handle->listing->generation = fsd_kept_listing_opens(number_of(handle), fi);
+	handle->listing->generation = fsd_name_cache_listing_opens(number_of(handle), fi);
 	fsd_handle_describe(handle, fi);
 }
 
@@ -338,13 +338,13 @@ static void read_names(fuse_req_t req, struct fsd_handle *handle, size_t size, o
 	if (is_partial && fills)
 		listing_clear(handle->listing);
 	if (!is_partial && used && (!off || listing->generation))
-		fsd_kept_listed(look, listing->generation, suits && i == listing->count);
+		fsd_name_cache_listed(look, listing->generation, suits && i == listing->count);
 	if (is_partial)
 		read_after_transfer(req, handle, size, off);
 	else if (rv)
 		fuse_reply_err(req, -rv);
 	else if (!used && listing->generation &&
-		 !fsd_kept_listing_may_end(number_of(handle), listing->generation))
+		 !fsd_name_cache_listing_may_end(number_of(handle), listing->generation))
 		end_unkept(fs, req, number_of(handle));
 	else
 		fuse_reply_buf(req, buf, used);
@@ -412,7 +412,7 @@ void fsd_op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 	if (!fsd_enter(fs, req))
 		return;
 	has_to_wait = wrep_in_transfer(fs->wrep);
-	look = fsd_kept_look(fs, ino);
+	look = fsd_name_cache_look(fs, ino);
 	fsd_leave(fs);
 	if (has_to_wait)
 		read_after_transfer(req, handle, size, 0);

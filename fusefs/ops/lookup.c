@@ -9,7 +9,7 @@
  * for a database that is no longer called so, and the kernel looks the name up again.
  *
  * That cannot work for a renamed directory or regular file, which stays valid, nor for a missing name. The kernel keeps those only
- * in a directory that this node watches (core/kept.h).
+ * in a directory that this node watches (core/name_cache.h).
  *
  * With fresh reads, a lookup in any other directory first catches up with the cluster (reads.h). A lookup that finds a directory need not, because
  * a change to a directory or a database does not return on the other node before this one has carried it out. SQLite's
@@ -118,7 +118,7 @@ static void alias_forget(uint64_t id)
  * jiffy. Another node's change of the mode ends it sooner (moved.c). */
 double fsd_directory_moment(const struct fsd *fs, fuse_ino_t directory)
 {
-	return fs->strict_reads || fsd_kept_passage(directory) != FSD_PASSES ? 0 : 1e-6;
+	return fs->strict_reads || fsd_name_cache_passage(directory) != FSD_PASSES ? 0 : 1e-6;
 }
 
 /* Seconds for which the kernel may keep the name. */
@@ -211,7 +211,7 @@ static bool needs_alias(pid_t tid, fuse_ino_t parent, const char *name,
 			const struct fsd_inode *inode)
 {
 	const bool is_due = fsd_alias_is_due(tid, parent, name, inode ? inode->id : 0) ||
-			    (tid && inode && fsd_kept_has_other_name(inode, parent, name));
+			    (tid && inode && fsd_name_cache_has_other_name(inode, parent, name));
 
 	return is_due && fsd_process_may_be_renaming(tid);
 }
@@ -240,7 +240,7 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 
 	/* A snapshot transfer has begun since the lookup was admitted. */
 	if (rv == -EAGAIN &&
-	    (waited ? !waited->request.reads_names : look && !fsd_kept_is_own(req))) {
+	    (waited ? !waited->request.reads_names : look && !fsd_name_cache_is_own(req))) {
 		answer_when_ready(req, parent, name);
 		return;
 	}
@@ -256,7 +256,7 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 		fsd_inode_unref(fs, inode);
 		return;
 	}
-	if (rv == -ENOENT && look && fsd_kept_missed(fs, look, name)) {
+	if (rv == -ENOENT && look && fsd_name_cache_missed(fs, look, name)) {
 		fuse_reply_entry(req, &(struct fuse_entry_param){.entry_timeout = FSD_KEPT_S});
 		return;
 	}
@@ -267,8 +267,8 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 	fsd_moved_looked_up(inode, fuse_req_ctx(req)->pid, moves);
 	if (waited || (look && look->is_watched))
 		fsd_fresh_looked_up(fuse_req_ctx(req)->pid, inode->id);
-	fsd_kept_leads_to(fs, parent, name, inode);
-	if (look && fsd_kept_found(fs, req, look, name, inode))
+	fsd_name_cache_leads_to(fs, parent, name, inode);
+	if (look && fsd_name_cache_found(fs, req, look, name, inode))
 		reply_inode(fs, req, inode, NULL, FSD_KEPT_S);
 	else
 		fsd_entry_reply(fs, req, inode, NULL);
@@ -445,13 +445,13 @@ static bool look_up_by_number(struct fsd *fs, fuse_req_t req, fuse_ino_t parent,
 	return true;
 }
 
-/* The lookup of an application, or of a thread of kept.c. */
+/* The lookup of an application, or of a thread of name_cache.c. */
 static void answer_or_catch_up(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name)
 {
 	const struct fsd_look look =
-		strcmp(name, ".") ? fsd_kept_look(fs, parent) : (struct fsd_look){0};
+		strcmp(name, ".") ? fsd_name_cache_look(fs, parent) : (struct fsd_look){0};
 
-	if (fsd_kept_is_own(req) || !answer_caught_up(fs, req, parent, name, look.is_watched))
+	if (fsd_name_cache_is_own(req) || !answer_caught_up(fs, req, parent, name, look.is_watched))
 		answer(req, parent, name, NULL, &look);
 }
 
@@ -475,7 +475,7 @@ void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	if (!fsd_enter(fs, req))
 		return;
 	is_internal = fsd_is_internal(fs, req);
-	if (!is_internal && !fsd_kept_is_own(req) && has_to_wait(fs, parent, name))
+	if (!is_internal && !fsd_name_cache_is_own(req) && has_to_wait(fs, parent, name))
 		answer_when_ready(req, parent, name);
 	else if (!is_internal && may_be_asked_for(fs, parent, name, path))
 		fsd_request_begin(req, &asks,

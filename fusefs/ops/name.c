@@ -17,7 +17,7 @@
 /* Answer a request that has made a name. */
 static void reply_entry(struct fsd_pend *pend, int result)
 {
-	fsd_kept_answers(pend->parent, pend->name, result);
+	fsd_name_cache_answers(pend->parent, pend->name, result);
 	if (result)
 		fuse_reply_err(pend->req, -result);
 	else
@@ -26,7 +26,7 @@ static void reply_entry(struct fsd_pend *pend, int result)
 
 static void reply_removal(struct fsd_pend *pend, int result)
 {
-	fsd_kept_answers(pend->parent, pend->name, result);
+	fsd_name_cache_answers(pend->parent, pend->name, result);
 	fuse_reply_err(pend->req, -result);
 }
 
@@ -209,7 +209,7 @@ static int start_unlink(struct fsd_pend *pend, const char *path)
 	int rv;
 
 	fsd_settle_heard_path(pend->fs, path);
-	fsd_kept_removes(pend->fs, pend->parent, pend->name);
+	fsd_name_cache_removes(pend->fs, pend->parent, pend->name);
 	rv = pin_source(pend, path);
 	return rv ? rv : wrep_unlink(pend->fs->wrep, path, &pend->op);
 }
@@ -236,13 +236,13 @@ static int start_rename(struct fsd_pend *pend, const char *from)
 		return -ENOENT;
 	fsd_settle_heard_path(fs, from);
 	fsd_settle_heard_path(fs, to);
-	fsd_kept_removes(fs, pend->parent, pend->name);
-	fsd_kept_removes(fs, pend->new_parent, pend->new_name);
+	fsd_name_cache_removes(fs, pend->parent, pend->name);
+	fsd_name_cache_removes(fs, pend->new_parent, pend->new_name);
 	rv = pin_source(pend, from);
 	if (!rv)
 		rv = pin_target(pend, to);
 	if (!rv)
-		rv = fsd_kept_renames(pend);
+		rv = fsd_name_cache_renames(pend);
 	if (!rv)
 		rv = wrep_rename(fs->wrep, from, to, (unsigned)pend->flags, &pend->op);
 	if (rv == -EPERM)
@@ -254,8 +254,8 @@ static void reply_rename(struct fsd_pend *pend, int result)
 {
 	if (!result)
 		fsd_lookup_renamed(pend->fs, pend->new_parent, pend->new_name);
-	fsd_kept_renamed(pend);
-	fsd_kept_answers(pend->new_parent, pend->new_name, result);
+	fsd_name_cache_renamed(pend);
+	fsd_name_cache_answers(pend->new_parent, pend->new_name, result);
 	reply_removal(pend, result);
 }
 

@@ -75,7 +75,7 @@ static bool needs_no_flush(const struct fsd *fs, const struct fsd_handle *handle
 	const struct fsd_inode *inode = handle->inode;
 
 	return !fs->cluster_locks && !wrep_handle_may_write(&handle->wrep) &&
-	       !inode->has_had_flock && fsd_kept_cover(inode) == FSD_COVERED &&
+	       !inode->has_had_flock && fsd_name_cache_cover(inode) == FSD_COVERED &&
 	       wrep_file_is_regular(inode->file);
 }
 
@@ -241,13 +241,13 @@ static void reply_create(struct fsd_pend *pend, int result)
 		wrep_file_unref(pend->op.file);
 	}
 	if (result) {
-		fsd_kept_answers(pend->parent, pend->name, result);
+		fsd_name_cache_answers(pend->parent, pend->name, result);
 		fuse_reply_err(pend->req, -result);
 		return;
 	}
 	if (pend->flags & O_EXCL)
 		fsd_hint_if_lock_file(fs, handle->inode->file, pend->tid);
-	fsd_kept_leads_to(fs, pend->parent, pend->name, handle->inode);
+	fsd_name_cache_leads_to(fs, pend->parent, pend->name, handle->inode);
 	handle->wrep.closes_unseen = closes_as_sqlite(fs, handle);
 	fsd_handle_describe(handle, &fi);
 	pend->owns_handle = fsd_entry_reply(fs, pend->req, handle->inode, &fi) != 0;

@@ -30,8 +30,8 @@
 #include <sys/statvfs.h>
 #include "core/admission.h"
 #include "core/cache.h"
-#include "core/kept.h"
 #include "core/killpriv.h"
+#include "core/name_cache.h"
 #include "core/shm.h"
 #include "core/signals.h"
 #include "mount/session.h"
@@ -63,7 +63,7 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 	if (!fs->uring)
 		fuse_unset_feature_flag(conn, FUSE_CAP_OVER_IO_URING);
 	fsd_cache_init(conn);
-	fsd_kept_init(fs, conn);
+	fsd_name_cache_init(fs, conn);
 	fs->can_omit_flush = FUSE_VERSION >= 311 && conn->proto_minor >= 35;
 	conn->max_write = FSD_MAX_WRITE;
 	conn->max_background = 64;

@@ -1,4 +1,4 @@
-/* The names that the kernel keeps in watched directories (watched.h), after fusefs/core/kept.c.
+/* The names that the kernel keeps in watched directories (watched.h), after fusefs/core/name_cache.c.
  *
  * A kept name answers lookups until its slot is recalled, so a recall that is missing shows as a stale read. A call that changes
  * a directory holds its lock, and asks again. The model has no bars, and keeps neither attributes nor listings.

@@ -1,10 +1,10 @@
 /* What the kernel keeps of directories that this node watches (watched.h): names, missing names, attributes and listings.
- * It also keeps the absence of a database's -journal and -wal, and an empty -journal, without a watch. kept.c explains how it forgets them.
+ * It also keeps the absence of a database's -journal and -wal, and an empty -journal, without a watch. name_cache.c explains how it forgets them.
  *
  * Any thread may call these functions. Those with `fs` may call walrepl, so only once inside (admission.h).
  */
-#ifndef FUSEFS_CORE_KEPT_H
-#define FUSEFS_CORE_KEPT_H
+#ifndef FUSEFS_CORE_NAME_CACHE_H
+#define FUSEFS_CORE_NAME_CACHE_H
 
 #include "mount/fuse.h"
 #include "mount/mount.h"
@@ -15,7 +15,7 @@ struct fsd_inode;
 struct fsd_kept_name;
 struct fsd_pend;
 
-/* Part of each inode, all zero at first. The fields are private, and the lock in kept.c guards them. */
+/* Part of each inode, all zero at first. The fields are private, and the lock in name_cache.c guards them. */
 struct fsd_kept {
 	struct fsd_kept_name *name; /* by which the kernel may find it */
 	uint8_t lookups;	    /* that the kernel has repeated */
@@ -23,14 +23,14 @@ struct fsd_kept {
 };
 
 /* Without this call, or on a kernel that cannot expire names, nothing is kept. [the INIT request] */
-void fsd_kept_init(struct fsd *fs, const struct fuse_conn_info *conn);
+void fsd_name_cache_init(struct fsd *fs, const struct fuse_conn_info *conn);
 /* Resumes the requests that wait here, and holds no further one. The session must still answer requests. [main thread] */
-void fsd_kept_stop(struct fsd *fs);
+void fsd_name_cache_stop(struct fsd *fs);
 
 /* As `recall` of struct wrep_host. */
-bool fsd_kept_recall(unsigned slot, uint64_t name, bool is_urgent);
-/* Is it a request of a thread of kept.c? Such a request must wait for nothing. */
-bool fsd_kept_is_own(fuse_req_t req);
+bool fsd_name_cache_recall(unsigned slot, uint64_t name, bool is_urgent);
+/* Is it a request of a thread of name_cache.c? Such a request must wait for nothing. */
+bool fsd_name_cache_is_own(fuse_req_t req);
 
 /* A request's look at a directory. The request takes it before it reads anything there. */
 struct fsd_look {
@@ -39,33 +39,34 @@ struct fsd_look {
 	bool is_watched; /* so the request need not catch up */
 	uint32_t recalls, side_changes;
 };
-struct fsd_look fsd_kept_look(struct fsd *fs, fuse_ino_t directory);
+struct fsd_look fsd_name_cache_look(struct fsd *fs, fuse_ino_t directory);
 
 /* ---- names -------------------------------------------------------------------------------------- */
 
 /* A lookup is about to be answered with `inode`, or with nothing. These return whether the kernel may keep that. */
-bool fsd_kept_found(struct fsd *fs, fuse_req_t req, const struct fsd_look *look, const char *name,
-		    struct fsd_inode *inode);
-bool fsd_kept_missed(struct fsd *fs, const struct fsd_look *look, const char *name);
+bool fsd_name_cache_found(struct fsd *fs, fuse_req_t req, const struct fsd_look *look,
+			  const char *name, struct fsd_inode *inode);
+bool fsd_name_cache_missed(struct fsd *fs, const struct fsd_look *look, const char *name);
 
 /* May the kernel still find the inode by a name that another node has changed to this one? */
-bool fsd_kept_has_other_name(const struct fsd_inode *inode, fuse_ino_t parent, const char *name);
+bool fsd_name_cache_has_other_name(const struct fsd_inode *inode, fuse_ino_t parent,
+				   const char *name);
 
 /* An attempt of the rename `pend` begins: the kernel will move the name with its timeout. 0 or -ENOMEM. Uses `pend->off`. */
-int fsd_kept_renames(struct fsd_pend *pend);
+int fsd_name_cache_renames(struct fsd_pend *pend);
 /* The rename is about to be answered. */
-void fsd_kept_renamed(struct fsd_pend *pend);
+void fsd_name_cache_renamed(struct fsd_pend *pend);
 /* A request that changes this name is about to be answered with `result`. */
-void fsd_kept_answers(fuse_ino_t parent, const char *name, int result);
+void fsd_name_cache_answers(fuse_ino_t parent, const char *name, int result);
 
 /* The daemon may have created a side file, unknown to the kernel. */
-void fsd_kept_created(struct fsd *fs, const char *path);
+void fsd_name_cache_created(struct fsd *fs, const char *path);
 /* SQLite's lookups of side files have to reach the daemon unless their name belongs to a database. The name has changed unknown to
  * the kernel; the kernel is about to remove it; or the kernel is about to be told that it leads to `inode`. */
-void fsd_kept_replaced(uint64_t dir_id, const char *name);
-void fsd_kept_removes(struct fsd *fs, fuse_ino_t parent, const char *name);
-void fsd_kept_leads_to(struct fsd *fs, fuse_ino_t parent, const char *name,
-		       const struct fsd_inode *inode);
+void fsd_name_cache_replaced(uint64_t dir_id, const char *name);
+void fsd_name_cache_removes(struct fsd *fs, fuse_ino_t parent, const char *name);
+void fsd_name_cache_leads_to(struct fsd *fs, fuse_ino_t parent, const char *name,
+			     const struct fsd_inode *inode);
 
 /* ---- attributes --------------------------------------------------------------------------------- */
 
@@ -74,32 +75,32 @@ enum fsd_cover {
 	FSD_COVERED,  /* no other node changes the file without a recall */
 	FSD_IN_DOUBT, /* a path may have led to it by a recalled name, so the request has to catch up */
 };
-enum fsd_cover fsd_kept_cover(const struct fsd_inode *inode);
+enum fsd_cover fsd_name_cache_cover(const struct fsd_inode *inode);
 /* A request on a file in doubt is about to catch up. If this returns true, it calls the next one afterwards. */
-bool fsd_kept_doubt_may_end(struct fsd_inode *inode);
-void fsd_kept_doubt_ends(struct fsd_inode *inode);
+bool fsd_name_cache_doubt_may_end(struct fsd_inode *inode);
+void fsd_name_cache_doubt_ends(struct fsd_inode *inode);
 
 /* The kernel asks for a directory's attributes before it uses a name in it, unless it keeps them. */
 enum fsd_passage {
 	FSD_PASSES,
 	FSD_CATCHES_UP, /* first; and then as the next */
-	FSD_MAY_WAIT,	/* see fsd_kept_holds() */
+	FSD_MAY_WAIT,	/* see fsd_name_cache_holds() */
 };
-enum fsd_passage fsd_kept_passage(fuse_ino_t directory);
+enum fsd_passage fsd_name_cache_passage(fuse_ino_t directory);
 /* True: the GETATTR `pend` of a directory waits, and is resumed through fs->caught_up. Takes `pend` in any case. */
-bool fsd_kept_holds(struct fsd_pend *pend);
+bool fsd_name_cache_holds(struct fsd_pend *pend);
 /* May the kernel keep the attributes that a request has read after this look? */
-bool fsd_kept_attributes(const struct fsd_look *look);
+bool fsd_name_cache_attributes(const struct fsd_look *look);
 
 /* ---- listings ----------------------------------------------------------------------------------- */
 
 /* A directory is being opened. Sets the flags for the kernel's cache. Returns the handle's generation, or 0 if it does not use
  * the cache. */
-uint32_t fsd_kept_listing_opens(fuse_ino_t directory, struct fuse_file_info *fi);
-void fsd_kept_listing_closes(fuse_ino_t directory, uint32_t generation);
+uint32_t fsd_name_cache_listing_opens(fuse_ino_t directory, struct fuse_file_info *fi);
+void fsd_name_cache_listing_closes(fuse_ino_t directory, uint32_t generation);
 /* A handle is about to get names. `suits`: these are all names, and only requests of the kernel or recalls can change them. */
-void fsd_kept_listed(const struct fsd_look *look, uint32_t generation, bool suits);
+void fsd_name_cache_listed(const struct fsd_look *look, uint32_t generation, bool suits);
 /* A handle is about to be told that there are no more names, which completes the kernel's cache. False: drop that first. */
-bool fsd_kept_listing_may_end(fuse_ino_t directory, uint32_t generation);
+bool fsd_name_cache_listing_may_end(fuse_ino_t directory, uint32_t generation);
 
 #endif

@@ -23,7 +23,7 @@
  * Listings. The kernel notices its own changes. But it fills its cache from any handle, at any time. So a listing is kept only
  * if it fits into one answer, and while no handle of an earlier *generation* is open.
  */
-#include "core/kept.h"
+#include "core/name_cache.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -387,7 +387,7 @@ static void bar(struct fsd_kept_name *name) REQUIRES(lock)
 
 /* ---- the workers -------------------------------------------------------------------------------- */
 
-bool fsd_kept_is_own(fuse_req_t req)
+bool fsd_name_cache_is_own(fuse_req_t req)
 {
 	const pid_t tid = all.worker_count ? fuse_req_ctx(req)->pid : 0;
 
@@ -624,7 +624,7 @@ static void outdate_slot(struct slot *slot) REQUIRES(lock)
 	}
 }
 
-bool fsd_kept_recall(unsigned slot_number, uint64_t hash, bool is_urgent)
+bool fsd_name_cache_recall(unsigned slot_number, uint64_t hash, bool is_urgent)
 {
 	struct slot *slot = &all.slots[slot_number];
 	struct fsd_kept_name *name;
@@ -680,7 +680,7 @@ static void forget_inode(struct fsd_inode *inode)
 	free_if_unused(dir);
 }
 
-void fsd_kept_init(struct fsd *fs, const struct fuse_conn_info *conn)
+void fsd_name_cache_init(struct fsd *fs, const struct fuse_conn_info *conn)
 {
 	if (!fs->keeps_names || fs->strict_reads || !(conn->capable & FSD_CAP_EXPIRE_ONLY))
 		return;
@@ -689,7 +689,7 @@ void fsd_kept_init(struct fsd *fs, const struct fuse_conn_info *conn)
 	all.fs = fs;
 }
 
-void fsd_kept_stop(struct fsd *fs)
+void fsd_name_cache_stop(struct fsd *fs)
 {
 	if (!all.fs)
 		return;
@@ -721,7 +721,7 @@ static struct fsd_look identify(struct fsd *fs, fuse_ino_t directory)
 	return look;
 }
 
-struct fsd_look fsd_kept_look(struct fsd *fs, fuse_ino_t directory)
+struct fsd_look fsd_name_cache_look(struct fsd *fs, fuse_ino_t directory)
 {
 	struct fsd_look look = identify(fs, directory);
 
@@ -831,8 +831,8 @@ static bool keep(const struct fsd_look *look, const char *text, struct fsd_inode
 }
 
 /* In a directory with the sticky bit, a removal relies on its own lookup (ops/name.c). */
-bool fsd_kept_found(struct fsd *fs, fuse_req_t req, const struct fsd_look *look, const char *name,
-		    struct fsd_inode *inode)
+bool fsd_name_cache_found(struct fsd *fs, fuse_req_t req, const struct fsd_look *look,
+			  const char *name, struct fsd_inode *inode)
 {
 	bool is_first;
 	char *path;
@@ -840,7 +840,7 @@ bool fsd_kept_found(struct fsd *fs, fuse_req_t req, const struct fsd_look *look,
 	if (!may_keep(fs, look, name, inode))
 		return false;
 	is_first = !fsd_inode_is_looked_up(fs, inode);
-	if (fsd_kept_is_own(req))
+	if (fsd_name_cache_is_own(req))
 		return grant_to_worker(fuse_req_ctx(req)->pid, look, name, inode);
 	if ((!is_first && !is_asked_for_again(inode)) ||
 	    (fsd_directory_mode(fs, look->number, NULL) & S_ISVTX))
@@ -862,7 +862,7 @@ static bool is_missed_again(uint64_t hash) REQUIRES(lock)
 	return before == all.misses[hash % MISSES];
 }
 
-bool fsd_kept_missed(struct fsd *fs, const struct fsd_look *look, const char *text)
+bool fsd_name_cache_missed(struct fsd *fs, const struct fsd_look *look, const char *text)
 {
 	const enum wrep_absence absence = absence_of(fs, look, text);
 	struct fsd_kept_name *name = NULL;
@@ -890,7 +890,8 @@ bool fsd_kept_missed(struct fsd *fs, const struct fsd_look *look, const char *te
 	return name;
 }
 
-bool fsd_kept_has_other_name(const struct fsd_inode *inode, fuse_ino_t parent, const char *text)
+bool fsd_name_cache_has_other_name(const struct fsd_inode *inode, fuse_ino_t parent,
+				   const char *text)
 {
 	LOCK_SCOPE(lock);
 	const struct fsd_kept_name *name = inode->kept.name;
@@ -920,7 +921,7 @@ static int follow_rename(struct fsd_kept_name *source, const struct fsd_look *to
 }
 
 /* `pend->off` is 1 + the slot that counts the rename. */
-int fsd_kept_renames(struct fsd_pend *pend)
+int fsd_name_cache_renames(struct fsd_pend *pend)
 {
 	const struct fsd_look from = identify(pend->fs, pend->parent);
 	const struct fsd_look to = identify(pend->fs, pend->new_parent);
@@ -950,7 +951,7 @@ int fsd_kept_renames(struct fsd_pend *pend)
 }
 
 /* A lookup that has found the previous name may be answered later still. */
-void fsd_kept_renamed(struct fsd_pend *pend)
+void fsd_name_cache_renamed(struct fsd_pend *pend)
 {
 	LOCK_SCOPE(lock);
 
@@ -961,7 +962,7 @@ void fsd_kept_renamed(struct fsd_pend *pend)
 }
 
 /* After these errors the kernel looks the name up again, or nothing has changed. After any other, the change may have been made. */
-void fsd_kept_answers(fuse_ino_t parent, const char *text, int result)
+void fsd_name_cache_answers(fuse_ino_t parent, const char *text, int result)
 {
 	struct fsd_kept_name *name;
 	struct dir *dir;
@@ -1000,7 +1001,7 @@ static void expire_side_files(uint64_t dir_id, const char *database, bool is_urg
 	}
 }
 
-void fsd_kept_created(struct fsd *fs, const char *path)
+void fsd_name_cache_created(struct fsd *fs, const char *path)
 {
 	const char *slash = strrchr(path, '/');
 	struct wrep_dir *parent = NULL;
@@ -1020,14 +1021,14 @@ void fsd_kept_created(struct fsd *fs, const char *path)
 		outdate_listing(dir);
 }
 
-void fsd_kept_replaced(uint64_t dir_id, const char *name)
+void fsd_name_cache_replaced(uint64_t dir_id, const char *name)
 {
 	all.side_changes++;
 	if (all.fs)
 		expire_side_files(dir_id, name, true);
 }
 
-void fsd_kept_removes(struct fsd *fs, fuse_ino_t parent, const char *name)
+void fsd_name_cache_removes(struct fsd *fs, fuse_ino_t parent, const char *name)
 {
 	const struct fsd_look look = identify(fs, parent);
 	struct fsd_kept_name *kept;
@@ -1041,8 +1042,8 @@ void fsd_kept_removes(struct fsd *fs, fuse_ino_t parent, const char *name)
 		point_to(kept, NULL); /* its handles go on */
 }
 
-void fsd_kept_leads_to(struct fsd *fs, fuse_ino_t parent, const char *name,
-		       const struct fsd_inode *inode)
+void fsd_name_cache_leads_to(struct fsd *fs, fuse_ino_t parent, const char *name,
+			     const struct fsd_inode *inode)
 {
 	struct fsd_look look;
 
@@ -1055,7 +1056,7 @@ void fsd_kept_leads_to(struct fsd *fs, fuse_ino_t parent, const char *name,
 
 /* ---- attributes --------------------------------------------------------------------------------- */
 
-enum fsd_cover fsd_kept_cover(const struct fsd_inode *inode)
+enum fsd_cover fsd_name_cache_cover(const struct fsd_inode *inode)
 {
 	LOCK_SCOPE(lock);
 
@@ -1065,7 +1066,7 @@ enum fsd_cover fsd_kept_cover(const struct fsd_inode *inode)
 }
 
 /* A call that has used the name began before the name expired. So it needs nothing that was committed after that. */
-bool fsd_kept_doubt_may_end(struct fsd_inode *inode)
+bool fsd_name_cache_doubt_may_end(struct fsd_inode *inode)
 {
 	LOCK_SCOPE(lock);
 
@@ -1074,7 +1075,7 @@ bool fsd_kept_doubt_may_end(struct fsd_inode *inode)
 	return !inode->kept.name;
 }
 
-void fsd_kept_doubt_ends(struct fsd_inode *inode)
+void fsd_name_cache_doubt_ends(struct fsd_inode *inode)
 {
 	LOCK_SCOPE(lock);
 
@@ -1082,7 +1083,7 @@ void fsd_kept_doubt_ends(struct fsd_inode *inode)
 		inode->kept.doubt = NO_DOUBT;
 }
 
-enum fsd_passage fsd_kept_passage(fuse_ino_t directory)
+enum fsd_passage fsd_name_cache_passage(fuse_ino_t directory)
 {
 	const struct dir *dir;
 
@@ -1095,7 +1096,7 @@ enum fsd_passage fsd_kept_passage(fuse_ino_t directory)
 	return dir && is_barred(dir) ? FSD_MAY_WAIT : FSD_PASSES;
 }
 
-bool fsd_kept_holds(struct fsd_pend *pend)
+bool fsd_name_cache_holds(struct fsd_pend *pend)
 {
 	struct fsd *fs = pend->fs;
 	bool holds, breaks;
@@ -1122,7 +1123,7 @@ bool fsd_kept_holds(struct fsd_pend *pend)
 	return holds;
 }
 
-bool fsd_kept_attributes(const struct fsd_look *look)
+bool fsd_name_cache_attributes(const struct fsd_look *look)
 {
 	LOCK_SCOPE(lock);
 
@@ -1132,7 +1133,7 @@ bool fsd_kept_attributes(const struct fsd_look *look)
 /* ---- listings ----------------------------------------------------------------------------------- */
 
 /* A recall makes the listing unknown. */
-uint32_t fsd_kept_listing_opens(fuse_ino_t directory, struct fuse_file_info *fi)
+uint32_t fsd_name_cache_listing_opens(fuse_ino_t directory, struct fuse_file_info *fi)
 {
 	LOCK_SCOPE(lock);
 	struct dir *dir = find_dir(directory);
@@ -1145,7 +1146,7 @@ uint32_t fsd_kept_listing_opens(fuse_ino_t directory, struct fuse_file_info *fi)
 	return dir->generation;
 }
 
-void fsd_kept_listing_closes(fuse_ino_t directory, uint32_t generation)
+void fsd_name_cache_listing_closes(fuse_ino_t directory, uint32_t generation)
 {
 	LOCK_SCOPE(lock);
 	struct dir *dir = find_dir(directory);
@@ -1158,7 +1159,7 @@ void fsd_kept_listing_closes(fuse_ino_t directory, uint32_t generation)
 }
 
 /* The open of a handle has emptied the cache, unless that was current. */
-void fsd_kept_listed(const struct fsd_look *look, uint32_t generation, bool suits)
+void fsd_name_cache_listed(const struct fsd_look *look, uint32_t generation, bool suits)
 {
 	LOCK_SCOPE(lock);
 	struct dir *dir = suits ? watched_dir(look) : NULL;
@@ -1171,7 +1172,7 @@ void fsd_kept_listed(const struct fsd_look *look, uint32_t generation, bool suit
 		dir->listing = LISTING_SUITS;
 }
 
-bool fsd_kept_listing_may_end(fuse_ino_t directory, uint32_t generation)
+bool fsd_name_cache_listing_may_end(fuse_ino_t directory, uint32_t generation)
 {
 	LOCK_SCOPE(lock);
 
